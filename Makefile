@@ -225,7 +225,7 @@ faults: build
 	@tools/install-client
 	@tools/install-test-tools
 	FAULT_MINUTES=$(FAULT_MINUTES) FAULT_SEED=$(or $(SEED),1) cargo test --release --package redoubt-conformance --test faults -- \
-	    --test-threads=1 $(or $(ONLY),accidents)
+	    --test-threads=1 $(or $(ONLY),single_faults)
 
 FAILOVERS ?= 100
 failover: build
@@ -239,11 +239,11 @@ MOMENTS ?= 50
 LOAD_SECONDS ?= 600
 moments: build
 	@tools/install-client
-	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup moments::embedded
+	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::embedded
 
 opening: build
 	@tools/install-client
-	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test server opening:: -- --nocapture
+	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test server crash_restart:: -- --nocapture
 
 groups:
 	REDOUBT_GROUPS=$(or $(GROUPS),13000) cargo test --release --package redoubt-quic --test cluster many_groups -- --nocapture

@@ -12,8 +12,8 @@ pub(crate) mod maintenance;
 pub(crate) mod major_upgrade;
 pub(crate) mod nodes;
 mod probes;
+pub(crate) mod process_control;
 pub(crate) mod reachability;
-pub(crate) mod signalling;
 pub(crate) mod status;
 pub(crate) mod upgrade;
 
@@ -22,9 +22,9 @@ use crate::instance::server::Services;
 
 /// The administrative callbacks that every server is started with.
 pub(crate) const SERVICES: Services = Services {
-    operate: console::operate,
+    handle_console_operation: console::handle_operation,
     dial_writer: |directory, socket| crate::cluster::dial(directory, None, socket),
-    measure: archiving::measure,
-    probe: probes::answer,
+    update_metrics: archiving::update_metrics,
+    probe: probes::evaluate,
     check_upgrade: upgrade::check_server,
 };

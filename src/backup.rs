@@ -4,11 +4,11 @@ pub(crate) mod archiving;
 pub(crate) mod backtrack;
 pub(crate) mod branch;
 pub(crate) mod cloning;
-pub(crate) mod drill;
 pub(crate) mod location;
 pub(crate) mod offline;
 pub(crate) mod reservation;
 pub(crate) mod restore;
+pub(crate) mod restore_test;
 pub(crate) mod salvage;
 
 use redoubt_client::{MetadataError, MetadataStore};

@@ -20,15 +20,15 @@ mod reference;
 mod repair;
 mod restore;
 mod salvage;
-mod signalling;
 mod start;
 mod status;
+mod stop_reload;
 mod switchover;
 
 use crate::admin::upgrade;
 use crate::datadir::directory::Mode;
 use crate::error::Result;
-use crate::signals::{self, BlockedHangups};
+use crate::signals::{self, SighupBlockGuard};
 use crate::{program, progress};
 use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
@@ -56,13 +56,13 @@ enum Command {
     /// Starts a cluster: an engine and six storage nodes in one directory, in this process or as separate processes.
     Start(start::StartArguments),
     /// Stops all processes of a directory. Members on other machines keep running.
-    Stop(signalling::StopArguments),
+    Stop(stop_reload::StopArguments),
     /// Reports whether a cluster is healthy, what is wrong, and how to fix it.
     ///
     /// Like pg_ctl, it exits with 3 if nothing is running in the directory, and with 4 if the directory has no cluster.
     Status(status::Arguments),
     /// Makes a running cluster reload its configuration. Fails if the files do not load.
-    Reload(signalling::ReloadArguments),
+    Reload(stop_reload::ReloadArguments),
     /// Takes a base backup in a running cluster's archive, like `ctl backup create`.
     Backup(backups::CreateArguments),
     /// Runs one storage node of a multi-process cluster.
@@ -91,7 +91,7 @@ enum Command {
     Completions { shell: clap_complete::Shell },
     /// Writes reference pages, for `make docs` and `make package`.
     #[command(subcommand, hide = true)]
-    Generate(reference::Generated),
+    Generate(reference::GenerateCommand),
     /// Prints the versions of formats and protocols, for `ctl upgrade`.
     #[command(hide = true)]
     Formats {
@@ -102,14 +102,14 @@ enum Command {
 }
 
 #[derive(Args)]
-pub(crate) struct Place {
+pub(crate) struct DirectoryArgument {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
 }
 
 /// Runs the command given on the command line. A failure is reported as one line on standard error.
-pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
+pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
     let matches = parsing::matches();
     let arguments =
         <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -127,22 +127,22 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         // log's disk is full.
         .log_internal_errors(false)
         .finish()
-        .with(log_files::ToLogFiles)
+        .with(log_files::LogFileLayer)
         .with(crate::instance::events::EventLayer)
         .init();
-    program::heed_mapping_limits();
+    program::apply_mapping_limits();
     let is_member = matches!(
         arguments.command,
         Command::Start(_) | Command::Node(_) | Command::Writer(_) | Command::Reader(_)
     );
-    signals::accept_hangups(hangups, is_member);
+    signals::unblock_sighup(hangups, is_member);
     progress::set_display(output::progress_bar);
     let (subject, is_status) =
-        (parsing::Subject::of(&matches), matches!(arguments.command, Command::Status(_)));
-    let prepared = subject.as_ref().map_or(Ok(()), parsing::Subject::prepare);
+        (parsing::CommandTarget::from_matches(&matches), matches!(arguments.command, Command::Status(_)));
+    let prepared = subject.as_ref().map_or(Ok(()), parsing::CommandTarget::prepare);
     prepared.and_then(|()| dispatch(arguments.command)).unwrap_or_else(|error| {
         let text = subject.map_or_else(|| error.to_string(), |subject| subject.explain(&error));
-        eprintln!("redoubt: {}", escaping::lines(&text));
+        eprintln!("redoubt: {}", escaping::escape_multiline(&text));
         match (arguments.detailed_exit_codes, is_status) {
             (true, _) => ExitCode::from(error.class() as u8),
             (_, true) => ExitCode::from(status::EXIT_UNKNOWN),
@@ -154,9 +154,9 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
 fn dispatch(command: Command) -> Result<ExitCode> {
     let done = match command {
         Command::Start(arguments) => start::run(arguments),
-        Command::Stop(arguments) => signalling::stop(arguments),
+        Command::Stop(arguments) => stop_reload::stop(arguments),
         Command::Status(arguments) => return status::run(&arguments),
-        Command::Reload(arguments) => signalling::reload(arguments),
+        Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Backup(arguments) => backups::run(backups::Arguments::Create(arguments)),
         Command::Node(arguments) => start::node(arguments),
         Command::Writer(arguments) => start::writer(arguments),

@@ -2,37 +2,37 @@
 //! work together.
 
 mod addresses;
-pub(crate) mod archive_view;
+pub(crate) mod archive_visibility;
+mod cache_warming;
 mod feed;
 mod instance;
 mod link;
 pub(crate) mod manifests;
-mod orders;
+pub(crate) mod progress_wait;
 mod replay;
 pub(crate) mod restart;
 mod router;
+mod router_client;
 pub(crate) mod scaling;
 pub(crate) mod standby;
 mod state;
 mod stream;
 mod volume;
-pub(crate) mod waiting;
-mod waking;
-mod warming;
-pub(crate) mod writing;
+mod wakeup;
+pub(crate) mod writer_services;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
 pub(crate) use router::handover::Handover;
 pub(crate) use router::{BoundRouter, RouterHandle};
-pub(crate) use waking::Awake;
+pub(crate) use wakeup::AwakeGuard;
 
 use crate::backup::archiving;
 use crate::datadir::joining::Machine;
-use crate::datadir::owner;
-use crate::datadir::requests::{self, Call};
+use crate::datadir::requests::{self, RequestConnection};
+use crate::datadir::supervisor_socket;
 use crate::error::{Error, Result};
 use crate::instance::reports::WriterStatus;
-use link::{Link, Order, Request};
+use link::{Link, Request, RouterMessage};
 use redoubt_session::cluster::{Member, Role};
 use router::remote::Command;
 use serde::de::DeserializeOwned;
@@ -51,10 +51,10 @@ pub(crate) const PROTOCOL_VERSION: u32 = 3;
 
 /// The router's error message when a switchover has started but has not finished in time. The wording is the same in
 /// all releases.
-pub(crate) const SWITCHOVER_IS_SLOW: &str = "no writer within redoubt.failover_wait_s";
+pub(crate) const SWITCHOVER_TIMEOUT_MESSAGE: &str = "no writer within redoubt.failover_wait_s";
 
 /// The timeout for the writer to report its status.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A router's view of its cluster: the instances and the writer's status.
 #[derive(Default, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub(crate) struct Overview {
 
 impl Overview {
     /// Fetches the overview. `dir` may be any member's data directory.
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
+    pub(crate) fn fetch(dir: &Path) -> Result<Self> {
         Command::Overview.run(dir)
     }
 
@@ -75,10 +75,10 @@ impl Overview {
         Ok(serde_json::from_value(Command::Overview.forward(machine)?)?)
     }
 
-    fn here(dir: &Path) -> Result<Self> {
+    fn fetch_local(dir: &Path) -> Result<Self> {
         let instances = members(dir)?;
         let writer = dial(dir, None, "writer/control").and_then(|stream| {
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(STATUS_TIMEOUT))?;
             Ok(serde_json::from_reader(BufReader::new(stream))?)
         });
         Ok(Self { writer: writer.ok(), instances })
@@ -97,40 +97,41 @@ pub(crate) enum Recipient {
 
 impl Recipient {
     /// Sends a request to this recipient and returns its response. `dir` may be any member's data directory.
-    pub(crate) fn ask<A: DeserializeOwned>(
+    pub(crate) fn request<A: DeserializeOwned>(
         self,
         dir: &Path,
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
-        let _awake = (!matches!(self, Self::Owner(_))).then(|| Awake::keep(dir, limit)).transpose()?;
+        let _awake =
+            (!matches!(self, Self::Owner(_))).then(|| AwakeGuard::acquire(dir, limit)).transpose()?;
         Command::Request { to: self, request: serde_json::to_value(request)?, limit }.run(dir)
     }
 
-    fn connect(self, dir: &Path) -> Result<Call> {
+    fn connect(self, dir: &Path) -> Result<RequestConnection> {
         let (instance, socket, name) = match self {
             Self::Archiver => (None, archiving::SOCKET, "server with archive_mode=on"),
             Self::Checker => (None, crate::instance::checks::SOCKET, "server of this release"),
-            Self::Owner(instance) => (instance, owner::SOCKET, "server"),
+            Self::Owner(instance) => (instance, supervisor_socket::SOCKET, "server"),
         };
         let call = dial_other_machine(dir, instance, socket).and_then(|stream| {
-            let Some(stream) = stream else { return Call::to(dir, socket) };
+            let Some(stream) = stream else { return RequestConnection::open(dir, socket) };
             let dir = dir.to_owned();
             // The router rejects the connection once the other machine has stopped responding.
             let reconnect =
                 move || dial(&dir, instance, socket).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
-            Ok(Call::with_reconnect(stream, reconnect))
+            Ok(RequestConnection::with_reconnect(stream, reconnect))
         });
-        call.map_err(|error| Error::not_connected(name, dir, error))
+        call.map_err(|error| Error::connect_failed(name, dir, error))
     }
 }
 
 /// Returns the instances known to a directory's own router. Returns `None` if there is no router, and an error if it
 /// hangs.
 pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
-    match Link::ask(directory, &Request::Status) {
-        Ok((_, Order::Members(members))) => Ok(Some(members)),
-        Err(error @ Error::NoAnswer(_)) => Err(error),
+    match Link::request(directory, &Request::Status) {
+        Ok((_, RouterMessage::Members(members))) => Ok(Some(members)),
+        Err(error @ Error::NoResponse(_)) => Err(error),
         _ => Ok(None),
     }
 }
@@ -141,7 +142,7 @@ pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
     Recipient::Checker
         .connect(directory)
-        .and_then(|call| call.ask(&request, Some(PATIENCE)))
+        .and_then(|call| call.request(&request, Some(STATUS_TIMEOUT)))
         .unwrap_or_default()
 }
 
@@ -158,13 +159,15 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
     Command::Failover { to }.run(directory)
 }
 
-fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
+fn failover_via_local_router(directory: &Path, to: Option<u16>) -> Result<Member> {
     // Check first that the router responds. A hung router would execute the request whenever it resumed.
     members(directory)?;
-    let warmed = warming::ask(directory, to).ok();
-    match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
-        Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
-        Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name()).into()),
+    let warmed = cache_warming::warm_reader(directory, to).ok();
+    match Link::request(directory, &Request::Failover { to: to.or(warmed) })?.1 {
+        RouterMessage::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
+        RouterMessage::Promoted(writer) => {
+            Err(format!("{} has become the writer instead", writer.name()).into())
+        }
         _ => Err("the router gave an unexpected answer".into()),
     }
 }
@@ -191,8 +194,8 @@ fn dial_other_machine(
     // A router of release 0.2.0 does not recognise `Dial`. It closes the link, or responds only to this `Status`
     // request.
     match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
-        Ok((Order::Dialed { is_local: false }, _)) => Ok(Some(ours)),
-        Ok((Order::Refused(reason), _)) => Err(io::Error::other(reason)),
+        Ok((RouterMessage::Dialed { is_local: false }, _)) => Ok(Some(ours)),
+        Ok((RouterMessage::Refused(reason), _)) => Err(io::Error::other(reason)),
         Err(error) if requests::is_timeout(&error) => Err(error),
         _ => Ok(None),
     }

@@ -1,6 +1,6 @@
 //! The binary's single error type. Its text is the message that the user sees.
 
-use redoubt_archive::{ArchiveError, Position};
+use redoubt_archive::{ArchiveError, PgLsn};
 use redoubt_client::{MetadataError, OpenError};
 use redoubt_error::PgError;
 use redoubt_page::Lsn;
@@ -16,25 +16,25 @@ pub(crate) enum Error {
     /// An option, a file or the state of the cluster does not allow the request. The reason is meant for a person, not
     /// for code.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The process that would handle the request is not running or is unreachable. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
     /// The process is running, but a request to it has timed out.
     #[error("{0} does not answer; its process hangs or is suspended")]
-    NoAnswer(&'static str),
-    #[error("{}", not_running(name, directory, source))]
+    NoResponse(&'static str),
+    #[error("{}", not_running_message(name, directory, source))]
     NotRunning { name: &'static str, directory: PathBuf, source: io::Error },
     #[error("directory \"{}\" holds no cluster", .0.display())]
     NoCluster(PathBuf),
     #[error("directory \"{}\" is in use by another server", .0.display())]
     InUse(PathBuf),
     #[error("{member} is running already{}", .pid.map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
-    Running { member: String, pid: Option<u32> },
+    AlreadyRunning { member: String, pid: Option<u32> },
     #[error("{member} is running already at {address}; this directory or that one is a copy")]
-    Duplicate { member: String, address: std::net::SocketAddr },
+    DuplicateMember { member: String, address: std::net::SocketAddr },
     #[error("{0} was removed from the cluster; join with a new directory")]
-    Removed(String),
+    MemberRemoved(String),
     #[error("the token has expired; redoubt cluster token prints a new one")]
     TokenExpired,
     #[error("the token was revoked; redoubt cluster token prints a new one")]
@@ -48,25 +48,25 @@ pub(crate) enum Error {
     )]
     WrongMasterKey(String),
     #[error("--advertise: \"{0}\" resolves to no address at which others reach this machine")]
-    Unresolved(String),
+    UnresolvedHost(String),
     #[error("a failover is under way")]
     FailoverUnderWay,
     #[error("there is no reader to fail over to")]
     NoReader,
     #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
-    OtherFormats { installed: String, running: String },
+    IncompatibleFormats { installed: String, running: String },
     /// A standby may be missing commits of its primary, for the wrapped reason.
     #[error("{0}; --allow-data-loss promotes with what has arrived")]
     MayLoseData(Box<Error>),
     /// The volume has pages from two points in time. It was last consistent at `origin`.
-    #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", Position(*origin))]
+    #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", PgLsn(*origin))]
     BacktrackUnfinished { origin: Lsn, source: Box<Error> },
     #[error("archive \"{0}\" is damaged")]
     ArchiveDamaged(String),
     #[error("the check has found damage")]
     DataDamaged,
     #[error(transparent)]
-    Answered(#[from] Failure),
+    Remote(#[from] RemoteError),
     #[error("could not start threads: {0}")]
     Threads(io::Error),
     /// An error with a description of what was being done. See [`Context`].
@@ -105,7 +105,7 @@ pub(crate) enum Error {
 /// The category of an error, which indicates how to react to it. The numbers are the exit codes of
 /// `--detailed-exit-codes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Class {
+pub(crate) enum ErrorClass {
     Unavailable = 10,
     NoCluster = 11,
     InUse = 12,
@@ -120,31 +120,31 @@ pub(crate) enum Class {
 /// An error in the serialisable form that is sent between processes.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[serde(untagged)]
-pub(crate) enum Failure {
+pub(crate) enum RemoteError {
     #[error("{message}")]
-    Classified { class: Class, message: String },
+    Classified { class: ErrorClass, message: String },
     /// An unclassified error. Release 0.2.0 sends all errors in this form.
     #[error("{0}")]
     Other(String),
 }
 
 impl Error {
-    pub(crate) fn stopped(directory: &Path) -> Self {
+    pub(crate) fn no_server_running(directory: &Path) -> Self {
         Self::Unavailable(format!("no server is running in \"{}\"", directory.display()))
     }
 
     /// Returns the error for a request to `process` that failed after connecting, or timed out.
-    pub(crate) fn unanswered(process: &'static str, error: &io::Error) -> Self {
+    pub(crate) fn request_failed(process: &'static str, error: &io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer(process),
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoResponse(process),
             _ => Self::Unavailable(format!("{process} did not answer: {error}")),
         }
     }
 
     /// Returns the error for a failure to connect to the socket of `name`.
-    pub(crate) fn not_connected(name: &'static str, directory: &Path, source: io::Error) -> Self {
+    pub(crate) fn connect_failed(name: &'static str, directory: &Path, source: io::Error) -> Self {
         match source.kind() {
-            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer("the server"),
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoResponse("the server"),
             _ => Self::NotRunning { name, directory: directory.into(), source },
         }
     }
@@ -157,45 +157,45 @@ impl Error {
         }
     }
 
-    pub(crate) fn class(&self) -> Class {
+    pub(crate) fn class(&self) -> ErrorClass {
         match self.cause() {
-            Self::Answered(Failure::Classified { class, .. }) => *class,
+            Self::Remote(RemoteError::Classified { class, .. }) => *class,
             Self::Unavailable(_)
             | Self::FailoverUnderWay
-            | Self::NoAnswer(_)
+            | Self::NoResponse(_)
             | Self::NotRunning { .. }
             | Self::NoReader
-            | Self::Unresolved(_)
+            | Self::UnresolvedHost(_)
             | Self::Archive(ArchiveError::Store { .. })
             | Self::Metadata(MetadataError::Failed(_))
-            | Self::Open(OpenError::Unavailable(_)) => Class::Unavailable,
+            | Self::Open(OpenError::Unavailable(_)) => ErrorClass::Unavailable,
             Self::BacktrackUnfinished { source, .. } => source.class(),
-            Self::NoCluster(_) => Class::NoCluster,
+            Self::NoCluster(_) => ErrorClass::NoCluster,
             Self::InUse(_)
-            | Self::Duplicate { .. }
-            | Self::Running { .. }
-            | Self::Lock(redoubt_io::LockError::Held { .. }) => Class::InUse,
-            Self::Removed(_)
+            | Self::DuplicateMember { .. }
+            | Self::AlreadyRunning { .. }
+            | Self::Lock(redoubt_io::LockError::Held { .. }) => ErrorClass::InUse,
+            Self::MemberRemoved(_)
             | Self::TokenExpired
             | Self::TokenRevoked
             | Self::OtherCluster(_)
             | Self::UnexpectedMasterKey
-            | Self::WrongMasterKey(_) => Class::NotAdmitted,
-            Self::OtherFormats { .. } => Class::NeedsStop,
-            Self::MayLoseData(_) => Class::MayLoseData,
+            | Self::WrongMasterKey(_) => ErrorClass::NotAdmitted,
+            Self::IncompatibleFormats { .. } => ErrorClass::NeedsStop,
+            Self::MayLoseData(_) => ErrorClass::MayLoseData,
             Self::ArchiveDamaged(_)
             | Self::DataDamaged
-            | Self::Archive(ArchiveError::Damaged { .. } | ArchiveError::Unsound(_))
-            | Self::Metadata(MetadataError::Damaged(_)) => Class::Damaged,
-            _ => Class::Other,
+            | Self::Archive(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))
+            | Self::Metadata(MetadataError::Damaged(_)) => ErrorClass::Damaged,
+            _ => ErrorClass::Other,
         }
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for RemoteError {
     fn from(error: Error) -> Self {
         match (error.class(), error.to_string()) {
-            (Class::Other, message) => Self::Other(message),
+            (ErrorClass::Other, message) => Self::Other(message),
             (class, message) => Self::Classified { class, message },
         }
     }
@@ -204,13 +204,13 @@ impl From<Error> for Failure {
 /// Parsers report their errors as strings.
 impl From<String> for Error {
     fn from(reason: String) -> Self {
-        Self::Refused(reason)
+        Self::Rejected(reason)
     }
 }
 
 impl From<&str> for Error {
     fn from(reason: &str) -> Self {
-        Self::Refused(reason.into())
+        Self::Rejected(reason.into())
     }
 }
 
@@ -226,7 +226,7 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
 }
 
 /// Formats the message for a failed connection. A missing or stale socket only means that its process is not running.
-fn not_running(name: &str, directory: &Path, source: &io::Error) -> String {
+fn not_running_message(name: &str, directory: &Path, source: &io::Error) -> String {
     let directory = directory.display();
     match source.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {

@@ -1,32 +1,32 @@
 //! Migrates a live PostgreSQL database into a cluster, as a client of both servers (`src/import/README.md`).
 
+mod catch_up;
 mod check;
+mod collation;
 pub(crate) mod connection;
 mod cutover;
 mod database;
+mod dry_run;
 mod dump;
+mod equivalence;
 mod jobs;
 mod journal;
 mod large_objects;
-mod order;
 mod padding;
 mod rds;
 mod reference_systems;
-mod rehearsal;
 mod replication;
 mod report;
+mod reverse_replication;
 mod roles;
 mod schema;
 mod settings;
-mod spelling;
-mod stuck;
+mod stub_functions;
 mod tables;
-mod unbuilt;
-mod unused;
-mod way_back;
+mod unused_extensions;
 
 pub(crate) use check::{Finding, check};
-pub(crate) use way_back::go_back;
+pub(crate) use reverse_replication::switch_back;
 
 use crate::error::{Context, Error, Result};
 use connection::Connection;
@@ -44,11 +44,11 @@ pub(crate) struct Options {
     /// The connection with which the target's subscription reaches the source.
     pub subscription: ConnectionInfo,
     /// The connection with which the source reaches the target, for reverse replication.
-    pub way_back: ConnectionInfo,
-    pub keeps_way_back: bool,
+    pub reverse_connection: ConnectionInfo,
+    pub with_reverse_replication: bool,
     /// Whether the servers' roles are swapped, so that `source` is the cluster.
     pub is_reversed: bool,
-    pub recopies: bool,
+    pub recopy: bool,
     pub jobs: usize,
     pub exclude: Vec<String>,
     pub assume: Vec<String>,
@@ -60,8 +60,8 @@ impl Options {
         Options {
             source: self.target.clone(),
             target: self.source.clone(),
-            subscription: self.way_back.clone(),
-            way_back: self.subscription.clone(),
+            subscription: self.reverse_connection.clone(),
+            reverse_connection: self.subscription.clone(),
             is_reversed: !self.is_reversed,
             exclude: Vec::new(),
             assume: Vec::new(),
@@ -71,15 +71,15 @@ impl Options {
     }
 
     /// Returns the names by which the user knows `source` and `target`.
-    fn sides(&self) -> [&'static str; 2] {
+    fn side_names(&self) -> [&'static str; 2] {
         if self.is_reversed { ["target", "source"] } else { ["source", "target"] }
     }
 }
 
 /// What `--abort` has aborted.
-pub(crate) enum GivenUp {
+pub(crate) enum AbortedOperation {
     Import,
-    WayBack,
+    ReverseReplication,
 }
 
 /// One run of the import command. No other run can work on the same target database at the same time.
@@ -104,9 +104,9 @@ pub(crate) fn follow(options: &Options) -> Result<()> {
 }
 
 /// Finishes an import with the cutover.
-pub(crate) fn cut_over(options: &Options) -> Result<cutover::Verified> {
-    if options.keeps_way_back
-        && let Some(verified) = add_way_back(options)?
+pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary> {
+    if options.with_reverse_replication
+        && let Some(verified) = add_reverse_replication(options)?
     {
         return Ok(verified);
     }
@@ -118,31 +118,31 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::Verified> {
         import.cut_over(&schema, &tables)?
     };
     let mut report = import.report(&schema)?;
-    if options.keeps_way_back {
-        report.lines.extend(import.open_way_back(&schema)?);
+    if options.with_reverse_replication {
+        report.lines.extend(import.start_reverse_replication(&schema)?);
     }
     // An event trigger that logs the cleanup would change rows that have already been compared.
-    import.source.silence_triggers()?;
+    import.source.disable_event_triggers()?;
     import.clean_up(&schema.pending(&import.journal, Stage::EventTrigger..))?;
     Ok(compared.summary(report))
 }
 
 /// Sets up reverse replication after a cutover that was done without it. Returns `None` if the cutover has not happened
 /// yet.
-fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
+fn add_reverse_replication(options: &Options) -> Result<Option<cutover::VerificationSummary>> {
     let (mut target, exists) = database::connect(options)?;
     jobs::lock_out_other_runs(&mut target)?;
     let journal = Journal::read(&mut target)?;
     let is_done = exists && journal.phase() == Phase::New && !target.column(check::TARGET_DATA)?.is_empty();
     let mut import = Import::new(options, Connection::source(options)?, target, journal)?;
-    import.rehearse_way_back()?;
+    import.check_reverse_replication()?;
     if !is_done {
         return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
     }
     let schema = Schema::read(options, &mut import.source, &mut import.target, &import.journal)?;
     import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
     let mut report = import.new_report(&schema);
-    report.lines.extend(import.open_way_back(&schema)?);
+    report.lines.extend(import.start_reverse_replication(&schema)?);
     // The cluster may be in use, and the slot lacks the changes made before it was created.
     let compared = import
         .verify_again(&schema)
@@ -151,19 +151,20 @@ fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
 }
 
 /// Removes everything that an import or its reverse replication has set up on both servers.
-pub(crate) fn abort(options: &Options) -> Result<GivenUp> {
+pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
     let (mut source, mut target) = (Connection::source(options)?, Connection::target(options)?);
     jobs::lock_out_other_runs(&mut target)?;
-    let (journal, had_way_back) = (Journal::read(&mut target)?, way_back::give_up(options, &mut target)?);
+    let (journal, had_way_back) =
+        (Journal::read(&mut target)?, reverse_replication::abort(options, &mut target)?);
     if journal.phase() == Phase::New {
         return if had_way_back {
-            Ok(GivenUp::WayBack)
+            Ok(AbortedOperation::ReverseReplication)
         } else {
             Err("no import into this database is under way".into())
         };
     }
     journal.check_source(&replication::identify(options, &mut source)?)?;
-    Import::new(options, source, target, journal)?.clean_up(&[]).map(|()| GivenUp::Import)
+    Import::new(options, source, target, journal)?.clean_up(&[]).map(|()| AbortedOperation::Import)
 }
 
 impl<'a> Import<'a> {
@@ -173,8 +174,8 @@ impl<'a> Import<'a> {
         mut target: Connection,
         journal: Journal,
     ) -> Result<Self> {
-        let settings = Settings::read(options.sides()[0], &options.source)?;
-        let environment = target.transaction(|target| settings.on(target))?;
+        let settings = Settings::read(options.side_names()[0], &options.source)?;
+        let environment = target.transaction(|target| settings.accepted_by(target))?;
         Ok(Import { options, source, target, journal, settings, environment })
     }
 
@@ -184,12 +185,12 @@ impl<'a> Import<'a> {
         let (mut target, exists) = database::connect(options)?;
         jobs::lock_out_other_runs(&mut target)?;
         let mut journal = Journal::read(&mut target)?;
-        refuse_problems(check::prerequisites(options, &mut source, &mut target, &journal, exists)?)?;
+        fail_on_problems(check::prerequisites(options, &mut source, &mut target, &journal, exists)?)?;
         let identity = replication::identify(options, &mut source)?;
         journal.check_source(&identity)?;
         let schema = Schema::read(options, &mut source, &mut target, &journal)?;
         if journal.phase() == Phase::New {
-            refuse_problems(check::contents(&mut source, &mut target, &schema, &journal)?)?;
+            fail_on_problems(check::check_contents(&mut source, &mut target, &schema, &journal)?)?;
             if !exists {
                 database::create(options, &mut source, &mut target)?;
                 target = Connection::target(options)?;
@@ -223,12 +224,12 @@ impl<'a> Import<'a> {
         let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
         self.create(&schema.pending(&self.journal, ..=last_stage))?;
         // A setting may name an object, such as a text search configuration.
-        self.environment = self.target.transaction(|target| self.settings.on(target))?;
+        self.environment = self.target.transaction(|target| self.settings.accepted_by(target))?;
         self.configure_worker(true)?;
         if !is_subscribed {
             self.subscribe(&tables)?;
         }
-        self.copy_due(&tables)?;
+        self.copy_pending(&tables)?;
         if is_following {
             return self.catch_up(schema, &tables).map(|()| tables);
         }
@@ -243,7 +244,7 @@ impl<'a> Import<'a> {
             let created = self.create(&constraints);
             created.and(self.catch_up(schema, &tables))?;
         }
-        self.target.run(&journal::reach(Phase::Following))?;
+        self.target.run(&journal::record_phase(Phase::Following))?;
         self.reread_journal().map(|()| tables)
     }
 
@@ -291,23 +292,23 @@ impl<'a> Import<'a> {
         self.target.run("BEGIN")?;
         self.unsubscribe()?;
         self.configure_worker(false)?;
-        self.target.run(journal::DROP)?;
+        self.target.run(journal::DROP_JOURNAL)?;
         event_triggers.iter().try_for_each(|entry| entry.run(&mut self.target, &self.environment))?;
         self.target.run("COMMIT")
     }
 }
 
 /// Fails if any finding is a problem. Otherwise logs the findings.
-fn refuse_problems(findings: Vec<Finding>) -> Result<()> {
+fn fail_on_problems(findings: Vec<Finding>) -> Result<()> {
     let (problems, notes): (Vec<_>, Vec<_>) = findings.into_iter().partition(Finding::is_problem);
     if !problems.is_empty() {
-        return Err(refusal("the import cannot run", problems));
+        return Err(error_with_list("the import cannot run", problems));
     }
     notes.iter().for_each(|note| tracing::warn!("{note}"));
     Ok(())
 }
 
 /// Returns an error with a reason, followed by a list of items.
-fn refusal(reason: &str, items: impl IntoIterator<Item = impl std::fmt::Display>) -> Error {
-    Error::Refused(items.into_iter().fold(format!("{reason}:"), |text, item| format!("{text}\n  {item}")))
+fn error_with_list(reason: &str, items: impl IntoIterator<Item = impl std::fmt::Display>) -> Error {
+    Error::Rejected(items.into_iter().fold(format!("{reason}:"), |text, item| format!("{text}\n  {item}")))
 }

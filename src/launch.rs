@@ -1,18 +1,18 @@
 //! Starts and supervises members. Only [`start`] decides what `redoubt start` runs.
 
+mod dependencies;
 mod init;
 pub(crate) mod node;
-mod owner;
 mod processes;
-mod reserved;
-mod waiting;
+mod reservation_watch;
+mod supervisor_requests;
 pub(crate) mod writer;
 
 use crate::admin;
 use crate::cluster::{self, standby};
 use crate::datadir::directory::Mode;
-use crate::datadir::joining::{Joining, Part};
-use crate::datadir::options::Start;
+use crate::datadir::joining::{JoinOptions, MemberKind};
+use crate::datadir::options::ServerOptions;
 use crate::datadir::staging;
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::Result;
@@ -20,19 +20,19 @@ use crate::signals;
 use redoubt_quic::MemberName;
 
 /// Runs all members of a directory, or `only` one member of a multi-process cluster, until it is signalled to stop.
-pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
-    init::leave_process_1()?;
+pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<MemberName>) -> Result<()> {
+    init::run_as_init_if_pid_1()?;
     signals::allow_stop_while_starting();
-    staging::refuse_start(&start.directory)?;
-    owner::run(start, |start| {
-        waiting::for_metadata(joining, &start.directory, Part::Instance)?;
-        let directory = DataDirectory::to_start(&start.directory, start.mode)?;
+    staging::check_no_unfinished_attempt(&start.directory)?;
+    supervisor_requests::run(start, |start| {
+        dependencies::wait_for_metadata(joining, &start.directory, MemberKind::Instance)?;
+        let directory = DataDirectory::for_start(&start.directory, start.mode)?;
         match (directory.topology(), only) {
             (Topology::Machine(_), _) if start.mode == Mode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
             (Topology::Machine(_), _) => processes::run(start, true),
-            (topology, _) if start.drain.is_some() && topology.machine().is_none() => {
+            (topology, _) if start.drain_timeout.is_some() && topology.machine().is_none() => {
                 Err("--drain-seconds and REDOUBT_DRAIN_SECONDS need --join".into())
             }
             _ if start.readers == 0 && !start.endpoint.is_empty() => {
@@ -43,7 +43,7 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
             (Topology::Processes, None) => processes::run(start, false),
             (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),
             (Topology::Processes, Some(MemberName::Node(id))) => {
-                let Start { directory, settings, .. } = start.clone();
+                let ServerOptions { directory, settings, .. } = start.clone();
                 node::run(&node::Options { directory, id: Some(id.get()), settings, ..Default::default() })
             }
         }

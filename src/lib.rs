@@ -15,7 +15,7 @@ mod signals;
 
 /// Runs the process's command line. `version` is the version that `--version` prints and that members compare.
 pub fn run(version: &'static str) -> std::process::ExitCode {
-    let hangups = signals::BlockedHangups::new();
+    let hangups = signals::SighupBlockGuard::new();
     program::set_version(version);
     program::raise_open_file_limit();
     redoubt_extensions::register(&[redoubt_postgis::EXTENSION]);

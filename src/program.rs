@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 static VERSION: OnceLock<&str> = OnceLock::new();
 /// The environment variable that is set in a process that has re-executed itself.
-const RESTARTED: &str = "REDOUBT_RESTARTED";
+const RESTARTED_VARIABLE: &str = "REDOUBT_RESTARTED";
 
 pub(crate) fn set_version(version: &'static str) {
     VERSION.set(version).expect("a process runs one command line");
@@ -23,16 +23,16 @@ pub(crate) fn version() -> &'static str {
 }
 
 /// Re-executes this process with the same command line. Returns only on failure.
-pub(crate) fn start_again() -> Result<()> {
-    start_again_reading(Stdio::inherit())
+pub(crate) fn re_exec() -> Result<()> {
+    re_exec_with_stdin(Stdio::inherit())
 }
 
 /// Like [`re_exec`], with a different standard input.
-pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
+pub(crate) fn re_exec_with_stdin(input: Stdio) -> Result<()> {
     let mut next_run = Command::new(binary()?);
-    crate::signals::pass_on(&mut next_run)?;
-    let _blocked = crate::signals::pass_reload_on();
-    let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
+    crate::signals::preserve_stop_across_exec(&mut next_run)?;
+    let _blocked = crate::signals::preserve_reload_across_exec();
+    let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED_VARIABLE, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
 ///
 /// jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads. Both read their options
 /// before `main`, so the process re-executes itself once to change them.
-pub(crate) fn heed_mapping_limits() {
+pub(crate) fn apply_mapping_limits() {
     const OPTIONS: &str = "_RJEM_MALLOC_CONF";
     const UNMAP: &str = "retain:false";
     let (limits, options) = (mapping_limits(), std::env::var(OPTIONS).unwrap_or_default());
@@ -70,12 +70,12 @@ pub(crate) fn heed_mapping_limits() {
 
 /// Returns whether this process was restarted by [`re_exec`].
 pub(crate) fn is_restarted() -> bool {
-    std::env::var_os(RESTARTED).is_some()
+    std::env::var_os(RESTARTED_VARIABLE).is_some()
 }
 
 /// Returns the run ID: a random number that distinguishes this execution of the program from others in the same
 /// process.
-pub(crate) fn run() -> u64 {
+pub(crate) fn run_id() -> u64 {
     static RUN: OnceLock<u64> = OnceLock::new();
     *RUN.get_or_init(|| RandomState::new().hash_one(()))
 }
@@ -98,7 +98,7 @@ pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
 }
 
 /// Quotes an argument for a shell, if it needs quoting.
-pub(crate) fn quoted(argument: &str) -> String {
+pub(crate) fn shell_quote(argument: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !argument.is_empty() && argument.chars().all(plain) {
         return argument.to_owned();
@@ -108,11 +108,11 @@ pub(crate) fn quoted(argument: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::quoted;
+    use super::shell_quote;
 
     #[test]
-    fn lines_can_be_pasted() {
-        let check = |argument: &str, expect: &str| assert_eq!(quoted(argument), expect);
+    fn arguments_are_quoted_for_a_shell() {
+        let check = |argument: &str, expect: &str| assert_eq!(shell_quote(argument), expect);
         check("/data/node-1", "/data/node-1");
         check("work_mem=64MB", "work_mem=64MB");
         check("a b", "'a b'");

@@ -13,12 +13,12 @@ const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
 
 /// Creates a progress display with a label. The result is called with the amount done and the total, and the display
 /// ends when it is dropped.
-pub(crate) type Display = fn(&str) -> Box<dyn FnMut(u64, u64)>;
+pub(crate) type DisplayFactory = fn(&str) -> Box<dyn FnMut(u64, u64)>;
 
-static DISPLAY: OnceLock<Display> = OnceLock::new();
+static DISPLAY: OnceLock<DisplayFactory> = OnceLock::new();
 
 /// Sets how progress is displayed. Only the first call has an effect.
-pub(crate) fn set_display(display: Display) {
+pub(crate) fn set_display(display: DisplayFactory) {
     DISPLAY.get_or_init(|| display);
 }
 

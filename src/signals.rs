@@ -44,23 +44,23 @@ static IS_STARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
 });
 
 /// A guard that blocks SIGHUP in this thread, and in the programs that it starts, until it is dropped.
-pub(crate) struct BlockedHangups(());
+pub(crate) struct SighupBlockGuard(());
 
-impl BlockedHangups {
+impl SighupBlockGuard {
     pub(crate) fn new() -> Self {
         SigSet::from(nix_signal::SIGHUP).thread_block().expect("the mask is valid");
         Self(())
     }
 }
 
-impl Drop for BlockedHangups {
+impl Drop for SighupBlockGuard {
     fn drop(&mut self) {
         SigSet::from(nix_signal::SIGHUP).thread_unblock().expect("the mask is valid");
     }
 }
 
 /// Unblocks SIGHUP. From now on it makes a member reload, and terminates any other command.
-pub(crate) fn accept_hangups(blocked: BlockedHangups, is_member: bool) {
+pub(crate) fn unblock_sighup(blocked: SighupBlockGuard, is_member: bool) {
     if is_member {
         LazyLock::force(&IS_RELOAD_DUE);
     }
@@ -68,9 +68,9 @@ pub(crate) fn accept_hangups(blocked: BlockedHangups, is_member: bool) {
 }
 
 /// Called before a re-exec: leaves a pending reload, or one requested in the meantime, to the new program.
-pub(crate) fn pass_reload_on() -> BlockedHangups {
-    let blocked = BlockedHangups::new();
-    if take_reload() {
+pub(crate) fn preserve_reload_across_exec() -> SighupBlockGuard {
+    let blocked = SighupBlockGuard::new();
+    if take_reload_request() {
         request_reload();
     }
     blocked
@@ -83,7 +83,7 @@ pub(crate) fn request_reload() {
 }
 
 /// Returns whether a reload has been requested since the last call.
-pub(crate) fn take_reload() -> bool {
+pub(crate) fn take_reload_request() -> bool {
     IS_RELOAD_DUE.swap(false, Ordering::SeqCst)
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn on_reload(mut reload: impl FnMut()) {
         }
     };
     loop {
-        if take_reload() {
+        if take_reload_request() {
             reload();
         }
         if hangups.recv().await.is_none() {
@@ -116,16 +116,16 @@ pub(crate) fn allow_stop_while_starting() {
 
 /// The environment variable with the PID of a process that was signalled to stop before it re-executed itself. Its
 /// children inherit the variable, and the PID shows that it does not apply to them.
-const STOPPING_PID: &str = "REDOUBT_STOPPING_PID";
+const STOPPING_PID_VARIABLE: &str = "REDOUBT_STOPPING_PID";
 
 /// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then
 /// stops cleanly. From this call until the new program has installed its handlers, those signals kill the process.
-pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
+pub(crate) fn preserve_stop_across_exec(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
     }
     if is_signalled() {
-        next_run.env(STOPPING_PID, process::id().to_string());
+        next_run.env(STOPPING_PID_VARIABLE, process::id().to_string());
     }
     Ok(())
 }
@@ -152,15 +152,15 @@ pub(crate) fn stop() {
 
 /// Completes on SIGINT or SIGTERM. With `owned`, it also completes when standard input, which the supervisor holds
 /// open, is closed.
-pub(crate) async fn told_to_stop(owned: bool) {
+pub(crate) async fn wait_for_stop_signal(owned: bool) {
     let orphaned =
-        async move { if owned { standard_input_ends().await } else { std::future::pending().await } };
+        async move { if owned { wait_for_stdin_closed().await } else { std::future::pending().await } };
     let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
     match (interrupt, terminate) {
         (Ok(mut interrupt), Ok(mut terminate)) => {
             LazyLock::force(&IS_SIGNALLED);
             IS_STARTING.store(false, Ordering::SeqCst);
-            if std::env::var(STOPPING_PID) == Ok(process::id().to_string()) {
+            if std::env::var(STOPPING_PID_VARIABLE) == Ok(process::id().to_string()) {
                 return;
             }
             tokio::select! {
@@ -177,7 +177,7 @@ pub(crate) async fn told_to_stop(owned: bool) {
 }
 
 /// Calls `then` on a separate thread when standard input is closed.
-pub(crate) fn when_orphaned(then: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+pub(crate) fn on_stdin_closed(then: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
     let mut input = std::fs::File::from(standard_input()?);
     let watch = move || {
         let mut bytes = [0; 64];
@@ -187,10 +187,10 @@ pub(crate) fn when_orphaned(then: impl FnOnce() + Send + 'static) -> std::io::Re
     std::thread::Builder::new().name("redoubt-owner".into()).spawn(watch).map(drop)
 }
 
-async fn standard_input_ends() {
+async fn wait_for_stdin_closed() {
     let (ended, wait) = oneshot::channel();
     // A failed send is harmless: the receiver is gone only when the process is exiting anyway.
-    match when_orphaned(move || _ = ended.send(())) {
+    match on_stdin_closed(move || _ = ended.send(())) {
         Ok(_) => {
             let _ = wait.await;
         }
@@ -201,7 +201,7 @@ async fn standard_input_ends() {
 /// Blocks until the process is signalled to stop.
 pub(crate) fn wait(owned: bool) {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(told_to_stop(owned)),
+        Ok(runtime) => runtime.block_on(wait_for_stop_signal(owned)),
         Err(error) => tracing::error!(%error, "signals cannot be received; stopping"),
     }
 }
@@ -211,5 +211,5 @@ pub(crate) fn watch_for_stop() -> std::io::Result<std::thread::JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new()
         .name("redoubt-signals".into())
-        .spawn(move || runtime.block_on(told_to_stop(false)))
+        .spawn(move || runtime.block_on(wait_for_stop_signal(false)))
 }

@@ -9,7 +9,7 @@ use redoubt_access::{
 use redoubt_buffer::{RelNode, kinds};
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};
 use redoubt_page::{Op, PageId, PatchTarget};
-use redoubt_txn::{Backend, CommandId, Isolation, LockWait, Stamps, ViewCache, Xid};
+use redoubt_txn::{Backend, CommandId, Isolation, LockWait, MvccHeader, VisibilityCache, Xid};
 use std::sync::Arc;
 
 const TABLE: TableId = TableId { database: 5, relation: 16_384 };
@@ -50,7 +50,7 @@ fn row(id: i64, amount: i64) -> Vec<u8> {
 }
 
 /// Inserts and commits one row, and returns its TID.
-fn inserted(table: &Table) -> Tid {
+fn insert_committed_row(table: &Table) -> Tid {
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let tid = table.heap.insert(&txn, &mut row(1, 0), InsertOptions::default()).expect("inserted");
     txn.commit().expect("committed");
@@ -85,7 +85,7 @@ fn key(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
 
-fn place(number: u64) -> Tid {
+fn tid_for(number: u64) -> Tid {
     Tid::new((number / 100) as u32, (number % 100) as u16 + 1)
 }
 
@@ -93,13 +93,13 @@ fn index() -> (Arc<Engine>, Arc<BTree>) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     let tree = engine.create_btree(RelNode(30_000), Xid::INVALID).expect("an index");
     for number in 0..ENTRIES {
-        tree.insert(&key(number * 2), place(number), b"").expect("inserted");
+        tree.insert(&key(number * 2), tid_for(number), b"").expect("inserted");
     }
     (engine, tree)
 }
 
 /// Returns the next number of a pseudo-random sequence that is the same in every run.
-fn next(number: &mut u64) -> u64 {
+fn next_random(number: &mut u64) -> u64 {
     *number = (*number * 48_271) % 0x7fff_ffff;
     *number
 }
@@ -109,7 +109,7 @@ fn btree_search(bencher: Bencher<'_, '_>) {
     let (_engine, tree) = index();
     let mut number = 1;
     bencher.bench_local(|| {
-        let wanted = key(next(&mut number) % ENTRIES * 2);
+        let wanted = key(next_random(&mut number) % ENTRIES * 2);
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(&wanted));
         scan.next(Direction::Forward).expect("read").expect("the key is there").tid
     });
@@ -122,8 +122,8 @@ fn btree_insert(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| {
         count += 1;
         // The key falls between two existing keys. The TIDs differ, so that no entry is inserted twice.
-        let between = key(next(&mut number) % ENTRIES * 2 + 1);
-        tree.insert(&between, place(ENTRIES + count), b"").expect("inserted");
+        let between = key(next_random(&mut number) % ENTRIES * 2 + 1);
+        tree.insert(&between, tid_for(ENTRIES + count), b"").expect("inserted");
     });
 }
 
@@ -131,7 +131,7 @@ fn btree_insert(bencher: Bencher<'_, '_>) {
 #[divan::bench(sample_count = 50, sample_size = 200)]
 fn heap_update(bencher: Bencher<'_, '_>) {
     let table = table();
-    let mut tid = inserted(&table);
+    let mut tid = insert_committed_row(&table);
     let options =
         UpdateOptions { key_changed: false, indexed_changed: false, insert: InsertOptions::default() };
     let mut bytes = row(1, 1);
@@ -148,7 +148,7 @@ fn heap_update(bencher: Bencher<'_, '_>) {
 #[divan::bench]
 fn heap_fetch(bencher: Bencher<'_, '_>) {
     let table = table();
-    let tid = inserted(&table);
+    let tid = insert_committed_row(&table);
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let snapshot = txn.statement_snapshot().expect("a snapshot");
     let mut buffer = FetchBuf::default();
@@ -164,7 +164,8 @@ fn visibility(bencher: Bencher<'_, '_>) {
     maker.commit().expect("committed");
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let snapshot = txn.statement_snapshot().expect("a snapshot");
-    let stamps = Stamps { xmin, xmax: Xid::INVALID, command: CommandId::FIRST.into() };
-    bencher
-        .bench_local(|| snapshot.sees(divan::black_box(&stamps), &mut ViewCache::default()).expect("known"));
+    let stamps = MvccHeader { xmin, xmax: Xid::INVALID, command: CommandId::FIRST.into() };
+    bencher.bench_local(|| {
+        snapshot.is_visible(divan::black_box(&stamps), &mut VisibilityCache::default()).expect("known")
+    });
 }

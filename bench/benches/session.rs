@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, PlainEnv, Settings as Formats, types};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
 use redoubt_session::{Client, CopyData, Durability, Format, Instance, OutputColumn, Session, SessionStart};
-use redoubt_wire::{Drain, Output, Receive};
+use redoubt_wire::{CopyDataSource, Output, ResponseSink};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ fn main() {
 }
 
 /// A `Durability` for which every LSN is durable immediately, because the volume is in memory.
-struct AtOnce;
+struct InstantDurability;
 
-impl Durability for AtOnce {
+impl Durability for InstantDurability {
     fn vdl(&self) -> Lsn {
         Lsn::MAX
     }
@@ -31,30 +31,30 @@ impl Durability for AtOnce {
 }
 
 /// A client that discards all output.
-struct Nobody;
+struct NullClient;
 
-impl Drain for Nobody {
+impl ResponseSink for NullClient {
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         buffer.clear();
         Ok(())
     }
 }
 
-impl Receive for Nobody {
+impl CopyDataSource for NullClient {
     fn receive(&mut self, _data: &mut Vec<u8>, _: Option<std::time::Duration>) -> PgResult<CopyData> {
         Ok(CopyData::Done)
     }
 }
 
 /// Starts a session on a database that has a table of 1,000 accounts.
-fn session(client: &mut Output<Nobody, Nobody>) -> (Arc<Instance>, Session) {
+fn session(client: &mut Output<NullClient, NullClient>) -> (Arc<Instance>, Session) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     redoubt_catalog::bootstrap(&engine).expect("catalogs");
     let mut settings = Settings::default();
     settings
         .set_base("autovacuum", "off", redoubt_session::settings::Source::CommandLine)
         .expect("a known setting");
-    let instance = Instance::new(engine, Catalog::new(), settings, Box::new(AtOnce));
+    let instance = Instance::new(engine, Catalog::new(), settings, Box::new(InstantDurability));
     let parameters = ["user", "database"].map(|name| (name.to_string(), "postgres".to_string())).to_vec();
     let start = SessionStart { parameters, ..SessionStart::default() };
     let mut session = Session::start(&instance, start).expect("a session");
@@ -69,26 +69,26 @@ fn session(client: &mut Output<Nobody, Nobody>) -> (Arc<Instance>, Session) {
 }
 
 /// Runs a statement that must succeed.
-fn run(session: &mut Session, client: &mut Output<Nobody, Nobody>, statement: &str) {
+fn run(session: &mut Session, client: &mut Output<NullClient, NullClient>, statement: &str) {
     session.simple_query(statement, client).expect("the session goes on");
-    take_answer(client, |answer| {
+    consume_output(client, |answer| {
         assert!(answer[0] != b'E', "{statement}: {}", String::from_utf8_lossy(answer));
     });
 }
 
 /// Passes the output to `inspect`, then empties the buffer for reuse, as sending it to a client would.
-fn take_answer(client: &Output<Nobody, Nobody>, look: impl FnOnce(&[u8])) {
+fn consume_output(client: &Output<NullClient, NullClient>, inspect: impl FnOnce(&[u8])) {
     let (mut buffer, drain) = client.take(1).expect("an answer");
-    look(&buffer);
+    inspect(&buffer);
     buffer.clear();
-    client.written(buffer, drain);
+    client.finish_write(buffer, drain);
 }
 
 /// Measures a point query in the simple protocol whose plan is cached: normalisation, extraction of the literal,
 /// execution and output.
 #[divan::bench]
 fn statement_cache_hit(bencher: Bencher<'_, '_>) {
-    let mut client = Output::new(Nobody, Nobody);
+    let mut client = Output::new(NullClient, NullClient);
     let (_instance, mut session) = session(&mut client);
     let statements: Vec<String> =
         (1..=1000).map(|aid| format!("SELECT abalance FROM accounts WHERE aid = {aid};")).collect();
@@ -102,7 +102,7 @@ fn statement_cache_hit(bencher: Bencher<'_, '_>) {
 /// Measures the same point query when it is planned every time, to show what the statement cache saves.
 #[divan::bench]
 fn statement_cache_miss(bencher: Bencher<'_, '_>) {
-    let mut client = Output::new(Nobody, Nobody);
+    let mut client = Output::new(NullClient, NullClient);
     let (_instance, mut session) = session(&mut client);
     let mut at = 0u64;
     bencher.bench_local(|| {
@@ -140,9 +140,9 @@ fn data_row_encode(bencher: Bencher<'_, '_>) {
     ];
     let values = [Datum::Int4(123_456), Datum::Int4(1), Datum::Int4(-4711), Datum::text(" ".repeat(84))];
     let env = PlainEnv::new(Formats::default(), 0);
-    let mut client = Output::new(Nobody, Nobody);
+    let mut client = Output::new(NullClient, NullClient);
     bencher.bench_local(|| {
         client.data_row(&columns, &values, &env).expect("encoded");
-        take_answer(&client, |_| ());
+        consume_output(&client, |_| ());
     });
 }

@@ -7,9 +7,9 @@ use redoubt_page::{
     RecordRef, VolumeEpoch, apply, decode_record, encode_record,
 };
 use redoubt_protocol::{
-    Address, AppendAck, GroupStart, History, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, Member, Membership,
-    Message, NewRecord, NodeId, RequestId, SegmentId, Status, VolumeGeometry, WriterCore, WriterEvent,
-    WriterStart, Zone,
+    Address, AppendAck, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, Member, Membership, Message,
+    NewRecord, NodeId, RequestId, SegmentId, Status, TruncationHistory, VolumeGeometry, WriterCore,
+    WriterEvent, WriterStart, Zone,
 };
 use std::sync::Arc;
 
@@ -96,7 +96,7 @@ fn writer() -> WriterCore {
     let mut core = WriterCore::open(WriterStart {
         volume_epoch: EPOCH,
         geometry: VolumeGeometry::new(1 << 20).expect("a geometry"),
-        history: Arc::new(History::new(EPOCH)),
+        history: Arc::new(TruncationHistory::new(EPOCH)),
         vdl: Lsn::ZERO,
         read_floor: Lsn::ZERO,
         groups: vec![GroupStart { membership: Arc::new(membership), tail: Lsn::ZERO }],
@@ -106,7 +106,7 @@ fn writer() -> WriterCore {
     });
     for segment in 1..=6 {
         core.on_connected(address(segment));
-        assert!(matches!(core.poll_send(address(segment)), Some(Message::AskStatus(_))));
+        assert!(matches!(core.poll_send(address(segment)), Some(Message::StatusRequest(_))));
         core.on_message(&Message::Status(Status {
             from: address(segment),
             request: RequestId::new(1),

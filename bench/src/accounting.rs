@@ -8,7 +8,7 @@ const TICKS_PER_SECOND: u64 = 100;
 
 /// The total resource usage of a server's processes, including children that have exited and been reaped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Used {
+pub struct ResourceUsage {
     /// CPU time, user plus system.
     pub cpu_us: u64,
     /// Bytes written to the storage device.
@@ -39,11 +39,11 @@ fn all_stats() -> HashMap<u32, Stat> {
 }
 
 /// Returns the IDs of a process and all its descendants.
-pub fn tree(root: u32) -> Vec<u32> {
-    tree_in(&all_stats(), root)
+pub fn process_tree(root: u32) -> Vec<u32> {
+    process_tree_in(&all_stats(), root)
 }
 
-fn tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
+fn process_tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
     let mut all = vec![root];
     let mut next = 0;
     while next < all.len() {
@@ -55,10 +55,10 @@ fn tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
 }
 
 /// Returns the resource usage of the processes in `roots` and their descendants.
-pub fn used(roots: &[u32]) -> Used {
+pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
     let stats = all_stats();
-    let mut used = Used::default();
-    for pid in roots.iter().flat_map(|root| tree_in(&stats, *root)) {
+    let mut used = ResourceUsage::default();
+    for pid in roots.iter().flat_map(|root| process_tree_in(&stats, *root)) {
         let ticks = stats.get(&pid).map_or(0, |stat| stat.ticks);
         used.cpu_us += ticks * 1_000_000 / TICKS_PER_SECOND;
         let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
@@ -72,7 +72,7 @@ pub fn used(roots: &[u32]) -> Used {
 pub fn memory_kb(roots: &[u32]) -> u64 {
     let stats = all_stats();
     let (mut own, mut shared) = (0, 0);
-    for pid in roots.iter().flat_map(|root| tree_in(&stats, *root)) {
+    for pid in roots.iter().flat_map(|root| process_tree_in(&stats, *root)) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         own += field(&status, "RssAnon:").unwrap_or(0);
         shared = shared.max(field(&status, "RssShmem:").unwrap_or(0));
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stat_lines() {
+    fn parses_stat_lines() {
         let check = |line: &str, expect: Option<(u32, u64)>| {
             assert_eq!(parse_stat(line).map(|stat| (stat.parent, stat.ticks)), expect, "{line}");
         };
@@ -108,10 +108,10 @@ mod tests {
     }
 
     #[test]
-    fn trees_and_fields() {
+    fn finds_process_trees_and_parses_fields() {
         let stat = |parent| Stat { parent, ticks: 0 };
         let stats = HashMap::from([(2, stat(1)), (3, stat(2)), (4, stat(2)), (5, stat(4)), (6, stat(1))]);
-        let mut found = tree_in(&stats, 2);
+        let mut found = process_tree_in(&stats, 2);
         found.sort_unstable();
         assert_eq!(found, [2, 3, 4, 5]);
         assert_eq!(field("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));

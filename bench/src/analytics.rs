@@ -9,17 +9,17 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The statement timeout for each query, in seconds.
-const LIMIT_SECONDS: u32 = 300;
+const TIMEOUT_SECONDS: u32 = 300;
 /// The end of the error message for a query that is forced onto DataFusion but not supported there. A forced query does
 /// not fall back to the row executor.
-const REFUSAL: &str = " in DataFusion is not supported yet";
+const UNSUPPORTED_SUFFIX: &str = " in DataFusion is not supported yet";
 /// The number of times each query is run on each peer.
 const ROUNDS: u32 = 3;
 /// The number of rounds in the passes over readers. It is higher because one core may be slower than another for
 /// seconds at a time.
 const READER_ROUNDS: u32 = 7;
 /// The names of the passes that divide each query among readers.
-const READERS: [&str; 3] = ["one reader", "two readers", "three readers"];
+const READER_PASSES: [&str; 3] = ["one reader", "two readers", "three readers"];
 
 type Generator = dyn Fn(&Path) -> std::io::Result<()>;
 
@@ -38,7 +38,7 @@ pub struct Workload {
     /// The queries to time.
     pub queries: Vec<Query>,
     /// A pgbench script that runs 500 times per second during the last pass. It must not change any query result.
-    pub writes: String,
+    pub write_script: String,
     /// Whether the data is so large that the multi-process peers are skipped, because loading them would take most of
     /// the time.
     pub is_large: bool,
@@ -55,7 +55,7 @@ pub struct Query {
 
 /// The outcome of running one query on one peer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
-pub struct Answered {
+pub struct QueryOutcome {
     /// The peer's name.
     pub peer: String,
     /// The forced value of `redoubt.executor`, or another label that distinguishes the pass.
@@ -86,9 +86,9 @@ pub fn run(
     let Some(first) = all.first() else { return Ok(()) };
     let has_postgres = first.name == PeerName::PgSingle;
     if !has_postgres {
-        results.note_skipped("comparing answers with pg-single's, which does not take part")?;
+        results.record_skipped("comparing answers with pg-single's, which does not take part")?;
     }
-    if results.has_answers(&workload.name, &all) {
+    if results.has_query_outcomes(&workload.name, &all) {
         return Ok(());
     }
     let dir = first.home.with_file_name("analytics");
@@ -96,91 +96,99 @@ pub fn run(
     std::fs::create_dir_all(&dir).and_then(|()| (workload.generate)(&dir)).map_err(explain)?;
     all.iter().try_for_each(|peer| load(suite, peer, workload, &dir))?;
     let home = first.home.with_file_name("readers");
-    let mut passes = Passes { suite, workload, answers: HashMap::new(), all: Vec::new() };
+    let mut passes = PassRunner { suite, workload, expected_rows: HashMap::new(), outcomes: Vec::new() };
     for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
-        passes.pass(peer, None, ROUNDS);
+        passes.run_pass(peer, None, ROUNDS);
         if peer.name.is_redoubt() {
             for executor in ["row", "datafusion"].into_iter().filter(|_| has_postgres) {
-                passes.pass(peer, Some(executor), 1);
+                passes.run_pass(peer, Some(executor), 1);
             }
             peer.kill_and_start()?;
             peer.wait_until_ready(suite)?;
-            passes.pass(peer, Some("restarted"), 1);
-            passes.beside_writes(peer, &workload.writes, &dir)?;
+            passes.run_pass(peer, Some("restarted"), 1);
+            passes.run_pass_with_writes(peer, &workload.write_script, &dir)?;
         } else {
-            passes.pass(peer, Some(NO_WORKERS), 1);
+            passes.run_pass(peer, Some(NO_WORKERS), 1);
         }
     }
     if with_readers {
-        passes.over_readers(&home, &dir)?;
+        passes.run_reader_passes(&home, &dir)?;
     }
     for (seconds, query) in crate::duckdb::measure(&dir, workload, ROUNDS)?.into_iter().zip(1..) {
-        passes.all.push(Answered { peer: "duckdb".into(), query, seconds, ..Answered::default() });
+        passes.outcomes.push(QueryOutcome {
+            peer: "duckdb".into(),
+            query,
+            seconds,
+            ..QueryOutcome::default()
+        });
     }
     std::fs::remove_dir_all(&dir).map_err(explain)?;
-    results.note_answers(&workload.name, passes.all)
+    results.record_query_outcomes(&workload.name, passes.outcomes)
 }
 
 /// The name of PostgreSQL's pass without parallel workers. It is comparable to the row executor, which uses one core.
 pub const NO_WORKERS: &str = "no workers";
 
 /// Runs passes over all queries of a workload and collects their outcomes.
-struct Passes<'a> {
+struct PassRunner<'a> {
     suite: &'a Suite,
     workload: &'a Workload,
     /// The first result of each query, which later results are compared with.
-    answers: HashMap<u32, Vec<String>>,
-    all: Vec<Answered>,
+    expected_rows: HashMap<u32, Vec<String>>,
+    outcomes: Vec<QueryOutcome>,
 }
 
-impl Passes<'_> {
-    fn pass(&mut self, peer: &Peer, kind: Option<&str>, rounds: u32) {
-        self.passes_in_turns(peer, &[kind], rounds);
+impl PassRunner<'_> {
+    fn run_pass(&mut self, peer: &Peer, kind: Option<&str>, rounds: u32) {
+        self.run_passes_interleaved(peer, &[kind], rounds);
     }
 
     /// Runs several kinds of pass, alternating between them for each query so that all see the same machine conditions.
-    fn passes_in_turns(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
+    fn run_passes_interleaved(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
         let names: Vec<_> = kinds.iter().flatten().copied().collect();
         eprintln!("{}: {} {}", self.workload.name, peer.name, names.join(", "));
         for query in 1..=self.workload.queries.len() as u32 {
-            let new = |kind: &Option<&str>| Answered {
+            let new = |kind: &Option<&str>| QueryOutcome {
                 peer: peer.name.to_string(),
                 executor: kind.map(Into::into),
                 query,
-                ..Answered::default()
+                ..QueryOutcome::default()
             };
             let mut all: Vec<_> = kinds.iter().map(new).collect();
             for _ in 0..rounds {
                 for answered in all.iter_mut().filter(|one| one.trouble.is_none() && one.refused.is_none()) {
-                    let Err(error) = self.ask(peer, answered) else { continue };
+                    let Err(error) = self.run_query(peer, answered) else { continue };
                     let reason =
                         error.lines().find_map(|line| Some(&line[line.find("ERROR:")?..])).unwrap_or(&error);
-                    let noted =
-                        if reason.contains(REFUSAL) { &mut answered.refused } else { &mut answered.trouble };
+                    let noted = if reason.contains(UNSUPPORTED_SUFFIX) {
+                        &mut answered.refused
+                    } else {
+                        &mut answered.trouble
+                    };
                     *noted = Some(reason.into());
                 }
             }
-            self.all.append(&mut all);
+            self.outcomes.append(&mut all);
         }
     }
 
     /// Runs the reader passes on a separate cluster, with each reader pinned to its own core if there are enough cores.
-    fn over_readers(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
-        let settings = [format!("--readers={}", READERS.len()), "redoubt.metrics_address=".into()];
+    fn run_reader_passes(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
+        let settings = [format!("--readers={}", READER_PASSES.len()), "redoubt.metrics_address=".into()];
         let peer = Peer::start(PeerName::Processes, self.suite, home, &settings)?;
         load(self.suite, &peer, self.workload, dir)?;
         peer.sql(self.suite, "SET synchronous_commit = remote_apply; CREATE TABLE loaded ()")?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        for at in 0..READERS.len() {
+        for at in 0..READER_PASSES.len() {
             let pid = members::pid(&home.join("data"), &format!("instance-{}", at + 2));
             output_of(Command::new("taskset").args(["-apc", &(at % cores).to_string(), &pid]))?;
         }
-        self.passes_in_turns(&peer, &READERS.map(Some), READER_ROUNDS);
+        self.run_passes_interleaved(&peer, &READER_PASSES.map(Some), READER_ROUNDS);
         drop(peer);
         std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
     }
 
-    fn beside_writes(&mut self, peer: &Peer, script: &str, dir: &Path) -> Result<(), String> {
+    fn run_pass_with_writes(&mut self, peer: &Peer, script: &str, dir: &Path) -> Result<(), String> {
         std::fs::write(dir.join("writes.sql"), script).map_err(|error| error.to_string())?;
         let mut pgbench = self.suite.program("pgbench");
         pgbench.args([
@@ -199,7 +207,7 @@ impl Passes<'_> {
             .stdout(Stdio::null())
             .spawn()
             .map_err(|error| format!("pgbench: {error}"))?;
-        self.pass(peer, Some("writes"), ROUNDS);
+        self.run_pass(peer, Some("writes"), ROUNDS);
         if let Ok(Some(status)) = writer.try_wait() {
             return Err(format!("pgbench has ended early: {status}"));
         }
@@ -207,34 +215,34 @@ impl Passes<'_> {
     }
 
     /// Runs a query once, records the time that psql reports, and checks the result.
-    fn ask(&mut self, peer: &Peer, answered: &mut Answered) -> Result<(), String> {
-        let mut settings = format!("SET statement_timeout = '{LIMIT_SECONDS}s'; ");
-        if let Some(executor @ ("row" | "datafusion")) = answered.executor.as_deref() {
+    fn run_query(&mut self, peer: &Peer, outcome: &mut QueryOutcome) -> Result<(), String> {
+        let mut settings = format!("SET statement_timeout = '{TIMEOUT_SECONDS}s'; ");
+        if let Some(executor @ ("row" | "datafusion")) = outcome.executor.as_deref() {
             settings.push_str(&format!("SET redoubt.executor = '{executor}'"));
         }
-        if answered.executor.as_deref() == Some(NO_WORKERS) {
+        if outcome.executor.as_deref() == Some(NO_WORKERS) {
             settings.push_str("SET max_parallel_workers_per_gather = 0");
         }
-        let readers = READERS.iter().position(|kind| answered.executor.as_deref() == Some(kind));
+        let readers = READER_PASSES.iter().position(|kind| outcome.executor.as_deref() == Some(kind));
         settings.extend(readers.map(|at| format!("SET redoubt.max_readers_per_query = {}", at + 1)));
         let (mut psql, Query { text, check }) =
-            (self.suite.program("psql"), &self.workload.queries[answered.query as usize - 1]);
+            (self.suite.program("psql"), &self.workload.queries[outcome.query as usize - 1]);
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", &settings, "-c", "\\timing", "-c", text])
-            .args(peer.address())
+            .args(peer.psql_arguments())
             // Connect directly to the first reader.
             .args(readers.map(|_| format!("-p{}", peer.port() + 3)));
         let mut rows: Vec<String> = output_of(&mut psql)?.lines().map(str::to_string).collect();
         let time_ms: Option<f64> = rows.pop().and_then(|line| line.split(' ').nth(1)?.parse().ok());
-        answered.seconds.push(time_ms.ok_or("psql has told no time")? / 1000.0);
+        outcome.seconds.push(time_ms.ok_or("psql has told no time")? / 1000.0);
         if let Some(check) = check {
-            if answered.seconds.len() > 1 || answered.executor.is_some() {
+            if outcome.seconds.len() > 1 || outcome.executor.is_some() {
                 return Ok(());
             }
             rows = vec![rows.len().to_string(), peer.sql(self.suite, check)?];
         }
         // Rows that tie under ORDER BY may come in any order.
         rows.sort_unstable();
-        let expected = self.answers.entry(answered.query).or_insert_with(|| rows.clone());
+        let expected = self.expected_rows.entry(outcome.query).or_insert_with(|| rows.clone());
         if *expected == rows { Ok(()) } else { Err("another answer than the first peer's".into()) }
     }
 }
@@ -245,7 +253,7 @@ fn load(suite: &Suite, peer: &Peer, workload: &Workload, dir: &Path) -> Result<(
         let (mut psql, copy) =
             (suite.program("psql"), format!("\\copy {table} FROM {table}.csv (FORMAT csv)"));
         let time = output_of(
-            psql.args(["-Xq", "-c", "\\timing", "-c", &copy]).args(peer.address()).current_dir(dir),
+            psql.args(["-Xq", "-c", "\\timing", "-c", &copy]).args(peer.psql_arguments()).current_dir(dir),
         )?;
         eprintln!("{}: {} has loaded {table}. {time}", workload.name, peer.name);
     }

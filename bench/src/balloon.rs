@@ -6,13 +6,13 @@ use sysinfo::System;
 const PIECE_BYTES: usize = 16 << 20;
 
 /// Keeps memory allocated until it is dropped.
-pub struct Balloon {
+pub struct MemoryBalloon {
     _pieces: Vec<Vec<u8>>,
 }
 
-impl Balloon {
+impl MemoryBalloon {
     /// Allocates all available memory except `left_bytes`, which remains for processes started afterwards.
-    pub fn leaving(left_bytes: u64) -> Result<Balloon, String> {
+    pub fn allocate_all_but(left_bytes: u64) -> Result<MemoryBalloon, String> {
         let mut system = System::new().map_err(|error| format!("the machine's memory: {error:?}"))?;
         system.refresh_memory();
         if system.total_swap() > 0 {
@@ -26,6 +26,6 @@ impl Balloon {
             .ok_or_else(|| format!("this scale needs {} MB of memory", left_bytes / 1_000_000))?;
         // Fill with ones, because zeroed pages would not be backed by physical memory.
         let pieces = (0..surplus_bytes as usize / PIECE_BYTES).map(|_| vec![1; PIECE_BYTES]);
-        Ok(Balloon { _pieces: std::hint::black_box(pieces.collect()) })
+        Ok(MemoryBalloon { _pieces: std::hint::black_box(pieces.collect()) })
     }
 }

@@ -4,10 +4,10 @@
 use std::fmt;
 
 /// The number of idle sessions in the cells that have idle sessions.
-const IDLE: u32 = 2000;
+const IDLE_SESSIONS: u32 = 2000;
 
 /// The names of sysbench's OLTP scripts.
-const SYSBENCH: [&str; 9] = [
+const SYSBENCH_LOADS: [&str; 9] = [
     "oltp_point_select",
     "oltp_read_only",
     "oltp_read_write",
@@ -20,14 +20,14 @@ const SYSBENCH: [&str; 9] = [
 ];
 
 /// The loads in `bench/loads`.
-pub const SCRIPTED: [&str; 3] = ["tpcc", "queue", "hot-row"];
+pub const SCRIPTED_LOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
 
 /// A client count that is run only on Redoubt, because that many PostgreSQL backends would not fit in a small machine's
 /// memory.
-pub const CROWD: u32 = 5000;
+pub const HIGH_CLIENT_COUNT: u32 = 5000;
 
 /// The cells of `--only headline`, over which the geometric mean is taken.
-pub const HEADLINE: [Cell; 8] = [
+pub const HEADLINE_CELLS: [Cell; 8] = [
     Cell::prepared(Load::Tpcb, 1),
     Cell::prepared(Load::Tpcb, 8),
     Cell::prepared(Load::Tpcb, 64),
@@ -40,13 +40,13 @@ pub const HEADLINE: [Cell; 8] = [
 
 /// The cells of `--only contended`. TPC-B with 64 clients is the baseline for the cell with `HIGH_CLIENT_COUNT`
 /// clients.
-const CONTENDED: [Cell; 6] = [
+const CONTENDED_CELLS: [Cell; 6] = [
     Cell::prepared(Load::Scripted("tpcc"), 8),
     Cell::prepared(Load::Scripted("queue"), 8),
     Cell::prepared(Load::Scripted("hot-row"), 8),
     Cell::prepared(Load::Scripted("hot-row"), 64),
     Cell::prepared(Load::Tpcb, 64),
-    Cell::prepared(Load::Tpcb, CROWD),
+    Cell::prepared(Load::Tpcb, HIGH_CLIENT_COUNT),
 ];
 
 /// A workload: built into pgbench, provided by sysbench, or defined in `bench/loads`.
@@ -146,7 +146,7 @@ pub struct Plan {
     /// Seconds of load before each kill -9.
     pub kill_after_seconds: Vec<u32>,
     /// The number of clients in the load that runs when a server is killed.
-    pub clients_of_kill: u32,
+    pub kill_test_clients: u32,
     quick: bool,
 }
 
@@ -165,7 +165,7 @@ impl Plan {
             rounds: rounds.unwrap_or(default_rounds),
             scale: scale.unwrap_or(default_scale),
             kill_after_seconds: kill_after_seconds.to_vec(),
-            clients_of_kill: 8,
+            kill_test_clients: 8,
             quick,
         }
     }
@@ -194,16 +194,16 @@ impl Plan {
         }
         if !self.quick {
             for load in [Load::Tpcb, Load::Select] {
-                cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: IDLE });
+                cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: IDLE_SESSIONS });
             }
         }
-        let scripts: &[&'static str] = if self.quick { &["oltp_read_write"] } else { &SYSBENCH };
+        let scripts: &[&'static str] = if self.quick { &["oltp_read_write"] } else { &SYSBENCH_LOADS };
         for script in scripts {
             // sysbench's driver prepares each statement once.
             let load = Load::Sysbench(script);
             cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: 0 });
         }
-        for cell in HEADLINE.into_iter().chain(CONTENDED) {
+        for cell in HEADLINE_CELLS.into_iter().chain(CONTENDED_CELLS) {
             if !self.quick && !cells.contains(&cell) {
                 cells.push(cell);
             }
@@ -212,8 +212,8 @@ impl Plan {
             let name = format!("{cell}/");
             words.is_empty()
                 || words.iter().any(|word| match word.as_str() {
-                    "headline" => HEADLINE.contains(cell),
-                    "contended" => CONTENDED.contains(cell),
+                    "headline" => HEADLINE_CELLS.contains(cell),
+                    "contended" => CONTENDED_CELLS.contains(cell),
                     _ => name.contains(&format!("{word}/")),
                 })
         };
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_by_name() {
+    fn selects_cells_by_name() {
         let check = |quick: bool, only: &[&str], expect: &str| {
             let only: Vec<String> = only.iter().map(|word| word.to_string()).collect();
             let plan = Plan::new(quick, None, None, None, &[]);

@@ -1,22 +1,22 @@
 //! Draws SVG bar charts. Each cell has one bar per peer, with a line from the minimum to the maximum over all rounds.
 
-use crate::figures::Spread;
 use crate::peer::PeerName;
 use crate::results::Results;
+use crate::statistics::Spread;
 use std::fmt::Write;
 
 const LABELS_WIDTH: f64 = 230.0;
 const BARS_WIDTH: f64 = 620.0;
-const RIGHT: f64 = 130.0;
-const TOP: f64 = 86.0;
-const BAR: f64 = 13.0;
+const RIGHT_MARGIN: f64 = 130.0;
+const TOP_MARGIN: f64 = 86.0;
+const BAR_HEIGHT: f64 = 13.0;
 const GAP: f64 = 14.0;
 
 /// A chart's name and its SVG text.
-type Drawn = (&'static str, String);
+type NamedChart = (&'static str, String);
 
 /// Draws all charts of a run.
-pub fn all(results: &Results) -> Vec<Drawn> {
+pub fn draw_all(results: &Results) -> Vec<NamedChart> {
     let tps = |cell: &str, peer| results.ratio(cell, peer, PeerName::PgSingle, |m| m.tps);
     let cpu = |cell: &str, peer| results.spread(cell, peer, |m| m.cpu_us_per_transaction);
     let log = |cell: &str, peer| results.spread(cell, peer, |m| m.log_bytes_per_transaction);
@@ -58,16 +58,16 @@ fn draw(
         .filter(|(_, bars)| !bars.is_empty())
         .collect();
     let bars = rows.iter().flat_map(|(_, bars)| bars);
-    let most = bars.clone().map(|(_, spread)| spread.greatest).fold(f64::MIN_POSITIVE, f64::max);
-    let height = TOP + bars.count() as f64 * BAR + rows.len() as f64 * GAP + 20.0;
-    let width = LABELS_WIDTH + BARS_WIDTH + RIGHT;
+    let most = bars.clone().map(|(_, spread)| spread.max).fold(f64::MIN_POSITIVE, f64::max);
+    let height = TOP_MARGIN + bars.count() as f64 * BAR_HEIGHT + rows.len() as f64 * GAP + 20.0;
+    let width = LABELS_WIDTH + BARS_WIDTH + RIGHT_MARGIN;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
          font-family=\"Helvetica, Arial, sans-serif\">\n<rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
     );
     let (commit, version) = results.versions();
-    text(&mut out, 20.0, 32.0, 18.0, "start", title);
-    text(
+    draw_text(&mut out, 20.0, 32.0, 18.0, "start", title);
+    draw_text(
         &mut out,
         20.0,
         52.0,
@@ -75,14 +75,14 @@ fn draw(
         "start",
         &format!("commit {commit}, PostgreSQL {version}; median of the rounds, line from least to greatest"),
     );
-    legend(&mut out);
-    let mut y = TOP;
+    draw_legend(&mut out);
+    let mut y = TOP_MARGIN;
     for (cell, bars) in &rows {
-        let middle = y + bars.len() as f64 * BAR / 2.0 + 4.0;
-        text(&mut out, LABELS_WIDTH - 10.0, middle, 12.0, "end", cell);
+        let middle = y + bars.len() as f64 * BAR_HEIGHT / 2.0 + 4.0;
+        draw_text(&mut out, LABELS_WIDTH - 10.0, middle, 12.0, "end", cell);
         for (peer, spread) in bars {
-            bar(&mut out, y, *peer, spread, most, &format!("{:.digits$} {unit}", spread.median));
-            y += BAR;
+            draw_bar(&mut out, y, *peer, spread, most, &format!("{:.digits$} {unit}", spread.median));
+            y += BAR_HEIGHT;
         }
         y += GAP;
     }
@@ -90,33 +90,33 @@ fn draw(
     out
 }
 
-fn legend(out: &mut String) {
+fn draw_legend(out: &mut String) {
     let mut x = LABELS_WIDTH;
     for peer in PeerName::ALL {
         // Writing to a String cannot fail, here and below.
         let _written =
             writeln!(out, "<rect x=\"{x}\" y=\"62\" width=\"10\" height=\"10\" fill=\"{}\"/>", colour(peer));
-        text(out, x + 15.0, 71.0, 11.0, "start", peer.as_str());
+        draw_text(out, x + 15.0, 71.0, 11.0, "start", peer.as_str());
         x += 150.0;
     }
 }
 
-fn bar(out: &mut String, y: f64, peer: PeerName, spread: &Spread, most: f64, label: &str) {
+fn draw_bar(out: &mut String, y: f64, peer: PeerName, spread: &Spread, most: f64, label: &str) {
     let at = |value: f64| LABELS_WIDTH + BARS_WIDTH * value / most;
-    let (width, middle) = (at(spread.median) - LABELS_WIDTH, y + BAR / 2.0 - 1.0);
+    let (width, middle) = (at(spread.median) - LABELS_WIDTH, y + BAR_HEIGHT / 2.0 - 1.0);
     let _written = writeln!(
         out,
         "<rect x=\"{LABELS_WIDTH}\" y=\"{y}\" width=\"{width:.1}\" height=\"{}\" fill=\"{}\"/>\
          <line x1=\"{:.1}\" x2=\"{:.1}\" y1=\"{middle}\" y2=\"{middle}\" stroke=\"#1f2933\"/>",
-        BAR - 2.0,
+        BAR_HEIGHT - 2.0,
         colour(peer),
-        at(spread.least),
-        at(spread.greatest),
+        at(spread.min),
+        at(spread.max),
     );
-    text(out, at(spread.greatest) + 6.0, y + BAR - 3.0, 10.0, "start", label);
+    draw_text(out, at(spread.max) + 6.0, y + BAR_HEIGHT - 3.0, 10.0, "start", label);
 }
 
-fn text(out: &mut String, x: f64, y: f64, size: f64, anchor: &str, content: &str) {
+fn draw_text(out: &mut String, x: f64, y: f64, size: f64, anchor: &str, content: &str) {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     let _written = writeln!(
         out,

@@ -29,7 +29,7 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
         indexes: String::new(),
         generate: Box::new(move |dir| generate(&dir.join("hits.csv"), &columns)),
         queries: read("queries.sql")?.lines().map(query).collect(),
-        writes: WRITES.into(),
+        write_script: WRITES.into(),
         is_large: true,
     })
 }

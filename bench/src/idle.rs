@@ -14,15 +14,17 @@ const PROTOCOL: i32 = 196_608;
 /// the limit on open files (`ulimit -n`).
 pub fn open(port: u16, count: u32) -> Result<Vec<TcpStream>, String> {
     (0..count)
-        .map(|number| session(port).map_err(|error| format!("idle session {number} of {count}: {error}")))
+        .map(|number| {
+            open_session(port).map_err(|error| format!("idle session {number} of {count}: {error}"))
+        })
         .collect()
 }
 
-fn session(port: u16) -> Result<TcpStream, String> {
+fn open_session(port: u16) -> Result<TcpStream, String> {
     let explain = |error: std::io::Error| error.to_string();
     let mut stream = TcpStream::connect(("127.0.0.1", port)).map_err(explain)?;
     stream.set_read_timeout(Some(Duration::from_secs(60))).map_err(explain)?;
-    stream.write_all(&startup()).map_err(explain)?;
+    stream.write_all(&startup_message()).map_err(explain)?;
     loop {
         let mut head = [0; 5];
         stream.read_exact(&mut head).map_err(explain)?;
@@ -38,7 +40,7 @@ fn session(port: u16) -> Result<TcpStream, String> {
 }
 
 /// Returns the startup message for user `postgres` and database `postgres`.
-fn startup() -> Vec<u8> {
+fn startup_message() -> Vec<u8> {
     let mut body = PROTOCOL.to_be_bytes().to_vec();
     body.extend_from_slice(b"user\0postgres\0database\0postgres\0\0");
     let mut message = (body.len() as u32 + 4).to_be_bytes().to_vec();
@@ -51,8 +53,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn startup_counts_itself() {
-        let message = startup();
+    fn startup_message_length_includes_itself() {
+        let message = startup_message();
         let length = u32::from_be_bytes([message[0], message[1], message[2], message[3]]);
         assert_eq!(length as usize, message.len());
         assert!(message.ends_with(b"\0\0"));

@@ -12,17 +12,17 @@ use std::path::Path;
 
 const METHODS: [&str; 2] = ["io_uring", "portable"];
 const CELL: Cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle: 0 };
-const TURN_SECONDS: u32 = 5;
+const ROUND_SECONDS: u32 = 5;
 
 /// The throughput of one kind of peer under each I/O method.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct IoMethods {
+pub struct IoMethodComparison {
     peer: String,
     /// Transactions per second in each round, in the order of `METHODS`.
     tps: Vec<[f64; 2]>,
 }
 
-impl fmt::Display for IoMethods {
+impl fmt::Display for IoMethodComparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let turns = self.tps.len();
         let [uring, portable] =
@@ -40,17 +40,18 @@ pub fn measure(
     home: &Path,
     scale: u32,
     seconds: u32,
-) -> Result<IoMethods, String> {
+) -> Result<IoMethodComparison, String> {
     let start = |method: &str| {
         let peer = Peer::start(name, suite, &home.join(method), &[format!("redoubt.io_method={method}")])?;
         pgbench::load(suite, &peer, scale).map(|_| peer)
     };
     let peers = [start(METHODS[0])?, start(METHODS[1])?];
-    let take = |peer, seconds| Measurement::without_failures(suite, peer, &CELL, seconds).map(|one| one.tps);
+    let take =
+        |peer, seconds| Measurement::run_without_failures(suite, peer, &CELL, seconds).map(|one| one.tps);
     peers.iter().try_for_each(|peer| take(peer, seconds / 2).map(drop))?;
-    let turn = |_| Ok([take(&peers[0], TURN_SECONDS)?, take(&peers[1], TURN_SECONDS)?]);
-    let tps = (0..seconds.div_ceil(TURN_SECONDS).max(1)).map(turn).collect::<Result<_, String>>()?;
+    let turn = |_| Ok([take(&peers[0], ROUND_SECONDS)?, take(&peers[1], ROUND_SECONDS)?]);
+    let tps = (0..seconds.div_ceil(ROUND_SECONDS).max(1)).map(turn).collect::<Result<_, String>>()?;
     drop(peers);
     std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
-    Ok(IoMethods { peer: name.to_string(), tps })
+    Ok(IoMethodComparison { peer: name.to_string(), tps })
 }

@@ -11,7 +11,6 @@ mod cell;
 mod chart;
 mod clickbench;
 mod duckdb;
-mod figures;
 mod idle;
 mod io_methods;
 mod measurement;
@@ -26,20 +25,21 @@ mod report;
 mod results;
 mod scenarios;
 mod scripted;
+mod statistics;
 mod sustained;
 mod sysbench;
 mod tpcds;
 mod tpch;
 mod tpch_queries;
 
-use cell::{CROWD, Cell, Load, Plan, SCRIPTED};
+use cell::{Cell, HIGH_CLIENT_COUNT, Load, Plan, SCRIPTED_LOADS};
 use clap::Parser;
 use measurement::Measurement;
 use peer::{Peer, PeerName};
 use redoubt_conformance::Suite;
 use redoubt_conformance::members::is_running;
 use results::Results;
-use scenarios::{SCENARIOS, Scenario, Size};
+use scenarios::{SCENARIOS, Scenario, ScenarioSize};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -122,7 +122,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         arguments.scale,
         &arguments.kill_after_seconds,
     );
-    let names: Vec<PeerName> = PeerName::chosen(&arguments.only);
+    let names: Vec<PeerName> = PeerName::selected_by(&arguments.only);
     let mut cells: Vec<Cell> = plan.cells(&arguments.only);
     let workloads = arguments.tpch.iter().map(|scale_factor| tpch::workload(*scale_factor));
     let workloads: Vec<_> = workloads
@@ -137,25 +137,29 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let suite = Suite::fetch()?;
     let mut results = Results::open(&arguments.results, &plan, &suite.version, arguments.fresh)?;
     let sysbench = fetch_sysbench(&suite, &mut cells, &mut results)?;
-    let home = Home::new()?;
-    let suite = postgres::reachable(suite, &home.0)?;
+    let home = ScratchHome::new()?;
+    let suite = postgres::make_accessible(suite, &home.0)?;
     if let Some(seconds) = arguments.sustained {
-        let course =
-            sustained::Course { suite: &suite, home: &home.0.join("alone"), scale: plan.scale, seconds };
-        measure_alone(&course, &names, &mut results)?;
+        let course = sustained::SustainedBenchmark {
+            suite: &suite,
+            home: &home.0.join("alone"),
+            scale: plan.scale,
+            seconds,
+        };
+        measure_sustained(&course, &names, &mut results)?;
     }
     if let Some(seconds) = arguments.io_methods {
         for name in names.iter().filter(|name| name.is_redoubt()) {
             let methods = io_methods::measure(&suite, *name, &home.0.join("methods"), plan.scale, seconds)?;
             println!("{methods}");
-            results.note_io_methods(methods)?;
+            results.record_io_methods(methods)?;
         }
     }
     if let Some(mib) = arguments.repair {
         measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
     }
     for (scenario, size) in scenarios(arguments) {
-        results.note_scenario(scenario.run(&suite, &home.0, size, &names)?)?;
+        results.record_scenario(scenario.run(&suite, &home.0, size, &names)?)?;
     }
     if !has_rounds {
         return Ok(0);
@@ -170,9 +174,10 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
             eprintln!("loading {} at scale {}", peer.name, plan.scale);
         }
         let seconds = pgbench::load(&suite, peer, plan.scale)?;
-        results.note_load(peer, seconds)?;
-        for load in
-            SCRIPTED.into_iter().filter(|load| cells.iter().any(|cell| cell.load == Load::Scripted(load)))
+        results.record_load(peer, seconds)?;
+        for load in SCRIPTED_LOADS
+            .into_iter()
+            .filter(|load| cells.iter().any(|cell| cell.load == Load::Scripted(load)))
         {
             scripted::set_up(&suite, peer, load)?;
         }
@@ -187,16 +192,17 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
     println!("results: {}", results.path().display());
-    Ok(results.failed())
+    Ok(results.failure_count())
 }
 
 /// Returns the scenarios that `--only` names, each with its size.
-fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, Size)> {
+fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, ScenarioSize)> {
     let named =
         SCENARIOS.into_iter().filter(|scenario| arguments.only.iter().any(|word| word == scenario.name));
     named.map(|scenario| {
-        let default = if arguments.quick { Size { seconds: 1, rounds: 1, scale: 1 } } else { scenario.size };
-        let size = Size {
+        let default =
+            if arguments.quick { ScenarioSize { seconds: 1, rounds: 1, scale: 1 } } else { scenario.size };
+        let size = ScenarioSize {
             seconds: arguments.seconds.unwrap_or(default.seconds),
             rounds: arguments.rounds.unwrap_or(default.rounds),
             scale: arguments.scale.unwrap_or(default.scale),
@@ -222,24 +228,24 @@ fn measure_recoveries(
                 continue;
             }
             eprintln!("kill -9 of {} after {seconds} s of load", peer.name);
-            let ready = recovery::measure(suite, peer, *seconds, plan.clients_of_kill)?;
-            results.note_recovery(peer.name, *seconds, ready)?;
+            let ready = recovery::measure(suite, peer, *seconds, plan.kill_test_clients)?;
+            results.record_recovery(peer.name, *seconds, ready)?;
         }
     }
     Ok(())
 }
 
-fn measure_alone(
-    course: &sustained::Course<'_>,
+fn measure_sustained(
+    benchmark: &sustained::SustainedBenchmark<'_>,
     names: &[PeerName],
     results: &mut Results,
 ) -> Result<(), String> {
     for name in names {
-        if results.sustained(course.seconds).iter().all(|done| done.server != name.as_str()) {
-            results.note_sustained(course.seconds, course.run(*name)?)?;
+        if results.sustained(benchmark.seconds).iter().all(|done| done.server != name.as_str()) {
+            results.record_sustained(benchmark.seconds, benchmark.run(*name)?)?;
         }
     }
-    println!("{}", sustained::table(&results.sustained(course.seconds)));
+    println!("{}", sustained::table(&results.sustained(benchmark.seconds)));
     Ok(())
 }
 
@@ -247,7 +253,7 @@ fn measure_repair(suite: &Suite, home: &Path, mib: u32, results: &mut Results) -
     eprintln!("loading {mib} MiB for a repair");
     let repair = repair::measure(suite, home, mib)?;
     println!("{repair}");
-    results.note_repair(repair)?;
+    results.record_repair(repair)?;
     std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
 }
 
@@ -266,7 +272,7 @@ fn fetch_sysbench(
         Err(reason) => {
             eprintln!("SKIPPED: sysbench: {reason}");
             cells.retain(|cell| !is_its(cell));
-            results.note_skipped(&format!("sysbench: {reason}"))?;
+            results.record_skipped(&format!("sysbench: {reason}"))?;
             Ok(None)
         }
     }
@@ -287,15 +293,15 @@ fn measure_cells(
             // Each round starts with a different peer, so that no peer always competes with the leftover background
             // work of the same other peer.
             for peer in peers.iter().cycle().skip(round as usize).take(peers.len()) {
-                let takes_part = cell.clients < CROWD || peer.name.is_redoubt();
-                if takes_part && !results.has(cell, round, peer.name) {
+                let takes_part = cell.clients < HIGH_CLIENT_COUNT || peer.name.is_redoubt();
+                if takes_part && !results.has_round(cell, round, peer.name) {
                     let progress = report::progress(done, total, measured_now, started.elapsed());
                     eprint!("\r\x1b[K{progress}  round {} {cell} {}", round + 1, peer.name);
-                    let measured = Measurement::take(suite, sysbench, peer, cell, plan.seconds)?;
+                    let measured = Measurement::run(suite, sysbench, peer, cell, plan.seconds)?;
                     if let Some(trouble) = &measured.trouble {
                         eprintln!("\r\x1b[K{cell} on {}: {trouble}", peer.name);
                     }
-                    results.note(cell, round, peer.name, measured)?;
+                    results.record_round(cell, round, peer.name, measured)?;
                     measured_now += 1;
                 }
                 done += 1;
@@ -307,18 +313,18 @@ fn measure_cells(
 }
 
 /// The temporary directory for the peers' data. It is removed on drop.
-struct Home(PathBuf);
+struct ScratchHome(PathBuf);
 
-impl Home {
-    fn new() -> Result<Home, String> {
+impl ScratchHome {
+    fn new() -> Result<ScratchHome, String> {
         let path = redoubt_conformance::scratch_dir("bench");
         remove_orphans(&path)?;
-        open_to_all(&path)?;
-        Ok(Home(path))
+        make_world_readable(&path)?;
+        Ok(ScratchHome(path))
     }
 }
 
-impl Drop for Home {
+impl Drop for ScratchHome {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
             eprintln!("bench: {}: {error}", self.0.display());
@@ -345,7 +351,7 @@ fn remove_orphans(own: &Path) -> Result<(), String> {
 }
 
 /// Makes a directory readable by all users, because PostgreSQL may run as a different user than the benchmark.
-fn open_to_all(path: &Path) -> Result<(), String> {
+fn make_world_readable(path: &Path) -> Result<(), String> {
     use std::os::unix::fs::PermissionsExt;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755))
         .map_err(|error| format!("{}: {error}", path.display()))

@@ -1,6 +1,6 @@
 //! Measures one round of one cell on one peer.
 
-use crate::accounting::{Used, loopback_bytes, memory_kb, used};
+use crate::accounting::{ResourceUsage, loopback_bytes, memory_kb, resource_usage};
 use crate::cell::{Cell, Load};
 use crate::idle;
 use crate::peer::Peer;
@@ -13,11 +13,11 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 /// How often memory usage is sampled during a round.
-const LOOK: Duration = Duration::from_millis(500);
+const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The results that the load generator (pgbench or sysbench) reports for a run.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Run {
+pub struct LoadReport {
     /// The number of completed transactions.
     pub transactions: u64,
     /// The number of failed transactions.
@@ -60,13 +60,13 @@ pub struct Measurement {
 
 impl Measurement {
     /// Runs a pgbench cell for at least one second. Returns an error if any transaction fails.
-    pub fn without_failures(
+    pub fn run_without_failures(
         suite: &Suite,
         peer: &Peer,
         cell: &Cell,
         seconds: u32,
     ) -> Result<Measurement, String> {
-        let measured = Measurement::take(suite, None, peer, cell, seconds.max(1))?;
+        let measured = Measurement::run(suite, None, peer, cell, seconds.max(1))?;
         match measured.failed {
             0 => Ok(measured),
             failed => Err(format!(
@@ -79,26 +79,26 @@ impl Measurement {
 
     /// Runs the cell and collects the measurements. If the load fails, the failure is recorded in the measurement
     /// rather than returned as an error.
-    pub fn take(
+    pub fn run(
         suite: &Suite,
         sysbench: Option<&Sysbench>,
         peer: &Peer,
         cell: &Cell,
         seconds: u32,
     ) -> Result<Measurement, String> {
-        let roots = peer.roots();
+        let roots = peer.root_pids();
         let idle = idle::open(peer.port(), cell.idle)?;
         let prepared = match (cell.load, sysbench) {
             (Load::Sysbench(script), Some(sysbench)) => sysbench.prepare(peer, script, cell.clients),
             _ => Ok(()),
         };
         let log_before = peer.log_bytes(suite)?;
-        let before = State::now(peer, &roots);
+        let before = KernelCounters::now(peer, &roots);
         let (stop, stopped) = channel::<()>();
         let watched = roots.clone();
         let watcher = std::thread::spawn(move || {
             let mut peak = memory_kb(&watched);
-            while stopped.recv_timeout(LOOK) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(MEMORY_SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 peak = peak.max(memory_kb(&watched));
             }
             peak
@@ -108,7 +108,7 @@ impl Measurement {
             (Load::Sysbench(_), None) => Err("sysbench is not there".into()),
             _ => pgbench::run(suite, peer, cell, seconds),
         });
-        let after = State::now(peer, &roots);
+        let after = KernelCounters::now(peer, &roots);
         drop(stop);
         let peak_memory_kb = watcher.join().map_err(|_| "the watcher of memory died".to_string())?;
         drop(idle);
@@ -119,7 +119,7 @@ impl Measurement {
         });
         let (run, trouble) = match run {
             Ok(run) => (run, None),
-            Err(trouble) => (Run { failed: 1, ..Run::default() }, Some(trouble)),
+            Err(trouble) => (LoadReport { failed: 1, ..LoadReport::default() }, Some(trouble)),
         };
         let each =
             |after: u64, before: u64| after.saturating_sub(before) as f64 / run.transactions.max(1) as f64;
@@ -128,9 +128,9 @@ impl Measurement {
             failed: run.failed,
             tps: run.tps,
             latency_ms: run.latency_ms,
-            cpu_us_per_transaction: each(after.used.cpu_us, before.used.cpu_us),
+            cpu_us_per_transaction: each(after.usage.cpu_us, before.usage.cpu_us),
             log_bytes_per_transaction: each(log_after, log_before),
-            written_bytes_per_transaction: each(after.used.written_bytes, before.used.written_bytes),
+            written_bytes_per_transaction: each(after.usage.written_bytes, before.usage.written_bytes),
             wire_bytes_per_transaction: each(after.wire_bytes, before.wire_bytes),
             flushes_per_transaction: after
                 .flushes
@@ -143,14 +143,18 @@ impl Measurement {
 }
 
 /// A snapshot of the kernel's resource counters.
-struct State {
-    used: Used,
+struct KernelCounters {
+    usage: ResourceUsage,
     wire_bytes: u64,
     flushes: Option<u64>,
 }
 
-impl State {
-    fn now(peer: &Peer, roots: &[u32]) -> State {
-        State { used: used(roots), wire_bytes: loopback_bytes(), flushes: device_flushes(&peer.home) }
+impl KernelCounters {
+    fn now(peer: &Peer, roots: &[u32]) -> KernelCounters {
+        KernelCounters {
+            usage: resource_usage(roots),
+            wire_bytes: loopback_bytes(),
+            flushes: device_flushes(&peer.home),
+        }
     }
 }

@@ -48,7 +48,7 @@ impl PeerName {
     }
 
     /// Returns the peers named in `words`, or all peers if none is named.
-    pub fn chosen(words: &[String]) -> Vec<PeerName> {
+    pub fn selected_by(words: &[String]) -> Vec<PeerName> {
         let named: Vec<PeerName> =
             PeerName::ALL.into_iter().filter(|peer| words.iter().any(|word| word == peer.as_str())).collect();
         if named.is_empty() { PeerName::ALL.to_vec() } else { named }
@@ -77,14 +77,22 @@ pub struct Peer {
 
 impl Peer {
     /// Initialises a server under `home` and starts it. `extra_settings` override the benchmark's default settings.
-    pub fn start(name: PeerName, suite: &Suite, home: &Path, more: &[String]) -> Result<Peer, String> {
+    pub fn start(
+        name: PeerName,
+        suite: &Suite,
+        home: &Path,
+        extra_settings: &[String],
+    ) -> Result<Peer, String> {
         let server = match name {
-            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], more)?),
-            PeerName::PgQuorum => {
-                Server::Postgres(Postgres::start(suite, home, &[std::net::Ipv4Addr::LOCALHOST; 5], more)?)
-            }
-            PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false, more)?),
-            PeerName::Processes => Server::Redoubt(Redoubt::start(home, true, more)?),
+            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], extra_settings)?),
+            PeerName::PgQuorum => Server::Postgres(Postgres::start(
+                suite,
+                home,
+                &[std::net::Ipv4Addr::LOCALHOST; 5],
+                extra_settings,
+            )?),
+            PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false, extra_settings)?),
+            PeerName::Processes => Server::Redoubt(Redoubt::start(home, true, extra_settings)?),
         };
         let peer = Peer { name, home: home.to_path_buf(), server };
         peer.wait_until_ready(suite)?;
@@ -100,10 +108,10 @@ impl Peer {
     }
 
     /// Returns the IDs of the server's top-level processes. All its other processes descend from them.
-    pub fn roots(&self) -> Vec<u32> {
+    pub fn root_pids(&self) -> Vec<u32> {
         match &self.server {
-            Server::Postgres(server) => server.roots(),
-            Server::Redoubt(server) => vec![server.root()],
+            Server::Postgres(server) => server.root_pids(),
+            Server::Redoubt(server) => vec![server.root_pid()],
         }
     }
 
@@ -116,10 +124,10 @@ impl Peer {
     }
 
     /// Adds a setting that takes effect at the next start.
-    pub fn set(&mut self, setting: String) {
+    pub fn add_setting(&mut self, setting: String) {
         match &mut self.server {
-            Server::Postgres(server) => server.set(setting),
-            Server::Redoubt(server) => server.set(setting),
+            Server::Postgres(server) => server.add_setting(setting),
+            Server::Redoubt(server) => server.add_setting(setting),
         }
     }
 
@@ -161,12 +169,12 @@ impl Peer {
     /// Runs one statement through psql and returns its output.
     pub fn sql(&self, suite: &Suite, sql: &str) -> Result<String, String> {
         let mut psql = suite.program("psql");
-        psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql]).args(self.address());
+        psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql]).args(self.psql_arguments());
         output_of(&mut psql)
     }
 
     /// Returns the psql arguments for connecting to the server.
-    pub fn address(&self) -> Vec<String> {
+    pub fn psql_arguments(&self) -> Vec<String> {
         ["-h", "127.0.0.1", "-p", &self.port().to_string(), "-U", "postgres", "-d", "postgres"]
             .map(str::to_string)
             .to_vec()

@@ -1,10 +1,10 @@
 //! Runs pgbench and parses its output.
 
-use crate::cell::{CROWD, Cell, Load};
-use crate::figures::percentile;
-use crate::measurement::Run;
+use crate::cell::{Cell, HIGH_CLIENT_COUNT, Load};
+use crate::measurement::LoadReport;
 use crate::peer::{Peer, output_of};
-use redoubt_conformance::{Dice, Suite};
+use crate::statistics::percentile;
+use redoubt_conformance::{SeededRng, Suite};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::process::Stdio;
@@ -14,14 +14,14 @@ use std::time::Instant;
 pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
     let started = Instant::now();
     let mut command = suite.program("pgbench");
-    command.args(["-i", "-q", "-s", &scale.to_string()]).args(connection(peer));
+    command.args(["-i", "-q", "-s", &scale.to_string()]).args(connection_arguments(peer));
     output_of(&mut command)?;
     Ok(started.elapsed().as_secs_f64())
 }
 
 /// Like `load`, but puts random hexadecimal digits in the filler column. These rows compress to about half their size,
 /// whereas pgbench's own compress to a tenth.
-pub fn load_real_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
+pub fn load_realistic_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
     let client = |program: &str, arguments: &[&str]| {
         let mut command = suite.program(program);
         command.args(arguments).args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}"), "postgres"]);
@@ -50,17 +50,17 @@ pub fn load_real_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, Strin
 
 fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
     const ACCOUNTS_PER_BRANCH: u64 = 100_000;
-    let mut dice = Dice::new(0);
+    let mut dice = SeededRng::new(0);
     for aid in 1..=ACCOUNTS_PER_BRANCH * u64::from(scale) {
         write!(out, "{aid}\t{}\t0\t", aid.div_ceil(ACCOUNTS_PER_BRANCH))?;
-        (0..7).try_for_each(|_| write!(out, "{:012x}", dice.roll(1 << 48)))?;
+        (0..7).try_for_each(|_| write!(out, "{:012x}", dice.below(1 << 48)))?;
         writeln!(out)?;
     }
     out.flush()
 }
 
 /// Runs a cell for at least `seconds`. Latencies are taken from pgbench's per-transaction log.
-pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run, String> {
+pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<LoadReport, String> {
     let script = match cell.load {
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
@@ -68,15 +68,15 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
     // pgbench's duration includes connecting, which takes PostgreSQL several seconds with hundreds of clients.
     let seconds = seconds.max((cell.clients / 20).min(60));
     // A pgbench thread polls all its sockets for each response, so many clients need more threads.
-    let threads = if cell.clients < CROWD { 2 } else { cell.clients / 20 };
+    let threads = if cell.clients < HIGH_CLIENT_COUNT { 2 } else { cell.clients / 20 };
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
     let mut command = suite.program("pgbench");
     command.args(script).args(["-n", "-M", cell.protocol.as_str()]);
     command.args(["-c", &cell.clients.to_string(), "-j", &threads.to_string(), "-T", &seconds.to_string()]);
-    command.arg("-l").arg(format!("--log-prefix={}", prefix.display())).args(connection(peer));
+    command.arg("-l").arg(format!("--log-prefix={}", prefix.display())).args(connection_arguments(peer));
     let said = output_of(&mut command);
-    let latencies = read_logs(&directory);
+    let latencies = read_latencies(&directory);
     std::fs::remove_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let mut run = parse(&said?)?;
     let mut latencies = latencies?;
@@ -86,7 +86,7 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
 }
 
 /// Returns the pgbench arguments for connecting to a peer.
-pub fn connection(peer: &Peer) -> Vec<String> {
+pub fn connection_arguments(peer: &Peer) -> Vec<String> {
     ["-h", "127.0.0.1", "-p", &peer.port().to_string(), "-U", "postgres", "postgres"]
         .map(str::to_string)
         .to_vec()
@@ -94,7 +94,7 @@ pub fn connection(peer: &Peer) -> Vec<String> {
 
 /// Returns the latencies from the pgbench logs in a directory, in microseconds. The latency is the third field of each
 /// line. Failed transactions have a word there and are skipped.
-pub fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
+pub fn read_latencies(directory: &Path) -> Result<Vec<u64>, String> {
     let mut latencies = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| error.to_string())? {
         let path = entry.map_err(|error| error.to_string())?.path();
@@ -107,14 +107,14 @@ pub fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
 }
 
 /// Parses pgbench's report.
-pub fn parse(text: &str) -> Result<Run, String> {
+pub fn parse(text: &str) -> Result<LoadReport, String> {
     let number = |name: &str| -> Option<f64> {
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
         rest.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.')).next()?.parse().ok()
     };
     let missing = |name: &str| format!("pgbench does not say \"{name}\":\n{text}");
     let needed = |name: &str| number(name).ok_or_else(|| missing(name));
-    Ok(Run {
+    Ok(LoadReport {
         transactions: needed("number of transactions actually processed:")? as u64,
         failed: needed("number of failed transactions:")? as u64,
         tps: needed("tps =")?,
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports() {
+    fn parses_reports() {
         let check = |text: &str, expect: Option<(u64, u64, f64)>| {
             let got = parse(text).ok().map(|run| (run.transactions, run.failed, run.tps));
             assert_eq!(got, expect, "{text}");

@@ -1,22 +1,22 @@
 //! Runs PostgreSQL as a peer, either alone or with streaming standbys and quorum commit.
 
 use crate::peer::output_of;
-use crate::processes::{Owned, ending_with_us};
-use redoubt_conformance::{Suite, shown, unused_port};
+use crate::processes::{OwnedProcess, command_killed_on_exit};
+use redoubt_conformance::{Suite, path_arg, unused_port};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The ID of the user `nobody`. PostgreSQL refuses to run as root, so it runs as this user when the benchmark is root.
-const UNPRIVILEGED: &str = "65534";
+const UNPRIVILEGED_UID: &str = "65534";
 
 /// A primary and its standbys.
 pub struct Postgres {
     suite: Suite,
     home: PathBuf,
     port: u16,
-    standbys: Vec<Owned>,
-    primary: Option<Owned>,
+    standbys: Vec<OwnedProcess>,
+    primary: Option<OwnedProcess>,
     settings: Vec<String>,
 }
 
@@ -27,17 +27,17 @@ impl Postgres {
         suite: &Suite,
         home: &Path,
         standbys: &[Ipv4Addr],
-        more: &[String],
+        extra_settings: &[String],
     ) -> Result<Postgres, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         if is_root() {
-            output_of(Command::new("chown").args([UNPRIVILEGED, &shown(home)]))?;
+            output_of(Command::new("chown").args([UNPRIVILEGED_UID, &path_arg(home)]))?;
         }
         let mut settings: Vec<String> =
             ["listen_addresses=127.0.0.1", "max_connections=2200"].map(str::to_string).to_vec();
         settings.push(format!("shared_buffers={}", crate::redoubt::shared_buffers(home)?));
-        settings.push(format!("unix_socket_directories={}", shown(home)));
-        settings.extend_from_slice(more);
+        settings.push(format!("unix_socket_directories={}", path_arg(home)));
+        settings.extend_from_slice(extra_settings);
         let mut server = Postgres {
             suite: suite.clone(),
             home: home.to_path_buf(),
@@ -46,7 +46,7 @@ impl Postgres {
             primary: None,
             settings,
         };
-        let data = shown(&home.join("primary"));
+        let data = path_arg(&home.join("primary"));
         let initialise = ["-D", &data, "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", "-E", "UTF8"];
         output_of(server.program("initdb").args(initialise))?;
         let rules = "local all all trust\nhost all,replication all samehost trust\n";
@@ -73,8 +73,8 @@ impl Postgres {
     }
 
     /// Returns the process IDs of the postmasters.
-    pub fn roots(&self) -> Vec<u32> {
-        self.primary.iter().chain(&self.standbys).map(Owned::pid).collect()
+    pub fn root_pids(&self) -> Vec<u32> {
+        self.primary.iter().chain(&self.standbys).map(OwnedProcess::pid).collect()
     }
 
     /// Returns the non-default settings.
@@ -83,7 +83,7 @@ impl Postgres {
     }
 
     /// Adds a setting that takes effect at the next start.
-    pub fn set(&mut self, setting: String) {
+    pub fn add_setting(&mut self, setting: String) {
         self.settings.push(setting);
     }
 
@@ -95,13 +95,13 @@ impl Postgres {
 
     fn start_primary(&mut self) -> Result<(), String> {
         let command = self.postmaster("primary", self.port, &[]);
-        self.primary = Some(Owned::start(command, &self.home.join("primary.log"))?);
-        self.wait(self.port)
+        self.primary = Some(OwnedProcess::start(command, &self.home.join("primary.log"))?);
+        self.wait_until_ready(self.port)
     }
 
-    fn start_standby(&self, number: u32, host: Ipv4Addr) -> Result<Owned, String> {
+    fn start_standby(&self, number: u32, host: Ipv4Addr) -> Result<OwnedProcess, String> {
         let name = format!("s{number}");
-        let data = shown(&self.home.join(&name));
+        let data = path_arg(&self.home.join(&name));
         let primary = self.port.to_string();
         output_of(
             self.program("pg_basebackup")
@@ -112,8 +112,8 @@ impl Postgres {
         let from =
             format!("primary_conninfo=host={host} port={} user=postgres application_name={name}", self.port);
         let log = self.home.join(format!("{name}.log"));
-        let standby = Owned::start(self.postmaster(&name, port, &[&from]), &log)?;
-        self.wait(port)?;
+        let standby = OwnedProcess::start(self.postmaster(&name, port, &[&from]), &log)?;
+        self.wait_until_ready(port)?;
         Ok(standby)
     }
 
@@ -126,7 +126,7 @@ impl Postgres {
     }
 
     /// Waits until the server on `port` accepts connections.
-    fn wait(&self, port: u16) -> Result<(), String> {
+    fn wait_until_ready(&self, port: u16) -> Result<(), String> {
         let started = std::time::Instant::now();
         loop {
             let mut ask = self.suite.program("psql");
@@ -141,9 +141,9 @@ impl Postgres {
 
     /// Returns a command for a PostgreSQL server program. It runs as the user `nobody` if the benchmark is root.
     fn program(&self, name: &str) -> Command {
-        let mut command = ending_with_us();
+        let mut command = command_killed_on_exit();
         if is_root() {
-            command.args(["--reuid", UNPRIVILEGED, "--regid", UNPRIVILEGED, "--clear-groups"]);
+            command.args(["--reuid", UNPRIVILEGED_UID, "--regid", UNPRIVILEGED_UID, "--clear-groups"]);
         }
         command.arg(self.suite.bin().join(name));
         self.suite.clean_environment(&mut command);
@@ -154,13 +154,13 @@ impl Postgres {
 
 /// Makes the PostgreSQL programs accessible to the server's user. If the benchmark is root, they may be in root's home
 /// directory, which that user cannot read, so they are copied into `home`.
-pub fn reachable(suite: Suite, home: &Path) -> Result<Suite, String> {
+pub fn make_accessible(suite: Suite, home: &Path) -> Result<Suite, String> {
     if !is_root() {
         return Ok(suite);
     }
     let copy = home.join("suite");
     output_of(Command::new("cp").arg("-R").arg(&suite.root).arg(&copy))?;
-    Ok(suite.at(copy))
+    Ok(suite.with_root(copy))
 }
 
 fn is_root() -> bool {

@@ -7,23 +7,23 @@ use std::process::{Child, Command, Stdio};
 
 /// Returns a command prefix that makes the kernel kill the process when the benchmark exits for any reason. It uses
 /// setpriv(1) from util-linux.
-pub fn ending_with_us() -> Command {
+pub fn command_killed_on_exit() -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]);
     command
 }
 
 /// A child process that is killed on drop.
-pub struct Owned(Child);
+pub struct OwnedProcess(Child);
 
-impl Owned {
+impl OwnedProcess {
     /// Starts the process and appends its output to `log`.
-    pub fn start(mut command: Command, log: &Path) -> Result<Owned, String> {
+    pub fn start(mut command: Command, log: &Path) -> Result<OwnedProcess, String> {
         let file = OpenOptions::new().create(true).append(true).open(log);
         let file = file.map_err(|error| format!("{}: {error}", log.display()))?;
         let again = file.try_clone().map_err(|error| error.to_string())?;
         command.stdin(Stdio::null()).stdout(file).stderr(again);
-        command.spawn().map(Owned).map_err(|error| format!("{command:?}: {error}"))
+        command.spawn().map(OwnedProcess).map_err(|error| format!("{command:?}: {error}"))
     }
 
     /// Returns the process ID.
@@ -34,7 +34,7 @@ impl Owned {
     /// Kills the process and its descendants with `kill -9`. Returns once all have exited and released their locks and
     /// ports.
     pub fn kill(&mut self) {
-        let mut all = crate::accounting::tree(self.pid());
+        let mut all = crate::accounting::process_tree(self.pid());
         // Kill parents first, so that a supervisor cannot restart its children.
         all.retain(|pid| *pid != self.pid());
         if !all.is_empty() {
@@ -51,7 +51,7 @@ impl Owned {
     }
 }
 
-impl Drop for Owned {
+impl Drop for OwnedProcess {
     fn drop(&mut self) {
         self.kill();
     }

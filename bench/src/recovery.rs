@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 /// How often to check that the load is still running.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Kills the peer after `seconds` of full load. Returns the seconds until it is ready again.
 pub fn measure(suite: &Suite, peer: &mut Peer, seconds: u32, clients: u32) -> Result<f64, String> {
@@ -24,7 +24,7 @@ pub fn measure(suite: &Suite, peer: &mut Peer, seconds: u32, clients: u32) -> Re
         if let Some(status) = load.try_wait().map_err(|error| error.to_string())? {
             return Err(format!("the load on {} ended by itself: {status}", peer.name));
         }
-        std::thread::park_timeout(left.min(LOOK));
+        std::thread::park_timeout(left.min(POLL_INTERVAL));
     }
     let started = Instant::now();
     peer.kill_and_start()?;

@@ -1,7 +1,7 @@
 //! Runs Redoubt as a peer, either in one process or in seven.
 
 use crate::peer::output_of;
-use crate::processes::{Owned, ending_with_us};
+use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::{metrics, redoubt_binary, unused_port, unused_ports};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,14 +21,14 @@ pub struct Redoubt {
     port: u16,
     metrics_port: u16,
     processes: bool,
-    more: Vec<String>,
-    server: Option<Owned>,
+    extra_settings: Vec<String>,
+    server: Option<OwnedProcess>,
 }
 
 impl Redoubt {
     /// Initialises and starts a cluster under `home`. `extra_settings` may contain settings, `--flags` and `REDOUBT_*`
     /// environment variables.
-    pub fn start(home: &Path, processes: bool, more: &[String]) -> Result<Redoubt, String> {
+    pub fn start(home: &Path, processes: bool, extra_settings: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         let (port, metrics_port) = (unused_ports(if processes { CLUSTER_PORTS } else { 1 }), unused_port());
         let mut server = Redoubt {
@@ -36,10 +36,10 @@ impl Redoubt {
             port,
             metrics_port,
             processes,
-            more: more.to_vec(),
+            extra_settings: extra_settings.to_vec(),
             server: None,
         };
-        server.start_again()?;
+        server.spawn()?;
         Ok(server)
     }
 
@@ -49,8 +49,8 @@ impl Redoubt {
     }
 
     /// Returns the ID of the top-level process.
-    pub fn root(&self) -> u32 {
-        self.server.as_ref().map_or(0, Owned::pid)
+    pub fn root_pid(&self) -> u32 {
+        self.server.as_ref().map_or(0, OwnedProcess::pid)
     }
 
     /// Returns the non-default settings.
@@ -60,7 +60,7 @@ impl Redoubt {
             format!("redoubt.metrics_address=127.0.0.1:{}", self.metrics_port),
             format!("unix_socket_directories={}", self.home.display()),
         ];
-        settings.extend_from_slice(&self.more);
+        settings.extend_from_slice(&self.extra_settings);
         if self.processes {
             settings.push("--processes".into());
         }
@@ -68,18 +68,18 @@ impl Redoubt {
     }
 
     /// Adds a setting that takes effect at the next start.
-    pub fn set(&mut self, setting: String) {
-        self.more.push(setting);
+    pub fn add_setting(&mut self, setting: String) {
+        self.extra_settings.push(setting);
     }
 
     /// Kills all processes with `kill -9` and restarts the cluster.
     pub fn kill_and_start(&mut self) -> Result<(), String> {
         self.server.take();
-        self.start_again()
+        self.spawn()
     }
 
-    fn start_again(&mut self) -> Result<(), String> {
-        let mut command = ending_with_us();
+    fn spawn(&mut self) -> Result<(), String> {
+        let mut command = command_killed_on_exit();
         command
             .arg(redoubt_binary())
             .arg("start")
@@ -93,7 +93,7 @@ impl Redoubt {
                 _ => command.args(["-c", &setting]),
             };
         }
-        self.server = Some(Owned::start(command, &self.home.join("server.log"))?);
+        self.server = Some(OwnedProcess::start(command, &self.home.join("server.log"))?);
         Ok(())
     }
 

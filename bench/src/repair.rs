@@ -2,9 +2,9 @@
 
 use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
-use crate::processes::{Owned, ending_with_us};
+use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::Suite;
-use redoubt_conformance::members::{Member, is_complete, kill_9, segment_numbers, status};
+use redoubt_conformance::members::{Member, is_caught_up, kill_9, segment_numbers, status};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -13,20 +13,20 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The data size per unit of pgbench's scale factor.
-const SCALE_MIB: u32 = 15;
+const MIB_PER_SCALE: u32 = 15;
 /// The TPC-B rate, chosen to leave spare CPU capacity on two cores.
 const TRANSACTIONS_PER_SECOND: u32 = 500;
 /// The node whose directory is deleted. It stores full segments.
-const NODE: u64 = 1;
+const LOST_NODE: u64 = 1;
 /// The number of 16 MiB log chunks that a node retains under the `redoubt.log_lazy_size` set in `measure`, plus two.
-const LITTLE_CHUNKS: u64 = 6;
+const MAX_SETTLED_CHUNKS: u64 = 6;
 /// How often to poll the cluster status. More frequent polling would take CPU time from the repair.
-const LOOK: Duration = Duration::from_millis(300);
-const PATIENCE: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The measurements of one repair.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Repair {
+pub struct RepairMeasurement {
     /// The size of the lost file of page images.
     mib: f64,
     /// The time to copy that file with direct I/O and flush it.
@@ -37,9 +37,9 @@ pub struct Repair {
     tps: f64,
 }
 
-impl fmt::Display for Repair {
+impl fmt::Display for RepairMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Repair { mib, copy_seconds, repair_seconds, tps } = self;
+        let RepairMeasurement { mib, copy_seconds, repair_seconds, tps } = self;
         writeln!(f, "a lost segment of {mib:.0} MiB, with {TRANSACTIONS_PER_SECOND} tps offered")?;
         writeln!(f, "  copy of its file  {copy_seconds:6.1} s  {:4.0} MiB/s", mib / copy_seconds)?;
         write!(f, "  repair            {repair_seconds:6.1} s  {:4.0} MiB/s", mib / repair_seconds)?;
@@ -48,24 +48,24 @@ impl fmt::Display for Repair {
 }
 
 /// Loads `mib` MiB into a multi-process cluster under `home`, deletes one node's data, and measures the repair.
-pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
+pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement, String> {
     // With little log retained, nearly all data is in page images, as in a segment that has grown over time.
     let lazy = "redoubt.log_lazy_size=64MB";
     let peer =
         Peer::start(PeerName::Processes, suite, home, &[lazy.into(), "restart_after_crash=off".into()])?;
     let dir = home.join("data");
-    pgbench::load_real_rows(suite, peer.port(), mib.div_ceil(SCALE_MIB))?;
-    wait_for(&dir, |status| (1..=6).all(|node| is_complete(status, node)) && has_little_log(status))?;
-    let mut load = ending_with_us();
+    pgbench::load_realistic_rows(suite, peer.port(), mib.div_ceil(MIB_PER_SCALE))?;
+    wait_for(&dir, |status| (1..=6).all(|node| is_caught_up(status, node)) && has_little_log(status))?;
+    let mut load = command_killed_on_exit();
     suite.clean_environment(load.arg(suite.program("pgbench").get_program()));
     load.args(["-n", "-M", "prepared", "-c", "8", "-T", "86400", "-R", &TRANSACTIONS_PER_SECOND.to_string()]);
     // The latency limit keeps pgbench from catching up, during the repair, on transactions that the copy delayed.
-    load.arg("--latency-limit=1000").args(pgbench::connection(&peer));
-    let _load = Owned::start(load, &home.join("load.log"))?;
+    load.arg("--latency-limit=1000").args(pgbench::connection_arguments(&peer));
+    let _load = OwnedProcess::start(load, &home.join("load.log"))?;
 
-    let (images, bytes) = largest_file(&dir.join(format!("node-{NODE}")))?;
-    let copy_seconds = copy(&images, &home.join("copy"))?;
-    let lost = empty_node(&dir)?;
+    let (images, bytes) = largest_file(&dir.join(format!("node-{LOST_NODE}")))?;
+    let copy_seconds = time_copy(&images, &home.join("copy"))?;
+    let lost = wipe_node(&dir)?;
     let commits = || -> Result<f64, String> {
         let count = peer.sql(suite, "SELECT count(*) FROM pgbench_history")?;
         count.parse().map_err(|_| format!("not a count: {count}"))
@@ -74,12 +74,12 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     let _node = refill_node(&dir, &lost, &["-c", lazy])?;
     let repair_seconds = started.elapsed().as_secs_f64();
     let tps = (commits()? - before) / repair_seconds;
-    Ok(Repair { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
+    Ok(RepairMeasurement { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
 }
 
 /// Kills node 1 and deletes its directory. Returns the IDs of its segments.
-pub fn empty_node(dir: &Path) -> Result<Vec<u64>, String> {
-    let (name, lost) = (format!("node-{NODE}"), segment_numbers(&status(dir), NODE));
+pub fn wipe_node(dir: &Path) -> Result<Vec<u64>, String> {
+    let (name, lost) = (format!("node-{LOST_NODE}"), segment_numbers(&status(dir), LOST_NODE));
     kill_9(dir, &name);
     std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
     output_of(&mut Command::new("sync")).map(|_| lost)
@@ -87,24 +87,25 @@ pub fn empty_node(dir: &Path) -> Result<Vec<u64>, String> {
 
 /// Starts the wiped node and waits until its new segments count in quorums.
 pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<Member, String> {
-    let node = Member::start(dir, &[&["--node", &NODE.to_string()], arguments].concat());
+    let node = Member::start(dir, &[&["--node", &LOST_NODE.to_string()], arguments].concat());
     wait_for(dir, |status| {
-        is_complete(status, NODE) && segment_numbers(status, NODE).iter().all(|s| !lost.contains(s))
+        is_caught_up(status, LOST_NODE)
+            && segment_numbers(status, LOST_NODE).iter().all(|s| !lost.contains(s))
     })?;
     Ok(node)
 }
 
-fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {
+fn wait_for(dir: &Path, condition: impl Fn(&Value) -> bool) -> Result<(), String> {
     let started = Instant::now();
     loop {
         let now = status(dir);
-        if is_so(&now) {
+        if condition(&now) {
             return Ok(());
         }
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > TIMEOUT {
             return Err(format!("the segments do not become complete: {now:#}"));
         }
-        std::thread::park_timeout(LOOK);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }
 
@@ -112,7 +113,7 @@ fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {
 /// and the repair.
 fn has_little_log(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
-    nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= LITTLE_CHUNKS))
+    nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= MAX_SETTLED_CHUNKS))
 }
 
 fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {
@@ -124,7 +125,7 @@ fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {
     files.max_by_key(|(_, bytes)| *bytes).ok_or_else(|| format!("{} is empty", dir.display()))
 }
 
-fn copy(from: &Path, to: &Path) -> Result<f64, String> {
+fn time_copy(from: &Path, to: &Path) -> Result<f64, String> {
     let mut dd = Command::new("dd");
     dd.args([format!("if={}", from.display()), format!("of={}", to.display())]);
     let started = Instant::now();

@@ -1,22 +1,22 @@
 //! Formats the final result tables and the progress line.
 
-use crate::analytics::{Answered, NO_WORKERS};
-use crate::cell::HEADLINE;
-use crate::figures::Spread;
+use crate::analytics::{NO_WORKERS, QueryOutcome};
+use crate::cell::HEADLINE_CELLS;
 use crate::measurement::Measurement;
 use crate::peer::PeerName;
 use crate::results::Results;
+use crate::statistics::Spread;
 use std::fmt::Write;
 use std::time::Duration;
 
 /// The width of the progress bar in characters.
-const BAR: usize = 30;
+const BAR_WIDTH: usize = 30;
 
 /// Formats a progress line such as `[#####.....] 12 of 32, 3 min left`. Of the `done` measurements, `measured_now` took
 /// the `elapsed` time. The rest come from an earlier, interrupted run.
 pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duration) -> String {
-    let filled = (BAR * done).checked_div(total).unwrap_or(BAR);
-    let bar = format!("[{}{}]", "#".repeat(filled), ".".repeat(BAR - filled));
+    let filled = (BAR_WIDTH * done).checked_div(total).unwrap_or(BAR_WIDTH);
+    let bar = format!("[{}{}]", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled));
     let left = elapsed.as_secs_f64() / measured_now.max(1) as f64 * (total - done) as f64;
     if measured_now == 0 || done == total {
         format!("{bar} {done} of {total}")
@@ -51,7 +51,7 @@ pub fn table(results: &Results) -> String {
         for peer in PeerName::ALL {
             let figure = |f: fn(&Measurement) -> f64| results.spread(&cell, peer, f).map(|s| s.median);
             let Some(tps) = figure(|m| m.tps) else { continue };
-            let against = |other| ratio(results.ratio(&cell, peer, other, |m| m.tps));
+            let against = |other| format_ratio(results.ratio(&cell, peer, other, |m| m.tps));
             let shown = |value: Option<f64>, digits: usize| {
                 value.map_or_else(|| "-".into(), |value| format!("{value:.digits$}"))
             };
@@ -85,10 +85,10 @@ pub fn table(results: &Results) -> String {
     for reason in results.skipped() {
         let _written = writeln!(out, "SKIPPED: {reason}");
     }
-    for (cell, peer, trouble) in results.troubles() {
+    for (cell, peer, trouble) in results.errors() {
         let _written = writeln!(out, "{cell} on {peer}: {trouble}");
     }
-    let _written = writeln!(out, "failed transactions: {}", results.failed());
+    let _written = writeln!(out, "failed transactions: {}", results.failure_count());
     out
 }
 
@@ -102,15 +102,16 @@ pub fn summary(results: &Results) -> String {
             peers.map(|peer| results.spread(cell, peer, figure).map_or(0.0, |spread| spread.median))
         };
         let ([theirs, ours], [their_us, our_us]) = (both(|m| m.tps), both(|m| m.cpu_us_per_transaction));
-        let ratio = ratio(Some(against(cell)?));
+        let ratio = format_ratio(Some(against(cell)?));
         Some(format!("| {cell} | {theirs:.0} | {ours:.0} | {ratio} | {their_us:.0}; {our_us:.0} |\n"))
     };
     let mut rows: String = results.cells().iter().filter_map(row).collect();
     if rows.is_empty() {
         return rows;
     }
-    let product: Option<f64> = HEADLINE.iter().map(|cell| Some(against(&cell.to_string())?.median)).product();
-    if let Some(mean) = product.map(|product| product.powf(1.0 / HEADLINE.len() as f64)) {
+    let product: Option<f64> =
+        HEADLINE_CELLS.iter().map(|cell| Some(against(&cell.to_string())?.median)).product();
+    if let Some(mean) = product.map(|product| product.powf(1.0 / HEADLINE_CELLS.len() as f64)) {
         rows += &format!("| geometric mean of the headline cells | | | {mean:.2} | |\n");
     }
     format!(
@@ -121,9 +122,9 @@ pub fn summary(results: &Results) -> String {
 
 /// Formats a Markdown table of each query's median seconds, with a column per pass, followed by the failed and
 /// unsupported queries.
-pub fn query_table(workload: &str, all: &[Answered]) -> String {
+pub fn query_table(workload: &str, all: &[QueryOutcome]) -> String {
     // The outcomes of interleaved passes are mixed, so group them by pass.
-    let mut passes: Vec<Vec<Answered>> = Vec::new();
+    let mut passes: Vec<Vec<QueryOutcome>> = Vec::new();
     for one in all {
         match passes.iter_mut().find(|pass| (&pass[0].peer, &pass[0].executor) == (&one.peer, &one.executor))
         {
@@ -131,20 +132,20 @@ pub fn query_table(workload: &str, all: &[Answered]) -> String {
             None => passes.push(vec![one.clone()]),
         }
     }
-    let name = |one: &Answered| match &one.executor {
+    let name = |one: &QueryOutcome| match &one.executor {
         Some(kind) => format!("{}, {kind}", one.peer),
         None => one.peer.clone(),
     };
-    let median = |one: &Answered| Spread::of(one.seconds.clone()).map(|spread| spread.median);
+    let median = |one: &QueryOutcome| Spread::from_values(one.seconds.clone()).map(|spread| spread.median);
     let shown = |seconds: Option<f64>| seconds.map_or_else(|| "-".into(), |seconds| format!("{seconds:.3}"));
-    let row = |head: &str, cell: &dyn Fn(&[Answered]) -> String| {
+    let row = |head: &str, cell: &dyn Fn(&[QueryOutcome]) -> String| {
         format!("| {head} | {} |\n", passes.iter().map(|pass| cell(pass)).collect::<Vec<_>>().join(" | "))
     };
     let mut out = row(&format!("{workload}, s"), &|pass| name(&pass[0])) + &row("---", &|_| "---".into());
     for at in 0..passes.first().map_or(0, |pass| pass.len()) {
         out += &row(&format!("Q{}", at + 1), &|pass| shown(pass.get(at).and_then(median)));
     }
-    let total = |pass: &[Answered]| pass.iter().map(median).sum::<Option<f64>>();
+    let total = |pass: &[QueryOutcome]| pass.iter().map(median).sum::<Option<f64>>();
     out += &row("all", &|pass| shown(total(pass)));
     if let Some(alone) = passes.iter().find(|pass| pass[0].executor.as_deref() == Some(NO_WORKERS)) {
         out += &row(&format!("ratio to {}", name(&alone[0])), &|pass| {
@@ -159,8 +160,8 @@ pub fn query_table(workload: &str, all: &[Answered]) -> String {
     out
 }
 
-fn ratio(spread: Option<Spread>) -> String {
-    spread.map_or_else(|| "-".into(), |s| format!("{:.2} ({:.2}-{:.2})", s.median, s.least, s.greatest))
+fn format_ratio(spread: Option<Spread>) -> String {
+    spread.map_or_else(|| "-".into(), |s| format!("{:.2} ({:.2}-{:.2})", s.median, s.min, s.max))
 }
 
 #[cfg(test)]
@@ -169,12 +170,12 @@ mod tests {
 
     #[test]
     fn a_pass_without_a_time_for_each_query_has_no_sum() {
-        let one = |peer: &str, query, seconds: &[f64]| Answered {
+        let one = |peer: &str, query, seconds: &[f64]| QueryOutcome {
             peer: peer.into(),
             query,
             seconds: seconds.into(),
             refused: seconds.is_empty().then(|| "no".into()),
-            ..Answered::default()
+            ..QueryOutcome::default()
         };
         let all = [one("a", 1, &[9.0, 1.0, 2.0]), one("a", 2, &[1.0]), one("b", 1, &[4.0]), one("b", 2, &[])];
         let expect = "| w, s | a | b |\n| --- | --- | --- |\n| Q1 | 2.000 | 4.000 |\n| Q2 | 1.000 | - |\n\
@@ -182,13 +183,13 @@ mod tests {
         assert_eq!(query_table("w", &all), expect);
         let in_turns = [0, 2, 1, 3].map(|at| all[at].clone());
         assert_eq!(query_table("w", &in_turns), expect);
-        let alone = Answered { executor: Some(NO_WORKERS.into()), ..one("a", 1, &[4.0]) };
+        let alone = QueryOutcome { executor: Some(NO_WORKERS.into()), ..one("a", 1, &[4.0]) };
         let table = query_table("w", &[alone, one("b", 1, &[3.0])]);
         assert!(table.ends_with("| ratio to a, no workers | 1.000 | 0.750 |\n"), "{table}");
     }
 
     #[test]
-    fn bars() {
+    fn formats_progress_bars() {
         let check = |done, total, now, seconds, expect: &str| {
             assert_eq!(progress(done, total, now, Duration::from_secs(seconds)), expect);
         };

@@ -1,22 +1,22 @@
 //! The results of a run. They are saved after every measurement, so that an interrupted run can resume.
 
-use crate::analytics::Answered;
+use crate::analytics::QueryOutcome;
 use crate::cell::{Cell, Plan};
 use crate::chart;
-use crate::figures::Spread;
-use crate::io_methods::IoMethods;
+use crate::io_methods::IoMethodComparison;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
-use crate::repair::Repair;
-use crate::scenarios::Figures;
-use crate::sustained::Sustained;
+use crate::repair::RepairMeasurement;
+use crate::scenarios::ScenarioResults;
+use crate::statistics::Spread;
+use crate::sustained::SustainedResults;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The contents of the results file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Content {
+struct ResultsFile {
     commit: String,
     postgresql: String,
     scale: u32,
@@ -31,16 +31,16 @@ struct Content {
     recoveries: Vec<(String, u32, f64)>,
     /// The query outcomes of each analytic workload.
     #[serde(default)]
-    analytics: Vec<(String, Vec<Answered>)>,
+    analytics: Vec<(String, Vec<QueryOutcome>)>,
     /// The results of the sustained benchmark for each server, with the duration of its cells in seconds.
     #[serde(default)]
-    sustained: Vec<(u32, Sustained)>,
+    sustained: Vec<(u32, SustainedResults)>,
     #[serde(default)]
-    repairs: Vec<Repair>,
+    repairs: Vec<RepairMeasurement>,
     #[serde(default)]
-    io_methods: Vec<IoMethods>,
+    io_methods: Vec<IoMethodComparison>,
     #[serde(default)]
-    scenarios: Vec<Figures>,
+    scenarios: Vec<ScenarioResults>,
     /// The benchmarks that could not be run on this machine, each with the reason.
     #[serde(default)]
     skipped: Vec<String>,
@@ -58,22 +58,22 @@ struct Round {
 /// The results of a run and the file that they are saved in.
 pub struct Results {
     path: PathBuf,
-    content: Content,
+    content: ResultsFile,
 }
 
 impl Results {
     /// Loads the results of an earlier run of this commit and plan. Starts empty if there are none or `fresh` is set.
     pub fn open(directory: &Path, plan: &Plan, postgresql: &str, fresh: bool) -> Result<Results, String> {
         std::fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-        let commit = commit();
+        let commit = current_commit();
         let path = directory.join(format!("{commit}-{}.json", plan.label()));
-        let mut content = Content {
+        let mut content = ResultsFile {
             commit,
             postgresql: postgresql.into(),
             scale: plan.scale,
             seconds: plan.seconds,
             cores: std::thread::available_parallelism().map_or(0, usize::from),
-            ..Content::default()
+            ..ResultsFile::default()
         };
         if !fresh && path.exists() {
             let text = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
@@ -93,13 +93,13 @@ impl Results {
     }
 
     /// Whether a round of a cell has been run on a peer.
-    pub fn has(&self, cell: &Cell, round: u32, peer: PeerName) -> bool {
+    pub fn has_round(&self, cell: &Cell, round: u32, peer: PeerName) -> bool {
         let cell = cell.to_string();
         self.content.rounds.iter().any(|r| r.cell == cell && r.round == round && r.peer == peer.as_str())
     }
 
     /// Records the measurement of one round.
-    pub fn note(
+    pub fn record_round(
         &mut self,
         cell: &Cell,
         round: u32,
@@ -112,7 +112,7 @@ impl Results {
     }
 
     /// Records the time taken to fill the tables, and the peer's settings.
-    pub fn note_load(&mut self, peer: &Peer, seconds: f64) -> Result<(), String> {
+    pub fn record_load(&mut self, peer: &Peer, seconds: f64) -> Result<(), String> {
         let name = peer.name.as_str().to_string();
         self.content.settings.retain(|(known, _)| *known != name);
         self.content.settings.push((name.clone(), peer.settings()));
@@ -123,11 +123,11 @@ impl Results {
     /// Returns the minimum, median and maximum duration of `pgbench -i` on a peer, in seconds.
     pub fn load_time(&self, peer: PeerName) -> Option<Spread> {
         let of_peer = self.content.loads.iter().filter(|(name, _)| name == peer.as_str());
-        Spread::of(of_peer.map(|(_, seconds)| *seconds).collect())
+        Spread::from_values(of_peer.map(|(_, seconds)| *seconds).collect())
     }
 
     /// Records how long a peer took to be ready after kill -9.
-    pub fn note_recovery(&mut self, peer: PeerName, after_seconds: u32, ready: f64) -> Result<(), String> {
+    pub fn record_recovery(&mut self, peer: PeerName, after_seconds: u32, ready: f64) -> Result<(), String> {
         self.content.recoveries.push((peer.as_str().to_string(), after_seconds, ready));
         self.save()
     }
@@ -139,36 +139,36 @@ impl Results {
     }
 
     /// Records a server's results in the sustained benchmark.
-    pub fn note_sustained(&mut self, seconds: u32, sustained: Sustained) -> Result<(), String> {
+    pub fn record_sustained(&mut self, seconds: u32, sustained: SustainedResults) -> Result<(), String> {
         self.content.sustained.push((seconds, sustained));
         self.save()
     }
 
     /// Returns the results of the sustained benchmark whose cells ran for `seconds`.
-    pub fn sustained(&self, seconds: u32) -> Vec<Sustained> {
+    pub fn sustained(&self, seconds: u32) -> Vec<SustainedResults> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
     }
 
     /// Records a comparison of the I/O methods.
-    pub fn note_io_methods(&mut self, methods: IoMethods) -> Result<(), String> {
+    pub fn record_io_methods(&mut self, methods: IoMethodComparison) -> Result<(), String> {
         self.content.io_methods.push(methods);
         self.save()
     }
 
     /// Records a scenario's results.
-    pub fn note_scenario(&mut self, figures: Figures) -> Result<(), String> {
+    pub fn record_scenario(&mut self, figures: ScenarioResults) -> Result<(), String> {
         self.content.scenarios.push(figures);
         self.save()
     }
 
     /// Records how long a repair took.
-    pub fn note_repair(&mut self, repair: Repair) -> Result<(), String> {
+    pub fn record_repair(&mut self, repair: RepairMeasurement) -> Result<(), String> {
         self.content.repairs.push(repair);
         self.save()
     }
 
     /// Records that a benchmark was skipped, and why.
-    pub fn note_skipped(&mut self, what: &str) -> Result<(), String> {
+    pub fn record_skipped(&mut self, what: &str) -> Result<(), String> {
         if !self.content.skipped.iter().any(|known| known == what) {
             self.content.skipped.push(what.to_string());
         }
@@ -181,7 +181,7 @@ impl Results {
     }
 
     /// Returns the cell, the peer and the error of each round that failed.
-    pub fn troubles(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+    pub fn errors(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         let of = |round: &'_ Round| round.measured.trouble.is_some();
         self.content
             .rounds
@@ -204,7 +204,7 @@ impl Results {
     /// Returns the spread of one metric over all rounds of a cell on a peer.
     pub fn spread(&self, cell: &str, peer: PeerName, figure: impl Fn(&Measurement) -> f64) -> Option<Spread> {
         let of_cell = self.content.rounds.iter().filter(|r| r.cell == cell && r.peer == peer.as_str());
-        Spread::of(of_cell.map(|round| figure(&round.measured)).collect())
+        Spread::from_values(of_cell.map(|round| figure(&round.measured)).collect())
     }
 
     /// Returns the spread of the per-round ratio of one metric between two peers, over all rounds that both have run.
@@ -224,18 +224,22 @@ impl Results {
         };
         let most = self.content.rounds.iter().map(|round| round.round).max()?;
         let ratios = (0..=most).filter_map(|number| Some(find(peer, number)? / find(against, number)?));
-        Spread::of(ratios.collect())
+        Spread::from_values(ratios.collect())
     }
 
     /// Records a workload's query outcomes, replacing any earlier ones.
-    pub fn note_answers(&mut self, workload: &str, answered: Vec<Answered>) -> Result<(), String> {
+    pub fn record_query_outcomes(
+        &mut self,
+        workload: &str,
+        answered: Vec<QueryOutcome>,
+    ) -> Result<(), String> {
         self.content.analytics.retain(|(name, _)| name != workload);
         self.content.analytics.push((workload.into(), answered));
         self.save()
     }
 
     /// Whether a workload's outcomes are already recorded for all of these peers.
-    pub fn has_answers(&self, workload: &str, peers: &[&Peer]) -> bool {
+    pub fn has_query_outcomes(&self, workload: &str, peers: &[&Peer]) -> bool {
         let known = self.content.analytics.iter().find(|(name, _)| name == workload);
         peers
             .iter()
@@ -243,12 +247,12 @@ impl Results {
     }
 
     /// Returns the query outcomes of each analytic workload.
-    pub fn analytics(&self) -> &[(String, Vec<Answered>)] {
+    pub fn analytics(&self) -> &[(String, Vec<QueryOutcome>)] {
         &self.content.analytics
     }
 
     /// Returns the total number of failed transactions and of queries that failed or returned a wrong result.
-    pub fn failed(&self) -> u64 {
+    pub fn failure_count(&self) -> u64 {
         let transactions: u64 = self.content.rounds.iter().map(|round| round.measured.failed).sum();
         let queries = self.content.analytics.iter().flat_map(|(_, all)| all).filter(|a| a.trouble.is_some());
         transactions + queries.count() as u64
@@ -256,7 +260,7 @@ impl Results {
 
     /// Writes the charts next to the results file.
     pub fn write_charts(&self) -> Result<(), String> {
-        for (name, svg) in chart::all(self) {
+        for (name, svg) in chart::draw_all(self) {
             let path = self.path.with_extension(format!("{name}.svg"));
             std::fs::write(&path, svg).map_err(|error| format!("{}: {error}", path.display()))?;
         }
@@ -274,7 +278,7 @@ impl Results {
 }
 
 /// Returns the checkout's commit hash, with the suffix `-changed` if there are uncommitted changes.
-fn commit() -> String {
+fn current_commit() -> String {
     let git = |arguments: &[&str]| {
         let output = Command::new("git").args(arguments).output().ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_string())

@@ -14,12 +14,12 @@ mod storage;
 mod volume;
 mod zones;
 
-use crate::figures::percentile;
 use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
-use crate::processes::{Owned, ending_with_us};
+use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::statistics::percentile;
 use redoubt_conformance::members::{self, is_running};
-use redoubt_conformance::{OpenSession, Server, Suite, redoubt_binary};
+use redoubt_conformance::{PsqlSession, Server, Suite, redoubt_binary};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::process::Command;
@@ -44,20 +44,20 @@ pub const SCENARIOS: [Scenario; 12] = [
 const TPCB: &str = "--builtin=tpcb-like";
 const SELECT_ONLY: &str = "--builtin=select-only";
 const POINT_QUERY: &str = "SELECT FROM pgbench_accounts WHERE aid = 1";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A series of measurements.
 pub struct Scenario {
     /// The scenario's name on the command line and in the results.
     pub name: &'static str,
     /// The default size, which the command line can override.
-    pub size: Size,
-    measure: fn(&mut Run<'_>) -> Result<(), String>,
+    pub size: ScenarioSize,
+    measure: fn(&mut ScenarioRun<'_>) -> Result<(), String>,
 }
 
 /// The duration, number of rounds and data size of a scenario.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Size {
+pub struct ScenarioSize {
     /// The duration of one load run.
     pub seconds: u32,
     /// How many times the main measurement is repeated.
@@ -68,9 +68,9 @@ pub struct Size {
 
 /// The results of one scenario.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Figures {
+pub struct ScenarioResults {
     scenario: String,
-    size: Size,
+    size: ScenarioSize,
     /// The values of each metric, whose name ends with its unit. A metric that was measured several times has several
     /// values.
     figures: Vec<(String, Vec<f64>)>,
@@ -78,27 +78,33 @@ pub struct Figures {
 
 impl Scenario {
     /// Runs the scenario with its servers under `home`, and prints each metric as it is measured.
-    pub fn run(&self, suite: &Suite, home: &Path, size: Size, peers: &[PeerName]) -> Result<Figures, String> {
+    pub fn run(
+        &self,
+        suite: &Suite,
+        home: &Path,
+        size: ScenarioSize,
+        peers: &[PeerName],
+    ) -> Result<ScenarioResults, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
-        let mut run = Run { suite, home: &home.join(self.name), size, peers, figures: Vec::new() };
-        create(run.home)?;
+        let mut run = ScenarioRun { suite, home: &home.join(self.name), size, peers, figures: Vec::new() };
+        create_dir(run.home)?;
         (self.measure)(&mut run)?;
-        remove(run.home)?;
-        Ok(Figures { scenario: self.name.into(), size, figures: run.figures })
+        remove_dir(run.home)?;
+        Ok(ScenarioResults { scenario: self.name.into(), size, figures: run.figures })
     }
 }
 
-struct Run<'a> {
+struct ScenarioRun<'a> {
     suite: &'a Suite,
     home: &'a Path,
     /// The peers selected on the command line, for scenarios that compare peers.
     peers: &'a [PeerName],
-    size: Size,
+    size: ScenarioSize,
     figures: Vec<(String, Vec<f64>)>,
 }
 
-impl Run<'_> {
-    fn note(&mut self, name: &str, values: &[f64]) {
+impl ScenarioRun<'_> {
+    fn record(&mut self, name: &str, values: &[f64]) {
         let shown: Vec<String> = values
             .iter()
             .map(|value| format!("{value:.*}", if value.abs() < 10.0 { 2 } else { 1 }))
@@ -107,16 +113,16 @@ impl Run<'_> {
         self.figures.push((name.into(), values.to_vec()));
     }
 
-    fn note_percentiles(&mut self, name: &str, mut samples_us: Vec<u64>) {
+    fn record_percentiles(&mut self, name: &str, mut samples_us: Vec<u64>) {
         samples_us.sort_unstable();
         let values = [50.0, 99.0].map(|share| percentile(&samples_us, share) as f64 / 1000.0);
-        self.note(&format!("{name}, median and p99, ms"), &values);
+        self.record(&format!("{name}, median and p99, ms"), &values);
     }
 
     fn timed<T>(&mut self, name: &str, work: impl FnOnce(&Self) -> Result<T, String>) -> Result<T, String> {
         let started = Instant::now();
         let result = work(self)?;
-        self.note(&format!("{name}, ms"), &[started.elapsed().as_secs_f64() * 1000.0]);
+        self.record(&format!("{name}, ms"), &[started.elapsed().as_secs_f64() * 1000.0]);
         Ok(result)
     }
 
@@ -139,7 +145,7 @@ impl Run<'_> {
     }
 
     fn client(&self, program: &str, port: u16) -> Command {
-        let mut command = ending_with_us();
+        let mut command = command_killed_on_exit();
         self.suite.clean_environment(command.arg(self.suite.program(program).get_program()));
         command.env("PGDATABASE", "postgres").args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}")]);
         command
@@ -158,34 +164,44 @@ impl Run<'_> {
     }
 
     fn tps(&self, port: u16, options: &[&str]) -> Result<f64, String> {
-        self.load(port, options).map(|run| run.tps)
+        self.run_load(port, options).map(|run| run.tps)
     }
 
-    fn load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
+    fn run_load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::LoadReport, String> {
         let run = pgbench::parse(&output_of(&mut self.pgbench(port, options))?)?;
         if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
     }
 
     /// Like `run_load`, but also measures latencies.
-    fn logged_load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
+    fn run_load_with_latencies(
+        &self,
+        port: u16,
+        options: &[&str],
+    ) -> Result<crate::measurement::LoadReport, String> {
         let logs = self.home.join("latencies");
-        create(&logs)?;
-        let mut run =
-            self.load(port, &[options, &["-l", &format!("--log-prefix={}/log", logs.display())]].concat())?;
-        let mut latencies_us = pgbench::read_logs(&logs)?;
+        create_dir(&logs)?;
+        let mut run = self
+            .run_load(port, &[options, &["-l", &format!("--log-prefix={}/log", logs.display())]].concat())?;
+        let mut latencies_us = pgbench::read_latencies(&logs)?;
         latencies_us.sort_unstable();
         run.latency_ms = [50.0, 95.0, 99.0].map(|share| percentile(&latencies_us, share) as f64 / 1000.0);
-        remove(&logs).map(|()| run)
+        remove_dir(&logs).map(|()| run)
     }
 
     /// Runs TPC-B in the background until the returned process is dropped.
-    fn background_load(&self, port: u16) -> Result<Owned, String> {
-        Owned::start(self.pgbench(port, &[TPCB, "-T86400"]), &self.home.join("load.log"))
+    fn background_load(&self, port: u16) -> Result<OwnedProcess, String> {
+        OwnedProcess::start(self.pgbench(port, &[TPCB, "-T86400"]), &self.home.join("load.log"))
     }
 
     /// Runs a load on the writer while sampling the age of the newest commit that is visible on the replica.
-    fn note_lag(&mut self, name: &str, writer: u16, replica: u16, load: &[&str]) -> Result<(), String> {
-        let mut session = OpenSession::start(&Server::in_this_process(self.home, replica));
+    fn record_replica_lag(
+        &mut self,
+        name: &str,
+        writer: u16,
+        replica: u16,
+        load: &[&str],
+    ) -> Result<(), String> {
+        let mut session = PsqlSession::start(&Server::in_this_process(self.home, replica));
         // Sampling skips the first two seconds and the last second of the load.
         let longer = format!("-T{}", self.size.seconds + 3);
         let (tps, ages_us) = std::thread::scope(|scope| {
@@ -194,14 +210,14 @@ impl Run<'_> {
             let ages_us = sample_ages_us(&mut session, self.size.seconds);
             (load.join().expect("no panic"), ages_us)
         });
-        self.note_percentiles(&format!("at {:.0} tps, age of the newest commit on {name}", tps?), ages_us?);
+        self.record_percentiles(&format!("at {:.0} tps, age of the newest commit on {name}", tps?), ages_us?);
         Ok(())
     }
 }
 
 /// Samples the age of the newest replayed commit. The pauses between samples are on the client side, because a standby
 /// replays only between transactions. Their length varies, so that the samples do not synchronise with the log batches.
-fn sample_ages_us(session: &mut OpenSession, seconds: u32) -> Result<Vec<u64>, String> {
+fn sample_ages_us(session: &mut PsqlSession, seconds: u32) -> Result<Vec<u64>, String> {
     const AGE: &str =
         "SELECT (1e6 * extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()))::int8;";
     let (started, mut ages) = (Instant::now(), Vec::new());
@@ -224,24 +240,24 @@ fn cost_percent(with: &[f64], without: &[f64]) -> f64 {
 }
 
 fn signal(peer: &Peer, signal: &str) -> Result<(), String> {
-    output_of(Command::new("kill").arg(signal).args(peer.roots().iter().map(u32::to_string))).map(drop)
+    output_of(Command::new("kill").arg(signal).args(peer.root_pids().iter().map(u32::to_string))).map(drop)
 }
 
 /// Stops a peer cleanly. Merely dropping a peer kills it.
 fn stop(peer: Peer) -> Result<(), String> {
     signal(&peer, "-TERM")?;
-    wait_until("the server has stopped", 10, || !peer.roots().into_iter().any(is_running))
+    wait_until("the server has stopped", 10, || !peer.root_pids().into_iter().any(is_running))
 }
 
 fn member_pid(peer: &Peer, member: &str) -> Result<u32, String> {
     members::pid(&peer.home.join("data"), member).parse().map_err(|error| format!("{member}: {error}"))
 }
 
-fn wait_until(what: &str, interval_ms: u64, mut is_so: impl FnMut() -> bool) -> Result<(), String> {
+fn wait_until(what: &str, interval_ms: u64, mut condition: impl FnMut() -> bool) -> Result<(), String> {
     let started = Instant::now();
-    while !is_so() {
-        if started.elapsed() > PATIENCE {
-            return Err(format!("not within {PATIENCE:?}: {what}"));
+    while !condition() {
+        if started.elapsed() > TIMEOUT {
+            return Err(format!("not within {TIMEOUT:?}: {what}"));
         }
         pause(Duration::from_millis(interval_ms));
     }
@@ -255,10 +271,10 @@ fn pause(time: Duration) {
     }
 }
 
-fn create(dir: &Path) -> Result<(), String> {
+fn create_dir(dir: &Path) -> Result<(), String> {
     std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))
 }
 
-fn remove(dir: &Path) -> Result<(), String> {
+fn remove_dir(dir: &Path) -> Result<(), String> {
     std::fs::remove_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))
 }

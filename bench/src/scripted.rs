@@ -2,7 +2,7 @@
 //! returns a row for each inconsistency.
 
 use crate::peer::{Peer, output_of};
-use redoubt_conformance::{Suite, project_path, shown};
+use redoubt_conformance::{Suite, path_arg, project_path};
 
 /// Creates the tables of a load. pgbench's own tables must already exist.
 pub fn set_up(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
@@ -23,7 +23,7 @@ pub fn check(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
 fn psql(suite: &Suite, peer: &Peer, load: &str, part: &str) -> Result<String, String> {
     let mut psql = suite.program("psql");
     psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-v", &format!("scale={}", scale(suite, peer)?)]);
-    output_of(psql.args(["-f", &file(load, part)]).args(peer.address()))
+    output_of(psql.args(["-f", &file(load, part)]).args(peer.psql_arguments()))
 }
 
 fn scale(suite: &Suite, peer: &Peer) -> Result<String, String> {
@@ -31,5 +31,5 @@ fn scale(suite: &Suite, peer: &Peer) -> Result<String, String> {
 }
 
 fn file(load: &str, part: &str) -> String {
-    shown(&project_path(format!("bench/loads/{load}/{part}.sql")))
+    path_arg(&project_path(format!("bench/loads/{load}/{part}.sql")))
 }

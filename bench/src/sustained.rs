@@ -14,8 +14,8 @@ use std::time::Instant;
 
 const CLIENTS: u32 = 8;
 /// `shared_buffers` per unit of pgbench's scale factor: enough for all the data, and enough for a tenth of it.
-const AMPLE_KB: u32 = 512 * 1024 / 20;
-pub const SCARCE_KB: u32 = 32 * 1024 / 20;
+const LARGE_CACHE_KB: u32 = 512 * 1024 / 20;
+pub const SMALL_CACHE_KB: u32 = 32 * 1024 / 20;
 const SCANS: usize = 5;
 const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
 /// Disables the column cache, so that the scan has to read pages.
@@ -23,14 +23,14 @@ const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
 
 /// One server's results in the sustained benchmark.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Sustained {
+pub struct SustainedResults {
     /// The peer's name.
     pub server: String,
     figures: Vec<(String, f64)>,
 }
 
 /// The parameters of the sustained benchmark.
-pub struct Course<'a> {
+pub struct SustainedBenchmark<'a> {
     /// PostgreSQL's programs.
     pub suite: &'a Suite,
     /// The directory for each server's data. It must not exist, and is removed after each server.
@@ -42,26 +42,26 @@ pub struct Course<'a> {
     pub seconds: u32,
 }
 
-impl Course<'_> {
+impl SustainedBenchmark<'_> {
     /// Starts a server, measures it and removes it.
-    pub fn run(&self, name: PeerName) -> Result<Sustained, String> {
-        let settings = [format!("shared_buffers={}kB", AMPLE_KB * self.scale)];
+    pub fn run(&self, name: PeerName) -> Result<SustainedResults, String> {
+        let settings = [format!("shared_buffers={}kB", LARGE_CACHE_KB * self.scale)];
         let mut peer = Peer::start(name, self.suite, self.home, &settings)?;
-        let mut sustained = Sustained { server: name.to_string(), figures: Vec::new() };
-        pgbench::load_real_rows(self.suite, peer.port(), self.scale)?;
-        self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
+        let mut sustained = SustainedResults { server: name.to_string(), figures: Vec::new() };
+        pgbench::load_realistic_rows(self.suite, peer.port(), self.scale)?;
+        self.measure_cell(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
         let before = device_written_bytes(self.home);
-        let prepared = self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;
-        sustained.note("TPC-B prepared, tps", prepared.tps);
-        sustained.note("its p99, ms", prepared.latency_ms[2]);
+        let prepared = self.measure_cell(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;
+        sustained.record("TPC-B prepared, tps", prepared.tps);
+        sustained.record("its p99, ms", prepared.latency_ms[2]);
         if let Some((after, before)) = device_written_bytes(self.home).zip(before) {
-            sustained.note(
+            sustained.record(
                 "written a transaction, kB",
                 (after - before) as f64 / 1e3 / prepared.transactions as f64,
             );
         }
-        sustained.note("memory, MiB", prepared.peak_memory_kb as f64 / 1024.0);
-        self.go_on(&mut peer, &mut sustained)?;
+        sustained.record("memory, MiB", prepared.peak_memory_kb as f64 / 1024.0);
+        self.run_remaining_phases(&mut peer, &mut sustained)?;
         drop(peer);
         std::fs::remove_dir_all(self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
         // Flush now, so that this server's writes do not slow down the next one.
@@ -69,42 +69,42 @@ impl Course<'_> {
         Ok(sustained)
     }
 
-    fn go_on(&self, peer: &mut Peer, sustained: &mut Sustained) -> Result<(), String> {
-        sustained.note(
+    fn run_remaining_phases(&self, peer: &mut Peer, sustained: &mut SustainedResults) -> Result<(), String> {
+        sustained.record(
             "TPC-B simple, tps",
-            self.take(peer, Load::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
+            self.measure_cell(peer, Load::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
         );
-        sustained.note(
+        sustained.record(
             "TPC-B prepared, one client, tps",
-            self.take(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
+            self.measure_cell(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
         );
-        peer.set(format!("shared_buffers={}kB", SCARCE_KB * self.scale));
+        peer.add_setting(format!("shared_buffers={}kB", SMALL_CACHE_KB * self.scale));
         if peer.name.is_redoubt() {
-            peer.set(NO_COLUMN_CACHE.into());
+            peer.add_setting(NO_COLUMN_CACHE.into());
         }
-        sustained.note("ready after kill -9, s", recovery::measure(self.suite, peer, 1, CLIENTS)?);
+        sustained.record("ready after kill -9, s", recovery::measure(self.suite, peer, 1, CLIENTS)?);
         let used = output_of(Command::new("du").arg("-sk").arg(self.home))?;
         let used_kb = used.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
-        sustained.note("on disk, GB", used_kb.ok_or(format!("du says {used}"))? * 1024.0 / 1e9);
-        let mut reads = self.read(peer)?;
+        sustained.record("on disk, GB", used_kb.ok_or(format!("du says {used}"))? * 1024.0 / 1e9);
+        let mut reads = self.measure_reads(peer)?;
         for cache in ["a tenth cached", "file cache off"] {
             if cache == "file cache off" && peer.name.is_redoubt() {
-                peer.set("redoubt.file_cache_size=0".into());
+                peer.add_setting("redoubt.file_cache_size=0".into());
                 peer.kill_and_start()?;
                 peer.wait_until_ready(self.suite)?;
-                reads = self.read(peer)?;
+                reads = self.measure_reads(peer)?;
             }
-            sustained.note(&format!("{cache}: -S, tps"), reads.0.tps);
-            sustained.note(&format!("{cache}: scan, s"), reads.1);
-            sustained.note(&format!("{cache}: memory, MiB"), reads.0.peak_memory_kb as f64 / 1024.0);
+            sustained.record(&format!("{cache}: -S, tps"), reads.0.tps);
+            sustained.record(&format!("{cache}: scan, s"), reads.1);
+            sustained.record(&format!("{cache}: memory, MiB"), reads.0.peak_memory_kb as f64 / 1024.0);
         }
         Ok(())
     }
 
     /// Measures `-S` after a warm-up twice as long, and the median time of a table scan, whose result is checked.
-    fn read(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
-        self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
-        let select = self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
+    fn measure_reads(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
+        self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
+        let select = self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
         let expected = peer.sql(self.suite, "SELECT sum(delta) FROM pgbench_history")?;
         let mut seconds = Vec::new();
         for _ in 0..SCANS {
@@ -119,7 +119,7 @@ impl Course<'_> {
         Ok((select, seconds[SCANS / 2]))
     }
 
-    fn take(
+    fn measure_cell(
         &self,
         peer: &Peer,
         load: Load,
@@ -128,13 +128,13 @@ impl Course<'_> {
         seconds: u32,
     ) -> Result<Measurement, String> {
         let cell = Cell { load, protocol, clients, idle: 0 };
-        Measurement::without_failures(self.suite, peer, &cell, seconds)
+        Measurement::run_without_failures(self.suite, peer, &cell, seconds)
     }
 }
 
-impl Sustained {
-    fn note(&mut self, name: &str, value: f64) {
-        eprintln!("{}: {name}: {}", self.server, shown(value));
+impl SustainedResults {
+    fn record(&mut self, name: &str, value: f64) {
+        eprintln!("{}: {name}: {}", self.server, format_value(value));
         self.figures.push((name.to_string(), value));
     }
 
@@ -144,7 +144,7 @@ impl Sustained {
 
     /// Returns the peer that this server is compared with: PostgreSQL with the same number of copies that flush
     /// separately.
-    fn rival(&self) -> Option<&str> {
+    fn baseline(&self) -> Option<&str> {
         match PeerName::by_name(&self.server) {
             Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),
             Some(PeerName::Processes) => Some(PeerName::PgQuorum.as_str()),
@@ -153,23 +153,23 @@ impl Sustained {
     }
 }
 
-fn shown(value: f64) -> String {
+fn format_value(value: f64) -> String {
     if value >= 100.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }
 
 /// Formats a Markdown table with a column per server, and the ratio to its baseline in parentheses.
-pub fn table(all: &[Sustained]) -> String {
+pub fn table(all: &[SustainedResults]) -> String {
     let Some(first) = all.first() else { return String::new() };
-    let row = |head: &str, cell: &dyn Fn(&Sustained) -> String| {
+    let row = |head: &str, cell: &dyn Fn(&SustainedResults) -> String| {
         format!("| {head} | {} |\n", all.iter().map(cell).collect::<Vec<_>>().join(" | "))
     };
     let mut text = row("", &|one| one.server.clone()) + &row("---", &|_| "---".into());
     for (name, _) in &first.figures {
         text += &row(name, &|one| {
-            let rival = all.iter().find(|other| Some(other.server.as_str()) == one.rival());
+            let rival = all.iter().find(|other| Some(other.server.as_str()) == one.baseline());
             match (one.figure(name), rival.and_then(|rival| rival.figure(name))) {
-                (Some(own), Some(rival)) => format!("{} ({:.2})", shown(own), own / rival),
-                (own, _) => own.map(shown).unwrap_or_default(),
+                (Some(own), Some(rival)) => format!("{} ({:.2})", format_value(own), own / rival),
+                (own, _) => own.map(format_value).unwrap_or_default(),
             }
         });
     }
@@ -181,10 +181,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_server_is_compared_with_its_rival() {
+    fn each_server_is_compared_with_its_baseline() {
         let all = PeerName::ALL.map(|name| name.to_string()).into_iter().zip([400.0, 100.0, 800.0, 300.0]);
-        let all: Vec<_> =
-            all.map(|(server, tps)| Sustained { server, figures: vec![("tps".into(), tps)] }).collect();
+        let all: Vec<_> = all
+            .map(|(server, tps)| SustainedResults { server, figures: vec![("tps".into(), tps)] })
+            .collect();
         let expect = "| tps | 400 | 100 | 800 (2.00) | 300 (3.00) |";
         assert_eq!(table(&all).lines().last(), Some(expect));
     }

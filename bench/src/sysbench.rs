@@ -1,8 +1,8 @@
 //! Runs sysbench's OLTP loads with its pgsql driver and parses its output.
 
-use crate::figures::percentile;
-use crate::measurement::Run;
+use crate::measurement::LoadReport;
 use crate::peer::{Peer, output_of};
+use crate::statistics::percentile;
 use redoubt_conformance::Suite;
 use std::path::PathBuf;
 use std::process::Command;
@@ -39,17 +39,23 @@ impl Sysbench {
 
     /// Recreates the tables of a script.
     pub fn prepare(&self, peer: &Peer, script: &str, clients: u32) -> Result<(), String> {
-        self.script(peer, script, clients, &["cleanup"])?;
-        self.script(peer, script, clients, &["prepare"]).map(drop)
+        self.run_script(peer, script, clients, &["cleanup"])?;
+        self.run_script(peer, script, clients, &["prepare"]).map(drop)
     }
 
     /// Runs a script for `seconds`.
-    pub fn run(&self, peer: &Peer, script: &str, clients: u32, seconds: u32) -> Result<Run, String> {
+    pub fn run(&self, peer: &Peer, script: &str, clients: u32, seconds: u32) -> Result<LoadReport, String> {
         let time = format!("--time={seconds}");
-        parse(&self.script(peer, script, clients, &["--histogram=on", &time, "run"])?)
+        parse(&self.run_script(peer, script, clients, &["--histogram=on", &time, "run"])?)
     }
 
-    fn script(&self, peer: &Peer, script: &str, clients: u32, arguments: &[&str]) -> Result<String, String> {
+    fn run_script(
+        &self,
+        peer: &Peer,
+        script: &str,
+        clients: u32,
+        arguments: &[&str],
+    ) -> Result<String, String> {
         let mut command = self.command();
         command.arg(self.root.join("usr/share/sysbench").join(format!("{script}.lua")));
         command.args(["--db-driver=pgsql", "--pgsql-host=127.0.0.1", "--pgsql-user=postgres"]);
@@ -82,7 +88,7 @@ impl Sysbench {
 
 /// Parses sysbench's report. sysbench retries transactions that hit a deadlock or a duplicate key, so these do not
 /// count as failures on any peer.
-fn parse(text: &str) -> Result<Run, String> {
+fn parse(text: &str) -> Result<LoadReport, String> {
     let words = |name: &str| -> Option<Vec<f64>> {
         let rest = text.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
         let numbers = rest.split(|c: char| !(c.is_ascii_digit() || c == '.'));
@@ -92,7 +98,7 @@ fn parse(text: &str) -> Result<Run, String> {
     let transactions = words("transactions:").ok_or_else(missing)?;
     let &[count, tps] = &transactions[..] else { return Err(missing()) };
     let latencies = histogram(text);
-    Ok(Run {
+    Ok(LoadReport {
         transactions: count as u64,
         failed: 0,
         tps,
@@ -119,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports() {
+    fn parses_reports() {
         let check = |text: &str, expect: Option<(u64, f64, [f64; 3])>| {
             let got = parse(text).ok().map(|run| (run.transactions, run.tps, run.latency_ms));
             assert_eq!(got, expect, "{text}");

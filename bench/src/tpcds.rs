@@ -45,7 +45,7 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         indexes: definitions.iter().filter_map(|definition| primary_key(definition)).collect(),
         generate: Box::new(move |dir| generate(dir, scale_factor).map(drop).map_err(std::io::Error::other)),
         queries: queries.into_iter().map(|text| Query { text, check: None }).collect(),
-        writes: WRITES.into(),
+        write_script: WRITES.into(),
         is_large: true,
     })
 }

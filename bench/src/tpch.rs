@@ -60,7 +60,7 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         indexes: INDEXES.into(),
         generate: Box::new(move |dir| generate(dir, scale_factor)),
         queries: (1..=QUERIES).map(query).collect::<Result<_, _>>()?,
-        writes: WRITES.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
+        write_script: WRITES.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
         is_large: scale_factor >= 1.0,
     })
 }

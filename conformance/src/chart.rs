@@ -12,7 +12,7 @@ const LEFT: usize = 20;
 const GRID_TOP: usize = 190;
 
 /// Returns the chart as SVG.
-pub fn draw(score: &Score) -> String {
+pub fn draw_chart(score: &Score) -> String {
     let rows = score.files.len().div_ceil(COLUMNS);
     let height = GRID_TOP + rows * CELL_HEIGHT + 40;
     let mut out = format!(

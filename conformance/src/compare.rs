@@ -5,7 +5,7 @@
 //! time) is not reproducible, so any number is accepted there. A line in which they differ in any other way only has to
 //! be of the same kind.
 
-use crate::recording::{Ended, Exchange};
+use crate::recording::{Exchange, ExchangeEnd};
 
 /// One statement of the reference run, as it appears in both recordings of PostgreSQL.
 pub struct Expected {
@@ -17,7 +17,7 @@ pub struct Expected {
 
 /// The result of comparing one statement of the reference run with Redoubt's run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compared {
+pub enum StatementMatch {
     /// Redoubt's exchange at this index has the same statement and the same response.
     Same(usize),
     /// Redoubt's exchange at this index has the same statement but a different response.
@@ -27,7 +27,7 @@ pub enum Compared {
 }
 
 /// Pairs up the statements of PostgreSQL's two recordings.
-pub fn pair(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
+pub fn pair_recordings(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
     let partners = align(&first, second);
     first
         .into_iter()
@@ -38,24 +38,24 @@ pub fn pair(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
 
 /// Compares every statement of the reference run with Redoubt's run, in order. Statements are aligned by their text, so
 /// that an extra or missing statement (as `\d` causes after an error) does not affect the others.
-pub fn compare(expected: &[Expected], ours: &[Exchange]) -> Vec<Compared> {
+pub fn compare(expected: &[Expected], ours: &[Exchange]) -> Vec<StatementMatch> {
     let first: Vec<&Exchange> = expected.iter().map(|expected| &expected.first).collect();
     let partners = align(&first, ours);
     expected
         .iter()
         .zip(partners)
         .map(|(expected, partner)| match partner {
-            None => Compared::Missing,
-            Some(at) if same(expected, &ours[at]) => Compared::Same(at),
-            Some(at) => Compared::Differs(at),
+            None => StatementMatch::Missing,
+            Some(at) if exchange_matches(expected, &ours[at]) => StatementMatch::Same(at),
+            Some(at) => StatementMatch::Differs(at),
         })
         .collect()
 }
 
-fn same(expected: &Expected, ours: &Exchange) -> bool {
+fn exchange_matches(expected: &Expected, ours: &Exchange) -> bool {
     let first = &expected.first;
     let second = expected.second.as_ref().unwrap_or(first);
-    if ours.ended != first.ended && ours.ended != Ended::Answered {
+    if ours.ended != first.ended && ours.ended != ExchangeEnd::Answered {
         return false;
     }
     if !same_text(&first.statement, &second.statement, &ours.statement) {
@@ -63,20 +63,20 @@ fn same(expected: &Expected, ours: &Exchange) -> bool {
     }
     if first.answer.len() != second.answer.len() {
         // Even the number of rows is not reproducible, so only the kinds of lines can be compared.
-        return kinds(&first.answer) == kinds(&ours.answer);
+        return line_kinds(&first.answer) == line_kinds(&ours.answer);
     }
     first.answer.len() == ours.answer.len()
         && first.answer.iter().zip(&second.answer).zip(&ours.answer).all(|((a, b), c)| same_text(a, b, c))
 }
 
 /// Returns the kinds of a response's lines, with consecutive duplicates removed.
-fn kinds(answer: &[String]) -> Vec<&str> {
-    let mut kinds: Vec<&str> = answer.iter().map(|line| kind(line)).collect();
+fn line_kinds(answer: &[String]) -> Vec<&str> {
+    let mut kinds: Vec<&str> = answer.iter().map(|line| line_kind(line)).collect();
     kinds.dedup();
     kinds
 }
 
-fn kind(line: &str) -> &str {
+fn line_kind(line: &str) -> &str {
     line.split(' ').next().unwrap_or_default()
 }
 
@@ -85,18 +85,18 @@ fn same_text(first: &str, second: &str, ours: &str) -> bool {
     if first == second {
         return first == ours;
     }
-    let (a, b, c) = (words(first), words(second), words(ours));
+    let (a, b, c) = (split_at_digits(first), split_at_digits(second), split_at_digits(ours));
     let only_numbers_differ =
         a.len() == b.len() && a.iter().zip(&b).all(|(a, b)| a == b || (is_number(a) && is_number(b)));
     if only_numbers_differ {
         return a.len() == c.len()
             && a.iter().zip(&b).zip(&c).all(|((a, b), c)| if a == b { a == c } else { is_number(c) });
     }
-    kind(first) == kind(ours) && first.matches('\u{1f}').count() == ours.matches('\u{1f}').count()
+    line_kind(first) == line_kind(ours) && first.matches('\u{1f}').count() == ours.matches('\u{1f}').count()
 }
 
 /// Splits a text into runs of digits and runs of other characters.
-fn words(text: &str) -> Vec<&str> {
+fn split_at_digits(text: &str) -> Vec<&str> {
     let mut words = Vec::new();
     let mut rest = text;
     while let Some(&byte) = rest.as_bytes().first() {
@@ -115,8 +115,8 @@ fn is_number(word: &str) -> bool {
 
 /// Returns the text by which statements are aligned. Long numbers, which may be OIDs, are masked here and compared
 /// properly later.
-fn key(statement: &str) -> String {
-    words(statement)
+fn alignment_key(statement: &str) -> String {
+    split_at_digits(statement)
         .into_iter()
         .map(|word| if is_number(word) && word.len() >= 4 { "#" } else { word })
         .collect()
@@ -125,8 +125,8 @@ fn key(statement: &str) -> String {
 /// Aligns two runs by the longest common subsequence of their statements. Returns the index in `right` that matches
 /// each exchange of `left`.
 fn align<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Vec<Option<usize>> {
-    let a: Vec<String> = left.iter().map(|exchange| key(&exchange.borrow().statement)).collect();
-    let b: Vec<String> = right.iter().map(|exchange| key(&exchange.statement)).collect();
+    let a: Vec<String> = left.iter().map(|exchange| alignment_key(&exchange.borrow().statement)).collect();
+    let b: Vec<String> = right.iter().map(|exchange| alignment_key(&exchange.statement)).collect();
     let width = b.len() + 1;
     // lengths[i][j] is the length of the longest common subsequence of a[i..] and b[j..].
     let mut lengths = vec![0u32; (a.len() + 1) * width];
@@ -167,14 +167,19 @@ mod tests {
         }
     }
 
-    fn check(first: &[(&str, &str)], second: &[(&str, &str)], ours: &[(&str, &str)], expect: &[Compared]) {
+    fn check(
+        first: &[(&str, &str)],
+        second: &[(&str, &str)],
+        ours: &[(&str, &str)],
+        expect: &[StatementMatch],
+    ) {
         let list = |of: &[(&str, &str)]| of.iter().map(|(s, a)| exchange(s, a)).collect::<Vec<_>>();
-        assert_eq!(compare(&pair(list(first), &list(second)), &list(ours)), expect, "{ours:?}");
+        assert_eq!(compare(&pair_recordings(list(first), &list(second)), &list(ours)), expect, "{ours:?}");
     }
 
     #[test]
-    fn what_postgresql_repeats_must_be_said_to_the_letter() {
-        use Compared::{Differs, Missing, Same};
+    fn reproducible_output_must_match_exactly() {
+        use StatementMatch::{Differs, Missing, Same};
         let first = [("SELECT 1", "row 1\ntag SELECT 1"), ("SELECT 2", "row 2")];
         check(&first, &first, &first, &[Same(0), Same(1)]);
         check(&first, &first, &[("SELECT 1", "row 1"), ("SELECT 2", "row 3")], &[Differs(0), Differs(1)]);
@@ -184,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_postgresql_does_not_repeat_may_be_any() {
-        use Compared::{Differs, Same};
+    fn irreproducible_numbers_match_any_number() {
+        use StatementMatch::{Differs, Same};
         let first = [("SELECT 16390", "row t16390 a"), ("b", "error x")];
         let second = [("SELECT 40010", "row t40010 a"), ("b", "row 12:01")];
         check(&first, &second, &[("SELECT 99999", "row t7 a"), ("b", "error z")], &[Same(0), Same(1)]);

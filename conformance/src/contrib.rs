@@ -1,9 +1,9 @@
 //! Runs PostgreSQL's `contrib` suites for the extensions that Redoubt has built in, and the suite of PL/pgSQL.
 
-use crate::compare::{Expected, pair};
+use crate::compare::{Expected, pair_recordings};
 use crate::recording::{load, save};
 use crate::reference::readable_copy;
-use crate::regress::{FileRun, Run};
+use crate::regress::{FileRun, SuiteRun};
 use crate::server::{redoubt_binary, scratch_dir, unused_port};
 use crate::suite::{Suite, read};
 use crate::target::Target;
@@ -46,7 +46,7 @@ const EXTENSIONS: &[&str] = &[
 const UNRECORDED: &[&str] = &["dblink", "pgrowlocks"];
 
 /// One extension's suite.
-pub struct Contrib {
+pub struct ContribSuite {
     /// The name of the extension.
     pub name: &'static str,
     /// The regression files, in the order of the extension's Makefile.
@@ -55,15 +55,15 @@ pub struct Contrib {
     specs: Vec<String>,
 }
 
-impl Contrib {
+impl ContribSuite {
     /// Returns the suites of all extensions that have one.
-    pub fn all(suite: &Suite) -> Result<Vec<Contrib>, String> {
+    pub fn all(suite: &Suite) -> Result<Vec<ContribSuite>, String> {
         let of = |name| {
             let makefile = read(&directory(suite, name).join("Makefile"))?;
-            Ok(Contrib {
+            Ok(ContribSuite {
                 name,
-                files: listed(&makefile, "REGRESS = "),
-                specs: listed(&makefile, "ISOLATION = "),
+                files: makefile_list(&makefile, "REGRESS = "),
+                specs: makefile_list(&makefile, "ISOLATION = "),
             })
         };
         let mut all = EXTENSIONS.iter().copied().map(of).collect::<Result<Vec<_>, String>>()?;
@@ -86,7 +86,7 @@ impl Contrib {
         if UNRECORDED.contains(&self.name) {
             return Ok(self.files.iter().chain(&self.specs).map(|_| Vec::new()).collect());
         }
-        let kept = suite.kept().join(format!("contrib-{}", suite.version)).join(self.name);
+        let kept = suite.cache_dir().join(format!("contrib-{}", suite.version)).join(self.name);
         let path = |file: &str| kept.join(format!("{file}.jsonl"));
         if !self.files.iter().all(|file| path(file).exists()) {
             let home = scratch_dir("reference");
@@ -100,7 +100,7 @@ impl Contrib {
             fs::create_dir_all(&kept).map_err(|error| format!("{}: {error}", kept.display()))?;
             runs.iter().try_for_each(|run| save(&path(&run.name), &run.exchanges))?;
         }
-        self.files.iter().map(|file| Ok(pair(load(&path(file))?, &load(&path(file))?))).collect()
+        self.files.iter().map(|file| Ok(pair_recordings(load(&path(file))?, &load(&path(file))?))).collect()
     }
 
     fn run_on(
@@ -112,19 +112,19 @@ impl Contrib {
         if self.name == "pg_stat_statements" {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
-        let mut run = Run::start(suite, target.strict(), home.join("output"), "contrib_regression")?;
+        let mut run = SuiteRun::start(suite, target.strict(), home.join("output"), "contrib_regression")?;
         if UNRECORDED.contains(&self.name) {
-            run = run.direct();
+            run = run.without_proxy();
         }
         let mut directory = directory(suite, self.name);
         if self.name == "dblink" {
             directory = without_service_files(&directory, home.join("dblink"))?;
         }
         let mut runs: Vec<_> =
-            self.files.iter().map(|file| run.file_in(&directory, file)).collect::<Result<_, _>>()?;
+            self.files.iter().map(|file| run.run_file_in(&directory, file)).collect::<Result<_, _>>()?;
         for spec in &self.specs {
             run.sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
-            runs.push(run.spec_in(&directory, spec)?);
+            runs.push(run.run_spec_in(&directory, spec)?);
         }
         Ok((runs, run.differences()))
     }
@@ -151,7 +151,7 @@ fn without_service_files(original: &Path, copy: PathBuf) -> Result<PathBuf, Stri
 }
 
 /// Returns the words of the Makefile line that starts with `assignment`, assuming a build with zlib.
-fn listed(makefile: &str, assignment: &str) -> Vec<String> {
+fn makefile_list(makefile: &str, assignment: &str) -> Vec<String> {
     let text = makefile.replace("\\\n", " ").replace("$(CF_PGP_TESTS)", "pgp-compression");
     let list = text.lines().find_map(|line| line.strip_prefix(assignment));
     list.unwrap_or_default().split_whitespace().map(str::to_string).collect()

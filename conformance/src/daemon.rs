@@ -11,7 +11,7 @@ pub struct Daemon(Child);
 impl Daemon {
     /// Returns the directory into which `tools/fetch-postgresql NAME` unpacked the server.
     pub fn root(name: &str) -> PathBuf {
-        crate::server::fetched(name)
+        crate::server::fetch_package(name)
     }
 
     /// Returns a command that runs the server with the libraries unpacked along with it.

@@ -35,7 +35,7 @@ impl Difference {
     ];
 
     /// Classifies two responses that are known to differ.
-    pub fn between(theirs: &Exchange, ours: &Exchange) -> Difference {
+    pub fn classify(theirs: &Exchange, ours: &Exchange) -> Difference {
         match (theirs.errors.is_empty(), ours.errors.is_empty()) {
             (true, false) => return Difference::Error,
             (false, true) => return Difference::MissingError,
@@ -94,11 +94,11 @@ mod tests {
             errors: answer.matches("error").map(|_| Default::default()).collect(),
             ..Exchange::default()
         };
-        assert_eq!(Difference::between(&exchange(theirs), &exchange(ours)), expect, "{theirs} / {ours}");
+        assert_eq!(Difference::classify(&exchange(theirs), &exchange(ours)), expect, "{theirs} / {ours}");
     }
 
     #[test]
-    fn wrong_rows_are_told_from_the_rest() {
+    fn wrong_rows_are_distinguished_from_other_differences() {
         check("TABLE t", "row 1, row 2", "row 2, row 1", Difference::RowOrder);
         check("TABLE t", "row 1, row 1, row 2", "row 2, row 2, row 1", Difference::Rows);
         check("TABLE t", "notice a, row 1", "notice b, row 2", Difference::Rows);

@@ -28,8 +28,8 @@ pub fn device_needs_flushes(path: &Path) -> bool {
 }
 
 /// Returns one counter of the device's `stat` file. Older kernels have fewer counters.
-fn counter(path: &Path, place: usize) -> Option<u64> {
-    attribute(path, "stat")?.split_ascii_whitespace().nth(place)?.parse().ok()
+fn counter(path: &Path, index: usize) -> Option<u64> {
+    attribute(path, "stat")?.split_ascii_whitespace().nth(index)?.parse().ok()
 }
 
 fn attribute(path: &Path, name: &str) -> Option<String> {

@@ -5,18 +5,18 @@
 //! executors see the same transaction, and the test file behaves as it would without the proxy. When DataFusion is
 //! forced there is no fallback: a query that it rejects has not run, and a result that it returns was computed by it.
 
-mod answer;
 mod connection;
+mod query_result;
 mod statement;
 
-use answer::Answer;
+use query_result::QueryResult;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The end of the error message (SQLSTATE `0A000`) with which DataFusion rejects a query. The text before it is the
 /// reason.
-const REFUSAL: &str = " in DataFusion is not supported yet";
+const UNSUPPORTED_SUFFIX: &str = " in DataFusion is not supported yet";
 
 /// A query whose results differ between the two executors.
 #[derive(Clone, Debug)]
@@ -52,9 +52,9 @@ pub struct ExecutorTally {
     /// itself.
     pub ran_without_from: usize,
     /// The number of queries that failed with the same error in both executors.
-    pub failed_alike: usize,
+    pub failed_in_both: usize,
     /// The number of queries that did not run in DataFusion, by reason.
-    pub refused: BTreeMap<String, usize>,
+    pub not_run_reasons: BTreeMap<String, usize>,
     /// The queries whose results differ.
     pub disagreements: Vec<Disagreement>,
 }
@@ -62,20 +62,20 @@ pub struct ExecutorTally {
 impl ExecutorTally {
     /// Returns the number of queries that did not run in DataFusion.
     pub fn not_run(&self) -> usize {
-        self.refused.values().sum()
+        self.not_run_reasons.values().sum()
     }
 
     /// Formats the counts and the most common reasons as text.
-    pub fn table(&self, reasons: usize) -> String {
+    pub fn summary(&self, reasons: usize) -> String {
         let mut out = format!(
             "queries {}\n  ran in DataFusion {}, {} of them without FROM\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
             self.queries,
             self.ran,
             self.ran_without_from,
-            self.failed_alike,
+            self.failed_in_both,
             self.not_run()
         );
-        let mut counted: Vec<(&String, &usize)> = self.refused.iter().collect();
+        let mut counted: Vec<(&String, &usize)> = self.not_run_reasons.iter().collect();
         counted.sort_by(|a, b| b.1.cmp(a.1).then(a.0.cmp(b.0)));
         for (reason, count) in counted.iter().take(reasons) {
             out.push_str(&format!("    {count:>6} {reason}\n"));
@@ -88,21 +88,21 @@ impl ExecutorTally {
         out
     }
 
-    fn note(&mut self, file: &str, statement: &str, found: Found) {
+    fn record(&mut self, file: &str, statement: &str, found: QueryOutcome) {
         self.queries += 1;
         match found {
-            Found::NotAsked(reason) => *self.refused.entry(reason).or_default() += 1,
-            Found::Asked(answers) => {
+            QueryOutcome::NotRun(reason) => *self.not_run_reasons.entry(reason).or_default() += 1,
+            QueryOutcome::Ran(answers) => {
                 let [datafusion, row] = *answers;
-                if !datafusion.agrees_with(&row, &statement::order_of(statement)) {
+                if !datafusion.agrees_with(&row, &statement::required_order(statement)) {
                     self.disagreements.push(Disagreement {
                         file: file.to_string(),
                         statement: statement.to_string(),
-                        row: row.shown(),
-                        datafusion: datafusion.shown(),
+                        row: row.to_text(),
+                        datafusion: datafusion.to_text(),
                     });
                 } else if datafusion.error.is_some() {
-                    self.failed_alike += 1;
+                    self.failed_in_both += 1;
                 } else {
                     self.ran += 1;
                     self.ran_without_from += usize::from(!statement::has_from(statement));
@@ -113,15 +113,15 @@ impl ExecutorTally {
 }
 
 /// The outcome of trying one query in both executors.
-enum Found {
+enum QueryOutcome {
     /// The query did not run in DataFusion, for this reason.
-    NotAsked(String),
+    NotRun(String),
     /// The query ran, with these results from DataFusion and from the row executor.
-    Asked(Box<[Answer; 2]>),
+    Ran(Box<[QueryResult; 2]>),
 }
 
 /// The proxy that compares the executors. It keeps listening until the process ends.
-pub struct BothExecutors {
+pub struct ExecutorProxy {
     /// The port that clients connect to.
     pub port: u16,
     shared: Arc<Shared>,
@@ -138,9 +138,9 @@ struct State {
     tally: ExecutorTally,
 }
 
-impl BothExecutors {
+impl ExecutorProxy {
     /// Starts the proxy on a free port, in front of the server on `upstream_port`.
-    pub fn start(upstream_port: u16) -> std::io::Result<BothExecutors> {
+    pub fn start(upstream_port: u16) -> std::io::Result<ExecutorProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
         let shared = Arc::new(Shared { upstream_port, state: Mutex::default() });
@@ -152,11 +152,11 @@ impl BothExecutors {
                 std::thread::spawn(move || connection::serve(&shared, client).ok());
             }
         });
-        Ok(BothExecutors { port, shared })
+        Ok(ExecutorProxy { port, shared })
     }
 
     /// Sets the name of the test file to which the following queries belong.
-    pub fn begin(&self, file: &str) {
+    pub fn begin_file(&self, file: &str) {
         self.shared.lock().file = file.to_string();
     }
 
@@ -171,9 +171,9 @@ impl Shared {
         self.state.lock().expect("the tally's lock is not poisoned")
     }
 
-    fn note(&self, statement: &str, found: Found) {
+    fn record(&self, statement: &str, found: QueryOutcome) {
         let mut state = self.lock();
         let State { file, tally } = &mut *state;
-        tally.note(file, statement, found);
+        tally.record(file, statement, found);
     }
 }

@@ -3,7 +3,6 @@
 
 mod ageing;
 mod changes;
-mod definitions;
 mod hints;
 mod interleavings;
 mod migrations;
@@ -18,16 +17,17 @@ mod session_state;
 mod shapes;
 mod switches;
 mod types;
+mod view_definitions;
 
-use crate::random_queries::{HIDING_TABLES, NESTED_TABLES};
-use crate::side_by_side::{Answers, Rows, SideBySide, compare, rows, sorted_rows};
+use crate::random_queries::{NESTED_TABLES, PUSHDOWN_TABLES};
+use crate::side_by_side::{Comparison, RowExtractor, SideBySide, compare, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
 use ageing::Ageing;
-use definitions::Definitions;
 use hints::Hints;
 use replicas::Replicas;
 use std::process::Command;
-use switches::Switches;
+use switches::PlannerSwitches;
+use view_definitions::ViewChecker;
 
 pub use old_tables::OLD_DIRECTORIES;
 pub use replicas::ReplicaPorts;
@@ -35,7 +35,7 @@ pub use schemas::SchemaHistory;
 pub use switches::SWITCHES_QUERY;
 
 /// The settings that Redoubt must be started with, so that the subscriber works.
-pub const OUR_SETTINGS: &[&str] = &["wal_level=logical"];
+pub const REDOUBT_SETTINGS: &[&str] = &["wal_level=logical"];
 
 /// All generators.
 pub const ALL: &[Generator] = &[
@@ -75,8 +75,8 @@ impl Generator {
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
             .and_then(|()| Replicas::new(servers, seed)?.compare_tables(&mut tally))
         {
-            Ok(()) => servers.record_damage(&mut tally, "after the last case", &[]),
-            Err(error) => tally.record("the seed ends here", Answers::Different(error)),
+            Ok(()) => servers.record_corruption(&mut tally, "after the last case", &[]),
+            Err(error) => tally.record("the seed ends here", Comparison::Different(error)),
         }
         tally
     }
@@ -86,12 +86,12 @@ impl Generator {
 /// an earlier release.
 pub struct Servers<'a> {
     /// Redoubt's port.
-    pub our_port: u16,
+    pub redoubt_port: u16,
     /// PostgreSQL's port.
-    pub their_port: u16,
+    pub postgres_port: u16,
     /// The ports of Redoubt's reader and standby, if it has them.
     pub replicas: Option<ReplicaPorts>,
-    /// Whether `redoubt_port` belongs to the [`crate::Switchovers`] proxy. If so, generators omit work that would
+    /// Whether `redoubt_port` belongs to the [`crate::SwitchoverProxy`] proxy. If so, generators omit work that would
     /// prevent a session from being moved.
     pub has_switchovers: bool,
     /// The suite that provides PostgreSQL's programs.
@@ -109,9 +109,9 @@ impl Servers<'_> {
     }
 
     /// Checks the tables and records any corruption as a difference. `case` describes the statements that led to it.
-    fn record_damage(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
+    fn record_corruption(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
         if let Err(report) = self.check_tables(tables) {
-            tally.record(case, Answers::Different(report));
+            tally.record(case, Comparison::Different(report));
         }
     }
 
@@ -136,7 +136,7 @@ impl Servers<'_> {
 }
 
 /// Returns the generator with this name.
-pub fn named(name: &str) -> Result<&'static Generator, String> {
+pub fn by_name(name: &str) -> Result<&'static Generator, String> {
     ALL.iter().find(|generator| generator.name == name).ok_or_else(|| {
         let names: Vec<&str> = ALL.iter().map(|generator| generator.name).collect();
         format!("no generator is called {name}; there are {}", names.join(", "))
@@ -155,7 +155,7 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
 
 fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let tables = [NESTED_TABLES, &["t1", "t2", "t3", "documents", "scratch", "scratch_parts"]].concat();
-    Questions { set_up: TABLES, tables: &tables, rows: sorted_rows }.ask(
+    QueryWorkload { set_up: TABLES, tables: &tables, rows: sorted_rows }.run(
         servers,
         seed,
         RandomQueries::new(seed).take(cases),
@@ -166,33 +166,34 @@ fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Res
 fn ordered(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
     let tables = [NESTED_TABLES, &["t1", "t2"]].concat();
-    Questions { set_up: TABLES, tables: &tables, rows }.ask(
+    QueryWorkload { set_up: TABLES, tables: &tables, rows }.run(
         servers,
         seed,
-        (0..cases).map(|_| queries.ordered()),
+        (0..cases).map(|_| queries.ordered_query()),
         tally,
     )
 }
 
 fn views(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
-    let queries = (0..cases)
-        .map(|number| if number % 5 == 4 { queries.over_hidden_rows() } else { queries.over_views() });
+    let queries = (0..cases).map(|number| {
+        if number % 5 == 4 { queries.pushdown_hazard_query() } else { queries.view_statement() }
+    });
     let tables = [NESTED_TABLES, &["t1", "t3", "scratch", "entries", "sought"]].concat();
-    Questions { set_up: &[TABLES, HIDING_TABLES].concat(), tables: &tables, rows: sorted_rows }
-        .ask(servers, seed, queries, tally)
+    QueryWorkload { set_up: &[TABLES, PUSHDOWN_TABLES].concat(), tables: &tables, rows: sorted_rows }
+        .run(servers, seed, queries, tally)
 }
 
 /// The set-up for a run of [`RandomQueries`], and how its results are compared.
-struct Questions<'a> {
+struct QueryWorkload<'a> {
     set_up: &'a str,
     /// The tables to age during the run.
     tables: &'a [&'a str],
-    rows: Rows,
+    rows: RowExtractor,
 }
 
-impl Questions<'_> {
-    fn ask(
+impl QueryWorkload<'_> {
+    fn run(
         &self,
         servers: &Servers,
         seed: u64,
@@ -201,39 +202,40 @@ impl Questions<'_> {
     ) -> Result<(), String> {
         /// The number of queries between changes of the settings. A SET discards cached plans, which some sequences of
         /// queries are meant to reuse.
-        const QUERIES_PER_DRAW: usize = 10;
+        const QUERIES_PER_SETTINGS: usize = 10;
         const QUERIES_PER_AGEING: usize = 15;
         /// Resets the scratch tables. Their contents may differ between the servers, because the plan determines
         /// whether a change to them hits a subquery that returns too many rows.
         const REFILL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
-        let (mut both, mut switches) = (SideBySide::new(servers, self.set_up)?, Switches::new(servers, seed));
+        let (mut both, mut switches) =
+            (SideBySide::new(servers, self.set_up)?, PlannerSwitches::new(servers, seed));
         let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
         let mut replicas = Replicas::new(servers, seed)?;
-        let mut definitions = Definitions::new(servers);
-        let mut hints = Hints::new(&mut both.ours, seed);
+        let mut definitions = ViewChecker::new(servers);
+        let mut hints = Hints::new(&mut both.redoubt, seed);
         ageing.age_each(self.tables, tally)?;
         for (number, query) in queries.enumerate() {
-            if number % QUERIES_PER_DRAW == 0 {
-                settings = format!("{}SET ROLE {}; ", switches.draw(), ageing.role());
+            if number % QUERIES_PER_SETTINGS == 0 {
+                settings = format!("{}SET ROLE {}; ", switches.random_settings(), ageing.role());
                 both.execute(&(switches.reset() + &settings))?;
             }
             if number % QUERIES_PER_AGEING == 0 {
                 ageing.both.execute(REFILL)?;
-                replicas.round(self.tables, tally)?;
+                replicas.run_round(self.tables, tally)?;
                 ageing.age_one_of(self.tables, tally)?;
             }
             let case = format!("{settings}{query}");
-            let hinted = hints.sometimes(&query, self.tables);
-            let [theirs, ours] = both.answers(&hinted)?;
+            let hinted = hints.maybe_add_to(&query, self.tables);
+            let [theirs, ours] = both.query_both(&hinted)?;
             let answers = match compare(&theirs, &ours, self.rows) {
-                Answers::Same => definitions.check(&case, &theirs, self.rows)?,
+                Comparison::Same => definitions.check(&case, &theirs, self.rows)?,
                 answers => answers,
             };
             tally.record(&format!("{settings}{hinted}"), answers);
-            replicas.note(&case, self.rows);
+            replicas.record(&case, self.rows);
         }
-        replicas.round(self.tables, tally)?;
+        replicas.run_round(self.tables, tally)?;
         ageing.unsubscribe(tally)
     }
 }

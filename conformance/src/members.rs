@@ -125,7 +125,7 @@ pub fn segment_numbers(status: &Value, node: u64) -> Vec<u64> {
 
 /// Whether every segment of a node has caught up: the writer sends records to it, it has all of its group's recent
 /// records, and it reports that it has joined the quorum.
-pub fn is_complete(status: &Value, node: u64) -> bool {
+pub fn is_caught_up(status: &Value, node: u64) -> bool {
     let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
     let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();
     let counts = |name: &Value| said.iter().any(|s| s["segment"] == *name && s["joined"] == true);

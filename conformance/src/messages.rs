@@ -10,7 +10,7 @@ pub struct Message<'a> {
 
 /// Calls `each` for every complete message at the front of `buffer`, and returns their total length in bytes. Fails if
 /// a length field is invalid.
-pub fn complete(buffer: &[u8], mut each: impl FnMut(Message<'_>)) -> Result<usize, String> {
+pub fn for_each_message(buffer: &[u8], mut each: impl FnMut(Message<'_>)) -> Result<usize, String> {
     let mut at = 0;
     while let Some(header) = buffer.get(at..at + 5) {
         let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
@@ -45,12 +45,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_complete_messages_are_taken() {
+    fn only_complete_messages_are_consumed() {
         let bytes = b"Q\0\0\0\x06a\0C\0\0\0\x08ab";
         let mut kinds = Vec::new();
-        let taken = complete(bytes, |message| kinds.push((message.kind, message.body.len())));
+        let taken = for_each_message(bytes, |message| kinds.push((message.kind, message.body.len())));
         assert_eq!((taken, kinds), (Ok(7), vec![(b'Q', 2)]));
-        assert!(complete(b"Q\0\0\0\x03", |_| ()).is_err());
+        assert!(for_each_message(b"Q\0\0\0\x03", |_| ()).is_err());
         assert_eq!(startup_length(b"\0\0\0\x08\0\x03\0\0more"), Some(8));
         assert_eq!(startup_length(b"\0\0\0\x09\0\x03\0\0"), None);
     }

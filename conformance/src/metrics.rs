@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// The timeout for the HTTP response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the values of the named metrics from the server whose `redoubt.metrics_address` has this port. A name
 /// includes its labels, if it has any.
@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// # Errors
 /// Fails if the server does not respond or a metric is missing.
 pub fn metrics<const N: usize>(port: u16, names: [&str; N]) -> Result<[f64; N], String> {
-    let text = ask(port).map_err(|error| format!("metrics: {error}"))?;
+    let text = fetch(port).map_err(|error| format!("metrics: {error}"))?;
     let mut numbers = [0.0; N];
     for (number, name) in numbers.iter_mut().zip(names) {
         *number = find(&text, name).ok_or_else(|| format!("the metrics do not have {name}"))?;
@@ -21,9 +21,9 @@ pub fn metrics<const N: usize>(port: u16, names: [&str; N]) -> Result<[f64; N], 
     Ok(numbers)
 }
 
-fn ask(port: u16) -> std::io::Result<String> {
+fn fetch(port: u16) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines() {
+    fn a_metric_is_found_by_its_exact_name() {
         let text = "# TYPE a_total counter\na_total 12\na_total_more{b=\"c\"} 1.5\n";
         let check = |name: &str, expect: Option<f64>| assert_eq!(find(text, name), expect, "{name}");
         check("a_total", Some(12.0));

@@ -1,14 +1,14 @@
 //! Runs PostGIS's core test suite: psql scripts, each with its expected output.
 
 use crate::server::{Server, scratch_dir, unused_port};
-use crate::suite::{fetched, read};
+use crate::suite::{fetch_package, read};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 
 /// The files that are skipped. The first runs PostGIS's own SQL files, the second takes many minutes even in PostGIS,
 /// and the others test speed.
-const LEFT_OUT: &[&str] =
+const SKIPPED_FILES: &[&str] =
     &["legacy", "concave_hull_hard", "computed_columns", "interrupt", "interrupt_buffer", "interrupt_relate"];
 
 /// The suite, and a server to run it on.
@@ -27,13 +27,13 @@ pub struct PostgisRun {
     /// The expected lines that were not printed.
     pub missing: Vec<String>,
     /// The printed lines that were not expected.
-    pub surplus: Vec<String>,
+    pub unexpected: Vec<String>,
 }
 
 impl PostgisSuite {
     /// Downloads the suite if necessary, and starts a server.
     pub fn start() -> Result<PostgisSuite, String> {
-        let (root, home) = (fetched("postgis-suite")?, scratch_dir("postgis-suite"));
+        let (root, home) = (fetch_package("postgis-suite")?, scratch_dir("postgis-suite"));
         let server = Server::start_with(&home.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
         server.psql("CREATE EXTENSION postgis");
         Ok(PostgisSuite { root, home, server })
@@ -46,13 +46,13 @@ impl PostgisSuite {
         let mut names: Vec<String> = entries
             .filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_suffix("_expected")?.into()))
             .collect();
-        names.retain(|name| !LEFT_OUT.contains(&name.as_str()));
+        names.retain(|name| !SKIPPED_FILES.contains(&name.as_str()));
         names.sort();
         Ok(names)
     }
 
     /// Runs one file. Fails if the connection is lost.
-    pub fn file(&self, name: &str) -> Result<PostgisRun, String> {
+    pub fn run_file(&self, name: &str) -> Result<PostgisRun, String> {
         let (core, printed) = (self.root.join("core"), self.home.join(name));
         let run = || {
             let (mut psql, output) = (self.server.psql_command(), File::create(&printed)?);
@@ -72,12 +72,15 @@ impl PostgisSuite {
         if !run().map_err(|error| format!("{name}: {error}"))?.success() {
             return Err(format!("{name} lost its connection:\n{}", self.server.log_tail()));
         }
-        let (ours, theirs) = (lines(&read(&printed)?), lines(&read(&core.join(format!("{name}_expected")))?));
+        let (ours, theirs) = (
+            normalized_lines(&read(&printed)?),
+            normalized_lines(&read(&core.join(format!("{name}_expected")))?),
+        );
         Ok(PostgisRun {
             passed: ours == theirs,
             total: theirs.len(),
-            missing: without(&theirs, &ours),
-            surplus: without(&ours, &theirs),
+            missing: lines_not_in(&theirs, &ours),
+            unexpected: lines_not_in(&ours, &theirs),
         })
     }
 }
@@ -86,13 +89,13 @@ impl PostgisRun {
     /// Formats the missing lines (`-`) and the unexpected ones (`+`).
     pub fn differences(&self) -> String {
         let missing = self.missing.iter().map(|line| format!("- {line}\n"));
-        missing.chain(self.surplus.iter().map(|line| format!("+ {line}\n"))).collect()
+        missing.chain(self.unexpected.iter().map(|line| format!("+ {line}\n"))).collect()
     }
 }
 
 /// Normalizes output like the expected files, which have no empty lines, omit the coordinates of self-intersections,
 /// and format some numbers differently.
-fn lines(text: &str) -> Vec<String> {
+fn normalized_lines(text: &str) -> Vec<String> {
     let plain = |line: &str| {
         let line = line.split_inclusive("Self-intersection ").next().unwrap_or(line).trim_end();
         line.replace("Infinity", "inf").replace("e-0", "e-").replace("e+0", "e+")
@@ -100,7 +103,7 @@ fn lines(text: &str) -> Vec<String> {
     text.lines().filter(|line| !line.is_empty()).map(plain).collect()
 }
 
-fn without(lines: &[String], others: &[String]) -> Vec<String> {
+fn lines_not_in(lines: &[String], others: &[String]) -> Vec<String> {
     let mut counts = HashMap::<&String, isize>::new();
     others.iter().for_each(|line| *counts.entry(line).or_default() += 1);
     lines

@@ -2,8 +2,8 @@
 //! statement gets no response for longer than the limit, the proxy records a hang and closes both connections, so that
 //! the client exits.
 
-use crate::messages::{complete, startup_length};
-use crate::recording::{Ended, Exchange};
+use crate::messages::{for_each_message, startup_length};
+use crate::recording::{Exchange, ExchangeEnd};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// How long to wait, at the end of a file's recording, for the connections of exited clients to close.
 const CLOSING_LIMIT: Duration = Duration::from_secs(5);
 /// The interval at which a silent connection is checked for a hang.
-const GLANCE: Duration = Duration::from_millis(500);
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The recording proxy. It keeps listening until the process ends.
 pub struct Proxy {
@@ -40,7 +40,7 @@ struct Connection {
     current: Option<Exchange>,
     last_activity: Instant,
     /// Whether the client has sent Terminate, so that the end of the connection is expected.
-    leaving: bool,
+    is_terminating: bool,
 }
 
 impl Proxy {
@@ -93,17 +93,18 @@ fn serve(shared: &Shared, client: &TcpStream) {
         return;
     };
     let configured = client.set_nodelay(true).and_then(|()| server.set_nodelay(true));
-    if configured.and_then(|()| server.set_read_timeout(Some(GLANCE))).is_err() {
+    if configured.and_then(|()| server.set_read_timeout(Some(HANG_CHECK_INTERVAL))).is_err() {
         return;
     }
-    let connection = Mutex::new(Connection { current: None, last_activity: Instant::now(), leaving: false });
+    let connection =
+        Mutex::new(Connection { current: None, last_activity: Instant::now(), is_terminating: false });
     std::thread::scope(|scope| {
         scope.spawn(|| {
             forward_requests(client, &server, &connection);
             // An error means that the socket is already closed, which is the goal.
             let _closed = server.shutdown(Shutdown::Write);
         });
-        forward_answers(shared, &server, client, &connection);
+        forward_responses(shared, &server, client, &connection);
         let _client_closed = client.shutdown(Shutdown::Both);
         let _server_closed = server.shutdown(Shutdown::Both);
     });
@@ -134,14 +135,14 @@ fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: 
             started = true;
             taken = length;
         }
-        let rest = complete(&buffer[taken..], |message| {
+        let rest = for_each_message(&buffer[taken..], |message| {
             let mut connection = locked(connection);
             connection.last_activity = Instant::now();
             match message.kind {
-                b'X' => connection.leaving = true,
+                b'X' => connection.is_terminating = true,
                 // A password belongs to the login, which is not compared.
                 b'p' => {}
-                _ => connection.current.get_or_insert_default().note_request(&message),
+                _ => connection.current.get_or_insert_default().record_request(&message),
             }
         });
         let Ok(rest) = rest else { return };
@@ -155,7 +156,7 @@ fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: 
 
 /// Forwards messages from the server to the client until the server disconnects or hangs. Every message is recorded
 /// first.
-fn forward_answers(
+fn forward_responses(
     shared: &Shared,
     mut server: &TcpStream,
     mut client: &TcpStream,
@@ -165,32 +166,32 @@ fn forward_answers(
     let mut chunk = vec![0; 64 * 1024];
     loop {
         let count = match server.read(&mut chunk) {
-            Ok(0) => return note_end(connection, Ended::Lost),
+            Ok(0) => return record_end(connection, ExchangeEnd::Lost),
             Ok(count) => count,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 let silent = locked(connection);
                 let waits = silent.current.is_some() && silent.last_activity.elapsed() > shared.hang_limit;
                 drop(silent);
                 if waits {
-                    return note_end(connection, Ended::Hung);
+                    return record_end(connection, ExchangeEnd::Hung);
                 }
                 continue;
             }
-            Err(_) => return note_end(connection, Ended::Lost),
+            Err(_) => return record_end(connection, ExchangeEnd::Lost),
         };
         buffer.extend_from_slice(&chunk[..count]);
-        let taken = complete(&buffer, |message| {
+        let taken = for_each_message(&buffer, |message| {
             let mut connection = locked(connection);
             connection.last_activity = Instant::now();
             // Messages before the first request belong to the login.
             let Some(current) = connection.current.as_mut() else { return };
-            if current.note_answer(&message) {
+            if current.record_response(&message) {
                 let finished = connection.current.take().unwrap_or_default();
                 drop(connection);
                 shared.lock().exchanges.push(finished);
             }
         });
-        let Ok(taken) = taken else { return note_end(connection, Ended::Lost) };
+        let Ok(taken) = taken else { return record_end(connection, ExchangeEnd::Lost) };
         if client.write_all(&buffer[..taken]).is_err() {
             return;
         }
@@ -198,12 +199,12 @@ fn forward_answers(
     }
 }
 
-fn note_end(connection: &Mutex<Connection>, ended: Ended) {
+fn record_end(connection: &Mutex<Connection>, ended: ExchangeEnd) {
     let mut connection = locked(connection);
-    let leaving = connection.leaving;
+    let leaving = connection.is_terminating;
     let Some(current) = connection.current.as_mut() else { return };
     current.ended = match ended {
-        Ended::Lost if leaving || current.was_told_why() => Ended::Closed,
+        ExchangeEnd::Lost if leaving || current.has_fatal_error() => ExchangeEnd::Closed,
         ended => ended,
     };
 }

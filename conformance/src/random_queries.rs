@@ -5,18 +5,18 @@
 mod conditions;
 mod documents;
 mod expressions;
-mod hiding;
 mod merged;
 mod nesting;
 mod ordered;
+mod pushdown_hazards;
 mod queries;
 mod repeated;
 mod varied;
 mod views;
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
-pub use hiding::HIDING_TABLES;
+pub use pushdown_hazards::PUSHDOWN_TABLES;
 
 /// SQL that creates the tables for the queries, in an empty database.
 pub const TABLES: &str = concat!(
@@ -33,7 +33,7 @@ pub const NULL_TEST: &str = "/* null test */";
 
 /// The data type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ValueType {
     Int,
     Bigint,
     Numeric,
@@ -42,45 +42,61 @@ enum Kind {
     Bool,
     Date,
     Timestamp,
-    Ints,
+    IntArray,
     Json,
 }
 
 /// The types that can be compared with `<`.
-const ORDERED: &[Kind] =
-    &[Kind::Int, Kind::Numeric, Kind::Text, Kind::Date, Kind::Bigint, Kind::Float, Kind::Timestamp];
+const ORDERED: &[ValueType] = &[
+    ValueType::Int,
+    ValueType::Numeric,
+    ValueType::Text,
+    ValueType::Date,
+    ValueType::Bigint,
+    ValueType::Float,
+    ValueType::Timestamp,
+];
 
 /// The tables with their columns.
-const COLUMNS: &[(&str, &[(&str, Kind)])] = &[
+const COLUMNS: &[(&str, &[(&str, ValueType)])] = &[
     (
         "t1",
         &[
-            ("a", Kind::Int),
-            ("b", Kind::Int),
-            ("c", Kind::Text),
-            ("d", Kind::Numeric),
-            ("e", Kind::Bool),
-            ("f", Kind::Date),
+            ("a", ValueType::Int),
+            ("b", ValueType::Int),
+            ("c", ValueType::Text),
+            ("d", ValueType::Numeric),
+            ("e", ValueType::Bool),
+            ("f", ValueType::Date),
         ],
     ),
     (
         "t2",
         &[
-            ("a", Kind::Int),
-            ("b", Kind::Bigint),
-            ("c", Kind::Text),
-            ("d", Kind::Float),
-            ("g", Kind::Timestamp),
-            ("h", Kind::Ints),
+            ("a", ValueType::Int),
+            ("b", ValueType::Bigint),
+            ("c", ValueType::Text),
+            ("d", ValueType::Float),
+            ("g", ValueType::Timestamp),
+            ("h", ValueType::IntArray),
         ],
     ),
-    ("t3", &[("k", Kind::Int), ("a", Kind::Int), ("c", Kind::Text), ("d", Kind::Numeric), ("j", Kind::Json)]),
+    (
+        "t3",
+        &[
+            ("k", ValueType::Int),
+            ("a", ValueType::Int),
+            ("c", ValueType::Text),
+            ("d", ValueType::Numeric),
+            ("j", ValueType::Json),
+        ],
+    ),
 ];
 
 /// An endless iterator over the random queries of one seed.
 pub struct RandomQueries {
-    dice: Dice,
-    names: u32,
+    dice: SeededRng,
+    alias_count: u32,
     /// Statements to return before generating new ones, in reverse order.
     pending: Vec<String>,
     /// Whether nested queries also use parameters and the constructs of `varied`.
@@ -90,12 +106,12 @@ pub struct RandomQueries {
 /// The columns that an expression may refer to.
 #[derive(Clone, Default)]
 struct Scope {
-    own: Vec<(String, Kind)>,
-    outer: Vec<(String, Kind)>,
+    own: Vec<(String, ValueType)>,
+    outer: Vec<(String, ValueType)>,
 }
 
 impl Scope {
-    fn inside(&self, own: Vec<(String, Kind)>) -> Scope {
+    fn nested(&self, own: Vec<(String, ValueType)>) -> Scope {
         Scope { own, outer: [&self.own[..], &self.outer].concat() }
     }
 }
@@ -103,12 +119,12 @@ impl Scope {
 impl RandomQueries {
     /// Creates the generator for a seed.
     pub fn new(seed: u64) -> RandomQueries {
-        RandomQueries { dice: Dice::new(seed), names: 0, pending: Vec::new(), is_varied: false }
+        RandomQueries { dice: SeededRng::new(seed), alias_count: 0, pending: Vec::new(), is_varied: false }
     }
 
-    fn name(&mut self) -> String {
-        self.names += 1;
-        format!("r{}", self.names)
+    fn next_alias(&mut self) -> String {
+        self.alias_count += 1;
+        format!("r{}", self.alias_count)
     }
 }
 
@@ -116,37 +132,37 @@ impl Iterator for RandomQueries {
     type Item = String;
 
     fn next(&mut self) -> Option<String> {
-        const RESULTS: &[Kind] = &[
-            Kind::Int,
-            Kind::Text,
-            Kind::Numeric,
-            Kind::Bool,
-            Kind::Date,
-            Kind::Int,
-            Kind::Text,
-            Kind::Ints,
-            Kind::Timestamp,
-            Kind::Float,
+        const RESULTS: &[ValueType] = &[
+            ValueType::Int,
+            ValueType::Text,
+            ValueType::Numeric,
+            ValueType::Bool,
+            ValueType::Date,
+            ValueType::Int,
+            ValueType::Text,
+            ValueType::IntArray,
+            ValueType::Timestamp,
+            ValueType::Float,
         ];
-        if self.pending.is_empty() && self.dice.in_hundred(5) {
-            self.pending = self.repeated();
+        if self.pending.is_empty() && self.dice.chance(5) {
+            self.pending = self.repeated_statements();
         }
         if let Some(statement) = self.pending.pop() {
             return Some(statement);
         }
-        if self.dice.in_hundred(15) {
-            return Some(self.over_merged_columns());
+        if self.dice.chance(15) {
+            return Some(self.merged_columns_query());
         }
-        if self.dice.in_hundred(30) {
-            return Some(self.on_documents());
+        if self.dice.chance(30) {
+            return Some(self.document_statement());
         }
-        if self.dice.in_hundred(10) {
+        if self.dice.chance(10) {
             return Some(self.join_chain());
         }
-        if self.dice.in_hundred(50) {
-            return Some(self.nested());
+        if self.dice.chance(50) {
+            return Some(self.nested_statement());
         }
-        let kinds: Vec<Kind> = (0..=self.dice.roll(4)).map(|_| *self.dice.pick(RESULTS)).collect();
+        let kinds: Vec<ValueType> = (0..=self.dice.below(4)).map(|_| *self.dice.pick(RESULTS)).collect();
         // PostgreSQL accepts the unknown setting as a placeholder.
         let setting = *self.dice.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
         Some(format!("{setting}{}", self.select(&Scope::default(), 0, &kinds)))

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 /// The timeout for a response, after which the test fails.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A connection to a server, used message by message.
 pub struct RawClient {
@@ -54,13 +54,13 @@ impl Message {
 impl RawClient {
     /// Opens a connection without sending anything.
     pub fn connect(port: u16) -> RawClient {
-        RawClient::over(TcpStream::connect(("127.0.0.1", port)).expect("the server listens"))
+        RawClient::from_stream(TcpStream::connect(("127.0.0.1", port)).expect("the server listens"))
     }
 
     /// Creates a client from a connected socket.
-    pub fn over(stream: TcpStream) -> RawClient {
-        stream.set_read_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
-        stream.set_write_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
+    pub fn from_stream(stream: TcpStream) -> RawClient {
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("a timeout");
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");
         RawClient { stream }
     }
@@ -74,7 +74,7 @@ impl RawClient {
     pub fn session_in(port: u16, database: &str) -> RawClient {
         let mut client = RawClient::connect(port);
         client.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
-        let greeting = client.until_ready();
+        let greeting = client.read_until_ready();
         assert!(greeting.iter().all(|message| message.kind != b'E'), "{greeting:?}");
         client
     }
@@ -91,7 +91,7 @@ impl RawClient {
     }
 
     /// Shuts down the sending side of the connection.
-    pub fn finish(&mut self) {
+    pub fn shut_down_writes(&mut self) {
         // The server may have closed the connection first.
         let _closed = self.stream.shutdown(Shutdown::Write);
     }
@@ -114,7 +114,7 @@ impl RawClient {
     }
 
     /// Receives all messages up to ReadyForQuery, or up to the end of the connection.
-    pub fn until_ready(&mut self) -> Vec<Message> {
+    pub fn read_until_ready(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         while let Some(message) = self.receive() {
             let ready = message.kind == b'Z';
@@ -127,21 +127,21 @@ impl RawClient {
     }
 
     /// Receives all messages until the server closes the connection. Panics on a timeout.
-    pub fn until_closed(&mut self) -> Vec<Message> {
+    pub fn read_until_closed(&mut self) -> Vec<Message> {
         std::iter::from_fn(|| self.receive()).collect()
     }
 
     /// Sends a simple query and returns the response.
     pub fn query(&mut self, text: &str) -> Vec<Message> {
         assert!(self.send(b'Q', &[text.as_bytes(), b"\0"].concat()), "the server reads");
-        self.until_ready()
+        self.read_until_ready()
     }
 
     fn read_exact(&mut self, buffer: &mut [u8]) -> Option<()> {
         match self.stream.read_exact(buffer) {
             Ok(()) => Some(()),
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-                panic!("the server neither answered nor closed within {ANSWER_LIMIT:?}")
+                panic!("the server neither answered nor closed within {RESPONSE_TIMEOUT:?}")
             }
             Err(_) => None,
         }

@@ -7,13 +7,13 @@ use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::Path;
 
 /// The separator between the values of a row, or between column names. It does not occur in psql's output.
-const CELL: char = '\u{1f}';
+const CELL_SEPARATOR: char = '\u{1f}';
 /// The marker for a NULL value in a row.
 const NULL: &str = "\u{0}";
 
 /// How an exchange ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ended {
+pub enum ExchangeEnd {
     /// The server sent ReadyForQuery.
     #[default]
     Answered,
@@ -37,12 +37,12 @@ pub struct Exchange {
     /// SQLSTATE and primary message of each error.
     pub errors: Vec<(String, String)>,
     /// How the exchange ended.
-    pub ended: Ended,
+    pub ended: ExchangeEnd,
 }
 
 impl Exchange {
     /// Records a client message. COPY data is skipped, because it comes from the client itself.
-    pub fn note_request(&mut self, message: &Message<'_>) {
+    pub fn record_request(&mut self, message: &Message<'_>) {
         let body = || String::from_utf8_lossy(message.body).replace('\0', " ").trim().to_string();
         let line = match message.kind {
             b'Q' => body(),
@@ -58,7 +58,7 @@ impl Exchange {
     }
 
     /// Records a server message. Returns true if it is ReadyForQuery.
-    pub fn note_answer(&mut self, message: &Message<'_>) -> bool {
+    pub fn record_response(&mut self, message: &Message<'_>) -> bool {
         let body = message.body;
         let text = || String::from_utf8_lossy(body).trim_end_matches('\0').to_string();
         let line = match message.kind {
@@ -74,7 +74,7 @@ impl Exchange {
                 let fields = error_fields(body);
                 let field = |code: u8| fields.iter().find(|f| f.0 == code).map_or("", |f| f.1.as_str());
                 self.errors.push((field(b'C').to_string(), field(b'M').to_string()));
-                self.forget_unprinted();
+                self.remove_unprinted();
                 format!("error {}", printed_fields(body, true))
             }
             // The process ID differs between runs, so only the channel and payload are compared.
@@ -91,7 +91,7 @@ impl Exchange {
     }
 
     /// Removes the columns and rows of a result that ends in an error, because psql prints only the error.
-    fn forget_unprinted(&mut self) {
+    fn remove_unprinted(&mut self) {
         let in_result = |line: &String| line.starts_with("columns ") || line.starts_with("row ");
         let is_other = |line: &String| !in_result(line) && !line.starts_with("notice ");
         let start = self.answer.iter().rposition(is_other).map_or(0, |last| last + 1);
@@ -100,7 +100,7 @@ impl Exchange {
     }
 
     /// Whether a FATAL error explains the end of the connection.
-    pub fn was_told_why(&self) -> bool {
+    pub fn has_fatal_error(&self) -> bool {
         self.answer.iter().any(|line| line.starts_with("error FATAL") || line.starts_with("error PANIC"))
     }
 
@@ -116,14 +116,14 @@ impl Exchange {
     }
 
     /// Formats the response for a report.
-    pub fn printed(&self) -> String {
+    pub fn response_text(&self) -> String {
         let mut out = String::new();
         for line in &self.answer {
-            out.push_str(&line.replace(CELL, " | ").replace(NULL, "<null>"));
+            out.push_str(&line.replace(CELL_SEPARATOR, " | ").replace(NULL, "<null>"));
             out.push('\n');
         }
         match self.ended {
-            Ended::Answered => {}
+            ExchangeEnd::Answered => {}
             ended => out.push_str(&format!("[connection: {ended:?}]\n")),
         }
         out
@@ -162,7 +162,7 @@ fn columns(mut body: &[u8]) -> Option<String> {
         take(&mut body, 2 + 4)?;
         let format = take_u16(&mut body)?;
         if index > 0 {
-            out.push(CELL);
+            out.push(CELL_SEPARATOR);
         }
         let right = matches!(type_oid, 20 | 21 | 23 | 26 | 28 | 29 | 700 | 701 | 790 | 1700 | 5069);
         out.push_str(&name);
@@ -179,7 +179,7 @@ fn cells(mut body: &[u8]) -> Option<String> {
     let mut out = String::new();
     for index in 0..count {
         if index > 0 {
-            out.push(CELL);
+            out.push(CELL_SEPARATOR);
         }
         match take_i32(&mut body)? {
             -1 => out.push_str(NULL),
@@ -198,7 +198,7 @@ fn printed_fields(body: &[u8], is_error: bool) -> String {
     for &code in wanted {
         if let Some((_, value)) = fields.iter().find(|field| field.0 == code) {
             if !out.is_empty() {
-                out.push(CELL);
+                out.push(CELL_SEPARATOR);
             }
             if code != b'S' {
                 out.push(code as char);
@@ -237,14 +237,14 @@ pub fn load(path: &Path) -> Result<Vec<Exchange>, String> {
 mod tests {
     use super::*;
 
-    fn note(kind: u8, body: &[u8]) -> String {
+    fn record(kind: u8, body: &[u8]) -> String {
         let mut exchange = Exchange::default();
-        exchange.note_answer(&Message { kind, body });
-        exchange.printed().trim_end().to_string()
+        exchange.record_response(&Message { kind, body });
+        exchange.response_text().trim_end().to_string()
     }
 
     #[test]
-    fn answers_are_noted_as_psql_prints_them() {
+    fn responses_are_recorded_as_psql_prints_them() {
         let mut columns = vec![0, 2];
         for (name, type_oid) in [("id", 23u32), ("name", 25)] {
             columns.extend(name.bytes());
@@ -252,18 +252,18 @@ mod tests {
             columns.extend(type_oid.to_be_bytes());
             columns.extend([0; 8]);
         }
-        assert_eq!(note(b'T', &columns), "columns id:right | name:left");
+        assert_eq!(record(b'T', &columns), "columns id:right | name:left");
         assert_eq!(
-            note(b'D', b"\0\x02\0\0\0\x0142\xff\xff\xff\xff".split_at(7).0),
+            record(b'D', b"\0\x02\0\0\0\x0142\xff\xff\xff\xff".split_at(7).0),
             "row \\x00\\x02\\x00\\x00\\x00\\x014"
         );
-        assert_eq!(note(b'D', b"\0\x02\0\0\0\x0242\xff\xff\xff\xff"), "row 42 | <null>");
-        assert_eq!(note(b'C', b"INSERT 0 1\0"), "tag INSERT 0 1");
+        assert_eq!(record(b'D', b"\0\x02\0\0\0\x0242\xff\xff\xff\xff"), "row 42 | <null>");
+        assert_eq!(record(b'C', b"INSERT 0 1\0"), "tag INSERT 0 1");
         assert_eq!(
-            note(b'E', b"SERROR\0VERROR\0C42601\0Mwrong\0P7\0Fscan.l\0Wwhere\0\0"),
+            record(b'E', b"SERROR\0VERROR\0C42601\0Mwrong\0P7\0Fscan.l\0Wwhere\0\0"),
             "error ERROR | M=wrong | P=7 | W=where"
         );
-        assert_eq!(note(b'N', b"SNOTICE\0C00000\0Mhello\0Wwhere\0\0"), "notice NOTICE | M=hello");
+        assert_eq!(record(b'N', b"SNOTICE\0C00000\0Mhello\0Wwhere\0\0"), "notice NOTICE | M=hello");
     }
 
     #[test]
@@ -277,10 +277,10 @@ mod tests {
             (b'D', b"\0\0"),
             (b'E', b"SERROR\0Mwrong\0\0"),
         ] {
-            exchange.note_answer(&Message { kind, body });
+            exchange.record_response(&Message { kind, body });
         }
         assert_eq!(
-            exchange.printed(),
+            exchange.response_text(),
             "columns \ntag SELECT 0\nnotice NOTICE | M=hello\nerror ERROR | M=wrong\n"
         );
     }

@@ -1,9 +1,9 @@
 //! The reference run of the suite on PostgreSQL. It validates the harness, and Redoubt's responses are compared with
 //! it. It takes some minutes, so its recordings are cached next to the suite.
 
-use crate::compare::{Expected, pair};
+use crate::compare::{Expected, pair_recordings};
 use crate::recording::{Exchange, load, save};
-use crate::regress::Run;
+use crate::regress::SuiteRun;
 use crate::server::{scratch_dir, unused_port};
 use crate::suite::Suite;
 use crate::target::{Target, run};
@@ -17,7 +17,7 @@ const FORMAT: u32 = 2;
 /// timing, so a spec occasionally fails on a busy machine; with a broken harness it always fails.
 const TRIES: usize = 4;
 /// The pg_resetwal options for the second cluster, which give it different OIDs and transaction IDs than the first.
-const OTHER_NUMBERS: &[&str] = &["-o", "400000", "-x", "20000"];
+const SECOND_CLUSTER_RESET: &[&str] = &["-o", "400000", "-x", "20000"];
 
 /// The cached recordings of PostgreSQL's runs.
 pub struct Reference {
@@ -27,14 +27,14 @@ pub struct Reference {
 impl Reference {
     /// Opens the cached recordings, creating them first if necessary. Fails if PostgreSQL does not pass its own suite,
     /// because then the harness is broken. `progress` is called with the name of each running test.
-    pub fn ready(suite: &Suite, mut progress: impl FnMut(&str)) -> Result<Reference, String> {
-        let directory = suite.kept().join(format!("reference-{}-{FORMAT}", suite.version));
+    pub fn load_or_record(suite: &Suite, mut progress: impl FnMut(&str)) -> Result<Reference, String> {
+        let directory = suite.cache_dir().join(format!("reference-{}-{FORMAT}", suite.version));
         let reference = Reference { directory };
         if reference.directory.join("complete").exists() {
             return Ok(reference);
         }
         let mut proof = String::new();
-        for (which, reset) in [("first", &[] as &[&str]), ("second", OTHER_NUMBERS)] {
+        for (which, reset) in [("first", &[] as &[&str]), ("second", SECOND_CLUSTER_RESET)] {
             proof.push_str(&reference.record(suite, which, reset, &mut progress)?);
         }
         let complete = reference.directory.join("complete");
@@ -61,11 +61,11 @@ impl Reference {
         let copy = readable_copy(suite, &home)?;
         let target = |name: &str| Target::postgres(&copy, reset, home.join(name), unused_port());
         let mut failed = Vec::new();
-        let mut regression = Run::start(&copy, target("regress"), home.join("out"), "regression")?;
+        let mut regression = SuiteRun::start(&copy, target("regress"), home.join("out"), "regression")?;
         let files = copy.files()?;
         for name in &files {
             progress(&format!("PostgreSQL, {which} recording: {name}"));
-            let file = regression.file(name)?;
+            let file = regression.run_file(name)?;
             save(&directory.join(format!("{name}.jsonl")), &file.exchanges)?;
             if !file.passed {
                 failed.push(name.clone());
@@ -75,12 +75,12 @@ impl Reference {
         drop(regression);
         let specs = copy.specs()?;
         let mut isolation =
-            Run::start(&copy, target("isolation"), home.join("isolation"), "isolation_regression")?;
+            SuiteRun::start(&copy, target("isolation"), home.join("isolation"), "isolation_regression")?;
         for name in &specs {
             progress(&format!("PostgreSQL, {which} recording: spec {name}"));
             let mut passed = false;
             for _ in 0..TRIES {
-                passed = passed || isolation.spec(name)?.passed;
+                passed = passed || isolation.run_spec(name)?.passed;
             }
             if !passed {
                 failed.push(name.clone());
@@ -103,24 +103,25 @@ impl Reference {
         let read = |which: &str| -> Result<Vec<Exchange>, String> {
             load(&self.directory.join(which).join(format!("{name}.jsonl")))
         };
-        Ok(pair(read("first")?, &read("second")?))
+        Ok(pair_recordings(read("first")?, &read("second")?))
     }
 
     /// Returns the summary lines of the two runs.
-    pub fn proof(&self) -> String {
+    pub fn summary(&self) -> String {
         fs::read_to_string(self.directory.join("complete")).unwrap_or_default()
     }
 }
 
 /// Returns a [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
 pub fn copy_with_modules(home: &Path) -> Result<Suite, String> {
-    let (modules, copy) = (crate::suite::fetched("modules")?, readable_copy(&Suite::of(15)?, home)?);
+    let (modules, copy) =
+        (crate::suite::fetch_package("modules")?, readable_copy(&Suite::for_major(15)?, home)?);
     run(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)
 }
 
 /// Returns a [`readable_copy`] of PostgreSQL 15's programs with Debian's PostGIS.
 pub fn copy_with_postgis(home: &Path) -> Result<Suite, String> {
-    readable_copy(&Suite::of(15)?.at(crate::suite::fetched("postgis")?), home)
+    readable_copy(&Suite::for_major(15)?.with_root(crate::suite::fetch_package("postgis")?), home)
 }
 
 /// Starts a new PostgreSQL 15 server in which `CREATE EXTENSION postgis` works.
@@ -136,5 +137,5 @@ pub fn start_postgis() -> Result<Target, String> {
 pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run(Command::new("chmod").arg("755").arg(home))?;
     run(Command::new("cp").arg("-R").arg(&suite.root).arg(home.join("suite")))?;
-    Ok(suite.at(home.join("suite")))
+    Ok(suite.with_root(home.join("suite")))
 }

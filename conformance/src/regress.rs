@@ -2,9 +2,9 @@
 //! proxy.
 
 use crate::proxy::Proxy;
-use crate::recording::{Ended, Exchange};
-use crate::suite::{Suite, shown};
-use crate::target::{Target, open_directory};
+use crate::recording::{Exchange, ExchangeEnd};
+use crate::suite::{Suite, path_arg};
+use crate::target::{Target, create_shared_dir};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub struct FileRun {
     /// The recorded requests and responses, in order.
     pub exchanges: Vec<Exchange>,
     /// The elapsed time.
-    pub took: Duration,
+    pub elapsed: Duration,
     /// Whether the server process died.
     pub crashed: bool,
     /// Whether a statement, or the whole file, exceeded its time limit.
@@ -39,7 +39,7 @@ pub struct FileRun {
 pub type SpecRun = FileRun;
 
 /// A run of the suite against one server.
-pub struct Run {
+pub struct SuiteRun {
     suite: Suite,
     /// The server under test.
     pub target: Target,
@@ -54,7 +54,7 @@ pub struct Run {
     databases: usize,
     differences: String,
     /// The set-up statements that the server rejected.
-    pub refused: Vec<String>,
+    pub failed_set_up: Vec<String>,
 }
 
 /// The proxy and output directory of one of the files that run concurrently.
@@ -66,8 +66,8 @@ struct Lane {
 
 impl Lane {
     fn open(upstream_port: u16, output: PathBuf) -> Result<Lane, String> {
-        open_directory(&output)?;
-        open_directory(&output.join("results"))?;
+        create_shared_dir(&output)?;
+        create_shared_dir(&output.join("results"))?;
         let proxy = Proxy::start(upstream_port, HANG_LIMIT).map_err(|error| format!("the proxy: {error}"))?;
         Ok(Lane { proxy, output })
     }
@@ -78,31 +78,31 @@ impl Lane {
     }
 }
 
-impl Run {
+impl SuiteRun {
     /// Starts a fresh server and sets the database up as pg_regress would.
     pub fn start(
         suite: &Suite,
         target: Target,
         output: PathBuf,
         first_database: &str,
-    ) -> Result<Run, String> {
-        Run::start_behind(suite, target, output, first_database, Ok)
+    ) -> Result<SuiteRun, String> {
+        SuiteRun::start_with_proxy(suite, target, output, first_database, Ok)
     }
 
     /// Like [`SuiteRun::start`], but with another proxy between the recording proxy and the server. `between` receives
     /// the server's port and returns the port to connect to instead.
-    pub fn start_behind(
+    pub fn start_with_proxy(
         suite: &Suite,
         mut target: Target,
         output: PathBuf,
         first_database: &str,
         between: impl FnOnce(u16) -> Result<u16, String>,
-    ) -> Result<Run, String> {
+    ) -> Result<SuiteRun, String> {
         target.start_fresh()?;
-        let (database, refused) = target.set_up(first_database);
+        let (database, failed_set_up) = target.set_up(first_database);
         let upstream_port = between(target.port)?;
         let first_database = first_database.to_string();
-        Ok(Run {
+        Ok(SuiteRun {
             suite: suite.clone(),
             target,
             upstream_port,
@@ -112,18 +112,18 @@ impl Run {
             first_database,
             databases: 0,
             differences: String::new(),
-            refused,
+            failed_set_up,
         })
     }
 
     /// Runs one file of the regression suite.
-    pub fn file(&mut self, name: &str) -> Result<FileRun, String> {
-        self.one(self.pg_regress(), name)
+    pub fn run_file(&mut self, name: &str) -> Result<FileRun, String> {
+        self.run_one(self.pg_regress(), name)
     }
 
     /// Runs several files of the regression suite concurrently, as pg_regress runs a line of its schedule.
-    pub fn group(&mut self, names: &[String]) -> Result<Vec<FileRun>, String> {
-        self.at_once(names.iter().map(|name| (self.pg_regress(), name.as_str())).collect())
+    pub fn run_group(&mut self, names: &[String]) -> Result<Vec<FileRun>, String> {
+        self.run_concurrently(names.iter().map(|name| (self.pg_regress(), name.as_str())).collect())
     }
 
     fn pg_regress(&self) -> Command {
@@ -131,47 +131,47 @@ impl Run {
         let mut command = Command::new("sh");
         self.suite.clean_environment(&mut command);
         command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin().join("pg_regress"));
-        command.arg(format!("--inputdir={}", shown(&self.suite.regress())));
+        command.arg(format!("--inputdir={}", path_arg(&self.suite.regress())));
         command
     }
 
     /// Runs one file of an extension's suite from that suite's directory, where its data files are.
-    pub fn file_in(&mut self, directory: &Path, name: &str) -> Result<FileRun, String> {
+    pub fn run_file_in(&mut self, directory: &Path, name: &str) -> Result<FileRun, String> {
         let mut command = self.suite.program("pg_regress");
-        command.arg(format!("--inputdir={}", shown(directory))).current_dir(directory);
-        self.one(command, name)
+        command.arg(format!("--inputdir={}", path_arg(directory))).current_dir(directory);
+        self.run_one(command, name)
     }
 
     /// Bypasses the proxy, in which one connection's response can overtake another's notice. Only pg_regress's output
     /// is compared then.
-    pub fn direct(mut self) -> Run {
+    pub fn without_proxy(mut self) -> SuiteRun {
         self.is_direct = true;
         self
     }
 
     /// Runs one spec of the isolation suite.
-    pub fn spec(&mut self, name: &str) -> Result<SpecRun, String> {
-        self.spec_in(&self.suite.isolation(), name)
+    pub fn run_spec(&mut self, name: &str) -> Result<SpecRun, String> {
+        self.run_spec_in(&self.suite.isolation(), name)
     }
 
     /// Runs one spec of an extension's suite.
-    pub fn spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
+    pub fn run_spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
         let mut command = self.suite.program("pg_isolation_regress");
-        command.arg(format!("--inputdir={}", shown(directory)));
+        command.arg(format!("--inputdir={}", path_arg(directory)));
         // The tester's timeout for a step, in seconds, is set above this harness's own hang limit.
         command.env("PGISOLATIONTIMEOUT", (HANG_LIMIT.as_secs() + 10).to_string());
-        let run = self.one(command, name)?;
+        let run = self.run_one(command, name)?;
         if !run.passed {
-            self.leave_database()?;
+            self.switch_database()?;
         }
         Ok(run)
     }
 
     /// Switches to a new database. A spec that fails during its set-up is not torn down, and its leftovers must not
     /// affect the next one.
-    fn leave_database(&mut self) -> Result<(), String> {
+    fn switch_database(&mut self) -> Result<(), String> {
         if !self.target.is_alive() {
-            self.revive()?;
+            self.restart()?;
         }
         self.databases += 1;
         let wanted = format!("{}_{}", self.first_database, self.databases);
@@ -179,13 +179,13 @@ impl Run {
         Ok(())
     }
 
-    fn one(&mut self, command: Command, name: &str) -> Result<FileRun, String> {
-        self.at_once(vec![(command, name)]).map(|mut runs| runs.remove(0))
+    fn run_one(&mut self, command: Command, name: &str) -> Result<FileRun, String> {
+        self.run_concurrently(vec![(command, name)]).map(|mut runs| runs.remove(0))
     }
 
-    fn at_once(&mut self, files: Vec<(Command, &str)>) -> Result<Vec<FileRun>, String> {
+    fn run_concurrently(&mut self, files: Vec<(Command, &str)>) -> Result<Vec<FileRun>, String> {
         if !self.target.is_alive() {
-            self.revive()?;
+            self.restart()?;
         }
         for number in self.lanes.len()..files.len() {
             let output = self.lanes[0].output.join(number.to_string());
@@ -221,12 +221,12 @@ impl Run {
         command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
         let port = if self.is_direct { self.target.port } else { lane.proxy.port };
         command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
-        command.arg(format!("--bindir={}", shown(&self.suite.bin())));
-        command.arg(format!("--dlpath={}", shown(&self.suite.libraries())));
-        command.arg(format!("--outputdir={}", shown(&lane.output))).arg(name);
+        command.arg(format!("--bindir={}", path_arg(&self.suite.bin())));
+        command.arg(format!("--dlpath={}", path_arg(&self.suite.libraries())));
+        command.arg(format!("--outputdir={}", path_arg(&lane.output))).arg(name);
         let started = Instant::now();
-        let passed = self.finish(command)?;
-        let took = started.elapsed();
+        let passed = self.run_with_timeout(command)?;
+        let elapsed = started.elapsed();
         let mut exchanges = lane.proxy.take();
         let names = self.path_names(lane);
         for exchange in &mut exchanges {
@@ -235,23 +235,23 @@ impl Run {
         Ok(FileRun {
             name: name.to_string(),
             passed: passed == Some(true),
-            took,
-            crashed: exchanges.iter().any(|exchange| exchange.ended == Ended::Lost),
-            hung: passed.is_none() || exchanges.iter().any(|exchange| exchange.ended == Ended::Hung),
+            elapsed,
+            crashed: exchanges.iter().any(|exchange| exchange.ended == ExchangeEnd::Lost),
+            hung: passed.is_none() || exchanges.iter().any(|exchange| exchange.ended == ExchangeEnd::Hung),
             log: String::new(),
             exchanges,
         })
     }
 
     /// Runs a psql script until it ends or the connection is lost.
-    pub fn script(&mut self, path: &Path) -> Result<Vec<Exchange>, String> {
+    pub fn run_script(&mut self, path: &Path) -> Result<Vec<Exchange>, String> {
         if !self.target.is_alive() {
-            self.revive()?;
+            self.restart()?;
         }
         let mut command = self.suite.program("psql");
         command.args(["-X", "-q", "-h", "127.0.0.1", "-U", "postgres", "-d", &self.database, "-p"]);
         command.arg(self.lanes[0].proxy.port.to_string()).arg("-f").arg(path);
-        if self.finish(command)?.is_none() {
+        if self.run_with_timeout(command)?.is_none() {
             self.target.kill();
         }
         Ok(self.lanes[0].proxy.take())
@@ -268,7 +268,7 @@ impl Run {
     }
 
     /// Runs pg_regress and returns whether it succeeded, or `None` if it timed out and was killed along with its psql.
-    fn finish(&self, mut command: Command) -> Result<Option<bool>, String> {
+    fn run_with_timeout(&self, mut command: Command) -> Result<Option<bool>, String> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if command.get_current_dir().is_none() {
             command.current_dir(&self.lanes[0].output);
@@ -293,7 +293,7 @@ impl Run {
     }
 
     /// Restarts a dead server on its data directory, or on a fresh one if that fails.
-    fn revive(&mut self) -> Result<(), String> {
+    fn restart(&mut self) -> Result<(), String> {
         if let Err(error) = self.target.start() {
             eprintln!("the server does not start again on its data:\n{error}");
             self.target.start_fresh()?;
@@ -305,12 +305,12 @@ impl Run {
     /// Returns this run's directories with the placeholders that replace them in recordings.
     fn path_names(&self, lane: &Lane) -> Vec<(String, &'static str)> {
         vec![
-            (shown(&lane.output), "@outputdir@"),
-            (shown(&self.suite.regress()), "@inputdir@"),
-            (shown(&self.suite.isolation()), "@inputdir@"),
-            (shown(&self.suite.libraries()), "@libdir@"),
-            (shown(&self.suite.plpgsql()), "@inputdir@"),
-            (shown(&self.suite.contrib()), "@inputdir@"),
+            (path_arg(&lane.output), "@outputdir@"),
+            (path_arg(&self.suite.regress()), "@inputdir@"),
+            (path_arg(&self.suite.isolation()), "@inputdir@"),
+            (path_arg(&self.suite.libraries()), "@libdir@"),
+            (path_arg(&self.suite.plpgsql()), "@inputdir@"),
+            (path_arg(&self.suite.contrib()), "@inputdir@"),
         ]
     }
 

@@ -1,6 +1,6 @@
 //! A SeaweedFS S3 server on the loopback interface, behind a proxy that can inject faults.
 
-use crate::{project_path, say_skipped, scratch_dir};
+use crate::{project_path, report_skipped, scratch_dir};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -16,55 +16,55 @@ pub const KEY_ID: &str = "redoubt-test";
 pub const SECRET: &str = "not-a-secret";
 
 /// Sets the test's S3 credentials on a command, overriding any that the user has.
-pub fn give_keys(command: &mut Command) -> &mut Command {
+pub fn set_credentials(command: &mut Command) -> &mut Command {
     command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 
 /// How the proxy in front of the store treats requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Link {
+pub enum ProxyMode {
     /// Requests are forwarded unchanged.
-    Sound,
+    Healthy,
     /// Every request is delayed by 50 ms.
-    Far,
+    HighLatency,
     /// Every upload of a log object is delayed by one second.
-    Slow,
+    SlowLogUploads,
     /// Requests whose request line contains this text are delayed by this many seconds.
     Delaying(&'static str, u64),
     /// Connections are closed without a response.
-    Away,
+    Down,
     /// Requests never get a response.
-    Silent,
+    Unresponsive,
     /// Uploads fail with this HTTP status.
-    Refusing(&'static str),
+    RejectUploads(&'static str),
     /// Uploads are cut off partway through their body.
-    Tearing,
+    TruncateUploads,
     /// Uploads reach the store, but their responses are dropped.
-    Unanswered,
+    DropUploadResponses,
     /// Requests whose request line contains this text fail with this HTTP status.
-    RefusingSome(&'static str, &'static str),
+    RejectMatching(&'static str, &'static str),
     /// Uploads without a checksum fail, as with Object Lock.
-    Locking,
+    RequireChecksums,
     /// Uploads with a checksum fail with this HTTP status.
-    RefusingChecksums(&'static str),
+    RejectChecksums(&'static str),
     /// The upload of a base backup's first part takes 32 s, and is lost if the client disconnects.
-    Crawling,
+    SlowFirstPart,
     /// A download of page images stalls after its first bytes, until the client disconnects. Range requests are not
     /// affected.
-    Stalling,
+    StallImageDownloads,
     /// This many further requests fail with this HTTP status.
-    Failing(u32, &'static str),
+    FailNext(u32, &'static str),
     /// Every response is cut off after 4 kB.
-    Breaking,
+    TruncateResponses,
     /// Conditional writes fail with 501 Not Implemented.
-    Unconditional,
+    NoConditionalWrites,
     /// The next upload of the owner object is blocked. The mode is then `Blocked` until the test changes it.
-    AboutToHold,
+    BlockOwnerUpload,
     /// A request is blocked until the mode changes.
-    Holding,
+    Blocked,
     /// Like `BlockOwnerUpload`, for the next download of page images.
-    AboutToHoldImages,
+    BlockImageDownload,
     /// Requests are forwarded and counted.
     Counting(Traffic),
 }
@@ -79,20 +79,20 @@ pub struct Traffic {
 }
 
 /// A SeaweedFS server with the bucket `backups`. The process is killed on drop.
-pub struct Store {
+pub struct S3Server {
     server: Child,
     s3_port: u16,
     filer_port: u16,
     home: PathBuf,
 }
 
-impl Store {
+impl S3Server {
     /// Starts the server. Returns `None` and reports the test as skipped if SeaweedFS cannot be installed.
     pub fn start() -> Option<Self> {
         let tool = project_path("tools/fetch-seaweedfs");
         let fetched = Command::new(tool).output().expect("bash runs");
         if !fetched.status.success() {
-            say_skipped(
+            report_skipped(
                 "the archive on S3",
                 String::from_utf8_lossy(&fetched.stderr).lines().last().unwrap_or(""),
             );
@@ -100,7 +100,9 @@ impl Store {
         }
         let (home, mut command) =
             (scratch_dir("s3"), Command::new(String::from_utf8_lossy(&fetched.stdout).trim()));
-        give_keys(&mut command).current_dir(&home).stderr(File::create(home.join("log")).expect("a file"));
+        set_credentials(&mut command)
+            .current_dir(&home)
+            .stderr(File::create(home.join("log")).expect("a file"));
         command.args([
             "-logtostderr",
             "server",
@@ -140,26 +142,26 @@ impl Store {
     }
 
     /// Returns the S3 URL of a prefix, served through a new proxy, and a function that sets the proxy's mode.
-    pub fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
+    pub fn location(&self, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
         self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
     }
 
     /// Like `location`, with the proxy listening on this socket.
-    pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
+    pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
         let (url, link) = self.watched_location(listener, prefix);
         (url, move |now| *link.lock().expect("no panic") = now)
     }
 
     /// Like `location_at`, but returns the shared mode, so that the test can also read it.
-    pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<Link>>) {
-        let link = Arc::new(Mutex::new(Link::Sound));
+    pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<ProxyMode>>) {
+        let link = Arc::new(Mutex::new(ProxyMode::Healthy));
         let url =
             format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
         let (shared, port) = (link.clone(), self.s3_port);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let link = shared.clone();
-                thread::spawn(move || carry(&client, port, &link));
+                thread::spawn(move || proxy_request(&client, port, &link));
             }
         });
         (url.into(), link)
@@ -167,15 +169,15 @@ impl Store {
 
     /// Writes an object through the filer, bypassing the S3 API.
     pub fn overwrite(&self, key: &str, content: &[u8]) -> bool {
-        self.ask_filer("PUT", key, content).is_ok()
+        self.filer_request("PUT", key, content).is_ok()
     }
 
     /// Reads an object through the filer, bypassing the S3 API.
     pub fn read(&self, key: &str) -> Option<Vec<u8>> {
-        self.ask_filer("GET", key, b"").ok()
+        self.filer_request("GET", key, b"").ok()
     }
 
-    fn ask_filer(&self, method: &str, key: &str, body: &[u8]) -> io::Result<Vec<u8>> {
+    fn filer_request(&self, method: &str, key: &str, body: &[u8]) -> io::Result<Vec<u8>> {
         let (mut filer, mut answer) = (TcpStream::connect(("127.0.0.1", self.filer_port))?, Vec::new());
         write!(filer, "{method} /buckets/backups/{key} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len())?;
         filer.write_all(body)?;
@@ -185,7 +187,7 @@ impl Store {
     }
 }
 
-impl Drop for Store {
+impl Drop for S3Server {
     fn drop(&mut self) {
         let _gone = self.server.kill().and_then(|()| self.server.wait());
         if !thread::panicking() {
@@ -204,44 +206,50 @@ fn read_head(mut stream: &TcpStream) -> io::Result<String> {
 }
 
 /// Proxies one request and its response, according to the mode.
-fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u64> {
+fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> io::Result<u64> {
     let head = read_head(client)?;
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     client.read_exact(&mut body)?;
     let request = head.lines().next().unwrap_or("");
     let state = || link.lock().expect("no panic");
-    if request.starts_with("PUT") && request.contains("/owner ") && *state() == Link::AboutToHold
-        || request.starts_with("GET") && request.contains("/images/") && *state() == Link::AboutToHoldImages
+    if request.starts_with("PUT") && request.contains("/owner ") && *state() == ProxyMode::BlockOwnerUpload
+        || request.starts_with("GET")
+            && request.contains("/images/")
+            && *state() == ProxyMode::BlockImageDownload
     {
-        *state() = Link::Holding;
-        while *state() == Link::Holding {
+        *state() = ProxyMode::Blocked;
+        while *state() == ProxyMode::Blocked {
             thread::park_timeout(Duration::from_millis(10));
         }
     }
-    if let Link::Failing(left @ 1.., status) = &mut *state() {
+    if let ProxyMode::FailNext(left @ 1.., status) = &mut *state() {
         *left -= 1;
         return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
     }
     let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
     match link {
-        Link::Far => thread::park_timeout(Duration::from_millis(50)),
-        Link::Slow if is_upload && request.contains("/log/") => thread::park_timeout(Duration::from_secs(1)),
-        Link::Delaying(text, delay_s) if request.contains(text) => {
+        ProxyMode::HighLatency => thread::park_timeout(Duration::from_millis(50)),
+        ProxyMode::SlowLogUploads if is_upload && request.contains("/log/") => {
+            thread::park_timeout(Duration::from_secs(1))
+        }
+        ProxyMode::Delaying(text, delay_s) if request.contains(text) => {
             thread::park_timeout(Duration::from_secs(delay_s))
         }
-        Link::Away => return Ok(0),
-        Link::Silent => return io::copy(&mut client, &mut io::sink()),
-        Link::Refusing(status) if is_upload => {
+        ProxyMode::Down => return Ok(0),
+        ProxyMode::Unresponsive => return io::copy(&mut client, &mut io::sink()),
+        ProxyMode::RejectUploads(status) if is_upload => {
             return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
-        Link::RefusingSome(text, status) if request.contains(text) => {
+        ProxyMode::RejectMatching(text, status) if request.contains(text) => {
             return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
-        Link::Unconditional if head.contains("\nif-match:") || head.contains("\nif-none-match:") => {
+        ProxyMode::NoConditionalWrites
+            if head.contains("\nif-match:") || head.contains("\nif-none-match:") =>
+        {
             return write!(client, "HTTP/1.1 501 Not Implemented\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
-        Link::Locking
+        ProxyMode::RequireChecksums
             if !body.is_empty()
                 && (is_upload || !request.contains("uploadId="))
                 && !head.contains("\nx-amz-checksum-")
@@ -249,26 +257,28 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
         {
             return write!(client, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
-        Link::RefusingChecksums(status) if is_upload && head.contains("\nx-amz-checksum-") => {
+        ProxyMode::RejectChecksums(status) if is_upload && head.contains("\nx-amz-checksum-") => {
             return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
-        Link::Crawling if is_upload && request.contains("/images/") && request.contains("-0-0 ") => {
+        ProxyMode::SlowFirstPart
+            if is_upload && request.contains("/images/") && request.contains("-0-0 ") =>
+        {
             client.set_read_timeout(Some(Duration::from_secs(32)))?;
             if client.peek(&mut [0]).is_ok() {
                 return Ok(0);
             }
         }
-        Link::Tearing if is_upload => body.truncate(body.len() / 2),
+        ProxyMode::TruncateUploads if is_upload => body.truncate(body.len() / 2),
         _ => {}
     }
     let mut server = TcpStream::connect(("127.0.0.1", port))?;
     server.write_all(&[head.replacen("\r\n", "\r\nConnection: close\r\n", 1).as_bytes(), &body].concat())?;
     match link {
-        Link::Tearing if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
-        Link::Unanswered if is_upload => io::copy(&mut server, &mut io::sink()),
-        Link::Counting(_) => carry_counted(server, client, body.len(), &mut state()),
-        Link::Breaking => io::copy(&mut server.take(4096), &mut client),
-        Link::Stalling if request.contains("/images/") && !head.contains("\nrange:") => {
+        ProxyMode::TruncateUploads if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
+        ProxyMode::DropUploadResponses if is_upload => io::copy(&mut server, &mut io::sink()),
+        ProxyMode::Counting(_) => forward_and_count(server, client, body.len(), &mut state()),
+        ProxyMode::TruncateResponses => io::copy(&mut server.take(4096), &mut client),
+        ProxyMode::StallImageDownloads if request.contains("/images/") && !head.contains("\nrange:") => {
             io::copy(&mut server.take(4096), &mut client)?;
             io::copy(&mut client, &mut io::sink())
         }
@@ -278,14 +288,14 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
 
 /// Forwards a response and counts the traffic. The mode stays locked meanwhile, so a response is always counted by the
 /// time the test can read the counters.
-fn carry_counted(
+fn forward_and_count(
     mut server: TcpStream,
     mut client: &TcpStream,
     sent_bytes: usize,
-    link: &mut Link,
+    link: &mut ProxyMode,
 ) -> io::Result<u64> {
     let answer_bytes = io::copy(&mut server, &mut client)?;
-    if let Link::Counting(traffic) = link {
+    if let ProxyMode::Counting(traffic) = link {
         traffic.requests += 1;
         traffic.bytes += sent_bytes as u64 + answer_bytes;
     }

@@ -1,6 +1,6 @@
 //! The conformance score, per file and in total, formatted as a table or as JSON.
 
-use crate::compare::{Compared, Expected, compare};
+use crate::compare::{Expected, StatementMatch, compare};
 use crate::difference::Difference;
 use crate::recording::Exchange;
 use crate::regress::{FileRun, SpecRun};
@@ -26,12 +26,12 @@ pub struct FileScore {
     /// Whether a statement timed out.
     pub hung: bool,
     /// The statement and message of each error with SQLSTATE XX000 that PostgreSQL does not raise.
-    pub internal: Vec<String>,
+    pub internal_errors: Vec<String>,
     /// The number of statements that start in the same transaction state and get the same response as in PostgreSQL,
     /// but end in a different state.
     pub wrong_states: usize,
     /// The elapsed time in milliseconds.
-    pub took_ms: u128,
+    pub elapsed_ms: u128,
 }
 
 /// The results of one complete run of the suites.
@@ -52,37 +52,37 @@ pub struct Score {
     /// The number of specs that hung.
     pub spec_hangs: usize,
     /// The number of errors with SQLSTATE XX000 in specs.
-    pub spec_internal: usize,
+    pub spec_internal_errors: usize,
     /// The set-up statements of pg_regress that the server rejected.
-    pub refused: Vec<String>,
+    pub failed_set_up: Vec<String>,
 }
 
 /// Scores one file, and also returns the comparison result of each statement.
-pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>) {
+pub fn score_file(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<StatementMatch>) {
     let compared = compare(expected, &run.exchanges);
-    let (mut matched, mut wrong_states, mut internal) = (0, 0, Vec::new());
+    let (mut matched, mut wrong_states, mut internal_errors) = (0, 0, Vec::new());
     let mut differences = Vec::new();
     let mut claimed = vec![false; run.exchanges.len()];
     // Before the first statement, neither server has an open transaction.
     let mut states_agreed = true;
     for (expected, &compared) in expected.iter().zip(&compared) {
         let at = match compared {
-            Compared::Same(at) => {
+            StatementMatch::Same(at) => {
                 matched += 1;
                 at
             }
-            Compared::Differs(at) => {
-                differences.push(Difference::between(&expected.first, &run.exchanges[at]));
+            StatementMatch::Differs(at) => {
+                differences.push(Difference::classify(&expected.first, &run.exchanges[at]));
                 at
             }
-            Compared::Missing => {
+            StatementMatch::Missing => {
                 states_agreed = false;
                 continue;
             }
         };
         claimed[at] = is_internal(&expected.first);
         let agree = run.exchanges[at].state == expected.first.state;
-        if states_agreed && !agree && matches!(compared, Compared::Same(_)) {
+        if states_agreed && !agree && matches!(compared, StatementMatch::Same(_)) {
             wrong_states += 1;
         }
         states_agreed = agree;
@@ -91,10 +91,10 @@ pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>)
         if is_internal(exchange) && !also_theirs {
             let message =
                 exchange.errors.iter().find(|error| error.0 == "XX000").map_or("", |error| &error.1);
-            internal.push(format!("{}: {message}", first_line(&exchange.statement)));
+            internal_errors.push(format!("{}: {message}", first_line(&exchange.statement)));
         }
     }
-    let missing = compared.iter().filter(|&&compared| compared == Compared::Missing).count();
+    let missing = compared.iter().filter(|&&compared| compared == StatementMatch::Missing).count();
     // Some files exit early when the server lacks a feature, and that output is among the expected ones. That does not
     // count as a pass if PostgreSQL ran the whole file.
     let skipped = run.passed && missing * 2 > expected.len();
@@ -107,9 +107,9 @@ pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>)
         differences,
         crashed: run.crashed,
         hung: run.hung,
-        internal,
+        internal_errors,
         wrong_states,
-        took_ms: run.took.as_millis(),
+        elapsed_ms: run.elapsed.as_millis(),
     };
     (score, compared)
 }
@@ -128,7 +128,7 @@ impl Score {
         self.specs.push((run.name.clone(), run.passed));
         self.spec_crashes += usize::from(run.crashed);
         self.spec_hangs += usize::from(run.hung);
-        self.spec_internal += run.exchanges.iter().filter(|exchange| is_internal(exchange)).count();
+        self.spec_internal_errors += run.exchanges.iter().filter(|exchange| is_internal(exchange)).count();
     }
 
     /// Returns the number of files that pass.
@@ -146,7 +146,7 @@ impl Score {
         self.files.iter().fold((0, 0), |sum, file| (sum.0 + file.matched, sum.1 + file.total))
     }
 
-    fn counted(&self, of: impl Fn(&FileScore) -> usize) -> usize {
+    fn sum_over_files(&self, of: impl Fn(&FileScore) -> usize) -> usize {
         self.files.iter().map(of).sum()
     }
 
@@ -155,24 +155,24 @@ impl Score {
         Difference::ALL.map(|kind| {
             (
                 kind.name(),
-                self.counted(|file| file.differences.iter().filter(|found| **found == kind).count()),
+                self.sum_over_files(|file| file.differences.iter().filter(|found| **found == kind).count()),
             )
         })
     }
 
     /// Returns the number of crashes in files and specs.
     pub fn crashes(&self) -> usize {
-        self.counted(|file| usize::from(file.crashed)) + self.spec_crashes
+        self.sum_over_files(|file| usize::from(file.crashed)) + self.spec_crashes
     }
 
     /// Returns the number of hangs in files and specs.
     pub fn hangs(&self) -> usize {
-        self.counted(|file| usize::from(file.hung)) + self.spec_hangs
+        self.sum_over_files(|file| usize::from(file.hung)) + self.spec_hangs
     }
 
     /// Returns the number of internal errors (SQLSTATE XX000) in files and specs.
     pub fn internal_errors(&self) -> usize {
-        self.counted(|file| file.internal.len()) + self.spec_internal
+        self.sum_over_files(|file| file.internal_errors.len()) + self.spec_internal_errors
     }
 
     /// Returns the totals and the result of every file and spec as JSON.
@@ -195,8 +195,8 @@ impl Score {
             "crashes": self.crashes(),
             "hangs": self.hangs(),
             "internal_errors": self.internal_errors(),
-            "wrong_transaction_states": self.counted(|file| file.wrong_states),
-            "refused_set_up": self.refused,
+            "wrong_transaction_states": self.sum_over_files(|file| file.wrong_states),
+            "refused_set_up": self.failed_set_up,
             "files": files,
             "specs": specs,
         })
@@ -212,8 +212,11 @@ impl Score {
                 (false, true) => "skips itself",
                 (false, false) => "",
             };
-            let trouble =
-                [(file.crashed, " CRASH"), (file.hung, " HANG"), (!file.internal.is_empty(), " XX000")];
+            let trouble = [
+                (file.crashed, " CRASH"),
+                (file.hung, " HANG"),
+                (!file.internal_errors.is_empty(), " XX000"),
+            ];
             let trouble: String = trouble.iter().filter(|(is, _)| *is).map(|(_, name)| *name).collect();
             // Writing to a String cannot fail.
             let _written = writeln!(
@@ -222,7 +225,7 @@ impl Score {
                 file.name,
                 file.matched,
                 file.total,
-                file.took_ms as f64 / 1000.0,
+                file.elapsed_ms as f64 / 1000.0,
             );
         }
         let (matched, total) = self.statements();
@@ -242,7 +245,7 @@ impl Score {
             self.crashes(),
             self.hangs(),
             self.internal_errors(),
-            self.counted(|file| file.wrong_states),
+            self.sum_over_files(|file| file.wrong_states),
         );
         let differences = self.differences().map(|(name, count)| format!("{name} {count}"));
         out + &format!("differences: {}\n", differences.join(", "))
@@ -252,7 +255,7 @@ impl Score {
 fn file_json(file: &FileScore) -> Value {
     json!({
         "name": file.name, "passed": file.passed, "skipped": file.skipped, "matched": file.matched, "total": file.total,
-        "crashed": file.crashed, "hung": file.hung, "internal_errors": file.internal,
+        "crashed": file.crashed, "hung": file.hung, "internal_errors": file.internal_errors,
     })
 }
 

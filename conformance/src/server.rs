@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// The time that a server may take to become ready before the test fails.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the binary under test: `REDOUBT_BIN`, or the one that cargo built along with this test.
 pub fn redoubt_binary() -> PathBuf {
@@ -43,7 +43,7 @@ pub fn psql_version() -> String {
 
 /// Returns the path of pgbench, from a privately unpacked PostgreSQL server package.
 pub fn pgbench() -> PathBuf {
-    fetched("").join("pgbench")
+    fetch_package("").join("pgbench")
 }
 
 /// Options of `openssl s_client` for each cipher suite that a server with an ECDSA key offers. The first three are for
@@ -59,17 +59,17 @@ pub const CIPHER_SUITES: [&str; 6] = [
 
 /// Returns the path of Debian 12's openssl, which can still create X.509 version 1 certificates.
 pub fn openssl() -> PathBuf {
-    fetched("openssl").join("usr/bin/openssl")
+    fetch_package("openssl").join("usr/bin/openssl")
 }
 
 /// Returns the path of Debian's etcd, which is unpacked privately.
 pub fn etcd() -> PathBuf {
     static PATH: std::sync::LazyLock<PathBuf> =
-        std::sync::LazyLock::new(|| fetched("etcd").join("usr/bin/etcd"));
+        std::sync::LazyLock::new(|| fetch_package("etcd").join("usr/bin/etcd"));
     PATH.clone()
 }
 
-pub(crate) fn fetched(what: &str) -> PathBuf {
+pub(crate) fn fetch_package(what: &str) -> PathBuf {
     let tool = crate::project_path("tools/fetch-postgresql");
     let output = Command::new(tool).arg(what).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -105,12 +105,12 @@ impl Server {
 
     /// Like `start`, with a given port and extra arguments.
     pub fn start_with(dir: &Path, port: u16, arguments: &[&str]) -> Server {
-        Server::start_by(Server::command(dir, port, arguments), dir, port)
+        Server::start_command(Server::command(dir, port, arguments), dir, port)
     }
 
     /// Starts a server with a command that runs `redoubt start` on this directory and port, and waits until it accepts
     /// queries.
-    pub fn start_by(mut command: Command, dir: &Path, port: u16) -> Server {
+    pub fn start_command(mut command: Command, dir: &Path, port: u16) -> Server {
         let started = Instant::now();
         let child = command.stdout(Stdio::null()).stderr(log_file(dir)).spawn().expect("the binary starts");
         let child = Some(child);
@@ -145,7 +145,7 @@ impl Server {
     }
 
     fn wait_until_ready(&mut self) {
-        let deadline = Instant::now() + READY_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         // pg_isready cannot wait, so it is polled. The pause leaves CPU time for the server.
         while Instant::now() < deadline {
             let ended =
@@ -158,7 +158,7 @@ impl Server {
             }
             std::thread::park_timeout(Duration::from_millis(20));
         }
-        panic!("the server was not ready within {READY_LIMIT:?}:\n{}", self.log_tail());
+        panic!("the server was not ready within {START_TIMEOUT:?}:\n{}", self.log_tail());
     }
 
     /// Whether `pg_isready` reports the server as ready.
@@ -189,7 +189,7 @@ impl Server {
     /// Runs SQL through psql. Returns the unaligned rows, or the error text.
     pub fn try_psql(&self, sql: &str) -> Result<String, String> {
         let output = self.psql_command().args(["-Atq", "-v", "ON_ERROR_STOP=1", "-c", sql]).output();
-        text_of(output.expect("psql is installed"))
+        output_text(output.expect("psql is installed"))
     }
 
     /// Runs SQL that must succeed.
@@ -253,7 +253,7 @@ fn log_file(dir: &Path) -> fs::File {
     fs::OpenOptions::new().create(true).append(true).open(log_path(dir)).expect("a log file")
 }
 
-fn text_of(output: Output) -> Result<String, String> {
+fn output_text(output: Output) -> Result<String, String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 /// An open psql session. It ends on drop.
-pub struct OpenSession {
+pub struct PsqlSession {
     child: Child,
     input: Option<ChildStdin>,
     output: Lines<BufReader<ChildStdout>>,
@@ -14,16 +14,16 @@ pub struct OpenSession {
 }
 
 /// The marker that psql echoes after the output of each call.
-const MARK: &str = "-- answered";
+const END_MARKER: &str = "-- answered";
 
-impl OpenSession {
+impl PsqlSession {
     /// Opens a session on the server.
-    pub fn start(server: &Server) -> OpenSession {
-        Self::start_by(&mut server.psql_command())
+    pub fn start(server: &Server) -> PsqlSession {
+        Self::start_command(&mut server.psql_command())
     }
 
     /// Opens a session with the given psql command line.
-    pub fn start_by(psql: &mut Command) -> OpenSession {
+    pub fn start_command(psql: &mut Command) -> PsqlSession {
         let mut child = psql
             .arg("-Atq")
             .stdin(Stdio::piped())
@@ -33,7 +33,7 @@ impl OpenSession {
             .expect("psql starts");
         let input = child.stdin.take();
         let output = BufReader::new(child.stdout.take().expect("piped")).lines();
-        OpenSession { child, input, output, printed: Vec::new() }
+        PsqlSession { child, input, output, printed: Vec::new() }
     }
 
     /// Runs statements and waits for them. Returns the last one's SQLSTATE, or an empty string if the connection is
@@ -41,13 +41,13 @@ impl OpenSession {
     pub fn run(&mut self, sql: &str) -> String {
         self.printed.clear();
         let input = self.input.as_mut().expect("open until dropped");
-        if input.write_all(format!("{sql}\n\\echo {MARK} :SQLSTATE\n").as_bytes()).is_err() {
+        if input.write_all(format!("{sql}\n\\echo {END_MARKER} :SQLSTATE\n").as_bytes()).is_err() {
             return String::new();
         }
         // A closed pipe is detected when the output is read.
         let _flushed = input.flush();
         while let Some(Ok(line)) = self.output.next() {
-            match line.strip_prefix(MARK) {
+            match line.strip_prefix(END_MARKER) {
                 Some(state) => return state.trim().to_string(),
                 None => self.printed.push(line),
             }
@@ -56,7 +56,7 @@ impl OpenSession {
     }
 }
 
-impl Drop for OpenSession {
+impl Drop for PsqlSession {
     fn drop(&mut self) {
         // psql exits when its input is closed.
         drop(self.input.take());

@@ -1,6 +1,6 @@
 //! A wall clock that a test can shift for selected processes. Their monotonic clock is not affected.
 
-use crate::server::{Server, fetched, scratch_dir};
+use crate::server::{Server, fetch_package, scratch_dir};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,8 +14,8 @@ pub struct ShiftedClock {
 
 impl ShiftedClock {
     /// Creates a clock that shows the real time.
-    pub fn right() -> Self {
-        let folders = fs::read_dir(fetched("faketime").join("usr/lib")).expect("a folder").flatten();
+    pub fn unshifted() -> Self {
+        let folders = fs::read_dir(fetch_package("faketime").join("usr/lib")).expect("a folder").flatten();
         let library = folders
             .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
             .find(|path| path.exists());
@@ -26,7 +26,7 @@ impl ShiftedClock {
     }
 
     /// Makes a command and its child processes use this clock.
-    pub fn give_to<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+    pub fn apply_to<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let switches = ["FAKETIME_CACHE_DURATION", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"];
         command
             .env("LD_PRELOAD", &self.library)
@@ -43,7 +43,7 @@ impl ShiftedClock {
     }
 
     /// Like `shift`, but waits until the server sees the change.
-    pub fn shift_for(&self, server: &Server, offset_s: i64) {
+    pub fn shift_and_wait(&self, server: &Server, offset_s: i64) {
         self.shift(offset_s);
         let expected_s = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs_f64() + offset_s as f64;
         let shown_s = || server.psql("SELECT extract(epoch FROM now())").parse::<f64>().expect("a number");

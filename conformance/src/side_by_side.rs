@@ -16,22 +16,22 @@ const NAMES: [&str; 2] = ["PostgreSQL", "Redoubt"];
 const SHOWN_BYTES: usize = 300;
 
 /// A function that extracts the comparable lines from a response.
-pub type Rows = fn(&[Message]) -> Vec<String>;
+pub type RowExtractor = fn(&[Message]) -> Vec<String>;
 
 /// A pair of sessions, on Redoubt and on PostgreSQL, with the same tables.
 pub struct SideBySide {
-    pub ours: RawClient,
-    pub theirs: RawClient,
+    pub redoubt: RawClient,
+    pub postgres: RawClient,
 }
 
 /// The result of comparing the two servers' responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answers {
+pub enum Comparison {
     /// Both servers returned the same rows.
     Same,
     /// Both servers failed with the same SQLSTATE. Also used if one hit a subquery with too many rows, because the plan
     /// determines whether that subquery runs at all.
-    Refused,
+    BothFailed,
     /// Redoubt reports as unsupported something that PostgreSQL supports.
     Unsupported(String),
     /// One of the servers timed out.
@@ -42,12 +42,12 @@ pub enum Answers {
     Unordered,
 }
 
-impl Answers {
+impl Comparison {
     /// Stores `outcome` unless an earlier outcome other than `Same` is already stored.
-    pub(crate) fn keep_first(&mut self, statement: &str, outcome: Answers) {
-        if *self == Answers::Same {
+    pub(crate) fn keep_first(&mut self, statement: &str, outcome: Comparison) {
+        if *self == Comparison::Same {
             *self = match outcome {
-                Answers::Different(what) => Answers::Different(format!("{statement}: {what}")),
+                Comparison::Different(what) => Comparison::Different(format!("{statement}: {what}")),
                 other => other,
             };
         }
@@ -60,7 +60,7 @@ pub struct Tally {
     /// The number of queries with the same rows.
     pub same: usize,
     /// The number of queries that failed on both servers.
-    pub refused: usize,
+    pub both_failed: usize,
     /// The number of queries that only PostgreSQL supports.
     pub unsupported: usize,
     /// The number of queries that timed out on either server.
@@ -70,30 +70,31 @@ pub struct Tally {
     /// The cases whose results differ, each with a description of the difference.
     pub different: Vec<(String, String)>,
     /// The number of ageing steps of each kind that have run.
-    pub aged: BTreeMap<&'static str, usize>,
+    pub ageing_counts: BTreeMap<&'static str, usize>,
     /// The number of reader and standby results that matched the writer's, by the state of the concurrent transaction.
     pub on_replicas: BTreeMap<&'static str, usize>,
     /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
     pub events: BTreeMap<String, usize>,
     /// The steps that have aged the current tables since the last difference. Earlier steps are reported with that
     /// difference.
-    pub(crate) past: Vec<String>,
+    pub(crate) history: Vec<String>,
 }
 
 impl Tally {
     /// Counts one comparison. `case` is the text that reproduces it.
-    pub(crate) fn record(&mut self, case: &str, answers: Answers) {
+    pub(crate) fn record(&mut self, case: &str, answers: Comparison) {
         match answers {
-            Answers::Same => self.same += 1,
-            Answers::Refused => self.refused += 1,
-            Answers::Unsupported(_) => self.unsupported += 1,
-            Answers::TimedOut => {
+            Comparison::Same => self.same += 1,
+            Comparison::BothFailed => self.both_failed += 1,
+            Comparison::Unsupported(_) => self.unsupported += 1,
+            Comparison::TimedOut => {
                 println!("timed out: {case}");
                 self.timed_out += 1;
             }
-            Answers::Unordered => self.unordered += 1,
-            Answers::Different(what) => {
-                let past = String::from_iter(self.past.drain(..).map(|step| format!("\n  aged by: {step};")));
+            Comparison::Unordered => self.unordered += 1,
+            Comparison::Different(what) => {
+                let past =
+                    String::from_iter(self.history.drain(..).map(|step| format!("\n  aged by: {step};")));
                 self.different.push((format!("{case}{past}"), what));
             }
         }
@@ -101,7 +102,12 @@ impl Tally {
 
     /// Returns the total number of comparisons.
     pub fn total(&self) -> usize {
-        self.same + self.refused + self.unsupported + self.timed_out + self.unordered + self.different.len()
+        self.same
+            + self.both_failed
+            + self.unsupported
+            + self.timed_out
+            + self.unordered
+            + self.different.len()
     }
 }
 
@@ -109,8 +115,8 @@ impl SideBySide {
     /// Opens a session on each server, in the database `postgres`, and runs `set_up`.
     pub fn new(servers: &Servers, set_up: &str) -> Result<SideBySide, String> {
         let mut both = SideBySide {
-            ours: RawClient::session(servers.our_port),
-            theirs: RawClient::session(servers.their_port),
+            redoubt: RawClient::session(servers.redoubt_port),
+            postgres: RawClient::session(servers.postgres_port),
         };
         both.execute(set_up)?;
         both.execute(SETTINGS)?;
@@ -119,8 +125,8 @@ impl SideBySide {
 
     /// Runs statements that must succeed on both servers.
     pub fn execute(&mut self, text: &str) -> Result<(), String> {
-        for (name, answer) in NAMES.iter().zip(self.answers(text)?) {
-            if let Some(error) = error_of(&answer) {
+        for (name, answer) in NAMES.iter().zip(self.query_both(text)?) {
+            if let Some(error) = first_error(&answer) {
                 return Err(format!("{name}: {error}: {text}"));
             }
         }
@@ -128,18 +134,18 @@ impl SideBySide {
     }
 
     /// Runs a query on both servers and compares the responses.
-    pub fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
-        let [theirs, ours] = self.answers(query)?;
+    pub fn compare_query(&mut self, query: &str, rows: RowExtractor) -> Result<Comparison, String> {
+        let [theirs, ours] = self.query_both(query)?;
         Ok(compare(&theirs, &ours, rows))
     }
 
     /// Runs a query on both servers concurrently. Returns PostgreSQL's response and then Redoubt's.
-    pub fn answers(&mut self, query: &str) -> Result<[Vec<Message>; 2], String> {
-        let mut clients = [&mut self.theirs, &mut self.ours];
+    pub fn query_both(&mut self, query: &str) -> Result<[Vec<Message>; 2], String> {
+        let mut clients = [&mut self.postgres, &mut self.redoubt];
         for client in &mut clients {
             client.send(b'Q', &[query.as_bytes(), b"\0"].concat());
         }
-        let answers = clients.map(RawClient::until_ready);
+        let answers = clients.map(RawClient::read_until_ready);
         match answers.iter().position(|answer| answer.last().is_none_or(|last| last.kind != b'Z')) {
             Some(at) => Err(format!("{} closed the connection on: {query}", NAMES[at])),
             None => Ok(answers),
@@ -147,43 +153,52 @@ impl SideBySide {
     }
 }
 
-pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
+pub fn compare(theirs: &[Message], ours: &[Message], rows: RowExtractor) -> Comparison {
     compare_named(NAMES, theirs, ours, rows)
 }
 
 /// Compares the responses of any two named servers, of which the first is the reference.
-pub fn compare_named(names: [&str; 2], theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
+pub fn compare_named(
+    names: [&str; 2],
+    theirs: &[Message],
+    ours: &[Message],
+    rows: RowExtractor,
+) -> Comparison {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
     let state = |error: &Message| error.field(b'C').unwrap_or_default();
     match (error(theirs), error(ours)) {
         (None, None) => {
             let (theirs, ours) = (rows(theirs), rows(ours));
-            if theirs == ours { Answers::Same } else { Answers::Different(difference(names, &theirs, &ours)) }
+            if theirs == ours {
+                Comparison::Same
+            } else {
+                Comparison::Different(difference(names, &theirs, &ours))
+            }
         }
-        (Some(a), Some(b)) if state(&a) == state(&b) => Answers::Refused,
+        (Some(a), Some(b)) if state(&a) == state(&b) => Comparison::BothFailed,
         (a, b) if [&a, &b].into_iter().flatten().any(|error| state(error) == QUERY_CANCELED) => {
-            Answers::TimedOut
+            Comparison::TimedOut
         }
         (a, b) if [&a, &b].into_iter().flatten().any(|error| state(error) == CARDINALITY_VIOLATION) => {
-            Answers::Refused
+            Comparison::BothFailed
         }
-        (None, Some(error)) if state(&error) == "0A000" => Answers::Unsupported(error.error()),
+        (None, Some(error)) if state(&error) == "0A000" => Comparison::Unsupported(error.error()),
         (a, b) => {
             let says = |error: Option<Message>| error.map_or_else(|| "rows".into(), |error| error.error());
-            Answers::Different(format!("{}: {}; {}: {}", names[0], says(a), names[1], says(b)))
+            Comparison::Different(format!("{}: {}; {}: {}", names[0], says(a), names[1], says(b)))
         }
     }
 }
 
 /// Returns the SQLSTATE and message of a response's error, if it has one.
-pub fn error_of(answer: &[Message]) -> Option<String> {
+pub fn first_error(answer: &[Message]) -> Option<String> {
     answer.iter().find(|message| message.kind == b'E').map(Message::error)
 }
 
 /// Runs statements that must succeed, and returns their sorted rows.
-pub fn ask_rows(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
+pub fn query_rows(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
     let answer = client.query(query);
-    error_of(&answer).map_or_else(|| Ok(sorted_rows(&answer)), |error| Err(format!("{query}: {error}")))
+    first_error(&answer).map_or_else(|| Ok(sorted_rows(&answer)), |error| Err(format!("{query}: {error}")))
 }
 
 /// Returns a response's rows as text.
@@ -191,7 +206,7 @@ pub fn rows(messages: &[Message]) -> Vec<String> {
     messages
         .iter()
         .filter(|message| message.kind == b'D')
-        .map(|row| row.values().into_iter().map(shown).collect::<Vec<_>>().join("|"))
+        .map(|row| row.values().into_iter().map(value_text).collect::<Vec<_>>().join("|"))
         .collect()
 }
 
@@ -209,13 +224,13 @@ pub fn rows_and_tags(answer: &[Message]) -> Vec<String> {
         .collect()
 }
 
-fn shown(value: Option<&[u8]>) -> String {
-    value.map_or_else(|| "NULL".into(), |value| plain_number(&String::from_utf8_lossy(value)).into())
+fn value_text(value: Option<&[u8]>) -> String {
+    value.map_or_else(|| "NULL".into(), |value| normalize_number(&String::from_utf8_lossy(value)).into())
 }
 
 /// Normalizes a value by removing a decimal number's trailing zeros and the sign of zero. The plan determines which of
 /// several equal numbers represents a group: 1.0 or 1.00, 0 or -0.
-pub fn plain_number(text: &str) -> &str {
+pub fn normalize_number(text: &str) -> &str {
     if text == "-0" {
         return "0";
     }

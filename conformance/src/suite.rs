@@ -21,24 +21,26 @@ impl Suite {
     /// Calls [`Suite::for_major`] with the major version in `SUITE_VERSION`, or with the default one.
     pub fn fetch() -> Result<Suite, String> {
         let chosen = std::env::var("SUITE_VERSION").map_or(Ok(DEFAULT_MAJOR), |text| text.parse());
-        Suite::of(chosen.map_err(|error| format!("SUITE_VERSION: {error}"))?)
+        Suite::for_major(chosen.map_err(|error| format!("SUITE_VERSION: {error}"))?)
     }
 
     /// Returns the suite of a major version, downloading it if necessary. The error explains what is missing, such as a
     /// network.
-    pub fn of(major: u32) -> Result<Suite, String> {
-        let root = fetched(&format!("suite-{major}"))?;
+    pub fn for_major(major: u32) -> Result<Suite, String> {
+        let root = fetch_package(&format!("suite-{major}"))?;
         let version = read(&root.join("VERSION"))?.trim().to_string();
         Ok(Suite { root, version, major })
     }
 
     /// Like [`Suite::for_major`], but reports the test as skipped if the suite is unavailable.
     pub fn or_skip(major: u32, what: &str) -> Option<Suite> {
-        Suite::of(major).inspect_err(|reason| crate::say_skipped(&format!("{what} ({major})"), reason)).ok()
+        Suite::for_major(major)
+            .inspect_err(|reason| crate::report_skipped(&format!("{what} ({major})"), reason))
+            .ok()
     }
 
     /// Returns the directory of the checkout that has this version's score and lists of passing tests.
-    pub fn results(&self) -> PathBuf {
+    pub fn results_dir(&self) -> PathBuf {
         let all = crate::project_path("conformance");
         if self.major == DEFAULT_MAJOR { all } else { all.join(self.major.to_string()) }
     }
@@ -49,7 +51,7 @@ impl Suite {
     }
 
     /// Returns this suite with another root directory, to which it has been copied.
-    pub fn at(&self, root: PathBuf) -> Suite {
+    pub fn with_root(&self, root: PathBuf) -> Suite {
         Suite { root, ..self.clone() }
     }
 
@@ -89,7 +91,7 @@ impl Suite {
     }
 
     /// Returns a directory next to the suite for files that are cached between runs.
-    pub fn kept(&self) -> PathBuf {
+    pub fn cache_dir(&self) -> PathBuf {
         self.root.parent().unwrap_or(&self.root).join("kept")
     }
 
@@ -127,17 +129,17 @@ impl Suite {
 
     /// Returns the files of the regression schedule, in the groups that run concurrently.
     pub fn groups(&self) -> Result<Vec<Vec<String>>, String> {
-        scheduled(&self.regress().join("parallel_schedule"))
+        read_schedule(&self.regress().join("parallel_schedule"))
     }
 
     /// Returns the specs of the isolation schedule, in order.
     pub fn specs(&self) -> Result<Vec<String>, String> {
-        Ok(scheduled(&self.isolation().join("isolation_schedule"))?.concat())
+        Ok(read_schedule(&self.isolation().join("isolation_schedule"))?.concat())
     }
 }
 
 /// Runs `tools/fetch-postgresql` for a package, and returns the directory into which it is unpacked.
-pub(crate) fn fetched(what: &str) -> Result<PathBuf, String> {
+pub(crate) fn fetch_package(what: &str) -> Result<PathBuf, String> {
     let tool = crate::project_path("tools/fetch-postgresql");
     let output = Command::new(tool).arg(what).output().map_err(|error| format!("bash: {error}"))?;
     if !output.status.success() {
@@ -148,7 +150,7 @@ pub(crate) fn fetched(what: &str) -> Result<PathBuf, String> {
 }
 
 /// Returns the names on each `test:` line of a schedule.
-fn scheduled(path: &Path) -> Result<Vec<Vec<String>>, String> {
+fn read_schedule(path: &Path) -> Result<Vec<Vec<String>>, String> {
     let text = read(path)?;
     let lines = text.lines().filter_map(|line| line.strip_prefix("test:"));
     Ok(lines.map(|line| line.split_whitespace().map(str::to_string).collect()).collect())
@@ -159,6 +161,6 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 }
 
 /// Converts a path to a string for a command-line argument.
-pub fn shown(path: &Path) -> String {
+pub fn path_arg(path: &Path) -> String {
     path.display().to_string()
 }

@@ -3,7 +3,7 @@
 //! It waits until every session can be moved: none is in a request or a transaction, and none has mentioned temporary
 //! objects or a cursor WITH HOLD.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 use crate::target::run;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -20,10 +20,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The codes of SSLRequest and GSSENCRequest.
 const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
 /// SQL fragments after which a session may no longer be movable.
-const TIES: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
+const PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 
 /// The proxy that triggers switchovers. It accepts clients until it is dropped.
-pub struct Switchovers {
+pub struct SwitchoverProxy {
     /// The port that clients connect to.
     pub port: u16,
     shared: Arc<Shared>,
@@ -41,7 +41,7 @@ struct Shared {
 }
 
 struct State {
-    dice: Dice,
+    dice: SeededRng,
     /// The number of requests until the next switchover is due.
     countdown: usize,
     sessions: BTreeMap<usize, Session>,
@@ -52,14 +52,14 @@ struct State {
 #[derive(Default)]
 struct Session {
     /// The number of ReadyForQuery messages that the server has yet to send.
-    unanswered: usize,
+    pending_requests: usize,
     /// Whether messages have been sent that still need a Sync.
     is_mid_request: bool,
     is_in_transaction: bool,
-    is_tied: bool,
+    is_pinned: bool,
 }
 
-impl Switchovers {
+impl SwitchoverProxy {
     /// Starts the proxy for the cluster in `directory`, which must have a reader. It switches over about once in
     /// `interval` requests.
     pub(crate) fn start(
@@ -68,11 +68,12 @@ impl Switchovers {
         server_port: u16,
         seed: u64,
         interval: usize,
-    ) -> io::Result<Switchovers> {
+    ) -> io::Result<SwitchoverProxy> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let (port, interval, mut dice) = (listener.local_addr()?.port(), interval.max(1), Dice::new(seed));
+        let (port, interval, mut dice) =
+            (listener.local_addr()?.port(), interval.max(1), SeededRng::new(seed));
         let state =
-            State { countdown: dice.roll(2 * interval), dice, sessions: BTreeMap::new(), outcome: Ok(0) };
+            State { countdown: dice.below(2 * interval), dice, sessions: BTreeMap::new(), outcome: Ok(0) };
         let (is_closed, state) = (AtomicBool::new(false), Mutex::new(state));
         let shared = Arc::new(Shared { binary, directory, server_port, interval, is_closed, state });
         let accepting = shared.clone();
@@ -85,7 +86,7 @@ impl Switchovers {
                 std::thread::spawn(move || shared.serve(number, &client));
             }
         });
-        Ok(Switchovers { port, shared })
+        Ok(SwitchoverProxy { port, shared })
     }
 
     /// Returns the number of switchovers so far.
@@ -97,7 +98,7 @@ impl Switchovers {
     }
 }
 
-impl Drop for Switchovers {
+impl Drop for SwitchoverProxy {
     fn drop(&mut self) {
         self.shared.is_closed.store(true, Ordering::SeqCst);
         let _wakes_the_listener = TcpStream::connect(("127.0.0.1", self.port));
@@ -120,7 +121,7 @@ impl Shared {
         };
         let server = TcpStream::connect(("127.0.0.1", self.server_port))?;
         server.set_nodelay(true)?;
-        self.state().sessions.insert(number, Session { unanswered: 1, ..Session::default() });
+        self.state().sessions.insert(number, Session { pending_requests: 1, ..Session::default() });
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let _closed = (&server)
@@ -128,7 +129,7 @@ impl Shared {
                     .and_then(|()| relay(client, &server, |message| self.before_request(number, message)));
                 let _closed = server.shutdown(Shutdown::Write);
             });
-            let _closed = relay(&server, client, |message| self.before_answer(number, message));
+            let _closed = relay(&server, client, |message| self.before_response(number, message));
             self.state().sessions.remove(&number);
             client.shutdown(Shutdown::Both)
         })
@@ -138,25 +139,27 @@ impl Shared {
         let (mut state, kind) = (self.state(), message[0]);
         if state.countdown == 0 && kind != b'X' && state.sessions.values().all(Session::can_move) {
             state.outcome = state.outcome.clone().and_then(|count| self.switch_over().map(|()| count + 1));
-            state.countdown = state.dice.roll(2 * self.interval);
+            state.countdown = state.dice.below(2 * self.interval);
         }
         let ends_request = matches!(kind, b'Q' | b'S' | b'F');
         state.countdown = state.countdown.saturating_sub(usize::from(ends_request));
         let Some(session) = state.sessions.get_mut(&number) else { return };
-        session.unanswered += usize::from(ends_request);
+        session.pending_requests += usize::from(ends_request);
         // COPY data belongs to the request that started the COPY.
         if !matches!(kind, b'd' | b'c' | b'f') {
             session.is_mid_request = !ends_request;
         }
-        session.is_tied |= matches!(kind, b'Q' | b'P')
-            && TIES.iter().any(|tie| message.windows(tie.len()).any(|text| text.eq_ignore_ascii_case(tie)));
+        session.is_pinned |= matches!(kind, b'Q' | b'P')
+            && PINNING_KEYWORDS
+                .iter()
+                .any(|tie| message.windows(tie.len()).any(|text| text.eq_ignore_ascii_case(tie)));
     }
 
-    fn before_answer(&self, number: usize, message: &[u8]) {
+    fn before_response(&self, number: usize, message: &[u8]) {
         if let [b'Z', .., status] = message
             && let Some(session) = self.state().sessions.get_mut(&number)
         {
-            session.unanswered = session.unanswered.saturating_sub(1);
+            session.pending_requests = session.pending_requests.saturating_sub(1);
             session.is_in_transaction = *status != b'I';
         }
     }
@@ -176,7 +179,7 @@ impl Shared {
 
 impl Session {
     fn can_move(&self) -> bool {
-        self.unanswered == 0 && !self.is_mid_request && !self.is_in_transaction && !self.is_tied
+        self.pending_requests == 0 && !self.is_mid_request && !self.is_in_transaction && !self.is_pinned
     }
 }
 

@@ -2,14 +2,14 @@
 
 mod replicas;
 
-use crate::suite::{Suite, shown};
+use crate::suite::{Suite, path_arg};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The time that a server may take from its start to its first successful query.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits a server's address space to 4 GiB. A query that would exhaust the machine's memory then fails to allocate,
 /// which affects only its own server.
 const MEMORY_LIMIT: &str = "--as=4294967296";
@@ -25,7 +25,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("timezone_abbreviations", "Default"),
 ];
 
-enum Kind {
+enum ServerKind {
     Redoubt(PathBuf),
     /// PostgreSQL, with `pg_resetwal` options that give this cluster different OIDs and transaction IDs than another.
     Postgres(&'static [&'static str]),
@@ -33,7 +33,7 @@ enum Kind {
 
 /// A server process with its directory and port.
 pub struct Target {
-    kind: Kind,
+    kind: ServerKind,
     suite: Suite,
     /// The directory that contains the data directory and the log.
     home: PathBuf,
@@ -55,7 +55,7 @@ impl Target {
     /// Describes a Redoubt server that runs `binary`. It is not started yet.
     pub fn redoubt(suite: &Suite, binary: PathBuf, home: PathBuf, port: u16) -> Target {
         Target {
-            kind: Kind::Redoubt(binary),
+            kind: ServerKind::Redoubt(binary),
             suite: suite.clone(),
             home,
             port,
@@ -71,7 +71,7 @@ impl Target {
     /// Describes a PostgreSQL server from the suite. `reset` is passed to pg_resetwal after initdb.
     pub fn postgres(suite: &Suite, reset: &'static [&'static str], home: PathBuf, port: u16) -> Target {
         Target {
-            kind: Kind::Postgres(reset),
+            kind: ServerKind::Postgres(reset),
             suite: suite.clone(),
             home,
             port,
@@ -94,19 +94,19 @@ impl Target {
     pub fn start_fresh(&mut self) -> Result<(), String> {
         let data = self.remove_data()?;
         fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
-        if let Kind::Postgres(reset) = self.kind {
+        if let ServerKind::Postgres(reset) = self.kind {
             if is_root() {
-                run(Command::new("chown").args([UNPRIVILEGED, &shown(&self.home)]))?;
+                run(Command::new("chown").args([UNPRIVILEGED, &path_arg(&self.home)]))?;
             }
-            let data = shown(&data);
-            run(self.server("initdb").args(["-D", &data, "-U", "postgres", "-A", "trust"]).args([
+            let data = path_arg(&data);
+            run(self.server_command("initdb").args(["-D", &data, "-U", "postgres", "-A", "trust"]).args([
                 "--no-locale",
                 "-E",
                 "UTF8",
                 "--no-sync",
             ]))?;
             if !reset.is_empty() {
-                run(self.server("pg_resetwal").args(["-D", &data]).args(reset))?;
+                run(self.server_command("pg_resetwal").args(["-D", &data]).args(reset))?;
             }
         }
         self.start()
@@ -121,7 +121,7 @@ impl Target {
 
     fn remove_data(&mut self) -> Result<PathBuf, String> {
         self.kill();
-        let data = self.data();
+        let data = self.data_dir();
         if data.exists() {
             fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
         }
@@ -136,14 +136,15 @@ impl Target {
     fn start_with(&mut self, arguments: &str) -> Result<(), String> {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path());
         let log = log.map_err(|error| format!("{}: {error}", self.log_path().display()))?;
-        let data = shown(&self.data());
+        let data = path_arg(&self.data_dir());
         let (port, sockets) =
-            (self.port.to_string(), format!("unix_socket_directories={}", shown(&self.home)));
+            (self.port.to_string(), format!("unix_socket_directories={}", path_arg(&self.home)));
         let mut command = match &self.kind {
-            Kind::Redoubt(binary) => {
+            ServerKind::Redoubt(binary) => {
                 let mut command = Command::new("prlimit");
                 command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
-                command.args(["-c", &format!("redoubt.tsearch_data={}", shown(&self.suite.dictionaries()))]);
+                command
+                    .args(["-c", &format!("redoubt.tsearch_data={}", path_arg(&self.suite.dictionaries()))]);
                 command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.version_argument());
                 if self.is_strict {
                     command.args(["-c", "redoubt.strict=on"]);
@@ -151,8 +152,8 @@ impl Target {
                 command.args(self.settings.iter().flat_map(|setting| ["-c", setting]));
                 command
             }
-            Kind::Postgres(_) => {
-                let mut command = self.server("postgres");
+            ServerKind::Postgres(_) => {
+                let mut command = self.server_command("postgres");
                 // Use the settings of pg_regress's own instance, and disable JIT, which would need an extra library.
                 let fsync = if self.fsync { "fsync=on" } else { "fsync=off" };
                 let own = ["max_prepared_transactions=2", "listen_addresses=127.0.0.1", fsync, "jit=off"];
@@ -167,7 +168,7 @@ impl Target {
     }
 
     fn wait_until_ready(&mut self, port: u16) -> Result<(), String> {
-        let deadline = Instant::now() + READY_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         while Instant::now() < deadline {
             if !self.is_alive() {
                 return Err(format!("the server ended while starting:\n{}", self.log_tail(20)));
@@ -178,7 +179,7 @@ impl Target {
             std::thread::park_timeout(Duration::from_millis(50));
         }
         self.kill();
-        Err(format!("the server was not ready within {READY_LIMIT:?}:\n{}", self.log_tail(20)))
+        Err(format!("the server was not ready within {START_TIMEOUT:?}:\n{}", self.log_tail(20)))
     }
 
     /// Creates `database` and sets it up as pg_regress does. Returns the database to use, which is `postgres` if the
@@ -215,8 +216,10 @@ impl Target {
 
     /// Calls [`crate::check_integrity`] on the server's data directory.
     pub fn check_integrity(&self, options: &[String]) -> Result<(), String> {
-        let Kind::Redoubt(binary) = &self.kind else { return Err("PostgreSQL has no ctl check".into()) };
-        crate::check_integrity(binary, &self.data(), options)
+        let ServerKind::Redoubt(binary) = &self.kind else {
+            return Err("PostgreSQL has no ctl check".into());
+        };
+        crate::check_integrity(binary, &self.data_dir(), options)
     }
 
     /// Whether the server's process is still running.
@@ -249,7 +252,7 @@ impl Target {
         all[all.len().saturating_sub(lines)..].join("\n")
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.home.join("data")
     }
 
@@ -259,7 +262,7 @@ impl Target {
 
     /// Returns a command for one of PostgreSQL's server programs, which runs as `nobody` if the tests run as root.
     /// `prlimit` and `setpriv` exec, so the child process is the server itself.
-    fn server(&self, name: &str) -> Command {
+    fn server_command(&self, name: &str) -> Command {
         let program = self.suite.bin().join(name);
         let mut command = Command::new("prlimit");
         command.arg(MEMORY_LIMIT);
@@ -294,7 +297,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Creates a world-writable directory, because the server and the client may run as different users.
-pub(crate) fn open_directory(path: &Path) -> Result<(), String> {
+pub(crate) fn create_shared_dir(path: &Path) -> Result<(), String> {
     use std::os::unix::fs::PermissionsExt;
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     fs::create_dir_all(path).map_err(explain)?;

@@ -1,16 +1,16 @@
 //! Builds `todo.txt`: the errors that Redoubt raises and PostgreSQL does not, by frequency.
 
-use crate::compare::{Compared, Expected};
+use crate::compare::{Expected, StatementMatch};
 use crate::recording::Exchange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// The SQLSTATEs of errors that result from an earlier error, such as a missing object or an aborted transaction.
-const CONSEQUENCES: &[&str] = &["42P01", "42703", "42704", "3F000", "25P02", "34000", "26000", "3B001"];
+const FOLLOW_ON_ERRORS: &[&str] = &["42P01", "42703", "42704", "3F000", "25P02", "34000", "26000", "3B001"];
 
 /// Counts of the error messages that only Redoubt raises.
 #[derive(Default)]
-pub struct Todo {
+pub struct ErrorCounts {
     counts: BTreeMap<(String, String), Entry>,
     others: usize,
 }
@@ -21,11 +21,11 @@ struct Entry {
     files: BTreeSet<String>,
 }
 
-impl Todo {
+impl ErrorCounts {
     /// Counts the errors that only Redoubt raised in one file.
-    pub fn add(&mut self, file: &str, expected: &[Expected], ours: &[Exchange], compared: &[Compared]) {
+    pub fn add(&mut self, file: &str, expected: &[Expected], ours: &[Exchange], compared: &[StatementMatch]) {
         for (expected, &compared) in expected.iter().zip(compared) {
-            let Compared::Differs(at) = compared else { continue };
+            let StatementMatch::Differs(at) = compared else { continue };
             match ours[at].errors.iter().find(|error| !expected.first.errors.contains(error)) {
                 Some((code, message)) => {
                     let entry = self.counts.entry((code.clone(), without_names(message))).or_default();
@@ -40,7 +40,7 @@ impl Todo {
     /// Formats the most frequent errors, with the files in which they occur.
     pub fn list(&self, limit: usize) -> String {
         let (mut own, mut following): (Vec<_>, Vec<_>) =
-            self.counts.iter().partition(|((code, _), _)| !CONSEQUENCES.contains(&code.as_str()));
+            self.counts.iter().partition(|((code, _), _)| !FOLLOW_ON_ERRORS.contains(&code.as_str()));
         let mut out = format!(
             "Errors of ours in statements that PostgreSQL answers otherwise: count, files, SQLSTATE, message.\n\
              {} more statements differ without an error of ours.\n\n",

@@ -40,7 +40,9 @@ pub struct Network {
 
 impl Network {
     /// Runs `work`, and every process that it starts, in the namespace. Needs root.
-    pub fn around<T: Send>(work: impl FnOnce(&Network) -> Result<T, String> + Send) -> Result<T, String> {
+    pub fn run_in_namespace<T: Send>(
+        work: impl FnOnce(&Network) -> Result<T, String> + Send,
+    ) -> Result<T, String> {
         let network = Network::default();
         let inside = || {
             let tun = enter_namespace().map_err(|error| format!("no network namespace: {error}"))?;

@@ -66,7 +66,7 @@ fn root() -> PathBuf {
     redoubt_conformance::project_path("")
 }
 
-fn tracked(pattern: &str) -> Vec<PathBuf> {
+fn tracked_files(pattern: &str) -> Vec<PathBuf> {
     let output = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", pattern])
         .current_dir(root())
@@ -142,7 +142,7 @@ fn imports_point_one_way() {
 
 /// Returns the top-level modules that a module's code refers to in paths. The module is `depth` levels below the crate
 /// root.
-fn modules_named(code: &str, depth: usize) -> BTreeSet<String> {
+fn referenced_modules(code: &str, depth: usize) -> BTreeSet<String> {
     let code = code.replace(&"super::".repeat(depth), "crate::");
     let word =
         |text: &str| text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
@@ -164,18 +164,18 @@ fn modules_named(code: &str, depth: usize) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_binary_is_in_layers() {
+fn the_modules_of_the_binary_respect_their_layers() {
     let sample = "use crate::{a::{x, y},\n b}; crate::c::z(1, w); super::v; super::super::d";
-    assert_eq!(Vec::from_iter(modules_named(sample, 2)), ["a", "b", "c", "d"]);
+    assert_eq!(Vec::from_iter(referenced_modules(sample, 2)), ["a", "b", "c", "d"]);
     let level = |name: &str| BINARY_LAYERS.split(' ').position(|layer| layer == name);
     let mut wrong = Vec::new();
-    for path in tracked("src/*.rs") {
+    for path in tracked_files("src/*.rs") {
         let (text, module) = (read(&path), path.with_extension(""));
         let layer = module.iter().nth(1).expect("it is below src").to_string_lossy();
         let code =
             Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with("//"))).join("\n");
         assert!(level(&layer).is_some(), "{} has no place in the order of layers", path.display());
-        let named = modules_named(&code, module.iter().count() - 1);
+        let named = referenced_modules(&code, module.iter().count() - 1);
         let above = named.iter().map(String::as_str).filter(|name| level(name) > level(&layer));
         let of_cli = ["clap::", "indicatif::", "print!(", "println!(", "stdout()", "stderr()"];
         let of_cli = of_cli.into_iter().filter(|word| layer != "cli" && code.contains(word));
@@ -193,9 +193,9 @@ fn pure_crates_are_no_std() {
 }
 
 #[test]
-fn files_are_short_and_finished() {
+fn files_are_short_and_free_of_banned_constructs() {
     let mut wrong = Vec::new();
-    for path in tracked("*.rs") {
+    for path in tracked_files("*.rs") {
         let text = read(&path);
         let lines = text.lines().count();
         if lines > MAX_LINES {
@@ -247,7 +247,7 @@ fn functions(text: &str) -> Vec<(&str, usize, usize)> {
 fn functions_fit_a_screen() {
     assert_eq!(functions("fn a();\npub fn b(\n) {\n    {}\n}\n"), [("a", 1, 1), ("b", 2, 4)]);
     let mut long: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for path in tracked("*.rs") {
+    for path in tracked_files("*.rs") {
         for (name, line, length) in functions(&read(&path)) {
             if length > MAX_FUNCTION_LINES {
                 long.entry(name.into()).or_default().push(format!("{}:{line}: {length}", path.display()));
@@ -264,8 +264,8 @@ fn functions_fit_a_screen() {
 /// name.
 #[test]
 fn documents_name_paths_that_exist() {
-    let (files, mut missing) = (tracked("*"), Vec::new());
-    for document in tracked("*.md") {
+    let (files, mut missing) = (tracked_files("*"), Vec::new());
+    for document in tracked_files("*.md") {
         let home = document.parent().expect("a file has a directory");
         let prose: String = read(&document).split("```").step_by(2).collect();
         let links = prose.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
@@ -316,7 +316,7 @@ fn hard_subsystems_have_a_readme() {
 }
 
 /// Returns the dependencies and their features, as built for one selection of packages.
-fn built_with(selection: &str) -> BTreeMap<String, String> {
+fn dependency_features(selection: &str) -> BTreeMap<String, String> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--prefix", "none", "--format", "{p}|{f}", selection])
         .current_dir(root())
@@ -332,7 +332,7 @@ fn built_with(selection: &str) -> BTreeMap<String, String> {
 /// that depends on it. That adds minutes to `make try` after `make test`.
 #[test]
 fn run_and_test_build_the_same_dependencies() {
-    let (server, all) = (built_with("--package=redoubt"), built_with("--workspace"));
+    let (server, all) = (dependency_features("--package=redoubt"), dependency_features("--workspace"));
     assert!(server.len() > 100, "the server has many dependencies");
     let differ: Vec<String> = server
         .iter()
@@ -346,8 +346,8 @@ fn run_and_test_build_the_same_dependencies() {
 
 #[test]
 fn downcasts_to_the_session_do_not_spread() {
-    let downcast = concat!("Session", "::of(");
-    let count: usize = tracked("*.rs").iter().map(|path| read(path).matches(downcast).count()).sum();
+    let downcast = concat!("Session", "::from_tx(");
+    let count: usize = tracked_files("*.rs").iter().map(|path| read(path).matches(downcast).count()).sum();
     assert!(count <= MAX_SESSION_DOWNCASTS, "{count} uses of {downcast}): take what you need as an argument");
 }
 
@@ -363,7 +363,7 @@ fn has_doctest(text: &str) -> bool {
 #[test]
 fn there_are_no_doctests() {
     assert!(has_doctest("/// ```\n/// ```") && !has_doctest("//! ```text\n//! ```"));
-    let found = Vec::from_iter(tracked("*.rs").into_iter().filter(|path| has_doctest(&read(path))));
+    let found = Vec::from_iter(tracked_files("*.rs").into_iter().filter(|path| has_doctest(&read(path))));
     assert!(found.is_empty(), "mark the block as text, or make it a unit test: {found:?}");
 }
 
@@ -383,11 +383,11 @@ fn targets() -> Vec<(String, Value, PathBuf)> {
 }
 
 #[test]
-fn no_test_is_in_a_target_whose_tests_are_off() {
+fn targets_with_testing_disabled_contain_no_tests() {
     for (package, _, file) in targets().into_iter().filter(|(_, target, _)| target["test"] == false) {
         let modules =
             if file.ends_with("lib.rs") { file.with_file_name("") } else { file.with_extension("") };
-        for path in tracked(&modules.join("*.rs").to_string_lossy()).into_iter().chain([file]) {
+        for path in tracked_files(&modules.join("*.rs").to_string_lossy()).into_iter().chain([file]) {
             let has_tests = ["#[test]", "::test]"].iter().any(|mark| read(&path).contains(mark));
             assert!(!has_tests, "{} has tests: remove `test = false` from {package}", path.display());
         }
@@ -423,16 +423,16 @@ fn heaps_are_opened_in_one_place() {
     // These files are exempt. System catalogs never change their storage, and a reader's part of a query runs under its
     // leader's locks. A new writer recovers sequences by their storage, before any session can change one.
     const ALLOWED: [&str; 4] = [
-        "engine/catalog/src/pages.rs",
+        "engine/catalog/src/page_store.rs",
         "engine/columnar/src/distributed/codec.rs",
-        "engine/session/src/logged_ahead.rs",
+        "engine/session/src/sequence_prelogging.rs",
         "engine/statement/src/open.rs",
     ];
     let opens = |path: &PathBuf| {
         let code: String = read(path).split_whitespace().collect();
         code.contains("engine.heap(") || code.contains("engine().heap(")
     };
-    let sources = [tracked("engine/*/src/*.rs"), tracked("src/*.rs")].concat();
+    let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
     assert_eq!(
         Vec::from_iter(sources.into_iter().filter(opens)),
         ALLOWED.map(PathBuf::from),
@@ -446,7 +446,7 @@ fn plans_are_run_in_one_place() {
     const ALLOWED: [&str; 2] =
         ["engine/statement/src/plan_cache/executions.rs", "engine/statement/src/running.rs"];
     let runs = |path: &PathBuf| !path.starts_with("engine/exec") && read(path).contains("Execution::new(");
-    let sources = [tracked("engine/*/src/*.rs"), tracked("src/*.rs")].concat();
+    let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
     assert_eq!(
         Vec::from_iter(sources.into_iter().filter(runs)),
         ALLOWED.map(PathBuf::from),
@@ -456,18 +456,19 @@ fn plans_are_run_in_one_place() {
 
 /// In the planner, a negative attribute number is not necessarily a system column.
 #[test]
-fn the_planner_asks_an_attribute_for_its_kind() {
+fn the_planner_does_not_classify_attributes_by_their_sign() {
     let compares = |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read(path).contains(form));
-    let found = Vec::from_iter(tracked("engine/plan/src/*.rs").into_iter().filter(compares));
+    let found = Vec::from_iter(tracked_files("engine/plan/src/*.rs").into_iter().filter(compares));
     assert!(found.is_empty(), "match on AttributeKind: {found:?}");
 }
 
 /// Duplicate implementations of these checks have diverged in the past, and caused wrong results.
 #[test]
-fn questions_about_functions_and_errors_have_one_answer() {
+fn function_and_error_properties_are_defined_in_one_place() {
     const FUNCTIONS: &str = "engine/catalog/src/function_properties.rs";
     const EXPRESSIONS: &str = "engine/analyze/src/properties.rs";
-    let sources = Vec::from_iter(tracked("engine/*/src/*.rs").into_iter().map(|path| (read(&path), path)));
+    let sources =
+        Vec::from_iter(tracked_files("engine/*/src/*.rs").into_iter().map(|path| (read(&path), path)));
     let check = |forms: &[&str], homes: &[&str]| {
         for (text, path) in
             sources.iter().filter(|(_, path)| !homes.iter().any(|home| path == Path::new(home)))

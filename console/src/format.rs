@@ -12,7 +12,7 @@ const MAX_DEPTH: usize = 12;
 
 /// Formats the statements with one line per clause. Returns the text unchanged if sqlparser cannot parse it, or would
 /// change more than white space and letter case (for example, it drops comments).
-pub(crate) fn formatted(sql: &str) -> String {
+pub(crate) fn format_sql(sql: &str) -> String {
     let attempt = || {
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(MAX_DEPTH);
         let statements = parser.try_with_sql(sql).ok()?.parse_statements().ok()?;
@@ -44,19 +44,19 @@ fn tokens(sql: &str) -> Option<Vec<Token>> {
 
 #[cfg(test)]
 mod tests {
-    use super::formatted;
+    use super::format_sql;
 
     #[test]
     fn only_the_layout_changes() {
         assert_eq!(
-            formatted("select a, 'B' from t where a = $1;"),
+            format_sql("select a, 'B' from t where a = $1;"),
             "SELECT\n  a,\n  'B'\nFROM\n  t\nWHERE\n  a = $1"
         );
-        assert_eq!(formatted("select 'a\nb'"), "SELECT\n  'a\nb'");
+        assert_eq!(format_sql("select 'a\nb'"), "SELECT\n  'a\nb'");
         let deep = format!("select {}1{}", "(".repeat(500), ")".repeat(500));
         for typed in ["", "<insufficient privilege>", "select 'cut o", "select 1 /* job 7 */", &deep] {
-            assert_eq!(formatted(typed), typed);
+            assert_eq!(format_sql(typed), typed);
         }
-        assert_eq!(formatted(&format!("select 1{}", "+1".repeat(2000))).matches('+').count(), 2000);
+        assert_eq!(format_sql(&format!("select 1{}", "+1".repeat(2000))).matches('+').count(), 2000);
     }
 }

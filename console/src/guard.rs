@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode, header, uri::Authority};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use redoubt_wire::Visitor;
+use redoubt_wire::ClientInfo;
 use std::net::IpAddr;
 
 /// The Content Security Policy. It forbids resources from other hosts, inline code, framing, and turning strings into
@@ -14,7 +14,11 @@ use std::net::IpAddr;
 const POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'";
 
-pub(crate) async fn guard(Extension(visitor): Extension<Visitor>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(
+    Extension(visitor): Extension<ClientInfo>,
+    request: Request,
+    next: Next,
+) -> Response {
     let headers = [
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -26,7 +30,7 @@ pub(crate) async fn guard(Extension(visitor): Extension<Visitor>, request: Reque
     }
 }
 
-fn check(visitor: &Visitor, request: &Request) -> Result<(), &'static str> {
+fn check(visitor: &ClientInfo, request: &Request) -> Result<(), &'static str> {
     if !visitor.origin.is_private() {
         return Err("from other machines the console needs https, and ssl = on");
     }

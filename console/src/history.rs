@@ -14,9 +14,9 @@ mod tests;
 
 pub use events::{EventKind, EventLevel, EventLog, LastWriter, RecentEvents};
 pub(crate) use report::{Period, TopSql, Viewer};
-pub use store::{PAGE_BYTES, Pages, SLOTS};
+pub use store::{HistoryPages, PAGE_BYTES, SLOTS};
 pub(crate) use summary::Dimension;
-pub use summary::{Figures, Measure, StatementKey, Summary};
+pub use summary::{Measure, StatementKey, StatementStats, Summary};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -26,23 +26,23 @@ use std::sync::Arc;
 /// How long samples stay in memory.
 const RECENT_S: u64 = 7 * 60;
 /// The time after which a sample is assumed to have reached all instances.
-pub const SETTLED_S: u64 = 2;
+pub const PROPAGATION_DELAY_S: u64 = 2;
 /// No more samples are added to a [`HistoryUpdate`] once it has reached this size.
-const NEWS_BYTES: usize = 256 << 10;
+const MAX_UPDATE_BYTES: usize = 256 << 10;
 
 /// Identifies a stored text: a statement and the hash of one of its plans, or `None` for the statement's SQL text.
 pub type TextKey = (StatementKey, Option<u32>);
 
 /// The instance that produced a sample: its name and start time.
-pub type Source = (String, u64);
+pub type SampleSource = (String, u64);
 
 /// One instance's activity during one second.
 #[derive(Serialize, Deserialize)]
-pub struct Second {
+pub struct SecondSample {
     /// The time of the sample.
     pub at_s: u64,
     /// The instance that took the sample.
-    pub source: Source,
+    pub source: SampleSource,
     /// The activity during this second.
     pub summary: Summary,
     /// The texts of the sample's statements and plans, except those already included in a sample of the last minute.
@@ -51,9 +51,9 @@ pub struct Second {
 
 /// The message that a reader and the writer exchange, in both directions, to synchronize their recent history.
 #[derive(Default, Serialize, Deserialize)]
-pub struct News {
+pub struct HistoryUpdate {
     /// For each source, the time of the newest sample that the sender has.
-    known: Vec<(Source, u64)>,
+    known: Vec<(SampleSource, u64)>,
     /// [`SecondSample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
     seconds: Vec<String>,
     /// A digest of the sender's recent events. Release 0.5.0 does not send it.
@@ -66,8 +66,8 @@ pub struct News {
 
 /// One instance's access to the history.
 pub struct History {
-    recent: Mutex<BTreeMap<(u64, Source), Arc<Second>>>,
-    pages: Box<dyn Pages>,
+    recent: Mutex<BTreeMap<(u64, SampleSource), Arc<SecondSample>>>,
+    pages: Box<dyn HistoryPages>,
     /// Cluster events. They are exchanged together with the samples, but stored in separate pages.
     pub events: EventLog,
 }
@@ -79,22 +79,22 @@ pub fn now_s() -> u64 {
 
 impl History {
     /// Creates the history without doing any I/O.
-    pub fn new(pages: Box<dyn Pages>, events: EventLog) -> Self {
+    pub fn new(pages: Box<dyn HistoryPages>, events: EventLog) -> Self {
         Self { recent: Mutex::default(), pages, events }
     }
 
     /// Adds this instance's newest sample. Removes old samples, and samples that lie far in the future because the
     /// clock was set back.
-    pub fn record(&self, second: Second) {
+    pub fn record(&self, second: SecondSample) {
         let mut recent = self.recent.lock();
         recent.retain(|(at_s, _), _| at_s.abs_diff(second.at_s) <= RECENT_S);
         recent.insert((second.at_s, second.source.clone()), Arc::new(second));
     }
 
     /// Merges the samples and events that another instance has sent.
-    pub fn receive(&self, news: &News, now_s: u64) {
-        self.events.receive(&news.events);
-        let seconds = news.seconds.iter().flat_map(|json| serde_json::from_str::<Second>(json));
+    pub fn receive(&self, update: &HistoryUpdate, now_s: u64) {
+        self.events.receive(&update.events);
+        let seconds = update.seconds.iter().flat_map(|json| serde_json::from_str::<SecondSample>(json));
         let seconds = Vec::from_iter(seconds.map(|one| ((one.at_s, one.source.clone()), Arc::new(one))));
         let mut recent = self.recent.lock();
         recent.extend(seconds);
@@ -102,7 +102,7 @@ impl History {
     }
 
     /// Builds an update with the samples (oldest first) and events that the sender of `theirs` lacks.
-    pub fn news_for(&self, theirs: &News) -> News {
+    pub fn update_for(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
         let digest = self.events.digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
         let events = if lacks_events { self.events.encode_recent() } else { Vec::new() };
@@ -110,23 +110,23 @@ impl History {
         let (recent, mut known, mut seconds, mut bytes) = (self.recent(), BTreeMap::new(), Vec::new(), 0);
         for second in &recent {
             known.insert(&second.source, second.at_s);
-            if bytes < NEWS_BYTES && theirs.get(&second.source) < Some(&second.at_s) {
+            if bytes < MAX_UPDATE_BYTES && theirs.get(&second.source) < Some(&second.at_s) {
                 let json = to_json(&**second);
                 bytes += json.len();
                 seconds.push(json);
             }
         }
         let known = known.into_iter().map(|(source, at_s)| (source.clone(), at_s)).collect();
-        News { known, seconds, events_digest: Some(digest), events }
+        HistoryUpdate { known, seconds, events_digest: Some(digest), events }
     }
 
     /// Returns the samples in memory, oldest first.
-    fn recent(&self) -> Vec<Arc<Second>> {
+    fn recent(&self) -> Vec<Arc<SecondSample>> {
         self.recent.lock().values().cloned().collect()
     }
 }
 
-fn texts_of(seconds: &[Arc<Second>]) -> BTreeMap<TextKey, &str> {
+fn collect_texts(seconds: &[Arc<SecondSample>]) -> BTreeMap<TextKey, &str> {
     seconds.iter().flat_map(|second| &second.texts).map(|(key, text)| (*key, text.as_str())).collect()
 }
 

@@ -8,13 +8,13 @@ mod format;
 mod guard;
 pub mod history;
 mod logins;
-mod questions;
+mod requests;
 
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router, middleware};
-use redoubt_wire::{Host, Visitor};
+use redoubt_wire::{ClientInfo, Host};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -71,10 +71,10 @@ pub enum Operation {
     },
 }
 
-type Operate = dyn Fn(&Operation) -> Result<Value, String> + Send + Sync;
-type Refusal = (StatusCode, String);
+type OperationHandler = dyn Fn(&Operation) -> Result<Value, String> + Send + Sync;
+type HttpError = (StatusCode, String);
 
-enum Answer {
+enum RequestOutcome {
     Done(Value),
     /// The role is allowed to run this operation, which the caller must still carry out.
     Permitted(Operation),
@@ -83,9 +83,9 @@ enum Answer {
 struct Console {
     host: Host,
     history: Arc<history::History>,
-    operate: Box<Operate>,
+    operate: Box<OperationHandler>,
     logins: logins::Logins,
-    turns: Arc<Semaphore>,
+    session_permits: Arc<Semaphore>,
 }
 
 /// Returns the HTTP routes of one instance's console. `operate` carries out cluster operations, and may block.
@@ -94,7 +94,7 @@ pub fn routes(
     history: Arc<history::History>,
     operate: impl Fn(&Operation) -> Result<Value, String> + Send + Sync + 'static,
 ) -> Router {
-    let mut routes = Router::new().route("/api", post(answer));
+    let mut routes = Router::new().route("/api", post(handle_request));
     for &(path, kind, text) in FILES {
         routes = routes.route(path, get(([(header::CONTENT_TYPE, format!("{kind}; charset=utf-8"))], text)));
     }
@@ -103,7 +103,7 @@ pub fn routes(
         history,
         operate: Box::new(operate),
         logins: logins::Logins::default(),
-        turns: Semaphore::new(MAX_SESSIONS).into(),
+        session_permits: Semaphore::new(MAX_SESSIONS).into(),
     };
     routes
         .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
@@ -111,23 +111,23 @@ pub fn routes(
         .with_state(Arc::new(console))
 }
 
-async fn answer(
+async fn handle_request(
     State(console): State<Arc<Console>>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(visitor): Extension<ClientInfo>,
     headers: HeaderMap,
-    Json(question): Json<questions::Question>,
-) -> Result<Json<Value>, Refusal> {
-    let turn = console.turns.clone().acquire_owned().await;
+    Json(request): Json<requests::ApiRequest>,
+) -> Result<Json<Value>, HttpError> {
+    let turn = console.session_permits.clone().acquire_owned().await;
     let asked = console.clone();
     let answered = tokio::task::spawn_blocking(move || {
         let ticket =
             headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        (asked.answer(&visitor, ticket.unwrap_or_default(), question), turn)
+        (asked.handle(&visitor, ticket.unwrap_or_default(), request), turn)
     });
     let (answer, turn) = answered.await.map_err(|_| unavailable())?;
     let operation = match answer? {
-        Answer::Done(value) => return Ok(Json(value)),
-        Answer::Permitted(operation) => operation,
+        RequestOutcome::Done(value) => return Ok(Json(value)),
+        RequestOutcome::Permitted(operation) => operation,
     };
     // The operation gets its own thread: a stopping server waits for its runtime's blocking tasks, and a failover waits
     // for this server to stop.
@@ -140,6 +140,6 @@ async fn answer(
     outcome.await.map_err(|_| unavailable())?.map(Json).map_err(|reason| (StatusCode::CONFLICT, reason))
 }
 
-fn unavailable() -> Refusal {
+fn unavailable() -> HttpError {
     (StatusCode::SERVICE_UNAVAILABLE, "the server could not answer".into())
 }

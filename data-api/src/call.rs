@@ -1,6 +1,6 @@
 //! Parses a request body, and converts its parameters to the form used by the extended query protocol.
 
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, FaultKind};
 use redoubt_functions::{Oid, types};
 use redoubt_session::scram::from_base64;
 use redoubt_sql::lexer::{byte_range, lex};
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 const MAX_SQL_CHARS: usize = 65_536;
 
-pub(crate) type Bound = Vec<(Oid, Option<String>)>;
+pub(crate) type BoundParameters = Vec<(Oid, Option<String>)>;
 
 /// A request body, with the fields of all five operations. The two ARNs are ignored, because the port identifies the
 /// cluster and the access key identifies the role.
@@ -24,34 +24,34 @@ pub(crate) struct Call {
     pub parameter_sets: Vec<Vec<Parameter>>,
     pub include_result_metadata: bool,
     pub continue_after_timeout: bool,
-    pub format_records_as: Option<RecordsAs>,
+    pub format_records_as: Option<RecordsFormat>,
     pub result_set_options: ResultOptions,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ResultOptions {
-    pub decimal_return_type: Option<DecimalAs>,
-    pub long_return_type: Option<LongAs>,
+    pub decimal_return_type: Option<DecimalReturnType>,
+    pub long_return_type: Option<LongReturnType>,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(crate) enum RecordsAs {
+pub(crate) enum RecordsFormat {
     None,
     Json,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(crate) enum DecimalAs {
+pub(crate) enum DecimalReturnType {
     String,
     DoubleOrLong,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(crate) enum LongAs {
+pub(crate) enum LongReturnType {
     String,
     Long,
 }
@@ -98,12 +98,12 @@ pub(crate) struct Statement {
 
 impl Call {
     pub(crate) fn parse(body: &[u8]) -> Result<Call, Fault> {
-        let call: Call =
-            serde_json::from_slice(body).map_err(|error| Kind::BadRequest.with(error.to_string()))?;
+        let call: Call = serde_json::from_slice(body)
+            .map_err(|error| FaultKind::BadRequest.with_message(error.to_string()))?;
         if call.schema.is_empty() {
             Ok(call)
         } else {
-            Err(Kind::BadRequest.with("the schema parameter is not supported"))
+            Err(FaultKind::BadRequest.with_message("the schema parameter is not supported"))
         }
     }
 
@@ -114,8 +114,8 @@ impl Call {
         let text =
             self.sql.as_deref().filter(|sql| sql.chars().count() <= MAX_SQL_CHARS && !sql.contains('\0'));
         let text = text.ok_or_else(|| {
-            Kind::BadRequest
-                .with(format!("sql is required, with at most {MAX_SQL_CHARS} characters and no NUL"))
+            FaultKind::BadRequest
+                .with_message(format!("sql is required, with at most {MAX_SQL_CHARS} characters and no NUL"))
         })?;
         let given = by_name(self.parameter_sets.first().unwrap_or(&self.parameters));
         let tokens = Vec::from_iter(lex(text).tokens.into_iter().map(|token| byte_range(token.span)));
@@ -152,21 +152,21 @@ fn by_name(parameters: &[Parameter]) -> HashMap<&str, &Parameter> {
 }
 
 impl Statement {
-    pub(crate) fn bind(&self, parameters: &[Parameter]) -> Result<Bound, Fault> {
+    pub(crate) fn bind(&self, parameters: &[Parameter]) -> Result<BoundParameters, Fault> {
         let given = by_name(parameters);
         let bind = |name: &String| {
             let typed = given
                 .get(name.as_str())
                 .ok_or("Cannot find parameter")
-                .and_then(|parameter| parameter.typed());
-            typed.map_err(|cause| Kind::BadRequest.with(format!("{cause}: {name}")))
+                .and_then(|parameter| parameter.type_and_text());
+            typed.map_err(|cause| FaultKind::BadRequest.with_message(format!("{cause}: {name}")))
         };
         self.names.iter().map(bind).collect()
     }
 }
 
 impl Parameter {
-    fn typed(&self) -> Result<(Oid, Option<String>), &'static str> {
+    fn type_and_text(&self) -> Result<(Oid, Option<String>), &'static str> {
         let hinted = self.type_hint.map(|hint| match hint {
             TypeHint::Json => types::JSON,
             TypeHint::Uuid => types::UUID,

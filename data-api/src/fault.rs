@@ -11,7 +11,7 @@ pub(crate) const UNSUPPORTED_RESULT: &str = "data_api_result";
 
 /// The kind of an error. The variant's name followed by `Exception` is the error type sent to the client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum FaultKind {
     AccessDenied,
     BadRequest,
     DatabaseError,
@@ -25,10 +25,10 @@ pub(crate) enum Kind {
     UnsupportedResult,
 }
 
-pub(crate) struct Fault(Kind, String);
+pub(crate) struct Fault(FaultKind, String);
 
-impl Kind {
-    pub(crate) fn with(self, message: impl Into<String>) -> Fault {
+impl FaultKind {
+    pub(crate) fn with_message(self, message: impl Into<String>) -> Fault {
         Fault(self, message.into())
     }
 }
@@ -38,7 +38,7 @@ impl Fault {
     /// retry the request.
     pub(crate) fn internal(error: impl std::fmt::Display) -> Fault {
         tracing::error!(%error, "a call of the Data API has failed");
-        Kind::InternalServerError.with("see the server's log")
+        FaultKind::InternalServerError.with_message("see the server's log")
     }
 }
 
@@ -46,18 +46,18 @@ impl From<PgError> for Fault {
     fn from(error: PgError) -> Fault {
         let report = error.fields();
         if report.source.routine() == UNSUPPORTED_RESULT {
-            return Kind::UnsupportedResult.with(error.message());
+            return FaultKind::UnsupportedResult.with_message(error.message());
         }
         let kind =
             if [code::INVALID_AUTHORIZATION_SPECIFICATION, code::INVALID_PASSWORD].contains(&report.code) {
-                Kind::AccessDenied
+                FaultKind::AccessDenied
             } else {
-                Kind::DatabaseError
+                FaultKind::DatabaseError
             };
         let more = [("Detail", &report.detail), ("Hint", &report.hint)];
         let more: String =
             more.iter().filter_map(|(label, text)| Some(format!("; {label}: {}", text.as_ref()?))).collect();
-        kind.with(format!(
+        kind.with_message(format!(
             "{}: {}{more}; SQLState: {}",
             report.severity.as_str(),
             report.message,
@@ -69,12 +69,12 @@ impl From<PgError> for Fault {
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let status = match self.0 {
-            Kind::AccessDenied
-            | Kind::IncompleteSignature
-            | Kind::InvalidSignature
-            | Kind::UnrecognizedClient => StatusCode::FORBIDDEN,
-            Kind::NotFound | Kind::TransactionNotFound => StatusCode::NOT_FOUND,
-            Kind::InternalServerError => StatusCode::INTERNAL_SERVER_ERROR,
+            FaultKind::AccessDenied
+            | FaultKind::IncompleteSignature
+            | FaultKind::InvalidSignature
+            | FaultKind::UnrecognizedClient => StatusCode::FORBIDDEN,
+            FaultKind::NotFound | FaultKind::TransactionNotFound => StatusCode::NOT_FOUND,
+            FaultKind::InternalServerError => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::BAD_REQUEST,
         };
         (

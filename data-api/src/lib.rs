@@ -14,9 +14,9 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::{Extension, Json, Router, routing::post};
 use call::Call;
-use fault::{Fault, Kind};
+use fault::{Fault, FaultKind};
 use http_body_util::BodyExt;
-use redoubt_wire::{Host, Visitor};
+use redoubt_wire::{ClientInfo, Host};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sessions::{Caller, Sessions};
@@ -30,7 +30,7 @@ pub const UNAVAILABLE: &str = "HTTP/1.1 504 Gateway Timeout\r\nx-amzn-errortype:
                                connection: close\r\ncontent-length: 2\r\n\r\n{}";
 
 const MAX_REQUEST_BYTES: usize = 4 << 20;
-const BODY_PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The role and secret that belong to an access key ID.
 #[derive(Serialize, Deserialize)]
@@ -55,20 +55,20 @@ pub fn routes(
     find_key: impl Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync + 'static,
 ) -> Router {
     Router::new()
-        .route("/{operation}", post(answer))
+        .route("/{operation}", post(handle_request))
         .with_state(Api { sessions: Sessions::new(host), find_key: Arc::new(find_key) })
 }
 
-async fn answer(
+async fn handle_request(
     State(api): State<Api>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(visitor): Extension<ClientInfo>,
     request: Request,
 ) -> Result<Json<Value>, Fault> {
     let (head, mut body) = request.into_parts();
     let verified = api.verify(&head, &mut body, visitor).await;
     if verified.is_err() {
         // Drain the body. Otherwise a client that is still sending would see a connection reset instead of the error.
-        tokio::spawn(timeout(BODY_PATIENCE, async move { while let Some(Ok(_)) = body.frame().await {} }));
+        tokio::spawn(timeout(BODY_TIMEOUT, async move { while let Some(Ok(_)) = body.frame().await {} }));
     }
     let (caller, call) = verified?;
     let sessions = &api.sessions;
@@ -103,7 +103,7 @@ async fn answer(
                 })
                 .await?
         }
-        other => return Err(Kind::NotFound.with(format!("there is no operation {other}"))),
+        other => return Err(FaultKind::NotFound.with_message(format!("there is no operation {other}"))),
     }))
 }
 
@@ -112,9 +112,9 @@ impl Api {
         &self,
         head: &axum::http::request::Parts,
         body: &mut Body,
-        visitor: Visitor,
+        visitor: ClientInfo,
     ) -> Result<(Caller, Call), Fault> {
-        let too_large = || Kind::BadRequest.with("the request is larger than 4 MiB");
+        let too_large = || FaultKind::BadRequest.with_message("the request is larger than 4 MiB");
         if head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok())
             > Some(MAX_REQUEST_BYTES)
         {
@@ -126,11 +126,12 @@ impl Api {
             .await
             .map_err(Fault::internal)?
             .map_err(Fault::internal)?;
-        let key = key.ok_or_else(|| Kind::UnrecognizedClient.with("the access key does not exist"))?;
+        let key =
+            key.ok_or_else(|| FaultKind::UnrecognizedClient.with_message("the access key does not exist"))?;
         let read =
-            timeout(BODY_PATIENCE, http_body_util::Limited::new(body, MAX_REQUEST_BYTES).collect()).await;
+            timeout(BODY_TIMEOUT, http_body_util::Limited::new(body, MAX_REQUEST_BYTES).collect()).await;
         let bytes = read
-            .map_err(|_| Kind::BadRequest.with("the request did not arrive in time"))?
+            .map_err(|_| FaultKind::BadRequest.with_message("the request did not arrive in time"))?
             .map_err(|_| too_large())?
             .to_bytes();
         signature.check(&key.secret, head, &bytes)?;

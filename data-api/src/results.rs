@@ -1,6 +1,6 @@
 //! Executes statements and encodes their rows in the Data API's format.
 
-use crate::call::{Bound, Call, DecimalAs, LongAs, RecordsAs, ResultOptions};
+use crate::call::{BoundParameters, Call, DecimalReturnType, LongReturnType, RecordsFormat, ResultOptions};
 use crate::fault::UNSUPPORTED_RESULT;
 use crate::sessions::Deadline;
 use redoubt_error::{PgError, PgResult, code};
@@ -25,15 +25,15 @@ pub(crate) fn execute(
     direct: &mut DirectSession,
     call: &Call,
     sql: &str,
-    parameters: &Bound,
+    parameters: &BoundParameters,
 ) -> PgResult<Value> {
-    let is_formatted = call.format_records_as == Some(RecordsAs::Json);
-    let mut writer = Writer { options: call.result_set_options, bytes: 0 };
+    let is_formatted = call.format_records_as == Some(RecordsFormat::Json);
+    let mut writer = RowEncoder { options: call.result_set_options, bytes: 0 };
     let (mut records, mut formatted) = (Vec::new(), String::new());
     let completed = direct.execute(sql, parameters, &mut |columns, values, env| {
         let fields = writer.row(columns, values, env)?;
         if !is_formatted {
-            records.push(Value::from_iter(fields.into_iter().map(Field::tagged)));
+            records.push(Value::from_iter(fields.into_iter().map(Field::into_tagged_json)));
             return Ok(());
         }
         let members = columns
@@ -73,16 +73,16 @@ pub(crate) fn execute(
 pub(crate) fn execute_batch(
     direct: &mut DirectSession,
     sql: &str,
-    sets: &[Bound],
+    sets: &[BoundParameters],
     deadline: Deadline,
 ) -> PgResult<Value> {
-    let (mut writer, mut results) = (Writer::default(), Vec::new());
+    let (mut writer, mut results) = (RowEncoder::default(), Vec::new());
     for parameters in sets {
         deadline.check()?;
         let mut first = Vec::new();
         direct.execute(sql, parameters, &mut |columns, values, env| {
             if first.is_empty() {
-                first.extend(writer.row(columns, values, env)?.into_iter().map(Field::tagged));
+                first.extend(writer.row(columns, values, env)?.into_iter().map(Field::into_tagged_json));
             }
             Ok(())
         })?;
@@ -104,7 +104,7 @@ struct Field {
 }
 
 impl Field {
-    fn tagged(self) -> Value {
+    fn into_tagged_json(self) -> Value {
         match self.value {
             Value::Null => json!({ "isNull": true }),
             Value::Array(_) => json!({ "arrayValue": { format!("{}Values", self.kind): self.value } }),
@@ -114,14 +114,14 @@ impl Field {
 }
 
 #[derive(Default)]
-struct Writer {
+struct RowEncoder {
     options: ResultOptions,
     /// The approximate size of the rows so far in PostgreSQL's wire protocol.
     bytes: usize,
 }
 
-impl Writer {
-    fn charge(&mut self, bytes: usize) -> PgResult<()> {
+impl RowEncoder {
+    fn count_bytes(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes += bytes;
         if self.bytes <= MAX_RESULT_BYTES {
             Ok(())
@@ -131,7 +131,7 @@ impl Writer {
     }
 
     fn row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<Vec<Field>> {
-        self.charge(7)?;
+        self.count_bytes(7)?;
         columns.iter().zip(values).map(|(column, value)| self.field(value, column.type_oid, env)).collect()
     }
 
@@ -139,24 +139,26 @@ impl Writer {
         match type_oid {
             types::BOOL => "boolean",
             types::INT2 | types::INT4 | types::INT8 | types::OID
-                if self.options.long_return_type != Some(LongAs::String) =>
+                if self.options.long_return_type != Some(LongReturnType::String) =>
             {
                 "long"
             }
             types::FLOAT4 | types::FLOAT8 => "double",
-            types::NUMERIC if self.options.decimal_return_type == Some(DecimalAs::DoubleOrLong) => "double",
+            types::NUMERIC if self.options.decimal_return_type == Some(DecimalReturnType::DoubleOrLong) => {
+                "double"
+            }
             _ => "string",
         }
     }
 
     fn field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Field> {
-        self.charge(4)?;
+        self.count_bytes(4)?;
         let (kind, mut text) = (self.kind(type_oid), Vec::new());
         match value {
             Datum::Null => return Ok(Field { kind, value: Value::Null }),
             Datum::Bytea(bytes) if type_oid == types::BYTEA => {
                 return self
-                    .charge(bytes.len())
+                    .count_bytes(bytes.len())
                     .map(|()| Field { kind: "blob", value: to_base64(bytes).into() });
             }
             Datum::Array(array) if array.dims.len() > 1 => {
@@ -180,7 +182,7 @@ impl Writer {
             }
             _ => io::output(value, type_oid, env, &mut text)?,
         }
-        self.charge(text.len())?;
+        self.count_bytes(text.len())?;
         let text = String::from_utf8_lossy(&text);
         let (kind, value) = match (kind, text.parse::<i64>()) {
             ("boolean", _) => (kind, (text == "t").into()),

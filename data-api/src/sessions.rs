@@ -2,12 +2,12 @@
 //! caller to the next.
 
 use crate::call::Call;
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, FaultKind};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::CancelSecret;
 use redoubt_session::{Instance, settings::Parameter};
-use redoubt_wire::{DirectSession, Host, Proof, Visitor};
+use redoubt_wire::{AuthProof, ClientInfo, DirectSession, Host};
 use std::collections::HashMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -16,10 +16,10 @@ use tokio::time::{timeout, timeout_at};
 
 const MAX_TRANSACTION: Duration = Duration::from_secs(24 * 3600);
 /// The interval at which a cancel request is repeated, because one that arrives between two statements is ignored.
-const CANCEL_EVERY: Duration = Duration::from_millis(50);
+const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Caller {
-    pub visitor: Visitor,
+    pub visitor: ClientInfo,
     pub role: String,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Handle {
     instance: Arc<Instance>,
     cancel_key: (i32, CancelSecret),
     jobs: mpsc::Sender<Event>,
-    turn: Arc<Semaphore>,
+    call_permit: Arc<Semaphore>,
 }
 
 enum Event {
@@ -64,7 +64,7 @@ fn seconds(instance: &Instance, parameter: Parameter) -> Duration {
 }
 
 fn not_found() -> Fault {
-    Kind::TransactionNotFound.with("the transaction is not found: it has ended or expired")
+    FaultKind::TransactionNotFound.with_message("the transaction is not found: it has ended or expired")
 }
 
 impl Sessions {
@@ -111,7 +111,7 @@ impl Sessions {
         self: &Arc<Self>,
         Caller { visitor, role }: Caller,
         call: &Call,
-        is_kept: bool,
+        is_transaction: bool,
     ) -> Result<Arc<Handle>, Fault> {
         let database = if call.database.is_empty() { "postgres".into() } else { call.database.clone() };
         let (sessions, (tell, opened)) = (self.clone(), oneshot::channel());
@@ -120,7 +120,7 @@ impl Sessions {
                 &visitor,
                 &role,
                 &database,
-                Proof::Signature,
+                AuthProof::Signature,
                 &[("application_name", "Data API")],
             ) {
                 Ok(direct) => direct,
@@ -131,11 +131,11 @@ impl Sessions {
             let ((jobs, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
             let (waker, cancel_key) = (jobs.clone(), (direct.session.process_id(), direct.session.secret()));
             direct.session.on_interrupt(move || drop(waker.send(Event::Interrupted)));
-            let (instance, turn) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
-            let handle = Arc::new(Handle { id: id.clone(), role, instance, cancel_key, jobs, turn });
-            sessions.transactions.lock().extend(is_kept.then(|| (id.clone(), handle.clone())));
+            let (instance, call_permit) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
+            let handle = Arc::new(Handle { id: id.clone(), role, instance, cancel_key, jobs, call_permit });
+            sessions.transactions.lock().extend(is_transaction.then(|| (id.clone(), handle.clone())));
             if tell.send(Ok(handle)).is_ok() {
-                sessions.attend(&mut direct, &events);
+                sessions.run_session(&mut direct, &events);
             }
             sessions.transactions.lock().remove(&id);
             direct.session.log_disconnection();
@@ -143,9 +143,9 @@ impl Sessions {
         Ok(opened.await.map_err(Fault::internal)??)
     }
 
-    fn attend(&self, direct: &mut DirectSession, events: &mpsc::Receiver<Event>) {
+    fn run_session(&self, direct: &mut DirectSession, events: &mpsc::Receiver<Event>) {
         let (begun, mut used) = (Instant::now(), Instant::now());
-        while begun.elapsed() < MAX_TRANSACTION && !direct.session.lifeline().is_terminated() {
+        while begun.elapsed() < MAX_TRANSACTION && !direct.session.handle().is_terminated() {
             let own = direct.session.idle_timeout_ms().map_or(Duration::MAX, Duration::from_millis);
             let idle = own.min(seconds(&self.host.instance, Parameter::DataApiIdleTimeout));
             match events.recv_timeout(idle.saturating_sub(used.elapsed())) {
@@ -156,7 +156,7 @@ impl Sessions {
                     used = Instant::now();
                 }
                 Ok(Event::Interrupted) if direct.session.check_while_idle().is_ok() => {
-                    direct.session.evict_caches_if_asked();
+                    direct.session.evict_caches_if_requested();
                 }
                 _ => return,
             }
@@ -173,14 +173,14 @@ impl Handle {
     /// despite the cancel request reports success.
     pub(crate) async fn run<T: Send + 'static>(
         self: Arc<Self>,
-        goes_on: bool,
+        continue_after_timeout: bool,
         call: impl FnOnce(&mut DirectSession, Deadline) -> PgResult<T> + Send + 'static,
     ) -> Result<T, Fault> {
         let turn = self
-            .turn
+            .call_permit
             .clone()
             .try_acquire_owned()
-            .map_err(|_| Kind::DatabaseError.with("Transaction is still running a query"))?;
+            .map_err(|_| FaultKind::DatabaseError.with_message("Transaction is still running a query"))?;
         let (deadline, (tell, mut done)) = (
             Deadline(Instant::now() + seconds(&self.instance, Parameter::DataApiCallTimeout)),
             oneshot::channel(),
@@ -197,12 +197,13 @@ impl Handle {
         // This is a separate task so that the timeout applies even if the caller has disconnected.
         let watch = tokio::spawn(async move {
             let mut ended = timeout_at(deadline.0.into(), &mut done).await;
-            while ended.is_err() && !goes_on {
-                self.instance.cancel_here(self.cancel_key.0, self.cancel_key.1);
-                ended = timeout(CANCEL_EVERY, &mut done).await;
+            while ended.is_err() && !continue_after_timeout {
+                self.instance.cancel_local(self.cancel_key.0, self.cancel_key.1);
+                ended = timeout(CANCEL_INTERVAL, &mut done).await;
             }
             let late = || {
-                Kind::StatementTimeout.with("the call has taken longer than redoubt.data_api_call_timeout_s")
+                FaultKind::StatementTimeout
+                    .with_message("the call has taken longer than redoubt.data_api_call_timeout_s")
             };
             match ended.map_err(|_| late())?.map_err(|_| not_found())?.0 {
                 Err(error) if error.code() == code::QUERY_CANCELED && deadline.check().is_err() => {
@@ -211,7 +212,9 @@ impl Handle {
                 result => Ok(result?),
             }
         });
-        watch.await.map_err(|_| Kind::DatabaseError.with("the server is stopping; the outcome is unknown"))?
+        watch.await.map_err(|_| {
+            FaultKind::DatabaseError.with_message("the server is stopping; the outcome is unknown")
+        })?
     }
 }
 

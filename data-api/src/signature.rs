@@ -1,10 +1,10 @@
 //! Verification of AWS Signature Version 4 in the `Authorization` header.
 
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, FaultKind};
 use axum::http::request::Parts;
 use chrono::{NaiveDateTime, Utc};
 use redoubt_session::scram::hmac;
-use redoubt_wire::token::{hex, is_same};
+use redoubt_wire::token::{hex, secrets_match};
 use sha2::{Digest, Sha256};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -17,28 +17,28 @@ pub(crate) struct Signature<'a> {
     scope: &'a str,
     time: &'a str,
     signed_headers: &'a str,
-    digits: &'a str,
+    signature_hex: &'a str,
 }
 
 impl<'a> Signature<'a> {
     /// Parses the signature, and performs all checks that need neither the key nor the body.
     pub(crate) fn parse(head: &'a Parts) -> Result<Self, Fault> {
         let incomplete = || {
-            Kind::IncompleteSignature
-                .with("the request needs an AWS4-HMAC-SHA256 signature over Host and X-Amz-Date")
+            FaultKind::IncompleteSignature
+                .with_message("the request needs an AWS4-HMAC-SHA256 signature over Host and X-Amz-Date")
         };
         let claim = Self::read(head).ok_or_else(incomplete)?;
         let time = NaiveDateTime::parse_from_str(claim.time, "%Y%m%dT%H%M%SZ").map_err(|_| incomplete())?;
         if (time.and_utc() - Utc::now()).num_seconds().abs() > MAX_SKEW_S {
-            return Err(Kind::InvalidSignature.with(format!(
+            return Err(FaultKind::InvalidSignature.with_message(format!(
                 "Signature expired: {} is more than {MAX_SKEW_S} s from the server's time",
                 claim.time
             )));
         }
         match Vec::from_iter(claim.scope.split('/'))[..] {
             [day, _, "rds-data", "aws4_request"] if claim.time.get(..8) == Some(day) => Ok(claim),
-            _ => Err(Kind::InvalidSignature
-                .with("the credential must be scoped to the request's day and the service rds-data")),
+            _ => Err(FaultKind::InvalidSignature
+                .with_message("the credential must be scoped to the request's day and the service rds-data")),
         }
     }
 
@@ -58,7 +58,7 @@ impl<'a> Signature<'a> {
             scope,
             time: header("x-amz-date")?,
             signed_headers,
-            digits: field("Signature=")?,
+            signature_hex: field("Signature=")?,
         })
     }
 
@@ -79,12 +79,10 @@ impl<'a> Signature<'a> {
         let steps = self.scope.split('/').chain([text.as_str()]);
         let expected = steps
             .fold(format!("AWS4{secret}").into_bytes(), |key, step| hmac(&key, &[step.as_bytes()]).to_vec());
-        match is_same(hex(&expected).as_bytes(), self.digits.as_bytes()) {
+        match secrets_match(hex(&expected).as_bytes(), self.signature_hex.as_bytes()) {
             true => Ok(()),
-            false => {
-                Err(Kind::InvalidSignature
-                    .with("the signature does not match the request and the secret key"))
-            }
+            false => Err(FaultKind::InvalidSignature
+                .with_message("the signature does not match the request and the secret key")),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Generates the server's configuration files from a spec.
 
-use crate::record::Record;
+use crate::record::ClusterRecord;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Returns the user's settings and the archive settings, keyed by lower-case name.
-pub fn settings(record: &Record) -> BTreeMap<String, String> {
+pub fn settings(record: &ClusterRecord) -> BTreeMap<String, String> {
     let given = record.spec.settings.iter().map(|(name, value)| (name.to_lowercase(), value.text()));
     let (mut settings, location) = (BTreeMap::from_iter(given), record.archive_location());
     settings.insert("archive_mode".into(), if location.is_some() { "on" } else { "off" }.into());
@@ -15,7 +15,7 @@ pub fn settings(record: &Record) -> BTreeMap<String, String> {
 
 /// Returns the contents of each configuration file by name. The first `pg_hba.conf` rule admits the operator, which
 /// runs psql in the writer's pod.
-pub fn files(record: &Record) -> Value {
+pub fn files(record: &ClusterRecord) -> Value {
     let line = |(name, value): (String, String)| {
         format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''"))
     };
@@ -32,12 +32,12 @@ mod tests {
     use crate::api::spec_with;
 
     #[test]
-    fn values_stay_values_and_the_folder_comes_before_the_options() {
+    fn values_are_escaped_and_the_folder_precedes_the_url_options() {
         let spec = spec_with(
             r#"settings: {A.b: "it's \\", c: 5000000000}, archive: {url: "s3://b/p/?endpoint=http://s/"}"#,
         );
         assert_eq!(
-            files(&Record::new(spec, "own".into()))["postgresql.conf"],
+            files(&ClusterRecord::new(spec, "own".into()))["postgresql.conf"],
             "a.b = 'it''s \\\\'\narchive_mode = 'on'\nc = '5000000000'\nredoubt.archive_location = 's3://b/p/own?endpoint=http://s/'\n"
         );
     }

@@ -9,7 +9,7 @@ mod tests;
 use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub struct DesiredState {
     pub copies: usize,
     pub readers: usize,
     /// Whether the first instance has yet to fill the volume from an archive. A second instance would create an empty
@@ -18,17 +18,17 @@ pub struct Wanted {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Observed {
+pub struct ObservedState {
     /// The current replica count of the instances' StatefulSet.
     pub instance_replicas: usize,
-    pub seats: Vec<Seat>,
+    pub slots: Vec<PodSlot>,
     /// The member list that the cluster itself reports, or `None` if no pod has responded.
     pub members: Option<Vec<Member>>,
 }
 
 /// One ordinal of a StatefulSet, with its current pod and PersistentVolumeClaim.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct PodSlot {
     pub name: String,
     pub kind: Kind,
     pub ordinal: usize,
@@ -68,7 +68,7 @@ pub enum Revision {
     Current,
     Outdated,
     /// The pod uses different data formats, so it cannot run together with up-to-date pods.
-    OtherFormats,
+    IncompatibleFormats,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -123,39 +123,43 @@ pub enum Step {
     RemoveInstance(u16),
 }
 
-pub fn decide(wanted: Wanted, observed: &Observed) -> Decision {
-    if observed.seats.iter().any(|seat| seat.pod.is_some_and(|pod| pod.revision == Revision::OtherFormats)) {
+pub fn decide(wanted: DesiredState, observed: &ObservedState) -> Decision {
+    if observed
+        .slots
+        .iter()
+        .any(|seat| seat.pod.is_some_and(|pod| pod.revision == Revision::IncompatibleFormats))
+    {
         return stop_all(wanted, observed);
     }
     let instance_replicas = instance_replicas(wanted, observed);
-    let step = replace_idle(wanted, observed)
-        .or_else(|| mend_membership(observed))
+    let step = replace_non_serving(wanted, observed)
+        .or_else(|| repair_membership(observed))
         .or_else(|| retire_instances(observed, instance_replicas.max(observed.instance_replicas)))
         .or_else(|| move_writer(wanted, observed))
-        .unwrap_or_else(|| roll(wanted, observed, instance_replicas));
+        .unwrap_or_else(|| rolling_update_step(wanted, observed, instance_replicas));
     Decision { runs_nodes: true, instance_replicas, step }
 }
 
 /// Returns the pod's current member, which is the last one that joined under the pod's name.
-pub fn member_in<'a>(members: &'a [Member], pod: &str) -> Option<&'a Member> {
+pub fn member_for_pod<'a>(members: &'a [Member], pod: &str) -> Option<&'a Member> {
     members.iter().filter(|member| member.name.as_deref() == Some(pod)).max_by_key(|member| member.id)
 }
 
-impl Observed {
-    pub fn writer(&self) -> Option<&Seat> {
-        self.seats.iter().find(|seat| seat.is_writer())
+impl ObservedState {
+    pub fn writer(&self) -> Option<&PodSlot> {
+        self.slots.iter().find(|seat| seat.is_writer())
     }
 
-    pub fn serving(&self, kind: Kind) -> impl Iterator<Item = &Seat> {
-        self.of(kind).filter(|seat| seat.is(Health::Serving))
+    pub fn serving(&self, kind: Kind) -> impl Iterator<Item = &PodSlot> {
+        self.slots_of_kind(kind).filter(|seat| seat.is(Health::Serving))
     }
 
-    fn of(&self, kind: Kind) -> impl Iterator<Item = &Seat> {
-        self.seats.iter().filter(move |seat| seat.kind == kind)
+    fn slots_of_kind(&self, kind: Kind) -> impl Iterator<Item = &PodSlot> {
+        self.slots.iter().filter(move |seat| seat.kind == kind)
     }
 }
 
-impl Seat {
+impl PodSlot {
     pub fn is(&self, health: Health) -> bool {
         self.pod.is_some_and(|pod| pod.health == health)
     }
@@ -171,20 +175,22 @@ impl Seat {
 
 /// Stops all members (rule 7) unless that would break rule 5, given that a deleted claim disappears as soon as its pod
 /// stops.
-fn stop_all(wanted: Wanted, observed: &Observed) -> Decision {
-    let kept = observed.of(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
-    let doomed = observed.of(Kind::Node).find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
+fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
+    let kept = observed.slots_of_kind(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
+    let doomed = observed
+        .slots_of_kind(Kind::Node)
+        .find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
     if let Some(node) = doomed.filter(|_| kept <= wanted.copies / 2) {
         let step = Step::Wait(format!("you: the deleted claim of {} holds a copy that is needed", node.name));
         return Decision { runs_nodes: true, instance_replicas: observed.instance_replicas, step };
     }
-    let runs_nodes = observed.of(Kind::Instance).any(|seat| seat.pod.is_some());
+    let runs_nodes = observed.slots_of_kind(Kind::Instance).any(|seat| seat.pod.is_some());
     Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
 /// Returns the replica count for the instances' StatefulSet. It decreases only if the writer is known to remain (rule
 /// 4).
-fn instance_replicas(wanted: Wanted, observed: &Observed) -> usize {
+fn instance_replicas(wanted: DesiredState, observed: &ObservedState) -> usize {
     let count = wanted.readers + 1;
     match observed.writer() {
         _ if wanted.is_restoring => 1,
@@ -195,8 +201,8 @@ fn instance_replicas(wanted: Wanted, observed: &Observed) -> usize {
 
 /// Replaces an outdated pod that is not serving, or a lost claim (rules 2 and 5). Such pods need not wait for the
 /// rolling update, and the new template may be what fixes them.
-fn replace_idle(wanted: Wanted, observed: &Observed) -> Option<Step> {
-    observed.seats.iter().find_map(|seat| {
+fn replace_non_serving(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
+    observed.slots.iter().find_map(|seat| {
         let others = observed.serving(Kind::Node).filter(|other| other.name != seat.name).count();
         let is_dispensable = seat.kind == Kind::Instance || others > wanted.copies / 2;
         let step = match seat.pod.map(|pod| pod.health) {
@@ -211,11 +217,11 @@ fn replace_idle(wanted: Wanted, observed: &Observed) -> Option<Step> {
 }
 
 /// Replaces a member once a newer member has joined under its pod's name (rule 6).
-fn mend_membership(observed: &Observed) -> Option<Step> {
+fn repair_membership(observed: &ObservedState) -> Option<Step> {
     let members = observed.members.as_deref()?;
     let has_volume = members.iter().any(|member| member.state == Some(NodeState::Active));
     members.iter().find_map(|member| {
-        let newest = member_in(members, member.name.as_deref()?)?;
+        let newest = member_for_pod(members, member.name.as_deref()?)?;
         let step = match (member.state, member.id == newest.id) {
             (Some(NodeState::Spare), true) if has_volume => Step::AddNode,
             (Some(NodeState::Active), false) if newest.state == Some(NodeState::Active) => Step::DrainNode,
@@ -229,36 +235,39 @@ fn mend_membership(observed: &Observed) -> Option<Step> {
 
 /// Removes instances that were scaled down. The claim is deleted before the member is removed, because a removed
 /// member's directory could never start again.
-fn retire_instances(observed: &Observed, replicas: usize) -> Option<Step> {
+fn retire_instances(observed: &ObservedState, replicas: usize) -> Option<Step> {
     observed.writer()?;
-    let mut empty = observed.of(Kind::Instance).filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
+    let mut empty =
+        observed.slots_of_kind(Kind::Instance).filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
     empty.find_map(|seat| match seat.claim {
         Claim::Present | Claim::Lost => Some(Step::DeleteClaim(seat.name.clone())),
-        Claim::Absent => Some(Step::RemoveInstance(member_in(observed.members.as_deref()?, &seat.name)?.id)),
+        Claim::Absent => {
+            Some(Step::RemoveInstance(member_for_pod(observed.members.as_deref()?, &seat.name)?.id))
+        }
         Claim::Terminating => None,
     })
 }
 
 /// Switches the writer over if its ordinal is about to be scaled down.
-fn move_writer(wanted: Wanted, observed: &Observed) -> Option<Step> {
+fn move_writer(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
     observed.writer().filter(|writer| writer.ordinal > wanted.readers && writer.is(Health::Serving))?;
     switch_over(observed, wanted.readers + 1)
 }
 
-fn switch_over(observed: &Observed, below: usize) -> Option<Step> {
+fn switch_over(observed: &ObservedState, below: usize) -> Option<Step> {
     let fit = observed.serving(Kind::Instance).filter(|seat| seat.ordinal < below && !seat.needs_new_pod());
     let next = fit.min_by_key(|seat| seat.ordinal)?;
-    Some(Step::SwitchOver(member_in(observed.members.as_deref()?, &next.name)?.id))
+    Some(Step::SwitchOver(member_for_pod(observed.members.as_deref()?, &next.name)?.id))
 }
 
 /// Returns the next step of a rolling update: nodes first, then readers, then the writer (rules 1 and 3).
-fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
+fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas: usize) -> Step {
     let Some(writer) = observed.writer() else { return Step::Wait("a writer".into()) };
     if observed.serving(Kind::Node).count() < wanted.copies {
-        let late = observed.of(Kind::Node).find(|seat| !seat.is(Health::Serving));
+        let late = observed.slots_of_kind(Kind::Node).find(|seat| !seat.is(Health::Serving));
         return Step::Wait(format!("{} to catch up", late.map_or("a storage node", |seat| &seat.name)));
     }
-    if let Some(node) = observed.of(Kind::Node).find(|seat| seat.needs_new_pod()) {
+    if let Some(node) = observed.slots_of_kind(Kind::Node).find(|seat| seat.needs_new_pod()) {
         if wanted.copies == 1 && node.claim == Claim::Terminating {
             return Step::Wait(format!("you: the deleted claim of {} holds the only copy", node.name));
         }
@@ -266,7 +275,7 @@ fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
     }
     // A writer that is not ready does not block the update, because the update may be what fixes it.
     if let Some(late) = observed
-        .of(Kind::Instance)
+        .slots_of_kind(Kind::Instance)
         .find(|seat| !seat.is_writer() && (seat.ordinal >= replicas || !seat.is(Health::Serving)))
     {
         return Step::Wait(format!(
@@ -275,10 +284,12 @@ fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
             if late.ordinal < replicas { "serve" } else { "go" }
         ));
     }
-    if observed.of(Kind::Instance).count() < replicas {
+    if observed.slots_of_kind(Kind::Instance).count() < replicas {
         return Step::Wait("a reader to start".into());
     }
-    if let Some(reader) = observed.of(Kind::Instance).find(|seat| seat.needs_new_pod() && !seat.is_writer()) {
+    if let Some(reader) =
+        observed.slots_of_kind(Kind::Instance).find(|seat| seat.needs_new_pod() && !seat.is_writer())
+    {
         return Step::Evict(reader.name.clone());
     }
     match switch_over(observed, replicas) {

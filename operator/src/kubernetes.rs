@@ -3,8 +3,8 @@
 use crate::api::{Cluster, ClusterSpec};
 use crate::error::{Error, Result, refuse_if};
 use crate::manifests::{CLUSTER, CONTAINER, DATA, MANAGER, RECORD_ENTRY, REVISION};
-use crate::observe::{container, last_lines, trouble};
-use crate::record::{Record, is_within};
+use crate::observe::{container, last_lines, startup_failure};
+use crate::record::{ClusterRecord, is_within};
 use crate::sql;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Pod, Secret};
@@ -21,8 +21,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 const FINALIZER: &str = "redoubt.dev/data";
-pub const COMMAND_LIMIT: Duration = Duration::from_secs(45);
-pub const LONG_COMMAND_LIMIT: Duration = Duration::from_secs(3600);
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(45);
+pub const LONG_COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The limit on a command's output. The status of a volume with 13,000 protection groups is well below it.
 const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 
@@ -96,7 +96,7 @@ impl Namespace {
 
     /// Deletes exactly this object, identified by its UID, and not a newer one with the same name.
     pub async fn delete<K: Object>(&self, object: &K) -> Result {
-        match self.api::<K>().delete(&object.name_any(), &only(object)).await {
+        match self.api::<K>().delete(&object.name_any(), &delete_by_uid(object)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             deleted => Ok(deleted.map(drop)?),
         }
@@ -124,7 +124,7 @@ impl Namespace {
     }
 
     /// Reads a cluster's stored record and the resource version of its ConfigMap.
-    pub async fn record(&self, cluster: &str) -> Result<Option<(Record, Option<String>)>> {
+    pub async fn record(&self, cluster: &str) -> Result<Option<(ClusterRecord, Option<String>)>> {
         let Some(state) = self.get::<ConfigMap>(&format!("{cluster}-state")).await? else { return Ok(None) };
         let text = state.data.as_ref().and_then(|data| data.get(RECORD_ENTRY));
         text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
@@ -134,7 +134,7 @@ impl Namespace {
     /// folder of the cluster `source`.
     pub async fn dependents(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
         let dependent = |state: ConfigMap| {
-            let record: Record = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
+            let record: ClusterRecord = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
             is_within(&record.origin?.1, folder)
                 .then_some((state.labels().get(CLUSTER)?.clone(), record.spec))
         };
@@ -173,13 +173,13 @@ impl Namespace {
         }
         match container(&pod).and_then(|status| status.state.as_ref()?.terminated.as_ref()) {
             Some(end) if end.exit_code == 0 => Ok(end.message.as_deref().unwrap_or_default().trim().into()),
-            _ => Err(trouble(&pod).map_or_else(running, Error::Refused)),
+            _ => Err(startup_failure(&pod).map_or_else(running, Error::Refused)),
         }
     }
 
     /// Runs a `redoubt` command on the data directory in a member's pod.
     pub async fn redoubt(&self, pod: &str, words: &str, input: Option<&str>) -> Result<String> {
-        self.exec(pod, &redoubt_command(words), input, COMMAND_LIMIT).await
+        self.exec(pod, &redoubt_command(words), input, COMMAND_TIMEOUT).await
     }
 
     /// Runs an SQL script on the writer as the superuser.
@@ -189,7 +189,7 @@ impl Namespace {
             pod,
             &["env", &options, "psql", "-XqAt", "-vON_ERROR_STOP=1", "postgres"],
             Some(script),
-            COMMAND_LIMIT,
+            COMMAND_TIMEOUT,
         )
         .await
     }
@@ -249,7 +249,7 @@ pub fn has_finalizer(object: &impl ResourceExt) -> bool {
     object.finalizers().iter().any(|name| name == FINALIZER)
 }
 
-pub fn only(object: &impl ResourceExt) -> DeleteParams {
+pub fn delete_by_uid(object: &impl ResourceExt) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions { uid: object.uid(), resource_version: None })
 }
 

@@ -25,7 +25,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
 use kubernetes::{Namespace, Object};
-use reconcile::Memory;
+use reconcile::ReconcileCache;
 use std::collections::HashMap;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
@@ -38,7 +38,7 @@ redoubt-operator crds                           prints the CustomResourceDefinit
 redoubt-operator --version";
 /// How long a cluster's cached state is kept without a reconcile pass. After that, either the cluster has been deleted
 /// or its history is too old to be trusted.
-const MEMORY_LIFETIME: Duration = Duration::from_secs(60);
+const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The state shared by all reconcile passes.
 struct Operator {
@@ -47,7 +47,7 @@ struct Operator {
     /// The default image, for clusters that do not specify one.
     server_image: String,
     started: Instant,
-    memories: Mutex<HashMap<String, (Memory, Instant)>>,
+    caches: Mutex<HashMap<String, (ReconcileCache, Instant)>>,
 }
 
 fn main() -> ExitCode {
@@ -80,7 +80,7 @@ async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn 
         client,
         server_image: server_image.into(),
         started: Instant::now(),
-        memories: Mutex::default(),
+        caches: Mutex::default(),
     });
     let cluster_of =
         |pod: Pod| Some(ObjectRef::new(pod.labels().get(manifests::CLUSTER)?).within(&pod.namespace()?));
@@ -127,13 +127,13 @@ impl Operator {
         }
     }
 
-    fn take_memory(&self, uid: &str) -> Memory {
-        let mut memories = self.memories.lock().expect("nothing panics under it");
-        memories.retain(|_, (_, kept)| kept.elapsed() < MEMORY_LIFETIME);
+    fn take_cache(&self, uid: &str) -> ReconcileCache {
+        let mut memories = self.caches.lock().expect("nothing panics under it");
+        memories.retain(|_, (_, kept)| kept.elapsed() < CACHE_LIFETIME);
         memories.remove(uid).map(|(memory, _)| memory).unwrap_or_default()
     }
 
-    fn keep_memory(&self, uid: String, memory: Memory) {
-        self.memories.lock().expect("nothing panics under it").insert(uid, (memory, Instant::now()));
+    fn store_cache(&self, uid: String, memory: ReconcileCache) {
+        self.caches.lock().expect("nothing panics under it").insert(uid, (memory, Instant::now()));
     }
 }

@@ -7,8 +7,8 @@ mod tests;
 use crate::api::{Archive, Cluster, Role};
 use crate::config;
 use crate::decide::Kind;
-use crate::record::Record;
-use crate::sql::uri_part;
+use crate::record::ClusterRecord;
+use crate::sql::percent_encode;
 use k8s_openapi::ByteString;
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ pub const RECORD_ENTRY: &str = "record.json";
 
 pub struct Manifests<'a> {
     pub cluster: &'a Cluster,
-    pub record: &'a Record,
+    pub record: &'a ClusterRecord,
 }
 
 impl Kind {
@@ -57,7 +57,7 @@ impl Archive {
 
 impl Cluster {
     /// Returns the name of the cluster's object with the given suffix.
-    pub fn child(&self, suffix: &str) -> String {
+    pub fn child_name(&self, suffix: &str) -> String {
         format!("{}-{suffix}", self.name_any())
     }
 
@@ -70,12 +70,12 @@ impl Cluster {
 impl Manifests<'_> {
     /// Returns the objects that must exist before any member: the service account with its role, the Services and the
     /// disruption budgets.
-    pub fn surroundings(&self) -> Vec<Value> {
+    pub fn supporting_objects(&self) -> Vec<Value> {
         const RBAC: &str = "rbac.authorization.k8s.io/v1";
-        let account = self.cluster.child("member");
+        let account = self.cluster.child_name("member");
         let rule = json!({
             "apiGroups": [""], "resources": ["secrets"], "verbs": ["get", "update"],
-            "resourceNames": [self.cluster.child("metadata")],
+            "resourceNames": [self.cluster.child_name("metadata")],
         });
         let binding = json!({
             "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": account },
@@ -114,7 +114,7 @@ impl Manifests<'_> {
             self.stateful_set(&format!("node-{letter}"), in_zone, pod, &sizes.size)
         });
         let metadata = json!({ "labels": self.labels(Kind::Instance.label()), "annotations": self.annotations(Kind::Instance) });
-        let pod = json!({ "metadata": metadata, "spec": self.instance_with_origin() });
+        let pod = json!({ "metadata": metadata, "spec": self.instance_with_restore_container() });
         nodes.chain([self.stateful_set("instance", instance_replicas, pod, &sizes.instance_size)]).collect()
     }
 
@@ -132,15 +132,15 @@ impl Manifests<'_> {
         let database =
             spec.databases.iter().find(|database| database.owner == role.name).or(spec.databases.first());
         let database = database.map_or("postgres", |database| &database.name);
-        let host = |service| format!("{}.{}.svc", self.cluster.child(service), self.namespace());
+        let host = |service| format!("{}.{}.svc", self.cluster.child_name(service), self.namespace());
         let options = if spec.tls_secret.is_some() { "?sslmode=require" } else { "" };
         let uri = |service| {
             format!(
                 "postgresql://{}:{}@{}:5432/{}{options}",
                 role.name,
-                uri_part(password),
+                percent_encode(password),
                 host(service),
-                uri_part(database)
+                percent_encode(database)
             )
         };
         let entries = [
@@ -187,7 +187,7 @@ impl Manifests<'_> {
         });
         let spec = json!({
             "replicas": replicas,
-            "serviceName": self.cluster.child(suffix),
+            "serviceName": self.cluster.child_name(suffix),
             "podManagementPolicy": "Parallel",
             "updateStrategy": { "type": "OnDelete" },
             "selector": { "matchLabels": pod["metadata"]["labels"] },
@@ -216,7 +216,7 @@ impl Manifests<'_> {
     fn retained(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
         (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
         let labels = json!({ CLUSTER: self.cluster.name_any(), MANAGED_BY: MANAGER });
-        object["metadata"] = json!({ "name": self.cluster.child(suffix), "labels": labels });
+        object["metadata"] = json!({ "name": self.cluster.child_name(suffix), "labels": labels });
         object
     }
 }

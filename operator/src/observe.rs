@@ -1,6 +1,6 @@
 //! Converts the Kubernetes objects and the cluster's status report into the input of `decide`.
 
-use crate::decide::{self, Claim, Health, Kind, Observed, Revision, Seat, member_in};
+use crate::decide::{self, Claim, Health, Kind, ObservedState, PodSlot, Revision, member_for_pod};
 use crate::manifests::{FORMATS, MEMBER, Manifests, ORIGIN, REVISION};
 use crate::report::{History, Report, Role};
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// A cluster's Kubernetes objects and status report, as read in one reconcile pass. Pods and claims are keyed by pod
 /// name.
 #[derive(Default)]
-pub struct Facts {
+pub struct ClusterView {
     pub pods: BTreeMap<String, Pod>,
     pub claims: BTreeMap<String, PersistentVolumeClaim>,
     pub instance_replicas: usize,
@@ -18,7 +18,7 @@ pub struct Facts {
     pub report: Option<(String, Report)>,
 }
 
-impl Facts {
+impl ClusterView {
     pub fn report(&self) -> Option<&Report> {
         self.report.as_ref().map(|(_, report)| report)
     }
@@ -34,11 +34,11 @@ impl Facts {
 
     pub fn role(&self, pod: &str) -> Option<Role> {
         let report = self.report()?;
-        let member = member_in(&report.members, pod).filter(|member| member.kind == Kind::Instance)?;
+        let member = member_for_pod(&report.members, pod).filter(|member| member.kind == Kind::Instance)?;
         report.instances.iter().find(|instance| instance.id == member.id).map(|instance| instance.role)
     }
 
-    pub fn observed(&self, manifests: &Manifests, history: &History) -> Observed {
+    pub fn observed(&self, manifests: &Manifests, history: &History) -> ObservedState {
         let members = self.report().map(|report| report.members.clone());
         let mut kinds = BTreeMap::new();
         kinds
@@ -57,7 +57,7 @@ impl Facts {
                 Some(claim) if claim_phase(claim) == Some("Lost") => Claim::Lost,
                 Some(_) => Claim::Present,
             };
-            Some(Seat {
+            Some(PodSlot {
                 name: name.clone(),
                 kind,
                 ordinal: name.rsplit('-').next()?.parse().ok()?,
@@ -65,8 +65,8 @@ impl Facts {
                 claim,
             })
         };
-        let seats = kinds.into_iter().filter_map(seat).collect();
-        Observed { instance_replicas: self.instance_replicas, seats, members }
+        let slots = kinds.into_iter().filter_map(seat).collect();
+        ObservedState { instance_replicas: self.instance_replicas, slots, members }
     }
 
     fn health(&self, pod: &Pod, kind: Kind, history: &History) -> Health {
@@ -78,7 +78,7 @@ impl Facts {
         match (kind, report.writer()) {
             (Kind::Node, None) => Health::Unknown,
             (Kind::Node, Some(writer)) => {
-                history.health(container, member_in(&report.members, &name).map(|node| node.id), writer)
+                history.health(container, member_for_pod(&report.members, &name).map(|node| node.id), writer)
             }
             (Kind::Instance, _) if !has_condition(pod, "Ready") => Health::Behind,
             (Kind::Instance, _) if matches!(self.role(&name), Some(Role::Writer | Role::Reader)) => {
@@ -121,7 +121,7 @@ pub fn has_condition(pod: &Pod, name: &str) -> bool {
 }
 
 /// Returns the reason why a pod fails to start, from its termination message or from Kubernetes.
-pub fn trouble(pod: &Pod) -> Option<String> {
+pub fn startup_failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let of_container = |container: &ContainerStatus| {
         let states = || container.state.iter().chain(&container.last_state);
@@ -147,7 +147,7 @@ pub fn last_lines(text: &str) -> String {
 fn revision(pod: &Pod, wanted: &BTreeMap<&str, String>) -> Revision {
     let differs = |key| wanted.get(key).is_some_and(|value| pod.annotations().get(key) != Some(value));
     if differs(FORMATS) {
-        Revision::OtherFormats
+        Revision::IncompatibleFormats
     } else if differs(REVISION) || differs(ORIGIN) {
         Revision::Outdated
     } else {

@@ -14,14 +14,14 @@ pub fn parse(text: &str) -> Option<f64> {
 }
 
 /// Returns the smaller of two quantities, or `first` if they are equal or either is invalid.
-pub fn least<'a>(first: &'a str, second: &'a str) -> &'a str {
+pub fn min_quantity<'a>(first: &'a str, second: &'a str) -> &'a str {
     if parse(second).is_some_and(|second| Some(second) < parse(first)) { second } else { first }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn quantities() {
+    fn parses_quantities() {
         for (text, expected) in [
             ("2", Some(2.0)),
             ("500m", Some(0.5)),

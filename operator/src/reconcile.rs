@@ -6,12 +6,12 @@ mod deletion;
 mod members;
 
 use crate::api::{Cluster, ClusterStatus, DeletionPolicy};
-use crate::decide::{Health, Kind, Observed};
+use crate::decide::{Health, Kind, ObservedState};
 use crate::error::{Error, Result};
 use crate::kubernetes::Namespace;
 use crate::manifests::{Manifests, ROLE};
-use crate::observe::Facts;
-use crate::record::{Record, digest};
+use crate::observe::ClusterView;
+use crate::record::{ClusterRecord, digest};
 use crate::report::History;
 use crate::{Operator, conditions};
 use kube::runtime::controller::Action;
@@ -29,7 +29,7 @@ const DRIFT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State that is cached between the reconcile passes of one cluster. Losing it only costs time.
 #[derive(Default)]
-pub struct Memory {
+pub struct ReconcileCache {
     history: History,
     /// The digest of each object when it was last applied.
     applied: HashMap<String, (String, Instant)>,
@@ -39,15 +39,15 @@ pub struct Memory {
     reporter: Option<String>,
 }
 
-struct Pass<'a> {
+struct ReconcilePass<'a> {
     operator: &'a Operator,
     namespace: &'a Namespace,
     cluster: &'a Cluster,
-    memory: &'a mut Memory,
-    record: Record,
+    cache: &'a mut ReconcileCache,
+    record: ClusterRecord,
     /// The record as stored in the ConfigMap, with its resource version. `None` until a first spec is accepted.
-    stored: Option<(Record, Option<String>)>,
-    facts: Facts,
+    stored: Option<(ClusterRecord, Option<String>)>,
+    view: ClusterView,
 }
 
 pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<Action> {
@@ -56,45 +56,45 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
         return Ok(Action::await_change());
     };
     let (uid, stored) = (cluster.uid().unwrap_or_default(), namespace.record(&cluster.name_any()).await?);
-    let record = stored.clone().map_or_else(|| Record::first(cluster), |(record, _)| record);
-    let mut memory = operator.take_memory(&uid);
-    let mut pass = Pass {
+    let record = stored.clone().map_or_else(|| ClusterRecord::first(cluster), |(record, _)| record);
+    let mut memory = operator.take_cache(&uid);
+    let mut pass = ReconcilePass {
         operator: &operator,
         namespace,
         cluster,
-        memory: &mut memory,
+        cache: &mut memory,
         record,
         stored,
-        facts: Facts::default(),
+        view: ClusterView::default(),
     };
     let is_settled =
         if cluster.metadata.deletion_timestamp.is_some() { pass.finalize().await } else { pass.run().await };
-    operator.keep_memory(uid, memory);
+    operator.store_cache(uid, memory);
     Ok(Action::requeue(if is_settled? { SETTLED_INTERVAL } else { BUSY_INTERVAL }))
 }
 
-impl Pass<'_> {
+impl ReconcilePass<'_> {
     /// Runs all steps of the pass and returns whether the cluster is settled. Each step runs even if another fails,
     /// because a rejected spec or a failing script must not delay a repair.
     async fn run(&mut self) -> Result<bool> {
         self.namespace
             .set_finalizer(self.cluster, self.cluster.spec.deletion_policy != DeletionPolicy::Retain)
             .await?;
-        self.look().await?;
+        self.observe_cluster().await?;
         let accepted = self.accept().await;
         let mut steps = vec![accepted.clone()];
         let mut outcomes = vec![("Accepted", accepted)];
         if self.stored.is_some() {
             steps.push(self.restore_configuration().await);
-            steps.push(self.tend_members().await);
+            steps.push(self.reconcile_members().await);
             steps.push(self.resize_claims(&self.record.spec.storage.clone(), false).await);
             steps.push(self.upgrade_postgres().await);
-            steps.push(self.note_origin_snapshot().await);
+            steps.push(self.record_origin_snapshot().await);
             if let Some(writer) = self.serving_writer() {
                 steps.push(self.apply_roles(&writer).await);
                 steps.push(self.renew_secrets(&writer).await);
                 steps.push(self.detach(&writer).await);
-                steps.push(self.follow_schedule().await);
+                steps.push(self.apply_snapshot_schedule().await);
             }
             if let Some(import) = self.record.spec.import().cloned() {
                 outcomes.push(("Imported", self.import(&import).await));
@@ -114,8 +114,8 @@ impl Pass<'_> {
         Manifests { cluster: self.cluster, record: &self.record }
     }
 
-    fn observed(&self) -> Observed {
-        self.facts.observed(&self.manifests(), &self.memory.history)
+    fn observed(&self) -> ObservedState {
+        self.view.observed(&self.manifests(), &self.cache.history)
     }
 
     fn serving_writer(&self) -> Option<String> {
@@ -124,7 +124,7 @@ impl Pass<'_> {
 
     /// Returns a pod in which commands can be run against the cluster.
     fn any_member(&self) -> Result<String> {
-        let pod = self.facts.report.as_ref().map(|(pod, _)| pod.clone());
+        let pod = self.view.report.as_ref().map(|(pod, _)| pod.clone());
         pod.ok_or_else(|| Error::Waiting("waiting for a member to answer".into()))
     }
 
@@ -146,14 +146,14 @@ impl Pass<'_> {
             let (key, now) =
                 (format!("{}{}", object["kind"], object["metadata"]["name"]), digest(object.to_string()));
             if self
-                .memory
+                .cache
                 .applied
                 .get(&key)
                 .is_none_or(|(before, at)| *before != now || at.elapsed() > DRIFT_INTERVAL)
             {
-                self.memory.applied.remove(&key);
+                self.cache.applied.remove(&key);
                 self.namespace.apply(&object, false).await?;
-                self.memory.applied.insert(key, (now, Instant::now()));
+                self.cache.applied.insert(key, (now, Instant::now()));
             }
         }
         Ok(())
@@ -174,7 +174,7 @@ impl Pass<'_> {
     }
 
     fn archiving(&self) -> Result {
-        let archiver = self.facts.report().and_then(|report| report.writer()?.archiver.as_ref());
+        let archiver = self.view.report().and_then(|report| report.writer()?.archiver.as_ref());
         let archiver = archiver.ok_or_else(|| Error::Waiting("no writer archives".into()))?;
         archiver
             .error
@@ -186,7 +186,7 @@ impl Pass<'_> {
 
     async fn write_status(&self, outcomes: &[(&str, Result)]) -> Result {
         let (before, observed) = (self.cluster.status.clone().unwrap_or_default(), self.observed());
-        let writer = self.facts.writer();
+        let writer = self.view.writer();
         if let Some(writer) = writer.filter(|_| writer != before.writer.as_deref()) {
             self.event("Writer", &format!("{writer} is the writer")).await;
         }
@@ -197,7 +197,7 @@ impl Pass<'_> {
             reader_selector: Some(format!("{},{ROLE}=reader", self.cluster.selector())),
             copies: Some(format!("{}/{}", observed.serving(Kind::Node).count(), self.record.spec.copies)),
             image: writer
-                .and_then(|pod| self.facts.pods[pod].spec.as_ref()?.containers.first()?.image.clone()),
+                .and_then(|pod| self.view.pods[pod].spec.as_ref()?.containers.first()?.image.clone()),
             postgres_version: self.record.progress.postgres_version,
             archive_folder: self.record.spec.archive.as_ref().map(|_| self.record.archive_folder.clone()),
         };

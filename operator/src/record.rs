@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Record {
+pub struct ClusterRecord {
     /// The last accepted spec, with its image filled in. The cluster keeps running by this spec while a newer one is
     /// rejected.
     pub spec: ClusterSpec,
@@ -65,7 +65,7 @@ pub enum ImportStage {
     CutOver,
 }
 
-impl Record {
+impl ClusterRecord {
     pub fn new(spec: ClusterSpec, archive_folder: String) -> Self {
         Self {
             first_storage: spec.storage.clone(),
@@ -159,9 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_namesake_and_a_copy_own_no_data() {
-        let accepted =
-            |uid: &str| Record { cluster_uid: Some(uid.into()), ..Record::first(&shop("live", "1")) };
+    fn a_rejected_cluster_of_the_same_name_and_a_copied_record_own_no_data() {
+        let accepted = |uid: &str| ClusterRecord {
+            cluster_uid: Some(uid.into()),
+            ..ClusterRecord::first(&shop("live", "1"))
+        };
         assert!(accepted("1").belongs_to(&shop("live", "1")));
         assert!(!accepted("1").belongs_to(&shop("live", "2")));
         assert!(accepted("2").belongs_to(&shop("live", "2")));

@@ -2,7 +2,7 @@
 
 use crate::api::{ClusterSpec, Origin, SUPERUSER, Source};
 use crate::error::{Result, refuse_if};
-use crate::record::{ImportStage, Record};
+use crate::record::{ClusterRecord, ImportStage};
 use crate::schedule;
 use std::collections::BTreeSet;
 
@@ -63,7 +63,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
     spec.snapshots.iter().try_for_each(|snapshots| schedule::parse(&snapshots.schedule).map(drop))
 }
 
-pub fn check_change(record: &Record, new: &ClusterSpec) -> Result {
+pub fn check_change(record: &ClusterRecord, new: &ClusterSpec) -> Result {
     let old = &record.spec;
     let fixed = [
         ("copies", old.copies != new.copies),
@@ -128,7 +128,7 @@ fn words_of(rule: &str) -> Vec<String> {
 
 /// Whether the change to the spec's source is allowed. A source can be corrected until it has been read, and removed
 /// once the cluster no longer depends on it.
-fn may_change_source(record: &Record, new: &ClusterSpec) -> bool {
+fn may_change_source(record: &ClusterRecord, new: &ClusterSpec) -> bool {
     match (&record.spec.source, &new.source) {
         (Some(Source::Restore(old)), Some(Source::Restore(new)))
         | (Some(Source::Clone(old)), Some(Source::Clone(new))) => {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn specs() {
+    fn invalid_specs_are_rejected() {
         for (fields, reason) in [
             ("", ""),
             ("settings: {Port: 1}", "managed by the operator"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn changes() {
+    fn invalid_spec_changes_are_rejected() {
         let (clone, other) = ("source: {clone: {cluster: a}}", "source: {clone: {cluster: b}}");
         for (old, running, new, reason) in [
             ("", Some(15), "readers: 3, postgresVersion: 15", ""),
@@ -199,14 +199,14 @@ mod tests {
             (clone, Some(15), other, "source cannot change"),
             (clone, Some(15), "source: {clone: {cluster: a, detach: true}}", ""),
         ] {
-            let mut record = Record::new(spec_with(old), String::new());
+            let mut record = ClusterRecord::new(spec_with(old), String::new());
             record.progress.postgres_version = running;
             expect(check_change(&record, &spec_with(new)), reason);
         }
     }
 
     #[test]
-    fn formats() {
+    fn incompatible_formats_are_rejected() {
         let (nine, ten) = ("directory 9, catalog 1", "directory 10, catalog 1");
         expect(accept_formats("", nine, false), "");
         expect(accept_formats(nine, nine, false), "");

@@ -92,7 +92,7 @@ impl Report {
 impl History {
     /// Records a sample if one is due. `containers` must have been seen running before `at`, and the writer's report
     /// fetched after it.
-    pub fn note(&mut self, at: Duration, containers: BTreeSet<String>, writer: &Writer) {
+    pub fn record_sample(&mut self, at: Duration, containers: BTreeSet<String>, writer: &Writer) {
         if self.aging.as_ref().is_none_or(|sample| at >= sample.at + SAMPLE_AGE) {
             let tails = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
             self.aged = self.aging.replace(Sample { at, containers, tails });
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_has_caught_up_when_it_has_an_earlier_end_of_the_log() {
+    fn a_node_has_caught_up_when_it_reaches_a_recent_end_of_the_log() {
         let writer = |tail, scl, change| {
             let segments = vec![Segment { node: 1, segment: 7, scl, ready: true }];
             Writer {
@@ -135,7 +135,7 @@ mod tests {
         let mut history = History::default();
         for (at, tail) in [(Duration::ZERO, 100), (SAMPLE_AGE, 200)] {
             assert_eq!(history.health("same", Some(1), &writer(tail, tail, None)), Health::Unknown);
-            history.note(at, ["same".into()].into(), &writer(tail, 0, None));
+            history.record_sample(at, ["same".into()].into(), &writer(tail, 0, None));
         }
         for (container, node, scl, change, expected) in [
             ("same", 1, 100, None, Health::Serving),

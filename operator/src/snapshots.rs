@@ -2,7 +2,7 @@
 
 use crate::api::{Cluster, Snapshot, SnapshotStatus};
 use crate::error::{Error, Result, refuse_if};
-use crate::kubernetes::{LONG_COMMAND_LIMIT, Namespace, exclusive_command};
+use crate::kubernetes::{LONG_COMMAND_TIMEOUT, Namespace, exclusive_command};
 use crate::{Operator, conditions};
 use k8s_openapi::api::core::v1 as core;
 use kube::runtime::controller::Action;
@@ -16,21 +16,21 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The parts of `redoubt ctl backup list --json` that the operator reads.
 #[derive(Deserialize)]
-struct Listing {
+struct BackupListing {
     location: String,
-    snapshots: Vec<Listed>,
+    snapshots: Vec<ListedSnapshot>,
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct ListedSnapshot {
     name: String,
     /// The snapshot's point in time, or `None` if it is unfinished.
-    at: Option<Moment>,
+    at: Option<PointInTime>,
     bytes: i64,
 }
 
 #[derive(Deserialize)]
-struct Moment {
+struct PointInTime {
     time: String,
     lsn: String,
 }
@@ -55,7 +55,7 @@ pub async fn reconcile(cached: Arc<Snapshot>, operator: Arc<Operator>) -> Result
     } else if snapshot.is_taken() {
         return Ok(Action::await_change());
     } else {
-        take(namespace, snapshot).await
+        create_snapshot(namespace, snapshot).await
     };
     let conditions =
         conditions::update(namespace, snapshot, &before.conditions, &[("Ready", outcome.clone().map(drop))])
@@ -64,7 +64,7 @@ pub async fn reconcile(cached: Arc<Snapshot>, operator: Arc<Operator>) -> Result
     Ok(Action::requeue(RETRY_INTERVAL))
 }
 
-async fn take(namespace: &Namespace, snapshot: &Snapshot) -> Result<SnapshotStatus> {
+async fn create_snapshot(namespace: &Namespace, snapshot: &Snapshot) -> Result<SnapshotStatus> {
     let name = &snapshot.spec.cluster;
     let cluster = namespace
         .get::<Cluster>(name)
@@ -72,7 +72,7 @@ async fn take(namespace: &Namespace, snapshot: &Snapshot) -> Result<SnapshotStat
         .ok_or_else(|| Error::Refused(format!("there is no Cluster {name}")))?;
     refuse_if(cluster.spec.archive.is_none(), format!("the Cluster {name} has no archive"))?;
     namespace.set_finalizer(snapshot, true).await?;
-    let archive = Access { namespace, cluster: &cluster, name: snapshot.name_any() };
+    let archive = SnapshotAccess { namespace, cluster: &cluster, name: snapshot.name_any() };
     match archive.find().await? {
         Some(found) if found.lsn.is_some() => return Ok(found),
         Some(_unfinished) => archive.change("drop").await?,
@@ -92,7 +92,7 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
             && home.metadata.deletion_timestamp.is_none()
     };
     let Some(cluster) = namespace.get(&snapshot.spec.cluster).await?.filter(is_in_use) else { return Ok(()) };
-    let archive = Access { namespace, cluster: &cluster, name: snapshot.name_any() };
+    let archive = SnapshotAccess { namespace, cluster: &cluster, name: snapshot.name_any() };
     let folder = cluster.status.as_ref().and_then(|status| status.archive_folder.as_deref());
     for (clone, spec) in namespace.dependents(&snapshot.spec.cluster, folder.unwrap_or_default()).await? {
         let is_needed = spec.origin().is_some_and(|origin| origin.snapshot == snapshot.metadata.name);
@@ -108,15 +108,15 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
 }
 
 /// Runs commands on one snapshot of an archive, through the writer's pod.
-struct Access<'a> {
+struct SnapshotAccess<'a> {
     namespace: &'a Namespace,
     cluster: &'a Cluster,
     name: String,
 }
 
-impl Access<'_> {
+impl SnapshotAccess<'_> {
     async fn find(&self) -> Result<Option<SnapshotStatus>> {
-        let Listing { location, snapshots } =
+        let BackupListing { location, snapshots } =
             serde_json::from_str(&self.run("ctl backup list --json").await?)?;
         Ok(snapshots.into_iter().find(|listed| listed.name == self.name).map(|listed| {
             let (time, lsn) = listed.at.map(|at| (at.time, at.lsn)).unzip();
@@ -138,7 +138,7 @@ impl Access<'_> {
         let writer = self.cluster.status.as_ref().and_then(|status| status.writer.as_ref());
         let writer = writer.ok_or_else(|| Error::Waiting("waiting for a writer".into()))?;
         self.namespace
-            .exec(writer, &exclusive_command("/tmp/snapshot.lock", words), None, LONG_COMMAND_LIMIT)
+            .exec(writer, &exclusive_command("/tmp/snapshot.lock", words), None, LONG_COMMAND_TIMEOUT)
             .await
     }
 }

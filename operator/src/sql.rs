@@ -42,7 +42,7 @@ pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: 
     for database in databases.filter(|database| !database.extensions.is_empty()) {
         script += &format!(
             "\\connect -reuse-previous=on postgresql:///{}\nSET search_path = public;\n",
-            uri_part(&database.name)
+            percent_encode(&database.name)
         );
         script.extend(
             database
@@ -67,7 +67,7 @@ pub fn verifier(password: &str, salt: &[u8]) -> String {
     format!("SCRAM-SHA-256${ITERATIONS}:{salt}${stored}:{server}")
 }
 
-pub fn uri_part(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
     utf8_percent_encode(text, ESCAPED).to_string()
 }
@@ -122,7 +122,7 @@ mod tests {
     use crate::api::spec_with;
 
     #[test]
-    fn names_stay_names() {
+    fn names_are_quoted() {
         let spec = spec_with(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
         let script = script(&spec, &BTreeMap::new(), &Progress::default());
         for part in [

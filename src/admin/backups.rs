@@ -3,34 +3,36 @@
 //! A `place` argument is either a cluster's data directory or the location of an archive.
 
 use crate::admin::status::Status;
-use crate::backup::archiving::{self, Question};
-use crate::backup::cloning::machines;
-use crate::backup::drill::Drilled;
-use crate::cluster::{Recipient, archive_view};
+use crate::backup::archiving::{self, ArchiverSocketRequest};
+use crate::backup::cloning::multi_machine;
+use crate::backup::restore_test::RestoreTestSummary;
+use crate::cluster::{Recipient, archive_visibility};
 use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
-use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
+use crate::instance::reports::{ArchivePoint, ArchiverStatus};
 use crate::progress;
-use redoubt_archive::{Archive, CatalogSource, Kind, Name, Position, Request, Target, Time, Window};
+use redoubt_archive::{
+    Archive, ArchiveRequest, CatalogSource, ObjectKind, ObjectName, PgLsn, RestoreTarget, RestoreWindow, Time,
+};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 
-const FLUSH_LIMIT: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The JSON output of `redoubt ctl backup list --json`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Listing {
+pub(crate) struct BackupListing {
     pub(crate) location: String,
     pub(crate) objects: usize,
     pub(crate) bytes: u64,
-    pub(crate) windows: Vec<Restorable>,
+    pub(crate) windows: Vec<RecoveryWindow>,
     pub(crate) base_backups: Vec<BaseBackup>,
     pub(crate) restore_points: Vec<RestorePoint>,
     pub(crate) snapshots: Vec<Snapshot>,
     #[serde(default)]
-    pub(crate) holds: Vec<Hold>,
+    pub(crate) holds: Vec<RetentionHold>,
     pub(crate) archiver: Option<ArchiverStatus>,
     /// Why the archive is missing commits of its cluster, if it is known to.
     pub(crate) warning: Option<String>,
@@ -38,15 +40,15 @@ pub(crate) struct Listing {
 
 /// A recovery window: any point in time between `from` and `to` can be restored.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Restorable {
-    pub(crate) from: ArchivedMoment,
-    pub(crate) to: ArchivedMoment,
+pub(crate) struct RecoveryWindow {
+    pub(crate) from: ArchivePoint,
+    pub(crate) to: ArchivePoint,
 }
 
 /// A complete base backup.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BaseBackup {
-    pub(crate) at: ArchivedMoment,
+    pub(crate) at: ArchivePoint,
     pub(crate) bytes: u64,
     pub(crate) incremental: bool,
 }
@@ -54,14 +56,14 @@ pub(crate) struct BaseBackup {
 /// A named restore point. `name` is `None` if its archive object is damaged.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RestorePoint {
-    pub(crate) at: ArchivedMoment,
+    pub(crate) at: ArchivePoint,
     pub(crate) name: Option<String>,
 }
 
 /// A snapshot in the archive. `at` is `None` if the snapshot is damaged.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Snapshot {
-    pub(crate) at: Option<ArchivedMoment>,
+    pub(crate) at: Option<ArchivePoint>,
     pub(crate) name: String,
     pub(crate) bytes: u64,
 }
@@ -69,7 +71,7 @@ pub(crate) struct Snapshot {
 /// A retention hold, which keeps the objects that an on-demand clone needs from expiring. Once the clone has been
 /// created, `clone` identifies it by host and directory, or by cluster.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Hold {
+pub(crate) struct RetentionHold {
     pub(crate) id: i64,
     pub(crate) since: String,
     pub(crate) clone: Option<String>,
@@ -77,7 +79,7 @@ pub(crate) struct Hold {
 
 /// The result of verifying an archive. The archive is valid if `problems` and `unverified` are both empty.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Verified {
+pub(crate) struct VerificationReport {
     pub(crate) location: String,
     pub(crate) objects: usize,
     pub(crate) snapshots: usize,
@@ -89,20 +91,22 @@ pub(crate) struct Verified {
 }
 
 /// Makes the running cluster take a base backup. Returns the LSN up to which it has archived by then.
-pub(crate) fn create(place: &str, is_full: bool) -> Result<Position> {
-    ask(place, if is_full { &Request::FullBase } else { &Request::Base }).map(Position)
+pub(crate) fn create(place: &str, is_full: bool) -> Result<PgLsn> {
+    request_archiver(place, if is_full { &ArchiveRequest::FullBase } else { &ArchiveRequest::Base })
+        .map(PgLsn)
 }
 
 /// Declares the running cluster the primary of its archive folder, after a copy of the cluster has also claimed that
 /// folder.
-pub(crate) fn claim(place: &str) -> Result<Position> {
-    ask(place, &Request::Claim).map(Position)
+pub(crate) fn claim_archive(place: &str) -> Result<PgLsn> {
+    request_archiver(place, &ArchiveRequest::Claim).map(PgLsn)
 }
 
 /// Makes a running writer archive its latest commits (up to a second's worth) before the archive is read. Returns
 /// whether it did. A failure is only logged, because a broken writer is often the reason for a restore.
 pub(crate) fn flush(place: &str) -> bool {
-    let flushed = Recipient::Archiver.ask::<u64>(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
+    let flushed =
+        Recipient::Archiver.request::<u64>(Path::new(place), &ArchiveRequest::Flush, Some(FLUSH_TIMEOUT));
     match &flushed {
         Ok(_) | Err(Error::NotRunning { .. }) => {}
         Err(error) => tracing::warn!(%error, "the archive may lack the running server's last commits"),
@@ -111,32 +115,33 @@ pub(crate) fn flush(place: &str) -> bool {
 }
 
 /// Sends a request to the writer's archiver. Returns an LSN that is restorable once the request is done.
-fn ask(place: &str, request: &Request) -> Result<Lsn> {
-    Recipient::Archiver.ask(Path::new(place), request, None).map(Lsn::new)
+fn request_archiver(place: &str, request: &ArchiveRequest) -> Result<Lsn> {
+    Recipient::Archiver.request(Path::new(place), request, None).map(Lsn::new)
 }
 
 /// Runs a restore test: the writer compares the archive with the volume. Also checks that this process can find and
 /// read the same archive.
-pub(crate) fn drill(place: &str) -> Result<Drilled> {
-    let drilled = Recipient::Archiver.ask(Path::new(place), &Question::Drill, None)?;
-    check_current(place)?;
+pub(crate) fn run_restore_test(place: &str) -> Result<RestoreTestSummary> {
+    let drilled = Recipient::Archiver.request(Path::new(place), &ArchiverSocketRequest::Drill, None)?;
+    check_archive_is_current(place)?;
     let archive = archiving::open(place, CatalogSource::SavedListing)?;
-    archive.files(&archive.plan(&Target::Latest)?)?;
+    archive.config_files(&archive.plan(&RestoreTarget::Latest)?)?;
     Ok(drilled)
 }
 
 /// Fails if a writer is running and the archive that it writes is not the one that this machine sees.
-pub(crate) fn check_current(place: &str) -> Result<()> {
-    archive_view::staleness(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
+pub(crate) fn check_archive_is_current(place: &str) -> Result<()> {
+    archive_visibility::stale_archive_problem(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
 }
 
-pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
-    let lsn = ask(place, &Request::Flush)?;
-    check_current(place)?;
+pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
+    let lsn = request_archiver(place, &ArchiveRequest::Flush)?;
+    check_archive_is_current(place)?;
     archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
-    let taken = Question::SnapshotTaken { name: name.into(), lsn: lsn.get() };
-    let _only_for_the_console = Recipient::Archiver.ask::<()>(Path::new(place), &taken, Some(FLUSH_LIMIT));
-    Ok(Position(lsn))
+    let taken = ArchiverSocketRequest::SnapshotTaken { name: name.into(), lsn: lsn.get() };
+    let _only_for_the_console =
+        Recipient::Archiver.request::<()>(Path::new(place), &taken, Some(FLUSH_TIMEOUT));
+    Ok(PgLsn(lsn))
 }
 
 pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
@@ -145,12 +150,12 @@ pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
 
 /// Deletes an archive. Returns whether it existed.
 pub(crate) fn destroy(place: &str) -> Result<bool> {
-    if Mode::of(Path::new(place)).is_some() {
+    if Mode::detect(Path::new(place)).is_some() {
         return Err(format!("\"{place}\" is a cluster's directory; name the archive itself").into());
     }
     Ok(redoubt_archive::destroy(
         redoubt_archive::Location::parse(place, Path::new(""))?,
-        machines::is_origin,
+        multi_machine::is_clone_snapshot,
     )?)
 }
 
@@ -186,13 +191,13 @@ pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
     Ok(is_released)
 }
 
-pub(crate) fn verify(place: &str) -> Result<Verified> {
+pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
     let check = |archive: &Archive| {
         progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
     let archive = archiving::open(place, CatalogSource::Store)?;
     let (mut found, snapshots) = (check(&archive)?, archive.snapshots()?);
-    found.damaged.extend(archive_view::staleness(Path::new(place)));
+    found.damaged.extend(archive_visibility::stale_archive_problem(Path::new(place)));
     for name in &snapshots {
         let within = |finding| format!("snapshot \"{name}\": {finding}");
         match archive.snapshot(name).and_then(|snapshot| check(&snapshot)) {
@@ -205,29 +210,30 @@ pub(crate) fn verify(place: &str) -> Result<Verified> {
         }
     }
     let (objects, snapshots) = (archive.catalog.names().len(), snapshots.len());
-    Ok(Verified {
+    Ok(VerificationReport {
         location: archive.location().to_string(),
         objects,
         snapshots,
         problems: Vec::from_iter(found.damaged),
         unverified: Vec::from_iter(found.unverified),
-        warning: archiving::shortfall(place, &archive),
+        warning: archiving::missing_commits_warning(place, &archive),
     })
 }
 
-pub(crate) fn list(place: &str) -> Result<Listing> {
-    let archiver = Status::of(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
+pub(crate) fn list(place: &str) -> Result<BackupListing> {
+    let archiver = Status::query_dir(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
     let archive = archiving::open(place, CatalogSource::Store)?;
     let catalog = &archive.catalog;
-    let moment = ArchivedMoment::from;
-    let window = |window: Window| Restorable { from: moment(window.from), to: moment(window.to) };
-    let base = |base: &Name| BaseBackup {
+    let moment = ArchivePoint::from;
+    let window = |window: RestoreWindow| RecoveryWindow { from: moment(window.from), to: moment(window.to) };
+    let base = |base: &ObjectName| BaseBackup {
         at: moment(base.end()),
         bytes: catalog.base_bytes(base),
         incremental: base.parent.is_some(),
     };
-    let point = |point: &Name| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
-    let hold = |hold: redoubt_archive::Hold| Hold {
+    let point =
+        |point: &ObjectName| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
+    let hold = |hold: redoubt_archive::RetentionHold| RetentionHold {
         id: hold.time.0,
         since: hold.time.to_string(),
         clone: hold.clone,
@@ -237,19 +243,20 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
         let snapshot = archive.snapshot(&name);
         holds.extend(snapshot.as_ref().map_or(Ok(Vec::new()), Archive::holds)?);
         let kept = snapshot.map(|snapshot| snapshot.catalog).unwrap_or_default();
-        let at = kept.of(Kind::Point).next().map(|end| moment(end.end()));
+        let at = kept.of_kind(ObjectKind::Point).next().map(|end| moment(end.end()));
         snapshots.push(Snapshot { at, name, bytes: kept.bytes() });
     }
-    Ok(Listing {
+    Ok(BackupListing {
         location: archive.location().to_string(),
         objects: catalog.names().len(),
         bytes: catalog.bytes(),
         windows: catalog.windows().into_iter().map(window).collect(),
-        base_backups: catalog.of(Kind::Base).map(base).collect(),
-        restore_points: catalog.of(Kind::Point).map(point).collect(),
+        base_backups: catalog.of_kind(ObjectKind::Base).map(base).collect(),
+        restore_points: catalog.of_kind(ObjectKind::Point).map(point).collect(),
         snapshots,
         holds: holds.into_iter().map(hold).collect(),
         archiver,
-        warning: archive_view::staleness(Path::new(place)).or_else(|| archiving::shortfall(place, &archive)),
+        warning: archive_visibility::stale_archive_problem(Path::new(place))
+            .or_else(|| archiving::missing_commits_warning(place, &archive)),
     })
 }

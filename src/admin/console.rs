@@ -6,9 +6,9 @@ use crate::backup::cloning;
 use crate::backup::restore::RecoveryTarget;
 use crate::cluster;
 use crate::datadir::directory::Mode;
-use crate::error::{Context, Error, Failure, Result};
+use crate::error::{Context, Error, RemoteError, Result};
 use crate::instance::damage;
-use redoubt_archive::Target;
+use redoubt_archive::RestoreTarget;
 use redoubt_console::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, to_value};
@@ -25,11 +25,13 @@ enum Request {
     Clone { directory: PathBuf },
 }
 
-type Answer = Result<Value, Failure>;
+type Response = Result<Value, RemoteError>;
 
-pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
+pub(super) fn handle_operation(dir: &Path, operation: &Operation) -> Result<Value> {
     let request = match operation {
-        Operation::Status => return Ok(to_value(Status { damage: damage::known(), ..Status::of(dir)? })?),
+        Operation::Status => {
+            return Ok(to_value(Status { damage: damage::unresolved(), ..Status::query_dir(dir)? })?);
+        }
         Operation::Backups => Request::Backups,
         Operation::Failover { to } => Request::Failover { to: *to },
         Operation::Snapshot { name } => Request::Snapshot { name: name.clone() },
@@ -38,19 +40,19 @@ pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
     let mut command = Command::new("/proc/self/exe");
     command.args(["ctl", "request"]).arg(serde_json::to_string(&(dir, request))?).stdin(Stdio::null());
     let output = command.output().context("could not start a process")?;
-    let answer: Answer =
+    let answer: Response =
         serde_json::from_slice(&output.stdout).context(format!("no answer ({})", output.status))?;
     answer.map_err(Error::from)
 }
 
 /// Runs in the child process: decodes a request, executes it and returns the encoded response.
-pub(crate) fn answer(encoded: &str) -> Result<String> {
+pub(crate) fn handle_encoded_request(encoded: &str) -> Result<String> {
     let (place, request): (String, Request) = serde_json::from_str(encoded)?;
-    let answer: Answer = carry_out(&place, request).map_err(Failure::from);
+    let answer: Response = execute(&place, request).map_err(RemoteError::from);
     Ok(serde_json::to_string(&answer)?)
 }
 
-fn carry_out(place: &str, request: Request) -> Result<Value> {
+fn execute(place: &str, request: Request) -> Result<Value> {
     Ok(match request {
         Request::Backups => to_value(backups::list(place)?)?,
         Request::Failover { to } => cluster::failover(Path::new(place), Some(to)).map(|_| Value::Null)?,
@@ -61,15 +63,15 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
             return Err("the clone's directory must be an absolute path".into());
         }
         Request::Clone { directory } => {
-            backups::check_current(place)?;
+            backups::check_archive_is_current(place)?;
             let at = cloning::run(
                 place,
-                &RecoveryTarget::Log(Target::Latest),
+                &RecoveryTarget::Log(RestoreTarget::Latest),
                 &directory,
                 Mode::Embedded,
                 None,
                 None,
-                cloning::Reading::Verified,
+                cloning::FetchMode::Verified,
             )?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }

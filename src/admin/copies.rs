@@ -4,26 +4,28 @@ use crate::cluster::Recipient;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use crate::instance::checks;
-use crate::instance::copies::{Choice, Evidence, Findings, Outcome, Progress, Request};
+use crate::instance::copies::{CompareProgress, Findings, PageReport, RepairOutcome, RepairSource, Request};
 use crate::progress;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 
 /// The number of pages in one request that reads or writes page images.
-const IMAGES_AT_ONCE: usize = 64;
+const IMAGE_BATCH_SIZE: usize = 64;
 /// The number of pages in one request for the relations that they belong to. Each such request reads the catalogs of
 /// all databases.
-const OWNERS_AT_ONCE: usize = 16_384;
+const OWNER_BATCH_SIZE: usize = 16_384;
 
 /// Compares the copies of every page of the volume. `dir` may be any member's data directory. Returns `None` for a
 /// standby, which has no storage nodes.
 pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
-    Topology::of(dir)?;
+    Topology::detect(dir)?;
     progress::show("comparing copies", |show| {
         let (mut all, mut from) = (Findings::default(), 0);
         loop {
             let request = Request::Compare { from, slow: all.slow_nodes().collect() };
-            let Some(progress) = ask::<Option<Progress>>(dir, request)? else { return Ok(None) };
+            let Some(progress) = send_request::<Option<CompareProgress>>(dir, request)? else {
+                return Ok(None);
+            };
             all.add(progress.findings);
             from = progress.next_page;
             if from >= progress.volume_pages {
@@ -35,13 +37,13 @@ pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
 }
 
 /// Returns the details of each node's copy of `pages`, which must be sorted.
-pub(crate) fn evidence(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<Evidence>> {
-    let mut all: Vec<Evidence> =
-        ask_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
-    for batch in all.chunks_mut(OWNERS_AT_ONCE) {
+pub(crate) fn inspect_pages(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<PageReport>> {
+    let mut all: Vec<PageReport> =
+        request_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
+    for batch in all.chunks_mut(OWNER_BATCH_SIZE) {
         let request = Request::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
         // The catalogs may be among the damaged pages. The details of the copies are still useful in that case.
-        let owners = ask::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
+        let owners = send_request::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
             tracing::warn!(%error, "the tables that the pages belong to are unknown");
             Vec::new()
         });
@@ -51,29 +53,29 @@ pub(crate) fn evidence(dir: &Path, pages: &[u64], with_items: bool) -> Result<Ve
 }
 
 /// Repairs `pages`. A failure on one page does not stop the repair of the others.
-pub(crate) fn repair(dir: &Path, pages: &[u64], choice: &Choice) -> Result<Vec<Outcome>> {
-    ask_in_batches(dir, "repairing", pages, |pages| Request::Repair { pages, choice: choice.clone() })
+pub(crate) fn repair(dir: &Path, pages: &[u64], choice: &RepairSource) -> Result<Vec<RepairOutcome>> {
+    request_in_batches(dir, "repairing", pages, |pages| Request::Repair { pages, choice: choice.clone() })
 }
 
-fn ask_in_batches<A: DeserializeOwned>(
+fn request_in_batches<A: DeserializeOwned>(
     dir: &Path,
     label: &str,
     pages: &[u64],
     request: impl Fn(Vec<u64>) -> Request,
 ) -> Result<Vec<A>> {
-    Topology::of(dir)?;
+    Topology::detect(dir)?;
     progress::show(label, |show| {
         let mut answers = Vec::new();
-        for batch in pages.chunks(IMAGES_AT_ONCE) {
-            answers.extend(ask::<Vec<A>>(dir, request(batch.to_vec()))?);
+        for batch in pages.chunks(IMAGE_BATCH_SIZE) {
+            answers.extend(send_request::<Vec<A>>(dir, request(batch.to_vec()))?);
             show(answers.len() as u64, pages.len() as u64);
         }
         Ok(answers)
     })
 }
 
-fn ask<A: DeserializeOwned>(dir: &Path, request: Request) -> Result<A> {
-    Recipient::Checker.ask(dir, &checks::Request::Copies(request), None).map_err(|error| {
+fn send_request<A: DeserializeOwned>(dir: &Path, request: Request) -> Result<A> {
+    Recipient::Checker.request(dir, &checks::Request::Copies(request), None).map_err(|error| {
         // A server closes the connection without a response when it does not recognise the request.
         if error.to_string().starts_with("the server did not answer") {
             return Error::Unavailable(format!(

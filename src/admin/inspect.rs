@@ -16,20 +16,20 @@ use std::rc::Rc;
 
 /// The page or log range to print.
 #[derive(Clone, Copy)]
-pub(crate) enum Subject {
+pub(crate) enum InspectTarget {
     Page { page: PageId, at: Option<Lsn> },
     Log { from: Lsn, to: Lsn },
 }
 
 /// The lock that keeps other processes out while the node's files are read.
-enum Held {
+enum NodeFilesLock {
     Directory { _lock: DirectoryLock },
     Member { _lock: MemberLock },
 }
 
 /// Returns a readable description of the requested page or log range of node `id`.
-pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String> {
-    let (_held, files) = take(&DataDirectory::read(directory)?, id)?;
+pub(crate) fn run(directory: &Path, id: u16, subject: InspectTarget) -> Result<String> {
+    let (_held, files) = lock_node_files(&DataDirectory::read(directory)?, id)?;
     let cipher = encryption::cipher_of(directory)?;
     let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
     let storage = PortableStorage::open(&files, options).context(format!("\"{}\"", files.display()))?;
@@ -45,11 +45,12 @@ pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String>
         for (number, shard) in shards.iter_mut().enumerate() {
             match subject {
                 // If no shard has the page, the last one is queried anyway, so that it reports why.
-                Subject::Page { page, .. } if number + 1 < count && !shard.holds(node, page).await? => {}
-                Subject::Page { page, at } => return shard.page(node, page, at).await,
-                Subject::Log { from, to } => {
+                InspectTarget::Page { page, .. }
+                    if number + 1 < count && !shard.has_segment_for(node, page).await? => {}
+                InspectTarget::Page { page, at } => return shard.describe_stored_page(node, page, at).await,
+                InspectTarget::Log { from, to } => {
                     text.extend((count > 1).then(|| format!("shard {number}\n")));
-                    text += &shard.log(node, from, to).await?;
+                    text += &shard.describe_log(node, from, to).await?;
                 }
             }
         }
@@ -60,7 +61,7 @@ pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String>
 
 /// Locks a node's files for reading, because a running server would change them during the read. Returns the lock and
 /// their path.
-fn take(directory: &DataDirectory, node: u16) -> Result<(Held, PathBuf)> {
+fn lock_node_files(directory: &DataDirectory, node: u16) -> Result<(NodeFilesLock, PathBuf)> {
     match directory.topology().mode() {
         Mode::Embedded => {
             let files = directory::volume_dir(directory.path());
@@ -70,14 +71,14 @@ fn take(directory: &DataDirectory, node: u16) -> Result<(Held, PathBuf)> {
                 }
                 other => other.to_string(),
             })?;
-            Ok((Held::Directory { _lock: lock }, files))
+            Ok((NodeFilesLock::Directory { _lock: lock }, files))
         }
         Mode::Processes => {
             let member = MemberName::Node(directory.cluster()?.node(node)?.node());
-            let home = directory.home(member);
+            let home = directory.member_dir(member);
             let lock =
                 MemberLock::exclusive(&home, member).map_err(|error| format!("{error}; stop it first"))?;
-            Ok((Held::Member { _lock: lock }, home.join("data")))
+            Ok((NodeFilesLock::Member { _lock: lock }, home.join("data")))
         }
     }
 }

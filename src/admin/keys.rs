@@ -2,7 +2,7 @@
 
 use crate::backup::{cloning, location};
 use crate::datadir::encryption;
-use crate::datadir::shared_config::{Scope, SharedConfig};
+use crate::datadir::shared_config::{SharedConfig, SyncScope};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use redoubt_archive::master_keys_in;
@@ -12,7 +12,7 @@ use std::path::Path;
 /// The IDs of the master keys that a data directory needs.
 pub(crate) struct KeyStatus {
     /// The master key that encrypts the directory's data key.
-    pub(crate) own: String,
+    pub(crate) data_key_master: String,
     /// The master keys of the objects that a clone or a standby has taken from an archive. Key rotation does not change
     /// them.
     pub(crate) origin: BTreeSet<String>,
@@ -22,8 +22,8 @@ pub(crate) struct KeyStatus {
 }
 
 impl KeyStatus {
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        let own = encryption::master_key_of(dir)?.to_string();
+    pub(crate) fn read(dir: &Path) -> Result<Self> {
+        let data_key_master = encryption::master_key_of(dir)?.to_string();
         let is_standby = DataDirectory::read(dir)?.is_standby();
         let read = |folder: &Path| {
             folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
@@ -32,7 +32,12 @@ impl KeyStatus {
             Some(folder) => read(&dir.join(folder))?,
             None => Some(BTreeSet::new()),
         };
-        Ok(Self { own, origin: read(&dir.join(cloning::ORIGIN))?.unwrap_or_default(), archive, is_standby })
+        Ok(Self {
+            data_key_master,
+            origin: read(&dir.join(cloning::ORIGIN_DIR))?.unwrap_or_default(),
+            archive,
+            is_standby,
+        })
     }
 }
 
@@ -40,6 +45,6 @@ impl KeyStatus {
 /// on.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
-    SharedConfig::of(dir)?.synchronise(Scope::Receive)?;
-    KeyStatus::of(dir)
+    SharedConfig::for_directory(dir)?.synchronise(SyncScope::Receive)?;
+    KeyStatus::read(dir)
 }

@@ -2,19 +2,19 @@
 
 use crate::admin::backups;
 use crate::admin::status::Status;
-use crate::backup::backtrack::{self, Backtracked};
+use crate::backup::backtrack::{self, BacktrackReport};
 use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::backup::restore::RecoveryTarget;
 use crate::backup::{archiving, branch};
-use crate::cluster::waiting::{self, LOOK};
-use crate::cluster::{Awake, Overview, Recipient, standby};
-use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
-use crate::datadir::running::{self, ProcessKind};
+use crate::cluster::progress_wait::{self, POLL_INTERVAL};
+use crate::cluster::{AwakeGuard, Overview, Recipient, standby};
+use crate::datadir::process_discovery::{self, ProcessKind};
 use crate::datadir::settings;
+use crate::datadir::supervisor_socket::{self, MAINTENANCE_FILE, Request, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
-use crate::error::{Class, Context, Error, Result};
+use crate::error::{Context, Error, ErrorClass, Result};
 use crate::progress;
-use redoubt_archive::{CatalogSource, Stop};
+use redoubt_archive::{CatalogSource, StopReason};
 use redoubt_session::settings::Settings;
 use std::fs::{self, File};
 use std::path::Path;
@@ -22,16 +22,20 @@ use std::time::Duration;
 
 /// The timeout for the startup dry run of one instance of a multi-machine cluster. That machine may hang, and the
 /// operation can proceed without it.
-const REHEARSAL_LIMIT: Duration = Duration::from_secs(60);
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rewinds a cluster to `target`, or undoes an earlier backtrack. `overrides` are settings for the storage nodes.
-pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
+pub(crate) fn backtrack(
+    place: &str,
+    target: &RecoveryTarget,
+    overrides: &[String],
+) -> Result<BacktrackReport> {
     let dir = Path::new(place);
-    let cluster = Maintenance::of(dir, overrides)?;
+    let cluster = Maintenance::open(dir, overrides)?;
     archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
         backups::flush(place);
-        backtrack::rehearse(place, target, &cluster.directory)
+        backtrack::dry_run(place, target, &cluster.directory)
     };
     let run = |stop| backtrack::run(place, target, &cluster.directory, &cluster.settings, stop);
     let done = cluster.while_stopped(Purpose::Backtrack, check, run)?;
@@ -41,19 +45,19 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
 /// A cluster whose volume a maintenance command is about to modify.
 pub(super) struct Maintenance {
     pub(super) directory: DataDirectory,
-    pub(super) running: Option<Description>,
+    pub(super) running: Option<SupervisorInfo>,
     /// The settings for the storage nodes.
     pub(super) settings: Settings,
 }
 
 impl Maintenance {
-    pub(super) fn of(dir: &Path, overrides: &[String]) -> Result<Self> {
+    pub(super) fn open(dir: &Path, overrides: &[String]) -> Result<Self> {
         let directory = DataDirectory::read(dir)?;
         if directory.member().is_some_and(|machine| machine.is_node) {
             return Err("a storage node may not write the volume; name the directory of an instance".into());
         }
-        let running = match owner::ask::<Description>(dir, &Request::Describe) {
-            Err(error @ Error::NoAnswer(_)) => return Err(error),
+        let running = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
+            Err(error @ Error::NoResponse(_)) => return Err(error),
             answer => answer.ok(),
         };
         let given = running.as_ref().map_or(&[][..], |running| &running.settings);
@@ -67,26 +71,30 @@ impl Maintenance {
         &self,
         purpose: Purpose,
         check: impl FnOnce() -> Result<()>,
-        work: impl FnOnce(Stop) -> Result<T>,
+        work: impl FnOnce(StopReason) -> Result<T>,
     ) -> Result<T> {
         let (dir, pid) = (self.directory.path(), self.running.as_ref().map(|running| running.pid));
         match (self.directory.topology(), pid) {
             (Topology::Machine(_), _) => {
                 let instances =
-                    Overview::of(dir).ok().and_then(|overview| overview.instances).unwrap_or_default();
+                    Overview::fetch(dir).ok().and_then(|overview| overview.instances).unwrap_or_default();
                 for member in &instances {
-                    rehearse(dir, Some(member.id)).context(member.name())?;
+                    check_can_restart(dir, Some(member.id)).context(member.name())?;
                 }
                 check()?;
-                let done = while_reserved(&self.directory, purpose, || work(Stop::Resign))?;
-                let pid = pid.or_else(|| waiting_server(dir));
-                if pid.is_none() && instances.is_empty() { done } else { once_restarted(dir, pid, done) }
+                let done = while_reserved(&self.directory, purpose, || work(StopReason::Resign))?;
+                let pid = pid.or_else(|| waiting_server_pid(dir));
+                if pid.is_none() && instances.is_empty() {
+                    done
+                } else {
+                    finish_after_restart(dir, pid, done)
+                }
             }
             (_, Some(_)) => {
-                rehearse(dir, None).and_then(|()| check())?;
-                once_restarted(dir, pid, while_suspended(dir, || work(Stop::Resign))?)
+                check_can_restart(dir, None).and_then(|()| check())?;
+                finish_after_restart(dir, pid, while_suspended(dir, || work(StopReason::Resign))?)
             }
-            (_, None) => work(Stop::Final),
+            (_, None) => work(StopReason::ClusterShutdown),
         }
     }
 
@@ -98,17 +106,18 @@ impl Maintenance {
 
 /// Returns the PID of a server that is still waiting to start since an earlier attempt. Such a server has no socket,
 /// and no instance in the metadata store.
-fn waiting_server(dir: &Path) -> Option<u32> {
-    let server = running::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
+fn waiting_server_pid(dir: &Path) -> Option<u32> {
+    let server =
+        process_discovery::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
     Some(server.pid.as_raw_nonzero().get().cast_unsigned())
 }
 
 /// Fails if the server of `instance` (or the only server, for `None`) would be unable to restart.
-fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
-    match Recipient::Owner(instance).ask(dir, &Request::Rehearse, instance.map(|_| REHEARSAL_LIMIT)) {
-        Err(error @ Error::NoAnswer(_)) if instance.is_none() => Err(error),
+fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
+    match Recipient::Owner(instance).request(dir, &Request::Rehearse, instance.map(|_| DRY_RUN_TIMEOUT)) {
+        Err(error @ Error::NoResponse(_)) if instance.is_none() => Err(error),
         // A server of an earlier release does not respond to this request.
-        Err(error) if error.class() == Class::Unavailable => {
+        Err(error) if error.class() == ErrorClass::Unavailable => {
             tracing::warn!(%error, "it is unverified that the server can start again");
             Ok(())
         }
@@ -118,7 +127,7 @@ fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
 
 /// Waits for the cluster to restart, then returns `done`. The result is a success only if the cluster has a writer
 /// again.
-fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
+fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
         tracing::error!("{error}");
@@ -138,10 +147,12 @@ fn while_reserved<T>(
     if was_unfinished && purpose != Purpose::Backtrack {
         return Err("a backtrack is under way or was interrupted; finish or undo it first".into());
     }
-    let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
+    let (reservation, begun) = (Reservation::acquire(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice the reservation is fenced, and no other writer can open the volume.
-    while begun.elapsed() < 3 * reservation::POLL || owner::is_there(directory.path()) {
-        std::thread::park_timeout(LOOK);
+    while begun.elapsed() < 3 * reservation::POLL_INTERVAL
+        || supervisor_socket::is_listening(directory.path())
+    {
+        std::thread::park_timeout(POLL_INTERVAL);
     }
     progress::step("cluster-stopped");
     match work() {
@@ -153,7 +164,7 @@ fn while_reserved<T>(
 }
 
 /// Promotes a standby. Returns its report once there is a writer.
-pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Promoted> {
+pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::PromotionReport> {
     let report = standby::promote(dir, allow_data_loss)?;
     wait_for_writer(dir, Some(report.pid)).context(&report.message)?;
     Ok(report)
@@ -163,7 +174,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
-    owner::ask::<()>(directory, &Request::Suspend)?;
+    supervisor_socket::request::<()>(directory, &Request::Suspend)?;
     progress::step("cluster-stopped");
     Ok(work())
 }
@@ -173,15 +184,15 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     let lives =
         |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
     // The directory is re-read each time, because a promotion changes its topology.
-    let has_writer = |_awake| Status::of(directory).is_ok_and(|status| status.writer.is_some());
+    let has_writer = |_awake| Status::query_dir(directory).is_ok_and(|status| status.writer.is_some());
     // Check twice, because a process briefly appears dead while it re-executes itself.
     let has_ended = |pid| {
         !lives(pid) && {
-            std::thread::park_timeout(LOOK);
+            std::thread::park_timeout(POLL_INTERVAL);
             !lives(pid)
         }
     };
-    let outcome = || match Awake::keep(directory, None).is_ok_and(has_writer) {
+    let outcome = || match AwakeGuard::acquire(directory, None).is_ok_and(has_writer) {
         true => Some(Ok(())),
         false => {
             pid.is_some_and(has_ended).then(|| Err("the server did not start again; its log says why".into()))
@@ -189,9 +200,9 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     };
     // A supervisor may stay alive while its instance keeps failing, so its CPU time counts as progress only until it
     // has a router.
-    let sign = || match Overview::of(directory).ok().and_then(|overview| overview.instances) {
-        Some(members) => waiting::starting(&members),
-        None => waiting::processor_time(pid?),
+    let sign = || match Overview::fetch(directory).ok().and_then(|overview| overview.instances) {
+        Some(members) => progress_wait::starting_instance_progress(&members),
+        None => progress_wait::cpu_time_progress(pid?),
     };
-    waiting::wait("the server to start a writer", sign, outcome)?
+    progress_wait::wait("the server to start a writer", sign, outcome)?
 }

@@ -4,17 +4,17 @@
 //! has succeeded.
 
 use super::maintenance::Maintenance;
-use crate::backup::branch::{self, Source};
+use crate::backup::branch::{self, SourceHistory};
 use crate::backup::reservation::Purpose;
 use crate::backup::{archiving, cloning, location, offline};
-use crate::cluster::Awake;
+use crate::cluster::AwakeGuard;
 use crate::datadir::directory;
 use crate::error::{Context, Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
-use crate::instance::rehearsal;
+use crate::instance::dry_run;
 use crate::instance::server::open_engine;
 use crate::progress;
-use redoubt_archive::{CatalogSource, Location, Position, Request, Stop};
+use redoubt_archive::{ArchiveRequest, CatalogSource, Location, PgLsn, StopReason};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -24,7 +24,7 @@ use redoubt_version::PostgresVersion;
 use std::path::Path;
 
 /// The minimum estimate of the compressed bytes that an upgrade writes to the catalogs.
-const CATALOG_BYTES: u64 = 4 << 20;
+const MIN_CATALOG_WRITE_BYTES: u64 = 4 << 20;
 
 /// The result of an upgrade or of its check.
 pub(crate) struct Outcome {
@@ -32,7 +32,7 @@ pub(crate) struct Outcome {
     /// The problems that prevent the upgrade. If there are any, nothing was changed.
     pub(crate) blockers: Vec<String>,
     /// The LSN before the upgrade. Backtracking to it undoes the upgrade.
-    pub(crate) before: Option<Lsn>,
+    pub(crate) undo_lsn: Option<Lsn>,
 }
 
 /// Upgrades the cluster in a directory, or only checks it. `overrides` are settings for the storage nodes.
@@ -43,45 +43,46 @@ pub(crate) fn run(
     overrides: &[String],
 ) -> Result<Outcome> {
     let dir = Path::new(place);
-    let cluster = Maintenance::of(dir, overrides)?;
+    let cluster = Maintenance::open(dir, overrides)?;
     if cluster.directory.is_standby() {
         return Err("a standby follows the upgrade of its primary".into());
     }
     if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
     }
-    rehearsal::check_files(dir, cluster.arguments(), to)
+    dry_run::check_files(dir, cluster.arguments(), to)
         .context(format!("the cluster could not start as PostgreSQL {to}"))?;
-    let _awake = Awake::keep(dir, None)?;
-    let copy = match CatalogCopy::ask(&cluster.directory.home(MemberName::Writer))? {
-        None if only_checks => Some(copy_of_stopped(&cluster)?),
+    let _awake = AwakeGuard::acquire(dir, None)?;
+    let copy = match CatalogCopy::fetch(&cluster.directory.member_dir(MemberName::Writer))? {
+        None if only_checks => Some(copy_catalogs_offline(&cluster)?),
         copy => copy,
     };
     if let Some(copy) = copy {
         let instance = Instance::offline(&copy.open()?);
-        let outcome = attempt(to, &copy.prepared_transactions, || Ok(instance.upgrade_catalogs(to)?))?;
+        let outcome = try_upgrade(to, &copy.prepared_transactions, || Ok(instance.upgrade_catalogs(to)?))?;
         if only_checks || outcome.from == to || !outcome.blockers.is_empty() {
             return Ok(outcome);
         }
     }
     let is_archiving_off = cluster.settings.text(Parameter::ArchiveMode) == "off";
-    let check_room = |is_archived| offline::check_room(&cluster.directory, CATALOG_BYTES, is_archived);
+    let check_room =
+        |is_archived| offline::check_disk_space(&cluster.directory, MIN_CATALOG_WRITE_BYTES, is_archived);
     let check = || check_room(!is_archiving_off && has_archive(place, false)?);
-    let work = |stop: Stop| {
+    let work = |stop: StopReason| {
         offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
-            let is_archived = !location::is_left(volume)? && has_archive(place, is_archiving_off)?;
+            let is_archived = !location::is_abandoned(volume)? && has_archive(place, is_archiving_off)?;
             check_room(is_archived)?;
             directory::upgrade(dir)?;
-            volume.inherit(&cloning::opener(dir))?;
+            volume.attach_origin(&cloning::origin_opener(dir))?;
             if !is_archived {
                 return upgrade(volume, to);
             }
             let archiver = archiving::resume(volume, dir)?;
-            let before = archiver.wait_for(Request::Flush)?;
-            tracing::info!("upgrading from LSN {}", Position(before));
+            let before = archiver.wait_for(ArchiveRequest::Flush)?;
+            tracing::info!("upgrading from LSN {}", PgLsn(before));
             let outcome = upgrade(volume, to);
             archiver.stop_after_command(stop);
-            Ok(Outcome { before: Some(before), ..outcome? })
+            Ok(Outcome { undo_lsn: Some(before), ..outcome? })
         })
     };
     cluster.while_stopped(Purpose::Upgrade, check, work)
@@ -99,10 +100,10 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     let archive = archiving::open(place, CatalogSource::Store);
     let archive =
         archive.context("the archive is needed until the cluster has run with archive_mode = off")?;
-    Ok(archive.departure().is_none())
+    Ok(archive.departure_reason().is_none())
 }
 
-fn copy_of_stopped(cluster: &Maintenance) -> Result<CatalogCopy> {
+fn copy_catalogs_offline(cluster: &Maintenance) -> Result<CatalogCopy> {
     let dir = cluster.directory.path();
     if cluster.running.is_some() || cluster.directory.member().is_some() {
         return Err(Error::Unavailable("no writer runs in this directory; check where it runs".into()));
@@ -113,26 +114,26 @@ fn copy_of_stopped(cluster: &Maintenance) -> Result<CatalogCopy> {
         );
     }
     offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
-        volume.inherit(&cloning::opener(dir))?;
+        volume.attach_origin(&cloning::origin_opener(dir))?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::postgres_version(&engine)?.ok_or("the cluster has no catalogs yet")?.make_current();
-        CatalogCopy::of(&engine)
+        CatalogCopy::export(&engine)
     })
 }
 
 fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let outcome = upgrade_catalogs(volume, to)?;
     progress::step("upgrade-committed");
-    branch::open(volume, Source::Same).map(|()| outcome)
+    branch::open(volume, SourceHistory::SameVolume).map(|()| outcome)
 }
 
 fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let engine = open_engine(volume, &Settings::default())?;
     redoubt_catalog::bootstrap(&engine)?;
-    attempt(to, &catalog_copy::prepared_transactions(&engine), || {
+    try_upgrade(to, &catalog_copy::prepared_transactions(&engine), || {
         // First do what a normal start would do. Snapshots see a commit only once it is durable.
         let instance = Instance::offline(&engine);
-        for step in [Instance::sweep_temporary, Instance::migrate] {
+        for step in [Instance::drop_orphaned_temporary_objects, Instance::migrate] {
             step(&instance)?;
             volume.wait_durable_blocking(engine.txns().last_commit())?;
         }
@@ -143,7 +144,7 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
 
 /// Calls `change` if an upgrade is needed and possible. It runs with a session's stack size, which was enough for the
 /// definitions when they were created.
-fn attempt(
+fn try_upgrade(
     to: PostgresVersion,
     prepared: &[String],
     change: impl FnOnce() -> Result<Vec<String>> + Send,
@@ -167,5 +168,5 @@ fn attempt(
             .map(|name| format!("prepared transaction \"{name}\": commit it or roll it back"))
             .collect()
     };
-    Ok(Outcome { from, blockers, before: None })
+    Ok(Outcome { from, blockers, undo_lsn: None })
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
 /// How often `drain` polls the writer's progress.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -24,12 +24,12 @@ pub(crate) enum State {
 /// A member that has joined the cluster and has not been removed, whether or not it is running.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
-pub(crate) enum Registered {
+pub(crate) enum RegisteredMember {
     Node { id: u16, name: Option<String>, zone: char, state: State },
     Instance { id: u16, name: Option<String> },
 }
 
-impl Registered {
+impl RegisteredMember {
     /// Lists all registered members. Writes nothing to the member's directory, so any user with read access can call
     /// this.
     pub(crate) fn all(machine: &Machine) -> Result<Vec<Self>> {
@@ -60,7 +60,7 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) fn of(directory: &DataDirectory) -> Result<Self> {
+    pub(crate) fn open(directory: &DataDirectory) -> Result<Self> {
         let machine =
             directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
         Ok(Self { store: machine.store()?, machine: machine.clone() })
@@ -121,7 +121,7 @@ impl Nodes {
                     limit.as_secs()
                 )));
             }
-            std::thread::park_timeout(LOOK);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         Ok(())
     }

@@ -5,12 +5,12 @@ use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_client::Receiver;
 use redoubt_protocol::NodeId;
-use redoubt_quic::{Addresses, MemberName, NodeAddress, QuicTransport};
+use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the nodes that do not complete a handshake in time. A node's handshakes are done by the same threads that
 /// serve its segments.
@@ -19,12 +19,16 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
     let name = own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id)));
     let endpoints = cluster.endpoints()?;
-    let identity = cluster.dialling_identity(name, &endpoints.store)?;
+    let identity = cluster.client_identity(name, &endpoints.store)?;
     let mut silent = cluster.node_ids();
-    let transport =
-        QuicTransport::start(&identity, &silent, Arc::new(FromAnywhere(endpoints)), &Receiver::new())?;
+    let transport = QuicTransport::start(
+        &identity,
+        &silent,
+        Arc::new(WildcardSourceAddresses(endpoints)),
+        &Receiver::new(),
+    )?;
     let begun = Instant::now();
-    while !silent.is_empty() && begun.elapsed() < PATIENCE {
+    while !silent.is_empty() && begun.elapsed() < HANDSHAKE_TIMEOUT {
         std::thread::park_timeout(Duration::from_millis(10));
         silent.retain(|node| !transport.is_connected(*node));
     }
@@ -33,9 +37,9 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
 
 /// Node addresses with a wildcard source address. A command may run where the member's own address is not available,
 /// such as outside its container.
-struct FromAnywhere(Arc<Endpoints>);
+struct WildcardSourceAddresses(Arc<Endpoints>);
 
-impl Addresses for FromAnywhere {
+impl AddressDirectory for WildcardSourceAddresses {
     fn source(&self) -> IpAddr {
         if self.0.source().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     }

@@ -2,7 +2,7 @@
 
 pub(crate) mod diagnosis;
 
-use crate::admin::nodes::Registered;
+use crate::admin::nodes::RegisteredMember;
 use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
@@ -20,7 +20,7 @@ use std::path::Path;
 /// The members' reports in the JSON output of `redoubt ctl status --json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
-    pub(crate) mode: Kind,
+    pub(crate) mode: TopologyKind,
     pub(crate) writer: Option<WriterStatus>,
     /// The writer, if it runs in another directory. See [`Status::query_with_remote_writer`].
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,7 +31,7 @@ pub(crate) struct Status {
     pub(crate) nodes: Vec<NodeStatus>,
     /// The registered members of a multi-machine cluster. See [`Status::with_members`].
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) members: Option<Vec<Registered>>,
+    pub(crate) members: Option<Vec<RegisteredMember>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standby: Option<StandbyStatus>,
     /// Damage that was detected and is not yet resolved. [`Status::query_dir`] leaves this empty.
@@ -45,7 +45,7 @@ pub(crate) struct Status {
 /// The kind of a [`Topology`], without its data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Kind {
+pub(crate) enum TopologyKind {
     #[default]
     Embedded,
     Processes,
@@ -53,8 +53,8 @@ pub(crate) enum Kind {
     Standby,
 }
 
-impl Kind {
-    fn of(topology: &Topology) -> Self {
+impl TopologyKind {
+    fn from_topology(topology: &Topology) -> Self {
         match topology {
             Topology::Embedded => Self::Embedded,
             Topology::Processes => Self::Processes,
@@ -77,27 +77,27 @@ impl Status {
     }
 
     /// Like [`Status::query`], for a caller that has not read the data directory yet.
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        Self::ask(&DataDirectory::read(dir)?)
+    pub(crate) fn query_dir(dir: &Path) -> Result<Self> {
+        Self::query(&DataDirectory::read(dir)?)
     }
 
     /// Queries the members of the cluster that a directory belongs to.
-    pub(crate) fn ask(directory: &DataDirectory) -> Result<Self> {
-        let mut status = Self::as_reported(directory)?;
+    pub(crate) fn query(directory: &DataDirectory) -> Result<Self> {
+        let mut status = Self::collect_reports(directory)?;
         let down: Vec<_> =
             status.nodes.iter().filter(|node| node.running == Some(false)).map(|node| node.node).collect();
-        status.writer = status.writer.map(|writer| writer.assessed(&down));
-        status.instances.iter_mut().flatten().for_each(|member| member.lag_us = member.checked_lag_us());
+        status.writer = status.writer.map(|writer| writer.with_fault_tolerance(&down));
+        status.instances.iter_mut().flatten().for_each(|member| member.lag_us = member.effective_lag_us());
         Ok(status)
     }
 
     /// Like [`Status::query`], but reports a writer that runs in another directory as `remote_writer`. Scripts use
     /// `writer` to tell whether the writer is local, and send signals to its PID.
-    pub(crate) fn seen_from(directory: &DataDirectory) -> Result<Self> {
-        let mut status = Self::ask(directory)?;
-        if status.mode == Kind::Machine {
+    pub(crate) fn query_with_remote_writer(directory: &DataDirectory) -> Result<Self> {
+        let mut status = Self::query(directory)?;
+        if status.mode == TopologyKind::Machine {
             status.remote_writer = status.writer.take_if(|writer| {
-                control::ask::<WriterStatus>(&directory.home(MemberName::Writer))
+                control::query::<WriterStatus>(&directory.member_dir(MemberName::Writer))
                     .is_none_or(|own| own.volume_epoch != writer.volume_epoch)
             });
         }
@@ -107,50 +107,50 @@ impl Status {
     /// For a multi-machine cluster, adds the members listed in the metadata store, if the store is reachable.
     pub(crate) fn with_members(self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
-            Registered::all(machine)
+            RegisteredMember::all(machine)
                 .inspect_err(|error| tracing::warn!(%error, "the members are not listed"))
                 .ok()
         });
         Self { members, ..self }
     }
 
-    fn as_reported(directory: &DataDirectory) -> Result<Self> {
-        let (dir, home) = (directory.path(), |member| directory.home(member));
+    fn collect_reports(directory: &DataDirectory) -> Result<Self> {
+        let (dir, home) = (directory.path(), |member| directory.member_dir(member));
         let mut router_hangs = false;
         let (mode, Overview { instances, writer }, nodes) = match directory.topology() {
             Topology::Standby(..) => {
                 return Ok(Self {
-                    mode: Kind::Standby,
+                    mode: TopologyKind::Standby,
                     standby: Some(standby::status(dir)?),
                     ..Self::default()
                 });
             }
             Topology::Embedded => {
                 return Ok(Self {
-                    writer: Some(control::ask(dir).ok_or_else(|| Error::stopped(dir))?),
+                    writer: Some(control::query(dir).ok_or_else(|| Error::no_server_running(dir))?),
                     ..Self::default()
                 });
             }
             Topology::Machine(machine) => (
-                Kind::Machine,
-                Overview::of(dir)
+                TopologyKind::Machine,
+                Overview::fetch(dir)
                     .or_else(|error| {
-                        router_hangs = matches!(error, Error::NoAnswer(_));
+                        router_hangs = matches!(error, Error::NoResponse(_));
                         if router_hangs { Overview::from_any_router(machine) } else { Err(error) }
                     })
                     .inspect_err(|error| tracing::warn!(%error, "other machines were not asked"))
                     .unwrap_or_default(),
-                Vec::from_iter(control::ask(&home(MemberName::Node(NodeId::new(machine.id))))),
+                Vec::from_iter(control::query(&home(MemberName::Node(NodeId::new(machine.id))))),
             ),
             Topology::Processes => {
                 let ask = |entry: &NodeEntry| {
-                    control::ask(&home(MemberName::Node(entry.node())))
-                        .unwrap_or(NodeStatus::silent(entry.id, entry.zone))
+                    control::query(&home(MemberName::Node(entry.node())))
+                        .unwrap_or(NodeStatus::unresponsive(entry.id, entry.zone))
                 };
-                let overview = Overview::of(dir);
-                router_hangs = matches!(overview, Err(Error::NoAnswer(_)));
+                let overview = Overview::fetch(dir);
+                router_hangs = matches!(overview, Err(Error::NoResponse(_)));
                 let overview = if router_hangs { Overview::default() } else { overview? };
-                (Kind::Processes, overview, ask_all(&directory.cluster()?.nodes, ask))
+                (TopologyKind::Processes, overview, query_nodes(&directory.cluster()?.nodes, ask))
             }
         };
         let instances = Some(instances.unwrap_or_default());
@@ -159,7 +159,7 @@ impl Status {
 }
 
 /// Queries the nodes in parallel, so that the timeouts of hung nodes do not add up.
-fn ask_all(nodes: &[NodeEntry], ask: impl Fn(&NodeEntry) -> NodeStatus + Sync) -> Vec<NodeStatus> {
+fn query_nodes(nodes: &[NodeEntry], ask: impl Fn(&NodeEntry) -> NodeStatus + Sync) -> Vec<NodeStatus> {
     let ask = &ask;
     std::thread::scope(|scope| {
         let threads = Vec::from_iter(

@@ -3,15 +3,18 @@
 
 pub(crate) mod nodes;
 
-use crate::cluster::waiting::{LOOK, Sign, heartbeat, poll, processor_time, starting, wait};
-use crate::cluster::{Awake, Overview, Recipient, manifests, restart, standby};
+use crate::cluster::progress_wait::{
+    POLL_INTERVAL, ProgressMark, cpu_time_progress, heartbeat_progress, poll, starting_instance_progress,
+    wait,
+};
+use crate::cluster::{AwakeGuard, Overview, Recipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
-use crate::datadir::owner::{Description, Request};
-use crate::datadir::requests::Call;
+use crate::datadir::requests::RequestConnection;
+use crate::datadir::supervisor_socket::{Request, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::datadir::{control, directory};
-use crate::error::{Class, Context, Error, Result};
-use crate::instance::rehearsal;
+use crate::error::{Context, Error, ErrorClass, Result};
+use crate::instance::dry_run;
 use crate::instance::reports::{GroupStatus, WriterStatus};
 use crate::{cluster, program};
 use nodes::NodeUpgrade;
@@ -25,13 +28,13 @@ use std::time::{Duration, Instant};
 /// The socket in the directory of a server without a router. A request to it makes the server restart.
 pub(crate) const RESTART_SOCKET: &str = "restart";
 /// The timeout for a running member to respond to a request that needs no work.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of an upgrade.
-pub(crate) struct Upgraded {
+pub(crate) struct UpgradeReport {
     pub(crate) version: String,
     /// The registered instances that did not respond. Any that is merely unreachable still runs the old binary.
-    pub(crate) silent: Vec<u16>,
+    pub(crate) unresponsive: Vec<u16>,
 }
 
 /// A progress event of an upgrade. Each carries the name of a member.
@@ -43,7 +46,7 @@ pub(crate) enum Event<'a> {
 
 struct Upgrade<'a> {
     dir: &'a Path,
-    tell: &'a dyn Fn(Event<'_>) -> Result<()>,
+    on_event: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
 
 /// The formats of releases 0.3.0 to 0.5.0, whose members this binary can replace one by one.
@@ -71,62 +74,66 @@ pub(crate) fn formats() -> String {
 /// Checks that this process could restart from its installed binary and stay in its cluster. Returns that binary's
 /// version.
 pub(crate) fn check_server() -> Result<String> {
-    let version = check(&program::binary()?, &formats())?;
-    rehearsal::run().map(|()| version)
+    let version = check_binary(&program::binary()?, &formats())?;
+    dry_run::run().map(|()| version)
 }
 
 /// Upgrades the storage nodes, then the readers, then the writer, each before its supervisor. Stops at the first member
 /// that does not come back. Members complete a requested restart on their own, so this command can be killed at any
 /// point and repeated.
-pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
-    let (directory, upgrade) = (DataDirectory::read(dir)?, Upgrade { dir, tell });
+pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Result<UpgradeReport> {
+    let (directory, upgrade) = (DataDirectory::read(dir)?, Upgrade { dir, on_event });
     if directory.is_standby() {
-        return upgrade.standby().map(|version| Upgraded { version, silent: Vec::new() });
+        return upgrade.upgrade_standby().map(|version| UpgradeReport { version, unresponsive: Vec::new() });
     }
     let owner = describe(dir, None)?;
     // A supervisor of release 0.2.0 cannot check its binary. On another machine the binary may have a different path.
     let is_machine = directory.member().is_some();
-    check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
+    check_binary(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
     let version = installed_version(dir, None)?;
     if matches!(directory.topology(), Topology::Embedded) {
-        return upgrade.server(dir).map(|()| Upgraded { version, silent: Vec::new() });
+        return upgrade.upgrade_server(dir).map(|()| UpgradeReport { version, unresponsive: Vec::new() });
     }
-    for member in Overview::of(dir)?.instances.unwrap_or_default() {
+    for member in Overview::fetch(dir)?.instances.unwrap_or_default() {
         expect_version(&member.name(), installed_version(dir, Some(member.id)), &version)?;
     }
-    upgrade.nodes(directory.cluster()?, &version)?;
-    let (instances, mut silent) = (Overview::of(dir)?.instances, directory.registered_instances()?);
-    silent.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
+    upgrade.upgrade_nodes(directory.cluster()?, &version)?;
+    let (instances, mut unresponsive) = (Overview::fetch(dir)?.instances, directory.registered_instances()?);
+    unresponsive.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
     match instances {
-        Some(instances) => upgrade.instances(instances, is_machine)?,
+        Some(instances) => upgrade.upgrade_instances(instances, is_machine)?,
         None => upgrade
-            .server(&directory.home(MemberName::Writer))
-            .and_then(|()| tell(Event::Upgraded("writer")))?,
+            .upgrade_server(&directory.member_dir(MemberName::Writer))
+            .and_then(|()| on_event(Event::Upgraded("writer")))?,
     }
     if !is_machine {
-        upgrade.supervisor(None)?;
+        upgrade.upgrade_supervisor(None)?;
     }
     // If the cluster is paused, it has not yet been shown that the new binary can open it.
-    wait("a writer to start", || upgrade.next_writer_sign(), || Awake::keep(dir, Some(PATIENCE)).ok())?;
-    Ok(Upgraded { version, silent })
+    wait(
+        "a writer to start",
+        || upgrade.next_writer_progress(),
+        || AwakeGuard::acquire(dir, Some(RESPONSE_TIMEOUT)).ok(),
+    )?;
+    Ok(UpgradeReport { version, unresponsive })
 }
 
-fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
-    Recipient::Owner(instance).ask(dir, &Request::Describe, Some(PATIENCE))
+fn describe(dir: &Path, instance: Option<u16>) -> Result<SupervisorInfo> {
+    Recipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
 }
 
 /// Returns the version of the binary installed for an instance. This requires a startup dry run, so once the supervisor
 /// is known to be running, the request has no timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     describe(dir, instance)?;
-    Recipient::Owner(instance).ask(dir, &Request::CheckBinary, None)
+    Recipient::Owner(instance).request(dir, &Request::CheckBinary, None)
 }
 
-fn check(binary: &Path, running: &str) -> Result<String> {
+fn check_binary(binary: &Path, running: &str) -> Result<String> {
     let formats = output_of(binary, "formats --all").or_else(|_| output_of(binary, "formats"))?;
     if formats.lines().all(|formats| formats != running) {
         let installed = formats.lines().next().unwrap_or_default().into();
-        return Err(Error::OtherFormats { installed, running: running.into() });
+        return Err(Error::IncompatibleFormats { installed, running: running.into() });
     }
     output_of(binary, "--version")
 }
@@ -140,67 +147,69 @@ fn expect_version(member: &str, installed: Result<String>, version: &str) -> Res
 
 impl Upgrade<'_> {
     /// Upgrades a standby. Returns the version that it now runs.
-    fn standby(&self) -> Result<String> {
+    fn upgrade_standby(&self) -> Result<String> {
         let (dir, name) = (self.dir, "the standby");
         let (pid, old, version) =
-            (standby::status(dir)?.pid, standby::current_run(dir)?, standby::upgrade(dir)?);
+            (standby::status(dir)?.pid, standby::current_run_id(dir)?, standby::upgrade(dir)?);
         wait(
             "the standby to start again",
-            || processor_time(pid),
-            || standby::current_run(dir).ok().filter(|new| *new != old),
+            || cpu_time_progress(pid),
+            || standby::current_run_id(dir).ok().filter(|new| *new != old),
         )?;
         // The standby responds to that request before its engine is open.
         wait(
             "the standby to serve",
-            || processor_time(pid),
-            || Call::to(dir, crate::instance::checks::SOCKET).ok(),
+            || cpu_time_progress(pid),
+            || RequestConnection::open(dir, crate::instance::checks::SOCKET).ok(),
         )?;
-        (self.tell)(Event::Sessions(name, restart::report(dir))).map(|()| version)
+        (self.on_event)(Event::Sessions(name, restart::fetch_report(dir))).map(|()| version)
     }
 
     /// Upgrades an embedded server, or a writer without a router.
-    fn server(&self, home: &Path) -> Result<()> {
-        let (name, status) = ("the writer", || control::ask::<WriterStatus>(home));
+    fn upgrade_server(&self, home: &Path) -> Result<()> {
+        let (name, status) = ("the writer", || control::query::<WriterStatus>(home));
         // As in `installed_version`: first check that it is running, then wait without a timeout.
-        let old = poll(PATIENCE, "the writer to answer", || None, status);
+        let old = poll(RESPONSE_TIMEOUT, "the writer to answer", || None, status);
         let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
-        let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
-        let epoch: u64 = call.ask(&(), None)?;
+        let call = RequestConnection::open(home, RESTART_SOCKET).context("the writer does not answer")?;
+        let epoch: u64 = call.request(&(), None)?;
         wait(
             "the writer to start again",
-            || processor_time(pid),
+            || cpu_time_progress(pid),
             || status().filter(|now| now.volume_epoch > epoch),
         )?;
-        (self.tell)(Event::Sessions(name, restart::report(home)))
+        (self.on_event)(Event::Sessions(name, restart::fetch_report(home)))
     }
 
     /// Upgrades a `redoubt start` process that supervises other processes, along with its router.
-    fn supervisor(&self, instance: Option<u16>) -> Result<()> {
+    fn upgrade_supervisor(&self, instance: Option<u16>) -> Result<()> {
         let name =
             instance.map_or_else(|| "redoubt start".into(), |id| format!("redoubt start of instance-{id}"));
         let current = || Some(describe(self.dir, instance).ok()?.run);
         let run = wait(&format!("{name} to answer"), || None, current)?;
-        match Recipient::Owner(instance).ask::<()>(self.dir, &Request::Upgrade { run }, None) {
+        match Recipient::Owner(instance).request::<()>(self.dir, &Request::Upgrade { run }, None) {
             // The response may be lost when the router that forwards it restarts.
-            Err(error) if error.class() != Class::Unavailable => Err(error),
+            Err(error) if error.class() != ErrorClass::Unavailable => Err(error),
             // Its router waits for instances that are starting. A response from the old process does not count as
             // progress.
             _ => {
                 let awaited = format!("{name} to start again, once its instances serve");
-                wait(&awaited, || self.next_writer_sign(), || current().filter(|new| *new != run)).map(drop)
+                wait(&awaited, || self.next_writer_progress(), || current().filter(|new| *new != run))
+                    .map(drop)
             }
         }
     }
 
-    fn nodes(&self, cluster: &Cluster, version: &str) -> Result<()> {
+    fn upgrade_nodes(&self, cluster: &Cluster, version: &str) -> Result<()> {
         let mut nodes = NodeUpgrade::begin(cluster.metadata()?)?;
         let members =
             || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
         for (id, name) in members() {
-            let may_run = cluster.machine.is_some() || Call::to(self.dir, &format!("{name}/control")).is_ok();
+            let may_run = cluster.machine.is_some()
+                || RequestConnection::open(self.dir, &format!("{name}/control")).is_ok();
             let reply = if may_run {
                 poll(
-                    PATIENCE,
+                    RESPONSE_TIMEOUT,
                     &format!("{name} to check its binary"),
                     || nodes.heartbeat(id),
                     || nodes.reply(id),
@@ -222,7 +231,7 @@ impl Upgrade<'_> {
                 || nodes.reply(id).filter(|new| new.run != old),
             )?;
             self.wait_for_segments()?;
-            (self.tell)(Event::Upgraded(&name))?;
+            (self.on_event)(Event::Upgraded(&name))?;
         }
         Ok(())
     }
@@ -230,7 +239,7 @@ impl Upgrade<'_> {
     /// Waits until every segment accepts the writer's records and has all the records that were durable at the time of
     /// the call.
     fn wait_for_segments(&self) -> Result<()> {
-        let before = wait("a writer to answer", || self.next_writer_sign(), || groups(self.dir))?;
+        let before = wait("a writer to answer", || self.next_writer_progress(), || groups(self.dir))?;
         // The node and SCL of each segment that has not caught up.
         let behind = || {
             let segments = groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
@@ -254,23 +263,23 @@ impl Upgrade<'_> {
         wait(&format!("{whom} to catch up"), sign, caught_up)
     }
 
-    fn instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
+    fn upgrade_instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
         instances.sort_by_key(|member| member.role == Role::Writer);
         for old in instances {
-            self.instance(&old)?;
+            self.upgrade_instance(&old)?;
             // By now its instance is a reader if possible, so a slow restart of the router causes no failover.
             if have_own_supervisors {
-                self.supervisor(Some(old.id))?;
+                self.upgrade_supervisor(Some(old.id))?;
             }
-            (self.tell)(Event::Upgraded(&old.name()))?;
+            (self.on_event)(Event::Upgraded(&old.name()))?;
         }
         Ok(())
     }
 
-    fn instance(&self, old: &Member) -> Result<()> {
+    fn upgrade_instance(&self, old: &Member) -> Result<()> {
         let mut refused_at = None;
         let role = loop {
-            let members = self.settled(old, None)?;
+            let members = self.wait_for_role(old, None)?;
             let Some(current) = members.iter().find(|member| member.run == old.run) else { return Ok(()) };
             let asked = match current.role == Role::Writer
                 && members.iter().any(|member| member.role == Role::Reader)
@@ -280,45 +289,48 @@ impl Upgrade<'_> {
             };
             match asked {
                 // The router has stopped waiting, but the switchover continues.
-                Err(error) if error.to_string() == cluster::SWITCHOVER_IS_SLOW => break current.role,
+                Err(error) if error.to_string() == cluster::SWITCHOVER_TIMEOUT_MESSAGE => break current.role,
                 // A router that has just restarted may not be known to the others yet.
                 Err(error)
-                    if error.class() == Class::Unavailable
-                        && refused_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE =>
+                    if error.class() == ErrorClass::Unavailable
+                        && refused_at.get_or_insert_with(Instant::now).elapsed() < RESPONSE_TIMEOUT =>
                 {
-                    std::thread::park_timeout(LOOK)
+                    std::thread::park_timeout(POLL_INTERVAL)
                 }
                 asked => break asked.map(|()| current.role)?,
             }
         };
         let is_next = |new: &Member| if role == Role::Writer { new.role == role } else { new.id == old.id };
-        let next = self.settled(old, Some(old.run))?.into_iter().find(is_next);
-        (self.tell)(Event::Sessions(&old.name(), next.and_then(|next| manifests::report(self.dir, &next))))
+        let next = self.wait_for_role(old, Some(old.run))?.into_iter().find(is_next);
+        (self.on_event)(Event::Sessions(
+            &old.name(),
+            next.and_then(|next| manifests::wait_for_report(self.dir, &next)),
+        ))
     }
 
     /// Waits until instance `old` has a role under a run ID other than `not`, and returns all members. If the cluster
     /// has paused, all instances count as upgraded.
-    fn settled(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
+    fn wait_for_role(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
             |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);
-        let sign = || self.members()?.iter().find(|member| member.id == old.id).map(heartbeat);
+        let sign = || self.members()?.iter().find(|member| member.id == old.id).map(heartbeat_progress);
         let step = if not.is_some() { "hand over its sessions and start again" } else { "serve" };
         wait(&format!("{} to {step}", old.name()), sign, || self.members().filter(is_settled))
     }
 
-    fn next_writer_sign(&self) -> Option<Sign> {
-        starting(&self.members()?)
+    fn next_writer_progress(&self) -> Option<ProgressMark> {
+        starting_instance_progress(&self.members()?)
     }
 
     fn members(&self) -> Option<Vec<Member>> {
-        Overview::of(self.dir).ok()?.instances
+        Overview::fetch(self.dir).ok()?.instances
     }
 }
 
 /// Returns the protection groups as the writer sees them. A paused cluster has none to wait for.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
-    let Overview { instances, writer } = Overview::of(dir).ok()?;
+    let Overview { instances, writer } = Overview::fetch(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))
 }
 

@@ -3,17 +3,17 @@
 //! The old images of the pages changed since the target are written as new log records. The log only grows, so the
 //! archive keeps the undone changes, and another backtrack can bring them back.
 
-use crate::backup::branch::{self, Source};
+use crate::backup::branch::{self, SourceHistory};
 use crate::backup::reservation::{Purpose, Reservation};
-use crate::backup::restore::{self, AsOf, RecoveryTarget};
+use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory;
-use crate::datadir::room;
+use crate::datadir::disk_space;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Error, Result};
 use crate::progress;
-use redoubt_archive::{Archiver, Backtrack, CatalogSource, Position, Request, Stop, Target};
-use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
+use redoubt_archive::{ArchiveRequest, Archiver, Backtrack, CatalogSource, PgLsn, RestoreTarget, StopReason};
+use redoubt_buffer::{backtrack_start_lsn, pages_in_use, record_backtrack};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::Settings;
@@ -21,12 +21,12 @@ use std::path::Path;
 
 /// The scratch directory for the log before the target, sorted by page.
 const SCRATCH: &str = "backtrack.tmp";
-const REHEARSAL_SCRATCH: &str = "backtrack-rehearsal.tmp";
+const DRY_RUN_SCRATCH: &str = "backtrack-rehearsal.tmp";
 
 /// The result of a backtrack.
-pub(crate) struct Backtracked {
+pub(crate) struct BacktrackReport {
     pub(crate) pages: usize,
-    pub(crate) to: AsOf,
+    pub(crate) to: RecoveryPoint,
     /// The LSN before the backtrack. Backtracking to it undoes this backtrack.
     pub(crate) from: Lsn,
 }
@@ -37,14 +37,14 @@ pub(crate) fn run(
     target: &RecoveryTarget,
     data: &DataDirectory,
     settings: &Settings,
-    stop: Stop,
-) -> Result<Backtracked> {
+    stop: StopReason,
+) -> Result<BacktrackReport> {
     let dir = data.path();
     offline::with_volume(data, None, settings, |volume| {
         directory::upgrade(dir)?;
-        volume.inherit(&cloning::opener(dir))?;
+        volume.attach_origin(&cloning::origin_opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
-        let report = go(place, target, data, volume, &archiver);
+        let report = write_old_images(place, target, data, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH));
         archiver.stop_after_command(stop);
         report
@@ -53,18 +53,18 @@ pub(crate) fn run(
 
 /// Reads everything that a backtrack would need now, and checks for disk space. The cluster may be running, or waiting
 /// for an interrupted backtrack to be finished.
-pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
+pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
     let (dir, machine) = (directory.path(), directory.machine());
     let reservation = machine.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
     let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
     // The name is fixed, so that each attempt cleans up after a killed one.
-    let folder = dir.join(REHEARSAL_SCRATCH);
+    let folder = dir.join(DRY_RUN_SCRATCH);
     std::fs::create_dir_all(&folder)?;
     let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err("another backtrack or upgrade is under way".into());
     }
-    let rehearsed = read(place, target, directory, None, &scratch, is_resumed).map(drop);
+    let rehearsed = read_old_images(place, target, directory, None, &scratch, is_resumed).map(drop);
     let _in_vain = std::fs::remove_dir_all(&folder);
     rehearsed
 }
@@ -72,7 +72,7 @@ pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDir
 /// Reads the old images of the pages changed up to `end` (by default the end of the archive). Fails if there is not
 /// enough disk space to unpack and write them, unless `is_resumed`: a mere estimate must not prevent an interrupted
 /// backtrack from making the volume consistent again.
-fn read(
+fn read_old_images(
     place: &str,
     target: &RecoveryTarget,
     data: &DataDirectory,
@@ -86,45 +86,46 @@ fn read(
         if is_resumed {
             Ok(())
         } else {
-            room::check(&[(Path::new(place), bytes)]).map_err(|error| error.to_string())
+            disk_space::check(&[(Path::new(place), bytes)]).map_err(|error| error.to_string())
         }
     };
     let target = match target {
-        RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
+        RecoveryTarget::Snapshot(name) => RestoreTarget::Lsn(archive.snapshot(name)?.catalog.end()),
         RecoveryTarget::Log(target) => target.clone(),
     };
     let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end()));
     let backtrack = progress::show("reading", |progress| {
         Backtrack::read(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
     })?;
-    restore::check(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?)?;
+    restore::check_openable(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?)?;
     if !is_resumed {
-        offline::check_room(data, backtrack.packed_bytes()?, true)?;
+        offline::check_disk_space(data, backtrack.estimate_compressed_bytes()?, true)?;
     }
     Ok(backtrack)
 }
 
-fn go(
+fn write_old_images(
     place: &str,
     target: &RecoveryTarget,
     data: &DataDirectory,
     volume: &Volume,
     archiver: &Archiver,
-) -> Result<Backtracked> {
+) -> Result<BacktrackReport> {
     let control = PageId::new(0);
-    let present = archiver.wait_for(Request::Flush)?;
+    let present = archiver.wait_for(ArchiveRequest::Flush)?;
     let mut meanwhile = volume.read_page(control, present)?;
-    let (interrupted, touched_pages) = (backtrack_origin(&meanwhile)?, pages_in_use(&meanwhile));
+    let (interrupted, touched_pages) = (backtrack_start_lsn(&meanwhile)?, pages_in_use(&meanwhile));
     let scratch = Path::new(place).join(SCRATCH);
-    let backtrack = read(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
+    let backtrack =
+        read_old_images(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
     let mut afterwards = backtrack.past.page(control)?;
     let origin = interrupted.unwrap_or(present);
-    tracing::info!("backtracking from LSN {}", Position(origin));
+    tracing::info!("backtracking from LSN {}", PgLsn(origin));
     progress::step("pages-read");
-    note_backtrack(&mut meanwhile, Some(origin), touched_pages);
-    note_backtrack(&mut afterwards, None, touched_pages);
+    record_backtrack(&mut meanwhile, Some(origin), touched_pages);
+    record_backtrack(&mut afterwards, None, touched_pages);
     let pages = progress::show("writing", |show| {
-        backtrack.put_back(volume, archiver, &meanwhile, afterwards, &mut |done, total| {
+        backtrack.apply(volume, archiver, &meanwhile, afterwards, &mut |done, total| {
             progress::step(if done == 0 { "backtrack-marked" } else { "backtrack-partly-written" });
             show(done, total);
         })
@@ -132,6 +133,7 @@ fn go(
     let pages =
         pages.map_err(|error| Error::BacktrackUnfinished { origin, source: Box::new(error.into()) })?;
     progress::step("backtrack-written");
-    branch::open(volume, Source::Same).context(format!("backtracked from LSN {}", Position(origin)))?;
-    Ok(Backtracked { pages, to: cloning::describe(&backtrack.past), from: origin })
+    branch::open(volume, SourceHistory::SameVolume)
+        .context(format!("backtracked from LSN {}", PgLsn(origin)))?;
+    Ok(BacktrackReport { pages, to: cloning::recovery_point(&backtrack.past), from: origin })
 }

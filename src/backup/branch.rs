@@ -3,10 +3,10 @@
 
 use crate::error::{Context, Result};
 use crate::instance::server::open_engine;
-use crate::instance::{history, rehearsal};
+use crate::instance::{dry_run, history};
 use redoubt_access::Engine;
-use redoubt_archive::{Archive, Kind};
-use redoubt_buffer::Register;
+use redoubt_archive::{Archive, ObjectKind};
+use redoubt_buffer::ControlRegister;
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_session::Instance;
@@ -17,30 +17,30 @@ use std::sync::Arc;
 
 /// The state of the cluster that a volume was copied from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum SourceHistory {
     /// The volume is not a copy. If it was backtracked, its control page already records that.
-    Same,
+    SameVolume,
     /// The source was shut down cleanly at this LSN, and the new volume replaces it.
     Replaced(Lsn),
     /// The source was shut down cleanly at this LSN, but may be started again.
     Stopped(Lsn),
-    MayHaveGoneOn,
+    MayHaveAdvanced,
 }
 
-impl Source {
-    pub(crate) fn at(archive: &Archive, lsn: Lsn) -> Self {
-        let last = archive.catalog.of(Kind::Log).next_back();
+impl SourceHistory {
+    pub(crate) fn at_lsn(archive: &Archive, lsn: Lsn) -> Self {
+        let last = archive.catalog.of_kind(ObjectKind::Log).next_back();
         let stop = last.filter(|last| last.is_final() && last.upto == lsn);
-        let has_ended = archive.departure().is_none()
-            && archive.lost_end().is_none()
+        let has_ended = archive.departure_reason().is_none()
+            && archive.lost_log_end().is_none()
             && stop.zip(archive.owner_epoch()).is_some_and(|(stop, owner)| owner <= stop.epoch);
-        if has_ended { Self::Stopped(lsn) } else { Self::MayHaveGoneOn }
+        if has_ended { Self::Stopped(lsn) } else { Self::MayHaveAdvanced }
     }
 }
 
 /// Opens a new or rewound volume as a start would, and records the branch. The volume must have all its pages, or have
 /// inherited them. This process switches to the volume's PostgreSQL version.
-pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
+pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
         wait_for_all_records(volume)?;
@@ -50,15 +50,17 @@ pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
         let instance = Instance::offline(&engine);
         instance.check_logins()?;
         match source {
-            Source::Same => {}
-            Source::Replaced(lsn) => engine.txns().continue_slots(lsn)?,
-            Source::Stopped(lsn) => {
-                engine.txns().continue_slots(lsn)?;
-                instance.branch_subscriptions()?;
+            SourceHistory::SameVolume => {}
+            SourceHistory::Replaced(lsn) => engine.txns().mark_slots_source_stopped(lsn)?,
+            SourceHistory::Stopped(lsn) => {
+                engine.txns().mark_slots_source_stopped(lsn)?;
+                instance.suspend_subscriptions()?;
             }
-            Source::MayHaveGoneOn => engine.space().set_register(Register::NewBranch, 1)?,
+            SourceHistory::MayHaveAdvanced => engine.space().set_register(ControlRegister::NewBranch, 1)?,
         }
-        if matches!(source, Source::Stopped(_)) || engine.space().register(Register::NewBranch) != 0 {
+        if matches!(source, SourceHistory::Stopped(_))
+            || engine.space().register(ControlRegister::NewBranch) != 0
+        {
             for slot in engine.txns().slots() {
                 tracing::warn!(
                     "replication slot \"{}\" refuses a client that may have later commits",
@@ -77,11 +79,11 @@ pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
 /// Marks replication slots and subscriptions if this writer is the first on a new branch. Must be called before
 /// anything is replicated.
 pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
-    if engine.space().register(Register::NewBranch) != 0 {
-        engine.txns().branch_slots()?;
-        instance.branch_subscriptions()?;
-        history::note_new_branch(engine);
-        engine.space().set_register(Register::NewBranch, 0)?;
+    if engine.space().register(ControlRegister::NewBranch) != 0 {
+        engine.txns().mark_slots_branched()?;
+        instance.suspend_subscriptions()?;
+        history::record_new_branch(engine);
+        engine.space().set_register(ControlRegister::NewBranch, 0)?;
     }
     Ok(())
 }
@@ -89,7 +91,7 @@ pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<(
 /// Checks the configuration files of the finished directory, after [`open`]. The directory is kept on failure, because
 /// the files can be fixed by hand.
 pub(crate) fn check_files(dir: &Path) -> Result<()> {
-    let checked = rehearsal::check_files(dir, &[], PostgresVersion::current())
+    let checked = dry_run::check_files(dir, &[], PostgresVersion::current())
         .context("the data are in place, but no server starts until this is corrected");
     // Files that access rules refer to are never archived. The user has to copy them in after every such restore.
     let refers_to_files = |name: &&str| {

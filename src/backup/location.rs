@@ -6,7 +6,7 @@ use crate::datadir::directory;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, claimed_epoch, claimed_home, note_departure};
+use redoubt_archive::{Location, claimed_epoch, claimed_home, record_departure};
 use redoubt_client::{MetadataError, MetadataStore, Volume};
 use redoubt_page::VolumeEpoch;
 use redoubt_protocol::ClusterHome;
@@ -22,7 +22,7 @@ const KEY: &str = "archive-location";
 const ATTEMPTS: u32 = 12;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct Noted {
+struct LocationRecord {
     /// The volume's archive folder. A relative path is relative to the data directory.
     folder: Option<String>,
     /// Whether a writer has since run without archiving to that folder.
@@ -33,28 +33,28 @@ struct Noted {
 
 /// Returns the folder in which the directory's cluster was last archived.
 pub(crate) fn last_folder(dir: &Path) -> Option<String> {
-    on_several_machines(dir, in_metadata).or_else(|| in_file(dir))
+    read_if_multi_machine(dir, folder_from_metadata).or_else(|| folder_from_file(dir))
 }
 
 /// For a multi-machine cluster, returns the epoch of the last writer that archived, on whichever machine it ran.
 pub(super) fn last_epoch(dir: &Path) -> Option<VolumeEpoch> {
-    on_several_machines(dir, claimed_epoch)
+    read_if_multi_machine(dir, claimed_epoch)
 }
 
-fn on_several_machines<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
+fn read_if_multi_machine<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
     let shared = || read(&*Cluster::read(dir).ok()?.metadata().ok()?);
     // A read may update the member's copy of the metadata, which root must not do in another user's directory.
     let is_own = dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
     (is_own && matches!(Machine::read(dir), Ok(Some(_)))).then(shared).flatten()
 }
 
-pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
+pub(crate) fn folder_from_metadata(metadata: &dyn MetadataStore) -> Option<String> {
     update(metadata, |_| ()).ok()?.folder
 }
 
 /// Returns whether a writer has since run without archiving to the last archive folder.
-pub(crate) fn is_left(volume: &Volume) -> Result<bool> {
-    Ok(update_of(volume, |_| ())?.is_left)
+pub(crate) fn is_abandoned(volume: &Volume) -> Result<bool> {
+    Ok(update_for_volume(volume, |_| ())?.is_left)
 }
 
 /// Returns whether a volume's archive folder is known to be permanently deleted. A missing folder may be on an
@@ -71,17 +71,17 @@ pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
 }
 
 /// Records that the writer archives to `folder`.
-pub(super) fn note(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
+pub(super) fn record_folder(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
     write_file(dir, folder);
-    let change = |noted: &mut Noted| {
+    let change = |noted: &mut LocationRecord| {
         (noted.folder, noted.is_left) = (Some(folder.into()), false);
         noted.former.retain(|former| former != folder);
     };
-    update_of(volume, change).map(drop)
+    update_for_volume(volume, change).map(drop)
 }
 
 pub(crate) fn write_file(dir: &Path, folder: &str) {
-    if in_file(dir).as_deref() != Some(folder)
+    if folder_from_file(dir).as_deref() != Some(folder)
         && let Err(error) = directory::write_durably(&dir.join(FILE), &format!("{folder}\n"))
     {
         tracing::warn!(%error, "the archive's location was not noted in \"{FILE}\"");
@@ -90,11 +90,11 @@ pub(crate) fn write_file(dir: &Path, folder: &str) {
 
 /// Called when a writer starts. If it does not archive where the previous writer did, marks the old archive as
 /// abandoned. Otherwise that archive would keep indicating to its standbys that the cluster is stopped.
-pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
-    let noted = update_of(volume, |noted| {
+pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
+    let noted = update_for_volume(volume, |noted| {
         let is_other =
             |folder: &String| Location::parse(folder, dir).is_ok_and(|at| Some(&at.parent()) != location);
-        if let Some(folder) = noted.folder.clone().or_else(|| in_file(dir)).filter(is_other)
+        if let Some(folder) = noted.folder.clone().or_else(|| folder_from_file(dir)).filter(is_other)
             && !std::mem::replace(&mut noted.is_left, true)
         {
             noted.former.push(folder);
@@ -105,12 +105,12 @@ pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Locati
         let attempts = if is_deleted(dir, &place) { 0 } else { ATTEMPTS };
         let tell = move || {
             for attempt in 0..attempts {
-                let Err(error) = note_departure(&place, volume.volume_epoch()) else { break };
+                let Err(error) = record_departure(&place, volume.volume_epoch()) else { break };
                 tracing::warn!(%error, "standbys of the former archive do not know that it is no longer written");
                 thread::park_timeout(Duration::from_secs(1 << attempt));
             }
             let _left_to_the_next_writer =
-                update_of(&volume, |noted| noted.former.retain(|former| *former != folder));
+                update_for_volume(&volume, |noted| noted.former.retain(|former| *former != folder));
         };
         thread::Builder::new().name("redoubt-archive".into()).spawn(tell).map_err(Error::Threads)?;
     }
@@ -119,7 +119,7 @@ pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Locati
 
 /// Returns the identity that distinguishes the cluster in this directory from copies of it. An archive inside the
 /// directory is copied along with it, and the copy is then treated as the original.
-pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
+pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
     if let Some(machine) = Machine::read(dir)? {
         return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
     }
@@ -151,17 +151,23 @@ pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<C
     })
 }
 
-pub(super) fn in_file(dir: &Path) -> Option<String> {
+pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
 }
 
 /// Updates the record in the volume's metadata store. The log follower used to reach the store is dropped at once,
 /// because appends copy their records while one exists.
-fn update_of(volume: &Volume, change: impl Fn(&mut Noted)) -> Result<Noted, MetadataError> {
+fn update_for_volume(
+    volume: &Volume,
+    change: impl Fn(&mut LocationRecord),
+) -> Result<LocationRecord, MetadataError> {
     update(volume.follow(0, || ()).metadata(), change)
 }
 
-fn update(metadata: &dyn MetadataStore, change: impl Fn(&mut Noted)) -> Result<Noted, MetadataError> {
+fn update(
+    metadata: &dyn MetadataStore,
+    change: impl Fn(&mut LocationRecord),
+) -> Result<LocationRecord, MetadataError> {
     super::update_json(metadata, KEY, |noted| {
         change(noted);
         Ok(())

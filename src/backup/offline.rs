@@ -2,15 +2,15 @@
 //! this process.
 
 use crate::backup::{archiving, cloning, location};
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::members::Cluster;
 use crate::datadir::topology::DataDirectory;
-use crate::datadir::{copies, encryption, room, settings};
+use crate::datadir::{copies, disk_space, encryption, settings};
 use crate::error::Result;
 use crate::instance::node;
-use crate::instance::storage::Nodes;
+use crate::instance::storage::NodeConnections;
 use crate::progress;
-use redoubt_archive::{Location, Stop};
+use redoubt_archive::{Location, StopReason};
 use redoubt_client::Volume;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
 use redoubt_io::DirectoryLock;
@@ -40,10 +40,11 @@ pub(crate) fn with_volume<T>(
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
     let dir = data.path();
     if data.mode() == Mode::Embedded {
-        let options = settings::embedded_options(segment_pages, settings, &settings::device(settings)?)?;
+        let options =
+            settings::embedded_options(segment_pages, settings, &settings::choose_io_method(settings)?)?;
         let mut options = EmbeddedOptions {
             base_lsn,
-            copies: copies::chosen(dir, None)?,
+            copies: copies::configured(dir, None)?,
             on_failure: OnFailure::FailVolume,
             ..options
         };
@@ -58,8 +59,8 @@ pub(crate) fn with_volume<T>(
     let _locks =
         if has_joined { None } else { Some((DirectoryLock::acquire(dir)?, directory::lock_members(dir)?)) };
     let (cluster, found) = match new {
-        Some(_) if !has_joined => (Cluster::make(dir)?, Found::Unfinished),
-        _ => (data.current_cluster()?, Found::Cluster),
+        Some(_) if !has_joined => (Cluster::create(dir)?, DirectoryState::Unfinished),
+        _ => (data.current_cluster()?, DirectoryState::Cluster),
     };
     let nodes = cluster
         .nodes
@@ -67,31 +68,31 @@ pub(crate) fn with_volume<T>(
         .filter(|_| !has_joined)
         .map(|entry| node::start(&cluster, entry, None, settings));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-    let storage = Nodes::dial(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
+    let storage = NodeConnections::connect(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
     let done = work(&storage.volume)?;
     (storage.stop)()?;
     nodes.into_iter().try_for_each(|node| node.shards.stop())?;
     Ok(done)
 }
 
-/// Fails unless there is disk space to write pages that compress to `packed_bytes`, and to archive them if
+/// Fails unless there is disk space to write pages that compress to `estimate_compressed_bytes`, and to archive them if
 /// `is_archived`.
-pub(crate) fn check_room(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
+pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
     let dir = data.path();
     let folder = location::last_folder(dir).filter(|_| is_archived);
     let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
-    let mut needs = vec![(dir, room::of_pages(data, packed_bytes)?)];
+    let mut needs = vec![(dir, disk_space::page_write_bytes(data, packed_bytes)?)];
     // The archive stores the pages twice: in its log and in its head.
     needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
-    room::check(&needs)
+    disk_space::check(&needs)
 }
 
 /// Records a clean shutdown in the archive. Needed for a cluster that was stopped while paused, when it had no writer
 /// to notify its standbys.
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
-    with_volume(&DataDirectory::to_start(dir, Mode::Processes)?, None, settings, |volume| {
-        volume.inherit(&cloning::opener(dir))?;
-        let is_done = archiving::resume(volume, dir)?.stop(Stop::Final);
+    with_volume(&DataDirectory::for_start(dir, Mode::Processes)?, None, settings, |volume| {
+        volume.attach_origin(&cloning::origin_opener(dir))?;
+        let is_done = archiving::resume(volume, dir)?.stop(StopReason::ClusterShutdown);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }
     })
 }

@@ -2,14 +2,14 @@
 //! start again when the reservation is released. A killed command leaves the volume reserved, and the next run takes
 //! over the reservation.
 
-use crate::backup::cloning::machines::SharedOrigin;
+use crate::backup::cloning::multi_machine::SharedOrigin;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
 use crate::datadir::members::Cluster;
 use crate::datadir::registry::Registry;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
-use redoubt_archive::Position;
+use redoubt_archive::PgLsn;
 use redoubt_client::{MetadataStore, Placement, Volume};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const KEY: &str = "reservation";
 /// How often each machine reads the reservation.
-pub(crate) const POLL: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The volume's reservation, as stored in the metadata store.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -64,15 +64,15 @@ impl Reservation {
     }
 
     /// Returns the target LSN of an interrupted restore or clone that has left pages on the storage nodes.
-    pub(crate) fn begun_at(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
+    pub(crate) fn started_restore_lsn(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
         let has_pages = Placement::exists(metadata)?;
         Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
     }
 
-    pub(crate) fn take(metadata: &dyn MetadataStore, purpose: Purpose) -> Result<Self> {
+    pub(crate) fn acquire(metadata: &dyn MetadataStore, purpose: Purpose) -> Result<Self> {
         update_json(metadata, KEY, |found: &mut Self| {
             match (purpose, found.has_data(metadata)?) {
-                (Purpose::Restore, true) => return Err(has_a_volume()),
+                (Purpose::Restore, true) => return Err(volume_exists_error()),
                 (Purpose::Backtrack | Purpose::Upgrade, false) => {
                     return Err("the cluster has no complete volume yet".into());
                 }
@@ -82,7 +82,7 @@ impl Reservation {
         })
     }
 
-    pub(super) fn note_target(metadata: &dyn MetadataStore, target: &str) -> Result<()> {
+    pub(super) fn record_target(metadata: &dyn MetadataStore, target: &str) -> Result<()> {
         let note = |found: &mut Self| {
             found.target = Some(target.into());
             Ok(())
@@ -94,7 +94,7 @@ impl Reservation {
     pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &SharedOrigin) -> Result<()> {
         let set = |found: &mut Self| {
             found.origin = Some(origin.clone());
-            if found.purpose == Some(Purpose::Restore) { Ok(()) } else { Err(has_a_volume()) }
+            if found.purpose == Some(Purpose::Restore) { Ok(()) } else { Err(volume_exists_error()) }
         };
         update_json(metadata, KEY, set).map(drop)
     }
@@ -120,7 +120,7 @@ impl Reservation {
     }
 }
 
-pub(super) fn has_a_volume() -> Error {
+pub(super) fn volume_exists_error() -> Error {
     "the cluster of this token has a volume already; restore into a new cluster before any of its instances starts, \
      or without --join and REDOUBT_JOIN"
         .into()
@@ -128,7 +128,7 @@ pub(super) fn has_a_volume() -> Error {
 
 /// Fails if the volume is reserved. An instance calls this before opening the volume, which would fence the command
 /// that reserved it.
-pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
+pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
     match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
         Some(Reservation { purpose: Some(purpose), .. }) => {
             Err(Error::Unavailable(format!("the volume is reserved for {purpose}")))
@@ -139,7 +139,7 @@ pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
 
 /// Fails if a clone was started in this cluster. A command that writes all pages would mistake the interrupted clone's
 /// pages for the first of its own, and would skip other pages.
-pub(crate) fn refuse_if_begun_as_clone(dir: &DataDirectory) -> Result<()> {
+pub(crate) fn check_no_clone_started(dir: &DataDirectory) -> Result<()> {
     match dir.machine().map(|machine| Reservation::read(&machine.store()?)).transpose()? {
         Some(Reservation { origin: Some(_), .. }) => {
             Err("a clone or a restore with --on-demand has begun in this cluster; repeat that, or make a new cluster".into())
@@ -150,7 +150,7 @@ pub(crate) fn refuse_if_begun_as_clone(dir: &DataDirectory) -> Result<()> {
 
 /// Calls `fill` to write the volume that was reserved for the instance in `dir`, then releases the reservation. Can be
 /// repeated for the same point in time of the same `archive`.
-pub(crate) fn fill_cluster(
+pub(crate) fn fill_reserved_volume(
     dir: &DataDirectory,
     archive: &str,
     new: NewVolume,
@@ -158,18 +158,18 @@ pub(crate) fn fill_cluster(
 ) -> Result<()> {
     let (cluster, source) = (dir.current_cluster()?, (archive.to_owned(), new.base_lsn.get()));
     let metadata = cluster.metadata()?;
-    if let Some(nodes) = Registry::read(&*metadata)?.awaited_nodes() {
+    if let Some(nodes) = Registry::read(&*metadata)?.missing_nodes() {
         tracing::info!("waiting for {nodes}");
     }
-    while Registry::read(&*metadata)?.awaited_nodes().is_some() {
-        std::thread::park_timeout(POLL);
+    while Registry::read(&*metadata)?.missing_nodes().is_some() {
+        std::thread::park_timeout(POLL_INTERVAL);
     }
     let reservation = update_json(&*metadata, KEY, |found: &mut Reservation| {
         match (&found.source, Placement::exists(&*metadata)?) {
             (_, false) => found.source = Some(source.clone()),
             (Some((archive, lsn)), true) if found.source.as_ref() != Some(&source) => {
-                let lsn = Position(Lsn::new(*lsn));
-                return Err(Error::Refused(format!(
+                let lsn = PgLsn(Lsn::new(*lsn));
+                return Err(Error::Rejected(format!(
                     "the cluster holds pages of \"{archive}\" at LSN {lsn}; restore that, or make a new cluster"
                 )));
             }
@@ -179,7 +179,7 @@ pub(crate) fn fill_cluster(
         }
         Ok(())
     })?;
-    reservation.source.as_ref().ok_or_else(has_a_volume)?;
+    reservation.source.as_ref().ok_or_else(volume_exists_error)?;
     if reservation.purpose != Some(Purpose::Restore) {
         return Ok(());
     }

@@ -3,21 +3,21 @@
 //!
 //! The result is a separate volume, so the old one can still be opened if more nodes are recovered.
 
-use crate::backup::archiving::{ENGINE_EPOCH, FILES};
-use crate::backup::branch::{self, Source};
-use crate::backup::cloning::ORIGIN;
+use crate::backup::archiving::{ARCHIVED_FILES, ENGINE_EPOCH};
+use crate::backup::branch::{self, SourceHistory};
+use crate::backup::cloning::ORIGIN_DIR;
 use crate::backup::offline::{self, NewVolume};
-use crate::backup::restore::{self, AsOf};
+use crate::backup::restore::{self, RecoveryPoint};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::topology::DataDirectory;
-use crate::datadir::{copies, encryption, room, staging};
+use crate::datadir::{copies, disk_space, encryption, staging};
 use crate::error::{Context, Error, Result};
 use crate::progress;
-use redoubt_archive::{Manifest, Position, Time, fill_volume, packed_bytes};
+use redoubt_archive::{Manifest, PgLsn, Time, estimate_compressed_bytes, fill_volume};
 use redoubt_buffer::pages_in_use;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
-use redoubt_io::{DirectoryLock, Within, block_on};
-use redoubt_node::{Remains, Salvage, ShardError};
+use redoubt_io::{DirectoryLock, PrefixedStorage, block_on};
+use redoubt_node::{Salvage, SalvagedShard, ShardError};
 use redoubt_page::{Page, PageId, PgId};
 use redoubt_protocol::Copies;
 use redoubt_session::settings::Settings;
@@ -27,13 +27,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-type Files = Within<PortableStorage>;
+type NodeStorage = PrefixedStorage<PortableStorage>;
 
 /// The result of a salvage. Transactions that committed after `as_of` are missing.
 #[derive(Serialize)]
 pub(crate) struct Report {
     #[serde(flatten)]
-    pub(crate) as_of: AsOf,
+    pub(crate) as_of: RecoveryPoint,
     /// Whether every page is present and is exactly as of `as_of`.
     pub(crate) consistent: bool,
     /// A later LSN that was durable according to the surviving nodes.
@@ -69,21 +69,24 @@ pub(crate) fn run(
         "none of these nodes has the volume's first page; it takes a full segment of protection group 0",
     )?;
     let segment_pages = salvage.geometry.segment_pages();
-    restore::check(&Manifest { format_version: directory::FORMAT_VERSION, segment_pages }, &control)?;
-    restore::make_whole(directory, mode, None, |dir| {
-        copies::choose(dir, copies)?;
+    restore::check_openable(
+        &Manifest { format_version: directory::FORMAT_VERSION, segment_pages },
+        &control,
+    )?;
+    restore::create_atomically(directory, mode, None, |dir| {
+        copies::configure(dir, copies)?;
         let read =
             |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
-        restore::write_files(dir, &FILES.into_iter().filter_map(read).collect())?;
+        restore::write_config_files(dir, &ARCHIVED_FILES.into_iter().filter_map(read).collect())?;
         write_volume(&salvage, pages_in_use(&control), dir)
     })
 }
 
 /// Opens the shards of all storage nodes in a directory. Unreadable ones are skipped.
-fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remains<Files>>> {
-    let mode = Mode::of(source).ok_or_else(|| Error::NoCluster(source.into()))?;
+fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<SalvagedShard<NodeStorage>>> {
+    let mode = Mode::detect(source).ok_or_else(|| Error::NoCluster(source.into()))?;
     directory::examine(source, mode)?;
-    if source.join(ORIGIN).exists() {
+    if source.join(ORIGIN_DIR).exists() {
         return Err(format!("\"{}\" is a clone whose nodes lack its origin's pages", source.display()).into());
     }
     let mut homes = vec![(directory::volume_dir(source), directory::volume_dir(source))];
@@ -98,7 +101,7 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remai
         locks.push(DirectoryLock::acquire(&home).context("stop the storage nodes first")?);
         let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
         for storage in redoubt_embedded::shard_storages(&PortableStorage::open(&files, options)?, 1)? {
-            match block_on(Remains::open(Rc::new(storage), cipher)) {
+            match block_on(SalvagedShard::open(Rc::new(storage), cipher)) {
                 Ok(shard) => shards.push(shard),
                 Err(ShardError::Absent) => {}
                 Err(error) => tracing::warn!(%error, "a shard in \"{}\" is left out", files.display()),
@@ -108,15 +111,15 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remai
     Ok(shards)
 }
 
-fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &DataDirectory) -> Result<Report> {
+fn write_volume(salvage: &Salvage<NodeStorage>, page_count: u64, dir: &DataDirectory) -> Result<Report> {
     let sample =
         |at| Ok(block_on(salvage.page(PageId::new(at))).unwrap_or_else(|| Page::absent(PageId::new(at))));
-    room::check_new_volume(dir, packed_bytes(page_count, sample)?)?;
+    disk_space::check_new_volume(dir, estimate_compressed_bytes(page_count, sample)?)?;
     let (point, last_page) = (salvage.point, PageId::new(page_count.saturating_sub(1)));
     let describe = |pg: PgId| GroupReport {
         pg: pg.get(),
         nodes: salvage.nodes_of(pg).iter().map(|node| node.get()).collect(),
-        behind_at: salvage.complete_to(pg).filter(|lsn| *lsn < point).map(|lsn| Position(lsn).to_string()),
+        behind_at: salvage.complete_to(pg).filter(|lsn| *lsn < point).map(|lsn| PgLsn(lsn).to_string()),
         missing_pages: 0,
         newer_pages: 0,
     };
@@ -139,15 +142,18 @@ fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &DataDirectory) 
         progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
         volume.reserve_pages(last_page)?;
         progress::step("volume-filled");
-        branch::open(volume, Source::MayHaveGoneOn)
+        branch::open(volume, SourceHistory::MayHaveAdvanced)
     })?;
     let groups = groups.into_inner();
     Ok(Report {
-        as_of: AsOf::new(point, last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_EPOCH.0)))),
+        as_of: RecoveryPoint::new(
+            point,
+            last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_EPOCH.0))),
+        ),
         consistent: groups
             .iter()
             .all(|group| group.behind_at.is_none() && group.missing_pages + group.newer_pages == 0),
-        known_durable: (salvage.known_durable > point).then(|| Position(salvage.known_durable).to_string()),
+        known_durable: (salvage.known_durable > point).then(|| PgLsn(salvage.known_durable).to_string()),
         groups,
     })
 }

@@ -1,10 +1,10 @@
 //! `redoubt ctl backup` and `snapshot`.
 
-use crate::admin::backups::{self, Listing, Snapshot, Verified};
-use crate::backup::cloning::machines;
-use crate::cli::output::{self, size};
+use crate::admin::backups::{self, BackupListing, Snapshot, VerificationReport};
+use crate::backup::cloning::multi_machine;
+use crate::cli::output::{self, format_size};
 use crate::error::{Error, Result};
-use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
+use crate::instance::reports::{ArchivePoint, ArchiverStatus};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -14,25 +14,25 @@ const DAMAGED: &str = "(damaged)";
 #[derive(Subcommand)]
 pub(crate) enum Arguments {
     /// Lists the recovery windows, base backups, restore points and snapshots, and the archiver's status.
-    List(Which),
+    List(ArchiveArguments),
     /// Makes a running cluster take a base backup now, and waits for it.
     Create(CreateArguments),
     /// Tests a restore: reads the archive as a new machine would, and compares every page with the running cluster.
-    Drill(Which),
+    Drill(ArchiveArguments),
     /// Declares a running cluster the primary after a copy of it has also claimed its archive, so that standbys resume
     /// following it.
-    Claim(Which),
+    Claim(ArchiveArguments),
     /// Releases the retention hold of a deleted on-demand clone. A clone that still needs the hold loses its data.
     Release {
         /// The hold's number, as shown by `list`. Giving a multi-machine clone's name, `clone-ID`, also drops its
         /// snapshot.
         #[arg(value_parser = parse_hold)]
-        id: Hold,
+        id: HoldSelector,
         #[command(flatten)]
-        which: Which,
+        which: ArchiveArguments,
     },
     /// Reads every object, and restores every base backup with its log into a temporary file.
-    Verify(Which),
+    Verify(ArchiveArguments),
     /// Deletes an entire archive and its snapshots, unless a clone needs it. Stop its cluster first.
     Destroy {
         /// The archive's location.
@@ -43,31 +43,31 @@ pub(crate) enum Arguments {
 
 /// The argument of `release`: a hold's number or a clone's name.
 #[derive(Clone)]
-pub(crate) enum Hold {
+pub(crate) enum HoldSelector {
     Number(i64),
-    OfClone(String),
+    CloneName(String),
 }
 
-fn parse_hold(text: &str) -> Result<Hold, &'static str> {
-    if machines::is_origin(text) {
-        return Ok(Hold::OfClone(text.into()));
+fn parse_hold(text: &str) -> Result<HoldSelector, &'static str> {
+    if multi_machine::is_clone_snapshot(text) {
+        return Ok(HoldSelector::CloneName(text.into()));
     }
     text.parse()
-        .map(Hold::Number)
+        .map(HoldSelector::Number)
         .map_err(|_| "expected a hold's number, or clone- and 16 hexadecimal digits")
 }
 
 #[derive(Args)]
 pub(crate) struct CreateArguments {
     #[command(flatten)]
-    which: Which,
+    which: ArchiveArguments,
     /// Copies all pages, even if few have changed since the last full backup.
     #[arg(long)]
     full: bool,
 }
 
 #[derive(Args)]
-pub(crate) struct Which {
+pub(crate) struct ArchiveArguments {
     /// A cluster's directory, or an archive.
     #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
     place: String,
@@ -80,80 +80,80 @@ pub(crate) struct Which {
 #[derive(Subcommand)]
 pub(crate) enum SnapshotArguments {
     /// Takes a snapshot of a running cluster, which stays in its archive until it is dropped.
-    Create(Named),
+    Create(NamedSnapshotArguments),
     /// Lists the snapshots, with their times and sizes.
-    List(Which),
+    List(ArchiveArguments),
     /// Deletes a snapshot, and frees the objects that nothing else needs.
-    Drop(Named),
+    Drop(NamedSnapshotArguments),
 }
 
 #[derive(Args)]
-pub(crate) struct Named {
+pub(crate) struct NamedSnapshotArguments {
     /// The snapshot's name.
     name: String,
     #[command(flatten)]
-    which: Which,
+    which: ArchiveArguments,
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
-        Arguments::List(Which { place, json }) => {
+        Arguments::List(ArchiveArguments { place, json }) => {
             let list = backups::list(&place)?;
-            output::either(json, &list, &table(&list))
+            output::json_or_text(json, &list, &listing_table(&list))
         }
-        Arguments::Claim(Which { place, json }) => {
-            let lsn = backups::claim(&place)?.to_string();
-            output::either(json, &json!({ "lsn": lsn }), "this cluster is the primary of its archive\n")
+        Arguments::Claim(ArchiveArguments { place, json }) => {
+            let lsn = backups::claim_archive(&place)?.to_string();
+            output::json_or_text(json, &json!({ "lsn": lsn }), "this cluster is the primary of its archive\n")
         }
-        Arguments::Create(CreateArguments { which: Which { place, json }, full }) => {
+        Arguments::Create(CreateArguments { which: ArchiveArguments { place, json }, full }) => {
             let lsn = backups::create(&place, full)?.to_string();
-            output::either(
+            output::json_or_text(
                 json,
                 &json!({ "lsn": lsn }),
                 &format!("base backup done; archived up to LSN {lsn}\n"),
             )
         }
-        Arguments::Release { id: Hold::OfClone(name), which } => {
+        Arguments::Release { id: HoldSelector::CloneName(name), which } => {
             let is_released = backups::release_clone(&which.place, &name)?;
             let text = format!(
                 "the archive {} for {name}\n",
                 if is_released { "no longer keeps anything" } else { "has nothing" }
             );
-            output::either(which.json, &json!({ "clone": name, "released": is_released }), &text)
+            output::json_or_text(which.json, &json!({ "clone": name, "released": is_released }), &text)
         }
-        Arguments::Release { id: Hold::Number(id), which } => {
+        Arguments::Release { id: HoldSelector::Number(id), which } => {
             backups::release_hold(&which.place, id)?;
-            output::either(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
+            output::json_or_text(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
         }
-        Arguments::Drill(Which { place, json }) => {
-            redoubt_archive::outlast_outages();
-            let drilled = backups::drill(&place)?;
-            let ArchivedMoment { time, lsn } = &drilled.proven;
+        Arguments::Drill(ArchiveArguments { place, json }) => {
+            redoubt_archive::enable_long_retries();
+            let drilled = backups::run_restore_test(&place)?;
+            let ArchivePoint { time, lsn } = &drilled.proven;
             let mut text =
                 format!("proven at {time} (LSN {lsn}): {} pages equal the volume's\n", drilled.pages);
             text.extend(drilled.warnings.iter().map(|warning| format!("for older moments, {warning}\n")));
-            output::either(json, &drilled, &text)
+            output::json_or_text(json, &drilled, &text)
         }
         Arguments::Destroy { place } => output::line(if backups::destroy(&place)? {
             "the archive is deleted"
         } else {
             "there is no archive"
         }),
-        Arguments::Verify(Which { place, json }) => verify(&place, json),
+        Arguments::Verify(ArchiveArguments { place, json }) => verify(&place, json),
     }
 }
 
 fn verify(place: &str, json: bool) -> Result<()> {
-    redoubt_archive::outlast_outages();
+    redoubt_archive::enable_long_retries();
     let report = backups::verify(place)?;
-    let Verified { location, objects, snapshots, problems, unverified, warning } = &report;
+    let VerificationReport { location, objects, snapshots, problems, unverified, warning } = &report;
     let mut lines = problems.clone();
     lines.extend(unverified.iter().map(|reason| format!("unverified: {reason}")));
     if lines.is_empty() {
         lines.push(format!("{objects} objects and {snapshots} snapshots are sound"));
     }
     lines.extend(warning.iter().map(|warning| format!("warning: {warning}")));
-    output::either(json, &report, &(lines.join("\n") + "\n"))?;
+    output::json_or_text(json, &report, &(lines.join("\n") + "\n"))?;
     match (problems.is_empty(), unverified.is_empty()) {
         (false, _) => Err(Error::ArchiveDamaged(location.clone())),
         (true, false) => Err(Error::Unavailable(format!(
@@ -164,7 +164,7 @@ fn verify(place: &str, json: bool) -> Result<()> {
 }
 
 /// Describes the latest point in time that a restore test has verified.
-pub(super) fn proof(archiver: &ArchiverStatus) -> String {
+pub(super) fn describe_verified_point(archiver: &ArchiverStatus) -> String {
     archiver.proven.as_ref().map_or("nothing yet; redoubt ctl backup drill proves the archive".into(), |at| {
         format!("the archive at {} (LSN {})", at.time, at.lsn)
     })
@@ -172,19 +172,23 @@ pub(super) fn proof(archiver: &ArchiverStatus) -> String {
 
 pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
     match arguments {
-        SnapshotArguments::Create(Named { name, which }) => {
-            redoubt_archive::outlast_outages();
+        SnapshotArguments::Create(NamedSnapshotArguments { name, which }) => {
+            redoubt_archive::enable_long_retries();
             let lsn = backups::create_snapshot(&which.place, &name)?.to_string();
             let text = format!("snapshot \"{name}\" is at LSN {lsn}\n");
-            output::either(which.json, &json!({ "name": name, "lsn": lsn }), &text)
+            output::json_or_text(which.json, &json!({ "name": name, "lsn": lsn }), &text)
         }
-        SnapshotArguments::List(Which { place, json }) => {
+        SnapshotArguments::List(ArchiveArguments { place, json }) => {
             let snapshots = backups::list(&place)?.snapshots;
-            output::either(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
+            output::json_or_text(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
         }
-        SnapshotArguments::Drop(Named { name, which }) => {
+        SnapshotArguments::Drop(NamedSnapshotArguments { name, which }) => {
             backups::drop_snapshot(&which.place, &name)?;
-            output::either(which.json, &json!({ "name": name }), &format!("snapshot \"{name}\" is dropped\n"))
+            output::json_or_text(
+                which.json,
+                &json!({ "name": name }),
+                &format!("snapshot \"{name}\" is dropped\n"),
+            )
         }
     }
 }
@@ -195,24 +199,24 @@ fn snapshot_table(snapshots: &[Snapshot]) -> String {
     }
     let row = |Snapshot { at, name, bytes }: &Snapshot| {
         let (time, lsn) = at.clone().map_or((DAMAGED.into(), String::new()), |at| (at.time, at.lsn));
-        [name.clone(), time, lsn, size(*bytes)]
+        [name.clone(), time, lsn, format_size(*bytes)]
     };
     output::table(["name", "time", "LSN", "size"], snapshots.iter().map(row))
 }
 
-fn table(list: &Listing) -> String {
-    let moment = |at: &ArchivedMoment| format!("{}  {:<10}", at.time, at.lsn);
+fn listing_table(list: &BackupListing) -> String {
+    let moment = |at: &ArchivePoint| format!("{}  {:<10}", at.time, at.lsn);
     let state = list.archiver.as_ref().map_or("not running here".into(), |archiver| match &archiver.error {
         Some(error) => format!("{} ms behind, failing: {error}", archiver.lag_ms),
         None => format!("{} ms behind, {} failed attempts", archiver.lag_ms, archiver.failures),
     });
     let mut lines = vec![
         ("archive", list.location.clone()),
-        ("size", format!("{} in {} objects", size(list.bytes), list.objects)),
+        ("size", format!("{} in {} objects", format_size(list.bytes), list.objects)),
         ("archiver", state),
     ];
     if let Some(archiver) = &list.archiver {
-        lines.push(("proven", proof(archiver)));
+        lines.push(("proven", describe_verified_point(archiver)));
         lines.extend(archiver.warnings.iter().map(|warning| ("warning", warning.clone())));
     }
     lines.extend(list.warning.clone().map(|warning| ("warning", warning)));
@@ -224,7 +228,7 @@ fn table(list: &Listing) -> String {
     }
     for base in &list.base_backups {
         let kind = if base.incremental { ", incremental" } else { "" };
-        lines.push(("base backup", format!("{}  {}{kind}", moment(&base.at), size(base.bytes))));
+        lines.push(("base backup", format!("{}  {}{kind}", moment(&base.at), format_size(base.bytes))));
     }
     for point in &list.restore_points {
         let name = point.name.as_deref().unwrap_or(DAMAGED);
@@ -232,7 +236,7 @@ fn table(list: &Listing) -> String {
     }
     for kept in &list.snapshots {
         let at = kept.at.as_ref().map_or(DAMAGED.into(), moment);
-        lines.push(("snapshot", format!("{at}  {}, {}", kept.name, size(kept.bytes))));
+        lines.push(("snapshot", format!("{at}  {}, {}", kept.name, format_size(kept.bytes))));
     }
     for hold in &list.holds {
         let clone = hold.clone.as_deref().unwrap_or("(unfinished)");

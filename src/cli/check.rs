@@ -8,7 +8,7 @@ use redoubt_session::check::{Counts, Finding, Report, Request};
 use std::path::{Path, PathBuf};
 
 /// The `kind` of the single finding that represents all pages whose copies differ.
-const COPIES: &str = "copies";
+const COPIES_KIND: &str = "copies";
 
 /// Arguments of `redoubt ctl check`.
 #[derive(Args)]
@@ -43,12 +43,12 @@ pub(super) fn run(
     let is_whole = database.is_none();
     let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
     for finding in &mut report.damaged {
-        finding.repair = finding.repair.as_deref().map(escaping::sql);
+        finding.repair = finding.repair.as_deref().map(escaping::escape_sql);
     }
     // A failure to compare copies does not fail the check, which has always passed while a node was down.
     let (comparison, mut lines) = match if is_whole { copies::compare(&directory) } else { Ok(None) } {
         Ok(Some(findings)) => {
-            report.damaged.splice(..0, finding_of(&findings.differing_pages));
+            report.damaged.splice(..0, differing_copies_finding(&findings.differing_pages));
             (serde_json::to_value(&findings)?, repair::summary(&findings))
         }
         Ok(None) => (serde_json::Value::Null, String::new()),
@@ -58,9 +58,9 @@ pub(super) fn run(
         ),
     };
     let mut document = serde_json::to_value(&report)?;
-    document[COPIES] = comparison;
-    lines += &text(&report);
-    output::either(json, &document, &lines)?;
+    document[COPIES_KIND] = comparison;
+    lines += &report_text(&report);
+    output::json_or_text(json, &document, &lines)?;
     if !report.damaged.is_empty() {
         return Err(Error::DataDamaged);
     }
@@ -70,11 +70,11 @@ pub(super) fn run(
 fn compare_only(directory: &Path, json: bool) -> Result<()> {
     let findings = repair::compare(directory)?;
     let mut text = repair::summary(&findings);
-    let finding = finding_of(&findings.differing_pages);
+    let finding = differing_copies_finding(&findings.differing_pages);
     text.extend(
-        finding.iter().map(|finding| format!("DAMAGED: {}: {}\n", subject(finding), finding.problem)),
+        finding.iter().map(|finding| format!("DAMAGED: {}: {}\n", describe_object(finding), finding.problem)),
     );
-    output::either(json, &serde_json::json!({ "copies": findings }), &text)?;
+    output::json_or_text(json, &serde_json::json!({ "copies": findings }), &text)?;
     if finding.is_some() {
         Err(Error::DataDamaged)
     } else {
@@ -82,22 +82,26 @@ fn compare_only(directory: &Path, json: bool) -> Result<()> {
     }
 }
 
-fn finding_of(differing_pages: &[u64]) -> Option<Finding> {
+fn differing_copies_finding(differing_pages: &[u64]) -> Option<Finding> {
     let (first, count) = (differing_pages.first()?, differing_pages.len());
     let problem = format!("pages that differ: {count}, from page {first} on; redoubt ctl repair shows them");
-    Some(Finding { kind: COPIES.into(), problem, ..Finding::default() })
+    Some(Finding { kind: COPIES_KIND.into(), problem, ..Finding::default() })
 }
 
-fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
+fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
     let mut text = String::new();
     for (verdict, findings) in
         [("skipped", skipped), ("unused", unused), ("NOT CHECKED", unchecked), ("DAMAGED", damaged)]
     {
         for finding in findings {
-            text += &escaping::one_line(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
+            text += &escaping::escape_single_line(&format!(
+                "{verdict}: {}: {}",
+                describe_object(finding),
+                finding.problem
+            ));
             text += &match &finding.repair {
                 Some(repair) => format!("\n{repair}\n\n"),
-                None if finding.kind == COPIES => "\nRepair them first, and check again.\n\n".into(),
+                None if finding.kind == COPIES_KIND => "\nRepair them first, and check again.\n\n".into(),
                 None if verdict == "DAMAGED" => "\nNo statement mends this. Restore a backup.\n\n".into(),
                 None => "\n".into(),
             };
@@ -111,9 +115,9 @@ fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> Str
     text + &format!("{verdict} (tables: {tables}, indexes: {indexes}, constraints: {constraints})\n")
 }
 
-fn subject(Finding { database, table, kind, name, .. }: &Finding) -> String {
+fn describe_object(Finding { database, table, kind, name, .. }: &Finding) -> String {
     match (table, name) {
-        (None, _) if kind == COPIES => "the storage nodes' copies".into(),
+        (None, _) if kind == COPIES_KIND => "the storage nodes' copies".into(),
         (None, _) => format!("database {database}"),
         (Some(table), None) if kind == "table" => format!("table {table} in database {database}"),
         (Some(table), None) => format!("{kind} of {table} in database {database}"),

@@ -1,11 +1,11 @@
 //! `redoubt cluster`, and the options for joining a cluster.
 
-use crate::cli::{Place, output};
+use crate::cli::{DirectoryArgument, output};
 use crate::datadir::copies;
-use crate::datadir::joining::{Joining, Machine};
+use crate::datadir::joining::{JoinOptions, Machine};
 use crate::datadir::new_cluster::NewCluster;
 use crate::datadir::registry::Registry;
-use crate::datadir::shared_config::Declared;
+use crate::datadir::shared_config::DeclaredConfig;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
@@ -42,12 +42,12 @@ pub(crate) enum Arguments {
         #[arg(long)]
         if_missing: bool,
         #[command(flatten)]
-        token: Lifetime,
+        token: TokenLifetime,
     },
     /// Prints a new join token.
     Token {
         #[command(flatten)]
-        token: Lifetime,
+        token: TokenLifetime,
         /// Revokes all join tokens instead. Existing members are not affected.
         #[arg(long, conflicts_with = "lifetime_s")]
         revoke_all: bool,
@@ -55,14 +55,14 @@ pub(crate) enum Arguments {
         #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
         join: Option<String>,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgument,
     },
     /// Removes an instance permanently: it stops, and its certificate is rejected.
     RemoveInstance {
         /// The instance's number.
         instance: u16,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgument,
     },
     /// Rebuilds a store that has lost the cluster's metadata, from any member's directory.
     #[command(after_help = ETCD_VARIABLES)]
@@ -71,12 +71,12 @@ pub(crate) enum Arguments {
         #[arg(long, value_name = "URL")]
         metadata: Option<String>,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgument,
     },
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Lifetime {
+pub(crate) struct TokenLifetime {
     /// How many seconds the token stays valid for joining.
     #[arg(long, default_value_t = 86_400, value_parser = clap::value_parser!(u64).range(1..))]
     lifetime_s: u64,
@@ -93,7 +93,7 @@ pub(crate) struct JoinArguments {
     advertise: Option<String>,
 }
 
-impl From<JoinArguments> for Joining {
+impl From<JoinArguments> for JoinOptions {
     fn from(JoinArguments { join, advertise }: JoinArguments) -> Self {
         Self { join, advertise }
     }
@@ -102,24 +102,24 @@ impl From<JoinArguments> for Joining {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
         Arguments::Init { metadata, segment_pages, copies, postgres_version, config, if_missing, token } => {
-            let configuration = config.as_deref().map(Declared::read).transpose()?;
+            let configuration = config.as_deref().map(DeclaredConfig::read).transpose()?;
             let token_lifetime_s = token.lifetime_s;
             let new = NewCluster { segment_pages, copies, postgres_version, configuration, token_lifetime_s };
-            match new.make(&metadata)? {
+            match new.create(&metadata)? {
                 Some(token) => output::line(token),
                 None if if_missing => Ok(()),
                 None => Err(format!("{metadata} holds a cluster already").into()),
             }
         }
         Arguments::Token { revoke_all: true, place, .. } => {
-            join_token::revoke_all(&member(&place)?)?;
+            join_token::revoke_all(&read_machine(&place)?)?;
             output::line("all join tokens are revoked")
         }
         Arguments::Token { token, join, place, .. } => {
-            output::line(join_token::issue(&member(&place)?, join.as_deref(), token.lifetime_s)?)
+            output::line(join_token::issue(&read_machine(&place)?, join.as_deref(), token.lifetime_s)?)
         }
         Arguments::RemoveInstance { instance, place } => {
-            Registry::change(&member(&place)?.store()?, |registry| registry.remove_instance(instance))?;
+            Registry::change(&read_machine(&place)?.store()?, |registry| registry.remove_instance(instance))?;
             output::line(format!("instance {instance} is removed"))
         }
         Arguments::Rebuild { metadata, place } => {
@@ -131,7 +131,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     }
 }
 
-fn member(place: &Place) -> Result<Machine> {
+fn read_machine(place: &DirectoryArgument) -> Result<Machine> {
     let directory = DataDirectory::read(&place.directory)?;
     Ok(directory.member().ok_or("this needs a cluster made with redoubt cluster init")?.clone())
 }

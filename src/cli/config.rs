@@ -1,7 +1,7 @@
 //! `redoubt ctl config`.
 
 use crate::cli::output;
-use crate::datadir::shared_config::{self, Declared, SharedConfig};
+use crate::datadir::shared_config::{self, DeclaredConfig, SharedConfig};
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Result};
 use std::path::PathBuf;
@@ -38,22 +38,24 @@ pub(crate) enum Arguments {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
         Arguments::Status { directory, json } => {
-            Topology::of(&directory)?;
-            let differences = SharedConfig::of(&directory)?.check()?;
+            Topology::detect(&directory)?;
+            let differences = SharedConfig::for_directory(&directory)?.differences_from_store()?;
             let lines: String = differences.iter().map(|difference| difference.to_string() + "\n").collect();
             let text =
                 if lines.is_empty() { "this directory has the cluster's configuration\n" } else { &lines };
-            output::either(json, &serde_json::json!({ "differences": differences }), text)
+            output::json_or_text(json, &serde_json::json!({ "differences": differences }), text)
         }
         Arguments::Replace { directory } => {
-            Topology::of(&directory)?;
-            let declared: Declared =
+            Topology::detect(&directory)?;
+            let declared: DeclaredConfig =
                 serde_json::from_reader(std::io::stdin().lock()).context("standard input")?;
             declared.replace(&directory)?;
-            output::line(serde_json::json!({ "start_settings": declared.start_settings()? }).to_string())
+            output::line(
+                serde_json::json!({ "start_settings": declared.settings_needing_restart()? }).to_string(),
+            )
         }
         Arguments::Publish { directory } => {
-            Topology::of(&directory)?;
+            Topology::detect(&directory)?;
             shared_config::publish(&directory)?;
             output::line("the cluster has this directory's configuration")
         }

@@ -1,6 +1,6 @@
 //! `redoubt ctl token` and `access-key`.
 
-use crate::cli::{Place, output};
+use crate::cli::{DirectoryArgument, output};
 use crate::datadir::credentials::Credentials;
 use crate::error::Result;
 use clap::{Args, Subcommand};
@@ -17,7 +17,7 @@ pub(crate) struct TokenArguments {
     #[arg(long, conflicts_with = "role")]
     revoke_all: bool,
     #[command(flatten)]
-    place: Place,
+    place: DirectoryArgument,
 }
 
 #[derive(Subcommand)]
@@ -27,21 +27,21 @@ pub(crate) enum KeyArguments {
         /// The role that the key logs in as.
         role: String,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgument,
     },
     /// Lists the keys and their roles.
-    List(Place),
+    List(DirectoryArgument),
     /// Revokes a key.
     Drop {
         /// The key's ID, as shown by `list`.
         id: String,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgument,
     },
 }
 
 pub(super) fn token(arguments: TokenArguments) -> Result<()> {
-    let credentials = Credentials::of(&arguments.place.directory);
+    let credentials = Credentials::new(&arguments.place.directory);
     match arguments.role {
         Some(role) => output::line(credentials.issue_token(&role, arguments.lifetime_s)?),
         None => {
@@ -54,15 +54,15 @@ pub(super) fn token(arguments: TokenArguments) -> Result<()> {
 pub(super) fn access_key(arguments: KeyArguments) -> Result<()> {
     match arguments {
         KeyArguments::Create { role, place } => {
-            let (id, secret) = Credentials::of(&place.directory).create_key(&role)?;
+            let (id, secret) = Credentials::new(&place.directory).create_key(&role)?;
             output::line(format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"))
         }
         KeyArguments::List(place) => {
-            let keys = Credentials::of(&place.directory).keys()?;
+            let keys = Credentials::new(&place.directory).keys()?;
             keys.iter().try_for_each(|(id, key)| output::line(format!("{id}  {}", key.role)))
         }
         KeyArguments::Drop { id, place } => {
-            Credentials::of(&place.directory).drop_key(&id)?;
+            Credentials::new(&place.directory).drop_key(&id)?;
             output::line(format!("key {id} is dropped"))
         }
     }

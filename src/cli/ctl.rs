@@ -1,6 +1,8 @@
 //! The commands of `redoubt ctl`.
 
-use super::{backups, check, config, credentials, inspect, keys, nodes, repair, restore, signalling, status};
+use super::{
+    backups, check, config, credentials, inspect, keys, nodes, repair, restore, status, stop_reload,
+};
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
@@ -17,9 +19,9 @@ pub(crate) enum Command {
     /// respond.
     Status(status::Arguments),
     /// The same as `redoubt stop`.
-    Stop(signalling::StopArguments),
+    Stop(stop_reload::StopArguments),
     /// The same as `redoubt reload`.
-    Reload(signalling::ReloadArguments),
+    Reload(stop_reload::ReloadArguments),
     /// Checks the indexes and constraints of a running cluster against its rows, and explains how to repair any damage.
     ///
     /// Without `--database` it also compares the storage nodes' copies of each page.
@@ -91,8 +93,8 @@ pub(crate) enum Command {
 pub(super) fn run(command: Command) -> Result<()> {
     match command {
         Command::Status(arguments) => status::run_ctl(&arguments),
-        Command::Stop(arguments) => signalling::stop(arguments),
-        Command::Reload(arguments) => signalling::reload(arguments),
+        Command::Stop(arguments) => stop_reload::stop(arguments),
+        Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Check(arguments) => check::run(arguments),
         Command::Repair(arguments) => repair::run(arguments),
         Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
@@ -102,7 +104,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Node(arguments) => nodes::run(arguments),
         Command::Config(arguments) => config::run(arguments),
         Command::ForgetOptions { directory } => {
-            let dropped = LastStart::forget_dropped(DataDirectory::read(&directory)?.path())?;
+            let dropped = LastStart::clear_dropped(DataDirectory::read(&directory)?.path())?;
             output::line(match last_start::join(&dropped) {
                 options if options.is_empty() => "no option was dropped".to_owned(),
                 options => format!("forgotten: {options}"),
@@ -119,17 +121,17 @@ pub(super) fn run(command: Command) -> Result<()> {
             clones::detach(&directory)?;
             output::line("the volume has all of its pages")
         }
-        Command::Request { encoded } => output::line(console::answer(&encoded)?),
+        Command::Request { encoded } => output::line(console::handle_encoded_request(&encoded)?),
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
-            let upgrade::Upgraded { version, silent } =
+            let upgrade::UpgradeReport { version, unresponsive } =
                 upgrade::run(&directory, &super::switchover::show_upgrade)?;
-            for id in &silent {
+            for id in &unresponsive {
                 output::line(format!("instance-{id} does not answer, and is not upgraded"))?;
             }
             output::line(format!(
                 "all {}members run {version}",
-                if silent.is_empty() { "" } else { "other " }
+                if unresponsive.is_empty() { "" } else { "other " }
             ))
         }
     }

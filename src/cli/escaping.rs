@@ -13,13 +13,13 @@ impl<'writer> FormatFields<'writer> for LogFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut plain = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut plain), fields)?;
-        writer.write_str(&lines(&plain))
+        writer.write_str(&escape_multiline(&plain))
     }
 }
 
 /// Escapes control characters other than line feeds and tabs. It uses JSON's escapes, so a JSON document keeps its
 /// meaning.
-pub(super) fn lines(text: &str) -> String {
+pub(super) fn escape_multiline(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -33,19 +33,19 @@ pub(super) fn lines(text: &str) -> String {
 
 /// Escapes all control characters, including line feeds, so that the text cannot forge a line of the program's own
 /// output.
-pub(super) fn one_line(text: &str) -> String {
-    lines(text).replace('\n', "\\n").replace('\t', "\\t")
+pub(super) fn escape_single_line(text: &str) -> String {
+    escape_multiline(text).replace('\n', "\\n").replace('\t', "\\t")
 }
 
 /// Escapes text that may span lines, and indents every line after the first so that none can be mistaken for the
 /// program's own output.
-pub(super) fn continued(text: &str) -> String {
-    lines(text).replace('\n', "\n  ")
+pub(super) fn escape_indented(text: &str) -> String {
+    escape_multiline(text).replace('\n', "\n  ")
 }
 
 /// Rewrites quoted identifiers that contain control characters in the equivalent `U&"..."` form. The server has already
 /// escaped the literals.
-pub(super) fn sql(statement: &str) -> String {
+pub(super) fn escape_sql(statement: &str) -> String {
     let (mut out, mut chars, mut is_in_literal) = (String::new(), statement.chars().peekable(), false);
     while let Some(c) = chars.next() {
         is_in_literal ^= c == '\'';
@@ -88,8 +88,8 @@ mod tests {
     #[test]
     fn text_is_escaped_and_json_keeps_its_meaning() {
         let name = "ä\r\u{1b}[2K\u{9b}\u{7f}\u{202e}\n";
-        assert_eq!(one_line(name), r"ä\r\u001B[2K\u009B\u007F\u202E\n");
-        let document = lines(&serde_json::json!(name).to_string());
+        assert_eq!(escape_single_line(name), r"ä\r\u001B[2K\u009B\u007F\u202E\n");
+        let document = escape_multiline(&serde_json::json!(name).to_string());
         assert!(!document.contains(is_control));
         assert_eq!(serde_json::from_str::<String>(&document).expect("JSON"), name);
     }
@@ -97,7 +97,10 @@ mod tests {
     #[test]
     fn only_names_with_control_characters_change_in_sql() {
         let same = r#"DELETE FROM "a""\'b" WHERE c = ANY ('{"1","it''s"}');"#;
-        assert_eq!(sql(same), same);
-        assert_eq!(sql("'\"' \"s\".\"a\"\"\\\r\n'\";\n"), "'\"' \"s\".U&\"a\"\"\\\\\\000D\\000A'\";\n");
+        assert_eq!(escape_sql(same), same);
+        assert_eq!(
+            escape_sql("'\"' \"s\".\"a\"\"\\\r\n'\";\n"),
+            "'\"' \"s\".U&\"a\"\"\\\\\\000D\\000A'\";\n"
+        );
     }
 }

@@ -51,9 +51,9 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
     let hint = match error.kind() {
         ErrorKind::InvalidSubcommand => {
             error.remove(ContextKind::SuggestedSubcommand);
-            for_command(root, &typed, &wrong)
+            suggest_command(root, &typed, &wrong)
         }
-        ErrorKind::UnknownArgument if !wrong.starts_with('-') => below_ctl(root, &typed)
+        ErrorKind::UnknownArgument if !wrong.starts_with('-') => suggest_ctl_prefix(root, &typed)
             .or_else(|| std::path::Path::new(&wrong).is_dir().then(|| "a directory follows -D".into())),
         ErrorKind::UnknownArgument if typed == ["start"] => look_up(START_OPTIONS, &wrong).map(String::from),
         ErrorKind::UnknownArgument if typed.is_empty() && words.len() > 1 => {
@@ -61,8 +61,9 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
         }
         ErrorKind::UnknownArgument => {
             let group = typed.iter().try_fold(root, |command, word| command.find_subcommand(word));
-            let names =
-                Vec::from_iter(group.into_iter().flat_map(super::reference::visible).map(Command::get_name));
+            let names = Vec::from_iter(
+                group.into_iter().flat_map(super::reference::visible_subcommands).map(Command::get_name),
+            );
             (!typed.is_empty() && !names.is_empty())
                 .then(|| format!("one of these comes first: {}", names.join(", ")))
         }
@@ -84,12 +85,12 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
 
 /// Suggests the command, at any level, with the most similar name. Ties go to the command that shares the most words
 /// with what was typed.
-fn for_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
+fn suggest_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
     if let Some(hint) = look_up(COMMANDS, wrong) {
         return Some(hint.into());
     }
     let meant = look_up(SYNONYMS, wrong).unwrap_or(wrong);
-    let ranked = paths(root).into_iter().filter_map(|path| {
+    let ranked = subcommand_paths(root).into_iter().filter_map(|path| {
         let name = *path.last()?;
         let distance = strsim::osa_distance(name, meant);
         let is_near = distance <= 1 + meant.len() / 8 || meant.len() > 2 && name.starts_with(meant);
@@ -102,11 +103,11 @@ fn for_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
         .iter()
         .filter(|(rank, _)| rank == best)
         .map(|(_, path)| format!("'redoubt {}'", path.join(" ")));
-    below_ctl(root, typed).or(Some(format!("try {}", Vec::from_iter(nearest).join(" or "))))
+    suggest_ctl_prefix(root, typed).or(Some(format!("try {}", Vec::from_iter(nearest).join(" or "))))
 }
 
 /// Suggests the `ctl` form if the typed words are correct except for a missing `ctl`.
-fn below_ctl(root: &Command, typed: &[&str]) -> Option<String> {
+fn suggest_ctl_prefix(root: &Command, typed: &[&str]) -> Option<String> {
     let line = [&["redoubt", "ctl"], typed].concat();
     let error = root.clone().try_get_matches_from(&line).err();
     error
@@ -115,11 +116,11 @@ fn below_ctl(root: &Command, typed: &[&str]) -> Option<String> {
 }
 
 /// Returns the words of every subcommand of `command`, at any depth.
-fn paths(command: &Command) -> Vec<Vec<&str>> {
+fn subcommand_paths(command: &Command) -> Vec<Vec<&str>> {
     let mut all = Vec::new();
-    for below in super::reference::visible(command) {
+    for below in super::reference::visible_subcommands(command) {
         all.push(vec![below.get_name()]);
-        all.extend(paths(below).into_iter().map(|rest| [vec![below.get_name()], rest].concat()));
+        all.extend(subcommand_paths(below).into_iter().map(|rest| [vec![below.get_name()], rest].concat()));
     }
     all
 }

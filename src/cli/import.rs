@@ -2,7 +2,7 @@
 
 use super::{escaping, output};
 use crate::error::{Context, Error, Result};
-use crate::import::{self, Finding, GivenUp, Options, connection};
+use crate::import::{self, AbortedOperation, Finding, Options, connection};
 use clap::Args;
 use redoubt_commands::remote::ConnectionInfo;
 use std::os::unix::process::CommandExt;
@@ -63,14 +63,15 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     let source = parse_without_password(&arguments.source, connection::SOURCE_PASSWORD).context("source")?;
     let target = parse_without_password(&arguments.target, connection::TARGET_PASSWORD).context("target")?;
-    let (source, target) = connection::complete(source, target)?;
+    let (source, target) = connection::apply_defaults(source, target)?;
     let options = Options {
-        subscription: overridden(&source, arguments.subscription_connection)
+        subscription: with_overrides(&source, arguments.subscription_connection)
             .context("--subscription-connection")?,
-        way_back: overridden(&target, arguments.way_back_connection).context("--way-back-connection")?,
-        keeps_way_back: arguments.way_back,
+        reverse_connection: with_overrides(&target, arguments.way_back_connection)
+            .context("--way-back-connection")?,
+        with_reverse_replication: arguments.way_back,
         is_reversed: false,
-        recopies: arguments.recopy,
+        recopy: arguments.recopy,
         source,
         target,
         jobs: arguments.jobs.into(),
@@ -82,11 +83,11 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         print_findings(&import::check(&options)?)
     } else if arguments.abort {
         output::line(match import::abort(&options)? {
-            GivenUp::Import => "The import is given up. The target's copy may be incomplete.",
-            GivenUp::WayBack => "The way back is closed, and its slot is removed.",
+            AbortedOperation::Import => "The import is given up. The target's copy may be incomplete.",
+            AbortedOperation::ReverseReplication => "The way back is closed, and its slot is removed.",
         })
     } else if arguments.go_back {
-        output::line(import::go_back(&options)?)?;
+        output::line(import::switch_back(&options)?)?;
         output::line("The source has the cluster's rows again, and the way back is closed.")
     } else if arguments.cutover {
         output::line(import::cut_over(&options)?)?;
@@ -102,7 +103,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     }
 }
 
-fn overridden(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
+fn with_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
     let overrides = connection::parse(&key_words.unwrap_or_default())?;
     if overrides.get("password").is_some() {
         return Err("it takes no password; that of the command's own connection is used".into());
@@ -126,7 +127,7 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 }
 
 fn print_findings(findings: &[Finding]) -> Result<()> {
-    findings.iter().try_for_each(|finding| output::line(escaping::continued(&finding.to_string())))?;
+    findings.iter().try_for_each(|finding| output::line(escaping::escape_indented(&finding.to_string())))?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
         0 if findings.iter().any(|finding| matches!(finding, Finding::Warning(_))) => {
             output::line("The import would work, but see the warnings above.")
@@ -134,6 +135,6 @@ fn print_findings(findings: &[Finding]) -> Result<()> {
         0 => output::line(
             "No problems found. Of tables that are not copied yet, only the first rows were tried.",
         ),
-        count => Err(Error::Refused(format!("problems found: {count}"))),
+        count => Err(Error::Rejected(format!("problems found: {count}"))),
     }
 }

@@ -1,10 +1,10 @@
 //! `redoubt ctl inspect`.
 
-use crate::admin::inspect::{self, Subject};
+use crate::admin::inspect::{self, InspectTarget};
 use crate::cli::output;
 use crate::error::Result;
 use clap::{ArgGroup, Args};
-use redoubt_archive::Position;
+use redoubt_archive::PgLsn;
 use redoubt_page::{Lsn, PageId};
 use std::path::PathBuf;
 
@@ -24,23 +24,23 @@ pub(crate) struct Arguments {
     /// With --page: reads as of this LSN or record number; by default as of the latest LSN that the node knows to be
     /// durable.
     #[arg(long, value_name = "LSN", requires = "page")]
-    lsn: Option<Position>,
+    lsn: Option<PgLsn>,
     /// A range of LSNs or record numbers. Prints those records and the blocks of the node's log that contain them.
-    #[arg(long, value_name = "FROM..TO", value_parser = stretch)]
+    #[arg(long, value_name = "FROM..TO", value_parser = parse_lsn_range)]
     log: Option<(Lsn, Lsn)>,
 }
 
 pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> Result<()> {
-    let page = page.map(|page| Subject::Page { page: PageId::new(page), at: lsn.map(|lsn| lsn.0) });
+    let page = page.map(|page| InspectTarget::Page { page: PageId::new(page), at: lsn.map(|lsn| lsn.0) });
     let subject =
-        page.or(log.map(|(from, to)| Subject::Log { from, to })).expect("one of the two is required");
+        page.or(log.map(|(from, to)| InspectTarget::Log { from, to })).expect("one of the two is required");
     output::print(&inspect::run(&directory, node, subject)?)
 }
 
 /// Parses an inclusive range `FROM..TO`.
-fn stretch(text: &str) -> Result<(Lsn, Lsn)> {
+fn parse_lsn_range(text: &str) -> Result<(Lsn, Lsn)> {
     let (from, to) = text.split_once("..").ok_or("a stretch is FROM..TO")?;
-    let number = |text: &str| text.trim().parse().map(|Position(lsn)| lsn);
+    let number = |text: &str| text.trim().parse().map(|PgLsn(lsn)| lsn);
     let (from, to) = (number(from)?, number(to)?);
     if from > to { Err("a stretch begins before it ends".into()) } else { Ok((from, to)) }
 }
@@ -50,9 +50,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stretches() {
+    fn parses_lsn_ranges() {
         let check = |text: &str, expect: Option<(u64, u64)>| {
-            let got = stretch(text).ok().map(|(from, to)| (from.get(), to.get()));
+            let got = parse_lsn_range(text).ok().map(|(from, to)| (from.get(), to.get()));
             assert_eq!(got, expect, "{text}");
         };
         check("5..9", Some((5, 9)));

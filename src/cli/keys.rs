@@ -29,7 +29,7 @@ pub(crate) enum Arguments {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     output::line(match arguments {
         Arguments::New => encryption::new_master_key()?,
-        Arguments::Status { directory } => describe(&KeyStatus::of(&directory)?),
+        Arguments::Status { directory } => describe(&KeyStatus::read(&directory)?),
         Arguments::Rotate { directory } => {
             describe(&keys::rotate(&directory)?)
                 + "\na running server archives with the new key after SELECT pg_reload_conf()"
@@ -37,12 +37,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     })
 }
 
-fn describe(KeyStatus { own, origin, archive, is_standby }: &KeyStatus) -> String {
-    let mut text = format!("encrypted with master key {own}");
-    for id in origin.iter().filter(|id| *id != own) {
+fn describe(KeyStatus { data_key_master, origin, archive, is_standby }: &KeyStatus) -> String {
+    let mut text = format!("encrypted with master key {data_key_master}");
+    for id in origin.iter().filter(|id| *id != data_key_master) {
         text += &format!("\nit also needs master key {id}, for the pages that it has from an archive");
     }
-    for id in archive.iter().flatten().filter(|id| *id != own) {
+    for id in archive.iter().flatten().filter(|id| *id != data_key_master) {
         text += &format!("\nits archive also needs master key {id}");
     }
     if archive.is_none() {

@@ -6,9 +6,9 @@ use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::{Context, Layer};
 
-pub(super) struct ToLogFiles;
+pub(super) struct LogFileLayer;
 
-impl<S: Subscriber> Layer<S> for ToLogFiles {
+impl<S: Subscriber> Layer<S> for LogFileLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         redoubt_session::log_server_event(*event.metadata().level(), || {
             let mut text = String::new();

@@ -3,7 +3,7 @@
 use crate::admin::major_upgrade::{self, Outcome};
 use crate::cli::output;
 use crate::error::{Error, Result};
-use redoubt_archive::Position;
+use redoubt_archive::PgLsn;
 use redoubt_version::PostgresVersion;
 
 /// Arguments of `redoubt upgrade-postgres`.
@@ -24,10 +24,10 @@ pub(crate) struct Arguments {
 }
 
 pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Result<()> {
-    let Outcome { from, blockers, before } = major_upgrade::run(&directory, to, check, &settings)?;
+    let Outcome { from, blockers, undo_lsn } = major_upgrade::run(&directory, to, check, &settings)?;
     blockers.iter().try_for_each(output::line)?;
     if !blockers.is_empty() {
-        return Err(Error::Refused(format!(
+        return Err(Error::Rejected(format!(
             "the cluster stays at PostgreSQL {from}; change or drop what is listed"
         )));
     }
@@ -38,7 +38,7 @@ pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Re
         return output::line(format!("the cluster can be upgraded from PostgreSQL {from} to {to}"));
     }
     output::line(format!("upgraded from PostgreSQL {from} to {to}"))?;
-    before.map_or(Ok(()), |lsn| {
-        output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", Position(lsn)))
+    undo_lsn.map_or(Ok(()), |lsn| {
+        output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(lsn)))
     })
 }

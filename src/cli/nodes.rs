@@ -53,7 +53,7 @@ pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Argum
     }
     let limit = Duration::from_secs(timeout.unwrap_or(DRAIN_TIMEOUT_S));
     let directory = DataDirectory::read(&directory)?;
-    let nodes = Nodes::of(&directory)?;
+    let nodes = Nodes::open(&directory)?;
     if let Some(id) = node {
         match action {
             Action::List => _ = nodes.find(id)?,

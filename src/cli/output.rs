@@ -10,7 +10,7 @@ use std::io::Write;
 /// Prints text with control characters escaped. If the reader has closed the pipe, this returns an error, where
 /// `print!` would panic.
 pub(super) fn print(text: &str) -> Result<()> {
-    std::io::stdout().write_all(escaping::lines(text).as_bytes()).context("standard output")
+    std::io::stdout().write_all(escaping::escape_multiline(text).as_bytes()).context("standard output")
 }
 
 pub(super) fn line(text: impl Display) -> Result<()> {
@@ -18,13 +18,13 @@ pub(super) fn line(text: impl Display) -> Result<()> {
 }
 
 /// Prints `document` as JSON if `json` is set, and `text` otherwise.
-pub(super) fn either(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
+pub(super) fn json_or_text(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
     if json { line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
 }
 
 /// Formats a text table in which each column is as wide as its longest cell.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
-    let rows = rows.map(|row| row.map(|cell| escaping::one_line(&cell)));
+    let rows = rows.map(|row| row.map(|cell| escaping::escape_single_line(&cell)));
     let rows = Vec::from_iter([header.map(String::from)].into_iter().chain(rows));
     let widths: [usize; N] =
         std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
@@ -35,7 +35,7 @@ pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item 
     rows.iter().map(line).collect()
 }
 
-pub(super) fn size(bytes: u64) -> String {
+pub(super) fn format_size(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / f64::from(1 << 20))
 }
 
@@ -45,7 +45,7 @@ pub(super) fn progress_bar(label: &str) -> Box<dyn FnMut(u64, u64)> {
         ProgressStyle::with_template("{msg} [{bar:40}] {percent}%, {eta} left").expect("a valid template");
     let bar = ProgressBar::no_length()
         .with_style(style.progress_chars("# "))
-        .with_message(escaping::one_line(label))
+        .with_message(escaping::escape_single_line(label))
         .with_finish(ProgressFinish::AndClear);
     Box::new(move |done, total| {
         if bar.length() != Some(total) {

@@ -4,7 +4,7 @@ use super::{Arguments, hints};
 use crate::admin::status::diagnosis::start_advice;
 use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
-use crate::datadir::{running, user};
+use crate::datadir::{process_discovery, user};
 use crate::error::{Error, Result};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -20,23 +20,23 @@ pub(super) fn definition() -> Command {
 
 /// Parses the command line. Exits on a usage error or a request for help.
 pub(super) fn matches() -> ArgMatches {
-    let words = command_first(std::env::args_os().collect());
+    let words = move_command_first(std::env::args_os().collect());
     let parsed = definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
-        ErrorKind::ArgumentConflict => with_clone_as_restore().try_get_matches_from(&words).or(Err(error)),
+        ErrorKind::ArgumentConflict => with_restore_style_clone().try_get_matches_from(&words).or(Err(error)),
         _ => Err(error),
     });
     parsed.unwrap_or_else(|error| hints::add(error, &definition(), &words).exit())
 }
 
 /// The directory or archive that `-D` or PGDATA gives to a command.
-pub(super) struct Subject<'a> {
+pub(super) struct CommandTarget<'a> {
     command: Vec<&'a str>,
     path: &'a Path,
     is_from_environment: bool,
 }
 
-impl<'a> Subject<'a> {
-    pub(super) fn of(matches: &'a ArgMatches) -> Option<Self> {
+impl<'a> CommandTarget<'a> {
+    pub(super) fn from_matches(matches: &'a ArgMatches) -> Option<Self> {
         let (command, levels): (Vec<_>, Vec<_>) =
             std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
         let ids: &[&str] = if command == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
@@ -50,7 +50,7 @@ impl<'a> Subject<'a> {
     /// Rejects PostgreSQL data directories. If run by root, switches to the directory's owner, unless the command runs
     /// a member or creates a directory.
     pub(super) fn prepare(&self) -> Result<()> {
-        if self.path.join("PG_VERSION").exists() && Mode::of(self.path).is_none() {
+        if self.path.join("PG_VERSION").exists() && Mode::detect(self.path).is_none() {
             let dir = self.path.display();
             return Err(format!(
                 "directory \"{dir}\" is PostgreSQL's; name another with -D, and move data with redoubt import"
@@ -76,10 +76,10 @@ impl<'a> Subject<'a> {
     /// Returns the message for a failure. A missing socket has several possible causes, which this tells apart by
     /// examining the directory.
     pub(super) fn explain(&self, error: &Error) -> String {
-        let text = match (error, Topology::of(self.path)) {
+        let text = match (error, Topology::detect(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
-            (Error::NotRunning { .. }, Ok(topology)) if !running::is_running(self.path) => {
-                format!("{}; {}", Error::stopped(self.path), start_advice(self.path, &topology))
+            (Error::NotRunning { .. }, Ok(topology)) if !process_discovery::is_running(self.path) => {
+                format!("{}; {}", Error::no_server_running(self.path), start_advice(self.path, &topology))
             }
             (Error::NotRunning { .. }, Ok(topology)) => match (&self.command[..], topology) {
                 (["ctl", "check"], _) => error.to_string(),
@@ -99,13 +99,13 @@ impl<'a> Subject<'a> {
             }
             _ if self.command == ["start"]
                 && error.to_string().contains("Address already in use")
-                && running::is_running(self.path) =>
+                && process_discovery::is_running(self.path) =>
             {
                 format!("{error}; this directory's server is running already")
             }
             _ => error.to_string(),
         };
-        if self.is_from_environment && Mode::of(self.path).is_none() {
+        if self.is_from_environment && Mode::detect(self.path).is_none() {
             format!("PGDATA: {text}")
         } else {
             text
@@ -127,7 +127,7 @@ fn with_pgdata(command: Command) -> Command {
 
 /// Returns the command definition that accepts `ctl clone --from OLD -D NEW`. Without `--from`, `-D` names the clone's
 /// source.
-fn with_clone_as_restore() -> Command {
+fn with_restore_style_clone() -> Command {
     Arguments::command().mut_subcommand("ctl", |ctl| {
         ctl.mut_subcommand("clone", |clone| {
             clone
@@ -139,7 +139,7 @@ fn with_clone_as_restore() -> Command {
 
 /// Moves `stop`, `status` or `reload` in front of the options, since `pg_ctl` also accepts its command after them.
 /// Commands that run a member are never moved, because their processes are recognised by the first word.
-fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
+fn move_command_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let is_one_of =
         |at: usize, known: &[&str]| words.get(at).is_some_and(|word| known.iter().any(|known| word == known));
     let first = 1 + usize::from(is_one_of(1, &["--detailed-exit-codes"]));

@@ -4,9 +4,11 @@ use crate::admin::copies;
 use crate::cli::{escaping, output};
 use crate::datadir::saved_pages;
 use crate::error::{Error, Result};
-use crate::instance::copies::{Choice, CopyEvidence, Evidence, Findings, Outcome, UncomparedNode, Verdict};
+use crate::instance::copies::{
+    CopyReport, Findings, PageReport, RepairOutcome, RepairSource, UncomparedNode, Verdict,
+};
 use clap::{ArgGroup, Args};
-use redoubt_archive::Position;
+use redoubt_archive::PgLsn;
 use redoubt_page::Lsn;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -44,13 +46,13 @@ pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: 
     pages.sort_unstable();
     pages.dedup();
     let choice = match keep {
-        Some(node) if all => Some(Choice::NodeIfNewest(node)),
-        Some(node) => Some(Choice::Node(node)),
-        None => restore.map(Choice::Saved),
+        Some(node) if all => Some(RepairSource::NodeIfNewest(node)),
+        Some(node) => Some(RepairSource::Node(node)),
+        None => restore.map(RepairSource::Saved),
     };
     match choice {
         Some(choice) => repair(&directory, &pages, &choice, &uncompared, json)?,
-        None => show(&copies::evidence(&directory, &pages, are_named)?, &uncompared, json)?,
+        None => show(&copies::inspect_pages(&directory, &pages, are_named)?, &uncompared, json)?,
     }
     require_all_compared(&uncompared)
 }
@@ -77,7 +79,7 @@ fn uncompared_lines(nodes: &[UncomparedNode]) -> String {
     nodes.iter().map(line).collect()
 }
 
-fn show(pages: &[Evidence], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
+fn show(pages: &[PageReport], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
     let count = |verdict: Verdict| pages.iter().filter(|page| page.verdict == verdict).count();
     let (outdated, diverged) = (count(Verdict::Outdated), count(Verdict::Diverged));
     let mut text = String::from_iter(pages.iter().map(page_text)) + &uncompared_lines(uncompared);
@@ -86,15 +88,16 @@ fn show(pages: &[Evidence], uncompared: &[UncomparedNode], json: bool) -> Result
         text += "Nothing was changed. Choose with --keep NODE, and --page PAGE or --all. \
                  Neither a higher LSN nor a majority proves a copy right.\n";
     }
-    output::either(json, &json!({ "pages": pages, "uncompared": uncompared }), &text)?;
+    output::json_or_text(json, &json!({ "pages": pages, "uncompared": uncompared }), &text)?;
     if outdated + diverged > 0 {
         return Err(Error::DataDamaged);
     }
     pages.iter().try_for_each(|page| require_all_compared(&page.uncompared))
 }
 
-fn page_text(Evidence { page, owner, verdict, copies, uncompared }: &Evidence) -> String {
-    let owner = owner.as_ref().map(|owner| format!(" ({})", escaping::one_line(owner))).unwrap_or_default();
+fn page_text(PageReport { page, owner, verdict, copies, uncompared }: &PageReport) -> String {
+    let owner =
+        owner.as_ref().map(|owner| format!(" ({})", escaping::escape_single_line(owner))).unwrap_or_default();
     let verdict = match verdict {
         Verdict::Equal => "the copies are equal",
         Verdict::Outdated => "OUTDATED: some copies lack changes",
@@ -110,8 +113,8 @@ fn page_text(Evidence { page, owner, verdict, copies, uncompared }: &Evidence) -
     text + &uncompared_lines(uncompared) + "\n"
 }
 
-fn copy_row(copy: &CopyEvidence) -> [String; 5] {
-    let position = |lsn: u64| Position(Lsn::new(lsn)).to_string();
+fn copy_row(copy: &CopyReport) -> [String; 5] {
+    let position = |lsn: u64| PgLsn(Lsn::new(lsn)).to_string();
     let mut remarks = Vec::from_iter((copy.lsn == 0).then(|| String::from("lacks the page")));
     if let Some((lsn, follows)) = copy.unapplied_lsn.zip(copy.unapplied_follows) {
         remarks.push(format!(
@@ -127,13 +130,13 @@ fn copy_row(copy: &CopyEvidence) -> [String; 5] {
 fn repair(
     directory: &Path,
     pages: &[u64],
-    choice: &Choice,
+    choice: &RepairSource,
     uncompared: &[UncomparedNode],
     json: bool,
 ) -> Result<()> {
     let outcomes = copies::repair(directory, pages, choice)?;
-    let line = |Outcome { page, saved, error }: &Outcome| match error {
-        Some(error) => format!("page {page}: NOT REPAIRED: {}\n", escaping::one_line(error)),
+    let line = |RepairOutcome { page, saved, error }: &RepairOutcome| match error {
+        Some(error) => format!("page {page}: NOT REPAIRED: {}\n", escaping::escape_single_line(error)),
         None => format!("page {page}: repaired; saved {}\n", saved.join(", ")),
     };
     let repaired = outcomes.iter().filter(|outcome| outcome.error.is_none()).count();
@@ -146,6 +149,6 @@ fn repair(
             saved_pages::FOLDER
         );
     }
-    output::either(json, &json!({ "pages": outcomes, "uncompared": uncompared }), &text)?;
+    output::json_or_text(json, &json!({ "pages": outcomes, "uncompared": uncompared }), &text)?;
     if repaired == outcomes.len() { Ok(()) } else { Err("not every page was repaired".into()) }
 }

@@ -1,21 +1,21 @@
 //! `redoubt restore`, `backtrack`, `ctl clone` and `ctl promote`.
 
 use crate::admin::{backups, maintenance};
-use crate::backup::cloning::{self, Reading};
+use crate::backup::cloning::{self, FetchMode};
 use crate::backup::restore::{self, RecoveryTarget};
 use crate::backup::{branch, reservation};
 use crate::cli::output;
 use crate::cluster::standby;
 use crate::datadir::copies;
-use crate::datadir::joining::Joining;
+use crate::datadir::joining::JoinOptions;
 use crate::error::{Context, Result};
 use clap::Args;
-use redoubt_archive::{CatalogSource, Position, Target, Time};
+use redoubt_archive::{CatalogSource, PgLsn, RestoreTarget, Time};
 use redoubt_protocol::Copies;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
-const NOT_MISSING: &str = "the cluster has its volume already\n";
+const VOLUME_EXISTS_MESSAGE: &str = "the cluster has its volume already\n";
 
 /// Arguments of `redoubt restore`.
 #[derive(Args)]
@@ -57,7 +57,7 @@ pub(crate) struct TargetArguments {
     time: Option<Time>,
     /// Recovers up to this LSN, as returned by pg_current_wal_lsn().
     #[arg(long, visible_alias = "recovery-target-lsn")]
-    lsn: Option<Position>,
+    lsn: Option<PgLsn>,
     /// Recovers up to the newest restore point with this name, from pg_create_restore_point().
     #[arg(long, visible_alias = "recovery-target-name")]
     name: Option<String>,
@@ -135,17 +135,20 @@ pub(crate) struct PromoteArguments {
 
 impl From<TargetArguments> for RecoveryTarget {
     fn from(TargetArguments { time, lsn, name, snapshot }: TargetArguments) -> Self {
-        let target = time.map(Target::Time).or(lsn.map(|lsn| Target::Lsn(lsn.0))).or(name.map(Target::Name));
-        snapshot.map_or(Self::Log(target.unwrap_or(Target::Latest)), Self::Snapshot)
+        let target = time
+            .map(RestoreTarget::Time)
+            .or(lsn.map(|lsn| RestoreTarget::Lsn(lsn.0)))
+            .or(name.map(RestoreTarget::Name));
+        snapshot.map_or(Self::Log(target.unwrap_or(RestoreTarget::Latest)), Self::Snapshot)
     }
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     let Arguments { from, directory, target, processes, copies, standby, on_demand, if_missing, joining } =
         arguments;
-    let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
+    let joining = Some(JoinOptions::from(joining)).filter(|joining| joining.join.is_some());
     // A user who wants a local copy of a cluster may still have that cluster's join token in the environment.
-    let is_left_over = |joining: &Joining| {
+    let is_left_over = |joining: &JoinOptions| {
         joining.join == std::env::var("REDOUBT_JOIN").ok()
             && (processes || restore::is_archive_of(&from, joining))
     };
@@ -165,10 +168,10 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     };
     let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| !standby), if_missing)?
     else {
-        return output::print(NOT_MISSING);
+        return output::print(VOLUME_EXISTS_MESSAGE);
     };
-    let make = if standby { standby::make } else { restore::make };
-    let at = restore::make_directory(
+    let make = if standby { standby::create } else { restore::restore_into };
+    let at = restore::create_directory(
         &from,
         if on_demand { CatalogSource::SavedListing } else { CatalogSource::Store },
         &target,
@@ -176,10 +179,10 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         super::mode(processes),
         joining.as_ref(),
         |archive, plan, dir| {
-            copies::choose(dir, copies)?;
+            copies::configure(dir, copies)?;
             match on_demand {
                 true => cloning::restore_on_demand(archive, plan, &target, dir),
-                false => reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir)),
+                false => reservation::check_no_clone_started(dir).and_then(|()| make(archive, plan, dir)),
             }
         },
     )?;
@@ -199,24 +202,27 @@ fn prepare(
     from: &str,
     target: TargetArguments,
     dir: &Path,
-    joining: Option<&Joining>,
+    joining: Option<&JoinOptions>,
     if_missing: bool,
 ) -> Result<Option<RecoveryTarget>> {
-    redoubt_archive::outlast_outages();
+    redoubt_archive::enable_long_retries();
     let target = RecoveryTarget::from(target);
     let target = match joining {
-        Some(joining) if if_missing => restore::remaining(target, dir, joining)?,
-        Some(joining) if restore::lacks_only_directory(dir, joining)? => {
-            restore::check_is_repeated(from, &target, joining)?;
-            restore::remaining(target, dir, joining)?
+        Some(joining) if if_missing => restore::remaining_target(target, dir, joining)?,
+        Some(joining) if restore::is_only_directory_unfinished(dir, joining)? => {
+            restore::check_same_source_and_target(from, &target, joining)?;
+            restore::remaining_target(target, dir, joining)?
         }
         _ => Some(target),
     };
     let has_answered = target.is_some() && backups::flush(from);
     // These targets mean the newest of their kind, so the archive must be current. Any other target is either present
     // in a stale archive or rejected.
-    if has_answered && matches!(target, Some(RecoveryTarget::Log(Target::Latest | Target::Name(_)))) {
-        backups::check_current(from).context("run this where the writer is, or give --lsn or --time")?;
+    if has_answered
+        && matches!(target, Some(RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::Name(_))))
+    {
+        backups::check_archive_is_current(from)
+            .context("run this where the writer is, or give --lsn or --time")?;
     }
     Ok(target)
 }
@@ -224,10 +230,10 @@ fn prepare(
 pub(super) fn backtrack(
     BacktrackArguments { directory, target, settings }: BacktrackArguments,
 ) -> Result<()> {
-    redoubt_archive::outlast_outages();
+    redoubt_archive::enable_long_retries();
     let done = maintenance::backtrack(&directory, &target.into(), &settings)?;
     output::line(format!("{} pages backtracked to {}", done.pages, done.to))?;
-    output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", Position(done.from)))
+    output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(done.from)))
 }
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
@@ -244,9 +250,9 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         if_missing,
         json,
     } = arguments;
-    let joining = join.is_some().then_some(Joining { join, advertise });
+    let joining = join.is_some().then_some(JoinOptions { join, advertise });
     let Some(target) = prepare(&from, target, &directory, joining.as_ref(), if_missing)? else {
-        return output::either(json, &json!({}), NOT_MISSING);
+        return output::json_or_text(json, &json!({}), VOLUME_EXISTS_MESSAGE);
     };
     let at = cloning::run(
         &from,
@@ -256,9 +262,9 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         copies,
         joining.as_ref(),
         match (on_demand, verify) {
-            (true, _) => Reading::OnDemand,
-            (_, true) => Reading::Verified,
-            _ => Reading::Shared,
+            (true, _) => FetchMode::OnDemand,
+            (_, true) => FetchMode::Verified,
+            _ => FetchMode::Shared,
         },
     )?;
     let shown = directory.display().to_string();
@@ -266,7 +272,7 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": shown, "verified": verify });
     let doubt =
         if verify { "" } else { "its shared pages are unverified until they are read; see --verify\n" };
-    output::either(
+    output::json_or_text(
         json,
         &document,
         &format!("cloned at {at}\n{doubt}{}", how_to_start(&directory, processes)),
@@ -276,7 +282,7 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
 
 pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {
     let report = maintenance::promote(&arguments.directory, arguments.allow_data_loss)?;
-    output::either(arguments.json, &report, &format!("{}\n", report.message))
+    output::json_or_text(arguments.json, &report, &format!("{}\n", report.message))
 }
 
 pub(super) fn how_to_start(dir: &Path, processes: bool) -> String {

@@ -30,7 +30,11 @@ pub(crate) struct Arguments {
 
 pub(super) fn run(Arguments { from, directory, processes, copies, json }: Arguments) -> Result<()> {
     let report = salvage::run(&from, &directory, super::mode(processes), copies)?;
-    output::either(json, &report, &(describe(&report) + &restore::how_to_start(&directory, processes)))?;
+    output::json_or_text(
+        json,
+        &report,
+        &(describe(&report) + &restore::how_to_start(&directory, processes)),
+    )?;
     branch::check_files(&directory)
 }
 

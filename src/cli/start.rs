@@ -2,10 +2,10 @@
 
 use super::cluster::JoinArguments;
 use crate::cli::output;
-use crate::datadir::options::{CustomEndpoint, Start, parse_instance};
-use crate::datadir::{copies, running, settings};
+use crate::datadir::options::{CustomEndpoint, ServerOptions, parse_instance};
+use crate::datadir::{copies, process_discovery, settings};
 use crate::error::Result;
-use crate::instance::rehearsal;
+use crate::instance::dry_run;
 use crate::{cluster, launch};
 use clap::Args;
 use redoubt_protocol::{Copies, NodeId};
@@ -104,7 +104,7 @@ pub(crate) struct NodeArguments {
 
 /// Arguments of `redoubt writer`.
 #[derive(Args)]
-#[command(mut_args = hide_unless_for_writer)]
+#[command(mut_args = hide_non_writer_option)]
 pub(crate) struct WriterArguments {
     #[command(flatten)]
     start: StartArguments,
@@ -134,8 +134,8 @@ pub(crate) struct ReaderArguments {
 }
 
 impl StartArguments {
-    fn options(&self) -> Start {
-        Start {
+    fn options(&self) -> ServerOptions {
+        ServerOptions {
             directory: self.directory.clone(),
             port: self.port,
             listen: self.listen.clone(),
@@ -148,7 +148,7 @@ impl StartArguments {
             has_readers_option: self.readers.is_some(),
             endpoint: self.endpoint.clone(),
             init_archive: self.init_archive,
-            drain: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
+            drain_timeout: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
         }
     }
 }
@@ -157,41 +157,52 @@ pub(super) fn run(arguments: StartArguments) -> Result<()> {
     let start = arguments.options();
     if !arguments.rehearse.is_empty() {
         return match arguments.node {
-            Some(_) => rehearsal::check_node(&start.directory, &start.settings),
-            None => rehearsal::check(&start, &arguments.rehearse),
+            Some(_) => dry_run::check_node(&start.directory, &start.settings),
+            None => dry_run::check(&start, &arguments.rehearse),
         };
     }
     if let Some(name) = &arguments.print {
         return output::line(settings::value_of(&start, name)?);
     }
-    let _announced = running::announce(&start.directory);
+    let _announced = process_discovery::make_discoverable(&start.directory);
     let node = arguments.node.map(|id| MemberName::Node(NodeId::new(id)));
     launch::start(&start, &arguments.joining.into(), node.or(arguments.writer.then_some(MemberName::Writer)))
 }
 
 pub(super) fn node(arguments: NodeArguments) -> Result<()> {
-    let NodeArguments { directory, id, joining, zone, listen, rehearse, settings, owned } = arguments;
+    let NodeArguments { directory, id, joining, zone, listen, rehearse, settings, owned: is_supervised } =
+        arguments;
     if !rehearse.is_empty() {
-        return rehearsal::check_node(&directory, &settings);
+        return dry_run::check_node(&directory, &settings);
     }
-    let (joining, _announced) = (joining.into(), running::announce(&directory));
-    launch::node::run(&launch::node::Options { directory, id, joining, zone, listen, settings, owned })
+    let (joining, _announced) = (joining.into(), process_discovery::make_discoverable(&directory));
+    launch::node::run(&launch::node::Options {
+        directory,
+        id,
+        joining,
+        zone,
+        listen,
+        settings,
+        is_supervised,
+    })
 }
 
 pub(super) fn writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
     if !start.rehearse.is_empty() {
-        return rehearsal::check(&start.options(), &start.rehearse);
+        return dry_run::check(&start.options(), &start.rehearse);
     }
     launch::writer::run(&start.options(), exclusive, owned)
 }
 
-pub(super) fn reader(ReaderArguments { directory, id, settings, owned }: ReaderArguments) -> Result<()> {
-    launch::instance(&cluster::InstanceOptions { directory, id, settings, owned })
+pub(super) fn reader(
+    ReaderArguments { directory, id, settings, owned: is_supervised }: ReaderArguments,
+) -> Result<()> {
+    launch::instance(&cluster::InstanceOptions { directory, id, settings, is_supervised })
 }
 
 /// Hides the options that `redoubt writer` ignores. It accepts all options of `start`, so that scripts can pass the
 /// same ones to both.
-fn hide_unless_for_writer(argument: clap::Arg) -> clap::Arg {
+fn hide_non_writer_option(argument: clap::Arg) -> clap::Arg {
     match argument.get_id().as_str() {
         "processes" | "readers" | "endpoint" | "node" | "writer" | "print" | "init_archive" | "join"
         | "advertise" | "drain_seconds" => argument.hide(true),

@@ -1,14 +1,14 @@
 //! `redoubt status` and `ctl status`.
 
-use crate::admin::status::diagnosis::{Diagnosis, Trouble, Verdict};
-use crate::admin::status::{Kind, Status};
-use crate::cli::{Place, backups, escaping, output};
+use crate::admin::status::diagnosis::{Diagnosis, HealthIssue, Verdict};
+use crate::admin::status::{Status, TopologyKind};
+use crate::cli::{DirectoryArgument, backups, escaping, output};
 use crate::cluster::standby::StandbyStatus;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
-use crate::instance::health::Tolerance;
-use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
-use redoubt_archive::Position;
+use crate::instance::health::FaultTolerance;
+use crate::instance::reports::{GroupStatus, NodeSegmentStatus, NodeStatus, SegmentStatus, WriterStatus};
+use redoubt_archive::PgLsn;
 use redoubt_page::Lsn;
 use redoubt_session::cluster::Member;
 use redoubt_version::PostgresVersion;
@@ -25,7 +25,7 @@ pub(super) const EXIT_UNKNOWN: u8 = 4;
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    place: Place,
+    place: DirectoryArgument,
     /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
@@ -43,9 +43,9 @@ pub(crate) struct Arguments {
 impl Arguments {
     fn diagnose(&self) -> Result<Diagnosis> {
         let dir = self.place.directory.clone();
-        let Some(seconds) = self.timeout else { return Diagnosis::of(&dir) };
+        let Some(seconds) = self.timeout else { return Diagnosis::diagnose(&dir) };
         let (sender, receiver) = mpsc::channel();
-        let work = move || drop(sender.send(Diagnosis::of(&dir)));
+        let work = move || drop(sender.send(Diagnosis::diagnose(&dir)));
         std::thread::Builder::new().spawn(work).map_err(Error::Threads)?;
         receiver
             .recv_timeout(Duration::from_secs(seconds))
@@ -54,9 +54,9 @@ impl Arguments {
 
     fn print(&self, diagnosis: &Diagnosis) -> Result<()> {
         if self.silent {
-            return output::print(&findings(&diagnosis.troubles, &diagnosis.warnings).concat());
+            return output::print(&issue_rows(&diagnosis.troubles, &diagnosis.warnings).concat());
         }
-        output::either(self.json, diagnosis, &text(diagnosis))
+        output::json_or_text(self.json, diagnosis, &diagnosis_text(diagnosis))
     }
 }
 
@@ -69,17 +69,22 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode> {
 /// Runs `redoubt ctl status`. It fails if an embedded server or a standby does not respond, which scripts rely on to
 /// wait for one.
 pub(super) fn run_ctl(arguments: &Arguments) -> Result<()> {
-    Topology::of(&arguments.place.directory)?;
+    Topology::detect(&arguments.place.directory)?;
     let diagnosis = arguments.diagnose()?;
     match (&diagnosis.status, diagnosis.troubles.first()) {
-        (Status { mode: Kind::Embedded | Kind::Standby, writer: None, standby: None, .. }, Some(trouble)) => {
-            Err(Error::Unavailable(format!("{}; {}", trouble.problem, trouble.remedy)))
-        }
+        (
+            Status {
+                mode: TopologyKind::Embedded | TopologyKind::Standby, writer: None, standby: None, ..
+            },
+            Some(trouble),
+        ) => Err(Error::Unavailable(format!("{}; {}", trouble.problem, trouble.remedy))),
         _ => arguments.print(&diagnosis),
     }
 }
 
-fn text(Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &Diagnosis) -> String {
+fn diagnosis_text(
+    Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &Diagnosis,
+) -> String {
     let headline = match verdict {
         Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
         Verdict::Healthy => "healthy: no trouble was found",
@@ -89,7 +94,7 @@ fn text(Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &D
         Verdict::Stopped => "stopped",
     };
     let mut paragraphs = vec![format!("{headline}\n")];
-    paragraphs.extend(findings(troubles, warnings));
+    paragraphs.extend(issue_rows(troubles, warnings));
     if *verdict != Verdict::Stopped {
         paragraphs.extend(status.standby.as_ref().map(standby_table));
         paragraphs.extend(status.any_writer().map(|writer| summary(status, writer)));
@@ -99,11 +104,11 @@ fn text(Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &D
     paragraphs.join("\n")
 }
 
-fn findings(troubles: &[Trouble], warnings: &[Trouble]) -> Vec<String> {
+fn issue_rows(troubles: &[HealthIssue], warnings: &[HealthIssue]) -> Vec<String> {
     let labelled =
         troubles.iter().map(|one| ("trouble", one)).chain(warnings.iter().map(|one| ("warning", one)));
     labelled
-        .map(|(label, Trouble { problem, remedy })| row(label, problem) + &row("remedy", remedy))
+        .map(|(label, HealthIssue { problem, remedy })| row(label, problem) + &row("remedy", remedy))
         .collect()
 }
 
@@ -115,8 +120,12 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
     out += &row("port", format!("{}{remark}", writer.port));
     out += &row("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()));
     out.extend(writer.copies.map(|copies| row("copies", copies)));
-    out.extend(writer.tolerates.map(|left| row("survives", survival(status.mode, writer.copies, left))));
-    out += &row("durable", format!("up to LSN {}", lsn(writer.vdl)));
+    out.extend(
+        writer
+            .tolerates
+            .map(|left| row("survives", describe_fault_tolerance(status.mode, writer.copies, left))),
+    );
+    out += &row("durable", format!("up to LSN {}", format_lsn(writer.vdl)));
     if let Some(cause) = &writer.throttled_by {
         out += &row(
             "throttle",
@@ -129,14 +138,16 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
             format!("met in {} of this writer's reads; check the nodes' disks", writer.damaged_reads),
         );
     }
-    out.extend(writer.origin_lsn.map(|at| row("origin", format!("at LSN {}; not detached yet", lsn(at)))));
+    out.extend(
+        writer.origin_lsn.map(|at| row("origin", format!("at LSN {}; not detached yet", format_lsn(at)))),
+    );
     out += &match &writer.archiver {
         None => row("archive", "off: there are no backups without archive_mode = on"),
         // The last successful restore test may have been of a former archive location.
         Some(archiver) if archiver.error.is_some() => row("archive", "failing"),
         Some(archiver) => {
             row("archive", format!("up to LSN {}, {} ms behind", archiver.archived_lsn, archiver.lag_ms))
-                + &row("proven", backups::proof(archiver))
+                + &row("proven", backups::describe_verified_point(archiver))
         }
     };
     let of_nodes = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.io_method);
@@ -158,8 +169,9 @@ fn tables(status: &Status) -> Vec<String> {
         tables.push(output::table(header, status.nodes.iter().map(node_row)));
     }
     let Some(writer) = status.any_writer() else { return tables };
-    let [vdl, vcl, next, floor] = [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(lsn);
-    let numbering = if status.mode == Kind::Embedded {
+    let [vdl, vcl, next, floor] =
+        [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(format_lsn);
+    let numbering = if status.mode == TopologyKind::Embedded {
         "its nodes run inside the writer, and count from 0\n"
     } else {
         ""
@@ -173,7 +185,7 @@ fn tables(status: &Status) -> Vec<String> {
     for group @ GroupStatus { pg, pgcl, tail, membership_epoch, .. } in &writer.groups {
         let rows = group.segments.iter().map(|segment| segment_row(group, segment, &taking));
         let table = output::table(["node", "zone", "segment", "complete to LSN", "state"], rows);
-        let (pgcl, tail) = (lsn(*pgcl), lsn(*tail));
+        let (pgcl, tail) = (format_lsn(*pgcl), format_lsn(*tail));
         tables.push(format!(
             "group {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n{table}"
         ));
@@ -181,30 +193,43 @@ fn tables(status: &Status) -> Vec<String> {
     tables
 }
 
-fn survival(mode: Kind, copies: Option<usize>, Tolerance { writes, data }: Tolerance) -> String {
+fn describe_fault_tolerance(
+    mode: TopologyKind,
+    copies: Option<usize>,
+    FaultTolerance { writes, data }: FaultTolerance,
+) -> String {
     match mode {
         _ if data < 0 => "nothing: too few nodes answer to vouch for the data".into(),
         _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
         _ if copies == Some(1) => "a crash, but no damage to its one copy".into(),
-        Kind::Embedded => "damage to copies, but not the loss of their one disk".into(),
+        TopologyKind::Embedded => "damage to copies, but not the loss of their one disk".into(),
         _ => format!("further node failures: {writes} with commits going on, {data} without loss"),
     }
 }
 
 fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &Member) -> [String; 7] {
     let (role, lag) = (format!("{role:?}").to_lowercase(), format!("{:.1} ms", *lag_us as f64 / 1e3));
-    [member.name(), role, pid.to_string(), port.to_string(), lsn(member.lsn), lag, connections.to_string()]
+    [
+        member.name(),
+        role,
+        pid.to_string(),
+        port.to_string(),
+        format_lsn(member.lsn),
+        lag,
+        connections.to_string(),
+    ]
 }
 
 /// Formats a segment's table row, including its role in a membership change of its group, and its progress in receiving
 /// page images from a peer.
-fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegment]) -> [String; 5] {
+fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&NodeSegmentStatus]) -> [String; 5] {
     let SegmentStatus { node, zone, segment, scl, .. } = *status;
     let mut state =
         if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") }.to_owned();
     match &group.change {
         Some(change) if change.joining == segment => {
-            state += &format!(", joining ({}): counts from LSN {}", change.step, lsn(change.join_point));
+            state +=
+                &format!(", joining ({}): counts from LSN {}", change.step, format_lsn(change.join_point));
         }
         Some(change) if change.leaving == segment => state += ", leaving",
         _ => {}
@@ -213,7 +238,7 @@ fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegme
         let page = images.next_page.map_or("the last".into(), |page| page.to_string());
         state += &format!(", images from segment {} up to page {page}", images.source);
     }
-    [node.to_string(), zone.unwrap_or('-').into(), segment.to_string(), lsn(scl), state]
+    [node.to_string(), zone.unwrap_or('-').into(), segment.to_string(), format_lsn(scl), state]
 }
 
 fn node_row(NodeStatus { node, zone, process, .. }: &NodeStatus) -> [String; 8] {
@@ -224,7 +249,7 @@ fn node_row(NodeStatus { node, zone, process, .. }: &NodeStatus) -> [String; 8] 
     let log_bytes =
         said.chunks_in_use.saturating_mul(redoubt_node::ShardOptions::default().chunk_bytes as u64);
     let [from_writer, from_peers, log] =
-        [said.writer_record_bytes, said.peer_record_bytes, log_bytes].map(output::size);
+        [said.writer_record_bytes, said.peer_record_bytes, log_bytes].map(output::format_size);
     [
         node,
         zone,
@@ -252,10 +277,10 @@ fn standby_table(said: &StandbyStatus) -> String {
 }
 
 fn row(label: &str, value: impl std::fmt::Display) -> String {
-    format!("{label:<11} {}\n", escaping::one_line(&value.to_string()))
+    format!("{label:<11} {}\n", escaping::escape_single_line(&value.to_string()))
 }
 
 /// Formats an LSN as `pg_lsn` does.
-fn lsn(number: u64) -> String {
-    Position(Lsn::new(number)).to_string()
+fn format_lsn(number: u64) -> String {
+    PgLsn(Lsn::new(number)).to_string()
 }

@@ -12,7 +12,7 @@ use std::path::Path;
 pub(super) fn failover(dir: &Path, to: Option<u16>) -> Result<()> {
     let writer = cluster::failover(dir, to)?;
     output::line(format!("{} is the writer", writer.name()))?;
-    show_sessions("the writer", cluster::manifests::report(dir, &writer));
+    show_sessions("the writer", cluster::manifests::wait_for_report(dir, &writer));
     Ok(())
 }
 
@@ -26,18 +26,18 @@ pub(super) fn show_upgrade(event: Event<'_>) -> Result<()> {
 
 fn show_sessions(member: &str, report: Option<MoveReport>) {
     let Some(MoveReport { moved, ended }) = report else {
-        return note(format!("sessions of {member}: not counted; see the log"));
+        return print_to_stderr(format!("sessions of {member}: not counted; see the log"));
     };
     let count: usize = ended.values().map(|sessions| sessions.count).sum();
-    note(format!("sessions of {member}: {moved} moved, {count} ended"));
+    print_to_stderr(format!("sessions of {member}: {moved} moved, {count} ended"));
     for (reason, EndedSessions { count, names }) in ended {
-        names.iter().for_each(|name| note(format!("session ended: {name}: {reason}")));
+        names.iter().for_each(|name| print_to_stderr(format!("session ended: {name}: {reason}")));
         if count > names.len() {
-            note(format!("sessions ended: {} more: {reason}", count - names.len()));
+            print_to_stderr(format!("sessions ended: {} more: {reason}", count - names.len()));
         }
     }
 }
 
-fn note(text: String) {
-    let _nobody_reads = writeln!(std::io::stderr(), "{}", escaping::one_line(&text));
+fn print_to_stderr(text: String) {
+    let _nobody_reads = writeln!(std::io::stderr(), "{}", escaping::escape_single_line(&text));
 }

@@ -1,7 +1,7 @@
 //! The cluster's stable client endpoints, and the queues of clients that wait there for an instance.
 
 use super::MAX_INSTANCES;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::error::{Context, Result};
 use crate::instance::{server, web};
 use redoubt_session::cluster::{Member, Role};
@@ -23,15 +23,15 @@ const WRITER_CONSOLE: &str = "writer's console";
 enum Target {
     Writer,
     Readers,
-    Chosen(Vec<u16>),
+    Instances(Vec<u16>),
 }
 
 impl Target {
-    fn among(&self, serving: &[&Member]) -> Vec<u16> {
+    fn eligible_instances(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
-            Self::Readers => member.role == Role::Reader && member.checked_lag_us() <= MAX_LAG_US,
-            Self::Chosen(instances) => instances.contains(&member.id),
+            Self::Readers => member.role == Role::Reader && member.effective_lag_us() <= MAX_LAG_US,
+            Self::Instances(instances) => instances.contains(&member.id),
         };
         let found: Vec<u16> =
             serving.iter().filter(|member| is_wanted(member)).map(|member| member.id).collect();
@@ -39,13 +39,13 @@ impl Target {
             return found;
         }
         // Without a writer, every reader's lag exceeds the limit.
-        let writer = Self::Writer.among(serving);
+        let writer = Self::Writer.eligible_instances(serving);
         if writer.is_empty() { serving.iter().map(|member| member.id).collect() } else { writer }
     }
 }
 
 /// A client that no instance has accepted yet.
-pub(super) struct Waiting {
+pub(super) struct WaitingClient {
     /// The client's socket, followed by its serialised session if it comes from a writer that stepped down.
     pub(super) files: Vec<OwnedFd>,
     pub(super) since_ms: u64,
@@ -57,13 +57,13 @@ pub(super) struct Address {
     target: Target,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
-    pub(super) waiting: VecDeque<Waiting>,
-    turn: usize,
+    pub(super) waiting: VecDeque<WaitingClient>,
+    round_robin: usize,
 }
 
 impl Address {
     /// Binds all client addresses. The cluster address is the first in the result.
-    pub(super) fn bind_all(start: &Start, settings: &Settings) -> Result<Vec<Self>> {
+    pub(super) fn bind_all(start: &ServerOptions, settings: &Settings) -> Result<Vec<Self>> {
         let port = settings.int(Parameter::Port) as u16;
         let last = port
             .checked_add(1 + MAX_INSTANCES)
@@ -84,7 +84,7 @@ impl Address {
             addresses.push(Self::bind(
                 &custom.name,
                 custom.port,
-                Target::Chosen(custom.instances.clone()),
+                Target::Instances(custom.instances.clone()),
                 settings,
             )?);
         }
@@ -114,8 +114,8 @@ impl Address {
     fn bind_http(name: &'static str, hosts: &[IpAddr], port: u16) -> Result<Self> {
         let listeners =
             bind_sockets(hosts, &[], port).context(name)?.0.into_iter().map(OwnedFd::from).collect();
-        let (_files, waiting, turn) = Default::default();
-        Ok(Self { name: name.into(), target: Target::Writer, listeners, _files, waiting, turn })
+        let (_files, waiting, round_robin) = Default::default();
+        Ok(Self { name: name.into(), target: Target::Writer, listeners, _files, waiting, round_robin })
     }
 
     fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self> {
@@ -125,17 +125,24 @@ impl Address {
         let (unix, _files): (Vec<_>, _) = unix.into_iter().unzip();
         let listeners =
             tcp.into_iter().map(OwnedFd::from).chain(unix.into_iter().map(OwnedFd::from)).collect();
-        Ok(Self { name: name.to_owned(), target, listeners, _files, waiting: VecDeque::new(), turn: 0 })
+        Ok(Self {
+            name: name.to_owned(),
+            target,
+            listeners,
+            _files,
+            waiting: VecDeque::new(),
+            round_robin: 0,
+        })
     }
 
     /// Returns the index of the address at which a reader's sessions wait while it restarts. Adds the address if it is
     /// missing.
-    pub(super) fn of_reader(all: &mut Vec<Self>, id: u16) -> usize {
-        let (name, target) = (format!("instance-{id}"), Target::Chosen(vec![id]));
+    pub(super) fn index_for_reader(all: &mut Vec<Self>, id: u16) -> usize {
+        let (name, target) = (format!("instance-{id}"), Target::Instances(vec![id]));
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
         found.unwrap_or_else(|| {
-            let (listeners, _files, waiting, turn) = Default::default();
-            all.push(Self { name, target, listeners, _files, waiting, turn });
+            let (listeners, _files, waiting, round_robin) = Default::default();
+            all.push(Self { name, target, listeners, _files, waiting, round_robin });
             all.len() - 1
         })
     }
@@ -146,7 +153,7 @@ impl Address {
     }
 
     /// Returns the listeners and waiting clients, to be passed on across `exec`. The Unix socket files are not removed.
-    pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<Waiting>) {
+    pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<WaitingClient>) {
         std::mem::forget(self._files);
         (self.listeners, self.waiting)
     }
@@ -161,45 +168,52 @@ impl Address {
             while self.waiting.len() < MAX_WAITING
                 && let Ok(socket) = rustix::net::accept_with(listener, SocketFlags::CLOEXEC)
             {
-                self.waiting.push_back(Waiting { files: vec![socket], since_ms: now_ms, instance: None });
+                self.waiting.push_back(WaitingClient {
+                    files: vec![socket],
+                    since_ms: now_ms,
+                    instance: None,
+                });
             }
         }
     }
 
     /// Assigns instances to waiting clients round-robin. A client whose instance is no longer eligible is reassigned.
     pub(super) fn assign(&mut self, serving: &[&Member]) {
-        let fitting = self.target.among(serving);
+        let fitting = self.target.eligible_instances(serving);
         for client in
             self.waiting.iter_mut().filter(|client| client.instance.is_none_or(|id| !fitting.contains(&id)))
         {
-            self.turn += 1;
-            client.instance = self.turn.checked_rem(fitting.len()).map(|turn| fitting[turn]);
+            self.round_robin += 1;
+            client.instance = self.round_robin.checked_rem(fitting.len()).map(|turn| fitting[turn]);
         }
     }
 
     /// Rejects the clients that arrived before `came_ms` and still have no instance.
-    pub(super) fn refuse_before(&mut self, came_ms: u64) {
+    pub(super) fn reject_older_than(&mut self, came_ms: u64) {
         while let Some(client) =
             self.waiting.pop_front_if(|client| client.since_ms < came_ms && client.instance.is_none())
         {
-            self.refuse(&client.files[0]);
+            self.reject(&client.files[0]);
         }
     }
 
     /// Rejects the clients that have no session yet.
-    pub(super) fn refuse_new(&mut self) {
+    pub(super) fn reject_new(&mut self) {
         let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
         self.waiting = moving;
         for client in new {
-            self.refuse(&client.files[0]);
+            self.reject(&client.files[0]);
         }
     }
 
-    pub(super) fn refuse(&self, socket: &OwnedFd) {
+    pub(super) fn reject(&self, socket: &OwnedFd) {
         let refusal = match self.name.as_str() {
             DATA_API => redoubt_data_api::UNAVAILABLE.into(),
             WRITER_CONSOLE => redoubt_console::UNAVAILABLE.into(),
-            _ => redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name)),
+            _ => redoubt_wire::unavailable_response(&format!(
+                "no instance is available at the {} address",
+                self.name
+            )),
         };
         // Closing a socket with unread bytes would reset the connection. A send error only means that the client has
         // gone.
@@ -213,18 +227,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_addresses_lead() {
+    fn addresses_route_to_eligible_instances() {
         let member = |id, role, lag_us| Member { id, role, lag_us, ..Member::default() };
         let (writer, reader) = (member(1, Role::Writer, 0), member(2, Role::Reader, 900));
         let late = member(3, Role::Reader, MAX_LAG_US + 1);
-        let check =
-            |target: Target, serving: &[&Member], expect: &[u16]| assert_eq!(target.among(serving), expect);
+        let check = |target: Target, serving: &[&Member], expect: &[u16]| {
+            assert_eq!(target.eligible_instances(serving), expect)
+        };
         check(Target::Writer, &[&writer, &reader], &[1]);
         check(Target::Writer, &[&reader], &[]);
         check(Target::Readers, &[&writer, &reader, &late], &[2]);
         check(Target::Readers, &[&writer, &late], &[1]);
         check(Target::Readers, &[&late], &[3]);
-        check(Target::Chosen(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
-        check(Target::Chosen(vec![3]), &[&writer, &reader], &[]);
+        check(Target::Instances(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
+        check(Target::Instances(vec![3]), &[&writer, &reader], &[]);
     }
 }

@@ -1,16 +1,16 @@
 //! The writer's side of the replication streams to readers. One thread encodes newly durable records, once for all
 //! readers, and holds back the read floor and vacuum for them. None of this is on the commit path.
 
+use super::cache_warming;
 use super::link::Request;
 use super::state::State;
 use super::stream::{self, ToReader, ToWriter};
-use super::warming;
 use crate::error::Result;
 use crate::instance::caches::{self, Upstream};
 use redoubt_client::{Backpressure, Follower, Volume};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Floors, Roster};
-use redoubt_session::cluster::{Cluster as _, Goal, Sender, now_us};
+use redoubt_protocol::{Floors, ReaderRoster};
+use redoubt_session::cluster::{Cluster as _, Sender, WaitCondition, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_txn::{TxnManager, Xid};
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between frames that no reader has requested, because each frame wakes every reader.
-const PACE: Duration = Duration::from_millis(4);
+const MIN_FRAME_INTERVAL: Duration = Duration::from_millis(4);
 /// The maximum interval between frames. Readers reply to each frame, which shows that they are alive.
-const IDLE: Duration = Duration::from_millis(100);
+const MAX_FRAME_INTERVAL: Duration = Duration::from_millis(100);
 /// The bytes of recent records kept in memory for this thread. Older records are read from the storage nodes.
-const KEPT_BYTES: usize = 64 << 20;
+const BUFFERED_LOG_BYTES: usize = 64 << 20;
 /// The cap on a reader's lag, which uses the writer's memory. A reader is also limited to an eighth of the storage
 /// nodes' log.
 const MAX_LAG_BYTES: u64 = 256 << 20;
@@ -36,17 +36,17 @@ const MAX_LAG_BYTES: u64 = 256 << 20;
 pub(super) enum Event {
     Durable,
     Connected(u64, UnixStream),
-    Said(u64, ToWriter),
+    Message(u64, ToWriter),
     Closed(u64),
     Released(u64),
     BarrierLogged,
 }
 
-pub(super) type Events = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
+pub(super) type EventChannel = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
 
-struct Bell(mpsc::Sender<Event>);
+struct DurableWaker(mpsc::Sender<Event>);
 
-impl Wake for Bell {
+impl Wake for DurableWaker {
     fn wake(self: Arc<Self>) {
         let _ended = self.0.send(Event::Durable);
     }
@@ -61,9 +61,9 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn of(volume: &Volume) -> Self {
-        let follower = volume.follow(KEPT_BYTES, || ());
-        Self { volume: volume.clone(), opened_at: follower.hold_read_floor(Lsn::ZERO), follower }
+    pub(super) fn new(volume: &Volume) -> Self {
+        let follower = volume.follow(BUFFERED_LOG_BYTES, || ());
+        Self { volume: volume.clone(), opened_at: follower.pin_read_floor(Lsn::ZERO), follower }
     }
 
     pub(super) fn records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>> {
@@ -84,25 +84,25 @@ impl Log {
 }
 
 /// The stream to one reader. Frames are queued until the reader has reported its position.
-struct Outlet {
+struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
     /// The reader's pending sync requests: for each LSN that must be durable before the response, the number of the
     /// latest request.
-    questions: BTreeMap<Lsn, u64>,
+    pending_syncs: BTreeMap<Lsn, u64>,
     /// Whether the reader followed the previous writer, so that this writer has retained everything for it.
     is_inherited: bool,
 }
 
-impl Outlet {
+impl ReaderStream {
     fn new(is_inherited: bool) -> Self {
         let (queue, unsent) = mpsc::channel();
-        Self { queue, unsent: Some(unsent), socket: None, questions: BTreeMap::new(), is_inherited }
+        Self { queue, unsent: Some(unsent), socket: None, pending_syncs: BTreeMap::new(), is_inherited }
     }
 }
 
-impl Drop for Outlet {
+impl Drop for ReaderStream {
     fn drop(&mut self) {
         let _closed_already = self.socket.as_ref().map(|socket| socket.shutdown(Shutdown::Both));
     }
@@ -113,13 +113,13 @@ struct Feed {
     log: Arc<Log>,
     txns: TxnManager,
     events: mpsc::Sender<Event>,
-    roster: Roster,
-    outlets: BTreeMap<u64, Outlet>,
+    roster: ReaderRoster,
+    streams: BTreeMap<u64, ReaderStream>,
     /// Requests a barrier from [`log_barriers`].
     barriers: mpsc::Sender<()>,
     /// The floors as of the last frame sent.
     head: Floors,
-    shipped: Instant,
+    last_sent_at: Instant,
 }
 
 /// Starts streaming to readers. Must be called before any transaction commits. `readers` are those that followed the
@@ -129,14 +129,16 @@ pub(super) fn start(
     log: Log,
     txns: &TxnManager,
     readers: &[u64],
-    events: Events,
+    events: EventChannel,
     settings: &Settings,
 ) {
     txns.begin_journal();
     state.warming.begin_lineage();
-    let head = Floors { read_point: log.opened_at, snapshot: log.opened_at, xmin: txns.settled().get() };
+    let head =
+        Floors { read_point: log.opened_at, snapshot: log.opened_at, xmin: txns.settled_watermark().get() };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
-    let mut roster = Roster::new(head, settings.int(Parameter::ReaderTimeout) as u64 * 1000, max_lag_bytes);
+    let mut roster =
+        ReaderRoster::new(head, settings.int(Parameter::ReaderTimeout) as u64 * 1000, max_lag_bytes);
     readers.iter().for_each(|reader| roster.inherit(*reader, state.now_ms()));
     let sender = Sender { started_us: now_us(), ..Sender::default() };
     state.update(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
@@ -154,11 +156,11 @@ pub(super) fn start(
         txns: txns.clone(),
         events: events.0,
         roster,
-        outlets: readers.iter().map(|reader| (*reader, Outlet::new(true))).collect(),
+        streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
         head,
-        shipped: Instant::now(),
+        last_sent_at: Instant::now(),
     };
-    feed.hold_vacuum();
+    feed.update_vacuum_floors();
     // If this thread fails, the log must stay retained, because the readers may continue with the next writer.
     std::mem::forget(feed.log.clone());
     state.spawn("redoubt-feed", move || feed.run(&events.1));
@@ -173,7 +175,7 @@ fn log_barriers(
     requests: mpsc::Receiver<()>,
     done: &mpsc::Sender<Event>,
 ) {
-    while !state.wait(Goal::Promoted, IDLE) {}
+    while !state.wait(WaitCondition::Promoted, MAX_FRAME_INTERVAL) {}
     // Barriers are small, and must not be throttled behind bulk jobs.
     let _unthrottled = redoubt_client::DeferredThrottle::begin();
     for () in requests {
@@ -181,41 +183,43 @@ fn log_barriers(
             match txns.space().pool().begin_mtr(1, 32) {
                 _ if state.is_stopping.load(Ordering::SeqCst) => return,
                 Ok(mtr) => break mtr,
-                Err(_) => std::thread::park_timeout(IDLE),
+                Err(_) => std::thread::park_timeout(MAX_FRAME_INTERVAL),
             }
         };
         txns.space().count_exclusive_commit(&mut mtr);
         mtr.commit();
-        volume.send();
+        volume.send_buffered();
         let _ended = done.send(Event::BarrierLogged);
     }
 }
 
 impl Feed {
     fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<()> {
-        let (bell, volume) = (Waker::from(Arc::new(Bell(self.events.clone()))), self.log.volume.clone());
+        let (bell, volume) =
+            (Waker::from(Arc::new(DurableWaker(self.events.clone()))), self.log.volume.clone());
         loop {
             let mut durable = Box::pin(volume.watch_durable(self.head.read_point.next()));
             let has_news = durable.as_mut().poll(&mut Context::from_waker(&bell)).is_ready();
-            let due = self.shipped + if has_news { PACE } else { IDLE };
+            let due = self.last_sent_at + if has_news { MIN_FRAME_INTERVAL } else { MAX_FRAME_INTERVAL };
             let first = events.recv_timeout(due.saturating_duration_since(Instant::now()));
             first.into_iter().chain(events.try_iter()).try_for_each(|event| self.handle(event))?;
-            if let Some(error) = volume.ended() {
+            if let Some(error) = volume.terminal_error() {
                 return Err(error.into());
             }
-            let can_answer = |outlet: &Outlet| outlet.questions.range(..=volume.vdl()).next().is_some();
-            if Instant::now() >= due || self.outlets.values().any(can_answer) {
-                self.ship()?;
+            let can_answer =
+                |outlet: &ReaderStream| outlet.pending_syncs.range(..=volume.vdl()).next().is_some();
+            if Instant::now() >= due || self.streams.values().any(can_answer) {
+                self.send_frame()?;
             }
-            self.hold_vacuum();
+            self.update_vacuum_floors();
         }
     }
 
     fn handle(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Durable => {}
-            Event::Connected(reader, socket) => self.listen_to(reader, Arc::new(socket)),
-            Event::Said(reader, ToWriter::Hello { applied, catalog_version })
+            Event::Connected(reader, socket) => self.on_connected(reader, Arc::new(socket)),
+            Event::Message(reader, ToWriter::Hello { applied, catalog_version })
                 if catalog_version < redoubt_catalog::CATALOG_VERSION =>
             {
                 tracing::warn!("a reader of an older release cannot follow this writer; upgrade it");
@@ -225,22 +229,24 @@ impl Feed {
                     self.evict(reader);
                 }
             }
-            Event::Said(reader, ToWriter::Hello { applied, .. }) => {
-                self.greet(reader, applied.map(Lsn::new))?
+            Event::Message(reader, ToWriter::Hello { applied, .. }) => {
+                self.on_hello(reader, applied.map(Lsn::new))?
             }
-            Event::Said(
+            Event::Message(
                 reader,
                 ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages, wants_changes },
             ) => {
                 if wants_pages {
                     let pool = self.txns.space().pool().clone();
-                    self.answer_later(reader, move || {
-                        stream::encode(&ToReader::Pages, caches::list(&pool).as_bytes())
+                    self.respond_in_background(reader, move || {
+                        stream::encode(&ToReader::Pages, caches::cached_page_list(&pool).as_bytes())
                     });
                 }
                 if let Some(after) = wants_changes {
                     let volume = self.log.volume.clone();
-                    self.answer_later(reader, move || warming::changes_message(&volume, Lsn::new(after)));
+                    self.respond_in_background(reader, move || {
+                        cache_warming::changes_message(&volume, Lsn::new(after))
+                    });
                 }
                 let floors = Floors { read_point: Lsn::new(read_point), snapshot: Lsn::new(snapshot), xmin };
                 self.roster.on_report(reader, floors, self.state.now_ms());
@@ -249,21 +255,21 @@ impl Feed {
                 };
                 self.state.update(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
             }
-            Event::Said(reader, ToWriter::Question(question)) => {
+            Event::Message(reader, ToWriter::Question(question)) => {
                 let needed = self
                     .state
                     .server
                     .get()
                     .map_or(Lsn::ZERO, |(instance, _)| instance.last_asynchronous_commit());
                 self.log.volume.send_up_to(needed);
-                if let Some(outlet) = self.outlets.get_mut(&reader) {
-                    let last = outlet.questions.entry(needed).or_default();
+                if let Some(outlet) = self.streams.get_mut(&reader) {
+                    let last = outlet.pending_syncs.entry(needed).or_default();
                     *last = question.max(*last);
                 }
             }
             Event::Closed(reader) => self.evict(reader),
             Event::Released(reader) => {
-                if self.outlets.get(&reader).is_some_and(|outlet| outlet.socket.is_none()) {
+                if self.streams.get(&reader).is_some_and(|outlet| outlet.socket.is_none()) {
                     self.evict(reader);
                 }
             }
@@ -273,8 +279,8 @@ impl Feed {
     }
 
     /// Builds a message for a reader on a separate thread, so that frames keep flowing in the meantime.
-    fn answer_later(&self, reader: u64, message: impl FnOnce() -> Vec<u8> + Send + 'static) {
-        let Some(queue) = self.outlets.get(&reader).map(|outlet| outlet.queue.clone()) else { return };
+    fn respond_in_background(&self, reader: u64, message: impl FnOnce() -> Vec<u8> + Send + 'static) {
+        let Some(queue) = self.streams.get(&reader).map(|outlet| outlet.queue.clone()) else { return };
         let send = move || drop(queue.send(Arc::new(message())));
         let _the_reader_stays_cold = std::thread::Builder::new().name("redoubt-warming".into()).spawn(send);
     }
@@ -282,35 +288,35 @@ impl Feed {
     /// Drops a reader. Its hold on the storage nodes' log is released at once, since a read below the read floor simply
     /// fails. Its row versions are kept until the barrier is logged.
     fn evict(&mut self, reader: u64) {
-        if self.outlets.remove(&reader).is_some() {
-            self.state.tell_router(&Request::Evict { reader });
+        if self.streams.remove(&reader).is_some() {
+            self.state.send_to_router(&Request::Evict { reader });
             self.roster.remove(reader);
             self.state.update(|status| status.senders.retain(|run, _| *run != reader));
         }
     }
 
-    fn hold_vacuum(&mut self) {
+    fn update_vacuum_floors(&mut self) {
         while self.roster.poll_barrier() {
             let _stopping = self.barriers.send(());
         }
         let floors = self.roster.vacuum_floors();
-        self.txns.hold_for_readers(floors.snapshot, Xid::new(floors.xmin));
+        self.txns.set_replica_horizon(floors.snapshot, Xid::new(floors.xmin));
     }
 
-    fn listen_to(&mut self, reader: u64, socket: Arc<UnixStream>) {
+    fn on_connected(&mut self, reader: u64, socket: Arc<UnixStream>) {
         if !self.roster.contains(reader) {
             self.roster.attach(reader, self.state.now_ms());
-            self.outlets.insert(reader, Outlet::new(false));
+            self.streams.insert(reader, ReaderStream::new(false));
         }
         // A second connection means that the first was lost, possibly along with some frames.
-        let Some(outlet) = self.outlets.get_mut(&reader).filter(|outlet| outlet.socket.is_none()) else {
+        let Some(outlet) = self.streams.get_mut(&reader).filter(|outlet| outlet.socket.is_none()) else {
             return self.evict(reader);
         };
         outlet.socket = Some(socket.clone());
         let events = self.events.clone();
         self.state.spawn("redoubt-reports", move || {
             let mut input = BufReader::new(&*socket);
-            let said = std::iter::from_fn(|| Some(Event::Said(reader, stream::read(&mut input).ok()?.0)));
+            let said = std::iter::from_fn(|| Some(Event::Message(reader, stream::read(&mut input).ok()?.0)));
             let _ended = said.chain([Event::Closed(reader)]).try_for_each(|event| events.send(event));
             Ok(())
         });
@@ -318,9 +324,9 @@ impl Feed {
 
     /// Handles a reader's `Hello` and starts sending: to a new reader from the end of the stream, to any other from its
     /// applied LSN.
-    fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
-        self.ship()?;
-        let Some(outlet) = self.outlets.get_mut(&reader) else { return Ok(()) };
+    fn on_hello(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
+        self.send_frame()?;
+        let Some(outlet) = self.streams.get_mut(&reader) else { return Ok(()) };
         if applied.is_some() && !outlet.is_inherited {
             self.evict(reader);
             return Ok(());
@@ -355,18 +361,18 @@ impl Feed {
     }
 
     /// Sends a frame with all durable records, and responds to the sync requests that it covers.
-    fn ship(&mut self) -> Result<()> {
+    fn send_frame(&mut self) -> Result<()> {
         // A deposed writer may be unaware of some commits, so it must not respond.
         let may_answer = self.state.has_lease();
-        let (settled, vdl, sent_us) = (self.txns.settled(), self.log.volume.vdl(), now_us());
+        let (settled, vdl, sent_us) = (self.txns.settled_watermark(), self.log.volume.vdl(), now_us());
         let records = self.log.records(self.head.read_point, vdl)?;
         let outcomes = self.txns.take_outcomes(settled, vdl);
         let horizon = self.txns.horizon().lsn().get();
         let frame = ToReader::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
         let frame = Arc::new(stream::encode(&frame, &records));
-        for outlet in self.outlets.values_mut() {
+        for outlet in self.streams.values_mut() {
             let answer = outlet
-                .questions
+                .pending_syncs
                 .extract_if(..=vdl, |_, _| may_answer)
                 .map(|(_, question)| question)
                 .max()
@@ -376,18 +382,18 @@ impl Feed {
                 .chain(answer.map(Arc::new))
                 .try_for_each(|message| outlet.queue.send(message));
         }
-        if self.shipped.elapsed() > IDLE * 5 {
+        if self.last_sent_at.elapsed() > MAX_FRAME_INTERVAL * 5 {
             // This process was stalled, so the readers had no frames to reply to.
-            self.roster.excuse(self.state.now_ms());
+            self.roster.reset_timeouts(self.state.now_ms());
         }
-        (self.head, self.shipped) =
+        (self.head, self.last_sent_at) =
             (Floors { read_point: vdl, snapshot: vdl, xmin: settled.get() }, Instant::now());
         self.state.update(|status| status.sent_lsn = vdl.get());
         self.roster.on_streamed(self.head, records.len() as u64);
-        self.log.follower.forget(vdl);
-        self.log.follower.hold_read_floor(self.roster.floors().read_point);
+        self.log.follower.release_up_to(vdl);
+        self.log.follower.pin_read_floor(self.roster.floors().read_point);
         let pressure = self.roster.pressure(self.state.now_ms());
-        self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * IDLE);
+        self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * MAX_FRAME_INTERVAL);
         for reader in self.roster.overdue(self.state.now_ms()) {
             tracing::warn!(target: "event::restart", "a reader is silent or too far behind, and is dropped");
             self.evict(reader);

@@ -3,26 +3,26 @@
 //! A reader is promoted to writer without a restart. For every other role change, the process re-executes itself.
 
 use super::feed::{self, Log};
-use super::link::{Link, Order, Request};
-use super::orders::{self, Assignment, Lead};
+use super::link::{Link, Request, RouterMessage};
 use super::replay::{self, Replay};
-use super::state::{End, State};
-use super::volume::Leased;
-use super::writing::Writing;
+use super::router_client::{self, Assignment, WriterAssignment};
+use super::state::{RestartReason, State};
+use super::volume::LeasedDurability;
+use super::writer_services::WriterServices;
 use super::{manifests, restart, stream};
 use crate::backup::{archiving, cloning};
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::members::{Cluster, MemberLock};
-use crate::datadir::options::Start;
-use crate::datadir::{metadata, owner};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::{metadata, supervisor_socket};
 use crate::error::Result;
-use crate::instance::caches::Sources;
-use crate::instance::server::{self, Front, Server, Services};
-use crate::instance::storage::{Nodes, Storage};
+use crate::instance::caches::CacheContext;
+use crate::instance::server::{self, BoundServer, Server, Services};
+use crate::instance::storage::{NodeConnections, Storage};
 use crate::{program, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
-use redoubt_archive::Stop;
+use redoubt_archive::StopReason;
 use redoubt_catalog::Catalog;
 use redoubt_client::{MetadataStore, Volume};
 use redoubt_page::Lsn;
@@ -31,7 +31,7 @@ use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster as _, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
-use redoubt_wire::Departure;
+use redoubt_wire::HandedOverSessions;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -41,7 +41,7 @@ use std::time::Duration;
 
 /// A writer that gets no response from a quorum of storage nodes for this long gives up its role, so that another
 /// machine can try.
-const CUT_OFF: Duration = Duration::from_secs(10);
+const QUORUM_LOSS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An instance's command-line options. The router supplies the rest of its configuration.
 pub(crate) struct Options {
@@ -49,34 +49,34 @@ pub(crate) struct Options {
     pub(crate) id: Option<u16>,
     pub(crate) settings: Vec<String>,
     /// Whether the instance stops when standard input is closed.
-    pub(crate) owned: bool,
+    pub(crate) is_supervised: bool,
 }
 
 /// An instance's state, from its start until it exits or restarts.
-struct Run {
+struct InstanceRun {
     state: Arc<State>,
-    start: Start,
+    start: ServerOptions,
     cluster: Cluster,
     home: PathBuf,
-    nodes: Nodes,
+    nodes: NodeConnections,
     /// The writer's services and lock, once this instance is the writer.
-    writing: Mutex<Option<(Writing, MemberLock)>>,
+    writer_services: Mutex<Option<(WriterServices, MemberLock)>>,
 }
 
 /// Runs an instance until it is signalled to stop.
 pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     // Resolve the path now, because the binary may be replaced later.
     let binary = program::binary()?;
-    let (link, Order::Admitted(admission)) =
-        Link::ask(&options.directory, &Request::Join { id: options.id })?
+    let (link, RouterMessage::Admitted(admission)) =
+        Link::request(&options.directory, &Request::Join { id: options.id })?
     else {
         return Err("the router gave an unexpected answer".into());
     };
     let state = State::new(link, admission);
-    let (assignments, own) = (orders::obey(&state), state.status().own);
+    let (assignments, own) = (router_client::start(&state), state.status().own);
     let home = options.directory.join(own.name());
     let _lock = MemberLock::exclusive(&home, own.name())?;
-    let start = Start {
+    let start = ServerOptions {
         directory: options.directory.clone(),
         port: Some(own.port),
         readers: state.admission.readers,
@@ -84,10 +84,10 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         listen: state.admission.listen.clone(),
         postgres_version: state.admission.postgres_version.and_then(PostgresVersion::from_major),
         settings: [&state.admission.settings[..], &options.settings].concat(),
-        ..Start::default()
+        ..ServerOptions::default()
     };
     let found = directory::examine(&start.directory, Mode::Processes)?;
-    let front = Front::bind(
+    let front = BoundServer::bind(
         &start,
         &found,
         &own.name(),
@@ -95,23 +95,23 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         services,
     )?;
     let cluster = Cluster::read(&start.directory)?;
-    let nodes =
-        Nodes::dial(&cluster)?.for_server(options.owned, Duration::from_millis(state.read_lease_ms()))?;
-    let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
+    let nodes = NodeConnections::connect(&cluster)?
+        .for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
+    let run = Arc::new(InstanceRun { state, start, cluster, home, nodes, writer_services: Mutex::default() });
     let server = run.take_first_role(front, &found, assignments)?;
     if run.cluster.machine.is_some() {
-        super::archive_view::watch(&options.directory, own.name())?;
+        super::archive_visibility::watch(&options.directory, own.name())?;
     }
-    match run.serve(server, options.owned)? {
+    match run.serve(server, options.is_supervised)? {
         None => return Ok(()),
         // Closing the link lets the router appoint the next writer now, rather than after the kernel has torn down this
         // process's memory.
-        Some(End::StepDown) => run.state.link.close(),
-        Some(End::Failed(_)) => {}
+        Some(RestartReason::StepDown) => run.state.link.close(),
+        Some(RestartReason::Failed(_)) => {}
     }
     let mut again = std::process::Command::new(binary);
     again.args(std::env::args_os().skip(1)).args(options.id.is_none().then(|| format!("--id={}", own.id)));
-    let _blocked = signals::pass_reload_on();
+    let _blocked = signals::preserve_reload_across_exec();
     Err(format!("could not start again: {}", again.exec()).into())
 }
 
@@ -124,7 +124,7 @@ fn watch_nodes(
     follow_placement: impl Fn(&Volume) -> Result<()>,
 ) -> Result<()> {
     let mut begun = std::time::Instant::now();
-    while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF
+    while volume.unconfirmed_for().min(begun.elapsed()) < QUORUM_LOSS_TIMEOUT
         || state.status().members.len() < 2
         || metadata::check_writable(store).is_err()
     {
@@ -132,16 +132,16 @@ fn watch_nodes(
         if follow_placement(volume).is_err() {
             begun = std::time::Instant::now();
         }
-        std::thread::park_timeout(CUT_OFF / 20);
+        std::thread::park_timeout(QUORUM_LOSS_TIMEOUT / 20);
     }
     Err("the storage nodes do not answer".into())
 }
 
-impl Run {
+impl InstanceRun {
     fn take_first_role(
         self: &Arc<Self>,
-        front: Front,
-        found: &Found,
+        front: BoundServer,
+        found: &DirectoryState,
         assignments: mpsc::Receiver<Assignment>,
     ) -> Result<Server> {
         loop {
@@ -150,32 +150,38 @@ impl Run {
                 Assignment::Follow(stream) => stream,
             };
             // If the writer exits before it responds, another assignment follows.
-            if replay::hello(&stream, None)
+            if replay::send_hello(&stream, None)
                 && let Ok((first, _)) = stream::read(&mut &*stream)
             {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
-                let volume = self.nodes.read_only()?;
-                volume.inherit(&cloning::opener(&self.start.directory))?;
+                let volume = self.nodes.open_read_only()?;
+                volume.attach_origin(&cloning::origin_opener(&self.start.directory))?;
                 let replay = Replay::attach(&self.state, first, volume.clone(), pages)?;
-                let mut server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
+                let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only = Some(volume);
                 manifests::take(&self.start.directory, &self.state, Role::Reader);
                 self.state.take_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
-                self.state
-                    .spawn("redoubt-replay", move || run.read(&replay, stream, &instance, &assignments));
+                self.state.spawn("redoubt-replay", move || {
+                    run.run_as_reader(&replay, stream, &instance, &assignments)
+                });
                 return Ok(server);
             }
         }
     }
 
-    fn assemble(&self, front: Front, engine: &Arc<Engine>, catalog: Arc<Catalog>) -> Result<Server> {
-        let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
+    fn build_server(
+        &self,
+        front: BoundServer,
+        engine: &Arc<Engine>,
+        catalog: Arc<Catalog>,
+    ) -> Result<Server> {
+        let durability = Box::new(LeasedDurability { state: self.state.clone(), commits: OnceLock::new() });
         let server = front.assemble(
             &self.start,
-            &Sources {
+            &CacheContext {
                 directory: &self.home,
-                written: self.state.written.clone(),
+                writer_volume: self.state.writer_volume.clone(),
                 upstream: Some(self.state.clone()),
             },
             engine,
@@ -190,35 +196,40 @@ impl Run {
 
     /// Opens the volume, which fences the previous writer. Nothing is written unless this instance is still the
     /// appointed writer afterwards, because one that was deposed before this point does not know its readers.
-    fn open(&self, found: &Found, settings: &Settings) -> Result<(Storage, Log)> {
-        crate::backup::reservation::refuse_if_reserved(&self.cluster)?;
+    fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, Log)> {
+        crate::backup::reservation::check_not_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
         archiving::pin_log(&storage.volume, settings)?;
-        storage.volume.inherit(&cloning::opener(&self.start.directory))?;
-        let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
+        storage.volume.attach_origin(&cloning::origin_opener(&self.start.directory))?;
+        let (log, state, volume) = (Log::new(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
-            volume.ask_for_confirmation();
-            let (store, follower) = (self.cluster.metadata()?, self.nodes.placement_follower(settings));
+            volume.request_confirmation();
+            let (store, follower) = (self.cluster.metadata()?, self.nodes.placement_updater(settings));
             self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume, &*store, follower));
         }
         self.state.complete_takeover(storage.volume.volume_epoch())?;
         Ok((storage, log))
     }
 
-    fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server> {
-        let (storage, log) = self.open(found, &front.settings)?;
-        self.state.written.get_or_init(|| storage.volume.clone());
+    fn start_as_writer(
+        &self,
+        front: BoundServer,
+        found: &DirectoryState,
+        lead: WriterAssignment,
+    ) -> Result<Server> {
+        let (storage, log) = self.open_volume(found, &front.settings)?;
+        self.state.writer_volume.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
-        engine.txns().refuse_borrowing_below(Lsn::MAX);
+        engine.txns().set_min_borrowable_lsn(Lsn::MAX);
         feed::start(&self.state, log, engine.txns(), &lead.readers, lead.events, &front.settings);
         server::prepare_catalogs(&self.start, found, Mode::Processes, &engine)?;
-        let server = self.assemble(front, &engine, Catalog::new())?;
-        self.write(storage, &engine, &server.instance)?;
+        let server = self.build_server(front, &engine, Catalog::new())?;
+        self.become_writer(storage, &engine, &server.instance)?;
         Ok(server)
     }
 
     /// Replays the streams of successive writers until this instance is promoted.
-    fn read(
+    fn run_as_reader(
         &self,
         replay: &Replay,
         mut stream: Arc<UnixStream>,
@@ -231,29 +242,29 @@ impl Run {
                 Assignment::Follow(stream) => stream,
                 Assignment::Lead(lead) => break lead,
             };
-            replay::hello(&stream, Some(self.state.vdl()));
+            replay::send_hello(&stream, Some(self.state.vdl()));
         };
         let begun_ms = self.state.now_ms();
-        let (storage, log) = self.open(&Found::Cluster, &instance.settings())?;
-        replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at)?;
+        let (storage, log) = self.open_volume(&DirectoryState::Cluster, &instance.settings())?;
+        replay.apply_final_records(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at)?;
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
-        self.state.written.get_or_init(|| storage.volume.clone());
-        replay.engine.txns().refuse_borrowing_below(Lsn::MAX);
+        self.state.writer_volume.get_or_init(|| storage.volume.clone());
+        replay.engine.txns().set_min_borrowable_lsn(Lsn::MAX);
         replay.engine.promote()?;
         // The previous writer may have run an older release.
-        server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;
+        server::prepare_catalogs(&self.start, &DirectoryState::Cluster, Mode::Processes, &replay.engine)?;
         replay.catalog.invalidate(self.state.vdl());
-        self.write(storage, &replay.engine, instance)?;
+        self.become_writer(storage, &replay.engine, instance)?;
         tracing::info!(target: "event::failover", after_ms = self.state.now_ms() - begun_ms, "promoted");
         Ok(())
     }
 
-    fn write(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
+    fn become_writer(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::shared(&home)?;
         manifests::take(&self.start.directory, &self.state, Role::Writer);
-        let writing = Writing::begin(storage, engine, instance, &self.start, &home)?;
-        *self.writing.lock() = Some((writing, lock));
+        let writing = WriterServices::start(storage, engine, instance, &self.start, &home)?;
+        *self.writer_services.lock() = Some((writing, lock));
         instance.end_recovery();
         self.state.take_role(Role::Writer);
         Ok(())
@@ -261,42 +272,42 @@ impl Run {
 
     /// Returns what stopping this writer means for the cluster: a pause, a final shutdown, or a resignation in favour
     /// of another instance.
-    fn kind_of_stop(&self) -> Stop {
+    fn kind_of_stop(&self) -> StopReason {
         let status = self.state.status();
         let has_others = status.members.iter().any(|member| member.id != status.own.id);
-        match (owner::is_there(&self.start.directory), has_others) {
-            (true, false) => Stop::Pause,
-            (false, _) if !has_others || self.cluster.machine.is_none() => Stop::Final,
-            _ => Stop::Resign,
+        match (supervisor_socket::is_listening(&self.start.directory), has_others) {
+            (true, false) => StopReason::Pause,
+            (false, _) if !has_others || self.cluster.machine.is_none() => StopReason::ClusterShutdown,
+            _ => StopReason::Resign,
         }
     }
 
     /// Serves clients until the instance stops. Returns the reason for a restart, or `None` for a normal stop.
-    fn serve(&self, server: Server, owned: bool) -> Result<Option<End>> {
+    fn serve(&self, server: Server, owned: bool) -> Result<Option<RestartReason>> {
         let (instance, host, mut watched) =
-            (server.instance.clone(), server.host.clone(), self.state.end.subscribe());
+            (server.instance.clone(), server.host.clone(), self.state.restart_reason.subscribe());
         let mut end = None;
-        server.run(self.state.written.clone(), None, async {
+        server.run(self.state.writer_volume.clone(), None, async {
             end = tokio::select! {
                 biased;
-                () = signals::told_to_stop(owned) => None,
+                () = signals::wait_for_stop_signal(owned) => None,
                 end = watched.wait_for(Option::is_some) => end.ok().and_then(|end| end.clone()),
             };
             self.state.is_stopping.store(true, Ordering::SeqCst);
             match &end {
                 None => tracing::info!("stopping"),
-                Some(End::Failed(reason)) => {
+                Some(RestartReason::Failed(reason)) => {
                     tracing::warn!(target: "event::restart", reason, "starting again");
                     instance.expire_snapshots();
                 }
-                Some(End::StepDown) => {
-                    let Departure { sessions, manifest } = restart::take_sessions(&host).await;
-                    let moved = sessions
-                        .into_iter()
-                        .flat_map(|(socket, session)| orders::give_client(&self.state, socket, &session));
+                Some(RestartReason::StepDown) => {
+                    let HandedOverSessions { sessions, manifest } = restart::take_sessions(&host).await;
+                    let moved = sessions.into_iter().flat_map(|(socket, session)| {
+                        router_client::hand_over_session(&self.state, socket, &session)
+                    });
                     let sessions_moved = moved.count();
-                    manifests::leave(&self.start.directory, &self.state, manifest);
-                    if self.state.written.get().is_some() {
+                    manifests::publish(&self.start.directory, &self.state, manifest);
+                    if self.state.writer_volume.get().is_some() {
                         tracing::info!(target: "event::failover", sessions_moved, "stepping down");
                     } else {
                         tracing::info!(target: "event::restart", sessions_moved, "stepping down");
@@ -304,12 +315,12 @@ impl Run {
                 }
             }
         });
-        if let Some((writing, _lock)) = self.writing.lock().take() {
+        if let Some((writing, _lock)) = self.writer_services.lock().take() {
             match end {
                 // Its records and its archive are left to the next writer.
-                Some(End::Failed(_)) => drop(writing),
+                Some(RestartReason::Failed(_)) => drop(writing),
                 _ => {
-                    archiving::stop(if end.is_some() { Stop::Handover } else { self.kind_of_stop() });
+                    archiving::stop(if end.is_some() { StopReason::Handover } else { self.kind_of_stop() });
                     writing.stop()?;
                 }
             }

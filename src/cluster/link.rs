@@ -1,9 +1,9 @@
 //! The protocol between instances and the router: JSON messages in the packets of a Unix-domain socket, with file
 //! descriptors attached.
 
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, PING_INTERVAL};
-use crate::error::{Error, Failure, Result};
+use crate::error::{Error, RemoteError, Result};
 use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
@@ -95,9 +95,9 @@ pub(super) struct Heartbeat {
 /// A message from the router. If the router closes an instance's link, the instance has been expelled from the cluster,
 /// and restarts.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum RouterMessage {
     Admitted(Admission),
-    Refused(Failure),
+    Refused(RemoteError),
     /// Renews the lease: the instance was still the writer when the heartbeat sent at `sent_ms` arrived.
     Renewed {
         sent_ms: u64,
@@ -127,7 +127,7 @@ pub(super) enum Order {
     Offer,
     /// Carries a client's socket, and its serialised session if it has one.
     Client {
-        ends: Option<redoubt_wire::Ends>,
+        ends: Option<redoubt_wire::ConnectionAddresses>,
         /// The router that proxies the connection from another machine.
         router: Option<u16>,
     },
@@ -150,8 +150,8 @@ pub(super) enum Order {
     Waking,
 }
 
-impl Order {
-    pub(super) fn refusal(reason: Error) -> Self {
+impl RouterMessage {
+    pub(super) fn from_error(reason: Error) -> Self {
         Self::Refused(reason.into())
     }
 }
@@ -174,10 +174,10 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    pub(super) fn of(start: &Start, settings: &Settings) -> Self {
+    pub(super) fn new(start: &ServerOptions, settings: &Settings) -> Self {
         let (port, lease_ms) =
             (settings.int(Parameter::Port) as u16, settings.int(Parameter::WriterLease) as u64);
-        let Start { readers, listen, settings, segment_pages, .. } = start.clone();
+        let ServerOptions { readers, listen, settings, segment_pages, .. } = start.clone();
         let postgres_version = start.postgres_version.map(|version| version.major());
         Self { port, readers, lease_ms, listen, settings, segment_pages, postgres_version, ..Self::default() }
     }
@@ -188,7 +188,7 @@ pub(super) struct Link(pub(super) OwnedFd);
 
 /// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
 /// to 107 bytes.
-fn at_short_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+fn with_short_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(Path::new(&format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd())))
 }
@@ -200,7 +200,7 @@ impl Link {
         let _absent = fs::remove_file(&path);
         let socket =
             net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-        at_short_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
+        with_short_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
         net::listen(&socket, 64)?;
         Ok(socket)
@@ -208,37 +208,43 @@ impl Link {
 
     /// Connects on behalf of a command, with timeouts on connecting, sending and receiving.
     pub(super) fn connect(directory: &Path) -> io::Result<Self> {
-        Self::connect_within(directory, Some(ROUTER_TIMEOUT))
+        Self::connect_with_timeout(directory, Some(ROUTER_TIMEOUT))
     }
 
-    fn connect_within(directory: &Path, limit: Option<Duration>) -> io::Result<Self> {
-        let socket =
-            at_short_path(directory, |path| requests::connect_within(path, SocketType::SEQPACKET, limit))?;
+    fn connect_with_timeout(directory: &Path, limit: Option<Duration>) -> io::Result<Self> {
+        let socket = with_short_path(directory, |path| {
+            requests::connect_with_timeout(path, SocketType::SEQPACKET, limit)
+        })?;
         set_socket_timeout(&socket, Timeout::Recv, limit)?;
         Ok(Self(socket))
     }
 
     /// Connects to the router, sends a request and waits for the response.
-    pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
+    pub(super) fn request(directory: &Path, request: &Request) -> Result<(Self, RouterMessage)> {
         // An instance keeps its link for its whole life, and must survive a stalled router, so it uses no timeout.
         let limit = (!matches!(request, Request::Join { .. })).then_some(ROUTER_TIMEOUT);
         let link =
-            Self::connect_within(directory, limit).map_err(|error| match requests::is_timeout(&error) {
-                true => Error::NoAnswer("the router"),
-                false => Error::not_connected("cluster started with --readers", directory, error),
+            Self::connect_with_timeout(directory, limit).map_err(|error| {
+                match requests::is_timeout(&error) {
+                    true => Error::NoResponse("the router"),
+                    false => Error::connect_failed("cluster started with --readers", directory, error),
+                }
             })?;
-        let receive = || -> io::Result<(Order, Vec<OwnedFd>)> {
+        let receive = || -> io::Result<(RouterMessage, Vec<OwnedFd>)> {
             if !matches!(request, Request::Failover { .. } | Request::Restart { .. }) {
                 return link.receive();
             }
             // The router responds when the change is complete, or after `redoubt.failover_wait_s`.
             set_socket_timeout(&link.0, Timeout::Recv, Some(PING_INTERVAL))?;
-            requests::wait_while_alive(|| link.receive(), || Self::ask(directory, &Request::Status).is_ok())
+            requests::wait_while_alive(
+                || link.receive(),
+                || Self::request(directory, &Request::Status).is_ok(),
+            )
         };
         match link.send(request, &[]).and_then(|()| receive()) {
-            Ok((Order::Refused(reason), _)) => Err(reason.into()),
+            Ok((RouterMessage::Refused(reason), _)) => Err(reason.into()),
             Ok((order, _)) => Ok((link, order)),
-            Err(error) => Err(Error::unanswered("the router", &error)),
+            Err(error) => Err(Error::request_failed("the router", &error)),
         }
     }
 

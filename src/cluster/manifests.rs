@@ -10,7 +10,7 @@ use super::state::State;
 use crate::datadir::metadata;
 use crate::error::Result;
 use redoubt_client::{MetadataStore, newest_epoch};
-use redoubt_session::cluster::{Cluster as _, Goal, Member, Role};
+use redoubt_session::cluster::{Cluster as _, Member, Role, WaitCondition};
 use redoubt_session::settings::Parameter;
 use redoubt_wire::{Manifest, MoveReport};
 use serde::{Deserialize, Serialize};
@@ -18,9 +18,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a command waits for a report. No report appears while the store rejects writes.
-const REPORT_LIMIT: Duration = Duration::from_secs(120);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The delay before retrying a failed write of the report.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -44,8 +44,8 @@ enum Entry {
 }
 
 /// Stores the manifest of an instance that has handed its sessions to the router.
-pub(super) fn leave(dir: &Path, state: &State, manifest: Manifest) {
-    if let Err(error) = try_leave(dir, state, manifest) {
+pub(super) fn publish(dir: &Path, state: &State, manifest: Manifest) {
+    if let Err(error) = try_publish(dir, state, manifest) {
         tracing::warn!(%error, "the next instance is not told of the sessions; those that listen or have advisory locks end");
     }
 }
@@ -59,20 +59,20 @@ pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
 
 /// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if it
 /// or its predecessor is of release 0.4.0.
-pub(crate) fn report(dir: &Path, next: &Member) -> Option<MoveReport> {
+pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<MoveReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
-    while begun.elapsed() < REPORT_LIMIT {
+    while begun.elapsed() < REPORT_TIMEOUT {
         match read(&store, &key(next.role, next.id)).ok()??.1 {
             Entry::Done { run, report } if run == next.run => return report,
-            Entry::Taken { run } if run == next.run => std::thread::park_timeout(LOOK),
+            Entry::Taken { run } if run == next.run => std::thread::park_timeout(POLL_INTERVAL),
             _ => return None,
         }
-        Overview::of(dir).ok()?.instances?.iter().find(|member| member.run == next.run)?;
+        Overview::fetch(dir).ok()?.instances?.iter().find(|member| member.run == next.run)?;
     }
     None
 }
 
-fn try_leave(dir: &Path, state: &State, manifest: Manifest) -> Result<()> {
+fn try_publish(dir: &Path, state: &State, manifest: Manifest) -> Result<()> {
     let (store, own) = (metadata::open(dir)?, state.status().own);
     let (key, for_epoch) =
         (key(own.role, own.id), epoch(&store, state)? + u64::from(own.role == Role::Writer));
@@ -94,7 +94,7 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
     let waiting = state.clone();
     state.spawn("redoubt-arrival", move || {
         // The sessions arrive once this instance has its role, and a catalog migration before that may take long.
-        while role == Role::Writer && !waiting.wait(Goal::Promoted, patience) {}
+        while role == Role::Writer && !waiting.wait(WaitCondition::Promoted, patience) {}
         let done = Entry::Done { run, report: host.wait_for_sessions(&manifest, patience) };
         let is_replaced = || read(&store, &key).is_ok_and(|now| now.is_none_or(|(now, _)| now != revision));
         while write(&store, &key, Some(revision), &done).is_err() && !is_replaced() {
@@ -107,7 +107,7 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
 
 /// Returns the volume epoch. A writer uses its own epoch, even if it has been deposed.
 fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
-    Ok(match state.written.get() {
+    Ok(match state.writer_volume.get() {
         Some(volume) => volume.volume_epoch().get(),
         None => newest_epoch(store)?.ok_or("the metadata store has no volume")?.get(),
     })

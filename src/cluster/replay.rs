@@ -12,7 +12,7 @@ use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Receiver, now_us};
 use redoubt_session::settings::Parameter;
-use redoubt_txn::{LockTag, Outcomes, ReplayLocks};
+use redoubt_txn::{LockTag, ReplayLocks, TxnOutcomes};
 use std::io::{BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How often a reader reports to the writer while it is waiting for a lock or replay is paused.
-const LOCK_INTERVAL: Duration = Duration::from_millis(100);
+const BLOCKED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Applies the writer's replication stream to a reader's engine.
 pub(super) struct Replay {
@@ -31,7 +31,7 @@ pub(super) struct Replay {
 }
 
 /// Sends this reader's applied LSN to a writer. Returns whether the writer is still connected.
-pub(super) fn hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
+pub(super) fn send_hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
     let hello =
         ToWriter::Hello { applied: applied.map(Lsn::get), catalog_version: redoubt_catalog::CATALOG_VERSION };
     stream.write_all(&stream::encode(&hello, &[])).is_ok()
@@ -45,14 +45,16 @@ impl Replay {
         read_only: Arc<ReadOnlyVolume>,
         pages: usize,
     ) -> PgResult<Self> {
-        let ToReader::Begin { vdl, outcomes, tails, lineage } = first else { return Err(out_of_order()) };
+        let ToReader::Begin { vdl, outcomes, tails, lineage } = first else {
+            return Err(out_of_order_error());
+        };
         state.warming.on_stream(lineage);
-        read_only.raise_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
-        state.visible.store(vdl, Ordering::Release);
+        read_only.advance_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
+        state.visible_lsn.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
         let engine =
             Engine::open_reader(crate::instance::damage::watch_reads(volume.clone()), pages, &outcomes)?;
-        engine.txns().refuse_borrowing_below(Lsn::new(vdl));
+        engine.txns().set_min_borrowable_lsn(Lsn::new(vdl));
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }
 
@@ -60,32 +62,33 @@ impl Replay {
     pub(super) fn follow(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
         let state = &self.state;
         *state.stream.lock() = Some(stream.clone());
-        state.tell_writer(&ToWriter::Question(state.asked.load(Ordering::SeqCst)));
+        state.send_to_writer(&ToWriter::Question(state.last_sync_requested.load(Ordering::SeqCst)));
         let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
         // When replay was first blocked since it last caught up. Measured locally, because the writer's clock may
         // differ from this machine's.
         let mut behind = None;
         while let Ok((message, records)) = stream::read(&mut input) {
             match message {
-                ToReader::Begin { .. } => return Err(out_of_order()),
+                ToReader::Begin { .. } => return Err(out_of_order_error()),
                 ToReader::Bridge { vdl, lineage } => {
-                    self.bridge(&records, Lsn::new(vdl))?;
+                    self.apply_final_records(&records, Lsn::new(vdl))?;
                     state.warming.on_stream(lineage);
                 }
                 ToReader::Frame { vdl, outcomes, sent_us, horizon } => {
                     let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update(|status| status.receiver = Some(receiver));
-                    while state.is_paused_for(LOCK_INTERVAL) {
+                    while state.wait_while_paused(BLOCKED_REPORT_INTERVAL) {
                         behind.get_or_insert_with(Instant::now);
                         // If the writer is gone, this reader may be needed as the next writer, so cancel the pause.
                         if !self.report() {
-                            state.update(|status| status.pause.wish(false));
+                            state.update(|status| status.pause.set_requested(false));
                         }
                     }
-                    self.engine.txns().refuse_borrowing_below(Lsn::new(horizon));
+                    self.engine.txns().set_min_borrowable_lsn(Lsn::new(horizon));
                     self.apply(&records, Lsn::new(vdl))?;
-                    let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
-                    self.show(&outcomes, Lsn::new(vdl), sent_us)?;
+                    let locks =
+                        self.acquire_locks(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
+                    self.make_visible(&outcomes, Lsn::new(vdl), sent_us)?;
                     drop(locks);
                     self.report();
                 }
@@ -94,7 +97,7 @@ impl Replay {
                     state.warming.on_changes(are_known.then_some(&records[..]))
                 }
                 ToReader::Answer(question) => {
-                    state.answered.fetch_max(question, Ordering::AcqRel);
+                    state.last_sync_completed.fetch_max(question, Ordering::AcqRel);
                     state.update(|_| ());
                 }
             }
@@ -108,17 +111,17 @@ impl Replay {
     }
 
     /// Applies the final records of a writer that has exited.
-    pub(super) fn bridge(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
+    pub(super) fn apply_final_records(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
         // Check before any page changes: records after a barrier may remove row versions that this reader's snapshots
         // can see.
         if self.engine.space().has_exclusive_commit(records)? {
             let message = "this reader has missed a lock, or was given up, under a writer that has ended";
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
         }
-        self.engine.txns().refuse_borrowing_below(vdl);
+        self.engine.txns().set_min_borrowable_lsn(vdl);
         self.apply(records, vdl)?;
         let outcomes = self.engine.txns().final_outcomes(vdl)?;
-        self.show(&outcomes, vdl, now_us())
+        self.make_visible(&outcomes, vdl, now_us())
     }
 
     fn apply(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
@@ -126,7 +129,7 @@ impl Replay {
         self.engine.pool().replay(records, vdl, |records| {
             self.volume
                 .read_only
-                .raise_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
+                .advance_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
             changed.extend(records.iter().map(|record| record.page_id()));
         })?;
         changed.sort_unstable();
@@ -136,7 +139,7 @@ impl Replay {
 
     /// Takes the locks of the replayed commits. Conflicting sessions are ended after `max_standby_streaming_delay`, or
     /// at once if the writer has gone.
-    fn lock(
+    fn acquire_locks(
         &self,
         tags: &[LockTag],
         vdl: Lsn,
@@ -145,23 +148,23 @@ impl Replay {
     ) -> Option<ReplayLocks> {
         tags.first()?;
         let behind = *behind.get_or_insert_with(Instant::now);
-        let locks = self.engine.txns().lock_for_replay(tags, vdl, LOCK_INTERVAL, |holders| {
+        let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
             if !self.report() || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms) {
-                instance.end_conflicting(holders);
+                instance.terminate_conflicting_sessions(holders);
             }
         });
-        instance.vacate_databases(tags);
+        instance.terminate_sessions_in_databases(tags);
         Some(locks)
     }
 
-    fn show(&self, outcomes: &Outcomes, vdl: Lsn, sent_us: i64) -> PgResult<()> {
+    fn make_visible(&self, outcomes: &TxnOutcomes, vdl: Lsn, sent_us: i64) -> PgResult<()> {
         self.engine.txns().replay(outcomes)?;
         if outcomes.effects.changes_catalog {
             self.catalog.invalidate(vdl);
         }
         self.state.update(|status| {
-            self.state.visible.store(vdl.get(), Ordering::Release);
+            self.state.visible_lsn.store(vdl.get(), Ordering::Release);
             status.own.at_us = now_us();
             status.own.lag_us = status.own.at_us.abs_diff(sent_us);
             status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);
@@ -172,19 +175,19 @@ impl Replay {
     /// Reports this reader's floors to the writer. Returns whether the writer is still connected.
     fn report(&self) -> bool {
         self.engine.pool().advance_read_floor();
-        self.engine.txns().settled();
+        self.engine.txns().settled_watermark();
         let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
-        self.state.tell_writer(&ToWriter::Report {
+        self.state.send_to_writer(&ToWriter::Report {
             applied,
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),
-            wants_pages: self.state.warming.take_wish(),
-            wants_changes: self.state.warming.take_question(),
+            wants_pages: self.state.warming.take_list_request(),
+            wants_changes: self.state.warming.take_changes_request(),
         })
     }
 }
 
-fn out_of_order() -> PgError {
+fn out_of_order_error() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "the writer's stream is out of order")
 }

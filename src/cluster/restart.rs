@@ -3,12 +3,12 @@
 //! The sockets and their description survive `exec` as file descriptors in flight on a socket, which becomes the new
 //! program's standard input. New clients wait in the listeners' backlog in the meantime.
 
-use super::orders::{file_of, take_contents};
-use crate::datadir::requests::{self, Call};
+use super::router_client::{read_and_zero_file, to_memory_file};
+use crate::datadir::requests::{self, RequestConnection};
 use crate::error::Result;
 use crate::{program, signals};
 use redoubt_session::settings::Parameter;
-use redoubt_wire::{Departure, Host, Listeners, Manifest, MoveReport, SecretBytes};
+use redoubt_wire::{HandedOverSessions, Host, Listeners, Manifest, MoveReport, SecretBytes};
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
@@ -29,34 +29,34 @@ const REPORT_SOCKET: &str = "sessions";
 
 /// The sessions inherited from before the `exec`.
 #[derive(Default)]
-pub(crate) struct Inherited {
+pub(crate) struct InheritedSessions {
     sessions: Vec<(OwnedFd, SecretBytes)>,
     manifest: Option<Manifest>,
     report: Arc<OnceLock<Option<MoveReport>>>,
 }
 
 /// Inherited sessions whose advisory locks have been reserved, ready to be resumed.
-pub(crate) struct Expected(Inherited, Host);
+pub(crate) struct ReservedSessions(InheritedSessions, Host);
 
 /// The open files that are passed across `exec`.
 #[derive(Default)]
-pub(crate) struct Files(Vec<Option<OwnedFd>>);
+pub(crate) struct HandoverFiles(Vec<Option<OwnedFd>>);
 
 /// The index of one of the [`HandoverFiles`], for use in the serialised description.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct FileNumber(usize);
+pub(crate) struct FileIndex(usize);
 
-impl Files {
-    pub(crate) fn put(&mut self, file: impl Into<OwnedFd>) -> FileNumber {
+impl HandoverFiles {
+    pub(crate) fn put(&mut self, file: impl Into<OwnedFd>) -> FileIndex {
         self.0.push(Some(file.into()));
-        FileNumber(self.0.len() - 1)
+        FileIndex(self.0.len() - 1)
     }
 
-    pub(crate) fn put_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<FileNumber> {
+    pub(crate) fn put_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<FileIndex> {
         files.into_iter().map(|file| self.put(file)).collect()
     }
 
-    pub(crate) fn take(&mut self, number: &FileNumber) -> Result<OwnedFd> {
+    pub(crate) fn take(&mut self, number: &FileIndex) -> Result<OwnedFd> {
         Ok(self
             .0
             .get_mut(number.0)
@@ -64,18 +64,18 @@ impl Files {
             .ok_or("a file of the program before is missing")?)
     }
 
-    pub(crate) fn take_all(&mut self, numbers: &[FileNumber]) -> Result<Vec<OwnedFd>> {
+    pub(crate) fn take_all(&mut self, numbers: &[FileIndex]) -> Result<Vec<OwnedFd>> {
         numbers.iter().map(|number| self.take(number)).collect()
     }
 
     /// Re-executes the program, passing it these files and `description`. Returns only on failure.
-    pub(crate) fn start_again(self, description: impl Serialize) -> Result<()> {
+    pub(crate) fn re_exec(self, description: impl Serialize) -> Result<()> {
         let mut json = SecretBytes::default();
         serde_json::to_writer(&mut json, &description)?;
-        let head = [signals::standard_input()?, file_of(&json)?];
+        let head = [signals::standard_input()?, to_memory_file(&json)?];
         // `exec` runs no destructors, so drop the secrets now.
         drop((json, description));
-        program::start_again_reading(send(head.iter().chain(self.0.iter().flatten()))?.into())
+        program::re_exec_with_stdin(send(head.iter().chain(self.0.iter().flatten()))?.into())
     }
 
     /// Receives the description and the files passed across `exec`, if there are any.
@@ -86,60 +86,63 @@ impl Files {
         let mut files = receive(io::stdin())?.into_iter();
         let (Some(input), Some(description)) = (files.next(), files.next()) else { return Ok(None) };
         signals::replace_standard_input(input);
-        Ok(Some((serde_json::from_slice(&take_contents(description)?)?, Self(files.map(Some).collect()))))
+        Ok(Some((
+            serde_json::from_slice(&read_and_zero_file(description)?)?,
+            Self(files.map(Some).collect()),
+        )))
     }
 }
 
 /// The listeners and sessions that a server without a router passes across `exec`.
 #[derive(Serialize, Deserialize)]
 struct Clients {
-    listeners: Vec<FileNumber>,
-    sessions: Vec<(FileNumber, SecretBytes)>,
+    listeners: Vec<FileIndex>,
+    sessions: Vec<(FileIndex, SecretBytes)>,
     manifest: Option<Manifest>,
 }
 
 /// Re-executes a server without a router, keeping its listeners and sessions. Returns only on failure.
-pub(crate) fn start_again_with(
+pub(crate) fn re_exec_with_clients(
     listeners: Vec<OwnedFd>,
-    Departure { sessions, manifest }: Departure,
+    HandedOverSessions { sessions, manifest }: HandedOverSessions,
 ) -> Result<()> {
-    let mut files = Files::default();
+    let mut files = HandoverFiles::default();
     let sessions = sessions.into_iter().map(|(socket, session)| (files.put(socket), session)).collect();
     let listeners = files.put_all(listeners);
-    files.start_again(Clients { listeners, sessions, manifest: Some(manifest) })
+    files.re_exec(Clients { listeners, sessions, manifest: Some(manifest) })
 }
 
 /// Receives the listeners and sessions passed by [`re_exec_with_clients`]. Must be called before any port is bound.
-pub(crate) fn inherit(home: &Path) -> Result<Inherited> {
-    let Some((Clients { listeners, sessions, manifest }, mut files)) = Files::inherit()? else {
-        return Ok(Inherited::default());
+pub(crate) fn inherit(home: &Path) -> Result<InheritedSessions> {
+    let Some((Clients { listeners, sessions, manifest }, mut files)) = HandoverFiles::inherit()? else {
+        return Ok(InheritedSessions::default());
     };
     Listeners::inherit(files.take_all(&listeners)?);
     let sessions = sessions.into_iter().map(|(socket, session)| Ok((files.take(&socket)?, session)));
     let inherited =
-        Inherited { sessions: sessions.collect::<Result<_>>()?, manifest, report: Arc::default() };
+        InheritedSessions { sessions: sessions.collect::<Result<_>>()?, manifest, report: Arc::default() };
     let report = inherited.report.clone();
-    if let Err(error) =
-        requests::serve(home, REPORT_SOCKET, move |(), call: Call| call.answer(Ok(report.wait())))
-    {
+    if let Err(error) = requests::serve(home, REPORT_SOCKET, move |(), call: RequestConnection| {
+        call.respond(Ok(report.wait()))
+    }) {
         tracing::warn!(%error, "no socket for commands: ctl upgrade will not tell of the sessions");
     }
     Ok(inherited)
 }
 
-impl Inherited {
+impl InheritedSessions {
     /// Reserves the sessions' advisory locks. Must be called before any statement runs, including those of scheduled
     /// jobs.
-    pub(crate) fn expect_at(self, host: &Host) -> Expected {
+    pub(crate) fn reserve_on(self, host: &Host) -> ReservedSessions {
         self.manifest.iter().for_each(|manifest| host.expect_sessions(manifest));
-        Expected(self, host.clone())
+        ReservedSessions(self, host.clone())
     }
 }
 
-impl Expected {
+impl ReservedSessions {
     /// Resumes the sessions, and closes the inherited listeners that were not reused.
     pub(crate) fn resume(self) {
-        let Self(Inherited { sessions, manifest, report }, host) = self;
+        let Self(InheritedSessions { sessions, manifest, report }, host) = self;
         Listeners::inherit(Vec::new());
         for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err())
         {
@@ -150,12 +153,12 @@ impl Expected {
 }
 
 /// Fetches the session report from a restarted server. Returns `None` if it restarted from release 0.4.0.
-pub(crate) fn report(home: &Path) -> Option<MoveReport> {
-    Call::to(home, REPORT_SOCKET).ok()?.ask(&(), None).ok()?
+pub(crate) fn fetch_report(home: &Path) -> Option<MoveReport> {
+    RequestConnection::open(home, REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }
 
 /// Takes the sessions from a server, each once its transaction has ended.
-pub(crate) async fn take_sessions(host: &Host) -> Departure {
+pub(crate) async fn take_sessions(host: &Host) -> HandedOverSessions {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await
 }

@@ -13,15 +13,15 @@ mod store;
 mod view;
 
 use super::MAX_INSTANCES;
-use super::addresses::{Address, Waiting};
-use super::link::{Admission, Heartbeat, Link, Order, Request};
-use super::restart::Files;
-use super::scaling::{Scaler, Wanted};
+use super::addresses::{Address, WaitingClient};
+use super::link::{Admission, Heartbeat, Link, Request, RouterMessage};
+use super::restart::HandoverFiles;
+use super::scaling::{DesiredInstances, Scaler};
 use crate::datadir::members::Cluster;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::{Error, Result};
-use delivery::{Call, Sender};
+use delivery::{FailureRecipient, RouterCall};
 use events::{Event, Inbox};
 use handover::Handover;
 use parking_lot::Mutex;
@@ -44,20 +44,20 @@ use view::Gossip;
 /// How often leases and waiting clients are checked while the router is idle.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// The most messages read from one link before the other links are served.
-const MESSAGES_PER_TURN: usize = 64;
+const MAX_MESSAGES_PER_POLL: usize = 64;
 /// How long a stopping router tries to appoint a successor to its writer.
-const RESIGNATION_MS: u64 = 2000;
+const RESIGNATION_TIMEOUT_MS: u64 = 2000;
 
 /// A local connection to the router, from an instance on this machine or from `redoubt ctl`.
-struct Local {
+struct LocalConnection {
     link: Link,
     /// The instance's status, from when it joins until it is expelled.
     member: Option<Member>,
     /// The run ID of the writer whose replication stream the instance was last given.
-    follows: Option<u64>,
+    followed_writer: Option<u64>,
     has_offer: bool,
     /// Once the instance steps down: the index of the address at which its sessions wait.
-    returns_at: Option<usize>,
+    session_address: Option<usize>,
     /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
     /// that time.
     switchover: Option<(u64, u64)>,
@@ -66,15 +66,16 @@ struct Local {
     is_drained: bool,
 }
 
-impl Local {
+impl LocalConnection {
     fn new(link: Link) -> Self {
-        let (member, follows, has_offer, returns_at, switchover, is_expelled) = Default::default();
+        let (member, followed_writer, has_offer, session_address, switchover, is_expelled) =
+            Default::default();
         Self {
             link,
             member,
-            follows,
+            followed_writer,
             has_offer,
-            returns_at,
+            session_address,
             switchover,
             is_expelled,
             prevents_pause: false,
@@ -84,7 +85,7 @@ impl Local {
 }
 
 #[derive(Default)]
-struct Signals {
+struct ControlFlags {
     reload: AtomicBool,
     wind_down: AtomicBool,
     drain: AtomicBool,
@@ -106,9 +107,9 @@ struct Router {
     id: u16,
     addresses: Vec<Address>,
     /// The local connections, keyed by a random number. For an instance, that number is its run ID.
-    locals: BTreeMap<u64, Local>,
+    connections: BTreeMap<u64, LocalConnection>,
     /// The last gossip from each other router and the time it arrived, by router ID.
-    others: BTreeMap<u16, (Gossip, u64)>,
+    peer_gossip: BTreeMap<u16, (Gossip, u64)>,
     peers: Option<Arc<Peers>>,
     election: Election,
     store: mpsc::Sender<store::Job>,
@@ -122,7 +123,7 @@ struct Router {
     /// When the metadata store last failed. Cleared once its recovery has been logged.
     store_failed_ms: Option<u64>,
     /// The readers that this machine's writer was told to expect when it was appointed.
-    inherited: Vec<u64>,
+    inherited_readers: Vec<u64>,
     /// The readers that this machine's writer has most recently evicted.
     evicted: VecDeque<u64>,
     admission: Admission,
@@ -130,15 +131,15 @@ struct Router {
     failover_wait_ms: u64,
     started: Instant,
     now_ms: u64,
-    signals: Arc<Signals>,
+    signals: Arc<ControlFlags>,
     scaler: Option<Scaler>,
 }
 
 /// A handle to the running router. Dropping it stops the router.
-pub(crate) struct RouterHandle(Arc<Signals>, Option<JoinHandle<Left>>);
+pub(crate) struct RouterHandle(Arc<ControlFlags>, Option<JoinHandle<HandoverResult>>);
 
 /// The state that a stopped router passes across `exec`, or `None` if it stopped without a handover.
-type Left = Option<Result<(Handover, Files)>>;
+type HandoverResult = Option<Result<(Handover, HandoverFiles)>>;
 
 impl RouterHandle {
     /// Makes this machine's instances reload their configuration.
@@ -153,12 +154,12 @@ impl RouterHandle {
     }
 
     /// Returns the router's handover state once it has stopped.
-    pub(crate) fn take_handover(&mut self) -> Left {
+    pub(crate) fn take_handover(&mut self) -> HandoverResult {
         self.1.take_if(|thread| thread.is_finished())?.join().ok()?
     }
 
     /// Prepares for this machine to stop: none of its instances may join or be appointed writer any more.
-    pub(crate) fn wind_down(&self) {
+    pub(crate) fn begin_shutdown(&self) {
         *self.0.hand_over.lock() = None;
         self.0.wind_down.store(true, Ordering::SeqCst);
     }
@@ -172,7 +173,7 @@ impl Drop for RouterHandle {
 }
 
 impl BoundRouter {
-    pub(crate) fn new(start: &Start, settings: &Settings) -> Result<Self> {
+    pub(crate) fn new(start: &ServerOptions, settings: &Settings) -> Result<Self> {
         let scaler = settings::is_scaling(settings)
             .then(|| Scaler::new(&start.directory, start.readers, settings))
             .transpose()?;
@@ -180,28 +181,28 @@ impl BoundRouter {
     }
 
     /// Returns the shared set of instances that should be running, if autoscaling is enabled.
-    pub(crate) fn wanted(&self) -> Option<Wanted> {
-        self.scaler.as_ref().map(|scaler| scaler.wanted.clone())
+    pub(crate) fn desired_instances(&self) -> Option<DesiredInstances> {
+        self.scaler.as_ref().map(|scaler| scaler.desired.clone())
     }
 
     /// Starts the router thread. The caller must have locked the directory.
     pub(crate) fn spawn(
         self,
-        start: &Start,
+        start: &ServerOptions,
         cluster: &Cluster,
         settings: &Settings,
-        left: Option<(Handover, &mut Files)>,
+        left: Option<(Handover, &mut HandoverFiles)>,
     ) -> Result<RouterHandle> {
         let (Self { addresses, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
-        let mut admission = Admission { readers, ..Admission::of(start, settings) };
+        let mut admission = Admission { readers, ..Admission::new(start, settings) };
         let (mut id, mut network) = (0, None);
         if let Some(machine) = &cluster.machine {
             (id, admission.is_alone) = (machine.id, true);
             admission.segment_pages = machine.registry(&*metadata)?.segment_pages;
             let address = (machine.address, admission.port + 3).into();
             if left.is_none() {
-                remote::refuse_duplicate(machine, address)?;
+                remote::check_no_duplicate(machine, address)?;
             }
             let (peers, runtime) = Peers::start(cluster, address, admission.lease_ms, inbox.sender())?;
             store::keep_registered(metadata.clone(), id, &peers).map_err(Error::Threads)?;
@@ -211,8 +212,8 @@ impl BoundRouter {
         let mut router = Router {
             id,
             addresses,
-            locals: BTreeMap::new(),
-            others: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            peer_gossip: BTreeMap::new(),
             peers,
             election: Election::new(id, admission.lease_ms),
             store: store::spawn(metadata, cluster.machine.clone(), inbox.sender()).map_err(Error::Threads)?,
@@ -221,10 +222,10 @@ impl BoundRouter {
             is_suspending: false,
             drain_ordered_ms: None,
             store_failed_ms: None,
-            inherited: Vec::new(),
+            inherited_readers: Vec::new(),
             evicted: VecDeque::new(),
             admission,
-            keepalive: Keepalive::of(settings),
+            keepalive: Keepalive::from_settings(settings),
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             started: Instant::now(),
             now_ms: 0,
@@ -248,11 +249,11 @@ impl BoundRouter {
 }
 
 impl Router {
-    fn run(mut self, door: OwnedFd, inbox: &Inbox) -> Left {
+    fn run(mut self, door: OwnedFd, inbox: &Inbox) -> HandoverResult {
         let mut ended_ms = None;
         loop {
-            self.listen(&door, inbox);
-            self.direct();
+            self.poll_sockets(&door, inbox);
+            self.update_roles();
             self.drain();
             // A session may begin and end between two heartbeats, so count waiting clients before they are handed over.
             let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
@@ -268,7 +269,7 @@ impl Router {
             if self.signals.end.load(Ordering::SeqCst) {
                 let appointment = self.election.appointment();
                 let has_resigned = appointment.writer.is_none() || appointment.router != self.id;
-                let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_MS;
+                let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_TIMEOUT_MS;
                 if has_resigned || is_late || self.is_store_down {
                     return None;
                 }
@@ -281,16 +282,16 @@ impl Router {
     }
 
     /// Waits for activity on any socket, and processes the messages that have arrived.
-    fn listen(&mut self, door: &OwnedFd, inbox: &Inbox) {
-        let links = self.locals.values().map(|local| &local.link.0);
-        let sockets = [door, inbox.bell()].into_iter().chain(links);
+    fn poll_sockets(&mut self, door: &OwnedFd, inbox: &Inbox) {
+        let links = self.connections.values().map(|local| &local.link.0);
+        let sockets = [door, inbox.wakeup_fd()].into_iter().chain(links);
         let sockets =
             sockets.chain(self.addresses.iter().filter(|_| !self.is_suspending).flat_map(Address::listeners));
         let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
         let _interrupted = poll(&mut polled, Some(&TICK));
         let is_ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
         self.read_clock();
-        let heard = self.locals.keys().zip(&is_ready[2..]).filter_map(|(key, is)| is.then_some(*key));
+        let heard = self.connections.keys().zip(&is_ready[2..]).filter_map(|(key, is)| is.then_some(*key));
         for key in heard.collect::<Vec<_>>() {
             self.receive(key);
         }
@@ -299,23 +300,23 @@ impl Router {
             && let Ok(random) = getrandom::u64()
         {
             // Keep the ID below 2^53, so that JSON parsers read it exactly.
-            self.locals.insert(random >> 11, Local::new(Link(socket)));
+            self.connections.insert(random >> 11, LocalConnection::new(Link(socket)));
         }
         if is_ready[1] {
-            inbox.take().for_each(|event| self.on_event(event));
+            inbox.drain().for_each(|event| self.on_event(event));
         }
     }
 
     fn receive(&mut self, key: u64) {
-        for _ in 0..MESSAGES_PER_TURN {
-            let Some(received) = self.locals.get(&key).map(|local| local.link.receive()) else { return };
+        for _ in 0..MAX_MESSAGES_PER_POLL {
+            let Some(received) = self.connections.get(&key).map(|local| local.link.receive()) else { return };
             // Read the clock after the message has arrived: a lease must not start before it was requested.
             self.read_clock();
             match received {
                 Ok((request, files)) => self.on_request(key, request, files),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                    self.locals.remove(&key);
+                    self.connections.remove(&key);
                     self.election.on_ended(key);
                 }
                 Err(error) => tracing::warn!(%error, "a message to the router was not understood"),
@@ -325,15 +326,15 @@ impl Router {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            Event::Stored(answer) => self.on_stored(answer),
-            Event::Checked(key, change, outcome) => {
+            Event::StoreResponse(answer) => self.on_store_response(answer),
+            Event::StoreChecked(key, change, outcome) => {
                 self.pending_changes -= 1;
                 if let Err(reason) = outcome.and_then(|()| self.begin_change(key, change)) {
-                    self.tell(key, &Order::refusal(reason), &[]);
+                    self.send_to(key, &RouterMessage::from_error(reason), &[]);
                 }
             }
             Event::Gossip(gossip) => self.on_gossip(gossip),
-            Event::Called(call, files, answer) => {
+            Event::IncomingCall(call, files, answer) => {
                 let _caller_has_gone = answer.send(self.execute(&call, &files));
             }
             Event::Undelivered(parcel) => self.on_undelivered(parcel),
@@ -342,14 +343,16 @@ impl Router {
 
     fn on_request(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
         let answer = match request {
-            Request::Join { id } => self.admit(key, id).map_or_else(Order::refusal, Order::Admitted),
+            Request::Join { id } => {
+                self.admit(key, id).map_or_else(RouterMessage::from_error, RouterMessage::Admitted)
+            }
             Request::Heartbeat(heartbeat) => return self.on_heartbeat(key, heartbeat),
-            Request::Ready => return self.hand_over(key),
+            Request::Ready => return self.hand_over_clients(key),
             Request::Drained => return self.on_drained(key),
             Request::Evict { reader } => return self.evict(key, reader),
             Request::Session => {
-                if let Some(at) = self.locals[&key].returns_at.filter(|_| files.len() == 2) {
-                    self.addresses[at].waiting.push_back(Waiting {
+                if let Some(at) = self.connections[&key].session_address.filter(|_| files.len() == 2) {
+                    self.addresses[at].waiting.push_back(WaitingClient {
                         files,
                         since_ms: self.now_ms,
                         instance: None,
@@ -357,37 +360,46 @@ impl Router {
                 }
                 return;
             }
-            Request::Tasks { .. } if self.locals[&key].member.is_none() => return,
+            Request::Tasks { .. } if self.connections[&key].member.is_none() => return,
             Request::Tasks { reader } => {
-                return self.deliver(reader, Call::Tasks(reader), files, Sender::Nobody);
+                return self.deliver(reader, RouterCall::Tasks(reader), files, FailureRecipient::Nobody);
             }
             Request::Cancel { pid, secret } => {
                 for Member { run, .. } in self.members() {
-                    self.deliver(run, Call::Cancel { run, pid, secret }, Vec::new(), Sender::Nobody);
+                    self.deliver(
+                        run,
+                        RouterCall::Cancel { run, pid, secret },
+                        Vec::new(),
+                        FailureRecipient::Nobody,
+                    );
                 }
                 return;
             }
             Request::Warm { reader } => {
                 if let Ok(run) = self.successor(reader) {
-                    self.deliver(run, Call::Warm(run), files, Sender::Nobody);
+                    self.deliver(run, RouterCall::Warm(run), files, FailureRecipient::Nobody);
                 }
                 return;
             }
-            Request::Failover { to } => return self.ask_for_change(key, roles::Change::Switchover { to }),
-            Request::Restart { id } => return self.ask_for_change(key, roles::Change::Restart { id }),
+            Request::Failover { to } => {
+                return self.request_change(key, roles::RequestedChange::Switchover { to });
+            }
+            Request::Restart { id } => {
+                return self.request_change(key, roles::RequestedChange::Restart { id });
+            }
             Request::Dial { instance, socket } => {
-                self.dial(instance, socket, files).unwrap_or_else(Order::refusal)
+                self.dial(instance, socket, files).unwrap_or_else(RouterMessage::from_error)
             }
             Request::Wake => {
-                self.locals.entry(key).and_modify(|local| local.prevents_pause = true);
+                self.connections.entry(key).and_modify(|local| local.prevents_pause = true);
                 if self.scaler.as_ref().is_none_or(|scaler| scaler.writer(&self.members()).is_some()) {
                     return;
                 }
-                Order::Waking
+                RouterMessage::Waking
             }
-            Request::Status => Order::Members(self.members()),
+            Request::Status => RouterMessage::Members(self.members()),
         };
-        self.tell(key, &answer, &[]);
+        self.send_to(key, &answer, &[]);
     }
 
     fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission> {
@@ -406,47 +418,49 @@ impl Router {
         };
         let member = Member { id, run: key, ..Member::default() };
         if is_running(id) {
-            return Err(Error::Running { member: member.name(), pid: None });
+            return Err(Error::AlreadyRunning { member: member.name(), pid: None });
         }
         self.election.on_joined(key, id, self.now_ms);
-        self.locals.entry(key).and_modify(|local| local.member = Some(member));
+        self.connections.entry(key).and_modify(|local| local.member = Some(member));
         Ok(Admission { id, run: key, port: self.admission.port + 1 + place, ..self.admission.clone() })
     }
 
     fn on_heartbeat(&mut self, key: u64, said: Heartbeat) {
-        let Some(member) = self.locals.get_mut(&key).and_then(|local| local.member.as_mut()) else { return };
+        let Some(member) = self.connections.get_mut(&key).and_then(|local| local.member.as_mut()) else {
+            return;
+        };
         let has_new_role = member.role != said.member.role;
         *member = Member { id: member.id, run: key, ..said.member };
         self.keepalive = said.keepalive.map_or(self.keepalive, Keepalive);
         if let Some(renewal) =
             self.election.on_heartbeat(key, said.sent_ms, member.lsn, said.epoch, self.now_ms)
         {
-            self.tell(
+            self.send_to(
                 key,
-                &Order::Renewed { sent_ms: renewal.sent_ms, fenced_epoch: renewal.fenced_epoch },
+                &RouterMessage::Renewed { sent_ms: renewal.sent_ms, fenced_epoch: renewal.fenced_epoch },
                 &[],
             );
         }
         if has_new_role {
-            self.tell_all(&Order::Members(self.members()));
+            self.broadcast(&RouterMessage::Members(self.members()));
         } else {
-            self.tell(key, &Order::Members(self.members()), &[]);
+            self.send_to(key, &RouterMessage::Members(self.members()), &[]);
         }
     }
 
-    fn tell(&self, key: u64, order: &Order, files: &[OwnedFd]) -> bool {
-        self.locals.get(&key).is_some_and(|local| local.link.send(order, files).is_ok())
+    fn send_to(&self, key: u64, order: &RouterMessage, files: &[OwnedFd]) -> bool {
+        self.connections.get(&key).is_some_and(|local| local.link.send(order, files).is_ok())
     }
 
-    fn tell_all(&self, order: &Order) {
+    fn broadcast(&self, order: &RouterMessage) {
         for seen in self.own_instances() {
-            self.tell(seen.member.run, order, &[]);
+            self.send_to(seen.member.run, order, &[]);
         }
     }
 
     fn scale(&mut self, clients_wait: bool) {
         if let Some(mut scaler) = self.scaler.take() {
-            let is_wanted = clients_wait || self.locals.values().any(|local| local.prevents_pause);
+            let is_wanted = clients_wait || self.connections.values().any(|local| local.prevents_pause);
             scaler.step(self.now_ms, &self.members(), is_wanted);
             self.scaler = Some(scaler);
         }

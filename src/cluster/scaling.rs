@@ -18,15 +18,15 @@ use std::thread::Thread;
 const DRAIN_MS: u64 = 2000;
 
 /// How long before a scheduled job a writer is started, or kept running.
-const WAKE_US: i64 = 2_000_000;
+const JOB_LEAD_TIME_US: i64 = 2_000_000;
 
 /// The IDs of the instances that should be running.
-pub(crate) type Wanted = Arc<Mutex<BTreeSet<u16>>>;
+pub(crate) type DesiredInstances = Arc<Mutex<BTreeSet<u16>>>;
 
 pub(super) struct Scaler {
-    pub(super) wanted: Wanted,
+    pub(super) desired: DesiredInstances,
     /// The supervisor thread, which starts and stops the instances.
-    owner: Thread,
+    supervisor: Thread,
     directory: PathBuf,
     min_readers: u16,
     pub(super) max_readers: u16,
@@ -34,15 +34,15 @@ pub(super) struct Scaler {
     pause_after_ms: u64,
     scale_down_after_ms: u64,
     /// When the cluster last had a client, by the router's clock.
-    used_ms: u64,
+    last_used_ms: u64,
     /// When the cluster last had a client, by the wall clock that heartbeats use.
-    used_us: i64,
+    last_used_us: i64,
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
     /// The wall-clock time of the last step.
     clock_us: i64,
     /// When all running readers were last needed.
-    needed_ms: u64,
+    last_needed_ms: u64,
     /// The reader that will stop once its clients have left, and the time since which it has been given no new ones.
     draining: Option<(u16, u64)>,
 }
@@ -55,85 +55,86 @@ impl Scaler {
             return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}").into());
         }
         Ok(Scaler {
-            wanted: Arc::new(Mutex::new([1].into())),
-            owner: std::thread::current(),
+            desired: Arc::new(Mutex::new([1].into())),
+            supervisor: std::thread::current(),
             directory: directory.into(),
             min_readers,
             max_readers: max_readers.max(min_readers),
             reader_connections: settings.int(Parameter::ReaderConnections) as usize,
             pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
             scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
-            used_ms: 0,
-            used_us: 0,
+            last_used_ms: 0,
+            last_used_us: 0,
             next_job_us: None,
             clock_us: 0,
-            needed_ms: 0,
+            last_needed_ms: 0,
             draining: None,
         })
     }
 
-    pub(super) fn takes_clients(&self, member: &Member) -> bool {
+    pub(super) fn accepts_clients(&self, member: &Member) -> bool {
         let is_draining = member.role == Role::Reader && self.draining.is_some_and(|(id, _)| id == member.id);
-        !self.is_own(member) || self.wanted.lock().contains(&member.id) && !is_draining
+        !self.is_managed(member) || self.desired.lock().contains(&member.id) && !is_draining
     }
 
     /// Returns the writer, unless it is about to stop.
     pub(super) fn writer<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
-        members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member))
+        members.iter().find(|member| member.role == Role::Writer && self.accepts_clients(member))
     }
 
     /// Detects that the wall clock was set back. Only a writer can then work out when the next job is due.
-    fn watch_clock(&mut self) {
+    fn check_clock(&mut self) {
         let now_us = now_us();
         if now_us < std::mem::replace(&mut self.clock_us, now_us) {
-            (self.used_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
+            (self.last_used_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
         }
     }
 
     /// Returns whether the scaler manages this instance. The others were started by hand.
-    fn is_own(&self, member: &Member) -> bool {
+    fn is_managed(&self, member: &Member) -> bool {
         member.id <= self.max_readers + 1
     }
 
     pub(super) fn step(&mut self, now_ms: u64, members: &[Member], clients_wait: bool) {
-        let mut wanted = self.wanted.lock().clone();
+        let mut wanted = self.desired.lock().clone();
         let find = |id: &u16| members.iter().find(|member| member.id == *id && member.role != Role::Starting);
         let settled: Option<Vec<&Member>> = wanted.iter().map(find).collect();
         let writer = self.writer(members);
-        self.watch_clock();
+        self.check_clock();
         if let Some(writer) = members.iter().find(|member| member.role == Role::Writer) {
             self.next_job_us = writer.next_job_us;
         }
         let is_used = clients_wait
-            || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + WAKE_US)
-            || members.iter().any(|member| member.connections > 0 || !self.is_own(member));
+            || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + JOB_LEAD_TIME_US)
+            || members.iter().any(|member| member.connections > 0 || !self.is_managed(member));
         if is_used || settled.is_none() {
-            (self.used_ms, self.used_us) = (now_ms, now_us());
+            (self.last_used_ms, self.last_used_us) = (now_ms, now_us());
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
-                let is_needed = is_used || archiving::wants_writer(&self.directory);
-                wanted.extend((is_needed && !members.iter().any(|member| self.is_own(member))).then_some(1))
+                let is_needed = is_used || archiving::needs_writer(&self.directory);
+                wanted
+                    .extend((is_needed && !members.iter().any(|member| self.is_managed(member))).then_some(1))
             }
             None => {}
             // The writer stops last, or else a reader would be promoted. It must first have reported any jobs that the
             // last client scheduled.
             Some((_, writer))
-                if (1..=now_ms - self.used_ms).contains(&self.pause_after_ms)
-                    && writer.at_us > self.used_us =>
+                if (1..=now_ms - self.last_used_ms).contains(&self.pause_after_ms)
+                    && writer.at_us > self.last_used_us =>
             {
                 wanted.retain(|id| *id == writer.id && members.len() > 1)
             }
-            Some(_) => self.fit_readers(now_ms, members, &mut wanted),
+            Some(_) => self.scale_readers(now_ms, members, &mut wanted),
         }
-        if *self.wanted.lock() != wanted {
+        if *self.desired.lock() != wanted {
             tracing::info!(instances = ?wanted, "{}", if wanted.is_empty() { "pausing" } else { "scaling" });
-            *self.wanted.lock() = wanted;
-            self.owner.unpark();
+            *self.desired.lock() = wanted;
+            self.supervisor.unpark();
         }
     }
 
-    fn fit_readers(&mut self, now_ms: u64, members: &[Member], wanted: &mut BTreeSet<u16>) {
+    fn scale_readers(&mut self, now_ms: u64, members: &[Member], wanted: &mut BTreeSet<u16>) {
         let readers = Vec::from_iter(
             members.iter().filter(|member| member.role == Role::Reader && wanted.contains(&member.id)),
         );
@@ -142,12 +143,12 @@ impl Scaler {
             .div_ceil(self.reader_connections)
             .clamp(self.min_readers.into(), self.max_readers.into());
         let Some(last) = readers.last().filter(|_| needed < readers.len()) else {
-            (self.needed_ms, self.draining) = (now_ms, None);
+            (self.last_needed_ms, self.draining) = (now_ms, None);
             let unused =
                 (1..=self.max_readers + 1).filter(|id| members.iter().all(|member| member.id != *id));
             return wanted.extend(unused.take(needed - readers.len()));
         };
-        if now_ms >= self.needed_ms + self.scale_down_after_ms {
+        if now_ms >= self.last_needed_ms + self.scale_down_after_ms {
             self.draining.take_if(|(id, _)| *id != last.id);
             let (_, since_ms) = *self.draining.get_or_insert((last.id, now_ms));
             if last.connections == 0 && now_ms >= since_ms + DRAIN_MS {

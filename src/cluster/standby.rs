@@ -2,26 +2,26 @@
 //! primary's archive. A single process serves reads from that origin. Promotion creates the volume, and then starts the
 //! directory like any other.
 
-mod following;
-mod serving;
+mod follower;
+mod replay;
 
 use super::restart;
-use crate::backup::branch::{self, Source};
+use crate::backup::branch::{self, SourceHistory};
 use crate::backup::offline::NewVolume;
-use crate::backup::restore::{self, AsOf};
+use crate::backup::restore::{self, RecoveryPoint};
 use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
-use crate::datadir::options::Start;
-use crate::datadir::requests::{self, Call};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::requests::{self, RequestConnection};
 use crate::datadir::topology::{DataDirectory, PRIMARY_FILE};
 use crate::error::{Context, Error, Result};
-use crate::instance::server::{Front, Services};
+use crate::instance::server::{BoundServer, Services};
 use crate::{program, progress, signals};
-use following::{End, Following};
-use redoubt_archive::{Archive, Location, Mirror, Origin, Plan, Time};
-use redoubt_buffer::backtrack_origin;
+use follower::{ArchiveFollower, StopReason};
+use redoubt_archive::{Archive, Location, LogMirror, Origin, RestorePlan, Time};
+use redoubt_buffer::backtrack_start_lsn;
 use redoubt_io::DirectoryLock;
 use redoubt_page::{Page, PageId};
 use redoubt_session::settings::{Parameter, Settings};
@@ -49,7 +49,7 @@ enum Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StandbyStatus {
     #[serde(flatten)]
-    pub(crate) replayed: AsOf,
+    pub(crate) replayed: RecoveryPoint,
     pub(crate) pid: u32,
     pub(crate) port: u16,
     pub(crate) lag_ms: u64,
@@ -62,9 +62,9 @@ pub(crate) struct StandbyStatus {
 
 /// The outcome of a promotion.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Promoted {
+pub(crate) struct PromotionReport {
     #[serde(flatten)]
-    pub(crate) at: AsOf,
+    pub(crate) at: RecoveryPoint,
     /// Whether the standby has every commit of the old primary.
     pub(crate) complete: bool,
     /// Whether all of the standby's pages were read successfully.
@@ -75,11 +75,12 @@ pub(crate) struct Promoted {
 }
 
 /// Creates a standby in an empty directory. Returns the point in time that it starts from.
-pub(crate) fn make(archive: &Archive, plan: &Plan, data: &DataDirectory) -> Result<AsOf> {
-    let (origin, dir) = (cloning::begin(archive, plan, cloning::Reading::Verified, data, 0)?, data.path());
+pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory) -> Result<RecoveryPoint> {
+    let (origin, dir) =
+        (cloning::create_origin(archive, plan, cloning::FetchMode::Verified, data, 0)?, data.path());
     check_branch(dir, archive.location())?;
     directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
-    Ok(cloning::describe(&origin))
+    Ok(cloning::recovery_point(&origin))
 }
 
 /// Fails if `source` is a different branch from the one that the standby started with. Each branch is archived in a
@@ -104,39 +105,39 @@ fn check_branch(dir: &Path, source: &Location) -> Result<()> {
 
 /// Returns the status of a running standby.
 pub(crate) fn status(dir: &Path) -> Result<StandbyStatus> {
-    ask(dir, &Request::Status)
+    send_request(dir, &Request::Status)
 }
 
 /// Promotes a standby. Returns once it has its volume and is restarting as a writer.
-pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<Promoted> {
-    ask(dir, &Request::Promote { allow_data_loss })
+pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<PromotionReport> {
+    send_request(dir, &Request::Promote { allow_data_loss })
 }
 
 /// Makes a standby restart from the currently installed binary. Returns that binary's version.
 pub(crate) fn upgrade(dir: &Path) -> Result<String> {
-    ask(dir, &Request::Upgrade)
+    send_request(dir, &Request::Upgrade)
 }
 
 /// Returns the standby's run ID. See [`program::run_id`].
-pub(crate) fn current_run(dir: &Path) -> Result<u64> {
-    ask(dir, &Request::Run)
+pub(crate) fn current_run_id(dir: &Path) -> Result<u64> {
+    send_request(dir, &Request::Run)
 }
 
-fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
-    let call = Call::to(dir, SOCKET)
+fn send_request<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
+    let call = RequestConnection::open(dir, SOCKET)
         .map_err(|_| Error::Unavailable(format!("no standby is running in \"{}\"", dir.display())))?;
     let needs_no_work = matches!(request, Request::Status | Request::Run);
-    call.ask(request, needs_no_work.then_some(STATUS_TIMEOUT))
+    call.request(request, needs_no_work.then_some(STATUS_TIMEOUT))
 }
 
 /// Follows the archive and serves reads until the standby is stopped or promoted.
-pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Result<()> {
+pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Services) -> Result<()> {
     let (dir, mode) = (&start.directory, data.mode());
     // An instance without a name would reject the settings meant for the router that it will have after promotion.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit(dir)?;
-    let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
-    let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
+    let front = BoundServer::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
+    let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN_DIR));
     let _lock = DirectoryLock::acquire(&folder)?;
     let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
@@ -144,34 +145,35 @@ pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Re
     directory::upgrade(dir)?;
     LastStart::record_server(start);
     let origin = Arc::new(Origin::open(&folder)?);
-    let is_backtracking = |control: &Page| matches!(backtrack_origin(control), Ok(Some(_)));
-    let mirror = Mirror::open(origin.clone(), source.clone(), is_backtracking)?;
-    let following = Following::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+    let is_backtracking = |control: &Page| matches!(backtrack_start_lsn(control), Ok(Some(_)));
+    let mirror = LogMirror::open(origin.clone(), source.clone(), is_backtracking)?;
+    let following =
+        ArchiveFollower::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
-        Request::Status => call.answer(Ok(asked.describe())),
+        Request::Status => call.respond(Ok(asked.standby_status())),
         Request::Promote { allow_data_loss } => asked.begin_promotion(allow_data_loss, Some(call)),
-        Request::Run => call.answer(Ok(program::run())),
+        Request::Run => call.respond(Ok(program::run_id())),
         Request::Upgrade => match (services.check_upgrade)() {
             Ok(version) => {
-                call.answer(Ok(version));
+                call.respond(Ok(version));
                 upgrade.store(true, Ordering::SeqCst);
                 signals::stop();
             }
-            Err(error) => call.refuse(error),
+            Err(error) => call.respond_with_error(error),
         },
     })?;
-    following.catch_up_until_whole()?;
-    let (server, replay) = serving::assemble(front, start, &following)?;
+    following.catch_up_until_consistent()?;
+    let (server, replay) = replay::build_server(front, start, &following)?;
     let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate()?, None);
-    sessions.expect_at(&host).resume();
-    server.run_and_drain(Arc::default(), None, signals::told_to_stop(false), async {
+    sessions.reserve_on(&host).resume();
+    server.run_and_drain(Arc::default(), None, signals::wait_for_stop_signal(false), async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.load(Ordering::SeqCst) {
             kept = Some((listeners, restart::take_sessions(&host).await));
         }
-        following.finish(End::Stop);
+        following.request_stop(StopReason::Stop);
     });
     replay.join().map_err(|_| "replay has panicked")??;
     let _absent = fs::remove_file(dir.join(SOCKET));
@@ -180,53 +182,57 @@ pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Re
             tracing::warn!(%error, "the origin is not saved; the next start replays its log again");
         }
     };
-    match following.take_end() {
-        End::Stop => {
+    match following.take_stop_reason() {
+        StopReason::Stop => {
             save();
             let Some(((listeners, _socket_files), sessions)) = kept else { return Ok(()) };
-            return restart::start_again_with(listeners, sessions);
+            return restart::re_exec_with_clients(listeners, sessions);
         }
-        End::Restart => save(),
-        End::Promote { stopped_at, is_verified, call } => {
+        StopReason::Restart => save(),
+        StopReason::Promote { stopped_at, is_verified, call } => {
             let report = become_primary(&following, stopped_at, is_verified, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
             if let Some(call) = call {
-                call.answer(report);
+                call.respond(report);
             }
         }
     }
-    program::start_again()
+    program::re_exec()
 }
 
 /// Performs the promotion. The directory remains a standby's until the last step.
 fn become_primary(
-    following: &Following,
+    following: &ArchiveFollower,
     stopped_at: Option<Time>,
     is_verified: bool,
     settings: &Settings,
-) -> Result<Promoted> {
+) -> Result<PromotionReport> {
     let (origin, data) = (&following.origin, &following.read_directory()?);
     let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
     progress::step("promotion-sessions-ended");
     following.catch_up()?;
-    restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
+    restore::check_openable(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     origin.save()?;
     progress::step("promotion-origin-saved");
-    let source = if stopped_at.is_some() { Source::Replaced(origin.lsn()) } else { Source::MayHaveGoneOn };
+    let source = if stopped_at.is_some() {
+        SourceHistory::Replaced(origin.lsn())
+    } else {
+        SourceHistory::MayHaveAdvanced
+    };
     if has_joined {
         // Other machines cannot read this machine's origin, so all pages are written to the storage nodes first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
         let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
-        reservation::fill_cluster(data, &following.source.to_string(), new, |volume| {
+        reservation::fill_reserved_volume(data, &following.source.to_string(), new, |volume| {
             origin.fill(volume, page_count, &mut |_, _| ())?;
             progress::step("volume-filled");
             branch::open(volume, source)
         })?;
     } else {
         remove_volume(dir, mode)?;
-        let made = cloning::make_volume(origin, data, settings, source)
+        let made = cloning::create_volume(origin, data, settings, source)
             .and_then(|()| cloning::StateStore::Directory(dir.into()).request_detach());
         // The standby keeps running, and may need the disk space.
         made.inspect_err(|_| drop(remove_volume(dir, mode)))?;
@@ -235,8 +241,8 @@ fn become_primary(
     fs::remove_file(dir.join(PRIMARY_FILE))?;
     File::open(dir)?.sync_all()?;
     progress::step("promotion-done");
-    if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN)) {
-        tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN);
+    if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN_DIR)) {
+        tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN_DIR);
     }
     let verified = is_verified || has_joined;
     let doubt =
@@ -248,10 +254,10 @@ fn become_primary(
     };
     let left_out =
         if following.mirror.ends_in_backtrack() { "; an unfinished backtrack is left out" } else { "" };
-    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::describe(origin));
+    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point(origin));
     tracing::info!("{message}");
-    Ok(Promoted {
-        at: cloning::describe(origin),
+    Ok(PromotionReport {
+        at: cloning::recovery_point(origin),
         complete: stopped_at.is_some(),
         verified,
         message,

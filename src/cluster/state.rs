@@ -1,9 +1,9 @@
 //! The state that the threads of one instance share, and the cluster operations available to its sessions.
 
 use super::addresses::MAX_LAG_US;
+use super::cache_warming::CacheWarmer;
 use super::link::{Admission, Heartbeat, Link, Request};
 use super::stream::{self, ToWriter};
-use super::warming::Warming;
 use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
@@ -11,7 +11,9 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
-use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, cpu_percent, now_us};
+use redoubt_session::cluster::{
+    Cluster, ClusterStatus, Member, ReaderDirectory, Role, WaitCondition, cpu_percent, now_us,
+};
 use redoubt_wire::{Host, Keepalive};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -25,13 +27,13 @@ use tokio::sync::watch;
 /// epoch. It must be the same on all instances.
 const READ_LEASE_MS: u64 = 1000;
 /// If a reader has applied no frame for this long, the time since its last frame is reported as its lag.
-const SILENCE_US: u64 = 1_000_000;
+const STREAM_SILENCE_US: u64 = 1_000_000;
 /// The delay allowed for updates about an instance on another machine, however short the lease is.
-pub(super) const NEWS_MS: u64 = 2000;
+pub(super) const GOSSIP_DELAY_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and restarts.
 #[derive(Clone, Debug)]
-pub(super) enum End {
+pub(super) enum RestartReason {
     /// Another instance is to become the writer, or this is a reader that is being upgraded.
     StepDown,
     Failed(String),
@@ -39,7 +41,7 @@ pub(super) enum End {
 
 /// The state that the threads of one instance share.
 pub(super) struct State {
-    itself: Weak<State>,
+    weak_self: Weak<State>,
     pub(super) admission: Admission,
     pub(super) link: Link,
     started: Instant,
@@ -52,24 +54,24 @@ pub(super) struct State {
     /// Whether the instance's sessions are being ended, for any reason.
     pub(super) is_stopping: AtomicBool,
     /// The LSN that new snapshots see while the instance is a reader.
-    pub(super) visible: AtomicU64,
+    pub(super) visible_lsn: AtomicU64,
     /// The writable volume, once the instance is the writer.
-    pub(super) written: Arc<OnceLock<Volume>>,
+    pub(super) writer_volume: Arc<OnceLock<Volume>>,
     pub(super) server: OnceLock<(Arc<Instance>, Host)>,
     /// The replication stream from the writer.
     pub(super) stream: Mutex<Option<Arc<UnixStream>>>,
     /// Held while a message is being written to the stream.
-    writing: Mutex<()>,
+    stream_write_lock: Mutex<()>,
     /// The number of the last sync request sent to the writer.
-    pub(super) asked: AtomicU64,
-    pub(super) answered: AtomicU64,
-    pub(super) warming: Warming,
+    pub(super) last_sync_requested: AtomicU64,
+    pub(super) last_sync_completed: AtomicU64,
+    pub(super) warming: CacheWarmer,
     status: Mutex<ClusterStatus>,
     changed: Condvar,
     /// For each member's run ID: the time of its last heartbeat by its own clock, and when this instance first received
     /// that heartbeat.
-    heard: Mutex<BTreeMap<u64, (i64, u64)>>,
-    pub(super) end: watch::Sender<Option<End>>,
+    last_heartbeats: Mutex<BTreeMap<u64, (i64, u64)>>,
+    pub(super) restart_reason: watch::Sender<Option<RestartReason>>,
 }
 
 impl State {
@@ -77,7 +79,7 @@ impl State {
         let (id, port) = (admission.id, admission.port);
         let own = Member { id, run: admission.run, pid: std::process::id(), port, ..Member::default() };
         Arc::new_cyclic(|itself| Self {
-            itself: itself.clone(),
+            weak_self: itself.clone(),
             admission,
             link,
             started: Instant::now(),
@@ -85,18 +87,18 @@ impl State {
             fenced_epoch: AtomicU64::default(),
             epoch: AtomicU64::default(),
             is_stopping: AtomicBool::default(),
-            visible: AtomicU64::default(),
-            written: Arc::default(),
+            visible_lsn: AtomicU64::default(),
+            writer_volume: Arc::default(),
             server: OnceLock::new(),
             stream: Mutex::default(),
-            writing: Mutex::default(),
-            asked: AtomicU64::default(),
-            answered: AtomicU64::default(),
-            warming: Warming::default(),
+            stream_write_lock: Mutex::default(),
+            last_sync_requested: AtomicU64::default(),
+            last_sync_completed: AtomicU64::default(),
+            warming: CacheWarmer::default(),
             status: Mutex::new(ClusterStatus { own, ..ClusterStatus::default() }),
             changed: Condvar::new(),
-            heard: Mutex::default(),
-            end: watch::Sender::new(None),
+            last_heartbeats: Mutex::default(),
+            restart_reason: watch::Sender::new(None),
         })
     }
 
@@ -105,7 +107,9 @@ impl State {
     }
 
     pub(super) fn vdl(&self) -> Lsn {
-        self.written.get().map_or_else(|| Lsn::new(self.visible.load(Ordering::Acquire)), Volume::vdl)
+        self.writer_volume
+            .get()
+            .map_or_else(|| Lsn::new(self.visible_lsn.load(Ordering::Acquire)), Volume::vdl)
     }
 
     /// Returns whether the instance holds the router's lease and, in a multi-machine cluster, also the read lease.
@@ -115,7 +119,7 @@ impl State {
             volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
         };
         self.now_ms() < self.renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.admission.lease_ms)
-            && (!self.admission.is_alone || self.written.get().is_none_or(is_confirmed))
+            && (!self.admission.is_alone || self.writer_volume.get().is_none_or(is_confirmed))
     }
 
     /// Waits until an instance that has just opened the volume may write to it.
@@ -127,7 +131,7 @@ impl State {
         };
         let mut pause = Duration::from_millis(1);
         while !takeover.is_complete(renewal()) {
-            if self.end.borrow().is_some() {
+            if self.restart_reason.borrow().is_some() {
                 return Err("another instance was appointed meanwhile".into());
             }
             self.heartbeat();
@@ -147,23 +151,24 @@ impl State {
     }
 
     pub(super) fn heartbeat(&self) {
-        let keepalive = self.server.get().map(|(instance, _)| Keepalive::of(&instance.settings()).0);
+        let keepalive =
+            self.server.get().map(|(instance, _)| Keepalive::from_settings(&instance.settings()).0);
         // Send under the lock, so that a heartbeat with the old role cannot arrive after one with the new role.
         let status = self.status.lock();
         let (sent_ms, epoch) = (self.now_ms(), self.epoch.load(Ordering::Acquire));
-        self.tell_router(&Request::Heartbeat(Heartbeat {
+        self.send_to_router(&Request::Heartbeat(Heartbeat {
             sent_ms,
-            member: self.own(&status),
+            member: self.own_member(&status),
             epoch,
             keepalive,
         }));
     }
 
-    fn own(&self, status: &ClusterStatus) -> Member {
+    fn own_member(&self, status: &ClusterStatus) -> Member {
         let (lsn, at_us) = (self.vdl().get(), now_us());
         let unapplied = status.receiver.as_ref().filter(|receiver| receiver.received_lsn > lsn);
         let silence_us = at_us.abs_diff(status.own.at_us);
-        let lag_us = if status.own.role == Role::Reader && silence_us > SILENCE_US {
+        let lag_us = if status.own.role == Role::Reader && silence_us > STREAM_SILENCE_US {
             silence_us
         } else {
             status.own.lag_us
@@ -184,14 +189,14 @@ impl State {
         self.heartbeat();
     }
 
-    /// Updates the status, and wakes the threads that are waiting for a [`Goal`].
+    /// Updates the status, and wakes the threads that are waiting for a [`WaitCondition`].
     pub(super) fn update(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock());
         self.changed.notify_all();
     }
 
-    pub(super) fn note_members(&self, members: Vec<Member>) {
-        let mut heard = self.heard.lock();
+    pub(super) fn update_members(&self, members: Vec<Member>) {
+        let mut heard = self.last_heartbeats.lock();
         let news = |member: &Member| {
             let known = heard.get(&member.run).filter(|(at_us, _)| *at_us == member.at_us);
             (member.run, known.copied().unwrap_or((member.at_us, self.now_ms())))
@@ -202,27 +207,27 @@ impl State {
     }
 
     /// Waits while replay is paused, for at most `patience`. Returns whether it is still paused.
-    pub(super) fn is_paused_for(&self, patience: Duration) -> bool {
+    pub(super) fn wait_while_paused(&self, patience: Duration) -> bool {
         self.changed
-            .wait_while_for(&mut self.status.lock(), |status| status.pause.take_effect(), patience)
+            .wait_while_for(&mut self.status.lock(), |status| status.pause.confirm_pause(), patience)
             .timed_out()
     }
 
-    pub(super) fn tell_router(&self, request: &Request) {
+    pub(super) fn send_to_router(&self, request: &Request) {
         // The thread that reads the link detects if it is broken.
         let _ = self.link.send(request, &[]);
     }
 
     /// Sends a message to the writer. Returns whether the stream is still open.
-    pub(super) fn tell_writer(&self, message: &ToWriter) -> bool {
+    pub(super) fn send_to_writer(&self, message: &ToWriter) -> bool {
         let stream = self.stream.lock().clone();
-        let _turn = self.writing.lock();
+        let _turn = self.stream_write_lock.lock();
         stream.is_some_and(|stream| (&*stream).write_all(&stream::encode(message, &[])).is_ok())
     }
 
     /// Makes the instance restart. If this is called more than once, the first reason is kept.
-    pub(super) fn finish(&self, end: End) {
-        self.end.send_modify(|known| *known = known.take().or(Some(end)));
+    pub(super) fn request_restart(&self, end: RestartReason) {
+        self.restart_reason.send_modify(|known| *known = known.take().or(Some(end)));
     }
 
     /// Spawns an essential thread. If it fails or panics, the instance restarts.
@@ -231,11 +236,11 @@ impl State {
         let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
             if let Err(reason) = outcome.unwrap_or_else(|_| Err("a thread has panicked".into())) {
-                state.finish(End::Failed(reason.to_string()));
+                state.request_restart(RestartReason::Failed(reason.to_string()));
             }
         });
         if let Err(error) = spawned {
-            self.finish(End::Failed(format!("could not start threads: {error}")));
+            self.request_restart(RestartReason::Failed(format!("could not start threads: {error}")));
         }
     }
 }
@@ -243,43 +248,44 @@ impl State {
 impl Cluster for State {
     fn status(&self) -> ClusterStatus {
         let status = self.status.lock();
-        ClusterStatus { own: self.own(&status), ..status.clone() }
+        ClusterStatus { own: self.own_member(&status), ..status.clone() }
     }
 
-    fn ask_for_promotion(&self) {
-        let Some(state) = self.itself.upgrade() else { return };
+    fn request_promotion(&self) {
+        let Some(state) = self.weak_self.upgrade() else { return };
         state.clone().spawn("redoubt-warming", move || {
             state.warming.run();
-            state.tell_router(&Request::Failover { to: Some(state.admission.id) });
+            state.send_to_router(&Request::Failover { to: Some(state.admission.id) });
             Ok(())
         });
     }
 
     fn forward_cancel(&self, pid: i32, secret: CancelSecret) {
-        self.tell_router(&Request::Cancel { pid, secret });
+        self.send_to_router(&Request::Cancel { pid, secret });
     }
 
-    fn ask_writer(&self) -> Option<Goal> {
-        let question = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
+    fn request_catch_up(&self) -> Option<WaitCondition> {
+        let question = self.last_sync_requested.fetch_add(1, Ordering::SeqCst) + 1;
         // If there is no writer, the request is sent to the next one.
-        self.tell_writer(&ToWriter::Question(question));
-        Some(Goal::Answered(question))
+        self.send_to_writer(&ToWriter::Question(question));
+        Some(WaitCondition::CaughtUp(question))
     }
 
     fn pause_replay(&self, is_wanted: bool) {
-        self.update(|status| status.pause.wish(is_wanted));
+        self.update(|status| status.pause.set_requested(is_wanted));
     }
 
-    fn wait(&self, goal: Goal, patience: Duration) -> bool {
+    fn wait(&self, goal: WaitCondition, patience: Duration) -> bool {
         let is_reached = |status: &ClusterStatus| match goal {
-            Goal::Visible(lsn) => self.vdl() >= lsn,
-            Goal::AppliedByReaders(lsn) => {
+            WaitCondition::Visible(lsn) => self.vdl() >= lsn,
+            WaitCondition::AppliedByReaders(lsn) => {
                 status.senders.values().all(|sender| sender.applied_lsn >= lsn.get())
             }
-            Goal::Answered(question) => {
-                self.written.get().is_some() || self.answered.load(Ordering::Acquire) >= question
+            WaitCondition::CaughtUp(question) => {
+                self.writer_volume.get().is_some()
+                    || self.last_sync_completed.load(Ordering::Acquire) >= question
             }
-            Goal::Promoted => status.own.role == Role::Writer,
+            WaitCondition::Promoted => status.own.role == Role::Writer,
         };
         let mut status = self.status.lock();
         self.changed.wait_while_for(&mut status, |status| !is_reached(status), patience);
@@ -287,8 +293,8 @@ impl Cluster for State {
     }
 }
 
-impl Readers for State {
-    fn current(&self) -> Vec<u64> {
+impl ReaderDirectory for State {
+    fn available(&self) -> Vec<u64> {
         let members = self.status.lock().members.clone();
         let current =
             members.iter().filter(|member| member.role == Role::Reader && member.lag_us <= MAX_LAG_US);
@@ -296,8 +302,11 @@ impl Readers for State {
     }
 
     fn is_alive(&self, reader: u64) -> bool {
-        let limit_ms = self.admission.lease_ms.max(NEWS_MS);
-        self.heard.lock().get(&reader).is_some_and(|(_, heard_ms)| self.now_ms() < heard_ms + limit_ms)
+        let limit_ms = self.admission.lease_ms.max(GOSSIP_DELAY_MS);
+        self.last_heartbeats
+            .lock()
+            .get(&reader)
+            .is_some_and(|(_, heard_ms)| self.now_ms() < heard_ms + limit_ms)
     }
 
     fn connect(&self, reader: u64) -> io::Result<UnixStream> {
@@ -306,6 +315,6 @@ impl Readers for State {
     }
 
     fn catch_up(&self, lsn: Lsn) {
-        self.wait(Goal::Visible(lsn), Duration::from_micros(MAX_LAG_US));
+        self.wait(WaitCondition::Visible(lsn), Duration::from_micros(MAX_LAG_US));
     }
 }

@@ -1,7 +1,7 @@
 //! The replication stream between the writer and a reader. A message consists of two 32-bit lengths, a JSON header and
 //! encoded log records.
 
-use redoubt_txn::Outcomes;
+use redoubt_txn::TxnOutcomes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
@@ -12,7 +12,7 @@ pub(super) enum ToReader {
     /// The starting point of a new reader, with the LSN of each protection group's last record.
     Begin {
         vdl: u64,
-        outcomes: Outcomes,
+        outcomes: TxnOutcomes,
         tails: Vec<u64>,
         /// See [`crate::instance::caches::Upstream::lineage`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
@@ -21,7 +21,7 @@ pub(super) enum ToReader {
     Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
-        outcomes: Outcomes,
+        outcomes: TxnOutcomes,
         sent_us: i64,
         /// The records remove no row version that is visible to a snapshot at or after this LSN.
         horizon: u64,
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_counts_only_whole() {
+    fn a_truncated_message_is_an_error() {
         let bytes = encode(&ToReader::Bridge { vdl: 7, lineage: None }, b"records");
         assert!(
             matches!(read(&mut &bytes[..]), Ok((ToReader::Bridge { vdl: 7, .. }, records)) if records == b"records")

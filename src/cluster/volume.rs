@@ -3,7 +3,7 @@
 use super::state::State;
 use crate::instance::group_commit::GroupCommit;
 use redoubt_buffer::{
-    Appended, Budget, Filtering, PageChange, PageVolume, PendingPages, blocking, pending_pages,
+    AppendedRange, Budget, FilteredScan, PageChange, PageVolume, PendingPages, blocking, pending_pages,
     report_volume_error,
 };
 use redoubt_client::{ReadOnlyVolume, Volume};
@@ -23,7 +23,7 @@ pub(super) struct ReaderVolume {
 
 impl ReaderVolume {
     fn writer(&self) -> PgResult<&dyn PageVolume> {
-        match self.state.written.get() {
+        match self.state.writer_volume.get() {
             Some(volume) => Ok(volume),
             None => Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery")),
         }
@@ -32,21 +32,21 @@ impl ReaderVolume {
 
 impl PageVolume for ReaderVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
-        match self.state.written.get() {
+        match self.state.writer_volume.get() {
             Some(volume) => PageVolume::read_page(volume, id, at),
             None => blocking(|| self.read_only.read_page(id, at)).map_err(report_volume_error),
         }
     }
 
     fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
-        match self.state.written.get() {
+        match self.state.writer_volume.get() {
             Some(volume) => pending_pages(volume.start_read(ids, at)),
             None => pending_pages(self.read_only.clone().start_read(ids, at)),
         }
     }
 
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
-        match self.state.written.get() {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
+        match self.state.writer_volume.get() {
             Some(volume) => PageVolume::read_filtered(volume, ids, at, filtering),
             None => self.read_only.read_filtered(ids, at, filtering).into_iter().flatten().collect(),
         }
@@ -61,11 +61,11 @@ impl PageVolume for ReaderVolume {
     }
 
     fn request_admission(&self) -> Option<redoubt_client::ThrottleWait<'_>> {
-        PageVolume::request_admission(self.state.written.get()?)
+        PageVolume::request_admission(self.state.writer_volume.get()?)
     }
 
     fn throttle_status(&self) -> Option<redoubt_client::ThrottleStatus> {
-        self.state.written.get().map(Volume::throttle_status)
+        self.state.writer_volume.get().map(Volume::throttle_status)
     }
 
     fn append(
@@ -73,7 +73,7 @@ impl PageVolume for ReaderVolume {
         budget: Budget,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
-    ) -> Appended {
+    ) -> AppendedRange {
         self.writer().expect("only a writer gives budgets").append(budget, changes, stamp)
     }
 
@@ -87,7 +87,7 @@ impl PageVolume for ReaderVolume {
 
     fn set_read_floor(&self, lsn: Lsn) {
         self.read_floor.store(lsn.get(), Ordering::Release);
-        self.state.written.get().into_iter().for_each(|volume| volume.set_read_floor(lsn));
+        self.state.writer_volume.get().into_iter().for_each(|volume| volume.set_read_floor(lsn));
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
@@ -97,18 +97,18 @@ impl PageVolume for ReaderVolume {
 
 /// The [`Durability`] of a cluster instance. A writer's responses wait until the volume is durable, and are sent only
 /// while its lease is valid.
-pub(super) struct Leased {
+pub(super) struct LeasedDurability {
     pub(super) state: Arc<State>,
     pub(super) commits: OnceLock<GroupCommit>,
 }
 
-impl Leased {
+impl LeasedDurability {
     async fn wait_as_writer(&self, volume: &Volume, lsn: Lsn) -> PgResult<()> {
         if lsn > volume.vdl() {
             self.commits.get_or_init(|| GroupCommit::new(volume.clone())).wait(lsn).await?;
         }
         while !self.state.has_lease() {
-            if self.state.end.borrow().is_some() {
+            if self.state.restart_reason.borrow().is_some() {
                 return Err(PgError::report(
                     Severity::Fatal,
                     code::ADMIN_SHUTDOWN,
@@ -121,22 +121,23 @@ impl Leased {
     }
 }
 
-impl Durability for Leased {
+impl Durability for LeasedDurability {
     fn vdl(&self) -> Lsn {
         self.state.vdl()
     }
 
-    fn hasten(&self, lsn: Lsn) {
-        self.state.written.get().into_iter().for_each(|volume| volume.send_up_to(lsn));
+    fn request_flush(&self, lsn: Lsn) {
+        self.state.writer_volume.get().into_iter().for_each(|volume| volume.send_up_to(lsn));
     }
 
-    fn may_answer(&self) -> bool {
-        self.state.written.get().is_none() || self.state.has_lease()
+    fn may_respond(&self) -> bool {
+        self.state.writer_volume.get().is_none() || self.state.has_lease()
     }
 
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {
-        Box::pin(
-            self.wait_as_writer(self.state.written.get().expect("a reader shows only what is durable"), lsn),
-        )
+        Box::pin(self.wait_as_writer(
+            self.state.writer_volume.get().expect("a reader shows only what is durable"),
+            lsn,
+        ))
     }
 }

@@ -7,7 +7,7 @@ use crate::datadir::metadata::{self, ClusterStore};
 use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry};
 use crate::error::{Error, Result};
 use redoubt_client::{MetadataStore, MirroredMetadata};
-use redoubt_quic::{Admitted, Identity};
+use redoubt_quic::{Identity, MemberAllowlist};
 use rustix::process::{Signal, getpid, kill_process};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ const MAX_LOGGED: usize = 16;
 /// Starts the watch, which lasts for the life of the process. Returns the identity with which the member accepts
 /// connections.
 pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
-    let (mut watch, admitted) = (Watch::new(machine)?, Admitted::default());
-    let identity = machine.identity()?.admitting(admitted.clone());
+    let (mut watch, admitted) = (Watch::new(machine)?, MemberAllowlist::default());
+    let identity = machine.identity()?.with_allowlist(admitted.clone());
     let listed = match watch.refresh() {
         Err(Error::Metadata(_)) => BTreeSet::new(),
         listed => listed?,
@@ -37,7 +37,7 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
                     admitted.set(listed, thread::current());
                     logged.clear();
                 }
-                Err(error @ Error::Removed(_)) => {
+                Err(error @ Error::MemberRemoved(_)) => {
                     tracing::error!("{error}");
                     let _own_process = kill_process(getpid(), Signal::TERM);
                     return;
@@ -56,8 +56,8 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
 
 /// Returns the set of current members' certificates, kept up to date while `store` is in use. Anyone who once had a
 /// join token may know the CA key, so a valid signature alone does not prove that a peer is a member.
-pub(crate) fn follow(store: &Arc<dyn MetadataStore>) -> Result<Admitted> {
-    let (admitted, watched) = (Admitted::default(), Arc::downgrade(store));
+pub(crate) fn track_members(store: &Arc<dyn MetadataStore>) -> Result<MemberAllowlist> {
+    let (admitted, watched) = (MemberAllowlist::default(), Arc::downgrade(store));
     let (kept, listed) = (admitted.clone(), Registry::read(&**store)?.fingerprints());
     let run = move || loop {
         thread::park_timeout(INTERVAL);
@@ -79,20 +79,20 @@ struct Watch {
     store: MirroredMetadata,
     grants: GrantAges,
     /// The store's last write that the local copy is known to include.
-    copied: Option<u64>,
+    last_copied_write: Option<u64>,
 }
 
 impl Watch {
     fn new(machine: &Machine) -> Result<Self> {
         let (remote, identity) = (machine.connect()?, machine.identity()?);
-        let store = metadata::with_copy(&machine.directory, remote.clone())?;
+        let store = metadata::with_local_copy(&machine.directory, remote.clone())?;
         Ok(Self {
             machine: machine.clone(),
             identity,
             remote,
             store,
             grants: GrantAges::default(),
-            copied: None,
+            last_copied_write: None,
         })
     }
 
@@ -103,9 +103,9 @@ impl Watch {
             enrol(registry, &self.machine, &self.identity).map(drop)
         })?;
         let seen = self.remote.last_write_seen();
-        if seen.is_none() || seen != self.copied {
+        if seen.is_none() || seen != self.last_copied_write {
             self.store.synchronize()?;
-            self.copied = seen.filter(|_| self.store.read_copy(REGISTRY_KEY).is_ok());
+            self.last_copied_write = seen.filter(|_| self.store.read_copy(REGISTRY_KEY).is_ok());
         }
         Ok(registry.fingerprints())
     }
@@ -126,7 +126,7 @@ pub(super) fn enrol<'a>(
     if registry.has_removed(is_node, id)
         || at.is_some_and(|at| registry.certificates[at].fingerprint != fingerprint)
     {
-        return Err(Error::Removed(name));
+        return Err(Error::MemberRemoved(name));
     }
     let at = at.unwrap_or_else(|| {
         registry.certificates.push(Certificate { is_node, id, name: None, fingerprint, authority_key: None });

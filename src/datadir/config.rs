@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn files() {
+    fn parses_configuration_files() {
         check("", Ok(&[]));
         check("# nothing\n\n  # here", Ok(&[]));
         check("port = 5433 # taken\nwork_mem 64MB", Ok(&[("port", "5433"), ("work_mem", "64MB")]));

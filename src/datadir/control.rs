@@ -11,29 +11,29 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const NAME: &str = "control";
+const SOCKET_NAME: &str = "control";
 /// The read and write timeout on the socket.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the control socket until it is dropped.
-pub(crate) struct Control {
+pub(crate) struct ControlSocket {
     /// The socket's path and inode. The inode is needed because a newer writer may have put its own socket at that
     /// path.
     path: Option<(PathBuf, u64)>,
 }
 
-impl Control {
+impl ControlSocket {
     /// Starts serving the socket. If it cannot be created, for example because its path is too long, the member logs a
     /// warning and runs without it.
     pub(crate) fn serve<T: Serialize>(directory: &Path, describe: impl Fn() -> T + Send + 'static) -> Self {
-        let path = directory.join(NAME);
+        let path = directory.join(SOCKET_NAME);
         // Remove a socket left by a member that was killed.
         let _ = fs::remove_file(&path);
         let started = UnixListener::bind(&path).and_then(|listener| {
             let answer = move || {
                 for stream in listener.incoming() {
                     // Ignore errors: the caller may have disconnected in the meantime.
-                    let _ = stream.and_then(|stream| say(stream, &describe()));
+                    let _ = stream.and_then(|stream| write_status(stream, &describe()));
                 }
             };
             std::thread::Builder::new().name("redoubt-control".into()).spawn(answer)
@@ -48,7 +48,7 @@ impl Control {
     }
 }
 
-impl Drop for Control {
+impl Drop for ControlSocket {
     fn drop(&mut self) {
         if let Some((path, own)) = &self.path
             && inode(path) == Some(*own)
@@ -62,21 +62,21 @@ fn inode(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().map(|file| file.ino())
 }
 
-fn say(mut stream: UnixStream, document: &impl Serialize) -> io::Result<()> {
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn write_status(mut stream: UnixStream, document: &impl Serialize) -> io::Result<()> {
+    stream.set_write_timeout(Some(SOCKET_TIMEOUT))?;
     stream.write_all(&serde_json::to_vec(document)?)
 }
 
 /// Queries the status of the member in `directory`. Returns `None` if it is not running.
-pub(crate) fn ask<T: DeserializeOwned>(directory: &Path) -> Option<T> {
-    let mut stream = requests::connect_to(&directory.join(NAME)).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+pub(crate) fn query<T: DeserializeOwned>(directory: &Path) -> Option<T> {
+    let mut stream = requests::connect_to(&directory.join(SOCKET_NAME)).ok()?;
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT)).ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
     serde_json::from_str(&text).ok()
 }
 
 /// Returns whether a member is listening on its control socket, which it does once it is ready.
-pub(crate) fn is_there(directory: &Path) -> bool {
-    requests::has_listener(requests::connect_to(&directory.join(NAME)))
+pub(crate) fn is_listening(directory: &Path) -> bool {
+    requests::has_listener(requests::connect_to(&directory.join(SOCKET_NAME)))
 }

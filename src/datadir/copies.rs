@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Result<Copies> {
 
 /// Records the number of copies for a directory that is being created. In a multi-machine cluster, only checks it
 /// against the registry.
-pub(crate) fn choose(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> {
+pub(crate) fn configure(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> {
     match dir.machine() {
         Some(_) => check(dir, copies),
         None => Ok(directory::write_durably(
@@ -30,7 +30,7 @@ pub(crate) fn choose(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> 
 
 /// Returns the configured number of copies, or the default for a directory of an earlier release, which had no such
 /// option.
-pub(crate) fn chosen(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
+pub(crate) fn configured(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
     if let Some(machine) = machine {
         return Ok(machine.registry(&machine.store()?)?.copies());
     }
@@ -42,7 +42,7 @@ pub(crate) fn chosen(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
 
 /// Fails if `wanted` differs from the configured number.
 pub(crate) fn check(dir: &DataDirectory, wanted: Option<Copies>) -> Result<()> {
-    match wanted.map(|_| chosen(dir.path(), dir.machine())).transpose()? {
+    match wanted.map(|_| configured(dir.path(), dir.machine())).transpose()? {
         Some(made) if wanted != Some(made) => Err(format!(
             "the cluster was made with --copies {}; restore or clone it to change that",
             made.count()

@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-const RECORD: &str = "credentials";
+const RECORD_KEY: &str = "credentials";
 const MAX_KEYS: usize = 500;
 /// How often a failed store is retried.
-const PROBE: Duration = Duration::from_millis(200);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
@@ -34,7 +34,7 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    pub(crate) fn of(directory: &Path) -> Self {
+    pub(crate) fn new(directory: &Path) -> Self {
         Credentials { directory: directory.into(), store: OnceLock::new(), is_down: Arc::default() }
     }
 
@@ -95,24 +95,26 @@ impl Credentials {
         let store = self.store()?;
         if !self.is_down.load(Ordering::SeqCst) {
             match self.read() {
-                Err(Error::Metadata(error @ MetadataError::Failed(_))) => self.await_store(store, &error),
+                Err(Error::Metadata(error @ MetadataError::Failed(_))) => {
+                    self.probe_store_in_background(store, &error)
+                }
                 read => return Ok(read?.1),
             }
         }
         store
-            .read_copy(RECORD)?
+            .read_copy(RECORD_KEY)?
             .map_or_else(|| Ok(Record::default()), |value| Ok(serde_json::from_slice(&value)?))
     }
 
-    fn await_store(&self, store: &Arc<MirroredMetadata>, error: &MetadataError) {
+    fn probe_store_in_background(&self, store: &Arc<MirroredMetadata>, error: &MetadataError) {
         if self.is_down.swap(true, Ordering::SeqCst) {
             return;
         }
         tracing::warn!(%error, "tokens and access keys are checked against this member's copy");
         let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_down));
         let probe = move || {
-            while store.upgrade().is_some_and(|store| store.read(RECORD).is_err()) {
-                std::thread::park_timeout(PROBE);
+            while store.upgrade().is_some_and(|store| store.read(RECORD_KEY).is_err()) {
+                std::thread::park_timeout(PROBE_INTERVAL);
             }
             is_down.store(false, Ordering::SeqCst);
         };
@@ -122,7 +124,7 @@ impl Credentials {
     }
 
     fn read(&self) -> Result<(Option<u64>, Record)> {
-        let Some(found) = self.store()?.read(RECORD)? else { return Ok((None, Record::default())) };
+        let Some(found) = self.store()?.read(RECORD_KEY)? else { return Ok((None, Record::default())) };
         Ok((Some(found.revision), serde_json::from_slice(&found.value)?))
     }
 
@@ -134,7 +136,7 @@ impl Credentials {
             if before == after {
                 return Ok(answer);
             }
-            match self.store()?.compare_and_set(RECORD, revision, &after) {
+            match self.store()?.compare_and_set(RECORD_KEY, revision, &after) {
                 Err(MetadataError::Conflict) => {}
                 written => return Ok(written.map(|_| answer)?),
             }

@@ -53,7 +53,7 @@ pub(crate) enum DamageRecord {
 }
 
 impl Damage {
-    fn unlocated(problem: &str) -> Self {
+    fn without_location(problem: &str) -> Self {
         Self { problem: problem.into(), ..Self::default() }
     }
 
@@ -68,7 +68,7 @@ impl Damage {
         let entry = if list.len() < MAX_ENTRIES {
             self
         } else {
-            Self::unlocated("more damage was found than is listed")
+            Self::without_location("more damage was found than is listed")
         };
         let is_new = !is_known(&entry);
         list.extend(is_new.then_some(entry));
@@ -89,7 +89,7 @@ impl DifferingPages {
                 None => differing.count().to_string(),
             };
             let problem = format!("pages whose copies differ between storage nodes: {count}");
-            list.insert(0, Damage { copies: Some(differing), ..Damage::unlocated(&problem) });
+            list.insert(0, Damage { copies: Some(differing), ..Damage::without_location(&problem) });
         }
     }
 
@@ -126,7 +126,7 @@ impl DifferingPages {
 }
 
 impl DamageRecord {
-    pub(crate) fn of(dir: &Path, topology: &Topology) -> Result<Self> {
+    pub(crate) fn open(dir: &Path, topology: &Topology) -> Result<Self> {
         Ok(match topology {
             Topology::Machine(machine) => Self::Metadata(machine.connect()?),
             _ => Self::Directory(dir.into()),
@@ -173,8 +173,9 @@ impl DamageRecord {
             Self::Metadata(store) => store.read(KEY)?.map(|stored| (stored.value, stored.revision)).unzip(),
         };
         let decode = |bytes: Vec<u8>| {
-            serde_json::from_slice(&bytes)
-                .unwrap_or_else(|_| vec![Damage::unlocated("the record of earlier damage cannot be decoded")])
+            serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+                vec![Damage::without_location("the record of earlier damage cannot be decoded")]
+            })
         };
         Ok((bytes.map(decode).unwrap_or_default(), revision))
     }
@@ -200,7 +201,7 @@ mod tests {
 
     #[test]
     fn differing_pages_stay_on_record_until_all_were_found_equal() {
-        let mut list = vec![Damage::unlocated("other")];
+        let mut list = vec![Damage::without_location("other")];
         DifferingPages::change(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
         assert!(list[0].problem.ends_with(": at least 1001"));
         for (equal, entries) in [(0..1500, 2), (2000..3000, 2), (1500..2000, 2), (2000..4000, 1)] {
@@ -210,14 +211,15 @@ mod tests {
     }
 
     #[test]
-    fn the_record_is_bounded_and_hides_nothing() -> Result<()> {
+    fn the_record_is_bounded_and_still_reports_all_damage() -> Result<()> {
         let dir = tempfile::tempdir()?;
-        let record = DamageRecord::of(dir.path(), &Topology::Embedded)?;
+        let record = DamageRecord::open(dir.path(), &Topology::Embedded)?;
         assert_eq!(record.change(|_| ())?, []);
         assert_eq!(fs::read_dir(dir.path())?.count(), 0);
         record.change(|list| {
             for number in 0..1000 {
-                Damage { page: Some(number / 2), ..Damage::unlocated(&number.to_string()) }.add_to(list);
+                Damage { page: Some(number / 2), ..Damage::without_location(&number.to_string()) }
+                    .add_to(list);
             }
         })?;
         let list = record.read()?;

@@ -20,9 +20,9 @@
 //! See `members` for the additional files of a multi-process cluster.
 
 use crate::datadir::members::Cluster;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::DataDirectory;
-use crate::datadir::{copies, encryption, room};
+use crate::datadir::{copies, disk_space, encryption};
 use crate::error::{Context, Error, Result};
 use crate::progress;
 use redoubt_io::{DirectoryLock, LockError};
@@ -64,7 +64,7 @@ impl Mode {
     }
 
     /// Returns the mode that the cluster in a directory was created with, or `None` if that cannot be determined.
-    pub fn of(dir: &Path) -> Option<Self> {
+    pub fn detect(dir: &Path) -> Option<Self> {
         let text = fs::read_to_string(dir.join(VERSION_FILE)).ok()?;
         let name = text.split_whitespace().nth(1).unwrap_or(Self::Embedded.name());
         [Self::Embedded, Self::Processes].into_iter().find(|mode| mode.name() == name)
@@ -73,7 +73,7 @@ impl Mode {
 
 /// The result of examining a data directory.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum DirectoryState {
     /// The directory is missing or empty, so a new cluster can be created in it.
     Empty,
     /// The directory contains a cluster of a supported format and the expected mode.
@@ -83,10 +83,10 @@ pub enum Found {
 }
 
 /// Determines the state of a directory without modifying it.
-pub fn examine(dir: &Path, mode: Mode) -> Result<Found> {
+pub fn examine(dir: &Path, mode: Mode) -> Result<DirectoryState> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Empty),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirectoryState::Empty),
         Err(error) => return Err(format!("could not open directory \"{}\": {error}", dir.display()).into()),
     };
     let names: Vec<String> = entries
@@ -94,14 +94,14 @@ pub fn examine(dir: &Path, mode: Mode) -> Result<Found> {
         .collect::<Result<_, _>>()
         .context(format!("could not read directory \"{}\"", dir.display()))?;
     if names.is_empty() {
-        return Ok(Found::Empty);
+        return Ok(DirectoryState::Empty);
     }
     let version = match fs::read_to_string(dir.join(VERSION_FILE)) {
         Ok(version) => version,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let ours = names.iter().any(|name| name == UNFINISHED_FILE);
             return if ours {
-                Ok(Found::Unfinished)
+                Ok(DirectoryState::Unfinished)
             } else {
                 Err(format!(
                     "directory \"{}\" is not empty and is not a Redoubt data directory",
@@ -114,7 +114,7 @@ pub fn examine(dir: &Path, mode: Mode) -> Result<Found> {
             return Err(format!("could not read \"{}\": {error}", dir.join(VERSION_FILE).display()).into());
         }
     };
-    check_version(dir, &version, mode).map(|()| Found::Cluster)
+    check_version(dir, &version, mode).map(|()| DirectoryState::Cluster)
 }
 
 fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
@@ -202,7 +202,7 @@ fn initialise(dir: &Path) -> io::Result<()> {
     if volume.exists() {
         fs::remove_dir_all(&volume)?;
     }
-    encryption::make_key(dir)?;
+    encryption::create_data_key(dir)?;
     write_durably(&dir.join("postgresql.conf"), DEFAULT_CONFIGURATION)?;
     write_durably(&dir.join("pg_hba.conf"), redoubt_wire::DEFAULT_HBA_FILE)
 }
@@ -210,7 +210,7 @@ fn initialise(dir: &Path) -> io::Result<()> {
 const ARCHIVE_LINE: &str = "archive_mode = on\n";
 
 /// Like [`begin`], for a server that creates its own directory.
-pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
+pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
     let lock = begin(&start.directory)?;
     if start.init_archive {
         write_durably(
@@ -218,18 +218,18 @@ pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
             &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
         )?;
     }
-    let directory = DataDirectory::to_start(&start.directory, mode)?;
-    copies::choose(&directory, start.copies)?;
+    let directory = DataDirectory::for_start(&start.directory, mode)?;
+    copies::configure(&directory, start.copies)?;
     if mode == Mode::Processes {
         Cluster::remove_members(&start.directory)?;
     }
-    room::check_new_volume(&directory, 0)?;
+    disk_space::check_new_volume(&directory, 0)?;
     progress::step("directory-configured");
     Ok(lock)
 }
 
 /// Returns whether an unfinished directory will have archiving enabled. Another process may have started creating it.
-pub(crate) fn begins_with_archive(start: &Start) -> bool {
+pub(crate) fn starts_with_archiving(start: &ServerOptions) -> bool {
     start.init_archive
         || fs::read_to_string(start.directory.join("postgresql.conf"))
             .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
@@ -247,7 +247,7 @@ pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
 /// Updates the version file of an older-format cluster to the current format, before anything is written that an older
 /// server would overlook. Files of older formats are valid in the current one without conversion.
 pub fn upgrade(dir: &Path) -> Result<()> {
-    let Some(mode) = Mode::of(dir) else { return Ok(()) };
+    let Some(mode) = Mode::detect(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);
     let mark = || -> io::Result<()> {
         // The members of a multi-process cluster start concurrently.
@@ -263,7 +263,7 @@ pub fn upgrade(dir: &Path) -> Result<()> {
             let nodes = (1..=6).map(|id| dir.join(format!("node-{id}")));
             let folders = [volume_dir(dir), dir.join("meta")].into_iter().chain(nodes);
             for folder in folders.filter(|folder| folder.exists()) {
-                if let Err(error) = redoubt_io::portable::double_control_files(&folder) {
+                if let Err(error) = redoubt_io::portable::add_second_copy_to_control_files(&folder) {
                     tracing::warn!(folder = %folder.display(), %error, "control files were left with one copy");
                 }
             }
@@ -275,7 +275,7 @@ pub fn upgrade(dir: &Path) -> Result<()> {
 
 /// Returns whether [`upgrade`] would change anything.
 pub(crate) fn is_of_older_format(dir: &Path) -> bool {
-    fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::of(dir).map(version_text)
+    fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::detect(dir).map(version_text)
 }
 
 fn version_text(mode: Mode) -> String {
@@ -315,11 +315,11 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_made_found_and_kept_from_strangers() {
+    fn a_directory_is_created_locked_and_checked_for_version_and_mode() {
         let dir = scratch("made");
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Empty));
+        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Empty));
         let first = begin(&dir).expect("made");
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Unfinished));
+        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Unfinished));
         fs::create_dir(volume_dir(&dir)).expect("made");
         assert!(matches!(begin(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
         drop(first);
@@ -327,7 +327,7 @@ mod tests {
         assert!(!volume_dir(&dir).exists(), "remains of an unfinished start are removed");
         finish(&dir, Mode::Embedded).expect("finished");
         assert!(matches!(begin(&dir), Err(Error::InUse(_))));
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Cluster));
+        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Cluster));
         fs::write(dir.join(VERSION_FILE), "1\n").expect("written");
         assert!(
             examine(&dir, Mode::Embedded)
@@ -339,8 +339,8 @@ mod tests {
         assert!(
             examine(&dir, Mode::Embedded).expect_err("another mode").to_string().contains("processes mode")
         );
-        assert_eq!(examine(&dir, Mode::Processes).ok(), Some(Found::Cluster));
-        assert_eq!(Mode::of(&dir), Some(Mode::Processes));
+        assert_eq!(examine(&dir, Mode::Processes).ok(), Some(DirectoryState::Cluster));
+        assert_eq!(Mode::detect(&dir), Some(Mode::Processes));
         fs::remove_dir_all(&dir).expect("removed");
     }
 }

@@ -4,14 +4,14 @@
 //! directory is encrypted if master keys were configured when it was created.
 
 use crate::error::{Context, Result};
-use redoubt_client::{MetadataStore, Revised};
+use redoubt_client::{MetadataStore, RevisedValue};
 use redoubt_crypto::{Cipher, KEY_BYTES, KeyId, MasterKeys};
 use redoubt_embedded::{SharedFileMetadata, random};
 use std::path::Path;
 use std::{fs, io};
 
 const FOLDER: &str = "keys";
-const NAME: &str = "data-key";
+const DATA_KEY_NAME: &str = "data-key";
 
 /// Generates a random master key, in the format of a key file.
 pub(crate) fn new_master_key() -> Result<String> {
@@ -20,67 +20,76 @@ pub(crate) fn new_master_key() -> Result<String> {
 
 /// Returns the ID of the master key that a directory needs.
 pub(crate) fn master_key_of(dir: &Path) -> Result<KeyId> {
-    within(dir, || Ok(KeyId::named_in(&stored(dir)?.1.value).ok_or("its key is damaged")?))
+    with_directory_context(dir, || {
+        Ok(KeyId::from_ciphertext(&read_stored_key(dir)?.1.value).ok_or("its key is damaged")?)
+    })
 }
 
 /// Re-encrypts a directory's data key with the first master key, and returns that key's ID.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
-    within(dir, || {
-        let ((store, old), masters) = (stored(dir)?, MasterKeys::get()?);
-        let key = masters.decrypt(NAME.as_bytes(), &old.value)?;
-        store.compare_and_set(NAME, Some(old.revision), &masters.encrypt(NAME.as_bytes(), &key))?;
+    with_directory_context(dir, || {
+        let ((store, old), masters) = (read_stored_key(dir)?, MasterKeys::get()?);
+        let key = masters.decrypt(DATA_KEY_NAME.as_bytes(), &old.value)?;
+        store.compare_and_set(
+            DATA_KEY_NAME,
+            Some(old.revision),
+            &masters.encrypt(DATA_KEY_NAME.as_bytes(), &key),
+        )?;
         Ok(masters.current())
     })
 }
 
 /// Creates the data key of a new directory, if encryption is enabled.
-pub(crate) fn make_key(dir: &Path) -> io::Result<()> {
+pub(crate) fn create_data_key(dir: &Path) -> io::Result<()> {
     let folder = dir.join(FOLDER);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
-    if redoubt_crypto::is_on() {
-        let key =
-            MasterKeys::get().map_err(io::Error::other)?.encrypt(NAME.as_bytes(), &random::<KEY_BYTES>()?);
-        SharedFileMetadata::open(&folder)?.compare_and_set(NAME, None, &key).map_err(io::Error::other)?;
+    if redoubt_crypto::is_enabled() {
+        let key = MasterKeys::get()
+            .map_err(io::Error::other)?
+            .encrypt(DATA_KEY_NAME.as_bytes(), &random::<KEY_BYTES>()?);
+        SharedFileMetadata::open(&folder)?
+            .compare_and_set(DATA_KEY_NAME, None, &key)
+            .map_err(io::Error::other)?;
     }
     Ok(())
 }
 
 pub(crate) fn is_encrypted(dir: &Path) -> bool {
-    dir.join(FOLDER).join("metadata").join(NAME).exists()
+    dir.join(FOLDER).join("metadata").join(DATA_KEY_NAME).exists()
 }
 
 /// Returns a directory's cipher, or `None` if it is not encrypted. Fails if it is encrypted and its master key is
 /// missing, or if it is not encrypted and master keys are configured.
 pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
-    if !redoubt_crypto::is_on() && !is_encrypted(dir) {
+    if !redoubt_crypto::is_enabled() && !is_encrypted(dir) {
         return Ok(None);
     }
-    within(dir, || {
-        let key = MasterKeys::get()?.decrypt(NAME.as_bytes(), &stored(dir)?.1.value)?;
+    with_directory_context(dir, || {
+        let key = MasterKeys::get()?.decrypt(DATA_KEY_NAME.as_bytes(), &read_stored_key(dir)?.1.value)?;
         Ok(Some(Cipher::new(key.as_slice().try_into().map_err(|_| "its key is damaged")?)))
     })
 }
 
 /// Reloads the master keys from their source.
 pub(crate) fn reload() {
-    match redoubt_crypto::is_on().then(MasterKeys::reload) {
+    match redoubt_crypto::is_enabled().then(MasterKeys::reload) {
         Some(Ok(keys)) => tracing::info!(current = %keys.current(), "the master keys have been read again"),
         Some(Err(error)) => tracing::error!(%error, "the master keys stay as they were"),
         None => {}
     }
 }
 
-fn stored(dir: &Path) -> Result<(SharedFileMetadata, Revised)> {
+fn read_stored_key(dir: &Path) -> Result<(SharedFileMetadata, RevisedValue)> {
     if !dir.canonicalize()?.join(FOLDER).exists() {
         return Err("it is not encrypted; master keys apply to new and restored directories".into());
     }
     let store = SharedFileMetadata::open(&dir.join(FOLDER))?;
-    let key = store.read(NAME)?.ok_or("its key is missing")?;
+    let key = store.read(DATA_KEY_NAME)?.ok_or("its key is missing")?;
     Ok((store, key))
 }
 
-fn within<T>(dir: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
+fn with_directory_context<T>(dir: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
     work().context(format!("directory \"{}\"", dir.display()))
 }

@@ -8,9 +8,9 @@
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata::STORE_FOLDER;
 use crate::error::{Error, Result};
-use redoubt_client::{MetadataError, MetadataStore, Receiver, Revised};
+use redoubt_client::{MetadataError, MetadataStore, Receiver, RevisedValue};
 use redoubt_protocol::NodeId;
-use redoubt_quic::{Addresses, MemberName, NodeAddress, QuicTransport};
+use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
@@ -21,55 +21,57 @@ use std::time::{Duration, Instant};
 /// For a single-machine cluster: the key that identifies the directory in which the addresses were published.
 const HOME_KEY: &str = "endpoints-home";
 /// How often a node checks that the store still has its address.
-const REPUBLISH: Duration = Duration::from_secs(1);
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member waits for a response from the address that it is about to replace.
-pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Publishes and looks up the storage nodes' addresses in the metadata store.
 pub struct Endpoints {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
     /// Whether the store is known to contain no addresses that were published in another directory.
-    is_own: AtomicBool,
+    is_home_verified: AtomicBool,
 }
 
 /// A node's right to overwrite its address entry in the store.
-pub(crate) struct Claim {
+pub(crate) struct AddressClaim {
     node: NodeId,
     /// The address that was in the store at startup, and at which no process responded.
-    abandoned: Option<NodeAddress>,
+    stale_address: Option<NodeAddress>,
 }
 
 impl Endpoints {
-    pub(super) fn of(cluster: &Cluster) -> Result<Self> {
+    pub(super) fn open(cluster: &Cluster) -> Result<Self> {
         Ok(Self {
             store: cluster.metadata()?,
             cluster: cluster.clone(),
-            is_own: cluster.machine.is_some().into(),
+            is_home_verified: cluster.machine.is_some().into(),
         })
     }
 
     /// Claims a node's address entry, after the node has locked its directory and before it opens anything. Fails if
     /// the node is already running elsewhere.
-    pub(crate) fn claim(&self, node: NodeId) -> Result<Claim> {
-        let abandoned = self.address(node);
-        abandoned.iter().try_for_each(|address| self.check_abandoned(node, address))?;
-        Ok(Claim { node, abandoned })
+    pub(crate) fn claim(&self, node: NodeId) -> Result<AddressClaim> {
+        let stale_address = self.address(node);
+        stale_address.iter().try_for_each(|address| self.check_address_unused(node, address))?;
+        Ok(AddressClaim { node, stale_address })
     }
 
     /// Publishes a node's address, and republishes it whenever the store loses it, until `self` is dropped. The process
     /// exits if a duplicate took over the entry while this node was unresponsive.
-    pub(crate) fn publish(self: &Arc<Self>, mut claim: Claim, address: NodeAddress) -> Result<()> {
-        match self.ensure(&mut claim, &address) {
-            Err(error @ Error::Duplicate { .. }) => return Err(error),
+    pub(crate) fn publish(self: &Arc<Self>, mut claim: AddressClaim, address: NodeAddress) -> Result<()> {
+        match self.ensure_published(&mut claim, &address) {
+            Err(error @ Error::DuplicateMember { .. }) => return Err(error),
             Err(error) => tracing::warn!(%error, "the node's address is not published yet"),
             Ok(()) => {}
         }
         let watched = Arc::downgrade(self);
         let repeat = move || loop {
-            std::thread::park_timeout(REPUBLISH);
+            std::thread::park_timeout(REPUBLISH_INTERVAL);
             let Some(endpoints) = watched.upgrade() else { return };
-            if let Err(error @ Error::Duplicate { .. }) = endpoints.ensure(&mut claim, &address) {
+            if let Err(error @ Error::DuplicateMember { .. }) =
+                endpoints.ensure_published(&mut claim, &address)
+            {
                 tracing::error!("stopping: {error}");
                 std::process::exit(1);
             }
@@ -81,15 +83,15 @@ impl Endpoints {
             .map_err(Error::Threads)
     }
 
-    fn ensure(&self, claim: &mut Claim, own: &NodeAddress) -> Result<()> {
-        let (abandoned, stored) = (claim.abandoned.take(), self.read(claim.node)?);
+    fn ensure_published(&self, claim: &mut AddressClaim, own: &NodeAddress) -> Result<()> {
+        let (abandoned, stored) = (claim.stale_address.take(), self.read(claim.node)?);
         match stored.as_ref().and_then(parse) {
             Some(found) if found == *own => return Ok(()),
             // With a fixed port, this node itself would respond at the address of its earlier starts.
             Some(found)
                 if abandoned.as_ref() != Some(&found) && found.shards.first() != own.shards.first() =>
             {
-                self.check_abandoned(claim.node, &found)?;
+                self.check_address_unused(claim.node, &found)?;
             }
             _ => {}
         }
@@ -99,7 +101,7 @@ impl Endpoints {
     }
 
     /// Fails if a process with the node's certificate responds at the address.
-    fn check_abandoned(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
+    fn check_address_unused(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
         // On a single machine, holding the node's lock proves that no such process exists. So does a port that can be
         // bound here.
         let is_suspect =
@@ -109,18 +111,22 @@ impl Endpoints {
         let transport =
             QuicTransport::start(&self.cluster.identity(member)?, &[node], only, &Receiver::new())?;
         let (begun, mut answers) = (Instant::now(), false);
-        while !answers && begun.elapsed() < PROBE_LIMIT {
-            std::thread::park_timeout(PROBE_LIMIT / 200);
+        while !answers && begun.elapsed() < PROBE_TIMEOUT {
+            std::thread::park_timeout(PROBE_TIMEOUT / 200);
             answers = transport.is_connected(node);
         }
         transport.stop();
-        if answers { Err(Error::Duplicate { member: member.to_string(), address: first }) } else { Ok(()) }
+        if answers {
+            Err(Error::DuplicateMember { member: member.to_string(), address: first })
+        } else {
+            Ok(())
+        }
     }
 
-    fn read(&self, node: NodeId) -> Result<Option<Revised>> {
-        if !self.is_own.load(Ordering::Acquire) {
+    fn read(&self, node: NodeId) -> Result<Option<RevisedValue>> {
+        if !self.is_home_verified.load(Ordering::Acquire) {
             self.erase_foreign()?;
-            self.is_own.store(true, Ordering::Release);
+            self.is_home_verified.store(true, Ordering::Release);
         }
         Ok(self.store.read(&key(node))?)
     }
@@ -157,7 +163,7 @@ impl Endpoints {
     }
 }
 
-impl Addresses for Endpoints {
+impl AddressDirectory for Endpoints {
     fn source(&self) -> IpAddr {
         self.cluster.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address)
     }
@@ -170,7 +176,7 @@ impl Addresses for Endpoints {
 /// A single node address, and the source address to send from.
 struct OneAddress(NodeAddress, IpAddr);
 
-impl Addresses for OneAddress {
+impl AddressDirectory for OneAddress {
     fn source(&self) -> IpAddr {
         self.1
     }
@@ -184,6 +190,6 @@ fn key(node: NodeId) -> String {
     format!("endpoint-{}", node.get())
 }
 
-fn parse(stored: &Revised) -> Option<NodeAddress> {
+fn parse(stored: &RevisedValue) -> Option<NodeAddress> {
     NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
 }

@@ -9,25 +9,25 @@ use crate::error::{Error, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
-use redoubt_metadata::{Access, Kubernetes, RemoteStore};
+use redoubt_metadata::{EtcdCredentials, Kubernetes, RemoteStore};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Instant, UNIX_EPOCH};
 
 const MAX_GRANTS: usize = 100;
-const PLACE: &[u8] = b"authority key";
+const ASSOCIATED_DATA: &[u8] = b"authority key";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Token {
     pub(super) metadata: String,
     pub(super) cluster: u64,
     #[serde(flatten)]
-    proof: Proof,
+    proof: TokenCredential,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum Proof {
+enum TokenCredential {
     Secret {
         secret: String,
         expires_s: u64,
@@ -64,8 +64,8 @@ pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -
             .and_then(|text| Token::resolve(text).ok())
             .filter(|token| token.cluster == registry.cluster);
         let given = earlier.and_then(|token| match token.proof {
-            Proof::Key { authority_key } => Some(authority_key),
-            Proof::Secret { .. } | Proof::Access => token.authority_key(registry).ok(),
+            TokenCredential::Key { authority_key } => Some(authority_key),
+            TokenCredential::Secret { .. } | TokenCredential::Access => token.authority_key(registry).ok(),
         });
         let own = &mut admission::enrol(registry, machine, &identity)?.authority_key;
         let key = own.as_ref().and_then(|sealed| sealed.open(identity.derived_key())).or(given);
@@ -93,11 +93,11 @@ impl Token {
     /// Parses the argument of `--join`. For a Kubernetes URL, reads the cluster ID from the store.
     pub(crate) fn resolve(text: &str) -> Result<Self> {
         if Kubernetes::is_url(text) {
-            let stored = RemoteStore::new(text, &Access::default())?.read(REGISTRY_KEY)?;
+            let stored = RemoteStore::new(text, &EtcdCredentials::default())?.read(REGISTRY_KEY)?;
             let stored =
                 stored.ok_or_else(|| MetadataError::Failed(format!("{text} holds no cluster yet")))?;
             let cluster = Registry::decode(&stored.value)?.cluster;
-            return Ok(Self { metadata: text.into(), cluster, proof: Proof::Access });
+            return Ok(Self { metadata: text.into(), cluster, proof: TokenCredential::Access });
         }
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim()).unwrap_or_default();
         serde_json::from_slice(&bytes).map_err(|_| "--join: this is not a cluster's token".into())
@@ -109,7 +109,7 @@ impl Token {
     }
 
     pub(super) fn connect(&self) -> Result<ClusterStore> {
-        let remote = RemoteStore::new(&self.metadata, &Access::default().with_environment())?;
+        let remote = RemoteStore::new(&self.metadata, &EtcdCredentials::default().with_environment())?;
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
@@ -132,7 +132,7 @@ impl Token {
             lifetime_s: Some(lifetime_s),
             authority_key: SealedKey::new(authority_key, secret),
         });
-        let proof = Proof::Secret { secret: BASE64_URL_SAFE_NO_PAD.encode(secret), expires_s };
+        let proof = TokenCredential::Secret { secret: BASE64_URL_SAFE_NO_PAD.encode(secret), expires_s };
         let token = Self { metadata: metadata.into(), cluster: registry.cluster, proof };
         Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
     }
@@ -140,16 +140,16 @@ impl Token {
     /// Returns the CA key. Fails if the token has expired or was revoked.
     pub(super) fn authority_key(&self, registry: &Registry) -> Result<String> {
         let (key, has_expired) = match &self.proof {
-            Proof::Access => {
+            TokenCredential::Access => {
                 return Ok(registry
                     .authority_key
                     .clone()
                     .ok_or("a cluster that was made in etcd needs a token")?);
             }
-            Proof::Key { authority_key } => {
+            TokenCredential::Key { authority_key } => {
                 ((!registry.refuses_key_tokens).then(|| authority_key.clone()), false)
             }
-            Proof::Secret { secret, expires_s } => {
+            TokenCredential::Secret { secret, expires_s } => {
                 let secret =
                     BASE64_URL_SAFE_NO_PAD.decode(secret).ok().and_then(|bytes| bytes.try_into().ok());
                 let mut grants = registry.grants.iter().filter(|grant| !grant.has_expired());
@@ -186,13 +186,13 @@ impl GrantAges {
 impl SealedKey {
     pub(super) fn new(authority_key: &str, secret: [u8; KEY_BYTES]) -> Self {
         let mut bytes = [authority_key.as_bytes(), &[0; TRAILER_BYTES]].concat();
-        Cipher::new(secret).encrypt(PLACE, &mut bytes);
+        Cipher::new(secret).encrypt(ASSOCIATED_DATA, &mut bytes);
         Self(BASE64_URL_SAFE_NO_PAD.encode(bytes))
     }
 
     fn open(&self, secret: [u8; KEY_BYTES]) -> Option<String> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(&self.0).ok()?;
-        String::from_utf8(Cipher::new(secret).decrypt(PLACE, &mut bytes).ok()?.to_vec()).ok()
+        String::from_utf8(Cipher::new(secret).decrypt(ASSOCIATED_DATA, &mut bytes).ok()?.to_vec()).ok()
     }
 }
 

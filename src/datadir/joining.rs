@@ -5,7 +5,7 @@
 //! DIR/tls/           this member's certificate and key, and the CA certificate; not the CA key
 //! ```
 
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::join_token::{SealedKey, Token};
 use crate::datadir::members::NodeEntry;
 use crate::datadir::metadata::{self, COPY_FOLDER, ClusterStore};
@@ -13,7 +13,7 @@ use crate::datadir::registry::{Certificate, Registry, ZONES};
 use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataStore, MirroredMetadata};
-use redoubt_metadata::{Access, RemoteStore};
+use redoubt_metadata::{EtcdCredentials, RemoteStore};
 use redoubt_protocol::Copies;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{Identity, MemberName, tls};
@@ -27,7 +27,7 @@ const MACHINE_FILE: &str = "machine.json";
 
 /// The options for joining a cluster and advertising this member's address.
 #[derive(Clone, Default)]
-pub(crate) struct Joining {
+pub(crate) struct JoinOptions {
     /// The cluster's join token.
     pub(crate) join: Option<String>,
     /// The address or host name at which other machines reach this one.
@@ -41,7 +41,7 @@ pub(crate) struct Machine {
     pub(super) directory: PathBuf,
     pub(super) metadata: String,
     #[serde(default)]
-    etcd: Access,
+    etcd: EtcdCredentials,
     pub(crate) cluster: u64,
     pub(crate) id: u16,
     pub(crate) is_node: bool,
@@ -69,7 +69,7 @@ impl Machine {
 
     /// Opens the cluster's metadata store, mirrored to the member's local copy.
     pub(crate) fn store(&self) -> Result<MirroredMetadata> {
-        metadata::with_copy(&self.directory, self.connect()?)
+        metadata::with_local_copy(&self.directory, self.connect()?)
     }
 
     pub(crate) fn registry(&self, store: &dyn MetadataStore) -> Result<Registry> {
@@ -88,9 +88,9 @@ impl Machine {
     }
 
     /// Updates the member's address at startup, since it may have restarted with the same disk at another address.
-    fn relocate(self, advertise: Option<&str>) -> Result<Self> {
+    fn refresh_address(self, advertise: Option<&str>) -> Result<Self> {
         let advertise = advertise.map(String::from).or_else(|| self.advertise.clone());
-        let may_stay = advertise == self.advertise && is_own(self.address);
+        let may_stay = advertise == self.advertise && is_local_address(self.address);
         if may_stay && advertise.is_none() {
             return Ok(self);
         }
@@ -111,7 +111,7 @@ impl Machine {
         Ok(Self { address, advertise, ..self })
     }
 
-    pub(super) fn moved_to(self, url: Option<&str>) -> Self {
+    pub(super) fn with_metadata_url(self, url: Option<&str>) -> Self {
         Self { metadata: url.map_or(self.metadata, str::to_owned), ..self }
     }
 
@@ -146,7 +146,7 @@ impl Machine {
         *last_id = last_id.checked_add(1).ok_or("the cluster has used up its members' numbers")?;
         self.id = *last_id;
         let _no_earlier_attempt = fs::remove_dir_all(self.directory.join("tls"));
-        tls::issue_under(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
+        tls::issue_with_key(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
         let (id, identity) = (self.id, self.identity()?);
         let authority_key = Some(SealedKey::new(&key, identity.derived_key()));
         registry.certificates.push(Certificate {
@@ -164,22 +164,23 @@ impl Machine {
 
 /// The kind of member that a directory joins as.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum MemberKind {
     Instance,
     Node { zone: Option<char> },
 }
 
-impl Joining {
+impl JoinOptions {
     /// Joins the cluster if a token was given and the directory has not joined yet. Returns the directory's member
     /// description, if it is a member.
-    pub(crate) fn enter(&self, dir: &Path, part: Part) -> Result<Option<Machine>> {
+    pub(crate) fn join_if_needed(&self, dir: &Path, part: MemberKind) -> Result<Option<Machine>> {
         // Skip resolving a URL that names the member's own store, which may have to be rebuilt from this very
         // directory.
-        let joined = Mode::of(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
+        let joined =
+            Mode::detect(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
         let token = self.join.as_deref().filter(|_| self.join != joined).map(Token::resolve).transpose()?;
         if let Some(token) = &token
-            && Mode::of(dir).is_none()
-            && directory::examine(dir, Mode::Processes)? != Found::Cluster
+            && Mode::detect(dir).is_none()
+            && directory::examine(dir, Mode::Processes)? != DirectoryState::Cluster
         {
             self.join_as(dir, token, part).context("could not join")?;
         }
@@ -189,13 +190,13 @@ impl Joining {
             return Err(Error::OtherCluster(dir.into()));
         }
         match machine {
-            Some(Machine { is_node, .. }) if is_node == (part == Part::Instance) => Err(format!(
+            Some(Machine { is_node, .. }) if is_node == (part == MemberKind::Instance) => Err(format!(
                 "directory \"{}\" is started with redoubt {}",
                 dir.display(),
                 if is_node { "node" } else { "start" }
             )
             .into()),
-            Some(machine) => machine.relocate(self.advertise.as_deref()).map(Some),
+            Some(machine) => machine.refresh_address(self.advertise.as_deref()).map(Some),
             None if self.advertise.is_some() => {
                 Err("--advertise needs --join, or a directory that has joined".into())
             }
@@ -203,10 +204,10 @@ impl Joining {
         }
     }
 
-    fn join_as(&self, dir: &Path, token: &Token, part: Part) -> Result<()> {
+    fn join_as(&self, dir: &Path, token: &Token, part: MemberKind) -> Result<()> {
         let zone = match part {
-            Part::Instance => None,
-            Part::Node { zone } => {
+            MemberKind::Instance => None,
+            MemberKind::Node { zone } => {
                 Some(zone.filter(|zone| ZONES.contains(zone)).ok_or("a node needs --zone a, b or c")?)
             }
         };
@@ -219,14 +220,14 @@ impl Joining {
         let mut machine = Machine {
             directory: dir.into(),
             metadata: token.metadata.clone(),
-            etcd: Access::default().with_environment(),
+            etcd: EtcdCredentials::default().with_environment(),
             cluster: token.cluster,
             id: 0,
             is_node: zone.is_some(),
             address: find_address(self.advertise.as_deref(), store.servers())?,
             advertise: self.advertise.clone(),
         };
-        shared_config::admit(&token.store()?)?;
+        shared_config::admit_member(&token.store()?)?;
         let _lock = directory::begin(dir)?;
         shared_config::deny_access(dir)?;
         let _no_earlier_attempt = fs::remove_dir_all(dir.join(COPY_FOLDER));
@@ -239,9 +240,9 @@ impl Joining {
 /// Returns this machine's address: the one that `--advertise` names, or else the one from which it reaches the store's
 /// `servers`.
 fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
-    let Some(host) = advertise else { return own_address(servers, sources_towards) };
+    let Some(host) = advertise else { return own_address(servers, source_addresses_for) };
     if let Ok(address) = host.parse() {
-        return if is_own(address) {
+        return if is_local_address(address) {
             Ok(address)
         } else {
             Err(format!("this machine does not have the address {address}; give its own with --advertise")
@@ -249,14 +250,14 @@ fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
         };
     }
     let resolved = (host, 0).to_socket_addrs().into_iter().flatten();
-    let mut own: Vec<_> = resolved.map(|at| at.ip()).filter(|address| is_own(*address)).collect();
+    let mut own: Vec<_> = resolved.map(|at| at.ip()).filter(|address| is_local_address(*address)).collect();
     // Members reach each other within one address family, which is most likely the store's.
-    let sources: Vec<_> = servers.iter().flat_map(|server| sources_towards(server)).collect();
+    let sources: Vec<_> = servers.iter().flat_map(|server| source_addresses_for(server)).collect();
     own.sort_by_key(|address| sources.iter().all(|source| source.is_ipv4() != address.is_ipv4()));
-    own_address(servers, |_| own.clone()).map_err(|_| Error::Unresolved(host.into()))
+    own_address(servers, |_| own.clone()).map_err(|_| Error::UnresolvedHost(host.into()))
 }
 
-fn is_own(address: IpAddr) -> bool {
+fn is_local_address(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
@@ -274,7 +275,7 @@ fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>
 }
 
 /// Returns the source addresses that this machine would use to reach `server`. No packet is sent.
-fn sources_towards(server: &str) -> Vec<IpAddr> {
+fn source_addresses_for(server: &str) -> Vec<IpAddr> {
     let source = |server: SocketAddr| {
         let socket = UdpSocket::bind(if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
         socket.connect(server).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
@@ -287,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_for_the_loopback_is_not_advertised() {
+    fn a_name_that_resolves_to_loopback_is_not_advertised() {
         let (loopback, outer) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
         let check = |servers: &str, expect| {
             let servers: Vec<_> = servers.split(',').map(|host| format!("{host}:2379")).collect();

@@ -5,10 +5,10 @@
 
 use crate::datadir::config;
 use crate::datadir::directory::write_durably;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::{Context, Result};
-use crate::program::{self, quoted};
+use crate::program::{self, shell_quote};
 use redoubt_session::settings::Parameter;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -46,7 +46,7 @@ impl LastStart {
     }
 
     /// Records the options of a `redoubt start`, which must have locked its directory.
-    pub(crate) fn record_server(start: &Start) {
+    pub(crate) fn record_server(start: &ServerOptions) {
         let mut options = Vec::new();
         options.extend(start.port.map(|port| StartOption::new("port", "-p", port)));
         options.extend(
@@ -59,8 +59,8 @@ impl LastStart {
             options.push(StartOption::new(&format!("--endpoint {}", endpoint.name), "--endpoint", value));
         }
         let drain = "--drain-seconds";
-        options.extend(start.drain.map(|limit| StartOption::new(drain, drain, limit.as_secs())));
-        options.extend(start.settings.iter().filter_map(|argument| StartOption::of_setting(argument)));
+        options.extend(start.drain_timeout.map(|limit| StartOption::new(drain, drain, limit.as_secs())));
+        options.extend(start.settings.iter().filter_map(|argument| StartOption::from_setting(argument)));
         Self::record(&start.directory, options);
     }
 
@@ -68,7 +68,7 @@ impl LastStart {
     pub(crate) fn record_node(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
         let mut options =
             Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
-        options.extend(arguments.iter().filter_map(|argument| StartOption::of_setting(argument)));
+        options.extend(arguments.iter().filter_map(|argument| StartOption::from_setting(argument)));
         Self::record(dir, options);
     }
 
@@ -103,7 +103,7 @@ impl LastStart {
     }
 
     /// Clears the warning about omitted options, and returns those options.
-    pub(crate) fn forget_dropped(dir: &Path) -> Result<Vec<StartOption>> {
+    pub(crate) fn clear_dropped(dir: &Path) -> Result<Vec<StartOption>> {
         let mut last = Self::read(dir).unwrap_or_default();
         let dropped = std::mem::take(&mut last.dropped);
         if !dropped.is_empty() {
@@ -134,7 +134,7 @@ impl StartOption {
     fn new(name: &str, flag: &str, value: impl ToString) -> Self {
         Self {
             name: name.into(),
-            text: format!("{flag} {}", quoted(&value.to_string())),
+            text: format!("{flag} {}", shell_quote(&value.to_string())),
             overrides_file: false,
         }
     }
@@ -142,17 +142,18 @@ impl StartOption {
     /// Returns whether the option has this value. Always false if its value is hidden.
     fn has_value(&self, value: &str) -> bool {
         let given = self.text.split_once(' ').map(|(_flag, given)| given);
-        given
-            .is_some_and(|given| given == quoted(value) || given == quoted(&format!("{}={value}", self.name)))
+        given.is_some_and(|given| {
+            given == shell_quote(value) || given == shell_quote(&format!("{}={value}", self.name))
+        })
     }
 
-    fn of_setting(argument: &str) -> Option<Self> {
+    fn from_setting(argument: &str) -> Option<Self> {
         let config::Assignment { name, value } = config::parse_argument(argument).ok()?;
         let name = name.to_lowercase();
         if may_be_secret(&name, &value) {
             // Left unquoted, so that a shell rejects the command until the value is filled in.
             return Some(Self {
-                text: format!("-c {}=<hidden>", quoted(&name)),
+                text: format!("-c {}=<hidden>", shell_quote(&name)),
                 name,
                 overrides_file: false,
             });
@@ -182,11 +183,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_option_that_overrode_a_file_is_missed() -> std::io::Result<()> {
+    fn omitting_an_option_that_overrode_a_file_is_reported() -> std::io::Result<()> {
         let dir = tempfile::tempdir()?;
         let start = |file: &str, arguments: &[&str]| {
             fs::write(dir.path().join("postgresql.conf"), file).expect("it is written");
-            let options = arguments.iter().filter_map(|argument| StartOption::of_setting(argument));
+            let options = arguments.iter().filter_map(|argument| StartOption::from_setting(argument));
             LastStart::record(dir.path(), options.collect());
             join(&LastStart::read(dir.path()).expect("a record").dropped)
         };
@@ -204,7 +205,7 @@ mod tests {
         }
         assert_eq!(start(off, &["work_mem=1MB"]), "");
         assert_eq!(start(off, &[]), "-c work_mem=1MB");
-        assert_eq!(join(&LastStart::forget_dropped(dir.path()).expect("written")), "-c work_mem=1MB");
+        assert_eq!(join(&LastStart::clear_dropped(dir.path()).expect("written")), "-c work_mem=1MB");
         assert_eq!(start(off, &[]), "");
         Ok(())
     }
@@ -222,7 +223,7 @@ mod tests {
                 "-c redoubt.archive_location=<hidden>",
             ),
         ] {
-            assert_eq!(StartOption::of_setting(argument).expect("a setting").text, text);
+            assert_eq!(StartOption::from_setting(argument).expect("a setting").text, text);
         }
     }
 }

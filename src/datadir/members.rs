@@ -71,10 +71,10 @@ pub struct Cluster {
 impl Cluster {
     /// Creates the cluster description, the certificates and the metadata store in a directory that is being
     /// initialised. Removes the remains of an earlier attempt.
-    pub fn make(directory: &Path) -> Result<Self> {
+    pub fn create(directory: &Path) -> Result<Self> {
         let cluster = Self {
             directory: directory.to_path_buf(),
-            nodes: nodes_for(copies::chosen(directory, None)?),
+            nodes: nodes_for(copies::configured(directory, None)?),
             machine: None,
         };
         Self::remove_members(directory)?;
@@ -103,12 +103,12 @@ impl Cluster {
 
     /// Reads the cluster description.
     pub fn read(directory: &Path) -> Result<Self> {
-        Self::of(directory, Machine::read(directory)?)
+        Self::read_with_machine(directory, Machine::read(directory)?)
     }
 
     /// Like [`Cluster::read`], for a caller that already knows whether the directory has joined a multi-machine
     /// cluster.
-    pub(super) fn of(directory: &Path, machine: Option<Machine>) -> Result<Self> {
+    pub(super) fn read_with_machine(directory: &Path, machine: Option<Machine>) -> Result<Self> {
         if let Some(machine) = machine {
             let nodes = Registry::read(&machine.store()?)?.nodes;
             return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
@@ -152,14 +152,18 @@ impl Cluster {
 
     /// Loads the identity of a member that only makes outgoing connections. The peers that it accepts track the
     /// registry while `store` is in use.
-    pub fn dialling_identity(&self, member: MemberName, store: &Arc<dyn MetadataStore>) -> Result<Identity> {
+    pub fn client_identity(&self, member: MemberName, store: &Arc<dyn MetadataStore>) -> Result<Identity> {
         let identity = self.identity(member)?;
-        Ok(if self.machine.is_some() { identity.admitting(admission::follow(store)?) } else { identity })
+        Ok(if self.machine.is_some() {
+            identity.with_allowlist(admission::track_members(store)?)
+        } else {
+            identity
+        })
     }
 
     /// Returns the directory of storage node addresses.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
-        Endpoints::of(self).map(Arc::new)
+        Endpoints::open(self).map(Arc::new)
     }
 
     /// Opens the metadata store.
@@ -180,10 +184,10 @@ impl MemberLock {
     /// Locks a member's directory, creating it if it is missing.
     fn acquire(directory: &Path) -> Result<Self> {
         fs::create_dir_all(directory).context(format!("\"{}\"", directory.display()))?;
-        Self::note(directory, Some(DirectoryLock::acquire(directory)?))
+        Self::write_pid_file(directory, Some(DirectoryLock::acquire(directory)?))
     }
 
-    fn note(directory: &Path, lock: Option<DirectoryLock>) -> Result<Self> {
+    fn write_pid_file(directory: &Path, lock: Option<DirectoryLock>) -> Result<Self> {
         let pid_file = directory.join("pid");
         match fs::write(&pid_file, format!("{}\n", std::process::id())) {
             // A member must be able to start on a full disk, and an empty file can still be locked.
@@ -201,7 +205,7 @@ impl MemberLock {
     pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
         Self::acquire(directory).map_err(|held| match held {
             Error::Lock(LockError::Held { holder, .. }) => {
-                Error::Running { member: member.to_string(), pid: holder }
+                Error::AlreadyRunning { member: member.to_string(), pid: holder }
             }
             error => error,
         })
@@ -211,8 +215,8 @@ impl MemberLock {
     pub fn shared(directory: &Path) -> Result<Self> {
         match Self::acquire(directory) {
             Err(Error::Lock(LockError::Held { holder, .. })) => {
-                tracing::warn!("another writer is alive{}; it will be fenced", with_pid(holder));
-                Self::note(directory, None)
+                tracing::warn!("another writer is alive{}; it will be fenced", pid_suffix(holder));
+                Self::write_pid_file(directory, None)
             }
             other => other,
         }
@@ -229,6 +233,6 @@ impl Drop for MemberLock {
     }
 }
 
-fn with_pid(holder: Option<u32>) -> String {
+fn pid_suffix(holder: Option<u32>) -> String {
     holder.map(|pid| format!(" (PID {pid})")).unwrap_or_default()
 }

@@ -6,7 +6,7 @@ use crate::datadir::registry::{REGISTRY_KEY, Registry};
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Result};
 use parking_lot::Mutex;
-use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, Revised};
+use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, RevisedValue};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_metadata::RemoteStore;
 use std::fs;
@@ -18,18 +18,18 @@ use std::time::{Duration, Instant};
 pub(crate) const STORE_FOLDER: &str = "meta";
 pub(crate) const COPY_FOLDER: &str = "meta-copy";
 /// How long a successful check of the registry is trusted when other keys are accessed.
-const CHECK_LASTS: Duration = Duration::from_millis(500);
+const REGISTRY_CHECK_TTL: Duration = Duration::from_millis(500);
 
 /// Opens the metadata store of the cluster that a directory belongs to, in any topology.
 pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
-    of(dir, Machine::read(dir)?.as_ref())
+    open_with_machine(dir, Machine::read(dir)?.as_ref())
 }
 
 /// Like [`open`], for a caller that already knows whether the directory has joined a multi-machine cluster.
-pub(super) fn of(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetadata> {
+pub(super) fn open_with_machine(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetadata> {
     match machine {
         Some(machine) => machine.store(),
-        None => with_copy(dir, files(&dir.join(STORE_FOLDER))?),
+        None => with_local_copy(dir, open_file_store(&dir.join(STORE_FOLDER))?),
     }
 }
 
@@ -43,9 +43,9 @@ pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
     }
 }
 
-pub(super) fn with_copy(dir: &Path, store: impl MetadataStore + 'static) -> Result<MirroredMetadata> {
+pub(super) fn with_local_copy(dir: &Path, store: impl MetadataStore + 'static) -> Result<MirroredMetadata> {
     let folder = dir.join(COPY_FOLDER);
-    let copy = files(&folder)?;
+    let copy = open_file_store(&folder)?;
     for key in MIRRORED_KEYS.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
         // The next read of this key copies it again.
         let _removed_by_another = fs::remove_file(folder.join("metadata").join(key));
@@ -53,7 +53,7 @@ pub(super) fn with_copy(dir: &Path, store: impl MetadataStore + 'static) -> Resu
     Ok(MirroredMetadata::new(Box::new(store), Box::new(copy)))
 }
 
-fn files(folder: &Path) -> Result<SharedFileMetadata> {
+fn open_file_store(folder: &Path) -> Result<SharedFileMetadata> {
     let private = |store| fs::set_permissions(folder, PermissionsExt::from_mode(0o700)).map(|()| store);
     SharedFileMetadata::open(folder)
         .and_then(private)
@@ -63,9 +63,9 @@ fn files(folder: &Path) -> Result<SharedFileMetadata> {
 /// Writes a member's local copy back to a store that has lost its data. With `url`, the member uses that store from now
 /// on. Other members then add any newer records that they have, and the writer adds the volume layout.
 pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
-    match Topology::of(dir)? {
+    match Topology::detect(dir)? {
         Topology::Machine(machine) => {
-            let machine = machine.moved_to(url);
+            let machine = machine.with_metadata_url(url);
             restore_registry(&machine.connect()?, dir)?;
             machine.write()?;
         }
@@ -86,7 +86,7 @@ fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, di
             // The store is empty or damaged, or someone has run `cluster init` on it first.
             _ => {}
         }
-        let copied = files(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
+        let copied = open_file_store(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
         let copied =
             copied.ok_or("this member has no copy of the metadata; use another member's directory")?;
         match remote.compare_and_set(REGISTRY_KEY, stored.map(|stored| stored.revision), &copied.value) {
@@ -113,7 +113,7 @@ impl ClusterStore {
 
     /// Like [`check_writable`], but adds nothing to the store's history.
     pub(crate) fn probe(&self) -> Result<(), MetadataError> {
-        self.check(true).and_then(|()| self.remote.probe())
+        self.check_registry(true).and_then(|()| self.remote.probe())
     }
 
     pub(super) fn servers(&self) -> &[String] {
@@ -129,13 +129,14 @@ impl ClusterStore {
         }
     }
 
-    fn read_registry(&self) -> Result<Revised, MetadataError> {
-        self.own_registry(self.remote.read(REGISTRY_KEY)?)
+    fn read_registry(&self) -> Result<RevisedValue, MetadataError> {
+        self.require_own_registry(self.remote.read(REGISTRY_KEY)?)
     }
 
-    fn own_registry(&self, found: Option<Revised>) -> Result<Revised, MetadataError> {
-        let is_own =
-            |found: &Revised| Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster);
+    fn require_own_registry(&self, found: Option<RevisedValue>) -> Result<RevisedValue, MetadataError> {
+        let is_own = |found: &RevisedValue| {
+            Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster)
+        };
         let found = found.filter(is_own);
         *self.checked_at.lock() = found.as_ref().map(|_| Instant::now());
         found.ok_or_else(|| {
@@ -144,34 +145,34 @@ impl ClusterStore {
         })
     }
 
-    fn check(&self, is_suspect: bool) -> Result<(), MetadataError> {
-        let is_recent = self.checked_at.lock().is_some_and(|at| at.elapsed() < CHECK_LASTS);
+    fn check_registry(&self, is_suspect: bool) -> Result<(), MetadataError> {
+        let is_recent = self.checked_at.lock().is_some_and(|at| at.elapsed() < REGISTRY_CHECK_TTL);
         if is_recent && !is_suspect { Ok(()) } else { self.read_registry().map(drop) }
     }
 }
 
 impl MetadataStore for ClusterStore {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         if key == REGISTRY_KEY {
             return self.read_registry().map(Some);
         }
         if let RemoteStore::Kubernetes(kubernetes) = &*self.remote {
             // One request returns both the registry and the key.
             let mut found = kubernetes.read_range(&[REGISTRY_KEY.into(), key.into()])?.into_iter();
-            return self.own_registry(found.next().flatten()).map(|_| found.next().flatten());
+            return self.require_own_registry(found.next().flatten()).map(|_| found.next().flatten());
         }
         let found = self.remote.read(key)?;
         // A missing mirrored key is checked against the local copy instead.
-        self.check(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
+        self.check_registry(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         let found = self.remote.read_range(keys)?;
-        self.check(found.contains(&None)).map(|()| found)
+        self.check_registry(found.contains(&None)).map(|()| found)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
-        self.check(expected.is_none())?;
+        self.check_registry(expected.is_none())?;
         self.remote.compare_and_set(key, expected, value)
     }
 }

@@ -2,10 +2,10 @@
 
 use crate::datadir::join_token::Token;
 use crate::datadir::registry::{REGISTRY_KEY, Registry};
-use crate::datadir::shared_config::{self, Declared};
+use crate::datadir::shared_config::{self, DeclaredConfig};
 use crate::error::Result;
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
-use redoubt_metadata::{Access, Kubernetes, RemoteStore};
+use redoubt_metadata::{EtcdCredentials, Kubernetes, RemoteStore};
 use redoubt_protocol::Copies;
 use redoubt_quic::tls;
 use redoubt_version::PostgresVersion;
@@ -15,22 +15,22 @@ pub(crate) struct NewCluster {
     pub(crate) segment_pages: Option<u64>,
     pub(crate) copies: Option<Copies>,
     pub(crate) postgres_version: Option<PostgresVersion>,
-    pub(crate) configuration: Option<Declared>,
+    pub(crate) configuration: Option<DeclaredConfig>,
     pub(crate) token_lifetime_s: u64,
 }
 
 impl NewCluster {
     /// Creates the cluster in the store at `url`. Returns the join token, or `None` if the store already contains a
     /// cluster.
-    pub(crate) fn make(&self, url: &str) -> Result<Option<String>> {
-        let connect = || RemoteStore::new(url, &Access::default().with_environment());
+    pub(crate) fn create(&self, url: &str) -> Result<Option<String>> {
+        let connect = || RemoteStore::new(url, &EtcdCredentials::default().with_environment());
         let store = connect()?;
         let (revision, stored) =
             store.read(REGISTRY_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
         if stored.is_some_and(|stored| !Registry::decode(&stored).is_ok_and(|old| old.is_abandoned())) {
             return Ok(None);
         }
-        redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get).transpose()?;
+        redoubt_crypto::is_enabled().then(redoubt_crypto::MasterKeys::get).transpose()?;
         let mut registry = Registry {
             cluster: getrandom::u64()?,
             segment_pages: self.segment_pages,
@@ -56,8 +56,8 @@ impl NewCluster {
             Err(MetadataError::Conflict) => return Ok(None),
             written => written?,
         };
-        if redoubt_crypto::is_on() {
-            shared_config::admit(&Token::resolve(&token)?.store()?)?;
+        if redoubt_crypto::is_enabled() {
+            shared_config::admit_member(&Token::resolve(&token)?.store()?)?;
         }
         Ok(Some(token))
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// A server's command-line options. They override the settings in its data directory.
 #[derive(Clone, Default)]
-pub(crate) struct Start {
+pub(crate) struct ServerOptions {
     pub(crate) directory: PathBuf,
     pub(crate) port: Option<u16>,
     pub(crate) listen: Vec<IpAddr>,
@@ -32,7 +32,7 @@ pub(crate) struct Start {
     /// Whether a newly created directory gets `archive_mode = on`.
     pub(crate) init_archive: bool,
     /// In a multi-machine cluster: how long a shutdown waits for sessions to end between transactions.
-    pub(crate) drain: Option<Duration>,
+    pub(crate) drain_timeout: Option<Duration>,
 }
 
 /// `NAME:PORT=INSTANCE,...`: a port that routes to the listed instances, whatever their roles.

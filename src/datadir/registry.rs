@@ -105,7 +105,7 @@ impl Registry {
     }
 
     /// Describes the storage nodes that a new volume needs, or returns `None` if they have all joined.
-    pub(crate) fn awaited_nodes(&self) -> Option<&'static str> {
+    pub(crate) fn missing_nodes(&self) -> Option<&'static str> {
         let copies = self.copies();
         let is_short =
             |zone: &char| self.nodes.iter().filter(|node| node.zone == *zone).count() < copies.per_zone();

@@ -4,7 +4,7 @@
 //! No request waits forever. One that may take arbitrarily long is abandoned when its process stops responding to
 //! pings.
 
-use crate::error::{Error, Failure, Result};
+use crate::error::{Error, RemoteError, Result};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use serde::Serialize;
@@ -22,11 +22,11 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a process is pinged while it works on a long request.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a process may go without responding to pings, or to a request that needs no work.
-pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 
 /// One end of a connection, which carries one request and its response.
-pub(crate) struct Call {
+pub(crate) struct RequestConnection {
     stream: UnixStream,
     /// Opens another connection to the same process, for a ping.
     reconnect: Option<Reconnect>,
@@ -38,14 +38,14 @@ type Reconnect = Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>;
 pub(crate) fn serve<R: DeserializeOwned>(
     directory: &Path,
     name: &str,
-    handle: impl Fn(R, Call) + Clone + Send + 'static,
+    handle: impl Fn(R, RequestConnection) + Clone + Send + 'static,
 ) -> io::Result<()> {
     let _of_an_earlier_process = fs::remove_file(directory.join(name));
-    let listener = at_short_path(directory, name, UnixListener::bind)?;
+    let listener = with_short_path(directory, name, UnixListener::bind)?;
     fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o600))?;
 
     let accept = move || {
-        for call in listener.incoming().flatten().map(Call::from) {
+        for call in listener.incoming().flatten().map(RequestConnection::from) {
             let handle = handle.clone();
             crate::program::spawn_or_run("redoubt-request", move || {
                 if let Ok(request) = call.read(Some(SOCKET_TIMEOUT), MAX_REQUEST_BYTES) {
@@ -59,18 +59,22 @@ pub(crate) fn serve<R: DeserializeOwned>(
 
 /// Connects to a socket in a directory.
 pub(crate) fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
-    at_short_path(directory, name, |path| connect_to(Path::new(&path)))
+    with_short_path(directory, name, |path| connect_to(Path::new(&path)))
 }
 
 pub(crate) fn connect_to(path: &Path) -> io::Result<UnixStream> {
-    let stream = UnixStream::from(connect_within(path, SocketType::STREAM, Some(SOCKET_TIMEOUT))?);
+    let stream = UnixStream::from(connect_with_timeout(path, SocketType::STREAM, Some(SOCKET_TIMEOUT))?);
     stream.set_write_timeout(None)?;
     Ok(stream)
 }
 
 /// Connects with a timeout, because connecting blocks once a hung process's backlog is full. `limit` remains the
 /// socket's send timeout.
-pub(crate) fn connect_within(path: &Path, kind: SocketType, limit: Option<Duration>) -> io::Result<OwnedFd> {
+pub(crate) fn connect_with_timeout(
+    path: &Path,
+    kind: SocketType,
+    limit: Option<Duration>,
+) -> io::Result<OwnedFd> {
     let socket = rustix::net::socket_with(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
     set_socket_timeout(&socket, Timeout::Send, limit)?;
     let address = SocketAddrUnix::new(path)?;
@@ -99,7 +103,7 @@ pub(crate) fn wait_while_alive<T>(
             Err(error) if is_timeout(&error) => {
                 if answers_ping() {
                     last_heard = Instant::now();
-                } else if last_heard.elapsed() >= SILENCE_LIMIT {
+                } else if last_heard.elapsed() >= RESPONSE_TIMEOUT {
                     return Err(error);
                 }
             }
@@ -108,14 +112,14 @@ pub(crate) fn wait_while_alive<T>(
     }
 }
 
-impl From<UnixStream> for Call {
+impl From<UnixStream> for RequestConnection {
     fn from(stream: UnixStream) -> Self {
         Self { stream, reconnect: None }
     }
 }
 
-impl Call {
-    pub(crate) fn to(directory: &Path, name: &str) -> io::Result<Self> {
+impl RequestConnection {
+    pub(crate) fn open(directory: &Path, name: &str) -> io::Result<Self> {
         // Pings go through the open socket file, so they reach the same process even after the file has been removed or
         // replaced.
         let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
@@ -132,30 +136,30 @@ impl Call {
     }
 
     /// Sends a request and returns the response. Without a `limit`, waits for as long as the process responds to pings.
-    pub(crate) fn ask<A: DeserializeOwned>(
+    pub(crate) fn request<A: DeserializeOwned>(
         self,
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
-        let exchange = || -> io::Result<Result<A, Failure>> {
-            self.stream.set_write_timeout(Some(SILENCE_LIMIT))?;
+        let exchange = || -> io::Result<Result<A, RemoteError>> {
+            self.stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
             self.write(request)?;
             self.read(limit, u64::MAX)
         };
-        exchange().map_err(|error| Error::unanswered("the server", &error))?.map_err(Error::from)
+        exchange().map_err(|error| Error::request_failed("the server", &error))?.map_err(Error::from)
     }
 
-    pub(crate) fn answer(self, answer: Result<impl Serialize>) {
-        let _caller_has_gone = self.try_answer(answer);
+    pub(crate) fn respond(self, answer: Result<impl Serialize>) {
+        let _caller_has_gone = self.try_respond(answer);
     }
 
     /// Sends the response. Fails if the caller has disconnected.
-    pub(crate) fn try_answer(self, answer: Result<impl Serialize>) -> io::Result<()> {
-        self.write(&answer.map_err(Failure::from))
+    pub(crate) fn try_respond(self, answer: Result<impl Serialize>) -> io::Result<()> {
+        self.write(&answer.map_err(RemoteError::from))
     }
 
-    pub(crate) fn refuse(self, reason: Error) {
-        self.answer(Err::<(), _>(reason));
+    pub(crate) fn respond_with_error(self, reason: Error) {
+        self.respond(Err::<(), _>(reason));
     }
 
     fn write(&self, message: &impl Serialize) -> io::Result<()> {
@@ -169,14 +173,14 @@ impl Call {
         if limit.is_some() {
             receive()?;
         } else {
-            wait_while_alive(receive, || self.answers_ping())?;
+            wait_while_alive(receive, || self.responds_to_ping())?;
         }
         Ok(serde_json::from_slice(&line)?)
     }
 
     /// Returns whether the process responds to a ping. A ping is an empty request, to which servers of every release
     /// respond by closing the connection.
-    fn answers_ping(&self) -> bool {
+    fn responds_to_ping(&self) -> bool {
         let Some(reconnect) = &self.reconnect else { return false };
         let ping = |mut stream: UnixStream| {
             stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
@@ -189,7 +193,7 @@ impl Call {
 
 /// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
 /// to 107 bytes.
-fn at_short_path<T>(directory: &Path, name: &str, act: fn(String) -> io::Result<T>) -> io::Result<T> {
+fn with_short_path<T>(directory: &Path, name: &str, act: fn(String) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))
 }

@@ -17,7 +17,7 @@ pub(crate) struct SavedPages {
 }
 
 impl SavedPages {
-    pub(crate) fn of(directory: &Path) -> Result<Self> {
+    pub(crate) fn open(directory: &Path) -> Result<Self> {
         Ok(Self { directory: directory.into(), cipher: encryption::cipher_of(directory)? })
     }
 
@@ -36,7 +36,7 @@ impl SavedPages {
             name = format!("{stem}-{number}");
         }
         let mut sealed = image.clone();
-        sealed.seal(id);
+        sealed.set_checksum(id);
         let mut bytes = sealed.bytes().to_vec();
         if let Some(cipher) = &self.cipher {
             bytes.extend([0; TRAILER_BYTES]);
@@ -58,7 +58,7 @@ impl SavedPages {
                 None => bytes.as_mut_slice(),
             };
             let mut image = Page::from_slice(plain).map_err(|error| error.to_string())?;
-            image.unseal(id).map_err(|error| error.to_string())?;
+            image.verify_and_clear_checksum(id).map_err(|error| error.to_string())?;
             Ok(image)
         };
         read().context(format!("\"{}\"", path.display()))
@@ -86,7 +86,7 @@ mod tests {
     use redoubt_page::Lsn;
 
     #[test]
-    fn an_image_comes_back_only_whole_and_for_its_page() -> Result<()> {
+    fn a_saved_image_loads_only_if_intact_and_for_the_same_page() -> Result<()> {
         let (id, dir) = (PageId::new(7), tempfile::tempdir()?);
         let image = Page::blank(id, Lsn::new(5));
         // The second round finds the first round's damaged file, and leaves it in place.

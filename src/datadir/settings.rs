@@ -1,19 +1,19 @@
 //! Loads a server's settings, and derives the storage options from them.
 
 use crate::datadir::config::{self, Assignment};
-use crate::datadir::directory::{self, Found, Mode};
-use crate::datadir::options::Start;
+use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::datadir::{cgroup, credentials, encryption, permissions, shared_config};
 use crate::error::{Context, Result};
 use redoubt_archive::Location;
 use redoubt_embedded::EmbeddedOptions;
-use redoubt_io::{Choice, IoMethod};
+use redoubt_io::{BackendChoice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
 use redoubt_session::settings::{Parameter, Settings, Source};
-use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
-use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, Rules, Tls};
+use redoubt_session::{ConfigurationFiles, FileSetting, InvalidLine};
+use redoubt_wire::{AuthRules, DEFAULT_HBA_FILE, HbaRules, IdentMaps, Tls};
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -24,31 +24,32 @@ const POOL_BYTES_PER_UNIT: f64 = (1 << 30) as f64;
 
 /// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
 /// rules.
-pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
-    if *found == Found::Cluster && start.segment_pages.is_some() {
+pub(crate) fn load(start: &ServerOptions, found: &DirectoryState) -> Result<(Settings, AuthRules)> {
+    if *found == DirectoryState::Cluster && start.segment_pages.is_some() {
         let directory = start.directory.display();
         return Err(format!(
             "directory \"{directory}\" holds a volume already; --segment-pages is for a new one"
         )
         .into());
     }
-    if *found == Found::Cluster {
-        super::copies::check(&DataDirectory::to_start(&start.directory, start.mode)?, start.copies)?;
+    if *found == DirectoryState::Cluster {
+        super::copies::check(&DataDirectory::for_start(&start.directory, start.mode)?, start.copies)?;
         encryption::cipher_of(&start.directory)?;
         permissions::protect(&start.directory);
     }
-    load_all(start, *found == Found::Cluster)
+    load_all(start, *found == DirectoryState::Cluster)
 }
 
 /// Like [`load`], for a server that is already running.
-pub(crate) fn load_again(start: &Start) -> Result<(Settings, Rules)> {
+pub(crate) fn reload(start: &ServerOptions) -> Result<(Settings, AuthRules)> {
     load_all(start, true)
 }
 
 /// Returns the value that a setting would have, in its base unit and without the unit's name. No master key is needed.
-pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
-    let mode = Topology::to_start(&start.directory, start.mode)?.mode();
-    let (settings, _) = load_all(start, directory::examine(&start.directory, mode)? == Found::Cluster)?;
+pub(crate) fn value_of(start: &ServerOptions, name: &str) -> Result<String> {
+    let mode = Topology::for_start(&start.directory, start.mode)?.mode();
+    let (settings, _) =
+        load_all(start, directory::examine(&start.directory, mode)? == DirectoryState::Cluster)?;
     match Parameter::by_name(name) {
         Some(parameter) => Ok(settings.row(parameter).0),
         None => Ok(settings.show(name)?),
@@ -56,15 +57,15 @@ pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
 }
 
 /// Loads the settings and rules. `made` is whether the directory has been created, and so has configuration files.
-fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
+fn load_all(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
     let settings = load_settings(start, made)?;
     let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
     Ok((settings, rules))
 }
 
-pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
+pub(crate) fn load_settings(start: &ServerOptions, made: bool) -> Result<Settings> {
     let mut settings = Settings::default();
-    let share_kib = memory_ceiling_bytes(start) as u64 / 1024;
+    let share_kib = max_memory_bytes(start) as u64 / 1024;
     set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
     // The remainder is for memory allocated between two measurements, and for storage nodes that run as separate
     // processes.
@@ -73,7 +74,7 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
-    } else if directory::begins_with_archive(start) {
+    } else if directory::starts_with_archiving(start) {
         set(&mut settings, "archive_mode", "on", Source::ConfigurationFile, "")?;
     }
     load_arguments(&mut settings, &start.settings)?;
@@ -87,11 +88,11 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
         let addresses: Vec<String> = start.listen.iter().map(IpAddr::to_string).collect();
         set(&mut settings, "listen_addresses", &addresses.join(","), Source::CommandLine, "")?;
     }
-    settings.set_fact(Parameter::DataDirectory, &start.directory.display().to_string());
+    settings.set_internal(Parameter::DataDirectory, &start.directory.display().to_string());
     for (fact, name) in [(Parameter::ConfigFile, "postgresql.conf"), (Parameter::HbaFile, "pg_hba.conf")] {
-        settings.set_fact(fact, &start.directory.join(name).display().to_string());
+        settings.set_internal(fact, &start.directory.join(name).display().to_string());
     }
-    settings.set_fact(Parameter::DebugAssertions, if cfg!(debug_assertions) { "on" } else { "off" });
+    settings.set_internal(Parameter::DebugAssertions, if cfg!(debug_assertions) { "on" } else { "off" });
     archive_location(&settings, &start.directory)?;
     Ok(settings)
 }
@@ -100,12 +101,12 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
 /// PostgreSQL's default. PostgreSQL can do with less, because a page that is not in its buffers is one system call away
 /// in the kernel's cache. Here such a page is on the storage nodes.
 fn default_shared_buffers(share_kib: u64) -> String {
-    const LEAST_MIB: u64 = 128;
-    format!("{}MB", (share_kib / 4 / 1024).max(LEAST_MIB))
+    const MIN_MIB: u64 = 128;
+    format!("{}MB", (share_kib / 4 / 1024).max(MIN_MIB))
 }
 
 /// Returns the most memory that an instance can use: its share of the machine, or less under `ulimit -d` or `-v`.
-pub(crate) fn memory_ceiling_bytes(start: &Start) -> usize {
+pub(crate) fn max_memory_bytes(start: &ServerOptions) -> usize {
     let share = available_memory_bytes() / u64::from(start.readers + 1);
     crate::program::mapping_limits().into_iter().flatten().fold(share, u64::min) as usize
 }
@@ -160,7 +161,7 @@ pub(crate) fn load_rules(
     settings: &Settings,
     tls: Option<Tls>,
     made: bool,
-) -> Result<Rules> {
+) -> Result<AuthRules> {
     let place = |parameter| directory.join(settings.text(parameter));
     let hba = match made {
         false => HbaRules::parse(DEFAULT_HBA_FILE, directory).expect("the default rules are valid"),
@@ -172,8 +173,8 @@ pub(crate) fn load_rules(
     let path = place(Parameter::IdentFile);
     let ident = if path.is_file() { read(&path)? } else { String::new() };
     let ident = IdentMaps::parse(&ident, &path.with_file_name("")).context(path.display())?;
-    let credentials = credentials::Credentials::of(directory);
-    Ok(Rules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
+    let credentials = credentials::Credentials::new(directory);
+    Ok(AuthRules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
 }
 
 /// Loads a storage node's settings from its own command line and the cluster's configuration file, which exists from
@@ -186,7 +187,7 @@ pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Se
 }
 
 /// Returns the paths of the configuration files, lowest precedence first.
-fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
+fn config_files(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let optional = [config::AUTO_FILE, config::LOCAL_FILE].map(|name| directory.join(name));
     std::iter::once(directory.join("postgresql.conf"))
         .chain(optional.into_iter().filter(|path| path.exists()))
@@ -194,14 +195,14 @@ fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns the assignments in the directory's own files, lowest precedence first. An unreadable file is skipped.
 pub(super) fn assignments_in_files(directory: &Path) -> Vec<config::Assignment> {
-    files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten().collect()
+    config_files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten().collect()
 }
 
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
     for (name, value) in shared_config::archive_arguments(directory)? {
         set(settings, &name, &value, Source::ConfigurationFile, "another instance's command line: ")?;
     }
-    for path in files(directory) {
+    for path in config_files(directory) {
         let place = format!("{}: ", path.display());
         for assignment in config::parse(&read(&path)?).map_err(|error| format!("{place}{error}"))? {
             let parameter =
@@ -227,13 +228,13 @@ pub(crate) fn warn_of_unknown(settings: &Settings) {
 pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
     let (mut scratch, mut settings) = (Settings::default(), Vec::new());
-    for path in files(directory) {
+    for path in config_files(directory) {
         for (line, assignment) in config::lines(&text(&path)) {
             let setting = assignment.map(|Assignment { name, value }| {
                 let taken = scratch.set_base(&name, &value, Source::ConfigurationFile);
                 FileSetting { line, name, value, error: taken.err().map(|error| error.message().to_string()) }
             });
-            settings.push((path.display().to_string(), setting.map_err(|error| Unreadable { line, error })));
+            settings.push((path.display().to_string(), setting.map_err(|error| InvalidLine { line, error })));
         }
     }
     let ident_file = directory.join(ident_file);
@@ -262,14 +263,14 @@ fn read(path: &Path) -> Result<String> {
 }
 
 /// Chooses the I/O method for the storage nodes in this process. It only queries the kernel, and changes nothing.
-pub(crate) fn device(settings: &Settings) -> Result<Choice> {
+pub(crate) fn choose_io_method(settings: &Settings) -> Result<BackendChoice> {
     let name = settings.text(Parameter::IoMethod);
     let method = IoMethod::from_name(name).expect("the setting takes no other names");
     method.choose().map_err(|reason| format!("redoubt.io_method is {name}, but {reason}").into())
 }
 
 /// Returns how many shards a storage node runs when `nodes_here` nodes share this machine.
-pub(crate) fn shards(settings: &Settings, nodes_here: usize) -> usize {
+pub(crate) fn shard_count(settings: &Settings, nodes_here: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     match settings.int(Parameter::Shards) {
         0 => (cores / nodes_here).clamp(1, MAX_SHARDS),
@@ -286,10 +287,10 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     if lazy_bytes > log_bytes / 2 {
         return Err("redoubt.log_lazy_size is more than half of redoubt.log_size".into());
     }
-    let lazy_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
+    let coalesce_threshold_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
     // Shards tick once a second.
-    let scrub_nudges = settings.int(Parameter::ScrubDays) as u64 * 86_400;
-    Ok(ShardOptions { log_bytes, lazy_chunks, scrub_nudges, ..defaults })
+    let scrub_period_ticks = settings.int(Parameter::ScrubDays) as u64 * 86_400;
+    Ok(ShardOptions { log_bytes, coalesce_threshold_chunks, scrub_period_ticks, ..defaults })
 }
 
 /// Gives the shard caches of a node on a dedicated machine 1/32 of the memory: half for pages, and half for log blocks.
@@ -309,7 +310,7 @@ pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
 
 /// Returns the memory in which an embedded cluster keeps records that await coalescing. One copy in memory is smaller
 /// than six in the kernel's cache.
-fn embedded_fresh_bytes(settings: &Settings) -> usize {
+fn embedded_record_cache_bytes(settings: &Settings) -> usize {
     let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
     let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
     (bytes(Parameter::LogLazySize).unwrap_or(0) / 5)
@@ -321,14 +322,14 @@ fn embedded_fresh_bytes(settings: &Settings) -> usize {
 pub(crate) fn embedded_options(
     segment_pages: Option<u64>,
     settings: &Settings,
-    device: &Choice,
+    device: &BackendChoice,
 ) -> Result<EmbeddedOptions> {
     let (mut shard, shards) =
-        (shard_options(settings)?, shards(settings, redoubt_protocol::Copies::Six.count()));
-    shard.fresh_bytes = shard.fresh_bytes.max(embedded_fresh_bytes(settings) / shards);
+        (shard_options(settings)?, shard_count(settings, redoubt_protocol::Copies::Six.count()));
+    shard.tail_cache_bytes = shard.tail_cache_bytes.max(embedded_record_cache_bytes(settings) / shards);
     // If all blocks of a chunk fit in the cache, each is decompressed only once for the pages of a table and of its
     // indexes.
-    shard.cached_blocks = shard.cached_blocks.max(shard.fresh_bytes / (256 << 10));
+    shard.cached_blocks = shard.cached_blocks.max(shard.tail_cache_bytes / (256 << 10));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard,
@@ -364,7 +365,7 @@ pub(crate) fn is_scaling(settings: &Settings) -> bool {
 }
 
 /// Fails if autoscaling is configured. For servers that have no router to control it.
-pub(crate) fn refuse_scaling(settings: &Settings) -> Result<()> {
+pub(crate) fn check_no_scaling(settings: &Settings) -> Result<()> {
     match is_scaling(settings) {
         true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),
         false => Ok(()),

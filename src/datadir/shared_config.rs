@@ -9,15 +9,15 @@ mod files;
 mod record;
 mod tls;
 
-pub(crate) use declared::{Declared, is_declared};
+pub(crate) use declared::{DeclaredConfig, is_declared};
 
 use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::{directory, encryption, settings};
 use crate::error::{Context, Error, Result};
 use files::{HBA_FILE, MAIN_FILE, SharedFile};
-use record::{Author, DEFAULT, INHERITED, Record, Replica, Step};
+use record::{Author, DEFAULT_STAMP, INHERITED_STAMP, Record, Replica, SyncAction};
 use redoubt_client::{MetadataError, MetadataStore, Placement};
 use redoubt_crypto::MasterKeys;
 use redoubt_io::DirectoryLock;
@@ -52,14 +52,14 @@ const REPLICA_FILE: &str = "configuration.json";
 const MAX_RECORD_BYTES: usize = 512 << 10;
 /// The first of the record's keys that do not come from files. This prefix is followed by the ID of the member that
 /// reloaded, so that a later reload does not hide one that was made while the store was unreachable.
-const RELOAD: &str = "reload/";
+const RELOAD_PREFIX: &str = "reload/";
 /// The record key whose value is the master key's ID, or [`OFF`].
-const ENCRYPTION: &str = "encryption";
+const ENCRYPTION_KEY: &str = "encryption";
 /// The record key prefix for command-line settings. The name of one of [`ARCHIVE_SETTINGS`] follows it.
-const COMMAND_LINE: &str = "command line/";
+const COMMAND_LINE_PREFIX: &str = "command line/";
 const OFF: &str = "off";
 /// The initial `pg_hba.conf` of a joining directory, which rejects all clients.
-const NO_ACCESS: &str = "\
+const REJECT_ALL_RULES: &str = "\
 # The cluster's access rules replace these. If it has none, write them here and reload.
 local all all reject
 host all all all reject
@@ -67,11 +67,11 @@ host all all all reject
 
 /// How much a synchronisation does. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scope {
+pub(crate) enum SyncScope {
     /// Writes the cluster's changes to the local files.
     Receive,
     /// Also publishes edits of the local files. If there are any, all instances reload.
-    Edits,
+    PublishEdits,
     /// Also makes all instances reload, whether or not there are edits.
     Reload,
 }
@@ -98,23 +98,23 @@ impl std::fmt::Display for Difference {
 
 /// Synchronises one directory's files with the cluster-wide configuration.
 pub(crate) struct SharedConfig {
-    start: Start,
+    start: ServerOptions,
     /// The member and its metadata store, in a multi-machine cluster.
     member: Option<(Machine, Arc<dyn MetadataStore>)>,
 }
 
 /// Rejects a new member whose encryption differs from the cluster's. The first member determines the encryption, and
 /// gives the cluster the default access rules.
-pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
+pub(crate) fn admit_member(store: &dyn MetadataStore) -> Result<()> {
     let own = encryption_of_process()?;
     let is_new = !Placement::exists(store)?;
     let record = update(store, |record| {
         if is_new && record.0.is_empty() {
-            record.seed(ENCRYPTION, &own, DEFAULT);
-            record.seed(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT);
+            record.seed(ENCRYPTION_KEY, &own, DEFAULT_STAMP);
+            record.seed(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_STAMP);
         }
     })?;
-    match record.value(ENCRYPTION) {
+    match record.value(ENCRYPTION_KEY) {
         Some(key) if key == own => Ok(()),
         Some(OFF) => Err(Error::UnexpectedMasterKey),
         Some(key) => Err(Error::WrongMasterKey(key.into())),
@@ -127,13 +127,13 @@ pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
 
 /// Makes a joining directory reject all clients until it has received the cluster's access rules.
 pub(crate) fn deny_access(dir: &Path) -> Result<()> {
-    Ok(directory::write_durably(&dir.join(HBA_FILE), NO_ACCESS)?)
+    Ok(directory::write_durably(&dir.join(HBA_FILE), REJECT_ALL_RULES)?)
 }
 
 /// Publishes everything in an instance's files, edited or not, as the cluster's configuration, and makes all instances
 /// reload.
 pub(crate) fn publish(dir: &Path) -> Result<()> {
-    let shared = SharedConfig::of(dir)?;
+    let shared = SharedConfig::for_directory(dir)?;
     if shared.member.as_ref().is_none_or(|(machine, _)| machine.is_node) {
         return Err("only an instance of a cluster on several machines has files to publish".into());
     }
@@ -145,14 +145,14 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
 /// in yet.
 pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
-    SharedConfig::of(dir)?.change(|record, author| {
+    SharedConfig::for_directory(dir)?.change(|record, author| {
         for file in &files {
             let values = file.values();
             keys_of(file, &values, record)
                 .iter()
                 .for_each(|key| record.set(key, values.get(key).map(String::as_str), author));
         }
-        note_reload(record, author);
+        record_reload(record, author);
     })
 }
 
@@ -160,20 +160,20 @@ pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
 pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
     let entries = read_replica(dir)?.unwrap_or_default().record.0.into_iter();
     Ok(entries
-        .filter_map(|(key, entry)| Some((key.strip_prefix(COMMAND_LINE)?.into(), entry.value?)))
+        .filter_map(|(key, entry)| Some((key.strip_prefix(COMMAND_LINE_PREFIX)?.into(), entry.value?)))
         .collect())
 }
 
 impl SharedConfig {
     /// Opens the shared configuration for an instance. The store is not contacted yet.
-    pub(crate) fn open(start: &Start) -> Result<Self> {
+    pub(crate) fn open(start: &ServerOptions) -> Result<Self> {
         let connect = |machine: Machine| machine.store().map(|store| (machine, Arc::new(store) as _));
         Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
     }
 
     /// Opens the shared configuration for a storage node or a command.
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        Self::open(&Start { directory: dir.into(), ..Start::default() })
+    pub(crate) fn for_directory(dir: &Path) -> Result<Self> {
+        Self::open(&ServerOptions { directory: dir.into(), ..ServerOptions::default() })
     }
 
     pub(crate) fn spans_machines(&self) -> bool {
@@ -182,18 +182,18 @@ impl SharedConfig {
 
     /// Synchronises the files with the record. If the store is unreachable, edits take effect locally and wait in the
     /// replica.
-    pub(crate) fn synchronise(&self, scope: Scope) -> Result<ReloadMark> {
-        if !self.spans_machines() && scope < Scope::Reload {
+    pub(crate) fn synchronise(&self, scope: SyncScope) -> Result<ReloadMark> {
+        if !self.spans_machines() && scope < SyncScope::Reload {
             return self.poll();
         }
-        let stored = self.exchange(|_| ());
+        let stored = self.merge_into_store(|_| ());
         let record = self.reconcile(stored.as_ref().ok(), scope)?;
-        if let Err(error) =
-            stored.and_then(|stored| if stored == record { Ok(stored) } else { self.exchange(|_| ()) })
+        if let Err(error) = stored
+            .and_then(|stored| if stored == record { Ok(stored) } else { self.merge_into_store(|_| ()) })
         {
             tracing::warn!(%error, "the configuration of this directory counts; changes are shared when the metadata store takes them");
         }
-        Ok(mark_of(&record))
+        Ok(reload_mark(&record))
     }
 
     /// Receives remote changes, and sends the store any that it lacks. If there are neither, this costs one read.
@@ -201,9 +201,9 @@ impl SharedConfig {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         match &self.member {
             Some((_, store)) if read(&**store)?.1 != known => {
-                Ok(mark_of(&self.reconcile(Some(&self.exchange(|_| ())?), Scope::Receive)?))
+                Ok(reload_mark(&self.reconcile(Some(&self.merge_into_store(|_| ())?), SyncScope::Receive)?))
             }
-            _ => Ok(mark_of(&known)),
+            _ => Ok(reload_mark(&known)),
         }
     }
 
@@ -233,7 +233,7 @@ impl SharedConfig {
     }
 
     /// Returns the differences from the configuration in the store. Changes nothing.
-    pub(crate) fn check(&self) -> Result<Vec<Difference>> {
+    pub(crate) fn differences_from_store(&self) -> Result<Vec<Difference>> {
         let Some((_, store)) = &self.member else { return Ok(Vec::new()) };
         self.differences_from(Some(read(&**store)?.1))
     }
@@ -257,7 +257,7 @@ impl SharedConfig {
                     });
                 }
             };
-        compare(ENCRYPTION, Some(&self.own_encryption()?), record.value(ENCRYPTION), str::to_owned);
+        compare(ENCRYPTION_KEY, Some(&self.own_encryption()?), record.value(ENCRYPTION_KEY), str::to_owned);
         for file in SharedFile::read_all(&self.start.directory)?.iter().filter(|_| !machine.is_node) {
             let values = file.values();
             for key in keys_of(file, &values, &record) {
@@ -265,7 +265,7 @@ impl SharedConfig {
                     &key,
                     values.get(&key),
                     record.value(&key),
-                    if file.has_settings() { str::to_owned } else { files::rules_in },
+                    if file.has_settings() { str::to_owned } else { files::normalise_rules },
                 );
             }
         }
@@ -273,7 +273,7 @@ impl SharedConfig {
             let keys = [
                 format!("{AUTO_FILE}/{name}"),
                 format!("{MAIN_FILE}/{name}"),
-                format!("{COMMAND_LINE}{name}"),
+                format!("{COMMAND_LINE_PREFIX}{name}"),
             ];
             compare(
                 &keys[2],
@@ -288,13 +288,13 @@ impl SharedConfig {
     /// Applies a change to the store, and then to the files.
     fn change(&self, change: impl Fn(&mut Record, Author)) -> Result<()> {
         let stored = self
-            .exchange(|record| change(record, self.author()))
+            .merge_into_store(|record| change(record, self.author()))
             .context("could not change the cluster's configuration")?;
-        self.reconcile(Some(&stored), Scope::Receive).map(drop)
+        self.reconcile(Some(&stored), SyncScope::Receive).map(drop)
     }
 
     /// Merges the replica into the store and applies `change`. No lock is held, because the store may hang.
-    fn exchange(&self, change: impl Fn(&mut Record)) -> Result<Record> {
+    fn merge_into_store(&self, change: impl Fn(&mut Record)) -> Result<Record> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
         update(&**store, |record| {
@@ -305,7 +305,7 @@ impl SharedConfig {
 
     /// Reconciles the files with the record. The replica is saved after the files, so after a crash between the two,
     /// the files already match the changes that are received again.
-    fn reconcile(&self, stored: Option<&Record>, scope: Scope) -> Result<Record> {
+    fn reconcile(&self, stored: Option<&Record>, scope: SyncScope) -> Result<Record> {
         let (dir, _lock) = (&self.start.directory, self.lock()?);
         let before = read_replica(dir)?;
         let mut replica = before.clone().unwrap_or_default();
@@ -321,28 +321,28 @@ impl SharedConfig {
                     .map(drop)
             };
             if before.is_none() {
-                inherit(&mut replica, &files, |file| {
+                initialise_replica(&mut replica, &files, |file| {
                     !machine.is_node && file.is_valid(settings_load.is_ok())
                 });
             }
-            self.note_encryption(&mut replica)?;
+            self.record_encryption(&mut replica)?;
             // A joining instance takes all settings, and does not start without the certificates that its cluster's
             // settings name.
             let has_served =
-                !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
+                !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);
             let keeps_tls = has_served && settings_load.is_ok() && !tls::could_load(&self.start, &replica);
             for file in files {
                 let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
                 self.reconcile_file(&mut replica, file, edited_us, scope, keeps_tls)?;
             }
-            if scope >= Scope::Edits && settings_load.is_ok() {
-                self.note_arguments(&mut replica);
+            if scope >= SyncScope::PublishEdits && settings_load.is_ok() {
+                self.record_arguments(&mut replica);
             }
         }
         // The values that an older directory contributes are new to the other members, just like an edit.
-        let publishes = scope == Scope::Edits || before.is_none();
-        if scope == Scope::Reload || (publishes && replica.record != received) {
-            note_reload(&mut replica.record, self.author());
+        let publishes = scope == SyncScope::PublishEdits || before.is_none();
+        if scope == SyncScope::Reload || (publishes && replica.record != received) {
+            record_reload(&mut replica.record, self.author());
         }
         if before.as_ref() != Some(&replica) {
             encode(&replica.record)?;
@@ -356,22 +356,22 @@ impl SharedConfig {
         replica: &mut Replica,
         mut file: SharedFile,
         edited_us: Option<u64>,
-        scope: Scope,
+        scope: SyncScope,
         keeps_tls: bool,
     ) -> Result<()> {
         let (values, mut is_changed) = (file.values(), false);
         for key in keys_of(&file, &values, &replica.record) {
             let local = values.get(&key).map(String::as_str);
             match replica.compare(&key, local, edited_us) {
-                Step::Agree => {}
-                Step::Publish if scope >= Scope::Edits => {
+                SyncAction::InSync => {}
+                SyncAction::Publish if scope >= SyncScope::PublishEdits => {
                     replica.record.set(&key, local, self.author());
                     tracing::info!("{key} is changed for the whole cluster");
                 }
-                Step::Publish | Step::Keep => continue,
-                Step::Write { .. } if keeps_tls && tls::is_key(&key) => continue,
-                Step::Write { loses_own } => {
-                    if loses_own && local != Some(NO_ACCESS) {
+                SyncAction::Publish | SyncAction::Keep => continue,
+                SyncAction::Write { .. } if keeps_tls && tls::is_tls_key(&key) => continue,
+                SyncAction::Write { overwrites_local } => {
+                    if overwrites_local && local != Some(REJECT_ALL_RULES) {
                         let copy = file.back_up()?;
                         tracing::warn!(
                             "{key} is replaced by a change of the cluster; the old file is \"{}\"",
@@ -382,35 +382,35 @@ impl SharedConfig {
                     is_changed = true;
                 }
             }
-            replica.agree(&key);
+            replica.mark_in_sync(&key);
         }
         if is_changed { file.save() } else { Ok(()) }
     }
 
     /// Records this member's encryption. A cluster with any encrypted member is encrypted, and its master key is the
     /// one that a member last rotated to.
-    fn note_encryption(&self, replica: &mut Replica) -> Result<()> {
+    fn record_encryption(&self, replica: &mut Replica) -> Result<()> {
         let own = self.own_encryption()?;
-        replica.record.seed(ENCRYPTION, &own, if own == OFF { DEFAULT } else { INHERITED });
+        replica.record.seed(ENCRYPTION_KEY, &own, if own == OFF { DEFAULT_STAMP } else { INHERITED_STAMP });
         if replica
             .seen
-            .insert(ENCRYPTION.into(), own.clone())
+            .insert(ENCRYPTION_KEY.into(), own.clone())
             .is_some_and(|before| before != own && own != OFF)
         {
-            replica.record.set(ENCRYPTION, Some(&own), self.author());
+            replica.record.set(ENCRYPTION_KEY, Some(&own), self.author());
         }
         Ok(())
     }
 
     /// Records the archive settings on this instance's command line. The first instance to give a setting shares it,
     /// and only that instance can change or withdraw it.
-    fn note_arguments(&self, replica: &mut Replica) {
+    fn record_arguments(&self, replica: &mut Replica) {
         let (names, author) = (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.author());
         let given = self.start.settings.iter().flat_map(|argument| config::parse_argument(argument));
         replica.arguments = given.map(|given| (given.name.to_ascii_lowercase(), given.value)).collect();
         replica.arguments.retain(|name, _| names.contains(&name.as_str()));
         for name in names {
-            let key = format!("{COMMAND_LINE}{name}");
+            let key = format!("{COMMAND_LINE_PREFIX}{name}");
             let own = replica.arguments.get(name).map(String::as_str).filter(|value| *value != OFF);
             let is_free =
                 replica.record.0.get(&key).is_none_or(|entry| entry.value.is_none() || entry.by == author.id);
@@ -441,15 +441,16 @@ impl SharedConfig {
 
 /// Initialises a replica. A directory that predates the shared record keeps the values in its files, and contributes
 /// them where the cluster has no better value.
-fn inherit(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
+fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
     replica.seen = files.iter().flat_map(SharedFile::values).collect();
-    replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
+    replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);
     if !replica.keeps_own {
         return replica.seen.retain(|key, _| key == HBA_FILE);
     }
     for (key, value) in files.iter().filter(|file| offers(file)).flat_map(SharedFile::values) {
-        let is_default = key == HBA_FILE && files::rules_in(&value) == files::rules_in(DEFAULT_HBA_FILE);
-        replica.record.seed(&key, &value, if is_default { DEFAULT } else { INHERITED });
+        let is_default =
+            key == HBA_FILE && files::normalise_rules(&value) == files::normalise_rules(DEFAULT_HBA_FILE);
+        replica.record.seed(&key, &value, if is_default { DEFAULT_STAMP } else { INHERITED_STAMP });
     }
 }
 
@@ -459,26 +460,26 @@ fn author(id: u16) -> Author {
 
 /// Returns the value of [`ENCRYPTION_KEY`] for a directory that this process would create.
 fn encryption_of_process() -> Result<String> {
-    Ok(if redoubt_crypto::is_on() { MasterKeys::get()?.current().to_string() } else { OFF.into() })
+    Ok(if redoubt_crypto::is_enabled() { MasterKeys::get()?.current().to_string() } else { OFF.into() })
 }
 
 fn keys_of(file: &SharedFile, values: &BTreeMap<String, String>, record: &Record) -> BTreeSet<String> {
     values.keys().chain(record.0.keys().filter(|key| file.owns(key))).cloned().collect()
 }
 
-fn mark_of(record: &Record) -> ReloadMark {
+fn reload_mark(record: &Record) -> ReloadMark {
     ReloadMark(
         record
             .0
             .iter()
-            .filter(|(key, _)| key.starts_with(RELOAD))
+            .filter(|(key, _)| key.starts_with(RELOAD_PREFIX))
             .map(|(_, entry)| u128::from(entry.stamp))
             .sum(),
     )
 }
 
-fn note_reload(record: &mut Record, author: Author) {
-    record.set(&format!("{RELOAD}{}", author.id), None, author);
+fn record_reload(record: &mut Record, author: Author) {
+    record.set(&format!("{RELOAD_PREFIX}{}", author.id), None, author);
 }
 
 fn read_replica(dir: &Path) -> Result<Option<Replica>> {

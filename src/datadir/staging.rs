@@ -19,18 +19,18 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-const FOLDER: &str = "unfinished-restore";
+const STAGING_DIR: &str = "unfinished-restore";
 const MOVING_FILE: &str = "MOVING";
-pub(crate) const DOWNLOADS: &str = "restore-downloads";
+pub(crate) const DOWNLOADS_DIR: &str = "restore-downloads";
 
 /// Returns whether a directory has an attempt that is in progress or was interrupted.
-pub(crate) fn is_there(dir: &Path) -> bool {
-    dir.join(FOLDER).exists() && !dir.join(VERSION_FILE).exists()
+pub(crate) fn has_unfinished_attempt(dir: &Path) -> bool {
+    dir.join(STAGING_DIR).exists() && !dir.join(VERSION_FILE).exists()
 }
 
 /// Fails if the directory has an unfinished attempt. A server calls this before it touches anything.
-pub(crate) fn refuse_start(dir: &Path) -> Result<()> {
-    if is_there(dir) {
+pub(crate) fn check_no_unfinished_attempt(dir: &Path) -> Result<()> {
+    if has_unfinished_attempt(dir) {
         let dir = dir.display();
         return Err(format!(
             "directory \"{dir}\" holds an unfinished restore, clone or salvage; if that was interrupted, repeat it"
@@ -43,10 +43,10 @@ pub(crate) fn refuse_start(dir: &Path) -> Result<()> {
 /// Fails unless the directory is missing or empty, ignoring the remains of an interrupted attempt.
 pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     let moved = moved_names(dir);
-    let is_left_over = |name: &OsString| name == FOLDER || name == DOWNLOADS || moved.contains(name);
+    let is_left_over = |name: &OsString| name == STAGING_DIR || name == DOWNLOADS_DIR || moved.contains(name);
     match names_in(dir) {
         Ok(names) if !names.iter().all(is_left_over) => {
-            let what = if Mode::of(dir).is_some() { ": it holds a cluster" } else { "" };
+            let what = if Mode::detect(dir).is_some() { ": it holds a cluster" } else { "" };
             Err(format!("directory \"{}\" is not empty{what}", dir.display()).into())
         }
         _ => Ok(()),
@@ -55,7 +55,7 @@ pub(crate) fn check_empty(dir: &Path) -> Result<()> {
 
 /// Returns the entries that an interrupted attempt has already moved into `dir`.
 fn moved_names(dir: &Path) -> Vec<OsString> {
-    let folder = dir.join(FOLDER);
+    let folder = dir.join(STAGING_DIR);
     // Once the version file has been moved, a server may have run here.
     let listed =
         fs::read_to_string(folder.join(MOVING_FILE)).ok().filter(|_| folder.join(VERSION_FILE).exists());
@@ -88,7 +88,7 @@ impl Staging {
             Err(fs::TryLockError::WouldBlock) => return Err("another command is making it".into()),
             locked => locked.is_ok(),
         };
-        Ok(Self { dir: dir.into(), folder: dir.join(FOLDER), handle, is_locked })
+        Ok(Self { dir: dir.into(), folder: dir.join(STAGING_DIR), handle, is_locked })
     }
 
     /// Creates the empty staging subdirectory and returns its path.
@@ -122,11 +122,15 @@ impl Staging {
     pub(crate) fn finish_or_discard(&self) -> io::Result<()> {
         // Releases up to 0.4.0 did not write the list.
         let was_moving = self.folder.join(MOVING_FILE).exists() || check_empty(&self.dir).is_err();
-        if was_moving && Mode::of(&self.folder).is_some() { self.move_up() } else { self.discard() }
+        if was_moving && Mode::detect(&self.folder).is_some() {
+            self.move_into_place()
+        } else {
+            self.discard()
+        }
     }
 
     /// Moves the finished cluster from the staging subdirectory into the target directory.
-    pub(crate) fn move_up(&self) -> io::Result<()> {
+    pub(crate) fn move_into_place(&self) -> io::Result<()> {
         let (list, mut names) = (self.folder.join(MOVING_FILE), names_in(&self.folder)?);
         names.retain(|name| Path::new(name).file_stem().is_none_or(|stem| stem != MOVING_FILE));
         names.sort_by_key(|name| name == VERSION_FILE);

@@ -1,7 +1,7 @@
 //! The topology of the cluster that a directory belongs to. Commands use this module instead of looking for the marker
 //! files themselves.
 
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata;
@@ -42,12 +42,12 @@ pub(crate) struct DataDirectory {
 impl DataDirectory {
     /// Reads a data directory. Fails in the same cases as [`Topology::detect`].
     pub(crate) fn read(path: &Path) -> Result<Self> {
-        Ok(Self { path: path.into(), topology: Topology::of(path)?, cluster: OnceLock::new() })
+        Ok(Self { path: path.into(), topology: Topology::detect(path)?, cluster: OnceLock::new() })
     }
 
     /// Reads a data directory that may still be unfinished, like [`Topology::for_start`].
-    pub(crate) fn to_start(path: &Path, mode: Mode) -> Result<Self> {
-        Ok(Self { path: path.into(), topology: Topology::to_start(path, mode)?, cluster: OnceLock::new() })
+    pub(crate) fn for_start(path: &Path, mode: Mode) -> Result<Self> {
+        Ok(Self { path: path.into(), topology: Topology::for_start(path, mode)?, cluster: OnceLock::new() })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -70,7 +70,7 @@ impl DataDirectory {
 
     /// Opens the cluster's metadata store.
     pub(crate) fn metadata(&self) -> Result<MirroredMetadata> {
-        metadata::of(&self.path, self.machine())
+        metadata::open_with_machine(&self.path, self.machine())
     }
 
     pub(crate) fn is_standby(&self) -> bool {
@@ -85,7 +85,7 @@ impl DataDirectory {
 
     /// Returns the directory with the sockets of a local member. The writer's is the same whichever instance has that
     /// role.
-    pub(crate) fn home(&self, member: MemberName) -> PathBuf {
+    pub(crate) fn member_dir(&self, member: MemberName) -> PathBuf {
         match self.topology {
             Topology::Embedded => self.path.clone(),
             _ => self.path.join(member.to_string()),
@@ -104,7 +104,7 @@ impl DataDirectory {
 
     /// Like [`Self::cluster`], but re-reads the description, so that it includes the nodes that have joined since.
     pub(crate) fn current_cluster(&self) -> Result<Cluster> {
-        Cluster::of(&self.path, self.machine().cloned())
+        Cluster::read_with_machine(&self.path, self.machine().cloned())
     }
 
     /// Returns the instances that have joined a multi-machine cluster, whether or not they are running. In other
@@ -118,16 +118,16 @@ impl DataDirectory {
 
 impl Topology {
     /// Determines a directory's topology. Fails unless it contains a cluster in a format that this binary can read.
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        let mode = Mode::of(dir).unwrap_or_default();
+    pub(crate) fn detect(dir: &Path) -> Result<Self> {
+        let mode = Mode::detect(dir).unwrap_or_default();
         match directory::examine(dir, mode)? {
-            Found::Cluster => Self::to_start(dir, mode),
-            Found::Empty | Found::Unfinished => Err(Error::NoCluster(dir.into())),
+            DirectoryState::Cluster => Self::for_start(dir, mode),
+            DirectoryState::Empty | DirectoryState::Unfinished => Err(Error::NoCluster(dir.into())),
         }
     }
 
     /// Returns the topology that a start in `mode` would run. The directory need not exist yet.
-    pub(crate) fn to_start(dir: &Path, mode: Mode) -> Result<Self> {
+    pub(crate) fn for_start(dir: &Path, mode: Mode) -> Result<Self> {
         Ok(match (Machine::read(dir)?, mode) {
             (machine, _) if dir.join(PRIMARY_FILE).exists() => Self::Standby(mode, machine),
             (Some(machine), _) => Self::Machine(machine),

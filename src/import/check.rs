@@ -5,14 +5,14 @@ use super::database::{self, Locale};
 use super::journal::{Journal, NAME_PREFIX, Phase};
 use super::schema::{self, Schema};
 use super::tables;
-use super::{Import, Options, dump, order, rehearsal, replication, roles};
+use super::{Import, Options, collation, dry_run, dump, replication, roles};
 use crate::error::Result;
 use redoubt_version::PostgresVersion;
 
-const OLDEST_SOURCE: u32 = 13;
+const OLDEST_SOURCE_VERSION: u32 = 13;
 
 /// Lists the tables and sequences that the role cannot read in full, each by its object name and its SQL name.
-pub(super) const UNREADABLE: &str = "
+pub(super) const UNREADABLE_RELATIONS: &str = "
     SELECT concat_ws(' ', CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, nspname, relname), c.oid::regclass
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p', 'S') AND relpersistence <> 't' AND c.oid >= 16384
@@ -88,13 +88,13 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     }
     let mut findings = prerequisites(options, &mut source, &mut target, &journal, exists)?;
     if journal.phase() == Phase::New {
-        findings.extend(order::compare(&mut source, &mut target, exists)?);
+        findings.extend(collation::compare(&mut source, &mut target, exists)?);
     }
     match Schema::read(options, &mut source, &mut target, &journal) {
         Err(error) => findings.push(Finding::Problem(error.to_string())),
         Ok(schema) => {
-            findings.extend(contents(&mut source, &mut target, &schema, &journal)?);
-            findings.extend(rehearsal::run(
+            findings.extend(check_contents(&mut source, &mut target, &schema, &journal)?);
+            findings.extend(dry_run::run(
                 &mut Import::new(options, source, target, journal)?,
                 &schema,
                 exists,
@@ -115,14 +115,14 @@ pub(super) fn prerequisites(
     exists: bool,
 ) -> Result<Vec<Finding>> {
     let (version, newest) = (source.major_version(), dump::NEWEST_VERSION);
-    if !(OLDEST_SOURCE..=newest).contains(&version) {
+    if !(OLDEST_SOURCE_VERSION..=newest).contains(&version) {
         return Err(format!(
-            "the source is PostgreSQL {version}; {OLDEST_SOURCE} to {newest} can be imported"
+            "the source is PostgreSQL {version}; {OLDEST_SOURCE_VERSION} to {newest} can be imported"
         )
         .into());
     }
     let (excluded, mut problems, mut notes) = (schema::exclusions(options, journal), Vec::new(), Vec::new());
-    for [name, _] in source.rows(UNREADABLE)?.iter().filter(|[name, _]| !excluded.contains(name)) {
+    for [name, _] in source.rows(UNREADABLE_RELATIONS)?.iter().filter(|[name, _]| !excluded.contains(name)) {
         problems.push(format!(
             "{name}: the role cannot read all of it; it needs USAGE on the schema, SELECT, or BYPASSRLS"
         ));
@@ -131,7 +131,7 @@ pub(super) fn prerequisites(
         Err(error) => problems.push(format!("no replication connection: {error}")),
         Ok(_) => {
             target.run("BEGIN")?;
-            let failure = target.attempt(&replication::create_subscription(
+            let failure = target.try_run(&replication::create_subscription(
                 options,
                 target,
                 &format!("{NAME_PREFIX}check"),
@@ -146,14 +146,20 @@ pub(super) fn prerequisites(
         if exists {
             problems.extend(target.column(TARGET_DATA)?);
         }
-        let wanted = Locale::of(source)?;
-        let present = if exists { Locale::of(target)? } else { Locale::of(source)?.fitted_to(target) };
+        let wanted = Locale::read(source)?;
+        let present =
+            if exists { Locale::read(target)? } else { Locale::read(source)?.closest_supported_by(target) };
         if wanted != present {
-            notes.push(format!("the source has {}, and the target {}", wanted.clause(), present.clause()));
+            notes.push(format!(
+                "the source has {}, and the target {}",
+                wanted.create_database_options(),
+                present.create_database_options()
+            ));
         }
         if exists
-            && wanted.has_language()
-            && let (Some(theirs), Some(ours)) = (order::of(source)?, order::of(target)?)
+            && wanted.is_linguistic()
+            && let (Some(theirs), Some(ours)) =
+                (collation::detect_glibc_version(source)?, collation::detect_glibc_version(target)?)
             && theirs != ours
         {
             notes.push(format!(
@@ -183,23 +189,25 @@ fn version_advice(source: u32, target: u32) -> Option<String> {
 }
 
 /// Reports the contents of the database that will not be copied or replicated.
-pub(super) fn contents(
+pub(super) fn check_contents(
     source: &mut Connection,
     target: &mut Connection,
     schema: &Schema,
     journal: &Journal,
 ) -> Result<Vec<Finding>> {
     let mut notes = source.column(SOURCE_NOTES)?;
-    if !roles::reads_passwords(source)? {
+    if !roles::can_read_passwords(source)? {
         notes.push("the role may not read passwords; set them on the target with ALTER ROLE".into());
     }
     notes.extend(super::rds::notes(source)?);
     notes.extend(roles::notes(source, target, schema, journal)?);
-    notes.extend(schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.reason_for(name))));
+    notes.extend(
+        schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.exclusion_reason(name))),
+    );
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {
         probes.extend(table.is_configuration.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
-        let Some(how) = table.following.limit() else { continue };
+        let Some(how) = table.replicated.limitation() else { continue };
         notes.push(format!(
             "{} {how}; the cutover copies it ({} kB) if it differs",
             table.name,

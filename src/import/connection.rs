@@ -2,7 +2,7 @@
 
 use super::Options;
 use crate::error::{Error, Result};
-use redoubt_commands::remote::{ConnectionInfo, Remote, violation};
+use redoubt_commands::remote::{ConnectionInfo, RemoteConnection, protocol_violation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_version::Behavior;
 use std::os::unix::fs::PermissionsExt;
@@ -35,24 +35,24 @@ pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
 
 /// Settings that make both servers, pg_dump and the subscription format values and names identically, whatever a role
 /// or a database has set.
-const TEXT_FORMS: &str = "-c bytea_output=hex -c lc_monetary=C -c standard_conforming_strings=on -c timezone=UTC \
+const TEXT_FORMAT_OPTIONS: &str = "-c bytea_output=hex -c lc_monetary=C -c standard_conforming_strings=on -c timezone=UTC \
                           -c quote_all_identifiers=off -c xmloption=content -c array_nulls=on";
 /// The setup of every import session. With `row_security` off, a policy that would hide rows raises an error.
-const SESSION: &str =
+const SESSION_SETUP: &str =
     "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
     SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout',
         'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
-const TARGET_SESSION: &str =
+const TARGET_SESSION_SETUP: &str =
     "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica";
 /// Keeps statements that contain passwords out of the server's log and statistics.
-const UNLOGGED: &str =
+const DISABLE_STATEMENT_LOGGING: &str =
     "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
     SET pg_stat_statements.track_utility = off";
 
 /// A connection to the source or the target. Its errors name the server that they come from.
 pub(super) struct Connection {
-    remote: Remote,
+    remote: RemoteConnection,
     side: &'static str,
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
 }
 
 /// Fills in the connection parameters that the command line has omitted.
-pub(crate) fn complete(
+pub(crate) fn apply_defaults(
     mut source: ConnectionInfo,
     mut target: ConnectionInfo,
 ) -> Result<(ConnectionInfo, ConnectionInfo)> {
@@ -94,7 +94,7 @@ pub(crate) fn complete(
         let wanted = ["host", "port", "dbname", "user"].map(|key| info.get(key).unwrap_or_default());
         let password = passwords.lines().find_map(|line| password_in(line, wanted));
         info.set_default("password", &password.unwrap_or_default());
-        info.set("options", &format!("{} {TEXT_FORMS}", info.get("options").unwrap_or_default()));
+        info.set("options", &format!("{} {TEXT_FORMAT_OPTIONS}", info.get("options").unwrap_or_default()));
         // Make the paths absolute, because the cluster also opens these files, from another working directory.
         for key in ["sslrootcert", "sslcert", "sslkey"] {
             if let Some(path) = info.get(key).map(std::path::absolute).transpose()? {
@@ -106,57 +106,61 @@ pub(crate) fn complete(
 }
 
 /// Returns the SQLSTATE, if the error was reported by a server.
-pub(super) fn state_of(error: &Error) -> Option<SqlState> {
+pub(super) fn sqlstate_of(error: &Error) -> Option<SqlState> {
     if let Error::Engine(error) = error.cause() { Some(error.code()) } else { None }
 }
 
 impl Connection {
     pub(super) fn source(options: &Options) -> Result<Self> {
-        Self::open(options.sides()[0], &options.source, &[])
+        Self::open(options.side_names()[0], &options.source, &[])
     }
 
     /// Opens a connection to the source that also accepts replication protocol commands.
     pub(super) fn replication(options: &Options) -> Result<Self> {
-        Self::open(options.sides()[0], &options.source, &[("replication", "database")])
+        Self::open(options.side_names()[0], &options.source, &[("replication", "database")])
     }
 
     pub(super) fn target(options: &Options) -> Result<Self> {
         if !options.is_reversed {
-            return Self::target_at(&options.target);
+            return Self::open_target(&options.target);
         }
-        let mut postgres = Self::open(options.sides()[1], &options.target, &[])?;
-        postgres.run_if_permitted(UNLOGGED)?;
-        postgres.run(TARGET_SESSION).map(|()| postgres)
+        let mut postgres = Self::open(options.side_names()[1], &options.target, &[])?;
+        postgres.run_if_permitted(DISABLE_STATEMENT_LOGGING)?;
+        postgres.run(TARGET_SESSION_SETUP).map(|()| postgres)
     }
 
     /// Opens a connection without the import's formatting options, so that each setting's `reset_val` is the server's
     /// own.
-    pub(super) fn with_own_settings(side: &'static str, info: &ConnectionInfo) -> Result<Self> {
+    pub(super) fn open_with_server_settings(side: &'static str, info: &ConnectionInfo) -> Result<Self> {
         let mut plain = info.clone();
-        plain.set("options", info.get("options").unwrap_or_default().trim_end_matches(TEXT_FORMS));
+        plain.set("options", info.get("options").unwrap_or_default().trim_end_matches(TEXT_FORMAT_OPTIONS));
         Self::open(side, &plain, &[])
     }
 
-    pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
+    pub(super) fn open_target(info: &ConnectionInfo) -> Result<Self> {
         let mut target = Self::open("target", info, &[])?;
         // The database's settings, which are imported too, may set a role.
-        if target.holds("current_user <> session_user AND NOT current_setting('is_superuser')::bool")? {
+        if target.is_true("current_user <> session_user AND NOT current_setting('is_superuser')::bool")? {
             target = Self::open("target", info, &[("role", "none")])?;
         }
-        if !target.holds("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")? {
+        if !target
+            .is_true("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")?
+        {
             return Err("the target is not the writer of a Redoubt cluster of this version".into());
         }
-        if !target.holds("current_setting('is_superuser')::bool")? {
+        if !target.is_true("current_setting('is_superuser')::bool")? {
             return Err("the target's role must be a superuser".into());
         }
-        target.run(UNLOGGED)?;
-        target.run(TARGET_SESSION).map(|()| target)
+        target.run(DISABLE_STATEMENT_LOGGING)?;
+        target.run(TARGET_SESSION_SETUP).map(|()| target)
     }
 
     fn open(side: &'static str, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> Result<Self> {
-        let remote = Remote::open(info, &[parameters, &[("application_name", "redoubt import")]].concat());
-        let mut connection = Connection { remote: remote.map_err(|error| described(side, &error))?, side };
-        connection.run(SESSION).map(|()| connection)
+        let remote =
+            RemoteConnection::open(info, &[parameters, &[("application_name", "redoubt import")]].concat());
+        let mut connection =
+            Connection { remote: remote.map_err(|error| with_side_and_detail(side, &error))?, side };
+        connection.run(SESSION_SETUP).map(|()| connection)
     }
 
     pub(super) fn major_version(&self) -> u32 {
@@ -164,43 +168,46 @@ impl Connection {
     }
 
     /// Returns whether the server's major version has a behavior.
-    pub(super) fn has(&self, behavior: Behavior) -> bool {
+    pub(super) fn has_behavior(&self, behavior: Behavior) -> bool {
         self.major_version() >= behavior.since()
     }
 
     /// Returns whether the server's subscriptions record their errors and accept settings. Those of PostgreSQL and of
     /// older clusters do not.
     pub(super) fn has_subscription_extras(&mut self) -> Result<bool> {
-        self.holds("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
+        self.is_true("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }
 
-    pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Remote) -> PgResult<T>) -> Result<T> {
-        work(&mut self.remote).map_err(|error| described(self.side, &error))
+    pub(super) fn with_remote<T>(
+        &mut self,
+        work: impl FnOnce(&mut RemoteConnection) -> PgResult<T>,
+    ) -> Result<T> {
+        work(&mut self.remote).map_err(|error| with_side_and_detail(self.side, &error))
     }
 
     pub(super) fn run(&mut self, sql: &str) -> Result<()> {
-        self.with(|remote| remote.query(sql).map(drop))
+        self.with_remote(|remote| remote.query(sql).map(drop))
     }
 
     /// Runs a query and returns its rows as text, with NULL as the empty string.
     pub(super) fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
-        self.with(|remote| remote.query(sql)?.texts())
+        self.with_remote(|remote| remote.query(sql)?.texts())
     }
 
     pub(super) fn row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
-        self.with(|remote| remote.query(sql)?.texts()?.pop().ok_or_else(violation))
+        self.with_remote(|remote| remote.query(sql)?.texts()?.pop().ok_or_else(protocol_violation))
     }
 
     pub(super) fn column(&mut self, sql: &str) -> Result<Vec<String>> {
         self.rows::<1>(sql).map(Vec::into_flattened)
     }
 
-    pub(super) fn holds(&mut self, condition: &str) -> Result<bool> {
+    pub(super) fn is_true(&mut self, condition: &str) -> Result<bool> {
         Ok(self.row(&format!("SELECT {condition}"))? == ["t"])
     }
 
     /// Runs statements under a savepoint, and returns their error, if any.
-    pub(super) fn attempt(&mut self, sql: &str) -> Result<Option<Error>> {
+    pub(super) fn try_run(&mut self, sql: &str) -> Result<Option<Error>> {
         self.savepoint(|server| server.run(sql)).map(Result::err)
     }
 
@@ -213,13 +220,13 @@ impl Connection {
     }
 
     /// Prevents ordinary event triggers from firing in this session, if the role has permission.
-    pub(super) fn silence_triggers(&mut self) -> Result<()> {
+    pub(super) fn disable_event_triggers(&mut self) -> Result<()> {
         self.run_if_permitted("SET session_replication_role = replica")
     }
 
     fn run_if_permitted(&mut self, sql: &str) -> Result<()> {
         match self.run(sql) {
-            Err(error) if state_of(&error) == Some(code::INSUFFICIENT_PRIVILEGE) => Ok(()),
+            Err(error) if sqlstate_of(&error) == Some(code::INSUFFICIENT_PRIVILEGE) => Ok(()),
             other => other,
         }
     }
@@ -233,11 +240,11 @@ impl Connection {
 }
 
 /// Parses a number returned by a server.
-pub(super) fn number<T: std::str::FromStr>(text: &str) -> Result<T> {
-    text.parse().map_err(|_| violation().into())
+pub(super) fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| protocol_violation().into())
 }
 
-fn described(side: &str, error: &PgError) -> Error {
+fn with_side_and_detail(side: &str, error: &PgError) -> Error {
     let more = [&error.fields().detail, &error.fields().context].into_iter().flatten();
     let message = more.fold(format!("{side}: {}", error.message()), |text, more| format!("{text} ({more})"));
     PgError::new(error.code(), message).into()

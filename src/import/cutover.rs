@@ -1,14 +1,14 @@
 //! The cutover at the end of an import: copies what logical replication leaves out, and verifies that both databases
 //! have the same contents.
 
-use super::connection::{Connection, state_of};
+use super::connection::{Connection, sqlstate_of};
 use super::journal::{self, Phase};
 use super::large_objects::{self, LargeObjects};
-use super::replication::POLL;
+use super::replication::POLL_INTERVAL;
 use super::report::Report;
 use super::schema::{Entry, Schema, Stage};
-use super::tables::{self, Checksum, Following, Table};
-use super::{Import, check, jobs, refusal, roles};
+use super::tables::{self, Checksum, ReplicatedChanges, Table};
+use super::{Import, check, error_with_list, jobs, roles};
 use crate::error::{Context, Error, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
@@ -16,16 +16,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Lists the source database's open and prepared transactions that have written something. Any role can read these
 /// columns. Autovacuum workers are excluded because they have no user.
-const WRITERS: &str = "
+const OPEN_WRITE_TRANSACTIONS: &str = "
     SELECT backend_xid::text, 'process ' || pid FROM pg_stat_activity
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
-const SNAPSHOT: &str = "SELECT pg_current_snapshot()";
+const CURRENT_SNAPSHOT: &str = "SELECT pg_current_snapshot()";
 /// How many times the source is re-read because a transaction committed during the previous read.
 const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
 /// Generates the statements that drop and re-create the foreign keys between partitioned tables.
-const PARTITIONED_KEYS: &str = "
+const PARTITIONED_FOREIGN_KEYS: &str = "
     SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
         format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
             conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
@@ -33,7 +33,7 @@ const PARTITIONED_KEYS: &str = "
       AND ARRAY[conrelid, confrelid] <@ ARRAY(SELECT partrelid FROM pg_partitioned_table)";
 
 /// A summary of the data that was read from both servers and found to be identical.
-pub(crate) struct Verified {
+pub(crate) struct VerificationSummary {
     tables: usize,
     rows: u64,
     sequences: usize,
@@ -42,7 +42,7 @@ pub(crate) struct Verified {
 }
 
 /// The verified contents of the target, which the source must still match.
-pub(super) struct Compared {
+pub(super) struct VerifiedContents {
     /// The source's snapshot from before the comparison. As long as it stays the same, no transaction has committed.
     snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
@@ -51,9 +51,9 @@ pub(super) struct Compared {
     sequences: Vec<[String; 3]>,
 }
 
-impl Compared {
-    pub(super) fn summary(&self, report: Report) -> Verified {
-        Verified {
+impl VerifiedContents {
+    pub(super) fn summary(&self, report: Report) -> VerificationSummary {
+        VerificationSummary {
             tables: self.checksums.len(),
             rows: self.checksums.iter().map(|checksum| checksum.rows).sum(),
             sequences: self.sequences.len(),
@@ -63,9 +63,9 @@ impl Compared {
     }
 }
 
-impl std::fmt::Display for Verified {
+impl std::fmt::Display for VerificationSummary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Verified { tables, rows, sequences, large_objects, report } = self;
+        let VerificationSummary { tables, rows, sequences, large_objects, report } = self;
         write!(
             f,
             "Compared and equal: {tables} tables with {rows} rows, {sequences} sequences, {large_objects} large objects."
@@ -80,7 +80,7 @@ impl std::fmt::Display for Verified {
 
 impl Import<'_> {
     /// Performs the cutover. If it fails, the target continues to replicate from the source.
-    pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<Compared> {
+    pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<VerifiedContents> {
         self.wait_for_writers()?;
         self.catch_up(schema, tables)?;
         self.set_enabled(false)?;
@@ -94,33 +94,33 @@ impl Import<'_> {
     /// Waits for the source's currently open write transactions. Later ones are ignored, so that the wait ends on a
     /// busy source too.
     pub(super) fn wait_for_writers(&mut self) -> Result<()> {
-        let open: Vec<[String; 2]> = self.source.rows(WRITERS)?;
+        let open: Vec<[String; 2]> = self.source.rows(OPEN_WRITE_TRANSACTIONS)?;
         open.iter()
-            .for_each(|[_, who]| tracing::info!("waiting for the {}'s {who}", self.options.sides()[0]));
-        while self.source.rows(WRITERS)?.iter().any(|writer| open.contains(writer)) {
-            std::thread::park_timeout(POLL);
+            .for_each(|[_, who]| tracing::info!("waiting for the {}'s {who}", self.options.side_names()[0]));
+        while self.source.rows(OPEN_WRITE_TRANSACTIONS)?.iter().any(|writer| open.contains(writer)) {
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    pub(super) fn verify(&mut self, schema: &Schema, tables: &[&Table]) -> Result<Compared> {
-        let compared = Compared {
-            snapshot: Some(self.source.row(SNAPSHOT)?),
-            checksums: self.equalize_tables(tables)?,
-            large_objects: self.equalize_large_objects()?,
-            sequences: self.equalize_sequences(schema)?,
+    pub(super) fn verify(&mut self, schema: &Schema, tables: &[&Table]) -> Result<VerifiedContents> {
+        let compared = VerifiedContents {
+            snapshot: Some(self.source.row(CURRENT_SNAPSHOT)?),
+            checksums: self.synchronize_tables(tables)?,
+            large_objects: self.synchronize_large_objects()?,
+            sequences: self.synchronize_sequences(schema)?,
         };
         self.target.run("BEGIN")?;
         if !self.options.is_reversed {
             self.create_remaining(schema)?;
             roles::finish(&mut self.source, &mut self.target)?;
-            self.target.run(&journal::reach(Phase::Verified))?;
+            self.target.run(&journal::record_phase(Phase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {
             return Err(error).context(format!("could not refresh {view}"));
         }
         if let Some(change) = self.change_since(&compared, schema, tables)? {
-            return Err(format!("the {} is still in use: {change}", self.options.sides()[0]).into());
+            return Err(format!("the {} is still in use: {change}", self.options.side_names()[0]).into());
         }
         self.target.run("COMMIT")?;
         if !self.options.is_reversed {
@@ -132,10 +132,10 @@ impl Import<'_> {
     fn create_remaining(&mut self, schema: &Schema) -> Result<()> {
         tracing::info!("creating the remaining objects");
         let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
-        order_late_entries(&mut entries);
+        sort_indexes_first(&mut entries);
         for stage in entries.chunk_by(|one, next| one.stage == next.stage) {
             if stage[0].stage == Stage::Attachment {
-                self.attach(stage.to_vec())?;
+                self.attach_partitions(stage.to_vec())?;
             } else {
                 stage.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
             }
@@ -145,16 +145,16 @@ impl Import<'_> {
 
     /// Attaches new partitions. One whose rows reference another new partition is attached after that one. If they
     /// reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
-    fn attach(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
+    fn attach_partitions(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
         loop {
             let mut postponed = Vec::new();
             for entry in &entries {
                 match self.try_to_load(&entry.sql)? {
-                    Ok(()) => self.target.run(&entry.record())?,
-                    Err(error) if state_of(&error) == Some(code::FOREIGN_KEY_VIOLATION) => {
+                    Ok(()) => self.target.run(&entry.journal_sql())?,
+                    Err(error) if sqlstate_of(&error) == Some(code::FOREIGN_KEY_VIOLATION) => {
                         postponed.push(*entry)
                     }
-                    Err(error) => return Err(entry.refusal(error)),
+                    Err(error) => return Err(entry.creation_error(error)),
                 }
             }
             match postponed.len() {
@@ -164,14 +164,14 @@ impl Import<'_> {
             }
         }
         let (dropping, creating): (String, String) =
-            self.target.rows::<2>(PARTITIONED_KEYS)?.into_iter().map(<(_, _)>::from).unzip();
+            self.target.rows::<2>(PARTITIONED_FOREIGN_KEYS)?.into_iter().map(<(_, _)>::from).unzip();
         self.target.run(&dropping)?;
         entries.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
         self.try_to_load(&creating)?
     }
 
     /// Resumes a cutover that was interrupted during cleanup.
-    pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<Compared> {
+    pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         schema.check_unchanged(&self.journal)?;
         let compared = match schema.pending(&self.journal, ..Stage::EventTrigger).first() {
             Some(entry) => Err(format!("{} is new", entry.name).into()),
@@ -183,7 +183,7 @@ impl Import<'_> {
     }
 
     /// Compares both databases again. Nothing is copied, because either may have been written to since the cutover.
-    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<Compared> {
+    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         let tables = tables::list(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);
         let checksums = jobs::run(
@@ -193,7 +193,7 @@ impl Import<'_> {
             |table| table.bytes,
             |job, table| table.checksum(&mut job.target),
         )?;
-        let compared = Compared {
+        let compared = VerifiedContents {
             snapshot: None,
             checksums,
             large_objects: large_objects::list(&mut self.target)?,
@@ -207,12 +207,12 @@ impl Import<'_> {
 
     /// Compares the tables, re-copying those that differ where that is allowed. Returns the checksums, which then match
     /// on both servers.
-    fn equalize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
-        let (recopies, [from, to]) = (self.options.recopies, self.options.sides());
+    fn synchronize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
+        let (recopies, [from, to]) = (self.options.recopy, self.options.side_names());
         let mut pairs = self.compare(tables)?;
         let differing: Vec<usize> = (0..tables.len()).filter(|at| pairs[*at][0] != pairs[*at][1]).collect();
         let stale: Vec<&Table> = differing.iter().map(|at| tables[*at]).collect();
-        let may_copy = |table: &Table| recopies || table.following != Following::Changes;
+        let may_copy = |table: &Table| recopies || table.replicated != ReplicatedChanges::All;
         let copies = stale.iter().all(|table| may_copy(table));
         if copies {
             self.copy(&stale)?;
@@ -239,7 +239,7 @@ impl Import<'_> {
                 format!("checksums differ; stop the {from}'s writers, or use --recopy if they have stopped")
             }
         };
-        Err(refusal(&reason, lines))
+        Err(error_with_list(&reason, lines))
     }
 
     /// Returns the source's and the target's checksum of each table.
@@ -259,7 +259,7 @@ impl Import<'_> {
         )
     }
 
-    pub(super) fn read_source(&self, label: &str, tables: &[&Table]) -> Result<Vec<Checksum>> {
+    pub(super) fn source_checksums(&self, label: &str, tables: &[&Table]) -> Result<Vec<Checksum>> {
         jobs::run(
             self.options,
             label,
@@ -269,7 +269,7 @@ impl Import<'_> {
         )
     }
 
-    fn equalize_large_objects(&mut self) -> Result<LargeObjects> {
+    fn synchronize_large_objects(&mut self) -> Result<LargeObjects> {
         let wanted = large_objects::list(&mut self.source)?;
         if large_objects::synchronize(self.options, &wanted)?
             && large_objects::list(&mut self.target)? != wanted
@@ -279,7 +279,7 @@ impl Import<'_> {
         Ok(wanted)
     }
 
-    fn equalize_sequences(&mut self, schema: &Schema) -> Result<Vec<[String; 3]>> {
+    fn synchronize_sequences(&mut self, schema: &Schema) -> Result<Vec<[String; 3]>> {
         let names = sequence_names(&mut self.source, schema)?;
         let values = read_sequences(&mut self.source, &names)?;
         let setval = |row: &[String; 3]| {
@@ -303,8 +303,10 @@ impl Import<'_> {
         ))?;
         let mut environments = BTreeMap::new();
         for owner in views.iter().map(|[_, owner]| owner).collect::<BTreeSet<_>>() {
-            environments
-                .insert(owner.clone(), self.settings.of_role(&mut self.source, owner)?.on(&mut self.target)?);
+            environments.insert(
+                owner.clone(),
+                self.settings.for_role(&mut self.source, owner)?.accepted_by(&mut self.target)?,
+            );
         }
         self.target.run("SET LOCAL row_security = on")?;
         if self.options.is_reversed {
@@ -321,7 +323,7 @@ impl Import<'_> {
                 None => postponed = 0,
                 // The view reads another that is not populated yet, for example through a function.
                 Some(error)
-                    if state_of(&error) == Some(code::OBJECT_NOT_IN_PREREQUISITE_STATE)
+                    if sqlstate_of(&error) == Some(code::OBJECT_NOT_IN_PREREQUISITE_STATE)
                         && postponed < queue.len() =>
                 {
                     queue.push_back([view, owner]);
@@ -336,7 +338,7 @@ impl Import<'_> {
     /// Describes a change on the source since it was compared, or returns `None` if there is none.
     fn change_since(
         &mut self,
-        compared: &Compared,
+        compared: &VerifiedContents,
         schema: &Schema,
         tables: &[&Table],
     ) -> Result<Option<String>> {
@@ -344,16 +346,16 @@ impl Import<'_> {
         for rereads in 0..=MAX_REREADS {
             let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
             // The dump omits the relations that the role cannot read.
-            let unreadable = self.source.rows(check::UNREADABLE)?;
+            let unreadable = self.source.rows(check::UNREADABLE_RELATIONS)?;
             if current.definitions() != schema.definitions()
                 || unreadable.iter().any(|[name, _]| !schema.excluded.contains(name))
             {
                 return Ok(Some("its schema has changed".into()));
             }
-            if let Some([_, who]) = self.source.rows(WRITERS)?.pop() {
+            if let Some([_, who]) = self.source.rows(OPEN_WRITE_TRANSACTIONS)?.pop() {
                 return Ok(Some(format!("{who} is writing")));
             }
-            let snapshot = Some(self.source.row(SNAPSHOT)?);
+            let snapshot = Some(self.source.row(CURRENT_SNAPSHOT)?);
             if snapshot == seen {
                 break;
             }
@@ -365,7 +367,7 @@ impl Import<'_> {
                 break;
             }
             seen = snapshot;
-            let now = self.read_source("reading the source again", tables)?;
+            let now = self.source_checksums("reading the source again", tables)?;
             if let Some(at) = (0..tables.len()).find(|at| now[*at] != compared.checksums[*at]) {
                 return Ok(Some(format!("{} has changed", tables[at].name)));
             }
@@ -380,12 +382,15 @@ impl Import<'_> {
 }
 
 /// Sorts indexes first. A new partition needs its own indexes before it is attached, or attaching it would create them.
-pub(super) fn order_late_entries(entries: &mut [&Entry]) {
+pub(super) fn sort_indexes_first(entries: &mut [&Entry]) {
     entries.sort_by_key(|entry| entry.stage != Stage::Index);
 }
 
 pub(super) fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {
-    source.column(&format!("SELECT c.oid::regclass FROM {}", tables::imported(schema, "SEQUENCE", 'S')))
+    source.column(&format!(
+        "SELECT c.oid::regclass FROM {}",
+        tables::imported_relations_sql(schema, "SEQUENCE", 'S')
+    ))
 }
 
 pub(super) fn read_sequences(server: &mut Connection, names: &[String]) -> Result<Vec<[String; 3]>> {

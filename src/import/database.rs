@@ -20,10 +20,10 @@ pub(super) fn connect(options: &Options) -> Result<(Connection, bool)> {
     Connection::target(options).map(|target| (target, true)).or_else(|error| {
         let mut info = options.target.clone();
         info.set("dbname", "template1");
-        let mut other = Connection::target_at(&info)?;
+        let mut other = Connection::open_target(&info)?;
         let exists =
             format!("EXISTS (SELECT FROM pg_database WHERE datname = {})", quote_literal(name(options)));
-        if other.holds(&exists)? { Err(error) } else { Ok((other, false)) }
+        if other.is_true(&exists)? { Err(error) } else { Ok((other, false)) }
     })
 }
 
@@ -32,11 +32,11 @@ pub(super) fn name(options: &Options) -> &str {
 }
 
 pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Connection) -> Result<()> {
-    super::order::adopt(source, target)?;
+    super::collation::adopt_source_version(source, target)?;
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quoted(name(options)),
-        Locale::of(source)?.fitted_to(target).clause()
+        Locale::read(source)?.closest_supported_by(target).create_database_options()
     );
     target.run(&sql).context("could not create the database")
 }
@@ -44,7 +44,7 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
 impl Locale {
     /// Reads the current database's locale. The query uses JSON because the columns of `pg_database` differ between
     /// versions.
-    pub(super) fn of(server: &mut Connection) -> Result<Locale> {
+    pub(super) fn read(server: &mut Connection) -> Result<Locale> {
         let [provider, locale, collate, ctype, rules] = server.row(
             "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype,
                 j ->> 'daticurules'
@@ -62,9 +62,9 @@ impl Locale {
     }
 
     /// Returns the closest locale that the target's version supports.
-    pub(super) fn fitted_to(self, target: &Connection) -> Locale {
+    pub(super) fn closest_supported_by(self, target: &Connection) -> Locale {
         match self {
-            _ if target.has(Behavior::ExtendedCollations) => self,
+            _ if target.has_behavior(Behavior::ExtendedCollations) => self,
             Locale::Builtin(locale) => {
                 let name = if locale == "C" { "C" } else { "C.UTF-8" };
                 Locale::Libc { collate: name.into(), ctype: name.into() }
@@ -75,7 +75,7 @@ impl Locale {
     }
 
     /// Returns whether the locale sorts text in an order other than by code point.
-    pub(super) fn has_language(&self) -> bool {
+    pub(super) fn is_linguistic(&self) -> bool {
         match self {
             Locale::Libc { collate, .. } => collate.contains('_'),
             Locale::Icu { .. } => true,
@@ -84,7 +84,7 @@ impl Locale {
     }
 
     /// Returns the locale options for CREATE DATABASE.
-    pub(super) fn clause(&self) -> String {
+    pub(super) fn create_database_options(&self) -> String {
         match self {
             Locale::Icu { locale, .. } => format!(
                 "LOCALE_PROVIDER icu ICU_LOCALE {}{}",
@@ -101,7 +101,7 @@ impl Locale {
     }
 
     /// Returns SQL that tests this locale by creating a collation, which, unlike CREATE DATABASE, can be rolled back.
-    pub(super) fn rehearsal(&self) -> String {
+    pub(super) fn test_collation_sql(&self) -> String {
         let (provider, locale) = match self {
             Locale::Icu { locale, .. } => ("icu", locale),
             Locale::Builtin(locale) => ("builtin", locale),

@@ -64,7 +64,7 @@ pub(super) fn find_program(options: &Options, source_version: u32) -> Result<Pat
     };
     let fits = |path: &PathBuf| version_of(path).is_some_and(|version| version >= oldest);
     candidates.into_iter().find(fits).ok_or_else(|| {
-        Error::Refused(format!(
+        Error::Rejected(format!(
             "found no pg_dump of version {oldest} or later; install one, or name it with --pg-dump"
         ))
     })

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The keys of two advisory locks on the target: a run holds the first exclusively, and its jobs share the second.
 const RUN_LOCK: &str = "1919183988, 1";
 const JOB_LOCK: &str = "1919183988, 2";
-const REDRAW: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A worker thread with a connection to each server.
 pub(super) struct Job<'a> {
@@ -24,21 +24,21 @@ pub(super) struct Job<'a> {
 pub(super) struct Progress<'a> {
     done: &'a AtomicU64,
     /// The part of the current item's weight that has not been reported yet.
-    left: u64,
+    remaining: u64,
 }
 
 impl Progress<'_> {
     /// Advances the progress bar, at most to the end of the current item.
     pub(super) fn advance(&mut self, weight: u64) {
-        let step = weight.min(self.left);
-        self.left -= step;
+        let step = weight.min(self.remaining);
+        self.remaining -= step;
         self.done.fetch_add(step, Ordering::Relaxed);
     }
 }
 
 /// Takes the run lock. Also waits for the job sessions of a killed run, one of which may still be committing.
 pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
-    if !target.holds(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
+    if !target.is_true(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
         tracing::info!("waiting for another run of this command");
         target.run(&format!("SELECT pg_advisory_lock({RUN_LOCK})"))?;
     }
@@ -62,12 +62,12 @@ pub(super) fn run<I: Sync, T: Send>(
     let take_items = &|| -> Result<Vec<(usize, T)>> {
         let (source, target) = (Connection::source(options)?, Connection::target(options)?);
         let (mut job, mut results) =
-            (Job { source, target, progress: Progress { done: &done, left: 0 } }, Vec::new());
+            (Job { source, target, progress: Progress { done: &done, remaining: 0 } }, Vec::new());
         job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK})"))?;
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let Some(item) = items.get(at) else { return Ok(results) };
-            job.progress.left = weight(item);
+            job.progress.remaining = weight(item);
             results.push((at, work(&mut job, item)?));
             job.progress.advance(u64::MAX);
         }
@@ -82,7 +82,7 @@ pub(super) fn run<I: Sync, T: Send>(
         }
         let outcome: Result<()> = progress::show(label, |report| {
             loop {
-                match ended.recv_timeout(REDRAW) {
+                match ended.recv_timeout(REDRAW_INTERVAL) {
                     Ok(of_job) => results.extend(of_job?),
                     Err(RecvTimeoutError::Timeout) => report(done.load(Ordering::Relaxed), total),
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),

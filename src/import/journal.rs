@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The name prefix of the slot, the publications and the subscription.
 pub(super) const NAME_PREFIX: &str = "redoubt_import_";
-pub(super) const DROP: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
+pub(super) const DROP_JOURNAL: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
 
 /// The kind of a journal row. The variant names, and those of [`Phase`], are stored in the table.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Record {
+pub(super) enum RowKind {
     Source,
     Slot,
     Phase,
@@ -39,16 +39,16 @@ pub(super) enum Phase {
 pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 /// Returns the statement that adds a row.
-pub(super) fn insert(kind: Record, name: &str, digest: &str) -> String {
+pub(super) fn insert(kind: RowKind, name: &str, digest: &str) -> String {
     format!("INSERT INTO redoubt_import.journal VALUES ('{kind:?}', {}, '{digest}');", quote_literal(name))
 }
 
-pub(super) fn delete(kind: Record, name: &str) -> String {
+pub(super) fn delete(kind: RowKind, name: &str) -> String {
     format!("DELETE FROM redoubt_import.journal WHERE kind = '{kind:?}' AND name = {};", quote_literal(name))
 }
 
-pub(super) fn reach(phase: Phase) -> String {
-    insert(Record::Phase, &format!("{phase:?}"), "")
+pub(super) fn record_phase(phase: Phase) -> String {
+    insert(RowKind::Phase, &format!("{phase:?}"), "")
 }
 
 /// Returns whether this is a name that this or another import has given to a schema or a publication on the source.
@@ -60,7 +60,7 @@ pub(super) fn is_generated_name(name: &str) -> bool {
 impl Journal {
     pub(super) fn read(target: &mut Connection) -> Result<Journal> {
         let mut journal = Journal::default();
-        if target.holds("to_regclass('redoubt_import.journal') IS NOT NULL")? {
+        if target.is_true("to_regclass('redoubt_import.journal') IS NOT NULL")? {
             for [kind, name, digest] in target.rows("TABLE redoubt_import.journal")? {
                 journal.0.entry(kind).or_default().entry(name).or_default().push(digest);
             }
@@ -73,7 +73,7 @@ impl Journal {
     pub(super) fn in_memory(slot: &str, excluded: &BTreeSet<String>) -> Journal {
         let mut journal = Journal::default();
         for (kind, name) in
-            excluded.iter().map(|name| (Record::Excluded, name.as_str())).chain([(Record::Slot, slot)])
+            excluded.iter().map(|name| (RowKind::Excluded, name.as_str())).chain([(RowKind::Slot, slot)])
         {
             journal.0.entry(format!("{kind:?}")).or_default().insert(name.into(), vec![String::new()]);
         }
@@ -83,8 +83,11 @@ impl Journal {
     /// Creates the journal. The slot's name is made durable before the slot exists, so no slot is ever leaked.
     pub(super) fn create(target: &mut Connection, source: &str) -> Result<Journal> {
         let slot = format!("{:016x}", getrandom::u64()?);
-        let rows =
-            [insert(Record::Source, source, ""), insert(Record::Slot, &slot, ""), reach(Phase::Copying)];
+        let rows = [
+            insert(RowKind::Source, source, ""),
+            insert(RowKind::Slot, &slot, ""),
+            record_phase(Phase::Copying),
+        ];
         target.run(&format!(
             "CREATE SCHEMA redoubt_import; CREATE TABLE redoubt_import.journal (kind text, name text, digest text); {}",
             rows.concat()
@@ -93,35 +96,35 @@ impl Journal {
     }
 
     /// Removes a row from this in-memory copy only, for a dry run.
-    pub(super) fn forget(&mut self, kind: Record, name: &str) {
+    pub(super) fn remove_in_memory(&mut self, kind: RowKind, name: &str) {
         self.0.entry(format!("{kind:?}")).or_default().remove(name);
     }
 
-    pub(super) fn names(&self, kind: Record) -> impl Iterator<Item = &String> {
+    pub(super) fn names(&self, kind: RowKind) -> impl Iterator<Item = &String> {
         self.0.get(&format!("{kind:?}")).into_iter().flat_map(BTreeMap::keys)
     }
 
-    pub(super) fn digests(&self, kind: Record, name: &str) -> &[String] {
+    pub(super) fn digests(&self, kind: RowKind, name: &str) -> &[String] {
         self.0.get(&format!("{kind:?}")).and_then(|names| names.get(name)).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn has(&self, kind: Record, name: &str) -> bool {
+    pub(super) fn has(&self, kind: RowKind, name: &str) -> bool {
         !self.digests(kind, name).is_empty()
     }
 
     pub(super) fn phase(&self) -> Phase {
-        let is_reached = |phase: &Phase| self.has(Record::Phase, &format!("{phase:?}"));
+        let is_reached = |phase: &Phase| self.has(RowKind::Phase, &format!("{phase:?}"));
         [Phase::Verified, Phase::Following, Phase::Copying].into_iter().find(is_reached).unwrap_or(Phase::New)
     }
 
     /// Returns the name of the slot, which is also the subscription's name. It needs no quoting.
     pub(super) fn slot(&self) -> String {
-        let digits = self.names(Record::Slot).flat_map(|name| name.chars()).filter(char::is_ascii_hexdigit);
+        let digits = self.names(RowKind::Slot).flat_map(|name| name.chars()).filter(char::is_ascii_hexdigit);
         NAME_PREFIX.chars().chain(digits).collect()
     }
 
     pub(super) fn check_source(&self, source: &str) -> Result<()> {
-        if self.phase() == Phase::New || self.has(Record::Source, source) {
+        if self.phase() == Phase::New || self.has(RowKind::Source, source) {
             return Ok(());
         }
         Err("the target holds an import from another source".into())

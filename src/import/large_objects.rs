@@ -1,6 +1,6 @@
 //! Copies large objects. Logical replication does not cover them, so those that differ are copied again.
 
-use super::connection::{Connection, number, state_of};
+use super::connection::{Connection, parse_number, sqlstate_of};
 use super::{Options, jobs};
 use crate::error::{Context, Result};
 use redoubt_error::code;
@@ -29,8 +29,11 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
     server.transaction(|server| {
         server.run("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
         let mut objects = BTreeMap::new();
-        let all =
-            format!("SELECT m.oid, {}, {} FROM pg_largeobject_metadata m", properties(), chunk("m.oid", 0));
+        let all = format!(
+            "SELECT m.oid, {}, {} FROM pg_largeobject_metadata m",
+            properties_sql(),
+            chunk("m.oid", 0)
+        );
         for [oid, properties, first, mut has_more] in server.rows(&all)? {
             let mut digests = vec![first];
             while has_more == "t" {
@@ -38,7 +41,7 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
                 digests.push(digest);
                 has_more = more;
             }
-            objects.insert(number(&oid)?, LargeObject { properties, digests });
+            objects.insert(parse_number(&oid)?, LargeObject { properties, digests });
         }
         Ok(objects)
     })
@@ -81,7 +84,7 @@ fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
     for start in (0..object.digests.len()).map(|index| index * CHUNK_BYTES) {
         let [bytes] = match job.source.row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
             // The object was unlinked in the meantime, which the next comparison detects.
-            Err(error) if state_of(&error) == Some(code::UNDEFINED_OBJECT) => break,
+            Err(error) if sqlstate_of(&error) == Some(code::UNDEFINED_OBJECT) => break,
             other => other?,
         };
         job.target.run(&format!("SELECT lo_put({oid}, {start}, {})", quote_literal(&bytes)))?;
@@ -90,7 +93,7 @@ fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
 }
 
 /// Returns a SQL expression that builds the statements to set the owner, comment and privileges of large object `m`.
-fn properties() -> String {
+fn properties_sql() -> String {
     // All names are quoted, because the two servers have different keywords.
     let role = |oid| format!(r#"'"' || replace(pg_get_userbyid({oid}), '"', '""') || '"'"#);
     let [owner, grantor, grantee] = ["lomowner", "grantor", "grantee"].map(role);

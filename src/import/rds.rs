@@ -37,7 +37,7 @@ pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
 
 /// Reassigns the objects of the service's roles to the target's bootstrap superuser, and removes those roles'
 /// privileges and settings from the dump.
-pub(super) fn pass_over_service_roles(
+pub(super) fn strip_service_roles(
     dump: &mut Vec<TocEntry>,
     source: &mut Connection,
     target: &mut Connection,

@@ -6,7 +6,7 @@ use super::schema::{Entry, Stage};
 use crate::error::Result;
 use redoubt_functions::quote_literal;
 
-const TABLE: &str = "
+const CONFIGURATION_TABLES: &str = "
     SELECT relid::regclass, condition FROM pg_extension, unnest(extconfig, extcondition) c (relid, condition)
     WHERE extname = 'postgis' AND has_table_privilege(relid, 'SELECT')";
 /// The first ID for these entries, above the IDs of all other entries.
@@ -16,7 +16,7 @@ const BASE_ID: i64 = i64::MAX / 2;
 pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<()> {
     let Some(at) = entries.iter().position(|entry| entry.name == "EXTENSION postgis") else { return Ok(()) };
     let extension = entries[at].id;
-    for [table, condition] in source.rows(TABLE)? {
+    for [table, condition] in source.rows(CONFIGURATION_TABLES)? {
         let rows = source.rows(&format!("SELECT srid, s FROM {table} s {condition} ORDER BY 1"))?;
         let systems = rows.into_iter().zip(BASE_ID..).map(|([srid, row], id)| Entry {
             id,
@@ -28,7 +28,7 @@ pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<(
                 "INSERT INTO {table} SELECT ({}::{table}).* ON CONFLICT DO NOTHING;",
                 quote_literal(&row)
             ),
-            variant: None,
+            override_sql: None,
             dependencies: vec![extension],
         });
         entries.splice(at + 1..at + 1, systems);

@@ -1,8 +1,8 @@
 //! The publications and slots on the source, and the subscription on the target.
 
-use super::connection::{Connection, number, state_of};
-use super::journal::{NAME_PREFIX, Record};
-use super::tables::{Following, HAS_IDENTITY, Table};
+use super::connection::{Connection, parse_number, sqlstate_of};
+use super::journal::{NAME_PREFIX, RowKind};
+use super::tables::{HAS_REPLICA_IDENTITY, ReplicatedChanges, Table};
 use super::{Import, Options};
 use crate::error::{Context, Result};
 use redoubt_commands::remote::quoted;
@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) const POLL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A snapshot of the source at a known LSN in the replication stream, exported by a temporary slot.
 pub(super) struct Snapshot {
@@ -32,7 +32,8 @@ pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<Str
 /// Returns the CREATE SUBSCRIPTION statement. It connects to the source but changes nothing there.
 pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
     // The tables' owners get their privileges only later, and may be subject to row-level security.
-    let role = if target.has(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
+    let role =
+        if target.has_behavior(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
     let back = if options.is_reversed { ", copy_data = false, synchronous_commit = local" } else { "" };
     format!(
         "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role}{back})",
@@ -65,7 +66,7 @@ impl Snapshot {
 impl Import<'_> {
     pub(super) fn is_subscribed(&mut self) -> Result<bool> {
         let slot = self.journal.slot();
-        self.target.holds(&format!("EXISTS (SELECT FROM pg_subscription WHERE subname = '{slot}')"))
+        self.target.is_true(&format!("EXISTS (SELECT FROM pg_subscription WHERE subname = '{slot}')"))
     }
 
     /// Creates the publications, the slot and a disabled subscription. The publications list their tables, because FOR
@@ -75,9 +76,9 @@ impl Import<'_> {
         let slot = self.journal.slot();
         tracing::info!(
             "creating slot {slot}, which keeps the {}'s WAL until the move is finished or given up",
-            self.options.sides()[0]
+            self.options.side_names()[0]
         );
-        let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(Record::Excluded)))?;
+        let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(RowKind::Excluded)))?;
         let is_guarded =
             self.alter_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
         if !is_guarded {
@@ -92,10 +93,10 @@ impl Import<'_> {
     }
 
     /// Fails if the source's event triggers reject the import's DDL, including that of the cutover.
-    pub(super) fn rehearse_publishing(&mut self) -> Result<()> {
+    pub(super) fn check_can_publish(&mut self) -> Result<()> {
         let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
         self.alter_source("ROLLBACK", |source, path| {
-            publish(source, &name, &[], "", path).and_then(|_| source.run(&dropping(&name)))
+            publish(source, &name, &[], "", path).and_then(|_| source.run(&drop_publications_sql(&name)))
         })
         .context("could not create and drop a publication")
     }
@@ -108,7 +109,7 @@ impl Import<'_> {
         work: impl FnOnce(&mut Connection, &str) -> Result<T>,
     ) -> Result<T> {
         self.source.run("BEGIN")?;
-        let result = self.settings.on(&mut self.source).and_then(|environment| {
+        let result = self.settings.accepted_by(&mut self.source).and_then(|environment| {
             environment.load(&mut self.source, |source| {
                 let value = work(source, &environment.search_path())?;
                 source.run("SET CONSTRAINTS ALL IMMEDIATE").map(|()| value)
@@ -125,8 +126,8 @@ impl Import<'_> {
         let exists = format!(
             "EXISTS (SELECT FROM pg_publication WHERE pubname ~ '^{slot}') OR to_regnamespace('{slot}') IS NOT NULL"
         );
-        if self.source.holds(&exists)? {
-            self.alter_source("COMMIT", |source, _| source.run(&dropping(&slot)))
+        if self.source.is_true(&exists)? {
+            self.alter_source("COMMIT", |source, _| source.run(&drop_publications_sql(&slot)))
         } else {
             Ok(())
         }
@@ -135,7 +136,7 @@ impl Import<'_> {
     pub(super) fn drop_slot(&mut self) -> Result<()> {
         let slot = self.journal.slot();
         match Connection::replication(self.options)?.run(&format!("DROP_REPLICATION_SLOT {slot} WAIT")) {
-            Err(error) if state_of(&error) == Some(code::UNDEFINED_OBJECT) => Ok(()),
+            Err(error) if sqlstate_of(&error) == Some(code::UNDEFINED_OBJECT) => Ok(()),
             other => other,
         }
     }
@@ -181,7 +182,7 @@ impl Import<'_> {
     }
 
     fn unpublish_without_identity(&mut self) -> Result<()> {
-        let [statement] = self.source.row(&unpublishing(&self.journal.slot()))?;
+        let [statement] = self.source.row(&unpublish_query(&self.journal.slot()))?;
         if statement.is_empty() {
             Ok(())
         } else {
@@ -191,19 +192,19 @@ impl Import<'_> {
 
     /// Reads from the publications how each table is actually replicated.
     pub(super) fn read_publications(&mut self, tables: &mut [Table]) -> Result<()> {
-        let (slot, mut published) = (self.journal.slot(), BTreeMap::<u32, Following>::new());
+        let (slot, mut published) = (self.journal.slot(), BTreeMap::<u32, ReplicatedChanges>::new());
         for [oid, publication] in self.source.rows(&format!(
             "SELECT prrelid, pubname FROM pg_publication p, pg_publication_rel
              WHERE pubname IN ('{slot}', '{slot}_inserts') AND prpubid = p.oid"
         ))? {
             published.insert(
-                number(&oid)?,
-                if publication == slot { Following::Changes } else { Following::Inserts },
+                parse_number(&oid)?,
+                if publication == slot { ReplicatedChanges::All } else { ReplicatedChanges::Inserts },
             );
         }
         for table in tables {
-            table.following =
-                published.remove(&table.oid).unwrap_or(Following::Nothing("it is not published"));
+            table.replicated =
+                published.remove(&table.oid).unwrap_or(ReplicatedChanges::Nothing("it is not published"));
         }
         Ok(())
     }
@@ -216,7 +217,7 @@ impl Import<'_> {
         let connection = quote_literal(&self.options.subscription.to_text());
         if !self
             .target
-            .holds(&format!("subconninfo = {connection} FROM pg_subscription WHERE subname = '{slot}'"))?
+            .is_true(&format!("subconninfo = {connection} FROM pg_subscription WHERE subname = '{slot}'"))?
         {
             self.target.run(&format!("ALTER SUBSCRIPTION {slot} CONNECTION {connection}"))?;
         }
@@ -241,15 +242,15 @@ fn publish(
     search_path: &str,
 ) -> Result<bool> {
     let list = |following| {
-        let members = tables.iter().filter(|table| table.following == following);
+        let members = tables.iter().filter(|table| table.replicated == following);
         let names: Vec<_> = members.map(|table| format!("ONLY {}", table.name)).collect();
         if names.is_empty() { String::new() } else { format!("FOR TABLE {}", names.join(", ")) }
     };
     source.run(&format!(
         "CREATE PUBLICATION {name} {}; CREATE PUBLICATION {name}_inserts {} WITH (publish = 'insert, truncate');
          COMMENT ON PUBLICATION {name} IS {}",
-        list(Following::Changes),
-        list(Following::Inserts),
+        list(ReplicatedChanges::All),
+        list(ReplicatedChanges::Inserts),
         quote_literal(comment)
     ))?;
     // The statement fires the database's own event triggers, which need the database's search path.
@@ -257,10 +258,10 @@ fn publish(
         "DECLARE command text; BEGIN IF tg_tag ~ '^(ALTER|DROP)' THEN
             command := ({}); PERFORM set_config('search_path', {}, true); EXECUTE command;
          END IF; END",
-        unpublishing(name),
+        unpublish_query(name),
         quote_literal(&format!("{search_path}, pg_temp"))
     );
-    let failure = source.attempt(&format!(
+    let failure = source.try_run(&format!(
         "CREATE SCHEMA {name};
          CREATE FUNCTION {name}.unpublish() RETURNS event_trigger LANGUAGE plpgsql
          SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {};
@@ -269,21 +270,21 @@ fn publish(
         quote_literal(&body)
     ))?;
     match failure {
-        Some(error) if state_of(&error) != Some(code::INSUFFICIENT_PRIVILEGE) => Err(error),
+        Some(error) if sqlstate_of(&error) != Some(code::INSUFFICIENT_PRIVILEGE) => Err(error),
         failure => Ok(failure.is_none()),
     }
 }
 
-fn dropping(name: &str) -> String {
+fn drop_publications_sql(name: &str) -> String {
     format!("DROP SCHEMA IF EXISTS {name} CASCADE; DROP PUBLICATION IF EXISTS {name}, {name}_inserts")
 }
 
 /// Returns a query that builds the statement to unpublish the tables without a replica identity. Its result is empty if
 /// there are none.
-fn unpublishing(publication: &str) -> String {
+fn unpublish_query(publication: &str) -> String {
     format!(
         "SELECT coalesce('ALTER PUBLICATION {publication} DROP TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', '), '')
          FROM pg_publication p, pg_publication_rel, pg_class c
-         WHERE pubname = '{publication}' AND prpubid = p.oid AND prrelid = c.oid AND NOT {HAS_IDENTITY}"
+         WHERE pubname = '{publication}' AND prpubid = p.oid AND prrelid = c.oid AND NOT {HAS_REPLICA_IDENTITY}"
     )
 }

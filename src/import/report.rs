@@ -7,13 +7,13 @@ use super::connection::Connection;
 use super::journal::Journal;
 use super::schema::Schema;
 use super::settings::Settings;
-use super::{Import, roles, spelling, tables};
+use super::{Import, equivalence, roles, tables};
 use crate::error::Result;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lists the objects that are never migrated: those that belong to the server, and those that pg_dump silently skips.
-const NEVER_MOVED: &str = "
+const NEVER_MIGRATED: &str = "
     SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
     WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
     SELECT 'replication slot ' || slot_name FROM pg_replication_slots
@@ -28,7 +28,7 @@ const NEVER_MOVED: &str = "
     SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
 /// Lists the objects that a dump omits because of their schema or extension, each with its description and its
 /// extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
-const UNDUMPED: &str = "
+const OBJECTS_NOT_IN_DUMP: &str = "
     SELECT pg_describe_object(o.class, o.oid, 0), extname FROM (
         SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'S', 'v', 'm', 'f') AND oid >= 16384
         UNION ALL SELECT tableoid, oid, pronamespace FROM pg_proc WHERE prolang > 13 AND oid >= 16384
@@ -36,7 +36,7 @@ const UNDUMPED: &str = "
     ) o (class, oid, namespace) LEFT JOIN pg_depend ON classid = o.class AND objid = o.oid AND deptype = 'e'
         LEFT JOIN pg_extension e ON e.oid = refobjid
     WHERE extname IS NOT NULL OR namespace IN (11, to_regnamespace('information_schema')) ORDER BY 1";
-const OBJECTS: &str = "
+const USER_OBJECTS: &str = "
     SELECT pg_describe_object(tableoid, oid, 0) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 't')
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_proc WHERE oid >= 16384
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')";
@@ -70,7 +70,7 @@ const PARAMETER_PRIVILEGES: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
 /// Lists the settings that the server's configuration changes. It also checks those with source `session`, because the
 /// import's own SET hides where a value came from.
-const CONFIGURED: &str = "
+const CONFIGURED_SETTINGS: &str = "
     SELECT lower(name), reset_val FROM pg_settings
     WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)
       AND category !~ 'File Locations|Preset' AND name !~ '^(redoubt[.]|port$|transaction_)' ORDER BY 1";
@@ -94,7 +94,11 @@ impl Report {
             (None, _) => format!("Only on the {target}: {name}"),
             _ if may_be_secret(name) => format!("Differs: {name}"),
             (Some(old), Some(new)) => {
-                format!("Differs: {name}{}{}", own_lines(source, old, new), own_lines(target, new, old))
+                format!(
+                    "Differs: {name}{}{}",
+                    lines_only_in(source, old, new),
+                    lines_only_in(target, new, old)
+                )
             }
         };
         self.lines.push(line);
@@ -116,7 +120,7 @@ impl Import<'_> {
         self.compare_properties(schema, &mut report)?;
         self.compare_server_settings(&mut report)?;
         self.target.run("BEGIN")?;
-        self.compare_undumped(schema, &mut report)?;
+        self.compare_objects_not_in_dump(schema, &mut report)?;
         let views = format!("oid = ANY ({}) AND relispopulated", schema.oids("MATERIALIZED VIEW"));
         self.compare_rows(schema, ("materialized views", "MATERIALIZED VIEW"), &views, &mut report)?;
         self.target.run("ROLLBACK").map(|()| report)
@@ -126,9 +130,9 @@ impl Import<'_> {
         let lines = schema
             .excluded
             .iter()
-            .map(|name| format!("Left out: {name}{}", schema.reason_for(name)))
+            .map(|name| format!("Left out: {name}{}", schema.exclusion_reason(name)))
             .collect();
-        Report { equal: BTreeMap::new(), lines, sides: self.options.sides() }
+        Report { equal: BTreeMap::new(), lines, sides: self.options.side_names() }
     }
 
     /// Compares the schemas by dumping both servers with the same pg_dump. Objects that have yet to be created are
@@ -140,7 +144,7 @@ impl Import<'_> {
         let dumps = Schema::read_with(version, self.options, source, target, &self.journal)
             .and_then(|old| Ok([old, Schema::read_with(version, &reversed, target, source, &journal)?]));
         let mut texts = match dumps {
-            Ok(dumps) => dumps.map(|dump| dump.texts()),
+            Ok(dumps) => dumps.map(|dump| dump.statements_by_name()),
             Err(error) => return report.lines.push(format!("Not compared: the schemas: {error}")),
         };
         if !self.options.is_reversed {
@@ -150,7 +154,7 @@ impl Import<'_> {
         }
         let [old, new] = &mut texts;
         for (name, text) in new {
-            if let Some(same) = old.get(name).filter(|old| spelling::means_the_same(old, text)) {
+            if let Some(same) = old.get(name).filter(|old| equivalence::are_equivalent(old, text)) {
                 text.clone_from(same);
             }
         }
@@ -160,7 +164,7 @@ impl Import<'_> {
     /// Compares the properties of roles and of the database. Roles that exist only on the target are ignored.
     pub(super) fn compare_properties(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
         let mut query = PROPERTIES.to_owned();
-        if roles::reads_passwords(&mut self.source)? && roles::reads_passwords(&mut self.target)? {
+        if roles::can_read_passwords(&mut self.source)? && roles::can_read_passwords(&mut self.target)? {
             query = format!("{query}; {PASSWORDS}");
         } else {
             report.lines.push("Not moved: the roles' passwords, which the role may not read".into());
@@ -181,7 +185,10 @@ impl Import<'_> {
                         name.trim_start_matches("the version of ").trim_start_matches("the owner of "),
                     )
             });
-            let locale = ("the database's locale".into(), super::database::Locale::of(server)?.clause());
+            let locale = (
+                "the database's locale".into(),
+                super::database::Locale::read(server)?.create_database_options(),
+            );
             Ok(rows.into_iter().map(|[_, name, value]| (name, value)).chain([locale]).collect())
         };
         report.compare_all(
@@ -211,18 +218,18 @@ impl Import<'_> {
                 ));
                 continue;
             }
-            let values =
-                [Some(value), present.values.get(name)].map(|value| value.map(|value| usual_spelling(value)));
+            let values = [Some(value), present.values.get(name)]
+                .map(|value| value.map(|value| canonical_value(value)));
             report.compare(
                 "settings",
                 &format!("the server's SETTING {name}"),
                 values.each_ref().map(Option::as_ref),
             );
         }
-        let all = Connection::with_own_settings(target, &info)?
+        let all = Connection::open_with_server_settings(target, &info)?
             .rows("SELECT lower(name), reset_val FROM pg_settings")?;
-        let mut others =
-            Connection::with_own_settings(source, &self.options.source)?.rows::<2>(CONFIGURED)?;
+        let mut others = Connection::open_with_server_settings(source, &self.options.source)?
+            .rows::<2>(CONFIGURED_SETTINGS)?;
         others.retain(|row| {
             !all.contains(row)
                 && !self.settings.values.contains_key(&row[0])
@@ -235,13 +242,15 @@ impl Import<'_> {
     }
 
     /// Compares the objects that the dump omits. Must run in a transaction on the target.
-    pub(super) fn compare_undumped(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
-        report.lines.extend(self.source.column(NEVER_MOVED)?.iter().map(|what| format!("Not moved: {what}")));
-        let undumped = self.source.rows(UNDUMPED)?;
+    pub(super) fn compare_objects_not_in_dump(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
+        report
+            .lines
+            .extend(self.source.column(NEVER_MIGRATED)?.iter().map(|what| format!("Not moved: {what}")));
+        let undumped = self.source.rows(OBJECTS_NOT_IN_DUMP)?;
         if undumped.is_empty() {
             return Ok(());
         }
-        let present = BTreeSet::from_iter(self.target.column(OBJECTS)?);
+        let present = BTreeSet::from_iter(self.target.column(USER_OBJECTS)?);
         for [object, extension] in undumped.iter().filter(|[object, _]| !present.contains(object)) {
             let name = format!("EXTENSION {extension}");
             if extension.is_empty() {
@@ -272,7 +281,7 @@ impl Import<'_> {
     ) -> Result<()> {
         let relations = format!("pg_class c, CAST(NULL AS text) condition WHERE {condition}");
         for table in tables::describe(&mut self.source, schema, &relations)? {
-            if self.target.holds(&format!("to_regclass({}) IS NULL", quote_literal(&table.name)))? {
+            if self.target.is_true(&format!("to_regclass({}) IS NULL", quote_literal(&table.name)))? {
                 continue;
             }
             let name = format!("the rows of {label} {}", table.name);
@@ -298,7 +307,7 @@ fn may_be_secret(name: &str) -> bool {
 }
 
 /// Returns the first few lines of `text` that are not in `other`.
-fn own_lines(side: &str, text: &str, other: &str) -> String {
+fn lines_only_in(side: &str, text: &str, other: &str) -> String {
     const MAX_LINES: usize = 4;
     fn lines(text: &str) -> impl Iterator<Item = &str> {
         text.lines().map(|line| line.trim().trim_end_matches(','))
@@ -308,7 +317,7 @@ fn own_lines(side: &str, text: &str, other: &str) -> String {
     own.flat_map(|line| ["\n  ", side, ": ", line]).collect()
 }
 
-fn usual_spelling(value: &str) -> String {
+fn canonical_value(value: &str) -> String {
     match value {
         "GMT" | "Etc/UTC" | "Etc/GMT" => "UTC",
         "POSIX" | "C.UTF-8" | "C.utf8" => "C",

@@ -7,7 +7,7 @@
 //! PostgreSQL 15 does not track.
 
 use super::connection::Connection;
-use super::journal::{Journal, NAME_PREFIX, Phase, Record};
+use super::journal::{Journal, NAME_PREFIX, Phase, RowKind};
 use super::rds::{IS_RDS, service_roles};
 use super::schema::{Entry, Schema, Stage};
 use crate::error::Result;
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
-const SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
+const ROLE_SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
 /// Lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A superuser's
 /// grants are recorded under the bootstrap superuser (OID 10).
 const MEMBERSHIPS: &str = "
@@ -43,15 +43,16 @@ pub(super) fn read(
     journal: &Journal,
 ) -> Result<Vec<Entry>> {
     let existing = target.column("SELECT rolname FROM pg_roles")?;
-    let (definitions, by_grantor) = (definitions(source)?, target.has(Behavior::MembershipsByGrantor));
-    let is_rds = source.holds(IS_RDS)?;
+    let (definitions, by_grantor) =
+        (definitions(source)?, target.has_behavior(Behavior::MembershipsByGrantor));
+    let is_rds = source.is_true(IS_RDS)?;
     // In later phases, the source's roles may have been locked to stop writes.
     let abandoned = match journal.phase() {
-        Phase::New | Phase::Copying => abandoned(target, &definitions)?,
+        Phase::New | Phase::Copying => abandoned_roles(target, &definitions)?,
         Phase::Following | Phase::Verified => BTreeMap::new(),
     };
     let (mut entries, mut ids) = (Vec::new(), BTreeMap::new());
-    let mut add = |kind: &str, name: &str, stage, sql, variant, dependencies| {
+    let mut add = |kind: &str, name: &str, stage, sql, override_sql, dependencies| {
         let id = -1 - entries.len() as i64;
         entries.push(Entry {
             id,
@@ -60,7 +61,7 @@ pub(super) fn read(
             name: format!("{kind} {name}"),
             stage,
             sql,
-            variant,
+            override_sql,
             dependencies,
         });
         id
@@ -69,7 +70,7 @@ pub(super) fn read(
         let (name, clearing) = (quoted(&role), abandoned.get(&role));
         if !existing.contains(&role)
             || clearing.is_some()
-            || journal.has(Record::Created, &format!("ROLE {role}"))
+            || journal.has(RowKind::Created, &format!("ROLE {role}"))
         {
             let sql = format!("CREATE ROLE {name} {attributes}");
             let making = clearing.map_or_else(
@@ -78,14 +79,14 @@ pub(super) fn read(
             );
             let mut variant =
                 format!("{making}; ALTER ROLE {name} SET {UNFINISHED} TO {}", quote_literal(database));
-            if is_rds && RdsRole::named(&role).is_some() {
+            if is_rds && RdsRole::from_name(&role).is_some() {
                 variant += &format!("; ALTER ROLE {name} SET {} TO on", RdsRole::SETTING);
             }
             let id = add("ROLE", &role, Stage::Definition, sql, Some(variant), Vec::new());
             ids.insert(role, id);
         }
     }
-    for [role, setting] in source.rows(SETTINGS)? {
+    for [role, setting] in source.rows(ROLE_SETTINGS)? {
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
         let sql = set_statement(&role, name, value);
@@ -119,8 +120,8 @@ pub(super) fn read(
 }
 
 /// Returns whether the role can read passwords from `pg_authid`. RDS denies that even to `pg_read_all_data`.
-pub(super) fn reads_passwords(server: &mut Connection) -> Result<bool> {
-    server.holds(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS})"))
+pub(super) fn can_read_passwords(server: &mut Connection) -> Result<bool> {
+    server.is_true(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS})"))
 }
 
 /// Returns notes on what happens to each source role that already exists on the target.
@@ -133,7 +134,7 @@ pub(super) fn notes(
     let (existing, mut notes) = (target.column("SELECT rolname FROM pg_roles")?, Vec::new());
     for [role, ..] in definitions(source)?.iter().filter(|[role, ..]| existing.contains(role)) {
         let name = format!("ROLE {role}");
-        if schema.excluded.contains(&name) || journal.has(Record::Created, &name) {
+        if schema.excluded.contains(&name) || journal.has(RowKind::Created, &name) {
             continue;
         }
         notes.push(if schema.entries.iter().any(|entry| entry.name == name) {
@@ -160,9 +161,9 @@ pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result
 
 /// Returns the target's unfinished roles whose import is no longer replicating. Each comes with the statements that
 /// clear its settings, its expiry, and its memberships among the source's roles.
-fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
+fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
     let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
-    let grantor = match target.has(Behavior::MembershipsByGrantor) {
+    let grantor = match target.has_behavior(Behavior::MembershipsByGrantor) {
         true => "format('GRANTED BY %I CASCADE', pg_get_userbyid(grantor))",
         false => "''",
     };
@@ -183,7 +184,7 @@ fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTree
 /// Returns each role's name, its CREATE ROLE options, and the default options that those omit.
 fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
-        if reads_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
+        if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
     let lacks_password = if catalog == "pg_authid" { "rolpassword IS NULL" } else { "false" };
     let passed_over = service_roles(source)?.join(",");
     source.rows(&format!(

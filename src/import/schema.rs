@@ -1,11 +1,11 @@
 //! The source's schema objects: the statements that create each one, and the stage of the import at which they run.
 
-use super::connection::{Connection, number, state_of};
+use super::connection::{Connection, parse_number, sqlstate_of};
 use super::dump::{self, TocEntry};
-use super::journal::{self, Journal, Phase, Record};
+use super::journal::{self, Journal, Phase, RowKind};
 use super::settings::{Environment, Settings};
-use super::tables::{Following, Table};
-use super::{Options, check, database, refusal, roles, unused};
+use super::tables::{ReplicatedChanges, Table};
+use super::{Options, check, database, error_with_list, roles, unused_extensions};
 use crate::error::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use redoubt_commands::remote::quoted;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
 /// The object kinds that have their own owner, and whose DROP statement names them in the same way as ALTER.
-const OWNED: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
+const KINDS_WITH_OWNER: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
     MATERIALIZED VIEW,OPERATOR,OPERATOR CLASS,OPERATOR FAMILY,PROCEDURAL LANGUAGE,PROCEDURE,PUBLICATION,SEQUENCE,SERVER,\
     STATISTICS,TABLE,TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TYPE,VIEW";
 
@@ -48,7 +48,7 @@ pub(super) struct Entry {
     pub stage: Stage,
     pub sql: String,
     /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest.
-    pub variant: Option<String>,
+    pub override_sql: Option<String>,
     pub dependencies: Vec<i64>,
 }
 
@@ -65,12 +65,12 @@ pub(super) struct Schema {
     /// it differently.
     pub ignores_padding: bool,
     /// The statement that sets the search path for reading tables. See [`Settings::search_path_sql`].
-    pub set_path: String,
+    pub search_path_sql: String,
 }
 
 /// Returns the objects excluded by this run and by earlier ones.
 pub(super) fn exclusions(options: &Options, journal: &Journal) -> BTreeSet<String> {
-    options.exclude.iter().chain(journal.names(Record::Excluded)).cloned().collect()
+    options.exclude.iter().chain(journal.names(RowKind::Excluded)).cloned().collect()
 }
 
 impl Schema {
@@ -92,23 +92,23 @@ impl Schema {
         journal: &Journal,
     ) -> Result<Schema> {
         let (unreadable, omitted): (Vec<_>, Vec<_>) =
-            source.rows::<2>(check::UNREADABLE)?.into_iter().map(<(_, _)>::from).unzip();
+            source.rows::<2>(check::UNREADABLE_RELATIONS)?.into_iter().map(<(_, _)>::from).unzip();
         let mut dumped = dump::read(options, version, &omitted)?;
-        super::rds::pass_over_service_roles(&mut dumped, source, target)?;
+        super::rds::strip_service_roles(&mut dumped, source, target)?;
         let old_name = dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(dropped_object);
         let renaming = [
             format!("{} ", old_name.ok_or("the dump names no database")?),
             database_phrase(database::name(options)),
         ];
         let mut all = roles::read(database::name(options), source, target, journal)?;
-        all.extend(dumped.iter().filter_map(|entry| Entry::of_dump(entry, &renaming)));
+        all.extend(dumped.iter().filter_map(|entry| Entry::from_toc_entry(entry, &renaming)));
         super::reference_systems::add(source, &mut all)?;
         let known =
-            || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(Record::Created));
+            || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(RowKind::Created));
         let is_unknown = |name: &&String| {
             known().all(|known| known != *name)
-                && !journal.has(Record::Excluded, name)
-                && !journal.has(Record::Assumed, name)
+                && !journal.has(RowKind::Excluded, name)
+                && !journal.has(RowKind::Assumed, name)
         };
         if let Some(name) = options.exclude.iter().chain(&options.assume).find(is_unknown) {
             return Err(
@@ -117,14 +117,19 @@ impl Schema {
         }
         let mut wanted_out = exclusions(options, journal);
         let is_substituted =
-            |name: &String| options.assume.contains(name) || journal.has(Record::Created, name);
-        let unused = unused::extensions(source, target, &all, &wanted_out, is_substituted)?;
+            |name: &String| options.assume.contains(name) || journal.has(RowKind::Created, name);
+        let unused = unused_extensions::find(source, target, &all, &wanted_out, is_substituted)?;
         wanted_out.extend(unused.iter().cloned());
         let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
-        let ignores_padding = source.holds(counts_bytes)? || target.holds(counts_bytes)?;
-        let set_path = Settings::read(options.sides()[0], &options.source)?.for_reading();
-        let mut schema =
-            Schema { entries: Vec::new(), excluded: wanted_out.clone(), unused, ignores_padding, set_path };
+        let ignores_padding = source.is_true(counts_bytes)? || target.is_true(counts_bytes)?;
+        let search_path_sql = Settings::read(options.side_names()[0], &options.source)?.search_path_sql();
+        let mut schema = Schema {
+            entries: Vec::new(),
+            excluded: wanted_out.clone(),
+            unused,
+            ignores_padding,
+            search_path_sql,
+        };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
             let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);
@@ -153,17 +158,16 @@ impl Schema {
 
     /// Returns the statements that record `--exclude` and `--assume` in the journal.
     pub(super) fn record_choices(&self, options: &Options) -> String {
-        let excluded = options.exclude.iter().map(|name| journal::insert(Record::Excluded, name, ""));
-        let outdated = options
-            .assume
-            .iter()
-            .map(|name| journal::delete(Record::Created, name) + &journal::insert(Record::Assumed, name, ""));
+        let excluded = options.exclude.iter().map(|name| journal::insert(RowKind::Excluded, name, ""));
+        let outdated = options.assume.iter().map(|name| {
+            journal::delete(RowKind::Created, name) + &journal::insert(RowKind::Assumed, name, "")
+        });
         let assumed = self.entries.iter().filter(|entry| options.assume.contains(&entry.name));
-        excluded.chain(outdated).chain(assumed.map(Entry::record)).collect()
+        excluded.chain(outdated).chain(assumed.map(Entry::journal_sql)).collect()
     }
 
     /// Returns the text that follows "left out" in the message about an excluded object.
-    pub(super) fn reason_for(&self, excluded: &str) -> &'static str {
+    pub(super) fn exclusion_reason(&self, excluded: &str) -> &'static str {
         if self.unused.contains(excluded) {
             ", since the target lacks it and nothing in the database uses it"
         } else {
@@ -185,7 +189,7 @@ impl Schema {
     /// Returns the entries of these stages that have not been created yet, in creation order.
     pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&Entry> {
         let is_due = |entry: &&Entry| {
-            stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_settled(journal)
+            stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_too_late_to_copy(journal)
         };
         let mut entries: Vec<_> = self.entries.iter().filter(is_due).collect();
         entries.sort_by_key(|entry| entry.stage);
@@ -212,7 +216,7 @@ impl Schema {
         journal: &Journal,
         tables: &[Table],
     ) -> Result<Vec<&Entry>> {
-        let stale = tables.iter().filter(|table| table.following != Following::Changes);
+        let stale = tables.iter().filter(|table| table.replicated != ReplicatedChanges::All);
         let stale: Vec<_> = stale.map(|table| table.oid.to_string()).collect();
         let late = source.column(&format!(
             "WITH stale AS (SELECT unnest('{{{}}}'::oid[]) AS oid)
@@ -220,7 +224,7 @@ impl Schema {
              WHERE contype = 'f' AND side IN (TABLE stale UNION SELECT pg_partition_ancestors(oid)::oid FROM stale)",
             stale.join(",")
         ))?;
-        let late: BTreeSet<u32> = late.iter().map(|oid| number(oid)).collect::<Result<_>>()?;
+        let late: BTreeSet<u32> = late.iter().map(|oid| parse_number(oid)).collect::<Result<_>>()?;
         let (mut entries, mut postponed) =
             (self.pending(journal, Stage::Constraint..=Stage::Privilege), BTreeSet::new());
         entries.retain(|entry| {
@@ -236,14 +240,16 @@ impl Schema {
     pub(super) fn check_unchanged(&self, journal: &Journal) -> Result<()> {
         let present: BTreeSet<_> = self.entries.iter().map(|entry| (&entry.name, entry.digest())).collect();
         let has_changed = |name: &&String| {
-            let mut digests = journal.digests(Record::Created, name).iter();
+            let mut digests = journal.digests(RowKind::Created, name).iter();
             !self.excluded.contains(*name)
                 && digests.any(|digest| !present.contains(&(*name, digest.clone())))
         };
         let (mut global, changed): (BTreeSet<_>, _) =
-            journal.names(Record::Created).filter(has_changed).partition(|name| is_global(name));
-        let passed_over =
-            self.entries.iter().filter(|entry| entry.is_settled(journal) && !entry.is_created(journal));
+            journal.names(RowKind::Created).filter(has_changed).partition(|name| is_global(name));
+        let passed_over = self
+            .entries
+            .iter()
+            .filter(|entry| entry.is_too_late_to_copy(journal) && !entry.is_created(journal));
         global.extend(passed_over.map(|entry| &entry.name));
         global
             .iter()
@@ -252,11 +258,11 @@ impl Schema {
             return Ok(());
         }
         let reason = "these objects were changed or dropped on the source; do the same on the target, and name each with --assume";
-        Err(refusal(reason, changed))
+        Err(error_with_list(reason, changed))
     }
 
     /// Returns the statements for each object name, excluding roles and the database's own properties.
-    pub(super) fn texts(&self) -> BTreeMap<String, String> {
+    pub(super) fn statements_by_name(&self) -> BTreeMap<String, String> {
         let mut texts = BTreeMap::<String, BTreeSet<&str>>::new();
         for entry in self.entries.iter().filter(|entry| !is_global(&entry.name)) {
             texts.entry(entry.name.clone()).or_default().insert(&entry.sql);
@@ -276,7 +282,7 @@ impl Schema {
 }
 
 impl Entry {
-    fn of_dump(dumped: &TocEntry, [old_database, new_database]: &[String; 2]) -> Option<Entry> {
+    fn from_toc_entry(dumped: &TocEntry, [old_database, new_database]: &[String; 2]) -> Option<Entry> {
         let kind = dumped.kind.as_str();
         let stage = match kind {
             "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
@@ -301,7 +307,10 @@ impl Entry {
             _ if dumped.schema.is_empty() && is_global(&name) => {
                 (create.replace(old_database, new_database), None)
             }
-            _ => (create, dropped_object(dumped).filter(|_| OWNED.split(',').any(|owned| owned == kind))),
+            _ => (
+                create,
+                dropped_object(dumped).filter(|_| KINDS_WITH_OWNER.split(',').any(|owned| owned == kind)),
+            ),
         };
         if let Some(object) = owned.filter(|_| !dumped.owner.is_empty()) {
             sql += &format!("\nALTER {object} OWNER TO {};", quoted(&dumped.owner));
@@ -314,7 +323,7 @@ impl Entry {
             name,
             stage,
             sql,
-            variant: None,
+            override_sql: None,
             dependencies,
         })
     }
@@ -324,16 +333,16 @@ impl Entry {
     }
 
     pub(super) fn statements(&self) -> &str {
-        self.variant.as_ref().unwrap_or(&self.sql)
+        self.override_sql.as_ref().unwrap_or(&self.sql)
     }
 
     /// Runs the entry's statements and records it in the journal, in the caller's transaction.
     pub(super) fn create(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        self.run(target, environment).and_then(|()| target.run(&self.record()))
+        self.run(target, environment).and_then(|()| target.run(&self.journal_sql()))
     }
 
     pub(super) fn run(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        self.load(self.statements(), target, environment).map_err(|error| self.refusal(error))
+        self.load(self.statements(), target, environment).map_err(|error| self.creation_error(error))
     }
 
     /// Runs an entry's SQL. A dump is written for an empty search path, and under another a name may resolve to a later
@@ -343,16 +352,16 @@ impl Entry {
             &*self.kind,
             "INDEX" | "CONSTRAINT" | "CHECK CONSTRAINT" | "FK CONSTRAINT" | "TABLE ATTACH"
         );
-        if !reads_rows && target.attempt(sql)?.is_none() {
+        if !reads_rows && target.try_run(sql)?.is_none() {
             return Ok(());
         }
         environment.load(target, |target| target.run(sql))
     }
 
-    pub(super) fn refusal(&self, error: Error) -> Error {
-        match state_of(&error) {
+    pub(super) fn creation_error(&self, error: Error) -> Error {
+        match sqlstate_of(&error) {
             Some(code::CONNECTION_FAILURE | code::ADMIN_SHUTDOWN) => error,
-            _ => Error::Refused(format!(
+            _ => Error::Rejected(format!(
                 "{}: {error}; name it with --exclude, or create it and name it with --assume",
                 self.name
             )),
@@ -363,21 +372,21 @@ impl Entry {
         BASE64_STANDARD.encode(Sha256::digest(&self.sql))
     }
 
-    pub(super) fn record(&self) -> String {
-        journal::insert(Record::Created, &self.name, &self.digest())
+    pub(super) fn journal_sql(&self) -> String {
+        journal::insert(RowKind::Created, &self.name, &self.digest())
     }
 
     fn is_created(&self, journal: &Journal) -> bool {
-        journal.digests(Record::Created, &self.name).contains(&self.digest())
+        journal.digests(RowKind::Created, &self.name).contains(&self.digest())
     }
 
     /// Returns whether it is too late to copy this role or database property. Users stop writes to the source with
     /// NOLOGIN, REVOKE CONNECT or a read-only default, and those must not reach the target.
-    fn is_settled(&self, journal: &Journal) -> bool {
+    fn is_too_late_to_copy(&self, journal: &Journal) -> bool {
         let is_late = || {
             self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)
         };
-        is_global(&self.name) && (journal.has(Record::Created, &self.name) || is_late())
+        is_global(&self.name) && (journal.has(RowKind::Created, &self.name) || is_late())
     }
 }
 

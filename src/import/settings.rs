@@ -12,24 +12,25 @@ use redoubt_session::settings::split_identifiers;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings that can change a result, but do not affect how a dump or copied rows are parsed.
-const EVALUATION: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
+const EVALUATION_SETTINGS: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
     bytea_output,xmlbinary,default_text_search_config,lc_numeric,lc_time";
 /// The settings that can change a result, and also affect how a dump or a row is parsed.
-const PARSING: &str = "array_nulls,xmloption,standard_conforming_strings,transform_null_equals,quote_all_identifiers,lc_monetary";
+const PARSING_SETTINGS: &str = "array_nulls,xmloption,standard_conforming_strings,transform_null_equals,quote_all_identifiers,lc_monetary";
 
 /// Lists the server's settings. A setting on the import's own role hides the server's value, unless the configuration
 /// files can be read.
-const OF_SERVER: &str = "
+const SERVER_SETTINGS: &str = "
     SELECT lower(name), CASE WHEN lower(name) IN (
         SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_roles r, pg_database d
         WHERE setrole = r.oid AND rolname = session_user AND setdatabase IN (0, d.oid) AND datname = current_database()
     ) THEN 'hidden' END, reset_val, boot_val FROM pg_settings WHERE context = 'user' AND (name !~ '[.]' OR source <> 'default')";
-const READS_FILES: &str = "has_table_privilege('pg_file_settings', 'SELECT')
+const CAN_READ_FILES: &str = "has_table_privilege('pg_file_settings', 'SELECT')
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
-const PRIVILEGED: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
-const OF_FILES: &str = "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
+const PRIVILEGED_SETTINGS: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
+const FILE_SETTINGS: &str =
+    "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
 /// Lists the settings of `$role` in this database. Those of role 0 apply to all roles.
-const OF_ROLE: &str = "
+const ROLE_SETTINGS: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
     WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
 
@@ -45,24 +46,24 @@ pub(super) struct Settings {
 /// The subset of [`Settings`] that a server accepts.
 #[derive(Default)]
 pub(super) struct Environment {
-    wanted: BTreeMap<String, String>,
+    values: BTreeMap<String, String>,
     /// The values that the import's session normally has for these settings.
-    own: BTreeMap<String, String>,
+    session_values: BTreeMap<String, String>,
 }
 
 impl Settings {
     pub(super) fn read(side: &'static str, info: &ConnectionInfo) -> Result<Settings> {
-        let mut server = Connection::with_own_settings(side, info)?;
+        let mut server = Connection::open_with_server_settings(side, info)?;
         let (mut values, mut unknown, reads_files) =
-            (BTreeMap::new(), BTreeSet::new(), server.holds(READS_FILES)?);
+            (BTreeMap::new(), BTreeSet::new(), server.is_true(CAN_READ_FILES)?);
         if reads_files {
-            values.extend(server.rows::<2>(OF_FILES)?.into_iter().map(<(_, _)>::from));
+            values.extend(server.rows::<2>(FILE_SETTINGS)?.into_iter().map(<(_, _)>::from));
             // Omit privileged settings: a module may store a key in one, and every role can read the settings given to
             // the subscription's worker.
-            let privileged = server.column(PRIVILEGED)?;
+            let privileged = server.column(PRIVILEGED_SETTINGS)?;
             values.retain(|name, _| !privileged.contains(name));
         }
-        for [name, hidden, value, default] in server.rows(OF_SERVER)? {
+        for [name, hidden, value, default] in server.rows(SERVER_SETTINGS)? {
             if hidden.is_empty() {
                 values.insert(name, value);
             } else {
@@ -70,14 +71,16 @@ impl Settings {
                 values.entry(name).or_insert(default);
             }
         }
-        values.extend(server.rows::<2>(&OF_ROLE.replace("$role", "0"))?.into_iter().map(<(_, _)>::from));
+        values
+            .extend(server.rows::<2>(&ROLE_SETTINGS.replace("$role", "0"))?.into_iter().map(<(_, _)>::from));
         values.retain(|name, _| affects_results(name));
         Ok(Settings { values, unknown })
     }
 
     /// Returns the settings that a role has after logging in.
-    pub(super) fn of_role(&self, server: &mut Connection, role_oid: &str) -> Result<Settings> {
-        let own = server.rows::<2>(&OF_ROLE.replace("$role", role_oid))?.into_iter().map(<(_, _)>::from);
+    pub(super) fn for_role(&self, server: &mut Connection, role_oid: &str) -> Result<Settings> {
+        let own =
+            server.rows::<2>(&ROLE_SETTINGS.replace("$role", role_oid))?.into_iter().map(<(_, _)>::from);
         let mut settings = self.clone();
         settings.values.extend(own.filter(|(name, _)| affects_results(name)));
         Ok(settings)
@@ -86,7 +89,7 @@ impl Settings {
     /// Returns the statement that sets the search path for reading a table, which is needed because planning inlines
     /// the functions of its indexes. Without `$user` the path means the same on both servers, so values such as
     /// `regclass` are formatted identically.
-    pub(super) fn for_reading(&self) -> String {
+    pub(super) fn search_path_sql(&self) -> String {
         let schemas =
             self.values.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
         let schemas = schemas.iter().filter(|schema| *schema != "$user").map(|schema| quote_literal(schema));
@@ -95,14 +98,14 @@ impl Settings {
 
     /// Tries each setting on `server`, in the caller's transaction, and returns those that it accepts. The cutover's
     /// report lists those that the target lacks.
-    pub(super) fn on(&self, server: &mut Connection) -> Result<Environment> {
-        let privileged = server.column(PRIVILEGED)?;
+    pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<Environment> {
+        let privileged = server.column(PRIVILEGED_SETTINGS)?;
         let mut environment = Environment::default();
         for (name, value) in self.values.iter().filter(|(name, _)| !privileged.contains(name)) {
             let [own] = server.row(&format!("SELECT current_setting({}, true)", quote_literal(name)))?;
-            if server.attempt(&set_locally([(name, value), (name, &own)]))?.is_none() {
-                environment.wanted.insert(name.clone(), value.clone());
-                environment.own.insert(name.clone(), own);
+            if server.try_run(&set_locally([(name, value), (name, &own)]))?.is_none() {
+                environment.values.insert(name.clone(), value.clone());
+                environment.session_values.insert(name.clone(), own);
             }
         }
         Ok(environment)
@@ -113,14 +116,14 @@ impl Environment {
     /// Returns the settings for a session that loads a dump's statements or rows. Those omit the `pg_catalog`
     /// qualifier, so it must come first in the search path.
     pub(super) fn for_loading(&self) -> BTreeMap<String, String> {
-        let mut values = self.wanted.clone();
-        values.retain(|name, _| !is_in(PARSING, name));
+        let mut values = self.values.clone();
+        values.retain(|name, _| !is_in(PARSING_SETTINGS, name));
         values.insert("search_path".into(), self.search_path());
         values
     }
 
     pub(super) fn search_path(&self) -> String {
-        match self.wanted.get("search_path").filter(|path| !path.trim().is_empty()) {
+        match self.values.get("search_path").filter(|path| !path.trim().is_empty()) {
             Some(path) => format!("pg_catalog, {path}"),
             None => "pg_catalog".into(),
         }
@@ -132,24 +135,25 @@ impl Environment {
         server: &mut Connection,
         work: impl FnOnce(&mut Connection) -> Result<T>,
     ) -> Result<T> {
-        self.under(&self.for_loading(), server, work)
+        self.with_settings(&self.for_loading(), server, work)
     }
 
     /// Runs statements that contain no literals with the same settings as an application, in the caller's transaction.
     pub(super) fn evaluate(&self, server: &mut Connection, sql: &str) -> Result<()> {
-        self.under(&self.wanted, server, |server| server.run(sql))
+        self.with_settings(&self.values, server, |server| server.run(sql))
     }
 
-    fn under<T>(
+    fn with_settings<T>(
         &self,
         values: &BTreeMap<String, String>,
         server: &mut Connection,
         work: impl FnOnce(&mut Connection) -> Result<T>,
     ) -> Result<T> {
-        let changed = || values.iter().filter(|(name, value)| self.own.get(*name) != Some(value));
+        let changed = || values.iter().filter(|(name, value)| self.session_values.get(*name) != Some(value));
         server.run(&set_locally(changed()))?;
         let result = work(server)?;
-        server.run(&set_locally(changed().filter_map(|(name, _)| self.own.get_key_value(name))))?;
+        server
+            .run(&set_locally(changed().filter_map(|(name, _)| self.session_values.get_key_value(name))))?;
         Ok(result)
     }
 }
@@ -162,7 +166,9 @@ fn set_locally<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -
 }
 
 fn affects_results(name: &str) -> bool {
-    is_in(EVALUATION, name) || is_in(PARSING, name) || name.contains('.') && !name.starts_with("redoubt.")
+    is_in(EVALUATION_SETTINGS, name)
+        || is_in(PARSING_SETTINGS, name)
+        || name.contains('.') && !name.starts_with("redoubt.")
 }
 
 fn is_in(list: &str, name: &str) -> bool {

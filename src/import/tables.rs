@@ -1,26 +1,26 @@
 //! The source's tables: how each can be replicated, and how it is copied and checksummed.
 
 use super::Import;
-use super::connection::{Connection, number};
+use super::connection::{Connection, parse_number};
 use super::jobs::{self, Job};
-use super::journal::{self, Phase, Record};
+use super::journal::{self, Phase, RowKind};
 use super::padding::PaddedTypes;
 use super::replication::Snapshot;
 use super::schema::Schema;
 use super::settings::Environment;
 use crate::error::{Context, Result};
-use redoubt_commands::remote::Remote;
+use redoubt_commands::remote::RemoteConnection;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
 /// Rows are sent to the target in chunks of this size.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// The target is checked for an error once per this many chunks, because each check takes a tenth of a second.
-const PIECES_PER_LOOK: u64 = 16 << 10;
+const CHUNKS_PER_ERROR_CHECK: u64 = 16 << 10;
 
 /// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, they fail if the
 /// replica identity includes a generated column.
-pub(super) const HAS_IDENTITY: &str = "
+pub(super) const HAS_REPLICA_IDENTITY: &str = "
     (c.relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
          AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
      OR EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid AND indimmediate
@@ -32,7 +32,7 @@ pub(super) const IS_COLUMN: &str =
     "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
 /// For the table `$table`, generates the statements that disable or drop the triggers, rules and constraints that would
 /// act on copied rows or reject them, and the statements that restore them.
-const OBSTACLES: &str = "
+const DISABLE_AND_RESTORE_FOR_COPY: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
         format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
     FROM pg_trigger WHERE tgrelid = $table::regclass AND tgenabled IN ('A', 'R');
@@ -46,23 +46,23 @@ const OBSTACLES: &str = "
 
 /// Which changes of a table are replicated. Unless all are, the cutover copies the table again if it differs.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Following {
-    Changes,
+pub(super) enum ReplicatedChanges {
+    All,
     /// Only inserts and truncations. Publishing more would make the source reject updates and deletes.
     Inserts,
     /// No changes, for the given reason.
     Nothing(&'static str),
 }
 
-impl Following {
+impl ReplicatedChanges {
     /// Describes the limitation, as text that follows the table's name. Returns `None` if all changes are replicated.
-    pub(super) fn limit(self) -> Option<String> {
+    pub(super) fn limitation(self) -> Option<String> {
         match self {
-            Following::Changes => None,
-            Following::Inserts => {
+            ReplicatedChanges::All => None,
+            ReplicatedChanges::Inserts => {
                 Some("has no usable replica identity, so only its inserts are followed".into())
             }
-            Following::Nothing(reason) => Some(format!("is not followed because {reason}")),
+            ReplicatedChanges::Nothing(reason) => Some(format!("is not followed because {reason}")),
         }
     }
 }
@@ -76,7 +76,7 @@ pub(super) struct Table {
     pub name: String,
     /// The estimated size, at least 1.
     pub bytes: u64,
-    pub following: Following,
+    pub replicated: ReplicatedChanges,
     /// Whether this is an extension's configuration table. Its rows may start jobs, so they are copied only at the
     /// cutover.
     pub is_configuration: bool,
@@ -88,7 +88,7 @@ pub(super) struct Table {
     copied_columns: String,
     /// The statement that sets the search path before each query of the table's rows. Those queries schema-qualify
     /// their functions, so that no user-defined overload is picked.
-    set_path: String,
+    search_path_sql: String,
 }
 
 /// A table's checksum. It is equal on both servers if the rows have the same text form, in any order.
@@ -106,7 +106,7 @@ impl std::fmt::Display for Checksum {
 
 /// Returns a FROM clause for the imported relations `c` of one kind, including extensions' configuration tables with
 /// their `condition`.
-pub(super) fn imported(schema: &Schema, kind: &str, relkind: char) -> String {
+pub(super) fn imported_relations_sql(schema: &Schema, kind: &str, relkind: char) -> String {
     format!(
         "(SELECT unnest({}), NULL UNION ALL SELECT unnest(extconfig), unnest(extcondition) FROM pg_extension WHERE oid = ANY ({}))
          AS wanted (relid, condition) JOIN pg_class c ON c.oid = relid AND relkind = '{relkind}'",
@@ -117,7 +117,7 @@ pub(super) fn imported(schema: &Schema, kind: &str, relkind: char) -> String {
 
 /// Lists the tables to import, largest first, so that no job finishes long after the others.
 pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
-    describe(source, schema, &imported(schema, "TABLE", 'r'))
+    describe(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
 }
 
 /// Describes the tables selected by `relations`, a FROM clause that provides `c` and `condition`.
@@ -129,31 +129,31 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
     let rows = source.rows(&format!(
         "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({columns}), ({columns} AND attgenerated = ''),
             CASE WHEN condition IS NOT NULL THEN 'configuration' WHEN relpersistence <> 'p' THEN 'unlogged'
-                 WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_IDENTITY} THEN 'identity'
+                 WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_REPLICA_IDENTITY} THEN 'identity'
                  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'unique' END
          FROM {relations} ORDER BY 3 DESC, 1"
     ))?;
     let table = |[oid, name, bytes, filter, columns, copied_columns, class]: [String; 7]| {
-        let following = match class.as_str() {
-            "identity" => Following::Changes,
-            "configuration" => Following::Nothing("it belongs to an extension"),
-            "unlogged" => Following::Nothing("it is unlogged"),
-            "not owned" => Following::Nothing("only its owner may publish it"),
+        let replicated = match class.as_str() {
+            "identity" => ReplicatedChanges::All,
+            "configuration" => ReplicatedChanges::Nothing("it belongs to an extension"),
+            "unlogged" => ReplicatedChanges::Nothing("it is unlogged"),
+            "not owned" => ReplicatedChanges::Nothing("only its owner may publish it"),
             // A key that is deleted and then inserted again would stop the subscription.
-            "unique" => Following::Nothing("it has a unique key but no usable replica identity"),
-            _ => Following::Inserts,
+            "unique" => ReplicatedChanges::Nothing("it has a unique key but no usable replica identity"),
+            _ => ReplicatedChanges::Inserts,
         };
         let is_configuration = class == "configuration";
         Ok(Table {
-            oid: number(&oid)?,
+            oid: parse_number(&oid)?,
             name,
-            bytes: number(&bytes)?,
-            following,
+            bytes: parse_number(&bytes)?,
+            replicated,
             is_configuration,
             filter,
             columns: padded.as_ref().map_or(Ok(columns), |padded| padded.columns(source, &oid, ""))?,
             copied_columns,
-            set_path: schema.set_path.clone(),
+            search_path_sql: schema.search_path_sql.clone(),
         })
     };
     rows.into_iter().map(table).collect()
@@ -162,7 +162,7 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
 impl Import<'_> {
     /// Copies the tables that a new import or a new subscription lacks, and makes the subscription skip excluded
     /// tables.
-    pub(super) fn copy_due(&mut self, tables: &[Table]) -> Result<()> {
+    pub(super) fn copy_pending(&mut self, tables: &[Table]) -> Result<()> {
         const NEVER: &str = "FFFFFFFF/FFFFFFFF";
         let names: Vec<_> = tables.iter().map(|table| quote_literal(&table.name)).collect();
         let subscribed = format!(
@@ -177,11 +177,11 @@ impl Import<'_> {
         let is_first = self.journal.phase() == Phase::Copying;
         let is_due = |table: &&Table| {
             waiting.contains(&table.name)
-                || is_first && !table.is_configuration && !self.journal.has(Record::Copied, &table.name)
+                || is_first && !table.is_configuration && !self.journal.has(RowKind::Copied, &table.name)
         };
         let due: Vec<&Table> = tables.iter().filter(is_due).collect();
         let excluded = format!("{subscribed} AND name IS NULL AND srsublsn IS DISTINCT FROM '{NEVER}'");
-        if is_first || self.target.holds(&format!("count(*) > 0 {excluded}"))? {
+        if is_first || self.target.is_true(&format!("count(*) > 0 {excluded}"))? {
             self.set_enabled(false)?;
             self.target
                 .run(&format!("SELECT redoubt_mark_table_copied(subname, srrelid, '{NEVER}') {excluded}"))?;
@@ -221,17 +221,17 @@ impl Import<'_> {
 
 impl Table {
     pub(super) fn checksum(&self, server: &mut Connection) -> Result<Checksum> {
-        let Table { name, columns, filter, set_path, .. } = self;
+        let Table { name, columns, filter, search_path_sql, .. } = self;
         let digest = format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({columns})::text, 'UTF8'))");
         let number_of_row = format!(
             "pg_catalog.textcat('x', pg_catalog.encode(pg_catalog.substr({digest}, 1, 8), 'hex'))::bit(64)::int8"
         );
         let answer = server.row(&format!(
-            "{set_path}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {filter};
+            "{search_path_sql}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {filter};
              SET LOCAL search_path = ''"
         ));
         let [rows, sum] = answer.context(format!("could not compare {name}"))?;
-        Ok(Checksum { rows: number(&rows)?, sum })
+        Ok(Checksum { rows: parse_number(&rows)?, sum })
     }
 
     /// Runs ANALYZE on the table. It needs the database's settings, because ANALYZE evaluates index expressions.
@@ -248,10 +248,11 @@ impl Table {
         target: &mut Connection,
         environment: &Environment,
     ) -> Result<[Checksum; 2]> {
-        let Table { name, filter, set_path, .. } = self;
+        let Table { name, filter, search_path_sql, .. } = self;
         source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
-        let [first] = source
-            .row(&format!("{set_path}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"))?;
+        let [first] = source.row(&format!(
+            "{search_path_sql}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"
+        ))?;
         let sample =
             Table { filter: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
         environment.load(target, |target| {
@@ -275,9 +276,12 @@ impl Table {
         let is_referenced =
             format!("EXISTS (SELECT FROM pg_constraint WHERE confrelid = {literal}::regclass)");
         let emptying =
-            if filter.is_empty() && !target.holds(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
-        let (before, after): (String, String) =
-            target.rows::<2>(&OBSTACLES.replace("$table", &literal))?.into_iter().map(<(_, _)>::from).unzip();
+            if filter.is_empty() && !target.is_true(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
+        let (before, after): (String, String) = target
+            .rows::<2>(&DISABLE_AND_RESTORE_FOR_COPY.replace("$table", &literal))?
+            .into_iter()
+            .map(<(_, _)>::from)
+            .unzip();
         snapshot.begin(source)?;
         target.run("BEGIN")?;
         environment.load(target, |target| {
@@ -287,7 +291,7 @@ impl Table {
         })?;
         source.run("COMMIT")?;
         if let Some(subscription) = subscription {
-            let (lsn, record) = (quote_literal(&snapshot.lsn), journal::insert(Record::Copied, name, ""));
+            let (lsn, record) = (quote_literal(&snapshot.lsn), journal::insert(RowKind::Copied, name, ""));
             target.run(&format!(
                 "SELECT redoubt_mark_table_copied('{subscription}', {literal}, {lsn}); {record}"
             ))?;
@@ -303,14 +307,14 @@ impl Table {
         target: &mut Connection,
         advance: &mut dyn FnMut(u64),
     ) -> Result<()> {
-        let Table { name, copied_columns, filter, set_path, .. } = self;
+        let Table { name, copied_columns, filter, search_path_sql, .. } = self;
         let list = if copied_columns.is_empty() { String::new() } else { format!("({copied_columns})") };
         source.run(&format!(
-            "{set_path}; COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"
+            "{search_path_sql}; COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"
         ))?;
         target.run(&format!("COPY {name} {list} FROM STDIN"))?;
         let relayed = relay(source, target, advance);
-        let (tag, rows) = (target.with(Remote::end_copy)?.tag, relayed?);
+        let (tag, rows) = (target.with_remote(RemoteConnection::end_copy)?.tag, relayed?);
         if tag == format!("COPY {rows}") {
             Ok(())
         } else {
@@ -322,17 +326,19 @@ impl Table {
 /// Forwards the source's COPY data to the target, and returns the row count. The source sends one row per message.
 fn relay(source: &mut Connection, target: &mut Connection, advance: &mut dyn FnMut(u64)) -> Result<u64> {
     let (mut piece, mut rows, mut pieces) = (Vec::new(), 0_u64, 0_u64);
-    while let Some(row) = source.with(Remote::copy_data)? {
+    while let Some(row) = source.with_remote(RemoteConnection::copy_data)? {
         rows += 1;
         piece.extend_from_slice(&row);
-        if piece.len() >= PIECE_BYTES {
+        if piece.len() >= CHUNK_BYTES {
             advance(piece.len() as u64);
-            target.with(|target| target.send_copy_data(std::mem::take(&mut piece)))?;
+            target.with_remote(|target| target.send_copy_data(std::mem::take(&mut piece)))?;
             pieces += 1;
-            if pieces.is_multiple_of(PIECES_PER_LOOK) && target.with(|target| target.has_message(true))? {
+            if pieces.is_multiple_of(CHUNKS_PER_ERROR_CHECK)
+                && target.with_remote(|target| target.has_message(true))?
+            {
                 return Err("the target has interrupted the copy".into());
             }
         }
     }
-    target.with(|target| target.send_copy_data(piece)).map(|()| rows)
+    target.with_remote(|target| target.send_copy_data(piece)).map(|()| rows)
 }

@@ -21,15 +21,15 @@ use std::time::Duration;
 use std::{fs, io};
 
 /// The delay before warming starts, so that the first connections do not compete with it for storage.
-const WARM_AFTER: Duration = Duration::from_millis(500);
-const SAVE_EVERY: Duration = Duration::from_secs(30);
+const PREWARM_DELAY: Duration = Duration::from_millis(500);
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// While the server runs, the list is saved once the pages added or evicted exceed the pool's page count divided by
 /// this.
 const STALE_DIVISOR: u64 = 16;
-pub(crate) const PAGES_TOGETHER: usize = 64;
+pub(crate) const PREWARM_BATCH_PAGES: usize = 64;
 
 /// The LSN of the last record of each page that has changed since some LSN.
-pub(crate) type Changes = HashMap<PageId, Lsn>;
+pub(crate) type ChangedPages = HashMap<PageId, Lsn>;
 
 /// An instance's source of cache information from the writer, in a cluster with readers.
 pub(crate) trait Upstream: Send + Sync {
@@ -37,31 +37,35 @@ pub(crate) trait Upstream: Send + Sync {
     /// an LSN always refers to the same record.
     fn lineage(&self) -> Option<u64>;
     /// On a reader: returns the pages changed after `after`, at least up to where its stream began. Blocks.
-    fn changes_since(&self, after: Lsn) -> Option<Changes>;
+    fn changes_since(&self, after: Lsn) -> Option<ChangedPages>;
     /// On a reader: returns the writer's [`cached_page_list`]. Blocks.
     fn cached_pages(&self) -> Option<String>;
 }
 
 /// The location of an instance's caches, and the sources from which to tell whether they are current.
-pub(crate) struct Sources<'a> {
+pub(crate) struct CacheContext<'a> {
     pub(crate) directory: &'a Path,
     /// The writable volume, once this instance is the writer.
-    pub(crate) written: Arc<OnceLock<Volume>>,
+    pub(crate) writer_volume: Arc<OnceLock<Volume>>,
     pub(crate) upstream: Option<Arc<dyn Upstream>>,
 }
 
 /// The threads that record which pages are cached. They do so one last time when this is dropped.
 pub(crate) struct Caches {
     _prewarm: Prewarm,
-    _file: Option<file::Saving>,
+    _file: Option<file::SaverHandle>,
 }
 
 /// The thread that warms the caches and then keeps the list of cached pages up to date.
 struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 /// Attaches the file cache to the buffer pool, and starts warming the caches.
-pub(crate) fn start(pool: &BufferPool, sources: &Sources<'_>, settings: &Settings) -> io::Result<Caches> {
-    keep_read_floor_moving(pool.clone())?;
+pub(crate) fn start(
+    pool: &BufferPool,
+    sources: &CacheContext<'_>,
+    settings: &Settings,
+) -> io::Result<Caches> {
+    spawn_read_floor_advancer(pool.clone())?;
     let (verifying, verified) = mpsc::channel();
     let file = file::start(pool, sources, settings, verifying).unwrap_or_else(|error| {
         tracing::warn!(%error, "there is no file cache");
@@ -75,7 +79,7 @@ fn prewarm(
     pool: &BufferPool,
     file_pages: usize,
     verified: mpsc::Receiver<()>,
-    sources: &Sources<'_>,
+    sources: &CacheContext<'_>,
     settings: &Settings,
 ) -> io::Result<Prewarm> {
     if !settings.bool(Parameter::Prewarm) {
@@ -111,7 +115,7 @@ impl Drop for Prewarm {
 
 /// Starts a thread that advances the read floor periodically. Sessions normally advance it, but they may all be waiting
 /// for log space, which the storage nodes can free only below the floor.
-fn keep_read_floor_moving(pool: BufferPool) -> io::Result<()> {
+fn spawn_read_floor_advancer(pool: BufferPool) -> io::Result<()> {
     let raise = move || loop {
         std::thread::park_timeout(Duration::from_millis(250));
         pool.advance_read_floor();
@@ -139,13 +143,13 @@ impl Warmer {
         }
         let (mut saved, mut goes_on) = ((listed.len(), 0_u64), true);
         while goes_on {
-            goes_on = self.wait(SAVE_EVERY);
+            goes_on = self.wait(SAVE_INTERVAL);
             let stats = self.pool.stats();
-            let changed_pages = stats.pages.abs_diff(saved.0) as u64 + stats.pages_dropped.abs_diff(saved.1);
+            let changed_pages = stats.pages.abs_diff(saved.0) as u64 + stats.pages_evicted.abs_diff(saved.1);
             if goes_on && changed_pages <= stats.pages as u64 / STALE_DIVISOR {
                 continue;
             }
-            saved = (stats.pages, stats.pages_dropped);
+            saved = (stats.pages, stats.pages_evicted);
             if let Err(error) = self.save() {
                 tracing::warn!(%error, "the list of cached pages was not saved");
             }
@@ -165,11 +169,11 @@ impl Warmer {
             self.pool.fetch_ahead(&missing, Access::Once);
             self.stop.try_recv() == Err(TryRecvError::Empty)
         };
-        let mut goes_on = self.wait(WARM_AFTER);
+        let mut goes_on = self.wait(PREWARM_DELAY);
         while goes_on && self.verified.try_recv() == Err(TryRecvError::Empty) {
-            goes_on = self.wait(WARM_AFTER);
+            goes_on = self.wait(PREWARM_DELAY);
         }
-        let is_done = goes_on && pages.chunks(PAGES_TOGETHER).all(fetch);
+        let is_done = goes_on && pages.chunks(PREWARM_BATCH_PAGES).all(fetch);
         if is_done {
             tracing::info!(pages = pages.len(), "caches are warm");
         }
@@ -178,13 +182,13 @@ impl Warmer {
 
     fn save(&self) -> io::Result<()> {
         let unfinished = self.path.with_extension("tmp");
-        fs::write(&unfinished, list(&self.pool))?;
+        fs::write(&unfinished, cached_page_list(&self.pool))?;
         fs::rename(unfinished, &self.path)
     }
 }
 
 /// Returns the encoded list of cached pages. Those in memory come first, and so are reloaded first.
-pub(crate) fn list(pool: &BufferPool) -> String {
+pub(crate) fn cached_page_list(pool: &BufferPool) -> String {
     let (mut in_memory, mut in_file) = (pool.cached_pages(), pool.file_cached_pages());
     in_memory.sort_unstable();
     in_file.sort_unstable();
@@ -212,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_of_pages() {
+    fn page_lists_are_encoded_and_decoded() {
         let check = |text: &str, expect: &[u64]| {
             assert_eq!(decode(text, 5).iter().map(|page| page.get()).collect::<Vec<_>>(), expect, "{text}");
         };

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const TICKS_PER_S: u32 = 4;
 /// Up to this many evictions or queued statements in one tick do not count as a need for more capacity.
-const FEW: u64 = 16;
+const PRESSURE_THRESHOLD: u64 = 16;
 
 /// Starts the thread that scales the capacity, which runs until the result is dropped.
 pub(crate) fn start(pool: &BufferPool, host: &Host, settings: &Settings) -> Result<Option<mpsc::Sender<()>>> {
@@ -45,11 +45,13 @@ struct Capacity {
 
 impl Capacity {
     fn run(&mut self, stop: &mpsc::Receiver<()>) {
-        let (mut dropped, mut ticks, mut has_queued) = (self.pool.stats().pages_dropped, 0, false);
+        let (mut dropped, mut ticks, mut has_queued) = (self.pool.stats().pages_evicted, 0, false);
         while stop.recv_timeout(Duration::from_secs(1) / TICKS_PER_S) == Err(RecvTimeoutError::Timeout) {
-            let queues = self.host.take_queued_turns() > FEW;
+            let queues = self.host.take_queued_runs() > PRESSURE_THRESHOLD;
             (ticks, has_queued) = (ticks + 1, has_queued || queues);
-            if self.pool.stats().pages_dropped > dropped + FEW || queues && self.workers() < self.cores {
+            if self.pool.stats().pages_evicted > dropped + PRESSURE_THRESHOLD
+                || queues && self.workers() < self.cores
+            {
                 self.set(self.units * 2.0);
                 ticks = 0;
             } else if ticks >= self.window_ticks {
@@ -58,7 +60,7 @@ impl Capacity {
                 self.set(for_pages.max(for_workers).min(self.units));
                 ticks = 0;
             }
-            dropped = self.pool.stats().pages_dropped;
+            dropped = self.pool.stats().pages_evicted;
         }
     }
 

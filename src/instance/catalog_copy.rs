@@ -1,6 +1,6 @@
 //! The writer serves a copy of its catalogs, so that a major upgrade can be tested without stopping it.
 
-use crate::datadir::requests::{self, Call};
+use crate::datadir::requests::{self, RequestConnection};
 use crate::error::Result;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use redoubt_access::Engine;
@@ -19,14 +19,14 @@ pub(crate) struct CatalogCopy {
 }
 
 impl CatalogCopy {
-    pub(crate) fn of(engine: &Engine) -> Result<Self> {
+    pub(crate) fn export(engine: &Engine) -> Result<Self> {
         let catalogs = BASE64_STANDARD.encode(redoubt_catalog::export_catalogs(engine)?);
         Ok(Self { catalogs, prepared_transactions: prepared_transactions(engine) })
     }
 
     /// Requests a copy from the writer in `home`. Returns `None` if no writer is running there.
-    pub(crate) fn ask(home: &Path) -> Result<Option<Self>> {
-        Call::to(home, SOCKET).ok().map(|call| call.ask(&(), None)).transpose()
+    pub(crate) fn fetch(home: &Path) -> Result<Option<Self>> {
+        RequestConnection::open(home, SOCKET).ok().map(|call| call.request(&(), None)).transpose()
     }
 
     /// Opens an engine on an in-memory volume that contains these catalogs.
@@ -47,9 +47,9 @@ pub(crate) fn prepared_transactions(engine: &Engine) -> Vec<String> {
 /// Serves the requests of [`CatalogCopy::fetch`].
 pub(crate) fn serve(home: &Path, engine: &Arc<Engine>) {
     let engine = Arc::downgrade(engine);
-    let handle = move |(), call: Call| match engine.upgrade() {
-        Some(engine) => call.answer(CatalogCopy::of(&engine)),
-        None => call.refuse("the server is stopping".into()),
+    let handle = move |(), call: RequestConnection| match engine.upgrade() {
+        Some(engine) => call.respond(CatalogCopy::export(&engine)),
+        None => call.respond_with_error("the server is stopping".into()),
     };
     if let Err(error) = requests::serve(home, SOCKET, handle) {
         tracing::warn!(%error, "no socket for commands: upgrade-postgres --check will not find this server");

@@ -3,11 +3,11 @@
 //!
 //! The same socket also reports which settings need a restart, and accepts the requests of `copies`.
 
-use crate::datadir::options::Start;
-use crate::datadir::requests::{self, Call};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::requests::{self, RequestConnection};
 use crate::datadir::settings;
 use crate::error::{Error, Result};
-use crate::instance::copies::{self, Copies};
+use crate::instance::copies::{self, CopyChecker};
 use crate::instance::damage;
 use parking_lot::Mutex;
 use redoubt_session::Instance;
@@ -20,9 +20,9 @@ use std::time::Duration;
 
 pub(crate) const SOCKET: &str = "check";
 /// How long a poll waits for the report.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_WAIT: Duration = Duration::from_millis(500);
 /// How long a check keeps running without being polled.
-const ABANDONED: Duration = Duration::from_secs(30);
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -38,28 +38,30 @@ pub(crate) enum Request {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum CheckResponse {
     Running { id: u64, done: u64, total: u64 },
     Ended(Report),
 }
 
 /// For each running check, the channel that receives its polls.
-type Running = Mutex<HashMap<u64, Sender<Call>>>;
+type RunningChecks = Mutex<HashMap<u64, Sender<RequestConnection>>>;
 
 /// Serves the request socket in the cluster's directory, on the writer or a standby.
-pub(crate) fn serve(start: &Start, instance: &Arc<Instance>, copies: Option<Weak<Copies>>) {
+pub(crate) fn serve(start: &ServerOptions, instance: &Arc<Instance>, copies: Option<Weak<CopyChecker>>) {
     let (directory, start) = (&start.directory, start.clone());
-    let (instance, running) = (Arc::downgrade(instance), Arc::<Running>::default());
-    let handle = move |request, call: Call| match request {
+    let (instance, running) = (Arc::downgrade(instance), Arc::<RunningChecks>::default());
+    let handle = move |request, call: RequestConnection| match request {
         Request::Start(request) => match Check::start(&instance, request) {
-            Ok(check) => check.attend(call, &running),
-            Err(error) => call.refuse(error),
+            Ok(check) => check.serve_polls(call, &running),
+            Err(error) => call.respond_with_error(error),
         },
-        Request::PendingRestart => call.answer(pending_restart(&start, &instance)),
-        Request::Copies(request) => call.answer(copies::answer(copies.as_ref(), request)),
+        Request::PendingRestart => call.respond(pending_restart(&start, &instance)),
+        Request::Copies(request) => call.respond(copies::handle_request(copies.as_ref(), request)),
         Request::Poll { id } => match running.lock().get(&id) {
             Some(polls) => drop(polls.send(call)),
-            None => call.refuse(Error::Unavailable("the check was broken off; run it again".into())),
+            None => {
+                call.respond_with_error(Error::Unavailable("the check was broken off; run it again".into()))
+            }
         },
     };
     if let Err(error) = requests::serve(directory, SOCKET, handle) {
@@ -67,10 +69,10 @@ pub(crate) fn serve(start: &Start, instance: &Arc<Instance>, copies: Option<Weak
     }
 }
 
-fn pending_restart(start: &Start, instance: &Weak<Instance>) -> Result<Vec<&'static str>> {
+fn pending_restart(start: &ServerOptions, instance: &Weak<Instance>) -> Result<Vec<&'static str>> {
     let instance = instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
     let mut running = (*instance.settings()).clone();
-    Ok(running.adopt(&settings::load_settings(start, true)?))
+    Ok(running.apply_reload(&settings::load_settings(start, true)?))
 }
 
 struct Check {
@@ -100,21 +102,23 @@ impl Check {
     }
 
     /// Responds to the first request and to the polls that follow it.
-    fn attend(self, first: Call, running: &Running) {
+    fn serve_polls(self, first: RequestConnection, running: &RunningChecks) {
         let (sender, polls) = mpsc::channel();
         running.lock().insert(self.id, sender);
-        for call in std::iter::once(first).chain(std::iter::from_fn(|| polls.recv_timeout(ABANDONED).ok())) {
-            match self.report.recv_timeout(POLL) {
+        for call in
+            std::iter::once(first).chain(std::iter::from_fn(|| polls.recv_timeout(ABANDON_TIMEOUT).ok()))
+        {
+            match self.report.recv_timeout(POLL_WAIT) {
                 Err(RecvTimeoutError::Timeout) => {
                     let (done, total) = self.handle.progress();
-                    if call.try_answer(Ok(Answer::Running { id: self.id, done, total })).is_ok() {
+                    if call.try_respond(Ok(CheckResponse::Running { id: self.id, done, total })).is_ok() {
                         continue;
                     }
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    call.refuse("the check failed; see the server's log".into())
+                    call.respond_with_error("the check failed; see the server's log".into())
                 }
-                Ok(report) => call.answer(report.map(Answer::Ended)),
+                Ok(report) => call.respond(report.map(CheckResponse::Ended)),
             }
             break;
         }

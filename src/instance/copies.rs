@@ -6,13 +6,13 @@
 mod repair;
 mod scrub;
 
-pub(crate) use repair::{Choice, CopyEvidence, Evidence, Outcome, Verdict};
+pub(crate) use repair::{CopyReport, PageReport, RepairOutcome, RepairSource, Verdict};
 
 use crate::datadir::damage::{Damage, DifferingPages};
 use crate::error::{Error, Result};
 use crate::instance::damage;
 use redoubt_buffer::BufferPool;
-use redoubt_client::{Comparison, Uncompared, Volume};
+use redoubt_client::{Comparison, NotComparedReason, Volume};
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 use redoubt_session::Instance;
@@ -25,7 +25,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
 /// How long one [`Request::Compare`] runs.
-const COMPARE_FOR: Duration = Duration::from_millis(500);
+const COMPARE_TIME_SLICE: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -37,7 +37,7 @@ pub(crate) enum Request {
     /// Requests a description of the relation that each of the sorted pages belongs to, or null if it is unknown.
     Owners { pages: Vec<u64> },
     /// Repairs the pages. The response has a [`RepairOutcome`] for each.
-    Repair { pages: Vec<u64>, choice: Choice },
+    Repair { pages: Vec<u64>, choice: RepairSource },
 }
 
 /// The results of comparing a part of the volume.
@@ -58,7 +58,7 @@ pub(crate) struct UncomparedNode {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub(crate) struct CompareProgress {
     pub(crate) findings: Findings,
     pub(crate) next_page: u64,
     pub(crate) volume_pages: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Progress {
 
 /// Compares and repairs the copies of pages. It exists while the instance is the writer, and dropping it stops the
 /// scrub.
-pub(crate) struct Copies {
+pub(crate) struct CopyChecker {
     volume: Volume,
     pool: BufferPool,
     instance: Weak<Instance>,
@@ -91,15 +91,15 @@ impl Findings {
         self.uncompared.iter().filter(|node| node.is_slow).map(|node| node.node)
     }
 
-    fn of(comparison: &Comparison) -> Self {
+    fn from_comparison(comparison: &Comparison) -> Self {
         let exists = |page: &&redoubt_client::ComparedPage| {
             page.copies.len() > 1 && page.copies.iter().any(|(_, copy)| copy.lsn.get() > 0)
         };
         let differing = comparison.pages.iter().filter(|page| page.difference().is_some());
-        let uncompared = comparison.uncompared.iter().map(|(node, reason)| UncomparedNode {
+        let uncompared = comparison.not_compared.iter().map(|(node, reason)| UncomparedNode {
             node: node.get(),
             reason: reason.to_string(),
-            is_slow: *reason == Uncompared::Slow,
+            is_slow: *reason == NotComparedReason::Slow,
         });
         Self {
             compared_pages: comparison.pages.iter().filter(exists).count() as u64,
@@ -110,23 +110,25 @@ impl Findings {
 }
 
 /// Executes a request. `copies` is `None` on a standby.
-pub(super) fn answer(copies: Option<&Weak<Copies>>, request: Request) -> Result<Value> {
+pub(super) fn handle_request(copies: Option<&Weak<CopyChecker>>, request: Request) -> Result<Value> {
     let Some(copies) = copies else {
         return match request {
             Request::Compare { .. } => Ok(Value::Null),
             _ => Err("a standby has no storage nodes".into()),
         };
     };
-    let copies = copies.upgrade().ok_or_else(stopping)?;
+    let copies = copies.upgrade().ok_or_else(stopping_error)?;
     Ok(match request {
         Request::Compare { from, slow } => to_value(copies.compare(from, &slow)?),
-        Request::Evidence { pages, with_items } => to_value(copies.evidence(&page_ids(&pages)?, with_items)?),
+        Request::Evidence { pages, with_items } => {
+            to_value(copies.inspect_pages(&page_ids(&pages)?, with_items)?)
+        }
         Request::Owners { pages } => to_value(copies.owners(page_ids(&pages)?)?),
         Request::Repair { pages, choice } => to_value(copies.repair(&page_ids(&pages)?, &choice)),
     }?)
 }
 
-impl Copies {
+impl CopyChecker {
     /// Creates the checker, and starts the background scrub.
     pub(crate) fn start(
         volume: &Volume,
@@ -151,10 +153,10 @@ impl Copies {
         Ok(copies)
     }
 
-    fn compare(&self, from: u64, slow: &[u16]) -> Result<Progress> {
+    fn compare(&self, from: u64, slow: &[u16]) -> Result<CompareProgress> {
         let (begun, volume_pages) = (Instant::now(), self.volume.page_count());
         let (mut findings, mut next_page, mut covered) = (Findings::default(), from, Vec::new());
-        while next_page < volume_pages && begun.elapsed() < COMPARE_FOR {
+        while next_page < volume_pages && begun.elapsed() < COMPARE_TIME_SLICE {
             let slow = Vec::from_iter(slow.iter().copied().chain(findings.slow_nodes()).map(NodeId::new));
             let (found, pages) = self.compare_next(next_page, &slow)?;
             next_page = pages.end;
@@ -164,14 +166,14 @@ impl Copies {
         if let Err(error) = self.record_findings(&covered, &findings) {
             tracing::warn!(%error, "the result of the comparison is not recorded for the status");
         }
-        Ok(Progress { findings, next_page, volume_pages })
+        Ok(CompareProgress { findings, next_page, volume_pages })
     }
 
     /// Updates the damage record, and saves the copies of the differing pages that it lists.
     fn record_findings(&self, covered: &[Range<u64>], findings: &Findings) -> Result<()> {
         let differing = &findings.differing_pages;
         let before = damage::differing_pages().pages;
-        record(covered, differing)?;
+        update_damage_record(covered, differing)?;
         let listed = damage::differing_pages().pages;
         if let Some(page) = before.difference(&listed).next() {
             tracing::warn!(target: "event::repair", page, "the copies of a page no longer differ; saved_pages has what they were");
@@ -187,11 +189,11 @@ impl Copies {
     /// Compares the next batch of pages in one round trip. Also returns the range of pages covered.
     fn compare_next(&self, first: u64, slow: &[NodeId]) -> Result<(Findings, Range<u64>)> {
         let comparison = self.volume.compare_copies(page_id(first)?, slow)?;
-        Ok((Findings::of(&comparison), first..comparison.next_page))
+        Ok((Findings::from_comparison(&comparison), first..comparison.next_page))
     }
 
     fn owners(&self, pages: Vec<PageId>) -> Result<Vec<Option<String>>> {
-        let instance = self.instance.upgrade().ok_or_else(stopping)?;
+        let instance = self.instance.upgrade().ok_or_else(stopping_error)?;
         let work = move || redoubt_session::check::page_owners(&instance, &pages).map_err(Error::from);
         let thread = std::thread::Builder::new().name("redoubt-check".into());
         let thread = thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
@@ -200,7 +202,7 @@ impl Copies {
 }
 
 /// Removes the `covered` pages, whose copies were all read, from the damage record, and adds the `differing` ones.
-fn record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
+fn update_damage_record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
     let known = damage::differing_pages();
     if known.is_empty() && differing.is_empty() {
         return Ok(());
@@ -224,6 +226,6 @@ fn page_ids(numbers: &[u64]) -> Result<Vec<PageId>> {
     numbers.iter().copied().map(page_id).collect()
 }
 
-fn stopping() -> Error {
+fn stopping_error() -> Error {
     Error::Unavailable("the server is stopping".into())
 }

@@ -8,7 +8,7 @@ use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
-use redoubt_buffer::{Appended, Budget, Filtering, PageChange, PageVolume, PendingPages};
+use redoubt_buffer::{AppendedRange, Budget, FilteredScan, PageChange, PageVolume, PendingPages};
 use redoubt_client::{ThrottleStatus, ThrottleWait};
 use redoubt_error::{PgResult, code};
 use redoubt_page::{Lsn, Page, PageId};
@@ -22,9 +22,9 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The damage record as last read, plus the damage that this instance has encountered since.
-static KNOWN: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
+static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The damage that has not been saved yet. Sessions only append here, and never wait for the stored record.
-static UNSAVED: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
+static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The stored damage record. Locked during an update.
 static RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
 static VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
@@ -32,9 +32,9 @@ static WATCHER: OnceLock<Thread> = OnceLock::new();
 
 /// Starts the thread that keeps the damage record up to date for the life of the process.
 pub(super) fn start(dir: &Path) -> Result<()> {
-    *RECORD.lock() = Some(DamageRecord::of(dir, &Topology::to_start(dir, Mode::default())?)?);
-    redoubt_session::damage::observe(|error, database| {
-        note(|| Damage {
+    *RECORD.lock() = Some(DamageRecord::open(dir, &Topology::for_start(dir, Mode::default())?)?);
+    redoubt_session::corruption::set_observer(|error, database| {
+        record_damage(|| Damage {
             problem: error.message().into(),
             database: database.map(String::from),
             ..Damage::default()
@@ -53,19 +53,19 @@ pub(crate) fn watch_reads(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
 }
 
 /// Returns the cluster's unresolved damage. Damage found by other instances may take a few seconds to appear.
-pub(crate) fn known() -> Vec<Damage> {
-    KNOWN.lock().clone()
+pub(crate) fn unresolved() -> Vec<Damage> {
+    KNOWN_DAMAGE.lock().clone()
 }
 
 /// Returns the pages whose copies are known to differ.
 pub(crate) fn differing_pages() -> DifferingPages {
-    KNOWN.lock().iter().find_map(|damage| damage.copies.clone()).unwrap_or_default()
+    KNOWN_DAMAGE.lock().iter().find_map(|damage| damage.copies.clone()).unwrap_or_default()
 }
 
 /// Returns the damage known when a check starts. The check can resolve only that damage.
 pub(super) fn before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update(|_| ());
-    known()
+    unresolved()
 }
 
 /// Removes the damage that a check has covered, and records the damage that it has found.
@@ -111,11 +111,11 @@ fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], 
     (is_whole || was_visited) && !report.unchecked.iter().filter(in_database).any(concerns_it)
 }
 
-fn note(damage: impl FnOnce() -> Damage) {
+fn record_damage(damage: impl FnOnce() -> Damage) {
     redoubt_functions::memory::uncharged(|| {
         let damage = damage();
-        damage.clone().add_to(&mut UNSAVED.lock());
-        let is_new = damage.clone().add_to(&mut KNOWN.lock());
+        damage.clone().add_to(&mut UNSAVED_DAMAGE.lock());
+        let is_new = damage.clone().add_to(&mut KNOWN_DAMAGE.lock());
         if is_new {
             tracing::error!(target: "event::repair", problem = %damage.problem, "data are damaged; see redoubt status");
             WATCHER.get().into_iter().for_each(Thread::unpark);
@@ -132,15 +132,15 @@ pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
             damage.clone().add_to(list);
         }
     };
-    let saved = UNSAVED.lock().clone();
+    let saved = UNSAVED_DAMAGE.lock().clone();
     let mut list = record.change(|list| {
         add(list, &saved);
         change(list);
     })?;
-    let mut unsaved = UNSAVED.lock();
+    let mut unsaved = UNSAVED_DAMAGE.lock();
     unsaved.retain(|damage| !saved.contains(damage));
     add(&mut list, &unsaved);
-    *KNOWN.lock() = list;
+    *KNOWN_DAMAGE.lock() = list;
     Ok(())
 }
 
@@ -149,7 +149,7 @@ fn watch() {
     for round in 0.. {
         let updated =
             update(|list| list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page))));
-        let is_failing = updated.is_err() && !UNSAVED.lock().is_empty();
+        let is_failing = updated.is_err() && !UNSAVED_DAMAGE.lock().is_empty();
         if let Err(error) = &updated
             && is_failing
             && !was_failing
@@ -159,7 +159,7 @@ fn watch() {
         was_failing = is_failing;
         thread::park_timeout(INTERVAL);
         // A read may take long, and must not delay saving new damage.
-        let has_unsaved = !UNSAVED.lock().is_empty();
+        let has_unsaved = !UNSAVED_DAMAGE.lock().is_empty();
         readable = if has_unsaved { Vec::new() } else { readable_pages(round) };
     }
 }
@@ -167,7 +167,7 @@ fn watch() {
 /// Retries the lost pages until one fails, and returns those that could be read. Each round starts with a different
 /// page.
 fn readable_pages(round: usize) -> Vec<u64> {
-    let mut pages = Vec::from_iter(known().iter().filter_map(|damage| PageId::try_new(damage.page?)));
+    let mut pages = Vec::from_iter(unresolved().iter().filter_map(|damage| PageId::try_new(damage.page?)));
     let volume = VOLUME.lock().as_ref().and_then(Weak::upgrade);
     let Some((volume, first)) = volume.zip(round.checked_rem(pages.len())) else { return Vec::new() };
     pages.rotate_left(first);
@@ -175,11 +175,15 @@ fn readable_pages(round: usize) -> Vec<u64> {
     pages.into_iter().take_while(is_readable).map(|page| page.get()).collect()
 }
 
-fn note_if_lost(id: PageId, read: &PgResult<Page>) {
+fn record_if_lost(id: PageId, read: &PgResult<Page>) {
     if let Err(error) = read
         && error.code() == code::DATA_CORRUPTED
     {
-        note(|| Damage { problem: error.message().into(), page: Some(id.get()), ..Damage::default() });
+        record_damage(|| Damage {
+            problem: error.message().into(),
+            page: Some(id.get()),
+            ..Damage::default()
+        });
     }
 }
 
@@ -189,7 +193,7 @@ struct WatchedVolume(Arc<dyn PageVolume>);
 impl PageVolume for WatchedVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         let read = self.0.read_page(id, at);
-        note_if_lost(id, &read);
+        record_if_lost(id, &read);
         read
     }
 
@@ -197,13 +201,13 @@ impl PageVolume for WatchedVolume {
         let (pending, ids) = (self.0.clone().start_read(ids, at), ids.to_vec());
         Box::new(move || {
             let reads = pending();
-            ids.into_iter().zip(&reads).for_each(|(id, read)| note_if_lost(id, read));
+            ids.into_iter().zip(&reads).for_each(|(id, read)| record_if_lost(id, read));
             reads
         })
     }
 
     /// Failures are not recorded here, because such pages are read again without the filter.
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
         self.0.read_filtered(ids, at, filtering)
     }
 
@@ -228,7 +232,7 @@ impl PageVolume for WatchedVolume {
         budget: Budget,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
-    ) -> Appended {
+    ) -> AppendedRange {
         self.0.append(budget, changes, stamp)
     }
 

@@ -11,7 +11,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// The recent events. They are global to the process, because events also occur while the volume is still being opened.
-pub(super) static RECENT: LazyLock<Arc<RecentEvents>> = LazyLock::new(Arc::default);
+pub(super) static RECENT_EVENTS: LazyLock<Arc<RecentEvents>> = LazyLock::new(Arc::default);
 
 /// A tracing layer that records the log lines that are marked as events.
 pub(crate) struct EventLayer;
@@ -25,12 +25,13 @@ struct Fields {
 /// Records an event without writing a log line.
 pub(crate) fn record(kind: EventKind, level: EventLevel, message: &str, detail: &str) {
     let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
-    RECENT.record(now_ms, kind, level, message, detail);
+    RECENT_EVENTS.record(now_ms, kind, level, message, detail);
 }
 
 impl<S: Subscriber> Layer<S> for EventLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let Some(kind) = event.metadata().target().strip_prefix("event::").and_then(EventKind::named) else {
+        let Some(kind) = event.metadata().target().strip_prefix("event::").and_then(EventKind::from_name)
+        else {
             return;
         };
         let level = match *event.metadata().level() {

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long the first commit of a group waits for the others. The timer rounds this up to the next millisecond.
-const HOLD: Duration = Duration::from_millis(1);
+const GROUP_DELAY: Duration = Duration::from_millis(1);
 /// The weight of one commit in the moving average.
 const WEIGHT: f32 = 1.0 / 16.0;
 
@@ -29,55 +29,55 @@ struct Groups {
     /// The number of commits that are not durable yet, whether sent or still delayed.
     waiting: u32,
     /// A moving average of `waiting` as each new commit finds it, including that commit.
-    usual: f32,
+    average_waiting: f32,
     /// The number of the group that is currently filling. The next two fields are its size and its highest LSN.
-    filling: u64,
-    held: u32,
-    highest: Lsn,
+    current_group: u64,
+    current_size: u32,
+    highest_lsn: Lsn,
 }
 
 impl Groups {
     /// Adds a commit to the current group. Returns whether the group is now full.
     fn join(&mut self, lsn: Lsn) -> bool {
         self.waiting += 1;
-        self.usual += (self.waiting as f32 - self.usual) * WEIGHT;
-        (self.held, self.highest) = (self.held + 1, self.highest.max(lsn));
-        self.held >= self.usual as u32
+        self.average_waiting += (self.waiting as f32 - self.average_waiting) * WEIGHT;
+        (self.current_size, self.highest_lsn) = (self.current_size + 1, self.highest_lsn.max(lsn));
+        self.current_size >= self.average_waiting as u32
     }
 
     /// Closes a group, unless it is already closed. Returns the LSN up to which the log must be sent for it.
     fn release(&mut self, group: u64) -> Option<Lsn> {
-        (group == self.filling).then(|| {
-            (self.filling, self.held) = (group + 1, 0);
-            self.highest
+        (group == self.current_group).then(|| {
+            (self.current_group, self.current_size) = (group + 1, 0);
+            self.highest_lsn
         })
     }
 }
 
 /// A waiting commit. Its group is released however the wait ends, so that the group is never left without a member that
 /// runs its timer.
-struct Member<'a> {
+struct WaitingCommit<'a> {
     commits: &'a GroupCommit,
     group: u64,
 }
 
-impl Member<'_> {
+impl WaitingCommit<'_> {
     fn release(&self) {
-        self.release_under(self.commits.groups());
+        self.release_locked(self.commits.groups());
     }
 
-    fn release_under(&self, mut groups: MutexGuard<'_, Groups>) {
+    fn release_locked(&self, mut groups: MutexGuard<'_, Groups>) {
         let highest = groups.release(self.group);
         drop(groups);
         highest.into_iter().for_each(|lsn| self.commits.volume.send_up_to(lsn));
     }
 }
 
-impl Drop for Member<'_> {
+impl Drop for WaitingCommit<'_> {
     fn drop(&mut self) {
         let mut groups = self.commits.groups();
         groups.waiting -= 1;
-        self.release_under(groups);
+        self.release_locked(groups);
     }
 }
 
@@ -94,14 +94,18 @@ impl GroupCommit {
     async fn wait_in_group(&self, lsn: Lsn) -> PgResult<()> {
         let (is_full, is_first, member) = {
             let mut groups = self.groups();
-            (groups.join(lsn), groups.held == 1, Member { commits: self, group: groups.filling })
+            (
+                groups.join(lsn),
+                groups.current_size == 1,
+                WaitingCommit { commits: self, group: groups.current_group },
+            )
         };
-        if is_full && redoubt_wire::is_lone_turn() {
+        if is_full && redoubt_wire::is_only_active_connection() {
             // Embedded storage nodes then write the log on this thread.
             redoubt_io::lend_thread(|| member.release());
         } else if is_full
-            || self.volume.is_distant()
-            || is_first && tokio::time::timeout(HOLD, self.volume.watch_durable(lsn)).await.is_err()
+            || self.volume.is_high_latency()
+            || is_first && tokio::time::timeout(GROUP_DELAY, self.volume.watch_durable(lsn)).await.is_err()
         {
             member.release();
         }
@@ -114,7 +118,7 @@ impl Durability for GroupCommit {
         self.volume.vdl()
     }
 
-    fn hasten(&self, lsn: Lsn) {
+    fn request_flush(&self, lsn: Lsn) {
         self.volume.send_up_to(lsn);
     }
 
@@ -130,9 +134,9 @@ mod tests {
     /// Adds commits, while `flushing` others are being flushed, until a group is full. Returns the group's size.
     fn fill(groups: &mut Groups, flushing: u32) -> u32 {
         groups.waiting = flushing;
-        while !groups.join(groups.highest.next()) {}
-        let (group, size) = (groups.filling, groups.held);
-        assert_eq!([groups.release(group), groups.release(group)], [Some(groups.highest), None]);
+        while !groups.join(groups.highest_lsn.next()) {}
+        let (group, size) = (groups.current_group, groups.current_size);
+        assert_eq!([groups.release(group), groups.release(group)], [Some(groups.highest_lsn), None]);
         size
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// How many more storage nodes may fail, whichever they are. Negative if too many have failed already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tolerance {
+pub(crate) struct FaultTolerance {
     /// The number that may fail while commits continue.
     pub(crate) writes: i32,
     /// The number that may fail permanently without losing a commit. That requires a read quorum that includes a full
@@ -18,10 +18,10 @@ pub(crate) struct Tolerance {
     pub(crate) data: i32,
 }
 
-impl Tolerance {
+impl FaultTolerance {
     /// Computes a protection group's tolerance. During a replacement both the old and the new membership need a quorum,
     /// so the leaving and joining segments count as at most one.
-    fn of(group: &GroupStatus, copies: i32) -> Self {
+    fn for_group(group: &GroupStatus, copies: i32) -> Self {
         let ready = group.segments.iter().filter(|segment| segment.ready);
         let (changing, mut counted): (Vec<&SegmentStatus>, Vec<_>) = ready.partition(|segment| {
             group
@@ -41,14 +41,14 @@ impl Tolerance {
 impl WriterStatus {
     /// Fills in the fault tolerances. The writer takes seconds to notice a failed node, so the caller may pass nodes
     /// that it knows are `down`.
-    pub(crate) fn assessed(mut self, down: &[u16]) -> Self {
+    pub(crate) fn with_fault_tolerance(mut self, down: &[u16]) -> Self {
         let copies = *self.copies.get_or_insert(Copies::Six.count()) as i32;
         for group in &mut self.groups {
             let mut known = group.clone();
             known.segments.retain(|segment| !down.contains(&segment.node));
-            group.tolerates = Some(Tolerance::of(&known, copies));
+            group.tolerates = Some(FaultTolerance::for_group(&known, copies));
         }
-        let least = |a: Tolerance, b: Tolerance| Tolerance {
+        let least = |a: FaultTolerance, b: FaultTolerance| FaultTolerance {
             writes: a.writes.min(b.writes),
             data: a.data.min(b.data),
         };
@@ -79,23 +79,27 @@ pub(crate) struct InstanceStatus {
 
 impl InstanceStatus {
     /// Collects the instance's status. May block.
-    pub(crate) fn of(instance: &Instance, written: Option<&Volume>, read: Option<&ReadOnlyVolume>) -> Self {
+    pub(crate) fn collect(
+        instance: &Instance,
+        written: Option<&Volume>,
+        read: Option<&ReadOnlyVolume>,
+    ) -> Self {
         let own = instance.cluster().map(|cluster| cluster.status().own);
         let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
         Self {
             role,
             lag_us,
-            writer: written.map(|volume| WriterStatus::of(volume, &[], 0, None)),
-            is_closed: written.is_some_and(|volume| volume.ended().is_some()),
+            writer: written.map(|volume| WriterStatus::collect(volume, &[], 0, None)),
+            is_closed: written.is_some_and(|volume| volume.terminal_error().is_some()),
             can_read: written.is_some() || read.is_none_or(ReadOnlyVolume::is_readable),
-            has_lease: instance.may_answer(),
+            has_lease: instance.may_respond(),
         }
     }
 }
 
 /// Why a probe fails.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub(crate) enum ProbeFailure {
     #[error("the volume is closed")]
     Closed,
     #[error("the disk is full")]
@@ -107,7 +111,7 @@ pub(crate) enum Obstacle {
     #[error("no lease")]
     NoLease,
     #[error("it has another role")]
-    OtherRole,
+    WrongRole,
     #[error("it is too far behind")]
     Lagging,
 }

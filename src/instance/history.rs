@@ -7,7 +7,7 @@ mod pages;
 mod recorder;
 mod watcher;
 
-use crate::datadir::requests::{self, Call};
+use crate::datadir::requests::{self, RequestConnection};
 use crate::error::Result;
 use crate::instance::events;
 use pages::VolumePages;
@@ -15,7 +15,7 @@ use redoubt_access::Engine;
 use redoubt_buffer::{EVENTS_NODE, HISTORY_NODE};
 use redoubt_client::Volume;
 use redoubt_console::history::{
-    EventKind, EventLevel, EventLog, History, LastWriter, News, SETTLED_S, now_s,
+    EventKind, EventLevel, EventLog, History, HistoryUpdate, LastWriter, PROPAGATION_DELAY_S, now_s,
 };
 use redoubt_error::PgResult;
 use redoubt_session::Instance;
@@ -38,40 +38,40 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) type DialWriter = fn(&Path, &str) -> io::Result<UnixStream>;
 
 /// A history that is being recorded.
-pub(crate) struct Recording {
+pub(crate) struct HistoryRecording {
     pub(crate) history: Arc<History>,
-    keeper: Keeper,
+    persister: HistoryPersister,
 }
 
 /// The history threads that run while the instance serves clients.
-pub(crate) struct Keeping {
+pub(crate) struct HistoryThreads {
     /// Stops the persister thread, which drops the sender that it receives when it exits.
-    keeper: mpsc::Sender<mpsc::Sender<()>>,
+    stop_persister: mpsc::Sender<mpsc::Sender<()>>,
     _watcher: Option<mpsc::Sender<()>>,
 }
 
-struct Keeper {
+struct HistoryPersister {
     history: Arc<History>,
     instance: Weak<Instance>,
     name: String,
     directory: PathBuf,
     dial: DialWriter,
     /// The writer's last response.
-    answer: News,
+    last_response: HistoryUpdate,
     /// When the history was last saved. Set once this instance is the writer.
-    saved: Option<Instant>,
+    last_saved_at: Option<Instant>,
     is_failing: bool,
     /// Whether this instance started as a reader.
     was_reader: bool,
     /// Whether this instance has checked how the previous writer ended. A retried save must not report that twice.
     has_checked_previous: bool,
     /// Whether the volume records this instance as the last writer.
-    is_on_record: bool,
+    is_recorded_as_writer: bool,
 }
 
 /// Records the first start of a writer on a copied or rewound volume. The last writer that the volume names did not
 /// crash: it was simply running at that point in time.
-pub(crate) fn note_new_branch(engine: &Arc<Engine>) {
+pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
     let log = EventLog::new(Arc::default(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
@@ -84,7 +84,7 @@ pub(crate) fn note_new_branch(engine: &Arc<Engine>) {
     }
 }
 
-impl Recording {
+impl HistoryRecording {
     /// Starts recording the history, and also starts the instance's sampler.
     pub(crate) fn start(
         instance: &Arc<Instance>,
@@ -93,8 +93,9 @@ impl Recording {
         dial: DialWriter,
     ) -> io::Result<Self> {
         let name = recorder::instance_name(instance, directory);
-        events::RECENT.set_instance(&name);
-        let log = EventLog::new(events::RECENT.clone(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
+        events::RECENT_EVENTS.set_instance(&name);
+        let log =
+            EventLog::new(events::RECENT_EVENTS.clone(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
         let history = Arc::new(History::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
         instance.start_sampling(Some(recorder::start(
             instance,
@@ -103,26 +104,26 @@ impl Recording {
             &name,
             history.clone(),
         )?))?;
-        let keeper = Keeper {
+        let persister = HistoryPersister {
             history: history.clone(),
             instance: Arc::downgrade(instance),
             name,
             directory: directory.into(),
             dial,
-            answer: News::default(),
-            saved: None,
+            last_response: HistoryUpdate::default(),
+            last_saved_at: None,
             is_failing: false,
             was_reader: false,
             has_checked_previous: false,
-            is_on_record: false,
+            is_recorded_as_writer: false,
         };
-        Ok(Self { history, keeper })
+        Ok(Self { history, persister })
     }
 
     /// Starts saving the history (on the writer) or exchanging it with the writer (on a reader). The instance must have
     /// assumed its first role.
-    pub(crate) fn keep(self, volume: &Arc<OnceLock<Volume>>) -> Keeping {
-        let (mut keeper, (stop, stopping)) = (self.keeper, mpsc::channel());
+    pub(crate) fn start_persisting(self, volume: &Arc<OnceLock<Volume>>) -> HistoryThreads {
+        let (mut keeper, (stop, stopping)) = (self.persister, mpsc::channel());
         keeper.was_reader = volume.get().is_none();
         let message = if keeper.was_reader { "started as a reader" } else { "started as the writer" };
         let version = format!("version={}", crate::program::version());
@@ -132,11 +133,11 @@ impl Recording {
             .ok();
         let run = move || {
             // Run once right away, because an instance that keeps crashing may not live for a whole interval.
-            keeper.round(false);
+            keeper.run_once(false);
             loop {
                 let told = stopping.recv_timeout(EXCHANGE_INTERVAL);
                 let is_last = !matches!(told, Err(RecvTimeoutError::Timeout));
-                keeper.round(is_last);
+                keeper.run_once(is_last);
                 if is_last {
                     return;
                 }
@@ -145,49 +146,49 @@ impl Recording {
         if let Err(error) = std::thread::Builder::new().name("redoubt-history".into()).spawn(run) {
             tracing::warn!(%error, "the console's history will not be saved");
         }
-        Keeping { keeper: stop, _watcher }
+        HistoryThreads { stop_persister: stop, _watcher }
     }
 }
 
-impl Keeping {
+impl HistoryThreads {
     /// Starts the final save. Returns a function that waits for it.
     pub(crate) fn stop(self) -> impl FnOnce() {
         let (begun, (running, ended)) = (Instant::now(), mpsc::channel());
         events::record(EventKind::Restart, EventLevel::Info, "stopped", "");
-        drop(self.keeper.send(running));
+        drop(self.stop_persister.send(running));
         move || {
             let _ended_or_stuck = ended.recv_timeout(STOP_TIMEOUT.saturating_sub(begun.elapsed()));
         }
     }
 }
 
-impl Keeper {
-    fn round(&mut self, is_last: bool) {
+impl HistoryPersister {
+    fn run_once(&mut self, is_last: bool) {
         let Some(instance) = self.instance.upgrade() else { return };
         if instance.settings().bool(Parameter::InHotStandby) {
             // Ignore failures: there may be no writer, or one without a console or of an earlier release.
-            let _tried_again = self.exchange();
+            let _tried_again = self.exchange_with_writer();
             return;
         }
-        if self.saved.is_none() && instance.cluster().is_some() {
+        if self.last_saved_at.is_none() && instance.cluster().is_some() {
             self.serve_readers();
         }
-        let is_due = self.saved.get_or_insert_with(Instant::now).elapsed() >= SAVE_INTERVAL;
-        if !instance.may_answer() {
+        let is_due = self.last_saved_at.get_or_insert_with(Instant::now).elapsed() >= SAVE_INTERVAL;
+        if !instance.may_respond() {
             return;
         }
         // After a failure, saving events also waits for the next interval.
         let mut outcome =
             if !self.is_failing || is_due || is_last { self.save_events(is_last) } else { Ok(false) };
         if is_due || is_last {
-            let before_s = if is_last { now_s() + 1 } else { now_s().saturating_sub(SETTLED_S) };
+            let before_s = if is_last { now_s() + 1 } else { now_s().saturating_sub(PROPAGATION_DELAY_S) };
             outcome = self.history.save(before_s).and(outcome).map(|_| true);
-            self.saved = Some(Instant::now());
+            self.last_saved_at = Some(Instant::now());
         }
         if matches!(outcome, Ok(false)) {
             return;
         }
-        instance.hasten(redoubt_buffer::last_appended());
+        instance.request_flush(redoubt_buffer::last_appended());
         if let (Err(error), false) = (&outcome, self.is_failing) {
             tracing::warn!(error = error.message(), "the console's history was not saved");
         }
@@ -197,7 +198,7 @@ impl Keeper {
     /// Saves new events, and returns whether anything was written. A writer that crashes cannot record that, so the
     /// next writer does.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
-        let (log, is_first) = (&self.history.events, !self.is_on_record);
+        let (log, is_first) = (&self.history.events, !self.is_recorded_as_writer);
         let previous = if self.has_checked_previous { None } else { log.last_writer()? };
         self.has_checked_previous = true;
         if let Some(before) = previous.filter(|before| !before.has_stopped) {
@@ -211,25 +212,26 @@ impl Keeper {
         }
         if is_first || is_last {
             log.set_last_writer(&LastWriter { instance: self.name.clone(), has_stopped: is_last })?;
-            self.is_on_record = true;
+            self.is_recorded_as_writer = true;
         }
         Ok(log.save()? || is_first || is_last)
     }
 
-    fn exchange(&mut self) -> Result<()> {
+    fn exchange_with_writer(&mut self) -> Result<()> {
         let writer = (self.dial)(&self.directory, SOCKET)?;
         writer.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
-        self.answer = Call::from(writer).ask(&self.history.news_for(&self.answer), Some(EXCHANGE_TIMEOUT))?;
-        self.history.receive(&self.answer, now_s());
+        self.last_response = RequestConnection::from(writer)
+            .request(&self.history.update_for(&self.last_response), Some(EXCHANGE_TIMEOUT))?;
+        self.history.receive(&self.last_response, now_s());
         Ok(())
     }
 
     fn serve_readers(&self) {
         let history = Arc::downgrade(&self.history);
-        let answer = move |news: News, call: Call| {
+        let answer = move |news: HistoryUpdate, call: RequestConnection| {
             let Some(history) = history.upgrade() else { return };
             history.receive(&news, now_s());
-            call.answer(Ok(history.news_for(&news)));
+            call.respond(Ok(history.update_for(&news)));
         };
         if let Err(error) = requests::serve(&self.directory, SOCKET, answer) {
             tracing::warn!(%error, "no socket for readers: the console's history will lack them");

@@ -6,7 +6,7 @@
 pub(crate) mod list;
 
 use crate::error::{Context, Error, Result};
-use crate::instance::health::{InstanceStatus, Probe, Tolerance};
+use crate::instance::health::{FaultTolerance, InstanceStatus, Probe};
 use crate::instance::reports::WriterStatus;
 use crate::instance::server::Services;
 use http_body_util::Full;
@@ -19,7 +19,7 @@ use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redoubt_access::Engine;
 use redoubt_client::{ReadOnlyVolume, Volume};
-use redoubt_node::{Counters, ShardHandle};
+use redoubt_node::{ShardCounters, ShardHandle};
 use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use tokio::net::TcpListener;
 const WAIT_BOUNDS_S: [f64; 13] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
 /// How often histogram samples are aggregated, so that their memory stays small when nothing scrapes them.
-const UPKEEP: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The metrics recorder, and the listener on which it is scraped.
 pub(crate) struct MetricsServer {
@@ -42,7 +42,7 @@ pub(crate) struct MetricsServer {
 }
 
 /// The objects that are queried on each scrape or probe.
-struct Sources {
+struct MetricSources {
     handle: PrometheusHandle,
     volume: Arc<OnceLock<Volume>>,
     read_only: Option<Arc<ReadOnlyVolume>>,
@@ -65,7 +65,7 @@ impl MetricsServer {
         let handle = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Full("redoubt_commit_wait_seconds".into()), &WAIT_BOUNDS_S)
             .and_then(PrometheusBuilder::install_recorder)
-            .map_err(|error| Error::Refused(format!("metrics: {error}")))?;
+            .map_err(|error| Error::Rejected(format!("metrics: {error}")))?;
         list::describe();
         Ok(MetricsServer { handle, listener, services })
     }
@@ -78,24 +78,32 @@ impl MetricsServer {
         nodes: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
-    ) -> Stop {
+    ) -> ReadinessGuard {
         let MetricsServer { handle, listener, services } = self;
         let upkeep = handle.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(UPKEEP).await;
+                tokio::time::sleep(UPKEEP_INTERVAL).await;
                 upkeep.run_upkeep();
             }
         });
         let stopping = AtomicBool::new(false);
-        let sources =
-            Arc::new(Sources { handle, volume, read_only, nodes, engine, instance, stopping, services });
+        let sources = Arc::new(MetricSources {
+            handle,
+            volume,
+            read_only,
+            nodes,
+            engine,
+            instance,
+            stopping,
+            services,
+        });
         let served = sources.clone();
         tokio::spawn(async move {
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => {
-                        tokio::spawn(answer_on(TokioIo::new(stream), served.clone()));
+                        tokio::spawn(serve_connection(TokioIo::new(stream), served.clone()));
                     }
                     Err(error) => {
                         tracing::warn!(%error, "a connection for metrics was not accepted");
@@ -104,25 +112,27 @@ impl MetricsServer {
                 }
             }
         });
-        Stop(sources)
+        ReadinessGuard(sources)
     }
 }
 
 /// A guard that, when dropped, makes `/readyz` report that the server is stopping.
-pub(crate) struct Stop(Arc<Sources>);
+pub(crate) struct ReadinessGuard(Arc<MetricSources>);
 
-impl Drop for Stop {
+impl Drop for ReadinessGuard {
     fn drop(&mut self) {
         self.0.stopping.store(true, Ordering::Relaxed);
     }
 }
 
-async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>) {
+async fn serve_connection(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<MetricSources>) {
     let service = service_fn(move |request| {
         let sources = sources.clone();
         let (tell, told) = tokio::sync::oneshot::channel();
         // If a probe had to wait for a thread, the server would be considered dead.
-        crate::program::spawn_or_run("redoubt-metrics", move || drop(tell.send(answer(&request, &sources))));
+        crate::program::spawn_or_run("redoubt-metrics", move || {
+            drop(tell.send(handle_request(&request, &sources)))
+        });
         told
     });
     let mut server = hyper::server::conn::http1::Builder::new();
@@ -132,7 +142,7 @@ async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>
     }
 }
 
-fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes>> {
+fn handle_request(request: &Request<Incoming>, sources: &MetricSources) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") => (StatusCode::OK, sources.render()),
         (&Method::GET, "/healthz" | "/health") => (StatusCode::OK, "ok\n".to_string()),
@@ -161,9 +171,9 @@ fn parse_lag_ms(query: &str) -> Option<u64> {
     query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok()
 }
 
-impl Sources {
+impl MetricSources {
     fn probe(&self, probe: Probe) -> (StatusCode, String) {
-        let status = InstanceStatus::of(&self.instance, self.volume.get(), self.read_only.as_deref());
+        let status = InstanceStatus::collect(&self.instance, self.volume.get(), self.read_only.as_deref());
         let answer = (self.services.probe)(&status, probe);
         let text = match (probe, answer) {
             (Probe::Ready, Ok(())) => "ready".into(),
@@ -175,7 +185,7 @@ impl Sources {
 
     fn render(&self) -> String {
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
-        gauge!("redoubt_unresolved_damage").set(super::damage::known().len() as f64);
+        gauge!("redoubt_unresolved_damage").set(super::damage::unresolved().len() as f64);
         gauge!("redoubt_differing_pages").set(super::damage::differing_pages().count() as f64);
         let pool = self.engine.pool().stats();
         counter!("redoubt_mtrs_total").absolute(pool.mtrs);
@@ -186,7 +196,7 @@ impl Sources {
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_pages as f64);
         if let Some(shards) = &self.nodes {
-            let nodes: Counters = shards.iter().map(ShardHandle::counters).sum();
+            let nodes: ShardCounters = shards.iter().map(ShardHandle::counters).sum();
             counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
             gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
             counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
@@ -203,9 +213,9 @@ impl Sources {
         } else {
             gauge!("redoubt_is_writer").set(1);
         }
-        let writer = self.volume.get().map(|volume| WriterStatus::of(volume, &[], 0, None));
+        let writer = self.volume.get().map(|volume| WriterStatus::collect(volume, &[], 0, None));
         if let Some(WriterStatus {
-            tolerates: Some(Tolerance { writes, data }),
+            tolerates: Some(FaultTolerance { writes, data }),
             disk_full,
             copies_missing,
             ..
@@ -236,7 +246,7 @@ impl Sources {
                 gauge!("redoubt_segment_ready", &labels).set(if segment.view.ready { 1.0 } else { 0.0 });
             }
         }
-        (self.services.measure)();
+        (self.services.update_metrics)();
         self.handle.render()
     }
 }

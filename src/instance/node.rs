@@ -3,7 +3,7 @@
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use redoubt_embedded::{Connect, ShardPlan, Shards};
+use redoubt_embedded::{ConnectOutbound, ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
 use redoubt_node::{ShardError, ShardIdentity};
@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// A running storage node, with the details that are logged at its start.
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     pub(crate) shards: Shards,
     pub(crate) listen: SocketAddr,
     pub(crate) is_new: bool,
@@ -27,8 +27,8 @@ pub(crate) fn start(
     entry: &NodeEntry,
     listen: Option<SocketAddr>,
     settings: &Settings,
-) -> Result<Running> {
-    let (device, mut options) = (settings::device(settings)?, settings::shard_options(settings)?);
+) -> Result<RunningNode> {
+    let (device, mut options) = (settings::choose_io_method(settings)?, settings::shard_options(settings)?);
     options.cipher = encryption::cipher_of(&cluster.directory)?;
     let (node, member) = (entry.node(), MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
@@ -37,7 +37,7 @@ pub(crate) fn start(
     let listen = listen.unwrap_or(SocketAddr::new(own, 0));
     // If nodes are reached over the loopback interface, they are all on this machine.
     let is_alone = !listen.ip().is_loopback();
-    let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
+    let executors = settings::shard_count(settings, if is_alone { 1 } else { cluster.nodes.len() });
     options.prefetch_bytes = settings::node_prefetch_bytes(executors);
     if is_alone {
         settings::size_node_caches(&mut options, executors);
@@ -58,16 +58,22 @@ pub(crate) fn start(
     .context(&name)?;
     let plan = ShardPlan { nodes: vec![node], executors, is_pinned: is_alone, options };
     let mut connect =
-        |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as Connect);
-    let shards = Shards::start_on_disk(&storage, &plan, &mut connect, stop_when_failed).context(&name)?;
+        |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as ConnectOutbound);
+    let shards = Shards::start_on_disk(&storage, &plan, &mut connect, exit_on_failure).context(&name)?;
     let address = server.into_address(shards.placement());
     endpoints.publish(claim, address.clone())?;
-    Ok(Running { shards, listen: address.shards[0], is_new, executors, reader: storage.reader_for_peers() })
+    Ok(RunningNode {
+        shards,
+        listen: address.shards[0],
+        is_new,
+        executors,
+        reader: storage.describe_bulk_reader(),
+    })
 }
 
 /// Exits the process after a failed write or flush. What is durable can then only be determined from the disk, when it
 /// is next opened.
-fn stop_when_failed(result: &Result<(), ShardError>) {
+fn exit_on_failure(result: &Result<(), ShardError>) {
     if let Err(error) = result {
         tracing::error!("storage failed, stopping: {error}");
         std::process::exit(1);

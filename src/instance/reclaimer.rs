@@ -2,7 +2,7 @@
 //! status and commit timestamps.
 
 use redoubt_access::Engine;
-use redoubt_buffer::FreeingSpace;
+use redoubt_buffer::FreeingSpaceGuard;
 use redoubt_error::PgResult;
 use std::io;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Reclaimer {
                 if !matches!(stopping.recv_timeout(pause), Err(RecvTimeoutError::Timeout)) {
                     return;
                 }
-                let outcome = round(&engine);
+                let outcome = reclaim_once(&engine);
                 if let (Ok(_), Err(error)) = (&last, &outcome) {
                     tracing::warn!(error = error.message(), "space could not be given back; trying again");
                 }
@@ -50,12 +50,12 @@ impl Reclaimer {
 }
 
 /// Runs one round of reclaiming. Returns whether more work is left.
-fn round(engine: &Engine) -> PgResult<bool> {
-    let freeing = FreeingSpace::begin();
+fn reclaim_once(engine: &Engine) -> PgResult<bool> {
+    let freeing = FreeingSpaceGuard::begin();
     engine.sweep_storage()?;
     if engine.space().discard_free_extents()? {
         return Ok(true);
     }
     drop(freeing);
-    Ok(engine.txns().cut_status()? || engine.txns().trim_commit_timestamps()?)
+    Ok(engine.txns().truncate_status()? || engine.txns().trim_commit_timestamps()?)
 }

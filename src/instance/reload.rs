@@ -1,13 +1,13 @@
 //! Applies reloads and ALTER SYSTEM changes, whichever instance of the cluster they were requested on.
 
-use crate::datadir::options::Start;
-use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadMark, Scope, SharedConfig};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadMark, SharedConfig, SyncScope};
 use crate::datadir::{encryption, settings};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use redoubt_session::settings::Parameter;
 use redoubt_session::{Instance, blocking};
-use redoubt_wire::Door;
+use redoubt_wire::AuthGate;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -15,22 +15,33 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Reloader {
-    start: Start,
-    door: Arc<Door>,
+    start: ServerOptions,
+    authenticator: Arc<AuthGate>,
     shared: SharedConfig,
     /// The last cluster-wide reload that this instance has applied. Locked during a reload.
-    done: Mutex<ReloadMark>,
+    last_applied: Mutex<ReloadMark>,
 }
 
 /// Keeps an instance in sync with the cluster's configuration until the result is dropped. The instance must not be
 /// serving clients yet.
-pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -> Result<mpsc::Sender<()>> {
+pub(crate) fn start(
+    start: &ServerOptions,
+    instance: &Arc<Instance>,
+    door: &Arc<AuthGate>,
+) -> Result<mpsc::Sender<()>> {
     let shared = SharedConfig::open(start)?;
-    let reloader =
-        Arc::new(Reloader { start: start.clone(), door: door.clone(), shared, done: Mutex::default() });
+    let reloader = Arc::new(Reloader {
+        start: start.clone(),
+        authenticator: door.clone(),
+        shared,
+        last_applied: Mutex::default(),
+    });
     let has_peers = !instance.settings().text(Parameter::InstanceName).is_empty();
-    let (asked, altered, scope) =
-        (reloader.clone(), reloader.clone(), if has_peers { Scope::Reload } else { Scope::Edits });
+    let (asked, altered, scope) = (
+        reloader.clone(),
+        reloader.clone(),
+        if has_peers { SyncScope::Reload } else { SyncScope::PublishEdits },
+    );
     instance.on_reload(move |instance| blocking(|| asked.reload(instance, scope)));
     instance.on_alter_system(move |change| {
         blocking(|| altered.shared.alter_system(change)).map_err(|error| error.to_string())
@@ -38,18 +49,18 @@ pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -
     let (running, stopped) = mpsc::channel();
     if has_peers {
         // The instance may have waited a long time for its role since it read the access rules.
-        reloader.load(instance, Scope::Edits);
+        reloader.load(instance, SyncScope::PublishEdits);
         let (instance, thread) =
             (instance.clone(), std::thread::Builder::new().name("redoubt-config".into()));
-        thread.spawn(move || reloader.follow(&instance, &stopped)).map_err(Error::Threads)?;
+        thread.spawn(move || reloader.poll_for_reloads(&instance, &stopped)).map_err(Error::Threads)?;
     }
     Ok(running)
 }
 
 /// Makes a promoted reader archive with the cluster's current settings, rather than those from when the reader started.
-pub(crate) fn adopt_archive_settings(start: &Start, instance: &Instance) {
+pub(crate) fn adopt_archive_settings(start: &ServerOptions, instance: &Instance) {
     match settings::load_settings(start, true) {
-        Ok(settings) => instance.adopt_start_settings(&settings, &ARCHIVE_SETTINGS),
+        Ok(settings) => instance.apply_restart_settings(&settings, &ARCHIVE_SETTINGS),
         Err(error) => {
             tracing::error!(%error, "the archive's settings stay as they were at this instance's start")
         }
@@ -57,12 +68,14 @@ pub(crate) fn adopt_archive_settings(start: &Start, instance: &Instance) {
 }
 
 impl Reloader {
-    fn follow(&self, instance: &Instance, stopped: &mpsc::Receiver<()>) {
+    fn poll_for_reloads(&self, instance: &Instance, stopped: &mpsc::Receiver<()>) {
         let mut is_failing = false;
         while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let polled = self.shared.poll();
             match &polled {
-                Ok(mark) if *mark > *self.done.lock() => self.reload(instance, Scope::Edits),
+                Ok(mark) if *mark > *self.last_applied.lock() => {
+                    self.reload(instance, SyncScope::PublishEdits)
+                }
                 Err(error) if !is_failing => {
                     tracing::warn!(%error, "changes of the cluster's configuration are not received")
                 }
@@ -70,12 +83,12 @@ impl Reloader {
             }
             is_failing = polled.is_err();
             // A failed reload is not retried.
-            let mut done = self.done.lock();
+            let mut done = self.last_applied.lock();
             *done = std::mem::take(&mut *done).max(polled.unwrap_or_default());
         }
     }
 
-    fn reload(&self, instance: &Instance, scope: Scope) {
+    fn reload(&self, instance: &Instance, scope: SyncScope) {
         encryption::reload();
         if self.load(instance, scope) {
             settings::warn_of_unknown(&instance.settings());
@@ -85,28 +98,28 @@ impl Reloader {
 
     /// Loads and applies the configuration files. Returns false if they could not be loaded, in which case the settings
     /// are unchanged.
-    fn load(&self, instance: &Instance, scope: Scope) -> bool {
-        let mut done = self.done.lock();
+    fn load(&self, instance: &Instance, scope: SyncScope) -> bool {
+        let mut done = self.last_applied.lock();
         match self.shared.synchronise(scope) {
             Ok(mark) => *done = mark,
             Err(error) => tracing::error!(%error, "the configuration is not shared with the other instances"),
         }
         let differences = self.shared.differences().unwrap_or_default();
         differences.iter().for_each(|difference| tracing::warn!("{difference}; see redoubt ctl config"));
-        let loaded = settings::load_again(&self.start).map(|(settings, rules)| {
-            for parameter in instance.adopt_settings(&settings) {
+        let loaded = settings::reload(&self.start).map(|(settings, rules)| {
+            for parameter in instance.apply_reloaded_settings(&settings) {
                 tracing::warn!(parameter, "cannot be changed without restarting the server");
             }
-            self.door.replace(rules);
+            self.authenticator.replace(rules);
         });
         if let Err(error) = &loaded {
             tracing::error!(%error, "the configuration has not been read again");
             // A mistake in one machine's settings must not leave it open to clients that the other machines reject.
-            let (dir, tls) = (&self.start.directory, self.door.rules().tls.clone());
+            let (dir, tls) = (&self.start.directory, self.authenticator.rules().tls.clone());
             if self.shared.spans_machines()
                 && let Ok(rules) = settings::load_rules(dir, &instance.settings(), tls, true)
             {
-                self.door.replace(rules);
+                self.authenticator.replace(rules);
             }
         }
         metrics::gauge!("redoubt_configuration_differences")

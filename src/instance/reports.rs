@@ -2,10 +2,10 @@
 //!
 //! During an upgrade a report may come from an older release, so any new field needs a default.
 
-use crate::instance::health::Tolerance;
+use crate::instance::health::FaultTolerance;
 use redoubt_client::{ChangeStep, Volume};
-use redoubt_io::Choice;
-use redoubt_node::{Counters, ShardHandle};
+use redoubt_io::BackendChoice;
+use redoubt_node::{ShardCounters, ShardHandle};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ pub(crate) struct WriterStatus {
     /// The largest number of segments that any group is missing.
     pub(crate) copies_missing: i32,
     /// The lowest fault tolerance of any group.
-    pub(crate) tolerates: Option<Tolerance>,
+    pub(crate) tolerates: Option<FaultTolerance>,
     pub(crate) groups: Vec<GroupStatus>,
 }
 
@@ -62,9 +62,9 @@ pub(crate) struct EmbeddedNodes {
 }
 
 impl EmbeddedNodes {
-    pub(crate) fn of(shards: &[ShardHandle]) -> Self {
-        let Counters { damage_found, damage_repaired, .. } =
-            shards.iter().map(ShardHandle::counters).sum::<Counters>();
+    pub(crate) fn collect(shards: &[ShardHandle]) -> Self {
+        let ShardCounters { damage_found, damage_repaired, .. } =
+            shards.iter().map(ShardHandle::counters).sum::<ShardCounters>();
         let segments = shards.iter().flat_map(ShardHandle::statuses);
         let unrepaired_segments = segments.filter(|status| status.joined && !status.clean).count();
         Self { damage_found, damage_repaired, unrepaired_segments }
@@ -80,7 +80,7 @@ pub(crate) struct ArchiverStatus {
     pub(crate) failures: u64,
     pub(crate) error: Option<String>,
     /// The latest point in time that a restore test has verified.
-    pub(crate) proven: Option<ArchivedMoment>,
+    pub(crate) proven: Option<ArchivePoint>,
     /// Problems found by restore tests, the archive scrub and other instances.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
@@ -88,14 +88,14 @@ pub(crate) struct ArchiverStatus {
 
 /// A point in time in the archive, in the formats that users give as recovery targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ArchivedMoment {
+pub(crate) struct ArchivePoint {
     pub(crate) time: String,
     pub(crate) lsn: String,
 }
 
-impl From<redoubt_archive::Moment> for ArchivedMoment {
-    fn from(at: redoubt_archive::Moment) -> Self {
-        Self { time: at.time.to_string(), lsn: redoubt_archive::Position(at.lsn).to_string() }
+impl From<redoubt_archive::PointInTime> for ArchivePoint {
+    fn from(at: redoubt_archive::PointInTime) -> Self {
+        Self { time: at.time.to_string(), lsn: redoubt_archive::PgLsn(at.lsn).to_string() }
     }
 }
 
@@ -108,7 +108,7 @@ pub(crate) struct GroupStatus {
     pub(crate) tail: u64,
     pub(crate) membership_epoch: u64,
     pub(crate) change: Option<ChangeStatus>,
-    pub(crate) tolerates: Option<Tolerance>,
+    pub(crate) tolerates: Option<FaultTolerance>,
     pub(crate) segments: Vec<SegmentStatus>,
 }
 
@@ -155,7 +155,7 @@ pub(crate) struct NodeProcess {
     pub(crate) shards: usize,
     /// The I/O method that `redoubt.io_method` resolved to, with the reason if it is a fallback.
     pub(crate) io_method: Option<String>,
-    pub(crate) segments: Vec<HeldSegment>,
+    pub(crate) segments: Vec<NodeSegmentStatus>,
     pub(crate) log_writes: u64,
     pub(crate) pages_served: u64,
     pub(crate) reads_served: u64,
@@ -175,7 +175,7 @@ pub(crate) struct NodeProcess {
 /// The status of a segment, as its storage node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct HeldSegment {
+pub(crate) struct NodeSegmentStatus {
     pub(crate) pg: u32,
     pub(crate) segment: u64,
     pub(crate) shard: usize,
@@ -202,7 +202,7 @@ pub(crate) struct ImageProgress {
 }
 
 impl WriterStatus {
-    pub(crate) fn of(
+    pub(crate) fn collect(
         volume: &Volume,
         zones: &[(NodeId, char)],
         port: u16,
@@ -223,7 +223,7 @@ impl WriterStatus {
                 leaving: change.leaving.get(),
                 joining: change.joining.get(),
                 join_point: change.join_point.get(),
-                step: word(change.step).into(),
+                step: step_name(change.step).into(),
             });
             GroupStatus {
                 pg: group.pg.get(),
@@ -249,7 +249,7 @@ impl WriterStatus {
             backlog_ms: throttle.backlog_us / 1000,
             throttled_by: throttle.cause.map(|cause| cause.name().into()),
             disk_full: matches!(
-                volume.reserve_while_moving(1, 0),
+                volume.reserve_unless_stalled(1, 0),
                 Err(redoubt_client::VolumeError::DiskFull)
             ),
             io_method: None,
@@ -264,24 +264,24 @@ impl WriterStatus {
             tolerates: None,
             groups: groups.collect(),
         }
-        .assessed(&[])
+        .with_fault_tolerance(&[])
     }
 }
 
 impl NodeStatus {
-    pub(crate) fn silent(node: u16, zone: char) -> Self {
+    pub(crate) fn unresponsive(node: u16, zone: char) -> Self {
         Self { node, zone, running: Some(false), process: None }
     }
 
-    pub(crate) fn of(
+    pub(crate) fn collect(
         node: u16,
         zone: char,
         listen: SocketAddr,
-        device: &Choice,
+        device: &BackendChoice,
         shards: &[ShardHandle],
     ) -> Self {
-        let counters: Counters = shards.iter().map(ShardHandle::counters).sum();
-        let taking: Vec<_> = shards.iter().flat_map(ShardHandle::taking).collect();
+        let counters: ShardCounters = shards.iter().map(ShardHandle::counters).sum();
+        let taking: Vec<_> = shards.iter().flat_map(ShardHandle::incoming_transfers).collect();
         let held = |(number, shard): (usize, &ShardHandle)| {
             shard.statuses().into_iter().map(move |status| (number, status))
         };
@@ -294,7 +294,7 @@ impl NodeStatus {
                 at: progress.at.get(),
                 next_page: progress.next_page.map(|page| page.get()),
             });
-            HeldSegment {
+            NodeSegmentStatus {
                 pg: status.from.pg.get(),
                 segment: status.from.segment.get(),
                 shard: *shard,
@@ -336,10 +336,10 @@ impl NodeStatus {
     }
 }
 
-fn word(step: ChangeStep) -> &'static str {
+fn step_name(step: ChangeStep) -> &'static str {
     match step {
         ChangeStep::Creating => "creating",
-        ChangeStep::Naming => "naming",
+        ChangeStep::Publishing => "naming",
         ChangeStep::Settling => "settling",
         ChangeStep::Filling => "filling",
     }

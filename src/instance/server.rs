@@ -3,16 +3,16 @@
 //! Nothing is modified until the directory, the settings and the port have been found usable. Every startup error is
 //! one line.
 
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::joining::Machine;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
-use crate::datadir::shared_config::{Scope, SharedConfig};
+use crate::datadir::shared_config::{SharedConfig, SyncScope};
 use crate::error::{Context, Error, Result};
-use crate::instance::health::{InstanceStatus, Obstacle, Probe};
-use crate::instance::history::{DialWriter, Recording};
+use crate::instance::health::{InstanceStatus, Probe, ProbeFailure};
+use crate::instance::history::{DialWriter, HistoryRecording};
 use crate::instance::metrics::MetricsServer;
-use crate::instance::{caches, capacity, metadata_watch, rehearsal, reload, web};
+use crate::instance::{caches, capacity, dry_run, metadata_watch, reload, web};
 use crate::signals;
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
@@ -22,7 +22,7 @@ use redoubt_node::ShardHandle;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Durability, Instance};
 use redoubt_version::PostgresVersion;
-use redoubt_wire::{Door, Host, Listeners};
+use redoubt_wire::{AuthGate, Host, Listeners};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -31,11 +31,11 @@ use tokio::runtime::Runtime;
 
 /// Checks that a server could start with these options and the cluster's configuration. It only synchronises the
 /// configuration files, and changes nothing else.
-pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
-    SharedConfig::open(start)?.synchronise(Scope::Receive)?;
+pub(crate) fn check_start(start: &ServerOptions, found: &DirectoryState) -> Result<Settings> {
+    SharedConfig::open(start)?.synchronise(SyncScope::Receive)?;
     let (settings, _) = settings::load(start, found)?;
     settings::shard_options(&settings)?;
-    settings::device(&settings)?;
+    settings::choose_io_method(&settings)?;
     let port = settings.int(Parameter::Port) as u16;
     for address in listen_addresses(&settings)? {
         std::net::TcpListener::bind((address, port)).context(format!("could not bind {address}:{port}"))?;
@@ -47,20 +47,20 @@ pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
 #[derive(Clone, Copy)]
 pub(crate) struct Services {
     /// Executes a console request for the cluster in a directory.
-    pub(crate) operate: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
+    pub(crate) handle_console_operation: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
     pub(crate) dial_writer: DialWriter,
     /// Updates the metrics of the upper layers.
-    pub(crate) measure: fn(),
-    pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), Obstacle>,
+    pub(crate) update_metrics: fn(),
+    pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
     pub(crate) check_upgrade: fn() -> Result<String>,
 }
 
 /// A server's settings and bound sockets, before it has storage.
-pub(crate) struct Front {
+pub(crate) struct BoundServer {
     pub(crate) settings: Settings,
     started: Instant,
-    door: Arc<Door>,
+    authenticator: Arc<AuthGate>,
     listeners: Listeners,
     metrics: Option<MetricsServer>,
     web: web::Ports,
@@ -78,30 +78,30 @@ pub(crate) struct Server {
     pub(crate) read_only: Option<Arc<ReadOnlyVolume>>,
     _reloads: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
-    front: Front,
-    recording: Option<Recording>,
+    bound: BoundServer,
+    recording: Option<HistoryRecording>,
     _caches: caches::Caches,
     _capacity: Option<std::sync::mpsc::Sender<()>>,
 }
 
-impl Front {
+impl BoundServer {
     /// Loads the settings and binds the ports. Only an instance of a cluster with readers has a `name`, or an offset
     /// for its metrics port.
     pub(crate) fn bind(
-        start: &Start,
-        found: &Found,
+        start: &ServerOptions,
+        found: &DirectoryState,
         name: &str,
         metrics_offset: u16,
         services: Services,
     ) -> Result<Self> {
         let started = Instant::now();
-        SharedConfig::open(start)?.synchronise(Scope::Edits)?;
+        SharedConfig::open(start)?.synchronise(SyncScope::PublishEdits)?;
         let (mut settings, rules) = settings::load(start, found)?;
-        settings.set_fact(Parameter::InstanceName, name);
+        settings.set_internal(Parameter::InstanceName, name);
         settings::warn_of_unknown(&settings);
-        rehearsal::note_ports(&settings);
+        dry_run::record_ports(&settings);
         if name.is_empty() {
-            settings::refuse_scaling(&settings)?;
+            settings::check_no_scaling(&settings)?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -119,15 +119,15 @@ impl Front {
         };
         metadata_watch::start(&start.directory)?;
         super::damage::start(&start.directory)?;
-        let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
-        Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
+        let authenticator = AuthGate::new(rules, settings.int(Parameter::MaxConnections) as usize);
+        Ok(Self { settings, started, authenticator, listeners, metrics, web, services, runtime })
     }
 
     /// Builds a server that runs sessions on an engine.
     pub(crate) fn assemble(
         mut self,
-        start: &Start,
-        caches: &caches::Sources<'_>,
+        start: &ServerOptions,
+        caches: &caches::CacheContext<'_>,
         engine: &Arc<Engine>,
         catalog: Arc<Catalog>,
         durability: Box<dyn Durability>,
@@ -136,27 +136,27 @@ impl Front {
         {
             // The settings were loaded before the PostgreSQL version was known, and their defaults depend on it.
             let mut settings = settings::load_settings(start, true)?;
-            settings.set_fact(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
+            settings.set_internal(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
             self.settings = settings;
         }
-        redoubt_functions::memory::set_ceiling(settings::memory_ceiling_bytes(start));
-        engine.pool().check_redo(checks_redo(&self.settings));
+        redoubt_functions::memory::set_machine_limit(settings::max_memory_bytes(start));
+        engine.pool().set_checks_redo(is_redo_check_enabled(&self.settings));
         let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.open_log_files()?;
         let recording = if self.web.has_console() {
-            Recording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)
+            HistoryRecording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)
         } else {
             instance.start_sampling(None).map(|()| None)
         };
         let recording = recording.map_err(Error::Threads)?;
         let history = recording.as_ref().map(|recording| recording.history.clone());
-        instance.start_renewing_columns().map_err(Error::Threads)?;
-        let _reloads = reload::start(start, &instance, &self.door)?;
+        instance.start_column_cache_refresh().map_err(Error::Threads)?;
+        let _reloads = reload::start(start, &instance, &self.authenticator)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
-        instance.on_files_asked(move || settings::describe_files(&directory, &ident_file));
-        let mut host = self.listeners.host(instance.clone(), self.door.clone());
+        instance.set_configuration_reader(move || settings::describe_files(&directory, &ident_file));
+        let mut host = self.listeners.host(instance.clone(), self.authenticator.clone());
         self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services, history) });
         let _capacity = capacity::start(engine.pool(), &host, &self.settings)?;
         Ok(Server {
@@ -166,7 +166,7 @@ impl Front {
             instance,
             host,
             engine: engine.clone(),
-            front: self,
+            bound: self,
             recording,
             _caches,
         })
@@ -186,7 +186,7 @@ impl Server {
     }
 
     pub(crate) fn listeners(&self) -> &Listeners {
-        &self.front.listeners
+        &self.bound.listeners
     }
 
     /// Like [`Server::run`], but runs `drain` after clients stop being accepted and while sessions are still running.
@@ -197,15 +197,15 @@ impl Server {
         ended: impl Future<Output = ()>,
         drain: impl Future<Output = ()>,
     ) {
-        let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
+        let BoundServer { settings, started, runtime, listeners, metrics, .. } = self.bound;
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
-        let keeping = self.recording.map(|recording| recording.keep(&volume));
+        let keeping = self.recording.map(|recording| recording.start_persisting(&volume));
         let serving = runtime.enter();
         let metrics = metrics
             .map(|metrics| metrics.serve(volume, self.read_only, nodes, self.engine, self.instance.clone()));
         drop(serving);
-        let reloads = runtime.spawn(reload_when_told(self.instance.clone()));
+        let reloads = runtime.spawn(reload_on_sighup(self.instance.clone()));
         let workers = runtime.block_on(listeners.serve(self.host, ended));
         runtime.block_on(drain);
         reloads.abort();
@@ -220,10 +220,15 @@ impl Server {
 }
 
 /// Creates the catalogs of a new volume, or brings an existing volume's up to date.
-pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine: &Engine) -> Result<()> {
+pub(crate) fn prepare_catalogs(
+    start: &ServerOptions,
+    found: &DirectoryState,
+    mode: Mode,
+    engine: &Engine,
+) -> Result<()> {
     adopt_version(start, engine)?;
     redoubt_catalog::bootstrap(engine).context("initialisation failed")?;
-    if *found == Found::Cluster {
+    if *found == DirectoryState::Cluster {
         return Ok(());
     }
     directory::finish(&start.directory, mode)
@@ -231,7 +236,7 @@ pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine:
 }
 
 /// Sets this process's PostgreSQL version to the volume's, or to the one chosen for a new volume.
-fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
+fn adopt_version(start: &ServerOptions, engine: &Engine) -> Result<PostgresVersion> {
     let mut version = redoubt_catalog::postgres_version(engine)?;
     if version.is_none()
         && let Some(machine) = Machine::read(&start.directory)?
@@ -250,7 +255,7 @@ fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
 }
 
 /// Reloads the configuration on each SIGHUP, just as `pg_reload_conf` does.
-async fn reload_when_told(instance: Arc<Instance>) {
+async fn reload_on_sighup(instance: Arc<Instance>) {
     signals::on_reload(move || {
         let instance = instance.clone();
         tokio::task::spawn_blocking(move || instance.reload());
@@ -279,7 +284,7 @@ pub(crate) fn socket_directories(settings: &Settings) -> Vec<PathBuf> {
     listed.filter(|directory| !directory.is_empty()).map(PathBuf::from).collect()
 }
 
-fn checks_redo(settings: &Settings) -> bool {
+fn is_redo_check_enabled(settings: &Settings) -> bool {
     settings.text(Parameter::WalConsistencyChecking) == "all"
 }
 
@@ -295,6 +300,6 @@ pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<En
     let pages = settings.int(Parameter::SharedBuffers) as usize;
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
     let engine = Engine::open(super::damage::watch_reads(volume), pages, u64::from_le_bytes(bytes))?;
-    engine.pool().check_redo(checks_redo(settings));
+    engine.pool().set_checks_redo(is_redo_check_enabled(settings));
     Ok(engine)
 }

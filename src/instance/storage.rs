@@ -1,13 +1,13 @@
 //! Opens an instance's volume, on storage nodes in this process or on nodes that are reached over QUIC.
 
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::members::Cluster;
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::registry::Registry;
 use crate::datadir::{copies, encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
-    MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
+    MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Receiver, Volume, VolumeParameters, WriterOptions,
 };
 use redoubt_embedded::{EmbeddedCluster, random};
 use redoubt_node::ShardHandle;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a stopping writer waits for a quorum to acknowledge its last records.
-const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A volume, and the resources that keep it running.
 pub(crate) struct Storage {
@@ -35,20 +35,27 @@ pub(crate) struct Storage {
     pub(crate) stop: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
-pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<Storage> {
+pub(crate) fn open_embedded(
+    start: &ServerOptions,
+    found: &DirectoryState,
+    settings: &Settings,
+) -> Result<Storage> {
     let dir = &start.directory;
-    let device = settings::device(settings)?;
+    let device = settings::choose_io_method(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     let volume = directory::volume_dir(dir);
-    let lock = (*found != Found::Cluster).then(|| directory::begin_for(start, Mode::Embedded)).transpose()?;
-    if *found == Found::Cluster {
+    let lock = (*found != DirectoryState::Cluster)
+        .then(|| directory::begin_for_server(start, Mode::Embedded))
+        .transpose()?;
+    if *found == DirectoryState::Cluster {
         let _stopped = directory::lock(dir, &volume)?;
         directory::upgrade(dir)?;
     } else {
-        options.copies = copies::chosen(dir, None)?;
+        options.copies = copies::configured(dir, None)?;
     }
     options.shard.cipher = encryption::cipher_of(dir)?;
-    let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
+    let open =
+        if *found == DirectoryState::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
     let (volume, cluster) = match open(&volume, options) {
         Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
         other => other.context(format!("directory \"{}\"", dir.display()))?,
@@ -65,7 +72,7 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
 }
 
 /// An instance's connections to the storage nodes.
-pub(crate) struct Nodes {
+pub(crate) struct NodeConnections {
     cluster: Cluster,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<QuicTransport>,
@@ -74,13 +81,13 @@ pub(crate) struct Nodes {
     early_reads: Option<Duration>,
 }
 
-impl Nodes {
+impl NodeConnections {
     /// Connects to the storage nodes. Every instance uses the writer's certificate, because any of them may become the
     /// writer.
-    pub(crate) fn dial(cluster: &Cluster) -> Result<Self> {
+    pub(crate) fn connect(cluster: &Cluster) -> Result<Self> {
         let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
         let metadata = addresses.store.clone();
-        let identity = cluster.dialling_identity(MemberName::Writer, &metadata)?;
+        let identity = cluster.client_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })
     }
@@ -90,14 +97,14 @@ impl Nodes {
     pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
         if owned {
             let receiver = self.receiver.clone();
-            crate::signals::when_orphaned(move || receiver.cancel_opening()).map_err(Error::Threads)?;
+            crate::signals::on_stdin_closed(move || receiver.cancel_open()).map_err(Error::Threads)?;
         }
         Ok(Self { early_reads: Some(read_lease), ..self })
     }
 
     /// Returns a function for the writer of a multi-machine cluster. Each call updates the volume with the current
     /// active and spare nodes.
-    pub(crate) fn placement_follower(&self, settings: &Settings) -> impl Fn(&Volume) -> Result<()> + use<> {
+    pub(crate) fn placement_updater(&self, settings: &Settings) -> impl Fn(&Volume) -> Result<()> + use<> {
         let (metadata, after_s) = (self.metadata.clone(), settings.int(Parameter::ReplaceAfter) as u64);
         move |volume| {
             volume.follow_placement()?;
@@ -113,7 +120,7 @@ impl Nodes {
         }
     }
 
-    pub(crate) fn read_only(&self) -> Result<Arc<ReadOnlyVolume>> {
+    pub(crate) fn open_read_only(&self) -> Result<Arc<ReadOnlyVolume>> {
         ReadOnlyVolume::open(self.metadata.clone(), self.transport.clone(), &self.receiver)
             .map_err(Error::from)
     }
@@ -121,7 +128,7 @@ impl Nodes {
     /// Opens the volume, or creates it if the directory is being initialised.
     pub(crate) fn open(
         &self,
-        found: &Found,
+        found: &DirectoryState,
         segment_pages: Option<u64>,
         base_lsn: Lsn,
         settings: &Settings,
@@ -146,26 +153,26 @@ impl Nodes {
             .filter(|node| !unused.contains(&node.id))
             .map(|node| (node.node(), node.protocol_zone()))
             .collect();
-        if *found == Found::Cluster || cluster.machine.is_some() {
+        if *found == DirectoryState::Cluster || cluster.machine.is_some() {
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }
         // A joined directory does not show whether another member has already created the volume.
         if cluster.machine.is_some() && !Placement::exists(&*metadata)? {
-            found = &Found::Unfinished;
+            found = &DirectoryState::Unfinished;
         }
         let options = WriterOptions::default();
         let volume = match found {
-            Found::Cluster => {
+            DirectoryState::Cluster => {
                 let options = OpenOptions { writer: options, nodes: known, early_reads: self.early_reads };
                 Volume::open(options, metadata, Arc::clone(&transport) as _, receiver)
             }
-            Found::Empty | Found::Unfinished => {
-                let shape = VolumeShape {
+            DirectoryState::Empty | DirectoryState::Unfinished => {
+                let shape = VolumeParameters {
                     volume: VolumeId::new(random()?),
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                     allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
-                    copies: copies::chosen(&cluster.directory, cluster.machine.as_ref())?,
+                    copies: copies::configured(&cluster.directory, cluster.machine.as_ref())?,
                     has_tails: settings.bool(Parameter::TailSegments),
                     nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
                 };
@@ -179,10 +186,10 @@ impl Nodes {
             // Asynchronous commits may still be queued behind a batch that is in flight.
             let begun = Instant::now();
             while written.status().unacked_bytes > 0
-                && written.ended().is_none()
-                && begun.elapsed() < DRAIN_LIMIT
+                && written.terminal_error().is_none()
+                && begun.elapsed() < DRAIN_TIMEOUT
             {
-                std::thread::park_timeout(DRAIN_LIMIT / 200);
+                std::thread::park_timeout(DRAIN_TIMEOUT / 200);
             }
             if written.status().unacked_bytes > 0 {
                 tracing::warn!(

@@ -59,13 +59,15 @@ impl Ports {
             if [data_api, Some(settings.int(Parameter::Port) as u16)].contains(&Some(address.port())) {
                 return Err("redoubt.console_address needs a port of its own".into());
             }
-            listeners.bind_also(&[address.ip()], address.port()).context("console")?;
+            listeners.bind_extra_port(&[address.ip()], address.port()).context("console")?;
         }
         if let Some(address) = writer_console.filter(|_| !has_router) {
-            listeners.bind_also(&[address.ip()], address.port()).context("redoubt.writer_console_port")?;
+            listeners
+                .bind_extra_port(&[address.ip()], address.port())
+                .context("redoubt.writer_console_port")?;
         }
         if let Some(port) = data_api.filter(|_| !has_router) {
-            listeners.bind_also(&server::listen_addresses(settings)?, port).context("Data API")?;
+            listeners.bind_extra_port(&server::listen_addresses(settings)?, port).context("Data API")?;
         }
         Ok(Ports { console, writer_console, data_api })
     }
@@ -85,7 +87,8 @@ impl Ports {
         if let Some((address, history)) = self.console.zip(history) {
             let directory = directory.to_owned();
             let routes = redoubt_console::routes(plain.clone(), history, move |operation| {
-                (services.operate)(&directory, operation).map_err(|reason| reason.to_string())
+                (services.handle_console_operation)(&directory, operation)
+                    .map_err(|reason| reason.to_string())
             });
             if let Some(address) = self.writer_console {
                 // The router chooses the instance per connection, so each request needs a new connection.
@@ -96,7 +99,7 @@ impl Ports {
             tracing::info!("the console is at http://{address}/");
         }
         if let Some(port) = self.data_api {
-            let credentials = Credentials::of(directory);
+            let credentials = Credentials::new(directory);
             // The router detects that the cluster is in use only from the connections that it accepts.
             let keep_alive = host.instance.settings().int(Parameter::PauseAfter) == 0;
             host.serve_http(

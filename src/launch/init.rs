@@ -4,12 +4,12 @@
 
 use crate::error::{Error, Result};
 use crate::program;
-use crate::signals::BlockedHangups;
+use crate::signals::SighupBlockGuard;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// In PID 1, runs the command line as a child process and exits with its status. In any other process, just returns.
-pub(super) fn leave_process_1() -> Result<()> {
+pub(super) fn run_as_init_if_pid_1() -> Result<()> {
     // A process that an earlier release has re-executed has sockets and children that it must keep.
     if !getpid().is_init() || program::is_restarted() {
         return Ok(());
@@ -22,7 +22,7 @@ pub(super) fn leave_process_1() -> Result<()> {
 async fn supervise() -> Result<i32> {
     let (mut ended, mut hangup) = (signal(SignalKind::child())?, signal(SignalKind::hangup())?);
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let blocked = BlockedHangups::new();
+    let blocked = SighupBlockGuard::new();
     let server = Pid::from_child(
         &std::process::Command::new(program::binary()?).args(std::env::args_os().skip(1)).spawn()?,
     );

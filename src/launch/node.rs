@@ -1,14 +1,14 @@
 //! `redoubt node`: runs one storage node in its own process.
 
 use crate::admin::upgrade;
-use crate::datadir::control::Control;
-use crate::datadir::joining::{Joining, Part};
+use crate::datadir::control::ControlSocket;
+use crate::datadir::joining::{JoinOptions, MemberKind};
 use crate::datadir::last_start::LastStart;
 use crate::datadir::members::{Cluster, MemberLock};
-use crate::datadir::shared_config::{Scope, SharedConfig};
+use crate::datadir::shared_config::{SharedConfig, SyncScope};
 use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
-use crate::instance::node::{Running, start};
+use crate::instance::node::{RunningNode, start};
 use crate::instance::reports::NodeStatus;
 use crate::{program, signals};
 use redoubt_quic::MemberName;
@@ -21,24 +21,24 @@ use std::sync::atomic::Ordering;
 pub(crate) struct Options {
     pub(crate) directory: PathBuf,
     pub(crate) id: Option<u16>,
-    pub(crate) joining: Joining,
+    pub(crate) joining: JoinOptions,
     pub(crate) zone: Option<char>,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) settings: Vec<String>,
     /// Whether the node stops when standard input is closed.
-    pub(crate) owned: bool,
+    pub(crate) is_supervised: bool,
 }
 
 /// Runs a storage node until it is signalled to stop.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    super::init::leave_process_1()?;
+    super::init::run_as_init_if_pid_1()?;
     signals::allow_stop_while_starting();
     // Resolve the path now, because the binary may be replaced later.
     program::binary()?;
-    let machine = super::waiting::for_metadata(
+    let machine = super::dependencies::wait_for_metadata(
         &options.joining,
         &options.directory,
-        Part::Node { zone: options.zone },
+        MemberKind::Node { zone: options.zone },
     )?;
     directory::examine(&options.directory, directory::Mode::Processes)?;
     let cluster = Cluster::read(&options.directory)?;
@@ -53,20 +53,20 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone).into());
     }
     permissions::protect(&options.directory);
-    let shared = SharedConfig::of(&options.directory)?;
-    shared.synchronise(Scope::Receive)?;
+    let shared = SharedConfig::for_directory(&options.directory)?;
+    shared.synchronise(SyncScope::Receive)?;
     shared.differences()?.iter().for_each(|difference| tracing::warn!("{difference}"));
     let settings = settings::load_for_node(&options.directory, &options.settings)?;
-    let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
+    let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let _lock = MemberLock::exclusive(&home, member)?;
     // During a rolling upgrade, older members still read the shared directory. The supervisor is replaced last, and
     // updates its format version.
-    if !options.owned {
+    if !options.is_supervised {
         directory::upgrade(&options.directory)?;
     }
     let metadata = cluster.metadata()?;
-    let Running { shards, listen, is_new, executors, reader } =
+    let RunningNode { shards, listen, is_new, executors, reader } =
         upgrade::nodes::with_heartbeat(metadata.clone(), id, || {
             start(&cluster, &entry, options.listen, &settings)
         })?;
@@ -74,10 +74,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         LastStart::record_node(&options.directory, options.listen, &options.settings);
     }
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
-    let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &chosen, &shown));
+    let _control =
+        ControlSocket::serve(&home, move || NodeStatus::collect(id, zone, listen, &chosen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
-    let is_upgraded = upgrade::nodes::attend(metadata.clone(), id)?;
-    signals::wait(options.owned);
+    let is_upgraded = upgrade::nodes::watch_requests(metadata.clone(), id)?;
+    signals::wait(options.is_supervised);
     upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
-    if is_upgraded.load(Ordering::SeqCst) { program::start_again() } else { Ok(()) }
+    if is_upgraded.load(Ordering::SeqCst) { program::re_exec() } else { Ok(()) }
 }

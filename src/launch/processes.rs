@@ -7,20 +7,20 @@
 mod child;
 mod upgrade;
 
-use super::{reserved, waiting};
+use super::{dependencies, reservation_watch};
 use crate::backup::offline;
 use crate::backup::reservation::Reservation;
-use crate::cluster::restart::Files;
-use crate::cluster::scaling::Wanted;
+use crate::cluster::restart::HandoverFiles;
+use crate::cluster::scaling::DesiredInstances;
 use crate::cluster::{BoundRouter, RouterHandle};
-use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::directory::{self, DirectoryState, Mode};
 use crate::datadir::members::{Cluster, NodeEntry};
-use crate::datadir::options::Start;
-use crate::datadir::{control, running, settings};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::{control, process_discovery, settings};
 use crate::error::{Context, Error, Result};
-use crate::instance::{rehearsal, server};
-use crate::launch::owner::Owner;
-use crate::program::quoted;
+use crate::instance::{dry_run, server};
+use crate::launch::supervisor_requests::SupervisorSocket;
+use crate::program::shell_quote;
 use crate::{program, signals};
 use child::Child;
 use redoubt_io::DirectoryLock;
@@ -34,59 +34,59 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use upgrade::Kept;
+use upgrade::SavedSupervisor;
 
 /// How long members get to stop before they are killed.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The initial delay before a crashed member is restarted, which leaves the CPUs to a promotion first. It doubles with
 /// each crash.
-const RESTART_AFTER: Duration = Duration::from_millis(300);
+const RESTART_DELAY: Duration = Duration::from_millis(300);
 /// The maximum restart delay. The delay is reset for a member that has run for this long, or that was killed
 /// externally.
-const MAX_RESTART_AFTER: Duration = Duration::from_secs(5);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// How often to check whether the writer is ready or a member has exited.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts and supervises the directory's members.
-pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
-    let (mut kept, files) = Files::inherit::<Kept>()?.unzip();
+pub(crate) fn run(start: &ServerOptions, has_other_machines: bool) -> Result<()> {
+    let (mut kept, files) = HandoverFiles::inherit::<SavedSupervisor>()?.unzip();
     let (mut files, handover) =
         (files.unwrap_or_default(), kept.as_mut().and_then(|kept| kept.router.take()));
     handover.iter().try_for_each(|handover| handover.offer_listeners(&mut files))?;
     let mut reservation = kept.as_mut().and_then(|kept| kept.reservation.take());
     if has_other_machines {
-        reservation = reserved::wait_and_watch(&start.directory, reservation)?;
+        reservation = reservation_watch::wait_and_watch(&start.directory, reservation)?;
     }
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings =
         kept.as_ref().map_or_else(|| server::check_start(start, &found), |kept| kept.settings(start))?;
-    rehearsal::note_ports(&settings);
+    dry_run::record_ports(&settings);
     if has_other_machines {
-        settings::refuse_scaling(&settings)?;
+        settings::check_no_scaling(&settings)?;
     }
     let router = (has_other_machines || start.readers > 0 || settings::is_scaling(&settings))
         .then(|| BoundRouter::new(start, &settings))
         .transpose()?;
-    let wanted = router.as_ref().and_then(BoundRouter::wanted);
+    let wanted = router.as_ref().and_then(BoundRouter::desired_instances);
     let (cluster, lock) = prepare(start, &found)?;
     directory::upgrade(&start.directory)?;
     if has_other_machines {
-        waiting::for_origin(&cluster)?;
+        dependencies::wait_for_origin(&cluster)?;
     }
     let router = router
         .map(|router| router.spawn(start, &cluster, &settings, handover.zip(Some(&mut files))))
         .transpose();
-    let mut members = Members {
+    let mut members = Supervisor {
         start,
         cluster: &cluster,
         settings,
         reservation,
         binary: program::binary()?,
         running: Vec::new(),
-        due: Vec::new(),
+        pending_starts: Vec::new(),
         backoffs: BTreeMap::new(),
         was_ready: has_other_machines,
-        is_new: found != Found::Cluster,
+        is_new: found != DirectoryState::Cluster,
         router: router.context("could not start the router")?,
     };
     let stop = signals::watch_for_stop().map_err(Error::Threads)?;
@@ -94,7 +94,7 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         Some(kept) => members.adopt(kept, &mut files),
         None => members.spawn_all(),
     };
-    let outcome = started.and_then(|()| members.attend(&stop, wanted.as_ref()));
+    let outcome = started.and_then(|()| members.supervise(&stop, wanted.as_ref()));
     let is_paused = wanted.is_some_and(|wanted| wanted.lock().is_empty());
     members.stop();
     if is_paused && members.settings.text(Parameter::ArchiveMode) != "off" {
@@ -108,27 +108,29 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
 
 /// Locks the directory, and initialises it if it is new. The certificates and the cluster description are created here,
 /// and the volume by the writer.
-fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
+fn prepare(start: &ServerOptions, found: &DirectoryState) -> Result<(Cluster, DirectoryLock)> {
     let directory = start.directory.as_path();
     let lock = match found {
-        Found::Cluster => directory::lock(directory, directory)?,
-        Found::Empty | Found::Unfinished => directory::begin_for(start, Mode::Processes)?,
+        DirectoryState::Cluster => directory::lock(directory, directory)?,
+        DirectoryState::Empty | DirectoryState::Unfinished => {
+            directory::begin_for_server(start, Mode::Processes)?
+        }
     };
     let cluster = match found {
-        Found::Cluster => Cluster::read(directory)?,
-        Found::Empty | Found::Unfinished => Cluster::make(directory)?,
+        DirectoryState::Cluster => Cluster::read(directory)?,
+        DirectoryState::Empty | DirectoryState::Unfinished => Cluster::create(directory)?,
     };
     Ok((cluster, lock))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Owned {
+enum SupervisedMember {
     Node(u16),
     Writer,
     Instance(u16),
 }
 
-impl std::fmt::Display for Owned {
+impl std::fmt::Display for SupervisedMember {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Node(id) => write!(f, "node-{id}"),
@@ -139,16 +141,16 @@ impl std::fmt::Display for Owned {
 }
 
 /// The supervisor's state: the member processes that it runs.
-struct Members<'a> {
-    start: &'a Start,
+struct Supervisor<'a> {
+    start: &'a ServerOptions,
     cluster: &'a Cluster,
     /// The settings as of startup.
     settings: Settings,
     reservation: Option<Reservation>,
     binary: PathBuf,
-    running: Vec<(Owned, Child)>,
+    running: Vec<(SupervisedMember, Child)>,
     /// The members to start, each with the time at which to start it.
-    due: Vec<(Owned, Instant)>,
+    pending_starts: Vec<(SupervisedMember, Instant)>,
     /// For each crashed member, by name: the last restart delay and the time at which it ends.
     backoffs: BTreeMap<String, (Duration, Instant)>,
     /// Whether a writer has ever been ready. Until then, a failure is treated as a configuration error.
@@ -157,17 +159,17 @@ struct Members<'a> {
     router: Option<RouterHandle>,
 }
 
-impl Members<'_> {
-    fn spawn(&mut self, member: Owned) -> Result<()> {
+impl Supervisor<'_> {
+    fn spawn(&mut self, member: SupervisedMember) -> Result<()> {
         let arguments = match member {
-            Owned::Node(id) => node_line(self.start, self.cluster.node(id)?),
-            Owned::Writer => writer_line(self.start),
-            Owned::Instance(id) => instance_line(self.start, id),
+            SupervisedMember::Node(id) => node_arguments(self.start, self.cluster.node(id)?),
+            SupervisedMember::Writer => writer_arguments(self.start),
+            SupervisedMember::Instance(id) => instance_arguments(self.start, id),
         };
         let binary = &self.binary;
-        let shown: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
-        tracing::info!("{member}: {} {}", quoted(&binary.display().to_string()), shown.join(" "));
-        let _blocked = signals::BlockedHangups::new();
+        let shown: Vec<String> = arguments.iter().map(|argument| shell_quote(argument)).collect();
+        tracing::info!("{member}: {} {}", shell_quote(&binary.display().to_string()), shown.join(" "));
+        let _blocked = signals::SighupBlockGuard::new();
         let spawned = Command::new(binary)
             .args(arguments)
             .arg("--owned")
@@ -183,34 +185,41 @@ impl Members<'_> {
     fn spawn_all(&mut self) -> Result<()> {
         let cluster = self.cluster;
         for entry in cluster.nodes.iter().filter(|_| cluster.machine.is_none()) {
-            self.spawn(Owned::Node(entry.id))?;
+            self.spawn(SupervisedMember::Node(entry.id))?;
         }
         self.spawn(match self.router {
-            Some(_) => Owned::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
-            None => Owned::Writer,
+            Some(_) => SupervisedMember::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
+            None => SupervisedMember::Writer,
         })?;
         // Readers are started once there is a volume.
-        self.due.extend((2..=self.start.readers + 1).map(|id| (Owned::Instance(id), Instant::now())));
+        self.pending_starts
+            .extend((2..=self.start.readers + 1).map(|id| (SupervisedMember::Instance(id), Instant::now())));
         Ok(())
     }
 
     /// Keeps the members running until this process is signalled to stop.
-    fn attend(&mut self, stop: &JoinHandle<()>, wanted: Option<&Wanted>) -> Result<()> {
+    fn supervise(&mut self, stop: &JoinHandle<()>, wanted: Option<&DesiredInstances>) -> Result<()> {
         // Once this socket is gone, a stopping writer can tell that no other writer will succeed it.
-        let _owner = Owner::serve(self.start, wanted.cloned())?;
+        let _owner = SupervisorSocket::serve(self.start, wanted.cloned())?;
         loop {
-            std::thread::park_timeout(LOOK);
+            std::thread::park_timeout(POLL_INTERVAL);
             if stop.is_finished() {
                 break;
             }
             self.was_ready =
-                self.was_ready || control::is_there(&self.cluster.member_dir(MemberName::Writer));
+                self.was_ready || control::is_listening(&self.cluster.member_dir(MemberName::Writer));
             for (member, status) in self.reap() {
                 match member {
-                    Owned::Instance(_) if wanted.is_some() && status.success() => self.was_ready = true,
-                    Owned::Writer | Owned::Instance(_) if status.success() && !self.was_ready => {
+                    SupervisedMember::Instance(_) if wanted.is_some() && status.success() => {
+                        self.was_ready = true
+                    }
+                    SupervisedMember::Writer | SupervisedMember::Instance(_)
+                        if status.success() && !self.was_ready =>
+                    {
                         // Without a volume, no other instance could serve.
-                        if directory::examine(&self.start.directory, Mode::Processes)? != Found::Cluster {
+                        if directory::examine(&self.start.directory, Mode::Processes)?
+                            != DirectoryState::Cluster
+                        {
                             tracing::info!(
                                 "{member} was stopped while the cluster was being made; stopping the cluster"
                             );
@@ -218,22 +227,22 @@ impl Members<'_> {
                         }
                         // The member may have become ready between two polls, so treat this like any later stop.
                         self.was_ready = true;
-                        self.on_ended(member, status)?;
+                        self.on_exit(member, status)?;
                     }
-                    _ => self.on_ended(member, status)?,
+                    _ => self.on_exit(member, status)?,
                 }
             }
-            wanted.into_iter().for_each(|wanted| self.follow(wanted));
+            wanted.into_iter().for_each(|wanted| self.apply_desired_instances(wanted));
             self.spawn_due();
             self.upgrade_when_due()?;
             // Do this last, so that the reload is not sent to a router that has just handed over.
-            if self.was_ready && signals::take_reload() {
+            if self.was_ready && signals::take_reload_request() {
                 self.reload();
             }
         }
         // Drain only after a signal: a backtrack or a PostgreSQL upgrade is about to fence the writer, and does not
         // wait.
-        if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain)
+        if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain_timeout)
             && signals::is_signalled()
         {
             router.drain(limit);
@@ -242,72 +251,74 @@ impl Members<'_> {
         Ok(())
     }
 
-    fn on_ended(&mut self, member: Owned, status: ExitStatus) -> Result<()> {
-        let is_node = |member: Owned| matches!(member, Owned::Node(_));
+    fn on_exit(&mut self, member: SupervisedMember, status: ExitStatus) -> Result<()> {
+        let is_node = |member: SupervisedMember| matches!(member, SupervisedMember::Node(_));
         let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
         // Half of the nodes form a read quorum.
         let may_open = is_node(member) && !self.is_new && 2 * nodes >= self.cluster.nodes.len();
         let is_fatal = !status.success() && !self.was_ready && !may_open;
         // Read the setting now, so that it reflects the current configuration.
         let is_restarted = || {
-            let loaded = settings::load_again(self.start).ok();
+            let loaded = settings::reload(self.start).ok();
             loaded.is_none_or(|(settings, _)| settings.bool(Parameter::RestartAfterCrash))
         };
         if status.success() || is_fatal || !is_restarted() {
-            tracing::warn!("{member} has ended: {}; it is not started again", describe(status));
+            tracing::warn!("{member} has ended: {}; it is not started again", describe_exit(status));
         } else {
-            tracing::warn!("{member} has ended: {}; it is started again", describe(status));
+            tracing::warn!("{member} has ended: {}; it is started again", describe_exit(status));
             if status.signal() == Some(Signal::KILL.as_raw()) {
                 self.backoffs.remove(&member.to_string());
             }
-            self.schedule(member);
+            self.schedule_restart(member);
         }
         if is_fatal { Err(format!("{member} ended while the cluster was starting").into()) } else { Ok(()) }
     }
 
-    fn schedule(&mut self, member: Owned) {
+    fn schedule_restart(&mut self, member: SupervisedMember) {
         let recent =
-            self.backoffs.get(&member.to_string()).filter(|(_, at)| at.elapsed() < MAX_RESTART_AFTER);
-        let delay = recent.map_or(RESTART_AFTER, |(delay, _)| MAX_RESTART_AFTER.min(*delay * 2));
+            self.backoffs.get(&member.to_string()).filter(|(_, at)| at.elapsed() < MAX_RESTART_DELAY);
+        let delay = recent.map_or(RESTART_DELAY, |(delay, _)| MAX_RESTART_DELAY.min(*delay * 2));
         self.backoffs.insert(member.to_string(), (delay, Instant::now() + delay));
-        self.due.push((member, Instant::now() + delay));
+        self.pending_starts.push((member, Instant::now() + delay));
     }
 
     fn spawn_due(&mut self) {
-        for (member, at) in std::mem::take(&mut self.due) {
+        for (member, at) in std::mem::take(&mut self.pending_starts) {
             if !self.was_ready || Instant::now() < at {
-                self.due.push((member, at));
-            } else if runs_by_hand(&self.start.directory.join(member.to_string())) {
-                self.due.push((member, Instant::now() + RESTART_AFTER));
+                self.pending_starts.push((member, at));
+            } else if is_running_externally(&self.start.directory.join(member.to_string())) {
+                self.pending_starts.push((member, Instant::now() + RESTART_DELAY));
             } else if let Err(error) = self.spawn(member) {
                 tracing::error!("{error}");
-                self.schedule(member);
+                self.schedule_restart(member);
             }
         }
     }
 
     /// Stops the instances that should not be running, and schedules a start for those that are missing.
-    fn follow(&mut self, wanted: &Wanted) {
+    fn apply_desired_instances(&mut self, wanted: &DesiredInstances) {
         let mut missing = wanted.lock().clone();
         for (member, child) in &mut self.running {
-            if matches!(member, Owned::Instance(id) if !missing.remove(id)) {
+            if matches!(member, SupervisedMember::Instance(id) if !missing.remove(id)) {
                 drop(child.stdin.take());
             }
         }
-        self.due.retain(|(member, _)| !matches!(member, Owned::Instance(id) if !missing.remove(id)));
-        self.due.extend(missing.into_iter().map(|id| (Owned::Instance(id), Instant::now())));
+        self.pending_starts
+            .retain(|(member, _)| !matches!(member, SupervisedMember::Instance(id) if !missing.remove(id)));
+        self.pending_starts
+            .extend(missing.into_iter().map(|id| (SupervisedMember::Instance(id), Instant::now())));
     }
 
     /// Forwards a SIGHUP to the members.
     fn reload(&self) {
         self.router.iter().for_each(RouterHandle::reload);
-        for (_, child) in self.running.iter().filter(|(member, _)| *member == Owned::Writer) {
+        for (_, child) in self.running.iter().filter(|(member, _)| *member == SupervisedMember::Writer) {
             child.signal(Signal::HUP);
         }
     }
 
     /// Removes the members that have exited from the list, and returns them with their exit statuses.
-    fn reap(&mut self) -> Vec<(Owned, ExitStatus)> {
+    fn reap(&mut self) -> Vec<(SupervisedMember, ExitStatus)> {
         let mut ended = Vec::new();
         self.running.retain(|(member, child)| match child.wait(WaitOptions::NOHANG) {
             Some(status) => {
@@ -321,28 +332,31 @@ impl Members<'_> {
 
     /// Stops the writer first and then the storage nodes, so that they still receive its last records.
     fn stop(&mut self) {
-        self.router.iter().for_each(RouterHandle::wind_down);
+        self.router.iter().for_each(RouterHandle::begin_shutdown);
         // Manually added instances stop with the router anyway, and one of them may be the writer.
-        let mut added =
-            if self.router.is_some() { running::processes(&self.start.directory) } else { Vec::new() };
+        let mut added = if self.router.is_some() {
+            process_discovery::processes(&self.start.directory)
+        } else {
+            Vec::new()
+        };
         added.retain(|process| process.is_added_instance() && process.signal(Signal::TERM).is_ok());
-        let deadline = Instant::now() + STOP_LIMIT;
-        self.stop_those(|member| !matches!(member, Owned::Node(_)));
-        while added.iter().any(running::Process::is_alive) && Instant::now() < deadline {
-            std::thread::park_timeout(LOOK);
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        self.stop_matching(|member| !matches!(member, SupervisedMember::Node(_)));
+        while added.iter().any(process_discovery::Process::is_alive) && Instant::now() < deadline {
+            std::thread::park_timeout(POLL_INTERVAL);
         }
-        self.stop_those(|_| true);
+        self.stop_matching(|_| true);
     }
 
-    fn stop_those(&mut self, wanted: impl Fn(Owned) -> bool) {
+    fn stop_matching(&mut self, wanted: impl Fn(SupervisedMember) -> bool) {
         for (_, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
             // Closing a member's standard input makes it stop.
             drop(child.stdin.take());
         }
-        let deadline = std::time::Instant::now() + STOP_LIMIT;
+        let deadline = std::time::Instant::now() + STOP_TIMEOUT;
         while self.running.iter().any(|(member, _)| wanted(*member)) && std::time::Instant::now() < deadline {
             self.reap();
-            std::thread::park_timeout(LOOK);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         for (member, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
             tracing::warn!("{member} did not stop in time and is killed");
@@ -355,11 +369,11 @@ impl Members<'_> {
 
 /// Returns whether the member with this directory was started by someone else. It checks the PID file, because a writer
 /// that has fenced another holds no lock on the directory, and a new writer would fence it in turn.
-fn runs_by_hand(home: &Path) -> bool {
+fn is_running_externally(home: &Path) -> bool {
     std::fs::File::open(home.join("pid")).is_ok_and(|file| file.try_lock().is_err())
 }
 
-fn describe(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(signal)) => format!("signal {signal}"),
@@ -368,7 +382,7 @@ fn describe(status: ExitStatus) -> String {
 }
 
 /// Returns the command-line arguments that start a storage node.
-fn node_line(start: &Start, entry: &NodeEntry) -> Vec<String> {
+fn node_arguments(start: &ServerOptions, entry: &NodeEntry) -> Vec<String> {
     let directory = start.directory.display().to_string();
     let (id, zone) = (entry.id.to_string(), entry.zone.to_string());
     let mut line = ["node", "-D", &directory, "--id", &id, "--zone", &zone].map(String::from).to_vec();
@@ -377,7 +391,7 @@ fn node_line(start: &Start, entry: &NodeEntry) -> Vec<String> {
 }
 
 /// Returns the command-line arguments that start the writer.
-fn writer_line(start: &Start) -> Vec<String> {
+fn writer_arguments(start: &ServerOptions) -> Vec<String> {
     let mut line: Vec<String> =
         ["writer", "-D", &start.directory.display().to_string()].map(String::from).to_vec();
     if let Some(port) = start.port {
@@ -397,13 +411,13 @@ fn writer_line(start: &Start) -> Vec<String> {
 }
 
 /// Returns the command-line arguments that start an instance. It gets its settings from the router.
-fn instance_line(start: &Start, id: u16) -> Vec<String> {
+fn instance_arguments(start: &ServerOptions, id: u16) -> Vec<String> {
     ["reader", "-D", &start.directory.display().to_string(), "--id", &id.to_string()]
         .map(String::from)
         .to_vec()
 }
 
-fn add_settings(line: &mut Vec<String>, start: &Start) {
+fn add_settings(line: &mut Vec<String>, start: &ServerOptions) {
     for setting in &start.settings {
         line.extend(["-c".into(), setting.clone()]);
     }

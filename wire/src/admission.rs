@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// The number of lock waits allowed per worker slot, which is enough to keep a core busy.
-const WAITS_PER_SEAT: usize = 16;
+const WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
 const TICK: Duration = Duration::from_millis(1);
 /// After this many ticks the head of the queue is admitted anyway, because sessions that never queue could keep the
@@ -15,20 +15,20 @@ const MAX_TICKS: usize = 8;
 
 /// A server's admission queue.
 #[derive(Default)]
-pub(crate) struct Admission {
+pub(crate) struct AdmissionQueue {
     max_waits: AtomicUsize,
     /// How many more sessions may be admitted in this tick. The mutex is fair, so its waiters form the queue.
     credit: Mutex<usize>,
 }
 
-impl Admission {
-    pub(crate) fn set_seats(&self, seats: usize) {
-        self.max_waits.store(seats.max(2) * WAITS_PER_SEAT, Ordering::Relaxed);
+impl AdmissionQueue {
+    pub(crate) fn set_worker_slots(&self, slots: usize) {
+        self.max_waits.store(slots.max(2) * WAITS_PER_WORKER_SLOT, Ordering::Relaxed);
     }
 
     /// Whether a transaction may begin without queueing.
     pub(crate) fn is_open(&self, waits: usize) -> bool {
-        self.room(waits) > 0 && self.credit.try_lock().is_ok()
+        self.free_capacity(waits) > 0 && self.credit.try_lock().is_ok()
     }
 
     /// Queues until a transaction may begin.
@@ -40,12 +40,12 @@ impl Admission {
             tokio::time::sleep(TICK).await;
             // Admit only half of the free capacity, because admitted sessions reach their locks only some round trips
             // later.
-            *credit = self.room(waits()).div_ceil(2);
+            *credit = self.free_capacity(waits()).div_ceil(2);
         }
         *credit = credit.saturating_sub(1);
     }
 
-    fn room(&self, waits: usize) -> usize {
+    fn free_capacity(&self, waits: usize) -> usize {
         self.max_waits.load(Ordering::Relaxed).saturating_sub(waits)
     }
 }
@@ -58,8 +58,8 @@ mod tests {
 
     #[tokio::test]
     async fn transactions_queue_until_the_waits_have_fallen() {
-        let (admission, waits) = (Admission::default(), Cell::new(35));
-        admission.set_seats(2);
+        let (admission, waits) = (AdmissionQueue::default(), Cell::new(35));
+        admission.set_worker_slots(2);
         assert!(admission.is_open(31) && !admission.is_open(32));
         let mut first = std::pin::pin!(admission.wait(|| waits.replace(waits.get() - 1)));
         assert!(first.as_mut().now_or_never().is_none());
@@ -70,9 +70,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_queue_moves_although_the_waits_never_fall() {
-        let (admission, looks) = (Admission::default(), Cell::new(0));
-        admission.set_seats(2);
+    async fn queue_advances_even_if_lock_waits_stay_high() {
+        let (admission, looks) = (AdmissionQueue::default(), Cell::new(0));
+        admission.set_worker_slots(2);
         let waits = || {
             assert!(looks.replace(looks.get() + 1) < MAX_TICKS);
             100

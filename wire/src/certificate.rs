@@ -8,7 +8,7 @@ use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::{Decode, Tag, Tagged};
 
-const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
+const STRING_TAGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
 
 /// Parses a certificate without enforcing RFC 5280's limits, such as the one on serial numbers. The handshake decides
 /// what is valid.
@@ -18,13 +18,16 @@ pub(crate) fn parse(certificate: &[u8]) -> Option<CertificateInner<Raw>> {
 
 /// A distinguished name: its components, most general first, each with its attributes.
 #[derive(Clone)]
-pub(crate) struct Name(Vec<Vec<(String, String)>>);
+pub(crate) struct DistinguishedName(Vec<Vec<(String, String)>>);
 
 /// Returns the subject and the issuer. Returns `None` if the names are not text, which is treated as having no
 /// certificate.
-pub(crate) fn names(certificate: &CertificateDer<'_>) -> Option<[Name; 2]> {
+pub(crate) fn subject_and_issuer(certificate: &CertificateDer<'_>) -> Option<[DistinguishedName; 2]> {
     let parsed = parse(certificate)?;
-    Some([Name::of(parsed.tbs_certificate().subject())?, Name::of(parsed.tbs_certificate().issuer())?])
+    Some([
+        DistinguishedName::from_x509(parsed.tbs_certificate().subject())?,
+        DistinguishedName::from_x509(parsed.tbs_certificate().issuer())?,
+    ])
 }
 
 /// The serial number, most significant byte first.
@@ -32,14 +35,17 @@ pub(crate) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     Some(parse(certificate)?.tbs_certificate().serial_number().as_bytes().to_vec())
 }
 
-impl Name {
-    fn of(name: &x509_cert::name::Name) -> Option<Name> {
+impl DistinguishedName {
+    fn from_x509(name: &x509_cert::name::Name) -> Option<DistinguishedName> {
         let attribute = |AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue| {
             let text = str::from_utf8(value.value()).ok()?;
-            (STRINGS.contains(&value.tag()) && !text.contains('\0'))
+            (STRING_TAGS.contains(&value.tag()) && !text.contains('\0'))
                 .then(|| (label(oid.as_bytes()), text.to_owned()))
         };
-        name.iter_rdn().map(|part| part.iter().map(attribute).collect()).collect::<Option<_>>().map(Name)
+        name.iter_rdn()
+            .map(|part| part.iter().map(attribute).collect())
+            .collect::<Option<_>>()
+            .map(DistinguishedName)
     }
 
     pub(crate) fn common_name(&self) -> Option<String> {
@@ -51,20 +57,20 @@ impl Name {
     }
 
     /// Formats the name as `pg_stat_ssl` shows it.
-    pub(crate) fn with_slashes(&self) -> String {
+    pub(crate) fn to_slash_format(&self) -> String {
         self.0.iter().flatten().map(|(label, value)| format!("/{label}={value}")).collect()
     }
 
     /// Formats the name according to RFC 2253, which is the form that `clientname=DN` compares.
-    pub(crate) fn with_commas(&self) -> String {
-        let attribute = |(label, value): &(String, String)| format!("{label}={}", escaped(value));
+    pub(crate) fn to_rfc2253(&self) -> String {
+        let attribute = |(label, value): &(String, String)| format!("{label}={}", escape_value(value));
         let parts =
             self.0.iter().rev().map(|part| Vec::from_iter(part.iter().rev().map(attribute)).join("+"));
         Vec::from_iter(parts).join(",")
     }
 }
 
-fn escaped(value: &str) -> String {
+fn escape_value(value: &str) -> String {
     let escape = |(at, byte): (usize, u8)| match char::from(byte) {
         c if ",+\"\\<>;".contains(c) || at == 0 && "# ".contains(c) || at + 1 == value.len() && c == ' ' => {
             format!("\\{c}")

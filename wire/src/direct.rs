@@ -1,7 +1,7 @@
 //! Sessions for HTTP clients, which expose the extended protocol as function calls. All calls block.
 
 use crate::workers::wait_for;
-use crate::{Credential, Host, Proof, Visitor};
+use crate::{AuthProof, ClientInfo, Credential, Host};
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_page::Lsn;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 const MAX_NAME_BYTES: usize = 63;
 
 /// A callback that receives each row of a statement. An error from it fails the statement.
-pub type EachRow<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
+pub type RowCallback<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
 
 /// A session without a socket.
 pub struct DirectSession {
@@ -24,7 +24,7 @@ pub struct DirectSession {
 
 /// The result of a completed statement.
 #[derive(Default)]
-pub struct Completed {
+pub struct CompletedStatement {
     /// Its columns, if it returns rows.
     pub columns: Option<Vec<OutputColumn>>,
     /// Its command tag.
@@ -38,10 +38,10 @@ impl Host {
     /// Returns the same errors that a client of PostgreSQL's protocol would get.
     pub fn log_in(
         &self,
-        visitor: &Visitor,
+        visitor: &ClientInfo,
         user: &str,
         database: &str,
-        proof: Proof<'_>,
+        proof: AuthProof<'_>,
         settings: &[(&str, &str)],
     ) -> PgResult<DirectSession> {
         // The rules must be applied to the database that the session will actually use.
@@ -49,10 +49,12 @@ impl Host {
         let start = || {
             // Reject names that the rules and the catalogs could interpret differently.
             if [user, database].iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains('\0')) {
-                return Err(crate::proof::invalid("invalid name of a role or a database".into()));
+                return Err(crate::credentials::authorization_error(
+                    "invalid name of a role or a database".into(),
+                ));
             }
-            let rules = self.door.rules();
-            let rule = rules.admit(&self.instance, visitor, user, database)?;
+            let rules = self.gate.rules();
+            let rule = rules.check_access(&self.instance, visitor, user, database)?;
             let credential = rules.check_proof(&self.instance, rule, user, proof)?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
@@ -78,11 +80,11 @@ impl DirectSession {
         let synced = self.call(&mut |_, _, _| Ok(()), |session, answers| match &result {
             Ok(_) => session.sync(answers),
             Err(_) => {
-                session.give_up();
+                session.abandon_statement();
                 Ok(())
             }
         });
-        self.wait_durable(self.session.hold().position())?;
+        self.wait_durable(self.session.durability_barrier().position())?;
         synced.and(result)
     }
 
@@ -95,8 +97,8 @@ impl DirectSession {
         &mut self,
         sql: &str,
         parameters: &[(Oid, Option<String>)],
-        rows: EachRow<'_>,
-    ) -> PgResult<Completed> {
+        rows: RowCallback<'_>,
+    ) -> PgResult<CompletedStatement> {
         self.session.dependency().map_or(Ok(()), |lsn| self.wait_durable(lsn))?;
         let (types, values): (Vec<Oid>, Vec<_>) =
             parameters.iter().map(|(oid, value)| (*oid, value.as_ref().map(String::as_bytes))).unzip();
@@ -125,25 +127,25 @@ impl DirectSession {
     }
 
     fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
-        let waited = wait_for(self.instance.wait_durable(lsn, &self.session.lifeline()));
+        let waited = wait_for(self.instance.wait_durable(lsn, &self.session.handle()));
         waited.map_err(|error| error.with_severity(Severity::Fatal))
     }
 
     fn call(
         &mut self,
-        rows: EachRow<'_>,
+        rows: RowCallback<'_>,
         run: impl FnOnce(&mut Session, &mut dyn Client) -> PgResult<()>,
-    ) -> PgResult<Completed> {
-        let mut answers = Answers { rows, completed: Completed::default(), error: None };
-        self.session.evict_caches_if_asked();
-        self.session.lifeline().attend(|| run(&mut self.session, &mut answers))?;
+    ) -> PgResult<CompletedStatement> {
+        let mut answers = ResultCollector { rows, completed: CompletedStatement::default(), error: None };
+        self.session.evict_caches_if_requested();
+        self.session.handle().run_in_session(|| run(&mut self.session, &mut answers))?;
         answers.error.map_or(Ok(answers.completed), Err)
     }
 }
 
-struct Answers<'a> {
-    rows: EachRow<'a>,
-    completed: Completed,
+struct ResultCollector<'a> {
+    rows: RowCallback<'a>,
+    completed: CompletedStatement,
     error: Option<PgError>,
 }
 
@@ -151,7 +153,7 @@ fn no_copy<T>() -> PgResult<T> {
     Err(PgError::unsupported("COPY over HTTP"))
 }
 
-impl Client for Answers<'_> {
+impl Client for ResultCollector<'_> {
     fn row_description(&mut self, columns: &[OutputColumn]) {
         self.completed.columns = Some(columns.to_vec());
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Sends buffered responses to the client in the middle of a statement. It blocks, after notifying the runtime, and
 /// fails if the client has disconnected.
-pub trait Drain: Send + 'static {
+pub trait ResponseSink: Send + 'static {
     /// Writes and clears `buffer` once the volume is durable up to the session's durability barrier.
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
     /// Sets the time after which a client that accepts no data is treated as disconnected.
@@ -18,30 +18,30 @@ pub trait Drain: Send + 'static {
 }
 
 /// The source of COPY data. It blocks, after notifying the runtime, and fails if the client has disconnected.
-pub trait Receive: Send {
+pub trait CopyDataSource: Send {
     /// Waits for data and appends what has arrived to `data`. The wait is interrupted after `timeout`.
-    fn receive(&mut self, data: &mut Vec<u8>, patience: Option<Duration>) -> PgResult<CopyData>;
+    fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyData>;
 }
 
 /// Long results are sent in pieces of about this size.
 const DRAIN_BYTES: usize = 256 * 1024;
 
 /// The row buffer is freed after use if it has grown beyond this size.
-const KEEP_ROW_BYTES: usize = 64 * 1024;
+const MAX_RETAINED_ROW_BYTES: usize = 64 * 1024;
 
 /// The number of encoded row descriptions that are cached, and the maximum size of each.
-const KEPT_DESCRIPTIONS: usize = 16;
-const KEPT_DESCRIPTION_BYTES: usize = 2048;
+const MAX_CACHED_DESCRIPTIONS: usize = 16;
+const MAX_CACHED_DESCRIPTION_BYTES: usize = 2048;
 
 /// A cached RowDescription message in the client's current encoding. It keeps its columns alive, because their address
 /// is the cache key and must not be reused.
-struct Description {
+struct CachedRowDescription {
     columns: Arc<[OutputColumn]>,
     message: Box<[u8]>,
 }
 
 /// The responses that have not been written yet, and the sink that they are written to.
-struct Pending<D> {
+struct PendingOutput<D> {
     buffer: BytesMut,
     /// The sink, or `None` while a write is in progress.
     drain: Option<D>,
@@ -49,7 +49,7 @@ struct Pending<D> {
     encoding: Encoding,
 }
 
-impl<D: Drain> Pending<D> {
+impl<D: ResponseSink> PendingOutput<D> {
     fn drain(&mut self) -> PgResult<()> {
         let drain = self.drain.as_mut().expect("nobody answers while answers are written");
         drain.drain(&mut self.buffer)
@@ -59,20 +59,20 @@ impl<D: Drain> Pending<D> {
 /// The response buffer of one connection. The session's notices are inserted through a separate callback (`notices`),
 /// which is why the pending output is behind a lock. The lock is never contended, because a single task does both.
 pub struct Output<D, R> {
-    pending: Arc<Mutex<Pending<D>>>,
+    pending: Arc<Mutex<PendingOutput<D>>>,
     /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.
     row: Vec<u8>,
     /// The cached row descriptions, oldest first.
-    descriptions: Vec<Description>,
+    descriptions: Vec<CachedRowDescription>,
     receive: R,
     encoding: Encoding,
 }
 
-impl<D: Drain, R: Receive> Output<D, R> {
+impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     /// Creates an empty buffer that overflows to `drain`.
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
-        let pending = Pending { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
+        let pending = PendingOutput { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
         Output {
             pending: Arc::new(Mutex::new(pending)),
             row: Vec::new(),
@@ -105,7 +105,7 @@ impl<D: Drain, R: Receive> Output<D, R> {
 
     /// Puts back the sink and the buffer, which is empty unless the write failed.
     #[inline]
-    pub fn written(&self, mut buffer: BytesMut, drain: D) {
+    pub fn finish_write(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();
         if !pending.buffer.is_empty() {
             buffer.extend_from_slice(&pending.buffer);
@@ -180,21 +180,21 @@ impl<D: Drain, R: Receive> Output<D, R> {
                 Datum::Text(text)
                     if io::is_verbatim(column.type_oid)
                         && column.format == Format::Text
-                        && !self.encoding.is_converted() =>
+                        && !self.encoding.needs_conversion() =>
                 {
                     put_bytes(&mut self.row, text.as_bytes());
                 }
                 _ => put_value(&mut self.row, column, value, env, self.encoding)?,
             }
             if self.row.len() >= memory::STEP_BYTES {
-                self.claim_long_row()?;
+                self.reserve_large_row()?;
             }
         }
         let length = (self.row.len() - 1) as i32;
         self.row[1..5].copy_from_slice(&length.to_be_bytes());
         let mut pending = self.pending.lock();
         pending.buffer.extend_from_slice(&self.row);
-        if self.row.capacity() > KEEP_ROW_BYTES {
+        if self.row.capacity() > MAX_RETAINED_ROW_BYTES {
             self.row = Vec::new();
         }
         if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
@@ -203,9 +203,9 @@ impl<D: Drain, R: Receive> Output<D, R> {
     /// Reserves memory for copying a large row into the pending output. A row can be very large, because many columns
     /// can refer to the same large value.
     #[cold]
-    fn claim_long_row(&mut self) -> PgResult<()> {
+    fn reserve_large_row(&mut self) -> PgResult<()> {
         let claimed = match i32::try_from(self.row.len()) {
-            Ok(_) => memory::claim(self.row.len()),
+            Ok(_) => memory::check_allocation(self.row.len()),
             Err(_) => {
                 Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large"))
             }
@@ -248,7 +248,7 @@ pub fn put_cstring(buffer: &mut BytesMut, text: &str) {
 /// the encoding lacks become `?`.
 #[inline]
 fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
-    if !encoding.is_converted() {
+    if !encoding.needs_conversion() {
         return put_cstring(buffer, text);
     }
     buffer.extend(encoding.encode_lossy(text).into_iter().filter(|byte| *byte != 0));
@@ -297,7 +297,7 @@ fn character_position(statement: &str, offset: usize) -> usize {
     statement.char_indices().take_while(|(at, _)| *at < offset).count() + 1
 }
 
-impl<D: Drain, R: Receive> Client for Output<D, R> {
+impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
     fn set_encoding(&mut self, encoding: Encoding) {
         if encoding != self.encoding {
             self.encoding = encoding;
@@ -330,11 +330,12 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         let start = self.pending.lock().buffer.len();
         self.row_description(columns);
         let message = &self.pending.lock().buffer[start..];
-        if message.len() <= KEPT_DESCRIPTION_BYTES {
-            if self.descriptions.len() == KEPT_DESCRIPTIONS {
+        if message.len() <= MAX_CACHED_DESCRIPTION_BYTES {
+            if self.descriptions.len() == MAX_CACHED_DESCRIPTIONS {
                 self.descriptions.remove(0);
             }
-            self.descriptions.push(Description { columns: columns.clone(), message: message.into() });
+            self.descriptions
+                .push(CachedRowDescription { columns: columns.clone(), message: message.into() });
         }
     }
 
@@ -349,7 +350,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         context: &ExecContext<'_>,
         limit: u64,
     ) -> PgResult<u64> {
-        if self.encoding.is_converted() {
+        if self.encoding.needs_conversion() {
             return execution.fetch(context, limit, &mut |row| self.data_row(columns, row, context.env));
         }
         execution.send(context, limit, &mut |row, texts| self.put_row(columns, row, texts, context.env))
@@ -447,7 +448,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
             return Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         if data.len() >= memory::STEP_BYTES {
-            memory::claim(data.len())?;
+            memory::check_allocation(data.len())?;
         }
         let mut pending = self.pending.lock();
         message(&mut pending.buffer, b'd', |buffer| buffer.put_slice(data));

@@ -32,9 +32,9 @@ pub enum Message<'a> {
     Bind {
         portal: Cow<'a, str>,
         statement: Cow<'a, str>,
-        formats: Codes<'a>,
-        values: Values<'a>,
-        results: Codes<'a>,
+        formats: FormatCodes<'a>,
+        values: BindParameterIter<'a>,
+        results: FormatCodes<'a>,
     },
     Describe {
         is_statement: bool,
@@ -56,9 +56,9 @@ pub enum Message<'a> {
 
 /// The raw format codes of a Bind message.
 #[derive(Clone, Copy, Debug)]
-pub struct Codes<'a>(&'a [u8]);
+pub struct FormatCodes<'a>(&'a [u8]);
 
-impl Codes<'_> {
+impl FormatCodes<'_> {
     /// Decodes the format codes. A single code for all values needs no allocation.
     #[inline]
     pub fn read(self) -> Cow<'static, [i16]> {
@@ -72,12 +72,12 @@ impl Codes<'_> {
 
 /// The parameters of a Bind, whose lengths have been checked.
 #[derive(Debug)]
-pub struct Values<'a> {
+pub struct BindParameterIter<'a> {
     cursor: Cursor<'a>,
     left: u16,
 }
 
-impl<'a> Iterator for Values<'a> {
+impl<'a> Iterator for BindParameterIter<'a> {
     type Item = Option<&'a [u8]>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -90,7 +90,7 @@ impl<'a> Iterator for Values<'a> {
     }
 }
 
-impl ExactSizeIterator for Values<'_> {}
+impl ExactSizeIterator for BindParameterIter<'_> {}
 
 /// Parses a frame returned by [`next_frame`].
 ///
@@ -114,7 +114,7 @@ pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
         b'B' => {
             let (portal, statement) = (cursor.text()?, cursor.text()?);
             let (formats, values, results) =
-                (Codes(cursor.list(2)?), cursor.values()?, Codes(cursor.list(2)?));
+                (FormatCodes(cursor.list(2)?), cursor.values()?, FormatCodes(cursor.list(2)?));
             cursor.end()?;
             let (portal, statement) = (decode(portal, encoding)?, decode(statement, encoding)?);
             Message::Bind { portal, statement, formats, values, results }
@@ -289,8 +289,8 @@ impl<'a> Cursor<'a> {
 
     /// Reads a count, followed by that many values.
     #[inline]
-    fn values(&mut self) -> PgResult<Values<'a>> {
-        let values = Values { left: self.u16()?, cursor: *self };
+    fn values(&mut self) -> PgResult<BindParameterIter<'a>> {
+        let values = BindParameterIter { left: self.u16()?, cursor: *self };
         for _ in 0..values.left {
             self.value()?;
         }
@@ -353,7 +353,7 @@ fn decode(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
         return Ok(Cow::Borrowed(""));
     }
     match std::str::from_utf8(text) {
-        Ok(text) if !encoding.is_converted() => Ok(Cow::Borrowed(text)),
+        Ok(text) if !encoding.needs_conversion() => Ok(Cow::Borrowed(text)),
         _ => convert(text, encoding),
     }
 }
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_cut_and_checked() {
+    fn messages_are_framed_and_validated() {
         let check = |bytes: &[u8], expect: &str| assert_eq!(decode(bytes), expect, "{bytes:?}");
         check(b"", "incomplete");
         check(b"Q\0\0\0\x0dselect 1\0", "Query");
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_data_are_gathered() {
+    fn copy_data_messages_are_concatenated() {
         let check = |bytes: &[u8], expect: &[&str]| {
             let mut buf = BytesMut::from(bytes);
             let mut got = Vec::new();

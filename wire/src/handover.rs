@@ -1,18 +1,18 @@
 //! Connection handover during a switchover. Connections stop between transactions, and then move to the next writer
 //! together.
 
-mod arrival;
-mod luggage;
+mod moved_connection;
+mod receiver;
 mod route;
 
-pub use arrival::{EndedSessions, Manifest, MoveReport};
-pub(crate) use luggage::Luggage;
+pub(crate) use moved_connection::MovedConnection;
+pub use receiver::{EndedSessions, Manifest, MoveReport};
 
 use crate::SecretBytes;
 use crate::socket::Socket;
 use crate::tls::MovedTls;
-use arrival::Arrival;
 use parking_lot::Mutex;
+use receiver::HandoverReceiver;
 use redoubt_error::{PgError, code};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Parameter;
@@ -30,9 +30,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 
 /// How long to wait for sessions that were told to end or to move.
-const LEAVING: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval of waits. Polling is needed because changes to locks send no notification.
-const LOOK_AROUND: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A client's stream.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
@@ -52,7 +52,7 @@ impl Transport for Socket {
 }
 
 /// The sessions that an instance hands over.
-pub struct Departure {
+pub struct HandedOverSessions {
     /// Each session's socket and serialized state, in the order in which to resume them. The state may contain TLS
     /// keys, so it must never be written to disk, and must reach at most one instance.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
@@ -68,11 +68,11 @@ pub(crate) fn switchover_error(reason: &str) -> PgError {
 
 #[derive(Default)]
 pub(crate) struct Handover {
-    pub(crate) arrival: Arrival,
+    pub(crate) receiver: HandoverReceiver,
     has_begun: AtomicBool,
     /// Whether sessions that hold advisory locks must stop too. They stop later than the others, so that sessions
     /// waiting for a briefly held lock can finish.
-    calls_lock_holders: AtomicBool,
+    stops_lock_holders: AtomicBool,
     /// By process ID: a session's name, and the reason to report if it does not end up in `detached`.
     reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connections: AtomicUsize,
@@ -85,32 +85,32 @@ pub(crate) struct Handover {
     terminated: Mutex<Vec<i32>>,
     /// Whether every notification that will ever commit here is in the queue.
     has_all_notifications: AtomicBool,
-    may_leave: watch::Sender<bool>,
-    left: Mutex<Vec<(OwnedFd, Luggage)>>,
+    may_detach: watch::Sender<bool>,
+    detached: Mutex<Vec<(OwnedFd, MovedConnection)>>,
     /// Notified when a connection stops, detaches or ends, or when a session ends.
     changed: Arc<Notify>,
 }
 
 /// One connection's registration with the handover state. It exists from the time its socket is accepted.
-pub(crate) struct Ticket(Arc<Handover>, Arc<Route>);
+pub(crate) struct HandoverHandle(Arc<Handover>, Arc<Route>);
 
 impl Handover {
-    pub(crate) fn ticket(self: &Arc<Self>, routers: BTreeSet<u16>) -> Ticket {
+    pub(crate) fn register_connection(self: &Arc<Self>, routers: BTreeSet<u16>) -> HandoverHandle {
         self.connections.fetch_add(1, Ordering::SeqCst);
         let route = Arc::new(Route { routers, is_drained: AtomicBool::new(false) });
         self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
-        Ticket(self.clone(), route)
+        HandoverHandle(self.clone(), route)
     }
 
     /// Runs the handover, giving running transactions up to `timeout` to end. Returns the sessions that can move, with
     /// those that LISTEN first. All other sessions have ended by then.
-    pub(crate) async fn run(&self, instance: &Instance, patience: Duration) -> Departure {
+    pub(crate) async fn run(&self, instance: &Instance, timeout: Duration) -> HandedOverSessions {
         let all_stopped = || self.stopped.load(Ordering::SeqCst) >= self.connections.load(Ordering::SeqCst);
         let changed = self.changed.clone();
-        instance.on_session_left(move || changed.notify_one());
+        instance.on_session_end(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
         let begun = Instant::now();
-        self.note_all(instance.client_sessions(true), "replication connection");
+        self.set_default_reasons(instance.client_sessions(true), "replication connection");
         instance.end_replication_connections();
         instance.wake_all();
         let only_holders_run = || {
@@ -118,25 +118,27 @@ impl Handover {
                 self.connections.load(Ordering::SeqCst).saturating_sub(self.stopped.load(Ordering::SeqCst));
             instance.uncontended_advisory_holders().is_some_and(|holders| holders >= running)
         };
-        self.wait_until(patience / 2, || all_stopped() || only_holders_run()).await;
-        self.calls_lock_holders.store(true, Ordering::SeqCst);
+        self.wait_until(timeout / 2, || all_stopped() || only_holders_run()).await;
+        self.stops_lock_holders.store(true, Ordering::SeqCst);
         instance.wake_all();
-        self.wait_until(patience.saturating_sub(begun.elapsed()).max(patience / 2), all_stopped).await;
-        self.arrival.expect(instance, None);
-        self.note_all(
+        self.wait_until(timeout.saturating_sub(begun.elapsed()).max(timeout / 2), all_stopped).await;
+        self.receiver.set_expected(instance, None);
+        self.set_default_reasons(
             instance.client_sessions(false),
             "still in a transaction after redoubt.switchover_wait_ms",
         );
         *self.terminated.lock() = instance.terminated_sessions();
         instance.shut_down();
-        self.wait_until(LEAVING, || instance.session_count() <= self.stopped.load(Ordering::SeqCst)).await;
+        self.wait_until(EXIT_TIMEOUT, || instance.session_count() <= self.stopped.load(Ordering::SeqCst))
+            .await;
         let has_all_notifications =
-            self.wait_until(LEAVING, || !instance.is_committing_notifications()).await;
+            self.wait_until(EXIT_TIMEOUT, || !instance.is_committing_notifications()).await;
         self.has_all_notifications.store(has_all_notifications, Ordering::SeqCst);
         self.flush_log(instance).await;
-        self.may_leave.send_replace(true);
-        self.wait_until(LEAVING, || self.left.lock().len() >= self.stopped.load(Ordering::SeqCst)).await;
-        self.depart()
+        self.may_detach.send_replace(true);
+        self.wait_until(EXIT_TIMEOUT, || self.detached.lock().len() >= self.stopped.load(Ordering::SeqCst))
+            .await;
+        self.take_detached_sessions()
     }
 
     /// Waits for the log to be durable. Asynchronous commits must reach the next instance, including those of sessions
@@ -146,24 +148,24 @@ impl Handover {
             Lsn::new(self.position.load(Ordering::SeqCst)).max(instance.last_asynchronous_commit());
         let limit = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
         let _checked_below = tokio::time::timeout(limit, instance.flush_log(position)).await;
-        if instance.durable_end() < position {
+        if instance.durable_lsn() < position {
             tracing::warn!("storage has not confirmed the end of the log; asynchronous commits may be lost");
         }
     }
 
     /// Records `reason` for each of these sessions that has no reason yet.
-    fn note_all(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
+    fn set_default_reasons(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
         let mut reasons = self.reasons.lock();
         for (process_id, name) in sessions {
             reasons.entry(process_id).or_insert((name, reason));
         }
     }
 
-    fn depart(&self) -> Departure {
-        let (mut left, mut reasons) = (take(&mut *self.left.lock()), take(&mut *self.reasons.lock()));
-        left.sort_by_key(|(_, luggage)| (!luggage.session.listens(), !luggage.session.holds_locks()));
+    fn take_detached_sessions(&self) -> HandedOverSessions {
+        let (mut left, mut reasons) = (take(&mut *self.detached.lock()), take(&mut *self.reasons.lock()));
+        left.sort_by_key(|(_, luggage)| (!luggage.session.is_listening(), !luggage.session.holds_locks()));
         let number = RandomState::new().hash_one(());
-        let listeners = Some(left.iter().filter(|(_, luggage)| luggage.session.listens()).count());
+        let listeners = Some(left.iter().filter(|(_, luggage)| luggage.session.is_listening()).count());
         let mut manifest = Manifest {
             number,
             sessions: left.len(),
@@ -176,35 +178,35 @@ impl Handover {
             manifest.lock_holders += usize::from(luggage.session.holds_locks());
             reasons.remove(&luggage.session.process_id());
         }
-        reasons.into_values().for_each(|(name, reason)| manifest.report.note_ended(name, reason));
-        Departure {
+        reasons.into_values().for_each(|(name, reason)| manifest.report.record_ended(name, reason));
+        HandedOverSessions {
             sessions: left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect(),
             manifest,
         }
     }
 
     /// Waits until `is_done` returns true, and returns whether that happened within `timeout`.
-    async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) -> bool {
+    async fn wait_until(&self, timeout: Duration, is_done: impl Fn() -> bool) -> bool {
         let done = async {
             while !is_done() {
-                let _no_news = tokio::time::timeout(LOOK_AROUND, self.changed.notified()).await;
+                let _no_news = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
             }
         };
-        tokio::time::timeout(patience, done).await.is_ok()
+        tokio::time::timeout(timeout, done).await.is_ok()
     }
 }
 
-impl Ticket {
+impl HandoverHandle {
     /// Whether the connection must stop before its next transaction.
     #[inline]
-    pub(crate) fn is_called(&self, session: &Session) -> bool {
+    pub(crate) fn must_stop(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
-            && (self.0.calls_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
+            && (self.0.stops_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
             || self.is_drained()
     }
 
     /// Records the reason to report if the session does not move.
-    pub(crate) fn note_reason(&self, session: &Session, reason: &'static str) {
+    pub(crate) fn record_reason(&self, session: &Session, reason: &'static str) {
         self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
@@ -219,12 +221,12 @@ impl Ticket {
         self.0.position.fetch_max(position.get(), Ordering::SeqCst);
         self.0.stopped.fetch_add(1, Ordering::SeqCst);
         self.0.changed.notify_one();
-        let _sender_is_ours = self.0.may_leave.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
+        let _sender_is_ours = self.0.may_detach.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
         if self.0.terminated.lock().contains(&session.process_id()) {
             Err("it had been told to end")
-        } else if instance.durable_end() < position {
+        } else if instance.durable_lsn() < position {
             Err("asynchronous commits were not durable after redoubt.failover_wait_s")
-        } else if session.listens() && !self.0.has_all_notifications.load(Ordering::SeqCst) {
+        } else if session.is_listening() && !self.0.has_all_notifications.load(Ordering::SeqCst) {
             Err("it could have missed notifications")
         } else {
             Ok(())
@@ -232,14 +234,14 @@ impl Ticket {
     }
 
     /// Hands in the detached connection, or `None` if it cannot move, for example because the client has disconnected.
-    pub(crate) fn leave(&self, moved: Option<(OwnedFd, Luggage)>) {
+    pub(crate) fn finish(&self, moved: Option<(OwnedFd, MovedConnection)>) {
         self.0.stopped.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
-        self.0.left.lock().extend(moved);
+        self.0.detached.lock().extend(moved);
         self.0.changed.notify_one();
     }
 }
 
-impl Drop for Ticket {
+impl Drop for HandoverHandle {
     fn drop(&mut self) {
         self.0.routes.lock().remove(&Arc::as_ptr(&self.1).addr());
         self.0.connections.fetch_sub(1, Ordering::SeqCst);

@@ -4,11 +4,11 @@
 mod address;
 pub(crate) mod fields;
 
-use crate::ldap::Directory;
+use crate::ldap::LdapConfig;
 use address::AddressMatch;
 use fields::{Field, Token};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_session::{AccessRule, Place};
+use redoubt_session::{AccessRule, LineLocation};
 use regex_automata::meta::Regex;
 use std::cell::OnceCell;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,7 @@ use std::path::Path;
 
 /// How a connection reached the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum ConnectionOrigin {
     /// Unix-domain socket.
     Local,
     /// TCP, from this address, with or without TLS.
@@ -32,20 +32,20 @@ pub enum Origin {
     },
 }
 
-impl Origin {
+impl ConnectionOrigin {
     /// Whether the connection's traffic is safe from eavesdropping on a network.
     pub fn is_private(self) -> bool {
         match self {
-            Origin::Local => true,
-            Origin::Host { address, tls, .. } => tls || address.to_canonical().is_loopback(),
+            ConnectionOrigin::Local => true,
+            ConnectionOrigin::Host { address, tls, .. } => tls || address.to_canonical().is_loopback(),
         }
     }
 
     /// The client's address and port, if it has any.
     pub(crate) fn peer(self) -> Option<(IpAddr, u16)> {
         match self {
-            Origin::Local => None,
-            Origin::Host { address, port, .. } => Some((address, port)),
+            ConnectionOrigin::Local => None,
+            ConnectionOrigin::Host { address, port, .. } => Some((address, port)),
         }
     }
 }
@@ -91,14 +91,15 @@ impl Method {
         !matches!(self, Method::Trust | Method::Cert | Method::Peer)
     }
 
-    fn parse(kind: Kind, word: &str) -> Result<Method, String> {
+    fn parse(kind: ConnectionType, word: &str) -> Result<Method, String> {
         match (word, kind) {
-            ("peer" | "ident", Kind::Local) => Ok(Method::Peer),
+            ("peer" | "ident", ConnectionType::Local) => Ok(Method::Peer),
             ("peer", _) => Err("peer authentication is only supported on local sockets".into()),
             ("ident" | "gss" | "sspi" | "radius" | "pam" | "bsd", _) => {
                 Err(format!("authentication method \"{word}\" is not supported yet"))
             }
-            _ => named(&METHODS, word).ok_or_else(|| format!("invalid authentication method \"{word}\"")),
+            _ => lookup_keyword(&METHODS, word)
+                .ok_or_else(|| format!("invalid authentication method \"{word}\"")),
         }
     }
 }
@@ -108,22 +109,24 @@ impl Method {
 pub(crate) struct CertificateRule {
     pub is_required: bool,
     /// Whether the certificate's name must equal the role's name, or be mapped to it.
-    pub names_role: bool,
+    pub must_match_role: bool,
     /// Whether the name that is compared is the whole subject, rather than the common name.
-    pub by_subject: bool,
+    pub uses_full_subject: bool,
     /// The map in `pg_ident.conf` that applies to the certificate's name, or to the operating system user of `peer`.
     pub map: Option<String>,
 }
 
 impl CertificateRule {
-    fn parse(kind: Kind, method: Method, options: &[String]) -> Result<Self, String> {
+    fn parse(kind: ConnectionType, method: Method, options: &[String]) -> Result<Self, String> {
         let is_cert = method == Method::Cert;
-        let mut rule = CertificateRule { is_required: is_cert, names_role: is_cert, ..Self::default() };
+        let mut rule = CertificateRule { is_required: is_cert, must_match_role: is_cert, ..Self::default() };
         for option in options {
             match option.split_once('=') {
-                Some(("clientcert", "verify-full")) => (rule.is_required, rule.names_role) = (true, true),
+                Some(("clientcert", "verify-full")) => {
+                    (rule.is_required, rule.must_match_role) = (true, true)
+                }
                 Some(("clientcert", "verify-ca")) if !is_cert => rule.is_required = true,
-                Some(("clientname", name @ ("CN" | "DN"))) => rule.by_subject = name == "DN",
+                Some(("clientname", name @ ("CN" | "DN"))) => rule.uses_full_subject = name == "DN",
                 Some(("map", map)) if is_cert || method == Method::Peer => rule.map = Some(map.into()),
                 Some(("clientcert" | "clientname" | "map", _)) => {
                     return Err(format!("authentication option \"{option}\" is not valid here"));
@@ -131,7 +134,9 @@ impl CertificateRule {
                 _ => return Err(format!("authentication option \"{option}\" is not supported yet")),
             }
         }
-        if kind != Kind::HostSsl && (is_cert || options.iter().any(|option| option.starts_with("client"))) {
+        if kind != ConnectionType::HostSsl
+            && (is_cert || options.iter().any(|option| option.starts_with("client")))
+        {
             return Err("client certificates can only be configured for \"hostssl\" rows".into());
         }
         Ok(rule)
@@ -140,7 +145,7 @@ impl CertificateRule {
 
 /// A database name or role name in a rule.
 #[derive(Clone, Debug)]
-struct Name {
+struct NamePattern {
     token: Token,
     pattern: Option<Regex>,
 }
@@ -148,22 +153,22 @@ struct Name {
 /// One rule.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
-    kind: Kind,
-    databases: Vec<Name>,
-    users: Vec<Name>,
+    kind: ConnectionType,
+    databases: Vec<NamePattern>,
+    users: Vec<NamePattern>,
     address: AddressMatch,
     pub method: Method,
     pub certificate: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
-    pub directory: Option<Directory>,
+    pub directory: Option<LdapConfig>,
     /// If the rule requires the role's password: the same rule with the method `token`, used for roles that must log in
     /// with a token.
-    pub for_rds_iam: Option<Box<Rule>>,
+    pub rds_iam_rule: Option<Box<Rule>>,
     options: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ConnectionType {
     Local,
     Host,
     HostSsl,
@@ -174,18 +179,18 @@ enum Kind {
     HostNoGssEnc,
 }
 
-const KINDS: [(&str, Kind); 6] = [
-    ("local", Kind::Local),
-    ("host", Kind::Host),
-    ("hostssl", Kind::HostSsl),
-    ("hostnossl", Kind::HostNoSsl),
-    ("hostgssenc", Kind::HostGssEnc),
-    ("hostnogssenc", Kind::HostNoGssEnc),
+const KINDS: [(&str, ConnectionType); 6] = [
+    ("local", ConnectionType::Local),
+    ("host", ConnectionType::Host),
+    ("hostssl", ConnectionType::HostSsl),
+    ("hostnossl", ConnectionType::HostNoSsl),
+    ("hostgssenc", ConnectionType::HostGssEnc),
+    ("hostnogssenc", ConnectionType::HostNoGssEnc),
 ];
 
 /// A connection attempt to match against the rules.
-pub(crate) struct Request<'a> {
-    pub origin: Origin,
+pub(crate) struct ConnectionRequest<'a> {
+    pub origin: ConnectionOrigin,
     pub user: &'a str,
     pub database: &'a str,
     /// Returns whether the user is the named role, or a member of it.
@@ -218,12 +223,12 @@ impl HbaRules {
     }
 
     /// Describes each line of a file's text, for `pg_hba_file_rules`.
-    pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<AccessRule, String>)> {
+    pub fn describe(text: &str, directory: &Path) -> Vec<(LineLocation, Result<AccessRule, String>)> {
         read(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
     }
 
     /// Returns the first matching rule. If there is none, the connection must be rejected.
-    pub(crate) fn demands(&self, request: &Request<'_>) -> PgResult<Option<&Rule>> {
+    pub(crate) fn find_rule(&self, request: &ConnectionRequest<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
         for rule in &self.rules {
             if rule.matches_names(request)? && rule.matches_origin(request.origin, &client_name)? {
@@ -238,18 +243,19 @@ impl Rule {
     fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
         let rest = &mut fields.into_iter();
         let kind = next_word(rest, "connection type")?;
-        let kind = named(&KINDS, &kind).ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
+        let kind =
+            lookup_keyword(&KINDS, &kind).ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
         let mut names = |what: &str| {
             let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
             let names = fields::expand(field, directory, 0)?;
             names
                 .into_iter()
-                .map(|token| Ok(Name { pattern: token.pattern()?, token }))
+                .map(|token| Ok(NamePattern { pattern: token.pattern()?, token }))
                 .collect::<Result<Vec<_>, String>>()
         };
         let (databases, users) = (names("database")?, names("role")?);
         let address = match kind {
-            Kind::Local => AddressMatch::All,
+            ConnectionType::Local => AddressMatch::All,
             _ => AddressMatch::parse(&next_word(rest, "IP address specification")?, || {
                 next_word(rest, "netmask specification")
             })?,
@@ -265,7 +271,7 @@ impl Rule {
                 "authentication option \"{name}\" is only valid for authentication methods ldap"
             ));
         }
-        let directory = (method == Method::Ldap).then(|| Directory::parse(&of_ldap)).transpose()?;
+        let directory = (method == Method::Ldap).then(|| LdapConfig::parse(&of_ldap)).transpose()?;
         let certificate = CertificateRule::parse(kind, method, &others)?;
         let rule = Rule {
             kind,
@@ -275,34 +281,38 @@ impl Rule {
             method,
             certificate,
             directory,
-            for_rds_iam: None,
+            rds_iam_rule: None,
             options,
         };
         let asks_password = matches!(method, Method::ScramSha256 | Method::Md5 | Method::Password);
-        let for_rds_iam = asks_password.then(|| Box::new(Rule { method: Method::Token, ..rule.clone() }));
-        Ok(Rule { for_rds_iam, ..rule })
+        let rds_iam_rule = asks_password.then(|| Box::new(Rule { method: Method::Token, ..rule.clone() }));
+        Ok(Rule { rds_iam_rule, ..rule })
     }
 
     fn describe(self) -> AccessRule {
         let (address, netmask) = self.address.describe();
-        let texts = |names: Vec<Name>| names.into_iter().map(|name| name.token.text).collect();
+        let texts = |names: Vec<NamePattern>| names.into_iter().map(|name| name.token.text).collect();
         AccessRule {
             kind: name_of(&KINDS, self.kind),
             databases: texts(self.databases),
             users: texts(self.users),
-            address: (self.kind != Kind::Local).then_some(address),
+            address: (self.kind != ConnectionType::Local).then_some(address),
             netmask,
             method: name_of(&METHODS, self.method),
             options: self.options,
         }
     }
 
-    fn matches_origin(&self, origin: Origin, client_name: &OnceCell<Option<String>>) -> PgResult<bool> {
+    fn matches_origin(
+        &self,
+        origin: ConnectionOrigin,
+        client_name: &OnceCell<Option<String>>,
+    ) -> PgResult<bool> {
         match (self.kind, origin) {
-            (Kind::Local, Origin::Local) => Ok(true),
-            (Kind::Host | Kind::HostNoGssEnc, Origin::Host { address, .. })
-            | (Kind::HostSsl, Origin::Host { address, tls: true, .. })
-            | (Kind::HostNoSsl, Origin::Host { address, tls: false, .. }) => {
+            (ConnectionType::Local, ConnectionOrigin::Local) => Ok(true),
+            (ConnectionType::Host | ConnectionType::HostNoGssEnc, ConnectionOrigin::Host { address, .. })
+            | (ConnectionType::HostSsl, ConnectionOrigin::Host { address, tls: true, .. })
+            | (ConnectionType::HostNoSsl, ConnectionOrigin::Host { address, tls: false, .. }) => {
                 self.address.contains(address, client_name).map_err(|error| {
                     PgError::new(code::IO_ERROR, format!("error enumerating network interfaces: {error}"))
                 })
@@ -313,7 +323,7 @@ impl Rule {
 
     /// Whether the rule matches the request's database and user. `all` and `sameuser` are keywords even when quoted, as
     /// in earlier releases.
-    fn matches_names(&self, request: &Request<'_>) -> PgResult<bool> {
+    fn matches_names(&self, request: &ConnectionRequest<'_>) -> PgResult<bool> {
         let is_database = |name: &Token| match (name.text.as_str(), name.is_quoted) {
             ("all", _) => Ok(true),
             ("sameuser", _) => Ok(request.user == request.database),
@@ -326,11 +336,12 @@ impl Rule {
             Some(group) => (request.is_member_of)(group),
             None => Ok(name.text == "all" || name.text == request.user),
         };
-        Ok(any(&self.databases, request.database, is_database)? && any(&self.users, request.user, is_user)?)
+        Ok(any_name_matches(&self.databases, request.database, is_database)?
+            && any_name_matches(&self.users, request.user, is_user)?)
     }
 }
 
-fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Rule, String>)> {
+fn read(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Rule, String>)> {
     crate::includes::records(text, directory, fields::records).into_iter().map(move |(place, fields)| {
         let directory = place.included.as_deref().and_then(Path::parent).unwrap_or(directory);
         let rule = fields.and_then(|fields| Rule::parse(fields, directory));
@@ -338,9 +349,13 @@ fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Rul
     })
 }
 
-fn any(names: &[Name], asked: &str, matches: impl Fn(&Token) -> PgResult<bool>) -> PgResult<bool> {
+fn any_name_matches(
+    names: &[NamePattern],
+    requested: &str,
+    matches: impl Fn(&Token) -> PgResult<bool>,
+) -> PgResult<bool> {
     names.iter().try_fold(false, |found, name| match &name.pattern {
-        Some(pattern) => Ok(found || pattern.is_match(asked)),
+        Some(pattern) => Ok(found || pattern.is_match(requested)),
         None => Ok(found || matches(&name.token)?),
     })
 }
@@ -353,7 +368,7 @@ fn next_word(fields: &mut impl Iterator<Item = Field>, what: &str) -> Result<Str
     }
 }
 
-fn named<T: Copy>(table: &[(&str, T)], word: &str) -> Option<T> {
+fn lookup_keyword<T: Copy>(table: &[(&str, T)], word: &str) -> Option<T> {
     table.iter().find(|(name, _)| *name == word).map(|(_, value)| *value)
 }
 
@@ -370,23 +385,23 @@ mod tests {
     }
 
     impl HbaRules {
-        fn method(&self, origin: Origin, user: &str, database: &str) -> Option<Method> {
-            let request = Request { origin, user, database, is_member_of: &|_| Ok(false) };
-            self.demands(&request).expect("nothing is looked up").map(|rule| rule.method)
+        fn method(&self, origin: ConnectionOrigin, user: &str, database: &str) -> Option<Method> {
+            let request = ConnectionRequest { origin, user, database, is_member_of: &|_| Ok(false) };
+            self.find_rule(&request).expect("nothing is looked up").map(|rule| rule.method)
         }
     }
 
     #[test]
     fn first_match_wins() {
         let rules = parse(DEFAULT_FILE).expect("the default file is valid");
-        let host = |address: &str| Origin::Host {
+        let host = |address: &str| ConnectionOrigin::Host {
             address: address.parse().expect("an address"),
             port: 1,
             tls: false,
             accepted_on: None,
         };
         let check = |origin, expect| assert_eq!(rules.method(origin, "u", "d"), expect, "{origin:?}");
-        check(Origin::Local, Some(Method::Trust));
+        check(ConnectionOrigin::Local, Some(Method::Trust));
         check(host("127.0.0.1"), Some(Method::Trust));
         check(host("::ffff:127.0.0.1"), Some(Method::Trust));
         check(host("127.0.0.2"), Some(Method::ScramSha256));
@@ -395,11 +410,11 @@ mod tests {
     }
 
     #[test]
-    fn names_networks_and_errors() {
+    fn rules_match_names_and_networks_and_report_errors() {
         let rules =
             parse("hostssl all bob 10.0.0.0/8 reject\nhost sameuser all 10.0.0.0 255.0.0.0 trust # c\n")
                 .expect("valid");
-        let host = |tls| Origin::Host {
+        let host = |tls| ConnectionOrigin::Host {
             address: "10.200.0.1".parse().expect("an address"),
             port: 1,
             tls,
@@ -408,7 +423,7 @@ mod tests {
         assert_eq!(rules.method(host(true), "bob", "bob"), Some(Method::Reject));
         assert_eq!(rules.method(host(false), "bob", "bob"), Some(Method::Trust));
         assert_eq!(rules.method(host(false), "bob", "other"), None);
-        assert_eq!(rules.method(Origin::Local, "bob", "bob"), None);
+        assert_eq!(rules.method(ConnectionOrigin::Local, "bob", "bob"), None);
         let error = |text: &str| parse(text).expect_err(text);
         assert_eq!(
             error("\nhost all all all radius"),

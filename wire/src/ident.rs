@@ -2,7 +2,7 @@
 
 use crate::hba::fields::{Field, Token};
 use redoubt_error::PgResult;
-use redoubt_session::Place;
+use redoubt_session::LineLocation;
 use redoubt_version::Behavior;
 use regex_automata::meta::Regex;
 use std::path::Path;
@@ -21,7 +21,7 @@ struct Mapping {
 }
 
 /// The role that a client requests to log in as.
-pub(crate) struct Claimed<'a> {
+pub(crate) struct RequestedRole<'a> {
     pub name: &'a str,
     pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
@@ -35,13 +35,13 @@ impl IdentMaps {
     }
 
     /// Describes each line, for `pg_ident_file_mappings`.
-    pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<[String; 3], String>)> {
+    pub fn describe(text: &str, directory: &Path) -> Vec<(LineLocation, Result<[String; 3], String>)> {
         read(text, directory)
             .map(|(place, mapping)| (place, mapping.map(|mapping| mapping.words.map(|word| word.text))))
             .collect()
     }
 
-    pub(crate) fn allows(&self, map: &str, name: &str, role: &Claimed<'_>) -> PgResult<bool> {
+    pub(crate) fn allows(&self, map: &str, name: &str, role: &RequestedRole<'_>) -> PgResult<bool> {
         let mut mappings = self.0.iter().filter(|mapping| mapping.words[0].text == map);
         mappings.try_fold(false, |found, mapping| Ok(found || mapping.allows(name, role)?))
     }
@@ -55,14 +55,14 @@ impl Mapping {
 
     /// Whether this mapping lets the external `name` log in as the requested role. Text substituted for `\1` is never
     /// treated as a keyword, a group or a pattern.
-    fn allows(&self, name: &str, claimed: &Claimed<'_>) -> PgResult<bool> {
+    fn allows(&self, name: &str, requested: &RequestedRole<'_>) -> PgResult<bool> {
         let Some(role) = self.role_of(name) else { return Ok(false) };
         let has_sets = Behavior::IdentMapRoleSets.is_on();
         match (&self.role_pattern, self.words[2].unquoted()) {
-            (Some(pattern), _) if has_sets => Ok(pattern.is_match(claimed.name)),
+            (Some(pattern), _) if has_sets => Ok(pattern.is_match(requested.name)),
             (_, Some("all")) if has_sets => Ok(true),
-            (_, Some(group)) if has_sets && group.starts_with('+') => (claimed.is_member_of)(&group[1..]),
-            _ => Ok(role == claimed.name),
+            (_, Some(group)) if has_sets && group.starts_with('+') => (requested.is_member_of)(&group[1..]),
+            _ => Ok(role == requested.name),
         }
     }
 
@@ -77,7 +77,7 @@ impl Mapping {
     }
 }
 
-fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Mapping, String>)> {
+fn read(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Mapping, String>)> {
     let records = crate::includes::records(text, directory, |text| {
         (1..).zip(text.lines().map(words)).filter(|(_, words)| !words.is_empty()).collect()
     });

@@ -1,13 +1,13 @@
 //! `include`, `include_if_exists` and `include_dir` in `pg_hba.conf` and `pg_ident.conf`.
 
 use crate::hba::fields::{Field, MAX_INCLUDE_DEPTH};
-use redoubt_session::Place;
+use redoubt_session::LineLocation;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Splits a file's text into numbered records.
 type Lexer = fn(&str) -> Vec<(i32, Vec<Field>)>;
-type Records = Vec<(Place, Result<Vec<Field>, String>)>;
+type Records = Vec<(LineLocation, Result<Vec<Field>, String>)>;
 
 /// Returns the records of a file in `directory`, with each include line replaced by the records of the included files.
 pub(crate) fn records(text: &str, directory: &Path, lexer: Lexer) -> Records {
@@ -26,7 +26,7 @@ struct Reader {
 impl Reader {
     fn read(&mut self, text: &str, directory: &Path) {
         for (line, fields) in (self.lexer)(text) {
-            let place = Place { included: self.open.last().cloned(), line };
+            let place = LineLocation { included: self.open.last().cloned(), line };
             let words: Vec<&str> = fields.iter().flatten().map(|token| &*token.text).collect();
             let included = match words[..] {
                 ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {

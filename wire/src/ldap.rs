@@ -14,11 +14,11 @@ use tokio::time::{Instant, timeout};
 
 /// The fraction of `authentication_timeout` that the LDAP servers may use. The rest is left for responding to the
 /// client.
-const DIRECTORY_SHARE: f64 = 0.95;
+const LDAP_TIMEOUT_FRACTION: f64 = 0.95;
 
 /// The LDAP options of a rule. `Debug` is not derived, because they include a password.
 #[derive(Clone)]
-pub(crate) struct Directory {
+pub(crate) struct LdapConfig {
     /// The servers, which are tried in order until one responds.
     servers: Vec<(String, u16)>,
     encryption: Encryption,
@@ -41,13 +41,13 @@ enum Mode {
     Search { base: String, scope: LdapSearchScope, filter: String, bind_name: String, bind_password: String },
 }
 
-impl std::fmt::Debug for Directory {
+impl std::fmt::Debug for LdapConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Directory").field("servers", &self.servers).finish_non_exhaustive()
     }
 }
 
-impl Directory {
+impl LdapConfig {
     /// Authenticates the user and returns the distinguished name. The reason for a failure is only logged.
     pub(crate) async fn authenticate(
         &self,
@@ -63,17 +63,19 @@ impl Directory {
                 "empty password returned by client",
             ));
         }
-        let failed = || crate::proof::invalid(format!("LDAP authentication failed for user \"{user}\""));
+        let failed = || {
+            crate::credentials::authorization_error(format!("LDAP authentication failed for user \"{user}\""))
+        };
         // Some servers stop reading at a zero byte, and would check another name or password than the one given.
         if user.contains('\0') || password.contains(&0) {
             return Err(failed());
         }
-        let limit = Duration::from_secs(instance.authentication_timeout_s()).mul_f64(DIRECTORY_SHARE);
+        let limit = Duration::from_secs(instance.authentication_timeout_s()).mul_f64(LDAP_TIMEOUT_FRACTION);
         let deadline = Instant::now() + limit;
         for (asked, (host, port)) in self.servers.iter().enumerate() {
             // The last server gets all the remaining time, because a directory may wait for the user's second factor.
             let share = deadline.duration_since(Instant::now()).div_f64((self.servers.len() - asked) as f64);
-            let answer = timeout(share, self.ask(host, *port, user, password)).await;
+            let answer = timeout(share, self.try_server(host, *port, user, password)).await;
             let error = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(name) => return Ok(name),
                 Err(error) => error,
@@ -88,7 +90,7 @@ impl Directory {
 
     /// Authenticates against one server. `PermissionDenied` is a definite rejection; after any other error, the next
     /// server is tried.
-    async fn ask(&self, host: &str, port: u16, user: &str, password: &[u8]) -> io::Result<String> {
+    async fn try_server(&self, host: &str, port: u16, user: &str, password: &[u8]) -> io::Result<String> {
         let mut client = Client::connect(host, port, self.encryption).await?;
         let name = self.bind_user(&mut client, user, password).await;
         client.close().await;
@@ -102,7 +104,7 @@ impl Directory {
             Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') && !suffix.contains('=') => {
                 format!("{prefix}{user}{suffix}")
             }
-            Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escaped(user)),
+            Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escape_dn_value(user)),
             Mode::Search { base, scope, filter, bind_name, bind_password } => {
                 let filter = filter::parse(filter, user).ok_or(io::ErrorKind::InvalidInput)?;
                 client.bind(bind_name, bind_password.as_bytes()).await?;
@@ -115,7 +117,7 @@ impl Directory {
 }
 
 /// Escapes a value for use in a distinguished name (RFC 4514, section 2.4).
-fn escaped(value: &str) -> String {
+fn escape_dn_value(value: &str) -> String {
     let escape = |(at, c): (usize, char)| {
         let is_special =
             "\"+,;<>\\".contains(c) || at == 0 && " #".contains(c) || c == ' ' && at + 1 == value.len();

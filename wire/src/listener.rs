@@ -1,13 +1,15 @@
 //! Listens on TCP and Unix-domain sockets, and accepts connections until the server stops.
 
+use crate::auth_gate::AuthGate;
+use crate::authentication::serve;
 use crate::bind::{INHERITED, SocketFile, bind_sockets};
 use crate::connection::Connection;
-use crate::door::Door;
+use crate::credentials::ClientInfo;
 use crate::encode::{message, put_report};
-use crate::entry::serve;
-use crate::handover::{Departure, Handover, Luggage, Manifest, MoveReport, Transport, switchover_error};
-use crate::hba::Origin;
-use crate::proof::Visitor;
+use crate::handover::{
+    HandedOverSessions, Handover, Manifest, MoveReport, MovedConnection, Transport, switchover_error,
+};
+use crate::hba::ConnectionOrigin;
 use crate::socket::Socket;
 use crate::tls::TlsSocket;
 use crate::workers::{Spawner, Workers};
@@ -61,7 +63,7 @@ impl Listeners {
     }
 
     /// Binds one more port, for [`Host::serve_http`].
-    pub fn bind_also(&mut self, addresses: &[IpAddr], port: u16) -> io::Result<()> {
+    pub fn bind_extra_port(&mut self, addresses: &[IpAddr], port: u16) -> io::Result<()> {
         for listener in bind_sockets(addresses, &[], port)?.0 {
             self.tcp.push(TcpListener::from_std(listener)?);
         }
@@ -69,11 +71,11 @@ impl Listeners {
     }
 
     /// Creates the [`Host`] that serves connections, including those accepted by another process.
-    pub fn host(&self, instance: Arc<Instance>, door: Arc<Door>) -> Host {
+    pub fn host(&self, instance: Arc<Instance>, gate: Arc<AuthGate>) -> Host {
         Host {
             instance,
-            door,
-            diverted: Vec::new(),
+            gate,
+            port_handlers: Vec::new(),
             spawner: self.workers.spawner(),
             handover: Arc::default(),
             router: None,
@@ -103,36 +105,40 @@ impl Listeners {
 pub struct Host {
     /// The database instance.
     pub instance: Arc<Instance>,
-    pub(crate) door: Arc<Door>,
+    pub(crate) gate: Arc<AuthGate>,
     /// The ports whose connections are passed to another handler, such as the HTTP server.
-    diverted: Vec<(u16, Diversion)>,
+    port_handlers: Vec<(u16, PortHandler)>,
     spawner: Spawner,
     handover: Arc<Handover>,
     /// The router that forwards the connections. See [`Host::with_router`].
     router: Option<u16>,
 }
 
-type Diversion = Arc<dyn Fn(OwnedFd, Ends) + Send + Sync>;
+type PortHandler = Arc<dyn Fn(OwnedFd, ConnectionAddresses) + Send + Sync>;
 
 impl Host {
     /// Sets how many short statements may run concurrently.
     pub fn set_workers(&self, workers: usize) {
-        self.spawner.set_seats(workers);
+        self.spawner.set_slot_limit(workers);
     }
 
     /// Returns how many times, since the last call, a connection's task started to run while another was waiting in a
     /// queue.
-    pub fn take_queued_turns(&self) -> u64 {
-        self.spawner.take_queued_turns()
+    pub fn take_queued_runs(&self) -> u64 {
+        self.spawner.take_queued_runs()
     }
 
     /// Passes the connections accepted on `port` to `serve`.
-    pub(crate) fn divert(&mut self, port: u16, serve: impl Fn(OwnedFd, Ends) + Send + Sync + 'static) {
-        self.diverted.push((port, Arc::new(serve)));
+    pub(crate) fn set_port_handler(
+        &mut self,
+        port: u16,
+        serve: impl Fn(OwnedFd, ConnectionAddresses) + Send + Sync + 'static,
+    ) {
+        self.port_handlers.push((port, Arc::new(serve)));
     }
 
     /// Returns a copy of this host for sockets that another machine's router forwards.
-    pub fn through(&self, router: Option<u16>) -> Host {
+    pub fn with_router(&self, router: Option<u16>) -> Host {
         Host { router, ..self.clone() }
     }
 
@@ -147,26 +153,26 @@ impl Host {
     }
 
     /// Stops all sessions, and returns those that can be resumed on another instance.
-    pub async fn hand_over(&self, patience: Duration) -> Departure {
-        self.handover.run(&self.instance, patience).await
+    pub async fn hand_over(&self, timeout: Duration) -> HandedOverSessions {
+        self.handover.run(&self.instance, timeout).await
     }
 
     /// Preserves the advisory locks and notifications of the sessions that are being handed over. Call it before this
     /// instance runs a statement in its new role, and call [`Host::wait_for_sessions`] afterwards.
     pub fn expect_sessions(&self, manifest: &Manifest) {
-        self.handover.arrival.expect(&self.instance, Some(manifest.clone()));
+        self.handover.receiver.set_expected(&self.instance, Some(manifest.clone()));
     }
 
     /// Blocks until all expected sessions have arrived, or none has arrived for `timeout`. Returns `None` if another
     /// handover has begun meanwhile.
-    pub fn wait_for_sessions(&self, manifest: &Manifest, patience: Duration) -> Option<MoveReport> {
-        self.handover.arrival.finish(&self.instance, manifest, patience)
+    pub fn wait_for_sessions(&self, manifest: &Manifest, timeout: Duration) -> Option<MoveReport> {
+        self.handover.receiver.finish(&self.instance, manifest, timeout)
     }
 
     /// Resumes a session that another instance has handed over. Blocks until the session is listening on its channels
     /// again.
     pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
-        let mut luggage = Luggage::decode(description)?;
+        let mut luggage = MovedConnection::decode(description)?;
         // If the client has disconnected, the first read detects that. The session must still be counted until then,
         // because the handover waits for it.
         let options = socket2::SockRef::from(&socket);
@@ -174,50 +180,57 @@ impl Host {
         options.set_nonblocking(true)?;
         let socket = Socket::new(self.spawner.reactor(), socket, is_tcp)?;
         match luggage.tls.take() {
-            Some(tls) => self.resume_over(TlsSocket::resume(socket.clone(), tls)?, &socket, luggage),
-            None => self.resume_over(socket.clone(), &socket, luggage),
+            Some(tls) => self.resume_on_stream(TlsSocket::resume(socket.clone(), tls)?, &socket, luggage),
+            None => self.resume_on_stream(socket.clone(), &socket, luggage),
         }
     }
 
-    fn resume_over(&self, mut stream: impl Transport, socket: &Socket, luggage: Luggage) -> io::Result<()> {
-        let routers = luggage.routers.iter().copied().chain(self.router).collect();
-        let (ticket, instance) = (self.handover.ticket(routers), self.instance.clone());
-        let session = match self.handover.arrival.admit(&instance, luggage.manifest, luggage.session) {
+    fn resume_on_stream(
+        &self,
+        mut stream: impl Transport,
+        socket: &Socket,
+        moved: MovedConnection,
+    ) -> io::Result<()> {
+        let routers = moved.routers.iter().copied().chain(self.router).collect();
+        let (ticket, instance) = (self.handover.register_connection(routers), self.instance.clone());
+        let session = match self.handover.receiver.resume_session(&instance, moved.manifest, moved.session) {
             Ok(session) => session,
             Err(error) => {
                 let farewell = switchover_error(error.message());
                 self.spawner.spawn(
-                    async move { crate::entry::refuse(&mut stream, &farewell).await },
-                    socket.lookout(),
+                    async move { crate::authentication::reject_client(&mut stream, &farewell).await },
+                    socket.client_monitor(),
                 );
                 return Err(io::Error::other(error));
             }
         };
-        socket.serves(&session);
-        let mut connection = Connection::new(stream, luggage.input[..].into(), session, instance, ticket);
+        socket.attach_session(&session);
+        let mut connection = Connection::new(stream, moved.input[..].into(), session, instance, ticket);
         connection.resume();
-        self.spawner.spawn(connection.run(), socket.lookout());
+        self.spawner.spawn(connection.run(), socket.client_monitor());
         Ok(())
     }
 
     /// Serves an accepted socket on the workers. `forwarded` has the original connection's addresses if another machine
     /// accepted it.
-    pub fn receive(&self, accepted: io::Result<OwnedFd>, carried: Option<Ends>) {
+    pub fn receive(&self, accepted: io::Result<OwnedFd>, forwarded: Option<ConnectionAddresses>) {
         if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved(socket)) {
-            return refuse(socket);
+            return reject_connection(socket);
         }
-        if !self.diverted.is_empty()
-            && let Some(ends) = carried.or_else(|| ends_of(accepted.as_ref().ok()?).ok()?)
-            && let Some((_, serve)) = self.diverted.iter().find(|(port, _)| *port == ends.1.port())
+        if !self.port_handlers.is_empty()
+            && let Some(ends) = forwarded.or_else(|| connection_addresses(accepted.as_ref().ok()?).ok()?)
+            && let Some((_, serve)) = self.port_handlers.iter().find(|(port, _)| *port == ends.1.port())
         {
             return accepted.into_iter().for_each(|socket| serve(socket, ends));
         }
-        match accepted.and_then(|socket| self.register(socket, carried)) {
+        match accepted.and_then(|socket| self.register(socket, forwarded)) {
             Ok((socket, visitor)) => {
-                let (lookout, ticket) =
-                    (socket.lookout(), self.handover.ticket(self.router.into_iter().collect()));
+                let (lookout, ticket) = (
+                    socket.client_monitor(),
+                    self.handover.register_connection(self.router.into_iter().collect()),
+                );
                 self.spawner
-                    .spawn(serve(socket, visitor, self.instance.clone(), self.door.clone(), ticket), lookout);
+                    .spawn(serve(socket, visitor, self.instance.clone(), self.gate.clone(), ticket), lookout);
             }
             // The client has already disconnected.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
@@ -225,9 +238,13 @@ impl Host {
         }
     }
 
-    fn register(&self, accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Visitor)> {
+    fn register(
+        &self,
+        accepted: OwnedFd,
+        forwarded: Option<ConnectionAddresses>,
+    ) -> io::Result<(Socket, ClientInfo)> {
         let _context = self.spawner.enter();
-        let (visitor, is_tcp) = prepare(&accepted, carried)?;
+        let (visitor, is_tcp) = prepare(&accepted, forwarded)?;
         Ok((Socket::new(self.spawner.reactor(), accepted, is_tcp)?, visitor))
     }
 }
@@ -241,7 +258,7 @@ fn is_reserved(socket: &OwnedFd) -> bool {
 
 /// Rejects a connection for lack of descriptors. It does not wait for the client's first message, which would keep the
 /// descriptor in use.
-fn refuse(socket: &OwnedFd) {
+fn reject_connection(socket: &OwnedFd) {
     tracing::warn!("a connection was refused: the limit on open files is nearly reached");
     let error = PgError::report(
         Severity::Fatal,
@@ -254,25 +271,29 @@ fn refuse(socket: &OwnedFd) {
 }
 
 /// The client's and the server's address of a TCP connection.
-pub type Ends = (SocketAddr, SocketAddr);
+pub type ConnectionAddresses = (SocketAddr, SocketAddr);
 
 /// Returns a socket's client and server addresses, or `None` for a Unix-domain socket.
-pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
+pub fn connection_addresses(socket: &OwnedFd) -> io::Result<Option<ConnectionAddresses>> {
     let socket = socket2::SockRef::from(socket);
     Ok(socket.peer_addr()?.as_socket().zip(socket.local_addr()?.as_socket()))
 }
 
 /// Sets an accepted socket's options. Returns the client's details, and whether it is a TCP socket.
-pub(crate) fn prepare(accepted: &OwnedFd, carried: Option<Ends>) -> io::Result<(Visitor, bool)> {
-    let (own, socket) = (ends_of(accepted)?, socket2::SockRef::from(accepted));
-    let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
-        address: client.ip(),
-        port: client.port(),
-        tls: false,
-        accepted_on: Some(server),
-    });
+pub(crate) fn prepare(
+    accepted: &OwnedFd,
+    forwarded: Option<ConnectionAddresses>,
+) -> io::Result<(ClientInfo, bool)> {
+    let (own, socket) = (connection_addresses(accepted)?, socket2::SockRef::from(accepted));
+    let origin =
+        own.or(forwarded).map_or(ConnectionOrigin::Local, |(client, server)| ConnectionOrigin::Host {
+            address: client.ip(),
+            port: client.port(),
+            tls: false,
+            accepted_on: Some(server),
+        });
     socket.set_nonblocking(true)?;
-    let mut visitor = Visitor::plain(origin);
+    let mut visitor = ClientInfo::plain(origin);
     if own.is_some() {
         socket.set_tcp_nodelay(true)?;
     } else if !socket.local_addr()?.is_unnamed() {

@@ -23,7 +23,7 @@ const INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(Event
 const INTERRUPT_TOKEN: u64 = u64::MAX;
 
 /// The values of [`Reactor::sleeper`].
-const NOBODY: u8 = 0;
+const NO_SLEEPER: u8 = 0;
 const ASLEEP: u8 = 1;
 const INTERRUPTED: u8 = 2;
 
@@ -79,7 +79,7 @@ impl Reactor {
         Ok(Reactor {
             epoll,
             interrupt,
-            sleeper: NOBODY.into(),
+            sleeper: NO_SLEEPER.into(),
             sources: RwLock::default(),
             registrations: 0.into(),
         })
@@ -115,7 +115,7 @@ impl Reactor {
     /// Waits for events or an interrupt. Returns false if another thread is already waiting. `may_sleep` is called once
     /// no interrupt can be missed; if it returns false, this only polls.
     pub(crate) fn sleep(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
-        if self.sleeper.compare_exchange(NOBODY, ASLEEP, SeqCst, SeqCst).is_err() {
+        if self.sleeper.compare_exchange(NO_SLEEPER, ASLEEP, SeqCst, SeqCst).is_err() {
             return false;
         }
         if may_sleep() {
@@ -123,12 +123,12 @@ impl Reactor {
         } else {
             self.poll(events);
         }
-        self.sleeper.store(NOBODY, SeqCst);
+        self.sleeper.store(NO_SLEEPER, SeqCst);
         true
     }
 
     pub(crate) fn has_sleeper(&self) -> bool {
-        self.sleeper.load(SeqCst) != NOBODY
+        self.sleeper.load(SeqCst) != NO_SLEEPER
     }
 
     /// Wakes the sleeper, if there is one.
@@ -246,7 +246,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     #[test]
-    fn a_reader_that_a_timer_wakes_finds_bytes_without_their_event() {
+    fn reader_woken_by_a_timer_reads_data_before_its_event_is_collected() {
         let reactor = Arc::new(Reactor::new().expect("descriptors"));
         let (client, served) = std::os::unix::net::UnixStream::pair().expect("sockets");
         served.set_nonblocking(true).expect("a socket");

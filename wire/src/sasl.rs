@@ -26,25 +26,25 @@ pub struct Secret {
 }
 
 /// The state of a SCRAM exchange.
-enum Step {
+enum ScramState {
     First,
     Final { first_bare: String, server_first: String, nonce: String, header: String },
-    Over,
+    Finished,
 }
 
 /// One SCRAM exchange.
-pub struct Exchange {
+pub struct ScramExchange {
     secret: Secret,
     /// The certificate's hash, when the connection is encrypted and has one.
     binding: Option<Vec<u8>>,
     /// Whether the client chose the mechanism with channel binding.
-    plus: bool,
-    step: Step,
+    uses_channel_binding: bool,
+    state: ScramState,
 }
 
 /// The server's response to a client message.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ScramResponse {
     /// The exchange continues with this challenge.
     Continue(String),
     /// Authentication succeeded. Contains the server's final message.
@@ -53,19 +53,19 @@ pub enum Answer {
     Failure,
 }
 
-impl Exchange {
+impl ScramExchange {
     /// Starts an exchange with the mechanism that the client chose. `binding` is the channel binding data: the hash of
     /// the server's certificate.
     ///
     /// # Errors
     /// `08P01` for a mechanism that was not offered.
-    pub fn start(mechanism: &str, secret: Secret, binding: Option<Vec<u8>>) -> PgResult<Exchange> {
-        let plus = match mechanism {
+    pub fn start(mechanism: &str, secret: Secret, binding: Option<Vec<u8>>) -> PgResult<ScramExchange> {
+        let uses_channel_binding = match mechanism {
             SCRAM => false,
             SCRAM_PLUS if binding.is_some() => true,
-            _ => return Err(protocol("client selected an invalid SASL authentication mechanism")),
+            _ => return Err(protocol_error("client selected an invalid SASL authentication mechanism")),
         };
-        Ok(Exchange { secret, binding, plus, step: Step::First })
+        Ok(ScramExchange { secret, binding, uses_channel_binding, state: ScramState::First })
     }
 
     /// Processes the client's next message.
@@ -73,7 +73,7 @@ impl Exchange {
     /// # Errors
     /// `08P01` or a related error for a message that violates the protocol. A wrong proof is not an error, but a
     /// `Failure` response.
-    pub fn take(&mut self, message: &[u8]) -> PgResult<Answer> {
+    pub fn process_message(&mut self, message: &[u8]) -> PgResult<ScramResponse> {
         if message.is_empty() {
             return Err(malformed("The message is empty."));
         }
@@ -81,32 +81,34 @@ impl Exchange {
             return Err(malformed("Message length does not match input length."));
         }
         let text = std::str::from_utf8(message).map_err(|_| malformed("The message is not valid UTF-8."))?;
-        match std::mem::replace(&mut self.step, Step::Over) {
-            Step::First => self.first(text, &server_nonce()?).map(Answer::Continue),
-            Step::Final { first_bare, server_first, nonce, header } => {
+        match std::mem::replace(&mut self.state, ScramState::Finished) {
+            ScramState::First => {
+                self.handle_client_first(text, &server_nonce()?).map(ScramResponse::Continue)
+            }
+            ScramState::Final { first_bare, server_first, nonce, header } => {
                 let message = self.read_final(text, &nonce, &header)?;
                 let auth = [&first_bare, ",", &server_first, ",", message.without_proof].concat();
-                let good = self.proves(&message.proof, auth.as_bytes());
+                let good = self.verify_proof(&message.proof, auth.as_bytes());
                 if !good || self.secret.doomed {
-                    return Ok(Answer::Failure);
+                    return Ok(ScramResponse::Failure);
                 }
                 let signature = hmac(&self.secret.verifier.server_key, &[auth.as_bytes()]);
-                Ok(Answer::Success(format!("v={}", to_base64(&signature))))
+                Ok(ScramResponse::Success(format!("v={}", to_base64(&signature))))
             }
-            Step::Over => Err(protocol("the SASL exchange is over")),
+            ScramState::Finished => Err(protocol_error("the SASL exchange is over")),
         }
     }
 
     /// Handles the client-first message (`n,,n=,r=<nonce>` and its variants), and returns the response with the salt
     /// and both nonces.
-    fn first(&mut self, text: &str, server_nonce: &str) -> PgResult<String> {
+    fn handle_client_first(&mut self, text: &str, server_nonce: &str) -> PgResult<String> {
         let (flag, rest) = self.read_flag(text)?;
         if rest.starts_with('a') {
             let message = "client uses authorization identity, but it is not supported";
             return Err(fatal(code::FEATURE_NOT_SUPPORTED, message));
         }
         let bare = rest.strip_prefix(',').ok_or_else(|| {
-            malformed(&format!("Unexpected attribute \"{}\" in client-first-message.", shown(rest)))
+            malformed(&format!("Unexpected attribute \"{}\" in client-first-message.", sanitize_char(rest)))
         })?;
         if bare.starts_with('m') {
             let message = "client requires an unsupported SCRAM extension";
@@ -114,18 +116,18 @@ impl Exchange {
         }
         let mut reader = Attributes { rest: Some(bare) };
         // The user name here is ignored in favour of the one in the startup packet.
-        reader.named('n')?;
-        let client_nonce = reader.named('r')?;
+        reader.read_named('n')?;
+        let client_nonce = reader.read_named('r')?;
         if !client_nonce.bytes().all(|byte| matches!(byte, 0x21..=0x7e) && byte != b',') {
-            return Err(protocol("non-printable characters in SCRAM nonce"));
+            return Err(protocol_error("non-printable characters in SCRAM nonce"));
         }
         while !reader.is_empty() {
-            reader.any()?;
+            reader.read_any()?;
         }
         let nonce = format!("{client_nonce}{server_nonce}");
         let Verifier { salt, iterations, .. } = &self.secret.verifier;
         let server_first = format!("r={nonce},s={},i={iterations}", to_base64(salt));
-        self.step = Step::Final {
+        self.state = ScramState::Final {
             first_bare: bare.to_string(),
             server_first: server_first.clone(),
             nonce,
@@ -139,11 +141,11 @@ impl Exchange {
         let flag = &text[..text.chars().next().map_or(0, char::len_utf8)];
         let after_flag = |rest: &'t str| {
             rest.strip_prefix(',').ok_or_else(|| {
-                malformed(&format!("Comma expected, but found character \"{}\".", shown(rest)))
+                malformed(&format!("Comma expected, but found character \"{}\".", sanitize_char(rest)))
             })
         };
         match flag {
-            "n" | "y" if self.plus => Err(malformed(
+            "n" | "y" if self.uses_channel_binding => Err(malformed(
                 "The client selected SCRAM-SHA-256-PLUS, but the SCRAM message does not include channel binding data.",
             )),
             // A man in the middle has removed the channel-binding mechanism from the list.
@@ -155,42 +157,42 @@ impl Exchange {
                 ))
             }
             "n" | "y" => Ok((flag, after_flag(&text[1..])?)),
-            "p" if !self.plus => Err(malformed(
+            "p" if !self.uses_channel_binding => Err(malformed(
                 "The client selected SCRAM-SHA-256 without channel binding, but the SCRAM message includes channel binding data.",
             )),
             "p" => {
                 let mut reader = Attributes { rest: Some(text) };
-                let kind = reader.named('p')?;
+                let kind = reader.read_named('p')?;
                 if kind != BINDING_TYPE {
-                    return Err(protocol(&format!(
+                    return Err(protocol_error(&format!(
                         "unsupported SCRAM channel-binding type \"{}\"",
-                        shown_text(kind)
+                        sanitize_text(kind)
                     )));
                 }
                 Ok((&text[..2 + kind.len()], reader.rest.unwrap_or("")))
             }
-            _ => Err(malformed(&format!("Unexpected channel-binding flag \"{}\".", shown(text)))),
+            _ => Err(malformed(&format!("Unexpected channel-binding flag \"{}\".", sanitize_char(text)))),
         }
     }
 
     /// Parses the client-final message: `c=<header and binding>,r=<nonces>,p=<proof>`.
-    fn read_final<'t>(&self, text: &'t str, nonce: &str, header: &str) -> PgResult<Final<'t>> {
+    fn read_final<'t>(&self, text: &'t str, nonce: &str, header: &str) -> PgResult<ClientFinalMessage<'t>> {
         let mut reader = Attributes { rest: Some(text) };
         let mut expected = header.as_bytes().to_vec();
-        if self.plus {
+        if self.uses_channel_binding {
             expected.extend_from_slice(self.binding.as_deref().unwrap_or_default());
         }
-        if reader.named('c')? != to_base64(&expected) {
-            return Err(if self.plus {
+        if reader.read_named('c')? != to_base64(&expected) {
+            return Err(if self.uses_channel_binding {
                 fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding check failed")
             } else {
-                protocol("unexpected SCRAM channel-binding attribute in client-final-message")
+                protocol_error("unexpected SCRAM channel-binding attribute in client-final-message")
             });
         }
-        let both_nonces = reader.named('r')?;
+        let both_nonces = reader.read_named('r')?;
         let (proof, before) = loop {
             let before = text.len() - reader.rest.map_or(0, str::len);
-            let (name, value) = reader.any()?;
+            let (name, value) = reader.read_any()?;
             if name == 'p' {
                 break (value, before);
             }
@@ -202,31 +204,31 @@ impl Exchange {
             return Err(malformed("Garbage found at the end of client-final-message."));
         }
         if both_nonces != nonce {
-            return Err(protocol("invalid SCRAM response").detail("Nonce does not match."));
+            return Err(protocol_error("invalid SCRAM response").detail("Nonce does not match."));
         }
         // The comma before the proof is not part of what is signed.
-        Ok(Final { without_proof: &text[..before - 1], proof })
+        Ok(ClientFinalMessage { without_proof: &text[..before - 1], proof })
     }
 
     /// Whether the proof was made with the key whose hash is stored.
-    fn proves(&self, proof: &[u8; KEY_BYTES], auth: &[u8]) -> bool {
+    fn verify_proof(&self, proof: &[u8; KEY_BYTES], auth: &[u8]) -> bool {
         let stored_key = &self.secret.verifier.stored_key;
         let signature = hmac(stored_key, &[auth]);
         let mut client_key = *proof;
         client_key.iter_mut().zip(signature).for_each(|(key, byte)| *key ^= byte);
         let hash: [u8; KEY_BYTES] = Sha256::digest(client_key).into();
-        same(&hash, stored_key)
+        constant_time_eq(&hash, stored_key)
     }
 }
 
 /// The parsed client-final message.
-struct Final<'t> {
+struct ClientFinalMessage<'t> {
     without_proof: &'t str,
     proof: [u8; KEY_BYTES],
 }
 
 /// Compares two keys in constant time.
-fn same(left: &[u8; KEY_BYTES], right: &[u8; KEY_BYTES]) -> bool {
+fn constant_time_eq(left: &[u8; KEY_BYTES], right: &[u8; KEY_BYTES]) -> bool {
     std::hint::black_box(left.iter().zip(right).fold(0, |seen, (a, b)| seen | (a ^ b))) == 0
 }
 
@@ -247,7 +249,7 @@ impl<'t> Attributes<'t> {
         self.rest.is_none_or(str::is_empty)
     }
 
-    fn any(&mut self) -> PgResult<(char, &'t str)> {
+    fn read_any(&mut self) -> PgResult<(char, &'t str)> {
         let text = self.rest.unwrap_or("");
         let mut chars = text.chars();
         let name = match chars.next() {
@@ -255,7 +257,7 @@ impl<'t> Attributes<'t> {
             Some(_) => {
                 return Err(malformed(&format!(
                     "Attribute expected, but found invalid character \"{}\".",
-                    shown(text)
+                    sanitize_char(text)
                 )));
             }
             None => return Err(malformed("Attribute expected, but found end of string.")),
@@ -264,10 +266,10 @@ impl<'t> Attributes<'t> {
         Ok((name, value))
     }
 
-    fn named(&mut self, name: char) -> PgResult<&'t str> {
+    fn read_named(&mut self, name: char) -> PgResult<&'t str> {
         let text = self.rest.unwrap_or("");
         let rest = text.strip_prefix(name).ok_or_else(|| {
-            malformed(&format!("Expected attribute \"{name}\" but found \"{}\".", shown(text)))
+            malformed(&format!("Expected attribute \"{name}\" but found \"{}\".", sanitize_char(text)))
         })?;
         self.value(name, rest)
     }
@@ -286,7 +288,7 @@ impl<'t> Attributes<'t> {
 }
 
 /// Formats the first character of `text` for an error message. An unprintable one is shown in hexadecimal.
-fn shown(text: &str) -> String {
+fn sanitize_char(text: &str) -> String {
     match text.bytes().next().unwrap_or(0) {
         byte @ 0x21..=0x7e => char::from(byte).to_string(),
         byte => format!("0x{byte:02x}"),
@@ -294,7 +296,7 @@ fn shown(text: &str) -> String {
 }
 
 /// Shortens and sanitizes client-supplied text for an error message.
-fn shown_text(text: &str) -> String {
+fn sanitize_text(text: &str) -> String {
     text.chars().take(30).map(|c| if c.is_ascii_graphic() { c } else { '?' }).collect()
 }
 
@@ -302,12 +304,12 @@ fn fatal(code: redoubt_error::SqlState, message: &str) -> PgError {
     PgError::report(Severity::Fatal, code, message)
 }
 
-fn protocol(message: &str) -> PgError {
+fn protocol_error(message: &str) -> PgError {
     fatal(code::PROTOCOL_VIOLATION, message)
 }
 
 fn malformed(detail: &str) -> PgError {
-    protocol("malformed SCRAM message").detail(detail)
+    protocol_error("malformed SCRAM message").detail(detail)
 }
 
 #[cfg(test)]
@@ -317,16 +319,17 @@ mod tests {
 
     const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";
 
-    fn exchange(mechanism: &str, doomed: bool, binding: Option<&[u8]>) -> Exchange {
-        let verifier = Verifier::of_password("pencil", from_base64(SALT).unwrap(), 4096);
-        Exchange::start(mechanism, Secret { verifier, doomed }, binding.map(<[u8]>::to_vec)).unwrap()
+    fn exchange(mechanism: &str, doomed: bool, binding: Option<&[u8]>) -> ScramExchange {
+        let verifier = Verifier::from_password("pencil", from_base64(SALT).unwrap(), 4096);
+        ScramExchange::start(mechanism, Secret { verifier, doomed }, binding.map(<[u8]>::to_vec)).unwrap()
     }
 
     /// The example from RFC 7677, with its server nonce in place of a random one.
     #[test]
-    fn the_example_of_the_standard() {
+    fn rfc_7677_example_succeeds() {
         let mut exchange = exchange(SCRAM, false, None);
-        let first = exchange.first("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
+        let first = exchange
+            .handle_client_first("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
         assert_eq!(
             first.unwrap(),
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
@@ -334,13 +337,23 @@ mod tests {
         let last = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                     p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
         let signature = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
-        assert_eq!(exchange.take(last.as_bytes()).unwrap(), Answer::Success(signature.into()));
+        assert_eq!(
+            exchange.process_message(last.as_bytes()).unwrap(),
+            ScramResponse::Success(signature.into())
+        );
     }
 
     /// Runs the exchange as a well-behaved client with the given password.
-    fn log_in(exchange: &mut Exchange, header: &str, bound: &[u8], password: &str) -> PgResult<Answer> {
+    fn log_in(
+        exchange: &mut ScramExchange,
+        header: &str,
+        bound: &[u8],
+        password: &str,
+    ) -> PgResult<ScramResponse> {
         let bare = "n=,r=abc";
-        let Answer::Continue(first) = exchange.take(format!("{header}{bare}").as_bytes())? else {
+        let ScramResponse::Continue(first) =
+            exchange.process_message(format!("{header}{bare}").as_bytes())?
+        else {
             panic!("the exchange has two rounds")
         };
         let nonce = first.split(',').next().unwrap();
@@ -352,20 +365,21 @@ mod tests {
         let stored: [u8; KEY_BYTES] = Sha256::digest(proof).into();
         let signature = hmac(&stored, &[auth.as_bytes()]);
         proof.iter_mut().zip(signature).for_each(|(key, byte)| *key ^= byte);
-        exchange.take(format!("{without_proof},p={}", to_base64(&proof)).as_bytes())
+        exchange.process_message(format!("{without_proof},p={}", to_base64(&proof)).as_bytes())
     }
 
     #[test]
-    fn who_gets_in() {
-        let check = |mut exchange: Exchange, header: &str, bound: &[u8], password: &str, expect: &str| {
-            let got = match log_in(&mut exchange, header, bound, password) {
-                Ok(Answer::Success(_)) => "in".to_string(),
-                Ok(Answer::Failure) => "out".to_string(),
-                Ok(other) => panic!("{other:?}"),
-                Err(error) => format!("{} {}", error.code(), error.message()),
+    fn only_valid_credentials_are_accepted() {
+        let check =
+            |mut exchange: ScramExchange, header: &str, bound: &[u8], password: &str, expect: &str| {
+                let got = match log_in(&mut exchange, header, bound, password) {
+                    Ok(ScramResponse::Success(_)) => "in".to_string(),
+                    Ok(ScramResponse::Failure) => "out".to_string(),
+                    Ok(other) => panic!("{other:?}"),
+                    Err(error) => format!("{} {}", error.code(), error.message()),
+                };
+                assert_eq!(got, expect, "{header} {password}");
             };
-            assert_eq!(got, expect, "{header} {password}");
-        };
         let hash: &[u8] = &[7; 32];
         let plus = "p=tls-server-end-point,,";
         check(exchange(SCRAM, false, None), "n,,", b"", "pencil", "in");
@@ -389,16 +403,16 @@ mod tests {
             "pencil",
             "08P01 unsupported SCRAM channel-binding type \"tls-unique\"",
         );
-        assert!(Exchange::start(SCRAM_PLUS, exchange(SCRAM, false, None).secret, None).is_err());
+        assert!(ScramExchange::start(SCRAM_PLUS, exchange(SCRAM, false, None).secret, None).is_err());
     }
 
     #[test]
-    fn what_breaks_the_rules_is_refused() {
+    fn malformed_messages_are_rejected() {
         let check = |messages: &[&str], expect: &str| {
             let mut exchange = exchange(SCRAM, false, None);
             let mut last = None;
             for message in messages {
-                last = Some(exchange.take(message.as_bytes()));
+                last = Some(exchange.process_message(message.as_bytes()));
             }
             let error = last.expect("some message").expect_err("a rule is broken");
             let detail = error.fields().detail.clone().unwrap_or_default();

@@ -1,9 +1,9 @@
 //! A client's socket, which another thread can check for disconnection while a statement runs.
 
 use crate::reactor::{Reactor, Registration};
-use crate::workers::Lookout;
+use crate::workers::TaskMonitor;
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_session::{Lifeline, Session};
+use redoubt_session::{Session, SessionHandle};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use socket2::{SockRef, TcpKeepalive};
@@ -30,7 +30,7 @@ pub struct Keepalive(pub [u32; 4]);
 
 impl Keepalive {
     /// Reads the values from the settings.
-    pub fn of(settings: &Settings) -> Self {
+    pub fn from_settings(settings: &Settings) -> Self {
         use Parameter::{TcpKeepalivesCount, TcpKeepalivesIdle, TcpKeepalivesInterval, TcpUserTimeout};
         let parameters = [TcpKeepalivesIdle, TcpKeepalivesInterval, TcpKeepalivesCount, TcpUserTimeout];
         Self(parameters.map(|parameter| u32::try_from(settings.int(parameter)).unwrap_or(0)))
@@ -58,10 +58,10 @@ impl Keepalive {
 
 /// A TCP or Unix-domain socket, which is closed with its last clone.
 #[derive(Clone)]
-pub(crate) struct Socket(Arc<Shared>);
+pub(crate) struct Socket(Arc<SocketState>);
 
-struct Shared {
-    session: OnceLock<Lifeline>,
+struct SocketState {
+    session: OnceLock<SessionHandle>,
     registration: Registration,
     is_tcp: bool,
 }
@@ -69,7 +69,7 @@ struct Shared {
 impl Socket {
     /// Registers a non-blocking socket with the reactor.
     pub(crate) fn new(reactor: &Arc<Reactor>, socket: OwnedFd, is_tcp: bool) -> io::Result<Socket> {
-        Ok(Socket(Arc::new(Shared {
+        Ok(Socket(Arc::new(SocketState {
             session: OnceLock::new(),
             registration: reactor.register(socket)?,
             is_tcp,
@@ -82,17 +82,17 @@ impl Socket {
     }
 
     /// Sets the session that must end when the client disconnects, and applies its keepalive settings.
-    pub(crate) fn serves(&self, session: &Session) {
-        self.0.session.get_or_init(|| session.lifeline());
+    pub(crate) fn attach_session(&self, session: &Session) {
+        self.0.session.get_or_init(|| session.handle());
         if self.0.is_tcp
-            && let Err(error) = Keepalive::of(&session.settings()).apply(&self.0.registration)
+            && let Err(error) = Keepalive::from_settings(&session.settings()).apply(&self.0.registration)
         {
             tracing::warn!(%error, "TCP keepalives were refused");
         }
     }
 
     /// Returns the handle through which the watcher thread checks this socket while a statement runs.
-    pub(crate) fn lookout(&self) -> impl Lookout + use<> {
+    pub(crate) fn client_monitor(&self) -> impl TaskMonitor + use<> {
         Arc::downgrade(&self.0)
     }
 
@@ -122,18 +122,18 @@ impl Socket {
     }
 }
 
-impl Lookout for Weak<Shared> {
+impl TaskMonitor for Weak<SocketState> {
     /// Notifies the session if its client has disconnected.
-    fn look_after(&self, running_for: Duration) {
+    fn on_long_run(&self, running_for: Duration) {
         let Some(shared) = self.upgrade() else { return };
         if let Some(session) = shared.session.get()
             && shared.registration.is_read_closed()
         {
-            session.client_has_gone(running_for);
+            session.report_client_disconnect(running_for);
         }
     }
 
-    fn session(&self) -> Option<Lifeline> {
+    fn session(&self) -> Option<SessionHandle> {
         self.upgrade()?.session.get().cloned()
     }
 }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::frame::violation;
 
 /// PostgreSQL's MAX_STARTUP_PACKET_LENGTH.
-const STARTUP_BYTES: usize = 10_000;
+const MAX_STARTUP_PACKET_BYTES: usize = 10_000;
 const CANCEL_CODE: u32 = 80_877_102;
 const SSL_CODE: u32 = 80_877_103;
 const GSS_CODE: u32 = 80_877_104;
@@ -22,7 +22,7 @@ pub const LONG_SECRET_MINOR: u16 = 2;
 
 /// The request in a connection's first packets.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Opening {
+pub enum InitialRequest {
     /// Start a session.
     Start(StartupPacket),
     /// Cancel another session's statement.
@@ -35,18 +35,18 @@ pub enum Opening {
     /// Start TLS. The server has already agreed to it.
     Tls,
     /// The client disconnected, or was only probing the port.
-    Gone,
+    Disconnected,
 }
 
 /// How an SSLRequest is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encryption {
+pub enum TlsAvailability {
     /// The request is accepted.
     Offered,
     /// The request is declined, because TLS is not available.
     Refused,
     /// The connection is already encrypted, so another request is an error.
-    Done,
+    AlreadyActive,
 }
 
 /// A version 3 startup packet.
@@ -88,13 +88,20 @@ impl StartupPacket {
 
 /// Reads packets until one starts a session, cancels a statement or is an accepted SSLRequest, or until the client
 /// disconnects. GSS requests, and SSL requests when there is no certificate, are answered with `N`.
-pub async fn open<S>(stream: &mut S, buffer: &mut BytesMut, encryption: Encryption) -> PgResult<Opening>
+pub async fn read_initial_request<S>(
+    stream: &mut S,
+    buffer: &mut BytesMut,
+    encryption: TlsAvailability,
+) -> PgResult<InitialRequest>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (mut ssl_asked, mut gss_asked) = (encryption == Encryption::Done, encryption == Encryption::Done);
+    let (mut ssl_asked, mut gss_asked) =
+        (encryption == TlsAvailability::AlreadyActive, encryption == TlsAvailability::AlreadyActive);
     loop {
-        let Some(packet) = read_packet(stream, buffer).await? else { return Ok(Opening::Gone) };
+        let Some(packet) = read_packet(stream, buffer).await? else {
+            return Ok(InitialRequest::Disconnected);
+        };
         match u32::from_be_bytes([packet[0], packet[1], packet[2], packet[3]]) {
             CANCEL_CODE => return cancel(&packet[4..]),
             request @ (SSL_CODE | GSS_CODE) => {
@@ -106,13 +113,13 @@ where
                     let what = if request == SSL_CODE { "SSL" } else { "GSSAPI encryption" };
                     return Err(violation(&format!("received unencrypted data after {what} request")));
                 }
-                let yes = request == SSL_CODE && encryption == Encryption::Offered;
+                let yes = request == SSL_CODE && encryption == TlsAvailability::Offered;
                 stream.write_all(if yes { b"S" } else { b"N" }).await.map_err(connection_lost)?;
                 if yes {
-                    return Ok(Opening::Tls);
+                    return Ok(InitialRequest::Tls);
                 }
             }
-            version => return parse_startup(version, &packet[4..]).map(Opening::Start),
+            version => return parse_startup(version, &packet[4..]).map(InitialRequest::Start),
         }
     }
 }
@@ -131,7 +138,7 @@ where
     loop {
         if buffer.len() >= 4 {
             let length = u32::from_be_bytes([buffer[0], buffer[1], buffer[2], buffer[3]]) as usize;
-            if !(8..=STARTUP_BYTES).contains(&length) {
+            if !(8..=MAX_STARTUP_PACKET_BYTES).contains(&length) {
                 return Err(violation("invalid length of startup packet"));
             }
             if buffer.len() >= length {
@@ -141,7 +148,7 @@ where
             }
         }
         // The read is capped, so that a flood before authentication stays within the packet limit.
-        let room = STARTUP_BYTES.saturating_sub(buffer.len()).max(1);
+        let room = MAX_STARTUP_PACKET_BYTES.saturating_sub(buffer.len()).max(1);
         let mut limited = (&mut *stream).take(room as u64);
         if limited.read_buf(buffer).await.map_err(connection_lost)? == 0 {
             return if buffer.is_empty() { Ok(None) } else { Err(incomplete()) };
@@ -149,9 +156,12 @@ where
     }
 }
 
-fn cancel(body: &[u8]) -> PgResult<Opening> {
+fn cancel(body: &[u8]) -> PgResult<InitialRequest> {
     let request = body.split_first_chunk().and_then(|(pid, secret)| {
-        Some(Opening::Cancel { pid: i32::from_be_bytes(*pid), secret: CancelSecret::from_bytes(secret)? })
+        Some(InitialRequest::Cancel {
+            pid: i32::from_be_bytes(*pid),
+            secret: CancelSecret::from_bytes(secret)?,
+        })
     });
     request.ok_or_else(|| violation("invalid length of startup packet"))
 }
@@ -202,15 +212,18 @@ mod tests {
     use super::*;
 
     /// Reads the initial request from a stream that the client closes after sending `input`.
-    async fn open_with(input: &[u8]) -> (Result<Opening, String>, Vec<u8>) {
-        open_under(input, Encryption::Refused).await
+    async fn read_request(input: &[u8]) -> (Result<InitialRequest, String>, Vec<u8>) {
+        read_request_with_tls(input, TlsAvailability::Refused).await
     }
 
-    async fn open_under(input: &[u8], encryption: Encryption) -> (Result<Opening, String>, Vec<u8>) {
+    async fn read_request_with_tls(
+        input: &[u8],
+        encryption: TlsAvailability,
+    ) -> (Result<InitialRequest, String>, Vec<u8>) {
         let (mut client, mut server) = tokio::io::duplex(64 * 1024);
         client.write_all(input).await.expect("the pipe holds the input");
         client.shutdown().await.expect("shutdown");
-        let result = open(&mut server, &mut BytesMut::new(), encryption)
+        let result = read_initial_request(&mut server, &mut BytesMut::new(), encryption)
             .await
             .map_err(|error| error.message().to_string());
         drop(server);
@@ -227,10 +240,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn openings() {
+    async fn initial_requests_are_parsed() {
         let startup = packet(196_608, b"user\0bob\0database\0d\0\0");
-        let (opening, answer) = open_with(&startup).await;
-        let Ok(Opening::Start(start)) = opening else { panic!("{opening:?}") };
+        let (opening, answer) = read_request(&startup).await;
+        let Ok(InitialRequest::Start(start)) = opening else { panic!("{opening:?}") };
         assert_eq!(
             (start.get("user"), start.get("database"), start.get("x")),
             (Some("bob"), Some("d"), None)
@@ -239,36 +252,42 @@ mod tests {
 
         let cancel = packet(CANCEL_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
         assert_eq!(
-            open_with(&cancel).await.0,
-            Ok(Opening::Cancel { pid: 7, secret: CancelSecret::Short(9) })
+            read_request(&cancel).await.0,
+            Ok(InitialRequest::Cancel { pid: 7, secret: CancelSecret::Short(9) })
         );
-        assert_eq!(open_with(b"").await.0, Ok(Opening::Gone));
-        assert_eq!(open_with(&packet(SSL_CODE, b"")).await, (Ok(Opening::Gone), b"N".to_vec()));
+        assert_eq!(read_request(b"").await.0, Ok(InitialRequest::Disconnected));
+        assert_eq!(
+            read_request(&packet(SSL_CODE, b"")).await,
+            (Ok(InitialRequest::Disconnected), b"N".to_vec())
+        );
     }
 
     #[tokio::test]
-    async fn plaintext_behind_ssl_request_is_refused() {
+    async fn plaintext_after_ssl_request_is_rejected() {
         let mut bytes = packet(SSL_CODE, b"");
         bytes.extend(packet(196_608, b"user\0bob\0\0"));
-        for encryption in [Encryption::Refused, Encryption::Offered] {
-            let (opening, answer) = open_under(&bytes, encryption).await;
+        for encryption in [TlsAvailability::Refused, TlsAvailability::Offered] {
+            let (opening, answer) = read_request_with_tls(&bytes, encryption).await;
             assert_eq!(opening, Err("received unencrypted data after SSL request".to_string()));
             assert_eq!(answer, b"");
         }
     }
 
     #[tokio::test]
-    async fn encryption_is_promised_once() {
+    async fn ssl_request_is_accepted_only_once() {
         let request = packet(SSL_CODE, b"");
-        assert_eq!(open_under(&request, Encryption::Offered).await, (Ok(Opening::Tls), b"S".to_vec()));
-        let (opening, answer) = open_under(&request, Encryption::Done).await;
+        assert_eq!(
+            read_request_with_tls(&request, TlsAvailability::Offered).await,
+            (Ok(InitialRequest::Tls), b"S".to_vec())
+        );
+        let (opening, answer) = read_request_with_tls(&request, TlsAvailability::AlreadyActive).await;
         assert_eq!((opening, answer), (Err("unsupported frontend protocol".to_string()), Vec::new()));
     }
 
     #[tokio::test]
     async fn garbage_is_refused() {
         let check = async |bytes: Vec<u8>, expect: &str| {
-            assert_eq!(open_with(&bytes).await.0, Err(expect.to_string()), "{bytes:?}");
+            assert_eq!(read_request(&bytes).await.0, Err(expect.to_string()), "{bytes:?}");
         };
         check(vec![0xff; 40], "invalid length of startup packet").await;
         check(vec![0, 0, 0, 7, 0, 3, 0, 0], "invalid length of startup packet").await;

@@ -10,8 +10,8 @@ mod socket;
 pub(crate) use records::MovedTls;
 pub(crate) use socket::TlsSocket;
 
-use crate::hba::Origin;
-use crate::proof::Visitor;
+use crate::credentials::ClientInfo;
+use crate::hba::ConnectionOrigin;
 use crate::socket::Socket;
 use movable::Handshake;
 use redoubt_version::Behavior;
@@ -109,18 +109,18 @@ impl Tls {
     pub(crate) async fn accept_session(
         &self,
         mut stream: BufReader<Socket>,
-        origin: Origin,
+        origin: ConnectionOrigin,
         is_direct: bool,
-    ) -> std::io::Result<(Visitor, TlsSocket)> {
+    ) -> std::io::Result<(ClientInfo, TlsSocket)> {
         let describe = move |connection: &ServerConnection| {
-            (Visitor::encrypted(origin, connection), connection.alpn_protocol().is_some())
+            (ClientInfo::encrypted(origin, connection), connection.alpn_protocol().is_some())
         };
         let ((visitor, has_alpn), socket) = if self.is_movable {
             let handshake = Handshake::run(ServerConfig::clone(self.config()), &mut stream).await?;
             (describe(&handshake.connection), TlsSocket::movable(handshake.into_socket(stream.into_inner())?))
         } else {
             let stream = self.accept(stream).await?;
-            (describe(stream.get_ref().1), TlsSocket::of_rustls(stream))
+            (describe(stream.get_ref().1), TlsSocket::from_rustls(stream))
         };
         if is_direct && !has_alpn {
             return Err(std::io::Error::other("a direct SSL connection needs ALPN"));

@@ -12,14 +12,16 @@ const MAX_LIFETIME_S: u64 = 86_400;
 /// Issues a token for a role that is valid for `lifetime_s` seconds from now.
 pub fn issue(secret: &str, role: &str, lifetime_s: u64) -> String {
     let now_s = now_s();
-    signed(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))
+    append_signature(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))
 }
 
 /// Verifies a token for a role. The error gives the reason, and is safe to send to the client.
 pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
     let (head, _) = token.rsplit_once('.').unwrap_or_default();
-    let (issued_s, expiry_s) = validity_s(head).ok_or("the password is not a token")?;
-    if !secret.is_some_and(|secret| is_same(signed(secret, role, head).as_bytes(), token.as_bytes())) {
+    let (issued_s, expiry_s) = parse_validity_s(head).ok_or("the password is not a token")?;
+    if !secret.is_some_and(|secret| {
+        secrets_match(append_signature(secret, role, head).as_bytes(), token.as_bytes())
+    }) {
         return Err("the token's signature does not match");
     }
     if issued_s > now_s() + MAX_SKEW_S {
@@ -29,7 +31,7 @@ pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(),
 }
 
 /// Compares two secrets by their digests, so that the timing reveals nothing about the expected value.
-pub fn is_same(expected: &[u8], given: &[u8]) -> bool {
+pub fn secrets_match(expected: &[u8], given: &[u8]) -> bool {
     hmac(expected, &[given]) == hmac(expected, &[expected])
 }
 
@@ -45,7 +47,7 @@ pub fn new_secret() -> String {
     hex(&bytes)
 }
 
-fn validity_s(head: &str) -> Option<(u64, u64)> {
+fn parse_validity_s(head: &str) -> Option<(u64, u64)> {
     match Vec::from_iter(head.splitn(3, '.'))[..] {
         ["redoubt2", issued, expiry] => issued.parse().ok().zip(expiry.parse().ok()),
         ["redoubt1", expiry] => {
@@ -55,7 +57,7 @@ fn validity_s(head: &str) -> Option<(u64, u64)> {
     }
 }
 
-fn signed(secret: &str, role: &str, head: &str) -> String {
+fn append_signature(secret: &str, role: &str, head: &str) -> String {
     let head = format!("{head}.");
     let signature = hmac(secret.as_bytes(), &[head.as_bytes(), role.as_bytes()]);
     head + &hex(&signature)

@@ -13,11 +13,11 @@
 //! Tokio supplies only timers, because its scheduler cannot preempt a task that does not yield.
 
 mod queues;
-mod seats;
 mod shortage;
+mod slots;
 mod watcher;
 
-use crate::admission::Admission;
+use crate::admission::AdmissionQueue;
 use crate::reactor::{Events, Reactor};
 use async_task::{ScheduleInfo, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -34,36 +34,36 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
-use watcher::{Activity, Pace};
+use watcher::{Activity, CheckRate};
 
 /// A run of at least this length justifies waking another thread to poll the sockets meanwhile.
-const WORTH_A_THREAD_US: u64 = 100;
+const SLOW_RUN_US: u64 = 100;
 /// The sockets and the queues of free slots are polled after this many runs in a slot, even if its own queue never
 /// empties.
-const TURNS_BETWEEN_POLLS: u64 = 256;
+const RUNS_BETWEEN_POLLS: u64 = 256;
 /// How long a stopping server waits for running statements.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The stack size of worker threads, which lets statements nest as deeply as in PostgreSQL.
 pub const STACK_BYTES: usize = 16 << 20;
 
-type Runnable = async_task::Runnable<Arc<Job>>;
+type Runnable = async_task::Runnable<Arc<TaskMetadata>>;
 
 /// A task's metadata, which other threads can read.
-struct Job {
+struct TaskMetadata {
     id: u64,
     /// Whether the task's last run took [`SLOW_RUN_US`] or longer.
     was_slow: AtomicBool,
     /// The worker slot of the task's last run.
-    seat: AtomicUsize,
-    lookout: Box<dyn Lookout>,
+    slot: AtomicUsize,
+    monitor: Box<dyn TaskMonitor>,
 }
 
 /// The watcher thread's interface to a running task.
-pub(crate) trait Lookout: Send + Sync + 'static {
+pub(crate) trait TaskMonitor: Send + Sync + 'static {
     /// Called during a long run, at most once per watcher round, with the run's duration so far.
-    fn look_after(&self, _running_for: Duration) {}
+    fn on_long_run(&self, _running_for: Duration) {}
 
-    fn session(&self) -> Option<redoubt_session::Lifeline> {
+    fn session(&self) -> Option<redoubt_session::SessionHandle> {
         None
     }
 }
@@ -81,26 +81,26 @@ struct Pool {
     activity: Activity,
     state: Mutex<State>,
     /// How many more threads may take a slot. It is negative after the limit was lowered. Changed only under the mutex.
-    room: AtomicIsize,
+    available_slots: AtomicIsize,
     /// Whether a thread has been given a slot and has not checked the queues yet.
-    is_arriving: AtomicBool,
+    is_thread_starting: AtomicBool,
     /// Whether the pool is stopping, and a thread is waiting on [`Pool::worker_idle`].
     is_stopping: AtomicBool,
-    is_over: AtomicBool,
-    admission: Arc<Admission>,
+    is_stopped: AtomicBool,
+    admission: Arc<AdmissionQueue>,
     /// A one-thread runtime for timers and for sockets to LDAP servers. It is `None` only while the pool is being
     /// dropped.
     timers: Option<Runtime>,
     /// The condition variable that the watcher sleeps on.
-    pace_changed: Condvar,
+    check_rate_changed: Condvar,
     /// Notified when a thread runs out of work.
-    calmed: Condvar,
+    worker_idle: Condvar,
 }
 
 #[derive(Default)]
 #[repr(align(64))]
 struct State {
-    tasks: HashMap<u64, async_task::Task<(), Arc<Job>>>,
+    tasks: HashMap<u64, async_task::Task<(), Arc<TaskMetadata>>>,
     next_id: u64,
     workers: Vec<Arc<Worker>>,
     /// The threads waiting for a slot. The last one ran most recently, so its caches are the warmest.
@@ -108,24 +108,24 @@ struct State {
     /// The thread that holds each slot.
     holders: Vec<Option<Arc<Worker>>>,
     /// The slots that no thread holds.
-    vacant: Vec<usize>,
+    free_slots: Vec<usize>,
     /// The maximum number of slots that may be held at once.
-    seat_limit: usize,
-    pace: Pace,
-    shortage: shortage::Shortage,
+    slot_limit: usize,
+    check_rate: CheckRate,
+    shortage: shortage::ThreadShortage,
 }
 
 /// A worker thread's state, which other threads can read.
 #[repr(align(64))]
 struct Worker {
     /// The slot that the thread holds, or `NO_SLOT`. Changed only under the pool's mutex.
-    seat: AtomicUsize,
-    turn: Mutex<Option<Turn>>,
+    slot: AtomicUsize,
+    current_run: Mutex<Option<TaskRun>>,
 }
 
 #[derive(Clone)]
-struct Turn {
-    job: Arc<Job>,
+struct TaskRun {
+    task: Arc<TaskMetadata>,
     since_us: u64,
 }
 
@@ -135,33 +135,33 @@ thread_local! {
     /// While this thread dispatches socket events, the slot whose queue receives the tasks that it wakes.
     static DISPATCHING_TO: Cell<Option<usize>> = const { Cell::new(None) };
     /// False once the current run is known to have lost its slot.
-    static MAY_BE_SEATED: Cell<bool> = const { Cell::new(false) };
+    static MAY_HOLD_SLOT: Cell<bool> = const { Cell::new(false) };
     /// See [`is_only_active_connection`].
-    static IS_LONE: Cell<bool> = const { Cell::new(false) };
+    static IS_ONLY_ACTIVE: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Workers {
     /// Starts the pool with `slots` worker slots. Only the watcher starts now; worker threads start when there is work.
-    pub(crate) fn start(seats: usize) -> io::Result<Workers> {
-        redoubt_session::set_blocking_hook(|| leave_seat(false));
+    pub(crate) fn start(slots: usize) -> io::Result<Workers> {
+        redoubt_session::set_blocking_hook(|| release_slot_before_blocking(false));
         let reactor = Arc::new(Reactor::new()?);
         let mut timers = tokio::runtime::Builder::new_multi_thread();
-        let (holders, vacant) = (vec![None; seats], (0..seats).rev().collect());
+        let (holders, free_slots) = (vec![None; slots], (0..slots).rev().collect());
         let pool = Arc::new(Pool {
-            queues: Queues::new(seats),
+            queues: Queues::new(slots),
             reactor,
             activity: Activity::default(),
-            state: Mutex::new(State { holders, vacant, seat_limit: seats, ..State::default() }),
-            room: seats.cast_signed().into(),
-            is_arriving: false.into(),
+            state: Mutex::new(State { holders, free_slots, slot_limit: slots, ..State::default() }),
+            available_slots: slots.cast_signed().into(),
+            is_thread_starting: false.into(),
             is_stopping: false.into(),
-            is_over: false.into(),
+            is_stopped: false.into(),
             admission: Arc::default(),
             timers: Some(timers.worker_threads(1).thread_name("redoubt-timers").enable_all().build()?),
-            pace_changed: Condvar::new(),
-            calmed: Condvar::new(),
+            check_rate_changed: Condvar::new(),
+            worker_idle: Condvar::new(),
         });
-        pool.admission.set_seats(seats);
+        pool.admission.set_worker_slots(slots);
         let watched = pool.clone();
         std::thread::Builder::new().name("redoubt-watcher".into()).spawn(move || watched.watch())?;
         Ok(Workers(pool))
@@ -174,36 +174,36 @@ impl Workers {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        let deadline = Instant::now() + STOP_LIMIT;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         let is_busy = |state: &mut State| {
             self.0.queues.has_work()
                 || state.workers.len() > state.idle.len() + usize::from(self.0.reactor.has_sleeper())
         };
         self.0.is_stopping.store(true, SeqCst);
         let mut state = self.0.state.lock();
-        self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
+        self.0.worker_idle.wait_while_until(&mut state, is_busy, deadline);
         // A dropped task is run once more, to drop its future.
         let tasks = std::mem::take(&mut state.tasks);
         MutexGuard::unlocked(&mut state, || drop(tasks));
-        self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
-        self.0.is_over.store(true, SeqCst);
+        self.0.worker_idle.wait_while_until(&mut state, is_busy, deadline);
+        self.0.is_stopped.store(true, SeqCst);
         state.idle.iter().for_each(|(_, thread)| thread.unpark());
         self.0.reactor.interrupt();
-        self.0.pace_changed.notify_one();
+        self.0.check_rate_changed.notify_one();
     }
 }
 
 impl Spawner {
     /// Sets the number of usable worker slots, up to the number that the pool started with.
-    pub(crate) fn set_seats(&self, seats: usize) {
+    pub(crate) fn set_slot_limit(&self, slots: usize) {
         let mut state = self.0.state.lock();
-        state.seat_limit = seats.clamp(1, state.holders.len());
-        self.0.publish_room(&state);
-        self.0.admission.set_seats(seats);
+        state.slot_limit = slots.clamp(1, state.holders.len());
+        self.0.publish_available_slots(&state);
+        self.0.admission.set_worker_slots(slots);
     }
 
-    pub(crate) fn take_queued_turns(&self) -> u64 {
-        self.0.queues.take_queued_turns()
+    pub(crate) fn take_queued_runs(&self) -> u64 {
+        self.0.queues.take_queued_runs()
     }
 
     /// Lets any thread use tokio's sockets while the guard lives.
@@ -217,12 +217,13 @@ impl Spawner {
     }
 
     /// Spawns a task.
-    pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static, lookout: impl Lookout) {
+    pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static, monitor: impl TaskMonitor) {
         let mut state = self.0.state.lock();
         let id = state.next_id;
         state.next_id += 1;
-        let (pool, entry) = (self.0.clone(), Entry(self.0.clone(), id));
-        let job = Arc::new(Job { id, was_slow: false.into(), seat: 0.into(), lookout: Box::new(lookout) });
+        let (pool, entry) = (self.0.clone(), TaskEntryGuard(self.0.clone(), id));
+        let job =
+            Arc::new(TaskMetadata { id, was_slow: false.into(), slot: 0.into(), monitor: Box::new(monitor) });
         let future = Box::pin(future);
         let (runnable, task) = async_task::Builder::new().metadata(job).spawn(
             |_| async move {
@@ -239,9 +240,9 @@ impl Spawner {
 }
 
 /// A guard that removes a task from [`State::tasks`], however the task ends.
-struct Entry(Arc<Pool>, u64);
+struct TaskEntryGuard(Arc<Pool>, u64);
 
-impl Drop for Entry {
+impl Drop for TaskEntryGuard {
     fn drop(&mut self) {
         let task = self.0.state.lock().tasks.remove(&self.1);
         self.0.activity.task_count.fetch_sub(1, Relaxed);
@@ -250,19 +251,19 @@ impl Drop for Entry {
 }
 
 impl State {
-    fn turns(&self) -> impl Iterator<Item = Turn> {
-        self.workers.iter().filter_map(|worker| worker.turn.lock().clone())
+    fn current_runs(&self) -> impl Iterator<Item = TaskRun> {
+        self.workers.iter().filter_map(|worker| worker.current_run.lock().clone())
     }
 }
 
 impl Pool {
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
         let dispatching_to = DISPATCHING_TO.get();
-        self.queues.push(dispatching_to.unwrap_or_else(|| runnable.metadata().seat.load(Relaxed)), runnable);
+        self.queues.push(dispatching_to.unwrap_or_else(|| runnable.metadata().slot.load(Relaxed)), runnable);
         // A thread that is dispatching events, or has just run the task, checks the queues next, so no other thread
         // needs waking.
         if dispatching_to.is_none() && !info.woken_while_running {
-            self.find_help(false);
+            self.wake_worker_if_needed(false);
         }
     }
 
@@ -273,98 +274,99 @@ impl Pool {
         });
         let _context = self.timers.as_ref().map(Runtime::enter);
         let mut events = Events::default();
-        self.is_arriving.store(false, SeqCst);
+        self.is_thread_starting.store(false, SeqCst);
         let mut goes_on = true;
-        while goes_on && !self.is_over.load(SeqCst) {
-            goes_on = match self.seat_to_keep(worker) {
+        while goes_on && !self.is_stopped.load(SeqCst) {
+            goes_on = match self.slot_to_keep(worker) {
                 Some(seat) if self.queues.has_work() => {
-                    self.take_turns(worker, seat, &mut events);
+                    self.run_tasks(worker, seat, &mut events);
                     true
                 }
-                Some(seat) => {
-                    self.wait_for_sockets(seat, &mut events) || self.wait_for_seat(self.state.lock(), worker)
+                Some(slot) => {
+                    self.wait_for_sockets(slot, &mut events) || self.wait_for_slot(self.state.lock(), worker)
                 }
-                None => self.find_seat(worker),
+                None => self.acquire_slot(worker),
             };
         }
     }
 
-    fn seat_to_keep(&self, worker: &Worker) -> Option<usize> {
-        worker.seat().filter(|_| self.room.load(Relaxed) >= 0)
+    fn slot_to_keep(&self, worker: &Worker) -> Option<usize> {
+        worker.slot().filter(|_| self.available_slots.load(Relaxed) >= 0)
     }
 
     /// Runs tasks until the queues are empty, the slot is lost, or it is time to poll the sockets.
-    fn take_turns(self: &Arc<Self>, worker: &Worker, seat: usize, events: &mut Events) {
+    fn run_tasks(self: &Arc<Self>, worker: &Worker, slot: usize, events: &mut Events) {
         let mut time_us = now_us();
-        while self.queues.turns_since_poll(seat) < TURNS_BETWEEN_POLLS {
-            let Some(runnable) = self.queues.pop(seat) else { return };
-            time_us = self.take_turn(worker, seat, runnable, time_us);
-            if self.seat_to_keep(worker).is_none() {
+        while self.queues.runs_since_poll(slot) < RUNS_BETWEEN_POLLS {
+            let Some(runnable) = self.queues.pop(slot) else { return };
+            time_us = self.run_task(worker, slot, runnable, time_us);
+            if self.slot_to_keep(worker).is_none() {
                 return;
             }
         }
         // Take over the queues of free slots. A slot stays free if the limit is low, or if the system cannot start a
         // thread for it.
-        self.state.lock().vacant.iter().for_each(|vacant| self.queues.move_all(*vacant, seat));
-        self.poll_sockets(seat, events);
+        self.state.lock().free_slots.iter().for_each(|vacant| self.queues.move_all(*vacant, slot));
+        self.poll_sockets(slot, events);
     }
 
     /// Runs one task, and returns the time at which the run ended.
-    fn take_turn(self: &Arc<Self>, worker: &Worker, seat: usize, runnable: Runnable, since_us: u64) -> u64 {
+    fn run_task(self: &Arc<Self>, worker: &Worker, slot: usize, runnable: Runnable, since_us: u64) -> u64 {
         let job = runnable.metadata();
-        job.seat.store(seat, Relaxed);
-        *worker.turn.lock() = Some(Turn { job: job.clone(), since_us });
-        self.activity.note_begin(job.id, since_us);
-        self.quicken(self.activity.pace_of_turns(since_us));
-        let (others_wait, is_crowded) = (self.queues.has_work(), self.activity.is_crowded(since_us));
+        job.slot.store(slot, Relaxed);
+        *worker.current_run.lock() = Some(TaskRun { task: job.clone(), since_us });
+        self.activity.record_run_start(job.id, since_us);
+        self.raise_check_rate(self.activity.needed_check_rate(since_us));
+        let (others_wait, is_crowded) =
+            (self.queues.has_work(), self.activity.has_concurrent_connections(since_us));
         let for_sockets = is_crowded && job.was_slow.load(Relaxed);
-        self.queues.count_turn(seat, others_wait);
+        self.queues.count_run(slot, others_wait);
         if others_wait || for_sockets {
-            self.find_help(for_sockets);
+            self.wake_worker_if_needed(for_sockets);
         }
-        IS_LONE.set(!others_wait && !is_crowded);
-        MAY_BE_SEATED.set(true);
+        IS_ONLY_ACTIVE.set(!others_wait && !is_crowded);
+        MAY_HOLD_SLOT.set(true);
         if catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
             tracing::error!("a connection has ended in a panic");
         }
-        let (turn, end_us) = (worker.turn.lock().take(), now_us());
+        let (turn, end_us) = (worker.current_run.lock().take(), now_us());
         let took_us = end_us.saturating_sub(since_us);
         if let Some(turn) = turn {
-            turn.job.was_slow.store(took_us >= WORTH_A_THREAD_US, Relaxed);
+            turn.task.was_slow.store(took_us >= SLOW_RUN_US, Relaxed);
         }
-        self.activity.note_end(took_us, end_us);
+        self.activity.record_run_end(took_us, end_us);
         end_us
     }
 
     /// Waits until there may be work. Returns false if another thread is already waiting, so this one is not needed.
-    fn wait_for_sockets(&self, seat: usize, events: &mut Events) -> bool {
+    fn wait_for_sockets(&self, slot: usize, events: &mut Events) -> bool {
         let may_sleep = || {
             if self.is_stopping.load(SeqCst) {
                 let _state = self.state.lock();
-                self.calmed.notify_all();
+                self.worker_idle.notify_all();
             }
-            !self.queues.has_work() && !self.is_over.load(SeqCst)
+            !self.queues.has_work() && !self.is_stopped.load(SeqCst)
         };
         if self.reactor.sleep(events, may_sleep) {
-            self.dispatch(seat, events);
+            self.dispatch(slot, events);
             return true;
         }
         // Under load the sleeper is about to wake up, and this thread would be needed again immediately, so poll
         // instead of parking.
-        if self.activity.is_crowded(now_us()) {
-            self.poll_sockets(seat, events);
+        if self.activity.has_concurrent_connections(now_us()) {
+            self.poll_sockets(slot, events);
         }
         self.queues.has_work()
     }
 
-    fn poll_sockets(&self, seat: usize, events: &mut Events) {
+    fn poll_sockets(&self, slot: usize, events: &mut Events) {
         self.reactor.poll(events);
-        self.dispatch(seat, events);
+        self.dispatch(slot, events);
     }
 
-    fn dispatch(&self, seat: usize, events: &mut Events) {
-        self.queues.note_poll(seat);
-        DISPATCHING_TO.set(Some(seat));
+    fn dispatch(&self, slot: usize, events: &mut Events) {
+        self.queues.record_poll(slot);
+        DISPATCHING_TO.set(Some(slot));
         self.reactor.dispatch(events);
         DISPATCHING_TO.set(None);
     }
@@ -379,19 +381,20 @@ impl Drop for Pool {
 
 /// Called when the current run is about to block. Releases the thread's slot if another thread could use it. Otherwise
 /// no thread is woken, and the watcher takes the slot if the wait is long.
-fn leave_seat(waits_for_socket: bool) {
-    if !MAY_BE_SEATED.get() {
+fn release_slot_before_blocking(waits_for_socket: bool) {
+    if !MAY_HOLD_SLOT.get() {
         return;
     }
     WORKER.with(|worker| {
         let Some((pool, worker)) = worker.get() else { return };
-        let is_wanted = waits_for_socket || pool.queues.has_work() || pool.activity.is_crowded(now_us());
-        if worker.seat().is_none() {
-            MAY_BE_SEATED.set(false);
+        let is_wanted =
+            waits_for_socket || pool.queues.has_work() || pool.activity.has_concurrent_connections(now_us());
+        if worker.slot().is_none() {
+            MAY_HOLD_SLOT.set(false);
         } else if is_wanted || pool.reactor.has_sleeper() {
-            MAY_BE_SEATED.set(false);
-            pool.unseat(&mut pool.state.lock(), worker);
-            pool.find_help(true);
+            MAY_HOLD_SLOT.set(false);
+            pool.release_slot(&mut pool.state.lock(), worker);
+            pool.wake_worker_if_needed(true);
         }
     });
 }
@@ -403,12 +406,12 @@ fn now_us() -> u64 {
 }
 
 /// Whether this thread is running the only recently active connection, and so has nothing else to do.
-pub fn is_lone_turn() -> bool {
-    IS_LONE.get()
+pub fn is_only_active_connection() -> bool {
+    IS_ONLY_ACTIVE.get()
 }
 
 /// Returns the admission queue of the pool that this thread belongs to.
-pub(crate) fn admission() -> Option<Arc<Admission>> {
+pub(crate) fn admission() -> Option<Arc<AdmissionQueue>> {
     WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 
@@ -421,14 +424,14 @@ pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
         }
     }
     // Deep inside a statement there may not be enough stack left for other work.
-    IS_LONE.set(false);
+    IS_ONLY_ACTIVE.set(false);
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut future = std::pin::pin!(future);
     loop {
         if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return result;
         }
-        leave_seat(true);
+        release_slot_before_blocking(true);
         std::thread::park();
     }
 }
@@ -442,12 +445,12 @@ mod tests {
     use std::sync::{Barrier, mpsc};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    impl Lookout for () {}
+    impl TaskMonitor for () {}
 
-    const PATIENCE: Duration = Duration::from_secs(120);
+    const TIMEOUT: Duration = Duration::from_secs(120);
 
     #[test]
-    fn turns_that_never_yield_stop_nobody() {
+    fn tasks_that_never_yield_do_not_block_others() {
         let workers = Workers::start(1).expect("threads");
         let (all, (done, ended)) = (Arc::new(Barrier::new(8)), mpsc::channel());
         for _ in 0..8 {
@@ -460,19 +463,19 @@ mod tests {
             workers.spawner().spawn(task, ());
         }
         for _ in 0..8 {
-            ended.recv_timeout(PATIENCE).expect("all eight run at once");
+            ended.recv_timeout(TIMEOUT).expect("all eight run at once");
         }
     }
 
     #[test]
-    fn no_wake_up_is_lost_while_seats_come_and_go() {
+    fn no_wakeup_is_lost_while_the_slot_limit_changes() {
         let (workers, (done, ended)) = (Workers::start(4).expect("threads"), mpsc::channel());
         let start = |_| {
             let ((ask, mut asked), done) = (tokio::sync::mpsc::unbounded_channel(), done.clone());
             let task = async move {
                 while let Some(waits) = asked.recv().await {
                     if waits {
-                        leave_seat(true);
+                        release_slot_before_blocking(true);
                     }
                     done.send(()).expect("the test waits");
                 }
@@ -482,10 +485,10 @@ mod tests {
         };
         let tasks = Vec::from_iter((0..7).map(start));
         for round in 0..2000 {
-            workers.spawner().set_seats(1 + round / 3 % 4);
+            workers.spawner().set_slot_limit(1 + round / 3 % 4);
             let asked = &tasks[round % 7..];
             asked.iter().for_each(|ask| ask.send(round % 5 == 1).expect("the task waits"));
-            asked.iter().for_each(|_| ended.recv_timeout(PATIENCE).expect("each has its turn"));
+            asked.iter().for_each(|_| ended.recv_timeout(TIMEOUT).expect("each has its turn"));
         }
     }
 
@@ -509,8 +512,8 @@ mod tests {
         };
         workers.spawner().spawn(echo, ());
         client
-            .set_read_timeout(Some(PATIENCE))
-            .and(client.set_write_timeout(Some(PATIENCE)))
+            .set_read_timeout(Some(TIMEOUT))
+            .and(client.set_write_timeout(Some(TIMEOUT)))
             .expect("a socket");
         client.write_all(&vec![7; BYTES]).and(client.shutdown(std::net::Shutdown::Write)).expect("sent");
         assert_eq!(client.read_to_end(&mut Vec::new()).expect("received"), BYTES);
@@ -527,8 +530,8 @@ mod tests {
             std::future::pending::<()>().await;
         };
         workers.spawner().spawn(task, ());
-        assert_eq!(told.recv_timeout(PATIENCE), Ok(()));
+        assert_eq!(told.recv_timeout(TIMEOUT), Ok(()));
         drop(workers);
-        assert_eq!(told.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(told.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
     }
 }

@@ -1,16 +1,16 @@
 //! Measures the archive's overhead on TPC-B, and how long operations that use the archive take under that load. The
 //! archive is a local directory.
 
-use super::{Run, Scenario, Size, TPCB, cost_percent, create, pause, remove, stop};
+use super::{Scenario, ScenarioRun, ScenarioSize, TPCB, cost_percent, create_dir, pause, remove_dir, stop};
 use crate::peer::{Peer, PeerName, output_of};
 use std::process::Command;
 use std::time::Duration;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "archive", size: Size { seconds: 20, rounds: 2, scale: 10 }, measure };
+    Scenario { name: "archive", size: ScenarioSize { seconds: 20, rounds: 2, scale: 10 }, measure };
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
-    throughput(run)?;
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
+    measure_throughput(run)?;
     let primary = run.start_loaded(PeerName::Embedded, "primary", &["archive_mode=on"])?;
     run.timed("base backup", |run| run.redoubt("ctl backup create -D primary/data"))?;
     let before = primary.sql(run.suite, "SELECT pg_current_wal_lsn()")?;
@@ -20,26 +20,26 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     for name in ["s1", "s2", "s3"] {
         run.timed("snapshot", |run| run.redoubt(&format!("ctl snapshot create {name} -D primary/data")))?;
     }
-    clone(run, &format!("clone with {seconds} s of log"))?;
+    measure_clone(run, &format!("clone with {seconds} s of log"))?;
     pause(Duration::from_secs(4 * seconds));
-    clone(run, &format!("clone with {} s of log", 5 * seconds))?;
+    measure_clone(run, &format!("clone with {} s of log", 5 * seconds))?;
     run.redoubt("ctl backup create -D primary/data")?;
-    clone(run, "clone after a base backup")?;
+    measure_clone(run, "clone after a base backup")?;
 
     let size = primary.sql(run.suite, "SELECT pg_size_pretty(pg_database_size('postgres'))")?;
     run.timed(&format!("restore of {size}"), |run| run.redoubt("restore --from primary/data -D restored"))?;
-    remove(&run.home.join("restored"))?;
+    remove_dir(&run.home.join("restored"))?;
     let count = primary.sql(run.suite, "SELECT count(*) FROM pgbench_history")?;
     run.timed(&format!("backtrack by {count} transactions, to the next answer"), |run| {
         run.redoubt(&format!("backtrack -D primary/data --lsn {before}"))?;
         primary.wait_until_ready(run.suite)
     })?;
     drop(load);
-    standby(run, primary)
+    measure_standby(run, primary)
 }
 
 /// Measures TPC-B with and without archiving. Each run uses a new server, so that none is slowed by an earlier load.
-fn throughput(run: &mut Run<'_>) -> Result<(), String> {
+fn measure_throughput(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for _ in 0..run.size.rounds {
         for (mode, rates) in [("off", &mut off), ("on", &mut on)] {
@@ -49,39 +49,39 @@ fn throughput(run: &mut Run<'_>) -> Result<(), String> {
             }
             rates.push(run.tps(peer.port(), &[TPCB])?);
             drop(peer);
-            remove(&run.home.join(mode))?;
+            remove_dir(&run.home.join(mode))?;
         }
     }
-    run.note("TPC-B without the archive, tps", &off);
-    run.note("TPC-B with the archive, tps", &on);
-    run.note("cost of the archive, %", &[cost_percent(&on, &off)]);
+    run.record("TPC-B without the archive, tps", &off);
+    run.record("TPC-B with the archive, tps", &on);
+    run.record("cost of the archive, %", &[cost_percent(&on, &off)]);
     Ok(())
 }
 
-fn clone(run: &mut Run<'_>, name: &str) -> Result<(), String> {
-    create(&run.home.join("clone"))?;
+fn measure_clone(run: &mut ScenarioRun<'_>, name: &str) -> Result<(), String> {
+    create_dir(&run.home.join("clone"))?;
     run.timed(name, |run| run.redoubt("ctl clone clone/data -D primary/data"))?;
     // Files that the clone shares with the archive have more than one hard link.
     let mut find = Command::new("find");
     find.arg(run.home.join("clone")).args(["-type", "f", "-links", "1", "-printf", "%k\n"]);
     let own_kb: f64 = output_of(&mut find)?.lines().filter_map(|kb| kb.parse::<f64>().ok()).sum();
-    run.note(&format!("{name}, its own space, MiB"), &[own_kb / 1024.0]);
+    run.record(&format!("{name}, its own space, MiB"), &[own_kb / 1024.0]);
     let clone =
         run.timed(&format!("{name}, its start"), |run| run.start(PeerName::Embedded, "clone", &[]))?;
     run.timed(&format!("{name}, its first scan"), |run| {
         clone.sql(run.suite, "SELECT sum(abalance) FROM pgbench_accounts")
     })?;
     drop(clone);
-    remove(&run.home.join("clone"))
+    remove_dir(&run.home.join("clone"))
 }
 
-fn standby(run: &mut Run<'_>, primary: Peer) -> Result<(), String> {
+fn measure_standby(run: &mut ScenarioRun<'_>, primary: Peer) -> Result<(), String> {
     primary.sql(run.suite, "ALTER SYSTEM SET redoubt.archive_interval_ms = 200")?;
     primary.sql(run.suite, "SELECT pg_reload_conf()")?;
-    create(&run.home.join("standby"))?;
+    create_dir(&run.home.join("standby"))?;
     run.redoubt("restore --standby --from primary/data -D standby/data")?;
     let standby = run.start(PeerName::Embedded, "standby", &[])?;
-    run.note_lag("a standby, archived every 200 ms", primary.port(), standby.port(), &[TPCB])?;
+    run.record_replica_lag("a standby, archived every 200 ms", primary.port(), standby.port(), &[TPCB])?;
     stop(primary)?;
     run.timed("promotion", |run| run.redoubt("ctl promote -D standby/data"))?;
     run.timed("detaching it", |run| run.redoubt("ctl detach -D standby/data")).map(drop)

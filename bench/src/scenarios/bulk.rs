@@ -1,10 +1,10 @@
 //! Measures whole-table statements, index builds and PL/pgSQL loops, alternating between PostgreSQL and Redoubt.
 
-use super::pair::Pair;
-use super::{Run, Scenario, Size};
+use super::pair::ServerPair;
+use super::{Scenario, ScenarioRun, ScenarioSize};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "bulk", size: Size { seconds: 1, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "bulk", size: ScenarioSize { seconds: 1, rounds: 3, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 30_000;
 const SETUP: &str = "DROP TABLE IF EXISTS items, copied;
@@ -39,8 +39,8 @@ const STATEMENTS: [(&str, &str); 12] = [
     ),
 ];
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
-    let pair = Pair::start(run, &[])?;
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
+    let pair = ServerPair::start(run, &[])?;
     let (rows, file) = ((run.size.scale * ROWS_PER_SCALE).to_string(), run.home.join("items.tsv"));
     pair.sql(run, "CREATE EXTENSION pg_trgm")?;
     let mut times = STATEMENTS.map(|_| Vec::new());
@@ -55,6 +55,6 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
             return Err(format!("PostgreSQL's tables add up to {theirs}, Redoubt's to {ours}"));
         }
     }
-    STATEMENTS.iter().zip(times).for_each(|((name, _), times)| run.note_turns(name, "ms", &times));
+    STATEMENTS.iter().zip(times).for_each(|((name, _), times)| run.record_comparison(name, "ms", &times));
     Ok(())
 }

@@ -4,13 +4,13 @@
 //! Four servers are loaded in turn. The other three are suspended meanwhile, so that each server's background work
 //! counts only against itself.
 
-use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, cost_percent, signal};
+use super::{SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, TPCB, cost_percent, signal};
 use crate::peer::PeerName;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "costs", size: Size { seconds: 4, rounds: 8, scale: 10 }, measure };
+    Scenario { name: "costs", size: ScenarioSize { seconds: 4, rounds: 8, scale: 10 }, measure };
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let key = format!("REDOUBT_KEY_COMMAND=echo {}", run.redoubt("ctl key new")?);
     let variants: [(&str, &[&str]); 4] = [
         ("baseline", &[]),
@@ -41,12 +41,12 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
         // The first round is a warm-up.
         let rates = rates.each_ref().map(|rates| &rates[1..]);
         for ((name, _), rates) in variants.iter().zip(rates) {
-            run.note(&format!("{load}, {name}, tps"), rates);
+            run.record(&format!("{load}, {name}, tps"), rates);
         }
         let [baseline, unmonitored, encrypted, cached] = rates;
-        run.note(&format!("{load}, cost of monitoring, %"), &[cost_percent(baseline, unmonitored)]);
-        run.note(&format!("{load}, cost of encryption, %"), &[cost_percent(encrypted, baseline)]);
-        run.note(&format!("{load}, cost of the column cache, %"), &[cost_percent(cached, baseline)]);
+        run.record(&format!("{load}, cost of monitoring, %"), &[cost_percent(baseline, unmonitored)]);
+        run.record(&format!("{load}, cost of encryption, %"), &[cost_percent(encrypted, baseline)]);
+        run.record(&format!("{load}, cost of the column cache, %"), &[cost_percent(cached, baseline)]);
     }
     Ok(())
 }

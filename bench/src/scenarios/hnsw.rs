@@ -1,14 +1,14 @@
 //! Compares HNSW indexes with pgvector's: build time, and search speed at the lowest `hnsw.ef_search` with which each
 //! reaches the same recall.
 
-use super::pair::Pair;
-use super::{Run, Scenario, Size};
+use super::pair::ServerPair;
+use super::{Scenario, ScenarioRun, ScenarioSize};
 use crate::peer::output_of;
-use redoubt_conformance::{project_path, shown};
+use redoubt_conformance::{path_arg, project_path};
 use std::process::Command;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "hnsw", size: Size { seconds: 3, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "hnsw", size: ScenarioSize { seconds: 3, rounds: 3, scale: 10 }, measure };
 
 const VECTORS_PER_SCALE: usize = 2000;
 const QUERIES: usize = 100;
@@ -22,8 +22,8 @@ const MAX_EF_SEARCH: usize = 1000;
 
 type Vector = [f32; DIMENSIONS];
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
-    let pair = Pair::start(run, &["maintenance_work_mem=1GB", "enable_seqscan=off", "jit=off"])?;
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
+    let pair = ServerPair::start(run, &["maintenance_work_mem=1GB", "enable_seqscan=off", "jit=off"])?;
     install_pgvector(run, pair.0[0].port())?;
     run.sql(pair.0[1].port(), "CREATE EXTENSION vector")?;
     load(run, &pair)?;
@@ -32,38 +32,40 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
         pair.sql(run, "DROP INDEX IF EXISTS graph")?;
         builds.push(pair.time_ms(run, round, "CREATE INDEX graph ON items USING hnsw (v vector_l2_ops)")?);
     }
-    run.note_turns("build", "ms", &builds);
-    let sizes = pair.in_turns(0, |port| number(run, port, "SELECT pg_relation_size('graph') / 1e6"))?;
-    run.note("index, PostgreSQL and Redoubt, MB", &sizes);
-    for sql in [search("1"), recall_query()] {
+    run.record_comparison("build", "ms", &builds);
+    let sizes =
+        pair.measure_each(0, |port| query_number(run, port, "SELECT pg_relation_size('graph') / 1e6"))?;
+    run.record("index, PostgreSQL and Redoubt, MB", &sizes);
+    for sql in [search_query("1"), recall_query()] {
         let plans = pair.sql(run, &format!("EXPLAIN {sql}"))?;
         if let Some(plan) = plans.iter().find(|plan| !plan.contains("using graph")) {
             return Err(format!("a search does not use the index:\n{plan}"));
         }
     }
-    let script = write(run, "search.sql", &format!("\\set id random(1, {QUERIES})\n{}", search(":id")))?;
+    let script =
+        write(run, "search.sql", &format!("\\set id random(1, {QUERIES})\n{}", search_query(":id")))?;
     for percent in RECALLS_PERCENT {
         let name = format!("at a recall of {percent} %");
-        let widths = pair.in_turns(0, |port| tune(run, port, percent))?;
-        run.note(&format!("{name}, PostgreSQL and Redoubt, ef_search"), &widths);
-        let reached = pair.in_turns(0, |port| number(run, port, &recall_query()))?;
-        run.note(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
-        let rates =
-            (0..run.size.rounds).map(|round| pair.in_turns(round, |port| run.tps(port, &["-f", &script])));
+        let widths = pair.measure_each(0, |port| tune_ef_search(run, port, percent))?;
+        run.record(&format!("{name}, PostgreSQL and Redoubt, ef_search"), &widths);
+        let reached = pair.measure_each(0, |port| query_number(run, port, &recall_query()))?;
+        run.record(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
+        let rates = (0..run.size.rounds)
+            .map(|round| pair.measure_each(round, |port| run.tps(port, &["-f", &script])));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
-        run.note_turns(&name, "searches a second", &rates);
+        run.record_comparison(&name, "searches a second", &rates);
     }
     Ok(())
 }
 
-fn search(query_id: &str) -> String {
+fn search_query(query_id: &str) -> String {
     format!(
         "SELECT id FROM items ORDER BY v <-> (SELECT v FROM queries WHERE id = {query_id}) LIMIT {NEIGHBOURS}"
     )
 }
 
 fn recall_query() -> String {
-    let (all, found) = (QUERIES * NEIGHBOURS, search("q.id"));
+    let (all, found) = (QUERIES * NEIGHBOURS, search_query("q.id"));
     format!(
         "SELECT 100.0 * count(*) / {all} FROM queries q, LATERAL ({found}) f WHERE f.id = ANY (q.nearest)"
     )
@@ -71,11 +73,11 @@ fn recall_query() -> String {
 
 /// Finds the lowest `hnsw.ef_search` (to within 5 %) that reaches the given recall, sets it for new sessions, and
 /// returns it.
-fn tune(run: &Run<'_>, port: u16, percent: f64) -> Result<f64, String> {
+fn tune_ef_search(run: &ScenarioRun<'_>, port: u16, percent: f64) -> Result<f64, String> {
     let mut width = NEIGHBOURS;
     while width <= MAX_EF_SEARCH {
         run.sql(port, &format!("ALTER ROLE postgres SET hnsw.ef_search = {width}"))?;
-        if number(run, port, &recall_query())? >= percent {
+        if query_number(run, port, &recall_query())? >= percent {
             return Ok(width as f64);
         }
         width += (width / 20).max(1);
@@ -85,7 +87,7 @@ fn tune(run: &Run<'_>, port: u16, percent: f64) -> Result<f64, String> {
 
 /// Runs pgvector's install script directly, so that the extension is not added to the PostgreSQL installation that the
 /// tests use.
-fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
+fn install_pgvector(run: &ScenarioRun<'_>, port: u16) -> Result<(), String> {
     let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgvector"))?;
     let explain = |error| format!("{root}: {error}");
     // Copy the library, because the server's user may not be able to read the download cache.
@@ -96,11 +98,11 @@ fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
     run.sql(port, "SELECT pg_reload_conf()")?;
     let script = std::fs::read_to_string(format!("{root}/vector.sql")).map_err(explain)?;
     println!("  pgvector {}", std::fs::read_to_string(format!("{root}/VERSION")).map_err(explain)?.trim());
-    run.sql(port, &script.replace("MODULE_PATHNAME", &shown(&library))).map(drop)
+    run.sql(port, &script.replace("MODULE_PATHNAME", &path_arg(&library))).map(drop)
 }
 
 /// Fills the tables `items` and `queries`, storing each query's exact nearest neighbours with it.
-fn load(run: &Run<'_>, pair: &Pair) -> Result<(), String> {
+fn load(run: &ScenarioRun<'_>, pair: &ServerPair) -> Result<(), String> {
     let vectors = generate(QUERIES + run.size.scale as usize * VECTORS_PER_SCALE);
     let (queries, items) = vectors.split_at(QUERIES);
     let queries =
@@ -135,12 +137,12 @@ fn nearest(items: &[Vector], query: &Vector) -> Vec<String> {
     nearer.iter().map(|(id, _)| id.to_string()).collect()
 }
 
-fn number(run: &Run<'_>, port: u16, sql: &str) -> Result<f64, String> {
+fn query_number(run: &ScenarioRun<'_>, port: u16, sql: &str) -> Result<f64, String> {
     run.sql(port, sql)?.parse().map_err(|error| format!("{sql}: {error}"))
 }
 
-fn write(run: &Run<'_>, name: &str, text: &str) -> Result<String, String> {
-    let path = shown(&run.home.join(name));
+fn write(run: &ScenarioRun<'_>, name: &str, text: &str) -> Result<String, String> {
+    let path = path_arg(&run.home.join(name));
     std::fs::write(&path, text).map_err(|error| format!("{path}: {error}"))?;
     Ok(path)
 }

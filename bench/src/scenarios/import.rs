@@ -1,22 +1,22 @@
 //! Compares `redoubt import` with `pgcopydb clone` into PostgreSQL. Both copy pgbench's tables from the same PostgreSQL
 //! server.
 
-use super::pair::Pair;
-use super::{Run, Scenario, Size, remove};
+use super::pair::ServerPair;
+use super::{Scenario, ScenarioRun, ScenarioSize, remove_dir};
 use crate::peer::{PeerName, output_of};
 use redoubt_conformance::project_path;
 use std::process::Command;
 use std::time::Instant;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "import", size: Size { seconds: 0, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "import", size: ScenarioSize { seconds: 0, rounds: 3, scale: 10 }, measure };
 
-const CONTENTS: &str = "SELECT count(*), sum(aid), (SELECT count(*) FROM pg_indexes WHERE schemaname = 'public') FROM pgbench_accounts";
+const CHECK_QUERY: &str = "SELECT count(*), sum(aid), (SELECT count(*) FROM pg_indexes WHERE schemaname = 'public') FROM pgbench_accounts";
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgcopydb"))?;
     let source = run.start_loaded(PeerName::PgSingle, "source", &["wal_level=logical"])?;
-    let (pair, expected) = (Pair::start(run, &[])?, run.sql(source.port(), CONTENTS)?);
+    let (pair, expected) = (ServerPair::start(run, &[])?, run.sql(source.port(), CHECK_QUERY)?);
     let uri = |port: u16, database: &str| format!("postgres://postgres@127.0.0.1:{port}/{database}");
     let (from, ours) = (uri(source.port(), "postgres"), pair.0[1].port());
     let (import, work) =
@@ -24,7 +24,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let (mut copies, mut cutovers) = (Vec::new(), Vec::new());
     for round in 0..run.size.rounds {
         pair.sql(run, "CREATE DATABASE moved")?;
-        copies.push(pair.in_turns(round, |port| {
+        copies.push(pair.measure_each(round, |port| {
             if port == ours {
                 return time_ms(|| run.redoubt(&import));
             }
@@ -33,17 +33,18 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
             command.args(["clone", "--source", &from, "--target", &uri(port, "moved"), "--dir"]).arg(&work);
             time_ms(|| output_of(&mut command))
         })?);
-        let found =
-            pair.in_turns(0, |port| output_of(run.client("psql", port).args(["-XAtqc", CONTENTS, "moved"])))?;
+        let found = pair.measure_each(0, |port| {
+            output_of(run.client("psql", port).args(["-XAtqc", CHECK_QUERY, "moved"]))
+        })?;
         if found.iter().any(|contents| *contents != expected) {
             return Err(format!("the source has {expected}, and the copies have {found:?}"));
         }
         cutovers.push(time_ms(|| run.redoubt(&format!("{import} --cutover")))?);
         pair.sql(run, "DROP DATABASE moved (FORCE)")?;
-        remove(&work)?;
+        remove_dir(&work)?;
     }
-    run.note_turns("schema, rows and indexes", "ms", &copies);
-    run.note("Redoubt's cutover, ms", &cutovers);
+    run.record_comparison("schema, rows and indexes", "ms", &copies);
+    run.record("Redoubt's cutover, ms", &cutovers);
     Ok(())
 }
 

@@ -1,15 +1,15 @@
 //! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each peer runs alone.
 
-use super::{Run, Scenario, Size, TPCB, create, pause, remove, wait_until};
+use super::{Scenario, ScenarioRun, ScenarioSize, TPCB, create_dir, pause, remove_dir, wait_until};
 use crate::peer::{PeerName, output_of};
-use crate::processes::Owned;
+use crate::processes::OwnedProcess;
 use redoubt_conformance::members::is_running;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "mixed", size: Size { seconds: 3, rounds: 1, scale: 10 }, measure };
+    Scenario { name: "mixed", size: ScenarioSize { seconds: 3, rounds: 1, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 200_000;
 const RATE: &str = "--rate=300";
@@ -35,7 +35,7 @@ const JOBS: [(&str, &str); 7] = [
     ),
 ];
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     for &name in run.peers {
         measure_peer(run, name, "", &[])?;
         // The jobs write several times this much log, so coalescing or checkpoints must keep up with them.
@@ -48,30 +48,35 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn measure_peer(run: &mut Run<'_>, name: PeerName, remark: &str, settings: &[&str]) -> Result<(), String> {
+fn measure_peer(
+    run: &mut ScenarioRun<'_>,
+    name: PeerName,
+    remark: &str,
+    settings: &[&str],
+) -> Result<(), String> {
     let peer = run.start_loaded(name, name.as_str(), settings)?;
     let rows = (run.size.scale * ROWS_PER_SCALE).to_string();
     for _ in 0..run.size.rounds {
         run.sql(peer.port(), SETUP)?;
         for (job, sql) in JOBS {
-            let (time, latencies_us) = beside_load(run, peer.port(), &sql.replace("$rows", &rows))?;
-            run.note(&format!("{name}{remark}, {job}, s"), &[time.as_secs_f64()]);
-            run.note_percentiles(&format!("{name}{remark}, TPC-B beside {job}"), latencies_us);
+            let (time, latencies_us) = run_job_under_load(run, peer.port(), &sql.replace("$rows", &rows))?;
+            run.record(&format!("{name}{remark}, {job}, s"), &[time.as_secs_f64()]);
+            run.record_percentiles(&format!("{name}{remark}, TPC-B beside {job}"), latencies_us);
         }
     }
     let home = peer.home.clone();
     drop(peer);
-    remove(&home)
+    remove_dir(&home)
 }
 
 /// Runs a job during the load. Returns its duration and the latencies of the transactions scheduled while it ran. If
 /// the job is shorter than the scenario's duration, latencies are collected for that duration instead.
-fn beside_load(run: &Run<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64>), String> {
+fn run_job_under_load(run: &ScenarioRun<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64>), String> {
     let logs = run.home.join("latencies");
-    create(&logs)?;
+    create_dir(&logs)?;
     let prefix = format!("--log-prefix={}/log", logs.display());
     let load = run.pgbench(port, &[TPCB, RATE, "-T86400", "-l", &prefix]);
-    let load = Owned::start(load, &run.home.join("load.log"))?;
+    let load = OwnedProcess::start(load, &run.home.join("load.log"))?;
     pause(Duration::from_secs(1));
     let started = SystemTime::now();
     run.sql(port, sql)?;
@@ -85,7 +90,7 @@ fn beside_load(run: &Run<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64
     let due_us = since_epoch.as_micros() as u64..(since_epoch + period).as_micros() as u64;
     let latencies_us: Vec<u64> =
         read_log(&logs)?.into_iter().filter(|(at_us, _)| due_us.contains(at_us)).map(|(_, us)| us).collect();
-    remove(&logs)?;
+    remove_dir(&logs)?;
     if latencies_us.is_empty() {
         Err(format!("no transaction began beside: {sql}"))
     } else {

@@ -1,13 +1,13 @@
 //! Compares Redoubt with PostGIS on point data: index builds, nearest neighbours, radius searches, a join with
 //! polygons, vector tiles, a union and buffers.
 
-use super::pair::Pair;
-use super::{Run, Scenario, Size};
+use super::pair::ServerPair;
+use super::{Scenario, ScenarioRun, ScenarioSize};
 use crate::peer::{Peer, PeerName};
-use redoubt_conformance::{copy_with_postgis, shown};
+use redoubt_conformance::{copy_with_postgis, path_arg};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "postgis", size: Size { seconds: 3, rounds: 3, scale: 100 }, measure };
+    Scenario { name: "postgis", size: ScenarioSize { seconds: 3, rounds: 3, scale: 100 }, measure };
 
 const POINTS_PER_SCALE: u32 = 10_000;
 const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
@@ -46,49 +46,51 @@ const JOBS: [(&str, &str); 3] = [
     ),
 ];
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let theirs = Peer::start(
         PeerName::PgSingle,
         &copy_with_postgis(run.home)?,
         &run.home.join("postgres"),
         &SETTINGS.map(String::from),
     )?;
-    let pair = Pair([theirs, run.start(PeerName::Embedded, "redoubt", &SETTINGS)?]);
+    let pair = ServerPair([theirs, run.start(PeerName::Embedded, "redoubt", &SETTINGS)?]);
     pair.sql(run, &LOAD.replace(":points", &(run.size.scale * POINTS_PER_SCALE).to_string()))?;
     pair.sql(run, "VACUUM ANALYZE points, areas")?;
     for (name, column) in [("index build", "geom"), ("index build on the globe", "geog")] {
-        rounds(run, name, "ms", |run, round| {
+        run_rounds(run, name, "ms", |run, round| {
             pair.sql(run, &format!("DROP INDEX IF EXISTS by_{column}"))?;
             pair.time_ms(run, round, &format!("CREATE INDEX by_{column} ON points USING gist ({column})"))
         })?;
     }
-    let script = shown(&run.home.join("search.sql"));
+    let script = path_arg(&run.home.join("search.sql"));
     for (name, sql) in SEARCHES {
         check_same(run, &pair, &sql.replace(":x", "500").replace(":y", "500"))?;
         std::fs::write(&script, format!("\\set x random(0, 999)\n\\set y random(0, 999)\n{sql}"))
             .map_err(|error| format!("{script}: {error}"))?;
-        rounds(run, name, "queries a second", |run, round| {
-            pair.in_turns(round, |port| run.tps(port, &["-f", &script]))
+        run_rounds(run, name, "queries a second", |run, round| {
+            pair.measure_each(round, |port| run.tps(port, &["-f", &script]))
         })?;
     }
     JOBS.into_iter().try_for_each(|(name, sql)| {
         check_same(run, &pair, sql)?;
-        rounds(run, name, "ms", |run, round| pair.time_ms(run, round, &format!("SELECT WHERE ({sql}) < 0")))
+        run_rounds(run, name, "ms", |run, round| {
+            pair.time_ms(run, round, &format!("SELECT WHERE ({sql}) < 0"))
+        })
     })
 }
 
-fn rounds(
-    run: &mut Run<'_>,
+fn run_rounds(
+    run: &mut ScenarioRun<'_>,
     name: &str,
     unit: &str,
-    once: impl Fn(&Run<'_>, u32) -> Result<[f64; 2], String>,
+    once: impl Fn(&ScenarioRun<'_>, u32) -> Result<[f64; 2], String>,
 ) -> Result<(), String> {
     let figures = (0..run.size.rounds).map(|round| once(run, round)).collect::<Result<Vec<_>, _>>()?;
-    run.note_turns(name, unit, &figures);
+    run.record_comparison(name, unit, &figures);
     Ok(())
 }
 
-fn check_same(run: &Run<'_>, pair: &Pair, sql: &str) -> Result<(), String> {
+fn check_same(run: &ScenarioRun<'_>, pair: &ServerPair, sql: &str) -> Result<(), String> {
     let [theirs, ours] = pair.sql(run, sql)?;
     if theirs == ours {
         Ok(())

@@ -1,20 +1,22 @@
 //! Measures how fast a paused cluster resumes, how throughput responds to a sudden load, and how much memory is
 //! released afterwards.
 
-use super::{POINT_QUERY, Run, SELECT_ONLY, Scenario, Size, member_pid, pause, stop, wait_until};
+use super::{
+    POINT_QUERY, SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, member_pid, pause, stop, wait_until,
+};
 use crate::accounting;
 use crate::peer::{Peer, PeerName};
 use redoubt_conformance::members::status;
 use std::time::{Duration, Instant};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "serverless", size: Size { seconds: 3, rounds: 100, scale: 100 }, measure };
+    Scenario { name: "serverless", size: ScenarioSize { seconds: 3, rounds: 100, scale: 100 }, measure };
 
 /// The lengths of the load period and of the idle period after it, in multiples of the scenario's duration.
 const LOAD_INTERVALS: u32 = 5;
-const CALM_INTERVALS: u32 = 20;
+const IDLE_INTERVALS: u32 = 20;
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let mut peer = run.start_loaded(PeerName::Processes, "cluster", &["redoubt.pause_after_s=1"])?;
     let mut answers_us = Vec::new();
     for _ in 0..run.size.rounds {
@@ -25,7 +27,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
         peer.sql(run.suite, POINT_QUERY)?;
         answers_us.push(started.elapsed().as_micros() as u64);
     }
-    run.note_percentiles("psql's first answer after a pause", answers_us);
+    run.record_percentiles("psql's first answer after a pause", answers_us);
 
     for min in ["4", "0.5"] {
         stop(peer)?;
@@ -35,15 +37,15 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
         let before = memory_mib(&peer)?;
         let rates = (0..LOAD_INTERVALS).map(|_| run.tps(peer.port(), &[SELECT_ONLY]));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
-        run.note(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
-        run.note(
+        run.record(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
+        run.record(
             &format!("from {min} to 4 units, memory before and after, MiB"),
             &[before, memory_mib(&peer)?],
         );
     }
-    let seconds = CALM_INTERVALS * run.size.seconds;
+    let seconds = IDLE_INTERVALS * run.size.seconds;
     pause(Duration::from_secs(seconds.into()));
-    run.note(&format!("memory {seconds} s later, MiB"), &[memory_mib(&peer)?]);
+    run.record(&format!("memory {seconds} s later, MiB"), &[memory_mib(&peer)?]);
     Ok(())
 }
 

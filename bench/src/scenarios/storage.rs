@@ -1,11 +1,11 @@
 //! Measures 256 clients on more data than fits in memory. Each peer runs alone, and Redoubt has archiving on.
 
-use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, mean, pause, remove};
-use crate::accounting::used;
-use crate::balloon::Balloon;
+use super::{SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, TPCB, mean, pause, remove_dir};
+use crate::accounting::resource_usage;
+use crate::balloon::MemoryBalloon;
 use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
-use crate::sustained::SCARCE_KB;
+use crate::sustained::SMALL_CACHE_KB;
 use redoubt_conformance::disk::{device_reads, device_written_bytes};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -14,7 +14,7 @@ use std::process::Command;
 use std::time::Duration;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "storage", size: Size { seconds: 60, rounds: 10, scale: 200 }, measure };
+    Scenario { name: "storage", size: ScenarioSize { seconds: 60, rounds: 10, scale: 200 }, measure };
 
 /// Each Redoubt configuration with the PostgreSQL configuration that it is compared with.
 const PAIRS: [[PeerName; 2]; 2] =
@@ -22,9 +22,9 @@ const PAIRS: [[PeerName; 2]; 2] =
 
 const CLIENTS: &str = "-c256";
 /// The maximum device reads per transaction allowed for an embedded server, for TPC-B and for `-S`.
-const MOST_READS: [f64; 2] = [1.5, 1.2];
+const MAX_READS_PER_TRANSACTION: [f64; 2] = [1.5, 1.2];
 
-struct Load {
+struct LoadResult {
     tps: f64,
     /// Device reads per transaction.
     reads: f64,
@@ -34,12 +34,12 @@ struct Load {
 /// is two fifths of the data size.
 pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
     /// The minimum amount of memory. PostgreSQL's backends need most of it.
-    const LEAST_BYTES: u64 = 1_200_000_000;
+    const MIN_BYTES: u64 = 1_200_000_000;
     let zones = if matches!(name, PeerName::Embedded | PeerName::PgSingle) { 1 } else { 3 };
-    zones * LEAST_BYTES.max(6_000_000 * u64::from(scale))
+    zones * MIN_BYTES.max(6_000_000 * u64::from(scale))
 }
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let (chosen, mut reads) = (run.peers, [0.0; 2]);
     for pair in PAIRS {
         let mut rates = Vec::new();
@@ -52,57 +52,57 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
         }
         if let [ours, theirs] = rates[..] {
             let percent = [0, 1].map(|load| 100.0 * ours[load] / theirs[load]);
-            run.note(&format!("{} against {}: TPC-B and -S, %", pair[0], pair[1]), &percent);
+            run.record(&format!("{} against {}: TPC-B and -S, %", pair[0], pair[1]), &percent);
         }
     }
-    if reads.iter().zip(MOST_READS).any(|(reads, most)| *reads > most) {
+    if reads.iter().zip(MAX_READS_PER_TRANSACTION).any(|(reads, most)| *reads > most) {
         return Err(format!(
-            "TPC-B and -S take {reads:.2?} reads, of at most {MOST_READS:?}; does a tenth of the free disk hold the file cache?"
+            "TPC-B and -S take {reads:.2?} reads, of at most {MAX_READS_PER_TRANSACTION:?}; does a tenth of the free disk hold the file cache?"
         ));
     }
     Ok(())
 }
 
 /// Returns the results of TPC-B, over the second half of the rounds, and of `-S`.
-fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[Load; 2], String> {
-    let Size { seconds, rounds, scale } = run.size;
-    let mut settings = vec![format!("shared_buffers={}kB", SCARCE_KB * scale)];
+fn measure_peer(run: &mut ScenarioRun<'_>, name: PeerName) -> Result<[LoadResult; 2], String> {
+    let ScenarioSize { seconds, rounds, scale } = run.size;
+    let mut settings = vec![format!("shared_buffers={}kB", SMALL_CACHE_KB * scale)];
     settings.extend(name.is_redoubt().then(|| "archive_mode=on".into()));
     let home = run.home.join(name.as_str());
-    let _balloon = Balloon::leaving(memory_bytes(name, scale))?;
+    let _balloon = MemoryBalloon::allocate_all_but(memory_bytes(name, scale))?;
     let peer = Peer::start(name, run.suite, &home, &settings)?;
     let (load_s, [_, read_kb, written_kb, cpu_us]) =
-        with_costs(&peer, || pgbench::load_real_rows(run.suite, peer.port(), scale))?;
-    run.note(
+        with_costs(&peer, || pgbench::load_realistic_rows(run.suite, peer.port(), scale))?;
+    run.record(
         &format!("{name}: load, s; of processor time; MB read; written"),
         &[load_s, cpu_us / 1e6, read_kb / 1e3, written_kb / 1e3],
     );
     if name.is_redoubt() {
-        base_backups(run, &peer)?;
+        measure_base_backups(run, &peer)?;
     }
     let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), TPCB);
     let loads = (1..=rounds).map(round).collect::<Result<Vec<_>, _>>()?;
     let settled =
-        |figure: fn(&Load) -> f64| mean(&Vec::from_iter(loads[loads.len() / 2..].iter().map(figure)));
-    let writes = Load { tps: settled(|load| load.tps), reads: settled(|load| load.reads) };
+        |figure: fn(&LoadResult) -> f64| mean(&Vec::from_iter(loads[loads.len() / 2..].iter().map(figure)));
+    let writes = LoadResult { tps: settled(|load| load.tps), reads: settled(|load| load.reads) };
     let data_mb = peer.sql(run.suite, "SELECT pg_database_size('postgres') / 1e6")?;
-    run.note(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
-    note_sizes(run, &peer, "under load");
+    run.record(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
+    record_sizes(run, &peer, "under load");
     run.tps(peer.port(), &[SELECT_ONLY, CLIENTS])?;
     let reads = measure_load(run, &peer, "-S", SELECT_ONLY)?;
     if name.is_redoubt() {
         let wait_s = (seconds * rounds).min(60);
         peer.sql(run.suite, "DROP TABLE pgbench_accounts")?;
         pause(Duration::from_secs(wait_s.into()));
-        note_sizes(run, &peer, &format!("{wait_s} s after the drop"));
+        record_sizes(run, &peer, &format!("{wait_s} s after the drop"));
     }
     drop(peer);
-    remove(&home).map(|()| [writes, reads])
+    remove_dir(&home).map(|()| [writes, reads])
 }
 
 /// Measures the size of a full base backup and of an incremental one after it. The rows changed in between are spread
 /// evenly over the table.
-fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
+fn measure_base_backups(run: &mut ScenarioRun<'_>, peer: &Peer) -> Result<(), String> {
     let backup = |words: &str| run.redoubt(&format!("ctl backup {words} -D {}/data", peer.name));
     let create_mb = |is_incremental: bool| -> Result<f64, String> {
         backup(if is_incremental { "create" } else { "create --full" })?;
@@ -121,19 +121,24 @@ fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
     let rows = format!("ARRAY(SELECT {} * generate_series(1, 1000))", 100 * run.size.scale);
     peer.sql(run.suite, &format!("UPDATE pgbench_accounts SET abalance = 1 WHERE aid = ANY ({rows})"))?;
     let second = create_mb(true)?;
-    run.note(
+    run.record(
         &format!("{}: a base backup, and the next after 1,000 rows changed, MB", peer.name),
         &[first, second],
     );
     Ok(())
 }
 
-fn measure_load(run: &mut Run<'_>, peer: &Peer, name: &str, script: &str) -> Result<Load, String> {
-    let (load, costs) = with_costs(peer, || run.logged_load(peer.port(), &[script, CLIENTS]))?;
-    run.note(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_ms[2]]);
+fn measure_load(
+    run: &mut ScenarioRun<'_>,
+    peer: &Peer,
+    name: &str,
+    script: &str,
+) -> Result<LoadResult, String> {
+    let (load, costs) = with_costs(peer, || run.run_load_with_latencies(peer.port(), &[script, CLIENTS]))?;
+    run.record(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_ms[2]]);
     let each = costs.map(|cost| cost / load.transactions as f64);
-    run.note(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
-    Ok(Load { tps: load.tps, reads: each[0] })
+    run.record(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
+    Ok(LoadResult { tps: load.tps, reads: each[0] })
 }
 
 /// Runs `work` and also returns its costs: disk reads, kB read, kB written, and the peer's CPU time in microseconds.
@@ -145,17 +150,22 @@ fn with_costs<T>(peer: &Peer, work: impl FnOnce() -> Result<T, String>) -> Resul
             device_reads(&peer.home).zip(device_written_bytes(&peer.home)).ok_or_else(|| {
                 format!("{} is on no disk that the kernel counts for; set TMPDIR", peer.home.display())
             })?;
-        Ok::<_, String>([reads, read_bytes / 1000, written_bytes / 1000, used(&peer.roots()).cpu_us])
+        Ok::<_, String>([
+            reads,
+            read_bytes / 1000,
+            written_bytes / 1000,
+            resource_usage(&peer.root_pids()).cpu_us,
+        ])
     };
     let (before, done, after) = (counts()?, work()?, counts()?);
     Ok((done, std::array::from_fn(|at| after[at].saturating_sub(before[at]) as f64)))
 }
 
-fn note_sizes(run: &mut Run<'_>, peer: &Peer, when: &str) {
+fn record_sizes(run: &mut ScenarioRun<'_>, peer: &Peer, when: &str) {
     let sizes = sizes_mb(&peer.home);
-    run.note(&format!("{}: directory {when}, MB", peer.name), &[sizes.values().sum()]);
+    run.record(&format!("{}: directory {when}, MB", peer.name), &[sizes.values().sum()]);
     let (parts, values): (Vec<_>, Vec<_>) = sizes.into_iter().unzip();
-    run.note(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);
+    run.record(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);
 }
 
 /// Returns the allocated disk space by category. It does not use `du`, which fails if files are deleted while it runs.

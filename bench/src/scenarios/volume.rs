@@ -1,14 +1,14 @@
 //! Grows a volume in rounds and measures memory usage and the restart time after `kill -9` at each size. Then measures
 //! the repair of a node.
 
-use super::{Run, Scenario, Size, member_pid};
+use super::{Scenario, ScenarioRun, ScenarioSize, member_pid};
 use crate::accounting::memory_kb;
 use crate::peer::{Peer, PeerName, output_of};
 use crate::{recovery, repair};
 use redoubt_conformance::members::kill_9;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "volume", size: Size { seconds: 5, rounds: 8, scale: 50 }, measure };
+    Scenario { name: "volume", size: ScenarioSize { seconds: 5, rounds: 8, scale: 50 }, measure };
 
 /// Settings under which the caches are full after the first round, and a killed node is not restarted.
 const SETTINGS: [&str; 4] = [
@@ -23,8 +23,8 @@ const TABLES: &str =
     FROM generate_series(1, 100000) n, generate_series(1, 12) part GROUP BY n ORDER BY n;
     CREATE TABLE copies (copy int, n int, body text, PRIMARY KEY (copy, n))";
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
-    let Size { seconds, rounds, scale } = run.size;
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
+    let ScenarioSize { seconds, rounds, scale } = run.size;
     let mut peer = run.start(PeerName::Processes, "redoubt", &SETTINGS)?;
     output_of(run.client("pgbench", peer.port()).args(["-iq", "-s8"]))?;
     peer.sql(run.suite, TABLES)?;
@@ -35,13 +35,13 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
             })
         })?;
         let data_gb = peer.sql(run.suite, "SELECT round(pg_database_size('postgres') / 1e9, 1)")?;
-        note_memory(run, &peer, &format!("{data_gb} GB, loaded"))?;
+        record_memory(run, &peer, &format!("{data_gb} GB, loaded"))?;
         let ready_s = recovery::measure(run.suite, &mut peer, seconds, 8)?;
-        run.note(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
-        note_memory(run, &peer, &format!("{data_gb} GB, started"))?;
+        run.record(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
+        record_memory(run, &peer, &format!("{data_gb} GB, started"))?;
     }
     let dir = peer.home.join("data");
-    let lost = repair::empty_node(&dir)?;
+    let lost = repair::wipe_node(&dir)?;
     let _node = run.timed("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
     // These nodes have the only other images of the repaired node's pages.
     kill_9(&dir, "node-3");
@@ -49,14 +49,14 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     run.timed("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))
 }
 
-fn note_memory(run: &mut Run<'_>, peer: &Peer, when: &str) -> Result<(), String> {
+fn record_memory(run: &mut ScenarioRun<'_>, peer: &Peer, when: &str) -> Result<(), String> {
     let nodes = (1..=6).map(|id| member_pid(peer, &format!("node-{id}"))).collect::<Result<Vec<_>, _>>()?;
     let memory_mib = [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
-    run.note(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
+    run.record(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
     Ok(())
 }
 
-fn check_rows(run: &Run<'_>, peer: &Peer, copies: u32) -> Result<(), String> {
+fn check_rows(run: &ScenarioRun<'_>, peer: &Peer, copies: u32) -> Result<(), String> {
     let sums =
         |rows: &str| peer.sql(run.suite, &format!("SELECT count(*), sum(hash # n # copy) FROM {rows}"));
     let found = sums("(SELECT copy, n, hashtext(body) AS hash FROM copies) hashed")?;

@@ -2,20 +2,20 @@
 //! the same network links.
 
 use super::storage::memory_bytes;
-use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, stop, wait_until};
-use crate::accounting::used;
-use crate::balloon::Balloon;
+use super::{SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, TPCB, stop, wait_until};
+use crate::accounting::resource_usage;
+use crate::balloon::MemoryBalloon;
 use crate::peer::PeerName;
 use crate::pgbench;
 use crate::postgres::Postgres;
-use crate::processes::{Owned, ending_with_us};
-use crate::sustained::SCARCE_KB;
+use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::sustained::SMALL_CACHE_KB;
 use redoubt_conformance::zones::{Network, host};
 use redoubt_conformance::{redoubt_binary, unused_port};
 use std::sync::atomic::Ordering;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "zones", size: Size { seconds: 20, rounds: 1, scale: 30 }, measure };
+    Scenario { name: "zones", size: ScenarioSize { seconds: 20, rounds: 1, scale: 30 }, measure };
 
 /// Creates a table whose rows compress about as well as a typical application's.
 const POSTS: &str = "CREATE TABLE posts AS SELECT id, md5(id::text)::uuid AS token, to_timestamp(id * 37) AS at,
@@ -26,13 +26,19 @@ const PAGE_OF_POSTS: &str = "\\set first random(1, 10000 * :scale - 50)
     SELECT max(body ->> 'title') FROM posts
     WHERE token = ANY (ARRAY(SELECT md5((:first + n)::text)::uuid FROM generate_series(0, 49) n));";
 
-fn measure(run: &mut Run<'_>) -> Result<(), String> {
-    let cache = format!("shared_buffers={}kB", SCARCE_KB * run.size.scale);
-    let _balloon = Balloon::leaving(memory_bytes(PeerName::Processes, run.size.scale))?;
-    Network::around(|network| {
+fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
+    let cache = format!("shared_buffers={}kB", SMALL_CACHE_KB * run.size.scale);
+    let _balloon = MemoryBalloon::allocate_all_but(memory_bytes(PeerName::Processes, run.size.scale))?;
+    Network::run_in_namespace(|network| {
         if run.peers.contains(&PeerName::Processes) {
             let (port, members) = start_redoubt(run, &cache)?;
-            measure_peer(run, network, "redoubt", port, &Vec::from_iter(members.iter().map(Owned::pid)))?;
+            measure_peer(
+                run,
+                network,
+                "redoubt",
+                port,
+                &Vec::from_iter(members.iter().map(OwnedProcess::pid)),
+            )?;
         }
         for (name, standbys) in [("pg-4-of-6", &[2, 3, 4, 5, 6][..]), ("pg-2-of-3", &[3, 5])] {
             if run.peers.contains(&PeerName::PgQuorum) {
@@ -41,7 +47,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
                     [cache.clone(), "listen_addresses=*".into()],
                 );
                 let server = Postgres::start(run.suite, &run.home.join(name), &hosts, &settings)?;
-                measure_peer(run, network, name, server.port(), &server.roots())?;
+                measure_peer(run, network, name, server.port(), &server.root_pids())?;
             }
         }
         Ok(())
@@ -49,13 +55,13 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
 }
 
 /// Starts a cluster across the zones. Returns the writer's port and the processes of the writer and the nodes.
-fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String> {
+fn start_redoubt(run: &ScenarioRun<'_>, cache: &str) -> Result<(u16, Vec<OwnedProcess>), String> {
     stop(run.start(PeerName::Processes, "redoubt", &[])?)?;
     let (home, port) = (run.home.join("redoubt"), unused_port());
     let start = |words: String| {
-        let mut command = ending_with_us();
+        let mut command = command_killed_on_exit();
         command.arg(redoubt_binary()).args(words.split(' ')).arg("-D").arg(home.join("data"));
-        Owned::start(command, &home.join("members.log"))
+        OwnedProcess::start(command, &home.join("members.log"))
     };
     let writer = format!("writer -p {port} -c {cache} -c max_connections=300 -c unix_socket_directories=");
     let nodes = (1..=6).map(|id| format!("node --id {id} --listen {}:{port} -c redoubt.shards=1", host(id)));
@@ -66,14 +72,14 @@ fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String
 
 /// Measures one peer. The first of `processes` must be the writer.
 fn measure_peer(
-    run: &mut Run<'_>,
+    run: &mut ScenarioRun<'_>,
     network: &Network,
     name: &str,
     port: u16,
     processes: &[u32],
 ) -> Result<(), String> {
     let (scale, script) = (format!("-s{}", run.size.scale), run.home.join("posts.sql"));
-    run.timed(&format!("{name}: load"), |run| pgbench::load_real_rows(run.suite, port, run.size.scale))?;
+    run.timed(&format!("{name}: load"), |run| pgbench::load_realistic_rows(run.suite, port, run.size.scale))?;
     run.sql(port, POSTS)?;
     run.sql(port, "VACUUM ANALYZE posts")?;
     std::fs::write(&script, PAGE_OF_POSTS).map_err(|error| error.to_string())?;
@@ -89,7 +95,7 @@ fn measure_peer(
     for _ in 0..run.size.rounds {
         for loss_percent in [1, 0] {
             network.loss_percent.store(loss_percent, Ordering::Relaxed);
-            let scan = |run: &Run<'_>| run.sql(port, "SELECT max(abalance) FROM pgbench_accounts");
+            let scan = |run: &ScenarioRun<'_>| run.sql(port, "SELECT max(abalance) FROM pgbench_accounts");
             run.timed(&format!("{name}: a scan with {loss_percent} % loss"), scan)?;
         }
         for (load, script, clients) in loads {
@@ -107,23 +113,25 @@ fn measure_peer(
 }
 
 fn measure_load(
-    run: &mut Run<'_>,
+    run: &mut ScenarioRun<'_>,
     network: &Network,
     name: &str,
     (port, options): (u16, &[&str]),
     processes: &[u32],
 ) -> Result<(), String> {
-    let counts =
-        || [[&processes[..1], &processes[1..]].map(|roots| used(roots).cpu_us), network.bytes()].concat();
+    let counts = || {
+        [[&processes[..1], &processes[1..]].map(|roots| resource_usage(roots).cpu_us), network.bytes()]
+            .concat()
+    };
     let before = counts();
-    let load = run.logged_load(port, options)?;
+    let load = run.run_load_with_latencies(port, options)?;
     let each = counts()
         .into_iter()
         .zip(before)
         .map(|(after, before)| after.saturating_sub(before) as f64 / load.transactions as f64);
     let [median, _, p99] = load.latency_ms;
-    run.note(&format!("{name}, tps; median and p99, ms"), &[load.tps, median, p99]);
-    run.note(
+    run.record(&format!("{name}, tps; median and p99, ms"), &[load.tps, median, p99]);
+    run.record(
         &format!("{name}, us of the writer and of the copies; bytes inside and between zones"),
         &Vec::from_iter(each),
     );

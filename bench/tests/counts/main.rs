@@ -10,22 +10,22 @@
 mod in_process;
 mod tracer;
 
-use in_process::InProcess;
-use redoubt_conformance::{Server, metrics, pgbench, say_skipped, scratch_dir, unused_port};
+use in_process::InProcessServer;
+use redoubt_conformance::{Server, metrics, pgbench, report_skipped, scratch_dir, unused_port};
 use serde::{Deserialize, Serialize};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
 use std::fmt::Write;
 use std::path::PathBuf;
 use std::process::Command;
-use tracer::{Calls, Tracer};
+use tracer::{SyscallCounts, Tracer};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The number of transactions in the short run and in the long run.
-const SHORT: u32 = 100;
-const LONG: u32 = 1100;
+const SHORT_RUN_TRANSACTIONS: u32 = 100;
+const LONG_RUN_TRANSACTIONS: u32 = 1100;
 /// How many times a count that is too high is measured. Other processes can only increase a count (a thread that is
 /// preempted while it holds a lock makes other threads call futex), so the minimum is the server's true cost.
 const ATTEMPTS: usize = 3;
@@ -47,7 +47,7 @@ const CASES: [(&str, &str); 7] = [
 
 /// The contents of `bench/ceilings.json`.
 #[derive(Serialize, Deserialize)]
-struct Recorded {
+struct RecordedLimits {
     /// The limits used by `conformance/tests/server/round_trips.rs`.
     #[serde(flatten)]
     storage: serde_json::Map<String, serde_json::Value>,
@@ -90,7 +90,7 @@ impl Cost {
 
 impl Cost {
     /// Returns the maximum of each count.
-    fn greatest(&self, other: &Cost) -> Cost {
+    fn max_with(&self, other: &Cost) -> Cost {
         let round = |a: f64, b: f64| (a.max(b) * 100.0).ceil() / 100.0;
         Cost {
             load: self.load.clone(),
@@ -106,8 +106,8 @@ impl Cost {
 }
 
 /// A snapshot of the counters of both servers.
-struct State {
-    calls: Option<Calls>,
+struct CounterSnapshot {
+    calls: Option<SyscallCounts>,
     log_writes: f64,
     parses: f64,
     plans: f64,
@@ -117,34 +117,34 @@ struct State {
 
 /// The two measured servers: a separate process whose system calls are traced, and a server in this process whose
 /// allocations are counted.
-struct Counted {
+struct MeasuredServers {
     home: PathBuf,
-    real: Server,
+    traced: Server,
     metrics_port: u16,
     tracer: Option<Tracer>,
-    inner: InProcess,
+    in_process: InProcessServer,
     pgbench: PathBuf,
 }
 
-impl Counted {
-    fn start() -> Counted {
+impl MeasuredServers {
+    fn start() -> MeasuredServers {
         let (home, metrics_port) = (scratch_dir("counts"), unused_port());
         let metrics = format!("redoubt.metrics_address=127.0.0.1:{metrics_port}");
         // Disable periodic background work, which is not part of a transaction's cost.
         let arguments = ["-c", "autovacuum=off", "-c", &metrics];
-        let real = Server::start_with(&home.join("data"), unused_port(), &arguments);
-        let inner = InProcess::create(&home);
+        let traced = Server::start_with(&home.join("data"), unused_port(), &arguments);
+        let in_process = InProcessServer::create(&home);
         let pgbench = pgbench();
-        let tracer = match Tracer::attach(real.pid()) {
+        let tracer = match Tracer::attach(traced.pid()) {
             Ok(tracer) => Some(tracer),
             Err(reason) => {
-                say_skipped("system calls and flushes for each transaction", &reason);
+                report_skipped("system calls and flushes for each transaction", &reason);
                 None
             }
         };
-        let counted = Counted { home, real, metrics_port, tracer, inner, pgbench };
+        let counted = MeasuredServers { home, traced, metrics_port, tracer, in_process, pgbench };
         std::fs::write(counted.script(), INSERT_SCRIPT).expect("the scratch directory is writable");
-        for server in [&counted.real, &counted.inner.server] {
+        for server in [&counted.traced, &counted.in_process.server] {
             counted.run(server, &["-i", "-q", "-s", "1"]);
             server.psql("CREATE TABLE numbered (id serial PRIMARY KEY, n int)");
         }
@@ -163,11 +163,11 @@ impl Counted {
         assert!(output.status.success(), "pgbench {arguments:?}\n{errors}\n{}", server.log_tail());
     }
 
-    fn state(&self) -> State {
+    fn read_counters(&self) -> CounterSnapshot {
         let names = ["redoubt_parses_total", "redoubt_plans_total", "redoubt_log_writes_total"];
         let [parses, plans, log_writes] = metrics(self.metrics_port, names).expect("the server counts");
         let heap = ALLOCATOR.stats();
-        State {
+        CounterSnapshot {
             calls: self.tracer.as_ref().map(Tracer::calls),
             log_writes,
             parses,
@@ -178,17 +178,17 @@ impl Counted {
     }
 
     /// Returns the total cost of running `transactions` transactions of a load, including connecting.
-    fn spent(&self, load: &str, protocol: &str, transactions: u32) -> State {
-        let before = self.state();
+    fn measure_run(&self, load: &str, protocol: &str, transactions: u32) -> CounterSnapshot {
+        let before = self.read_counters();
         let (count, script) = (transactions.to_string(), self.script());
         let (option, what) =
             if load == INSERT { ("-f", script.to_str().expect("a path of our own")) } else { ("-b", load) };
-        for server in [&self.real, &self.inner.server] {
+        for server in [&self.traced, &self.in_process.server] {
             self.run(server, &["-n", option, what, "-M", protocol, "-t", &count, "--random-seed=7"]);
         }
-        let after = self.state();
-        State {
-            calls: after.calls.zip(before.calls).map(|(after, before)| after.beyond(&before)),
+        let after = self.read_counters();
+        CounterSnapshot {
+            calls: after.calls.zip(before.calls).map(|(after, before)| after.since(&before)),
             log_writes: after.log_writes - before.log_writes,
             parses: after.parses - before.parses,
             plans: after.plans - before.plans,
@@ -199,10 +199,19 @@ impl Counted {
 
     /// Returns the cost of one transaction of a load, and a list of its system calls by name.
     fn cost(&self, load: &str, protocol: &str) -> (Cost, String) {
-        let (short, long) = (self.spent(load, protocol, SHORT), self.spent(load, protocol, LONG));
-        let each = |long: f64, short: f64| ((long - short) / f64::from(LONG - SHORT)).max(0.0);
+        let (short, long) = (
+            self.measure_run(load, protocol, SHORT_RUN_TRANSACTIONS),
+            self.measure_run(load, protocol, LONG_RUN_TRANSACTIONS),
+        );
+        let each = |long: f64, short: f64| {
+            ((long - short) / f64::from(LONG_RUN_TRANSACTIONS - SHORT_RUN_TRANSACTIONS)).max(0.0)
+        };
         let calls = long.calls.zip(short.calls);
-        let calls = calls.map(|(long, short)| long.each_beyond(&short, LONG - SHORT)).unwrap_or_default();
+        let calls = calls
+            .map(|(long, short)| {
+                long.per_extra_transaction(&short, LONG_RUN_TRANSACTIONS - SHORT_RUN_TRANSACTIONS)
+            })
+            .unwrap_or_default();
         let cost = Cost {
             load: load.into(),
             protocol: protocol.into(),
@@ -218,23 +227,23 @@ impl Counted {
     }
 }
 
-impl Counted {
+impl MeasuredServers {
     /// Returns the limits to record: for each count, the maximum over several attempts.
-    fn ceilings(&self) -> Vec<Cost> {
+    fn measure_limits(&self) -> Vec<Cost> {
         let of_case = |(load, protocol)| {
             let counts = (0..ATTEMPTS).map(|_| self.cost(load, protocol).0);
-            counts.reduce(|a, b| a.greatest(&b)).expect("there are attempts")
+            counts.reduce(|a, b| a.max_with(&b)).expect("there are attempts")
         };
         CASES.into_iter().map(of_case).collect()
     }
 }
 
-fn ceilings_path() -> PathBuf {
+fn limits_path() -> PathBuf {
     redoubt_conformance::project_path("bench/ceilings.json")
 }
 
 /// Describes the counts of `cost` that exceed their limits. The result is empty if none does.
-fn excess(cost: &Cost, ceiling: &Cost) -> String {
+fn describe_excess(cost: &Cost, ceiling: &Cost) -> String {
     let mut out = String::new();
     for ((name, count, ..), (_, most, share, absolute)) in cost.counts().into_iter().zip(ceiling.counts()) {
         if count > most * (1.0 + share) + absolute {
@@ -251,15 +260,15 @@ fn excess(cost: &Cost, ceiling: &Cost) -> String {
 
 #[test]
 fn transactions_cost_no_more_than_recorded() {
-    let counted = Counted::start();
+    let counted = MeasuredServers::start();
     let accept = std::env::var_os("ACCEPT").is_some();
-    let text = std::fs::read_to_string(ceilings_path()).expect("bench/ceilings.json exists");
-    let mut recorded: Recorded = serde_json::from_str(&text).expect("bench/ceilings.json can be read");
+    let text = std::fs::read_to_string(limits_path()).expect("bench/ceilings.json exists");
+    let mut recorded: RecordedLimits = serde_json::from_str(&text).expect("bench/ceilings.json can be read");
     if accept {
         assert!(counted.tracer.is_some(), "what cannot be counted here cannot be recorded here");
-        recorded.transactions = counted.ceilings();
+        recorded.transactions = counted.measure_limits();
         let text = serde_json::to_string_pretty(&recorded).expect("numbers can be written");
-        std::fs::write(ceilings_path(), text + "\n").expect("bench/ceilings.json can be written");
+        std::fs::write(limits_path(), text + "\n").expect("bench/ceilings.json can be written");
         return;
     }
     let ceilings = recorded.transactions;
@@ -271,7 +280,7 @@ fn transactions_cost_no_more_than_recorded() {
             let (cost, calls) = counted.cost(load, protocol);
             println!("{cost:?}\n    {calls}");
             last = match ceiling {
-                Some(ceiling) => excess(&cost, ceiling),
+                Some(ceiling) => describe_excess(&cost, ceiling),
                 None => format!("{load} {protocol} has no ceiling\n"),
             };
             if last.is_empty() {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
 /// An upper bound on system call numbers on every architecture.
-const NUMBERS: usize = 512;
+const SYSCALL_NUMBER_LIMIT: usize = 512;
 
 /// The display names of the system calls that servers make for transactions.
 const NAMES: &[(libc::c_long, &str)] = &[
@@ -38,19 +38,19 @@ const NAMES: &[(libc::c_long, &str)] = &[
 
 /// The count of each system call, by number.
 #[derive(Clone, Debug, Default)]
-pub struct Calls(BTreeMap<usize, f64>);
+pub struct SyscallCounts(BTreeMap<usize, f64>);
 
-impl Calls {
+impl SyscallCounts {
     /// Returns the calls made since an earlier snapshot.
-    pub fn beyond(&self, earlier: &Calls) -> Calls {
-        self.each_beyond(earlier, 1)
+    pub fn since(&self, earlier: &SyscallCounts) -> SyscallCounts {
+        self.per_extra_transaction(earlier, 1)
     }
 
     /// Returns the difference from a shorter run's counts, divided by `transactions`.
-    pub fn each_beyond(&self, shorter: &Calls, transactions: u32) -> Calls {
-        let of = |calls: &Calls, number: &usize| calls.0.get(number).copied().unwrap_or_default();
+    pub fn per_extra_transaction(&self, shorter: &SyscallCounts, transactions: u32) -> SyscallCounts {
+        let of = |calls: &SyscallCounts, number: &usize| calls.0.get(number).copied().unwrap_or_default();
         let each = |number: &usize| (of(self, number) - of(shorter, number)) / f64::from(transactions);
-        Calls(self.0.keys().map(|number| (*number, each(number))).collect())
+        SyscallCounts(self.0.keys().map(|number| (*number, each(number))).collect())
     }
 
     /// Returns the total number of calls.
@@ -65,7 +65,7 @@ impl Calls {
     }
 }
 
-impl std::fmt::Display for Calls {
+impl std::fmt::Display for SyscallCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (number, count) in self.0.iter().filter(|(_, count)| **count >= 0.01) {
             let known = NAMES.iter().find(|(known, _)| *known as usize == *number);
@@ -87,7 +87,7 @@ impl Tracer {
     /// # Errors
     /// Fails if the kernel does not allow tracing.
     pub fn attach(pid: u32) -> Result<Tracer, String> {
-        let counts: Arc<[AtomicU64]> = (0..NUMBERS).map(|_| AtomicU64::new(0)).collect();
+        let counts: Arc<[AtomicU64]> = (0..SYSCALL_NUMBER_LIMIT).map(|_| AtomicU64::new(0)).collect();
         let (tell, told) = mpsc::channel();
         let counted = counts.clone();
         // The kernel identifies a tracer by its thread, so the thread that attaches must also be the one that waits.
@@ -95,7 +95,7 @@ impl Tracer {
             let attached = attach_all(pid);
             let go_on = attached.is_ok();
             if tell.send(attached).is_ok() && go_on {
-                follow(&counted);
+                trace_until_exit(&counted);
             }
         });
         told.recv().map_err(|_| "the tracing thread died".to_string())??;
@@ -103,9 +103,9 @@ impl Tracer {
     }
 
     /// Returns the counts so far.
-    pub fn calls(&self) -> Calls {
+    pub fn calls(&self) -> SyscallCounts {
         let read = |(number, count): (usize, &AtomicU64)| (number, count.load(Ordering::SeqCst) as f64);
-        Calls(self.0.iter().enumerate().map(read).filter(|(_, count)| *count > 0.0).collect())
+        SyscallCounts(self.0.iter().enumerate().map(read).filter(|(_, count)| *count > 0.0).collect())
     }
 }
 
@@ -142,14 +142,14 @@ fn threads_of(pid: u32) -> std::io::Result<Vec<Pid>> {
 }
 
 /// Counts the system calls of all traced threads until they have exited.
-fn follow(counts: &[AtomicU64]) {
+fn trace_until_exit(counts: &[AtomicU64]) {
     // Wait only for this thread's tracees. The test has other child processes, which other threads wait for.
     let flags = WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD;
     loop {
         let (pid, signal) = match waitpid(None, Some(flags)) {
             Ok(WaitStatus::PtraceSyscall(pid)) => {
-                if let Some(number) = entered(pid) {
-                    counts[number.min(NUMBERS - 1)].fetch_add(1, Ordering::SeqCst);
+                if let Some(number) = entered_syscall(pid) {
+                    counts[number.min(SYSCALL_NUMBER_LIMIT - 1)].fetch_add(1, Ordering::SeqCst);
                 }
                 (pid, None)
             }
@@ -166,7 +166,7 @@ fn follow(counts: &[AtomicU64]) {
 }
 
 /// Returns the system call number if the thread is stopped at system call entry, or `None` at exit.
-fn entered(pid: Pid) -> Option<usize> {
+fn entered_syscall(pid: Pid) -> Option<usize> {
     let info = ptrace::syscall_info(pid).ok()?;
     if info.op != libc::PTRACE_SYSCALL_INFO_ENTRY {
         return None;

@@ -1,8 +1,8 @@
 //! Test cases for the ways in which a client can learn of a commit. In the SQL, `#` stands for the case number, and ` /
 //! ` separates statements.
 
-use crate::peer::Protocol::{self, *};
-use redoubt_conformance::Dice;
+use crate::client::Protocol::{self, *};
+use redoubt_conformance::SeededRng;
 
 pub const SCHEMA: &str = "
     CREATE TABLE t (id int PRIMARY KEY);
@@ -21,7 +21,7 @@ pub const SCHEMA: &str = "
 
 /// One client's part in a test case.
 #[derive(Debug)]
-pub struct Part {
+pub struct ClientScript {
     pub protocol: Protocol,
     /// The statements to run before flushes are paused.
     pub setup: String,
@@ -29,65 +29,89 @@ pub struct Part {
     pub request: String,
     /// The text in the response that reveals the commit to the client. `None` if the response implies nothing about
     /// durability.
-    pub sign: Option<&'static str>,
+    pub commit_marker: Option<&'static str>,
 }
 
 #[derive(Debug)]
 pub struct Case {
     /// The client that commits, and any clients that depend on the commit or observe it.
-    pub parts: Vec<Part>,
+    pub clients: Vec<ClientScript>,
     /// An SQL condition that must stay true, even after a crash, once any client has learned of the commit.
-    pub promise: &'static str,
+    pub durable_condition: &'static str,
 }
 
-const ROW: &str = "EXISTS (SELECT FROM t WHERE id = #)";
-const OPEN: &str = "BEGIN / INSERT INTO t VALUES (#)";
-const OFF: &str = "SET synchronous_commit = off";
-const ANY: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
-const SOCKETS: &[Protocol] = &[Simple, Extended, Pipeline];
+const ROW_EXISTS: &str = "EXISTS (SELECT FROM t WHERE id = #)";
+const BEGIN_AND_INSERT: &str = "BEGIN / INSERT INTO t VALUES (#)";
+const ASYNC_COMMIT: &str = "SET synchronous_commit = off";
+const ALL_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
+const SOCKET_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline];
 
 /// A template for a `ClientScript`: the allowed protocols, the setup, the request and the commit marker.
-type Way = (&'static [Protocol], &'static str, &'static str, &'static str);
+type ScriptTemplate = (&'static [Protocol], &'static str, &'static str, &'static str);
 
-const COMMITTERS: &[Way] = &[
-    (ANY, "", "INSERT INTO t VALUES (#)", "INSERT 0 1"),
-    (ANY, "", "INSERT INTO t VALUES (#) RETURNING 'told'", "told"),
-    (ANY, "", "CALL put(#, 'told')", "told"),
-    (ANY, OPEN, "COMMIT", "COMMIT"),
-    (ANY, OPEN, "SAVEPOINT a / COMMIT AND CHAIN", "COMMIT"),
-    (ANY, "", "BEGIN / INSERT INTO t VALUES (#) / COMMIT / nonsense", "COMMIT"),
-    (&[Simple], OPEN, "COMMIT; COMMIT", "no transaction"),
-    (&[Simple], OPEN, "COMMIT; SET nonsense = 1", "nonsense"),
-    (&[Simple], OPEN, "COMMIT; SELECT repeat('told', 100000)", "told"),
-    (SOCKETS, "", "COPY t FROM stdin\n#\n", "COPY 1"),
-    (SOCKETS, "", "COPY (INSERT INTO t VALUES (#) RETURNING id) TO stdout", "COPY 1"),
-    (SOCKETS, "LISTEN c#", "BEGIN / INSERT INTO t VALUES (#) / NOTIFY c#, 'told' / END", "told"),
-    (ANY, OFF, "BEGIN / SET LOCAL synchronous_commit = on / INSERT INTO t VALUES (#) / COMMIT", "COMMIT"),
-    (ANY, OFF, "INSERT INTO t SELECT # FROM set_config('synchronous_commit', 'local', true)", "INSERT"),
-    (ANY, OFF, "INSERT INTO vital VALUES (#)", "INSERT"),
-    (ANY, "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'", "COMMIT PREPARED '#'", "COMMIT"),
+const COMMITTERS: &[ScriptTemplate] = &[
+    (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#)", "INSERT 0 1"),
+    (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#) RETURNING 'told'", "told"),
+    (ALL_PROTOCOLS, "", "CALL put(#, 'told')", "told"),
+    (ALL_PROTOCOLS, BEGIN_AND_INSERT, "COMMIT", "COMMIT"),
+    (ALL_PROTOCOLS, BEGIN_AND_INSERT, "SAVEPOINT a / COMMIT AND CHAIN", "COMMIT"),
+    (ALL_PROTOCOLS, "", "BEGIN / INSERT INTO t VALUES (#) / COMMIT / nonsense", "COMMIT"),
+    (&[Simple], BEGIN_AND_INSERT, "COMMIT; COMMIT", "no transaction"),
+    (&[Simple], BEGIN_AND_INSERT, "COMMIT; SET nonsense = 1", "nonsense"),
+    (&[Simple], BEGIN_AND_INSERT, "COMMIT; SELECT repeat('told', 100000)", "told"),
+    (SOCKET_PROTOCOLS, "", "COPY t FROM stdin\n#\n", "COPY 1"),
+    (SOCKET_PROTOCOLS, "", "COPY (INSERT INTO t VALUES (#) RETURNING id) TO stdout", "COPY 1"),
+    (SOCKET_PROTOCOLS, "LISTEN c#", "BEGIN / INSERT INTO t VALUES (#) / NOTIFY c#, 'told' / END", "told"),
+    (
+        ALL_PROTOCOLS,
+        ASYNC_COMMIT,
+        "BEGIN / SET LOCAL synchronous_commit = on / INSERT INTO t VALUES (#) / COMMIT",
+        "COMMIT",
+    ),
+    (
+        ALL_PROTOCOLS,
+        ASYNC_COMMIT,
+        "INSERT INTO t SELECT # FROM set_config('synchronous_commit', 'local', true)",
+        "INSERT",
+    ),
+    (ALL_PROTOCOLS, ASYNC_COMMIT, "INSERT INTO vital VALUES (#)", "INSERT"),
+    (
+        ALL_PROTOCOLS,
+        "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'",
+        "COMMIT PREPARED '#'",
+        "COMMIT",
+    ),
 ];
 
 /// The statements that a procedure runs after its COMMIT.
-const AFTER_COMMIT: &[Way] = &[
-    (ANY, "", "", "DO"),
-    (ANY, "", "RAISE 'told';", "told"),
-    (ANY, "SET exit_on_error = on", "RAISE 'told';", "told"),
-    (SOCKETS, "", "RAISE NOTICE 'told';", "told"),
-    (SOCKETS, "", "ROLLBACK; RAISE WARNING 'told';", "told"),
-    (ANY, "", "SET synchronous_commit = off;", "DO"),
+const AFTER_COMMIT: &[ScriptTemplate] = &[
+    (ALL_PROTOCOLS, "", "", "DO"),
+    (ALL_PROTOCOLS, "", "RAISE 'told';", "told"),
+    (ALL_PROTOCOLS, "SET exit_on_error = on", "RAISE 'told';", "told"),
+    (SOCKET_PROTOCOLS, "", "RAISE NOTICE 'told';", "told"),
+    (SOCKET_PROTOCOLS, "", "ROLLBACK; RAISE WARNING 'told';", "told"),
+    (ALL_PROTOCOLS, "", "SET synchronous_commit = off;", "DO"),
 ];
 
 /// Scripts whose durable condition is something other than the existence of a row, each with its condition.
-const OTHERS: &[(Way, &str)] = &[
-    ((ANY, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
-    ((ANY, "SELECT setval('s', # - 1)", "SELECT nextval('s')", "SELECT"), "(SELECT last_value >= # FROM s)"),
-    ((ANY, "BEGIN", "SELECT setval('s', #) / ROLLBACK", "ROLLBACK"), "(SELECT last_value >= # FROM s)"),
-    ((ANY, OFF, "CREATE ROLE r#", "CREATE"), "to_regrole('r#') IS NOT NULL"),
-    ((ANY, OPEN, "PREPARE TRANSACTION '#'", "PREPARE"), "'#' IN (SELECT gid FROM pg_prepared_xacts)"),
+const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
+    ((ALL_PROTOCOLS, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
+    (
+        (ALL_PROTOCOLS, "SELECT setval('s', # - 1)", "SELECT nextval('s')", "SELECT"),
+        "(SELECT last_value >= # FROM s)",
+    ),
+    (
+        (ALL_PROTOCOLS, "BEGIN", "SELECT setval('s', #) / ROLLBACK", "ROLLBACK"),
+        "(SELECT last_value >= # FROM s)",
+    ),
+    ((ALL_PROTOCOLS, ASYNC_COMMIT, "CREATE ROLE r#", "CREATE"), "to_regrole('r#') IS NOT NULL"),
+    (
+        (ALL_PROTOCOLS, BEGIN_AND_INSERT, "PREPARE TRANSACTION '#'", "PREPARE"),
+        "'#' IN (SELECT gid FROM pg_prepared_xacts)",
+    ),
     (
         (
-            ANY,
+            ALL_PROTOCOLS,
             "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'",
             "ROLLBACK PREPARED '#'",
             "ROLLBACK",
@@ -97,30 +121,40 @@ const OTHERS: &[(Way, &str)] = &[
 ];
 
 /// The transaction whose commit the `OBSERVERS` see.
-const OBSERVED: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
+const OBSERVED_TRANSACTION: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
     UPDATE marks SET mark = 'told' WHERE id = # / SELECT pg_advisory_xact_lock(#) / NOTIFY c#, 'told'";
 
-const OBSERVERS: &[Way] = &[
-    (SOCKETS, "", "SELECT mark FROM marks WHERE id = #", "told"),
-    (SOCKETS, "LISTEN c#", "", "told"),
-    (ANY, "", "LISTEN c#", "LISTEN"),
-    (ANY, "", "INSERT INTO t VALUES (#)", "duplicate key"),
-    (ANY, "BEGIN", "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
-    (ANY, OFF, "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
-    (ANY, "BEGIN", "DELETE FROM marks WHERE id = # AND mark = 'old'", "DELETE 0"),
-    (ANY, "BEGIN", "SELECT mark FROM marks WHERE id = # FOR UPDATE", "told"),
-    (ANY, "BEGIN / DECLARE c CURSOR FOR SELECT mark FROM marks WHERE id = # FOR SHARE", "FETCH c", "told"),
-    (SOCKETS, "BEGIN", "COPY (SELECT mark FROM marks WHERE id = # FOR UPDATE) TO stdout", "told"),
-    (ANY, "BEGIN ISOLATION LEVEL REPEATABLE READ / SELECT 1", "DELETE FROM marks WHERE id = #", "serialize"),
-    (ANY, "BEGIN", "SELECT 'told', pg_advisory_xact_lock(#)", "told"),
+const OBSERVERS: &[ScriptTemplate] = &[
+    (SOCKET_PROTOCOLS, "", "SELECT mark FROM marks WHERE id = #", "told"),
+    (SOCKET_PROTOCOLS, "LISTEN c#", "", "told"),
+    (ALL_PROTOCOLS, "", "LISTEN c#", "LISTEN"),
+    (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#)", "duplicate key"),
+    (ALL_PROTOCOLS, "BEGIN", "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+    (ALL_PROTOCOLS, ASYNC_COMMIT, "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+    (ALL_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id = # AND mark = 'old'", "DELETE 0"),
+    (ALL_PROTOCOLS, "BEGIN", "SELECT mark FROM marks WHERE id = # FOR UPDATE", "told"),
     (
-        ANY,
+        ALL_PROTOCOLS,
+        "BEGIN / DECLARE c CURSOR FOR SELECT mark FROM marks WHERE id = # FOR SHARE",
+        "FETCH c",
+        "told",
+    ),
+    (SOCKET_PROTOCOLS, "BEGIN", "COPY (SELECT mark FROM marks WHERE id = # FOR UPDATE) TO stdout", "told"),
+    (
+        ALL_PROTOCOLS,
+        "BEGIN ISOLATION LEVEL REPEATABLE READ / SELECT 1",
+        "DELETE FROM marks WHERE id = #",
+        "serialize",
+    ),
+    (ALL_PROTOCOLS, "BEGIN", "SELECT 'told', pg_advisory_xact_lock(#)", "told"),
+    (
+        ALL_PROTOCOLS,
         "SELECT set_config('seen.xid', xmax::text, false) FROM marks WHERE id = #",
         "SELECT pg_xact_status(current_setting('seen.xid')::xid8)",
         "committed",
     ),
     (
-        SOCKETS,
+        SOCKET_PROTOCOLS,
         "",
         "DO $$ BEGIN INSERT INTO t VALUES (#); EXCEPTION WHEN unique_violation THEN RAISE INFO 'told'; END $$",
         "told",
@@ -130,39 +164,39 @@ const OBSERVERS: &[Way] = &[
 
 /// A transaction that updates a contended row. Other transactions update that row afterwards, and so depend on its
 /// commit.
-const DEPENDED_ON: &str = "INSERT INTO hot VALUES (#, 0) / INSERT INTO marks VALUES (#, 'old'), (-#, 'old') / BEGIN / \
+const PREDECESSOR_TRANSACTION: &str = "INSERT INTO hot VALUES (#, 0) / INSERT INTO marks VALUES (#, 'old'), (-#, 'old') / BEGIN / \
     INSERT INTO t VALUES (#) / DELETE FROM marks WHERE id = -# / UPDATE hot SET n = 1 WHERE id = #";
-pub const DEPEND: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
+pub const DEPENDENT_UPDATE: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
 /// The statements that a dependent transaction continues with. Each response would be different without the commit that
 /// the transaction depends on.
-const DEPENDENTS: &[Way] = &[
-    (ANY, "", "COMMIT", "COMMIT"),
-    (ANY, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
-    (ANY, "", "SELECT 'told' FROM t WHERE id = #", "told"),
-    (ANY, "", "SELECT 'told' FROM hot WHERE id = # AND n > 1", "told"),
-    (ANY, "", "ROLLBACK / SELECT 'told' FROM t WHERE id = #", "told"),
-    (ANY, "", "DELETE FROM t WHERE id = #", "DELETE 1"),
-    (ANY, "", "DELETE FROM marks WHERE id = -#", "DELETE 0"),
-    (ANY, "", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
-    (ANY, "", "INSERT INTO marks VALUES (-#)", "INSERT 0 1"),
-    (ANY, "", "INSERT INTO children VALUES (#)", "INSERT 0 1"),
-    (ANY, "", "INSERT INTO history SELECT id FROM t WHERE id = #", "INSERT 0 1"),
-    (ANY, "", "INSERT INTO history SELECT id FROM hot WHERE id = # AND n > 1", "INSERT 0 1"),
+const DEPENDENTS: &[ScriptTemplate] = &[
+    (ALL_PROTOCOLS, "", "COMMIT", "COMMIT"),
+    (ALL_PROTOCOLS, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
+    (ALL_PROTOCOLS, "", "SELECT 'told' FROM t WHERE id = #", "told"),
+    (ALL_PROTOCOLS, "", "SELECT 'told' FROM hot WHERE id = # AND n > 1", "told"),
+    (ALL_PROTOCOLS, "", "ROLLBACK / SELECT 'told' FROM t WHERE id = #", "told"),
+    (ALL_PROTOCOLS, "", "DELETE FROM t WHERE id = #", "DELETE 1"),
+    (ALL_PROTOCOLS, "", "DELETE FROM marks WHERE id = -#", "DELETE 0"),
+    (ALL_PROTOCOLS, "", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
+    (ALL_PROTOCOLS, "", "INSERT INTO marks VALUES (-#)", "INSERT 0 1"),
+    (ALL_PROTOCOLS, "", "INSERT INTO children VALUES (#)", "INSERT 0 1"),
+    (ALL_PROTOCOLS, "", "INSERT INTO history SELECT id FROM t WHERE id = #", "INSERT 0 1"),
+    (ALL_PROTOCOLS, "", "INSERT INTO history SELECT id FROM hot WHERE id = # AND n > 1", "INSERT 0 1"),
     (
-        ANY,
+        ALL_PROTOCOLS,
         "",
         "INSERT INTO hot VALUES (#) ON CONFLICT (id) DO UPDATE SET n = 0 WHERE hot.n > 1",
         "INSERT 0 1",
     ),
-    (ANY, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
+    (ALL_PROTOCOLS, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
 ];
 
 /// Like `DEPENDENTS`, but for the first statement of a transaction, whose snapshot contains only durable commits.
-const FIRST_DEPENDENTS: &[Way] = &[
-    (SOCKETS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
+const FIRST_DEPENDENTS: &[ScriptTemplate] = &[
+    (SOCKET_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
     (
-        SOCKETS,
+        SOCKET_PROTOCOLS,
         "BEGIN",
         "WITH u AS (UPDATE hot SET n = n + 1 WHERE id = # RETURNING n) INSERT INTO history SELECT # FROM u WHERE n > 1",
         "INSERT 0 1",
@@ -171,25 +205,29 @@ const FIRST_DEPENDENTS: &[Way] = &[
 
 /// Returns a case with one commit, up to two more that each depend on the previous one, and a transaction that depends
 /// on the last.
-fn dependent_case(dice: &mut Dice) -> Case {
-    let mut parts = vec![pick(dice, &[(ANY, DEPENDED_ON, "COMMIT", "COMMIT")])];
-    let dependent = |dice: &mut Dice, ways: &[Way]| {
+fn dependent_case(dice: &mut SeededRng) -> Case {
+    let mut clients = vec![pick(dice, &[(ALL_PROTOCOLS, PREDECESSOR_TRANSACTION, "COMMIT", "COMMIT")])];
+    let dependent = |dice: &mut SeededRng, ways: &[ScriptTemplate]| {
         let part = pick(dice, ways);
-        Part { setup: part.setup + " / BEGIN", request: format!("{DEPEND} / {}", part.request), ..part }
+        ClientScript {
+            setup: part.setup + " / BEGIN",
+            request: format!("{DEPENDENT_UPDATE} / {}", part.request),
+            ..part
+        }
     };
-    for _ in 0..dice.roll(3) {
-        parts.push(dependent(dice, &[(&[Simple, Extended], "", "COMMIT", "COMMIT")]));
+    for _ in 0..dice.below(3) {
+        clients.push(dependent(dice, &[(&[Simple, Extended], "", "COMMIT", "COMMIT")]));
     }
-    parts.push(if dice.in_hundred(15) { pick(dice, FIRST_DEPENDENTS) } else { dependent(dice, DEPENDENTS) });
-    Case { parts, promise: ROW }
+    clients.push(if dice.chance(15) { pick(dice, FIRST_DEPENDENTS) } else { dependent(dice, DEPENDENTS) });
+    Case { clients, durable_condition: ROW_EXISTS }
 }
 
 /// Returns a random case. Observing an asynchronous commit makes all commits synchronous for a while, which would hide
 /// bugs, so only the late cases of a seed do that.
-pub fn random_case(dice: &mut Dice, is_late: bool) -> Case {
-    match dice.roll(14) {
+pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
+    match dice.below(14) {
         10.. => dependent_case(dice),
-        0..3 => Case { parts: vec![pick(dice, COMMITTERS)], promise: ROW },
+        0..3 => Case { clients: vec![pick(dice, COMMITTERS)], durable_condition: ROW_EXISTS },
         3..5 => {
             let mut part = pick(dice, AFTER_COMMIT);
             let commit = dice.pick(&["COMMIT", "COMMIT AND CHAIN"]);
@@ -199,24 +237,29 @@ pub fn random_case(dice: &mut Dice, is_late: bool) -> Case {
                 "DO $$ BEGIN SET LOCAL synchronous_commit = {level}; INSERT INTO t VALUES (#); {commit}; {} END $$",
                 part.request
             );
-            Case { parts: vec![part], promise: ROW }
+            Case { clients: vec![part], durable_condition: ROW_EXISTS }
         }
         5 => {
-            let (way, promise) = *dice.pick(OTHERS);
-            Case { parts: vec![pick(dice, &[way])], promise }
+            let (way, durable_condition) = *dice.pick(OTHER_COMMITTERS);
+            Case { clients: vec![pick(dice, &[way])], durable_condition }
         }
         _ => {
-            let mut committer = pick(dice, &[(ANY, OBSERVED, "COMMIT", "COMMIT")]);
-            if is_late && dice.in_hundred(50) {
+            let mut committer = pick(dice, &[(ALL_PROTOCOLS, OBSERVED_TRANSACTION, "COMMIT", "COMMIT")]);
+            if is_late && dice.chance(50) {
                 committer.setup += " / SET LOCAL synchronous_commit = off";
-                committer.sign = None;
+                committer.commit_marker = None;
             }
-            Case { parts: vec![committer, pick(dice, OBSERVERS)], promise: ROW }
+            Case { clients: vec![committer, pick(dice, OBSERVERS)], durable_condition: ROW_EXISTS }
         }
     }
 }
 
-fn pick(dice: &mut Dice, ways: &[Way]) -> Part {
+fn pick(dice: &mut SeededRng, ways: &[ScriptTemplate]) -> ClientScript {
     let (protocols, setup, request, sign) = *dice.pick(ways);
-    Part { protocol: *dice.pick(protocols), setup: setup.into(), request: request.into(), sign: Some(sign) }
+    ClientScript {
+        protocol: *dice.pick(protocols),
+        setup: setup.into(),
+        request: request.into(),
+        commit_marker: Some(sign),
+    }
 }

@@ -5,15 +5,15 @@
 //! learn of the commit, or the machine is killed. Every commit that was revealed to a client must survive.
 //! `DURABILITY_SEED` selects the cases.
 
-use crate::cases::{Case, DEPEND, SCHEMA, random_case};
-use crate::in_process::InProcess;
+use crate::cases::{Case, DEPENDENT_UPDATE, SCHEMA, random_case};
+use crate::client::{PollingClient, Protocol, query_value};
+use crate::in_process::InProcessServer;
 use crate::options;
-use crate::peer::{Peer, Protocol, ask};
-use redoubt_conformance::Dice;
+use redoubt_conformance::SeededRng;
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::scratch_dir;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -31,80 +31,87 @@ fn no_client_learns_of_a_commit_before_it_is_durable() {
 }
 
 #[test]
-fn an_asynchronous_commit_is_answered_at_once_and_seen_by_later_statements() {
-    let machine = Machine::create(&scratch_dir("asynchronous"));
+fn an_asynchronous_commit_is_acknowledged_at_once_and_seen_by_later_statements() {
+    let machine = TestMachine::create(&scratch_dir("asynchronous"));
     let setup = statements("BEGIN / SET LOCAL synchronous_commit = off / INSERT INTO t VALUES (1)", 0);
     let mut writer = machine.connect(Protocol::Simple, &setup);
     let mut reader = machine.connect(Protocol::Simple, &[]);
     machine.storage.hold_flushes();
     writer.send(&["COMMIT".into()]);
-    wait_until("the commit is answered", || writer.is_answered());
+    wait_until("the commit is answered", || writer.has_full_response());
     reader.send(&["SELECT 'found' FROM t".into()]);
-    wait_until("the reader has begun", || reader.is_answered() || machine.waits(reader.pid));
+    wait_until("the reader has begun", || {
+        reader.has_full_response() || machine.is_waiting_for_flush(reader.pid)
+    });
     machine.storage.release_flushes();
-    wait_until("the query is answered", || reader.is_answered());
-    assert!(reader.told().contains("found"));
+    wait_until("the query is answered", || reader.has_full_response());
+    assert!(reader.received_text().contains("found"));
 }
 
 #[test]
 fn transactions_on_one_row_reach_their_commits_without_a_flush() {
-    let mut machine = Machine::create(&scratch_dir("hot-row"));
-    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0), (2, 0), (3, 0)");
+    let mut machine = TestMachine::create(&scratch_dir("hot-row"));
+    query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0), (2, 0), (3, 0)");
     let protocols = [Protocol::Simple, Protocol::Extended].repeat(4);
     let mut peers = Vec::from_iter(protocols.into_iter().map(|protocol| machine.connect(protocol, &[])));
     let mut worker = machine.connect(Protocol::Simple, &["BEGIN".into()]);
     machine.storage.hold_flushes();
     for peer in &mut peers {
-        peer.send(&statements(&format!("BEGIN / {DEPEND} / INSERT INTO history VALUES (1) / COMMIT"), 1));
-        wait_until("it waits for the flush", || machine.waits(peer.pid));
-        wait_until("all but COMMIT is answered", || peer.told().contains("INSERT 0 1"));
+        peer.send(&statements(
+            &format!("BEGIN / {DEPENDENT_UPDATE} / INSERT INTO history VALUES (1) / COMMIT"),
+            1,
+        ));
+        wait_until("it waits for the flush", || machine.is_waiting_for_flush(peer.pid));
+        wait_until("all but COMMIT is answered", || peer.received_text().contains("INSERT 0 1"));
     }
     worker.send(&["SELECT 'job ' || id FROM hot ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED".into()]);
-    wait_until("the row is skipped", || worker.told().contains("job 2"));
-    assert!(peers.iter_mut().all(|peer| !peer.told().contains("COMMIT")));
+    wait_until("the row is skipped", || worker.received_text().contains("job 2"));
+    assert!(peers.iter_mut().all(|peer| !peer.received_text().contains("COMMIT")));
     machine.storage.release_flushes();
-    wait_until("all have committed", || peers.iter_mut().all(Peer::is_answered));
-    assert_eq!(ask(&mut machine.client, "SELECT n FROM hot WHERE id = 1"), "8");
+    wait_until("all have committed", || peers.iter_mut().all(PollingClient::has_full_response));
+    assert_eq!(query_value(&mut machine.client, "SELECT n FROM hot WHERE id = 1"), "8");
 }
 
 #[test]
 fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
-    let mut machine = Machine::create(&scratch_dir("dependent-ddl"));
-    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
-    let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPEND}");
+    let mut machine = TestMachine::create(&scratch_dir("dependent-ddl"));
+    query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
+    let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPENDENT_UPDATE}");
     let mut peers = [&*setup, "BEGIN"].map(|setup| machine.connect(Protocol::Simple, &statements(setup, 1)));
     machine.storage.hold_flushes();
-    for (peer, request) in
-        peers.iter_mut().zip(["COMMIT".into(), format!("{DEPEND} / INSERT INTO history VALUES (1)")])
+    for (peer, request) in peers
+        .iter_mut()
+        .zip(["COMMIT".into(), format!("{DEPENDENT_UPDATE} / INSERT INTO history VALUES (1)")])
     {
         peer.send(&statements(&request, 1));
-        wait_until("it has run", || machine.waits(peer.pid) || peer.is_answered());
-        assert!(!peer.is_answered());
+        wait_until("it has run", || machine.is_waiting_for_flush(peer.pid) || peer.has_full_response());
+        assert!(!peer.has_full_response());
     }
 }
 
 #[test]
-fn copy_to_a_file_waits_for_the_commits_that_its_query_meets() {
+fn copy_to_a_file_waits_for_the_commits_that_its_query_depends_on() {
     let home = scratch_dir("dependent-copy");
-    let (mut machine, file) = (Machine::create(&home), home.join("rows"));
-    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
-    let copy = format!("COPY ({DEPEND} RETURNING n) TO '{}'", file.display());
-    let mut peers = [DEPEND, &copy].map(|request| (machine.connect(Protocol::Simple, &[]), request));
+    let (mut machine, file) = (TestMachine::create(&home), home.join("rows"));
+    query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
+    let copy = format!("COPY ({DEPENDENT_UPDATE} RETURNING n) TO '{}'", file.display());
+    let mut peers =
+        [DEPENDENT_UPDATE, &copy].map(|request| (machine.connect(Protocol::Simple, &[]), request));
     machine.storage.hold_flushes();
     for (peer, request) in &mut peers {
         peer.send(&statements(request, 1));
-        wait_until("it waits for the flush", || machine.waits(peer.pid));
+        wait_until("it waits for the flush", || machine.is_waiting_for_flush(peer.pid));
     }
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "");
     machine.storage.release_flushes();
-    wait_until("the rows are copied", || peers[1].0.is_answered());
+    wait_until("the rows are copied", || peers[1].0.has_full_response());
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "2\n");
 }
 
 #[test]
-fn a_dependent_transaction_waits_before_data_leaves_by_another_way() {
+fn a_dependent_transaction_waits_before_exporting_data_by_other_means() {
     let home = scratch_dir("dependent-exports");
-    let (mut machine, remote) = (Machine::create(&home), Machine::create(&home));
+    let (mut machine, remote) = (TestMachine::create(&home), TestMachine::create(&home));
     let setup = format!(
         "CREATE EXTENSION postgres_fdw;
          CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{}');
@@ -112,101 +119,102 @@ fn a_dependent_transaction_waits_before_data_leaves_by_another_way() {
          CREATE FOREIGN TABLE far (id int) SERVER s OPTIONS (table_name 't');
          INSERT INTO hot SELECT generate_series(0, 3), 0;
          SELECT pg_advisory_lock(1)",
-        remote.running.server.port
+        remote.server.server.port
     );
-    ask(&mut machine.client, &setup);
+    query_value(&mut machine.client, &setup);
     let copy = format!("COPY hot TO '{}'", home.join("hot").display());
     let ways = ["NULL", &copy, "PERFORM pg_export_snapshot()", "INSERT INTO far VALUES (1)"];
     for (number, way) in ways.into_iter().enumerate() {
         let [mut first, mut second] = [(); 2].map(|()| machine.connect(Protocol::Simple, &[]));
         machine.storage.hold_flushes();
-        first.send(&statements(DEPEND, number));
-        wait_until("it has committed", || machine.waits(first.pid));
+        first.send(&statements(DEPENDENT_UPDATE, number));
+        wait_until("it has committed", || machine.is_waiting_for_flush(first.pid));
         // If the session waits for the advisory lock, it has already exported the data.
-        let block = format!("DO $$ BEGIN {DEPEND}; {way}; PERFORM pg_advisory_lock(1); END $$");
+        let block = format!("DO $$ BEGIN {DEPENDENT_UPDATE}; {way}; PERFORM pg_advisory_lock(1); END $$");
         second.send(&statements(&block, number));
-        let has_left = || machine.running.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
-        wait_until(way, || machine.waits(second.pid) || has_left());
+        let has_left = || machine.server.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
+        wait_until(way, || machine.is_waiting_for_flush(second.pid) || has_left());
         assert_eq!(has_left(), way == "NULL", "{way}");
         machine.storage.release_flushes();
         wait_until(way, has_left);
-        ask(&mut machine.client, &format!("SELECT pg_cancel_backend({})", second.pid));
-        wait_until(way, || first.is_answered() && second.is_answered());
+        query_value(&mut machine.client, &format!("SELECT pg_cancel_backend({})", second.pid));
+        wait_until(way, || first.has_full_response() && second.has_full_response());
     }
 }
 
 fn run(home: &Path, seed: u64) -> Vec<String> {
     let (mut dice, mut machine, mut publisher) =
-        (Dice::new(seed), Machine::create(home), Machine::create(home));
-    ask(&mut publisher.client, "CREATE PUBLICATION p FOR TABLE replicated");
-    let source = format!("host=127.0.0.1 port={} user=postgres", publisher.running.server.port);
-    ask(
+        (SeededRng::new(seed), TestMachine::create(home), TestMachine::create(home));
+    query_value(&mut publisher.client, "CREATE PUBLICATION p FOR TABLE replicated");
+    let source = format!("host=127.0.0.1 port={} user=postgres", publisher.server.server.port);
+    query_value(
         &mut machine.client,
         &format!("CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p WITH (copy_data = false)"),
     );
-    ask(&mut machine.client, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
+    query_value(&mut machine.client, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
     let (mut faults, mut promises) = (Vec::new(), Vec::new());
     for number in 10..10 + CASES {
-        let kill = dice.in_hundred(2).then(|| dice.roll(1 << 30) as u64);
-        let is_feedback = kill.is_none() && dice.in_hundred(2);
+        let kill = dice.chance(2).then(|| dice.below(1 << 30) as u64);
+        let is_feedback = kill.is_none() && dice.chance(2);
         let promise = match is_feedback {
-            true => Some(machine.try_feedback(&mut publisher, number, &mut faults)),
+            true => Some(machine.run_subscriber_feedback_case(&mut publisher, number, &mut faults)),
             false => {
-                machine.try_case(&random_case(&mut dice, number > CASES * 3 / 4), number, kill, &mut faults)
+                machine.run_case(&random_case(&mut dice, number > CASES * 3 / 4), number, kill, &mut faults)
             }
         };
         promises.extend(promise.map(|promise| promise.replace('#', &number.to_string())));
         if kill.is_some() || number == 9 + CASES {
             machine = machine.restart(home, seed);
-            let broken = promises
-                .extract_if(.., |promise| ask(&mut machine.client, &format!("SELECT {promise}")) != "t");
+            let broken = promises.extract_if(.., |promise| {
+                query_value(&mut machine.client, &format!("SELECT {promise}")) != "t"
+            });
             faults.extend(broken.map(|promise| format!("lost in a crash: {promise}")));
         }
     }
     faults
 }
 
-struct Machine {
+struct TestMachine {
     client: RawClient,
-    running: InProcess,
-    storage: ForgettingStorage,
+    server: InProcessServer,
+    storage: CrashSimStorage,
 }
 
-impl Machine {
-    fn create(home: &Path) -> Machine {
-        let storage = ForgettingStorage::new();
+impl TestMachine {
+    fn create(home: &Path) -> TestMachine {
+        let storage = CrashSimStorage::new();
         let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
-        let mut machine = Machine::new(InProcess::serve(home, made, true, SETTINGS), storage);
-        ask(&mut machine.client, SCHEMA);
+        let mut machine = TestMachine::new(InProcessServer::serve(home, made, true, SETTINGS), storage);
+        query_value(&mut machine.client, SCHEMA);
         machine
     }
 
-    fn new(running: InProcess, storage: ForgettingStorage) -> Machine {
-        running.host.instance.start_subscriptions().expect("a thread");
-        Machine { client: RawClient::session(running.server.port), running, storage }
+    fn new(server: InProcessServer, storage: CrashSimStorage) -> TestMachine {
+        server.host.instance.start_subscriptions().expect("a thread");
+        TestMachine { client: RawClient::session(server.server.port), server, storage }
     }
 
-    fn restart(self, home: &Path, seed: u64) -> Machine {
+    fn restart(self, home: &Path, seed: u64) -> TestMachine {
         let storage = self.storage.clone();
         storage.kill(seed);
         drop(self);
         let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
-        Machine::new(InProcess::serve(home, opened, false, SETTINGS), storage)
+        TestMachine::new(InProcessServer::serve(home, opened, false, SETTINGS), storage)
     }
 
-    fn connect(&self, protocol: Protocol, setup: &[String]) -> Peer {
-        Peer::connect(&self.running.host, self.running.server.port, protocol, setup)
+    fn connect(&self, protocol: Protocol, setup: &[String]) -> PollingClient {
+        PollingClient::connect(&self.server.host, self.server.server.port, protocol, setup)
     }
 
     /// Whether a session is waiting for a flush. This reads the wait event directly, because a query might have to wait
     /// for the flush itself.
-    fn waits(&self, pid: i32) -> bool {
-        matches!(self.running.host.instance.wait_event(pid), Some(("IO", "QuorumCommit")))
+    fn is_waiting_for_flush(&self, pid: i32) -> bool {
+        matches!(self.server.host.instance.wait_event(pid), Some(("IO", "QuorumCommit")))
     }
 
     /// Runs one case and adds any violations to `faults`. Returns the case's durable condition if a client has learned
     /// of the commit.
-    fn try_case(
+    fn run_case(
         &mut self,
         case: &Case,
         number: usize,
@@ -214,73 +222,79 @@ impl Machine {
         faults: &mut Vec<String>,
     ) -> Option<&'static str> {
         let what = format!("case {number}: {case:?}");
-        if case.parts.iter().any(|part| part.protocol == Protocol::Replication) {
+        if case.clients.iter().any(|part| part.protocol == Protocol::Replication) {
             wait_until("the slot is free", || {
-                ask(&mut self.client, "SELECT active FROM pg_replication_slots") == "f"
+                query_value(&mut self.client, "SELECT active FROM pg_replication_slots") == "f"
             });
         }
         let connect =
-            |part: &crate::cases::Part| self.connect(part.protocol, &statements(&part.setup, number));
-        let mut peers: Vec<_> = case.parts.iter().map(|part| (connect(part), part)).collect();
-        let knows =
-            |peer: &mut Peer, sign: &str| peer.told().contains(&sign.replace('#', &number.to_string()));
+            |part: &crate::cases::ClientScript| self.connect(part.protocol, &statements(&part.setup, number));
+        let mut peers: Vec<_> = case.clients.iter().map(|part| (connect(part), part)).collect();
+        let knows = |peer: &mut PollingClient, sign: &str| {
+            peer.received_text().contains(&sign.replace('#', &number.to_string()))
+        };
         self.storage.hold_flushes();
         for (peer, part) in &mut peers {
             peer.send(&statements(&part.request, number));
             wait_until(&what, || {
                 // The session may be blocked on the row lock of a transaction that is itself waiting before its COMMIT.
-                let is_blocked = matches!(self.running.host.instance.wait_event(peer.pid), Some(("Lock", _)));
+                let is_blocked = matches!(self.server.host.instance.wait_event(peer.pid), Some(("Lock", _)));
                 is_blocked
-                    || self.waits(peer.pid)
-                    || peer.is_answered()
-                    || part.sign.is_some_and(|sign| knows(peer, sign))
+                    || self.is_waiting_for_flush(peer.pid)
+                    || peer.has_full_response()
+                    || part.commit_marker.is_some_and(|sign| knows(peer, sign))
             });
         }
         if let Some(seed) = kill {
             self.storage.kill(seed);
-            wait_until(&what, || peers.iter().all(|(peer, _)| !self.waits(peer.pid)));
+            wait_until(&what, || peers.iter().all(|(peer, _)| !self.is_waiting_for_flush(peer.pid)));
         }
-        let is_early = peers.iter_mut().any(|(peer, part)| part.sign.is_some_and(|sign| knows(peer, sign)));
+        let is_early =
+            peers.iter_mut().any(|(peer, part)| part.commit_marker.is_some_and(|sign| knows(peer, sign)));
         faults.extend(is_early.then(|| format!("told before the flush, {what}")));
         if kill.is_some() {
-            return is_early.then_some(case.promise);
+            return is_early.then_some(case.durable_condition);
         }
         self.storage.release_flushes();
         for (peer, part) in &mut peers {
-            let Some(sign) = part.sign else { continue };
+            let Some(sign) = part.commit_marker else { continue };
             wait_until(&what, || {
                 // A plain query may have seen the state before the commit, so repeat it.
-                if peer.is_answered() && !knows(peer, sign) {
+                if peer.has_full_response() && !knows(peer, sign) {
                     peer.send(&statements(&part.request, number));
                 }
                 knows(peer, sign)
             });
         }
-        Some(case.promise)
+        Some(case.durable_condition)
     }
 
     /// Checks that a subscriber confirms a change only once it is durable, because its feedback lets the publisher
     /// discard the change.
-    fn try_feedback(
+    fn run_subscriber_feedback_case(
         &mut self,
-        publisher: &mut Machine,
+        publisher: &mut TestMachine,
         number: usize,
         faults: &mut Vec<String>,
     ) -> &'static str {
         let mut worker = None;
         wait_until("the worker streams", || {
-            worker =
-                ask(&mut self.client, "SELECT pid FROM pg_stat_subscription WHERE received_lsn IS NOT NULL")
-                    .parse()
-                    .ok();
+            worker = query_value(
+                &mut self.client,
+                "SELECT pid FROM pg_stat_subscription WHERE received_lsn IS NOT NULL",
+            )
+            .parse()
+            .ok();
             worker.is_some()
         });
         self.storage.hold_flushes();
-        ask(&mut publisher.client, &format!("INSERT INTO replicated VALUES ({number})"));
-        let end = ask(&mut publisher.client, "SELECT pg_current_wal_lsn()");
+        query_value(&mut publisher.client, &format!("INSERT INTO replicated VALUES ({number})"));
+        let end = query_value(&mut publisher.client, "SELECT pg_current_wal_lsn()");
         let query = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
-        let mut is_confirmed = || ask(&mut publisher.client, &query) == "t";
-        wait_until("the worker commits", || worker.is_some_and(|pid| self.waits(pid)) || is_confirmed());
+        let mut is_confirmed = || query_value(&mut publisher.client, &query) == "t";
+        wait_until("the worker commits", || {
+            worker.is_some_and(|pid| self.is_waiting_for_flush(pid)) || is_confirmed()
+        });
         faults.extend(is_confirmed().then(|| format!("confirmed before the flush, case {number}")));
         self.storage.release_flushes();
         wait_until("the change is confirmed", is_confirmed);
@@ -288,7 +302,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for TestMachine {
     /// Resumes flushing, without which the nodes could not shut down after a failed assertion.
     fn drop(&mut self) {
         self.storage.release_flushes();
@@ -300,9 +314,9 @@ fn statements(text: &str, number: usize) -> Vec<String> {
 }
 
 #[track_caller]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
+    while !condition() {
         assert!(Instant::now() < deadline, "it never came about: {what}");
         std::thread::park_timeout(Duration::from_micros(500));
     }

@@ -4,48 +4,52 @@
 //! These tests are not with the black-box tests because they assemble a server in their own process.
 
 mod cases;
+mod client;
 mod durability;
 #[path = "../in_process/mod.rs"]
 mod in_process;
-mod peer;
 
-use in_process::InProcess;
-use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
+use in_process::InProcessServer;
+use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
 use redoubt_conformance::scratch_dir;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::ShardOptions;
 
 const CLIENTS: u64 = 6;
 const ROUNDS: u64 = 20;
 /// The number of transactions acknowledged to all clients together before the machine is killed. Each round adds a few,
 /// so that the kill interrupts different operations.
-const BEFORE_KILL: u64 = 60;
+const COMMITS_BEFORE_KILL: u64 = 60;
 
 /// Returns options with a small log, so that it wraps around and page images are written while the clients write.
 fn options() -> EmbeddedOptions {
-    let shard =
-        ShardOptions { log_bytes: 64 << 20, chunk_bytes: 1 << 20, lazy_chunks: 2, ..ShardOptions::default() };
+    let shard = ShardOptions {
+        log_bytes: 64 << 20,
+        chunk_bytes: 1 << 20,
+        coalesce_threshold_chunks: 2,
+        ..ShardOptions::default()
+    };
     // A simulated failure must not terminate the test's own process.
     EmbeddedOptions { shard, on_failure: OnFailure::FailVolume, ..EmbeddedOptions::default() }
 }
 
 #[test]
-fn acknowledged_rows_survive_a_device_that_forgets() {
-    let (home, storage) = (scratch_dir("forgetting"), ForgettingStorage::new());
+fn acknowledged_rows_survive_the_loss_of_unflushed_writes() {
+    let (home, storage) = (scratch_dir("forgetting"), CrashSimStorage::new());
     let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
-    let mut running = InProcess::serve(&home, made, true, &[]);
-    running.server.psql(NOTED_TABLE);
+    let mut running = InProcessServer::serve(&home, made, true, &[]);
+    running.server.psql(ACKED_TABLE);
     let mut noted = Vec::new();
     for round in 0..ROUNDS {
-        let clients = NotingClients::start(&running.server, CLIENTS, round * 1_000_000);
-        clients.wait_for(BEFORE_KILL + round * 7, &running.server);
+        let clients = WriteClients::start(&running.server, CLIENTS, round * 1_000_000);
+        clients.wait_for(COMMITS_BEFORE_KILL + round * 7, &running.server);
         storage.kill(round);
         noted.extend(clients.finish());
         drop(running);
         let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
-        running = InProcess::serve(&home, opened, false, &[]);
-        check_noted(&running.server, &noted, &format!("after round {round}"));
+        running = InProcessServer::serve(&home, opened, false, &[]);
+        check_acked(&running.server, &noted, &format!("after round {round}"));
     }
     drop(running);
     std::fs::remove_dir_all(&home).expect("the directory can be removed");

@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{Durability, Instance};
-use redoubt_wire::{DEFAULT_HBA_FILE, Door, HbaRules, Host, Listeners, Rules};
+use redoubt_wire::{AuthGate, AuthRules, DEFAULT_HBA_FILE, HbaRules, Host, Listeners};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::pin::Pin;
@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// An in-process server that shuts down on drop.
-pub struct InProcess {
+pub struct InProcessServer {
     /// The connection details for clients.
     pub server: Server,
     /// The host for opening sessions without a socket.
@@ -29,12 +29,12 @@ pub struct InProcess {
     _nodes: ClusterHandle,
 }
 
-impl InProcess {
+impl InProcessServer {
     /// Creates a cluster in a directory and starts serving it.
     #[allow(dead_code, reason = "not every test with such a server stores in a directory")]
-    pub fn create(home: &Path) -> InProcess {
+    pub fn create(home: &Path) -> InProcessServer {
         let made = EmbeddedCluster::create(&home.join("volume"), EmbeddedOptions::default());
-        InProcess::serve(home, made.expect("a new volume"), true, &[])
+        InProcessServer::serve(home, made.expect("a new volume"), true, &[])
     }
 
     /// Serves a cluster, with its sockets and logs in `home`. If `is_new` is set, bootstraps the catalogs first.
@@ -43,7 +43,7 @@ impl InProcess {
         (volume, nodes): (Volume, ClusterHandle),
         is_new: bool,
         more_settings: &[(&str, &str)],
-    ) -> InProcess {
+    ) -> InProcessServer {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("threads can be started");
         let mut settings = Settings::default();
@@ -53,25 +53,25 @@ impl InProcess {
         let pages = settings.int(Parameter::SharedBuffers) as usize;
         let shared: Arc<dyn PageVolume> = Arc::new(volume.clone());
         let engine = Engine::open(shared, pages, 1).expect("an engine");
-        engine.pool().check_redo(false);
+        engine.pool().set_checks_redo(false);
         if is_new {
             redoubt_catalog::bootstrap(&engine).expect("catalogs");
             volume.wait_durable_blocking(engine.txns().last_commit()).expect("durable catalogs");
         }
         engine.sweep_storage().expect("storage is freed");
         let hba = HbaRules::parse(DEFAULT_HBA_FILE, ".".as_ref()).expect("the default rules are valid");
-        let door = Door::new(Rules { hba, ..Rules::default() }, 10);
-        let instance = Instance::new(engine, Catalog::new(), settings, Box::new(End(volume)));
+        let door = AuthGate::new(AuthRules { hba, ..AuthRules::default() }, 10);
+        let instance = Instance::new(engine, Catalog::new(), settings, Box::new(VolumeDurability(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");
         let host = listeners.host(instance, door);
         runtime.spawn(listeners.serve(host.clone(), std::future::pending()));
         let server = Server::in_this_process(&home.join("volume"), port);
-        InProcess { server, host, runtime: Some(runtime), _nodes: nodes }
+        InProcessServer { server, host, runtime: Some(runtime), _nodes: nodes }
     }
 }
 
-impl Drop for InProcess {
+impl Drop for InProcessServer {
     fn drop(&mut self) {
         self.host.instance.shut_down();
         if let Some(runtime) = self.runtime.take() {
@@ -81,9 +81,9 @@ impl Drop for InProcess {
 }
 
 /// Implements `Durability` with the volume's VDL, which sessions wait for before they respond.
-struct End(Volume);
+struct VolumeDurability(Volume);
 
-impl Durability for End {
+impl Durability for VolumeDurability {
     fn vdl(&self) -> Lsn {
         self.0.vdl()
     }

@@ -12,32 +12,32 @@
 //!   PostgreSQL.
 
 use redoubt_conformance::{
-    BothExecutors, COUNTING_WORK, Compared, Contrib, Difference, Expected, FileRun, PostgisSuite, Reference,
-    Run, Score, Suite, Target, Todo, compare_work, draw, judge, project_path, readable_copy, redoubt_binary,
-    scratch_dir, unused_port,
+    BLOCK_COUNT_SETTINGS, ContribSuite, Difference, ErrorCounts, ExecutorProxy, Expected, FileRun,
+    PostgisSuite, Reference, Score, StatementMatch, Suite, SuiteRun, Target, block_read_report, draw_chart,
+    project_path, readable_copy, redoubt_binary, score_file, scratch_dir, unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
 /// The option that compares the row executor with DataFusion.
-const BOTH: &str = "--executor=datafusion";
+const BOTH_EXECUTORS: &str = "--executor=datafusion";
 /// The option that runs the extensions' suites.
 const CONTRIB: &str = "--contrib";
 const CORE: &str = "--core";
 const POSTGIS: &str = "--postgis";
 const WORK: &str = "--work";
 /// The maximum number of reasons listed for queries that could not run in DataFusion.
-const REASONS: usize = 60;
+const MAX_REASONS: usize = 60;
 
 fn main() -> ExitCode {
     let (options, names): (Vec<String>, Vec<String>) =
         std::env::args().skip(1).partition(|argument| argument.starts_with("--"));
     let has = |name: &str| options.iter().any(|option| option == name);
-    let (accept, both) = (has("--accept"), has(BOTH));
+    let (accept, both) = (has("--accept"), has(BOTH_EXECUTORS));
     if let Some(unknown) = options
         .iter()
-        .find(|option| !["--accept", BOTH, CONTRIB, CORE, POSTGIS, WORK].contains(&option.as_str()))
+        .find(|option| !["--accept", BOTH_EXECUTORS, CONTRIB, CORE, POSTGIS, WORK].contains(&option.as_str()))
     {
         eprintln!("conformance: {unknown} is not an option");
         return ExitCode::from(2);
@@ -45,13 +45,13 @@ fn main() -> ExitCode {
     let result = match (both, names.is_empty()) {
         _ if has(CONTRIB) => contrib(&names, accept),
         _ if has(POSTGIS) => postgis(&names, accept),
-        _ if has(WORK) => work(),
-        (true, _) => in_both_executors(&names),
+        _ if has(WORK) => compare_block_reads(),
+        (true, _) => compare_executors(&names),
         (false, true) if has(CORE) => core_suites(accept),
         (false, true) => {
             core_suites(accept).and_then(|()| contrib(&[], accept)).and_then(|()| postgis(&[], accept))
         }
-        (false, false) => some(&names),
+        (false, false) => run_named(&names),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -71,13 +71,13 @@ fn progress(text: &str) {
 }
 
 fn write(suite: &Suite, name: &str, content: &str) -> Result<(), String> {
-    let path = suite.results().join(name);
+    let path = suite.results_dir().join(name);
     std::fs::write(&path, content).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn start(suite: &Suite, home: &Path, name: &str, database: &str) -> Result<Run, String> {
+fn start(suite: &Suite, home: &Path, name: &str, database: &str) -> Result<SuiteRun, String> {
     let target = Target::redoubt(suite, redoubt_binary(), home.join(name), unused_port());
-    Run::start(suite, target.strict(), home.join(format!("{name}-output")), database)
+    SuiteRun::start(suite, target.strict(), home.join(format!("{name}-output")), database)
 }
 
 /// Returns the commit under test: `REDOUBT_COMMIT` if it is set, and otherwise the commit of the checkout.
@@ -93,24 +93,24 @@ fn commit() -> String {
 fn core_suites(accept: bool) -> Result<(), String> {
     let suite = Suite::fetch()?;
     println!("PostgreSQL's suite {}", suite.version);
-    let reference = Reference::ready(&suite, progress)?;
-    print!("{}", reference.proof());
+    let reference = Reference::load_or_record(&suite, progress)?;
+    print!("{}", reference.summary());
     let home = scratch_dir("conformance");
     let mut score = Score { version: suite.version.clone(), commit: commit(), ..Score::default() };
-    let (mut todo, mut listing) = (Todo::default(), String::new());
+    let (mut todo, mut listing) = (ErrorCounts::default(), String::new());
     let run = start(&suite, &home, "regress", "regression")?;
-    score.refused.clone_from(&run.refused);
+    score.failed_set_up.clone_from(&run.failed_set_up);
     for file in run_schedule(&suite, run)? {
         let name = &file.name;
         let expected = reference.file(name)?;
-        let (judged, compared) = judge(&file, &expected);
+        let (judged, compared) = score_file(&file, &expected);
         if judged.crashed {
             println!("CRASH in {name}, at: {}\n{}", last_statement(&file), file.log);
         }
         if judged.hung {
             println!("HANG in {name}, at: {}", last_statement(&file));
         }
-        for internal in &judged.internal {
+        for internal in &judged.internal_errors {
             println!("XX000 in {name}: {internal}");
         }
         listing += &differences(&file, &expected, &compared);
@@ -123,7 +123,7 @@ fn core_suites(accept: bool) -> Result<(), String> {
     let mut isolation = start(&suite, &home, "isolation", "isolation_regression")?;
     for name in suite.specs()? {
         progress(&format!("spec {name}"));
-        score.add_spec(&isolation.spec(&name)?);
+        score.add_spec(&isolation.run_spec(&name)?);
     }
     drop(isolation);
     progress("");
@@ -131,7 +131,7 @@ fn core_suites(accept: bool) -> Result<(), String> {
     println!("{}", todo.list(30));
     let json = serde_json::to_string_pretty(&score.json()).map_err(|error| error.to_string())?;
     write(&suite, "score.json", &(json + "\n"))?;
-    write(&suite, "score.svg", &draw(&score))?;
+    write(&suite, "score.svg", &draw_chart(&score))?;
     write(&suite, "todo.txt", &todo.list(100))?;
     println!("Everything is in {}", home.display());
     if accept {
@@ -140,11 +140,11 @@ fn core_suites(accept: bool) -> Result<(), String> {
     Ok(())
 }
 
-fn run_schedule(suite: &Suite, mut run: Run) -> Result<Vec<FileRun>, String> {
+fn run_schedule(suite: &Suite, mut run: SuiteRun) -> Result<Vec<FileRun>, String> {
     let (groups, mut files) = (suite.groups()?, Vec::new());
     for (index, group) in groups.iter().enumerate() {
         progress(&format!("group {} of {}", index + 1, groups.len()));
-        files.extend(run.group(group)?);
+        files.extend(run.run_group(group)?);
     }
     Ok(files)
 }
@@ -153,11 +153,13 @@ fn run_schedule(suite: &Suite, mut run: Run) -> Result<Vec<FileRun>, String> {
 fn passed_without_strict(suite: &Suite, home: &Path, reference: &Reference) -> Result<usize, String> {
     let target = Target::redoubt(suite, redoubt_binary(), home.join("lenient"), unused_port());
     let mut passed = 0;
-    for file in run_schedule(suite, Run::start(suite, target, home.join("lenient-output"), "regression")?)? {
+    for file in
+        run_schedule(suite, SuiteRun::start(suite, target, home.join("lenient-output"), "regression")?)?
+    {
         if file.crashed || file.hung {
             println!("CRASH or HANG in {} without redoubt.strict\n{}", file.name, file.log);
         }
-        passed += usize::from(judge(&file, &reference.file(&file.name)?).0.passed);
+        passed += usize::from(score_file(&file, &reference.file(&file.name)?).0.passed);
     }
     Ok(passed)
 }
@@ -178,7 +180,7 @@ fn accept_passing(suite: &Suite, score: &Score) -> Result<(), String> {
 }
 
 /// Runs the named files and specs, and prints each difference from PostgreSQL's output.
-fn some(names: &[String]) -> Result<(), String> {
+fn run_named(names: &[String]) -> Result<(), String> {
     let suite = Suite::fetch()?;
     let (scheduled, known) = (suite.files()?, suite.specs()?);
     if let Some(unknown) = names.iter().find(|name| !scheduled.contains(name) && !known.contains(name)) {
@@ -190,7 +192,7 @@ fn some(names: &[String]) -> Result<(), String> {
     if !specs.is_empty() {
         let mut isolation = start(&suite, &home, "isolation", "isolation_regression")?;
         for name in &specs {
-            let run = isolation.spec(name)?;
+            let run = isolation.run_spec(name)?;
             let verdict = if run.passed { "passes" } else { "does not pass" };
             println!("{name}: {verdict}{}", if run.hung { ", HANGS" } else { "" });
         }
@@ -199,19 +201,19 @@ fn some(names: &[String]) -> Result<(), String> {
     if names.is_empty() {
         return Ok(());
     }
-    let reference = Reference::ready(&suite, progress)?;
+    let reference = Reference::load_or_record(&suite, progress)?;
     let mut run = start(&suite, &home, "regress", "regression")?;
     if let Some(first) = scheduled.first().filter(|first| !names.contains(first)) {
-        run.file(first)?;
+        run.run_file(first)?;
     }
     let (groups, mut files) = (suite.groups()?, Vec::new());
     for together in names.chunk_by(|a, b| groups.iter().any(|group| group.contains(a) && group.contains(b))) {
-        files.extend(run.group(together)?);
+        files.extend(run.run_group(together)?);
     }
     for file in files {
         let name = &file.name;
         let expected = reference.file(name)?;
-        let (score, compared) = judge(&file, &expected);
+        let (score, compared) = score_file(&file, &expected);
         print!("{}", differences(&file, &expected, &compared));
         let verdict = if score.passed { "passes whole" } else { "does not pass whole" };
         println!("{name}: {} of {} statements, {verdict}", score.matched, score.total);
@@ -227,17 +229,20 @@ fn some(names: &[String]) -> Result<(), String> {
 }
 
 /// Formats each statement whose result differs, with its file and the kind of difference.
-fn differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) -> String {
-    let describe = |(expected, compared): (&Expected, &Compared)| {
+fn differences(file: &FileRun, expected: &[Expected], compared: &[StatementMatch]) -> String {
+    let describe = |(expected, compared): (&Expected, &StatementMatch)| {
         let (name, theirs) = (&file.name, &expected.first);
         let statement = theirs.statement.trim();
         match *compared {
-            Compared::Same(_) => String::new(),
-            Compared::Missing => format!("== {name}, never sent: {statement}\n"),
-            Compared::Differs(at) => {
+            StatementMatch::Same(_) => String::new(),
+            StatementMatch::Missing => format!("== {name}, never sent: {statement}\n"),
+            StatementMatch::Differs(at) => {
                 let ours = &file.exchanges[at];
-                let kind = Difference::between(theirs, ours).name();
-                format!("== {name}, {kind}: {statement}\n{}", differing(&theirs.printed(), &ours.printed()))
+                let kind = Difference::classify(theirs, ours).name();
+                format!(
+                    "== {name}, {kind}: {statement}\n{}",
+                    diff_lines(&theirs.response_text(), &ours.response_text())
+                )
             }
         }
     };
@@ -247,7 +252,7 @@ fn differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) -> 
 /// Runs the suites of all extensions. If extensions are named, runs only their suites and prints each difference.
 fn contrib(names: &[String], accept: bool) -> Result<(), String> {
     let suite = Suite::fetch()?;
-    let mut all = Contrib::all(&suite)?;
+    let mut all = ContribSuite::all(&suite)?;
     if let Some(unknown) = names.iter().find(|name| all.iter().all(|contrib| contrib.name != *name)) {
         return Err(format!("{unknown} is not an extension with a suite"));
     }
@@ -256,7 +261,7 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
     for contrib in &all {
         let mut score = Score::default();
         for (file, expected) in contrib.run(&suite)?.0.iter().zip(contrib.expected(&suite)?) {
-            let (judged, compared) = judge(file, &expected);
+            let (judged, compared) = score_file(file, &expected);
             if !names.is_empty() {
                 print!("{}", differences(file, &expected, &compared));
             }
@@ -264,7 +269,7 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
                 println!("CRASH or HANG at: {}\n{}", last_statement(file), file.log);
                 has_fallen = true;
             }
-            judged.internal.iter().for_each(|internal| println!("XX000 in {}: {internal}", file.name));
+            judged.internal_errors.iter().for_each(|internal| println!("XX000 in {}: {internal}", file.name));
             if judged.passed {
                 passing += &format!("{}/{}\n", contrib.name, file.name);
             }
@@ -287,7 +292,7 @@ fn postgis(names: &[String], accept: bool) -> Result<(), String> {
     let files = if names.is_empty() { suite.files()? } else { names.to_vec() };
     let (mut passing, mut matched, mut total) = (Vec::new(), 0, 0);
     for name in &files {
-        let run = suite.file(name)?;
+        let run = suite.run_file(name)?;
         let right = run.total - run.missing.len();
         (matched, total) = (matched + right, total + run.total);
         if run.passed {
@@ -310,7 +315,7 @@ fn postgis(names: &[String], accept: bool) -> Result<(), String> {
 }
 
 /// Runs the queries of the named files, or of all files, in both executors and compares the results.
-fn in_both_executors(names: &[String]) -> Result<(), String> {
+fn compare_executors(names: &[String]) -> Result<(), String> {
     let suite = Suite::fetch()?;
     let scheduled = suite.files()?;
     if let Some(unknown) = names.iter().find(|name| !scheduled.contains(name)) {
@@ -319,8 +324,8 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
     let home = scratch_dir("executors");
     let target = Target::redoubt(&suite, redoubt_binary(), home.join("regress"), unused_port());
     let mut both = None;
-    let mut run = Run::start_behind(&suite, target, home.join("output"), "regression", |port| {
-        let proxy = BothExecutors::start(port).map_err(|error| format!("the proxy: {error}"))?;
+    let mut run = SuiteRun::start_with_proxy(&suite, target, home.join("output"), "regression", |port| {
+        let proxy = ExecutorProxy::start(port).map_err(|error| format!("the proxy: {error}"))?;
         let port = proxy.port;
         both = Some(proxy);
         Ok(port)
@@ -332,8 +337,8 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
     let (mut shown, mut fallen) = (0, Vec::new());
     for (index, name) in files.iter().enumerate() {
         progress(&format!("{} of {}: {name}", index + 1, files.len()));
-        both.begin(name);
-        let file = run.file(name)?;
+        both.begin_file(name);
+        let file = run.run_file(name)?;
         if file.crashed || file.hung {
             println!("CRASH or HANG in {name}, at: {}\n{}", last_statement(&file), file.log);
             fallen.push(name.as_str());
@@ -345,7 +350,7 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
     }
     progress("");
     let tally = both.tally();
-    println!("{}", tally.table(REASONS));
+    println!("{}", tally.summary(MAX_REASONS));
     match (tally.disagreements.len(), fallen.is_empty()) {
         (0, true) => Ok(()),
         (0, false) => Err(format!("the server fell in {}", fallen.join(", "))),
@@ -354,7 +359,7 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
 }
 
 /// Returns a diff of two outputs: `-` marks PostgreSQL's lines and `+` marks Redoubt's.
-fn differing(theirs: &str, ours: &str) -> String {
+fn diff_lines(theirs: &str, ours: &str) -> String {
     let (theirs, ours): (Vec<&str>, Vec<&str>) = (theirs.lines().collect(), ours.lines().collect());
     let same_start = theirs.iter().zip(&ours).take_while(|(a, b)| a == b).count();
     let same_end = theirs[same_start..]
@@ -371,15 +376,15 @@ fn differing(theirs: &str, ours: &str) -> String {
 }
 
 /// Runs the suite on both servers, and compares the numbers of blocks that they read.
-fn work() -> Result<(), String> {
+fn compare_block_reads() -> Result<(), String> {
     let home = scratch_dir("work");
     let suite = readable_copy(&Suite::fetch()?, &home)?;
     let run = |mut target: Target, name: &str| {
-        target.settings = COUNTING_WORK;
-        let mut run = Run::start(&suite, target, home.join(format!("{name}-output")), "regression")?;
+        target.settings = BLOCK_COUNT_SETTINGS;
+        let mut run = SuiteRun::start(&suite, target, home.join(format!("{name}-output")), "regression")?;
         for file in suite.files()? {
             progress(&format!("{name}: {file}"));
-            run.file(&file)?;
+            run.run_file(&file)?;
         }
         Ok::<_, String>(run)
     };
@@ -387,7 +392,7 @@ fn work() -> Result<(), String> {
     let ours =
         run(Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port()), "Redoubt")?;
     progress("");
-    print!("{}", compare_work(&ours.target, &theirs.target)?);
+    print!("{}", block_read_report(&ours.target, &theirs.target)?);
     drop((ours, theirs));
     std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))
 }

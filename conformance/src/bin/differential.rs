@@ -15,11 +15,11 @@
 //! standby.
 
 use redoubt_conformance::generators::{
-    self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, ReplicaPorts, Servers,
+    self, Generator, OLD_DIRECTORIES, REDOUBT_SETTINGS, ReplicaPorts, Servers,
 };
 use redoubt_conformance::{
-    BothExecutors, COUNTING_WORK, Suite, Switchovers, Tally, Target, compare_work, old_directory,
-    readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
+    BLOCK_COUNT_SETTINGS, ExecutorProxy, Suite, SwitchoverProxy, Tally, Target, block_read_report,
+    old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -29,13 +29,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The maximum number of reasons listed for queries that could not run in DataFusion.
-const REASONS: usize = 20;
+const MAX_REASONS: usize = 20;
 
 struct Options {
     generators: Vec<&'static Generator>,
     seeds: Range<u64>,
     cases: Option<usize>,
-    at_least: Duration,
+    min_duration: Duration,
     in_both_executors: bool,
     script: Option<String>,
     directory: Option<PathBuf>,
@@ -45,11 +45,11 @@ struct Options {
 }
 
 /// The configuration in which Redoubt is started for a seed.
-enum Layout {
+enum Deployment {
     New,
     WithReplicas,
     /// Starts on this archived data directory from an earlier release.
-    Old(PathBuf),
+    OldDirectory(PathBuf),
     WithSwitchovers {
         seed: u64,
         interval: usize,
@@ -58,16 +58,17 @@ enum Layout {
 
 /// The standby and the switchover proxy, if they were started along with Redoubt.
 #[derive(Default)]
-struct Started {
+struct Auxiliaries {
     standby: Option<(Target, ReplicaPorts)>,
-    switchovers: Option<Switchovers>,
+    switchovers: Option<SwitchoverProxy>,
 }
 
 impl Options {
     /// Returns the deployment that the options require, if any.
-    fn layout(&self, seed: u64) -> Option<Layout> {
-        let switching = self.switchover_interval.map(|interval| Layout::WithSwitchovers { seed, interval });
-        switching.or_else(|| self.directory.clone().map(Layout::Old))
+    fn deployment(&self, seed: u64) -> Option<Deployment> {
+        let switching =
+            self.switchover_interval.map(|interval| Deployment::WithSwitchovers { seed, interval });
+        switching.or_else(|| self.directory.clone().map(Deployment::OldDirectory))
     }
 }
 
@@ -87,7 +88,7 @@ fn options() -> Result<Options, String> {
         generators: generators::ALL.iter().collect(),
         seeds: 0..5,
         cases: None,
-        at_least: Duration::ZERO,
+        min_duration: Duration::ZERO,
         in_both_executors: false,
         script: None,
         directory: None,
@@ -100,14 +101,14 @@ fn options() -> Result<Options, String> {
         let number = |text: &str| text.parse::<u64>().map_err(|error| format!("{option} {value}: {error}"));
         match option.as_str() {
             "--only" => {
-                options.generators = value.split(',').map(generators::named).collect::<Result<_, _>>()?
+                options.generators = value.split(',').map(generators::by_name).collect::<Result<_, _>>()?
             }
             "--seeds" => {
                 let (from, to) = value.split_once("..").ok_or_else(|| format!("{option} wants a..b"))?;
                 options.seeds = number(from)?..number(to)?;
             }
             "--queries" => options.cases = Some(number(&value)? as usize),
-            "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
+            "--minutes" => options.min_duration = Duration::from_secs(number(&value)?.saturating_mul(60)),
             "--directory" => options.directory = Some(value.into()),
             "--set" => options.settings.push(value.leak()),
             "--switchovers" => options.switchover_interval = Some(number(&value)? as usize),
@@ -136,40 +137,43 @@ fn run(options: &Options) -> Result<bool, String> {
         home.join("redoubt"),
         unused_ports(Target::PORTS_WITH_READER),
     );
-    theirs.settings = COUNTING_WORK;
+    theirs.settings = BLOCK_COUNT_SETTINGS;
     let proxy = options
         .in_both_executors
-        .then(|| BothExecutors::start(ours.port))
+        .then(|| ExecutorProxy::start(ours.port))
         .transpose()
         .map_err(|error| format!("the proxy: {error}"))?;
     let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
     let mut clean = true;
     let mut on_new_servers = |name: &str,
                               settings: &[&'static str],
-                              layout: Layout,
+                              layout: Deployment,
                               work: &dyn Fn(&Servers) -> Result<Tally, String>| {
-        ours.settings = [COUNTING_WORK, OUR_SETTINGS, settings, &options.settings[..]].concat().leak();
+        ours.settings =
+            [BLOCK_COUNT_SETTINGS, REDOUBT_SETTINGS, settings, &options.settings[..]].concat().leak();
         theirs.start_fresh()?;
         let started = start(&mut ours, name, layout)?;
-        proxy.iter().for_each(|proxy| proxy.begin(name));
+        proxy.iter().for_each(|proxy| proxy.begin_file(name));
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
         started
             .run(our_port, theirs.port, &suite, check_integrity, work)
             .map(|tally| report(name, &tally))
-            .and_then(|is_clean| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean))
+            .and_then(|is_clean| {
+                block_read_report(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean)
+            })
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
     if let Some(script) = &options.script {
-        let layout = options.layout(options.seeds.start).unwrap_or(Layout::New);
+        let layout = options.deployment(options.seeds.start).unwrap_or(Deployment::New);
         clean = on_new_servers("replay", &[], layout, &|servers| generators::replay(servers, script))?;
     } else {
         for generator in &options.generators {
             let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
-            let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
+            let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.min_duration;
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
-                let layout = options.layout(seed).unwrap_or_else(|| layout_of(seed, &suite));
-                clean &= on_new_servers(&name, settings_of(seed), layout, &|servers| {
+                let layout = options.deployment(seed).unwrap_or_else(|| deployment_for_seed(seed, &suite));
+                clean &= on_new_servers(&name, settings_for_seed(seed), layout, &|servers| {
                     Ok(generator.run_and_check(servers, seed, cases))
                 })?;
             }
@@ -177,7 +181,7 @@ fn run(options: &Options) -> Result<bool, String> {
     }
     if let Some(tally) = proxy.map(|proxy| proxy.tally()) {
         tally.disagreements.iter().for_each(|found| println!("{found}"));
-        print!("{}", tally.table(REASONS));
+        print!("{}", tally.summary(MAX_REASONS));
         clean &= tally.disagreements.is_empty();
     }
     drop((theirs, ours));
@@ -189,48 +193,48 @@ fn run(options: &Options) -> Result<bool, String> {
 
 /// Returns Redoubt's settings for a seed. With the plan verifier on, index scans recheck rows that they otherwise
 /// trust, so some seeds turn it off.
-fn settings_of(seed: u64) -> &'static [&'static str] {
+fn settings_for_seed(seed: u64) -> &'static [&'static str] {
     if seed % 4 == 1 { &["redoubt.verify_plans=off"] } else { &[] }
 }
 
-fn layout_of(seed: u64, suite: &Suite) -> Layout {
+fn deployment_for_seed(seed: u64, suite: &Suite) -> Deployment {
     match seed % 3 {
-        1 => Layout::WithReplicas,
-        2 if suite.major == 15 => {
-            Layout::Old(old_directory(OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()]))
-        }
-        _ => Layout::New,
+        1 => Deployment::WithReplicas,
+        2 if suite.major == 15 => Deployment::OldDirectory(old_directory(
+            OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()],
+        )),
+        _ => Deployment::New,
     }
 }
 
-fn start(ours: &mut Target, name: &str, layout: Layout) -> Result<Started, String> {
-    let mut started = Started::default();
+fn start(ours: &mut Target, name: &str, layout: Deployment) -> Result<Auxiliaries, String> {
+    let mut started = Auxiliaries::default();
     match layout {
-        Layout::New => ours.start_fresh()?,
-        Layout::WithReplicas => started.standby = Some(ours.start_with_replicas()?),
-        Layout::Old(packed) => {
+        Deployment::New => ours.start_fresh()?,
+        Deployment::WithReplicas => started.standby = Some(ours.start_with_replicas()?),
+        Deployment::OldDirectory(packed) => {
             println!("{name}: on {}", packed.display());
             ours.start_from(&packed)?;
         }
-        Layout::WithSwitchovers { seed, interval } => {
+        Deployment::WithSwitchovers { seed, interval } => {
             started.switchovers = Some(ours.start_with_switchovers(seed, interval)?);
         }
     }
     Ok(started)
 }
 
-impl Started {
+impl Auxiliaries {
     fn run(
         &self,
         our_port: u16,
-        their_port: u16,
+        postgres_port: u16,
         suite: &Suite,
         check_integrity: &dyn Fn(&[String]) -> Result<(), String>,
         work: &dyn Fn(&Servers) -> Result<Tally, String>,
     ) -> Result<Tally, String> {
         let tally = work(&Servers {
-            our_port: self.switchovers.as_ref().map_or(our_port, |proxy| proxy.port),
-            their_port,
+            redoubt_port: self.switchovers.as_ref().map_or(our_port, |proxy| proxy.port),
+            postgres_port,
             replicas: self.standby.as_ref().map(|(_, ports)| *ports),
             has_switchovers: self.switchovers.is_some(),
             suite,
@@ -250,13 +254,13 @@ fn report(name: &str, tally: &Tally) -> bool {
     println!(
         "{name}: {} same, {} refused by both, {} unsupported, {} timed out, {} unordered, {} different",
         tally.same,
-        tally.refused,
+        tally.both_failed,
         tally.unsupported,
         tally.timed_out,
         tally.unordered,
         tally.different.len()
     );
-    print_counts("ageing", &tally.aged);
+    print_counts("ageing", &tally.ageing_counts);
     print_counts("replicas", &tally.on_replicas);
     print_counts("scripts", &tally.events);
     tally.different.is_empty()

@@ -3,7 +3,7 @@
 //! `sqlsmith [--queries=5000] [SEED...]` fails if Redoubt crashes, hangs, reports an internal error, or runs fewer than
 //! half of the queries that PostgreSQL runs. The totals of all seeds are written to `sqlsmith.json`.
 
-use redoubt_conformance::{Smith, SmithScore, Suite};
+use redoubt_conformance::{Sqlsmith, SqlsmithScore, Suite};
 use std::process::ExitCode;
 
 const SEEDS: [u32; 3] = [1, 2, 3];
@@ -33,11 +33,11 @@ fn run() -> Result<bool, String> {
         seeds.extend(SEEDS);
     }
     let suite = Suite::fetch()?;
-    let mut smith = Smith::start(&suite)?;
-    let mut all = SmithScore::default();
+    let mut smith = Sqlsmith::start(&suite)?;
+    let mut all = SqlsmithScore::default();
     for seed in &seeds {
         let queries = smith.queries(*seed, queries)?;
-        let score = smith.ask(&queries)?;
+        let score = smith.run_queries(&queries)?;
         println!("seed {seed}: {}", score.table().lines().take(2).collect::<Vec<_>>().join("; "));
         all.merge(score);
     }
@@ -47,5 +47,5 @@ fn run() -> Result<bool, String> {
     let text = serde_json::to_string_pretty(&json).map_err(|error| error.to_string())?;
     let path = redoubt_conformance::project_path("conformance/sqlsmith.json");
     std::fs::write(&path, text + "\n").map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(all.holds())
+    Ok(all.passes())
 }

@@ -18,7 +18,7 @@ fn main() -> ExitCode {
         eprintln!("usage: without_io_uring PROGRAM ARGUMENT...");
         return ExitCode::FAILURE;
     };
-    if let Err(error) = refuse_io_uring() {
+    if let Err(error) = block_io_uring() {
         eprintln!("without_io_uring: {error}");
         return ExitCode::FAILURE;
     }
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn refuse_io_uring() -> Result<(), Box<dyn std::error::Error>> {
+fn block_io_uring() -> Result<(), Box<dyn std::error::Error>> {
     let always = IO_URING_CALLS.into_iter().map(|call| (call, Vec::new()));
     let rules: BTreeMap<i64, Vec<_>> = always.collect();
     let filter =

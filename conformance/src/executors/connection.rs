@@ -1,10 +1,10 @@
 //! One connection through the proxy. Requests are forwarded one at a time, and each query is first run in both
 //! executors.
 
-use super::answer::Answer;
-use super::statement::{Order, has_many, is_query, order_of, with_keys_shown};
-use super::{Found, REFUSAL, Shared};
-use crate::messages::{Message, complete, startup_length};
+use super::query_result::QueryResult;
+use super::statement::{Order, is_multi_statement, is_query, required_order, with_sort_key_columns};
+use super::{QueryOutcome, Shared, UNSUPPORTED_SUFFIX};
+use crate::messages::{Message, for_each_message, startup_length};
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
@@ -14,15 +14,15 @@ const CANCEL: u32 = 80_877_102;
 const SAVEPOINT: &str = "both_executors";
 
 /// The buffered messages from one side of the connection: the client or the server.
-struct Side {
+struct MessageStream {
     stream: TcpStream,
     buffer: Vec<u8>,
 }
 
-impl Side {
-    fn new(stream: TcpStream) -> Result<Side> {
+impl MessageStream {
+    fn new(stream: TcpStream) -> Result<MessageStream> {
         stream.set_nodelay(true)?;
-        Ok(Side { stream, buffer: Vec::new() })
+        Ok(MessageStream { stream, buffer: Vec::new() })
     }
 
     fn fill(&mut self) -> Result<()> {
@@ -63,16 +63,20 @@ impl Side {
 /// A proxied connection. `state` is the transaction status of the last ReadyForQuery.
 struct Connection<'a> {
     shared: &'a Shared,
-    client: Side,
-    server: Side,
+    client: MessageStream,
+    server: MessageStream,
     state: u8,
 }
 
 /// Serves one client until it disconnects.
 pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
     let server = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port))?;
-    let mut connection =
-        Connection { shared, client: Side::new(client)?, server: Side::new(server)?, state: b'I' };
+    let mut connection = Connection {
+        shared,
+        client: MessageStream::new(client)?,
+        server: MessageStream::new(server)?,
+        state: b'I',
+    };
     let startup = connection.client.startup()?;
     connection.server.stream.write_all(&startup)?;
     if startup.get(4..8) == Some(&CANCEL.to_be_bytes()[..]) {
@@ -80,7 +84,7 @@ pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
     }
     connection.relay()?;
     // A server without this setting would accept any value for it, and run the query twice in the same executor.
-    if connection.ask("SET redoubt.executor = neither")?.error.is_none() {
+    if connection.query("SET redoubt.executor = neither")?.error.is_none() {
         return Err(Error::other("the server does not know redoubt.executor"));
     }
     loop {
@@ -128,39 +132,40 @@ impl Connection<'_> {
             return Ok(());
         }
         let found = match self.state {
-            _ if has_many(text) => Found::NotAsked("several statements in one message".into()),
-            b'E' => Found::NotAsked("a transaction that has failed".into()),
-            state => self.ask_both(text, state == b'T')?,
+            _ if is_multi_statement(text) => QueryOutcome::NotRun("several statements in one message".into()),
+            b'E' => QueryOutcome::NotRun("a transaction that has failed".into()),
+            state => self.run_in_both(text, state == b'T')?,
         };
-        if let Found::Asked(answers) = &found
-            && !answers[0].agrees_with(&answers[1], &order_of(text))
+        if let QueryOutcome::Ran(answers) = &found
+            && !answers[0].agrees_with(&answers[1], &required_order(text))
             && answers[0].agrees_with(&answers[1], &Order::Any)
-            && let Some(shown) = with_keys_shown(text)
-            && let Found::Asked(again) = self.ask_both(&shown, self.state == b'T')?
+            && let Some(shown) = with_sort_key_columns(text)
+            && let QueryOutcome::Ran(again) = self.run_in_both(&shown, self.state == b'T')?
             && again[1].error.is_none()
         {
-            self.shared.note(&shown, Found::Asked(again));
+            self.shared.record(&shown, QueryOutcome::Ran(again));
             return Ok(());
         }
-        self.shared.note(text, found);
+        self.shared.record(text, found);
         Ok(())
     }
 
-    fn ask_both(&mut self, text: &str, in_block: bool) -> Result<Found> {
+    fn run_in_both(&mut self, text: &str, in_block: bool) -> Result<QueryOutcome> {
         if !in_block {
             self.command("BEGIN")?;
         }
         self.command(&format!("SAVEPOINT {SAVEPOINT}"))?;
         self.command("SET LOCAL redoubt.executor = datafusion")?;
-        let datafusion = self.ask(text)?;
+        let datafusion = self.query(text)?;
         self.command(&format!("ROLLBACK TO SAVEPOINT {SAVEPOINT}"))?;
-        let refusal = datafusion.error.as_ref().and_then(|(_, message)| message.split_once(REFUSAL));
+        let refusal =
+            datafusion.error.as_ref().and_then(|(_, message)| message.split_once(UNSUPPORTED_SUFFIX));
         let found = match refusal {
-            Some((reason, _)) => Found::NotAsked(reason.to_string()),
+            Some((reason, _)) => QueryOutcome::NotRun(reason.to_string()),
             None => {
                 self.command("SET LOCAL redoubt.executor = row")?;
-                let row = self.ask(text)?;
-                Found::Asked(Box::new([datafusion, row]))
+                let row = self.query(text)?;
+                QueryOutcome::Ran(Box::new([datafusion, row]))
             }
         };
         match in_block {
@@ -175,25 +180,26 @@ impl Connection<'_> {
 
     /// Runs one of the proxy's own statements, which must succeed.
     fn command(&mut self, sql: &str) -> Result<()> {
-        match self.ask(sql)?.error {
+        match self.query(sql)?.error {
             None => Ok(()),
             Some((_, message)) => Err(Error::other(format!("{sql}: {message}"))),
         }
     }
 
     /// Runs a query on the server without relaying its result to the client.
-    fn ask(&mut self, sql: &str) -> Result<Answer> {
+    fn query(&mut self, sql: &str) -> Result<QueryResult> {
         let length = u32::try_from(sql.len() + 5).map_err(Error::other)?;
         let mut request = vec![b'Q'];
         request.extend_from_slice(&length.to_be_bytes());
         request.extend_from_slice(sql.as_bytes());
         request.push(0);
         self.server.stream.write_all(&request)?;
-        let mut answer = Answer::default();
+        let mut answer = QueryResult::default();
         loop {
             let bytes = self.server.message()?;
             let mut understood = Some(());
-            let taken = complete(&bytes, |message: Message<'_>| understood = answer.take(&message));
+            let taken =
+                for_each_message(&bytes, |message: Message<'_>| understood = answer.add_message(&message));
             if taken.is_err() || understood.is_none() {
                 return Err(Error::other("a message that cannot be read"));
             }

@@ -10,7 +10,7 @@ struct Tokens<'a> {
 type Token = (String, usize);
 
 impl<'a> Tokens<'a> {
-    fn of(text: &'a str) -> Tokens<'a> {
+    fn new(text: &'a str) -> Tokens<'a> {
         Tokens { rest: text, depth: 0 }
     }
 
@@ -31,7 +31,7 @@ impl<'a> Tokens<'a> {
                     return;
                 }
             } else {
-                self.rest = &self.rest[first_length(self.rest)..];
+                self.rest = &self.rest[first_char_len(self.rest)..];
             }
         }
     }
@@ -65,7 +65,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-fn first_length(text: &str) -> usize {
+fn first_char_len(text: &str) -> usize {
     text.chars().next().map_or(0, char::len_utf8)
 }
 
@@ -114,19 +114,19 @@ impl Iterator for Tokens<'_> {
 
 /// Whether the text starts with a query keyword.
 pub(super) fn is_query(text: &str) -> bool {
-    let first = Tokens::of(text).find(|(token, _)| token != "(");
+    let first = Tokens::new(text).find(|(token, _)| token != "(");
     first.is_some_and(|(token, _)| ["select", "values", "with", "table"].contains(&token.as_str()))
 }
 
 /// Whether there is more than one statement in a message.
-pub(super) fn has_many(text: &str) -> bool {
-    let mut tokens = Tokens::of(text).skip_while(|(token, _)| token != ";");
+pub(super) fn is_multi_statement(text: &str) -> bool {
+    let mut tokens = Tokens::new(text).skip_while(|(token, _)| token != ";");
     tokens.any(|(token, _)| token != ";")
 }
 
 /// Whether the query has a top-level FROM clause, or is a TABLE command.
 pub(super) fn has_from(text: &str) -> bool {
-    Tokens::of(text).any(|(token, depth)| depth == 0 && ["from", "table"].contains(&token.as_str()))
+    Tokens::new(text).any(|(token, depth)| depth == 0 && ["from", "table"].contains(&token.as_str()))
 }
 
 /// The order in which a query's result rows must be returned.
@@ -138,12 +138,12 @@ pub(super) enum Order {
     /// order.
     By(Vec<String>),
     /// The rows are sorted by other expressions, so both results must have exactly the same order.
-    Whole,
+    Exact,
 }
 
 /// Returns the order that a query's ORDER BY specifies.
-pub(super) fn order_of(text: &str) -> Order {
-    let top: Vec<Token> = Tokens::of(text).collect();
+pub(super) fn required_order(text: &str) -> Order {
+    let top: Vec<Token> = Tokens::new(text).collect();
     let is_order = |pair: &[Token]| pair[0] == ("order".into(), 0) && pair[1] == ("by".into(), 0);
     let Some(at) = top.windows(2).rposition(is_order) else { return Order::Any };
     let ends = ["limit", "offset", "fetch", "for", ";"];
@@ -155,14 +155,14 @@ pub(super) fn order_of(text: &str) -> Order {
     let before: Vec<&str> = top[..at].iter().map(|(token, _)| token.as_str()).collect();
     let columns: Option<Vec<String>> =
         keys.split(|token| *token == ",").map(|key| column_of_key(key, &before)).collect();
-    columns.map_or(Order::Whole, Order::By)
+    columns.map_or(Order::Exact, Order::By)
 }
 
 /// Returns the query with its ORDER BY expressions added as result columns, so that ties are visible. Returns `None` if
 /// it has no FROM.
-pub(super) fn with_keys_shown(text: &str) -> Option<String> {
+pub(super) fn with_sort_key_columns(text: &str) -> Option<String> {
     // Collect the tokens outside parentheses, each with its end offset.
-    let (mut tokens, mut top) = (Tokens::of(text), Vec::new());
+    let (mut tokens, mut top) = (Tokens::new(text), Vec::new());
     while let Some((token, depth)) = tokens.next() {
         top.extend((depth == 0).then(|| (token, text.len() - tokens.rest.len())));
     }
@@ -206,10 +206,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_are_told_from_other_statements() {
+    fn queries_are_distinguished_from_other_statements() {
         let check = |text: &str, query: bool, many: bool, ordered: bool| {
-            let is_ordered = order_of(text) != Order::Any;
-            assert_eq!((is_query(text), has_many(text), is_ordered), (query, many, ordered), "{text}");
+            let is_ordered = required_order(text) != Order::Any;
+            assert_eq!(
+                (is_query(text), is_multi_statement(text), is_ordered),
+                (query, many, ordered),
+                "{text}"
+            );
         };
         check("select 1", true, false, false);
         check("-- says\n/* a /* nested */ */ ((SELECT 1) union select 2) ORDER\n BY 1;", true, false, true);
@@ -227,25 +231,25 @@ mod tests {
     }
 
     #[test]
-    fn keys_become_columns() {
-        let shown = with_keys_shown("select a from t order by f(a, 1) desc, 1, a + 1 limit 2;");
+    fn sort_keys_are_added_as_columns() {
+        let shown = with_sort_key_columns("select a from t order by f(a, 1) desc, 1, a + 1 limit 2;");
         let expect =
             "select a , f(a, 1) AS key_24 , a + 1 AS key_41 from t order by key_24 desc, 1, key_41 limit 2;";
         assert_eq!(shown.as_deref(), Some(expect));
-        assert_eq!(with_keys_shown("values (1) order by column1 + 1"), None);
+        assert_eq!(with_sort_key_columns("values (1) order by column1 + 1"), None);
     }
 
     #[test]
-    fn orders_name_columns_or_nothing() {
+    fn order_by_keys_resolve_to_columns_or_require_an_exact_order() {
         let by = |names: &[&str]| Order::By(names.iter().map(|name| name.to_string()).collect());
-        let check = |text: &str, expect: Order| assert_eq!(order_of(text), expect, "{text}");
+        let check = |text: &str, expect: Order| assert_eq!(required_order(text), expect, "{text}");
         check("select a from t", Order::Any);
         check("select a, b from t order by a desc nulls last, t.b limit 3", by(&["a", "b"]));
         check("select a from (select 1 order by 2) t order by 1;", by(&["1"]));
         check("select rank() over w from t order by rank() over w", by(&["rank"]));
-        check("select rank() over v from t order by rank() over w", Order::Whole);
-        check("select a from t order by a + 1", Order::Whole);
-        check("select a from t order by f(a), a", Order::Whole);
-        check("select a from t order by \"A\"", Order::Whole);
+        check("select rank() over v from t order by rank() over w", Order::Exact);
+        check("select a from t order by a + 1", Order::Exact);
+        check("select a from t order by f(a), a", Order::Exact);
+        check("select a from t order by \"A\"", Order::Exact);
     }
 }

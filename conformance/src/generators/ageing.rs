@@ -12,10 +12,10 @@ mod table;
 mod values;
 
 use super::Servers;
-use crate::dice::Dice;
 use crate::raw_client::{Message, RawClient};
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, error_of, rows_and_tags, sorted_rows};
-use steps::{Effect, Kind};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, Tally, compare, first_error, rows_and_tags, sorted_rows};
+use steps::{Effect, StepKind};
 use subscriber::Subscriber;
 use table::Table;
 
@@ -32,14 +32,14 @@ const FIRST_SUBSCRIPTION: usize = 20;
 const SUBSCRIPTION_LENGTH: usize = 40;
 const SUBSCRIPTION_PERIOD: usize = 120;
 /// The maximum number of attempts to find a random step that applies to the table.
-const DRAWS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 pub(super) const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
 pub(super) struct Ageing {
     pub both: SideBySide,
-    pub dice: Dice,
+    pub dice: SeededRng,
     /// The kinds of steps to choose from, each repeated as often as its weight.
-    kinds: Vec<&'static Kind>,
+    kinds: Vec<&'static StepKind>,
     /// The number of steps sent to PostgreSQL so far.
     steps: usize,
     subscriber: Option<Subscriber>,
@@ -49,22 +49,26 @@ pub(super) struct Ageing {
 
 /// An ageing step that has been run on PostgreSQL, with its response.
 struct Step {
-    kind: &'static Kind,
+    kind: &'static StepKind,
     sql: String,
-    answer: Vec<Message>,
+    response: Vec<Message>,
 }
 
 impl Ageing {
     /// Creates the ageing state. `extra_kinds` are the kinds of steps, in addition to [`steps::HARMLESS`], that the
     /// generator's statements tolerate.
-    pub(super) fn new(servers: &Servers, seed: u64, further: &[&'static Kind]) -> Result<Ageing, String> {
+    pub(super) fn new(
+        servers: &Servers,
+        seed: u64,
+        extra_kinds: &[&'static StepKind],
+    ) -> Result<Ageing, String> {
         let mut both = SideBySide::new(servers, include_str!("ageing/objects.sql"))?;
         both.execute("RESET statement_timeout; SET synchronous_commit = off; SET TimeZone = 'UTC'")?;
-        let kinds = steps::HARMLESS.iter().chain(further.iter().copied());
+        let kinds = steps::HARMLESS.iter().chain(extra_kinds.iter().copied());
         Ok(Ageing {
             both,
             // Use a different sequence from the generator's own RNG, which starts from the unmodified seed.
-            dice: Dice::new(seed ^ (1 << 32)),
+            dice: SeededRng::new(seed ^ (1 << 32)),
             kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
             steps: 0,
             subscriber: None,
@@ -76,7 +80,7 @@ impl Ageing {
     /// Returns a random argument for SET ROLE. The role `bound` has the table owner's privileges, but is subject to
     /// policies.
     pub(super) fn role(&mut self) -> &'static str {
-        if self.dice.in_hundred(40) { "bound" } else { "NONE" }
+        if self.dice.chance(40) { "bound" } else { "NONE" }
     }
 
     /// Runs `steps` random steps on a table, updates some rows, and compares all rows. No other session may be in a
@@ -86,14 +90,14 @@ impl Ageing {
             self.unsubscribe(tally)?;
         }
         if self.subscriber.is_none() && self.steps >= self.subscription_step {
-            tally.past.push(format!("-- {table} gets a subscriber"));
+            tally.history.push(format!("-- {table} gets a subscriber"));
             self.subscriber = Some(Subscriber::start(&mut self.both, table)?);
             self.subscription_step = self.steps;
         }
         self.both.execute("DELETE FROM ageing.log")?;
         for kind in std::iter::repeat_n(None, steps).chain([Some(&steps::UPDATES)]) {
-            if let Some(step) = self.draw(table, kind)? {
-                self.repeat(step, tally)?;
+            if let Some(step) = self.random_step(table, kind)? {
+                self.run_on_redoubt(step, tally)?;
             }
         }
         self.compare_rows(table)
@@ -102,7 +106,7 @@ impl Ageing {
     /// Ages each of these newly created tables.
     pub(super) fn age_each(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         tables.iter().try_for_each(|table| {
-            let steps = 1 + self.dice.roll(8);
+            let steps = 1 + self.dice.below(8);
             self.age(table, steps, tally)
         })
     }
@@ -111,29 +115,29 @@ impl Ageing {
     pub(super) fn age_one_of(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         let published =
             tables.iter().find(|table| self.subscriber.as_ref().is_some_and(|it| it.table == **table));
-        let table = published.filter(|_| self.dice.in_hundred(50)).unwrap_or_else(|| self.dice.pick(tables));
-        let steps = 1 + self.dice.roll(4);
+        let table = published.filter(|_| self.dice.chance(50)).unwrap_or_else(|| self.dice.pick(tables));
+        let steps = 1 + self.dice.below(4);
         self.age(table, steps, tally)
     }
 
     /// Runs every step of one kind that applies to the table.
-    pub(super) fn take_each(
+    pub(super) fn run_all_of_kind(
         &mut self,
         table: &str,
-        kind: &'static Kind,
+        kind: &'static StepKind,
         tally: &mut Tally,
     ) -> Result<(), String> {
-        let described = Table::read(&mut self.both.theirs, table)?;
+        let described = Table::read(&mut self.both.postgres, table)?;
         for template in kind.templates {
-            if let Some(step) = self.try_on_theirs(&described, kind, template)? {
-                self.repeat(step, tally)?;
+            if let Some(step) = self.try_on_postgres(&described, kind, template)? {
+                self.run_on_redoubt(step, tally)?;
             }
         }
         self.compare_rows(table)
     }
 
     /// Ages a table in PostgreSQL only, and returns the steps that can be part of a script.
-    pub(super) fn rehearse(
+    pub(super) fn dry_run(
         &mut self,
         table: &str,
         steps: usize,
@@ -141,9 +145,9 @@ impl Ageing {
     ) -> Result<Vec<String>, String> {
         let mut script = Vec::new();
         for _ in 0..steps {
-            let step = self.draw(table, None)?.filter(|step| error_of(&step.answer).is_none());
+            let step = self.random_step(table, None)?.filter(|step| first_error(&step.response).is_none());
             if let Some(step) = step.filter(|step| !step.sql.starts_with("VACUUM")) {
-                *tally.aged.entry(step.kind.name).or_default() += 1;
+                *tally.ageing_counts.entry(step.kind.name).or_default() += 1;
                 script.push(step.sql);
             }
         }
@@ -155,17 +159,17 @@ impl Ageing {
     pub(super) fn unsubscribe(&mut self, tally: &mut Tally) -> Result<(), String> {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
         self.subscription_step += SUBSCRIPTION_PERIOD;
-        *tally.aged.entry("subscriber").or_default() += subscriber.finish(&mut self.both.ours)?;
-        tally.past.push("-- the subscription ends".into());
+        *tally.ageing_counts.entry("subscriber").or_default() += subscriber.finish(&mut self.both.redoubt)?;
+        tally.history.push("-- the subscription ends".into());
         Ok(())
     }
 
-    fn draw(&mut self, table: &str, kind: Option<&'static Kind>) -> Result<Option<Step>, String> {
-        let table = Table::read(&mut self.both.theirs, table)?;
-        for _ in 0..DRAWS {
+    fn random_step(&mut self, table: &str, kind: Option<&'static StepKind>) -> Result<Option<Step>, String> {
+        let table = Table::read(&mut self.both.postgres, table)?;
+        for _ in 0..MAX_ATTEMPTS {
             let kind = kind.unwrap_or_else(|| *self.dice.pick(&self.kinds));
             let template = *self.dice.pick(kind.templates);
-            if let Some(step) = self.try_on_theirs(&table, kind, template)? {
+            if let Some(step) = self.try_on_postgres(&table, kind, template)? {
                 return Ok(Some(step));
             }
         }
@@ -174,39 +178,39 @@ impl Ageing {
 
     /// Fills in a template and runs it on PostgreSQL. Returns `None` if it does not apply to the table. For DDL and for
     /// key sizes, an error from PostgreSQL decides that.
-    fn try_on_theirs(
+    fn try_on_postgres(
         &mut self,
         table: &Table,
-        kind: &'static Kind,
+        kind: &'static StepKind,
         template: &str,
     ) -> Result<Option<Step>, String> {
         if kind.effect == Effect::Unpublished && self.subscriber.is_some() {
             return Ok(None);
         }
-        let is_bound = kind.effect == Effect::Rows && table.has_row_security && self.dice.in_hundred(75);
+        let is_bound = kind.effect == Effect::Rows && table.has_row_security && self.dice.chance(75);
         let template = String::from(if is_bound { "SET LOCAL ROLE bound; " } else { "" })
-            + &self.dice.choose(template).replace('#', &self.dice.roll(1_000_000).to_string());
-        let Some(sql) = table.fill(&template, &mut self.dice, &mut self.both.theirs)? else {
+            + &self.dice.expand(template).replace('#', &self.dice.below(1_000_000).to_string());
+        let Some(sql) = table.fill(&template, &mut self.dice, &mut self.both.postgres)? else {
             return Ok(None);
         };
         self.steps += 1;
-        let answer = run(&mut self.both.theirs, &sql);
+        let response = run(&mut self.both.postgres, &sql);
         if kind.effect != Effect::Rows {
-            self.both.theirs.query(REPLAN);
+            self.both.postgres.query(REPLAN);
         }
-        let fits = error_of(&answer)
+        let fits = first_error(&response)
             .is_none_or(|error| kind.effect == Effect::Rows && !error.starts_with(PROGRAM_LIMIT_EXCEEDED));
-        Ok(fits.then_some(Step { kind, sql, answer }))
+        Ok(fits.then_some(Step { kind, sql, response }))
     }
 
     /// Runs on Redoubt a step that has run on PostgreSQL, and compares the responses.
-    fn repeat(&mut self, step: Step, tally: &mut Tally) -> Result<(), String> {
-        let answer = run(&mut self.both.ours, &step.sql);
-        tally.past.push(step.sql.clone());
-        if !are_both_violations(&step.answer, &answer) {
-            match compare(&step.answer, &answer, rows_and_tags) {
-                Answers::Same => *tally.aged.entry(step.kind.name).or_default() += 1,
-                Answers::Refused => {}
+    fn run_on_redoubt(&mut self, step: Step, tally: &mut Tally) -> Result<(), String> {
+        let answer = run(&mut self.both.redoubt, &step.sql);
+        tally.history.push(step.sql.clone());
+        if !are_both_violations(&step.response, &answer) {
+            match compare(&step.response, &answer, rows_and_tags) {
+                Comparison::Same => *tally.ageing_counts.entry(step.kind.name).or_default() += 1,
+                Comparison::BothFailed => {}
                 other => return Err(format!("{}: {other:?}", step.sql)),
             }
         }
@@ -220,8 +224,8 @@ impl Ageing {
 
     fn compare_rows(&mut self, table: &str) -> Result<(), String> {
         let query = format!("SELECT ageing.brief((whole.*)::text) FROM {table} whole; {TRIGGER_LOG}");
-        match self.both.ask(&query, sorted_rows)? {
-            Answers::Same => Ok(()),
+        match self.both.compare_query(&query, sorted_rows)? {
+            Comparison::Same => Ok(()),
             other => Err(format!("{query}: {other:?}")),
         }
     }
@@ -232,7 +236,7 @@ impl Ageing {
 pub(super) fn are_both_violations(theirs: &[Message], ours: &[Message]) -> bool {
     let classes = ["22", "23", "44", "42501", PROGRAM_LIMIT_EXCEEDED];
     [theirs, ours].into_iter().all(|answer| {
-        error_of(answer).is_some_and(|error| classes.iter().any(|class| error.starts_with(class)))
+        first_error(answer).is_some_and(|error| classes.iter().any(|class| error.starts_with(class)))
     })
 }
 
@@ -242,5 +246,5 @@ fn run(client: &mut RawClient, sql: &str) -> Vec<Message> {
     client.send(b'Q', format!("{command}FROM STDIN\0").as_bytes());
     client.send(b'd', data.as_bytes());
     client.send(b'c', b"");
-    client.until_ready()
+    client.read_until_ready()
 }

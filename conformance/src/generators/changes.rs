@@ -4,15 +4,15 @@
 
 use super::ageing::steps::{STRICT_POLICIES, WIDER_INTEGERS};
 use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
-use super::{Ageing, Generator, Replicas, Servers, Switches};
-use crate::Dice;
+use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers};
+use crate::SeededRng;
 use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, Tally, ask_rows, compare, sorted_rows};
+use crate::side_by_side::{Comparison, SideBySide, Tally, compare, query_rows, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run };
 
 /// The number of statements after which the tables are refilled.
-const ROUND: usize = 10;
+const STATEMENTS_PER_ROUND: usize = 10;
 const STATEMENTS_PER_AGEING: usize = 5;
 /// The target tables. Referenced tables come first.
 const TABLES: &[&str] = &[
@@ -30,12 +30,12 @@ const TABLES: &[&str] = &[
 ];
 const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
 /// The targets in which `k` is unique.
-const KEYED: &[&str] = &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
-const MERGED: &[&str] =
+const KEYED_TARGETS: &[&str] = &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
+const MERGE_TARGETS: &[&str] =
     &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
 /// Deletes the audit entries that cannot be compared: PostgreSQL 15 omits or repeats rows in UPDATE's transition tables
 /// when MERGE moves them to another partition.
-const FORGET_MOVED_ROWS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
+const DELETE_MOVED_ROW_AUDITS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
 /// Finds the generated columns of the inheritance parent. PostgreSQL 15 leaves them NULL when MERGE inserts into a
 /// parent that has statement triggers for UPDATE.
 const GENERATED_IN_PARENT: &str =
@@ -45,60 +45,60 @@ const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg"
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, include_str!("changes/tables.sql"))?;
     let mut ageing = Ageing::new(servers, seed, &[&STRICT_POLICIES, &WIDER_INTEGERS])?;
-    let mut changes = Changes { dice: Dice::new(seed), key_shift: 0, aged: "" };
+    let mut changes = ChangeGenerator { dice: SeededRng::new(seed), key_shift: 0, aged_table: "" };
     let read = |table| format!("SELECT tableoid::regclass, ageing.brief(x::text) FROM {table} x; ");
     let contents =
         TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *; " + TRIGGER_LOG;
     ageing.age_each(&["source"], tally)?;
-    let mut switches = Switches::new(servers, seed);
+    let mut switches = PlannerSwitches::new(servers, seed);
     let mut replicas = Replicas::new(servers, seed)?;
     while tally.total() < cases {
-        let mut history = switches.draw() + &changes.refill();
+        let mut history = switches.random_settings() + &changes.refill();
         both.execute(&switches.reset())?;
         both.execute(&history)?;
-        changes.aged = *changes.dice.pick(TABLES);
-        for step in 0..ROUND {
+        changes.aged_table = *changes.dice.pick(TABLES);
+        for step in 0..STATEMENTS_PER_ROUND {
             if step % STATEMENTS_PER_AGEING == 0 {
-                let known = tally.past.len();
-                ageing.age_each(&[changes.aged], tally)?;
-                history.extend(tally.past[known..].iter().map(|step| format!(";\n  {step}")));
-                both.theirs.query(REPLAN);
+                let known = tally.history.len();
+                ageing.age_each(&[changes.aged_table], tally)?;
+                history.extend(tally.history[known..].iter().map(|step| format!(";\n  {step}")));
+                both.postgres.query(REPLAN);
             }
             changes.key_shift = 100 << step;
             let mut statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
             if servers.suite.major == 15
                 && statement.contains("THEN INSERT")
-                && !ask_rows(&mut both.theirs, GENERATED_IN_PARENT)?.is_empty()
+                && !query_rows(&mut both.postgres, GENERATED_IN_PARENT)?.is_empty()
             {
                 statement = statement.replace("MERGE INTO base ", "MERGE INTO ONLY base ");
             }
             history += &format!(";\n  {statement}");
-            let answers = ask(&mut both, &statement)?;
+            let answers = run_and_compare(&mut both, &statement)?;
             if statement.contains("MERGE") {
-                both.execute(FORGET_MOVED_ROWS)?;
+                both.execute(DELETE_MOVED_ROW_AUDITS)?;
             }
-            let answers = match (answers, both.ask(&contents, sorted_rows)?) {
-                (Answers::Same | Answers::Refused, Answers::Different(what)) => {
-                    Answers::Different(format!("the tables afterwards: {what}"))
+            let answers = match (answers, both.compare_query(&contents, sorted_rows)?) {
+                (Comparison::Same | Comparison::BothFailed, Comparison::Different(what)) => {
+                    Comparison::Different(format!("the tables afterwards: {what}"))
                 }
                 (answers, _) => answers,
             };
-            let goes_on = matches!(answers, Answers::Same | Answers::Refused);
+            let goes_on = matches!(answers, Comparison::Same | Comparison::BothFailed);
             tally.record(&history, answers);
             if !goes_on {
                 break;
             }
         }
-        TABLES.iter().chain(VIEWS).for_each(|name| replicas.note(&format!("TABLE {name}"), sorted_rows));
-        replicas.round(&[changes.aged], tally)?;
+        TABLES.iter().chain(VIEWS).for_each(|name| replicas.record(&format!("TABLE {name}"), sorted_rows));
+        replicas.run_round(&[changes.aged_table], tally)?;
     }
     ageing.unsubscribe(tally)
 }
 
-fn ask(both: &mut SideBySide, statement: &str) -> Result<Answers, String> {
-    let [theirs, ours] = both.answers(statement)?;
+fn run_and_compare(both: &mut SideBySide, statement: &str) -> Result<Comparison, String> {
+    let [theirs, ours] = both.query_both(statement)?;
     Ok(if are_both_violations(&theirs, &ours) {
-        Answers::Refused
+        Comparison::BothFailed
     } else {
         compare(&theirs, &ours, rows_and_tags)
     })
@@ -110,15 +110,15 @@ fn rows_and_tags(messages: &[Message]) -> Vec<String> {
     tags.chain(sorted_rows(messages)).collect()
 }
 
-struct Changes {
-    dice: Dice,
+struct ChangeGenerator {
+    dice: SeededRng,
     /// An offset that is larger than any key used so far.
     key_shift: u32,
     /// The table that has been aged since the last refill.
-    aged: &'static str,
+    aged_table: &'static str,
 }
 
-impl Changes {
+impl ChangeGenerator {
     fn refill(&mut self) -> String {
         let (modulus, factor) = (self.dice.between(3, 9), self.dice.between(1, 6));
         let fill = |table| {
@@ -127,7 +127,7 @@ impl Changes {
                  FROM generate_series(0, 24) i WHERE i % {modulus} > 0; "
             )
         };
-        let analyze = if self.dice.in_hundred(10) { "ANALYZE source, plain, parted, base; " } else { "" };
+        let analyze = if self.dice.chance(10) { "ANALYZE source, plain, parted, base; " } else { "" };
         format!(
             "TRUNCATE {}; {}{analyze}TRUNCATE audit",
             TABLES.join(", "),
@@ -136,7 +136,7 @@ impl Changes {
     }
 
     fn transaction(&mut self) -> String {
-        let statement = match self.dice.roll(6) {
+        let statement = match self.dice.below(6) {
             0 => self.merge(),
             1 => format!(
                 "WITH c AS ({} RETURNING x.k, x.a) INSERT INTO audit SELECT concat(c, s) FROM c LEFT JOIN source s USING (k)",
@@ -146,20 +146,20 @@ impl Changes {
             3 => format!("{} RETURNING x.*, x", self.change()),
             _ => format!("{} RETURNING x.k, {}", self.change(), self.number(&["x"])),
         };
-        match self.dice.roll(3) {
+        match self.dice.below(3) {
             0 => format!("SET LOCAL enable_{} = off; {statement}", self.dice.pick(PLANNER_SWITCHES)),
             _ => statement,
         }
     }
 
     fn change(&mut self) -> String {
-        let target = match self.dice.roll(3) {
+        let target = match self.dice.below(3) {
             0 => *self.dice.pick(VIEWS),
-            1 => self.aged,
+            1 => self.aged_table,
             _ => *self.dice.pick(TABLES),
         };
         let (own, joined) = (&["x"], &["x", "s"]);
-        match self.dice.roll(9) {
+        match self.dice.below(9) {
             0 => self.insert(
                 target,
                 if target.ends_with("ing") || target == "grandchild" { 0 } else { self.key_shift },
@@ -184,16 +184,16 @@ impl Changes {
     }
 
     fn target(&mut self, among: &[&'static str]) -> &'static str {
-        if among.contains(&self.aged) && self.dice.in_hundred(50) {
-            self.aged
+        if among.contains(&self.aged_table) && self.dice.chance(50) {
+            self.aged_table
         } else {
-            among[self.dice.roll(among.len())]
+            among[self.dice.below(among.len())]
         }
     }
 
     fn insert(&mut self, target: &str, shift: u32) -> String {
         let (k, a) = (self.dice.between(0, 28), self.dice.between(0, 7));
-        let rows = match self.dice.roll(4) {
+        let rows = match self.dice.below(4) {
             0 => format!("(k, a) VALUES ({k} + {shift}, {a})"),
             1 => format!("(t, k, a) VALUES (DEFAULT, {k} + {shift}, {a}), ('b', {k} + 1 + {shift}, DEFAULT)"),
             _ => format!(
@@ -207,8 +207,8 @@ impl Changes {
     }
 
     fn upsert(&mut self) -> String {
-        let (target, rows) = (self.target(KEYED), &["x", "excluded"]);
-        let action = match self.dice.roll(4) {
+        let (target, rows) = (self.target(KEYED_TARGETS), &["x", "excluded"]);
+        let action = match self.dice.below(4) {
             0 => "DO NOTHING".into(),
             1 => format!("(k) DO UPDATE SET {}", self.assignments(rows)),
             _ => format!("(k) DO UPDATE SET {} WHERE {}", self.assignments(rows), self.condition(rows)),
@@ -217,10 +217,10 @@ impl Changes {
     }
 
     fn merge(&mut self) -> String {
-        let (target, rows) = (self.target(MERGED), &["x", "s"]);
+        let (target, rows) = (self.target(MERGE_TARGETS), &["x", "s"]);
         let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.source());
-        for _ in 0..=self.dice.roll(4) {
-            text += &match self.dice.roll(6) {
+        for _ in 0..=self.dice.below(4) {
+            text += &match self.dice.below(6) {
                 0 => format!(" WHEN MATCHED AND {} THEN DELETE", self.condition(rows)),
                 1 => format!(" WHEN MATCHED AND {} THEN DO NOTHING", self.condition(rows)),
                 2 | 3 => format!(
@@ -242,8 +242,8 @@ impl Changes {
 
     /// Returns a FROM item with the alias `s`, in which `k` is unique.
     fn source(&mut self) -> String {
-        match self.dice.roll(7) {
-            0 | 1 => format!("{} s", self.dice.pick(KEYED)),
+        match self.dice.below(7) {
+            0 | 1 => format!("{} s", self.dice.pick(KEYED_TARGETS)),
             2 => format!(
                 "(SELECT k, max(a) a, min(t) t FROM {} WHERE k > 0 GROUP BY k) s",
                 self.dice.pick(TABLES)
@@ -267,7 +267,7 @@ impl Changes {
 
     fn assignments(&mut self, rows: &[&str]) -> String {
         let row = *self.dice.pick(rows);
-        match self.dice.roll(8) {
+        match self.dice.below(8) {
             0 => format!("k = x.k + {}", self.key_shift),
             1 => format!("k = x.k, t = {row}.t || 'u'"),
             2 => "a = DEFAULT, t = DEFAULT".into(),
@@ -279,7 +279,7 @@ impl Changes {
 
     /// Returns a condition that may read the target table again, in its state before the statement.
     fn filter(&mut self, target: &str) -> String {
-        match self.dice.roll(6) {
+        match self.dice.below(6) {
             0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.condition(&["i"])),
             1 => format!("x.a < (SELECT avg(i.a) FROM {target} i WHERE i.t = x.t)"),
             2 => format!("NOT EXISTS (SELECT FROM {target} i WHERE i.k = x.k - 1)"),
@@ -289,7 +289,7 @@ impl Changes {
 
     fn condition(&mut self, rows: &[&str]) -> String {
         let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
-        match self.dice.roll(13) {
+        match self.dice.below(13) {
             0 => format!("{row}.k = {}", n * 3),
             1 => format!("{row}.k BETWEEN {n} AND {}", n * 4),
             2 => format!("{row}.a IS NULL"),
@@ -307,7 +307,7 @@ impl Changes {
 
     fn number(&mut self, rows: &[&str]) -> String {
         let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
-        match self.dice.roll(6) {
+        match self.dice.below(6) {
             0 => n.to_string(),
             1 => format!("{row}.a + 1"),
             2 => format!("{row}.k % 7"),

@@ -1,7 +1,7 @@
 //! Random planner hints, which must not change any result. PostgreSQL treats them as a comment.
 
-use crate::dice::Dice;
 use crate::raw_client::RawClient;
+use crate::rng::SeededRng;
 
 const SCANS: &[&str] = &[
     "SeqScan",
@@ -28,26 +28,26 @@ const SETTINGS: &[&str] = &[
 ];
 
 /// A generator of hints. It has its own RNG, so that hints do not change the statements of a seed.
-pub(super) struct Hints(Dice);
+pub(super) struct Hints(SeededRng);
 
 impl Hints {
     /// Enables hints in a superuser's Redoubt session. Earlier releases reject the LOAD and ignore hints.
     pub(super) fn new(ours: &mut RawClient, seed: u64) -> Hints {
         ours.query("LOAD 'pg_hint_plan'");
-        Hints(Dice::new(seed))
+        Hints(SeededRng::new(seed))
     }
 
     /// Adds hints to the statement with a probability of one in three.
-    pub(super) fn sometimes(&mut self, text: &str, tables: &[&str]) -> String {
-        if self.0.roll(3) == 0 { self.always(text, tables) } else { text.into() }
+    pub(super) fn maybe_add_to(&mut self, text: &str, tables: &[&str]) -> String {
+        if self.0.below(3) == 0 { self.add_to(text, tables) } else { text.into() }
     }
 
     /// Prefixes the statement with a comment of hints for its aliases and for those of `tables` that it mentions.
-    pub(super) fn always(&mut self, text: &str, tables: &[&str]) -> String {
+    pub(super) fn add_to(&mut self, text: &str, tables: &[&str]) -> String {
         let names = names_in(text, tables);
         // A name may be ambiguous, and the message about that must not become part of the response.
         let mut hints = vec!["Set(pg_hint_plan.parse_messages debug1)".to_string()];
-        for _ in 0..self.0.roll(8) + 1 {
+        for _ in 0..self.0.below(8) + 1 {
             hints.extend(self.hint(&names));
         }
         format!("/*+ {} */ {text}", hints.join(" "))
@@ -56,13 +56,13 @@ impl Hints {
     fn hint(&mut self, names: &[&str]) -> Option<String> {
         let dice = &mut self.0;
         // Names that are close together in the text usually belong to the same join.
-        let start = dice.roll(names.len().max(1));
-        let mut near = Vec::from_iter(names.iter().skip(start).take(2 + dice.roll(3)).copied());
+        let start = dice.below(names.len().max(1));
+        let mut near = Vec::from_iter(names.iter().skip(start).take(2 + dice.below(3)).copied());
         for at in 1..near.len() {
-            near.swap(at, dice.roll(at + 1));
+            near.swap(at, dice.below(at + 1));
         }
         let (first, all) = (*near.first()?, near.join(" "));
-        Some(match dice.roll(if near.len() > 1 { 20 } else { 8 }) {
+        Some(match dice.below(if near.len() > 1 { 20 } else { 8 }) {
             0..5 => format!("{}({first})", dice.pick(SCANS)),
             5 => format!(
                 "{}Regexp({first} {})",
@@ -80,11 +80,11 @@ impl Hints {
 }
 
 /// Returns a random join order of the names, as nested pairs.
-fn pairs(dice: &mut Dice, names: &[&str]) -> String {
+fn pairs(dice: &mut SeededRng, names: &[&str]) -> String {
     if let [name] = names {
         return (*name).into();
     }
-    let (outer, inner) = names.split_at(1 + dice.roll(names.len() - 1));
+    let (outer, inner) = names.split_at(1 + dice.below(names.len() - 1));
     format!("({} {})", pairs(dice, outer), pairs(dice, inner))
 }
 

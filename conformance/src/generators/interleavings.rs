@@ -9,10 +9,10 @@ mod statements;
 use super::ageing::TRIGGER_LOG;
 use super::ageing::steps::WIDER_INTEGERS;
 use super::session::Session;
-use super::{Ageing, Generator, Replicas, Servers, Switches};
-use crate::dice::Dice;
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, error_of, rows_and_tags, sorted_rows};
-use statements::Subject;
+use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, Tally, compare, first_error, rows_and_tags, sorted_rows};
+use statements::CaseTables;
 
 pub const GENERATOR: Generator = Generator { name: "interleavings", cases: 400, run };
 
@@ -31,38 +31,38 @@ struct Run {
     /// The steps of the current case.
     script: Vec<String>,
     /// The first outcome of the current case that was not `Same`.
-    verdict: Answers,
+    verdict: Comparison,
 }
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let observer = SideBySide::new(servers, TABLES)?;
-    let sessions = [(); 2].map(|()| [servers.their_port, servers.our_port].map(Session::open));
+    let sessions = [(); 2].map(|()| [servers.postgres_port, servers.redoubt_port].map(Session::open));
     let replicas = Replicas::new(servers, seed)?;
-    let mut run = Run { observer, sessions, replicas, script: Vec::new(), verdict: Answers::Same };
-    let (mut seeds, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
+    let mut run = Run { observer, sessions, replicas, script: Vec::new(), verdict: Comparison::Same };
+    let (mut seeds, mut ageing) = (SeededRng::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
     ageing.age_each(&["member", "rate"], tally)?;
-    let mut switches = Switches::new(servers, seed);
+    let mut switches = PlannerSwitches::new(servers, seed);
     // A recheck runs a subquery again but keeps a joined row, as in PostgreSQL, so this setting can change results.
     switches.names.retain(|name| name != "redoubt.enable_sublink_joins");
     for _ in 0..cases {
-        let settings = switches.draw();
+        let settings = switches.random_settings();
         for [_, ours] in &mut run.sessions {
             ours.send(&(switches.reset() + &settings))?;
-            ours.answer()?;
+            ours.response()?;
         }
         run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
-        run.case(&mut Dice::new(seeds.roll(usize::MAX) as u64), &mut ageing, tally)?;
+        run.case(&mut SeededRng::new(seeds.below(usize::MAX) as u64), &mut ageing, tally)?;
         let script = std::mem::take(&mut run.script).join("\n");
-        tally.record(&script, std::mem::replace(&mut run.verdict, Answers::Same));
+        tally.record(&script, std::mem::replace(&mut run.verdict, Comparison::Same));
     }
     ageing.unsubscribe(tally)
 }
 
 impl Run {
-    fn case(&mut self, dice: &mut Dice, ageing: &mut Ageing, tally: &mut Tally) -> Result<(), String> {
-        let (subject, level) = (Subject::choose(dice), *dice.pick(LEVELS));
+    fn case(&mut self, dice: &mut SeededRng, ageing: &mut Ageing, tally: &mut Tally) -> Result<(), String> {
+        let (subject, level) = (CaseTables::choose(dice), *dice.pick(LEVELS));
         self.observer.execute(&format!("{}; {TRIGGER_LOG}", subject.reset()))?;
-        if dice.in_hundred(25) {
+        if dice.chance(25) {
             ageing.age_each(&subject.tables(), tally)?;
         }
         let mut is_open = [false; 2];
@@ -71,21 +71,26 @@ impl Run {
             if !std::mem::replace(&mut is_open[who], true) {
                 self.step(who, &begin(dice, level, ageing.role()), "COMMIT")?;
             }
-            let ends = dice.in_hundred(12);
+            let ends = dice.chance(12);
             let statement = if ends { "COMMIT".into() } else { subject.statement(dice) };
             is_open[who] = !ends;
             is_open[1 - who] &=
-                !self.step(who, &statement, if dice.in_hundred(85) { "COMMIT" } else { "ROLLBACK" })?;
-            who ^= usize::from(dice.in_hundred(75));
+                !self.step(who, &statement, if dice.chance(85) { "COMMIT" } else { "ROLLBACK" })?;
+            who ^= usize::from(dice.chance(75));
         }
-        self.replicas.ask_now(&subject.contents(), "beside interleaved transactions", &self.script, tally)?;
+        self.replicas.check_now(
+            &subject.contents(),
+            "beside interleaved transactions",
+            &self.script,
+            tally,
+        )?;
         for who in [who, 1 - who] {
             self.step(who, "COMMIT", "COMMIT")?;
         }
         let contents = format!("{}; {TRIGGER_LOG}", subject.contents());
-        let tables = self.observer.ask(&contents, sorted_rows)?;
+        let tables = self.observer.compare_query(&contents, sorted_rows)?;
         self.verdict.keep_first(&contents, tables);
-        self.replicas.ask_now(&subject.contents(), "after interleaved transactions", &self.script, tally)
+        self.replicas.check_now(&subject.contents(), "after interleaved transactions", &self.script, tally)
     }
 
     /// Runs a statement on both servers. If it blocks, the other session runs `release`. Returns whether it blocked.
@@ -93,33 +98,36 @@ impl Run {
         let [theirs, ours] = &mut self.sessions[who];
         theirs.send(statement)?;
         ours.send(statement)?;
-        let waits = [theirs.waits(&mut self.observer.theirs)?, ours.waits(&mut self.observer.ours)?];
+        let waits = [
+            theirs.blocks_on_lock(&mut self.observer.postgres)?,
+            ours.blocks_on_lock(&mut self.observer.redoubt)?,
+        ];
         let has_waited = waits.contains(&true);
         self.script.push(format!("{who}: {statement};{}", if has_waited { " -- waits" } else { "" }));
         if has_waited {
             self.script.push(format!("{}: {release};", 1 - who));
             self.sessions[1 - who].iter_mut().try_for_each(|session| session.send(release))?;
-            self.compare_answers(1 - who, release)?;
+            self.compare_responses(1 - who, release)?;
         }
         // Whether a statement fails before or after it waits depends on the order of its rows.
-        if self.compare_answers(who, statement)? && waits[0] != waits[1] {
+        if self.compare_responses(who, statement)? && waits[0] != waits[1] {
             let name = if waits[0] { "PostgreSQL" } else { "Redoubt" };
-            self.verdict.keep_first(statement, Answers::Different(format!("only {name} waits")));
+            self.verdict.keep_first(statement, Comparison::Different(format!("only {name} waits")));
         }
         Ok(has_waited)
     }
 
     /// Compares the responses to a statement, and returns whether it succeeded on both servers.
-    fn compare_answers(&mut self, who: usize, statement: &str) -> Result<bool, String> {
+    fn compare_responses(&mut self, who: usize, statement: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
-        let (theirs, ours) = (theirs.answer()?, ours.answer()?);
-        let errors = [error_of(&theirs), error_of(&ours)];
+        let (theirs, ours) = (theirs.response()?, ours.response()?);
+        let errors = [first_error(&theirs), first_error(&ours)];
         let states = errors.each_ref().map(|error| error.as_ref().and_then(|text| text.split(' ').next()));
         let outcome = match states {
-            [Some(one), Some(other)] if one == other => Answers::Same,
+            [Some(one), Some(other)] if one == other => Comparison::Same,
             // Which conflicts SERIALIZABLE detects depends on the pages that a plan reads.
             _ if errors.iter().flatten().any(|text| text.contains("read/write dependencies")) => {
-                Answers::Refused
+                Comparison::BothFailed
             }
             _ => compare(&theirs, &ours, rows_and_tags),
         };
@@ -128,8 +136,8 @@ impl Run {
     }
 }
 
-fn begin(dice: &mut Dice, level: &str, role: &str) -> String {
-    let disabled = METHODS.iter().filter(|_| dice.in_hundred(20));
+fn begin(dice: &mut SeededRng, level: &str, role: &str) -> String {
+    let disabled = METHODS.iter().filter(|_| dice.chance(20));
     let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
     format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL ROLE {role}{settings}")
 }

@@ -13,9 +13,9 @@ mod script;
 mod sessions;
 mod statements;
 
-use super::{Ageing, Generator, Servers, Switches};
-use crate::dice::Dice;
-use crate::side_by_side::{Answers, Tally, ask_rows};
+use super::{Ageing, Generator, PlannerSwitches, Servers};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, Tally, query_rows};
 use player::Player;
 use script::{Role, Step};
 
@@ -32,15 +32,15 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     let (mut player, mut steps) = (Player::new(servers)?, script::parse(script)?);
     // The script may use the role and the functions that ageing creates.
     Ageing::new(servers, 0, &[])?;
-    let mut verdict = player.judge(&steps)?;
+    let mut verdict = player.run_case(&steps)?;
     let mut trace = player.trace.clone();
     for at in (0..steps.len()).rev() {
-        let Answers::Different(what) = &verdict else { break };
+        let Comparison::Different(what) = &verdict else { break };
         let fewer = [&steps[..at], &steps[at + 1..]].concat();
-        let outcome = player.judge(&fewer)?;
+        let outcome = player.run_case(&fewer)?;
         // A report begins with the statement that shows the failure.
         let subject = |report: &str| report.split(": ").take(2).collect::<String>();
-        if matches!(&outcome, Answers::Different(other) if subject(other) == subject(what)) {
+        if matches!(&outcome, Comparison::Different(other) if subject(other) == subject(what)) {
             (steps, verdict, trace) = (fewer, outcome, player.trace.clone());
         }
     }
@@ -50,30 +50,33 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
 }
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut player, mut dice) = (Player::new(servers)?, Dice::new(seed));
-    let (mut switches, mut ageing) = (Switches::new(servers, seed), Ageing::new(servers, seed, &[])?);
+    let (mut player, mut dice) = (Player::new(servers)?, SeededRng::new(seed));
+    let (mut switches, mut ageing) = (PlannerSwitches::new(servers, seed), Ageing::new(servers, seed, &[])?);
     ageing.both.execute("SET search_path = app, public")?;
     for number in 0..cases {
-        let case = case::draw(&mut dice);
-        let mut steps = aged(&mut ageing, case.tables, case.target, tally)?;
-        steps.push(Step::new(Role::Worker, &format!("{}SET ROLE {}", switches.draw(), ageing.role())));
-        steps.extend(case.rest);
-        let verdict = player.judge(&steps);
+        let case = case::generate(&mut dice);
+        let mut steps = with_ageing_steps(&mut ageing, case.table_steps, case.target, tally)?;
+        steps.push(Step::new(
+            Role::Worker,
+            &format!("{}SET ROLE {}", switches.random_settings(), ageing.role()),
+        ));
+        steps.extend(case.other_steps);
+        let verdict = player.run_case(&steps);
         let script = format!("-- case {number}, {:?}\n  {}", case.point, player.trace.join("\n  "));
         let verdict = verdict.map_err(|error| format!("{error}\n  {script}"))?;
-        let are_alike = verdict == Answers::Same && steps.iter().all(|step| step.alternative.is_none());
+        let are_alike = verdict == Comparison::Same && steps.iter().all(|step| step.alternative.is_none());
         tally.record(&script, verdict);
         if number % 4 == 3
             && are_alike
-            && probes::tables(&mut ageing.both.theirs)?.contains(&format!("app.{}", case.target))
+            && probes::tables(&mut ageing.both.postgres)?.contains(&format!("app.{}", case.target))
         {
             // Whether a case is compared to its end can depend on timing. Restore the RNG afterwards, so that later
             // cases do not.
             let before = ageing.dice.clone();
-            tally.past.push(script);
+            tally.history.push(script);
             ageing.age(case.target, AGEING_STEPS, tally)?;
             ageing.unsubscribe(tally)?;
-            tally.past.clear();
+            tally.history.clear();
             ageing.dice = before;
         }
     }
@@ -82,15 +85,15 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
 
 /// Appends ageing steps for one table to the steps that create the tables. They become part of the script, so they are
 /// replayed and minimized too.
-fn aged(
+fn with_ageing_steps(
     ageing: &mut Ageing,
     mut steps: Vec<Step>,
     table: &str,
     tally: &mut Tally,
 ) -> Result<Vec<Step>, String> {
     let tables = Vec::from_iter(steps.iter().map(|step| step.sql.as_str())).join("; ");
-    ask_rows(&mut ageing.both.theirs, &format!("{NEW_SCHEMA}; {tables}"))?;
-    let past = ageing.rehearse(table, AGEING_STEPS, tally)?;
+    query_rows(&mut ageing.both.postgres, &format!("{NEW_SCHEMA}; {tables}"))?;
+    let past = ageing.dry_run(table, AGEING_STEPS, tally)?;
     steps.push(Step::new(Role::Setup, "COMMIT"));
     steps.extend(past.iter().map(|sql| Step::new(Role::Setup, &format!("{sql}; COMMIT"))));
     Ok(steps)

@@ -4,10 +4,10 @@
 use super::Servers;
 use super::ageing::Ageing;
 use super::ageing::steps::{
-    LONG_VALUES, OTHER_WRITES, REBUILDS, STRICT_POLICIES, UPDATES, UPKEEP, WIDER_INTEGERS,
+    LONG_VALUES, MAINTENANCE, OTHER_WRITES, REBUILDS, STRICT_POLICIES, UPDATES, WIDER_INTEGERS,
 };
 use crate::raw_client::RawClient;
-use crate::side_by_side::{Tally, ask_rows};
+use crate::side_by_side::{Tally, query_rows};
 use std::io::Write;
 use std::process::Stdio;
 
@@ -17,7 +17,7 @@ pub const OLD_DIRECTORIES: &[&str] =
 
 const STEPS_PER_TABLE: usize = 16;
 
-const LOOSE_ENDS: &str = "SELECT format('COMMIT PREPARED %L', gid) FROM pg_prepared_xacts
+const CLEANUP_STATEMENTS: &str = "SELECT format('COMMIT PREPARED %L', gid) FROM pg_prepared_xacts
     UNION ALL SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication
     UNION ALL SELECT 'ALTER DATABASE postgres RESET ALL'";
 /// Generates statements that drop unique constraints. Keys that an earlier release considered distinct may be
@@ -34,15 +34,15 @@ const SCHEMAS: &str =
 /// Writes to the tables that already exist in Redoubt. At the end it drops them, so that a generator can reuse their
 /// names and pages.
 pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(), String> {
-    let mut ours = RawClient::session(servers.our_port);
-    let tables = ask_rows(&mut ours, TABLES)?;
+    let mut ours = RawClient::session(servers.redoubt_port);
+    let tables = query_rows(&mut ours, TABLES)?;
     if tables.is_empty() {
         return Ok(());
     }
-    for statement in ask_rows(&mut ours, LOOSE_ENDS)? {
-        ask_rows(&mut ours, &statement)?;
+    for statement in query_rows(&mut ours, CLEANUP_STATEMENTS)? {
+        query_rows(&mut ours, &statement)?;
     }
-    copy_to_theirs(servers)?;
+    copy_to_postgres(servers)?;
     let mut ageing = Ageing::new(servers, seed, &[&OTHER_WRITES, &STRICT_POLICIES, &WIDER_INTEGERS])?;
     for (table, turn) in tables.iter().zip(seed..) {
         // Alternate between running the writes first and the schema changes first on the old rows.
@@ -50,44 +50,44 @@ pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(
             ageing.age(table, STEPS_PER_TABLE, tally)?;
         }
         for kind in [&UPDATES, &OTHER_WRITES, &LONG_VALUES] {
-            ageing.take_each(table, kind, tally)?;
+            ageing.run_all_of_kind(table, kind, tally)?;
         }
         if turn % 2 == 1 {
             ageing.age(table, STEPS_PER_TABLE, tally)?;
         }
     }
     ageing.unsubscribe(tally)?;
-    servers.record_damage(tally, "after the writes to old tables", &[]);
+    servers.record_corruption(tally, "after the writes to old tables", &[]);
     for table in &tables {
-        ageing.take_each(table, &UPKEEP, tally)?;
-        ageing.take_each(table, &REBUILDS, tally)?;
+        ageing.run_all_of_kind(table, &MAINTENANCE, tally)?;
+        ageing.run_all_of_kind(table, &REBUILDS, tally)?;
     }
-    let schemas = ask_rows(&mut ageing.both.theirs, SCHEMAS)?.join(", ");
+    let schemas = query_rows(&mut ageing.both.postgres, SCHEMAS)?.join(", ");
     ageing.both.execute(&format!(
         "DROP SCHEMA {schemas} CASCADE; DROP ROLE bound; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC"
     ))?;
-    tally.past.clear();
+    tally.history.clear();
     Ok(())
 }
 
 /// Copies Redoubt's tables to PostgreSQL. Extensions and constraints that PostgreSQL cannot restore are dropped in
 /// Redoubt too.
-fn copy_to_theirs(servers: &Servers) -> Result<(), String> {
-    let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
-    let available = ask_rows(&mut theirs, "SELECT name FROM pg_available_extensions")?;
-    for name in ask_rows(&mut ours, "SELECT extname FROM pg_extension")?
+fn copy_to_postgres(servers: &Servers) -> Result<(), String> {
+    let [mut theirs, mut ours] = [servers.postgres_port, servers.redoubt_port].map(RawClient::session);
+    let available = query_rows(&mut theirs, "SELECT name FROM pg_available_extensions")?;
+    for name in query_rows(&mut ours, "SELECT extname FROM pg_extension")?
         .iter()
         .filter(|name| !available.contains(name))
     {
-        crate::say_skipped(&format!("writes to old columns of {name}"), "PostgreSQL lacks the extension");
-        ask_rows(&mut ours, &format!("DROP EXTENSION {name} CASCADE"))?;
+        crate::report_skipped(&format!("writes to old columns of {name}"), "PostgreSQL lacks the extension");
+        query_rows(&mut ours, &format!("DROP EXTENSION {name} CASCADE"))?;
     }
     dump_and_restore(servers)?;
-    let restored = ask_rows(&mut theirs, DROP_UNIQUE)?;
+    let restored = query_rows(&mut theirs, DROP_UNIQUE)?;
     for statement in
-        ask_rows(&mut ours, DROP_UNIQUE)?.iter().filter(|statement| !restored.contains(statement))
+        query_rows(&mut ours, DROP_UNIQUE)?.iter().filter(|statement| !restored.contains(statement))
     {
-        ask_rows(&mut ours, statement)?;
+        query_rows(&mut ours, statement)?;
     }
     Ok(())
 }
@@ -95,11 +95,12 @@ fn copy_to_theirs(servers: &Servers) -> Result<(), String> {
 /// Dumps Redoubt's database and restores it in PostgreSQL. psql continues after an error; the first comparison then
 /// reveals any missing table or row.
 fn dump_and_restore(servers: &Servers) -> Result<(), String> {
-    let dump = servers.dump(servers.our_port, &["--no-owner", "--no-acl", "--load-via-partition-root"])?;
-    let dump = String::from_iter(dump.split_inclusive('\n').map(with_usual_hash));
+    let dump =
+        servers.dump(servers.redoubt_port, &["--no-owner", "--no-acl", "--load-via-partition-root"])?;
+    let dump = String::from_iter(dump.split_inclusive('\n').map(with_default_opclasses));
     // PostgreSQL can take many minutes to build a GiST index of cubes, and no result depends on one.
     let dump = dump.replacen("SET statement_timeout = 0", "SET statement_timeout = '20s'", 1);
-    let mut psql = servers.client("psql", servers.their_port);
+    let mut psql = servers.client("psql", servers.postgres_port);
     psql.arg("-Xq").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     let explain = |error: std::io::Error| format!("psql: {error}");
     let mut psql = psql.spawn().map_err(explain)?;
@@ -109,10 +110,10 @@ fn dump_and_restore(servers: &Servers) -> Result<(), String> {
 
 /// Removes the operator classes of format 4 from a partition key. Rows are compared regardless of which partition
 /// contains them.
-fn with_usual_hash(line: &str) -> String {
+fn with_default_opclasses(line: &str) -> String {
     match line.split_once(" redoubt_format_4.").filter(|_| line.starts_with("PARTITION BY")) {
         Some((before, rest)) => {
-            with_usual_hash(&[before, rest.trim_start_matches(|c| c != ',' && c != ')')].concat())
+            with_default_opclasses(&[before, rest.trim_start_matches(|c| c != ',' && c != ')')].concat())
         }
         None => line.into(),
     }

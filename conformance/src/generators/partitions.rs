@@ -3,12 +3,12 @@
 
 use super::ageing::steps::WIDER_INTEGERS;
 use super::hints::Hints;
-use super::switches::Switches;
-use super::{Ageing, Definitions, Generator, Replicas, Servers};
+use super::switches::PlannerSwitches;
+use super::{Ageing, Generator, Replicas, Servers, ViewChecker};
 use crate::Tally;
-use crate::dice::Dice;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{Answers, SideBySide, compare, rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, compare, rows};
 
 pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 600, run };
 
@@ -16,7 +16,7 @@ const QUERIES_PER_SCHEMA: usize = 40;
 const QUERIES_PER_AGEING: usize = 10;
 const TABLES: [&str; 3] = ["p", "q", "r"];
 /// The exclusive upper bound of key values.
-const KEYS: usize = 12;
+const KEY_LIMIT: usize = 12;
 const SETTINGS: [(&str, usize); 8] = [
     ("enable_partitionwise_join = on", 90),
     ("enable_partitionwise_aggregate = on", 80),
@@ -29,57 +29,64 @@ const SETTINGS: [(&str, usize); 8] = [
 ];
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut both, dice) = (SideBySide::new(servers, "SELECT")?, &mut Dice::new(seed));
-    let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
+    let (mut both, dice) = (SideBySide::new(servers, "SELECT")?, &mut SeededRng::new(seed));
+    let [mut theirs, mut ours] = [servers.postgres_port, servers.redoubt_port].map(RawClient::session);
     let mut ageing = Ageing::new(servers, seed, &[&WIDER_INTEGERS])?;
     let (mut schema, mut key) = (String::new(), "");
     let mut replicas = Replicas::new(servers, seed)?;
-    let mut switches = Switches::new(servers, seed);
+    let mut switches = PlannerSwitches::new(servers, seed);
     let mut hints = Hints::new(&mut ours, seed);
-    let mut definitions = Definitions::new(servers);
+    let mut definitions = ViewChecker::new(servers);
     for number in 0..cases {
         if number % QUERIES_PER_AGEING == 0 {
-            replicas.round(&TABLES, tally)?;
+            replicas.run_round(&TABLES, tally)?;
         }
         if number % QUERIES_PER_SCHEMA == 0 {
             let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
             key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
-            let is_pair = strategy != "LIST" && dice.in_hundred(25);
+            let is_pair = strategy != "LIST" && dice.chance(25);
             let key_type = *dice.pick(&["int", "int", "numeric"]);
             schema = TABLES.map(|name| table(dice, name, strategy, key, key_type, is_pair)).concat();
             ageing.unsubscribe(tally)?;
-            tally.past.clear();
+            tally.history.clear();
             both.execute(&schema)?;
             ageing.age_each(&TABLES, tally)?;
         } else if number % QUERIES_PER_AGEING == 0 {
             ageing.age_one_of(&TABLES, tally)?;
         }
-        let drawn = SETTINGS.iter().filter(|(_, percent)| dice.in_hundred(*percent));
+        let drawn = SETTINGS.iter().filter(|(_, percent)| dice.chance(*percent));
         let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")))
-            + &switches.draw().replace("SET ", "SET LOCAL ");
+            + &switches.random_settings().replace("SET ", "SET LOCAL ");
         let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
         let expected = theirs.query(&query);
-        let hinted = hints.sometimes(&format!("{settings}{query}"), &TABLES);
+        let hinted = hints.maybe_add_to(&format!("{settings}{query}"), &TABLES);
         let mut answers = compare(&expected, &ours.query(&hinted), rows);
-        if answers == Answers::Same {
+        if answers == Comparison::Same {
             answers = definitions.check(&query, &expected, rows)?;
         }
         tally.record(&format!("{schema}\n{hinted}"), answers);
-        replicas.note(&(settings + &query), rows);
+        replicas.record(&(settings + &query), rows);
     }
-    replicas.round(&TABLES, tally)?;
+    replicas.run_round(&TABLES, tally)?;
     ageing.unsubscribe(tally)
 }
 
 /// Returns the statements that recreate a table and insert the rows for which it has a partition.
-fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, key_type: &str, is_pair: bool) -> String {
+fn table(
+    dice: &mut SeededRng,
+    name: &str,
+    strategy: &str,
+    key: &str,
+    key_type: &str,
+    is_pair: bool,
+) -> String {
     let key = key.replace('@', "") + if is_pair { ", b" } else { "" };
     let mut text = format!(
         "DROP TABLE IF EXISTS {name}; CREATE TABLE {name} (a {key_type}, b int, c int) PARTITION BY {strategy} ({key}); "
     );
     for (at, bound) in bounds(dice, strategy, is_pair).iter().enumerate() {
         let own = format!("{name}{at}");
-        text += &match dice.roll(8) {
+        text += &match dice.below(8) {
             0 => continue,
             1 => format!(
                 "CREATE TABLE {own} (c int, b int, a {key_type}); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
@@ -91,50 +98,54 @@ fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, key_type: &str,
             _ => format!("CREATE TABLE {own} PARTITION OF {name} {bound}; "),
         };
     }
-    let (salt, indexed) = (dice.roll(1000), dice.pick(&["a", "a, b", "c"]));
+    let (salt, indexed) = (dice.below(1000), dice.pick(&["a", "a, b", "c"]));
     text + &format!(
         "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
-         INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEYS} + 1), {KEYS}), i % 3), nullif(i % 4, 3), i); \
+         INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEY_LIMIT} + 1), {KEY_LIMIT}), i % 3), nullif(i % 4, 3), i); \
          EXCEPTION WHEN check_violation THEN END; END LOOP; END$$; CREATE INDEX ON {name} ({indexed}); ANALYZE {name}; "
     )
 }
 
-fn bounds(dice: &mut Dice, strategy: &str, is_pair: bool) -> Vec<String> {
+fn bounds(dice: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<String> {
     let step = *dice.pick(&[2, 4, 4, 4, 3, 6]);
     if strategy == "HASH" {
         return (0..step).map(|at| format!("FOR VALUES WITH (MODULUS {step}, REMAINDER {at})")).collect();
     }
     let second = if is_pair { *dice.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
-    let with_null = dice.roll(KEYS / 2) * step;
-    let bounded = (0..KEYS).step_by(step).map(|from| {
+    let with_null = dice.below(KEY_LIMIT / 2) * step;
+    let bounded = (0..KEY_LIMIT).step_by(step).map(|from| {
         if strategy == "RANGE" {
             return format!("FOR VALUES FROM ({from}{second}) TO ({}{second})", from + step);
         }
         let values = Vec::from_iter((from..from + step).map(|value| value.to_string())).join(", ");
         format!("FOR VALUES IN ({values}{})", if from == with_null { ", NULL" } else { "" })
     });
-    bounded.chain(dice.in_hundred(50).then(|| "DEFAULT".into())).collect()
+    bounded.chain(dice.chance(50).then(|| "DEFAULT".into())).collect()
 }
 
 /// Returns a random statement whose ORDER BY fully determines the order of its rows.
-fn statement(dice: &mut Dice, key: &str) -> String {
-    let (mut from, mut names) = (format!("{} x", item(dice)), vec!["x"]);
+fn statement(dice: &mut SeededRng, key: &str) -> String {
+    let (mut from, mut names) = (format!("{} x", from_item(dice)), vec!["x"]);
     for name in &["y", "z"][..*dice.pick(&[0, 1, 1, 1, 2, 2])] {
         let (join, near) =
             (*dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]), *dice.pick(&names));
-        from = format!("{from} {join} JOIN {} {name} ON {}", item(dice), equated(dice, key, near, name));
+        from = format!(
+            "{from} {join} JOIN {} {name} ON {}",
+            from_item(dice),
+            join_condition(dice, key, near, name)
+        );
         names.push(name);
     }
     let [one, other, third] = [(); 3].map(|()| *dice.pick(&names));
-    let (table, to_table) = (*dice.pick(&TABLES), equated(dice, key, third, "t"));
-    let condition = match dice.roll(8) {
+    let (table, to_table) = (*dice.pick(&TABLES), join_condition(dice, key, third, "t"));
+    let condition = match dice.below(8) {
         0 => format!("EXISTS (SELECT FROM {table} t WHERE {to_table})"),
         1 => format!("NOT EXISTS (SELECT FROM {table} t WHERE {to_table})"),
         2..5 => filter(dice, third),
         _ => "true".into(),
     };
     let (from, key) = (format!("{from} WHERE {condition}"), key.replace('@', &format!("{one}.")));
-    match dice.roll(10) {
+    match dice.below(10) {
         0 | 1 => format!("SELECT {key}, count(*), sum({other}.c) FROM {from} GROUP BY 1 ORDER BY 1"),
         2 => format!(
             "SELECT {key}, {one}.b, count(DISTINCT {other}.c) FROM {from} GROUP BY 2, 1 HAVING min({other}.c) > (SELECT 3) ORDER BY 1 DESC, 2"
@@ -151,11 +162,11 @@ fn statement(dice: &mut Dice, key: &str) -> String {
     }
 }
 
-fn item(dice: &mut Dice) -> String {
+fn from_item(dice: &mut SeededRng) -> String {
     let table = *dice.pick(&TABLES);
-    match dice.roll(16) {
+    match dice.below(16) {
         0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", filter(dice, table)),
-        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", dice.roll(KEYS)),
+        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", dice.below(KEY_LIMIT)),
         5 | 6 => format!(
             "(SELECT a, b, c FROM {table} WHERE {} UNION ALL SELECT a, b, 1 FROM p)",
             filter(dice, table)
@@ -165,9 +176,9 @@ fn item(dice: &mut Dice) -> String {
     }
 }
 
-fn equated(dice: &mut Dice, key: &str, one: &str, other: &str) -> String {
+fn join_condition(dice: &mut SeededRng, key: &str, one: &str, other: &str) -> String {
     let keys = [one, other].map(|name| key.replace('@', &format!("{name}."))).join(" = ");
-    match dice.roll(10) {
+    match dice.below(10) {
         0 => format!("{one}.a = {other}.b"),
         1..5 => format!("{keys} AND {one}.b = {other}.b"),
         5 => format!("{keys} AND {}", filter(dice, other)),
@@ -176,7 +187,7 @@ fn equated(dice: &mut Dice, key: &str, one: &str, other: &str) -> String {
     }
 }
 
-fn filter(dice: &mut Dice, name: &str) -> String {
+fn filter(dice: &mut SeededRng, name: &str) -> String {
     let forms = [
         "@a < #",
         "@a > #",
@@ -194,5 +205,5 @@ fn filter(dice: &mut Dice, name: &str) -> String {
         "(@a > #) = false",
         "# > 5",
     ];
-    dice.pick(&forms).replace('@', &format!("{name}.")).replace('#', &dice.roll(KEYS).to_string())
+    dice.pick(&forms).replace('@', &format!("{name}.")).replace('#', &dice.below(KEY_LIMIT).to_string())
 }

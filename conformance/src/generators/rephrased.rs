@@ -1,16 +1,16 @@
 //! Runs the same query in different forms. PostgreSQL runs the plain query for three sets of values, and Redoubt must
 //! return the same rows for every form.
 
-use super::{Ageing, Definitions, Generator, Hints, Replicas, Servers, Switches};
-use crate::dice::Dice;
+use super::{Ageing, Generator, Hints, PlannerSwitches, Replicas, Servers, ViewChecker};
 use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, Tally, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run };
 
 const CASES_PER_AGEING: usize = 5;
-const HINTED_PHRASINGS: usize = 4;
+const HINTED_FORMS: usize = 4;
 
 /// The plan methods that an `enable_` setting can switch off.
 const METHODS: &[&str] = &[
@@ -48,7 +48,7 @@ const UNRELATED_DDL: &[&str] = &[
 type Values = [&'static str; 3];
 
 /// One form of the query. It runs in a transaction that is rolled back.
-struct Phrasing {
+struct QueryForm {
     set_up: String,
     /// One statement per set of values. Some forms cover only the first sets.
     statements: Vec<String>,
@@ -56,37 +56,38 @@ struct Phrasing {
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, TABLES)?;
-    let (mut queries, mut dice) = (RandomQueries::new(seed), Dice::new(seed));
-    let mut switches = Switches::new(servers, seed);
-    let mut hints = Hints::new(&mut both.ours, seed);
+    let (mut queries, mut dice) = (RandomQueries::new(seed), SeededRng::new(seed));
+    let mut switches = PlannerSwitches::new(servers, seed);
+    let mut hints = Hints::new(&mut both.redoubt, seed);
     let mut ageing = Ageing::new(servers, seed, &[])?;
     let mut replicas = Replicas::new(servers, seed)?;
-    let mut definitions = Definitions::new(servers);
+    let mut definitions = ViewChecker::new(servers);
     ageing.age_each(NESTED_TABLES, tally)?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
-            replicas.round(NESTED_TABLES, tally)?;
+            replicas.run_round(NESTED_TABLES, tally)?;
             ageing.age_one_of(NESTED_TABLES, tally)?;
         }
         let role = format!("SET ROLE {}", ageing.role());
         both.execute(&role)?;
         let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
         let prepared = format!("PREPARE p(int, int, int[]) AS {query}; EXECUTE p({})", values[0].join(", "));
-        replicas.note(&format!("{role}; {prepared}"), sorted_rows);
-        let mut phrasings = phrasings(&query, &values, &mut switches, &mut dice);
-        phrasings.extend((0..HINTED_PHRASINGS).map(|_| Phrasing {
+        replicas.record(&format!("{role}; {prepared}"), sorted_rows);
+        let mut phrasings = query_forms(&query, &values, &mut switches, &mut dice);
+        phrasings.extend((0..HINTED_FORMS).map(|_| QueryForm {
             set_up: String::new(),
-            statements: vec![hints.always(&with_values(&query, &values[0]), NESTED_TABLES)],
+            statements: vec![hints.add_to(&with_values(&query, &values[0]), NESTED_TABLES)],
         }));
         // PostgreSQL 15 wrongly assumes that `(x = ANY ('{}')) IS FALSE` rejects NULLs. It does not look into a
         // COALESCE.
         let opaque = query.replace(NULL_TEST, "coalesce");
-        let expected = values.iter().map(|values| ask(&mut both.theirs, &with_values(&opaque, values)));
+        let expected =
+            values.iter().map(|values| run_query(&mut both.postgres, &with_values(&opaque, values)));
         let expected = expected.collect::<Result<Vec<_>, _>>()?;
-        let (mut case, mut answers) = (String::new(), Answers::Same);
+        let (mut case, mut answers) = (String::new(), Comparison::Same);
         for phrasing in phrasings {
-            answers = phrasing.check(&mut both.ours, &expected)?;
-            if answers != Answers::Same {
+            answers = phrasing.check(&mut both.redoubt, &expected)?;
+            if answers != Comparison::Same {
                 case = format!(
                     "{role}; BEGIN; {}; {}; ROLLBACK",
                     phrasing.set_up,
@@ -95,18 +96,18 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 break;
             }
         }
-        if answers == Answers::Same {
+        if answers == Comparison::Same {
             case = format!("{role}; {}", with_values(&query, &values[0]));
             answers = definitions.check(&case, &expected[0], sorted_rows)?;
         }
-        ask(&mut both.ours, "DEALLOCATE ALL")?;
+        run_query(&mut both.redoubt, "DEALLOCATE ALL")?;
         tally.record(&case, answers);
     }
-    replicas.round(NESTED_TABLES, tally)?;
+    replicas.run_round(NESTED_TABLES, tally)?;
     ageing.unsubscribe(tally)
 }
 
-fn values(dice: &mut Dice) -> Values {
+fn values(dice: &mut SeededRng) -> Values {
     let [a, b] = [(); 2].map(|()| *dice.pick(&["0", "1", "1", "2", "2", "3", "NULL::int"]));
     [a, b, *dice.pick(&["'{}'::int[]", "'{}'::int[]", "'{1,2}'::int[]", "'{0,NULL}'::int[]", "NULL::int[]"])]
 }
@@ -115,10 +116,15 @@ fn with_values(query: &str, [a, b, array]: &Values) -> String {
     query.replace("$1", a).replace("$2", b).replace("$3", array)
 }
 
-fn phrasings(query: &str, values: &[Values], switches: &mut Switches, dice: &mut Dice) -> Vec<Phrasing> {
+fn query_forms(
+    query: &str,
+    values: &[Values],
+    switches: &mut PlannerSwitches,
+    dice: &mut SeededRng,
+) -> Vec<QueryForm> {
     let plain = Vec::from_iter(values.iter().map(|values| with_values(query, values)));
-    let once = |set_up: String, statement: &str| Phrasing { set_up, statements: vec![statement.into()] };
-    let called = |set_up: String, call: &str| Phrasing {
+    let once = |set_up: String, statement: &str| QueryForm { set_up, statements: vec![statement.into()] };
+    let called = |set_up: String, call: &str| QueryForm {
         set_up,
         statements: values.iter().map(|values| format!("{call}({})", values.join(", "))).collect(),
     };
@@ -129,7 +135,7 @@ fn phrasings(query: &str, values: &[Values], switches: &mut Switches, dice: &mut
         format!("DECLARE v1 int = $1; v2 int = $2; v3 int[] = $3; BEGIN RETURN QUERY {variables}; END");
     let mode = dice.pick(&["auto", "force_generic_plan", "force_generic_plan"]);
     let mut all = vec![
-        Phrasing { set_up: String::new(), statements: plain.clone() },
+        QueryForm { set_up: String::new(), statements: plain.clone() },
         called(
             format!("SET LOCAL plan_cache_mode = {mode}; PREPARE p(int, int, int[]) AS {query}"),
             "EXECUTE p",
@@ -142,31 +148,31 @@ fn phrasings(query: &str, values: &[Values], switches: &mut Switches, dice: &mut
     ];
     all.extend(METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
     all.extend(switches.names.iter().map(|name| once(format!("SET LOCAL {name} = off"), &plain[0])));
-    all.push(once(switches.draw(), &plain[0]));
+    all.push(once(switches.random_settings(), &plain[0]));
     all.push(once(view.clone(), "TABLE v"));
     all.push(once(format!("{view}; {}", dice.pick(UNRELATED_DDL)), "TABLE v"));
     all
 }
 
-impl Phrasing {
+impl QueryForm {
     /// Runs the statements and returns the first comparison that is not `Same`, if any.
-    fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Answers, String> {
-        let set_up = ask(client, &format!("BEGIN; {}", self.set_up))?;
+    fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Comparison, String> {
+        let set_up = run_query(client, &format!("BEGIN; {}", self.set_up))?;
         let has_failed = set_up.iter().any(|message| message.kind == b'E');
-        let mut answers = Answers::Same;
+        let mut answers = Comparison::Same;
         for (statement, expected) in self.statements.iter().zip(expected) {
-            let found = if has_failed { set_up.clone() } else { ask(client, statement)? };
+            let found = if has_failed { set_up.clone() } else { run_query(client, statement)? };
             answers = compare(expected, &found, sorted_rows);
-            if answers != Answers::Same {
+            if answers != Comparison::Same {
                 break;
             }
         }
-        ask(client, "ROLLBACK")?;
+        run_query(client, "ROLLBACK")?;
         Ok(answers)
     }
 }
 
-fn ask(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
+fn run_query(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
     let messages = client.query(text);
     match messages.last() {
         Some(last) if last.kind == b'Z' => Ok(messages),

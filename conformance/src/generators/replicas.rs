@@ -9,22 +9,23 @@ mod transaction;
 
 use super::Servers;
 use super::ageing::REPLAN;
-use crate::dice::Dice;
 use crate::raw_client::{Message, RawClient};
+use crate::rng::SeededRng;
 use crate::side_by_side::{
-    Answers, Rows, SETTINGS, SideBySide, Tally, ask_rows, compare_named, error_of, sorted_rows,
+    Comparison, RowExtractor, SETTINGS, SideBySide, Tally, compare_named, first_error, query_rows,
+    sorted_rows,
 };
 use transaction::{ASYNCHRONOUS, COMMITS, Ending, ROLLBACKS, Table};
 
-const BY_ROWS: &str = "SET LOCAL redoubt.executor = row; ";
-const BY_COLUMNS: &str = "SET LOCAL redoubt.executor = datafusion; ";
+const ROW_EXECUTOR: &str = "SET LOCAL redoubt.executor = row; ";
+const DATAFUSION: &str = "SET LOCAL redoubt.executor = datafusion; ";
 /// The setting for a query that DataFusion can run only in part.
-const PARTLY_BY_COLUMNS: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
+const PARTLY_DATAFUSION: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
 /// A statement that makes all earlier log records durable, including those of open transactions.
-const MARK: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
+const FLUSH_STATEMENT: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
 const TABLES_PER_ROUND: usize = 3;
 /// The minimum number of sync points in a round. Each recorded query is run at one sync point in this many.
-const STOPS: usize = 4;
+const SYNC_POINTS: usize = 4;
 /// The number of scans needed to cache a table. The column cache loads a changed block only after eight scans have read
 /// its page.
 const SCANS_UNTIL_CACHED: usize = 9;
@@ -45,19 +46,19 @@ pub(super) struct Replicas(Option<Sessions>);
 
 struct Sessions {
     /// The sessions that run the transactions. PostgreSQL runs them too, so that both servers' tables stay the same.
-    changing: SideBySide,
+    transactions: SideBySide,
     writer: RawClient,
     reader: RawClient,
     standby: RawClient,
     /// A second session on the reader, which keeps a snapshot open while a transaction ends.
-    lingering: RawClient,
-    dice: Dice,
+    old_snapshot: RawClient,
+    dice: SeededRng,
     /// The queries that the generator has recorded since the last round.
     queries: Vec<Query>,
     /// Full scans of the tables that the round changes. They run at every sync point, so that the column cache contains
     /// the tables.
     scans: Vec<Query>,
-    stops: usize,
+    sync_points: usize,
     /// The round's statements so far.
     script: String,
 }
@@ -65,7 +66,7 @@ struct Sessions {
 #[derive(Clone)]
 struct Query {
     text: String,
-    rows: Rows,
+    rows: RowExtractor,
 }
 
 impl Replicas {
@@ -74,7 +75,7 @@ impl Replicas {
     }
 
     /// Records a query, with its settings, for the next round. The round skips statements that write.
-    pub(super) fn note(&mut self, text: &str, rows: Rows) {
+    pub(super) fn record(&mut self, text: &str, rows: RowExtractor) {
         if let Some(sessions) = &mut self.0 {
             sessions.queries.push(Query { text: text.into(), rows });
         }
@@ -82,14 +83,14 @@ impl Replicas {
 
     /// Runs the recorded queries on the replicas while some of these tables change. No other session may be in a
     /// transaction.
-    pub(super) fn round(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
+    pub(super) fn run_round(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         let sessions = self.0.as_mut().filter(|sessions| !sessions.queries.is_empty());
-        sessions.map_or(Ok(()), |sessions| sessions.round(tables, tally))
+        sessions.map_or(Ok(()), |sessions| sessions.run_round(tables, tally))
     }
 
     /// Runs one query on the replicas while the generator's own transactions, described by `script`, are in progress.
     /// They must not hold an exclusive lock on any table.
-    pub(super) fn ask_now(
+    pub(super) fn check_now(
         &mut self,
         text: &str,
         state: &'static str,
@@ -99,16 +100,16 @@ impl Replicas {
         let Some(sessions) = &mut self.0 else { return Ok(()) };
         (sessions.scans, sessions.script) =
             (vec![Query { text: text.into(), rows: sorted_rows }], script.join("\n"));
-        sessions.stop(state, tally)
+        sessions.sync_and_compare(state, tally)
     }
 
     /// Compares all tables on the writer and the replicas after a generator has finished.
     pub(super) fn compare_tables(self, tally: &mut Tally) -> Result<(), String> {
         let Some(mut sessions) = self.0 else { return Ok(()) };
-        let tables = ask_rows(&mut sessions.writer, ALL_TABLES)?;
+        let tables = query_rows(&mut sessions.writer, ALL_TABLES)?;
         let texts = tables.iter().map(|table| format!("TABLE ONLY {table}")).chain([ALL_TABLES.into()]);
         sessions.scans = texts.map(|text| Query { text, rows: sorted_rows }).collect();
-        sessions.stop("at the end", tally)
+        sessions.sync_and_compare("at the end", tally)
     }
 }
 
@@ -116,93 +117,105 @@ impl Sessions {
     fn open(servers: &Servers, ports: ReplicaPorts, seed: u64) -> Result<Sessions, String> {
         let session = |port, settings: &str, in_recovery| {
             let mut client = RawClient::session(port);
-            let role = ask_rows(&mut client, &format!("{SETTINGS}; {settings}SELECT pg_is_in_recovery()"))?;
+            let role = query_rows(&mut client, &format!("{SETTINGS}; {settings}SELECT pg_is_in_recovery()"))?;
             if role == [in_recovery] { Ok(client) } else { Err(format!("port {port} has another role")) }
         };
-        let mut changing = SideBySide::new(servers, "CREATE SCHEMA IF NOT EXISTS replicas")?;
-        changing.execute("RESET statement_timeout; SET TimeZone = 'UTC'")?;
+        let mut transactions = SideBySide::new(servers, "CREATE SCHEMA IF NOT EXISTS replicas")?;
+        transactions.execute("RESET statement_timeout; SET TimeZone = 'UTC'")?;
         // Only this setting makes the reader catch up with the writer before a query.
         let on_reader = || session(ports.reader, "SET redoubt.read_consistency = session; ", "t");
         Ok(Sessions {
-            changing,
-            writer: session(servers.our_port, "", "f")?,
+            transactions,
+            writer: session(servers.redoubt_port, "", "f")?,
             reader: on_reader()?,
             standby: session(ports.standby, "", "t")?,
-            lingering: on_reader()?,
-            dice: Dice::new(seed ^ (2 << 32)),
+            old_snapshot: on_reader()?,
+            dice: SeededRng::new(seed ^ (2 << 32)),
             queries: Vec::new(),
             scans: Vec::new(),
-            stops: 0,
+            sync_points: 0,
             script: String::new(),
         })
     }
 
-    fn round(&mut self, names: &[&str], tally: &mut Tally) -> Result<(), String> {
+    fn run_round(&mut self, names: &[&str], tally: &mut Tally) -> Result<(), String> {
         let (mut names, mut tables) = (names.to_vec(), Vec::new());
         while tables.len() < TABLES_PER_ROUND && !names.is_empty() {
-            let name = names.swap_remove(self.dice.roll(names.len()));
-            tables.push(Table::set_rows_aside(&mut self.changing, name, &mut self.dice)?);
+            let name = names.swap_remove(self.dice.below(names.len()));
+            tables.push(Table::copy_some_rows(&mut self.transactions, name, &mut self.dice)?);
         }
         self.scans =
             tables.iter().flat_map(Table::scans).map(|text| Query { text, rows: sorted_rows }).collect();
-        self.changing.theirs.query(REPLAN);
+        self.transactions.postgres.query(REPLAN);
         let removal = String::from_iter(tables.iter().map(|table| table.removal(&mut self.dice)));
-        if self.dice.in_hundred(40) {
+        if self.dice.chance(40) {
             self.transact(&removal, ROLLBACKS, tally)?;
         }
         if self.transact(&removal, COMMITS, tally)? {
             self.transact(&String::from_iter(tables.iter().map(Table::insertion)), COMMITS, tally)?;
         }
-        while self.stops < STOPS {
-            self.stop("beside no transaction", tally)?;
+        while self.sync_points < SYNC_POINTS {
+            self.sync_and_compare("beside no transaction", tally)?;
         }
         for (name, client) in [
             ("blocks from the reader's cache", &mut self.reader),
             ("blocks from the standby's cache", &mut self.standby),
         ] {
             let hits =
-                ask_rows(client, "SELECT coalesce(sum(blks_hit), 0) FROM redoubt_column_cache()")?.concat();
+                query_rows(client, "SELECT coalesce(sum(blks_hit), 0) FROM redoubt_column_cache()")?.concat();
             let most = tally.on_replicas.entry(name).or_default();
             *most = hits.parse::<usize>().map_err(|error| format!("{name}: {error}"))?.max(*most);
         }
-        tally.past.push(std::mem::take(&mut self.script));
-        (self.queries, self.stops) = (Vec::new(), 0);
-        self.changing.execute(&String::from_iter(tables.iter().map(Table::clean_up)))
+        tally.history.push(std::mem::take(&mut self.script));
+        (self.queries, self.sync_points) = (Vec::new(), 0);
+        self.transactions.execute(&String::from_iter(tables.iter().map(Table::clean_up)))
     }
 
     /// Runs a change in a transaction, and checks the replicas at each of its stages. Returns false if the tables'
     /// constraints reject the change.
     fn transact(&mut self, change: &str, endings: &[Ending], tally: &mut Tally) -> Result<bool, String> {
         let begin = format!("BEGIN; {change}SET CONSTRAINTS ALL IMMEDIATE");
-        if self.changing.answers(&begin)?.iter().any(|answer| error_of(answer).is_some()) {
-            return self.changing.execute("ROLLBACK").map(|()| false);
+        if self.transactions.query_both(&begin)?.iter().any(|answer| first_error(answer).is_some()) {
+            return self.transactions.execute("ROLLBACK").map(|()| false);
         }
         self.script += &format!("{begin}; ");
-        self.stop("beside an open transaction", tally)?;
+        self.sync_and_compare("beside an open transaction", tally)?;
         // Scan one table often enough to be cached while it has the open transaction's rows. The other tables keep
         // their older cached columns.
         for client in [&mut self.reader, &mut self.standby] {
-            (0..SCANS_UNTIL_CACHED).try_for_each(|_| ask(client, BY_COLUMNS, &self.scans[0]).map(drop))?;
+            (0..SCANS_UNTIL_CACHED)
+                .try_for_each(|_| run_read_only(client, DATAFUSION, &self.scans[0]).map(drop))?;
         }
-        ask_rows(&mut self.lingering, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT; SAVEPOINT asking")?;
+        query_rows(
+            &mut self.old_snapshot,
+            "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT; SAVEPOINT asking",
+        )?;
         let scans = self.scans.clone();
-        let before =
-            scans.iter().map(|scan| ask(&mut self.writer, BY_ROWS, scan)).collect::<Result<Vec<_>, _>>()?;
+        let before = scans
+            .iter()
+            .map(|scan| run_read_only(&mut self.writer, ROW_EXECUTOR, scan))
+            .collect::<Result<Vec<_>, _>>()?;
         for (statement, state) in *self.dice.pick(endings) {
             self.script += &format!("{statement}; ");
-            self.changing.execute(statement)?;
+            self.transactions.execute(statement)?;
             if *state == ASYNCHRONOUS {
                 // Query the reader before anything else makes the commit durable.
-                let found = ask(&mut self.reader, BY_ROWS, &scans[0])?;
-                let expected = ask(&mut self.writer, BY_ROWS, &scans[0])?;
-                self.judge(state, ("the reader", BY_ROWS), &scans[0], [&expected, &found], tally);
+                let found = run_read_only(&mut self.reader, ROW_EXECUTOR, &scans[0])?;
+                let expected = run_read_only(&mut self.writer, ROW_EXECUTOR, &scans[0])?;
+                self.record_comparison(
+                    state,
+                    ("the reader", ROW_EXECUTOR),
+                    &scans[0],
+                    [&expected, &found],
+                    tally,
+                );
             }
-            self.stop(state, tally)?;
+            self.sync_and_compare(state, tally)?;
         }
         for (scan, expected) in scans.iter().zip(&before) {
-            for executor in [BY_ROWS, BY_COLUMNS] {
-                let found = self.lingering.query(&format!("ROLLBACK TO asking; {executor}{}", scan.text));
-                self.judge(
+            for executor in [ROW_EXECUTOR, DATAFUSION] {
+                let found = self.old_snapshot.query(&format!("ROLLBACK TO asking; {executor}{}", scan.text));
+                self.record_comparison(
                     "in an earlier snapshot",
                     ("the reader", executor),
                     scan,
@@ -211,25 +224,25 @@ impl Sessions {
                 );
             }
         }
-        ask_rows(&mut self.lingering, "ROLLBACK").map(|_| true)
+        query_rows(&mut self.old_snapshot, "ROLLBACK").map(|_| true)
     }
 
     /// Runs a sync point: waits until the replicas have caught up with the writer, and compares the scans and a share
     /// of the recorded queries.
-    fn stop(&mut self, state: &'static str, tally: &mut Tally) -> Result<(), String> {
+    fn sync_and_compare(&mut self, state: &'static str, tally: &mut Tally) -> Result<(), String> {
         let unlimited = "SET LOCAL statement_timeout = 0";
-        ask_rows(&mut self.writer, &format!("{unlimited}; {MARK}"))?;
-        let lsn = ask_rows(&mut self.writer, &format!("{unlimited}; SELECT pg_switch_wal()"))?.concat();
+        query_rows(&mut self.writer, &format!("{unlimited}; {FLUSH_STATEMENT}"))?;
+        let lsn = query_rows(&mut self.writer, &format!("{unlimited}; SELECT pg_switch_wal()"))?.concat();
         for statement in ["RESET statement_timeout", &format!("WAIT FOR LSN '{lsn}'"), SETTINGS] {
-            ask_rows(&mut self.standby, statement)?;
+            query_rows(&mut self.standby, statement)?;
         }
-        let share = self.queries.iter().skip(self.stops % STOPS).step_by(STOPS);
-        self.stops += 1;
+        let share = self.queries.iter().skip(self.sync_points % SYNC_POINTS).step_by(SYNC_POINTS);
+        self.sync_points += 1;
         for query in Vec::from_iter(self.scans.iter().chain(share).cloned()) {
-            let expected = ask(&mut self.writer, BY_ROWS, &query)?;
+            let expected = run_read_only(&mut self.writer, ROW_EXECUTOR, &query)?;
             // Skip statements that write or fail. READ ONLY allows ANALYZE, but recovery does not.
             let is_analyze = |message: &Message| message.kind == b'C' && message.body.starts_with(b"ANALYZE");
-            if error_of(&expected).is_some() || expected.iter().any(is_analyze) {
+            if first_error(&expected).is_some() || expected.iter().any(is_analyze) {
                 continue;
             }
             let answers = [
@@ -238,14 +251,14 @@ impl Sessions {
             ];
             for (name, answers) in answers {
                 for (executor, found) in answers {
-                    self.judge(state, (name, executor), &query, [&expected, &found], tally);
+                    self.record_comparison(state, (name, executor), &query, [&expected, &found], tally);
                 }
             }
         }
         Ok(())
     }
 
-    fn judge(
+    fn record_comparison(
         &self,
         state: &'static str,
         (name, executor): (&str, &str),
@@ -254,13 +267,13 @@ impl Sessions {
         tally: &mut Tally,
     ) {
         let outcome = match compare_named(["the writer", name], expected, found, query.rows) {
-            Answers::Same => state,
-            Answers::Unsupported(_) if executor == BY_COLUMNS => return,
-            Answers::Different(what) | Answers::Unsupported(what) => {
+            Comparison::Same => state,
+            Comparison::Unsupported(_) if executor == DATAFUSION => return,
+            Comparison::Different(what) | Comparison::Unsupported(what) => {
                 let case = format!("on {name}, {state}: {executor}{}\n  after: {}", query.text, self.script);
-                return tally.record(&case, Answers::Different(what));
+                return tally.record(&case, Comparison::Different(what));
             }
-            Answers::Refused | Answers::TimedOut | Answers::Unordered => "not compared",
+            Comparison::BothFailed | Comparison::TimedOut | Comparison::Unordered => "not compared",
         };
         *tally.on_replicas.entry(outcome).or_default() += 1;
     }
@@ -271,20 +284,20 @@ fn in_both_executors(
     client: &mut RawClient,
     query: &Query,
 ) -> Result<[(&'static str, Vec<Message>); 2], String> {
-    let mut in_executor = |executor| ask(client, executor, query).map(|answer| (executor, answer));
-    let mut by_columns = in_executor(BY_COLUMNS)?;
-    if error_of(&by_columns.1).is_some_and(|error| error.starts_with("0A000")) {
-        by_columns = in_executor(PARTLY_BY_COLUMNS)?;
+    let mut in_executor = |executor| run_read_only(client, executor, query).map(|answer| (executor, answer));
+    let mut by_columns = in_executor(DATAFUSION)?;
+    if first_error(&by_columns.1).is_some_and(|error| error.starts_with("0A000")) {
+        by_columns = in_executor(PARTLY_DATAFUSION)?;
     }
-    Ok([by_columns, in_executor(BY_ROWS)?])
+    Ok([by_columns, in_executor(ROW_EXECUTOR)?])
 }
 
-fn ask(client: &mut RawClient, executor: &str, query: &Query) -> Result<Vec<Message>, String> {
+fn run_read_only(client: &mut RawClient, executor: &str, query: &Query) -> Result<Vec<Message>, String> {
     let answer = client.query(&format!("BEGIN READ ONLY; {executor}{}", query.text));
     if answer.last().is_none_or(|last| last.kind != b'Z') {
         return Err(format!(
             "a server closed the connection with {:?} on: {}",
-            error_of(&answer),
+            first_error(&answer),
             query.text
         ));
     }

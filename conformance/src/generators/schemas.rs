@@ -2,10 +2,10 @@
 //! replaced, renamed and altered. All definitions are used after each change. At the end each server restores its own
 //! dump, and the definitions are used once more.
 
-use super::{Ageing, Generator, Servers, Switches};
+use super::{Ageing, Generator, PlannerSwitches, Servers};
 use crate::Tally;
-use crate::dice::Dice;
-use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "schemas", cases: 12, run };
 
@@ -152,7 +152,7 @@ const SETTINGS: &[&str] = &[
     "standard_conforming_strings = off",
 ];
 
-const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+const DEPARSED_DEFINITIONS: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
     UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace = 'app'::regnamespace
     UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'app'
     UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition";
@@ -160,7 +160,7 @@ const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut history = History {
         both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
-        switches: Switches::new(servers, seed),
+        switches: PlannerSwitches::new(servers, seed),
         ageing: Ageing::new(servers, seed, &[])?,
         tally,
         script: String::new(),
@@ -174,7 +174,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
 
 /// Generates the statements of random DDL histories, for a database that has `citext`.
 pub struct SchemaHistory {
-    dice: Dice,
+    dice: SeededRng,
     /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
     renamed_at: Vec<usize>,
     /// For each definition, a statement that uses it and the step that created it.
@@ -188,13 +188,13 @@ impl SchemaHistory {
 
     /// Creates the generator for a seed.
     pub fn new(seed: u64) -> Self {
-        SchemaHistory { dice: Dice::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
+        SchemaHistory { dice: SeededRng::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
     }
 
     /// Starts a new history and returns its first statements.
     pub fn begin(&mut self) -> String {
         (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
-        self.filled(START, 0)
+        self.fill(START, 0)
     }
 
     /// Passes the next statements to `run`, which returns whether they succeeded. Returns true if the step was a
@@ -204,29 +204,29 @@ impl SchemaHistory {
         step: usize,
         run: impl FnOnce(&str) -> Result<bool, String>,
     ) -> Result<bool, String> {
-        if self.dice.roll(Self::STEPS) >= step {
+        if self.dice.below(Self::STEPS) >= step {
             let [innermost, definition, used] = *self.dice.pick(DEFINITIONS);
             let mut text = definition.to_owned();
             while text.contains('?') {
-                let nested = (0..=self.dice.roll(2))
+                let nested = (0..=self.dice.below(2))
                     .fold(innermost.to_owned(), |inner, _| self.dice.pick(EXPRESSIONS).replace('?', &inner));
                 text = text.replacen('?', &nested, 1);
             }
-            if run(&self.filled(&text, step))? {
+            if run(&self.fill(&text, step))? {
                 self.uses.push((used, step));
             }
             return Ok(false);
         }
-        let at = self.dice.roll(RENAMINGS.len() + CHANGES.len());
+        let at = self.dice.below(RENAMINGS.len() + CHANGES.len());
         if let Some(change) = at.checked_sub(RENAMINGS.len()) {
-            run(&self.filled(CHANGES[change], step))?;
-        } else if run(&self.filled(RENAMINGS[at][1], step))? {
+            run(&self.fill(CHANGES[change], step))?;
+        } else if run(&self.fill(RENAMINGS[at][1], step))? {
             self.renamed_at[at] = step;
         }
         Ok(true)
     }
 
-    fn filled(&self, template: &str, step: usize) -> String {
+    fn fill(&self, template: &str, step: usize) -> String {
         let names = RENAMINGS.iter().zip(&self.renamed_at);
         names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
             text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
@@ -236,7 +236,7 @@ impl SchemaHistory {
 
 struct History<'a> {
     both: SideBySide,
-    switches: Switches,
+    switches: PlannerSwitches,
     ageing: Ageing,
     tally: &'a mut Tally,
     /// The DDL statements run so far.
@@ -246,7 +246,7 @@ struct History<'a> {
 impl History<'_> {
     /// Runs one history, up to the first step with a difference.
     fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
-        self.script = self.switches.draw() + &ddl.begin();
+        self.script = self.switches.random_settings() + &ddl.begin();
         self.both.execute(CLEAR)?;
         self.both.execute(&self.script)?;
         let differences = self.tally.different.len();
@@ -261,27 +261,28 @@ impl History<'_> {
                 return Ok(());
             }
         }
-        self.ask(PRINTED)?;
-        let (ours, theirs) = (dump(servers, servers.our_port)?, dump(servers, servers.their_port)?);
+        self.run_and_compare(DEPARSED_DEFINITIONS)?;
+        let (ours, theirs) = (dump(servers, servers.redoubt_port)?, dump(servers, servers.postgres_port)?);
         self.both.execute(CLEAR)?;
         self.script += ";\n-- dumped and restored";
-        let restored = compare(&self.both.theirs.query(&theirs), &self.both.ours.query(&ours), sorted_rows);
-        let is_there = restored == Answers::Same;
+        let restored =
+            compare(&self.both.postgres.query(&theirs), &self.both.redoubt.query(&ours), sorted_rows);
+        let is_there = restored == Comparison::Same;
         self.tally.record(&self.script, restored);
         self.both.execute("RESET ALL; SET search_path = app, lib, public")?;
         if is_there { self.use_all(ddl) } else { Ok(()) }
     }
 
     fn age(&mut self, ddl: &SchemaHistory) -> Result<(), String> {
-        let tables = [&ddl.filled("app.<one>", 0), "app.two"];
+        let tables = [&ddl.fill("app.<one>", 0), "app.two"];
         let aged =
             self.ageing.age_each(&tables, self.tally).and_then(|()| self.ageing.unsubscribe(self.tally));
-        self.script.extend(self.tally.past.drain(..).map(|step| format!(";\n{step}")));
+        self.script.extend(self.tally.history.drain(..).map(|step| format!(";\n{step}")));
         aged.map_err(|error| format!("{error}\n{}", self.script))
     }
 
     fn change(&mut self, text: &str) -> Result<bool, String> {
-        let is_done = self.ask(text)?;
+        let is_done = self.run_and_compare(text)?;
         self.script += &format!(";\n{text}");
         Ok(is_done)
     }
@@ -289,16 +290,19 @@ impl History<'_> {
     fn use_all(&mut self, ddl: &mut SchemaHistory) -> Result<(), String> {
         for (template, step) in ddl.uses.clone() {
             let (setting, role) = (*ddl.dice.pick(SETTINGS), self.ageing.role());
-            self.ask(&format!("BEGIN; SET ROLE {role}; SET {setting}; {}", ddl.filled(template, step)))?;
+            self.run_and_compare(&format!(
+                "BEGIN; SET ROLE {role}; SET {setting}; {}",
+                ddl.fill(template, step)
+            ))?;
             self.both.execute("ROLLBACK")?;
         }
         Ok(())
     }
 
     /// Runs statements on both servers, and returns whether both succeeded with the same result.
-    fn ask(&mut self, text: &str) -> Result<bool, String> {
-        let answers = self.both.ask(text, sorted_rows)?;
-        let is_same = answers == Answers::Same;
+    fn run_and_compare(&mut self, text: &str) -> Result<bool, String> {
+        let answers = self.both.compare_query(text, sorted_rows)?;
+        let is_same = answers == Comparison::Same;
         self.tally.record(&format!("{};\n{text}", self.script), answers);
         Ok(is_same)
     }

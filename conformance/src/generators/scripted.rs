@@ -3,17 +3,17 @@
 //! Both servers run each step of a script. They must return the same results, block the same sessions, and end with the
 //! same table contents. The README in that directory describes the notation of grammars and scripts.
 
-mod answers;
 mod grammar;
+mod minimize;
 mod player;
+mod responses;
 mod script;
 mod server;
-mod shorten;
 
 use super::migrations::{NEW_SCHEMA, probes};
-use super::{Ageing, Generator, Servers, Switches};
-use crate::dice::Dice;
-use crate::side_by_side::{Tally, ask_rows};
+use super::{Ageing, Generator, PlannerSwitches, Servers};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Tally, query_rows};
 use grammar::Grammar;
 use player::Player;
 use script::{Action, SCHEMA, Step};
@@ -56,7 +56,7 @@ pub(super) fn replay(servers: &Servers, text: &str) -> Result<Tally, String> {
     for case in lines.split(|line| line.starts_with(HEADING)) {
         let steps = script::parse(&case.join("\n"))?;
         if !steps.is_empty() {
-            let outcome = shorten::shorten(&mut player, &steps)?;
+            let outcome = minimize::minimize(&mut player, &steps)?;
             tally.record(&format!("{HEADING}\n  {}", outcome.script()), outcome.verdict());
         }
     }
@@ -65,19 +65,20 @@ pub(super) fn replay(servers: &Servers, text: &str) -> Result<Tally, String> {
 
 fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let (grammar, mut player) = (Grammar::read(name)?, Player::new(servers)?);
-    let (mut switches, mut ageing) = (Switches::new(servers, seed), Ageing::new(servers, seed, &[])?);
+    let (mut switches, mut ageing) = (PlannerSwitches::new(servers, seed), Ageing::new(servers, seed, &[])?);
     ageing.both.execute("SET search_path = app, public")?;
-    let (mut dice, version) = (Dice::new(seed), servers.suite.major.to_string());
+    let (mut dice, version) = (SeededRng::new(seed), servers.suite.major.to_string());
     for number in 0..cases {
-        let lines = grammar.draw(&mut dice, &[("version", &version), ("switches", &switches.draw())])?;
+        let lines = grammar
+            .generate(&mut dice, &[("version", &version), ("switches", &switches.random_settings())])?;
         let is_aged = number % CASES_PER_AGEING == 0;
         let steps = with_ageing(script::parse(&lines)?, is_aged.then_some(&mut ageing), tally)?;
         let outcome = player.play(&steps).map_err(|error| format!("case {number}: {error}\n{lines}"))?;
         let script = format!("{HEADING} {number}\n  {}", outcome.script());
         tally.record(&script, outcome.verdict());
         if is_aged && outcome.failure.is_none() {
-            let tables = probes::tables(&mut ageing.both.ours)?;
-            servers.record_damage(tally, &script, &Vec::from_iter(tables.iter().map(String::as_str)));
+            let tables = probes::tables(&mut ageing.both.redoubt)?;
+            servers.record_corruption(tally, &script, &Vec::from_iter(tables.iter().map(String::as_str)));
         }
         for event in outcome.events {
             *tally.events.entry(event).or_default() += 1;
@@ -97,8 +98,8 @@ fn with_ageing(
         match (&step.action, &mut ageing) {
             (Action::Age(table), Some(ageing)) => {
                 let so_far = String::from_iter(steps.iter().map(|step| format!("; {}", step.text)));
-                ask_rows(&mut ageing.both.theirs, &format!("{NEW_SCHEMA}{so_far}"))?;
-                for sql in ageing.rehearse(table, AGEING_STEPS, tally)? {
+                query_rows(&mut ageing.both.postgres, &format!("{NEW_SCHEMA}{so_far}"))?;
+                for sql in ageing.dry_run(table, AGEING_STEPS, tally)? {
                     steps.push(Step::new(SCHEMA, &sql)?);
                 }
             }

@@ -12,23 +12,23 @@ const CLOSED: &str = "a server closed the connection";
 pub(super) struct Session {
     pub pid: String,
     requests: Sender<Vec<u8>>,
-    answers: Receiver<Vec<Message>>,
+    responses: Receiver<Vec<Message>>,
     /// A response that has arrived but has not been consumed.
-    answer: Option<Vec<Message>>,
+    pending_response: Option<Vec<Message>>,
 }
 
 impl Session {
     pub(super) fn open(port: u16) -> Session {
         let mut client = RawClient::session(port);
         let pid = rows(&client.query("SET jit = off; SELECT pg_backend_pid()")).concat();
-        let ((requests, asked), (answered, answers)) = (channel::<Vec<u8>>(), channel());
+        let ((requests, asked), (answered, responses)) = (channel::<Vec<u8>>(), channel());
         std::thread::spawn(move || {
             asked.iter().try_for_each(|request| {
                 client.send_bytes(&request);
-                answered.send(client.until_ready())
+                answered.send(client.read_until_ready())
             })
         });
-        Session { pid, requests, answers, answer: None }
+        Session { pid, requests, responses, pending_response: None }
     }
 
     pub(super) fn send(&mut self, statement: &str) -> Result<(), String> {
@@ -41,7 +41,7 @@ impl Session {
     }
 
     /// Returns true as soon as the statement blocks on a lock, or false as soon as it finishes.
-    pub(super) fn waits(&mut self, observer: &mut RawClient) -> Result<bool, String> {
+    pub(super) fn blocks_on_lock(&mut self, observer: &mut RawClient) -> Result<bool, String> {
         let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.pid);
         while !self.ends_within(POLL_INTERVAL)? {
             if rows(&observer.query(&question)) == ["t"] {
@@ -52,18 +52,18 @@ impl Session {
     }
 
     pub(super) fn ends_within(&mut self, limit: Duration) -> Result<bool, String> {
-        if self.answer.is_none() {
-            match self.answers.recv_timeout(limit) {
-                Ok(answer) => self.answer = Some(answer),
+        if self.pending_response.is_none() {
+            match self.responses.recv_timeout(limit) {
+                Ok(answer) => self.pending_response = Some(answer),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Err(CLOSED.into()),
             }
         }
-        Ok(self.answer.is_some())
+        Ok(self.pending_response.is_some())
     }
 
-    pub(super) fn answer(&mut self) -> Result<Vec<Message>, String> {
-        let answer = self.answer.take().or_else(|| self.answers.recv().ok());
+    pub(super) fn response(&mut self) -> Result<Vec<Message>, String> {
+        let answer = self.pending_response.take().or_else(|| self.responses.recv().ok());
         answer
             .filter(|answer| answer.last().is_some_and(|last| last.kind == b'Z'))
             .ok_or_else(|| CLOSED.into())

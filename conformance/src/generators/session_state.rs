@@ -2,9 +2,9 @@
 //! sequences, the seed of `random()`, advisory locks and notifications. It is meant to run with switchovers.
 
 use super::{Ageing, Generator, Servers};
-use crate::dice::Dice;
 use crate::raw_client::{Message, RawClient, startup};
-use crate::side_by_side::{SideBySide, Tally, error_of, rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{SideBySide, Tally, first_error, rows};
 
 pub const GENERATOR: Generator = Generator { name: "sessions", cases: 400, run };
 
@@ -66,31 +66,31 @@ const STATE: &str = "
     SELECT objid, mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1, 2";
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut owner, mut dice) = (SideBySide::new(servers, SET_UP)?, Dice::new(seed));
+    let (mut owner, mut dice) = (SideBySide::new(servers, SET_UP)?, SeededRng::new(seed));
     Ageing::new(servers, seed, &[])?.age_each(&["visits"], tally)?;
     let mut sessions = [log_in(servers)?, log_in(servers)?, log_in(servers)?];
     for _ in 0..cases {
-        let number = dice.roll(sessions.len());
-        if dice.in_hundred(10) {
+        let number = dice.below(sessions.len());
+        if dice.chance(10) {
             let change = *dice.pick(ROLE_CHANGES);
-            let change = dice.choose(change);
+            let change = dice.expand(change);
             owner.execute(&change)?;
-            tally.past.push(change);
+            tally.history.push(change);
         }
-        if dice.in_hundred(5) {
+        if dice.chance(5) {
             // Release the locks explicitly: the server would release them only some time after the connection has
             // closed.
             sessions[number].execute("SELECT pg_advisory_unlock_all()")?;
             sessions[number] = log_in(servers)?;
-            tally.past.push(format!("-- session {number} logs in again"));
+            tally.history.push(format!("-- session {number} logs in again"));
         }
         let step = *dice.pick(STEPS);
-        let step = dice.choose(step);
+        let step = dice.expand(step);
         for text in [STATE, step.as_str()] {
-            let answers = sessions[number].ask(text, rows_and_notifications)?;
+            let answers = sessions[number].compare_query(text, rows_and_notifications)?;
             tally.record(&format!("session {number}: {text}"), answers);
         }
-        tally.past.push(format!("session {number}: {step}"));
+        tally.history.push(format!("session {number}: {step}"));
     }
     Ok(())
 }
@@ -99,9 +99,10 @@ fn log_in(servers: &Servers) -> Result<SideBySide, String> {
     let connect = |port| {
         let mut client = RawClient::connect(port);
         client.send_bytes(&startup(b"user\0mover\0database\0postgres\0application_name\0client\0\0"));
-        error_of(&client.until_ready()).map_or(Ok(client), Err)
+        first_error(&client.read_until_ready()).map_or(Ok(client), Err)
     };
-    let mut both = SideBySide { ours: connect(servers.our_port)?, theirs: connect(servers.their_port)? };
+    let mut both =
+        SideBySide { redoubt: connect(servers.redoubt_port)?, postgres: connect(servers.postgres_port)? };
     both.execute(LOGIN)?;
     Ok(both)
 }

@@ -3,14 +3,14 @@
 //! Each case evaluates one list of expressions on two shapes. At the end, all valid shapes are searched with and
 //! without indexes.
 
-mod questions;
+mod expressions;
 mod random;
 
 use super::{Ageing, Generator, Servers};
-use crate::dice::Dice;
-use crate::side_by_side::{Answers, SideBySide, compare, rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, compare, rows};
 use crate::{Tally, Target, copy_with_postgis, scratch_dir, unused_port};
-use questions::{Agreement, Questions};
+use expressions::{ExpressionGroups, Tolerance};
 use random::{Space, dimensions, shape};
 
 pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
@@ -23,14 +23,14 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let home = scratch_dir("postgis");
     let mut postgis = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
     postgis.start_fresh()?;
-    let servers = &Servers { their_port: postgis.port, ..*servers };
-    let mut both = SideBySide::new(servers, questions::SET_UP)?;
+    let servers = &Servers { postgres_port: postgis.port, ..*servers };
+    let mut both = SideBySide::new(servers, expressions::SET_UP)?;
     if let Some(refusal) =
-        both.theirs.query(questions::SET_UP_POSTGIS).iter().find(|message| message.kind == b'E')
+        both.postgres.query(expressions::SET_UP_POSTGIS).iter().find(|message| message.kind == b'E')
     {
         return Err(format!("PostGIS: {}", refusal.error()));
     }
-    let mut run = Run { both, dice: Dice::new(seed), tally };
+    let mut run = Run { both, dice: SeededRng::new(seed), tally };
     let mut ageing = Ageing::new(servers, seed, &[])?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
@@ -40,12 +40,12 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         let (dims, depth) = (dimensions(&mut run.dice), *run.dice.pick(&[0, 0, 2]));
         let [a, b] = [run.valid_shape(space, dims, depth)?, run.valid_shape(space, dims, depth)?];
         let lists = match space {
-            Space::Globe { .. } => &[questions::GEODETIC][..],
-            _ if depth > 0 => &[questions::STRUCTURE, questions::COLLECTIONS],
-            Space::Grid => &[questions::STRUCTURE, questions::PLANAR],
-            Space::Plane { .. } => &[questions::STRUCTURE, questions::PLANAR, questions::WITHOUT_TIES],
+            Space::Globe { .. } => &[expressions::GEODETIC][..],
+            _ if depth > 0 => &[expressions::STRUCTURE, expressions::COLLECTIONS],
+            Space::Grid => &[expressions::STRUCTURE, expressions::PLANAR],
+            Space::Plane { .. } => &[expressions::STRUCTURE, expressions::PLANAR, expressions::WITHOUT_TIES],
         };
-        lists.iter().for_each(|list| run.ask(list, &format!("(SELECT {a} a, {b} b) shapes")));
+        lists.iter().for_each(|list| run.compare_expressions(list, &format!("(SELECT {a} a, {b} b) shapes")));
         let (table, role) = (space.table(), ageing.role());
         run.both.execute(&format!("SET LOCAL ROLE {role}; INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
     }
@@ -60,7 +60,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
 
 struct Run<'a> {
     both: SideBySide,
-    dice: Dice,
+    dice: SeededRng,
     tally: &'a mut Tally,
 }
 
@@ -73,22 +73,25 @@ impl Run<'_> {
                 return Ok(shape);
             }
             let from = format!("(SELECT {shape} a) shapes");
-            self.ask(questions::VALIDITY, &from);
-            if rows(&self.both.theirs.query(&format!("SELECT {} FROM {from}", questions::HAS_SLIVERS)))
+            self.compare_expressions(expressions::VALIDITY, &from);
+            if rows(&self.both.postgres.query(&format!("SELECT {} FROM {from}", expressions::HAS_SLIVERS)))
                 != ["t"]
             {
-                self.ask(questions::REPAIR, &from);
+                self.compare_expressions(expressions::REPAIR, &from);
             }
             if rows(
                 &self
                     .both
-                    .theirs
-                    .query(&format!("SELECT {} IS NULL FROM {from}", questions::STRUCTURED_REPAIR)),
+                    .postgres
+                    .query(&format!("SELECT {} IS NULL FROM {from}", expressions::STRUCTURED_REPAIR)),
             ) == ["f"]
             {
-                self.ask(&[(Agreement::PointSet(1e-9), &[questions::STRUCTURED_REPAIR])], &from);
+                self.compare_expressions(
+                    &[(Tolerance::PointSet(1e-9), &[expressions::STRUCTURED_REPAIR])],
+                    &from,
+                );
             }
-            match &*rows(&self.both.theirs.query(&format!("SELECT ST_IsValid({shape})"))).concat() {
+            match &*rows(&self.both.postgres.query(&format!("SELECT ST_IsValid({shape})"))).concat() {
                 "t" => return Ok(shape),
                 "f" => {}
                 _ => return Err(format!("PostGIS does not say whether {shape} is valid")),
@@ -96,15 +99,17 @@ impl Run<'_> {
         }
     }
 
-    fn ask(&mut self, questions: Questions, from: &str) {
+    fn compare_expressions(&mut self, questions: ExpressionGroups, from: &str) {
         for (agreement, expressions) in questions {
             for query in expressions.iter().map(|expression| format!("SELECT {expression} FROM {from}")) {
-                let (theirs, ours) = (self.both.theirs.query(&query), self.both.ours.query(&query));
+                let (theirs, ours) = (self.both.postgres.query(&query), self.both.redoubt.query(&query));
                 let answers = match (compare(&theirs, &ours, rows), &rows(&theirs)[..], &rows(&ours)[..]) {
-                    (Answers::Different(_), [theirs], [ours]) if self.agree(*agreement, theirs, ours) => {
-                        Answers::Same
+                    (Comparison::Different(_), [theirs], [ours])
+                        if self.values_agree(*agreement, theirs, ours) =>
+                    {
+                        Comparison::Same
                     }
-                    (Answers::Unsupported(what), ..) => Answers::Different(what),
+                    (Comparison::Unsupported(what), ..) => Comparison::Different(what),
                     (answers, ..) => answers,
                 };
                 self.tally.record(&query, answers);
@@ -112,15 +117,15 @@ impl Run<'_> {
         }
     }
 
-    fn agree(&mut self, agreement: Agreement, theirs: &str, ours: &str) -> bool {
+    fn values_agree(&mut self, agreement: Tolerance, theirs: &str, ours: &str) -> bool {
         match (agreement, theirs.parse::<f64>(), ours.parse::<f64>()) {
-            (Agreement::Number(tolerance), Ok(theirs), Ok(ours)) => {
+            (Tolerance::Number(tolerance), Ok(theirs), Ok(ours)) => {
                 (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0)
             }
-            (Agreement::PointSet(tolerance), ..) => {
+            (Tolerance::PointSet(tolerance), ..) => {
                 let same = format!("SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})");
                 // A comparison that timed out would count as a difference.
-                rows(&self.both.theirs.query(&format!("SET LOCAL statement_timeout = 0; {same}"))) == ["t"]
+                rows(&self.both.postgres.query(&format!("SET LOCAL statement_timeout = 0; {same}"))) == ["t"]
             }
             _ => false,
         }
@@ -130,12 +135,12 @@ impl Run<'_> {
     /// enabled.
     fn search(&mut self) -> Result<(), String> {
         let space = Space::random(&mut self.dice);
-        let (dims, depth) = (dimensions(&mut self.dice), self.dice.roll(3));
+        let (dims, depth) = (dimensions(&mut self.dice), self.dice.below(3));
         let (probe, table) = (self.valid_shape(space, dims, depth)?, space.table());
         let conditions = if let Space::Globe { .. } = space {
-            questions::GEODETIC_SEARCHES
+            expressions::GEODETIC_SEARCHES
         } else {
-            questions::PLANAR_SEARCHES
+            expressions::PLANAR_SEARCHES
         };
         let filters = conditions
             .iter()
@@ -143,7 +148,7 @@ impl Run<'_> {
         for query in filters.chain([format!("SELECT a <-> $b FROM {table} ORDER BY 1 LIMIT 7")]) {
             let query = query.replace("$b", &probe);
             let mut ask = |by_index: bool, prefix: &str| {
-                self.both.ours.query(&format!(
+                self.both.redoubt.query(&format!(
                     "SET enable_seqscan = {}; SET enable_indexscan = {by_index}; SET enable_bitmapscan = {by_index}; {prefix} {query}",
                     !by_index
                 ))
@@ -151,7 +156,7 @@ impl Run<'_> {
             let plan = rows(&ask(true, "EXPLAIN")).concat();
             let answers = match plan.contains("Index") {
                 true => compare(&ask(false, ""), &ask(true, ""), rows),
-                false => Answers::Different(format!("no index in the plan: {plan}")),
+                false => Comparison::Different(format!("no index in the plan: {plan}")),
             };
             self.tally.record(&format!("{query} -- by table scan, then by index"), answers);
         }

@@ -1,8 +1,8 @@
 //! Switches off the planner's rewrites at random. No result may depend on them.
 
-use crate::dice::Dice;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{ask_rows, rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{query_rows, rows};
 
 /// Lists the settings that enable rewrites. The list comes from the server, so a new setting is tested automatically.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
@@ -16,35 +16,35 @@ pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), 
     const SETTING: &str = "redoubt.batch_rows";
     // Every third seed uses an old data directory, so the rotation is shifted to give those seeds every batch size too.
     let Some(batch_rows) = [None, Some(3), Some(1)][((seed + seed / 3) % 3) as usize] else { return Ok(()) };
-    let mut client = RawClient::session(servers.our_port);
+    let mut client = RawClient::session(servers.redoubt_port);
     // Earlier releases do not have this setting.
-    if ask_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{SETTING}'"))?.is_empty() {
+    if query_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{SETTING}'"))?.is_empty() {
         return Ok(());
     }
-    ask_rows(&mut client, &format!("ALTER SYSTEM SET {SETTING} = {batch_rows}"))?;
-    ask_rows(&mut client, "SELECT pg_reload_conf()").map(drop)
+    query_rows(&mut client, &format!("ALTER SYSTEM SET {SETTING} = {batch_rows}"))?;
+    query_rows(&mut client, "SELECT pg_reload_conf()").map(drop)
 }
 
 /// Chooses random planner settings. It has its own RNG, so that adding a setting does not change the statements of a
 /// seed.
-pub(super) struct Switches {
+pub(super) struct PlannerSwitches {
     pub names: Vec<String>,
-    dice: Dice,
+    dice: SeededRng,
 }
 
-impl Switches {
-    pub(super) fn new(servers: &super::Servers, seed: u64) -> Switches {
-        Switches {
-            names: rows(&RawClient::session(servers.our_port).query(SWITCHES_QUERY)),
-            dice: Dice::new(seed),
+impl PlannerSwitches {
+    pub(super) fn new(servers: &super::Servers, seed: u64) -> PlannerSwitches {
+        PlannerSwitches {
+            names: rows(&RawClient::session(servers.redoubt_port).query(SWITCHES_QUERY)),
+            dice: SeededRng::new(seed),
         }
     }
 
     /// Returns statements that switch off random settings, or none half of the time. PostgreSQL accepts the settings as
     /// placeholders.
-    pub(super) fn draw(&mut self) -> String {
+    pub(super) fn random_settings(&mut self) -> String {
         let percent = *self.dice.pick(&[0, 0, 20, 60]);
-        let off = self.names.iter().filter(|_| self.dice.in_hundred(percent));
+        let off = self.names.iter().filter(|_| self.dice.chance(percent));
         let off = String::from_iter(off.map(|name| format!("SET {name} = off; ")));
         let on = OFF_BY_DEFAULT.iter().filter(|_| percent > 0);
         off + &String::from_iter(on.map(|name| format!("SET {name} = on; ")))

@@ -9,11 +9,11 @@ mod round;
 mod templates;
 
 use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
-use super::{Ageing, Definitions, Generator, Replicas, Servers, Switches};
+use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers, ViewChecker};
 use crate::Tally;
-use crate::dice::Dice;
 use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, compare, error_of, sorted_rows};
+use crate::rng::SeededRng;
+use crate::side_by_side::{Comparison, SideBySide, compare, first_error, sorted_rows};
 use families::{DEFINITIONS, FAMILIES};
 use round::Round;
 
@@ -32,11 +32,11 @@ const METHODS: [&str; 8] =
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, DEFINITIONS)?;
-    both.theirs.query(PLAIN_PLANS);
-    let (mut dice, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[])?);
-    let mut switches = Switches::new(servers, seed);
+    both.postgres.query(PLAIN_PLANS);
+    let (mut dice, mut ageing) = (SeededRng::new(seed), Ageing::new(servers, seed, &[])?);
+    let mut switches = PlannerSwitches::new(servers, seed);
     let mut replicas = Replicas::new(servers, seed)?;
-    let mut definitions = Definitions::new(servers);
+    let mut definitions = ViewChecker::new(servers);
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);
         let tables = round.tables();
@@ -47,59 +47,64 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 ageing.age_one_of(&TABLES, tally)?;
             }
             let role = format!("SET ROLE {}; ", ageing.role());
-            let (statement, settings) = (round.statement(), settings(round.dice) + &switches.draw());
-            let (asked, answers) = ask(&mut both, &mut definitions, &role, &statement, &settings)?;
+            let (statement, settings) =
+                (round.statement(), settings(round.dice) + &switches.random_settings());
+            let (asked, answers) =
+                check_statement(&mut both, &mut definitions, &role, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
-            replicas.note(&format!("{role}{settings}{statement}"), sorted_rows);
+            replicas.record(&format!("{role}{settings}{statement}"), sorted_rows);
         }
-        replicas.round(&TABLES, tally)?;
+        replicas.run_round(&TABLES, tally)?;
         ageing.unsubscribe(tally)?;
-        servers.record_damage(tally, &tables, &TABLES);
-        tally.past.clear();
+        servers.record_corruption(tally, &tables, &TABLES);
+        tally.history.clear();
         both.execute("DROP TABLE a, b, c")?;
     }
     Ok(())
 }
 
-fn settings(dice: &mut Dice) -> String {
-    let off = METHODS.iter().filter(|_| dice.in_hundred(40));
+fn settings(dice: &mut SeededRng) -> String {
+    let off = METHODS.iter().filter(|_| dice.chance(40));
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 
 /// Compares a statement with PostgreSQL in the row executor, then in DataFusion (which may reject it), and then as a
 /// deparsed view. Returns the text that determined the outcome, and the outcome.
-fn ask(
+fn check_statement(
     both: &mut SideBySide,
-    definitions: &mut Definitions,
+    definitions: &mut ViewChecker,
     role: &str,
     statement: &str,
     settings: &str,
-) -> Result<(String, Answers), String> {
-    let theirs = rolled_back(&mut both.theirs, &format!("{role}{statement}"))?;
+) -> Result<(String, Comparison), String> {
+    let theirs = run_and_roll_back(&mut both.postgres, &format!("{role}{statement}"))?;
     let by_rows = format!("{role}{settings}SET redoubt.executor = row; {statement}");
-    let ours = rolled_back(&mut both.ours, &by_rows)?;
+    let ours = run_and_roll_back(&mut both.redoubt, &by_rows)?;
     // An index build may hit either a duplicate or an oversized key first.
     let is_too_long =
-        |answer| error_of(answer).is_some_and(|error| error.starts_with(PROGRAM_LIMIT_EXCEEDED));
+        |answer| first_error(answer).is_some_and(|error| error.starts_with(PROGRAM_LIMIT_EXCEEDED));
     if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
-        return Ok((by_rows, Answers::Refused));
+        return Ok((by_rows, Comparison::BothFailed));
     }
     let mut answers = compare(&theirs, &ours, sorted_rows);
-    if answers == Answers::Same && statement.starts_with("SELECT") {
+    if answers == Comparison::Same && statement.starts_with("SELECT") {
         let by_columns = format!("{role}SET redoubt.executor = datafusion; {statement}");
-        let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_columns)?, sorted_rows);
-        if matches!(answers, Answers::Different(_)) {
+        let answers = compare(&theirs, &run_and_roll_back(&mut both.redoubt, &by_columns)?, sorted_rows);
+        if matches!(answers, Comparison::Different(_)) {
             return Ok((by_columns, answers));
         }
     }
-    if answers == Answers::Same {
+    if answers == Comparison::Same {
         answers = definitions.check(&by_rows, &theirs, sorted_rows)?;
     }
     // The row executor must support every statement that PostgreSQL runs.
-    Ok((by_rows, if let Answers::Unsupported(what) = answers { Answers::Different(what) } else { answers }))
+    Ok((
+        by_rows,
+        if let Comparison::Unsupported(what) = answers { Comparison::Different(what) } else { answers },
+    ))
 }
 
-fn rolled_back(client: &mut crate::raw_client::RawClient, text: &str) -> Result<Vec<Message>, String> {
+fn run_and_roll_back(client: &mut crate::raw_client::RawClient, text: &str) -> Result<Vec<Message>, String> {
     let answer = client.query(&format!("BEGIN; {text}"));
     if answer.last().is_none_or(|last| last.kind != b'Z') {
         return Err(format!("a server closed the connection on: {text}"));

@@ -1,6 +1,6 @@
 //! Generates random Boolean conditions.
 
-use super::{Kind, ORDERED, RandomQueries, Scope};
+use super::{ORDERED, RandomQueries, Scope, ValueType};
 
 const COMPARISONS: &[&str] = &["=", "<", ">", "<=", ">=", "<>", "IS DISTINCT FROM", "IS NOT DISTINCT FROM"];
 const MAYBE_NOT: &[&str] = &["", "NOT "];
@@ -8,7 +8,7 @@ const MAYBE_NOT: &[&str] = &["", "NOT "];
 impl RandomQueries {
     /// Returns a random condition, which may be true, false or NULL.
     pub(super) fn condition(&mut self, scope: &Scope, depth: usize) -> String {
-        let roll = self.dice.roll(100);
+        let roll = self.dice.below(100);
         let deeper = depth + 1;
         let not = *self.dice.pick(MAYBE_NOT);
         match roll {
@@ -19,7 +19,12 @@ impl RandomQueries {
             }
             54..58 if depth < 3 => format!("NOT ({})", self.condition(scope, deeper)),
             58..64 => {
-                let kind = *self.dice.pick(&[Kind::Int, Kind::Text, Kind::Numeric, Kind::Ints]);
+                let kind = *self.dice.pick(&[
+                    ValueType::Int,
+                    ValueType::Text,
+                    ValueType::Numeric,
+                    ValueType::IntArray,
+                ]);
                 format!("{} IS {not}NULL", self.value(kind, scope, deeper))
             }
             64..69 => {
@@ -29,29 +34,29 @@ impl RandomQueries {
                 format!("{value} {not}IN ({})", list.join(", "))
             }
             69..78 if depth < 2 => self.membership(scope, deeper, not),
-            78..86 if depth < 2 => format!("{not}EXISTS ({})", self.select(scope, deeper, &[Kind::Int])),
+            78..86 if depth < 2 => format!("{not}EXISTS ({})", self.select(scope, deeper, &[ValueType::Int])),
             86..89 => {
-                let value = self.value(Kind::Int, scope, deeper);
+                let value = self.value(ValueType::Int, scope, deeper);
                 let low = self.dice.between(-3, 12);
-                format!("{value} {not}BETWEEN {low} AND {}", self.value(Kind::Int, scope, deeper))
+                format!("{value} {not}BETWEEN {low} AND {}", self.value(ValueType::Int, scope, deeper))
             }
             89..92 => {
-                let value = self.value(Kind::Text, scope, deeper);
+                let value = self.value(ValueType::Text, scope, deeper);
                 format!("{value} {not}LIKE {}", self.dice.pick(&["'x%'", "'%1'", "'_2'", "'%x%'"]))
             }
             92..95 => {
-                let kinds = [Kind::Int, Kind::Text];
+                let kinds = [ValueType::Int, ValueType::Text];
                 let mut row = || kinds.map(|kind| self.value(kind, scope, deeper)).join(", ");
                 let (a, b) = (row(), row());
                 format!("({a}) {} ({b})", self.dice.pick(&["=", "<", ">="]))
             }
             95..97 => {
-                let value = self.value(Kind::Int, scope, deeper);
-                format!("{value} = ANY ({})", self.value(Kind::Ints, scope, deeper))
+                let value = self.value(ValueType::Int, scope, deeper);
+                format!("{value} = ANY ({})", self.value(ValueType::IntArray, scope, deeper))
             }
             97.. => {
                 let test = *self.dice.pick(&["TRUE", "NOT TRUE", "UNKNOWN", "NOT FALSE"]);
-                format!("({}) IS {test}", self.value(Kind::Bool, scope, deeper))
+                format!("({}) IS {test}", self.value(ValueType::Bool, scope, deeper))
             }
             _ => {
                 let kind = *self.dice.pick(ORDERED);
@@ -64,9 +69,9 @@ impl RandomQueries {
     /// Returns a chain of equalities between columns, including those of outer queries, and constants. The equalities
     /// may contradict each other.
     fn equalities(&mut self, scope: &Scope) -> String {
-        let is_number = |(name, kind): &(String, Kind)| (*kind == Kind::Int).then(|| name.clone());
+        let is_number = |(name, kind): &(String, ValueType)| (*kind == ValueType::Int).then(|| name.clone());
         let columns: Vec<String> = scope.own.iter().chain(&scope.outer).filter_map(is_number).collect();
-        let mut member = || match columns.is_empty() || self.dice.in_hundred(40) {
+        let mut member = || match columns.is_empty() || self.dice.chance(40) {
             true => self.dice.between(1, 4).to_string(),
             false => self.dice.pick(&columns).clone(),
         };
@@ -82,13 +87,13 @@ impl RandomQueries {
 
     /// Returns an IN, ANY or ALL comparison with the rows of a subquery.
     fn membership(&mut self, scope: &Scope, depth: usize, not: &str) -> String {
-        let kind = *self.dice.pick(&[Kind::Int, Kind::Text, Kind::Numeric, Kind::Float]);
+        let kind = *self.dice.pick(&[ValueType::Int, ValueType::Text, ValueType::Numeric, ValueType::Float]);
         let value = self.value(kind, scope, depth);
         // The subquery may return another numeric type, which is cast for the comparison.
-        let numbers = [Kind::Int, Kind::Numeric];
+        let numbers = [ValueType::Int, ValueType::Numeric];
         let of = if numbers.contains(&kind) { *self.dice.pick(&numbers) } else { kind };
         let query = self.select(scope, depth, &[of]);
-        match self.dice.roll(3) {
+        match self.dice.below(3) {
             0 => {
                 let operator = *self.dice.pick(&["<", "=", ">=", "<>"]);
                 format!("{value} {operator} {} ({query})", self.dice.pick(&["ANY", "ALL"]))

@@ -122,23 +122,23 @@ const GRAMMAR: &[(char, &str)] = &[
 ];
 
 impl RandomQueries {
-    pub(super) fn on_documents(&mut self) -> String {
-        self.expanded("$S")
+    pub(super) fn document_statement(&mut self) -> String {
+        self.expand_grammar("$S")
     }
 
     /// Expands a pattern of the grammar. `$d`, `$m` and `$n` are random numbers; any other `$` without a rule is kept
     /// literally.
-    fn expanded(&mut self, pattern: &str) -> String {
+    fn expand_grammar(&mut self, pattern: &str) -> String {
         let mut parts = pattern.split('$');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let symbol = part.chars().next();
             let sides = [('d', 7), ('m', 20), ('n', 40)].into_iter().find(|(name, _)| Some(*name) == symbol);
             if let Some((_, sides)) = sides {
-                text += &(self.dice.roll(sides).to_string() + &part[1..]);
+                text += &(self.dice.below(sides).to_string() + &part[1..]);
             } else if let Some((_, lines)) = GRAMMAR.iter().find(|(name, _)| Some(*name) == symbol) {
                 let line = *self.dice.pick(&lines.lines().map(str::trim).collect::<Vec<_>>());
-                text += &(self.expanded(line) + &part[1..]);
+                text += &(self.expand_grammar(line) + &part[1..]);
             } else {
                 text += &format!("${part}");
             }

@@ -5,7 +5,7 @@ use super::RandomQueries;
 
 const MAX_DEPTH: usize = 2;
 /// The names of the number, string and time columns that every table has.
-const SHARED: [&str; 3] = ["n", "s", "d"];
+const SHARED_COLUMNS: [&str; 3] = ["n", "s", "d"];
 
 /// Query templates over `@from`. `@a` and `@b` are columns with the same name, and `@c` is any column.
 ///
@@ -34,7 +34,7 @@ const QUERIES: &[&str] = &[
 
 /// A FROM item, with the names that are visible in it.
 #[derive(Default)]
-struct Joined {
+struct FromItem {
     text: String,
     /// The names of its columns, which may contain duplicates.
     columns: Vec<String>,
@@ -42,24 +42,24 @@ struct Joined {
     relations: Vec<(String, Vec<String>)>,
 }
 
-impl Joined {
+impl FromItem {
     /// Returns every unambiguous reference to a column with this name.
     fn references(&self, name: &str) -> Vec<String> {
-        let qualified = self.relations.iter().filter(|(_, columns)| has_once(columns, name));
+        let qualified = self.relations.iter().filter(|(_, columns)| occurs_once(columns, name));
         let qualified = qualified.map(|(relation, _)| format!("{relation}.{name}"));
         // The unqualified name refers to the merged column, so it gets the same weight as all qualified names together.
-        let bare = if has_once(&self.columns, name) { self.relations.len() } else { 0 };
+        let bare = if occurs_once(&self.columns, name) { self.relations.len() } else { 0 };
         qualified.chain(std::iter::repeat_n(name.to_owned(), bare)).collect()
     }
 }
 
-fn has_once(columns: &[String], name: &str) -> bool {
+fn occurs_once(columns: &[String], name: &str) -> bool {
     columns.iter().filter(|column| *column == name).count() == 1
 }
 
 impl RandomQueries {
     /// Returns a query over merged columns whose rows may be in any order.
-    pub(super) fn over_merged_columns(&mut self) -> String {
+    pub(super) fn merged_columns_query(&mut self) -> String {
         let template = *self.dice.pick(QUERIES);
         self.merged_query(template)
     }
@@ -71,8 +71,9 @@ impl RandomQueries {
 
     fn merged_query(&mut self, template: &str) -> String {
         let (from, names) = loop {
-            let from = self.merging_join(0);
-            let names = Vec::from_iter(SHARED.into_iter().filter(|name| !from.references(name).is_empty()));
+            let from = self.using_join(0);
+            let names =
+                Vec::from_iter(SHARED_COLUMNS.into_iter().filter(|name| !from.references(name).is_empty()));
             if !names.is_empty() {
                 break (from, names);
             }
@@ -92,21 +93,22 @@ impl RandomQueries {
         };
         let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
         let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
-        let query = words.fold(self.dice.choose(template), |text, (word, value)| text.replace(word, value));
+        let query = words.fold(self.dice.expand(template), |text, (word, value)| text.replace(word, value));
         // Without this setting, Redoubt accepts some of the groupings that PostgreSQL rejects.
         format!("SET LOCAL redoubt.strict = on; {query}")
     }
 
-    fn merging_join(&mut self, depth: usize) -> Joined {
-        let (left, right) = (self.merging_side(depth + 1), self.merging_side(depth + 1));
+    fn using_join(&mut self, depth: usize) -> FromItem {
+        let (left, right) = (self.using_join_input(depth + 1), self.using_join_input(depth + 1));
         let common = Vec::from_iter(left.columns.iter().filter(|name| right.columns.contains(name)).cloned());
-        let is_mergeable = |name: &String| has_once(&left.columns, name) && has_once(&right.columns, name);
+        let is_mergeable =
+            |name: &String| occurs_once(&left.columns, name) && occurs_once(&right.columns, name);
         let mut merged = Vec::from_iter(common.iter().filter(|name| is_mergeable(name)).cloned());
         let kind = *self.dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]);
         let mut relations = [left.relations.clone(), right.relations.clone()].concat();
-        let join = if merged.len() == common.len() && !merged.is_empty() && self.dice.in_hundred(20) {
+        let join = if merged.len() == common.len() && !merged.is_empty() && self.dice.chance(20) {
             format!("NATURAL {kind} JOIN {}", right.text)
-        } else if merged.is_empty() || self.dice.in_hundred(10) {
+        } else if merged.is_empty() || self.dice.chance(10) {
             merged.clear();
             let sides = [&left, &right].map(|side| {
                 let mut named = side.references("n");
@@ -119,10 +121,10 @@ impl RandomQueries {
             }
         } else {
             let kept = self.dice.pick(&merged).clone();
-            merged.retain(|name| *name == kept || self.dice.in_hundred(30));
+            merged.retain(|name| *name == kept || self.dice.chance(30));
             let mut join = format!("{kind} JOIN {} USING ({})", right.text, merged.join(", "));
-            if self.dice.in_hundred(10) {
-                let alias = self.name();
+            if self.dice.chance(10) {
+                let alias = self.next_alias();
                 join += &format!(" AS {alias}");
                 relations.push((alias, merged.clone()));
             }
@@ -130,34 +132,34 @@ impl RandomQueries {
         };
         let others = left.columns.into_iter().chain(right.columns).filter(|name| !merged.contains(name));
         let columns = Vec::from_iter(merged.iter().cloned().chain(others));
-        let joined = Joined { text: format!("({} {join})", left.text), columns, relations };
-        if self.dice.in_hundred(30) { self.with_alias(joined) } else { joined }
+        let joined = FromItem { text: format!("({} {join})", left.text), columns, relations };
+        if self.dice.chance(30) { self.with_alias(joined) } else { joined }
     }
 
     /// Hides the relations of an item behind an alias, which may rename its first column.
-    fn with_alias(&mut self, Joined { mut text, mut columns, .. }: Joined) -> Joined {
-        let alias = self.name();
+    fn with_alias(&mut self, FromItem { mut text, mut columns, .. }: FromItem) -> FromItem {
+        let alias = self.next_alias();
         text += &format!(" {alias}");
-        if self.dice.in_hundred(10) {
+        if self.dice.chance(10) {
             columns[0] = format!("{alias}_first");
             text += &format!("({})", columns[0]);
         }
-        Joined { text, relations: vec![(alias, columns.clone())], columns }
+        FromItem { text, relations: vec![(alias, columns.clone())], columns }
     }
 
-    fn merging_side(&mut self, depth: usize) -> Joined {
-        if depth <= MAX_DEPTH && self.dice.in_hundred(30) {
-            return self.merging_join(depth);
+    fn using_join_input(&mut self, depth: usize) -> FromItem {
+        if depth <= MAX_DEPTH && self.dice.chance(30) {
+            return self.using_join(depth);
         }
         let number = self.dice.between(1, 6);
-        let mut columns = Vec::from(SHARED.map(String::from));
-        let text = if self.dice.in_hundred(35) {
-            columns.remove(self.dice.roll(SHARED.len()));
+        let mut columns = Vec::from(SHARED_COLUMNS.map(String::from));
+        let text = if self.dice.chance(35) {
+            columns.remove(self.dice.below(SHARED_COLUMNS.len()));
             format!("(SELECT {} FROM m{number})", columns.join(", "))
         } else {
             columns.push(format!("own{number}"));
             format!("m{number}")
         };
-        self.with_alias(Joined { text, columns, ..Joined::default() })
+        self.with_alias(FromItem { text, columns, ..FromItem::default() })
     }
 }

@@ -25,13 +25,15 @@ pub(super) const SETTINGS: &[&str] = &[
 
 impl RandomQueries {
     /// Returns a statement with nested subqueries, preceded by SET LOCAL commands.
-    pub(super) fn nested(&mut self) -> String {
+    pub(super) fn nested_statement(&mut self) -> String {
         let settings = self.dice.pick(SETTINGS).replace("SET", "SET LOCAL");
-        let statement = match self.dice.roll(20) {
+        let statement = match self.dice.below(20) {
             0..3 => self.change(),
             // A view is stored as text, which must have the same meaning as the query.
-            3 | 4 => format!("CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v", self.two_columns(&[], 0)),
-            _ => self.two_columns(&[], 0),
+            3 | 4 => {
+                format!("CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v", self.two_column_query(&[], 0))
+            }
+            _ => self.two_column_query(&[], 0),
         };
         format!("{settings} {statement}")
     }
@@ -39,45 +41,45 @@ impl RandomQueries {
     /// Returns statements that change a fresh copy of a table and then show it. The new values do not depend on which
     /// row of a join comes first.
     fn change(&mut self) -> String {
-        let (table, name) = (*self.dice.pick(&["scratch", "scratch_parts"]), self.name());
+        let (table, name) = (*self.dice.pick(&["scratch", "scratch_parts"]), self.next_alias());
         let own = [format!("{name}.a"), format!("{name}.b")];
-        let (from, others) = self.joined(&[], 1);
-        let (value, alone) = (self.term(&own, &[], 0), self.test(&own, &[], 0));
+        let (from, others) = self.join_tree(&[], 1);
+        let (value, alone) = (self.term(&own, &[], 0), self.predicate(&own, &[], 0));
         let link = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&others));
-        let joined = format!("{link} AND {}", self.test(&[&own[..], &others].concat(), &[], 1));
-        let change = match self.dice.roll(6) {
+        let joined = format!("{link} AND {}", self.predicate(&[&own[..], &others].concat(), &[], 1));
+        let change = match self.dice.below(6) {
             0 => format!("UPDATE {table} {name} SET a = {value} WHERE {alone}"),
             1 => format!("UPDATE {table} {name} SET a = {value}, b = {name}.a FROM {from} WHERE {joined}"),
             2 => format!("DELETE FROM {table} {name} WHERE {alone}"),
             3 => format!("DELETE FROM {table} {name} USING {from} WHERE {joined}"),
-            4 => format!("UPDATE {table} {name} SET (b, a) = ({} LIMIT 1)", self.sorted(&own, 1)),
+            4 => format!("UPDATE {table} {name} SET (b, a) = ({} LIMIT 1)", self.sorted_query(&own, 1)),
             _ => format!(
                 "MERGE INTO {table} {name} USING (SELECT DISTINCT z.a FROM ({}) z(a, b)) m ON m.a = {name}.a \
                  WHEN MATCHED AND {alone} THEN DELETE WHEN MATCHED THEN UPDATE SET a = {value} \
                  WHEN NOT MATCHED THEN INSERT VALUES (m.a, 9)",
-                self.two_columns(&[], 1)
+                self.two_column_query(&[], 1)
             ),
         };
         format!("DELETE FROM {table}; INSERT INTO {table} SELECT a, b FROM s2; {change}; TABLE {table}")
     }
 
-    fn sorted(&mut self, outer: &[String], depth: usize) -> String {
-        format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.two_columns(outer, depth))
+    fn sorted_query(&mut self, outer: &[String], depth: usize) -> String {
+        format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.two_column_query(outer, depth))
     }
 
-    pub(super) fn two_columns(&mut self, outer: &[String], depth: usize) -> String {
-        let (from, own) = self.joined(outer, depth);
+    pub(super) fn two_column_query(&mut self, outer: &[String], depth: usize) -> String {
+        let (from, own) = self.join_tree(outer, depth);
         let mut rows = format!("FROM {from}");
-        for word in ["WHERE", "AND"].into_iter().take(self.dice.roll(3)) {
-            rows += &format!(" {word} {}", self.test(&own, outer, depth));
+        for word in ["WHERE", "AND"].into_iter().take(self.dice.below(3)) {
+            rows += &format!(" {word} {}", self.predicate(&own, outer, depth));
         }
         let (a, b) = (self.dice.pick(&own).clone(), self.term(&own, outer, depth));
         let other = self.dice.pick(&own).clone();
         let (near, far) = (self.operand(&[&own, outer].concat()), self.operand(outer));
-        if self.is_varied && self.dice.in_hundred(25) {
+        if self.is_varied && self.dice.chance(25) {
             return self.varied_select(&own, outer, &rows);
         }
-        match self.dice.roll(36) {
+        match self.dice.below(36) {
             0 => format!("SELECT DISTINCT {a}, {b} {rows}"),
             1 => format!("SELECT {a}, count({other})::int {rows} GROUP BY 1"),
             2 => format!("SELECT min({a}), count(*)::int {rows}"),
@@ -96,7 +98,7 @@ impl RandomQueries {
                     "INTERSECT",
                     "INTERSECT ALL",
                 ]);
-                format!("(SELECT {a}, {b} {rows}) {operation} ({})", self.two_columns(outer, depth + 1))
+                format!("(SELECT {a}, {b} {rows}) {operation} ({})", self.two_column_query(outer, depth + 1))
             }
             10 => format!(
                 "SELECT {near}::int, sum({a} + {far})::int {rows} GROUP BY 1 HAVING count({a}) <> {far}"
@@ -121,26 +123,26 @@ impl RandomQueries {
     }
 
     /// Returns a random join tree and its columns.
-    fn joined(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
+    fn join_tree(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.relation(outer, &[], depth);
-        for _ in 0..self.dice.roll(MAX_DEPTH - depth.min(2)) {
+        for _ in 0..self.dice.below(MAX_DEPTH - depth.min(2)) {
             let join =
                 *self.dice.pick(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
             let beside = if join.starts_with(['J', 'L']) { own.clone() } else { Vec::new() };
-            let (item, brought) = match self.dice.in_hundred(12) && depth < MAX_DEPTH {
-                true => self.joined(&[outer, &beside].concat(), depth + 1),
+            let (item, brought) = match self.dice.chance(12) && depth < MAX_DEPTH {
+                true => self.join_tree(&[outer, &beside].concat(), depth + 1),
                 false => self.relation(outer, &beside, depth),
             };
             let mut equality = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&brought));
-            if self.dice.in_hundred(15) {
+            if self.dice.chance(15) {
                 equality += &format!(" + {}", self.operand(outer));
             }
             own.extend(brought);
-            let condition = match self.dice.roll(6) {
+            let condition = match self.dice.below(6) {
                 _ if join == "FULL JOIN" => equality,
                 0 => "true".into(),
-                1 => self.test(&own, outer, depth + 1),
-                2 => format!("{equality} AND {}", self.test(&own, outer, depth + 1)),
+                1 => self.predicate(&own, outer, depth + 1),
+                2 => format!("{equality} AND {}", self.predicate(&own, outer, depth + 1)),
                 _ => equality,
             };
             text = format!("({text} {join} {item} ON {condition})");
@@ -148,12 +150,12 @@ impl RandomQueries {
         (text, own)
     }
 
-    fn relation(&mut self, outer: &[String], beside: &[String], depth: usize) -> (String, Vec<String>) {
-        let (name, visible) = (self.name(), [outer, beside].concat());
-        let item = match self.dice.roll(24) {
-            0..7 if depth < MAX_DEPTH => format!("LATERAL ({})", self.two_columns(&visible, depth + 1)),
+    fn relation(&mut self, outer: &[String], lateral: &[String], depth: usize) -> (String, Vec<String>) {
+        let (name, visible) = (self.next_alias(), [outer, lateral].concat());
+        let item = match self.dice.below(24) {
+            0..7 if depth < MAX_DEPTH => format!("LATERAL ({})", self.two_column_query(&visible, depth + 1)),
             7 if depth < MAX_DEPTH => {
-                let query = self.two_columns(&visible, depth + 1);
+                let query = self.two_column_query(&visible, depth + 1);
                 format!("LATERAL (WITH w AS {}MATERIALIZED ({query}) TABLE w)", self.dice.pick(&["", "NOT "]))
             }
             8 => format!("LATERAL (SELECT {}, {})", self.operand(&visible), self.operand(&visible)),
@@ -173,20 +175,20 @@ impl RandomQueries {
     }
 
     pub(super) fn operand(&mut self, columns: &[String]) -> String {
-        match columns.is_empty() || self.dice.in_hundred(15) {
-            true if self.is_varied && self.dice.in_hundred(50) => format!("${}", self.dice.between(1, 2)),
+        match columns.is_empty() || self.dice.chance(15) {
+            true if self.is_varied && self.dice.chance(50) => format!("${}", self.dice.between(1, 2)),
             true => self.dice.between(0, 3).to_string(),
             false => self.dice.pick(columns).clone(),
         }
     }
 
     fn term(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
-        let columns = if outer.is_empty() || self.dice.in_hundred(50) { own } else { outer };
-        match self.dice.roll(18) {
+        let columns = if outer.is_empty() || self.dice.chance(50) { own } else { outer };
+        match self.dice.below(18) {
             0 => format!("coalesce({}, {})", self.operand(own), self.operand(columns)),
             1 => format!("({} + 1)", self.operand(columns)),
             2 if depth < MAX_DEPTH => {
-                let query = self.two_columns(&[own, outer].concat(), depth + 1);
+                let query = self.two_column_query(&[own, outer].concat(), depth + 1);
                 format!(
                     "(SELECT {} FROM ({query}) z(a, b))",
                     self.dice.pick(&["max(z.a)", "count(z.b)::int"])
@@ -195,47 +197,47 @@ impl RandomQueries {
             3 if depth < MAX_DEPTH => {
                 format!(
                     "CASE WHEN {} THEN {} ELSE 1 END",
-                    self.test(own, outer, depth + 1),
+                    self.predicate(own, outer, depth + 1),
                     self.operand(columns)
                 )
             }
             4 if depth < MAX_DEPTH => {
                 format!(
                     "(ARRAY(SELECT y.b FROM ({}) y ORDER BY 1))[2]",
-                    self.sorted(&[own, outer].concat(), depth + 1)
+                    self.sorted_query(&[own, outer].concat(), depth + 1)
                 )
             }
             _ => format!("{}::int", self.operand(columns)),
         }
     }
 
-    fn test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
-        if self.is_varied && self.dice.in_hundred(25) {
+    fn predicate(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        if self.is_varied && self.dice.chance(25) {
             return format!("{}({})", super::NULL_TEST, self.null_test(own, outer, 0));
         }
         let (column, operator) = (self.dice.pick(own).clone(), *self.dice.pick(OPERATORS));
         let (not, quantifier) = (*self.dice.pick(&["", "", "NOT "]), *self.dice.pick(&["ANY", "ANY", "ALL"]));
-        let roll = self.dice.roll(if depth < MAX_DEPTH { 20 } else { 10 });
+        let roll = self.dice.below(if depth < MAX_DEPTH { 20 } else { 10 });
         // Often the subquery does not refer to this level, so that it can become a join.
-        let visible = if self.dice.in_hundred(50) { [own, outer].concat() } else { outer.to_vec() };
+        let visible = if self.dice.chance(50) { [own, outer].concat() } else { outer.to_vec() };
         match roll {
             0 => format!("{column} IS {not}NULL"),
-            1 => format!("({} OR {column} IS NULL)", self.test(own, outer, depth + 1)),
+            1 => format!("({} OR {column} IS NULL)", self.predicate(own, outer, depth + 1)),
             2 => format!("{} {operator} {}", self.operand(outer), self.operand(outer)),
             3 => format!("{column} IS {not}DISTINCT FROM {}", self.term(own, outer, depth)),
             4 => format!("{column} {not}IN ({}, {})", self.operand(own), self.operand(outer)),
             5..10 => format!("{column} {operator} {}", self.term(own, outer, depth)),
             10..14 => {
-                let query = self.two_columns(&visible, depth + 1);
+                let query = self.two_column_query(&visible, depth + 1);
                 format!("{not}{column} {operator} {quantifier} (SELECT z.a FROM ({query}) z(a, b))")
             }
             14..16 => {
-                let (other, query) = (self.operand(own), self.two_columns(&visible, depth + 1));
+                let (other, query) = (self.operand(own), self.two_column_query(&visible, depth + 1));
                 format!("{not}({column}, {other}) {operator} {quantifier} ({query})")
             }
             _ => {
-                let (from, inner) = self.joined(&visible, depth + 1);
-                let more = self.test(&inner, &[own, outer].concat(), depth + 1);
+                let (from, inner) = self.join_tree(&visible, depth + 1);
+                let more = self.predicate(&inner, &[own, outer].concat(), depth + 1);
                 let link = self.dice.pick(&inner);
                 format!("{not}EXISTS (SELECT FROM {from} WHERE {link} {operator} {column} AND {more})")
             }

@@ -12,23 +12,23 @@ const EXECUTORS: &[&str] = &["executor = row", "executor = datafusion", "datafus
 
 impl RandomQueries {
     /// Returns a query whose rows must be in the same order on every server.
-    pub(crate) fn ordered(&mut self) -> String {
-        if self.dice.in_hundred(10) {
+    pub(crate) fn ordered_query(&mut self) -> String {
+        if self.dice.chance(10) {
             return self.ordered_by_merged_columns();
         }
-        let (from, mut columns) = self.linked();
+        let (from, mut columns) = self.from_and_where();
         let (value, mut keys) = (self.dice.pick(&columns).clone(), Vec::new());
-        while !columns.is_empty() && (keys.is_empty() || self.dice.in_hundred(40)) {
+        while !columns.is_empty() && (keys.is_empty() || self.dice.chance(40)) {
             let key = self.dice.pick(&columns).clone();
             columns.retain(|column| *column != key);
             keys.push(key);
         }
         let order =
             keys.iter().map(|key| format!("{key}{}", self.direction())).collect::<Vec<_>>().join(", ");
-        let by = self.dice.roll(keys.len());
+        let by = self.dice.below(keys.len());
         keys.rotate_left(by);
         let keys = keys.join(", ");
-        let query = match self.dice.roll(8) {
+        let query = match self.dice.below(8) {
             0 => format!("SELECT {keys} FROM {from} ORDER BY {order}"),
             1 => format!("SELECT DISTINCT {keys} FROM {from} ORDER BY {order}"),
             2 => format!(
@@ -54,10 +54,10 @@ impl RandomQueries {
 
     /// Returns FROM and WHERE clauses, and the values that can be selected from them. Values used in join conditions
     /// are listed twice.
-    fn linked(&mut self) -> (String, Vec<String>) {
+    fn from_and_where(&mut self) -> (String, Vec<String>) {
         let (mut from, mut columns) = self.sorted_input();
         let mut conditions = vec!["true".to_string()];
-        for _ in 0..self.dice.roll(3) {
+        for _ in 0..self.dice.below(3) {
             let (input, own) = self.sorted_input();
             let (left, right) = (self.dice.pick(&columns).clone(), self.dice.pick(&own).clone());
             let link = format!("{left} {} {right}", self.dice.pick(&["=", "=", "<"]));
@@ -77,17 +77,17 @@ impl RandomQueries {
                 test => conditions.push(format!("{test} (SELECT FROM {input} WHERE {link})")),
             }
         }
-        if self.dice.in_hundred(25) {
+        if self.dice.chance(25) {
             conditions.push(format!("{} = 1", self.dice.pick(&columns)));
         }
         (format!("{from} WHERE {}", conditions.join(" AND ")), columns)
     }
 
     fn sorted_input(&mut self) -> (String, Vec<String>) {
-        let (table, name, direction) = (*self.dice.pick(TABLES), self.name(), self.direction());
+        let (table, name, direction) = (*self.dice.pick(TABLES), self.next_alias(), self.direction());
         let (first, second) = *self.dice.pick(&[("a", "b"), ("b", "a")]);
         let sorted = format!("a, b FROM {table} ORDER BY {first}{direction}, {second}");
-        let input = match self.dice.roll(7) {
+        let input = match self.dice.below(7) {
             0 | 1 => format!("(SELECT {sorted})"),
             2 => format!("(SELECT {sorted} LIMIT 20)"),
             3 => format!("(SELECT DISTINCT ON ({first}) {sorted})"),
@@ -97,6 +97,6 @@ impl RandomQueries {
     }
 
     fn direction(&mut self) -> &'static str {
-        ["", "", "", " DESC", " NULLS FIRST"][self.dice.roll(5)]
+        ["", "", "", " DESC", " NULLS FIRST"][self.dice.below(5)]
     }
 }

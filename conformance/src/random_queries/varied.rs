@@ -8,8 +8,8 @@ impl RandomQueries {
     /// Returns a SELECT of two integers. It may use the integer parameters `$1` and `$2` and the array `$3`.
     pub fn parameterized(&mut self) -> String {
         self.is_varied = true;
-        let depth = 1 + self.dice.roll(2);
-        let query = self.two_columns(&[], depth);
+        let depth = 1 + self.dice.below(2);
+        let query = self.two_column_query(&[], depth);
         self.is_varied = false;
         query
     }
@@ -20,7 +20,7 @@ impl RandomQueries {
         let (a, b, far) = (self.dice.pick(own), self.dice.pick(own), self.operand(outer));
         let table = self.dice.pick(TABLES);
         let window = self.dice.pick(&["count(*)", "rank()", "dense_rank()", "sum(1)"]);
-        match self.dice.roll(8) {
+        match self.dice.below(8) {
             0 => format!(
                 "SELECT {window} OVER (ORDER BY {a})::int, \
                  (SELECT {window} OVER (ORDER BY y.a)::int FROM {table} y WHERE y.b <> {b} ORDER BY 1 DESC LIMIT 1) {rows}"
@@ -69,7 +69,7 @@ impl RandomQueries {
             "IS NOT NULL",
             "= false",
         ]);
-        match self.dice.roll(if depth < 2 { 14 } else { 6 }) {
+        match self.dice.below(if depth < 2 { 14 } else { 6 }) {
             0..3 => format!("{column} {operator} {quantifier} ($3)"),
             3 => format!("{column} {operator} {quantifier} (array_remove(ARRAY[{other}], NULL))"),
             4 => format!("({column}, {other}) {operator} (1, 2)"),

@@ -7,20 +7,21 @@ use super::nesting::{SETTINGS, TABLES};
 const MAX_DEPTH: usize = 2;
 /// Settings that favour an index lookup for each outer row. The tables are so small that lookups only pay off if rows
 /// are expensive.
-pub(super) const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
+pub(super) const FAVOUR_LOOKUPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
                         SET redoubt.executor = row;";
 
 impl RandomQueries {
     /// Returns a statement over view-like subqueries, preceded by SET LOCAL commands.
-    pub fn over_views(&mut self) -> String {
-        if self.dice.in_hundred(20) {
-            return self.over_merged_columns();
+    pub fn view_statement(&mut self) -> String {
+        if self.dice.chance(20) {
+            return self.merged_columns_query();
         }
-        let settings = if self.dice.in_hundred(40) { LOOK_UPS } else { *self.dice.pick(SETTINGS) };
-        let (from, own) = self.views_joined(0);
-        let (a, b, condition) = (self.computed(&own), self.computed(&own), self.view_filter(&own));
+        let settings = if self.dice.chance(40) { FAVOUR_LOOKUPS } else { *self.dice.pick(SETTINGS) };
+        let (from, own) = self.view_join(0);
+        let (a, b, condition) =
+            (self.computed_column(&own), self.computed_column(&own), self.view_filter(&own));
         let row = self.dice.pick(&own).trim_end_matches(['.', 'a', 'b']);
-        let statement = match self.dice.roll(12) {
+        let statement = match self.dice.below(12) {
             0 => format!("SELECT {a}, count({b}) FROM {from} WHERE {condition} GROUP BY 1"),
             1 => format!("SELECT DISTINCT {a} FROM {from} WHERE {condition}"),
             2 => format!("SELECT {a}, {b} FROM {from} WHERE {condition} ORDER BY 1, 2 LIMIT 3"),
@@ -40,15 +41,15 @@ impl RandomQueries {
     }
 
     /// Returns a join of view-like subqueries, and its columns.
-    fn views_joined(&mut self, depth: usize) -> (String, Vec<String>) {
+    fn view_join(&mut self, depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.view(&[], depth);
-        for _ in 0..self.dice.roll(2) + usize::from(depth == 0) {
+        for _ in 0..self.dice.below(2) + usize::from(depth == 0) {
             let join = *self.dice.pick(&["LEFT", "LEFT", "LEFT", "INNER", "INNER", "RIGHT", "FULL"]);
-            let is_lateral = matches!(join, "LEFT" | "INNER") && self.dice.in_hundred(25);
+            let is_lateral = matches!(join, "LEFT" | "INNER") && self.dice.chance(25);
             let (item, brought) = self.view(if is_lateral { &own } else { &[] }, depth);
             let (near, far, other) =
                 (self.dice.pick(&own), self.dice.pick(&brought), self.dice.pick(&brought));
-            let condition = match self.dice.roll(if join == "FULL" { 1 } else { 9 }) {
+            let condition = match self.dice.below(if join == "FULL" { 1 } else { 9 }) {
                 1 => format!("{far} = {near} OR {other} = {near} + 1"),
                 2 => format!("{far} BETWEEN {near} AND {near} + 1"),
                 3 => format!("{far} = ANY (ARRAY[{near}, 2])"),
@@ -62,35 +63,35 @@ impl RandomQueries {
         (text, own)
     }
 
-    fn view(&mut self, beside: &[String], depth: usize) -> (String, Vec<String>) {
-        let item = match self.dice.roll(8) {
-            0..4 if depth < MAX_DEPTH => format!("LATERAL ({})", self.view_query(beside, depth + 1)),
+    fn view(&mut self, lateral: &[String], depth: usize) -> (String, Vec<String>) {
+        let item = match self.dice.below(8) {
+            0..4 if depth < MAX_DEPTH => format!("LATERAL ({})", self.view_query(lateral, depth + 1)),
             4 if depth < MAX_DEPTH => {
-                let [first, second] = [(); 2].map(|()| self.view_query(beside, MAX_DEPTH));
+                let [first, second] = [(); 2].map(|()| self.view_query(lateral, MAX_DEPTH));
                 let fence = self.dice.pick(&["", "", "ORDER BY 1, 2 LIMIT 2", "GROUP BY 1, 2"]);
                 format!("LATERAL ({first} UNION ALL ({second} {fence}))")
             }
             5 => "(SELECT a, b FROM t1 UNION ALL SELECT k, a FROM t3)".into(),
             _ => self.dice.pick(TABLES).to_string(),
         };
-        let name = self.name();
+        let name = self.next_alias();
         (format!("{item} {name}(a, b)"), vec![format!("{name}.a"), format!("{name}.b")])
     }
 
-    fn view_query(&mut self, beside: &[String], depth: usize) -> String {
-        let (from, own) = self.views_joined(depth);
-        let (a, b) = (self.computed(&own), self.computed(&[&own, beside].concat()));
-        let condition = match beside {
-            _ if self.dice.in_hundred(25) => return format!("SELECT {a}, {b} FROM {from}"),
+    fn view_query(&mut self, lateral: &[String], depth: usize) -> String {
+        let (from, own) = self.view_join(depth);
+        let (a, b) = (self.computed_column(&own), self.computed_column(&[&own, lateral].concat()));
+        let condition = match lateral {
+            _ if self.dice.chance(25) => return format!("SELECT {a}, {b} FROM {from}"),
             [] => self.view_filter(&own),
-            _ => format!("{} = {}", self.dice.pick(&own), self.operand(beside)),
+            _ => format!("{} = {}", self.dice.pick(&own), self.operand(lateral)),
         };
         format!("SELECT {a}, {b} FROM {from} WHERE {condition}")
     }
 
-    fn computed(&mut self, columns: &[String]) -> String {
+    fn computed_column(&mut self, columns: &[String]) -> String {
         let (column, other) = (self.dice.pick(columns), self.operand(columns));
-        match self.dice.roll(12) {
+        match self.dice.below(12) {
             0 | 1 => format!("coalesce({column}, {other})"),
             2 => format!("({column} + 1)"),
             3 => format!("({column} IS NULL)::int"),
@@ -101,8 +102,8 @@ impl RandomQueries {
     }
 
     fn view_filter(&mut self, columns: &[String]) -> String {
-        let (value, other) = (self.computed(columns), self.operand(columns));
-        match self.dice.roll(16) {
+        let (value, other) = (self.computed_column(columns), self.operand(columns));
+        match self.dice.below(16) {
             0 => format!("{value} IS NULL"),
             1 => format!("{value} = {other}"),
             2 => format!("{value} = 1"),

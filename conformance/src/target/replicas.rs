@@ -1,7 +1,7 @@
 //! Starts Redoubt with a reader, and with either a standby or a switchover proxy.
 
-use super::{Kind, Target, run};
-use crate::Switchovers;
+use super::{ServerKind, Target, run};
+use crate::SwitchoverProxy;
 use crate::generators::ReplicaPorts;
 use crate::ports::unused_port;
 use std::process::Command;
@@ -17,21 +17,21 @@ impl Target {
 
     /// Starts the server on a fresh directory, with a reader. Returns a proxy that switches over about once in
     /// `interval` requests.
-    pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<Switchovers, String> {
-        let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
+    pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<SwitchoverProxy, String> {
+        let ServerKind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
         let binary = binary.clone();
         let data = self.remove_data()?;
         std::fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
         self.has_members = true;
         self.start_with(&format!("{WRITER_ARGUMENTS} -credoubt.switchover_wait_ms=60000"))?;
-        Switchovers::start(binary, data, self.port, seed, interval)
+        SwitchoverProxy::start(binary, data, self.port, seed, interval)
             .map_err(|error| format!("the proxy: {error}"))
     }
 
     /// Starts the server on a fresh directory, with a reader and a standby. Returns the standby, which stops on drop,
     /// and the ports of both.
     pub fn start_with_replicas(&mut self) -> Result<(Target, ReplicaPorts), String> {
-        let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt gets replicas".into()) };
+        let ServerKind::Redoubt(binary) = &self.kind else { return Err("only Redoubt gets replicas".into()) };
         let (binary, home) = (binary.clone(), self.home.join("standby"));
         self.remove_data()?;
         std::fs::create_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
@@ -44,7 +44,7 @@ impl Target {
         let mut restore = Command::new(binary);
         run(restore
             .args(["restore", "--standby", "--from"])
-            .arg(self.data())
+            .arg(self.data_dir())
             .arg("-D")
             .arg(standby.remove_data()?))?;
         standby.start()?;

@@ -1,7 +1,7 @@
 //! Tests that the column cache is used, stays within its size, and never changes the rows that a snapshot sees.
 
-use crate::{Random, answers};
-use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+use crate::{Random, run_queries};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir, unused_port};
 use std::time::{Duration, Instant};
 
 /// A table of three row groups, with a column for each encoding, with and without NULLs.
@@ -12,7 +12,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, p
     FROM generate_series(1, 20000) g; ANALYZE t";
 /// A cache size at which no row group fits in memory, so that the cache file is used.
 const IN_FILE: &str = "-credoubt.column_cache=100kB";
-const COLUMNS: &str = "SET redoubt.executor = datafusion;";
+const USE_DATAFUSION: &str = "SET redoubt.executor = datafusion;";
 
 fn start(arguments: &[&str]) -> Server {
     let arguments = [&["-cautovacuum_naptime=1d"], arguments].concat();
@@ -21,12 +21,12 @@ fn start(arguments: &[&str]) -> Server {
     server
 }
 
-fn ask(session: &mut OpenSession, sql: &str) -> String {
+fn run_ok(session: &mut PsqlSession, sql: &str) -> String {
     assert_eq!(session.run(sql), "00000", "{sql}");
     session.printed.join("\n")
 }
 
-fn cached(server: &Server, column: &str) -> u64 {
+fn cache_counter(server: &Server, column: &str) -> u64 {
     let sql =
         format!("SELECT coalesce(sum({column}), 0) FROM redoubt_column_cache() WHERE relid = 't'::regclass");
     server.psql(&sql).parse().expect("a number")
@@ -37,15 +37,19 @@ fn only_changed_blocks_are_read_again() {
     let server = start(&[]);
     let check = |change: &str, expect: &str, blocks_read: u64| {
         server.psql(change);
-        let before = cached(&server, "blks_read");
-        assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(*), max(id) FROM t")), expect, "{change}");
-        assert_eq!(cached(&server, "blks_read") - before, blocks_read, "{change}");
+        let before = cache_counter(&server, "blks_read");
+        assert_eq!(
+            server.psql(&format!("{USE_DATAFUSION} SELECT count(*), max(id) FROM t")),
+            expect,
+            "{change}"
+        );
+        assert_eq!(cache_counter(&server, "blks_read") - before, blocks_read, "{change}");
     };
     check("SELECT redoubt_prewarm('t')", "20000|20000", 0);
     check("DELETE FROM t WHERE id IN (1, 20000)", "19998|19999", 2);
     check("SELECT redoubt_prewarm('t')", "19998|19999", 0);
     server.psql("TRUNCATE t; INSERT INTO t VALUES (5)");
-    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(*), max(id) FROM t")), "1|5");
+    assert_eq!(server.psql(&format!("{USE_DATAFUSION} SELECT count(*), max(id) FROM t")), "1|5");
     // The table's old storage has its own row of counters until it is freed, which may happen at any time.
     let of_new_storage = "SELECT blks_hit, blks_read FROM redoubt_column_cache() WHERE relid = 't'::regclass AND blks_cached = 1";
     assert_eq!(server.psql(of_new_storage), "0|1");
@@ -63,10 +67,10 @@ fn changed_blocks_are_spliced_into_the_columns() {
         "UPDATE t SET note = 'new', mixed = 1e40 WHERE id % 9000 = 1; DELETE FROM t WHERE id / 300 = 7",
     );
     let blocks_read = |columns: &str| {
-        let (query, before) = (format!("SELECT {columns} FROM t"), cached(&server, "blks_read"));
+        let (query, before) = (format!("SELECT {columns} FROM t"), cache_counter(&server, "blks_read"));
         let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
-        assert!(server.psql(&format!("{COLUMNS} {query}")) == by_rows, "{query}");
-        cached(&server, "blks_read") - before
+        assert!(server.psql(&format!("{USE_DATAFUSION} {query}")) == by_rows, "{query}");
+        cache_counter(&server, "blks_read") - before
     };
     let changed = blocks_read("id, note");
     assert!((5..20).contains(&changed), "{changed}");
@@ -75,9 +79,9 @@ fn changed_blocks_are_spliced_into_the_columns() {
 }
 
 #[test]
-fn an_idle_server_renews_what_was_scanned() {
+fn an_idle_server_refreshes_scanned_columns() {
     let server = start(&["-cautovacuum_naptime=1"]);
-    let query = format!("{COLUMNS} SELECT count(*), sum(price) FROM t");
+    let query = format!("{USE_DATAFUSION} SELECT count(*), sum(price) FROM t");
     server.psql(&query);
     let deadline = Instant::now() + Duration::from_secs(120);
     // Row groups are refreshed in order, but any of them may be skipped while this test polls. In that case it tries
@@ -88,13 +92,13 @@ fn an_idle_server_renews_what_was_scanned() {
              INSERT INTO t (id, price) SELECT -g - {round} * 50000, 1 FROM generate_series(1, 50000) g"
         ));
         let blocks: u64 = server.psql("SELECT pg_relation_size('t') / 8192").parse().expect("a number");
-        while cached(&server, "blks_cached") < blocks {
+        while cache_counter(&server, "blks_cached") < blocks {
             assert!(Instant::now() < deadline, "changed or new blocks are not cached");
         }
-        let before = cached(&server, "blks_read");
+        let before = cache_counter(&server, "blks_read");
         let by_rows = server.psql("SET redoubt.executor = row; SELECT count(*), sum(price) FROM t");
         assert_eq!(server.psql(&query), by_rows);
-        if cached(&server, "blks_read") == before {
+        if cache_counter(&server, "blks_read") == before {
             break;
         }
     }
@@ -104,28 +108,28 @@ fn an_idle_server_renews_what_was_scanned() {
 fn an_older_snapshot_reads_only_the_blocks_that_have_changed_since() {
     let server = start(&[]);
     server.psql("SELECT redoubt_prewarm('t')");
-    let mut old = OpenSession::start(&server);
-    ask(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;");
+    let mut old = PsqlSession::start(&server);
+    run_ok(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;");
     server.psql("DELETE FROM t WHERE id = 1");
     server.psql("SELECT redoubt_prewarm('t')");
-    let before = cached(&server, "blks_read");
-    assert_eq!(ask(&mut old, &format!("{COLUMNS} SELECT min(id) FROM t;")), "1");
-    assert_eq!(cached(&server, "blks_read") - before, 1);
+    let before = cache_counter(&server, "blks_read");
+    assert_eq!(run_ok(&mut old, &format!("{USE_DATAFUSION} SELECT min(id) FROM t;")), "1");
+    assert_eq!(cache_counter(&server, "blks_read") - before, 1);
 }
 
 #[test]
-fn changed_blocks_keep_their_place_where_the_order_matters() {
+fn changed_blocks_keep_their_position_when_row_order_matters() {
     let server = start(&[]);
     server.psql("SELECT redoubt_prewarm('t')");
     server.psql("DELETE FROM t WHERE id IN (1, 3000, 3100, 12000, 20000)");
-    let (query, before) = ("SELECT id FROM t WHERE small <> 0", cached(&server, "blks_read"));
+    let (query, before) = ("SELECT id FROM t WHERE small <> 0", cache_counter(&server, "blks_read"));
     let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
-    assert!(server.psql(&format!("{COLUMNS} {query}")) == by_rows);
-    assert_eq!(cached(&server, "blks_read") - before, 5);
+    assert!(server.psql(&format!("{USE_DATAFUSION} {query}")) == by_rows);
+    assert_eq!(cache_counter(&server, "blks_read") - before, 5);
 }
 
 #[test]
-fn empty_tables_stay_with_the_row_executor() {
+fn empty_tables_use_the_row_executor() {
     let server = start(&[]);
     let plan = "SET redoubt.datafusion_above_cost = 0; EXPLAIN SELECT count(*) FROM fresh WHERE n <> 1";
     server.psql("CREATE TABLE fresh (n int) WITH (autovacuum_enabled = off)");
@@ -135,22 +139,25 @@ fn empty_tables_stay_with_the_row_executor() {
 }
 
 #[test]
-fn a_full_cache_keeps_a_part() {
+fn a_full_cache_holds_part_of_the_table() {
     let server = start(&["-credoubt.column_cache=100kB", "-credoubt.column_cache_file_size=0"]);
     server.psql("SELECT redoubt_prewarm('t')");
-    assert_eq!(cached(&server, "blks_cached"), 128);
-    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note) FROM t")), "20000");
-    assert_eq!(cached(&server, "blks_hit"), 128);
+    assert_eq!(cache_counter(&server, "blks_cached"), 128);
+    assert_eq!(server.psql(&format!("{USE_DATAFUSION} SELECT count(note) FROM t")), "20000");
+    assert_eq!(cache_counter(&server, "blks_hit"), 128);
 }
 
 #[test]
-fn the_file_has_what_the_memory_has_no_room_for() {
+fn columns_that_do_not_fit_in_memory_go_to_the_cache_file() {
     let server = start(&[IN_FILE]);
     let blocks: u64 = server.psql("SELECT redoubt_prewarm('t')").parse().expect("a number");
-    let file_bytes = cached(&server, "file_bytes");
-    assert!(file_bytes > 1 << 20 && cached(&server, "bytes") < 100 << 10);
-    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note), sum(small) FROM t")), "20000|51427");
-    assert_eq!(cached(&server, "blks_hit"), blocks);
+    let file_bytes = cache_counter(&server, "file_bytes");
+    assert!(file_bytes > 1 << 20 && cache_counter(&server, "bytes") < 100 << 10);
+    assert_eq!(
+        server.psql(&format!("{USE_DATAFUSION} SELECT count(note), sum(small) FROM t")),
+        "20000|51427"
+    );
+    assert_eq!(cache_counter(&server, "blks_hit"), blocks);
 
     // The file is unlinked, but the server still has it open.
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("its files").flatten();
@@ -158,22 +165,25 @@ fn the_file_has_what_the_memory_has_no_room_for() {
         |path: &_| std::fs::read_link(path).is_ok_and(|to| to.to_string_lossy().contains("pgsql_tmp0."));
     let path = open.map(|entry| entry.path()).find(is_it).expect("the file");
     std::fs::write(path, vec![1; file_bytes as usize]).expect("damaged");
-    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note), sum(small) FROM t")), "20000|51427");
-    assert_eq!(cached(&server, "blks_hit"), blocks);
+    assert_eq!(
+        server.psql(&format!("{USE_DATAFUSION} SELECT count(note), sum(small) FROM t")),
+        "20000|51427"
+    );
+    assert_eq!(cache_counter(&server, "blks_hit"), blocks);
 }
 
 #[test]
-fn serializable_scans_meet_concurrent_writes() {
+fn serializable_scans_conflict_with_concurrent_writes() {
     let server = start(&[]);
     server.psql("SELECT redoubt_prewarm('t')");
-    let mut sessions = [1, 2].map(|id| (id, OpenSession::start(&server)));
+    let mut sessions = [1, 2].map(|id| (id, PsqlSession::start(&server)));
     for (id, session) in &mut sessions {
-        ask(session, &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; DELETE FROM t WHERE id = {id};"));
+        run_ok(session, &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; DELETE FROM t WHERE id = {id};"));
     }
     for (_, session) in &mut sessions {
-        assert_eq!(ask(session, &format!("{COLUMNS} SELECT count(*) FROM t;")), "19999");
+        assert_eq!(run_ok(session, &format!("{USE_DATAFUSION} SELECT count(*) FROM t;")), "19999");
     }
-    assert_eq!(cached(&server, "blks_hit"), 0);
+    assert_eq!(cache_counter(&server, "blks_hit"), 0);
 }
 
 /// Sessions with old snapshots and uncommitted changes share the cache, and each must still see its own rows.
@@ -188,7 +198,7 @@ fn a_few_snapshots_see_their_own_rows() {
 }
 
 fn change_and_compare(server: Server, steps: usize) {
-    let mut sessions = [(); 3].map(|()| OpenSession::start(&server));
+    let mut sessions = [(); 3].map(|()| PsqlSession::start(&server));
     let mut random = Random(1);
     for step in 0..steps {
         let who = random.below(3);
@@ -207,17 +217,17 @@ fn change_and_compare(server: Server, steps: usize) {
             _ => String::new(),
         };
         let session = &mut sessions[who];
-        ask(session, &format!("SET client_min_messages = error; SET redoubt.executor = row; {change};"));
+        run_ok(session, &format!("SET client_min_messages = error; SET redoubt.executor = row; {change};"));
         let totals = ["sum(price * id)", "sum(big)", "sum(length(word))", "sum(big::float8 * price)", "0"];
         let query = format!("SELECT count(*), {}, {} FROM t;", random.pick(&totals), random.pick(&totals));
-        let by_rows = ask(session, &format!("SET redoubt.executor = row; {query}"));
-        assert_eq!(ask(session, &format!("{COLUMNS} {query}")), by_rows, "step {step}: {change}");
+        let by_rows = run_ok(session, &format!("SET redoubt.executor = row; {query}"));
+        assert_eq!(run_ok(session, &format!("{USE_DATAFUSION} {query}")), by_rows, "step {step}: {change}");
     }
-    assert!(cached(&server, "blks_hit") > 0);
+    assert!(cache_counter(&server, "blks_hit") > 0);
 }
 
 #[test]
-fn columns_follow_the_table_s_definition() {
+fn cached_columns_reflect_changes_of_the_table_definition() {
     let server = start(&[]);
     for (change, expect) in [
         ("ALTER TABLE t ADD extra int DEFAULT 1", "20000"),
@@ -226,7 +236,7 @@ fn columns_follow_the_table_s_definition() {
         ("ALTER TABLE t ALTER small TYPE int8 USING 3; ALTER TABLE t RENAME small TO extra", "60000"),
     ] {
         assert_eq!(
-            server.psql(&format!("BEGIN; {change}; {COLUMNS} SELECT sum(extra) FROM t; ROLLBACK")),
+            server.psql(&format!("BEGIN; {change}; {USE_DATAFUSION} SELECT sum(extra) FROM t; ROLLBACK")),
             expect
         );
     }
@@ -274,7 +284,7 @@ const QUERIES: &[&str] = &[
 ];
 
 #[test]
-fn packed_columns_give_the_row_executor_s_answers() {
+fn encoded_columns_give_the_same_results_as_the_row_executor() {
     [start(&[]), start(&[IN_FILE])].into_iter().for_each(compare_executors);
 }
 
@@ -283,7 +293,7 @@ fn compare_executors(server: Server) {
     for change in ["SELECT", "UPDATE t SET price = 'NaN', mixed = 1e40 WHERE id % 9000 = 1"] {
         server.psql(change);
         let [by_rows, by_columns] =
-            ["row", "datafusion"].map(|executor| answers(&server, executor, &queries));
+            ["row", "datafusion"].map(|executor| run_queries(&server, executor, &queries));
         for ((query, rows), columns) in queries.iter().zip(by_rows).zip(by_columns) {
             assert_eq!(rows, columns, "{query}");
         }
@@ -292,7 +302,7 @@ fn compare_executors(server: Server) {
 
 /// The hash table must not be built from the many rows of the large table that remain after the first join.
 #[test]
-fn the_hash_table_of_a_join_by_two_keys_has_the_few_rows() {
+fn a_join_on_two_keys_hashes_the_smaller_side() {
     let server = start(&[]);
     server.psql(
         "CREATE TABLE parts AS SELECT g AS part FROM generate_series(0, 999) g;
@@ -301,7 +311,7 @@ fn the_hash_table_of_a_join_by_two_keys_has_the_few_rows() {
          ALTER TABLE offers ADD PRIMARY KEY (part, seller); ANALYZE",
     );
     let query = "SELECT count(*) FROM sales JOIN offers USING (part, seller) JOIN parts USING (part) WHERE parts.part < 30";
-    let plan = server.psql(&format!("{COLUMNS} EXPLAIN (COSTS OFF) {query}"));
+    let plan = server.psql(&format!("{USE_DATAFUSION} EXPLAIN (COSTS OFF) {query}"));
     assert!(
         plan.lines().find(|line| line.contains("Seq Scan")).is_some_and(|line| line.ends_with("sales")),
         "{plan}"
@@ -309,7 +319,7 @@ fn the_hash_table_of_a_join_by_two_keys_has_the_few_rows() {
 }
 
 #[test]
-fn parts_below_the_row_executor_run_by_columns() {
+fn subplans_below_the_row_executor_run_in_datafusion() {
     let server = start(&["-credoubt.datafusion_above_cost=0"]);
     for (query, is_by_columns, expect) in [
         (

@@ -10,16 +10,16 @@ mod sources;
 mod spilling;
 mod subqueries;
 
-use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
+use redoubt_conformance::{Server, metrics, normalize_number, scratch_dir, unused_port};
 use std::fs;
 use std::path::PathBuf;
 
-fn script(name: &str) -> PathBuf {
+fn script_path(name: &str) -> PathBuf {
     redoubt_conformance::project_path("conformance/analytics").join(name)
 }
 
-fn text(name: &str) -> String {
-    let path = script(name);
+fn read_script(name: &str) -> String {
+    let path = script_path(name);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -36,7 +36,7 @@ fn start(name: &str) -> (Server, u16) {
 fn run(server: &Server, settings: &[&str], name: &str) -> String {
     let mut command = server.psql_command();
     let options: Vec<String> = settings.iter().map(|setting| format!("-c {setting}")).collect();
-    command.env("PGOPTIONS", options.join(" ")).args(["-q", "-At", "-f"]).arg(script(name));
+    command.env("PGOPTIONS", options.join(" ")).args(["-q", "-At", "-f"]).arg(script_path(name));
     let output = command.output().expect("psql is installed");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -48,14 +48,14 @@ fn run(server: &Server, settings: &[&str], name: &str) -> String {
 
 /// Splits a script into statements. No statement may contain a semicolon.
 fn statements(name: &str) -> Vec<String> {
-    let script = text(name);
+    let script = read_script(name);
     let lines: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
     let statements = lines.join("\n");
     statements.split(';').map(|statement| statement.trim().to_string()).filter(|s| !s.is_empty()).collect()
 }
 
 /// Returns the number of subplans that DataFusion has run.
-fn ran_in_datafusion(port: u16) -> u64 {
+fn datafusion_subplan_count(port: u16) -> u64 {
     let [count] =
         metrics(port, ["redoubt_datafusion_subtrees_total"]).unwrap_or_else(|error| panic!("{error}"));
     count as u64
@@ -73,9 +73,9 @@ fn assert_same(got: &str, expected: &str, what: &str) {
 #[test]
 fn a_million_rows_in_both_executors() {
     let (server, port) = start("analytics");
-    let expected = text("queries.out");
+    let expected = read_script("queries.out");
     assert_same(&run(&server, &["redoubt.executor=row"], "queries.sql"), &expected, "row executor");
-    assert_eq!(ran_in_datafusion(port), 0, "the row executor gives nothing away");
+    assert_eq!(datafusion_subplan_count(port), 0, "the row executor gives nothing away");
 
     let queries: Vec<String> =
         statements("queries.sql").into_iter().filter(|sql| !sql.starts_with("SET")).collect();
@@ -85,14 +85,14 @@ fn a_million_rows_in_both_executors() {
         assert!(plan.starts_with("Custom Scan (DataFusion)"), "{query}\n{plan}");
     }
     assert_same(&run(&server, &["redoubt.executor=datafusion"], "queries.sql"), &expected, "DataFusion");
-    assert_eq!(ran_in_datafusion(port), queries.len() as u64, "every query ran there");
+    assert_eq!(datafusion_subplan_count(port), queries.len() as u64, "every query ran there");
     assert_same(&run(&server, &[], "queries.sql"), &expected, "auto");
     check_memory_bound(&server);
 }
 
 /// Runs every twelfth query, and checks that the results appear in the same order in PostgreSQL's output.
-fn check_slice_of_queries(server: &Server) {
-    let (expected, mut settings) = (format!("\n{}", text("queries.out")), String::new());
+fn check_sample_of_queries(server: &Server) {
+    let (expected, mut settings) = (format!("\n{}", read_script("queries.out")), String::new());
     let mut rest = expected.as_str();
     for (number, sql) in statements("queries.sql").iter().enumerate() {
         if sql.starts_with("SET") {
@@ -106,9 +106,9 @@ fn check_slice_of_queries(server: &Server) {
 }
 
 #[test]
-fn a_million_rows_in_the_chosen_executor() {
+fn a_million_rows_in_the_executor_that_the_planner_chooses() {
     let (server, _) = start("analytics-chosen");
-    check_slice_of_queries(&server);
+    check_sample_of_queries(&server);
     // When it may choose, the planner runs large queries in DataFusion.
     let large = "SELECT kind, sum(id) FROM facts GROUP BY kind";
     assert!(server.psql(&format!("EXPLAIN {large}")).contains("DataFusion"));
@@ -127,7 +127,7 @@ fn a_million_rows_in_the_chosen_executor() {
     let failing = "SELECT (SELECT sum(1 / grp) FROM facts f WHERE f.grp = d.grp) FROM dims d WHERE maybe = 1 AND grp < 20";
     assert_eq!(server.psql(&format!("{failing} ORDER BY grp")), "1000\n0", "no other group is computed");
 
-    let expected = text("errors.out");
+    let expected = read_script("errors.out");
     assert_same(
         &run(&server, &["redoubt.executor=row"], "errors.sql"),
         &expected,
@@ -206,7 +206,7 @@ fn a_nested_loop_spills_whatever_its_inner_side_is() {
 
 /// A query that cannot run in DataFusion fails with an error that names the construct, and does not fall back.
 #[test]
-fn what_datafusion_cannot_run_is_refused() {
+fn unsupported_queries_fail_when_datafusion_is_forced() {
     let server = Server::start(&scratch_dir("analytics-refused").join("data"));
     server.psql("CREATE TABLE t (a int PRIMARY KEY, b text, c int[], p tsvector)");
     server.psql("INSERT INTO t (a, b, c) VALUES (1, 'x', '{1}'), (2, 'y', '{2}')");
@@ -364,14 +364,14 @@ fn random_query(random: &mut Random) -> String {
 fn random_queries_agree() {
     const QUERIES: usize = 600;
     let server = Server::start(&scratch_dir("analytics-random").join("data"));
-    let special = text("tables.sql");
+    let special = read_script("tables.sql");
     let from = special.find("CREATE TABLE special").expect("the table is in the script");
     server.psql(&special[from..]);
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(20);
     let mut random = Random(seed);
     let queries: Vec<String> = (0..QUERIES).map(|_| random_query(&mut random)).collect();
-    let by_rows = answers(&server, "row", &queries);
-    let by_columns = answers(&server, "datafusion", &queries);
+    let by_rows = run_queries(&server, "row", &queries);
+    let by_columns = run_queries(&server, "datafusion", &queries);
     let mut refused = 0;
     for ((query, rows), columns) in queries.iter().zip(&by_rows).zip(&by_columns) {
         if columns.iter().any(|line| line.contains("in DataFusion")) {
@@ -384,7 +384,7 @@ fn random_queries_agree() {
 }
 
 /// Runs the queries in one executor. Returns each result as sorted lines, or as the error message.
-fn answers(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<String>> {
+fn run_queries(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<String>> {
     const MARK: &str = "-- next query";
     let dir = scratch_dir("analytics-answers");
     let mut script = format!("SET redoubt.executor = {executor};\nSET timezone = 'UTC';\n");
@@ -405,7 +405,7 @@ fn answers(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<Strin
             // Error messages begin with the script's line number, which is stripped before the comparison.
             let message = |line: &str| match line.find("ERROR:") {
                 Some(at) => line[at..].to_string(),
-                None => line.split('|').map(plain_number).collect::<Vec<_>>().join("|"),
+                None => line.split('|').map(normalize_number).collect::<Vec<_>>().join("|"),
             };
             let mut lines: Vec<String> =
                 answer.strip_prefix('\n').unwrap_or(answer).lines().map(message).collect();

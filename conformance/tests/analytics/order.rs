@@ -14,7 +14,7 @@ fn start() -> Server {
     server
 }
 
-fn check_under(server: &Server, settings: &[&str], query: &str, expect: &str) {
+fn check_with_settings(server: &Server, settings: &[&str], query: &str, expect: &str) {
     for setting in settings {
         let rows = server.psql(&format!("SET redoubt.{setting}; {query}"));
         assert_eq!(rows.replace('\n', " "), expect, "{setting}: {query}");
@@ -22,11 +22,11 @@ fn check_under(server: &Server, settings: &[&str], query: &str, expect: &str) {
 }
 
 #[test]
-fn groups_of_a_sorted_subquery() {
+fn grouping_a_sorted_subquery_keeps_the_order() {
     let server = start();
     let check = |query: &str, expect| {
         let with = "WITH s AS (SELECT *, -id AS minus FROM t ORDER BY k, id DESC)";
-        check_under(&server, &SETTINGS, &format!("{with} {query}"), expect)
+        check_with_settings(&server, &SETTINGS, &format!("{with} {query}"), expect)
     };
     check("SELECT k, array_agg(id) FROM s GROUP BY k ORDER BY k", "0|{6,3} 1|{4,1} 2|{5,2}");
     check("SELECT k, sum(minus) FROM s GROUP BY k ORDER BY k", "0|-9 1|-5 2|-7");
@@ -35,9 +35,9 @@ fn groups_of_a_sorted_subquery() {
 }
 
 #[test]
-fn keys_that_equal_others() {
+fn sorting_by_equivalent_keys_gives_the_requested_order() {
     let server = start();
-    let check = |query, expect| check_under(&server, &SETTINGS, query, expect);
+    let check = |query, expect| check_with_settings(&server, &SETTINGS, query, expect);
     check("SELECT DISTINCT m.k FROM t JOIN many m ON t.id = m.k ORDER BY 1 DESC", "3 2 1");
     check("SELECT b.k, count(DISTINCT b.id) FROM t JOIN t b USING (k) GROUP BY 1 ORDER BY 1", "0|2 1|2 2|2");
     check("SELECT DISTINCT ON (k) id FROM t ORDER BY k, id, k DESC", "3 1 2");
@@ -48,7 +48,7 @@ fn keys_that_equal_others() {
 #[test]
 fn grouping_sets_make_equal_keys_differ() {
     let server = start();
-    let check = |query, expect| check_under(&server, &SETTINGS, query, expect);
+    let check = |query, expect| check_with_settings(&server, &SETTINGS, query, expect);
     check("SELECT k, id FROM t WHERE k = 1 GROUP BY ROLLUP (k, id) ORDER BY k DESC, id", "| 1|1 1|4 1|");
     check("SELECT k, id FROM t WHERE k = id GROUP BY ROLLUP (k, id) ORDER BY k, id DESC", "1| 1|1 2| 2|2 |");
 }
@@ -57,10 +57,10 @@ fn grouping_sets_make_equal_keys_differ() {
 fn nested_loops_and_union_all_keep_rows_sorted() {
     let server = start();
     let looped = "SELECT s.id FROM (SELECT id FROM t WHERE id < 5 ORDER BY id) s LEFT JOIN t ON s.id > t.id ORDER BY 1";
-    check_under(&server, &SETTINGS[..2], looped, "1 2 3 3 4 4 4");
+    check_with_settings(&server, &SETTINGS[..2], looped, "1 2 3 3 4 4 4");
     let refusal = server.try_psql(&format!("SET redoubt.{FORCED}; {looped}"));
     assert!(refusal.is_err_and(|error| error.contains("keep its rows sorted")));
     let both =
         "(SELECT id FROM many ORDER BY id DESC LIMIT 2) UNION ALL (SELECT id FROM t ORDER BY id LIMIT 2)";
-    check_under(&server, &SETTINGS, both, "100000 99999 1 2");
+    check_with_settings(&server, &SETTINGS, both, "100000 99999 1 2");
 }

@@ -1,7 +1,7 @@
 //! Tests reporting queries over the tables of `conformance/analytics/shop.sql`. The `.out` file of each script is
 //! PostgreSQL's output.
 
-use crate::{assert_same, run, text};
+use crate::{assert_same, read_script, run};
 use redoubt_conformance::{Server, scratch_dir};
 
 fn start() -> Server {
@@ -11,14 +11,14 @@ fn start() -> Server {
 }
 
 /// Runs SQL through psql and returns its output, including errors.
-fn ask(server: &Server, sql: &str) -> String {
+fn psql_output(server: &Server, sql: &str) -> String {
     let output =
         server.psql_command().args(["-qAt", "-dshop", "-c", sql]).output().expect("psql is installed");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().into()
 }
 
 fn check_script(name: &str) {
-    let (server, expect) = (start(), text(&format!("{name}.out")));
+    let (server, expect) = (start(), read_script(&format!("{name}.out")));
     // DataFusion is forced twice: first it reads pages, then cached columns.
     let forced = "redoubt.executor=datafusion";
     for setting in ["redoubt.executor=row", forced, forced, "redoubt.datafusion_above_cost=0"] {
@@ -27,36 +27,36 @@ fn check_script(name: &str) {
 }
 
 #[test]
-fn frames_of_every_kind() {
+fn window_frames_of_every_kind_match_postgresql() {
     check_script("frames");
 }
 
 #[test]
-fn a_languages_order() {
+fn linguistic_collations_match_postgresql() {
     check_script("collations");
 }
 
 #[test]
-fn enums_and_domains() {
+fn enums_and_domains_match_postgresql() {
     check_script("user_types");
 }
 
 #[test]
-fn values_of_the_session_and_policies() {
+fn session_values_and_policies_match_postgresql() {
     check_script("session");
 }
 
 #[test]
-fn what_needs_the_catalog_or_changes_the_session_runs_by_rows() {
+fn functions_that_read_catalogs_or_change_the_session_use_the_row_executor() {
     let server = start();
     let check = |target: &str, expect: &str, refusal: &str| {
         let query = format!("SET shop.sum = 0; SELECT {target} FROM orders WHERE id < 3");
         assert_eq!(
-            ask(&server, &format!("SET redoubt.datafusion_above_cost = 0; {query}")),
+            psql_output(&server, &format!("SET redoubt.datafusion_above_cost = 0; {query}")),
             expect,
             "{target}"
         );
-        let forced = ask(&server, &format!("SET redoubt.executor = datafusion; {query}"));
+        let forced = psql_output(&server, &format!("SET redoubt.executor = datafusion; {query}"));
         assert!(forced.contains(refusal) && forced.contains("in DataFusion"), "{target}: {forced}");
     };
     check("json_agg(state)", r#"["draft", "asked"]"#, "aggregate json_agg");
@@ -74,12 +74,13 @@ fn what_needs_the_catalog_or_changes_the_session_runs_by_rows() {
 #[test]
 fn enums_and_domains_are_prewarmed() {
     let server = start();
-    let blocks_read =
-        || ask(&server, "SELECT blks_read FROM redoubt_column_cache() WHERE relid = 'orders'::regclass");
-    assert_eq!(ask(&server, "SELECT redoubt_prewarm('orders') > 0"), "t");
+    let blocks_read = || {
+        psql_output(&server, "SELECT blks_read FROM redoubt_column_cache() WHERE relid = 'orders'::regclass")
+    };
+    assert_eq!(psql_output(&server, "SELECT redoubt_prewarm('orders') > 0"), "t");
     let before = blocks_read();
     assert_eq!(
-        ask(&server, "SET redoubt.executor = datafusion; SELECT max(state), max(items) FROM orders"),
+        psql_output(&server, "SET redoubt.executor = datafusion; SELECT max(state), max(items) FROM orders"),
         "done|9"
     );
     assert_eq!(blocks_read(), before);

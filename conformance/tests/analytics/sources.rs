@@ -1,6 +1,6 @@
 //! Tests DataFusion with rows that do not come from a table, and with columns of types that have no vectorized kernels.
 
-use crate::answers;
+use crate::run_queries;
 use redoubt_conformance::{Server, scratch_dir};
 
 /// The test table. Some of its documents are stored out of line.
@@ -48,9 +48,10 @@ fn start() -> Server {
 }
 
 #[test]
-fn both_executors_give_the_same_answers() {
+fn both_executors_give_the_same_results() {
     let (server, queries) = (start(), Vec::from_iter(QUERIES.iter().map(ToString::to_string)));
-    let [by_rows, by_columns] = ["row", "datafusion"].map(|executor| answers(&server, executor, &queries));
+    let [by_rows, by_columns] =
+        ["row", "datafusion"].map(|executor| run_queries(&server, executor, &queries));
     assert_eq!(by_rows.iter().flatten().filter(|line| line.starts_with("ERROR")).count(), 2);
     for ((query, rows), columns) in queries.iter().zip(by_rows).zip(by_columns) {
         assert_eq!(rows, columns, "{query}");
@@ -58,7 +59,7 @@ fn both_executors_give_the_same_answers() {
 }
 
 #[test]
-fn they_run_by_columns_where_that_pays() {
+fn datafusion_is_chosen_when_it_is_cheaper() {
     let server = start();
     for (query, top) in [
         ("SELECT doc ->> 'kind', count(*) FROM t GROUP BY 1", "Custom Scan"),
@@ -78,14 +79,14 @@ fn they_run_by_columns_where_that_pays() {
 }
 
 #[test]
-fn a_function_that_no_row_comes_to_is_not_called() {
+fn a_function_that_no_row_needs_is_not_called() {
     let query = "SELECT count(*) FROM t WHERE id > 0 OR id > (SELECT max(g) FROM generate_series(1, 2, 0) g)";
     assert_eq!(start().psql(&format!("SET redoubt.datafusion_above_cost = 0; {query}")), "20000");
 }
 
 /// Otherwise a second reader of the WITH query would continue after the row that failed.
 #[test]
-fn an_error_of_supplied_rows_ends_the_statement() {
+fn an_error_in_rows_supplied_to_datafusion_ends_the_statement() {
     let server = start();
     server.psql(
         "CREATE FUNCTION fails(n int) RETURNS int LANGUAGE plpgsql
@@ -100,7 +101,7 @@ fn an_error_of_supplied_rows_ends_the_statement() {
 }
 
 #[test]
-fn more_rows_than_fit_are_left_to_the_row_executor() {
+fn supplied_rows_that_exceed_memory_fall_back_to_the_row_executor() {
     let server = start();
     server.psql(
         "CREATE FUNCTION many() RETURNS SETOF int8 STABLE ROWS 1 LANGUAGE plpgsql

@@ -1,7 +1,7 @@
 //! Tests hash joins, groupings, sorts and windows that do not fit in memory, and semi and anti joins over duplicate
 //! keys.
 
-use crate::answers;
+use crate::run_queries;
 use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
 
 /// Tables with skewed keys. With 1 MB of memory, the wide rows of key 0 do not fit on either side, and the buckets of
@@ -47,11 +47,11 @@ fn hash_joins_spill() {
     server.psql(SKEWED);
     let spilled = || metrics(port, ["redoubt_datafusion_spilled_joins_total"]).expect("metrics")[0] as usize;
     let queries = spilling_queries();
-    let expected = answers(&server, "row", &queries);
+    let expected = run_queries(&server, "row", &queries);
     for (memory, spills) in [("256MB", false), ("4MB", true), ("1MB", true)] {
         for (query, expected) in queries.iter().zip(&expected) {
             let (before, sql) = (spilled(), format!("SET redoubt.datafusion_mem = '{memory}'; {query}"));
-            assert_eq!(&answers(&server, "datafusion", &[sql])[0], expected, "{memory}: {query}");
+            assert_eq!(&run_queries(&server, "datafusion", &[sql])[0], expected, "{memory}: {query}");
             assert!(memory == "4MB" || (spilled() > before) == spills, "{memory}: {query}");
         }
     }
@@ -97,12 +97,12 @@ fn groups_spill() {
     let with = |setting: &str, memory: &str| -> Vec<String> {
         queries.iter().map(|query| format!("SET {setting} = '{memory}'; {query}")).collect()
     };
-    let expected = answers(&server, "row", &with("work_mem", "512MB"));
+    let expected = run_queries(&server, "row", &with("work_mem", "512MB"));
     let little = "redoubt.datafusion_mem";
     for (executor, setting, memory) in
         [("row", "work_mem", "4MB"), ("datafusion", little, "1MB"), ("datafusion", little, "12MB")]
     {
-        let all = answers(&server, executor, &with(setting, memory));
+        let all = run_queries(&server, executor, &with(setting, memory));
         for ((query, expected), got) in queries.iter().zip(&expected).zip(&all) {
             assert!(got == expected, "{memory}: {query}: {:?}", &got[..got.len().min(3)]);
         }
@@ -112,7 +112,7 @@ fn groups_spill() {
     let runs: Vec<_> = (0..40)
         .map(|run| format!("SET statement_timeout = '1min'; SET {little} = '{}MB'; {sorted}", 2 + run % 3))
         .collect();
-    assert!(answers(&server, "datafusion", &runs).iter().all(|rows| rows[0].starts_with("fffff")));
+    assert!(run_queries(&server, "datafusion", &runs).iter().all(|rows| rows[0].starts_with("fffff")));
 
     let little = "SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '1MB'";
     let error = server.try_psql(&format!("{little}; SET temp_file_limit = '100kB'; {}", queries[0]));
@@ -125,26 +125,26 @@ fn check_spilling(server: &Server, memories: &[&str], queries: &[String]) {
     let with = |settings: &str| -> Vec<String> {
         queries.iter().map(|query| format!("SET {settings}; {query}")).collect()
     };
-    let expected = answers(server, "row", &with("work_mem = '512MB'"));
+    let expected = run_queries(server, "row", &with("work_mem = '512MB'"));
     for memory in memories {
-        let all = answers(server, "datafusion", &with(&format!("redoubt.datafusion_mem = '{memory}'")));
+        let all = run_queries(server, "datafusion", &with(&format!("redoubt.datafusion_mem = '{memory}'")));
         for ((query, expected), got) in queries.iter().zip(&expected).zip(&all) {
             let is_right = got == expected && !got[0].contains("ERROR");
             assert!(is_right, "{memory}: {query}: {:?}", &got[..got.len().min(3)]);
         }
     }
     let no_file = with(&format!("temp_file_limit = 1; SET redoubt.datafusion_mem = '{}'", memories[0]));
-    for (query, got) in queries.iter().zip(answers(server, "datafusion", &no_file)) {
+    for (query, got) in queries.iter().zip(run_queries(server, "datafusion", &no_file)) {
         assert!(got[0].contains("exceeds temp_file_limit"), "{query}");
     }
 }
 
 /// Checks the fallback to the row executor for a query that runs out of memory in DataFusion after computing part of
 /// its result.
-fn check_left_to_rows(server: &Server, query: &str) {
+fn check_row_executor_fallback(server: &Server, query: &str) {
     let little = "SET redoubt.datafusion_mem = '4MB'; SET redoubt.datafusion_above_cost = 0";
     assert!(server.psql(&format!("{little}; EXPLAIN {query}")).starts_with("Custom Scan"), "auto chooses it");
-    let run = |executor| answers(server, executor, &[format!("{little}; {query}")]).swap_remove(0);
+    let run = |executor| run_queries(server, executor, &[format!("{little}; {query}")]).swap_remove(0);
     assert!(run("datafusion").iter().any(|line| line.contains("out of memory")));
     assert!(run("auto") == run("row"));
 }
@@ -153,7 +153,7 @@ fn check_left_to_rows(server: &Server, query: &str) {
 const UNDERESTIMATED: &str = "id % 1 = id % 1 + 0";
 
 #[test]
-fn groups_without_parts_spill() {
+fn aggregates_without_partial_states_spill() {
     let server = Server::start(&scratch_dir("analytics-whole-groups").join("data"));
     server.psql(SKEWED);
     let query = |(calls, keys)| {
@@ -181,7 +181,7 @@ fn groups_without_parts_spill() {
     check("SELECT count(DISTINCT k), sum(id::float8) FROM x WHERE id < 0", "0|");
     check("SELECT max(lpad(id::text, 40, '0')::char(40))::int FROM x", "200000");
     let late = "SELECT least(id, 50000), length(string_agg(repeat(pad, 9), '')) FROM x";
-    check_left_to_rows(&server, &format!("{late} WHERE {UNDERESTIMATED} GROUP BY 1"));
+    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED} GROUP BY 1"));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn windows_spill() {
     check_spilling(&server, &["24MB"], &keys.map(query));
     check_spilling(&server, &["1MB"], &[query(keys[0])]);
     let late = "SELECT id, rank() OVER (PARTITION BY least(id, 50000) ORDER BY id) FROM x";
-    check_left_to_rows(&server, &format!("{late} WHERE {UNDERESTIMATED}"));
+    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED}"));
 
     let is_chosen = |keys: &str| {
         let query =
@@ -245,7 +245,8 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
     // Rows with the same key find their matches in different batches, or not at all.
     let late = "EXISTS (SELECT FROM y WHERE x.k = y.k AND x.id * 7 % 53 - y.id / 10000 = 0)";
     queries.push(format!("SELECT count(*), sum(id) FROM x WHERE id < 100 AND {late}"));
-    let (by_rows, by_columns) = (answers(&server, "row", &queries), answers(&server, "datafusion", &queries));
+    let (by_rows, by_columns) =
+        (run_queries(&server, "row", &queries), run_queries(&server, "datafusion", &queries));
     for ((query, rows), columns) in queries.iter().zip(&by_rows).zip(&by_columns) {
         assert!(rows == columns && !rows[0].contains("ERROR"), "{query}: {rows:?}, {columns:?}");
     }

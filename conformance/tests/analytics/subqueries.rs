@@ -1,6 +1,6 @@
 //! Tests subqueries in expressions, in both executors.
 
-use crate::{assert_same, run, text};
+use crate::{assert_same, read_script, run};
 use redoubt_conformance::{Server, scratch_dir};
 
 const FORCED: &str = "SET redoubt.executor = datafusion";
@@ -30,18 +30,18 @@ fn outcome(server: &Server, settings: &str, query: &str) -> String {
 }
 
 #[test]
-fn every_kind_gives_postgresqls_answers() {
+fn every_kind_of_subquery_matches_postgresql() {
     let server = Server::start(&scratch_dir("analytics-subquery-kinds").join("data"));
-    let tables = text("tables.sql");
+    let tables = read_script("tables.sql");
     server.psql(&tables[tables.find("CREATE TABLE dims").expect("the table is in the script")..]);
     for setting in ["redoubt.executor=row", "redoubt.executor=datafusion", "redoubt.datafusion_above_cost=0"]
     {
-        assert_same(&run(&server, &[setting], "subqueries.sql"), &text("subqueries.out"), setting);
+        assert_same(&run(&server, &[setting], "subqueries.sql"), &read_script("subqueries.out"), setting);
     }
 }
 
 #[test]
-fn rows_that_nobody_asks_for_do_not_fail() {
+fn unneeded_subquery_rows_cause_no_errors() {
     let server = start();
     let check = |query: &str, expect: &str, refusal: &str| {
         assert_eq!(outcome(&server, EAGER, query), expect, "{query}");
@@ -61,7 +61,7 @@ fn rows_that_nobody_asks_for_do_not_fail() {
 }
 
 #[test]
-fn a_key_that_is_not_unique_has_more_than_one_row() {
+fn a_scalar_subquery_on_a_non_unique_key_fails_with_several_rows() {
     const TWO_ROWS: &str = "more than one row returned by a subquery used as an expression";
     let server = start();
     for (table, condition) in [
@@ -101,7 +101,7 @@ fn a_joined_subquery_keeps_its_policy() {
 }
 
 #[test]
-fn auto_joins_a_subquery_that_many_rows_ask() {
+fn a_subquery_evaluated_for_many_rows_becomes_a_join() {
     let server = start();
     let check = |query: &str, is_joined: bool| {
         let plan = server.psql(&format!("EXPLAIN {query}"));

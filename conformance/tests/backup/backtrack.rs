@@ -1,8 +1,8 @@
 //! Tests `redoubt backtrack`, which moves a cluster back and forth in time in place.
 
-use crate::regions::standby_of;
-use crate::{Home, ask_restored, folder, redoubt, refusal, start, verify, wait_until};
-use redoubt_conformance::{OpenSession, Server, redoubt_binary, unused_port};
+use crate::regions::start_standby;
+use crate::{DataDir, archive_folder, query_restored, redoubt, restore_error, start, verify, wait_until};
+use redoubt_conformance::{PsqlSession, Server, redoubt_binary, unused_port};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -24,15 +24,15 @@ fn dump(server: &Server) -> String {
 /// Runs a backtrack, and returns the LSN that undoes it.
 fn backtrack(dir: &Path, option: &str, value: &str) -> String {
     let said = redoubt(&["backtrack", option, value], dir).unwrap_or_else(|error| panic!("{error}"));
-    undoing(&said)
+    parse_undo_lsn(&said)
 }
 
-fn undoing(said: &str) -> String {
-    said.split_once("--lsn ").and_then(|(_, rest)| rest.split_whitespace().next()).expect(said).into()
+fn parse_undo_lsn(output: &str) -> String {
+    output.split_once("--lsn ").and_then(|(_, rest)| rest.split_whitespace().next()).expect(output).into()
 }
 
 fn back_and_forth(mode: &[&str]) {
-    let home = Home::new("backtrack");
+    let home = DataDir::new("backtrack");
     let server = start(&home.0, &[mode, &["--segment-pages=65536"]].concat());
     server.psql(
         "CREATE TABLE t (n int PRIMARY KEY, p point, filler text); CREATE INDEX ON t USING gist (p);
@@ -44,7 +44,7 @@ fn back_and_forth(mode: &[&str]) {
         server.psql(sql);
     }
     let after = dump(&server);
-    let mut session = OpenSession::start(&server);
+    let mut session = PsqlSession::start(&server);
     assert_eq!(session.run("SELECT;"), "00000");
     assert!(redoubt(&["backtrack"], &home.0).expect_err("no target").contains("required"));
     assert!(
@@ -67,7 +67,7 @@ fn back_and_forth(mode: &[&str]) {
         assert_eq!(server.stop(), Some(0));
     }
     verify(&home.0).expect("one log leads through it all");
-    assert_eq!(ask_restored(&home.0, &[], "SELECT count(*) FROM more"), "3000");
+    assert_eq!(query_restored(&home.0, &[], "SELECT count(*) FROM more"), "3000");
 }
 
 #[test]
@@ -81,16 +81,16 @@ fn with_processes() {
 }
 
 #[test]
-fn half_a_backtrack_is_never_served() {
-    let home = Home::new("interrupted");
+fn an_interrupted_backtrack_is_never_visible() {
+    let home = DataDir::new("interrupted");
     let server = start(&home.0, &["autovacuum=off"]);
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 10000) n");
     server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n % 2 = 0");
     assert_eq!(server.stop(), Some(0));
-    let (there, standby) = standby_of(&home.0, &["--copies=1"]);
-    let log = folder(&home.0).join("log");
+    let (there, standby) = start_standby(&home.0, &["--copies=1"]);
+    let log = archive_folder(&home.0).join("log");
     let objects = || fs::read_dir(&log).expect("a folder").count();
-    let is_torn = || crate::restore(&home.0, &[], &Home::new("whole").0).is_err();
+    let is_torn = || crate::restore(&home.0, &[], &DataDir::new("whole").0).is_err();
     wait_until("a kill comes in time", || {
         let (before, mut command) = (objects(), Command::new(redoubt_binary()));
         command
@@ -104,8 +104,8 @@ fn half_a_backtrack_is_never_served() {
         // Unless its last two steps are in the archive, the backtrack has not written page 0.
         objects() <= before + 6 && is_torn()
     });
-    assert!(refusal(&home.0, &[]).contains("middle of a backtrack"));
-    let end = crate::objects(&folder(&home.0), "log").pop().expect("an object");
+    assert!(restore_error(&home.0, &[]).contains("middle of a backtrack"));
+    let end = crate::objects(&archive_folder(&home.0), "log").pop().expect("an object");
     let name = end.file_name().and_then(|name| name.to_str()).expect("a name");
     let end = u64::from_str_radix(name.split('-').nth(1).expect("its end"), 16).expect("an LSN");
     let has_arrived = format!("SELECT pg_last_wal_receive_lsn() - '0/0' >= {end}");
@@ -121,7 +121,7 @@ fn half_a_backtrack_is_never_served() {
 
     let said = Server::start_that_fails(&home.0, unused_port(), &[]).stderr;
     assert!(said.contains("a backtrack was interrupted"), "{said}");
-    backtrack(&home.0, "--lsn", &undoing(&said));
+    backtrack(&home.0, "--lsn", &parse_undo_lsn(&said));
     let server = start(&home.0, &[]);
     let rows = server.psql("SELECT count(*) FROM t");
     assert_eq!(rows, whole);

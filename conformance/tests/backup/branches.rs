@@ -1,7 +1,7 @@
 //! Tests slots, subscriptions and standbys whose LSNs belong to another branch of the history.
 
-use crate::regions::standby_of;
-use crate::{Home, clone, copy, folder, redoubt, restore, start, wait_until};
+use crate::regions::start_standby;
+use crate::{DataDir, archive_folder, clone, copy, redoubt, restore, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, startup};
 use redoubt_conformance::{Server, unused_port};
 use std::fs;
@@ -11,7 +11,7 @@ const SLOT: &str = "SELECT pg_create_logical_replication_slot('s', 'test_decodin
 const INSERTS: &str =
     "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data ~ 'INSERT'";
 
-fn publisher(home: &Home) -> Server {
+fn publisher(home: &DataDir) -> Server {
     let server = start(&home.0, &LOGICAL);
     server.psql("CREATE TABLE t (i int PRIMARY KEY); CREATE INDEX ON t (i); CREATE INDEX ON t (i); CREATE PUBLICATION p FOR TABLE t");
     server.psql(SLOT);
@@ -25,11 +25,11 @@ fn insert(server: &Server, i: i32) -> String {
     server.psql("SELECT max(lsn) FROM pg_logical_slot_peek_changes('s', NULL, NULL)")
 }
 
-fn streams_from(server: &Server, lsn: &str) -> bool {
+fn can_stream_from(server: &Server, lsn: &str) -> bool {
     wait_until("the slot is free", || server.psql("SELECT active FROM pg_replication_slots") == "f");
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
-    client.until_ready();
+    client.read_until_ready();
     client.send(b'Q', format!("START_REPLICATION SLOT s LOGICAL {lsn}\0").as_bytes());
     let answer = client.receive().expect("an answer");
     assert!(answer.kind == b'W' || answer.field(b'M').is_some_and(|text| text.contains("another branch")));
@@ -37,8 +37,8 @@ fn streams_from(server: &Server, lsn: &str) -> bool {
 }
 
 #[test]
-fn a_slot_admits_only_positions_that_the_branches_share() {
-    let (home, restored) = (Home::new("publisher"), Home::new("restored"));
+fn a_slot_accepts_only_lsns_that_the_branches_share() {
+    let (home, restored) = (DataDir::new("publisher"), DataDir::new("restored"));
     let server = publisher(&home);
     let (shared, time, undone) = (insert(&server, 1), server.psql("SELECT now()"), insert(&server, 2));
     let target = ["--time", &time, "--copies=1"];
@@ -48,13 +48,13 @@ fn a_slot_admits_only_positions_that_the_branches_share() {
     for branch in [server, start(&restored.0, &LOGICAL), start(&cloned.0, &LOGICAL)] {
         branch.psql("INSERT INTO t VALUES (3)");
         let positions = ["0/0", &undone, &shared, &undone];
-        assert_eq!(positions.map(|lsn| streams_from(&branch, lsn)), [false, false, true, false]);
+        assert_eq!(positions.map(|lsn| can_stream_from(&branch, lsn)), [false, false, true, false]);
     }
 }
 
 #[test]
-fn a_client_of_one_restore_is_refused_by_another() {
-    let [home, earlier, later, last] = ["publisher", "earlier", "later", "last"].map(Home::new);
+fn a_client_of_one_restore_is_rejected_by_another() {
+    let [home, earlier, later, last] = ["publisher", "earlier", "later", "last"].map(DataDir::new);
     let server = publisher(&home);
     let shared = insert(&server, 1);
     server.psql("SELECT pg_create_restore_point('p')");
@@ -64,7 +64,7 @@ fn a_client_of_one_restore_is_refused_by_another() {
     insert(&server, 2);
     restore(&home.0, &["--copies=1", "--name", "p"], &earlier.0).expect("restored");
     let first = start(&earlier.0, &LOGICAL);
-    assert!(streams_from(&first, &shared));
+    assert!(can_stream_from(&first, &shared));
     wait_until("the slot is free", || first.psql("SELECT active FROM pg_replication_slots") == "f");
     let foreign = insert(&first, 3);
     server.psql("SELECT pg_switch_wal()");
@@ -73,28 +73,28 @@ fn a_client_of_one_restore_is_refused_by_another() {
     restore(&home.0, &["--copies=1"], &last.0).expect("restored");
     for home in [&later, &last, &home] {
         let branch = start(&home.0, &LOGICAL);
-        assert_eq!([&foreign, &shared].map(|lsn| streams_from(&branch, lsn)), [false, true]);
+        assert_eq!([&foreign, &shared].map(|lsn| can_stream_from(&branch, lsn)), [false, true]);
     }
 }
 
 #[test]
-fn a_position_in_the_future_stays_refused_when_the_log_has_passed_it() {
-    let home = Home::new("publisher");
+fn a_future_lsn_is_still_rejected_after_the_log_has_passed_it() {
+    let home = DataDir::new("publisher");
     let server = publisher(&home);
     let future = server.psql("SELECT pg_current_wal_lsn() + 1000000");
-    assert!(!streams_from(&server, &future));
+    assert!(!can_stream_from(&server, &future));
     let server = start(&server.kill(), &LOGICAL);
     let own = insert(&server, 1);
     assert_eq!(server.psql(&format!("SELECT pg_lsn '{own}' > '{future}'")), "t");
-    assert!(!streams_from(&server, &future) && streams_from(&server, &own));
+    assert!(!can_stream_from(&server, &future) && can_stream_from(&server, &own));
 }
 
 #[test]
-fn a_slot_goes_on_by_itself_only_after_a_clean_stop() {
-    let [home, restored, salvaged] = ["publisher", "restored", "salvaged"].map(Home::new);
+fn a_slot_continues_automatically_only_after_a_clean_stop() {
+    let [home, restored, salvaged] = ["publisher", "restored", "salvaged"].map(DataDir::new);
     let server = publisher(&home);
     insert(&server, 1);
-    let [(_hasty_home, hasty), (_planned_home, planned)] = [(); 2].map(|()| standby_of(&home.0, &LOGICAL));
+    let [(_hasty_home, hasty), (_planned_home, planned)] = [(); 2].map(|()| start_standby(&home.0, &LOGICAL));
     assert!(
         redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir)
             .expect("promoted")
@@ -117,11 +117,11 @@ fn a_slot_goes_on_by_itself_only_after_a_clean_stop() {
 
 #[test]
 fn a_source_that_was_stopped_cleanly_may_start_again() {
-    let [home, restored] = ["publisher", "restored"].map(Home::new);
+    let [home, restored] = ["publisher", "restored"].map(DataDir::new);
     let server = publisher(&home);
     server.psql("CREATE SUBSCRIPTION sub CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)");
     insert(&server, 1);
-    let (_planned_home, planned) = standby_of(&home.0, &LOGICAL);
+    let (_planned_home, planned) = start_standby(&home.0, &LOGICAL);
     let shared = server.psql("SELECT pg_current_wal_flush_lsn()");
     assert_eq!(server.stop(), Some(0));
     redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
@@ -131,15 +131,15 @@ fn a_source_that_was_stopped_cleanly_may_start_again() {
         let branch = start(&branch.kill(), &LOGICAL);
         branch.psql("INSERT INTO t VALUES (3)");
         assert_eq!(branch.psql(&format!("SELECT pg_current_wal_lsn() > '{foreign}'")), "t");
-        assert_eq!([&foreign, &shared].map(|lsn| streams_from(&branch, lsn)), [false, true]);
+        assert_eq!([&foreign, &shared].map(|lsn| can_stream_from(&branch, lsn)), [false, true]);
     }
     assert!(said.contains("is held"), "{said}");
 }
 
 #[test]
-fn a_backtrack_leaves_the_marks_to_the_first_writer_alone() {
+fn a_backtrack_marks_slots_for_the_first_writer_only() {
     const PROCESSES: [&str; 3] = ["--processes", "--copies=1", "wal_level=logical"];
-    let home = Home::new("publisher");
+    let home = DataDir::new("publisher");
     let server = start(&home.0, &PROCESSES);
     for sql in [SLOT, "SELECT pg_switch_wal()", "SELECT pg_create_restore_point('p')"] {
         server.psql(sql);
@@ -155,8 +155,8 @@ fn a_backtrack_leaves_the_marks_to_the_first_writer_alone() {
 }
 
 #[test]
-fn a_subscription_that_went_back_skips_nothing_unasked() {
-    let [home, other] = ["publisher", "subscriber"].map(Home::new);
+fn a_rewound_subscription_skips_changes_only_on_request() {
+    let [home, other] = ["publisher", "subscriber"].map(DataDir::new);
     let (server, subscriber) = (publisher(&home), start(&other.0, &LOGICAL));
     subscriber.psql("CREATE TABLE t (i int PRIMARY KEY)");
     let connection = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", server.port);
@@ -182,12 +182,12 @@ fn a_subscription_that_went_back_skips_nothing_unasked() {
 
 #[test]
 fn a_standby_follows_no_other_branch() {
-    let [home, saved, restored] = ["primary", "saved", "restored"].map(Home::new);
+    let [home, saved, restored] = ["primary", "saved", "restored"].map(DataDir::new);
     assert_eq!(publisher(&home).stop(), Some(0));
     copy(&home.0, &saved.0);
     let server = start(&home.0, &LOGICAL);
     server.psql("INSERT INTO t SELECT generate_series(1, 1000)");
-    let (there, standby) = standby_of(&home.0, &LOGICAL);
+    let (there, standby) = start_standby(&home.0, &LOGICAL);
     assert_eq!([standby.stop(), server.stop()], [Some(0); 2]);
 
     // The primary and its archive are restored from a copy of the disk, and then advance beyond the standby.
@@ -205,7 +205,7 @@ fn a_standby_follows_no_other_branch() {
 
     restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
     start(&restored.0, &LOGICAL).psql("SELECT pg_switch_wal()");
-    fs::write(there.0.join("primary_archive"), folder(&restored.0).to_str().expect("UTF-8"))
+    fs::write(there.0.join("primary_archive"), archive_folder(&restored.0).to_str().expect("UTF-8"))
         .expect("written");
     assert!(Server::start_that_fails(&there.0, unused_port(), &[]).stderr.contains("another branch"));
 }

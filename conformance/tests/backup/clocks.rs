@@ -1,7 +1,8 @@
 //! Tests point-in-time recovery for a writer whose wall clock jumps.
 
 use crate::{
-    Home, ask_cloned, ask_restored, count, list, redoubt, refusal, set, start_as, verify, wait_until,
+    DataDir, count, list, query_clone, query_restored, redoubt, restore_error, set, start_with_env, verify,
+    wait_until,
 };
 use redoubt_conformance::{Server, ShiftedClock};
 
@@ -9,8 +10,9 @@ const ROWS: &str = "SELECT string_agg(s, ',') FROM t";
 const HOUR_S: i64 = 3600;
 const MONTH_S: i64 = 30 * 24 * HOUR_S;
 
-fn start(home: &Home, clock: &ShiftedClock) -> Server {
-    let server = start_as(&home.0, &["--copies=1", "autovacuum=off"], |command| clock.give_to(command));
+fn start(home: &DataDir, clock: &ShiftedClock) -> Server {
+    let server =
+        start_with_env(&home.0, &["--copies=1", "autovacuum=off"], |command| clock.apply_to(command));
     server.psql("SELECT pg_switch_wal()");
     server
 }
@@ -26,71 +28,71 @@ fn insert(server: &Server, row: &str) -> String {
 }
 
 #[test]
-fn a_time_is_found_after_a_start_with_the_clock_ahead() {
-    let (home, clock) = (Home::new("ahead"), ShiftedClock::right());
+fn restore_by_time_works_after_a_start_with_the_clock_ahead() {
+    let (home, clock) = (DataDir::new("ahead"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     insert(&server, "before");
     assert_eq!(server.stop(), Some(0));
     clock.shift(2 * HOUR_S);
     let server = start(&home, &clock);
     insert(&server, "ahead");
-    clock.shift_for(&server, 0);
+    clock.shift_and_wait(&server, 0);
     let target = ["--time", &insert(&server, "after")];
     server.psql("DELETE FROM t");
-    assert_eq!(ask_restored(&home.0, &target, ROWS), "before,ahead,after");
-    assert_eq!(ask_cloned(&home.0, &target, ROWS), "before,ahead,after");
+    assert_eq!(query_restored(&home.0, &target, ROWS), "before,ahead,after");
+    assert_eq!(query_clone(&home.0, &target, ROWS), "before,ahead,after");
     let never_shown = server.psql("SELECT now() + '1h'");
-    assert!(refusal(&home.0, &["--time", &never_shown]).contains("clock has jumped"));
+    assert!(restore_error(&home.0, &["--time", &never_shown]).contains("clock has jumped"));
     redoubt(&[&["backtrack"], &target[..]].concat(), &home.0).expect("backtracked");
     assert_eq!(server.psql(ROWS), "before,ahead,after");
 }
 
 #[test]
-fn times_are_found_around_jumps_also_in_merged_log() {
-    let (home, clock) = (Home::new("jumps"), ShiftedClock::right());
+fn restore_by_time_works_around_clock_jumps_even_in_merged_log() {
+    let (home, clock) = (DataDir::new("jumps"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     let busy = "COMMENT ON TABLE t IS 'busy'; COMMIT; SELECT pg_switch_wal();".repeat(30);
     let mut moments = Vec::new();
     for offset_s in [0, -MONTH_S, MONTH_S, 0] {
-        clock.shift_for(&server, offset_s);
+        clock.shift_and_wait(&server, offset_s);
         moments.push((insert(&server, &offset_s.to_string()), server.psql(ROWS)));
         redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
         server.psql(&busy);
     }
     server.psql(&busy.repeat(3));
-    wait_until("log is merged", || crate::folder(&home.0).join("times").exists());
+    wait_until("log is merged", || crate::archive_folder(&home.0).join("times").exists());
     for (time, rows) in moments {
-        assert_eq!(ask_cloned(&home.0, &["--time", &time], ROWS), rows, "{time}");
+        assert_eq!(query_clone(&home.0, &["--time", &time], ROWS), rows, "{time}");
     }
     verify(&home.0).expect("a sound archive");
 }
 
 #[test]
-fn a_time_that_the_clock_has_shown_twice_is_refused() {
-    let (home, clock) = (Home::new("twice"), ShiftedClock::right());
+fn a_time_that_the_clock_has_shown_twice_is_rejected() {
+    let (home, clock) = (DataDir::new("twice"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     let (mut offset_s, mut time) = (0, String::new());
     wait_until("the archiver sees the clock before that time again", || {
         time = insert(&server, "first");
         offset_s = 2 * offset_s - 4;
-        clock.shift_for(&server, offset_s);
+        clock.shift_and_wait(&server, offset_s);
         server.psql(&format!("SELECT '{}'::timestamptz < '{time}'", insert(&server, "second"))) == "t"
     });
     server.psql(&format!("SELECT pg_sleep_until('{time}')"));
-    let said = refusal(&home.0, &["--time", &time]);
+    let said = restore_error(&home.0, &["--time", &time]);
     assert!(said.contains("is ambiguous") && said.contains("--lsn"), "{said}");
 }
 
 #[test]
-fn nothing_expires_by_a_jump_and_nothing_stays_for_one() {
-    let (home, clock) = (Home::new("expiry"), ShiftedClock::right());
+fn a_clock_jump_neither_expires_backups_nor_delays_their_expiry() {
+    let (home, clock) = (DataDir::new("expiry"), ShiftedClock::unshifted());
     let back_up = || redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
     let oldest = || list(&home.0)["windows"][0]["from"].clone();
     let server = start(&home, &clock);
     let first = oldest();
     insert(&server, "kept");
     back_up();
-    clock.shift_for(&server, MONTH_S);
+    clock.shift_and_wait(&server, MONTH_S);
     back_up();
     assert_eq!(oldest(), first);
     let server = (2..=4).fold(server, |server, months| {
@@ -102,7 +104,7 @@ fn nothing_expires_by_a_jump_and_nothing_stays_for_one() {
         server
     });
 
-    clock.shift_for(&server, 0);
+    clock.shift_and_wait(&server, 0);
     server.psql("SELECT redoubt_snapshot('s')");
     let listed = list(&home.0);
     for at in [&listed["windows"][0]["to"], &listed["snapshots"][0]["at"]] {
@@ -113,15 +115,15 @@ fn nothing_expires_by_a_jump_and_nothing_stays_for_one() {
 }
 
 #[test]
-fn a_time_in_a_long_stop_is_found_although_the_clock_was_adjusted_after_it() {
-    let (home, clock) = (Home::new("adjusted"), ShiftedClock::right());
+fn restore_to_a_time_during_a_long_stop_works_after_a_clock_adjustment() {
+    let (home, clock) = (DataDir::new("adjusted"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     insert(&server, "before");
     let stopped = server.psql("SELECT now() + '1h'");
     assert_eq!(server.stop(), Some(0));
     clock.shift(2 * HOUR_S);
     let server = start(&home, &clock);
-    clock.shift_for(&server, 2 * HOUR_S - 30);
+    clock.shift_and_wait(&server, 2 * HOUR_S - 30);
     insert(&server, "after");
-    assert_eq!(ask_restored(&home.0, &["--copies=1", "--time", &stopped], ROWS), "before");
+    assert_eq!(query_restored(&home.0, &["--copies=1", "--time", &stopped], ROWS), "before");
 }

@@ -1,6 +1,8 @@
 //! Tests which data clones share with their parent, and that they do not depend on it.
 
-use crate::{Home, ask_cloned, ask_restored, clone, count, folder, redoubt, start, verify, wait_until};
+use crate::{
+    DataDir, archive_folder, clone, count, query_clone, query_restored, redoubt, start, verify, wait_until,
+};
 use redoubt_conformance::{Server, unused_port};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -22,7 +24,7 @@ fn images(within: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn in_heads(heads: &Path, kind: &str) -> Vec<PathBuf> {
+fn head_objects(heads: &Path, kind: &str) -> Vec<PathBuf> {
     let within =
         |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     within(heads.into()).flat_map(|head| within(head.join(kind))).collect()
@@ -34,8 +36,8 @@ fn set(server: &Server, assignment: &str) {
 }
 
 #[test]
-fn parent_and_clone_go_their_own_ways() {
-    let home = Home::new("parent");
+fn parent_and_clone_change_independently() {
+    let home = DataDir::new("parent");
     let parent = start(&home.0, &["--segment-pages=1024"]);
     parent.psql(&format!("{TABLE}; {}", insert("1, 1000")));
     redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
@@ -53,8 +55,8 @@ fn parent_and_clone_go_their_own_ways() {
     }
     let server = start(&server.kill(), &[]);
     assert_eq!((&*server.psql(ROWS), &*parent.psql(ROWS)), ("1700\n1700", "100\n100"));
-    assert_eq!(ask_cloned(&child.0, &["--processes"], ROWS), "1700\n1700");
-    assert_eq!(ask_restored(&child.0, &["--time", &before_its_first_commit], ROWS), "1500\n1500");
+    assert_eq!(query_clone(&child.0, &["--processes"], ROWS), "1700\n1700");
+    assert_eq!(query_restored(&child.0, &["--time", &before_its_first_commit], ROWS), "1500\n1500");
 
     redoubt(&["ctl", "detach"], &child.0).expect("detached");
     assert!(!child.0.join("origin").exists());
@@ -64,7 +66,7 @@ fn parent_and_clone_go_their_own_ways() {
 
 #[test]
 fn parent_clone_and_snapshot_are_deleted_in_every_order() {
-    let seed = Home::new("seed");
+    let seed = DataDir::new("seed");
     let server = start(&seed.0, &[]);
     server.psql("CREATE TABLE t AS SELECT 7 n; SELECT pg_switch_wal()");
     for order in ["pcs", "psc", "cps", "csp", "spc", "scp"] {
@@ -72,7 +74,7 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
         let location = format!("redoubt.archive_location={}", parent.0.with_file_name("archive").display());
         let server = start(&parent.0, &[&location]);
         redoubt(&["ctl", "snapshot", "create", "s"], &parent.0).expect("a snapshot");
-        let (archive, child) = (folder(&parent.0), clone(&parent.0, &["--snapshot", "s"]));
+        let (archive, child) = (archive_folder(&parent.0), clone(&parent.0, &["--snapshot", "s"]));
         assert_eq!(server.stop(), Some(0));
         let shared: Vec<_> =
             images(&archive).iter().map(|path| File::open(path).expect("an object")).collect();
@@ -94,9 +96,9 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
                 "{order}"
             );
             let answer = match left {
-                "p" => ask_cloned(&parent.0, &[], "TABLE t"),
+                "p" => query_clone(&parent.0, &[], "TABLE t"),
                 "c" => Server::start(&child.0).psql("TABLE t"),
-                "s" => ask_cloned(&archive, &["--snapshot", "s"], "TABLE t"),
+                "s" => query_clone(&archive, &["--snapshot", "s"], "TABLE t"),
                 _ => continue,
             };
             assert_eq!(answer, "7", "{order}");
@@ -105,8 +107,8 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
 }
 
 #[test]
-fn a_damaged_origin_gives_no_wrong_answer() {
-    let home = Home::new("origin");
+fn a_damaged_clone_origin_gives_no_wrong_results() {
+    let home = DataDir::new("origin");
     let parent = start(&home.0, &["autovacuum=off"]);
     parent.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
@@ -133,23 +135,23 @@ fn a_damaged_origin_gives_no_wrong_answer() {
 
 #[test]
 fn a_clone_reads_only_the_log_after_the_head() {
-    let home = Home::new("head");
+    let home = DataDir::new("head");
     let parent = start(&home.0, &["redoubt.archive_head_lag=1MB", "archive_timeout=1h", "autovacuum=off"]);
     parent.psql(&format!("{TABLE}; COMMIT; SELECT pg_switch_wal()"));
-    let head = folder(&home.0).join("head");
+    let head = archive_folder(&home.0).join("head");
     let add = |range: &str| {
         parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(range)));
-        folder(&home.0).join(parent.psql("SELECT last_archived_wal FROM pg_stat_archiver"))
+        archive_folder(&home.0).join(parent.psql("SELECT last_archived_wal FROM pg_stat_archiver"))
     };
     let first = add("1, 100");
     let moment = parent.psql("SELECT now(), pg_current_wal_lsn()");
     let (time, lsn) = moment.split_once('|').expect("two values");
     add("101, 1000");
-    let files = |kind| in_heads(&head, kind).into_iter();
+    let files = |kind| head_objects(&head, kind).into_iter();
     wait_until("there is a head", || files("index").count() >= 1);
     add("1001, 1010");
     for target in [["--time", time], ["--lsn", lsn]] {
-        assert_eq!(ask_cloned(&home.0, &target, ROWS), "100\n100", "{target:?}");
+        assert_eq!(query_clone(&home.0, &target, ROWS), "100\n100", "{target:?}");
     }
     let sound = fs::read(&first).expect("an object");
     fs::write(&first, "unreadable").expect("written");
@@ -164,7 +166,7 @@ fn a_clone_reads_only_the_log_after_the_head() {
             .contains(&*changes.file_name().expect("a name").to_string_lossy())
     );
     fs::remove_file(&changes).expect("removed");
-    assert_eq!(ask_cloned(&home.0, &[], ROWS), "1010\n1010");
+    assert_eq!(query_clone(&home.0, &[], ROWS), "1010\n1010");
     redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
     set(&parent, "redoubt.archive_retention = '1s'");
     wait_until("the head is gone", || files("index").chain(files("changes")).count() == 0);
@@ -172,12 +174,12 @@ fn a_clone_reads_only_the_log_after_the_head() {
 }
 
 #[test]
-fn any_moment_is_reached_from_the_checkpoint_before_it() {
-    let home = Home::new("checkpoints");
+fn a_clone_of_any_point_in_time_starts_from_the_preceding_checkpoint() {
+    let home = DataDir::new("checkpoints");
     let parent = start(&home.0, &["redoubt.archive_head_lag=64kB", "archive_timeout=1h", "autovacuum=off"]);
     parent.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
-    let archive = folder(&home.0);
-    let checkpoints = || in_heads(&archive.join("head"), "index").len();
+    let archive = archive_folder(&home.0);
+    let checkpoints = || head_objects(&archive.join("head"), "index").len();
     let step = |n: usize| {
         let before = checkpoints();
         parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(&format!("{n}000, {n}249"))));
@@ -190,7 +192,7 @@ fn any_moment_is_reached_from_the_checkpoint_before_it() {
     let steps: Vec<_> = (1..=20).map(step).collect();
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     fs::write(&steps[0].1, "unreadable").expect("written");
-    assert_eq!(ask_cloned(&home.0, &["--time", &steps[2].0], ROWS), "750\n750");
+    assert_eq!(query_clone(&home.0, &["--time", &steps[2].0], ROWS), "750\n750");
     redoubt(&["backtrack", "--time", &steps[18].0], &home.0).expect("backtracked");
     assert_eq!(parent.psql(ROWS), "4750\n4750");
 
@@ -207,8 +209,8 @@ fn any_moment_is_reached_from_the_checkpoint_before_it() {
 }
 
 #[test]
-fn checkpoints_are_thinned_out_when_they_take_too_much() {
-    let home = Home::new("thinned");
+fn checkpoints_are_thinned_out_when_they_use_too_much_space() {
+    let home = DataDir::new("thinned");
     let settings = [
         "redoubt.archive_head_lag=64kB",
         "redoubt.archive_size=16MB",
@@ -217,17 +219,17 @@ fn checkpoints_are_thinned_out_when_they_take_too_much() {
     ];
     let parent = start(&home.0, &settings);
     parent.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
-    let (heads, mut seen, mut moments) = (folder(&home.0).join("head"), Vec::new(), Vec::new());
+    let (heads, mut seen, mut moments) = (archive_folder(&home.0).join("head"), Vec::new(), Vec::new());
     wait_until("a checkpoint goes", || {
         moments.push(parent.psql(
             "INSERT INTO t SELECT string_agg(sha512(random()::text::bytea), '')
              FROM generate_series(1, 200) n, generate_series(1, 25) GROUP BY n; COMMIT; SELECT pg_switch_wal()",
         ));
-        seen.extend(in_heads(&heads, "index"));
+        seen.extend(head_objects(&heads, "index"));
         seen.iter().any(|index| !index.exists())
     });
     for steps in [moments.len() - 2, moments.len() - 1] {
-        let rows = ask_cloned(&home.0, &["--lsn", &moments[steps - 1]], "SELECT count(*) FROM t");
+        let rows = query_clone(&home.0, &["--lsn", &moments[steps - 1]], "SELECT count(*) FROM t");
         assert_eq!(rows, (steps * 200).to_string());
     }
 }

@@ -1,27 +1,27 @@
 //! Tests the archive with damaged objects, an unavailable store, and records that never became durable.
 
-use crate::{Home, ask_restored, count, folder, list, refusal, start, verify, wait_until};
+use crate::{DataDir, archive_folder, count, list, query_restored, restore_error, start, verify, wait_until};
 use redoubt_conformance::members::{kill_9, status};
 use redoubt_conformance::{Server, metrics, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-fn largest(folder: &Path) -> PathBuf {
+fn largest_object(folder: &Path) -> PathBuf {
     let objects = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an object").path());
     objects.max_by_key(|path| path.metadata().expect("a file").len()).expect("an object")
 }
 
 #[test]
-fn damage_is_found_by_name() {
-    let home = Home::new("damage");
+fn damaged_objects_are_reported_by_name() {
+    let home = DataDir::new("damage");
     let server = start(&home.0, &[]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 5000) n");
     server.psql("SELECT pg_create_restore_point('p')");
     assert_eq!(server.stop(), Some(0));
-    let folder = folder(&home.0);
+    let folder = archive_folder(&home.0);
     for kind in ["bases", "images", "points", "log", "files"] {
-        let path = largest(&folder.join(kind));
+        let path = largest_object(&folder.join(kind));
         let (sound, name) =
             (fs::read(&path).expect("an object"), path.strip_prefix(&folder).expect("within"));
         let flipped = |at: usize| [&sound[..at], &[sound[at] ^ 4], &sound[at + 1..]].concat();
@@ -29,14 +29,14 @@ fn damage_is_found_by_name() {
             [flipped(3), flipped(sound.len() * 3 / 4), flipped(sound.len() - 1), sound[..10].to_vec()]
         {
             fs::write(&path, damaged).expect("written");
-            for error in [verify(&home.0).expect_err(kind), refusal(&home.0, &["--name", "p"])] {
+            for error in [verify(&home.0).expect_err(kind), restore_error(&home.0, &["--name", "p"])] {
                 assert!(error.contains(&format!("\"{}\" is damaged", name.display())), "{error}");
             }
         }
         if matches!(kind, "images" | "log") {
             fs::remove_file(&path).expect("removed");
             assert!(verify(&home.0).expect_err(kind).contains("is missing"));
-            refusal(&home.0, &[]);
+            restore_error(&home.0, &[]);
         }
         fs::write(&path, sound).expect("written");
     }
@@ -44,8 +44,8 @@ fn damage_is_found_by_name() {
 }
 
 #[test]
-fn a_store_that_is_away_stops_no_write_and_loses_none() {
-    let (home, port) = (Home::new("away"), unused_port());
+fn an_unavailable_store_neither_blocks_nor_loses_writes() {
+    let (home, port) = (DataDir::new("away"), unused_port());
     let [disk, unmounted] = ["disk", "unmounted"].map(|name| home.0.with_file_name(name));
     fs::create_dir(&disk).expect("made");
     let location = format!("redoubt.archive_location=file://{}/archive", disk.display());
@@ -71,13 +71,13 @@ fn a_store_that_is_away_stops_no_write_and_loses_none() {
     assert!(list(&home.0)["archiver"]["error"].is_null());
     fs::remove_dir_all(server.kill()).expect("the volume is lost");
     let archive = disk.join("archive");
-    assert_eq!(ask_restored(&archive, &["--time", &meanwhile], "SELECT count(*) FROM t"), "1");
-    assert_eq!(ask_restored(&archive, &[], "SELECT count(*) FROM t"), "12001");
+    assert_eq!(query_restored(&archive, &["--time", &meanwhile], "SELECT count(*) FROM t"), "1");
+    assert_eq!(query_restored(&archive, &[], "SELECT count(*) FROM t"), "12001");
 }
 
 #[test]
-fn records_that_are_gone_leave_a_gap_and_no_wrong_answer() {
-    let (home, port) = (Home::new("gap"), unused_port());
+fn lost_records_leave_a_gap_but_cause_no_wrong_results() {
+    let (home, port) = (DataDir::new("gap"), unused_port());
     let server = start(&home.0, &[]);
     server.psql("CREATE TABLE t (n int, filler bytea)");
     server.psql("SELECT pg_create_restore_point('before')");
@@ -103,16 +103,16 @@ fn records_that_are_gone_leave_a_gap_and_no_wrong_answer() {
     server.psql("SELECT pg_switch_wal()");
     assert!(Server::log(&home.0).contains("records were gone"));
     assert_eq!(count(&home.0, "windows"), 2);
-    assert!(refusal(&home.0, &["--time", &within]).contains("the archive covers"));
+    assert!(restore_error(&home.0, &["--time", &within]).contains("the archive covers"));
     let rows = "SELECT count(*) FROM t";
-    assert_eq!(ask_restored(&home.0, &["--name", "before"], rows), "0");
-    assert_eq!(ask_restored(&home.0, &[], rows), server.psql(rows));
+    assert_eq!(query_restored(&home.0, &["--name", "before"], rows), "0");
+    assert_eq!(query_restored(&home.0, &[], rows), server.psql(rows));
     verify(&home.0).expect("a gap is no damage");
 }
 
 #[test]
-fn what_no_quorum_had_is_never_restored() {
-    let home = Home::new("voided");
+fn records_that_reached_no_quorum_are_never_restored() {
+    let home = DataDir::new("voided");
     let server = start(&home.0, &["--processes", "-crestart_after_crash=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
     // After this insert, every page that the next one needs is cached.
@@ -137,12 +137,12 @@ fn what_no_quorum_had_is_never_restored() {
         (count(&home.0, "windows"), fs::read_dir(home.0.join("archive")).expect("a folder").count()),
         (1, 1)
     );
-    assert_eq!(ask_restored(&home.0, &[], "SELECT sum(n) FROM t"), "11");
+    assert_eq!(query_restored(&home.0, &[], "SELECT sum(n) FROM t"), "11");
 }
 
 #[test]
 fn a_stall_does_not_release_log_that_is_not_archived() {
-    let home = Home::new("stalled");
+    let home = DataDir::new("stalled");
     let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
     let archived = server
         .psql("CREATE TABLE t (n int); INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal() - '0/0'");
@@ -159,7 +159,7 @@ fn a_stall_does_not_release_log_that_is_not_archived() {
 
 #[test]
 fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
-    let home = Home::new("early");
+    let home = DataDir::new("early");
     let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; COMMIT; SELECT pg_switch_wal(); INSERT INTO t VALUES (2)");
     let signal = |name| {
@@ -174,5 +174,5 @@ fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
     assert!(switched.is_err() && archived == "0", "{switched:?} {archived}");
     server.psql("SELECT pg_switch_wal()");
     assert_eq!(count(&home.0, "windows"), 1);
-    assert_eq!(ask_restored(&home.0, &[], "SELECT sum(n) FROM t"), "3");
+    assert_eq!(query_restored(&home.0, &[], "SELECT sum(n) FROM t"), "3");
 }

@@ -2,20 +2,20 @@
 //! backup`.
 
 mod backtrack;
-mod bases;
+mod base_backups;
 mod branches;
 mod clocks;
 mod clones;
-mod drills;
 mod faults;
-mod holds;
 mod merging;
-mod moments;
 mod operating;
-mod outcomes;
 mod ownership;
 mod paused;
+mod point_in_time;
+mod preconditions;
 mod regions;
+mod restore_tests;
+mod retention_holds;
 mod s3;
 mod scrubbing;
 mod space;
@@ -29,15 +29,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A server's data directory. Its whole scratch directory is removed if the test passes.
-struct Home(PathBuf);
+struct DataDir(PathBuf);
 
-impl Home {
-    fn new(name: &str) -> Home {
-        Home(scratch_dir(name).join("data"))
+impl DataDir {
+    fn new(name: &str) -> DataDir {
+        DataDir(scratch_dir(name).join("data"))
     }
 }
 
-impl Drop for Home {
+impl Drop for DataDir {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             let _in_vain = fs::remove_dir_all(self.0.parent().expect("a scratch directory"));
@@ -47,24 +47,24 @@ impl Drop for Home {
 
 /// Starts a server with archiving on. Each word that is not an option is passed as a setting.
 fn start(dir: &Path, words: &[&str]) -> Server {
-    start_as(dir, words, |command| command)
+    start_with_env(dir, words, |command| command)
 }
 
 /// Like `start`, with a function that changes the server's environment.
-fn start_as(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
+fn start_with_env(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
     // Behind a router, the instances listen on the following ports.
     let has_router = words.contains(&"--processes") || words.iter().any(|word| word.starts_with("--join"));
     let port = redoubt_conformance::unused_ports(if has_router { 5 } else { 1 });
     let words = ["archive_mode=on"].iter().chain(words);
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
     let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());
-    change(s3::give_keys(&mut command));
-    Server::start_by(command, dir, port)
+    change(s3::set_credentials(&mut command));
+    Server::start_command(command, dir, port)
 }
 
 /// Runs a `redoubt` command and returns all its output, as an `Err` if it fails.
 fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
-    let output = s3::give_keys(&mut Command::new(redoubt_binary()))
+    let output = s3::set_credentials(&mut Command::new(redoubt_binary()))
         .args(words)
         .arg("-D")
         .arg(dir)
@@ -80,25 +80,25 @@ fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
 }
 
 /// Restores to a target, and runs a query on the restored server.
-fn ask_restored(from: &Path, target: &[&str], sql: &str) -> String {
-    let home = Home::new("restored");
+fn query_restored(from: &Path, target: &[&str], sql: &str) -> String {
+    let home = DataDir::new("restored");
     restore(from, target, &home.0).unwrap_or_else(|error| panic!("{target:?}: {error}"));
-    ask_new(&home, target, sql)
+    start_and_query(&home, target, sql)
 }
 
-fn clone(from: &Path, target: &[&str]) -> Home {
-    let home = Home::new("clone");
+fn clone(from: &Path, target: &[&str]) -> DataDir {
+    let home = DataDir::new("clone");
     let words = [&["ctl", "clone", home.0.to_str().expect("UTF-8")], target].concat();
     redoubt(&words, from).unwrap_or_else(|error| panic!("{target:?}: {error}"));
     home
 }
 
 /// Clones at a target, and runs a query on the clone.
-fn ask_cloned(from: &Path, target: &[&str], sql: &str) -> String {
-    ask_new(&clone(from, target), target, sql)
+fn query_clone(from: &Path, target: &[&str], sql: &str) -> String {
+    start_and_query(&clone(from, target), target, sql)
 }
 
-fn ask_new(home: &Home, target: &[&str], sql: &str) -> String {
+fn start_and_query(home: &DataDir, target: &[&str], sql: &str) -> String {
     let mode: Vec<_> = target.iter().copied().filter(|word| *word == "--processes").collect();
     let server = Server::start_with(&home.0, unused_port(), &mode);
     let answer = server.psql(sql);
@@ -107,8 +107,8 @@ fn ask_new(home: &Home, target: &[&str], sql: &str) -> String {
 }
 
 /// Returns the error of a restore that must fail and must leave no files behind.
-fn refusal(from: &Path, target: &[&str]) -> String {
-    let home = Home::new("refused");
+fn restore_error(from: &Path, target: &[&str]) -> String {
+    let home = DataDir::new("refused");
     let error = restore(from, target, &home.0).expect_err("a refusal");
     assert_eq!(fs::read_dir(&home.0).map_or(0, Iterator::count), 0, "{error}");
     error
@@ -127,7 +127,7 @@ fn count(dir: &Path, what: &str) -> usize {
 }
 
 /// Returns the folder in which a data directory's volume is archived.
-fn folder(dir: &Path) -> PathBuf {
+fn archive_folder(dir: &Path) -> PathBuf {
     list(dir)["location"].as_str().expect("a path").into()
 }
 
@@ -144,7 +144,7 @@ fn archive_commit(server: &Server, sql: &str) -> PathBuf {
     server.psql(&format!("{sql}; COMMIT; SELECT pg_switch_wal()"));
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
     server.psql("COMMENT ON SCHEMA public IS 'later'; COMMIT; SELECT pg_switch_wal()");
-    folder(&server.dir).join(name)
+    archive_folder(&server.dir).join(name)
 }
 
 fn set(server: &Server, name: &str, value: &str) {
@@ -157,13 +157,13 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
-fn archived_at(location: &Path) -> String {
+fn location_setting(location: &Path) -> String {
     format!("redoubt.archive_location={}", location.display())
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < deadline, "never: {what}");
     }
 }

@@ -1,18 +1,20 @@
 //! Tests that small log objects are merged without changing the state at any point in time.
 
-use crate::regions::{catch_up, standby_of};
-use crate::{Home, ask_cloned, ask_restored, count, folder, redoubt, start, verify, wait_until};
+use crate::regions::{catch_up, start_standby};
+use crate::{
+    DataDir, archive_folder, count, query_clone, query_restored, redoubt, start, verify, wait_until,
+};
 use redoubt_conformance::Server;
 use std::fs;
 
 #[test]
 fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
-    let (home, settings) = (Home::new("merged"), ["archive_timeout=1h", "autovacuum=off"]);
+    let (home, settings) = (DataDir::new("merged"), ["archive_timeout=1h", "autovacuum=off"]);
     let (server, rows) = (start(&home.0, &settings), "SELECT count(*), (SELECT is_called FROM s) FROM t");
     let commits = |count| "INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal();".repeat(count);
     server
         .psql(&format!("SELECT pg_switch_wal(); CREATE TABLE t (n int); CREATE SEQUENCE s; {}", commits(10)));
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     standby.kill();
     let time = server.psql("SELECT now()");
     // There is no commit between that time and the change of the sequence.
@@ -20,20 +22,20 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
     let server = start(&server.kill(), &settings);
     server.psql(&commits(200));
     redoubt(&["ctl", "snapshot", "create", "s"], &home.0).expect("a snapshot");
-    let (server, log) = (start(&server.kill(), &settings), folder(&home.0).join("log"));
+    let (server, log) = (start(&server.kill(), &settings), archive_folder(&home.0).join("log"));
     wait_until("the small ones are gone", || fs::read_dir(&log).expect("a folder").count() < 130);
     verify(&home.0).expect("a sound archive");
     assert_eq!(count(&home.0, "windows"), 1);
-    assert_eq!(ask_restored(&home.0, &["--time", &time], rows), "10|f");
-    assert_eq!(ask_cloned(&home.0, &["--snapshot", "s"], rows), "220|t");
+    assert_eq!(query_restored(&home.0, &["--time", &time], rows), "10|f");
+    assert_eq!(query_clone(&home.0, &["--snapshot", "s"], rows), "220|t");
     let standby = start(&there.0, &[]);
     catch_up(&server, &standby);
     assert_eq!(standby.psql(rows), "220|t");
 }
 
 #[test]
-fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
-    let (home, settings) = (Home::new("listing"), ["archive_timeout=1h", "autovacuum=off"]);
+fn starts_and_clones_use_the_saved_listing_until_the_store_differs() {
+    let (home, settings) = (DataDir::new("listing"), ["archive_timeout=1h", "autovacuum=off"]);
     let restart = |server: Server| {
         let server = start(&server.kill(), &settings);
         wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
@@ -44,10 +46,11 @@ fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
         server.psql(&format!("{large} COMMIT; SELECT pg_switch_wal();").repeat(4));
         let last = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
         server.psql(&"SELECT pg_switch_wal();".repeat(64));
-        folder(&home.0).join(last)
+        archive_folder(&home.0).join(last)
     };
-    let listings =
-        || Vec::from_iter(fs::read_dir(folder(&home.0).join("listings")).expect("a folder").flatten());
+    let listings = || {
+        Vec::from_iter(fs::read_dir(archive_folder(&home.0).join("listings")).expect("a folder").flatten())
+    };
     let was_misled = || Server::log(&home.0).contains("is listed again");
     let server = start(&home.0, &settings);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
@@ -72,12 +75,12 @@ fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
     let stray = object.with_file_name("0000000000000000-00000FFFFFFFFFFF-999-0-0-0");
     fs::write(&stray, "no log").expect("written");
     verify(&home.0).expect_err("it lists everything");
-    assert_eq!(ask_cloned(&home.0, &["--name", "p"], "SELECT count(*) FROM t"), "8");
+    assert_eq!(query_clone(&home.0, &["--name", "p"], "SELECT count(*) FROM t"), "8");
     fs::remove_file(stray).expect("removed");
 
     let server = start(&home.0, &settings);
     fs::remove_file(object).expect("removed");
     let _server = restart(server);
     assert!(was_misled());
-    assert_eq!(ask_restored(&home.0, &[], "SELECT count(*) FROM t"), "8");
+    assert_eq!(query_restored(&home.0, &[], "SELECT count(*) FROM t"), "8");
 }

@@ -1,13 +1,16 @@
 //! Tests what is restored along with the pages, which commands are rejected, and what expires from the archive.
 
-use crate::{Home, ask_restored, count, folder, list, redoubt, refusal, restore, start, verify, wait_until};
+use crate::{
+    DataDir, archive_folder, count, list, query_restored, redoubt, restore, restore_error, start, verify,
+    wait_until,
+};
 use redoubt_conformance::{Server, unused_port};
 use std::fs;
 use std::process::Command;
 
 #[test]
-fn a_restored_server_is_one_like_any_other() {
-    let (home, second) = (Home::new("first"), Home::new("second"));
+fn a_restored_server_behaves_like_any_other() {
+    let (home, second) = (DataDir::new("first"), DataDir::new("second"));
     // Each start advances the LSNs far beyond those of a new volume, and GiST stores LSNs in its pages.
     assert_eq!(start(&home.0, &[]).stop(), Some(0));
     let server = start(&home.0, &[]);
@@ -27,12 +30,12 @@ fn a_restored_server_is_one_like_any_other() {
     );
     restored.psql("SELECT pg_switch_wal(); SET synchronous_commit = off; DELETE FROM t WHERE p[0] > 0");
     assert_eq!(restored.stop(), Some(0));
-    assert_eq!(ask_restored(&second.0, &[], points), "40");
+    assert_eq!(query_restored(&second.0, &[], points), "40");
 }
 
 #[test]
-fn refusals() {
-    let home = Home::new("refusals");
+fn invalid_archive_and_restore_requests_are_rejected() {
+    let home = DataDir::new("refusals");
     let other = ["-c", "archive_mode=on", "-c", "redoubt.archive_location=tape://shelf"];
     assert!(
         Server::start_that_fails(&home.0, unused_port(), &other).stderr.contains("tape:// is not supported")
@@ -41,7 +44,7 @@ fn refusals() {
     assert!(
         server.try_psql("SELECT pg_create_restore_point('p')").expect_err("off").contains("archive_mode")
     );
-    assert!(refusal(&server.kill(), &[]).contains("has no archive"));
+    assert!(restore_error(&server.kill(), &[]).contains("has no archive"));
     let server = start(&home.0, &[]);
     server.psql("CREATE ROLE guest; SELECT pg_switch_wal()");
     for (sql, error) in [
@@ -63,7 +66,7 @@ fn refusals() {
         (["--name", "p"], "is not in the archive"),
         (["--name=p", "--lsn=1"], "cannot be used with"),
     ] {
-        let said = refusal(&home.0, &target);
+        let said = restore_error(&home.0, &target);
         assert!(said.contains(error), "{target:?}: {said}");
     }
     assert!(restore(&home.0, &[], &home.0).expect_err("in use").contains("is not empty"));
@@ -71,7 +74,7 @@ fn refusals() {
 
 #[test]
 fn a_copied_directory_gets_an_archive_of_its_own() {
-    let home = Home::new("copied");
+    let home = DataDir::new("copied");
     let [copy, archive] = ["copy", "archive"].map(|name| home.0.with_file_name(name));
     let location = format!("redoubt.archive_location={}", archive.display());
     let run = |dir, sql: &str| {
@@ -83,14 +86,14 @@ fn a_copied_directory_gets_an_archive_of_its_own() {
     assert!(Command::new("cp").arg("-r").args([&home.0, &copy]).status().expect("cp runs").success());
     run(&home.0, "INSERT INTO t VALUES ('original')");
     run(&copy, "INSERT INTO t VALUES ('copy')");
-    assert!(refusal(&archive, &[]).contains("several volumes"));
-    assert_eq!(ask_restored(&folder(&home.0), &[], "TABLE t"), "original");
-    assert_eq!(ask_restored(&folder(&copy), &[], "TABLE t"), "copy");
+    assert!(restore_error(&archive, &[]).contains("several volumes"));
+    assert_eq!(query_restored(&archive_folder(&home.0), &[], "TABLE t"), "original");
+    assert_eq!(query_restored(&archive_folder(&copy), &[], "TABLE t"), "copy");
 }
 
 #[test]
 fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
-    let home = Home::new("bounded");
+    let home = DataDir::new("bounded");
     let server = start(&home.0, &["redoubt.archive_size=16MB"]);
     server.psql(
         "CREATE TABLE t AS SELECT 0 n, string_agg(sha512((n * 99 + m)::text::bytea), '') AS bytes
@@ -122,26 +125,26 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     wait_until("it is within its size", || {
         list(&home.0)["bytes"].as_u64() <= Some(33 << 19) || count(&home.0, "base_backups") == 2
     });
-    assert!(refusal(&home.0, &["--name", "first"]).contains("is not in the archive"));
+    assert!(restore_error(&home.0, &["--name", "first"]).contains("is not in the archive"));
     assert_eq!(server.stop(), Some(0));
     verify(&home.0).expect("what is left is whole");
     let oldest = list(&home.0)["windows"][0]["from"]["time"].clone();
     let rows = &format!("SELECT count(*), count(DISTINCT n), min(n) < {rounds} FROM t");
-    assert_eq!(ask_restored(&home.0, &["--time", oldest.as_str().expect("a time")], rows), "200|1|t");
+    assert_eq!(query_restored(&home.0, &["--time", oldest.as_str().expect("a time")], rows), "200|1|t");
 
     let server = start(&home.0, &["redoubt.archive_retention=1s", "autovacuum=off"]);
     server.psql("CREATE TABLE news ()");
-    let log = folder(&home.0).join("log");
+    let log = archive_folder(&home.0).join("log");
     wait_until("one base backup is left, and hardly any log", || {
         count(&home.0, "base_backups") == 1 && fs::read_dir(&log).expect("a folder").count() < 10
     });
     assert_eq!(server.stop(), Some(0));
-    assert_eq!(ask_restored(&home.0, &[], rows), "200|1|f");
+    assert_eq!(query_restored(&home.0, &[], rows), "200|1|f");
 
     snapshot("drop", "dropped").expect("dropped");
-    assert!(refusal(&home.0, &["--snapshot", "dropped"]).contains("does not exist"));
-    assert_eq!(ask_restored(&home.0, &["--snapshot", "kept"], "SELECT count(*), max(n) FROM t"), "200|0");
-    let (snapshots, moved) = (folder(&home.0).join("snapshots"), home.0.with_file_name("moved"));
+    assert!(restore_error(&home.0, &["--snapshot", "dropped"]).contains("does not exist"));
+    assert_eq!(query_restored(&home.0, &["--snapshot", "kept"], "SELECT count(*), max(n) FROM t"), "200|0");
+    let (snapshots, moved) = (archive_folder(&home.0).join("snapshots"), home.0.with_file_name("moved"));
     fs::rename(snapshots.join("kept"), &moved).expect("moved");
     assert_eq!(fs::read_dir(snapshots).expect("a folder").count(), 0);
     fs::remove_dir_all(&home.0).expect("removed");
@@ -157,7 +160,7 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
 }
 
 #[test]
-fn init_archive_counts_only_for_a_new_directory() {
+fn init_archive_applies_only_to_a_new_directory() {
     let mode_after = |dir: &std::path::Path, words: &str| {
         let words: Vec<_> = words.split_whitespace().collect();
         let server = redoubt_conformance::Server::start_with(dir, redoubt_conformance::unused_port(), &words);
@@ -170,7 +173,7 @@ fn init_archive_counts_only_for_a_new_directory() {
         ("--processes --init-archive", "--processes", "on"),
         ("", "--init-archive", "off"),
     ] {
-        let home = Home::new("initial");
+        let home = DataDir::new("initial");
         assert_eq!([mode_after(&home.0, first), mode_after(&home.0, second)], [mode; 2], "{first}");
     }
 }

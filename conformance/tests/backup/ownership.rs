@@ -1,11 +1,12 @@
 //! Tests that an archive has only one owner, and that its standbys report only what the archive shows.
 
-use crate::regions::{catch_up, standby_of};
+use crate::regions::{catch_up, start_standby};
 use crate::{
-    Home, archived_at, ask_restored, copy, count, folder, redoubt, restore, start, verify, wait_until,
+    DataDir, archive_folder, copy, count, location_setting, query_restored, redoubt, restore, start, verify,
+    wait_until,
 };
 use redoubt_conformance::members::status;
-use redoubt_conformance::{Server, metrics, redoubt_binary, say_skipped, unused_port};
+use redoubt_conformance::{Server, metrics, redoubt_binary, report_skipped, unused_port};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
@@ -14,28 +15,28 @@ use std::process::Command;
 
 /// Starts a server, runs `sql` and stops it cleanly.
 pub(crate) fn run(dir: &Path, archive: &Path, sql: &str) {
-    let server = start(dir, &[&archived_at(archive)]);
+    let server = start(dir, &[&location_setting(archive)]);
     server.psql(&format!("SELECT pg_switch_wal(); {sql}"));
     assert_eq!(server.stop(), Some(0));
 }
 
 /// Creates a stopped primary with an empty table. Returns it and its archive.
-fn primary(name: &str) -> (Home, PathBuf) {
-    let home = Home::new(name);
+fn primary(name: &str) -> (DataDir, PathBuf) {
+    let home = DataDir::new(name);
     let archive = home.0.with_file_name("disk").join("archive");
     fs::create_dir_all(&archive).expect("made");
     run(&home.0, &archive, "CREATE TABLE t (who text)");
     (home, archive)
 }
 
-fn promote(standby: &Home) -> Result<String, String> {
+fn promote(standby: &DataDir) -> Result<String, String> {
     redoubt(&["ctl", "promote"], &standby.0)
 }
 
 #[test]
 fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
     let (home, archive) = primary("cold-copy");
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     let [copied, renamed] = ["copy", "renamed"].map(|name| home.0.with_file_name(name));
     copy(&home.0, &copied);
     run(&copied, &archive, "INSERT INTO t VALUES ('staging')");
@@ -49,7 +50,7 @@ fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
 
 #[test]
 fn a_copy_keeps_the_archive_that_came_with_it() {
-    let home = Home::new("inside");
+    let home = DataDir::new("inside");
     let copied = home.0.with_file_name("copy");
     run(&home.0, "archive".as_ref(), "SELECT pg_create_restore_point('p')");
     copy(&home.0, &copied);
@@ -61,17 +62,17 @@ fn a_copy_keeps_the_archive_that_came_with_it() {
 #[test]
 fn standbys_stop_when_two_snapshots_claim_an_archive() {
     let (home, archive) = primary("twins");
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     let [volume, other, spare] = ["data/volume", "other", "spare"].map(|name| home.0.with_file_name(name));
     copy(&volume, &other);
     for who in ["first", "second"] {
         run(&home.0, &archive, &format!("INSERT INTO t VALUES ('{who}')"));
-        assert_eq!(ask_restored(&home.0, &[], "TABLE t"), who);
+        assert_eq!(query_restored(&home.0, &[], "TABLE t"), who);
         for (from, to) in [(&volume, &spare), (&other, &volume), (&spare, &other)] {
             fs::rename(from, to).expect("renamed");
         }
     }
-    let first = start(&home.0, &[&archived_at(&archive)]);
+    let first = start(&home.0, &[&location_setting(&archive)]);
     first.psql("INSERT INTO t VALUES ('again'); COMMIT; SELECT pg_switch_wal()");
     assert!(promote(&there).expect_err("in doubt").contains("two copies of the primary"));
     redoubt(&["ctl", "backup", "claim"], &home.0).expect("claimed");
@@ -82,7 +83,7 @@ fn standbys_stop_when_two_snapshots_claim_an_archive() {
 #[test]
 fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
     let (home, archive) = primary("elsewhere");
-    let (there, _standby) = standby_of(&home.0, &[]);
+    let (there, _standby) = start_standby(&home.0, &[]);
     let is_failing = || status(&there.0)["standby"]["error"].is_string();
     for setting in ["archive_mode=off", "redoubt.archive_location=elsewhere"] {
         let server = start(&home.0, &[setting]);
@@ -95,20 +96,20 @@ fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
 }
 
 #[test]
-fn a_store_that_goes_back_in_time_is_filled_again() {
+fn a_store_that_was_rolled_back_is_refilled() {
     let (home, archive) = primary("rollback");
     let [earlier, lost] = ["earlier", "lost"].map(|name| home.0.with_file_name(name));
     copy(&archive, &earlier);
-    let server = start(&home.0, &[&archived_at(&archive)]);
+    let server = start(&home.0, &[&location_setting(&archive)]);
     server.psql("INSERT INTO t VALUES ('forgotten'); COMMIT; SELECT pg_switch_wal()");
     for (from, to) in [(&archive, &lost), (&earlier, &archive)] {
         fs::rename(from, to).expect("renamed");
     }
     server.psql("INSERT INTO t VALUES ('later'); COMMIT; SELECT pg_switch_wal()");
     server.kill();
-    fs::write(folder(&archive).join("owner"), "rotten").expect("written");
+    fs::write(archive_folder(&archive).join("owner"), "rotten").expect("written");
     assert!(verify(&archive).expect_err("damage").contains("\"owner\" is damaged"));
-    assert_eq!(ask_restored(&archive, &[], "TABLE t"), "forgotten\nlater");
+    assert_eq!(query_restored(&archive, &[], "TABLE t"), "forgotten\nlater");
     run(&home.0, &archive, "");
     verify(&archive).expect("sound again");
 }
@@ -118,12 +119,12 @@ fn a_store_that_goes_back_in_time_is_filled_again() {
 #[test]
 fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     let ((home, archive), port) = (primary("cut-off"), unused_port());
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     let link = home.0.with_file_name("link");
     let connect = || std::os::unix::fs::symlink(home.0.with_file_name("disk"), &link).expect("linked");
     connect();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
-    let settings = [&*archived_at(&link.join("archive")), "redoubt.log_lazy_size=16MB", &address];
+    let settings = [&*location_setting(&link.join("archive")), "redoubt.log_lazy_size=16MB", &address];
     let server = start(&home.0, &settings);
     server.psql("CREATE TABLE noise (bytes bytea)");
     catch_up(&server, &standby);
@@ -152,19 +153,19 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
 }
 
 #[test]
-fn commands_of_root_leave_nothing_that_the_server_cannot_use() {
+fn commands_run_as_root_leave_no_files_that_the_server_cannot_access() {
     const NOBODY: u32 = 65_534;
-    let (home, port) = (Home::new("sudo"), unused_port());
+    let (home, port) = (DataDir::new("sudo"), unused_port());
     let (scratch, binary) = (home.0.parent().expect("a directory"), home.0.with_file_name("redoubt"));
     let is_open = |dir: &Path| dir.metadata().is_ok_and(|dir| dir.mode() & 1 == 1);
     if !scratch.ancestors().skip(1).all(is_open) || chown(scratch, Some(NOBODY), Some(NOBODY)).is_err() {
-        return say_skipped("commands of root", "it needs root, and a TMPDIR that other users can enter");
+        return report_skipped("commands of root", "it needs root, and a TMPDIR that other users can enter");
     }
     fs::copy(redoubt_binary(), &binary).expect("copied");
     let mut command = Command::new(binary);
     command.args(Server::command(&home.0, port, &["-carchive_mode=on"]).get_args());
     command.uid(NOBODY).gid(NOBODY).current_dir(scratch);
-    let server = Server::start_by(command, &home.0, port);
+    let server = Server::start_command(command, &home.0, port);
     for words in ["ctl snapshot create one", "backtrack --snapshot one", "ctl access-key create postgres"] {
         redoubt(&words.split(' ').collect::<Vec<_>>(), &home.0).expect(words);
     }

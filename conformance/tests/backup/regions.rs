@@ -1,17 +1,17 @@
 //! Tests that standbys follow an archive, serve queries, and can be promoted.
 
-use crate::moments::load;
-use crate::{Home, folder, redoubt, restore, start, wait_until};
+use crate::point_in_time::pgbench_command;
+use crate::{DataDir, archive_folder, redoubt, restore, start, wait_until};
 use redoubt_conformance::members::{is_running, status};
-use redoubt_conformance::{OpenSession, Server};
+use redoubt_conformance::{PsqlSession, Server};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-pub(crate) const OFTEN: &str = "redoubt.archive_interval_ms=50";
+pub(crate) const SHORT_ARCHIVE_INTERVAL: &str = "redoubt.archive_interval_ms=50";
 
-pub(crate) fn standby_of(archive: &Path, words: &[&str]) -> (Home, Server) {
-    let home = Home::new("standby");
+pub(crate) fn start_standby(archive: &Path, words: &[&str]) -> (DataDir, Server) {
+    let home = DataDir::new("standby");
     let options: Vec<_> =
         words.iter().copied().filter(|word| word.starts_with('-')).chain(["--standby"]).collect();
     restore(archive, &options, &home.0).expect("a standby");
@@ -29,11 +29,11 @@ pub(crate) fn catch_up(primary: &Server, standby: &Server) -> String {
 
 #[test]
 fn a_planned_promotion_loses_nothing() {
-    let home = Home::new("primary");
-    let primary = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
+    let home = DataDir::new("primary");
+    let primary = start(&home.0, &[SHORT_ARCHIVE_INTERVAL, "--segment-pages=1024"]);
     primary.psql("SELECT pg_switch_wal()");
     let settings = ["--processes", "shared_buffers=1MB"];
-    let (there, mut standby) = standby_of(&home.0, &settings);
+    let (there, mut standby) = start_standby(&home.0, &settings);
     primary.psql(
         "CREATE TABLE t (id int PRIMARY KEY, n int, filler text); CREATE TABLE moves (p point); CREATE INDEX ON moves USING gist (p);
          INSERT INTO t SELECT id, 0, repeat('x', 1500) FROM generate_series(1, 1000) id",
@@ -42,9 +42,10 @@ fn a_planned_promotion_loses_nothing() {
     let transfer = "\\set a random(1, 500)\nBEGIN;\nUPDATE t SET n = n - 1 WHERE id = :a;
                     UPDATE t SET n = n + 1 WHERE id = :a + 500;\nINSERT INTO moves VALUES (point(:a, 1));\nCOMMIT;";
     fs::write(&script, transfer).expect("written");
-    let mut clients = load(&primary, &["-n", "-c2", "-R200", "-T600", "-f", script.to_str().expect("UTF-8")])
-        .spawn()
-        .expect("pgbench runs");
+    let mut clients =
+        pgbench_command(&primary, &["-n", "-c2", "-R200", "-T600", "-f", script.to_str().expect("UTF-8")])
+            .spawn()
+            .expect("pgbench runs");
     let agrees = "SET enable_seqscan = off; SELECT count(*), sum(n),
                   sum(abs(n)) = 2 * (SELECT count(*) FROM moves WHERE p <@ box '0,0,999,9') FROM t WHERE id > 0";
     // Each clean stop saves the standby's origin, and this many saves make it merge its changes.
@@ -82,16 +83,16 @@ fn a_planned_promotion_loses_nothing() {
 
 #[test]
 fn replay_waits_for_transactions_and_then_ends_them() {
-    let home = Home::new("conflict");
-    let primary = start(&home.0, &[OFTEN]);
+    let home = DataDir::new("conflict");
+    let primary = start(&home.0, &[SHORT_ARCHIVE_INTERVAL]);
     primary.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     let set_delay = |delay: &str| {
         standby.psql(&format!("ALTER SYSTEM SET max_standby_archive_delay = {delay}"));
         standby.psql("SELECT pg_reload_conf()");
     };
     set_delay("-1");
-    let mut old = OpenSession::start(&standby);
+    let mut old = PsqlSession::start(&standby);
     old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT;");
     primary.psql("UPDATE t SET n = 2");
     primary.psql("VACUUM t");
@@ -111,10 +112,10 @@ fn replay_waits_for_transactions_and_then_ends_them() {
 
 #[test]
 fn a_standby_follows_crashes_and_backtracks() {
-    let home = Home::new("followed");
+    let home = DataDir::new("followed");
     let primary = start(&home.0, &["archive_timeout=1h"]);
     primary.psql("CREATE TABLE t (n int, filler text); SELECT pg_switch_wal()");
-    let (_there, standby) = standby_of(&home.0, &[]);
+    let (_there, standby) = start_standby(&home.0, &[]);
     let rows = "SELECT count(*) FROM t";
     // Change one part so much that its changes are replaced by page images.
     for _ in 0..3 {
@@ -137,10 +138,10 @@ fn a_standby_follows_crashes_and_backtracks() {
 
 #[test]
 fn sigterm_during_a_promotion_stops_the_server() {
-    let home = Home::new("terminated");
+    let home = DataDir::new("terminated");
     let primary = start(&home.0, &[]);
     primary.psql("CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     catch_up(&primary, &standby);
     primary.kill();
     let _is_cut_off = standby.try_psql("SELECT pg_promote(); SELECT pg_sleep(60)");
@@ -153,14 +154,14 @@ fn sigterm_during_a_promotion_stops_the_server() {
 
 #[test]
 fn a_standby_never_skips_log() {
-    let home = Home::new("hole");
+    let home = DataDir::new("hole");
     let primary = start(&home.0, &["archive_timeout=1h", "autovacuum=off"]);
     primary.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
-    let (there, standby) = standby_of(&home.0, &[]);
+    let (there, standby) = start_standby(&home.0, &[]);
     assert_eq!(standby.stop(), Some(0));
     let insert = || primary.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
     insert();
-    let object = folder(&home.0).join(primary.psql("SELECT last_archived_wal FROM pg_stat_archiver"));
+    let object = archive_folder(&home.0).join(primary.psql("SELECT last_archived_wal FROM pg_stat_archiver"));
     insert();
     assert_eq!(primary.stop(), Some(0));
     let sound = fs::read(&object).expect("an object");
@@ -177,11 +178,14 @@ fn a_standby_never_skips_log() {
 }
 
 #[test]
-fn what_was_read_during_a_transaction_changes_with_its_commit() {
-    let home = Home::new("in-doubt");
-    let primary = start(&home.0, &[OFTEN, "--copies=1", "autovacuum=off", "max_prepared_transactions=1"]);
+fn rows_read_during_an_open_transaction_change_when_it_commits() {
+    let home = DataDir::new("in-doubt");
+    let primary = start(
+        &home.0,
+        &[SHORT_ARCHIVE_INTERVAL, "--copies=1", "autovacuum=off", "max_prepared_transactions=1"],
+    );
     primary.psql("CREATE TABLE t AS SELECT n FROM generate_series(1, 40000) n; ANALYZE t; COMMIT; SELECT pg_switch_wal()");
-    let (_there, standby) = standby_of(&home.0, &["--copies=1"]);
+    let (_there, standby) = start_standby(&home.0, &["--copies=1"]);
     let compare = |xid: &str| {
         // A commit makes the open transaction's records durable.
         primary.psql("CREATE TABLE mark (); DROP TABLE mark");
@@ -192,7 +196,7 @@ fn what_was_read_during_a_transaction_changes_with_its_commit() {
         }
         standby.psql(&format!("SELECT pg_xact_status('{xid}')"))
     };
-    let (mut session, mut statuses) = (OpenSession::start(&primary), Vec::new());
+    let (mut session, mut statuses) = (PsqlSession::start(&primary), Vec::new());
     for (change, end) in [
         ("DELETE FROM t WHERE n <= 1000;", "COMMIT;"),
         ("INSERT INTO t SELECT generate_series(1, 1000); SET LOCAL synchronous_commit = off;", "COMMIT;"),

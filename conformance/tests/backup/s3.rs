@@ -8,16 +8,16 @@ mod on_demand;
 mod outages;
 mod region;
 
-pub(crate) use redoubt_conformance::s3::give_keys;
+pub(crate) use redoubt_conformance::s3::set_credentials;
 
-use crate::moments::load;
-use crate::regions::{OFTEN, standby_of};
+use crate::point_in_time::pgbench_command;
+use crate::regions::{SHORT_ARCHIVE_INTERVAL, start_standby};
 use crate::{
-    Home, archived_at, ask_cloned, ask_restored, count, folder, list, redoubt, refusal, start, verify,
-    wait_until,
+    DataDir, archive_folder, count, list, location_setting, query_clone, query_restored, redoubt,
+    restore_error, start, verify, wait_until,
 };
 use redoubt_conformance::members::status;
-use redoubt_conformance::s3::{Link, Store};
+use redoubt_conformance::s3::{ProxyMode, S3Server};
 use redoubt_conformance::{Server, redoubt_binary};
 use region::Region;
 use serde_json::Value;
@@ -29,19 +29,19 @@ const ROWS: &str = "SELECT count(*) FROM t";
 
 /// The store takes seconds to start, so all these tests share one.
 #[test]
-fn with_seaweedfs() {
-    let Some(store) = &Store::start() else { return };
+fn the_archive_works_on_seaweedfs() {
+    let Some(store) = &S3Server::start() else { return };
     std::thread::scope(|scope| {
         for test in [
-            every_use,
+            all_archive_features_work,
             a_clone_fetches_on_demand,
-            a_failing_store_stops_no_write_and_loses_none,
+            a_failing_store_neither_blocks_nor_loses_writes,
             a_region_is_lost,
             a_region_takes_over,
-            outages::refused_deletes_stop_no_log,
+            outages::rejected_deletes_do_not_stop_log_archiving,
             outages::a_base_backup_resumes,
             outages::a_bulk_load_does_not_outrun_a_slow_store,
-            outages::conditional_writes_may_be_missing,
+            outages::a_store_without_conditional_writes_works,
             outages::a_late_conditional_write_fails,
         ] {
             scope.spawn(move || test(store));
@@ -49,9 +49,9 @@ fn with_seaweedfs() {
     });
 }
 
-fn every_use(store: &Store) {
-    let (home, (url, _link)) = (Home::new("bucket"), store.location("every/use"));
-    let server = start(&home.0, &[&archived_at(&url)]);
+fn all_archive_features_work(store: &S3Server) {
+    let (home, (url, _link)) = (DataDir::new("bucket"), store.location("every/use"));
+    let server = start(&home.0, &[&location_setting(&url)]);
     server.psql("CREATE TABLE t AS SELECT generate_series(1, 100) n; SELECT pg_switch_wal()");
     let snapshot = |verb| redoubt(&["ctl", "snapshot", verb, "s"], &home.0);
     snapshot("create").expect("a snapshot");
@@ -61,33 +61,34 @@ fn every_use(store: &Store) {
     snapshot("create").expect("the name is free again");
     server.psql("DELETE FROM t WHERE n > 50");
     server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
-    assert_eq!(ask_cloned(&url, &["--name", "p"], ROWS), "50");
+    assert_eq!(query_clone(&url, &["--name", "p"], ROWS), "50");
     redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
     assert_eq!(server.stop(), Some(0));
 
-    let server = start(&home.0, &[&archived_at(&url), "redoubt.archive_retention=1s", "autovacuum=off"]);
+    let server = start(&home.0, &[&location_setting(&url), "redoubt.archive_retention=1s", "autovacuum=off"]);
     wait_until("the past expires", || count(&url, "restore_points") == 0);
     assert_eq!(server.stop(), Some(0));
     fs::remove_dir_all(&home.0).expect("the volume is lost");
     verify(&url).expect("a sound archive");
-    assert_eq!(ask_cloned(&url, &[], ROWS), "50");
-    assert_eq!(ask_restored(&url, &["--snapshot", "s"], ROWS), "100");
+    assert_eq!(query_clone(&url, &[], ROWS), "50");
+    assert_eq!(query_restored(&url, &["--snapshot", "s"], ROWS), "100");
 
     let mut command = Command::new(redoubt_binary());
-    give_keys(&mut command)
+    set_credentials(&mut command)
         .env("AWS_SECRET_ACCESS_KEY", "mistyped")
         .args(["ctl", "backup", "list", "-D"])
         .arg(&url);
     let said = String::from_utf8(command.output().expect("the binary starts").stderr).expect("UTF-8");
     assert!(said.contains("403") && !said.contains("mistyped"), "{said}");
     assert!(
-        refusal(format!("{}&regoin=x", url.display()).as_ref(), &[]).contains("invalid option \"regoin\"")
+        restore_error(format!("{}&regoin=x", url.display()).as_ref(), &[])
+            .contains("invalid option \"regoin\"")
     );
 }
 
-fn a_clone_fetches_on_demand(store: &Store) {
-    let (home, (url, link)) = (Home::new("demand"), store.location("demand"));
-    let parent = start(&home.0, &[&archived_at(&url), "redoubt.archive_head_lag=1MB", "autovacuum=off"]);
+fn a_clone_fetches_on_demand(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("demand"), store.location("demand"));
+    let parent = start(&home.0, &[&location_setting(&url), "redoubt.archive_head_lag=1MB", "autovacuum=off"]);
     parent.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
@@ -105,23 +106,26 @@ fn a_clone_fetches_on_demand(store: &Store) {
     fs::remove_file(&incoming).expect("removed");
     let server = start(&child.0, &["archive_mode=off"]);
     wait_until("it has all", || Server::log(&child.0).contains("no longer needs"));
-    link(Link::Away);
+    link(ProxyMode::Down);
     assert_eq!(Server::start(&server.kill()).psql(ROWS), "8000");
 }
 
-fn a_failing_store_stops_no_write_and_loses_none(store: &Store) {
-    let (home, (url, link)) = (Home::new("failing"), store.location("failing"));
-    let server = start(&home.0, &[&archived_at(&url), "autovacuum=off", "archive_timeout=1h"]);
+fn a_failing_store_neither_blocks_nor_loses_writes(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("failing"), store.location("failing"));
+    let server = start(&home.0, &[&location_setting(&url), "autovacuum=off", "archive_timeout=1h"]);
     server.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
-    let refusals = ["503 Slow Down", "403 Quota Exceeded"].map(Link::Refusing);
-    for fault in [Link::Away, Link::Tearing, Link::Unanswered].into_iter().chain(refusals) {
+    let refusals = ["503 Slow Down", "403 Quota Exceeded"].map(ProxyMode::RejectUploads);
+    for fault in [ProxyMode::Down, ProxyMode::TruncateUploads, ProxyMode::DropUploadResponses]
+        .into_iter()
+        .chain(refusals)
+    {
         link(fault);
         server.psql("INSERT INTO t DEFAULT VALUES");
         assert!(
             server.try_psql("SELECT pg_switch_wal()").expect_err("no store").contains("s3://backups/failing")
         );
         assert!(status(&home.0)["writer"]["archiver"]["error"].is_string(), "{fault:?}");
-        link(Link::Sound);
+        link(ProxyMode::Healthy);
         wait_until("it works again", || server.try_psql("SELECT pg_switch_wal()").is_ok());
     }
     assert!(Server::log(&home.0).contains("503"));
@@ -129,13 +133,13 @@ fn a_failing_store_stops_no_write_and_loses_none(store: &Store) {
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
     server.kill();
     verify(&url).expect("a sound archive");
-    assert_eq!((count(&url, "windows"), &*ask_restored(&url, &[], ROWS)), (1, "6"), "{:#}", list(&url));
+    assert_eq!((count(&url, "windows"), &*query_restored(&url, &[], ROWS)), (1, "6"), "{:#}", list(&url));
 
-    let volume = folder(&url).display().to_string();
+    let volume = archive_folder(&url).display().to_string();
     let key = format!("{}/{name}", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
     let sound = store.read(&key).expect("an object");
     assert!(store.overwrite(&key, &sound[..sound.len() - 1]));
-    for error in [verify(&url).expect_err("torn"), refusal(&url, &[])] {
+    for error in [verify(&url).expect_err("torn"), restore_error(&url, &[])] {
         assert!(error.contains(&format!("\"{name}\" is damaged")), "{error}");
     }
 }
@@ -144,21 +148,21 @@ fn listener() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")
 }
 
-fn a_region_is_lost(store: &Store) {
-    let (home, region, (near, _link)) = (Home::new("lost"), Region::new("lost"), store.location("lost"));
+fn a_region_is_lost(store: &S3Server) {
+    let (home, region, (near, _link)) = (DataDir::new("lost"), Region::new("lost"), store.location("lost"));
     let (far, link) = store.location_at(region.run(listener), "lost");
-    let primary = start(&home.0, &[&archived_at(&near), OFTEN, "autovacuum=off"]);
+    let primary = start(&home.0, &[&location_setting(&near), SHORT_ARCHIVE_INTERVAL, "autovacuum=off"]);
     primary.psql("CREATE TABLE t (at timestamptz); SELECT pg_switch_wal()");
-    link(Link::Far);
-    let (there, standby) = region.run(|| standby_of(&far, &[]));
+    link(ProxyMode::HighLatency);
+    let (there, standby) = region.run(|| start_standby(&far, &[]));
     let insert = || primary.psql("INSERT INTO t VALUES (now()) RETURNING at");
     let cut_off = || {
-        link(Link::Away);
+        link(ProxyMode::Down);
         wait_until("it notices", || status(&there.0)["standby"]["error"].is_string());
     };
     cut_off();
     let kept = insert();
-    link(Link::Far);
+    link(ProxyMode::HighLatency);
     let lsn = primary.psql("SELECT pg_switch_wal()");
     region.run(|| standby.psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 60000")));
     wait_until("it is well", || status(&there.0)["standby"]["error"].is_null());
@@ -169,7 +173,7 @@ fn a_region_is_lost(store: &Store) {
         let standby = start(&standby.kill(), &[]);
         assert_eq!(standby.psql(ROWS), "1");
         assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss"));
-        link(Link::Silent);
+        link(ProxyMode::Unresponsive);
         let said = redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
         let said: Value = serde_json::from_str(&said).expect("JSON");
         assert!(said["complete"] == false && said["lsn"] == lsn, "{said}");
@@ -180,26 +184,27 @@ fn a_region_is_lost(store: &Store) {
 }
 
 /// The standby is disconnected during the last commits, and fetches them when it is promoted.
-fn a_region_takes_over(store: &Store) {
+fn a_region_takes_over(store: &S3Server) {
     let (home, region, (near, _link)) =
-        (Home::new("planned"), Region::new("planned"), store.location("planned"));
+        (DataDir::new("planned"), Region::new("planned"), store.location("planned"));
     let (far, link) = store.location_at(region.run(listener), "planned");
-    let primary = start(&home.0, &[&archived_at(&near), "redoubt.archive_interval_ms=200"]);
+    let primary = start(&home.0, &[&location_setting(&near), "redoubt.archive_interval_ms=200"]);
     primary.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
-    link(Link::Far);
-    let (there, standby) = region.run(|| standby_of(&far, &[]));
+    link(ProxyMode::HighLatency);
+    let (there, standby) = region.run(|| start_standby(&far, &[]));
     let script = home.0.with_extension("sql");
     fs::write(&script, "INSERT INTO t DEFAULT VALUES").expect("written");
     let write = || {
-        let mut clients = load(&primary, &["-n", "-c2", "-t100", "-f", script.to_str().expect("UTF-8")]);
+        let mut clients =
+            pgbench_command(&primary, &["-n", "-c2", "-t100", "-f", script.to_str().expect("UTF-8")]);
         assert!(clients.status().expect("pgbench runs").success());
     };
     write();
     wait_until("it follows", || region.run(|| standby.psql(ROWS)) == "200");
-    link(Link::Away);
+    link(ProxyMode::Down);
     write();
     assert_eq!(primary.stop(), Some(0));
-    link(Link::Far);
+    link(ProxyMode::HighLatency);
     region.run(|| {
         assert!(redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
         assert_eq!(standby.psql(&format!("INSERT INTO t DEFAULT VALUES; {ROWS}")), "401");

@@ -1,14 +1,15 @@
 //! Tests that the writer's scrubber finds damaged archive objects and replaces them.
 
 use crate::{
-    Home, archive_commit, ask_restored, count, folder, list, objects, redoubt, set, start, verify, wait_until,
+    DataDir, archive_commit, archive_folder, count, list, objects, query_restored, redoubt, set, start,
+    verify, wait_until,
 };
 use redoubt_conformance::{Server, metrics, unused_port};
 use std::fs;
 use std::time::Instant;
 
 /// Starts a server with scrubbing off. Once it is on, the pause between two passes is 1/32 of the retention time.
-fn start_unscrubbed(home: &Home, port: u16) -> Server {
+fn start_unscrubbed(home: &DataDir, port: u16) -> Server {
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let settings =
         ["--copies=1", "autovacuum=off", "archive_timeout=1h", "redoubt.archive_retention=5min", &address];
@@ -19,14 +20,14 @@ fn start_unscrubbed(home: &Home, port: u16) -> Server {
 }
 
 #[test]
-fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
-    let (home, port) = (Home::new("scrub"), unused_port());
+fn damaged_images_are_replaced_from_the_volume_in_the_archive_and_its_snapshots() {
+    let (home, port) = (DataDir::new("scrub"), unused_port());
     let server = start_unscrubbed(&home, port);
     server.psql("CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 5000)");
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     server.psql("SELECT redoubt_snapshot('s')");
     // The snapshot's object is a hard link to this one.
-    let images = objects(&folder(&home.0), "images").into_iter().nth_back(1).expect("an object");
+    let images = objects(&archive_folder(&home.0), "images").into_iter().nth_back(1).expect("an object");
     fs::write(images, "rotten").expect("written");
     verify(&home.0).expect_err("damaged");
     set(&server, "redoubt.archive_scrub_rate", "8MB");
@@ -34,27 +35,27 @@ fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
     wait_until("both are replaced", || metrics(port, counters).expect("metrics") == [2.0, 2.0]);
     verify(&home.0).expect("sound again");
     redoubt(&["ctl", "backup", "drill"], &home.0).expect("proven");
-    assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "SELECT count(*) FROM t"), "5000");
+    assert_eq!(query_restored(&home.0, &["--snapshot", "s"], "SELECT count(*) FROM t"), "5000");
 }
 
 #[test]
-fn lost_log_of_a_snapshot_is_put_back() {
-    let (home, port) = (Home::new("snapshot-log"), unused_port());
+fn lost_log_of_a_snapshot_is_restored() {
+    let (home, port) = (DataDir::new("snapshot-log"), unused_port());
     let server = start_unscrubbed(&home, port);
     let log = archive_commit(&server, "CREATE TABLE t AS SELECT 7");
     server.psql("SELECT redoubt_snapshot('s')");
-    fs::remove_file(folder(&home.0).join("snapshots/s/log").join(log.file_name().expect("a name")))
+    fs::remove_file(archive_folder(&home.0).join("snapshots/s/log").join(log.file_name().expect("a name")))
         .expect("removed");
     set(&server, "redoubt.archive_scrub_rate", "8MB");
     let counters = ["redoubt_archive_damaged_total", "redoubt_archive_repaired_total"];
     wait_until("it is replaced", || metrics(port, counters).expect("metrics") == [1.0, 1.0]);
-    assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "TABLE t"), "7");
+    assert_eq!(query_restored(&home.0, &["--snapshot", "s"], "TABLE t"), "7");
 }
 
 /// Nodes retain their log while writes continue. If they have discarded it anyway, the test tries the next object.
 #[test]
 fn log_is_fetched_from_the_nodes_again() {
-    let (home, port) = (Home::new("refetched"), unused_port());
+    let (home, port) = (DataDir::new("refetched"), unused_port());
     let server = start_unscrubbed(&home, port);
     server.psql("CREATE TABLE t (); CREATE TABLE busy ()");
     set(&server, "redoubt.archive_scrub_rate", "8MB");
@@ -73,23 +74,23 @@ fn log_is_fetched_from_the_nodes_again() {
 
 #[test]
 fn other_damage_is_followed_by_a_base_backup() {
-    let (home, port) = (Home::new("rotten"), unused_port());
+    let (home, port) = (DataDir::new("rotten"), unused_port());
     let server = start_unscrubbed(&home, port);
     fs::remove_file(archive_commit(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
     // Page 0 has changed since this backup.
-    fs::write(&objects(&folder(&home.0), "images")[0], "rotten").expect("written");
+    fs::write(&objects(&archive_folder(&home.0), "images")[0], "rotten").expect("written");
     set(&server, "redoubt.archive_scrub_rate", "8MB");
     wait_until("both are found", || {
         metrics(port, ["redoubt_archive_damaged_total"]).expect("metrics") == [2.0]
     });
     wait_until("there is a new base backup", || count(&home.0, "base_backups") > 1);
     assert!(list(&home.0)["archiver"]["warnings"].to_string().contains("could not be replaced"));
-    assert_eq!(ask_restored(&home.0, &[], "TABLE t"), "7");
+    assert_eq!(query_restored(&home.0, &[], "TABLE t"), "7");
 }
 
 #[test]
-fn the_scrub_keeps_to_its_rate() {
-    let (home, port) = (Home::new("rate"), unused_port());
+fn the_scrub_respects_its_rate_limit() {
+    let (home, port) = (DataDir::new("rate"), unused_port());
     let server = start_unscrubbed(&home, port);
     server.psql(&"SELECT pg_switch_wal();".repeat(20));
     // Each object counts as at least 64 kB.
@@ -107,12 +108,12 @@ fn the_scrub_keeps_to_its_rate() {
 }
 
 #[test]
-fn a_damaged_head_is_made_again() {
-    let home = Home::new("rotten-head");
+fn a_damaged_head_is_rebuilt() {
+    let home = DataDir::new("rotten-head");
     let server = start_unscrubbed(&home, unused_port());
     set(&server, "redoubt.archive_head_lag", "64kB");
     server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000); COMMIT; SELECT pg_switch_wal()");
-    let heads = folder(&home.0).join("head");
+    let heads = archive_folder(&home.0).join("head");
     let checkpointed =
         || Some(fs::read_dir(&heads).ok()?.next()?.ok()?.path()).filter(|head| head.join("index").exists());
     wait_until("there is a checkpoint", || checkpointed().is_some());
@@ -121,5 +122,5 @@ fn a_damaged_head_is_made_again() {
     set(&server, "redoubt.archive_scrub_rate", "8MB");
     wait_until("it is gone", || !fs::read(&path).is_ok_and(|content| content == b"rotten"));
     wait_until("there is a new checkpoint", || checkpointed().is_some());
-    assert_eq!(crate::ask_cloned(&home.0, &["--copies=1"], "SELECT count(*) FROM t"), "20000");
+    assert_eq!(crate::query_clone(&home.0, &["--copies=1"], "SELECT count(*) FROM t"), "20000");
 }

@@ -1,7 +1,7 @@
 //! Tests that dropped data takes no space, but can still be restored from an earlier point in time.
 
-use crate::regions::{OFTEN, catch_up, standby_of};
-use crate::{Home, ask_restored, clone, list, redoubt, start, verify, wait_until};
+use crate::regions::{SHORT_ARCHIVE_INTERVAL, catch_up, start_standby};
+use crate::{DataDir, clone, list, query_restored, redoubt, start, verify, wait_until};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -20,21 +20,21 @@ fn wait_until_discarded(dir: &Path) {
 }
 
 #[test]
-fn a_dropped_table_is_left_out_of_backups_and_can_be_had_back() {
-    let home = Home::new("dropped");
-    let server = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
+fn a_dropped_table_is_omitted_from_backups_but_can_be_restored() {
+    let home = DataDir::new("dropped");
+    let server = start(&home.0, &[SHORT_ARCHIVE_INTERVAL, "--segment-pages=1024"]);
     // Wait for the first backup: `backup create` would otherwise attach to it, and it lacks the table.
     server.psql("SELECT pg_switch_wal()");
     let refill = format!("{BIG}; {SUM}");
     let sum = server.psql(&refill);
     assert!(full_backup_bytes(&home.0) > 10 << 20);
     let before = server.psql("SELECT pg_switch_wal()");
-    let (child, (_there, standby)) = (clone(&home.0, &[]), standby_of(&home.0, &[]));
+    let (child, (_there, standby)) = (clone(&home.0, &[]), start_standby(&home.0, &[]));
     server.psql("DROP TABLE big");
-    let server = start(&server.kill(), &[OFTEN]);
+    let server = start(&server.kill(), &[SHORT_ARCHIVE_INTERVAL]);
     wait_until_discarded(&home.0);
     // The last protection group of the restored volume has only free pages.
-    assert_eq!(ask_restored(&home.0, &[], &refill), sum);
+    assert_eq!(query_restored(&home.0, &[], &refill), sum);
     server.psql("CREATE TABLE other AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)");
     catch_up(&server, &standby);
     assert_eq!(standby.psql("SELECT count(*) FROM other"), "2000");
@@ -52,8 +52,8 @@ fn a_dropped_table_is_left_out_of_backups_and_can_be_had_back() {
 }
 
 #[test]
-fn an_update_logs_what_it_changes() {
-    let home = Home::new("updated");
+fn an_update_logs_only_the_changed_bytes() {
+    let home = DataDir::new("updated");
     let server = start(&home.0, &[]);
     server.psql("CREATE TABLE t AS SELECT 1 a, repeat('x', 900) b, 'y' c");
     let plan = server.psql("EXPLAIN (ANALYZE, WAL, FORMAT JSON) UPDATE t SET a = 1000000, c = 'z'");
@@ -65,7 +65,7 @@ fn an_update_logs_what_it_changes() {
 
 #[test]
 fn the_directory_shrinks_after_a_drop() {
-    let home = Home::new("shrinking");
+    let home = DataDir::new("shrinking");
     let server = start(&home.0, &["archive_mode=off", "redoubt.shards=1", "wal_consistency_checking="]);
     server.psql(&format!("{BIG}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"));
     let before = allocated_bytes(&home.0);

@@ -1,16 +1,16 @@
 //! Tests the preconditions of upgrades, and what they wait for.
 
-use crate::{Home, archived_at, redoubt, start, start_as, wait_until};
+use crate::{DataDir, location_setting, redoubt, start, start_with_env, wait_until};
 use std::fs;
 
 const TO_18: &[&str] = &["upgrade-postgres", "--to", "18"];
 const MAJOR: &str = "SELECT left(current_setting('server_version'), 2)";
 
 #[test]
-fn an_archive_that_was_given_up_is_not_needed() {
-    let home = Home::new("given-up");
+fn an_upgrade_does_not_need_an_abandoned_archive() {
+    let home = DataDir::new("given-up");
     let archive = home.0.with_file_name("archive");
-    let server = start(&home.0, &["--copies=1", &archived_at(&archive)]);
+    let server = start(&home.0, &["--copies=1", &location_setting(&archive)]);
     server.psql("SELECT pg_switch_wal()");
     assert_eq!(server.stop(), Some(0));
     // Simulate a failure of the archive's disk.
@@ -23,8 +23,8 @@ fn an_archive_that_was_given_up_is_not_needed() {
 }
 
 #[test]
-fn an_archive_that_was_deleted_is_not_needed() {
-    let home = Home::new("deleted");
+fn an_upgrade_does_not_need_a_deleted_archive() {
+    let home = DataDir::new("deleted");
     let server = start(&home.0, &["--copies=1"]);
     server.psql("SELECT pg_switch_wal()");
     assert_eq!(server.stop(), Some(0));
@@ -36,10 +36,10 @@ fn an_archive_that_was_deleted_is_not_needed() {
 }
 
 #[test]
-fn an_archive_that_is_not_mounted_is_not_taken_for_deleted() {
-    let home = Home::new("unmounted");
+fn an_unmounted_archive_is_not_treated_as_deleted() {
+    let home = DataDir::new("unmounted");
     let [archive, disk] = ["archive", "disk"].map(|name| home.0.with_file_name(name));
-    let server = start(&home.0, &["--copies=1", &archived_at(&archive)]);
+    let server = start(&home.0, &["--copies=1", &location_setting(&archive)]);
     server.psql("SELECT pg_switch_wal()");
     assert_eq!(server.stop(), Some(0));
     let check_refusal =
@@ -60,12 +60,12 @@ fn an_archive_that_is_not_mounted_is_not_taken_for_deleted() {
 }
 
 #[test]
-fn a_slow_rehearsal_is_waited_for() {
-    let home = Home::new("slow");
+fn an_upgrade_waits_for_a_slow_dry_run() {
+    let home = DataDir::new("slow");
     let slow = home.0.with_file_name("slow");
     let key_command = format!("rm '{}' 2>/dev/null && sleep 32; printf '%064d' 7", slow.display());
     let server =
-        start_as(&home.0, &["--copies=1"], |command| command.env("REDOUBT_KEY_COMMAND", &key_command));
+        start_with_env(&home.0, &["--copies=1"], |command| command.env("REDOUBT_KEY_COMMAND", &key_command));
     fs::write(&slow, "").expect("written");
     redoubt(&["ctl", "upgrade"], &home.0).expect("upgraded");
     assert!(!slow.exists());

@@ -1,6 +1,6 @@
 //! Tests which instance each port leads to, and how clients and load balancers find an instance by role.
 
-use crate::{Client, Cluster, WHO, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE, wait};
 use redoubt_conformance::members;
 use redoubt_conformance::raw_client::{RawClient, packet};
 use std::collections::BTreeSet;
@@ -16,9 +16,9 @@ fn http_status(port: u16, path: &str) -> String {
     text.split(' ').nth(1).expect("a status").to_owned()
 }
 
-fn libpq_finds(conninfo: &str) -> String {
+fn instance_for_conninfo(conninfo: &str) -> String {
     let output = Command::new("psql")
-        .args(["-XAt", "-U", "postgres", "-c", WHO, conninfo])
+        .args(["-XAt", "-U", "postgres", "-c", INSTANCE_AND_ROLE, conninfo])
         .output()
         .expect("psql runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
@@ -34,14 +34,14 @@ fn roles_are_found_before_and_after_a_failover() {
         for conninfo in
             [format!("{both}=read-write"), format!("{both}=primary"), format!("host={sockets} port={port}")]
         {
-            assert_eq!(libpq_finds(&conninfo), format!("instance-{writer}|f"), "{conninfo}");
+            assert_eq!(instance_for_conninfo(&conninfo), format!("instance-{writer}|f"), "{conninfo}");
         }
         for conninfo in [
             format!("{both}=read-only"),
             format!("{both}=standby"),
             format!("host={sockets} port={}", port + 1),
         ] {
-            assert_eq!(libpq_finds(&conninfo), format!("instance-{reader}|t"), "{conninfo}");
+            assert_eq!(instance_for_conninfo(&conninfo), format!("instance-{reader}|t"), "{conninfo}");
         }
         for (path, expect) in [
             ("/primary", ["200", "503"]),
@@ -55,7 +55,7 @@ fn roles_are_found_before_and_after_a_failover() {
             assert_eq!([writer, reader].map(|id| http_status(port + 20 + id, path)), expect, "{path}");
         }
         cluster.run("ctl failover");
-        cluster.wait_until_whole();
+        cluster.wait_for_readers();
     }
     cluster.writer().run("ALTER SYSTEM SET work_mem = '9MB'");
     Command::new("kill").args(["-HUP", &cluster.server.pid().to_string()]).status().expect("kill runs");
@@ -68,7 +68,7 @@ fn fifteen_readers_share_the_reader_address() {
     let mut added =
         cluster.command("reader --owned").stdin(Stdio::piped()).spawn().expect("the binary starts");
     cluster.readers = 15;
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     assert_eq!(cluster.run("reader"), "redoubt: a cluster has at most 15 readers");
     let alone: u64 = cluster.run("start --processes -C shared_buffers").parse().expect("pages");
     let share = format!(
@@ -76,26 +76,27 @@ fn fifteen_readers_share_the_reader_address() {
     );
     cluster.reader().check(&share, "t");
     cluster.writer().run("CREATE TABLE t AS SELECT 7 AS n");
-    let answers: BTreeSet<_> = (0..15).map(|_| cluster.reader().run(&format!("{WHO}, n FROM t"))).collect();
+    let answers: BTreeSet<_> =
+        (0..15).map(|_| cluster.reader().run(&format!("{INSTANCE_AND_ROLE}, n FROM t"))).collect();
     assert_eq!(answers, (2..=16).map(|id| format!("instance-{id}|t|7")).collect());
     // The cancel request is routed to the next reader in round-robin order.
     let mut sleeper = cluster.reader();
     sleeper.send("DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_sleep(100); END'");
     sleeper.raw.receive();
     RawClient::connect(cluster.server.port + 1).send_bytes(&packet(80_877_102, &sleeper.cancel_key));
-    assert_eq!(sleeper.answer(), Err("57014 canceling statement due to user request".into()));
+    assert_eq!(sleeper.read_result(), Err("57014 canceling statement due to user request".into()));
     assert!(added.wait().expect("it stops with its standard input").success());
 }
 
 #[test]
-fn a_custom_endpoint_leads_to_its_instances_or_nowhere() {
+fn a_custom_endpoint_routes_only_to_its_instances() {
     let cluster = Cluster::start_with(2, |port| {
         vec![format!("--endpoint=reports:{}=instance-3", port + 20), "-credoubt.failover_wait_s=1".into()]
     });
     let port = cluster.server.port + 20;
-    (0..3).for_each(|_| Client::connect(port).check(WHO, "instance-3|t"));
+    (0..3).for_each(|_| Client::connect(port).check(INSTANCE_AND_ROLE, "instance-3|t"));
     members::signal(&cluster.server.dir, "instance-3", "-TERM");
-    wait("it has stopped", || cluster.with_role("reader").len() == 1);
+    wait("it has stopped", || cluster.instances_with_role("reader").len() == 1);
     assert_eq!(
         Client::connect_at(crate::local(port), "postgres").err().as_deref(),
         Some("57P03 no instance is available at the reports address")

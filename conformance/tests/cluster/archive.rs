@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
-fn one_window_reaches_across_changes_of_the_writer() {
+fn one_recovery_window_spans_changes_of_the_writer() {
     let cluster = Cluster::start(1, &["archive_mode=on", "archive_timeout=1h"]);
     cluster.writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 1 AS n");
     cluster.kill("writer");
     cluster.writer().run("INSERT INTO t VALUES (2)");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     cluster.reader().check("SELECT pg_promote()", "t");
     cluster.writer().run("INSERT INTO t VALUES (4)");
     let list = cluster.run("ctl backup list");
@@ -52,9 +52,9 @@ fn restored_sum(dir: &Path) -> String {
 
 /// The owner object is replaced by a named pipe, so every attempt to read it hangs.
 #[test]
-fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
+fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);
-    let (dir, mut client) = (&cluster.server.dir, cluster.writer().after("CREATE TABLE t (n int)"));
+    let (dir, mut client) = (&cluster.server.dir, cluster.writer().with_sql("CREATE TABLE t (n int)"));
     client.run("SELECT pg_switch_wal()");
     let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
     let (new, hanging) = (dir.with_file_name("new"), dir.join("hanging"));
@@ -66,10 +66,10 @@ fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
     };
     swap(&hanging);
     client.run("INSERT INTO t VALUES (1)");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
     assert!(!Server::log(dir).contains("not archived in time"), "it has waited");
-    drop(client.after("INSERT INTO t VALUES (2)"));
+    drop(client.with_sql("INSERT INTO t VALUES (2)"));
     let is_paused = || members::status(dir)["instances"] == serde_json::json!([]);
     wait("it pauses", || is_paused() && dir.join("archive_behind").exists());
     swap(&hanging);

@@ -13,12 +13,12 @@ const OWN_NAME_IF_WRITER: &str = "SELECT server_id FROM pg_catalog.aurora_replic
     WHERE session_id = 'MASTER_SESSION_ID' AND server_id = pg_catalog.aurora_db_instance_identifier()";
 
 #[test]
-fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
+fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover() {
     let cluster = Cluster::start(1, &[]);
     cluster.writer().run("SET synchronous_commit = remote_apply; CREATE ROLE app");
     let check = |topology, names: [&str; 2]| {
         for (id, name) in (1..).zip(names) {
-            let mut client = cluster.instance(id).after("SET ROLE app");
+            let mut client = cluster.instance(id).with_sql("SET ROLE app");
             client.check(IS_AURORA, "t");
             wait(topology, || client.run(TOPOLOGY) == topology);
             client.check(OWN_NAME_IF_WRITER, name);
@@ -35,7 +35,7 @@ fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
     };
     check("instance-1|t|t|t\ninstance-2|f|t|t", ["instance-1", ""]);
     cluster.run("ctl failover");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     check("instance-1|f|t|t\ninstance-2|t|t|t", ["", "instance-2"]);
     // SQL that was written for the ten columns of earlier releases must still work.
     cluster.writer().run(

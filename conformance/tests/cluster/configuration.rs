@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-const CLOSED: &str = "host template1 all all reject\nhost all all all trust\n";
+const REJECTING_RULES: &str = "host template1 all all reject\nhost all all all trust\n";
 
 struct Machines {
     home: PathBuf,
@@ -102,8 +102,8 @@ impl Machines {
         child.wait().expect("it ends");
     }
 
-    fn ask(&self, id: u16, database: &str, sql: &str) -> Result<String, String> {
-        Client::connect_at(local(self.first_port + 5 * id + 2), database)?.attempt(sql)
+    fn query(&self, id: u16, database: &str, sql: &str) -> Result<String, String> {
+        Client::connect_at(local(self.first_port + 5 * id + 2), database)?.try_run(sql)
     }
 
     /// Waits until a statement gives the expected result. It is retried, because on a busy machine an instance may
@@ -111,7 +111,7 @@ impl Machines {
     #[track_caller]
     fn wait_for(&self, id: u16, sql: &str, expect: &str) {
         wait(sql, || {
-            self.ask(id, "postgres", sql).unwrap_or_else(|error| error.chars().take(5).collect()) == expect
+            self.query(id, "postgres", sql).unwrap_or_else(|error| error.chars().take(5).collect()) == expect
         });
     }
 
@@ -120,10 +120,10 @@ impl Machines {
     }
 
     /// Whether an instance enforces [`REJECTING_RULES`].
-    fn is_closed(&self, id: u16) -> bool {
+    fn has_rejecting_rules(&self, id: u16) -> bool {
         let mut answer = Ok(String::new());
         wait("the rules answer", || {
-            answer = self.ask(id, "template1", "SELECT");
+            answer = self.query(id, "template1", "SELECT");
             answer.as_ref().err().is_none_or(|error| error.contains("pg_hba.conf rejects"))
         });
         answer.is_err()
@@ -154,11 +154,11 @@ fn instances_share_rules_settings_and_the_archive() {
     const SHOW: &str = "SELECT current_setting('work_mem'), current_setting('lock_timeout'), current_setting('effective_cache_size')";
     let mut all = Machines::new("");
     all.start(1, &format!("-credoubt.archive_location={}/archive", all.home.display()));
-    all.write("i1/pg_hba.conf", CLOSED);
+    all.write("i1/pg_hba.conf", REJECTING_RULES);
     all.write("i1/postgresql.conf", "work_mem = 7MB\neffective_cache_size = 1GB\n");
     all.reload(1);
     all.start(2, "");
-    assert!(all.is_closed(2));
+    assert!(all.has_rejecting_rules(2));
     all.wait_for(2, SHOW, "7MB|0|4GB");
 
     all.write("i2/postgresql.local.conf", "work_mem = 9MB");
@@ -175,7 +175,7 @@ fn instances_share_rules_settings_and_the_archive() {
     all.write("i1/pg_hba.conf", "host all all all trust");
     all.reload(1);
     all.wait_for(1, SHOW, "7MB|0|1GB");
-    wait("the rules arrive", || !all.is_closed(2));
+    wait("the rules arrive", || !all.has_rejecting_rules(2));
     assert_eq!(all.read("i2/pg_hba.conf.replaced"), "nonsense");
     // An edit takes effect at a reload on any machine.
     all.write("i2/postgresql.conf", "");
@@ -193,7 +193,7 @@ fn instances_share_rules_settings_and_the_archive() {
 }
 
 #[test]
-fn rules_outlive_an_etcd_that_is_down_or_goes_back() {
+fn hba_rules_survive_an_etcd_outage_or_rollback() {
     let mut all = Machines::new("");
     [1, 2]
         .into_iter()
@@ -208,12 +208,12 @@ fn rules_outlive_an_etcd_that_is_down_or_goes_back() {
             .success()
     );
     all.wait_for(1, "ALTER SYSTEM SET work_mem = '7MB'", "F0000");
-    all.write("i1/pg_hba.conf", CLOSED);
+    all.write("i1/pg_hba.conf", REJECTING_RULES);
     all.reload(1);
-    assert!(all.is_closed(1));
+    assert!(all.has_rejecting_rules(1));
     all.reload(2);
     all.start_etcd("etcd");
-    wait("the rules arrive", || all.is_closed(2));
+    wait("the rules arrive", || all.has_rejecting_rules(2));
 
     all.stop("etcd");
     all.start_etcd("old");
@@ -221,24 +221,24 @@ fn rules_outlive_an_etcd_that_is_down_or_goes_back() {
         all.run("ctl config status -D i2").is_ok_and(|said| !said.contains("differs"))
     });
     all.start(3, "");
-    assert_eq!([1, 2, 3].map(|id| all.is_closed(id)), [true; 3]);
+    assert_eq!([1, 2, 3].map(|id| all.has_rejecting_rules(id)), [true; 3]);
     all.wait_for(3, "SHOW work_mem", "4MB");
 }
 
 #[test]
-fn directories_from_before_keep_their_files_and_are_told() {
+fn older_directories_keep_their_own_files_and_get_a_warning() {
     let mut all = Machines::new("");
     [1, 2].into_iter().for_each(|id| all.start(id, ""));
     for name in ["i2", "i1"] {
         all.stop(name);
         fs::remove_file(all.home.join(name).join("configuration.json")).expect("removed");
     }
-    all.write("i2/pg_hba.conf", CLOSED);
+    all.write("i2/pg_hba.conf", REJECTING_RULES);
     all.write("i1/postgresql.auto.conf", "work_mem = 7MB");
     [1, 2, 3].into_iter().for_each(|id| all.start(id, ""));
     wait("the first is told", || all.read("i1.log").contains("pg_hba.conf differs"));
     all.reload(1);
-    assert_eq!([1, 2, 3].map(|id| all.is_closed(id)), [false, true, true]);
+    assert_eq!([1, 2, 3].map(|id| all.has_rejecting_rules(id)), [false, true, true]);
     (1..).zip(["7MB", "4MB", "7MB"]).for_each(|(id, value)| all.wait_for(id, "SHOW work_mem", value));
     assert_eq!(
         all.run("ctl config status -D i2").as_deref(),
@@ -246,7 +246,7 @@ fn directories_from_before_keep_their_files_and_are_told() {
     );
     all.run("ctl config publish -D i2").expect("published");
     all.wait_for(1, "SHOW work_mem", "4MB");
-    wait("the rules arrive", || all.is_closed(1));
+    wait("the rules arrive", || all.has_rejecting_rules(1));
 }
 
 #[test]
@@ -280,12 +280,12 @@ fn members_need_the_clusters_key_and_dead_nodes_are_listed() {
 #[test]
 fn a_reload_reaches_all_instances_of_one_machine() {
     let cluster = Cluster::start(1, &[]);
-    cluster.writer().after("ALTER SYSTEM SET work_mem = '7MB'").run("SELECT pg_reload_conf()");
+    cluster.writer().with_sql("ALTER SYSTEM SET work_mem = '7MB'").run("SELECT pg_reload_conf()");
     wait("the reader has it", || cluster.instance(2).run("SHOW work_mem") == "7MB");
 }
 
 #[test]
-fn an_instance_takes_tls_when_it_has_certificates() {
+fn an_instance_adopts_tls_when_it_has_certificates() {
     let mut all = Machines::new("");
     [1, 2].into_iter().for_each(|id| all.start(id, ""));
     let certify = |all: &Machines, id: u16| {

@@ -7,7 +7,7 @@ const CRON: &str = "shared_preload_libraries=pg_cron";
 fn wait_for(cluster: &Cluster, sql: &str, expect: &str) {
     wait(sql, || {
         let client = Client::connect_at(local(cluster.server.port), "postgres");
-        client.and_then(|mut client| client.attempt(sql)).is_ok_and(|rows| rows == expect)
+        client.and_then(|mut client| client.try_run(sql)).is_ok_and(|rows| rows == expect)
     });
 }
 
@@ -20,16 +20,16 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
     cluster.reader().check(checked, "old||0");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     cluster.writer().run("ALTER EXTENSION shop UPDATE");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     cluster.reader().check(checked, "20||0");
 }
 
 /// Three job runs are interrupted: before the commit, between the commit and the record of the run, and between two
 /// commits.
 #[test]
-fn a_run_takes_effect_once_though_its_writer_dies() {
+fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     let cluster = Cluster::start(1, &[CRON]);
-    let mut gate = cluster.writer().after("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
+    let mut gate = cluster.writer().with_sql("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
     // The schedule is half a year away, and its last run is made to look interrupted.
     gate.run(
@@ -49,7 +49,7 @@ fn a_run_takes_effect_once_though_its_writer_dies() {
     cluster.writer().check("TABLE t ORDER BY 1", "1\n2\n3");
 
     // A planned failover does not wait for a job.
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     cluster.writer().run(
         "SELECT cron.alter_job(1, command => format('INSERT INTO t VALUES (4);
             SELECT pg_sleep(1000) WHERE aurora_db_instance_identifier() = %L', aurora_db_instance_identifier()));
@@ -64,9 +64,9 @@ fn a_run_takes_effect_once_though_its_writer_dies() {
 #[test]
 fn a_paused_cluster_wakes_for_a_job() {
     let cluster = Cluster::start(0, &[CRON, "redoubt.pause_after_s=1"]);
-    let client = cluster.writer().after("CREATE EXTENSION pg_cron");
+    let client = cluster.writer().with_sql("CREATE EXTENSION pg_cron");
     let before = Server::log(&cluster.server.dir).len();
-    drop(client.after("SELECT cron.schedule('7 seconds', 'SELECT')"));
+    drop(client.with_sql("SELECT cron.schedule('7 seconds', 'SELECT')"));
     wait("a job starts after a pause", || {
         let log = Server::log(&cluster.server.dir);
         log[before..].split_once("pausing").is_some_and(|(_, after)| after.contains("cron job starting"))

@@ -1,6 +1,6 @@
 //! Tests changes of the writer: after it dies, after it stops responding, and on request.
 
-use crate::{Cluster, WHO, wait};
+use crate::{Cluster, INSTANCE_AND_ROLE, wait};
 use redoubt_conformance::raw_client::{message, packet};
 use redoubt_conformance::{members, metrics};
 
@@ -9,33 +9,33 @@ fn a_reader_takes_over_with_its_sessions() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .writer()
-        .after("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
-    let _open = cluster.writer().after("BEGIN; INSERT INTO t VALUES (-1)");
-    let mut stays = cluster.reader().after("SELECT FROM t WHERE id = 1");
+        .with_sql("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
+    let _open = cluster.writer().with_sql("BEGIN; INSERT INTO t VALUES (-1)");
+    let mut stays = cluster.reader().with_sql("SELECT FROM t WHERE id = 1");
     // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     cluster.kill("writer");
     drop(paused);
-    cluster.writer().check(WHO, "instance-2|f");
+    cluster.writer().check(INSTANCE_AND_ROLE, "instance-2|f");
     assert_eq!(members::pid(&cluster.server.dir, "writer"), members::pid(&cluster.server.dir, "instance-2"));
     stays.check("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
     stays.check("SELECT count(*) FROM t", "3000");
     stays.check("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
     stays.check("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     let mut back = cluster.reader();
-    back.check(&format!("{WHO}, count(*) FROM t"), "instance-1|t|3002");
+    back.check(&format!("{INSTANCE_AND_ROLE}, count(*) FROM t"), "instance-1|t|3002");
     back.check("SELECT pg_promote()", "t");
     back.check("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
     cluster.server.assert_integrity();
 }
 
 #[test]
-fn a_reader_that_has_missed_a_lock_starts_again() {
+fn a_reader_that_has_missed_a_lock_restarts() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().after("CREATE TABLE t AS SELECT 'old' AS a");
-    let mut holder = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let mut writer = cluster.writer().with_sql("CREATE TABLE t AS SELECT 'old' AS a");
+    let mut holder = cluster.reader().with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
@@ -43,27 +43,30 @@ fn a_reader_that_has_missed_a_lock_starts_again() {
     drop(paused);
     cluster.writer().check("TABLE t", "new");
     holder.check("TABLE t", "72000 snapshot too old");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
 }
 
 #[test]
-fn a_deposed_writer_answers_nothing() {
+fn a_deposed_writer_serves_no_queries() {
     let cluster = Cluster::start(1, &["redoubt.writer_lease_ms=5s"]);
     cluster.writer().run("CREATE TABLE t AS SELECT 1 AS n");
-    let mut stale: Vec<_> = (0..20).map(|_| cluster.writer().after("TABLE t")).collect();
+    let mut stale: Vec<_> = (0..20).map(|_| cluster.writer().with_sql("TABLE t")).collect();
     let paused = cluster.pause("instance-1");
-    wait("its lease runs out", || cluster.instance(2).run(WHO) == "instance-2|f");
+    wait("its lease runs out", || cluster.instance(2).run(INSTANCE_AND_ROLE) == "instance-2|f");
     cluster.writer().run("UPDATE t SET n = 2");
     stale.iter_mut().for_each(|client| client.send("TABLE t"));
     drop(paused);
-    stale.iter_mut().for_each(|client| assert_eq!(client.answer(), Err("closed".into())));
-    cluster.wait_until_whole();
-    cluster.reader().check(&format!("{WHO}, n FROM t"), "instance-1|t|2");
-    assert_eq!(members::status(&cluster.server.dir)["writer"]["pid"], cluster.with_role("writer")[0]["pid"]);
+    stale.iter_mut().for_each(|client| assert_eq!(client.read_result(), Err("closed".into())));
+    cluster.wait_for_readers();
+    cluster.reader().check(&format!("{INSTANCE_AND_ROLE}, n FROM t"), "instance-1|t|2");
+    assert_eq!(
+        members::status(&cluster.server.dir)["writer"]["pid"],
+        cluster.instances_with_role("writer")[0]["pid"]
+    );
 }
 
 #[test]
-fn the_next_writer_has_the_pages_of_the_last() {
+fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
     let cluster = Cluster::start_with(1, |port| {
         vec!["-credoubt.prewarm=off".into(), format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]
     });
@@ -77,14 +80,14 @@ fn the_next_writer_has_the_pages_of_the_last() {
         let before = fetched();
         cluster.writer().check(&format!("SELECT count(*) FROM {table}"), "200000");
         assert!(fetched() - before < 100.0, "the table has 900 pages, and {before} were there");
-        cluster.wait_until_whole();
+        cluster.wait_for_readers();
     }
 }
 
 #[test]
 fn sessions_move_in_a_switchover() {
     let cluster = Cluster::start(1, &[]);
-    let mut moving = cluster.writer().after(
+    let mut moving = cluster.writer().with_sql(
         "CREATE SEQUENCE s; CREATE ROLE app; GRANT ALL ON s TO app; SELECT nextval('s'); LISTEN news; SET ROLE app;
          SET timezone = 'Asia/Tokyo'; SET my.own = 'it''s'; PREPARE one AS SELECT 1; PREPARE twice (int) AS SELECT $1 * 2",
     );
@@ -92,21 +95,25 @@ fn sessions_move_in_a_switchover() {
     let facts = "SELECT pg_backend_pid(), current_user, session_user, lastval(), current_setting('my.own'), to_timestamp(0)";
     let before = moving.run(facts);
     let ties = ["CREATE TEMP TABLE t ()", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
-    let tied = ties.map(|tie| cluster.writer().after(tie));
-    let mut busy = cluster.writer().after("BEGIN; NOTIFY news, 'before'");
-    let mut extended = cluster.writer().after("BEGIN");
+    let tied = ties.map(|tie| cluster.writer().with_sql(tie));
+    let mut busy = cluster.writer().with_sql("BEGIN; NOTIFY news, 'before'");
+    let mut extended = cluster.writer().with_sql("BEGIN");
     std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run("ctl failover"));
         for mut client in tied {
-            assert_eq!(client.answer(), Err("57P01 terminating connection due to switchover".into()));
+            assert_eq!(client.read_result(), Err("57P01 terminating connection due to switchover".into()));
         }
         assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is under way");
         let commit: [(u8, &[u8]); 4] =
             [(b'P', b"\0COMMIT\0\0\0"), (b'B', &[0; 8]), (b'E', &[0; 5]), (b'S', &[])];
         extended.raw.send_bytes(&commit.map(|(kind, body)| message(kind, body)).concat());
-        assert_eq!(extended.answer(), Ok(String::new()), "its Sync is answered while another is waited for");
-        busy.check(&format!("{WHO}; COMMIT"), "instance-1|f");
-        busy.check(&format!("{WHO}; NOTIFY news, 'after'"), "instance-2|f");
+        assert_eq!(
+            extended.read_result(),
+            Ok(String::new()),
+            "its Sync is answered while another is waited for"
+        );
+        busy.check(&format!("{INSTANCE_AND_ROLE}; COMMIT"), "instance-1|f");
+        busy.check(&format!("{INSTANCE_AND_ROLE}; NOTIFY news, 'after'"), "instance-2|f");
         assert_eq!(switchover.join().expect("no panic"), "instance-2 is the writer");
     });
     for payload in ["before\0", "after\0"] {
@@ -126,13 +133,13 @@ fn sessions_move_in_a_switchover() {
         busy.run("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'") == "1"
     });
     crate::RawClient::connect(cluster.server.port).send_bytes(&packet(80_877_102, &moving.cancel_key));
-    assert_eq!(moving.answer(), Err("57014 canceling statement due to user request".into()));
+    assert_eq!(moving.read_result(), Err("57014 canceling statement due to user request".into()));
 }
 
 #[test]
 fn a_switchover_does_not_wait_for_ever() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=10"]);
-    let mut open = cluster.writer().after("BEGIN; CREATE TABLE t ()");
+    let mut open = cluster.writer().with_sql("BEGIN; CREATE TABLE t ()");
     assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");
     assert!(cluster.run("writer").contains("chooses its writer itself"));
     assert_eq!(cluster.run("ctl failover --to instance-2"), "instance-2 is the writer");

@@ -6,7 +6,7 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-fn passes(port: u16, path: &str) -> bool {
+fn probe_passes(port: u16, path: &str) -> bool {
     let (mut stream, mut answer) = (TcpStream::connect(local(port)).expect("it listens"), String::new());
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
     stream.read_to_string(&mut answer).expect("an answer");
@@ -28,7 +28,7 @@ fn a_hung_reader_lags_and_probes_fail_without_storage() {
 
     let hung = cluster.pause("instance-2");
     wait("its lag grows", || {
-        cluster.with_role("reader").iter().any(|one| one["lag_us"].as_u64() > Some(2_000_000))
+        cluster.instances_with_role("reader").iter().any(|one| one["lag_us"].as_u64() > Some(2_000_000))
     });
     let lags = "SELECT replay_lag > '2 s' FROM pg_stat_replication";
     wait("also in SQL", || cluster.server.psql(lags) == "t");
@@ -36,7 +36,7 @@ fn a_hung_reader_lags_and_probes_fail_without_storage() {
 
     let probes = || {
         [(writer, "/readyz"), (writer, "/primary"), (reader, "/readyz"), (reader, "/replica")]
-            .map(|(port, path)| passes(port, path))
+            .map(|(port, path)| probe_passes(port, path))
     };
     let tolerates = |writes: i32, data: i32| {
         wait("the tolerance", || {
@@ -55,7 +55,7 @@ fn a_hung_reader_lags_and_probes_fail_without_storage() {
     }
     wait("the probes fail", || probes() == [false; 4]);
     assert_eq!(metrics(writer, ["redoubt_write_failures_tolerated"]), Ok([-1.0]));
-    assert!(passes(writer, "/healthz"));
+    assert!(probe_passes(writer, "/healthz"));
     let back = members::Member::start(&cluster.server.dir, &["--node", "5"]);
     wait("the probes pass again", || probes() == [true; 4]);
     drop((cluster, back));

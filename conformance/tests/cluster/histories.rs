@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 const LISTS: usize = 4;
 /// Lists are trimmed to this many elements, so that vacuum has work to do and reads stay short.
-const KEPT: u64 = 300;
+const MAX_LIST_LEN: u64 = 300;
 pub const SCHEMA: &str =
     "CREATE TABLE lists (list int, n bigint, pad text DEFAULT repeat('x', 900), PRIMARY KEY (list, n));
                       CREATE TABLE register AS SELECT 0::bigint AS total";
-const LOOK: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
+const READ_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
                     SELECT coalesce(max(n), 0), count(n) FROM generate_series(0, 3) l LEFT JOIN lists ON list = l GROUP BY l ORDER BY l;
                     SELECT total, (SELECT coalesce(max(n), 0) FROM lists WHERE list = 0) FROM register; COMMIT";
 
@@ -28,14 +28,14 @@ pub struct History {
     acknowledged: [AtomicU64; LISTS],
     seen: Mutex<Vec<Lengths>>,
     /// The time of the last acknowledgement, and the longest gap between acknowledgements since this was last reset.
-    silence: Mutex<(Option<Instant>, Duration)>,
+    commit_gap: Mutex<(Option<Instant>, Duration)>,
     is_over: AtomicBool,
 }
 
 /// A guard that stops the other clients when one fails.
-struct Ending<'a>(&'a History);
+struct StopGuard<'a>(&'a History);
 
-impl Drop for Ending<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, SeqCst);
     }
@@ -48,7 +48,7 @@ impl History {
 
     /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
     fn repeat(&self, address: SocketAddr, step: impl Fn(&mut Client) -> Result<(), String>) {
-        let _ending = Ending(self);
+        let _ending = StopGuard(self);
         while !self.is_over.load(SeqCst) {
             let session = Client::connect_at(address, "postgres").and_then(|mut client| {
                 (0..500).take_while(|_| !self.is_over.load(SeqCst)).try_for_each(|_| step(&mut client))
@@ -68,27 +68,27 @@ impl History {
     }
 
     fn append(&self, list: usize, client: &mut Client) -> Result<(), String> {
-        let length = client.attempt(&format!(
+        let length = client.try_run(&format!(
             "INSERT INTO lists SELECT {list}, coalesce(max(n), 0) + 1 FROM lists WHERE list = {list} RETURNING n;
-             DELETE FROM lists WHERE list = {list} AND n = (SELECT max(n) - {KEPT} FROM lists WHERE list = {list});
+             DELETE FROM lists WHERE list = {list} AND n = (SELECT max(n) - {MAX_LIST_LEN} FROM lists WHERE list = {list});
              UPDATE register SET total = total + 1"
         ))?;
         let length = length.parse().expect("a number");
         assert!(self.acknowledged[list].swap(length, SeqCst) < length, "an acknowledged commit is lost");
-        let (last, longest) = &mut *self.silence.lock().expect("no panic");
+        let (last, longest) = &mut *self.commit_gap.lock().expect("no panic");
         *longest = last.replace(Instant::now()).map_or(*longest, |last| last.elapsed().max(*longest));
         Ok(())
     }
 
-    fn look(&self, client: &mut Client, consistency: &str) -> Result<(), String> {
-        client.attempt(&format!("SET redoubt.read_consistency = {consistency}"))?;
+    fn read_snapshot(&self, client: &mut Client, consistency: &str) -> Result<(), String> {
+        client.try_run(&format!("SET redoubt.read_consistency = {consistency}"))?;
         let before = self.acknowledged();
         let numbers: Vec<u64> =
-            client.attempt(LOOK)?.split(['|', '\n']).map(|n| n.parse().expect("a number")).collect();
+            client.try_run(READ_SNAPSHOT)?.split(['|', '\n']).map(|n| n.parse().expect("a number")).collect();
         let lengths: Lengths = std::array::from_fn(|list| numbers[2 * list]);
         let whole = lengths
             .iter()
-            .flat_map(|length| [*length, KEPT.min(*length)])
+            .flat_map(|length| [*length, MAX_LIST_LEN.min(*length)])
             .chain([lengths.iter().sum(), lengths[0]]);
         assert_eq!(numbers, whole.collect::<Vec<_>>(), "read skew, or a lost update");
         assert!(
@@ -100,22 +100,22 @@ impl History {
     }
 
     /// Runs clients against these cluster addresses and their reader addresses while faults are injected.
-    pub fn record(&self, addresses: &[SocketAddr], accidents: impl FnOnce()) {
+    pub fn record(&self, addresses: &[SocketAddr], faults: impl FnOnce()) {
         std::thread::scope(|scope| {
-            let _ending = Ending(self);
+            let _ending = StopGuard(self);
             for (list, address) in (0..LISTS).zip(addresses.iter().cycle()) {
                 scope.spawn(move || self.repeat(*address, |client| self.append(list, client)));
             }
             for address in addresses {
-                scope.spawn(|| self.repeat(*address, |client| self.look(client, "session")));
+                scope.spawn(|| self.repeat(*address, |client| self.read_snapshot(client, "session")));
             }
             for (consistency, address) in
                 ["session", "eventual", "eventual"].into_iter().zip(addresses.iter().cycle())
             {
                 let readers = SocketAddr::new(address.ip(), address.port() + 1);
-                scope.spawn(move || self.repeat(readers, |client| self.look(client, consistency)));
+                scope.spawn(move || self.repeat(readers, |client| self.read_snapshot(client, consistency)));
             }
-            accidents();
+            faults();
         });
     }
 
@@ -124,7 +124,7 @@ impl History {
         for address in instances {
             wait("a last look", || {
                 Client::connect_at(*address, "postgres")
-                    .and_then(|mut client| self.look(&mut client, "session"))
+                    .and_then(|mut client| self.read_snapshot(&mut client, "session"))
                     .is_ok()
             });
         }
@@ -136,18 +136,18 @@ impl History {
 
     /// Records and checks a history on a writer and two readers. Returns, for each fault, the sorted durations without
     /// a commit.
-    pub fn suffer(&self, cluster: &Cluster, accidents: &[Accident]) -> Vec<(&'static str, Vec<Duration>)> {
+    pub fn run_with_faults(&self, cluster: &Cluster, faults: &[Fault]) -> Vec<(&'static str, Vec<Duration>)> {
         let (rounds, port) = (rounds(), cluster.server.port);
-        let mut silences: Vec<_> = accidents.iter().map(|(name, _)| (*name, Vec::new())).collect();
+        let mut silences: Vec<_> = faults.iter().map(|(name, _)| (*name, Vec::new())).collect();
         self.record(&[local(port)], || {
-            for at in (0..rounds).flat_map(|_| 0..accidents.len()) {
+            for at in (0..rounds).flat_map(|_| 0..faults.len()) {
                 wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
                 self.wait_for_progress();
-                self.take_silence();
-                accidents[at].1(cluster);
+                self.take_longest_gap();
+                faults[at].1(cluster);
                 self.wait_for_progress();
-                silences[at].1.push(self.take_silence());
-                cluster.wait_until_whole();
+                silences[at].1.push(self.take_longest_gap());
+                cluster.wait_for_readers();
             }
         });
         self.check(&[2, 3, 4].map(|own| local(port + own)));
@@ -181,8 +181,8 @@ impl History {
         assert!(!self.is_over.load(SeqCst), "a client has failed");
     }
 
-    pub fn take_silence(&self) -> Duration {
-        std::mem::take(&mut self.silence.lock().expect("no panic").1)
+    pub fn take_longest_gap(&self) -> Duration {
+        std::mem::take(&mut self.commit_gap.lock().expect("no panic").1)
     }
 }
 
@@ -194,12 +194,14 @@ fn is_prefix(earlier: &Lengths, later: &Lengths) -> bool {
     earlier.iter().zip(later).all(|(earlier, later)| earlier <= later)
 }
 
-pub type Accident = (&'static str, fn(&Cluster));
+pub type Fault = (&'static str, fn(&Cluster));
 
-pub const ACCIDENTS: [Accident; 4] = [
+pub const FAULTS: [Fault; 4] = [
     ("writer killed", |cluster| cluster.kill("writer")),
     ("switchover", |cluster| wait("a switchover", || cluster.run("ctl failover").contains("the writer"))),
-    ("reader killed", |cluster| cluster.kill(&format!("instance-{}", cluster.with_role("reader")[0]["id"]))),
+    ("reader killed", |cluster| {
+        cluster.kill(&format!("instance-{}", cluster.instances_with_role("reader")[0]["id"]))
+    }),
     ("writer paused", |cluster| {
         let paused = cluster.pause("writer");
         let pid_file = cluster.server.dir.join("writer/pid");
@@ -208,11 +210,11 @@ pub const ACCIDENTS: [Accident; 4] = [
 ];
 
 #[test]
-fn everybody_sees_one_history() {
+fn all_clients_see_the_same_history() {
     let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
     let cluster =
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
-    cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
-    History::default().suffer(&cluster, &ACCIDENTS);
+    cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(SCHEMA);
+    History::default().run_with_faults(&cluster, &FAULTS);
     cluster.server.assert_integrity();
 }

@@ -1,8 +1,8 @@
 //! Tests `redoubt import` from a real PostgreSQL server.
 
-mod accounting;
-mod comparing;
-mod orders;
+mod collations;
+mod comparison;
+mod cutover;
 mod postgis;
 mod random;
 mod rds;
@@ -30,9 +30,9 @@ struct Servers {
     target: String,
 }
 
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ended = self.0.kill().and(self.0.wait());
     }
@@ -41,10 +41,10 @@ impl Drop for Running {
 impl Servers {
     /// Starts both servers, and opens a session on each.
     fn start() -> (Servers, Client, Client) {
-        Servers::of(Postgres::start(), "--postgres-version=15")
+        Servers::start_with(Postgres::start(), "--postgres-version=15")
     }
 
-    fn of(postgres: Postgres, version: &str) -> (Servers, Client, Client) {
+    fn start_with(postgres: Postgres, version: &str) -> (Servers, Client, Client) {
         let settings = [version, "-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"];
         let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
         let (old, new) = (postgres.client(), Client::connect(redoubt.port));
@@ -64,12 +64,12 @@ impl Servers {
 
     #[track_caller]
     fn succeeds(&self, arguments: &[&str], expected: &[&str]) -> String {
-        printed(&mut self.command(arguments), true, expected)
+        check_output(&mut self.command(arguments), true, expected)
     }
 
     #[track_caller]
     fn fails(&self, arguments: &[&str], expected: &[&str]) {
-        assert!(!printed(&mut self.command(arguments), false, expected).contains("equal"));
+        assert!(!check_output(&mut self.command(arguments), false, expected).contains("equal"));
     }
 
     #[track_caller]
@@ -97,7 +97,7 @@ impl Servers {
             std::os::unix::fs::chown(data.join(name), Some(data.metadata().expect("it exists").uid()), None)
                 .expect("given");
         }
-        self.postgres.client().after("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
+        self.postgres.client().with_sql("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
         wait("TLS is on", || self.postgres.client().run("SHOW ssl") == "on");
         data.join("server.crt").display().to_string()
     }
@@ -114,7 +114,7 @@ fn write_private(path: &std::path::Path, text: &str) {
 }
 
 #[track_caller]
-fn printed(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
+fn check_output(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
     let output = command.output().expect("it starts");
     let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
     assert!(output.status.success() == succeeds && expected.iter().all(|part| text.contains(part)), "{text}");
@@ -123,7 +123,7 @@ fn printed(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
 
 /// Returns a dump's lines without comments, and with each table's rows sorted.
 fn dump(program: &str, uri: &str) -> Vec<String> {
-    let text = printed(Command::new(program).arg(uri).env("PGTZ", "UTC"), true, &[]);
+    let text = check_output(Command::new(program).arg(uri).env("PGTZ", "UTC"), true, &[]);
     let (mut lines, mut first_row) = (Vec::new(), 0);
     for line in text
         .lines()
@@ -140,9 +140,9 @@ fn dump(program: &str, uri: &str) -> Vec<String> {
 }
 
 #[test]
-fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
+fn a_pgbench_import_survives_a_kill_and_can_be_reversed() {
     let (mut servers, mut old, mut new) = Servers::start();
-    printed(Command::new(pgbench()).args(["-iq", "--foreign-keys", &servers.source]), true, &[]);
+    check_output(Command::new(pgbench()).args(["-iq", "--foreign-keys", &servers.source]), true, &[]);
     // Tables are copied in order of size: the accounts and the orders before the kill, and the others after it.
     old.run(&format!(
         "{GATE}; CREATE TABLE orders (id serial PRIMARY KEY, pad char(900)) WITH (fillfactor = 10);
@@ -156,7 +156,7 @@ fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
         "WITH o AS (INSERT INTO orders DEFAULT VALUES RETURNING id) INSERT INTO lines TABLE o",
     );
     let mut load = Command::new(pgbench());
-    let load = Running(
+    let load = KillOnDrop(
         load.args(["-nc2", "-R30", "-T3600", "-btpcb-like", "-f"])
             .arg(script)
             .arg(&servers.source)
@@ -173,7 +173,7 @@ fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
     for argument in [&mut servers.source, &mut servers.target] {
         *argument = argument.replace('@', ":sesame@");
     }
-    let import = Running(servers.command(&["-j1"]).stderr(Stdio::null()).spawn().expect("it starts"));
+    let import = KillOnDrop(servers.command(&["-j1"]).stderr(Stdio::null()).spawn().expect("it starts"));
     wait("the copy is under way", || new.run(AT_GATE) == "1");
     assert!(
         !fs::read_to_string(format!("/proc/{}/cmdline", import.0.id())).expect("it runs").contains("sesame")
@@ -189,14 +189,14 @@ fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
     });
     let log = servers.succeeds(&["--cutover", "--way-back"], &["Compared and equal: 7 tables"]);
     assert!(!log.contains("copying"), "replication alone has kept all tables equal: {log}");
-    printed(Command::new(pgbench()).args(["-nt20", &servers.target]), true, &[]);
+    check_output(Command::new(pgbench()).args(["-nt20", &servers.target]), true, &[]);
     servers.redoubt.psql("INSERT INTO orders DEFAULT VALUES; DELETE FROM pgbench_history WHERE tid < 6");
     servers.succeeds(&["--go-back"], &["copying 1 tables", "Compared and equal: 7 tables"]);
     servers.assert_equal_dumps("postgres");
 }
 
 #[test]
-fn a_role_without_superuser_moves_all_kinds_of_objects_over_tls() {
+fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run(
         r#"CREATE ROLE staff; CREATE USER mover PASSWORD 'op:en'' \sesame' IN ROLE staff; ALTER DATABASE postgres OWNER TO mover;
@@ -243,7 +243,7 @@ fn a_role_without_superuser_moves_all_kinds_of_objects_over_tls() {
 }
 
 #[test]
-fn a_cutover_refuses_every_difference_until_it_is_mended() {
+fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(&format!(
         "{GATE}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); CREATE USER app PASSWORD 'secret';
@@ -274,7 +274,7 @@ fn a_cutover_refuses_every_difference_until_it_is_mended() {
     // This interrupts the cutover at its last step, when it drops its journal.
     new.run("CREATE VIEW obstacle AS TABLE redoubt_import.journal");
     let log = servers.postgres.home.join("cutover.log");
-    let mut cutover = Running(
+    let mut cutover = KillOnDrop(
         servers
             .command(&["--cutover"])
             .stderr(fs::File::create(&log).expect("created"))
@@ -297,7 +297,7 @@ fn a_cutover_refuses_every_difference_until_it_is_mended() {
 }
 
 #[test]
-fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
+fn unsupported_objects_are_listed_and_an_import_can_be_aborted() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run("CREATE EXTENSION seg; CREATE TABLE odd (s seg PRIMARY KEY); CREATE TABLE t (n int PRIMARY KEY)");
     new.run("CREATE TABLE mine (n int)");
@@ -353,9 +353,10 @@ fn a_cutover_notices_a_new_table_that_the_role_cannot_read() {
 }
 
 #[test]
-fn a_cluster_of_18_keeps_what_a_source_of_18_has() {
+fn an_import_from_18_to_18_keeps_the_features_of_18() {
     let Some(suite) = Suite::or_skip(18, "an import") else { return };
-    let (mut servers, mut old, mut new) = Servers::of(Postgres::of(&suite), "--postgres-version=18");
+    let (mut servers, mut old, mut new) =
+        Servers::start_with(Postgres::from_suite(&suite), "--postgres-version=18");
     old.run(
         "CREATE DATABASE shop TEMPLATE template0 LOCALE_PROVIDER builtin BUILTIN_LOCALE 'PG_UNICODE_FAST'",
     );

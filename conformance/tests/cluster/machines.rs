@@ -3,29 +3,29 @@
 
 mod commands;
 mod copies;
-mod declared;
+mod declarative;
 mod draining;
 mod duplicates;
+mod environment_changes;
 mod joining;
 mod loopback;
 mod metadata;
 mod on_demand;
-mod outlasting;
 mod repair;
-mod restoring;
+mod restores;
 
 use crate::histories::{History, SCHEMA, rounds};
 use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};
 use crate::{Client, wait};
-use redoubt_conformance::{etcd, members, redoubt_binary, say_skipped, scratch_dir};
+use redoubt_conformance::{etcd, members, redoubt_binary, report_skipped, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Instant;
 
-fn ask(machine: usize, sql: &str) -> Result<String, String> {
-    Client::connect_at(address(machine, 5432), "postgres")?.attempt(sql)
+fn query(machine: usize, sql: &str) -> Result<String, String> {
+    Client::connect_at(address(machine, 5432), "postgres")?.try_run(sql)
 }
 
 struct Network {
@@ -138,37 +138,37 @@ impl Drop for Network {
 
 /// Waits for a writer on a machine other than `not`, with `readers` readers, by querying the machine `through`. Returns
 /// the writer's machine.
-fn writer(through: usize, not: usize, readers: usize) -> usize {
+fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
     let sql = format!(
         "SELECT right(aurora_db_instance_identifier(), 1) FROM pg_stat_replication WHERE state = 'streaming' HAVING count(*) >= {readers}"
     );
     let mut found = not;
     wait("a writer with its readers", || {
-        found = ask(through, &sql).ok().and_then(|text| text.parse().ok()).unwrap_or(not);
+        found = query(through, &sql).ok().and_then(|text| text.parse().ok()).unwrap_or(not);
         found != not
     });
     found
 }
 
 /// A named fault. Its function receives the writer's machine and another machine.
-type Accident = (&'static str, fn(&mut Network, &History, usize, usize));
+type Fault = (&'static str, fn(&mut Network, &History, usize, usize));
 
-const ACCIDENTS: [Accident; 4] = [
+const FAULTS: [Fault; 4] = [
     ("switchover", |network, _, _, other| {
         wait("a session moves", || {
             let Ok(mut client) = Client::connect_at(address(other, 5432), "postgres") else { return false };
-            client.attempt("SET my.own = kept").is_ok()
+            client.try_run("SET my.own = kept").is_ok()
                 && network.redoubt(&format!("ctl failover -D instance{other}")).is_ok()
-                && client.attempt("SHOW my.own").as_deref() == Ok("kept")
+                && client.try_run("SHOW my.own").as_deref() == Ok("kept")
         });
     }),
     ("writer killed", |network, _, own, other| {
         members::kill_9(&network.home.join(format!("instance{own}")), &format!("instance-{own}"));
-        writer(other, 0, 0);
+        wait_for_writer(other, 0, 0);
     }),
     ("writer's machine cut off", |_, history, own, other| {
         network::set_cut_off(own, true);
-        writer(other, own, 1);
+        wait_for_writer(other, own, 1);
         history.wait_for_some_progress();
         network::set_cut_off(own, false);
     }),
@@ -179,7 +179,7 @@ const ACCIDENTS: [Accident; 4] = [
         while begun.elapsed().as_secs() < 3 {
             history.wait_for_some_progress();
             assert_eq!(
-                MACHINES.map(|machine| ask(machine, "SELECT pg_is_in_recovery()")),
+                MACHINES.map(|machine| query(machine, "SELECT pg_is_in_recovery()")),
                 MACHINES.map(|_| Ok("f".into()))
             );
         }
@@ -212,46 +212,46 @@ fn replace_nodes(network: &mut Network, history: &History) {
         "{table}"
     );
     ["node5", "node6", "etcd3", "instance3"].into_iter().for_each(|name| network.kill(name));
-    writer(1, 3, 1);
+    wait_for_writer(1, 3, 1);
     history.wait_for_some_progress();
 }
 
 /// Runs a query from the writer and from each reader, distributed across the two readers.
-fn divide_a_query() {
+fn run_distributed_query() {
     const QUERY: &str =
         "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";
     let table =
         "CREATE TABLE many WITH (fillfactor = 10) AS SELECT g FROM generate_series(1, 15000) g; ANALYZE many";
-    ask(1, &format!("SET synchronous_commit = remote_apply; {table}")).expect("made");
+    query(1, &format!("SET synchronous_commit = remote_apply; {table}")).expect("made");
     for machine in MACHINES {
         let mut client = Client::connect_at(address(machine, 5434), "postgres").expect("a session");
         client.run("SET redoubt.max_readers_per_query = 2; SET min_parallel_table_scan_size = 0");
         client.run("SET redoubt.executor = datafusion");
-        wait("both readers take part", || client.readers_of(QUERY) == 2);
+        wait("both readers take part", || client.reader_count(QUERY) == 2);
         client.check(QUERY, "50|15000");
     }
 }
 
-fn survive(mut network: Network) {
+fn run_faults(mut network: Network) {
     network.start_cluster();
-    writer(1, 0, 2);
+    wait_for_writer(1, 0, 2);
     for machine in MACHINES {
         let ends = format!("{}|{}", host(CLIENTS), host(machine));
         wait("the client's address is known", || {
-            ask(machine, "SELECT inet_client_addr(), inet_server_addr()").is_ok_and(|found| found == ends)
+            query(machine, "SELECT inet_client_addr(), inet_server_addr()").is_ok_and(|found| found == ends)
         });
     }
-    ask(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA}")).expect("made");
-    divide_a_query();
+    query(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA}")).expect("made");
+    run_distributed_query();
     let history = History::default();
     history.record(&MACHINES.map(|machine| address(machine, 5432)), || {
-        for (name, accident) in (0..rounds().div_ceil(10)).flat_map(|_| ACCIDENTS) {
+        for (name, accident) in (0..rounds().div_ceil(10)).flat_map(|_| FAULTS) {
             history.wait_for_progress();
-            let own = writer(1, 0, 2);
-            history.take_silence();
+            let own = wait_for_writer(1, 0, 2);
+            history.take_longest_gap();
             accident(&mut network, &history, own, own % 3 + 1);
             history.wait_for_progress();
-            println!("{name}: {} ms without a commit", history.take_silence().as_millis());
+            println!("{name}: {} ms without a commit", history.take_longest_gap().as_millis());
         }
         replace_nodes(&mut network, &history);
     });
@@ -268,9 +268,9 @@ fn survive(mut network: Network) {
 fn three_machines_survive_the_loss_of_one() {
     // Download etcd while this thread still has the real network.
     etcd();
-    let alone = crate::MACHINE.write();
+    let alone = crate::MACHINE_LOCK.write();
     let test = std::thread::spawn(|| {
-        Network::make().map_or_else(|reason| say_skipped("several machines", &reason), survive)
+        Network::make().map_or_else(|reason| report_skipped("several machines", &reason), run_faults)
     });
     let outcome = test.join();
     drop(alone);

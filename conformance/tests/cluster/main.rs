@@ -3,16 +3,16 @@
 mod addresses;
 mod archive;
 mod aurora_drivers;
-mod beside_ddl;
 mod commit_timestamps;
 mod configuration;
-mod divided;
+mod ddl_guarantees;
+mod distributed_queries;
 mod extensions;
 mod failover;
 mod health;
 mod histories;
 mod import;
-mod index_upkeep;
+mod index_maintenance;
 mod machines;
 mod maintenance;
 mod migrations;
@@ -47,15 +47,15 @@ use std::time::{Duration, Instant};
 
 /// The number of ports per cluster: its own, then those that tests use for endpoints and metrics, and finally the one
 /// that reserves the range.
-const PORTS: u16 = 40;
+const PORTS_PER_CLUSTER: u16 = 40;
 
 /// Tests hold this lock for reading. The three-machine test with etcd holds it for writing, to have all CPUs to itself.
-static MACHINE: RwLock<()> = RwLock::new(());
+static MACHINE_LOCK: RwLock<()> = RwLock::new(());
 
 #[track_caller]
-fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
+fn wait(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(90), "not in time: {what}");
         std::thread::park_timeout(Duration::from_millis(10));
     }
@@ -69,17 +69,17 @@ struct Cluster {
     server: Server,
     readers: usize,
     _reserved: TcpListener,
-    _turn: RwLockReadGuard<'static, ()>,
+    _machine_lock: RwLockReadGuard<'static, ()>,
 }
 
 /// Reserves a range of consecutive ports below the kernel's ephemeral ports.
 fn reserve_ports() -> (u16, TcpListener) {
     let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
     let reserve = |first: u16| {
-        let reserved = bind(first + PORTS - 1)?;
-        (first..first + PORTS - 1).all(|port| bind(port).is_some()).then_some((first, reserved))
+        let reserved = bind(first + PORTS_PER_CLUSTER - 1)?;
+        (first..first + PORTS_PER_CLUSTER - 1).all(|port| bind(port).is_some()).then_some((first, reserved))
     };
-    (20_000..30_000).step_by(PORTS.into()).find_map(reserve).expect("free ports")
+    (20_000..30_000).step_by(PORTS_PER_CLUSTER.into()).find_map(reserve).expect("free ports")
 }
 
 impl Cluster {
@@ -98,7 +98,7 @@ impl Cluster {
         readers: usize,
         arguments: impl FnOnce(u16) -> Vec<String>,
     ) -> Self {
-        let _turn = MACHINE.read().expect("no panic");
+        let _machine_lock = MACHINE_LOCK.read().expect("no panic");
         let ((port, _reserved), mut command) = (reserve_ports(), Command::new(binary));
         command.args(
             Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]).get_args(),
@@ -109,8 +109,9 @@ impl Cluster {
             "-credoubt.switchover_wait_ms=60s",
         ]);
         command.args(arguments(port));
-        let cluster = Self { server: Server::start_by(command, &dir, port), readers, _reserved, _turn };
-        cluster.wait_until_whole();
+        let cluster =
+            Self { server: Server::start_command(command, &dir, port), readers, _reserved, _machine_lock };
+        cluster.wait_for_readers();
         cluster
     }
 
@@ -120,14 +121,14 @@ impl Cluster {
 
     /// Opens a session at the reader address that sees every commit made before its transactions.
     fn reader(&self) -> Client {
-        Client::connect(self.server.port + 1).after("SET redoubt.read_consistency = session")
+        Client::connect(self.server.port + 1).with_sql("SET redoubt.read_consistency = session")
     }
 
     fn instance(&self, id: u16) -> Client {
         Client::connect(self.server.port + 1 + id)
     }
 
-    fn with_role(&self, role: &str) -> Vec<Value> {
+    fn instances_with_role(&self, role: &str) -> Vec<Value> {
         let status = members::status(&self.server.dir);
         status["instances"]
             .as_array()
@@ -138,7 +139,7 @@ impl Cluster {
             .collect()
     }
 
-    fn wait_until_whole(&self) {
+    fn wait_for_readers(&self) {
         let streams =
             "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND usename IS NULL";
         wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
@@ -149,8 +150,8 @@ impl Cluster {
     }
 
     /// Suspends a member until the returned guard is dropped.
-    fn pause(&self, member: &str) -> Paused {
-        let paused = Paused(members::pid(&self.server.dir, member));
+    fn pause(&self, member: &str) -> PauseGuard {
+        let paused = PauseGuard(members::pid(&self.server.dir, member));
         members::signal(&self.server.dir, member, "-STOP");
         paused
     }
@@ -163,10 +164,11 @@ impl Cluster {
 
     /// Returns the output of `redoubt WORDS -D DIR`, without the lines about moved or ended sessions.
     fn run(&self, words: &str) -> String {
-        Vec::from_iter(self.run_in_full(words).lines().filter(|line| !line.starts_with("session"))).join("\n")
+        Vec::from_iter(self.run_unfiltered(words).lines().filter(|line| !line.starts_with("session")))
+            .join("\n")
     }
 
-    fn run_in_full(&self, words: &str) -> String {
+    fn run_unfiltered(&self, words: &str) -> String {
         let output = self.command(words).output().expect("the binary starts");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
     }
@@ -188,9 +190,9 @@ impl Drop for Cluster {
     }
 }
 
-struct Paused(String);
+struct PauseGuard(String);
 
-impl Drop for Paused {
+impl Drop for PauseGuard {
     fn drop(&mut self) {
         let _ended = Command::new("kill").args(["-CONT", &self.0]).status();
     }
@@ -207,10 +209,10 @@ impl Client {
     }
 
     fn connect_at(address: SocketAddr, database: &str) -> Result<Self, String> {
-        let mut raw = RawClient::over(TcpStream::connect(address).map_err(|_| "closed")?);
+        let mut raw = RawClient::from_stream(TcpStream::connect(address).map_err(|_| "closed")?);
         raw.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
-        let greeting = raw.until_ready();
-        text_of(&greeting)?;
+        let greeting = raw.read_until_ready();
+        response_text(&greeting)?;
         Ok(Self {
             raw,
             cancel_key: greeting.into_iter().find(|message| message.kind == b'K').expect("a key").body,
@@ -221,22 +223,22 @@ impl Client {
         self.raw.send(b'Q', &[sql.as_bytes(), b"\0"].concat());
     }
 
-    fn answer(&mut self) -> Result<String, String> {
-        text_of(&self.raw.until_ready())
+    fn read_result(&mut self) -> Result<String, String> {
+        response_text(&self.raw.read_until_ready())
     }
 
-    fn attempt(&mut self, sql: &str) -> Result<String, String> {
+    fn try_run(&mut self, sql: &str) -> Result<String, String> {
         self.send(sql);
-        self.answer()
+        self.read_result()
     }
 
     #[track_caller]
     fn run(&mut self, sql: &str) -> String {
-        self.attempt(sql).expect(sql)
+        self.try_run(sql).expect(sql)
     }
 
     #[track_caller]
-    fn after(mut self, sql: &str) -> Self {
+    fn with_sql(mut self, sql: &str) -> Self {
         self.run(sql);
         self
     }
@@ -244,12 +246,12 @@ impl Client {
     /// Runs SQL and asserts that its rows, or its error, equal `expect`.
     #[track_caller]
     fn check(&mut self, sql: &str, expect: &str) {
-        assert_eq!(self.attempt(sql).unwrap_or_else(|error| error), expect, "{sql}");
+        assert_eq!(self.try_run(sql).unwrap_or_else(|error| error), expect, "{sql}");
     }
 }
 
 /// Returns a response's rows as `psql -At` prints them. The error is the SQLSTATE and message, or `closed`.
-fn text_of(messages: &[Message]) -> Result<String, String> {
+fn response_text(messages: &[Message]) -> Result<String, String> {
     if let Some(error) = messages.iter().find(|message| message.kind == b'E') {
         return Err(error.error());
     }
@@ -264,4 +266,4 @@ fn text_of(messages: &[Message]) -> Result<String, String> {
     Ok(rows.collect::<Vec<_>>().join("\n"))
 }
 
-const WHO: &str = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";
+const INSTANCE_AND_ROLE: &str = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";

@@ -1,6 +1,6 @@
 //! Tests maintenance of a running cluster: a new binary, a paused reader, a clone and a backtrack.
 
-use crate::{Client, Cluster, WHO, reserve_ports, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -30,10 +30,10 @@ fn parent_of(pid: &str) -> String {
 /// Checks that no statement of two sessions fails while `upgrade` runs. Returns the session that writes.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer =
-        Client::connect(writers).after("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
-    let reader = Client::connect(readers).after("SET redoubt.read_consistency = session");
+        Client::connect(writers).with_sql("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
+    let reader = Client::connect(readers).with_sql("SET redoubt.read_consistency = session");
     let (mut reader, is_done) =
-        (reader.after("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
+        (reader.with_sql("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
             for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
@@ -59,7 +59,7 @@ fn a_server_without_readers_is_upgraded_under_load() {
         install(&redoubt_binary(), &binary);
         let mut command = Command::new(&binary);
         command.args(Server::command(&dir, port, mode).get_args()).arg("-credoubt.switchover_wait_ms=60s");
-        let server = Server::start_by(command, &dir, port);
+        let server = Server::start_command(command, &dir, port);
         install(&redoubt_binary(), &binary);
         let upgrade = || {
             let mut upgrade = Command::new(&binary);
@@ -94,13 +94,14 @@ fn the_binary_is_replaced_under_load() {
 
     install(&redoubt_binary(), &binary);
     let port = cluster.server.port;
-    upgrade_under_load(port, port + 1, || cluster.run("ctl upgrade")).check(WHO, "instance-2|f");
+    upgrade_under_load(port, port + 1, || cluster.run("ctl upgrade"))
+        .check(INSTANCE_AND_ROLE, "instance-2|f");
     for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
         assert!(runs_from(&members::pid(&cluster.server.dir, &member), &binary), "{member}");
     }
     assert!(runs_from(&parent_of(&members::pid(&cluster.server.dir, "node-1")), &binary));
     cluster.kill("instance-2");
-    cluster.writer().check(WHO, "instance-1|f");
+    cluster.writer().check(INSTANCE_AND_ROLE, "instance-1|f");
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
     fs::remove_file(binary).expect("removed");
@@ -126,23 +127,23 @@ fn an_upgrade_is_killed_after_each_member_and_repeated() {
 #[test]
 fn replay_is_paused_and_resumed() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().after("CREATE TABLE t AS SELECT 1 n");
+    let mut writer = cluster.writer().with_sql("CREATE TABLE t AS SELECT 1 n");
     writer.check("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
     cluster.reader().run("SELECT");
     let state = "SELECT pg_is_wal_replay_paused(), pg_get_wal_replay_pause_state()";
-    let mut reader = cluster.instance(2).after("SELECT pg_wal_replay_pause()");
+    let mut reader = cluster.instance(2).with_sql("SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run(state) == "t|paused");
     writer.run("UPDATE t SET n = 2");
     writer.run("VACUUM t");
     let wait_for = format!("WAIT FOR LSN '{}'", writer.run("SELECT pg_current_wal_lsn()"));
-    assert!(reader.attempt(&format!("{wait_for} TIMEOUT 300")).is_err());
+    assert!(reader.try_run(&format!("{wait_for} TIMEOUT 300")).is_err());
     reader.check("TABLE t", "1");
     reader.run(&format!("SELECT pg_wal_replay_resume(); {wait_for}"));
     reader.check(&format!("{state}, n FROM t"), "f|not paused|2");
     reader.run("SELECT pg_wal_replay_pause()");
     writer.run("UPDATE t SET n = 3");
     cluster.kill("writer");
-    cluster.writer().check(&format!("{WHO}, n FROM t"), "instance-2|f|3");
+    cluster.writer().check(&format!("{INSTANCE_AND_ROLE}, n FROM t"), "instance-2|f|3");
 }
 
 #[test]
@@ -159,16 +160,16 @@ fn a_clone_has_readers_and_is_backtracked_with_them() {
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
     clone.writer().check(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
     assert!(clone.run("backtrack --name p").contains("pages backtracked"));
-    clone.wait_until_whole();
+    clone.wait_for_readers();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
-    clone.reader().check(&format!("{WHO}, count(*) FROM t"), "instance-2|t|2000");
+    clone.reader().check(&format!("{INSTANCE_AND_ROLE}, count(*) FROM t"), "instance-2|t|2000");
     // The reader fetches pages that the clone never wrote, after their origin has been removed.
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
     assert!(!Server::log(&clone.server.dir).contains("an inherited page cannot be read"));
 }
 
 #[test]
-fn a_paused_primary_has_not_stopped() {
+fn a_paused_primary_is_not_treated_as_stopped() {
     let primary = Cluster::start(
         0,
         &["archive_mode=on", "redoubt.archive_location=../archive", "redoubt.pause_after_s=1"],
@@ -181,13 +182,13 @@ fn a_paused_primary_has_not_stopped() {
     run(&["restore", "--standby", "--from", primary.server.dir.to_str().expect("UTF-8")]);
     let standby =
         Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.switchover_wait_ms=60s"]);
-    let mut kept = Client::connect(standby.port).after("PREPARE one AS SELECT 1");
+    let mut kept = Client::connect(standby.port).with_sql("PREPARE one AS SELECT 1");
     assert!(run(&["ctl", "upgrade"]).status.success());
     kept.check("EXECUTE one", "1");
     assert_eq!(run(&["--detailed-exit-codes", "ctl", "promote"]).status.code(), Some(15));
-    wait("it pauses", || primary.with_role("writer").is_empty());
+    wait("it pauses", || primary.instances_with_role("writer").is_empty());
     assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));
-    let _keeps_it_awake = primary.writer().after("CREATE TABLE t AS SELECT 1");
+    let _keeps_it_awake = primary.writer().with_sql("CREATE TABLE t AS SELECT 1");
     drop(primary);
     assert!(run(&["ctl", "promote"]).status.success());
     assert_eq!(standby.psql("TABLE t"), "1");

@@ -7,10 +7,10 @@
 mod index_builds;
 mod recipes;
 
-use crate::histories::ACCIDENTS;
+use crate::histories::FAULTS;
 use crate::{Client, Cluster, local, wait};
 use recipes::RECIPES;
-use redoubt_conformance::Dice;
+use redoubt_conformance::SeededRng;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,7 @@ const INVARIANTS: &[(&str, &str)] = &[
 ];
 
 /// A function that runs the statements of one transaction at an isolation level.
-type Work = fn(&mut Client, &mut Dice, &str) -> Result<(), String>;
+type Workload = fn(&mut Client, &mut SeededRng, &str) -> Result<(), String>;
 
 struct Load {
     /// The number of transactions that each client has committed.
@@ -54,9 +54,9 @@ struct Load {
 }
 
 /// A guard that stops the other clients when one exits.
-struct Ending<'a>(&'a Load);
+struct StopGuard<'a>(&'a Load);
 
-impl Drop for Ending<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, SeqCst);
     }
@@ -64,31 +64,35 @@ impl Drop for Ending<'_> {
 
 #[test]
 fn invariants_hold_through_migrations_and_failovers() {
-    let length = Duration::from_secs(number_from("REDOUBT_MIGRATION_SECONDS", 0));
+    let length = Duration::from_secs(env_number("REDOUBT_MIGRATION_SECONDS", 0));
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=250", "deadlock_timeout=100ms"]);
-    cluster.writer().after("SET synchronous_commit = remote_apply").run(include_str!("migrations/shop.sql"));
+    cluster
+        .writer()
+        .with_sql("SET synchronous_commit = remote_apply")
+        .run(include_str!("migrations/shop.sql"));
     let port = cluster.server.port;
-    let on_writer =
-        LEVELS.iter().flat_map(|level| [transfer, reorder, audit].map(|work| (port, *level, work)));
-    let on_reader = LEVELS[..2].iter().map(|level| (port + 1, *level, audit as Work));
-    let clients: Vec<(u16, &str, Work)> = on_writer.chain(on_reader).collect();
+    let on_writer = LEVELS
+        .iter()
+        .flat_map(|level| [transfer, delete_or_recreate_customer, audit].map(|work| (port, *level, work)));
+    let on_reader = LEVELS[..2].iter().map(|level| (port + 1, *level, audit as Workload));
+    let clients: Vec<(u16, &str, Workload)> = on_writer.chain(on_reader).collect();
     let commits = clients.iter().map(|_| AtomicUsize::new(0)).collect();
     let load = &Load { commits, recipes_done: AtomicUsize::new(0), is_over: AtomicBool::new(false) };
     let (started, mut failovers) = (Instant::now(), 0);
     std::thread::scope(|scope| {
-        let _ending = Ending(load);
+        let _ending = StopGuard(load);
         for (number, client) in clients.into_iter().enumerate() {
-            scope.spawn(move || load.serve(number, client));
+            scope.spawn(move || load.run_client(number, client));
         }
         scope.spawn(|| load.repeat(port, |client| load.migrate(client)));
         for done in (1..).take_while(|done| *done <= RECIPES.len() || started.elapsed() < length) {
             wait("a recipe ends", || load.is_over() || load.recipes_done.load(SeqCst) >= done);
             assert!(!load.is_over(), "a client has failed");
             if done % RECIPES_PER_FAILOVER == 0 {
-                ACCIDENTS[failovers % 2].1(&cluster);
+                FAULTS[failovers % 2].1(&cluster);
                 failovers += 1;
                 load.wait_for_commits();
-                cluster.wait_until_whole();
+                cluster.wait_for_readers();
             }
         }
     });
@@ -109,7 +113,7 @@ impl Load {
 
     /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
     fn repeat(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
-        let _ending = Ending(self);
+        let _ending = StopGuard(self);
         let check = |error: &str| assert!(TRANSIENT.iter().any(|start| error.starts_with(start)), "{error}");
         while !self.is_over() {
             let session = Client::connect_at(local(port), "postgres").and_then(|mut client| {
@@ -117,7 +121,7 @@ impl Load {
                 for _ in (0..100).take_while(|_| !self.is_over()) {
                     if let Err(error) = step(&mut client) {
                         check(&error);
-                        client.attempt("ROLLBACK")?;
+                        client.try_run("ROLLBACK")?;
                     }
                 }
                 Ok(())
@@ -129,13 +133,13 @@ impl Load {
         }
     }
 
-    fn serve(&self, number: usize, (port, level, work): (u16, &str, Work)) {
-        let mut dice = Dice::new(number as u64);
+    fn run_client(&self, number: usize, (port, level, work): (u16, &str, Workload)) {
+        let mut dice = SeededRng::new(number as u64);
         self.repeat(port, |client| {
             let scans = dice.pick(&[BY_INDEX, BY_INDEX, BY_INDEX, BY_TABLE]);
-            ask(client, &format!("BEGIN ISOLATION LEVEL {level}; {scans}"))?;
+            run_sql(client, &format!("BEGIN ISOLATION LEVEL {level}; {scans}"))?;
             work(client, &mut dice, level)?;
-            ask(client, "COMMIT")?;
+            run_sql(client, "COMMIT")?;
             self.commits[number].fetch_add(1, SeqCst);
             Ok(())
         });
@@ -143,12 +147,14 @@ impl Load {
 
     fn migrate(&self, client: &mut Client) -> Result<(), String> {
         // An interrupted build leaves an invalid index behind.
-        for index in ask(client, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid")?.lines() {
-            ask(client, &format!("DROP INDEX CONCURRENTLY {index}"))?;
+        for index in
+            run_sql(client, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid")?.lines()
+        {
+            run_sql(client, &format!("DROP INDEX CONCURRENTLY {index}"))?;
         }
         let done = self.recipes_done.load(SeqCst);
         for step in RECIPES[done % RECIPES.len()] {
-            ask(client, &step.replace("<round>", &done.to_string()))?;
+            run_sql(client, &step.replace("<round>", &done.to_string()))?;
             self.wait_for_commits();
         }
         self.recipes_done.fetch_add(1, SeqCst);
@@ -165,54 +171,60 @@ impl Load {
 
 /// Transfers money between two accounts. Above READ COMMITTED it writes back the values that it has read, so that a
 /// missed conflict changes the sum.
-fn transfer(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
+fn transfer(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
     // Take the snapshot before the locks.
-    ask(client, "SELECT 1")?;
+    run_sql(client, "SELECT 1")?;
     let (first, amount) = (dice.between(1, 99), dice.between(-9, 9));
     for (id, amount) in [(first, amount), (dice.between(first + 1, 100), -amount)] {
         let old = if level == LEVELS[0] {
             "balance".into()
         } else {
-            ask(client, &format!("SELECT balance_of({id})"))?
+            run_sql(client, &format!("SELECT balance_of({id})"))?
         };
-        let moved = dice.roll(2);
+        let moved = dice.below(2);
         let update = format!(
             "UPDATE account SET balance = {old} + {amount}, branch = branch + {moved} WHERE id = {id} RETURNING id"
         );
-        assert_eq!(ask(client, &update)?, id.to_string(), "{level}: {update}");
+        assert_eq!(run_sql(client, &update)?, id.to_string(), "{level}: {update}");
     }
     Ok(())
 }
 
 /// Deletes a customer with all rows that reference it, or recreates it. Each isolation level has its own customers.
-fn reorder(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
-    let id = dice.roll(10) * LEVELS.len() + LEVELS.iter().position(|other| *other == level).expect("a level");
-    if ask(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {
+fn delete_or_recreate_customer(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
+    let id =
+        dice.below(10) * LEVELS.len() + LEVELS.iter().position(|other| *other == level).expect("a level");
+    if run_sql(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {
         let [a, b] = [(); 2].map(|()| dice.between(1, 50));
-        ask(
+        run_sql(
             client,
             &format!(
                 "INSERT INTO customer VALUES ({id}); INSERT INTO invoice VALUES ({id}, {id}, {a} + {b})"
             ),
         )?;
-        ask(client, &format!("INSERT INTO line VALUES ({id}, 1, {a}), ({id}, 2, {b})"))?;
+        run_sql(client, &format!("INSERT INTO line VALUES ({id}, 1, {a}), ({id}, 2, {b})"))?;
     }
     Ok(())
 }
 
-fn audit(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
+fn audit(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
     let (query, expected) = *dice.pick(INVARIANTS);
     if !query.starts_with("LOCK") {
-        ask(client, "SELECT 1")?;
+        run_sql(client, "SELECT 1")?;
     }
-    assert_eq!(ask(client, query)?, expected, "{level} on {:?}: {query}", client.attempt(crate::WHO));
+    assert_eq!(
+        run_sql(client, query)?,
+        expected,
+        "{level} on {:?}: {query}",
+        client.try_run(crate::INSTANCE_AND_ROLE)
+    );
     Ok(())
 }
 
-fn ask(client: &mut Client, sql: &str) -> Result<String, String> {
-    client.attempt(sql).map_err(|error| format!("{error}: {sql}"))
+fn run_sql(client: &mut Client, sql: &str) -> Result<String, String> {
+    client.try_run(sql).map_err(|error| format!("{error}: {sql}"))
 }
 
-fn number_from(variable: &str, default: u64) -> u64 {
+fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }

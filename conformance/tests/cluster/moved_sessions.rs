@@ -2,7 +2,7 @@
 //! that state with PostgreSQL.
 
 use crate::network::output;
-use crate::{Client, Cluster, WHO, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE, wait};
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -16,10 +16,10 @@ fn start(settings: &[&str]) -> Cluster {
 
 /// Runs `during` while the writer steps down. Returns the output of `ctl failover`.
 fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
-    let mut tied = cluster.writer().after("DECLARE c CURSOR WITH HOLD FOR SELECT");
+    let mut tied = cluster.writer().with_sql("DECLARE c CURSOR WITH HOLD FOR SELECT");
     std::thread::scope(|scope| {
-        let switchover = scope.spawn(|| cluster.run_in_full("ctl failover"));
-        assert_eq!(tied.answer(), Err(CLOSED.into()));
+        let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
+        assert_eq!(tied.read_result(), Err(CLOSED.into()));
         during();
         switchover.join().expect("no panic")
     })
@@ -33,17 +33,17 @@ fn next_payload(listener: &mut Client) -> String {
 }
 
 #[test]
-fn listeners_get_what_is_sent_before_they_arrive() {
+fn listeners_receive_notifications_sent_while_they_are_being_moved() {
     let cluster = start(&[]);
-    let mut listeners = Vec::from_iter((0..40).map(|_| cluster.writer().after("LISTEN news")));
-    let mut peer = cluster.writer().after("LISTEN news").after("BEGIN; NOTIFY news, 'old writer'");
+    let mut listeners = Vec::from_iter((0..40).map(|_| cluster.writer().with_sql("LISTEN news")));
+    let mut peer = cluster.writer().with_sql("LISTEN news").with_sql("BEGIN; NOTIFY news, 'old writer'");
     let (mut sender, mut sent) = (cluster.instance(2), vec!["old writer".to_owned()]);
     let said = switch_over(&cluster, || {
         peer.run("COMMIT");
         // The new writer can notify as soon as it is promoted, before any session has been moved to it.
         while sent.len() < 20 {
             let payload = sent.len().to_string();
-            match sender.attempt(&format!("NOTIFY news, '{payload}'")) {
+            match sender.try_run(&format!("NOTIFY news, '{payload}'")) {
                 Ok(_) => sent.push(payload),
                 Err(error) => assert!(error.starts_with("25006"), "{error}"),
             }
@@ -62,10 +62,10 @@ fn a_listener_without_its_manifest_is_closed() {
     // A directory at the manifest's path prevents the writer from storing it.
     std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
         .expect("made");
-    let (mut listener, mut other) = (cluster.writer().after("LISTEN news"), cluster.writer());
+    let (mut listener, mut other) = (cluster.writer().with_sql("LISTEN news"), cluster.writer());
     cluster.run("ctl failover");
-    assert_eq!(listener.answer(), Err(CLOSED.into()));
-    other.check(WHO, "instance-2|f");
+    assert_eq!(listener.read_result(), Err(CLOSED.into()));
+    other.check(INSTANCE_AND_ROLE, "instance-2|f");
 }
 
 #[test]
@@ -73,15 +73,16 @@ fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
     for storage_returns in [true, false] {
         let limit = if storage_returns { "redoubt.failover_wait_s=120" } else { "redoubt.failover_wait_s=5" };
         let cluster = start(&[limit, "autovacuum=off"]);
-        let mut session = cluster.writer().after("CREATE TABLE t (n int)").after("INSERT INTO t VALUES (1)");
-        let mut open = cluster.writer().after("BEGIN");
+        let mut session =
+            cluster.writer().with_sql("CREATE TABLE t (n int)").with_sql("INSERT INTO t VALUES (1)");
+        let mut open = cluster.writer().with_sql("BEGIN");
         switch_over(&cluster, || {
             // The writer waits for this transaction.
             open.run("SET synchronous_commit = off; INSERT INTO t VALUES (2)");
             let paused = cluster.pause("node-1");
             open.run("COMMIT");
             if !storage_returns {
-                assert_eq!(open.answer(), Err(CLOSED.into()));
+                assert_eq!(open.read_result(), Err(CLOSED.into()));
             }
             drop(paused);
         });
@@ -100,7 +101,7 @@ fn settings_keep_their_sources_and_follow_reloads() {
     let configure = |value: &str| {
         cluster
             .writer()
-            .after(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
+            .with_sql(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
             .run("SELECT pg_reload_conf()");
         for id in [1, 2] {
             wait("it is reloaded", || cluster.instance(id).run("SHOW synchronous_commit") == value);
@@ -108,40 +109,40 @@ fn settings_keep_their_sources_and_follow_reloads() {
     };
     configure("off");
     cluster.writer().run("ALTER ROLE postgres SET work_mem = '1MB'");
-    let mut session = cluster.writer().after("SET work_mem = '2MB'");
+    let mut session = cluster.writer().with_sql("SET work_mem = '2MB'");
     cluster
         .writer()
         .run("ALTER ROLE postgres SET work_mem = '3MB'; ALTER ROLE postgres SET lock_timeout = '1h'");
     configure("on");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     session.check(SETTINGS, "0 0 default, on on configuration file, 2048 1024 session");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     configure("local");
     session.check("RESET work_mem; SHOW work_mem; SHOW synchronous_commit", "1MB\nlocal");
 }
 
 #[test]
-fn state_moves_and_a_terminated_session_does_not() {
+fn session_state_is_moved_but_a_terminated_session_is_not() {
     const SAME: &str = "EXECUTE moment; EXECUTE midnight;
         SELECT backend_start, application_name FROM pg_stat_activity WHERE pid = pg_backend_pid()";
     let cluster = start(&[]);
-    let mut session = cluster.writer().after("CREATE SEQUENCE s CACHE 10").after(
+    let mut session = cluster.writer().with_sql("CREATE SEQUENCE s CACHE 10").with_sql(
         "SET TimeZone = 'Asia/Tokyo'; PREPARE midnight AS SELECT '2020-01-01'::timestamptz; SET TimeZone = 'UTC';
          PREPARE moment AS SELECT 'now'::timestamptz; SET application_name = mover; SELECT nextval('s')",
     );
     let (before, random) = (session.run(SAME), session.run("SELECT setseed(0.5); SELECT random()"));
     session.run("SELECT setseed(0.5)");
     session.run("PREPARE unused AS SELECT '2020-01-01'::timestamptz");
-    let mut stale = cluster.writer().after("CREATE TABLE dropped ()");
+    let mut stale = cluster.writer().with_sql("CREATE TABLE dropped ()");
     stale.run("PREPARE p AS SELECT 'now'::timestamptz FROM dropped");
     let mut victim = cluster.writer();
     let pid = victim.run("SELECT pg_backend_pid()");
-    let mut open = cluster.writer().after("BEGIN");
+    let mut open = cluster.writer().with_sql("BEGIN");
     switch_over(&cluster, || {
         open.check(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
     });
-    assert!(victim.answer().is_err_and(|error| error.starts_with("57P01")));
-    session.check(WHO, "instance-2|f");
+    assert!(victim.read_result().is_err_and(|error| error.starts_with("57P01")));
+    session.check(INSTANCE_AND_ROLE, "instance-2|f");
     session.check(SAME, &before);
     session.check("SELECT random()", random.trim());
     session.check("SELECT nextval('s')", "2");
@@ -170,5 +171,5 @@ fn the_writers_console_fails_over_without_waiting_for_itself() {
     let ticket: String = serde_json::from_str(&ask("none", login).expect("an answer")).expect("a ticket");
     let mut session = cluster.writer();
     let _cut_off = ask(&ticket, json!({ "ask": "failover", "to": 2 }));
-    session.check(WHO, "instance-2|f");
+    session.check(INSTANCE_AND_ROLE, "instance-2|f");
 }

@@ -4,7 +4,7 @@
 //! Release 0.4.0 can produce such copies on its own. The other tests write them into the page stores of a stopped
 //! cluster.
 
-use crate::releases::{format_of, last_release};
+use crate::releases::{last_release, storage_format};
 use crate::wait;
 use redoubt_client::MetadataStore;
 use redoubt_conformance::members::{self, Member};
@@ -13,7 +13,7 @@ use redoubt_crypto::{Cipher, MasterKeys};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{Storage, block_on};
-use redoubt_node::pages::staging::{PageUpdate, Staged};
+use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::{Lsn, Op, Page, apply_op, finish};
 use serde_json::Value;
@@ -23,7 +23,7 @@ use std::process::Command;
 
 const MASTER_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
 const TABLES: [&str; 3] = ["outdated", "lacking", "diverged"];
-const DAMAGED: i32 = 16;
+const EXIT_DAMAGED: i32 = 16;
 
 /// Settings for a small log, and for no cache that survives a restart.
 const SETTINGS: [&str; 8] = [
@@ -38,7 +38,7 @@ const SETTINGS: [&str; 8] = [
 ];
 
 /// A data directory under test. An embedded one is encrypted.
-struct Home {
+struct DataDir {
     dir: PathBuf,
     is_embedded: bool,
     metrics_port: u16,
@@ -54,7 +54,7 @@ enum Fault {
     Missing,
 }
 
-impl Home {
+impl DataDir {
     fn new(is_embedded: bool) -> Self {
         let dir = scratch_dir("copies").join("data");
         fs::write(dir.with_extension("key"), MASTER_KEY).expect("written");
@@ -87,7 +87,7 @@ impl Home {
         command.args(Server::command(&self.dir, port, &SETTINGS).get_args());
         command.args((!self.is_embedded).then_some("--processes"));
         command.arg(format!("-credoubt.metrics_address=127.0.0.1:{}", self.metrics_port));
-        Server::start_by(command, &self.dir, port)
+        Server::start_command(command, &self.dir, port)
     }
 
     fn start(&self) -> Server {
@@ -124,10 +124,10 @@ impl Home {
     }
 
     /// Restarts a node, and waits until it has caught up.
-    fn revive(&self, binary: &Path, node: u64) -> Member {
+    fn restart_node(&self, binary: &Path, node: u64) -> Member {
         let words = ["start", "--processes", "--node", &node.to_string(), "-credoubt.log_lazy_size=16MB"];
         let member = Member::run_binary(binary, &self.dir, &words);
-        wait("the node has caught up", || members::is_complete(&members::status(&self.dir), node));
+        wait("the node has caught up", || members::is_caught_up(&members::status(&self.dir), node));
         member
     }
 
@@ -180,16 +180,17 @@ impl Home {
             let mut updates = Vec::new();
             for id in store.page_ids().await.expect("its index") {
                 let page = store.read(id).await.expect("readable").expect("stored");
-                let is_of =
-                    |table: &str| page.item(1).is_some_and(|row| has(row, &format!("second of {table}")));
+                let is_of = |table: &str| {
+                    page.item(1).is_some_and(|row| contains_text(row, &format!("second of {table}")))
+                };
                 updates.extend(
                     faults.iter().find(|(table, _)| is_of(table)).map(|(_, fault)| fault.apply(&page)),
                 );
             }
             assert_eq!(updates.len(), faults.len());
-            let mut staged = Staged::default();
+            let mut staged = StagedUpdates::default();
             store.stage_updates(&mut staged, &updates).await.expect("written");
-            store.switch(staged, &[]).await.expect("durable");
+            store.commit_staged(staged, &[]).await.expect("durable");
         });
     }
 }
@@ -207,18 +208,18 @@ impl Fault {
             apply_op(&mut image, &op).expect("the page has two rows");
         }
         finish(&mut image, lsn);
-        image.seal(id);
+        image.set_checksum(id);
         PageUpdate::image(&image)
     }
 }
 
-fn has(bytes: &[u8], text: &str) -> bool {
+fn contains_text(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
 /// Returns the entry for a table's first page in the JSON report of `ctl repair`.
 #[track_caller]
-fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
+fn page_report<'a>(document: &'a Value, table: &str) -> &'a Value {
     let owner = format!("block 0 of {table} in database postgres");
     let found =
         document["pages"].as_array().expect("pages").iter().find(|page| page["owner"] == owner.as_str());
@@ -226,7 +227,7 @@ fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
 }
 
 /// Returns one field of each copy in a page's entry.
-fn column(evidence: &Value, name: &str) -> Vec<u64> {
+fn copy_fields(evidence: &Value, name: &str) -> Vec<u64> {
     let copies = evidence["copies"].as_array().expect("copies");
     copies.iter().map(|copy| copy[name].as_u64().unwrap_or(0)).collect()
 }
@@ -236,27 +237,27 @@ fn rows(server: &Server, table: &str) -> String {
 }
 
 #[test]
-fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
-    let home = Home::with_tables(true);
+fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
+    let home = DataDir::with_tables(true);
     home.damage(1, &[("outdated", Fault::Older), ("lacking", Fault::Missing), ("diverged", Fault::Altered)]);
     let server = home.start_and_coalesce();
-    home.expect("check --copies", DAMAGED, ", 3 differ");
+    home.expect("check --copies", EXIT_DAMAGED, ", 3 differ");
     assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (3, 3.0));
     // A check of the tables alone does not clear the recorded differences.
     home.ctl("check -d template1", 0);
     assert_eq!(home.recorded_pages(), 3);
 
     // Nodes 1 and 4 share a page store.
-    let document = home.json("repair", DAMAGED);
-    let [outdated, lacking, diverged] = TABLES.map(|table| evidence_of(&document, table));
+    let document = home.json("repair", EXIT_DAMAGED);
+    let [outdated, lacking, diverged] = TABLES.map(|table| page_report(&document, table));
     assert_eq!(
         [&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]],
         ["outdated", "outdated", "diverged"]
     );
-    assert_eq!(column(outdated, "items"), [2, 1, 2, 2, 1, 2]);
-    assert_eq!(column(lacking, "items"), [2, 0, 2, 2, 0, 2]);
+    assert_eq!(copy_fields(outdated, "items"), [2, 1, 2, 2, 1, 2]);
+    assert_eq!(copy_fields(lacking, "items"), [2, 0, 2, 2, 0, 2]);
     let page = format!("repair --page {}", diverged["page"]);
-    home.expect(&page, DAMAGED, "second of diverged");
+    home.expect(&page, EXIT_DAMAGED, "second of diverged");
     home.expect(&format!("repair --page {} --keep 1", lacking["page"]), 1, "node 1 lacks it");
     home.expect(&format!("{page} --keep 9"), 1, "node 9 has no full segment");
     home.ctl("repair --page 999999999999999999", 1);
@@ -266,7 +267,10 @@ fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
     assert_eq!(home.recorded_pages(), 1);
     let saved = home.json(&format!("{page} --keep 1"), 0)["pages"][0]["saved"][0].clone();
     let saved = saved.as_str().expect("the image of node 0");
-    assert!(!has(&fs::read(home.dir.join("saved_pages").join(saved)).expect("it is kept"), "second of"));
+    assert!(!contains_text(
+        &fs::read(home.dir.join("saved_pages").join(saved)).expect("it is kept"),
+        "second of"
+    ));
     assert_eq!(rows(&server, "diverged"), "first");
     home.expect(&format!("{page} --keep 0"), 1, "its copies are equal");
     home.expect(&format!("repair --page {} --restore {saved}", outdated["page"]), 1, "NOT REPAIRED");
@@ -281,13 +285,13 @@ fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
 
 #[test]
 fn a_copy_that_coalescing_overwrites_can_be_restored() {
-    let home = Home::with_tables(true);
+    let home = DataDir::with_tables(true);
     home.damage(0, &[("diverged", Fault::Altered)]);
     let server = home.start_and_coalesce();
-    let document = home.json("repair", DAMAGED);
-    let diverged = evidence_of(&document, "diverged");
-    let (page, lsns) = (&diverged["page"], column(diverged, "lsn"));
-    home.expect("check --copies", DAMAGED, ", 1 differ");
+    let document = home.json("repair", EXIT_DAMAGED);
+    let diverged = page_report(&document, "diverged");
+    let (page, lsns) = (&diverged["page"], copy_fields(diverged, "lsn"));
+    home.expect("check --copies", EXIT_DAMAGED, ", 1 differ");
     assert_eq!(fs::read_dir(home.dir.join("saved_pages")).expect("listed").count(), 2);
 
     server.psql("INSERT INTO diverged VALUES ('third')");
@@ -304,23 +308,23 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
 /// The damaged copies are in the majority and have the higher LSN.
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
-    let home = Home::with_tables(false);
+    let home = DataDir::with_tables(false);
     home.damage(3, &[("diverged", Fault::Older), ("lacking", Fault::Missing)]);
     home.damage(5, &[("diverged", Fault::Older), ("outdated", Fault::Older)]);
     let server = home.start_and_coalesce();
     home.kill(1);
     server.psql("INSERT INTO diverged VALUES ('third')");
     assert_eq!(rows(&server, "diverged"), "first third");
-    home.expect("check --copies", DAMAGED, "NOT COMPARED: node 1");
+    home.expect("check --copies", EXIT_DAMAGED, "NOT COMPARED: node 1");
     home.expect("repair --keep 3 --all", 1, "the copy of node 1 cannot be saved");
 
-    let node = home.revive(&redoubt_binary(), 1);
-    let document = home.json("repair", DAMAGED);
-    let diverged = evidence_of(&document, "diverged");
-    let (lsns, unapplied) = (column(diverged, "lsn"), column(diverged, "unapplied_lsn"));
+    let node = home.restart_node(&redoubt_binary(), 1);
+    let document = home.json("repair", EXIT_DAMAGED);
+    let diverged = page_report(&document, "diverged");
+    let (lsns, unapplied) = (copy_fields(diverged, "lsn"), copy_fields(diverged, "unapplied_lsn"));
     assert!(diverged["verdict"] == "diverged" && lsns[0] < lsns[1] && lsns[1] == lsns[2], "{diverged:#}");
     assert!(unapplied[0] > lsns[0] && unapplied[1..] == [0, 0], "{diverged:#}");
-    home.expect("check", DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
+    home.expect("check", EXIT_DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
     assert_eq!(home.recorded_pages(), 3);
     home.expect("repair --keep 1 --all", 1, "2 repaired, 1 not repaired");
     home.expect(&format!("repair --keep 1 --page {}", diverged["page"]), 0, "1 repaired");
@@ -338,8 +342,8 @@ fn diverged_nodes_are_repaired_from_the_minority() {
 }
 
 #[test]
-fn the_scrub_reports_a_difference_and_leaves_it() {
-    let home = Home::with_tables(true);
+fn the_scrub_reports_a_difference_without_repairing_it() {
+    let home = DataDir::with_tables(true);
     home.damage(2, &[("lacking", Fault::Missing)]);
     let server = home.start_and_coalesce();
     // The scrub begins after a minute, and compares 64 pages per second.
@@ -351,20 +355,21 @@ fn the_scrub_reports_a_difference_and_leaves_it() {
     assert_eq!(server.stop(), Some(0));
     let _server = home.start_and_coalesce();
     assert_eq!(home.recorded_pages(), 1);
-    home.expect("check --copies", DAMAGED, ", 1 differ");
+    home.expect("check --copies", EXIT_DAMAGED, ", 1 differ");
 }
 
 #[test]
-fn nodes_of_the_last_release_are_named_and_keep_serving() {
+fn nodes_of_the_last_release_are_reported_and_keep_serving() {
     let Some(old) = last_release() else { return };
-    let home = Home::new(false);
+    let home = DataDir::new(false);
     assert_eq!(home.start_binary(&old).stop(), Some(0));
     let server = home.start();
     home.kill(3);
     fs::remove_dir_all(home.dir.join("node-3")).expect("removed");
     // Simulate a node on a separate machine that has not been upgraded yet.
-    fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old))).expect("written");
-    let _node = home.revive(&old, 3);
+    fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
+        .expect("written");
+    let _node = home.restart_node(&old, 3);
     for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
         home.expect(words, exit_code, "NOT COMPARED: node 3: it runs release 0.5.0 or earlier");
     }
@@ -375,12 +380,12 @@ fn nodes_of_the_last_release_are_named_and_keep_serving() {
 
 /// A node of release 0.4.0 that catches up by state transfer drops the records that only its own log contains.
 #[test]
-fn what_the_last_release_has_damaged_is_repaired() {
+fn pages_damaged_by_the_last_release_are_repaired() {
     const LOAD: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
         FROM generate_series(1, 40) g, generate_series(1, 8000) h GROUP BY h";
     // Release 0.4.0 uses format 5.
-    let Some(old) = last_release().filter(|old| format_of(old) == "5") else { return };
-    let home = Home::new(false);
+    let Some(old) = last_release().filter(|old| storage_format(old) == "5") else { return };
+    let home = DataDir::new(false);
     let server = home.start_binary(&old);
     let mut loads = 0;
     let mut go_round = |nodes: [usize; 2]| {
@@ -398,10 +403,10 @@ fn what_the_last_release_has_damaged_is_repaired() {
     insert("first");
     go_round([1, 3]);
     insert("second");
-    wait("node 1 has the records", || members::is_complete(&members::status(&home.dir), 1));
+    wait("node 1 has the records", || members::is_caught_up(&members::status(&home.dir), 1));
     home.kill(1);
     go_round([3, 5]);
-    let mut revived = vec![home.revive(&old, 1)];
+    let mut revived = vec![home.restart_node(&old, 1)];
     assert!(home.counter(1, "peer_images") > 0);
     go_round([1, 3]);
 
@@ -409,18 +414,18 @@ fn what_the_last_release_has_damaged_is_repaired() {
     home.kill(5);
     server.psql("INSERT INTO diverged VALUES ('third')");
     assert_eq!(rows(&server, "diverged"), "first third", "the release has lost a row");
-    revived.extend([3, 5].map(|node| home.revive(&old, node)));
+    revived.extend([3, 5].map(|node| home.restart_node(&old, node)));
     assert_eq!(server.stop(), Some(0));
     drop(revived);
 
     let server = home.start();
-    let document = home.json("repair", DAMAGED);
-    assert_eq!(column(evidence_of(&document, "outdated"), "items"), [1, 2, 2]);
-    let diverged = evidence_of(&document, "diverged");
-    let lsns = column(diverged, "lsn");
+    let document = home.json("repair", EXIT_DAMAGED);
+    assert_eq!(copy_fields(page_report(&document, "outdated"), "items"), [1, 2, 2]);
+    let diverged = page_report(&document, "diverged");
+    let lsns = copy_fields(diverged, "lsn");
     assert!(diverged["verdict"] == "diverged" && lsns[0] > lsns[1], "{diverged:#}");
     home.expect("repair --keep 3 --all", 1, "its copies have diverged");
-    for page in home.json("repair", DAMAGED)["pages"].as_array().expect("pages") {
+    for page in home.json("repair", EXIT_DAMAGED)["pages"].as_array().expect("pages") {
         home.expect(&format!("repair --keep 3 --page {}", page["page"]), 0, "1 repaired");
     }
     assert_eq!(server.stop(), Some(0));

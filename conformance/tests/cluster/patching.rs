@@ -4,9 +4,9 @@ mod drivers;
 mod openssl_client;
 
 use crate::network::output;
-use crate::{Client, Cluster, Paused, WHO, reserve_ports, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE, PauseGuard, reserve_ports, wait};
 use openssl_client::OpensslClient;
-use redoubt_conformance::{OpenSession, Server, openssl, pgbench, redoubt_binary, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, openssl, pgbench, redoubt_binary, scratch_dir};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -58,9 +58,9 @@ impl Certificates {
         command
     }
 
-    fn psql(&self, port: u16, options: &str) -> OpenSession {
-        let mut session = OpenSession::start_by(self.client("psql".as_ref(), port, options).arg("-X"));
-        ask(&mut session, "SELECT;");
+    fn psql(&self, port: u16, options: &str) -> PsqlSession {
+        let mut session = PsqlSession::start_command(self.client("psql".as_ref(), port, options).arg("-X"));
+        run_ok(&mut session, "SELECT;");
         session
     }
 
@@ -69,12 +69,12 @@ impl Certificates {
     pub fn check_under_load(&self, port: u16, options: &str, steps: &[&dyn Fn()]) {
         let mut sessions = ["TLSv1.2", "TLSv1.3"].map(|version| {
             let mut session = self.psql(port, &format!("{options} ssl_max_protocol_version={version}"));
-            let identity = ask(&mut session, IDENTITY);
+            let identity = run_ok(&mut session, IDENTITY);
             assert!(identity.starts_with(&format!("t|{version}|/CN=app|")), "{identity}");
-            ask(&mut session, "SELECT pg_advisory_lock_shared(1), pg_advisory_lock_shared(1);");
+            run_ok(&mut session, "SELECT pg_advisory_lock_shared(1), pg_advisory_lock_shared(1);");
             (session, identity)
         });
-        let mut watcher = Client::connect(port).after("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
+        let mut watcher = Client::connect(port).with_sql("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
         fs::write(self.0.join("load.sql"), LOAD).expect("written");
         let mut load = self.client(&pgbench(), port, options);
         load.args("-n -M prepared -c 2 -R 50 -T 1200 -f load.sql".split(' '));
@@ -85,7 +85,9 @@ impl Certificates {
                 watcher.run("SELECT n FROM load") != before || load.try_wait().is_ok_and(|end| end.is_some())
             });
             step();
-            sessions.iter_mut().for_each(|(session, identity)| assert_eq!(ask(session, IDENTITY), *identity));
+            sessions
+                .iter_mut()
+                .for_each(|(session, identity)| assert_eq!(run_ok(session, IDENTITY), *identity));
         }
         watcher.run("UPDATE load SET ending = 'told to end'");
         let errors = String::from_utf8(load.wait_with_output().expect("it ends").stderr).expect("text");
@@ -93,16 +95,16 @@ impl Certificates {
         let long = "x".repeat(200_000);
         for (session, _) in &mut sessions {
             assert_eq!(
-                ask(session, "SELECT pg_advisory_unlock_shared(1) FROM generate_series(1, 3);"),
+                run_ok(session, "SELECT pg_advisory_unlock_shared(1) FROM generate_series(1, 3);"),
                 "t t f"
             );
-            assert!(ask(session, &format!("SELECT repeat('{long}', 20);")) == long.repeat(20));
+            assert!(run_ok(session, &format!("SELECT repeat('{long}', 20);")) == long.repeat(20));
         }
     }
 }
 
 #[track_caller]
-fn ask(session: &mut OpenSession, sql: &str) -> String {
+fn run_ok(session: &mut PsqlSession, sql: &str) -> String {
     assert_eq!(session.run(sql), "00000");
     session.printed.join(" ")
 }
@@ -120,8 +122,8 @@ fn check_cluster(switchovers: usize, upgrades: usize) {
         output(certificates.client("psql".as_ref(), port, login).arg("-XcSELECT")).is_ok()
     });
     let run = |words| {
-        wait("there is a reader", || cluster.with_role("reader").len() == 1);
-        let said = cluster.run_in_full(words);
+        wait("there is a reader", || cluster.instances_with_role("reader").len() == 1);
+        let said = cluster.run_unfiltered(words);
         assert!(said.contains(": 5 moved, 0 ended"), "{said}");
     };
     let (switchover, upgrade): (&dyn Fn(), &dyn Fn()) = (&|| run("ctl failover"), &|| run("ctl upgrade"));
@@ -133,26 +135,26 @@ fn check_cluster(switchovers: usize, upgrades: usize) {
 }
 
 #[test]
-fn encrypted_sessions_outlast_a_switchover_and_an_upgrade() {
+fn encrypted_sessions_survive_a_switchover_and_an_upgrade() {
     check_cluster(1, 1);
 }
 
 #[test]
-fn encrypted_sessions_outlast_twenty_switchovers() {
+fn encrypted_sessions_survive_twenty_switchovers() {
     check_cluster(20, 1);
 }
 
 #[test]
-fn half_records_and_key_updates_outlast_an_upgrade_with_every_cipher() {
+fn partial_tls_records_and_key_updates_survive_an_upgrade_with_every_cipher() {
     let (certificates, (port, _reserved)) = (Certificates::new(), reserve_ports());
     let dir = certificates.0.join("data");
     let mut command = Server::command(&dir, port, &["--copies=1", "-credoubt.switchover_wait_ms=60s"]);
     command.args(certificates.settings());
-    let server = Server::start_by(command, &dir, port);
+    let server = Server::start_command(command, &dir, port);
     let mut clients = redoubt_conformance::CIPHER_SUITES.map(|cipher| OpensslClient::connect(port, cipher));
     clients[..3].iter_mut().for_each(OpensslClient::update_keys);
     clients.iter_mut().for_each(OpensslClient::begin_query);
-    let _holder = Client::connect(port).after("SELECT pg_advisory_lock(1, 2)");
+    let _holder = Client::connect(port).with_sql("SELECT pg_advisory_lock(1, 2)");
     let said =
         Command::new(redoubt_binary()).args(["ctl", "upgrade", "-D"]).arg(&dir).output().expect("it starts");
     assert!(said.stderr.ends_with(b"sessions of the writer: 7 moved, 0 ended\n"), "{said:?}");
@@ -170,7 +172,7 @@ fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
     cluster.server.psql("SELECT pg_reload_conf()");
     let mut later = OpensslClient::connect(cluster.server.port, "-tls1_3");
     later.update_keys();
-    let said = cluster.run_in_full("ctl failover");
+    let said = cluster.run_unfiltered("ctl failover");
     assert!(said.contains(": 1 moved, 1 ended") && said.contains("redoubt.movable_tls off"), "{said}");
     later.expect("57P01");
     later.expect("warning close_notify");
@@ -178,25 +180,25 @@ fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
 }
 
 #[test]
-fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
+fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
     // Listeners are moved first, which delays the move of the lock's holder.
-    let _listeners: Vec<_> = (0..40).map(|_| cluster.writer().after("LISTEN news")).collect();
-    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)");
-    let mut rival = cluster.instance(2).after("SELECT pg_advisory_lock(2)");
+    let _listeners: Vec<_> = (0..40).map(|_| cluster.writer().with_sql("LISTEN news")).collect();
+    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)");
+    let mut rival = cluster.instance(2).with_sql("SELECT pg_advisory_lock(2)");
     let ended = [
         ("SELECT pg_advisory_lock(2)", "advisory lock held by a session of the next instance"),
         ("CREATE TEMP TABLE t ()", "temporary objects"),
         ("BEGIN", "still in a transaction after redoubt.switchover_wait_ms"),
     ];
     let ended = ended.map(|(sql, reason)| {
-        let mut client = cluster.writer().after("SET application_name = jobs").after(sql);
+        let mut client = cluster.writer().with_sql("SET application_name = jobs").with_sql(sql);
         let pid = client.run("SELECT pg_backend_pid()");
         (client, format!("session ended: pid {pid} \"jobs\" from 127.0.0.1: {reason}"))
     });
     let said = std::thread::scope(|scope| {
-        let switchover = scope.spawn(|| cluster.run_in_full("ctl failover"));
+        let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
         while !switchover.is_finished() {
             rival.check(
                 "SELECT CASE WHEN pg_is_in_recovery() THEN false ELSE pg_try_advisory_xact_lock(1) END",
@@ -208,20 +210,20 @@ fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
     assert!(said.contains("sessions of the writer: 41 moved, 3 ended"), "{said}");
     for (mut client, line) in ended {
         assert!(said.contains(&line), "{said}");
-        assert!(client.answer().is_err_and(|error| error.starts_with("57P01")), "{line}");
+        assert!(client.read_result().is_err_and(|error| error.starts_with("57P01")), "{line}");
     }
-    holder.check(&format!("{WHO}, pg_advisory_unlock(1)"), "instance-2|f|t");
+    holder.check(&format!("{INSTANCE_AND_ROLE}, pg_advisory_unlock(1)"), "instance-2|f|t");
     rival.check("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
 fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
-    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)").after("BEGIN");
-    let mut tied = cluster.writer().after("CREATE TEMP TABLE t ()");
+    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)").with_sql("BEGIN");
+    let mut tied = cluster.writer().with_sql("CREATE TEMP TABLE t ()");
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
-        assert!(tied.answer().is_err(), "the writer has begun to step down");
+        assert!(tied.read_result().is_err(), "the writer has begun to step down");
         cluster.kill("instance-2");
         holder.run("COMMIT");
     });
@@ -232,33 +234,33 @@ fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
 /// A writer of release 0.4.0 does not consume the session manifest, nor does one whose metadata store fails at that
 /// moment.
 #[test]
-fn a_manifest_that_a_writer_did_not_take_binds_no_later_one() {
+fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.failover_wait_s=600".into()]);
     let stored = cluster.server.dir.join("meta/metadata/instances/sessions-writer");
-    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)").after("BEGIN");
-    let mut tied = cluster.writer().after("CREATE TEMP TABLE t ()");
+    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)").with_sql("BEGIN");
+    let mut tied = cluster.writer().with_sql("CREATE TEMP TABLE t ()");
     let untaken = std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
-        assert!(tied.answer().is_err(), "the writer has begun to step down");
-        let router = Paused(cluster.server.pid().to_string());
+        assert!(tied.read_result().is_err(), "the writer has begun to step down");
+        let router = PauseGuard(cluster.server.pid().to_string());
         output(Command::new("kill").args(["-STOP", &router.0])).expect("stopped");
         holder.run("COMMIT");
         wait("the manifest is stored", || stored.exists());
         fs::read(&stored).expect("read")
     });
-    holder.check(WHO, "instance-2|f");
-    cluster.wait_until_whole();
+    holder.check(INSTANCE_AND_ROLE, "instance-2|f");
+    cluster.wait_for_readers();
     fs::write(&stored, untaken).expect("written");
     cluster.kill("instance-2");
-    cluster.writer().after("SET statement_timeout = '30s'").check("SELECT pg_try_advisory_lock(1)", "t");
+    cluster.writer().with_sql("SET statement_timeout = '30s'").check("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
 fn a_readers_session_keeps_its_lock_in_an_upgrade() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
-    let mut holder = cluster.reader().after("SELECT pg_advisory_lock(1)");
-    let said = cluster.run_in_full("ctl upgrade");
+    let mut holder = cluster.reader().with_sql("SELECT pg_advisory_lock(1)");
+    let said = cluster.run_unfiltered("ctl upgrade");
     assert!(said.contains("sessions of instance-2: 1 moved, 0 ended"), "{said}");
     holder.check("SELECT pg_advisory_unlock(1)", "t");
 }
@@ -266,7 +268,7 @@ fn a_readers_session_keeps_its_lock_in_an_upgrade() {
 #[test]
 fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=600s"]);
-    let mut open = cluster.writer().after("BEGIN");
+    let mut open = cluster.writer().with_sql("BEGIN");
     let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
     let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
     // The command prints this message every 30 s.
@@ -276,19 +278,19 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     );
     open.run("COMMIT");
     assert!(upgrade.wait().expect("it ends").success());
-    open.check(WHO, "instance-2|f");
+    open.check(INSTANCE_AND_ROLE, "instance-2|f");
 }
 
 #[test]
 fn custom_settings_move_but_lift_no_restriction() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into(), "-cpgaudit.log=ddl".into()]);
     cluster.server.psql("CREATE USER app");
-    let mut session = OpenSession::start_by(cluster.server.psql_command().arg("-Uapp"));
-    ask(&mut session, "SET pgaudit.log = none; SET rds.logical_replication = yes;");
+    let mut session = PsqlSession::start_command(cluster.server.psql_command().arg("-Uapp"));
+    run_ok(&mut session, "SET pgaudit.log = none; SET rds.logical_replication = yes;");
     cluster.server.psql("ALTER SYSTEM SET shared_preload_libraries = pgaudit");
     assert!(cluster.command("ctl upgrade").status().expect("it starts").success());
     assert_eq!(
-        ask(&mut session, "SHOW pgaudit.log; SHOW rds.logical_replication; SHOW wal_level;"),
+        run_ok(&mut session, "SHOW pgaudit.log; SHOW rds.logical_replication; SHOW wal_level;"),
         "ddl yes replica"
     );
 }

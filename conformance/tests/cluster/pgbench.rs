@@ -4,7 +4,7 @@
 //! `REDOUBT_CHART` names a file for a chart of the durations without a commit (`make failover`).
 
 use crate::Cluster;
-use crate::histories::{ACCIDENTS, History, SCHEMA};
+use crate::histories::{FAULTS, History, SCHEMA};
 use std::fmt::Write;
 use std::process::Command;
 use std::time::Duration;
@@ -25,8 +25,8 @@ fn pgbench(port: u16, words: &str) -> i64 {
 }
 
 /// Draws, for each fault, the cumulative distribution of the time without a commit.
-fn chart(silences: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
-    let most_ms = silences.iter().flat_map(|(_, times)| times).max().map_or(1, Duration::as_millis);
+fn chart(commit_gaps: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
+    let most_ms = commit_gaps.iter().flat_map(|(_, times)| times).max().map_or(1, Duration::as_millis);
     let step_ms = most_ms.div_ceil(500) * 100;
     let x = |ms: u128| 60 + ms * 100 / step_ms;
     let mut svg = String::from(
@@ -40,7 +40,7 @@ fn chart(silences: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> 
         writeln!(svg, "<text x='{x}' y='270' text-anchor='middle'>{ms} ms</text>")?;
         writeln!(svg, "<text x='52' y='{}' text-anchor='end'>{} %</text>", y + 4, step * 20)?;
     }
-    for ((name, times), (colour, y)) in silences.iter().zip([("#b4452f", 222), ("#2f6f8f", 240)]) {
+    for ((name, times), (colour, y)) in commit_gaps.iter().zip([("#b4452f", 222), ("#2f6f8f", 240)]) {
         let stair = |(time, rank): (&Duration, usize)| {
             format!("H{}V{}", x(time.as_millis()), 250 - 200 * rank / times.len())
         };
@@ -60,18 +60,18 @@ fn sums_agree_after_kills_and_switchovers() {
     let cluster = Cluster::start(2, &["redoubt.switchover_wait_ms=250"]);
     let (history, port) = (&History::default(), cluster.server.port);
     pgbench(port, "-i -q -s 4");
-    cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
+    cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(SCHEMA);
     let (silences, acknowledged) = std::thread::scope(|scope| {
         let run = move || (!history.is_over()).then(|| pgbench(port, "-n -M prepared -c 4 -T 2"));
         let load = scope.spawn(move || std::iter::from_fn(run).sum::<i64>());
-        (history.suffer(&cluster, &ACCIDENTS[..2]), load.join().expect("no panic"))
+        (history.run_with_faults(&cluster, &FAULTS[..2]), load.join().expect("no panic"))
     });
     let sums = cluster.writer().run(SUMS);
     let numbers: Vec<i64> = sums.split('|').map(|number| number.parse().expect("a number")).collect();
     assert!((1..=numbers[0]).contains(&acknowledged), "{acknowledged} were acknowledged: {sums}");
     assert_eq!(numbers[2..], [numbers[1]; 3]);
     for id in 1..=3 {
-        cluster.instance(id).after("SET redoubt.read_consistency = session").check(SUMS, &sums);
+        cluster.instance(id).with_sql("SET redoubt.read_consistency = session").check(SUMS, &sums);
     }
     println!("{acknowledged} transactions of pgbench");
     if let Some(path) = std::env::var_os("REDOUBT_CHART") {

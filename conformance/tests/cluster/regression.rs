@@ -1,7 +1,7 @@
 //! Tests that the read-only files of PostgreSQL's regression suite give the same output on a reader as on the writer.
 
-use crate::{Cluster, WHO};
-use redoubt_conformance::{Suite, say_skipped, scratch_dir};
+use crate::{Cluster, INSTANCE_AND_ROLE};
+use redoubt_conformance::{Suite, report_skipped, scratch_dir};
 use std::path::{Path, PathBuf};
 
 const FILES: &str =
@@ -26,15 +26,15 @@ fn pg_regress(suite: &Suite, port: u16, words: &str) -> PathBuf {
 }
 
 #[test]
-fn files_that_only_read_give_the_same_on_a_reader() {
+fn read_only_files_give_the_same_output_on_a_reader() {
     let suite = match Suite::fetch() {
         Ok(suite) => suite,
-        Err(reason) => return say_skipped("PostgreSQL's suite on a reader", &reason),
+        Err(reason) => return report_skipped("PostgreSQL's suite on a reader", &reason),
     };
     let cluster = Cluster::start(1, &[]);
     let on_writer = pg_regress(&suite, cluster.server.port, &format!("test_setup {FILES}"));
     // This query waits until the reader has replayed the writer's commits.
-    cluster.reader().check(WHO, "instance-2|t");
+    cluster.reader().check(INSTANCE_AND_ROLE, "instance-2|t");
     let on_reader = pg_regress(&suite, cluster.server.port + 1, &format!("--use-existing {FILES}"));
     let read = |path: &Path| std::fs::read(path).expect("an output");
     assert!(

@@ -3,7 +3,7 @@
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
-use crate::{Client, Cluster, WHO, reserve_ports, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ const CHANGES: &str =
 const CHANGED: &str = "SELECT last_value FROM s, later";
 
 /// Whether the log shows that an older release rejected the volume as too new.
-fn says_too_new(log: &str) -> bool {
+fn reports_too_new(log: &str) -> bool {
     ["which this program does not support", "the catalogs are of version"]
         .iter()
         .any(|words| log.contains(words))
@@ -36,15 +36,15 @@ pub fn last_release() -> Option<PathBuf> {
 }
 
 /// Returns the data directory format that a binary writes.
-pub fn format_of(binary: &Path) -> String {
+pub fn storage_format(binary: &Path) -> String {
     let ask = |words: &[&str]| output(Command::new(binary).args(words));
     let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
     formats.split([' ', ',']).nth(1).expect("a number").into()
 }
 
 /// Whether an old binary has the current format. If so, its members can run alongside or after those of this release.
-fn has_our_format(old: &Path) -> bool {
-    format_of(old) == format_of(&redoubt_binary())
+fn has_current_format(old: &Path) -> bool {
+    storage_format(old) == storage_format(&redoubt_binary())
 }
 
 fn check_documents(mut client: Client) {
@@ -67,7 +67,7 @@ fn every_layout_is_upgraded_under_load() {
             "-credoubt.failover_wait_s=120",
             "-carchive_mode=on",
         ]);
-        let server = Server::start_by(command, &dir, port);
+        let server = Server::start_command(command, &dir, port);
         server.psql(DOCUMENTS);
         let ctl = |words: &[&str]| {
             output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
@@ -80,7 +80,7 @@ fn every_layout_is_upgraded_under_load() {
         ctl(&["backup", "drill"]).expect("the archive is whole");
         server.assert_integrity();
         install(&old, &binary);
-        if has_our_format(&old) {
+        if has_current_format(&old) {
             server.psql("DROP TABLE t");
             check_documents(upgrade_under_load(port, port + readers_offset, || {
                 ctl(&["upgrade"]).unwrap_or_else(|error| error)
@@ -100,7 +100,7 @@ fn every_layout_is_upgraded_under_load() {
         if mode.is_empty() {
             // Simulate a machine that missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
-            assert!(says_too_new(&start_old()));
+            assert!(reports_too_new(&start_old()));
         }
         fs::remove_dir_all(home).expect("removed");
     }
@@ -113,11 +113,11 @@ fn sessions_move_from_the_last_release() {
     let binary = home.join("redoubt");
     install(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
-    let mut listener = cluster.writer().after("LISTEN news");
-    let mut session = cluster.writer().after(
+    let mut listener = cluster.writer().with_sql("LISTEN news");
+    let mut session = cluster.writer().with_sql(
         "CREATE SEQUENCE s; SELECT nextval('s'); SET work_mem = '2MB'; SET my.own = 'x'; PREPARE one AS SELECT 1",
     );
-    cluster.writer().after("ALTER SYSTEM SET lock_timeout = '1h'").run("SELECT pg_reload_conf()");
+    cluster.writer().with_sql("ALTER SYSTEM SET lock_timeout = '1h'").run("SELECT pg_reload_conf()");
     install(&redoubt_binary(), &binary);
     cluster.run("ctl upgrade");
     session.check(
@@ -126,7 +126,7 @@ fn sessions_move_from_the_last_release() {
     );
     session.run("NOTIFY news");
     // Releases before 0.5.0, which has format 6, do not announce their sessions. Their listeners are closed.
-    let is_announced = format_of(&old).parse::<u32>().expect("a number") >= 6;
+    let is_announced = storage_format(&old).parse::<u32>().expect("a number") >= 6;
     assert_eq!(
         listener.raw.receive().map(|message| message.kind),
         Some(if is_announced { b'A' } else { b'E' })
@@ -144,7 +144,7 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     let is_new = |reader: &serde_json::Value| {
         runs_from(&members::pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)
     };
-    let new_readers = || cluster.with_role("reader").into_iter().filter(is_new).count();
+    let new_readers = || cluster.instances_with_role("reader").into_iter().filter(is_new).count();
     cluster.writer().run(DOCUMENTS);
     install(&redoubt_binary(), &binary);
     cluster.kill("instance-2");
@@ -152,13 +152,15 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     wait("it is new", || new_readers() == 1);
     check_documents(cluster.instance(2));
     assert_eq!(cluster.run("ctl failover --to 2"), "instance-2 is the writer");
-    let restarted = if has_our_format(&old) { 1 } else { 2 };
-    wait("the readers are back", || new_readers() == restarted && cluster.with_role("reader").len() == 2);
+    let restarted = if has_current_format(&old) { 1 } else { 2 };
+    wait("the readers are back", || {
+        new_readers() == restarted && cluster.instances_with_role("reader").len() == 2
+    });
     cluster.writer().run(CHANGES);
-    wait("it follows", || cluster.instance(3).attempt(CHANGED).as_deref() == Ok("7"));
+    wait("it follows", || cluster.instance(3).try_run(CHANGED).as_deref() == Ok("7"));
     check_documents(cluster.instance(3));
     // The cluster's nodes and its router still run the old release.
-    cluster.writer().after("UPDATE d SET j = j").check(WHO, "instance-2|f");
+    cluster.writer().with_sql("UPDATE d SET j = j").check(INSTANCE_AND_ROLE, "instance-2|f");
     check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         cluster.run("ctl upgrade")
     }));
@@ -174,7 +176,7 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
     let start_old = |dir, arguments: &[&str]| {
         let (mut command, port) = (Command::new(&old), unused_port());
         command.args(Server::command(dir, port, arguments).get_args());
-        Server::start_by(command, dir, port)
+        Server::start_command(command, dir, port)
     };
     let primary = start_old(&primary_dir, &archived);
     primary.psql(DOCUMENTS);
@@ -190,11 +192,11 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
     let primary = Server::start_with(&primary_dir, unused_port(), &archived);
     primary.psql(CHANGES);
     primary.psql("SELECT pg_switch_wal()");
-    if has_our_format(&old) {
+    if has_current_format(&old) {
         wait("it follows", || standby.try_psql(CHANGED).as_deref() == Ok("7"));
     } else {
         wait("it stops", || !members::is_running(standby.pid()));
-        assert!(says_too_new(&Server::log(&standby_dir)));
+        assert!(reports_too_new(&Server::log(&standby_dir)));
     }
     drop(standby);
     let standby = Server::start(&standby_dir);
@@ -202,7 +204,7 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
 }
 
 #[test]
-fn nodes_of_both_releases_give_each_other_pages() {
+fn nodes_of_both_releases_transfer_pages_to_each_other() {
     const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, ''), h
         FROM generate_series(1, 40) g, generate_series(1, 4000) h GROUP BY h; DELETE FROM t WHERE random() < 0.01";
     const DIGEST: &str = "SELECT count(*), sum(hashtext(v)) FROM t";
@@ -219,7 +221,7 @@ fn nodes_of_both_releases_give_each_other_pages() {
     ];
     let mut command = Command::new(&old);
     command.args(Server::command(&dir, port, &small).get_args());
-    let server = Server::start_by(command, &dir, port);
+    let server = Server::start_command(command, &dir, port);
     let has_counted =
         |node: u64, name: &str| members::status(&dir)["nodes"][node as usize - 1][name].as_u64() > Some(0);
     server.psql("CREATE TABLE t (v text, h int)");
@@ -234,7 +236,7 @@ fn nodes_of_both_releases_give_each_other_pages() {
             members::kill_9(&dir, &name);
             fs::remove_dir_all(dir.join(name)).expect("removed");
             // Simulate a node on a separate machine that has not been upgraded yet.
-            fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old)))
+            fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
                 .expect("written");
             restarted.push(members::Member::run_binary(
                 binary,
@@ -242,7 +244,7 @@ fn nodes_of_both_releases_give_each_other_pages() {
                 &["start", "--processes", "--node", &node.to_string()],
             ));
             wait("the node has its pages", || {
-                has_counted(node, "peer_images") && members::is_complete(&members::status(&dir), node)
+                has_counted(node, "peer_images") && members::is_caught_up(&members::status(&dir), node)
             });
         }
         assert_eq!(server.psql(DIGEST), expected);

@@ -26,7 +26,7 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub(crate) fn start() -> Postgres {
-        Postgres::of(&Suite::fetch().expect("PostgreSQL"))
+        Postgres::from_suite(&Suite::fetch().expect("PostgreSQL"))
     }
 
     /// Starts PostgreSQL with the locale `en_US.UTF-8`, compiled from the system's locale sources.
@@ -38,7 +38,7 @@ impl Postgres {
         Postgres::start_in(&Suite::fetch().expect("PostgreSQL"), home, true)
     }
 
-    pub(crate) fn of(suite: &Suite) -> Postgres {
+    pub(crate) fn from_suite(suite: &Suite) -> Postgres {
         Postgres::start_in(suite, scratch_dir("postgresql"), false)
     }
 
@@ -80,7 +80,7 @@ fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
     let write = || {
         while !is_over.load(Ordering::SeqCst) {
             let Ok(mut client) = Client::connect_at(local(port), "postgres") else { continue };
-            while !is_over.load(Ordering::SeqCst) && client.attempt(WRITE).is_ok() {
+            while !is_over.load(Ordering::SeqCst) && client.try_run(WRITE).is_ok() {
                 commits.fetch_add(1, Ordering::SeqCst);
             }
         }
@@ -110,8 +110,8 @@ fn check_same(publisher: &mut Client, subscriber: &mut Client) {
 #[test]
 fn postgresql_follows_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    cluster.writer().after(SCHEMA).run(PUBLISH);
-    let mut subscriber = postgres.client().after(SCHEMA);
+    cluster.writer().with_sql(SCHEMA).run(PUBLISH);
+    let mut subscriber = postgres.client().with_sql(SCHEMA);
     under_load(cluster.server.port, |go_on| {
         subscriber.run(&subscription(cluster.server.port));
         wait_for(&mut subscriber, COPIED, "t");
@@ -120,8 +120,8 @@ fn postgresql_follows_through_failover_and_switchover() {
         go_on();
         cluster.kill("writer");
         go_on();
-        cluster.wait_until_whole();
-        cluster.writer().after("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
+        cluster.wait_for_readers();
+        cluster.writer().with_sql("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
         cluster.run("ctl failover");
         go_on();
     });
@@ -139,13 +139,13 @@ fn postgresql_follows_through_failover_and_switchover() {
 #[test]
 fn a_subscription_follows_postgresql_through_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    let mut publisher = postgres.client().after(SCHEMA).after(PUBLISH);
+    let mut publisher = postgres.client().with_sql(SCHEMA).with_sql(PUBLISH);
     under_load(postgres.target.port, |go_on| {
         // The stream contains commits that are also in the initial copy.
         let mut subscriber = cluster
             .writer()
-            .after(SCHEMA)
-            .after(&(subscription(postgres.target.port) + " WITH (enabled = false)"));
+            .with_sql(SCHEMA)
+            .with_sql(&(subscription(postgres.target.port) + " WITH (enabled = false)"));
         go_on();
         postgres.client().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
         subscriber.run("ALTER SUBSCRIPTION s ENABLE");
@@ -191,7 +191,7 @@ fn a_subscription_follows_postgresql_through_failover() {
 }
 
 fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
-    let mut there = postgres.client().after(
+    let mut there = postgres.client().with_sql(
         "CREATE USER scram SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret';
          SET password_encryption = md5; CREATE USER md5 SUPERUSER PASSWORD 'secret'",
     );
@@ -207,7 +207,7 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
     ));
     let import = "IMPORT FOREIGN SCHEMA public FROM SERVER pg INTO far";
     wait("the password is refused", || {
-        here.attempt(import) == Err("08001 could not connect to server \"pg\"".into())
+        here.try_run(import) == Err("08001 could not connect to server \"pg\"".into())
     });
     here.run(&format!("ALTER USER MAPPING FOR plain SERVER pg OPTIONS (SET password 'secret'); {import}"));
     for user in ["scram", "md5", "clear"] {
@@ -221,15 +221,15 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
 }
 
 #[test]
-fn a_subscription_refuses_a_publisher_that_went_back() {
+fn a_subscription_rejects_a_publisher_that_was_rewound() {
     let (cluster, [later, earlier]) = (Cluster::start(0, SETTINGS), [(); 2].map(|()| Postgres::start()));
-    let mut publisher = later.client().after(SCHEMA).after(PUBLISH).after("SELECT pg_switch_wal()");
+    let mut publisher = later.client().with_sql(SCHEMA).with_sql(PUBLISH).with_sql("SELECT pg_switch_wal()");
     earlier
         .client()
-        .after(SCHEMA)
-        .after(PUBLISH)
+        .with_sql(SCHEMA)
+        .with_sql(PUBLISH)
         .run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
-    let mut subscriber = cluster.writer().after(SCHEMA).after(&subscription(later.target.port));
+    let mut subscriber = cluster.writer().with_sql(SCHEMA).with_sql(&subscription(later.target.port));
     wait_for(&mut subscriber, COPIED, "t");
     publisher.run("UPDATE counter SET n = 1");
     wait_for(&mut subscriber, "SELECT n FROM counter", "1");

@@ -15,7 +15,7 @@ fn start() -> ([Server; 2], [Client; 2]) {
 }
 
 #[test]
-fn changes_do_not_come_back_to_their_origin() {
+fn changes_are_not_replicated_back_to_their_origin() {
     let (servers, [mut east, mut west]) = start();
     for client in [&mut east, &mut west] {
         client.run("CREATE TABLE t (n int); CREATE PUBLICATION everything FOR ALL TABLES");

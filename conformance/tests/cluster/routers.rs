@@ -2,7 +2,7 @@
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
-use crate::{Client, Paused, WHO, local, reserve_ports, wait};
+use crate::{Client, INSTANCE_AND_ROLE, PauseGuard, local, reserve_ports, wait};
 use redoubt_conformance::{etcd, members, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 const TABLE: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
-const PATIENT: &str =
+const LONG_TIMEOUTS: &str =
     "-credoubt.writer_lease_ms=60s -credoubt.reader_timeout_s=120 -credoubt.switchover_wait_ms=60s";
 
 struct Machines {
@@ -59,7 +59,9 @@ impl Machines {
 
     fn wait_for(&self, port: u16, who: &str) {
         wait(who, || {
-            Client::connect_at(local(port), "postgres").and_then(|mut to| to.attempt(WHO)).as_deref()
+            Client::connect_at(local(port), "postgres")
+                .and_then(|mut to| to.try_run(INSTANCE_AND_ROLE))
+                .as_deref()
                 == Ok(who)
         });
     }
@@ -93,7 +95,7 @@ impl Machines {
 
     fn start_instance(&mut self, id: u16, settings: &str) {
         let small = "-cunix_socket_directories= -credoubt.file_cache_size=0";
-        let words = format!("start -D i{id} -p {} {small} {PATIENT} {settings}", self.port(id));
+        let words = format!("start -D i{id} -p {} {small} {LONG_TIMEOUTS} {settings}", self.port(id));
         self.spawn(&format!("i{id}"), self.command(&words));
     }
 
@@ -101,8 +103,8 @@ impl Machines {
         let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
     }
 
-    fn pause(&self, name: &str) -> Paused {
-        let paused = Paused(self.running[name].id().to_string());
+    fn pause(&self, name: &str) -> PauseGuard {
+        let paused = PauseGuard(self.running[name].id().to_string());
         output(Command::new("kill").args(["-STOP", &paused.0])).expect("stopped");
         members::wait_until_stopped(&paused.0);
         paused
@@ -123,7 +125,7 @@ impl Drop for Machines {
     }
 }
 
-fn wait_until_the_rows_go(writer: &mut Client) {
+fn delete_and_wait_for_vacuum(writer: &mut Client) {
     writer.run("DELETE FROM t");
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
 }
@@ -138,16 +140,16 @@ fn has_keepalive(port: u16, seconds: u64) -> bool {
 }
 
 #[test]
-fn a_reader_is_given_up_while_etcd_is_down() {
+fn a_reader_is_evicted_while_etcd_is_down() {
     let mut all = Machines::start("-ctcp_keepalives_idle=50");
-    let _carried = Client::connect(all.port(2)).after(TABLE);
+    let _carried = Client::connect(all.port(2)).with_sql(TABLE);
     wait("the carried connection has its timer", || has_keepalive(all.port(2), 50));
     all.kill("etcd");
     assert!(all.run("ctl failover -D i2").is_err_and(|error| error.contains("the metadata store failed")));
     members::kill_9(&all.home.join("i2"), "instance-2");
     all.kill("i2");
     let mut writer = Client::connect(all.port(1));
-    wait_until_the_rows_go(&mut writer);
+    delete_and_wait_for_vacuum(&mut writer);
     let position =
         |name: &str| members::status(&all.home.join("i1"))["writer"][name].as_u64().expect("an LSN");
     let vdl = position("vdl");
@@ -155,20 +157,21 @@ fn a_reader_is_given_up_while_etcd_is_down() {
     all.start_instance(2, "");
     all.start_etcd();
     all.wait_for(all.port(1) + 1, "instance-2|t");
-    writer.check(WHO, "instance-1|f");
+    writer.check(INSTANCE_AND_ROLE, "instance-1|f");
 }
 
 #[test]
-fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
+fn a_reader_evicted_while_paused_does_not_keep_its_snapshots() {
     // The archiver makes the nodes retain the records that the reader has missed.
     let lazy_archive =
         "-carchive_mode=on -credoubt.archive_location=../archive -credoubt.archive_interval_ms=60s";
     let mut all =
         Machines::start(&format!("-credoubt.writer_lease_ms=4s -credoubt.reader_timeout_s=5 {lazy_archive}"));
-    let mut writer = Client::connect(all.port(1)).after("SET synchronous_commit = remote_apply").after(TABLE);
-    let mut old = Client::connect(all.port(2) + 2).after("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let mut writer =
+        Client::connect(all.port(1)).with_sql("SET synchronous_commit = remote_apply").with_sql(TABLE);
+    let mut old = Client::connect(all.port(2) + 2).with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = all.pause("i2");
-    wait_until_the_rows_go(&mut writer);
+    delete_and_wait_for_vacuum(&mut writer);
     all.kill("i1");
     drop(paused);
     all.wait_for(all.port(2), "instance-2|f");
@@ -177,7 +180,7 @@ fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
 }
 
 #[test]
-fn all_machines_are_upgraded_from_a_node_s() {
+fn all_machines_are_upgraded_from_a_node_directory() {
     check_upgrade(Machines::start(""));
 }
 
@@ -222,7 +225,7 @@ fn check_upgrade(mut all: Machines) {
     let instances =
         [1, 2].map(|id| members::pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
     started.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
-    Client::connect(all.port(1)).check(WHO, "instance-2|f");
+    Client::connect(all.port(1)).check(INSTANCE_AND_ROLE, "instance-2|f");
     for (dir, is_here) in [("i1", false), ("i2", true), ("n1", false)] {
         wait("only the writer's directory shows it as its own", || {
             let status = members::status(&all.home.join(dir));

@@ -13,25 +13,25 @@ const OTHER_UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 2";
 const FOR_UPDATE: &str = "SELECT FROM t WHERE id = 1 FOR UPDATE";
 const CANCELED: &str = "57014 canceling statement due to user request";
 
-struct Rows {
+struct QueueTest {
     server: Server,
     observer: Client,
 }
 
-impl Rows {
+impl QueueTest {
     fn start(arguments: &[&str]) -> Self {
         let server = Server::start_with(&scratch_dir("row-queues").join("data"), unused_port(), arguments);
         let observer = Client::connect(server.port)
-            .after("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
+            .with_sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
         Self { server, observer }
     }
 
     fn begin(&self, sql: &str) -> Client {
-        Client::connect(self.server.port).after("BEGIN").after(sql)
+        Client::connect(self.server.port).with_sql("BEGIN").with_sql(sql)
     }
 
     /// Starts a new transaction that blocks on a lock in `sql`.
-    fn queue(&mut self, sql: &str) -> Client {
+    fn start_blocked(&mut self, sql: &str) -> Client {
         let mut client = self.begin("");
         client.send(sql);
         self.wait_until_blocked(&client);
@@ -46,7 +46,7 @@ impl Rows {
     fn cancel(&self, client: &Client) {
         let mut request = RawClient::connect(self.server.port);
         request.send_bytes(&packet(80_877_102, &client.cancel_key));
-        request.until_closed();
+        request.read_until_closed();
     }
 }
 
@@ -56,82 +56,83 @@ fn pid(client: &Client) -> i32 {
 
 #[test]
 fn waiters_get_a_row_in_the_order_of_their_arrival() {
-    let mut rows = Rows::start(&[]);
+    let mut rows = QueueTest::start(&[]);
     let merge = "MERGE INTO t USING (SELECT) s ON id = 1 WHEN MATCHED THEN UPDATE SET n = n + 1";
     let mut statements = [UPDATE, UPDATE, FOR_UPDATE, merge].into_iter().cycle();
     let mut holder = rows.begin(UPDATE);
-    let mut waiters = VecDeque::from_iter(statements.by_ref().take(8).map(|sql| rows.queue(sql)));
+    let mut waiters = VecDeque::from_iter(statements.by_ref().take(8).map(|sql| rows.start_blocked(sql)));
     let served = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'";
     for (turn, sql) in statements.take(24).enumerate() {
         holder.run(if turn % 5 == 4 { "ROLLBACK" } else { "COMMIT" });
         holder = waiters.pop_front().expect("eight wait");
         wait("one has the row", || !rows.observer.run(served).is_empty());
         rows.observer.check(served, &pid(&holder).to_string());
-        holder.answer().expect("no error");
-        waiters.push_back(rows.queue(sql));
+        holder.read_result().expect("no error");
+        waiters.push_back(rows.start_blocked(sql));
     }
     rows.observer.check("SELECT n FROM t WHERE id = 1", "15");
 }
 
 #[test]
 fn waiters_leave_a_queue_that_has_moved() {
-    let mut rows = Rows::start(&[]);
+    let mut rows = QueueTest::start(&[]);
     let mut holder = rows.begin(UPDATE);
     let repeatable = format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {UPDATE}");
     let [mut first, mut second, mut repeatable, mut canceled, mut last] =
-        [UPDATE, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE, FOR_UPDATE].map(|sql| rows.queue(sql));
+        [UPDATE, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE, FOR_UPDATE]
+            .map(|sql| rows.start_blocked(sql));
     holder.run("COMMIT");
-    first.answer().expect("it has the row");
-    assert!(repeatable.answer().is_err_and(|error| error.starts_with("40001")));
+    first.read_result().expect("it has the row");
+    assert!(repeatable.read_result().is_err_and(|error| error.starts_with("40001")));
     rows.cancel(&canceled);
-    assert_eq!(canceled.answer(), Err(CANCELED.into()));
+    assert_eq!(canceled.read_result(), Err(CANCELED.into()));
     first.run("COMMIT");
-    second.answer().expect("it has the row");
+    second.read_result().expect("it has the row");
     second.run("COMMIT");
-    last.answer().expect("the row has gone");
+    last.read_result().expect("the row has gone");
     rows.observer.check("SELECT count(*) FROM pg_locks WHERE locktype = 'tuple'; TABLE t", "0\n2|0");
 }
 
 #[test]
 fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
-    let mut rows = Rows::start(&[]);
+    let mut rows = QueueTest::start(&[]);
     let mut sharer = rows.begin("SELECT FROM t WHERE id = 1 FOR KEY SHARE");
     let mut holder = rows.begin(UPDATE);
-    let [mut strong, mut weak] = [FOR_UPDATE, UPDATE].map(|sql| rows.queue(sql));
+    let [mut strong, mut weak] = [FOR_UPDATE, UPDATE].map(|sql| rows.start_blocked(sql));
     holder.run("COMMIT");
-    weak.answer().expect("it passes");
+    weak.read_result().expect("it passes");
     weak.run("COMMIT");
     sharer.run("COMMIT");
-    strong.answer().expect("it has the row");
+    strong.read_result().expect("it has the row");
 }
 
 #[test]
-fn a_moved_waiter_looks_for_a_deadlock_again() {
-    let mut rows = Rows::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
+fn a_moved_waiter_checks_for_a_deadlock_again() {
+    let mut rows = QueueTest::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
     let mut holder = rows.begin(UPDATE);
-    let [mut first, second] = [UPDATE; 2].map(|sql| rows.queue(sql));
-    let _last = rows.queue(&format!("SET deadlock_timeout = 1; {OTHER_UPDATE}; {UPDATE}"));
+    let [mut first, second] = [UPDATE; 2].map(|sql| rows.start_blocked(sql));
+    let _last = rows.start_blocked(&format!("SET deadlock_timeout = 1; {OTHER_UPDATE}; {UPDATE}"));
     let checks = || Server::log(&rows.server.dir).matches("still waiting for ExclusiveLock on tuple").count();
     wait("it has looked", || checks() == 1);
     holder.run("COMMIT");
-    first.answer().expect("it has the row");
+    first.read_result().expect("it has the row");
     wait("it has looked again", || checks() == 2);
     let is_behind = format!("SELECT {} = ANY (pg_blocking_pids({}))", pid(&first), pid(&second));
     wait("the next waits", || rows.observer.run(&is_behind) == "t");
-    first.after("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
+    first.with_sql("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
 }
 
 /// The queue keeps advancing, so a cancel may come too late. The test repeats until one arrives in time.
 #[test]
 fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = 16 * std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)) + 40;
-    let mut rows = Rows::start(&[&format!("-cmax_connections={}", crowd + 10)]);
+    let mut rows = QueueTest::start(&[&format!("-cmax_connections={}", crowd + 10)]);
     rows.observer.run("CREATE SEQUENCE begun");
     let (port, is_over) = (rows.server.port, Arc::new(AtomicBool::new(false)));
     let crowd = Vec::from_iter((0..crowd).map(|number| {
         // Sessions with a timeout bypass the admission queue, and keep it slow for the others.
         let timeout = format!("SET lock_timeout = '{}h'", u8::from(number >= 20));
-        let (mut client, is_over) = (Client::connect(port).after(&timeout), is_over.clone());
+        let (mut client, is_over) = (Client::connect(port).with_sql(&timeout), is_over.clone());
         move || {
             while !is_over.load(Ordering::Relaxed) {
                 client.run("SELECT pg_advisory_xact_lock(1), pg_sleep(0.002)");
@@ -148,7 +149,7 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
         if rows.observer.run(&is_queued) == "t" {
             rows.cancel(&client);
         }
-        client.answer() == Err(CANCELED.into()) && client.run("SELECT last_value FROM begun") == "1"
+        client.read_result() == Err(CANCELED.into()) && client.run("SELECT last_value FROM begun") == "1"
     });
     is_over.store(true, Ordering::Relaxed);
     crowd.into_iter().for_each(|thread| thread.join().expect("no error"));

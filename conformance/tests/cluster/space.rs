@@ -1,17 +1,17 @@
 //! Tests readers while the writer discards pages and truncates the commit status log.
 
-use crate::{Cluster, WHO, wait};
+use crate::{Cluster, INSTANCE_AND_ROLE, wait};
 
 #[test]
-fn a_reader_that_lags_keeps_dropped_rows_and_old_outcomes() {
+fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
-    let mut writer = cluster.writer().after(
+    let mut writer = cluster.writer().with_sql(
         "CREATE TABLE t (n int); CREATE TABLE doomed AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)",
     );
     let mut reader = cluster
         .reader()
-        .after("TABLE t")
-        .after("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
+        .with_sql("TABLE t")
+        .with_sql("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run("SELECT pg_get_wal_replay_pause_state()") == "paused");
     writer.run("DROP TABLE doomed");
     writer.run(
@@ -28,8 +28,8 @@ fn a_reader_that_lags_keeps_dropped_rows_and_old_outcomes() {
     reader.check(count, "99000|1");
     // A newly started instance gets the commit statuses from pages alone.
     cluster.kill("writer");
-    cluster.writer().check(WHO, "instance-2|f");
-    cluster.wait_until_whole();
+    cluster.writer().check(INSTANCE_AND_ROLE, "instance-2|f");
+    cluster.wait_for_readers();
     cluster.reader().check(count, "99000|1");
     let refill = "CREATE TABLE again AS TABLE t; SELECT count(*) FROM again";
     cluster.writer().check(refill, "99000");

@@ -9,14 +9,14 @@ fn wait_for_log(cluster: &Cluster, line: &str) {
 }
 
 #[test]
-fn killed_members_come_back_and_stopped_ones_do_not() {
+fn killed_members_are_restarted_and_stopped_ones_are_not() {
     let cluster = Cluster::start_with(0, |_| vec!["--segment-pages=1024".into()]);
     cluster.writer().run("CREATE TABLE t AS SELECT 1 n");
     members::signal(&cluster.server.dir, "node-6", "-TERM");
     wait_for_log(&cluster, "node-6 has ended: exit code 0; it is not started again");
     ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
-    cluster.wait_until_whole();
-    let mut writer = cluster.writer().after("INSERT INTO t VALUES (2)");
+    cluster.wait_for_readers();
+    let mut writer = cluster.writer().with_sql("INSERT INTO t VALUES (2)");
     writer.check("SELECT sum(n) FROM t", "3");
     writer.run("ALTER SYSTEM SET restart_after_crash = off");
     cluster.kill("node-2");
@@ -37,6 +37,6 @@ fn a_writer_started_by_hand_is_left_alone_while_it_lives() {
     assert_eq!(starts("writer"), 1);
     crate::Client::connect(port).run("CREATE TABLE t AS SELECT 1");
     second.kill().and_then(|()| second.wait()).expect("it ends");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     cluster.writer().check("TABLE t", "1");
 }

@@ -30,14 +30,14 @@ fn metric(cluster: &Cluster, id: u16, name: &str) -> f64 {
 /// Scans the table on an instance, and returns the number of pages read from the nodes.
 fn scan(cluster: &Cluster, id: u16, sum: &str) -> f64 {
     wait("it serves", || Client::connect_at(local(cluster.server.port + 1 + id), "postgres").is_ok());
-    let mut session = cluster.instance(id).after("SET redoubt.read_consistency = session");
+    let mut session = cluster.instance(id).with_sql("SET redoubt.read_consistency = session");
     let before = metric(cluster, id, "redoubt_page_reads_total");
     session.check("SELECT sum(n) FROM t", sum);
     metric(cluster, id, "redoubt_page_reads_total") - before
 }
 
 #[test]
-fn a_reader_keeps_the_pages_that_did_not_change_while_it_was_away() {
+fn a_reader_keeps_the_pages_that_did_not_change_while_it_was_down() {
     let cluster = start("redoubt.prewarm=off");
     let verified = |times: usize| {
         wait("verified", || {
@@ -63,7 +63,7 @@ fn a_reader_keeps_the_pages_that_did_not_change_while_it_was_away() {
     verified(1);
     assert!(scan(&cluster, 2, "7980") < 200.0, "after a crash");
 
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     cluster.writer().run("DELETE FROM t WHERE k % 400 = 100");
     verified(2);
@@ -71,7 +71,7 @@ fn a_reader_keeps_the_pages_that_did_not_change_while_it_was_away() {
 }
 
 #[test]
-fn a_new_reader_fetches_what_the_writer_has_cached() {
+fn a_new_reader_fetches_the_pages_that_the_writer_has_cached() {
     let cluster = start("redoubt.prewarm=on");
     let mut reader =
         cluster.command("reader --owned").stdin(Stdio::piped()).spawn().expect("the binary starts");

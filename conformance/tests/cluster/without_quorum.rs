@@ -1,11 +1,11 @@
 //! Tests what still works while no storage node runs: reserved sequence values, and commits that only change temporary
 //! tables.
 
-use crate::{Client, Cluster, Paused};
+use crate::{Client, Cluster, PauseGuard};
 
 const NEXT: &str = "SELECT nextval('s')";
 
-fn pause_nodes(cluster: &Cluster) -> Vec<Paused> {
+fn pause_nodes(cluster: &Cluster) -> Vec<PauseGuard> {
     (1..=6).map(|id| cluster.pause(&format!("node-{id}"))).collect()
 }
 
@@ -17,12 +17,12 @@ fn take_values(client: &mut Client, values: std::ops::RangeInclusive<i64>) {
 fn reserved_values_are_skipped_only_after_a_crash() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client =
-        cluster.writer().after("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
+        cluster.writer().with_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
     take_values(&mut client, 1..=10);
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     take_values(&mut client, 11..=34);
-    client = client.after("SELECT nextval('dropped')").after("DROP SEQUENCE dropped");
+    client = client.with_sql("SELECT nextval('dropped')").with_sql("DROP SEQUENCE dropped");
     client.check("SELECT last_value FROM s", "-170");
     take_values(&mut client, 35..=35);
     let paused = pause_nodes(&cluster);
@@ -33,20 +33,20 @@ fn reserved_values_are_skipped_only_after_a_crash() {
     let mut client = cluster.writer();
     client.check("SELECT last_value FROM s", "-330");
     take_values(&mut client, 67..=72);
-    cluster.wait_until_whole();
+    cluster.wait_for_readers();
     client.run("SELECT setval('s', -500)");
     cluster.kill("instance-1");
     take_values(&mut cluster.writer(), 101..=101);
 }
 
 #[test]
-fn a_reader_that_was_asked_for_a_value_still_skips_at_its_promotion() {
+fn a_reader_that_received_nextval_still_skips_reserved_values_when_promoted() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client =
-        cluster.writer().after("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
+        cluster.writer().with_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
     // Only a temporary sequence gets past the check for read-only transactions.
     let own = client.run("SELECT 'own'::regclass::oid");
-    cluster.reader().attempt(&format!("SELECT nextval({own})")).expect_err("it is a reader");
+    cluster.reader().try_run(&format!("SELECT nextval({own})")).expect_err("it is a reader");
     take_values(&mut client, 1..=10);
     cluster.kill("instance-1");
     take_values(&mut cluster.writer(), 34..=34);
@@ -57,7 +57,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
     const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let (mut client, mut exporter) =
-        (cluster.writer().after("CREATE TEMP TABLE t (n int)"), cluster.writer());
+        (cluster.writer().with_sql("CREATE TEMP TABLE t (n int)"), cluster.writer());
     let mut check = |rows| {
         client.run("INSERT INTO t VALUES (1)");
         let name = exporter.run(&format!("{BEGIN}; SELECT pg_export_snapshot()"));
@@ -78,7 +78,7 @@ fn only_commits_of_temporary_tables_do_not_wait() {
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .writer()
-        .after("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
+        .with_sql("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
     let mut work = || {
         for (statement, sum) in [
             ("INSERT INTO t (k, n) SELECT g, 1 FROM generate_series(1, 10) g", "10"),

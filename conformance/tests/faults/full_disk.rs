@@ -1,7 +1,7 @@
 //! Tests a full disk: writes fail or can be cancelled, reads continue, and freeing space is enough to recover.
 
 use crate::{Disk, NOISE, wait_until};
-use redoubt_conformance::{OpenSession, Server, members, metrics, unused_port};
+use redoubt_conformance::{PsqlSession, Server, members, metrics, unused_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -34,7 +34,7 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
     server.psql(NOISE);
     server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500)");
     server.psql("DELETE FROM t WHERE n < 500");
-    let (mut early, mut session) = (OpenSession::start(&server), OpenSession::start(&server));
+    let (mut early, mut session) = (PsqlSession::start(&server), PsqlSession::start(&server));
     assert_eq!(early.run("BEGIN; INSERT INTO t VALUES (1000);"), "00000");
     let filling = disk.fill(80 << 20);
     assert!(members::status(&disk.0)["troubles"].to_string().contains("nearly full"));
@@ -61,39 +61,39 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
 
 #[test]
 fn in_one_process() {
-    Disk::of_size("1G").inspect(|disk| writes_fail_and_resume(disk, &[]));
+    Disk::with_size("1G").inspect(|disk| writes_fail_and_resume(disk, &[]));
 }
 
 #[test]
-fn as_processes() {
-    Disk::of_size("3G").inspect(|disk| writes_fail_and_resume(disk, &["--processes"]));
+fn in_separate_processes() {
+    Disk::with_size("3G").inspect(|disk| writes_fail_and_resume(disk, &["--processes"]));
 }
 
 #[test]
-fn a_waiting_write_can_be_ended() {
-    let Some(disk) = Disk::of_size("1G") else { return };
+fn a_blocked_write_can_be_interrupted() {
+    let Some(disk) = Disk::with_size("1G") else { return };
     let server = start(&disk, 100, &[]);
     server.psql(NOISE);
-    let (_filling, mut session) = (disk.fill(0), OpenSession::start(&server));
+    let (_filling, mut session) = (disk.fill(0), PsqlSession::start(&server));
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(session.run(FLOOD), "57014"));
         wait_until("the disk is full", || {
-            Server::log(&disk.0).contains("writes wait until space is freed") && stands_still(&server)
+            Server::log(&disk.0).contains("writes wait until space is freed") && writes_are_blocked(&server)
         });
         server.psql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'INSERT%'");
     });
     assert_eq!(server.stop(), Some(0));
 }
 
-fn stands_still(server: &Server) -> bool {
+fn writes_are_blocked(server: &Server) -> bool {
     let tried =
         server.try_psql("SET statement_timeout = 1500; BEGIN; INSERT INTO ballast VALUES (''); ROLLBACK");
     tried.is_err_and(|error| error.contains("statement timeout"))
 }
 
 #[test]
-fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
-    let Some(disk) = Disk::of_size("1G") else { return };
+fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() {
+    let Some(disk) = Disk::with_size("1G") else { return };
     let server = start(&disk, 1, &[]);
     server.psql(NOISE);
     // Use a sequence, so that the next start has reserved values to skip.
@@ -119,7 +119,7 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     server.assert_integrity();
 }
 
-fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
+fn check_freeing_space_resumes_writes(disk: &Disk, mode: &[&str], freeing: &str) {
     let server = start(disk, 1, mode);
     server.psql(NOISE);
     let insert = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 10)";
@@ -136,12 +136,14 @@ fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
 }
 
 #[test]
-fn drop_works_in_one_process() {
-    Disk::of_size("2G").inspect(|disk| freeing_ends_it(disk, &[], "DROP TABLE ballast;"));
+fn drop_table_frees_space_in_one_process() {
+    Disk::with_size("2G")
+        .inspect(|disk| check_freeing_space_resumes_writes(disk, &[], "DROP TABLE ballast;"));
 }
 
 #[test]
-fn truncate_works_as_processes() {
-    Disk::of_size("3G")
-        .inspect(|disk| freeing_ends_it(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;"));
+fn truncate_frees_space_in_separate_processes() {
+    Disk::with_size("3G").inspect(|disk| {
+        check_freeing_space_resumes_writes(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;")
+    });
 }

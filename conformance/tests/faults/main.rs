@@ -1,19 +1,19 @@
 //! Fault injection tests with real processes on a small file system: full disks, and all other faults in sequence.
 
-mod accidents;
 mod full_disk;
 #[path = "../cluster/network.rs"]
 mod network;
 mod pairs;
+mod single_faults;
 mod steps;
 
-use redoubt_conformance::{say_skipped, scratch_dir};
+use redoubt_conformance::{report_skipped, scratch_dir};
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const INSIDE: &str = "REDOUBT_TEST_DISK";
+const DISK_VARIABLE: &str = "REDOUBT_TEST_DISK";
 /// A script that mounts a file system of `$1` bytes on `$0`, and sets up a network whose rules precede its local
 /// routes.
 const PREPARE: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
@@ -26,8 +26,8 @@ struct Disk(PathBuf);
 impl Disk {
     /// Runs the calling test again in private namespaces, whose mount, network and processes are cleaned up with them.
     /// Returns the disk in the inner run, and `None` in the outer one.
-    fn of_size(size: &str) -> Option<Disk> {
-        if let Some(path) = std::env::var_os(INSIDE) {
+    fn with_size(size: &str) -> Option<Disk> {
+        if let Some(path) = std::env::var_os(DISK_VARIABLE) {
             return Some(Disk(path.into()));
         }
         let (test, path) =
@@ -40,11 +40,11 @@ impl Disk {
                 .arg(size)
                 // Scratch directories are named after the process ID, which is always 1 inside the namespace.
                 .env("TMPDIR", path.parent().expect("a scratch directory"))
-                .env(INSIDE, &path);
+                .env(DISK_VARIABLE, &path);
             command
         };
         if !inside().arg("true").status().is_ok_and(|status| status.success()) {
-            say_skipped(&test, "it needs namespaces and a loop device");
+            report_skipped(&test, "it needs namespaces and a loop device");
             return None;
         }
         let status = inside()
@@ -73,11 +73,11 @@ impl Disk {
 }
 
 /// The timeout for anything that must eventually happen.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < deadline, "never: {what}");
     }
 }

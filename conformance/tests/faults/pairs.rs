@@ -12,9 +12,9 @@ mod rows;
 mod site;
 
 use crate::network::{self, CLIENTS, MACHINES, address, output};
-use crate::{Disk, NOISE, PATIENCE};
+use crate::{Disk, NOISE, TIMEOUT};
 use archive::Archive;
-use redoubt_conformance::{Dice, ShiftedClock, etcd, members, project_path};
+use redoubt_conformance::{SeededRng, ShiftedClock, etcd, members, project_path};
 use rows::{Acknowledged, Rows};
 use site::{Site, instance};
 use std::process::Command;
@@ -24,7 +24,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Accident {
+enum Fault {
     /// A node restarts without its data.
     DiskEmptied,
     NodeLost,
@@ -37,10 +37,10 @@ enum Accident {
     EtcdMemberHangs,
     EtcdFromBackup,
     EtcdLost,
-    StoreAway,
+    StoreDown,
     StoreFull,
     StoreHangs,
-    StoreLosesAnswers,
+    StoreLosesResponses,
     StoreThrottles,
     /// An archived log object is damaged, which a restore to the latest state needs.
     ObjectDamaged,
@@ -49,8 +49,8 @@ enum Accident {
 }
 
 /// All faults. No pair of different ones destroys more than one zone and one more node.
-const ACCIDENTS: [Accident; 17] = {
-    use Accident::*;
+const FAULTS: [Fault; 17] = {
+    use Fault::*;
     [
         DiskEmptied,
         NodeLost,
@@ -62,10 +62,10 @@ const ACCIDENTS: [Accident; 17] = {
         EtcdMemberHangs,
         EtcdFromBackup,
         EtcdLost,
-        StoreAway,
+        StoreDown,
         StoreFull,
         StoreHangs,
-        StoreLosesAnswers,
+        StoreLosesResponses,
         StoreThrottles,
         ObjectDamaged,
         ClockJumps,
@@ -85,27 +85,26 @@ enum Activity {
 #[derive(Debug)]
 struct Round {
     activity: Activity,
-    accidents: [(Accident, usize); 2],
+    faults: [(Fault, usize); 2],
 }
 
 impl Round {
-    fn draw(dice: &mut Dice) -> Self {
-        let mut left = ACCIDENTS.to_vec();
-        let accidents = [(); 2].map(|()| (left.remove(dice.roll(left.len())), dice.roll(3)));
+    fn random(dice: &mut SeededRng) -> Self {
+        let mut left = FAULTS.to_vec();
+        let faults = [(); 2].map(|()| (left.remove(dice.below(left.len())), dice.below(3)));
         let activities =
             [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Snapshot, Activity::Upgrade];
-        Self { accidents, activity: *dice.pick(&activities) }
+        Self { faults, activity: *dice.pick(&activities) }
     }
 
     /// Whether the writer's machine and a disk on another machine are lost, which is the case that six copies are
     /// designed for.
     fn is_default(&self) -> bool {
-        self.activity == Activity::Failover
-            && self.accidents == [(Accident::MachineLost, 0), (Accident::NodeLost, 1)]
+        self.activity == Activity::Failover && self.faults == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
     }
 
-    fn has(&self, accident: Accident) -> bool {
-        self.accidents.iter().any(|(drawn, _)| *drawn == accident)
+    fn has(&self, accident: Fault) -> bool {
+        self.faults.iter().any(|(drawn, _)| *drawn == accident)
     }
 }
 
@@ -125,37 +124,37 @@ fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T 
     loop {
         match attempt() {
             Ok(found) => return found,
-            Err(error) => assert!(begun.elapsed() < PATIENCE, "never: {what}: {error}"),
+            Err(error) => assert!(begun.elapsed() < TIMEOUT, "never: {what}: {error}"),
         }
         thread::park_timeout(Duration::from_millis(100));
     }
 }
 
 fn sql(text: &str) -> String {
-    wait_for(text, || rows::ask(address(1, 5432), text))
+    wait_for(text, || rows::query_once(address(1, 5432), text))
 }
 
 impl Campaign {
     fn run(&mut self, seed: u64) {
-        let (mut dice, begun) = (Dice::new(seed), Instant::now());
-        let (round, directory) = (Round::draw(&mut dice), sql("SHOW data_directory"));
+        let (mut dice, begun) = (SeededRng::new(seed), Instant::now());
+        let (round, directory) = (Round::random(&mut dice), sql("SHOW data_directory"));
         let writer = MACHINES.iter().position(|at| directory.ends_with(&instance(*at))).expect(&directory);
         eprintln!("seed {seed}: {round:?}, with the writer in {directory}");
-        if dice.in_hundred(20) {
+        if dice.chance(20) {
             self.site.back_up_etcd();
         }
-        if round.has(Accident::ObjectDamaged) {
+        if round.has(Fault::ObjectDamaged) {
             self.choose_victim();
         }
         let (before, snapshot) = (self.rows.acknowledged(), format!("round-{seed}"));
-        let activity = self.begin(round.activity, self.site.draw_member(&mut dice), &snapshot);
+        let activity = self.begin(round.activity, self.site.random_member(&mut dice), &snapshot);
         // These delays only vary the timing of the faults. No check depends on them.
-        for (accident, from_writer) in round.accidents {
-            thread::park_timeout(Duration::from_millis(1 << dice.roll(11)));
-            self.strike(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
+        for (accident, from_writer) in round.faults {
+            thread::park_timeout(Duration::from_millis(1 << dice.below(11)));
+            self.inject(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
         }
-        thread::park_timeout(Duration::from_millis(100 << dice.roll(8)));
-        self.mend(&round);
+        thread::park_timeout(Duration::from_millis(100 << dice.below(8)));
+        self.repair(&round);
         // A fault may interrupt the activity. If it reports success, its result must be valid.
         let outcome = activity.join().expect("no panic");
         if round.activity == Activity::Restore && outcome.is_ok() {
@@ -170,9 +169,9 @@ impl Campaign {
             self.drop_interrupted(&snapshot);
         }
         if round.activity == Activity::Upgrade {
-            let (at, directory) = self.site.draw_member(&mut dice);
+            let (at, directory) = self.site.random_member(&mut dice);
             if !outcome.as_ref().is_ok_and(|said| said.contains("all members run")) {
-                self.site.insist(at, &manual::command("ctl upgrade", &[("-D", &directory)]));
+                self.site.run_until_success(at, &manual::command("ctl upgrade", &[("-D", &directory)]));
             }
             self.check_cluster(at);
             self.site.check_upgraded();
@@ -191,17 +190,17 @@ impl Campaign {
             let ends: Vec<_> = name.split(['/', '-']).collect();
             (ends.get(1) != ends.get(2)).then(|| name.clone()).ok_or(name.clone())
         });
-        let listed = self.site.insist(1, &format!("ctl backup list -D {}", instance(1)));
+        let listed = self.site.run_until_success(1, &format!("ctl backup list -D {}", instance(1)));
         let folder = listed.split(['/', '?', '\n']).find(|part| part.starts_with("volume-")).expect(&listed);
         self.archive.choose_victim(format!("{folder}/{name}"));
     }
 
     fn check_archive(&mut self, round: &Round) {
-        if round.has(Accident::ObjectDamaged) {
-            self.drill(true);
+        if round.has(Fault::ObjectDamaged) {
+            self.run_restore_test(true);
         }
         let mut restore = self.site.redoubt(CLIENTS, &self.restore_to("restored"));
-        if round.has(Accident::ClockJumps) {
+        if round.has(Fault::ClockJumps) {
             wait_for("the writer's clock is right", || {
                 let now_s = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
                 let shown_s = sql("SELECT extract(epoch FROM now())::bigint");
@@ -220,12 +219,12 @@ impl Campaign {
 
     /// Runs a restore test, and repeats it if a failover interrupts it. It may find only injected damage, and the
     /// cluster must recover from that.
-    fn drill(&self, has_damage: bool) {
+    fn run_restore_test(&self, has_damage: bool) {
         let words = manual::command("ctl backup drill", &[("-D", &instance(2))]);
         wait_for(&words, || {
             output(&mut self.site.redoubt(2, &words)).inspect_err(|said| {
-                let is_planted = has_damage && said.contains("is damaged");
-                assert!(is_planted || !said.contains("is unsound"), "{said}");
+                let is_injected = has_damage && said.contains("is damaged");
+                assert!(is_injected || !said.contains("is unsound"), "{said}");
             })
         });
     }
@@ -263,72 +262,75 @@ impl Campaign {
             Activity::Growth => {
                 // Insert one row per page, which adds one protection group.
                 let grow = "INSERT INTO sparse SELECT substr(bytes, 1, 900) FROM (TABLE noise LIMIT 512) n, generate_series(1, 4)";
-                return thread::spawn(move || rows::ask(address(machine, 5432), grow));
+                return thread::spawn(move || rows::query_once(address(machine, 5432), grow));
             }
         };
         thread::spawn(move || output(&mut command))
     }
 
-    fn strike(&mut self, accident: Accident, machine: usize, dice: &mut Dice) {
+    fn inject(&mut self, accident: Fault, machine: usize, dice: &mut SeededRng) {
         let site = &mut self.site;
         match accident {
-            Accident::DiskEmptied | Accident::NodeLost => {
+            Fault::DiskEmptied | Fault::NodeLost => {
                 // Pick a node on that machine, unless the machine has just been lost.
-                let drawn = site.nodes.iter().min_by_key(|(_, at)| (**at != machine, dice.roll(100)));
+                let drawn = site.nodes.iter().min_by_key(|(_, at)| (**at != machine, dice.below(100)));
                 let id = *drawn.expect("a node").0;
                 let name = site.node(id);
                 site.kill(&name);
                 site.shell(&format!("rm -rf {name}/node-{id}/data; sync -f {name}"));
-                if accident == Accident::NodeLost {
+                if accident == Fault::NodeLost {
                     site.nodes.remove(&id);
                     self.lost_nodes.push(id);
                 }
             }
-            Accident::MachineLost => self.lost_nodes.extend(site.replace_machine(machine)),
-            Accident::PowerCut => site.cut_power(&[machine]),
-            Accident::PowerCutEverywhere => site.cut_power(&MACHINES),
-            Accident::Partition => network::set_cut_off(machine, true),
-            Accident::EtcdDown => site.kill_etcd(&[machine, machine % 3 + 1]),
-            Accident::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
-            Accident::EtcdFromBackup => site.reset_etcd(true),
-            Accident::EtcdLost => site.reset_etcd(false),
-            Accident::ClockJumps => {
+            Fault::MachineLost => self.lost_nodes.extend(site.replace_machine(machine)),
+            Fault::PowerCut => site.cut_power(&[machine]),
+            Fault::PowerCutEverywhere => site.cut_power(&MACHINES),
+            Fault::Partition => network::set_cut_off(machine, true),
+            Fault::EtcdDown => site.kill_etcd(&[machine, machine % 3 + 1]),
+            Fault::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
+            Fault::EtcdFromBackup => site.reset_etcd(true),
+            Fault::EtcdLost => site.reset_etcd(false),
+            Fault::ClockJumps => {
                 site.clocks[machine - 1].shift(dice.pick(&[-86_400, 86_400]) * i64::from(dice.between(1, 30)))
             }
-            Accident::ObjectDamaged => self.archive.damage(),
-            Accident::StoreAway
-            | Accident::StoreThrottles
-            | Accident::StoreFull
-            | Accident::StoreHangs
-            | Accident::StoreLosesAnswers => self.archive.strike(accident),
+            Fault::ObjectDamaged => self.archive.damage(),
+            Fault::StoreDown
+            | Fault::StoreThrottles
+            | Fault::StoreFull
+            | Fault::StoreHangs
+            | Fault::StoreLosesResponses => self.archive.inject(accident),
         }
     }
 
     /// Restores everything that can be restored, and then follows the manual's repair procedure.
-    fn mend(&mut self, round: &Round) {
+    fn repair(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
-        self.archive.mend();
+        self.archive.clear_faults();
         self.site.clocks.iter().for_each(|clock| clock.shift(0));
         let site = &mut self.site;
         let survivor = MACHINES.into_iter().find(|at| site.home.join(instance(*at)).exists()).expect("one");
         let directory = instance(survivor);
         site.start_etcd();
-        if round.has(Accident::EtcdLost) {
-            site.insist(survivor, &manual::command("cluster rebuild", &[("-D", &directory)]));
+        if round.has(Fault::EtcdLost) {
+            site.run_until_success(survivor, &manual::command("cluster rebuild", &[("-D", &directory)]));
         }
-        site.insist(survivor, &manual::command("ctl node list", &[("-D", &directory)]));
+        site.run_until_success(survivor, &manual::command("ctl node list", &[("-D", &directory)]));
         site.start_all();
         let (new, lost) = (site.join_missing_nodes(), std::mem::take(&mut self.lost_nodes));
         for (name, subject) in manual::steps("A machine is gone for good") {
             for id in if subject == "new node" { &new } else { &lost } {
-                site.insist(survivor, &manual::command(&name, &[("N", &id.to_string()), ("-D", &directory)]));
+                site.run_until_success(
+                    survivor,
+                    &manual::command(&name, &[("N", &id.to_string()), ("-D", &directory)]),
+                );
             }
         }
     }
 
     fn check_cluster(&self, asked: usize) {
         self.rows.wait_for_commits_everywhere();
-        self.site.wait_until_whole(asked);
+        self.site.wait_until_healthy(asked);
         let (id, at) = self.site.nodes.last_key_value().expect("a node");
         let members = MACHINES.map(|at| (at, instance(at))).into_iter().chain([(*at, self.site.node(*id))]);
         for (at, directory) in members {
@@ -367,25 +369,25 @@ impl Campaign {
 
     fn lose_all_machines(&mut self) {
         self.flush_archive();
-        self.drill(false);
-        self.site.insist(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
+        self.run_restore_test(false);
+        self.site.run_until_success(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
         MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
         self.site.make_cluster();
         output(&mut self.site.redoubt(1, &self.restore_to(&instance(1)))).expect("a restore");
         self.site.start_all();
-        self.site.wait_until_whole(3);
+        self.site.wait_until_healthy(3);
         self.check_instances(self.archived);
         self.check_integrity(3, &instance(3));
     }
 }
 
 #[test]
-fn three_machines_survive_accidents_in_pairs() {
+fn three_machines_survive_pairs_of_faults() {
     // Download the tools while the process still has the real network.
     etcd();
-    ShiftedClock::right();
+    ShiftedClock::unshifted();
     let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
-    let Some(disk) = Disk::of_size("4G") else { return };
+    let Some(disk) = Disk::with_size("4G") else { return };
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
     // Mount a private tmpfs, so that the namespaces' names disappear with the test's mounts.
@@ -394,7 +396,7 @@ fn three_machines_survive_accidents_in_pairs() {
     network::make().expect("a network");
     let (home, archive) = (disk.0.parent().expect("a scratch directory").to_owned(), Archive::start(disk));
     let site = Site::start(&home, &archive.location);
-    site.wait_until_whole(1);
+    site.wait_until_healthy(1);
     site.back_up_etcd();
     sql(&format!("{}; {NOISE}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)", rows::TABLE));
     let rows = Arc::new(Rows::default());
@@ -405,7 +407,7 @@ fn three_machines_survive_accidents_in_pairs() {
     rows.wait_for_commits_everywhere();
     let mut campaign = Campaign { site, archive, rows, archived: [0; 3], lost_nodes: Vec::new() };
     campaign.flush_archive();
-    let default = || (0..u64::MAX).find(|seed| Round::draw(&mut Dice::new(*seed)).is_default());
+    let default = || (0..u64::MAX).find(|seed| Round::random(&mut SeededRng::new(*seed)).is_default());
     let first = number("FAULT_SEED").or_else(default).expect("a seed");
     (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
     campaign.rows.is_over.store(true, SeqCst);

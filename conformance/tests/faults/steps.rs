@@ -2,15 +2,15 @@
 //! and that it does not begin without enough free space. The server reports its steps (`src/progress.rs`).
 //! `CASE=backtrack`, for example, runs only the cases whose names contain that word.
 
-mod stage;
+mod fixture;
 
 use crate::Disk;
-use Accident::{FullDisk, FullDiskThenKill, Kill};
-use redoubt_conformance::{OpenSession, Server, unused_port};
-use stage::{Setup, Stage};
+use Fault::{FullDisk, FullDiskThenKill, Kill};
+use fixture::{Fixture, Setup};
+use redoubt_conformance::{PsqlSession, Server, unused_port};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Accident {
+enum Fault {
     Kill,
     /// The disk is full. Space is freed once the operation has ended or reports that it is waiting.
     FullDisk,
@@ -18,88 +18,88 @@ enum Accident {
     FullDiskThenKill,
 }
 
-struct Work {
+struct Operation {
     name: &'static str,
     /// The command line, with the placeholders of [`Fixture::command`].
     command: &'static str,
     /// The names of the operation's steps, in order, split over one or two lists.
     steps: [&'static str; 2],
-    accidents: [Accident; 2],
+    faults: [Fault; 2],
     /// An amount of free space beyond the disk's reserve with which the operation must be rejected.
     too_little_mb: i64,
     /// Whether a kill also applies to the server, and not only to the command.
     is_in_server: bool,
-    prepare: fn(&mut Stage),
+    prepare: fn(&mut Fixture),
     /// Does what an operator would do after the fault, and checks the result.
-    conclude: fn(&mut Stage, &Work),
+    recover: fn(&mut Fixture, &Operation),
 }
 
 /// The final steps of all commands that build a directory in a temporary location and then move it into place.
-const MOVING_UP: &str = "directory-filled directory-finished directory-partly-moved directory-moved";
+const MOVE_STEPS: &str = "directory-filled directory-finished directory-partly-moved directory-moved";
 
-const RESTORE: Work = Work {
+const RESTORE: Operation = Operation {
     name: "restore",
     command: "restore --from SOURCE -D TARGET LAYOUT",
-    steps: ["directory-marked pages-read volume-made volume-filled", MOVING_UP],
-    accidents: [Kill, FullDisk],
+    steps: ["directory-marked pages-read volume-made volume-filled", MOVE_STEPS],
+    faults: [Kill, FullDisk],
     too_little_mb: 4,
     is_in_server: false,
     prepare: |_| (),
-    conclude: repeat_making,
+    recover: repeat_creation,
 };
 
-const BACKTRACK: Work = Work {
+const BACKTRACK: Operation = Operation {
     name: "backtrack",
     command: "backtrack --name p -D TARGET",
     steps: [
         "cluster-stopped volume-opened",
         "pages-read backtrack-marked backtrack-partly-written backtrack-written",
     ],
-    prepare: Stage::start_primary_and_standby,
-    conclude: finish_backtrack,
+    prepare: Fixture::start_primary_and_standby,
+    recover: finish_backtrack,
     ..RESTORE
 };
 
-const WORKS: [Work; 9] = [
-    Work {
+const OPERATIONS: [Operation; 9] = [
+    Operation {
         name: "creation",
         command: "start -D TARGET LAYOUT SERVING",
         steps: ["directory-marked directory-configured volume-made directory-filled", ""],
         is_in_server: true,
-        conclude: start_again,
+        recover: start_again,
         ..RESTORE
     },
     RESTORE,
-    Work {
+    Operation {
         name: "clone",
         command: "ctl clone TARGET -D SOURCE LAYOUT",
-        steps: ["directory-marked origin-made volume-made volume-filled", MOVING_UP],
+        steps: ["directory-marked origin-made volume-made volume-filled", MOVE_STEPS],
         ..RESTORE
     },
-    Work {
+    Operation {
         name: "standby",
         command: "restore --standby --from SOURCE -D TARGET LAYOUT",
-        steps: ["directory-marked origin-made", MOVING_UP],
+        steps: ["directory-marked origin-made", MOVE_STEPS],
         ..RESTORE
     },
-    Work {
+    Operation {
         name: "salvage",
         command: "salvage --from SOURCE -D TARGET LAYOUT",
-        steps: ["directory-marked volume-made volume-filled", MOVING_UP],
+        steps: ["directory-marked volume-made volume-filled", MOVE_STEPS],
         ..RESTORE
     },
     BACKTRACK,
-    Work { name: "undoing", accidents: [Kill, FullDiskThenKill], conclude: undo_backtrack, ..BACKTRACK },
-    Work {
+    Operation { name: "undoing", faults: [Kill, FullDiskThenKill], recover: undo_backtrack, ..BACKTRACK },
+    Operation {
         name: "upgrade",
         command: "upgrade-postgres --to 18 -D TARGET",
         steps: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
         // The operation needs less space than the nodes may free in the meantime.
         too_little_mb: -64,
-        conclude: finish_upgrade,
+        recover: finish_upgrade,
         ..BACKTRACK
     },
-    Work {
+    Operation {
         name: "promotion",
         command: "ctl promote -D TARGET",
         steps: [
@@ -107,8 +107,8 @@ const WORKS: [Work; 9] = [
             "promotion-volume-made promotion-done",
         ],
         is_in_server: true,
-        prepare: Stage::start_standby_in_target,
-        conclude: finish_promotion,
+        prepare: Fixture::start_standby_in_target,
+        recover: finish_promotion,
         ..RESTORE
     },
 ];
@@ -118,13 +118,13 @@ const ROWS: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
 const PRESENT: &str = "2500|6250000|4480000";
 const PAST: &str = "5000|12502500|8960000";
 
-fn start_again(stage: &mut Stage, _: &Work) {
+fn start_again(stage: &mut Fixture, _: &Operation) {
     stage.kill_all_in_target();
     assert_eq!(stage.server().psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
     assert!(!stage.target.join("REDOUBT_UNFINISHED").exists());
 }
 
-fn repeat_making(stage: &mut Stage, work: &Work) {
+fn repeat_creation(stage: &mut Fixture, work: &Operation) {
     if !stage.target.join("REDOUBT_VERSION").exists() {
         if stage.target.read_dir().expect("a directory").next().is_some() {
             let said = stage.run("start -D TARGET LAYOUT SERVING").expect_err("half of a cluster");
@@ -136,29 +136,29 @@ fn repeat_making(stage: &mut Stage, work: &Work) {
     assert_eq!(stage.server().psql(ROWS), PRESENT);
 }
 
-fn finish_backtrack(stage: &mut Stage, work: &Work) {
+fn finish_backtrack(stage: &mut Fixture, work: &Operation) {
     settle_backtrack(stage, work.command, PAST);
 }
 
-fn undo_backtrack(stage: &mut Stage, _: &Work) {
+fn undo_backtrack(stage: &mut Fixture, _: &Operation) {
     settle_backtrack(stage, &format!("backtrack -D TARGET --lsn {}", stage.lsn_before), PRESENT);
 }
 
-fn settle_backtrack(stage: &mut Stage, command: &str, expected: &str) {
-    let shown = [Some(stage.ask_standby(ROWS)), stage.server_if_alive().map(|server| server.psql(ROWS))];
+fn settle_backtrack(stage: &mut Fixture, command: &str, expected: &str) {
+    let shown = [Some(stage.query_standby(ROWS)), stage.server_if_alive().map(|server| server.psql(ROWS))];
     assert!(shown.iter().flatten().all(|rows| rows == PRESENT || rows == PAST), "{shown:?}");
     stage.run(command).expect("backtracked");
-    assert_eq!(stage.ask_both(ROWS), [expected; 2]);
+    assert_eq!(stage.query_both(ROWS), [expected; 2]);
 }
 
-fn finish_upgrade(stage: &mut Stage, work: &Work) {
+fn finish_upgrade(stage: &mut Fixture, work: &Operation) {
     assert_eq!(stage.server().psql(ROWS), PRESENT);
     stage.run(work.command).expect("upgraded");
-    let answers = stage.ask_both(&format!("{ROWS}; SELECT left(current_setting('server_version'), 2)"));
+    let answers = stage.query_both(&format!("{ROWS}; SELECT left(current_setting('server_version'), 2)"));
     assert_eq!(answers, [(); 2].map(|()| format!("{PRESENT}\n18")));
 }
 
-fn finish_promotion(stage: &mut Stage, work: &Work) {
+fn finish_promotion(stage: &mut Fixture, work: &Operation) {
     if stage.server().psql("SELECT pg_is_in_recovery()") == "t" {
         assert!(stage.run(work.command).expect("promoted").contains("nothing is lost"));
     }
@@ -166,32 +166,32 @@ fn finish_promotion(stage: &mut Stage, work: &Work) {
     assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS}")), PRESENT);
 }
 
-impl Work {
+impl Operation {
     fn steps(&self) -> Vec<&'static str> {
         self.steps.iter().flat_map(|steps| steps.split_whitespace()).collect()
     }
 
     /// Checks that the operation is rejected without enough space and ends no session, and that with enough space it
     /// passes the listed steps.
-    fn begins_only_with_room(&self, setup: &Setup) {
-        let mut stage = setup.stage(self.prepare);
-        let mut session = stage.server_if_alive().map(OpenSession::start);
+    fn check_space_requirement(&self, setup: &Setup) {
+        let mut stage = setup.fixture(self.prepare);
+        let mut session = stage.server_if_alive().map(PsqlSession::start);
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
-        let filling = setup.fill_but(self.too_little_mb);
+        let filling = setup.fill_leaving(self.too_little_mb);
         let said = stage.run(self.command).expect_err("no room");
         assert!(said.contains("not enough room"), "{said}");
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
         drop((filling, session));
         assert_eq!(stage.run_undisturbed(self.command), self.steps());
-        (self.conclude)(&mut stage, self);
+        (self.recover)(&mut stage, self);
     }
 
-    fn survives(&self, setup: &Setup, step: &str, accident: Accident) {
-        let mut stage = setup.stage(self.prepare);
-        let mut running = stage.run_up_to(self.command, step);
+    fn check_fault_at_step(&self, setup: &Setup, step: &str, accident: Fault) {
+        let mut stage = setup.fixture(self.prepare);
+        let mut running = stage.run_until_step(self.command, step);
         let filling = (accident != Kill).then(|| setup.disk.fill(0));
         if filling.is_some() {
-            stage.go_on_until_stuck(&mut running);
+            stage.resume_until_blocked(&mut running);
         }
         if accident != FullDisk {
             if self.is_in_server {
@@ -205,28 +205,26 @@ impl Work {
         }
         drop(filling);
         stage.wait_for_end(&mut running);
-        (self.conclude)(&mut stage, self);
+        (self.recover)(&mut stage, self);
         stage.server().assert_integrity();
     }
 }
 
 /// Runs the cases whose names `is_selected` accepts.
-fn run(layout: &'static str, is_wanted: impl Fn(&str) -> bool) {
-    let Some(disk) = Disk::of_size("2G") else { return };
+fn run(layout: &'static str, is_selected: impl Fn(&str) -> bool) {
+    let Some(disk) = Disk::with_size("2G") else { return };
     let (setup, chosen) = (Setup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
     let begins = |name: String| {
-        let is_due = is_wanted(&name) && name.contains(&chosen);
+        let is_due = is_selected(&name) && name.contains(&chosen);
         is_due.then(|| println!("{name}")).is_some()
     };
-    for work in &WORKS {
+    for work in &OPERATIONS {
         if begins(format!("{} without room", work.name)) {
-            work.begins_only_with_room(&setup);
+            work.check_space_requirement(&setup);
         }
-        for (step, accident) in
-            work.steps().into_iter().flat_map(|step| work.accidents.map(|one| (step, one)))
-        {
+        for (step, accident) in work.steps().into_iter().flat_map(|step| work.faults.map(|one| (step, one))) {
             if begins(format!("{} at {step}: {accident:?}", work.name)) {
-                work.survives(&setup, step, accident);
+                work.check_fault_at_step(&setup, step, accident);
             }
         }
     }
@@ -240,29 +238,32 @@ fn a_few() {
 }
 
 #[test]
-fn the_estimate_can_be_overruled() {
-    let Some(disk) = Disk::of_size("5G") else { return };
+fn the_free_space_estimate_can_be_overridden() {
+    let Some(disk) = Disk::with_size("5G") else { return };
     let (_filling, port, arguments) = (disk.fill(270 << 20), unused_port(), ["--copies=1"]);
     let said = Server::start_that_fails(&disk.0, port, &arguments).stderr;
     assert!(said.contains("REDOUBT_ROOM_CHECK=off"), "{said}");
     let mut command = Server::command(&disk.0, port, &arguments);
     command.env("REDOUBT_ROOM_CHECK", "off");
-    assert_eq!(Server::start_by(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
+    assert_eq!(
+        Server::start_command(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"),
+        "1"
+    );
 }
 
 /// Defines one test for each operation and layout, because several together would take too long for a single test.
 macro_rules! tests_of {
     ($($work:ident),*) => {
-        const _: () = assert!([$(stringify!($work)),*].len() == WORKS.len());
+        const _: () = assert!([$(stringify!($work)),*].len() == OPERATIONS.len());
         $(mod $work {
             #[test]
             fn in_one_process() {
-                super::run_work("--copies=6", stringify!($work));
+                super::run_operation("--copies=6", stringify!($work));
             }
 
             #[test]
             fn as_processes() {
-                super::run_work("--processes --copies=3", stringify!($work));
+                super::run_operation("--processes --copies=3", stringify!($work));
             }
         })*
     };
@@ -270,7 +271,7 @@ macro_rules! tests_of {
 
 tests_of!(creation, restore, clone, standby, salvage, backtrack, undoing, upgrade, promotion);
 
-fn run_work(layout: &'static str, name: &str) {
-    assert!(WORKS.iter().any(|work| work.name == name), "no work is called {name}");
+fn run_operation(layout: &'static str, name: &str) {
+    assert!(OPERATIONS.iter().any(|work| work.name == name), "no work is called {name}");
     run(layout, |case| case.starts_with(name));
 }

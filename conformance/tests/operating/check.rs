@@ -1,8 +1,8 @@
 //! Tests that `redoubt ctl check` finds each kind of corruption, that its suggested statements repair it, and that a
 //! healthy database under load passes.
 
-use super::{assert_has, ctl, start, wait, wait_for};
-use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
+use super::{assert_contains, ctl, start, wait, wait_for};
+use redoubt_conformance::{PsqlSession, Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ const INDEXES: [(&str, &str); 10] = [
     ("ivfflat", "ivfflat ((nullif(ARRAY[f(n)], '{NULL}')::vector(1)) vector_l2_ops) WITH (lists = 3)"),
 ];
 
-fn start_as(version: &str) -> Server {
+fn start_version(version: &str) -> Server {
     Server::start_with(&scratch_dir("check").join("data"), unused_port(), &["--postgres-version", version])
 }
 
@@ -73,7 +73,7 @@ fn summary(findings: &Value) -> Vec<String> {
 /// Checks that exactly the expected corruption is found in `t`, runs the suggested repairs, and checks that none
 /// remains.
 #[track_caller]
-fn find_and_mend(server: &Server, expected: &[impl AsRef<str>]) {
+fn find_and_repair(server: &Server, expected: &[impl AsRef<str>]) {
     let found = report(server, &["-t", "t"], 16);
     assert_eq!(summary(&found["damaged"]), Vec::from_iter(expected.iter().map(AsRef::as_ref)), "{found:#}");
     for finding in found["damaged"].as_array().expect("a list") {
@@ -101,7 +101,7 @@ fn every_index_method_is_compared_in_both_directions() {
     ] {
         define_f(&server, &format!("CASE n WHEN 7 THEN {key} ELSE n END"));
         let line = |name| Some(format!("{name}: {}", if name == "brin" { of_brin? } else { problem }));
-        find_and_mend(&server, &Vec::from_iter(INDEXES.iter().filter_map(|(name, _)| line(*name))));
+        find_and_repair(&server, &Vec::from_iter(INDEXES.iter().filter_map(|(name, _)| line(*name))));
     }
 }
 
@@ -186,11 +186,11 @@ fn a_repair_removes_only_rows_that_were_found() {
     );
     server.psql(&repair());
     assert_eq!(left(), "{1,3,4,5}");
-    find_and_mend(&server, &["t_m_fkey: rows whose key is not in public.t: 1"]);
+    find_and_repair(&server, &["t_m_fkey: rows whose key is not in public.t: 1"]);
 }
 
 #[test]
-fn indexes_that_queries_pass_over_are_listed() {
+fn indexes_that_queries_cannot_use_are_listed() {
     let server = start(&[]);
     server.psql(
         "CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE t AS SELECT 'calm'::mood AS m, 1 AS n; CREATE INDEX by_text ON t ((m::text));
@@ -202,12 +202,12 @@ fn indexes_that_queries_pass_over_are_listed() {
     );
     assert_eq!(summary(&found["unused"]), ["by_text", "if_text"].map(|name| format!("{name}: {why}")));
     assert_eq!(found["checked"]["indexes"], 3);
-    assert_has(&ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
+    assert_contains(&ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
 }
 
 #[test]
 fn stale_values_and_nulls_are_found() {
-    let server = start_as("18");
+    let server = start_version("18");
     define_f(&server, "1");
     // 2.0 and 2.00 have the same key, so an index entry also stores the value.
     server.psql(
@@ -219,13 +219,13 @@ fn stale_values_and_nulls_are_found() {
     define_f(&server, "CASE n WHEN 2 THEN 2 ELSE 1 END");
     let expected =
         ["i: rows whose entry holds other values: 1", "public.t: rows with NULL in column \"A b\": 1"];
-    find_and_mend(&server, &expected);
+    find_and_repair(&server, &expected);
 }
 
 #[test]
-fn violated_constraints_are_found_and_mended() {
+fn violated_constraints_are_found_and_repaired() {
     for version in ["15", "18"] {
-        let server = start_as(version);
+        let server = start_version(version);
         define_f(&server, "n");
         server.psql(
             r#"CREATE TABLE t (n int CONSTRAINT positive CHECK (f(n) > 0 AND tableoid <> 0), "A b" text) PARTITION BY RANGE (f(n));
@@ -248,17 +248,17 @@ fn violated_constraints_are_found_and_mended() {
             "public.low: rows outside its bounds: 1",
             "positive: rows that violate it: 1",
         ];
-        find_and_mend(&server, &expected);
+        find_and_repair(&server, &expected);
         assert_eq!(server.psql("SELECT array_agg(n ORDER BY n) FROM t"), "{2,4,101,103,200,210}");
         define_f(&server, "CASE n WHEN 2 THEN 150 WHEN 103 THEN NULL WHEN 210 THEN 201 ELSE n END");
-        find_and_mend(&server, &[expected[2], &expected[3].replace('2', "1")]);
+        find_and_repair(&server, &[expected[2], &expected[3].replace('2', "1")]);
         report(&server, &[], 0);
     }
 }
 
 #[test]
 fn orphans_are_found_whatever_their_owner_may_see() {
-    let server = start_as("18");
+    let server = start_version("18");
     server.psql(
         "CREATE SCHEMA closed; CREATE ROLE keeper; CREATE EXTENSION btree_gist;
          CREATE TABLE closed.p (a int8, b int, PRIMARY KEY (a, b)) PARTITION BY LIST (a);
@@ -274,19 +274,19 @@ fn orphans_are_found_whatever_their_owner_may_see() {
          SET session_replication_role = replica;
          INSERT INTO t VALUES (3, 1, 2, NULL), (4, 1, NULL, NULL), (5, 1, 1, '[8,10)')",
     );
-    assert_has(
+    assert_contains(
         &ctl(&server, "check -d postgres -t t1"),
         "DAMAGED: foreign key pair of public.t1 in database postgres: \
          rows whose key is not in closed.p: 2, at (a, b) = (1, 2), (1, null)\nBEGIN;",
     );
     let expected =
         ["pair: rows whose key is not in closed.p: 2", "period: rows whose key is not in public.spans: 1"];
-    find_and_mend(&server, &expected);
+    find_and_repair(&server, &expected);
     assert_eq!(server.psql("SELECT id, a FROM t ORDER BY 1"), "1|1\n2|\n3|\n4|");
 }
 
 #[test]
-fn owners_neither_steer_nor_stop_it() {
+fn object_owners_can_neither_influence_nor_abort_the_check() {
     let server = start(&[]);
     define_f(&server, "length(n::text)");
     server.psql(
@@ -302,7 +302,7 @@ fn owners_neither_steer_nor_stop_it() {
 }
 
 #[test]
-fn what_was_not_checked_is_said() {
+fn unchecked_objects_are_reported() {
     let server = start(&[]);
     define_f(&server, "n");
     server.psql(
@@ -313,10 +313,10 @@ fn what_was_not_checked_is_said() {
     define_f(&server, "current_user::text::int");
     let unchecked = |arguments: &[&str]| summary(&report(&server, arguments, 1)["unchecked"]);
     assert_eq!(unchecked(&["-t", "t"]), ["i: invalid input syntax for type integer: \"keeper\""]);
-    assert_has(&ctl(&server, "check -d nowhere"), "database \"nowhere\" does not exist");
-    assert_has(&ctl(&server, "check -d postgres -t i"), "\"i\" is not a table");
+    assert_contains(&ctl(&server, "check -d nowhere"), "database \"nowhere\" does not exist");
+    assert_contains(&ctl(&server, "check -d postgres -t i"), "\"i\" is not a table");
 
-    let mut dropper = OpenSession::start(&server);
+    let mut dropper = PsqlSession::start(&server);
     assert_eq!(dropper.run("BEGIN; DROP TABLE t;"), "00000");
     assert_eq!(
         unchecked(&["-t", "t", "--lock-timeout=1"]),
@@ -338,11 +338,11 @@ fn what_was_not_checked_is_said() {
     dropper.run("COMMIT;");
     let output = overtaken.wait_with_output().expect("it ends");
     assert!(output.status.success());
-    assert_has(&String::from_utf8_lossy(&output.stdout), "it was dropped or replaced during the check");
+    assert_contains(&String::from_utf8_lossy(&output.stdout), "it was dropped or replaced during the check");
 }
 
 #[test]
-fn writers_vacuum_and_migrations_raise_no_alarm() {
+fn concurrent_writes_vacuum_and_migrations_cause_no_false_alarm() {
     const CHANGES: &[&str] = &[
         "UPDATE t SET n = random() * 1000 WHERE id % 30 = (SELECT (random() * 29)::int);",
         "UPDATE t SET other = random() * 1000 WHERE id % 7 = 0;",
@@ -366,20 +366,20 @@ fn writers_vacuum_and_migrations_raise_no_alarm() {
          INSERT INTO child SELECT id, int4range(id, id + 1) FROM t",
     );
     let is_over = AtomicBool::new(false);
-    let run = |session: &mut OpenSession, sql: &str| {
+    let run = |session: &mut PsqlSession, sql: &str| {
         let state = session.run(sql);
         // A migration and a writer may deadlock.
         assert!(["00000", "40P01"].contains(&&*state), "{sql}: {state}");
     };
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let mut session = OpenSession::start(&server);
+            let mut session = PsqlSession::start(&server);
             let changes = CHANGES.iter().cycle().take_while(|_| !is_over.load(Ordering::SeqCst));
             changes.for_each(|sql| run(&mut session, sql));
         });
         let checks = scope.spawn(|| {
             for sql in MIGRATIONS {
-                let migration = scope.spawn(|| run(&mut OpenSession::start(&server), sql));
+                let migration = scope.spawn(|| run(&mut PsqlSession::start(&server), sql));
                 report(&server, &["-t", "t", "-t", "child"], 0);
                 migration.join().expect("the migration succeeds");
             }

@@ -23,16 +23,16 @@ impl Console {
         Console { server, url: format!("http://{address}") }
     }
 
-    fn ask(&self, ticket: &Value, question: Value) -> Result<Value, String> {
+    fn request(&self, ticket: &Value, body: Value) -> Result<Value, String> {
         let (origin, bearer) = (
             format!("Origin: {}", self.url),
             format!("Authorization: Bearer {}", ticket.as_str().unwrap_or("none")),
         );
-        curl(&format!("{}/api", self.url), &["-H", &origin, "-H", &bearer, "-d", &question.to_string()])
+        curl(&format!("{}/api", self.url), &["-H", &origin, "-H", &bearer, "-d", &body.to_string()])
     }
 
     fn log_in(&self, user: &str, password: &str, database: &str) -> Result<Value, String> {
-        self.ask(
+        self.request(
             &Value::Null,
             json!({ "ask": "log_in", "user": user, "password": password, "database": database }),
         )
@@ -40,68 +40,72 @@ impl Console {
 }
 
 #[test]
-fn other_sites_and_wrong_logins_are_refused() {
+fn other_origins_and_wrong_logins_are_rejected() {
     let console = Console::start();
-    assert_has(&curl(&console.url, &["-i"]).unwrap().to_string(), "default-src 'self'");
-    assert_has(&curl(&console.url, &["-H", "Host: other.example"]).unwrap_err(), "403 without https, Host");
+    assert_contains(&curl(&console.url, &["-i"]).unwrap().to_string(), "default-src 'self'");
+    assert_contains(
+        &curl(&console.url, &["-H", "Host: other.example"]).unwrap_err(),
+        "403 without https, Host",
+    );
     for origin in ["Origin:", "Origin: null", "Origin: http://127.0.0.1"] {
-        assert_has(
+        assert_contains(
             &curl(&format!("{}/api", console.url), &["-H", origin, "-d", "{}"]).unwrap_err(),
             "403 Origin",
         );
     }
-    let about = |ticket: &Value| console.ask(ticket, json!({ "ask": "about" }));
-    assert_has(&about(&Value::Null).unwrap_err(), "401");
+    let about = |ticket: &Value| console.request(ticket, json!({ "ask": "about" }));
+    assert_contains(&about(&Value::Null).unwrap_err(), "401");
     for (user, password) in [("ann", "wrong"), ("late", "right"), ("nobody", "")] {
-        assert_has(
+        assert_contains(
             &console.log_in(user, password, "postgres").unwrap_err(),
             "401 password authentication failed",
         );
     }
-    assert_has(&console.log_in("ann", "right", "").unwrap_err(), "pg_hba.conf rejects");
-    assert_has(&console.log_in("ann", &"x".repeat(9000), "postgres").unwrap_err(), "413");
-    assert_has(&console.log_in("ann", "right", "template1\0").unwrap_err(), "invalid name");
+    assert_contains(&console.log_in("ann", "right", "").unwrap_err(), "pg_hba.conf rejects");
+    assert_contains(&console.log_in("ann", &"x".repeat(9000), "postgres").unwrap_err(), "413");
+    assert_contains(&console.log_in("ann", "right", "template1\0").unwrap_err(), "invalid name");
     let by_token = console.log_in("ann", &ctl(&console.server, "token ann"), "template1").unwrap();
-    console.ask(&by_token, json!({ "ask": "log_out" })).unwrap();
-    assert_has(&about(&by_token).unwrap_err(), "401");
+    console.request(&by_token, json!({ "ask": "log_out" })).unwrap();
+    assert_contains(&about(&by_token).unwrap_err(), "401");
 
     let ann = console.log_in("ann", "right", "postgres").unwrap();
     let elsewhere = json!({ "ask": "sizes", "database": "template1" });
-    assert_has(&console.ask(&ann, elsewhere).unwrap_err(), "another authentication method");
+    assert_contains(&console.request(&ann, elsewhere).unwrap_err(), "another authentication method");
     console.server.psql("ALTER ROLE ann NOLOGIN");
-    assert_has(&about(&ann).unwrap_err(), "not permitted to log in");
+    assert_contains(&about(&ann).unwrap_err(), "not permitted to log in");
 }
 
 #[test]
-fn a_role_sees_and_does_what_it_may() {
+fn a_role_is_limited_to_its_privileges() {
     let console = Console::start();
     let [root, ann] = ["postgres", "ann"].map(|user| console.log_in(user, "right", "postgres").unwrap());
     let mut sleeper = in_background(&console.server, "SELECT pg_sleep(600) AS private");
     for question in [json!({ "ask": "load", "window_s": 600 }), json!({ "ask": "sessions" })] {
-        let shows = |ticket| console.ask(ticket, question.clone()).unwrap().to_string().contains("private");
+        let shows =
+            |ticket| console.request(ticket, question.clone()).unwrap().to_string().contains("private");
         wait(|| shows(&root));
         assert!(!shows(&ann));
     }
-    assert_has(&console.ask(&ann, json!({ "ask": "status" })).unwrap_err(), "403");
+    assert_contains(&console.request(&ann, json!({ "ask": "status" })).unwrap_err(), "403");
     console.server.psql("GRANT pg_monitor TO ann");
-    assert_eq!(console.ask(&ann, json!({ "ask": "status" })).unwrap()["mode"], "embedded");
-    let session = &console.ask(&root, json!({ "ask": "sessions" })).unwrap()[0];
-    let formatted = console.ask(&root, json!({ "ask": "format", "query": session["query"] }));
+    assert_eq!(console.request(&ann, json!({ "ask": "status" })).unwrap()["mode"], "embedded");
+    let session = &console.request(&root, json!({ "ask": "sessions" })).unwrap()[0];
+    let formatted = console.request(&root, json!({ "ask": "format", "query": session["query"] }));
     assert_eq!(formatted.unwrap(), "SELECT\n  pg_sleep(600) AS private");
     let cancel = json!({ "ask": "cancel", "pid": session["pid"], "query_start": session["query_start"] });
     for question in
         [cancel.clone(), json!({ "ask": "failover", "to": 2 }), json!({ "ask": "snapshot", "name": "s" })]
     {
-        assert_has(&console.ask(&ann, question).unwrap_err(), "403 must be a superuser");
+        assert_contains(&console.request(&ann, question).unwrap_err(), "403 must be a superuser");
     }
-    console.ask(&root, cancel).unwrap();
+    console.request(&root, cancel).unwrap();
     assert!(!sleeper.wait().expect("it ends").success());
 }
 
 #[test]
-fn a_login_ends_with_its_credentials() {
+fn a_login_ends_when_its_credentials_become_invalid() {
     let console = Console::start();
-    let about = |ticket: &Value| console.ask(ticket, json!({ "ask": "about" }));
+    let about = |ticket: &Value| console.request(ticket, json!({ "ask": "about" }));
     let by_token = || console.log_in("ann", &ctl(&console.server, "token ann"), "template1");
     for (change, ends_token_login) in [
         ("ALTER ROLE ann PASSWORD 'other'", false),
@@ -113,14 +117,14 @@ fn a_login_ends_with_its_credentials() {
         console.server.psql("ALTER ROLE ann CREATEDB");
         assert!(tickets.iter().all(|ticket| about(ticket).is_ok()));
         console.server.psql(change);
-        assert_has(&about(&tickets[0]).expect_err(change), "401");
+        assert_contains(&about(&tickets[0]).expect_err(change), "401");
         assert_eq!(about(&tickets[1]).is_err(), ends_token_login, "{change}");
         console.server.psql("ALTER ROLE ann PASSWORD 'right' VALID UNTIL 'infinity'");
     }
     let revoked = by_token().unwrap();
     ctl(&console.server, "token --revoke-all");
     about(&by_token().unwrap()).unwrap();
-    assert_has(&about(&revoked).unwrap_err(), "401");
+    assert_contains(&about(&revoked).unwrap_err(), "401");
     console.server.psql("ALTER ROLE ann VALID UNTIL '2001-01-01'");
-    assert_has(&by_token().unwrap_err(), "VALID UNTIL has passed");
+    assert_contains(&by_token().unwrap_err(), "VALID UNTIL has passed");
 }

@@ -69,21 +69,21 @@ fn calls_are_audited() {
 }
 
 #[test]
-fn refusals_name_their_cause() {
+fn errors_name_their_cause() {
     let (server, app) = set_up(&[]);
     assert_eq!(app.execute("SELECT current_user").unwrap()["records"], json!([[{ "stringValue": "app" }]]));
     let wrong = Caller { url: app.url.clone(), key: app.key.clone() + "0" };
-    assert_has(&wrong.execute("SELECT 1").unwrap_err(), "403 InvalidSignatureException");
+    assert_contains(&wrong.execute("SELECT 1").unwrap_err(), "403 InvalidSignatureException");
     let url = format!("{}/Execute", app.url);
-    assert_has(&curl(&url, &["-d", "{}"]).unwrap_err(), "403 IncompleteSignatureException");
-    assert_has(
+    assert_contains(&curl(&url, &["-d", "{}"]).unwrap_err(), "403 IncompleteSignatureException");
+    assert_contains(
         &app.send("Execute", &["-d", "{}", "-H", "X-Amz-Date: 20200101T000000Z"]).unwrap_err(),
         "Signature expired",
     );
     let large = server.dir.with_extension("json");
     std::fs::write(&large, vec![b' '; (4 << 20) + 1]).expect("written");
     for header in ["Expect:", "Transfer-Encoding: chunked"] {
-        assert_has(
+        assert_contains(
             &app.send("Execute", &["-H", header, "-d", &format!("@{}", large.display())]).unwrap_err(),
             "larger than 4 MiB",
         );
@@ -98,34 +98,34 @@ fn refusals_name_their_cause() {
         ("INSERT INTO t VALUES ('a') RETURNING repeat(v, 1100000)", "UnsupportedResultException"),
         (&" ".repeat(65_537), "at most 65536"),
     ] {
-        assert_has(&app.execute(sql).unwrap_err(), cause);
+        assert_contains(&app.execute(sql).unwrap_err(), cause);
     }
     assert_eq!(server.psql("TABLE t"), "");
     server.psql("ALTER ROLE app VALID UNTIL '2001-01-01'");
-    assert_has(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
+    assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
     server.psql("ALTER ROLE app VALID UNTIL 'infinity'");
     set_rules(&server, "hostssl all all all trust");
-    assert_has(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
+    assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
     let id = &app.key[..20];
     assert_eq!(ctl(&server, "access-key list"), format!("{id}  app"));
     ctl(&server, &format!("access-key drop {id}"));
-    assert_has(&app.execute("SELECT 1").unwrap_err(), "403 UnrecognizedClientException");
+    assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 UnrecognizedClientException");
 }
 
 #[test]
 fn transactions_commit_fail_and_expire() {
     let (server, app) = set_up(&[]);
     let kept = app.begin("INSERT INTO t VALUES ('kept')");
-    assert_has(
+    assert_contains(
         &Caller::new(&server, "postgres").call("CommitTransaction", &kept).unwrap_err(),
         "404 TransactionNotFound",
     );
     assert_eq!(server.psql("TABLE t"), "");
     app.call("CommitTransaction", &kept).unwrap();
     app.call("RollbackTransaction", &app.begin("DELETE FROM t")).unwrap();
-    assert_has(&app.call("CommitTransaction", &app.begin("SELECT 1 / 0")).unwrap_err(), "rolled back");
+    assert_contains(&app.call("CommitTransaction", &app.begin("SELECT 1 / 0")).unwrap_err(), "rolled back");
     let sets = [1, 0].map(|v| json!([{ "name": "v", "value": { "longValue": v } }]));
-    assert_has(
+    assert_contains(
         &app.call("BatchExecute", &json!({ "sql": "INSERT INTO t VALUES (1 / :v)", "parameterSets": sets }))
             .unwrap_err(),
         "22012",
@@ -133,7 +133,7 @@ fn transactions_commit_fail_and_expire() {
 
     let ended = |transaction: Value| {
         wait_for(&server, "pg_stat_activity WHERE usename = 'app' HAVING count(*) = 0");
-        assert_has(&app.call("CommitTransaction", &transaction).unwrap_err(), "404 TransactionNotFound");
+        assert_contains(&app.call("CommitTransaction", &transaction).unwrap_err(), "404 TransactionNotFound");
     };
     let terminated = app.begin("DELETE FROM t");
     server.psql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
@@ -143,20 +143,23 @@ fn transactions_commit_fail_and_expire() {
     }
     server.psql("SELECT pg_reload_conf()");
     let idle = app.begin("DELETE FROM t");
-    assert_has(&app.execute("INSERT INTO t SELECT pg_sleep(600)").unwrap_err(), "StatementTimeoutException");
+    assert_contains(
+        &app.execute("INSERT INTO t SELECT pg_sleep(600)").unwrap_err(),
+        "StatementTimeoutException",
+    );
     ended(idle);
     assert_eq!(server.psql("TABLE t"), "kept");
 
-    let mut holder = redoubt_conformance::OpenSession::start(&server);
+    let mut holder = redoubt_conformance::PsqlSession::start(&server);
     holder.run("BEGIN; LOCK t;");
     let patient = json!({ "sql": "INSERT INTO t VALUES ('late')", "continueAfterTimeout": true });
-    assert_has(&app.call("Execute", &patient).unwrap_err(), "StatementTimeoutException");
+    assert_contains(&app.call("Execute", &patient).unwrap_err(), "StatementTimeoutException");
     drop(holder);
     wait_for(&server, "t WHERE v = 'late'");
 }
 
 #[test]
-fn no_answer_leaves_before_its_commit_is_durable() {
+fn no_response_is_sent_before_its_commit_is_durable() {
     let (server, app) = set_up(&["--processes", "-cautovacuum=off"]);
     app.execute("INSERT INTO t VALUES ('a')").unwrap();
     let signal = |name| ["node-1", "node-2", "node-3"].map(|node| members::signal(&server.dir, node, name));

@@ -1,13 +1,13 @@
 //! Tests wait events, their history, and the counters that `scripts/statistics_views.sql` cannot exercise.
 
 use super::*;
-use redoubt_conformance::{OpenSession, members};
+use redoubt_conformance::{PsqlSession, members};
 
 #[test]
 fn waits_are_sampled_and_shown_to_their_own_role() {
     let server = start(&["redoubt.session_history_samples=3"]);
     server.psql("CREATE TABLE t AS SELECT 1 AS v; CREATE ROLE plain");
-    let mut holder = OpenSession::start(&server);
+    let mut holder = PsqlSession::start(&server);
     holder.run("BEGIN; UPDATE t SET v = 2;");
     let waiters = ["UPDATE t SET v = 3", "SELECT pg_sleep(600)"].map(|sql| in_background(&server, sql));
     wait_for(
@@ -18,7 +18,7 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for(&server, blocked);
     let id = server.psql(&format!("SELECT query_id FROM {blocked} LIMIT 1"));
     let plan = format!("SELECT redoubt_sampled_plan(10, {id})");
-    assert_has(&server.psql(&plan), "Update on t");
+    assert_contains(&server.psql(&plan), "Update on t");
     assert_eq!(server.psql(&format!("SET ROLE plain; {plan}; SELECT * FROM redoubt_session_history()")), "");
 
     let now = server.psql("SELECT now()");
@@ -37,7 +37,7 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
 #[test]
 fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     let server = start(&["autovacuum_naptime=1"]);
-    OpenSession::start(&server).run(
+    PsqlSession::start(&server).run(
         "CREATE ROLE ann; CREATE DATABASE hers OWNER ann; \\c hers
          CREATE TABLE t WITH (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1, fillfactor = 10)
          AS SELECT generate_series(1, 20000); DELETE FROM t;",
@@ -46,7 +46,7 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
         &server,
         "pg_stat_activity WHERE datname = 'hers' HAVING bool_and(query LIKE 'autovacuum: VACUUM%')",
     );
-    assert_eq!(OpenSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
+    assert_eq!(PsqlSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
 }
 
 /// Each message is blocked on a lock until it has been sampled.
@@ -54,7 +54,7 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
 fn the_history_holds_no_constants() {
     let server = start(&["autovacuum=off"]);
     server.psql("CREATE TABLE t (v text); CREATE ROLE ann; ALTER ROLE ann SET a.b = 1");
-    let mut holder = OpenSession::start(&server);
+    let mut holder = PsqlSession::start(&server);
     holder.run(
         "BEGIN; LOCK t; ALTER ROLE ann CREATEDB; ALTER ROLE ann SET a.b = 2; SELECT pg_advisory_lock(4711);",
     );
@@ -86,14 +86,14 @@ fn the_history_holds_no_constants() {
     for (_, expect) in cases {
         assert!(kept.lines().any(|line| line == expect), "{expect} is not in {kept}");
     }
-    assert_has(&kept, "(length((amname)::text) < ?)");
+    assert_contains(&kept, "(length((amname)::text) < ?)");
     assert!(!kept.contains("secret") && !kept.contains("4711"), "{kept}");
     server.kill();
     waiters.into_iter().for_each(|mut waiter| drop(waiter.wait()));
 }
 
 #[test]
-fn a_commit_without_a_quorum_says_so() {
+fn a_commit_without_a_quorum_shows_its_wait_event() {
     let server = Server::start_with(
         &scratch_dir("quorum").join("data"),
         unused_port(),
@@ -125,7 +125,7 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
         let plan = server.psql(&format!(
             "SET redoubt.executor = {executor}; EXPLAIN (ANALYZE, BUFFERS) SELECT sum(v) FROM t"
         ));
-        assert_has(&plan, &format!("{word}={pages}\n"));
+        assert_contains(&plan, &format!("{word}={pages}\n"));
     }
     assert_eq!(
         server.psql("SELECT heap_blks_read, heap_blks_hit FROM pg_statio_user_tables"),
@@ -163,7 +163,7 @@ fn long_commands_show_their_progress() {
     );
     let copy = "command, type, tuples_processed, tuples_excluded, bytes_processed > 0, bytes_total FROM pg_stat_progress_copy";
     let analyze = "phase, sample_blks_scanned, sample_blks_total FROM pg_stat_progress_analyze";
-    let mut holder = OpenSession::start(&server);
+    let mut holder = PsqlSession::start(&server);
     for (sql, view, expect) in [
         ("REINDEX INDEX i", index, "REINDEX|building index|t|500|1000"),
         ("CREATE INDEX ON t (held(n))", index, "CREATE INDEX|building index|t|500|1000"),

@@ -1,6 +1,6 @@
 //! Tests the authentication method `ldap` against Debian's slapd on the loopback interface.
 
-use super::logins::{authority, issue, named};
+use super::logins::{authority, certificate_params, issue};
 use super::*;
 use redoubt_conformance::Daemon;
 use redoubt_conformance::raw_client::{RawClient, startup};
@@ -41,12 +41,12 @@ impl Servers {
             &["--postgres-version=18", &format!("-credoubt.console_address={console}")],
         );
         command.env("LDAPTLS_CACERT", dir.join("root.crt"));
-        let (redoubt, ours) = (Server::start_by(command, &dir, port), authority());
+        let (redoubt, ours) = (Server::start_command(command, &dir, port), authority());
         redoubt.psql(
             r#"CREATE USER ann PASSWORD 'local' VALID UNTIL '2001-01-01'; CREATE USER "Doe, J (hr)"; CREATE USER twin;
                CREATE USER "an*"; CREATE USER "twin,ou=guests"; CREATE USER "uid=ann,ou=staff,o=shop""#,
         );
-        issue(&redoubt, "slapd", named("directory"), &ours);
+        issue(&redoubt, "slapd", certificate_params("directory"), &ours);
         // Like Active Directory, this server treats a name without a password as an anonymous bind.
         let configuration = format!(
             "include {}/etc/ldap/schema/core.schema\nallow bind_anon_dn\nTLSCertificateFile slapd.crt\nTLSCertificateKeyFile slapd.key\n\
@@ -71,7 +71,11 @@ impl Servers {
         }
         fs::create_dir(dir.join("entries")).unwrap();
         assert_eq!(
-            said(Daemon::command("slapd").current_dir(&dir).args(["-Tadd", "-fslapd.conf", "-lall.ldif"])),
+            combined_output(Daemon::command("slapd").current_dir(&dir).args([
+                "-Tadd",
+                "-fslapd.conf",
+                "-lall.ldif"
+            ])),
             ""
         );
         let addresses = format!("ldap://127.0.0.1:{plain_port} ldaps://127.0.0.1:{tls_port}");
@@ -94,15 +98,15 @@ impl Servers {
             "host=127.0.0.1 port={} dbname=postgres user='{user}' password={password}",
             self.redoubt.port
         );
-        said(Command::new("psql").args(["-XwAtc", "SELECT system_user", &place]))
+        combined_output(Command::new("psql").args(["-XwAtc", "SELECT system_user", &place]))
     }
 
-    fn ask_console(&self, ticket: &str, question: Value) -> Result<Value, String> {
+    fn console_request(&self, ticket: &str, body: Value) -> Result<Value, String> {
         let [origin, bearer] =
             [format!("Origin: http://{}", self.console), format!("Authorization: Bearer {ticket}")];
         curl(
             &format!("http://{}/api", self.console),
-            &["-H", &origin, "-H", &bearer, "-d", &question.to_string()],
+            &["-H", &origin, "-H", &bearer, "-d", &body.to_string()],
         )
     }
 }
@@ -139,11 +143,11 @@ fn a_directory_checks_passwords() {
         (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN),
     ] {
         servers.set_options(options);
-        assert_has(&format!("{options}: {}", servers.log_in(user, password)), expected);
+        assert_contains(&format!("{options}: {}", servers.log_in(user, password)), expected);
     }
     let log = Server::log(&servers.redoubt.dir);
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
-    assert_has(&log, "ann+db@shop");
+    assert_contains(&log, "ann+db@shop");
 
     // Every user's second password is in Latin-1.
     servers.set_options(SIMPLE);
@@ -152,24 +156,28 @@ fn a_directory_checks_passwords() {
         client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
         client.receive();
         client.send(b'p', password);
-        assert_eq!(client.until_ready().last().map(|message| message.kind), Some(answer), "{password:?}");
+        assert_eq!(
+            client.read_until_ready().last().map(|message| message.kind),
+            Some(answer),
+            "{password:?}"
+        );
     }
 
     // Use the console, because psql does not send an empty password.
     let log_in = |password| {
-        servers.ask_console(
+        servers.console_request(
             "none",
             json!({ "ask": "log_in", "user": "ann", "password": password, "database": "postgres" }),
         )
     };
-    assert_has(&log_in("").unwrap_err(), "empty password");
-    assert_has(&log_in("\0").unwrap_err(), "empty password");
-    assert_has(&log_in("local").unwrap_err(), FAILED);
+    assert_contains(&log_in("").unwrap_err(), "empty password");
+    assert_contains(&log_in("\0").unwrap_err(), "empty password");
+    assert_contains(&log_in("local").unwrap_err(), FAILED);
     let ticket = log_in("sesame").unwrap();
-    let about = || servers.ask_console(ticket.as_str().unwrap(), json!({ "ask": "about" }));
+    let about = || servers.console_request(ticket.as_str().unwrap(), json!({ "ask": "about" }));
     about().unwrap();
     servers.set_options(&filter("(&(uid=$username)(sn=admin))"));
-    assert_has(&about().unwrap_err(), "have changed since the login");
+    assert_contains(&about().unwrap_err(), "have changed since the login");
 
     for (options, error) in [
         ("", "requires argument \"ldapbasedn\""),
@@ -181,12 +189,12 @@ fn a_directory_checks_passwords() {
         (&filter("(&(uid=$username)"), "invalid LDAP search filter"),
     ] {
         servers.set_options(options);
-        assert_has(&servers.redoubt.psql("SELECT error FROM pg_hba_file_rules"), error);
+        assert_contains(&servers.redoubt.psql("SELECT error FROM pg_hba_file_rules"), error);
     }
 }
 
 #[test]
-fn certificates_are_verified_and_broken_servers_passed_over() {
+fn certificates_are_verified_and_broken_servers_are_skipped() {
     let servers = Servers::start();
     let with = |options: &str| {
         servers.set_options(&format!("{SIMPLE} {options}"));
@@ -195,10 +203,10 @@ fn certificates_are_verified_and_broken_servers_passed_over() {
     let encryptions = ["ldaptls=1".into(), format!("ldapscheme=ldaps ldapport={}", servers.tls_port)];
     for options in &encryptions {
         assert_eq!(with(options), ANN);
-        assert_has(&with(&format!("{options} ldapserver=localhost")), FAILED);
+        assert_contains(&with(&format!("{options} ldapserver=localhost")), FAILED);
     }
     fs::write(servers.redoubt.dir.join("root.crt"), authority().pem()).unwrap();
-    encryptions.iter().for_each(|options| assert_has(&with(options), FAILED));
+    encryptions.iter().for_each(|options| assert_contains(&with(options), FAILED));
 
     let broken = TcpListener::bind("127.0.0.1:0").unwrap();
     let both = format!("ldapserver=\"{} 127.0.0.1\"", broken.local_addr().unwrap());
@@ -234,7 +242,7 @@ fn a_slow_directory_gets_more_than_half_of_the_timeout() {
     socket.set_read_timeout(Some(std::time::Duration::from_secs(11))).unwrap();
     assert!(socket.read_to_end(&mut Vec::new()).is_err());
     socket.write_all(b"\x30\x0c\x02\x01\x01\x61\x07\x0a\x01\0\x04\0\x04\0").unwrap();
-    assert_eq!(client.until_ready().last().map(|message| message.kind), Some(b'Z'));
+    assert_eq!(client.read_until_ready().last().map(|message| message.kind), Some(b'Z'));
     let mut rest = Vec::new();
     socket.read_to_end(&mut rest).unwrap();
     assert_eq!(rest, b"\x30\x05\x02\x01\x02\x42\0", "an UnbindRequest");

@@ -10,10 +10,10 @@ type Authority = CertifiedIssuer<'static, KeyPair>;
 fn log_in(server: &Server, more: &str) -> String {
     let place = format!("host=127.0.0.1 port={} dbname=postgres {more}", server.port);
     let sql = "SELECT 'in', client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
-    said(Command::new("psql").current_dir(&server.dir).args(["-XwAtc", sql, &place]))
+    combined_output(Command::new("psql").current_dir(&server.dir).args(["-XwAtc", sql, &place]))
 }
 
-pub(super) fn named(common_name: &str) -> CertificateParams {
+pub(super) fn certificate_params(common_name: &str) -> CertificateParams {
     let mut parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::OrganizationName, "A, B");
@@ -22,7 +22,7 @@ pub(super) fn named(common_name: &str) -> CertificateParams {
 }
 
 pub(super) fn authority() -> Authority {
-    let mut parameters = named("authority");
+    let mut parameters = certificate_params("authority");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
@@ -37,18 +37,18 @@ pub(super) fn issue(server: &Server, file: &str, parameters: CertificateParams, 
 fn with_certificates() -> Server {
     let (server, ours) = (start(&[&format!("redoubt.data_api_port={}", unused_port())]), authority());
     let (past, future) = (rcgen::date_time_ymd(2001, 1, 1), rcgen::date_time_ymd(3001, 1, 1));
-    let (mut expired, mut revoked) = (named("ann"), named("ann"));
+    let (mut expired, mut revoked) = (certificate_params("ann"), certificate_params("ann"));
     (expired.not_after, revoked.serial_number) = (past, Some(7.into()));
     for (file, parameters) in [
-        ("server", named("server")),
-        ("ann", named("ann")),
-        ("mail", named("bob@example.org")),
+        ("server", certificate_params("server")),
+        ("ann", certificate_params("ann")),
+        ("mail", certificate_params("bob@example.org")),
         ("expired", expired),
         ("revoked", revoked),
     ] {
         issue(&server, file, parameters, &ours);
     }
-    issue(&server, "foreign", named("ann"), &authority());
+    issue(&server, "foreign", certificate_params("ann"), &authority());
     let entry = rcgen::RevokedCertParams {
         serial_number: 7.into(),
         revocation_time: past,
@@ -76,7 +76,7 @@ fn with_certificates() -> Server {
 }
 
 #[test]
-fn certificates_stand_for_roles() {
+fn certificates_authenticate_roles() {
     let (server, failed) = (with_certificates(), "certificate authentication failed");
     for (rule, user, file, expect) in [
         ("cert", "ann", "ann", "in|/O=A, B/CN=ann"),
@@ -100,7 +100,7 @@ fn certificates_stand_for_roles() {
         let answer =
             log_in(&server, &format!("sslmode=require user={user} sslcert={file}.crt sslkey={file}.key"));
         // The connection may close before the alert of a failed handshake arrives.
-        assert_has(&answer.replace("server closed the connection", "SSL"), expect);
+        assert_contains(&answer.replace("server closed the connection", "SSL"), expect);
     }
     assert_eq!(
         server.psql("SELECT options FROM pg_hba_file_rules WHERE line_number = 2"),
@@ -115,19 +115,22 @@ fn certificates_stand_for_roles() {
     let arguments =
         ["-d", r#"{"sql": "SELECT 1"}"#, "--cacert", &root, "--cert", &certificate, "--key", &key];
     caller.send("Execute", &arguments).unwrap();
-    assert_has(&caller.send("Execute", &arguments[..4]).unwrap_err(), "requires a valid client certificate");
+    assert_contains(
+        &caller.send("Execute", &arguments[..4]).unwrap_err(),
+        "requires a valid client certificate",
+    );
 }
 
 #[test]
 fn sslinfo_shows_the_clients_certificate() {
-    let (server, ours, mut parameters) = (start(&[]), authority(), named("ann"));
+    let (server, ours, mut parameters) = (start(&[]), authority(), certificate_params("ann"));
     parameters.serial_number = Some(258.into());
     parameters.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 42]), "Ann");
     parameters.key_usages =
         vec![rcgen::KeyUsagePurpose::DigitalSignature, rcgen::KeyUsagePurpose::KeyAgreement];
     parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
     issue(&server, "ann", parameters, &ours);
-    issue(&server, "server", named("server"), &ours);
+    issue(&server, "server", certificate_params("server"), &ours);
     fs::write(server.dir.join("root.crt"), ours.pem()).unwrap();
     server.psql("CREATE EXTENSION sslinfo");
     let server = Server::start_with(&server.kill(), unused_port(), &["-cssl=on", "-cssl_ca_file=root.crt"]);
@@ -154,8 +157,8 @@ fn sslinfo_shows_the_clients_certificate() {
         let place = format!(
             "host=127.0.0.1 port={port} user=postgres sslmode=require sslcert={file}.crt sslkey={file}.key"
         );
-        assert_has(
-            &said(Command::new("psql").current_dir(&server.dir).args([
+        assert_contains(
+            &combined_output(Command::new("psql").current_dir(&server.dir).args([
                 "-XwAtc",
                 &format!("SELECT {list}"),
                 &place,
@@ -166,7 +169,7 @@ fn sslinfo_shows_the_clients_certificate() {
 }
 
 #[test]
-fn tokens_are_for_one_role_and_a_short_time() {
+fn tokens_are_valid_for_one_role_and_a_short_time() {
     let server = start(&[]);
     server.psql("CREATE ROLE ann LOGIN PASSWORD 'x'; CREATE ROLE bob LOGIN");
     set_rules(&server, "host all all all token");
@@ -174,10 +177,10 @@ fn tokens_are_for_one_role_and_a_short_time() {
     let server = Server::start(&server.kill());
     let with = |user: &str, token: &str| log_in(&server, &format!("user={user} password={token}"));
     assert_eq!(with("ann", &token), "in|");
-    assert_has(&with("ann", "x"), "not a token");
-    assert_has(&with("bob", &token), "signature does not match");
-    assert_has(&with("ann", &token.replacen('.', ".9", 1)), "signature does not match");
+    assert_contains(&with("ann", "x"), "not a token");
+    assert_contains(&with("bob", &token), "signature does not match");
+    assert_contains(&with("ann", &token.replacen('.', ".9", 1)), "signature does not match");
     wait(|| with("ann", &brief).contains("the token has expired"));
     ctl(&server, "token --revoke-all");
-    assert_has(&with("ann", &token), "signature does not match");
+    assert_contains(&with("ann", &token), "signature does not match");
 }

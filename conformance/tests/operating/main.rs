@@ -20,9 +20,9 @@ fn start(settings: &[&str]) -> Server {
 }
 
 #[track_caller]
-fn wait(mut is_so: impl FnMut() -> bool) {
+fn wait(mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(60), "not in time");
         std::thread::park_timeout(Duration::from_millis(50));
     }
@@ -34,18 +34,20 @@ fn wait_for(server: &Server, rows: &str) {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }
 
 /// Runs a command, and returns its standard output and standard error together.
-fn said(command: &mut Command) -> String {
+fn combined_output(command: &mut Command) -> String {
     let output = command.output().expect("the program is installed");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
 }
 
 fn ctl(server: &Server, words: &str) -> String {
-    said(Command::new(redoubt_binary()).arg("ctl").args(words.split(' ')).arg("-D").arg(&server.dir))
+    combined_output(
+        Command::new(redoubt_binary()).arg("ctl").args(words.split(' ')).arg("-D").arg(&server.dir),
+    )
 }
 
 /// Replaces the rules in `pg_hba.conf` and reloads them. The superuser stays trusted.
@@ -70,8 +72,9 @@ fn in_background(server: &Server, sql: &str) -> Child {
 fn curl(url: &str, arguments: &[&str]) -> Result<Value, String> {
     let mut command = Command::new("curl");
     command.args(["-q", "-sS", "--noproxy", "*", "-H", "Content-Type: application/json"]);
-    let text =
-        said(command.args(["-w", "\n%{http_code} %header{x-amzn-errortype}"]).args(arguments).arg(url));
+    let text = combined_output(
+        command.args(["-w", "\n%{http_code} %header{x-amzn-errortype}"]).args(arguments).arg(url),
+    );
     match text.rsplit_once('\n').unwrap_or(("", &text)) {
         (body, "200") => Ok(serde_json::from_str(body).unwrap_or_else(|_| body.into())),
         (body, status) => Err(format!("{status} {body}")),

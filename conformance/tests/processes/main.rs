@@ -4,8 +4,8 @@
 mod pushdown;
 mod tails;
 
+use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
 use redoubt_conformance::members::{Member, kill_9, status};
-use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -24,15 +24,15 @@ fn counters(server: &Server, name: &str) -> Vec<u64> {
 }
 
 #[test]
-fn a_zone_and_a_third_node_lost() {
+fn the_cluster_survives_losing_a_zone_and_a_third_node() {
     let dir = scratch_dir("processes").join("data");
     let server = Server::start_with(
         &dir,
         redoubt_conformance::unused_port(),
         &["--processes", "-crestart_after_crash=off"],
     );
-    server.psql(NOTED_TABLE);
-    let clients = NotingClients::start(&server, 4, 0);
+    server.psql(ACKED_TABLE);
+    let clients = WriteClients::start(&server, 4, 0);
     clients.wait_for(40, &server);
     let refused = Command::new(redoubt_binary())
         .args(["start", "--processes", "--node", "4", "-D"])
@@ -47,7 +47,7 @@ fn a_zone_and_a_third_node_lost() {
     let before = clients.acknowledged();
     clients.wait_for(before + 200, &server);
     let noted = clients.finish();
-    check_noted(&server, &noted, "after zone a was lost");
+    check_acked(&server, &noted, "after zone a was lost");
     assert_eq!(noted.iter().map(|(client, _)| client).collect::<std::collections::BTreeSet<_>>().len(), 4);
 
     // A third node is lost: writes block, and reads continue.
@@ -59,7 +59,7 @@ fn a_zone_and_a_third_node_lost() {
         .spawn()
         .expect("psql starts");
     for _ in 0..20 {
-        check_noted(&server, &noted, "while writes wait");
+        check_acked(&server, &noted, "while writes wait");
         assert!(write.try_wait().expect("psql can be asked").is_none(), "a write did not wait for a quorum");
     }
 
@@ -78,13 +78,13 @@ fn a_zone_and_a_third_node_lost() {
     let node = nodes.iter().find(|node| node["node"] == 1).expect("node 1 is shown");
     let bytes = |name: &str| node[name].as_u64().unwrap_or_else(|| panic!("{name} in {node}"));
     assert!(bytes("peer_record_bytes") > bytes("writer_record_bytes"), "{node}");
-    check_noted(&server, &noted, "after node 1 came back");
+    check_acked(&server, &noted, "after node 1 came back");
 
     // After a restart of the whole cluster, the rows are the same.
     assert_eq!(server.stop(), Some(0));
     drop(back);
     let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["--processes"]);
-    check_noted(&server, &noted, "after a restart");
+    check_acked(&server, &noted, "after a restart");
     assert_eq!(server.psql("SELECT count(*) FROM kept WHERE client = 9"), "2");
     server.assert_integrity();
     assert_eq!(server.stop(), Some(0));

@@ -48,7 +48,7 @@ const CONDITIONS: &[&str] = &[
 ];
 
 /// Starts a server that has these rows in storage, and none in its caches.
-fn cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
+fn start_cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
     let settings = [
         "--processes",
         "-cautovacuum=off",
@@ -88,7 +88,7 @@ fn queries() -> Vec<String> {
 }
 
 #[test]
-fn the_answers_are_the_same() {
+fn pushdown_gives_the_same_results() {
     let rows = [
         ROWS,
         "VACUUM t",
@@ -96,7 +96,7 @@ fn the_answers_are_the_same() {
         "BEGIN; UPDATE t SET i = 1 WHERE k > 1900; ROLLBACK",
     ];
     let (server, queries) =
-        (cold(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"), queries());
+        (start_cold(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"), queries());
     let is_pushed = |begin: &str| {
         let explain = "EXPLAIN ANALYZE SELECT k FROM child WHERE i = 1";
         server
@@ -122,12 +122,12 @@ fn the_answers_are_the_same() {
 }
 
 #[test]
-fn nodes_aggregate_blocks_that_everybody_sees() {
+fn nodes_aggregate_all_visible_blocks() {
     let narrow = "CREATE TABLE narrow AS SELECT g % 3 AS k, (g % 250 * 1.01 - 50)::numeric(9, 2) AS price,
         CASE g % 100 WHEN 0 THEN 9000000000000000000 WHEN 1 THEN 1000000000000 ELSE 0 END AS b FROM generate_series(1, 200000) g";
     let changes = "UPDATE narrow SET price = 7, k = 5 WHERE price = 51 AND ctid < '(9,0)'; DELETE FROM t WHERE k = 1500";
     let rows = [ROWS, narrow, "VACUUM ANALYZE t, narrow", changes];
-    let server = cold(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
+    let server = start_cold(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
     let totals = "count(*), count(i), count(s), sum(i), avg(i), min(i), max(b), avg(b), sum(late), min(d), max(d), min(ts), max(ts)";
     let folded = [
         format!("SELECT {totals} FROM t"),
@@ -164,13 +164,13 @@ fn nodes_aggregate_blocks_that_everybody_sees() {
 
 /// Uses the columns, distributions and conditions of TPC-H query 6.
 #[test]
-fn a_selective_scan_moves_a_twentieth() {
+fn a_selective_scan_transfers_a_twentieth_of_the_data() {
     let rows = "CREATE TABLE lineitem AS SELECT (1 + g % 50)::numeric(15, 2) AS quantity, (g * 1.01)::numeric(15, 2) AS price,
         (g % 11 * 0.01)::numeric(15, 2) AS discount, date '1992-01-02' + g % 2521 AS shipped, repeat('x', 100) AS rest
         FROM generate_series(1, 60000) g";
     let query = "SELECT sum(price * discount) FROM lineitem WHERE shipped >= date '1994-01-01'
         AND shipped < date '1994-01-01' + interval '1' year AND discount BETWEEN 0.06 - 0.01 AND 0.06 + 0.01 AND quantity < 24";
-    let server = cold(
+    let server = start_cold(
         &scratch_dir("pushdown-bytes").join("data"),
         &[rows, "CREATE TABLE other AS TABLE lineitem LIMIT 15000"],
         "-cshared_buffers=64MB",

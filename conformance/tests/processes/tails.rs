@@ -29,16 +29,16 @@ fn full_nodes(dir: &Path) -> Vec<Vec<u64>> {
     groups(&status(dir)).iter().map(of_group).collect()
 }
 
-fn load_until(server: &Server, counter: &str, is_so: impl Fn(&[u64]) -> bool) {
+fn load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool) {
     let deadline = Instant::now() + 3 * LIMIT;
-    while !is_so(&counters(server, counter)) {
+    while !condition(&counters(server, counter)) {
         assert!(Instant::now() < deadline, "{counter}: {:#}", status(&server.dir));
         server.psql(LOAD);
     }
 }
 
 #[test]
-fn tails_stand_in_for_full_segments_that_are_away() {
+fn tail_segments_stand_in_for_unavailable_full_segments() {
     let dir = scratch_dir("tails").join("data");
     let server = start(&dir, &[]);
     assert_eq!(full_nodes(&dir), [[1, 3, 5]]);

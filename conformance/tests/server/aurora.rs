@@ -72,7 +72,7 @@ const OWN_EXTENSION: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn monitors_get_figures_or_null_and_own_functions_come_first() {
+fn monitoring_functions_return_values_or_null_and_user_functions_take_precedence() {
     for (version, logical) in VERSIONS.into_iter().zip(["-crds.logical_replication=1", "-cwal_level=logical"])
     {
         let server = start(
@@ -118,7 +118,7 @@ const IMPLIED_COLUMNS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn the_replica_status_keeps_the_row_of_release_0_4_0() {
+fn the_replica_status_keeps_the_row_type_of_release_0_4_0() {
     check(&start(15, &[]), "postgres", &[RELEASED_COLUMNS, IMPLIED_COLUMNS].concat());
 }
 

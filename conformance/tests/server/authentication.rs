@@ -41,7 +41,7 @@ fn log_in(server: &Server, user: &str, password: &str, more: &str, sql: &str) ->
 }
 
 #[test]
-fn a_fresh_directory_trusts_this_machine_and_nobody_else() {
+fn a_new_directory_trusts_only_local_connections() {
     let server = Server::start(&scratch_dir("fresh").join("data"));
     let rules = fs::read_to_string(server.dir.join("pg_hba.conf")).expect("the rules were made");
     let lines: Vec<Vec<&str>> = rules
@@ -64,7 +64,7 @@ fn a_fresh_directory_trusts_this_machine_and_nobody_else() {
 }
 
 #[test]
-fn passwords_are_proved() {
+fn passwords_are_verified() {
     let server = start("passwords", RULES, &[]);
     server.psql(
         "CREATE ROLE bob LOGIN PASSWORD 'secret one'; CREATE ROLE bare LOGIN; CREATE ROLE refused LOGIN PASSWORD 'x';
@@ -120,7 +120,7 @@ fn passwords_beyond_ascii_are_normalized() {
 }
 
 #[test]
-fn failures_have_their_sqlstates() {
+fn authentication_failures_have_the_right_sqlstates() {
     use redoubt_conformance::raw_client::{RawClient, message, startup};
     let server = start("sqlstates", RULES, &[]);
     let open = |user: &str| {
@@ -128,7 +128,7 @@ fn failures_have_their_sqlstates() {
         client.send_bytes(&startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
         client
     };
-    let error = |client: &mut RawClient| client.until_closed().last().expect("an error").error();
+    let error = |client: &mut RawClient| client.read_until_closed().last().expect("an error").error();
     assert!(error(&mut open("refused")).starts_with("28000 "));
     // Send an invalid SCRAM proof: the first message, then one with the server's nonce and a proof of zeros.
     let mut client = open("ghost");
@@ -216,7 +216,7 @@ fn connections_are_encrypted() {
     use redoubt_conformance::raw_client::{RawClient, packet, startup};
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&[packet(80_877_103, b""), startup(b"user\0postgres\0\0")].concat());
-    let error = client.until_closed().last().expect("an error").error();
+    let error = client.read_until_closed().last().expect("an error").error();
     assert_eq!(error, "08P01 received unencrypted data after SSL request");
 
     let port = unused_port();
@@ -230,7 +230,7 @@ fn connections_are_encrypted() {
 }
 
 #[test]
-fn rules_and_settings_are_read_again() {
+fn rules_and_settings_are_reloaded() {
     let server = start("reload", "host all all all trust\n", &[]);
     server.psql("CREATE ROLE bob LOGIN PASSWORD 'x'");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), Ok("1".into()));
@@ -256,7 +256,7 @@ fn rules_and_settings_are_read_again() {
 }
 
 #[test]
-fn md5_takes_either_kind_of_stored_password() {
+fn md5_accepts_either_kind_of_stored_password() {
     let rules = "host all postgres all trust\nhost all strict all scram-sha-256\nhost all all all md5\n";
     let server = start("md5", rules, &[]);
     server.psql(
@@ -328,7 +328,7 @@ fn tls_records_fit_into_one_read_of_libpq() {
 }
 
 #[test]
-fn every_form_of_a_rule_is_obeyed() {
+fn every_form_of_hba_rule_is_enforced() {
     let server = start("forms", RULES, &[]);
     let users = [
         "here",

@@ -28,12 +28,12 @@ fn start(dir: &Path, setting: &str) -> (Server, u16) {
     command.envs(
         Some(dir.with_file_name("key")).filter(|key| key.exists()).map(|key| ("REDOUBT_KEY_FILE", key)),
     );
-    (Server::start_by(command, dir, sql_port), port)
+    (Server::start_command(command, dir, sql_port), port)
 }
 
-pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+pub(crate) fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < deadline, "never: {what}");
         std::thread::yield_now();
     }
@@ -57,7 +57,7 @@ fn check((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: 
 }
 
 #[test]
-fn pages_come_from_the_file_cache_and_return_to_it_after_a_start() {
+fn pages_are_read_from_the_file_cache_and_prewarmed_after_a_restart() {
     let dir = scratch_dir("caches").join("data");
     let running = start(&dir, "redoubt.file_cache_size=-1");
     running.0.psql(TABLE);
@@ -157,7 +157,7 @@ fn the_file_cache_of_another_history_is_not_used() {
 }
 
 #[test]
-fn dropped_tables_leave_the_file_cache() {
+fn dropped_tables_are_removed_from_the_file_cache() {
     let dir = scratch_dir("holes").join("data");
     let (server, _) = start(&dir, "redoubt.prewarm=off");
     let blocks = |prefix: &str| -> u64 {

@@ -27,7 +27,7 @@ fn run(home: &Path, words: &str, input: &[u8]) -> String {
 }
 
 /// Creates a key and an X.509 version 1 certificate.
-fn certify(home: &Path, key: &str, signature: &str) {
+fn create_certificate(home: &Path, key: &str, signature: &str) {
     std::fs::create_dir_all(home.join("data")).expect("made");
     run(
         home,
@@ -42,7 +42,7 @@ fn certify(home: &Path, key: &str, signature: &str) {
 #[test]
 fn a_certificate_of_version_1_with_rsa_pss_binds_the_channel_and_no_session_is_resumed() {
     let home = scratch_dir("certificate");
-    certify(&home, "rsa:2048", "-sha384 -sigopt rsa_padding_mode:pss");
+    create_certificate(&home, "rsa:2048", "-sha384 -sigopt rsa_padding_mode:pss");
     let server = Server::start_with(&home.join("data"), unused_port(), &SETTINGS);
     std::fs::write(server.dir.join("pg_hba.conf"), "hostssl all all all scram-sha-256\n").expect("written");
     server.psql("ALTER ROLE postgres PASSWORD 'secret'; SELECT pg_reload_conf()");
@@ -66,10 +66,10 @@ fn a_certificate_of_version_1_with_rsa_pss_binds_the_channel_and_no_session_is_r
 }
 
 #[test]
-fn a_key_that_cannot_serve_is_refused_with_the_cause() {
+fn an_unusable_key_is_rejected_with_the_reason() {
     let home = scratch_dir("key");
     let refusal = || Server::start_that_fails(&home.join("data"), unused_port(), &SETTINGS).stderr;
-    certify(&home, "ec -pkeyopt ec_paramgen_curve:P-521", "");
+    create_certificate(&home, "ec -pkeyopt ec_paramgen_curve:P-521", "");
     assert!(refusal().contains("P-256 or P-384"));
     run(&home, "genpkey -algorithm ed25519 -out server.key", b"");
     assert!(refusal().contains("does not belong to the certificate"));

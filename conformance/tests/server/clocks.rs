@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 fn start(arguments: &[&str]) -> (Server, ShiftedClock) {
     let (home, port) = (scratch_dir("clock"), unused_port());
-    let (dir, clock) = (home.join("data"), ShiftedClock::right());
+    let (dir, clock) = (home.join("data"), ShiftedClock::unshifted());
     let mut command = Server::command(&dir, port, &["--copies=1", "-cshared_preload_libraries=pg_cron"]);
-    clock.give_to(&mut command).args(arguments);
-    (Server::start_by(command, &dir, port), clock)
+    clock.apply_to(&mut command).args(arguments);
+    (Server::start_command(command, &dir, port), clock)
 }
 
 #[track_caller]
@@ -21,7 +21,7 @@ fn wait_for(server: &Server, condition: &str) {
 }
 
 #[test]
-fn jobs_go_on_after_every_jump_and_a_daily_one_is_not_repeated() {
+fn jobs_continue_after_every_clock_jump_and_a_daily_job_is_not_repeated() {
     let (server, clock) = start(&[]);
     let begun = server.psql("SELECT now()");
     server.psql(
@@ -43,7 +43,7 @@ fn jobs_go_on_after_every_jump_and_a_daily_one_is_not_repeated() {
 }
 
 #[test]
-fn a_login_trigger_turns_a_job_away() {
+fn a_login_trigger_can_reject_a_job() {
     let (server, _clock) = start(&["--postgres-version=18"]);
     server.psql(
         "CREATE EXTENSION pg_cron; CREATE USER app;
@@ -59,13 +59,13 @@ fn a_login_trigger_turns_a_job_away() {
 #[test]
 fn a_token_from_a_clock_that_is_ahead_does_not_outlast_its_lifetime() {
     let home = scratch_dir("token");
-    let (server, clock) = (Server::start(&home.join("data")), ShiftedClock::right());
+    let (server, clock) = (Server::start(&home.join("data")), ShiftedClock::unshifted());
     std::fs::write(server.dir.join("pg_hba.conf"), "host all all all token\n").expect("written");
     server.psql("SELECT pg_reload_conf()");
     for (offset, is_valid) in [(0, true), (60, true), (7200, false), (-7200, false)] {
         clock.shift(offset);
         let mut issue = Command::new(redoubt_binary());
-        clock.give_to(&mut issue).args(["ctl", "token", "postgres", "-D"]).arg(&server.dir);
+        clock.apply_to(&mut issue).args(["ctl", "token", "postgres", "-D"]).arg(&server.dir);
         let token = String::from_utf8(issue.output().expect("it runs").stdout).expect("text");
         let login = server.psql_command().env("PGPASSWORD", token.trim()).args(["-wc", "SELECT"]).output();
         assert_eq!(login.expect("psql runs").status.success(), is_valid, "{offset}");

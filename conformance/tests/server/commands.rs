@@ -66,7 +66,7 @@ impl Shell {
 }
 
 #[test]
-fn a_wrong_guess_gets_the_right_hint() {
+fn a_wrong_command_gets_a_helpful_hint() {
     let shell = Shell::new();
     for (line, hint) in [
         ("redoubt stpo", "try 'redoubt stop'"),
@@ -95,7 +95,7 @@ fn a_wrong_guess_gets_the_right_hint() {
 }
 
 #[test]
-fn a_directory_of_postgresql_is_left_alone() {
+fn a_postgresql_data_directory_is_not_modified() {
     let shell = Shell::new();
     shell.check("mkdir data; echo 15 >data/PG_VERSION", 0, "");
     for words in ["start", "stop", "reload", "backup", "ctl token postgres", "ctl clone new"] {
@@ -159,7 +159,7 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
 }
 
 #[test]
-fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
+fn missing_members_are_reported_and_manually_started_ones_are_stopped() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=3 --processes --readers=1 -credoubt.writer_lease_ms=60s");
     shell.wait_for("redoubt status", "healthy");
@@ -190,7 +190,7 @@ fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
 }
 
 #[test]
-fn deleted_lock_files_let_no_second_process_in() {
+fn deleting_lock_files_does_not_allow_a_second_process() {
     let shell = Shell::new();
     for (name, layout, members) in
         [("embedded", "", &[][..]), ("processes", "--processes", &["node --id 1", "writer --exclusive"][..])]
@@ -211,7 +211,7 @@ fn deleted_lock_files_let_no_second_process_in() {
 }
 
 #[test]
-fn a_paused_cluster_and_its_standby() {
+fn commands_work_on_a_paused_cluster_and_its_standby() {
     let shell = Shell::new();
     let primary = shell.start(
         "data",
@@ -229,7 +229,7 @@ fn a_paused_cluster_and_its_standby() {
 }
 
 #[test]
-fn a_mistyped_setting_draws_a_warning() {
+fn a_mistyped_setting_causes_a_warning() {
     let server = Shell::new().start("data", "--copies=1 -credoubt.io_metod=auto");
     let check = |options: &str, sql: &str, nearest: &[&str]| {
         let output =

@@ -38,12 +38,12 @@ impl Container {
     }
 
     fn start(&self, arguments: &str, variables: &[(&str, &str)]) -> Server {
-        Server::start_by(self.server_command(arguments, variables), &self.data, self.port)
+        Server::start_command(self.server_command(arguments, variables), &self.data, self.port)
     }
 }
 
 #[test]
-fn the_directory_is_made_with_the_given_arguments() {
+fn the_directory_is_created_with_the_given_arguments() {
     let container = Container::new();
     let arguments = "--processes --init-archive --segment-pages 4096 -c redoubt.tail_segments=off";
     let server = container.start(arguments, &[("POSTGRES_PASSWORD", "secret")]);
@@ -56,7 +56,7 @@ fn the_directory_is_made_with_the_given_arguments() {
 }
 
 #[test]
-fn scripts_run_once_and_wholly_as_the_given_role_in_its_database() {
+fn init_scripts_run_once_and_completely_as_the_given_role_in_its_database() {
     let (container, role, database) = (Container::new(), "O'Neil \"x\"", "a=b; c");
     let variables =
         [("POSTGRES_PASSWORD_FILE", "secret"), ("POSTGRES_USER", role), ("POSTGRES_DB", database)];

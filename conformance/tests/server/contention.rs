@@ -31,21 +31,21 @@ fn connections_may_outnumber_the_soft_limit_of_open_files() {
     let (start, mut shell) =
         (Server::command(&dir, port, &["-c", "max_connections=200"]), Command::new("sh"));
     shell.args(["-c", "ulimit -Sn 128 && exec \"$@\"", "sh"]).arg(start.get_program()).args(start.get_args());
-    let server = Server::start_by(shell, &dir, port);
+    let server = Server::start_command(shell, &dir, port);
     let _open = Vec::from_iter((0..150).map(|_| RawClient::session(port)));
     assert_eq!(server.psql("SELECT 1"), "1");
 }
 
 #[test]
-fn connections_leave_descriptors_to_storage() {
+fn connections_cannot_use_up_the_file_descriptors_that_storage_needs() {
     let (dir, port) = (scratch_dir("descriptors").join("data"), unused_port());
     let (start, mut shell) = (
         Server::command(&dir, port, &["--copies=1", "-credoubt.shards=1", "-cmax_connections=500"]),
         Command::new("sh"),
     );
     shell.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]).arg(start.get_program()).args(start.get_args());
-    let server = Server::start_by(shell, &dir, port);
-    let mut session = redoubt_conformance::OpenSession::start(&server);
+    let server = Server::start_command(shell, &dir, port);
+    let mut session = redoubt_conformance::PsqlSession::start(&server);
     assert_eq!(session.run("CREATE TABLE t (x uuid[]);"), "00000");
     let _idle = Vec::from_iter((0..256).map(|_| std::net::TcpStream::connect(("127.0.0.1", port))));
     // This insert makes the log open more files.

@@ -1,12 +1,12 @@
 //! Tests the systemd units, the alert rules, and the permissions of the files that a server creates.
 
-use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, redoubt_binary, report_skipped, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-fn checkout(path: &str) -> PathBuf {
+fn repo_path(path: &str) -> PathBuf {
     redoubt_conformance::project_path(path)
 }
 
@@ -23,23 +23,23 @@ fn run(command: &mut Command) -> Result<String, String> {
 
 #[test]
 fn the_alert_rules_pass_their_tests() {
-    let root = match run(Command::new(checkout("tools/fetch-postgresql")).arg("promtool")) {
+    let root = match run(Command::new(repo_path("tools/fetch-postgresql")).arg("promtool")) {
         Ok(root) => root,
-        Err(reason) => return say_skipped("the alert rules", &reason),
+        Err(reason) => return report_skipped("the alert rules", &reason),
     };
     let mut promtool = Command::new(root + "/usr/bin/promtool");
-    run(promtool.args(["test", "rules"]).arg(checkout("packaging/prometheus/alerts.test.yml")))
+    run(promtool.args(["test", "rules"]).arg(repo_path("packaging/prometheus/alerts.test.yml")))
         .expect("passed");
 }
 
 #[test]
 fn systemd_accepts_the_units() {
     if let Err(reason) = run(Command::new("systemd-analyze").arg("--version")) {
-        return say_skipped("the systemd units", &reason);
+        return report_skipped("the systemd units", &reason);
     }
     let scratch = scratch_dir("units");
     let units = ["redoubt.service", "redoubt-instance.service", "redoubt-node@.service"].map(|name| {
-        let text = fs::read_to_string(checkout("packaging").join(name)).expect("a unit");
+        let text = fs::read_to_string(repo_path("packaging").join(name)).expect("a unit");
         assert!(
             text.contains("\nStartLimitIntervalSec=0\n") && text.contains("\nAfter=network-online.target")
         );
@@ -71,7 +71,7 @@ fn other_users_can_read_nothing_but_exports() {
     let start = |name: &str, arguments: &[&str]| {
         let mut command = redoubt();
         command.args(Server::command(&scratch.join(name), port, arguments).get_args());
-        Server::start_by(command, &scratch.join(name), port)
+        Server::start_command(command, &scratch.join(name), port)
     };
     fs::create_dir(scratch.join("restored")).expect("made");
     set_mode(&scratch.join("restored"), 0o755);

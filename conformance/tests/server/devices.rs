@@ -5,19 +5,19 @@ use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::path::Path;
 use std::process::Command;
 
-const REFUSED: &str = "device=portable, because io_uring is refused: Operation not permitted";
+const FALLBACK_MESSAGE: &str = "device=portable, because io_uring is refused: Operation not permitted";
 
 /// Returns a `redoubt start` command for which the kernel blocks io_uring.
-fn refused(dir: &Path, port: u16, arguments: &[&str]) -> Command {
+fn command_without_io_uring(dir: &Path, port: u16, arguments: &[&str]) -> Command {
     let plain = Server::command(dir, port, arguments);
     let mut command = Command::new(env!("CARGO_BIN_EXE_without_io_uring"));
     command.arg(plain.get_program()).args(plain.get_args());
     command
 }
 
-fn start_refused(dir: &Path) -> Server {
+fn start_without_io_uring(dir: &Path) -> Server {
     let port = unused_port();
-    Server::start_by(refused(dir, port, &["-c", "redoubt.io_method=auto"]), dir, port)
+    Server::start_command(command_without_io_uring(dir, port, &["-c", "redoubt.io_method=auto"]), dir, port)
 }
 
 /// Returns the log lines that report the device in use, one for each start.
@@ -33,7 +33,7 @@ fn fill(server: &Server) {
     server.psql("BEGIN; DELETE FROM t WHERE k < 4000; ROLLBACK");
 }
 
-fn answers(server: &Server) -> Vec<String> {
+fn query_results(server: &Server) -> Vec<String> {
     let ask = |sql| server.psql(sql);
     [
         "SELECT count(*), sum(k), sum(length(v)) FROM t",
@@ -45,20 +45,20 @@ fn answers(server: &Server) -> Vec<String> {
 }
 
 #[test]
-fn the_same_results_where_io_uring_is_refused() {
+fn results_are_the_same_when_io_uring_is_blocked() {
     let plain_dir = scratch_dir("devices-plain").join("data");
     let plain = Server::start(&plain_dir);
     fill(&plain);
-    let expected = answers(&plain);
+    let expected = query_results(&plain);
     drop(plain);
 
     let dir = scratch_dir("devices-refused").join("data");
-    let server = start_refused(&dir);
+    let server = start_without_io_uring(&dir);
     fill(&server);
-    assert_eq!(answers(&server), expected);
+    assert_eq!(query_results(&server), expected);
     server.kill();
-    let server = start_refused(&dir);
-    assert_eq!(answers(&server), expected, "after kill -9");
+    let server = start_without_io_uring(&dir);
+    assert_eq!(query_results(&server), expected, "after kill -9");
     server.psql("INSERT INTO t VALUES (0, 'written without a ring')");
     let status =
         Command::new(redoubt_binary()).args(["ctl", "status", "-D"]).arg(&dir).output().expect("it runs");
@@ -68,20 +68,20 @@ fn the_same_results_where_io_uring_is_refused() {
     server.kill();
     let lines = device_lines(&dir);
     assert_eq!(lines.len(), 2, "one line a start: {lines:?}");
-    assert!(lines.iter().all(|line| line.contains(REFUSED)), "{lines:?}");
+    assert!(lines.iter().all(|line| line.contains(FALLBACK_MESSAGE)), "{lines:?}");
 
     // Data written through one device can be read through another.
     let server = Server::start(&dir);
     assert_eq!(server.psql("SELECT v FROM t WHERE k = 0"), "written without a ring");
     server.psql("DELETE FROM t WHERE k = 0");
-    assert_eq!(answers(&server), expected, "opened by the device of this machine");
+    assert_eq!(query_results(&server), expected, "opened by the device of this machine");
     let lines = device_lines(&dir);
     assert_eq!(lines.len(), 3, "{lines:?}");
     assert!(!lines[2].contains("Operation not permitted"), "nothing is refused now: {lines:?}");
 }
 
 #[test]
-fn a_device_can_be_asked_for() {
+fn a_device_can_be_selected() {
     let dir = scratch_dir("devices-portable").join("data");
     let server = Server::start_with(&dir, unused_port(), &["-c", "redoubt.io_method=portable"]);
     assert_eq!(server.psql("SHOW redoubt.io_method"), "portable");
@@ -91,10 +91,11 @@ fn a_device_can_be_asked_for() {
 }
 
 #[test]
-fn a_device_that_cannot_be_had_is_refused_in_one_line() {
+fn an_unavailable_device_gives_a_one_line_error() {
     let dir = scratch_dir("devices-forced").join("data");
-    let output =
-        refused(&dir, unused_port(), &["-c", "redoubt.io_method=glommio"]).output().expect("it starts");
+    let output = command_without_io_uring(&dir, unused_port(), &["-c", "redoubt.io_method=glommio"])
+        .output()
+        .expect("it starts");
     assert!(!output.status.success());
     let said = String::from_utf8_lossy(&output.stderr);
     let expected = "redoubt: redoubt.io_method is glommio, but io_uring is refused: Operation not permitted";

@@ -12,7 +12,7 @@ const END_OF_STEP: &str = "-- end of step\n";
 
 /// Runs the tutorial's `sh` blocks in one shell. If a `text` block follows one, it is the expected output.
 #[test]
-fn the_tutorial_prints_what_it_says() {
+fn the_tutorial_produces_its_documented_output() {
     let page = read("docs/tutorial.md");
     let mut steps: Vec<(&str, Option<&str>)> = Vec::new();
     for block in page.split("```").skip(1).step_by(2) {
@@ -68,7 +68,7 @@ fn every_metric_is_listed() {
         assert!(page.contains(&format!("| `{name}` | {kind} | {help} |")), "docs/metrics.md lacks {name}");
     }
     let search = ["grep", "-ohE", r#"((counter|gauge|histogram)!\(|METRIC: &str = )"redoubt_\w+"#, "*.rs"];
-    let named = printed(Command::new("git").args(search).current_dir(checkout("")));
+    let named = printed(Command::new("git").args(search).current_dir(repo_path("")));
     assert!(named.contains("redoubt_capacity_units"), "{named}");
     for (_, name) in named.lines().filter_map(|line| line.split_once('"')) {
         assert!(page.contains(&format!("`{name}`")), "src/instance/metrics/list.rs lacks {name}");
@@ -81,7 +81,7 @@ fn every_page_and_decision_is_in_its_index() {
         [("README.md", "docs", "docs/"), ("docs/decisions/README.md", "docs/decisions", "")]
     {
         let text = read(index);
-        for entry in fs::read_dir(checkout(folder)).expect("listed") {
+        for entry in fs::read_dir(repo_path(folder)).expect("listed") {
             let name = entry.expect("listed").file_name().to_string_lossy().into_owned();
             if name.ends_with(".md") && name != "README.md" {
                 assert!(text.contains(&format!("]({prefix}{name})")), "{index} does not link to {name}");
@@ -91,7 +91,7 @@ fn every_page_and_decision_is_in_its_index() {
 }
 
 #[test]
-fn the_readme_has_the_score_and_the_changelog_the_version() {
+fn the_readme_score_and_the_changelog_version_are_current() {
     let score: serde_json::Value = serde_json::from_str(&read("conformance/score.json")).expect("JSON");
     let count = |name: &str| score[name].as_f64().expect("a count");
     for figure in [
@@ -156,10 +156,10 @@ fn run_in_empty_directory(script: &str) -> String {
     output
 }
 
-fn checkout(path: &str) -> PathBuf {
+fn repo_path(path: &str) -> PathBuf {
     redoubt_conformance::project_path(path)
 }
 
 fn read(path: &str) -> String {
-    fs::read_to_string(checkout(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+    fs::read_to_string(repo_path(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }

@@ -1,6 +1,6 @@
 //! Tests encryption at rest: the operator's commands, and what someone with access to the disk can read.
 
-use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{PsqlSession, Server, redoubt_binary, scratch_dir, unused_port};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,27 +10,27 @@ const SECRET: &str = "Qz7-not-for-the-disk";
 const DIGEST: &str = "SELECT count(*), sum(hashtext(t::text)) FROM t";
 
 /// A data directory, and the encryption keys passed to commands that run on it.
-struct Home {
+struct DataDir {
     dir: PathBuf,
     keys: Option<PathBuf>,
 }
 
-impl Home {
-    fn new(keys: &[&str]) -> Home {
-        Home { dir: scratch_dir("encryption").join("data"), keys: None }.with(keys)
+impl DataDir {
+    fn new(keys: &[&str]) -> DataDir {
+        DataDir { dir: scratch_dir("encryption").join("data"), keys: None }.with_keys(keys)
     }
 
-    fn with(&self, keys: &[&str]) -> Home {
+    fn with_keys(&self, keys: &[&str]) -> DataDir {
         let file = self.dir.with_extension("keys");
         fs::write(&file, keys.concat()).expect("written");
-        Home { dir: self.dir.clone(), keys: (!keys.is_empty()).then_some(file) }
+        DataDir { dir: self.dir.clone(), keys: (!keys.is_empty()).then_some(file) }
     }
 
     fn start(&self, arguments: &str) -> Server {
         let port = unused_port();
         let mut command = Server::command(&self.dir, port, &arguments.split_whitespace().collect::<Vec<_>>());
         command.envs(self.keys.iter().map(|file| ("REDOUBT_KEY_FILE", file)));
-        Server::start_by(command, &self.dir, port)
+        Server::start_command(command, &self.dir, port)
     }
 
     /// Runs a command to completion and checks its result. The keys are supplied through `REDOUBT_KEY_COMMAND`.
@@ -57,13 +57,13 @@ fn has_secret(path: &Path) -> bool {
 }
 
 /// Writes the secret to every place where a server stores data, and returns the places where it is readable.
-fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
+fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
     let server = home.start("-c shared_buffers=2MB -c redoubt.log_lazy_size=16MB");
     server.psql(&format!(
         "CREATE TABLE t AS SELECT '{SECRET}' secret, string_agg(sha512(n::text::bytea), '') FROM generate_series(1, 160000) n GROUP BY n / 16"
     ));
     server.psql(&format!("INSERT INTO t VALUES ('{SECRET}')"));
-    let mut session = OpenSession::start(&server);
+    let mut session = PsqlSession::start(&server);
     assert_eq!(
         session.run("SET work_mem = 64; BEGIN; DECLARE c CURSOR FOR TABLE t ORDER BY 2; MOVE c;"),
         "00000"
@@ -92,30 +92,30 @@ fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn nothing_on_the_disk_shows_a_row() {
+fn no_row_is_stored_on_disk_in_plaintext() {
     assert_eq!(
-        where_it_shows(&Home::new(&[])),
+        plaintext_locations(&DataDir::new(&[])),
         ["anywhere", "file cache", "log", "pages", "temporary file"].into()
     );
-    assert_eq!(where_it_shows(&Home::new(&[&new_key()])), [].into());
+    assert_eq!(plaintext_locations(&DataDir::new(&[&new_key()])), [].into());
 }
 
 #[test]
 fn keys_are_checked_and_rotated() {
     for mode in ["", " --processes"] {
         let (old, new, start) = (new_key(), new_key(), format!("start -p {}{mode}", unused_port()));
-        let home = Home::new(&[&old]);
+        let home = DataDir::new(&[&old]);
         let server = home.start(mode);
         server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
-        home.with(&[&new]).check("ctl key rotate", Err("not among the given keys"));
-        home.with(&[&new, &old]).check("ctl key rotate", Ok("encrypted with master key"));
+        home.with_keys(&[&new]).check("ctl key rotate", Err("not among the given keys"));
+        home.with_keys(&[&new, &old]).check("ctl key rotate", Ok("encrypted with master key"));
         server.psql("INSERT INTO t TABLE t");
         assert_eq!(server.stop(), Some(0));
-        home.with(&[]).check(&start, Err("it is encrypted; set REDOUBT_KEY_FILE"));
-        home.with(&[]).check("ctl key status", Ok("encrypted with master key"));
-        home.with(&[&old]).check(&start, Err("not among the given keys"));
-        home.with(&["password"]).check(&start, Err("line 1 is not 64 hexadecimal digits"));
-        home.with(&[&new]).check("ctl inspect --node 1 --page 0", Ok("images of the group"));
+        home.with_keys(&[]).check(&start, Err("it is encrypted; set REDOUBT_KEY_FILE"));
+        home.with_keys(&[]).check("ctl key status", Ok("encrypted with master key"));
+        home.with_keys(&[&old]).check(&start, Err("not among the given keys"));
+        home.with_keys(&["password"]).check(&start, Err("line 1 is not 64 hexadecimal digits"));
+        home.with_keys(&[&new]).check("ctl inspect --node 1 --page 0", Ok("images of the group"));
         let server = home.start(mode);
         assert_eq!(server.psql("TABLE t"), [SECRET; 2].join("\n"));
         assert_eq!(server.stop(), Some(0));
@@ -125,36 +125,36 @@ fn keys_are_checked_and_rotated() {
 
 #[test]
 fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it() {
-    let (old, new, plain) = (new_key(), new_key(), Home::new(&[]));
-    let restore = |from: &Home| format!("restore --from {}", from.dir.display());
+    let (old, new, plain) = (new_key(), new_key(), DataDir::new(&[]));
+    let restore = |from: &DataDir| format!("restore --from {}", from.dir.display());
     let server = plain.start("-c archive_mode=on");
     server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
     plain.check("ctl backup create", Ok(""));
     server.stop();
-    plain.with(&[&old]).check("start", Err("it is not encrypted"));
+    plain.with_keys(&[&old]).check("start", Err("it is not encrypted"));
 
-    let home = Home::new(&[&old]);
+    let home = DataDir::new(&[&old]);
     home.check(&restore(&plain), Ok("restored"));
     let server = home.start("-c archive_mode=on");
     server.psql("SELECT pg_create_restore_point('old')");
-    home.with(&[&new, &old]).check("ctl key rotate", Ok("pg_reload_conf"));
+    home.with_keys(&[&new, &old]).check("ctl key rotate", Ok("pg_reload_conf"));
     server.psql("SELECT pg_reload_conf()");
     server.psql("INSERT INTO t TABLE t");
     server.stop();
     assert!(!has_secret(&home.dir));
-    Home::new(&[]).check(&restore(&home), Err("it is encrypted"));
+    DataDir::new(&[]).check(&restore(&home), Err("it is encrypted"));
     for (key, target) in [(&old, ""), (&new, " --name old")] {
-        Home::new(&[key]).check(&(restore(&home) + target), Err("not among the given keys"));
+        DataDir::new(&[key]).check(&(restore(&home) + target), Err("not among the given keys"));
     }
-    let again = Home::new(&[&new, &old]);
+    let again = DataDir::new(&[&new, &old]);
     again.check(&restore(&home), Ok("restored"));
-    assert_eq!(again.with(&[&new]).start("").psql("SELECT count(*) FROM t"), "2");
+    assert_eq!(again.with_keys(&[&new]).start("").psql("SELECT count(*) FROM t"), "2");
 }
 
 #[test]
-fn key_status_names_the_keys_that_rotation_leaves_in_use() {
+fn key_status_lists_the_keys_still_in_use_after_rotation() {
     let (old, new) = (new_key(), new_key());
-    let (primary, standby) = (Home::new(&[&old]), Home::new(&[&old]));
+    let (primary, standby) = (DataDir::new(&[&old]), DataDir::new(&[&old]));
     let server = primary.start("-c archive_mode=on");
     primary.check("ctl backup create", Ok(""));
     standby.check(&format!("restore --standby --from {}", primary.dir.display()), Ok(""));
@@ -162,22 +162,22 @@ fn key_status_names_the_keys_that_rotation_leaves_in_use() {
     for (home, says) in
         [(primary, "its archive also needs master key"), (standby, "it also needs master key")]
     {
-        home.with(&[&new, &old]).check("ctl key rotate", Ok(says));
-        home.with(&[]).check("ctl key status", Ok(says));
+        home.with_keys(&[&new, &old]).check("ctl key rotate", Ok(says));
+        home.with_keys(&[]).check("ctl key status", Ok(says));
     }
 }
 
 #[test]
-fn a_drill_has_only_the_current_key_and_passes_soon_after_a_rotation() {
+fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
     let (old, new) = (new_key(), new_key());
-    let home = Home::new(&[&old]);
+    let home = DataDir::new(&[&old]);
     let server = home.start("--copies 1 -c archive_mode=on");
     server.psql("CREATE TABLE t AS SELECT 7");
     home.check("ctl backup drill", Ok("proven"));
     // The server still has the old key, which a new machine would lack.
-    home.with(&[&new]).check("ctl backup drill", Err("not among the given keys"));
+    home.with_keys(&[&new]).check("ctl backup drill", Err("not among the given keys"));
     home.check("ctl backup verify", Err("is unverified"));
-    home.with(&[&new, &old]).check("ctl key rotate", Ok(""));
+    home.with_keys(&[&new, &old]).check("ctl key rotate", Ok(""));
     home.check("ctl backup drill", Err("not among the given keys"));
     server.psql("SELECT pg_reload_conf()");
     let begun = std::time::Instant::now();
@@ -195,8 +195,8 @@ fn a_drill_has_only_the_current_key_and_passes_soon_after_a_rotation() {
         assert!(begun.elapsed().as_secs() < 240, "the old key stays in use");
     }
     server.stop();
-    home.with(&[&new]).check("ctl backup verify", Ok("sound"));
-    let restored = Home::new(&[&new]);
+    home.with_keys(&[&new]).check("ctl backup verify", Ok("sound"));
+    let restored = DataDir::new(&[&new]);
     restored.check(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
     assert_eq!(restored.start("").psql("TABLE t"), "7");
 }

@@ -2,7 +2,7 @@
 //! drop the disk's cache.
 
 use redoubt_conformance::disk::{device_flushes, device_needs_flushes};
-use redoubt_conformance::{Server, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, report_skipped, scratch_dir, unused_port};
 
 const COMMITS: u64 = 300;
 
@@ -11,7 +11,10 @@ fn commits_flush_the_disk() {
     let home = scratch_dir("flushes");
     let flushes = || device_flushes(&home).unwrap_or(0);
     if !device_needs_flushes(&home) || flushes() == 0 {
-        return say_skipped("flushes of the disk", "this disk needs none, or the kernel does not count them");
+        return report_skipped(
+            "flushes of the disk",
+            "this disk needs none, or the kernel does not count them",
+        );
     }
     for method in ["auto", "portable"] {
         let server = Server::start_with(
@@ -37,18 +40,18 @@ fn traced_start(dir: &std::path::Path) -> String {
         .arg(&trace)
         .arg(start.get_program())
         .args(start.get_args());
-    Server::start_by(strace, dir, port).kill();
+    Server::start_command(strace, dir, port).kill();
     std::fs::read_to_string(trace).expect("a trace")
 }
 
 #[test]
-fn a_start_flushes_what_it_builds_on() {
+fn startup_flushes_the_files_that_it_depends_on() {
     if !std::process::Command::new("strace")
         .args(["-e", "trace=none", "true"])
         .output()
         .is_ok_and(|run| run.status.success())
     {
-        return say_skipped("the flushes of a start", "strace does not run");
+        return report_skipped("the flushes of a start", "strace does not run");
     }
     let parent = scratch_dir("flushes").canonicalize().expect("it is there");
     let dir = parent.join("data");

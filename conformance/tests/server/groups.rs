@@ -1,7 +1,7 @@
 //! Tests a volume with several protection groups under load: mini-transactions that span groups stay atomic after `kill
 //! -9`.
 
-use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
+use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
 use redoubt_conformance::{Server, pgbench, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -16,9 +16,9 @@ const SMALL_SEGMENTS: [&str; 2] = ["--segment-pages", "1024"];
 const ROUNDS: u64 = 4;
 const CLIENTS: u64 = 4;
 /// The number of transactions that the write clients must have acknowledged before each kill.
-const BEFORE_KILL: u64 = 100;
+const COMMITS_BEFORE_KILL: u64 = 100;
 
-fn load(server: &Server, arguments: &[&str]) -> Command {
+fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
     let mut command = Command::new(pgbench());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
@@ -37,7 +37,7 @@ fn status(dir: &Path) -> Value {
 }
 
 /// Counts the complete mini-transactions in a log dump that have records in more than one group.
-fn spanning(log: &str) -> usize {
+fn count_multi_group_mtrs(log: &str) -> usize {
     let mut records: Vec<(u64, &str, bool)> = log
         .lines()
         .filter_map(|line| {
@@ -64,27 +64,28 @@ fn spanning(log: &str) -> usize {
 }
 
 #[test]
-fn mini_transactions_over_several_groups_survive_whole() {
+fn mini_transactions_across_groups_are_atomic_after_a_crash() {
     let dir = scratch_dir("groups").join("data");
     let server = Server::start_with(&dir, unused_port(), &SMALL_SEGMENTS);
-    assert!(load(&server, &["-i", "-q", "-s", "3"]).status().expect("pgbench starts").success());
-    server.psql(NOTED_TABLE);
+    assert!(pgbench_command(&server, &["-i", "-q", "-s", "3"]).status().expect("pgbench starts").success());
+    server.psql(ACKED_TABLE);
     server.psql("CREATE INDEX kept_both ON kept (client, number, half)");
     let first = status(&dir)["writer"]["next_lsn"].as_u64().expect("a number");
     drop(server);
     let mut noted = Vec::new();
     for turn in 0..ROUNDS {
         let server = Server::start(&dir);
-        let mut bench = load(&server, &["-n", "-c", "4", "-T", "600"]).spawn().expect("pgbench starts");
-        let clients = NotingClients::start(&server, CLIENTS, turn * 1_000_000);
-        clients.wait_for(CLIENTS * BEFORE_KILL, &server);
+        let mut bench =
+            pgbench_command(&server, &["-n", "-c", "4", "-T", "600"]).spawn().expect("pgbench starts");
+        let clients = WriteClients::start(&server, CLIENTS, turn * 1_000_000);
+        clients.wait_for(CLIENTS * COMMITS_BEFORE_KILL, &server);
         server.kill();
         noted.extend(clients.finish());
         bench.wait().expect("pgbench ends when its server is gone");
 
         let server = Server::start(&dir);
         let when = format!("after kill {turn}");
-        check_noted(&server, &noted, &when);
+        check_acked(&server, &noted, &when);
         let sums = server.psql(BALANCES);
         let sums: Vec<&str> = sums.split('|').collect();
         assert!(sums.iter().all(|sum| *sum == sums[0]), "{when}: {sums:?}");
@@ -100,11 +101,11 @@ fn mini_transactions_over_several_groups_survive_whole() {
     let last = status["writer"]["vdl"].as_u64().expect("a number");
     drop(server);
     let log = ctl(&["inspect", "--node", "0", "--log", &format!("{first}..{last}")], &dir);
-    assert!(spanning(&log) > 0, "no mini-transaction of the load spans two groups");
+    assert!(count_multi_group_mtrs(&log) > 0, "no mini-transaction of the load spans two groups");
 }
 
 #[test]
-fn a_volume_keeps_the_segments_it_was_made_with() {
+fn a_volume_keeps_its_original_segment_size() {
     let dir = scratch_dir("groups-fixed").join("data");
     drop(Server::start_with(&dir, unused_port(), &SMALL_SEGMENTS));
     let exit = Server::start_that_fails(&dir, unused_port(), &SMALL_SEGMENTS);

@@ -18,7 +18,7 @@ fn start(version: &str) -> Server {
 fn connect(server: &Server, minor: u32, options: &str) -> (RawClient, Vec<Message>) {
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&packet(3 << 16 | minor, format!("user\0postgres\0{options}\0").as_bytes()));
-    let greeting = client.until_ready();
+    let greeting = client.read_until_ready();
     (client, greeting)
 }
 
@@ -27,7 +27,7 @@ fn body(messages: &[Message], kind: u8) -> &[u8] {
 }
 
 #[test]
-fn a_client_is_told_what_it_does_not_get() {
+fn unsupported_protocol_versions_and_options_are_reported_to_the_client() {
     let (old, new) = (start("15"), start("18"));
     let check = |server: &Server, minor, options, negotiation: &[u8], secret_bytes: usize| {
         let (_, greeting) = connect(server, minor, options);
@@ -42,7 +42,7 @@ fn a_client_is_told_what_it_does_not_get() {
 }
 
 #[test]
-fn only_the_whole_of_a_long_secret_cancels() {
+fn a_cancel_request_needs_the_whole_secret_key() {
     let server = start("18");
     let (mut client, greeting) = connect(&server, 2, "");
     let (key, mut holder) = (body(&greeting, b'K'), RawClient::session(server.port));
@@ -53,16 +53,16 @@ fn only_the_whole_of_a_long_secret_cancels() {
         client.receive();
         let mut request = RawClient::connect(server.port);
         request.send_bytes(&packet(CANCEL_REQUEST, sent));
-        request.until_closed();
+        request.read_until_closed();
         if !cancels {
             holder.query("SELECT pg_advisory_unlock(1)");
         }
-        assert_eq!(client.until_ready()[0].field(b'C').as_deref() == Some("57014"), cancels);
+        assert_eq!(client.read_until_ready()[0].field(b'C').as_deref() == Some("57014"), cancels);
     }
 }
 
 #[test]
-fn psql_connects_in_the_ways_that_the_version_has() {
+fn psql_connects_with_the_methods_that_the_server_version_supports() {
     let Some(suite) = Suite::or_skip(18, "direct TLS") else { return };
     let (old, new) = (start("15"), start("18"));
     let check = |server: &Server, options: &str, expect: &str| {

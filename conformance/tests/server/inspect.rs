@@ -16,7 +16,7 @@ fn inspect(dir: &Path, arguments: &[&str]) -> Result<String, Exit> {
 }
 
 /// Finds the last record in a log dump whose description contains `mark`, and returns its LSN and page number.
-fn record_with(log: &str, mark: &str) -> (String, String) {
+fn find_record(log: &str, mark: &str) -> (String, String) {
     let lines: Vec<&str> = log.lines().map(str::trim_start).collect();
     let at = lines.iter().rposition(|line| line.contains(mark)).expect("the row is in the log");
     let record = lines[..at].iter().rev().find_map(|line| line.strip_prefix("record ")).expect("its record");
@@ -37,7 +37,7 @@ fn a_row_is_found_in_the_log_and_on_its_page() {
 
     let log = inspect(&dir, &["--node", "3", "--log", "1..1000000000"]).expect("described");
     // The table's first row is the most recent insert into slot 0 of any page.
-    let (lsn, page) = record_with(&log, "insert item slot 0");
+    let (lsn, page) = find_record(&log, "insert item slot 0");
     assert!(log.contains(" CPL "), "ends of mini-transactions are marked");
     for node in ["0", "3", "5"] {
         // Without `--lsn`, the page is shown as of the durable LSN known to the node, which may be earlier.

@@ -53,7 +53,7 @@ fn open_files(server: &Server) -> usize {
 }
 
 #[test]
-fn the_answers_do_not_depend_on_memory() {
+fn results_do_not_depend_on_work_mem() {
     let dir = scratch_dir("memory").join("data");
     let server = Server::start(&dir);
     prepare(&server);
@@ -83,7 +83,7 @@ fn the_answers_do_not_depend_on_memory() {
 }
 
 #[test]
-fn what_cannot_spill_fails_alone() {
+fn a_statement_that_cannot_spill_fails_without_affecting_others() {
     let dir = scratch_dir("memory").join("data");
     let server = Server::start(&dir);
     let fails = |query: &str| server.try_psql(query).expect_err("more than is allowed");
@@ -163,7 +163,7 @@ fn a_large_sort_takes_little_memory() {
 }
 
 #[test]
-fn checks_of_references_wait_in_a_file() {
+fn pending_foreign_key_checks_spill_to_a_file() {
     let dir = scratch_dir("memory").join("data");
     let server = Server::start(&dir);
     server.psql(

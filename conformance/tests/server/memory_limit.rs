@@ -21,7 +21,7 @@ fn start_under_ulimit(name: &str, resource: &str) -> Server {
     let start = Server::command(&dir, port, &["--copies=1"]);
     let mut capped = Command::new("prlimit");
     capped.arg(format!("--{resource}={}", 1100 * MB)).arg(start.get_program()).args(start.get_args());
-    Server::start_by(capped, &dir, port)
+    Server::start_command(capped, &dir, port)
 }
 
 /// Returns the SQLSTATE of the first error, or else the first value of the last row.
@@ -32,18 +32,18 @@ fn outcome(answer: &[Message]) -> String {
 }
 
 /// A session with a known process ID, so that other sessions can query its memory use.
-struct Watched {
+struct MonitoredSession {
     client: RawClient,
     pid: String,
 }
 
-impl Watched {
-    fn connect(server: &Server) -> Watched {
+impl MonitoredSession {
+    fn connect(server: &Server) -> MonitoredSession {
         let mut client = RawClient::session(server.port);
-        Watched { pid: outcome(&client.query("SELECT pg_backend_pid()")), client }
+        MonitoredSession { pid: outcome(&client.query("SELECT pg_backend_pid()")), client }
     }
 
-    fn ask(&mut self, sql: &str) -> String {
+    fn query(&mut self, sql: &str) -> String {
         outcome(&self.client.query(sql))
     }
 
@@ -54,7 +54,7 @@ impl Watched {
     }
 
     /// Starts a statement that allocates `megabytes` and then blocks in `wait`. Returns once it is blocked.
-    fn hold(&mut self, server: &Server, megabytes: i64, wait: &str) {
+    fn allocate_and_block(&mut self, server: &Server, megabytes: i64, wait: &str) {
         let fill = format!("FOR i IN 1..{megabytes} * 16 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
         let block = format!("DO $$ DECLARE s text[]; BEGIN {fill}; PERFORM {wait}; END $$\0");
         self.client.send(b'Q', block.as_bytes());
@@ -66,9 +66,9 @@ impl Watched {
     }
 }
 
-fn wait_until(mut holds: impl FnMut() -> bool) {
+fn wait_until(mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
+    while !condition() {
         assert!(Instant::now() < deadline, "it does not come true");
     }
 }
@@ -88,7 +88,7 @@ fn assert_stayed_near_the_limit(server: &Server) {
 }
 
 /// Returns the memory available to statements, in megabytes.
-fn room_mb(server: &Server) -> i64 {
+fn available_mb(server: &Server) -> i64 {
     // By the time a reservation fails, all freed memory has been returned to the operating system.
     server
         .try_psql(&format!("SELECT length(repeat('x', {}))", (LIMIT_MB / 2 - 1) * MB))
@@ -97,50 +97,52 @@ fn room_mb(server: &Server) -> i64 {
 }
 
 #[test]
-fn the_statement_that_holds_most_fails() {
+fn the_statement_using_the_most_memory_fails() {
     let server = start("largest");
-    let (room_mb, mut locker) = (room_mb(&server), Watched::connect(&server));
-    locker.ask("SELECT pg_advisory_lock(1)");
+    let (room_mb, mut locker) = (available_mb(&server), MonitoredSession::connect(&server));
+    locker.query("SELECT pg_advisory_lock(1)");
     for wait in ["pg_sleep(600)", "pg_advisory_lock(1)"] {
-        let [mut large, mut small] = [(); 2].map(|()| Watched::connect(&server));
-        large.hold(&server, room_mb * 2 / 3, wait);
+        let [mut large, mut small] = [(); 2].map(|()| MonitoredSession::connect(&server));
+        large.allocate_and_block(&server, room_mb * 2 / 3, wait);
         assert!((large.megabytes(&server, "statement_bytes") - room_mb * 2 / 3).abs() < 5);
         let fill = format!("FOR i IN 1..{room_mb} * 8 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
-        assert_eq!(small.ask(&format!("DO $$ DECLARE s text[]; BEGIN {fill}; END $$; SELECT 1")), "1");
-        assert_eq!(outcome(&large.client.until_ready()), "53200");
-        assert_eq!(large.ask("SELECT 2"), "2");
+        assert_eq!(small.query(&format!("DO $$ DECLARE s text[]; BEGIN {fill}; END $$; SELECT 1")), "1");
+        assert_eq!(outcome(&large.client.read_until_ready()), "53200");
+        assert_eq!(large.query("SELECT 2"), "2");
     }
     // A reservation that could never be satisfied does not abort other statements.
-    let mut large = Watched::connect(&server);
-    large.hold(&server, room_mb / 2, "pg_advisory_lock(1)");
-    assert_eq!(locker.ask("SELECT length(repeat('x', 500000000))"), "53200");
-    locker.ask("SELECT pg_advisory_unlock(1)");
-    assert_eq!(outcome(&large.client.until_ready()), "");
+    let mut large = MonitoredSession::connect(&server);
+    large.allocate_and_block(&server, room_mb / 2, "pg_advisory_lock(1)");
+    assert_eq!(locker.query("SELECT length(repeat('x', 500000000))"), "53200");
+    locker.query("SELECT pg_advisory_unlock(1)");
+    assert_eq!(outcome(&large.client.read_until_ready()), "");
 }
 
 #[test]
-fn a_session_is_charged_for_what_it_keeps_and_not_for_caches() {
+fn a_session_is_charged_for_retained_memory_but_not_for_caches() {
     let server = start("charged");
-    let mut session = Watched::connect(&server);
+    let mut session = MonitoredSession::connect(&server);
     for statement in [
         "CREATE TABLE t AS SELECT i, md5(i::text) || repeat(i::text, 30) AS pad FROM generate_series(1, 150000) i",
         "SET redoubt.executor = row; SELECT count(*), max(pad) FROM t",
         "SET redoubt.executor = datafusion; SELECT count(*), max(pad) FROM t",
         "RESET redoubt.executor; SELECT pad FROM t",
     ] {
-        assert_ne!(session.ask(statement), "53200", "{statement}");
+        assert_ne!(session.query(statement), "53200", "{statement}");
         assert!(session.megabytes(&server, "session_bytes") < 6, "{statement}");
     }
-    session.ask("SET work_mem = '64MB'");
-    session
-        .ask("DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000) || i FROM generate_series(1, 300) i");
+    session.query("SET work_mem = '64MB'");
+    session.query(
+        "DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000) || i FROM generate_series(1, 300) i",
+    );
     assert!((28..42).contains(&session.megabytes(&server, "session_bytes")));
     assert_eq!(session.megabytes(&server, "statement_bytes"), 0);
-    session.ask("CLOSE c");
+    session.query("CLOSE c");
     assert!(session.megabytes(&server, "session_bytes") < 6);
 
-    let mut grouping = Watched::connect(&server);
-    grouping.ask("SET redoubt.executor = datafusion; SELECT count(*) FROM (SELECT pad FROM t GROUP BY 1) s");
+    let mut grouping = MonitoredSession::connect(&server);
+    grouping
+        .query("SET redoubt.executor = datafusion; SELECT count(*) FROM (SELECT pad FROM t GROUP BY 1) s");
     assert!(grouping.megabytes(&server, "peak_statement_bytes") > 15, "its worker threads count");
     wait_until(|| grouping.megabytes(&server, "session_bytes") < 6);
 
@@ -149,10 +151,10 @@ fn a_session_is_charged_for_what_it_keeps_and_not_for_caches() {
 }
 
 #[test]
-fn receiving_parsing_and_decoding_count() {
+fn receiving_parsing_and_decoding_count_against_the_limit() {
     let server = start("parsing");
-    let mut session = Watched::connect(&server);
-    session.ask("CREATE TABLE t (a text); CREATE TABLE j AS SELECT jsonb_agg(true) AS v FROM generate_series(1, 500000)");
+    let mut session = MonitoredSession::connect(&server);
+    session.query("CREATE TABLE t (a text); CREATE TABLE j AS SELECT jsonb_agg(true) AS v FROM generate_series(1, 500000)");
     let columns = |value: &str| vec![value; 1000].join(", ");
     for statement in [
         format!("SELECT 1 IN ({}1)", "1,".repeat(4_000_000)),
@@ -163,8 +165,8 @@ fn receiving_parsing_and_decoding_count() {
         format!("COPY (SELECT {} FROM repeat('x', 1000000) x) TO STDOUT", columns("x")),
         format!("SELECT {}", columns("(SELECT v FROM j WHERE v <> '[]')")),
     ] {
-        assert_eq!(session.ask(&statement), "53200", "{}", &statement[..40]);
-        assert_eq!(session.ask("SELECT 1"), "1");
+        assert_eq!(session.query(&statement), "53200", "{}", &statement[..40]);
+        assert_eq!(session.query("SELECT 1"), "1");
         assert_stayed_near_the_limit(&server);
     }
 }
@@ -178,35 +180,35 @@ fn beyond_the_limit_small_statements_run_and_large_ones_lose_no_row() {
     );
     let server =
         Server::start_with(&server.kill(), unused_port(), &["--copies=1", "-credoubt.memory_limit=8MB"]);
-    let mut session = Watched::connect(&server);
+    let mut session = MonitoredSession::connect(&server);
     assert_eq!(
-        session.ask("SELECT max(length(repeat('x', 1000 + i % 2))) FROM generate_series(1, 10000) i"),
+        session.query("SELECT max(length(repeat('x', 1000 + i % 2))) FROM generate_series(1, 10000) i"),
         "1001"
     );
-    assert_eq!(session.ask("SET redoubt.executor = row; SELECT count(md5(t)) FROM keyed"), "40");
+    assert_eq!(session.query("SET redoubt.executor = row; SELECT count(md5(t)) FROM keyed"), "40");
     let by_index =
         "SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(id) FROM keyed WHERE t > 'a'";
-    assert_eq!(session.ask(by_index), "53200");
+    assert_eq!(session.query(by_index), "53200");
 }
 
 #[test]
-fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
+fn a_long_argument_needs_free_system_memory_for_its_copies() {
     let server = start_under_ulimit("headroom", "data");
-    let [mut first, mut second] = [(); 2].map(|()| Watched::connect(&server));
+    let [mut first, mut second] = [(); 2].map(|()| MonitoredSession::connect(&server));
     let of = |megabytes, call: &str| {
         format!("SELECT {}", call.replace('$', &format!("repeat(repeat('x', {MB}), {megabytes})")))
     };
-    assert_eq!(first.ask(&of(130, "length(encode(convert_to($, 'UTF8'), 'hex'))")), "53200");
-    assert_eq!(first.ask(&of(130, "left($, 2)")), "xx");
-    assert_eq!(first.ask(&of(130, "$ LIKE 'x%'")), "t");
+    assert_eq!(first.query(&of(130, "length(encode(convert_to($, 'UTF8'), 'hex'))")), "53200");
+    assert_eq!(first.query(&of(130, "left($, 2)")), "xx");
+    assert_eq!(first.query(&of(130, "$ LIKE 'x%'")), "t");
 
     // Each statement fits on its own. The second waits for the first, but not forever, because the first is waiting for
     // the second's lock.
-    second.ask("SELECT pg_advisory_lock(1)");
+    second.query("SELECT pg_advisory_lock(1)");
     first.client.send(b'Q', of(50, "ascii($), pg_advisory_lock(1)\0").as_bytes());
     wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
-    assert_eq!(second.ask(&of(50, "ascii($), pg_advisory_unlock(1)")), "120");
-    assert_eq!(outcome(&first.client.until_ready()), "120");
+    assert_eq!(second.query(&of(50, "ascii($), pg_advisory_unlock(1)")), "120");
+    assert_eq!(outcome(&first.client.read_until_ready()), "120");
 }
 
 #[test]
@@ -219,7 +221,7 @@ fn statements_and_their_stacks_stay_within_ulimit() {
                 session.send(b'Q', format!("{statement}\0").as_bytes());
             }
             for session in &mut sessions[..count] {
-                let found = outcome(&session.until_ready());
+                let found = outcome(&session.read_until_ready());
                 assert!(expect.contains(&&*found), "{resource}: {statement}: {found} {}", server.log_tail());
             }
         };
@@ -240,61 +242,61 @@ fn statements_and_their_stacks_stay_within_ulimit() {
 }
 
 #[test]
-fn short_patterns_with_large_automata_go_with_their_statement() {
+fn large_automata_of_short_patterns_are_freed_with_their_statement() {
     let server = Server::start(&scratch_dir("patterns").join("data"));
-    let mut session = Watched::connect(&server);
+    let mut session = MonitoredSession::connect(&server);
     let matching = "SELECT count(*) FROM generate_series(1, 30) i WHERE 'a' ~ ('([ab]{200}){200}' || i)";
-    assert_eq!(session.ask(matching), "0");
+    assert_eq!(session.query(matching), "0");
     let kept = session.megabytes(&server, "session_bytes");
     assert!(kept < 20, "{kept} MB");
 }
 
 #[test]
-fn a_line_of_copy_has_at_most_a_gigabyte() {
+fn a_copy_line_is_limited_to_a_gigabyte() {
     let server = Server::start(&scratch_dir("copy_gigabyte").join("data"));
     let mut client = RawClient::session(server.port);
     client.send(b'Q', b"CREATE TABLE t (a text); COPY t FROM STDIN\0");
     let piece = message(b'd', &vec![b'x'; MB as usize]);
     (0..1030).for_each(|_| assert!(client.send_bytes(&piece)));
     client.send(b'c', b"");
-    assert_eq!(outcome(&client.until_ready()), "54000");
+    assert_eq!(outcome(&client.read_until_ready()), "54000");
 }
 
 #[test]
-fn a_line_of_copy_is_bounded() {
+fn a_copy_line_is_bounded_by_the_memory_limit() {
     let server = start("copy_line");
     server.psql("CREATE TABLE t (a text)");
-    let mut session = Watched::connect(&server);
+    let mut session = MonitoredSession::connect(&server);
     for (options, piece_bytes) in [("", MB), ("(FORMAT csv, ENCODING 'latin1')", MB), ("", 2 * LIMIT_MB * MB)]
     {
         session.client.send(b'Q', format!("COPY t FROM STDIN {options}\0").as_bytes());
         let piece = message(b'd', &vec![b'x'; piece_bytes as usize]);
         (0..2 * LIMIT_MB * MB / piece_bytes).for_each(|_| assert!(session.client.send_bytes(&piece)));
         session.client.send(b'c', b"");
-        assert_eq!(outcome(&session.client.until_ready()), "53200", "{options}");
-        assert_eq!(session.ask("SELECT count(*) FROM t"), "0");
+        assert_eq!(outcome(&session.client.read_until_ready()), "53200", "{options}");
+        assert_eq!(session.query("SELECT count(*) FROM t"), "0");
         assert_stayed_near_the_limit(&server);
     }
 }
 
 #[test]
-fn a_session_that_keeps_ever_more_in_small_steps_ends() {
+fn a_session_that_accumulates_memory_in_small_steps_is_terminated() {
     let server = start("keeping");
-    let (mut greedy, mut other) = (Watched::connect(&server), Watched::connect(&server));
+    let (mut greedy, mut other) = (MonitoredSession::connect(&server), MonitoredSession::connect(&server));
     let declare = |number| format!("DECLARE c{number} CURSOR WITH HOLD FOR SELECT repeat('x', 500000)\0");
     let mut answers = (0..4 * LIMIT_MB).map(|number| {
         greedy.client.send(b'Q', declare(number).as_bytes());
-        greedy.client.until_ready()
+        greedy.client.read_until_ready()
     });
     let last = answers.find(|answer| answer.last().is_none_or(|last| last.kind != b'Z')).expect("it ends");
     assert_eq!(outcome(&last), "53200");
-    assert_eq!(other.ask("SELECT 1"), "1");
+    assert_eq!(other.query("SELECT 1"), "1");
     assert_stayed_near_the_limit(&server);
 }
 
 #[test]
-fn pgbench_runs_beside_twenty_greedy_sessions() {
-    const GREEDY: [&str; 5] = [
+fn pgbench_runs_alongside_twenty_memory_hungry_sessions() {
+    const MEMORY_HOGS: [&str; 5] = [
         "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..100000 LOOP s[i] := repeat('x', 10000) || i; END LOOP; END $$",
         "SELECT cardinality(array_agg(md5(i::text) || repeat('x', 1000))) FROM generate_series(1, 1000000) i",
         "SELECT json_typeof(('[' || repeat('1,', 12000000) || '1]')::json)",
@@ -309,11 +311,11 @@ fn pgbench_runs_beside_twenty_greedy_sessions() {
     };
     assert_eq!(run_pgbench(&["-i"]), None);
     let failure = std::thread::scope(|scope| {
-        for statement in GREEDY.repeat(4) {
-            let (mut session, is_over) = (Watched::connect(&server), &is_over);
+        for statement in MEMORY_HOGS.repeat(4) {
+            let (mut session, is_over) = (MonitoredSession::connect(&server), &is_over);
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
-                    assert_eq!(session.ask(statement), "53200", "{statement}");
+                    assert_eq!(session.query(statement), "53200", "{statement}");
                 }
             });
         }
@@ -326,7 +328,7 @@ fn pgbench_runs_beside_twenty_greedy_sessions() {
 }
 
 #[test]
-fn abandoned_connection_attempts_leave_nothing() {
+fn abandoned_connection_attempts_leak_no_threads_or_descriptors() {
     use rustix::net::{AddressFamily, SocketType};
     let server = start("attempts");
     // A listener with a full backlog neither accepts nor refuses connections.
@@ -335,26 +337,26 @@ fn abandoned_connection_attempts_leave_nothing() {
     rustix::net::bind(&deaf, &std::net::SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
     rustix::net::listen(&deaf, 0).unwrap();
     let _queued = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let mut session = Watched::connect(&server);
-    session.ask("CREATE EXTENSION dblink");
+    let mut session = MonitoredSession::connect(&server);
+    session.query("CREATE EXTENSION dblink");
     let count = |what| std::fs::read_dir(format!("/proc/{}/{what}", server.pid())).expect("it runs").count();
     let before = ["task", "fd"].map(count);
-    session.ask("SET statement_timeout = '50ms'");
+    session.query("SET statement_timeout = '50ms'");
     for host in ["127.0.0.1", "localhost"].repeat(10) {
-        assert_eq!(session.ask(&format!("SELECT dblink_connect('host={host} port={port}')")), "57014");
+        assert_eq!(session.query(&format!("SELECT dblink_connect('host={host} port={port}')")), "57014");
     }
     let after = ["task", "fd"].map(count);
     assert!(after[0] < before[0] + 10 && after[1] < before[1] + 10, "{before:?} {after:?}");
 }
 
 #[test]
-fn a_jsonpath_filter_does_not_take_a_cancel_for_false() {
+fn a_jsonpath_filter_does_not_treat_a_cancel_as_false() {
     let server = start("filter");
-    let mut session = Watched::connect(&server);
-    session.ask("CREATE TABLE t AS SELECT jsonb_agg(1e130000) AS v FROM generate_series(1, 100)");
-    session.ask("SET statement_timeout = '500ms'");
+    let mut session = MonitoredSession::connect(&server);
+    session.query("CREATE TABLE t AS SELECT jsonb_agg(1e130000) AS v FROM generate_series(1, 100)");
+    session.query("SET statement_timeout = '500ms'");
     // Nearly all of the time is spent in the divisions, where the filter ignores all errors other than a cancel.
     let divisor = "jsonb_build_object('d', repeat('7', 60000)::numeric)";
     let filter = format!("SELECT jsonb_path_exists(v, '$[*] ? (@ / $d < 0)', {divisor}) FROM t");
-    assert_eq!(session.ask(&filter), "57014");
+    assert_eq!(session.query(&filter), "57014");
 }

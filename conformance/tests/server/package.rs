@@ -1,7 +1,7 @@
 //! Packages the binary under test as `make package` does, installs it, starts it outside the repository, and queries it
 //! with psql.
 
-use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, redoubt_binary, report_skipped, scratch_dir, unused_port};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
     let out = scratch_dir("packages");
-    run(Command::new(checkout("packaging/build")).arg(redoubt_binary()).arg(&out));
+    run(Command::new(repo_path("packaging/build")).arg(redoubt_binary()).arg(&out));
     out
 });
 
@@ -24,13 +24,14 @@ static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
 #[test]
 fn the_packages_install_and_serve() {
     the_tarball_has_the_version_licences_man_pages_and_completions();
-    the_debian_package_serves_in_a_clean_root_and_leaves_its_data();
+    the_debian_package_works_in_a_clean_root_and_preserves_its_data();
     the_container_script_sets_the_password_once_and_the_sample_settings_load();
-    the_dockerfile_copies_files_that_lie_beside_it();
+    the_dockerfile_copies_only_files_from_its_own_directory();
 }
 
 fn the_tarball_has_the_version_licences_man_pages_and_completions() {
-    let commit = run(Command::new("git").current_dir(checkout("")).args(["rev-parse", "--short=12", "HEAD"]));
+    let commit =
+        run(Command::new("git").current_dir(repo_path("")).args(["rev-parse", "--short=12", "HEAD"]));
     let version = run(Command::new(PREFIX.join("bin/redoubt")).arg("--version"));
     assert_eq!(version, format!("redoubt {} ({commit})", env!("CARGO_PKG_VERSION")));
 
@@ -52,18 +53,18 @@ fn the_tarball_has_the_version_licences_man_pages_and_completions() {
     assert_eq!(shell(complete), "failover");
 }
 
-fn the_debian_package_serves_in_a_clean_root_and_leaves_its_data() {
+fn the_debian_package_works_in_a_clean_root_and_preserves_its_data() {
     if !Command::new("chroot").args(["/", "true"]).output().is_ok_and(|output| output.status.success()) {
-        return say_skipped("the Debian package in a clean root", "chroot needs root");
+        return report_skipped("the Debian package in a clean root", "chroot needs root");
     }
     let (root, port) = (scratch_dir("clean").join("root"), unused_port());
-    run(Command::new(checkout("packaging/clean-root")).arg(package("deb")).arg(&root));
+    run(Command::new(repo_path("packaging/clean-root")).arg(package("deb")).arg(&root));
     let unit = fs::read_to_string(root.join("usr/lib/systemd/system/redoubt.service")).expect("a unit");
     let value = |key| unit.lines().find_map(|line| line.strip_prefix(key)).expect("the unit has the key");
     let mut start = Command::new("chroot");
     start.arg(format!("--userspec={}", value("User="))).arg(&root);
     start.args(value("ExecStart=").replace("$REDOUBT_OPTIONS", &format!("-p {port}")).split(' '));
-    let server = Server::start_by(start, &root, port);
+    let server = Server::start_command(start, &root, port);
     server.psql("CREATE TABLE t AS SELECT timestamptz '2020-06-01 12:00Z' AT TIME ZONE 'Asia/Tokyo'");
     assert_eq!(server.psql("TABLE t"), "2020-06-01 21:00:00");
     assert_eq!(server.stop(), Some(0));
@@ -96,14 +97,14 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
         command
     };
     assert!(!start("").output().expect("bash runs").status.success() && !data.exists());
-    assert_eq!(Server::start_by(start("it's $ecret"), &data, port).stop(), Some(0));
+    assert_eq!(Server::start_command(start("it's $ecret"), &data, port).stop(), Some(0));
 
     let sample = fs::read_to_string(PREFIX.join("share/redoubt/postgresql.conf.sample")).expect("a sample");
     let settings = sample.replace("\n# ", "\n## ").replace("\n#", "\n");
     fs::write(data.join("postgresql.conf"), settings).expect("written");
     let rules = "host template1 all all scram-sha-256\nhost all all all trust\n";
     fs::write(data.join("pg_hba.conf"), rules).expect("written");
-    let server = Server::start_by(start("another"), &data, port);
+    let server = Server::start_command(start("another"), &data, port);
     assert_eq!(server.psql("SHOW work_mem"), "16MB");
     assert!(!Server::log(&data).contains("unrecognized"), "{}", server.log_tail());
     let enters = |password| {
@@ -114,7 +115,7 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
     assert!(enters("it's $ecret") && !enters("another"));
 }
 
-fn the_dockerfile_copies_files_that_lie_beside_it() {
+fn the_dockerfile_copies_only_files_from_its_own_directory() {
     let text = fs::read_to_string(PACKAGES.join("Dockerfile")).expect("a Dockerfile");
     let sources: Vec<_> =
         text.lines().filter_map(|line| line.strip_prefix("COPY ")?.split(' ').next()).collect();
@@ -122,7 +123,7 @@ fn the_dockerfile_copies_files_that_lie_beside_it() {
     run(Command::new("sh").current_dir(&*PACKAGES).args(["-c", &format!("ls {}", sources.join(" "))]));
 }
 
-fn checkout(path: &str) -> PathBuf {
+fn repo_path(path: &str) -> PathBuf {
     redoubt_conformance::project_path(path)
 }
 

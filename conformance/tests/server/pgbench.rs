@@ -1,7 +1,7 @@
 //! Tests pgbench: every workload, protocol and client count runs without errors, the balances agree, and a kill under
 //! load loses nothing.
 
-use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
+use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::{Command, Stdio};
 
@@ -30,7 +30,7 @@ fn balances(server: &Server) -> Vec<String> {
 }
 
 #[test]
-fn every_load_protocol_and_number_of_clients() {
+fn every_workload_protocol_and_client_count_succeeds() {
     let server = Server::start(&scratch_dir("pgbench").join("data"));
     run(&server, &["-i", "-q", "-s", "2", "-I", "dtGvpf"]);
     run(&server, &["-i", "-q", "-s", "2", "--foreign-keys"]);
@@ -64,7 +64,7 @@ fn every_load_protocol_and_number_of_clients() {
 }
 
 #[test]
-fn concurrent_increments_through_a_semi_join_all_count() {
+fn no_concurrent_increment_through_a_semi_join_is_lost() {
     for (name, mode) in [("increments", &[][..]), ("increments-processes", &["--processes"])] {
         let home = scratch_dir(name);
         let server = Server::start_with(&home.join("data"), unused_port(), mode);
@@ -85,13 +85,13 @@ fn concurrent_increments_through_a_semi_join_all_count() {
 fn balances_agree_after_kill_9() {
     const ROUNDS: u64 = 20;
     const CLIENTS: u64 = 4;
-    const BEFORE_KILL: u64 = 25;
+    const COMMITS_BEFORE_KILL: u64 = 25;
     /// The number of pgbench transactions that must have committed before the other clients start.
-    const LOAD_BEFORE_KILL: u64 = 50;
+    const PGBENCH_COMMITS_BEFORE_KILL: u64 = 50;
     let dir = scratch_dir("pgbench-kills").join("data");
     let server = Server::start(&dir);
     run(&server, &["-i", "-q", "-s", "1"]);
-    server.psql(NOTED_TABLE);
+    server.psql(ACKED_TABLE);
     drop(server);
     let mut noted = Vec::new();
     let mut history = 0;
@@ -104,25 +104,28 @@ fn balances_agree_after_kill_9() {
             .spawn()
             .expect("pgbench starts");
         // The kill must happen while pgbench is running transactions, not while it is connecting.
-        while rows_of_history(&server) < history + LOAD_BEFORE_KILL {
+        while history_row_count(&server) < history + PGBENCH_COMMITS_BEFORE_KILL {
             assert!(load.try_wait().expect("pgbench can be asked").is_none(), "pgbench gave up");
         }
-        let clients = NotingClients::start(&server, CLIENTS, turn * 1_000_000);
-        clients.wait_for(CLIENTS * BEFORE_KILL, &server);
+        let clients = WriteClients::start(&server, CLIENTS, turn * 1_000_000);
+        clients.wait_for(CLIENTS * COMMITS_BEFORE_KILL, &server);
         server.kill();
         noted.extend(clients.finish());
         load.wait().expect("pgbench ends when its server is gone");
         let server = Server::start(&dir);
         let when = format!("after kill {turn}");
-        check_noted(&server, &noted, &when);
+        check_acked(&server, &noted, &when);
         let sums = balances(&server);
         assert!(sums.iter().all(|sum| *sum == sums[0]), "{when}: {sums:?}");
-        let rows = rows_of_history(&server);
-        assert!(rows >= history + LOAD_BEFORE_KILL, "{when}: history went from {history} rows to {rows}");
+        let rows = history_row_count(&server);
+        assert!(
+            rows >= history + PGBENCH_COMMITS_BEFORE_KILL,
+            "{when}: history went from {history} rows to {rows}"
+        );
         history = rows;
     }
 }
 
-fn rows_of_history(server: &Server) -> u64 {
+fn history_row_count(server: &Server) -> u64 {
     server.psql("SELECT count(*) FROM pgbench_history").parse().expect("a number")
 }

@@ -54,7 +54,7 @@ fn execute(name: &str) -> Vec<u8> {
 
 fn sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
     client.send_bytes(&[messages, &message(b'S', b"")].concat());
-    client.until_ready()
+    client.read_until_ready()
 }
 
 /// Opens a session that has prepared and run the given number of join statements. The one named `s7` returns 7.
@@ -106,7 +106,7 @@ fn session_without_usage(server: &Server) -> RawClient {
 }
 
 #[test]
-fn idle_sessions_evict_before_a_statement_fails() {
+fn idle_sessions_evict_their_plans_before_a_statement_fails() {
     let server = start("idle_pool", 200);
     server.psql(TABLE);
     let queries =
@@ -182,7 +182,7 @@ const STEPS: &str = "
     SELECT name, parameter_types, generic_plans, custom_plans FROM pg_prepared_statements ORDER BY 1";
 
 #[test]
-fn a_client_cannot_tell_that_its_statements_were_evicted() {
+fn statement_eviction_is_invisible_to_the_client() {
     let server = start("transparent", 400);
     server.psql("CREATE ROLE plain");
     let [mut kept, mut evicted] = ["kept", "evicted"].map(|database| {
@@ -275,7 +275,7 @@ fn a_notification_is_stored_once_for_all_listeners() {
 }
 
 #[test]
-fn listening_again_loses_nothing_and_channels_are_the_sessions_memory() {
+fn repeated_listen_loses_nothing_and_channels_count_as_session_memory() {
     let server = start("listening", 200);
     let mut listener = RawClient::session(server.port);
     listener.query("LISTEN a; LISTEN b");
@@ -293,7 +293,7 @@ fn listening_again_loses_nothing_and_channels_are_the_sessions_memory() {
 }
 
 #[test]
-fn a_full_queue_refuses_notifications_until_its_listener_leaves() {
+fn a_full_queue_rejects_notifications_until_its_listener_leaves() {
     let settings = ["--copies=1", "--postgres-version=18", "-cmax_notify_queue_pages=6400"];
     let server = Server::start_with(&scratch_dir("full_queue").join("data"), unused_port(), &settings);
     let [mut listener, mut sender] = [(); 2].map(|()| RawClient::session(server.port));

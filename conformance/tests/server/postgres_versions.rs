@@ -143,7 +143,7 @@ fn readers_and_standbys_follow_an_upgrade_and_the_backtrack_that_undoes_it() {
 }
 
 #[test]
-fn older_formats_are_upgraded_whole_also_when_killed() {
+fn older_formats_are_upgraded_completely_despite_kills() {
     const CONTENT: &str =
         "SELECT md5(string_agg(s::text, '' ORDER BY s::text)), count(*) FROM shop.spending s";
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-3-processes", &["--processes"])] {

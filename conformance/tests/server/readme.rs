@@ -54,7 +54,7 @@ impl MakeRun {
     }
 
     /// Runs one statement through the printed psql command, as soon as the server accepts connections.
-    fn ask(&mut self, statement: &str) -> String {
+    fn query(&mut self, statement: &str) -> String {
         loop {
             let line = format!("{} -XAtqc \"$1\"", self.psql);
             let output = Command::new("sh").args(["-c", &line, "sh", statement]).output().expect("sh runs");
@@ -80,16 +80,16 @@ impl MakeRun {
 }
 
 #[test]
-fn make_run_serves_and_opens_the_same_data_again() {
+fn make_run_starts_a_server_and_reopens_the_same_data() {
     let commands = commands();
     assert_eq!(commands, ["make run", "make test"]);
     let gate = fs::read_to_string(root().join(".ci/run")).expect("there is a gate");
     assert_eq!(gate.lines().last(), Some("exec make --keep-going --jobs=1 lint test"));
     let (data, port) = (scratch_dir("readme").join("data"), unused_port());
     let mut first = MakeRun::start(&commands[0], port, &data);
-    first.ask("CREATE TABLE kept AS SELECT 'still here' AS text");
+    first.query("CREATE TABLE kept AS SELECT 'still here' AS text");
     first.interrupt();
     let mut second = MakeRun::start(&commands[0], port, &data);
-    assert_eq!(second.ask("SELECT text FROM kept"), "still here");
+    assert_eq!(second.query("SELECT text FROM kept"), "still here");
     second.interrupt();
 }

@@ -4,7 +4,7 @@ use redoubt_conformance::{project_path, scratch_dir};
 use std::process::Command;
 
 #[test]
-fn only_what_has_changed_is_compiled() {
+fn only_changed_sources_are_recompiled() {
     let dir = scratch_dir("reuse-build");
     let check = |script: &str, expect: (bool, &str)| {
         let mut shell = Command::new("bash");

@@ -2,7 +2,7 @@
 
 use redoubt_conformance::members::Member;
 use redoubt_conformance::zones::{Network, host};
-use redoubt_conformance::{Server, metrics, pgbench, project_path, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, metrics, pgbench, project_path, report_skipped, scratch_dir, unused_port};
 use serde::Deserialize;
 use std::path::Path;
 use std::process::Command;
@@ -34,29 +34,29 @@ const BY_INDEX: &str = "SET enable_hashjoin = off; SET enable_mergejoin = off; S
 
 /// This test's part of `bench/ceilings.json`.
 #[derive(Deserialize)]
-struct Ceilings {
-    cold_round_trips: Vec<ColdJob>,
-    bytes_between_members: Bytes,
+struct CostLimits {
+    cold_round_trips: Vec<ColdStatement>,
+    bytes_between_members: NetworkBytes,
 }
 
 /// A statement, and the maximum number of round trips that it may take on a newly started server, including catalog
 /// reads.
 #[derive(Deserialize)]
-struct ColdJob {
+struct ColdStatement {
     sql: String,
     ceiling: u32,
 }
 
 /// Network traffic in bytes, over all packets and including their headers.
 #[derive(Debug, Deserialize)]
-struct Bytes {
+struct NetworkBytes {
     /// Bytes per cache miss on a page of pgbench's tables.
     miss: f64,
     /// Bytes per commit of one short row.
     commit: f64,
 }
 
-fn ceilings() -> Ceilings {
+fn cost_limits() -> CostLimits {
     let text = std::fs::read_to_string(project_path("bench/ceilings.json")).expect("the ceilings");
     serde_json::from_str(&text).expect("they are well formed")
 }
@@ -81,7 +81,7 @@ fn cold_pages_are_fetched_together() {
     server.psql(&format!("COPY (SELECT 20000 + id, md5('c' || id) FROM scattered) TO '{rows}'"));
     assert_eq!(server.stop(), Some(0));
     let mut over = Vec::new();
-    for ColdJob { sql: job, ceiling } in ceilings().cold_round_trips {
+    for ColdStatement { sql: job, ceiling } in cost_limits().cold_round_trips {
         let (server, port) = start(&dir, &[]);
         let counts = || {
             metrics(port, ["redoubt_page_read_round_trips_total", "redoubt_page_reads_total"])
@@ -105,18 +105,18 @@ fn cold_pages_are_fetched_together() {
 
 #[test]
 fn misses_and_commits_send_few_bytes() {
-    let bytes = match Network::around(|network| Ok(count_bytes(network))) {
+    let bytes = match Network::run_in_namespace(|network| Ok(count_bytes(network))) {
         Ok(bytes) => bytes,
-        Err(reason) => return say_skipped("bytes between members", &reason),
+        Err(reason) => return report_skipped("bytes between members", &reason),
     };
-    let most = ceilings().bytes_between_members;
+    let most = cost_limits().bytes_between_members;
     println!("{bytes:?}");
     assert!(bytes.miss <= most.miss && bytes.commit <= most.commit, "{bytes:?} is more than {most:?}");
 }
 
 /// Measures the bytes per miss and per commit. Takes the minimum of several rounds, because on a busy machine packets
 /// are retransmitted and reads are hedged.
-fn count_bytes(network: &Network) -> Bytes {
+fn count_bytes(network: &Network) -> NetworkBytes {
     const COMMITS: u32 = 100;
     let dir = scratch_dir("bytes").join("data");
     let run_pgbench = |server: &Server, options: &str| {
@@ -137,7 +137,7 @@ fn count_bytes(network: &Network) -> Bytes {
     let (server, port) = start(&dir, &["--processes", "--writer"]);
     let sent = || network.bytes().iter().sum::<u64>() as f64;
     let misses = || metrics(port, ["redoubt_page_reads_total"]).expect("metrics")[0];
-    let mut least = Bytes { miss: f64::MAX, commit: f64::MAX };
+    let mut least = NetworkBytes { miss: f64::MAX, commit: f64::MAX };
     for round in 0..5 {
         let before = (sent(), misses());
         run_pgbench(&server, &format!("-nS -t300 --random-seed={round}"));

@@ -7,28 +7,28 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 /// A server whose first start is paused after it has read its settings and populated its directory.
-struct Starting {
+struct StartingServer {
     child: Child,
     dir: PathBuf,
     port: u16,
     /// Startup continues when this file is removed.
-    waiting: PathBuf,
+    pause_file: PathBuf,
 }
 
-impl Starting {
+impl StartingServer {
     fn new(arguments: &[&str]) -> Self {
         Self::with_log(arguments, "data.log")
     }
 
     fn with_log(arguments: &[&str], log: &str) -> Self {
         let (steps, port) = (scratch_dir("signals"), unused_ports(6));
-        let (dir, waiting) = (steps.join("data"), steps.join("waiting"));
+        let (dir, pause_file) = (steps.join("data"), steps.join("waiting"));
         fs::write(steps.join("directory-filled"), "").expect("written");
         let mut command = Server::command(&dir, port, arguments);
         command.arg("--copies=1").env("REDOUBT_TEST_STEPS", &steps);
         command.stderr(fs::File::create(steps.join(log)).expect("a log file"));
-        let mut starting = Self { child: command.spawn().expect("the binary starts"), dir, port, waiting };
-        starting.wait_until("the start waits", |starting| starting.waiting.exists());
+        let mut starting = Self { child: command.spawn().expect("the binary starts"), dir, port, pause_file };
+        starting.wait_until("the start waits", |starting| starting.pause_file.exists());
         starting
     }
 
@@ -37,11 +37,11 @@ impl Starting {
         assert!(sent.expect("kill runs").success());
     }
 
-    fn wait_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
+    fn wait_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
-        while !is_so(self) {
+        while !condition(self) {
             // The condition may have become true just before the process exited.
-            let may_get_there = self.child.try_wait().expect("a child").is_none() || is_so(self);
+            let may_get_there = self.child.try_wait().expect("a child").is_none() || condition(self);
             assert!(
                 may_get_there && begun.elapsed() < Duration::from_secs(120),
                 "never: {what}\n{}",
@@ -58,9 +58,9 @@ impl Starting {
     }
 }
 
-impl Drop for Starting {
+impl Drop for StartingServer {
     fn drop(&mut self) {
-        let _absent = fs::remove_file(&self.waiting);
+        let _absent = fs::remove_file(&self.pause_file);
         let _has_ended = self.child.kill().and_then(|()| self.child.wait());
     }
 }
@@ -72,11 +72,11 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
         (&["--processes"][..], &["node-1"][..]),
         (&["--processes", "--readers=1", "-credoubt.writer_lease_ms=60s"][..], &["node-1", "instance-1"][..]),
     ] {
-        let mut server = Starting::new(arguments);
+        let mut server = StartingServer::new(arguments);
         fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
         server.signal("-HUP");
         others.iter().for_each(|member| members::signal(&server.dir, member, "-HUP"));
-        fs::remove_file(&server.waiting).expect("removed");
+        fs::remove_file(&server.pause_file).expect("removed");
         server.wait_until("the reload", |server| {
             Server::log(&server.dir).contains("has been read again") && server.work_mem() == "7MB"
         });
@@ -88,10 +88,10 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
 /// Every write to the log fails after a SIGHUP from a closed terminal.
 #[test]
 fn a_server_runs_although_its_log_cannot_be_written() {
-    let mut server = Starting::with_log(&[], "/dev/full");
+    let mut server = StartingServer::with_log(&[], "/dev/full");
     fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
     server.signal("-HUP");
-    fs::remove_file(&server.waiting).expect("removed");
+    fs::remove_file(&server.pause_file).expect("removed");
     server.wait_until("the reload", |server| server.work_mem() == "7MB");
     server.signal("-TERM");
     assert_eq!(server.child.wait().expect("it ends").code(), Some(0));
@@ -100,18 +100,18 @@ fn a_server_runs_although_its_log_cannot_be_written() {
 #[test]
 fn a_stop_during_the_start_succeeds() {
     for signal in ["-TERM", "-INT"] {
-        let mut server = Starting::new(&[]);
+        let mut server = StartingServer::new(&[]);
         server.signal(signal);
         assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{signal}");
     }
 }
 
 #[test]
-fn a_supervisor_stops_with_a_writer_that_is_still_making_the_cluster() {
+fn a_supervisor_stops_with_a_writer_that_is_still_creating_the_cluster() {
     for (arguments, writer) in
         [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")]
     {
-        let mut server = Starting::new(arguments);
+        let mut server = StartingServer::new(arguments);
         members::signal(&server.dir, writer, "-TERM");
         server.wait_until("the stop", |server| {
             Server::log(&server.dir).contains("was stopped while the cluster")
@@ -121,11 +121,11 @@ fn a_supervisor_stops_with_a_writer_that_is_still_making_the_cluster() {
 }
 
 #[test]
-fn a_supervisor_outlasts_a_writer_that_it_never_saw_ready() {
-    let mut server = Starting::new(&["--processes"]);
+fn a_supervisor_survives_the_exit_of_a_writer_that_it_never_saw_ready() {
+    let mut server = StartingServer::new(&["--processes"]);
     server.signal("-STOP");
     members::wait_until_stopped(&server.child.id().to_string());
-    fs::remove_file(&server.waiting).expect("removed");
+    fs::remove_file(&server.pause_file).expect("removed");
     server.wait_until("the writer serves", |server| !server.work_mem().is_empty());
     let writer = members::pid(&server.dir, "writer");
     members::signal(&server.dir, "writer", "-TERM");

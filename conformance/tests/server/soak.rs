@@ -13,24 +13,24 @@ use std::time::Instant;
 
 /// The memory that the server may use in addition to `shared_buffers`, for six nodes' page caches and log indexes,
 /// plans and sessions.
-const BEYOND_SHARED_BUFFERS: u64 = 256 << 20;
+const EXTRA_MEMORY_BYTES: u64 = 256 << 20;
 /// Every log record is stored once per node, and every page once per zone.
 const COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
 /// The number of samples taken during the run.
-const LOOKS: u64 = 12;
+const SAMPLES: u64 = 12;
 /// The directory size is taken as the minimum of this many consecutive samples.
-const LOOKS_PER_SIZE: usize = 3;
+const SAMPLES_PER_SIZE: usize = 3;
 const CLIENTS: u64 = 8;
 /// The number of transactions between two samples when no duration is given. A page store reaches its final size once
 /// it has replaced the images of all accounts in one superblock commit, after about 80,000 transactions. That must
 /// happen well within the first half of the run.
-const TRANSACTIONS: u64 = 16_000;
+const TRANSACTIONS_PER_SAMPLE: u64 = 16_000;
 
 /// The duration, data size and settings of a run.
-struct Plan {
+struct SoakConfig {
     /// The pgbench arguments that limit its run between two samples.
-    until: [String; 2],
+    run_limit: [String; 2],
     scale: &'static str,
     shared_buffers_bytes: u64,
     settings: &'static [&'static str],
@@ -38,18 +38,21 @@ struct Plan {
     log_bytes: u64,
 }
 
-impl Plan {
-    fn new() -> Plan {
+impl SoakConfig {
+    fn new() -> SoakConfig {
         match std::env::var("SOAK_MINUTES") {
-            Ok(minutes) => Plan {
-                until: ["-T".into(), (60 * minutes.parse::<u64>().expect("a number") / LOOKS).to_string()],
+            Ok(minutes) => SoakConfig {
+                run_limit: [
+                    "-T".into(),
+                    (60 * minutes.parse::<u64>().expect("a number") / SAMPLES).to_string(),
+                ],
                 scale: "10",
                 shared_buffers_bytes: 128 << 20,
                 settings: &["-c", "shared_buffers=128MB"],
                 log_bytes: 2 << 30,
             },
-            Err(_) => Plan {
-                until: ["-t".into(), (TRANSACTIONS / CLIENTS).to_string()],
+            Err(_) => SoakConfig {
+                run_limit: ["-t".into(), (TRANSACTIONS_PER_SAMPLE / CLIENTS).to_string()],
                 scale: "1",
                 shared_buffers_bytes: 32 << 20,
                 settings: &[
@@ -70,7 +73,7 @@ impl Plan {
 }
 
 /// Measurements taken at one point in time.
-struct Look {
+struct Sample {
     transactions: u64,
     memory_bytes: u64,
     directory_bytes: u64,
@@ -80,12 +83,12 @@ struct Look {
     history_bytes: u64,
 }
 
-impl Look {
-    fn take(server: &Server) -> Look {
+impl Sample {
+    fn take(server: &Server) -> Sample {
         let answer =
             server.psql("SELECT count(*), pg_total_relation_size('pgbench_history') FROM pgbench_history");
         let (count, bytes) = answer.split_once('|').expect("two columns");
-        Look {
+        Sample {
             transactions: count.parse().expect("a number"),
             memory_bytes: resident_bytes(server.pid()),
             directory_bytes: bytes_on_disk(&server.dir),
@@ -95,7 +98,7 @@ impl Look {
     }
 
     /// Returns the directory's size, excluding the log and the added rows.
-    fn settled_bytes(&self) -> u64 {
+    fn steady_state_bytes(&self) -> u64 {
         self.directory_bytes.saturating_sub(self.log_bytes + PAGE_COPIES * self.history_bytes)
     }
 }
@@ -117,7 +120,7 @@ fn bytes_on_disk(path: &Path) -> u64 {
     entries.filter_map(Result::ok).map(|entry| bytes_on_disk(&entry.path())).sum()
 }
 
-fn load(server: &Server, arguments: &[&str]) -> Command {
+fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
     let mut command = Command::new(pgbench());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -128,32 +131,32 @@ fn load(server: &Server, arguments: &[&str]) -> Command {
 fn run(server: &Server, until: &[String; 2]) {
     let clients = CLIENTS.to_string();
     let arguments = ["-n", "-M", "prepared", "-c", &clients, &until[0], &until[1]];
-    let output = load(server, &arguments).output().expect("pgbench starts");
+    let output = pgbench_command(server, &arguments).output().expect("pgbench starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let is_good = output.status.success() && text.contains("number of failed transactions: 0 ");
     assert!(is_good, "{text}{}\n{}", String::from_utf8_lossy(&output.stderr), server.log_tail());
 }
 
 #[test]
-fn memory_and_directory_level_off() {
-    let plan = Plan::new();
+fn memory_use_and_directory_size_level_off() {
+    let plan = SoakConfig::new();
     let dir = scratch_dir("soak").join("data");
     let metrics_port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{metrics_port}");
     let arguments = [&["-c", &address], plan.settings].concat();
     let server = Server::start_with(&dir, unused_port(), &arguments);
-    let loaded = load(&server, &["-i", "-q", "-s", plan.scale]).output().expect("pgbench starts");
+    let loaded = pgbench_command(&server, &["-i", "-q", "-s", plan.scale]).output().expect("pgbench starts");
     assert!(loaded.status.success(), "{}", server.log_tail());
     println!(
         "{:>8} {:>12} {:>10} {:>13} {:>11}",
         "seconds", "transactions", "memory MiB", "directory MiB", "history MiB"
     );
     let started = Instant::now();
-    let looks: Vec<Look> = (0..LOOKS)
+    let looks: Vec<Sample> = (0..SAMPLES)
         .map(|_| {
-            run(&server, &plan.until);
-            let look = Look::take(&server);
-            let Look { transactions, memory_bytes, directory_bytes, history_bytes, .. } = look;
+            run(&server, &plan.run_limit);
+            let look = Sample::take(&server);
+            let Sample { transactions, memory_bytes, directory_bytes, history_bytes, .. } = look;
             let [memory, directory, history] = [memory_bytes, directory_bytes, history_bytes].map(mib);
             println!(
                 "{:>8} {transactions:>12} {memory:>10} {directory:>13} {history:>11}",
@@ -162,7 +165,7 @@ fn memory_and_directory_level_off() {
             look
         })
         .collect();
-    let bound = plan.shared_buffers_bytes + BEYOND_SHARED_BUFFERS;
+    let bound = plan.shared_buffers_bytes + EXTRA_MEMORY_BYTES;
     let most = looks.iter().map(|look| look.memory_bytes).max().expect("there were looks");
     assert!(most <= bound, "{} MiB of memory, more than {}", mib(most), mib(bound));
     // The directory's size shows whether space is reused only if the log has wrapped around.
@@ -173,12 +176,12 @@ fn memory_and_directory_level_off() {
     assert!(log > 0 && log <= plan.log_bytes, "{} MiB of log, more than {}", mib(log), mib(plan.log_bytes));
     // Page files grow until the cleaner compacts them, which happens at unpredictable times. A leak raises the size
     // that they shrink back to.
-    let [half, end] = [LOOKS / 2, LOOKS - 1].map(|last| {
+    let [half, end] = [SAMPLES / 2, SAMPLES - 1].map(|last| {
         looks[..=last as usize]
             .iter()
             .rev()
-            .take(LOOKS_PER_SIZE)
-            .map(Look::settled_bytes)
+            .take(SAMPLES_PER_SIZE)
+            .map(Sample::steady_state_bytes)
             .min()
             .expect("there were looks")
     });

@@ -23,7 +23,7 @@ const SCHEMA: &str = "
     CREATE TRIGGER counts AFTER INSERT ON watched REFERENCING NEW TABLE added EXECUTE FUNCTION counts()";
 
 /// Statements that buffer all rows of `v`. The last row of each result begins with the row count.
-const HOLDERS: &[&str] = &[
+const BUFFERING_STATEMENTS: &[&str] = &[
     "SELECT count(*) FROM by_query()",
     "SELECT count(*) FROM by_next()",
     "SELECT count(*) FROM (SELECT by_sql()) s",
@@ -67,9 +67,9 @@ fn assert_peak_below(session: &mut RawClient, megabytes: u32, job: &str) {
     assert!(peak < megabytes, "{peak} MB: {job}");
 }
 
-fn run_holders(rows: u32, settings: &[&str], peak_mb: u32) {
+fn run_buffering_statements(rows: u32, settings: &[&str], peak_mb: u32) {
     let server = start(rows, settings);
-    for holder in HOLDERS {
+    for holder in BUFFERING_STATEMENTS {
         let mut session = RawClient::session(server.port);
         let answer = session.query(&holder.replace("$rows", &rows.to_string()));
         assert_eq!(outcome(&answer), rows.to_string(), "{holder}");
@@ -79,15 +79,15 @@ fn run_holders(rows: u32, settings: &[&str], peak_mb: u32) {
 }
 
 #[test]
-fn holders_take_less_memory_than_their_rows() {
-    run_holders(8000, &["-cwork_mem=256kB"], 8);
+fn buffering_statements_use_less_memory_than_their_rows() {
+    run_buffering_statements(8000, &["-cwork_mem=256kB"], 8);
 }
 
 #[test]
-fn holders_pass_temp_file_limit_without_strict() {
+fn buffered_rows_may_exceed_temp_file_limit_outside_strict_mode() {
     let server = start(200, &["-cwork_mem=64kB", "-ctemp_file_limit=0"]);
     // The inner side of a join counts against the limit in every release.
-    for holder in HOLDERS.iter().filter(|holder| !holder.contains("JOIN")) {
+    for holder in BUFFERING_STATEMENTS.iter().filter(|holder| !holder.contains("JOIN")) {
         let answer = RawClient::session(server.port).query(&holder.replace("$rows", "200"));
         assert_eq!(outcome(&answer), "200", "{holder}");
     }
@@ -98,8 +98,8 @@ fn holders_pass_temp_file_limit_without_strict() {
 }
 
 #[test]
-fn holders_store_more_than_the_memory_limit() {
-    run_holders(200_000, &["-credoubt.memory_limit=300MB"], 48);
+fn buffered_rows_may_exceed_the_memory_limit() {
+    run_buffering_statements(200_000, &["-credoubt.memory_limit=300MB"], 48);
 }
 
 #[test]
@@ -131,10 +131,10 @@ fn a_portal_keeps_the_rest_of_its_rows_in_a_file() {
         session.send(b'P', format!("\0{statement}\0\0\0").as_bytes());
         session.send(b'B', b"p\0\0\0\0\0\0\0\0");
         assert!(session.send_bytes(&execute(1)));
-        assert_eq!((&*outcome(&session.until_ready()), open_files(&server)), ("1", 1), "{statement}");
+        assert_eq!((&*outcome(&session.read_until_ready()), open_files(&server)), ("1", 1), "{statement}");
         assert_peak_below(&mut session, 8, statement);
         assert!(session.send_bytes(&execute(0)));
-        assert_eq!(outcome(&session.until_ready()), "8000", "{statement}");
+        assert_eq!(outcome(&session.read_until_ready()), "8000", "{statement}");
         session.query("ROLLBACK");
         assert_eq!(open_files(&server), 0, "{statement}");
     }
@@ -160,10 +160,10 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
 }
 
 #[test]
-fn a_holder_that_fails_leaves_no_file() {
+fn a_failed_buffering_statement_leaves_no_file() {
     let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB", "-credoubt.strict=on"]);
     let mut session = RawClient::session(server.port);
-    for holder in HOLDERS {
+    for holder in BUFFERING_STATEMENTS {
         assert_eq!(outcome(&session.query(&holder.replace("$rows", "500"))), "53400", "{holder}");
         session.query("ROLLBACK");
         assert_eq!(

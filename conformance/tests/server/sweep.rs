@@ -6,7 +6,7 @@
 //! selects functions by name.
 
 mod reference;
-pub mod subject;
+pub mod test_server;
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use reference::Reference;
@@ -14,13 +14,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
-use subject::{Run, SETTINGS, Subject};
+use test_server::{RunStats, SETTINGS, SweepServer};
 
 /// The numbers of parts in a large argument: n, 10 n (about 2 MB) and 40 n.
 const SIZES: [u32; 3] = [10_000, 100_000, 400_000];
 /// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
 /// cancel even if its first phase does not.
-const CANCELS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
+const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
 /// A statement whose memory grows by this much at 10 n is also run at 40 n. At that size it fails if it allocates eight
 /// times the size of its arguments without a memory check.
 const LARGE_GROWTH_KB: u64 = 14 << 10;
@@ -31,7 +31,7 @@ fn every_function() {
 }
 
 #[test]
-fn a_slice_of_the_functions() {
+fn a_sample_of_the_functions_handles_large_arguments() {
     sweep("", 293, None);
 }
 
@@ -41,7 +41,7 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     let dir = scratch_dir("sweep").join("data");
     let cases = prepare(&dir, pattern, stride);
     assert!(!cases.is_empty(), "no function matches");
-    let mut subject = Subject::start_with_room(dir);
+    let mut subject = SweepServer::start_with_headroom(dir);
     let mut faults = BTreeSet::new();
     let count = cases.len();
     for (done, (function, statement)) in cases.into_iter().enumerate() {
@@ -54,12 +54,12 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
         let outcome = match stride {
             1 => run_at_all_sizes(&mut subject, &statement),
             // The additional runs would take minutes even for a sample of the functions.
-            _ => run_once(&mut subject, &statement, SIZES[1], CANCELS[0]),
+            _ => run_once(&mut subject, &statement, SIZES[1], CANCEL_DELAYS[0]),
         };
         match outcome {
-            Ok(run) if run.time >= CANCELS[1] => {
+            Ok(run) if run.time >= CANCEL_DELAYS[1] => {
                 let statement = at_size(&statement, SIZES[1]);
-                let time = reference.as_mut().and_then(|reference| reference.time(&statement, &subject));
+                let time = reference.as_mut().and_then(|reference| reference.cpu_time(&statement, &subject));
                 time.inspect(|time| {
                     println!("{function}: slow, and PostgreSQL takes {time:.0?}\n    {statement}")
                 });
@@ -76,30 +76,30 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
 }
 
 /// Runs a statement at each size that applies, and returns the longest run at 10 n.
-fn run_at_all_sizes(subject: &mut Subject, statement: &str) -> Result<Run, String> {
+fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
-    let mut longest = run(SIZES[1], CANCELS[0])?;
-    if longest.is_cancelled && longest.time >= CANCELS[0] {
-        longest = run(SIZES[1], CANCELS[1])?;
+    let mut longest = run(SIZES[1], CANCEL_DELAYS[0])?;
+    if longest.is_cancelled && longest.time >= CANCEL_DELAYS[0] {
+        longest = run(SIZES[1], CANCEL_DELAYS[1])?;
     }
     if statement.contains(":n)") {
         // With a smaller input, the function reaches the phases that the cancel or the memory limit cut off.
         if longest.is_cancelled || longest.is_out_of_memory {
-            run(SIZES[0], CANCELS[0])?;
+            run(SIZES[0], CANCEL_DELAYS[0])?;
         }
         if longest.growth_kb >= LARGE_GROWTH_KB {
-            run(SIZES[2], CANCELS[1])?;
+            run(SIZES[2], CANCEL_DELAYS[1])?;
         }
     }
     Ok(longest)
 }
 
 fn run_once(
-    subject: &mut Subject,
+    subject: &mut SweepServer,
     statement: &str,
     size: u32,
     cancel_after: Duration,
-) -> Result<Run, String> {
+) -> Result<RunStats, String> {
     let statement = at_size(statement, size);
     subject.run(&statement, cancel_after).map_err(|fault| format!("{fault}\n    {statement}"))
 }

@@ -4,7 +4,7 @@
 use crate::authentication::make_certificate;
 use redoubt_conformance::raw_client::{message, packet, startup};
 use redoubt_conformance::{
-    CIPHER_SUITES, Server, openssl, project_path, say_skipped, scratch_dir, unused_port,
+    CIPHER_SUITES, Server, openssl, project_path, report_skipped, scratch_dir, unused_port,
 };
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
@@ -78,7 +78,7 @@ fn check_with_openssl(server: &Server) {
 }
 
 #[test]
-fn every_ending_sends_close_notify_and_renegotiation_gets_a_warning() {
+fn every_disconnect_sends_close_notify_and_renegotiation_gets_a_warning() {
     let server = start();
     check_with_openssl(&server);
     use_rustls(&server);
@@ -93,14 +93,14 @@ fn run_client(server: &Server, program: &str) {
     assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn has_all(tools: &[&str]) -> bool {
+fn has_tools(tools: &[&str]) -> bool {
     tools.iter().all(|tool| Command::new(tool).arg("--version").output().is_ok())
 }
 
 #[test]
 fn go_reads_to_a_clean_end_with_every_cipher() {
-    if !has_all(&["apt-get"]) {
-        return say_skipped("Go's TLS", "it needs apt");
+    if !has_tools(&["apt-get"]) {
+        return report_skipped("Go's TLS", "it needs apt");
     }
     let server = start();
     run_client(&server, "go/tls_records.go");
@@ -110,9 +110,9 @@ fn go_reads_to_a_clean_end_with_every_cipher() {
 
 /// This works only with Redoubt's record layer, because rustls allows only 32 consecutive key updates.
 #[test]
-fn java_may_ask_for_hundreds_of_key_updates_in_a_row() {
-    if !has_all(&["javac", "apt-get"]) {
-        return say_skipped("Java's TLS", "it needs a JDK and apt");
+fn java_may_request_hundreds_of_consecutive_key_updates() {
+    if !has_tools(&["javac", "apt-get"]) {
+        return report_skipped("Java's TLS", "it needs a JDK and apt");
     }
     run_client(&start(), "java/tls_key_updates.java");
 }

@@ -64,19 +64,19 @@ fn check(name: &str, arguments: &[&str]) {
 }
 
 #[test]
-fn format_2() {
+fn format_2_directories_open() {
     check("format-2-embedded", &[]);
     check("format-2-processes", &["--processes"]);
 }
 
 #[test]
-fn format_3() {
+fn format_3_directories_open() {
     check("format-3-embedded", &[]);
     check("format-3-processes", &["--processes"]);
 }
 
 #[test]
-fn format_6() {
+fn format_6_directories_open() {
     check("format-6-embedded", &[]);
     check("format-6-processes", &["--processes"]);
 }
@@ -104,7 +104,7 @@ pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
 }
 
 #[test]
-fn a_migration_that_is_killed_again_and_again_loses_nothing() {
+fn a_repeatedly_killed_migration_loses_nothing() {
     for name in ["format-2-embedded", "format-3-embedded"] {
         let dir = unpack(name);
         kill_while_starting(|| Server::command(&dir, unused_port(), &[]));
@@ -173,7 +173,7 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
 }
 
 #[test]
-fn keys_of_format_3_lose_their_padding_and_admit_long_neighbours() {
+fn format_3_index_keys_lose_their_padding_and_allow_long_adjacent_keys() {
     let dir = unpack("format-3-padded");
     let is_duplicate = |server: &Server, rows: &str| {
         server.try_psql(&format!("INSERT INTO {rows}")).is_err_and(|error| error.contains("duplicate key"))
@@ -208,7 +208,7 @@ fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
 }
 
 #[test]
-fn what_releases_accept_beyond_postgresql_stays_accepted() {
+fn sql_that_releases_accept_but_postgresql_rejects_stays_accepted() {
     let server = Server::start(&scratch_dir("lenient"));
     server.psql("SET client_min_messages = fatal");
     server.psql(
@@ -226,7 +226,7 @@ fn a_child_with_the_name_of_its_parent_inherits_a_check_of_the_whole_row() {
 }
 
 #[test]
-fn sql_that_the_first_release_took_and_postgresql_does_not_still_runs() {
+fn sql_that_the_first_release_accepted_but_postgresql_rejects_still_runs() {
     let server = Server::start(&scratch_dir("older-sql"));
     let check = |sql, expect| assert_eq!(server.psql(sql), expect, "{sql}");
     check("DO 'BEGIN RAISE deadlock_detected; EXCEPTION WHEN t_r_deadlock_detected THEN END'; SELECT 1", "1");

@@ -11,11 +11,11 @@ use std::process::Command;
 const FIXTURES: [&str; 2] = ["format-3-copies", "format-3-encrypted-copies"];
 
 /// An unpacked fixture: the directories `data`, `clone` and `standby`, and their `key` if they are encrypted.
-struct Copies(PathBuf);
+struct CopiesFixture(PathBuf);
 
-impl Copies {
-    fn of(fixture: &str) -> Copies {
-        Copies(unpack(fixture).parent().expect("a scratch directory").into())
+impl CopiesFixture {
+    fn from_fixture(fixture: &str) -> CopiesFixture {
+        CopiesFixture(unpack(fixture).parent().expect("a scratch directory").into())
     }
 
     fn with_key(&self, mut command: Command) -> Command {
@@ -25,7 +25,7 @@ impl Copies {
 
     fn start(&self, name: &str, arguments: &[&str]) -> Server {
         let (dir, port) = (self.0.join(name), unused_port());
-        Server::start_by(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
+        Server::start_command(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
     }
 
     fn redoubt(&self, words: &str) {
@@ -49,7 +49,7 @@ fn step(server: &Server, name: &str) {
 
 #[test]
 fn snapshots_and_archives_are_restored_and_cloned() {
-    for copies in FIXTURES.map(Copies::of) {
+    for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         copies.redoubt("ctl backup verify -D data/archive");
         for (name, command, steps) in [
             ("a", "restore --from data/archive --snapshot kept -D", "snapshot"),
@@ -63,8 +63,8 @@ fn snapshots_and_archives_are_restored_and_cloned() {
 }
 
 #[test]
-fn a_parent_goes_on_with_its_archive_and_backtracks_to_its_snapshot() {
-    let copies = Copies::of(FIXTURES[0]);
+fn a_parent_continues_its_archive_and_backtracks_to_its_snapshot() {
+    let copies = CopiesFixture::from_fixture(FIXTURES[0]);
     // The fixture's archive must not expire, however late this test runs.
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
     let server = copies.start("data", &settings);
@@ -86,8 +86,8 @@ fn a_parent_goes_on_with_its_archive_and_backtracks_to_its_snapshot() {
 }
 
 #[test]
-fn a_clone_is_migrated_under_kills_and_detached() {
-    for copies in FIXTURES.map(Copies::of) {
+fn a_clone_is_migrated_despite_kills_and_then_detached() {
+    for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         let dir = copies.0.join("clone");
         kill_while_starting(|| copies.with_key(Server::command(&dir, unused_port(), &[])));
         let server = copies.start("clone", &[]);
@@ -101,8 +101,8 @@ fn a_clone_is_migrated_under_kills_and_detached() {
 }
 
 #[test]
-fn a_standby_answers_and_is_promoted() {
-    for copies in FIXTURES.map(Copies::of) {
+fn a_standby_serves_queries_and_is_promoted() {
+    for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         let server = copies.start("standby", &[]);
         let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
         assert_eq!(version, "7\nembedded\n");

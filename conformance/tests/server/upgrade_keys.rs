@@ -4,7 +4,7 @@ use crate::upgrade::unpack;
 use redoubt_conformance::{Server, project_path, redoubt_binary, scratch_dir};
 use std::process::Command;
 
-fn assert_all_are_found(server: &Server) {
+fn assert_all_rows_found(server: &Server) {
     let docs = server.psql("SELECT quote_literal(k) || '::jsonb' FROM docs");
     for search in [
         "plain WHERE k = ?",
@@ -36,10 +36,10 @@ fn assert_all_are_found(server: &Server) {
 }
 
 #[test]
-fn after_the_migration_and_in_a_dump() {
+fn rows_are_found_after_the_migration_and_after_restoring_a_dump() {
     let dir = unpack("format-4-keys");
     let server = Server::start(&dir);
-    assert_all_are_found(&server);
+    assert_all_rows_found(&server);
     assert_eq!(server.psql("INSERT INTO plain TABLE docs ON CONFLICT DO NOTHING RETURNING k"), "");
     assert_eq!(
         server.psql("INSERT INTO signatures VALUES ('23 25') ON CONFLICT (k) DO NOTHING RETURNING 1"),
@@ -62,7 +62,7 @@ fn after_the_migration_and_in_a_dump() {
     assert_eq!(server.stop(), Some(0));
     let server = Server::start(&dir);
     assert!(server.psql(&format!("SET enable_seqscan = off; EXPLAIN {twins}")).contains("twins_k_key"));
-    assert_all_are_found(&server);
+    assert_all_rows_found(&server);
     server.assert_integrity();
 
     let (dump, address) =
@@ -74,18 +74,18 @@ fn after_the_migration_and_in_a_dump() {
     let restored =
         new.psql_command().args(["-vON_ERROR_STOP=1", "-f"]).arg(&dump).output().expect("psql runs");
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    assert_all_are_found(&new);
+    assert_all_rows_found(&new);
 }
 
 #[test]
-fn in_a_dump_of_that_release() {
+fn rows_are_found_after_restoring_a_format_4_dump() {
     let server = Server::start(&scratch_dir("dumped-keys").join("data"));
     let mut psql = server.psql_command();
     psql.env("PGOPTIONS", "-c redoubt.format_4_partitions=on").args(["-vON_ERROR_STOP=1", "-f"]);
     let restored =
         psql.arg(project_path("conformance/upgrade/format-4-keys.dump")).output().expect("psql runs");
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    assert_all_are_found(&server);
+    assert_all_rows_found(&server);
     assert_eq!(server.psql("SELECT pg_get_partkeydef('unaffected'::regclass)"), "HASH (k)");
     let refusal =
         server.try_psql("DROP FUNCTION redoubt_format_4.hash(jsonb, bigint)").expect_err("tables need it");
@@ -93,10 +93,10 @@ fn in_a_dump_of_that_release() {
 }
 
 #[test]
-fn on_a_standby_whose_primary_is_not_upgraded() {
+fn rows_are_found_on_a_standby_whose_primary_is_not_upgraded() {
     let dir = unpack("format-4-keys");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_binary()));
     restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());
-    assert_all_are_found(&Server::start(&new));
+    assert_all_rows_found(&Server::start(&new));
 }

@@ -4,7 +4,7 @@ use crate::upgrade::unpack;
 use redoubt_conformance::{Server, unused_port};
 
 #[test]
-fn they_are_decoded_as_before_and_new_ones_follow() {
+fn old_changes_are_decoded_as_before_and_new_ones_follow() {
     let server = Server::start_with(&unpack("format-4-slots"), unused_port(), &["-cwal_level=logical"]);
     let rows_of = |view| server.psql(&format!("TABLE {view} ORDER BY reading, ordinality"));
     assert_eq!(rows_of("unread"), rows_of("decoded_by_release"));

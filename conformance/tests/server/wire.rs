@@ -25,17 +25,17 @@ fn peak_bytes(server: &Server) -> u64 {
 }
 
 /// Checks that the server still serves other clients.
-fn check_serves(server: &Server) {
+fn check_still_serving(server: &Server) {
     assert_eq!(server.psql("SELECT 'still here'"), "still here");
 }
 
 /// Waits until all existing sessions have ended, polling from a new one.
-fn check_all_gone(server: &Server) {
-    check_is_alone(&mut RawClient::session(server.port));
+fn wait_for_sessions_to_end(server: &Server) {
+    wait_until_only_session(&mut RawClient::session(server.port));
 }
 
 /// Waits until this is the only session left.
-fn check_is_alone(client: &mut RawClient) {
+fn wait_until_only_session(client: &mut RawClient) {
     loop {
         let rows = client.query("SELECT count(*) FROM pg_stat_activity");
         let count = rows.iter().find(|message| message.kind == b'D').expect("one row");
@@ -93,8 +93,8 @@ fn garbage_before_the_session_ends_the_connection() {
     for (bytes, expect) in table {
         let mut client = RawClient::connect(server.port);
         client.send_bytes(bytes);
-        client.finish();
-        let error = last_error(&client.until_closed());
+        client.shut_down_writes();
+        let error = last_error(&client.read_until_closed());
         let fits = match (&error, expect) {
             (Some(error), Some(expect)) => error.starts_with(expect),
             (None, None) => true,
@@ -108,20 +108,20 @@ fn garbage_before_the_session_ends_the_connection() {
         let bytes = random.bytes(length);
         let mut client = RawClient::connect(server.port);
         client.send_bytes(&bytes);
-        client.finish();
-        client.until_closed();
+        client.shut_down_writes();
+        client.read_until_closed();
     }
-    check_serves(&server);
+    check_still_serving(&server);
 }
 
 #[test]
-fn plaintext_behind_a_request_for_encryption_is_refused() {
+fn plaintext_after_an_encryption_request_is_rejected() {
     let server = start("plaintext", &[]);
     for (request, name) in [(SSL_REQUEST, "SSL"), (GSS_REQUEST, "GSSAPI encryption")] {
         let mut client = RawClient::connect(server.port);
         // Send both in one write, so that they arrive together.
         client.send_bytes(&[packet(request, b""), startup(b"user\0postgres\0\0")].concat());
-        let error = last_error(&client.until_closed());
+        let error = last_error(&client.read_until_closed());
         assert_eq!(error, Some(format!("08P01 received unencrypted data after {name} request")));
     }
     // A request that is sent on its own is declined, and the session starts unencrypted.
@@ -129,11 +129,11 @@ fn plaintext_behind_a_request_for_encryption_is_refused() {
     client.send_bytes(&packet(SSL_REQUEST, b""));
     assert_eq!(client.receive_byte(), Some(b'N'));
     client.send_bytes(&startup(b"user\0postgres\0\0"));
-    assert_eq!(client.until_ready().last().map(|message| message.kind), Some(b'Z'));
+    assert_eq!(client.read_until_ready().last().map(|message| message.kind), Some(b'Z'));
 }
 
 #[test]
-fn a_flood_of_silent_connections_keeps_nobody_out() {
+fn a_flood_of_silent_connections_does_not_block_other_clients() {
     let server = start("flood", &["-c", "max_connections=20", "-c", "authentication_timeout=1"]);
     let before = peak_bytes(&server);
     let mut flood: Vec<RawClient> = (0..400).map(|_| RawClient::connect(server.port)).collect();
@@ -141,27 +141,27 @@ fn a_flood_of_silent_connections_keeps_nobody_out() {
     for client in flood.iter_mut().step_by(2) {
         client.send_bytes(b"\x00\x00\x27\x10\x00\x03");
     }
-    check_serves(&server);
+    check_still_serving(&server);
     for client in &mut flood {
-        let messages = client.until_closed();
+        let messages = client.read_until_closed();
         assert!(messages.is_empty(), "a client that never spoke is told nothing: {messages:?}");
     }
     let grown = peak_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "the flood took {grown} bytes");
-    check_all_gone(&server);
+    wait_for_sessions_to_end(&server);
 }
 
 #[test]
-fn sessions_are_limited_and_the_limit_is_told() {
+fn sessions_beyond_the_limit_are_rejected_with_an_error() {
     let server = start("sessions", &["-c", "max_connections=5"]);
     let mut held: Vec<RawClient> = (0..5).map(|_| RawClient::session(server.port)).collect();
     let mut late = RawClient::connect(server.port);
     late.send_bytes(&startup(b"user\0postgres\0\0"));
-    assert_eq!(last_error(&late.until_closed()), Some("53300 sorry, too many clients already".into()));
+    assert_eq!(last_error(&late.read_until_closed()), Some("53300 sorry, too many clients already".into()));
     // Keep one session, because a new one might connect before the server has noticed that the others closed.
     let mut last = held.pop().expect("five are held");
     drop(held);
-    check_is_alone(&mut last);
+    wait_until_only_session(&mut last);
 }
 
 #[test]
@@ -185,15 +185,15 @@ fn garbage_inside_a_session_ends_only_that_session() {
     for (bytes, expect) in table {
         let mut client = RawClient::session(server.port);
         client.send_bytes(bytes);
-        let error = last_error(&client.until_closed()).unwrap_or_default();
+        let error = last_error(&client.read_until_closed()).unwrap_or_default();
         assert!(error.starts_with(expect), "{bytes:?} gave {error:?}, not {expect:?}");
     }
     // Even for a valid length, memory is allocated only as the bytes arrive.
     for _ in 0..8 {
         let mut client = RawClient::session(server.port);
         client.send_bytes(b"Q\x3f\xff\xff\xf0select");
-        client.finish();
-        client.until_closed();
+        client.shut_down_writes();
+        client.read_until_closed();
     }
     let mut random = Random(0x5eed_0002);
     for _ in 0..200 {
@@ -201,12 +201,12 @@ fn garbage_inside_a_session_ends_only_that_session() {
         let bytes = random.bytes(length);
         let mut client = RawClient::session(server.port);
         client.send_bytes(&bytes);
-        client.finish();
-        client.until_closed();
+        client.shut_down_writes();
+        client.read_until_closed();
     }
     let grown = peak_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "garbage took {grown} bytes");
-    check_all_gone(&server);
+    wait_for_sessions_to_end(&server);
 }
 
 #[test]
@@ -227,11 +227,11 @@ fn truncated_messages_leave_nothing_behind() {
         for cut in 0..bytes.len() {
             let mut client = RawClient::session(server.port);
             client.send_bytes(&bytes[..cut]);
-            client.finish();
-            client.until_closed();
+            client.shut_down_writes();
+            client.read_until_closed();
         }
     }
-    check_all_gone(&server);
+    wait_for_sessions_to_end(&server);
     assert_eq!(server.psql("SELECT count(*) FROM t"), "0");
 }
 
@@ -285,7 +285,7 @@ fn statements_that_nest_too_deeply_are_refused() {
             let known = ["54001", "54000", "54011", "54P01", "42601", "0A000"];
             assert!(known.iter().any(|code| error.starts_with(code)), "{what}: {error}");
         }
-        check_serves(&server);
+        check_still_serving(&server);
     }
     assert!(peak_bytes(&server) < 2048 * MIB, "{} bytes", peak_bytes(&server));
 }
@@ -296,7 +296,7 @@ fn only_value(answer: &[Message]) -> Vec<u8> {
 }
 
 #[test]
-fn what_mappers_send_is_answered() {
+fn typical_orm_statements_succeed() {
     let server = start("mappers", &[]);
     server.psql("CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT g, g FROM generate_series(1, 1000) g");
     let mut client = RawClient::session(server.port);
@@ -329,14 +329,14 @@ fn what_mappers_send_is_answered() {
     client.send(b'B', &bind);
     client.send(b'E', b"\0\0\0\0\0");
     client.send(b'S', b"");
-    let answer = client.until_ready();
+    let answer = client.read_until_ready();
     assert_eq!(last_error(&answer), None);
     assert_eq!(only_value(&answer), b"10000");
 }
 
 /// Transfers 100 MB by every available method.
 #[test]
-fn a_value_of_100_mb_goes_both_ways() {
+fn a_value_of_100_mb_can_be_sent_and_received() {
     const BYTES: usize = 100_000_000;
     let server = start("large", &[]);
     server.psql("CREATE TABLE t (id int, x text, y bytea)");
@@ -359,11 +359,11 @@ fn a_value_of_100_mb_goes_both_ways() {
         client.send(b'E', b"\0\0\0\0\0");
         client.send(b'S', b"");
         drop(bind);
-        let answer = client.until_ready();
+        let answer = client.read_until_ready();
         assert_eq!(last_error(&answer), None, "type {type_oid}, format {format}");
         assert!(only_value(&answer) == value, "type {type_oid}, format {format}");
     }
-    check_serves(&server);
+    check_still_serving(&server);
     let grown = peak_bytes(&server).saturating_sub(before);
     eprintln!("a value of {BYTES} bytes took {grown} bytes of memory");
     assert!(grown < 12 * BYTES as u64, "{grown} bytes");
@@ -372,7 +372,7 @@ fn a_value_of_100_mb_goes_both_ways() {
 /// A blocked statement must already have sent its notices. `isolationtester` and users who monitor a long statement
 /// rely on this.
 #[test]
-fn notices_come_while_the_statement_runs() {
+fn notices_arrive_while_the_statement_runs() {
     let server = start("notices", &[]);
     let mut holder = RawClient::session(server.port);
     holder.query("SELECT pg_advisory_lock(1)");
@@ -388,7 +388,7 @@ fn notices_come_while_the_statement_runs() {
     assert_eq!(kinds, ['T', 'D', 'C', 'N']);
     assert_eq!(told[3].field(b'M').as_deref(), Some("before"));
     holder.query("SELECT pg_advisory_unlock(1)");
-    let kinds: Vec<char> = client.until_ready().iter().map(|message| message.kind.into()).collect();
+    let kinds: Vec<char> = client.read_until_ready().iter().map(|message| message.kind.into()).collect();
     assert_eq!(kinds, ['C', 'Z']);
 }
 
@@ -406,14 +406,14 @@ fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str
     client.send(b'B', &bind);
     client.send(b'E', b"\0\0\0\0\0");
     client.send(b'S', b"");
-    let answer = client.until_ready();
+    let answer = client.read_until_ready();
     last_error(&answer).unwrap_or_else(|| String::from_utf8_lossy(&only_value(&answer)).into_owned())
 }
 
 /// Drivers that use unnamed statements send the same query texts repeatedly. The server reuses its cached work for a
 /// text, but must account for anything that has changed in between.
 #[test]
-fn a_text_that_comes_again_means_what_it_means_now() {
+fn a_repeated_query_text_reflects_changes_since_its_last_run() {
     const INT4: u32 = 23;
     const TEXT: u32 = 25;
     let server = start("unnamed", &[]);

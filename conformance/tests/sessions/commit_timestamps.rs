@@ -1,6 +1,6 @@
 //! Tests `track_commit_timestamp` and its functions.
 
-use super::{ask, start, wait_until};
+use super::{query_summary, start, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
 
@@ -8,12 +8,12 @@ const TIMES: &str = "SELECT n, pg_xact_commit_timestamp_origin(xmin) FROM t ORDE
 const LAST: &str = "SELECT pg_last_committed_xact()";
 
 #[test]
-fn commits_have_timestamps_from_turning_the_setting_on_until_turning_it_off() {
+fn commits_have_timestamps_only_while_the_setting_is_on() {
     let server = start("commit-timestamps", &["--copies=1"]);
     let client = &mut RawClient::session(server.port);
-    assert_eq!(ask(client, "CREATE TABLE t AS SELECT 0 n"), "");
+    assert_eq!(query_summary(client, "CREATE TABLE t AS SELECT 0 n"), "");
     for query in [LAST, TIMES] {
-        assert_eq!(ask(client, query), "55000");
+        assert_eq!(query_summary(client, query), "55000");
     }
     for setting in ["track_commit_timestamp = on", "max_prepared_transactions = 1", "autovacuum = off"] {
         server.psql(&format!("ALTER SYSTEM SET {setting}"));
@@ -21,7 +21,7 @@ fn commits_have_timestamps_from_turning_the_setting_on_until_turning_it_off() {
 
     let server = Server::start(&server.kill());
     let client = &mut RawClient::session(server.port);
-    let mut check = |sql: &str, expected: &str| assert_eq!(ask(client, sql), expected, "{sql}");
+    let mut check = |sql: &str, expected: &str| assert_eq!(query_summary(client, sql), expected, "{sql}");
     check("SELECT pg_xact_commit_timestamp('0')", "22023");
     check("SELECT count(pg_xact_commit_timestamp(x)) FROM unnest('{1,2,4000000000}'::xid[]) x", "0");
     check("BEGIN; INSERT INTO t VALUES (1); SAVEPOINT s; INSERT INTO t VALUES (2)", "");
@@ -57,7 +57,7 @@ fn commits_have_timestamps_from_turning_the_setting_on_until_turning_it_off() {
     server.psql("ALTER SYSTEM RESET track_commit_timestamp");
 
     let server = Server::start(&server.kill());
-    assert_eq!(ask(&mut RawClient::session(server.port), TIMES), "55000");
+    assert_eq!(query_summary(&mut RawClient::session(server.port), TIMES), "55000");
     server.psql("INSERT INTO t VALUES (6)");
     server.psql("ALTER SYSTEM SET track_commit_timestamp = on");
     let server = Server::start(&server.kill());

@@ -1,11 +1,11 @@
 //! Tests ALTER SYSTEM and the server log.
 
-use super::{ask, begin, start, wait_until};
+use super::{query_summary, send_query, start, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
 
 #[test]
-fn alter_system_counts_after_a_reload_and_a_crash() {
+fn alter_system_takes_effect_after_a_reload_and_survives_a_crash() {
     let server = start("alter-system", &[]);
     let client = &mut RawClient::session(server.port);
     for (change, code) in [
@@ -16,18 +16,21 @@ fn alter_system_counts_after_a_reload_and_a_crash() {
         ("block_size = 8192", "55P02"),
         ("no_such = 1", "42704"),
     ] {
-        assert_eq!(ask(client, &format!("ALTER SYSTEM SET {change}")), code, "{change}");
+        assert_eq!(query_summary(client, &format!("ALTER SYSTEM SET {change}")), code, "{change}");
     }
-    assert_eq!(ask(client, "SHOW work_mem; SELECT pg_reload_conf()"), "4MB t");
+    assert_eq!(query_summary(client, "SHOW work_mem; SELECT pg_reload_conf()"), "4MB t");
     assert_eq!(
-        ask(client, "SHOW work_mem; SELECT name FROM pg_settings WHERE pending_restart"),
+        query_summary(client, "SHOW work_mem; SELECT name FROM pg_settings WHERE pending_restart"),
         "9MB cluster_name"
     );
-    assert_eq!(ask(client, "SELECT name FROM pg_settings WHERE sourcefile LIKE '%.auto.conf'"), "work_mem");
-    assert_eq!(ask(client, "SELECT 1; ALTER SYSTEM RESET ALL"), "1 25001");
-    assert_eq!(ask(client, "ALTER SYSTEM RESET work_mem"), "");
-    ask(client, "CREATE ROLE plain; SET ROLE plain");
-    assert_eq!(ask(client, "ALTER SYSTEM SET work_mem = '1MB'"), "42501");
+    assert_eq!(
+        query_summary(client, "SELECT name FROM pg_settings WHERE sourcefile LIKE '%.auto.conf'"),
+        "work_mem"
+    );
+    assert_eq!(query_summary(client, "SELECT 1; ALTER SYSTEM RESET ALL"), "1 25001");
+    assert_eq!(query_summary(client, "ALTER SYSTEM RESET work_mem"), "");
+    query_summary(client, "CREATE ROLE plain; SET ROLE plain");
+    assert_eq!(query_summary(client, "ALTER SYSTEM SET work_mem = '1MB'"), "42501");
     let server = Server::start(&server.kill());
     assert_eq!(
         server.psql("SELECT current_setting('work_mem'), current_setting('cluster_name')"),
@@ -36,7 +39,7 @@ fn alter_system_counts_after_a_reload_and_a_crash() {
 }
 
 #[test]
-fn the_log_has_what_is_asked_for() {
+fn the_log_contains_the_configured_entries() {
     let settings = [
         "log_line_prefix=%m %u@%-9d%e ",
         "log_timezone=Asia/Tokyo",
@@ -53,14 +56,14 @@ fn the_log_has_what_is_asked_for() {
     expect(r#""redoubt.io_metod" is ignored; the nearest is "redoubt.io_method""#);
     expect(" JST postgres@postgres 00000 LOG:  connection authorized: user=postgres database=postgres");
     for sql in ["CREATE TABLE t\n(a int)", "INSERT INTO t VALUES (1)", "SELECT 1/0", "BEGIN; LOCK t"] {
-        ask(&mut first, sql);
+        query_summary(&mut first, sql);
     }
     expect("LOG:  statement: CREATE TABLE t\n\t(a int)\n");
     expect("22012 ERROR:  division by zero\n");
     expect("22012 STATEMENT:  SELECT 1/0\n");
     assert!(!Server::log(&server.dir).contains("INSERT"));
-    ask(&mut second, "SET log_min_duration_statement = 1");
-    begin(&mut second, "TABLE t");
+    query_summary(&mut second, "SET log_min_duration_statement = 1");
+    send_query(&mut second, "TABLE t");
     expect("still waiting for AccessShareLock on relation");
     drop(first);
     expect("acquired AccessShareLock on relation");

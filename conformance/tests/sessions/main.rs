@@ -1,12 +1,11 @@
 //! Tests sessions as drivers and operators use them: concurrency, the wire protocol and settings.
 
 mod commit_timestamps;
+mod concurrent_sessions;
 mod configuration;
-mod neighbours;
 mod newer_dumps;
 mod online_changes;
 mod origins;
-mod outdated;
 mod plans;
 mod portals;
 mod protocol;
@@ -16,6 +15,7 @@ mod replication;
 mod row_locks;
 mod serializable;
 mod server_log;
+mod stale_definitions;
 mod system_views;
 mod two_phase;
 mod versioned_configuration;
@@ -39,18 +39,18 @@ fn gist(answer: &[Message]) -> String {
     answer.iter().filter_map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn ask(client: &mut RawClient, sql: &str) -> String {
+fn query_summary(client: &mut RawClient, sql: &str) -> String {
     gist(&client.query(sql))
 }
 
 /// Sends a query without waiting for its response.
-fn begin(client: &mut RawClient, sql: &str) {
+fn send_query(client: &mut RawClient, sql: &str) {
     assert!(client.send(b'Q', format!("{sql}\0").as_bytes()));
 }
 
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
+    while !condition() {
         assert!(Instant::now() < deadline, "it never came about: {what}");
     }
 }

@@ -1,13 +1,13 @@
 //! Tests the features that a plain dump from PostgreSQL 17 needs. PostgreSQL 15 lacks them, so no script output can be
 //! recorded there.
 
-use super::{ask, begin, start, wait_until};
+use super::{query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
 #[track_caller]
 fn check(client: &mut RawClient, steps: &[(&str, &str)]) {
     for (sql, expected) in steps {
-        assert_eq!(ask(client, sql), *expected, "{sql}");
+        assert_eq!(query_summary(client, sql), *expected, "{sql}");
     }
 }
 
@@ -15,7 +15,10 @@ fn check(client: &mut RawClient, steps: &[(&str, &str)]) {
 fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
     let server = start("transaction-timeout", &[]);
     let holder = &mut RawClient::session(server.port);
-    ask(holder, "SET transaction_timeout = '1h'; CREATE TABLE t (n int); SELECT pg_advisory_lock(1)");
+    query_summary(
+        holder,
+        "SET transaction_timeout = '1h'; CREATE TABLE t (n int); SELECT pg_advisory_lock(1)",
+    );
     for rest in [
         "",
         "SELECT pg_advisory_lock(1)",
@@ -23,23 +26,23 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
     ] {
         let client = &mut RawClient::session(server.port);
         // The first transaction's timer must be cancelled when that transaction ends.
-        ask(client, "BEGIN; SET transaction_timeout = '1h'; COMMIT");
-        let pid = ask(client, "SELECT pg_backend_pid()");
-        begin(
+        query_summary(client, "BEGIN; SET transaction_timeout = '1h'; COMMIT");
+        let pid = query_summary(client, "SELECT pg_backend_pid()");
+        send_query(
             client,
             &format!("BEGIN; SET transaction_timeout = 20; COMMIT; BEGIN; INSERT INTO t VALUES (1); {rest}"),
         );
         wait_until("the session ends", || {
-            ask(holder, &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")) == "0"
+            query_summary(holder, &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")) == "0"
         });
         let error = std::iter::from_fn(|| client.receive()).find(|message| message.kind == b'E');
         assert_eq!(error.and_then(|error| error.field(b'C')).as_deref(), Some("25P04"), "{rest}");
     }
-    assert_eq!(ask(holder, "SELECT count(*) FROM t"), "0");
+    assert_eq!(query_summary(holder, "SELECT count(*) FROM t"), "0");
 }
 
 #[test]
-fn maintain_allows_upkeep_and_nothing_else() {
+fn the_maintain_privilege_allows_only_maintenance() {
     let server = start("maintain", &[]);
     let client = &mut RawClient::session(server.port);
     check(
@@ -83,11 +86,14 @@ fn maintain_allows_upkeep_and_nothing_else() {
 }
 
 #[test]
-fn memberships_have_options() {
+fn role_memberships_support_options() {
     let server = start("membership-options", &[]);
     let (admin, member) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
-    ask(admin, "CREATE ROLE team; CREATE ROLE ann NOINHERIT; CREATE TABLE t (); GRANT SELECT ON t TO team");
-    ask(member, "SET SESSION AUTHORIZATION ann");
+    query_summary(
+        admin,
+        "CREATE ROLE team; CREATE ROLE ann NOINHERIT; CREATE TABLE t (); GRANT SELECT ON t TO team",
+    );
+    query_summary(member, "SET SESSION AUTHORIZATION ann");
     for (change, read, set) in [
         ("GRANT team TO ann WITH ADMIN OPTION, INHERIT TRUE GRANTED BY postgres", "", ""),
         ("GRANT team TO ann WITH SET FALSE", "", "42501"),
@@ -98,7 +104,7 @@ fn memberships_have_options() {
     ] {
         check(admin, &[(change, "")]);
         assert_eq!(
-            [ask(member, "TABLE t"), ask(member, "SET ROLE team; RESET ROLE")],
+            [query_summary(member, "TABLE t"), query_summary(member, "SET ROLE team; RESET ROLE")],
             [read, set],
             "{change}"
         );

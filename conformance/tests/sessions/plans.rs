@@ -1,11 +1,11 @@
 //! Tests that a cached plan is invalidated by changes to its dependencies, and by nothing else.
 
-use super::{ask, start};
+use super::{query_summary, start};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{metrics, unused_port};
 
 #[test]
-fn plans_outlive_what_they_do_not_use() {
+fn plans_survive_changes_to_unrelated_objects() {
     let port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let server = start("plans-kept", &["-c", &address, "-c", "autovacuum=off"]);
@@ -13,11 +13,11 @@ fn plans_outlive_what_they_do_not_use() {
     let client = &mut RawClient::session(server.port);
     let setup = "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int);
         CREATE TABLE other AS SELECT 1 n; CREATE TEMP TABLE first (); PREPARE p AS INSERT INTO t (n) VALUES (7)";
-    assert_eq!(ask(client, setup), "");
+    assert_eq!(query_summary(client, setup), "");
     let planned = |client: &mut RawClient| {
         let before = plans();
-        assert_eq!(ask(client, "EXECUTE p"), "");
-        assert_eq!(ask(client, "SELECT n FROM t WHERE id = 1"), "7");
+        assert_eq!(query_summary(client, "EXECUTE p"), "");
+        assert_eq!(query_summary(client, "SELECT n FROM t WHERE id = 1"), "7");
         plans() > before
     };
     assert_eq!([planned(client), planned(client), planned(client)], [true, true, false]);
@@ -34,7 +34,7 @@ fn plans_outlive_what_they_do_not_use() {
         (false, "CREATE INDEX ON t (n)", true),
     ] {
         if is_own {
-            assert_eq!(ask(client, sql), "");
+            assert_eq!(query_summary(client, sql), "");
         } else {
             server.psql(sql);
         }
@@ -43,7 +43,7 @@ fn plans_outlive_what_they_do_not_use() {
 }
 
 #[test]
-fn custom_plans_are_made_while_they_pay() {
+fn custom_plans_are_used_only_while_they_are_worthwhile() {
     const RUNS: u64 = 40;
     let port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
@@ -66,7 +66,10 @@ fn custom_plans_are_made_while_they_pay() {
     ] {
         let client = &mut RawClient::session(server.port);
         let query = format!("SELECT status FROM {rest}");
-        assert_eq!(ask(client, &format!("SET cpu_tuple_cost = {row_cost}; PREPARE q AS {query}")), "");
+        assert_eq!(
+            query_summary(client, &format!("SET cpu_tuple_cost = {row_cost}; PREPARE q AS {query}")),
+            ""
+        );
         let text = query.replace("$1", &low.to_string()).replace("$2", &high.to_string());
         for run in [format!("EXECUTE q({low}, {high})"), text] {
             let before = plans();
@@ -104,7 +107,7 @@ const CHANGES: [[&str; 4]; 10] = [
 ];
 
 #[test]
-fn plans_end_with_what_they_use() {
+fn plans_are_invalidated_when_their_dependencies_change() {
     let server = start("plans-ended", &["-c", "search_path=a,b,public"]);
     let client = &mut RawClient::session(server.port);
     for [value, change, before, after] in CHANGES {
@@ -114,7 +117,7 @@ fn plans_end_with_what_they_use() {
             "{create}.pl() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN ({value})::text; END$$;
              {create}.sql() RETURNS text LANGUAGE sql AS $$SELECT 0; {query}$$; DEALLOCATE ALL; PREPARE q AS {query}"
         );
-        assert_eq!(ask(client, &setup), "");
+        assert_eq!(query_summary(client, &setup), "");
         // After the SET, plans are built from cached query trees and partition bounds.
         let steps = [
             ("RESET work_mem", before),
@@ -126,11 +129,11 @@ fn plans_end_with_what_they_use() {
         ];
         let check = |client: &mut RawClient, step: &str, expect: &str| {
             for run in ["EXECUTE q", &query, "SELECT pl()", "SELECT sql()"].repeat(3) {
-                assert_eq!(ask(client, run), expect, "{value}: {run} after {step}");
+                assert_eq!(query_summary(client, run), expect, "{value}: {run} after {step}");
             }
         };
         for (step, expect) in steps {
-            assert_eq!(ask(client, step), "");
+            assert_eq!(query_summary(client, step), "");
             check(client, step, expect);
         }
         server.psql(change);

@@ -1,7 +1,7 @@
 //! Tests portals interleaved with other statements: DDL, savepoints and simple queries. Unless a test says otherwise,
 //! PostgreSQL 15 and 18 give the same results.
 
-use super::{ask, gist, start, wait_until};
+use super::{gist, query_summary, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, message};
 
 const SET_UP: &str = "BEGIN; SET LOCAL enable_seqscan = off; CREATE TABLE t (id int PRIMARY KEY, n int);
@@ -30,10 +30,10 @@ fn step(client: &mut RawClient, step: &str) -> String {
         "bind" => bind(portal, argument),
         "execute" => execute(portal, argument.parse().expect("a limit")),
         "aside" => [bind("aside", rest), execute("aside", 0), message(b'C', b"Paside\0")].concat(),
-        _ => return ask(client, step),
+        _ => return query_summary(client, step),
     };
     client.send_bytes(&[messages, message(b'S', b"")].concat());
-    gist(&client.until_ready())
+    gist(&client.read_until_ready())
 }
 
 /// Runs each case in its own transaction, on both versions. A case consists of steps separated by `|`, and their
@@ -44,18 +44,18 @@ fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
         let server = start(&format!("{name}-{version}"), &arguments);
         let client = &mut RawClient::session(server.port);
         for (steps, expected) in cases {
-            assert_eq!(ask(client, SET_UP), "");
+            assert_eq!(query_summary(client, SET_UP), "");
             let mut answers = Vec::from_iter(steps.split(" | ").map(|one| step(client, one.trim())));
             answers.retain(|answer| !answer.is_empty());
             assert_eq!(answers.join(" "), *expected, "on {version}: {steps}");
             // The commit fails if a portal's statement was dropped without being finished.
-            assert_eq!(ask(client, "COMMIT"), "", "on {version}: {steps}");
-            assert_eq!(ask(client, "DROP TABLE IF EXISTS t, u"), "");
+            assert_eq!(query_summary(client, "COMMIT"), "", "on {version}: {steps}");
+            assert_eq!(query_summary(client, "DROP TABLE IF EXISTS t, u"), "");
         }
     }
 }
 
-const ENDINGS: &[(&str, &str)] = &[
+const PORTAL_CLOSING_CASES: &[(&str, &str)] = &[
     // A simple query or the next Bind closes the unnamed portal. An empty query does not.
     ("bind _ SELECT count(*) FROM t | execute _ 1 | ALTER TABLE t ADD note text", "3 s"),
     ("bind _ TABLE t | execute _ 1 | bind _ TRUNCATE t | execute _ 0", "1 s"),
@@ -95,11 +95,11 @@ const ENDINGS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn portals_end_with_their_savepoints_and_free_their_tables() {
-    check("portal-endings", false, ENDINGS);
+fn portals_close_with_their_savepoints_and_release_their_tables() {
+    check("portal-endings", false, PORTAL_CLOSING_CASES);
 }
 
-const AFTER_BIND: &[(&str, &str)] = &[
+const DDL_AFTER_BIND_CASES: &[(&str, &str)] = &[
     (
         "bind p INSERT INTO t VALUES (4, 4) | CREATE INDEX ON t (n) | execute p 0 | SELECT id FROM t WHERE n = 4",
         "4",
@@ -142,18 +142,22 @@ const AFTER_BIND: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_bound_change_obeys_the_ddl_before_its_execute() {
-    check("ddl-after-bind", false, AFTER_BIND);
+fn bound_dml_respects_ddl_that_runs_before_its_execute() {
+    check("ddl-after-bind", false, DDL_AFTER_BIND_CASES);
 }
 
-const REFUSED: &[(&str, &str)] = &[
+const STRICT_ERROR_CASES: &[(&str, &str)] = &[
     ("bind _ TABLE t | aside ALTER TABLE t ALTER n TYPE text", "55006"),
     ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3 55006"),
 ];
 
 #[test]
-fn strict_mode_refuses_ddl_under_an_idle_portal() {
-    check("idle-portal-strict", true, &[REFUSED, ENDINGS, AFTER_BIND].concat());
+fn strict_mode_rejects_ddl_while_an_idle_portal_is_open() {
+    check(
+        "idle-portal-strict",
+        true,
+        &[STRICT_ERROR_CASES, PORTAL_CLOSING_CASES, DDL_AFTER_BIND_CASES].concat(),
+    );
 }
 
 /// PostgreSQL rejects the DDL or, in the last case, the Execute.
@@ -180,8 +184,8 @@ fn a_bound_statement_keeps_its_meaning_after_ddl() {
 fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
     let server = start("cursor-at-exit", &[]);
     let mut client = RawClient::session(server.port);
-    assert_eq!(ask(&mut client, "CREATE TEMP TABLE passing ()"), "");
-    assert_eq!(ask(&mut client, "BEGIN; DECLARE c CURSOR FOR SELECT 1"), "");
+    assert_eq!(query_summary(&mut client, "CREATE TEMP TABLE passing ()"), "");
+    assert_eq!(query_summary(&mut client, "BEGIN; DECLARE c CURSOR FOR SELECT 1"), "");
     drop(client);
     wait_until("the table is gone", || {
         server.psql("SELECT count(*) FROM pg_class WHERE relname = 'passing'") == "0"
@@ -192,21 +196,21 @@ fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
 fn analyze_keeps_the_portals_of_its_pipeline() {
     let server = start("analyze-in-pipeline", &[]);
     let client = &mut RawClient::session(server.port);
-    assert_eq!(ask(client, "CREATE TABLE t (id int)"), "");
+    assert_eq!(query_summary(client, "CREATE TABLE t (id int)"), "");
     for sql in ["SELECT 1", "INSERT INTO t VALUES (1) RETURNING id"] {
         let messages =
             [bind("p", sql), bind("", "ANALYZE t"), execute("", 0), execute("p", 0), message(b'S', b"")];
         client.send_bytes(&messages.concat());
-        assert_eq!(gist(&client.until_ready()), "1", "{sql}");
+        assert_eq!(gist(&client.read_until_ready()), "1", "{sql}");
     }
 }
 
 #[test]
-fn deferred_checks_outlast_reindex() {
+fn deferred_checks_survive_reindex() {
     let server = start("reindex-before-checks", &[]);
     let client = &mut RawClient::session(server.port);
     let table = "CREATE TABLE t (id int PRIMARY KEY, parent int REFERENCES t INITIALLY DEFERRED)";
-    assert_eq!(ask(client, table), "");
-    assert_eq!(ask(client, "BEGIN; INSERT INTO t VALUES (1, 2); REINDEX TABLE t"), "");
-    assert_eq!(ask(client, "COMMIT"), "23503");
+    assert_eq!(query_summary(client, table), "");
+    assert_eq!(query_summary(client, "BEGIN; INSERT INTO t VALUES (1, 2); REINDEX TABLE t"), "");
+    assert_eq!(query_summary(client, "COMMIT"), "23503");
 }

@@ -1,11 +1,11 @@
 //! Tests that no state leaks from one Bind to the next, although a prepared statement reuses its bindings and execution
 //! state.
 
-use super::{ask, gist, start};
+use super::{gist, query_summary, start};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 
-const RANGE: &str = "SELECT id, word FROM t WHERE id >= $1 ORDER BY id LIMIT 3";
+const RANGE_QUERY: &str = "SELECT id, word FROM t WHERE id >= $1 ORDER BY id LIMIT 3";
 
 fn parse(name: &str, sql: &str) -> Vec<u8> {
     message(b'P', format!("{name}\0{sql}\0\0\0").as_bytes())
@@ -27,11 +27,11 @@ fn execute(portal: &str, limit: u8) -> Vec<u8> {
 
 fn sync(client: &mut RawClient, messages: &[Vec<u8>]) -> Vec<Message> {
     client.send_bytes(&[messages.concat(), message(b'S', b"")].concat());
-    client.until_ready()
+    client.read_until_ready()
 }
 
 /// Starts a server and a session in which statement `s` has run often enough for all of its state to be cached.
-fn prepared(name: &str, sql: &str) -> (Server, RawClient) {
+fn start_with_prepared(name: &str, sql: &str) -> (Server, RawClient) {
     let server = start(name, &["-c", "plan_cache_mode=force_generic_plan", "-c", "max_connections=1100"]);
     server.psql(
         "CREATE TABLE t (id int PRIMARY KEY, word text);
@@ -47,7 +47,8 @@ fn prepared(name: &str, sql: &str) -> (Server, RawClient) {
 
 #[test]
 fn result_formats_change_between_binds() {
-    let (_server, mut client) = prepared("formats", "SELECT id AS a, id + 1 AS b FROM t WHERE id = $1");
+    let (_server, mut client) =
+        start_with_prepared("formats", "SELECT id AS a, id + 1 AS b FROM t WHERE id = $1");
     let cases: [(&[u8], [u8; 2]); 6] = [
         (&[1], [1, 1]),
         (&[], [0, 0]),
@@ -69,9 +70,9 @@ fn result_formats_change_between_binds() {
 }
 
 #[test]
-fn portals_of_one_statement_stop_and_go_on_apart() {
-    let (_server, mut client) = prepared("row-limits", RANGE);
-    ask(&mut client, "BEGIN");
+fn portals_of_one_statement_suspend_and_resume_independently() {
+    let (_server, mut client) = start_with_prepared("row-limits", RANGE_QUERY);
+    query_summary(&mut client, "BEGIN");
     for (messages, expected) in [
         (vec![bind("a", "s", "10", &[]), bind("b", "s", "65", &[1]), execute("a", 1)], "10 s"),
         (vec![execute("b", 1), execute("a", 1)], r"\x00\x00\x00A s 11 s"),
@@ -83,20 +84,20 @@ fn portals_of_one_statement_stop_and_go_on_apart() {
     ] {
         assert_eq!(gist(&sync(&mut client, &messages)), expected);
     }
-    ask(&mut client, "ROLLBACK");
+    query_summary(&mut client, "ROLLBACK");
     assert_eq!(gist(&sync(&mut client, &[bind("", "s", "11", &[]), execute("", 0)])), "11 12 13");
 }
 
 #[test]
 fn messages_may_be_split_at_every_byte() {
-    let (_server, mut client) = prepared("split", RANGE);
+    let (_server, mut client) = start_with_prepared("split", RANGE_QUERY);
     let round =
         [bind("", "s", "20", &[0]), message(b'D', b"P\0"), execute("", 0), message(b'S', b"")].concat();
     for cut in 1..round.len() {
         // The response to the preceding complete round shows that the server has read up to the split point.
         for piece in [&[&round, &round[..cut]].concat(), &round[cut..]] {
             client.send_bytes(piece);
-            assert_eq!(gist(&client.until_ready()), "20 21 22", "cut at {cut}");
+            assert_eq!(gist(&client.read_until_ready()), "20 21 22", "cut at {cut}");
         }
     }
 }
@@ -111,8 +112,8 @@ fn resident_bytes(server: &Server) -> usize {
 fn idle_statements_of_a_thousand_sessions_stay_small() {
     const SESSIONS: usize = 1000;
     const STATEMENTS: usize = 100;
-    const CEILING_BYTES: usize = 24 << 10;
-    let (server, _client) = prepared("idle-statements", RANGE);
+    const MAX_BYTES: usize = 24 << 10;
+    let (server, _client) = start_with_prepared("idle-statements", RANGE_QUERY);
     let before = resident_bytes(&server);
     let mut clients = Vec::from_iter((0..SESSIONS).map(|_| RawClient::session(server.port)));
     for client in &mut clients {
@@ -127,15 +128,15 @@ fn idle_statements_of_a_thousand_sessions_stay_small() {
     }
     let each_bytes = resident_bytes(&server).saturating_sub(before) / (SESSIONS * STATEMENTS);
     println!("{each_bytes} bytes for each idle statement");
-    assert!(each_bytes < CEILING_BYTES, "{each_bytes} bytes for each idle statement");
+    assert!(each_bytes < MAX_BYTES, "{each_bytes} bytes for each idle statement");
 }
 
 #[test]
-fn a_bound_change_needs_the_privileges_of_the_role_that_executes_it() {
-    let (_server, mut client) = prepared("bound_role", "UPDATE t SET word = '' WHERE id = $1");
-    ask(&mut client, "BEGIN; CREATE ROLE visitor");
+fn bound_dml_needs_the_privileges_of_the_role_that_executes_it() {
+    let (_server, mut client) = start_with_prepared("bound_role", "UPDATE t SET word = '' WHERE id = $1");
+    query_summary(&mut client, "BEGIN; CREATE ROLE visitor");
     sync(&mut client, &[bind("p", "s", "2", &[])]);
-    ask(&mut client, "SET ROLE visitor");
+    query_summary(&mut client, "SET ROLE visitor");
     let answer = gist(&sync(&mut client, &[execute("p", 0)]));
     assert!(answer.contains("42501"), "{answer}");
 }

@@ -1,6 +1,6 @@
 //! Tests that SQL accepted by earlier releases keeps working, although PostgreSQL 15 rejects it.
 
-use super::{ask, start};
+use super::{query_summary, start};
 use redoubt_conformance::raw_client::RawClient;
 
 #[test]
@@ -20,15 +20,18 @@ fn definitions_that_releases_accepted_still_work() {
         "CREATE TABLE child () INHERITS (g); ALTER TABLE child ALTER b DROP EXPRESSION",
         "INSERT INTO other VALUES (1); INSERT INTO child VALUES (1, 1); UPDATE g SET a = 2",
     ] {
-        assert_eq!(ask(client, sql), "", "{sql}");
+        assert_eq!(query_summary(client, sql), "", "{sql}");
     }
-    assert_eq!(ask(client, "SELECT b FROM g ORDER BY b"), "1 8");
+    assert_eq!(query_summary(client, "SELECT b FROM g ORDER BY b"), "1 8");
     // Earlier releases accepted this too, but chose the partition before `b` was computed, so queries missed the row.
-    assert_eq!(ask(client, "CREATE TABLE k (LIKE g INCLUDING GENERATED) PARTITION BY LIST ((k))"), "42P17");
+    assert_eq!(
+        query_summary(client, "CREATE TABLE k (LIKE g INCLUDING GENERATED) PARTITION BY LIST ((k))"),
+        "42P17"
+    );
 }
 
 #[test]
-fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
+fn strict_mode_applies_to_cached_plans_but_not_to_stored_definitions() {
     let server = start("strict", &[]);
     let client = &mut RawClient::session(server.port);
     let definitions = r#"
@@ -39,9 +42,9 @@ fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
         PREPARE q AS SELECT count(c COLLATE "C" < p COLLATE "POSIX") FROM t;
         CREATE FUNCTION mixes() RETURNS int LANGUAGE plpgsql AS $$BEGIN RETURN ('b' COLLATE "C" < 'a' COLLATE "POSIX")::int; END$$;
         CREATE FUNCTION asks() RETURNS int LANGUAGE plpgsql AS 'DECLARE r t; BEGIN RETURN 0; GET DIAGNOSTICS r = ROW_COUNT; END'"#;
-    assert_eq!(ask(client, definitions), "");
+    assert_eq!(query_summary(client, definitions), "");
     for is_strict in [false, true, false, true] {
-        assert_eq!(ask(client, &format!("SET redoubt.strict = {is_strict}")), "");
+        assert_eq!(query_summary(client, &format!("SET redoubt.strict = {is_strict}")), "");
         for (sql, refusal) in [
             ("EXECUTE q", "42P21"),
             (r#"SELECT count(*) FROM t WHERE c COLLATE "C" < p COLLATE "POSIX""#, "42P21"),
@@ -50,7 +53,7 @@ fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
         ] {
             // The plan for a query text is cached from its second run on.
             for _ in 0..3 {
-                assert_eq!(ask(client, sql), if is_strict { refusal } else { "0" }, "{sql}");
+                assert_eq!(query_summary(client, sql), if is_strict { refusal } else { "0" }, "{sql}");
             }
         }
     }
@@ -61,20 +64,20 @@ fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
         "CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u VALUES ('a', 'b')",
         r#"ALTER TABLE u ALTER c TYPE varchar(5) COLLATE "C""#,
     ] {
-        assert_eq!(ask(client, sql), "", "{sql}");
+        assert_eq!(query_summary(client, sql), "", "{sql}");
     }
-    assert_eq!(ask(client, "TABLE v; INSERT INTO u VALUES ('b', 'a')"), "ab 23514");
+    assert_eq!(query_summary(client, "TABLE v; INSERT INTO u VALUES ('b', 'a')"), "ab 23514");
 }
 
 #[test]
-fn an_owner_turns_a_deferrable_keys_check_on_but_not_off() {
+fn an_owner_can_enable_but_not_disable_a_deferrable_key_check() {
     let server = start("owner-triggers", &[]);
     let client = &mut RawClient::session(server.port);
     let definitions = "CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t OWNER TO pg_monitor;
                        ALTER TABLE t DISABLE TRIGGER ALL; SET ROLE pg_monitor";
-    assert_eq!(ask(client, definitions), "");
+    assert_eq!(query_summary(client, definitions), "");
     for verb in ["ENABLE", "DISABLE"] {
-        assert_eq!(ask(client, &format!("ALTER TABLE t {verb} TRIGGER ALL")), "");
-        assert_eq!(ask(client, "INSERT INTO t VALUES (1), (1)"), "23505", "{verb}");
+        assert_eq!(query_summary(client, &format!("ALTER TABLE t {verb} TRIGGER ALL")), "");
+        assert_eq!(query_summary(client, "INSERT INTO t VALUES (1), (1)"), "23505", "{verb}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests replication connections and slots.
 
-use crate::{ask, begin, gist, start, wait_until};
+use crate::{gist, query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, message, startup};
 use redoubt_conformance::{Server, Suite, unused_port};
 
@@ -12,12 +12,12 @@ fn connect(server: &Server, user: &str, mode: &str) -> (RawClient, String) {
     client.send_bytes(&startup(
         format!("user\0{user}\0database\0postgres\0replication\0{mode}\0\0").as_bytes(),
     ));
-    let errors = gist(&client.until_ready());
+    let errors = gist(&client.read_until_ready());
     (client, errors)
 }
 
 /// Returns the values that `pg_recvlogical` receives and confirms, up to the current position.
-fn received(server: &Server) -> String {
+fn received_values(server: &Server) -> String {
     let mut command = Suite::fetch().expect("PostgreSQL").program("pg_recvlogical");
     command.args([
         "-h127.0.0.1",
@@ -41,67 +41,72 @@ fn received(server: &Server) -> String {
 }
 
 #[test]
-fn a_slot_goes_on_from_its_snapshot_in_commit_order_and_survives_a_kill() {
+fn a_slot_streams_from_its_snapshot_in_commit_order_and_survives_a_kill() {
     let server = start("slot", LOGICAL);
     let [mut early, mut other, mut late] = [(); 3].map(|()| RawClient::session(server.port));
     let (mut sender, _) = connect(&server, "postgres", "database");
-    ask(&mut other, "CREATE TABLE t (a int)");
-    ask(&mut early, "BEGIN; INSERT INTO t VALUES (1)");
-    begin(&mut sender, "CREATE_REPLICATION_SLOT \"s\" LOGICAL test_decoding");
+    query_summary(&mut other, "CREATE TABLE t (a int)");
+    query_summary(&mut early, "BEGIN; INSERT INTO t VALUES (1)");
+    send_query(&mut sender, "CREATE_REPLICATION_SLOT \"s\" LOGICAL test_decoding");
     wait_until("the slot waits", || {
-        ask(&mut other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
+        query_summary(&mut other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
     });
-    ask(&mut late, "BEGIN; INSERT INTO t VALUES (4)");
-    ask(&mut other, "INSERT INTO t VALUES (2)");
-    ask(&mut early, "COMMIT");
-    let snapshot = sender.until_ready()[1].values()[2].expect("a name").escape_ascii().to_string();
-    ask(&mut other, "INSERT INTO t VALUES (3)");
-    ask(&mut late, "COMMIT");
+    query_summary(&mut late, "BEGIN; INSERT INTO t VALUES (4)");
+    query_summary(&mut other, "INSERT INTO t VALUES (2)");
+    query_summary(&mut early, "COMMIT");
+    let snapshot = sender.read_until_ready()[1].values()[2].expect("a name").escape_ascii().to_string();
+    query_summary(&mut other, "INSERT INTO t VALUES (3)");
+    query_summary(&mut late, "COMMIT");
     let import = format!(
         "BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{snapshot}'; TABLE t ORDER BY 1; COMMIT"
     );
-    assert_eq!(ask(&mut early, &import), "1 2");
-    ask(&mut sender, "CREATE_REPLICATION_SLOT brief TEMPORARY LOGICAL pgoutput (SNAPSHOT 'nothing')");
-    assert_eq!(ask(&mut early, &import), "22023");
-    assert_eq!(ask(&mut other, "SELECT pg_drop_replication_slot('brief')"), "55006");
+    assert_eq!(query_summary(&mut early, &import), "1 2");
+    query_summary(
+        &mut sender,
+        "CREATE_REPLICATION_SLOT brief TEMPORARY LOGICAL pgoutput (SNAPSHOT 'nothing')",
+    );
+    assert_eq!(query_summary(&mut early, &import), "22023");
+    assert_eq!(query_summary(&mut other, "SELECT pg_drop_replication_slot('brief')"), "55006");
     drop(sender);
-    wait_until("the temporary slot goes", || ask(&mut other, "TABLE pg_replication_slots") == "s");
-    ask(&mut other, "BEGIN; INSERT INTO t VALUES (6); PREPARE TRANSACTION 'p'");
-    assert_eq!(received(&server), "3 4");
-    wait_until("the slot is free", || ask(&mut other, "SELECT active FROM pg_replication_slots") == "f");
-    ask(&mut late, "BEGIN; INSERT INTO t SELECT generate_series(100, 3000)");
-    ask(&mut other, "INSERT INTO t VALUES (5)");
+    wait_until("the temporary slot goes", || query_summary(&mut other, "TABLE pg_replication_slots") == "s");
+    query_summary(&mut other, "BEGIN; INSERT INTO t VALUES (6); PREPARE TRANSACTION 'p'");
+    assert_eq!(received_values(&server), "3 4");
+    wait_until("the slot is free", || {
+        query_summary(&mut other, "SELECT active FROM pg_replication_slots") == "f"
+    });
+    query_summary(&mut late, "BEGIN; INSERT INTO t SELECT generate_series(100, 3000)");
+    query_summary(&mut other, "INSERT INTO t VALUES (5)");
     let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
     server.psql("COMMIT PREPARED 'p'");
-    assert_eq!(received(&server), "5 6");
+    assert_eq!(received_values(&server), "5 6");
 }
 
 #[test]
 fn a_slot_that_falls_too_far_behind_is_lost_and_others_are_not() {
     let server = start("retention", LOGICAL);
     let mut client = RawClient::session(server.port);
-    ask(&mut client, "CREATE TABLE t (a text)");
-    ask(
+    query_summary(&mut client, "CREATE TABLE t (a text)");
+    query_summary(
         &mut client,
         "SELECT pg_create_logical_replication_slot(s, 'test_decoding') FROM unnest('{idle,read}'::name[]) s",
     );
     let changes = |slot| format!("SELECT count(*) FROM pg_logical_slot_get_changes('{slot}', NULL, NULL)");
     for round in 1..=8 {
-        ask(&mut client, "INSERT INTO t SELECT repeat('x', 3000) FROM generate_series(1, 100)");
-        assert_eq!(ask(&mut client, &changes("read")), "102");
+        query_summary(&mut client, "INSERT INTO t SELECT repeat('x', 3000) FROM generate_series(1, 100)");
+        assert_eq!(query_summary(&mut client, &changes("read")), "102");
         let expected = if round <= 3 { "reserved reserved" } else { "lost reserved" };
         assert_eq!(
-            ask(&mut client, "SELECT wal_status FROM pg_replication_slots ORDER BY slot_name"),
+            query_summary(&mut client, "SELECT wal_status FROM pg_replication_slots ORDER BY slot_name"),
             expected
         );
     }
     let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
     let mut client = RawClient::session(server.port);
-    assert_eq!(["idle", "read"].map(|slot| ask(&mut client, &changes(slot))), ["55000", "0"]);
+    assert_eq!(["idle", "read"].map(|slot| query_summary(&mut client, &changes(slot))), ["55000", "0"]);
 }
 
 #[test]
-fn replication_connections_refuse_what_they_must() {
+fn replication_connections_reject_invalid_requests() {
     let server = start("senders", LOGICAL);
     server.psql("CREATE USER plain; CREATE USER replicator REPLICATION");
     for (user, mode, error) in
@@ -122,12 +127,12 @@ fn replication_connections_refuse_what_they_must() {
         ("SET wal_sender_timeout = 100", ""),
         ("START_REPLICATION SLOT s LOGICAL 0/1A", "08000"),
     ] {
-        assert_eq!(ask(&mut sender, command), answer, "{command}");
+        assert_eq!(query_summary(&mut sender, command), answer, "{command}");
     }
     let (mut sender, _) = connect(&server, "replicator", "database");
-    begin(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0");
+    send_query(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0");
     sender.send(b'd', b"r short");
-    assert_eq!(gist(&sender.until_closed()), "08P01");
+    assert_eq!(gist(&sender.read_until_closed()), "08P01");
 }
 
 /// Positions must be unique, because after a restart Debezium skips every row at the last position that it processed.
@@ -148,30 +153,32 @@ fn no_two_rows_have_the_same_position() {
 fn a_position_that_is_confirmed_just_before_the_connection_ends_is_kept() {
     let server = start("last-report", &["-cwal_level=logical"]);
     let mut client = RawClient::session(server.port);
-    ask(&mut client, "CREATE TABLE t (a text)");
+    query_summary(&mut client, "CREATE TABLE t (a text)");
     // In the second round the sender is still writing a long transaction when the client closes its socket.
     for later_rows in [0, 4000] {
-        ask(&mut client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
-        ask(&mut client, "INSERT INTO t VALUES ('confirmed')");
-        ask(
+        query_summary(&mut client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+        query_summary(&mut client, "INSERT INTO t VALUES ('confirmed')");
+        query_summary(
             &mut client,
             &format!("INSERT INTO t SELECT repeat('x', 4000) FROM generate_series(1, {later_rows})"),
         );
         let (mut sender, _) = connect(&server, "postgres", "database");
-        begin(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0 (\"skip-empty-xacts\" 'on')");
+        send_query(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0 (\"skip-empty-xacts\" 'on')");
         let commit = std::iter::from_fn(|| sender.receive())
             .find(|message| message.body.get(25..).is_some_and(|text| text.starts_with(b"COMMIT")))
             .expect("the transaction is sent");
         let report = [b"r", &commit.body[1..9].repeat(3)[..], &[0; 9]].concat();
         sender.send_bytes(&[message(b'd', &report), message(b'X', b"")].concat());
         if later_rows == 0 {
-            sender.until_closed();
+            sender.read_until_closed();
         }
         drop(sender);
-        wait_until("the slot is free", || ask(&mut client, "SELECT active FROM pg_replication_slots") == "f");
+        wait_until("the slot is free", || {
+            query_summary(&mut client, "SELECT active FROM pg_replication_slots") == "f"
+        });
         let repeated =
             "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, 1) WHERE data ~ 'confirmed'";
-        assert_eq!(ask(&mut client, repeated), "0", "with {later_rows} later rows");
-        ask(&mut client, "SELECT pg_drop_replication_slot('s')");
+        assert_eq!(query_summary(&mut client, repeated), "0", "with {later_rows} later rows");
+        query_summary(&mut client, "SELECT pg_drop_replication_slot('s')");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that a row lock follows its row across versions, never moves to another row, and uses little memory.
 
-use super::{ask, begin, gist, start, wait_until};
+use super::{gist, query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, unused_port};
 
@@ -10,15 +10,15 @@ const TABLES: &str = "DROP TABLE IF EXISTS parent, child; CREATE TABLE parent (i
     CREATE TABLE child (id int REFERENCES parent); INSERT INTO parent VALUES (1, 0)";
 
 /// A query that lists the rows locked by another transaction.
-const LOCKED: &str =
+const LOCKED_ROWS: &str =
     "SELECT id FROM parent WHERE id NOT IN (SELECT id FROM parent FOR UPDATE SKIP LOCKED) ORDER BY id";
 
 /// Runs each step in one of three sessions, and checks its result.
 #[track_caller]
-fn play(server: &Server, steps: &[(usize, &str, &str)]) {
+fn run_steps(server: &Server, steps: &[(usize, &str, &str)]) {
     let mut sessions = [(); 3].map(|()| RawClient::session(server.port));
     for (number, &(session, sql, expected)) in steps.iter().enumerate() {
-        assert_eq!(ask(&mut sessions[session], sql), expected, "step {number}: {sql}");
+        assert_eq!(query_summary(&mut sessions[session], sql), expected, "step {number}: {sql}");
     }
 }
 
@@ -28,7 +28,7 @@ fn on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
         let server = start(&format!("{name}-{version}"), &[SETTINGS, &[&option]].concat());
         for steps in scenarios {
             server.psql(TABLES);
-            play(&server, steps);
+            run_steps(&server, steps);
         }
     }
 }
@@ -61,7 +61,7 @@ fn a_rolled_back_version_is_not_followed() {
                 (0, "BEGIN; UPDATE parent SET n = 1; UPDATE parent SET id = 5", ""),
                 (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE SKIP LOCKED", ""),
                 (0, "ROLLBACK", ""),
-                (0, LOCKED, ""),
+                (0, LOCKED_ROWS, ""),
             ],
         ],
     );
@@ -78,7 +78,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "BEGIN; UPDATE parent SET n = 1; ROLLBACK", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0)", ""),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
             // The lock was taken while that update was running.
             &[
@@ -87,7 +87,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "ROLLBACK TO s; COMMIT", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0)", ""),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
             // The locked versions were replaced and are dead.
             &[
@@ -96,7 +96,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "UPDATE parent SET n = 2", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0), (3, 0)", ""),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
             // Updates prune the page themselves.
             &[
@@ -109,14 +109,14 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 ),
                 (0, "INSERT INTO parent SELECT generate_series(3, 500), 0", ""),
                 (0, "UPDATE parent SET n = 1 WHERE id = 2", ""),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
         ],
     );
 }
 
 #[test]
-fn pruning_long_values_leaves_the_locks_of_rows() {
+fn pruning_toasted_values_does_not_release_row_locks() {
     on_both_versions(
         "locks-long-values",
         &[&[
@@ -125,13 +125,13 @@ fn pruning_long_values_leaves_the_locks_of_rows() {
             (0, "BEGIN; INSERT INTO parent VALUES (2, 0, repeat('x', 9000)); ROLLBACK", ""),
             (1, "BEGIN; SELECT id FROM parent FOR SHARE", "1"),
             (0, "VACUUM parent", ""),
-            (0, LOCKED, "1"),
+            (0, LOCKED_ROWS, "1"),
         ]],
     );
 }
 
 #[test]
-fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back() {
+fn locks_end_with_their_subtransaction_and_survive_a_rolled_back_rewrite() {
     on_both_versions(
         "locks-savepoints",
         &[
@@ -145,11 +145,11 @@ fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back
                 ),
                 (1, "SAVEPOINT d; SELECT id FROM parent WHERE id <= 3 ORDER BY id FOR KEY SHARE", "1 2 3"),
                 (0, "UPDATE parent SET n = 1", ""),
-                (0, LOCKED, "1 2 3"),
+                (0, LOCKED_ROWS, "1 2 3"),
                 (1, "ROLLBACK TO d", ""),
-                (0, LOCKED, "1 2"),
+                (0, LOCKED_ROWS, "1 2"),
                 (1, "ROLLBACK TO b", ""),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
             &[
                 (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
@@ -160,7 +160,7 @@ fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back
                     "SAVEPOINT s; ALTER TABLE parent ALTER n TYPE bigint; TRUNCATE parent, child; ROLLBACK TO s",
                     "",
                 ),
-                (0, LOCKED, "1"),
+                (0, LOCKED_ROWS, "1"),
             ],
         ],
     );
@@ -180,7 +180,7 @@ fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
                 (0, "VACUUM FULL parent", ""),
                 (0, "CLUSTER parent USING newest_first", ""),
                 (1, "INSERT INTO child VALUES (1), (500)", ""),
-                (0, LOCKED, "1 500"),
+                (0, LOCKED_ROWS, "1 500"),
             ],
             // PostgreSQL accepts this row, which has no parent.
             &[
@@ -195,13 +195,14 @@ fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
 }
 
 #[test]
-fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() {
+fn a_waiter_resumes_when_the_savepoint_that_inherited_the_lock_is_rolled_back() {
     let server = start("locks-waiter", SETTINGS);
     server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0)"));
     let [holder, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
-    let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", ask(waiter, "SELECT pg_backend_pid()"));
-    ask(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT id FROM parent WHERE id = 1 FOR SHARE");
-    begin(waiter, "DELETE FROM parent WHERE id = 1 RETURNING id");
+    let is_blocked =
+        format!("SELECT pg_blocking_pids({}) <> '{{}}'", query_summary(waiter, "SELECT pg_backend_pid()"));
+    query_summary(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT id FROM parent WHERE id = 1 FOR SHARE");
+    send_query(waiter, "DELETE FROM parent WHERE id = 1 RETURNING id");
     for step in [
         "RELEASE b",
         "SAVEPOINT c; SELECT id FROM parent WHERE id = 2 FOR SHARE; RELEASE c",
@@ -209,9 +210,9 @@ fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() 
         "ROLLBACK TO a",
     ] {
         wait_until("the deletion waits", || server.psql(&is_blocked) == "t");
-        ask(holder, step);
+        query_summary(holder, step);
     }
-    assert_eq!(gist(&waiter.until_ready()), "1");
+    assert_eq!(gist(&waiter.read_until_ready()), "1");
 }
 
 #[test]
@@ -219,26 +220,28 @@ fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_delet
     let server = start("locks-later-version", SETTINGS);
     server.psql(TABLES);
     let [holder, deleter, inserter] = &mut [(); 3].map(|()| RawClient::session(server.port));
-    ask(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT id FROM parent FOR UPDATE");
+    query_summary(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT id FROM parent FOR UPDATE");
     for (waiter, sql) in
         [(&mut *deleter, "DELETE FROM parent"), (&mut *inserter, "INSERT INTO child VALUES (1)")]
     {
-        let is_blocked =
-            format!("SELECT pg_blocking_pids({}) <> '{{}}'", ask(waiter, "SELECT pg_backend_pid()"));
-        begin(waiter, sql);
+        let is_blocked = format!(
+            "SELECT pg_blocking_pids({}) <> '{{}}'",
+            query_summary(waiter, "SELECT pg_backend_pid()")
+        );
+        send_query(waiter, sql);
         wait_until(sql, || server.psql(&is_blocked) == "t");
     }
-    ask(holder, "ROLLBACK TO s");
-    assert_eq!(gist(&inserter.until_ready()), "");
-    ask(holder, "COMMIT");
-    assert_eq!(gist(&deleter.until_ready()), "23503");
+    query_summary(holder, "ROLLBACK TO s");
+    assert_eq!(gist(&inserter.read_until_ready()), "");
+    query_summary(holder, "COMMIT");
+    assert_eq!(gist(&deleter.read_until_ready()), "23503");
 }
 
 #[test]
 fn a_prepared_lock_stays_on_its_row_across_a_crash() {
     let mut server = start("locks-prepared", SETTINGS);
     server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0), (3, 0), (4, 0)"));
-    play(
+    run_steps(
         &server,
         &[
             (1, "BEGIN; SAVEPOINT s; INSERT INTO child VALUES (1), (2), (3); RELEASE s", ""),
@@ -255,10 +258,13 @@ fn a_prepared_lock_stays_on_its_row_across_a_crash() {
     for round in 1..=2 {
         let insert = format!("INSERT INTO parent SELECT generate_series({round}0, {round}5), 0");
         let update = "UPDATE parent SET n = n + 1 WHERE id = 3";
-        play(&server, &[(0, "VACUUM parent", ""), (0, &insert, ""), (0, update, ""), (0, LOCKED, "1 2 3 4")]);
+        run_steps(
+            &server,
+            &[(0, "VACUUM parent", ""), (0, &insert, ""), (0, update, ""), (0, LOCKED_ROWS, "1 2 3 4")],
+        );
         server = Server::start_with(&server.kill(), unused_port(), SETTINGS);
     }
-    play(&server, &[(0, LOCKED, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED, "")]);
+    run_steps(&server, &[(0, LOCKED_ROWS, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED_ROWS, "")]);
 }
 
 /// Returns statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
@@ -311,5 +317,5 @@ fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
     let each_in_a_block = "BEGIN; DO 'BEGIN FOR i IN 1..30000 LOOP BEGIN INSERT INTO child VALUES (i);
         PERFORM 1 / (i % 100); EXCEPTION WHEN division_by_zero THEN NULL; END; END LOOP; END'";
     let unlocked = "SELECT count(*) FROM (SELECT id FROM parent FOR UPDATE SKIP LOCKED) s";
-    play(&server, &[(0, each_in_a_block, ""), (0, memory, "t"), (1, unlocked, "300")]);
+    run_steps(&server, &[(0, each_in_a_block, ""), (0, memory, "t"), (1, unlocked, "300")]);
 }

@@ -1,6 +1,6 @@
 //! Tests SERIALIZABLE beyond PostgreSQL's isolation specs: every kind of read and write, limits, and races.
 
-use super::{ask, begin, gist, start, wait_until};
+use super::{gist, query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
@@ -26,7 +26,7 @@ fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> 
             if reads { run(reader, read) } else { run(writer, write) }
         }
         run(reader, "COMMIT");
-        let has_failed = ask(writer, "SELECT count(*) FROM other") == "40001";
+        let has_failed = query_summary(writer, "SELECT count(*) FROM other") == "40001";
         run(writer, "ROLLBACK");
         has_failed
     });
@@ -35,7 +35,7 @@ fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> 
 }
 
 #[test]
-fn index_searches_conflict_with_what_they_would_find() {
+fn index_searches_conflict_with_writes_of_matching_rows() {
     let server = start("ssi-indexes", &[]);
     let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
     for (index, scans, condition) in [
@@ -62,7 +62,7 @@ fn index_searches_conflict_with_what_they_would_find() {
 }
 
 #[test]
-fn other_reads_conflict_too() {
+fn other_kinds_of_read_conflict_with_writes() {
     let server = start("ssi-scans", &[]);
     let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
     server.psql(&format!(
@@ -88,7 +88,7 @@ fn other_reads_conflict_too() {
 }
 
 #[test]
-fn locks_outlast_their_storage_and_their_transaction() {
+fn predicate_locks_outlive_their_storage_and_their_transaction() {
     let server = start("ssi-outlast", &["-csynchronous_commit=off"]);
     let [reader, writer] = &mut [(); 2].map(|()| RawClient::session(server.port));
     let many_commits = format!("{BEGIN}; INSERT INTO other VALUES (2); COMMIT;").repeat(600);
@@ -110,15 +110,15 @@ fn locks_outlast_their_storage_and_their_transaction() {
         );
         run(reader, between);
         let summarized =
-            ask(reader, "SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND pid IS NULL");
+            query_summary(reader, "SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND pid IS NULL");
         assert_eq!(summarized == "1", between == many_commits);
-        assert_eq!(ask(writer, write), "40001", "{between:.20}, {write}");
+        assert_eq!(query_summary(writer, write), "40001", "{between:.20}, {write}");
         run(writer, "ROLLBACK");
     }
 }
 
 #[test]
-fn locks_are_promoted_and_modes_fixed_by_the_first_query() {
+fn predicate_locks_are_promoted_and_the_first_query_fixes_the_transaction_modes() {
     let server = start("ssi-locks", &["-cmax_pred_locks_per_relation=3"]);
     server.psql(&format!(
         "{TABLES}; INSERT INTO t SELECT generate_series(1001, 3000); CREATE INDEX i ON t (a)"
@@ -134,18 +134,18 @@ fn locks_are_promoted_and_modes_fixed_by_the_first_query() {
         ("a > 0", "t:relation"),
     ] {
         run(client, &format!("SELECT b FROM t WHERE {condition}"));
-        assert_eq!(ask(other, locks), expected);
+        assert_eq!(query_summary(other, locks), expected);
     }
-    assert_eq!(ask(client, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"), "25001");
+    assert_eq!(query_summary(client, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"), "25001");
     run(client, &format!("ROLLBACK; {BEGIN} READ ONLY; TABLE t"));
-    assert_eq!(ask(other, locks), "", "with no writer about, the snapshot is safe");
-    assert_eq!(ask(client, "SET transaction_read_only = off"), "25001");
+    assert_eq!(query_summary(other, locks), "", "with no writer about, the snapshot is safe");
+    assert_eq!(query_summary(client, "SET transaction_read_only = off"), "25001");
     // LOCK TABLE does not count as a query.
     run(other, "BEGIN; INSERT INTO other VALUES (7)");
-    begin(client, &format!("ROLLBACK; {BEGIN}; LOCK other; TABLE other"));
-    wait_until("it waits", || ask(other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    send_query(client, &format!("ROLLBACK; {BEGIN}; LOCK other; TABLE other"));
+    wait_until("it waits", || query_summary(other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     run(other, "COMMIT");
-    assert_eq!(gist(&client.until_ready()), "7");
+    assert_eq!(gist(&client.read_until_ready()), "7");
 }
 
 /// Each transaction inserts the number of rows that it counted, so any serial order gives 0, 1, 2 and so on.
@@ -169,7 +169,7 @@ fn racing_transactions_fit_a_serial_order() {
                     let steps: &[&str] =
                         if round % 4 == 0 { &[&add, &phases[0], &phases[1]] } else { &[&add, "COMMIT"] };
                     while let Some(error) =
-                        steps.iter().map(|step| ask(client, step)).find(|said| !said.is_empty())
+                        steps.iter().map(|step| query_summary(client, step)).find(|said| !said.is_empty())
                     {
                         assert_eq!(error, "40001");
                         run(client, "ROLLBACK");

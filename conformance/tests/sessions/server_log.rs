@@ -1,6 +1,6 @@
 //! Tests the server log's files and formats, and its entries for lock waits, temporary files and sampled statements.
 
-use super::{ask, begin, start, wait_until};
+use super::{query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use serde_json::Value;
@@ -23,12 +23,12 @@ fn entries(server: &Server, text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn each_format_has_its_files() {
+fn each_log_format_has_its_own_files() {
     let more = ["-clog_destination=stderr, csvlog, jsonlog", "-clog_file_mode=0640", "-clog_connections=on"];
     let server = start("log-files", &[JSON[0], JSON[2], more[0], more[1], more[2]]);
     let client = &mut RawClient::session(server.port);
-    let pid = ask(client, "SELECT pg_backend_pid()");
-    assert_eq!(ask(client, "SELECT 'ä,\"\n', missing"), "42703");
+    let pid = query_summary(client, "SELECT pg_backend_pid()");
+    assert_eq!(query_summary(client, "SELECT 'ä,\"\n', missing"), "42703");
     assert!(
         read(&server, "log/server.log")
             .contains("ERROR:  column \"missing\" does not exist at character 16\n")
@@ -45,9 +45,12 @@ fn each_format_has_its_files() {
     assert_eq!(mode & 0o777, 0o640);
 
     let columns = Vec::from_iter((1..=26).map(|number| format!("c{number} text"))).join(", ");
-    ask(client, &format!("CREATE TABLE log ({columns}, PRIMARY KEY (c6, c7))"));
+    query_summary(client, &format!("CREATE TABLE log ({columns}, PRIMARY KEY (c6, c7))"));
     assert_eq!(
-        ask(client, &format!("COPY log FROM '{}' CSV", server.dir.join("log/server.csv").display())),
+        query_summary(
+            client,
+            &format!("COPY log FROM '{}' CSV", server.dir.join("log/server.csv").display())
+        ),
         ""
     );
     assert_eq!(
@@ -57,33 +60,33 @@ fn each_format_has_its_files() {
 }
 
 #[test]
-fn files_are_rotated_and_a_failed_rotation_is_repeated() {
+fn files_are_rotated_and_a_failed_rotation_is_retried() {
     let server = start("log-rotation", &[JSON[0], "-clog_destination=stderr,csvlog"]);
     let client = &mut RawClient::session(server.port);
-    let current = |client: &mut RawClient| ask(client, "SELECT pg_current_logfile('csvlog')");
+    let current = |client: &mut RawClient| query_summary(client, "SELECT pg_current_logfile('csvlog')");
     let mut names = vec![current(client)];
-    assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = syslog"), "0A000");
-    assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = paper"), "22023");
+    assert_eq!(query_summary(client, "ALTER SYSTEM SET log_destination = syslog"), "0A000");
+    assert_eq!(query_summary(client, "ALTER SYSTEM SET log_destination = paper"), "22023");
     for change in ["log_filename = '%Y-%H%M%S%.6f'", "log_rotation_size = 1"] {
-        assert_eq!(ask(client, &format!("ALTER SYSTEM SET {change}")), "");
+        assert_eq!(query_summary(client, &format!("ALTER SYSTEM SET {change}")), "");
     }
-    ask(client, "SELECT pg_reload_conf()");
-    wait_until("the reload", || ask(client, "SHOW log_rotation_size") == "1kB");
+    query_summary(client, "SELECT pg_reload_conf()");
+    wait_until("the reload", || query_summary(client, "SHOW log_rotation_size") == "1kB");
     for sql in ["", "SELECT pg_rotate_logfile()", "SELECT repeat('x', 2000)::int"] {
-        ask(client, sql);
+        query_summary(client, sql);
         let name = current(client);
         assert!(name.ends_with(".csv") && !names.contains(&name), "{sql}: {name}");
         names.push(name);
     }
     assert!(read(&server, "current_logfiles").contains("\ncsvlog log/2"));
-    assert_eq!(ask(client, "SELECT count(*) >= 4 FROM pg_ls_logdir() WHERE name ~ 'csv$'"), "t");
+    assert_eq!(query_summary(client, "SELECT count(*) >= 4 FROM pg_ls_logdir() WHERE name ~ 'csv$'"), "t");
 
     let obstacle = server.dir.join("moved");
     fs::write(&obstacle, "").expect("it is writable");
-    ask(client, "ALTER SYSTEM SET log_directory = moved");
-    ask(client, "SELECT pg_reload_conf()");
-    wait_until("the reload", || ask(client, "SHOW log_directory") == "moved");
-    assert_eq!(ask(client, "SELECT 1 / 0"), "22012");
+    query_summary(client, "ALTER SYSTEM SET log_directory = moved");
+    query_summary(client, "SELECT pg_reload_conf()");
+    wait_until("the reload", || query_summary(client, "SHOW log_directory") == "moved");
+    assert_eq!(query_summary(client, "SELECT 1 / 0"), "22012");
     assert!(read(&server, &current(client)).contains("division by zero"));
     fs::remove_file(&obstacle).expect("it exists");
     wait_until("the next attempt", || current(client).starts_with("moved/"));
@@ -92,39 +95,39 @@ fn files_are_rotated_and_a_failed_rotation_is_repeated() {
 
 /// Simulates a full disk with a file size limit that only a sparse log file reaches.
 #[test]
-fn an_entry_that_does_not_fit_goes_whole_to_standard_error() {
+fn an_entry_that_does_not_fit_is_written_in_full_to_stderr() {
     const MAX_BYTES: u64 = 1 << 36;
     let (dir, port) = (scratch_dir("log-full").join("data"), unused_port());
     let plain = Server::command(&dir, port, &JSON);
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("trap '' XFSZ; exec prlimit --fsize={MAX_BYTES} \"$@\""), "sh"]);
     limited.arg(plain.get_program()).args(plain.get_args());
-    let server = Server::start_by(limited, &dir, port);
+    let server = Server::start_command(limited, &dir, port);
     wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
     let client = &mut RawClient::session(port);
     let file = fs::OpenOptions::new().write(true).open(dir.join("log/server.json")).expect("it exists");
     file.set_len(MAX_BYTES - 10).expect("files may be sparse");
-    let answer = ask(client, "SELECT 1 / 0");
+    let answer = query_summary(client, "SELECT 1 / 0");
     let bytes = file.metadata().expect("it is open").len();
     file.set_len(0).expect("it is writable");
     assert_eq!((&*answer, bytes), ("22012", MAX_BYTES - 10));
     assert!(Server::log(&dir).contains("ERROR:  division by zero"));
-    ask(client, "SELECT 1 / 0");
+    query_summary(client, "SELECT 1 / 0");
     assert_eq!(entries(&server, "division by zero").len(), 1);
 }
 
 #[test]
-fn a_cancel_is_not_lost_while_a_text_is_parsed_for_the_log() {
+fn a_cancel_is_not_lost_while_a_query_is_parsed_for_the_log() {
     let server = start("log-cancel", &[]);
     let [mut client, mut other] = [(); 2].map(|()| RawClient::session(server.port));
-    let pid = ask(&mut client, "SELECT pg_backend_pid()");
+    let pid = query_summary(&mut client, "SELECT pg_backend_pid()");
     let cancel =
         format!("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = {pid} AND state = 'active'");
     for level in ["ddl", "all"] {
-        ask(&mut client, &format!("SET log_statement = '{level}'"));
-        begin(&mut client, &format!("SELECT pg_sleep(60) AS executed{}", ";SELECT 1".repeat(100_000)));
-        wait_until("the statement", || ask(&mut other, &cancel) == "t");
-        assert_eq!(super::gist(&client.until_ready()), "57014", "{level}");
+        query_summary(&mut client, &format!("SET log_statement = '{level}'"));
+        send_query(&mut client, &format!("SELECT pg_sleep(60) AS executed{}", ";SELECT 1".repeat(100_000)));
+        wait_until("the statement", || query_summary(&mut other, &cancel) == "t");
+        assert_eq!(super::gist(&client.read_until_ready()), "57014", "{level}");
     }
 }
 
@@ -143,7 +146,8 @@ const WAITS: [(&str, &str, &str); 6] = [
 fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
     let server = start("log-waits", &[&JSON[..], &["-clog_lock_waits=on", "-cdeadlock_timeout=1"]].concat());
     let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(server.port));
-    let [holding, waiting] = [&mut holder, &mut waiter].map(|client| ask(client, "SELECT pg_backend_pid()"));
+    let [holding, waiting] =
+        [&mut holder, &mut waiter].map(|client| query_summary(client, "SELECT pg_backend_pid()"));
     server.psql(
         "CREATE TABLE t AS SELECT 0 AS b; CREATE TABLE u (a int PRIMARY KEY); CREATE TABLE v (a int PRIMARY KEY);
          CREATE TABLE x (r int4range, EXCLUDE USING gist (r WITH &&))",
@@ -151,22 +155,22 @@ fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
     let own = |what: &str| entries(&server, &format!("process {waiting} {what}"));
     for (earlier, (first, second, context)) in WAITS.into_iter().enumerate() {
         let second = format!("BEGIN; {second}; ROLLBACK -- {}", "long".repeat(500));
-        ask(&mut holder, &format!("BEGIN; {first}"));
-        begin(&mut waiter, &second);
+        query_summary(&mut holder, &format!("BEGIN; {first}"));
+        send_query(&mut waiter, &second);
         wait_until(context, || own("still waiting").len() > earlier);
-        ask(&mut holder, "ROLLBACK");
-        waiter.until_ready();
+        query_summary(&mut holder, "ROLLBACK");
+        waiter.read_until_ready();
         let (wait, end) = (own("still waiting").remove(earlier), own("acquired").remove(earlier));
         assert_eq!(wait["detail"], format!("Process holding the lock: {holding}. Wait queue: {waiting}."));
         assert_eq!(wait["statement"], second);
         assert_eq!(wait["context"], format!("while {context}"));
         assert_eq!((&end["context"], &end["detail"]), (&wait["context"], &Value::Null));
     }
-    ask(&mut holder, "BEGIN; LOCK u");
-    ask(&mut waiter, "BEGIN; LOCK v");
-    begin(&mut waiter, "LOCK u");
+    query_summary(&mut holder, "BEGIN; LOCK u");
+    query_summary(&mut waiter, "BEGIN; LOCK v");
+    send_query(&mut waiter, "LOCK u");
     wait_until("the first wait of the cycle", || own("still waiting").len() > WAITS.len());
-    assert_eq!(ask(&mut holder, "LOCK v"), "40P01");
+    assert_eq!(query_summary(&mut holder, "LOCK v"), "40P01");
     assert_eq!(entries(&server, "detected deadlock while waiting for AccessExclusiveLock").len(), 1);
     let detail = entries(&server, "deadlock detected")[0]["detail"].to_string();
     assert!(detail.contains(&format!("Process {holding}: LOCK v\\nProcess {waiting}: LOCK u")), "{detail}");
@@ -178,8 +182,8 @@ fn temporary_files_and_samples_of_statements_are_logged() {
     let client = &mut RawClient::session(server.port);
     let sort = "SELECT n FROM generate_series(1, 20000) n ORDER BY md5(n::text) OFFSET 19999";
     for (least, is_logged) in [("-1", false), ("1GB", false), ("0", true)] {
-        ask(client, &format!("SET work_mem = 64; SET log_temp_files = '{least}'"));
-        ask(client, sort);
+        query_summary(client, &format!("SET work_mem = 64; SET log_temp_files = '{least}'"));
+        query_summary(client, sort);
         let files = entries(&server, "temporary file: path");
         assert_eq!(!files.is_empty(), is_logged, "{least}");
         assert!(files.iter().all(|file| file["statement"] == sort));
@@ -192,17 +196,17 @@ fn temporary_files_and_samples_of_statements_are_logged() {
         ("log_transaction_sample_rate = 1", 60..=60),
     ] {
         let before = entries(&server, "SELECT 'sample'").len();
-        ask(client, &format!("RESET ALL; SET {settings}"));
+        query_summary(client, &format!("RESET ALL; SET {settings}"));
         for _ in 0..60 {
-            ask(client, "SELECT 'sample'");
+            query_summary(client, "SELECT 'sample'");
         }
         let count = entries(&server, "SELECT 'sample'").len() - before;
         assert!(expected.contains(&count), "{settings}: {count}");
     }
-    ask(client, "SET log_transaction_sample_rate = 0.5");
+    query_summary(client, "SET log_transaction_sample_rate = 0.5");
     for number in 0..60 {
         for sql in ["BEGIN", "SELECT 1", "COMMIT"] {
-            ask(client, &format!("{sql} -- transaction {number}."));
+            query_summary(client, &format!("{sql} -- transaction {number}."));
         }
     }
     let counts = (0..60).map(|number| entries(&server, &format!("transaction {number}.")).len());

@@ -1,12 +1,12 @@
 //! Tests the system views that monitoring tools read while the server is under load.
 
-use super::{ask, begin, start, wait_until};
+use super::{query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, startup};
 
 const LOGICAL: [&str; 2] = ["-c", "wal_level=logical"];
 
 #[test]
-fn a_slots_lag_is_told_in_bytes_and_in_time() {
+fn slot_lag_is_reported_in_bytes_and_in_time() {
     let server = start("slot-lag", &LOGICAL);
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     server.psql("CREATE TABLE t (v text); INSERT INTO t SELECT repeat(md5(g::text), 32) FROM generate_series(1, 1000) g");
@@ -18,8 +18,8 @@ fn a_slots_lag_is_told_in_bytes_and_in_time() {
     server.psql("INSERT INTO t VALUES ('')");
     let mut follower = RawClient::connect(server.port);
     assert!(follower.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0")));
-    follower.until_ready();
-    begin(&mut follower, "START_REPLICATION SLOT s LOGICAL 0/0");
+    follower.read_until_ready();
+    send_query(&mut follower, "START_REPLICATION SLOT s LOGICAL 0/0");
     wait_until("all is sent", || server.psql("SELECT state FROM pg_stat_replication") == "streaming");
     assert!(follower.send(b'd', &[&b"r"[..], &1_u64.to_be_bytes().repeat(4), &[0]].concat()));
     wait_until("the lag shows", || server.psql("SELECT flush_lag > '0' FROM pg_stat_replication") == "t");
@@ -35,9 +35,9 @@ fn columns_that_postgresql_fills_are_filled() {
     for sql in include_str!("system_views/load.sql").lines() {
         assert!(main.query(sql).iter().all(|message| message.kind != b'E'), "{sql}");
     }
-    begin(waiter, "UPDATE busy SET n = 0 WHERE id = 1");
+    send_query(waiter, "UPDATE busy SET n = 0 WHERE id = 1");
     wait_until("it waits", || server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
-    let filled = ask(main, include_str!("system_views/filled.sql"));
+    let filled = query_summary(main, include_str!("system_views/filled.sql"));
     let wanted = include_str!("system_views/filled.txt").lines().filter_map(|line| line.split_once(": "));
     let wanted =
         wanted.flat_map(|(view, columns)| columns.split(' ').map(move |column| format!("{view}.{column}")));

@@ -1,6 +1,6 @@
 //! Tests prepared transactions: their changes and locks survive `kill -9`, and only permitted sessions can finish them.
 
-use super::{ask, begin, gist, start, wait_until};
+use super::{gist, query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, unused_port};
 
@@ -14,7 +14,7 @@ fn crash(server: Server) -> Server {
 fn check(server: &Server, steps: &[(&str, &str)]) {
     let client = &mut RawClient::session(server.port);
     for (sql, expected) in steps {
-        assert_eq!(ask(client, sql), *expected, "{sql}");
+        assert_eq!(query_summary(client, sql), *expected, "{sql}");
     }
 }
 
@@ -34,7 +34,7 @@ fn changes_and_locks_survive_crashes() {
          BEGIN; INSERT INTO x VALUES (9); PREPARE TRANSACTION 'done'",
     );
     let mut open = RawClient::session(server.port);
-    ask(&mut open, "BEGIN; DELETE FROM t WHERE a = 3");
+    query_summary(&mut open, "BEGIN; DELETE FROM t WHERE a = 3");
     check(&server, &[("COMMIT PREPARED 'done'", ""), ("ROLLBACK PREPARED 'undone'", "")]);
     for _ in 0..3 {
         check(
@@ -67,27 +67,27 @@ fn changes_and_locks_survive_crashes() {
 }
 
 #[test]
-fn waiters_go_on_waiting_until_the_second_phase() {
+fn waiters_stay_blocked_until_the_second_phase() {
     let server = start("2pc-wait", ENABLED);
     server.psql("CREATE TABLE t AS SELECT 1 AS a");
     let [client, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
-    let blockers = format!("SELECT pg_blocking_pids({})", ask(waiter, "SELECT pg_backend_pid()"));
+    let blockers = format!("SELECT pg_blocking_pids({})", query_summary(waiter, "SELECT pg_backend_pid()"));
     for (waits, answer) in
         [("UPDATE t SET a = a + 1 RETURNING a", "11"), ("CREATE INDEX CONCURRENTLY ON t (a)", "")]
     {
-        ask(client, "BEGIN; UPDATE t SET a = a * 10");
-        begin(waiter, waits);
-        wait_until("it waits", || ask(client, &blockers) != "{}");
-        assert_eq!(ask(client, "PREPARE TRANSACTION 'p'"), "");
-        wait_until("it waits for the prepared transaction", || ask(client, &blockers) == "{0}");
-        assert_eq!(ask(client, "COMMIT PREPARED 'p'"), "");
-        assert_eq!(gist(&waiter.until_ready()), answer);
+        query_summary(client, "BEGIN; UPDATE t SET a = a * 10");
+        send_query(waiter, waits);
+        wait_until("it waits", || query_summary(client, &blockers) != "{}");
+        assert_eq!(query_summary(client, "PREPARE TRANSACTION 'p'"), "");
+        wait_until("it waits for the prepared transaction", || query_summary(client, &blockers) == "{0}");
+        assert_eq!(query_summary(client, "COMMIT PREPARED 'p'"), "");
+        assert_eq!(gist(&waiter.read_until_ready()), answer);
     }
-    assert_eq!(ask(client, "SET enable_seqscan = off; SELECT a FROM t WHERE a = 110"), "110");
+    assert_eq!(query_summary(client, "SET enable_seqscan = off; SELECT a FROM t WHERE a = 110"), "110");
 }
 
 #[test]
-fn refusals() {
+fn invalid_two_phase_commands_are_rejected() {
     let server = start("2pc-refusals", &["-cmax_prepared_transactions=2"]);
     server.psql("CREATE DATABASE elsewhere");
     let prepared =

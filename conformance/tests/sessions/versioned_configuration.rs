@@ -1,6 +1,6 @@
 //! Tests settings and authentication files in a PostgreSQL 18 cluster.
 
-use super::{ask, gist, start, wait_until};
+use super::{gist, query_summary, start, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::{RawClient, startup};
 use std::fs;
@@ -24,7 +24,7 @@ fn log_in(server: &Server, user: &str) -> Result<RawClient, String> {
 }
 
 #[test]
-fn settings_of_both_versions_start_a_server() {
+fn a_server_starts_with_settings_of_both_versions() {
     let settings = [
         "old_snapshot_threshold=5",
         "force_parallel_mode=on",
@@ -36,12 +36,12 @@ fn settings_of_both_versions_start_a_server() {
     let server = start_18("settings-18", &settings);
     let client = &mut RawClient::session(server.port);
     assert_eq!(
-        ask(client, "SHOW debug_parallel_query; SHOW log_connections; SHOW old_snapshot_threshold"),
+        query_summary(client, "SHOW debug_parallel_query; SHOW log_connections; SHOW old_snapshot_threshold"),
         "on receipt 42704"
     );
-    assert_eq!(ask(client, "ALTER SYSTEM RESET ALL"), "0A000");
+    assert_eq!(query_summary(client, "ALTER SYSTEM RESET ALL"), "0A000");
     assert!(client.query("SET search_path = elsewhere").iter().any(|message| message.kind == b'S'));
-    ask(client, "CREATE USER plain; CREATE USER preferred IN ROLE pg_use_reserved_connections");
+    query_summary(client, "CREATE USER plain; CREATE USER preferred IN ROLE pg_use_reserved_connections");
     assert_eq!(log_in(&server, "plain").err().as_deref(), Some("53300"));
     assert!(log_in(&server, "preferred").is_ok());
 }
@@ -50,20 +50,20 @@ fn settings_of_both_versions_start_a_server() {
 fn a_login_trigger_shows_its_wait_and_can_be_terminated() {
     let server = start_18("login-18", &[]);
     let client = &mut RawClient::session(server.port);
-    ask(
+    query_summary(
         client,
         "CREATE FUNCTION hang() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'",
     );
-    ask(client, "CREATE EVENT TRIGGER hang ON login EXECUTE FUNCTION hang()");
+    query_summary(client, "CREATE EVENT TRIGGER hang ON login EXECUTE FUNCTION hang()");
     let mut held = RawClient::connect(server.port);
     held.send_bytes(&startup(b"user\0postgres\0\0"));
     let terminate = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    wait_until("the trigger sleeps", || ask(client, terminate) == "t");
-    assert_eq!(gist(&held.until_closed()), "57P01");
+    wait_until("the trigger sleeps", || query_summary(client, terminate) == "t");
+    assert_eq!(gist(&held.read_until_closed()), "57P01");
 }
 
 #[test]
-fn authentication_files_have_includes_and_patterns() {
+fn authentication_files_support_includes_and_patterns() {
     let server = start_18("includes-18", &[]);
     let client = &mut RawClient::session(server.port);
     fs::create_dir(server.dir.join("rules")).unwrap();
@@ -78,22 +78,25 @@ fn authentication_files_have_includes_and_patterns() {
     ] {
         fs::write(server.dir.join(file), text).unwrap();
     }
-    ask(
+    query_summary(
         client,
         "CREATE USER app_1; CREATE USER app_2; CREATE USER app_x; CREATE ROLE team ROLE app_x; SELECT pg_reload_conf()",
     );
     let users = ["app_1", "app_2", "app_x"];
     assert_eq!(users.map(|user| log_in(&server, user).is_ok()), [true, false, false]);
-    let place =
-        format!("dbname=postgres host={} port={}", ask(client, "SHOW unix_socket_directories"), server.port);
+    let place = format!(
+        "dbname=postgres host={} port={}",
+        query_summary(client, "SHOW unix_socket_directories"),
+        server.port
+    );
     let as_peer = |user| {
         std::process::Command::new("psql").args(["-X", "-c", "", "-U", user, &place]).output().unwrap()
     };
     assert_eq!(users.map(|user| as_peer(user).status.success()), [false, true, true]);
     assert_eq!(
-        ask(client, "SELECT split_part(file_name, '/', -1) FROM pg_hba_file_rules"),
+        query_summary(client, "SELECT split_part(file_name, '/', -1) FROM pg_hba_file_rules"),
         "refused 2.conf pg_hba.conf"
     );
     fs::write(server.dir.join("rules/refused"), "include 1.conf").unwrap();
-    assert_eq!(ask(client, "SELECT count(error) FROM pg_hba_file_rules"), "1");
+    assert_eq!(query_summary(client, "SELECT count(error) FROM pg_hba_file_rules"), "1");
 }

@@ -1,7 +1,7 @@
 //! Tests file-based extensions (the cases that a script cannot cover), `amcheck` during concurrent writes,
 //! `auto_explain`, and `pg_cron` on a single server.
 
-use super::extensions::{client, dump, succeed};
+use super::extensions::{client, dump, run_ok};
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ fn start(name: &str, settings: &[&str]) -> Server {
 }
 
 #[track_caller]
-fn refused(server: &Server, sql: &str, words: &str) {
+fn assert_fails_with(server: &Server, sql: &str, words: &str) {
     let error = server.try_psql(sql).expect_err(sql);
     assert!(error.contains(words), "{error}");
 }
@@ -26,7 +26,7 @@ fn wait_for(server: &Server, sql: &str, expect: &str) {
 }
 
 #[test]
-fn a_dump_has_what_users_added_to_an_extension() {
+fn a_dump_includes_user_additions_to_an_extension() {
     let path =
         format!("-credoubt.extension_path={}", project_path("conformance/scripts/extension_files").display());
     let server = start("extension-dump", &[&path]);
@@ -42,13 +42,13 @@ fn a_dump_has_what_users_added_to_an_extension() {
     let restored = start("extension-restore", &[&path]);
     let file = restored.dir.with_extension("sql");
     fs::write(&file, &dumped).expect("writable");
-    succeed(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
+    run_ok(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
     assert_eq!(dump(&restored), dumped);
     assert_eq!(restored.psql("SELECT shop.total(), nextval('shop.rates_id_seq')"), "120|3");
 }
 
 #[test]
-fn faulty_files_are_named_and_not_listed() {
+fn invalid_extension_files_are_reported_and_not_listed() {
     let server = start("extension-faults", &["-credoubt.extension_path=absent:own"]);
     let home = server.dir.join("own");
     fs::create_dir(&home).expect("writable");
@@ -71,26 +71,30 @@ fn faulty_files_are_named_and_not_listed() {
     };
     for (control, script, words) in cases {
         write(control, script);
-        refused(&server, "CREATE EXTENSION x", words);
+        assert_fails_with(&server, "CREATE EXTENSION x", words);
         assert_eq!(
             server.psql("SELECT name FROM pg_available_extensions WHERE name IN ('x', 'ltree')"),
             "ltree"
         );
     }
     write("", b"SELECT 1;\nSELECT\nnothing;");
-    refused(&server, "CREATE EXTENSION x", "\"x--1.sql\", near line 3");
+    assert_fails_with(&server, "CREATE EXTENSION x", "\"x--1.sql\", near line 3");
     fs::write(home.join("common.conf"), "encoding = latin1").expect("writable");
     write(
         "include_if_exists 'absent'\ninclude_dir '.'",
         b"CREATE VIEW v AS SELECT '\xe9', '@extschema@' s; CREATE TEMP TABLE t ()",
     );
-    refused(&server, "CREATE SCHEMA \"a'b\"; CREATE EXTENSION x SCHEMA \"a'b\"", "invalid character");
+    assert_fails_with(
+        &server,
+        "CREATE SCHEMA \"a'b\"; CREATE EXTENSION x SCHEMA \"a'b\"",
+        "invalid character",
+    );
     server.psql("CREATE EXTENSION x; DISCARD TEMP");
     assert_eq!(server.psql("TABLE v"), "é|public");
 }
 
 #[test]
-fn amcheck_finds_nothing_beside_writers_or_in_the_catalogs() {
+fn amcheck_finds_no_errors_during_writes_or_in_the_catalogs() {
     const CHECK: &str =
         "SELECT bt_index_parent_check('by_key', true, true); SELECT * FROM verify_heapam('t', false, true)";
     let server = start("amcheck", &[]);
@@ -104,7 +108,7 @@ fn amcheck_finds_nothing_beside_writers_or_in_the_catalogs() {
     ];
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            succeed(server.psql_command().args(round.repeat(10).iter().flat_map(|sql| ["-c", sql])))
+            run_ok(server.psql_command().args(round.repeat(10).iter().flat_map(|sql| ["-c", sql])))
         });
         while !writer.is_finished() {
             assert_eq!(server.psql(&[CHECK; 5].join(";")).trim(), "");
@@ -125,11 +129,11 @@ fn slow_statements_have_their_plans_logged() {
     assert!(!Server::log(&server.dir).contains("plan:"));
     let unprivileged = "SET ROLE pg_monitor; SET auto_explain.log_analyze = on";
     server.psql(unprivileged);
-    refused(&server, &format!("LOAD 'auto_explain'; {unprivileged}"), "permission denied");
+    assert_fails_with(&server, &format!("LOAD 'auto_explain'; {unprivileged}"), "permission denied");
     let plans = |setting: &str, sql: &str| {
         let (before, set) =
             (Server::log(&server.dir).len(), format!("LOAD 'auto_explain'; SET auto_explain.{setting}"));
-        succeed(server.psql_command().args(["-c", &set, "-c", sql]));
+        run_ok(server.psql_command().args(["-c", &set, "-c", sql]));
         Vec::from_iter(Server::log(&server.dir)[before..].split(" ms  plan:\n\t").skip(1).map(String::from))
     };
     for (setting, sql, count, words) in [
@@ -149,7 +153,7 @@ fn slow_statements_have_their_plans_logged() {
     server.psql("ALTER ROLE postgres SET session_preload_libraries = auto_explain");
     let file = server.dir.with_extension("sql");
     fs::write(&file, "SELECT n FROM t WHERE n = :client_id;\n").expect("writable");
-    succeed(client(redoubt_conformance::pgbench(), &server).args(["-nt2", "-Mprepared", "-f"]).arg(file));
+    run_ok(client(redoubt_conformance::pgbench(), &server).args(["-nt2", "-Mprepared", "-f"]).arg(file));
     assert_eq!(Server::log(&server.dir).matches("Query Text: SELECT n FROM t WHERE n = $1").count(), 2);
 }
 
@@ -183,7 +187,7 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
         ("UPDATE cron.job SET username = 'postgres'", "permission denied"),
         ("SELECT cron.schedule('soon', '')", "invalid schedule"),
     ] {
-        refused(&server, &format!("SET ROLE ann; {sql}"), words);
+        assert_fails_with(&server, &format!("SET ROLE ann; {sql}"), words);
     }
     server.psql("SELECT cron.unschedule(2), cron.unschedule('away'), cron.alter_job(4, active => true)");
     wait_for(&server, "SELECT status FROM cron.job_run_details WHERE jobid = 2", "failed");
@@ -193,7 +197,7 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
 
 /// The `cron` tables are set up as a restore to a much earlier point in time would leave them.
 #[test]
-fn a_new_writer_skips_times_that_are_long_past() {
+fn a_new_writer_skips_scheduled_runs_that_are_long_overdue() {
     let server = start("cron-past", &[]);
     server.psql(
         "CREATE EXTENSION pg_cron;
@@ -208,11 +212,11 @@ fn a_new_writer_skips_times_that_are_long_past() {
 }
 
 #[test]
-fn settings_about_the_machine_take_a_privilege_to_read() {
+fn reading_machine_settings_requires_a_privilege() {
     let server = start("hidden-settings", &["--postgres-version=18"]);
     server.psql("CREATE ROLE plain; CREATE ROLE monitor IN ROLE pg_read_all_settings");
     for name in ["redoubt.archive_location", "redoubt.tsearch_data", "ssl_tls13_ciphers"] {
-        refused(&server, &format!("SET ROLE plain; SHOW {name}"), "pg_read_all_settings");
+        assert_fails_with(&server, &format!("SET ROLE plain; SHOW {name}"), "pg_read_all_settings");
         let listed = |role| {
             server.psql(&format!("SET ROLE {role}; SELECT count(*) FROM pg_settings WHERE name = '{name}'"))
         };

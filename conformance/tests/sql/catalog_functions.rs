@@ -6,12 +6,13 @@ use std::process::Command;
 const OBJECTS: &str = include_str!("catalog_functions/objects.sql");
 const CALLS: &str = include_str!("catalog_functions/calls.sql");
 /// A pattern for the `XX000` messages that PostgreSQL also raises for nonsensical arguments.
-const AS_IN_POSTGRESQL: &str = "typmod: |abbreviation: |weight: |6-element|cache lookup failed for type 1$";
+const EXPECTED_INTERNAL_ERRORS: &str =
+    "typmod: |abbreviation: |weight: |6-element|cache lookup failed for type 1$";
 /// A pattern for the features that the manual lists as missing from otherwise working functions.
 const MISSING_FEATURES: &str = "two_phase|TOAST table";
 
 #[test]
-fn every_function_answers_or_is_listed_in_the_manual() {
+fn every_function_works_or_is_listed_in_the_manual() {
     let manual = std::fs::read_to_string(project_path("docs/sql.md")).expect("the manual is there");
     let section =
         manual.split("\n## ").find(|section| section.starts_with("Functions")).expect("it has the section");
@@ -22,7 +23,7 @@ fn every_function_answers_or_is_listed_in_the_manual() {
     let printed = server.psql(&format!(
         "{CALLS}
          CREATE TEMP TABLE failed AS SELECT * FROM calls, pg_temp.answers(sql)
-         WHERE state = 'XX000' AND said !~ '{AS_IN_POSTGRESQL}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES}';
+         WHERE state = 'XX000' AND said !~ '{EXPECTED_INTERNAL_ERRORS}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES}';
          SELECT DISTINCT coalesce(sql || ': ' || said, 'listed, but works: ' || pattern)
          FROM (SELECT * FROM failed LEFT JOIN unnest('{{{0}}}'::text[]) pattern ON proname LIKE pattern) f
               FULL JOIN unnest('{{{0}}}'::text[]) pattern USING (pattern)

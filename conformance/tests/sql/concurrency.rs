@@ -1,7 +1,7 @@
 //! Tests keys under many concurrent clients: upserts lose no updates, duplicates are never inserted, and foreign keys
 //! never dangle.
 
-use redoubt_conformance::{OpenSession, Server, pgbench, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, pgbench, scratch_dir};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn run(server: &Server, dir: &Path, script: &str) -> String {
 }
 
 #[test]
-fn keys_under_many_clients() {
+fn key_constraints_hold_under_many_clients() {
     let dir = scratch_dir("concurrency");
     let server = Server::start(&dir.join("data"));
     server.psql("CREATE TABLE u (k int PRIMARY KEY, n int NOT NULL)");
@@ -71,9 +71,9 @@ fn keys_under_many_clients() {
 }
 
 /// A guard that stops a writer when dropped, so that a failing test reports its failure instead of hanging.
-struct End<'a>(&'a AtomicBool);
+struct StopGuard<'a>(&'a AtomicBool);
 
-impl Drop for End<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }
@@ -82,7 +82,7 @@ impl Drop for End<'_> {
 /// Creates and drops indexes while rows are inserted, updated and deleted. A valid index must return exactly the
 /// table's rows.
 #[test]
-fn indexes_are_made_while_others_write() {
+fn indexes_are_built_during_concurrent_writes() {
     const ROUNDS: u32 = 6;
     let dir = scratch_dir("concurrent-indexes");
     let server = Server::start(&dir.join("data"));
@@ -103,7 +103,7 @@ fn indexes_are_made_while_others_write() {
             }
             errors
         });
-        let end = End(&writes_on);
+        let end = StopGuard(&writes_on);
         for round in 0..ROUNDS {
             server.psql("CREATE INDEX CONCURRENTLY t_k ON t (k)");
             server.psql("CREATE UNIQUE INDEX CONCURRENTLY t_id_k ON t (id, k)");
@@ -130,12 +130,12 @@ fn indexes_are_made_while_others_write() {
 
 /// A rewritten table keeps the row versions that older snapshots can see.
 #[test]
-fn a_table_moves_under_an_older_snapshot() {
+fn a_table_rewrite_preserves_rows_for_an_older_snapshot() {
     let dir = scratch_dir("moving");
     let server = Server::start(&dir.join("data"));
     server.psql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'old'), (2, 'gone')");
     for rewrite in ["VACUUM FULL t", "CLUSTER t USING t_pkey"] {
-        let mut reader = OpenSession::start(&server);
+        let mut reader = PsqlSession::start(&server);
         // Take the snapshot without touching the table, so that no lock prevents other sessions from rewriting it.
         assert_eq!(reader.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;"), "00000");
         server.psql("UPDATE t SET v = 'new' WHERE id = 1; DELETE FROM t WHERE id = 2");
@@ -163,7 +163,7 @@ fn would_wait(server: &Server, sql: &str) -> bool {
 }
 
 #[test]
-fn references_hold_on_to_what_they_found() {
+fn foreign_key_checks_lock_the_referenced_rows() {
     let dir = scratch_dir("references");
     let server = Server::start(&dir.join("data"));
     server.psql(
@@ -175,7 +175,7 @@ fn references_hold_on_to_what_they_found() {
         server.psql(&format!("INSERT INTO parent VALUES ({parent})"));
         // Insert children in open transactions. Their rows are invisible to others, but their locks on the parent take
         // effect.
-        let mut makers: Vec<OpenSession> = (0..CHILDREN).map(|_| OpenSession::start(&server)).collect();
+        let mut makers: Vec<PsqlSession> = (0..CHILDREN).map(|_| PsqlSession::start(&server)).collect();
         for maker in &mut makers {
             assert_eq!(maker.run(&format!("BEGIN; INSERT INTO child VALUES ({parent});")), "00000");
         }
@@ -196,7 +196,7 @@ fn references_hold_on_to_what_they_found() {
 
         // The reverse case: an insert waits for a parent that is being deleted.
         server.psql(&format!("DELETE FROM child WHERE p = {parent}"));
-        let mut deleter = OpenSession::start(&server);
+        let mut deleter = PsqlSession::start(&server);
         assert_eq!(deleter.run(&format!("BEGIN; {delete};")), "00000");
         let insert = format!("INSERT INTO child VALUES ({parent})");
         assert!(would_wait(&server, &insert), "a child found a parent that is going");

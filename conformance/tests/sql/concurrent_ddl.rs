@@ -1,7 +1,7 @@
 //! Tests sessions that randomly create, alter, use and drop the same few objects. Many statements fail, but none with
 //! an internal error, and no object is left depending on a dropped one.
 
-use redoubt_conformance::{OpenSession, Server, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const SESSIONS: u64 = 4;
@@ -36,7 +36,7 @@ const STATEMENTS: &[&str] = &[
 
 /// Runs one session's statements, and returns each with its SQLSTATE.
 fn run(server: &Server, seed: u64) -> Vec<(String, String)> {
-    let mut session = OpenSession::start(server);
+    let mut session = PsqlSession::start(server);
     session.run("SET deadlock_timeout = '20ms'; SET client_min_messages = error;");
     let one = |step| {
         let drawn = BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, step)) as usize;
@@ -48,7 +48,7 @@ fn run(server: &Server, seed: u64) -> Vec<(String, String)> {
 }
 
 #[test]
-fn random_ddl_meets_no_internal_error() {
+fn random_ddl_causes_no_internal_error() {
     let server = &Server::start(&scratch_dir("concurrent-ddl").join("data"));
     let outcomes: Vec<(String, String)> = std::thread::scope(|scope| {
         let sessions: Vec<_> = (0..SESSIONS).map(|seed| scope.spawn(move || run(server, seed))).collect();

@@ -8,7 +8,7 @@ const SETUP: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b
     CREATE ROLE r; CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (); CREATE FUNCTION a.f() RETURNS int RETURN 1";
 
 #[test]
-fn the_second_of_a_drop_and_a_new_dependency_fails() {
+fn when_a_drop_races_with_a_new_dependency_the_later_one_fails() {
     const IN_USE: &str = "2BP01: role \"r\" cannot be dropped because some objects depend on it";
     let server = Server::start(&scratch_dir("concurrent-drops").join("data"));
     for (first, second, outcome) in [

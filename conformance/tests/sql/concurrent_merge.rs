@@ -9,7 +9,7 @@ const MERGE: &str = "WITH m AS (MERGE INTO t USING generate_series(1, 1) s ON k 
      WHEN NOT MATCHED BY SOURCE THEN UPDATE SET n = -n RETURNING k, old.n, new.n) TABLE m ORDER BY 1, 2";
 
 #[test]
-fn the_newest_version_decides_the_clause() {
+fn the_newest_row_version_determines_the_merge_clause() {
     let data = scratch_dir("concurrent_merge").join("data");
     let server = Server::start_with(&data, unused_port(), &["--postgres-version", "18"]);
     for table in ["", "PARTITION BY LIST (k); CREATE TABLE part PARTITION OF t DEFAULT"] {

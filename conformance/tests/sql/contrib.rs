@@ -1,10 +1,10 @@
 //! Tests behaviour of `dblink` and `pg_buffercache` that neither their own suites nor a script can cover.
 
-use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir, unused_port};
 use std::fs;
 
 #[test]
-fn dblink_lets_a_user_in_only_by_a_password_that_is_asked_for() {
+fn dblink_requires_password_authentication_for_ordinary_users() {
     let server = Server::start(&scratch_dir("dblink").join("data"));
     server.psql("CREATE EXTENSION dblink; CREATE ROLE app LOGIN PASSWORD 'pw'");
     fs::write(server.dir.join("pg_hba.conf"), "host all app all scram-sha-256\nhost all postgres all trust")
@@ -25,14 +25,14 @@ fn dblink_lets_a_user_in_only_by_a_password_that_is_asked_for() {
 }
 
 #[test]
-fn evicting_by_number_hits_the_listed_pages_and_loses_no_row() {
+fn evicting_by_buffer_id_evicts_the_listed_pages_and_loses_no_row() {
     let server = Server::start_with(
         &scratch_dir("evict").join("data"),
         unused_port(),
         &["--postgres-version=18", "-cautovacuum=off"],
     );
     server.psql("CREATE EXTENSION pg_buffercache; CREATE TABLE t AS SELECT generate_series(1, 5000) n");
-    let mut session = OpenSession::start(&server);
+    let mut session = PsqlSession::start(&server);
     let pages = "FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('t') AND relforknumber = 0 AND relblocknumber < 6";
     session.run("SELECT sum(n) FROM t;");
     session.run(&format!("SELECT pg_buffercache_evict(bufferid) {pages} AND relblocknumber % 2 = 0;"));

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::process::{Child, Command, Stdio};
 
 /// Starts psql in a database. It prints "in" once it is connected, and stays connected.
-fn stay_in(server: &Server, database: &str) -> Child {
+fn connect_and_stay(server: &Server, database: &str) -> Child {
     let mut child = Command::new("psql")
         .args(["-X", "-Atq", "-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"])
         .args(["-d", database])
@@ -36,43 +36,58 @@ fn run(server: &Server, database: &str, user: &str, sql: &str) -> Result<String,
 }
 
 /// Asserts that a statement failed with a message that contains `expect`.
-fn fails(result: Result<String, String>, expect: &str) {
+fn assert_fails_with(result: Result<String, String>, expect: &str) {
     let error = result.expect_err(expect);
     assert!(error.contains(expect), "{error}");
 }
 
 #[test]
-fn databases_in_use() {
+fn commands_on_a_database_in_use_are_rejected() {
     let server = Server::start(&scratch_dir("databases-in-use").join("data"));
     server.psql("CREATE DATABASE one");
-    let mut guest = stay_in(&server, "one");
+    let mut guest = connect_and_stay(&server, "one");
     let in_use = "is being accessed by other users";
-    fails(server.try_psql("DROP DATABASE one"), &format!("database \"one\" {in_use}"));
-    fails(server.try_psql("CREATE DATABASE two TEMPLATE one"), &format!("source database \"one\" {in_use}"));
-    fails(server.try_psql("DROP DATABASE one"), "There is 1 other session using the database.");
+    assert_fails_with(server.try_psql("DROP DATABASE one"), &format!("database \"one\" {in_use}"));
+    assert_fails_with(
+        server.try_psql("CREATE DATABASE two TEMPLATE one"),
+        &format!("source database \"one\" {in_use}"),
+    );
+    assert_fails_with(server.try_psql("DROP DATABASE one"), "There is 1 other session using the database.");
     server.psql("DROP DATABASE one WITH (FORCE)");
     guest.wait().expect("it was told to go");
-    fails(run(&server, "one", "postgres", "SELECT 1"), "database \"one\" does not exist");
+    assert_fails_with(run(&server, "one", "postgres", "SELECT 1"), "database \"one\" does not exist");
 }
 
 #[test]
-fn who_is_kept_out() {
+fn connection_restrictions_are_enforced() {
     let server = Server::start(&scratch_dir("databases-kept-out").join("data"));
     server.psql("CREATE ROLE visitor LOGIN");
     server.psql("CREATE DATABASE limited CONNECTION LIMIT 1");
     assert_eq!(run(&server, "limited", "visitor", "SELECT 1"), Ok("1".into()));
-    let mut guest = stay_in(&server, "limited");
+    let mut guest = connect_and_stay(&server, "limited");
     let too_many = "too many connections for database \"limited\"";
-    fails(run(&server, "limited", "visitor", "SELECT 1"), too_many);
+    assert_fails_with(run(&server, "limited", "visitor", "SELECT 1"), too_many);
     assert_eq!(run(&server, "limited", "postgres", "SELECT 1"), Ok("1".into()), "superusers always may");
     guest.kill().expect("it runs");
     guest.wait().expect("it ends");
     server.psql("REVOKE CONNECT ON DATABASE limited FROM public");
-    fails(run(&server, "limited", "visitor", "SELECT 1"), "permission denied for database \"limited\"");
-    fails(run(&server, "limited", "visitor", "SELECT 1"), "User does not have CONNECT privilege.");
+    assert_fails_with(
+        run(&server, "limited", "visitor", "SELECT 1"),
+        "permission denied for database \"limited\"",
+    );
+    assert_fails_with(
+        run(&server, "limited", "visitor", "SELECT 1"),
+        "User does not have CONNECT privilege.",
+    );
     server.psql("ALTER ROLE visitor CONNECTION LIMIT 0");
-    fails(run(&server, "postgres", "visitor", "SELECT 1"), "too many connections for role \"visitor\"");
-    fails(run(&server, "template0", "postgres", "SELECT 1"), "is not currently accepting connections");
+    assert_fails_with(
+        run(&server, "postgres", "visitor", "SELECT 1"),
+        "too many connections for role \"visitor\"",
+    );
+    assert_fails_with(
+        run(&server, "template0", "postgres", "SELECT 1"),
+        "is not currently accepting connections",
+    );
     // A role's stored settings apply from its next login. Settings that the session requests itself take precedence.
     server.psql("ALTER ROLE visitor CONNECTION LIMIT -1");
     server.psql("ALTER ROLE visitor SET work_mem TO '7MB'");
@@ -105,7 +120,10 @@ fn copies_survive_a_crash() {
     let server = Server::start(&dir);
     assert_eq!(in_copy(&server, sums), expected);
     in_copy(&server, "INSERT INTO t VALUES (3, 'new'), (6, 'new')");
-    fails(run(&server, "copy", "postgres", "INSERT INTO t VALUES (1, 'twice')"), "duplicate key value");
+    assert_fails_with(
+        run(&server, "copy", "postgres", "INSERT INTO t VALUES (1, 'twice')"),
+        "duplicate key value",
+    );
     assert_eq!(in_copy(&server, "SELECT filler FROM t WHERE i = 6"), "new");
     server.psql("DROP DATABASE copy");
     assert_eq!(server.psql("SELECT count(*) FROM pg_database WHERE datname = 'copy'"), "0");
@@ -116,7 +134,7 @@ fn copies_survive_a_crash() {
 }
 
 #[test]
-fn reset_all_keeps_what_the_role_may_not_set() {
+fn reset_all_keeps_settings_that_the_role_may_not_change() {
     let server = Server::start(&scratch_dir("databases-reset").join("data"));
     server.psql(
         "CREATE ROLE visitor LOGIN; ALTER ROLE visitor SET log_statement = ddl;

@@ -2,7 +2,7 @@
 //! differential` runs more seeds. Without a network or a previously fetched suite, the test prints SKIPPED and the
 //! reason.
 
-use redoubt_conformance::generators::{self, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
+use redoubt_conformance::generators::{self, OLD_DIRECTORIES, REDOUBT_SETTINGS, Servers};
 use redoubt_conformance::{
     Suite, Tally, Target, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
     unused_ports,
@@ -37,12 +37,12 @@ fn types() {
 
 #[test]
 fn changes() {
-    let Some(mut pair) = Pair::of(15) else { return };
+    let Some(mut pair) = ServerPair::for_major(15) else { return };
     let tally = pair.check("changes", 1, None);
     // A step that PostgreSQL rejects is skipped, so without this check a mistake in a template would go unnoticed.
     let kinds = "added column, dropped column, dropped policy, dropped trigger, generated column, index, long values, policy, \
         replaced column, retyped column, storage, strict policy, subscriber, trigger, update, upkeep, wider integer";
-    assert_eq!(Vec::from_iter(tally.aged.into_keys()).join(", "), kinds);
+    assert_eq!(Vec::from_iter(tally.ageing_counts.into_keys()).join(", "), kinds);
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn sessions() {
 }
 
 #[test]
-fn sessions_outlast_switchovers() {
-    let Some(mut pair) = Pair::of(15) else { return };
+fn generated_sessions_survive_switchovers() {
+    let Some(mut pair) = ServerPair::for_major(15) else { return };
     for (name, divisor, interval) in [("sessions", 2, 25), ("protocol", 10, 40), ("queries", 10, 40)] {
         pair.switchover_interval = Some(interval);
         pair.check(name, divisor, None);
@@ -100,41 +100,45 @@ fn sessions_outlast_switchovers() {
 }
 
 #[test]
-fn a_few_scripts() {
+fn a_sample_of_generated_scripts_matches_postgresql() {
     for name in ["protocol", "routines", "row_locks"] {
         check_scripts(name, 25, &["requests"]);
     }
 }
 
 #[test]
-fn a_slice_of_each_on_18() {
-    let Some(mut pair) = Pair::of(18) else { return };
+fn a_sample_of_each_generator_matches_on_18() {
+    let Some(mut pair) = ServerPair::for_major(18) else { return };
     for generator in generators::ALL {
         pair.check(generator.name, 5, None);
     }
 }
 
 #[test]
-fn a_few_on_18() {
-    let Some(mut pair) = Pair::of(18) else { return };
+fn a_sample_of_three_generators_matches_on_18() {
+    let Some(mut pair) = ServerPair::for_major(18) else { return };
     for name in ["queries", "types", "changes"] {
         pair.check(name, 10, None);
     }
 }
 
 #[test]
-fn old_directories_take_every_kind_of_write() {
-    let Some(mut pair) = Pair::of(15) else { return };
+fn old_directories_accept_every_kind_of_write() {
+    let Some(mut pair) = ServerPair::for_major(15) else { return };
     for directory in OLD_DIRECTORIES {
         let tally = pair.check("changes", 10, Some(directory));
-        assert!(tally.aged["other write"] > 20 && tally.aged["rebuild"] > 0, "{directory}: {:?}", tally.aged);
+        assert!(
+            tally.ageing_counts["other write"] > 20 && tally.ageing_counts["rebuild"] > 0,
+            "{directory}: {:?}",
+            tally.ageing_counts
+        );
     }
 }
 
 #[test]
-fn a_reader_and_a_standby_answer_as_the_writer() {
-    let Some(pair) = Pair::of(15) else { return };
-    let counts = Pair { has_replicas: true, ..pair }.check("partitions", 20, None).on_replicas;
+fn a_reader_and_a_standby_give_the_same_results_as_the_writer() {
+    let Some(pair) = ServerPair::for_major(15) else { return };
+    let counts = ServerPair { has_replicas: true, ..pair }.check("partitions", 20, None).on_replicas;
     for kind in [
         "beside an open transaction",
         "beside a prepared transaction",
@@ -150,8 +154,8 @@ fn a_reader_and_a_standby_answer_as_the_writer() {
 }
 
 #[test]
-fn a_slice_of_each_on_replicas() {
-    let Some(mut pair) = Pair::of(15) else { return };
+fn a_sample_of_each_generator_matches_on_replicas() {
+    let Some(mut pair) = ServerPair::for_major(15) else { return };
     pair.has_replicas = true;
     for generator in generators::ALL {
         assert!(!pair.check(generator.name, 10, None).on_replicas.is_empty(), "{}", generator.name);
@@ -159,7 +163,7 @@ fn a_slice_of_each_on_replicas() {
 }
 
 fn check(name: &str) {
-    if let Some(mut pair) = Pair::of(15) {
+    if let Some(mut pair) = ServerPair::for_major(15) {
         pair.check(name, 1, None);
     }
 }
@@ -168,61 +172,67 @@ fn check(name: &str) {
 /// would fail identically on both servers.
 fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
     const SYNTAX_ERROR: &str = "42601";
-    let Some(mut pair) = Pair::of(15) else { return };
+    let Some(mut pair) = ServerPair::for_major(15) else { return };
     let events = pair.check(name, divisor, None).events;
     assert!(expected.iter().all(|event| events.contains_key(*event)), "{name}: {events:?}");
     assert!(!events.contains_key(SYNTAX_ERROR), "{name}: {events:?}");
 }
 
-struct Pair {
+struct ServerPair {
     suite: Suite,
-    theirs: Target,
-    ours: Target,
+    postgres: Target,
+    redoubt: Target,
     has_replicas: bool,
     /// The mean number of requests between two switchovers, if there are any.
     switchover_interval: Option<usize>,
 }
 
-impl Pair {
-    fn of(major: u32) -> Option<Pair> {
+impl ServerPair {
+    fn for_major(major: u32) -> Option<ServerPair> {
         let suite = Suite::or_skip(major, "generators beside PostgreSQL")?;
         let home = scratch_dir("differential");
         let copy = readable_copy(&suite, &home).expect("a copy of the suite");
-        let theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
-        let mut ours = Target::redoubt(
+        let postgres = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
+        let mut redoubt = Target::redoubt(
             &suite,
             redoubt_binary(),
             home.join("redoubt"),
             unused_ports(Target::PORTS_WITH_READER),
         );
-        ours.settings = OUR_SETTINGS;
-        Some(Pair { suite, theirs, ours, has_replicas: false, switchover_interval: None })
+        redoubt.settings = REDOUBT_SETTINGS;
+        Some(ServerPair { suite, postgres, redoubt, has_replicas: false, switchover_interval: None })
     }
 
     /// Runs `1 / divisor` of the generator's usual number of cases, in a new data directory or in one from an earlier
     /// release.
     fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
-        let Pair { suite, theirs, ours, has_replicas, switchover_interval } = self;
-        theirs.start_fresh().expect("PostgreSQL starts");
+        let ServerPair { suite, postgres, redoubt, has_replicas, switchover_interval } = self;
+        postgres.start_fresh().expect("PostgreSQL starts");
         let switchovers = switchover_interval
-            .map(|interval| ours.start_with_switchovers(SEED, interval).expect("Redoubt starts"));
+            .map(|interval| redoubt.start_with_switchovers(SEED, interval).expect("Redoubt starts"));
         let started = match directory {
             _ if switchovers.is_some() => Ok(None),
-            Some(name) => ours.start_from(&old_directory(name)).map(|()| None),
-            None if *has_replicas => ours.start_with_replicas().map(Some),
-            None => ours.start_fresh().map(|()| None),
+            Some(name) => redoubt.start_from(&old_directory(name)).map(|()| None),
+            None if *has_replicas => redoubt.start_with_replicas().map(Some),
+            None => redoubt.start_fresh().map(|()| None),
         };
         let (_standby, replicas) = started.expect("Redoubt starts").unzip();
-        let generator = generators::named(name).expect("a generator");
-        let check_integrity = &|options: &[String]| ours.check_integrity(options);
-        let (our_port, has_switchovers) =
-            (switchovers.as_ref().map_or(ours.port, |proxy| proxy.port), switchovers.is_some());
-        let servers =
-            Servers { our_port, their_port: theirs.port, replicas, has_switchovers, suite, check_integrity };
+        let generator = generators::by_name(name).expect("a generator");
+        let check_integrity = &|options: &[String]| redoubt.check_integrity(options);
+        let (redoubt_port, has_switchovers) =
+            (switchovers.as_ref().map_or(redoubt.port, |proxy| proxy.port), switchovers.is_some());
+        let servers = Servers {
+            redoubt_port,
+            postgres_port: postgres.port,
+            replicas,
+            has_switchovers,
+            suite,
+            check_integrity,
+        };
         let tally = generator.run_and_check(&servers, SEED, generator.cases / divisor);
         let different: Vec<String> =
             tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
-        assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), ours.log_tail(40));
+        assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), redoubt.log_tail(40));
         assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
         // Statements that fail on both servers would prove nothing.
         assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
@@ -236,7 +246,7 @@ impl Pair {
         if let Some(switchovers) = switchovers {
             assert!(switchovers.count().expect("every switchover works") > 0, "{name} had no switchover");
         }
-        assert!(!tally.aged.is_empty(), "{name} has aged no table");
+        assert!(!tally.ageing_counts.is_empty(), "{name} has aged no table");
         tally
     }
 }

@@ -1,10 +1,10 @@
 //! Tests dumps between PostgreSQL and a Redoubt cluster of the same version, using PostgreSQL's programs.
 
 use redoubt_conformance::{
-    Suite, Target, project_path, readable_copy, redoubt_binary, scratch_dir, shown, unused_port,
+    Suite, Target, path_arg, project_path, readable_copy, redoubt_binary, scratch_dir, unused_port,
 };
 
-const IN_OWN_WORDS: [&str; 2] = ["-- Dumped from", "COMMENT ON EXTENSION"];
+const SERVER_SPECIFIC_LINES: [&str; 2] = ["-- Dumped from", "COMMENT ON EXTENSION"];
 
 fn run(suite: &Suite, server: &Target, program: &str, arguments: &[&str]) -> String {
     let mut command = suite.program(program);
@@ -27,10 +27,10 @@ fn round_trip(suite: &Suite, name: &str) -> [Target; 2] {
         let file = home.join(database);
         std::fs::write(&file, script).expect("the scratch directory is writable");
         run(suite, server, "createdb", &[database]);
-        run(suite, server, "psql", &["-Xq1", "-vON_ERROR_STOP=1", "-f", &shown(&file), database]);
+        run(suite, server, "psql", &["-Xq1", "-vON_ERROR_STOP=1", "-f", &path_arg(&file), database]);
         let dump = run(suite, server, "pg_dump", &["--restrict-key=same", database]);
         dump.split_inclusive('\n')
-            .filter(|line| !IN_OWN_WORDS.iter().any(|start| line.starts_with(start)))
+            .filter(|line| !SERVER_SPECIFIC_LINES.iter().any(|start| line.starts_with(start)))
             .collect::<String>()
     };
     let schema = std::fs::read_to_string(project_path(format!("conformance/tests/sql/{name}.sql")))
@@ -58,7 +58,7 @@ fn objects_off_the_search_path_are_named_with_their_schemas() {
 }
 
 #[test]
-fn a_dump_comes_back_unchanged() {
+fn a_dump_round_trips_unchanged() {
     let Some(suite) = Suite::or_skip(18, "a dump and its way back") else { return };
     let [theirs, ours] = round_trip(&suite, "dump_18");
     let describe = ["-X", "-c\\d+ item", "-c\\d+ stay", "-c\\d+ event_rest", "-c\\dD", "-c\\dp", "-c\\dRp+"];

@@ -3,7 +3,7 @@
 //! Without a network or a previously fetched suite, the test prints SKIPPED and the reason.
 
 use redoubt_conformance::{
-    BothExecutors, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
+    ExecutorProxy, Suite, SuiteRun, Target, redoubt_binary, report_skipped, scratch_dir, unused_port,
 };
 
 /// The suite files to run, in schedule order. The first one creates the tables.
@@ -25,29 +25,29 @@ fn the_executors_agree_about_the_suite() {
     let suite = match Suite::fetch() {
         Ok(suite) => suite,
         Err(reason) => {
-            say_skipped("the suite's queries in both executors", &reason);
+            report_skipped("the suite's queries in both executors", &reason);
             return;
         }
     };
     let home = scratch_dir("executors");
     let target = Target::redoubt(&suite, redoubt_binary(), home.join("server"), unused_port());
     let mut both = None;
-    let run = Run::start_behind(&suite, target, home.join("output"), "regression", |port| {
-        let proxy = BothExecutors::start(port).map_err(|error| error.to_string())?;
+    let run = SuiteRun::start_with_proxy(&suite, target, home.join("output"), "regression", |port| {
+        let proxy = ExecutorProxy::start(port).map_err(|error| error.to_string())?;
         let port = proxy.port;
         both = Some(proxy);
         Ok(port)
     });
     let (mut run, both) = (run.expect("a server"), both.expect("a proxy"));
     for name in FILES {
-        both.begin(name);
-        let file = run.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
+        both.begin_file(name);
+        let file = run.run_file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert!(!file.crashed && !file.hung, "{name} crashes or hangs:\n{}", file.log);
     }
     let tally = both.tally();
     for found in &tally.disagreements {
         eprintln!("{found}");
     }
-    assert!(tally.disagreements.is_empty(), "{}", tally.table(20));
-    assert!(tally.ran > 150, "too little has run in DataFusion to say anything:\n{}", tally.table(20));
+    assert!(tally.disagreements.is_empty(), "{}", tally.summary(20));
+    assert!(tally.ran > 150, "too little has run in DataFusion to say anything:\n{}", tally.summary(20));
 }

@@ -40,7 +40,7 @@ pub(crate) fn check(name: &str, setup: &str, columns: &str, queries: &[String]) 
 }
 
 #[test]
-fn cubes_of_mixed_dimensions() {
+fn cube_indexes_match_a_scan_with_mixed_dimensions() {
     let setup = "CREATE EXTENSION cube; CREATE TABLE t (id int, c cube);
         CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql AS $$
             SELECT id, cube(array_agg(at), array_agg(at + id % 2 * hashint4(at) % 9))
@@ -73,7 +73,7 @@ fn cubes_of_mixed_dimensions() {
 }
 
 #[test]
-fn bloom_filters_of_changing_parameters() {
+fn bloom_indexes_match_a_scan_as_their_parameters_change() {
     let setup = "CREATE EXTENSION bloom; CREATE TABLE t (id int, a int, b text);
         CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql
             AS 'SELECT id, nullif(hashint4(id) % 50, 0), nullif(id % 13, 0)::text';
@@ -88,7 +88,7 @@ fn bloom_filters_of_changing_parameters() {
 
 /// The search parameters are large enough for the results to be exact.
 #[test]
-fn vectors_of_each_type() {
+fn vector_indexes_match_a_scan_for_each_type() {
     let mut setup = "CREATE EXTENSION vector; ALTER ROLE postgres SET hnsw.ef_search = 1000;
         ALTER ROLE postgres SET ivfflat.probes = 4;
         CREATE TABLE t (id int, h halfvec(20), s sparsevec(20), b bit(77), listed_h halfvec(20), listed_b bit(77));
@@ -125,7 +125,7 @@ fn vectors_of_each_type() {
 }
 
 #[test]
-fn an_update_adds_what_vector_lacks() {
+fn updating_the_vector_extension_adds_its_missing_objects() {
     let server = Server::start(&scratch_dir("vector-update").join("data"));
     server.psql("CREATE EXTENSION vector");
     let members = server.psql("\\dx+ vector");
@@ -148,7 +148,7 @@ fn an_update_adds_what_vector_lacks() {
 }
 
 #[test]
-fn untyped_arguments_mean_vector() {
+fn untyped_arguments_resolve_to_vector() {
     let server = Server::start(&scratch_dir("vector-untyped").join("data"));
     let output = server.psql(
         "CREATE EXTENSION vector; PREPARE p AS SELECT l2_distance($1, $2);
@@ -162,7 +162,7 @@ fn untyped_arguments_mean_vector() {
 
 /// PostgreSQL trusts such operator classes, so it cannot serve as the reference here.
 #[test]
-fn an_index_does_not_answer_for_an_operator_that_its_code_was_not_written_for() {
+fn an_index_is_not_used_for_an_operator_that_it_does_not_implement() {
     let server = Server::start(&scratch_dir("users-classes").join("data"));
     server.psql(
         "CREATE EXTENSION vector; CREATE EXTENSION pg_trgm;

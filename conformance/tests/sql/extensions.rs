@@ -19,7 +19,7 @@ const SCHEMA: &str = "
     INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]',
         '[-0,0.1]', '{2:-1,9:0.5}/9', '(3,-0),(1,2)', ll_to_earth(1, 2))";
 
-pub(super) fn succeed(command: &mut Command) -> String {
+pub(super) fn run_ok(command: &mut Command) -> String {
     let output = command.output().expect("the client is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("clients print UTF-8")
@@ -35,7 +35,7 @@ pub(super) fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> C
 
 /// Returns pg_dump's output, without the lines that contain a random key.
 pub(super) fn dump(server: &Server) -> String {
-    let dump = succeed(&mut client("pg_dump", server));
+    let dump = run_ok(&mut client("pg_dump", server));
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
@@ -76,7 +76,7 @@ fn foreign_tables_and_other_objects_survive_a_crash_and_a_dump() {
     }
     let (second, file) = (Server::start(&dir.join("second")), dir.join("dump.sql"));
     std::fs::write(&file, &dumped).expect("the scratch directory is writable");
-    succeed(second.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
+    run_ok(second.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
     assert_eq!((dump(&second), second.psql("SELECT md5(lo_get(7))")), (dumped, content));
 }
 
@@ -97,7 +97,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
 
     let restored = Server::start(&dir.join("second"));
     std::fs::write(dir.join("dump"), &dumped).expect("the scratch directory is writable");
-    succeed(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(dir.join("dump")));
+    run_ok(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(dir.join("dump")));
     let file = dir.join("binary");
     restored.psql(&format!("\\copy t to '{}' binary", file.display()));
     restored.psql("TRUNCATE t");
@@ -110,7 +110,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
 
 /// PostgreSQL with OpenSSL 3 lacks Blowfish, so no script covers it. This is the cipher's all-zeros test vector.
 #[test]
-fn blowfish_gives_its_known_answer() {
+fn blowfish_matches_its_test_vector() {
     let server = Server::start(&scratch_dir("extensions-blowfish").join("data"));
     server.psql("CREATE EXTENSION pgcrypto");
     assert_eq!(
@@ -147,7 +147,7 @@ fn vector_indexes_keep_the_rows_of_concurrent_writers_through_a_crash() {
 }
 
 #[test]
-fn what_is_not_built_says_so() {
+fn unimplemented_features_are_named_in_errors() {
     let server = Server::start(&scratch_dir("extensions-missing").join("data"));
     // Simulate migrations that start at the same time.
     std::thread::scope(|scope| {
@@ -179,7 +179,7 @@ fn statements_are_counted_without_their_constants() {
     server.psql("INSERT INTO t VALUES (1), (2); insert into T values(NULL),('4') -- again");
     std::fs::write(dir.join("script"), "SELECT a FROM t WHERE a > 1 ORDER BY 1").expect("it is writable");
     for mode in ["simple", "extended", "prepared"] {
-        succeed(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
+        run_ok(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
     }
     assert_eq!(
         server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ ' [tr] .*[$]' AND min_exec_time > 0 ORDER BY 1"),
@@ -199,7 +199,7 @@ fn statements_are_counted_without_their_constants() {
 }
 
 #[test]
-fn statements_of_routines_are_counted_apart() {
+fn statements_inside_routines_are_counted_separately() {
     let settings = ["-c", "shared_preload_libraries=pg_stat_statements"];
     let server = Server::start_with(&scratch_dir("extensions-nested").join("data"), unused_port(), &settings);
     server.psql(
@@ -234,7 +234,7 @@ fn statements_of_routines_are_counted_apart() {
 
 /// PostgreSQL's index gets both cases wrong: it compares distances as `float8`, and loses NaN.
 #[test]
-fn an_order_by_distance_is_that_of_a_sort() {
+fn index_ordering_by_distance_matches_a_sort() {
     let server = Server::start(&scratch_dir("extensions-distance").join("data"));
     server.psql(
         "CREATE EXTENSION btree_gist;
@@ -252,7 +252,7 @@ fn an_order_by_distance_is_that_of_a_sort() {
 }
 
 #[test]
-fn plans_are_counted_once_and_execute_as_what_it_runs() {
+fn plans_are_counted_once_and_execute_counts_as_its_prepared_statement() {
     let settings = ["-c", "shared_preload_libraries=pg_stat_statements"];
     let server = Server::start_with(&scratch_dir("extensions-plans").join("data"), unused_port(), &settings);
     server.psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t AS SELECT 1 AS a");

@@ -22,7 +22,7 @@ const SCHEMA: &str = "
     CREATE POLICY p ON guarded USING (id::text <> '2')";
 
 #[test]
-fn remote_work_changes_no_answer() {
+fn remote_pushdown_does_not_change_results() {
     let server = Server::start(&scratch_dir("foreign").join("data"));
     server.psql(&SCHEMA.replace("$port", &server.port.to_string()));
     for (sql, expected) in [

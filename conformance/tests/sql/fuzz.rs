@@ -94,7 +94,7 @@ impl Fuzzer {
 
     /// Sends a sample and its mutations. The sample itself must be accepted, or its mutations would exercise little
     /// code.
-    fn try_out(
+    fn fuzz_sample(
         &mut self,
         sample: &[u8],
         is_binary: bool,
@@ -114,7 +114,7 @@ impl Fuzzer {
 
     fn exchange(&mut self, request: &[u8]) -> Vec<Message> {
         self.client.send_bytes(request);
-        let answer = self.client.until_ready();
+        let answer = self.client.read_until_ready();
         let is_bad = |error: &String| (self.is_internal)(error) || error.starts_with("57014");
         let mut finding =
             answer.iter().filter(|message| message.kind == b'E').map(Message::error).find(is_bad);
@@ -156,7 +156,7 @@ fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
 fn sql() {
     Fuzzer::run("fuzz-sql", |fuzzer| {
         for sample in include_str!("../../fuzz/statements.txt").lines() {
-            fuzzer.try_out(sample.as_bytes(), false, |sql| [parse(sql), message(b'S', b"")].concat());
+            fuzzer.fuzz_sample(sample.as_bytes(), false, |sql| [parse(sql), message(b'S', b"")].concat());
         }
     });
 }
@@ -167,8 +167,9 @@ fn plpgsql() {
     let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
     Fuzzer::run("fuzz-plpgsql", |fuzzer| {
         for sample in include_str!("../../fuzz/plpgsql.txt").lines() {
-            fuzzer
-                .try_out(sample.as_bytes(), false, |body| message(b'Q', &[head, body, b"$body$\0"].concat()));
+            fuzzer.fuzz_sample(sample.as_bytes(), false, |body| {
+                message(b'Q', &[head, body, b"$body$\0"].concat())
+            });
         }
     });
 }
@@ -179,9 +180,10 @@ fn text_and_binary_input_of_types() {
         for line in include_str!("../../fuzz/values.txt").lines() {
             let (name, sample) = line.split_once(' ').expect("a type and a value");
             let sql = format!("SELECT $1::{name}, $1::{name}::text");
-            let answer = fuzzer.try_out(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
+            let answer =
+                fuzzer.fuzz_sample(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
             for row in answer.iter().filter(|message| message.kind == b'D') {
-                fuzzer.try_out(row.values()[0].expect("not NULL"), true, |bytes| {
+                fuzzer.fuzz_sample(row.values()[0].expect("not NULL"), true, |bytes| {
                     with_parameter(&sql, bytes, true)
                 });
             }
@@ -204,7 +206,7 @@ fn copy() {
                 written.into_iter().filter(|piece| piece.kind == b'd').flat_map(|piece| piece.body).collect();
             let statement = message(b'Q', format!("COPY u FROM STDIN (FORMAT {options})\0").as_bytes());
             for piece_bytes in [1, 7, 1000] {
-                fuzzer.try_out(&sample, options == "binary", |data| {
+                fuzzer.fuzz_sample(&sample, options == "binary", |data| {
                     let pieces = data.chunks(piece_bytes).flat_map(|piece| message(b'd', piece));
                     statement.iter().copied().chain(pieces).chain(message(b'c', b"")).collect()
                 });
@@ -223,8 +225,8 @@ fn wire() {
         for _ in 0..5 * ROUNDS {
             let mut client = RawClient::session(fuzzer.server.port);
             client.send_bytes(&fuzzer.mutate_bytes(&sample));
-            client.finish();
-            client.until_closed();
+            client.shut_down_writes();
+            client.read_until_closed();
         }
     });
 }

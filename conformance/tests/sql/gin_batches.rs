@@ -1,13 +1,13 @@
 //! Tests batched insertion of many rows into a GIN index.
 
-use crate::plans::blocks;
+use crate::plans::blocks_accessed;
 use redoubt_conformance::{Server, scratch_dir};
 
 const ROWS: &str =
     "INSERT INTO t SELECT ARRAY(SELECT k * 10 + i % 10 FROM generate_series(0, 9) k) FROM generate_series";
 
 #[test]
-fn entries_share_their_descents_and_are_there_for_whoever_looks() {
+fn batched_entries_share_tree_descents_and_are_visible_to_searches() {
     let server = Server::start(&scratch_dir("gin-batches").join("data"));
     server.psql(&format!(
         "CREATE TABLE t (a int[]) WITH (autovacuum_enabled = off); CREATE INDEX ON t USING gin (a); {ROWS}(1, 5000) i;
@@ -17,7 +17,7 @@ fn entries_share_their_descents_and_are_there_for_whoever_looks() {
     assert_eq!(server.psql("SELECT DISTINCT found(k) FROM generate_series(0, 99) k"), "500");
     // Each round leaves dead entries for the next one, next to long posting lists of live entries.
     for _ in 0..4 {
-        let read = blocks(&server, "BEGIN;", &format!("{ROWS}(1, 300) i"));
+        let read = blocks_accessed(&server, "BEGIN;", &format!("{ROWS}(1, 300) i"));
         assert!(read < 3000, "{read} blocks for 3,000 entries");
     }
     let seen = server.psql(

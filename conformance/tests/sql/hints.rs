@@ -18,8 +18,8 @@ const TABLES: &str = "
     CREATE INDEX p_id ON p (id);
     ANALYZE a, b, c, p";
 const BY_KEY: &str = "SELECT * FROM a WHERE id = 1";
-const TWO: &str = "SELECT * FROM a JOIN b ON a.id = b.id";
-const THREE: &str = "SELECT * FROM a JOIN b ON a.id = b.id JOIN c ON c.id = b.id";
+const TWO_TABLE_JOIN: &str = "SELECT * FROM a JOIN b ON a.id = b.id";
+const THREE_TABLE_JOIN: &str = "SELECT * FROM a JOIN b ON a.id = b.id JOIN c ON c.id = b.id";
 const REPORTING: &str = "SET pg_hint_plan.debug_print = on; SET pg_hint_plan.message_level = notice";
 
 struct Session {
@@ -41,14 +41,14 @@ impl Session {
         Session { client: RawClient::session(port), server }
     }
 
-    fn answer(&mut self, sql: &str) -> Vec<Message> {
+    fn query_ok(&mut self, sql: &str) -> Vec<Message> {
         let answer = self.client.query(sql);
         assert_eq!(answer.iter().find(|message| message.kind == b'E').map(Message::error), None, "{sql}");
         answer
     }
 
     fn rows(&mut self, sql: &str) -> Vec<String> {
-        rows_of(&self.answer(sql))
+        response_rows(&self.query_ok(sql))
     }
 
     fn plan(&mut self, sql: &str) -> String {
@@ -57,7 +57,7 @@ impl Session {
 
     /// Runs SQL, and returns the message and detail of each notice.
     fn notices(&mut self, sql: &str) -> String {
-        let answer = self.answer(sql);
+        let answer = self.query_ok(sql);
         let notices = answer.iter().filter(|message| message.kind == b'N');
         Vec::from_iter(notices.flat_map(|notice| notice.field(b'M').into_iter().chain(notice.field(b'D'))))
             .join("\n")
@@ -91,7 +91,7 @@ impl Session {
     }
 
     /// Returns whether statements that look up a key of `a` use a sequential scan instead of the index.
-    fn scans_whole(&mut self, sql: &str) -> bool {
+    fn uses_seq_scan(&mut self, sql: &str) -> bool {
         let scans = "SELECT pg_stat_get_xact_numscans('a'::regclass)";
         self.rows("BEGIN");
         let before = self.rows(scans);
@@ -102,16 +102,16 @@ impl Session {
     }
 
     /// Runs an unnamed statement through Parse, Bind and Execute, and returns its rows.
-    fn extended(&mut self, sql: &str) -> Vec<String> {
+    fn query_extended(&mut self, sql: &str) -> Vec<String> {
         self.client.send(b'P', &[b"\0".as_slice(), sql.as_bytes(), b"\0\0\0".as_slice()].concat());
         self.client.send(b'B', &[0; 8]);
         self.client.send(b'E', &[0; 5]);
         self.client.send(b'S', &[]);
-        rows_of(&self.client.until_ready())
+        response_rows(&self.client.read_until_ready())
     }
 }
 
-fn rows_of(answer: &[Message]) -> Vec<String> {
+fn response_rows(answer: &[Message]) -> Vec<String> {
     let text = |row: &Message| {
         let values = row.values().into_iter().map(|value| String::from_utf8_lossy(value.unwrap_or(b"NULL")));
         Vec::from_iter(values).join("|")
@@ -143,7 +143,7 @@ fn scan_hints_choose_the_method_and_the_index() {
         "SELECT * FROM p WHERE id > 0",
         &["using p0_id_idx", "using p1_id_idx"],
     );
-    session.check("BitmapScan(b) NestLoop(a b)", TWO, &["Nested Loop", "Bitmap Heap Scan on b"]);
+    session.check("BitmapScan(b) NestLoop(a b)", TWO_TABLE_JOIN, &["Nested Loop", "Bitmap Heap Scan on b"]);
     for hint in ["SeqScan(A)", "TidScan(a)", "IndexScan(a a_v)", "IndexScan(a missing)"] {
         session.check_unused(hint, BY_KEY);
         session.check(hint, BY_KEY, &["Index Scan using a_pkey"]);
@@ -157,9 +157,9 @@ fn join_hints_choose_the_method() {
     let mut session = Session::start("joins");
     for (hint, node) in [("NestLoop", "Nested Loop"), ("MergeJoin", "Merge Join"), ("HashJoin", "Hash Join")]
     {
-        assert!(session.check(&format!("{hint}(b a)"), TWO, &[]).starts_with(node), "{hint}");
-        assert!(session.check(&format!("{hint}(a b c)"), THREE, &[]).starts_with(node), "{hint}");
-        assert!(!session.check(&format!("No{hint}(a b)"), TWO, &[]).starts_with(node), "{hint}");
+        assert!(session.check(&format!("{hint}(b a)"), TWO_TABLE_JOIN, &[]).starts_with(node), "{hint}");
+        assert!(session.check(&format!("{hint}(a b c)"), THREE_TABLE_JOIN, &[]).starts_with(node), "{hint}");
+        assert!(!session.check(&format!("No{hint}(a b)"), TWO_TABLE_JOIN, &[]).starts_with(node), "{hint}");
     }
     session.check(
         "MergeJoin(a ANY_subquery)",
@@ -167,11 +167,11 @@ fn join_hints_choose_the_method() {
         &["Merge"],
     );
     session.check_unused("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.v");
-    session.check_unused("HashJoin(a c)", TWO);
+    session.check_unused("HashJoin(a c)", TWO_TABLE_JOIN);
 }
 
 #[test]
-fn hints_that_cannot_be_followed_leave_the_plan_as_it_was() {
+fn hints_that_cannot_be_followed_leave_the_plan_unchanged() {
     let mut session = Session::start("impossible");
     let by_partition_key = "SELECT * FROM c JOIN p ON p.v = c.id";
     for (hint, query) in [
@@ -202,13 +202,17 @@ fn memoize_hints_allow_or_forbid_a_cache() {
 }
 
 #[test]
-fn leading_chooses_the_order_and_the_sides() {
+fn the_leading_hint_chooses_the_join_order_and_sides() {
     let mut session = Session::start("leading");
-    session.check("Leading(((a b) c))", THREE, &[" on a ", " on b ", " on c "]);
-    session.check("Leading((c (b a)))", THREE, &[" on c ", " on b ", " on a "]);
-    session.check("Leading((b (a c)))", THREE, &[" on b ", " on a ", " on c "]);
+    session.check("Leading(((a b) c))", THREE_TABLE_JOIN, &[" on a ", " on b ", " on c "]);
+    session.check("Leading((c (b a)))", THREE_TABLE_JOIN, &[" on c ", " on b ", " on a "]);
+    session.check("Leading((b (a c)))", THREE_TABLE_JOIN, &[" on b ", " on a ", " on c "]);
     // A join hint applies only if the plan contains that join.
-    session.check("Leading(a c b) MergeJoin(a c) HashJoin(a b c)", THREE, &["Hash Join", "Merge Join"]);
+    session.check(
+        "Leading(a c b) MergeJoin(a c) HashJoin(a b c)",
+        THREE_TABLE_JOIN,
+        &["Hash Join", "Merge Join"],
+    );
     session.check(
         "Leading((c a))",
         "SELECT * FROM a LEFT JOIN c ON c.id = a.id",
@@ -221,19 +225,19 @@ fn leading_chooses_the_order_and_the_sides() {
         "SELECT * FROM a FULL JOIN b ON a.id = b.w JOIN c ON c.id = coalesce(a.v, 1)",
     );
     session.rows("SET join_collapse_limit = 1");
-    session.check("Leading(((c a) b))", THREE, &[" on c ", " on a ", " on b "]);
+    session.check("Leading(((c a) b))", THREE_TABLE_JOIN, &[" on c ", " on a ", " on b "]);
 }
 
 #[test]
-fn rows_corrects_the_estimate_of_a_join() {
+fn the_rows_hint_corrects_the_estimate_of_a_join() {
     let mut session = Session::start("rows");
     for (correction, rows) in [("#7", 7), ("+10", 1010), ("-10", 990), ("*2.5", 2500), ("-1e9", 1)] {
-        let plan = session.check(&format!("Rows(a b {correction})"), TWO, &[]);
+        let plan = session.check(&format!("Rows(a b {correction})"), TWO_TABLE_JOIN, &[]);
         assert!(plan.lines().next().unwrap().contains(&format!(" rows={rows} ")), "{plan}");
     }
     for order in ["a b c", "b c a"] {
         let [plain, corrected] = ["", "Rows(a b *10)"].map(|rows| {
-            let plan = session.check(&format!("{rows} Leading({order})"), THREE, &[]);
+            let plan = session.check(&format!("{rows} Leading({order})"), THREE_TABLE_JOIN, &[]);
             plan.split(' ').find_map(|word| word.strip_prefix("rows=")).unwrap().parse::<u64>().unwrap()
         });
         assert_eq!(corrected, 10 * plain, "{order}");
@@ -241,7 +245,7 @@ fn rows_corrects_the_estimate_of_a_join() {
 }
 
 #[test]
-fn set_changes_settings_of_the_planner_for_one_statement() {
+fn the_set_hint_changes_planner_settings_for_one_statement() {
     let mut session = Session::start("set");
     session.check("Set(enable_indexscan off) Set(enable_bitmapscan off)", BY_KEY, &["Seq Scan"]);
     assert!(
@@ -276,7 +280,7 @@ fn set_changes_settings_of_the_planner_for_one_statement() {
 }
 
 #[test]
-fn set_and_parallel_choose_the_executor() {
+fn set_and_parallel_hints_choose_the_executor() {
     let mut session = Session::start("executor");
     let sum = "SELECT sum(v) FROM a";
     for hint in ["Set(redoubt.executor datafusion)", "Parallel(a 2 hard)"] {
@@ -291,7 +295,7 @@ fn set_and_parallel_choose_the_executor() {
 }
 
 #[test]
-fn the_report_sorts_hints_by_what_has_become_of_them() {
+fn the_report_groups_hints_by_outcome() {
     let mut session = Session::start("report");
     let wrong = "/*+ SeqScan(a) Full(a) */ SELECT * FROM a";
     let message = "pg_hint_plan: hint syntax error at or near \"Full(a)\"";
@@ -317,7 +321,7 @@ fn the_report_sorts_hints_by_what_has_become_of_them() {
 }
 
 #[test]
-fn hints_reach_prepared_statements_views_and_routines() {
+fn hints_apply_to_prepared_statements_views_and_routines() {
     let mut session = Session::start("places");
     session.rows(&format!(
         "CREATE VIEW one AS {BY_KEY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"
@@ -333,36 +337,38 @@ fn hints_reach_prepared_statements_views_and_routines() {
         "DO $$ BEGIN EXECUTE '/*+ SeqScan(a) */ SELECT FROM a WHERE id = 1'; END $$",
         "DO $$ DECLARE r a; BEGIN FOR r IN SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1 LOOP END LOOP; END $$",
     ] {
-        assert!(session.scans_whole(sql), "{sql}");
+        assert!(session.uses_seq_scan(sql), "{sql}");
     }
     // Covers custom plans, the generic plan, and cached query texts that differ only in their hints.
     for id in 1..8 {
-        assert!(session.scans_whole(&format!("EXECUTE q({id})")));
+        assert!(session.uses_seq_scan(&format!("EXECUTE q({id})")));
         for (hint, is_whole) in [("", false), ("/*+ SeqScan(a) */", true), ("/*+ BitmapScan(a) */", false)] {
             let query = format!("{hint} SELECT * FROM a WHERE id = {id}");
-            assert_eq!(session.scans_whole(&query), is_whole, "{query}");
-            assert_eq!(session.scans_whole(&format!("{query}; SELECT 1")), is_whole, "{query}");
+            assert_eq!(session.uses_seq_scan(&query), is_whole, "{query}");
+            assert_eq!(session.uses_seq_scan(&format!("{query}; SELECT 1")), is_whole, "{query}");
         }
     }
-    assert!(session.extended(&format!("EXPLAIN /*+ SeqScan(a) */ {BY_KEY}"))[0].starts_with("Seq Scan"));
+    assert!(
+        session.query_extended(&format!("EXPLAIN /*+ SeqScan(a) */ {BY_KEY}"))[0].starts_with("Seq Scan")
+    );
 }
 
 #[test]
-fn hints_count_once_they_are_turned_on() {
+fn hints_take_effect_once_they_are_enabled() {
     let mut session = Session::without_extension("loading", &[]);
     let (hinted, late) = (format!("/*+ SeqScan(a) */ {BY_KEY}"), format!("{BY_KEY} /*+ SeqScan(a) */"));
     for _ in 0..3 {
-        assert!(!session.scans_whole(&hinted));
+        assert!(!session.uses_seq_scan(&hinted));
     }
     assert_eq!(session.notices("/*+ Full(a) */ SELECT 1"), "");
     session.rows(&format!("PREPARE q AS {hinted}; EXECUTE q"));
     session.rows("LOAD 'pg_hint_plan'");
-    assert!(session.scans_whole("EXECUTE q"));
-    assert!(session.scans_whole(&hinted) && !session.scans_whole(&late));
+    assert!(session.uses_seq_scan("EXECUTE q"));
+    assert!(session.uses_seq_scan(&hinted) && !session.uses_seq_scan(&late));
     session.rows("SET pg_hint_plan.hints_anywhere = on");
-    assert!(session.scans_whole(&late));
+    assert!(session.uses_seq_scan(&late));
     session.rows("SET pg_hint_plan.enable_hint = off");
-    assert!(!session.scans_whole(&hinted));
+    assert!(!session.uses_seq_scan(&hinted));
     session.rows("ALTER ROLE postgres SET session_preload_libraries = pg_hint_plan");
     assert!(session.server.psql(&format!("EXPLAIN {hinted}")).starts_with("Seq Scan"));
 }
@@ -376,21 +382,21 @@ fn the_hint_table_finds_statements_by_their_text() {
                ('SELECT w FROM a WHERE id = $1 AND v > ?', '', 'SeqScan(a)');
          CREATE ROLE reader; GRANT SELECT ON a TO reader"
     ));
-    assert!(!session.scans_whole(BY_KEY));
+    assert!(!session.uses_seq_scan(BY_KEY));
     session.rows("SET pg_hint_plan.enable_hint_table = on; SET ROLE reader");
     for _ in 0..3 {
-        assert!(session.scans_whole(BY_KEY));
+        assert!(session.uses_seq_scan(BY_KEY));
     }
     session.check("IndexScan(a)", BY_KEY, &["Seq Scan"]);
-    assert!(session.extended(&format!("EXPLAIN {BY_KEY}"))[0].starts_with("Seq Scan"));
-    assert!(session.scans_whole("PREPARE q(int) AS SELECT w FROM a WHERE id = $1 AND v > 0; EXECUTE q(1)"));
-    assert!(session.scans_whole(&format!("DO $$ BEGIN EXECUTE '{BY_KEY}'; END $$")));
+    assert!(session.query_extended(&format!("EXPLAIN {BY_KEY}"))[0].starts_with("Seq Scan"));
+    assert!(session.uses_seq_scan("PREPARE q(int) AS SELECT w FROM a WHERE id = $1 AND v > 0; EXECUTE q(1)"));
+    assert!(session.uses_seq_scan(&format!("DO $$ BEGIN EXECUTE '{BY_KEY}'; END $$")));
     session.rows("SET application_name = app");
     session.check("", BY_KEY, &["Bitmap Heap Scan"]);
     session.server.psql("DELETE FROM hint_plan.hints");
     session.check("", BY_KEY, &["Index Scan using a_pkey"]);
     session.rows("RESET application_name");
-    assert!(!session.scans_whole(BY_KEY));
+    assert!(!session.uses_seq_scan(BY_KEY));
 }
 
 #[test]
@@ -399,14 +405,14 @@ fn on_18_the_hint_table_has_query_identifiers() {
     session.rows(
         "CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on",
     );
-    assert!(session.scans_whole(&format!("{BY_KEY} /*+ SeqScan(a) */")));
+    assert!(session.uses_seq_scan(&format!("{BY_KEY} /*+ SeqScan(a) */")));
     let plan = session.plan(&format!("EXPLAIN VERBOSE {BY_KEY}"));
     let identifier = plan.lines().find_map(|line| line.strip_prefix("Query Identifier: ")).expect(&plan);
     session.rows(&format!(
         "INSERT INTO hint_plan.hints (query_id, application_name, hints) VALUES ({identifier}, '', 'SeqScan(a)')"
     ));
-    assert!(session.scans_whole("select * from a where id = 2"));
-    assert!(!session.scans_whole("SELECT w FROM a WHERE id = 2"));
+    assert!(session.uses_seq_scan("select * from a where id = 2"));
+    assert!(!session.uses_seq_scan("SELECT w FROM a WHERE id = 2"));
 }
 
 #[test]
@@ -425,7 +431,7 @@ fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
 
 /// Release 0.5.0 treated these as custom settings, and so accepted any value.
 #[test]
-fn invalid_settings_stand_for_the_defaults() {
+fn invalid_settings_fall_back_to_the_defaults() {
     let mut session = Session::without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
     let show = |server: &Server, sql: &str| {
         let output = server.psql_command().args(["-qAt", "-c", sql]).output().expect("psql runs");

@@ -1,6 +1,6 @@
 //! Tests GIN and BRIN indexes while they are concurrently built, written, vacuumed and read, and after a crash.
 
-use redoubt_conformance::{OpenSession, Server, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 
 const WRITERS: usize = 3;
 const ROUNDS: usize = 25;
@@ -22,7 +22,7 @@ const SETUP: &str = "
         ASSERT same AND plan LIKE '%Bitmap Index Scan%' AND plan LIKE '%Seq Scan%';
     END $$";
 
-fn questions(round: usize) -> [String; 2] {
+fn check_statements(round: usize) -> [String; 2] {
     [
         format!("CALL agree('tags @> array[-1, {}]')", round % 7),
         format!("CALL agree('id BETWEEN {0} AND {0} + 40')", round * 50),
@@ -30,13 +30,13 @@ fn questions(round: usize) -> [String; 2] {
 }
 
 fn run(server: &Server, statements: impl Iterator<Item = String>) {
-    let mut session = OpenSession::start(server);
+    let mut session = PsqlSession::start(server);
     for text in statements {
         assert_eq!(session.run(&format!("{text};")), "00000", "{text}");
     }
 }
 
-fn changes(writer: usize, round: usize) -> [String; 2] {
+fn write_statements(writer: usize, round: usize) -> [String; 2] {
     [
         format!(
             "INSERT INTO t (writer, tags) SELECT {writer}, array[-1, i % 7, i] FROM generate_series(1, 30) i"
@@ -46,18 +46,19 @@ fn changes(writer: usize, round: usize) -> [String; 2] {
 }
 
 #[test]
-fn indexes_find_what_a_scan_finds() {
+fn index_scans_match_table_scans() {
     let server = Server::start(&scratch_dir("index-methods").join("data"));
     server.psql(SETUP);
     std::thread::scope(|scope| {
         let server = &server;
         for writer in 0..WRITERS {
-            let rounds = (0..ROUNDS).flat_map(move |round| [changes(writer, round), questions(round)]);
+            let rounds =
+                (0..ROUNDS).flat_map(move |round| [write_statements(writer, round), check_statements(round)]);
             scope.spawn(move || run(server, rounds.flatten()));
         }
         let upkeep = ["VACUUM t", "REINDEX TABLE CONCURRENTLY t"];
         run(server, upkeep.repeat(4).into_iter().map(String::from));
     });
     let server = Server::start(&server.kill());
-    run(&server, (0..2 * ROUNDS).flat_map(questions));
+    run(&server, (0..2 * ROUNDS).flat_map(check_statements));
 }

@@ -11,9 +11,9 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 /// The test fails if a step neither finishes nor blocks within this time.
-const STEP_LIMIT: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The line printed after the output of each step.
-const MARK: &str = "--step done--";
+const END_MARKER: &str = "--step done--";
 
 /// A psql process that receives one step at a time.
 struct Session {
@@ -57,14 +57,14 @@ impl Session {
 
     fn send(&mut self, sql: &str) {
         self.lines.clear();
-        writeln!(self.input, "{sql};\n\\echo {MARK}").expect("psql reads its input");
+        writeln!(self.input, "{sql};\n\\echo {END_MARKER}").expect("psql reads its input");
     }
 
     /// Returns the step's output, if the step has finished.
     fn poll(&mut self) -> Option<String> {
         loop {
             match self.output.try_recv() {
-                Ok(line) if line == MARK => return Some(outcome(&self.lines)),
+                Ok(line) if line == END_MARKER => return Some(outcome(&self.lines)),
                 Ok(line) => self.lines.push(line),
                 Err(TryRecvError::Empty) => return None,
                 Err(TryRecvError::Disconnected) => panic!("psql ended: {:?}", self.lines),
@@ -73,11 +73,11 @@ impl Session {
     }
 
     fn wait(&mut self) -> String {
-        let deadline = Instant::now() + STEP_LIMIT;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.output.recv_timeout(left) {
-                Ok(line) if line == MARK => return outcome(&self.lines),
+                Ok(line) if line == END_MARKER => return outcome(&self.lines),
                 Ok(line) => self.lines.push(line),
                 Err(_) => panic!("a step does not end; so far: {:?}", self.lines),
             }
@@ -137,29 +137,29 @@ pub(crate) fn check(name: &str, server: &Server, setup: &str, steps: &[Step]) {
     }
 }
 
-fn wait_until_blocked(server: &Server, session: &mut Session, place: &str) {
-    let deadline = Instant::now() + STEP_LIMIT;
+fn wait_until_blocked(server: &Server, session: &mut Session, label: &str) {
+    let deadline = Instant::now() + STEP_TIMEOUT;
     let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", session.pid);
     while server.psql(&question) != "t" {
         if let Some(answer) = session.poll() {
-            panic!("{place}: should block, but ended with {answer:?}");
+            panic!("{label}: should block, but ended with {answer:?}");
         }
-        assert!(Instant::now() < deadline, "{place}: neither ends nor blocks");
+        assert!(Instant::now() < deadline, "{label}: neither ends nor blocks");
     }
 }
 
 const SETUP: &str = "DROP TABLE IF EXISTS account; CREATE TABLE account (id int, owner text, balance int); \
      INSERT INTO account VALUES (1, 'ann', 100), (2, 'bob', 200), (3, 'cid', 300)";
 
-const CONFLICT: &str = "40001: could not serialize access due to concurrent update";
-const GONE: &str = "40001: could not serialize access due to concurrent delete";
+const CONCURRENT_UPDATE: &str = "40001: could not serialize access due to concurrent update";
+const CONCURRENT_DELETE: &str = "40001: could not serialize access due to concurrent delete";
 
 fn server(name: &str) -> Server {
     Server::start(&scratch_dir(name).join("data"))
 }
 
 #[test]
-fn read_committed_takes_the_newest_version_that_still_qualifies() {
+fn read_committed_uses_the_newest_version_that_still_qualifies() {
     let server = server("recheck");
     check(
         "an update builds on the other's",
@@ -244,7 +244,7 @@ fn read_committed_takes_the_newest_version_that_still_qualifies() {
 }
 
 #[test]
-fn read_committed_looks_at_the_newest_version_with_all_conditions() {
+fn read_committed_rechecks_all_conditions_on_the_newest_version() {
     let server = server("conditions");
     check(
         "a ctid names a version",
@@ -296,7 +296,7 @@ fn read_committed_looks_at_the_newest_version_with_all_conditions() {
 }
 
 #[test]
-fn row_locks_wait_skip_or_refuse() {
+fn row_locks_wait_skip_or_fail() {
     let server = server("rowlocks");
     check(
         "FOR UPDATE shows the newest version",
@@ -365,7 +365,7 @@ fn row_locks_wait_skip_or_refuse() {
 }
 
 #[test]
-fn repeatable_read_refuses_rows_that_changed_since() {
+fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
     let server = server("repeatable");
     check(
         "an update of a changed row",
@@ -377,7 +377,7 @@ fn repeatable_read_refuses_rows_that_changed_since() {
             (1, "UPDATE account SET balance = 0 WHERE id = 1", Ends(""), None),
             (0, "SELECT sum(balance) FROM account", Ends("600"), None),
             (0, "UPDATE account SET balance = 9 WHERE id = 2", Ends(""), None),
-            (0, "UPDATE account SET balance = 9 WHERE id = 1", Ends(CONFLICT), None),
+            (0, "UPDATE account SET balance = 9 WHERE id = 1", Ends(CONCURRENT_UPDATE), None),
             (0, "ROLLBACK", Ends(""), None),
             (0, "SELECT balance FROM account ORDER BY id", Ends("0 200 300"), None),
         ],
@@ -391,7 +391,7 @@ fn repeatable_read_refuses_rows_that_changed_since() {
             (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
             (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (1, "DELETE FROM account WHERE id = 1", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, CONFLICT))),
+            (0, "COMMIT", Ends(""), Some((1, CONCURRENT_UPDATE))),
             (1, "ROLLBACK", Ends(""), None),
         ],
     );
@@ -416,19 +416,19 @@ fn repeatable_read_refuses_rows_that_changed_since() {
             (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (0, "SELECT count(*) FROM account", Ends("3"), None),
             (1, "DELETE FROM account WHERE id = 1", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(GONE), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(CONCURRENT_DELETE), None),
             (0, "ROLLBACK", Ends(""), None),
             (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (0, "SELECT count(*) FROM account", Ends("2"), None),
             (1, "UPDATE account SET balance = 0 WHERE id = 2", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", Ends(CONFLICT), None),
+            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", Ends(CONCURRENT_UPDATE), None),
             (0, "ROLLBACK", Ends(""), None),
         ],
     );
 }
 
 #[test]
-fn a_deadlock_ends_one_of_its_sessions() {
+fn a_deadlock_aborts_one_of_its_transactions() {
     let server = server("deadlock");
     check(
         "two rows in two orders",
@@ -455,7 +455,7 @@ fn a_deadlock_ends_one_of_its_sessions() {
 }
 
 #[test]
-fn a_row_that_went_to_another_partition_is_not_taken_for_deleted() {
+fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
     const SETUP: &str = "DROP TABLE IF EXISTS parts; CREATE TABLE parts (a int, b text) PARTITION BY LIST (a); \
          CREATE TABLE part_1 PARTITION OF parts FOR VALUES IN (1); \
          CREATE TABLE part_2 PARTITION OF parts FOR VALUES IN (2); INSERT INTO parts VALUES (1, 'x')";
@@ -498,14 +498,14 @@ fn a_row_that_went_to_another_partition_is_not_taken_for_deleted() {
             (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (1, "SELECT b FROM parts", Ends("x"), None),
             (0, "UPDATE parts SET a = 2", Ends(""), None),
-            (1, "DELETE FROM parts", Ends(CONFLICT), None),
+            (1, "DELETE FROM parts", Ends(CONCURRENT_UPDATE), None),
             (1, "ROLLBACK", Ends(""), None),
         ],
     );
 }
 
 #[test]
-fn two_drops_share_what_depends_on_both() {
+fn concurrent_drops_handle_an_object_that_depends_on_both() {
     let server = server("drops");
     for dependent in ["CREATE VIEW v AS SELECT FROM a, b", "CREATE TABLE c (x int REFERENCES a REFERENCES b)"]
     {
@@ -564,7 +564,7 @@ fn an_imported_snapshot_outlives_its_exporter() {
 }
 
 #[test]
-fn two_renamings_both_reach_a_view() {
+fn two_concurrent_renames_both_apply_to_a_view() {
     check(
         "two tables of one view",
         &server("renamings"),
@@ -582,7 +582,7 @@ fn two_renamings_both_reach_a_view() {
 }
 
 #[test]
-fn kept_plans_and_cursors_see_what_was_committed_meanwhile() {
+fn cached_plans_and_cursors_see_changes_committed_in_the_meantime() {
     const LOOK_UP: &str =
         "BEGIN; DECLARE c CURSOR FOR SELECT to_regclass(name) FROM unnest('{u,u}'::text[]) name";
     let steps = [

@@ -4,25 +4,28 @@
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, project_path, scratch_dir};
 
-fn answer(sql: &str) -> String {
+fn run_on_new_server(sql: &str) -> String {
     Server::start(&scratch_dir("leniency").join("data")).psql(sql)
 }
 
 #[test]
-fn a_row_of_the_variables_type_is_selected_into_it_whole() {
+fn select_into_assigns_a_whole_row_of_the_variables_type() {
     let sql = "CREATE TABLE notes AS SELECT 'first' AS body, 1 AS rank;
                CREATE FUNCTION f() RETURNS notes LANGUAGE plpgsql
                    AS 'DECLARE n notes; BEGIN SELECT t INTO n FROM notes t; RETURN n; END';
                SELECT * FROM f()";
-    assert_eq!(answer(sql), "first|1");
+    assert_eq!(run_on_new_server(sql), "first|1");
 }
 
 #[test]
-fn a_dropped_operator_class_can_be_made_again() {
+fn a_dropped_operator_class_can_be_recreated() {
     let create = "CREATE OPERATOR CLASS seeded FOR TYPE int USING hash AS OPERATOR 1 =, FUNCTION 2 hashint4extended(int, bigint)";
     let count =
         "SELECT count(*) FROM pg_amproc JOIN pg_opclass ON opcfamily = amprocfamily WHERE opcname = 'seeded'";
-    assert_eq!(answer(&format!("{create}; DROP OPERATOR CLASS seeded USING hash; {create}; {count}")), "1");
+    assert_eq!(
+        run_on_new_server(&format!("{create}; DROP OPERATOR CLASS seeded USING hash; {create}; {count}")),
+        "1"
+    );
 }
 
 #[test]
@@ -30,7 +33,7 @@ fn an_index_finds_an_oidvector_without_dimensions() {
     let sql =
         "CREATE TABLE t (k oidvector PRIMARY KEY); INSERT INTO t VALUES (trim_array('1'::oidvector, 1));
                SET enable_seqscan = off; SELECT count(*) FROM t WHERE k = ''";
-    assert_eq!(answer(sql), "1");
+    assert_eq!(run_on_new_server(sql), "1");
 }
 
 #[test]
@@ -41,7 +44,7 @@ fn conditions_of_triggers_see_generated_columns_and_missing_rows() {
                CREATE TRIGGER o BEFORE INSERT OR UPDATE ON t FOR EACH ROW WHEN (old.a IS DISTINCT FROM new.a) EXECUTE FUNCTION mark();
                CREATE TRIGGER w BEFORE UPDATE ON t FOR EACH ROW WHEN (old IS DISTINCT FROM new) EXECUTE FUNCTION mark();
                INSERT INTO t VALUES (1), (2); UPDATE t SET a = a; SELECT string_agg(fired, ' ' ORDER BY a) FROM t";
-    assert_eq!(answer(sql), "ow gow");
+    assert_eq!(run_on_new_server(sql), "ow gow");
 }
 
 #[test]
@@ -49,7 +52,7 @@ fn a_loop_may_index_and_extend_the_table_that_it_reads() {
     let sql = "CREATE TABLE t AS SELECT 1 AS a;
                DO 'DECLARE r record; BEGIN FOR r IN TABLE t LOOP CREATE INDEX ON t (a); ALTER TABLE t ADD b int DEFAULT 2; END LOOP; END';
                TABLE t";
-    assert_eq!(answer(sql), "1|2");
+    assert_eq!(run_on_new_server(sql), "1|2");
 }
 
 #[test]
@@ -90,7 +93,7 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
 }
 
 #[test]
-fn a_loop_that_may_commit_runs_no_effects_inside_a_statement_of_its_body() {
+fn a_loop_that_may_commit_runs_no_side_effects_inside_a_statement_of_its_body() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE TABLE c AS SELECT 0 AS n; CREATE TABLE t AS SELECT generate_series(1, 3) AS a; CREATE ROLE other SUPERUSER;
@@ -116,7 +119,7 @@ fn a_loop_does_not_fail_at_a_row_that_it_never_reaches() {
                CREATE FUNCTION first_of(q text) RETURNS int LANGUAGE plpgsql
                    AS 'DECLARE n int; BEGIN FOR n IN EXECUTE q LOOP RETURN n; END LOOP; END';
                SELECT first_of('SELECT inverse(a) FROM t'), first_of('SELECT 2 / (3 - a) FROM t FOR UPDATE')";
-    assert_eq!(answer(sql), "1|1");
+    assert_eq!(run_on_new_server(sql), "1|1");
 }
 
 #[test]
@@ -149,15 +152,15 @@ fn queries_do_not_rely_on_a_text_form_that_can_change() {
 }
 
 #[test]
-fn a_label_is_renamed_beside_indexes_that_read_it_and_deferred_checks() {
+fn an_enum_label_can_be_renamed_despite_dependent_indexes_and_deferred_checks() {
     let sql = "CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE t (m mood, s text UNIQUE REFERENCES t (s) INITIALLY DEFERRED);
                CREATE UNIQUE INDEX ON t ((m::text)); CREATE UNIQUE INDEX ON t ((s::mood)); INSERT INTO t VALUES ('calm', 'calm');
                ALTER TYPE mood RENAME VALUE 'calm' TO 'still'; UPDATE t SET s = 'still' RETURNING m";
-    assert_eq!(answer(sql), "still");
+    assert_eq!(run_on_new_server(sql), "still");
 }
 
 #[test]
-fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
+fn return_query_uses_only_the_last_statement_if_an_earlier_one_has_the_wrong_type() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE FUNCTION counted(q text) RETURNS SETOF int LANGUAGE plpgsql AS
@@ -180,7 +183,7 @@ fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
 
 /// `scripts/strict.out` has PostgreSQL's errors for the same statements.
 #[test]
-fn what_strict_mode_refuses_is_accepted_by_default() {
+fn statements_that_strict_mode_rejects_are_accepted_by_default() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     let script = project_path("conformance/scripts/strict.sql");
     let output =
@@ -192,7 +195,7 @@ fn what_strict_mode_refuses_is_accepted_by_default() {
 fn a_table_that_had_a_deferrable_key_becomes_a_view() {
     let sql = r#"CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t DROP CONSTRAINT t_n_key;
                  CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS n; TABLE t"#;
-    assert_eq!(answer(sql), "1");
+    assert_eq!(run_on_new_server(sql), "1");
 }
 
 #[test]
@@ -225,7 +228,7 @@ fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
 }
 
 #[test]
-fn a_void_parameter_of_call_is_an_argument_unless_only_its_absence_fits() {
+fn a_void_parameter_of_call_is_dropped_only_if_no_procedure_matches_with_it() {
     const VOID: u32 = 2278;
     const INT4: u32 = 23;
     let server = Server::start(&scratch_dir("leniency").join("data"));
@@ -240,7 +243,11 @@ fn a_void_parameter_of_call_is_an_argument_unless_only_its_absence_fits() {
         let text = format!("\0CALL {name}($1, $2)\0");
         let body = [text.as_bytes(), &2_u16.to_be_bytes(), &VOID.to_be_bytes(), &INT4.to_be_bytes()].concat();
         assert!(client.send(b'P', &body) && client.send(b'S', b""));
-        client.until_ready().iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'))
+        client
+            .read_until_ready()
+            .iter()
+            .find(|message| message.kind == b'E')
+            .and_then(|error| error.field(b'C'))
     };
     assert_eq!(parse_error("off", "area").as_deref(), Some("42883"));
     assert_eq!(parse_error("on", "takes_two"), None);

@@ -1,7 +1,6 @@
 //! Tests the results of SQL statements, using real clients.
 
 mod administration;
-mod beside_ddl;
 mod bulk_writes;
 mod catalog_functions;
 mod concurrency;
@@ -17,15 +16,16 @@ mod extension_indexes;
 mod extensions;
 mod foreign_tables;
 mod fuzz;
+mod geometry_limits;
 mod gin_batches;
-mod glibc_orders;
+mod glibc_collations;
 mod hints;
 mod index_methods;
+mod interleaved_ddl;
 mod isolation;
 mod leniencies;
 mod merged_columns;
 mod modules;
-mod orders;
 mod partitionwise;
 mod plans;
 mod postgis_types;
@@ -35,8 +35,8 @@ mod ratchet;
 mod rechecked_unions;
 mod scripts;
 mod sequences;
-mod shapes;
 mod sort_key;
+mod sort_orders;
 mod spatial;
 mod statement_texts;
 mod temporary;

@@ -30,7 +30,7 @@ fn check_view(server: &Server, query: &str, expected: &str) {
 }
 
 #[test]
-fn a_definition_avoids_the_bare_name_where_that_means_another_column() {
+fn a_view_definition_avoids_an_unqualified_name_that_would_mean_another_column() {
     for server in servers("merged-names") {
         for (query, expected) in [
             (
@@ -57,7 +57,7 @@ fn a_definition_avoids_the_bare_name_where_that_means_another_column() {
 
 /// The views contain the same query trees that releases up to 0.5.0 stored for these queries.
 #[test]
-fn a_side_still_stands_for_its_merged_column_unless_the_server_is_strict() {
+fn a_join_input_column_matches_its_merged_column_except_in_strict_mode() {
     for server in servers("merged-sides") {
         for (query, expected) in [
             ("SELECT DISTINCT k FROM i LEFT JOIN b USING (k) ORDER BY i.k", "(1) (2)"),

@@ -3,7 +3,7 @@
 mod pgaudit;
 mod wal2json;
 
-use redoubt_conformance::{Server, Target, copy_with_modules, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, Target, copy_with_modules, report_skipped, scratch_dir, unused_port};
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -12,8 +12,9 @@ const SETTINGS: &[&str] =
 
 fn postgres() -> Option<Target> {
     let home = scratch_dir("modules");
-    let suite =
-        copy_with_modules(&home).inspect_err(|why| say_skipped("Debian's wal2json and pgaudit", why)).ok()?;
+    let suite = copy_with_modules(&home)
+        .inspect_err(|why| report_skipped("Debian's wal2json and pgaudit", why))
+        .ok()?;
     let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
     target.settings = SETTINGS;
     target.start_fresh().expect("PostgreSQL starts");
@@ -27,7 +28,7 @@ fn redoubt(major: u32) -> Server {
 }
 
 /// Runs a script, and returns psql's output including notices and errors.
-fn output_of(port: u16, script: &str) -> String {
+fn script_output(port: u16, script: &str) -> String {
     let dir = scratch_dir("modules-script");
     fs::write(dir.join("sql"), script).expect("written");
     let output = File::create(dir.join("out")).expect("made");

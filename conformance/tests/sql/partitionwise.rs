@@ -2,10 +2,11 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const ON: &str = "SET enable_partitionwise_join = on; SET enable_partitionwise_aggregate = on;";
+const ENABLE_PARTITIONWISE: &str =
+    "SET enable_partitionwise_join = on; SET enable_partitionwise_aggregate = on;";
 
 #[test]
-fn parts_fit_in_memory_where_the_whole_does_not() {
+fn partitions_fit_in_memory_when_the_whole_table_does_not() {
     let server = Server::start(&scratch_dir("partitionwise").join("data"));
     for (table, count) in [("a", 16), ("b", 32)] {
         let partitions = String::from_iter((0..count).map(|at| {
@@ -29,12 +30,12 @@ fn parts_fit_in_memory_where_the_whole_does_not() {
         ("SELECT n, sum(k) FROM a GROUP BY n", "Aggregate", 1),
         ("SELECT b.k, count(*) FROM a LEFT JOIN b USING (k) GROUP BY 1", "Aggregate", 1),
     ] {
-        let [whole, divided] =
-            ["", ON].map(|settings| ask(settings, &format!("EXPLAIN (ANALYZE, BUFFERS) {query}")));
+        let [whole, divided] = ["", ENABLE_PARTITIONWISE]
+            .map(|settings| ask(settings, &format!("EXPLAIN (ANALYZE, BUFFERS) {query}")));
         assert_eq!(divided.matches(node).count(), parts, "{query}\n{divided}");
         assert!(whole.contains("temp read"), "{query}\n{whole}");
         assert_eq!(divided.contains("temp read"), parts == 1, "{query}\n{divided}");
         let sum = format!("SELECT count(*), sum(hashtext(q::text)) FROM ({query}) q");
-        assert_eq!(ask(ON, &sum), ask("", &sum), "{query}");
+        assert_eq!(ask(ENABLE_PARTITIONWISE, &sum), ask("", &sum), "{query}");
     }
 }

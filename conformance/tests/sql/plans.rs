@@ -12,7 +12,7 @@ const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
 const LATE_VALUES: &str = "redoubt.enable_late_values";
 
 #[test]
-fn queries_get_their_plans_and_each_rewrite_has_a_switch() {
+fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
     let dir = project_path("conformance/plans");
     let server = Server::start(&scratch_dir("plans").join("data"));
     server.psql(&fs::read_to_string(dir.join("tables.sql")).unwrap());
@@ -45,13 +45,20 @@ fn queries_get_their_plans_and_each_rewrite_has_a_switch() {
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
     assert_eq!(untested, [LATE_VALUES], "each switch needs a case");
     let [late, early] = ["on", "off"].map(|value| {
-        blocks(&server, &format!("SET {LATE_VALUES} = {value};"), "SELECT * FROM notes ORDER BY id LIMIT 1")
+        blocks_accessed(
+            &server,
+            &format!("SET {LATE_VALUES} = {value};"),
+            "SELECT * FROM notes ORDER BY id LIMIT 1",
+        )
     });
     assert!(late * 5 < early, "{late} blocks against {early}");
-    let beside_nothing =
-        blocks(&server, "", "SELECT * FROM sales s JOIN notes n ON n.id < s.shop WHERE n.id % 2 > 1");
+    let beside_nothing = blocks_accessed(
+        &server,
+        "",
+        "SELECT * FROM sales s JOIN notes n ON n.id < s.shop WHERE n.id % 2 > 1",
+    );
     assert!(beside_nothing < 10, "a loop ends at an empty inner side, but has read {beside_nothing} blocks");
-    let by_index = blocks(&server, "", "SELECT seller FROM sales ORDER BY seller");
+    let by_index = blocks_accessed(&server, "", "SELECT seller FROM sales ORDER BY seller");
     assert!(
         by_index < 100,
         "an index-only scan pins the visibility map once, but has read {by_index} blocks"
@@ -66,7 +73,7 @@ fn plan_and_rows(server: &Server, settings: &str, query: &str) -> (String, Vec<S
     (plan.into(), rows)
 }
 
-pub(crate) fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
+pub(crate) fn blocks_accessed(server: &Server, settings: &str, query: &str) -> u64 {
     let output = server.psql(&format!("{settings} EXPLAIN (ANALYZE, BUFFERS, FORMAT json) {query}"));
     let plans: serde_json::Value = serde_json::from_str(&output).unwrap();
     ["Shared Hit Blocks", "Shared Read Blocks"]
@@ -109,7 +116,7 @@ fn a_query_samples_only_a_part_of_a_large_catalog() {
 
 /// PostgreSQL keeps running such a plan without checking the privilege.
 #[test]
-fn a_kept_plan_checks_the_privilege_to_call_an_inlined_function() {
+fn a_cached_plan_checks_the_privilege_to_call_an_inlined_function() {
     let server = Server::start(&scratch_dir("plans").join("data"));
     let output = server.psql(
         "CREATE ROLE callers; CREATE ROLE clerk IN ROLE callers;
@@ -124,7 +131,7 @@ fn a_kept_plan_checks_the_privilege_to_call_an_inlined_function() {
 
 /// PostgreSQL 15 treats the dropped column as NULL, and evaluates the division while planning.
 #[test]
-fn folding_keeps_the_answers_of_releases() {
+fn constant_folding_keeps_the_results_of_earlier_releases() {
     let server = Server::start(&scratch_dir("plans").join("data"));
     let output = server.psql(
         "CREATE TABLE t AS SELECT 1 a, 2 gone; ALTER TABLE t DROP gone;
@@ -135,7 +142,7 @@ fn folding_keeps_the_answers_of_releases() {
 
 /// PostgreSQL divides by zero in both statements, and calls `counted` for each row.
 #[test]
-fn values_are_computed_no_sooner_and_no_more_often_than_in_releases() {
+fn values_are_computed_no_sooner_and_no_more_often_than_in_earlier_releases() {
     let server = Server::start(&scratch_dir("plans").join("data"));
     let output = server.psql(
         "CREATE TABLE t (k int, n int) PARTITION BY LIST (k);

@@ -1,14 +1,14 @@
 //! Tests the cases that the script `postgis_types` cannot compare with PostGIS's output: limits, mixed collections and
 //! dumps.
 
-use redoubt_conformance::{Server, Suite, say_skipped, scratch_dir, start_postgis, unused_port};
+use redoubt_conformance::{Server, Suite, report_skipped, scratch_dir, start_postgis, unused_port};
 
 fn start() -> Server {
     Server::start_with(&scratch_dir("postgis-types").join("data"), unused_port(), &[])
 }
 
 #[test]
-fn what_is_damaged_too_deep_or_not_built_is_refused() {
+fn malformed_too_deeply_nested_or_unsupported_geometry_is_rejected() {
     let server = start();
     server.psql("CREATE EXTENSION postgis");
     let doubling =
@@ -167,13 +167,16 @@ fn constraints_describe_a_column_of_any_name() {
 }
 
 #[test]
-fn dumps_go_to_postgis_and_back() {
+fn dumps_round_trip_through_postgis() {
     let theirs = match start_postgis() {
         Ok(target) => target,
-        Err(reason) => return say_skipped("dumps of PostGIS", &reason),
+        Err(reason) => return report_skipped("dumps of PostGIS", &reason),
     };
-    let (suite, ours, file) =
-        (Suite::of(15).expect("it runs PostGIS"), start(), scratch_dir("postgis-dump").join("dump.sql"));
+    let (suite, ours, file) = (
+        Suite::for_major(15).expect("it runs PostGIS"),
+        start(),
+        scratch_dir("postgis-dump").join("dump.sql"),
+    );
     ours.psql(
         "CREATE SCHEMA \"G is\"; CREATE EXTENSION postgis SCHEMA \"G is\"; SET search_path = public, \"G is\";
          INSERT INTO spatial_ref_sys VALUES (990000, 'own', 1, '', '+proj=longlat +ellps=GRS80');

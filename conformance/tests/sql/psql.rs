@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 /// The timeout for anything that must eventually happen.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(name: &str) -> Server {
     Server::start(&scratch_dir(name).join("data"))
@@ -53,9 +53,9 @@ impl Terminal {
     }
 
     /// Waits until `text` appears in the output since the last keys were typed.
-    fn shows(&mut self, text: &str) {
+    fn wait_for_text(&mut self, text: &str) {
         while !self.seen.contains(text) {
-            match self.output.recv_timeout(LIMIT) {
+            match self.output.recv_timeout(TIMEOUT) {
                 Ok(bytes) => self.seen.push_str(&String::from_utf8_lossy(&bytes)),
                 Err(error) => panic!("{text:?} does not show ({error}):\n{}", self.seen),
             }
@@ -75,19 +75,19 @@ impl Drop for Terminal {
 fn ctrl_c_cancels_the_statement_and_not_the_session() {
     let server = start("ctrl-c");
     let mut terminal = Terminal::open(&server);
-    terminal.shows("postgres=#");
+    terminal.wait_for_text("postgres=#");
     terminal.type_keys("SELECT pg_sleep(600);\n");
     let running =
         "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%' AND state = 'active'";
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while server.psql(running) != "1" {
         assert!(Instant::now() < deadline, "the statement does not show in pg_stat_activity");
     }
     terminal.type_keys("\u{3}");
-    terminal.shows("ERROR:  canceling statement due to user request");
-    terminal.shows("postgres=#");
+    terminal.wait_for_text("ERROR:  canceling statement due to user request");
+    terminal.wait_for_text("postgres=#");
     terminal.type_keys("SELECT 'still ' || 'here';\n");
-    terminal.shows("still here");
+    terminal.wait_for_text("still here");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn tab_completes_names() {
     let server = start("tab");
     server.psql("CREATE TABLE measurements (station int, temperature int); CREATE SCHEMA weather; CREATE ROLE meteorologist");
     let mut terminal = Terminal::open(&server);
-    terminal.shows("postgres=#");
+    terminal.wait_for_text("postgres=#");
     for (keys, shows) in [
         ("SELECT * FROM measur\t", "measurements"),
         ("INSERT INTO meas\t", "measurements"),
@@ -108,10 +108,10 @@ fn tab_completes_names() {
         ("SET enable_seqs\t", "enable_seqscan"),
     ] {
         terminal.type_keys(keys);
-        terminal.shows(shows);
+        terminal.wait_for_text(shows);
         // Discard the line, and check that a new query works.
         terminal.type_keys("\u{15}SELECT 'next';\n");
-        terminal.shows("(1 row)");
-        terminal.shows("postgres=#");
+        terminal.wait_for_text("(1 row)");
+        terminal.wait_for_text("postgres=#");
     }
 }

@@ -4,7 +4,7 @@ use redoubt_conformance::{Server, scratch_dir};
 
 /// The expected results come from PostgreSQL 15.18.
 #[test]
-fn answers() {
+fn basic_queries_give_the_expected_results() {
     let server = Server::start(&scratch_dir("queries").join("data"));
     server.psql("CREATE TABLE t (a int NOT NULL, b text)");
     server.psql("INSERT INTO t VALUES (1,'one'),(2,NULL),(3,'three'),(5,'five')");
@@ -51,7 +51,7 @@ fn a_long_list_of_rows_is_joined() {
 
 /// PostgreSQL 15 loses rows of an outer join with the condition `(x = ANY ('{}')) IS FALSE`, so no script covers this.
 #[test]
-fn the_planner_reasons_about_null_as_the_evaluator_computes() {
+fn the_planner_and_the_evaluator_agree_on_null_semantics() {
     let server = Server::start(&scratch_dir("null-reasoning").join("data"));
     let expected = ["checked", "full_joined", "left_joined", "listed", "n", "ranged"]
         .map(|source| format!("{source}|1083|"));

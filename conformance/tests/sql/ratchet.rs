@@ -3,15 +3,15 @@
 //! SKIPPED and the reason.
 
 use redoubt_conformance::{
-    Contrib, FileRun, PostgisSuite, Run, Suite, Target, project_path, redoubt_binary, say_skipped,
-    scratch_dir, unused_port,
+    ContribSuite, FileRun, PostgisSuite, Suite, SuiteRun, Target, project_path, redoubt_binary,
+    report_skipped, scratch_dir, unused_port,
 };
 
 /// Returns the tests that are listed as passing. If the version has a `slice` file, only the tests named there are
 /// returned, except in `make ratchet`.
-fn listed(suite: &Suite, name: &str) -> Vec<String> {
-    let mut passing = lines(&suite.results().join("passing").join(name));
-    let slice = suite.results().join("slice");
+fn passing_tests(suite: &Suite, name: &str) -> Vec<String> {
+    let mut passing = lines(&suite.results_dir().join("passing").join(name));
+    let slice = suite.results_dir().join("slice");
     if slice.exists() && std::env::var_os("WHOLE_RATCHET").is_none() {
         let slice = lines(&slice);
         passing.retain(|name| slice.contains(name));
@@ -25,15 +25,15 @@ fn lines(path: &std::path::Path) -> Vec<String> {
     text.lines().map(str::to_string).collect()
 }
 
-fn start(suite: &Suite, database: &str) -> Run {
+fn start(suite: &Suite, database: &str) -> SuiteRun {
     let home = scratch_dir("ratchet");
     let target = Target::redoubt(suite, redoubt_binary(), home.join("server"), unused_port());
-    Run::start(suite, target.strict(), home.join("output"), database)
+    SuiteRun::start(suite, target.strict(), home.join("output"), database)
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the reason why a run failed, or `None` if it passed.
-fn fault(run: &FileRun) -> Option<String> {
+fn failure_reason(run: &FileRun) -> Option<String> {
     let what = match (run.crashed, run.hung, run.passed) {
         (true, _, _) => format!("crashes the server:\n{}", run.log),
         (false, true, _) => "hangs".to_string(),
@@ -44,12 +44,12 @@ fn fault(run: &FileRun) -> Option<String> {
 }
 
 #[test]
-fn what_passed_passes() {
+fn passing_tests_still_pass() {
     check_suites(15);
 }
 
 #[test]
-fn what_passed_passes_on_18() {
+fn passing_tests_still_pass_on_18() {
     check_suites(18);
 }
 
@@ -57,20 +57,22 @@ fn check_suites(major: u32) {
     let Some(suite) = Suite::or_skip(major, "the ratchet of PostgreSQL's suites") else { return };
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
-    let (scheduled, files) = (suite.files().expect("the schedule"), listed(&suite, "files"));
+    let (scheduled, files) = (suite.files().expect("the schedule"), passing_tests(&suite, "files"));
     // These files create tables and types that the listed files use, so they are run whether or not they pass.
-    let prerequisites = lines(&suite.results().join("prerequisites"));
+    let prerequisites = lines(&suite.results_dir().join("prerequisites"));
     for name in scheduled.iter().filter(|name| prerequisites.contains(name) || files.contains(name)) {
-        let run = regression.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
-        faults.extend(fault(&run).filter(|_| files.contains(name)));
+        let run = regression.run_file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
+        faults.extend(failure_reason(&run).filter(|_| files.contains(name)));
     }
     let mut differences = regression.differences();
     drop(regression);
-    let specs = listed(&suite, "specs");
+    let specs = passing_tests(&suite, "specs");
     if !specs.is_empty() {
-        let mut isolation = start(&suite, "isolation_regression").direct();
+        let mut isolation = start(&suite, "isolation_regression").without_proxy();
         for name in &specs {
-            faults.extend(fault(&isolation.spec(name).unwrap_or_else(|error| panic!("{name}: {error}"))));
+            faults.extend(failure_reason(
+                &isolation.run_spec(name).unwrap_or_else(|error| panic!("{name}: {error}")),
+            ));
         }
         differences.push_str(&isolation.differences());
     }
@@ -80,19 +82,19 @@ fn check_suites(major: u32) {
 }
 
 #[test]
-fn what_passed_of_the_extensions_suites_passes() {
+fn passing_extension_tests_still_pass() {
     check_extensions(15);
 }
 
 #[test]
-fn what_passed_of_the_extensions_suites_passes_on_18() {
+fn passing_extension_tests_still_pass_on_18() {
     check_extensions(18);
 }
 
 fn check_extensions(major: u32) {
     let Some(suite) = Suite::or_skip(major, "the ratchet of the extensions' suites") else { return };
-    let mut listed = listed(&suite, "contrib");
-    for contrib in Contrib::all(&suite).expect("the suites") {
+    let mut listed = passing_tests(&suite, "contrib");
+    for contrib in ContribSuite::all(&suite).expect("the suites") {
         if !listed.iter().any(|line| line.split('/').next() == Some(contrib.name)) {
             continue;
         }
@@ -101,7 +103,7 @@ fn check_extensions(major: u32) {
             let name = format!("{}/{}", contrib.name, run.name);
             if let Some(at) = listed.iter().position(|line| *line == name) {
                 listed.remove(at);
-                assert_eq!(fault(&run), None, "in {}\n{differences}", contrib.name);
+                assert_eq!(failure_reason(&run), None, "in {}\n{differences}", contrib.name);
             }
         }
     }
@@ -109,14 +111,14 @@ fn check_extensions(major: u32) {
 }
 
 #[test]
-fn what_passed_of_the_postgis_suite_passes() {
+fn passing_postgis_tests_still_pass() {
     let suite = match PostgisSuite::start() {
         Ok(suite) => suite,
-        Err(reason) => return say_skipped("the ratchet of PostGIS's suite", &reason),
+        Err(reason) => return report_skipped("the ratchet of PostGIS's suite", &reason),
     };
     // The first line is the score.
     for name in &lines(&project_path("conformance/passing/postgis"))[1..] {
-        let run = suite.file(name).unwrap_or_else(|error| panic!("{error}"));
+        let run = suite.run_file(name).unwrap_or_else(|error| panic!("{error}"));
         assert!(run.passed, "{name} fails:\n{}", run.differences());
     }
 }

@@ -50,18 +50,18 @@ const CASES: &[(&str, &str)] = &[
 ];
 
 /// Cases with several matching rows. PostgreSQL returns the first match twice.
-const SEVERAL_PARTNERS: &[(&str, &str)] = &[
+const MULTIPLE_MATCH_CASES: &[(&str, &str)] = &[
     ("SELECT v FROM t JOIN u ON u.k / 2 = t.n + 1 ORDER BY v FOR UPDATE OF t", "20 30"),
     ("SELECT v FROM t, LATERAL (SELECT n UNION ALL SELECT n + 1) s(v) FOR UPDATE OF t", "0 1"),
 ];
 
 #[test]
-fn a_changed_key_finds_its_new_partner() {
+fn a_changed_key_joins_to_its_new_matching_row() {
     let server = Server::start(&scratch_dir("rechecked-unions").join("data"));
     server.psql(TABLES);
     for plan in PLANS {
         let mut steps = vec![(1, plan, Ends(""), None)];
-        for &(statement, answer) in CASES.iter().chain(SEVERAL_PARTNERS) {
+        for &(statement, answer) in CASES.iter().chain(MULTIPLE_MATCH_CASES) {
             steps.extend([
                 (0, "DELETE FROM t; INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET k = 2", Ends(""), None),
                 (1, statement, Blocks, None),

@@ -67,7 +67,7 @@ fn check_part(name: &str) {
 }
 
 #[test]
-fn rechecking_every_row_and_looking_ahead_change_no_answer() {
+fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
     const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on", "-c", "redoubt.always_look_ahead=on"];
     const TOPICS: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
                           foreign_keys_to_partitions inheritance merge merge_trees partition_triggers partitions \
@@ -84,7 +84,7 @@ fn rechecking_every_row_and_looking_ahead_change_no_answer() {
 
 /// PostgreSQL 18 gives the same output for these scripts.
 #[test]
-fn tables_with_a_past_answer_alike_on_18() {
+fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
     const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
     let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
     check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
@@ -92,7 +92,7 @@ fn tables_with_a_past_answer_alike_on_18() {
 
 /// PostgreSQL 18 gives the same output for these scripts.
 #[test]
-fn statements_end_alike_on_18() {
+fn statements_finish_the_same_way_on_18() {
     const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
     let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
     check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);

@@ -1,6 +1,6 @@
 //! Tests that a sequence never returns the same value twice, even across `kill -9`.
 
-use redoubt_conformance::{OpenSession, Server, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 use std::collections::HashMap;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,12 +9,12 @@ use std::thread;
 const CLIENTS: usize = 4;
 const ROUNDS: usize = 6;
 /// The total number of values that the clients receive before the server is killed.
-const BEFORE_KILL: u64 = 300;
+const VALUES_BEFORE_KILL: u64 = 300;
 
 /// Fetches sequence values until the server dies, some of them in transactions that are rolled back. A value counts
 /// once the end of its transaction has been acknowledged to the client, whether by commit or rollback (decision 16).
-fn take(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
-    let mut session = OpenSession::start(server);
+fn fetch_values(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
+    let mut session = PsqlSession::start(server);
     let mut values = Vec::new();
     for turn in 0.. {
         let (sql, is_block) = match (turn + client) % 3 {
@@ -46,9 +46,9 @@ fn no_value_is_handed_out_twice() {
         let taken = AtomicU64::new(0);
         let all = thread::scope(|scope| {
             let (server, taken) = (&server, &taken);
-            let start = |client| scope.spawn(move || take(server, client, taken));
+            let start = |client| scope.spawn(move || fetch_values(server, client, taken));
             let clients: Vec<_> = (0..CLIENTS).map(start).collect();
-            while taken.load(Ordering::Relaxed) < BEFORE_KILL {
+            while taken.load(Ordering::Relaxed) < VALUES_BEFORE_KILL {
                 assert!(!clients.iter().all(|client| client.is_finished()), "{}", server.log_tail());
                 thread::yield_now();
             }
@@ -63,5 +63,5 @@ fn no_value_is_handed_out_twice() {
             }
         }
     }
-    assert!(seen.len() as u64 >= ROUNDS as u64 * BEFORE_KILL / 2, "only {} values", seen.len());
+    assert!(seen.len() as u64 >= ROUNDS as u64 * VALUES_BEFORE_KILL / 2, "only {} values", seen.len());
 }

@@ -1,6 +1,6 @@
 //! Measures how a server sorts geometries. Redoubt's sort key is derived from PostGIS's results for these queries.
 
-use redoubt_conformance::{Server, say_skipped, scratch_dir, start_postgis};
+use redoubt_conformance::{Server, report_skipped, scratch_dir, start_postgis};
 
 const SET_UP: &str = "CREATE EXTENSION postgis;
     CREATE TABLE probes AS SELECT n, hashint4(n) / 2 ^ 31 * 170 x, hashint4(-n) / 2 ^ 31 * 80 y FROM generate_series(1, 24) n";
@@ -43,17 +43,17 @@ const MEASUREMENTS: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn our_order_is_as_measured() {
+fn redoubt_sorts_geometries_in_the_measured_order() {
     let server = Server::start(&scratch_dir("sort-key").join("data"));
     server.psql(SET_UP);
     MEASUREMENTS.iter().for_each(|(query, expected)| assert_eq!(server.psql(query), *expected, "{query}"));
 }
 
 #[test]
-fn the_order_of_postgis_is_as_measured() {
+fn postgis_sorts_geometries_in_the_measured_order() {
     let postgis = match start_postgis() {
         Ok(target) => target,
-        Err(reason) => return say_skipped("the order of PostGIS", &reason),
+        Err(reason) => return report_skipped("the order of PostGIS", &reason),
     };
     let ask = |sql| postgis.sql("postgres", sql).expect(sql);
     ask(SET_UP);

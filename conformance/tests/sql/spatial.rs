@@ -16,9 +16,9 @@ const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometr
         FROM float8(hashint4(id) % 500 / 10.0) x, float8(hashint4(-id) % 50) y $$;
     INSERT INTO t SELECT new.* FROM generate_series(1, 900) i, row_for(i) new";
 
-const SHAPES: [&str; 4] =
+const GEOMETRIES: [&str; 4] =
     ["'POINT EMPTY'::geometry", "(row_for(4)).g", "ST_MakeEnvelope(-20, -9, 7.3, 30)", "(row_for(7)).g"];
-const PLACES: [&str; 5] = [
+const GEOGRAPHIES: [&str; 5] = [
     "'POINT(0 90)'::geography",
     "'POINT(-180 0.5)'::geography",
     "'LINESTRING(10 70, -170 70)'::geography",
@@ -41,31 +41,31 @@ fn check_index(index: &str, operands: &[&str], conditions: &str, distances: &[&s
 }
 
 #[test]
-fn an_index_in_the_plane_finds_what_a_scan_finds() {
+fn a_geometry_index_matches_a_table_scan() {
     let conditions = "g && $; g ~ $; g @ $; g ~= $; g << $; g &< $; g &> $; g >> $; g <<| $; g &<| $; g |&> $; g |>> $; \
         ST_Intersects(g, $); ST_Contains($, g); ST_Covers(g, $); ST_Within(g, $); ST_Touches($, g); ST_Equals($, g); \
         ST_DWithin($, g, 7); ST_DFullyWithin(g, $, 50); ST_3DDWithin(g, $, 3); ST_DWithin(g, $, 2) OR ST_Crosses(g, $)";
-    check_index("gist (g)", &SHAPES, conditions, &["g <-> $", "$ <#> g"]);
+    check_index("gist (g)", &GEOMETRIES, conditions, &["g <-> $", "$ <#> g"]);
 }
 
 #[test]
-fn an_index_on_the_globe_finds_what_a_scan_finds() {
+fn a_geography_index_matches_a_table_scan() {
     let conditions = "e && $; ST_Intersects($, e); ST_Covers($, e); ST_DWithin(e, $, 90000); ST_DWithin($, e, 15e6, false)";
-    check_index("gist (e)", &PLACES, conditions, &["e <-> $"]);
+    check_index("gist (e)", &GEOGRAPHIES, conditions, &["e <-> $"]);
 }
 
 #[test]
-fn the_other_classes_find_what_a_scan_finds() {
+fn the_other_operator_classes_match_a_table_scan() {
     let in_space =
         "g &&& $; g ~~ $; g @@ $; g ~~= $; ST_3DDWithin(g, $, 3); ST_3DIntersects($, g); ST_DWithin(g, $, 9)";
-    check_index("gist (g gist_geometry_ops_nd)", &SHAPES, in_space, &["g <<->> $"]);
-    check_index("spgist (g spgist_geometry_ops_3d)", &SHAPES, "g &/& $; g @>> $; g <<@ $; g ~== $", &[]);
-    check_index("brin (g)", &SHAPES, "g ~= $; ST_Within(g, $); ST_DWithin(g, $, 3)", &[]);
-    check_index("brin (e)", &PLACES, "ST_DWithin(e, $, 90000)", &[]);
+    check_index("gist (g gist_geometry_ops_nd)", &GEOMETRIES, in_space, &["g <<->> $"]);
+    check_index("spgist (g spgist_geometry_ops_3d)", &GEOMETRIES, "g &/& $; g @>> $; g <<@ $; g ~== $", &[]);
+    check_index("brin (g)", &GEOMETRIES, "g ~= $; ST_Within(g, $); ST_DWithin(g, $, 3)", &[]);
+    check_index("brin (e)", &GEOGRAPHIES, "ST_DWithin(e, $, 90000)", &[]);
 }
 
 #[test]
-fn a_dump_has_the_users_reference_systems_and_no_others() {
+fn a_dump_contains_only_user_defined_reference_systems() {
     let server = Server::start(&scratch_dir("reference-systems").join("data"));
     // The second SRID is built into Redoubt, but unused in PostGIS.
     server.psql(

@@ -1,6 +1,6 @@
 //! Tests that the cost of a statement, counted in blocks, does not depend on unrelated objects.
 
-use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+use redoubt_conformance::{PsqlSession, Server, scratch_dir, unused_port};
 use std::time::{Duration, Instant};
 
 fn start(name: &str, setting: &str) -> Server {
@@ -15,7 +15,7 @@ fn repeat(server: &Server, count: u32, statement: &str) {
 }
 
 /// Returns the number of blocks that a new session accesses for the statements, once the caches are warm.
-fn blocks(server: &Server, statements: &str) -> u64 {
+fn blocks_accessed(server: &Server, statements: &str) -> u64 {
     let so_far = || -> u64 {
         let query = "SELECT pg_stat_get_db_blocks_fetched(oid) FROM pg_database WHERE datname = 'postgres'";
         server.psql(query).parse().unwrap()
@@ -29,7 +29,7 @@ fn blocks(server: &Server, statements: &str) -> u64 {
 }
 
 #[test]
-fn other_schemas_make_no_statement_dearer() {
+fn other_schemas_make_no_statement_more_expensive() {
     let server = start("unrelated-schemas", "autovacuum=off");
     let jobs = [
         "SELECT * FROM own.t WHERE id = 1",
@@ -39,16 +39,16 @@ fn other_schemas_make_no_statement_dearer() {
         "GRANT SELECT ON ALL TABLES IN SCHEMA own TO PUBLIC",
     ];
     server.psql("CREATE SCHEMA own; CREATE TABLE own.t (id int PRIMARY KEY)");
-    let alone = jobs.map(|job| blocks(&server, job));
+    let alone = jobs.map(|job| blocks_accessed(&server, job));
     repeat(&server, 300, "CREATE SCHEMA s%1$s; CREATE TABLE s%1$s.t (id int PRIMARY KEY, note text)");
     for (job, alone) in jobs.into_iter().zip(alone) {
-        let crowded = blocks(&server, job);
+        let crowded = blocks_accessed(&server, job);
         assert!(crowded <= alone * 5 / 4 + 5, "{job}: {alone} blocks, then {crowded}");
     }
 }
 
 #[test]
-fn switching_all_triggers_is_linear_in_their_number() {
+fn toggling_all_triggers_is_linear_in_their_number() {
     let server = start("unrelated-triggers", "autovacuum=off");
     let per_key = [("few", 5), ("many", 50)].map(|(table, keys)| {
         server.psql(&format!(
@@ -61,13 +61,13 @@ fn switching_all_triggers_is_linear_in_their_number() {
              SELECT count(*) FROM pg_trigger WHERE tgenabled = 'D' AND tgrelid = '{table}_rest'::regclass"
         ));
         assert_eq!(disabled, (2 * keys).to_string());
-        blocks(&server, &format!("ALTER TABLE {table} ENABLE TRIGGER ALL")) / u64::from(keys)
+        blocks_accessed(&server, &format!("ALTER TABLE {table} ENABLE TRIGGER ALL")) / u64::from(keys)
     });
     assert!(per_key[1] <= per_key[0] * 3 / 2, "blocks for each foreign key: {per_key:?}");
 }
 
 #[test]
-fn autovacuum_looks_at_what_has_changed() {
+fn autovacuum_examines_only_changed_tables() {
     const TABLES: u32 = 200;
     let server = start("unrelated-autovacuum", "autovacuum_naptime=1");
     let await_analyze = |table: &str| {
@@ -111,7 +111,7 @@ fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
         "CREATE TABLE t AS SELECT generate_series(1, 3) id;
          CREATE MATERIALIZED VIEW v AS TABLE t; CREATE UNIQUE INDEX ON v (id)",
     );
-    let mut session = OpenSession::start(&server);
+    let mut session = PsqlSession::start(&server);
     for (change, state) in
         [("", "00000"), ("DELETE FROM t WHERE id = 3;", "40001"), ("INSERT INTO t VALUES (4);", "40001")]
     {

@@ -3,7 +3,7 @@
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
 #[test]
-fn what_is_missing_names_itself() {
+fn unsupported_features_are_named_in_errors() {
     let dir = scratch_dir("unsupported").join("data");
     let server = Server::start_with(&dir, unused_port(), &["--postgres-version", "18"]);
     server.psql(

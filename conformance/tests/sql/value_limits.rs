@@ -19,10 +19,10 @@ const CASES: &[(&str, &str)] = &[
 ];
 
 /// The memory that the server may use in addition to its usage after startup.
-const ROOM_BYTES: u64 = 600 << 20;
+const HEADROOM_BYTES: u64 = 600 << 20;
 
 #[test]
-fn a_value_too_large_ends_only_its_statement() {
+fn an_oversized_value_fails_only_its_statement() {
     let server = Server::start(&scratch_dir("value_limits").join("data"));
     for (statement, message) in CASES {
         let status =
@@ -30,7 +30,7 @@ fn a_value_too_large_ends_only_its_statement() {
         let data_kb = status
             .lines()
             .find_map(|line| line.strip_prefix("VmData:")?.split_whitespace().next()?.parse::<u64>().ok());
-        let limit = format!("--data={}:", data_kb.expect("the size of its data") * 1024 + ROOM_BYTES);
+        let limit = format!("--data={}:", data_kb.expect("the size of its data") * 1024 + HEADROOM_BYTES);
         let capped = Command::new("prlimit").args(["--pid", &server.pid().to_string(), &limit]).status();
         assert!(capped.expect("prlimit is installed").success());
         let error = server.try_psql(statement).expect_err(statement);
@@ -41,7 +41,7 @@ fn a_value_too_large_ends_only_its_statement() {
 }
 
 /// Statements that would each use about 1 GB, and are within every other limit.
-const GREEDY: &[&str] = &[
+const MEMORY_HOGS: &[&str] = &[
     "SELECT length(repeat('x', 500000000))",
     "SELECT cardinality(array_fill(1, array[40000000]))",
     "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..10000 LOOP s[i] := repeat('x', 100000) || i; END LOOP; END $$",
@@ -70,9 +70,9 @@ fn sessions_share_one_memory_budget() {
         assert!(error.contains("redoubt.memory_limit"), "{statement}: {error}");
         assert_eq!(server.psql("SELECT length(pad) FROM one"), "100000");
     };
-    GREEDY.iter().copied().for_each(refused);
+    MEMORY_HOGS.iter().copied().for_each(refused);
     std::thread::scope(|scope| {
-        for statement in GREEDY.repeat(2) {
+        for statement in MEMORY_HOGS.repeat(2) {
             scope.spawn(move || refused(statement));
         }
     });
@@ -85,7 +85,7 @@ fn sessions_share_one_memory_budget() {
 }
 
 #[test]
-fn long_chains_in_a_tsquery() {
+fn long_operator_chains_in_a_tsquery_are_handled() {
     let server = Server::start(&scratch_dir("tsquery").join("data"));
     server.psql("CREATE TABLE t AS SELECT to_tsquery('simple', repeat('x|', 500000) || 'y') AS q");
     let walks = "SELECT numnode(!!q), 'y' @@ q, q = q, q @> 'y', length(q::text), ts_rank('y', q) > 0, ts_headline('y', q) FROM t";
@@ -104,14 +104,14 @@ fn long_chains_in_a_tsquery() {
 
 /// Returns a DO block that builds and runs a statement of `n` parts. Each part is formatted with its own number, the
 /// previous one and the next one.
-fn generated(head: &str, part: &str, n: u32, tail: &str) -> String {
+fn generated_statement(head: &str, part: &str, n: u32, tail: &str) -> String {
     let parts =
         format!("SELECT string_agg(format('{part}', i, i - 1, i + 1), '') FROM generate_series(1, {n}) i");
     format!("DO $$ BEGIN EXECUTE '{head}' || ({parts}) || '{tail}'; END $$")
 }
 
 #[test]
-fn nothing_deep_overflows_the_stack() {
+fn deep_nesting_never_overflows_the_stack() {
     const DEEP: &str = "stack depth";
     const COMPLEX: &str = "too complex";
     let server = Server::start(&scratch_dir("deep").join("data"));
@@ -156,9 +156,12 @@ fn nothing_deep_overflows_the_stack() {
     );
     for (n, expect) in [(1190, ""), (20_000, DEEP)] {
         let last = format!(" TABLE c{n}");
-        check(&generated("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last), expect);
         check(
-            &generated(
+            &generated_statement("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last),
+            expect,
+        );
+        check(
+            &generated_statement(
                 "WITH RECURSIVE ",
                 "c%s AS (TABLE c%3$s), ",
                 n,
@@ -168,14 +171,19 @@ fn nothing_deep_overflows_the_stack() {
         );
     }
     // Link the views from the top down, so that no view is deeply nested when it is created.
-    server.psql(&generated("", "CREATE VIEW v%s AS SELECT 1 AS a; ", 2501, ""));
-    server.psql(&generated("", "CREATE OR REPLACE VIEW v%s AS SELECT a FROM v%3$s OFFSET 0; ", 2500, ""));
+    server.psql(&generated_statement("", "CREATE VIEW v%s AS SELECT 1 AS a; ", 2501, ""));
+    server.psql(&generated_statement(
+        "",
+        "CREATE OR REPLACE VIEW v%s AS SELECT a FROM v%3$s OFFSET 0; ",
+        2500,
+        "",
+    ));
     check("TABLE v1310", "1");
     check("TABLE v1", DEEP);
 }
 
 #[test]
-fn only_short_values_stay_in_rows_or_keep_their_compression() {
+fn only_short_values_stay_inline_or_keep_their_compression() {
     let server = Server::start(&scratch_dir("compressed-lengths").join("data"));
     server.psql("CREATE TABLE t (v text COMPRESSION lz4); INSERT INTO t VALUES (repeat('x', 4100))");
     let outside = "SELECT pg_relation_size(reltoastrelid) > 0 FROM pg_class WHERE relname = 't'";

@@ -3,7 +3,7 @@
 //! Renaming such a field or variant still compiles, but the new release could not read what an earlier one wrote. The
 //! names of the types themselves are not stored, so they are not pinned.
 
-use super::{read, root, tracked};
+use super::{read, root, tracked_files};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -11,7 +11,7 @@ const GOLDEN_FILE: &str = "conformance/stored_names.txt";
 
 /// Enums whose variants are stored or displayed through `Debug`, as pairs of a file and an enum name.
 const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
-    ("src/import/journal.rs", "Record"),
+    ("src/import/journal.rs", "RowKind"),
     ("src/import/journal.rs", "Phase"),
     ("src/admin/nodes.rs", "State"),
 ];
@@ -65,7 +65,7 @@ fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
 /// Returns one line for each non-test type that has stored names: its top-level directory, followed by those names.
 fn stored_names() -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    for path in tracked("*.rs") {
+    for path in tracked_files("*.rs") {
         let name = path.to_str().expect("paths are UTF-8");
         let directory = name.split('/').next().expect("a first part");
         if ["bench", "conformance"].contains(&directory) || name.contains("/tests") {

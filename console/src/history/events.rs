@@ -4,7 +4,7 @@
 //! the instance that it describes. Each kind has its own ring of pages, so that a frequent kind does not push out a
 //! rare one.
 
-use super::{PAGE_BYTES, Pages, to_json};
+use super::{HistoryPages, PAGE_BYTES, to_json};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ const PAGES_PER_KIND: u64 = 8;
 const WRITER_SLOT: u64 = 0;
 /// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
 /// event.
-const REPEAT_MS: u64 = 90_000;
+const REPEAT_WINDOW_MS: u64 = 90_000;
 const MAX_TEXT_BYTES: usize = 400;
 
 /// The category of an event. The order of the variants is part of the storage format.
@@ -77,10 +77,10 @@ struct Event {
 
 /// The events in one process's memory.
 #[derive(Default)]
-pub struct RecentEvents(Mutex<Recent>);
+pub struct RecentEvents(Mutex<RecentEventsInner>);
 
 #[derive(Default)]
-struct Recent {
+struct RecentEventsInner {
     instance: String,
     /// The events, in order of arrival.
     events: Vec<Event>,
@@ -98,7 +98,7 @@ pub struct LastWriter {
 /// The events in memory and in the volume.
 pub struct EventLog {
     recent: Arc<RecentEvents>,
-    pages: Box<dyn Pages>,
+    pages: Box<dyn HistoryPages>,
 }
 
 /// One page of an event ring. Pages are ordered by a sequence number, not by time, because the clock may be set back.
@@ -112,7 +112,7 @@ impl EventKind {
     const ALL: [Self; 5] = [Self::Failover, Self::Restart, Self::Repair, Self::Backup, Self::Throttling];
 
     /// Returns the kind with this lower-case name.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         serde_json::from_value(name.into()).ok()
     }
 
@@ -133,12 +133,12 @@ impl RecentEvents {
 
     /// Records an event of this instance. It never waits for storage.
     pub fn record(&self, at_ms: u64, kind: EventKind, level: EventLevel, message: &str, detail: &str) {
-        let (message, detail, mut recent) = (shortened(message), shortened(detail), self.0.lock());
+        let (message, detail, mut recent) = (truncate_text(message), truncate_text(detail), self.0.lock());
         let is_repeated = |event: &Event| {
             event.is_own
                 && event.kind == kind
                 && event.message == message
-                && (event.last_ms..event.last_ms + REPEAT_MS).contains(&at_ms)
+                && (event.last_ms..event.last_ms + REPEAT_WINDOW_MS).contains(&at_ms)
         };
         let event = match recent.events.iter().find(|event| is_repeated(event)) {
             Some(event) => {
@@ -166,7 +166,7 @@ impl RecentEvents {
     }
 }
 
-impl Recent {
+impl RecentEventsInner {
     /// Adds an event, evicting the oldest of its kind if there are too many. All instances evict the same events, so
     /// that their lists converge. An event that this process is recording is never the one evicted, even if the clock
     /// was set back.
@@ -195,7 +195,7 @@ impl Event {
 
 impl EventLog {
     /// Creates the event log without doing any I/O.
-    pub fn new(recent: Arc<RecentEvents>, pages: Box<dyn Pages>) -> Self {
+    pub fn new(recent: Arc<RecentEvents>, pages: Box<dyn HistoryPages>) -> Self {
         Self { recent, pages }
     }
 
@@ -238,7 +238,7 @@ impl EventLog {
     pub(crate) fn list(&self) -> Value {
         let (mut all, mut error) = (Vec::<Event>::new(), None);
         for kind in EventKind::ALL {
-            match self.ring(kind) {
+            match self.read_ring(kind) {
                 Ok(pages) => all.extend(pages.into_iter().flat_map(|page| page.events)),
                 Err(failure) => {
                     error = Some(failure.message().to_owned());
@@ -279,7 +279,7 @@ impl EventLog {
     }
 
     /// Reads the pages of one kind's ring, oldest first. Skips pages that cannot be parsed.
-    fn ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
+    fn read_ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
         let mut pages = Vec::new();
         for number in 0..PAGES_PER_KIND {
             pages.extend(serde_json::from_slice::<EventPage>(&self.pages.read(kind.slot(number))?).ok());
@@ -290,7 +290,7 @@ impl EventLog {
 
     /// Appends events to the ring's newest page. When that page is full, a new page replaces the oldest.
     fn append(&self, kind: EventKind, events: &[&Event]) -> PgResult<()> {
-        let mut ring = self.ring(kind)?;
+        let mut ring = self.read_ring(kind)?;
         let is_saved =
             |event: &Event| ring.iter().flat_map(|page| &page.events).any(|saved| saved.covers(event));
         let missing = Vec::from_iter(events.iter().copied().filter(|event| !is_saved(event)));
@@ -317,7 +317,7 @@ impl EventLog {
     }
 }
 
-fn shortened(text: &str) -> String {
+fn truncate_text(text: &str) -> String {
     if text.len() <= MAX_TEXT_BYTES {
         return text.into();
     }

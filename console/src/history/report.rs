@@ -1,8 +1,8 @@
 //! Builds the report on a period of the history, limited to what the requesting role may see.
 
-use super::store::{Step, TIERS, TextPages, WEEK_S};
-use super::summary::{Dimension, Figures, Measure, StatementKey, Summary, increase};
-use super::{History, SETTLED_S, Second, TextKey, texts_of};
+use super::store::{IntervalSummary, TIERS, TextPageCache, WEEK_S};
+use super::summary::{Dimension, Measure, StatementKey, StatementStats, Summary, increase};
+use super::{History, PROPAGATION_DELAY_S, SecondSample, TextKey, collect_texts};
 use redoubt_error::PgResult;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The possible widths of a chart's bars, in seconds. Each is a multiple of every tier interval that is not longer than
 /// it.
-const BARS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
+const BAR_WIDTHS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
 const MAX_LAYERS: usize = 9;
 const MAX_STATEMENTS: usize = 25;
@@ -51,7 +51,7 @@ pub(crate) struct Period {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct TopSql {
-    pub sort: Order,
+    pub sort: TopSqlOrder,
     /// Search words. Each must occur in the statement's text, role or database, ignoring case.
     pub search: String,
 }
@@ -59,7 +59,7 @@ pub(crate) struct TopSql {
 /// The sort key of the Top SQL list. The order is descending.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Order {
+pub(crate) enum TopSqlOrder {
     #[default]
     Load,
     Calls,
@@ -95,10 +95,10 @@ enum Layer {
     Others,
 }
 
-type TextOf<'a> = &'a dyn Fn(TextKey) -> PgResult<Option<String>>;
+type TextLookup<'a> = &'a dyn Fn(TextKey) -> PgResult<Option<String>>;
 
-impl Order {
-    fn key(self, figures: &Figures) -> (u128, u64) {
+impl TopSqlOrder {
+    fn key(self, figures: &StatementStats) -> (u128, u64) {
         let per_call = |sum: u64| (u128::from(sum) << 32).checked_div(figures.calls.into()).unwrap_or(0);
         let first = match self {
             Self::Load => figures.samples().into(),
@@ -112,7 +112,7 @@ impl Order {
 }
 
 impl Viewer {
-    fn sees(&self, role: u32) -> bool {
+    fn can_see_role(&self, role: u32) -> bool {
         self.sees_all || self.roles.contains_key(&role)
     }
 }
@@ -127,12 +127,12 @@ impl History {
         now_s: u64,
     ) -> PgResult<Value> {
         let recent = self.recent();
-        let mut bars = self.bars(&recent, period, now_s.saturating_sub(SETTLED_S))?;
+        let mut bars = self.bars(&recent, period, now_s.saturating_sub(PROPAGATION_DELAY_S))?;
         for summary in &mut bars.summaries {
-            summary.statements.retain(|key, _| viewer.sees(key.0));
-            summary.load.retain(|key, _| key.0 == by && viewer.sees(key.1));
+            summary.statements.retain(|key, _| viewer.can_see_role(key.0));
+            summary.load.retain(|key, _| key.0 == by && viewer.can_see_role(key.1));
         }
-        let (texts, read) = (texts_of(&recent), RefCell::new(TextPages::new()));
+        let (texts, read) = (collect_texts(&recent), RefCell::new(TextPageCache::new()));
         let text_of = |key| self.text(&texts, &mut read.borrow_mut(), key);
         Ok(json!({
             "from_s": bars.from_s, "to_s": bars.to_s, "bar_s": bars.bar_s, "bars": bars.summaries.len(),
@@ -145,8 +145,8 @@ impl History {
     }
 
     pub(crate) fn plan(&self, viewer: &Viewer, of: StatementKey, plan: u32) -> PgResult<Option<String>> {
-        if viewer.sees(of.0) {
-            self.text(&texts_of(&self.recent()), &mut TextPages::new(), (of, Some(plan)))
+        if viewer.can_see_role(of.0) {
+            self.text(&collect_texts(&self.recent()), &mut TextPageCache::new(), (of, Some(plan)))
         } else {
             Ok(None)
         }
@@ -155,29 +155,31 @@ impl History {
     fn text(
         &self,
         recent: &BTreeMap<TextKey, &str>,
-        read: &mut TextPages,
+        read: &mut TextPageCache,
         key: TextKey,
     ) -> PgResult<Option<String>> {
         recent.get(&key).map_or_else(|| self.saved_text(key, read), |text| Ok(Some(text.to_string())))
     }
 
-    fn bars(&self, recent: &[Arc<Second>], period: &Period, now_s: u64) -> PgResult<Bars> {
+    fn bars(&self, recent: &[Arc<SecondSample>], period: &Period, now_s: u64) -> PgResult<Bars> {
         let oldest_s = now_s.saturating_sub(WEEK_S);
         let to_s = period.to_s.unwrap_or(now_s).min(now_s).max(oldest_s + 1);
         let from_s = to_s.saturating_sub(period.window_s.max(1)).max(oldest_s);
-        let bar_s = BARS_S.into_iter().find(|bar_s| bar_s * MAX_BARS >= to_s - from_s).unwrap_or(WEEK_S);
-        let kept = TIERS.iter().filter(|tier| from_s + tier.kept_s >= now_s);
-        let tier =
-            kept.reduce(|finer, tier| if tier.step_s <= bar_s { tier } else { finer }).unwrap_or(&TIERS[0]);
+        let bar_s =
+            BAR_WIDTHS_S.into_iter().find(|bar_s| bar_s * MAX_BARS >= to_s - from_s).unwrap_or(WEEK_S);
+        let kept = TIERS.iter().filter(|tier| from_s + tier.retention_s >= now_s);
+        let tier = kept
+            .reduce(|finer, tier| if tier.interval_s <= bar_s { tier } else { finer })
+            .unwrap_or(&TIERS[0]);
         let within = |from_s, to_s| {
             let [from, to] = [from_s, to_s].map(|at_s: u64| recent.partition_point(|one| one.at_s < at_s));
             &recent[from..to]
         };
-        let mut bars = Bars::new(from_s, to_s, bar_s.max(tier.step_s), now_s);
-        let mut is_in_memory = bar_s < TIERS[0].step_s && tier.step_s == TIERS[0].step_s;
-        for at_s in (bars.from_s..bars.to_s).step_by(tier.step_s as usize) {
-            let (mut step, seconds) = (self.step(tier, at_s)?, within(at_s, at_s + tier.step_s));
-            is_in_memory = is_in_memory && has_only(&step, seconds);
+        let mut bars = Bars::new(from_s, to_s, bar_s.max(tier.interval_s), now_s);
+        let mut is_in_memory = bar_s < TIERS[0].interval_s && tier.interval_s == TIERS[0].interval_s;
+        for at_s in (bars.from_s..bars.to_s).step_by(tier.interval_s as usize) {
+            let (mut step, seconds) = (self.read_interval(tier, at_s)?, within(at_s, at_s + tier.interval_s));
+            is_in_memory = is_in_memory && contains_only_samples(&step, seconds);
             for second in seconds.iter().filter(|second| second.at_s < now_s) {
                 step.add(second);
             }
@@ -192,10 +194,11 @@ impl History {
 }
 
 /// Whether all samples counted in a saved interval are among `seconds`.
-fn has_only(step: &Step, seconds: &[Arc<Second>]) -> bool {
+fn contains_only_samples(step: &IntervalSummary, seconds: &[Arc<SecondSample>]) -> bool {
     step.summary.measures.keys().all(|instance| {
         let own = seconds.iter().filter(|second| second.source.0 == *instance);
-        step.summary.measured(instance, Measure::Seconds) <= own.filter(|one| step.counts(one)).count() as u64
+        step.summary.measure_total(instance, Measure::Seconds)
+            <= own.filter(|one| step.includes(one)).count() as u64
     })
 }
 
@@ -216,14 +219,15 @@ impl Bars {
 
     /// Returns the layers of the load chart, heaviest first, each with its sample count per bar. The last layer has no
     /// name and sums up the remainder.
-    fn layers(&self, viewer: &Viewer, by: Dimension, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
+    fn layers(&self, viewer: &Viewer, by: Dimension, text_of: TextLookup<'_>) -> PgResult<Vec<Value>> {
         let (mut layers, none) = (BTreeMap::new(), || vec![0; self.summaries.len()]);
         for (bar, summary) in self.summaries.iter().enumerate() {
             let statements = summary.statements.iter().filter(|_| by == Dimension::Statement);
             let statements =
                 statements.map(|(key, figures)| (key.0, Layer::Statement(*key), figures.samples()));
             let values = summary.load.iter().map(|((_, role, value), samples)| {
-                let name = if by == Dimension::Role { name_of(&viewer.roles, *role) } else { value.clone() };
+                let name =
+                    if by == Dimension::Role { name_for_oid(&viewer.roles, *role) } else { value.clone() };
                 (*role, Layer::Named(name), *samples)
             });
             for (role, layer, samples) in statements.chain(values).filter(|part| part.2 > 0) {
@@ -241,7 +245,7 @@ impl Bars {
         let describe = |(layer, samples)| {
             let name = match layer {
                 Layer::Named(name) => Some(name),
-                Layer::Statement(key) => Some(query(key, text_of)?),
+                Layer::Statement(key) => Some(query_text(key, text_of)?),
                 Layer::Others => None,
             };
             Ok(json!({ "name": name, "samples": samples }))
@@ -250,8 +254,8 @@ impl Bars {
     }
 
     /// Returns the rows of the Top SQL list. Each plan is listed with the time of the last bar in which it was seen.
-    fn statements(&self, viewer: &Viewer, top: &TopSql, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
-        let mut all = BTreeMap::<StatementKey, (Figures, BTreeMap<u32, u64>)>::new();
+    fn statements(&self, viewer: &Viewer, top: &TopSql, text_of: TextLookup<'_>) -> PgResult<Vec<Value>> {
+        let mut all = BTreeMap::<StatementKey, (StatementStats, BTreeMap<u32, u64>)>::new();
         for (bar, summary) in (0..).zip(&self.summaries) {
             for (key, figures) in summary.statements.iter().filter(|(key, _)| key.0 != 0) {
                 let (total, plans) = all.entry(*key).or_default();
@@ -267,8 +271,11 @@ impl Bars {
             if rows.len() == MAX_STATEMENTS {
                 break;
             }
-            let (text, role, database) =
-                (query(*key, text_of)?, name_of(&viewer.roles, key.0), name_of(&viewer.databases, key.1));
+            let (text, role, database) = (
+                query_text(*key, text_of)?,
+                name_for_oid(&viewer.roles, key.0),
+                name_for_oid(&viewer.databases, key.1),
+            );
             let searched = format!("{text} {role} {database}").to_lowercase();
             if !words.iter().all(|word| searched.contains(*word)) {
                 continue;
@@ -299,7 +306,8 @@ impl Bars {
         Value::from_iter(CHARTS.map(|(name, sum, per, factor)| {
             let line = |instance: &str| {
                 Value::from_iter(self.summaries.iter().map(|summary| {
-                    let [sum, per] = [sum, per].map(|measure| summary.measured(instance, measure) as f64);
+                    let [sum, per] =
+                        [sum, per].map(|measure| summary.measure_total(instance, measure) as f64);
                     (per > 0.0).then(|| sum / per * factor)
                 }))
             };
@@ -308,10 +316,10 @@ impl Bars {
     }
 }
 
-fn name_of(names: &BTreeMap<u32, String>, oid: u32) -> String {
+fn name_for_oid(names: &BTreeMap<u32, String>, oid: u32) -> String {
     names.get(&oid).cloned().unwrap_or_else(|| format!("dropped (OID {oid})"))
 }
 
-fn query(key: StatementKey, text_of: TextOf<'_>) -> PgResult<String> {
+fn query_text(key: StatementKey, text_of: TextLookup<'_>) -> PgResult<String> {
     Ok(text_of((key, None))?.unwrap_or_else(|| format!("<the text of query {} is no longer kept>", key.2)))
 }

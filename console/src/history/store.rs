@@ -3,7 +3,7 @@
 //! the next save completes it.
 
 use super::summary::{MAX_ROWS, StatementKey, Summary};
-use super::{History, Second, TextKey, texts_of, to_json};
+use super::{History, SecondSample, TextKey, collect_texts, to_json};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -19,17 +19,17 @@ pub(super) const WEEK_S: u64 = 7 * 86_400;
 /// The tiers, finest resolution first. Each has two more slots than its retention needs, for the partial intervals at
 /// both ends.
 pub(super) const TIERS: [Tier; 4] = [
-    Tier { step_s: 10, kept_s: 3600, first_slot: 0 },
-    Tier { step_s: 60, kept_s: 86_400, first_slot: 362 },
-    Tier { step_s: 600, kept_s: WEEK_S, first_slot: 1804 },
-    Tier { step_s: 3600, kept_s: WEEK_S, first_slot: 2814 },
+    Tier { interval_s: 10, retention_s: 3600, first_slot: 0 },
+    Tier { interval_s: 60, retention_s: 86_400, first_slot: 362 },
+    Tier { interval_s: 600, retention_s: WEEK_S, first_slot: 1804 },
+    Tier { interval_s: 3600, retention_s: WEEK_S, first_slot: 2814 },
 ];
 const FIRST_TEXT_SLOT: u64 = 2984;
 /// The number of slots for statement texts. Plan texts have the same number again.
 const TEXT_SLOTS: u64 = 500;
 
 /// Durable storage for the history: numbered slots of one page each.
-pub trait Pages: Send + Sync {
+pub trait HistoryPages: Send + Sync {
     /// Returns a slot's content, which is empty if the slot was never written.
     fn read(&self, slot: u64) -> PgResult<Vec<u8>>;
     /// Replaces a slot's content as a whole.
@@ -38,14 +38,14 @@ pub trait Pages: Send + Sync {
 
 /// A ring of summaries that each cover an interval of the same length.
 pub(super) struct Tier {
-    pub step_s: u64,
-    pub kept_s: u64,
+    pub interval_s: u64,
+    pub retention_s: u64,
     first_slot: u64,
 }
 
 /// The summary of one interval of a tier.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Step {
+pub(super) struct IntervalSummary {
     pub from_s: u64,
     /// For each instance, the time of the last sample included in the summary.
     through_s: BTreeMap<String, u64>,
@@ -55,22 +55,22 @@ pub(super) struct Step {
 /// A stored text, as (key, time until which a summary refers to it, text).
 type SavedText = (TextKey, u64, String);
 /// The text pages that one request has read so far, by slot. A search may look up thousands of texts.
-pub(super) type TextPages = BTreeMap<u64, Vec<SavedText>>;
+pub(super) type TextPageCache = BTreeMap<u64, Vec<SavedText>>;
 
 impl Tier {
     fn slot(&self, at_s: u64) -> u64 {
-        self.first_slot + at_s / self.step_s % (self.kept_s / self.step_s + 2)
+        self.first_slot + at_s / self.interval_s % (self.retention_s / self.interval_s + 2)
     }
 }
 
-impl Step {
-    pub(super) fn counts(&self, second: &Second) -> bool {
+impl IntervalSummary {
+    pub(super) fn includes(&self, second: &SecondSample) -> bool {
         self.through_s.get(&second.source.0) >= Some(&second.at_s)
     }
 
     /// Adds a sample unless it is already included. Returns whether it was added.
-    pub(super) fn add(&mut self, second: &Second) -> bool {
-        let is_new = !self.counts(second);
+    pub(super) fn add(&mut self, second: &SecondSample) -> bool {
+        let is_new = !self.includes(second);
         if is_new {
             self.through_s.insert(second.source.0.clone(), second.at_s);
             self.summary.add(&second.summary);
@@ -81,7 +81,7 @@ impl Step {
     /// Encodes the interval as JSON, trimming its summary until it fits in a page.
     fn encode(&mut self) -> Option<String> {
         (0..=MAX_ROWS).rev().step_by(5).find_map(|rows| {
-            self.summary.cut_to(rows);
+            self.summary.trim_to(rows);
             Some(to_json(self)).filter(|json| json.len() <= PAGE_BYTES)
         })
     }
@@ -97,20 +97,21 @@ impl History {
         let due = &recent[..recent.partition_point(|second| second.at_s < before_s)];
         let (mut changed, mut needed) = (Vec::new(), BTreeMap::new());
         for tier in &TIERS {
-            for seconds in due.chunk_by(|one, next| one.at_s / tier.step_s == next.at_s / tier.step_s) {
-                let mut step = self.step(tier, seconds[0].at_s)?;
+            for seconds in due.chunk_by(|one, next| one.at_s / tier.interval_s == next.at_s / tier.interval_s)
+            {
+                let mut step = self.read_interval(tier, seconds[0].at_s)?;
                 if seconds.iter().filter(|second| step.add(second)).count() == 0 {
                     continue;
                 }
                 changed.extend(step.encode().map(|json| (tier.slot(step.from_s), json)));
                 // The expiry time is rounded up, so that a text in constant use is seldom rewritten.
-                let until_s = (step.from_s + tier.kept_s).next_multiple_of(tier.kept_s / 4);
+                let until_s = (step.from_s + tier.retention_s).next_multiple_of(tier.retention_s / 4);
                 for (key, figures) in &step.summary.statements {
                     needed.extend([None, figures.plan].map(|plan| ((*key, plan), until_s)));
                 }
             }
         }
-        for (key, text) in texts_of(&recent) {
+        for (key, text) in collect_texts(&recent) {
             if let Some(until_s) = needed.get(&key) {
                 self.save_text(key, *until_s, text, before_s)?;
             }
@@ -120,28 +121,30 @@ impl History {
 
     /// Reads the saved interval that contains `at_s`. Returns an empty one if the slot holds an earlier interval or
     /// cannot be parsed.
-    pub(super) fn step(&self, tier: &Tier, at_s: u64) -> PgResult<Step> {
-        let from_s = at_s - at_s % tier.step_s;
-        let saved = serde_json::from_slice::<Step>(&self.pages.read(tier.slot(at_s))?).ok();
-        Ok(saved.filter(|step| step.from_s == from_s).unwrap_or(Step { from_s, ..Step::default() }))
+    pub(super) fn read_interval(&self, tier: &Tier, at_s: u64) -> PgResult<IntervalSummary> {
+        let from_s = at_s - at_s % tier.interval_s;
+        let saved = serde_json::from_slice::<IntervalSummary>(&self.pages.read(tier.slot(at_s))?).ok();
+        Ok(saved
+            .filter(|step| step.from_s == from_s)
+            .unwrap_or(IntervalSummary { from_s, ..IntervalSummary::default() }))
     }
 
-    pub(super) fn saved_text(&self, key: TextKey, read: &mut TextPages) -> PgResult<Option<String>> {
+    pub(super) fn saved_text(&self, key: TextKey, read: &mut TextPageCache) -> PgResult<Option<String>> {
         let texts = match read.entry(text_slot(key)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) => place.insert(self.texts_beside(key)?),
+            Entry::Vacant(place) => place.insert(self.read_text_page(key)?),
         };
         Ok(texts.iter().find(|saved| saved.0 == key).map(|saved| saved.2.clone()))
     }
 
-    fn texts_beside(&self, key: TextKey) -> PgResult<Vec<SavedText>> {
+    fn read_text_page(&self, key: TextKey) -> PgResult<Vec<SavedText>> {
         Ok(serde_json::from_slice(&self.pages.read(text_slot(key))?).unwrap_or_default())
     }
 
     /// Saves a text. If its page is full, the texts that expire first are evicted. A text that alone exceeds a page is
     /// truncated.
     fn save_text(&self, key: TextKey, until_s: u64, text: &str, now_s: u64) -> PgResult<()> {
-        let mut texts = self.texts_beside(key)?;
+        let mut texts = self.read_text_page(key)?;
         if texts.iter().any(|saved| saved.0 == key && saved.1 >= until_s) {
             return Ok(());
         }

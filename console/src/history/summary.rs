@@ -86,7 +86,7 @@ pub enum Measure {
 /// The statistics of one statement.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Figures {
+pub struct StatementStats {
     /// The number of successful executions.
     #[serde(rename = "c")]
     pub calls: u64,
@@ -110,7 +110,7 @@ pub struct Figures {
 pub struct Summary {
     /// The heaviest statements.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
-    pub statements: BTreeMap<StatementKey, Figures>,
+    pub statements: BTreeMap<StatementKey, StatementStats>,
     /// Sample counts for the dimensions other than the statement, keyed by dimension, role and value. Trimmed entries
     /// are counted under role 0.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
@@ -123,7 +123,7 @@ pub struct Summary {
     latencies: BTreeMap<u64, u64>,
 }
 
-impl Figures {
+impl StatementStats {
     pub(super) fn samples(&self) -> u64 {
         self.waits.values().copied().fold(0, u64::saturating_add)
     }
@@ -133,7 +133,7 @@ impl Figures {
         self.samples().saturating_mul(1_000_000).max(self.time_us)
     }
 
-    pub(super) fn add(&mut self, later: &Figures) {
+    pub(super) fn add(&mut self, later: &StatementStats) {
         increase(&mut self.calls, later.calls);
         increase(&mut self.time_us, later.time_us);
         increase(&mut self.rows, later.rows);
@@ -148,23 +148,23 @@ impl Summary {
     /// Adds one sample of an active session.
     pub fn add_sample(
         &mut self,
-        of: StatementKey,
+        key: StatementKey,
         wait: &str,
         application: &str,
         client: &str,
         instance: &str,
     ) {
         use Dimension::{Application, Client, Instance, Role, Wait};
-        *self.statements.entry(of).or_default().waits.entry(wait.into()).or_default() += 1;
+        *self.statements.entry(key).or_default().waits.entry(wait.into()).or_default() += 1;
         for (dimension, value) in
             [(Wait, wait), (Role, ""), (Application, application), (Client, client), (Instance, instance)]
         {
-            *self.load.entry((dimension, of.0, value.into())).or_default() += 1;
+            *self.load.entry((dimension, key.0, value.into())).or_default() += 1;
         }
     }
 
     /// Adds `amount` to one of an instance's metrics.
-    pub fn measure(&mut self, instance: &str, measure: Measure, amount: u64) {
+    pub fn add_measure(&mut self, instance: &str, measure: Measure, amount: u64) {
         increase(&mut self.sums(instance, measure as usize + 1)[measure as usize], amount);
     }
 
@@ -184,11 +184,11 @@ impl Summary {
     }
 
     /// Keeps the heaviest statements and dimension values, and merges the rest into a remainder entry.
-    pub fn cut(&mut self) {
-        self.cut_to(MAX_ROWS);
+    pub fn trim(&mut self) {
+        self.trim_to(MAX_ROWS);
     }
 
-    pub(super) fn measured(&self, instance: &str, measure: Measure) -> u64 {
+    pub(super) fn measure_total(&self, instance: &str, measure: Measure) -> u64 {
         self.measures.get(instance).and_then(|sums| sums.get(measure as usize)).copied().unwrap_or(0)
     }
 
@@ -207,14 +207,14 @@ impl Summary {
         }
     }
 
-    pub(super) fn cut_to(&mut self, rows: usize) {
+    pub(super) fn trim_to(&mut self, rows: usize) {
         let mut statements = Vec::from_iter(std::mem::take(&mut self.statements));
         statements.sort_by_key(|(_, figures)| Reverse(figures.weight_us()));
         for (_, figures) in statements.split_off(rows.min(statements.len())) {
             self.statements
                 .entry(StatementKey::default())
                 .or_default()
-                .add(&Figures { plan: None, ..figures });
+                .add(&StatementStats { plan: None, ..figures });
         }
         statements.iter().for_each(|(key, figures)| self.statements.entry(*key).or_default().add(figures));
 

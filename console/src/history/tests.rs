@@ -7,12 +7,12 @@ const START_S: u64 = 1_800_000_000;
 const HEAVY: StatementKey = StatementKey(10, 5, -1);
 
 #[derive(Default)]
-struct Memory {
+struct MemoryPages {
     slots: BTreeMap<u64, Vec<u8>>,
     writes_left: Option<usize>,
 }
 
-impl Pages for Arc<Mutex<Memory>> {
+impl HistoryPages for Arc<Mutex<MemoryPages>> {
     fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
         Ok(self.lock().slots.get(&slot).cloned().unwrap_or_default())
     }
@@ -28,32 +28,44 @@ impl Pages for Arc<Mutex<Memory>> {
     }
 }
 
-fn open(memory: &Arc<Mutex<Memory>>) -> History {
+fn open(memory: &Arc<Mutex<MemoryPages>>) -> History {
     History::new(
         Box::new(memory.clone()),
-        EventLog::new(Arc::default(), Box::new(Arc::<Mutex<Memory>>::default())),
+        EventLog::new(Arc::default(), Box::new(Arc::<Mutex<MemoryPages>>::default())),
     )
 }
 
 /// Builds a sample in which two sessions run the heavy statement, and `others` more sessions each have their own role,
 /// names and statement.
-fn second(instance: &str, at_s: u64, others: u32) -> Second {
+fn sample(instance: &str, at_s: u64, others: u32) -> SecondSample {
     let (mut summary, mut texts) = (Summary::default(), vec![((HEAVY, None), "heavy".to_string())]);
-    summary.measure(instance, Measure::Seconds, 1);
+    summary.add_measure(instance, Measure::Seconds, 1);
     (0..2).for_each(|_| summary.add_sample(HEAVY, "CPU", "shop", "local", instance));
     for other in 0..others {
         let (key, name) = (StatementKey(100 + other, 5, at_s as i64), format!("{other:\"<63}"));
         summary.add_sample(key, "Lock:tuple", &name, &name, instance);
         texts.push(((key, None), "\u{1}é".repeat(1200)));
     }
-    Second { at_s, source: (instance.into(), START_S), summary, texts }
+    SecondSample { at_s, source: (instance.into(), START_S), summary, texts }
 }
 
 /// Returns a report's bar width, total sample count and first statement.
-fn shown(history: &History, by: Dimension, window_s: u64, to_s: u64, now_s: u64) -> (u64, u64, String) {
+fn report_outline(
+    history: &History,
+    by: Dimension,
+    window_s: u64,
+    to_s: u64,
+    now_s: u64,
+) -> (u64, u64, String) {
     let viewer = Viewer { sees_all: true, roles: BTreeMap::new(), databases: BTreeMap::new() };
     let report = history
-        .report(&viewer, &Period { window_s, to_s: Some(to_s) }, by, &TopSql::default(), now_s + SETTLED_S)
+        .report(
+            &viewer,
+            &Period { window_s, to_s: Some(to_s) },
+            by,
+            &TopSql::default(),
+            now_s + PROPAGATION_DELAY_S,
+        )
         .unwrap();
     let bars = report["layers"].as_array().unwrap().iter().flat_map(|one| one["samples"].as_array().unwrap());
     let first = report["statements"][0]["query"].as_str().unwrap_or_default();
@@ -65,7 +77,7 @@ fn a_week_is_kept_and_older_times_are_coarser() {
     let (memory, now_s) = (Arc::default(), START_S + WEEK_S + 86_400);
     let writer = open(&memory);
     for at_s in (START_S..now_s).step_by(60) {
-        writer.record(second("a", at_s, 0));
+        writer.record(sample("a", at_s, 0));
         if at_s % 300 == 240 {
             writer.save(at_s + 1).unwrap();
         }
@@ -78,22 +90,25 @@ fn a_week_is_kept_and_older_times_are_coarser() {
         (60, WEEK_S - 60, 600, 10),
         (u64::MAX, 0, 7200, 7 * 1440),
     ] {
-        let seen = shown(&open(&memory), Dimension::Wait, window_s, now_s - ago_s, now_s);
+        let seen = report_outline(&open(&memory), Dimension::Wait, window_s, now_s - ago_s, now_s);
         assert_eq!(seen, (bar_s, 2 * minutes, "heavy".into()), "{window_s} s, {ago_s} s ago");
     }
-    assert_eq!(shown(&writer, Dimension::Wait, 60, now_s, now_s), (1, 2, "heavy".into()));
-    assert_eq!(shown(&writer, Dimension::Wait, WEEK_S, u64::MAX, now_s + WEEK_S).1, 0);
+    assert_eq!(report_outline(&writer, Dimension::Wait, 60, now_s, now_s), (1, 2, "heavy".into()));
+    assert_eq!(report_outline(&writer, Dimension::Wait, WEEK_S, u64::MAX, now_s + WEEK_S).1, 0);
 }
 
 #[test]
-fn a_flood_of_names_is_cut_and_the_totals_stay() {
+fn many_distinct_names_are_trimmed_without_changing_totals() {
     use Dimension::*;
     let memory = Arc::default();
     let writer = open(&memory);
-    (1..=16).for_each(|id| writer.record(second(&format!("instance-{id}"), START_S + id, 98)));
+    (1..=16).for_each(|id| writer.record(sample(&format!("instance-{id}"), START_S + id, 98)));
     writer.save(START_S + 60).unwrap();
     for by in [Wait, Statement, Role, Application, Client, Instance] {
-        assert_eq!(shown(&open(&memory), by, 60, u64::MAX, START_S + 60), (10, 1600, "heavy".into()));
+        assert_eq!(
+            report_outline(&open(&memory), by, 60, u64::MAX, START_S + 60),
+            (10, 1600, "heavy".into())
+        );
     }
 }
 
@@ -101,14 +116,14 @@ fn a_flood_of_names_is_cut_and_the_totals_stay() {
 fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
     for writes in 0..7 {
         let slots = (0..SLOTS).map(|slot| (slot, b"[\xff".to_vec())).collect();
-        let memory = Arc::new(Mutex::new(Memory { slots, writes_left: Some(writes) }));
-        let (writer, reader, mut answer) = (open(&memory), open(&memory), News::default());
+        let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));
+        let (writer, reader, mut answer) = (open(&memory), open(&memory), HistoryUpdate::default());
         for at_s in START_S..START_S + 30 {
-            writer.record(second("a", at_s, 0));
-            reader.record(second("b", at_s, 0));
-            let news = reader.news_for(&answer);
+            writer.record(sample("a", at_s, 0));
+            reader.record(sample("b", at_s, 0));
+            let news = reader.update_for(&answer);
             writer.receive(&news, at_s);
-            answer = writer.news_for(&news);
+            answer = writer.update_for(&news);
             reader.receive(&answer, at_s);
             assert_eq!((news.seconds.len(), answer.seconds.len()), (1, 1));
         }
@@ -117,17 +132,21 @@ fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
         reader.save(START_S + 30).unwrap();
         for window_s in [60, 7200, 86_400, WEEK_S] {
             for history in [&reader, &open(&memory)] {
-                assert_eq!(shown(history, Dimension::Instance, window_s, u64::MAX, START_S + 30).1, 120);
+                assert_eq!(
+                    report_outline(history, Dimension::Instance, window_s, u64::MAX, START_S + 30).1,
+                    120
+                );
             }
         }
     }
 }
 
 #[test]
-fn statements_beyond_the_first_are_sorted_and_searched() {
-    let (memory, mut one) = (Arc::default(), second("a", START_S, 0));
+fn sorting_and_search_include_statements_outside_the_top_list() {
+    let (memory, mut one) = (Arc::default(), sample("a", START_S, 0));
     for id in 1..=40 {
-        let figures = Figures { calls: id, time_us: 1000 - id, rows: id % 7 * id, ..Figures::default() };
+        let figures =
+            StatementStats { calls: id, time_us: 1000 - id, rows: id % 7 * id, ..StatementStats::default() };
         let key = StatementKey(10, 5, id as i64);
         one.summary.statements.insert(key, figures);
         one.texts.push(((key, None), format!("Ünique {id:02}")));
@@ -162,15 +181,15 @@ fn statements_beyond_the_first_are_sorted_and_searched() {
 }
 
 /// Creates an instance whose events are saved in `memory`.
-fn with_events(name: &str, memory: &Arc<Mutex<Memory>>) -> (Arc<RecentEvents>, History) {
+fn with_events(name: &str, memory: &Arc<Mutex<MemoryPages>>) -> (Arc<RecentEvents>, History) {
     let recent = Arc::<RecentEvents>::default();
     recent.set_instance(name);
     let events = EventLog::new(recent.clone(), Box::new(memory.clone()));
-    (recent, History::new(Box::new(Arc::<Mutex<Memory>>::default()), events))
+    (recent, History::new(Box::new(Arc::<Mutex<MemoryPages>>::default()), events))
 }
 
 /// Returns the messages and counts of all events, newest first.
-fn listed(history: &History) -> Vec<(String, u64)> {
+fn list_events(history: &History) -> Vec<(String, u64)> {
     let list = history.events.list();
     let events = list["events"].as_array().unwrap().iter();
     events
@@ -179,7 +198,7 @@ fn listed(history: &History) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn a_flood_of_events_is_bounded_and_spares_other_kinds() {
+fn many_events_of_one_kind_are_bounded_and_do_not_evict_other_kinds() {
     let memory = Arc::default();
     let (recent, writer) = with_events("a", &memory);
     recent.record(0, EventKind::Failover, EventLevel::Info, "rare", "");
@@ -190,8 +209,8 @@ fn a_flood_of_events_is_bounded_and_spares_other_kinds() {
         assert!(writer.events.save().unwrap());
     }
     assert!(!writer.events.save().unwrap());
-    let saved = listed(&with_events("b", &memory).1);
-    assert!(listed(&writer).iter().all(|event| saved.contains(event)));
+    let saved = list_events(&with_events("b", &memory).1);
+    assert!(list_events(&writer).iter().all(|event| saved.contains(event)));
     assert!((60..200).contains(&saved.len()), "{}", saved.len());
     for (message, count) in [("rare", 1), ("repeated", 300), ("number 300", 1)] {
         assert!(saved.contains(&(message.into(), count)), "{message}");
@@ -200,26 +219,26 @@ fn a_flood_of_events_is_bounded_and_spares_other_kinds() {
 }
 
 #[test]
-fn the_next_writer_saves_the_events_of_the_last_once() {
+fn new_writer_saves_the_previous_writers_events_exactly_once() {
     for writes in 0..2 {
         let slots = (0..50).map(|slot| (slot, b"[\xff".to_vec())).collect();
-        let memory = Arc::new(Mutex::new(Memory { slots, writes_left: Some(writes) }));
+        let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));
         let ((of_writer, writer), (of_reader, reader)) =
             (with_events("a", &memory), with_events("b", &memory));
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
         // Release 0.5.0 sends only these fields.
-        let mut answer: News = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
+        let mut answer: HistoryUpdate = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
         for sent in [(0, 1), (2, 0), (0, 0)] {
-            let news = reader.news_for(&answer);
+            let news = reader.update_for(&answer);
             writer.receive(&news, START_S);
-            answer = writer.news_for(&news);
+            answer = writer.update_for(&news);
             reader.receive(&answer, START_S);
             assert_eq!((news.events.len(), answer.events.len()), sent);
         }
         writer.events.save().unwrap_err();
         memory.lock().writes_left = None;
         reader.events.save().unwrap();
-        assert_eq!(listed(&with_events("c", &memory).1), [("second".into(), 1), ("first".into(), 1)]);
+        assert_eq!(list_events(&with_events("c", &memory).1), [("second".into(), 1), ("first".into(), 1)]);
     }
 }

@@ -106,7 +106,7 @@ impl Table {
         let options = UpdateOptions {
             key_changed: false,
             indexed_changed: false,
-            insert: InsertOptions { long_values: None, fillfactor: 100, appends: false },
+            insert: InsertOptions { toast: None, fillfactor: 100, append_only: false },
         };
         loop {
             scratch.values.clear();

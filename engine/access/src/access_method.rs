@@ -4,7 +4,7 @@ use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 use redoubt_txn::Horizon;
 
-use crate::btree::{BTree, IndexVacuum};
+use crate::btree::{BTree, IndexVacuumStats};
 use crate::gist::Gist;
 use crate::tuple::Tid;
 
@@ -33,7 +33,7 @@ pub trait AccessMethod: Send + Sync {
     ///
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
-    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum>;
+    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuumStats>;
 }
 
 impl AccessMethod for BTree {
@@ -45,7 +45,7 @@ impl AccessMethod for BTree {
         Ok(BTree::height(self))
     }
 
-    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
+    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuumStats> {
         BTree::vacuum(self, horizon, is_dead)
     }
 }
@@ -59,7 +59,7 @@ impl AccessMethod for Gist {
         Gist::height(self)
     }
 
-    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
+    fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuumStats> {
         Gist::vacuum(self, horizon, is_dead)
     }
 }

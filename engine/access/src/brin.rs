@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The TID stored in every entry. It matches no row, so vacuum never removes these entries.
-const NO_ROW: Tid = Tid { block: BlockNo::MAX, slot: 0 };
+const DUMMY_TID: Tid = Tid { block: BlockNo::MAX, slot: 0 };
 /// The length of an entry's key. The key of a provisional entry is one byte longer.
 const KEY_BYTES: usize = 18;
 
@@ -45,7 +45,7 @@ impl BrinSummaries {
     ///
     /// # Errors
     /// Same as [`Brin::add`].
-    pub fn cover(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
+    pub fn covers_row(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
         while self.current.last().is_none_or(|(blocks, _)| blocks.start <= block)
             && let Some(scan) = &mut self.scan
         {
@@ -56,7 +56,7 @@ impl BrinSummaries {
             }
         }
         for (_, summary) in self.current.iter().filter(|(blocks, _)| blocks.contains(&block)) {
-            if summary.is_empty() || self.layout.unite(summary, row, false)? == *summary {
+            if summary.is_empty() || self.layout.merge_summaries(summary, row, false)? == *summary {
                 return Ok(true);
             }
         }
@@ -72,7 +72,7 @@ impl Brin {
     }
 
     /// Returns the block range that a new row in `block` belongs to.
-    pub fn range_of(&self, block: BlockNo) -> Range<BlockNo> {
+    pub fn range_for_block(&self, block: BlockNo) -> Range<BlockNo> {
         let first = block - block % self.layout.pages_per_range;
         first..first.saturating_add(self.layout.pages_per_range)
     }
@@ -82,18 +82,18 @@ impl Brin {
     /// # Errors
     /// Any B-tree error, or `XX002` for a corrupt entry.
     pub fn add(&self, row: Tid, summary: &[u8]) -> PgResult<()> {
-        let blocks = self.range_of(row.block);
+        let blocks = self.range_for_block(row.block);
         let (mut entries, version) = self.entries(&blocks)?;
         entries.retain(|entry| !entry.summary.is_empty());
         let mut wider = summary.to_vec();
         for (at, entry) in entries.iter().enumerate() {
-            if self.layout.unite(&entry.summary, summary, false)? == entry.summary {
+            if self.layout.merge_summaries(&entry.summary, summary, false)? == entry.summary {
                 return Ok(());
             }
-            wider = self.layout.unite(&entry.summary, &wider, at == 0)?;
+            wider = self.layout.merge_summaries(&entry.summary, &wider, at == 0)?;
         }
         let is_provisional = entries.iter().all(|entry| entry.key.len() > KEY_BYTES);
-        self.replace(&entries, &key_of(&blocks, version, row, is_provisional), &wider)
+        self.replace(&entries, &encode_key(&blocks, version, row, is_provisional), &wider)
     }
 
     /// Discards the summary of a range, so that every search reads the range until [`Brin::set_summary`] is called. The
@@ -101,12 +101,12 @@ impl Brin {
     ///
     /// # Errors
     /// Same as [`Brin::add`].
-    pub fn forget(&self, blocks: &Range<BlockNo>) -> PgResult<()> {
+    pub fn desummarize(&self, blocks: &Range<BlockNo>) -> PgResult<()> {
         let (entries, version) = self.entries(blocks)?;
         if entries.is_empty() {
             Ok(())
         } else {
-            self.replace(&entries, &key_of(blocks, version, NO_ROW, true), &[])
+            self.replace(&entries, &encode_key(blocks, version, DUMMY_TID, true), &[])
         }
     }
 
@@ -115,19 +115,20 @@ impl Brin {
     ///
     /// # Errors
     /// Same as [`Brin::add`].
-    pub fn settle(&self, blocks: &Range<BlockNo>, summary: &[u8]) -> PgResult<()> {
+    pub fn set_summary(&self, blocks: &Range<BlockNo>, summary: &[u8]) -> PgResult<()> {
         let (entries, version) = self.entries(blocks)?;
         let mut known = entries.iter().filter(|entry| !entry.summary.is_empty());
-        let all =
-            known.try_fold(summary.to_vec(), |all, entry| self.layout.unite(&entry.summary, &all, false))?;
-        self.replace(&entries, &key_of(blocks, version, NO_ROW, false), &all)
+        let all = known.try_fold(summary.to_vec(), |all, entry| {
+            self.layout.merge_summaries(&entry.summary, &all, false)
+        })?;
+        self.replace(&entries, &encode_key(blocks, version, DUMMY_TID, false), &all)
     }
 
     /// Returns the ranges that were desummarized, or that were summarized only by insertions and not by a scan.
     ///
     /// # Errors
     /// Same as [`Brin::add`].
-    pub fn provisional(&self) -> PgResult<Vec<Range<BlockNo>>> {
+    pub fn provisional_ranges(&self) -> PgResult<Vec<Range<BlockNo>>> {
         let (mut scan, mut found) = (BTreeScan::new(self.tree.clone(), KeyRange::all()), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
             found.extend((entry.key.len() > KEY_BYTES).then_some(read_key(entry.key)?.0));
@@ -160,29 +161,30 @@ impl Brin {
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));
         let (mut entries, mut version) = (Vec::new(), 0);
         while let Some(entry) = scan.next(Direction::Forward)? {
-            version = read_key(entry.key)?.1.checked_add(1).ok_or_else(damaged)?;
+            version = read_key(entry.key)?.1.checked_add(1).ok_or_else(corrupt_entry_error)?;
             entries.push(Entry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
         }
         Ok((entries, version))
     }
 
     fn replace(&self, old: &[Entry], key: &[u8], summary: &[u8]) -> PgResult<()> {
-        self.tree.insert(key, NO_ROW, summary)?;
-        old.iter().try_for_each(|entry| self.tree.remove(&entry.key, NO_ROW))
+        self.tree.insert(key, DUMMY_TID, summary)?;
+        old.iter().try_for_each(|entry| self.tree.remove(&entry.key, DUMMY_TID))
     }
 }
 
-fn key_of(blocks: &Range<BlockNo>, version: u32, row: Tid, is_provisional: bool) -> Vec<u8> {
+fn encode_key(blocks: &Range<BlockNo>, version: u32, row: Tid, is_provisional: bool) -> Vec<u8> {
     let mut key = [blocks.start, blocks.end, version, row.block].map(u32::to_be_bytes).concat();
     key.extend(row.slot.to_be_bytes().into_iter().chain(is_provisional.then_some(0)));
     key
 }
 
 fn read_key(key: &[u8]) -> PgResult<(Range<BlockNo>, u32)> {
-    let [first, end, version] = key.as_chunks().0.first_chunk().ok_or_else(damaged)?.map(u32::from_be_bytes);
+    let [first, end, version] =
+        key.as_chunks().0.first_chunk().ok_or_else(corrupt_entry_error)?.map(u32::from_be_bytes);
     Ok((first..end, version))
 }
 
-fn damaged() -> PgError {
-    PgError::damaged_index("an entry of a BRIN index is damaged")
+fn corrupt_entry_error() -> PgError {
+    PgError::index_corrupted("an entry of a BRIN index is damaged")
 }

@@ -4,16 +4,16 @@
 //! ordered by the bytes of the key followed by the TID, so no two are equal, and the tree does not depend on data
 //! types. See `README.md` for the node format, splits, and the locking rules.
 
+mod batch_insert;
 mod build;
 pub(crate) mod check;
 mod cleanup;
 mod descend;
-mod hinted;
 mod insert;
 mod item;
 mod leaf_hint;
 mod long_keys;
-mod neighbours;
+mod lookup_hints;
 mod node;
 mod read_ahead;
 mod scan;
@@ -22,14 +22,14 @@ mod unique;
 mod vacuum;
 
 pub use build::BulkBuilder;
-pub(crate) use hinted::Hints;
-pub use insert::{Inserted, NewEntry};
+pub use insert::{IndexInsertResult, NewEntry};
 pub use leaf_hint::LeafHint;
 pub use long_keys::LongKey;
-pub use read_ahead::Lookups;
-pub use scan::{BTreeScan, ColumnEnd, ColumnFilter, IndexEntry, KeyRange, ScanMark, Skip};
-pub use unique::Unique;
-pub use vacuum::IndexVacuum;
+pub(crate) use lookup_hints::LookupHints;
+pub use read_ahead::IndexPrefetcher;
+pub use scan::{BTreeScan, ColumnEnd, ColumnFilter, IndexEntry, KeyRange, ScanMark, SkipAction};
+pub use unique::UniqueCheckMode;
+pub use vacuum::IndexVacuumStats;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,8 +52,8 @@ pub(crate) const TID_BYTES: usize = 6;
 const META_BLOCK: BlockNo = 0;
 const META_MAGIC: u32 = 0x5265_4274;
 const META_BYTES: usize = 16;
-const AT_ROOT: usize = 4;
-const AT_LEVEL: usize = 8;
+const META_ROOT_OFFSET: usize = 4;
+const META_LEVEL_OFFSET: usize = 8;
 
 /// The storage of a B-tree index. All users share one handle per index, obtained from [`crate::Engine::btree`].
 pub struct BTree {
@@ -71,7 +71,7 @@ pub struct BTree {
     leaf_deletion: parking_lot::Mutex<()>,
     /// The locks of the HNSW graph, if this tree stores one.
     pub(crate) graph_locks: crate::nearest::GraphLocks,
-    hints: parking_lot::Mutex<Hints>,
+    hints: parking_lot::Mutex<LookupHints>,
 }
 
 impl BTree {
@@ -82,7 +82,7 @@ impl BTree {
         special[..4].copy_from_slice(&META_MAGIC.to_le_bytes());
         let (meta_block, meta) = space.extend(&main, kinds::BTREE_META, &special)?;
         assert_eq!(meta_block, META_BLOCK, "the relation was empty");
-        let special = node::special_of(node::NONE, 0, 0);
+        let special = node::encode_special(node::NO_SIBLING, 0, 0);
         let (root, pin) = space.extend(&main, kinds::BTREE_NODE, &special)?;
         let mut mtr = space.pool().begin_mtr(2, 128)?;
         let (root_page, meta_page) = (mtr.latch(&pin), mtr.latch(&meta));
@@ -91,7 +91,7 @@ impl BTree {
             meta_page,
             &Op::PatchBytes {
                 target: PatchTarget::Special,
-                offset: AT_ROOT as u16,
+                offset: META_ROOT_OFFSET as u16,
                 bytes: &encode_root(root, 0),
             },
         );
@@ -155,7 +155,7 @@ impl BTree {
         ((word >> 16) as BlockNo, word as u16)
     }
 
-    fn remember_root(&self, block: BlockNo, level: u16) {
+    fn set_cached_root(&self, block: BlockNo, level: u16) {
         self.root.store(u64::from(block) << 16 | u64::from(level), Ordering::Release);
     }
 
@@ -163,32 +163,32 @@ impl BTree {
     pub(crate) fn reload_root(&self) -> PgResult<(BlockNo, u16)> {
         let meta = self.pin_meta()?;
         let meta = meta.read();
-        let (block, level) = root_of(&meta)?;
-        self.remember_root(block, level);
+        let (block, level) = decode_root(&meta)?;
+        self.set_cached_root(block, level);
         Ok((block, level))
     }
 
     /// Allocates and pins a block for a new node, reusing a free block if there is one. The caller must then call
     /// [`BTree::mark_block_used`] or [`BTree::release_unused_block`]; until then vacuum ignores the block.
     fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
-        if let Some(block) = self.free.take() {
+        if let Some(block) = self.free.allocate() {
             return Ok((block, self.pin(block)?));
         }
         // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
-        let special = node::special_of_free(self.txns.next_xid());
+        let special = node::encode_free_special(self.txns.next_xid());
         let (block, pin) = self.space.extend(&self.main, kinds::BTREE_NODE, &special)?;
-        self.free.took_new(block);
+        self.free.mark_allocated(block);
         Ok((block, pin))
     }
 
     /// Records that an allocated block is now a node of the tree.
-    fn was_used(&self, block: BlockNo) {
-        self.free.was_used(block);
+    fn mark_block_used(&self, block: BlockNo) {
+        self.free.mark_used(block);
     }
 
     /// Returns an allocated block that was not needed to the free list.
-    fn give_back(&self, block: BlockNo) {
-        self.free.give_back(block);
+    fn release_unused_block(&self, block: BlockNo) {
+        self.free.release(block);
     }
 }
 
@@ -198,12 +198,12 @@ impl std::fmt::Debug for BTree {
     }
 }
 
-fn root_of(meta: &Page) -> PgResult<(BlockNo, u16)> {
+fn decode_root(meta: &Page) -> PgResult<(BlockNo, u16)> {
     let special = meta.special();
     if meta.kind() != kinds::BTREE_META || special.len() != META_BYTES || u32_at(special, 0) != META_MAGIC {
         return Err(corrupted(meta, "it is not a B-tree's meta page"));
     }
-    Ok((u32_at(special, AT_ROOT), u16_at(special, AT_LEVEL)))
+    Ok((u32_at(special, META_ROOT_OFFSET), u16_at(special, META_LEVEL_OFFSET)))
 }
 
 /// Encodes the root's block number and level, as stored on the meta page at [`META_ROOT_OFFSET`].
@@ -217,7 +217,7 @@ fn encode_root(block: BlockNo, level: u16) -> [u8; 6] {
 /// Returns the `XX002` error for a corrupt index page.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
-    PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))
+    PgError::index_corrupted(format!("index page {} is damaged: {what}", page.page_id()))
 }
 
 /// Writes an entry's full key to `out`: its key followed by its TID. Entries are sorted by these bytes.
@@ -235,7 +235,7 @@ fn tid_bytes(tid: Tid) -> [u8; TID_BYTES] {
 
 /// Decodes the TID at the end of a full key.
 #[inline]
-fn tid_of(full_key: &[u8]) -> Tid {
+fn tid_from_full_key(full_key: &[u8]) -> Tid {
     let bytes = full_key.last_chunk::<TID_BYTES>().expect("an entry ends with a place");
     let [a, b, c, d, high, low] = *bytes;
     Tid::new(u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([high, low]))

@@ -8,8 +8,8 @@
 
 mod reuse;
 
-pub use reuse::Reuse;
-pub(crate) use reuse::{reusable, unremembered};
+pub use reuse::CompressionReuseGuard;
+pub(crate) use reuse::{find_cached, without_caching};
 
 use redoubt_buffer::fields::u32_at;
 use redoubt_error::{PgError, PgResult};
@@ -29,7 +29,7 @@ pub(crate) fn compress(value: &[u8], method: char) -> Option<Vec<u8>> {
 }
 
 /// Returns the name of the compression method of a stored value, or `None` if it is not compressed.
-pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
+pub(crate) fn method_name(stored: &[u8]) -> Option<&'static str> {
     match stored {
         [TAG, b'l', ..] => Some("lz4"),
         [TAG, ..] => Some("pglz"),
@@ -38,41 +38,41 @@ pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
 }
 
 /// Reserves memory before a large value is read: enough for its bytes and for the copy in its datum.
-pub(crate) fn claim_value(len: usize) -> PgResult<()> {
-    redoubt_functions::memory::claim(len.saturating_mul(2))
+pub(crate) fn reserve_value_memory(len: usize) -> PgResult<()> {
+    redoubt_functions::memory::check_allocation(len.saturating_mul(2))
 }
 
 /// Returns the value in `stored`, decompressing it if necessary.
-pub(crate) fn expand(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
-    if method_of(&stored).is_none() {
+pub(crate) fn decompress_if_needed(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
+    if method_name(&stored).is_none() {
         return Ok(stored.into_owned());
     }
-    decompress(&stored).inspect(|value| reuse::remember(value, stored))
+    decompress(&stored).inspect(|value| reuse::cache_compressed(value, stored))
 }
 
 /// Whether `stored`, after decompression if necessary, equals `value`.
-pub(crate) fn holds(stored: &[u8], value: &[u8]) -> PgResult<bool> {
-    if method_of(stored).is_none() {
+pub(crate) fn stored_equals(stored: &[u8], value: &[u8]) -> PgResult<bool> {
+    if method_name(stored).is_none() {
         return Ok(stored == value);
     }
-    Ok(expanded_bytes(stored) == value.len() && decompress(stored)? == value)
+    Ok(uncompressed_len(stored) == value.len() && decompress(stored)? == value)
 }
 
 /// Returns the uncompressed length given in the header of a compressed value.
-pub fn expanded_bytes(compressed: &[u8]) -> usize {
+pub fn uncompressed_len(compressed: &[u8]) -> usize {
     compressed.first_chunk::<HEADER_BYTES>().map_or(0, |header| u32_at(header, 2) as usize)
 }
 
 fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
-    let corrupt = || PgError::damaged_data("compressed data is corrupt");
+    let corrupt = || PgError::data_corrupted("compressed data is corrupt");
     let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
         return Err(corrupt());
     };
     let len = u32_at(header, 2) as usize;
     let value = match method {
         _ if len > bytes.len() * MAX_RATIO => None,
-        b'l' => claim_value(len).map(|()| lz4_flex::block::decompress(bytes, len).ok())?,
-        _ => claim_value(len).map(|()| pglz_decompress(bytes, len, true))?,
+        b'l' => reserve_value_memory(len).map(|()| lz4_flex::block::decompress(bytes, len).ok())?,
+        _ => reserve_value_memory(len).map(|()| pglz_decompress(bytes, len, true))?,
     };
     value.filter(|value| value.len() == len).ok_or_else(corrupt)
 }
@@ -126,9 +126,9 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
 /// `None` if the data is corrupt.
 pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
     /// A short back-reference always copies this many bytes, regardless of its length, which avoids a `memmove` call.
-    const WIDE: usize = 16;
+    const FIXED_COPY_BYTES: usize = 16;
     let most = len.min(input.len() * MAX_RATIO);
-    let (mut out, mut at) = (vec![0; most + WIDE], 0);
+    let (mut out, mut at) = (vec![0; most + FIXED_COPY_BYTES], 0);
     let mut input = input.iter().map(|byte| usize::from(*byte));
     while at < most
         && let Some(flags) = input.next()
@@ -147,8 +147,8 @@ pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>>
             let short = (first & 0xf) + MIN_COPY;
             let end = most.min(at + short + if short == LONG_COPY { input.next()? } else { 0 });
             let from = at.checked_sub(distance).filter(|_| distance > 0)?;
-            if end - at <= WIDE.min(distance) {
-                out.copy_within(from..from + WIDE, at);
+            if end - at <= FIXED_COPY_BYTES.min(distance) {
+                out.copy_within(from..from + FIXED_COPY_BYTES, at);
                 at = end;
             }
             while at < end {
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pglz_gives_back_copies_of_every_distance_and_length() {
+    fn pglz_round_trips_matches_of_every_distance_and_length() {
         for (distance, length) in
             (1..40).flat_map(|distance| [3, 15, 16, 17, 18, 300].map(|length| (distance, length)))
         {

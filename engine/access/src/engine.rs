@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use redoubt_buffer::{BufferPool, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
 use redoubt_error::PgResult;
-use redoubt_txn::{LockManager, Outcomes, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, Xid};
+use redoubt_txn::{LockManager, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, TxnOutcomes, Xid};
 use rustc_hash::FxHashMap;
 
 use crate::access_method::{AccessMethod, IndexKind};
@@ -45,7 +45,7 @@ impl Engine {
         } else {
             Space::create(&pool, system_identifier)?
         };
-        let engine = Self::over(TxnManager::open(Arc::new(space))?);
+        let engine = Self::from_txn_manager(TxnManager::open(Arc::new(space))?);
         engine.recover_prepared()?;
         Ok(engine)
     }
@@ -57,13 +57,13 @@ impl Engine {
     pub fn open_reader(
         volume: Arc<dyn PageVolume>,
         shared_buffers_pages: usize,
-        outcomes: &Outcomes,
+        outcomes: &TxnOutcomes,
     ) -> PgResult<Arc<Self>> {
         let pool = BufferPool::new(volume, shared_buffers_pages);
         pool.begin_replay();
         let txns = TxnManager::open_at(Arc::new(Space::open(&pool)?), Xid::new(outcomes.settled))?;
         txns.replay(outcomes)?;
-        Ok(Self::over(txns))
+        Ok(Self::from_txn_manager(txns))
     }
 
     /// Updates relation sizes and open handles on a read replica, after redo records were applied to the `changed`
@@ -123,7 +123,7 @@ impl Engine {
         }
     }
 
-    fn over(txns: TxnManager) -> Arc<Self> {
+    fn from_txn_manager(txns: TxnManager) -> Arc<Self> {
         Arc::new(Self {
             pool: txns.space().pool().clone(),
             space: txns.space().clone(),
@@ -191,7 +191,7 @@ impl Engine {
             let heaps = self.heaps.write();
             let map = RelKey { node, fork: Fork::Visibility };
             if opened.has_visibility_map() || !self.space.forks_of(node).contains(&map) {
-                return Ok(self.share(heaps, node, opened));
+                return Ok(self.register_handle(heaps, node, opened));
             }
         }
     }
@@ -217,7 +217,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(BTree::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.share(self.btrees.write(), node, opened))
+        Ok(self.register_handle(self.btrees.write(), node, opened))
     }
 
     /// Creates an empty GiST index, which is removed if transaction `creator` aborts.
@@ -240,7 +240,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(Gist::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.share(self.gists.write(), node, opened))
+        Ok(self.register_handle(self.gists.write(), node, opened))
     }
 
     /// Opens an index of either kind.
@@ -291,7 +291,7 @@ impl Engine {
 
     /// Registers `opened` as the shared handle, or returns the one that is already registered. If the storage was freed
     /// while it was being opened, the handle is not registered, since nothing would remove it.
-    fn share<T>(
+    fn register_handle<T>(
         &self,
         mut handles: RwLockWriteGuard<'_, Handles<T>>,
         node: RelNode,

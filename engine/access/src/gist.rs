@@ -28,7 +28,7 @@ use redoubt_page::Page;
 use redoubt_txn::TxnManager;
 
 use crate::free_blocks::FreeBlocks;
-use crate::gist::node::{FREE, Links, Node};
+use crate::gist::node::{FREE, Node, NodeHeader};
 
 /// The maximum size of an entry, including its TID. It is small enough that both halves of a split node, and the keys
 /// that the split changes, always fit.
@@ -44,21 +44,21 @@ pub struct Gist {
     main: Arc<Relation>,
     free: FreeBlocks,
     /// Held while inner nodes are being modified.
-    structure: Mutex<()>,
+    structure_lock: Mutex<()>,
 }
 
 impl Gist {
     /// Creates an empty root in a new relation.
     pub(crate) fn create(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
-        let (root, _) = space.extend(&main, kinds::GIST_NODE, &Links::at_level(0).encode())?;
+        let (root, _) = space.extend(&main, kinds::GIST_NODE, &NodeHeader::at_level(0).encode())?;
         assert_eq!(root, ROOT, "the relation was empty");
         Self::open(space, txns, node)
     }
 
     pub(crate) fn open(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
-        let tree = Self { space, txns, main, free: FreeBlocks::default(), structure: Mutex::default() };
+        let tree = Self { space, txns, main, free: FreeBlocks::default(), structure_lock: Mutex::default() };
         Node::new(&tree.pin(ROOT)?.read())?;
         Ok(tree)
     }
@@ -80,7 +80,7 @@ impl Gist {
     pub fn height(&self) -> PgResult<u16> {
         let pin = self.pin(ROOT)?;
         let page = pin.read();
-        Ok(Node::new(&page)?.links().level)
+        Ok(Node::new(&page)?.header().level)
     }
 
     /// Returns a key that covers all values of a column, including those of dead rows, or `None` if the column has only
@@ -92,9 +92,10 @@ impl Gist {
         let pin = self.pin(ROOT)?;
         let page = pin.read();
         let root = Node::new(&page)?;
-        let mut keys = (0..root.len()).filter_map(|slot| keys::parts(root.key(slot)).nth(column).flatten());
+        let mut keys =
+            (0..root.len()).filter_map(|slot| keys::key_columns(root.key(slot)).nth(column).flatten());
         let Some(mut all) = keys.next().map(<[u8]>::to_vec) else { return Ok(None) };
-        keys.for_each(|key| class.unite(&mut all, key));
+        keys.for_each(|key| class.union_with(&mut all, key));
         Ok(Some(all))
     }
 
@@ -108,13 +109,13 @@ impl Gist {
 
     /// Allocates and pins a block for a new node, reusing a free block if there is one.
     fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
-        if let Some(block) = self.free.take() {
+        if let Some(block) = self.free.allocate() {
             return Ok((block, self.pin(block)?));
         }
         // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
-        let special = Links { flags: FREE, deleted_by: self.txns.next_xid(), ..Links::at_level(0) };
+        let special = NodeHeader { flags: FREE, deleted_by: self.txns.next_xid(), ..NodeHeader::at_level(0) };
         let (block, pin) = self.space.extend(&self.main, kinds::GIST_NODE, &special.encode())?;
-        self.free.took_new(block);
+        self.free.mark_allocated(block);
         Ok((block, pin))
     }
 }
@@ -128,5 +129,5 @@ impl std::fmt::Debug for Gist {
 /// Returns the `XX002` error for a corrupt index page.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
-    PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))
+    PgError::index_corrupted(format!("index page {} is damaged: {what}", page.page_id()))
 }

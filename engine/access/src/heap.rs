@@ -2,7 +2,6 @@
 //!
 //! See `README.md` for the page format, version chains, and the locking rules.
 
-mod ahead;
 pub(crate) mod block_rows;
 mod check;
 mod dead_rows;
@@ -21,16 +20,17 @@ mod page;
 pub(crate) mod partial;
 mod prune;
 mod pushdown;
+mod read_ahead;
 mod rewrite;
 mod scan;
-mod shorten;
-mod stand_ins;
+mod synthetic_rows;
+mod toast;
 mod update;
 mod vacuum;
 mod versions;
 mod visibility_map;
 
-pub use check::{Damage, HeapCheck};
+pub use check::{HeapCheck, HeapCorruption};
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use insert_buffer::InsertBuffer;
@@ -40,13 +40,13 @@ pub use lockers::Locker;
 pub use modify::{RowQueue, TmResult};
 pub use pushdown::{Condition, Pushdown};
 pub use redoubt_txn::TableId;
-pub use rewrite::Rewrite;
+pub use rewrite::HeapRewrite;
 pub use scan::{Direction, HeapScan};
-pub use shorten::LongValues;
-pub use update::{UpdateOptions, Updated};
+pub use toast::ToastOptions;
+pub use update::{HeapUpdateResult, UpdateOptions};
 pub use vacuum::{VacuumOptions, VacuumStats};
 pub use versions::{RowChain, RowVersions};
-pub use visibility_map::MapPin;
+pub use visibility_map::VisibilityMapPin;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -58,7 +58,7 @@ use redoubt_buffer::{
 use redoubt_error::PgResult;
 use redoubt_txn::{StatusMissing, Txn, TxnManager, Xid};
 
-use free_space::FreeSpace;
+use free_space::FreeSpaceMap;
 use visibility_map::VisibilityMap;
 
 /// The maximum size of a row version, including its header. PostgreSQL's limit is 8160.
@@ -66,7 +66,7 @@ pub const MAX_TUPLE_BYTES: usize = redoubt_page::MAX_ITEM_BYTES - page::SPECIAL_
 
 /// The number of insertion targets. Each connection prefers the page that it used last, so that connections do not all
 /// contend for one page.
-const TARGETS: usize = 16;
+const INSERT_TARGET_COUNT: usize = 16;
 const NO_TARGET: u32 = u32::MAX;
 
 /// The storage of a table. All users share one handle per table, obtained from [`crate::Engine::heap`].
@@ -75,21 +75,21 @@ pub struct Heap {
     txns: TxnManager,
     table: TableId,
     main: Arc<Relation>,
-    map: VisibilityMap,
-    free: FreeSpace,
+    visibility_map: VisibilityMap,
+    free_space: FreeSpaceMap,
     /// The overflow fork, which stores out-of-line TOAST values, once the table has one.
     overflow: Mutex<Option<Arc<Heap>>>,
     /// Whether this heap is itself an overflow fork.
     is_overflow: bool,
     is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
-    targets: [AtomicU32; TARGETS],
+    targets: [AtomicU32; INSERT_TARGET_COUNT],
     /// The number of blocks that storage nodes have filtered for scans.
     filtered_blocks: AtomicU32,
     /// For an overflow fork: the read-ahead state, which records the blocks last prefetched.
-    pieces_ahead: Mutex<ahead::PiecesAhead>,
+    chunk_read_ahead: Mutex<read_ahead::ChunkReadAhead>,
     /// The counter returned by [`Heap::take_pruned_count`].
-    pruned: AtomicU32,
+    pruned_count: AtomicU32,
 }
 
 impl Heap {
@@ -105,24 +105,25 @@ impl Heap {
     fn open_fork(space: Arc<Space>, txns: TxnManager, key: RelKey, table: TableId) -> PgResult<Self> {
         let main = space.existing_relation(key)?;
         let is_overflow = key.fork == Fork::Overflow;
-        let map = if is_overflow { VisibilityMap::default() } else { VisibilityMap::open(&space, key.node)? };
-        let (free, overflow) = (FreeSpace::default(), Mutex::new(None));
+        let visibility_map =
+            if is_overflow { VisibilityMap::default() } else { VisibilityMap::open(&space, key.node)? };
+        let (free_space, overflow) = (FreeSpaceMap::default(), Mutex::new(None));
         let targets = std::array::from_fn(|_| AtomicU32::new(NO_TARGET));
         Ok(Self {
             space,
             txns,
             table,
             main,
-            map,
-            free,
+            visibility_map,
+            free_space,
             overflow,
             is_overflow,
             is_temporary: false.into(),
             is_freed: AtomicBool::new(false),
             targets,
             filtered_blocks: 0.into(),
-            pieces_ahead: Mutex::default(),
-            pruned: 0.into(),
+            chunk_read_ahead: Mutex::default(),
+            pruned_count: 0.into(),
         })
     }
 
@@ -138,7 +139,7 @@ impl Heap {
     /// Returns the transaction ID to use for a change to this heap. A TOAST value changes only together with its row,
     /// so the row's heap decides whether the commit must wait.
     #[inline]
-    fn xid_of(&self, txn: &Txn) -> PgResult<Xid> {
+    fn xid_for_write(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
@@ -162,14 +163,18 @@ impl Heap {
 
     /// Returns the table's page read statistics.
     #[inline]
-    pub fn reads(&self) -> &redoubt_buffer::Reads {
+    pub fn reads(&self) -> &redoubt_buffer::RelationReadStats {
         &self.main.reads
     }
 
     /// Returns and resets the number of dead versions that updates have pruned completely, leaving no work for vacuum.
     #[inline]
-    pub fn take_pruned(&self) -> u32 {
-        if self.pruned.load(Ordering::Relaxed) == 0 { 0 } else { self.pruned.swap(0, Ordering::Relaxed) }
+    pub fn take_pruned_count(&self) -> u32 {
+        if self.pruned_count.load(Ordering::Relaxed) == 0 {
+            0
+        } else {
+            self.pruned_count.swap(0, Ordering::Relaxed)
+        }
     }
 
     #[inline]
@@ -190,15 +195,15 @@ impl Heap {
         self.space.extend(&self.main, kinds::HEAP, &[0; page::SPECIAL_BYTES])
     }
 
-    fn target(&self, backend: u32) -> Option<BlockNo> {
-        let block = self.targets[backend as usize % TARGETS].load(Ordering::Relaxed);
+    fn insert_target(&self, backend: u32) -> Option<BlockNo> {
+        let block = self.targets[backend as usize % INSERT_TARGET_COUNT].load(Ordering::Relaxed);
         (block < self.nblocks()).then_some(block)
     }
 
-    fn set_target(&self, backend: u32, block: BlockNo) {
+    fn set_insert_target(&self, backend: u32, block: BlockNo) {
         // All targets share a cache line. Skip the store if the block is unchanged, to avoid invalidating the line on
         // other cores.
-        let target = &self.targets[backend as usize % TARGETS];
+        let target = &self.targets[backend as usize % INSERT_TARGET_COUNT];
         if target.load(Ordering::Relaxed) != block {
             target.store(block, Ordering::Relaxed);
         }
@@ -207,7 +212,7 @@ impl Heap {
     /// Calls `attempt` until it succeeds, loading each transaction status page that it reports as missing. `attempt`
     /// must release its latches before it returns.
     #[inline(always)]
-    fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, StatusMissing>) -> PgResult<T> {
+    fn retry_loading_status<T>(&self, mut attempt: impl FnMut() -> Result<T, StatusMissing>) -> PgResult<T> {
         loop {
             match attempt() {
                 Ok(value) => return Ok(value),

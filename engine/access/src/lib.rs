@@ -24,15 +24,15 @@
 mod access_method;
 mod brin;
 mod btree;
-mod census;
 pub mod compression;
+mod cycle_detector;
 mod engine;
 mod free_blocks;
 mod gin;
 mod gist;
 mod heap;
-mod link_steps;
 mod nearest;
+mod page_stats;
 mod saved_counters;
 pub mod sequence_list;
 mod tuple;
@@ -43,10 +43,10 @@ pub use access_method::{AccessMethod, IndexKind};
 pub use brin::{Brin, BrinSummaries};
 pub use btree::check::TreeCheck;
 pub use btree::{
-    BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexVacuum, Inserted, KeyRange,
-    LeafHint, LongKey, Lookups, MAX_ENTRY_BYTES, NewEntry, ScanMark, Skip, Unique,
+    BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexInsertResult, IndexPrefetcher,
+    IndexVacuumStats, KeyRange, LeafHint, LongKey, MAX_ENTRY_BYTES, NewEntry, ScanMark, SkipAction,
+    UniqueCheckMode,
 };
-pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
 pub use gist::{
@@ -54,13 +54,15 @@ pub use gist::{
     gist_distance_rank, gist_key, gist_position, is_coarser_gist_key,
 };
 pub use heap::block_rows::BlockRows;
-pub use heap::partial::{Partial, PartialTuple, StoredValue, Whole};
+pub use heap::partial::{Detoasted, MaybeToasted, PartialTuple, StoredValue};
 pub use heap::{
-    Condition, Damage, Direction, FetchBuf, Heap, HeapCheck, HeapScan, InsertBuffer, InsertOptions, Liveness,
-    LockedRow, Locker, LongValues, MAX_TUPLE_BYTES, MapPin, Pushdown, Rewrite, RowChain, RowQueue,
-    RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
+    Condition, Direction, FetchBuf, Heap, HeapCheck, HeapCorruption, HeapRewrite, HeapScan, HeapUpdateResult,
+    InsertBuffer, InsertOptions, Liveness, LockedRow, Locker, MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue,
+    RowVersions, TableId, TmResult, ToastOptions, UpdateOptions, VacuumOptions, VacuumStats,
+    VisibilityMapPin,
 };
-pub use nearest::{GraphBuilder, Nearest, NearestSearch};
+pub use nearest::{GraphBuilder, NearestSearch, VectorIndex};
+pub use page_stats::{ItemTotals, RelationPageStats, visit_blocks};
 pub use saved_counters::{CounterRecord, SavedCounters};
 pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple};
 pub use workers::Workers;

@@ -6,7 +6,7 @@ mod ivfflat;
 pub use hnsw::GraphBuilder;
 pub(crate) use hnsw::GraphLocks;
 
-use crate::btree::{BTree, BTreeScan, Hints, KeyRange};
+use crate::btree::{BTree, BTreeScan, KeyRange, LookupHints};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use redoubt_error::{PgError, PgResult};
@@ -16,27 +16,27 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The TID of entries that belong to no row, which vacuum therefore never removes.
-const NO_ROW: Tid = Tid { block: u32::MAX, slot: 0 };
+const DUMMY_TID: Tid = Tid { block: u32::MAX, slot: 0 };
 /// A vector is stored in chunks of this size, four to a page.
-const PIECE_BYTES: usize = 1960;
+const VECTOR_CHUNK_BYTES: usize = 1960;
 /// The factor by which each round of a search is wider than the previous one.
-const WIDENING: usize = 4;
+const WIDTH_GROWTH_FACTOR: usize = 4;
 /// The lowest and highest limit on the number of rows that one search round returns.
 const ROUND_ROWS: (usize, usize) = (40, 1 << 18);
 
 /// An open HNSW or IVFFlat index.
-pub struct Nearest {
+pub struct VectorIndex {
     tree: Arc<BTree>,
     method: NearestMethod,
     class: &'static VectorClass,
     /// A cache of the vectors of graph nodes, which never change.
-    nodes: FxHashMap<u64, Arc<[u8]>>,
+    vector_cache: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
     /// Hints for the positions of the vectors in the B-tree.
-    hints: Option<Hints>,
+    hints: Option<LookupHints>,
     buffer: Vec<u8>,
     /// The nodes that vacuum was removing when this handle last modified the graph.
-    doomed: Arc<hnsw::Doomed>,
+    being_removed: Arc<hnsw::RemovalSet>,
     /// The centres of the IVFFlat lists, cached after the first read.
     centres: Option<Vec<Vec<u8>>>,
 }
@@ -55,7 +55,7 @@ impl Distance {
     }
 }
 
-impl Nearest {
+impl VectorIndex {
     /// Creates a handle that caches up to `cache_bytes` of the vectors that it reads.
     pub fn new(
         tree: Arc<BTree>,
@@ -63,15 +63,15 @@ impl Nearest {
         class: &'static VectorClass,
         cache_bytes: usize,
     ) -> Self {
-        Nearest {
+        VectorIndex {
             tree,
             method,
             class,
-            nodes: FxHashMap::default(),
+            vector_cache: FxHashMap::default(),
             cache_bytes,
             hints: None,
             buffer: Vec::new(),
-            doomed: Arc::default(),
+            being_removed: Arc::default(),
             centres: None,
         }
     }
@@ -119,12 +119,12 @@ impl Nearest {
         BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix))
     }
 
-    fn insert_once(&self, key: &[u8], row: Tid, payload: &[u8]) -> PgResult<()> {
+    fn insert_if_absent(&self, key: &[u8], row: Tid, payload: &[u8]) -> PgResult<()> {
         if self.tree.contains(key, row)? { Ok(()) } else { self.tree.insert(key, row, payload) }
     }
 
     fn write_vector(&self, name: &[u8], row: Tid, bytes: &[u8]) -> PgResult<()> {
-        pieces_of(name, bytes).try_for_each(|(key, piece)| self.insert_once(&key, row, piece))
+        vector_chunks(name, bytes).try_for_each(|(key, piece)| self.insert_if_absent(&key, row, piece))
     }
 
     /// Calls `each` for every vector whose key starts with `prefix`. Skips a vector with a missing chunk, which is
@@ -136,7 +136,7 @@ impl Nearest {
     ) -> PgResult<()> {
         let (mut scan, mut current, mut pieces, mut vector) = (self.scan(prefix), Vec::new(), 0, Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
-            let (name, [_, count]) = entry.key.split_last_chunk().ok_or_else(damaged)?;
+            let (name, [_, count]) = entry.key.split_last_chunk().ok_or_else(corrupt_entry_error)?;
             if name != current {
                 interrupts::check()?;
                 name.clone_into(&mut current);
@@ -156,25 +156,25 @@ impl Nearest {
 /// A search that returns rows by ascending distance from a value. It may miss rows, but never returns one twice or out
 /// of order.
 pub struct NearestSearch {
-    index: Nearest,
+    index: VectorIndex,
     query: Vec<u8>,
     /// The width of the next round: the number of HNSW candidates or IVFFlat lists.
     width: usize,
     max_width: usize,
-    round: Round,
+    round: SearchRound,
     is_last_round: bool,
 }
 
 /// The nearest rows found in one round of a search, excluding those no further away than the last row returned.
-struct Round {
-    delivered: Option<(Distance, Tid)>,
+struct SearchRound {
+    last_returned: Option<(Distance, Tid)>,
     limit: usize,
     rows: Vec<(Distance, Tid)>,
 }
 
-impl Round {
-    fn offer(&mut self, distance: Distance, row: Tid) {
-        if Some((distance, row)) > self.delivered {
+impl SearchRound {
+    fn add_candidate(&mut self, distance: Distance, row: Tid) {
+        if Some((distance, row)) > self.last_returned {
             self.rows.push((distance, row));
             if self.rows.len() >= 2 * self.limit {
                 self.trim();
@@ -195,9 +195,9 @@ impl NearestSearch {
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type.
-    pub fn new(index: Nearest, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
+    pub fn new(index: VectorIndex, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
         let query = if value.is_null() { Vec::new() } else { (index.class.format.encode)(value)? };
-        let round = Round { delivered: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
+        let round = SearchRound { last_returned: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
         Ok(NearestSearch {
             index,
             query,
@@ -222,20 +222,21 @@ impl NearestSearch {
             round.trim();
             round.rows.reverse();
             self.is_last_round = (saw_all || self.width >= self.max_width) && round.rows.len() < round.limit;
-            self.width = if saw_all { usize::MAX } else { self.max_width.min(self.width * WIDENING) };
-            round.limit = (round.limit * WIDENING).min(ROUND_ROWS.1);
+            self.width =
+                if saw_all { usize::MAX } else { self.max_width.min(self.width * WIDTH_GROWTH_FACTOR) };
+            round.limit = (round.limit * WIDTH_GROWTH_FACTOR).min(ROUND_ROWS.1);
         }
-        round.delivered = round.rows.pop();
-        Ok(round.delivered.map(|(_, row)| row))
+        round.last_returned = round.rows.pop();
+        Ok(round.last_returned.map(|(_, row)| row))
     }
 }
 
 /// Splits a vector into chunks, and returns the key and payload of each.
-fn pieces_of<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
-    let count = bytes.len().div_ceil(PIECE_BYTES) as u8;
-    (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(PIECE_BYTES))
+fn vector_chunks<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
+    let count = bytes.len().div_ceil(VECTOR_CHUNK_BYTES) as u8;
+    (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(VECTOR_CHUNK_BYTES))
 }
 
-fn damaged() -> PgError {
-    PgError::damaged_index("an entry of a vector index is damaged")
+fn corrupt_entry_error() -> PgError {
+    PgError::index_corrupted("an entry of a vector index is damaged")
 }

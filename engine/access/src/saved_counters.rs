@@ -26,7 +26,7 @@ pub type CounterRecord = (u64, [u64; FIELDS]);
 pub struct SavedCounters {
     records: Vec<CounterRecord>,
     /// Positions in `records`, by key.
-    places: FxHashMap<u64, usize>,
+    positions: FxHashMap<u64, usize>,
     free: BTreeSet<usize>,
     unsaved: BTreeSet<usize>,
 }
@@ -47,7 +47,7 @@ impl SavedCounters {
             let pin = space.pin(&relation, block)?;
             let page = pin.read();
             if page.kind() != kinds::TABLE_COUNTERS || page.special().len() != SPECIAL_BYTES {
-                return Err(PgError::damaged_data("a page of table counters is damaged"));
+                return Err(PgError::data_corrupted("a page of table counters is damaged"));
             }
             let read = |bytes| (u64_at(bytes, 0), std::array::from_fn(|at| u64_at(bytes, 8 + 8 * at)));
             records.extend(page.special().chunks(RECORD_BYTES).map(read));
@@ -55,7 +55,7 @@ impl SavedCounters {
         let mut saved = Self { records, ..Self::default() };
         for (at, record) in saved.records.iter_mut().enumerate() {
             // A crash between two pages of a save may leave a key in both its old and its new position.
-            if record.0 != FREE.0 && *saved.places.entry(record.0).or_insert(at) != at {
+            if record.0 != FREE.0 && *saved.positions.entry(record.0).or_insert(at) != at {
                 *record = FREE;
                 saved.unsaved.insert(at);
             }
@@ -71,7 +71,7 @@ impl SavedCounters {
 
     /// Adds or replaces a record.
     pub fn set(&mut self, record: CounterRecord) {
-        let at = *self.places.entry(record.0).or_insert_with(|| {
+        let at = *self.positions.entry(record.0).or_insert_with(|| {
             self.free.pop_first().unwrap_or_else(|| {
                 self.records.push(FREE);
                 self.records.len() - 1
@@ -84,7 +84,7 @@ impl SavedCounters {
 
     /// Removes a record, if there is one.
     pub fn remove(&mut self, key: u64) {
-        if let Some(at) = self.places.remove(&key) {
+        if let Some(at) = self.positions.remove(&key) {
             self.records[at] = FREE;
             self.free.insert(at);
             self.unsaved.insert(at);
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_saved_is_loaded_and_places_are_reused() {
+    fn saved_records_are_loaded_and_free_positions_are_reused() {
         let (engine, _volume) = crate::Engine::in_memory().unwrap();
         let space = engine.space();
         let mut saved = SavedCounters::load(space).unwrap();

@@ -2,7 +2,7 @@
 //! `storage/page/FORMAT.md`).
 
 use redoubt_buffer::fields::u64_at;
-use redoubt_buffer::{LOGGED_AHEAD_NODE, RelKey, RelNode, Space, kinds};
+use redoubt_buffer::{PRELOGGED_SEQUENCES_NODE, RelKey, RelNode, Space, kinds};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, Op, PatchTarget};
 
@@ -12,7 +12,7 @@ use crate::heap::TableId;
 pub const ENTRIES: usize = 64;
 const ENTRY_BYTES: usize = 32;
 const EMPTY_LIST: [u8; ENTRIES * ENTRY_BYTES] = [0; ENTRIES * ENTRY_BYTES];
-const KEY: RelKey = RelKey::main(LOGGED_AHEAD_NODE);
+const KEY: RelKey = RelKey::main(PRELOGGED_SEQUENCES_NODE);
 
 /// An entry in the list of sequences.
 #[derive(Clone, Copy)]
@@ -35,9 +35,9 @@ pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
     };
     let pin = space.pin(&relation, 0)?;
     let page = pin.read();
-    if page.kind() != kinds::LOGGED_AHEAD || page.special().len() != EMPTY_LIST.len() {
+    if page.kind() != kinds::PRELOGGED_SEQUENCES || page.special().len() != EMPTY_LIST.len() {
         let message = "the list of sequences that are logged ahead is damaged";
-        return Err(PgError::damaged_data(message));
+        return Err(PgError::data_corrupted(message));
     }
     Ok(page.special().chunks(ENTRY_BYTES).filter_map(decode).collect())
 }
@@ -68,7 +68,7 @@ fn decode(bytes: &[u8]) -> Option<Sequence> {
 fn write(space: &Space, first_entry: usize, bytes: &[u8]) -> PgResult<Lsn> {
     let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
     if relation.nblocks() == 0 {
-        space.extend(&relation, kinds::LOGGED_AHEAD, &EMPTY_LIST)?;
+        space.extend(&relation, kinds::PRELOGGED_SEQUENCES, &EMPTY_LIST)?;
     }
     let pin = space.pin(&relation, 0)?;
     let mut mtr = space.pool().begin_mtr(1, bytes.len() + 32)?;

@@ -13,20 +13,20 @@
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
-use redoubt_txn::{CommandId, RowCommand, Stamps, Xid};
+use redoubt_txn::{CommandId, MvccHeader, RowCommand, Xid};
 
-use crate::value::{self, Values};
+use crate::value::{self, ValueReader};
 
 /// The size of the tuple header, which precedes the values.
 pub const HEADER_BYTES: usize = 30;
 /// The most columns a row can have, PostgreSQL's `MaxTupleAttributeNumber`.
 pub const MAX_COLUMNS: usize = 1664;
 
-pub(crate) const AT_XMAX: u16 = 8;
-const AT_COMMAND: usize = 16;
-const AT_CTID: usize = 20;
-const AT_INFOMASK: usize = 26;
-const AT_NATTS: usize = 28;
+pub(crate) const XMAX_OFFSET: u16 = 8;
+const COMMAND_OFFSET: usize = 16;
+const CTID_OFFSET: usize = 20;
+const INFOMASK_OFFSET: usize = 26;
+const NATTS_OFFSET: usize = 28;
 
 /// The location of a row version: its block and one-based slot, as in PostgreSQL's `ctid`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,7 +77,7 @@ pub(crate) mod mask {
     pub(crate) const COMBO: u16 = 32;
     /// The transaction that created this version had locked the previous one. This only affects the system column
     /// `xmax`.
-    pub(crate) const LOCKED_BY_MAKER: u16 = 64;
+    pub(crate) const LOCKED_BY_UPDATER: u16 = 64;
 }
 
 /// A row version in memory.
@@ -105,49 +105,54 @@ impl<'a> TupleRef<'a> {
 
     /// Returns the value of the system column `xmax`: [`TupleRef::xmax`], or else `xmin` if that transaction had locked
     /// the row. Clients use this to detect the rows that ON CONFLICT updated.
-    pub fn shown_xmax(self) -> Xid {
-        if !self.xmax().is_valid() && self.has(mask::LOCKED_BY_MAKER) { self.xmin() } else { self.xmax() }
+    pub fn reported_xmax(self) -> Xid {
+        if !self.xmax().is_valid() && self.has_flag(mask::LOCKED_BY_UPDATER) {
+            self.xmin()
+        } else {
+            self.xmax()
+        }
     }
 
     /// Returns the transaction that deleted or updated this version, or [`Xid::INVALID`].
     #[inline]
     pub fn xmax(self) -> Xid {
-        Xid::new(u64_at(self.0, usize::from(AT_XMAX)))
+        Xid::new(u64_at(self.0, usize::from(XMAX_OFFSET)))
     }
 
     /// Returns the header fields that determine visibility.
     #[inline]
-    pub fn stamps(self) -> Stamps {
-        let command = RowCommand { number: u32_at(self.0, AT_COMMAND), is_combo: self.has(mask::COMBO) };
-        Stamps { xmin: self.xmin(), xmax: self.xmax(), command }
+    pub fn mvcc_header(self) -> MvccHeader {
+        let command =
+            RowCommand { number: u32_at(self.0, COMMAND_OFFSET), is_combo: self.has_flag(mask::COMBO) };
+        MvccHeader { xmin: self.xmin(), xmax: self.xmax(), command }
     }
 
     /// Returns the TID of the version that replaced this one, or [`Tid::INVALID`].
     #[inline]
     pub fn ctid(self) -> Tid {
-        Tid { block: u32_at(self.0, AT_CTID), slot: u16_at(self.0, AT_CTID + 4) }
+        Tid { block: u32_at(self.0, CTID_OFFSET), slot: u16_at(self.0, CTID_OFFSET + 4) }
     }
 
     /// Returns the number of stored columns.
     #[inline]
     pub fn natts(self) -> usize {
-        usize::from(u16_at(self.0, AT_NATTS))
+        usize::from(u16_at(self.0, NATTS_OFFSET))
     }
 
     #[inline]
     pub(crate) fn infomask(self) -> u16 {
-        u16_at(self.0, AT_INFOMASK)
+        u16_at(self.0, INFOMASK_OFFSET)
     }
 
     #[inline]
-    pub(crate) fn has(self, bit: u16) -> bool {
+    pub(crate) fn has_flag(self, bit: u16) -> bool {
         self.infomask() & bit != 0
     }
 
     /// The stored values.
     #[inline]
-    pub fn values(self) -> Values<'a> {
-        Values::new(&self.0[HEADER_BYTES..])
+    pub fn values(self) -> ValueReader<'a> {
+        ValueReader::new(&self.0[HEADER_BYTES..])
     }
 }
 
@@ -164,7 +169,7 @@ pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgRe
 
 #[inline]
 pub(crate) fn append_value(attr: &Attribute, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-    if !value.may_be_of(attr.type_oid) && !attr.dropped {
+    if !value.may_have_type(attr.type_oid) && !attr.dropped {
         let message = format!("column \"{}\" cannot store a value of kind {}", attr.name, value.kind());
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
@@ -182,7 +187,7 @@ pub fn begin_tuple(columns: usize, out: &mut Vec<u8>) -> PgResult<()> {
     }
     out.clear();
     out.resize(HEADER_BYTES, 0);
-    out[AT_NATTS..AT_NATTS + 2].copy_from_slice(&(columns as u16).to_le_bytes());
+    out[NATTS_OFFSET..NATTS_OFFSET + 2].copy_from_slice(&(columns as u16).to_le_bytes());
     Ok(())
 }
 
@@ -241,36 +246,37 @@ pub fn deform_needed(
 
 /// Sets or clears the flag that marks a row as having TOAST pointers or compressed values.
 pub(crate) fn set_external(tuple: &mut [u8], external: bool) {
-    let infomask = u16_at(tuple, AT_INFOMASK) & !mask::EXTERNAL | if external { mask::EXTERNAL } else { 0 };
-    tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
+    let infomask =
+        u16_at(tuple, INFOMASK_OFFSET) & !mask::EXTERNAL | if external { mask::EXTERNAL } else { 0 };
+    tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
 /// Fills in the header of a version that is about to be stored.
-pub(crate) fn stamp_new(tuple: &mut [u8], xmin: Xid, cmin: CommandId, infomask: u16) {
-    let infomask = infomask | u16_at(tuple, AT_INFOMASK) & mask::EXTERNAL;
+pub(crate) fn init_header(tuple: &mut [u8], xmin: Xid, cmin: CommandId, infomask: u16) {
+    let infomask = infomask | u16_at(tuple, INFOMASK_OFFSET) & mask::EXTERNAL;
     tuple[..8].copy_from_slice(&xmin.get().to_le_bytes());
-    tuple[8..AT_COMMAND].fill(0);
-    tuple[AT_COMMAND..AT_CTID].copy_from_slice(&cmin.get().to_le_bytes());
-    tuple[AT_CTID..AT_INFOMASK].fill(0);
-    tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
+    tuple[8..COMMAND_OFFSET].fill(0);
+    tuple[COMMAND_OFFSET..CTID_OFFSET].copy_from_slice(&cmin.get().to_le_bytes());
+    tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
+    tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
 /// Copies another version's header to a formed row, except for the number of columns.
-pub(crate) fn copy_stamps(from: TupleRef<'_>, tuple: &mut [u8]) {
-    tuple[..AT_INFOMASK + 2].copy_from_slice(&from.bytes()[..AT_INFOMASK + 2]);
+pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
+    tuple[..INFOMASK_OFFSET + 2].copy_from_slice(&from.bytes()[..INFOMASK_OFFSET + 2]);
 }
 
 /// Prepares a version to be moved to other storage with its MVCC header. There it is the root of a chain and, if it was
 /// updated, looks deleted until it is linked to its successor.
-pub(crate) fn detach(tuple: &mut [u8]) {
-    tuple[AT_CTID..AT_INFOMASK].fill(0);
-    let ended = if u64_at(tuple, AT_XMAX.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
-    let infomask = u16_at(tuple, AT_INFOMASK) & (mask::UPDATED | mask::COMBO) | ended;
-    tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
+pub(crate) fn detach_from_chain(tuple: &mut [u8]) {
+    tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
+    let ended = if u64_at(tuple, XMAX_OFFSET.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
+    let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO) | ended;
+    tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
 /// Encodes the header fields from xmax to infomask, which a delete or update overwrites.
-pub(crate) fn encode_end(xmax: Xid, command: RowCommand, ctid: Tid, infomask: u16) -> [u8; 20] {
+pub(crate) fn encode_xmax_fields(xmax: Xid, command: RowCommand, ctid: Tid, infomask: u16) -> [u8; 20] {
     let infomask = infomask & !mask::COMBO | if command.is_combo { mask::COMBO } else { 0 };
     let mut bytes = [0; 20];
     bytes[..8].copy_from_slice(&xmax.get().to_le_bytes());

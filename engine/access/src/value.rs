@@ -99,7 +99,7 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
 /// so that only a value that exceeds it anyway can run out of memory.
 pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    redoubt_functions::interrupts::deferring(|| encode(datum, &mut bytes)).ok()?;
+    redoubt_functions::interrupts::hold_interrupts(|| encode(datum, &mut bytes)).ok()?;
     (bytes.len() <= max_bytes).then_some(bytes)
 }
 
@@ -144,8 +144,10 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
             put(out, ENUM, &value.oid.to_le_bytes());
             out.extend(value.sort.to_le_bytes());
         }
-        Datum::Text(value) => make_room(out, value.len()).map(|()| put_text(value, 0, out))?,
-        Datum::Bytea(value) => make_room(out, value.len()).map(|()| put_long(out, BYTEA, value))?,
+        Datum::Text(value) => reserve_output(out, value.len()).map(|()| put_text(value, 0, out))?,
+        Datum::Bytea(value) => {
+            reserve_output(out, value.len()).map(|()| put_length_prefixed(out, BYTEA, value))?
+        }
         Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
         other => {
             if depth == MAX_NESTING {
@@ -154,8 +156,8 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
             }
             let mut body = Vec::new();
             let tag = encode_body(other, &mut body, depth)?;
-            make_room(out, body.len())?;
-            put_long(out, tag, &body);
+            reserve_output(out, body.len())?;
+            put_length_prefixed(out, tag, &body);
         }
     }
     Ok(())
@@ -164,10 +166,10 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
 /// Grows `out` within the memory limit. Array elements and columns may share one large value in memory, but each is
 /// stored in full.
 #[inline]
-fn make_room(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
+fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
     #[cold]
     fn grow(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
-        redoubt_functions::memory::claim_growth(out, out.capacity(), more_bytes)?;
+        redoubt_functions::memory::reserve_for_growth(out, out.capacity(), more_bytes)?;
         out.reserve(more_bytes);
         Ok(())
     }
@@ -252,7 +254,7 @@ fn put(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-fn put_long(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+fn put_length_prefixed(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -261,9 +263,9 @@ fn put_long(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
 /// Decodes a stored `numeric` (tag included) as an integer multiple of `10^-scale`, and that scale. Returns `None` if
 /// it is not finite, or is too large or too precise for sums to fit in 128 bits (`10^20`, 18 decimals).
 pub fn numeric_units(stored: &[u8]) -> Option<(i128, u32)> {
-    let mut values = Values::new(stored);
+    let mut values = ValueReader::new(stored);
     match values.byte() {
-        Ok(NUMERIC) => numeric::units(values.long().ok()?),
+        Ok(NUMERIC) => numeric::decode_units(values.length_prefixed().ok()?),
         _ => None,
     }
 }
@@ -299,12 +301,12 @@ fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<(
 
 /// A cursor over stored values. Corrupt data causes an `XX001` error, never a panic.
 #[derive(Clone, Copy, Debug)]
-pub struct Values<'a> {
+pub struct ValueReader<'a> {
     rest: &'a [u8],
     depth: u32,
 }
 
-impl<'a> Values<'a> {
+impl<'a> ValueReader<'a> {
     /// Starts at the first value.
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
@@ -351,33 +353,36 @@ impl<'a> Values<'a> {
             MACADDR => Datum::Macaddr(self.array()?),
             MACADDR8 => Datum::Macaddr8(self.array()?),
             INET => self.inet()?,
-            TEXT => Datum::Text(text(self.long()?)?),
-            BYTEA => Datum::Bytea(self.long()?.into()),
+            TEXT => Datum::Text(text(self.length_prefixed()?)?),
+            BYTEA => Datum::Bytea(self.length_prefixed()?.into()),
             BIT => self.nested()?.bits()?,
-            JSONB => match JsonbValue::from_bytes(self.long()?) {
-                Some(value) => value.claim_decoding().map(|()| Datum::Jsonb(Arc::new(value)))?,
-                None => return Err(damaged("a jsonb")),
+            JSONB => match JsonbValue::from_bytes(self.length_prefixed()?) {
+                Some(value) => value.reserve_for_decoding().map(|()| Datum::Jsonb(Arc::new(value)))?,
+                None => return Err(corrupt_value_error("a jsonb")),
             },
             JSONPATH => {
-                let text = std::str::from_utf8(self.long()?).map_err(|_| damaged("a jsonpath"))?;
-                let path = redoubt_error::unless_transient(JsonPath::parse(text))?;
-                Datum::JsonPath(Arc::new(path.map_err(|_| damaged("a jsonpath"))?))
+                let text = std::str::from_utf8(self.length_prefixed()?)
+                    .map_err(|_| corrupt_value_error("a jsonpath"))?;
+                let path = redoubt_error::propagate_transient(JsonPath::parse(text))?;
+                Datum::JsonPath(Arc::new(path.map_err(|_| corrupt_value_error("a jsonpath"))?))
             }
-            GEOMETRY => geometry(self.long()?)?,
-            TSVECTOR => match TsVector::from_bytes(self.long()?) {
+            GEOMETRY => geometry(self.length_prefixed()?)?,
+            TSVECTOR => match TsVector::from_bytes(self.length_prefixed()?) {
                 Ok(value) => Datum::TsVector(Arc::new(value)),
-                Err(_) => return Err(damaged("a tsvector")),
+                Err(_) => return Err(corrupt_value_error("a tsvector")),
             },
-            TSQUERY => match TsQuery::from_bytes(self.long()?) {
+            TSQUERY => match TsQuery::from_bytes(self.length_prefixed()?) {
                 Ok(value) => Datum::TsQuery(Arc::new(value)),
-                Err(_) => return Err(damaged("a tsquery")),
+                Err(_) => return Err(corrupt_value_error("a tsquery")),
             },
-            EXTENSION => self.nested().and_then(|mut body| Datum::extension(body.long()?, body.rest))?,
+            EXTENSION => {
+                self.nested().and_then(|mut body| Datum::extension(body.length_prefixed()?, body.rest))?
+            }
             ARRAY => self.nested()?.array_value()?,
             RECORD => self.nested()?.record_value()?,
             RANGE => Datum::Range(Arc::new(range::decode(self.nested()?)?)),
             MULTIRANGE => Datum::Multirange(Arc::new(range::decode(self.nested()?)?)),
-            _ => return Err(damaged("unknown tag")),
+            _ => return Err(corrupt_value_error("unknown tag")),
         })
     }
 
@@ -410,10 +415,10 @@ impl<'a> Values<'a> {
         let bytes = match self.byte()? {
             NULL => return Ok(None),
             tag @ SHORT_TEXT.. => self.take(usize::from(tag & 0x7f))?,
-            TEXT => self.long()?,
-            _ => return Err(damaged("a value that is no text")),
+            TEXT => self.length_prefixed()?,
+            _ => return Err(corrupt_value_error("a value that is no text")),
         };
-        std::str::from_utf8(bytes).map(Some).map_err(|_| damaged("a text that is not UTF-8"))
+        std::str::from_utf8(bytes).map(Some).map_err(|_| corrupt_value_error("a text that is not UTF-8"))
     }
 
     /// Like [`ValueReader::raw`], but returns `None` for NULL.
@@ -433,21 +438,24 @@ impl<'a> Values<'a> {
 
     #[inline]
     fn take(&mut self, len: usize) -> PgResult<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(|| damaged("it ends too early"))?;
+        let (taken, rest) =
+            self.rest.split_at_checked(len).ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
         Ok(taken)
     }
 
     #[inline]
     fn byte(&mut self) -> PgResult<u8> {
-        let (&first, rest) = self.rest.split_first().ok_or_else(|| damaged("it ends too early"))?;
+        let (&first, rest) =
+            self.rest.split_first().ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
         Ok(first)
     }
 
     #[inline]
     fn array<const N: usize>(&mut self) -> PgResult<[u8; N]> {
-        let (taken, rest) = self.rest.split_first_chunk().ok_or_else(|| damaged("it ends too early"))?;
+        let (taken, rest) =
+            self.rest.split_first_chunk().ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -479,19 +487,19 @@ impl<'a> Values<'a> {
                 return Ok(value);
             }
         }
-        Err(damaged("a length without end"))
+        Err(corrupt_value_error("a length without end"))
     }
 
     fn len(&mut self) -> PgResult<usize> {
-        usize::try_from(self.varint()?).map_err(|_| damaged("a length beyond memory"))
+        usize::try_from(self.varint()?).map_err(|_| corrupt_value_error("a length beyond memory"))
     }
 
     fn oid(&mut self) -> PgResult<u32> {
-        u32::try_from(self.varint()?).map_err(|_| damaged("an OID beyond 32 bits"))
+        u32::try_from(self.varint()?).map_err(|_| corrupt_value_error("an OID beyond 32 bits"))
     }
 
     #[inline]
-    fn long(&mut self) -> PgResult<&'a [u8]> {
+    fn length_prefixed(&mut self) -> PgResult<&'a [u8]> {
         if let [len @ ..0x80, rest @ ..] = self.rest {
             self.rest = rest;
             return self.take(usize::from(*len));
@@ -502,28 +510,29 @@ impl<'a> Values<'a> {
 
     fn nested(&mut self) -> PgResult<Self> {
         if self.depth == MAX_NESTING {
-            return Err(damaged("it is nested too deeply"));
+            return Err(corrupt_value_error("it is nested too deeply"));
         }
-        Ok(Self { rest: self.long()?, depth: self.depth + 1 })
+        Ok(Self { rest: self.length_prefixed()?, depth: self.depth + 1 })
     }
 
     fn inet(&mut self) -> PgResult<Datum> {
         let is_v6 = match self.byte()? {
             0 => false,
             1 => true,
-            _ => return Err(damaged("an address family")),
+            _ => return Err(corrupt_value_error("an address family")),
         };
         let value = Inet { is_v6, bits: self.byte()?, address: self.array()? };
         if value.bits > if is_v6 { 128 } else { 32 } {
-            return Err(damaged("a network part too long"));
+            return Err(corrupt_value_error("a network part too long"));
         }
         Ok(Datum::Inet(value))
     }
 
     fn bits(&mut self) -> PgResult<Datum> {
-        let len_bits = u32::try_from(self.varint()?).map_err(|_| damaged("a bit string too long"))?;
+        let len_bits =
+            u32::try_from(self.varint()?).map_err(|_| corrupt_value_error("a bit string too long"))?;
         if self.rest.len() != (len_bits as usize).div_ceil(8) {
-            return Err(damaged("a bit string of the wrong length"));
+            return Err(corrupt_value_error("a bit string of the wrong length"));
         }
         Ok(Datum::Bit(Arc::new(BitString { len_bits, bytes: self.rest.into() })))
     }
@@ -532,7 +541,7 @@ impl<'a> Values<'a> {
         let elem_type = self.oid()?;
         let ndim = self.varint()?;
         if ndim > redoubt_functions::MAX_DIMENSIONS as u64 {
-            return Err(damaged("too many dimensions"));
+            return Err(corrupt_value_error("too many dimensions"));
         }
         let mut array = ArrayValue::empty(elem_type);
         let mut count = usize::from(ndim > 0);
@@ -541,17 +550,17 @@ impl<'a> Values<'a> {
                 len: i32::from_le_bytes(self.array()?),
                 lower: i32::from_le_bytes(self.array()?),
             };
-            let len = usize::try_from(dim.len).map_err(|_| damaged("a negative dimension"))?;
-            count = count.checked_mul(len).ok_or_else(|| damaged("too many elements"))?;
+            let len = usize::try_from(dim.len).map_err(|_| corrupt_value_error("a negative dimension"))?;
+            count = count.checked_mul(len).ok_or_else(|| corrupt_value_error("too many elements"))?;
             array.dims.push(dim);
         }
         // Every element has at least its tag.
         if count > self.rest.len() {
-            return Err(damaged("more elements than bytes"));
+            return Err(corrupt_value_error("more elements than bytes"));
         }
         array.elems = (0..count).map(|_| self.read()).collect::<PgResult<_>>()?;
         if !self.is_empty() {
-            return Err(damaged("bytes behind an array's elements"));
+            return Err(corrupt_value_error("bytes behind an array's elements"));
         }
         Ok(Datum::Array(Arc::new(array)))
     }
@@ -560,7 +569,7 @@ impl<'a> Values<'a> {
         let type_oid = self.oid()?;
         let count = self.len()?;
         if count > self.rest.len() {
-            return Err(damaged("more fields than bytes"));
+            return Err(corrupt_value_error("more fields than bytes"));
         }
         let (mut attrs, mut fields) = (Vec::with_capacity(count), Vec::with_capacity(count));
         for number in 1..=count {
@@ -582,18 +591,20 @@ fn spare_bits(len: u8) -> u32 {
 }
 
 fn geometry(bytes: &[u8]) -> PgResult<Datum> {
-    let (kind, rest) = bytes.split_first().ok_or_else(|| damaged("a geometric value"))?;
+    let (kind, rest) = bytes.split_first().ok_or_else(|| corrupt_value_error("a geometric value"))?;
     let (numbers, left) = rest.as_chunks::<8>();
     let numbers: Vec<f64> = numbers.iter().map(|number| f64::from_le_bytes(*number)).collect();
     let value = Geometry::from_numbers(*kind, &numbers).filter(|_| left.is_empty());
-    value.map(|value| Datum::Geometry(Arc::new(value))).ok_or_else(|| damaged("a geometric value"))
+    value
+        .map(|value| Datum::Geometry(Arc::new(value)))
+        .ok_or_else(|| corrupt_value_error("a geometric value"))
 }
 
 fn text(bytes: &[u8]) -> PgResult<Arc<str>> {
-    std::str::from_utf8(bytes).map(Arc::from).map_err(|_| damaged("text that is not UTF-8"))
+    std::str::from_utf8(bytes).map(Arc::from).map_err(|_| corrupt_value_error("text that is not UTF-8"))
 }
 
 #[cold]
-pub(crate) fn damaged(what: &str) -> PgError {
-    PgError::damaged_data(format!("a stored value is damaged: {what}"))
+pub(crate) fn corrupt_value_error(what: &str) -> PgError {
+    PgError::data_corrupted(format!("a stored value is damaged: {what}"))
 }

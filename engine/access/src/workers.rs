@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::interrupts::{self, Delegation, Interruptible};
+use redoubt_functions::interrupts::{self, Interruptible, WorkerContext};
 
 /// The stack size of a worker. It equals a session's, because operator classes recurse into values.
 const STACK_BYTES: usize = 16 << 20;
 /// The interval at which the caller checks for interrupts while it waits for its workers.
-const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The number of worker threads to use in addition to the calling thread.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +40,7 @@ impl Workers {
         let threads = self.0.min(tasks.len().saturating_sub(1));
         let (tasks, results) = (Mutex::new(tasks.enumerate()), Mutex::new(Vec::new()));
         let failure = Arc::new(Failure::default());
-        let delegation = Delegation::new(failure.clone());
+        let delegation = WorkerContext::new(failure.clone());
         let run = || loop {
             let Some((at, task)) = tasks.lock().next() else { break };
             match failure.check().and_then(|()| interrupts::check()).and_then(|()| work(task)) {
@@ -51,7 +51,7 @@ impl Workers {
         std::thread::scope(|scope| {
             let (running, ended) = channel::<()>();
             for running in std::iter::repeat_n(running, threads)
-                .filter(|_| interrupts::memory::has_room_for_stack(STACK_BYTES))
+                .filter(|_| interrupts::memory::can_map_stack(STACK_BYTES))
             {
                 let thread = std::thread::Builder::new().name("maintenance".into()).stack_size(STACK_BYTES);
                 // If a thread cannot be started, the other threads do its share.
@@ -62,7 +62,7 @@ impl Workers {
             }
             run();
             interrupts::memory::pause();
-            while ended.recv_timeout(INTERRUPT_CHECK) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(INTERRUPT_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = failure.check().and_then(|()| interrupts::check()) {
                     failure.set(error);
                 }
@@ -87,11 +87,11 @@ impl Workers {
     ) -> PgResult<()> {
         /// The minimum and maximum size of a part. A smaller part is not worth a thread, and a larger one would delay
         /// interrupts.
-        const PART: (usize, usize) = (1 << 13, 1 << 19);
+        const PART_SIZE_LIMITS: (usize, usize) = (1 << 13, 1 << 19);
         if items.is_sorted_by(|a, b| order(a, b).is_le()) {
             return Ok(());
         }
-        let most = items.len().div_ceil(self.0 + 1).clamp(PART.0, PART.1);
+        let most = items.len().div_ceil(self.0 + 1).clamp(PART_SIZE_LIMITS.0, PART_SIZE_LIMITS.1);
         let mut parts = vec![items];
         while parts[0].len() > most {
             let halves = self.map(parts.into_iter(), |part| {

@@ -1,11 +1,11 @@
 //! Aggregates and GROUPING: where they are allowed, which query level they belong to, and the check for ungrouped
 //! columns (PostgreSQL's src/backend/parser/parse_agg.c).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::equal;
-use crate::group::strip_implicit;
 use crate::query::OrderKey;
 use crate::query::{Aggregate, Expr, Query, RangeTblEntry, RteKind, Var};
+use crate::sort_group::strip_implicit;
 use crate::target::first_position;
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
@@ -26,70 +26,77 @@ pub(crate) struct GroupingCall {
 
 /// The kind of call whose placement is being checked, for error messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Placed {
+pub(crate) enum CallKind {
     Aggregate,
     Grouping,
     Window,
 }
 
-impl Placed {
-    fn words(self) -> &'static str {
+impl CallKind {
+    fn plural_name(self) -> &'static str {
         match self {
-            Placed::Aggregate => "aggregate functions",
-            Placed::Grouping => "grouping operations",
-            Placed::Window => "window functions",
+            CallKind::Aggregate => "aggregate functions",
+            CallKind::Grouping => "grouping operations",
+            CallKind::Window => "window functions",
         }
     }
 }
 
 /// The clause name for the error message if this kind of call is not allowed in `expr_kind`; `None` if it is allowed.
-fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
-    let window = placed == Placed::Window;
-    Some(match place {
-        Place::SelectTarget | Place::OrderBy | Place::DistinctOn | Place::Other => return None,
-        Place::Having if window => "HAVING",
-        Place::WindowPartition | Place::WindowOrder | Place::WindowFrame if window => "window definitions",
-        Place::Having | Place::WindowPartition | Place::WindowOrder => return None,
+fn forbidding_clause(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'static str> {
+    let window = call_kind == CallKind::Window;
+    Some(match expr_kind {
+        ParseExprKind::SelectTarget
+        | ParseExprKind::OrderBy
+        | ParseExprKind::DistinctOn
+        | ParseExprKind::Other => return None,
+        ParseExprKind::Having if window => "HAVING",
+        ParseExprKind::WindowPartition | ParseExprKind::WindowOrder | ParseExprKind::WindowFrame
+            if window =>
+        {
+            "window definitions"
+        }
+        ParseExprKind::Having | ParseExprKind::WindowPartition | ParseExprKind::WindowOrder => return None,
         // The caller substitutes a name based on the frame's mode.
-        Place::WindowFrame => "",
-        Place::JoinOn | Place::JoinUsing => "JOIN conditions",
-        Place::FromSubselect => "FROM clause of their own query level",
-        Place::FromFunction => "functions in FROM",
-        Place::Where => "WHERE",
-        Place::Filter => "FILTER",
-        Place::InsertTarget => "INSERT",
-        Place::UpdateSource => "UPDATE",
-        Place::GroupBy => "GROUP BY",
-        Place::Limit => "LIMIT",
-        Place::Offset => "OFFSET",
-        Place::Returning => "RETURNING",
-        Place::Values | Place::SingleValues => "VALUES",
-        Place::CheckConstraint => "check constraints",
-        Place::ColumnDefault => "DEFAULT expressions",
-        Place::GeneratedColumn => "column generation expressions",
-        Place::IndexExpression => "index expressions",
-        Place::IndexPredicate => "index predicates",
-        Place::AlterTransform => "transform expressions",
-        Place::PartitionKey => "partition key expressions",
-        Place::PartitionBound => "partition bound",
-        Place::ExecuteParameter => "EXECUTE parameters",
-        Place::CallArgument => "CALL arguments",
-        Place::CopyWhere => "COPY FROM WHERE conditions",
-        Place::MergeWhen => "MERGE WHEN conditions",
-        Place::TriggerWhen => "trigger WHEN conditions",
-        Place::Policy => "policy expressions",
+        ParseExprKind::WindowFrame => "",
+        ParseExprKind::JoinOn | ParseExprKind::JoinUsing => "JOIN conditions",
+        ParseExprKind::FromSubselect => "FROM clause of their own query level",
+        ParseExprKind::FromFunction => "functions in FROM",
+        ParseExprKind::Where => "WHERE",
+        ParseExprKind::Filter => "FILTER",
+        ParseExprKind::InsertTarget => "INSERT",
+        ParseExprKind::UpdateSource => "UPDATE",
+        ParseExprKind::GroupBy => "GROUP BY",
+        ParseExprKind::Limit => "LIMIT",
+        ParseExprKind::Offset => "OFFSET",
+        ParseExprKind::Returning => "RETURNING",
+        ParseExprKind::Values | ParseExprKind::SingleValues => "VALUES",
+        ParseExprKind::CheckConstraint => "check constraints",
+        ParseExprKind::ColumnDefault => "DEFAULT expressions",
+        ParseExprKind::GeneratedColumn => "column generation expressions",
+        ParseExprKind::IndexExpression => "index expressions",
+        ParseExprKind::IndexPredicate => "index predicates",
+        ParseExprKind::AlterTransform => "transform expressions",
+        ParseExprKind::PartitionKey => "partition key expressions",
+        ParseExprKind::PartitionBound => "partition bound",
+        ParseExprKind::ExecuteParameter => "EXECUTE parameters",
+        ParseExprKind::CallArgument => "CALL arguments",
+        ParseExprKind::CopyWhere => "COPY FROM WHERE conditions",
+        ParseExprKind::MergeWhen => "MERGE WHEN conditions",
+        ParseExprKind::TriggerWhen => "trigger WHEN conditions",
+        ParseExprKind::Policy => "policy expressions",
     })
 }
 
 impl Analyzer<'_> {
     /// Fails if this kind of call is not allowed in the clause being analyzed `up` levels up.
-    pub(crate) fn check_place(&self, placed: Placed, up: usize, position: usize) -> PgResult<()> {
+    pub(crate) fn check_call_allowed(&self, call_kind: CallKind, up: usize, position: usize) -> PgResult<()> {
         let level = self.level_up(up);
-        let place = level.place.unwrap_or(Place::Other);
-        let Some(refused) = refused_place(place, placed) else { return Ok(()) };
-        let refused = if refused.is_empty() { level.scope.frame_words } else { refused };
-        let code = if placed == Placed::Window { code::WINDOWING_ERROR } else { code::GROUPING_ERROR };
-        let message = format!("{} are not allowed in {refused}", placed.words());
+        let expr_kind = level.expr_kind.unwrap_or(ParseExprKind::Other);
+        let Some(refused) = forbidding_clause(expr_kind, call_kind) else { return Ok(()) };
+        let refused = if refused.is_empty() { level.scope.frame_clause_name } else { refused };
+        let code = if call_kind == CallKind::Window { code::WINDOWING_ERROR } else { code::GROUPING_ERROR };
+        let message = format!("{} are not allowed in {refused}", call_kind.plural_name());
         Err(PgError::new(code, message).at(Some(position)))
     }
 
@@ -103,8 +110,9 @@ impl Analyzer<'_> {
         let up = self.level_of_arguments(&parts)?;
         direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
         if up > 0
-            && self.env.refuses(Leniency::OuterAggregateOverInnerCte)
-            && let Some(name) = parts.iter().copied().chain(direct).find_map(|part| cte_below(part, up))
+            && self.env.rejects(Leniency::OuterAggregateOverInnerCte)
+            && let Some(name) =
+                parts.iter().copied().chain(direct).find_map(|part| find_lower_level_cte(part, up))
         {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -114,23 +122,27 @@ impl Analyzer<'_> {
             .at(Some(position)));
         }
         aggregate.levels_up = up;
-        self.check_place(Placed::Aggregate, up, position)?;
+        self.check_call_allowed(CallKind::Aggregate, up, position)?;
         let index = self.levels.len() - 1 - up;
         self.levels[index].has_aggs = true;
         Ok(())
     }
 
     /// Analyzes the ORDER BY inside an aggregate call. With DISTINCT, the keys must be arguments.
-    pub(crate) fn aggregate_order(&mut self, call: &ast::FuncCall, args: &[Expr]) -> PgResult<Vec<OrderKey>> {
-        let place = self.place();
+    pub(crate) fn aggregate_order_by(
+        &mut self,
+        call: &ast::FuncCall,
+        args: &[Expr],
+    ) -> PgResult<Vec<OrderKey>> {
+        let expr_kind = self.expr_kind();
         let mut keys = Vec::with_capacity(call.order_by.len());
         for sort in &call.order_by {
             let position = sort.expr.location();
-            let expr = self.expr(&sort.expr, place)?;
+            let expr = self.expr(&sort.expr, expr_kind)?;
             let expr = self.resolve_unknown(expr, Some(position))?;
             let argument = self.argument_for_key(call, args, &expr)?;
             let is_refused = |arg: &Expr| {
-                self.env.refuses(Leniency::DistinctOrderedByCast)
+                self.env.rejects(Leniency::DistinctOrderedByCast)
                     && strip_implicit(arg) != strip_implicit(&expr)
             };
             if call.distinct && argument.is_none_or(is_refused) {
@@ -159,7 +171,7 @@ impl Analyzer<'_> {
                 _ if arg == key => true,
                 _ if strip_implicit(arg) != strip_implicit(key) => false,
                 // The implicit cast of a merged column counts as part of the written expression.
-                Some(column @ ast::Expr::Column(_)) => self.expr(column, self.place())? == *key,
+                Some(column @ ast::Expr::Column(_)) => self.expr(column, self.expr_kind())? == *key,
                 _ => strip_implicit(arg) == key,
             };
             if is_key {
@@ -168,14 +180,14 @@ impl Analyzer<'_> {
             }
         }
         let side = args.iter().position(|arg| arg == key || strip_implicit(arg) == key);
-        Ok(self.by_merge_rules(found, side).map(|index| &args[index]))
+        Ok(self.choose_by_using_rules(found, side).map(|index| &args[index]))
     }
 
     /// Rejects unsortable grouping sets where PostgreSQL does: it has to hash them, and then cannot order an
     /// aggregate's input.
     fn check_unsortable_sets(&self, query: &Query) -> PgResult<()> {
         let sets =
-            query.grouping_sets.as_ref().filter(|_| self.env.refuses(Leniency::UnsortableGroupingSets));
+            query.grouping_sets.as_ref().filter(|_| self.env.rejects(Leniency::UnsortableGroupingSets));
         let Some(sets) = sets else { return Ok(()) };
         let types = query.group_by.iter().map(|key| query.target_list[key.target].expr.ty().type_oid);
         let keys = types.map(|oid| self.catalog.sort_operators(oid)).collect::<PgResult<Vec<_>>>()?;
@@ -184,7 +196,7 @@ impl Analyzer<'_> {
             _ => false,
         };
         let mut exprs = query.target_list.iter().map(|entry| &entry.expr).chain(&query.having);
-        let needs_order = exprs.any(|expr| crate::group::contains(expr, &sorts));
+        let needs_order = exprs.any(|expr| crate::sort_group::contains(expr, &sorts));
         let mut unsortable = sets.iter().filter(|set| set.iter().any(|at| keys[*at].less == 0));
         if unsortable.any(|set| needs_order || set.iter().any(|at| !keys[*at].hashable)) {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
@@ -267,14 +279,14 @@ impl Analyzer<'_> {
             let message = "GROUPING must have fewer than 32 arguments";
             return Err(PgError::new(code::TOO_MANY_ARGUMENTS, message).at(Some(position)));
         }
-        let place = self.place();
+        let expr_kind = self.expr_kind();
         let mut analyzed = Vec::with_capacity(args.len());
         for arg in args {
-            analyzed.push((self.expr(arg, place)?, arg.location()));
+            analyzed.push((self.expr(arg, expr_kind)?, arg.location()));
         }
         let parts: Vec<&Expr> = analyzed.iter().map(|(arg, _)| arg).collect();
         let up = self.level_of_arguments(&parts)?;
-        self.check_place(Placed::Grouping, up, position)?;
+        self.check_call_allowed(CallKind::Grouping, up, position)?;
         for (arg, _) in &mut analyzed {
             visit::rewrite(arg, 0, &mut |node, depth| {
                 if let Expr::Var(var) = node
@@ -300,7 +312,7 @@ impl Analyzer<'_> {
             return Ok(());
         }
         query.has_aggs = true;
-        self.settle_grouping_calls(query)?;
+        self.resolve_grouping_calls(query)?;
         self.check_unsortable_sets(query)?;
         let keys: Vec<&Expr> = query.group_by.iter().map(|key| &query.target_list[key.target].expr).collect();
         // With grouping sets, only columns that appear in every set can functionally determine others.
@@ -313,8 +325,13 @@ impl Analyzer<'_> {
             .filter_map(|(_, key)| if let Expr::Var(var) = key { Some(*var) } else { None })
             .collect();
         let determining = RefCell::default();
-        let check =
-            Ungrouped { analyzer: self, query, keys: &keys, common: &common, determining: &determining };
+        let check = UngroupedColumnChecker {
+            analyzer: self,
+            query,
+            group_exprs: &keys,
+            common_vars: &common,
+            constraint_deps: &determining,
+        };
         for entry in &query.target_list {
             check.check(&entry.expr, 0)?;
         }
@@ -334,7 +351,7 @@ impl Analyzer<'_> {
     }
 
     /// Resolves the arguments of GROUPING calls, which must be GROUP BY items (`finalize_grouping_exprs`).
-    fn settle_grouping_calls(&mut self, query: &mut Query) -> PgResult<()> {
+    fn resolve_grouping_calls(&mut self, query: &mut Query) -> PgResult<()> {
         let calls = std::mem::take(&mut self.level().scope.grouping_calls);
         if calls.is_empty() {
             return Ok(());
@@ -373,7 +390,7 @@ impl Analyzer<'_> {
 }
 
 /// The name of a CTE that `arg` references and that is defined outside `arg` but fewer than `up` levels up.
-fn cte_below(arg: &Expr, up: usize) -> Option<String> {
+fn find_lower_level_cte(arg: &Expr, up: usize) -> Option<String> {
     let mut found = None;
     visit::rewrite(&mut arg.clone(), 0, &mut |node, depth| {
         if let (Expr::SubLink(link), 0) = (node, depth) {
@@ -423,18 +440,18 @@ fn aggregation_level(node: &Expr) -> Option<usize> {
 }
 
 /// Checks expressions for ungrouped columns.
-struct Ungrouped<'q, 'a> {
+struct UngroupedColumnChecker<'q, 'a> {
     analyzer: &'q Analyzer<'a>,
     query: &'q Query,
     /// GROUP BY expressions.
-    keys: &'q [&'q Expr],
+    group_exprs: &'q [&'q Expr],
     /// Plain columns that every grouping set has.
-    common: &'q [Var],
+    common_vars: &'q [Var],
     /// The primary key constraints that functional dependencies were derived from.
-    determining: &'q RefCell<Vec<Oid>>,
+    constraint_deps: &'q RefCell<Vec<Oid>>,
 }
 
-impl Ungrouped<'_, '_> {
+impl UngroupedColumnChecker<'_, '_> {
     fn check(&self, expr: &Expr, depth: usize) -> PgResult<()> {
         let mut result = Ok(());
         visit::visit(expr, depth, &mut |node, depth| {
@@ -458,7 +475,7 @@ impl Ungrouped<'_, '_> {
                     false
                 }
                 // A grouped expression is fine as a whole, but only outside of subqueries.
-                _ if depth == 0 && self.keys.iter().any(|key| equal::same(key, node)) => false,
+                _ if depth == 0 && self.group_exprs.iter().any(|key| equal::same(key, node)) => false,
                 _ => true,
             }
         });
@@ -467,9 +484,11 @@ impl Ungrouped<'_, '_> {
 
     fn check_var(&self, var: &Var, depth: usize) -> PgResult<()> {
         let same = |other: &Var| other.rt == var.rt && other.attno == var.attno;
-        let grouped =
-            self.keys.iter().any(|key| matches!(key, Expr::Var(key) if same(key) && key.levels_up == 0));
-        if grouped || self.is_determined(var)? {
+        let grouped = self
+            .group_exprs
+            .iter()
+            .any(|key| matches!(key, Expr::Var(key) if same(key) && key.levels_up == 0));
+        if grouped || self.is_functionally_dependent(var)? {
             return Ok(());
         }
         let entry = &self.query.rtable[var.rt];
@@ -490,20 +509,21 @@ impl Ungrouped<'_, '_> {
     }
 
     /// Whether the grouped columns include the primary key of the column's table (`check_functional_grouping`).
-    fn is_determined(&self, var: &Var) -> PgResult<bool> {
+    fn is_functionally_dependent(&self, var: &Var) -> PgResult<bool> {
         let RteKind::Relation { relid, .. } = self.query.rtable[var.rt].kind else { return Ok(false) };
-        if self.common.is_empty() {
+        if self.common_vars.is_empty() {
             return Ok(false);
         }
         let Some(relation) = self.analyzer.catalog.relation_by_oid(relid)? else { return Ok(false) };
-        let grouped = |attno: &i16| self.common.iter().any(|key| key.rt == var.rt && key.attno == *attno);
+        let grouped =
+            |attno: &i16| self.common_vars.iter().any(|key| key.rt == var.rt && key.attno == *attno);
         let determines = relation
             .constraints
             .iter()
             .filter(|constraint| constraint.contype == 'p' && !constraint.condeferrable)
             .find(|constraint| constraint.conkey.as_ref().is_some_and(|columns| columns.iter().all(grouped)));
         let Some(constraint) = determines else { return Ok(false) };
-        let mut determining = self.determining.borrow_mut();
+        let mut determining = self.constraint_deps.borrow_mut();
         if !determining.contains(&constraint.oid) {
             determining.push(constraint.oid);
         }

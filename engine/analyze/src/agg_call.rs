@@ -1,6 +1,6 @@
 //! Calls of aggregates: plain, ordered-set and hypothetical-set.
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Aggregate, ColumnType, Expr, OrderKey};
 use redoubt_catalog::rows::{PgAggregate, PgProc};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,12 +16,12 @@ impl Analyzer<'_> {
         ty: ColumnType,
         input_collation: Oid,
     ) -> PgResult<Expr> {
-        let facts = self
+        let agg_row = self
             .catalog
             .aggregate(proc.oid)?
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for aggregate {}", proc.oid)))?;
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
-        self.check_within_group(call, proc, &facts, &arg_types)?;
+        self.check_within_group(call, proc, &agg_row, &arg_types)?;
         if call.distinct {
             // DISTINCT needs arguments of a known type.
             for (arg, raw) in args.iter_mut().zip(&call.args) {
@@ -29,9 +29,9 @@ impl Analyzer<'_> {
             }
         }
         let order_by = if call.within_group {
-            self.within_group(call, facts.aggkind == 'h', &mut args)?
+            self.within_group_keys(call, agg_row.aggkind == 'h', &mut args)?
         } else {
-            self.aggregate_order(call, &args)?
+            self.aggregate_order_by(call, &args)?
         };
         if call.distinct {
             for (arg, raw) in args.iter().zip(&call.args) {
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
         let filter = match &call.filter {
             Some(filter) => {
                 let position = filter.location();
-                let filter = self.expr(filter, Place::Filter)?;
+                let filter = self.expr(filter, ParseExprKind::Filter)?;
                 Some(self.coerce_to_boolean(filter, "FILTER", position)?)
             }
             None => None,
@@ -72,29 +72,30 @@ impl Analyzer<'_> {
         &self,
         call: &ast::FuncCall,
         proc: &PgProc,
-        facts: &PgAggregate,
+        agg_row: &PgAggregate,
         arg_types: &[Oid],
     ) -> PgResult<()> {
-        if facts.aggkind == 'n' && !call.within_group {
+        if agg_row.aggkind == 'n' && !call.within_group {
             return Ok(());
         }
         let name = call.name.dotted();
         let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
-        if facts.aggkind == 'n' {
+        if agg_row.aggkind == 'n' {
             return wrong(format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"));
         }
         if !call.within_group {
             return wrong(format!("WITHIN GROUP is required for ordered-set aggregate {name}"));
         }
         let (given, sorted, declared) =
-            (call.args.len(), call.order_by.len(), facts.aggnumdirectargs as usize);
+            (call.args.len(), call.order_by.len(), agg_row.aggnumdirectargs as usize);
         let is_variadic = proc.provariadic != 0 && declared == proc.pronargs as usize;
         let hint = if !is_variadic && given != declared {
             let plural = if declared == 1 { "" } else { "s" };
             format!(
                 "There is an ordered-set aggregate {name}, but it requires {declared} direct argument{plural}, not {given}."
             )
-        } else if facts.aggkind == 'h' && (given < sorted || is_variadic && given + 1 != sorted + declared) {
+        } else if agg_row.aggkind == 'h' && (given < sorted || is_variadic && given + 1 != sorted + declared)
+        {
             format!(
                 "To use the hypothetical-set aggregate {name}, the number of hypothetical direct arguments (here {}) \
                  must match the number of ordering columns (here {sorted}).",
@@ -109,7 +110,7 @@ impl Analyzer<'_> {
 
     /// Analyzes the WITHIN GROUP sort keys, which are the trailing arguments. Each hypothetical argument and its key
     /// are coerced to a common type and collation.
-    fn within_group(
+    fn within_group_keys(
         &mut self,
         call: &ast::FuncCall,
         hypothetical: bool,
@@ -126,7 +127,7 @@ impl Analyzer<'_> {
                 let common = self.select_common_type(&[(key, position), (value, value_at)], CLAUSE)?;
                 *value = self.coerce_to_common(value.clone(), common, CLAUSE, value_at)?;
                 *key = self.coerce_to_common(key.clone(), common, CLAUSE, position)?;
-                *key = key.clone().under(self.common_collation([&*value, &*key])?);
+                *key = key.clone().with_collation(self.common_collation([&*value, &*key])?);
             }
             *key = self.resolve_unknown(key.clone(), Some(position))?;
             keys.push(self.order_key(key.clone(), sort, position)?);

@@ -1,6 +1,6 @@
 //! The analyzer's state: its catalog and session access, and the stack of query levels.
 
-use crate::join::earlier_rules::MergeRules;
+use crate::join::legacy_rules::UsingRules;
 use crate::params::Params;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
 use crate::scope::Scope;
@@ -11,7 +11,7 @@ use redoubt_functions::{Env, Oid};
 /// The clause or context in which an expression appears. It decides which constructs are allowed, and is named in error
 /// messages (as in PostgreSQL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ParseExprKind {
     /// Output columns of SELECT.
     SelectTarget,
     /// INSERT's source expressions.
@@ -88,7 +88,7 @@ pub enum Place {
 
 /// The state of one query level during analysis.
 #[derive(Debug, Default)]
-pub(crate) struct Level {
+pub(crate) struct QueryLevel {
     /// Range table so far.
     pub rtable: Vec<RangeTblEntry>,
     /// The names currently visible.
@@ -96,7 +96,7 @@ pub(crate) struct Level {
     /// WITH queries of this level.
     pub ctes: Vec<Cte>,
     /// Query nesting depth of each entry of `ctes`.
-    pub cte_levels: Vec<usize>,
+    pub cte_depths: Vec<usize>,
     /// Named windows first, then the anonymous ones that OVER (...) adds.
     pub windows: Vec<WindowClause>,
     /// An aggregate of this level was seen.
@@ -106,7 +106,7 @@ pub(crate) struct Level {
     /// A set-returning function was seen in the target list.
     pub has_target_srfs: bool,
     /// The clause that contains the expression being analyzed.
-    pub place: Option<Place>,
+    pub expr_kind: Option<ParseExprKind>,
 }
 
 /// Analyzes one statement. Levels form a stack: the last is the query being analyzed, and a
@@ -117,35 +117,35 @@ pub struct Analyzer<'a> {
     /// The schema search path, with `pg_catalog` at its effective position.
     pub(crate) path: &'a [Oid],
     pub(crate) params: Params,
-    pub(crate) levels: Vec<Level>,
+    pub(crate) levels: Vec<QueryLevel>,
     /// The views being expanded, outermost first. Used to stop infinite recursion when a view references itself.
     pub(crate) views: Vec<Oid>,
     /// Whether the query will not be executed, so that a view that references itself may be left unexpanded.
-    pub(crate) allows_circles: bool,
-    pub(crate) depth: Depth,
+    pub(crate) allows_view_cycles: bool,
+    pub(crate) depth: NestingDepth,
     /// The old and new type of a field whose type has changed, if a stored row constructor had to be cast because of
     /// it.
     pub(crate) retyped_field: Option<[Oid; 2]>,
     /// Which rules apply to the columns that USING merges.
-    pub(crate) merge_rules: MergeRules,
+    pub(crate) using_rules: UsingRules,
 }
 
 /// Tracks the nesting depth of query levels, including those from views and CTEs. All later stages recurse over these
 /// levels.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Depth {
+pub(crate) struct NestingDepth {
     /// Depth of the level being analyzed.
-    pub now: usize,
+    pub current: usize,
     pub deepest: usize,
 }
 
-impl Depth {
+impl NestingDepth {
     /// Maximum depth at which the planner fits in a session's stack.
     const MAX: usize = 1200;
 
     /// Records that `levels` more levels lie below the current one. Fails if that exceeds the maximum depth.
-    pub(crate) fn reach(&mut self, levels: usize) -> PgResult<()> {
-        self.deepest = self.deepest.max(self.now + levels);
-        if self.now + levels > Self::MAX { Err(redoubt_sql::too_deep()) } else { Ok(()) }
+    pub(crate) fn check_additional(&mut self, levels: usize) -> PgResult<()> {
+        self.deepest = self.deepest.max(self.current + levels);
+        if self.current + levels > Self::MAX { Err(redoubt_sql::stack_depth_error()) } else { Ok(()) }
     }
 }

@@ -1,11 +1,11 @@
 //! Code shared by INSERT, UPDATE and DELETE: the target table, assigned values and defaults (PostgreSQL's
 //! setTargetTable, transformAssignedExpr and build_column_default).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::{Coercion, constant};
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::{CoercionContext, constant};
+use crate::partial_assignment::AssignmentPath;
 use crate::query::{Call, Expr, Perms, TargetEntry};
-use crate::scope::NsItem;
-use crate::store::Path;
+use crate::scope::NamespaceItem;
 use redoubt_catalog::rows::PgDepend;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,13 +20,13 @@ const NEXTVAL: Oid = 1574;
 
 /// A column to assign to.
 #[derive(Clone, Debug)]
-pub(crate) struct Column {
+pub(crate) struct TargetColumn {
     pub attno: i16,
     pub name: Arc<str>,
     /// Source position of the column name, or 0 if the column is implicit.
     pub position: usize,
     /// The field selections and subscripts that select the assigned part of the column.
-    pub path: Path,
+    pub path: AssignmentPath,
 }
 
 impl Analyzer<'_> {
@@ -35,9 +35,9 @@ impl Analyzer<'_> {
         &mut self,
         name: &ast::RelationName,
         perms: Perms,
-    ) -> PgResult<(Arc<Relation>, NsItem)> {
+    ) -> PgResult<(Arc<Relation>, NamespaceItem)> {
         let relation =
-            self.open_relation(&name.name).map_err(|error| self.missing_target(&name.name, error))?;
+            self.open_relation(&name.name).map_err(|error| self.missing_target_error(&name.name, error))?;
         let cannot = |what: &str| {
             let message = format!("cannot change {what} \"{}\"", relation.name);
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
@@ -55,7 +55,7 @@ impl Analyzer<'_> {
     }
 
     /// Refines the error for a target that cannot be opened, in case it is a trigger's transition table.
-    fn missing_target(&self, name: &ast::ObjectName, error: PgError) -> PgError {
+    fn missing_target_error(&self, name: &ast::ObjectName, error: PgError) -> PgError {
         let ([name], Some(variables)) = (&name.parts[..], self.params.names()) else { return error };
         if error.code() != code::UNDEFINED_TABLE || variables.tables.iter().all(|table| table.0 != name.name)
         {
@@ -66,10 +66,10 @@ impl Analyzer<'_> {
     }
 
     /// Looks up a target column by name. Fails if it does not exist or is a system column.
-    pub(crate) fn target_column(&self, relation: &Relation, column: &ast::Ident) -> PgResult<Column> {
+    pub(crate) fn target_column(&self, relation: &Relation, column: &ast::Ident) -> PgResult<TargetColumn> {
         if let Some(index) = relation.desc.position(&column.name) {
             let (attno, name) = ((index + 1) as i16, column.name.clone());
-            return Ok(Column { attno, name, position: column.pos, path: Path::default() });
+            return Ok(TargetColumn { attno, name, position: column.pos, path: AssignmentPath::default() });
         }
         let (code, message) = if crate::scope::system_attno(&column.name).is_some() {
             (code::FEATURE_NOT_SUPPORTED, format!("cannot assign to system column \"{}\"", column.name))
@@ -83,33 +83,40 @@ impl Analyzer<'_> {
 
     /// Casts a value to its column's type; DEFAULT takes the column's type
     /// (`transformAssignedExpr`).
-    pub(crate) fn assign(
+    pub(crate) fn coerce_assigned_value(
         &mut self,
         value: Expr,
         relation: &Relation,
-        column: &Column,
+        column: &TargetColumn,
         position: usize,
     ) -> PgResult<Expr> {
         let attribute = relation.desc.attrs[column.attno as usize - 1].clone();
         if let Expr::SetToDefault(_) = value {
             return match column.path.is_empty() {
                 true => Ok(Expr::SetToDefault(column_type(&attribute))),
-                false => Err(column.path.no_default(column.position)),
+                false => Err(column.path.default_not_allowed_error(column.position)),
             };
         }
         let source = value.ty().type_oid;
-        let wanted = column.path.target().unwrap_or_else(|| column_type(&attribute));
-        let (target, typmod) = (wanted.type_oid, wanted.typmod);
-        match self.coerce_to_target(value, target, typmod, Coercion::Assignment, false, Some(position))? {
+        let target_type = column.path.target_type().unwrap_or_else(|| column_type(&attribute));
+        let (target, typmod) = (target_type.type_oid, target_type.typmod);
+        match self.coerce_to_target(
+            value,
+            target,
+            typmod,
+            CoercionContext::Assignment,
+            false,
+            Some(position),
+        )? {
             Some(value) => Ok(value),
             None if column.path.is_empty() => {
-                Err(self.mismatch(&attribute, "expression", source)?.at(Some(position)))
+                Err(self.type_mismatch_error(&attribute, "expression", source)?.at(Some(position)))
             }
-            None => Err(self.part_mismatch(&column.path, source)?.at(Some(column.position))),
+            None => Err(self.part_mismatch_error(&column.path, source)?.at(Some(column.position))),
         }
     }
 
-    fn mismatch(&self, attribute: &Attribute, what: &str, source: Oid) -> PgResult<PgError> {
+    fn type_mismatch_error(&self, attribute: &Attribute, what: &str, source: Oid) -> PgResult<PgError> {
         let message = format!(
             "column \"{}\" is of type {} but {what} is of type {}",
             attribute.name,
@@ -125,7 +132,7 @@ impl Analyzer<'_> {
     pub(crate) fn column_default(&mut self, relation: &Relation, attno: i16) -> PgResult<Option<Expr>> {
         let attribute = relation.desc.attrs[attno as usize - 1].clone();
         if attribute.identity != 0 {
-            return self.next_identity(relation, attno, &attribute).map(Some);
+            return self.identity_nextval(relation, attno, &attribute).map(Some);
         }
         if attribute.generated != 0 {
             return Ok(None);
@@ -135,7 +142,7 @@ impl Analyzer<'_> {
         };
         let raw = redoubt_sql::parse_expression(&default.expression)?;
         let path = [crate::view::PG_CATALOG, relation.namespace];
-        let mut analyzer = self.detached(&path);
+        let mut analyzer = self.for_stored_text(&path);
         analyzer.default_expression(&raw, &attribute).map(Some).map_err(crate::view::without_position)
     }
 
@@ -143,30 +150,30 @@ impl Analyzer<'_> {
     /// NULL that is checked against the domain's constraints.
     pub(crate) fn type_default(&mut self, attribute: &Attribute) -> PgResult<Option<Expr>> {
         let info = self.type_info(attribute.type_oid)?;
-        if info.alike != 0 {
-            let text = self.catalog.type_must(attribute.type_oid)?.typdefault.clone();
+        if info.representation != 0 {
+            let text = self.catalog.require_type(attribute.type_oid)?.typdefault.clone();
             let literal = |text| constant(Datum::Text(text), types::UNKNOWN);
             return text.map(|text| self.cast_default(literal(text), attribute, 0)).transpose();
         }
         if info.typtype != 'd' {
             return Ok(None);
         }
-        let domain = self.catalog.type_must(attribute.type_oid)?;
+        let domain = self.catalog.require_type(attribute.type_oid)?;
         let Some(text) = domain.row.typdefaultbin.clone() else {
             let ty = self.plain_type(self.catalog.base_type(attribute.type_oid, -1)?.0)?;
             let null = Expr::Const { value: Datum::Null, ty };
-            let implicit = Coercion::Implicit;
-            return self.wrap_domain(null, attribute.type_oid, implicit, false, None).map(Some);
+            let implicit = CoercionContext::Implicit;
+            return self.coerce_to_domain(null, attribute.type_oid, implicit, false, None).map(Some);
         };
         let raw = redoubt_sql::parse_expression(&text)?;
         let path = [crate::view::PG_CATALOG];
-        let mut analyzer = self.detached(&path);
+        let mut analyzer = self.for_stored_text(&path);
         analyzer.default_expression(&raw, attribute).map(Some).map_err(crate::view::without_position)
     }
 
     /// Analyzes a default expression and casts it to its column's type (`cookDefault`).
     pub(crate) fn default_expression(&mut self, raw: &ast::Expr, attribute: &Attribute) -> PgResult<Expr> {
-        let value = self.in_level(|analyzer| analyzer.expr(raw, Place::ColumnDefault))?;
+        let value = self.in_new_level(|analyzer| analyzer.expr(raw, ParseExprKind::ColumnDefault))?;
         self.cast_default(value, attribute, raw.location())
     }
 
@@ -179,19 +186,26 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let source = value.ty().type_oid;
         let (target, typmod) = (attribute.type_oid, attribute.typmod);
-        match self.coerce_to_target(value, target, typmod, Coercion::Assignment, false, Some(position))? {
+        match self.coerce_to_target(
+            value,
+            target,
+            typmod,
+            CoercionContext::Assignment,
+            false,
+            Some(position),
+        )? {
             Some(value) => Ok(value),
-            None => Err(self.mismatch(attribute, "default expression", source)?),
+            None => Err(self.type_mismatch_error(attribute, "default expression", source)?),
         }
     }
 
     /// Builds the call for the next value of an identity column's sequence: `nextval` with a second argument that
     /// cannot be written in SQL. That argument marks the sequence as part of the column, so that inserting needs no
     /// privilege on the sequence.
-    fn next_identity(&mut self, relation: &Relation, attno: i16, attribute: &Attribute) -> PgResult<Expr> {
+    fn identity_nextval(&mut self, relation: &Relation, attno: i16, attribute: &Attribute) -> PgResult<Expr> {
         let key = [Datum::Oid(PG_CLASS), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
         let dependents: Vec<PgDepend> =
-            self.catalog.probe_part_of(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
+            self.catalog.probe_for_relation(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
         let sequence = dependents.iter().find(|row| row.classid == PG_CLASS && row.deptype == 'i');
         let Some(sequence) = sequence else {
             // A partition uses its parent table's sequence.
@@ -199,15 +213,15 @@ impl Analyzer<'_> {
                 && let Some(parent) = self.catalog.relation_by_oid(*parent)?
                 && let Some(at) = parent.desc.position(&attribute.name)
             {
-                return self.next_identity(&parent, at as i16 + 1, attribute);
+                return self.identity_nextval(&parent, at as i16 + 1, attribute);
             }
             return Err(PgError::internal("no owned sequence found"));
         };
-        let proc = self.proc_must(NEXTVAL)?;
+        let proc = self.require_proc(NEXTVAL)?;
         let call = Call {
             arg_types: vec![types::REGCLASS, types::BOOL],
             ty: self.plain_type(types::INT8)?,
-            ..self.call_of(
+            ..self.make_call(
                 &proc,
                 vec![
                     constant(Datum::Oid(sequence.objid), types::REGCLASS),
@@ -219,12 +233,12 @@ impl Analyzer<'_> {
     }
 
     /// A NULL of a column's type.
-    pub(crate) fn null_of(attribute: &Attribute) -> Expr {
+    pub(crate) fn null_for_column(attribute: &Attribute) -> Expr {
         Expr::Const { value: Datum::Null, ty: column_type(attribute) }
     }
 
     /// Creates an analyzer for text from the catalogs. None of the current statement's names are visible to it.
-    pub(crate) fn detached<'b>(&'b self, path: &'b [Oid]) -> Analyzer<'b> {
+    pub(crate) fn for_stored_text<'b>(&'b self, path: &'b [Oid]) -> Analyzer<'b> {
         Analyzer {
             catalog: self.catalog,
             env: self.env,
@@ -232,10 +246,10 @@ impl Analyzer<'_> {
             params: crate::params::Params::default(),
             levels: Vec::new(),
             views: self.views.clone(),
-            allows_circles: self.allows_circles,
+            allows_view_cycles: self.allows_view_cycles,
             depth: self.depth,
             retyped_field: None,
-            merge_rules: Default::default(),
+            using_rules: Default::default(),
         }
     }
 }
@@ -250,6 +264,6 @@ pub(crate) fn column_type(attribute: &Attribute) -> crate::query::ColumnType {
 }
 
 /// An entry of the target list that assigns to a column.
-pub(crate) fn assignment(column: &Column, expr: Expr) -> TargetEntry {
+pub(crate) fn assignment_entry(column: &TargetColumn, expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: column.name.clone(), junk: false, target_attno: column.attno, origin: (0, 0) }
 }

@@ -21,7 +21,7 @@ const PRESENCE_ATTNO: i16 = i16::MIN / 2;
 impl AttributeKind {
     /// The kind of an attribute number.
     #[inline]
-    pub fn of(attno: i16) -> AttributeKind {
+    pub fn from_attno(attno: i16) -> AttributeKind {
         match attno {
             1.. => AttributeKind::Column(attno as usize - 1),
             0 => AttributeKind::WholeRow,
@@ -41,6 +41,6 @@ impl Var {
     /// The kind of attribute that this variable refers to.
     #[inline]
     pub fn kind(&self) -> AttributeKind {
-        AttributeKind::of(self.attno)
+        AttributeKind::from_attno(self.attno)
     }
 }

@@ -2,7 +2,7 @@
 //! Conversion"; PostgreSQL's func_select_candidate).
 
 use crate::analyzer::Analyzer;
-use crate::coerce::Coercion;
+use crate::coerce::CoercionContext;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types};
 
@@ -17,14 +17,14 @@ pub(crate) struct Candidate<T> {
 
 impl Analyzer<'_> {
     /// Keeps the candidates whose parameter types the actual types can be cast to implicitly.
-    pub(crate) fn matching<T>(
+    pub(crate) fn matching_candidates<T>(
         &self,
         actual: &[Oid],
         candidates: Vec<Candidate<T>>,
     ) -> PgResult<Vec<Candidate<T>>> {
         let mut kept = Vec::new();
         for candidate in candidates {
-            if self.can_coerce_types(actual, &candidate.args, Coercion::Implicit)? {
+            if self.can_coerce_types(actual, &candidate.args, CoercionContext::Implicit)? {
                 kept.push(candidate);
             }
         }
@@ -79,7 +79,7 @@ impl Analyzer<'_> {
             return Ok(candidates.pop());
         }
         let chosen = match self.assume_same_type(&inputs, &known, &candidates)? {
-            None => self.assume_vector(&candidates)?,
+            None => self.prefer_vector_overload(&candidates)?,
             chosen => chosen,
         };
         Ok(chosen.map(|at| candidates.swap_remove(at)))
@@ -147,7 +147,7 @@ impl Analyzer<'_> {
         let assumed = vec![same; inputs.len()];
         let mut fitting = Vec::new();
         for (at, candidate) in candidates.iter().enumerate() {
-            if self.can_coerce_types(&assumed, &candidate.args, Coercion::Implicit)? {
+            if self.can_coerce_types(&assumed, &candidate.args, CoercionContext::Implicit)? {
                 fitting.push(at);
             }
         }
@@ -157,7 +157,7 @@ impl Analyzer<'_> {
     /// Picks the candidate from which all others differ only by taking `halfvec` or `sparsevec` instead of `vector`.
     /// PostgreSQL has no such step; it keeps calls working that releases without those overloads accepted. Making
     /// `vector` a preferred type instead would leave it without a common type with the other two.
-    fn assume_vector<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
+    fn prefer_vector_overload<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
         let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
         let mut fitting = Vec::new();
         'candidates: for (at, candidate) in candidates.iter().enumerate() {

@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, Oid, TypeRef, io, types};
 
 /// The context of a coercion, which determines the casts allowed (`CoercionContext`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Coercion {
+pub enum CoercionContext {
     /// Only casts marked implicit.
     Implicit,
     /// Also casts marked for assignment.
@@ -20,7 +20,7 @@ pub enum Coercion {
 
 /// How a value is converted from one type to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pathway {
+pub enum CoercionPath {
     /// No conversion is possible.
     None,
     /// The types are binary-compatible, so the value is only relabeled.
@@ -35,7 +35,7 @@ pub enum Pathway {
 
 impl Analyzer<'_> {
     pub(crate) fn type_info(&self, oid: Oid) -> PgResult<TypeRef> {
-        self.catalog.type_info_must(oid)
+        self.catalog.require_type_info(oid)
     }
 
     /// The type's SQL name, for messages (`format_type_be`).
@@ -53,7 +53,7 @@ impl Analyzer<'_> {
         &self,
         inputs: &[Oid],
         targets: &[Oid],
-        context: Coercion,
+        context: CoercionContext,
     ) -> PgResult<bool> {
         let mut generic = false;
         for (&input, &target) in inputs.iter().zip(targets) {
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
                 generic = true;
                 continue;
             }
-            if self.find_pathway(target, input, context)? != Pathway::None {
+            if self.find_coercion_path(target, input, context)? != CoercionPath::None {
                 continue;
             }
             if self.is_record_compatible(input, target)? {
@@ -88,50 +88,55 @@ impl Analyzer<'_> {
     }
 
     /// Finds the way to convert `source` to `target` in this context (`find_coercion_pathway`).
-    pub(crate) fn find_pathway(&self, target: Oid, source: Oid, context: Coercion) -> PgResult<Pathway> {
+    pub(crate) fn find_coercion_path(
+        &self,
+        target: Oid,
+        source: Oid,
+        context: CoercionContext,
+    ) -> PgResult<CoercionPath> {
         let (source, target) = (self.catalog.base_type(source, -1)?.0, self.catalog.base_type(target, -1)?.0);
         if source == target {
-            return Ok(Pathway::Relabel);
+            return Ok(CoercionPath::Relabel);
         }
         if let Some(cast) = self.catalog.cast(source, target)? {
             let allowed = match cast.castcontext {
-                'i' => Coercion::Implicit,
-                'a' => Coercion::Assignment,
-                _ => Coercion::Explicit,
+                'i' => CoercionContext::Implicit,
+                'a' => CoercionContext::Assignment,
+                _ => CoercionContext::Explicit,
             };
             if context < allowed {
-                return Ok(Pathway::None);
+                return Ok(CoercionPath::None);
             }
             return Ok(match cast.castmethod {
-                'f' => Pathway::Function(cast.castfunc),
-                'i' => Pathway::ViaIo,
-                _ => Pathway::Relabel,
+                'f' => CoercionPath::Function(cast.castfunc),
+                'i' => CoercionPath::ViaIo,
+                _ => CoercionPath::Relabel,
             });
         }
         let (from, to) = (self.type_info(source)?, self.type_info(target)?);
         // Element-wise coercion may produce an array from an oidvector or int2vector, but never the reverse.
         let vectors = [types::OIDVECTOR, types::INT2VECTOR];
         if to.is_array() && from.is_array() && !vectors.contains(&target) {
-            let element = self.find_pathway(to.elem, from.elem, context)?;
-            if element != Pathway::None {
-                return Ok(if element == Pathway::Relabel && from.elem == to.elem {
-                    Pathway::Relabel
+            let element = self.find_coercion_path(to.elem, from.elem, context)?;
+            if element != CoercionPath::None {
+                return Ok(if element == CoercionPath::Relabel && from.elem == to.elem {
+                    CoercionPath::Relabel
                 } else {
-                    Pathway::Array
+                    CoercionPath::Array
                 });
             }
         }
         // Anything may be assigned to a string type, and cast from one explicitly.
-        if context >= Coercion::Assignment && to.category == 'S' {
-            return Ok(Pathway::ViaIo);
+        if context >= CoercionContext::Assignment && to.category == 'S' {
+            return Ok(CoercionPath::ViaIo);
         }
-        if context >= Coercion::Explicit && from.category == 'S' {
-            return Ok(Pathway::ViaIo);
+        if context >= CoercionContext::Explicit && from.category == 'S' {
+            return Ok(CoercionPath::ViaIo);
         }
         if self.catalog.is_binary_coercible(source, target)? {
-            return Ok(Pathway::Relabel);
+            return Ok(CoercionPath::Relabel);
         }
-        Ok(Pathway::None)
+        Ok(CoercionPath::None)
     }
 
     /// Casts to a type and modifier, or returns `None` if no cast applies (`coerce_to_target_type`).
@@ -140,7 +145,7 @@ impl Analyzer<'_> {
         expr: Expr,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Option<Expr>> {
@@ -175,7 +180,7 @@ impl Analyzer<'_> {
         expr: Expr,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
@@ -206,14 +211,14 @@ impl Analyzer<'_> {
                 Expr::Const { value, .. } => {
                     return self.coerce_literal(value, target, typmod, context, explicit, position);
                 }
-                Expr::Param { number, .. } if self.params.is_open() => {
-                    self.params.settle(number, target, position)?;
+                Expr::Param { number, .. } if self.params.can_infer_types() => {
+                    self.params.set_inferred_type(number, target, position)?;
                     return Ok(Expr::Param { number, ty: self.plain_type(target)? });
                 }
                 expr => {
                     let ty = self.plain_type(self.catalog.base_type(target, -1)?.0)?;
                     let through = Expr::CoerceViaIo { arg: Box::new(expr), ty, explicit };
-                    return self.wrap_domain(through, target, context, explicit, position);
+                    return self.coerce_to_domain(through, target, context, explicit, position);
                 }
             }
         }
@@ -232,8 +237,8 @@ impl Analyzer<'_> {
             return Ok(expr);
         }
         let base = self.catalog.base_type(target, -1)?.0;
-        let coerced = match self.find_pathway(target, source.type_oid, context)? {
-            Pathway::Relabel => {
+        let coerced = match self.find_coercion_path(target, source.type_oid, context)? {
+            CoercionPath::Relabel => {
                 // Integers and OIDs have different datum representations, so relabel a domain to its base type before
                 // converting.
                 let under = self.catalog.base_type(source.type_oid, -1)?.0;
@@ -241,29 +246,29 @@ impl Analyzer<'_> {
                 let expr = if converts { self.relabel(expr, under, false)? } else { expr };
                 self.relabel(expr, base, explicit)?
             }
-            Pathway::Function(function) => {
+            CoercionPath::Function(function) => {
                 self.cast_call(expr, function, base, typmod, context, explicit, position)?
             }
-            Pathway::ViaIo => Expr::CoerceViaIo {
+            CoercionPath::ViaIo => Expr::CoerceViaIo {
                 arg: Box::new(expr),
-                ty: self.plain_type(base)?.under(source.collation),
+                ty: self.plain_type(base)?.with_collation(source.collation),
                 explicit,
             },
-            Pathway::Array => self.coerce_elements(expr, base, typmod, context, explicit, position)?,
-            Pathway::None => {
+            CoercionPath::Array => self.coerce_elements(expr, base, typmod, context, explicit, position)?,
+            CoercionPath::None => {
                 // For an explicit cast, the caller sets the error position to the cast itself.
                 let at = if explicit { None } else { position };
                 self.coerce_record(expr, base, context, at)?
             }
         };
-        self.wrap_domain(coerced, target, context, explicit, position)
+        self.coerce_to_domain(coerced, target, context, explicit, position)
     }
 
     fn relabel(&self, expr: Expr, target: Oid, explicit: bool) -> PgResult<Expr> {
         if expr.ty().type_oid == target {
             return Ok(expr);
         }
-        let ty = self.plain_type(target)?.under(expr.ty().collation);
+        let ty = self.plain_type(target)?.with_collation(expr.ty().collation);
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
@@ -277,11 +282,11 @@ impl Analyzer<'_> {
 
     /// Coerces a value of a domain's base type to the domain. The domain's modifier is applied, and its constraints are
     /// checked at evaluation time (`coerce_to_domain`).
-    pub(crate) fn wrap_domain(
+    pub(crate) fn coerce_to_domain(
         &mut self,
         expr: Expr,
         target: Oid,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
@@ -292,7 +297,7 @@ impl Analyzer<'_> {
         let ty = self.plain_type(target)?;
         // A domain's own collation replaces the value's.
         let ty = if ty.collation == redoubt_functions::collation::DEFAULT {
-            ty.under(expr.ty().collation)
+            ty.with_collation(expr.ty().collation)
         } else {
             ty
         };
@@ -306,7 +311,7 @@ impl Analyzer<'_> {
         value: Datum,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
@@ -323,7 +328,7 @@ impl Analyzer<'_> {
             }
             other => return Err(other.mismatch("unknown literal")),
         };
-        self.wrap_domain(Expr::Const { value, ty }, target, context, explicit, position)
+        self.coerce_to_domain(Expr::Const { value, ty }, target, context, explicit, position)
     }
 
     /// Runs the input function on a literal. A qualified `regclass` is resolved like a table in FROM, so in a stored
@@ -331,7 +336,7 @@ impl Analyzer<'_> {
     fn literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
         if type_oid == types::REGCLASS
             && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()
-            && let Some(schema) = self.namespace_named(schema)?
+            && let Some(schema) = self.lookup_namespace(schema)?
             && let Some(oid) = self.catalog.relation_oid(schema, name)?
         {
             return Ok(Datum::Oid(oid));
@@ -350,20 +355,20 @@ impl Analyzer<'_> {
         function: Oid,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
-        let proc = self.proc_must(function)?;
+        let proc = self.require_proc(function)?;
         let mut args = vec![expr];
         // Cast functions may take the modifier and whether the cast was explicit.
         if proc.pronargs >= 2 {
             args.push(constant(Datum::Int4(typmod), types::INT4));
         }
         if proc.pronargs >= 3 {
-            args.push(constant(Datum::Bool(context == Coercion::Explicit), types::BOOL));
+            args.push(constant(Datum::Bool(context == CoercionContext::Explicit), types::BOOL));
         }
-        let mut ty = self.plain_type(target)?.under(args[0].ty().collation);
+        let mut ty = self.plain_type(target)?.with_collation(args[0].ty().collation);
         if proc.pronargs >= 2 {
             ty.typmod = typmod;
         }
@@ -374,7 +379,7 @@ impl Analyzer<'_> {
             ty,
             form,
             position,
-            ..self.call_of(&proc, args)
+            ..self.make_call(&proc, args)
         })))
     }
 
@@ -383,7 +388,7 @@ impl Analyzer<'_> {
         expr: Expr,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
@@ -392,8 +397,8 @@ impl Analyzer<'_> {
         let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.plain_type(from)? });
         let element = self.coerce(test, to, typmod, context, explicit, position)?;
         let element = self.coerce_typmod(element, to, typmod, context, explicit, position)?;
-        let ty =
-            ColumnType { typmod: element.ty().typmod, ..self.plain_type(target)? }.under(expr.ty().collation);
+        let ty = ColumnType { typmod: element.ty().typmod, ..self.plain_type(target)? }
+            .with_collation(expr.ty().collation);
         Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty })
     }
 
@@ -402,7 +407,7 @@ impl Analyzer<'_> {
         &mut self,
         expr: Expr,
         target: Oid,
-        context: Coercion,
+        context: CoercionContext,
         position: Option<usize>,
     ) -> PgResult<Expr> {
         let source = expr.ty().type_oid;
@@ -469,7 +474,7 @@ impl Analyzer<'_> {
         expr: Expr,
         target: Oid,
         typmod: i32,
-        context: Coercion,
+        context: CoercionContext,
         explicit: bool,
         position: Option<usize>,
     ) -> PgResult<Expr> {
@@ -478,21 +483,21 @@ impl Analyzer<'_> {
             return Ok(expr);
         }
         let info = self.type_info(base)?;
-        if info.is_array() && self.length_function(info.elem)?.is_some() {
+        if info.is_array() && self.length_coercion_function(info.elem)?.is_some() {
             let element = self.type_info(info.elem)?.oid;
             let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.plain_type(element)? });
             let element = self.coerce_typmod(test, element, typmod, context, explicit, position)?;
             let ty = ColumnType { typmod, ..expr.ty() };
             return Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty });
         }
-        match self.length_function(base)? {
+        match self.length_coercion_function(base)? {
             None => Ok(expr),
             Some(function) => self.cast_call(expr, function, base, typmod, context, explicit, position),
         }
     }
 
     /// Finds a type's length coercion function: its cast to itself, which applies modifiers.
-    fn length_function(&self, type_oid: Oid) -> PgResult<Option<Oid>> {
+    fn length_coercion_function(&self, type_oid: Oid) -> PgResult<Option<Oid>> {
         let cast = self.catalog.cast(type_oid, type_oid)?;
         Ok(cast.filter(|cast| cast.castfunc != 0).map(|cast| cast.castfunc))
     }
@@ -523,11 +528,11 @@ impl Analyzer<'_> {
                 expr,
                 target,
                 -1,
-                Coercion::Assignment,
+                CoercionContext::Assignment,
                 false,
                 Some(position),
             )? {
-                Some(expr) => self.refuse_set(expr, construct, position),
+                Some(expr) => self.reject_set_returning(expr, construct, position),
                 None => mismatch(format!(
                     "argument of {construct} must be type {}, not type {}",
                     self.type_name(target)?,
@@ -535,10 +540,10 @@ impl Analyzer<'_> {
                 )),
             };
         }
-        self.refuse_set(expr, construct, position)
+        self.reject_set_returning(expr, construct, position)
     }
 
-    fn refuse_set(&self, expr: Expr, construct: &str, position: usize) -> PgResult<Expr> {
+    fn reject_set_returning(&self, expr: Expr, construct: &str, position: usize) -> PgResult<Expr> {
         if matches!(&expr, Expr::Call(call) if call.returns_set) {
             let message = format!("argument of {construct} must not return a set");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(position)));

@@ -19,7 +19,7 @@ const UCS_BASIC: Oid = 12340;
 impl ColumnType {
     /// This type with the given collation. Unchanged if the type is not collatable or `collation` is 0.
     #[must_use]
-    pub fn under(self, collation: Oid) -> ColumnType {
+    pub fn with_collation(self, collation: Oid) -> ColumnType {
         if self.collation == 0 || collation == 0 { self } else { ColumnType { collation, ..self } }
     }
 }
@@ -27,8 +27,8 @@ impl ColumnType {
 impl Expr {
     /// The same value with this collation, if its type has one.
     #[must_use]
-    pub fn under(self, collation: Oid) -> Expr {
-        let ty = self.ty().under(collation);
+    pub fn with_collation(self, collation: Oid) -> Expr {
+        let ty = self.ty().with_collation(collation);
         match self {
             _ if ty == self.ty() => self,
             Expr::Const { value, .. } => Expr::Const { value, ty },
@@ -48,9 +48,9 @@ impl Analyzer<'_> {
         if all().all(|oid| oid == first) {
             return Ok(first);
         }
-        let mut written = inputs.clone().into_iter().filter_map(explicit);
+        let mut written = inputs.clone().into_iter().filter_map(explicit_collation);
         if let Some((first, _)) = written.next() {
-            return match written.find(|(other, _)| !self.collations_agree(*other, first)) {
+            return match written.find(|(other, _)| !self.are_collations_compatible(*other, first)) {
                 Some((other, position)) => {
                     Err(self.collation_conflict("explicit", first, other)?.at(position.offset()))
                 }
@@ -59,22 +59,27 @@ impl Analyzer<'_> {
         }
         Ok(all()
             .filter(|oid| *oid != DEFAULT)
-            .reduce(|a, b| if self.collations_agree(a, b) { a } else { INDETERMINATE })
+            .reduce(|a, b| if self.are_collations_compatible(a, b) { a } else { INDETERMINATE })
             .unwrap_or(DEFAULT))
     }
 
     /// Fails if the expression's collation is indeterminate. Sorting and grouping need a determinate one.
     pub(crate) fn check_determinate(&self, expr: &Expr) -> PgResult<()> {
-        if expr.ty().collation == INDETERMINATE { self.check_agreement(&inputs(expr)) } else { Ok(()) }
+        if expr.ty().collation == INDETERMINATE {
+            self.check_collation_conflict(&collation_inputs(expr))
+        } else {
+            Ok(())
+        }
     }
 
     /// Reports the conflicting inputs that made a collation indeterminate, unless they are inside a subquery.
-    pub(crate) fn check_agreement(&self, inputs: &[&Expr]) -> PgResult<()> {
+    pub(crate) fn check_collation_conflict(&self, inputs: &[&Expr]) -> PgResult<()> {
         inputs.iter().try_for_each(|input| self.check_determinate(input))?;
         let mut own =
             inputs.iter().filter(|input| !matches!(input.ty().collation, 0 | DEFAULT | INDETERMINATE));
         let first = own.next().map_or(0, |input| input.ty().collation);
-        let Some(other) = own.find(|input| !self.collations_agree(input.ty().collation, first)) else {
+        let Some(other) = own.find(|input| !self.are_collations_compatible(input.ty().collation, first))
+        else {
             return Ok(());
         };
         Err(self
@@ -87,10 +92,10 @@ impl Analyzer<'_> {
         Ok(self.catalog.collation_by_oid(oid)?.map_or_else(String::new, |row| row.collname.to_string()))
     }
 
-    fn collations_agree(&self, a: Oid, b: Oid) -> bool {
+    fn are_collations_compatible(&self, a: Oid, b: Oid) -> bool {
         a == b
             || [a, b].iter().all(|oid| [C, POSIX, UCS_BASIC].contains(oid))
-                && !self.env.refuses(Leniency::MixedCodePointCollations)
+                && !self.env.rejects(Leniency::MixedCodePointCollations)
     }
 
     fn collation_conflict(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {
@@ -101,16 +106,19 @@ impl Analyzer<'_> {
 }
 
 /// The explicit COLLATE that determined an expression's collation, if any.
-fn explicit(expr: &Expr) -> Option<(Oid, Position)> {
+fn explicit_collation(expr: &Expr) -> Option<(Oid, Position)> {
     match (expr, expr.ty().collation) {
         (Expr::Collate { position, .. }, own) => Some((own, *position)),
         (_, 0) => None,
-        (_, own) => inputs(expr).into_iter().filter(|input| input.ty().collation == own).find_map(explicit),
+        (_, own) => collation_inputs(expr)
+            .into_iter()
+            .filter(|input| input.ty().collation == own)
+            .find_map(explicit_collation),
     }
 }
 
 /// The subexpressions from which an expression derives its collation.
-fn inputs(expr: &Expr) -> Vec<&Expr> {
+fn collation_inputs(expr: &Expr) -> Vec<&Expr> {
     match expr {
         Expr::Call(call) | Expr::NullIf { equality: call, .. } => call.args.iter().collect(),
         Expr::Aggregate(call) => call.args.iter().collect(),

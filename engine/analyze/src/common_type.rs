@@ -1,7 +1,7 @@
 //! Common type resolution for CASE, VALUES, set operations and similar constructs.
 
 use crate::analyzer::Analyzer;
-use crate::coerce::Coercion;
+use crate::coerce::CoercionContext;
 use crate::query::Expr;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -35,8 +35,8 @@ impl Analyzer<'_> {
                 )
                 .at(Some(*position)));
             } else if !chosen_info.preferred
-                && self.can_coerce_types(&[chosen], &[next], Coercion::Implicit)?
-                && !self.can_coerce_types(&[next], &[chosen], Coercion::Implicit)?
+                && self.can_coerce_types(&[chosen], &[next], CoercionContext::Implicit)?
+                && !self.can_coerce_types(&[next], &[chosen], CoercionContext::Implicit)?
             {
                 (chosen, chosen_info) = (next, next_info);
             }
@@ -56,8 +56,8 @@ impl Analyzer<'_> {
         if source == target {
             return Ok(expr);
         }
-        if self.can_coerce_types(&[source], &[target], Coercion::Implicit)? {
-            return self.coerce(expr, target, -1, Coercion::Implicit, false, Some(position));
+        if self.can_coerce_types(&[source], &[target], CoercionContext::Implicit)? {
+            return self.coerce(expr, target, -1, CoercionContext::Implicit, false, Some(position));
         }
         Err(PgError::new(
             code::CANNOT_COERCE,

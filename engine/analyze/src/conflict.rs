@@ -1,12 +1,12 @@
 //! ON CONFLICT: arbiter index inference and the DO UPDATE assignments (PostgreSQL's transformOnConflictClause and
 //! infer_arbiter_indexes).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::equal;
 use crate::params::ParamValues;
 use crate::query::CallForm;
 use crate::query::{Expr, OnConflict, RteKind};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
 use crate::truth_table::TruthTable;
 use redoubt_catalog::{BTREE, Index, Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,7 +16,7 @@ use redoubt_sql::tree as ast;
 
 /// One element of `ON CONFLICT (...)`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Element {
+pub(crate) struct InferenceElement {
     pub expr: Expr,
     pub collation: Option<Oid>,
     pub opclass: Option<Oid>,
@@ -25,7 +25,7 @@ pub(crate) struct Element {
 /// `ON CONFLICT (...) WHERE ...`, or ON CONSTRAINT. In its expressions the target has the range-table index 0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConflictTarget {
-    pub(crate) elements: Vec<Element>,
+    pub(crate) elements: Vec<InferenceElement>,
     pub(crate) condition: Option<Expr>,
     pub(crate) constraint: Oid,
 }
@@ -79,7 +79,8 @@ impl Analyzer<'_> {
         if let (Some(update), Some(excluded)) = (&raw.update, excluded) {
             self.level().scope.items.push(excluded);
             result.set = self.update_targets(&update.set, relation, rt)?;
-            result.where_clause = self.condition(update.where_clause.as_ref(), Place::Where, "WHERE")?;
+            result.where_clause =
+                self.condition(update.where_clause.as_ref(), ParseExprKind::Where, "WHERE")?;
             self.level().scope.items.pop();
         }
         Ok(result)
@@ -87,14 +88,14 @@ impl Analyzer<'_> {
 
     /// Infers the arbiter indexes on `relation`, the table that is finally modified.
     pub(crate) fn choose_arbiters(&mut self, conflict: &mut OnConflict, relation: &Relation) -> PgResult<()> {
-        if let Some(wanted) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
-            conflict.arbiter_indexes = self.infer_indexes(&wanted, relation)?;
+        if let Some(target) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
+            conflict.arbiter_indexes = self.infer_arbiter_indexes(&target, relation)?;
         }
         Ok(())
     }
 
     /// Adds the `excluded` range-table entry: the row proposed for insertion.
-    fn add_excluded(&mut self, relation: &Relation) -> PgResult<NsItem> {
+    fn add_excluded(&mut self, relation: &Relation) -> PgResult<NamespaceItem> {
         let target = self.level().scope.target.expect("INSERT has a target");
         let columns = self.level().rtable[target].columns.clone();
         let names =
@@ -153,7 +154,7 @@ impl Analyzer<'_> {
         }
         let condition = match where_clause {
             Some(raw) => {
-                let condition = self.expr(raw, Place::IndexPredicate)?;
+                let condition = self.expr(raw, ParseExprKind::IndexPredicate)?;
                 Some(self.coerce_to_boolean(condition, "WHERE", raw.location())?)
             }
             None => None,
@@ -162,13 +163,13 @@ impl Analyzer<'_> {
     }
 
     /// Finds the unique indexes over exactly the target's columns and expressions (`infer_arbiter_indexes`).
-    fn infer_indexes(&mut self, wanted: &ConflictTarget, relation: &Relation) -> PgResult<Vec<Oid>> {
+    fn infer_arbiter_indexes(&mut self, target: &ConflictTarget, relation: &Relation) -> PgResult<Vec<Oid>> {
         let mut matching = Vec::new();
         for index in self.catalog.indexes_of(relation)? {
             if index.row.indisvalid
                 && index.row.indisunique
                 && !index.row.indisexclusion
-                && self.index_matches(&index, wanted, relation)?
+                && self.index_matches(&index, target, relation)?
             {
                 check_immediate(&index)?;
                 matching.push(index.oid);
@@ -181,7 +182,7 @@ impl Analyzer<'_> {
         Ok(matching)
     }
 
-    fn conflict_element(&mut self, raw: &ast::IndexElement, position: usize) -> PgResult<Element> {
+    fn conflict_element(&mut self, raw: &ast::IndexElement, position: usize) -> PgResult<InferenceElement> {
         let refuse = |what: &str| {
             let message = format!("{what} is not allowed in ON CONFLICT clause");
             Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position)))
@@ -196,9 +197,9 @@ impl Analyzer<'_> {
             // Errors about a plain column point at the preceding parenthesis.
             ast::Expr::Column(column) if column.parts.len() == 1 => self.expr(
                 &ast::Expr::Column(ast::ColumnRef { pos: position, ..column.clone() }),
-                Place::IndexExpression,
+                ParseExprKind::IndexExpression,
             )?,
-            expr => self.expr(expr, Place::IndexExpression)?,
+            expr => self.expr(expr, ParseExprKind::IndexExpression)?,
         };
         let collation = match &raw.collation {
             Some(name) => Some(self.resolve_collation(name, name.pos())?),
@@ -208,11 +209,11 @@ impl Analyzer<'_> {
             Some(name) => Some(self.btree_opclass(name)?),
             None => None,
         };
-        Ok(Element { expr, collation, opclass })
+        Ok(InferenceElement { expr, collation, opclass })
     }
 
     fn btree_opclass(&self, name: &ast::ObjectName) -> PgResult<Oid> {
-        let path = match self.schema_in(name)? {
+        let path = match self.schema_qualifier(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };
@@ -276,10 +277,12 @@ impl Analyzer<'_> {
                 Ok(implies(condition, &predicate)
                     || match &self.params.values {
                         ParamValues::Any => false,
-                        ParamValues::Later => {
+                        ParamValues::DescribeOnly => {
                             crate::visit::any(condition, &mut |node, _| matches!(node, Expr::Param { .. }))
                         }
-                        ParamValues::Known(values) => implies(&with_values(condition, values), &predicate),
+                        ParamValues::Known(values) => {
+                            implies(&substitute_params(condition, values), &predicate)
+                        }
                     })
             }
         }
@@ -289,12 +292,12 @@ impl Analyzer<'_> {
     pub(crate) fn index_expression(&mut self, text: &str, relation: &Relation) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
         let path = [crate::view::PG_CATALOG, relation.namespace];
-        let mut analyzer = self.detached(&path);
+        let mut analyzer = self.for_stored_text(&path);
         analyzer
-            .in_level(|analyzer| {
+            .in_new_level(|analyzer| {
                 let item = analyzer.add_relation(relation, None, Default::default())?;
                 analyzer.level().scope.items.push(item);
-                analyzer.expr(&raw, Place::IndexExpression)
+                analyzer.expr(&raw, ParseExprKind::IndexExpression)
             })
             .map_err(crate::view::without_position)
     }
@@ -312,12 +315,15 @@ fn check_immediate(index: &Index) -> PgResult<()> {
 
 /// A simple test of whether `strong` implies `weak`: every conjunct of `weak` must follow from a conjunct of `strong`.
 fn implies(strong: &Expr, weak: &Expr) -> bool {
-    let follows = |given: &Expr, wanted: &Expr| match (given, wanted) {
+    let follows = |given: &Expr, required: &Expr| match (given, required) {
         (Expr::Or(given), Expr::Or(wanted)) => {
             given.iter().all(|given| wanted.iter().any(|arm| implies(given, arm)))
         }
         (_, Expr::Or(wanted)) => wanted.iter().any(|arm| implies(given, arm)),
-        _ => TruthTable::of(given).implies(TruthTable::of(wanted)) || is_tighter(given, wanted),
+        _ => {
+            TruthTable::from_condition(given).implies(TruthTable::from_condition(required))
+                || implies_by_range(given, required)
+        }
     };
     let strong = conjuncts(strong);
     conjuncts(weak)
@@ -334,8 +340,8 @@ fn conjuncts(expr: &Expr) -> Vec<&Expr> {
 
 /// Whether both conditions compare the same expression with an integer, and the range allowed by the first lies within
 /// that of the second.
-fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
-    fn room(condition: &Expr) -> Option<(&Expr, i64, i64)> {
+fn implies_by_range(given: &Expr, required: &Expr) -> bool {
+    fn allowed_range(condition: &Expr) -> Option<(&Expr, i64, i64)> {
         let Expr::Call(call) = condition else { return None };
         let (
             [value, Expr::Const { value: Datum::Int4(bound), .. }],
@@ -356,11 +362,13 @@ fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
         };
         Some((value, least, most))
     }
-    room(given).zip(room(wanted)).is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
+    allowed_range(given)
+        .zip(allowed_range(required))
+        .is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
 }
 
 /// Returns the condition with its parameters replaced by constants.
-fn with_values(condition: &Expr, values: &[redoubt_functions::Datum]) -> Expr {
+fn substitute_params(condition: &Expr, values: &[redoubt_functions::Datum]) -> Expr {
     let mut condition = condition.clone();
     crate::visit::rewrite(&mut condition, 0, &mut |node, _| {
         let inner = if let Expr::Relabel { arg, .. } = &*node { &**arg } else { &*node };

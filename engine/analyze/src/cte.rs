@@ -2,7 +2,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, CommandType, Cte, Query, RteKind, SetOperation, TargetEntry};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -12,36 +12,36 @@ use std::sync::Arc;
 
 /// The state of a possibly recursive CTE during its analysis.
 #[derive(Debug)]
-pub(crate) struct Recursion {
+pub(crate) struct RecursiveCteState {
     name: Arc<str>,
     /// The column aliases.
     aliases: Vec<ast::Ident>,
     /// Output columns, known when the non-recursive term has been analyzed.
     columns: Option<(Vec<Arc<str>>, Vec<ColumnType>)>,
     /// The reason why the query may not refer to itself, such as not being a UNION.
-    wrong_form: Option<&'static str>,
+    form_violation: Option<&'static str>,
     /// A clause on the UNION that recursive queries do not support, with its source position.
-    decoration: Option<(&'static str, Option<usize>)>,
+    unsupported_clause: Option<(&'static str, Option<usize>)>,
     /// Whether the CTE's own nested WITH clause is being analyzed.
-    in_with: bool,
+    in_nested_with: bool,
     /// Number of self-references seen.
     references: usize,
     position: usize,
     /// The columns added by SEARCH and CYCLE.
-    pub(crate) added: Vec<(Arc<str>, ColumnType)>,
+    pub(crate) added_columns: Vec<(Arc<str>, ColumnType)>,
 }
 
 /// The result of looking up a CTE by name.
-enum Found {
+enum CteLookup {
     /// An already analyzed CTE, with its index in the level's list.
-    Done(usize),
+    Analyzed(usize),
     /// The CTE currently being analyzed.
-    Itself,
+    Current,
     /// A later CTE of the WITH RECURSIVE, with its index among the pending ones.
-    Later(usize),
+    Pending(usize),
     /// A CTE whose analysis triggered that of the current one, so the two are mutually recursive. Holds its source
     /// position.
-    Around(usize),
+    MutuallyRecursive(usize),
 }
 
 impl Analyzer<'_> {
@@ -57,13 +57,13 @@ impl Analyzer<'_> {
         if with.recursive {
             self.level().scope.pending_ctes = with.ctes.clone();
             while !self.level().scope.pending_ctes.is_empty() {
-                self.next_pending(0)?;
+                self.analyze_pending_cte(0)?;
             }
             return Ok(());
         }
         self.level().scope.future_ctes = with.ctes.iter().rev().map(|cte| cte.name.name.clone()).collect();
         for cte in &with.ctes {
-            let analyzed = self.with_query(cte, false)?;
+            let analyzed = self.analyze_cte(cte, false)?;
             self.level().ctes.push(analyzed);
             self.level().scope.future_ctes.pop();
         }
@@ -71,9 +71,9 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes one pending CTE of a WITH RECURSIVE. Any CTEs that it references are analyzed first.
-    fn next_pending(&mut self, index: usize) -> PgResult<()> {
+    fn analyze_pending_cte(&mut self, index: usize) -> PgResult<()> {
         let cte = self.level().scope.pending_ctes.remove(index);
-        let mut analyzed = self.with_query(&cte, true)?;
+        let mut analyzed = self.analyze_cte(&cte, true)?;
         let index = self.level().ctes.len();
         // Self-references were created before the CTE's index was known, so patch them now.
         visit::each_query(&mut analyzed.query, 1, &mut |query, depth| {
@@ -89,33 +89,33 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    fn with_query(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Cte> {
+    fn analyze_cte(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Cte> {
         let mut references = 0;
         let mut expected = None;
-        let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.now);
+        let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.current);
         let query = if recursive {
-            let added = self.added_columns(cte)?;
-            self.level().scope.recursive.push(Recursion {
-                added,
+            let added_columns = self.added_columns(cte)?;
+            self.level().scope.recursive_ctes.push(RecursiveCteState {
+                added_columns,
                 name: cte.name.name.clone(),
                 aliases: cte.columns.clone(),
                 columns: None,
-                wrong_form: wrong_form(&cte.query),
-                decoration: decoration(&cte.query),
-                in_with: false,
+                form_violation: form_violation(&cte.query),
+                unsupported_clause: unsupported_clause(&cte.query),
+                in_nested_with: false,
                 references: 0,
                 position: cte.pos,
             });
-            let query = self.with_body(cte, true);
-            let recursion = self.level().scope.recursive.pop().expect("it was pushed above");
+            let query = self.analyze_cte_body(cte, true);
+            let recursion = self.level().scope.recursive_ctes.pop().expect("it was pushed above");
             references = recursion.references;
             expected = recursion.columns;
             query?
         } else {
-            self.with_body(cte, false)?
+            self.analyze_cte_body(cte, false)?
         };
-        let levels = self.depth.deepest - self.depth.now;
-        self.level().cte_levels.push(levels);
+        let levels = self.depth.deepest - self.depth.current;
+        self.level().cte_depths.push(levels);
         self.depth.deepest = self.depth.deepest.max(deepest);
         let is_recursive = references > 0;
         if query.command != CommandType::Select && !self.is_top_level() {
@@ -127,7 +127,7 @@ impl Analyzer<'_> {
         let (mut names, columns): (Vec<Arc<str>>, Vec<ColumnType>) =
             output.iter().filter(|e| !e.junk).map(|e| (e.name.clone(), e.expr.ty())).unzip();
         if cte.columns.len() > names.len() {
-            return Err(too_many_names(&cte.name.name, names.len(), cte.columns.len(), cte.pos));
+            return Err(too_many_aliases_error(&cte.name.name, names.len(), cte.columns.len(), cte.pos));
         }
         for (name, alias) in names.iter_mut().zip(&cte.columns) {
             *name = alias.name.clone();
@@ -146,20 +146,20 @@ impl Analyzer<'_> {
             columns,
             written: None,
         };
-        self.search_and_cycle(cte, &mut analyzed)?;
+        self.expand_search_and_cycle(cte, &mut analyzed)?;
         Ok(analyzed)
     }
 
-    fn with_body(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Query> {
-        let is_union = recursive && union_of(&cte.query).is_some();
-        self.in_level(|analyzer| {
-            analyzer.level().scope.parent_cte = is_union;
+    fn analyze_cte_body(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Query> {
+        let is_union = recursive && top_level_union(&cte.query).is_some();
+        self.in_new_level(|analyzer| {
+            analyzer.level().scope.is_recursive_cte_body = is_union;
             match &cte.query {
                 ast::DmlStatement::Select(query) => {
                     if let Some(with) = &query.with {
-                        analyzer.own_with(recursive);
+                        analyzer.set_in_nested_with(recursive);
                         analyzer.with_clause(with)?;
-                        analyzer.own_with(false);
+                        analyzer.set_in_nested_with(false);
                     }
                     analyzer.query_without_with(query, true, recursive)
                 }
@@ -177,10 +177,10 @@ impl Analyzer<'_> {
     }
 
     /// Enters or leaves the WITH clause of a query that may be recursive.
-    fn own_with(&mut self, in_with: bool) {
+    fn set_in_nested_with(&mut self, in_with: bool) {
         let above = self.levels.len() - 2;
-        if let Some(recursion) = self.levels[above].scope.recursive.last_mut() {
-            recursion.in_with = in_with;
+        if let Some(recursion) = self.levels[above].scope.recursive_ctes.last_mut() {
+            recursion.in_nested_with = in_with;
         }
     }
 
@@ -203,10 +203,12 @@ impl Analyzer<'_> {
             types.push(if unknown { self.plain_type(types::TEXT)? } else { *ty });
         }
         let up = self.levels.len() - 2;
-        let recursion = self.levels[up].scope.recursive.last_mut().expect("its level is the one above");
+        let recursion = self.levels[up].scope.recursive_ctes.last_mut().expect("its level is the one above");
         if recursion.aliases.len() > names.len() {
             let (name, given) = (recursion.name.clone(), recursion.aliases.len());
-            return Err(too_many_names(&name, names.len(), given, recursion.position).at(Some(raw.pos)));
+            return Err(
+                too_many_aliases_error(&name, names.len(), given, recursion.position).at(Some(raw.pos))
+            );
         }
         for (name, alias) in names.iter_mut().zip(&recursion.aliases) {
             *name = alias.name.clone();
@@ -231,13 +233,13 @@ impl Analyzer<'_> {
                     self.env.type_name(before.type_oid, before.typmod)?,
                     self.env.type_name(after.type_oid, after.typmod)?
                 );
-                let position = non_recursive_target(&cte.query, index).unwrap_or(cte.pos);
+                let position = non_recursive_target_position(&cte.query, index).unwrap_or(cte.pos);
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message)
                     .hint("Cast the output of the non-recursive term to the correct type.")
                     .at(Some(position)));
             }
             if before.collation != after.collation
-                && !self.is_default_and_same(before.collation, after.collation)?
+                && !self.is_default_with_same_order(before.collation, after.collation)?
             {
                 let message = format!(
                     "recursive query \"{}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
@@ -248,7 +250,7 @@ impl Analyzer<'_> {
                 );
                 return Err(PgError::new(code::COLLATION_MISMATCH, message)
                     .hint("Use the COLLATE clause to set the collation of the non-recursive term.")
-                    .at(non_recursive_target(&cte.query, index)));
+                    .at(non_recursive_target_position(&cte.query, index)));
             }
         }
         Ok(())
@@ -256,7 +258,7 @@ impl Analyzer<'_> {
 
     /// Whether `before` is the default collation and `after` has the same sort order. Views from the first release rely
     /// on this being allowed.
-    fn is_default_and_same(&self, before: u32, after: u32) -> PgResult<bool> {
+    fn is_default_with_same_order(&self, before: u32, after: u32) -> PgResult<bool> {
         use redoubt_functions::collation::{DEFAULT, for_order};
         Ok(before == DEFAULT && for_order(self.env, before)? == for_order(self.env, after)?)
     }
@@ -266,22 +268,22 @@ impl Analyzer<'_> {
         self.search_cte(name).map(|(up, _)| up)
     }
 
-    fn search_cte(&self, name: &str) -> Option<(usize, Found)> {
+    fn search_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
         for up in 0..self.levels.len() {
             let level = self.level_up(up);
             if let Some(index) = level.ctes.iter().position(|cte| &*cte.name == name) {
-                return Some((up, Found::Done(index)));
+                return Some((up, CteLookup::Analyzed(index)));
             }
             let pending = level.scope.pending_ctes.iter().position(|cte| &*cte.name.name == name);
             if let Some(pending) = pending {
-                return Some((up, Found::Later(pending)));
+                return Some((up, CteLookup::Pending(pending)));
             }
-            if let Some((last, others)) = level.scope.recursive.split_last() {
+            if let Some((last, others)) = level.scope.recursive_ctes.split_last() {
                 if &*last.name == name {
-                    return Some((up, Found::Itself));
+                    return Some((up, CteLookup::Current));
                 }
                 if let Some(other) = others.iter().find(|recursion| &*recursion.name == name) {
-                    return Some((up, Found::Around(other.position)));
+                    return Some((up, CteLookup::MutuallyRecursive(other.position)));
                 }
             }
         }
@@ -289,16 +291,16 @@ impl Analyzer<'_> {
     }
 
     /// Adds a FROM item that refers to a WITH query. Returns `None` if no visible WITH query has this name.
-    pub(crate) fn range_cte(
+    pub(crate) fn add_cte_reference(
         &mut self,
         name: &ast::Ident,
         alias: Option<&ast::Alias>,
-    ) -> PgResult<Option<NsItem>> {
+    ) -> PgResult<Option<NamespaceItem>> {
         let Some((up, found)) = self.search_cte(&name.name) else { return Ok(None) };
         let at = self.levels.len() - 1 - up;
         let (index, names, columns, self_reference) = match found {
-            Found::Done(index) => {
-                self.depth.reach(self.levels[at].cte_levels.get(index).copied().unwrap_or(0))?;
+            CteLookup::Analyzed(index) => {
+                self.depth.check_additional(self.levels[at].cte_depths.get(index).copied().unwrap_or(0))?;
                 let cte = &mut self.levels[at].ctes[index];
                 if cte.query.command != CommandType::Select && cte.query.returning.is_empty() {
                     let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
@@ -307,19 +309,19 @@ impl Analyzer<'_> {
                 cte.references += 1;
                 (index, cte.column_names.clone(), cte.columns.clone(), false)
             }
-            Found::Later(index) => {
+            CteLookup::Pending(index) => {
                 // Analyze the CTE at its own level, from which inner levels are not visible.
                 let inner = self.levels.split_off(at + 1);
-                let result = self.next_pending(index);
+                let result = self.analyze_pending_cte(index);
                 self.levels.extend(inner);
                 result?;
-                return self.range_cte(name, alias);
+                return self.add_cte_reference(name, alias);
             }
-            Found::Around(position) => {
+            CteLookup::MutuallyRecursive(position) => {
                 let message = "mutual recursion between WITH items is not implemented";
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
             }
-            Found::Itself => {
+            CteLookup::Current => {
                 let (names, columns) = self.recursive_reference(at, name)?;
                 (self.levels[at].ctes.len(), names, columns, true)
             }
@@ -340,23 +342,23 @@ impl Analyzer<'_> {
         at: usize,
         name: &ast::Ident,
     ) -> PgResult<(Vec<Arc<str>>, Vec<ColumnType>)> {
-        let blocked = self.levels[at + 1..].iter().rev().find_map(|level| level.scope.blocked);
-        let recursion = self.levels[at].scope.recursive.last_mut().expect("it was found there");
+        let blocked = self.levels[at + 1..].iter().rev().find_map(|level| level.scope.recursion_forbidden_by);
+        let recursion = self.levels[at].scope.recursive_ctes.last_mut().expect("it was found there");
         let refuse =
             |message: String, at: usize| Err(PgError::new(code::INVALID_RECURSION, message).at(Some(at)));
-        if let Some(wrong) = recursion.wrong_form {
+        if let Some(wrong) = recursion.form_violation {
             return refuse(format!("recursive query \"{}\" {wrong}", recursion.name), recursion.position);
         }
         let reference = format!("recursive reference to query \"{}\" must not appear", recursion.name);
-        if recursion.in_with {
+        if recursion.in_nested_with {
             return refuse(format!("{reference} within a subquery"), name.pos);
         }
-        if let Some((clause, position)) = recursion.decoration {
+        if let Some((clause, position)) = recursion.unsupported_clause {
             let message = format!("{clause} in a recursive query is not implemented");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(position));
         }
-        if let Some(place) = blocked {
-            return refuse(format!("{reference} within {place}"), name.pos);
+        if let Some(construct) = blocked {
+            return refuse(format!("{reference} within {construct}"), name.pos);
         }
         let Some(columns) = recursion.columns.clone() else {
             return refuse(format!("{reference} within its non-recursive term"), name.pos);
@@ -376,12 +378,12 @@ impl Analyzer<'_> {
             _ => None,
         };
         let scope = &mut self.level().scope;
-        scope.blocked = scope.blocked.or(blocked);
+        scope.recursion_forbidden_by = scope.recursion_forbidden_by.or(blocked);
     }
 }
 
 /// The top-level UNION of a CTE's query, if it is one.
-fn union_of(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
+fn top_level_union(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
     let ast::DmlStatement::Select(query) = query else { return None };
     match &query.body {
         ast::QueryBody::SetOp(operation) if operation.op == ast::SetOperator::Union => Some(operation),
@@ -390,8 +392,8 @@ fn union_of(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
 }
 
 /// Source position of an output column of the non-recursive term.
-fn non_recursive_target(query: &ast::DmlStatement, index: usize) -> Option<usize> {
-    match &union_of(query)?.left.body {
+fn non_recursive_target_position(query: &ast::DmlStatement, index: usize) -> Option<usize> {
+    match &top_level_union(query)?.left.body {
         ast::QueryBody::Select(select) => select.targets.get(index).map(|target| target.expr.location()),
         ast::QueryBody::Values { rows, .. } => rows.first()?.get(index).map(ast::Expr::location),
         ast::QueryBody::SetOp(_) => None,
@@ -399,9 +401,9 @@ fn non_recursive_target(query: &ast::DmlStatement, index: usize) -> Option<usize
 }
 
 /// The reason why a query may not refer to itself, if any.
-fn wrong_form(query: &ast::DmlStatement) -> Option<&'static str> {
+fn form_violation(query: &ast::DmlStatement) -> Option<&'static str> {
     match query {
-        ast::DmlStatement::Select(_) if union_of(query).is_some() => None,
+        ast::DmlStatement::Select(_) if top_level_union(query).is_some() => None,
         ast::DmlStatement::Select(_) => {
             Some("does not have the form non-recursive-term UNION [ALL] recursive-term")
         }
@@ -410,7 +412,7 @@ fn wrong_form(query: &ast::DmlStatement) -> Option<&'static str> {
 }
 
 /// Finds a clause on a UNION that is not implemented for recursive queries, here or in PostgreSQL.
-fn decoration(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
+fn unsupported_clause(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
     let ast::DmlStatement::Select(query) = query else { return None };
     if let Some(sort) = query.order_by.first() {
         Some(("ORDER BY", Some(sort.expr.location())))
@@ -423,7 +425,7 @@ fn decoration(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)
     }
 }
 
-fn too_many_names(name: &str, available: usize, given: usize, position: usize) -> PgError {
+fn too_many_aliases_error(name: &str, available: usize, given: usize, position: usize) -> PgError {
     let message =
         format!("WITH query \"{name}\" has {available} columns available but {given} columns specified");
     PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position))

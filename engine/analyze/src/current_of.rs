@@ -1,7 +1,7 @@
 //! WHERE CURRENT OF, represented as `ctid = cursor_row(name, tableoid)`. The session implements that function; it has
 //! no catalog entry.
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, Expr, Position};
 use crate::scope::var;
@@ -34,14 +34,14 @@ impl Expr {
 
 impl Analyzer<'_> {
     /// Analyzes the WHERE clause of UPDATE or DELETE, whose target is the range-table entry `rt`.
-    pub(crate) fn target_condition(
+    pub(crate) fn where_or_current_of(
         &mut self,
         raw: Option<&ast::Expr>,
         target: &Relation,
         rt: usize,
     ) -> PgResult<Option<Expr>> {
         let Some(&ast::Expr::CurrentOf { ref cursor, pos }) = raw else {
-            return self.condition(raw, Place::Where, "WHERE");
+            return self.condition(raw, ParseExprKind::Where, "WHERE");
         };
         if target.kind == 'v' {
             return Err(PgError::new(
@@ -49,7 +49,7 @@ impl Analyzer<'_> {
                 "WHERE CURRENT OF on a view is not implemented",
             ));
         }
-        let name = match self.variable_of_star(&ast::ColumnRef {
+        let name = match self.whole_variable(&ast::ColumnRef {
             parts: vec![cursor.clone()],
             star: false,
             pos,

@@ -2,7 +2,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{CommandType, FromExpr, Perms, Query};
-use crate::target::Targets;
+use crate::target::TargetList;
 use redoubt_error::PgResult;
 use redoubt_sql::tree as ast;
 
@@ -13,10 +13,10 @@ impl Analyzer<'_> {
         }
         let (relation, target) = self.target_table(&raw.relation, Perms::DELETE)?;
         let rt = target.rt;
-        let items = self.range_beside_target(target, &raw.using)?;
-        let quals = self.target_condition(raw.where_clause.as_ref(), &relation, rt)?;
+        let items = self.transform_from_with_target(target, &raw.using)?;
+        let quals = self.where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.returning(&raw.returning)?;
-        let mut query = self.finish_level(CommandType::Delete, Targets::default());
+        let mut query = self.finish_level(CommandType::Delete, TargetList::default());
         query.jointree = FromExpr { items, quals };
         query.result_relation = Some(rt);
         query.returning = returning;

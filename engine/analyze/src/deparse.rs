@@ -3,7 +3,6 @@
 //!
 //! Names are qualified where `path` would not find them.
 
-mod body;
 mod call;
 mod constant;
 mod definition;
@@ -14,13 +13,14 @@ mod json;
 mod names;
 mod parens;
 mod query;
+mod routine_body;
 mod rule;
-mod special;
+mod sql_syntax;
 mod xml;
 
-use crate::default_expr::TableShape;
+use crate::ddl_expr::TableShape;
 use crate::query::{Expr, Query};
-use names::Scope;
+use names::DeparseScope;
 use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};
@@ -51,7 +51,7 @@ pub fn deparse_expr(
 ) -> PgResult<String> {
     let mut printer = Printer::new(context);
     if let Some(table) = table {
-        printer.scopes.push(Scope::of_table(table));
+        printer.scopes.push(DeparseScope::for_table(table));
     }
     printer.expr(expr, false)?;
     Ok(printer.out)
@@ -62,13 +62,13 @@ pub fn deparse_expr(
 ///
 /// # Errors
 /// As [`deparse_expr`].
-pub fn deparse_over_rows(
+pub fn deparse_with_row_params(
     expr: &Expr,
     rows: &'static [&'static str],
     context: DeparseContext<'_>,
 ) -> PgResult<String> {
     let mut printer = Printer::new(context);
-    printer.rows = rows;
+    printer.row_param_names = rows;
     printer.expr(expr, false)?;
     Ok(printer.out)
 }
@@ -106,14 +106,14 @@ struct Printer<'a> {
     /// Whether to print without line breaks, as for a body that is a single RETURN.
     is_one_line: bool,
     /// Names that can be referred to, innermost query last.
-    scopes: Vec<Scope>,
+    scopes: Vec<DeparseScope>,
     /// Whether columns are qualified with their relation's name.
-    prefix: bool,
+    qualify_columns: bool,
     /// Whether GROUP BY is being printed, where a function name that could be mistaken for ROLLUP or CUBE needs
     /// disambiguating.
     in_group_by: bool,
     /// Names of the parameters that represent rows.
-    rows: &'static [&'static str],
+    row_param_names: &'static [&'static str],
     /// The names of the routine and its parameters, when printing a routine body.
     parameters: Option<&'a crate::VariableNames>,
 }
@@ -126,9 +126,9 @@ impl<'a> Printer<'a> {
             indent: 0,
             is_one_line: false,
             scopes: Vec::new(),
-            prefix: false,
+            qualify_columns: false,
             in_group_by: false,
-            rows: &[],
+            row_param_names: &[],
             parameters: None,
         }
     }
@@ -138,13 +138,13 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints an opening parenthesis, except in pretty mode.
-    fn open(&mut self) {
+    fn open_paren(&mut self) {
         if !self.context.pretty {
             self.out.push('(');
         }
     }
 
-    fn close(&mut self) {
+    fn close_paren(&mut self) {
         if !self.context.pretty {
             self.out.push(')');
         }
@@ -172,7 +172,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints a space in one-line mode, in place of a line break.
-    fn blank_in_line(&mut self) {
+    fn space_if_one_line(&mut self) {
         if self.is_one_line {
             self.text(" ");
         }
@@ -187,7 +187,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Runs `print` and returns its output instead of appending it.
-    fn aside(&mut self, print: impl FnOnce(&mut Self) -> PgResult<()>) -> PgResult<String> {
+    fn capture(&mut self, print: impl FnOnce(&mut Self) -> PgResult<()>) -> PgResult<String> {
         let before = std::mem::take(&mut self.out);
         let result = print(self);
         let printed = std::mem::replace(&mut self.out, before);

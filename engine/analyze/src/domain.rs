@@ -2,7 +2,7 @@
 //!
 //! VALUE is analyzed as the column `value` of a one-column table.
 
-use crate::default_expr::TableShape;
+use crate::ddl_expr::TableShape;
 use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgType;
 use redoubt_error::PgResult;
@@ -15,7 +15,7 @@ const VALUE: &str = "value";
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn domain_shape(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
+pub fn domain_value_table(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
     let mut attribute = Attribute::new(VALUE, catalog.base_type(domain.typbasetype, -1)?.0);
     (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
     Ok(TableShape {
@@ -28,7 +28,7 @@ pub fn domain_shape(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<Tabl
 }
 
 /// Converts `value` to upper case in a printed condition, as PostgreSQL prints it.
-pub(crate) fn with_capitals(printed: &str) -> String {
+pub(crate) fn uppercase_value_keyword(printed: &str) -> String {
     let mut out = String::with_capacity(printed.len());
     let mut rest = printed;
     let mut before = ' ';
@@ -51,11 +51,11 @@ pub(crate) fn with_capitals(printed: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::with_capitals;
+    use super::uppercase_value_keyword;
 
     #[test]
-    fn only_the_value_itself_is_written_in_capitals() {
-        let check = |text: &str, expect: &str| assert_eq!(with_capitals(text), expect);
+    fn only_the_value_keyword_is_uppercased() {
+        let check = |text: &str, expect: &str| assert_eq!(uppercase_value_keyword(text), expect);
         check("(value > 0)", "(VALUE > 0)");
         check("value", "VALUE");
         check("((value).value = 'value''value'::text)", "((VALUE).value = 'value''value'::text)");

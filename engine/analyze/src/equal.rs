@@ -23,8 +23,8 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
             Expr::ArrayCoerce { arg: a, element: ea, ty: ta },
             Expr::ArrayCoerce { arg: b, element: eb, ty: tb },
         ) => ta == tb && same(a, b) && same(ea, eb),
-        (Expr::And(a), Expr::And(b)) => same_all(a, b),
-        (Expr::Or(a), Expr::Or(b)) => same_arms(a, b),
+        (Expr::And(a), Expr::And(b)) => same_list(a, b),
+        (Expr::Or(a), Expr::Or(b)) => same_or_args(a, b),
         (Expr::Not(a), Expr::Not(b)) => same(a, b),
         (Expr::IsNull { arg: a, negated: na, row: ra }, Expr::IsNull { arg: b, negated: nb, row: rb }) => {
             na == nb && ra == rb && same(a, b)
@@ -45,12 +45,12 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
         (Expr::Collate { arg: a, collation: ca, .. }, Expr::Collate { arg: b, collation: cb, .. }) => {
             ca == cb && same(a, b)
         }
-        _ => same_uncommon(a, b),
+        _ => same_other_nodes(a, b),
     }
 }
 
 /// Compares the arms of two ORs. `(a OR b) OR c` equals `a OR b OR c`, because a dump turns the first into the second.
-fn same_arms(mut a: &[Expr], mut b: &[Expr]) -> bool {
+fn same_or_args(mut a: &[Expr], mut b: &[Expr]) -> bool {
     loop {
         match (a, b) {
             ([Expr::Or(inner)], _) => a = inner,
@@ -63,13 +63,13 @@ fn same_arms(mut a: &[Expr], mut b: &[Expr]) -> bool {
     }
 }
 
-fn same_uncommon(a: &Expr, b: &Expr) -> bool {
+fn same_other_nodes(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Coalesce { args: a, ty: ta }, Expr::Coalesce { args: b, ty: tb }) => {
-            ta == tb && same_all(a, b)
+            ta == tb && same_list(a, b)
         }
         (Expr::MinMax { args: a, ty: ta, greatest: ga }, Expr::MinMax { args: b, ty: tb, greatest: gb }) => {
-            ga == gb && ta == tb && same_all(a, b)
+            ga == gb && ta == tb && same_list(a, b)
         }
         (Expr::ScalarArrayOp { call: a, any: x }, Expr::ScalarArrayOp { call: b, any: y }) => {
             x == y && same_call(a, b)
@@ -77,10 +77,10 @@ fn same_uncommon(a: &Expr, b: &Expr) -> bool {
         (
             Expr::Array { elements: a, ty: ta, multidim: ma, .. },
             Expr::Array { elements: b, ty: tb, multidim: mb, .. },
-        ) => ta == tb && ma == mb && same_all(a, b),
+        ) => ta == tb && ma == mb && same_list(a, b),
         (Expr::Row { fields: a, ty: ta, names: na }, Expr::Row { fields: b, ty: tb, names: nb }) => {
             // A record's names are part of its value.
-            ta == tb && (na == nb || ta.type_oid != redoubt_functions::types::RECORD) && same_all(a, b)
+            ta == tb && (na == nb || ta.type_oid != redoubt_functions::types::RECORD) && same_list(a, b)
         }
         (Expr::RowCompare { calls: a, op: oa, .. }, Expr::RowCompare { calls: b, op: ob, .. }) => {
             oa == ob && a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_call(a, b))
@@ -106,7 +106,7 @@ fn same_uncommon(a: &Expr, b: &Expr) -> bool {
                 && a.identity == b.identity
                 && a.window == b.window
                 && a.star == b.star
-                && same_all(&a.args, &b.args)
+                && same_list(&a.args, &b.args)
                 && same_option(&a.filter, &b.filter)
         }
         (Expr::SqlValue { function: a, ty: ta }, Expr::SqlValue { function: b, ty: tb }) => {
@@ -146,7 +146,7 @@ pub fn same_call(a: &Call, b: &Call) -> bool {
         && a.ty.type_oid == b.ty.type_oid
         && a.variadic == b.variadic
         && a.input_collation == b.input_collation
-        && same_all(&a.args, &b.args)
+        && same_list(&a.args, &b.args)
 }
 
 /// Whether two aggregate calls compute the same result.
@@ -158,7 +158,7 @@ pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
         && a.levels_up == b.levels_up
         && a.input_collation == b.input_collation
         && a.arg_types == b.arg_types
-        && same_all(&a.args, &b.args)
+        && same_list(&a.args, &b.args)
         && same_option(&a.filter, &b.filter)
         && a.order_by.len() == b.order_by.len()
         && a.order_by.iter().zip(&b.order_by).all(|(a, b)| {
@@ -167,7 +167,7 @@ pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
 }
 
 /// Whether two expression lists are equal element by element.
-pub fn same_all(a: &[Expr], b: &[Expr]) -> bool {
+pub fn same_list(a: &[Expr], b: &[Expr]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
 }
 

@@ -1,7 +1,7 @@
 //! Analysis of raw expressions into typed trees (PostgreSQL's src/backend/parser/parse_expr.c).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::{Coercion, constant};
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::{CoercionContext, constant};
 use crate::query::{ColumnType, Expr, SqlValueFunction};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, types};
@@ -9,17 +9,17 @@ use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
     /// Analyzes an expression in the context `expr_kind`. Literals in the result may still be of unknown type.
-    pub(crate) fn expr(&mut self, expr: &ast::Expr, place: Place) -> PgResult<Expr> {
+    pub(crate) fn expr(&mut self, expr: &ast::Expr, expr_kind: ParseExprKind) -> PgResult<Expr> {
         let level = self.levels.last_mut().expect("expressions are analyzed at some level");
-        let before = level.place.replace(place);
+        let before = level.expr_kind.replace(expr_kind);
         let result = self.transform(expr);
-        self.levels.last_mut().expect("levels are pushed and popped in pairs").place = before;
+        self.levels.last_mut().expect("levels are pushed and popped in pairs").expr_kind = before;
         result
     }
 
     /// The clause that contains the expression being analyzed.
-    pub(crate) fn place(&self) -> Place {
-        self.levels.last().and_then(|level| level.place).unwrap_or(Place::Other)
+    pub(crate) fn expr_kind(&self) -> ParseExprKind {
+        self.levels.last().and_then(|level| level.expr_kind).unwrap_or(ParseExprKind::Other)
     }
 
     /// Resolves a value of unknown type to text, including literals inside a row.
@@ -34,7 +34,7 @@ impl Analyzer<'_> {
         if expr.ty().type_oid != types::UNKNOWN {
             return Ok(expr);
         }
-        self.coerce(expr, types::TEXT, -1, Coercion::Implicit, false, position)
+        self.coerce(expr, types::TEXT, -1, CoercionContext::Implicit, false, position)
     }
 
     /// Analyzes a subexpression. Recursion fits in a session's stack because the parser flattens AND and OR and rejects
@@ -53,31 +53,36 @@ impl Analyzer<'_> {
             ast::Expr::Param { number, pos } => {
                 let number = *number as usize;
                 self.params.check_not_table(number, *pos)?;
-                if self.place() == Place::CallArgument {
-                    self.params.open_if_void(number);
+                if self.expr_kind() == ParseExprKind::CallArgument {
+                    self.params.reset_void_to_unknown(number);
                 }
-                let oid = self.params.refer(number, *pos)?;
-                Ok(Expr::Param { number, ty: self.plain_type(oid)?.under(self.params.collation(number)) })
+                let oid = self.params.record_reference(number, *pos)?;
+                Ok(Expr::Param {
+                    number,
+                    ty: self.plain_type(oid)?.with_collation(self.params.collation(number)),
+                })
             }
-            ast::Expr::Literal { value, pos } => self.literal(value, *pos),
+            ast::Expr::Literal { value, pos } => self.transform_literal(value, *pos),
             ast::Expr::Stored(stored) => self.stored_expression(stored),
-            ast::Expr::Op(op) => self.operator(op),
-            ast::Expr::OpArray(op) => {
+            ast::Expr::Op(op) => self.transform_operator(op),
+            ast::Expr::ScalarArrayOp(op) => {
                 let (left, right) = (self.transform(&op.left)?, self.transform(&op.right)?);
                 let positions = (op.left.location(), op.right.location());
                 self.make_scalar_array_op(&op.name, op.any, left, right, op.pos, positions)
             }
-            ast::Expr::And { args, .. } => Ok(Expr::And(self.conditions(args, "AND")?)),
-            ast::Expr::Or { args, .. } => Ok(Expr::Or(self.conditions(args, "OR")?)),
+            ast::Expr::And { args, .. } => Ok(Expr::And(self.transform_bool_args(args, "AND")?)),
+            ast::Expr::Or { args, .. } => Ok(Expr::Or(self.transform_bool_args(args, "OR")?)),
             ast::Expr::Not { arg, .. } => {
                 let inner = self.transform(arg)?;
                 Ok(Expr::Not(Box::new(self.coerce_to_boolean(inner, "NOT", arg.location())?)))
             }
-            ast::Expr::Distinct { left, right, negated, pos } => self.distinct(left, right, *negated, *pos),
+            ast::Expr::Distinct { left, right, negated, pos } => {
+                self.transform_distinct(left, right, *negated, *pos)
+            }
             ast::Expr::NullIf { left, right, pos } => self.null_if(left, right, *pos),
             ast::Expr::In { arg, list, negated, pos } => self.in_list(arg, list, *negated, *pos),
-            ast::Expr::Like(like) => self.like(like),
-            ast::Expr::Between(between) => self.between(between),
+            ast::Expr::Like(like) => self.transform_like(like),
+            ast::Expr::Between(between) => self.transform_between(between),
             ast::Expr::IsNull { arg, negated, .. } => {
                 let inner = self.transform(arg)?;
                 let row = matches!(inner, Expr::Row { .. }) || self.is_composite(inner.ty().type_oid)?;
@@ -97,25 +102,25 @@ impl Analyzer<'_> {
                 Ok(Expr::BooleanTest { arg: Box::new(inner), value: *value, negated: *negated })
             }
             ast::Expr::SubLink(link) => self.sublink(link),
-            ast::Expr::Call(call) if crate::xml::form_of(call).is_some() => self.xml_form(call),
+            ast::Expr::Call(call) if crate::xml::construct_name(call).is_some() => self.xml_construct(call),
             ast::Expr::Call(call) => self.func_call(call),
-            ast::Expr::Json(json) => self.json_form(json),
-            ast::Expr::Cast { arg, type_name, pos } => self.cast(arg, type_name, *pos),
-            ast::Expr::Collate { arg, collation, pos } => self.collate(arg, collation, *pos),
-            ast::Expr::Case(case) => self.case(case),
+            ast::Expr::Json(json) => self.json_construct(json),
+            ast::Expr::Cast { arg, type_name, pos } => self.transform_cast(arg, type_name, *pos),
+            ast::Expr::Collate { arg, collation, pos } => self.transform_collate(arg, collation, *pos),
+            ast::Expr::Case(case) => self.transform_case(case),
             ast::Expr::Coalesce { args, .. } => {
-                let (args, ty) = self.common_args(args, "COALESCE")?;
+                let (args, ty) = self.args_of_common_type(args, "COALESCE")?;
                 Ok(Expr::Coalesce { args, ty })
             }
             ast::Expr::MinMax { greatest, args, .. } => {
                 let construct = if *greatest { "GREATEST" } else { "LEAST" };
                 let first = args[0].location();
-                let (args, ty) = self.common_args(args, construct)?;
+                let (args, ty) = self.args_of_common_type(args, construct)?;
                 self.sort_group_operators(ty.type_oid, Some(first))?;
                 Ok(Expr::MinMax { greatest: *greatest, args, ty })
             }
-            ast::Expr::Row { fields, .. } => self.row(fields),
-            ast::Expr::Array { elements, pos } => self.array(elements, None, *pos),
+            ast::Expr::Row { fields, .. } => self.transform_row(fields),
+            ast::Expr::Array { elements, pos } => self.transform_array(elements, None, *pos),
             ast::Expr::Indirection { arg, path } => self.indirection(arg, path),
             ast::Expr::SqlValue { function, precision, pos } => self.sql_value(*function, *precision, *pos),
             ast::Expr::Grouping { args, pos } => self.grouping_func(args, *pos),
@@ -126,7 +131,7 @@ impl Analyzer<'_> {
         }
     }
 
-    fn conditions(&mut self, args: &[ast::Expr], construct: &str) -> PgResult<Vec<Expr>> {
+    fn transform_bool_args(&mut self, args: &[ast::Expr], construct: &str) -> PgResult<Vec<Expr>> {
         args.iter()
             .map(|arg| {
                 let expr = self.transform(arg)?;
@@ -135,7 +140,7 @@ impl Analyzer<'_> {
             .collect()
     }
 
-    fn literal(&mut self, literal: &ast::Literal, position: usize) -> PgResult<Expr> {
+    fn transform_literal(&mut self, literal: &ast::Literal, position: usize) -> PgResult<Expr> {
         Ok(match literal {
             ast::Literal::Integer(number) => constant(Datum::Int4(*number), types::INT4),
             // Too large for int4: int8 if it fits, else numeric.
@@ -160,7 +165,7 @@ impl Analyzer<'_> {
         })
     }
 
-    fn operator(&mut self, op: &ast::Op) -> PgResult<Expr> {
+    fn transform_operator(&mut self, op: &ast::Op) -> PgResult<Expr> {
         if let (Some(ast::Expr::Row { fields: left, .. }), ast::Expr::Row { fields: right, .. }) =
             (&op.left, &op.right)
             && self.compares_fields(&op.name)?
@@ -178,7 +183,7 @@ impl Analyzer<'_> {
         self.make_op(&op.name, left, right, op.pos, (left_position, op.right.location()))
     }
 
-    fn like(&mut self, like: &ast::Like) -> PgResult<Expr> {
+    fn transform_like(&mut self, like: &ast::Like) -> PgResult<Expr> {
         let symbol = match (like.kind, like.negated) {
             (ast::LikeKind::Like, false) => "~~",
             (ast::LikeKind::Like, true) => "!~~",
@@ -209,7 +214,7 @@ impl Analyzer<'_> {
 
     /// Expands BETWEEN into two comparisons; SYMMETRIC tries both orders of the bounds. A volatile argument is
     /// evaluated once per comparison, as in PostgreSQL.
-    fn between(&mut self, between: &ast::Between) -> PgResult<Expr> {
+    fn transform_between(&mut self, between: &ast::Between) -> PgResult<Expr> {
         let (arg, low, high) = (&between.arg, &between.low, &between.high);
         let compare = |this: &mut Self, symbol: &str, bound: &ast::Expr| -> PgResult<Expr> {
             let (left, right) = (this.transform(arg)?, this.transform(bound)?);
@@ -230,14 +235,19 @@ impl Analyzer<'_> {
         }
     }
 
-    fn cast(&mut self, arg: &ast::Expr, type_name: &ast::TypeName, position: usize) -> PgResult<Expr> {
+    fn transform_cast(
+        &mut self,
+        arg: &ast::Expr,
+        type_name: &ast::TypeName,
+        position: usize,
+    ) -> PgResult<Expr> {
         let (target, typmod) = self.resolve_type_name(type_name)?;
         // In ARRAY[...]::t[], the elements are coerced directly to the target element type.
         let inner = match arg {
             ast::Expr::Array { elements, pos } => {
                 let base = self.catalog.base_type(target, typmod)?.0;
                 let element = self.catalog.array_element(base)?;
-                self.array(elements, element.map(|element| (base, element, typmod)), *pos)?
+                self.transform_array(elements, element.map(|element| (base, element, typmod)), *pos)?
             }
             other => self.transform(other)?,
         };
@@ -245,7 +255,8 @@ impl Analyzer<'_> {
         if source == types::UNKNOWN || source != target || typmod != inner.ty().typmod {
             let at = if source == types::UNKNOWN { arg.location() } else { position.min(type_name.pos) };
             let at = if source == types::UNKNOWN { at } else { arg.location().min(at) };
-            let coerced = self.coerce_to_target(inner, target, typmod, Coercion::Explicit, true, Some(at));
+            let coerced =
+                self.coerce_to_target(inner, target, typmod, CoercionContext::Explicit, true, Some(at));
             return match coerced.map_err(|error| error.at(Some(position)))? {
                 Some(literal @ Expr::Const { .. }) if target == types::UNKNOWN => Ok(literal),
                 // A cast to the type without a modifier drops the modifier.
@@ -267,7 +278,12 @@ impl Analyzer<'_> {
         Ok(inner)
     }
 
-    fn collate(&mut self, arg: &ast::Expr, name: &ast::ObjectName, position: usize) -> PgResult<Expr> {
+    fn transform_collate(
+        &mut self,
+        arg: &ast::Expr,
+        name: &ast::ObjectName,
+        position: usize,
+    ) -> PgResult<Expr> {
         let inner = self.transform(arg)?;
         let inner_type = inner.ty().type_oid;
         if inner_type != types::UNKNOWN && !self.type_info(inner_type)?.is_collatable() {
@@ -283,7 +299,7 @@ impl Analyzer<'_> {
 
     /// Looks up a collation by name.
     pub(crate) fn resolve_collation(&self, name: &ast::ObjectName, position: usize) -> PgResult<Oid> {
-        let path = match self.schema_in(name)? {
+        let path = match self.schema_qualifier(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };
@@ -299,7 +315,7 @@ impl Analyzer<'_> {
         }
     }
 
-    fn case(&mut self, case: &ast::Case) -> PgResult<Expr> {
+    fn transform_case(&mut self, case: &ast::Case) -> PgResult<Expr> {
         let mut arg = None;
         if let Some(raw) = &case.arg {
             let expr = self.transform(raw)?;
@@ -340,12 +356,16 @@ impl Analyzer<'_> {
         let mut results: Vec<Expr> = whens.iter().map(|(_, result)| result.clone()).collect();
         results.push(otherwise.clone());
         let ty = ColumnType { typmod: Self::common_typmod(&results, target), ..self.plain_type(target)? };
-        let ty = ty.under(self.common_collation(&results)?);
+        let ty = ty.with_collation(self.common_collation(&results)?);
         Ok(Expr::Case { arg: arg.map(|(arg, _)| Box::new(arg)), whens, otherwise: Box::new(otherwise), ty })
     }
 
     /// Analyzes the arguments of COALESCE, GREATEST or LEAST and coerces them to their common type.
-    fn common_args(&mut self, raw: &[ast::Expr], construct: &str) -> PgResult<(Vec<Expr>, ColumnType)> {
+    fn args_of_common_type(
+        &mut self,
+        raw: &[ast::Expr],
+        construct: &str,
+    ) -> PgResult<(Vec<Expr>, ColumnType)> {
         let mut args = Vec::with_capacity(raw.len());
         for arg in raw {
             args.push(self.transform(arg)?);
@@ -359,7 +379,8 @@ impl Analyzer<'_> {
             .map(|(arg, raw)| self.coerce_to_common(arg, target, construct, raw.location()))
             .collect::<PgResult<Vec<Expr>>>()?;
         let typmod = Self::common_typmod(&args, target);
-        let ty = ColumnType { typmod, ..self.plain_type(target)? }.under(self.common_collation(&args)?);
+        let ty =
+            ColumnType { typmod, ..self.plain_type(target)? }.with_collation(self.common_collation(&args)?);
         Ok((args, ty))
     }
 

@@ -2,7 +2,7 @@
 //! (PostgreSQL's transformArrayExpr, transformIndirection, ParseComplexProjection).
 
 use crate::analyzer::Analyzer;
-use crate::coerce::Coercion;
+use crate::coerce::CoercionContext;
 use crate::query::{ColumnType, Expr, RteKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 impl Analyzer<'_> {
     /// Analyzes ARRAY[...]. `target` is the array type, element type and modifier of an enclosing cast.
-    pub(crate) fn array(
+    pub(crate) fn transform_array(
         &mut self,
         elements: &[ast::Expr],
         target: Option<(Oid, Oid, i32)>,
         position: usize,
     ) -> PgResult<Expr> {
-        let place = self.place();
+        let expr_kind = self.expr_kind();
         let mut analyzed = Vec::with_capacity(elements.len());
         let mut multidim = false;
         for element in elements {
@@ -25,9 +25,9 @@ impl Analyzer<'_> {
                 // Nested constructors become one multidimensional array.
                 ast::Expr::Array { elements, pos } => {
                     multidim = true;
-                    self.array(elements, target, *pos)?
+                    self.transform_array(elements, target, *pos)?
                 }
-                other => self.expr(other, place)?,
+                other => self.expr(other, expr_kind)?,
             };
             multidim |= {
                 let oid = expr.ty().type_oid;
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
             Some((array, element, typmod)) => {
                 (array, element, if multidim { array } else { element }, typmod)
             }
-            None => self.array_types(&analyzed, position)?,
+            None => self.infer_array_types(&analyzed, position)?,
         };
         if matches!(array_type, types::OIDVECTOR | types::INT2VECTOR) && (multidim || analyzed.is_empty()) {
             let message = format!("array is not a valid {}", self.type_name(array_type)?);
@@ -50,8 +50,11 @@ impl Analyzer<'_> {
         let mut coerced = Vec::with_capacity(analyzed.len());
         for (expr, at) in analyzed {
             let source = expr.ty().type_oid;
-            let (context, explicit) =
-                if target.is_some() { (Coercion::Explicit, true) } else { (Coercion::Implicit, false) };
+            let (context, explicit) = if target.is_some() {
+                (CoercionContext::Explicit, true)
+            } else {
+                (CoercionContext::Implicit, false)
+            };
             let expr = if target.is_some() {
                 match self.coerce_to_target(expr, coerce_to, typmod, context, explicit, Some(at))? {
                     Some(expr) => expr,
@@ -72,14 +75,18 @@ impl Analyzer<'_> {
             };
             coerced.push(expr);
         }
-        let ty =
-            ColumnType { typmod, ..self.plain_type(array_type)? }.under(self.common_collation(&coerced)?);
+        let ty = ColumnType { typmod, ..self.plain_type(array_type)? }
+            .with_collation(self.common_collation(&coerced)?);
         Ok(Expr::Array { elements: coerced, element_type, multidim, ty })
     }
 
     /// Infers an array constructor's array type, element type, the type that its elements are cast to, and its
     /// modifier.
-    fn array_types(&self, elements: &[(Expr, usize)], position: usize) -> PgResult<(Oid, Oid, Oid, i32)> {
+    fn infer_array_types(
+        &self,
+        elements: &[(Expr, usize)],
+        position: usize,
+    ) -> PgResult<(Oid, Oid, Oid, i32)> {
         if elements.is_empty() {
             return Err(PgError::new(code::INDETERMINATE_DATATYPE, "cannot determine type of empty array")
                 .hint("Explicitly cast to the desired type, for example ARRAY[]::integer[].")
@@ -104,8 +111,8 @@ impl Analyzer<'_> {
     /// Applies subscripts and field selections to an expression, from left to right. Adjacent subscripts form one
     /// reference.
     pub(crate) fn indirection(&mut self, arg: &ast::Expr, path: &[ast::Indirection]) -> PgResult<Expr> {
-        let place = self.place();
-        let mut value = self.expr(arg, place)?;
+        let expr_kind = self.expr_kind();
+        let mut value = self.expr(arg, expr_kind)?;
         let mut subscripts: Vec<&ast::Indirection> = Vec::new();
         for step in path {
             match step {
@@ -121,12 +128,17 @@ impl Analyzer<'_> {
                     value = self.subscript(value, &std::mem::take(&mut subscripts), arg.location())?;
                     let type_oid = value.ty().type_oid;
                     let relation = self.whole_row_name(&value);
-                    value = match self.field_of(value.clone(), &name.name)? {
+                    value = match self.select_field(value.clone(), &name.name)? {
                         Some(field) => field,
-                        None => match self.function_by_field(value, name)? {
+                        None => match self.field_as_call(value, name)? {
                             Some(call) => call,
                             None => {
-                                return Err(self.missing_field(relation, type_oid, name, arg.location())?);
+                                return Err(self.missing_field_error(
+                                    relation,
+                                    type_oid,
+                                    name,
+                                    arg.location(),
+                                )?);
                             }
                         },
                     };
@@ -146,7 +158,7 @@ impl Analyzer<'_> {
         }
     }
 
-    fn missing_field(
+    fn missing_field_error(
         &self,
         relation: Option<Arc<str>>,
         type_oid: Oid,
@@ -228,12 +240,12 @@ impl Analyzer<'_> {
                 // In a slice, a single subscript is an upper bound with an implied lower bound of 1.
                 ast::Indirection::Index(index) if slice => {
                     let one = crate::coerce::constant(redoubt_functions::Datum::Int4(1), types::INT4);
-                    (Some(one), Some(self.index(index)?))
+                    (Some(one), Some(self.array_index(index)?))
                 }
-                ast::Indirection::Index(index) => (None, Some(self.index(index)?)),
+                ast::Indirection::Index(index) => (None, Some(self.array_index(index)?)),
                 ast::Indirection::Slice(lower, upper) => {
-                    let lower = lower.as_ref().map(|lower| self.index(lower)).transpose()?;
-                    (lower, upper.as_ref().map(|upper| self.index(upper)).transpose()?)
+                    let lower = lower.as_ref().map(|lower| self.array_index(lower)).transpose()?;
+                    (lower, upper.as_ref().map(|upper| self.array_index(upper)).transpose()?)
                 }
                 _ => unreachable!("only subscripts are gathered"),
             });
@@ -251,8 +263,9 @@ impl Analyzer<'_> {
                 format!("{name} allows only one subscript"),
             ));
         };
-        let (key, position) = (self.expr(raw, self.place())?, Some(raw.location()));
-        let key = self.coerce_to_target(key, types::TEXT, -1, Coercion::Assignment, false, position)?;
+        let (key, position) = (self.expr(raw, self.expr_kind())?, Some(raw.location()));
+        let key =
+            self.coerce_to_target(key, types::TEXT, -1, CoercionContext::Assignment, false, position)?;
         let key = key.ok_or_else(|| {
             PgError::new(code::DATATYPE_MISMATCH, format!("{name} subscript must have type text"))
                 .at(position)
@@ -281,18 +294,30 @@ impl Analyzer<'_> {
     }
 
     fn jsonb_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
-        let (place, position) = (self.place(), raw.location());
-        let expr = self.expr(raw, place)?;
+        let (expr_kind, position) = (self.expr_kind(), raw.location());
+        let expr = self.expr(raw, expr_kind)?;
         let source = expr.ty().type_oid;
         if source == types::UNKNOWN {
-            let text =
-                self.coerce_to_target(expr, types::TEXT, -1, Coercion::Implicit, false, Some(position))?;
+            let text = self.coerce_to_target(
+                expr,
+                types::TEXT,
+                -1,
+                CoercionContext::Implicit,
+                false,
+                Some(position),
+            )?;
             return text.ok_or_else(|| PgError::internal("a literal is no text"));
         }
         let mut found = None;
         for target in [types::INT4, types::TEXT] {
-            let cast =
-                self.coerce_to_target(expr.clone(), target, -1, Coercion::Implicit, false, Some(position))?;
+            let cast = self.coerce_to_target(
+                expr.clone(),
+                target,
+                -1,
+                CoercionContext::Implicit,
+                false,
+                Some(position),
+            )?;
             let Some(cast) = cast else { continue };
             if found.replace(cast).is_some() {
                 let hint = "jsonb subscript must be coercible to only one type, integer or text.";
@@ -311,11 +336,18 @@ impl Analyzer<'_> {
         Ok(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(position)))
     }
 
-    fn index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
-        let place = self.place();
+    fn array_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
+        let expr_kind = self.expr_kind();
         let position = raw.location();
-        let expr = self.expr(raw, place)?;
-        match self.coerce_to_target(expr, types::INT4, -1, Coercion::Assignment, false, Some(position))? {
+        let expr = self.expr(raw, expr_kind)?;
+        match self.coerce_to_target(
+            expr,
+            types::INT4,
+            -1,
+            CoercionContext::Assignment,
+            false,
+            Some(position),
+        )? {
             Some(expr) => Ok(expr),
             None => Err(PgError::new(code::DATATYPE_MISMATCH, "array subscript must have type integer")
                 .at(Some(position))),
@@ -323,7 +355,7 @@ impl Analyzer<'_> {
     }
 
     /// The field of a composite value, if it has one of this name.
-    pub(crate) fn field_of(&mut self, arg: Expr, name: &str) -> PgResult<Option<Expr>> {
+    pub(crate) fn select_field(&mut self, arg: Expr, name: &str) -> PgResult<Option<Expr>> {
         let ty = arg.ty();
         // Fields of a ROW(...) constructor have no names; a whole-row variable's are its columns.
         if let Expr::Var(var) = &arg

@@ -2,7 +2,7 @@
 //! (PostgreSQL's make_row_comparison_op, transformAExprIn, transformAExprDistinct).
 
 use crate::analyzer::Analyzer;
-use crate::coerce::Coercion;
+use crate::coerce::CoercionContext;
 use crate::query::{Call, CallForm, Expr, RowCompareOp};
 use redoubt_catalog::BTREE;
 use redoubt_catalog::rows::PgOperator;
@@ -17,7 +17,7 @@ const EQUAL: i16 = 3;
 const MAX_NESTED_FIELDS: usize = 64;
 
 impl Analyzer<'_> {
-    pub(crate) fn row(&mut self, fields: &[ast::Expr]) -> PgResult<Expr> {
+    pub(crate) fn transform_row(&mut self, fields: &[ast::Expr]) -> PgResult<Expr> {
         const MAX_FIELDS: usize = 1664;
         if fields.len() > MAX_FIELDS {
             let message = format!("ROW expressions can have at most {MAX_FIELDS} entries");
@@ -34,14 +34,14 @@ impl Analyzer<'_> {
                 continue;
             }
             // Literals stay of unknown type: a cast to a composite type may follow.
-            analyzed.push(self.expr(field, self.place())?);
+            analyzed.push(self.expr(field, self.expr_kind())?);
         }
         Ok(Expr::Row { fields: analyzed, ty: self.plain_type(types::RECORD)?, names: Vec::new() })
     }
 
     /// Analyzes row fields for a comparison. Literals keep their unknown type, so that the other side determines it.
     fn row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
-        self.expression_row(fields, self.place(), false)
+        self.expression_list(fields, self.expr_kind(), false)
     }
 
     /// Whether an operator between two row constructors is applied field by field. A whole-row operator such as `*=` is
@@ -65,10 +65,10 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<Expr> {
         let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
-        self.row_comparison_of(name, left, right, position)
+        self.make_row_comparison(name, left, right, position)
     }
 
-    fn row_comparison_of(
+    fn make_row_comparison(
         &mut self,
         name: &ast::OpName,
         left: Vec<(Expr, usize)>,
@@ -101,7 +101,7 @@ impl Analyzer<'_> {
             ">=" => RowCompareOp::GreaterEqual,
             other => {
                 let found = self.row_comparison_by_family(calls, position)?;
-                return found.ok_or_else(|| not_a_row_comparison(other).at(Some(position)));
+                return found.ok_or_else(|| row_comparison_error(other).at(Some(position)));
             }
         };
         let mut equalities = Vec::with_capacity(pairs.len());
@@ -184,7 +184,7 @@ impl Analyzer<'_> {
 
     /// Analyzes IS [NOT] DISTINCT FROM. Row constructors are compared field by field, and a plain NULL on one side
     /// becomes a null test.
-    pub(crate) fn distinct(
+    pub(crate) fn transform_distinct(
         &mut self,
         left: &ast::Expr,
         right: &ast::Expr,
@@ -193,21 +193,21 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let null = |expr: &ast::Expr| matches!(expr, ast::Expr::Literal { value: ast::Literal::Null, .. });
         if null(right) || null(left) {
-            let place = self.place();
+            let kind = self.expr_kind();
             let other = if null(right) { left } else { right };
-            let arg = self.expr(other, place)?;
+            let arg = self.expr(other, kind)?;
             // `x IS DISTINCT FROM NULL` holds when x is not null, whatever its fields.
             return Ok(Expr::IsNull { arg: Box::new(arg), negated: !negated, row: false });
         }
         if let (ast::Expr::Row { fields: left, .. }, ast::Expr::Row { fields: right, .. }) = (left, right) {
-            return self.distinct_rows(left, right, negated, position);
+            return self.make_row_distinct(left, right, negated, position);
         }
-        let place = self.place();
-        let (l, r) = (self.expr(left, place)?, self.expr(right, place)?);
-        self.distinct_of(l, r, negated, position, (left.location(), right.location()))
+        let expr_kind = self.expr_kind();
+        let (l, r) = (self.expr(left, expr_kind)?, self.expr(right, expr_kind)?);
+        self.make_distinct(l, r, negated, position, (left.location(), right.location()))
     }
 
-    fn distinct_of(
+    fn make_distinct(
         &mut self,
         left: Expr,
         right: Expr,
@@ -230,7 +230,7 @@ impl Analyzer<'_> {
         Ok(Expr::Distinct { equality: call, negated })
     }
 
-    fn distinct_rows(
+    fn make_row_distinct(
         &mut self,
         left: &[ast::Expr],
         right: &[ast::Expr],
@@ -244,7 +244,7 @@ impl Analyzer<'_> {
         let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
         let mut tests = Vec::with_capacity(left.len());
         for ((l, lp), (r, rp)) in left.into_iter().zip(right) {
-            tests.push(self.distinct_of(l, r, negated, position, (lp, rp))?);
+            tests.push(self.make_distinct(l, r, negated, position, (lp, rp))?);
         }
         Ok(match (tests.len(), negated) {
             (0, _) => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
@@ -259,8 +259,8 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr, position: usize) -> PgResult<Expr> {
-        let place = self.place();
-        let (l, r) = (self.expr(left, place)?, self.expr(right, place)?);
+        let expr_kind = self.expr_kind();
+        let (l, r) = (self.expr(left, expr_kind)?, self.expr(right, expr_kind)?);
         let positions = (left.location(), right.location());
         let Expr::Call(call) = self.make_implied_op(&ast::OpName::bare("="), l, r, position, positions)?
         else {
@@ -270,7 +270,7 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::DATATYPE_MISMATCH, "NULLIF requires = operator to yield boolean")
                 .at(Some(position)));
         }
-        let ty = call.args[0].ty().under(call.input_collation);
+        let ty = call.args[0].ty().with_collation(call.input_collation);
         Ok(Expr::NullIf { equality: call, ty })
     }
 
@@ -285,7 +285,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let name = ast::OpName::bare(if negated { "<>" } else { "=" });
         let rows = matches!(arg, ast::Expr::Row { .. });
-        let place = self.place();
+        let expr_kind = self.expr_kind();
         let mut constants: Vec<(Expr, usize)> = Vec::new();
         let mut others: Vec<&ast::Expr> = Vec::new();
         for item in list {
@@ -293,12 +293,12 @@ impl Analyzer<'_> {
                 others.push(item);
                 continue;
             }
-            let expr = self.expr(item, place)?;
+            let expr = self.expr(item, expr_kind)?;
             if has_var(&expr) { others.push(item) } else { constants.push((expr, item.location())) }
         }
         let mut tests = Vec::new();
         if constants.len() > 1 {
-            match self.in_array(arg, &name, &constants, negated, position)? {
+            match self.in_list_as_array(arg, &name, &constants, negated, position)? {
                 Some(test) => tests.push(test),
                 None => others = list.iter().collect(),
             }
@@ -310,7 +310,7 @@ impl Analyzer<'_> {
                 tests.push(self.row_comparison(&name, left, right, position)?);
                 continue;
             }
-            let (left, right) = (self.expr(arg, place)?, self.expr(item, place)?);
+            let (left, right) = (self.expr(arg, expr_kind)?, self.expr(item, expr_kind)?);
             let test = self.make_op(&name, Some(left), right, position, (arg.location(), item.location()))?;
             tests.push(self.coerce_to_boolean(test, "IN", position)?);
         }
@@ -322,7 +322,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds the `ANY (ARRAY[...])` form of IN, if all constants have a common scalar type.
-    fn in_array(
+    fn in_list_as_array(
         &mut self,
         arg: &ast::Expr,
         name: &ast::OpName,
@@ -330,8 +330,8 @@ impl Analyzer<'_> {
         negated: bool,
         position: usize,
     ) -> PgResult<Option<Expr>> {
-        let place = self.place();
-        let left = self.expr(arg, place)?;
+        let expr_kind = self.expr_kind();
+        let left = self.expr(arg, expr_kind)?;
         let mut all: Vec<(&Expr, usize)> = vec![(&left, arg.location())];
         all.extend(constants.iter().map(|(expr, position)| (expr, *position)));
         let common = match self.select_common_type(&all, "IN") {
@@ -343,7 +343,7 @@ impl Analyzer<'_> {
         };
         let Some(array) = self.catalog.array_type(common)? else { return Ok(None) };
         for (expr, _) in constants {
-            if !self.can_coerce_types(&[expr.ty().type_oid], &[common], Coercion::Implicit)? {
+            if !self.can_coerce_types(&[expr.ty().type_oid], &[common], CoercionContext::Implicit)? {
                 return Ok(None);
             }
         }
@@ -351,7 +351,7 @@ impl Analyzer<'_> {
         for (expr, position) in constants {
             elements.push(self.coerce_to_common(expr.clone(), common, "IN", *position)?);
         }
-        let ty = self.plain_type(array)?.under(self.common_collation(&elements)?);
+        let ty = self.plain_type(array)?.with_collation(self.common_collation(&elements)?);
         let array = Expr::Array { elements, element_type: common, multidim: false, ty };
         let positions = (arg.location(), constants[0].1);
         self.make_scalar_array_op(name, !negated, left, array, position, positions).map(Some)
@@ -367,7 +367,7 @@ fn has_var(expr: &Expr) -> bool {
 }
 
 /// The error for an operator that cannot be used to compare rows.
-pub fn not_a_row_comparison(symbol: &str) -> PgError {
+pub fn row_comparison_error(symbol: &str) -> PgError {
     let message = format!("could not determine interpretation of row comparison operator {symbol}");
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
         .hint("Row comparison operators must be associated with btree operator families.")

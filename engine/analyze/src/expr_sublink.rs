@@ -1,6 +1,6 @@
 //! Subqueries in expressions (PostgreSQL's transformSubLink).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{ColumnType, Expr, Query, SubLink, SubLinkKind, SubLinkTest, TargetEntry};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -8,20 +8,20 @@ use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
     pub(crate) fn sublink(&mut self, link: &ast::SubLink) -> PgResult<Expr> {
-        self.check_sublink_place(link.pos)?;
+        self.check_sublink_allowed(link.pos)?;
         match &link.kind {
             ast::SubLinkKind::Exists => {
-                let query = self.sub_query(&link.query)?;
-                self.finish(SubLinkKind::Exists, query, Vec::new(), self.plain_type(types::BOOL)?)
+                let query = self.sublink_query(&link.query)?;
+                self.make_sublink(SubLinkKind::Exists, query, Vec::new(), self.plain_type(types::BOOL)?)
             }
             ast::SubLinkKind::Scalar => {
-                let query = self.sub_query(&link.query)?;
-                let ty = self.only_column(&query, link.pos)?;
-                self.finish(SubLinkKind::Expr, query, Vec::new(), ty)
+                let query = self.sublink_query(&link.query)?;
+                let ty = self.single_column_type(&query, link.pos)?;
+                self.make_sublink(SubLinkKind::Expr, query, Vec::new(), ty)
             }
             ast::SubLinkKind::Array => {
-                let query = self.sub_query(&link.query)?;
-                let element = self.only_column(&query, link.pos)?;
+                let query = self.sublink_query(&link.query)?;
+                let element = self.single_column_type(&query, link.pos)?;
                 // If the column is itself an array with no array type of its own, the result has one more dimension.
                 let array = match self.catalog.array_type(element.type_oid)? {
                     None if self.type_info(element.type_oid)?.is_array() => Some(element.type_oid),
@@ -37,12 +37,14 @@ impl Analyzer<'_> {
                     )
                     .at(Some(link.pos)));
                 };
-                let ty =
-                    ColumnType { typmod: element.typmod, ..self.plain_type(array)? }.under(element.collation);
-                self.finish(SubLinkKind::Array, query, Vec::new(), ty)
+                let ty = ColumnType { typmod: element.typmod, ..self.plain_type(array)? }
+                    .with_collation(element.collation);
+                self.make_sublink(SubLinkKind::Array, query, Vec::new(), ty)
             }
-            ast::SubLinkKind::Any { test, op, .. } => self.quantified(SubLinkKind::Any, test, op, link),
-            ast::SubLinkKind::All { test, op } => self.quantified(SubLinkKind::All, test, op, link),
+            ast::SubLinkKind::Any { test, op, .. } => {
+                self.comparison_sublink(SubLinkKind::Any, test, op, link)
+            }
+            ast::SubLinkKind::All { test, op } => self.comparison_sublink(SubLinkKind::All, test, op, link),
         }
     }
 
@@ -53,27 +55,27 @@ impl Analyzer<'_> {
         test: &ast::Expr,
         link: &ast::SubLink,
     ) -> PgResult<Expr> {
-        self.check_sublink_place(link.pos)?;
-        self.quantified(SubLinkKind::RowCompare, test, op, link)
+        self.check_sublink_allowed(link.pos)?;
+        self.comparison_sublink(SubLinkKind::RowCompare, test, op, link)
     }
 
-    fn quantified(
+    fn comparison_sublink(
         &mut self,
         kind: SubLinkKind,
         test: &ast::Expr,
         op: &ast::OpName,
         link: &ast::SubLink,
     ) -> PgResult<Expr> {
-        let place = self.place();
+        let expr_kind = self.expr_kind();
         let raw: Vec<&ast::Expr> = match test {
             ast::Expr::Row { fields, .. } => fields.iter().collect(),
             other => vec![other],
         };
         let mut left = Vec::with_capacity(raw.len());
         for field in &raw {
-            left.push((self.expr(field, place)?, field.location()));
+            left.push((self.expr(field, expr_kind)?, field.location()));
         }
-        let query = self.sub_query(&link.query)?;
+        let query = self.sublink_query(&link.query)?;
         let columns: Vec<&TargetEntry> = query.target_list.iter().filter(|entry| !entry.junk).collect();
         let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(link.pos)));
         if left.len() < columns.len() {
@@ -83,7 +85,7 @@ impl Analyzer<'_> {
             return refuse("subquery has too few columns");
         }
         if left.len() > 1 && !matches!(&*op.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
-            return Err(crate::not_a_row_comparison(&op.symbol).at(Some(link.pos)));
+            return Err(crate::row_comparison_error(&op.symbol).at(Some(link.pos)));
         }
         let types: Vec<ColumnType> = columns.iter().map(|column| column.expr.ty()).collect();
         let mut tests = Vec::with_capacity(left.len());
@@ -92,10 +94,10 @@ impl Analyzer<'_> {
             let call = self.boolean_call(op, left, column, link.pos, (position, link.pos))?;
             tests.push(SubLinkTest { left: call.args[0].clone(), call });
         }
-        self.finish(kind, query, tests, self.plain_type(types::BOOL)?)
+        self.make_sublink(kind, query, tests, self.plain_type(types::BOOL)?)
     }
 
-    fn finish(
+    fn make_sublink(
         &self,
         kind: SubLinkKind,
         query: Query,
@@ -112,7 +114,7 @@ impl Analyzer<'_> {
         })))
     }
 
-    fn only_column(&self, query: &Query, position: usize) -> PgResult<ColumnType> {
+    fn single_column_type(&self, query: &Query, position: usize) -> PgResult<ColumnType> {
         let mut columns = query.target_list.iter().filter(|entry| !entry.junk);
         match (columns.next(), columns.next()) {
             (Some(column), None) => Ok(column.expr.ty()),
@@ -123,73 +125,75 @@ impl Analyzer<'_> {
         }
     }
 
-    fn check_sublink_place(&self, position: usize) -> PgResult<()> {
-        let place = match self.place() {
-            Place::CheckConstraint => "check constraint",
-            Place::ColumnDefault => "DEFAULT expression",
-            Place::GeneratedColumn => "column generation expression",
-            Place::IndexExpression => "index expression",
-            Place::IndexPredicate => "index predicate",
-            Place::AlterTransform => "transform expression",
-            Place::PartitionKey => "partition key expression",
-            Place::PartitionBound => "partition bound",
-            Place::ExecuteParameter => "EXECUTE parameter",
-            Place::CopyWhere => "COPY FROM WHERE condition",
-            Place::CallArgument => "CALL argument",
-            Place::TriggerWhen => "trigger WHEN condition",
+    fn check_sublink_allowed(&self, position: usize) -> PgResult<()> {
+        let clause = match self.expr_kind() {
+            ParseExprKind::CheckConstraint => "check constraint",
+            ParseExprKind::ColumnDefault => "DEFAULT expression",
+            ParseExprKind::GeneratedColumn => "column generation expression",
+            ParseExprKind::IndexExpression => "index expression",
+            ParseExprKind::IndexPredicate => "index predicate",
+            ParseExprKind::AlterTransform => "transform expression",
+            ParseExprKind::PartitionKey => "partition key expression",
+            ParseExprKind::PartitionBound => "partition bound",
+            ParseExprKind::ExecuteParameter => "EXECUTE parameter",
+            ParseExprKind::CopyWhere => "COPY FROM WHERE condition",
+            ParseExprKind::CallArgument => "CALL argument",
+            ParseExprKind::TriggerWhen => "trigger WHEN condition",
             _ => return Ok(()),
         };
-        let message = match self.place() {
-            Place::CopyWhere => "cannot use subquery in COPY FROM WHERE condition".to_string(),
-            _ => format!("cannot use subquery in {place}"),
+        let message = match self.expr_kind() {
+            ParseExprKind::CopyWhere => "cannot use subquery in COPY FROM WHERE condition".to_string(),
+            _ => format!("cannot use subquery in {clause}"),
         };
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)))
     }
 
     /// Checks that a set-returning function is allowed in the current clause, and records its use
     /// (`check_srf_call_placement`).
-    pub(crate) fn note_set_returning(&mut self, position: usize) -> PgResult<()> {
-        let place = match self.place() {
-            Place::SelectTarget
-            | Place::OrderBy
-            | Place::GroupBy
-            | Place::DistinctOn
-            | Place::WindowPartition
-            | Place::WindowOrder
-            | Place::SingleValues
-            | Place::InsertTarget => {
+    pub(crate) fn check_srf_call_placement(&mut self, position: usize) -> PgResult<()> {
+        let clause = match self.expr_kind() {
+            ParseExprKind::SelectTarget
+            | ParseExprKind::OrderBy
+            | ParseExprKind::GroupBy
+            | ParseExprKind::DistinctOn
+            | ParseExprKind::WindowPartition
+            | ParseExprKind::WindowOrder
+            | ParseExprKind::SingleValues
+            | ParseExprKind::InsertTarget => {
                 self.levels.last_mut().expect("inside a level").has_target_srfs = true;
                 return Ok(());
             }
-            Place::FromFunction | Place::Other => return Ok(()),
-            Place::Where => "WHERE",
-            Place::Having => "HAVING",
-            Place::Filter => "FILTER",
-            Place::Limit => "LIMIT",
-            Place::Offset => "OFFSET",
-            Place::Returning => "RETURNING",
-            Place::Values => "VALUES",
-            Place::UpdateSource => "UPDATE",
-            Place::JoinOn | Place::JoinUsing | Place::FromSubselect => "JOIN conditions",
-            Place::WindowFrame => "window definitions",
-            Place::CheckConstraint => "check constraints",
-            Place::ColumnDefault => "DEFAULT expressions",
-            Place::GeneratedColumn => "column generation expressions",
-            Place::IndexExpression => "index expressions",
-            Place::IndexPredicate => "index predicates",
-            Place::AlterTransform => "transform expressions",
-            Place::PartitionKey => "partition key expressions",
-            Place::PartitionBound => "partition bound",
-            Place::ExecuteParameter => "EXECUTE parameters",
-            Place::CallArgument => "CALL arguments",
-            Place::CopyWhere => "COPY FROM WHERE conditions",
-            Place::MergeWhen => "MERGE WHEN conditions",
-            Place::TriggerWhen => "trigger WHEN conditions",
-            Place::Policy => "policy expressions",
+            ParseExprKind::FromFunction | ParseExprKind::Other => return Ok(()),
+            ParseExprKind::Where => "WHERE",
+            ParseExprKind::Having => "HAVING",
+            ParseExprKind::Filter => "FILTER",
+            ParseExprKind::Limit => "LIMIT",
+            ParseExprKind::Offset => "OFFSET",
+            ParseExprKind::Returning => "RETURNING",
+            ParseExprKind::Values => "VALUES",
+            ParseExprKind::UpdateSource => "UPDATE",
+            ParseExprKind::JoinOn | ParseExprKind::JoinUsing | ParseExprKind::FromSubselect => {
+                "JOIN conditions"
+            }
+            ParseExprKind::WindowFrame => "window definitions",
+            ParseExprKind::CheckConstraint => "check constraints",
+            ParseExprKind::ColumnDefault => "DEFAULT expressions",
+            ParseExprKind::GeneratedColumn => "column generation expressions",
+            ParseExprKind::IndexExpression => "index expressions",
+            ParseExprKind::IndexPredicate => "index predicates",
+            ParseExprKind::AlterTransform => "transform expressions",
+            ParseExprKind::PartitionKey => "partition key expressions",
+            ParseExprKind::PartitionBound => "partition bound",
+            ParseExprKind::ExecuteParameter => "EXECUTE parameters",
+            ParseExprKind::CallArgument => "CALL arguments",
+            ParseExprKind::CopyWhere => "COPY FROM WHERE conditions",
+            ParseExprKind::MergeWhen => "MERGE WHEN conditions",
+            ParseExprKind::TriggerWhen => "trigger WHEN conditions",
+            ParseExprKind::Policy => "policy expressions",
         };
         Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
-            format!("set-returning functions are not allowed in {place}"),
+            format!("set-returning functions are not allowed in {clause}"),
         )
         .at(Some(position)))
     }

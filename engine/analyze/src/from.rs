@@ -1,46 +1,46 @@
 //! FROM: tables, subqueries, functions and joins, and the names that each makes visible (PostgreSQL's
 //! src/backend/parser/parse_clause.c).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{FromItem, Perms};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
 use redoubt_error::PgResult;
 use redoubt_sql::tree as ast;
 
 /// An analyzed FROM item.
-pub(crate) struct Ranged {
+pub(crate) struct AnalyzedFromItem {
     /// The item's node in the join tree.
     pub item: FromItem,
     /// The namespace item that holds its output columns.
-    pub top: NsItem,
+    pub top_ns_item: NamespaceItem,
     /// All namespace items that the FROM item makes visible, including `top_ns_item`.
-    pub names: Vec<NsItem>,
+    pub namespace: Vec<NamespaceItem>,
 }
 
-impl Ranged {
-    pub fn of(item: NsItem) -> Ranged {
-        Ranged { item: FromItem::Rte(item.rt), names: vec![item.clone()], top: item }
+impl AnalyzedFromItem {
+    pub fn single(item: NamespaceItem) -> AnalyzedFromItem {
+        AnalyzedFromItem { item: FromItem::Rte(item.rt), namespace: vec![item.clone()], top_ns_item: item }
     }
 }
 
 impl Analyzer<'_> {
     /// Adds a FROM list to the scope, and returns its join tree (`transformFromClause`).
-    pub(crate) fn range_list(&mut self, list: &[ast::TableRef]) -> PgResult<Vec<FromItem>> {
+    pub(crate) fn transform_from_clause(&mut self, list: &[ast::TableRef]) -> PgResult<Vec<FromItem>> {
         let mut items = Vec::with_capacity(list.len());
         for raw in list {
             self.env.check_interrupts()?;
-            let Ranged { item, mut names, .. } = self.range_item(raw)?;
-            Self::check_conflicts(&self.level().scope.items, &names)?;
+            let AnalyzedFromItem { item, mut namespace, .. } = self.transform_from_item(raw)?;
+            Self::check_namespace_conflicts(&self.level().scope.items, &namespace)?;
             // Later FROM items can see this one only if they are LATERAL.
-            set_lateral(&mut names, true, true);
-            self.level().scope.items.append(&mut names);
+            set_lateral(&mut namespace, true, true);
+            self.level().scope.items.append(&mut namespace);
             items.push(item);
         }
         set_lateral(&mut self.level().scope.items, false, true);
         Ok(items)
     }
 
-    pub(crate) fn range_item(&mut self, raw: &ast::TableRef) -> PgResult<Ranged> {
+    pub(crate) fn transform_from_item(&mut self, raw: &ast::TableRef) -> PgResult<AnalyzedFromItem> {
         match raw {
             ast::TableRef::Relation { relation, sample } => {
                 let item = self.range_relation(relation)?;
@@ -49,25 +49,25 @@ impl Analyzer<'_> {
                     let entry = self.level().rtable.last_mut().expect("the relation was just added");
                     entry.sample = Some(Box::new(sample));
                 }
-                Ok(Ranged::of(item))
+                Ok(AnalyzedFromItem::single(item))
             }
             ast::TableRef::Subquery { lateral, query, alias, .. } => {
-                self.range_subquery(*lateral, query, alias.as_ref()).map(Ranged::of)
+                self.range_subquery(*lateral, query, alias.as_ref()).map(AnalyzedFromItem::single)
             }
-            ast::TableRef::Function(function) => self.range_function(function).map(Ranged::of),
+            ast::TableRef::Function(function) => self.range_function(function).map(AnalyzedFromItem::single),
             ast::TableRef::Join(join) => self.range_join(join),
         }
     }
 
-    fn range_relation(&mut self, name: &ast::RelationName) -> PgResult<NsItem> {
+    fn range_relation(&mut self, name: &ast::RelationName) -> PgResult<NamespaceItem> {
         let alias = name.alias.as_ref();
         if name.name.parts.len() == 1
-            && let Some(item) = self.range_cte(name.name.last(), alias)?
+            && let Some(item) = self.add_cte_reference(name.name.last(), alias)?
         {
             return Ok(item);
         }
         if name.name.parts.len() == 1
-            && let Some(function) = self.table_variable(name.name.last(), alias)
+            && let Some(function) = self.transition_table_function(name.name.last(), alias)
         {
             return self.range_transition_table(&function);
         }
@@ -85,31 +85,32 @@ impl Analyzer<'_> {
         lateral: bool,
         query: &ast::Query,
         alias: Option<&ast::Alias>,
-    ) -> PgResult<NsItem> {
-        let query = self.at_lateral(lateral, Place::FromSubselect, |a| a.analyze_subquery(query, true))?;
+    ) -> PgResult<NamespaceItem> {
+        let query =
+            self.with_lateral(lateral, ParseExprKind::FromSubselect, |a| a.analyze_subquery(query, true))?;
         let item = self.add_subquery(query, &"unnamed_subquery".into(), alias, lateral)?;
-        Ok(NsItem { rel_visible: alias.is_some(), ..item })
+        Ok(NamespaceItem { rel_visible: alias.is_some(), ..item })
     }
 
     /// Runs `f` for a FROM item. Items to its left are visible only if `lateral` is set.
-    pub(crate) fn at_lateral<T>(
+    pub(crate) fn with_lateral<T>(
         &mut self,
         lateral: bool,
-        place: Place,
+        expr_kind: ParseExprKind,
         f: impl FnOnce(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
         let level = self.level();
-        let before = (level.place.replace(place), level.scope.lateral_active);
+        let before = (level.expr_kind.replace(expr_kind), level.scope.lateral_active);
         level.scope.lateral_active = lateral;
         let result = f(self);
         let level = self.level();
-        (level.place, level.scope.lateral_active) = before;
+        (level.expr_kind, level.scope.lateral_active) = before;
         result
     }
 }
 
 /// Sets the flags that control whether FROM items to the right may refer to `items`.
-pub(crate) fn set_lateral(items: &mut [NsItem], lateral_only: bool, lateral_ok: bool) {
+pub(crate) fn set_lateral(items: &mut [NamespaceItem], lateral_only: bool, lateral_ok: bool) {
     for item in items {
         item.lateral_only = lateral_only;
         item.lateral_ok = lateral_ok;

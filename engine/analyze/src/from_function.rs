@@ -1,11 +1,11 @@
 //! Functions in FROM, ROWS FROM, WITH ORDINALITY and column definition lists
 //! (PostgreSQL's transformRangeFunction and addRangeTableEntryForFunction).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::group::contains;
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{ColumnType, Expr, RangeFunction, RteKind};
 use crate::replica_status::is_in_star;
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
+use crate::sort_group::contains;
 use crate::target::column_name;
 use crate::visit;
 use redoubt_catalog::rows::PgProc;
@@ -15,7 +15,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// The result columns of a function in FROM.
-struct Yield {
+struct FunctionColumns {
     names: Vec<Arc<str>>,
     columns: Vec<ColumnType>,
     /// The type of a whole row: a composite, RECORD, or 0 for a plain value.
@@ -23,15 +23,15 @@ struct Yield {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NsItem> {
+    pub(crate) fn range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NamespaceItem> {
         if let [(ast::Expr::Call(call), _)] = &raw.calls[..]
-            && crate::xml::form_of(call) == Some("xmltable")
+            && crate::xml::construct_name(call) == Some("xmltable")
         {
             return self.xml_table(raw, call);
         }
         if let [(ast::Expr::Json(json), _)] = &raw.calls[..]
-            && let ast::JsonForm::Query(query) = &json.form
-            && matches!(query.search.kind, ast::JsonSearchKind::Rows(_))
+            && let ast::JsonExprKind::Query(query) = &json.kind
+            && matches!(query.path_query.kind, ast::JsonPathQueryKind::Rows(_))
         {
             return self.json_table(raw, query);
         }
@@ -64,9 +64,11 @@ impl Analyzer<'_> {
         let mut row_type = types::RECORD;
         let mut first_name: Option<Arc<str>> = None;
         for (call, definitions) in &calls {
-            let value = self.at_lateral(true, Place::FromFunction, |a| a.expr(call, Place::FromFunction))?;
+            let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
+                a.expr(call, ParseExprKind::FromFunction)
+            })?;
             let value = self.resolve_unknown(value, Some(call.location()))?;
-            check_nested_sets(&value)?;
+            check_nested_srfs(&value)?;
             let name = column_name(call, &value);
             let definitions = if definitions.is_empty() { &raw.columns[..] } else { definitions };
             let alias = raw.alias.as_ref().filter(|_| single);
@@ -123,10 +125,10 @@ impl Analyzer<'_> {
         column: &Arc<str>,
         definitions: &[ast::ColumnDefinition],
         position: usize,
-    ) -> PgResult<Yield> {
+    ) -> PgResult<FunctionColumns> {
         let ty = value.ty();
         let proc = match value {
-            Expr::Call(call) if call.proc_oid != 0 => Some(self.proc_must(call.proc_oid)?),
+            Expr::Call(call) if call.proc_oid != 0 => Some(self.require_proc(call.proc_oid)?),
             _ => None,
         };
         let refuse = |message: &str| {
@@ -143,7 +145,7 @@ impl Analyzer<'_> {
             if !definitions.is_empty() {
                 return refuse("a column definition list is redundant for a function with OUT parameters");
             }
-            return Ok(Yield { names, columns, row_type: types::RECORD });
+            return Ok(FunctionColumns { names, columns, row_type: types::RECORD });
         }
         if ty.type_oid == types::RECORD {
             if definitions.is_empty() {
@@ -165,7 +167,7 @@ impl Analyzer<'_> {
                 .iter()
                 .map(|a| ColumnType { type_oid: a.type_oid, typmod: a.typmod, collation: a.collation })
                 .collect();
-            return Ok(Yield { names, columns, row_type: ty.type_oid });
+            return Ok(FunctionColumns { names, columns, row_type: ty.type_oid });
         }
         if !definitions.is_empty() {
             return refuse("a column definition list is only allowed for functions returning \"record\"");
@@ -179,7 +181,7 @@ impl Analyzer<'_> {
         }
         // A single named output parameter gives its name to the column.
         let name = proc.as_deref().and_then(output_name).unwrap_or_else(|| column.clone());
-        Ok(Yield { names: vec![name], columns: vec![ty], row_type: 0 })
+        Ok(FunctionColumns { names: vec![name], columns: vec![ty], row_type: 0 })
     }
 
     /// The columns of a function with several output parameters.
@@ -206,7 +208,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a column definition list such as `AS (a int, b text)`.
-    fn defined_columns(&mut self, definitions: &[ast::ColumnDefinition]) -> PgResult<Yield> {
+    fn defined_columns(&mut self, definitions: &[ast::ColumnDefinition]) -> PgResult<FunctionColumns> {
         let (mut names, mut columns): (Vec<Arc<str>>, Vec<ColumnType>) = Default::default();
         for definition in definitions {
             let name = &definition.name.name;
@@ -227,12 +229,12 @@ impl Analyzer<'_> {
             names.push(name.clone());
             columns.push(ty);
         }
-        Ok(Yield { names, columns, row_type: types::RECORD })
+        Ok(FunctionColumns { names, columns, row_type: types::RECORD })
     }
 }
 
 /// Rejects set-returning functions in the arguments of a function in FROM.
-fn check_nested_sets(value: &Expr) -> PgResult<()> {
+fn check_nested_srfs(value: &Expr) -> PgResult<()> {
     let mut error = None;
     visit::visit(value, 0, &mut |node, depth| {
         if let Expr::Call(call) = node

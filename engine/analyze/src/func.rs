@@ -1,11 +1,11 @@
 //! Function calls: from a name and arguments to a function, aggregate, window function or cast
 //! (PostgreSQL's src/backend/parser/parse_func.c).
 
-use crate::CalledFunction;
-use crate::analyzer::{Analyzer, Place};
+use crate::ResolvedFunction;
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::candidate::Candidate;
-use crate::coerce::{Coercion, Pathway};
-use crate::func_match::arrange;
+use crate::coerce::{CoercionContext, CoercionPath};
+use crate::func_match::match_arguments;
 use crate::query::{Call, CallForm, Expr, OrderKey, WindowFunc};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -20,41 +20,41 @@ const C_LANGUAGE: Oid = 13;
 
 /// Whether a user-defined function declares an `unknown` argument. Earlier releases let any role do so, and thereby
 /// intercept calls meant for a built-in function.
-fn captures_literals(proc: &PgProc) -> bool {
+fn declares_unknown_argument(proc: &PgProc) -> bool {
     (proc.prokind == 'a' || ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang))
         && proc.proargtypes.contains(&types::UNKNOWN)
 }
 
 /// A candidate function, with the mapping from actual arguments to its parameters.
 #[derive(Clone, Debug)]
-pub(crate) struct Match {
+pub(crate) struct FunctionMatch {
     pub proc: Arc<PgProc>,
     /// For named notation: per parameter, the index of the actual argument.
-    pub order: Option<Vec<Option<usize>>>,
+    pub arg_order: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
     pub variadic_from: Option<usize>,
     /// Whether another function in the same schema accepts the same arguments, through defaults or VARIADIC.
-    pub has_twin: bool,
+    pub is_ambiguous: bool,
 }
 
 /// The result of looking up a function by name and argument types.
-enum Found {
-    Function(Candidate<Match>),
+enum FunctionLookup {
+    Function(Candidate<FunctionMatch>),
     /// `typename(x)` is a cast.
     Cast(Oid),
-    Missing,
+    NotFound,
     Ambiguous,
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn proc_must(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
+    pub(crate) fn require_proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
         self.catalog
             .proc_by_oid(oid)?
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
     }
 
     /// Builds a call node from the function's catalog entry and the given arguments.
-    pub(crate) fn call_of(&self, proc: &PgProc, args: Vec<Expr>) -> Call {
+    pub(crate) fn make_call(&self, proc: &PgProc, args: Vec<Expr>) -> Call {
         Call {
             proc_oid: proc.oid,
             function: if matches!(proc.prolang, INTERNAL_LANGUAGE | C_LANGUAGE) {
@@ -78,17 +78,17 @@ impl Analyzer<'_> {
 
     /// Analyzes a raw function call (`ParseFuncOrColumn`).
     pub(crate) fn func_call(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
-        let place = self.place();
+        let expr_kind = self.expr_kind();
         let mut args = Vec::with_capacity(call.args.len());
         let mut names: Vec<Option<Arc<str>>> = Vec::new();
         let mut positions = Vec::with_capacity(call.args.len());
         for arg in &call.args {
-            let value = self.expr(&arg.value, place)?;
+            let value = self.expr(&arg.value, expr_kind)?;
             // JDBC sends the OUT parameters of a call as parameters of type void.
             if matches!(value, Expr::Param { ty, .. } if ty.type_oid == types::VOID) && !call.within_group {
                 continue;
             }
-            check_notation(arg.name.as_ref(), &names, arg.value.location())?;
+            check_named_notation(arg.name.as_ref(), &names, arg.value.location())?;
             names.push(arg.name.as_ref().map(|name| name.name.clone()));
             positions.push(arg.value.location());
             args.push(value);
@@ -97,7 +97,7 @@ impl Analyzer<'_> {
         if call.within_group {
             // Ordered-set aggregates take the sort keys as further arguments.
             for sort in &call.order_by {
-                args.push(self.expr(&sort.expr, place)?);
+                args.push(self.expr(&sort.expr, expr_kind)?);
                 positions.push(sort.expr.location());
                 names.push(None);
             }
@@ -105,23 +105,31 @@ impl Analyzer<'_> {
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let found = self.find_function(&call.name, &actual, &names, call.variadic)?;
         match found {
-            Found::Function(candidate) if !candidate.target.has_twin => {
+            FunctionLookup::Function(candidate) if !candidate.target.is_ambiguous => {
                 self.finish_call(call, candidate, args, positions)
             }
-            Found::Cast(target) => {
+            FunctionLookup::Cast(target) => {
                 let arg = args.pop().expect("a cast has one argument");
-                let coerced =
-                    self.coerce_to_target(arg, target, -1, Coercion::Explicit, true, Some(positions[0]))?;
+                let coerced = self.coerce_to_target(
+                    arg,
+                    target,
+                    -1,
+                    CoercionContext::Explicit,
+                    true,
+                    Some(positions[0]),
+                )?;
                 coerced.ok_or_else(|| PgError::internal("a cast was found but does not apply"))
             }
-            Found::Missing if names.iter().all(Option::is_none) && actual.len() == 1 && !call.star => {
-                match self.field_by_function(call, args.pop().expect("one argument"))? {
+            FunctionLookup::NotFound
+                if names.iter().all(Option::is_none) && actual.len() == 1 && !call.star =>
+            {
+                match self.call_as_field(call, args.pop().expect("one argument"))? {
                     Some(field) => Ok(field),
-                    None => Err(self.missing_function(call, &actual, &names)?),
+                    None => Err(self.missing_function_error(call, &actual, &names)?),
                 }
             }
-            Found::Missing => Err(self.missing_function(call, &actual, &names)?),
-            Found::Function(_) | Found::Ambiguous => Err(PgError::new(
+            FunctionLookup::NotFound => Err(self.missing_function_error(call, &actual, &names)?),
+            FunctionLookup::Function(_) | FunctionLookup::Ambiguous => Err(PgError::new(
                 code::AMBIGUOUS_FUNCTION,
                 format!("function {} is not unique", self.signature(&call.name.dotted(), &actual, &names)?),
             )
@@ -131,27 +139,29 @@ impl Analyzer<'_> {
     }
 
     /// Tries to resolve `f(x)` as field `f` of the composite `x`.
-    fn field_by_function(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
+    fn call_as_field(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
         let plain =
             call.name.parts.len() == 1 && call.over.is_none() && call.filter.is_none() && !call.distinct;
         let composite = matches!(self.type_info(arg.ty().type_oid)?.typtype, 'c');
         if !plain || !composite {
             return Ok(None);
         }
-        self.field_of(arg, &call.name.last().name)
+        self.select_field(arg, &call.name.last().name)
     }
 
     /// Tries to resolve `(x).f` as the call `f(x)`.
-    pub(crate) fn function_by_field(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
+    pub(crate) fn field_as_call(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
         let mut call = ast::FuncCall::system("", Vec::new(), name.pos);
         (call.name.parts, call.sql_syntax) = (vec![name.clone()], false);
         match self.find_function(&call.name, &[arg.ty().type_oid], &[None], false)? {
-            Found::Function(found) => self.finish_call(&call, found, vec![arg], vec![name.pos]).map(Some),
+            FunctionLookup::Function(found) => {
+                self.finish_call(&call, found, vec![arg], vec![name.pos]).map(Some)
+            }
             _ => Ok(None),
         }
     }
 
-    fn missing_function(
+    fn missing_function_error(
         &self,
         call: &ast::FuncCall,
         actual: &[Oid],
@@ -188,13 +198,13 @@ impl Analyzer<'_> {
 
     /// Resolves the function called with arguments of these types. Returns it with its parameter and result types, with
     /// polymorphic types resolved.
-    pub(crate) fn function_for(
+    pub(crate) fn resolve_function(
         &mut self,
         name: &ast::ObjectName,
         actual: &[Oid],
-    ) -> PgResult<Option<CalledFunction>> {
+    ) -> PgResult<Option<ResolvedFunction>> {
         let names = vec![None; actual.len()];
-        let Found::Function(found) = self.find_function(name, actual, &names, true)? else {
+        let FunctionLookup::Function(found) = self.find_function(name, actual, &names, true)? else {
             return Ok(None);
         };
         let (proc, mut parameters) = (found.target.proc, found.args);
@@ -204,7 +214,7 @@ impl Analyzer<'_> {
             true => proc.prorettype,
             false => self.resolve_generics(actual, &mut parameters, proc.prorettype)?,
         };
-        Ok(Some(CalledFunction { proc, parameters, result }))
+        Ok(Some(ResolvedFunction { proc, parameters, result }))
     }
 
     /// Looks up a function by name and argument types (`func_get_detail`).
@@ -214,39 +224,39 @@ impl Analyzer<'_> {
         actual: &[Oid],
         names: &[Option<Arc<str>>],
         variadic: bool,
-    ) -> PgResult<Found> {
+    ) -> PgResult<FunctionLookup> {
         let candidates = self.function_candidates(name, actual, names, variadic)?;
         let exact: Vec<usize> = (0..candidates.len()).filter(|i| candidates[*i].args == actual).collect();
         if let Some(first) = exact.first() {
-            return Ok(Found::Function(candidates[*first].clone()));
+            return Ok(FunctionLookup::Function(candidates[*first].clone()));
         }
         if actual.len() == 1
             && names[0].is_none()
-            && let Some(target) = self.cast_by_name(name, actual[0])?
+            && let Some(target) = self.call_as_cast(name, actual[0])?
         {
-            return Ok(Found::Cast(target));
+            return Ok(FunctionLookup::Cast(target));
         }
-        let mut matching = self.matching(actual, candidates)?;
+        let mut matching = self.matching_candidates(actual, candidates)?;
         match matching.len() {
-            0 => Ok(Found::Missing),
-            1 => Ok(Found::Function(matching.pop().expect("there is one"))),
+            0 => Ok(FunctionLookup::NotFound),
+            1 => Ok(FunctionLookup::Function(matching.pop().expect("there is one"))),
             _ => Ok(match self.select_candidate(actual, matching)? {
-                Some(best) => Found::Function(best),
-                None => Found::Ambiguous,
+                Some(best) => FunctionLookup::Function(best),
+                None => FunctionLookup::Ambiguous,
             }),
         }
     }
 
     /// Resolves a one-argument call of a type name as a cast, if the cast is binary-compatible or goes through text
     /// I/O.
-    fn cast_by_name(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
-        let found = match self.schema_in(name)? {
+    fn call_as_cast(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
+        let found = match self.schema_qualifier(name)? {
             Some(schema) => {
-                let Some(namespace) = self.namespace_named(&schema.name)? else { return Ok(None) };
+                let Some(namespace) = self.lookup_namespace(&schema.name)? else { return Ok(None) };
                 self.catalog.type_by_name(namespace, &name.last().name)?
             }
             None => match self.catalog.type_in_path(self.path, &name.last().name)? {
-                Some(found) if self.is_temporary(found.typnamespace)? => None,
+                Some(found) if self.is_temp_schema(found.typnamespace)? => None,
                 found => found,
             },
         };
@@ -254,10 +264,10 @@ impl Analyzer<'_> {
         if source == types::UNKNOWN {
             return Ok(Some(target));
         }
-        let trivial = match self.find_pathway(target, source, Coercion::Explicit)? {
-            Pathway::Relabel => true,
+        let trivial = match self.find_coercion_path(target, source, CoercionContext::Explicit)? {
+            CoercionPath::Relabel => true,
             // As in PostgreSQL, an I/O conversion qualifies unless it is from a row type to a string type.
-            Pathway::ViaIo => {
+            CoercionPath::ViaIo => {
                 !((source == types::RECORD || self.type_info(source)?.typtype == 'c')
                     && self.type_info(target)?.category == 'S')
             }
@@ -273,22 +283,24 @@ impl Analyzer<'_> {
         actual: &[Oid],
         names: &[Option<Arc<str>>],
         variadic: bool,
-    ) -> PgResult<Vec<Candidate<Match>>> {
-        let path = match self.schema_in(name)? {
+    ) -> PgResult<Vec<Candidate<FunctionMatch>>> {
+        let path = match self.schema_qualifier(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };
         let procs = self.catalog.procs_for_path(&name.last().name, &path)?;
-        let mut found: Vec<Candidate<Match>> = Vec::new();
+        let mut found: Vec<Candidate<FunctionMatch>> = Vec::new();
         for schema in path {
             if name.schema().is_none()
                 && procs.iter().any(|proc| proc.pronamespace == schema)
-                && self.is_temporary(schema)?
+                && self.is_temp_schema(schema)?
             {
                 continue;
             }
-            for proc in procs.iter().filter(|proc| proc.pronamespace == schema && !captures_literals(proc)) {
-                let Some(candidate) = arrange(proc, actual.len(), names, variadic) else { continue };
+            for proc in
+                procs.iter().filter(|proc| proc.pronamespace == schema && !declares_unknown_argument(proc))
+            {
+                let Some(candidate) = match_arguments(proc, actual.len(), names, variadic) else { continue };
                 // Among candidates with the same declared types, the one earlier in the path or without VARIADIC wins.
                 match found.iter_mut().find(|other| other.args == candidate.args) {
                     Some(other)
@@ -299,7 +311,7 @@ impl Analyzer<'_> {
                         *other = candidate;
                     }
                     Some(other) => {
-                        other.target.has_twin |= other.target.proc.oid != proc.oid
+                        other.target.is_ambiguous |= other.target.proc.oid != proc.oid
                             && other.target.proc.pronamespace == schema
                             && other.target.variadic_from.is_some()
                                 == candidate.target.variadic_from.is_some();
@@ -314,17 +326,17 @@ impl Analyzer<'_> {
     fn finish_call(
         &mut self,
         call: &ast::FuncCall,
-        found: Candidate<Match>,
+        found: Candidate<FunctionMatch>,
         args: Vec<Expr>,
         positions: Vec<usize>,
     ) -> PgResult<Expr> {
         let proc = found.target.proc.clone();
-        self.check_decorations(call, &proc)?;
+        self.check_aggregate_syntax(call, &proc)?;
         let mut declared = found.args.clone();
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let mut args = args;
         let mut positions = positions;
-        let defaults = self.apply_order(&found, &mut args, &mut positions, &mut declared)?;
+        let defaults = self.reorder_and_add_defaults(&found, &mut args, &mut positions, &mut declared)?;
         let all_actual: Vec<Oid> =
             if defaults { args.iter().map(|arg| arg.ty().type_oid).collect() } else { actual };
         let result = self.resolve_generics(&all_actual, &mut declared, proc.prorettype)?;
@@ -343,8 +355,8 @@ impl Analyzer<'_> {
         // With several WITHIN GROUP keys, each has its own collation.
         let collation =
             if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
-        let ty = self.plain_type(result)?.under(collation);
-        self.add_stored_place(proc.oid, &mut args);
+        let ty = self.plain_type(result)?.with_collation(collation);
+        self.add_compression_args(proc.oid, &mut args);
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         if call.over.is_some() {
             return self.window_call(call, &proc, args, arg_types, ty, collation);
@@ -356,7 +368,7 @@ impl Analyzer<'_> {
                 format!("window function {} requires an OVER clause", proc.proname),
             )
             .at(Some(call.pos))),
-            'p' if self.place() != Place::CallArgument => Err(PgError::new(
+            'p' if self.expr_kind() != ParseExprKind::CallArgument => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("{} is a procedure", self.signature(&call.name.dotted(), &all_actual, &[])?),
             )
@@ -364,23 +376,23 @@ impl Analyzer<'_> {
             .at(Some(call.pos))),
             _ => {
                 if proc.proretset {
-                    self.note_set_returning(call.pos)?;
+                    self.check_srf_call_placement(call.pos)?;
                 }
                 Ok(Expr::Call(Box::new(Call {
                     arg_types,
                     ty,
                     input_collation: collation,
                     variadic: call.variadic && proc.provariadic != 0 || found.target.variadic_from.is_some(),
-                    form: crate::func_match::form_of(call, &found.target),
+                    form: crate::func_match::call_form(call, &found.target),
                     position: Some(call.pos),
-                    ..self.call_of(&proc, args)
+                    ..self.make_call(&proc, args)
                 })))
             }
         }
     }
 
     /// Checks DISTINCT, ORDER BY, FILTER, * and OVER, which only aggregates and window functions accept.
-    fn check_decorations(&self, call: &ast::FuncCall, proc: &PgProc) -> PgResult<()> {
+    fn check_aggregate_syntax(&self, call: &ast::FuncCall, proc: &PgProc) -> PgResult<()> {
         let name = call.name.dotted();
         let refuse = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
         let kind_is_plain = matches!(proc.prokind, 'f' | 'p');
@@ -416,9 +428,9 @@ impl Analyzer<'_> {
     }
 
     /// Reorders named arguments and fills in defaults. Returns whether anything changed.
-    fn apply_order(
+    fn reorder_and_add_defaults(
         &mut self,
-        found: &Candidate<Match>,
+        found: &Candidate<FunctionMatch>,
         args: &mut Vec<Expr>,
         positions: &mut Vec<usize>,
         declared: &mut Vec<Oid>,
@@ -426,11 +438,12 @@ impl Analyzer<'_> {
         let proc = &found.target.proc;
         let parameters = proc.pronargs as usize;
         // VARIADIC "any" takes more arguments than there are parameters.
-        if found.target.order.is_none() && (found.target.variadic_from.is_some() || args.len() >= parameters)
+        if found.target.arg_order.is_none()
+            && (found.target.variadic_from.is_some() || args.len() >= parameters)
         {
             return Ok(false);
         }
-        let order = match &found.target.order {
+        let order = match &found.target.arg_order {
             Some(order) => order.clone(),
             None => (0..parameters).map(|i| (i < args.len()).then_some(i)).collect(),
         };
@@ -461,7 +474,7 @@ impl Analyzer<'_> {
             .catalog
             .array_type(element_type)?
             .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, "could not find array type for data type"))?;
-        let ty = self.plain_type(array)?.under(self.common_collation(&elements)?);
+        let ty = self.plain_type(array)?.with_collation(self.common_collation(&elements)?);
         args.push(Expr::Array { elements, element_type, multidim: false, ty });
         Ok(args)
     }
@@ -527,7 +540,7 @@ impl Analyzer<'_> {
         let filter = match &call.filter {
             Some(filter) => {
                 let position = filter.location();
-                let filter = self.expr(filter, Place::Filter)?;
+                let filter = self.expr(filter, ParseExprKind::Filter)?;
                 Some(self.coerce_to_boolean(filter, "FILTER", position)?)
             }
             None => None,
@@ -552,7 +565,11 @@ impl Analyzer<'_> {
 }
 
 /// Checks that named arguments come last and that no name is repeated.
-fn check_notation(name: Option<&ast::Ident>, before: &[Option<Arc<str>>], position: usize) -> PgResult<()> {
+fn check_named_notation(
+    name: Option<&ast::Ident>,
+    before: &[Option<Arc<str>>],
+    position: usize,
+) -> PgResult<()> {
     let (message, position) = match name {
         Some(name) if before.iter().flatten().any(|known| *known == name.name) => {
             (format!("argument name \"{}\" used more than once", name.name), name.pos)

@@ -1,7 +1,7 @@
 //! Fitting a call's actual arguments to a function's parameters: defaults, VARIADIC, named notation.
 
 use crate::candidate::Candidate;
-use crate::func::Match;
+use crate::func::FunctionMatch;
 use crate::query::CallForm;
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::types;
@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 /// Matches `count` arguments in the given notation against a function. Returns the candidate with its declared types,
 /// or `None` if they do not fit.
-pub(crate) fn arrange(
+pub(crate) fn match_arguments(
     proc: &Arc<PgProc>,
     count: usize,
     names: &[Option<Arc<str>>],
     variadic: bool,
-) -> Option<Candidate<Match>> {
+) -> Option<Candidate<FunctionMatch>> {
     let parameters = proc.pronargs as usize;
     let defaults = proc.pronargdefaults as usize;
     if names.iter().any(Option::is_some) {
@@ -32,7 +32,12 @@ pub(crate) fn arrange(
         }
         return Some(Candidate {
             args,
-            target: Match { proc: proc.clone(), has_twin: false, order: Some(order), variadic_from: None },
+            target: FunctionMatch {
+                proc: proc.clone(),
+                is_ambiguous: false,
+                arg_order: Some(order),
+                variadic_from: None,
+            },
         });
     }
     let expand = proc.provariadic != 0 && !variadic && count >= parameters;
@@ -44,7 +49,7 @@ pub(crate) fn arrange(
         let variadic_from = (proc.provariadic != types::ANY).then_some(first);
         return Some(Candidate {
             args,
-            target: Match { proc: proc.clone(), has_twin: false, order: None, variadic_from },
+            target: FunctionMatch { proc: proc.clone(), is_ambiguous: false, arg_order: None, variadic_from },
         });
     }
 
@@ -54,7 +59,12 @@ pub(crate) fn arrange(
     let args = proc.proargtypes[..count].to_vec();
     Some(Candidate {
         args,
-        target: Match { proc: proc.clone(), has_twin: false, order: None, variadic_from: None },
+        target: FunctionMatch {
+            proc: proc.clone(),
+            is_ambiguous: false,
+            arg_order: None,
+            variadic_from: None,
+        },
     })
 }
 
@@ -94,18 +104,18 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
 
 /// Determines how a call is printed. Defaults are expanded in the tree, so a call that uses them records which
 /// parameters were written.
-pub(crate) fn form_of(call: &redoubt_sql::tree::FuncCall, found: &Match) -> CallForm {
-    match &found.order {
+pub(crate) fn call_form(call: &redoubt_sql::tree::FuncCall, found: &FunctionMatch) -> CallForm {
+    match &found.arg_order {
         Some(order) => {
-            let mut places: Vec<usize> = (0..order.len()).filter(|place| order[*place].is_some()).collect();
-            places.sort_by_key(|place| order[*place]);
+            let mut places: Vec<usize> = (0..order.len()).filter(|param| order[*param].is_some()).collect();
+            places.sort_by_key(|index| order[*index]);
             let names = call.args.iter().map(|arg| arg.name.as_ref().map(|name| name.name.clone()));
             CallForm::Named(places.into_iter().zip(names).collect())
         }
         _ if call.sql_syntax => CallForm::SqlSyntax,
         // Defaults supply the rest.
         None if call.args.len() < found.proc.pronargs as usize => {
-            CallForm::Named((0..call.args.len()).map(|place| (place, None)).collect())
+            CallForm::Named((0..call.args.len()).map(|at| (at, None)).collect())
         }
         _ => CallForm::Function,
     }

@@ -1,8 +1,8 @@
 //! GROUP BY with its grouping sets (PostgreSQL's transformGroupClause and expand_grouping_sets).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::SortGroup;
-use crate::target::Targets;
+use crate::target::TargetList;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 
@@ -13,11 +13,11 @@ const MAX_CUBE: usize = 12;
 
 /// The grouping keys and, if there are grouping sets, the expanded sets (as indexes into the keys) and their original
 /// form.
-type Grouping = (Vec<SortGroup>, Option<Vec<Vec<usize>>>, Option<Box<WrittenGroups>>);
+type AnalyzedGroupBy = (Vec<SortGroup>, Option<Vec<Vec<usize>>>, Option<Box<OriginalGroupBy>>);
 
 /// A GROUP BY with grouping sets as it was written.
 #[derive(Clone, Debug, PartialEq)]
-pub struct WrittenGroups {
+pub struct OriginalGroupBy {
     pub(crate) items: Vec<GroupingItem>,
     pub(crate) is_distinct: bool,
 }
@@ -33,7 +33,7 @@ pub(crate) enum GroupingItem {
 
 impl GroupingItem {
     /// Expands the item into grouping sets. Returns `None` if there are too many.
-    fn sets(&self) -> Option<Vec<Vec<usize>>> {
+    fn expand(&self) -> Option<Vec<Vec<usize>>> {
         Some(match self {
             Self::Keys(keys) => vec![keys.clone()],
             Self::Rollup(parts) => (0..=parts.len()).rev().map(|length| union(&parts[..length])).collect(),
@@ -44,7 +44,7 @@ impl GroupingItem {
                 })
                 .collect(),
             Self::Sets(items) => items.iter().try_fold(Vec::new(), |mut sets, item| {
-                sets.extend(item.sets()?);
+                sets.extend(item.expand()?);
                 (sets.len() <= MAX_SETS).then_some(sets)
             })?,
         })
@@ -55,9 +55,9 @@ impl Analyzer<'_> {
     pub(crate) fn group_clause(
         &mut self,
         select: &ast::Select,
-        targets: &mut Targets,
+        targets: &mut TargetList,
         sort: &[SortGroup],
-    ) -> PgResult<Grouping> {
+    ) -> PgResult<AnalyzedGroupBy> {
         let mut keys: Vec<SortGroup> = Vec::new();
         let has_sets = select.group_by.iter().any(|item| !matches!(item, ast::GroupBy::Expr(_)));
         let mut product: Vec<Vec<usize>> = vec![Vec::new()];
@@ -65,8 +65,10 @@ impl Analyzer<'_> {
         for raw in &select.group_by {
             let item = self.grouping_item(raw, targets, sort, &mut keys)?;
             if has_sets {
-                product =
-                    item.sets().and_then(|sets| cross(&product, &sets)).ok_or_else(|| too_many_sets(raw))?;
+                product = item
+                    .expand()
+                    .and_then(|sets| cross_product(&product, &sets))
+                    .ok_or_else(|| too_many_sets_error(raw))?;
                 items.push(item);
             }
         }
@@ -85,13 +87,17 @@ impl Analyzer<'_> {
                 new
             });
         }
-        Ok((keys, Some(product), Some(Box::new(WrittenGroups { items, is_distinct: select.group_distinct }))))
+        Ok((
+            keys,
+            Some(product),
+            Some(Box::new(OriginalGroupBy { items, is_distinct: select.group_distinct })),
+        ))
     }
 
     fn grouping_item(
         &mut self,
         item: &ast::GroupBy,
-        targets: &mut Targets,
+        targets: &mut TargetList,
         sort: &[SortGroup],
         keys: &mut Vec<SortGroup>,
     ) -> PgResult<GroupingItem> {
@@ -124,7 +130,7 @@ impl Analyzer<'_> {
     fn grouping_parts(
         &mut self,
         items: &[ast::Expr],
-        targets: &mut Targets,
+        targets: &mut TargetList,
         sort: &[SortGroup],
         keys: &mut Vec<SortGroup>,
     ) -> PgResult<Vec<Vec<usize>>> {
@@ -135,7 +141,7 @@ impl Analyzer<'_> {
     fn grouping_exprs(
         &mut self,
         raw: &ast::Expr,
-        targets: &mut Targets,
+        targets: &mut TargetList,
         sort: &[SortGroup],
         keys: &mut Vec<SortGroup>,
     ) -> PgResult<Vec<usize>> {
@@ -146,7 +152,7 @@ impl Analyzer<'_> {
             }
             return Ok(union(&[all]));
         }
-        let target = self.find_target(raw, targets, Place::GroupBy)?;
+        let target = self.find_target(raw, targets, ParseExprKind::GroupBy)?;
         if let Some(known) = keys.iter().position(|key| key.target == target) {
             return Ok(vec![known]);
         }
@@ -163,12 +169,12 @@ impl Analyzer<'_> {
     pub(crate) fn partition_clause(
         &mut self,
         raw: &[ast::Expr],
-        targets: &mut Targets,
+        targets: &mut TargetList,
         sort: &[SortGroup],
     ) -> PgResult<Vec<SortGroup>> {
         let mut keys: Vec<SortGroup> = Vec::with_capacity(raw.len());
         for expr in raw {
-            let target = self.find_target_sql99(expr, targets, Place::WindowPartition)?;
+            let target = self.find_target_sql99(expr, targets, ParseExprKind::WindowPartition)?;
             if keys.iter().any(|key| key.target == target) {
                 continue;
             }
@@ -182,7 +188,7 @@ impl Analyzer<'_> {
 }
 
 /// The cross product of two lists of grouping sets. Returns `None` if it is too large.
-fn cross(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<usize>>> {
+fn cross_product(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<usize>>> {
     if left.len().checked_mul(right.len())? > MAX_SETS {
         return None;
     }
@@ -200,7 +206,7 @@ fn union(parts: &[Vec<usize>]) -> Vec<usize> {
     all
 }
 
-fn too_many_sets(item: &ast::GroupBy) -> PgError {
+fn too_many_sets_error(item: &ast::GroupBy) -> PgError {
     let position = match item {
         ast::GroupBy::Expr(expr) => expr.location(),
         ast::GroupBy::Empty { pos }

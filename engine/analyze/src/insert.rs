@@ -1,14 +1,14 @@
 //! INSERT (PostgreSQL's transformInsertStmt, and what its rewriter does for defaults, identity and
 //! generated columns).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::assign::{Column, assignment, column_type};
-use crate::from::Ranged;
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::assign::{TargetColumn, assignment_entry, column_type};
+use crate::from::AnalyzedFromItem;
+use crate::partial_assignment::AssignmentPath;
 use crate::query::{CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, TargetEntry};
 use crate::scope::var;
-use crate::select::uneven_values;
-use crate::store::Path;
-use crate::target::Targets;
+use crate::select::values_length_error;
+use crate::target::TargetList;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, types};
@@ -16,7 +16,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// The analyzed source of an INSERT's rows.
-struct Source {
+struct InsertSource {
     /// One value per column, with its source position.
     values: Vec<(Expr, usize)>,
     /// The FROM item that the values refer to.
@@ -29,14 +29,14 @@ impl Analyzer<'_> {
             self.with_clause(with)?;
         }
         let updates = raw.on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
-        let perms = if updates { Perms::INSERT.with(Perms::UPDATE) } else { Perms::INSERT };
+        let perms = if updates { Perms::INSERT.union(Perms::UPDATE) } else { Perms::INSERT };
         let (relation, target) = self.target_table(&raw.relation, perms)?;
         let columns = self.insert_columns(&raw.columns, &relation)?;
         let source = self.insert_source(raw, &relation, &columns)?;
         let mut assigned = Vec::with_capacity(columns.len());
         for (column, (value, _)) in columns.iter().zip(source.values) {
-            let none = Self::null_of(&relation.desc.attrs[column.attno as usize - 1]);
-            assigned.push(assignment(column, self.store(none, &column.path, value)?));
+            let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);
+            assigned.push(assignment_entry(column, self.assign_part(none, &column.path, value)?));
         }
         let entry = &mut self.level().rtable[target.rt];
         entry.modified_columns.extend(assigned.iter().map(|entry| entry.target_attno));
@@ -51,7 +51,7 @@ impl Analyzer<'_> {
             None => None,
         };
         let returning = self.returning(&raw.returning)?;
-        let mut query = self.finish_level(CommandType::Insert, Targets::default());
+        let mut query = self.finish_level(CommandType::Insert, TargetList::default());
         query.jointree = FromExpr { items: source.item.into_iter().collect(), quals: None };
         query.target_list = assigned;
         query.overriding_system = raw.overriding_system;
@@ -62,13 +62,15 @@ impl Analyzer<'_> {
     }
 
     /// Builds `INSERT INTO relation VALUES ($1, ...)`, whose parameters have exactly the columns' types.
-    pub(crate) fn insert_parameters(&mut self, relation: &Relation) -> PgResult<Query> {
+    pub(crate) fn parameterized_insert(&mut self, relation: &Relation) -> PgResult<Query> {
         let target = self.add_relation(relation, None, Perms(0))?;
         let columns = self.insert_columns(&[], relation)?;
-        let mut query = self.finish_level(CommandType::Insert, Targets::default());
+        let mut query = self.finish_level(CommandType::Insert, TargetList::default());
         for column in &columns {
             let ty = column_type(&relation.desc.attrs[column.attno as usize - 1]);
-            query.target_list.push(assignment(column, Expr::Param { number: column.attno as usize, ty }));
+            query
+                .target_list
+                .push(assignment_entry(column, Expr::Param { number: column.attno as usize, ty }));
         }
         query.result_relation = Some(target.rt);
         Ok(query)
@@ -79,19 +81,19 @@ impl Analyzer<'_> {
         &mut self,
         raw: &[ast::AssignTarget],
         relation: &Relation,
-    ) -> PgResult<Vec<Column>> {
+    ) -> PgResult<Vec<TargetColumn>> {
         if raw.is_empty() {
             let all = relation.desc.attrs.iter().enumerate().filter(|(_, attribute)| !attribute.dropped);
             return Ok(all
-                .map(|(index, attribute)| Column {
+                .map(|(index, attribute)| TargetColumn {
                     attno: (index + 1) as i16,
                     name: attribute.name.clone(),
                     position: 0,
-                    path: Path::default(),
+                    path: AssignmentPath::default(),
                 })
                 .collect());
         }
-        let mut columns: Vec<Column> = Vec::with_capacity(raw.len());
+        let mut columns: Vec<TargetColumn> = Vec::with_capacity(raw.len());
         for target in raw {
             let mut column = match relation.desc.position(&target.column.name) {
                 Some(_) => self.target_column(relation, &target.column)?,
@@ -105,7 +107,7 @@ impl Analyzer<'_> {
                 }
             };
             // Several parts of a column may be assigned, but not together with the whole column.
-            let clashes = |other: &Column| {
+            let clashes = |other: &TargetColumn| {
                 other.attno == column.attno && (other.path.is_empty() || target.path.is_empty())
             };
             if columns.iter().any(clashes) {
@@ -113,7 +115,7 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::DUPLICATE_COLUMN, message).at(Some(column.position)));
             }
             let attribute = &relation.desc.attrs[column.attno as usize - 1];
-            column.path = self.target_path(attribute, target, Place::InsertTarget)?;
+            column.path = self.target_path(attribute, target, ParseExprKind::InsertTarget)?;
             columns.push(column);
         }
         Ok(columns)
@@ -123,10 +125,10 @@ impl Analyzer<'_> {
         &mut self,
         raw: &ast::Insert,
         relation: &Relation,
-        columns: &[Column],
-    ) -> PgResult<Source> {
+        columns: &[TargetColumn],
+    ) -> PgResult<InsertSource> {
         let Some(query) = &raw.source else {
-            return Ok(Source { values: Vec::new(), item: None });
+            return Ok(InsertSource { values: Vec::new(), item: None });
         };
         let named = !raw.columns.is_empty();
         let plain = query.with.is_none()
@@ -135,9 +137,9 @@ impl Analyzer<'_> {
             && query.locking.is_empty();
         match &query.body {
             ast::QueryBody::Values { rows, .. } if plain && rows.len() == 1 => {
-                let row = self.expression_row(&rows[0], Place::SingleValues, true)?;
+                let row = self.expression_list(&rows[0], ParseExprKind::SingleValues, true)?;
                 let values = self.insert_row(row, relation, columns, named)?;
-                Ok(Source { values, item: None })
+                Ok(InsertSource { values, item: None })
             }
             ast::QueryBody::Values { rows, .. } if plain => self.insert_rows(rows, relation, columns, named),
             _ => self.insert_query(query, relation, columns, named),
@@ -149,7 +151,7 @@ impl Analyzer<'_> {
         &mut self,
         row: Vec<(Expr, usize)>,
         relation: &Relation,
-        columns: &[Column],
+        columns: &[TargetColumn],
         named: bool,
     ) -> PgResult<Vec<(Expr, usize)>> {
         if let Some((_, position)) = row.get(columns.len()) {
@@ -177,7 +179,7 @@ impl Analyzer<'_> {
         }
         let mut values = Vec::with_capacity(row.len());
         for ((value, position), column) in row.into_iter().zip(columns) {
-            values.push((self.assign(value, relation, column, position)?, position));
+            values.push((self.coerce_assigned_value(value, relation, column, position)?, position));
         }
         Ok(values)
     }
@@ -196,15 +198,15 @@ impl Analyzer<'_> {
         &mut self,
         rows: &[Vec<ast::Expr>],
         relation: &Relation,
-        columns: &[Column],
+        columns: &[TargetColumn],
         named: bool,
-    ) -> PgResult<Source> {
+    ) -> PgResult<InsertSource> {
         let mut lists: Vec<Vec<Expr>> = Vec::with_capacity(rows.len());
         let mut width = None;
         for raw in rows {
-            let row = self.expression_row(raw, Place::Values, true)?;
+            let row = self.expression_list(raw, ParseExprKind::Values, true)?;
             if *width.get_or_insert(row.len()) != row.len() {
-                return Err(uneven_values(row.first().map_or(0, |(_, position)| *position)));
+                return Err(values_length_error(row.first().map_or(0, |(_, position)| *position)));
             }
             let values = self.insert_row(row, relation, columns, named)?;
             lists.push(values.into_iter().map(|(value, _)| value).collect());
@@ -215,12 +217,12 @@ impl Analyzer<'_> {
         let types = used
             .iter()
             .zip(attributes)
-            .map(|(column, attribute)| column.path.target().unwrap_or_else(|| column_type(attribute)))
+            .map(|(column, attribute)| column.path.target_type().unwrap_or_else(|| column_type(attribute)))
             .collect();
         let names = (1..=used.len()).map(|n| format!("column{n}").into()).collect();
         let item = self.add_entry(RteKind::Values(lists), &Arc::from("*VALUES*"), names, types, None)?;
         let values = self.entry_vars(item.rt).into_iter().map(|value| (value, 0)).collect();
-        Ok(Source { values, item: Some(FromItem::Rte(item.rt)) })
+        Ok(InsertSource { values, item: Some(FromItem::Rte(item.rt)) })
     }
 
     /// Analyzes the query of INSERT ... SELECT, and adds it to the range table as a subquery.
@@ -228,9 +230,9 @@ impl Analyzer<'_> {
         &mut self,
         query: &ast::Query,
         relation: &Relation,
-        columns: &[Column],
+        columns: &[TargetColumn],
         named: bool,
-    ) -> PgResult<Source> {
+    ) -> PgResult<InsertSource> {
         let select = self.analyze_subquery(query, false)?;
         let shown: Vec<Expr> =
             select.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
@@ -250,12 +252,12 @@ impl Analyzer<'_> {
             row.push((value, position));
         }
         let values = self.insert_row(row, relation, columns, named)?;
-        Ok(Source { values, item: Some(Ranged::of(item).item) })
+        Ok(InsertSource { values, item: Some(AnalyzedFromItem::single(item).item) })
     }
 
     /// Puts the assignments in the table's order, with defaults where nothing is assigned
     /// (`rewriteTargetListIU`).
-    pub(crate) fn complete_row(
+    pub(crate) fn expand_insert_targets(
         &mut self,
         assigned: Vec<TargetEntry>,
         relation: &Relation,
@@ -279,8 +281,8 @@ impl Analyzer<'_> {
                     (b'a' | b'd', Some(false)) => true,
                     (b'd', _) | (b'a', Some(true)) => false,
                     _ => {
-                        if !self.only_defaults(values_rt, values_column) {
-                            return Err(not_default(attribute));
+                        if !self.is_default_in_all_rows(values_rt, values_column) {
+                            return Err(non_default_insert_error(attribute));
                         }
                         true
                     }
@@ -298,9 +300,13 @@ impl Analyzer<'_> {
                 self.fill_defaults(relation, attno, rt, column, defaults)?;
             }
             if let Some(value) = value {
-                let column =
-                    Column { attno, name: attribute.name.clone(), position: 0, path: Path::default() };
-                row.push(assignment(&column, value));
+                let column = TargetColumn {
+                    attno,
+                    name: attribute.name.clone(),
+                    position: 0,
+                    path: AssignmentPath::default(),
+                };
+                row.push(assignment_entry(&column, value));
             }
         }
         Ok(row)
@@ -314,7 +320,7 @@ impl Analyzer<'_> {
     }
 
     /// Whether a column of VALUES is DEFAULT in every row.
-    fn only_defaults(&mut self, rt: Option<usize>, column: Option<usize>) -> bool {
+    fn is_default_in_all_rows(&mut self, rt: Option<usize>, column: Option<usize>) -> bool {
         let (Some(rt), Some(column)) = (rt, column) else { return false };
         self.value_rows(rt).iter().all(|row| matches!(row[column], Expr::SetToDefault(_)))
     }
@@ -335,7 +341,7 @@ impl Analyzer<'_> {
             return Ok(());
         }
         let default = if unused { None } else { self.column_default(relation, attno)? };
-        let default = default.unwrap_or_else(|| Self::null_of(attribute));
+        let default = default.unwrap_or_else(|| Self::null_for_column(attribute));
         for row in self.value_rows(rt).iter_mut().filter(|row| is_default(row)) {
             row[column] = default.clone();
         }
@@ -343,7 +349,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn not_default(attribute: &Attribute) -> PgError {
+fn non_default_insert_error(attribute: &Attribute) -> PgError {
     let name = &attribute.name;
     let error = PgError::new(
         code::GENERATED_ALWAYS,

@@ -1,44 +1,45 @@
 //! Joins in FROM: ON, USING and NATURAL, and a join's output columns.
 
 pub(crate) mod columns;
-pub(crate) mod earlier_rules;
+pub(crate) mod legacy_rules;
 
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::Coercion;
-use crate::from::{Ranged, set_lateral};
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::CoercionContext;
+use crate::from::{AnalyzedFromItem, set_lateral};
 use crate::query::{ColumnType, Expr, FromItem, JoinKind, Position, RteKind};
-use crate::scope::{NsColumns, NsItem, live_columns, var};
+use crate::scope::{NamespaceColumns, NamespaceItem, live_columns, var};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// Names and values of columns, in order.
-type Columns = Vec<(Arc<str>, Expr)>;
+type NamedColumns = Vec<(Arc<str>, Expr)>;
 
 impl Analyzer<'_> {
-    pub(crate) fn range_join(&mut self, join: &ast::Join) -> PgResult<Ranged> {
+    pub(crate) fn range_join(&mut self, join: &ast::Join) -> PgResult<AnalyzedFromItem> {
         let mut left =
             self.join_side(&join.left, matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full))?;
         // A LATERAL right side may refer to the left side only in an inner or left join.
         let lateral_ok = matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
-        set_lateral(&mut left.names, true, lateral_ok);
+        set_lateral(&mut left.namespace, true, lateral_ok);
         let before = self.level().scope.items.len();
-        let visible = left.names.clone();
+        let visible = left.namespace.clone();
         self.level().scope.items.extend(visible);
         let right =
             self.join_side(&join.right, matches!(join.kind, ast::JoinKind::Left | ast::JoinKind::Full))?;
         self.level().scope.items.truncate(before);
-        Self::check_conflicts(&left.names, &right.names)?;
-        let (left_columns, right_columns) = (self.columns_of(&left.top), self.columns_of(&right.top));
-        let mut names = left.names;
-        names.extend(right.names);
-        set_lateral(&mut names, false, true);
+        Self::check_namespace_conflicts(&left.namespace, &right.namespace)?;
+        let (left_columns, right_columns) =
+            (self.join_side_columns(&left.top_ns_item), self.join_side_columns(&right.top_ns_item));
+        let mut namespace = left.namespace;
+        namespace.extend(right.namespace);
+        set_lateral(&mut namespace, false, true);
 
         let using: Vec<ast::Ident> =
             if join.natural { common_names(&left_columns, &right_columns) } else { join.using.clone() };
         let (columns, quals) = if using.is_empty() {
             let quals = match &join.on {
-                Some(on) => Some(self.join_condition(on, &names)?),
+                Some(on) => Some(self.join_condition(on, &namespace)?),
                 None => None,
             };
             let mut columns = left_columns;
@@ -48,18 +49,18 @@ impl Analyzer<'_> {
             self.merge_columns(join, &using, left_columns, right_columns)?
         };
         let merged = using.len();
-        let top = self.add_join(join, columns)?;
+        let top_ns_item = self.add_join(join, columns)?;
         if let Some(alias) = &join.using_alias {
-            let item = self.using_alias(alias, &top, merged);
-            Self::check_conflicts(&names, std::slice::from_ref(&item))?;
-            names.push(item);
+            let item = self.using_alias(alias, &top_ns_item, merged);
+            Self::check_namespace_conflicts(&namespace, std::slice::from_ref(&item))?;
+            namespace.push(item);
         }
         if join.alias.is_some() {
-            names.clear();
+            namespace.clear();
         } else {
-            names.iter_mut().for_each(|item| item.cols_visible = false);
+            namespace.iter_mut().for_each(|item| item.cols_visible = false);
         }
-        names.push(top.clone());
+        namespace.push(top_ns_item.clone());
         let item = FromItem::Join {
             kind: match join.kind {
                 ast::JoinKind::Inner => JoinKind::Inner,
@@ -70,28 +71,28 @@ impl Analyzer<'_> {
             left: Box::new(left.item),
             right: Box::new(right.item),
             quals,
-            rt: top.rt,
+            rt: top_ns_item.rt,
             using: using.iter().map(|column| column.name.clone()).collect(),
         };
-        Ok(Ranged { item, top, names })
+        Ok(AnalyzedFromItem { item, top_ns_item, namespace })
     }
 
     /// Analyzes one side of a join. A recursive reference is not allowed on a nullable side.
-    fn join_side(&mut self, raw: &ast::TableRef, nullable: bool) -> PgResult<Ranged> {
-        let before = self.level().scope.blocked;
+    fn join_side(&mut self, raw: &ast::TableRef, nullable: bool) -> PgResult<AnalyzedFromItem> {
+        let before = self.level().scope.recursion_forbidden_by;
         if nullable {
-            self.level().scope.blocked = before.or(Some("an outer join"));
+            self.level().scope.recursion_forbidden_by = before.or(Some("an outer join"));
         }
-        let side = self.range_item(raw);
-        self.level().scope.blocked = before;
+        let side = self.transform_from_item(raw);
+        self.level().scope.recursion_forbidden_by = before;
         side
     }
 
     /// The columns of one side of a join.
-    fn columns_of(&mut self, item: &NsItem) -> Columns {
+    fn join_side_columns(&mut self, item: &NamespaceItem) -> NamedColumns {
         match &item.columns {
-            NsColumns::Values(values) => values.to_vec(),
-            NsColumns::Entry => {
+            NamespaceColumns::Values(values) => values.to_vec(),
+            NamespaceColumns::Entry => {
                 let entry = &self.level().rtable[item.rt];
                 live_columns(entry)
                     .map(|(index, name, ty)| {
@@ -104,9 +105,9 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes ON, which can see only the two sides and outer queries (`transformJoinOnClause`).
-    fn join_condition(&mut self, on: &ast::Expr, names: &[NsItem]) -> PgResult<Expr> {
+    fn join_condition(&mut self, on: &ast::Expr, names: &[NamespaceItem]) -> PgResult<Expr> {
         let hidden = std::mem::replace(&mut self.level().scope.items, names.to_vec());
-        let result = self.expr(on, Place::JoinOn);
+        let result = self.expr(on, ParseExprKind::JoinOn);
         self.level().scope.items = hidden;
         self.coerce_to_boolean(result?, "JOIN/ON", on.location())
     }
@@ -116,9 +117,9 @@ impl Analyzer<'_> {
         &mut self,
         join: &ast::Join,
         using: &[ast::Ident],
-        mut left: Columns,
-        mut right: Columns,
-    ) -> PgResult<(Columns, Option<Expr>)> {
+        mut left: NamedColumns,
+        mut right: NamedColumns,
+    ) -> PgResult<(NamedColumns, Option<Expr>)> {
         for (index, name) in using.iter().enumerate() {
             if using[..index].contains(name) {
                 let message = format!(
@@ -128,16 +129,16 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::DUPLICATE_COLUMN, message));
             }
         }
-        let mut merged = Columns::new();
+        let mut merged = NamedColumns::new();
         let mut tests = Vec::with_capacity(using.len());
         for name in using {
             let l = take_column(&mut left, &name.name, "left")?;
             let r = take_column(&mut right, &name.name, "right")?;
-            let (l, r) = (self.outer_value(l, 0, join.pos), self.outer_value(r, 0, join.pos));
+            let (l, r) = (self.adjust_outer_value(l, 0, join.pos), self.adjust_outer_value(r, 0, join.pos));
             merged.push((name.name.clone(), self.merged_column(join.kind, l.clone(), r.clone(), name.pos)?));
-            let before = self.level().place.replace(Place::JoinUsing);
+            let before = self.level().expr_kind.replace(ParseExprKind::JoinUsing);
             let test = self.make_implied_op(&ast::OpName::bare("="), l, r, name.pos, (name.pos, name.pos));
-            self.level().place = before;
+            self.level().expr_kind = before;
             tests.push(self.coerce_to_boolean(test?, "JOIN/USING", name.pos)?);
         }
         merged.append(&mut left);
@@ -164,24 +165,33 @@ impl Analyzer<'_> {
         let takes_right = kind == ast::JoinKind::Inner && {
             let merged = ColumnType { type_oid: common, typmod, collation: 0 };
             let by_type_alone = left.ty().type_oid != common && right.ty().type_oid == common;
-            self.by_merge_rules(columns::inner_join_takes_right(left.ty(), right.ty(), merged), by_type_alone)
+            self.choose_by_using_rules(
+                columns::inner_join_takes_right(left.ty(), right.ty(), merged),
+                by_type_alone,
+            )
         };
-        let left = self.coerce_side(left, common, typmod, position)?;
-        let right = self.coerce_side(right, common, typmod, position)?;
+        let left = self.coerce_using_column(left, common, typmod, position)?;
+        let right = self.coerce_using_column(right, common, typmod, position)?;
         Ok(match kind {
             ast::JoinKind::Inner if takes_right => right,
             ast::JoinKind::Inner | ast::JoinKind::Left => left,
             ast::JoinKind::Right => right,
             ast::JoinKind::Full => {
-                let ty = left.ty().under(self.common_collation([&left, &right])?);
+                let ty = left.ty().with_collation(self.common_collation([&left, &right])?);
                 Expr::Coalesce { args: vec![left, right], ty }
             }
         })
     }
 
-    fn coerce_side(&mut self, side: Expr, common: u32, typmod: i32, position: usize) -> PgResult<Expr> {
+    fn coerce_using_column(
+        &mut self,
+        side: Expr,
+        common: u32,
+        typmod: i32,
+        position: usize,
+    ) -> PgResult<Expr> {
         if side.ty().type_oid != common {
-            return self.coerce(side, common, typmod, Coercion::Implicit, false, Some(position));
+            return self.coerce(side, common, typmod, CoercionContext::Implicit, false, Some(position));
         }
         if side.ty().typmod != typmod {
             // The value is unchanged; only its type modifier is dropped.
@@ -192,7 +202,7 @@ impl Analyzer<'_> {
     }
 
     /// Adds the join's range-table entry. Its name is visible only if it has an alias.
-    fn add_join(&mut self, join: &ast::Join, mut columns: Columns) -> PgResult<NsItem> {
+    fn add_join(&mut self, join: &ast::Join, mut columns: NamedColumns) -> PgResult<NamespaceItem> {
         let alias = join.alias.as_ref();
         let name: Arc<str> = alias.map_or_else(|| "unnamed_join".into(), |alias| alias.name.name.clone());
         if let Some(alias) = alias {
@@ -211,17 +221,19 @@ impl Analyzer<'_> {
         let types = columns.iter().map(|(_, value)| value.ty()).collect();
         let names = columns.iter().map(|(column, _)| column.clone()).collect();
         let mut item = self.add_entry(RteKind::Join, &name, names, types, None)?;
-        item.columns = NsColumns::Values(columns.into());
+        item.columns = NamespaceColumns::Values(columns.into());
         item.rel_visible = alias.is_some();
         Ok(item)
     }
 
     /// Builds the namespace item for `USING (...) AS alias`, which has only the merged columns.
-    fn using_alias(&mut self, alias: &ast::Ident, top: &NsItem, merged: usize) -> NsItem {
-        let NsColumns::Values(columns) = &top.columns else { unreachable!("a join has values for columns") };
-        NsItem {
+    fn using_alias(&mut self, alias: &ast::Ident, top: &NamespaceItem, merged: usize) -> NamespaceItem {
+        let NamespaceColumns::Values(columns) = &top.columns else {
+            unreachable!("a join has values for columns")
+        };
+        NamespaceItem {
             name: alias.name.clone(),
-            columns: NsColumns::Values(columns[..merged].into()),
+            columns: NamespaceColumns::Values(columns[..merged].into()),
             rel_visible: true,
             cols_visible: false,
             ..top.clone()
@@ -230,7 +242,7 @@ impl Analyzer<'_> {
 }
 
 /// The columns that NATURAL joins by: names that both sides have, in the left side's order.
-fn common_names(left: &Columns, right: &Columns) -> Vec<ast::Ident> {
+fn common_names(left: &NamedColumns, right: &NamedColumns) -> Vec<ast::Ident> {
     let mut names: Vec<ast::Ident> = Vec::new();
     for (name, _) in left {
         if right.iter().any(|(other, _)| other == name) {
@@ -241,7 +253,7 @@ fn common_names(left: &Columns, right: &Columns) -> Vec<ast::Ident> {
 }
 
 /// Removes and returns the column with this name from one side. Fails unless there is exactly one.
-fn take_column(columns: &mut Columns, name: &Arc<str>, side: &str) -> PgResult<Expr> {
+fn take_column(columns: &mut NamedColumns, name: &Arc<str>, side: &str) -> PgResult<Expr> {
     let mut found =
         columns.iter().enumerate().filter(|(_, (column, _))| column == name).map(|(index, _)| index);
     match (found.next(), found.next()) {

@@ -3,31 +3,31 @@
 mod query;
 
 use crate::analyzer::Analyzer;
-use crate::coerce::{Coercion, constant};
+use crate::coerce::{CoercionContext, constant};
 use crate::properties::{Properties, Volatility};
 use crate::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr};
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::types::{self, BOOL, BYTEA, JSON, JSONB, TEXT, UNKNOWN};
 use redoubt_functions::{Datum, Oid, ScalarFn, sql_json};
-use redoubt_sql::tree::{self as ast, JsonForm};
+use redoubt_sql::tree::{self as ast, JsonExprKind};
 
 impl Call {
     /// Whether this calls the SQL/XML or SQL/JSON function `name`, which has no catalog entry.
-    pub fn is_form(&self, name: &str) -> bool {
+    pub fn is_construct(&self, name: &str) -> bool {
         self.proc_oid == 0 && &*self.name == name
     }
 }
 
 /// The implementation to attach to a call so that the planner can constant-fold it. This way a constant document is
 /// parsed only once.
-pub(crate) fn folded_function(name: &str) -> Option<ScalarFn> {
+pub(crate) fn foldable_function(name: &str) -> Option<ScalarFn> {
     redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT)
 }
 
 /// The context in which a value is used, which determines its conversion.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
+enum JsonValueRole {
     /// A member of an object or array. Treated as JSON text only with FORMAT JSON.
     Member,
     /// The argument of JSON_SERIALIZE.
@@ -39,38 +39,38 @@ enum Role {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn json_form(&mut self, raw: &ast::JsonExpr) -> PgResult<Expr> {
+    pub(crate) fn json_construct(&mut self, raw: &ast::JsonExpr) -> PgResult<Expr> {
         let (pos, json) = (raw.pos, self.plain_type(JSON)?);
-        match &raw.form {
-            JsonForm::Constructor(constructor) => self.json_constructor(constructor, pos),
-            JsonForm::Query(query) => self.json_query(query),
-            JsonForm::ArrayOfQuery(link) => match self.sublink(link)? {
+        match &raw.kind {
+            JsonExprKind::Constructor(constructor) => self.json_constructor(constructor, pos),
+            JsonExprKind::Query(query) => self.json_query(query),
+            JsonExprKind::ArrayOfQuery(link) => match self.sublink(link)? {
                 Expr::SubLink(link) if link.query.rtable[0].column_names.len() != 1 => {
-                    refuse(code::SYNTAX_ERROR, "subquery must return only one column", pos)
+                    error_at(code::SYNTAX_ERROR, "subquery must return only one column", pos)
                 }
                 link => Ok(link),
             },
-            JsonForm::Parse(value, false) => {
-                let value = self.json_value(value, Role::Document(JSON))?;
-                call(sql_json::PARSE, vec![value, flag(false)], json, true, pos)
+            JsonExprKind::Parse(value, false) => {
+                let value = self.json_value(value, JsonValueRole::Document(JSON))?;
+                make_json_call(sql_json::PARSE, vec![value, bool_const(false)], json, true, pos)
             }
-            JsonForm::Parse(value, true) => match self.json_text(&value.expr, value.format)? {
+            JsonExprKind::Parse(value, true) => match self.json_text(&value.expr, value.format)? {
                 text if text.ty().type_oid == TEXT => {
-                    call(sql_json::PARSE, vec![text, flag(true)], json, true, pos)
+                    make_json_call(sql_json::PARSE, vec![text, bool_const(true)], json, true, pos)
                 }
-                _ => refuse(
+                _ => error_at(
                     code::DATATYPE_MISMATCH,
                     "cannot use non-string types with WITH UNIQUE KEYS clause",
                     pos,
                 ),
             },
-            JsonForm::Scalar(value) => {
+            JsonExprKind::Scalar(value) => {
                 let args = vec![self.json_operand(value)?];
-                let is_immutable = self.have_immutable_json(&args)?;
-                call(sql_json::SCALAR, args, json, is_immutable, pos)
+                let is_immutable = self.have_immutable_output(&args)?;
+                make_json_call(sql_json::SCALAR, args, json, is_immutable, pos)
             }
-            JsonForm::Serialize(value, returning) => {
-                let value = self.json_value(value, Role::Serialized)?;
+            JsonExprKind::Serialize(value, returning) => {
+                let value = self.json_value(value, JsonValueRole::Serialized)?;
                 let ty = self.json_returning(returning.as_deref(), TEXT)?;
                 if ty.type_oid != BYTEA && !self.is_string_type(ty.type_oid)? {
                     let name = self.type_name(ty.type_oid)?;
@@ -78,9 +78,9 @@ impl Analyzer<'_> {
                     return Err(PgError::new(code::DATATYPE_MISMATCH, message)
                         .hint("Try returning a string type or bytea."));
                 }
-                self.json_result(call(sql_json::SERIALIZE, vec![value], json, true, pos)?, ty, pos)
+                self.json_result(make_json_call(sql_json::SERIALIZE, vec![value], json, true, pos)?, ty, pos)
             }
-            JsonForm::Predicate(value, kind, unique) => {
+            JsonExprKind::Predicate(value, kind, unique) => {
                 let value = self.json_text(value, None)?;
                 if !matches!(value.ty().type_oid, TEXT | JSON | JSONB) {
                     let message = format!(
@@ -89,7 +89,13 @@ impl Analyzer<'_> {
                     );
                     return Err(PgError::new(code::DATATYPE_MISMATCH, message));
                 }
-                call(sql_json::PREDICATE, vec![value, word(kind), flag(*unique)], BOOL_TYPE, true, pos)
+                make_json_call(
+                    sql_json::PREDICATE,
+                    vec![value, text_const(kind), bool_const(*unique)],
+                    BOOL_TYPE,
+                    true,
+                    pos,
+                )
             }
         }
     }
@@ -98,26 +104,29 @@ impl Analyzer<'_> {
         let mut args = Vec::new();
         for (key, value) in &raw.members {
             match key {
-                Some(key @ ast::Expr::Literal { .. }) => args.push(self.expr(key, self.place())?),
+                Some(key @ ast::Expr::Literal { .. }) => args.push(self.expr(key, self.expr_kind())?),
                 Some(key) => args.push(self.json_operand(key)?),
                 None => {}
             }
-            args.push(self.json_value(value, Role::Member)?);
+            args.push(self.json_value(value, JsonValueRole::Member)?);
         }
         let has_jsonb = args.iter().any(|arg| arg.ty().type_oid == JSONB);
         let ty = self.json_returning(raw.returning.as_ref(), if has_jsonb { JSONB } else { JSON })?;
         let is_jsonb =
             ty.type_oid == JSONB && raw.returning.as_ref().is_none_or(|returning| returning.format.is_none());
         let built = self.plain_type(if is_jsonb { JSONB } else { JSON })?;
-        let is_immutable = self.have_immutable_json(&args)?;
+        let is_immutable = self.have_immutable_output(&args)?;
         let value = match &raw.aggregate {
             None if raw.is_object => {
-                let args = [flag(raw.absent), flag(raw.unique)].into_iter().chain(args).collect();
-                call(sql_json::OBJECT, args, built, is_immutable, pos)?
+                let args = [bool_const(raw.absent_on_null), bool_const(raw.unique_keys)]
+                    .into_iter()
+                    .chain(args)
+                    .collect();
+                make_json_call(sql_json::OBJECT, args, built, is_immutable, pos)?
             }
-            None => call(
+            None => make_json_call(
                 sql_json::ARRAY,
-                [flag(raw.absent)].into_iter().chain(args).collect(),
+                [bool_const(raw.absent_on_null)].into_iter().chain(args).collect(),
                 built,
                 is_immutable,
                 pos,
@@ -128,8 +137,8 @@ impl Analyzer<'_> {
                     ("b", is_jsonb),
                     ("_object", raw.is_object),
                     ("_agg", true),
-                    ("_unique", raw.unique),
-                    ("_strict", raw.absent),
+                    ("_unique", raw.unique_keys),
+                    ("_strict", raw.absent_on_null),
                 ];
                 let name: String =
                     parts.iter().filter(|(_, applies)| *applies).map(|(part, _)| *part).collect();
@@ -147,10 +156,10 @@ impl Analyzer<'_> {
         self.json_result(value, ty, pos)
     }
 
-    fn have_immutable_json(&self, values: &[Expr]) -> PgResult<bool> {
+    fn have_immutable_output(&self, values: &[Expr]) -> PgResult<bool> {
         for value in values {
             let info = self.type_info(self.catalog.base_type(value.ty().type_oid, -1)?.0)?;
-            if !self.proc_must(info.output)?.properties().is_immutable() {
+            if !self.require_proc(info.output)?.properties().is_immutable() {
                 return Ok(false);
             }
         }
@@ -160,13 +169,13 @@ impl Analyzer<'_> {
     /// Converts a constructor's result to the type of its RETURNING clause.
     fn json_result(&mut self, value: Expr, ty: ColumnType, pos: usize) -> PgResult<Expr> {
         let (from, to) = (value.ty().type_oid, if ty.type_oid == BYTEA { JSON } else { ty.type_oid });
-        match self.coerce_to_target(value, to, ty.typmod, Coercion::Assignment, false, None)? {
-            Some(value) => call(sql_json::RETURNING, vec![value], ty, true, pos),
-            None => Err(self.no_json_cast(from, to)?),
+        match self.coerce_to_target(value, to, ty.typmod, CoercionContext::Assignment, false, None)? {
+            Some(value) => make_json_call(sql_json::RETURNING, vec![value], ty, true, pos),
+            None => Err(self.json_cast_error(from, to)?),
         }
     }
 
-    fn no_json_cast(&self, from: Oid, to: Oid) -> PgResult<PgError> {
+    fn json_cast_error(&self, from: Oid, to: Oid) -> PgResult<PgError> {
         let message = format!("cannot cast type {} to {}", self.type_name(from)?, self.type_name(to)?);
         Ok(PgError::new(code::CANNOT_COERCE, message))
     }
@@ -197,15 +206,15 @@ impl Analyzer<'_> {
     }
 
     fn json_operand(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
-        let value = self.expr(raw, self.place())?;
+        let value = self.expr(raw, self.expr_kind())?;
         self.resolve_unknown(value, Some(raw.location()))
     }
 
-    fn json_value(&mut self, raw: &ast::JsonValue, role: Role) -> PgResult<Expr> {
+    fn json_value(&mut self, raw: &ast::JsonValue, role: JsonValueRole) -> PgResult<Expr> {
         let (value, pos) = (self.json_operand(&raw.expr)?, raw.expr.location());
         let (from, format_pos) = (value.ty().type_oid, raw.format.map_or(pos, |format| format.pos));
         if raw.format.is_some_and(|format| format.encoding.is_some()) && from != BYTEA {
-            return refuse(
+            return error_at(
                 code::DATATYPE_MISMATCH,
                 "JSON ENCODING clause is only allowed for bytea input type",
                 format_pos,
@@ -213,45 +222,45 @@ impl Analyzer<'_> {
         }
         let is_string = self.is_string_type(from)?;
         let target = match (role, raw.format) {
-            (Role::Document(target), _) => target,
-            (Role::Variable, None) if from == JSON => JSONB,
+            (JsonValueRole::Document(target), _) => target,
+            (JsonValueRole::Variable, None) if from == JSON => JSONB,
             _ if matches!(from, JSON | JSONB) => from,
-            (Role::Member, None) => from,
-            (Role::Variable, None) if is_string || is_path_scalar(from) => from,
-            (Role::Variable, _) => JSONB,
+            (JsonValueRole::Member, None) => from,
+            (JsonValueRole::Variable, None) if is_string || is_path_scalar(from) => from,
+            (JsonValueRole::Variable, _) => JSONB,
             _ if is_string || from == BYTEA => JSON,
             (_, format) => {
                 let how = if format.is_some() { "explicit" } else { "implicit" };
                 let message = format!("cannot use non-string types with {how} FORMAT JSON clause");
-                return refuse(code::DATATYPE_MISMATCH, message, format_pos);
+                return error_at(code::DATATYPE_MISMATCH, message, format_pos);
             }
         };
         let is_encoded = from == BYTEA && (raw.format.is_some() || target == JSON);
-        let value = match self.can_coerce_types(&[from], &[target], Coercion::Explicit)? {
+        let value = match self.can_coerce_types(&[from], &[target], CoercionContext::Explicit)? {
             _ if from == target => return Ok(value),
             // Let the function parse the text itself, because a cast would not be constant-folded.
-            _ if is_encoded || from == TEXT || from == JSON && role == Role::Variable => value,
-            true => self.coerce(value, target, -1, Coercion::Explicit, false, Some(pos))?,
-            false if role == Role::Variable => value,
-            false => return Err(self.no_json_cast(from, target)?.at(Some(pos))),
+            _ if is_encoded || from == TEXT || from == JSON && role == JsonValueRole::Variable => value,
+            true => self.coerce(value, target, -1, CoercionContext::Explicit, false, Some(pos))?,
+            false if role == JsonValueRole::Variable => value,
+            false => return Err(self.json_cast_error(from, target)?.at(Some(pos))),
         };
         self.json_formatted(value, raw.format, target, pos)
     }
 
     /// Analyzes a value, converting strings and `bytea` to `text` and leaving other types unchanged.
     fn json_text(&mut self, raw: &ast::Expr, format: Option<ast::JsonFormat>) -> PgResult<Expr> {
-        let (value, pos) = (self.expr(raw, self.place())?, raw.location());
+        let (value, pos) = (self.expr(raw, self.expr_kind())?, raw.location());
         match (value.ty().type_oid, format) {
             (BYTEA, _) => self.json_formatted(value, format, TEXT, pos),
-            (_, Some(ast::JsonFormat { encoding: Some(_), pos })) => refuse(
+            (_, Some(ast::JsonFormat { encoding: Some(_), pos })) => error_at(
                 code::FEATURE_NOT_SUPPORTED,
                 "cannot use JSON FORMAT ENCODING clause for non-bytea input types",
                 pos,
             ),
             (from, _) if from == UNKNOWN || self.is_string_type(from)? => {
-                match self.coerce_to_target(value, TEXT, -1, Coercion::Implicit, false, None)? {
+                match self.coerce_to_target(value, TEXT, -1, CoercionContext::Implicit, false, None)? {
                     Some(text) => Ok(text),
-                    None => Err(self.no_json_cast(from, TEXT)?.at(Some(pos))),
+                    None => Err(self.json_cast_error(from, TEXT)?.at(Some(pos))),
                 }
             }
             _ => Ok(value),
@@ -277,7 +286,13 @@ impl Analyzer<'_> {
             }
         };
         let is_immutable = [TEXT, JSON, target].contains(&value.ty().type_oid);
-        call(sql_json::FORMAT, vec![value, word(clause)], self.plain_type(target)?, is_immutable, pos)
+        make_json_call(
+            sql_json::FORMAT,
+            vec![value, text_const(clause)],
+            self.plain_type(target)?,
+            is_immutable,
+            pos,
+        )
     }
 }
 
@@ -288,14 +303,20 @@ fn is_path_scalar(oid: Oid) -> bool {
         .contains(&oid)
 }
 
-fn call(name: &str, args: Vec<Expr>, ty: ColumnType, is_immutable: bool, pos: usize) -> PgResult<Expr> {
+fn make_json_call(
+    name: &str,
+    args: Vec<Expr>,
+    ty: ColumnType,
+    is_immutable: bool,
+    pos: usize,
+) -> PgResult<Expr> {
     // Compiled expressions store the argument count in 16 bits.
     if u16::try_from(args.len()).is_err() {
-        return refuse(code::TOO_MANY_ARGUMENTS, "too many arguments of an SQL/JSON function", pos);
+        return error_at(code::TOO_MANY_ARGUMENTS, "too many arguments of an SQL/JSON function", pos);
     }
     Ok(Expr::Call(Box::new(Call {
         proc_oid: 0,
-        function: folded_function(name),
+        function: foldable_function(name),
         name: name.into(),
         strict: !matches!(name, sql_json::OBJECT | sql_json::ARRAY | sql_json::QUERY | sql_json::TABLE),
         properties: Properties::native(if is_immutable { Volatility::Immutable } else { Volatility::Stable }),
@@ -310,14 +331,14 @@ fn call(name: &str, args: Vec<Expr>, ty: ColumnType, is_immutable: bool, pos: us
     })))
 }
 
-fn flag(value: bool) -> Expr {
+fn bool_const(value: bool) -> Expr {
     constant(Datum::Bool(value), BOOL)
 }
 
-fn word(text: &str) -> Expr {
+fn text_const(text: &str) -> Expr {
     constant(Datum::text(text), TEXT)
 }
 
-fn refuse<T>(code: SqlState, message: impl Into<String>, pos: usize) -> PgResult<T> {
+fn error_at<T>(code: SqlState, message: impl Into<String>, pos: usize) -> PgResult<T> {
     Err(PgError::new(code, message).at(Some(pos)))
 }

@@ -9,15 +9,15 @@ mod agg_call;
 mod analyzer;
 mod assign;
 mod attribute_kind;
-mod body;
 mod candidate;
 mod coerce;
 mod collate;
+mod column_compression;
 mod common_type;
 mod conflict;
 mod cte;
 mod current_of;
-mod default_expr;
+mod ddl_expr;
 mod delete;
 mod deparse;
 mod domain;
@@ -30,8 +30,6 @@ mod from;
 mod from_function;
 mod func;
 mod func_match;
-mod generic;
-mod group;
 mod group_by;
 mod insert;
 mod join;
@@ -39,8 +37,11 @@ mod json;
 mod locking;
 mod merge;
 mod oper;
+mod parameter_defaults;
 mod params;
 mod parent_row;
+mod partial_assignment;
+mod polymorphic;
 pub mod properties;
 pub mod query;
 mod query_expr;
@@ -52,6 +53,7 @@ mod replica_status;
 mod returning;
 mod rewrite;
 mod routine;
+mod routine_body;
 mod row_security;
 mod rule;
 mod sample;
@@ -59,13 +61,11 @@ mod scope;
 mod search_cycle;
 mod select;
 mod setop;
+mod sort_group;
 mod statement;
-mod store;
 pub mod stored;
-mod stored_place;
 mod suggest;
 mod target;
-mod text;
 mod truth_table;
 mod typename;
 mod updatable_view;
@@ -77,37 +77,37 @@ pub mod visit;
 mod window;
 mod xml;
 
-pub use analyzer::{Analyzer, Place};
-pub use coerce::{Coercion, is_polymorphic};
-pub use default_expr::{
+pub use analyzer::{Analyzer, ParseExprKind};
+pub use coerce::{CoercionContext, is_polymorphic};
+pub use ddl_expr::{
     TableShape, analyze_check, analyze_column_default, analyze_condition, analyze_default,
     analyze_default_as, analyze_expression, analyze_generated, analyze_index_expression,
     analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default,
-    ends_in_mutable_cast, retyped_field_in,
+    ends_in_mutable_cast, find_retyped_field,
 };
-pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
-pub use domain::domain_shape;
-pub use expr_row::not_a_row_comparison;
+pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_query, deparse_with_row_params};
+pub use domain::domain_value_table;
+pub use expr_row::row_comparison_error;
 
-pub use body::RoutineBody;
+pub use parameter_defaults::analyze_parameter_defaults;
 pub use params::Params;
-pub use parent_row::converted_row;
+pub use parent_row::parent_conversion_input;
 pub use references::{References, references_of, references_of_policy, references_of_query};
-pub use returning::if_present;
+pub use returning::null_unless_present;
 pub use routine::{
-    analyze_call, call_parameter_types, coerce_results, fits_parameter, label_results, output_types,
+    analyze_call, call_parameter_types, can_coerce_argument, coerce_results, output_types, relabel_results,
 };
-pub use row_security::{RowSecurity, is_under_policies};
+pub use routine_body::RoutineBody;
+pub use row_security::{RowSecurity, policies_apply_to};
 pub use rule::{NO_CONDITION, Rule};
 pub use scope::SYSTEM_COLUMNS;
 pub use statement::{
-    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_for_names, analyze_refreshed_row,
+    AnalyzeContext, ResolvedFunction, analyze_copy_insert, analyze_for_names, analyze_refresh_insert,
     analyze_statement, resolve_collation, resolve_function, resolve_operator, resolve_type_name,
 };
 pub use target::index_column_name;
-pub use text::analyze_parameter_defaults;
 pub use truth_table::TruthTable;
-pub use updatable_view::{not_updatable, possible_changes};
-pub use variables::{NameConflict, RecordFields, VariableName, VariableNames, unassigned};
+pub use updatable_view::{not_updatable_reason, supported_commands};
+pub use variables::{NameConflict, RecordFields, VariableName, VariableNames, unassigned_record_error};
 pub use view::without_position;
 pub use virtual_columns::VirtualColumns;

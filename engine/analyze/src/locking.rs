@@ -47,11 +47,11 @@ impl Analyzer<'_> {
                 RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
-        if self.env.refuses(Leniency::MaterializedViewRowLocks)
+        if self.env.rejects(Leniency::MaterializedViewRowLocks)
             && let Some(view) = locked_materialized_view(query)
         {
             let message =
-                format!("cannot lock rows in materialized view \"{}\"", self.relation_must(view)?.name);
+                format!("cannot lock rows in materialized view \"{}\"", self.require_relation(view)?.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
         Ok(())
@@ -104,7 +104,7 @@ fn lock_all(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
 fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
     if entry.perms_relid != 0 {
-        entry.required_perms = entry.required_perms.with(Perms::UPDATE);
+        entry.required_perms = entry.required_perms.union(Perms::UPDATE);
     }
     if let RteKind::Subquery(inner) = &mut entry.kind {
         check_lockable(inner, locking.strength.as_str())?;
@@ -125,14 +125,14 @@ fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<
         // With two clauses for one table, the stronger lock and the stricter wait policy win.
         Some(mark) => {
             mark.strength = mark.strength.max(strength);
-            mark.wait = more_impatient(mark.wait, wait);
+            mark.wait = stricter_wait_policy(mark.wait, wait);
         }
         None => query.row_marks.push(RowMark { rt, strength, wait }),
     }
     Ok(())
 }
 
-fn more_impatient(a: LockWait, b: LockWait) -> LockWait {
+fn stricter_wait_policy(a: LockWait, b: LockWait) -> LockWait {
     let rank = |wait: LockWait| match wait {
         LockWait::Block => 0,
         LockWait::Skip => 1,

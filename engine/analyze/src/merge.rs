@@ -1,15 +1,15 @@
 //! MERGE (PostgreSQL's transformMergeStmt and transform_MERGE_to_join).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::assign::assignment;
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::assign::assignment_entry;
+use crate::partial_assignment::merge_assignments;
 use crate::query::{
-    ColumnType, CommandType, Expr, FromExpr, FromItem, JoinKind, MatchKind, MergeCommand, MergeStep, Perms,
-    Position, Query, RteKind, TargetEntry,
+    ColumnType, CommandType, Expr, FromExpr, FromItem, JoinKind, MatchKind, MergeCommand, MergeWhenClause,
+    Perms, Position, Query, RteKind, TargetEntry,
 };
-use crate::returning::is_present;
+use crate::returning::make_presence_test;
 use crate::scope::var;
-use crate::store::merge as merge_assignments;
-use crate::target::Targets;
+use crate::target::TargetList;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -44,7 +44,7 @@ impl Analyzer<'_> {
             }
             self.with_clause(with)?;
         }
-        let perms = permissions(&raw.whens)?;
+        let perms = required_privileges(&raw.whens)?;
         let kinds = match self.open_relation(&raw.relation.name)?.kind {
             'v' if !Behavior::ExtendedMerge.is_on() => Some("views"),
             'm' => Some("materialized views"),
@@ -59,7 +59,7 @@ impl Analyzer<'_> {
         }
         let (relation, target) = self.target_table(&raw.relation, perms)?;
         let rt = target.rt;
-        let mut items = self.range_list(std::slice::from_ref(&raw.source))?;
+        let mut items = self.transform_from_clause(std::slice::from_ref(&raw.source))?;
         let source = items.pop().ok_or_else(|| PgError::internal("MERGE has a source"))?;
         if self.level().scope.items.iter().any(|item| item.rel_visible && item.name == target.name) {
             let message = format!("name \"{}\" specified more than once", target.name);
@@ -67,7 +67,7 @@ impl Analyzer<'_> {
                 .detail("The name is used both as MERGE target table and data source."));
         }
         self.level().scope.items.push(target.clone());
-        let quals = self.condition(Some(&raw.condition), Place::JoinOn, "JOIN/ON")?;
+        let quals = self.condition(Some(&raw.condition), ParseExprKind::JoinOn, "JOIN/ON")?;
         let all = self.level().scope.items.clone();
         let mut steps = Vec::with_capacity(raw.whens.len());
         for when in &raw.whens {
@@ -77,7 +77,7 @@ impl Analyzer<'_> {
                 MatchKind::NotMatchedBySource => item.rt == rt,
                 MatchKind::NotMatchedByTarget => item.rt != rt,
             });
-            steps.push(self.merge_step(when, &relation, rt)?);
+            steps.push(self.merge_when_clause(when, &relation, rt)?);
             self.level().scope.items.clone_from(&all);
         }
         let returning = self.merge_returning(&raw.returning)?;
@@ -99,7 +99,7 @@ impl Analyzer<'_> {
             rt: join.rt,
             using: Vec::new(),
         };
-        let mut query = self.finish_level(CommandType::Merge, Targets::default());
+        let mut query = self.finish_level(CommandType::Merge, TargetList::default());
         query.jointree = FromExpr { items: vec![joined], quals: None };
         query.result_relation = Some(rt);
         query.returning = returning;
@@ -107,8 +107,13 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    fn merge_step(&mut self, when: &ast::MergeWhen, relation: &Relation, rt: usize) -> PgResult<MergeStep> {
-        let condition = self.condition(when.condition.as_ref(), Place::MergeWhen, "WHEN")?;
+    fn merge_when_clause(
+        &mut self,
+        when: &ast::MergeWhen,
+        relation: &Relation,
+        rt: usize,
+    ) -> PgResult<MergeWhenClause> {
+        let condition = self.condition(when.condition.as_ref(), ParseExprKind::MergeWhen, "WHEN")?;
         let mut overriding = None;
         let (command, assigned) = match &when.action {
             ast::MergeAction::Nothing => (MergeCommand::Nothing, Vec::new()),
@@ -121,11 +126,11 @@ impl Analyzer<'_> {
                 let columns = self.insert_columns(columns, relation)?;
                 let mut assigned = Vec::with_capacity(columns.len());
                 if let Some(row) = row {
-                    let row = self.expression_row(row, Place::SingleValues, true)?;
+                    let row = self.expression_list(row, ParseExprKind::SingleValues, true)?;
                     let row = self.insert_row(row, relation, &columns, named)?;
                     for (column, (value, _)) in columns.iter().zip(row) {
-                        let none = Self::null_of(&relation.desc.attrs[column.attno as usize - 1]);
-                        assigned.push(assignment(column, self.store(none, &column.path, value)?));
+                        let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);
+                        assigned.push(assignment_entry(column, self.assign_part(none, &column.path, value)?));
                     }
                 }
                 let written = assigned.iter().map(|entry| entry.target_attno);
@@ -134,18 +139,24 @@ impl Analyzer<'_> {
                 (MergeCommand::Insert, assigned)
             }
         };
-        Ok(MergeStep { kind: when.kind, condition, command, assigned, overriding_system: overriding })
+        Ok(MergeWhenClause { kind: when.kind, condition, command, assigned, overriding_system: overriding })
     }
 
     /// Reduces each WHEN clause to one assignment per column, filling in the relation's defaults.
-    pub(crate) fn complete_steps(&mut self, steps: &mut [MergeStep], relation: &Relation) -> PgResult<()> {
+    pub(crate) fn expand_when_targets(
+        &mut self,
+        steps: &mut [MergeWhenClause],
+        relation: &Relation,
+    ) -> PgResult<()> {
         for step in steps {
             let written = merge_assignments(std::mem::take(&mut step.assigned), relation)?;
             step.assigned = match step.command {
                 MergeCommand::Insert if relation.kind == 'v' => {
                     self.view_defaults(relation, written, None)?
                 }
-                MergeCommand::Insert => self.complete_row(written, relation, step.overriding_system, None)?,
+                MergeCommand::Insert => {
+                    self.expand_insert_targets(written, relation, step.overriding_system, None)?
+                }
                 _ => self.finish_assignments(written, relation)?,
             };
         }
@@ -167,12 +178,12 @@ impl MergeCommand {
 
 /// Completes a MERGE once its target is final. A DEFAULT left unresolved by a view becomes NULL. With BY SOURCE, the
 /// first junk column indicates whether there is a source row.
-pub(crate) fn finish(query: &mut Query) {
+pub(crate) fn finish_merge(query: &mut Query) {
     for step in &mut query.merge {
         step.assigned.retain(|entry| !matches!(entry.expr, Expr::SetToDefault(_)));
     }
     if let [FromItem::Join { kind: JoinKind::Right | JoinKind::Full, left, .. }] = &query.jointree.items[..] {
-        let expr = has_row(left, query);
+        let expr = make_has_row_test(left, query);
         query.target_list.push(TargetEntry {
             expr,
             name: "source".into(),
@@ -184,14 +195,16 @@ pub(crate) fn finish(query: &mut Query) {
 }
 
 /// Builds a test for whether a FROM item contributed a row, even an all-NULL one, to an outer join.
-fn has_row(item: &FromItem, query: &Query) -> Expr {
+fn make_has_row_test(item: &FromItem, query: &Query) -> Expr {
     match item {
         FromItem::Join { kind: JoinKind::Full, left, right, .. } => {
-            Expr::Or(vec![has_row(left, query), has_row(right, query)])
+            Expr::Or(vec![make_has_row_test(left, query), make_has_row_test(right, query)])
         }
-        FromItem::Join { kind: JoinKind::Right, right, .. } => has_row(right, query),
-        FromItem::Join { left, .. } => has_row(left, query),
-        FromItem::Rte(rt) if matches!(query.rtable[*rt].kind, RteKind::Relation { .. }) => is_present(*rt, 0),
+        FromItem::Join { kind: JoinKind::Right, right, .. } => make_has_row_test(right, query),
+        FromItem::Join { left, .. } => make_has_row_test(left, query),
+        FromItem::Rte(rt) if matches!(query.rtable[*rt].kind, RteKind::Relation { .. }) => {
+            make_presence_test(*rt, 0)
+        }
         FromItem::Rte(rt) => {
             let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
             let row = Expr::Var(var(*rt, 0, ty, 0, Position::default()));
@@ -201,7 +214,7 @@ fn has_row(item: &FromItem, query: &Query) -> Expr {
 }
 
 /// The privileges that the actions require. Also rejects a WHEN clause that follows an unconditional one.
-fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
+fn required_privileges(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
     let mut perms = Perms::default();
     let mut ended = [false; 3];
     for when in whens {
@@ -211,7 +224,7 @@ fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
         *ended = when.condition.is_none();
-        perms = perms.with(match when.action {
+        perms = perms.union(match when.action {
             ast::MergeAction::Nothing => Perms::default(),
             ast::MergeAction::Update { .. } => Perms::UPDATE,
             ast::MergeAction::Delete => Perms::DELETE,

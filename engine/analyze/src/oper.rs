@@ -3,7 +3,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::candidate::Candidate;
-use crate::coerce::Coercion;
+use crate::coerce::CoercionContext;
 use crate::query::{Call, CallForm, Expr};
 use redoubt_catalog::rows::PgOperator;
 use redoubt_error::{PgError, PgResult, code};
@@ -30,7 +30,7 @@ impl Analyzer<'_> {
         };
         let call = self.operator_call(&operator, args, &positions, position)?;
         if call.returns_set {
-            self.note_set_returning(position)?;
+            self.check_srf_call_placement(position)?;
         }
         Ok(Expr::Call(Box::new(call)))
     }
@@ -58,16 +58,16 @@ impl Analyzer<'_> {
         };
         let result = self.resolve_generics(&actual, &mut declared, operator.oprresult)?;
         let args = self.coerce_args(args, &declared, positions)?;
-        let proc = self.proc_must(operator.oprcode)?;
+        let proc = self.require_proc(operator.oprcode)?;
         let collation = self.common_collation(&args)?;
-        let ty = self.plain_type(result)?.under(collation);
+        let ty = self.plain_type(result)?.with_collation(collation);
         Ok(Call {
             arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),
             ty,
             input_collation: collation,
             form: CallForm::Operator { oid: operator.oid, symbol: operator.oprname.clone() },
             position: Some(position),
-            ..self.call_of(&proc, args)
+            ..self.make_call(&proc, args)
         })
     }
 
@@ -83,7 +83,7 @@ impl Analyzer<'_> {
             .enumerate()
             .map(|(index, (arg, declared))| {
                 let position = positions.get(index).copied();
-                self.coerce(arg, *declared, -1, Coercion::Implicit, false, position)
+                self.coerce(arg, *declared, -1, CoercionContext::Implicit, false, position)
             })
             .collect()
     }
@@ -131,7 +131,7 @@ impl Analyzer<'_> {
                 target: operator,
             })
             .collect();
-        let mut matching = self.matching(&actual, candidates)?;
+        let mut matching = self.matching_candidates(&actual, candidates)?;
         if matching.len() == 1 {
             return Ok(matching.pop().expect("there is one").target);
         }
@@ -158,7 +158,7 @@ impl Analyzer<'_> {
             let [own, other] = [&left, &right].map(|side| self.catalog.base_type(side.ty().type_oid, -1));
             let own = own?.0;
             if own == other?.0 && self.type_info(own)?.extension.is_some() {
-                let schema = self.catalog.namespace_by_oid(self.catalog.type_must(own)?.typnamespace)?;
+                let schema = self.catalog.namespace_by_oid(self.catalog.require_type(own)?.typnamespace)?;
                 name.schema
                     .extend(schema.map(|schema| Ident { name: schema.nspname.clone(), pos: position }));
             }
@@ -214,18 +214,18 @@ impl Analyzer<'_> {
     fn visible_operators(
         &self,
         name: &OpName,
-        is_wanted: impl Fn(&PgOperator) -> bool,
+        is_match: impl Fn(&PgOperator) -> bool,
     ) -> PgResult<Vec<Arc<PgOperator>>> {
         let parts = name.schema.iter().map(|part| part.as_str()).chain([&*name.symbol]);
-        self.catalog.check_database_of(parts, false)?;
+        self.catalog.check_database_qualifier(parts, false)?;
         let named =
             name.schema.last().map(|schema| self.explicit_namespace(&schema.name, schema.pos)).transpose()?;
         let path = if named.is_some() { named.as_slice() } else { self.path };
         let all = self.catalog.operators_by_name(&name.symbol)?;
         let mut found: Vec<Arc<PgOperator>> = Vec::new();
         for schema in path {
-            let mut own = all.iter().filter(|o| o.oprnamespace == *schema && is_wanted(o)).peekable();
-            if own.peek().is_none() || named.is_none() && self.is_temporary(*schema)? {
+            let mut own = all.iter().filter(|o| o.oprnamespace == *schema && is_match(o)).peekable();
+            if own.peek().is_none() || named.is_none() && self.is_temp_schema(*schema)? {
                 continue;
             }
             // Only operators from earlier schemas can hide another.
@@ -268,7 +268,7 @@ impl Analyzer<'_> {
         if result != types::BOOL {
             return Err(wrong("op ANY/ALL (array) requires operator to yield boolean"));
         }
-        let proc = self.proc_must(operator.oprcode)?;
+        let proc = self.require_proc(operator.oprcode)?;
         if proc.proretset {
             return Err(wrong("op ANY/ALL (array) requires operator not to return a set"));
         }
@@ -290,7 +290,7 @@ impl Analyzer<'_> {
             input_collation: collation,
             form: CallForm::Operator { oid: operator.oid, symbol: operator.oprname.clone() },
             position: Some(position),
-            ..self.call_of(&proc, args)
+            ..self.make_call(&proc, args)
         };
         Ok(Expr::ScalarArrayOp { call: Box::new(call), any })
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub struct Params {
     types: Vec<Oid>,
     /// Whether types may still be inferred. If not, a parameter number beyond the list is an error.
-    variable: bool,
+    is_variable: bool,
     /// Whether a CALL parameter declared `void` keeps that type, and so is not passed as an argument.
     pub(crate) keeps_void: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
@@ -26,24 +26,24 @@ pub(crate) enum ParamValues {
     #[default]
     Any,
     /// The query is only described and not planned, so no values are needed.
-    Later,
+    DescribeOnly,
     Known(Arc<[Datum]>),
 }
 
 impl Params {
     /// A fixed list of parameter types.
     pub fn fixed(types: Vec<Oid>) -> Params {
-        Params { types, variable: false, ..Params::default() }
+        Params { types, is_variable: false, ..Params::default() }
     }
 
     /// A fixed list of parameter types, with names.
     pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
-        Params { types, variable: false, names: Some(names), ..Params::default() }
+        Params { types, is_variable: false, names: Some(names), ..Params::default() }
     }
 
     /// Marks the analysis as needed only to describe the parameter and column types.
-    pub fn only_described(self) -> Params {
-        Params { values: ParamValues::Later, ..self }
+    pub fn describe_only(self) -> Params {
+        Params { values: ParamValues::DescribeOnly, ..self }
     }
 
     /// Supplies the parameter values, for an analysis that will be used with these values only.
@@ -67,7 +67,7 @@ impl Params {
 
     /// Parameters of a Parse message. A type of 0 or `unknown` is inferred from context.
     pub fn variable(types: Vec<Oid>) -> Params {
-        Params { types, variable: true, ..Params::default() }
+        Params { types, is_variable: true, ..Params::default() }
     }
 
     /// The collation of `$number`, or 0 to use its type's collation.
@@ -81,15 +81,15 @@ impl Params {
     }
 
     /// Records a reference to `$number`, and returns its type as known so far.
-    pub(crate) fn refer(&mut self, number: usize, position: usize) -> PgResult<Oid> {
+    pub(crate) fn record_reference(&mut self, number: usize, position: usize) -> PgResult<Oid> {
         /// Highest parameter number. EXECUTE can pass more than the protocol's 65,535, but a reference allocates memory
         /// for all lower numbers.
         const MAX_PARAMS: usize = 1 << 20;
         let missing = number == 0
             || number > MAX_PARAMS
-            || (!self.variable && self.types.get(number - 1).is_none_or(|oid| *oid == 0));
+            || (!self.is_variable && self.types.get(number - 1).is_none_or(|oid| *oid == 0));
         if missing {
-            return Err(no_parameter(number, position));
+            return Err(no_parameter_error(number, position));
         }
         if self.types.len() < number {
             self.types.resize(number, 0);
@@ -102,8 +102,8 @@ impl Params {
     }
 
     /// In CALL, resets a parameter declared `void`, as JDBC declares outputs, to unknown so that its type is inferred.
-    pub(crate) fn open_if_void(&mut self, number: usize) {
-        if self.variable
+    pub(crate) fn reset_void_to_unknown(&mut self, number: usize) {
+        if self.is_variable
             && !self.keeps_void
             && let Some(entry) = self.types.get_mut(number.wrapping_sub(1))
             && *entry == types::VOID
@@ -116,19 +116,24 @@ impl Params {
     pub(crate) fn check_not_table(&self, number: usize, position: usize) -> PgResult<()> {
         let mut tables = self.names.iter().flat_map(|names| &names.tables);
         if tables.any(|(_, own)| *own as usize == number) {
-            Err(no_parameter(number, position))
+            Err(no_parameter_error(number, position))
         } else {
             Ok(())
         }
     }
 
     /// Whether parameter types may still be inferred.
-    pub(crate) fn is_open(&self) -> bool {
-        self.variable
+    pub(crate) fn can_infer_types(&self) -> bool {
+        self.is_variable
     }
 
     /// Records the type inferred for `$number`. Fails if it conflicts with an earlier inference.
-    pub(crate) fn settle(&mut self, number: usize, target: Oid, position: Option<usize>) -> PgResult<()> {
+    pub(crate) fn set_inferred_type(
+        &mut self,
+        number: usize,
+        target: Oid,
+        position: Option<usize>,
+    ) -> PgResult<()> {
         let entry = &mut self.types[number - 1];
         if *entry == types::UNKNOWN {
             *entry = target;
@@ -140,7 +145,7 @@ impl Params {
     }
 
     /// Checks after analysis that every parameter has a type.
-    pub(crate) fn check_settled(&self) -> PgResult<()> {
+    pub(crate) fn check_all_resolved(&self) -> PgResult<()> {
         match self.types.iter().position(|oid| *oid == types::UNKNOWN) {
             Some(index) => Err(PgError::new(
                 code::INDETERMINATE_DATATYPE,
@@ -151,6 +156,6 @@ impl Params {
     }
 }
 
-fn no_parameter(number: usize, position: usize) -> PgError {
+fn no_parameter_error(number: usize, position: usize) -> PgError {
     PgError::new(code::UNDEFINED_PARAMETER, format!("there is no parameter ${number}")).at(Some(position))
 }

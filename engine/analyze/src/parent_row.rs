@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid, types};
 impl Analyzer<'_> {
     /// Whether the row type `child` inherits from `parent`, or belongs to a typed table of it.
     pub(crate) fn row_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
-        let mut tables = vec![self.catalog.type_must(child)?.typrelid];
+        let mut tables = vec![self.catalog.require_type(child)?.typrelid];
         let mut seen = std::collections::HashSet::new();
         while let Some(oid) = tables.pop() {
             let Some(table) = self.catalog.relation_by_oid(oid)?.filter(|_| seen.insert(oid)) else {
@@ -31,9 +31,9 @@ impl Analyzer<'_> {
             return Err(PgError::unsupported("converting a volatile row to the type of its parent"));
         }
         let (own, ty) = (self.catalog.composite_desc(row.ty().type_oid)?, self.plain_type(parent)?);
-        let (arg, wanted) = (Box::new(row), self.catalog.composite_desc(parent)?);
-        let fields =
-            wanted.attrs.iter().map(|column| match own.position(&column.name).filter(|_| !column.dropped) {
+        let (arg, parent_desc) = (Box::new(row), self.catalog.composite_desc(parent)?);
+        let fields = parent_desc.attrs.iter().map(|column| {
+            match own.position(&column.name).filter(|_| !column.dropped) {
                 Some(at) => Expr::FieldSelect {
                     name: column.name.clone(),
                     arg: arg.clone(),
@@ -41,8 +41,9 @@ impl Analyzer<'_> {
                     ty: column_type(column),
                 },
                 None => crate::coerce::constant(Datum::Null, types::INT4),
-            });
-        let names = wanted.attrs.iter().map(|column| column.name.clone()).collect();
+            }
+        });
+        let names = parent_desc.attrs.iter().map(|column| column.name.clone()).collect();
         let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty, names });
         let absent =
             (Expr::IsNull { arg, negated: false, row: false }, Expr::Const { value: Datum::Null, ty });
@@ -52,7 +53,7 @@ impl Analyzer<'_> {
 
 /// The child row, if the expression is a conversion to a parent's row type. It is recognized as the only ROW of a named
 /// type that has field names.
-pub fn converted_row(expr: &Expr) -> Option<&Expr> {
+pub fn parent_conversion_input(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {
         ([(Expr::IsNull { arg, .. }, _)], Expr::Row { ty, names, .. })

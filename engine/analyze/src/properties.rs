@@ -16,12 +16,13 @@ mod text_casts;
 
 use crate::query::{Aggregate, Call, ColumnType, Expr, Query};
 use crate::visit;
-pub use redoubt_catalog::function_properties::{Effect, Failure, Properties, Volatility};
+pub use redoubt_catalog::function_properties::{Effect, FailureMode, Properties, Volatility};
 use redoubt_functions::{Datum, Env, Oid, collation, types};
 use redoubt_version::is_built_in;
-use text_casts::Half;
+use text_casts::IoStep;
 pub use text_casts::{
-    has_varying_cast, is_immutable_cast, keeps_its_value, may_be_defined, may_be_stored, printed_types,
+    has_varying_cast, is_immutable_cast, is_reproducible, is_valid_in_new_definition, is_valid_stored_expr,
+    types_cast_to_text,
 };
 
 /// Number of `numeric` values with a declared precision that can be combined without risk of overflow.
@@ -50,13 +51,13 @@ pub fn is_volatile_query(query: &Query) -> bool {
 
 /// Whether this node itself calls a volatile function, ignoring its arguments.
 pub fn calls_volatile(node: &Expr) -> bool {
-    visit::own_calls(node).any(|call| call.properties.is_volatile())
+    visit::direct_calls(node).any(|call| call.properties.is_volatile())
 }
 
 /// Whether the expression may see changes made so far by its own statement, as queries in a volatile function do.
 pub fn may_read_changes(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, _| {
-        visit::own_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
+        visit::direct_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
             match call.properties.effect {
                 Effect::RunsQueries => true,
                 // Some of the extensions' functions read tables.
@@ -69,23 +70,23 @@ pub fn may_read_changes(expr: &Expr) -> bool {
 
 /// Whether an expression is immutable, as far as can be determined without the catalogs.
 pub fn is_immutable(expr: &Expr) -> bool {
-    is_immutable_given(expr, &text_casts::has_immutable_text)
+    is_immutable_with(expr, &text_casts::has_immutable_io)
 }
 
 /// Like [`is_immutable`], with `is_fixed` deciding which types' text input and output count as immutable.
-fn is_immutable_given(expr: &Expr, is_fixed: &dyn Fn(Oid, Half) -> bool) -> bool {
+fn is_immutable_with(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
     /// `text || anynonarray` and its reverse, which are declared stable only because some types' output functions are.
     const CONCATENATIONS: [Oid; 2] = [2003, 2004];
-    let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, Half::Output);
+    let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, IoStep::Output);
     let is_fixed_call = |call: &Call| {
         call.properties.is_immutable()
             || CONCATENATIONS.contains(&call.proc_oid)
                 && call.args.iter().all(|arg| is_built_in(arg.ty().type_oid) && prints_alike(arg))
     };
     !visit::any(expr, &mut |node, _| match node {
-        Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, Half::Input)),
+        Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, IoStep::Input)),
         Expr::SqlValue { .. } => true,
-        _ => !visit::own_calls(node).all(is_fixed_call),
+        _ => !visit::direct_calls(node).all(is_fixed_call),
     })
 }
 
@@ -137,7 +138,7 @@ pub fn can_fail(node: &Expr) -> bool {
         | Expr::ScalarArrayOp { .. }
         | Expr::Distinct { .. }
         | Expr::NullIf { .. }
-        | Expr::RowCompare { .. } => visit::own_calls(node).any(call_can_fail),
+        | Expr::RowCompare { .. } => visit::direct_calls(node).any(call_can_fail),
         Expr::Aggregate(call) => aggregate_can_fail(call),
         Expr::ArrayCoerce { .. }
         | Expr::MinMax { .. }
@@ -155,25 +156,27 @@ pub fn can_fail(node: &Expr) -> bool {
 
 fn call_can_fail(call: &Call) -> bool {
     match call.properties.failure {
-        Failure::Never => call.input_collation == collation::INDETERMINATE,
-        Failure::NumericOverflow => factors(&call.args).is_none_or(|count| count > MAX_FACTORS),
+        FailureMode::Never => call.input_collation == collation::INDETERMINATE,
+        FailureMode::NumericOverflow => {
+            count_bounded_operands(&call.args).is_none_or(|count| count > MAX_FACTORS)
+        }
         // Some collations do not allow LIKE at all.
-        Failure::TrailingEscape => {
+        FailureMode::TrailingEscape => {
             !collation::is_basic(call.input_collation)
                 || !matches!(&call.args[..], [_, Expr::Const { value: Datum::Text(pattern), .. }] if !pattern.ends_with('\\'))
         }
-        Failure::Division | Failure::Possible => true,
+        FailureMode::Division | FailureMode::Possible => true,
     }
 }
 
 /// Counts the operands of these sums and products. Returns `None` unless each is a number of at most 2,000 digits.
-fn factors(operands: &[Expr]) -> Option<usize> {
+fn count_bounded_operands(operands: &[Expr]) -> Option<usize> {
     let of_one = |operand: &Expr| match operand {
         Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
         Expr::Const { value: Datum::Numeric(number), .. } => (number.to_string().len() <= 2000).then_some(1),
         Expr::Call(call) => match (call.properties.failure, &call.arg_types[..]) {
-            (Failure::Never, [types::INT2 | types::INT4 | types::INT8]) => Some(1),
-            (Failure::NumericOverflow, _) => factors(&call.args),
+            (FailureMode::Never, [types::INT2 | types::INT4 | types::INT8]) => Some(1),
+            (FailureMode::NumericOverflow, _) => count_bounded_operands(&call.args),
             _ => None,
         },
         _ => None,
@@ -211,10 +214,14 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
 /// Whether an expression gives the same result for equal but non-identical values of `key`. This holds if it only tests
 /// the key for NULL, or passes it to calls that use the same equality according to `compares_alike`.
 pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
-    fn unlabelled(expr: &Expr) -> &Expr {
-        if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr { unlabelled(arg) } else { expr }
+    fn strip_relabel(expr: &Expr) -> &Expr {
+        if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {
+            strip_relabel(arg)
+        } else {
+            expr
+        }
     }
-    let is_key = |node: &Expr| unlabelled(node) == unlabelled(key);
+    let is_key = |node: &Expr| strip_relabel(node) == strip_relabel(key);
     let mut respects = true;
     visit::visit(expr, 0, &mut |node, _| {
         respects &= match node {

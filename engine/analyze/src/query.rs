@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 pub use crate::attribute_kind::AttributeKind;
 pub use crate::conflict::ConflictTarget;
-pub use crate::group_by::WrittenGroups;
+pub use crate::group_by::OriginalGroupBy;
 pub use crate::query_expr::*;
 pub use crate::query_window::*;
-pub use crate::returning::Returned;
-pub use crate::rewrite::Rewritten;
+pub use crate::returning::ReturningRelation;
+pub use crate::rewrite::RuleProducts;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
-pub use crate::search_cycle::WrittenCte;
+pub use crate::search_cycle::OriginalCte;
 pub use redoubt_sql::tree::MatchKind;
 
 /// The type of a statement.
@@ -65,7 +65,7 @@ pub struct Query {
     /// RETURNING columns; empty when there is none.
     pub returning: Vec<TargetEntry>,
     /// MERGE's WHEN clauses.
-    pub merge: Vec<MergeStep>,
+    pub merge: Vec<MergeWhenClause>,
     /// WITH CHECK OPTION conditions on new rows, in the order in which they are checked.
     pub view_checks: Vec<ViewCheck>,
     /// Row security checks on written rows, in the order in which they are applied.
@@ -75,7 +75,7 @@ pub struct Query {
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
     pub grouping_sets: Option<Vec<Vec<usize>>>,
     /// The GROUP BY clause before expansion into grouping sets, for deparsing. Trees from earlier releases lack it.
-    pub written_groups: Option<Box<WrittenGroups>>,
+    pub written_groups: Option<Box<OriginalGroupBy>>,
     /// HAVING.
     pub having: Option<Expr>,
     /// Whether the query aggregates (aggregates present, or GROUP BY, or HAVING).
@@ -106,7 +106,7 @@ pub struct Query {
     /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
     pub overriding_system: Option<bool>,
     /// The additional queries that rules produced from the statement.
-    pub rewritten: Option<Box<Rewritten<Query>>>,
+    pub rewritten: Option<Box<RuleProducts<Query>>>,
     /// The statement's hint comment. Subqueries and stored trees have none.
     pub hints: Option<Arc<redoubt_sql::HintComment>>,
 }
@@ -122,7 +122,7 @@ pub struct ViewCheck {
 
 /// `WHEN [NOT] MATCHED [AND condition] THEN ...`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct MergeStep {
+pub struct MergeWhenClause {
     /// The kind of match that the clause applies to.
     pub kind: MatchKind,
     /// The optional AND condition.
@@ -280,7 +280,7 @@ pub enum RteKind {
     /// The `excluded` row of ON CONFLICT DO UPDATE.
     Excluded,
     /// A pseudo-relation that only RETURNING can read.
-    Returned(Returned),
+    Returned(ReturningRelation),
 }
 
 /// One function of a FROM item.
@@ -306,11 +306,11 @@ impl Perms {
     /// DELETE.
     pub const DELETE: Perms = Perms(1 << 3);
     /// The union of both privilege sets.
-    pub fn with(self, other: Perms) -> Perms {
+    pub fn union(self, other: Perms) -> Perms {
         Perms(self.0 | other.0)
     }
     /// Whether this set contains all of `other`.
-    pub fn has(self, other: Perms) -> bool {
+    pub fn contains(self, other: Perms) -> bool {
         self.0 & other.0 == other.0
     }
 }
@@ -451,7 +451,7 @@ pub struct Cte {
     /// Column types, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
     /// The CTE as written, if it has SEARCH or CYCLE. `query` holds the expanded form.
-    pub written: Option<Box<WrittenCte>>,
+    pub written: Option<Box<OriginalCte>>,
     /// Whether a column list was written after the CTE's name.
     pub has_column_list: bool,
 }

@@ -186,7 +186,7 @@ pub enum Expr {
         ty: ColumnType,
     },
     /// A value with one part replaced: the result of assigning to an element or field of a column.
-    Store(Box<Store>),
+    Store(Box<PartialAssignment>),
     /// An aggregate call; its argument expressions see the rows below the aggregation.
     Aggregate(Box<Aggregate>),
     /// GROUPING(...).
@@ -222,11 +222,11 @@ pub enum Expr {
 
 /// A value with one part of it replaced (PostgreSQL's FieldStore and assigning SubscriptingRef).
 #[derive(Clone, Debug, PartialEq)]
-pub struct Store {
+pub struct PartialAssignment {
     /// The value before the assignment.
     pub old: Expr,
     /// The part being replaced.
-    pub part: StorePart,
+    pub part: AssignedPart,
     /// The new value of the part. If this is itself a store, a `CaseTest` in it represents the part's old value.
     pub new: Expr,
     /// Type of the whole value.
@@ -235,7 +235,7 @@ pub struct Store {
 
 /// A part of a value.
 #[derive(Clone, Debug, PartialEq)]
-pub enum StorePart {
+pub enum AssignedPart {
     /// A field, by attribute number.
     Field(i16),
     /// An element or a slice, as in [`Expr::Subscript`].
@@ -291,7 +291,7 @@ impl std::hash::Hash for Position {
 /// Distinguishes subqueries and calls that are written identically but must be evaluated separately. The planner
 /// assigns it, and preserves it in copies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Identity(pub u32);
+pub struct EvaluationId(pub u32);
 
 /// A column reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -371,7 +371,7 @@ pub enum CallForm {
 #[derive(Clone, Debug)]
 pub struct Aggregate {
     /// A unique ID if the call has a volatile argument.
-    pub identity: Identity,
+    pub identity: EvaluationId,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
     /// Name.
@@ -419,7 +419,7 @@ pub struct OrderKey {
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
     /// A unique ID if the call has a volatile argument, and otherwise the ID of its query level.
-    pub identity: Identity,
+    pub identity: EvaluationId,
     /// `pg_proc.oid`.
     pub proc_oid: Oid,
     /// Name.
@@ -448,7 +448,7 @@ pub struct WindowFunc {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubLink {
     /// Identifies the subquery in the statement that this node is, or is a copy of.
-    pub identity: Identity,
+    pub identity: EvaluationId,
     /// The kind of subquery expression.
     pub kind: SubLinkKind,
     /// The subquery; `Var`s with `levels_up` > 0 make it correlated.
@@ -554,7 +554,7 @@ impl Expr {
 impl Expr {
     /// Relabels the value with another modifier or collation of its type, if they differ.
     #[must_use]
-    pub fn labelled(self, ty: ColumnType) -> Expr {
+    pub fn relabeled(self, ty: ColumnType) -> Expr {
         if self.ty() == ty { self } else { Expr::Relabel { arg: Box::new(self), ty, explicit: false } }
     }
 }

@@ -1,7 +1,7 @@
 //! Collects the dependencies of stored expressions and queries, for `pg_depend` (PostgreSQL's
 //! `recordDependencyOnSingleRelExpr` and `recordDependencyOnExpr`).
 
-use crate::query::{CallForm, Distinct, Expr, Query, RteKind, StorePart};
+use crate::query::{AssignedPart, CallForm, Distinct, Expr, Query, RteKind};
 use crate::visit;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_functions::{Datum, Oid, types};
@@ -21,10 +21,10 @@ impl References {
     pub fn add(&mut self, other: References) {
         self.columns.extend(other.columns);
         self.objects.extend(other.objects);
-        self.settle();
+        self.sort_and_dedup();
     }
 
-    fn settle(&mut self) {
+    fn sort_and_dedup(&mut self) {
         self.columns.sort_unstable();
         self.columns.dedup();
         self.objects.sort_unstable();
@@ -38,11 +38,11 @@ pub fn references_of(expr: &Expr) -> References {
     visit::rewrite(&mut expr.clone(), 0, &mut |node, _| {
         match node {
             Expr::Var(var) if var.attno >= 0 => found.columns.push(var.attno),
-            node => note(node, &mut found.objects),
+            node => collect_node_references(node, &mut found.objects),
         }
         true
     });
-    found.settle();
+    found.sort_and_dedup();
     found
 }
 
@@ -75,7 +75,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
                 }
                 let fields = functions.iter().flat_map(|function| {
                     (1..=function.columns.len() as i16)
-                        .map(|field| field_of(function.call.ty().type_oid, field))
+                        .map(|field| field_address(function.call.ty().type_oid, field))
                 });
                 found.extend(
                     fields
@@ -107,7 +107,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
         }
     });
     visit::rewrite_query(&mut own, 0, &mut |node, _| {
-        note(node, &mut found);
+        collect_node_references(node, &mut found);
         true
     });
     found.sort_unstable();
@@ -126,10 +126,11 @@ pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
             }
             _ if depth > 0 => {}
             Expr::SubLink(link) => {
-                found.extend(link.tests.iter().map(|test| called(&test.call.form, test.call.proc_oid)));
+                found
+                    .extend(link.tests.iter().map(|test| called_object(&test.call.form, test.call.proc_oid)));
                 found.extend(references_of_query(&link.query));
             }
-            node => note(node, &mut found),
+            node => collect_node_references(node, &mut found),
         }
         true
     });
@@ -138,16 +139,16 @@ pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
 
 /// Collects the references of one node, except columns. Default arguments are cleared, because their dependencies
 /// belong to the function.
-fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
+fn collect_node_references(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
     if let Expr::Call(call) = node {
         call.clear_defaults();
     }
     // A child row converted to its parent's type follows the parent's current columns, so it depends on none of them.
-    if let Some(row) = crate::parent_row::converted_row(node) {
+    if let Some(row) = crate::parent_row::parent_conversion_input(node) {
         *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
     }
     let node = &*node;
-    found.extend(visit::own_calls(node).map(|call| called(&call.form, call.proc_oid)));
+    found.extend(visit::direct_calls(node).map(|call| called_object(&call.form, call.proc_oid)));
     match node {
         Expr::Aggregate(aggregate) => {
             found.push(ObjectAddress::new(class::PROC, aggregate.proc_oid));
@@ -158,18 +159,18 @@ fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
         Expr::WindowFunc(function) => found.push(ObjectAddress::new(class::PROC, function.proc_oid)),
         Expr::Const { ty, value } => {
             found.push(ObjectAddress::type_(ty.type_oid));
-            found.extend(named_by(ty.type_oid, value));
+            found.extend(reg_constant_object(ty.type_oid, value));
         }
         Expr::Relabel { ty, .. }
         | Expr::CoerceViaIo { ty, .. }
         | Expr::ArrayCoerce { ty, .. }
         | Expr::Array { ty, .. }
         | Expr::Row { ty, .. } => found.push(ObjectAddress::type_(ty.type_oid)),
-        Expr::FieldSelect { arg, field, .. } => found.extend(field_of(arg.ty().type_oid, *field)),
+        Expr::FieldSelect { arg, field, .. } => found.extend(field_address(arg.ty().type_oid, *field)),
         Expr::Store(store) => {
             found.push(ObjectAddress::type_(store.ty.type_oid));
-            if let StorePart::Field(field) = store.part {
-                found.extend(field_of(store.ty.type_oid, field));
+            if let AssignedPart::Field(field) = store.part {
+                found.extend(field_address(store.ty.type_oid, field));
             }
         }
         Expr::Collate { .. } => found.push(ObjectAddress::new(class::COLLATION, node.ty().collation)),
@@ -178,7 +179,7 @@ fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
 }
 
 /// The object that a constant of a reg* type names: `nextval('s'::regclass)` depends on `s`.
-fn named_by(type_oid: Oid, value: &Datum) -> Option<ObjectAddress> {
+fn reg_constant_object(type_oid: Oid, value: &Datum) -> Option<ObjectAddress> {
     let class = match type_oid {
         types::REGCLASS => class::RELATION,
         types::REGCONFIG => class::TS_CONFIG,
@@ -193,7 +194,7 @@ fn named_by(type_oid: Oid, value: &Datum) -> Option<ObjectAddress> {
     value.as_oid().ok().map(|oid| ObjectAddress::new(class, oid))
 }
 
-fn called(form: &CallForm, function: Oid) -> ObjectAddress {
+fn called_object(form: &CallForm, function: Oid) -> ObjectAddress {
     match form {
         CallForm::Operator { oid, .. } => ObjectAddress::new(class::OPERATOR, *oid),
         _ => ObjectAddress::new(class::PROC, function),
@@ -201,7 +202,7 @@ fn called(form: &CallForm, function: Oid) -> ObjectAddress {
 }
 
 /// The address of a field of a user-defined type. The catalog records it as a column of the type's relation.
-fn field_of(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
+fn field_address(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
     Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
         .filter(|_| !is_built_in(type_oid))
 }

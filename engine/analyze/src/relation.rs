@@ -3,7 +3,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Perms, Query, RangeTblEntry, RteKind};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -16,7 +16,7 @@ impl Analyzer<'_> {
         let position = Some(name.pos());
         let relation = self.find_relation(name)?;
         let Some(relation) = relation else {
-            let message = format!("relation \"{}\" does not exist", relation_words(name));
+            let message = format!("relation \"{}\" does not exist", relation_display_name(name));
             let error = PgError::new(code::UNDEFINED_TABLE, message).at(position);
             let bare = &name.last().name;
             let is_future = || self.levels.iter().any(|level| level.scope.future_ctes.contains(bare));
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
     }
 
     /// Looks up a schema by name. `pg_temp` is the session's temporary schema.
-    pub(crate) fn namespace_named(&self, name: &str) -> PgResult<Option<Oid>> {
+    pub(crate) fn lookup_namespace(&self, name: &str) -> PgResult<Option<Oid>> {
         if name != "pg_temp" {
             let namespace = self.catalog.namespace_by_name(name)?.map(|namespace| namespace.oid);
             if let Some(namespace) = namespace {
@@ -64,10 +64,10 @@ impl Analyzer<'_> {
     pub(crate) fn find_relation(&self, name: &ast::ObjectName) -> PgResult<Option<Arc<Relation>>> {
         let last = &name.last().name;
         let parts = name.parts.iter().map(ast::Ident::as_str);
-        self.catalog.check_database_of(parts, true).map_err(|error| error.at(Some(name.pos())))?;
+        self.catalog.check_database_qualifier(parts, true).map_err(|error| error.at(Some(name.pos())))?;
         match name.schema() {
             Some(schema) => {
-                match self.namespace_named(&schema.name).map_err(|error| error.at(Some(name.pos())))? {
+                match self.lookup_namespace(&schema.name).map_err(|error| error.at(Some(name.pos())))? {
                     Some(namespace) => self.catalog.relation_by_name(namespace, last),
                     None => Ok(None),
                 }
@@ -83,7 +83,7 @@ impl Analyzer<'_> {
         relation: &Relation,
         alias: Option<&ast::Alias>,
         perms: Perms,
-    ) -> PgResult<NsItem> {
+    ) -> PgResult<NamespaceItem> {
         let desc = relation.desc.clone();
         let columns = desc
             .attrs
@@ -108,7 +108,7 @@ impl Analyzer<'_> {
         name: &Arc<str>,
         alias: Option<&ast::Alias>,
         lateral: bool,
-    ) -> PgResult<NsItem> {
+    ) -> PgResult<NamespaceItem> {
         let shown = query.target_list.iter().filter(|entry| !entry.junk);
         let (names, columns) = shown.map(|entry| (entry.name.clone(), entry.expr.ty())).unzip();
         let item = self.add_entry(RteKind::Subquery(Box::new(query)), name, names, columns, alias)?;
@@ -124,7 +124,7 @@ impl Analyzer<'_> {
         mut column_names: Vec<Arc<str>>,
         columns: Vec<ColumnType>,
         alias: Option<&ast::Alias>,
-    ) -> PgResult<NsItem> {
+    ) -> PgResult<NamespaceItem> {
         let repeats_name = alias.is_some_and(|alias| alias.name.name == *name);
         let repeats_columns = alias.is_some_and(|alias| {
             let live = column_names.iter().filter(|name| !name.is_empty());
@@ -156,11 +156,11 @@ impl Analyzer<'_> {
             sample: None,
             only: false,
         });
-        Ok(NsItem::of_entry(name, level.rtable.len() - 1, types::RECORD))
+        Ok(NamespaceItem::for_entry(name, level.rtable.len() - 1, types::RECORD))
     }
 
     /// Checks that no two namespace items have the same name (`checkNameSpaceConflicts`).
-    pub(crate) fn check_conflicts(left: &[NsItem], right: &[NsItem]) -> PgResult<()> {
+    pub(crate) fn check_namespace_conflicts(left: &[NamespaceItem], right: &[NamespaceItem]) -> PgResult<()> {
         for a in left.iter().filter(|item| item.rel_visible) {
             for b in right.iter().filter(|item| item.rel_visible && item.name == a.name) {
                 // Tables with the same name in different schemas do not conflict if neither has an alias.
@@ -195,7 +195,7 @@ pub(crate) fn rename_columns(relation: &str, names: &mut [Arc<str>], aliases: &[
 }
 
 /// The name as error messages quote it: schema and relation.
-fn relation_words(name: &ast::ObjectName) -> String {
+fn relation_display_name(name: &ast::ObjectName) -> String {
     match name.schema() {
         Some(schema) => format!("{}.{}", schema.name, name.last().name),
         None => name.last().name.to_string(),

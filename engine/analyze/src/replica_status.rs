@@ -3,7 +3,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{Call, Expr, RteKind};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree as ast;
@@ -15,25 +15,25 @@ const COLUMNS_IN_STAR: usize = 10;
 const SERVER_ID: usize = 0;
 const DURABLE_LSN: usize = 2;
 /// Aurora's columns that are not in the result row, with the source of each one's value.
-const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
-    ("active_txns", Implied::Null(types::INT8)),
-    ("cur_replay_latency_in_usec", Implied::Null(types::INT8)),
-    ("current_read_lsn", Implied::SameAs(DURABLE_LSN)),
-    ("feedback_epoch", Implied::Null(types::INT4)),
-    ("highest_lsn_rcvd", Implied::ReceivedLsn),
-    ("iops", Implied::Null(types::INT8)),
-    ("is_current", Implied::Null(types::BOOL)),
-    ("last_error_timestamp", Implied::Null(types::TIMESTAMPTZ)),
-    ("last_transport_error", Implied::Null(types::INT4)),
-    ("log_buffer_sequence_number", Implied::Null(types::INT8)),
-    ("log_stream_speed_in_kib_per_second", Implied::Null(types::FLOAT8)),
-    ("oldest_read_view_lsn", Implied::Null(types::INT8)),
-    ("oldest_read_view_trx_id", Implied::Null(types::INT8)),
-    ("pending_read_ios", Implied::Null(types::INT8)),
-    ("read_ios", Implied::Null(types::INT8)),
+const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
+    ("active_txns", HiddenColumnSource::Null(types::INT8)),
+    ("cur_replay_latency_in_usec", HiddenColumnSource::Null(types::INT8)),
+    ("current_read_lsn", HiddenColumnSource::SameAs(DURABLE_LSN)),
+    ("feedback_epoch", HiddenColumnSource::Null(types::INT4)),
+    ("highest_lsn_rcvd", HiddenColumnSource::ReceivedLsn),
+    ("iops", HiddenColumnSource::Null(types::INT8)),
+    ("is_current", HiddenColumnSource::Null(types::BOOL)),
+    ("last_error_timestamp", HiddenColumnSource::Null(types::TIMESTAMPTZ)),
+    ("last_transport_error", HiddenColumnSource::Null(types::INT4)),
+    ("log_buffer_sequence_number", HiddenColumnSource::Null(types::INT8)),
+    ("log_stream_speed_in_kib_per_second", HiddenColumnSource::Null(types::FLOAT8)),
+    ("oldest_read_view_lsn", HiddenColumnSource::Null(types::INT8)),
+    ("oldest_read_view_trx_id", HiddenColumnSource::Null(types::INT8)),
+    ("pending_read_ios", HiddenColumnSource::Null(types::INT8)),
+    ("read_ios", HiddenColumnSource::Null(types::INT8)),
 ];
 
-enum Implied {
+enum HiddenColumnSource {
     /// A copy of the row's column with this index.
     SameAs(usize),
     /// The LSN received by the row's instance, which is available only on that instance.
@@ -49,31 +49,31 @@ pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
 
 impl Analyzer<'_> {
     /// Resolves an otherwise unknown column name as one of [`HIDDEN_COLUMNS`].
-    pub(crate) fn implied_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
+    pub(crate) fn hidden_status_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let (found, name) = match column.parts.as_slice() {
-            [name] => (self.only_replica_status(), name),
-            [relation, name] => (self.find_relation_name(None, relation.as_str(), column.pos)?, name),
+            [name] => (self.find_replica_status_item(), name),
+            [relation, name] => (self.find_namespace_item(None, relation.as_str(), column.pos)?, name),
             _ => return Ok(None),
         };
         let found =
             found.filter(|&(up, at)| self.calls_replica_status(up, &self.level_up(up).scope.items[at]));
-        let implied = IMPLIED_COLUMNS.into_iter().find(|(known, _)| *known == name.as_str());
+        let implied = HIDDEN_COLUMNS.into_iter().find(|(known, _)| *known == name.as_str());
         let Some(((up, at), (_, source))) = found.zip(implied) else { return Ok(None) };
         Ok(Some(match source {
-            Implied::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
-            Implied::ReceivedLsn => {
+            HiddenColumnSource::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
+            HiddenColumnSource::ReceivedLsn => {
                 let instance = self.expand_item(up, at, column.pos).swap_remove(SERVER_ID).1;
                 let (arg_types, ty) = (vec![types::TEXT], self.plain_type(types::INT8)?);
-                let proc = self.proc_must(REDOUBT_RECEIVED_LSN)?;
-                Expr::Call(Box::new(Call { arg_types, ty, ..self.call_of(&proc, vec![instance]) }))
+                let proc = self.require_proc(REDOUBT_RECEIVED_LSN)?;
+                Expr::Call(Box::new(Call { arg_types, ty, ..self.make_call(&proc, vec![instance]) }))
             }
-            Implied::Null(ty) => Expr::Const { value: Datum::Null, ty: self.plain_type(ty)? },
+            HiddenColumnSource::Null(ty) => Expr::Const { value: Datum::Null, ty: self.plain_type(ty)? },
         }))
     }
 
     /// The level and item index of the innermost visible `aurora_replica_status()` call. `None` if that level has
     /// several.
-    fn only_replica_status(&self) -> Option<(usize, usize)> {
+    fn find_replica_status_item(&self) -> Option<(usize, usize)> {
         for up in 0..self.levels.len() {
             let scope = &self.level_up(up).scope;
             let mut calls = scope.items.iter().enumerate().filter(|(_, item)| {
@@ -87,7 +87,7 @@ impl Analyzer<'_> {
         None
     }
 
-    fn calls_replica_status(&self, up: usize, item: &NsItem) -> bool {
+    fn calls_replica_status(&self, up: usize, item: &NamespaceItem) -> bool {
         match self.level_up(up).rtable.get(item.rt).map(|entry| &entry.kind) {
             Some(RteKind::Function { functions, .. }) => {
                 functions.len() == 1 && is_replica_status(&functions[0].call)

@@ -1,9 +1,9 @@
 //! RETURNING. OLD, NEW and `merge_action()` are range-table entries that are not part of any FROM clause.
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{ColumnType, Expr, Position, Query, RangeTblEntry, RteKind, TargetEntry};
 use crate::scope::{TABLEOID, system_type, var};
-use crate::updatable_view::{put, renumber};
+use crate::updatable_view::{change_var_rt, substitute_view_column};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The pseudo-relations that RETURNING can read in addition to the statement's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Returned {
+pub enum ReturningRelation {
     /// The target row before the change. For an inserted row, all columns are NULL, including `tableoid`.
     Old,
     /// The target row after the change. For a deleted row, all columns are NULL.
@@ -22,25 +22,25 @@ pub enum Returned {
 }
 
 /// Wraps `value` so that it is NULL when the entry `rt`, `levels_up` levels up, has no row.
-pub fn if_present(rt: usize, levels_up: usize, value: Expr) -> Expr {
+pub fn null_unless_present(rt: usize, levels_up: usize, value: Expr) -> Expr {
     let ty = value.ty();
     let otherwise = Box::new(Expr::Const { value: Datum::Null, ty });
-    Expr::Case { arg: None, whens: vec![(is_present(rt, levels_up), value)], otherwise, ty }
+    Expr::Case { arg: None, whens: vec![(make_presence_test(rt, levels_up), value)], otherwise, ty }
 }
 
 /// Builds a test for whether a table's entry has a row. It checks `tableoid`, which is set even in an all-NULL row.
-pub(crate) fn is_present(rt: usize, levels_up: usize) -> Expr {
+pub(crate) fn make_presence_test(rt: usize, levels_up: usize) -> Expr {
     let table = var(rt, TABLEOID, system_type(TABLEOID), levels_up, Position::default());
     Expr::IsNull { arg: Box::new(Expr::Var(table)), negated: true, row: false }
 }
 
-impl Returned {
+impl ReturningRelation {
     /// The default name, used unless the statement gives an alias.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Returned::Old => "old",
-            Returned::New => "new",
-            Returned::MergeAction => "merge_action",
+            ReturningRelation::Old => "old",
+            ReturningRelation::New => "new",
+            ReturningRelation::MergeAction => "merge_action",
         }
     }
 }
@@ -48,7 +48,7 @@ impl Returned {
 impl RangeTblEntry {
     /// Whether it is RETURNING's OLD or NEW.
     pub fn is_old_or_new(&self) -> bool {
-        matches!(self.kind, RteKind::Returned(Returned::Old | Returned::New))
+        matches!(self.kind, RteKind::Returned(ReturningRelation::Old | ReturningRelation::New))
     }
 }
 
@@ -59,7 +59,7 @@ impl Analyzer<'_> {
         if Behavior::ReturningOldAndNew.is_on() {
             self.add_old_and_new(&raw.aliases)?;
         }
-        let mut targets = self.target_list(&raw.targets, Place::Returning)?;
+        let mut targets = self.target_list(&raw.targets, ParseExprKind::Returning)?;
         if targets.entries.is_empty() {
             let message = "RETURNING must have at least one column";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(first.expr.location())));
@@ -73,8 +73,9 @@ impl Analyzer<'_> {
     /// Analyzes the RETURNING of MERGE, which is its last clause.
     pub(crate) fn merge_returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
         if !raw.targets.is_empty() {
-            let (name, ty) = (Arc::from(Returned::MergeAction.name()), self.plain_type(types::TEXT)?);
-            let kind = RteKind::Returned(Returned::MergeAction);
+            let (name, ty) =
+                (Arc::from(ReturningRelation::MergeAction.name()), self.plain_type(types::TEXT)?);
+            let kind = RteKind::Returned(ReturningRelation::MergeAction);
             let rt = self.add_entry(kind, &name, vec![name.clone()], vec![ty], None)?.rt;
             self.level().rtable[rt].in_from_clause = false;
         }
@@ -83,7 +84,7 @@ impl Analyzer<'_> {
 
     pub(crate) fn merge_action(&self, position: usize) -> PgResult<Expr> {
         for (up, level) in self.levels.iter().rev().enumerate() {
-            if let Some(rt) = find(&level.rtable, Returned::MergeAction) {
+            if let Some(rt) = find_returning_entry(&level.rtable, ReturningRelation::MergeAction) {
                 return Ok(Expr::Var(var(rt, 1, level.rtable[rt].columns[0], up, Position::at(position))));
             }
         }
@@ -94,8 +95,8 @@ impl Analyzer<'_> {
     /// Adds the OLD and NEW entries. A table that is already named `old` or `new` keeps that name.
     fn add_old_and_new(&mut self, aliases: &[ast::ReturningAlias]) -> PgResult<()> {
         for ast::ReturningAlias { is_old, name: ast::Ident { name, .. }, pos } in aliases {
-            let row = if *is_old { Returned::Old } else { Returned::New };
-            if find(&self.level().rtable, row).is_some() {
+            let row = if *is_old { ReturningRelation::Old } else { ReturningRelation::New };
+            if find_returning_entry(&self.level().rtable, row).is_some() {
                 let message = format!("{} cannot be specified multiple times", row.name().to_uppercase());
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(*pos)));
             }
@@ -105,10 +106,13 @@ impl Analyzer<'_> {
             }
             self.add_returned_row(row, name)?;
         }
-        for row in [Returned::Old, Returned::New] {
+        for row in [ReturningRelation::Old, ReturningRelation::New] {
             let is_rules =
                 self.levels[0].scope.is_rule && self.is_top_level() && !self.levels[0].scope.items.is_empty();
-            if find(&self.level().rtable, row).is_none() && !is_rules && !self.has_item_named(row.name()) {
+            if find_returning_entry(&self.level().rtable, row).is_none()
+                && !is_rules
+                && !self.has_item_named(row.name())
+            {
                 self.add_returned_row(row, &row.name().into())?;
             }
         }
@@ -119,7 +123,7 @@ impl Analyzer<'_> {
         self.level_up(0).scope.items.iter().any(|item| item.rel_visible && &*item.name == name)
     }
 
-    fn add_returned_row(&mut self, row: Returned, name: &Arc<str>) -> PgResult<()> {
+    fn add_returned_row(&mut self, row: ReturningRelation, name: &Arc<str>) -> PgResult<()> {
         let level = self.level_up(0);
         let target = level.scope.items.iter().find(|item| level.scope.target == Some(item.rt));
         let target = target.ok_or_else(|| PgError::internal("RETURNING without a target"))?;
@@ -133,12 +137,12 @@ impl Analyzer<'_> {
     }
 }
 
-pub(crate) fn find(rtable: &[RangeTblEntry], what: Returned) -> Option<usize> {
+pub(crate) fn find_returning_entry(rtable: &[RangeTblEntry], what: ReturningRelation) -> Option<usize> {
     rtable.iter().position(|entry| entry.kind == RteKind::Returned(what))
 }
 
 /// Updates the columns of OLD and NEW to match the query's current target.
-pub(crate) fn follow_target(query: &mut Query) {
+pub(crate) fn sync_old_and_new_columns(query: &mut Query) {
     let Some(target) = query.result_relation else { return };
     for rt in 0..query.rtable.len() {
         if query.rtable[rt].is_old_or_new() {
@@ -149,26 +153,26 @@ pub(crate) fn follow_target(query: &mut Query) {
 }
 
 /// A relation's columns, expressed over the target that a view or rule has substituted for it.
-pub(crate) struct Redirection<'a> {
+pub(crate) struct ReturningColumnMap<'a> {
     pub columns: &'a [Expr],
     pub row_type: ColumnType,
     pub target: usize,
 }
 
-impl Redirection<'_> {
+impl ReturningColumnMap<'_> {
     /// Rewrites a column of the relation's OLD or NEW as an expression over the target's OLD or NEW, which is the entry
     /// `row`.
-    pub(crate) fn put(&self, node: &mut Expr, depth: usize, row: usize) {
+    pub(crate) fn substitute(&self, node: &mut Expr, depth: usize, row: usize) {
         let Expr::Var(var) = node else { return };
         var.rt = row;
         if var.attno < 0 {
             return;
         }
         let mut columns = self.columns.to_vec();
-        columns.iter_mut().for_each(|column| renumber(column, self.target, row));
-        put(node, depth, row, &columns, self.row_type);
+        columns.iter_mut().for_each(|column| change_var_rt(column, self.target, row));
+        substitute_view_column(node, depth, row, &columns, self.row_type);
         if !matches!(node, Expr::Var(var) if var.rt == row) {
-            *node = if_present(row, depth, node.clone());
+            *node = null_unless_present(row, depth, node.clone());
         }
     }
 }

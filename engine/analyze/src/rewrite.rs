@@ -6,9 +6,9 @@
 pub(crate) mod action;
 
 use crate::analyzer::Analyzer;
+use crate::partial_assignment::merge_assignments;
 use crate::query::{CommandType, Expr, Query, RteKind};
-use crate::store::merge;
-use crate::updatable_view::{cannot, has_instead_trigger};
+use crate::updatable_view::{has_instead_trigger, not_updatable_error};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
@@ -21,84 +21,87 @@ const MAX_ACTIONS: usize = 10_000;
 
 /// The queries that rules produced from a statement. Attached to the query or plan whose rows the client receives.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rewritten<T> {
+pub struct RuleProducts<T> {
     /// The original statement's command type.
     pub command: CommandType,
     /// The other queries, in the order in which they run.
     pub others: Vec<T>,
     /// Number of `others` that run before the main query, or `None` if the main query is only a placeholder.
-    pub place: Option<usize>,
+    pub main_index: Option<usize>,
     /// The query whose row count is reported for the statement, as an index among all executed queries.
-    pub counted: Option<usize>,
+    pub tag_index: Option<usize>,
     /// The kind of rule to name in the error when exactly one query is required.
-    pub kind: &'static str,
+    pub rule_kind: &'static str,
 }
 
 /// The source of a rewritten query: the original statement or a kind of rule.
 #[derive(Clone, Copy, PartialEq)]
-enum Origin {
+enum QuerySource {
     Statement,
     Instead,
     ConditionalInstead,
     Also,
 }
 
-type Products = Vec<(Query, Origin)>;
+type ProductQueries = Vec<(Query, QuerySource)>;
 
 /// The result of firing one relation's rules for one query.
 #[derive(Default)]
-struct Fired {
-    actions: Products,
+struct FiredRules {
+    actions: ProductQueries,
     /// Whether an unconditional INSTEAD rule has replaced the query.
-    replaced: bool,
+    is_replaced: bool,
     /// The conditions of conditional INSTEAD rules. The original query handles only the rows that satisfy none of them.
-    diverted: Vec<Expr>,
+    instead_conditions: Vec<Expr>,
 }
 
 /// Tracks recursion and the number of rule actions while one statement is rewritten.
 #[derive(Default)]
-struct Rounds {
-    under_way: Vec<(Oid, CommandType)>,
+struct RewriteState {
+    active: Vec<(Oid, CommandType)>,
     actions: usize,
 }
 
 impl Analyzer<'_> {
     /// Rewrites a whole statement.
     pub(crate) fn rewrite(&mut self, mut query: Query) -> PgResult<Query> {
-        let mut rounds = Rounds::default();
-        self.rewrite_ctes(&mut query, &mut rounds)?;
+        let mut state = RewriteState::default();
+        self.rewrite_ctes(&mut query, &mut state)?;
         let command = query.command;
         if command == CommandType::Select {
             return Ok(query);
         }
         let has_ctes = !query.ctes.is_empty();
-        let mut products = self.round(query, Origin::Statement, false, &mut rounds)?;
+        let mut products = self.rewrite_for_target(query, QuerySource::Statement, false, &mut state)?;
         if has_ctes && products.iter().filter(|(query, _)| !query.ctes.is_empty()).count() > 1 {
-            return Err(refusal(
+            return Err(not_supported_error(
                 "WITH cannot be used in a query that is rewritten by rules into multiple queries",
             ));
         }
-        let counted = products.iter().position(|(_, origin)| *origin == Origin::Statement).or_else(|| {
-            products.iter().rposition(|(query, origin)| query.command == command && *origin != Origin::Also)
-        });
-        if products.len() == 1 && counted.is_some() {
+        let tag_index =
+            products.iter().position(|(_, origin)| *origin == QuerySource::Statement).or_else(|| {
+                products
+                    .iter()
+                    .rposition(|(query, origin)| query.command == command && *origin != QuerySource::Also)
+            });
+        if products.len() == 1 && tag_index.is_some() {
             return Ok(products.remove(0).0);
         }
-        let kind = kind_of(&products);
-        let place = products.iter().position(|(query, _)| !query.returning.is_empty()).or(counted);
-        let mut main = place.map_or_else(no_rows, |place| products.remove(place).0);
+        let rule_kind = rule_kind_name(&products);
+        let main_index = products.iter().position(|(query, _)| !query.returning.is_empty()).or(tag_index);
+        let mut main = main_index.map_or_else(query_without_rows, |index| products.remove(index).0);
         let others = products.into_iter().map(|(query, _)| query).collect();
-        main.rewritten = Some(Box::new(Rewritten { command, others, place, counted, kind }));
+        main.rewritten = Some(Box::new(RuleProducts { command, others, main_index, tag_index, rule_kind }));
         Ok(main)
     }
 
-    fn rewrite_ctes(&mut self, query: &mut Query, rounds: &mut Rounds) -> PgResult<()> {
+    fn rewrite_ctes(&mut self, query: &mut Query, state: &mut RewriteState) -> PgResult<()> {
         for cte in query.ctes.iter_mut().filter(|cte| cte.query.command != CommandType::Select) {
-            let written = std::mem::replace(&mut *cte.query, no_rows());
-            let mut products = self.round(written, Origin::Statement, false, rounds)?;
+            let written = std::mem::replace(&mut *cte.query, query_without_rows());
+            let mut products = self.rewrite_for_target(written, QuerySource::Statement, false, state)?;
             if products.len() != 1 || products[0].0.rtable.is_empty() {
-                let kind = if products.len() == 1 { "DO INSTEAD NOTIFY" } else { kind_of(&products) };
-                return Err(refusal(format!(
+                let kind = if products.len() == 1 { "DO INSTEAD NOTIFY" } else { rule_kind_name(&products) };
+                return Err(not_supported_error(format!(
                     "{kind} rules are not supported for data-modifying statements in WITH"
                 )));
             }
@@ -109,68 +112,68 @@ impl Analyzer<'_> {
 
     /// Rewrites a query for its current target. `cascades` is set if a view above the target has WITH CASCADED CHECK
     /// OPTION.
-    fn round(
+    fn rewrite_for_target(
         &mut self,
         mut query: Query,
-        origin: Origin,
+        origin: QuerySource,
         cascades: bool,
-        rounds: &mut Rounds,
-    ) -> PgResult<Products> {
+        state: &mut RewriteState,
+    ) -> PgResult<ProductQueries> {
         if query.command == CommandType::Select {
             return Ok(vec![(query, origin)]);
         }
-        let (relation, command) = (self.target_of(&query)?, query.command);
+        let (relation, command) = (self.target_relation(&query)?, query.command);
         if command == CommandType::Merge {
             check_merge(&relation)?;
         }
-        self.complete(&mut query, &relation)?;
+        self.rewrite_target_list(&mut query, &relation)?;
         if relation.rules.is_empty() {
-            return Ok(vec![(self.last_round(query, &relation)?, origin)]);
+            return Ok(vec![(self.finish_rewrite(query, &relation)?, origin)]);
         }
         // Each rule and each view can double the statement's expressions.
         self.env.check_interrupts()?;
-        rounds.enter(&relation, command)?;
-        let fired = self.fire_rules(&query, &relation, rounds)?;
+        state.enter(&relation, command)?;
+        let fired = self.fire_rules(&query, &relation, state)?;
         let passes_down = relation.kind == 'v'
-            && !fired.replaced
+            && !fired.is_replaced
             && query.actions().iter().any(|action| !has_instead_trigger(&relation, *action));
-        check_fired(&query, &relation, &fired, passes_down)?;
+        check_fired_rules(&query, &relation, &fired, passes_down)?;
         let mut products = Vec::new();
         for (action, origin) in fired.actions {
-            products.extend(self.round(action, origin, false, rounds)?);
+            products.extend(self.rewrite_for_target(action, origin, false, state)?);
         }
-        let own = if fired.replaced {
+        let own = if fired.is_replaced {
             Vec::new()
         } else if passes_down {
-            let cascades = self.pass_through_view(&mut query, &relation, cascades)?;
-            self.round(query, origin, cascades, rounds)?
+            let cascades = self.rewrite_target_view(&mut query, &relation, cascades)?;
+            self.rewrite_for_target(query, origin, cascades, state)?
         } else {
-            for condition in fired.diverted {
-                restrict(
+            for condition in fired.instead_conditions {
+                add_qual(
                     &mut query,
                     Expr::BooleanTest { arg: Box::new(condition), value: Some(true), negated: true },
                 );
             }
-            vec![(self.last_round(query, &relation)?, origin)]
+            vec![(self.finish_rewrite(query, &relation)?, origin)]
         };
         // Actions run after an INSERT, to see the inserted rows, and before UPDATE or DELETE, to see the rows about to
         // change.
-        let place = if command == CommandType::Insert { 0 } else { products.len() };
-        products.splice(place..place, own);
-        rounds.under_way.pop();
+        let index = if command == CommandType::Insert { 0 } else { products.len() };
+        products.splice(index..index, own);
+        state.active.pop();
         Ok(products)
     }
 
-    pub(crate) fn target_of(&self, query: &Query) -> PgResult<Arc<Relation>> {
+    pub(crate) fn target_relation(&self, query: &Query) -> PgResult<Arc<Relation>> {
         let relid = query.result_relation.map_or(0, |rt| query.rtable[rt].perms_relid);
         let found = self.catalog.relation_by_oid(relid)?;
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
     }
 
     /// Reduces the query to one assignment per column, filling in the relation's defaults.
-    pub(crate) fn complete(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
+    pub(crate) fn rewrite_target_list(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
         if query.command == CommandType::Merge {
-            return self.in_level(|analyzer| analyzer.complete_steps(&mut query.merge, relation));
+            return self.in_new_level(|analyzer| analyzer.expand_when_targets(&mut query.merge, relation));
         }
         let written = std::mem::take(&mut query.target_list);
         if query.command != CommandType::Insert {
@@ -183,10 +186,10 @@ impl Analyzer<'_> {
             .rtable
             .iter()
             .position(|entry| matches!(&entry.kind, RteKind::Values(rows) if has_defaults(rows)));
-        let (written, overriding) = (merge(written, relation)?, query.overriding_system);
-        query.target_list = self.with_ranges(query, |analyzer| match relation.kind {
+        let (written, overriding) = (merge_assignments(written, relation)?, query.overriding_system);
+        query.target_list = self.with_rtable(query, |analyzer| match relation.kind {
             'v' => analyzer.view_defaults(relation, written, values_rt),
-            _ => analyzer.complete_row(written, relation, overriding, values_rt),
+            _ => analyzer.expand_insert_targets(written, relation, overriding, values_rt),
         })?;
         if let Some(conflict) = &mut query.on_conflict {
             conflict.set = self.finish_assignments(std::mem::take(&mut conflict.set), relation)?;
@@ -195,12 +198,12 @@ impl Analyzer<'_> {
     }
 
     /// Runs `f` in a query level that holds the range table of an already analyzed query.
-    pub(crate) fn with_ranges<T>(
+    pub(crate) fn with_rtable<T>(
         &mut self,
         query: &mut Query,
         f: impl FnOnce(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
-        self.in_level(|analyzer| {
+        self.in_new_level(|analyzer| {
             analyzer.level().rtable = std::mem::take(&mut query.rtable);
             let result = f(analyzer);
             query.rtable = std::mem::take(&mut analyzer.level().rtable);
@@ -209,54 +212,61 @@ impl Analyzer<'_> {
     }
 
     /// Finishes the rewrite once `relation` is known to be the final target.
-    fn last_round(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
+    fn finish_rewrite(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
-            self.catalog.check_foreign_changes(relation, query.command.verb())?;
+            self.catalog.check_foreign_table_writable(relation, query.command.verb())?;
         }
         if let Some(conflict) = &mut query.on_conflict {
             self.choose_arbiters(conflict, relation)?;
         }
-        crate::returning::follow_target(&mut query);
+        crate::returning::sync_old_and_new_columns(&mut query);
         if query.command == CommandType::Merge {
-            crate::merge::finish(&mut query);
+            crate::merge::finish_merge(&mut query);
         }
         if relation.kind == 'v' && query.command != CommandType::Insert {
-            self.leave_to_triggers(&mut query, relation)?;
+            self.prepare_instead_triggers(&mut query, relation)?;
         }
         Ok(query)
     }
 
-    fn fire_rules(&mut self, query: &Query, relation: &Relation, rounds: &mut Rounds) -> PgResult<Fired> {
+    fn fire_rules(
+        &mut self,
+        query: &Query,
+        relation: &Relation,
+        state: &mut RewriteState,
+    ) -> PgResult<FiredRules> {
         const REPLICA: f64 = 1.0;
-        let mut fired = Fired::default();
-        for row in relation.rules.iter().filter(|row| row.ev_type == event_letter(query.command)) {
+        let mut fired = FiredRules::default();
+        for row in relation.rules.iter().filter(|row| row.ev_type == event_code(query.command)) {
             let is_replica = self.env.real_parameter("session_replication_role")? == REPLICA;
             if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
                 continue;
             }
-            let rule = self.rule_to_fire(relation, row)?;
+            let rule = self.load_rule_for_firing(relation, row)?;
             let origin = match (&rule.condition, row.is_instead) {
-                (_, false) => Origin::Also,
-                (None, true) => Origin::Instead,
+                (_, false) => QuerySource::Also,
+                (None, true) => QuerySource::Instead,
                 (Some(condition), true) => {
-                    fired.diverted.push(self.rows_of(query, relation)?.put_in_condition(condition));
-                    Origin::ConditionalInstead
+                    fired
+                        .instead_conditions
+                        .push(self.old_and_new(query, relation)?.substitute_in_condition(condition));
+                    QuerySource::ConditionalInstead
                 }
             };
-            fired.replaced |= origin == Origin::Instead;
+            fired.is_replaced |= origin == QuerySource::Instead;
             for action in rule.actions {
-                rounds.actions += 1;
-                if rounds.actions > MAX_ACTIONS {
+                state.actions += 1;
+                if state.actions > MAX_ACTIONS {
                     let message = format!("statement sets off more than {MAX_ACTIONS} rule actions");
                     return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
                 }
                 let product = match action {
                     crate::rule::RuleAction::Notify { channel, payload } => {
-                        self.notification(&channel, payload)?
+                        self.notify_query(&channel, payload)?
                     }
                     crate::rule::RuleAction::Query(mut action) => {
-                        self.rewrite_ctes(&mut action, rounds)?;
-                        self.join_action(*action, rule.condition.as_ref(), query, relation)?
+                        self.rewrite_ctes(&mut action, state)?;
+                        self.rewrite_rule_action(*action, rule.condition.as_ref(), query, relation)?
                     }
                 };
                 fired.actions.push((product, origin));
@@ -266,24 +276,24 @@ impl Analyzer<'_> {
     }
 }
 
-impl Rounds {
+impl RewriteState {
     fn enter(&mut self, relation: &Relation, command: CommandType) -> PgResult<()> {
-        if self.under_way.contains(&(relation.oid, command)) {
+        if self.active.contains(&(relation.oid, command)) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", relation.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
         // Views alone need no limit here, because the cost of expanding them bounds them.
-        if self.under_way.len().min(self.actions) >= MAX_DEPTH {
+        if self.active.len().min(self.actions) >= MAX_DEPTH {
             let message = format!("rules are nested more than {MAX_DEPTH} levels deep");
             return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
         }
-        self.under_way.push((relation.oid, command));
+        self.active.push((relation.oid, command));
         Ok(())
     }
 }
 
 /// The `pg_rewrite.ev_type` code of a command.
-pub(crate) fn event_letter(command: CommandType) -> char {
+pub(crate) fn event_code(command: CommandType) -> char {
     match command {
         CommandType::Select => '1',
         CommandType::Update => '2',
@@ -294,7 +304,7 @@ pub(crate) fn event_letter(command: CommandType) -> char {
 }
 
 /// The keyword for a `pg_rewrite.ev_type` code.
-pub(crate) fn event_word(letter: char) -> &'static str {
+pub(crate) fn event_keyword(letter: char) -> &'static str {
     match letter {
         '1' => "SELECT",
         '2' => "UPDATE",
@@ -304,27 +314,27 @@ pub(crate) fn event_word(letter: char) -> &'static str {
 }
 
 /// Adds a condition to WHERE.
-pub(crate) fn restrict(query: &mut Query, condition: Expr) {
+pub(crate) fn add_qual(query: &mut Query, condition: Expr) {
     query.jointree.quals = Some(match query.jointree.quals.take() {
         None => condition,
         Some(own) => Expr::And(vec![own, condition]),
     });
 }
 
-pub(crate) fn refusal(message: impl Into<String>) -> PgError {
+pub(crate) fn not_supported_error(message: impl Into<String>) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-fn no_rows() -> Query {
-    let mut query = crate::setop::placeholder();
-    restrict(&mut query, crate::coerce::constant(Datum::Bool(false), types::BOOL));
+fn query_without_rows() -> Query {
+    let mut query = crate::setop::empty_query();
+    add_qual(&mut query, crate::coerce::constant(Datum::Bool(false), types::BOOL));
     query
 }
 
-fn kind_of(products: &Products) -> &'static str {
+fn rule_kind_name(products: &ProductQueries) -> &'static str {
     let kind = products.iter().find_map(|(_, origin)| match origin {
-        Origin::ConditionalInstead => Some("conditional DO INSTEAD"),
-        Origin::Also => Some("DO ALSO"),
+        QuerySource::ConditionalInstead => Some("conditional DO INSTEAD"),
+        QuerySource::Also => Some("DO ALSO"),
         _ => None,
     });
     kind.unwrap_or(if products.is_empty() { "DO INSTEAD NOTHING" } else { "multi-statement DO INSTEAD" })
@@ -334,36 +344,47 @@ fn check_merge(relation: &Relation) -> PgResult<()> {
     if relation
         .rules
         .iter()
-        .all(|rule| rule.ev_enabled == 'D' || rule.ev_type == event_letter(CommandType::Select))
+        .all(|rule| rule.ev_enabled == 'D' || rule.ev_type == event_code(CommandType::Select))
     {
         return Ok(());
     }
-    Err(refusal(format!("cannot execute MERGE on relation \"{}\"", relation.name))
+    Err(not_supported_error(format!("cannot execute MERGE on relation \"{}\"", relation.name))
         .detail("MERGE is not supported for relations with rules."))
 }
 
 /// Rejects statement features that are incompatible with the rules that fired.
-fn check_fired(query: &Query, relation: &Relation, fired: &Fired, passes_down: bool) -> PgResult<()> {
+fn check_fired_rules(
+    query: &Query,
+    relation: &Relation,
+    fired: &FiredRules,
+    passes_down: bool,
+) -> PgResult<()> {
     if passes_down {
         let detail = "Views with conditional DO INSTEAD rules are not automatically updatable.";
-        return if fired.diverted.is_empty() {
+        return if fired.instead_conditions.is_empty() {
             Ok(())
         } else {
-            Err(cannot(relation, query.command, query.command).detail(detail))
+            Err(not_updatable_error(relation, query.command, query.command).detail(detail))
         };
     }
     let lists = fired.actions.iter().filter(|(action, _)| !action.returning.is_empty()).count();
     if lists > 1 {
-        return Err(refusal("cannot have RETURNING lists in multiple rules"));
+        return Err(not_supported_error("cannot have RETURNING lists in multiple rules"));
     }
-    if lists == 0 && !query.returning.is_empty() && (fired.replaced || !fired.diverted.is_empty()) {
-        let event = event_word(event_letter(query.command));
-        return Err(refusal(format!("cannot perform {event} RETURNING on relation \"{}\"", relation.name))
-            .hint(format!("You need an unconditional ON {event} DO INSTEAD rule with a RETURNING clause.")));
+    if lists == 0
+        && !query.returning.is_empty()
+        && (fired.is_replaced || !fired.instead_conditions.is_empty())
+    {
+        let event = event_keyword(event_code(query.command));
+        return Err(not_supported_error(format!(
+            "cannot perform {event} RETURNING on relation \"{}\"",
+            relation.name
+        ))
+        .hint(format!("You need an unconditional ON {event} DO INSTEAD rule with a RETURNING clause.")));
     }
-    let has_update_rule = relation.rules.iter().any(|rule| rule.ev_type == event_letter(CommandType::Update));
+    let has_update_rule = relation.rules.iter().any(|rule| rule.ev_type == event_code(CommandType::Update));
     if query.on_conflict.is_some() && (has_update_rule || !fired.actions.is_empty()) {
-        return Err(refusal(
+        return Err(not_supported_error(
             "INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules",
         ));
     }

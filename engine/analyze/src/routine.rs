@@ -1,10 +1,10 @@
 //! The results of statements in functions, cast to what the function is declared to return
 //! (PostgreSQL's `check_sql_fn_retval`).
 
-use crate::analyzer::Place;
-use crate::coerce::Coercion;
+use crate::analyzer::ParseExprKind;
+use crate::coerce::CoercionContext;
 use crate::query::{Call, ColumnType, CommandType, Expr, Query, TargetEntry};
-use crate::setop::{placeholder, wrap};
+use crate::setop::{empty_query, wrap_in_subquery};
 use crate::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::rows::PgProc;
@@ -26,14 +26,14 @@ pub fn coerce_results(
     for (at, &(wanted, typmod)) in declared.iter().enumerate() {
         let found = query.outputs()[at].expr.ty();
         if (typmod < 0 || typmod == found.typmod)
-            && (found.type_oid == wanted || is_same_value(&analyzer, found.type_oid, wanted)?)
+            && (found.type_oid == wanted || needs_no_conversion(&analyzer, found.type_oid, wanted)?)
         {
             continue;
         }
         // Columns used to sort, group or compare rows must keep their types, so wrap the query first.
         let is_key = query.sort.iter().chain(&query.group_by).any(|key| key.target == at);
         if is_key || query.set_operation.is_some() || query.distinct.is_some() || !query.windows.is_empty() {
-            *query = wrap(std::mem::replace(query, placeholder()));
+            *query = wrap_in_subquery(std::mem::replace(query, empty_query()));
         }
         let entry = match query.command {
             CommandType::Select => &mut query.target_list[at],
@@ -43,7 +43,7 @@ pub fn coerce_results(
             entry.expr.clone(),
             wanted,
             typmod,
-            Coercion::Assignment,
+            CoercionContext::Assignment,
             false,
             None,
         )? {
@@ -59,7 +59,7 @@ pub fn coerce_results(
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn label_results(
+pub fn relabel_results(
     query: Query,
     columns: &[ColumnType],
     context: AnalyzeContext<'_>,
@@ -72,7 +72,7 @@ pub fn label_results(
     if found.len() == columns.len() && found.iter().zip(columns).all(is_exact) {
         return Ok(Some(query));
     }
-    let (analyzer, mut query) = (context.analyzer(), wrap(query));
+    let (analyzer, mut query) = (context.analyzer(), wrap_in_subquery(query));
     let mut targets = std::mem::take(&mut query.target_list).into_iter();
     for &wanted in columns {
         if wanted.type_oid == 0 {
@@ -89,26 +89,30 @@ pub fn label_results(
         let Some(target) = targets.next() else { return Ok(None) };
         let own = target.expr.ty();
         let has_type =
-            own.type_oid == wanted.type_oid || is_same_value(&analyzer, own.type_oid, wanted.type_oid)?;
+            own.type_oid == wanted.type_oid || needs_no_conversion(&analyzer, own.type_oid, wanted.type_oid)?;
         if !has_type || wanted.typmod >= 0 && wanted.typmod != own.typmod {
             return Ok(None);
         }
-        query.target_list.push(TargetEntry { expr: target.expr.labelled(wanted), ..target });
+        query.target_list.push(TargetEntry { expr: target.expr.relabeled(wanted), ..target });
     }
     Ok(targets.next().is_none().then_some(query))
 }
 
 /// Whether values of `found` are valid values of `expected` without conversion. Never true for a domain, whose
 /// constraints must be checked.
-fn is_same_value(analyzer: &crate::analyzer::Analyzer<'_>, found: Oid, wanted: Oid) -> PgResult<bool> {
-    if analyzer.catalog.type_info_must(wanted)?.typtype == 'd' {
+fn needs_no_conversion(
+    analyzer: &crate::analyzer::Analyzer<'_>,
+    found: Oid,
+    expected: Oid,
+) -> PgResult<bool> {
+    if analyzer.catalog.require_type_info(expected)?.typtype == 'd' {
         return Ok(false);
     }
     // `integer` is binary-coercible to the OID types, but has a different datum representation.
     if analyzer.catalog.base_type(found, -1)?.0 == types::INT4 {
-        return Ok(wanted == types::INT4);
+        return Ok(expected == types::INT4);
     }
-    Ok(wanted != types::RECORD && analyzer.catalog.is_binary_coercible(found, wanted)?)
+    Ok(expected != types::RECORD && analyzer.catalog.is_binary_coercible(found, expected)?)
 }
 
 /// The types of a function's output parameters in a call with arguments of these types; `None` if it has none.
@@ -142,7 +146,7 @@ pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -
     let declared = analyzer.params.clone();
     if let Err(error) = procedure_call(&mut analyzer, call) {
         let has_void = declared.types().contains(&redoubt_functions::types::VOID);
-        if !has_void || analyzer.env.refuses(redoubt_version::Leniency::VoidCallArguments) {
+        if !has_void || analyzer.env.rejects(redoubt_version::Leniency::VoidCallArguments) {
             return Err(error);
         }
         analyzer.params = declared;
@@ -154,7 +158,7 @@ pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -
 
 fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> PgResult<Call> {
     let raw = ast::Expr::Call(Box::new(call.clone()));
-    let value = analyzer.in_level(|analyzer| analyzer.expr(&raw, Place::CallArgument));
+    let value = analyzer.in_new_level(|analyzer| analyzer.expr(&raw, ParseExprKind::CallArgument));
     let value = value.map_err(|error| match error.message().strip_prefix("function ") {
         // The error is about the procedure itself, not a function among its arguments.
         Some(rest) if error.code() == code::UNDEFINED_FUNCTION && error.fields().position == Some(call.pos) => {
@@ -163,15 +167,15 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
             PgError::new(code::UNDEFINED_FUNCTION, format!("procedure {rest}")).hint(hint).at(Some(call.pos))
         }
         None if error.code() == code::GROUPING_ERROR && error.fields().position == Some(call.pos) => {
-let types = call.args.iter().map(|arg| Ok(analyzer.in_level(|analyzer| analyzer.expr(&arg.value, Place::CallArgument))?.ty().type_oid));
-types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyzer, call, &types)) } _ => error,
+let types = call.args.iter().map(|arg| Ok(analyzer.in_new_level(|analyzer| analyzer.expr(&arg.value, ParseExprKind::CallArgument))?.ty().type_oid));
+types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure_error(analyzer, call, &types)) } _ => error,
     })?;
     let found = match value {
         Expr::Call(found) => Some(*found),
         _ => None,
     };
     let proc = match &found {
-        Some(found) => Some(analyzer.proc_must(found.proc_oid)?),
+        Some(found) => Some(analyzer.require_proc(found.proc_oid)?),
         None => None,
     };
     let (Some(found), Some(_)) = (found, proc.as_ref().filter(|proc| proc.prokind == 'p')) else {
@@ -179,7 +183,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyz
             Some(proc) => proc.proargtypes.clone(),
             None => Vec::new(),
         };
-        return Err(not_a_procedure(analyzer, call, &actual));
+        return Err(not_a_procedure_error(analyzer, call, &actual));
     };
     let mut nested = None;
     for arg in &found.args {
@@ -191,7 +195,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyz
         });
     }
     for (oid, position) in nested.into_iter().flatten().filter(|(oid, _)| *oid != 0) {
-        let proc = analyzer.proc_must(oid)?;
+        let proc = analyzer.require_proc(oid)?;
         if proc.prokind == 'p' {
             let signature = analyzer.signature(&proc.proname, &proc.proargtypes, &[])?;
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is a procedure"))
@@ -202,7 +206,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyz
     Ok(found)
 }
 
-fn not_a_procedure(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: &[Oid]) -> PgError {
+fn not_a_procedure_error(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: &[Oid]) -> PgError {
     match analyzer.signature(&call.name.dotted(), types, &[]) {
         Ok(signature) => PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is not a procedure"))
             .hint("To call a function, use SELECT.")
@@ -215,8 +219,8 @@ fn not_a_procedure(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: 
 ///
 /// # Errors
 /// Returns any error from analyzing the argument.
-pub fn fits_parameter(arg: &ast::Expr, parameter: Oid, context: AnalyzeContext<'_>) -> PgResult<bool> {
+pub fn can_coerce_argument(arg: &ast::Expr, parameter: Oid, context: AnalyzeContext<'_>) -> PgResult<bool> {
     let mut analyzer = context.analyzer();
-    let value = analyzer.in_level(|analyzer| analyzer.expr(arg, Place::CallArgument))?;
-    analyzer.can_coerce_types(&[value.ty().type_oid], &[parameter], Coercion::Implicit)
+    let value = analyzer.in_new_level(|analyzer| analyzer.expr(arg, ParseExprKind::CallArgument))?;
+    analyzer.can_coerce_types(&[value.ty().type_oid], &[parameter], CoercionContext::Implicit)
 }

@@ -1,13 +1,13 @@
 //! Row security: turns the policies of a query's tables into filters on the rows read and checks on the rows written.
 //! This is a separate step between analysis and planning, because the result is valid for one role only.
 
-use crate::analyzer::Place;
-use crate::default_expr::{TableShape, analyze_condition};
+use crate::analyzer::ParseExprKind;
+use crate::ddl_expr::{TableShape, analyze_condition};
 use crate::params::Params;
 use crate::query::{ColumnType, CommandType, Expr, Perms, Query, RteKind};
 use crate::statement::AnalyzeContext;
-use crate::updatable_view::renumber;
-use crate::view::{PG_CATALOG, read_as, without_position};
+use crate::updatable_view::change_var_rt;
+use crate::view::{PG_CATALOG, set_check_as_user, without_position};
 use crate::visit;
 use redoubt_catalog::rows::PgPolicy;
 use redoubt_catalog::{CatalogView, Relation};
@@ -53,7 +53,7 @@ pub enum CheckedRow {
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn is_under_policies(catalog: &CatalogView<'_>, role: Oid, table: &Relation) -> PgResult<bool> {
+pub fn policies_apply_to(catalog: &CatalogView<'_>, role: Oid, table: &Relation) -> PgResult<bool> {
     Ok(table.class.relrowsecurity
         && !catalog.role_by_oid(role)?.is_some_and(|row| row.rolsuper || row.rolbypassrls)
         && (table.class.relforcerowsecurity || !catalog.has_privileges_of(role, table.owner)?))
@@ -65,7 +65,7 @@ pub struct RowSecurity<'a> {
     env: &'a dyn Env,
     user: Oid,
     /// The setting `row_security`.
-    allowed: bool,
+    is_enabled: bool,
     /// The tables whose policies are being expanded, outermost first.
     expanding: Vec<Oid>,
     /// Whether any table had row security enabled, so that another user may need a different plan.
@@ -76,12 +76,12 @@ pub struct RowSecurity<'a> {
 
 impl<'a> RowSecurity<'a> {
     /// Creates the state for `user`. If `is_enabled` is false, any query that policies would affect is rejected.
-    pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, allowed: bool) -> Self {
+    pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, is_enabled: bool) -> Self {
         RowSecurity {
             catalog,
             env,
             user,
-            allowed,
+            is_enabled,
             expanding: Vec::new(),
             depends_on_user: false,
             applied: false,
@@ -96,13 +96,13 @@ impl<'a> RowSecurity<'a> {
         let mut result = Ok(());
         visit::each_query(query, 0, &mut |query, _| {
             if result.is_ok() {
-                result = (0..query.rtable.len()).try_for_each(|rt| self.secure(query, rt));
+                result = (0..query.rtable.len()).try_for_each(|rt| self.apply_to_entry(query, rt));
             }
         });
         result
     }
 
-    fn secure(&mut self, query: &mut Query, rt: usize) -> PgResult<()> {
+    fn apply_to_entry(&mut self, query: &mut Query, rt: usize) -> PgResult<()> {
         let (entry, is_target) = (&query.rtable[rt], query.result_relation == Some(rt));
         let RteKind::Relation { relid, .. } = entry.kind else { return Ok(()) };
         // The walk visits a policy's subqueries again after they were expanded, so skip them.
@@ -114,25 +114,26 @@ impl<'a> RowSecurity<'a> {
         self.depends_on_user = true;
         let check_as_user = entry.check_as_user;
         let role = if check_as_user == 0 { self.user } else { check_as_user };
-        if !is_under_policies(&self.catalog, role, &table)? {
+        if !policies_apply_to(&self.catalog, role, &table)? {
             return Ok(());
         }
-        self.check_allowed(role, &table)?;
+        self.check_enabled(role, &table)?;
         self.applied = true;
         let command = if is_target { query.command } else { CommandType::Select };
-        let policies = Policies { security: self, table: &table, rows: self.policies_for(role, &table)?, rt };
+        let policies =
+            ApplicablePolicies { security: self, table: &table, rows: self.policies_for(role, &table)?, rt };
         let mut quals = policies.quals(command, entry.required_perms)?;
         let mut checks = policies.checks(command, entry.required_perms, query)?;
         for condition in quals.iter_mut().chain(checks.iter_mut().map(|check| &mut check.condition)) {
-            self.expand(condition, &table, check_as_user)?;
+            self.apply_to_subqueries(condition, &table, check_as_user)?;
         }
         query.rtable[rt].security_quals.splice(..0, quals);
         query.policy_checks.extend(checks);
         Ok(())
     }
 
-    fn check_allowed(&self, role: Oid, table: &Relation) -> PgResult<()> {
-        if self.allowed {
+    fn check_enabled(&self, role: Oid, table: &Relation) -> PgResult<()> {
+        if self.is_enabled {
             return Ok(());
         }
         let message =
@@ -158,14 +159,19 @@ impl<'a> RowSecurity<'a> {
 
     /// Applies row security to a policy's subqueries. They run with the privileges of the role that reads the policy's
     /// table.
-    fn expand(&mut self, condition: &mut Expr, table: &Relation, check_as_user: Oid) -> PgResult<()> {
+    fn apply_to_subqueries(
+        &mut self,
+        condition: &mut Expr,
+        table: &Relation,
+        check_as_user: Oid,
+    ) -> PgResult<()> {
         let is_recursive = self.expanding.contains(&table.oid);
         self.expanding.push(table.oid);
         let mut result = Ok(());
         visit::rewrite(condition, 0, &mut |node, depth| {
             if let (Expr::SubLink(link), 0, Ok(())) = (node, depth, &result) {
-                read_as(check_as_user, &mut link.query);
-                result = if is_recursive { Err(recursion(table)) } else { self.apply(&mut link.query) };
+                set_check_as_user(check_as_user, &mut link.query);
+                result = if is_recursive { Err(recursion_error(table)) } else { self.apply(&mut link.query) };
             }
             depth == 0
         });
@@ -175,7 +181,7 @@ impl<'a> RowSecurity<'a> {
 }
 
 /// The policies that apply to one range-table entry's role, sorted by name.
-struct Policies<'p> {
+struct ApplicablePolicies<'p> {
     security: &'p RowSecurity<'p>,
     table: &'p Relation,
     rows: Vec<&'p PgPolicy>,
@@ -183,22 +189,22 @@ struct Policies<'p> {
 }
 
 /// The conditions of one command's policies: the OR of the permissive ones, and each restrictive one with its name.
-type Demands = (Expr, Vec<(Arc<str>, Expr)>);
+type PolicyConditions = (Expr, Vec<(Arc<str>, Expr)>);
 
-impl Policies<'_> {
+impl ApplicablePolicies<'_> {
     /// The conditions that filter the rows visible to a command. FOR UPDATE counts as updating, and reading a column of
     /// the target counts as selecting.
     fn quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
         let (own, reads) = match command {
-            CommandType::Select => (perms.has(Perms::UPDATE).then_some(UPDATE), true),
+            CommandType::Select => (perms.contains(Perms::UPDATE).then_some(UPDATE), true),
             CommandType::Insert => (None, false),
-            CommandType::Update => (Some(UPDATE), perms.has(Perms::SELECT)),
-            CommandType::Delete => (Some(DELETE), perms.has(Perms::SELECT)),
-            CommandType::Merge => (None, perms.has(Perms::SELECT)),
+            CommandType::Update => (Some(UPDATE), perms.contains(Perms::SELECT)),
+            CommandType::Delete => (Some(DELETE), perms.contains(Perms::SELECT)),
+            CommandType::Merge => (None, perms.contains(Perms::SELECT)),
         };
         let mut quals = Vec::new();
         for command in own.into_iter().chain(reads.then_some(SELECT)) {
-            let (permitted, restrictions) = self.demands(command, false)?;
+            let (permitted, restrictions) = self.conditions(command, false)?;
             for qual in restrictions.into_iter().map(|(_, qual)| qual).chain([permitted]) {
                 if !quals.contains(&qual) {
                     quals.push(qual);
@@ -213,7 +219,7 @@ impl Policies<'_> {
         use CheckedRow::*;
         let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
         let merged: &[char] = if query.returning.is_empty() { &[INSERT] } else { &[INSERT, SELECT] };
-        let wanted: &[(CheckedRow, &[char])] = match command {
+        let required: &[(CheckedRow, &[char])] = match command {
             CommandType::Select | CommandType::Delete => &[],
             CommandType::Update => &[(Updated, &[UPDATE, SELECT])],
             CommandType::Insert if !upserts => &[(Inserted, &[INSERT, SELECT])],
@@ -230,15 +236,17 @@ impl Policies<'_> {
             ],
         };
         let mut checks = Vec::new();
-        for &(row, commands) in wanted {
-            for &command in commands.iter().filter(|command| **command != SELECT || perms.has(Perms::SELECT))
+        for &(row, commands) in required {
+            for &command in
+                commands.iter().filter(|command| **command != SELECT || perms.contains(Perms::SELECT))
             {
                 let (permitted, restrictions) =
-                    self.demands(command, command != SELECT && matches!(row, Inserted | Updated))?;
+                    self.conditions(command, command != SELECT && matches!(row, Inserted | Updated))?;
                 let named =
                     restrictions.into_iter().map(|(name, condition)| (format!(" \"{name}\""), condition));
                 for (name, condition) in [(String::new(), permitted)].into_iter().chain(named) {
-                    let check = PolicyCheck { row, message: violation(row, &name, self.table), condition };
+                    let check =
+                        PolicyCheck { row, message: violation_message(row, &name, self.table), condition };
                     if !checks.contains(&check) {
                         checks.push(check);
                     }
@@ -250,12 +258,12 @@ impl Policies<'_> {
 
     /// Collects the conditions of a command's policies. Without a permissive policy, all rows are denied. USING
     /// substitutes for a missing WITH CHECK.
-    fn demands(&self, command: char, with_check: bool) -> PgResult<Demands> {
+    fn conditions(&self, command: char, with_check: bool) -> PgResult<PolicyConditions> {
         let (mut permissions, mut restrictions) = (Vec::new(), Vec::new());
         for row in self.rows.iter().filter(|row| row.polcmd == ALL || row.polcmd == command) {
             let text = row.polwithcheck.as_ref().filter(|_| with_check).or(row.polqual.as_ref());
             let Some(text) = text else { continue };
-            let condition = self.read(text).map_err(without_position)?;
+            let condition = self.analyze_policy_expr(text).map_err(without_position)?;
             match row.polpermissive {
                 true => permissions.push(condition),
                 false => restrictions.push((row.polname.clone(), condition)),
@@ -271,8 +279,8 @@ impl Policies<'_> {
         })
     }
 
-    fn read(&self, text: &str) -> PgResult<Expr> {
-        let Policies { security, table, .. } = self;
+    fn analyze_policy_expr(&self, text: &str) -> PgResult<Expr> {
+        let ApplicablePolicies { security, table, .. } = self;
         let shape = TableShape {
             name: table.name.clone(),
             relid: table.oid,
@@ -284,17 +292,17 @@ impl Policies<'_> {
             AnalyzeContext { catalog: security.catalog, env: security.env, path: &[PG_CATALOG], params };
         let mut condition = analyze_condition(
             &redoubt_sql::parse_expression(text)?,
-            Place::Policy,
+            ParseExprKind::Policy,
             "POLICY",
             &shape,
             context,
         )?;
-        renumber(&mut condition, 0, self.rt);
+        change_var_rt(&mut condition, 0, self.rt);
         Ok(condition)
     }
 }
 
-fn violation(row: CheckedRow, policy: &str, table: &Relation) -> Arc<str> {
+fn violation_message(row: CheckedRow, policy: &str, table: &Relation) -> Arc<str> {
     let (which, clause) = match row {
         CheckedRow::Inserted | CheckedRow::Updated => ("new", ""),
         CheckedRow::Conflicting => ("new", " (USING expression)"),
@@ -304,7 +312,7 @@ fn violation(row: CheckedRow, policy: &str, table: &Relation) -> Arc<str> {
         .into()
 }
 
-fn recursion(table: &Relation) -> PgError {
+fn recursion_error(table: &Relation) -> PgError {
     let message = format!("infinite recursion detected in policy for relation \"{}\"", table.name);
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }

@@ -1,14 +1,14 @@
 //! Analyzed rules. OLD and NEW are the two range-table entries of a query level that encloses the rule's actions and
 //! holds its condition. The actions have not been processed by `rewrite.rs`.
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, Perms, Query, RteKind};
 use crate::references::{references_of_policy, references_of_query};
-use crate::rewrite::action::source_of;
-use crate::rewrite::{event_word, refusal};
+use crate::rewrite::action::insert_select_index;
+use crate::rewrite::{event_keyword, not_supported_error};
 use crate::statement::AnalyzeContext;
-use crate::stored::Kind;
-use crate::view::{PG_CATALOG, read_as, without_position};
+use crate::stored::TreeKind;
+use crate::view::{PG_CATALOG, set_check_as_user, without_position};
 use crate::{equal, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::ObjectAddress;
@@ -64,7 +64,7 @@ impl Rule {
     /// Fails if a catalog lookup fails.
     pub fn read(row: &PgRewrite, relation: &Relation, context: AnalyzeContext<'_>) -> PgResult<Rule> {
         let path = context.path;
-        Analyzer { allows_circles: true, ..context.analyzer() }.stored_rule(relation, row, path)
+        Analyzer { allows_view_cycles: true, ..context.analyzer() }.stored_rule(relation, row, path)
     }
 
     /// The rule's actions other than NOTIFY.
@@ -113,20 +113,20 @@ impl Rule {
 
 impl Analyzer<'_> {
     /// Loads a rule for firing. Its actions run with the privileges of the relation's owner.
-    pub(crate) fn rule_to_fire(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
+    pub(crate) fn load_rule_for_firing(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
         let mut rule = self.stored_rule(relation, row, &[PG_CATALOG])?;
-        rule.each_query(&mut |query| read_as(relation.owner, query));
+        rule.each_query(&mut |query| set_check_as_user(relation.owner, query));
         Ok(rule)
     }
 
     fn stored_rule(&self, relation: &Relation, row: &PgRewrite, path: &[Oid]) -> PgResult<Rule> {
         if redoubt_sql::is_stored_tree(&row.ev_action) {
-            return self.detached(&[]).in_level(|analyzer| {
+            return self.for_stored_text(&[]).in_new_level(|analyzer| {
                 let condition = (&*row.ev_qual != NO_CONDITION)
-                    .then(|| analyzer.read_stored(Kind::Expression, &row.ev_qual));
+                    .then(|| analyzer.read_stored(TreeKind::Expression, &row.ev_qual));
                 Ok(Rule {
                     condition: condition.transpose()?,
-                    actions: analyzer.read_stored(Kind::RuleActions, &row.ev_action)?,
+                    actions: analyzer.read_stored(TreeKind::RuleActions, &row.ev_action)?,
                 })
             });
         }
@@ -134,7 +134,7 @@ impl Analyzer<'_> {
             let condition =
                 (&*row.ev_qual != NO_CONDITION).then(|| redoubt_sql::parse_expression(&row.ev_qual));
             let actions = redoubt_sql::parse(&row.ev_action)?;
-            self.detached(path).rule(relation, row.ev_type, condition.transpose()?.as_ref(), &actions)
+            self.for_stored_text(path).rule(relation, row.ev_type, condition.transpose()?.as_ref(), &actions)
         };
         read().map_err(without_position)
     }
@@ -146,9 +146,9 @@ impl Analyzer<'_> {
         condition: Option<&ast::Expr>,
         actions: &[ast::Statement],
     ) -> PgResult<Rule> {
-        let event = event_word(event);
+        let event = event_keyword(event);
         let available = [matches!(event, "UPDATE" | "DELETE"), matches!(event, "UPDATE" | "INSERT")];
-        self.in_level(|analyzer| {
+        self.in_new_level(|analyzer| {
             let mut rows = Vec::new();
             for name in ["old", "new"] {
                 let alias =
@@ -157,7 +157,7 @@ impl Analyzer<'_> {
             }
             analyzer.level().scope.items = rows.iter().filter(|row| available[row.rt]).cloned().collect();
             let mut rule = Rule {
-                condition: analyzer.condition(condition, Place::Where, "WHERE")?,
+                condition: analyzer.condition(condition, ParseExprKind::Where, "WHERE")?,
                 actions: Vec::new(),
             };
             analyzer.level().scope.is_rule = true;
@@ -170,8 +170,8 @@ impl Analyzer<'_> {
                 return Err(PgError::unsupported("an aggregate of OLD or NEW alone"));
             }
             for query in rule.queries() {
-                check_rows(query, event, available)?;
-                check_shape(query, relation, condition.is_some())?;
+                check_old_and_new_usage(query, event, available)?;
+                check_setops_and_grouping(query, relation, condition.is_some())?;
             }
             Ok(rule)
         })
@@ -179,7 +179,7 @@ impl Analyzer<'_> {
 
     fn rule_action(&mut self, action: &ast::Statement, is_conditional: bool) -> PgResult<RuleAction> {
         if let Some(statement) = action.kind.as_dml() {
-            return Ok(RuleAction::Query(Box::new(self.as_written(&statement)?)));
+            return Ok(RuleAction::Query(Box::new(self.analyze_without_rewrite(&statement)?)));
         }
         if let ast::StatementKind::Utility(utility) = &action.kind
             && let ast::UtilityStatement::Notify { channel, payload } = &**utility
@@ -198,36 +198,40 @@ impl Analyzer<'_> {
 }
 
 /// Whether the action or the condition refers to OLD, and whether to NEW.
-pub(crate) fn mentioned_rows(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
+pub(crate) fn references_old_and_new(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
     [OLD, NEW].map(|row| {
-        visit::any_in_query(action, &mut is_row(row, 1))
-            || condition.is_some_and(|expr| visit::any(expr, &mut is_row(row, 0)))
+        visit::any_in_query(action, &mut row_reference_test(row, 1))
+            || condition.is_some_and(|expr| visit::any(expr, &mut row_reference_test(row, 0)))
     })
 }
 
-fn is_row(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> bool {
+fn row_reference_test(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> bool {
     move |node, depth| matches!(node, Expr::Var(var) if var.rt == row && var.levels_up == depth + above)
 }
 
 /// The query that will be joined to the triggering statement, and its number of levels below OLD and NEW.
-fn host_of(action: &Query) -> (&Query, usize) {
-    match source_of(action).map(|rt| &action.rtable[rt].kind) {
+fn joined_query(action: &Query) -> (&Query, usize) {
+    match insert_select_index(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),
         _ => (action, 1),
     }
 }
 
-fn check_rows(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()> {
+fn check_old_and_new_usage(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()> {
     for (row, word) in [(OLD, "OLD"), (NEW, "NEW")] {
-        if !available[row] && mentioned_rows(action, None)[row] {
+        if !available[row] && references_old_and_new(action, None)[row] {
             return Err(PgError::new(
                 code::INVALID_OBJECT_DEFINITION,
                 format!("ON {event} rule cannot use {word}"),
             ));
         }
-        for (query, above) in [(action, 1), host_of(action)] {
-            if query.ctes.iter().any(|cte| visit::any_in_query(&cte.query, &mut is_row(row, above + 1))) {
-                return Err(refusal(format!("cannot refer to {word} within WITH query")));
+        for (query, above) in [(action, 1), joined_query(action)] {
+            if query
+                .ctes
+                .iter()
+                .any(|cte| visit::any_in_query(&cte.query, &mut row_reference_test(row, above + 1)))
+            {
+                return Err(not_supported_error(format!("cannot refer to {word} within WITH query")));
             }
         }
     }
@@ -236,10 +240,10 @@ fn check_rows(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()>
 
 /// Checks an action's set operations and grouping. OLD and NEW will become columns of the action's own level, so they
 /// must be grouped like any other column.
-fn check_shape(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
-    let (host, above) = host_of(action);
+fn check_setops_and_grouping(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
+    let (host, above) = joined_query(action);
     if host.set_operation.is_some() && is_conditional {
-        return Err(refusal("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
+        return Err(not_supported_error("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
     }
     let is_key =
         |node: &Expr| host.group_by.iter().any(|key| equal::same(node, &host.target_list[key.target].expr));

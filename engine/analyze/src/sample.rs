@@ -1,6 +1,6 @@
 //! TABLESAMPLE (PostgreSQL's `transformRangeTableSample` in src/backend/parser/parse_clause.c).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, RteKind, SampleMethod, TableSample};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -20,11 +20,12 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
         }
         let name = &raw.method.last().name;
-        let in_catalog = self.schema_in(&raw.method)?.is_none_or(|schema| &*schema.name == "pg_catalog");
+        let in_catalog =
+            self.schema_qualifier(&raw.method)?.is_none_or(|schema| &*schema.name == "pg_catalog");
         let method = match &**name {
             "bernoulli" if in_catalog => SampleMethod::Bernoulli,
             "system" if in_catalog => SampleMethod::System,
-            _ => self.installed_sample_method(&raw.method)?,
+            _ => self.extension_sample_method(&raw.method)?,
         };
         let [size] = raw.args.as_slice() else {
             let message =
@@ -45,8 +46,8 @@ impl Analyzer<'_> {
     }
 
     /// Looks up an extension's sampling method, which is named after its handler function.
-    fn installed_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
-        let path = match self.schema_in(name)? {
+    fn extension_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
+        let path = match self.schema_qualifier(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };
@@ -61,7 +62,7 @@ impl Analyzer<'_> {
     }
 
     fn sample_argument(&mut self, raw: &ast::Expr, type_oid: u32, construct: &str) -> PgResult<Expr> {
-        let expr = self.expr(raw, Place::FromFunction)?;
+        let expr = self.expr(raw, ParseExprKind::FromFunction)?;
         self.coerce_to_specific(expr, type_oid, construct, raw.location())
     }
 }

@@ -1,7 +1,7 @@
 //! Name resolution: the namespace of each query level, and column lookup in it (PostgreSQL's
 //! src/backend/parser/parse_relation.c).
 
-use crate::analyzer::{Analyzer, Level, Place};
+use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
 use crate::query::{ColumnType, Expr, Perms, Position, RangeTblEntry, RteKind, Var};
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Scope {
     /// The namespace items that FROM has added so far.
-    pub items: Vec<NsItem>,
+    pub items: Vec<NamespaceItem>,
     /// A LATERAL item is being analyzed: items to its left are visible.
     pub lateral_active: bool,
     /// The range-table index of the target of INSERT, UPDATE or DELETE.
@@ -24,24 +24,24 @@ pub(crate) struct Scope {
     /// CTEs of a WITH RECURSIVE that are already visible but not yet analyzed.
     pub pending_ctes: Vec<ast::Cte>,
     /// Stack of this level's possibly recursive CTEs under analysis. Each one is referenced by the one before it.
-    pub recursive: Vec<crate::cte::Recursion>,
+    pub recursive_ctes: Vec<crate::cte::RecursiveCteState>,
     /// Whether this level is the body of a possibly recursive CTE, so that its set operation has a recursive term.
-    pub parent_cte: bool,
+    pub is_recursive_cte_body: bool,
     /// The enclosing construct that forbids a recursive reference here, if any.
-    pub blocked: Option<&'static str>,
+    pub recursion_forbidden_by: Option<&'static str>,
     /// The raw window definitions, parallel to the level's windows once those are analyzed.
     pub window_specs: Vec<ast::WindowSpec>,
     /// Arguments of GROUPING calls of this level; see `agg.rs`.
     pub grouping_calls: Vec<crate::agg::GroupingCall>,
     /// How messages name the window frame being analyzed: `window ROWS` and so on.
-    pub frame_words: &'static str,
+    pub frame_clause_name: &'static str,
     /// Whether this level holds a rule's OLD and NEW.
     pub is_rule: bool,
 }
 
 /// A namespace item: a name that can qualify columns, or a join's merged columns.
 #[derive(Clone, Debug)]
-pub(crate) struct NsItem {
+pub(crate) struct NamespaceItem {
     /// The alias, or the relation's name.
     pub name: Arc<str>,
     /// Range-table index at its level.
@@ -49,7 +49,7 @@ pub(crate) struct NsItem {
     /// The relation's OID if it has no alias, so that it can be referenced with its schema; otherwise 0.
     pub relid: Oid,
     /// The columns.
-    pub columns: NsColumns,
+    pub columns: NamespaceColumns,
     /// The type of a whole row: a composite type or RECORD.
     pub row_type: Oid,
     /// Whether the item's name can qualify columns.
@@ -64,7 +64,7 @@ pub(crate) struct NsItem {
 
 /// The source of a namespace item's columns.
 #[derive(Clone, Debug)]
-pub(crate) enum NsColumns {
+pub(crate) enum NamespaceColumns {
     /// The columns of the range-table entry.
     Entry,
     /// Explicit names and values. A join's columns are expressions over its sides.
@@ -73,16 +73,16 @@ pub(crate) enum NsColumns {
 
 /// The result of a column lookup.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct ColumnLookup {
     /// Levels up from the innermost.
-    up: usize,
+    levels_up: usize,
     /// Index of the item in that level's scope.
     item: usize,
-    column: Column,
+    column: ColumnNumber,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Column {
+enum ColumnNumber {
     /// A user column, by 0-based index.
     User(usize),
     /// A system column, by its negative attribute number.
@@ -110,14 +110,14 @@ pub(crate) fn system_name(attno: i16) -> &'static str {
     SYSTEM_COLUMNS.iter().find(|(_, known, _)| *known == attno).map_or("?", |(name, _, _)| name)
 }
 
-impl NsItem {
+impl NamespaceItem {
     /// An item whose columns are its range-table entry's; fully visible.
-    pub fn of_entry(name: Arc<str>, rt: usize, row_type: Oid) -> NsItem {
-        NsItem {
+    pub fn for_entry(name: Arc<str>, rt: usize, row_type: Oid) -> NamespaceItem {
+        NamespaceItem {
             name,
             rt,
             relid: 0,
-            columns: NsColumns::Entry,
+            columns: NamespaceColumns::Entry,
             row_type,
             rel_visible: true,
             cols_visible: true,
@@ -129,16 +129,16 @@ impl NsItem {
 
 impl Analyzer<'_> {
     /// The query level being analyzed.
-    pub(crate) fn level(&mut self) -> &mut Level {
+    pub(crate) fn level(&mut self) -> &mut QueryLevel {
         self.levels.last_mut().expect("analysis happens at some level")
     }
 
     /// The query level `up` levels above the current one.
-    pub(crate) fn level_up(&self, up: usize) -> &Level {
+    pub(crate) fn level_up(&self, up: usize) -> &QueryLevel {
         &self.levels[self.levels.len() - 1 - up]
     }
 
-    fn level_up_mut(&mut self, up: usize) -> &mut Level {
+    fn level_up_mut(&mut self, up: usize) -> &mut QueryLevel {
         let index = self.levels.len() - 1 - up;
         &mut self.levels[index]
     }
@@ -146,19 +146,21 @@ impl Analyzer<'_> {
     /// The value of a column reference (`transformColumnRef`); `*` after a name is the whole row.
     pub(crate) fn resolve_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
         let value = match self.params.names() {
-            None => self.plain_column(column),
+            None => self.resolve_table_column(column),
             Some(names) => self.column_or_variable(column, &names),
         };
         match value {
-            Err(error) if error.code() == code::UNDEFINED_COLUMN => self.implied_column(column)?.ok_or(error),
+            Err(error) if error.code() == code::UNDEFINED_COLUMN => {
+                self.hidden_status_column(column)?.ok_or(error)
+            }
             other => other,
         }
     }
 
-    pub(crate) fn plain_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
-        let without_columns = match self.place() {
-            Place::ColumnDefault => Some("DEFAULT"),
-            Place::PartitionBound => Some("partition bound"),
+    pub(crate) fn resolve_table_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
+        let without_columns = match self.expr_kind() {
+            ParseExprKind::ColumnDefault => Some("DEFAULT"),
+            ParseExprKind::PartitionBound => Some("partition bound"),
             _ => None,
         };
         if let Some(what) = without_columns {
@@ -175,57 +177,63 @@ impl Analyzer<'_> {
             };
         }
         if let [name] = column.parts.as_slice() {
-            return self.resolve_bare(&name.name, column.pos);
+            return self.resolve_unqualified(&name.name, column.pos);
         }
         let (last, qualifiers) = column.parts.split_last().expect("a column reference has parts");
-        let (up, item) = self.qualified_item(qualifiers, column)?;
+        let (levels_up, item) = self.qualified_item(qualifiers, column)?;
         let name = &last.name;
-        let relation = self.level_up(up).scope.items[item].name.clone();
-        if let Some(found) = self.scan_item(up, item, name, column.pos)? {
+        let relation = self.level_up(levels_up).scope.items[item].name.clone();
+        if let Some(found) = self.scan_item(levels_up, item, name, column.pos)? {
             return self.column_value(found, column.pos);
         }
-        if let Some(at) = self.find_added_column(up, item, name) {
-            return self.column_value(Found { up, item, column: Column::User(at) }, column.pos);
+        if let Some(at) = self.find_added_column(levels_up, item, name) {
+            return self
+                .column_value(ColumnLookup { levels_up, item, column: ColumnNumber::User(at) }, column.pos);
         }
         // `t.f` may be the function f applied to the row.
-        let row = self.whole_row(up, item, column.pos)?;
+        let row = self.whole_row(levels_up, item, column.pos)?;
         match self.call_on_row(name, row, column.pos)? {
             Some(value) => Ok(value),
-            None => Err(self.missing_column(Some(&relation), name, column.pos)),
+            None => Err(self.missing_column_error(Some(&relation), name, column.pos)),
         }
     }
 
-    fn resolve_bare(&mut self, name: &str, position: usize) -> PgResult<Expr> {
-        if let Some(found) = self.find_bare(name, position, false)? {
+    fn resolve_unqualified(&mut self, name: &str, position: usize) -> PgResult<Expr> {
+        if let Some(found) = self.find_unqualified(name, position, false)? {
             return self.column_value(found, position);
         }
         // An unqualified name may also be that of a table: the whole row.
-        if let Some((up, item)) = self.find_relation_name(None, name, position)? {
+        if let Some((up, item)) = self.find_namespace_item(None, name, position)? {
             return self.whole_row(up, item, position);
         }
-        Err(self.missing_column(None, name, position))
+        Err(self.missing_column_error(None, name, position))
     }
 
     /// Whether an unqualified name is a column of this level's FROM. GROUP BY prefers such columns.
     pub(crate) fn is_from_column(&self, name: &str, position: usize) -> PgResult<bool> {
-        Ok(self.find_bare(name, position, true)?.is_some())
+        Ok(self.find_unqualified(name, position, true)?.is_some())
     }
 
     /// Looks up an unqualified column name, innermost level first (`colNameToVar`).
-    fn find_bare(&self, name: &str, position: usize, local_only: bool) -> PgResult<Option<Found>> {
+    fn find_unqualified(
+        &self,
+        name: &str,
+        position: usize,
+        local_only: bool,
+    ) -> PgResult<Option<ColumnLookup>> {
         let levels = if local_only { 1 } else { self.levels.len() };
-        for up in 0..levels {
-            let scope = &self.level_up(up).scope;
+        for levels_up in 0..levels {
+            let scope = &self.level_up(levels_up).scope;
             let mut result = None;
             for (index, item) in scope.items.iter().enumerate() {
                 if !item.cols_visible || (item.lateral_only && !scope.lateral_active) {
                     continue;
                 }
-                let Some(found) = self.scan_item(up, index, name, position)? else { continue };
+                let Some(found) = self.scan_item(levels_up, index, name, position)? else { continue };
                 if result.is_some() {
-                    return Err(ambiguous_column(name, position));
+                    return Err(ambiguous_column_error(name, position));
                 }
-                self.check_lateral(up, item, position)?;
+                self.check_lateral(levels_up, item, position)?;
                 result = Some(found);
             }
             if result.is_some() {
@@ -233,10 +241,14 @@ impl Analyzer<'_> {
             }
             for (index, item) in scope.items.iter().enumerate() {
                 if (!item.lateral_only || scope.lateral_active)
-                    && let Some(column) = self.find_added_column(up, index, name)
+                    && let Some(column) = self.find_added_column(levels_up, index, name)
                 {
-                    self.check_lateral(up, item, position)?;
-                    return Ok(Some(Found { up, item: index, column: Column::User(column) }));
+                    self.check_lateral(levels_up, item, position)?;
+                    return Ok(Some(ColumnLookup {
+                        levels_up,
+                        item: index,
+                        column: ColumnNumber::User(column),
+                    }));
                 }
             }
         }
@@ -244,24 +256,30 @@ impl Analyzer<'_> {
     }
 
     /// Looks up a column in one namespace item (`scanNSItemForColumn`).
-    fn scan_item(&self, up: usize, index: usize, name: &str, position: usize) -> PgResult<Option<Found>> {
-        let level = self.level_up(up);
+    fn scan_item(
+        &self,
+        levels_up: usize,
+        index: usize,
+        name: &str,
+        position: usize,
+    ) -> PgResult<Option<ColumnLookup>> {
+        let level = self.level_up(levels_up);
         let item = &level.scope.items[index];
         let entry = &level.rtable[item.rt];
         let mut matches = match &item.columns {
-            NsColumns::Entry => {
+            NamespaceColumns::Entry => {
                 entry.column_names.iter().enumerate().filter(|(_, c)| &***c == name).collect()
             }
-            NsColumns::Values(values) => {
+            NamespaceColumns::Values(values) => {
                 let names = values.iter().map(|(column, _)| column).enumerate();
                 names.filter(|(_, column)| &***column == name).collect::<Vec<_>>()
             }
         };
         if matches.len() > 1 {
-            return Err(ambiguous_column(name, position));
+            return Err(ambiguous_column_error(name, position));
         }
         if let Some((column, _)) = matches.pop() {
-            return Ok(Some(Found { up, item: index, column: Column::User(column) }));
+            return Ok(Some(ColumnLookup { levels_up, item: index, column: ColumnNumber::User(column) }));
         }
         let table =
             level.scope.target.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
@@ -272,16 +290,18 @@ impl Analyzer<'_> {
             let refuse = |message: String| {
                 Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position)))
             };
-            match level.place {
-                Some(Place::CheckConstraint) => {
+            match level.expr_kind {
+                Some(ParseExprKind::CheckConstraint) => {
                     return refuse(format!(
                         "system column \"{name}\" reference in check constraint is invalid"
                     ));
                 }
-                Some(Place::MergeWhen) if up == 0 && self.env.refuses(Leniency::SystemColumnsInMergeWhen) => {
+                Some(ParseExprKind::MergeWhen)
+                    if levels_up == 0 && self.env.rejects(Leniency::SystemColumnsInMergeWhen) =>
+                {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
-                Some(Place::GeneratedColumn) => {
+                Some(ParseExprKind::GeneratedColumn) => {
                     return refuse(format!(
                         "cannot use system column \"{name}\" in column generation expression"
                     ));
@@ -289,7 +309,7 @@ impl Analyzer<'_> {
                 _ => {}
             }
         }
-        Ok(Some(Found { up, item: index, column: Column::System(attno) }))
+        Ok(Some(ColumnLookup { levels_up, item: index, column: ColumnNumber::System(attno) }))
     }
 
     /// Resolves the qualifiers `t`, `s.t` or `db.s.t` to a namespace item.
@@ -304,20 +324,21 @@ impl Analyzer<'_> {
             [database, schema, relation] => {
                 if !self.is_current_database(&database.name)? {
                     let message =
-                        format!("cross-database references are not implemented: {}", dotted(column));
+                        format!("cross-database references are not implemented: {}", dotted_name(column));
                     return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(column.pos)));
                 }
                 (Some(schema), relation)
             }
             _ => {
-                let message = format!("improper qualified name (too many dotted names): {}", dotted(column));
+                let message =
+                    format!("improper qualified name (too many dotted names): {}", dotted_name(column));
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(column.pos)));
             }
         };
-        let found = self.find_relation_name(schema.map(|s| &*s.name), &relation.name, column.pos)?;
+        let found = self.find_namespace_item(schema.map(|s| &*s.name), &relation.name, column.pos)?;
         match found {
             Some(found) => Ok(found),
-            None => Err(self.missing_entry(schema.map(|s| &*s.name), &relation.name, column.pos)?),
+            None => Err(self.missing_entry_error(schema.map(|s| &*s.name), &relation.name, column.pos)?),
         }
     }
 
@@ -336,7 +357,7 @@ impl Analyzer<'_> {
     }
 
     /// The item with this name, innermost level first (`refnameNamespaceItem`).
-    pub(crate) fn find_relation_name(
+    pub(crate) fn find_namespace_item(
         &self,
         schema: Option<&str>,
         name: &str,
@@ -345,7 +366,7 @@ impl Analyzer<'_> {
         let relid = match schema {
             None => 0,
             Some(schema) => {
-                let Some(namespace) = self.namespace_named(schema)? else { return Ok(None) };
+                let Some(namespace) = self.lookup_namespace(schema)? else { return Ok(None) };
                 let Some(relid) = self.catalog.relation_oid(namespace, name)? else { return Ok(None) };
                 relid
             }
@@ -376,7 +397,7 @@ impl Analyzer<'_> {
     }
 
     /// Rejects a LATERAL reference across a join type that cannot support it.
-    fn check_lateral(&self, up: usize, item: &NsItem, position: usize) -> PgResult<()> {
+    fn check_lateral(&self, up: usize, item: &NamespaceItem, position: usize) -> PgResult<()> {
         if !item.lateral_only || item.lateral_ok {
             return Ok(());
         }
@@ -390,26 +411,26 @@ impl Analyzer<'_> {
         })
     }
 
-    fn column_value(&mut self, found: Found, position: usize) -> PgResult<Expr> {
-        let Found { up, item, column } = found;
-        let level = self.level_up(up);
+    fn column_value(&mut self, found: ColumnLookup, position: usize) -> PgResult<Expr> {
+        let ColumnLookup { levels_up, item, column } = found;
+        let level = self.level_up(levels_up);
         let rt = level.scope.items[item].rt;
         let (attno, ty) = match column {
-            Column::System(attno) => (attno, system_type(attno)),
-            Column::User(index) => {
-                if let NsColumns::Values(values) = &level.scope.items[item].columns {
+            ColumnNumber::System(attno) => (attno, system_type(attno)),
+            ColumnNumber::User(index) => {
+                if let NamespaceColumns::Values(values) = &level.scope.items[item].columns {
                     let value = values[index].1.clone();
-                    return Ok(self.outer_value(value, up, position));
+                    return Ok(self.adjust_outer_value(value, levels_up, position));
                 }
                 ((index + 1) as i16, level.rtable[rt].columns[index])
             }
         };
-        self.mark_selected(up, rt, attno);
-        Ok(Expr::Var(var(rt, attno, ty, up, Position::at(position))))
+        self.mark_selected(levels_up, rt, attno);
+        Ok(Expr::Var(var(rt, attno, ty, levels_up, Position::at(position))))
     }
 
     /// Adjusts a value from the level `up` levels up for use in the current level, and marks its columns as read.
-    pub(crate) fn outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
+    pub(crate) fn adjust_outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {
             if let Expr::Var(var) = node
@@ -430,9 +451,10 @@ impl Analyzer<'_> {
     /// The whole row of an item (`transformWholeRowRef`).
     pub(crate) fn whole_row(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
         let found = self.level_up(up).scope.items[item].clone();
-        if let NsColumns::Values(values) = &found.columns {
+        if let NamespaceColumns::Values(values) = &found.columns {
             let (names, values): (Vec<_>, Vec<Expr>) = values.iter().cloned().unzip();
-            let fields = values.into_iter().map(|value| self.outer_value(value, up, position)).collect();
+            let fields =
+                values.into_iter().map(|value| self.adjust_outer_value(value, up, position)).collect();
             return Ok(Expr::Row { fields, ty: self.plain_type(types::RECORD)?, names });
         }
         let entry = &self.level_up(up).rtable[found.rt];
@@ -456,11 +478,11 @@ impl Analyzer<'_> {
     /// Names and values of all columns of an item, as `*` gives them (`expandNSItemVars`).
     pub(crate) fn expand_item(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
         let found = self.level_up(up).scope.items[item].clone();
-        if let NsColumns::Values(values) = &found.columns {
+        if let NamespaceColumns::Values(values) = &found.columns {
             let values = values.to_vec();
             return values
                 .into_iter()
-                .map(|(name, value)| (name, self.outer_value(value, up, position)))
+                .map(|(name, value)| (name, self.adjust_outer_value(value, up, position)))
                 .collect();
         }
         let entry = &self.level_up(up).rtable[found.rt];
@@ -488,7 +510,7 @@ impl Analyzer<'_> {
         };
         let entry = &mut level.rtable[rt];
         if entry.perms_relid != 0 {
-            entry.required_perms = entry.required_perms.with(Perms::SELECT);
+            entry.required_perms = entry.required_perms.union(Perms::SELECT);
         }
         // A stored query depends on the fields that it takes from a function.
         let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| !is_built_in(one.call.ty().type_oid)));
@@ -522,12 +544,12 @@ pub(crate) fn unreachable_hint(name: &str) -> String {
     )
 }
 
-fn ambiguous_column(name: &str, position: usize) -> PgError {
+fn ambiguous_column_error(name: &str, position: usize) -> PgError {
     PgError::new(code::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))
         .at(Some(position))
 }
 
-fn dotted(column: &ast::ColumnRef) -> String {
+fn dotted_name(column: &ast::ColumnRef) -> String {
     let mut parts: Vec<&str> = column.parts.iter().map(ast::Ident::as_str).collect();
     if column.star {
         parts.push("*");

@@ -1,11 +1,11 @@
 //! SEARCH and CYCLE of a recursive query. Both terms are wrapped in queries that compute the added columns, so the
 //! planner sees plain recursion.
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::coerce::constant;
 use crate::query::*;
 use crate::scope::var;
-use crate::setop::wrap;
+use crate::setop::wrap_in_subquery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, quote_identifier, types};
 use redoubt_sql::tree as ast;
@@ -17,7 +17,7 @@ const INT8INC: Oid = 1219;
 
 /// A CTE before SEARCH and CYCLE were expanded, kept for deparsing.
 #[derive(Clone, Debug, PartialEq)]
-pub struct WrittenCte {
+pub struct OriginalCte {
     /// The query without the added columns.
     pub(crate) plain: Cte,
     /// The text of the clauses, up to the name of CYCLE's mark column.
@@ -30,9 +30,9 @@ pub struct WrittenCte {
 
 /// A column added by SEARCH or CYCLE. Its expressions read a term's output, which in the recursive term ends with the
 /// added columns of the parent row.
-struct Added {
+struct AddedColumn {
     name: Arc<str>,
-    first: Expr,
+    initial: Expr,
     next: Expr,
 }
 
@@ -45,7 +45,7 @@ impl Analyzer<'_> {
             added.push((search.sequence.name.clone(), self.plain_type(type_oid)?));
         }
         if let Some(cycle) = &raw.cycle {
-            added.push((cycle.mark.name.clone(), self.marks(cycle)?.0.ty()));
+            added.push((cycle.mark.name.clone(), self.cycle_mark_values(cycle)?.0.ty()));
             added.push((cycle.path.name.clone(), self.plain_type(types::RECORD_ARRAY)?));
         }
         Ok(added)
@@ -54,7 +54,7 @@ impl Analyzer<'_> {
     /// Appends the SEARCH and CYCLE columns to a recursive reference. They have no names yet, so that `*` and joins
     /// omit them.
     pub(crate) fn reserve_added_columns(&mut self, rt: usize) {
-        let types = Vec::from_iter(self.added_to(0, rt).iter().map(|(_, ty)| *ty));
+        let types = Vec::from_iter(self.added_columns_of_entry(0, rt).iter().map(|(_, ty)| *ty));
         let entry = &mut self.level().rtable[rt];
         entry.columns.extend(types);
         entry.column_names.resize(entry.columns.len(), "".into());
@@ -64,28 +64,33 @@ impl Analyzer<'_> {
     pub(crate) fn find_added_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
         let level = self.level_up(up);
         let rt = level.scope.items[item].rt;
-        let from_end = self.added_to(up, rt).iter().rev().position(|(added, _)| **added == *name)?;
+        let from_end =
+            self.added_columns_of_entry(up, rt).iter().rev().position(|(added, _)| **added == *name)?;
         Some(level.rtable[rt].columns.len() - 1 - from_end)
     }
 
-    fn added_to(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
+    fn added_columns_of_entry(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
         match self.level_up(up).rtable[rt].kind {
-            RteKind::Cte { self_reference: true, levels_up, .. } => {
-                self.level_up(up + levels_up).scope.recursive.last().map_or(&[], |recursion| &recursion.added)
-            }
+            RteKind::Cte { self_reference: true, levels_up, .. } => self
+                .level_up(up + levels_up)
+                .scope
+                .recursive_ctes
+                .last()
+                .map_or(&[], |recursion| &recursion.added_columns),
             _ => &[],
         }
     }
 
-    pub(crate) fn search_and_cycle(&mut self, raw: &ast::Cte, cte: &mut Cte) -> PgResult<()> {
+    pub(crate) fn expand_search_and_cycle(&mut self, raw: &ast::Cte, cte: &mut Cte) -> PgResult<()> {
         if raw.search.is_none() && raw.cycle.is_none() {
             return Ok(());
         }
-        let terms = terms(cte, raw.pos)?;
-        let mut written = WrittenCte { plain: cte.clone(), clauses: clauses(raw), marks: None, path: None };
+        let terms = union_terms(cte, raw.pos)?;
+        let mut written =
+            OriginalCte { plain: cte.clone(), clauses: format_clauses(raw), marks: None, path: None };
         let (mut added, mut goes_on) = (Vec::new(), None);
         if let Some(search) = &raw.search {
-            let fields = listed(cte, &search.columns, "search", search.pos)?;
+            let fields = resolve_column_list(cte, &search.columns, "search", search.pos)?;
             let (name, at) = (search.sequence.name.clone(), cte.columns.len());
             added.push(if search.breadth_first {
                 self.depth_column(name, fields, at)?
@@ -94,27 +99,33 @@ impl Analyzer<'_> {
             });
         }
         if let Some(cycle) = &raw.cycle {
-            let (mark, default) = self.marks(cycle)?;
-            if [&mark, &default] != [&boolean(true), &boolean(false)] {
+            let (mark, default) = self.cycle_mark_values(cycle)?;
+            if [&mark, &default] != [&bool_const(true), &bool_const(false)] {
                 written.marks = Some((mark.clone(), default.clone()));
             }
             written.path = Some(cycle.path.name.clone());
-            let fields = listed(cte, &cycle.columns, "cycle", cycle.pos)?;
+            let fields = resolve_column_list(cte, &cycle.columns, "cycle", cycle.pos)?;
             let (at, ty, pos) = (cte.columns.len() + added.len(), mark.ty(), cycle.pos);
             let path = self.path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
-            let visited = column(at + 1, path.first.ty());
-            let seen =
-                self.make_scalar_array_op(&built_in("="), true, row(fields), visited, pos, (pos, pos))?;
+            let visited = term_column(at + 1, path.initial.ty());
+            let seen = self.make_scalar_array_op(
+                &catalog_operator("="),
+                true,
+                make_row(fields),
+                visited,
+                pos,
+                (pos, pos),
+            )?;
             goes_on = Some(self.make_implied_op(
                 &ast::OpName::bare("<>"),
-                column(at, ty),
+                term_column(at, ty),
                 mark.clone(),
                 pos,
                 (pos, pos),
             )?);
             let next =
                 Expr::Case { arg: None, whens: vec![(seen, mark)], otherwise: Box::new(default.clone()), ty };
-            added.extend([Added { name: cycle.mark.name.clone(), first: default, next }, path]);
+            added.extend([AddedColumn { name: cycle.mark.name.clone(), initial: default, next }, path]);
         }
         check_names(raw, cte)?;
         for query in [&mut cte.query, &mut written.plain.query] {
@@ -122,13 +133,13 @@ impl Analyzer<'_> {
         }
         extend_term(&mut cte.query.rtable[terms[0]], &added, None, None)?;
         extend_term(&mut cte.query.rtable[terms[1]], &added, Some(&cte.name), goes_on)?;
-        for Added { name, first, .. } in added {
-            let (at, ty) = (cte.columns.len(), first.ty());
+        for AddedColumn { name, initial, .. } in added {
+            let (at, ty) = (cte.columns.len(), initial.ty());
             if let Some(SetOperation::Node { all, columns, keys, .. }) = &mut cte.query.set_operation {
                 columns.push(ty);
-                keys.extend((!*all).then(|| self.set_key(ty, at, raw.pos)).transpose()?);
+                keys.extend((!*all).then(|| self.set_op_group_key(ty, at, raw.pos)).transpose()?);
             }
-            cte.query.target_list.push(target(&name, column_of(terms[0], at, ty)));
+            cte.query.target_list.push(target_entry(&name, entry_column(terms[0], at, ty)));
             cte.column_names.push(name);
             cte.columns.push(ty);
         }
@@ -137,39 +148,48 @@ impl Analyzer<'_> {
     }
 
     /// Builds the breadth-first sequence column `ROW(depth, fields)` at index `at`.
-    fn depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
+    fn depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<AddedColumn> {
         let number = |value| constant(Datum::Int8(value), types::INT8);
-        let with = |depth| row([depth].into_iter().chain(fields.clone()).collect());
-        let first = with(number(0));
+        let with = |depth| make_row([depth].into_iter().chain(fields.clone()).collect());
+        let initial = with(number(0));
         let depth = Expr::FieldSelect {
             name: "*DEPTH*".into(),
-            arg: Box::new(column(at, first.ty())),
+            arg: Box::new(term_column(at, initial.ty())),
             field: 1,
             ty: number(0).ty(),
         };
-        Ok(Added { name, first, next: with(self.next_value(INT8INC, vec![depth])?) })
+        Ok(AddedColumn { name, initial, next: with(self.same_type_call(INT8INC, vec![depth])?) })
     }
 
     /// Builds the path column at index `at`: an array with `ROW(fields)` for each row visited.
-    fn path_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
+    fn path_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<AddedColumn> {
         let ty = self.plain_type(types::RECORD_ARRAY)?;
-        let first =
-            Expr::Array { elements: vec![row(fields)], element_type: types::RECORD, multidim: false, ty };
-        let next = self.next_value(ARRAY_CAT, vec![column(at, ty), first.clone()])?;
-        Ok(Added { name, first, next })
+        let initial = Expr::Array {
+            elements: vec![make_row(fields)],
+            element_type: types::RECORD,
+            multidim: false,
+            ty,
+        };
+        let next = self.same_type_call(ARRAY_CAT, vec![term_column(at, ty), initial.clone()])?;
+        Ok(AddedColumn { name, initial, next })
     }
 
     /// Builds a call whose result has the type of its first argument.
-    fn next_value(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
+    fn same_type_call(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
         let (ty, arg_types) = (args[0].ty(), args.iter().map(|arg| arg.ty().type_oid).collect());
-        Ok(Expr::Call(Box::new(Call { ty, arg_types, ..self.call_of(&*self.proc_must(function)?, args) })))
+        Ok(Expr::Call(Box::new(Call {
+            ty,
+            arg_types,
+            ..self.make_call(&*self.require_proc(function)?, args)
+        })))
     }
 
     /// Analyzes CYCLE's TO and DEFAULT values and coerces them to a common type.
-    fn marks(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
-        let Some((mark, default)) = &cycle.values else { return Ok((boolean(true), boolean(false))) };
+    fn cycle_mark_values(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
+        let Some((mark, default)) = &cycle.values else { return Ok((bool_const(true), bool_const(false))) };
         let (mark_at, default_at) = (mark.location(), default.location());
-        let (mark, default) = (self.expr(mark, Place::Other)?, self.expr(default, Place::Other)?);
+        let (mark, default) =
+            (self.expr(mark, ParseExprKind::Other)?, self.expr(default, ParseExprKind::Other)?);
         let common = self.select_common_type(&[(&mark, mark_at), (&default, default_at)], "CYCLE")?;
         if self.catalog.sort_operators(common)?.equal == 0 {
             let message =
@@ -184,7 +204,7 @@ impl Analyzer<'_> {
 }
 
 /// The range-table entries of the non-recursive and the recursive term.
-fn terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
+fn union_terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
     let (true, Some(SetOperation::Node { left, right, .. })) = (cte.recursive, &cte.query.set_operation)
     else {
         return Err(PgError::new(code::SYNTAX_ERROR, "WITH query is not recursive").at(Some(position)));
@@ -199,13 +219,13 @@ fn terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
     Ok([leaf(left, "left")?, leaf(right, "right")?])
 }
 
-fn is_reference(entry: &RangeTblEntry) -> bool {
+fn is_self_reference(entry: &RangeTblEntry) -> bool {
     matches!(entry.kind, RteKind::Cte { self_reference: true, levels_up: 2, .. })
 }
 
-fn name_added_columns(term: &mut RangeTblEntry, added: &[Added]) {
+fn name_added_columns(term: &mut RangeTblEntry, added: &[AddedColumn]) {
     if let RteKind::Subquery(query) = &mut term.kind
-        && let Some(reference) = query.rtable.iter_mut().find(|entry| is_reference(entry))
+        && let Some(reference) = query.rtable.iter_mut().find(|entry| is_self_reference(entry))
     {
         reference.column_names.truncate(term.columns.len());
         reference.column_names.extend(added.iter().map(|column| column.name.clone()));
@@ -215,7 +235,7 @@ fn name_added_columns(term: &mut RangeTblEntry, added: &[Added]) {
 /// Wraps a term in a query that adds the columns. `recursive` names the query that the term refers to.
 fn extend_term(
     entry: &mut RangeTblEntry,
-    added: &[Added],
+    added: &[AddedColumn],
     recursive: Option<&str>,
     condition: Option<Expr>,
 ) -> PgResult<()> {
@@ -223,22 +243,23 @@ fn extend_term(
         unreachable!("leaves of set operations are subqueries")
     };
     if let Some(name) = recursive {
-        let Some(rt) = term.rtable.iter().position(is_reference) else {
+        let Some(rt) = term.rtable.iter().position(is_self_reference) else {
             let message = format!(
                 "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top \
                  level of its right-hand SELECT"
             );
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         };
-        for (at, Added { name, first, .. }) in (entry.columns.len()..).zip(added) {
-            term.target_list.push(target(name, column_of(rt, at, first.ty())));
+        for (at, AddedColumn { name, initial, .. }) in (entry.columns.len()..).zip(added) {
+            term.target_list.push(target_entry(name, entry_column(rt, at, initial.ty())));
         }
     }
-    **term = wrap((**term).clone());
+    **term = wrap_in_subquery((**term).clone());
     term.target_list.truncate(entry.columns.len());
     term.jointree.quals = condition;
-    for Added { name, first, next } in added {
-        term.target_list.push(target(name, if recursive.is_some() { next.clone() } else { first.clone() }));
+    for AddedColumn { name, initial: first, next } in added {
+        term.target_list
+            .push(target_entry(name, if recursive.is_some() { next.clone() } else { first.clone() }));
         entry.column_names.push(name.clone());
         entry.columns.push(first.ty());
     }
@@ -246,7 +267,12 @@ fn extend_term(
 }
 
 /// Resolves the column list of a SEARCH or CYCLE clause.
-fn listed(cte: &Cte, names: &[ast::Ident], clause: &str, position: usize) -> PgResult<Vec<Expr>> {
+fn resolve_column_list(
+    cte: &Cte,
+    names: &[ast::Ident],
+    clause: &str,
+    position: usize,
+) -> PgResult<Vec<Expr>> {
     let find = |(index, name): (usize, &ast::Ident)| {
         let refuse = |code, why| {
             Err(PgError::new(code, format!("{clause} column \"{}\" {why}", name.name)).at(Some(position)))
@@ -256,7 +282,7 @@ fn listed(cte: &Cte, names: &[ast::Ident], clause: &str, position: usize) -> PgR
             Some(_) if names[..index].contains(name) => {
                 refuse(code::DUPLICATE_COLUMN, "specified more than once")
             }
-            Some(at) => Ok(column(at, cte.columns[at])),
+            Some(at) => Ok(term_column(at, cte.columns[at])),
         }
     };
     names.iter().enumerate().map(find).collect()
@@ -282,7 +308,7 @@ fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
     Ok(())
 }
 
-fn clauses(raw: &ast::Cte) -> String {
+fn format_clauses(raw: &ast::Cte) -> String {
     let list = |names: &[ast::Ident]| {
         names.iter().map(|name| quote_identifier(&name.name).to_string()).collect::<Vec<_>>().join(", ")
     };
@@ -301,17 +327,17 @@ fn clauses(raw: &ast::Cte) -> String {
     search.chain(cycle).collect()
 }
 
-fn built_in(symbol: &str) -> ast::OpName {
+fn catalog_operator(symbol: &str) -> ast::OpName {
     let mut name = ast::OpName::bare(symbol);
     name.schema.push(ast::Ident { name: "pg_catalog".into(), pos: 0 });
     name
 }
 
-fn boolean(value: bool) -> Expr {
+fn bool_const(value: bool) -> Expr {
     constant(Datum::Bool(value), types::BOOL)
 }
 
-fn row(fields: Vec<Expr>) -> Expr {
+fn make_row(fields: Vec<Expr>) -> Expr {
     Expr::Row {
         fields,
         ty: ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 },
@@ -319,14 +345,14 @@ fn row(fields: Vec<Expr>) -> Expr {
     }
 }
 
-fn column(at: usize, ty: ColumnType) -> Expr {
-    column_of(0, at, ty)
+fn term_column(at: usize, ty: ColumnType) -> Expr {
+    entry_column(0, at, ty)
 }
 
-fn column_of(rt: usize, at: usize, ty: ColumnType) -> Expr {
+fn entry_column(rt: usize, at: usize, ty: ColumnType) -> Expr {
     Expr::Var(var(rt, at as i16 + 1, ty, 0, Position::default()))
 }
 
-fn target(name: &Arc<str>, expr: Expr) -> TargetEntry {
+fn target_entry(name: &Arc<str>, expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: name.clone(), junk: false, target_attno: 0, origin: (0, 0) }
 }

@@ -1,22 +1,22 @@
 //! SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
 
-use crate::analyzer::{Analyzer, Level, Place};
-use crate::join::earlier_rules::MergeRules;
+use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
+use crate::join::legacy_rules::UsingRules;
 use crate::query::{CommandType, Expr, FromExpr, Position, Query, RteKind};
 use crate::scope::var;
-use crate::target::Targets;
+use crate::target::TargetList;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
     /// Analyzes a subquery that appears in an expression.
-    pub(crate) fn sub_query(&mut self, query: &ast::Query) -> PgResult<Query> {
+    pub(crate) fn sublink_query(&mut self, query: &ast::Query) -> PgResult<Query> {
         // In a policy or a rule's condition, the subquery has no enclosing statement.
-        match self.merge_rules {
-            MergeRules::Idle => self.with_either_merge_rules(|analyzer| analyzer.sub_query(query)),
-            _ => self.in_level(|analyzer| {
-                analyzer.level().scope.blocked = Some("a subquery");
+        match self.using_rules {
+            UsingRules::Idle => self.with_legacy_using_fallback(|analyzer| analyzer.sublink_query(query)),
+            _ => self.in_new_level(|analyzer| {
+                analyzer.level().scope.recursion_forbidden_by = Some("a subquery");
                 analyzer.query(query, true)
             }),
         }
@@ -25,17 +25,17 @@ impl Analyzer<'_> {
     /// Analyzes a query in a new level. `resolve_unknowns` turns output columns of unknown type into text; callers that
     /// cast the columns themselves pass false.
     pub(crate) fn analyze_subquery(&mut self, query: &ast::Query, resolve_unknowns: bool) -> PgResult<Query> {
-        self.in_level(|analyzer| analyzer.query(query, resolve_unknowns))
+        self.in_new_level(|analyzer| analyzer.query(query, resolve_unknowns))
     }
 
     /// Runs `f` in a new innermost query level.
-    pub(crate) fn in_level<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
-        self.depth.reach(1)?;
-        self.depth.now += 1;
-        self.levels.push(Level::default());
+    pub(crate) fn in_new_level<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+        self.depth.check_additional(1)?;
+        self.depth.current += 1;
+        self.levels.push(QueryLevel::default());
         let result = f(self);
         self.levels.pop();
-        self.depth.now -= 1;
+        self.depth.current -= 1;
         result
     }
 
@@ -72,18 +72,18 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(into.name.pos())));
         }
         self.level().scope.window_specs = select.windows.clone();
-        let items = self.range_list(&select.from)?;
-        let mut targets = self.target_list(&select.targets, Place::SelectTarget)?;
+        let items = self.transform_from_clause(&select.from)?;
+        let mut targets = self.target_list(&select.targets, ParseExprKind::SelectTarget)?;
         self.mark_origins(&mut targets);
-        let quals = self.condition(select.where_clause.as_ref(), Place::Where, "WHERE")?;
-        let having = self.condition(select.having.as_ref(), Place::Having, "HAVING")?;
+        let quals = self.condition(select.where_clause.as_ref(), ParseExprKind::Where, "WHERE")?;
+        let having = self.condition(select.having.as_ref(), ParseExprKind::Having, "HAVING")?;
         // Analyze ORDER BY first, because grouping and DISTINCT reuse its operators.
-        let mut sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
+        let mut sort = self.sort_clause(&query.order_by, &mut targets, ParseExprKind::OrderBy)?;
         let (group_by, grouping_sets, written_groups) = self.group_clause(select, &mut targets, &sort)?;
         let distinct = match &select.distinct {
             None => None,
             Some(ast::Distinct::All) => {
-                self.sort_by_shown_windows(&mut sort, &mut targets)?;
+                self.match_sort_keys_to_window_calls(&mut sort, &mut targets)?;
                 Some(self.distinct_clause(&mut targets, &sort)?)
             }
             Some(ast::Distinct::On(exprs)) => Some(self.distinct_on_clause(exprs, &mut targets, &sort)?),
@@ -114,8 +114,8 @@ impl Analyzer<'_> {
 
     /// Analyzes OFFSET and LIMIT.
     pub(crate) fn limits(&mut self, limit: &ast::Limit) -> PgResult<(Option<Expr>, Option<Expr>)> {
-        let offset = self.limit_clause(limit.offset.as_ref(), Place::Offset, false)?;
-        let count = self.limit_clause(limit.count.as_ref(), Place::Limit, limit.with_ties)?;
+        let offset = self.limit_clause(limit.offset.as_ref(), ParseExprKind::Offset, false)?;
+        let count = self.limit_clause(limit.count.as_ref(), ParseExprKind::Limit, limit.with_ties)?;
         Ok((offset, count))
     }
 
@@ -123,10 +123,10 @@ impl Analyzer<'_> {
     fn values(&mut self, query: &ast::Query, rows: &[Vec<ast::Expr>], position: usize) -> PgResult<Query> {
         let mut analyzed: Vec<Vec<(Expr, usize)>> = Vec::with_capacity(rows.len());
         for raw in rows {
-            let row = self.expression_row(raw, Place::Values, false)?;
+            let row = self.expression_list(raw, ParseExprKind::Values, false)?;
             if analyzed.first().is_some_and(|first| first.len() != row.len()) {
                 let at = row.first().map_or(position, |(_, position)| *position);
-                return Err(uneven_values(at));
+                return Err(values_length_error(at));
             }
             analyzed.push(row);
         }
@@ -142,21 +142,21 @@ impl Analyzer<'_> {
                 out.push(self.coerce_to_common(expr, common, "VALUES", position)?);
             }
             let values: Vec<Expr> = coerced.iter().map(|row| row[column].clone()).collect();
-            let mut ty = self.plain_type(common)?.under(self.common_collation(&values)?);
+            let mut ty = self.plain_type(common)?.with_collation(self.common_collation(&values)?);
             ty.typmod = Self::common_typmod(&values, common);
             columns.push(ty);
         }
         let names = (1..=width).map(|n| format!("column{n}").into()).collect();
-        let lateral = coerced.iter().flatten().any(is_outer_of_level);
+        let lateral = coerced.iter().flatten().any(references_current_level);
         let item = self.add_entry(RteKind::Values(coerced), &Arc::from("*VALUES*"), names, columns, None)?;
         self.level().rtable[item.rt].lateral = lateral;
-        let from = crate::from::Ranged::of(item);
-        self.level().scope.items.extend(from.names);
-        let mut targets = Targets::default();
+        let from = crate::from::AnalyzedFromItem::single(item);
+        self.level().scope.items.extend(from.namespace);
+        let mut targets = TargetList::default();
         for (name, value) in self.expand_item(0, 0, position) {
             targets.push(name, value, false, position);
         }
-        let sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
+        let sort = self.sort_clause(&query.order_by, &mut targets, ParseExprKind::OrderBy)?;
         let (limit_offset, limit_count) = self.limits(&query.limit)?;
         if let Some(locking) = query.locking.first() {
             let message = format!("{} cannot be applied to VALUES", locking.strength.as_str());
@@ -173,7 +173,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds a query from the level's accumulated state: range table, CTEs, windows and flags.
-    pub(crate) fn finish_level(&mut self, command: CommandType, targets: Targets) -> Query {
+    pub(crate) fn finish_level(&mut self, command: CommandType, targets: TargetList) -> Query {
         let level = self.level();
         Query {
             command,
@@ -217,11 +217,11 @@ impl Analyzer<'_> {
 }
 
 /// The error for VALUES rows of different lengths.
-pub(crate) fn uneven_values(position: usize) -> PgError {
+pub(crate) fn values_length_error(position: usize) -> PgError {
     PgError::new(code::SYNTAX_ERROR, "VALUES lists must all be the same length").at(Some(position))
 }
 
 /// Whether an expression of a VALUES list refers to columns of the query it is in.
-fn is_outer_of_level(expr: &Expr) -> bool {
-    crate::group::contains(expr, &|node, depth| matches!(node, Expr::Var(var) if var.levels_up == depth))
+fn references_current_level(expr: &Expr) -> bool {
+    crate::sort_group::contains(expr, &|node, depth| matches!(node, Expr::Var(var) if var.levels_up == depth))
 }

@@ -3,14 +3,14 @@
 //! All leaves of a tree have the result's column types. Where a leaf's types differ, the cast is put in the leaf,
 //! around it, or around a whole inner operation, so that the executor never has to cast.
 
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::Coercion;
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::CoercionContext;
 use crate::query::{
     ColumnType, CommandType, Expr, FromExpr, FromItem, Position, Query, RteKind, SetOp, SetOperation,
     SortGroup, TargetEntry,
 };
-use crate::scope::{NsColumns, NsItem, var};
-use crate::target::Targets;
+use crate::scope::{NamespaceColumns, NamespaceItem, var};
+use crate::target::TargetList;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{INDETERMINATE, may_be_nondeterministic};
 use redoubt_functions::types;
@@ -18,7 +18,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// One analyzed input of a set operation.
-struct Input {
+struct SetOpInput {
     tree: SetOperation,
     /// The output columns' types and source positions.
     columns: Vec<(ColumnType, usize)>,
@@ -33,19 +33,19 @@ impl Analyzer<'_> {
     ) -> PgResult<Query> {
         let locking = query.locking.first();
         if let Some(locking) = locking.filter(|_| !lenient) {
-            return Err(locking_refused(locking));
+            return Err(locking_not_allowed_error(locking));
         }
-        let Input { tree, columns } = self.set_operation(operation, true)?;
+        let SetOpInput { tree, columns } = self.set_operation(operation, true)?;
         if let Some(locking) = locking {
-            return Err(locking_refused(locking));
+            return Err(locking_not_allowed_error(locking));
         }
-        let first = leftmost(&tree);
+        let first = leftmost_leaf(&tree);
         let RteKind::Subquery(leaf) = &self.level().rtable[first].kind else {
             unreachable!("leaves of set operations are subqueries")
         };
         let names: Vec<Arc<str>> =
             leaf.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.name.clone()).collect();
-        let mut targets = Targets::default();
+        let mut targets = TargetList::default();
         for (index, ((ty, position), name)) in columns.iter().zip(names).enumerate() {
             let column = var(first, (index + 1) as i16, *ty, 0, Position::at(*position));
             targets.push(name, Expr::Var(column), false, *position);
@@ -62,15 +62,19 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes the ORDER BY of a set operation, which can name result columns only.
-    fn set_operation_sort(&mut self, query: &ast::Query, targets: &mut Targets) -> PgResult<Vec<SortGroup>> {
+    fn set_operation_sort(
+        &mut self,
+        query: &ast::Query,
+        targets: &mut TargetList,
+    ) -> PgResult<Vec<SortGroup>> {
         let visible = targets.entries.len();
         let columns: Arc<[(Arc<str>, Expr)]> =
             targets.entries.iter().map(|entry| (entry.name.clone(), entry.expr.clone())).collect();
-        let mut item = NsItem::of_entry("".into(), 0, types::RECORD);
-        item.columns = NsColumns::Values(columns);
+        let mut item = NamespaceItem::for_entry("".into(), 0, types::RECORD);
+        item.columns = NamespaceColumns::Values(columns);
         item.rel_visible = false;
         self.level().scope.items = vec![item];
-        let sort = self.sort_clause(&query.order_by, targets, Place::OrderBy)?;
+        let sort = self.sort_clause(&query.order_by, targets, ParseExprKind::OrderBy)?;
         self.level().scope.items.clear();
         if let Some(position) = targets.positions.get(visible) {
             let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";
@@ -82,18 +86,18 @@ impl Analyzer<'_> {
         Ok(sort)
     }
 
-    fn set_operation(&mut self, operation: &ast::SetOperation, is_top: bool) -> PgResult<Input> {
+    fn set_operation(&mut self, operation: &ast::SetOperation, is_top: bool) -> PgResult<SetOpInput> {
         let context = operation.op.as_str();
-        let before = self.level().scope.blocked;
+        let before = self.level().scope.recursion_forbidden_by;
         self.block_recursion(operation, false);
-        let left = self.set_input(&operation.left)?;
-        let recursive = is_top && self.level().scope.parent_cte;
+        let left = self.set_op_input(&operation.left)?;
+        let recursive = is_top && self.level().scope.is_recursive_cte_body;
         if recursive {
             self.recursive_columns(&operation.left, &left.tree, &left.columns)?;
         }
         self.block_recursion(operation, true);
-        let right = self.set_input(&operation.right)?;
-        self.level().scope.blocked = before;
+        let right = self.set_op_input(&operation.right)?;
+        self.level().scope.recursion_forbidden_by = before;
         if left.columns.len() != right.columns.len() {
             let message = format!("each {context} query must have the same number of columns");
             let position = right.columns.first().map_or(operation.right.pos, |(_, position)| *position);
@@ -115,9 +119,9 @@ impl Analyzer<'_> {
                 self.leaf_column(&left.tree, index).unwrap_or(&l),
                 self.leaf_column(&right.tree, index).unwrap_or(&r),
             ];
-            let mut ty = self.plain_type(common)?.under(self.common_collation(sides)?);
+            let mut ty = self.plain_type(common)?.with_collation(self.common_collation(sides)?);
             if ty.collation == INDETERMINATE && (operation.op != ast::SetOperator::Union || !operation.all) {
-                self.check_agreement(&sides)?;
+                self.check_collation_conflict(&sides)?;
             }
             ty.typmod = Self::common_typmod(&[l, r], common);
             // Later errors point at the side that determined the common type.
@@ -128,7 +132,7 @@ impl Analyzer<'_> {
             };
             columns.push((ty, *at));
             if operation.op != ast::SetOperator::Union || !operation.all {
-                keys.push(self.set_key(ty, index, *at)?);
+                keys.push(self.set_op_group_key(ty, index, *at)?);
             }
         }
         let types: Vec<ColumnType> = columns.iter().map(|(ty, _)| *ty).collect();
@@ -148,7 +152,7 @@ impl Analyzer<'_> {
             columns: types,
             keys,
         };
-        Ok(Input { tree, columns })
+        Ok(SetOpInput { tree, columns })
     }
 
     /// The expression of an input's column, if the input is a leaf.
@@ -158,7 +162,12 @@ impl Analyzer<'_> {
         leaf.target_list.iter().filter(|entry| !entry.junk).nth(index).map(|entry| &entry.expr)
     }
 
-    pub(crate) fn set_key(&self, ty: ColumnType, index: usize, position: usize) -> PgResult<SortGroup> {
+    pub(crate) fn set_op_group_key(
+        &self,
+        ty: ColumnType,
+        index: usize,
+        position: usize,
+    ) -> PgResult<SortGroup> {
         let operators = self.catalog.sort_operators(ty.type_oid)?;
         if operators.equal == 0 {
             let message =
@@ -175,7 +184,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes one input of a set operation: a nested set operation or a leaf query.
-    fn set_input(&mut self, query: &ast::Query) -> PgResult<Input> {
+    fn set_op_input(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
         if let ast::QueryBody::Select(select) = &query.body
             && let Some(into) = &select.into
         {
@@ -183,22 +192,22 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(into.name.pos())));
         }
         if let Some(locking) = query.locking.first() {
-            return Err(locking_refused(locking));
+            return Err(locking_not_allowed_error(locking));
         }
         match inner_operation(query) {
             Some(operation) => self.set_operation(operation, false),
-            None => self.set_leaf(query),
+            None => self.set_op_leaf(query),
         }
     }
 
-    fn set_leaf(&mut self, query: &ast::Query) -> PgResult<Input> {
+    fn set_op_leaf(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
         let leaf = self.analyze_subquery(query, false)?;
         let shown = leaf.target_list.iter().filter(|entry| !entry.junk).enumerate();
         let columns = shown
             .map(|(index, entry)| (entry.expr.ty(), target_position(query, &entry.expr, index)))
             .collect();
         let rt = self.add_leaf(leaf)?;
-        Ok(Input { tree: SetOperation::Leaf(rt), columns })
+        Ok(SetOpInput { tree: SetOperation::Leaf(rt), columns })
     }
 
     fn add_leaf(&mut self, leaf: Query) -> PgResult<usize> {
@@ -233,7 +242,7 @@ impl Analyzer<'_> {
                 if same_equality
                     && own.iter().zip(columns).all(|(own, (ty, _))| own.type_oid == ty.type_oid) =>
             {
-                Ok(self.with_columns(tree, columns))
+                Ok(self.with_result_columns(tree, columns))
             }
             // The cast can be pushed down into both sides of a UNION ALL. It can for a plain UNION too if the parent is
             // also a UNION, which removes any duplicates that the cast creates.
@@ -248,7 +257,7 @@ impl Analyzer<'_> {
                 let mut keys = Vec::new();
                 if !all {
                     for (index, (ty, at)) in columns.iter().enumerate() {
-                        keys.push(self.set_key(*ty, index, *at)?);
+                        keys.push(self.set_op_group_key(*ty, index, *at)?);
                     }
                 }
                 let types = columns.iter().map(|(ty, _)| *ty).collect();
@@ -272,7 +281,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the operation with the result's type modifiers.
-    fn with_columns(&self, tree: SetOperation, columns: &[(ColumnType, usize)]) -> SetOperation {
+    fn with_result_columns(&self, tree: SetOperation, columns: &[(ColumnType, usize)]) -> SetOperation {
         match tree {
             SetOperation::Node { op, all, left, right, keys, .. } => {
                 let columns = columns.iter().map(|(ty, _)| *ty).collect();
@@ -299,7 +308,7 @@ impl Analyzer<'_> {
         if own.iter().zip(columns).all(|(own, (ty, _))| own.type_oid == ty.type_oid) {
             return Ok(());
         }
-        let mut leaf = std::mem::replace(&mut **leaf, placeholder());
+        let mut leaf = std::mem::replace(&mut **leaf, empty_query());
         let plain = leaf.set_operation.is_none()
             && leaf.sort.is_empty()
             && leaf.group_by.is_empty()
@@ -312,7 +321,7 @@ impl Analyzer<'_> {
                 own == ty.type_oid || own == types::UNKNOWN
             });
         if !plain && !literals {
-            leaf = wrap(leaf);
+            leaf = wrap_in_subquery(leaf);
         }
         let shown = leaf.target_list.iter_mut().filter(|entry| !entry.junk);
         let mut types = Vec::with_capacity(columns.len());
@@ -320,7 +329,7 @@ impl Analyzer<'_> {
             let value = entry.expr.clone();
             let at = target_position(raw, &value, index);
             entry.expr = if value.ty().type_oid == types::UNKNOWN {
-                self.coerce(value, ty.type_oid, -1, Coercion::Implicit, false, Some(at))?
+                self.coerce(value, ty.type_oid, -1, CoercionContext::Implicit, false, Some(at))?
             } else {
                 self.coerce_to_common(value, ty.type_oid, context, at)?
             };
@@ -333,7 +342,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn locking_refused(locking: &ast::Locking) -> PgError {
+fn locking_not_allowed_error(locking: &ast::Locking) -> PgError {
     let message = format!("{} is not allowed with UNION/INTERSECT/EXCEPT", locking.strength.as_str());
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
@@ -350,10 +359,10 @@ pub(crate) fn inner_operation(query: &ast::Query) -> Option<&ast::SetOperation> 
     }
 }
 
-fn leftmost(tree: &SetOperation) -> usize {
+fn leftmost_leaf(tree: &SetOperation) -> usize {
     match tree {
         SetOperation::Leaf(rt) => *rt,
-        SetOperation::Node { left, .. } => leftmost(left),
+        SetOperation::Node { left, .. } => leftmost_leaf(left),
     }
 }
 
@@ -381,14 +390,14 @@ pub(crate) fn target_position(query: &ast::Query, value: &Expr, index: usize) ->
 }
 
 /// Wraps a query as `SELECT * FROM (query)`.
-pub(crate) fn wrap(query: Query) -> Query {
+pub(crate) fn wrap_in_subquery(query: Query) -> Query {
     let shown: Vec<(Arc<str>, ColumnType)> = query
         .target_list
         .iter()
         .filter(|entry| !entry.junk)
         .map(|entry| (entry.name.clone(), entry.expr.ty()))
         .collect();
-    let mut outer = placeholder();
+    let mut outer = empty_query();
     let target = |(index, (name, ty)): (usize, &(Arc<str>, ColumnType))| TargetEntry {
         expr: Expr::Var(var(0, (index + 1) as i16, *ty, 0, Position::default())),
         name: name.clone(),
@@ -399,7 +408,7 @@ pub(crate) fn wrap(query: Query) -> Query {
     outer.target_list = shown.iter().enumerate().map(target).collect();
     outer.jointree.items.push(FromItem::Rte(0));
     outer.rtable.push(crate::query::RangeTblEntry {
-        kind: RteKind::Subquery(Box::new(raise_levels(query))),
+        kind: RteKind::Subquery(Box::new(increment_outer_levels(query))),
         alias: "*SELECT*".into(),
         column_names: shown.iter().map(|(name, _)| name.clone()).collect(),
         columns: shown.iter().map(|(_, ty)| *ty).collect(),
@@ -423,13 +432,13 @@ pub(crate) fn wrap(query: Query) -> Query {
 }
 
 /// Adjusts a query that moves one level deeper, by incrementing its references to outer levels.
-fn raise_levels(mut query: Query) -> Query {
+fn increment_outer_levels(mut query: Query) -> Query {
     crate::visit::shift_outer_levels(&mut query, 1);
     query
 }
 
 /// An empty SELECT query.
-pub(crate) fn placeholder() -> Query {
+pub(crate) fn empty_query() -> Query {
     Query {
         command: CommandType::Select,
         rtable: Vec::new(),

@@ -32,10 +32,10 @@ impl<'a> AnalyzeContext<'a> {
             params: self.params,
             levels: Vec::new(),
             views: Vec::new(),
-            allows_circles: false,
+            allows_view_cycles: false,
             depth: Default::default(),
             retyped_field: None,
-            merge_rules: Default::default(),
+            using_rules: Default::default(),
         }
     }
 }
@@ -46,10 +46,10 @@ impl<'a> AnalyzeContext<'a> {
 /// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.analyzer();
-    let written = analyzer.as_written(stmt)?;
+    let written = analyzer.analyze_without_rewrite(stmt)?;
     let mut query = analyzer.rewrite(written)?;
     query.hints = stmt.hints().cloned();
-    analyzer.params.check_settled()?;
+    analyzer.params.check_all_resolved()?;
     Ok((query, analyzer.params))
 }
 
@@ -57,14 +57,14 @@ pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> Pg
 ///
 /// # Errors
 /// As for [`analyze_statement`].
-pub fn analyze_copied_row(
+pub fn analyze_copy_insert(
     insert: &redoubt_sql::tree::Insert,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Query> {
     let mut analyzer = context.analyzer();
-    let mut query = analyzer.in_level(|analyzer| analyzer.insert(insert))?;
-    let relation = analyzer.target_of(&query)?;
-    analyzer.complete(&mut query, &relation)?;
+    let mut query = analyzer.in_new_level(|analyzer| analyzer.insert(insert))?;
+    let relation = analyzer.target_relation(&query)?;
+    analyzer.rewrite_target_list(&mut query, &relation)?;
     Ok(query)
 }
 
@@ -73,24 +73,24 @@ pub fn analyze_copied_row(
 ///
 /// # Errors
 /// As for [`analyze_statement`].
-pub fn analyze_refreshed_row(view: &Relation, context: AnalyzeContext<'_>) -> PgResult<Query> {
-    context.analyzer().in_level(|analyzer| analyzer.insert_parameters(view))
+pub fn analyze_refresh_insert(view: &Relation, context: AnalyzeContext<'_>) -> PgResult<Query> {
+    context.analyzer().in_new_level(|analyzer| analyzer.parameterized_insert(view))
 }
 
 impl Analyzer<'_> {
     /// Analyzes a statement without rewriting it.
-    pub(crate) fn as_written(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
-        self.with_either_merge_rules(|analyzer| analyzer.statement(stmt))
+    pub(crate) fn analyze_without_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+        self.with_legacy_using_fallback(|analyzer| analyzer.statement(stmt))
     }
 
     fn statement(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         match stmt {
-            DmlStatement::Select(query) => self.in_level(|analyzer| analyzer.query(query, true)),
-            DmlStatement::Insert(insert) => self.in_level(|analyzer| analyzer.insert(insert)),
-            DmlStatement::Update(update) => self.in_level(|analyzer| analyzer.update(update)),
-            DmlStatement::Delete(delete) => self.in_level(|analyzer| analyzer.delete(delete)),
-            DmlStatement::Merge(merge) => self.in_level(|analyzer| analyzer.merge(merge)),
-            DmlStatement::Stored(text) => self.read_stored(crate::stored::Kind::Query, text),
+            DmlStatement::Select(query) => self.in_new_level(|analyzer| analyzer.query(query, true)),
+            DmlStatement::Insert(insert) => self.in_new_level(|analyzer| analyzer.insert(insert)),
+            DmlStatement::Update(update) => self.in_new_level(|analyzer| analyzer.update(update)),
+            DmlStatement::Delete(delete) => self.in_new_level(|analyzer| analyzer.delete(delete)),
+            DmlStatement::Merge(merge) => self.in_new_level(|analyzer| analyzer.merge(merge)),
+            DmlStatement::Stored(text) => self.read_stored(crate::stored::TreeKind::Query, text),
         }
     }
 }
@@ -136,7 +136,7 @@ pub fn resolve_collation(name: &redoubt_sql::tree::ObjectName, context: AnalyzeC
 
 /// A function resolved for use by another catalog object.
 #[derive(Debug)]
-pub struct CalledFunction {
+pub struct ResolvedFunction {
     /// The function's `pg_proc` row.
     pub proc: std::sync::Arc<redoubt_catalog::rows::PgProc>,
     /// The parameter types. Polymorphic ones are resolved where the argument types allow it.
@@ -153,8 +153,8 @@ pub fn resolve_function(
     name: &redoubt_sql::tree::ObjectName,
     arguments: &[Oid],
     context: AnalyzeContext<'_>,
-) -> PgResult<Option<CalledFunction>> {
-    context.analyzer().function_for(name, arguments)
+) -> PgResult<Option<ResolvedFunction>> {
+    context.analyzer().resolve_function(name, arguments)
 }
 
 /// Analyzes a query only to resolve the objects that it references, for deparsing or for locking its tables. Cyclic
@@ -163,5 +163,5 @@ pub fn resolve_function(
 /// # Errors
 /// Returns any error from parse analysis.
 pub fn analyze_for_names(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<Query> {
-    Analyzer { allows_circles: true, ..context.analyzer() }.as_written(stmt)
+    Analyzer { allows_view_cycles: true, ..context.analyzer() }.analyze_without_rewrite(stmt)
 }

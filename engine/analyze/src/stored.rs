@@ -22,15 +22,15 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-pub(crate) use codec::{Kind, write};
-pub use envelope::in_envelope;
+pub(crate) use codec::{TreeKind, write};
+pub use envelope::wrap_in_envelope;
 
 /// Serializes an expression. [`redoubt_sql::parse_expression`] and the analyzer read it back.
 ///
 /// # Errors
 /// Fails if a constant cannot be serialized.
-pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    write(Kind::Expression, expr, catalog)
+pub fn serialize_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    write(TreeKind::Expression, expr, catalog)
 }
 
 /// Serializes a statement that has not been rewritten. [`redoubt_sql::parse_stored_query`] and the analyzer read it
@@ -38,21 +38,21 @@ pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<s
 ///
 /// # Errors
 /// Fails if a constant cannot be serialized.
-pub fn store_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    write(Kind::Query, query, catalog)
+pub fn serialize_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    write(TreeKind::Query, query, catalog)
 }
 
 /// Serializes a view's query, with the origins of its columns.
 ///
 /// # Errors
 /// Fails if a constant cannot be serialized.
-pub fn store_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    Ok(in_envelope(&store_query(query, catalog)?, &query.target_list))
+pub fn serialize_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    Ok(wrap_in_envelope(&serialize_query(query, catalog)?, &query.target_list))
 }
 
 /// The relations, types and functions that a stored text references, found without the catalogs. An alias may cause a
 /// false positive.
-pub fn objects_in(text: &str) -> impl Iterator<Item = ObjectAddress> {
+pub fn referenced_objects(text: &str) -> impl Iterator<Item = ObjectAddress> {
     text.split(['(', ')', ' ']).filter_map(|field| {
         let (name, value) = field.split_once(':')?;
         let class = match name {
@@ -75,12 +75,12 @@ pub enum StoredBound {
     /// The constants of a list partition.
     List(Vec<Expr>),
     /// FROM and TO.
-    Range(Vec<BoundEnd>, Vec<BoundEnd>),
+    Range(Vec<RangeBoundValue>, Vec<RangeBoundValue>),
 }
 
 /// One column of a range partition's bound.
 #[derive(Debug)]
-pub enum BoundEnd {
+pub enum RangeBoundValue {
     /// MINVALUE.
     Min,
     /// A constant.
@@ -94,8 +94,8 @@ impl StoredBound {
     ///
     /// # Errors
     /// Fails if a constant cannot be serialized.
-    pub fn store(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-        write(Kind::Bound, self, catalog)
+    pub fn serialize(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+        write(TreeKind::Bound, self, catalog)
     }
 
     /// Deserializes a bound, or returns `None` if the text does not hold one.
@@ -103,16 +103,19 @@ impl StoredBound {
     /// # Errors
     /// Fails if the stored text is corrupt.
     pub fn read(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
-        Kind::Bound.content(text).map(|_| context.analyzer().read_stored(Kind::Bound, text)).transpose()
+        TreeKind::Bound
+            .strip_header(text)
+            .map(|_| context.analyzer().read_stored(TreeKind::Bound, text))
+            .transpose()
     }
 }
 
 impl Analyzer<'_> {
     /// Deserializes a stored expression against the range table of the current level.
     pub(crate) fn stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
-        let mut expr: Expr = self.read_stored(Kind::Expression, &stored.text)?;
-        if let Some(sql) = self.sql_for_namesake(stored, &expr)? {
-            return self.expr(&redoubt_sql::parse_expression(&sql)?, self.place());
+        let mut expr: Expr = self.read_stored(TreeKind::Expression, &stored.text)?;
+        if let Some(sql) = self.sql_if_parent_has_same_name(stored, &expr)? {
+            return self.expr(&redoubt_sql::parse_expression(&sql)?, self.expr_kind());
         }
         let mut result = Ok(());
         visit::rewrite(&mut expr, 0, &mut |node, depth| {
@@ -120,7 +123,7 @@ impl Analyzer<'_> {
                 && var.levels_up >= depth
                 && result.is_ok()
             {
-                result = self.place_column(var, stored.copied_from);
+                result = self.bind_column(var, stored.copied_from);
             }
             true
         });
@@ -129,12 +132,16 @@ impl Analyzer<'_> {
 
     /// Deparses an inherited whole-row condition for reanalysis, if the parent table has the same name as this one.
     /// PostgreSQL does not allow inheriting such a condition.
-    fn sql_for_namesake(&mut self, stored: &ast::StoredExpr, expr: &Expr) -> PgResult<Option<String>> {
+    fn sql_if_parent_has_same_name(
+        &mut self,
+        stored: &ast::StoredExpr,
+        expr: &Expr,
+    ) -> PgResult<Option<String>> {
         let Some(source) = stored.copied_from else { return Ok(None) };
-        let source = self.relation_must(source)?;
+        let source = self.require_relation(source)?;
         let is_namesake = self.level().rtable.first().is_some_and(|entry| entry.alias == source.name);
         if !is_namesake
-            || self.env.refuses(Leniency::NamesakeWholeRow)
+            || self.env.rejects(Leniency::NamesakeWholeRow)
             || !crate::references_of(expr).columns.contains(&0)
         {
             return Ok(None);
@@ -146,10 +153,10 @@ impl Analyzer<'_> {
 
     /// Binds a column of a stored expression to this table. If the expression was copied from another table, the column
     /// is matched by name.
-    fn place_column(&mut self, var: &mut Var, copied_from: Option<Oid>) -> PgResult<()> {
+    fn bind_column(&mut self, var: &mut Var, copied_from: Option<Oid>) -> PgResult<()> {
         // `pg_get_expr` may be called with any table, or none.
         let misfit = || PgError::new(code::INVALID_PARAMETER_VALUE, "expression contains variables");
-        let source = copied_from.map(|oid| self.relation_must(oid)).transpose()?;
+        let source = copied_from.map(|oid| self.require_relation(oid)).transpose()?;
         let entry = self.level().rtable.get(var.rt).ok_or_else(misfit)?;
         if let Some(source) = source
             && !matches!(entry.kind, RteKind::Relation { relid, .. } if relid == source.oid)

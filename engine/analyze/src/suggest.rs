@@ -11,7 +11,7 @@ use std::sync::Arc;
 const MAX_DISTANCE: usize = 3;
 
 /// The best candidates so far for a column that was not found.
-struct Fuzzy {
+struct FuzzyMatchState {
     /// Edit distance of the best candidate.
     distance: usize,
     first: Option<(Arc<str>, Arc<str>)>,
@@ -20,13 +20,18 @@ struct Fuzzy {
 
 impl Analyzer<'_> {
     /// Builds the error for a missing column (`errorMissingColumn`).
-    pub(crate) fn missing_column(&self, relation: Option<&str>, name: &str, position: usize) -> PgError {
+    pub(crate) fn missing_column_error(
+        &self,
+        relation: Option<&str>,
+        name: &str,
+        position: usize,
+    ) -> PgError {
         let message = match relation {
             Some(relation) => format!("column {relation}.{name} does not exist"),
             None => format!("column \"{name}\" does not exist"),
         };
         let error = PgError::new(code::UNDEFINED_COLUMN, message).at(Some(position));
-        let mut fuzzy = Fuzzy { distance: MAX_DISTANCE + 1, first: None, second: None };
+        let mut fuzzy = FuzzyMatchState { distance: MAX_DISTANCE + 1, first: None, second: None };
         let mut exact = Vec::new();
         for up in 0..self.levels.len() {
             for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
@@ -46,7 +51,7 @@ impl Analyzer<'_> {
             }
         }
         if !exact.is_empty() {
-            return self.unreachable_column(error, name, relation.is_some(), &exact);
+            return self.unreachable_column_error(error, name, relation.is_some(), &exact);
         }
         match (fuzzy.first, fuzzy.second) {
             (Some((table, column)), None) => {
@@ -61,7 +66,7 @@ impl Analyzer<'_> {
     }
 
     /// Adds to the error that `entries`, given by level and index, have the column but cannot be referenced here.
-    fn unreachable_column(
+    fn unreachable_column_error(
         &self,
         error: PgError,
         name: &str,
@@ -106,7 +111,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds the error for a missing FROM entry (`errorMissingRTE`).
-    pub(crate) fn missing_entry(
+    pub(crate) fn missing_entry_error(
         &self,
         schema: Option<&str>,
         name: &str,
@@ -121,7 +126,7 @@ impl Analyzer<'_> {
         let error = PgError::new(code::UNDEFINED_TABLE, message).at(Some(position));
         // The table may have been referenced by its real name although it has a visible alias.
         if &*alias != name
-            && let Some((found_up, item)) = self.find_relation_name(None, &alias, position)?
+            && let Some((found_up, item)) = self.find_namespace_item(None, &alias, position)?
             && found_up == up
             && self.level_up(up).scope.items[item].rt == rt
         {
@@ -142,7 +147,7 @@ impl Analyzer<'_> {
         let cte = if schema.is_none() { self.find_cte(name) } else { None };
         let relid = match schema {
             _ if cte.is_some() => None,
-            Some(schema) => match self.namespace_named(schema)? {
+            Some(schema) => match self.lookup_namespace(schema)? {
                 Some(namespace) => self.catalog.relation_oid(namespace, name)?,
                 None => None,
             },
@@ -168,7 +173,7 @@ impl Analyzer<'_> {
     }
 }
 
-impl Fuzzy {
+impl FuzzyMatchState {
     /// Scores one column against the missing name (`updateFuzzyAttrMatchState`).
     fn consider(&mut self, penalty: usize, table: &Arc<str>, column: &Arc<str>, name: &str) {
         // Dropped columns have empty names.
@@ -183,11 +188,11 @@ impl Fuzzy {
         let distance = distance + penalty;
         let candidate = Some((table.clone(), column.clone()));
         if distance < self.distance {
-            *self = Fuzzy { distance, first: candidate, second: None };
+            *self = FuzzyMatchState { distance, first: candidate, second: None };
         } else if distance == self.distance {
             if self.second.is_some() {
                 // Too many ties: suggest none of them, nor any later candidate at this distance.
-                *self = Fuzzy { distance: distance.saturating_sub(1), first: None, second: None };
+                *self = FuzzyMatchState { distance: distance.saturating_sub(1), first: None, second: None };
             } else if self.first.is_some() {
                 self.second = candidate;
             } else if self.distance <= MAX_DISTANCE {
@@ -218,7 +223,7 @@ mod tests {
     use super::levenshtein;
 
     #[test]
-    fn distances() {
+    fn levenshtein_counts_edits() {
         for (a, b, distance) in [
             ("", "", 0),
             ("a", "", 1),

@@ -1,10 +1,10 @@
 //! Output columns: expressions, `*`, and the names columns get
 //! (PostgreSQL's src/backend/parser/parse_target.c).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
 use crate::replica_status::is_in_star;
-use crate::returning::Returned;
+use crate::returning::ReturningRelation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
@@ -14,17 +14,17 @@ use std::sync::Arc;
 const MAX_COLUMNS: usize = 1664;
 
 /// The default name of an output column.
-const NAMELESS: &str = "?column?";
+const DEFAULT_COLUMN_NAME: &str = "?column?";
 
 /// A target list, with the source position of each entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Targets {
+pub(crate) struct TargetList {
     pub entries: Vec<TargetEntry>,
     /// Byte offsets, parallel to `entries`.
     pub positions: Vec<usize>,
 }
 
-impl Targets {
+impl TargetList {
     pub fn push(&mut self, name: Arc<str>, expr: Expr, junk: bool, position: usize) -> usize {
         self.entries.push(TargetEntry { expr, name, junk, target_attno: 0, origin: (0, 0) });
         self.positions.push(position);
@@ -34,8 +34,12 @@ impl Targets {
 
 impl Analyzer<'_> {
     /// Analyzes output columns (`transformTargetList`).
-    pub(crate) fn target_list(&mut self, raw: &[ast::Target], place: Place) -> PgResult<Targets> {
-        let mut targets = Targets::default();
+    pub(crate) fn target_list(
+        &mut self,
+        raw: &[ast::Target],
+        expr_kind: ParseExprKind,
+    ) -> PgResult<TargetList> {
+        let mut targets = TargetList::default();
         for target in raw {
             match &target.expr {
                 ast::Expr::Column(column) if column.star => {
@@ -45,12 +49,12 @@ impl Analyzer<'_> {
                     });
                 }
                 ast::Expr::Indirection { arg, path } if ends_in_star(path) => {
-                    for (name, value) in self.expand_composite(arg, path, place)? {
+                    for (name, value) in self.expand_composite(arg, path, expr_kind)? {
                         targets.push(name, value, false, target.expr.location());
                     }
                 }
                 expr => {
-                    let value = self.expr(expr, place)?;
+                    let value = self.expr(expr, expr_kind)?;
                     let name = match &target.alias {
                         Some(alias) => alias.name.clone(),
                         None => column_name(expr, &value),
@@ -71,7 +75,7 @@ impl Analyzer<'_> {
         match self.star_item(column) {
             Ok(Some((up, item))) => return Ok(self.star_columns(up, item, column.pos)),
             Ok(None) => {}
-            Err(error) => match self.variable_of_star(column)? {
+            Err(error) => match self.whole_variable(column)? {
                 Some(value) => return self.expand_value(value),
                 None => return Err(error),
             },
@@ -95,14 +99,14 @@ impl Analyzer<'_> {
         &mut self,
         arg: &ast::Expr,
         path: &[ast::Indirection],
-        place: Place,
+        expr_kind: ParseExprKind,
     ) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let before = &path[..path.len() - 1];
         let value = if before.is_empty() {
-            self.expr(arg, place)?
+            self.expr(arg, expr_kind)?
         } else {
             let inner = ast::Expr::Indirection { arg: Box::new(arg.clone()), path: before.to_vec() };
-            self.expr(&inner, place)?
+            self.expr(&inner, expr_kind)?
         };
         // The whole row of a FROM item expands directly to its columns.
         if let Expr::Var(var) = &value
@@ -143,7 +147,7 @@ impl Analyzer<'_> {
         let desc = self.catalog.composite_desc(ty.type_oid)?;
         let mut fields = Vec::with_capacity(desc.len());
         for attribute in desc.attrs.iter().filter(|attribute| !attribute.dropped) {
-            let field = self.field_of(value.clone(), &attribute.name)?;
+            let field = self.select_field(value.clone(), &attribute.name)?;
             let field = field.ok_or_else(|| PgError::internal("a composite type lost a field"))?;
             fields.push((attribute.name.clone(), field));
         }
@@ -152,10 +156,10 @@ impl Analyzer<'_> {
 
     /// Analyzes a list of expressions, expanding `*` and accepting DEFAULT if allowed (`transformExpressionList`). Each
     /// result is paired with its source position.
-    pub(crate) fn expression_row(
+    pub(crate) fn expression_list(
         &mut self,
         raw: &[ast::Expr],
-        place: Place,
+        expr_kind: ParseExprKind,
         allow_default: bool,
     ) -> PgResult<Vec<(Expr, usize)>> {
         let mut row = Vec::with_capacity(raw.len());
@@ -165,20 +169,20 @@ impl Analyzer<'_> {
                     row.extend(self.expand_row_star(column)?.into_iter().map(|value| (value, column.pos)));
                 }
                 ast::Expr::Indirection { arg, path } if ends_in_star(path) => {
-                    let fields = self.expand_composite(arg, path, place)?;
+                    let fields = self.expand_composite(arg, path, expr_kind)?;
                     row.extend(fields.into_iter().map(|(_, value)| (value, expr.location())));
                 }
                 ast::Expr::Default { pos } if allow_default => {
                     row.push((Expr::SetToDefault(self.plain_type(types::UNKNOWN)?), *pos));
                 }
-                expr => row.push((self.expr(expr, place)?, expr.location())),
+                expr => row.push((self.expr(expr, expr_kind)?, expr.location())),
             }
         }
         Ok(row)
     }
 
     /// Resolves output columns whose type is still unknown to text (`resolveTargetListUnknowns`).
-    pub(crate) fn resolve_unknown_targets(&mut self, targets: &mut Targets) -> PgResult<()> {
+    pub(crate) fn resolve_unknown_targets(&mut self, targets: &mut TargetList) -> PgResult<()> {
         for (entry, position) in targets.entries.iter_mut().zip(&targets.positions) {
             if entry.expr.ty().type_oid == types::UNKNOWN || matches!(entry.expr, Expr::Row { .. }) {
                 entry.expr = self.resolve_unknown(entry.expr.clone(), Some(*position))?;
@@ -188,7 +192,7 @@ impl Analyzer<'_> {
     }
 
     /// Records which output columns are plain table columns (`markTargetListOrigins`).
-    pub(crate) fn mark_origins(&self, targets: &mut Targets) {
+    pub(crate) fn mark_origins(&self, targets: &mut TargetList) {
         for entry in &mut targets.entries {
             if let Expr::Var(var) = &entry.expr {
                 entry.origin = self.origin_of(var.rt, var.attno, var.levels_up);
@@ -204,7 +208,7 @@ impl Analyzer<'_> {
         };
         match &entry.kind {
             RteKind::Relation { relid, .. } => (*relid, attno),
-            RteKind::Returned(Returned::Old | Returned::New) => {
+            RteKind::Returned(ReturningRelation::Old | ReturningRelation::New) => {
                 self.level_up(up).scope.target.map_or((0, 0), |target| self.origin_of(target, attno, up))
             }
             // A view's column has the view as its origin, regardless of the underlying table.
@@ -251,7 +255,7 @@ fn ends_in_star(path: &[ast::Indirection]) -> bool {
 pub(crate) fn column_name(raw: &ast::Expr, value: &Expr) -> Arc<str> {
     match figure_name(raw, value) {
         Some((name, _)) => name,
-        None => NAMELESS.into(),
+        None => DEFAULT_COLUMN_NAME.into(),
     }
 }
 
@@ -273,7 +277,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
             });
             field.map(|name| (name, true)).or_else(|| figure_name(arg, value))
         }
-        ast::Expr::Call(call) if crate::xml::form_of(call) == Some("xmlisdocument") => None,
+        ast::Expr::Call(call) if crate::xml::construct_name(call) == Some("xmlisdocument") => None,
         ast::Expr::Call(call) => Some((call.name.last().name.clone(), true)),
         ast::Expr::Json(json) => json.name.as_ref().and_then(|name| strong(name.as_str())),
         ast::Expr::NullIf { .. } => strong("nullif"),
@@ -286,7 +290,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
         ast::Expr::SubLink(link) => match link.kind {
             ast::SubLinkKind::Exists => strong("exists"),
             ast::SubLinkKind::Array => strong("array"),
-            ast::SubLinkKind::Scalar => subquery_column(value).map(|name| (name, true)),
+            ast::SubLinkKind::Scalar => subquery_column_name(value).map(|name| (name, true)),
             _ => None,
         },
         ast::Expr::Case(case) => {
@@ -323,7 +327,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
 }
 
 /// The name of the column of a scalar subquery, through the casts around it.
-fn subquery_column(value: &Expr) -> Option<Arc<str>> {
+fn subquery_column_name(value: &Expr) -> Option<Arc<str>> {
     match value {
         Expr::SubLink(link) if link.kind == SubLinkKind::Expr => {
             link.query.target_list.iter().find(|entry| !entry.junk).map(|entry| entry.name.clone())
@@ -333,8 +337,8 @@ fn subquery_column(value: &Expr) -> Option<Arc<str>> {
         | Expr::ArrayCoerce { arg, .. }
         | Expr::Collate { arg, .. }
         | Expr::FieldSelect { arg, .. }
-        | Expr::Subscript { arg, .. } => subquery_column(arg),
-        Expr::Call(call) => call.args.first().and_then(subquery_column),
+        | Expr::Subscript { arg, .. } => subquery_column_name(arg),
+        Expr::Call(call) => call.args.first().and_then(subquery_column_name),
         _ => None,
     }
 }

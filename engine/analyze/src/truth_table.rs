@@ -21,23 +21,23 @@ pub struct TruthTable<'e> {
 
 impl<'e> TruthTable<'e> {
     /// Builds the truth table of a boolean expression. An expression of no recognized form is its own operand.
-    pub fn of(condition: &'e Expr) -> Self {
+    pub fn from_condition(condition: &'e Expr) -> Self {
         let found = match condition {
-            Expr::Not(arg) => Some(Self::of(arg).map(|truth| truth.map(|truth| !truth))),
+            Expr::Not(arg) => Some(Self::from_condition(arg).map(|truth| truth.map(|truth| !truth))),
             Expr::BooleanTest { arg, value, negated } => {
-                Some(Self::of(arg).map(|truth| Some((truth == *value) != *negated)))
+                Some(Self::from_condition(arg).map(|truth| Some((truth == *value) != *negated)))
             }
             Expr::IsNull { arg, negated, row: false } if arg.ty().type_oid == types::BOOL => {
-                Some(Self::of(arg).map(|truth| Some(truth.is_none() != *negated)))
+                Some(Self::from_condition(arg).map(|truth| Some(truth.is_none() != *negated)))
             }
-            Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::of(arg)),
+            Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::from_condition(arg)),
             // A cast to a domain over boolean.
             Expr::Relabel { arg, ty, .. }
                 if arg.ty().type_oid == types::BOOL && !is_built_in(ty.type_oid) =>
             {
-                Some(Self::of(arg))
+                Some(Self::from_condition(arg))
             }
-            Expr::Call(call) => Self::of_comparison(call),
+            Expr::Call(call) => Self::from_comparison(call),
             _ => None,
         };
         found.unwrap_or(TruthTable { operand: condition, results: [Some(false), Some(true), None] })
@@ -46,28 +46,34 @@ impl<'e> TruthTable<'e> {
     /// Whether `other` is true wherever this condition is true, and false only where it is false. The implication
     /// therefore also holds for CHECK constraints, which accept NULL.
     pub fn implies(self, other: TruthTable<'_>) -> bool {
-        self.always(other, |own, other| own == other || own == Some(false) || other == Some(true))
+        self.holds_for_all_values(other, |own, other| {
+            own == other || own == Some(false) || other == Some(true)
+        })
     }
 
     /// Whether `other` is false wherever this condition is true. If `null_fails`, NULL counts as false.
     pub fn refutes(self, other: TruthTable<'_>, null_fails: bool) -> bool {
-        self.always(other, |own, other| own != Some(true) || other.map_or(null_fails, |truth| !truth))
+        self.holds_for_all_values(other, |own, other| {
+            own != Some(true) || other.map_or(null_fails, |truth| !truth)
+        })
     }
 
     /// The value for which this condition selects the same rows as `key = value`.
-    pub fn as_value_of(self, key: &Expr) -> Option<bool> {
-        let key = TruthTable::of(key);
-        [false, true]
-            .into_iter()
-            .find(|value| self.always(key, |own, key| (own == Some(true)) == (key == Some(*value))))
+    pub fn equivalent_key_value(self, key: &Expr) -> Option<bool> {
+        let key = TruthTable::from_condition(key);
+        [false, true].into_iter().find(|value| {
+            self.holds_for_all_values(key, |own, key| (own == Some(true)) == (key == Some(*value)))
+        })
     }
 
     /// Whether this condition can be true where `key` has this value.
-    pub fn admits(self, key: &Expr, value: Option<bool>) -> bool {
-        !self.always(TruthTable::of(key), |own, key| own != Some(true) || key != value)
+    pub fn can_be_true_for(self, key: &Expr, value: Option<bool>) -> bool {
+        !self.holds_for_all_values(TruthTable::from_condition(key), |own, key| {
+            own != Some(true) || key != value
+        })
     }
 
-    fn always(self, other: TruthTable<'_>, holds: impl Fn(Truth, Truth) -> bool) -> bool {
+    fn holds_for_all_values(self, other: TruthTable<'_>, holds: impl Fn(Truth, Truth) -> bool) -> bool {
         self.results.into_iter().zip(other.results).all(|(own, other)| holds(own, other))
             && same(self.operand, other.operand)
     }
@@ -76,14 +82,14 @@ impl<'e> TruthTable<'e> {
         TruthTable { results: self.results.map(outer), ..self }
     }
 
-    fn of_comparison(call: &'e Call) -> Option<Self> {
-        let compare = comparison(call.proc_oid)?;
+    fn from_comparison(call: &'e Call) -> Option<Self> {
+        let compare = bool_comparison(call.proc_oid)?;
         match &call.args[..] {
             [left, Expr::Const { value: Datum::Bool(right), .. }] => {
-                Some(Self::of(left).map(|left| Some(compare(&left?, right))))
+                Some(Self::from_condition(left).map(|left| Some(compare(&left?, right))))
             }
             [Expr::Const { value: Datum::Bool(left), .. }, right] => {
-                Some(Self::of(right).map(|right| Some(compare(left, &right?))))
+                Some(Self::from_condition(right).map(|right| Some(compare(left, &right?))))
             }
             _ => None,
         }
@@ -91,7 +97,7 @@ impl<'e> TruthTable<'e> {
 }
 
 /// The Rust equivalent of a boolean comparison function such as `booleq`.
-fn comparison(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
+fn bool_comparison(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
     Some(match function {
         60 => bool::eq,
         84 => bool::ne,

@@ -9,22 +9,22 @@ use std::sync::Arc;
 impl Analyzer<'_> {
     /// Whether a schema is a temporary one. Functions and operators in it must be schema-qualified, so that they cannot
     /// hijack other users' calls.
-    pub(crate) fn is_temporary(&self, schema: Oid) -> PgResult<bool> {
+    pub(crate) fn is_temp_schema(&self, schema: Oid) -> PgResult<bool> {
         let found =
             if schema == crate::view::PG_CATALOG { None } else { self.catalog.namespace_by_oid(schema)? };
         Ok(found.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
     }
 
     /// The schema qualifier in the name of a non-relation object. A database qualifier must be the current database.
-    pub(crate) fn schema_in<'n>(&self, name: &'n ast::ObjectName) -> PgResult<Option<&'n ast::Ident>> {
+    pub(crate) fn schema_qualifier<'n>(&self, name: &'n ast::ObjectName) -> PgResult<Option<&'n ast::Ident>> {
         let parts = name.parts.iter().map(ast::Ident::as_str);
-        self.catalog.check_database_of(parts, false).map_err(|error| error.at(Some(name.pos())))?;
+        self.catalog.check_database_qualifier(parts, false).map_err(|error| error.at(Some(name.pos())))?;
         Ok(name.schema())
     }
 
     /// Looks up an explicitly named schema, which must exist.
     pub(crate) fn explicit_namespace(&self, name: &str, position: usize) -> PgResult<Oid> {
-        match self.namespace_named(name)? {
+        match self.lookup_namespace(name)? {
             Some(namespace) => Ok(namespace),
             None => Err(PgError::new(code::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
                 .at(Some(position))),
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         if name.pct_type {
             return self.type_of_column(name);
         }
-        let found = match self.schema_in(&name.name)? {
+        let found = match self.schema_qualifier(&name.name)? {
             Some(schema) => {
                 let namespace = self.explicit_namespace(&schema.name, name.pos)?;
                 self.catalog.type_by_name(namespace, &name.name.last().name)?
@@ -111,7 +111,7 @@ impl Analyzer<'_> {
                     .at(Some(name.pos))
             })?));
         }
-        let proc = self.proc_must(modin)?;
+        let proc = self.require_proc(modin)?;
         let Some(function) = builtin(&proc.prosrc) else {
             return Err(PgError::unsupported(format!("modifier of type {}", self.type_name(type_oid)?))
                 .at(Some(name.pos)));

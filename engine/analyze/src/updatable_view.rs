@@ -2,24 +2,24 @@
 //! rewriteTargetView and view_query_is_auto_updatable).
 
 use crate::analyzer::Analyzer;
-use crate::assign::{Column, assignment};
+use crate::assign::{TargetColumn, assignment_entry};
+use crate::partial_assignment::AssignmentPath;
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, JoinKind, Perms, Position, Query, RangeTblEntry, RteKind,
     TargetEntry, ViewCheck,
 };
-use crate::returning::Redirection;
-use crate::rewrite::{event_letter, restrict};
+use crate::returning::ReturningColumnMap;
+use crate::rewrite::{add_qual, event_code};
 use crate::rule::NO_CONDITION;
 use crate::scope::var;
-use crate::store::Path;
-use crate::view::read_as_owner;
+use crate::view::set_check_as_owner;
 use crate::visit;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
 /// A view's columns and condition, expressed over its base relation.
-struct Step {
+struct ViewMapping {
     /// The base relation. `rt` is its range-table index.
     base: Arc<Relation>,
     rt: usize,
@@ -27,34 +27,34 @@ struct Step {
     columns: Vec<Expr>,
     quals: Option<Expr>,
     /// The columns that the view's query reads.
-    read: Vec<i16>,
+    read_columns: Vec<i16>,
 }
 
 impl Analyzer<'_> {
     /// Replaces a view with its base relation throughout a query. Returns whether new rows must also satisfy the
     /// underlying views; `cascades` is the same flag for this view.
-    pub(crate) fn pass_through_view(
+    pub(crate) fn rewrite_target_view(
         &mut self,
         query: &mut Query,
         view: &Relation,
         cascades: bool,
     ) -> PgResult<bool> {
         let (command, actions) = (query.command, query.actions());
-        let step = self.with_ranges(query, |analyzer| analyzer.view_step(view, command, &actions))?;
+        let step = self.with_rtable(query, |analyzer| analyzer.map_view_to_base(view, command, &actions))?;
         let rt = query
             .result_relation
             .replace(step.rt)
             .ok_or_else(|| PgError::internal("DML without a target"))?;
-        step.move_assignments(query, view)?;
+        step.remap_assignments(query, view)?;
         if actions.iter().any(|action| has_instead_trigger(view, *action)) {
-            return Err(partial_triggers(view));
+            return Err(partial_triggers_error(view));
         }
-        step.move_old_and_new(query, view);
+        step.remap_old_and_new(query, view);
         visit::rewrite_query(query, 0, &mut |node, depth| {
-            put(node, depth, rt, &step.columns, row_type(view))
+            substitute_view_column(node, depth, rt, &step.columns, row_type(view))
         });
-        step.move_conflict(query, view);
-        move_privileges(query, rt, &step);
+        step.remap_on_conflict(query, view);
+        set_base_privileges(query, rt, &step);
         query.rtable[step.rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
         for item in query.jointree.items.iter_mut().filter(|item| **item == FromItem::Rte(rt)) {
             *item = FromItem::Rte(step.rt);
@@ -72,7 +72,7 @@ impl Analyzer<'_> {
         }
         match command {
             CommandType::Insert => {}
-            _ if is_barrier(view) => query.rtable[step.rt].security_quals.insert(0, quals),
+            _ if is_security_barrier(view) => query.rtable[step.rt].security_quals.insert(0, quals),
             CommandType::Merge => match &mut query.jointree.items[..] {
                 [FromItem::Join { kind: JoinKind::Inner | JoinKind::Left, quals: Some(on), .. }] => {
                     *on = Expr::And(vec![on.clone(), quals]);
@@ -80,25 +80,25 @@ impl Analyzer<'_> {
                 // The outer join keeps all target rows, so the scan must filter out those that are not in the view.
                 _ => query.rtable[step.rt].security_quals.insert(0, quals),
             },
-            _ => restrict(query, quals),
+            _ => add_qual(query, quals),
         }
         Ok(cascades)
     }
 
     /// Adds a view's base relation to the range table.
-    fn view_step(
+    fn map_view_to_base(
         &mut self,
         view: &Relation,
         command: CommandType,
         actions: &[CommandType],
-    ) -> PgResult<Step> {
+    ) -> PgResult<ViewMapping> {
         let action =
             actions.iter().copied().find(|action| !has_instead_trigger(view, *action)).unwrap_or(command);
         let mut query = *self.view_query(view)?;
-        if let Some(reason) = not_updatable(&query) {
-            return Err(cannot(view, command, action).detail(reason));
+        if let Some(reason) = not_updatable_reason(&query) {
+            return Err(not_updatable_error(view, command, action).detail(reason));
         }
-        read_as_owner(view, &mut query);
+        set_check_as_owner(view, &mut query);
         let [FromItem::Rte(from)] = query.jointree.items.as_slice() else {
             unreachable!("a view that can be changed has one table")
         };
@@ -109,20 +109,20 @@ impl Analyzer<'_> {
         let own = &mut self.level().rtable[rt];
         own.only = entry.only;
         own.in_from_clause = false;
-        own.check_as_user = if is_invoker(view) { 0 } else { view.owner };
+        own.check_as_user = if is_security_invoker(view) { 0 } else { view.owner };
         let over = |mut expr: Expr| {
-            renumber(&mut expr, *from, rt);
+            change_var_rt(&mut expr, *from, rt);
             expr
         };
         let shown = query.target_list.iter().filter(|entry| !entry.junk);
         let columns = shown.map(|entry| over(entry.expr.clone())).collect();
-        let (quals, read) = (query.jointree.quals.clone().map(over), entry.selected_columns.clone());
-        let step = Step { base, rt, columns, quals, read };
+        let (quals, read_columns) = (query.jointree.quals.clone().map(over), entry.selected_columns.clone());
+        let step = ViewMapping { base, rt, columns, quals, read_columns };
         if actions.iter().any(|action| *action != CommandType::Delete)
-            && (1..=step.columns.len() as i16).all(|attno| step.below(attno).is_err())
+            && (1..=step.columns.len() as i16).all(|attno| step.base_column(attno).is_err())
         {
             let detail = "Views that have no updatable columns are not automatically updatable.";
-            return Err(cannot(view, command, action).detail(detail));
+            return Err(not_updatable_error(view, command, action).detail(detail));
         }
         Ok(step)
     }
@@ -148,8 +148,10 @@ impl Analyzer<'_> {
                 Some(_) => {}
                 None => {
                     let name = view.desc.attrs[attno as usize - 1].name.clone();
-                    assignments
-                        .push(assignment(&Column { attno, name, position: 0, path: Path::default() }, value));
+                    assignments.push(assignment_entry(
+                        &TargetColumn { attno, name, position: 0, path: AssignmentPath::default() },
+                        value,
+                    ));
                 }
             }
         }
@@ -158,14 +160,14 @@ impl Analyzer<'_> {
 
     /// Prepares a query for INSTEAD OF triggers. The view's query supplies the rows, each as a whole-row value in a
     /// trailing junk column, and a new entry represents the rows that the triggers return.
-    pub(crate) fn leave_to_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
+    pub(crate) fn prepare_instead_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
         let result = query.rtable.len();
         let rt =
             query.result_relation.replace(result).ok_or_else(|| PgError::internal("DML without a target"))?;
         query.rtable.push(RangeTblEntry { security_quals: Vec::new(), ..query.rtable[rt].clone() });
-        self.expand_target(&mut query.rtable[rt], rt, view)?;
-        query.returning.iter_mut().for_each(|entry| renumber(&mut entry.expr, rt, result));
-        query.view_checks.iter_mut().for_each(|check| renumber(&mut check.condition, rt, result));
+        self.expand_target_view(&mut query.rtable[rt], rt, view)?;
+        query.returning.iter_mut().for_each(|entry| change_var_rt(&mut entry.expr, rt, result));
+        query.view_checks.iter_mut().for_each(|check| change_var_rt(&mut check.condition, rt, result));
         let columns = query.rtable[rt].columns.iter().zip(1..);
         let fields =
             columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
@@ -186,34 +188,34 @@ impl Analyzer<'_> {
 
     /// Expands a target view's entry into a subquery that reads the view, under the security barriers of the views
     /// above it.
-    pub(crate) fn expand_target(
+    pub(crate) fn expand_target_view(
         &mut self,
         entry: &mut RangeTblEntry,
         rt: usize,
         view: &Relation,
     ) -> PgResult<()> {
         let mut query = *self.view_query(view)?;
-        read_as_owner(view, &mut query);
-        entry.security_barrier = is_barrier(view);
+        set_check_as_owner(view, &mut query);
+        entry.security_barrier = is_security_barrier(view);
         for mut condition in entry.security_quals.drain(..) {
-            query = crate::setop::wrap(query);
+            query = crate::setop::wrap_in_subquery(query);
             query.rtable[0].security_barrier = std::mem::replace(&mut entry.security_barrier, true);
-            renumber(&mut condition, rt, 0);
-            restrict(&mut query, condition);
+            change_var_rt(&mut condition, rt, 0);
+            add_qual(&mut query, condition);
         }
         entry.kind = RteKind::Subquery(Box::new(query));
         Ok(())
     }
 
     /// Whether a table, rule or trigger can carry out the command for at least one of these columns.
-    fn can_change(
+    fn supports_command(
         &mut self,
         relation: &Relation,
         command: CommandType,
         triggers: bool,
         columns: Vec<i16>,
     ) -> bool {
-        let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == event_letter(command));
+        let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == event_code(command));
         if matches!(relation.kind, 'r' | 'p')
             || rules.any(|rule| rule.is_instead && &*rule.ev_qual == NO_CONDITION)
             || triggers && has_instead_trigger(relation, command)
@@ -221,22 +223,22 @@ impl Analyzer<'_> {
             return true;
         }
         let step = (relation.kind == 'v')
-            .then(|| self.in_level(|analyzer| analyzer.view_step(relation, command, &[command])));
+            .then(|| self.in_new_level(|analyzer| analyzer.map_view_to_base(relation, command, &[command])));
         let Some(Ok(step)) = step else { return false };
         let known = columns.into_iter().filter(|attno| *attno as usize <= step.columns.len());
-        let below: Vec<i16> = known.filter_map(|attno| step.below(attno).ok()).collect();
+        let below: Vec<i16> = known.filter_map(|attno| step.base_column(attno).ok()).collect();
         (command == CommandType::Delete || !below.is_empty())
-            && self.can_change(&step.base, command, triggers, below)
+            && self.supports_command(&step.base, command, triggers, below)
     }
 }
 
-impl Step {
-    fn move_assignments(&self, query: &mut Query, view: &Relation) -> PgResult<()> {
+impl ViewMapping {
+    fn remap_assignments(&self, query: &mut Query, view: &Relation) -> PgResult<()> {
         let action = query.command.verb();
         let merged = query.merge.iter_mut().flat_map(|step| &mut step.assigned);
         let on_conflict = query.on_conflict.iter_mut().flat_map(|conflict| &mut conflict.set);
         for entry in query.target_list.iter_mut().chain(on_conflict).chain(merged) {
-            entry.target_attno = self.below(entry.target_attno).map_err(|why| {
+            entry.target_attno = self.base_column(entry.target_attno).map_err(|why| {
                 let message = format!("cannot {action} column \"{}\" of view \"{}\"", entry.name, view.name);
                 PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(why)
             })?;
@@ -245,34 +247,37 @@ impl Step {
         Ok(())
     }
 
-    fn move_old_and_new(&self, query: &mut Query, view: &Relation) {
-        let redirection = Redirection { columns: &self.columns, row_type: row_type(view), target: self.rt };
+    fn remap_old_and_new(&self, query: &mut Query, view: &Relation) {
+        let redirection =
+            ReturningColumnMap { columns: &self.columns, row_type: row_type(view), target: self.rt };
         for entry in &mut query.returning {
             visit::rewrite(&mut entry.expr, 0, &mut |node, depth| {
                 let Expr::Var(var) = *node else { return true };
                 if var.levels_up == depth && query.rtable[var.rt].is_old_or_new() {
-                    redirection.put(node, depth, var.rt);
+                    redirection.substitute(node, depth, var.rt);
                 }
                 false
             });
         }
     }
 
-    fn move_conflict(&self, query: &mut Query, view: &Relation) {
+    fn remap_on_conflict(&self, query: &mut Query, view: &Relation) {
         let Some(conflict) = &mut query.on_conflict else { return };
         let columns_at = |rt| {
             let mut columns = self.columns.clone();
-            columns.iter_mut().for_each(|column| renumber(column, self.rt, rt));
+            columns.iter_mut().for_each(|column| change_var_rt(column, self.rt, rt));
             columns
         };
         let columns = columns_at(0);
         for expr in conflict.target.iter_mut().flat_map(|target| target.exprs()) {
-            visit::rewrite(expr, 0, &mut |node, depth| put(node, depth, 0, &columns, row_type(view)));
+            visit::rewrite(expr, 0, &mut |node, depth| {
+                substitute_view_column(node, depth, 0, &columns, row_type(view))
+            });
         }
         let Some(excluded) = conflict.excluded_rt else { return };
         let columns = columns_at(excluded);
         visit::rewrite_query(query, 0, &mut |node, depth| {
-            put(node, depth, excluded, &columns, row_type(view))
+            substitute_view_column(node, depth, excluded, &columns, row_type(view))
         });
         let below = &query.rtable[self.rt];
         let (names, columns) = (below.column_names.clone(), below.columns.clone());
@@ -280,7 +285,7 @@ impl Step {
     }
 
     /// The base relation's column that a view column maps to, or the reason why it is not updatable.
-    fn below(&self, attno: i16) -> Result<i16, &'static str> {
+    fn base_column(&self, attno: i16) -> Result<i16, &'static str> {
         match &self.columns[attno as usize - 1] {
             Expr::Var(var) if var.attno > 0 => Ok(var.attno),
             Expr::Var(var) if var.attno < 0 => {
@@ -294,19 +299,25 @@ impl Step {
 
 /// Sets the privileges that the view's owner needs on the base relation: those that the statement needs on the view,
 /// plus read access to the columns that the view reads.
-fn move_privileges(query: &mut Query, view_rt: usize, step: &Step) {
+fn set_base_privileges(query: &mut Query, view_rt: usize, step: &ViewMapping) {
     let view = &query.rtable[view_rt];
     let changed = [&view.modified_columns, &view.also_updated]
-        .map(|columns| columns.iter().filter_map(|attno| step.below(*attno).ok()).collect());
+        .map(|columns| columns.iter().filter_map(|attno| step.base_column(*attno).ok()).collect());
     let required = view.required_perms;
     let below = &mut query.rtable[step.rt];
     below.required_perms = required;
-    below.selected_columns = step.read.clone();
+    below.selected_columns = step.read_columns.clone();
     [below.modified_columns, below.also_updated] = changed;
 }
 
 /// Replaces a reference to a view's column or whole row with its defining expression.
-pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: ColumnType) -> bool {
+pub(crate) fn substitute_view_column(
+    node: &mut Expr,
+    depth: usize,
+    rt: usize,
+    columns: &[Expr],
+    row_type: ColumnType,
+) -> bool {
     let Expr::Var(var) = node else { return true };
     if var.rt != rt || var.levels_up != depth {
         return true;
@@ -332,7 +343,7 @@ pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], ro
 
 /// Redirects references from one range-table entry to another. Their positions are cleared, because they refer to the
 /// view's text and not the statement's.
-pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
+pub(crate) fn change_var_rt(expr: &mut Expr, from: usize, to: usize) {
     visit::rewrite(expr, 0, &mut |node, depth| {
         if let Expr::Var(var) = node
             && var.rt == from
@@ -347,7 +358,7 @@ pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
 
 /// Whether a relation, or one of its columns, supports UPDATE, INSERT and DELETE. With `triggers`, INSTEAD OF triggers
 /// count too.
-pub fn possible_changes(
+pub fn supported_commands(
     relation: &Relation,
     column: Option<i16>,
     triggers: bool,
@@ -356,15 +367,15 @@ pub fn possible_changes(
     let columns = column.map_or(1..=relation.desc.len() as i16, |attno| attno..=attno);
     let mut analyzer = context.analyzer();
     [CommandType::Update, CommandType::Insert, CommandType::Delete]
-        .map(|command| analyzer.can_change(relation, command, triggers, columns.clone().collect()))
+        .map(|command| analyzer.supports_command(relation, command, triggers, columns.clone().collect()))
 }
 
 /// Whether a view has `security_invoker`, so that the user's privileges apply instead of the owner's.
-pub(crate) fn is_invoker(view: &Relation) -> bool {
+pub(crate) fn is_security_invoker(view: &Relation) -> bool {
     view.boolean_option("security_invoker") == Some(true)
 }
 
-fn is_barrier(view: &Relation) -> bool {
+fn is_security_barrier(view: &Relation) -> bool {
     view.boolean_option("security_barrier") == Some(true)
 }
 
@@ -378,11 +389,13 @@ pub(crate) fn has_instead_trigger(view: &Relation, command: CommandType) -> bool
         CommandType::Update => TriggerEvent::Update,
         _ => TriggerEvent::Delete,
     };
-    view.triggers.iter().any(|trigger| trigger.timing() == TriggerTiming::InsteadOf && trigger.is_for(event))
+    view.triggers
+        .iter()
+        .any(|trigger| trigger.timing() == TriggerTiming::InsteadOf && trigger.fires_on(event))
 }
 
 /// The reason why a view is not automatically updatable, if any.
-pub fn not_updatable(query: &Query) -> Option<&'static str> {
+pub fn not_updatable_reason(query: &Query) -> Option<&'static str> {
     let single = matches!(query.jointree.items.as_slice(), [FromItem::Rte(rt)]
     if match &query.rtable[*rt].kind {
         RteKind::Relation { relkind, .. } => matches!(relkind, 'r' | 'p' | 'f'),
@@ -416,7 +429,7 @@ pub fn not_updatable(query: &Query) -> Option<&'static str> {
     }
 }
 
-fn partial_triggers(view: &Relation) -> PgError {
+fn partial_triggers_error(view: &Relation) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot merge into view \"{}\"", view.name))
         .detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
         .hint(
@@ -425,7 +438,7 @@ fn partial_triggers(view: &Relation) -> PgError {
         )
 }
 
-pub(crate) fn cannot(view: &Relation, command: CommandType, action: CommandType) -> PgError {
+pub(crate) fn not_updatable_error(view: &Relation, command: CommandType, action: CommandType) -> PgError {
     let (doing, enabling, event) = match action {
         CommandType::Insert => ("insert into", "inserting into", "INSERT"),
         CommandType::Update => ("update", "updating", "UPDATE"),

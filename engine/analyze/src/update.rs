@@ -1,15 +1,15 @@
 //! UPDATE, and the SET lists that ON CONFLICT DO UPDATE shares with it
 //! (PostgreSQL's transformUpdateStmt and transformUpdateTargetList).
 
-use crate::analyzer::{Analyzer, Place};
-use crate::assign::{assignment, column_type};
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::assign::{assignment_entry, column_type};
+use crate::partial_assignment::merge_assignments;
 use crate::query::{
     CallForm, CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, SubLink, SubLinkKind,
     TargetEntry,
 };
 use crate::scope::var;
-use crate::store::merge;
-use crate::target::Targets;
+use crate::target::TargetList;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, types};
@@ -23,11 +23,11 @@ impl Analyzer<'_> {
         }
         let (relation, target) = self.target_table(&raw.relation, Perms::UPDATE)?;
         let rt = target.rt;
-        let items = self.range_beside_target(target, &raw.from)?;
-        let quals = self.target_condition(raw.where_clause.as_ref(), &relation, rt)?;
+        let items = self.transform_from_with_target(target, &raw.from)?;
+        let quals = self.where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.returning(&raw.returning)?;
         let assignments = self.update_targets(&raw.set, &relation, rt)?;
-        let mut query = self.finish_level(CommandType::Update, Targets::default());
+        let mut query = self.finish_level(CommandType::Update, TargetList::default());
         query.jointree = FromExpr { items, quals };
         query.target_list = assignments;
         query.result_relation = Some(rt);
@@ -36,16 +36,16 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes the FROM or USING list together with the target, whose columns are visible only to later clauses.
-    pub(crate) fn range_beside_target(
+    pub(crate) fn transform_from_with_target(
         &mut self,
-        mut target: crate::scope::NsItem,
+        mut target: crate::scope::NamespaceItem,
         from: &[ast::TableRef],
     ) -> PgResult<Vec<FromItem>> {
         let rt = target.rt;
         (target.lateral_only, target.lateral_ok) = (true, false);
         self.level().scope.items.push(target);
         let mut items = vec![FromItem::Rte(rt)];
-        items.extend(self.range_list(from)?);
+        items.extend(self.transform_from_clause(from)?);
         Ok(items)
     }
 
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
                     sources.push((target, value, position));
                 }
                 ast::Assignment::Multiple { targets, source } => {
-                    let values = self.multiple_values(source, targets.len())?;
+                    let values = self.multi_assign_values(source, targets.len())?;
                     let pairs = targets.iter().zip(values);
                     sources.extend(pairs.map(|(target, (value, position))| (target, value, position)));
                 }
@@ -81,17 +81,17 @@ impl Analyzer<'_> {
                 }
             })?;
             let attribute = &relation.desc.attrs[column.attno as usize - 1];
-            column.path = self.target_path(attribute, target, Place::UpdateSource)?;
-            let value = self.assign(value, relation, &column, position)?;
+            column.path = self.target_path(attribute, target, ParseExprKind::UpdateSource)?;
+            let value = self.coerce_assigned_value(value, relation, &column, position)?;
             let old = var(rt, column.attno, column_type(attribute), 0, Position::default());
-            let value = self.store(Expr::Var(old), &column.path, value)?;
+            let value = self.assign_part(Expr::Var(old), &column.path, value)?;
             let entry = &mut self.level().rtable[rt];
-            let inserts = entry.required_perms.has(Perms::INSERT);
+            let inserts = entry.required_perms.contains(Perms::INSERT);
             let updated = if inserts { &mut entry.also_updated } else { &mut entry.modified_columns };
             if !updated.contains(&column.attno) {
                 updated.push(column.attno);
             }
-            assignments.push(assignment(&column, value));
+            assignments.push(assignment_entry(&column, value));
         }
         Ok(assignments)
     }
@@ -100,11 +100,15 @@ impl Analyzer<'_> {
         if let ast::Expr::Default { pos } = raw {
             return Ok((Expr::SetToDefault(self.plain_type(types::UNKNOWN)?), *pos));
         }
-        Ok((self.expr(raw, Place::UpdateSource)?, raw.location()))
+        Ok((self.expr(raw, ParseExprKind::UpdateSource)?, raw.location()))
     }
 
     /// Analyzes the right-hand side of `(a, b) = ROW(x, y)` (`transformMultiAssignRef`).
-    fn multiple_values(&mut self, source: &ast::Expr, wanted: usize) -> PgResult<Vec<(Expr, usize)>> {
+    fn multi_assign_values(
+        &mut self,
+        source: &ast::Expr,
+        column_count: usize,
+    ) -> PgResult<Vec<(Expr, usize)>> {
         let position = source.location();
         let mismatch = || {
             let message = "number of columns does not match number of values";
@@ -112,14 +116,14 @@ impl Analyzer<'_> {
         };
         match source {
             ast::Expr::Row { fields, .. } => {
-                let values = self.expression_row(fields, Place::UpdateSource, true)?;
-                if values.len() == wanted { Ok(values) } else { Err(mismatch()) }
+                let values = self.expression_list(fields, ParseExprKind::UpdateSource, true)?;
+                if values.len() == column_count { Ok(values) } else { Err(mismatch()) }
             }
             ast::Expr::SubLink(link) if matches!(link.kind, ast::SubLinkKind::Scalar) => {
-                if wanted == 1 {
-                    return Ok(vec![(self.expr(source, Place::UpdateSource)?, position)]);
+                if column_count == 1 {
+                    return Ok(vec![(self.expr(source, ParseExprKind::UpdateSource)?, position)]);
                 }
-                self.subquery_values(link, wanted, position)
+                self.subquery_values(link, column_count, position)
             }
             _ => {
                 let message =
@@ -133,15 +137,15 @@ impl Analyzer<'_> {
     fn subquery_values(
         &mut self,
         link: &ast::SubLink,
-        wanted: usize,
+        column_count: usize,
         position: usize,
     ) -> PgResult<Vec<(Expr, usize)>> {
-        let before = self.level().place.replace(Place::UpdateSource);
-        let query = self.sub_query(&link.query);
-        self.level().place = before;
-        let mut query = crate::setop::wrap(query?);
+        let before = self.level().expr_kind.replace(ParseExprKind::UpdateSource);
+        let query = self.sublink_query(&link.query);
+        self.level().expr_kind = before;
+        let mut query = crate::setop::wrap_in_subquery(query?);
         let columns: Vec<Expr> = query.target_list.iter().map(|entry| entry.expr.clone()).collect();
-        if columns.len() != wanted {
+        if columns.len() != column_count {
             let message = "number of columns does not match number of values";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
         }
@@ -179,18 +183,18 @@ impl Analyzer<'_> {
         assignments: Vec<TargetEntry>,
         relation: &Relation,
     ) -> PgResult<Vec<TargetEntry>> {
-        let mut assignments = merge(assignments, relation)?;
+        let mut assignments = merge_assignments(assignments, relation)?;
         assignments.sort_by_key(|entry| entry.target_attno);
         for assignment in &mut assignments {
             let attno = assignment.target_attno;
             let attribute = &relation.desc.attrs[attno as usize - 1];
             let defaults = matches!(assignment.expr, Expr::SetToDefault(_));
             if !defaults && (attribute.identity == b'a' || attribute.generated != 0) {
-                return Err(only_default(attribute));
+                return Err(non_default_update_error(attribute));
             }
             if defaults {
                 let value = self.column_default(relation, attno)?;
-                assignment.expr = value.unwrap_or_else(|| Self::null_of(attribute));
+                assignment.expr = value.unwrap_or_else(|| Self::null_for_column(attribute));
             }
         }
         // A generated column is computed when the row is stored.
@@ -200,12 +204,12 @@ impl Analyzer<'_> {
 }
 
 /// If `value` is a column of the subquery in `(a, b) = (SELECT ...)`, returns that subquery and its number of columns.
-pub(crate) fn shared_subquery(value: &Expr) -> Option<(&Query, usize)> {
+pub(crate) fn multi_assign_subquery(value: &Expr) -> Option<(&Query, usize)> {
     match value {
         Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
-            shared_subquery(arg)
+            multi_assign_subquery(arg)
         }
-        Expr::Call(call) if call.form == CallForm::ImplicitCast => shared_subquery(call.args.first()?),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => multi_assign_subquery(call.args.first()?),
         Expr::FieldSelect { arg, .. } => {
             let Expr::SubLink(link) = &**arg else { return None };
             let entry = link.query.rtable.first().filter(|entry| &*entry.alias == "*SELECT*")?;
@@ -216,7 +220,7 @@ pub(crate) fn shared_subquery(value: &Expr) -> Option<(&Query, usize)> {
     }
 }
 
-fn only_default(attribute: &Attribute) -> PgError {
+fn non_default_update_error(attribute: &Attribute) -> PgError {
     let name = &attribute.name;
     let message = format!("column \"{name}\" can only be updated to DEFAULT");
     let detail = if attribute.generated != 0 {

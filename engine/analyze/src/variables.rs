@@ -3,7 +3,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Expr, RteKind};
-use crate::scope::{NsItem, SYSTEM_COLUMNS};
+use crate::scope::{NamespaceItem, SYSTEM_COLUMNS};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
@@ -65,13 +65,13 @@ impl VariableName {
 pub enum RecordFields {
     /// The variable is not of type `record`, so its type determines any fields.
     #[default]
-    Typed,
+    NotRecord,
     /// The record has not been assigned yet.
     Unassigned,
     /// The names and types of the record's fields.
     Known(Vec<(Arc<str>, ColumnType)>),
     /// The variable is a table row, so error messages refer to columns instead of fields.
-    Row,
+    TableRow,
 }
 
 /// The name of the call that represents a transition table. No real function can have this name.
@@ -87,7 +87,7 @@ impl Expr {
     }
 
     /// If this call represents a transition table, adds the table's row count as a second argument for the planner.
-    pub(crate) fn note_transition_count(&mut self, values: &[Datum]) {
+    pub(crate) fn add_transition_row_count(&mut self, values: &[Datum]) {
         let Some(Expr::Param { number, .. }) = self.transition_rows() else { return };
         let (Some(Datum::Table(table)), Expr::Call(call)) = (values.get(*number - 1), self) else { return };
         let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
@@ -97,7 +97,7 @@ impl Expr {
 
 impl Analyzer<'_> {
     /// Adds a transition table to FROM. It is analyzed and estimated like `unnest`, but has its own scan.
-    pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NsItem> {
+    pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NamespaceItem> {
         // Hide the variable names, so that the table's parameter can be referenced by number like any other.
         let names = self.params.names.take();
         let item = self.range_function(rows);
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
     }
 
     /// If `name` is a transition table parameter, returns a FROM function that yields its rows.
-    pub(crate) fn table_variable(
+    pub(crate) fn transition_table_function(
         &self,
         name: &ast::Ident,
         alias: Option<&ast::Alias>,
@@ -144,11 +144,11 @@ impl Analyzer<'_> {
         {
             return Ok(value);
         }
-        let as_column = self.plain_column(column);
+        let as_column = self.resolve_table_column(column);
         let value = match self.variable(column, variables) {
             Ok(Some(value)) => value,
             // An error in resolving the variable matters only if the name is not a column.
-            Err(error) if as_column.as_ref().is_err_and(is_missing) => return Err(error),
+            Err(error) if as_column.as_ref().is_err_and(is_undefined_error) => return Err(error),
             _ => return as_column,
         };
         match as_column {
@@ -160,7 +160,7 @@ impl Analyzer<'_> {
                     .detail("It could refer to either a PL/pgSQL variable or a table column.")
                     .at(Some(column.pos)))
             }
-            Err(error) if is_missing(&error) => Ok(value),
+            Err(error) if is_undefined_error(&error) => Ok(value),
             Err(error) => Err(error),
         }
     }
@@ -190,16 +190,16 @@ impl Analyzer<'_> {
             _ => (None, None),
         };
         let Some(at) = at else { return Ok(None) };
-        let type_oid = self.params.refer(at + 1, column.pos)?;
+        let type_oid = self.params.record_reference(at + 1, column.pos)?;
         let value = Expr::Param {
             number: at + 1,
             ty: ColumnType {
                 typmod: variables.names[at].typmod.unwrap_or(-1),
-                ..self.plain_type(type_oid)?.under(variables.names[at].collation)
+                ..self.plain_type(type_oid)?.with_collation(variables.names[at].collation)
             },
         };
         let Some(field) = field else { return Ok(Some(value)) };
-        let found = self.field_of(value, field)?;
+        let found = self.select_field(value, field)?;
         let variable = &variables.names[at];
         let is_system_row = |other: &VariableName| {
             other.qualified_only && other.name.is_empty() && other.qualifier == variable.name
@@ -225,8 +225,8 @@ impl Analyzer<'_> {
                 let message = format!("record \"{}\" has no field \"{field}\"", variable.name);
                 Err(PgError::new(code::UNDEFINED_COLUMN, message))
             }
-            RecordFields::Unassigned => Err(unassigned(&variable.name)),
-            RecordFields::Row if found.is_none() => {
+            RecordFields::Unassigned => Err(unassigned_record_error(&variable.name)),
+            RecordFields::TableRow if found.is_none() => {
                 let message = format!("column {}.{field} does not exist", variable.name);
                 Err(PgError::new(code::UNDEFINED_COLUMN, message).at(Some(column.pos)))
             }
@@ -235,19 +235,19 @@ impl Analyzer<'_> {
     }
 
     /// The variable that `name.*` refers to, if there is one.
-    pub(crate) fn variable_of_star(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
+    pub(crate) fn whole_variable(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let Some(variables) = self.params.names() else { return Ok(None) };
         self.variable(column, &variables)
     }
 }
 
 /// The error for accessing a field of a record that has not been assigned.
-pub fn unassigned(record: &str) -> PgError {
+pub fn unassigned_record_error(record: &str) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("record \"{record}\" is not assigned yet"))
         .detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }
 
 /// Whether the error reports a missing column or table.
-fn is_missing(error: &PgError) -> bool {
+fn is_undefined_error(error: &PgError) -> bool {
     [code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE].contains(&error.code())
 }

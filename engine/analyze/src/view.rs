@@ -4,8 +4,8 @@ use crate::analyzer::Analyzer;
 use crate::query::Expr;
 use crate::query::TargetEntry;
 use crate::query::{Perms, Query};
-use crate::scope::NsItem;
-use crate::updatable_view::is_invoker;
+use crate::scope::NamespaceItem;
+use crate::updatable_view::is_security_invoker;
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -18,7 +18,11 @@ pub(crate) const PG_CATALOG: Oid = 11;
 impl Analyzer<'_> {
     /// Adds a view to the range table as a subquery. The user's privileges are checked on the view, and the owner's on
     /// what it reads (unless it has `security_invoker`).
-    pub(crate) fn range_view(&mut self, view: &Relation, alias: Option<&ast::Alias>) -> PgResult<NsItem> {
+    pub(crate) fn range_view(
+        &mut self,
+        view: &Relation,
+        alias: Option<&ast::Alias>,
+    ) -> PgResult<NamespaceItem> {
         let query = self.view_query(view)?;
         self.add_view(view, query, alias)
     }
@@ -32,12 +36,12 @@ impl Analyzer<'_> {
         view: &Relation,
         mut query: Box<Query>,
         alias: Option<&ast::Alias>,
-    ) -> PgResult<NsItem> {
+    ) -> PgResult<NamespaceItem> {
         let columns = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         for (entry, column) in query.target_list.iter_mut().filter(|entry| !entry.junk).zip(columns) {
             entry.name = column.name.clone();
         }
-        read_as_owner(view, &mut query);
+        set_check_as_owner(view, &mut query);
         let mut item = self.add_subquery(*query, &view.name, alias, false)?;
         let entry = &mut self.level().rtable[item.rt];
         entry.perms_relid = view.oid;
@@ -56,34 +60,36 @@ impl Analyzer<'_> {
     pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
         let text = view.view_definition().unwrap_or_default();
         if self.views.contains(&view.oid) {
-            if self.allows_circles {
-                return Ok(nulls_for(view));
+            if self.allows_view_cycles {
+                return Ok(null_columns_query(view));
             }
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
         let path = [PG_CATALOG, view.namespace];
-        let mut inner = self.detached(&path);
+        let mut inner = self.for_stored_text(&path);
         inner.views.push(view.oid);
         let query = match redoubt_sql::is_stored_tree(text) {
-            true => inner.read_stored(crate::stored::Kind::Query, text),
-            false => inner.query_in_sql(text),
+            true => inner.read_stored(crate::stored::TreeKind::Query, text),
+            false => inner.analyze_view_text(text),
         };
         self.depth = inner.depth;
         query
     }
 
     #[inline(never)]
-    fn query_in_sql(&mut self, text: &str) -> PgResult<Box<Query>> {
+    fn analyze_view_text(&mut self, text: &str) -> PgResult<Box<Query>> {
         // Positions in the view's text are meaningless in the client's statement.
-        self.as_written(&redoubt_sql::parse_stored_query(text)?).map(Box::new).map_err(without_position)
+        self.analyze_without_rewrite(&redoubt_sql::parse_stored_query(text)?)
+            .map(Box::new)
+            .map_err(without_position)
     }
 }
 
 /// Makes a view's query use the owner's privileges, unless the view has `security_invoker`.
-pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
-    if !is_invoker(view) {
-        return read_as(view.owner, query);
+pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
+    if !is_security_invoker(view) {
+        return set_check_as_user(view.owner, query);
     }
     visit::each_query(query, 0, &mut |query, _| {
         query.rtable.iter_mut().for_each(|entry| entry.for_invoker |= entry.check_as_user == 0);
@@ -91,7 +97,7 @@ pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
 }
 
 /// Makes a query use `role`'s privileges for everything that it reads outside of views.
-pub(crate) fn read_as(role: Oid, query: &mut Query) {
+pub(crate) fn set_check_as_user(role: Oid, query: &mut Query) {
     visit::each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
             if entry.perms_relid != 0 && entry.check_as_user == 0 && !entry.for_invoker {
@@ -116,7 +122,7 @@ pub fn without_position(error: PgError) -> PgError {
 
 /// A query of NULL columns, which replaces a view's reference to itself.
 #[inline(never)]
-fn nulls_for(view: &Relation) -> Box<Query> {
+fn null_columns_query(view: &Relation) -> Box<Query> {
     let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
         expr: Expr::Const { value: redoubt_functions::Datum::Null, ty: crate::assign::column_type(column) },
         name: column.name.clone(),
@@ -124,5 +130,5 @@ fn nulls_for(view: &Relation) -> Box<Query> {
         target_attno: 0,
         origin: (0, 0),
     });
-    Box::new(Query { target_list: nulls.collect(), ..crate::setop::placeholder() })
+    Box::new(Query { target_list: nulls.collect(), ..crate::setop::empty_query() })
 }

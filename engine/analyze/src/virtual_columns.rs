@@ -22,19 +22,19 @@ impl VirtualColumns {
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn of(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
-        VirtualColumns::among(table, context, Attribute::is_virtual)
+    pub fn load(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
+        VirtualColumns::load_matching(table, context, Attribute::is_virtual)
     }
 
     /// Loads the expressions of all generated columns, for a new row whose stored ones are not computed yet.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn of_new_row(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
-        VirtualColumns::among(table, context, |column| column.generated != 0)
+    pub fn load_for_new_row(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
+        VirtualColumns::load_matching(table, context, |column| column.generated != 0)
     }
 
-    fn among(
+    fn load_matching(
         table: &Relation,
         context: AnalyzeContext<'_>,
         is_computed: fn(&Attribute) -> bool,
@@ -44,7 +44,7 @@ impl VirtualColumns {
             let column = &table.desc.attrs[default.attnum as usize - 1];
             if is_computed(column) {
                 let expr = analyzer.index_expression(&default.expression, table)?;
-                exprs.push((default.attnum, expr.labelled(column_type(column))));
+                exprs.push((default.attnum, expr.relabeled(column_type(column))));
             }
         }
         Ok(VirtualColumns { desc: table.desc.clone(), exprs })
@@ -57,7 +57,7 @@ impl VirtualColumns {
 
     /// The expression to read for a column, or for the whole row if `attno` is 0. Returns `None` if the stored value
     /// should be used. `stored` builds a reference to any other column.
-    pub fn value(
+    pub fn column_expr(
         &self,
         attno: i16,
         ty: ColumnType,
@@ -65,8 +65,8 @@ impl VirtualColumns {
     ) -> Option<Expr> {
         if attno == 0 && !self.exprs.is_empty() {
             let fields = self.desc.attrs.iter().zip(1..).map(|(column, attno)| match column_type(column) {
-                _ if column.dropped => Analyzer::null_of(column),
-                ty => self.value(attno, ty, stored).unwrap_or_else(|| stored(attno, ty)),
+                _ if column.dropped => Analyzer::null_for_column(column),
+                ty => self.column_expr(attno, ty, stored).unwrap_or_else(|| stored(attno, ty)),
             });
             return Some(Expr::Row { fields: fields.collect(), ty, names: Vec::new() });
         }
@@ -78,7 +78,7 @@ impl VirtualColumns {
     /// Rewrites an expression over the table's row, which is range-table entry 0.
     pub fn expand(&self, mut expr: Expr) -> Expr {
         let stored = |attno, ty| Expr::Var(var(0, attno, ty, 0, Position::default()));
-        replace_columns(&mut expr, &|attno, ty| self.value(attno, ty, &stored));
+        replace_columns(&mut expr, &|attno, ty| self.column_expr(attno, ty, &stored));
         expr
     }
 }
@@ -115,7 +115,7 @@ pub(crate) fn check_built_in(
     }
     let (mut what, mut position) = ("type", position);
     let is_users = visit::any(expr, &mut |node, _| {
-        if let Some(call) = visit::own_calls(node).find(|call| !is_built_in(call.proc_oid)) {
+        if let Some(call) = visit::direct_calls(node).find(|call| !is_built_in(call.proc_oid)) {
             (what, position) = ("function", call.position.unwrap_or(position));
             return true;
         }
@@ -130,7 +130,7 @@ pub(crate) fn check_built_in(
 }
 
 fn has_domain(type_oid: Oid, catalog: CatalogView<'_>) -> PgResult<bool> {
-    let info = catalog.type_info_must(type_oid)?;
+    let info = catalog.require_type_info(type_oid)?;
     let inner = catalog.range_type(type_oid)?.map_or(info.elem, |range| range.subtype);
     Ok(info.typtype == 'd' || inner != 0 && has_domain(inner, catalog)?)
 }

@@ -75,9 +75,9 @@ macro_rules! walkers {
                     }
                 }
                 Expr::Store(store) => {
-                    let Store { old, part, new, .. } = $($r)+ **store;
+                    let PartialAssignment { old, part, new, .. } = $($r)+ **store;
                     $expr(old, depth, f);
-                    if let StorePart::Subscript { indexes, .. } = part {
+                    if let AssignedPart::Subscript { indexes, .. } = part {
                         for (lower, upper) in indexes {
                             if let Some(lower) = lower {
                                 $expr(lower, depth, f);
@@ -234,7 +234,7 @@ pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
 
 /// The calls that this node makes directly. Most are not `Expr` nodes themselves, so a walk visits only their
 /// arguments.
-pub fn own_calls(node: &Expr) -> impl Iterator<Item = &Call> {
+pub fn direct_calls(node: &Expr) -> impl Iterator<Item = &Call> {
     let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
         Expr::Call(call)
         | Expr::Distinct { equality: call, .. }
@@ -274,29 +274,29 @@ pub fn shift_outer_levels(query: &mut Query, by: usize) {
 
 /// Calls `f` on a query and every query inside it, with its depth.
 pub fn each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
-    each_in_tables(query, depth, f);
+    each_rtable_and_cte_query(query, depth, f);
     // Handle subqueries inside expressions at any depth; the walk itself descends into them.
     rewrite_query(query, depth, &mut |node, depth| {
         if let Expr::SubLink(link) = node {
-            each_in_tables(&mut link.query, depth + 1, f);
+            each_rtable_and_cte_query(&mut link.query, depth + 1, f);
         }
         true
     });
 }
 
 /// Calls `f` on the query and on the queries reachable from it through range tables and WITH only.
-fn each_in_tables(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
+fn each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
     f(query, depth);
     for entry in &mut query.rtable {
         if let RteKind::Subquery(inner) = &mut entry.kind {
-            each_in_tables(inner, depth + 1, f);
+            each_rtable_and_cte_query(inner, depth + 1, f);
         }
     }
     for other in query.rewritten.iter_mut().flat_map(|rewritten| &mut rewritten.others) {
-        each_in_tables(other, depth, f);
+        each_rtable_and_cte_query(other, depth, f);
     }
     for cte in &mut query.ctes {
-        each_in_tables(&mut cte.query, depth + 1, f);
+        each_rtable_and_cte_query(&mut cte.query, depth + 1, f);
     }
 }
 
@@ -321,7 +321,7 @@ pub fn params_to_columns(expr: &mut Expr) {
 /// Replaces parameters with their values. A transition table stays a parameter, and is annotated with its row count.
 pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum]) {
     rewrite_query(query, 0, &mut |node, _| {
-        node.note_transition_count(values);
+        node.add_transition_row_count(values);
         if let Expr::Param { number, ty } = node
             && let Some(value) = values.get(*number - 1)
             && !matches!(value, redoubt_functions::Datum::Table(_))
@@ -334,7 +334,7 @@ pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum
 
 /// Rewrite callback for inlining a function body: replaces a parameter, `depth` levels down, with the caller's
 /// argument.
-pub fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
+pub fn substitute_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
     let Expr::Param { number, ty } = node else { return true };
     let mut arg = args[*number - 1].clone();
     rewrite(&mut arg, 0, &mut |inner, at| {
@@ -345,7 +345,7 @@ pub fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
         }
         true
     });
-    *node = if arg.ty().collation == ty.collation { arg } else { arg.labelled(*ty) };
+    *node = if arg.ty().collation == ty.collation { arg } else { arg.relabeled(*ty) };
     // Do not descend: parameters in the substituted argument belong to the caller.
     false
 }

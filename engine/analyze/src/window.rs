@@ -1,11 +1,11 @@
 //! Windows: OVER and the WINDOW clause (PostgreSQL's transformWindowDefinitions and
 //! transformWindowFuncCall).
 
-use crate::agg::Placed;
-use crate::analyzer::{Analyzer, Place};
-use crate::group::contains;
+use crate::agg::CallKind;
+use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, FrameBound, FrameExclude, FrameMode, Query, SortGroup, WindowClause, WindowFrame};
-use crate::target::{Targets, first_position};
+use crate::sort_group::contains;
+use crate::target::{TargetList, first_position};
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -22,7 +22,7 @@ impl Analyzer<'_> {
         spec: &ast::WindowSpec,
         position: usize,
     ) -> PgResult<usize> {
-        self.check_place(Placed::Window, 0, position)?;
+        self.check_call_allowed(CallKind::Window, 0, position)?;
         let level = self.level();
         level.has_window_funcs = true;
         let specs = &mut level.scope.window_specs;
@@ -33,11 +33,11 @@ impl Analyzer<'_> {
         specs
             .iter()
             .position(|known| known.name.as_ref() == Some(name))
-            .ok_or_else(|| missing(name, spec.pos))
+            .ok_or_else(|| missing_window_error(name, spec.pos))
     }
 
     /// Analyzes all window definitions of the level, after its window functions are known.
-    pub(crate) fn window_clauses(&mut self, targets: &mut Targets) -> PgResult<()> {
+    pub(crate) fn window_clauses(&mut self, targets: &mut TargetList) -> PgResult<()> {
         let specs = std::mem::take(&mut self.level().scope.window_specs);
         for spec in &specs {
             let window = self.window_clause(spec, &specs, targets)?;
@@ -48,10 +48,10 @@ impl Analyzer<'_> {
 
     /// Redirects ORDER BY keys that repeat a window call in the select list to that output column, as DISTINCT
     /// requires. Window definitions can be compared only after they are analyzed.
-    pub(crate) fn sort_by_shown_windows(
+    pub(crate) fn match_sort_keys_to_window_calls(
         &mut self,
         sort: &mut [SortGroup],
-        targets: &mut Targets,
+        targets: &mut TargetList,
     ) -> PgResult<()> {
         if !self.level().has_window_funcs || sort.iter().all(|key| !targets.entries[key.target].junk) {
             return Ok(());
@@ -78,7 +78,7 @@ impl Analyzer<'_> {
         &mut self,
         spec: &ast::WindowSpec,
         specs: &[ast::WindowSpec],
-        targets: &mut Targets,
+        targets: &mut TargetList,
     ) -> PgResult<WindowClause> {
         let refuse = |message: String| Err(PgError::new(code::WINDOWING_ERROR, message).at(Some(spec.pos)));
         let known = self.level().windows.len();
@@ -91,11 +91,11 @@ impl Analyzer<'_> {
         let base = match &spec.refname {
             None => None,
             Some(name) => {
-                let index = earlier(name).ok_or_else(|| missing(name, spec.pos))?;
+                let index = earlier(name).ok_or_else(|| missing_window_error(name, spec.pos))?;
                 Some((name.name.clone(), self.level().windows[index].clone(), specs[index].frame.is_some()))
             }
         };
-        let mut order_by = self.sort_clause(&spec.order_by, targets, Place::WindowOrder)?;
+        let mut order_by = self.sort_clause(&spec.order_by, targets, ParseExprKind::WindowOrder)?;
         let mut partition_by = self.partition_clause(&spec.partition_by, targets, &order_by)?;
         let copies_order = base.is_some() && order_by.is_empty();
         if let Some((name, window, has_frame)) = base {
@@ -136,7 +136,7 @@ impl Analyzer<'_> {
         &mut self,
         spec: &ast::WindowSpec,
         order_by: &[SortGroup],
-        targets: &Targets,
+        targets: &TargetList,
     ) -> PgResult<WindowFrame> {
         let Some(raw) = &spec.frame else {
             return Ok(WindowFrame {
@@ -189,7 +189,7 @@ impl Analyzer<'_> {
         raw: &ast::FrameBound,
         mode: ast::FrameMode,
         order_by: &[SortGroup],
-        targets: &Targets,
+        targets: &TargetList,
     ) -> PgResult<FrameBound> {
         Ok(match raw {
             ast::FrameBound::UnboundedPreceding => FrameBound::UnboundedPreceding,
@@ -211,7 +211,7 @@ impl Analyzer<'_> {
         raw: &ast::Expr,
         mode: ast::FrameMode,
         order_by: &[SortGroup],
-        targets: &Targets,
+        targets: &TargetList,
     ) -> PgResult<Expr> {
         let (construct, words) = match mode {
             ast::FrameMode::Rows => ("ROWS", "window ROWS"),
@@ -219,8 +219,8 @@ impl Analyzer<'_> {
             ast::FrameMode::Groups => ("GROUPS", "window GROUPS"),
         };
         let position = raw.location();
-        self.level().scope.frame_words = words;
-        let offset = self.expr(raw, Place::WindowFrame)?;
+        self.level().scope.frame_clause_name = words;
+        let offset = self.expr(raw, ParseExprKind::WindowFrame)?;
         let target = match mode {
             ast::FrameMode::Range => self.range_offset_type(&offset, &order_by[0], targets, position)?,
             _ => types::INT8,
@@ -240,7 +240,7 @@ impl Analyzer<'_> {
         &mut self,
         offset: &Expr,
         key: &SortGroup,
-        targets: &Targets,
+        targets: &TargetList,
         position: usize,
     ) -> PgResult<u32> {
         let column = targets.entries[key.target].expr.ty().type_oid;
@@ -257,7 +257,7 @@ impl Analyzer<'_> {
             }
             count += 1;
             let target = proc.amprocrighttype;
-            if self.can_coerce_types(&[source], &[target], crate::coerce::Coercion::Implicit)? {
+            if self.can_coerce_types(&[source], &[target], crate::coerce::CoercionContext::Implicit)? {
                 matching += 1;
                 if chosen != preferred {
                     chosen = target;
@@ -301,7 +301,7 @@ impl Analyzer<'_> {
             let same = if window.name.is_some() {
                 None
             } else {
-                kept.iter().position(|k| written_alike(k, &window))
+                kept.iter().position(|k| same_window_as_written(k, &window))
             };
             numbers.push(same.unwrap_or_else(|| {
                 kept.push(window);
@@ -323,7 +323,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn missing(name: &ast::Ident, position: usize) -> PgError {
+fn missing_window_error(name: &ast::Ident, position: usize) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("window \"{}\" does not exist", name.name))
         .at(Some(position))
 }
@@ -347,7 +347,7 @@ fn check_nesting(expr: &Expr) -> PgResult<()> {
     error.map_or(Ok(()), Err)
 }
 
-fn written_alike(a: &WindowClause, b: &WindowClause) -> bool {
+fn same_window_as_written(a: &WindowClause, b: &WindowClause) -> bool {
     same_window(a, b) && a.base == b.base && a.frame == b.frame
 }
 

@@ -1,16 +1,16 @@
 //! SQL/XML constructs, represented as calls of functions that have no catalog entry. Names and keywords are passed as
 //! constant arguments.
 
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::{Coercion, constant};
-use crate::group::contains;
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::{CoercionContext, constant};
 use crate::properties::is_volatile;
 use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr, RangeFunction, RteKind};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
+use crate::sort_group::contains;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, XML};
-use redoubt_functions::xml::{TABLE_COLUMN_ARGS, name_of};
+use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_to_name};
 use redoubt_functions::{ArrayValue, Datum, Oid};
 use redoubt_sql::tree as ast;
 use std::collections::HashSet;
@@ -20,31 +20,32 @@ use std::sync::Arc;
 const MAX_ARGS: usize = 10_000;
 
 /// The name of the SQL/XML construct that a call represents, if any.
-pub(crate) fn form_of(call: &ast::FuncCall) -> Option<&str> {
+pub(crate) fn construct_name(call: &ast::FuncCall) -> Option<&str> {
     Some(call.name.last().as_str())
         .filter(|name| call.sql_syntax && name.starts_with("xml") && *name != "xmlexists")
 }
 
 impl Expr {
     /// Whether this is the call that represents XMLTABLE or JSON_TABLE.
-    pub fn is_table_form(&self) -> bool {
-        matches!(self, Expr::Call(call) if call.is_form("xmltable") || call.is_form(redoubt_functions::sql_json::TABLE))
+    pub fn is_table_func(&self) -> bool {
+        matches!(self, Expr::Call(call) if call.is_construct("xmltable") || call.is_construct(redoubt_functions::sql_json::TABLE))
     }
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn xml_form(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
+    pub(crate) fn xml_construct(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
         let raw = &call.args[..];
-        let name = || constant(Datum::text(name_of(word(&raw[0]), false)), TEXT);
+        let name = || constant(Datum::text(identifier_to_name(literal_text(&raw[0]), false)), TEXT);
         let (args, result) = match call.name.last().as_str() {
             "xmlelement" => {
-                let mut args = [vec![name()], self.xml_named(forest(&raw[1]), "attribute")?].concat();
+                let mut args =
+                    [vec![name()], self.xml_named_values(forest_args(&raw[1]), "attribute")?].concat();
                 for content in &raw[2..] {
                     args.push(self.xml_value(content)?);
                 }
                 (args, XML)
             }
-            "xmlforest" => (self.xml_named(raw, "element")?, XML),
+            "xmlforest" => (self.xml_named_values(raw, "element")?, XML),
             "xmlpi" => ([vec![name()], self.xml_args(&raw[1..], &[TEXT], "XMLPI")?].concat(), XML),
             "xmlconcat" => (self.xml_args(raw, &[XML], "XMLCONCAT")?, XML),
             "xmlparse" => (self.xml_args(raw, &[TEXT, BOOL, BOOL], "XMLPARSE")?, XML),
@@ -55,44 +56,48 @@ impl Analyzer<'_> {
         self.xml_call(call, args, result)
     }
 
-    pub(crate) fn xml_table(&mut self, raw: &ast::TableFunction, call: &ast::FuncCall) -> PgResult<NsItem> {
+    pub(crate) fn xml_table(
+        &mut self,
+        raw: &ast::TableFunction,
+        call: &ast::FuncCall,
+    ) -> PgResult<NamespaceItem> {
         let (mut names, mut columns) = (Vec::new(), Vec::new());
-        let args = self.at_lateral(true, Place::FromFunction, |a| {
+        let args = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
             let mut args = a.xml_args(&call.args[..2], &[TEXT, XML], "XMLTABLE")?;
-            let namespaces = forest(&call.args[2]);
+            let namespaces = forest_args(&call.args[2]);
             let prefixes =
                 namespaces.iter().flat_map(|arg| &arg.name).map(|name| (name.name.clone(), name.pos));
-            args.push(name_array(unique(prefixes, |name| {
+            args.push(name_array(unique_names(prefixes, |name| {
                 format!("namespace name \"{name}\" is not unique")
             })?));
             args.extend(a.xml_args(namespaces, &[TEXT], "XMLTABLE")?);
             for column in call.args[3..].chunks(TABLE_COLUMN_ARGS) {
                 let ty = a.xml_type(&column[1])?;
                 args.extend([
-                    constant(Datum::text(word(&column[0])), TEXT),
+                    constant(Datum::text(literal_text(&column[0])), TEXT),
                     Expr::Const { value: Datum::Null, ty },
                 ]);
                 args.extend(a.xml_args(&column[2..5], &[BOOL, BOOL, TEXT], "XMLTABLE")?);
                 args.push(a.xml_default(&column[5].value, ty)?);
-                names.push((word(&column[0]).into(), column[0].value.location()));
+                names.push((literal_text(&column[0]).into(), column[0].value.location()));
                 columns.push(ty);
             }
             Ok(args)
         })?;
-        let names = unique(names, |name| format!("column name \"{name}\" is not unique"))?;
+        let names = unique_names(names, |name| format!("column name \"{name}\" is not unique"))?;
         let value = self.xml_call(call, args, RECORD)?;
-        self.add_table_form(raw, "xmltable", value, names, columns)
+        self.add_table_func(raw, "xmltable", value, names, columns)
     }
 
     /// Adds XMLTABLE or JSON_TABLE to the range table.
-    pub(crate) fn add_table_form(
+    pub(crate) fn add_table_func(
         &mut self,
         raw: &ast::TableFunction,
         form: &str,
         value: Expr,
         names: Vec<Arc<str>>,
         columns: Vec<ColumnType>,
-    ) -> PgResult<NsItem> {
+    ) -> PgResult<NamespaceItem> {
         if let Some(given) =
             raw.alias.as_ref().map(|alias| alias.columns.len()).filter(|given| *given > names.len())
         {
@@ -118,7 +123,7 @@ impl Analyzer<'_> {
 
     /// Analyzes the DEFAULT of an XMLTABLE column, which is evaluated once per document.
     fn xml_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
-        let value = self.expr(raw, self.place())?;
+        let value = self.expr(raw, self.expr_kind())?;
         if matches!(value, Expr::Const { value: Datum::Null, .. }) {
             return Ok(Expr::Const { value: Datum::Null, ty });
         }
@@ -126,8 +131,14 @@ impl Analyzer<'_> {
             return Err(PgError::unsupported("a volatile DEFAULT in XMLTABLE").at(Some(raw.location())));
         }
         let value = self.coerce_to_specific(value, ty.type_oid, "XMLTABLE", raw.location())?;
-        let fitted =
-            self.coerce_to_target(value.clone(), ty.type_oid, ty.typmod, Coercion::Assignment, false, None)?;
+        let fitted = self.coerce_to_target(
+            value.clone(),
+            ty.type_oid,
+            ty.typmod,
+            CoercionContext::Assignment,
+            false,
+            None,
+        )?;
         Ok(fitted.unwrap_or(value))
     }
 
@@ -139,7 +150,7 @@ impl Analyzer<'_> {
         args.extend(call.args.get(3).map(|_| constant(Datum::Bool(true), BOOL)));
         let text = self.xml_call(call, args, TEXT)?;
         let message = format!("cannot cast XMLSERIALIZE result to {}", self.type_name(ty.type_oid)?);
-        self.coerce_to_target(text, ty.type_oid, ty.typmod, Coercion::Implicit, false, None)?
+        self.coerce_to_target(text, ty.type_oid, ty.typmod, CoercionContext::Implicit, false, None)?
             .ok_or_else(|| PgError::new(code::CANNOT_COERCE, message).at(Some(call.pos)))
     }
 
@@ -152,14 +163,14 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes named XML values into an array of the names, followed by the values.
-    fn xml_named(&mut self, raw: &[ast::FuncArg], what: &str) -> PgResult<Vec<Expr>> {
+    fn xml_named_values(&mut self, raw: &[ast::FuncArg], what: &str) -> PgResult<Vec<Expr>> {
         let (mut names, mut args) = (Vec::new(), Vec::new());
         for arg in raw {
             let (value, position) = (self.xml_value(arg)?, arg.value.location());
             let name = match (&arg.name, &arg.value) {
-                (Some(label), _) => name_of(label.as_str(), false),
+                (Some(label), _) => identifier_to_name(label.as_str(), false),
                 (None, ast::Expr::Column(_)) => {
-                    name_of(&crate::target::column_name(&arg.value, &value), true)
+                    identifier_to_name(&crate::target::column_name(&arg.value, &value), true)
                 }
                 _ => {
                     let message = format!("unnamed XML {what} value must be a column reference");
@@ -171,7 +182,7 @@ impl Analyzer<'_> {
         }
         let names = match what {
             "attribute" => {
-                unique(names, |name| format!("XML attribute name \"{name}\" appears more than once"))?
+                unique_names(names, |name| format!("XML attribute name \"{name}\" appears more than once"))?
             }
             _ => names.into_iter().map(|(name, _)| name).collect(),
         };
@@ -180,7 +191,7 @@ impl Analyzer<'_> {
     }
 
     fn xml_value(&mut self, raw: &ast::FuncArg) -> PgResult<Expr> {
-        match self.expr(&raw.value, self.place())? {
+        match self.expr(&raw.value, self.expr_kind())? {
             value @ Expr::Const { .. } => Ok(value),
             value => self.resolve_unknown(value, Some(raw.value.location())),
         }
@@ -188,9 +199,9 @@ impl Analyzer<'_> {
 
     /// Analyzes arguments and coerces them to `types`, which is cycled as needed.
     fn xml_args(&mut self, raw: &[ast::FuncArg], types: &[Oid], form: &str) -> PgResult<Vec<Expr>> {
-        let each = raw.iter().zip(types.iter().cycle()).map(|(arg, wanted)| {
-            let value = self.expr(&arg.value, self.place())?;
-            self.coerce_to_specific(value, *wanted, form, arg.value.location())
+        let each = raw.iter().zip(types.iter().cycle()).map(|(arg, target)| {
+            let value = self.expr(&arg.value, self.expr_kind())?;
+            self.coerce_to_specific(value, *target, form, arg.value.location())
         });
         each.collect()
     }
@@ -221,15 +232,15 @@ impl Analyzer<'_> {
     }
 }
 
-fn word(arg: &ast::FuncArg) -> &str {
+fn literal_text(arg: &ast::FuncArg) -> &str {
     if let ast::Expr::Literal { value: ast::Literal::String(word), .. } = &arg.value { word } else { "" }
 }
 
-fn forest(arg: &ast::FuncArg) -> &[ast::FuncArg] {
+fn forest_args(arg: &ast::FuncArg) -> &[ast::FuncArg] {
     if let ast::Expr::Call(call) = &arg.value { &call.args } else { &[] }
 }
 
-fn unique(
+fn unique_names(
     names: impl IntoIterator<Item = (Arc<str>, usize)>,
     message: fn(&str) -> String,
 ) -> PgResult<Vec<Arc<str>>> {

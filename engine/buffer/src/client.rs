@@ -2,30 +2,30 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{Filtering, StartedRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
+use redoubt_client::{FilteredScan, StartedRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
 
 use crate::blocking::blocking;
-use crate::volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
+use crate::volume::{AppendedRange, Budget, PageChange, PageVolume, PendingPages};
 
 impl PageVolume for Volume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
-        blocking(|| Volume::read_page(self, id, at)).map_err(report)
+        blocking(|| Volume::read_page(self, id, at)).map_err(to_pg_error)
     }
 
     fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
         pending_pages(Volume::start_read(&self, ids, at))
     }
 
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
         Volume::read_filtered(self, ids, at, filtering).into_iter().flatten().collect()
     }
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
         loop {
-            match uncharged(|| self.reserve_while_moving(records, bytes)).map_err(report)? {
+            match uncharged(|| self.reserve_unless_stalled(records, bytes)).map_err(to_pg_error)? {
                 None => redoubt_interrupts::check()?,
                 reservation => return Ok(Budget { records, bytes, reservation }),
             }
@@ -33,7 +33,7 @@ impl PageVolume for Volume {
     }
 
     fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
-        let reservation = Volume::try_reserve(self, records, bytes).map_err(report)?;
+        let reservation = Volume::try_reserve(self, records, bytes).map_err(to_pg_error)?;
         Ok(reservation.map(|reservation| Budget { records, bytes, reservation: Some(reservation) }))
     }
 
@@ -50,10 +50,10 @@ impl PageVolume for Volume {
         budget: Budget,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
-    ) -> Appended {
+    ) -> AppendedRange {
         let reservation = budget.reservation.expect("the budget was reserved from this volume");
         let appended = uncharged(|| Volume::append(self, reservation, changes, stamp));
-        Appended { first: appended.first, cpl: appended.cpl }
+        AppendedRange { first: appended.first, cpl: appended.cpl }
     }
 
     fn vdl(&self) -> Lsn {
@@ -61,7 +61,7 @@ impl PageVolume for Volume {
     }
 
     fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()> {
-        Volume::wait_durable_blocking(self, lsn).map_err(report)
+        Volume::wait_durable_blocking(self, lsn).map_err(to_pg_error)
     }
 
     fn set_read_floor(&self, lsn: Lsn) {
@@ -69,18 +69,18 @@ impl PageVolume for Volume {
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
-        Volume::reserve_pages(self, up_to).map_err(report)
+        Volume::reserve_pages(self, up_to).map_err(to_pg_error)
     }
 }
 
 /// Wraps a started read from storage nodes, converting its errors to SQL errors.
 pub fn pending_pages(read: impl StartedRead + 'static) -> PendingPages {
-    Box::new(|| read().into_iter().map(|page| page.map_err(report)).collect())
+    Box::new(|| read().into_iter().map(|page| page.map_err(to_pg_error)).collect())
 }
 
 /// Converts a volume error to the SQL error sent to the client. On a fenced or failed writer the error is fatal and
 /// closes the connection: the outcome of its commits is unknown, so the error must not look like an abort.
-pub fn report(error: VolumeError) -> PgError {
+pub fn to_pg_error(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),

@@ -20,7 +20,7 @@ use redoubt_page::{Lsn, Page, PageId};
 
 use crate::ColdReads;
 use compression::Codec;
-use files::Packed;
+use files::PackedPage;
 pub use files::{CacheFiles, CacheSlot};
 use index::Index;
 
@@ -29,7 +29,7 @@ const SHARDS: usize = 31;
 /// A cache with fewer blocks than this has a single shard.
 const MIN_SHARDED_BLOCKS: usize = 2048;
 /// A page version that has been read this many times through its patch is rewritten in full.
-const PATCHED_READS: u8 = 4;
+const MAX_PATCHED_READS: u8 = 4;
 
 /// A version of a page, and the slot of the file cache that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ struct Shard {
 }
 
 /// A page that is already in the index but has not been written to the file yet.
-pub(crate) struct Unwritten {
+pub(crate) struct UnwrittenPage {
     page: Page,
     /// The slot of an older version.
     older: Option<CacheSlot>,
@@ -68,9 +68,9 @@ impl FileCache {
         let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARDS };
         let mut indexes: Vec<_> =
             (0..count).map(|shard| Index::new(shard, count, capacity_blocks / count)).collect();
-        saved.iter().for_each(|page| indexes[page.id.get() as usize % count].adopt(page));
+        saved.iter().for_each(|page| indexes[page.id.get() as usize % count].restore_entry(page));
         let shard = |mut index: Index| {
-            index.list_free_blocks();
+            index.build_free_list();
             Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
         };
         Self {
@@ -94,27 +94,27 @@ impl FileCache {
 
     /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written. This
     /// is called before any thread can miss the page in the pool, so no older version is read afterwards.
-    pub(crate) fn admit(&self, page: Page) -> Option<Unwritten> {
+    pub(crate) fn admit(&self, page: Page) -> Option<UnwrittenPage> {
         let mut index = self.shard(page.page_id()).index.lock();
         let entry = index.entries.entry(page.page_id()).or_default();
         let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
         entry.is_unverified = false;
         let may_patch = !self.exceeds_memory();
-        let max_patched_reads = if may_patch { PATCHED_READS } else { 1 };
+        let max_patched_reads = if may_patch { MAX_PATCHED_READS } else { 1 };
         (has_changed || entry.slot.is_none() || entry.patched_reads >= max_patched_reads).then(|| {
             entry.patched_reads = 0;
-            Unwritten { page, older: entry.slot.filter(|_| has_changed && may_patch) }
+            UnwrittenPage { page, older: entry.slot.filter(|_| has_changed && may_patch) }
         })
     }
 
     /// Writes a page. If the disk fails or is full, the cache is emptied to release its space, and continues at half
     /// its size.
-    pub(crate) fn write(&self, Unwritten { mut page, older }: Unwritten) {
+    pub(crate) fn write(&self, UnwrittenPage { mut page, older }: UnwrittenPage) {
         let id = page.page_id();
-        page.seal(id);
+        page.set_checksum(id);
         let written = older.and_then(|slot| self.files.write_patch(slot, &page)).unwrap_or_else(|| {
-            let packed = Packed::of(&page, if self.exceeds_memory() { Codec::Zstd } else { Codec::Lz4 });
-            let slot = self.shard(id).index.lock().place(id, page.lsn(), packed.slots_per_block());
+            let packed = PackedPage::new(&page, if self.exceeds_memory() { Codec::Zstd } else { Codec::Lz4 });
+            let slot = self.shard(id).index.lock().allocate_slot(id, page.lsn(), packed.slots_per_block());
             slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
         });
         // Another thread whose write has failed may have emptied the cache.
@@ -129,7 +129,7 @@ impl FileCache {
     pub(crate) fn read(&self, id: PageId) -> Option<Page> {
         let cached = self.shard(id).index.lock().find_to_read(id)?;
         let Some((page, is_patched)) = self.files.read(cached) else {
-            self.forget(id);
+            self.invalidate(id);
             return None;
         };
         if is_patched && let Some(entry) = self.shard(id).index.lock().entries.get_mut(&id) {
@@ -137,7 +137,7 @@ impl FileCache {
         }
         self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
         if self.exceeds_memory() {
-            ColdReads::note();
+            ColdReads::increment();
         }
         Some(page)
     }
@@ -154,7 +154,7 @@ impl FileCache {
     }
 
     /// Removes a page's entry, for example because the page has changed outside the pool.
-    pub(crate) fn forget(&self, id: PageId) {
+    pub(crate) fn invalidate(&self, id: PageId) {
         self.shard(id).index.lock().remove(id);
     }
 
@@ -170,12 +170,12 @@ impl FileCache {
     /// Returns the runs of free blocks that contain a block freed since the last call. Whole runs are returned because
     /// adjacent cache blocks share file system blocks, and punching a hole frees only the file system blocks that it
     /// fully covers.
-    pub(crate) fn take_garbage(&self) -> Vec<Range<u64>> {
-        if !self.shards.iter().any(|shard| shard.index.lock().has_garbage()) {
+    pub(crate) fn take_freed_ranges(&self) -> Vec<Range<u64>> {
+        if !self.shards.iter().any(|shard| shard.index.lock().has_newly_freed_blocks()) {
             return Vec::new();
         }
         let mut blocks: Vec<_> =
-            self.shards.iter().flat_map(|shard| shard.index.lock().take_garbage()).collect();
+            self.shards.iter().flat_map(|shard| shard.index.lock().take_freed_blocks()).collect();
         blocks.sort_unstable();
         let runs = blocks.chunk_by(|a, b| a.0 + 1 == b.0).filter(|run| run.iter().any(|(_, is_new)| *is_new));
         runs.map(|run| run[0].0..run[0].0 + run.len() as u64).collect()
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hole_covers_the_neighbours_that_were_freed_before() {
+    fn punched_hole_includes_adjacent_blocks_freed_earlier() {
         let files = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
         let pages = (0..100).map(|block| CachedPage {
             slot: CacheSlot::new(block, 1, 0),
@@ -219,8 +219,8 @@ mod tests {
             &Vec::from_iter(pages),
         );
         let forget = |pages: &[u64]| {
-            pages.iter().for_each(|page| cache.forget(PageId::new(*page)));
-            cache.take_garbage()
+            pages.iter().for_each(|page| cache.invalidate(PageId::new(*page)));
+            cache.take_freed_ranges()
         };
         assert_eq!(forget(&[30, 32, 50]), [30..31, 32..33, 50..51]);
         assert_eq!(forget(&[]), []);

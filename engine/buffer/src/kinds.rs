@@ -44,6 +44,6 @@ pub const SEQUENCE: PageKind = PageKind::new(32);
 /// Modification counters of tables.
 pub const TABLE_COUNTERS: PageKind = PageKind::new(33);
 /// The list of sequences whose values are logged in advance.
-pub const LOGGED_AHEAD: PageKind = PageKind::new(34);
+pub const PRELOGGED_SEQUENCES: PageKind = PageKind::new(34);
 /// A page of the console's history (a summary, texts or events), or a directory of such pages.
 pub const HISTORY: PageKind = PageKind::new(35);

@@ -29,7 +29,7 @@ impl LastChanges {
     /// Returns an LSN that differs after every change of the page. It is updated before any snapshot can see the
     /// change. To validate data read from the page, call this before reading it.
     #[inline]
-    pub fn of(&self, page: PageId) -> Lsn {
+    pub fn get(&self, page: PageId) -> Lsn {
         let leaf = descend(descend(descend(&self.root, page, 3), page, 2), page, 1).get_or_init(|| {
             let is_exact = self.leaves.fetch_add(1, Ordering::Relaxed) < EXACT_LEAVES;
             empty(if is_exact { FANOUT } else { COARSE_ENTRIES })
@@ -39,7 +39,7 @@ impl LastChanges {
 
     /// Records a change of the page. The caller must ensure that no other thread can read the page meanwhile.
     #[inline]
-    pub(crate) fn note(&self, page: PageId, lsn: Lsn) {
+    pub(crate) fn record(&self, page: PageId, lsn: Lsn) {
         if let Some(root) = self.root.get()
             && let Some(upper) = child(root, page, 3).get()
             && let Some(lower) = child(upper, page, 2).get()
@@ -67,13 +67,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distant_pages_do_not_change_together() {
+    fn distant_pages_are_tracked_separately() {
         for (leaves, first_bit) in [(0, 0), (EXACT_LEAVES, 6)] {
             let changes = LastChanges { leaves: leaves.into(), ..LastChanges::default() };
             for page in (first_bit..48).map(|bit| PageId::new(1 << bit)) {
-                assert_eq!(changes.of(page), Lsn::ZERO);
-                changes.note(page, Lsn::new(7));
-                assert_eq!((changes.of(page), changes.of(PageId::new(0))), (Lsn::new(7), Lsn::ZERO));
+                assert_eq!(changes.get(page), Lsn::ZERO);
+                changes.record(page, Lsn::new(7));
+                assert_eq!((changes.get(page), changes.get(PageId::new(0))), (Lsn::new(7), Lsn::ZERO));
             }
         }
     }

@@ -12,15 +12,15 @@ use redoubt_page::{Page, PageId};
 
 use crate::pool::CopySlot;
 
-pub(crate) type Frame = Arc<RwLock<Contents>>;
+pub(crate) type Frame = Arc<RwLock<FrameContents>>;
 
 /// The data protected by a frame's latch.
-pub(crate) struct Contents {
+pub(crate) struct FrameContents {
     pub(crate) page: Page,
     pub(crate) copy_slot: CopySlot,
 }
 
-impl Deref for Contents {
+impl Deref for FrameContents {
     type Target = Page;
 
     #[inline]
@@ -29,7 +29,7 @@ impl Deref for Contents {
     }
 }
 
-impl DerefMut for Contents {
+impl DerefMut for FrameContents {
     #[inline]
     fn deref_mut(&mut self) -> &mut Page {
         &mut self.page
@@ -59,7 +59,7 @@ impl PinnedPage {
     #[inline]
     pub fn read(&self) -> ReadGuard<'_> {
         let guard = self.frame.read();
-        ReadGuard { guard, _held: Held::count() }
+        ReadGuard { guard, _held: LatchCountGuard::new() }
     }
 
     /// Whether both are pins of the same page.
@@ -86,8 +86,8 @@ impl std::fmt::Debug for PinnedPage {
 
 /// A page latched for reading.
 pub struct ReadGuard<'a> {
-    guard: RwLockReadGuard<'a, Contents>,
-    _held: Held,
+    guard: RwLockReadGuard<'a, FrameContents>,
+    _held: LatchCountGuard,
 }
 
 impl ReadGuard<'_> {
@@ -107,36 +107,36 @@ impl Deref for ReadGuard<'_> {
 
 /// A page latched for writing. It is owned by the mini-transaction that changes the page.
 pub(crate) struct WriteLatch {
-    pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, Contents>,
-    _held: Held,
+    pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>,
+    _held: LatchCountGuard,
 }
 
 impl WriteLatch {
     /// Wraps the guard and invalidates the page's shared copy, so that readers of the copy wait for the latch like all
     /// other readers.
     #[inline]
-    fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, Contents>) -> Self {
+    fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>) -> Self {
         guard.copy_slot = CopySlot::default();
-        Self { guard, _held: Held::count() }
+        Self { guard, _held: LatchCountGuard::new() }
     }
 }
 
 /// A guard that counts one latch held by the current thread.
-struct Held(());
+struct LatchCountGuard(());
 
 thread_local! {
     static LATCHES_HELD: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-impl Held {
+impl LatchCountGuard {
     #[inline]
-    fn count() -> Self {
+    fn new() -> Self {
         LATCHES_HELD.with(|held| held.set(held.get() + 1));
-        Held(())
+        LatchCountGuard(())
     }
 }
 
-impl Drop for Held {
+impl Drop for LatchCountGuard {
     #[inline]
     fn drop(&mut self) {
         LATCHES_HELD.with(|held| held.set(held.get() - 1));

@@ -36,24 +36,25 @@ mod wait;
 mod wait_totals;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook};
-pub use client::{pending_pages, report as report_volume_error};
+pub use client::{pending_pages, to_pg_error as report_volume_error};
 pub use file_cache::{CacheFiles, CacheSlot, CachedPage};
 pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
-pub use mtr::{Latched, Mtr, last_appended};
+pub use mtr::{LatchHandle, Mtr, last_appended};
 pub use pool::{Access, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReads, ReadAhead};
 pub use space::{
-    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, Ceiling, EVENTS_NODE, EXTENT_PAGES,
-    FIRST_ORDINARY_NODE, Fate, Fork, HISTORY_NODE, LOGGED_AHEAD_NODE, PREPARED_TRANSACTIONS_NODE,
-    REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space, TABLE_COUNTERS_NODE,
-    TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use, time_mark_us,
+    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENTS_NODE, EXTENT_PAGES,
+    FIRST_ORDINARY_NODE, Fork, HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
+    REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedLimit, Space, TABLE_COUNTERS_NODE,
+    TRANSACTION_STATUS_NODE, TransactionOutcome, backtrack_start_lsn, pages_in_use, record_backtrack,
+    time_mark_us,
 };
-pub use usage::{Count, Reads, Usage};
-pub use volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
-pub use wait::{Wait, WaitSign};
+pub use usage::{Count, RelationReadStats, Usage};
+pub use volume::{AppendedRange, Budget, PageChange, PageVolume, PendingPages};
+pub use wait::{WaitEvent, WaitEventSlot};
 pub use wait_totals::WaitTotals;
 
-pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace, SessionWrites};
+pub use redoubt_client::{DeferredThrottle, FilteredScan, FreeingSpaceGuard, SessionWrites};
 pub use redoubt_page::{Lsn, PageId};

@@ -13,7 +13,7 @@ use redoubt_page::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::volume::{Appended, Budget, PageChange, PageVolume};
+use crate::volume::{AppendedRange, Budget, PageChange, PageVolume};
 
 /// A volume in memory. Cheap to clone; all clones are the same volume.
 #[derive(Clone, Default)]
@@ -38,7 +38,7 @@ struct State {
     vdl: Lsn,
     read_floor: Lsn,
     /// While set, appends do not advance the VDL.
-    held: bool,
+    is_durability_paused: bool,
     fenced: bool,
 }
 
@@ -82,15 +82,15 @@ impl MemVolume {
     }
 
     /// Stops appends from becoming durable until [`MemVolume::resume_durability`], which leaves commits in doubt.
-    pub fn hold(&self) {
-        self.inner.state.lock().held = true;
+    pub fn pause_durability(&self) {
+        self.inner.state.lock().is_durability_paused = true;
     }
 
     /// Makes the records up to `up_to` durable, and keeps later ones paused. With `None`, makes all records durable and
     /// ends the pause.
-    pub fn release(&self, up_to: Option<Lsn>) {
+    pub fn resume_durability(&self, up_to: Option<Lsn>) {
         let mut state = self.inner.state.lock();
-        state.held = up_to.is_some();
+        state.is_durability_paused = up_to.is_some();
         let limit = up_to.unwrap_or(Lsn::MAX);
         let reached = state.cpls.partition_point(|&cpl| cpl <= limit);
         if reached > 0 {
@@ -177,7 +177,7 @@ impl MemVolume {
     }
 }
 
-fn fenced() -> PgError {
+fn fenced_error() -> PgError {
     PgError::report(
         Severity::Fatal,
         code::ADMIN_SHUTDOWN,
@@ -189,7 +189,7 @@ impl PageVolume for MemVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         let mut state = self.inner.state.lock();
         if state.fenced {
-            return Err(fenced());
+            return Err(fenced_error());
         }
         assert!(at <= state.vdl, "page {id} is read at {at}, above the durable end {}", state.vdl);
         assert!(at >= state.read_floor, "page {id} is read at {at}, below the floor {}", state.read_floor);
@@ -202,7 +202,7 @@ impl PageVolume for MemVolume {
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
         if self.inner.state.lock().fenced {
-            Err(fenced())
+            Err(fenced_error())
         } else {
             Ok(Budget { records, bytes, reservation: None })
         }
@@ -213,7 +213,7 @@ impl PageVolume for MemVolume {
         _budget: Budget,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
-    ) -> Appended {
+    ) -> AppendedRange {
         let state = &mut *self.inner.state.lock();
         let first = state.last_lsn().next();
         for (i, change) in changes.iter().enumerate() {
@@ -243,11 +243,11 @@ impl PageVolume for MemVolume {
         }
         let cpl = state.last_lsn();
         state.cpls.push(cpl);
-        if !state.held && !state.fenced {
+        if !state.is_durability_paused && !state.fenced {
             state.vdl = cpl;
             self.inner.durable.notify_all();
         }
-        Appended { first, cpl }
+        AppendedRange { first, cpl }
     }
 
     fn vdl(&self) -> Lsn {
@@ -258,7 +258,7 @@ impl PageVolume for MemVolume {
         let mut state = self.inner.state.lock();
         while state.vdl < lsn {
             if state.fenced {
-                return Err(fenced());
+                return Err(fenced_error());
             }
             self.inner.durable.wait(&mut state);
         }

@@ -14,14 +14,14 @@ use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
 use crate::volume::{Budget, PageChange};
-use crate::{Count, Wait};
+use crate::{Count, WaitEvent};
 
 mod inherited;
 mod replace;
 
 /// A handle to a page latched by an [`Mtr`]. It is valid only with that MTR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Latched(usize);
+pub struct LatchHandle(usize);
 
 /// A mini-transaction.
 ///
@@ -71,7 +71,7 @@ fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<Budg
             return Ok(budget);
         }
     }
-    Wait::WalWrite.blocking(|| pool.volume().reserve(records, bytes))
+    WaitEvent::WalWrite.blocking(|| pool.volume().reserve(records, bytes))
 }
 
 impl<'p> Mtr<'p> {
@@ -105,31 +105,31 @@ impl<'p> Mtr<'p> {
     ///
     /// # Panics
     /// When this MTR has the page already, which would otherwise be a deadlock with itself.
-    pub fn latch(&mut self, pin: &PinnedPage) -> Latched {
+    pub fn latch(&mut self, pin: &PinnedPage) -> LatchHandle {
         self.assert_not_latched(pin);
-        self.adopt(pin.latch_exclusively())
+        self.add_latch(pin.latch_exclusively())
     }
 
     /// Latches a page exclusively, unless that would have to wait.
-    pub fn try_latch(&mut self, pin: &PinnedPage) -> Option<Latched> {
+    pub fn try_latch(&mut self, pin: &PinnedPage) -> Option<LatchHandle> {
         self.assert_not_latched(pin);
         let latch = pin.try_latch_exclusively()?;
-        Some(self.adopt(latch))
+        Some(self.add_latch(latch))
     }
 
     /// Like [`Mtr::latch`], but returns the existing handle if this MTR has already latched the page.
-    pub fn latch_once(&mut self, pin: &PinnedPage) -> Latched {
+    pub fn latch_once(&mut self, pin: &PinnedPage) -> LatchHandle {
         let is_it =
             |page: &LatchedPage| page.latch.as_ref().is_some_and(|latch| latch.guard.page_id() == pin.id());
         match self.pages.iter().position(is_it) {
-            Some(place) => Latched(place),
-            None => self.adopt(pin.latch_exclusively()),
+            Some(place) => LatchHandle(place),
+            None => self.add_latch(pin.latch_exclusively()),
         }
     }
 
     /// Returns the page, including the changes made so far.
     #[inline]
-    pub fn page(&self, page: Latched) -> &Page {
+    pub fn page(&self, page: LatchHandle) -> &Page {
         &self.pages[page.0].latch.as_ref().expect("the page was released").guard
     }
 
@@ -137,7 +137,7 @@ impl<'p> Mtr<'p> {
     ///
     /// # Panics
     /// If this MTR has changed the page.
-    pub fn release(&mut self, page: Latched) {
+    pub fn release(&mut self, page: LatchHandle) {
         let latched = &mut self.pages[page.0];
         assert!(latched.change.is_none(), "a changed page stays latched until the MTR commits");
         latched.latch = None;
@@ -148,7 +148,7 @@ impl<'p> Mtr<'p> {
     /// # Panics
     /// If the operation cannot be applied to the page, or the MTR's budget is used up. The caller must check both
     /// before its first change, because changes cannot be undone.
-    pub fn change(&mut self, page: Latched, op: &Op<'_>) {
+    pub fn change(&mut self, page: LatchHandle, op: &Op<'_>) {
         let latched = &mut self.pages[page.0];
         let image = &mut latched.latch.as_mut().expect("the page was released").guard;
         if self.checks_redo && latched.before.is_none() {
@@ -183,7 +183,7 @@ impl<'p> Mtr<'p> {
     ///
     /// # Panics
     /// See [`Mtr::change`].
-    pub fn insert_like(&mut self, page: Latched, slot: u16, source: u16, bytes: &[u8]) {
+    pub fn insert_with_delta(&mut self, page: LatchHandle, slot: u16, source: u16, bytes: &[u8]) {
         DELTA.with_borrow_mut(|delta| {
             delta.clear();
             encode_delta(self.page(page).item(source).unwrap_or_default(), bytes, delta);
@@ -197,7 +197,7 @@ impl<'p> Mtr<'p> {
 
     /// Latches a page and discards its content. The page's record, including any later changes in this MTR, does not
     /// depend on an earlier page version.
-    pub(crate) fn discard(&mut self, pin: &PinnedPage) -> Latched {
+    pub(crate) fn discard(&mut self, pin: &PinnedPage) -> LatchHandle {
         let page = self.latch(pin);
         self.change(page, &Op::Discard);
         self.changes[self.used - 1].prev_page_lsn = Lsn::ZERO;
@@ -218,17 +218,17 @@ impl<'p> Mtr<'p> {
     /// Appends the records, sets the page LSNs, releases the latches, and returns the consistency point. If nothing was
     /// changed, appends nothing and returns [`Lsn::ZERO`].
     pub fn commit(self) -> Lsn {
-        self.commit_stamped(|_| ())
+        self.commit_with_callback(|_| ())
     }
 
     /// Like [`Mtr::commit`], but calls `on_cpl` with the consistency point before the VDL can pass it. The callback
     /// runs inside the append, so it must be short and must not wait.
-    pub fn commit_stamped(mut self, on_cpl: impl FnOnce(Lsn)) -> Lsn {
+    pub fn commit_with_callback(mut self, on_cpl: impl FnOnce(Lsn)) -> Lsn {
         if self.used == 0 {
             return Lsn::ZERO;
         }
         let budget = self.budget.take().expect("an MTR commits once");
-        self.take_over_inherited(&budget);
+        self.log_inherited_as_full_images(&budget);
         let mut on_cpl = Some(on_cpl);
         let (pages, used) = (&mut self.pages, self.used);
         let appended = self.pool.volume().append(budget, &mut self.changes[..used], &mut |index, lsn| {
@@ -236,7 +236,7 @@ impl<'p> Mtr<'p> {
                 pages.iter_mut().find(|page| page.change == Some(index)).expect("each change has a page");
             let page = &mut latched.latch.as_mut().expect("a changed page is latched").guard;
             finish(page, lsn);
-            self.pool.last_changes().note(page.page_id(), lsn);
+            self.pool.last_changes().record(page.page_id(), lsn);
             if index + 1 == used {
                 on_cpl.take().expect("the last record is stamped once")(lsn);
             }
@@ -246,17 +246,17 @@ impl<'p> Mtr<'p> {
             self.check_against_redo();
         }
         self.pool.count_mtr();
-        Count::RedoRecords.note(self.used as u64);
-        Count::RedoBytes.note(self.ops_bytes as u64);
-        self.forget_changes();
+        Count::RedoRecords.record(self.used as u64);
+        Count::RedoBytes.record(self.ops_bytes as u64);
+        self.clear_changes();
         LAST_APPENDED.set(appended.cpl);
         appended.cpl
     }
 
     #[inline]
-    fn adopt(&mut self, latch: WriteLatch) -> Latched {
+    fn add_latch(&mut self, latch: WriteLatch) -> LatchHandle {
         self.pages.push(LatchedPage { latch: Some(latch), change: None, before: None });
-        Latched(self.pages.len() - 1)
+        LatchHandle(self.pages.len() - 1)
     }
 
     #[inline]
@@ -294,7 +294,7 @@ impl<'p> Mtr<'p> {
     }
 
     #[inline]
-    fn forget_changes(&mut self) {
+    fn clear_changes(&mut self) {
         for change in &mut self.changes[..self.used] {
             change.ops.clear();
         }

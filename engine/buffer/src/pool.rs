@@ -13,13 +13,13 @@ use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
-use crate::file_cache::{FileCache, Unwritten};
+use crate::file_cache::{FileCache, UnwrittenPage};
 use crate::last_changes::LastChanges;
-use crate::latch::{Contents, Frame, PinnedPage, assert_no_latch_held};
+use crate::latch::{Frame, FrameContents, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
-use crate::striped::Striped;
+use crate::striped::StripedCounters;
 use crate::volume::PageVolume;
-use crate::{ColdReads, Count, Wait};
+use crate::{ColdReads, Count, WaitEvent};
 
 mod clock;
 mod copies;
@@ -40,7 +40,7 @@ const MAX_USAGE: u8 = 4;
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
 /// Large scans use one in this many frames of a full pool.
-const PART_FOR_SCANS: usize = 8;
+const SCAN_RING_DIVISOR: usize = 8;
 /// Indexes of [`PoolInner::counters`].
 const HITS: usize = 0;
 const MTRS: usize = 1;
@@ -69,11 +69,11 @@ pub(crate) struct PoolInner {
     shard_capacity: AtomicUsize,
     read_points: Mutex<ReadPoints>,
     pages_fetched: AtomicU64,
-    pages_dropped: AtomicU64,
-    counters: Striped,
+    pages_evicted: AtomicU64,
+    counters: StripedCounters,
     checks_redo: AtomicBool,
     round_trips: AtomicU64,
-    finisher: fetch_ahead::Finisher,
+    finisher: fetch_ahead::CompletionThread,
     file_cache: OnceLock<FileCache>,
     touched_pages: AtomicU64,
     replay: replay::Replay,
@@ -84,7 +84,7 @@ pub(crate) struct PoolInner {
 #[derive(Default)]
 struct ReadPoints {
     in_flight: BTreeMap<Lsn, u32>,
-    announced: Lsn,
+    reported_floor: Lsn,
 }
 
 /// The LSN at which one fetch reads, and its position in the chain of sequential round trips.
@@ -96,18 +96,18 @@ struct ReadPoint {
 
 #[repr(align(64))]
 struct Shard {
-    table: RwLock<Table>,
+    table: RwLock<PageTable>,
 }
 
 #[derive(Default)]
-struct Table {
-    places: FxHashMap<PageId, usize>,
+struct PageTable {
+    slot_by_page: FxHashMap<PageId, usize>,
     slots: Vec<Slot>,
     hand: usize,
-    loading: FxHashMap<PageId, Arc<Loading>>,
+    loading: FxHashMap<PageId, Arc<InFlightFetch>>,
     /// The pages loaded with [`Access::Once`] since the table became full, oldest first. The next such page replaces
     /// the oldest.
-    passing: VecDeque<PageId>,
+    scan_ring: VecDeque<PageId>,
 }
 
 struct Slot {
@@ -115,7 +115,7 @@ struct Slot {
     frame: Frame,
     usage: AtomicU8,
     /// Whether the page was prefetched and not used yet. Its first user is charged with the read.
-    is_ahead: AtomicBool,
+    is_prefetched: AtomicBool,
     /// Whether the page was accessed since the last call of [`BufferPool::take_used_pages`].
     is_used: AtomicBool,
 }
@@ -124,20 +124,20 @@ impl Slot {
     /// Pins the page. A prefetched page counts as a read for the first thread that pins it.
     #[inline]
     fn pin(&self) -> PinnedPage {
-        if self.is_ahead.load(Ordering::Relaxed) && self.is_ahead.swap(false, Ordering::Relaxed) {
-            Count::BlocksRead.note(1);
-            ColdReads::note();
+        if self.is_prefetched.load(Ordering::Relaxed) && self.is_prefetched.swap(false, Ordering::Relaxed) {
+            Count::BlocksRead.record(1);
+            ColdReads::increment();
         }
         PinnedPage::new(self.id, self.frame.clone())
     }
 }
 
 /// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
-struct Loading {
+struct InFlightFetch {
     /// For a prefetch, its batch, until some thread takes it to complete it.
     batch: Mutex<Option<fetch_ahead::Batch>>,
     /// The wait event that waiting sessions report.
-    event: Wait,
+    event: WaitEvent,
     done: Mutex<bool>,
     finished: Condvar,
 }
@@ -158,7 +158,7 @@ pub struct PoolStats {
     /// Pages read from the file cache.
     pub file_hits: u64,
     /// Pages evicted from the pool.
-    pub pages_dropped: u64,
+    pub pages_evicted: u64,
     /// Mini-transactions appended.
     pub mtrs: u64,
 }
@@ -186,8 +186,8 @@ impl BufferPool {
                 shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),
-                pages_dropped: AtomicU64::new(0),
-                counters: Striped::default(),
+                pages_evicted: AtomicU64::new(0),
+                counters: StripedCounters::default(),
                 checks_redo: AtomicBool::new(true),
                 round_trips: AtomicU64::new(0),
                 finisher: OnceLock::new(),
@@ -205,7 +205,7 @@ impl BufferPool {
 
     /// Turns the redo check on or off; it is on initially. With it, every mini-transaction applies its records to the
     /// pages' before-images and compares the result byte by byte. This costs two copies of each changed page.
-    pub fn check_redo(&self, checks_redo: bool) {
+    pub fn set_checks_redo(&self, checks_redo: bool) {
         self.inner.checks_redo.store(checks_redo, Ordering::Relaxed);
     }
 
@@ -233,7 +233,7 @@ impl BufferPool {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        Wait::QuorumCommit.blocking(|| uncharged(|| self.inner.volume.wait_durable_blocking(lsn)))
+        WaitEvent::QuorumCommit.blocking(|| uncharged(|| self.inner.volume.wait_durable_blocking(lsn)))
     }
 
     /// Pins a page, fetching it if it is not in the pool. May block, so no latch may be held unless the page is known
@@ -262,7 +262,7 @@ impl BufferPool {
     #[inline]
     pub fn pin_cached(&self, id: PageId, access: Access) -> Option<PinnedPage> {
         let table = self.shard(id).table.read();
-        let slot = &table.slots[*table.places.get(&id)?];
+        let slot = &table.slots[*table.slot_by_page.get(&id)?];
         slot.touch(access);
         self.inner.counters.add(HITS, 1);
         Some(slot.pin())
@@ -270,7 +270,7 @@ impl BufferPool {
 
     /// Whether a page is in the pool or the file cache, so that reading it needs no request to storage.
     pub fn is_local(&self, id: PageId) -> bool {
-        self.shard(id).table.read().places.contains_key(&id)
+        self.shard(id).table.read().slot_by_page.contains_key(&id)
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
@@ -286,7 +286,7 @@ impl BufferPool {
         let shard = self.shard(id);
         let table = shard.table.write();
         let is_doubtful = id.get() < self.inner.touched_pages.load(Ordering::Relaxed);
-        if is_doubtful || table.places.contains_key(&id) || table.loading.contains_key(&id) {
+        if is_doubtful || table.slot_by_page.contains_key(&id) || table.loading.contains_key(&id) {
             // Another thread may be reading ahead. If a page were installed while it is being fetched, it could be
             // changed, made durable and evicted before the fetch installs its old version.
             drop(table);
@@ -295,7 +295,12 @@ impl BufferPool {
         Ok(self.install_absent(table, id, Access::Normal))
     }
 
-    fn install_absent(&self, table: RwLockWriteGuard<'_, Table>, id: PageId, access: Access) -> PinnedPage {
+    fn install_absent(
+        &self,
+        table: RwLockWriteGuard<'_, PageTable>,
+        id: PageId,
+        access: Access,
+    ) -> PinnedPage {
         uncharged(|| {
             let frame = new_frame(Page::absent(id));
             self.install(table, id, frame.clone(), access, false);
@@ -317,13 +322,13 @@ impl BufferPool {
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
-            hits: self.inner.counters.parts(HITS).sum(),
+            hits: self.inner.counters.stripe_values(HITS).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
             round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
             file_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
-            pages_dropped: self.inner.pages_dropped.load(Ordering::Relaxed),
-            mtrs: self.inner.counters.parts(MTRS).sum(),
+            pages_evicted: self.inner.pages_evicted.load(Ordering::Relaxed),
+            mtrs: self.inner.counters.stripe_values(MTRS).sum(),
         }
     }
 
@@ -339,14 +344,14 @@ impl BufferPool {
     }
 
     /// Evicts every evictable page, regardless of its usage count.
-    pub fn drop_unpinned(&self) {
+    pub fn evict_unpinned(&self) {
         for shard in &self.inner.shards {
             let mut table = shard.table.write();
             let vdl = self.vdl();
             let (mut place, mut leaving) = (0, Vec::new());
             while place < table.slots.len() {
-                if table.slots[place].is_droppable(vdl) {
-                    leaving.extend(self.see_off(table.remove(place)));
+                if table.slots[place].is_evictable(vdl) {
+                    leaving.extend(self.finish_eviction(table.remove(place)));
                 } else {
                     place += 1;
                 }
@@ -359,8 +364,8 @@ impl BufferPool {
     pub fn advance_read_floor(&self) {
         let mut points = self.inner.read_points.lock();
         let floor = points.in_flight.keys().next().copied().unwrap_or_else(|| self.vdl());
-        if floor > points.announced {
-            points.announced = floor;
+        if floor > points.reported_floor {
+            points.reported_floor = floor;
             self.inner.volume.set_read_floor(floor);
         }
     }
@@ -374,21 +379,21 @@ impl BufferPool {
 
     #[inline]
     fn shard(&self, id: PageId) -> &Shard {
-        &self.inner.shards[spread(id) & (self.inner.shards.len() - 1)]
+        &self.inner.shards[hash_page_id(id) & (self.inner.shards.len() - 1)]
     }
 
     #[cold]
     fn pin_missing(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         loop {
             let mut table = self.shard(id).table.write();
-            if let Some(&place) = table.places.get(&id) {
+            if let Some(&place) = table.slot_by_page.get(&id) {
                 return Ok(table.slots[place].pin());
             }
             let Some(other) = table.loading.get(&id).cloned() else {
-                let own = Loading::new(Wait::BufferIo);
+                let own = InFlightFetch::new(WaitEvent::BufferIo);
                 table.loading.insert(id, own.clone());
                 drop(table);
-                let _ending = own.ending();
+                let _ending = own.completion_guard();
                 return self.fetch(id, access);
             };
             drop(table);
@@ -399,37 +404,50 @@ impl BufferPool {
     /// Fetches a page. The caller must own the page's `loading` entry.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
-        Count::BlocksRead.note(1);
-        let fetching = Fetching { pool: self, id, is_replayed: self.keep_records_of(id), is_ahead: false };
+        Count::BlocksRead.record(1);
+        let fetching = LoadingEntryGuard {
+            pool: self,
+            id,
+            buffers_records: self.start_buffering_records(id),
+            is_prefetch: false,
+        };
         if let Some(page) =
-            self.inner.file_cache.get().and_then(|cache| Wait::DataFileRead.during(|| cache.read(id)))
+            self.inner.file_cache.get().and_then(|cache| WaitEvent::DataFileRead.during(|| cache.read(id)))
         {
-            return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)?));
+            return Ok(PinnedPage::new(id, self.install_fetched(fetching, page, access)?));
         }
         // The read point is taken after the entry was created, so no other thread can have fetched the page, changed it
         // and evicted it in between.
         let point = self.begin_read();
-        ColdReads::note();
-        let fetched = Wait::PageFetch.during(|| self.inner.volume.read_page(id, point.at));
+        ColdReads::increment();
+        let fetched = WaitEvent::PageFetch.during(|| self.inner.volume.read_page(id, point.at));
         self.end_read(point, usize::from(fetched.is_ok()));
-        Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)?))
+        Ok(PinnedPage::new(id, self.install_fetched(fetching, fetched?, access)?))
     }
 
     /// On a reader, makes replay buffer the records of a page that is about to be fetched. Returns whether this is a
     /// reader.
-    fn keep_records_of(&self, id: PageId) -> bool {
+    fn start_buffering_records(&self, id: PageId) -> bool {
         self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
     }
 
     /// Installs a page that was fetched.
-    fn take_in(&self, mut fetching: Fetching<'_>, mut page: Page, access: Access) -> PgResult<Frame> {
+    fn install_fetched(
+        &self,
+        mut fetching: LoadingEntryGuard<'_>,
+        mut page: Page,
+        access: Access,
+    ) -> PgResult<Frame> {
         let (shard, id) = (self.shard(fetching.id), fetching.id);
-        let mut core = std::mem::take(&mut fetching.is_replayed).then(|| self.inner.replay.core.lock());
-        core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::broken)?;
+        let mut core = std::mem::take(&mut fetching.buffers_records).then(|| self.inner.replay.core.lock());
+        core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::replay_error)?;
         let table = shard.table.write();
-        assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
+        assert!(
+            !table.slot_by_page.contains_key(&id),
+            "only the holder of the loading entry installs a page"
+        );
         let frame = new_frame(page);
-        self.install(table, id, frame.clone(), access, fetching.is_ahead);
+        self.install(table, id, frame.clone(), access, fetching.is_prefetch);
         drop(fetching);
         Ok(frame)
     }
@@ -461,7 +479,7 @@ impl BufferPool {
 
     fn install(
         &self,
-        mut table: RwLockWriteGuard<'_, Table>,
+        mut table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
         frame: Frame,
         access: Access,
@@ -471,7 +489,7 @@ impl BufferPool {
             id,
             frame,
             usage: AtomicU8::new(0),
-            is_ahead: AtomicBool::new(is_ahead),
+            is_prefetched: AtomicBool::new(is_ahead),
             is_used: AtomicBool::new(false),
         };
         let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
@@ -481,27 +499,27 @@ impl BufferPool {
         while table.slots.len() > capacity
             && let Some(place) = table.find_victim(vdl)
         {
-            leaving.extend(self.see_off(table.remove(place)));
+            leaving.extend(self.finish_eviction(table.remove(place)));
         }
         let victim = if table.slots.len() < capacity {
             None
         } else if access == Access::Once {
-            table.passing.push_back(id);
-            let room = (capacity / PART_FOR_SCANS).max(4);
-            table.find_passed(vdl, room).or_else(|| table.find_victim(vdl))
+            table.scan_ring.push_back(id);
+            let room = (capacity / SCAN_RING_DIVISOR).max(4);
+            table.find_scan_victim(vdl, room).or_else(|| table.find_victim(vdl))
         } else {
             table.find_victim(vdl)
         };
         match victim {
             Some(place) => {
                 let old = std::mem::replace(&mut table.slots[place], slot);
-                table.places.remove(&old.id);
-                table.places.insert(id, place);
-                leaving.extend(self.see_off(old));
+                table.slot_by_page.remove(&old.id);
+                table.slot_by_page.insert(id, place);
+                leaving.extend(self.finish_eviction(old));
             }
             None => {
                 let place = table.slots.len();
-                table.places.insert(id, place);
+                table.slot_by_page.insert(id, place);
                 table.slots.push(slot);
             }
         }
@@ -510,19 +528,19 @@ impl BufferPool {
 
     /// Handles a page's eviction. It must be called for every evicted page, under the table's lock: the file cache must
     /// record the page's newest version, and its shared copy must be invalidated, before the page can be loaded again.
-    fn see_off(&self, slot: Slot) -> Option<Unwritten> {
-        self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
+    fn finish_eviction(&self, slot: Slot) -> Option<UnwrittenPage> {
+        self.inner.pages_evicted.fetch_add(1, Ordering::Relaxed);
         let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;
         let cache = self.inner.file_cache.get()?;
         if page.is_blank() {
-            cache.forget(slot.id);
+            cache.invalidate(slot.id);
             return None;
         }
         cache.admit(page)
     }
 
     /// Unlocks the table, then writes the evicted pages to the file cache.
-    fn write_to_file(&self, table: RwLockWriteGuard<'_, Table>, leaving: Vec<Unwritten>) {
+    fn write_to_file(&self, table: RwLockWriteGuard<'_, PageTable>, leaving: Vec<UnwrittenPage>) {
         drop(table);
         if let Some(cache) = self.inner.file_cache.get() {
             leaving.into_iter().for_each(|page| cache.write(page));
@@ -530,13 +548,13 @@ impl BufferPool {
     }
 }
 
-impl Loading {
-    fn new(event: Wait) -> Arc<Self> {
+impl InFlightFetch {
+    fn new(event: WaitEvent) -> Arc<Self> {
         Arc::new(Self { batch: Mutex::default(), event, done: Mutex::default(), finished: Condvar::new() })
     }
 
-    fn ending(&self) -> Ending<'_> {
-        Ending(self)
+    fn completion_guard(&self) -> FetchCompletionGuard<'_> {
+        FetchCompletionGuard(self)
     }
 
     fn wait(&self) {
@@ -548,9 +566,9 @@ impl Loading {
 }
 
 /// A guard that wakes the threads waiting for a fetch, whether it succeeds or fails.
-struct Ending<'a>(&'a Loading);
+struct FetchCompletionGuard<'a>(&'a InFlightFetch);
 
-impl Drop for Ending<'_> {
+impl Drop for FetchCompletionGuard<'_> {
     fn drop(&mut self) {
         *self.0.done.lock() = true;
         self.0.finished.notify_all();
@@ -558,17 +576,17 @@ impl Drop for Ending<'_> {
 }
 
 /// A guard that removes the page's `loading` entry, whether the fetch succeeds or fails.
-struct Fetching<'a> {
+struct LoadingEntryGuard<'a> {
     pool: &'a BufferPool,
     id: PageId,
     /// Whether replay is buffering the page's records during the fetch.
-    is_replayed: bool,
-    is_ahead: bool,
+    buffers_records: bool,
+    is_prefetch: bool,
 }
 
-impl Drop for Fetching<'_> {
+impl Drop for LoadingEntryGuard<'_> {
     fn drop(&mut self) {
-        if self.is_replayed {
+        if self.buffers_records {
             self.pool.inner.replay.core.lock().abandon_fetch(self.id);
         }
         self.pool.shard(self.id).table.write().loading.remove(&self.id);
@@ -576,11 +594,11 @@ impl Drop for Fetching<'_> {
 }
 
 fn new_frame(page: Page) -> Frame {
-    Arc::new(RwLock::new(Contents { page, copy_slot: CopySlot::default() }))
+    Arc::new(RwLock::new(FrameContents { page, copy_slot: CopySlot::default() }))
 }
 
 /// Hashes a page ID by Fibonacci hashing, so that adjacent pages get different low bits.
 #[inline]
-fn spread(id: PageId) -> usize {
+fn hash_page_id(id: PageId) -> usize {
     (id.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize
 }

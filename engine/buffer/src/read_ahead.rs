@@ -9,7 +9,7 @@ const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 256;
 /// A window is at most the pool's capacity divided by this, because its pages must stay in the pool until they are
 /// read.
-const POOL_PART: usize = 64;
+const POOL_DIVISOR: usize = 64;
 
 thread_local! {
     static COLD_READS: Cell<u32> = const { Cell::new(0) };
@@ -29,11 +29,11 @@ impl ColdReads {
 
     /// Whether the thread has done a cold read since this snapshot was taken.
     #[inline]
-    pub fn have_grown(self) -> bool {
+    pub fn has_increased(self) -> bool {
         self != Self::now()
     }
 
-    pub(crate) fn note() {
+    pub(crate) fn increment() {
         COLD_READS.set(COLD_READS.get().wrapping_add(1));
     }
 }
@@ -43,14 +43,14 @@ impl ColdReads {
 pub struct ReadAhead {
     next_window: u16,
     /// The number of items in the last window that have not been reached yet.
-    covered: u16,
+    remaining_in_window: u16,
     last_step: Option<ColdReads>,
 }
 
 impl ReadAhead {
     /// Returns the largest window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
-        (pool.capacity_pages() / POOL_PART).clamp(1, MAX_WINDOW)
+        (pool.capacity_pages() / POOL_DIVISOR).clamp(1, MAX_WINDOW)
     }
 
     /// Called after a miss. Returns how many of the next items to prefetch. The first call returns zero, because the
@@ -65,16 +65,18 @@ impl ReadAhead {
     /// prefetch now, starting with this one.
     #[inline]
     pub fn step(&mut self, pool: &BufferPool) -> usize {
-        self.covered = self.covered.saturating_sub(1);
-        if self.covered > 0 || !self.last_step.replace(ColdReads::now()).is_some_and(ColdReads::have_grown) {
+        self.remaining_in_window = self.remaining_in_window.saturating_sub(1);
+        if self.remaining_in_window > 0
+            || !self.last_step.replace(ColdReads::now()).is_some_and(ColdReads::has_increased)
+        {
             return 0;
         }
-        self.covered = self.grow(pool) as u16;
-        self.covered.into()
+        self.remaining_in_window = self.grow(pool) as u16;
+        self.remaining_in_window.into()
     }
 
     /// Shortens the current window because only `items` of its items could be prefetched.
     pub fn end_window_after(&mut self, items: usize) {
-        self.covered = usize::from(self.covered).min(items) as u16;
+        self.remaining_in_window = usize::from(self.remaining_in_window).min(items) as u16;
     }
 }

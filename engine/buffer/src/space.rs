@@ -24,10 +24,10 @@ mod relation;
 mod replay;
 mod sweep;
 
-pub use backtrack::{backtrack_origin, note_backtrack};
-pub use control::{Ceiling, Register, pages_in_use, time_mark_us};
+pub use backtrack::{backtrack_start_lsn, record_backtrack};
+pub use control::{ControlRegister, ReservedLimit, pages_in_use, time_mark_us};
 pub use relation::Relation;
-pub use sweep::Fate;
+pub use sweep::TransactionOutcome;
 
 use std::sync::Arc;
 
@@ -99,7 +99,7 @@ pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
 /// The table modification counters that drive autovacuum.
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 /// The list of sequences whose values are logged in advance.
-pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
+pub const PRELOGGED_SEQUENCES_NODE: RelNode = RelNode(8);
 /// The console's history.
 pub const HISTORY_NODE: RelNode = RelNode(9);
 /// The console's events.
@@ -160,8 +160,8 @@ impl Space {
 
     /// Returns the reserved limit for this kind of ID. IDs below it may already have been used, and may be assigned
     /// without a new reservation.
-    pub fn ceiling(&self, which: Ceiling) -> u64 {
-        self.control.ceiling(which)
+    pub fn reserved_limit(&self, which: ReservedLimit) -> u64 {
+        self.control.reserved_limit(which)
     }
 
     /// Raises a reserved limit to at least `to` and returns it. The caller need not wait for durability, because the
@@ -169,12 +169,12 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
-    pub fn raise_ceiling(&self, which: Ceiling, to: u64) -> PgResult<u64> {
-        self.control.raise_ceiling(&self.pool, which, to)
+    pub fn raise_reserved_limit(&self, which: ReservedLimit, to: u64) -> PgResult<u64> {
+        self.control.raise_reserved_limit(&self.pool, which, to)
     }
 
     /// Returns a value that higher layers store on the control page. It is 0 until set.
-    pub fn register(&self, which: Register) -> u64 {
+    pub fn register(&self, which: ControlRegister) -> u64 {
         self.control.register(which)
     }
 
@@ -182,7 +182,7 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
-    pub fn set_register(&self, which: Register, value: u64) -> PgResult<()> {
+    pub fn set_register(&self, which: ControlRegister, value: u64) -> PgResult<()> {
         self.control.set_register(&self.pool, which, value)
     }
 
@@ -248,7 +248,7 @@ impl Space {
     }
 
     /// A relation fork, if it is open. Reads no page.
-    pub fn opened(&self, key: RelKey) -> Option<Arc<Relation>> {
+    pub fn relation_if_open(&self, key: RelKey) -> Option<Arc<Relation>> {
         self.directory.read().find(key)?.relation.clone()
     }
 
@@ -311,12 +311,12 @@ impl Space {
     /// Like [`BufferPool::prefetch_items`], with items given by block and slot.
     pub fn prefetch_items(&self, relation: &Relation, items: impl Iterator<Item = (BlockNo, u16)>) {
         self.pool
-            .prefetch_items(items.map_while(|(block, slot)| Some((relation.known_page_of(block)?, slot))));
+            .prefetch_items(items.map_while(|(block, slot)| Some((relation.cached_page_of(block)?, slot))));
     }
 
     /// Pins a block if neither it nor its extent map page has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
-        self.pool.pin_cached(relation.known_page_of(block)?, Access::Normal)
+        self.pool.pin_cached(relation.cached_page_of(block)?, Access::Normal)
     }
 
     /// Pins a block.
@@ -335,7 +335,7 @@ impl Space {
     #[inline]
     pub fn pin_for(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
         let page = self.page_of(relation, block)?;
-        relation.reads.pinning(|| self.pool.pin_for(page, access))
+        relation.reads.count_pin(|| self.pool.pin_for(page, access))
     }
 
     /// Appends an empty block, initialised with `kind` and `special`, and pins it.
@@ -349,7 +349,7 @@ impl Space {
         special: &[u8],
     ) -> PgResult<(BlockNo, PinnedPage)> {
         let _deferred = crate::DeferredThrottle::begin();
-        let _tail = relation.tail.lock();
+        let _tail = relation.extension_lock.lock();
         let block = relation.nblocks();
         let fresh = extents::ensure_extent(self, relation, block)?;
         let id = relation.page_of_unchecked(&self.pool, block)?;
@@ -358,12 +358,12 @@ impl Space {
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(2, 128 + special.len())?;
         let is_reused = untouched.is_none();
-        let page = untouched.unwrap_or_else(|| self.pool.pin_unread(&mtr, id, Access::Normal));
+        let page = untouched.unwrap_or_else(|| self.pool.pin_without_fetch(&mtr, id, Access::Normal));
         let root = mtr.latch(&root);
         let latched = if is_reused { mtr.discard(&page) } else { mtr.latch(&page) };
         let length = relation.encode_length(block + 1);
         let target = PatchTarget::Special;
-        mtr.change(root, &Op::PatchBytes { target, offset: relation::AT_NBLOCKS, bytes: &length });
+        mtr.change(root, &Op::PatchBytes { target, offset: relation::NBLOCKS_OFFSET, bytes: &length });
         mtr.change(latched, &Op::Initialise { kind, special });
         mtr.commit();
         relation.set_length(block + 1);
@@ -375,8 +375,8 @@ impl Space {
     ///
     /// # Errors
     /// Returns any error from `outcome_of` or the volume. Relations freed before the error stay freed.
-    pub fn sweep(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
-        sweep::sweep(self, usize::MAX, fate)
+    pub fn sweep(&self, outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>) -> PgResult<usize> {
+        sweep::sweep(self, usize::MAX, outcome_of)
     }
 
     /// Like [`Space::sweep`], but stops after a few unsettled transactions. A single old snapshot can keep any number
@@ -384,9 +384,12 @@ impl Space {
     ///
     /// # Errors
     /// See [`Space::sweep`].
-    pub fn sweep_oldest(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
+    pub fn sweep_oldest(
+        &self,
+        outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
+    ) -> PgResult<usize> {
         const MAX_UNSETTLED: usize = 8;
-        sweep::sweep(self, MAX_UNSETTLED, fate)
+        sweep::sweep(self, MAX_UNSETTLED, outcome_of)
     }
 
     /// The first page of an extent.
@@ -396,6 +399,6 @@ impl Space {
 }
 
 /// Returns the `XX001` error for a page that passed storage's checks but has unexpected content.
-pub(crate) fn damaged(page: PageId, what: &str) -> PgError {
-    PgError::damaged_data(format!("page {page} is damaged: {what}"))
+pub(crate) fn corrupt_page_error(page: PageId, what: &str) -> PgError {
+    PgError::data_corrupted(format!("page {page} is damaged: {what}"))
 }

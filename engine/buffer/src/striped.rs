@@ -15,20 +15,20 @@ thread_local! {
 
 /// Up to eight striped counters, addressed by index.
 #[derive(Default)]
-pub(crate) struct Striped {
+pub(crate) struct StripedCounters {
     first: Stripe,
-    spread: OnceLock<Box<[Stripe]>>,
+    extra_stripes: OnceLock<Box<[Stripe]>>,
 }
 
 #[derive(Default)]
 #[repr(align(64))]
 struct Stripe([AtomicU64; 8]);
 
-impl Striped {
+impl StripedCounters {
     /// Adds to a counter, and returns the previous value of this thread's stripe.
     #[inline]
     pub(crate) fn add(&self, index: usize, amount: u64) -> u64 {
-        let part = self.own_part(index);
+        let part = self.thread_counter(index);
         let (seen, before) = (part.load(Ordering::Relaxed), part.fetch_add(amount, Ordering::Relaxed));
         if seen != before {
             self.change_stripe();
@@ -37,27 +37,29 @@ impl Striped {
     }
 
     #[inline]
-    pub(crate) fn own_part(&self, index: usize) -> &AtomicU64 {
-        &self.spread.get().map_or(&self.first, |stripes| &stripes[STRIPE.get()]).0[index]
+    pub(crate) fn thread_counter(&self, index: usize) -> &AtomicU64 {
+        &self.extra_stripes.get().map_or(&self.first, |stripes| &stripes[STRIPE.get()]).0[index]
     }
 
-    pub(crate) fn parts(&self, index: usize) -> impl Iterator<Item = u64> {
-        self.spread_stripes().chain([&self.first]).map(move |stripe| stripe.0[index].load(Ordering::Relaxed))
+    pub(crate) fn stripe_values(&self, index: usize) -> impl Iterator<Item = u64> {
+        self.iter_extra_stripes()
+            .chain([&self.first])
+            .map(move |stripe| stripe.0[index].load(Ordering::Relaxed))
     }
 
     pub(crate) fn set(&self, index: usize, value: u64) {
-        self.spread_stripes().for_each(|stripe| stripe.0[index].store(0, Ordering::Relaxed));
+        self.iter_extra_stripes().for_each(|stripe| stripe.0[index].store(0, Ordering::Relaxed));
         self.first.0[index].store(value, Ordering::Relaxed);
     }
 
-    fn spread_stripes(&self) -> impl Iterator<Item = &Stripe> {
-        self.spread.get().into_iter().flatten()
+    fn iter_extra_stripes(&self) -> impl Iterator<Item = &Stripe> {
+        self.extra_stripes.get().into_iter().flatten()
     }
 
     #[cold]
     fn change_stripe(&self) {
         static NEXT: AtomicUsize = AtomicUsize::new(1);
-        self.spread.get_or_init(|| (0..STRIPES).map(|_| Stripe::default()).collect());
+        self.extra_stripes.get_or_init(|| (0..STRIPES).map(|_| Stripe::default()).collect());
         STRIPE.set(NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES);
     }
 }
@@ -67,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_count_is_lost_by_spreading() {
-        let counters = Striped::default();
+    fn no_count_is_lost_when_changing_stripes() {
+        let counters = StripedCounters::default();
         for _ in 0..2 * STRIPES {
             counters.add(1, 3);
             counters.change_stripe();
         }
-        assert_eq!(counters.parts(1).sum::<u64>(), 6 * STRIPES as u64);
+        assert_eq!(counters.stripe_values(1).sum::<u64>(), 6 * STRIPES as u64);
         counters.set(1, 5);
-        assert_eq!([0, 1].map(|index| counters.parts(index).sum::<u64>()), [0, 5]);
+        assert_eq!([0, 1].map(|index| counters.stripe_values(index).sum::<u64>()), [0, 5]);
     }
 }

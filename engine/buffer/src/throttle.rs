@@ -7,7 +7,7 @@
 use redoubt_client::{DeferredThrottle, is_throttle_due, throttle_between_transactions};
 use redoubt_error::PgResult;
 
-use crate::Wait;
+use crate::WaitEvent;
 use crate::pool::BufferPool;
 
 impl BufferPool {
@@ -37,14 +37,14 @@ impl BufferPool {
     /// Waits for the throttle at the end of a transaction, when the session holds no row locks and must not fail. A
     /// long wait polls `should_stop` and ends if it returns true.
     #[inline]
-    pub fn throttle_after_transaction(&self, gives_up: impl Fn() -> bool) {
-        throttle_between_transactions(|| self.wait_for_admission_unless(&gives_up));
+    pub fn throttle_after_transaction(&self, should_stop: impl Fn() -> bool) {
+        throttle_between_transactions(|| self.wait_for_admission_unless(&should_stop));
     }
 
     #[cold]
     pub(crate) fn wait_for_admission(&self) -> PgResult<()> {
         let Some(mut wait) = self.volume().request_admission() else { return Ok(()) };
-        Wait::WriteThrottle.blocking(|| {
+        WaitEvent::WriteThrottle.blocking(|| {
             while !wait.wait_briefly() {
                 redoubt_interrupts::check()?;
             }
@@ -53,9 +53,9 @@ impl BufferPool {
     }
 
     #[cold]
-    fn wait_for_admission_unless(&self, gives_up: &dyn Fn() -> bool) {
+    fn wait_for_admission_unless(&self, should_stop: &dyn Fn() -> bool) {
         if let Some(mut wait) = self.volume().request_admission() {
-            Wait::WriteThrottle.blocking(|| while !wait.wait_briefly() && !gives_up() {});
+            WaitEvent::WriteThrottle.blocking(|| while !wait.wait_briefly() && !should_stop() {});
         }
     }
 }

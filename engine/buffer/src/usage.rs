@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::ops::{AddAssign, Index, Sub};
 use std::sync::atomic::Ordering;
 
-use crate::striped::Striped;
+use crate::striped::StripedCounters;
 
 /// A usage counter. The first five are also counted per relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ pub enum Count {
 }
 
 const COUNTS: usize = Count::SessionUs as usize + 1;
-const BY_RELATION: usize = Count::Fetched as usize + 1;
+const PER_RELATION_COUNTS: usize = Count::Fetched as usize + 1;
 /// The index at which [`RelationReadStats`] stores the time of the last scan, after the counters.
-const LAST_SCAN: usize = BY_RELATION;
+const LAST_SCAN_INDEX: usize = PER_RELATION_COUNTS;
 
 thread_local! {
     static TOTALS: Cell<[u64; COUNTS]> = const { Cell::new([0; COUNTS]) };
@@ -79,13 +79,13 @@ thread_local! {
 impl Count {
     /// Adds to this thread's total.
     #[inline]
-    pub fn note(self, amount: u64) {
+    pub fn record(self, amount: u64) {
         TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].update(|total| total + amount));
     }
 
     /// This thread's total.
     #[inline]
-    pub fn so_far(self) -> u64 {
+    pub fn thread_total(self) -> u64 {
         TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].get())
     }
 }
@@ -97,13 +97,13 @@ pub struct Usage([u64; COUNTS]);
 impl Usage {
     /// This thread's totals.
     #[inline]
-    pub fn so_far() -> Usage {
+    pub fn thread_totals() -> Usage {
         Usage(TOTALS.get())
     }
 
     /// Adds this usage to the current thread's totals, for work that another thread did on its behalf.
-    pub fn note(self) {
-        let mut totals = Usage::so_far();
+    pub fn add_to_thread_totals(self) {
+        let mut totals = Usage::thread_totals();
         totals += self;
         TOTALS.set(totals.0);
     }
@@ -150,47 +150,47 @@ impl AddAssign for Usage {
 
 /// The read statistics of one relation.
 #[derive(Default)]
-pub struct Reads(Striped);
+pub struct RelationReadStats(StripedCounters);
 
-impl Reads {
+impl RelationReadStats {
     /// Adds to both the relation's counter and this thread's total.
     #[inline]
-    pub fn note(&self, count: Count, amount: u64) {
-        count.note(amount);
+    pub fn record(&self, count: Count, amount: u64) {
+        count.record(amount);
         self.add(count, amount);
     }
 
     /// Runs `pin` and, if it succeeds, counts the block: as a read if the pool recorded a read meanwhile, otherwise as
     /// a hit.
     #[inline]
-    pub fn pinning<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-        let before = Count::BlocksRead.so_far();
-        pin().inspect(|_| match Count::BlocksRead.so_far() == before {
-            true => self.note(Count::BlocksHit, 1),
+    pub fn count_pin<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        let before = Count::BlocksRead.thread_total();
+        pin().inspect(|_| match Count::BlocksRead.thread_total() == before {
+            true => self.record(Count::BlocksHit, 1),
             false => self.add(Count::BlocksRead, 1),
         })
     }
 
     /// The total of all threads.
     pub fn total(&self, count: Count) -> u64 {
-        self.0.parts(count as usize).sum()
+        self.0.stripe_values(count as usize).sum()
     }
 
     /// Records the time of a scan.
     #[inline]
-    pub fn scanned_at(&self, time_us: i64) {
-        self.0.own_part(LAST_SCAN).store(time_us.cast_unsigned(), Ordering::Relaxed);
+    pub fn record_scan_time(&self, time_us: i64) {
+        self.0.thread_counter(LAST_SCAN_INDEX).store(time_us.cast_unsigned(), Ordering::Relaxed);
     }
 
     /// Returns the time of the latest scan.
     pub fn last_scan_us(&self) -> Option<i64> {
-        self.0.parts(LAST_SCAN).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
+        self.0.stripe_values(LAST_SCAN_INDEX).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
     }
 
     /// Replaces these statistics with those of `other`.
-    pub fn copy_from(&self, other: &Reads) {
-        (0..BY_RELATION).for_each(|index| self.0.set(index, other.0.parts(index).sum()));
-        self.0.set(LAST_SCAN, other.last_scan_us().unwrap_or(0).cast_unsigned());
+    pub fn copy_from(&self, other: &RelationReadStats) {
+        (0..PER_RELATION_COUNTS).for_each(|index| self.0.set(index, other.0.stripe_values(index).sum()));
+        self.0.set(LAST_SCAN_INDEX, other.last_scan_us().unwrap_or(0).cast_unsigned());
     }
 
     #[inline]

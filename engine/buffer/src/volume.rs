@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{Filtering, ThrottleStatus, ThrottleWait};
+use redoubt_client::{FilteredScan, ThrottleStatus, ThrottleWait};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 
@@ -25,7 +25,7 @@ pub struct Budget {
 
 /// The LSN range of an appended mini-transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendedRange {
     /// The LSN of its first record.
     pub first: Lsn,
     /// The LSN of its last record, which is its consistency point.
@@ -52,7 +52,7 @@ pub trait PageVolume: Send + Sync + 'static {
 
     /// Reads several pages, which may contain only the rows that pass the filter. A page that cannot be read is
     /// omitted. May block.
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &Filtering) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &FilteredScan) -> Vec<Page> {
         ids.iter().flat_map(|id| self.read_page(*id, at)).collect()
     }
 
@@ -88,7 +88,7 @@ pub trait PageVolume: Send + Sync + 'static {
         budget: Budget,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
-    ) -> Appended;
+    ) -> AppendedRange;
 
     /// Returns the VDL: the highest consistency point that no crash can lose. This is a single atomic load.
     fn vdl(&self) -> Lsn;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// An event that a session can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub enum WaitEvent {
     /// Waiting for a commit to reach a write quorum.
     QuorumCommit,
     /// Waiting for a page from a storage node.
@@ -37,66 +37,69 @@ pub enum Wait {
 }
 
 thread_local! {
-    static CURRENT: RefCell<Option<WaitSign>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<WaitEventSlot>> = const { RefCell::new(None) };
 }
 
-impl Wait {
+impl WaitEvent {
     /// All events, each with a description of what it waits for.
-    pub const ALL: [(Wait, &'static str); 13] = [
-        (Wait::QuorumCommit, "a write quorum to have a commit"),
-        (Wait::PageFetch, "a page from a storage node"),
-        (Wait::DataFileRead, "a page from the file cache"),
-        (Wait::BufferIo, "a page that another session fetches"),
-        (Wait::WalWrite, "room in the log"),
-        (Wait::BufFileRead, "a read from a temporary file"),
-        (Wait::BufFileWrite, "a write to a temporary file"),
-        (Wait::SyncRep, "another instance of the cluster"),
-        (Wait::Admission, "its turn to begin a transaction"),
-        (Wait::PgSleep, "the end of pg_sleep"),
-        (Wait::ClientRead, "bytes from the client"),
-        (Wait::ClientWrite, "the client to take its answers"),
-        (Wait::WriteThrottle, "its turn to write more, while the log is behind"),
+    pub const ALL: [(WaitEvent, &'static str); 13] = [
+        (WaitEvent::QuorumCommit, "a write quorum to have a commit"),
+        (WaitEvent::PageFetch, "a page from a storage node"),
+        (WaitEvent::DataFileRead, "a page from the file cache"),
+        (WaitEvent::BufferIo, "a page that another session fetches"),
+        (WaitEvent::WalWrite, "room in the log"),
+        (WaitEvent::BufFileRead, "a read from a temporary file"),
+        (WaitEvent::BufFileWrite, "a write to a temporary file"),
+        (WaitEvent::SyncRep, "another instance of the cluster"),
+        (WaitEvent::Admission, "its turn to begin a transaction"),
+        (WaitEvent::PgSleep, "the end of pg_sleep"),
+        (WaitEvent::ClientRead, "bytes from the client"),
+        (WaitEvent::ClientWrite, "the client to take its answers"),
+        (WaitEvent::WriteThrottle, "its turn to write more, while the log is behind"),
     ];
 
     /// Returns the event's `wait_event_type` and `wait_event`.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {
-            Wait::QuorumCommit => ("IO", "QuorumCommit"),
-            Wait::PageFetch => ("IO", "PageFetch"),
-            Wait::DataFileRead => ("IO", "DataFileRead"),
-            Wait::BufferIo => ("IPC", "BufferIO"),
-            Wait::WalWrite => ("IO", "WALWrite"),
-            Wait::BufFileRead => ("IO", "BufFileRead"),
-            Wait::BufFileWrite => ("IO", "BufFileWrite"),
-            Wait::SyncRep => ("IPC", "SyncRep"),
-            Wait::Admission => ("IPC", "Admission"),
-            Wait::PgSleep => ("Timeout", "PgSleep"),
-            Wait::ClientRead => ("Client", "ClientRead"),
-            Wait::ClientWrite => ("Client", "ClientWrite"),
-            Wait::WriteThrottle => ("IO", "WriteThrottle"),
+            WaitEvent::QuorumCommit => ("IO", "QuorumCommit"),
+            WaitEvent::PageFetch => ("IO", "PageFetch"),
+            WaitEvent::DataFileRead => ("IO", "DataFileRead"),
+            WaitEvent::BufferIo => ("IPC", "BufferIO"),
+            WaitEvent::WalWrite => ("IO", "WALWrite"),
+            WaitEvent::BufFileRead => ("IO", "BufFileRead"),
+            WaitEvent::BufFileWrite => ("IO", "BufFileWrite"),
+            WaitEvent::SyncRep => ("IPC", "SyncRep"),
+            WaitEvent::Admission => ("IPC", "Admission"),
+            WaitEvent::PgSleep => ("Timeout", "PgSleep"),
+            WaitEvent::ClientRead => ("Client", "ClientRead"),
+            WaitEvent::ClientWrite => ("Client", "ClientWrite"),
+            WaitEvent::WriteThrottle => ("IO", "WriteThrottle"),
         }
     }
 
     /// Returns the process-wide totals for this event. Returns `None` for events that occur in short statements, which
     /// are not timed.
     pub fn totals(self) -> Option<&'static WaitTotals> {
-        static TOTALS: [WaitTotals; Wait::ALL.len()] = [const { WaitTotals::new() }; Wait::ALL.len()];
-        let is_timed =
-            !matches!(self, Wait::QuorumCommit | Wait::Admission | Wait::ClientRead | Wait::ClientWrite);
+        static TOTALS: [WaitTotals; WaitEvent::ALL.len()] =
+            [const { WaitTotals::new() }; WaitEvent::ALL.len()];
+        let is_timed = !matches!(
+            self,
+            WaitEvent::QuorumCommit | WaitEvent::Admission | WaitEvent::ClientRead | WaitEvent::ClientWrite
+        );
         is_timed.then(|| &TOTALS[self as usize])
     }
 
     /// Reports this event for the thread's current session, if any, while `wait` runs.
     pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
         let sign = CURRENT.with_borrow(Clone::clone);
-        let _shown = sign.as_ref().map(|sign| sign.show(self));
+        let _shown = sign.as_ref().map(|sign| sign.publish(self));
         let timed = self.totals().map(|totals| (totals, std::time::Instant::now()));
         let result = wait();
         if let Some((totals, began)) = timed {
             let time = began.elapsed();
             totals.add(time);
-            if matches!(self, Wait::PageFetch | Wait::DataFileRead) {
-                crate::Count::BlockReadUs.note(time.as_micros() as u64);
+            if matches!(self, WaitEvent::PageFetch | WaitEvent::DataFileRead) {
+                crate::Count::BlockReadUs.record(time.as_micros() as u64);
             }
         }
         result
@@ -110,24 +113,24 @@ impl Wait {
 
 /// The shared slot in which one session publishes its current wait event.
 #[derive(Clone, Default)]
-pub struct WaitSign(Arc<Mutex<Option<Wait>>>);
+pub struct WaitEventSlot(Arc<Mutex<Option<WaitEvent>>>);
 
-struct Shown<'a>(&'a WaitSign, Option<Wait>);
+struct WaitEventGuard<'a>(&'a WaitEventSlot, Option<WaitEvent>);
 
-impl WaitSign {
+impl WaitEventSlot {
     /// Returns the current wait event.
-    pub fn get(&self) -> Option<Wait> {
+    pub fn get(&self) -> Option<WaitEvent> {
         *self.0.lock()
     }
 
     /// Publishes an event until the returned guard is dropped.
     #[must_use]
-    pub fn show(&self, wait: Wait) -> impl Sized {
-        Shown(self, self.0.lock().replace(wait))
+    pub fn publish(&self, wait: WaitEvent) -> impl Sized {
+        WaitEventGuard(self, self.0.lock().replace(wait))
     }
 
     /// Publishes this thread's wait events in this slot while `run` runs.
-    pub fn attend<T>(&self, run: impl FnOnce() -> T) -> T {
+    pub fn with_current_thread<T>(&self, run: impl FnOnce() -> T) -> T {
         let outer = CURRENT.replace(Some(self.clone()));
         let result = run();
         CURRENT.set(outer);
@@ -135,7 +138,7 @@ impl WaitSign {
     }
 }
 
-impl Drop for Shown<'_> {
+impl Drop for WaitEventGuard<'_> {
     fn drop(&mut self) {
         *self.0.0.lock() = self.1;
     }

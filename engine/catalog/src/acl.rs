@@ -219,13 +219,13 @@ pub enum AclObject {
 
 impl AclObject {
     /// Returns every privilege that applies to this kind of object in any supported version.
-    pub fn known(self) -> Privileges {
+    pub fn all_in_any_version(self) -> Privileges {
         if self == AclObject::Table { self.all().union(Privileges::MAINTAIN) } else { self.all() }
     }
 
     /// Returns the privileges that GRANT ALL grants or, if `is_grant` is false, that REVOKE ALL revokes.
     pub fn all_for(self, is_grant: bool) -> Privileges {
-        if is_grant { self.all() } else { self.known() }
+        if is_grant { self.all() } else { self.all_in_any_version() }
     }
 
     /// Returns the privileges that apply to this kind of object in the cluster's PostgreSQL version.
@@ -251,7 +251,7 @@ impl AclObject {
     }
 
     /// Returns the privileges that PUBLIC has by default on a new object of this kind.
-    pub fn public(self) -> Privileges {
+    pub fn public_defaults(self) -> Privileges {
         match self {
             AclObject::Database => Privileges::TEMPORARY.union(Privileges::CONNECT),
             AclObject::Function => Privileges::EXECUTE,
@@ -271,8 +271,8 @@ impl Acl {
             grant_options: Privileges::NONE,
         };
         let mut items = Vec::new();
-        if !kind.public().is_empty() {
-            items.push(item(0, kind.public()));
+        if !kind.public_defaults().is_empty() {
+            items.push(item(0, kind.public_defaults()));
         }
         if kind != AclObject::Column {
             items.push(item(owner, kind.all()));

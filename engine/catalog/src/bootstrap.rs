@@ -2,13 +2,13 @@
 //! `postgres`.
 
 use crate::database_storage::copy_system_relations;
-use crate::facts;
 use crate::feature_tables::feature_tables;
-use crate::nodes::{POSTGRES, TEMPLATE0, TEMPLATE1, system_node};
+use crate::initial_data;
 use crate::page_index;
+use crate::storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1, system_node};
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_access::{Engine, InsertOptions, TableId, form_tuple};
-use redoubt_buffer::{Register, RelKey};
+use redoubt_buffer::{ControlRegister, RelKey};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_txn::{Isolation, Txn};
@@ -28,15 +28,17 @@ pub(crate) const OLDEST_VERSION: u64 = 3;
 /// # Errors
 /// `XX001` if the catalogs have an unsupported version. Also fails if a page cannot be read or written.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
-    if (OLDEST_VERSION..CATALOG_VERSION).contains(&engine.space().register(Register::CatalogVersion)) {
-        engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)?;
+    if (OLDEST_VERSION..CATALOG_VERSION).contains(&engine.space().register(ControlRegister::CatalogVersion)) {
+        engine.space().set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
     }
-    crate::version::settle(engine)?;
-    match engine.space().register(Register::CatalogVersion) {
-        CATALOG_VERSION if engine.space().register(Register::CatalogFacts) == facts::checksum() => {
+    crate::version::sync_version(engine)?;
+    match engine.space().register(ControlRegister::CatalogVersion) {
+        CATALOG_VERSION
+            if engine.space().register(ControlRegister::BootstrapChecksum) == initial_data::checksum() =>
+        {
             return Ok(());
         }
-        CATALOG_VERSION => return write_facts(engine, crate::upgrade::upgrade),
+        CATALOG_VERSION => return write_initial_data(engine, crate::upgrade::upgrade),
         _ => {}
     }
     engine.sweep_storage()?;
@@ -44,15 +46,15 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     // complete and only the version remains to be written.
     let pg_class = RelKey::main(system_node(TEMPLATE1, 1259));
     if engine.space().relation(pg_class)?.is_none() {
-        write_facts(engine, write_catalogs)?;
+        write_initial_data(engine, write_catalogs)?;
     }
-    engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)
+    engine.space().set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)
 }
 
 /// Runs `write` as one transaction, then records that the catalogs match this binary's initial data.
-fn write_facts(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
-    in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.note_catalog_change()))?;
-    engine.space().set_register(Register::CatalogFacts, facts::checksum())
+fn write_initial_data(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
+    in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.record_catalog_change()))?;
+    engine.space().set_register(ControlRegister::BootstrapChecksum, initial_data::checksum())
 }
 
 /// Runs `work` as one transaction without a session.
@@ -69,7 +71,7 @@ pub(crate) fn in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResul
 fn write_catalogs(engine: &Engine, txn: &Txn) -> PgResult<()> {
     for catalog in system_catalogs().iter().chain(feature_tables()) {
         let database = if catalog.shared { 0 } else { TEMPLATE1 };
-        write_catalog(engine, txn, database, catalog, &facts::rows(&catalog.columns))?;
+        write_catalog(engine, txn, database, catalog, &initial_data::rows(&catalog.columns))?;
     }
     copy_system_relations(engine, txn, TEMPLATE1, TEMPLATE0)?;
     copy_system_relations(engine, txn, TEMPLATE1, POSTGRES)

@@ -207,7 +207,7 @@ impl Equivalent<Key> for KeyRef<'_> {
 
 /// The result of a lookup.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum LookupResult {
     /// There is no such object.
     Absent,
     /// The object's OID. The object itself is fetched by a second lookup with that OID.
@@ -218,15 +218,15 @@ pub enum Answer {
 
 #[derive(Debug)]
 struct Entry {
-    from: Lsn,
-    answer: Answer,
+    valid_from: Lsn,
+    result: LookupResult,
 }
 
 #[derive(Debug, Default)]
 struct Shard {
     entries: HashMap<Key, Entry, FxBuildHasher>,
     /// The LSN of each key's last change. Keys not in the map last changed at or before `floor`.
-    changed: HashMap<Key, Lsn, FxBuildHasher>,
+    last_changes: HashMap<Key, Lsn, FxBuildHasher>,
     /// For each pending key, the number of committing transactions that changed it.
     pending: HashMap<Key, u32, FxBuildHasher>,
     floor: Lsn,
@@ -234,7 +234,7 @@ struct Shard {
 
 impl Shard {
     fn last_change(&self, key: &KeyRef<'_>) -> Lsn {
-        self.changed.get(key).map_or(self.floor, |lsn| (*lsn).max(self.floor))
+        self.last_changes.get(key).map_or(self.floor, |lsn| (*lsn).max(self.floor))
     }
 }
 
@@ -243,7 +243,7 @@ const SHARDS: usize = 16;
 const MAX_ENTRIES: usize = 16 * 1024;
 /// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
 /// time proportional to capacity, used or not.
-pub(crate) const KEPT_CAPACITY: usize = 256;
+pub(crate) const RETAINED_CAPACITY: usize = 256;
 /// When a shard has this many last-change LSNs, they are collapsed into its `floor`.
 const MAX_CHANGES: usize = 4 * 1024;
 
@@ -264,23 +264,23 @@ impl DatabaseCache {
     }
 
     /// Returns the cached result if it is valid for a snapshot at LSN `snapshot` (rule 4).
-    pub fn get(&self, key: &KeyRef<'_>, snapshot: Lsn) -> Option<Answer> {
+    pub fn get(&self, key: &KeyRef<'_>, snapshot: Lsn) -> Option<LookupResult> {
         let shard = self.shard(key).read();
         let entry = shard.entries.get(key)?;
-        (entry.from <= snapshot).then(|| entry.answer.clone())
+        (entry.valid_from <= snapshot).then(|| entry.result.clone())
     }
 
     /// Caches a result that was read from pages at `snapshot`, if rule 5 allows it.
-    pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, answer: Answer) {
+    pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, result: LookupResult) {
         let mut shard = self.shard(key).write();
-        let from = shard.last_change(key);
-        if shard.pending.contains_key(key) || from > snapshot {
+        let valid_from = shard.last_change(key);
+        if shard.pending.contains_key(key) || valid_from > snapshot {
             return;
         }
         if shard.entries.len() >= MAX_ENTRIES {
             shard.entries.clear();
         }
-        shard.entries.insert(key.to_key(), Entry { from, answer });
+        shard.entries.insert(key.to_key(), Entry { valid_from, result });
     }
 
     /// Whether the key has not changed after `version` and has no pending change.
@@ -290,14 +290,14 @@ impl DatabaseCache {
     }
 
     /// Marks the key as pending and removes its entry (rule 2).
-    fn begin(&self, key: &Key) {
+    fn begin_change(&self, key: &Key) {
         let mut shard = self.shard(&key.as_ref()).write();
         *shard.pending.entry(key.clone()).or_insert(0) += 1;
         shard.entries.remove(key);
     }
 
     /// Clears the key's pending mark and, on commit, records the LSN of the change (rule 3).
-    fn end(&self, key: &Key, committed: Option<Lsn>) {
+    fn end_change(&self, key: &Key, committed: Option<Lsn>) {
         let mut shard = self.shard(&key.as_ref()).write();
         let count = shard.pending.get_mut(key).expect("an ending key is pending");
         *count -= 1;
@@ -305,12 +305,12 @@ impl DatabaseCache {
             shard.pending.remove(key);
         }
         let Some(lsn) = committed else { return };
-        if shard.changed.len() >= MAX_CHANGES {
-            let highest = shard.changed.values().copied().max().unwrap_or(Lsn::ZERO);
+        if shard.last_changes.len() >= MAX_CHANGES {
+            let highest = shard.last_changes.values().copied().max().unwrap_or(Lsn::ZERO);
             shard.floor = shard.floor.max(highest);
-            shard.changed.clear();
+            shard.last_changes.clear();
         }
-        let last = shard.changed.entry(key.clone()).or_insert(lsn);
+        let last = shard.last_changes.entry(key.clone()).or_insert(lsn);
         *last = (*last).max(lsn);
     }
 
@@ -335,7 +335,7 @@ impl DatabaseCache {
             let mut shard = shard.write();
             shard.floor = shard.floor.max(lsn);
             shard.entries.clear();
-            shard.entries.shrink_to(KEPT_CAPACITY);
+            shard.entries.shrink_to(RETAINED_CAPACITY);
         }
     }
 
@@ -351,27 +351,31 @@ impl DatabaseCache {
 /// Dropping this without calling [`PendingInvalidations::committed`] means that the transaction aborted.
 #[derive(Debug)]
 #[must_use = "keys stay pending until the transaction's end is told"]
-pub struct Pending {
+pub struct PendingInvalidations {
     keys: Vec<Key>,
-    own: Arc<DatabaseCache>,
+    database: Arc<DatabaseCache>,
     shared: Arc<DatabaseCache>,
     commit: Option<Lsn>,
 }
 
-impl Pending {
+impl PendingInvalidations {
     /// Marks the keys as pending (rule 2). Must be called before the commit record is appended.
-    pub fn begin(keys: Vec<Key>, own: Arc<DatabaseCache>, shared: Arc<DatabaseCache>) -> Pending {
-        let pending = Pending { keys, own, shared, commit: None };
+    pub fn begin(
+        keys: Vec<Key>,
+        database: Arc<DatabaseCache>,
+        shared: Arc<DatabaseCache>,
+    ) -> PendingInvalidations {
+        let pending = PendingInvalidations { keys, database, shared, commit: None };
         pending.shared.committing.fetch_add(1, Ordering::AcqRel);
-        pending.own.committing.fetch_add(1, Ordering::AcqRel);
+        pending.database.committing.fetch_add(1, Ordering::AcqRel);
         for key in &pending.keys {
-            pending.cache(key).begin(key);
+            pending.cache(key).begin_change(key);
         }
         pending
     }
 
     fn cache(&self, key: &Key) -> &DatabaseCache {
-        if key.lookup.is_shared() { &self.shared } else { &self.own }
+        if key.lookup.is_shared() { &self.shared } else { &self.database }
     }
 
     /// Records that the transaction committed at `lsn`.
@@ -380,13 +384,13 @@ impl Pending {
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingInvalidations {
     fn drop(&mut self) {
         for key in &self.keys {
-            self.cache(key).end(key, self.commit);
+            self.cache(key).end_change(key, self.commit);
         }
         let touched = |shared| self.keys.iter().any(|key| key.lookup.is_shared() == shared);
-        for (cache, touched) in [(&self.shared, touched(true)), (&self.own, touched(false))] {
+        for (cache, touched) in [(&self.shared, touched(true)), (&self.database, touched(false))] {
             if let Some(lsn) = self.commit.filter(|_| touched) {
                 cache.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
             }
@@ -403,9 +407,9 @@ mod tests {
         Lsn::new(n)
     }
 
-    fn found(cache: &DatabaseCache, key: &KeyRef<'_>, snapshot: u64) -> Option<Oid> {
+    fn cached_oid(cache: &DatabaseCache, key: &KeyRef<'_>, snapshot: u64) -> Option<Oid> {
         match cache.get(key, lsn(snapshot))? {
-            Answer::Oid(oid) => Some(oid),
+            LookupResult::Oid(oid) => Some(oid),
             other => panic!("unexpected {other:?}"),
         }
     }
@@ -415,54 +419,54 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_serves_snapshots_from_its_change_on() {
+    fn entry_is_valid_for_snapshots_at_or_after_its_last_change() {
         let (own, shared) = caches();
         let key = KeyRef::name(Lookup::RelationByName, 2200, "t");
-        own.put(&key, lsn(5), Answer::Oid(1));
-        assert_eq!(found(&own, &key, 1), Some(1), "nothing ever changed");
+        own.put(&key, lsn(5), LookupResult::Oid(1));
+        assert_eq!(cached_oid(&own, &key, 1), Some(1), "nothing ever changed");
 
         assert_eq!(own.version(lsn(9)), Some(lsn(0)));
-        let pending = Pending::begin(vec![key.to_key()], own.clone(), shared.clone());
-        assert_eq!(found(&own, &key, 9), None);
-        own.put(&key, lsn(9), Answer::Oid(1));
-        assert_eq!(found(&own, &key, 9), None, "a pending key is not kept");
+        let pending = PendingInvalidations::begin(vec![key.to_key()], own.clone(), shared.clone());
+        assert_eq!(cached_oid(&own, &key, 9), None);
+        own.put(&key, lsn(9), LookupResult::Oid(1));
+        assert_eq!(cached_oid(&own, &key, 9), None, "a pending key is not kept");
         assert_eq!(own.version(lsn(9)), None, "a change is under way");
         pending.committed(lsn(10));
         assert_eq!((own.version(lsn(9)), own.version(lsn(11))), (None, Some(lsn(10))));
         assert_eq!(shared.version(lsn(9)), Some(lsn(0)));
 
-        own.put(&key, lsn(9), Answer::Oid(1));
-        assert_eq!(found(&own, &key, 9), None, "an older reader's answer is not kept");
-        own.put(&key, lsn(12), Answer::Oid(2));
-        assert_eq!(found(&own, &key, 10), Some(2));
-        assert_eq!(found(&own, &key, 9), None, "nor does an older reader get the new answer");
+        own.put(&key, lsn(9), LookupResult::Oid(1));
+        assert_eq!(cached_oid(&own, &key, 9), None, "an older reader's answer is not kept");
+        own.put(&key, lsn(12), LookupResult::Oid(2));
+        assert_eq!(cached_oid(&own, &key, 10), Some(2));
+        assert_eq!(cached_oid(&own, &key, 9), None, "nor does an older reader get the new answer");
     }
 
     #[test]
-    fn an_abort_changes_nothing_but_the_entry() {
+    fn abort_only_removes_the_entry() {
         let (own, shared) = caches();
         let key = KeyRef::oid(Lookup::RoleByOid, 10);
-        shared.put(&key, lsn(5), Answer::Oid(1));
-        drop(Pending::begin(vec![key.to_key()], own.clone(), shared.clone()));
+        shared.put(&key, lsn(5), LookupResult::Oid(1));
+        drop(PendingInvalidations::begin(vec![key.to_key()], own.clone(), shared.clone()));
         assert_eq!((own.version(lsn(0)), shared.version(lsn(0))), (Some(lsn(0)), Some(lsn(0))));
-        shared.put(&key, lsn(1), Answer::Oid(1));
-        assert_eq!(found(&shared, &key, 1), Some(1));
+        shared.put(&key, lsn(1), LookupResult::Oid(1));
+        assert_eq!(cached_oid(&shared, &key, 1), Some(1));
     }
 
     #[test]
-    fn forgotten_changes_raise_the_floor() {
+    fn discarding_last_change_lsns_raises_the_floor() {
         let (own, shared) = caches();
         let change = |n: u64| {
             let key = KeyRef::oid(Lookup::TypeByOid, n as Oid).to_key();
-            Pending::begin(vec![key], own.clone(), shared.clone()).committed(lsn(n));
+            PendingInvalidations::begin(vec![key], own.clone(), shared.clone()).committed(lsn(n));
         };
         (1..=200_000).for_each(change);
         for n in [1, 1000, 199_999] {
             let key = KeyRef::oid(Lookup::TypeByOid, n);
-            own.put(&key, lsn(u64::from(n) - 1), Answer::Oid(n));
-            assert_eq!(found(&own, &key, 200_000), None, "{n} changed after that snapshot");
-            own.put(&key, lsn(200_000), Answer::Oid(n));
-            assert_eq!(found(&own, &key, 200_000), Some(n));
+            own.put(&key, lsn(u64::from(n) - 1), LookupResult::Oid(n));
+            assert_eq!(cached_oid(&own, &key, 200_000), None, "{n} changed after that snapshot");
+            own.put(&key, lsn(200_000), LookupResult::Oid(n));
+            assert_eq!(cached_oid(&own, &key, 200_000), Some(n));
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Storage operations on whole databases: copying a template, and freeing the storage of a dropped database.
 
-use crate::nodes::{has_system_node, node_of, system_node, unshared_system_relations};
-use crate::pages::{PageStore, open_catalog, scan_heap};
+use crate::page_store::{PageStore, open_catalog, scan_heap};
 use crate::rows::{CatalogRow, PgClass, PgCollation};
+use crate::storage_numbers::{has_system_node, node_of, system_node, unshared_system_relations};
 use crate::store::{WriteStore, catalog_of};
 use redoubt_access::{Engine, visit_blocks};
 use redoubt_buffer::{Access, PinnedPage, RelKey, RelNode};
@@ -13,7 +13,7 @@ use redoubt_txn::{Snapshot, Txn};
 use std::collections::HashSet;
 
 /// The number of blocks to prefetch per catalog. Most system relations of a new database are smaller than this.
-const CATALOG_BLOCKS_AHEAD: u32 = 32;
+const CATALOG_PREFETCH_BLOCKS: u32 = 32;
 
 /// Creates the storage of a new database by copying all of the template's relations. No session may be connected to the
 /// template meanwhile. `store` may belong to a session of any database.
@@ -65,7 +65,7 @@ pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str
 
 /// Starts prefetching the catalogs that nearly every statement reads, unless they are already open. Otherwise each
 /// would cost the first statement several round trips.
-pub fn read_catalogs_ahead(engine: &Engine, database: Oid) {
+pub fn prefetch_catalogs(engine: &Engine, database: Oid) {
     const NAMES: [&str; 16] = [
         "pg_class",
         "pg_attribute",
@@ -89,7 +89,7 @@ pub fn read_catalogs_ahead(engine: &Engine, database: Oid) {
         catalogs.flat_map(|catalog| catalog.indexes.iter().map(|index| index.oid).chain([catalog.oid]));
     engine
         .space()
-        .open_ahead(relations.map(|relation| system_node(database, relation)), CATALOG_BLOCKS_AHEAD);
+        .open_ahead(relations.map(|relation| system_node(database, relation)), CATALOG_PREFETCH_BLOCKS);
 }
 
 /// Frees the storage of a dropped database.
@@ -175,7 +175,7 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
 pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: Oid) -> PgResult<()> {
     engine.space().open_ahead(
         unshared_system_relations().map(|relation| system_node(from, relation)),
-        CATALOG_BLOCKS_AHEAD,
+        CATALOG_PREFETCH_BLOCKS,
     );
     for relation in unshared_system_relations() {
         copy_relation(engine, txn, system_node(from, relation), system_node(to, relation))?;

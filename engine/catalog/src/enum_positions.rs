@@ -13,7 +13,7 @@ use redoubt_functions::{Datum, EnumValue, Oid};
 
 /// When a new label shares a position with a neighbor, its OID is chosen to leave 1/N of the free OID range on the side
 /// where no further labels are expected. This is N.
-const PARTS_OF_ROOM: u64 = 32;
+const GAP_DIVISOR: u64 = 32;
 
 impl CatalogView<'_> {
     /// Whether an enum was renumbered, so that the positions in its values differ from `enumsortorder`.
@@ -69,7 +69,7 @@ pub(crate) fn pairs_between(
     let (from, to) =
         (u64::from(low.oid), u64::from(high.oid) + (u64::from(low.sort < high.sort) << Oid::BITS));
     let room = to.saturating_sub(from);
-    ((room / PARTS_OF_ROOM).max(1)..room).map(move |step| {
+    ((room / GAP_DIVISOR).max(1)..room).map(move |step| {
         let at = if ascends { from + step } else { to - step };
         EnumValue { oid: at as Oid, sort: if at >> Oid::BITS == 0 { low.sort } else { high.sort } }
     })

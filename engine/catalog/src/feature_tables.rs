@@ -1,7 +1,7 @@
 //! The `information_schema` tables that describe SQL standard conformance. They are ordinary tables, populated at
 //! bootstrap.
 
-use crate::facts;
+use crate::initial_data;
 use crate::rows::{CatalogColumns, PgAttribute};
 use crate::system::{SystemCatalog, descriptor};
 use redoubt_functions::types::{INT4, TEXT};
@@ -54,7 +54,7 @@ pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
 /// Returns the tables with their tuple descriptors, as bootstrap creates them.
 pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
     static TABLES: LazyLock<Vec<SystemCatalog>> = LazyLock::new(|| {
-        let attributes: Vec<PgAttribute> = facts::typed();
+        let attributes: Vec<PgAttribute> = initial_data::typed_rows();
         let table = |columns: &'static CatalogColumns| SystemCatalog {
             oid: columns.oid,
             name: columns.name,
@@ -73,12 +73,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tables_have_the_facts_columns_and_rows() {
+    fn tables_match_the_initial_data() {
         for table in feature_tables() {
             let names: Vec<&str> = table.desc.attrs.iter().map(|column| &*column.name).collect();
             let expected: Vec<&str> = table.columns.columns.iter().map(|(name, _)| *name).collect();
             assert_eq!(names, expected, "{}", table.name);
-            assert!(!facts::rows(&table.columns).is_empty(), "{}", table.name);
+            assert!(!initial_data::rows(&table.columns).is_empty(), "{}", table.name);
         }
     }
 }

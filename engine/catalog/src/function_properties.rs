@@ -57,7 +57,7 @@ pub enum Effect {
 
 /// The conditions under which a function call can raise an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum FailureMode {
     /// The call never fails on arguments of the types that it accepts.
     Never,
     /// The call fails only if the result has more digits than `numeric` can hold.
@@ -82,13 +82,13 @@ pub struct Properties {
     /// The state that the function reads or changes besides its arguments.
     pub effect: Effect,
     /// The conditions under which the function can fail.
-    pub failure: Failure,
+    pub failure: FailureMode,
 }
 
 impl Properties {
     /// Returns the properties of a built-in operation that has no `pg_proc` row.
     pub fn native(volatility: Volatility) -> Self {
-        let (effect, failure) = (Effect::Unknown, Failure::Possible);
+        let (effect, failure) = (Effect::Unknown, FailureMode::Possible);
         Self { volatility, is_native: true, is_leakproof: false, effect, failure }
     }
 
@@ -132,9 +132,9 @@ const EFFECTS: [(Effect, &str); 4] = [
 
 /// The symbols of the built-in functions that have each known failure mode. Leakproof functions never fail and need no
 /// entry. `*` expands to each of the six comparisons.
-const FAILURES: [(Failure, &str); 4] = [
+const FAILURES: [(FailureMode, &str); 4] = [
     (
-        Failure::Never,
+        FailureMode::Never,
         "numeric_* enum_* jsonb_* array_* range_* multirange_* tsvector_* tsquery_* citext:citext_*
          date_*_timestamp date_*_timestamptz timestamp_*_date timestamp_*_timestamptz
          timestamptz_*_date timestamptz_*_timestamp
@@ -142,10 +142,10 @@ const FAILURES: [(Failure, &str); 4] = [
          range_overlaps range_contains range_contained_by range_contains_elem elem_contained_by_range
          arraycontains arraycontained arrayoverlap jsonb_exists ts_match_vq ts_match_qv",
     ),
-    (Failure::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
-    (Failure::TrailingEscape, "textlike textnlike"),
+    (FailureMode::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
+    (FailureMode::TrailingEscape, "textlike textnlike"),
     (
-        Failure::Division,
+        FailureMode::Division,
         "int2div int24div int28div int42div int4div int48div int82div int84div int8div int2mod int4mod int8mod
          float4div float48div float84div float8div numeric_div numeric_div_trunc numeric_mod interval_div
          cash_div_cash cash_div_flt4 cash_div_flt8 cash_div_int2 cash_div_int4 cash_div_int8
@@ -176,7 +176,7 @@ impl PgProc {
         /// The OIDs of the languages `internal` and `c`.
         const NATIVE_LANGUAGES: [Oid; 2] = [12, 13];
         static EFFECT: LazyLock<FxHashMap<String, Effect>> = LazyLock::new(|| by_symbol(&EFFECTS));
-        static FAILURE: LazyLock<FxHashMap<String, Failure>> = LazyLock::new(|| by_symbol(&FAILURES));
+        static FAILURE: LazyLock<FxHashMap<String, FailureMode>> = LazyLock::new(|| by_symbol(&FAILURES));
         let volatility = Volatility::from_letter(self.provolatile);
         let declared = Properties { is_leakproof: self.proleakproof, ..Properties::native(volatility) };
         if !is_built_in(self.oid) && !NATIVE_LANGUAGES.contains(&self.prolang) {
@@ -190,10 +190,10 @@ impl PgProc {
             && [types::DATE, types::TIMESTAMP, types::TIMESTAMPTZ, types::INTERVAL, types::TSQUERY]
                 .contains(&self.prorettype);
         let effect = EFFECT.get(symbol).copied().or(reads_settings.then_some(Effect::ReadsSettings));
-        let failure = if self.proleakproof { Some(Failure::Never) } else { FAILURE.get(symbol).copied() };
+        let failure = if self.proleakproof { Some(FailureMode::Never) } else { FAILURE.get(symbol).copied() };
         Properties {
             effect: effect.unwrap_or(Effect::Unknown),
-            failure: failure.unwrap_or(Failure::Possible),
+            failure: failure.unwrap_or(FailureMode::Possible),
             ..declared
         }
     }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_servers_symbols_exist() {
+    fn listed_built_in_symbols_exist_in_pg_proc() {
         let facts = [include_str!("../facts/pg_proc.tsv"), include_str!("../facts/18/pg_proc.tsv")];
         let fields = rustc_hash::FxHashSet::from_iter(facts.iter().flat_map(|file| file.split('\t')));
         for symbol in by_symbol(&EFFECTS).into_keys().chain(by_symbol(&FAILURES).into_keys()) {

@@ -21,7 +21,7 @@ pub struct IndexMethod {
     /// Whether the method supports UNIQUE indexes.
     pub can_be_unique: bool,
     /// Whether an index can have more than one key column.
-    pub can_have_columns: bool,
+    pub can_be_multicolumn: bool,
     /// Whether the method supports INCLUDE columns.
     pub can_include: bool,
     /// Whether the method handles `= ANY (array)` searches itself.
@@ -31,7 +31,7 @@ pub struct IndexMethod {
     /// Whether a table can be clustered on an index of this method.
     pub can_cluster: bool,
     /// Whether a scan can return rows one at a time. Otherwise only bitmap scans are supported.
-    pub gives_rows: bool,
+    pub supports_index_scan: bool,
 }
 
 /// All index access methods.
@@ -42,36 +42,36 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
         can_order_by_operator: false,
         can_go_backward: true,
         can_be_unique: true,
-        can_have_columns: true,
+        can_be_multicolumn: true,
         can_include: true,
         searches_arrays: true,
         searches_nulls: true,
         can_cluster: true,
-        gives_rows: true,
+        supports_index_scan: true,
     },
-    IndexMethod { oid: HASH, can_go_backward: true, gives_rows: true, ..NOTHING },
+    IndexMethod { oid: HASH, can_go_backward: true, supports_index_scan: true, ..NO_CAPABILITIES },
     IndexMethod {
         oid: GIST,
         can_order_by_operator: true,
-        can_have_columns: true,
+        can_be_multicolumn: true,
         can_include: true,
         searches_nulls: true,
         can_cluster: true,
-        gives_rows: true,
-        ..NOTHING
+        supports_index_scan: true,
+        ..NO_CAPABILITIES
     },
-    IndexMethod { oid: HNSW, can_order_by_operator: true, gives_rows: true, ..NOTHING },
-    IndexMethod { oid: IVFFLAT, can_order_by_operator: true, gives_rows: true, ..NOTHING },
-    IndexMethod { oid: BLOOM, can_have_columns: true, ..NOTHING },
-    IndexMethod { oid: GIN, can_have_columns: true, ..NOTHING },
-    IndexMethod { oid: BRIN, can_have_columns: true, searches_nulls: true, ..NOTHING },
+    IndexMethod { oid: HNSW, can_order_by_operator: true, supports_index_scan: true, ..NO_CAPABILITIES },
+    IndexMethod { oid: IVFFLAT, can_order_by_operator: true, supports_index_scan: true, ..NO_CAPABILITIES },
+    IndexMethod { oid: BLOOM, can_be_multicolumn: true, ..NO_CAPABILITIES },
+    IndexMethod { oid: GIN, can_be_multicolumn: true, ..NO_CAPABILITIES },
+    IndexMethod { oid: BRIN, can_be_multicolumn: true, searches_nulls: true, ..NO_CAPABILITIES },
     IndexMethod {
         oid: SPGIST,
         can_order_by_operator: true,
         can_include: true,
         searches_nulls: true,
-        gives_rows: true,
-        ..NOTHING
+        supports_index_scan: true,
+        ..NO_CAPABILITIES
     },
 ];
 
@@ -87,34 +87,34 @@ pub const IVFFLAT: Oid = 16002;
 /// `pg_am.oid` of the `bloom` extension's access method.
 pub const BLOOM: Oid = 16003;
 
-const NOTHING: IndexMethod = IndexMethod {
+const NO_CAPABILITIES: IndexMethod = IndexMethod {
     oid: 0,
     can_order: false,
     can_order_by_operator: false,
     can_go_backward: false,
     can_be_unique: false,
-    can_have_columns: false,
+    can_be_multicolumn: false,
     can_include: false,
     searches_arrays: false,
     searches_nulls: false,
     can_cluster: false,
-    gives_rows: false,
+    supports_index_scan: false,
 };
 
 impl IndexMethod {
     /// Returns the index access method with this `pg_am.oid`, if there is one.
     pub fn by_oid(oid: Oid) -> Option<&'static IndexMethod> {
-        INDEX_METHODS.iter().find(|method| method.oid == Self::behind(oid))
+        INDEX_METHODS.iter().find(|method| method.oid == Self::implementation_oid(oid))
     }
 
     /// Returns the built-in method that implements the method `oid`. User-defined index methods are aliases of GiST.
-    pub fn behind(oid: Oid) -> Oid {
+    pub fn implementation_oid(oid: Oid) -> Oid {
         if !is_built_in(oid) { crate::GIST } else { oid }
     }
 
     /// Returns the method's on-disk index structure, or `None` if it cannot be used to create an index yet.
     pub fn kind(&self) -> Option<IndexKind> {
-        match Self::behind(self.oid) {
+        match Self::implementation_oid(self.oid) {
             BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT | BLOOM => Some(IndexKind::BTree),
             // See docs/decisions/0013-sp-gist-indexes.md.
             GIST | SPGIST => Some(IndexKind::Gist),

@@ -16,24 +16,24 @@
 pub mod acl;
 mod bootstrap;
 mod cache;
-pub mod common_combinations;
 mod database_storage;
 pub mod ddl;
 mod enum_positions;
-mod facts;
 mod feature_tables;
 pub mod function_properties;
 mod index_key;
 mod index_methods;
 pub mod index_oids;
+mod initial_data;
 mod invalidation;
 mod major_upgrade;
+pub mod mcv_list;
 pub mod memory;
 pub mod names;
-mod nodes;
 mod oids;
 mod page_index;
-mod pages;
+mod page_store;
+mod storage_numbers;
 
 pub mod regnames;
 mod relation;
@@ -49,26 +49,26 @@ mod version;
 mod view;
 
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
-pub use cache::{Key, Pending};
+pub use cache::{Key, PendingInvalidations};
 pub use database_storage::{
     copy_database, database_pages, database_relations, drop_database_storage, is_empty_database,
-    read_catalogs_ahead, set_collation_version,
+    prefetch_catalogs, set_collation_version,
 };
 pub use index_methods::{BLOOM, BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
 pub use major_upgrade::{MajorUpgrade, export_catalogs, import_catalogs};
 pub use memory::MemoryCatalog;
-pub use nodes::{POSTGRES, TEMPLATE0, TEMPLATE1};
-pub use pages::PageStore;
+pub use page_store::PageStore;
 pub use redoubt_access::value as stored_value;
 pub use relation::{
     ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, missing_value,
     split_expressions,
 };
-pub use store::{Moment, RowId, Store, Visit, WriteStore};
+pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
+pub use store::{RowId, Store, StoreSnapshot, Visit, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{
-    BTREE, BorrowedOrder, Catalog, CatalogState, CatalogView, Dependencies, GIST, HASH, RdsRole, Recording,
+    BTREE, Catalog, CatalogState, CatalogView, Dependencies, DerivedOrder, GIST, HASH, RdsRole, Recording,
     SPGIST, SessionCatalog, SortOperators, Type,
 };

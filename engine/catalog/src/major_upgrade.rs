@@ -15,13 +15,13 @@ mod inheritance;
 pub use copy::{export_catalogs, import_catalogs};
 
 use crate::ddl::{Ddl, PG_CATALOG};
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::store::{RowId, Store};
 use crate::system::SystemCatalog;
-use built_in::Difference;
-use changes::Changes;
+use built_in::CatalogDiff;
+use changes::BuiltInChanges;
 use redoubt_access::Engine;
-use redoubt_buffer::Register;
+use redoubt_buffer::ControlRegister;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_txn::Txn;
@@ -31,8 +31,8 @@ use redoubt_version::{Behavior, PostgresVersion};
 pub struct MajorUpgrade {
     from: PostgresVersion,
     to: PostgresVersion,
-    differences: Vec<Difference>,
-    changes: Changes,
+    differences: Vec<CatalogDiff>,
+    changes: BuiltInChanges,
 }
 
 impl MajorUpgrade {
@@ -44,9 +44,9 @@ impl MajorUpgrade {
         let from = PostgresVersion::current();
         // An earlier attempt that was killed may have left behind the storage of the new indexes.
         engine.sweep_storage()?;
-        crate::version::announce_upgrade(engine, to, txn.xid()?)?;
+        crate::version::record_pending_upgrade(engine, to, txn.xid()?)?;
         to.make_current();
-        Ok(Self { from, to, differences: built_in::differences(from)?, changes: Changes::since(from) })
+        Ok(Self { from, to, differences: built_in::differences(from)?, changes: BuiltInChanges::since(from) })
     }
 
     /// Performs both steps for the shared catalogs. Returns descriptions of any problems that block the upgrade.
@@ -65,7 +65,7 @@ impl MajorUpgrade {
     /// Fails if a catalog page cannot be read or written.
     pub fn convert_rows(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         self.convert(store, false)?;
-        if self.gains(Behavior::MaintainPrivilege) {
+        if self.introduces(Behavior::MaintainPrivilege) {
             conversion::add_maintain(store)?;
         }
         Ok([self.changes.blockers(store)?, self.inheritance_blockers(store)?].concat())
@@ -75,12 +75,12 @@ impl MajorUpgrade {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
-    pub fn apply_facts(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
+    pub fn apply_initial_data(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         self.changes.renumber_columns(store, false)?;
         let blockers = built_in::apply(store, &self.differences, false)?;
         built_in::refill_feature_tables(store)?;
-        if self.gains(Behavior::NamedNotNull) {
-            Ddl::new(store, &[PG_CATALOG]).name_not_null_constraints()?;
+        if self.introduces(Behavior::NamedNotNull) {
+            Ddl::new(store, &[PG_CATALOG]).create_missing_not_null_constraints()?;
         }
         Ok(blockers)
     }
@@ -90,18 +90,18 @@ impl MajorUpgrade {
     /// # Errors
     /// Fails if a page cannot be written.
     pub fn end(self, engine: &Engine) -> PgResult<()> {
-        crate::version::settle(engine)?;
-        engine.space().set_register(Register::CatalogFacts, crate::facts::checksum())
+        crate::version::sync_version(engine)?;
+        engine.space().set_register(ControlRegister::BootstrapChecksum, crate::initial_data::checksum())
     }
 
     /// Whether `behavior` is on in the new version but not in the old one.
-    pub fn gains(&self, behavior: Behavior) -> bool {
+    pub fn introduces(&self, behavior: Behavior) -> bool {
         self.from.major() < behavior.since() && behavior.since() <= self.to.major()
     }
 }
 
 /// Runs `work` with the process's current version temporarily set to `version`.
-fn under<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
+fn with_version<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
     let current = PostgresVersion::current();
     version.make_current();
     let result = work();
@@ -113,11 +113,11 @@ fn under<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
 fn rows_where(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
-    is_wanted: impl Fn(&[Datum]) -> bool,
+    predicate: impl Fn(&[Datum]) -> bool,
 ) -> PgResult<Vec<(RowId, Vec<Datum>)>> {
     let mut rows = Vec::new();
     store.scan(catalog, &mut |id, row| {
-        rows.extend(is_wanted(row).then(|| (id, row.to_vec())));
+        rows.extend(predicate(row).then(|| (id, row.to_vec())));
         Ok(())
     })?;
     Ok(rows)

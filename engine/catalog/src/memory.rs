@@ -4,11 +4,11 @@
 //! the page store. There is one user at a time and no transactions; each change takes effect immediately.
 
 use crate::ddl::ObjectAddress;
-use crate::facts;
 use crate::index_key::{index_key, index_prefix};
+use crate::initial_data;
 use crate::invalidation::keys_of_row;
-use crate::nodes::POSTGRES;
 use crate::page_index::duplicate_key;
+use crate::storage_numbers::POSTGRES;
 use crate::store::{RowId, Store, Visit, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, system_catalogs};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
@@ -50,7 +50,7 @@ impl MemoryStore {
     pub fn new() -> MemoryStore {
         let store = MemoryStore { tables: RwLock::default(), next_oid: AtomicU32::new(FIRST_NORMAL_OID) };
         for catalog in system_catalogs() {
-            for row in facts::rows(&catalog.columns) {
+            for row in initial_data::rows(&catalog.columns) {
                 store.add(catalog, &row).expect("the facts violate no unique index");
             }
         }
@@ -148,9 +148,9 @@ impl MemoryCatalog {
         self.session.view_of(&self.store, Lsn::new(*self.changes.lock()))
     }
 
-    fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
+    fn commit_changed_rows(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
         for row in rows {
-            self.session.note_change(keys_of_row(catalog.oid, row)?);
+            self.session.record_change(keys_of_row(catalog.oid, row)?);
         }
         let mut changes = self.changes.lock();
         *changes += 1;
@@ -175,7 +175,7 @@ impl Store for MemoryCatalog {
 impl WriteStore for MemoryCatalog {
     fn insert(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<RowId> {
         let number = self.store.add(catalog, row)?;
-        self.changed(catalog, &[row])?;
+        self.commit_changed_rows(catalog, &[row])?;
         Ok(row_id(number))
     }
 
@@ -188,13 +188,13 @@ impl WriteStore for MemoryCatalog {
     ) -> PgResult<RowId> {
         self.store.remove(catalog, id)?;
         let number = self.store.add(catalog, new)?;
-        self.changed(catalog, &[old, new])?;
+        self.commit_changed_rows(catalog, &[old, new])?;
         Ok(row_id(number))
     }
 
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()> {
         self.store.remove(catalog, id)?;
-        self.changed(catalog, &[old])
+        self.commit_changed_rows(catalog, &[old])
     }
 
     fn view(&self) -> CatalogView<'_> {
@@ -233,7 +233,7 @@ mod tests {
     use redoubt_error::code;
 
     #[test]
-    fn the_databases_of_the_facts_are_there() {
+    fn initial_databases_exist() {
         let catalog = MemoryCatalog::new();
         let names: Vec<_> = catalog.view().scan::<PgDatabase>().unwrap();
         assert_eq!(
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn unique_indexes_refuse_a_second_row() {
+    fn unique_indexes_reject_duplicates() {
         let catalog = MemoryCatalog::new();
         let row = catalog.view().database_by_name("postgres").unwrap().unwrap();
         let error = catalog.insert(catalog_of::<PgDatabase>(), &row.to_datums()).unwrap_err();

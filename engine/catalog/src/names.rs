@@ -5,7 +5,7 @@ use crate::index_oids as index;
 use crate::rows::PgConstraint;
 use crate::view::CatalogView;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{self, Code};
+use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{
     CallContext, Datum, Oid, PlainEnv, Settings, has_standard_name, modifier_text, type_name, types as t,
 };
@@ -68,15 +68,15 @@ impl CatalogView<'_> {
         if has_standard_name(oid, typmod) {
             return type_name(oid, &info.name, typmod);
         }
-        let found = self.type_must(oid)?;
+        let found = self.require_type(oid)?;
         let mut name = self.qualified_type_name(found.typnamespace, &found.typname, oid, path)?;
         // A user-defined type may reuse the typmod output function of a built-in type.
         let like = [t::NUMERIC, t::VARCHAR, t::BPCHAR, t::INTERVAL].into_iter().find(|like| {
             redoubt_functions::builtin_type(*like).is_some_and(|info| info.modout == found.typmodout)
         });
         if let Some(typmod @ 0..) = typmod {
-            match self.proc_by_oid(found.typmodout)?.and_then(|row| extension::code(&row.prosrc)) {
-                Some(Code::Scalar(output)) => {
+            match self.proc_by_oid(found.typmodout)?.and_then(|row| extension::lookup_symbol(&row.prosrc)) {
+                Some(ExtensionSymbol::Scalar(output)) => {
                     let env = PlainEnv::new(Settings::default(), 0);
                     name.push_str(output(&CallContext::new(&env), &[Datum::Int4(typmod)])?.as_str()?);
                 }
@@ -87,7 +87,7 @@ impl CatalogView<'_> {
     }
 
     fn qualified_type_name(&self, schema: Oid, name: &str, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let visible = self.type_in_path(&with_system(path), name)?.is_some_and(|seen| seen.oid == oid);
+        let visible = self.type_in_path(&with_pg_catalog(path), name)?.is_some_and(|seen| seen.oid == oid);
         self.quote_in_schema((!visible).then_some(schema), name)
     }
 
@@ -108,7 +108,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_name(&self, relation: &crate::Relation, path: &[Oid]) -> PgResult<String> {
-        let visible = self.relation_is_visible(&with_system(path), relation)?;
+        let visible = self.relation_is_visible(&with_pg_catalog(path), relation)?;
         self.quote_in_schema((!visible).then_some(relation.namespace), &relation.name)
     }
 
@@ -206,7 +206,7 @@ impl CatalogView<'_> {
 }
 
 /// Returns the effective search path: `pg_catalog` comes first unless `path` lists it explicitly.
-pub(crate) fn with_system(path: &[Oid]) -> Vec<Oid> {
+pub(crate) fn with_pg_catalog(path: &[Oid]) -> Vec<Oid> {
     let mut schemas = Vec::with_capacity(path.len() + 1);
     if !path.contains(&PG_CATALOG) {
         schemas.push(PG_CATALOG);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn identifiers_are_quoted_where_they_must_be() {
+    fn identifiers_are_quoted_only_when_needed() {
         for (name, expect) in [
             ("a", "a"),
             ("_a1", "_a1"),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn made_names_fit() {
+    fn generated_names_fit_the_length_limit() {
         let long = "x".repeat(60);
         for (name1, name2, label, expect) in [
             ("t", None, Some("pkey"), "t_pkey".to_string()),

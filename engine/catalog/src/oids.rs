@@ -4,15 +4,15 @@
 //! PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once per reserved range and database, not once per OID.
 
 use crate::index_key::index_prefix;
-use crate::nodes::NODES_PER_DATABASE;
 use crate::page_index::open_index;
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::PgDatabase;
+use crate::storage_numbers::NODES_PER_DATABASE;
 use crate::store::scan_rows;
 use crate::system::system_catalogs;
 use parking_lot::Mutex;
 use redoubt_access::{BTreeScan, Direction, KeyRange, sequence_list};
-use redoubt_buffer::{Ceiling, Space};
+use redoubt_buffer::{ReservedLimit, Space};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, interrupts};
 use redoubt_version::FIRST_NORMAL_OID;
@@ -21,16 +21,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
 /// The number of OIDs reserved by one log record. Up to this many are skipped after a crash.
-const STEP: u32 = 8192;
+const OIDS_PER_RESERVATION: u32 = 8192;
 
 /// Allocates OIDs from a reserved range, so that most allocations do not write to the volume.
 #[derive(Debug, Default)]
 pub(crate) struct OidAllocator {
-    reserved: Mutex<Reserved>,
+    reserved: Mutex<ReservedOids>,
 }
 
 #[derive(Debug, Default)]
-struct Reserved {
+struct ReservedOids {
     oids: Range<Oid>,
     has_wrapped: bool,
     /// For each database, the reserved OIDs that are already in use and must be skipped.
@@ -47,7 +47,7 @@ impl OidAllocator {
         let reserved = &mut *self.reserved.lock();
         loop {
             if reserved.oids.end - reserved.oids.start < count {
-                *reserved = Reserved::next(store.engine().space())?;
+                *reserved = ReservedOids::reserve_next(store.engine().space())?;
             }
             let first = reserved.oids.start;
             let Some(taken) = reserved.last_in_use(store, first..first + count)? else {
@@ -60,15 +60,22 @@ impl OidAllocator {
     }
 }
 
-impl Reserved {
-    fn next(space: &Space) -> PgResult<Self> {
-        let ceiling = space.ceiling(Ceiling::Oid);
+impl ReservedOids {
+    fn reserve_next(space: &Space) -> PgResult<Self> {
+        let ceiling = space.reserved_limit(ReservedLimit::Oid);
         let (mut wraps, mut first) = (ceiling >> Oid::BITS, FIRST_NORMAL_OID.max(ceiling as Oid));
-        if first.checked_add(STEP).is_none() {
+        if first.checked_add(OIDS_PER_RESERVATION).is_none() {
             (wraps, first) = (wraps + 1, FIRST_NORMAL_OID);
         }
-        space.raise_ceiling(Ceiling::Oid, wraps << Oid::BITS | u64::from(first + STEP))?;
-        Ok(Self { oids: first..first + STEP, has_wrapped: wraps > 0, in_use: BTreeMap::new() })
+        space.raise_reserved_limit(
+            ReservedLimit::Oid,
+            wraps << Oid::BITS | u64::from(first + OIDS_PER_RESERVATION),
+        )?;
+        Ok(Self {
+            oids: first..first + OIDS_PER_RESERVATION,
+            has_wrapped: wraps > 0,
+            in_use: BTreeMap::new(),
+        })
     }
 
     fn last_in_use(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
@@ -77,7 +84,7 @@ impl Reserved {
         }
         let in_use = match self.in_use.entry(store.session().database()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => unknown.insert(probe(store, &self.oids)?),
+            Entry::Vacant(unknown) => unknown.insert(find_oids_in_use(store, &self.oids)?),
         };
         Ok(in_use.range(wanted).next_back().copied())
     }
@@ -85,7 +92,7 @@ impl Reserved {
 
 /// Returns the OIDs in the range that are in use. Every index entry counts, since its row may be uncommitted or visible
 /// to an old snapshot.
-fn probe(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
+fn find_oids_in_use(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
     let nodes = store.engine().space().relation_keys().into_iter().map(|key| key.node.0);
     // Numbers on the sequence list count as in use: the next writer modifies the first row of any relation with such a
     // number.

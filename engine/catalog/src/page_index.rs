@@ -1,12 +1,13 @@
 //! The btree indexes of the on-disk system catalogs, and their maintenance.
 
 use crate::index_key::{index_key, index_prefix};
-use crate::nodes::system_node;
-use crate::pages::{PageStore, open_catalog, row_id};
+use crate::page_store::{PageStore, open_catalog, row_id};
+use crate::storage_numbers::system_node;
 use crate::store::Visit;
 use crate::system::{SystemCatalog, SystemIndex};
 use redoubt_access::{
-    BTree, BTreeScan, BulkBuilder, Direction, Engine, FetchBuf, Heap, Inserted, KeyRange, Tid, Unique, deform,
+    BTree, BTreeScan, BulkBuilder, Direction, Engine, FetchBuf, Heap, IndexInsertResult, KeyRange, Tid,
+    UniqueCheckMode, deform,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, PlainEnv, io};
@@ -90,9 +91,9 @@ pub(crate) fn insert(
             tree.insert(&key, tid, &[])?;
             continue;
         }
-        match tree.insert_unique(store.txn(), heap, &key, tid, &[], Unique::Immediate)? {
-            Inserted::Done => {}
-            Inserted::Conflict(_) | Inserted::PerhapsDuplicate => {
+        match tree.insert_unique(store.txn(), heap, &key, tid, &[], UniqueCheckMode::Immediate)? {
+            IndexInsertResult::Done => {}
+            IndexInsertResult::Conflict(_) | IndexInsertResult::PossibleDuplicate => {
                 return Err(duplicate_key(catalog, index, row));
             }
         }

@@ -101,12 +101,16 @@ impl CatalogView<'_> {
             RegKind::Oper => {
                 let (schema, name) = self.operator_name(text)?;
                 let found = self.operators_named(schema, name, path)?;
-                one_of(found.iter().map(|row| row.oid), || format!("more than one operator named {text}"))
+                at_most_one(found.iter().map(|row| row.oid), || {
+                    format!("more than one operator named {text}")
+                })
             }
             RegKind::Proc => {
-                let (schema, name) = self.qualified(split_name(text)?, kind)?;
+                let (schema, name) = self.schema_and_name(split_name(text)?, kind)?;
                 let found = self.procs_named(schema, &name, path)?;
-                one_of(found.iter().map(|row| row.oid), || format!("more than one function named \"{text}\""))
+                at_most_one(found.iter().map(|row| row.oid), || {
+                    format!("more than one function named \"{text}\"")
+                })
             }
             RegKind::Role | RegKind::Namespace => {
                 let [name] = &split_name(text)?[..] else {
@@ -118,9 +122,9 @@ impl CatalogView<'_> {
                 })
             }
             RegKind::Class | RegKind::Config | RegKind::Dictionary | RegKind::Collation => {
-                let (schema, name) = self.qualified(split_name(text)?, kind)?;
+                let (schema, name) = self.schema_and_name(split_name(text)?, kind)?;
                 for schema in self.schemas_to_search(schema, path) {
-                    if let Some(oid) = self.in_schema(kind, schema, &name)? {
+                    if let Some(oid) = self.lookup_in_schema(kind, schema, &name)? {
                         return Ok(Some(oid));
                     }
                 }
@@ -130,7 +134,7 @@ impl CatalogView<'_> {
     }
 
     /// Builds the error for a name that [`CatalogView::reg_lookup`] did not find.
-    pub fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
+    pub fn reg_not_found_error(&self, kind: RegKind, text: &str) -> PgError {
         // If the schema does not exist, report that instead of the object.
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
         let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
@@ -153,7 +157,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `0A000` for a cross-database reference, `42601` for too many parts.
-    pub fn check_database_of<'n>(
+    pub fn check_database_qualifier<'n>(
         &self,
         parts: impl Iterator<Item = &'n str> + Clone,
         is_relation: bool,
@@ -177,12 +181,12 @@ impl CatalogView<'_> {
 
     /// Splits a name of up to three parts into schema and name. The database part, if present, must be the current
     /// database.
-    pub(crate) fn qualified(
+    pub(crate) fn schema_and_name(
         &self,
         mut parts: Vec<String>,
         kind: RegKind,
     ) -> PgResult<(Option<String>, String)> {
-        self.check_database_of(parts.iter().map(String::as_str), kind == RegKind::Class)?;
+        self.check_database_qualifier(parts.iter().map(String::as_str), kind == RegKind::Class)?;
         let name = parts.pop().expect("a name has a part");
         Ok((parts.pop(), name))
     }
@@ -197,13 +201,13 @@ impl CatalogView<'_> {
             Some(name) => {
                 self.namespace_by_name(&name).ok().flatten().map(|row| row.oid).into_iter().collect()
             }
-            None => crate::names::with_system(path),
+            None => crate::names::with_pg_catalog(path),
         }
     }
 
     /// Returns the search path for objects other than relations and types. It excludes the temporary schema.
     pub fn routine_path(&self, path: &[Oid]) -> Vec<Oid> {
-        let mut schemas = crate::names::with_system(path);
+        let mut schemas = crate::names::with_pg_catalog(path);
         schemas.retain(|schema| !self.is_temporary_namespace(*schema));
         schemas
     }
@@ -216,7 +220,7 @@ impl CatalogView<'_> {
         self.namespace_by_oid(schema).ok().flatten().is_some_and(|row| row.nspname.starts_with("pg_temp_"))
     }
 
-    fn in_schema(&self, kind: RegKind, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
+    fn lookup_in_schema(&self, kind: RegKind, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
         Ok(match kind {
             RegKind::Config => self.ts_config_by_name(schema, name)?.map(|row| row.oid),
             RegKind::Dictionary => self.ts_dict_by_name(schema, name)?.map(|row| row.oid),
@@ -275,7 +279,7 @@ impl CatalogView<'_> {
         match symbols.trim_end().strip_suffix('.') {
             Some(schema) => {
                 let parts = [split_name(schema)?, vec![name.to_owned()]].concat();
-                Ok((self.qualified(parts, RegKind::Oper)?.0, name))
+                Ok((self.schema_and_name(parts, RegKind::Oper)?.0, name))
             }
             None if symbols.is_empty() => Ok((None, name)),
             None => Err(PgError::new(code::INVALID_NAME, "invalid name syntax")),
@@ -284,12 +288,12 @@ impl CatalogView<'_> {
 
     fn procedure_named(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         let (name, arguments) = split_signature(text)?;
-        let (schema, name) = self.qualified(split_name(name)?, RegKind::Procedure)?;
+        let (schema, name) = self.schema_and_name(split_name(name)?, RegKind::Procedure)?;
         let mut types = Vec::with_capacity(arguments.len());
         for argument in arguments {
             let found = parse_type_name(self, argument, path)?;
             let Some((oid, _)) = found else {
-                return Err(self.reg_missing(RegKind::Type, argument));
+                return Err(self.reg_not_found_error(RegKind::Type, argument));
             };
             types.push(oid);
         }
@@ -315,7 +319,7 @@ impl CatalogView<'_> {
                 return Ok(0);
             }
             let found = parse_type_name(self, text, path)?;
-            found.map(|(oid, _)| oid).ok_or_else(|| self.reg_missing(RegKind::Type, text))
+            found.map(|(oid, _)| oid).ok_or_else(|| self.reg_not_found_error(RegKind::Type, text))
         };
         let types = (argument(left)?, argument(right)?);
         let found = self.operators_named(schema, name, path)?;
@@ -381,8 +385,8 @@ impl CatalogView<'_> {
         };
         let Some((schema, name)) = found else { return Ok(None) };
         let mut seen = None;
-        for schema in crate::names::with_system(path) {
-            seen = self.in_schema(kind, schema, &name)?;
+        for schema in crate::names::with_pg_catalog(path) {
+            seen = self.lookup_in_schema(kind, schema, &name)?;
             if seen.is_some() {
                 break;
             }
@@ -392,7 +396,10 @@ impl CatalogView<'_> {
 }
 
 /// Returns the only candidate, or `None` if there are none. Fails as ambiguous if there are several.
-fn one_of(mut found: impl Iterator<Item = Oid>, several: impl FnOnce() -> String) -> PgResult<Option<Oid>> {
+fn at_most_one(
+    mut found: impl Iterator<Item = Oid>,
+    several: impl FnOnce() -> String,
+) -> PgResult<Option<Oid>> {
     let first = found.next();
     if found.next().is_some() {
         return Err(PgError::new(code::AMBIGUOUS_FUNCTION, several()));

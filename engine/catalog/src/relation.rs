@@ -3,14 +3,14 @@
 
 use crate::index_methods::IndexMethod;
 use crate::index_oids as index;
-use crate::nodes::node_of;
 use crate::rows::*;
+use crate::storage_numbers::node_of;
 use crate::store::{Store, probe_list, probe_one};
 use crate::system::attribute;
 use redoubt_access::{AccessMethod, Engine, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{self, Code};
+use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadAs, TupleDesc, types};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
@@ -146,14 +146,14 @@ impl Relation {
             class,
         };
         if !matches!(relation.kind, 'i' | 'I' | 'c') {
-            relation.load_parts(store, &key)?;
+            relation.load_related_rows(store, &key)?;
         }
         Ok(Some(relation))
     }
 
-    fn load_parts(&mut self, store: &dyn Store, key: &[Datum]) -> PgResult<()> {
+    fn load_related_rows(&mut self, store: &dyn Store, key: &[Datum]) -> PgResult<()> {
         let constraints: Vec<PgConstraint> = probe_list(store, index::CONSTRAINT_CONRELID, key)?;
-        self.constraints = sorted(constraints, |row| row.conname.clone());
+        self.constraints = sorted_by_name(constraints, |row| row.conname.clone());
         if self.attributes.iter().any(|a| a.atthasdef) {
             let mut rows: Vec<PgAttrdef> = probe_list(store, index::ATTRDEF_ADRELID, key)?;
             rows.sort_unstable_by_key(|row| row.adnum);
@@ -163,14 +163,14 @@ impl Relation {
         }
         if self.class.relhastriggers {
             let rows: Vec<PgTrigger> = probe_list(store, index::TRIGGER_TGRELID, key)?;
-            self.triggers = sorted(rows, |row| row.tgname.clone());
+            self.triggers = sorted_by_name(rows, |row| row.tgname.clone());
         }
         if self.class.relhasrules {
             let rows: Vec<PgRewrite> = probe_list(store, index::REWRITE_EV_CLASS, key)?;
-            self.rules = sorted(rows, |row| row.rulename.clone());
+            self.rules = sorted_by_name(rows, |row| row.rulename.clone());
         }
         let policies: Vec<PgPolicy> = probe_list(store, index::POLICY_POLRELID, key)?;
-        self.policies = sorted(policies, |row| row.polname.clone());
+        self.policies = sorted_by_name(policies, |row| row.polname.clone());
         let mut parents: Vec<PgInherits> = probe_list(store, index::INHERITS_RELID, key)?;
         parents.sort_unstable_by_key(|row| row.inhseqno);
         self.parents = parents.iter().map(|row| row.inhparent).collect();
@@ -283,7 +283,7 @@ impl PgConstraint {
     }
 }
 
-fn sorted<R>(mut rows: Vec<R>, name: impl Fn(&R) -> Arc<str>) -> Vec<Arc<R>> {
+fn sorted_by_name<R>(mut rows: Vec<R>, name: impl Fn(&R) -> Arc<str>) -> Vec<Arc<R>> {
     rows.sort_by_key(name);
     rows.into_iter().map(Arc::new).collect()
 }
@@ -325,10 +325,10 @@ fn read_as(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<R
         }
         _ => None,
     };
-    match input.as_ref().map(|input| (&*input.prosrc, extension::code(&input.prosrc))) {
+    match input.as_ref().map(|input| (&*input.prosrc, extension::lookup_symbol(&input.prosrc))) {
         Some(("timestamp_in", _)) => Ok(Some(ReadAs::Timestamp)),
         Some(("timestamptz_in", _)) => Ok(Some(ReadAs::TimestampTz)),
-        Some((_, Some(Code::Input(_, code)))) if code.name == "citext" => {
+        Some((_, Some(ExtensionSymbol::Input(_, code)))) if code.name == "citext" => {
             let row = probe_one::<PgDatabase>(store, index::DATABASE_OID, &[Datum::Oid(database)])?;
             row.map(|row| Ok(ReadAs::Citext(row.collation()?.letters))).transpose()
         }
@@ -459,7 +459,7 @@ impl Index {
             oid,
             name: class.relname.clone(),
             table: row.indrelid,
-            method: IndexMethod::behind(class.relam),
+            method: IndexMethod::implementation_oid(class.relam),
             database: if class.relisshared { 0 } else { database },
             node: node_of(&class, database),
             columns,

@@ -13,9 +13,9 @@ pub fn sql_body(function: Oid) -> Option<&'static str> {
 /// The body of `timetz + date`, `interval + time` and similar operators, which call the same operator with swapped
 /// operands.
 const SUM_SWAPPED: &str = "SELECT $2 + $1";
-const PERIODS: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
-const POINTS_PERIOD: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
-const PERIOD_POINTS: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
+const OVERLAPS_INTERVAL_INTERVAL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
+const OVERLAPS_END_INTERVAL: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
+const OVERLAPS_INTERVAL_END: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
 
 /// The function bodies, sorted by function OID.
 pub(crate) static BODIES: &[(Oid, &str)] = &[
@@ -32,12 +32,12 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (1290, "SELECT quote_nullable(CAST($1 AS text))"),
     (1296, SUM_SWAPPED),
     (1298, SUM_SWAPPED),
-    (1305, PERIODS),
-    (1306, POINTS_PERIOD),
-    (1307, PERIOD_POINTS),
-    (1309, PERIODS),
-    (1310, POINTS_PERIOD),
-    (1311, PERIOD_POINTS),
+    (1305, OVERLAPS_INTERVAL_INTERVAL),
+    (1306, OVERLAPS_END_INTERVAL),
+    (1307, OVERLAPS_INTERVAL_END),
+    (1309, OVERLAPS_INTERVAL_INTERVAL),
+    (1310, OVERLAPS_END_INTERVAL),
+    (1311, OVERLAPS_INTERVAL_END),
     (1348, "SELECT description FROM pg_description WHERE objoid = $1 AND objsubid = 0"),
     (1384, "SELECT date_part($1, CAST($2 AS timestamp))"),
     (1386, "SELECT age(CAST(current_date AS timestamptz), $1)"),
@@ -58,9 +58,9 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     ),
     (2003, "SELECT $1 || CAST($2 AS text)"),
     (2004, "SELECT CAST($1 AS text) || $2"),
-    (2042, PERIODS),
-    (2043, POINTS_PERIOD),
-    (2044, PERIOD_POINTS),
+    (2042, OVERLAPS_INTERVAL_INTERVAL),
+    (2043, OVERLAPS_END_INTERVAL),
+    (2044, OVERLAPS_INTERVAL_END),
     (2059, "SELECT age(CAST(current_date AS timestamp), $1)"),
     (2074, "SELECT \"substring\"($1, similar_to_escape($2, $3))"),
     (2325, "SELECT pg_relation_size($1, 'main')"),
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn bodies_are_sorted_and_complete() {
         assert!(BODIES.is_sorted_by_key(|(oid, _)| *oid));
-        let functions: Vec<PgProc> = crate::facts::typed();
+        let functions: Vec<PgProc> = crate::initial_data::typed_rows();
         let in_sql: Vec<_> = functions.iter().filter(|p| p.prolang == 14).map(|p| p.oid).collect();
         assert_eq!(in_sql, BODIES.iter().map(|(oid, _)| *oid).collect::<Vec<_>>());
     }

@@ -115,7 +115,7 @@ pub trait WriteStore: Store {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    fn pass_on_statistics(&self, _old: RelNode, _new: RelNode) -> PgResult<()> {
+    fn transfer_statistics(&self, _old: RelNode, _new: RelNode) -> PgResult<()> {
         Ok(())
     }
 
@@ -139,24 +139,24 @@ pub trait WriteStore: Store {
     ///
     /// # Errors
     /// Fails if this instance is fenced.
-    fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
+    fn at_newer_snapshot(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
         Ok(None)
     }
 
     /// For a store that refreshes its snapshot after locks, returns one that stays at the chosen snapshot. Returns
     /// `None` for other stores.
-    fn fixed(&self, _moment: Moment) -> Option<Box<dyn WriteStore + '_>> {
+    fn at_fixed_snapshot(&self, _moment: StoreSnapshot) -> Option<Box<dyn WriteStore + '_>> {
         None
     }
 }
 
 /// Selects one of the snapshots of a store that refreshes its snapshot after locks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
+pub enum StoreSnapshot {
     /// The snapshot that the store was created with.
-    First,
+    Initial,
     /// The current snapshot, refreshed for the locks acquired so far.
-    Now,
+    Current,
 }
 
 /// The system catalog of a row type.

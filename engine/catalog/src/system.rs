@@ -3,7 +3,7 @@
 //! They are needed to read the catalogs in the first place, so they come from the initial data, which is the same in
 //! every database.
 
-use crate::facts;
+use crate::initial_data;
 use crate::rows::{CATALOGS, CatalogColumns, PgAttribute, PgClass, PgIndex};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_version::PerVersion;
@@ -40,7 +40,7 @@ pub struct SystemIndex {
     pub unique: bool,
 }
 
-static SYSTEM: PerVersion<Vec<SystemCatalog>> = PerVersion::new(read_facts);
+static SYSTEM: PerVersion<Vec<SystemCatalog>> = PerVersion::new(build_system_catalogs);
 
 /// Every system catalog, in order of OID.
 pub fn system_catalogs() -> &'static [SystemCatalog] {
@@ -54,7 +54,7 @@ pub fn system_catalog(oid: Oid) -> Option<&'static SystemCatalog> {
 }
 
 /// Returns the system catalog with this name. Panics if there is none; callers pass constants.
-pub(crate) fn named(name: &str) -> &'static SystemCatalog {
+pub(crate) fn catalog_named(name: &str) -> &'static SystemCatalog {
     SYSTEM.iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
 }
 
@@ -92,10 +92,10 @@ impl SystemCatalog {
     }
 }
 
-fn read_facts() -> Vec<SystemCatalog> {
-    let classes: Vec<PgClass> = facts::typed();
-    let attributes: Vec<PgAttribute> = facts::typed();
-    let indexes: Vec<PgIndex> = facts::typed();
+fn build_system_catalogs() -> Vec<SystemCatalog> {
+    let classes: Vec<PgClass> = initial_data::typed_rows();
+    let attributes: Vec<PgAttribute> = initial_data::typed_rows();
+    let indexes: Vec<PgIndex> = initial_data::typed_rows();
     let class = |oid| {
         let at = classes.binary_search_by_key(&oid, |class: &PgClass| class.oid);
         &classes[at.expect("every catalog and index has its row in pg_class")]

@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn every_view_has_a_body_and_every_body_a_view() {
-        let classes: Vec<PgClass> = crate::facts::typed();
+        let classes: Vec<PgClass> = crate::initial_data::typed_rows();
         let mut views: Vec<&str> =
             classes.iter().filter(|class| class.relkind == 'v').map(|class| &*class.relname).collect();
         let mut bodies: Vec<&str> = BODIES.keys().copied().collect();

@@ -80,17 +80,17 @@ impl PgTrigger {
     }
 
     /// Whether the trigger fires on `event`.
-    pub fn is_for(&self, event: TriggerEvent) -> bool {
+    pub fn fires_on(&self, event: TriggerEvent) -> bool {
         self.tgtype & event as i16 != 0
     }
 
     /// Whether this is a BEFORE ROW trigger for `event`.
     pub fn is_before_row(&self, event: TriggerEvent) -> bool {
-        self.is_for(event) && self.is_row() && self.timing() == TriggerTiming::Before
+        self.fires_on(event) && self.is_row() && self.timing() == TriggerTiming::Before
     }
 
     /// Whether this is a user trigger that is not disabled. Internal triggers that implement constraints do not count.
-    pub fn fires(&self) -> bool {
+    pub fn is_enabled_user_trigger(&self) -> bool {
         !self.tgisinternal && self.tgenabled != 'D'
     }
 
@@ -100,7 +100,7 @@ impl PgTrigger {
     }
 
     /// Whether this is a foreign key's action trigger, on the referenced table.
-    pub fn acts_for_foreign_key(&self) -> bool {
+    pub fn is_foreign_key_action(&self) -> bool {
         self.tgisinternal && !self.checks_foreign_key() && !self.rechecks_key()
     }
 

@@ -223,7 +223,7 @@ fn named_type(
 ) -> PgResult<Option<(Oid, i32)>> {
     let parts = split_name(name)
         .map_err(|_| PgError::new(code::SYNTAX_ERROR, format!("invalid type name \"{whole}\"")))?;
-    let (schema, name) = view.qualified(parts, redoubt_functions::RegKind::Type)?;
+    let (schema, name) = view.schema_and_name(parts, redoubt_functions::RegKind::Type)?;
     let schemas = view.schemas_to_search(schema, path);
     let Some(found) = view.type_in_path(&schemas, &name)? else { return Ok(None) };
     let typmod = match found.oid {

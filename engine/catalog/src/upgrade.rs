@@ -4,12 +4,12 @@
 //! anything that users may have changed (privileges, owners, comments, roles, schemas, databases) is preserved.
 
 use crate::ddl::class;
-use crate::facts;
-use crate::nodes::TEMPLATE1;
-use crate::pages::PageStore;
+use crate::initial_data;
+use crate::page_store::PageStore;
 use crate::rows::{CatalogRow, PgClass, PgDatabase, PgExtension, PgNamespace};
+use crate::storage_numbers::TEMPLATE1;
 use crate::store::{RowId, Store, WriteStore};
-use crate::system::{SystemCatalog, SystemIndex, named};
+use crate::system::{SystemCatalog, SystemIndex, catalog_named};
 use crate::view::Catalog;
 use redoubt_access::Engine;
 use redoubt_error::PgResult;
@@ -19,7 +19,7 @@ use rustc_hash::FxHashSet;
 
 /// The catalogs to compare, with objects listed before their parts. Each has the columns that are updated from the
 /// initial data in existing rows.
-const COMPARED: &[(&str, &[&str])] = &[
+const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
     ("pg_proc", &["prolang", "prosrc", "proallargtypes", "proargmodes", "proargnames"]),
@@ -47,7 +47,7 @@ const COMPARED: &[(&str, &[&str])] = &[
 
 /// The catalogs whose rows are added only for newly added objects, each with the columns that give the object's class
 /// and OID.
-const NOTES: &[(&str, [&str; 2])] =
+const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
     &[("pg_depend", ["classid", "objid"]), ("pg_init_privs", ["classoid", "objoid"])];
 
 /// Updates every database from the initial data, in transaction `txn`. Requires exclusive use of the volume.
@@ -55,24 +55,26 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
     let shared = caches.session(TEMPLATE1);
     let databases = PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
-    let rows: Vec<_> = COMPARED.iter().map(|(name, _)| facts::rows(&named(name).columns)).collect();
+    let rows: Vec<_> =
+        COMPARED_CATALOGS.iter().map(|(name, _)| initial_data::rows(&catalog_named(name).columns)).collect();
     for database in databases {
         let session = caches.session(database.oid);
         let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
-        let mut upgrade = Upgrade { store, added: FxHashSet::default(), absent: FxHashSet::default() };
+        let mut upgrade =
+            DatabaseUpgrade { store, added: FxHashSet::default(), absent: FxHashSet::default() };
         upgrade.find_dropped_schemas()?;
         upgrade.find_dropped_extensions()?;
-        for ((name, followed), rows) in COMPARED.iter().zip(&rows) {
-            let catalog = named(name);
-            rows.iter().try_for_each(|fact| upgrade.compare(catalog, followed, fact))?;
+        for ((name, followed), rows) in COMPARED_CATALOGS.iter().zip(&rows) {
+            let catalog = catalog_named(name);
+            rows.iter().try_for_each(|fact| upgrade.sync_row(catalog, followed, fact))?;
         }
-        upgrade.add_notes()?;
+        upgrade.add_object_metadata()?;
     }
     Ok(())
 }
 
 /// The state of the update of one database.
-struct Upgrade<'a> {
+struct DatabaseUpgrade<'a> {
     store: PageStore<'a>,
     /// New objects: catalog and OID.
     added: FxHashSet<(Oid, Oid)>,
@@ -80,9 +82,9 @@ struct Upgrade<'a> {
     absent: FxHashSet<Oid>,
 }
 
-impl Upgrade<'_> {
+impl DatabaseUpgrade<'_> {
     fn find_dropped_schemas(&mut self) -> PgResult<()> {
-        for schema in facts::typed::<PgNamespace>() {
+        for schema in initial_data::typed_rows::<PgNamespace>() {
             if self.store.view().namespace_by_oid(schema.oid)?.is_none() {
                 self.absent.insert(schema.oid);
             }
@@ -92,15 +94,15 @@ impl Upgrade<'_> {
 
     fn find_dropped_extensions(&mut self) -> PgResult<()> {
         let present = self.store.view().scan::<PgExtension>()?;
-        for extension in facts::typed::<PgExtension>() {
+        for extension in initial_data::typed_rows::<PgExtension>() {
             if present.iter().all(|row| row.oid != extension.oid) {
-                self.absent.extend(facts::members_of(extension.oid));
+                self.absent.extend(initial_data::members_of(extension.oid));
             }
         }
         Ok(())
     }
 
-    fn compare(
+    fn sync_row(
         &mut self,
         catalog: &'static SystemCatalog,
         followed: &[&str],
@@ -157,11 +159,11 @@ impl Upgrade<'_> {
         Ok(found)
     }
 
-    fn add_notes(&self) -> PgResult<()> {
-        for (name, columns) in NOTES {
-            let catalog = named(name);
+    fn add_object_metadata(&self) -> PgResult<()> {
+        for (name, columns) in OBJECT_METADATA_CATALOGS {
+            let catalog = catalog_named(name);
             let [class, object] = columns.map(|name| catalog.column(name));
-            for fact in facts::rows(&catalog.columns) {
+            for fact in initial_data::rows(&catalog.columns) {
                 if self.added.contains(&(fact[class].as_oid()?, fact[object].as_oid()?))
                     && self.can_add(catalog, &fact)?
                 {

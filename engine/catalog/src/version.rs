@@ -6,7 +6,7 @@
 
 use crate::bootstrap::{CATALOG_VERSION, OLDEST_VERSION};
 use redoubt_access::Engine;
-use redoubt_buffer::Register;
+use redoubt_buffer::ControlRegister;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
@@ -22,12 +22,12 @@ const SINCE_FORMAT_5: u8 = 0x80;
 /// `0A000` for an unsupported PostgreSQL version, `XX001` for an unsupported catalog version. Also fails if a page
 /// cannot be read.
 pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
-    let catalogs = engine.space().register(Register::CatalogVersion);
+    let catalogs = engine.space().register(ControlRegister::CatalogVersion);
     if catalogs != 0 && !(OLDEST_VERSION..=CATALOG_VERSION).contains(&catalogs) {
         let message = format!("the catalogs are of version {catalogs}, this program needs {CATALOG_VERSION}");
-        return Err(PgError::damaged_data(message));
+        return Err(PgError::data_corrupted(message));
     }
-    let register = engine.space().register(Register::PostgresVersion);
+    let register = engine.space().register(ControlRegister::PostgresVersion);
     if register == 0 {
         return Ok((catalogs != 0).then(PostgresVersion::default));
     }
@@ -41,19 +41,19 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
 }
 
 /// Records that the volume will have version `to` once transaction `xid` commits.
-pub(crate) fn announce_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
+pub(crate) fn record_pending_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
     let versions = PostgresVersion::current().major() | u32::from(SINCE_FORMAT_5) | to.major() << 8;
-    engine.space().set_register(Register::PostgresVersion, xid.get() << 16 | u64::from(versions))
+    engine.space().set_register(ControlRegister::PostgresVersion, xid.get() << 16 | u64::from(versions))
 }
 
 /// Sets the process's version from the volume, or the volume's from the process if the volume is new. Also clears the
 /// record of a finished upgrade.
-pub(crate) fn settle(engine: &Engine) -> PgResult<()> {
+pub(crate) fn sync_version(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
     version.make_current();
     let settled = u64::from(version.major()) | u64::from(SINCE_FORMAT_5);
-    if engine.space().register(Register::PostgresVersion) == settled {
+    if engine.space().register(ControlRegister::PostgresVersion) == settled {
         return Ok(());
     }
-    engine.space().set_register(Register::PostgresVersion, settled)
+    engine.space().set_register(ControlRegister::PostgresVersion, settled)
 }

@@ -16,12 +16,14 @@ mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
-pub use class_order::BorrowedOrder;
+pub use class_order::DerivedOrder;
 pub use dependencies::{Dependencies, Recording};
 pub use rds_roles::RdsRole;
 pub use types::Type;
 
-use crate::cache::{Answer, DatabaseCache, KEPT_CAPACITY, Key, KeyRef, Lookup, Pending};
+use crate::cache::{
+    DatabaseCache, Key, KeyRef, Lookup, LookupResult, PendingInvalidations, RETAINED_CAPACITY,
+};
 use crate::oids::OidAllocator;
 use crate::rows::CatalogRow;
 use crate::store::{Store, probe_list, scan_rows};
@@ -42,7 +44,7 @@ pub struct Catalog {
     databases: RwLock<FxHashMap<Oid, Arc<DatabaseCache>>>,
     oids: OidAllocator,
     /// The LSN of the last [`Catalog::invalidate`]. It also applies to database caches that are created later.
-    invalidated: AtomicU64,
+    last_invalidation: AtomicU64,
 }
 
 impl Catalog {
@@ -56,13 +58,14 @@ impl Catalog {
         let known = self.databases.read().get(&database).cloned();
         let new = || {
             let cache = Arc::<DatabaseCache>::default();
-            cache.invalidate(Lsn::new(self.invalidated.load(Ordering::Acquire)));
+            cache.invalidate(Lsn::new(self.last_invalidation.load(Ordering::Acquire)));
             cache
         };
-        let own = known.unwrap_or_else(|| self.databases.write().entry(database).or_insert_with(new).clone());
+        let database_cache =
+            known.unwrap_or_else(|| self.databases.write().entry(database).or_insert_with(new).clone());
         SessionCatalog {
             database,
-            own,
+            database_cache,
             shared: self.shared.clone(),
             local: LocalCatalog::default(),
             recorder: Default::default(),
@@ -72,7 +75,7 @@ impl Catalog {
     /// On a reader, invalidates all caches because the writer changed the catalogs at or before `lsn`. Must be called
     /// before a snapshot can be taken at `lsn`.
     pub fn invalidate(&self, lsn: Lsn) {
-        self.invalidated.store(lsn.get(), Ordering::Release);
+        self.last_invalidation.store(lsn.get(), Ordering::Release);
         self.databases.read().values().chain([&self.shared]).for_each(|cache| cache.invalidate(lsn));
     }
 
@@ -81,7 +84,7 @@ impl Catalog {
     }
 
     /// Discards the cache of a dropped database.
-    pub fn forget_database(&self, database: Oid) {
+    pub fn remove_database(&self, database: Oid) {
         self.databases.write().remove(&database);
     }
 }
@@ -90,7 +93,7 @@ impl Catalog {
 #[derive(Debug)]
 pub struct SessionCatalog {
     database: Oid,
-    own: Arc<DatabaseCache>,
+    database_cache: Arc<DatabaseCache>,
     shared: Arc<DatabaseCache>,
     local: LocalCatalog,
     recorder: dependencies::Recorder,
@@ -98,7 +101,7 @@ pub struct SessionCatalog {
 
 impl SessionCatalog {
     fn cache_of(&self, lookup: Lookup) -> &DatabaseCache {
-        if lookup.is_shared() { &self.shared } else { &self.own }
+        if lookup.is_shared() { &self.shared } else { &self.database_cache }
     }
 
     /// Returns the journal of the running statement's catalog changes. Changes are recorded only while a journal is
@@ -125,16 +128,16 @@ impl SessionCatalog {
 
     /// Records that the transaction changed rows that affect `keys`, and clears its private cache. With no keys,
     /// records only that its view of its own changes is different (rule 1 in `cache.rs`).
-    pub fn note_change(&self, keys: impl IntoIterator<Item = Key>) {
+    pub fn record_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);
-        local.forget_answers();
+        local.clear_results();
         local.keys.extend(keys);
-        self.local.touched.store(!local.keys.is_empty(), Ordering::Release);
+        self.local.has_changes.store(!local.keys.is_empty(), Ordering::Release);
     }
 
     /// Records an enum type that the transaction created outside any subtransaction.
-    pub fn note_new_enum(&self, type_oid: Oid) {
+    pub fn record_new_enum(&self, type_oid: Oid) {
         self.local.state.lock().new_enums.push(type_oid);
     }
 
@@ -144,7 +147,7 @@ impl SessionCatalog {
     }
 
     /// Records a label that the transaction added to an enum type.
-    pub fn note_new_label(&self, label: Oid) {
+    pub fn record_new_label(&self, label: Oid) {
         self.local.state.lock().new_labels.push(label);
     }
 
@@ -157,41 +160,41 @@ impl SessionCatalog {
     /// Clears the transaction's private cache after a rollback to a savepoint, which may have undone some of its
     /// changes.
     pub fn rolled_back_to_savepoint(&self) {
-        self.note_change([]);
+        self.record_change([]);
     }
 
     /// Whether the current transaction changed catalogs.
     #[inline]
     pub fn has_changes(&self) -> bool {
-        self.local.is_touched()
+        self.local.is_modified()
     }
 
     /// Starts a commit. Call this before the commit record is appended, call [`PendingInvalidations::committed`] on the
     /// result once the LSN is known, and then call [`SessionCatalog::transaction_ended`]. Returns `None` if the
     /// transaction changed no catalog.
-    pub fn begin_commit(&self) -> Option<Pending> {
-        if !self.local.is_touched() {
+    pub fn begin_commit(&self) -> Option<PendingInvalidations> {
+        if !self.local.is_modified() {
             return None;
         }
         let keys = self.local.state.lock().keys.iter().cloned().collect();
-        Some(Pending::begin(keys, self.own.clone(), self.shared.clone()))
+        Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone()))
     }
 
     /// Like [`SessionCatalog::begin_commit`], for a non-transactional, in-place change.
-    pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> Pending {
-        Pending::begin(keys, self.own.clone(), self.shared.clone())
+    pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> PendingInvalidations {
+        PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone())
     }
 
     /// Resets the per-transaction state after a commit or abort.
     pub fn transaction_ended(&self) {
-        if self.local.is_touched() {
+        if self.local.is_modified() {
             let mut local = self.local.state.lock();
             local.keys.clear();
-            local.keys.shrink_to(KEPT_CAPACITY);
+            local.keys.shrink_to(RETAINED_CAPACITY);
             local.new_labels.clear();
             local.new_enums.clear();
-            local.forget_answers();
-            self.local.touched.store(false, Ordering::Release);
+            local.clear_results();
+            self.local.has_changes.store(false, Ordering::Release);
         }
     }
 }
@@ -210,7 +213,7 @@ pub struct CatalogState {
 struct LocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
     extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
-    touched: AtomicBool,
+    has_changes: AtomicBool,
     /// Incremented whenever a transaction of this session sees a different set of its own changes.
     generation: AtomicU64,
     state: Mutex<LocalState>,
@@ -221,25 +224,25 @@ struct LocalState {
     keys: HashSet<Key, FxBuildHasher>,
     /// The privately cached results, each with the LSN of the snapshot it was read with. Other transactions may change
     /// the same object; for example, two can create indexes on a table concurrently.
-    answers: HashMap<Key, (Lsn, Answer), FxBuildHasher>,
+    results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
     /// The labels that the transaction has added to enum types.
     new_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
 }
 
 impl LocalState {
-    fn forget_answers(&mut self) {
-        self.answers.clear();
-        if self.answers.capacity() > 2 * KEPT_CAPACITY {
-            self.answers.shrink_to(KEPT_CAPACITY);
+    fn clear_results(&mut self) {
+        self.results.clear();
+        if self.results.capacity() > 2 * RETAINED_CAPACITY {
+            self.results.shrink_to(RETAINED_CAPACITY);
         }
     }
 }
 
 impl LocalCatalog {
     #[inline]
-    fn is_touched(&self) -> bool {
-        self.touched.load(Ordering::Acquire)
+    fn is_modified(&self) -> bool {
+        self.has_changes.load(Ordering::Acquire)
     }
 }
 
@@ -264,10 +267,10 @@ impl<'a> CatalogView<'a> {
     /// transaction has catalog changes or a catalog commit is in progress; plans must then not be shared with other
     /// sessions.
     pub fn version(&self) -> Option<Lsn> {
-        if self.session.local.is_touched() {
+        if self.session.local.is_modified() {
             return None;
         }
-        let own = self.session.own.version(self.snapshot)?;
+        let own = self.session.database_cache.version(self.snapshot)?;
         Some(own.max(self.session.shared.version(self.snapshot)?))
     }
 
@@ -276,16 +279,16 @@ impl<'a> CatalogView<'a> {
     #[inline]
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
-        let own_changes = if local.is_touched() { local.generation.load(Ordering::Relaxed) } else { 0 };
-        let version = self.session.own.version(self.snapshot)?;
+        let own_changes = if local.is_modified() { local.generation.load(Ordering::Relaxed) } else { 0 };
+        let version = self.session.database_cache.version(self.snapshot)?;
         Some(CatalogState { version: version.max(self.session.shared.version(self.snapshot)?), own_changes })
     }
 
     /// Whether an index's definition may have changed after `lsn`, or in the current transaction.
     pub(crate) fn has_index_changed(&self, index: Oid, lsn: Lsn) -> bool {
         let (key, local) = (KeyRef::oid(Lookup::IndexByOid, index), &self.session.local);
-        local.is_touched() && local.state.lock().keys.contains(&key)
-            || !self.session.own.is_unchanged(&key, lsn)
+        local.is_modified() && local.state.lock().keys.contains(&key)
+            || !self.session.database_cache.is_unchanged(&key, lsn)
     }
 
     /// Returns the underlying store, bypassing the caches. Any plan being built then depends on all catalog changes.
@@ -314,20 +317,24 @@ impl<'a> CatalogView<'a> {
         probe_list(self.store(), index, key)
     }
 
-    fn answer(&self, key: KeyRef<'_>, load: impl FnOnce(&dyn Store) -> PgResult<Answer>) -> PgResult<Answer> {
+    fn cached_lookup(
+        &self,
+        key: KeyRef<'_>,
+        load: impl FnOnce(&dyn Store) -> PgResult<LookupResult>,
+    ) -> PgResult<LookupResult> {
         self.session.recorder.add(key);
         let (local, cache) = (&self.session.local, self.session.cache_of(key.lookup));
-        if local.is_touched() {
+        if local.is_modified() {
             let state = local.state.lock();
             if state.keys.contains(&key) {
-                if let Some((read_at, answer)) = state.answers.get(&key)
+                if let Some((read_at, answer)) = state.results.get(&key)
                     && (self.snapshot <= *read_at || cache.is_unchanged(&key, *read_at))
                 {
                     return Ok(answer.clone());
                 }
                 drop(state);
                 let answer = load(self.store)?;
-                local.state.lock().answers.insert(key.to_key(), (self.snapshot, answer.clone()));
+                local.state.lock().results.insert(key.to_key(), (self.snapshot, answer.clone()));
                 return Ok(answer);
             }
         }
@@ -340,32 +347,34 @@ impl<'a> CatalogView<'a> {
     }
 
     /// Looks up the object for `key`, calling `load` on a cache miss.
-    fn object<T: Any + Send + Sync>(
+    fn cached_object<T: Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
         load: impl FnOnce(&dyn Store) -> PgResult<Option<T>>,
     ) -> PgResult<Option<Arc<T>>> {
-        let answer = self.answer(key, |store| {
+        let answer = self.cached_lookup(key, |store| {
             Ok(match load(store)? {
-                Some(object) => Answer::Object(Arc::new(object)),
-                None => Answer::Absent,
+                Some(object) => LookupResult::Object(Arc::new(object)),
+                None => LookupResult::Absent,
             })
         })?;
         match answer {
-            Answer::Absent => Ok(None),
-            Answer::Object(object) => Ok(Some(object.downcast().expect("a lookup has one type of answer"))),
-            Answer::Oid(_) => unreachable!("a lookup of objects was answered by an OID"),
+            LookupResult::Absent => Ok(None),
+            LookupResult::Object(object) => {
+                Ok(Some(object.downcast().expect("a lookup has one type of answer")))
+            }
+            LookupResult::Oid(_) => unreachable!("a lookup of objects was answered by an OID"),
         }
     }
 
     /// Looks up the list of rows for `key`, searching `index` on a cache miss.
-    fn list<R: CatalogRow + Any + Send + Sync>(
+    fn cached_list<R: CatalogRow + Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
         index: Oid,
         columns: &[Datum],
     ) -> PgResult<Arc<Vec<Arc<R>>>> {
-        let found = self.object(key, |store| {
+        let found = self.cached_object(key, |store| {
             let rows: Vec<R> = probe_list(store, index, columns)?;
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<Arc<R>>>()))
         })?;
@@ -373,26 +382,27 @@ impl<'a> CatalogView<'a> {
     }
 
     /// Looks up the single row for `key`, searching `index` on a cache miss.
-    fn row<R: CatalogRow + Any + Send + Sync>(
+    fn cached_row<R: CatalogRow + Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
         index: Oid,
         columns: &[Datum],
     ) -> PgResult<Option<Arc<R>>> {
-        self.object(key, |store| crate::store::probe_one(store, index, columns))
+        self.cached_object(key, |store| crate::store::probe_one(store, index, columns))
     }
 
     /// Looks up the OID for a by-name `key`, calling `load` on a cache miss.
-    fn oid(
+    fn cached_oid(
         &self,
         key: KeyRef<'_>,
         load: impl FnOnce(&dyn Store) -> PgResult<Option<Oid>>,
     ) -> PgResult<Option<Oid>> {
-        let answer = self.answer(key, |store| Ok(load(store)?.map_or(Answer::Absent, Answer::Oid)))?;
+        let answer = self
+            .cached_lookup(key, |store| Ok(load(store)?.map_or(LookupResult::Absent, LookupResult::Oid)))?;
         match answer {
-            Answer::Absent => Ok(None),
-            Answer::Oid(oid) => Ok(Some(oid)),
-            Answer::Object(_) => unreachable!("a lookup of OIDs was answered by an object"),
+            LookupResult::Absent => Ok(None),
+            LookupResult::Oid(oid) => Ok(Some(oid)),
+            LookupResult::Object(_) => unreachable!("a lookup of OIDs was answered by an object"),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Each accumulator has one state per group. `update_batch` may be called without arrays, just to create the groups.
 
 use crate::error::to_datafusion;
-use crate::repr::{Collector, Reader, Repr, widen};
+use crate::repr::{ColumnBuilder, ColumnReader, Repr, widen};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array};
 use arrow::datatypes::Int64Type;
@@ -28,7 +28,7 @@ pub(crate) fn emit<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
 
 /// Whether a row passes the aggregate's FILTER clause, if there is one.
 #[inline]
-pub(crate) fn passes(filter: Option<&BooleanArray>, row: usize) -> bool {
+pub(crate) fn passes_filter(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
 }
 
@@ -49,26 +49,26 @@ fn add_integers(
         return batch_sums::add_all(groups, total, array.values().iter().copied(), add);
     }
     for (row, &group) in groups.iter().enumerate() {
-        if array.is_valid(row) && passes(filter, row) {
+        if array.is_valid(row) && passes_filter(filter, row) {
             add(group, 1, array.value(row).into());
         }
     }
 }
 
 /// The accumulator for `count`.
-pub(crate) struct Counting {
+pub(crate) struct CountAccumulator {
     /// Whether it counts non-NULL values, as `count(x)` does, instead of rows.
-    values: bool,
+    skips_nulls: bool,
     counts: Vec<i64>,
 }
 
-impl Counting {
-    pub(crate) fn new(values: bool) -> Self {
-        Counting { values, counts: Vec::new() }
+impl CountAccumulator {
+    pub(crate) fn new(skips_nulls: bool) -> Self {
+        CountAccumulator { skips_nulls, counts: Vec::new() }
     }
 }
 
-impl GroupsAccumulator for Counting {
+impl GroupsAccumulator for CountAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -77,13 +77,13 @@ impl GroupsAccumulator for Counting {
         total: usize,
     ) -> Result<()> {
         self.counts.resize(total, 0);
-        let nulls = values.first().filter(|_| self.values).and_then(|array| array.nulls());
+        let nulls = values.first().filter(|_| self.skips_nulls).and_then(|array| array.nulls());
         if let ([count], None) = (&mut self.counts[..], filter) {
             *count += (groups.len() - nulls.map_or(0, |nulls| nulls.null_count())) as i64;
             return Ok(());
         }
         for (row, &group) in groups.iter().enumerate() {
-            let counts = nulls.is_none_or(|nulls| nulls.is_valid(row)) && passes(filter, row);
+            let counts = nulls.is_none_or(|nulls| nulls.is_valid(row)) && passes_filter(filter, row);
             self.counts[group] += i64::from(counts);
         }
         Ok(())
@@ -105,7 +105,7 @@ impl GroupsAccumulator for Counting {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Counting::new(self.values), values, filter)
+        state_per_row(CountAccumulator::new(self.skips_nulls), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -115,7 +115,7 @@ impl GroupsAccumulator for Counting {
 
 /// Returns one partial state per input row. DataFusion uses this when partial aggregation would not reduce the row
 /// count.
-pub(crate) fn each_row_alone(
+pub(crate) fn state_per_row(
     mut accumulator: impl GroupsAccumulator,
     values: &[ArrayRef],
     filter: Option<&BooleanArray>,
@@ -127,15 +127,15 @@ pub(crate) fn each_row_alone(
 }
 
 /// The accumulator for `sum` of integers. Sums are exact in 128 bits, which no number of rows can overflow.
-pub(crate) struct Summing {
+pub(crate) struct IntegerSumAccumulator {
     /// The result type: int8 or numeric.
     result: Repr,
     sums: Vec<Option<i128>>,
 }
 
-impl Summing {
+impl IntegerSumAccumulator {
     pub(crate) fn new(result: Repr) -> Self {
-        Summing { result, sums: Vec::new() }
+        IntegerSumAccumulator { result, sums: Vec::new() }
     }
 
     fn add(&mut self, group: usize, value: i128) {
@@ -147,13 +147,13 @@ impl Summing {
     fn result(&self, sum: Option<i128>) -> PgResult<Datum> {
         let Some(sum) = sum else { return Ok(Datum::Null) };
         if self.result == Repr::Int8 {
-            return bigint(sum);
+            return to_bigint(sum);
         }
         Ok(Datum::numeric(Numeric::from(sum)))
     }
 }
 
-pub(crate) fn bigint(sum: i128) -> PgResult<Datum> {
+pub(crate) fn to_bigint(sum: i128) -> PgResult<Datum> {
     let too_large = |_| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range");
     i64::try_from(sum).map(Datum::Int8).map_err(too_large)
 }
@@ -167,7 +167,7 @@ pub(crate) fn sum_at(sums: &Decimal128Array, row: usize) -> Option<i128> {
     sums.is_valid(row).then(|| sums.value(row))
 }
 
-impl GroupsAccumulator for Summing {
+impl GroupsAccumulator for IntegerSumAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -193,12 +193,12 @@ impl GroupsAccumulator for Summing {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let sums = emit(&mut self.sums, to);
-        let mut collector = Collector::new(self.result, sums.len());
+        let mut builder = ColumnBuilder::new(self.result, sums.len());
         for sum in sums {
             let value = self.result(sum).map_err(to_datafusion)?;
-            collector.push(&value).map_err(to_datafusion)?;
+            builder.push(&value).map_err(to_datafusion)?;
         }
-        Ok(collector.finish())
+        Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -206,7 +206,7 @@ impl GroupsAccumulator for Summing {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Summing::new(self.result), values, filter)
+        state_per_row(IntegerSumAccumulator::new(self.result), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -215,30 +215,31 @@ impl GroupsAccumulator for Summing {
 }
 
 /// The accumulator for `avg` of integers. The result is computed by numeric division.
-pub(crate) struct Average {
+pub(crate) struct IntegerAvgAccumulator {
     groups: Vec<(i64, i128)>,
 }
 
-pub(crate) static PLAIN: LazyLock<PlainEnv> = LazyLock::new(PlainEnv::default);
+pub(crate) static DEFAULT_ENV: LazyLock<PlainEnv> = LazyLock::new(PlainEnv::default);
 
-impl Average {
+impl IntegerAvgAccumulator {
     pub(crate) fn new() -> Self {
-        Average { groups: Vec::new() }
+        IntegerAvgAccumulator { groups: Vec::new() }
     }
 
     fn result((count, sum): (i64, i128)) -> PgResult<Datum> {
-        if count == 0 { Ok(Datum::Null) } else { quotient(Numeric::from(sum), count) }
+        if count == 0 { Ok(Datum::Null) } else { numeric_average(Numeric::from(sum), count) }
     }
 }
 
 /// Computes an average by numeric division, as PostgreSQL does.
-pub(crate) fn quotient(sum: Numeric, count: i64) -> PgResult<Datum> {
+pub(crate) fn numeric_average(sum: Numeric, count: i64) -> PgResult<Datum> {
     let divide = builtin("numeric_div").expect("numeric division is built in");
-    let context = CallContext::new(&*PLAIN).with_types(&[types::NUMERIC, types::NUMERIC], types::NUMERIC);
+    let context =
+        CallContext::new(&*DEFAULT_ENV).with_types(&[types::NUMERIC, types::NUMERIC], types::NUMERIC);
     divide(&context, &[Datum::numeric(sum), Datum::numeric(Numeric::from(count))])
 }
 
-impl GroupsAccumulator for Average {
+impl GroupsAccumulator for IntegerAvgAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -268,18 +269,18 @@ impl GroupsAccumulator for Average {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let groups = emit(&mut self.groups, to);
-        let mut collector = Collector::new(Repr::Numeric, groups.len());
+        let mut builder = ColumnBuilder::new(Repr::Numeric, groups.len());
         for group in groups {
-            if let (Collector::Numeric(to, _), Some(units)) =
-                (&mut collector, decimal::quotient((group.1, 0), group.0))
+            if let (ColumnBuilder::Numeric(to, _), Some(units)) =
+                (&mut builder, decimal::divide_by_count((group.1, 0), group.0))
             {
                 decimal::push_units(to, units);
                 continue;
             }
-            let value = Average::result(group).map_err(to_datafusion)?;
-            collector.push(&value).map_err(to_datafusion)?;
+            let value = IntegerAvgAccumulator::result(group).map_err(to_datafusion)?;
+            builder.push(&value).map_err(to_datafusion)?;
         }
-        Ok(collector.finish())
+        Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -289,7 +290,7 @@ impl GroupsAccumulator for Average {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Average::new(), values, filter)
+        state_per_row(IntegerAvgAccumulator::new(), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -298,29 +299,34 @@ impl GroupsAccumulator for Average {
 }
 
 /// The accumulator for `min` and `max` of types that can be compared without calling a comparison function.
-pub(crate) struct Extreme {
+pub(crate) struct MinMaxAccumulator {
     repr: Repr,
-    greatest: bool,
+    is_max: bool,
     best: Vec<Datum>,
     text_bytes: usize,
 }
 
-impl Extreme {
-    pub(crate) fn new(repr: Repr, greatest: bool) -> Self {
-        Extreme { repr, greatest, best: Vec::new(), text_bytes: 0 }
+impl MinMaxAccumulator {
+    pub(crate) fn new(repr: Repr, is_max: bool) -> Self {
+        MinMaxAccumulator { repr, is_max, best: Vec::new(), text_bytes: 0 }
     }
 
-    fn take(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
+    fn accumulate(
+        &mut self,
+        array: &ArrayRef,
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+    ) -> PgResult<()> {
         if let Some(texts) = array.as_string_view_opt() {
             // A string is copied only if it replaces the group's current minimum or maximum.
             for (row, &group) in groups.iter().enumerate() {
-                if texts.is_null(row) || !passes(filter, row) {
+                if texts.is_null(row) || !passes_filter(filter, row) {
                     continue;
                 }
                 let text = texts.value(row);
                 let better = match &self.best[group] {
                     Datum::Text(best) => {
-                        (text.as_bytes() > best.as_bytes()) == self.greatest && text != &**best
+                        (text.as_bytes() > best.as_bytes()) == self.is_max && text != &**best
                     }
                     _ => true,
                 };
@@ -331,21 +337,21 @@ impl Extreme {
             }
             return Ok(());
         }
-        let (reader, mut rows) = (Reader::new(self.repr, array), 0..groups.len());
+        let (reader, mut rows) = (ColumnReader::new(self.repr, array), 0..groups.len());
         if self.best.len() == 1 && filter.is_none() && array.null_count() == 0 && self.repr != Repr::Oid {
             let numbers = widen(array);
             let all = numbers.values().iter().copied();
-            let best = if self.greatest { all.clone().max() } else { all.clone().min() };
+            let best = if self.is_max { all.clone().max() } else { all.clone().min() };
             rows = { all }.position(|number| Some(number) == best).map_or(0..0, |row| row..row + 1);
         }
         for (row, group) in rows.map(|row| (row, groups[row])) {
-            if array.is_null(row) || !passes(filter, row) {
+            if array.is_null(row) || !passes_filter(filter, row) {
                 continue;
             }
             let value = reader.get(row)?;
             let best = &mut self.best[group];
             let order = compare::cmp(0, &value, best);
-            if best.is_null() || (if self.greatest { order.is_gt() } else { order.is_lt() }) {
+            if best.is_null() || (if self.is_max { order.is_gt() } else { order.is_lt() }) {
                 *best = value;
             }
         }
@@ -353,7 +359,7 @@ impl Extreme {
     }
 }
 
-impl GroupsAccumulator for Extreme {
+impl GroupsAccumulator for MinMaxAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -363,7 +369,7 @@ impl GroupsAccumulator for Extreme {
     ) -> Result<()> {
         self.best.resize(total, Datum::Null);
         match values.first() {
-            Some(array) => self.take(array, groups, filter).map_err(to_datafusion),
+            Some(array) => self.accumulate(array, groups, filter).map_err(to_datafusion),
             None => Ok(()),
         }
     }
@@ -375,9 +381,9 @@ impl GroupsAccumulator for Extreme {
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let best = emit(&mut self.best, to);
         self.text_bytes -= best.iter().map(text_bytes).sum::<usize>();
-        let mut collector = Collector::new(self.repr, best.len());
-        best.iter().try_for_each(|value| collector.push(value)).map_err(to_datafusion)?;
-        Ok(collector.finish())
+        let mut builder = ColumnBuilder::new(self.repr, best.len());
+        best.iter().try_for_each(|value| builder.push(value)).map_err(to_datafusion)?;
+        Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -385,7 +391,7 @@ impl GroupsAccumulator for Extreme {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Extreme::new(self.repr, self.greatest), values, filter)
+        state_per_row(MinMaxAccumulator::new(self.repr, self.is_max), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -398,21 +404,26 @@ fn text_bytes(value: &Datum) -> usize {
 }
 
 /// An accumulator that returns the value in each group's first row.
-pub(crate) struct First {
+pub(crate) struct FirstValueAccumulator {
     repr: Repr,
     values: Vec<Option<Datum>>,
     bytes: usize,
 }
 
-impl First {
+impl FirstValueAccumulator {
     pub(crate) fn new(repr: Repr) -> Self {
-        First { repr, values: Vec::new(), bytes: 0 }
+        FirstValueAccumulator { repr, values: Vec::new(), bytes: 0 }
     }
 
-    fn take(&mut self, array: &ArrayRef, groups: &[usize], there: Option<&BooleanArray>) -> PgResult<()> {
-        let reader = Reader::new(self.repr, array);
+    fn accumulate(
+        &mut self,
+        array: &ArrayRef,
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+    ) -> PgResult<()> {
+        let reader = ColumnReader::new(self.repr, array);
         for (row, &group) in groups.iter().enumerate() {
-            if self.values[group].is_none() && passes(there, row) {
+            if self.values[group].is_none() && passes_filter(filter, row) {
                 let value = reader.get(row)?;
                 self.bytes += text_bytes(&value);
                 self.values[group] = Some(value);
@@ -422,7 +433,7 @@ impl First {
     }
 }
 
-impl GroupsAccumulator for First {
+impl GroupsAccumulator for FirstValueAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -432,14 +443,14 @@ impl GroupsAccumulator for First {
     ) -> Result<()> {
         self.values.resize(total, None);
         match values.first() {
-            Some(array) => self.take(array, groups, filter).map_err(to_datafusion),
+            Some(array) => self.accumulate(array, groups, filter).map_err(to_datafusion),
             None => Ok(()),
         }
     }
 
     fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
         self.values.resize(total, None);
-        self.take(&values[0], groups, Some(values[1].as_boolean())).map_err(to_datafusion)
+        self.accumulate(&values[0], groups, Some(values[1].as_boolean())).map_err(to_datafusion)
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
@@ -449,16 +460,16 @@ impl GroupsAccumulator for First {
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
         let values = emit(&mut self.values, to);
         self.bytes -= values.iter().flatten().map(text_bytes).sum::<usize>();
-        let mut collector = Collector::new(self.repr, values.len());
+        let mut builder = ColumnBuilder::new(self.repr, values.len());
         for value in &values {
-            collector.push(value.as_ref().unwrap_or(&Datum::Null)).map_err(to_datafusion)?;
+            builder.push(value.as_ref().unwrap_or(&Datum::Null)).map_err(to_datafusion)?;
         }
         let there: BooleanArray = values.iter().map(|value| Some(value.is_some())).collect();
-        Ok(vec![collector.finish(), Arc::new(there)])
+        Ok(vec![builder.finish(), Arc::new(there)])
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(First::new(self.repr), values, filter)
+        state_per_row(FirstValueAccumulator::new(self.repr), values, filter)
     }
 
     fn size(&self) -> usize {

@@ -1,10 +1,10 @@
 //! `count(DISTINCT x)` of integers and strings. All rows of a group must go to the same accumulator.
 
-use crate::accumulate::passes;
+use crate::accumulate::passes_filter;
 use crate::program_exec::schema_of_types;
 use crate::repr::widen;
 use crate::run::BATCH_ROWS;
-use crate::transition::no_parts;
+use crate::transition::partial_unsupported;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringViewArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -17,27 +17,27 @@ pub(crate) struct DistinctCounts {
     /// The (group, value) pairs counted so far.
     seen: HashSet<(usize, i64)>,
     /// Maps each distinct string to the ID that represents it in `seen`.
-    texts: HashMap<Box<str>, i64>,
+    text_ids: HashMap<Box<str>, i64>,
     text_bytes: usize,
 }
 
 impl DistinctCounts {
-    fn number_of(&mut self, text: &str) -> i64 {
-        self.texts.get(text).copied().unwrap_or_else(|| {
+    fn intern_text(&mut self, text: &str) -> i64 {
+        self.text_ids.get(text).copied().unwrap_or_else(|| {
             self.text_bytes += text.len();
-            self.texts.insert(text.into(), self.texts.len() as i64 + 1);
-            self.texts.len() as i64
+            self.text_ids.insert(text.into(), self.text_ids.len() as i64 + 1);
+            self.text_ids.len() as i64
         })
     }
 
     pub(crate) fn seen_bytes(&self) -> usize {
-        self.seen.allocation_size() + self.texts.allocation_size() + self.text_bytes
+        self.seen.allocation_size() + self.text_ids.allocation_size() + self.text_bytes
     }
 
     /// Resets the accumulator and returns the (group number, value) pairs that it had counted, for spilling.
     pub(crate) fn take_seen(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
         let empty = DistinctCounts { counts: vec![0; self.counts.len()], ..DistinctCounts::default() };
-        let DistinctCounts { seen, texts: numbers, .. } = std::mem::replace(self, empty);
+        let DistinctCounts { seen, text_ids: numbers, .. } = std::mem::replace(self, empty);
         let mut texts = vec![Box::default(); numbers.len()];
         numbers.into_iter().for_each(|(text, number)| texts[number as usize - 1] = text);
         let mut seen = seen.into_iter();
@@ -57,7 +57,7 @@ impl DistinctCounts {
     }
 
     /// Adds one to the count of each listed group.
-    pub(crate) fn count_once(&mut self, groups: &Int64Array) {
+    pub(crate) fn increment_counts(&mut self, groups: &Int64Array) {
         groups.values().iter().for_each(|group| self.counts[*group as usize] += 1);
     }
 }
@@ -73,11 +73,11 @@ impl GroupsAccumulator for DistinctCounts {
         self.counts.resize(total, 0);
         let Some(array) = values.first() else { return Ok(()) };
         let numbers = match array.as_string_view_opt() {
-            Some(texts) => Int64Array::from_unary(texts, |text| self.number_of(text)),
+            Some(texts) => Int64Array::from_unary(texts, |text| self.intern_text(text)),
             None => widen(array),
         };
         for (row, &group) in groups.iter().enumerate() {
-            if numbers.is_valid(row) && passes(filter, row) {
+            if numbers.is_valid(row) && passes_filter(filter, row) {
                 self.counts[group] += i64::from(self.seen.insert((group, numbers.value(row))));
             }
         }
@@ -90,15 +90,15 @@ impl GroupsAccumulator for DistinctCounts {
     }
 
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef], _: &[usize], _: usize) -> Result<()> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn size(&self) -> usize {

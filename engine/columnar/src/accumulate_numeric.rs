@@ -5,16 +5,16 @@
 //! Numeric addition is exact and keeps the larger scale, so the result depends neither on row order nor on how the rows
 //! are partitioned.
 
-use crate::accumulate::{bigint, each_row_alone, emit, passes, quotient, sum_at, sums_array};
+use crate::accumulate::{emit, numeric_average, passes_filter, state_per_row, sum_at, sums_array, to_bigint};
 use crate::error::to_datafusion;
-use crate::numeric_kernels::aligned;
-use crate::repr::{Collector, Repr};
+use crate::numeric_kernels::align_scales;
+use crate::repr::{ColumnBuilder, Repr};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
-use redoubt_access::value::Values;
+use redoubt_access::value::ValueReader;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::numeric::Numeric;
@@ -22,45 +22,45 @@ use std::sync::Arc;
 
 /// One group's sum.
 #[derive(Clone, Default)]
-pub(crate) struct Sum {
+pub(crate) struct NumericSum {
     pub count: i64,
     /// The sum, in units of `10^-scale`.
     units: i128,
     scale: u32,
     /// The sum of the values that could not be added to `units`.
-    rest: Option<Box<Numeric>>,
+    overflow: Option<Box<Numeric>>,
 }
 
-impl Sum {
-    pub(crate) fn of_integer(value: i64) -> Sum {
-        Sum { count: 1, units: value.into(), ..Sum::default() }
+impl NumericSum {
+    pub(crate) fn from_integer(value: i64) -> NumericSum {
+        NumericSum { count: 1, units: value.into(), ..NumericSum::default() }
     }
 
-    pub(crate) fn of_numeric(numbers: &BinaryViewArray, row: usize) -> PgResult<Sum> {
-        let mut sum = Sum::of_integer(0);
+    pub(crate) fn from_numeric(numbers: &BinaryViewArray, row: usize) -> PgResult<NumericSum> {
+        let mut sum = NumericSum::from_integer(0);
         sum.add(numbers, row).map(|()| sum)
     }
 
-    pub(crate) fn merge(&mut self, part: &Sum) -> PgResult<()> {
+    pub(crate) fn merge(&mut self, part: &NumericSum) -> PgResult<()> {
         self.count += part.count;
         if !self.add_units(part.units, part.scale) {
-            self.add_rest(&part.whole()?)?;
+            self.add_overflow(&part.units_as_numeric()?)?;
         }
-        part.rest.as_ref().map_or(Ok(()), |rest| self.add_rest(rest))
+        part.overflow.as_ref().map_or(Ok(()), |rest| self.add_overflow(rest))
     }
 
     /// Returns a sum of integers as a bigint, or NULL if there were no values.
     pub(crate) fn as_bigint(&self) -> PgResult<Datum> {
-        if self.count == 0 { Ok(Datum::Null) } else { bigint(self.units) }
+        if self.count == 0 { Ok(Datum::Null) } else { to_bigint(self.units) }
     }
 
-    pub(crate) fn push_result(&self, average: bool, collector: &mut Collector) -> PgResult<()> {
-        let units = Some((self.units, self.scale)).filter(|_| self.count > 0 && self.rest.is_none());
+    pub(crate) fn push_result(&self, average: bool, collector: &mut ColumnBuilder) -> PgResult<()> {
+        let units = Some((self.units, self.scale)).filter(|_| self.count > 0 && self.overflow.is_none());
         match (
             collector,
-            if average { units.and_then(|sum| decimal::quotient(sum, self.count)) } else { units },
+            if average { units.and_then(|sum| decimal::divide_by_count(sum, self.count)) } else { units },
         ) {
-            (Collector::Numeric(to, _), Some(units)) => decimal::push_units(to, units),
+            (ColumnBuilder::Numeric(to, _), Some(units)) => decimal::push_units(to, units),
             (collector, _) => collector.push(&self.result(average)?)?,
         }
         Ok(())
@@ -70,7 +70,7 @@ impl Sum {
         if decimal::units_at(numbers, row).is_some_and(|(units, scale)| self.add_units(units, scale)) {
             return Ok(());
         }
-        self.add_rest(&numeric(decimal::datum_at(numbers, row)?)?)
+        self.add_overflow(&into_numeric(decimal::datum_at(numbers, row)?)?)
     }
 
     /// Adds a scaled integer. Returns false, leaving the sum unchanged, if it would overflow.
@@ -83,42 +83,42 @@ impl Sum {
             (self.units, self.scale) = (sum, scale);
             return true;
         }
-        let sum = aligned((self.units, self.scale), (units, scale))
+        let sum = align_scales((self.units, self.scale), (units, scale))
             .and_then(|(own, other, scale)| Some((own.checked_add(other)?, scale)));
         sum.inspect(|sum| (self.units, self.scale) = *sum).is_some()
     }
 
-    fn add_rest(&mut self, value: &Numeric) -> PgResult<()> {
-        let sum = match &self.rest {
+    fn add_overflow(&mut self, value: &Numeric) -> PgResult<()> {
+        let sum = match &self.overflow {
             Some(rest) => rest.plus(value)?,
             None => value.clone(),
         };
-        self.rest = Some(Box::new(sum));
+        self.overflow = Some(Box::new(sum));
         Ok(())
     }
 
     /// Converts `units` to a numeric with display scale `scale`.
-    fn whole(&self) -> PgResult<Numeric> {
-        numeric(decimal::datum((self.units, self.scale))?)
+    fn units_as_numeric(&self) -> PgResult<Numeric> {
+        into_numeric(decimal::to_datum((self.units, self.scale))?)
     }
 
     fn total(&self) -> PgResult<Numeric> {
-        match &self.rest {
-            None => self.whole(),
-            Some(rest) => self.whole()?.plus(rest),
+        match &self.overflow {
+            None => self.units_as_numeric(),
+            Some(rest) => self.units_as_numeric()?.plus(rest),
         }
     }
 
     fn result(&self, average: bool) -> PgResult<Datum> {
         match (self.count, average) {
             (0, _) => Ok(Datum::Null),
-            (count, true) => quotient(self.total()?, count),
+            (count, true) => numeric_average(self.total()?, count),
             (_, false) => Ok(Datum::numeric(self.total()?)),
         }
     }
 }
 
-fn numeric(datum: Datum) -> PgResult<Numeric> {
+fn into_numeric(datum: Datum) -> PgResult<Numeric> {
     match datum {
         Datum::Numeric(value) => Ok(Numeric::clone(&value)),
         other => Err(other.mismatch("numeric")),
@@ -126,14 +126,14 @@ fn numeric(datum: Datum) -> PgResult<Numeric> {
 }
 
 /// The accumulator for `sum` and `avg` of numerics, with one sum per group.
-pub(crate) struct ExactSums {
-    average: bool,
-    sums: Vec<Sum>,
+pub(crate) struct NumericSumAccumulator {
+    is_average: bool,
+    sums: Vec<NumericSum>,
 }
 
-impl ExactSums {
-    pub(crate) fn new(average: bool) -> Self {
-        ExactSums { average, sums: Vec::new() }
+impl NumericSumAccumulator {
+    pub(crate) fn new(is_average: bool) -> Self {
+        NumericSumAccumulator { is_average, sums: Vec::new() }
     }
 
     fn add(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
@@ -151,11 +151,11 @@ impl ExactSums {
                 }
             });
             return left_over.into_iter().try_for_each(|(group, units)| {
-                self.sums[group].add_rest(&numeric(decimal::datum((units, scale))?)?)
+                self.sums[group].add_overflow(&into_numeric(decimal::to_datum((units, scale))?)?)
             });
         }
         for (row, &group) in groups.iter().enumerate() {
-            if numbers.is_valid(row) && passes(filter, row) {
+            if numbers.is_valid(row) && passes_filter(filter, row) {
                 self.sums[group].count += 1;
                 self.sums[group].add(numbers, row)?;
             }
@@ -167,13 +167,14 @@ impl ExactSums {
         let (counts, scales) = (states[0].as_primitive::<Int64Type>(), states[2].as_primitive::<Int32Type>());
         let (units, rests) = (states[1].as_primitive(), states[3].as_binary::<i64>());
         for (row, &group) in groups.iter().enumerate() {
-            let rest =
-                rests.is_valid(row).then(|| numeric(Values::new(rests.value(row)).read()?).map(Box::new));
-            self.sums[group].merge(&Sum {
+            let rest = rests
+                .is_valid(row)
+                .then(|| into_numeric(ValueReader::new(rests.value(row)).read()?).map(Box::new));
+            self.sums[group].merge(&NumericSum {
                 count: counts.value(row),
                 units: sum_at(units, row).unwrap_or(0),
                 scale: scales.value(row) as u32,
-                rest: rest.transpose()?,
+                overflow: rest.transpose()?,
             })?;
         }
         Ok(())
@@ -183,9 +184,9 @@ impl ExactSums {
         let sums = emit(&mut self.sums, to);
         let counts = Int64Array::from_iter_values(sums.iter().map(|sum| sum.count));
         let scales = Int32Array::from_iter_values(sums.iter().map(|sum| sum.scale as i32));
-        let mut rests = Collector::new(Repr::Encoded, sums.len());
+        let mut rests = ColumnBuilder::new(Repr::Encoded, sums.len());
         for sum in &sums {
-            match &sum.rest {
+            match &sum.overflow {
                 Some(rest) => rests.push(&Datum::numeric((**rest).clone())).map_err(to_datafusion)?,
                 None => rests.push_null(),
             }
@@ -195,7 +196,7 @@ impl ExactSums {
     }
 }
 
-impl GroupsAccumulator for ExactSums {
+impl GroupsAccumulator for NumericSumAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -203,7 +204,7 @@ impl GroupsAccumulator for ExactSums {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        self.sums.resize(total, Sum::default());
+        self.sums.resize(total, NumericSum::default());
         match values.first() {
             Some(array) => self.add(array, groups, filter).map_err(to_datafusion),
             None => Ok(()),
@@ -211,17 +212,17 @@ impl GroupsAccumulator for ExactSums {
     }
 
     fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.sums.resize(total, Sum::default());
+        self.sums.resize(total, NumericSum::default());
         self.merge(values, groups).map_err(to_datafusion)
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let sums = emit(&mut self.sums, to);
-        let mut collector = Collector::new(Repr::Numeric, sums.len());
+        let mut builder = ColumnBuilder::new(Repr::Numeric, sums.len());
         sums.iter()
-            .try_for_each(|sum| sum.push_result(self.average, &mut collector))
+            .try_for_each(|sum| sum.push_result(self.is_average, &mut builder))
             .map_err(to_datafusion)?;
-        Ok(collector.finish())
+        Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -229,45 +230,49 @@ impl GroupsAccumulator for ExactSums {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(ExactSums::new(self.average), values, filter)
+        state_per_row(NumericSumAccumulator::new(self.is_average), values, filter)
     }
 
     fn size(&self) -> usize {
-        self.sums.capacity() * size_of::<Sum>()
+        self.sums.capacity() * size_of::<NumericSum>()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::accumulate::PLAIN;
+    use crate::accumulate::DEFAULT_ENV;
     use redoubt_functions::{io, types};
 
-    fn stored(texts: &[&str]) -> ArrayRef {
-        let mut collector = Collector::new(Repr::Numeric, texts.len());
+    fn numeric_array(texts: &[&str]) -> ArrayRef {
+        let mut builder = ColumnBuilder::new(Repr::Numeric, texts.len());
         for text in texts {
-            collector.push(&io::input(types::NUMERIC, -1, text, &*PLAIN).unwrap()).unwrap();
+            builder.push(&io::input(types::NUMERIC, -1, text, &*DEFAULT_ENV).unwrap()).unwrap();
         }
-        collector.finish()
+        builder.finish()
     }
 
     /// Checks the sum both when computed at once and when merged from one partial state per row.
     fn check(texts: &[&str], expect: &str) {
-        let array = stored(texts);
+        let array = numeric_array(texts);
         let groups = vec![0; texts.len()];
-        let mut whole = ExactSums::new(false);
+        let mut whole = NumericSumAccumulator::new(false);
         whole.update_batch(std::slice::from_ref(&array), &groups, None, 1).unwrap();
         let parts = whole.convert_to_state(&[array], None).unwrap();
-        let mut merged = ExactSums::new(false);
+        let mut merged = NumericSumAccumulator::new(false);
         merged.merge_batch(&parts, &groups, 1).unwrap();
         for sums in [&mut whole, &mut merged] {
             let result = sums.sums[0].result(false).unwrap();
-            assert_eq!(io::output_string(&result, types::NUMERIC, &*PLAIN).unwrap(), expect, "{texts:?}");
+            assert_eq!(
+                io::output_string(&result, types::NUMERIC, &*DEFAULT_ENV).unwrap(),
+                expect,
+                "{texts:?}"
+            );
         }
     }
 
     #[test]
-    fn sums_are_exact_and_show_the_largest_scale() {
+    fn sums_are_exact_and_keep_the_largest_scale() {
         check(&["1.5", "2.25", "-0.000"], "3.750");
         check(&["0", "0.00"], "0.00");
         check(&["99999999999999999999", "0.000000000000000001"], "99999999999999999999.000000000000000001");

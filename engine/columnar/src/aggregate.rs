@@ -5,13 +5,15 @@
 //! aggregation and spilling. All others run the row executor's transition functions over the rows in order
 //! ([`crate::transition`]).
 
-use crate::accumulate::{Average, Counting, Extreme, First, Summing};
+use crate::accumulate::{
+    CountAccumulator, FirstValueAccumulator, IntegerAvgAccumulator, IntegerSumAccumulator, MinMaxAccumulator,
+};
 use crate::accumulate_distinct::DistinctCounts;
-use crate::accumulate_numeric::ExactSums;
+use crate::accumulate_numeric::NumericSumAccumulator;
 use crate::error::to_datafusion;
-use crate::evaluate::Surroundings;
+use crate::evaluate::EvalContext;
 use crate::repr::Repr;
-use crate::transition::Transitions;
+use crate::transition::TransitionAccumulator;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Field, FieldRef};
 use datafusion_common::{Result, ScalarValue};
@@ -27,7 +29,7 @@ use std::sync::Arc;
 
 /// Selects the implementation of an aggregate call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Kind {
+pub(crate) enum AggregateKind {
     /// `count(*)`.
     CountRows,
     /// `count(x)`.
@@ -55,96 +57,125 @@ pub(crate) enum Kind {
     Call(NodeId, usize),
 }
 
-impl Kind {
+impl AggregateKind {
     /// Chooses the implementation for an aggregate call.
-    pub(crate) fn of_call(call: &AggCall, proc_oid: Oid, arg: Option<Repr>, node: NodeId, at: usize) -> Kind {
+    pub(crate) fn for_call(
+        call: &AggCall,
+        proc_oid: Oid,
+        arg: Option<Repr>,
+        node: NodeId,
+        at: usize,
+    ) -> AggregateKind {
         const COUNT_ROWS: Oid = 2803;
         const COUNT_VALUES: Oid = 2147;
         let plain = call.distinct.is_none() && call.order.is_empty();
         let is_by_bytes =
             matches!(call.distinct.as_deref(), Some([equality]) if equality.type_oid != types::BPCHAR);
         match (proc_oid, arg) {
-            (COUNT_ROWS, _) if plain => Kind::CountRows,
-            (COUNT_VALUES, Some(_)) if plain => Kind::CountValues,
+            (COUNT_ROWS, _) if plain => AggregateKind::CountRows,
+            (COUNT_VALUES, Some(_)) if plain => AggregateKind::CountValues,
             (COUNT_VALUES, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == Repr::Text) => {
-                Kind::CountDistinct
+                AggregateKind::CountDistinct
             }
-            (2108, Some(Repr::Int4)) | (2109, Some(Repr::Int2)) if plain => Kind::SumInt8,
-            (2107, Some(Repr::Int8)) if plain => Kind::SumNumeric,
+            (2108, Some(Repr::Int4)) | (2109, Some(Repr::Int2)) if plain => AggregateKind::SumInt8,
+            (2107, Some(Repr::Int8)) if plain => AggregateKind::SumNumeric,
             (2100, Some(Repr::Int8)) | (2101, Some(Repr::Int4)) | (2102, Some(Repr::Int2)) if plain => {
-                Kind::Average
+                AggregateKind::Average
             }
-            (2114, Some(Repr::Numeric)) if plain => Kind::SumExact,
-            (2103, Some(Repr::Numeric)) if plain => Kind::AverageExact,
+            (2114, Some(Repr::Numeric)) if plain => AggregateKind::SumExact,
+            (2103, Some(Repr::Numeric)) if plain => AggregateKind::AverageExact,
             // DISTINCT does not affect `min` and `max`.
-            (oid, Some(repr)) if MINIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Min,
-            (oid, Some(repr)) if MAXIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Max,
-            _ => Kind::Call(node, at),
+            (oid, Some(repr)) if MIN_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.collated => {
+                AggregateKind::Min
+            }
+            (oid, Some(repr)) if MAX_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.collated => {
+                AggregateKind::Max
+            }
+            _ => AggregateKind::Call(node, at),
         }
     }
 
     /// Whether the aggregate supports partial aggregation: states computed separately can be merged.
-    pub(crate) fn has_parts(self) -> bool {
-        !matches!(self, Kind::Call(..) | Kind::CountDistinct)
+    pub(crate) fn supports_partial(self) -> bool {
+        !matches!(self, AggregateKind::Call(..) | AggregateKind::CountDistinct)
     }
 }
 
 /// The OIDs of `min` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
-const MINIMA: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
+const MIN_PROC_OIDS: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
 /// The OIDs of `max` for the same types.
-const MAXIMA: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
+const MAX_PROC_OIDS: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
 
-fn has_order(repr: Repr) -> bool {
-    repr.is_identity() && !matches!(repr, Repr::Bool | Repr::Uuid | Repr::Bytea)
+fn has_native_order(repr: Repr) -> bool {
+    repr.is_natively_comparable() && !matches!(repr, Repr::Bool | Repr::Uuid | Repr::Bytea)
 }
 
 /// An aggregate function, with the Arrow layouts of its arguments and result.
 pub(crate) struct PgAggregate {
-    pub kind: Kind,
+    pub kind: AggregateKind,
     pub args: Vec<Repr>,
     pub result: Repr,
-    pub around: Arc<Surroundings>,
+    pub eval_context: Arc<EvalContext>,
     signature: Signature,
 }
 
 impl PgAggregate {
-    pub(crate) fn new(kind: Kind, args: Vec<Repr>, result: Repr, around: Arc<Surroundings>) -> Self {
-        PgAggregate { kind, args, result, around, signature: Signature::variadic_any(Volatility::Immutable) }
-    }
-
-    /// Returns the column types of a partial state.
-    fn state(&self) -> Vec<DataType> {
-        let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result.data_type());
-        match self.kind {
-            Kind::CountRows | Kind::CountValues | Kind::CountDistinct => vec![count],
-            Kind::SumInt8 | Kind::SumNumeric => vec![sum],
-            Kind::Average => vec![count, sum],
-            // The row count, the scaled-integer sum, its scale, and the sum of the values that are not scaled integers.
-            Kind::SumExact | Kind::AverageExact => {
-                vec![count, sum, DataType::Int32, Repr::Encoded.data_type()]
-            }
-            Kind::Min | Kind::Max | Kind::Call(..) => vec![value],
-            // The value, and a flag for whether it has been set, since the value itself may be NULL.
-            Kind::First => vec![value, DataType::Boolean],
+    pub(crate) fn new(
+        kind: AggregateKind,
+        args: Vec<Repr>,
+        result: Repr,
+        eval_context: Arc<EvalContext>,
+    ) -> Self {
+        PgAggregate {
+            kind,
+            args,
+            result,
+            eval_context,
+            signature: Signature::variadic_any(Volatility::Immutable),
         }
     }
 
-    pub(crate) fn groups(&self) -> Result<Box<dyn GroupsAccumulator>> {
+    /// Returns the column types of a partial state.
+    fn state_types(&self) -> Vec<DataType> {
+        let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result.data_type());
+        match self.kind {
+            AggregateKind::CountRows | AggregateKind::CountValues | AggregateKind::CountDistinct => {
+                vec![count]
+            }
+            AggregateKind::SumInt8 | AggregateKind::SumNumeric => vec![sum],
+            AggregateKind::Average => vec![count, sum],
+            // The row count, the scaled-integer sum, its scale, and the sum of the values that are not scaled integers.
+            AggregateKind::SumExact | AggregateKind::AverageExact => {
+                vec![count, sum, DataType::Int32, Repr::Encoded.data_type()]
+            }
+            AggregateKind::Min | AggregateKind::Max | AggregateKind::Call(..) => vec![value],
+            // The value, and a flag for whether it has been set, since the value itself may be NULL.
+            AggregateKind::First => vec![value, DataType::Boolean],
+        }
+    }
+
+    pub(crate) fn new_accumulator(&self) -> Result<Box<dyn GroupsAccumulator>> {
         Ok(match self.kind {
-            Kind::CountRows => Box::new(Counting::new(false)),
-            Kind::CountValues => Box::new(Counting::new(true)),
-            Kind::CountDistinct => Box::new(DistinctCounts::default()),
-            Kind::SumInt8 => Box::new(Summing::new(Repr::Int8)),
-            Kind::SumNumeric => Box::new(Summing::new(Repr::Numeric)),
-            Kind::Average => Box::new(Average::new()),
-            Kind::SumExact => Box::new(ExactSums::new(false)),
-            Kind::AverageExact => Box::new(ExactSums::new(true)),
-            Kind::Min => Box::new(Extreme::new(self.result, false)),
-            Kind::Max => Box::new(Extreme::new(self.result, true)),
-            Kind::First => Box::new(First::new(self.result)),
-            Kind::Call(node, at) => Box::new(
-                Transitions::new(self.around.clone(), node, at, self.args.clone(), self.result)
-                    .map_err(to_datafusion)?,
+            AggregateKind::CountRows => Box::new(CountAccumulator::new(false)),
+            AggregateKind::CountValues => Box::new(CountAccumulator::new(true)),
+            AggregateKind::CountDistinct => Box::new(DistinctCounts::default()),
+            AggregateKind::SumInt8 => Box::new(IntegerSumAccumulator::new(Repr::Int8)),
+            AggregateKind::SumNumeric => Box::new(IntegerSumAccumulator::new(Repr::Numeric)),
+            AggregateKind::Average => Box::new(IntegerAvgAccumulator::new()),
+            AggregateKind::SumExact => Box::new(NumericSumAccumulator::new(false)),
+            AggregateKind::AverageExact => Box::new(NumericSumAccumulator::new(true)),
+            AggregateKind::Min => Box::new(MinMaxAccumulator::new(self.result, false)),
+            AggregateKind::Max => Box::new(MinMaxAccumulator::new(self.result, true)),
+            AggregateKind::First => Box::new(FirstValueAccumulator::new(self.result)),
+            AggregateKind::Call(node, at) => Box::new(
+                TransitionAccumulator::new(
+                    self.eval_context.clone(),
+                    node,
+                    at,
+                    self.args.clone(),
+                    self.result,
+                )
+                .map_err(to_datafusion)?,
             ),
         })
     }
@@ -159,7 +190,7 @@ impl fmt::Debug for PgAggregate {
 impl PartialEq for PgAggregate {
     fn eq(&self, other: &Self) -> bool {
         (self.kind, &self.args, self.result) == (other.kind, &other.args, other.result)
-            && Arc::ptr_eq(&self.around, &other.around)
+            && Arc::ptr_eq(&self.eval_context, &other.eval_context)
     }
 }
 
@@ -185,7 +216,7 @@ impl AggregateUDFImpl for PgAggregate {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
-        let fields = self.state().into_iter().enumerate();
+        let fields = self.state_types().into_iter().enumerate();
         Ok(fields
             .map(|(at, column)| Arc::new(Field::new(format!("{}[{at}]", args.name), column, true)))
             .collect())
@@ -196,11 +227,14 @@ impl AggregateUDFImpl for PgAggregate {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        self.groups()
+        self.new_accumulator()
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(OneGroup { groups: std::sync::Mutex::new(self.groups()?), kind: self.kind }))
+        Ok(Box::new(SingleGroupAccumulator {
+            groups: std::sync::Mutex::new(self.new_accumulator()?),
+            kind: self.kind,
+        }))
     }
 
     fn order_sensitivity(&self) -> datafusion_expr::utils::AggregateOrderSensitivity {
@@ -209,13 +243,13 @@ impl AggregateUDFImpl for PgAggregate {
 }
 
 /// The accumulator for an aggregate without GROUP BY, which has a single group.
-struct OneGroup {
+struct SingleGroupAccumulator {
     // DataFusion requires accumulators to be Sync, though it never shares one. The row executor's states are not Sync.
     groups: std::sync::Mutex<Box<dyn GroupsAccumulator>>,
-    kind: Kind,
+    kind: AggregateKind,
 }
 
-impl OneGroup {
+impl SingleGroupAccumulator {
     fn groups(&mut self) -> Result<&mut dyn GroupsAccumulator> {
         match self.groups.get_mut() {
             Ok(groups) => Ok(&mut **groups),
@@ -224,23 +258,23 @@ impl OneGroup {
     }
 }
 
-impl fmt::Debug for OneGroup {
+impl fmt::Debug for SingleGroupAccumulator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "OneGroup({:?})", self.kind)
+        write!(f, "SingleGroupAccumulator({:?})", self.kind)
     }
 }
 
-fn rows_of(values: &[ArrayRef]) -> Vec<usize> {
+fn single_group_indices(values: &[ArrayRef]) -> Vec<usize> {
     vec![0; values.first().map_or(0, |array| array.len())]
 }
 
-impl Accumulator for OneGroup {
+impl Accumulator for SingleGroupAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.groups()?.update_batch(values, &rows_of(values), None, 1)
+        self.groups()?.update_batch(values, &single_group_indices(values), None, 1)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.groups()?.merge_batch(states, &rows_of(states), 1)
+        self.groups()?.merge_batch(states, &single_group_indices(states), 1)
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {

@@ -1,12 +1,12 @@
 //! The column cache's second tier: packed columns in one unlinked temporary file, which disappears when the process
 //! exits.
 
-use crate::packed::{Distances, Form, Packed};
+use crate::packed::{PackedColumn, PackedEncoding, PackedOffsets};
 use crate::repr::Repr;
 use arrow::array::{ArrayData, ArrayRef, make_array};
 use arrow::buffer::{BooleanBuffer, Buffer, MutableBuffer, NullBuffer};
 use parking_lot::Mutex;
-use redoubt_exec::{TempFile, Work, WorkSpace};
+use redoubt_exec::{TempFile, WorkLimits, WorkSpace};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -20,10 +20,10 @@ struct CacheFile {
     directory: PathBuf,
     /// Created when the first column is written.
     file: OnceLock<Option<TempFile>>,
-    space: Mutex<Space>,
+    space: Mutex<BlockAllocator>,
 }
 
-struct Space {
+struct BlockAllocator {
     free: Vec<u32>,
     /// Blocks with this number or a higher one have never been allocated.
     end: u32,
@@ -32,24 +32,24 @@ struct Space {
 
 /// Lets the column cache store up to `limit_bytes` in a file in `directory`. Only the first call in a process has any
 /// effect.
-pub fn cache_columns_in_file(directory: PathBuf, limit_bytes: u64) {
+pub fn enable_cache_file(directory: PathBuf, limit_bytes: u64) {
     let limit = u32::try_from(limit_bytes / BLOCK_BYTES as u64).unwrap_or(u32::MAX);
-    let space = Mutex::new(Space { free: Vec::new(), end: 0, limit });
+    let space = Mutex::new(BlockAllocator { free: Vec::new(), end: 0, limit });
     FILE.get_or_init(|| CacheFile { directory, file: OnceLock::new(), space });
 }
 
 /// Returns the free space in the cache file, in bytes.
-pub(crate) fn room_bytes() -> usize {
-    FILE.get().map_or(0, |file| file.space.lock().room() * BLOCK_BYTES)
+pub(crate) fn free_bytes() -> usize {
+    FILE.get().map_or(0, |file| file.space.lock().free_blocks() * BLOCK_BYTES)
 }
 
-impl Space {
-    fn room(&self) -> usize {
+impl BlockAllocator {
+    fn free_blocks(&self) -> usize {
         self.free.len() + (self.limit - self.end) as usize
     }
 
-    fn take(&mut self, count: usize) -> Option<Vec<u32>> {
-        (count <= self.room()).then(|| {
+    fn allocate(&mut self, count: usize) -> Option<Vec<u32>> {
+        (count <= self.free_blocks()).then(|| {
             let mut blocks = self.free.split_off(self.free.len().saturating_sub(count));
             let new = self.end..self.end + (count - blocks.len()) as u32;
             self.end = new.end;
@@ -60,35 +60,37 @@ impl Space {
 }
 
 /// One column of a row group, stored in the cache file. Its blocks are freed on drop.
-pub(crate) struct Filed {
+pub(crate) struct FileColumn {
     blocks: Vec<u32>,
     checksum: u32,
 }
 
-impl Filed {
+impl FileColumn {
     /// Writes a column's batches to the file. Returns `None` if the file is full. After a write error, such as a full
     /// disk, the file stops growing.
-    pub(crate) fn write(batches: &[Packed]) -> Option<Filed> {
+    pub(crate) fn write(batches: &[PackedColumn]) -> Option<FileColumn> {
         let cache = FILE.get()?;
         let mut bytes = encode(batches);
         bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
-        let blocks = cache.space.lock().take(bytes.len() / BLOCK_BYTES)?;
-        let mut filed = Filed { blocks, checksum: crc32c::crc32c(&bytes) };
-        let make = || Work::standard(&WorkSpace::new(cache.directory.clone(), 0)).make_file(BLOCK_BYTES).ok();
-        let mut parts = filed.blocks.iter().zip(bytes.chunks(BLOCK_BYTES));
+        let blocks = cache.space.lock().allocate(bytes.len() / BLOCK_BYTES)?;
+        let mut file_column = FileColumn { blocks, checksum: crc32c::crc32c(&bytes) };
+        let make = || {
+            WorkLimits::with_defaults(&WorkSpace::new(cache.directory.clone(), 0)).make_file(BLOCK_BYTES).ok()
+        };
+        let mut parts = file_column.blocks.iter().zip(bytes.chunks(BLOCK_BYTES));
         let file = cache.file.get_or_init(make).as_ref();
         if file.is_some_and(|file| parts.all(|(block, part)| file.write((*block).into(), part).is_ok())) {
-            return Some(filed);
+            return Some(file_column);
         }
         tracing::warn!("the column cache could not write to its file, which stays at its size");
-        filed.blocks.clear();
+        file_column.blocks.clear();
         let mut space = cache.space.lock();
         space.limit = space.end;
         None
     }
 
     /// Reads the column back. Returns `None` if it is corrupt or unreadable.
-    pub(crate) fn read(&self, repr: Repr) -> Option<Vec<Packed>> {
+    pub(crate) fn read(&self, repr: Repr) -> Option<Vec<PackedColumn>> {
         let file = FILE.get()?.file.get()?.as_ref()?;
         let mut bytes = MutableBuffer::from_len_zeroed(self.bytes());
         for (block, part) in self.blocks.iter().zip(bytes.chunks_mut(BLOCK_BYTES)) {
@@ -102,124 +104,133 @@ impl Filed {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Filed>() + size_of_val(&self.blocks[..])
+        size_of::<FileColumn>() + size_of_val(&self.blocks[..])
     }
 }
 
-impl Drop for Filed {
+impl Drop for FileColumn {
     fn drop(&mut self) {
         FILE.get().into_iter().for_each(|file| file.space.lock().free.append(&mut self.blocks));
     }
 }
 
 /// Serialises columns as 64-bit integers and length-prefixed buffers in their in-memory layout.
-struct Writer(Vec<u8>);
+struct ColumnSerializer(Vec<u8>);
 
-fn encode(batches: &[Packed]) -> Vec<u8> {
-    let mut out = Writer(Vec::new());
-    out.number(batches.len());
+fn encode(batches: &[PackedColumn]) -> Vec<u8> {
+    let mut out = ColumnSerializer(Vec::new());
+    out.put_usize(batches.len());
     for batch in batches {
-        match &batch.form {
-            Form::Plain(array) => out.number(0).array(array),
-            Form::Dictionary { values, keys } => out.number(1).buffer(keys.inner()).array(values),
-            Form::Distances { least, greatest, scale, distances, nulls } => {
-                let (width, buffer) = match distances {
-                    Distances::Short(all) => (2, all.inner()),
-                    Distances::Medium(all) => (4, all.inner()),
-                    Distances::Long(all) => (8, all.inner()),
+        match &batch.encoding {
+            PackedEncoding::Plain(array) => out.put_usize(0).put_array(array),
+            PackedEncoding::Dictionary { values, keys } => {
+                out.put_usize(1).put_buffer(keys.inner()).put_array(values)
+            }
+            PackedEncoding::FrameOfReference { min, max, scale, offsets, nulls } => {
+                let (width, buffer) = match offsets {
+                    PackedOffsets::U16(all) => (2, all.inner()),
+                    PackedOffsets::U32(all) => (4, all.inner()),
+                    PackedOffsets::U64(all) => (8, all.inner()),
                 };
-                out.number(width).buffer(buffer).word(*least).word(*greatest).word((*scale).into());
-                out.nulls(nulls.as_ref());
+                out.put_usize(width).put_buffer(buffer).put_i64(*min).put_i64(*max).put_i64((*scale).into());
+                out.put_nulls(nulls.as_ref());
             }
         }
     }
     out.0
 }
 
-impl Writer {
-    fn word(&mut self, word: i64) -> &mut Self {
+impl ColumnSerializer {
+    fn put_i64(&mut self, word: i64) -> &mut Self {
         self.0.extend(word.to_le_bytes());
         self
     }
 
-    fn number(&mut self, number: usize) -> &mut Self {
-        self.word(number as i64)
+    fn put_usize(&mut self, number: usize) -> &mut Self {
+        self.put_i64(number as i64)
     }
 
-    fn buffer(&mut self, buffer: &Buffer) -> &mut Self {
-        self.number(buffer.len());
+    fn put_buffer(&mut self, buffer: &Buffer) -> &mut Self {
+        self.put_usize(buffer.len());
         self.0.resize(self.0.len().next_multiple_of(ALIGNMENT), 0);
         self.0.extend_from_slice(buffer);
         self
     }
 
-    fn nulls(&mut self, nulls: Option<&NullBuffer>) {
-        self.number(nulls.map_or(0, NullBuffer::len));
+    fn put_nulls(&mut self, nulls: Option<&NullBuffer>) {
+        self.put_usize(nulls.map_or(0, NullBuffer::len));
         if let Some(nulls) = nulls.filter(|nulls| !nulls.is_empty()) {
-            self.buffer(&nulls.inner().sliced());
+            self.put_buffer(&nulls.inner().sliced());
         }
     }
 
-    fn array(&mut self, array: &ArrayRef) {
+    fn put_array(&mut self, array: &ArrayRef) {
         let data = array.to_data();
-        self.number(data.len()).number(data.offset()).nulls(data.nulls());
-        data.buffers().iter().fold(self.number(data.buffers().len()), Writer::buffer);
+        self.put_usize(data.len()).put_usize(data.offset()).put_nulls(data.nulls());
+        data.buffers().iter().fold(self.put_usize(data.buffers().len()), ColumnSerializer::put_buffer);
     }
 }
 
 /// Deserialises columns without copying: the buffers it returns are slices of `bytes`.
-struct Reader {
+struct ColumnDeserializer {
     bytes: Buffer,
-    at: usize,
+    offset: usize,
 }
 
-fn decode(repr: Repr, bytes: Buffer) -> Option<Vec<Packed>> {
-    let mut input = Reader { bytes, at: 0 };
-    (0..input.number()?).map(|_| Some(Packed { repr, form: input.form(repr)? })).collect()
+fn decode(repr: Repr, bytes: Buffer) -> Option<Vec<PackedColumn>> {
+    let mut input = ColumnDeserializer { bytes, offset: 0 };
+    (0..input.read_usize()?)
+        .map(|_| Some(PackedColumn { repr, encoding: input.read_encoding(repr)? }))
+        .collect()
 }
 
-impl Reader {
-    fn word(&mut self) -> Option<i64> {
-        let word = i64::from_le_bytes(*self.bytes.get(self.at..)?.first_chunk()?);
-        self.at += size_of::<i64>();
+impl ColumnDeserializer {
+    fn read_i64(&mut self) -> Option<i64> {
+        let word = i64::from_le_bytes(*self.bytes.get(self.offset..)?.first_chunk()?);
+        self.offset += size_of::<i64>();
         Some(word)
     }
 
-    fn number(&mut self) -> Option<usize> {
-        self.word()?.try_into().ok()
+    fn read_usize(&mut self) -> Option<usize> {
+        self.read_i64()?.try_into().ok()
     }
 
-    fn buffer(&mut self) -> Option<Buffer> {
-        let (len, start) = (self.number()?, self.at.next_multiple_of(ALIGNMENT));
-        self.at = start.checked_add(len).filter(|end| *end <= self.bytes.len())?;
+    fn read_buffer(&mut self) -> Option<Buffer> {
+        let (len, start) = (self.read_usize()?, self.offset.next_multiple_of(ALIGNMENT));
+        self.offset = start.checked_add(len).filter(|end| *end <= self.bytes.len())?;
         Some(self.bytes.slice_with_length(start, len))
     }
 
-    fn nulls(&mut self) -> Option<Option<NullBuffer>> {
-        Some(match self.number()? {
+    fn read_nulls(&mut self) -> Option<Option<NullBuffer>> {
+        Some(match self.read_usize()? {
             0 => None,
-            len => Some(BooleanBuffer::new(self.buffer()?, 0, len).into()),
+            len => Some(BooleanBuffer::new(self.read_buffer()?, 0, len).into()),
         })
     }
 
-    fn array(&mut self, repr: Repr) -> Option<ArrayRef> {
+    fn read_array(&mut self, repr: Repr) -> Option<ArrayRef> {
         let data = ArrayData::builder(repr.data_type())
-            .len(self.number()?)
-            .offset(self.number()?)
-            .nulls(self.nulls()?);
-        let buffers = (0..self.number()?).map(|_| self.buffer()).collect::<Option<_>>()?;
+            .len(self.read_usize()?)
+            .offset(self.read_usize()?)
+            .nulls(self.read_nulls()?);
+        let buffers = (0..self.read_usize()?).map(|_| self.read_buffer()).collect::<Option<_>>()?;
         data.buffers(buffers).build().ok().map(make_array)
     }
 
-    fn form(&mut self, repr: Repr) -> Option<Form> {
-        let distances = match self.number()? {
-            0 => return self.array(repr).map(Form::Plain),
-            1 => return Some(Form::Dictionary { keys: self.buffer()?.into(), values: self.array(repr)? }),
-            2 => Distances::Short(self.buffer()?.into()),
-            4 => Distances::Medium(self.buffer()?.into()),
-            _ => Distances::Long(self.buffer()?.into()),
+    fn read_encoding(&mut self, repr: Repr) -> Option<PackedEncoding> {
+        let offsets = match self.read_usize()? {
+            0 => return self.read_array(repr).map(PackedEncoding::Plain),
+            1 => {
+                return Some(PackedEncoding::Dictionary {
+                    keys: self.read_buffer()?.into(),
+                    values: self.read_array(repr)?,
+                });
+            }
+            2 => PackedOffsets::U16(self.read_buffer()?.into()),
+            4 => PackedOffsets::U32(self.read_buffer()?.into()),
+            _ => PackedOffsets::U64(self.read_buffer()?.into()),
         };
-        let (least, greatest, scale) = (self.word()?, self.word()?, self.word()?.try_into().ok()?);
-        Some(Form::Distances { least, greatest, scale, distances, nulls: self.nulls()? })
+        let (min, max, scale) = (self.read_i64()?, self.read_i64()?, self.read_i64()?.try_into().ok()?);
+        Some(PackedEncoding::FrameOfReference { min, max, scale, offsets, nulls: self.read_nulls()? })
     }
 }

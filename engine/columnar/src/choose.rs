@@ -1,11 +1,14 @@
 //! Chooses the subtrees of a plan to offload to DataFusion.
 
-use crate::evaluate::Surroundings;
+use crate::evaluate::EvalContext;
 use crate::repr::is_opaque;
 use crate::run::DataFusion;
-use crate::subquery::is_read_in_part;
-use crate::transition::{collects, sort_keys};
-use crate::translate::{Refusal, Translator, depends_on_order, is_independent, is_supplied, only_copies};
+use crate::subquery::can_stop_early;
+use crate::transition::{has_growing_state, sort_keys};
+use crate::translate::{
+    Translator, Untranslatable, cannot_fail_after_first_row, depends_on_order, is_supplied_by_row_executor,
+    is_uncorrelated,
+};
 use crate::user_types::base_type;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
@@ -41,12 +44,12 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     let plan = Arc::new(plan);
     let roots: Vec<_> = plan.ctes.iter().flatten().map(|cte| cte.root).chain([plan.root]).collect();
     for root in &roots {
-        translatable(&plan, *root).map_err(|Refusal(what)| unsupported(&what))?;
+        check_translatable(&plan, *root).map_err(|Untranslatable(what)| unsupported(&what))?;
     }
-    if !plan.others().is_empty() {
+    if !plan.rule_plans().is_empty() {
         return Err(unsupported("statements that rules rewrite"));
     }
-    let mut plan = unshared(plan);
+    let mut plan = unwrap_plan(plan);
     roots.into_iter().for_each(|root| plan.offload(root, NAME));
     Ok(plan)
 }
@@ -55,23 +58,24 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
 /// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. Returns the new
 /// plan and the cost saved. If the competing plan `uses_indexes`, only subtrees that need no row-by-row processing are
 /// offloaded.
-pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
+pub fn offload_subtrees(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
     let scans = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::SeqScan(_)));
     let scanned_bytes = scans.map(|scan| scan.estimate.total * BYTES_PER_COST).sum::<f64>();
     let cached = (executor.cache_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
     let factor = cached * CACHED_FACTOR + (1.0 - cached) * UNCACHED_FACTOR;
-    let limits = Limits { min_cost, memory_bytes: executor.memory_bytes as f64, factor, uses_indexes };
-    let saved = run_once(&plan)
+    let limits =
+        OffloadCriteria { min_cost, memory_bytes: executor.memory_bytes as f64, factor, uses_indexes };
+    let saved = roots_run_once(&plan)
         .map(|(root, is_whole)| {
             let first = chosen.len();
-            choose(&plan, root, is_whole, &limits, &mut chosen);
-            let saved: f64 = chosen[first..].iter().map(|node| limits.saved(&plan, *node)).sum();
+            choose_subtrees(&plan, root, is_whole, &limits, &mut chosen);
+            let saved: f64 = chosen[first..].iter().map(|node| limits.cost_saved(&plan, *node)).sum();
             saved.min(plan.nodes[root.index()].estimate.total * (1.0 - factor))
         })
         .sum();
-    let mut plan = unshared(plan);
+    let mut plan = unwrap_plan(plan);
     for node in &chosen {
         plan.offload(*node, NAME);
     }
@@ -80,17 +84,17 @@ pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_inde
 
 /// Returns the root nodes of the statement and of its subqueries that run only once, each with whether all its rows are
 /// read.
-fn run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
+fn roots_run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
     let subplans = plan
         .subplans
         .iter()
-        .filter(|subplan| is_kept(plan, subplan))
-        .map(|subplan| (subplan.root, !is_read_in_part(&subplan.kind)));
+        .filter(|subplan| is_result_cached(plan, subplan))
+        .map(|subplan| (subplan.root, !can_stop_early(&subplan.kind)));
     let others = subplans.chain(plan.ctes.iter().flatten().map(|cte| (cte.root, false)));
-    others.filter(|(root, _)| is_independent(plan, *root)).chain([(plan.root, true)])
+    others.filter(|(root, _)| is_uncorrelated(plan, *root)).chain([(plan.root, true)])
 }
 
-fn is_kept(plan: &Plan, subplan: &SubPlan) -> bool {
+fn is_result_cached(plan: &Plan, subplan: &SubPlan) -> bool {
     subplan.init
         || matches!(subplan.kind, SubPlanKind::HashedAny { .. })
         || matches!(plan.nodes[subplan.root.index()].kind, NodeKind::Material(_))
@@ -98,44 +102,45 @@ fn is_kept(plan: &Plan, subplan: &SubPlan) -> bool {
 
 /// The estimated cost of a plan with its subqueries that run once.
 pub fn total_cost(plan: &Plan) -> f64 {
-    run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
+    roots_run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
 }
 
 /// Whether every subquery of a plan runs only once. A plan that reruns a subquery needs its indexes.
 pub fn runs_subqueries_once(plan: &Plan) -> bool {
-    plan.subplans.iter().all(|subplan| is_kept(plan, subplan) && is_independent(plan, subplan.root))
+    plan.subplans.iter().all(|subplan| is_result_cached(plan, subplan) && is_uncorrelated(plan, subplan.root))
 }
 
 /// A lower bound on the cost of rerunning correlated subqueries for each outer row, which the planner's estimates omit.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rescans {
+pub struct RescanCosts {
     /// The cost of the subqueries that use no index.
-    pub scans: f64,
+    pub seq_scans: f64,
     /// The cost of the subqueries that use an index, multiplied by [`INDEX_FACTOR`].
-    pub look_ups: f64,
+    pub index_lookups: f64,
 }
 
-impl Rescans {
+impl RescanCosts {
     /// Estimates the rescan costs of a plan.
-    pub fn of(plan: &Plan) -> Rescans {
+    pub fn for_plan(plan: &Plan) -> RescanCosts {
         let is_rescanned = |(_, subplan): &(usize, &SubPlan)| {
             matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::Exists) && !subplan.init
         };
-        let (mut rescans, mut fetched) = (Rescans::default(), Vec::new());
+        let (mut rescans, mut fetched) = (RescanCosts::default(), Vec::new());
         for (at, subplan) in plan.subplans.iter().enumerate().filter(is_rescanned) {
             if fetched.is_empty() {
                 fetched = vec![1.0; plan.nodes.len()];
-                run_once(plan).for_each(|(root, _)| note_fetched(plan, root, 1.0, &mut fetched));
+                roots_run_once(plan)
+                    .for_each(|(root, _)| record_fetched_fractions(plan, root, 1.0, &mut fetched));
             }
             let nodes = plan.nodes.iter().zip(&fetched).filter(|(node, _)| has_outer_rows(node, at, subplan));
             let calls = nodes.map(|(node, share)| node.estimate.rows * share).reduce(f64::min).unwrap_or(1.0);
             let Estimate { startup, total, rows, .. } = plan.nodes[subplan.root.index()].estimate;
-            let read = if is_read_in_part(&subplan.kind) { 1.0 / rows.max(1.0) } else { 1.0 };
+            let read = if can_stop_early(&subplan.kind) { 1.0 / rows.max(1.0) } else { 1.0 };
             let cost = calls * (startup + (total - startup) * read);
             if has_index(plan, subplan.root) {
-                rescans.look_ups += cost * INDEX_FACTOR;
+                rescans.index_lookups += cost * INDEX_FACTOR;
             } else {
-                rescans.scans += cost;
+                rescans.seq_scans += cost;
             }
         }
         rescans
@@ -153,7 +158,7 @@ fn has_outer_rows(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
 }
 
 /// Records, for each node of a subtree, the fraction of its rows that will be fetched.
-fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
+fn record_fetched_fractions(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
     fetched[id.index()] = share;
     let node = &plan.nodes[id.index()];
     for child in children(&node.kind) {
@@ -161,52 +166,56 @@ fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
             NodeKind::Limit(_) => {
                 share * node.estimate.rows / plan.nodes[child.index()].estimate.rows.max(1.0)
             }
-            kind if blocks(kind) => 1.0,
+            kind if is_blocking(kind) => 1.0,
             _ => share,
         };
-        note_fetched(plan, child, share, fetched);
+        record_fetched_fractions(plan, child, share, fetched);
     }
 }
 
 /// Returns how much cheaper a plan's index scans are if their pages are in memory, as is assumed for DataFusion's
 /// columns.
-pub fn saved_in_memory(plan: &Plan) -> f64 {
-    run_once(plan).map(|(root, _)| saved_by_run(plan, root)).sum()
+pub fn cached_index_savings(plan: &Plan) -> f64 {
+    roots_run_once(plan).map(|(root, _)| subtree_index_savings(plan, root)).sum()
 }
 
-fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
+fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
     /// The cost of an index descent, and of fetching a row, when the pages are in memory.
     const SEARCH_COST: f64 = 0.5;
     const FETCH_COST: f64 = 0.2;
     let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
     let (total, kind) = (estimate(&id).total, &plan.nodes[id.index()].kind);
-    let saved =
-        match kind {
-            NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
-            NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
-            NodeKind::NestedLoop(join) if !join.params.is_empty() => {
-                saved_by_run(plan, join.outer) + estimate(&join.outer).rows * saved_by_run(plan, join.inner)
-            }
-            // This node's estimate includes its init plans. Those that run once are also counted separately.
-            NodeKind::Result { child: None, .. } => init_plans(plan, id)
-                .map(|root| {
-                    if is_independent(plan, root) { estimate(&root).total } else { saved_by_run(plan, root) }
-                })
-                .sum::<f64>(),
-            _ => {
-                // A limit, a cache or a merge join incurs only part of its inputs' cost.
-                let inputs = children(kind);
-                let paid =
-                    (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
-                paid * inputs.iter().map(|input| saved_by_run(plan, *input)).sum::<f64>()
-            }
-        };
+    let saved = match kind {
+        NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
+        NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
+        NodeKind::NestedLoop(join) if !join.params.is_empty() => {
+            subtree_index_savings(plan, join.outer)
+                + estimate(&join.outer).rows * subtree_index_savings(plan, join.inner)
+        }
+        // This node's estimate includes its init plans. Those that run once are also counted separately.
+        NodeKind::Result { child: None, .. } => init_plans(plan, id)
+            .map(|root| {
+                if is_uncorrelated(plan, root) {
+                    estimate(&root).total
+                } else {
+                    subtree_index_savings(plan, root)
+                }
+            })
+            .sum::<f64>(),
+        _ => {
+            // A limit, a cache or a merge join incurs only part of its inputs' cost.
+            let inputs = children(kind);
+            let paid =
+                (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
+            paid * inputs.iter().map(|input| subtree_index_savings(plan, *input)).sum::<f64>()
+        }
+    };
     saved.min(total * (1.0 - CACHED_FACTOR)).max(0.0)
 }
 
 /// Whether a plan contains an index, bitmap or TID scan.
 pub fn uses_indexes(plan: &Plan) -> bool {
-    run_once(plan).any(|(root, _)| has_index(plan, root))
+    roots_run_once(plan).any(|(root, _)| has_index(plan, root))
 }
 
 fn has_index(plan: &Plan, node: NodeId) -> bool {
@@ -224,7 +233,7 @@ fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
 }
 
 /// Takes the plan back out of its `Arc`. No other reference may remain.
-fn unshared(plan: Arc<Plan>) -> Plan {
+fn unwrap_plan(plan: Arc<Plan>) -> Plan {
     Arc::try_unwrap(plan).expect("what examined the plan is gone")
 }
 
@@ -234,15 +243,15 @@ pub(crate) fn unsupported(what: &str) -> PgError {
 }
 
 /// The cost and memory thresholds for offloading a subtree.
-struct Limits {
+struct OffloadCriteria {
     min_cost: f64,
     memory_bytes: f64,
     factor: f64,
     uses_indexes: bool,
 }
 
-impl Limits {
-    fn saved(&self, plan: &Plan, node: NodeId) -> f64 {
+impl OffloadCriteria {
+    fn cost_saved(&self, plan: &Plan, node: NodeId) -> f64 {
         let estimate = plan.nodes[node.index()].estimate;
         estimate.total * (1.0 - self.factor) - estimate.rows * ROW_COST - supplied_cost(plan, node)
     }
@@ -251,12 +260,12 @@ impl Limits {
 /// Returns the cost of the nodes in an offloaded subtree that the row executor still runs.
 fn supplied_cost(plan: &Plan, node: NodeId) -> f64 {
     let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
-    let own = if is_supplied(kind) { estimate.total + estimate.rows * ROW_COST } else { 0.0 };
+    let own = if is_supplied_by_row_executor(kind) { estimate.total + estimate.rows * ROW_COST } else { 0.0 };
     own + children(kind).into_iter().map(|child| supplied_cost(plan, child)).sum::<f64>()
 }
 
 /// Whether a subtree takes rows from the row executor, or reads columns of a type that has no vectorised kernels.
-fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
+fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
         && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.range].kind
@@ -264,28 +273,35 @@ fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
         let mut types = scan.columns.iter().map(|(attno, _)| desc.attrs[*attno as usize - 1].type_oid);
         return types.any(|type_oid| is_opaque(base_type(&plan.base_types, type_oid)));
     }
-    is_supplied(kind) || children(kind).into_iter().any(|child| works_by_rows(plan, child))
+    is_supplied_by_row_executor(kind)
+        || children(kind).into_iter().any(|child| needs_row_processing(plan, child))
 }
 
 /// Collects, top-down, the largest subtrees worth offloading. `is_whole` says whether all of the node's rows are read;
 /// if not, the row executor would compute only the rows that are fetched.
-fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chosen: &mut Vec<NodeId>) {
+fn choose_subtrees(
+    plan: &Arc<Plan>,
+    node: NodeId,
+    is_whole: bool,
+    limits: &OffloadCriteria,
+    chosen: &mut Vec<NodeId>,
+) {
     let here = &plan.nodes[node.index()];
     if here.estimate.total < limits.min_cost {
         return;
     }
-    let fits = held_bytes(plan, node) <= limits.memory_bytes;
+    let fits = unspillable_bytes(plan, node) <= limits.memory_bytes;
     // These nodes cannot be the root of an offloaded subtree: a hash join expects its input directly below its Hash
     // node.
     let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
     if fits
-        && (is_whole || only_copies(plan, node))
+        && (is_whole || cannot_fail_after_first_row(plan, node))
         && !is_part
-        && !is_better_by_rows(plan, node)
-        && !(limits.uses_indexes && works_by_rows(plan, node))
-        && pays(plan, node)
-        && limits.saved(plan, node) > 0.0
-        && translatable(plan, node).is_ok()
+        && !prefers_row_executor(plan, node)
+        && !(limits.uses_indexes && needs_row_processing(plan, node))
+        && benefits_from_offload(plan, node)
+        && limits.cost_saved(plan, node) > 0.0
+        && check_translatable(plan, node).is_ok()
     {
         chosen.push(node);
         return;
@@ -293,21 +309,21 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
     let (children, is_whole) = match &here.kind {
         // Do not offload inputs that are rescanned: DataFusion would have to start anew each time.
         NodeKind::NestedLoop(join) => (vec![join.outer], is_whole),
-        NodeKind::RecursiveUnion(union) => (vec![union.start], is_whole),
+        NodeKind::RecursiveUnion(union) => (vec![union.non_recursive_term], is_whole),
         NodeKind::Limit(limit) => (vec![limit.child], false),
         // A hashed SetOp needs one input after the other, and DataFusion would interleave them.
         NodeKind::SetOp(operation) if operation.hashed => {
             (children(&plan.nodes[operation.child.index()].kind), true)
         }
-        kind => (children(kind), is_whole || blocks(kind)),
+        kind => (children(kind), is_whole || is_blocking(kind)),
     };
-    children.into_iter().for_each(|child| choose(plan, child, is_whole, limits, chosen));
+    children.into_iter().for_each(|child| choose_subtrees(plan, child, is_whole, limits, chosen));
 }
 
 /// Whether the row executor is faster for a subtree. That is so if the subtree prunes partitions at run time, which
 /// only the row executor does; aggregates documents or arrays, which would be decoded an extra time here; or has a
 /// top-N sort under a collator, where a sort key would be built for each string although one comparison would do.
-fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
+fn prefers_row_executor(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
         is_opaque(call.result_type)
             && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(is_opaque))
@@ -316,12 +332,12 @@ fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
         NodeKind::Append { pruning: Some(_), .. } => true,
         NodeKind::Sort { keys, bound: Some(_), .. } if keys.iter().any(|key| key.collator.is_some()) => true,
         NodeKind::Aggregate(groups) if groups.calls.iter().any(nests) => true,
-        kind => children(kind).into_iter().any(|child| is_better_by_rows(plan, child)),
+        kind => children(kind).into_iter().any(|child| prefers_row_executor(plan, child)),
     }
 }
 
 /// Whether a node consumes all of its input before returning its first row.
-fn blocks(kind: &NodeKind) -> bool {
+fn is_blocking(kind: &NodeKind) -> bool {
     match kind {
         NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
         kind => matches!(kind, NodeKind::Sort { .. } | NodeKind::Hash(_)),
@@ -330,7 +346,7 @@ fn blocks(kind: &NodeKind) -> bool {
 
 /// Whether a subtree aggregates, joins, filters or does a top-N sort. A plain scan gains nothing from going through
 /// Arrow.
-fn pays(plan: &Plan, node: NodeId) -> bool {
+fn benefits_from_offload(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     matches!(
         kind,
@@ -341,12 +357,12 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
             | NodeKind::Unique { .. }
             | NodeKind::Sort { bound: Some(_), .. }
     ) || plan.nodes[node.index()].filter.is_some()
-        || children(kind).into_iter().any(|child| pays(plan, child))
+        || children(kind).into_iter().any(|child| benefits_from_offload(plan, child))
 }
 
 /// Estimates the memory that a subtree needs at once and cannot spill: the inner sides of nested loops, one partition
 /// of each window, and aggregate states that grow.
-fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
+fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
     /// The overhead per buffered row, in addition to its columns.
     const ROW_BYTES: f64 = 32.0;
     /// The assumed ratio of a window's largest partition to its mean partition size.
@@ -366,22 +382,23 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
         }
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
-            let growing = aggregation.calls.iter().filter(|call| collects(call) || call.distinct.is_some());
+            let growing =
+                aggregation.calls.iter().filter(|call| has_growing_state(call) || call.distinct.is_some());
             aggregation.groups.max(1.0) * growing.count() as f64 * STATE_BYTES
                 + 2.0 * sorting as f64 * table(aggregation.child)
         }
-        kind if is_supplied(kind) => table(node),
+        kind if is_supplied_by_row_executor(kind) => table(node),
         _ => 0.0,
     };
-    own + children(kind).into_iter().map(|child| held_bytes(plan, child)).sum::<f64>()
+    own + children(kind).into_iter().map(|child| unspillable_bytes(plan, child)).sum::<f64>()
 }
 
 /// Checks whether a subtree can be translated, by a trial translation without open tables and with the values known at
 /// plan time.
-fn translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Refusal> {
+fn check_translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Untranslatable> {
     let env = PlainEnv::default();
-    let around = Arc::new(Surroundings::new(plan, &plan.frame, env));
-    let mut translator = Translator::new(&around, None, None, 1);
+    let eval_context = Arc::new(EvalContext::new(plan, &plan.frame, env));
+    let mut translator = Translator::new(&eval_context, None, None, 1);
     match translator.translate(node) {
         Ok(_) => Ok(()),
         // An invalid LIMIT is reported when it is evaluated at run time.

@@ -10,21 +10,21 @@
 
 use arrow::array::{Array, BinaryViewArray, BinaryViewBuilder};
 use arrow::buffer::NullBuffer;
-use redoubt_access::value::{Values, encode, numeric_units, put_numeric_units};
+use redoubt_access::value::{ValueReader, encode, numeric_units, put_numeric_units};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
 /// A number as an integer in units of `10^-scale`, and that scale.
-pub(crate) type Units = (i128, u32);
+pub(crate) type ScaledInt = (i128, u32);
 
 /// The largest scale of a number stored inline in a view.
 pub(crate) const MAX_SCALE: u32 = 18;
-const MARK: u64 = 12;
+const INLINE_HEADER: u64 = 12;
 const SCALE_SHIFT: u32 = 40;
 
 #[inline]
-pub(crate) fn view(units: i64, scale: u32) -> u128 {
-    u128::from(units as u64) << 64 | u128::from(u64::from(scale) << SCALE_SHIFT | MARK)
+pub(crate) fn inline_view(units: i64, scale: u32) -> u128 {
+    u128::from(units as u64) << 64 | u128::from(u64::from(scale) << SCALE_SHIFT | INLINE_HEADER)
 }
 
 #[inline]
@@ -35,7 +35,7 @@ pub(crate) fn units_of(view: u128) -> i64 {
 /// Returns the scale of an inline number, or `None` if the view refers to a heap encoding.
 #[inline]
 pub(crate) fn scale_of(view: u128) -> Option<u32> {
-    (view as u64 & ((1 << SCALE_SHIFT) - 1) == MARK).then_some((view as u64 >> SCALE_SHIFT) as u32)
+    (view as u64 & ((1 << SCALE_SHIFT) - 1) == INLINE_HEADER).then_some((view as u64 >> SCALE_SHIFT) as u32)
 }
 
 /// Returns the scale shared by all numbers in an array, if they are all inline and have the same scale.
@@ -50,43 +50,45 @@ pub(crate) fn common_scale(array: &BinaryViewArray) -> Option<u32> {
     scale_of(first).filter(|_| nulls.valid_indices().all(|row| views[row] as u64 == first as u64))
 }
 
-pub(crate) fn array(
+pub(crate) fn array_from_units(
     units: impl Iterator<Item = i64>,
     scale: u32,
     nulls: Option<NullBuffer>,
 ) -> BinaryViewArray {
-    BinaryViewArray::new(units.map(|units| view(units, scale)).collect(), Vec::new(), nulls)
+    BinaryViewArray::new(units.map(|units| inline_view(units, scale)).collect(), Vec::new(), nulls)
 }
 
 /// Returns the number in a row as a scaled integer, or `None` for NaN, infinities and very large or long numbers.
 #[inline]
-pub(crate) fn units_at(array: &BinaryViewArray, row: usize) -> Option<Units> {
+pub(crate) fn units_at(array: &BinaryViewArray, row: usize) -> Option<ScaledInt> {
     let view = array.views()[row];
     scale_of(view).map(|scale| (units_of(view).into(), scale)).or_else(|| numeric_units(array.value(row)))
 }
 
-pub(crate) fn units_of_datum(datum: &Datum) -> Option<Units> {
+pub(crate) fn units_of_datum(datum: &Datum) -> Option<ScaledInt> {
     let mut stored = Vec::new();
     encode(datum, &mut stored).ok().and_then(|()| numeric_units(&stored))
 }
 
-pub(crate) fn datum((units, scale): Units) -> PgResult<Datum> {
+pub(crate) fn to_datum((units, scale): ScaledInt) -> PgResult<Datum> {
     let mut stored = Vec::with_capacity(32);
     put_numeric_units(units, scale, &mut stored);
-    Values::new(&stored).read()
+    ValueReader::new(&stored).read()
 }
 
 /// Returns the number in a row, which must not be NULL.
 pub(crate) fn datum_at(array: &BinaryViewArray, row: usize) -> PgResult<Datum> {
     let view = array.views()[row];
-    scale_of(view)
-        .map_or_else(|| Values::new(array.value(row)).read(), |scale| datum((units_of(view).into(), scale)))
+    scale_of(view).map_or_else(
+        || ValueReader::new(array.value(row)).read(),
+        |scale| to_datum((units_of(view).into(), scale)),
+    )
 }
 
 #[inline]
-pub(crate) fn push_units(to: &mut BinaryViewBuilder, (units, scale): Units) {
+pub(crate) fn push_units(to: &mut BinaryViewBuilder, (units, scale): ScaledInt) {
     match i64::try_from(units) {
-        Ok(units) if scale <= MAX_SCALE => to.append_value(&view(units, scale).to_le_bytes()[4..]),
+        Ok(units) if scale <= MAX_SCALE => to.append_value(&inline_view(units, scale).to_le_bytes()[4..]),
         _ => {
             let mut stored = Vec::with_capacity(32);
             put_numeric_units(units, scale, &mut stored);
@@ -105,7 +107,7 @@ pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
 
 /// Divides by a count as numeric division does, with at least 16 significant digits, counted in groups of four. Returns
 /// `None` for large numbers.
-pub(crate) fn quotient((dividend, own_scale): Units, divisor: i64) -> Option<Units> {
+pub(crate) fn divide_by_count((dividend, own_scale): ScaledInt, divisor: i64) -> Option<ScaledInt> {
     let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
     // Returns the weight and value of the leading group of four digits. Groups are aligned at the decimal point.
     let lead = |number: u64, scale: u32| {
@@ -127,19 +129,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotients_are_those_of_numeric_division() {
+    fn quotients_match_numeric_division() {
         let sizes = [0, 1, 2, 3, 7, 9_999, 10_000, 10_001, 29_999, 123_456_789, 1 << 40, i64::MAX];
         for dividend in sizes.map(i128::from).into_iter().flat_map(|size| [size, -size]) {
             for (&divisor, scale) in
                 sizes[1..].iter().flat_map(|size| [0, 1, 2, 4, 7, 18].map(|scale| (size, scale)))
             {
-                let Some(units) = quotient((dividend, scale), divisor) else { continue };
-                let Ok(Datum::Numeric(sum)) = datum((dividend, scale)) else { panic!("not a number") };
-                let expect = crate::accumulate::quotient((*sum).clone(), divisor);
-                assert_eq!(format!("{:?}", datum(units)), format!("{expect:?}"), "{sum:?} / {divisor}");
+                let Some(units) = divide_by_count((dividend, scale), divisor) else { continue };
+                let Ok(Datum::Numeric(sum)) = to_datum((dividend, scale)) else { panic!("not a number") };
+                let expect = crate::accumulate::numeric_average((*sum).clone(), divisor);
+                assert_eq!(format!("{:?}", to_datum(units)), format!("{expect:?}"), "{sum:?} / {divisor}");
             }
         }
-        assert_eq!(quotient((3, 0), 2), Some((15 * 10_i128.pow(15), 16)));
-        assert_eq!(quotient((0, 0), 0), None);
+        assert_eq!(divide_by_count((3, 0), 2), Some((15 * 10_i128.pow(15), 16)));
+        assert_eq!(divide_by_count((0, 0), 0), None);
     }
 }

@@ -1,11 +1,11 @@
 //! Decodes heap blocks into Arrow arrays. The row executor's heap scan decides visibility.
 
 use crate::cache::ColumnId;
-use crate::repr::{Collector, Repr};
+use crate::repr::{ColumnBuilder, Repr};
 use crate::run::BATCH_ROWS;
 use crate::user_types::{BaseTypes, base_type, base_types};
 use arrow::array::ArrayRef;
-use redoubt_access::value::{Values, encode};
+use redoubt_access::value::{ValueReader, encode};
 use redoubt_access::{Direction, Heap, HeapScan, PartialTuple, Pushdown, StoredValue};
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
@@ -22,45 +22,45 @@ const ASSUMED_COMPRESSION: usize = 8;
 
 impl ColumnId {
     /// Returns the IDs of a table's columns that have an Arrow layout.
-    pub(crate) fn all(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
+    pub(crate) fn all_supported(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
         let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
         let bases = base_types(attributes.clone().map(|attribute| desc.attrs[attribute].type_oid), env)?;
-        Ok(attributes.filter_map(|attribute| ColumnId::of(desc, attribute, &bases)).collect())
+        Ok(attributes.filter_map(|attribute| ColumnId::for_attribute(desc, attribute, &bases)).collect())
     }
 
     /// Returns the ID of a column, or `None` if its type has no Arrow layout.
-    pub(crate) fn of(desc: &TupleDesc, attribute: usize, bases: &BaseTypes) -> Option<ColumnId> {
+    pub(crate) fn for_attribute(desc: &TupleDesc, attribute: usize, bases: &BaseTypes) -> Option<ColumnId> {
         let (attr, mut missing) = (&desc.attrs[attribute], Vec::new());
         encode(attr.missing.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing).ok()?;
         let (attribute, repr) = if attr.dropped {
             (usize::MAX, Repr::Encoded)
         } else {
-            (attribute, Repr::of_type(base_type(bases, attr.type_oid))?)
+            (attribute, Repr::for_type(base_type(bases, attr.type_oid))?)
         };
         Some(ColumnId { attribute, repr, missing: missing.into() })
     }
 }
 
-pub(crate) struct Decoder {
+pub(crate) struct BlockDecoder {
     heap: Arc<Heap>,
     scan: HeapScan,
     is_filtered: bool,
     blocks: std::vec::IntoIter<BlockNo>,
     rows_left_in_block: usize,
-    met: Vec<(usize, bool)>,
+    block_info: Vec<(usize, bool)>,
 }
 
-impl Decoder {
-    pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> Decoder {
-        let scan = HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end);
-        let scan = if heap.is_large(heap.nblocks()) { scan.once() } else { scan };
-        Decoder {
+impl BlockDecoder {
+    pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> BlockDecoder {
+        let scan = HeapScan::for_blocks(heap.clone(), snapshot.clone(), within.start, within.end);
+        let scan = if heap.is_large(heap.nblocks()) { scan.with_bulk_read() } else { scan };
+        BlockDecoder {
             heap: heap.clone(),
             scan,
             is_filtered: false,
             blocks: Vec::new().into_iter(),
             rows_left_in_block: 0,
-            met: Vec::new(),
+            block_info: Vec::new(),
         }
     }
 
@@ -71,32 +71,32 @@ impl Decoder {
             pushdown.into_iter().for_each(|pushdown| self.scan.push_down(pushdown));
         }
         (self.blocks, self.rows_left_in_block) = (blocks.into_iter(), 0);
-        self.met.clear();
+        self.block_info.clear();
     }
 
     /// Returns the result of [`HeapScan::enter`] for each block visited since `start`: its number of visible rows, and
     /// whether later snapshots see the same rows.
-    pub(crate) fn met(&self) -> &[(usize, bool)] {
-        &self.met
+    pub(crate) fn block_info(&self) -> &[(usize, bool)] {
+        &self.block_info
     }
 
     #[inline]
     fn has_row(&mut self) -> PgResult<bool> {
         while self.rows_left_in_block == 0 {
-            if self.met.len().is_multiple_of(self.heap.most_ahead()) {
+            if self.block_info.len().is_multiple_of(self.heap.max_read_ahead()) {
                 self.scan.read_ahead(self.blocks.as_slice().iter().copied());
             }
             let Some(block) = self.blocks.next() else { return Ok(false) };
-            let met = self.scan.enter(block)?;
+            let met = self.scan.seek_to_block(block)?;
             self.rows_left_in_block = met.0;
-            self.met.push(met);
+            self.block_info.push(met);
         }
         Ok(true)
     }
 
     /// Decodes the next batch of `columns`, which must be in attribute order. `known_rows` fixes the batch length when
     /// it must match cached columns.
-    pub(crate) fn batch(
+    pub(crate) fn next_batch(
         &mut self,
         columns: &[ColumnId],
         known_rows: Option<usize>,
@@ -107,56 +107,56 @@ impl Decoder {
         let (max_rows, max_bytes) =
             known_rows.map_or((BATCH_ROWS, MAX_BATCH_BYTES), |rows| (rows.max(1), usize::MAX));
         let expected_rows = max_rows.min((self.blocks.len() + 1) * (self.rows_left_in_block + 4));
-        let mut collectors: Vec<_> =
-            columns.iter().map(|id| Collector::new(id.repr, expected_rows)).collect();
+        let mut builders: Vec<_> =
+            columns.iter().map(|id| ColumnBuilder::new(id.repr, expected_rows)).collect();
         let (mut rows, mut bytes, mut unread_bytes) = (0, 0, 0);
         while rows < max_rows && bytes + unread_bytes < max_bytes && self.has_row()? {
             let (_, row) = self.scan.next_partial(Direction::Forward)?.expect("the block has a row left");
             self.rows_left_in_block -= 1;
             rows += 1;
-            let Some(tuple) = row.whole() else {
-                let (read, unread) = collect_with_long_values(&self.heap, row, columns, &mut collectors)?;
+            let Some(tuple) = row.as_plain() else {
+                let (read, unread) = append_toasted_row(&self.heap, row, columns, &mut builders)?;
                 (bytes, unread_bytes) = (bytes + read, unread_bytes + unread);
                 continue;
             };
             bytes += tuple.bytes().len();
             let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
-            for (collector, id) in collectors.iter_mut().zip(columns) {
+            for (builder, id) in builders.iter_mut().zip(columns) {
                 if id.attribute >= stored {
-                    collector.push_stored(&mut Values::new(&id.missing))?;
+                    builder.push_stored(&mut ValueReader::new(&id.missing))?;
                     continue;
                 }
                 for _ in next..id.attribute {
                     values.skip()?;
                 }
                 next = id.attribute + 1;
-                collector.push_stored(&mut values)?;
+                builder.push_stored(&mut values)?;
             }
         }
         redoubt_functions::memory::check()?;
-        Ok((rows, collectors.into_iter().map(Collector::finish).collect()))
+        Ok((rows, builders.into_iter().map(ColumnBuilder::finish).collect()))
     }
 }
 
 /// Appends the columns of a row that has TOASTed values. Returns the bytes read, and the approximate size of the row's
 /// other columns.
-fn collect_with_long_values(
+fn append_toasted_row(
     heap: &Heap,
     row: PartialTuple<'_>,
     columns: &[ColumnId],
-    collectors: &mut [Collector],
+    builders: &mut [ColumnBuilder],
 ) -> PgResult<(usize, usize)> {
     let size = |value: &StoredValue<'_>| match value {
         StoredValue::Inline(bytes) => bytes.len(),
-        StoredValue::Compressed(form) => redoubt_access::compression::expanded_bytes(form),
+        StoredValue::Compressed(form) => redoubt_access::compression::uncompressed_len(form),
         StoredValue::Unread(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION,
     };
     let values = heap.stored_values(row)?;
     let (mut read_bytes, mut other_bytes) = (0, values.iter().map(size).sum::<usize>());
-    for (collector, id) in collectors.iter_mut().zip(columns) {
+    for (builder, id) in builders.iter_mut().zip(columns) {
         let stored = values.get(id.attribute);
-        let bytes = heap.bytes_of(stored.copied().unwrap_or(StoredValue::Inline(&id.missing)))?;
-        collector.push_stored(&mut Values::new(&bytes))?;
+        let bytes = heap.read_stored_value(stored.copied().unwrap_or(StoredValue::Inline(&id.missing)))?;
+        builder.push_stored(&mut ValueReader::new(&bytes))?;
         read_bytes += bytes.len();
         other_bytes -= stored.map_or(0, size);
     }

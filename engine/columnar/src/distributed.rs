@@ -12,7 +12,7 @@ mod stages;
 mod task;
 
 pub(crate) use codec::stored;
-pub(crate) use coordinator::Team;
+pub(crate) use coordinator::ReaderSet;
 pub(crate) use meter::MeterExec;
 pub use peers::Peers;
 
@@ -22,9 +22,9 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 /// An instance's view of its cluster's readers, including itself if it is one. Readers are identified by their run IDs.
-pub trait Readers: Send + Sync {
+pub trait ReaderDirectory: Send + Sync {
     /// Returns the readers that are alive and not lagging far behind, always in the same order.
-    fn current(&self) -> Vec<u64>;
+    fn available(&self) -> Vec<u64>;
 
     /// Whether a message has recently been received from the reader.
     fn is_alive(&self, reader: u64) -> bool;
@@ -41,7 +41,7 @@ pub trait Readers: Send + Sync {
 
 /// A session's settings for distributing queries across readers.
 #[derive(Clone)]
-pub struct Sharing {
+pub struct DistributionOptions {
     /// This instance's connections to the readers.
     pub peers: Arc<Peers>,
     /// The maximum number of readers for one query.

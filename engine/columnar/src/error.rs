@@ -6,7 +6,7 @@ use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
 /// The marker that precedes a [`SentError`] in the text of an error received from a reader.
-const SENT: &str = "redoubt error: ";
+const SENT_ERROR_MARKER: &str = "redoubt error: ";
 
 /// The fields of an error that are sent between instances.
 #[derive(Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(crate) struct SentError {
 }
 
 impl SentError {
-    pub(crate) fn of(error: &PgError) -> SentError {
+    pub(crate) fn from_error(error: &PgError) -> SentError {
         let (report, code) = (error.fields(), error.code());
         SentError {
             code: std::array::from_fn(|at| code.as_str().as_bytes()[at].into()),
@@ -37,16 +37,17 @@ impl SentError {
 }
 
 /// Encodes a task's error so that gRPC can carry it and [`from_datafusion`] can recover it.
-pub(crate) fn for_coordinator(error: &DataFusionError) -> DataFusionError {
-    let sent = serde_json::to_string(&SentError::of(&from_datafusion(error))).expect("errors are JSON");
-    DataFusionError::Execution(format!("{SENT}{sent}"))
+pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError {
+    let sent =
+        serde_json::to_string(&SentError::from_error(&from_datafusion(error))).expect("errors are JSON");
+    DataFusionError::Execution(format!("{SENT_ERROR_MARKER}{sent}"))
 }
 
 /// Converts a library error to an internal error, unless its text contains an error sent by a reader.
-fn foreign(library: &str, error: &dyn std::fmt::Display) -> PgError {
+fn from_library(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
     let sent = text
-        .split_once(SENT)
+        .split_once(SENT_ERROR_MARKER)
         .and_then(|(_, json)| SentError::deserialize(&mut serde_json::Deserializer::from_str(json)).ok());
     sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SentError::into_error)
 }
@@ -63,7 +64,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             Some(ours) => ours.clone(),
             None => match inner.downcast_ref::<DataFusionError>() {
                 Some(nested) => from_datafusion(nested),
-                None => foreign("DataFusion", inner),
+                None => from_library("DataFusion", inner),
             },
         },
         DataFusionError::ArrowError(inner, _) => from_arrow(inner),
@@ -76,7 +77,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             error = error.detail(what.clone());
             error.hint("Raise redoubt.datafusion_mem, or set redoubt.executor to row.")
         }
-        other => foreign("DataFusion", other),
+        other => from_library("DataFusion", other),
     }
 }
 
@@ -86,11 +87,11 @@ fn from_arrow(error: &ArrowError) -> PgError {
             Some(nested) => from_datafusion(nested),
             None => match inner.downcast_ref::<PgError>() {
                 Some(ours) => ours.clone(),
-                None => foreign("Arrow", inner),
+                None => from_library("Arrow", inner),
             },
         },
         ArrowError::IoError(_, inner) => from_io(inner),
-        other => foreign("Arrow", other),
+        other => from_library("Arrow", other),
     }
 }
 

@@ -4,13 +4,13 @@
 //! suspends rows until its target step, so AND, OR, CASE and COALESCE evaluate their operands for exactly the same rows
 //! as the row executor, and raise errors for no others. The steps themselves are computed in `steps`.
 
-use crate::flow::{Flow, Rows};
-use crate::packed::{Form, Packed};
+use crate::flow::{BatchFlow, Selection};
+use crate::packed::{PackedColumn, PackedEncoding};
 use crate::repr::{Repr, repeat};
 use crate::session_values::SessionValues;
 use crate::steps;
-use crate::subquery::Answer;
-use crate::user_types::below_domains;
+use crate::subquery::SubqueryResult;
+use crate::user_types::strip_domains;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::interleave;
@@ -24,25 +24,25 @@ use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
 /// The context for evaluating expressions, shared by all tasks of one statement.
-pub(crate) struct Surroundings {
+pub(crate) struct EvalContext {
     /// `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
-    pub code: Code,
+    pub code: ProgramMetadata,
     /// A copy of the frame from when the subtree started, with its constants, parameters and outer values.
     pub frame: Vec<Datum>,
     /// The session's settings and timestamps.
     pub env: PlainEnv,
     /// For each `= ANY`, the first array that was constant for a whole batch, and its hash set.
-    pub sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
+    pub element_sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
     /// The subqueries' results, set before the subtree starts.
-    pub answers: Vec<OnceLock<PgResult<Answer>>>,
+    pub subquery_results: Vec<OnceLock<PgResult<SubqueryResult>>>,
     /// The values obtained from the session before the subtree starts.
-    pub of_session: OnceLock<SessionValues>,
+    pub session_values: OnceLock<SessionValues>,
 }
 
 /// The parts of the plan that program steps refer to.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Code {
+pub(crate) struct ProgramMetadata {
     pub call_sites: Vec<CallSite>,
     /// For each subquery, the program that computes the left-hand side of its comparison, and the slots that program
     /// writes. Empty for subqueries without a comparison.
@@ -51,7 +51,7 @@ pub(crate) struct Code {
     has_policies: bool,
 }
 
-impl Surroundings {
+impl EvalContext {
     pub(crate) fn new(plan: &Arc<Plan>, frame: &[Datum], env: PlainEnv) -> Self {
         let look_ups = plan.subplans.iter().map(|subplan| match &subplan.kind {
             SubPlanKind::HashedAny { left, keys, .. } => {
@@ -63,17 +63,29 @@ impl Surroundings {
         });
         let (mut call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);
         for type_oid in call_sites.iter_mut().flat_map(|site| &mut site.arg_types) {
-            *type_oid = below_domains(&plan.base_types, *type_oid);
+            *type_oid = strip_domains(&plan.base_types, *type_oid);
         }
-        let code =
-            Code { call_sites, look_ups: look_ups.collect(), array_caches, has_policies: plan.has_policies };
-        Surroundings { plan: Some(plan.clone()), ..Self::of_code(code, frame.to_vec(), env) }
+        let code = ProgramMetadata {
+            call_sites,
+            look_ups: look_ups.collect(),
+            array_caches,
+            has_policies: plan.has_policies,
+        };
+        EvalContext { plan: Some(plan.clone()), ..Self::without_plan(code, frame.to_vec(), env) }
     }
 
-    pub(crate) fn of_code(code: Code, frame: Vec<Datum>, env: PlainEnv) -> Self {
-        let sets = (0..code.array_caches).map(|_| OnceLock::new()).collect();
-        let answers = code.look_ups.iter().map(|_| OnceLock::new()).collect();
-        Surroundings { plan: None, code, frame, env, sets, answers, of_session: OnceLock::new() }
+    pub(crate) fn without_plan(code: ProgramMetadata, frame: Vec<Datum>, env: PlainEnv) -> Self {
+        let element_sets = (0..code.array_caches).map(|_| OnceLock::new()).collect();
+        let subquery_results = code.look_ups.iter().map(|_| OnceLock::new()).collect();
+        EvalContext {
+            plan: None,
+            code,
+            frame,
+            env,
+            element_sets,
+            subquery_results,
+            session_values: OnceLock::new(),
+        }
     }
 }
 
@@ -81,26 +93,26 @@ impl Surroundings {
 #[derive(Clone, Debug)]
 pub(crate) enum Column {
     /// The same value for all rows.
-    Same(Datum),
+    Constant(Datum),
     /// One value per row.
-    Each(Repr, ArrayRef),
+    PerRow(Repr, ArrayRef),
 }
 
 impl Column {
     /// Returns the layout, or `None` for a constant NULL.
     pub(crate) fn repr(&self) -> Option<Repr> {
         match self {
-            Column::Same(datum) => Repr::of_datum(datum),
-            Column::Each(repr, _) => Some(*repr),
+            Column::Constant(datum) => Repr::for_datum(datum),
+            Column::PerRow(repr, _) => Some(*repr),
         }
     }
 
     pub(crate) fn into_array(self, repr: Repr, rows: usize) -> PgResult<ArrayRef> {
         match self {
-            Column::Same(datum) => repeat(repr, &datum, rows),
-            Column::Each(held, array) if held == repr => Ok(array),
-            Column::Each(_, array) if array.null_count() == rows => repeat(repr, &Datum::Null, rows),
-            Column::Each(held, _) => {
+            Column::Constant(datum) => repeat(repr, &datum, rows),
+            Column::PerRow(held, array) if held == repr => Ok(array),
+            Column::PerRow(_, array) if array.null_count() == rows => repeat(repr, &Datum::Null, rows),
+            Column::PerRow(held, _) => {
                 Err(PgError::internal(format!("a column of layout {held:?} where {repr:?} is planned")))
             }
         }
@@ -109,25 +121,25 @@ impl Column {
 
 /// The values that one step wrote to a slot.
 #[derive(Clone)]
-enum Written {
+enum SlotValues {
     /// Values for only the rows that executed the step.
     Dense(Column),
     /// Values for all rows of the batch. Only those of the rows that executed the step are meaningful.
-    Whole(Packed),
+    FullBatch(PackedColumn),
 }
 
 /// The slot values of a batch while programs are evaluated over it.
 pub(crate) struct Batch<'s> {
-    around: &'s Surroundings,
+    eval_context: &'s EvalContext,
     /// For each slot, the writes made to it, in order, with the rows they apply to. They are merged only when a read
     /// spans several.
-    slots: Vec<Vec<(Rows, Written)>>,
+    slots: Vec<Vec<(Selection, SlotValues)>>,
     rows: usize,
 }
 
 impl<'s> Batch<'s> {
-    pub(crate) fn new(around: &'s Surroundings, rows: usize) -> Self {
-        Batch { around, slots: vec![Vec::new(); around.frame.len()], rows }
+    pub(crate) fn new(eval_context: &'s EvalContext, rows: usize) -> Self {
+        Batch { eval_context, slots: vec![Vec::new(); eval_context.frame.len()], rows }
     }
 
     pub(crate) fn rows(&self) -> usize {
@@ -135,28 +147,30 @@ impl<'s> Batch<'s> {
     }
 
     /// Sets a slot for all rows.
-    pub(crate) fn set(&mut self, slot: Slot, column: Packed) {
-        self.write(slot, &Rows::All, Written::Whole(column));
+    pub(crate) fn set(&mut self, slot: Slot, column: PackedColumn) {
+        self.write(slot, &Selection::All, SlotValues::FullBatch(column));
     }
 
-    pub(crate) fn set_same(&mut self, slot: Slot, value: Datum) {
-        self.write(slot, &Rows::All, Written::Dense(Column::Same(value)));
+    pub(crate) fn set_constant(&mut self, slot: Slot, value: Datum) {
+        self.write(slot, &Selection::All, SlotValues::Dense(Column::Constant(value)));
     }
 
     /// Returns a slot's values for the given rows, with NULL for rows that were not written.
-    pub(crate) fn get(&self, slot: Slot, rows: &Rows) -> PgResult<Column> {
-        self.read(slot, rows).map(|written| written.of(rows))
+    pub(crate) fn get(&self, slot: Slot, rows: &Selection) -> PgResult<Column> {
+        self.read(slot, rows).map(|written| written.into_column(rows))
     }
 
     /// Like `get`, but returns an array of the given layout.
-    pub(crate) fn array(&self, slot: Slot, repr: Repr, rows: &Rows) -> PgResult<ArrayRef> {
+    pub(crate) fn array(&self, slot: Slot, repr: Repr, rows: &Selection) -> PgResult<ArrayRef> {
         self.get(slot, rows)?.into_array(repr, rows.len(self.rows))
     }
 
     /// Returns a mask of the rows whose boolean slot equals `value`.
-    pub(crate) fn is(&self, slot: Slot, rows: &Rows, value: bool) -> PgResult<BooleanBuffer> {
+    pub(crate) fn equals_mask(&self, slot: Slot, rows: &Selection, value: bool) -> PgResult<BooleanBuffer> {
         match self.get(slot, rows)? {
-            Column::Same(datum) => Ok(self.alike(rows, matches!(datum, Datum::Bool(held) if held == value))),
+            Column::Constant(datum) => {
+                Ok(self.uniform_mask(rows, matches!(datum, Datum::Bool(held) if held == value)))
+            }
             column => {
                 let array = column.into_array(Repr::Bool, rows.len(self.rows))?;
                 let truths = array.as_boolean().values();
@@ -166,53 +180,53 @@ impl<'s> Batch<'s> {
         }
     }
 
-    fn has_value(&self, slot: Slot, rows: &Rows) -> PgResult<BooleanBuffer> {
+    fn not_null_mask(&self, slot: Slot, rows: &Selection) -> PgResult<BooleanBuffer> {
         Ok(match self.get(slot, rows)? {
-            Column::Same(datum) => self.alike(rows, !datum.is_null()),
-            Column::Each(_, array) => {
-                array.nulls().map_or_else(|| self.alike(rows, true), |nulls| nulls.inner().clone())
+            Column::Constant(datum) => self.uniform_mask(rows, !datum.is_null()),
+            Column::PerRow(_, array) => {
+                array.nulls().map_or_else(|| self.uniform_mask(rows, true), |nulls| nulls.inner().clone())
             }
         })
     }
 
-    fn alike(&self, rows: &Rows, value: bool) -> BooleanBuffer {
+    fn uniform_mask(&self, rows: &Selection, value: bool) -> BooleanBuffer {
         (if value { BooleanBuffer::new_set } else { BooleanBuffer::new_unset })(rows.len(self.rows))
     }
 
     /// Runs a program for the given rows, and returns the rows for which no conjunct failed.
-    pub(crate) fn run(&mut self, program: &Program, rows: Rows) -> PgResult<Rows> {
-        let mut flow = Flow::new(rows, self.rows);
+    pub(crate) fn run(&mut self, program: &Program, rows: Selection) -> PgResult<Selection> {
+        let mut flow = BatchFlow::new(rows, self.rows);
         for (at, step) in program.steps.iter().enumerate() {
-            flow.arrive(at as u32);
+            flow.resume_at(at as u32);
             if !flow.active.is_empty(self.rows) {
                 self.step(step, &mut flow)?;
             }
         }
-        flow.arrive(program.steps.len() as u32);
+        flow.resume_at(program.steps.len() as u32);
         Ok(flow.finish())
     }
 
-    fn step(&mut self, step: &Step, flow: &mut Flow) -> PgResult<()> {
+    fn step(&mut self, step: &Step, flow: &mut BatchFlow) -> PgResult<()> {
         let rows = &flow.active.clone();
         match *step {
             Step::Copy { from, to } => self.write(to, rows, self.read(from, rows)?),
-            Step::Require(condition) => flow.active = rows.those(&self.is(condition, rows, true)?),
-            Step::Jump(to) => flow.jump(to, &self.alike(rows, true)),
-            Step::JumpUnless { condition, to } => flow.jump(to, &!&self.is(condition, rows, true)?),
-            Step::JumpIfNotNull { value, to } => flow.jump(to, &self.has_value(value, rows)?),
+            Step::Require(condition) => flow.active = rows.filter(&self.equals_mask(condition, rows, true)?),
+            Step::Jump(to) => flow.jump(to, &self.uniform_mask(rows, true)),
+            Step::JumpUnless { condition, to } => flow.jump(to, &!&self.equals_mask(condition, rows, true)?),
+            Step::JumpIfNotNull { value, to } => flow.jump(to, &self.not_null_mask(value, rows)?),
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
                 // FALSE short-circuits an AND, and TRUE an OR.
                 let deciding = matches!(step, Step::Or { .. });
-                let decided = self.is(arg, rows, deciding)?;
+                let decided = self.equals_mask(arg, rows, deciding)?;
                 if first {
                     self.write(out, rows, self.read(arg, rows)?);
                 } else {
-                    let unknown = rows.those(&!&self.has_value(arg, rows)?);
-                    self.write(out, &unknown, Written::Dense(Column::Same(Datum::Null)));
+                    let unknown = rows.filter(&!&self.not_null_mask(arg, rows)?);
+                    self.write(out, &unknown, SlotValues::Dense(Column::Constant(Datum::Null)));
                     self.write(
                         out,
-                        &rows.those(&decided),
-                        Written::Dense(Column::Same(Datum::Bool(deciding))),
+                        &rows.filter(&decided),
+                        SlotValues::Dense(Column::Constant(Datum::Bool(deciding))),
                     );
                 }
                 flow.jump(end, &decided);
@@ -222,18 +236,19 @@ impl<'s> Batch<'s> {
         Ok(())
     }
 
-    fn compute(&mut self, step: &Step, rows: &Rows) -> PgResult<()> {
-        let around = self.around;
+    fn compute(&mut self, step: &Step, rows: &Selection) -> PgResult<()> {
+        let eval_context = self.eval_context;
         if let Step::SubPlan { id, .. } = step {
-            self.run(&around.code.look_ups[id.index()].0, rows.clone())?;
+            self.run(&eval_context.code.look_ups[id.index()].0, rows.clone())?;
         }
-        let (slots, out) = steps::slots(&around.code, step);
+        let (slots, out) = steps::input_output_slots(&eval_context.code, step);
         let operands = slots.iter().map(|slot| self.read(*slot, rows)).collect::<PgResult<Vec<_>>>()?;
         let result = match self.compute_packed(step, &operands, rows) {
             Some(result) => result,
             None => {
-                let operands: Vec<_> = operands.into_iter().map(|operand| operand.of(rows)).collect();
-                Written::Dense(steps::compute(around, step, &operands, rows.len(self.rows))?)
+                let operands: Vec<_> =
+                    operands.into_iter().map(|operand| operand.into_column(rows)).collect();
+                SlotValues::Dense(steps::compute(eval_context, step, &operands, rows.len(self.rows))?)
             }
         };
         self.write(out.expect("what was computed has a slot"), rows, result);
@@ -243,98 +258,105 @@ impl<'s> Batch<'s> {
     /// Computes a step whose operands are one packed column and constants, using only the column's dictionary or, for a
     /// comparison, its bounds. Those include values of other rows, so an error only means that this shortcut cannot be
     /// used.
-    fn compute_packed(&self, step: &Step, operands: &[Written], rows: &Rows) -> Option<Written> {
+    fn compute_packed(&self, step: &Step, operands: &[SlotValues], rows: &Selection) -> Option<SlotValues> {
         // A function's run time could leak information about rows hidden by row-level security.
-        if self.around.code.has_policies && !steps::only_compares(&self.around.code, step) {
+        if self.eval_context.code.has_policies && !steps::only_compares(&self.eval_context.code, step) {
             return None;
         }
         let mut varying =
-            operands.iter().filter(|operand| !matches!(operand, Written::Dense(Column::Same(_))));
-        let (Some(Written::Whole(packed)), None) = (varying.next(), varying.next()) else { return None };
+            operands.iter().filter(|operand| !matches!(operand, SlotValues::Dense(Column::Constant(_))));
+        let (Some(SlotValues::FullBatch(packed)), None) = (varying.next(), varying.next()) else {
+            return None;
+        };
         let over = |values: &ArrayRef| {
-            let operand = |operand: &Written| match operand {
-                Written::Dense(constant) => constant.clone(),
-                Written::Whole(_) => Column::Each(packed.repr, values.clone()),
+            let operand = |operand: &SlotValues| match operand {
+                SlotValues::Dense(constant) => constant.clone(),
+                SlotValues::FullBatch(_) => Column::PerRow(packed.repr, values.clone()),
             };
             match steps::compute(
-                self.around,
+                self.eval_context,
                 step,
                 &operands.iter().map(operand).collect::<Vec<_>>(),
                 values.len(),
             ) {
-                Ok(Column::Each(repr, results)) => Some((repr, results)),
+                Ok(Column::PerRow(repr, results)) => Some((repr, results)),
                 _ => None,
             }
         };
-        match &packed.form {
-            Form::Dictionary { values, keys } if values.len() * 2 <= rows.len(self.rows) => {
+        match &packed.encoding {
+            PackedEncoding::Dictionary { values, keys } if values.len() * 2 <= rows.len(self.rows) => {
                 let (repr, values) = over(values)?;
-                Some(Written::Whole(Packed { repr, form: Form::Dictionary { values, keys: keys.clone() } }))
+                Some(SlotValues::FullBatch(PackedColumn {
+                    repr,
+                    encoding: PackedEncoding::Dictionary { values, keys: keys.clone() },
+                }))
             }
-            _ if steps::is_inequality(&self.around.code, step) => {
+            _ if steps::is_inequality(&self.eval_context.code, step) => {
                 let (_, ends) = over(&packed.bounds()?)?;
                 let mut ends = ends.as_boolean().iter();
                 let (least, greatest) = (ends.next()??, ends.next()??);
-                (least == greatest).then_some(Written::Dense(Column::Same(Datum::Bool(least))))
+                (least == greatest).then_some(SlotValues::Dense(Column::Constant(Datum::Bool(least))))
             }
             _ => None,
         }
     }
 
-    fn write(&mut self, slot: Slot, rows: &Rows, written: Written) {
+    fn write(&mut self, slot: Slot, rows: &Selection, written: SlotValues) {
         let writes = &mut self.slots[slot.index()];
         match (rows, written) {
-            (Rows::All, Written::Dense(Column::Each(repr, array))) => {
-                *writes = vec![(Rows::All, Written::Whole(Packed::plain(repr, array)))]
+            (Selection::All, SlotValues::Dense(Column::PerRow(repr, array))) => {
+                *writes = vec![(Selection::All, SlotValues::FullBatch(PackedColumn::plain(repr, array)))]
             }
-            (Rows::All, written) => *writes = vec![(Rows::All, written)],
+            (Selection::All, written) => *writes = vec![(Selection::All, written)],
             (_, written) => writes.extend((!rows.is_empty(self.rows)).then(|| (rows.clone(), written))),
         }
     }
 
-    fn read(&self, slot: Slot, rows: &Rows) -> PgResult<Written> {
+    fn read(&self, slot: Slot, rows: &Selection) -> PgResult<SlotValues> {
         match self.slots[slot.index()].as_slice() {
-            [] => Ok(Written::Dense(Column::Same(self.around.frame[slot.index()].clone()))),
-            [.., (written_for, written)] if matches!(written_for, Rows::All) || written_for.is_same(rows) => {
+            [] => Ok(SlotValues::Dense(Column::Constant(self.eval_context.frame[slot.index()].clone()))),
+            [.., (written_for, written)]
+                if matches!(written_for, Selection::All) || written_for.ptr_eq(rows) =>
+            {
                 Ok(written.clone())
             }
-            writes => self.merge(writes, rows).map(Written::Dense),
+            writes => self.merge(writes, rows).map(SlotValues::Dense),
         }
     }
 
     /// Returns, for each of the rows, the last value written for it.
-    fn merge(&self, writes: &[(Rows, Written)], rows: &Rows) -> PgResult<Column> {
-        let columns: Vec<Column> = writes.iter().map(|(rows, written)| written.clone().of(rows)).collect();
-        let has_values =
-            |column: &&Column| !matches!(column, Column::Each(_, array) if array.null_count() == array.len());
+    fn merge(&self, writes: &[(Selection, SlotValues)], rows: &Selection) -> PgResult<Column> {
+        let columns: Vec<Column> =
+            writes.iter().map(|(rows, written)| written.clone().into_column(rows)).collect();
+        let has_values = |column: &&Column| !matches!(column, Column::PerRow(_, array) if array.null_count() == array.len());
         let Some(repr) = columns.iter().rev().filter(has_values).find_map(Column::repr) else {
-            return Ok(Column::Same(Datum::Null));
+            return Ok(Column::Constant(Datum::Null));
         };
         let (mut arrays, mut picks) = (vec![repeat(repr, &Datum::Null, 1)?], vec![(0, 0); self.rows]);
         for ((rows, _), column) in writes.iter().zip(columns) {
-            let (source, is_each) = (arrays.len(), matches!(column, Column::Each(..)));
+            let (source, is_each) = (arrays.len(), matches!(column, Column::PerRow(..)));
             rows.iter(self.rows)
                 .enumerate()
                 .for_each(|(at, row)| picks[row] = (source, if is_each { at } else { 0 }));
             arrays.push(column.into_array(repr, if is_each { rows.len(self.rows) } else { 1 })?);
         }
-        if let Rows::Some(rows) = rows {
+        if let Selection::Some(rows) = rows {
             picks = rows.iter().map(|row| picks[*row as usize]).collect();
         }
         let arrays: Vec<&dyn Array> = arrays.iter().map(|array| &**array).collect();
-        Ok(Column::Each(
+        Ok(Column::PerRow(
             repr,
             interleave(&arrays, &picks).map_err(|error| PgError::internal(error.to_string()))?,
         ))
     }
 }
 
-impl Written {
+impl SlotValues {
     /// Returns the values for `rows`, which must be the rows they were written or read for.
-    fn of(self, rows: &Rows) -> Column {
+    fn into_column(self, rows: &Selection) -> Column {
         match self {
-            Written::Dense(column) => column,
-            Written::Whole(packed) => Column::Each(packed.repr, packed.unpack(rows)),
+            SlotValues::Dense(column) => column,
+            SlotValues::FullBatch(packed) => Column::PerRow(packed.repr, packed.unpack(rows)),
         }
     }
 }
@@ -346,7 +368,7 @@ mod tests {
     use redoubt_functions::{CallContext, types};
     use redoubt_plan::program::SiteId;
 
-    fn tell(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    fn report_argument(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let [Datum::Text(text)] = args else { panic!("one text") };
         context.env.notice(PgError::internal(text.to_string()));
         Ok(Datum::Null)
@@ -363,25 +385,26 @@ mod tests {
             proc_oid: 0,
             name: "tell".into(),
         };
-        let code = Code { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
-        let around = Surroundings::of_code(code, vec![Datum::Null; 2], PlainEnv::default());
+        let code =
+            ProgramMetadata { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
+        let eval_context = EvalContext::without_plan(code, vec![Datum::Null; 2], PlainEnv::default());
         let (mut batch, texts) =
-            (Batch::new(&around, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
-        batch.set(Slot(0), Packed::new(Repr::Text, Arc::new(texts)));
+            (Batch::new(&eval_context, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
+        batch.set(Slot(0), PackedColumn::new(Repr::Text, Arc::new(texts)));
         let call = Step::Call {
-            function: tell,
+            function: report_argument,
             args: Slot(0),
             count: 1,
             strict: true,
             out: Slot(1),
             site: SiteId(0),
         };
-        batch.compute(&call, &Rows::of(vec![0, 1, 2, 3], 5)).expect("nothing fails");
-        assert_eq!(around.env.take_notices().iter().map(PgError::message).collect::<Vec<_>>(), expect);
+        batch.compute(&call, &Selection::from_indices(vec![0, 1, 2, 3], 5)).expect("nothing fails");
+        assert_eq!(eval_context.env.take_notices().iter().map(PgError::message).collect::<Vec<_>>(), expect);
     }
 
     #[test]
-    fn no_function_sees_what_a_policy_hides() {
+    fn functions_are_not_called_on_rows_hidden_by_a_policy() {
         check(false, &["a", "hidden"]);
         check(true, &["a"; 4]);
     }

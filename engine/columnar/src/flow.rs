@@ -6,48 +6,48 @@ use arrow::compute::take;
 
 /// A selection of rows from a batch.
 #[derive(Clone, Debug)]
-pub(crate) enum Rows {
+pub(crate) enum Selection {
     /// All rows of the batch.
     All,
     /// The rows with these indices, in ascending order.
     Some(ScalarBuffer<u32>),
 }
 
-impl Rows {
+impl Selection {
     /// Creates a selection from row indices in a batch of `total` rows.
-    pub(crate) fn of(rows: Vec<u32>, total: usize) -> Rows {
-        if rows.len() == total { Rows::All } else { Rows::Some(rows.into()) }
+    pub(crate) fn from_indices(rows: Vec<u32>, total: usize) -> Selection {
+        if rows.len() == total { Selection::All } else { Selection::Some(rows.into()) }
     }
 
     pub(crate) fn is_empty(&self, total: usize) -> bool {
         match self {
-            Rows::All => total == 0,
-            Rows::Some(rows) => rows.is_empty(),
+            Selection::All => total == 0,
+            Selection::Some(rows) => rows.is_empty(),
         }
     }
 
     pub(crate) fn len(&self, total: usize) -> usize {
         match self {
-            Rows::All => total,
-            Rows::Some(rows) => rows.len(),
+            Selection::All => total,
+            Selection::Some(rows) => rows.len(),
         }
     }
 
     pub(crate) fn iter(&self, total: usize) -> impl Iterator<Item = usize> {
         let (all, some) = match self {
-            Rows::All => (0..total, &[][..]),
-            Rows::Some(rows) => (0..0, &rows[..]),
+            Selection::All => (0..total, &[][..]),
+            Selection::Some(rows) => (0..0, &rows[..]),
         };
         all.chain(some.iter().map(|row| *row as usize))
     }
 
     /// Whether both selections share the same index buffer.
-    pub(crate) fn is_same(&self, other: &Rows) -> bool {
-        matches!((self, other), (Rows::Some(one), Rows::Some(other)) if one.ptr_eq(other))
+    pub(crate) fn ptr_eq(&self, other: &Selection) -> bool {
+        matches!((self, other), (Selection::Some(one), Selection::Some(other)) if one.ptr_eq(other))
     }
 
     /// Returns the selected rows whose bits are set. `bits` has one bit per selected row.
-    pub(crate) fn those(&self, bits: &BooleanBuffer) -> Rows {
+    pub(crate) fn filter(&self, bits: &BooleanBuffer) -> Selection {
         let count = bits.count_set_bits();
         if count == bits.len() {
             return self.clone();
@@ -62,24 +62,24 @@ impl Rows {
                 word &= word.wrapping_sub(1);
             }
         }
-        if let Rows::Some(rows) = self {
+        if let Selection::Some(rows) = self {
             places.iter_mut().for_each(|place| *place = rows[*place as usize]);
         }
-        Rows::Some(places.into())
+        Selection::Some(places.into())
     }
 
     /// Returns the values of the selected rows from `array`.
-    pub(crate) fn of_array(&self, array: &ArrayRef) -> ArrayRef {
+    pub(crate) fn take_from(&self, array: &ArrayRef) -> ArrayRef {
         match self {
-            Rows::All => array.clone(),
-            Rows::Some(rows) => {
+            Selection::All => array.clone(),
+            Selection::Some(rows) => {
                 take(array, &UInt32Array::new(rows.clone(), None), None).expect("rows are in their batch")
             }
         }
     }
 
     /// Returns a mask with one entry per row of the batch, true for the selected rows.
-    pub(crate) fn flags(&self, total: usize) -> BooleanArray {
+    pub(crate) fn to_mask(&self, total: usize) -> BooleanArray {
         let mut flags = vec![false; total];
         self.iter(total).for_each(|row| flags[row] = true);
         BooleanBuffer::collect_bool(total, |row| flags[row]).into()
@@ -87,49 +87,49 @@ impl Rows {
 }
 
 /// Tracks the program step that each row of a batch has reached.
-pub(crate) struct Flow {
-    pub active: Rows,
+pub(crate) struct BatchFlow {
+    pub active: Selection,
     /// The number of rows in the batch.
     total: usize,
     /// The rows that have jumped, each list with the step at which it resumes.
-    waiting: Vec<(u32, Vec<u32>)>,
+    suspended: Vec<(u32, Vec<u32>)>,
 }
 
-impl Flow {
+impl BatchFlow {
     /// Starts the `active` rows at the first step.
-    pub(crate) fn new(active: Rows, total: usize) -> Flow {
-        Flow { active, total, waiting: Vec::new() }
+    pub(crate) fn new(active: Selection, total: usize) -> BatchFlow {
+        BatchFlow { active, total, suspended: Vec::new() }
     }
 
     /// Returns the rows that reached the end of the program.
-    pub(crate) fn finish(self) -> Rows {
-        assert!(self.waiting.is_empty(), "jumps end within the program or right behind it");
+    pub(crate) fn finish(self) -> Selection {
+        assert!(self.suspended.is_empty(), "jumps end within the program or right behind it");
         self.active
     }
 
     /// Makes the active rows whose bits are set jump to the later step `to`.
     pub(crate) fn jump(&mut self, to: u32, jumping: &BooleanBuffer) {
-        self.wait(to, self.active.those(jumping));
-        self.active = self.active.those(&!jumping);
+        self.suspend(to, self.active.filter(jumping));
+        self.active = self.active.filter(&!jumping);
     }
 
     /// Suspends rows until step `to`.
-    fn wait(&mut self, to: u32, rows: Rows) {
+    fn suspend(&mut self, to: u32, rows: Selection) {
         if !rows.is_empty(self.total) {
-            self.waiting.push((to, rows.iter(self.total).map(|row| row as u32).collect()));
+            self.suspended.push((to, rows.iter(self.total).map(|row| row as u32).collect()));
         }
     }
 
     /// Resumes the rows that jumped to step `at`.
-    pub(crate) fn arrive(&mut self, at: u32) {
-        if self.waiting.iter().all(|(to, _)| *to != at) {
+    pub(crate) fn resume_at(&mut self, at: u32) {
+        if self.suspended.iter().all(|(to, _)| *to != at) {
             return;
         }
-        let mut here = match std::mem::replace(&mut self.active, Rows::Some(Vec::new().into())) {
-            Rows::All => unreachable!("no row waits while all are active"),
-            Rows::Some(rows) => rows.to_vec(),
+        let mut here = match std::mem::replace(&mut self.active, Selection::Some(Vec::new().into())) {
+            Selection::All => unreachable!("no row waits while all are active"),
+            Selection::Some(rows) => rows.to_vec(),
         };
-        self.waiting.retain_mut(|(to, rows)| {
+        self.suspended.retain_mut(|(to, rows)| {
             let stays = *to != at;
             if !stays {
                 here.append(rows);
@@ -137,7 +137,7 @@ impl Flow {
             stays
         });
         here.sort();
-        self.active = Rows::of(here, self.total);
+        self.active = Selection::from_indices(here, self.total);
     }
 }
 
@@ -145,42 +145,42 @@ impl Flow {
 mod tests {
     use super::*;
 
-    fn rows(flow: &Flow) -> Vec<usize> {
+    fn rows(flow: &BatchFlow) -> Vec<usize> {
         flow.active.iter(flow.total).collect()
     }
 
     #[test]
-    fn rows_wait_until_their_step() {
-        let mut flow = Flow::new(Rows::All, 5);
+    fn suspended_rows_resume_at_their_target_step() {
+        let mut flow = BatchFlow::new(Selection::All, 5);
         // Rows 1 and 3 jump to step 4 and row 0 to step 2. Rows 2 and 4 continue.
-        flow.active = Rows::Some(vec![2, 4].into());
-        flow.wait(4, Rows::Some(vec![1, 3].into()));
-        flow.wait(2, Rows::Some(vec![0].into()));
-        flow.arrive(1);
+        flow.active = Selection::Some(vec![2, 4].into());
+        flow.suspend(4, Selection::Some(vec![1, 3].into()));
+        flow.suspend(2, Selection::Some(vec![0].into()));
+        flow.resume_at(1);
         assert_eq!(rows(&flow), [2, 4]);
-        flow.arrive(2);
+        flow.resume_at(2);
         assert_eq!(rows(&flow), [0, 2, 4]);
-        flow.arrive(4);
-        assert!(matches!(flow.active, Rows::All), "all have come together");
+        flow.resume_at(4);
+        assert!(matches!(flow.active, Selection::All), "all have come together");
         assert_eq!(rows(&flow), [0, 1, 2, 3, 4]);
-        assert!(matches!(flow.finish(), Rows::All));
+        assert!(matches!(flow.finish(), Selection::All));
     }
 
     #[test]
-    fn dropped_rows_do_not_come_back() {
-        let mut flow = Flow::new(Rows::All, 3);
-        flow.active = Rows::Some(vec![1].into());
-        flow.wait(3, Rows::Some(Vec::new().into()));
-        flow.arrive(3);
+    fn filtered_rows_are_not_resumed() {
+        let mut flow = BatchFlow::new(Selection::All, 3);
+        flow.active = Selection::Some(vec![1].into());
+        flow.suspend(3, Selection::Some(Vec::new().into()));
+        flow.resume_at(3);
         assert_eq!(rows(&flow), [1]);
         assert_eq!(flow.finish().len(3), 1);
     }
 
     #[test]
     #[should_panic(expected = "jumps end within the program")]
-    fn nobody_is_left_behind() {
-        let mut flow = Flow::new(Rows::Some(vec![0].into()), 2);
-        flow.wait(7, Rows::Some(vec![1].into()));
+    fn finish_panics_if_rows_are_still_suspended() {
+        let mut flow = BatchFlow::new(Selection::Some(vec![0].into()), 2);
+        flow.suspend(7, Selection::Some(vec![1].into()));
         flow.finish();
     }
 }

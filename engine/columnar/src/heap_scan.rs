@@ -2,12 +2,12 @@
 //!
 //! Each partition reads ranges of the table's row groups (`crate::work_stealing`) under the statement's snapshot.
 
-use crate::cache::{ColumnId, STRETCH_BLOCKS};
+use crate::cache::{ColumnId, ROW_GROUP_BLOCKS};
 use crate::error::to_datafusion;
 use crate::evaluate::Batch;
-use crate::program_exec::Runner;
-use crate::shares::{Run, Shares, part_of};
-use crate::stretches::{Piece, Stretches};
+use crate::program_exec::BatchProcessor;
+use crate::row_group_reader::{RowGroupReader, ScanBatch};
+use crate::work_stealing::{PartitionRange, ScanRanges, split_range};
 use arrow::array::RecordBatch;
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -32,91 +32,91 @@ use std::time::{Duration, Instant};
 
 /// How long a scan and its consumers may occupy a thread before yielding to other queries and to messages from other
 /// instances.
-const TURN: Duration = Duration::from_micros(500);
+const TIME_SLICE: Duration = Duration::from_micros(500);
 
 /// An open table and the snapshot to read it with.
 #[derive(Clone)]
-pub(crate) struct Source {
+pub(crate) struct ScanSource {
     pub heap: Arc<Heap>,
     pub snapshot: Snapshot,
     /// The size of the column cache. Zero bypasses the cache.
     pub cache_bytes: usize,
     pub pushdown: Option<Pushdown>,
     /// Declared after `snapshot`, so that it is dropped after it.
-    pub hold: Hold,
+    pub guard: SnapshotGuard,
 }
 
 /// Counts the users of the statement's snapshot. DataFusion's tasks end on their own threads, some time after being
 /// cancelled, and the session must not continue until the last one has released the snapshot.
 #[derive(Default)]
-pub(crate) struct Holders {
+pub(crate) struct SnapshotUsers {
     count: Mutex<usize>,
-    gone: Condvar,
+    released: Condvar,
     /// The scans' resource usage that has not yet been added to the session thread's counters.
-    used: Mutex<Usage>,
+    pending_usage: Mutex<Usage>,
 }
 
-impl Holders {
+impl SnapshotUsers {
     /// Adds the scans' resource usage so far to the calling thread's counters.
-    pub(crate) fn take_over_usage(&self) {
-        std::mem::take(&mut *self.used.lock()).note();
+    pub(crate) fn collect_usage(&self) {
+        std::mem::take(&mut *self.pending_usage.lock()).add_to_thread_totals();
     }
 
     /// Waits until all users have released the snapshot.
     pub(crate) fn wait(&self) {
         let mut count = self.count.lock();
         while *count > 0 {
-            self.gone.wait(&mut count);
+            self.released.wait(&mut count);
         }
     }
 }
 
 /// Registers one user of the statement's snapshot until it is dropped.
-pub(crate) struct Hold(Arc<Holders>);
+pub(crate) struct SnapshotGuard(Arc<SnapshotUsers>);
 
-impl Hold {
-    pub(crate) fn new(holders: &Arc<Holders>) -> Hold {
-        *holders.count.lock() += 1;
-        Hold(holders.clone())
+impl SnapshotGuard {
+    pub(crate) fn new(snapshot_users: &Arc<SnapshotUsers>) -> SnapshotGuard {
+        *snapshot_users.count.lock() += 1;
+        SnapshotGuard(snapshot_users.clone())
     }
 }
 
-impl Clone for Hold {
-    fn clone(&self) -> Hold {
-        Hold::new(&self.0)
+impl Clone for SnapshotGuard {
+    fn clone(&self) -> SnapshotGuard {
+        SnapshotGuard::new(&self.0)
     }
 }
 
-impl Drop for Hold {
+impl Drop for SnapshotGuard {
     fn drop(&mut self) {
         *self.0.count.lock() -= 1;
-        self.0.gone.notify_all();
+        self.0.released.notify_all();
     }
 }
 
 /// The part of a table that one task of a distributed query reads.
 #[derive(Clone, Copy)]
-pub(crate) struct Share {
+pub(crate) struct TaskShare {
     pub task: usize,
     pub tasks: usize,
 }
 
-impl Share {
-    pub(crate) const ALL: Share = Share { task: 0, tasks: 1 };
+impl TaskShare {
+    pub(crate) const ALL: TaskShare = TaskShare { task: 0, tasks: 1 };
 }
 
 /// A scan of a whole table, or of one task's share of it.
 #[derive(Clone)]
 pub(crate) struct HeapScanExec {
     /// `None` during a trial translation, which only checks whether the plan can be offloaded.
-    pub source: Option<Source>,
+    pub source: Option<ScanSource>,
     /// The columns to read, in attribute order.
     pub columns: Arc<[ColumnId]>,
     pub slots: Vec<Slot>,
-    pub runner: Runner,
+    pub runner: BatchProcessor,
     pub partitions: usize,
-    pub share: Share,
-    shares: Shares,
+    pub share: TaskShare,
+    ranges: ScanRanges,
     in_order: bool,
     /// The table's length in blocks when the scan was created, so that all partitions split the same length.
     pub blocks: u32,
@@ -126,10 +126,10 @@ pub(crate) struct HeapScanExec {
 
 impl HeapScanExec {
     pub(crate) fn new(
-        source: Option<Source>,
+        source: Option<ScanSource>,
         columns: Vec<ColumnId>,
         slots: Vec<Slot>,
-        runner: Runner,
+        runner: BatchProcessor,
         partitions: usize,
         in_order: bool,
     ) -> Self {
@@ -147,8 +147,8 @@ impl HeapScanExec {
             runner,
             columns: columns.into(),
             partitions,
-            share: Share::ALL,
-            shares: Shares::default(),
+            share: TaskShare::ALL,
+            ranges: ScanRanges::default(),
             in_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -156,8 +156,8 @@ impl HeapScanExec {
     }
 
     /// Returns a copy of the scan split among `tasks` tasks. Each task determines its share when it receives the plan.
-    pub(crate) fn divided(&self, tasks: usize) -> Self {
-        HeapScanExec { share: Share { task: 0, tasks }, ..self.clone() }
+    pub(crate) fn split_among(&self, tasks: usize) -> Self {
+        HeapScanExec { share: TaskShare { task: 0, tasks }, ..self.clone() }
     }
 }
 
@@ -206,28 +206,29 @@ impl ExecutionPlan for HeapScanExec {
     }
 
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(HeapScanExec { shares: Shares::default(), ..(*self).clone() }))
+        Ok(Arc::new(HeapScanExec { ranges: ScanRanges::default(), ..(*self).clone() }))
     }
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some(source) = &self.source else {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
-        let own = part_of(&(0..self.blocks.div_ceil(STRETCH_BLOCKS)), self.share.task, self.share.tasks);
-        let Some(run) = self.shares.run(&own, partition, self.partitions) else {
+        let own =
+            split_range(&(0..self.blocks.div_ceil(ROW_GROUP_BLOCKS)), self.share.task, self.share.tasks);
+        let Some(range) = self.ranges.start_partition(&own, partition, self.partitions) else {
             return Err(to_datafusion(PgError::internal("a scan is run twice")));
         };
-        source.heap.reads().note(Count::Scans, u64::from(partition == 0));
-        source.heap.reads().scanned_at(redoubt_functions::timestamp::now_us());
-        let batches = Batches {
-            stretches: None,
-            run,
+        source.heap.reads().record(Count::Scans, u64::from(partition == 0));
+        source.heap.reads().record_scan_time(redoubt_functions::timestamp::now_us());
+        let batches = PartitionScan {
+            reader: None,
+            range,
             metrics: BaselineMetrics::new(&self.metrics, partition),
             done: false,
             scan: self.clone(),
-            hold: source.hold.clone(),
+            guard: source.guard.clone(),
         };
-        let stream = RecordBatchStreamAdapter::new(self.schema(), in_turns(batches));
+        let stream = RecordBatchStreamAdapter::new(self.schema(), with_time_slices(batches));
         Ok(Box::pin(stream))
     }
 
@@ -237,10 +238,10 @@ impl ExecutionPlan for HeapScanExec {
 }
 
 /// Makes the stream yield after each [`TIME_SLICE`]. DataFusion's own budget is 128 batches, however long they take.
-fn in_turns(mut batches: Batches) -> impl Stream<Item = Result<RecordBatch>> {
+fn with_time_slices(mut batches: PartitionScan) -> impl Stream<Item = Result<RecordBatch>> {
     let mut begun = None;
     stream::poll_fn(move |context| {
-        if begun.take_if(|begun: &mut Instant| begun.elapsed() >= TURN).is_none() {
+        if begun.take_if(|begun: &mut Instant| begun.elapsed() >= TIME_SLICE).is_none() {
             begun.get_or_insert_with(Instant::now);
             return Poll::Ready(batches.next());
         }
@@ -250,48 +251,49 @@ fn in_turns(mut batches: Batches) -> impl Stream<Item = Result<RecordBatch>> {
 }
 
 /// An iterator over the batches of one scan partition.
-struct Batches {
-    stretches: Option<Stretches>,
-    run: Run,
+struct PartitionScan {
+    reader: Option<RowGroupReader>,
+    range: PartitionRange,
     scan: HeapScanExec,
     metrics: BaselineMetrics,
     done: bool,
     /// Declared after `scan`, so that it is dropped after it.
-    hold: Hold,
+    guard: SnapshotGuard,
 }
 
-impl Batches {
+impl PartitionScan {
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
-        let Piece { len, rows, columns } = loop {
-            if let Some(piece) = self.stretches.as_mut().map_or(Ok(None), Stretches::next)? {
+        let ScanBatch { len, rows, columns } = loop {
+            if let Some(piece) = self.reader.as_mut().map_or(Ok(None), RowGroupReader::next)? {
                 break piece;
             }
-            let Some(rest) = self.run.rest() else { return Ok(None) };
-            self.stretches = Some(self.open(rest));
+            let Some(rest) = self.range.remaining_or_steal() else { return Ok(None) };
+            self.reader = Some(self.open(rest));
         };
-        let mut batch = Batch::new(&self.scan.runner.around, len);
+        let mut batch = Batch::new(&self.scan.runner.eval_context, len);
         self.scan.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
         self.scan.runner.run(batch, rows).map(Some)
     }
 
-    fn open(&self, run: Range<u32>) -> Stretches {
+    fn open(&self, run: Range<u32>) -> RowGroupReader {
         let HeapScanExec { source, columns, blocks, in_order, runner, .. } = &self.scan;
-        let Source { heap, snapshot, cache_bytes, pushdown, .. } = source.as_ref().expect("it runs");
-        let [first, end] = [run.start, run.end].map(|at| at.saturating_mul(STRETCH_BLOCKS).min(*blocks));
-        let mut stretches = Stretches::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_bytes);
-        (stretches.in_order, stretches.run) = (*in_order, Some(self.run.clone()));
-        stretches.pushdown = pushdown.clone().zip(runner.backend.clone());
-        stretches
+        let ScanSource { heap, snapshot, cache_bytes, pushdown, .. } = source.as_ref().expect("it runs");
+        let [first, end] = [run.start, run.end].map(|at| at.saturating_mul(ROW_GROUP_BLOCKS).min(*blocks));
+        let mut reader =
+            RowGroupReader::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_bytes);
+        (reader.in_order, reader.range) = (*in_order, Some(self.range.clone()));
+        reader.pushdown = pushdown.clone().zip(runner.backend.clone());
+        reader
     }
 }
 
 /// Fails if the session has a pending interrupt, or if the subtree that this task belongs to has ended.
-pub(crate) fn check_pending(backend: &Backend) -> PgResult<()> {
+pub(crate) fn check_task_interrupts(backend: &Backend) -> PgResult<()> {
     crate::tasks::check_session(backend)?;
     redoubt_functions::interrupts::check()
 }
 
-impl Iterator for Batches {
+impl Iterator for PartitionScan {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -300,9 +302,9 @@ impl Iterator for Batches {
         }
         let time = self.metrics.elapsed_compute().clone();
         let timer = time.timer();
-        let before = Usage::so_far();
+        let before = Usage::thread_totals();
         let batch = self.next_batch();
-        *self.hold.0.used.lock() += Usage::so_far() - before;
+        *self.guard.0.pending_usage.lock() += Usage::thread_totals() - before;
         drop(timer);
         match batch {
             Ok(Some(batch)) => {

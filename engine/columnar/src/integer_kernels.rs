@@ -13,35 +13,35 @@ use std::sync::Arc;
 pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
     match op {
         FastOp::Int4Add => match (left, right) {
-            (Column::Each(Repr::Int2, array), Column::Same(Datum::Int4(more))) => {
-                plus(array.as_primitive::<Int16Type>(), *more)
+            (Column::PerRow(Repr::Int2, array), Column::Constant(Datum::Int4(more))) => {
+                add_constant(array.as_primitive::<Int16Type>(), *more)
             }
-            (Column::Each(Repr::Int4, array), Column::Same(Datum::Int4(more))) => {
-                plus(array.as_primitive::<Int32Type>(), *more)
+            (Column::PerRow(Repr::Int4, array), Column::Constant(Datum::Int4(more))) => {
+                add_constant(array.as_primitive::<Int32Type>(), *more)
             }
-            _ => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+            _ => int4_op(left, right, |left, right| Some(left.wrapping_add(right))),
         },
-        FastOp::Int4Sub => int4(left, right, |left, right| Some(left.wrapping_sub(right))),
-        FastOp::Int4Mul => int4(left, right, |left, right| Some(left.wrapping_mul(right))),
-        FastOp::Int8Add => int8(left, right, i64::checked_add),
-        FastOp::Int8Sub => int8(left, right, i64::checked_sub),
-        FastOp::Int8Mul => int8(left, right, i64::checked_mul),
+        FastOp::Int4Sub => int4_op(left, right, |left, right| Some(left.wrapping_sub(right))),
+        FastOp::Int4Mul => int4_op(left, right, |left, right| Some(left.wrapping_mul(right))),
+        FastOp::Int8Add => int8_op(left, right, i64::checked_add),
+        FastOp::Int8Sub => int8_op(left, right, i64::checked_sub),
+        FastOp::Int8Mul => int8_op(left, right, i64::checked_mul),
         _ => None,
     }
 }
 
 pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
-    let zero = &Column::Same(Datum::Int4(0));
+    let zero = &Column::Constant(Datum::Int4(0));
     match (proc_oid, operands) {
         // smallint with integer
         (178 | 179, [left, right]) => apply(FastOp::Int4Add, left, right),
         (182 | 183, [left, right]) => apply(FastOp::Int4Sub, left, right),
         (170 | 171, [left, right]) => apply(FastOp::Int4Mul, left, right),
         // `/` and `%`
-        (154 | 172 | 173, [left, right]) => int4(left, right, i64::checked_div),
-        (156, [left, right]) => int4(left, right, i64::checked_rem),
-        (466 | 1277 | 1281, [left, right]) => int8(left, right, i64::checked_div),
-        (945, [left, right]) => int8(left, right, i64::checked_rem),
+        (154 | 172 | 173, [left, right]) => int4_op(left, right, i64::checked_div),
+        (156, [left, right]) => int4_op(left, right, i64::checked_rem),
+        (466 | 1277 | 1281, [left, right]) => int8_op(left, right, i64::checked_div),
+        (945, [left, right]) => int8_op(left, right, i64::checked_rem),
         // casts
         (313 | 480, [value]) => apply(FastOp::Int4Add, value, zero),
         (481 | 754, [value]) => apply(FastOp::Int8Add, value, zero),
@@ -50,24 +50,27 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
 }
 
 /// Adds a constant in 32-bit arithmetic, which fits twice as many values in a vector register as 64-bit arithmetic.
-fn plus<T: ArrowPrimitiveType<Native: Into<i32>>>(array: &PrimitiveArray<T>, more: i32) -> Option<Column> {
+fn add_constant<T: ArrowPrimitiveType<Native: Into<i32>>>(
+    array: &PrimitiveArray<T>,
+    more: i32,
+) -> Option<Column> {
     let values = array.values().iter().map(|value| (*value).into());
     let (least, greatest) = (i32::MIN.saturating_sub(more), i32::MAX.saturating_sub(more));
     let all_fit = values.clone().fold(true, |all, value: i32| all & (value >= least) & (value <= greatest));
     let sums = values.map(|value: i32| value.wrapping_add(more)).collect();
-    all_fit.then(|| Column::Each(Repr::Int4, Arc::new(Int32Array::new(sums, array.nulls().cloned()))))
+    all_fit.then(|| Column::PerRow(Repr::Int4, Arc::new(Int32Array::new(sums, array.nulls().cloned()))))
 }
 
-fn int4(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
+fn int4_op(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
     let narrow = move |left, right| i32::try_from(compute(left, right)?).ok();
-    Some(Column::Each(Repr::Int4, each_pair::<Int32Type>(left, right, narrow)?))
+    Some(Column::PerRow(Repr::Int4, map_pairs::<Int32Type>(left, right, narrow)?))
 }
 
-fn int8(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
-    Some(Column::Each(Repr::Int8, each_pair::<Int64Type>(left, right, compute)?))
+fn int8_op(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
+    Some(Column::PerRow(Repr::Int8, map_pairs::<Int64Type>(left, right, compute)?))
 }
 
-fn each_pair<T: ArrowPrimitiveType>(
+fn map_pairs<T: ArrowPrimitiveType>(
     left: &Column,
     right: &Column,
     compute: impl Fn(i64, i64) -> Option<T::Native>,
@@ -79,16 +82,19 @@ fn each_pair<T: ArrowPrimitiveType>(
     let (lefts, rights, len): (&[i64], &[i64], _) =
         (left.values(), right.values(), left.len().max(right.len()));
     let results = match (lefts, rights) {
-        (_, &[right]) => all(lefts.iter().map(|left| compute(*left, right)), len),
-        (&[left], _) => all(rights.iter().map(|right| compute(left, *right)), len),
-        _ => all(lefts.iter().zip(rights).map(|(left, right)| compute(*left, *right)), len),
+        (_, &[right]) => collect_branchless(lefts.iter().map(|left| compute(*left, right)), len),
+        (&[left], _) => collect_branchless(rights.iter().map(|right| compute(left, *right)), len),
+        _ => collect_branchless(lefts.iter().zip(rights).map(|(left, right)| compute(*left, *right)), len),
     };
     Some(Arc::new(PrimitiveArray::<T>::new(results?.into(), NullBuffer::union(left.nulls(), right.nulls()))))
 }
 
 /// Collects the results, or returns `None` if any is missing, without branching per element.
 #[inline]
-fn all<T: Copy + Default>(results: impl Iterator<Item = Option<T>>, len: usize) -> Option<Vec<T>> {
+fn collect_branchless<T: Copy + Default>(
+    results: impl Iterator<Item = Option<T>>,
+    len: usize,
+) -> Option<Vec<T>> {
     let (mut values, mut are_all) = (vec![T::default(); len], true);
     for (value, result) in values.iter_mut().zip(results) {
         are_all &= result.is_some();

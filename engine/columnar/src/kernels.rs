@@ -18,43 +18,46 @@ use std::sync::Arc;
 /// An operand in the form that Arrow's kernels take: an array, or one value for all rows.
 struct Operand {
     array: ArrayRef,
-    same: bool,
+    is_scalar: bool,
 }
 
 impl ArrowDatum for Operand {
     fn get(&self) -> (&dyn Array, bool) {
-        (&*self.array, self.same)
+        (&*self.array, self.is_scalar)
     }
 }
 
 /// Applies a strict binary operator to operands of `rows` rows each.
 pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
-    if let (Column::Same(left), Column::Same(right)) = (left, right) {
-        return Ok(Column::Same(redoubt_exec::apply_fast(op, left, right)?));
+    if let (Column::Constant(left), Column::Constant(right)) = (left, right) {
+        return Ok(Column::Constant(redoubt_exec::apply_fast(op, left, right)?));
     }
-    let is_null = |column: &Column| matches!(column, Column::Same(Datum::Null));
+    let is_null = |column: &Column| matches!(column, Column::Constant(Datum::Null));
     if is_null(left) || is_null(right) {
-        return Ok(Column::Same(Datum::Null));
+        return Ok(Column::Constant(Datum::Null));
     }
     match op {
         FastOp::Int(comparison) if left.repr() == Some(Repr::Int4) && right.repr() == Some(Repr::Int4) => {
-            natively(op, comparison, Repr::Int4, left, right, rows)
+            compare_natively(op, comparison, Repr::Int4, left, right, rows)
         }
-        FastOp::Int(comparison) => match (integers(left)?, integers(right)?) {
-            (Some(left), Some(right)) => compared(comparison, &left, &right),
-            _ => by_rows(op, left, right, rows),
+        FastOp::Int(comparison) => match (as_int64_operand(left)?, as_int64_operand(right)?) {
+            (Some(left), Some(right)) => arrow_compare(comparison, &left, &right),
+            _ => apply_row_by_row(op, left, right, rows),
         },
-        FastOp::Text(comparison) => natively(op, comparison, Repr::Text, left, right, rows),
-        FastOp::Oid(comparison) => natively(op, comparison, Repr::Oid, left, right, rows),
-        FastOp::Date(comparison) => natively(op, comparison, Repr::Date, left, right, rows),
-        FastOp::Bool(comparison) => natively(op, comparison, Repr::Bool, left, right, rows),
+        FastOp::Text(comparison) => compare_natively(op, comparison, Repr::Text, left, right, rows),
+        FastOp::Oid(comparison) => compare_natively(op, comparison, Repr::Oid, left, right, rows),
+        FastOp::Date(comparison) => compare_natively(op, comparison, Repr::Date, left, right, rows),
+        FastOp::Bool(comparison) => compare_natively(op, comparison, Repr::Bool, left, right, rows),
         FastOp::Timestamp(comparison) => {
             let repr = if left.repr() == Some(Repr::Timestamp) { Repr::Timestamp } else { Repr::TimestampTz };
-            natively(op, comparison, repr, left, right, rows)
+            compare_natively(op, comparison, repr, left, right, rows)
         }
-        FastOp::Float(comparison) => floats(comparison, left, right, rows)
-            .map_or_else(|| by_rows(op, left, right, rows), |array| Ok(Column::Each(Repr::Bool, array))),
-        _ => integer_kernels::apply(op, left, right).map_or_else(|| by_rows(op, left, right, rows), Ok),
+        FastOp::Float(comparison) => compare_floats(comparison, left, right, rows).map_or_else(
+            || apply_row_by_row(op, left, right, rows),
+            |array| Ok(Column::PerRow(Repr::Bool, array)),
+        ),
+        _ => integer_kernels::apply(op, left, right)
+            .map_or_else(|| apply_row_by_row(op, left, right, rows), Ok),
     }
 }
 
@@ -62,17 +65,19 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
 /// to handle it (overflow, division by zero).
 pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
     Ok(match (proc_oid, operands) {
-        _ if operands.iter().all(|operand| matches!(operand, Column::Same(_))) => None,
+        _ if operands.iter().all(|operand| matches!(operand, Column::Constant(_))) => None,
         (216..=219, _) => float_arithmetic(proc_oid, operands, rows),
         // A date compared with a timestamp at midnight, which is what adding an interval to a date returns.
-        (2338..=2343, [dates, Column::Same(Datum::Timestamp(time_us))]) if time_us % DAY_US == 0 => {
-            let date = Column::Same(Datum::Date((time_us / DAY_US) as i32));
+        (2338..=2343, [dates, Column::Constant(Datum::Timestamp(time_us))]) if time_us % DAY_US == 0 => {
+            let date = Column::Constant(Datum::Date((time_us / DAY_US) as i32));
             comparison_of(proc_oid)
                 .map(|comparison| apply(FastOp::Date(comparison), dates, &date, rows))
                 .transpose()?
         }
         (3508..=3513, [left, right]) if left.repr() == right.repr() => comparison_of(proc_oid)
-            .map(|comparison| natively(FastOp::Int(comparison), comparison, Repr::Enum, left, right, rows))
+            .map(|comparison| {
+                compare_natively(FastOp::Int(comparison), comparison, Repr::Enum, left, right, rows)
+            })
             .transpose()?,
         _ => numeric_kernels::call(proc_oid, operands, rows)
             .or_else(|| text_kernels::call(proc_oid, operands))
@@ -82,10 +87,15 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<
 }
 
 /// Evaluates `x op ANY (constants)` or `ALL` for a short list without NULLs, as one comparison per element.
-pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
+pub(crate) fn scalar_array_op(
+    proc_oid: Oid,
+    is_any: bool,
+    operands: &[Column],
+    rows: usize,
+) -> PgResult<Option<Column>> {
     const MAX_ELEMENTS: usize = 12;
-    let (Some(op), [values @ Column::Each(_, array), Column::Same(Datum::Array(list))]) =
-        (FastOp::of_function(proc_oid), operands)
+    let (Some(op), [values @ Column::PerRow(_, array), Column::Constant(Datum::Array(list))]) =
+        (FastOp::from_function(proc_oid), operands)
     else {
         return Ok(None);
     };
@@ -96,19 +106,20 @@ pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize)
     }
     let mut all: Option<BooleanBuffer> = None;
     for element in list.elems.iter() {
-        let truths = apply(op, values, &Column::Same(element.clone()), rows)?.into_array(Repr::Bool, rows)?;
+        let truths =
+            apply(op, values, &Column::Constant(element.clone()), rows)?.into_array(Repr::Bool, rows)?;
         let bits = truths.as_boolean().values();
         all = Some(all.map_or_else(|| bits.clone(), |all| if is_any { &all | bits } else { &all & bits }));
     }
-    Ok(all.map(|bits| Column::Each(Repr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))))
+    Ok(all.map(|bits| Column::PerRow(Repr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))))
 }
 
 pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
     match column {
-        Column::Same(datum) => Column::Same(Datum::Bool(datum.is_null() != negated)),
-        Column::Each(_, array) => array.nulls().map_or(Column::Same(Datum::Bool(negated)), |nulls| {
+        Column::Constant(datum) => Column::Constant(Datum::Bool(datum.is_null() != negated)),
+        Column::PerRow(_, array) => array.nulls().map_or(Column::Constant(Datum::Bool(negated)), |nulls| {
             let bits = if negated { nulls.inner().clone() } else { !nulls.inner() };
-            Column::Each(Repr::Bool, Arc::new(BooleanArray::from(bits)))
+            Column::PerRow(Repr::Bool, Arc::new(BooleanArray::from(bits)))
         }),
     }
 }
@@ -128,7 +139,7 @@ pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
 }
 
 #[inline]
-pub(crate) fn holds(comparison: Comparison, order: Ordering) -> bool {
+pub(crate) fn satisfies(comparison: Comparison, order: Ordering) -> bool {
     match comparison {
         Comparison::Eq => order.is_eq(),
         Comparison::Ne => order.is_ne(),
@@ -155,7 +166,7 @@ fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<C
         _ => return None,
     };
     let scales = matches!(proc_oid, FLOAT8_MUL | FLOAT8_DIV);
-    let (left, right) = (doubles(&operands[0])?, doubles(&operands[1])?);
+    let (left, right) = (as_float8_operand(&operands[0])?, as_float8_operand(&operands[1])?);
     let mut values = Vec::with_capacity(rows);
     for row in 0..rows {
         values.push(match (left.get(row), right.get(row)) {
@@ -170,18 +181,18 @@ fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<C
             _ => None,
         });
     }
-    Some(Column::Each(Repr::Float8, Arc::new(Float64Array::from(values))))
+    Some(Column::PerRow(Repr::Float8, Arc::new(Float64Array::from(values))))
 }
 
 fn operand(column: &Column, repr: Repr) -> PgResult<Operand> {
     Ok(match column {
-        Column::Same(datum) => Operand { array: repeat(repr, datum, 1)?, same: true },
-        Column::Each(_, array) => Operand { array: array.clone(), same: false },
+        Column::Constant(datum) => Operand { array: repeat(repr, datum, 1)?, is_scalar: true },
+        Column::PerRow(_, array) => Operand { array: array.clone(), is_scalar: false },
     })
 }
 
 /// Widens an operand to 64-bit integers. Returns `None` if it is not of an integer type.
-fn integers(column: &Column) -> PgResult<Option<Operand>> {
+fn as_int64_operand(column: &Column) -> PgResult<Option<Operand>> {
     let repr = match column.repr() {
         Some(repr @ (Repr::Int2 | Repr::Int4 | Repr::Int8)) => repr,
         _ => return Ok(None),
@@ -194,7 +205,7 @@ fn integers(column: &Column) -> PgResult<Option<Operand>> {
 }
 
 /// Compares two operands with Arrow's kernels if both have layout `repr`, which Arrow must order as PostgreSQL does.
-fn natively(
+fn compare_natively(
     op: FastOp,
     comparison: Comparison,
     repr: Repr,
@@ -203,12 +214,12 @@ fn natively(
     rows: usize,
 ) -> PgResult<Column> {
     if left.repr() != Some(repr) || right.repr() != Some(repr) {
-        return by_rows(op, left, right, rows);
+        return apply_row_by_row(op, left, right, rows);
     }
-    compared(comparison, &operand(left, repr)?, &operand(right, repr)?)
+    arrow_compare(comparison, &operand(left, repr)?, &operand(right, repr)?)
 }
 
-fn compared(comparison: Comparison, left: &Operand, right: &Operand) -> PgResult<Column> {
+fn arrow_compare(comparison: Comparison, left: &Operand, right: &Operand) -> PgResult<Column> {
     let result = match comparison {
         Comparison::Eq => cmp::eq(left, right),
         Comparison::Ne => cmp::neq(left, right),
@@ -217,72 +228,72 @@ fn compared(comparison: Comparison, left: &Operand, right: &Operand) -> PgResult
         Comparison::Gt => cmp::gt(left, right),
         Comparison::Ge => cmp::gt_eq(left, right),
     };
-    Ok(Column::Each(Repr::Bool, Arc::new(result.map_err(failed)?)))
+    Ok(Column::PerRow(Repr::Bool, Arc::new(result.map_err(arrow_error)?)))
 }
 
-enum Doubles<'a> {
-    Same(f64),
-    Each(&'a Float64Array),
+enum Float8Operand<'a> {
+    Constant(f64),
+    PerRow(&'a Float64Array),
 }
 
-impl Doubles<'_> {
+impl Float8Operand<'_> {
     #[inline]
     fn get(&self, row: usize) -> Option<f64> {
         match self {
-            Doubles::Same(value) => Some(*value),
-            Doubles::Each(array) => array.is_valid(row).then(|| array.value(row)),
+            Float8Operand::Constant(value) => Some(*value),
+            Float8Operand::PerRow(array) => array.is_valid(row).then(|| array.value(row)),
         }
     }
 }
 
-fn doubles(column: &Column) -> Option<Doubles<'_>> {
+fn as_float8_operand(column: &Column) -> Option<Float8Operand<'_>> {
     match column {
-        Column::Same(Datum::Float8(value)) => Some(Doubles::Same(*value)),
-        Column::Each(Repr::Float8, array) => array.as_any().downcast_ref().map(Doubles::Each),
+        Column::Constant(Datum::Float8(value)) => Some(Float8Operand::Constant(*value)),
+        Column::PerRow(Repr::Float8, array) => array.as_any().downcast_ref().map(Float8Operand::PerRow),
         _ => None,
     }
 }
 
 /// Compares floats with PostgreSQL's semantics. Arrow would distinguish -0 from +0.
-fn floats(comparison: Comparison, left: &Column, right: &Column, rows: usize) -> Option<ArrayRef> {
-    let (left, right) = (doubles(left)?, doubles(right)?);
-    let holds = |left: f64, right: f64| holds(comparison, compare::cmp_float(left, right));
+fn compare_floats(comparison: Comparison, left: &Column, right: &Column, rows: usize) -> Option<ArrayRef> {
+    let (left, right) = (as_float8_operand(left)?, as_float8_operand(right)?);
+    let holds = |left: f64, right: f64| satisfies(comparison, compare::cmp_float(left, right));
     let values: BooleanArray = (0..rows).map(|row| Some(holds(left.get(row)?, right.get(row)?))).collect();
     Some(Arc::new(values))
 }
 
 /// Applies an operator one row at a time, using the row executor's code.
-fn by_rows(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
+fn apply_row_by_row(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
     let repr = match op {
         FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => Repr::Int4,
         FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => Repr::Int8,
         _ => Repr::Bool,
     };
-    steps::by_rows(repr, &[left.clone(), right.clone()], rows, |pair| {
+    steps::compute_row_by_row(repr, &[left.clone(), right.clone()], rows, |pair| {
         redoubt_exec::apply_fast(op, &pair[0], &pair[1])
     })
 }
 
-fn failed(error: ArrowError) -> PgError {
+fn arrow_error(error: ArrowError) -> PgError {
     PgError::internal(format!("Arrow: {error}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repr::{Collector, Reader};
+    use crate::repr::{ColumnBuilder, ColumnReader};
     use std::slice;
 
     fn column(repr: Repr, values: &[Datum]) -> Column {
-        let mut collector = Collector::new(repr, values.len());
-        values.iter().for_each(|value| collector.push(value).unwrap());
-        Column::Each(repr, collector.finish())
+        let mut builder = ColumnBuilder::new(repr, values.len());
+        values.iter().for_each(|value| builder.push(value).unwrap());
+        Column::PerRow(repr, builder.finish())
     }
 
     fn value(column: &Column, row: usize) -> Datum {
         match column {
-            Column::Same(datum) => datum.clone(),
-            Column::Each(repr, array) => Reader::new(*repr, array).get(row).unwrap(),
+            Column::Constant(datum) => datum.clone(),
+            Column::PerRow(repr, array) => ColumnReader::new(*repr, array).get(row).unwrap(),
         }
     }
 
@@ -313,7 +324,7 @@ mod tests {
                 let expected = redoubt_exec::apply_fast(op, &one, &other);
                 let (ones, others) =
                     (column(left, slice::from_ref(&one)), column(right, slice::from_ref(&other)));
-                let same = |datum: &Datum| Column::Same(datum.clone());
+                let same = |datum: &Datum| Column::Constant(datum.clone());
                 for (l, r) in [(&ones, &others), (&same(&one), &others), (&ones, &same(&other))] {
                     let got = apply(op, l, r, 1).map(|column| value(&column, 0));
                     let text = |result: &PgResult<Datum>| match result {
@@ -330,7 +341,7 @@ mod tests {
         [Comparison::Eq, Comparison::Ne, Comparison::Lt, Comparison::Le, Comparison::Gt, Comparison::Ge];
 
     #[test]
-    fn kernels_do_what_the_row_executor_does() {
+    fn kernels_match_the_row_executor() {
         for comparison in COMPARISONS {
             for left in [Repr::Int2, Repr::Int4, Repr::Int8] {
                 for right in [Repr::Int2, Repr::Int4, Repr::Int8] {
@@ -356,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn float_arithmetic_leaves_errors_to_the_functions() {
+    fn float_kernels_fall_back_to_scalar_functions_on_errors() {
         let both = |left: f64, right: f64| {
             [column(Repr::Float8, &[Datum::Float8(left)]), column(Repr::Float8, &[Datum::Float8(right)])]
         };

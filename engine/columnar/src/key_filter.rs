@@ -26,14 +26,14 @@ pub(crate) struct KeyFilter {
     /// Identifies the filter, so that its producer and consumer can be linked after deserialisation in another process.
     pub number: u64,
     keys: Mutex<Vec<i64>>,
-    bits: OnceLock<Bits>,
-    asked: AtomicUsize,
-    passed: AtomicUsize,
+    bits: OnceLock<KeyBitmap>,
+    rows_tested: AtomicUsize,
+    rows_passed: AtomicUsize,
 }
 
 #[derive(Debug)]
-struct Bits {
-    least: i64,
+struct KeyBitmap {
+    min_key: i64,
     span: u64,
     /// The bitmap. Its length is a power of two.
     words: Vec<u64>,
@@ -56,8 +56,8 @@ pub(crate) mod by_number {
 
 impl KeyFilter {
     pub(crate) fn new() -> KeyFilter {
-        static MADE: AtomicU64 = AtomicU64::new(0);
-        KeyFilter { number: MADE.fetch_add(1, Relaxed), ..KeyFilter::default() }
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        KeyFilter { number: NEXT_NUMBER.fetch_add(1, Relaxed), ..KeyFilter::default() }
     }
 
     pub(crate) fn add(&self, keys: &ArrayRef) {
@@ -76,43 +76,46 @@ impl KeyFilter {
             return;
         }
         let keys = std::mem::take(&mut *all);
-        let least = keys.iter().copied().min().unwrap_or(0);
-        let span = keys.iter().map(|key| key.abs_diff(least)).max().unwrap_or(0);
+        let min_key = keys.iter().copied().min().unwrap_or(0);
+        let span = keys.iter().map(|key| key.abs_diff(min_key)).max().unwrap_or(0);
         let count = (keys.len() as u64 * BITS_PER_KEY).clamp(MIN_BITS, MAX_BITS);
-        let mut bits =
-            Bits { least, span, words: vec![0; (span.min(count - 1) as usize / 64 + 1).next_power_of_two()] };
+        let mut bits = KeyBitmap {
+            min_key,
+            span,
+            words: vec![0; (span.min(count - 1) as usize / 64 + 1).next_power_of_two()],
+        };
         for key in keys {
-            let (word, bit) = bits.place(key.abs_diff(least));
+            let (word, bit) = bits.bit_position(key.abs_diff(min_key));
             bits.words[word] |= bit;
         }
         self.bits.get_or_init(|| bits);
     }
 
     pub(crate) fn is_worthwhile(&self) -> bool {
-        let asked = self.asked.load(Relaxed);
-        self.bits.get().is_some() && (asked < TRIAL_ROWS || self.passed.load(Relaxed) < asked / 4 * 3)
+        let asked = self.rows_tested.load(Relaxed);
+        self.bits.get().is_some() && (asked < TRIAL_ROWS || self.rows_passed.load(Relaxed) < asked / 4 * 3)
     }
 
     /// Returns a mask of the keys that may have a match.
-    pub(crate) fn passes(&self, keys: &ArrayRef) -> BooleanBuffer {
+    pub(crate) fn may_match(&self, keys: &ArrayRef) -> BooleanBuffer {
         let (Some(bits), keys) = (self.bits.get(), widen(keys)) else {
             return BooleanBuffer::new_set(keys.len());
         };
         let keys: &[i64] = keys.values();
         let passing = BooleanBuffer::collect_bool(keys.len(), |row| {
-            let distance = keys[row].wrapping_sub(bits.least) as u64;
-            let (word, bit) = bits.place(distance);
+            let distance = keys[row].wrapping_sub(bits.min_key) as u64;
+            let (word, bit) = bits.bit_position(distance);
             (distance <= bits.span) & (bits.words[word] & bit != 0)
         });
-        self.asked.fetch_add(keys.len(), Relaxed);
-        self.passed.fetch_add(passing.count_set_bits(), Relaxed);
+        self.rows_tested.fetch_add(keys.len(), Relaxed);
+        self.rows_passed.fetch_add(passing.count_set_bits(), Relaxed);
         passing
     }
 }
 
-impl Bits {
+impl KeyBitmap {
     #[inline]
-    fn place(&self, distance: u64) -> (usize, u64) {
+    fn bit_position(&self, distance: u64) -> (usize, u64) {
         ((distance / 64) as usize & self.words.len().wrapping_sub(1), 1 << (distance % 64))
     }
 }

@@ -16,7 +16,6 @@ mod choose;
 mod decimal;
 mod decode;
 mod distributed;
-mod edition;
 mod error;
 mod evaluate;
 mod flow;
@@ -26,20 +25,21 @@ mod kernels;
 mod key_filter;
 mod memory;
 mod numeric_kernels;
+mod ordered_input;
 mod packed;
 mod predicate;
 mod program_exec;
 mod repeat;
 mod repr;
 mod rerun;
+mod row_group_reader;
+mod row_group_version;
 mod run;
 mod session_values;
-mod shares;
 mod spill;
 mod spilling;
 mod splice;
 mod steps;
-mod stretches;
 mod subquery;
 mod supplied;
 mod tasks;
@@ -50,16 +50,16 @@ mod translate;
 mod user_types;
 mod verified;
 mod views;
-mod waiting;
 mod window;
+mod work_stealing;
 
-pub use cache::{CachedTable, cached_tables, tables_in_use};
-pub use cache_file::cache_columns_in_file;
+pub use cache::{CachedTable, cached_tables, recently_scanned_tables};
+pub use cache_file::enable_cache_file;
 pub use choose::{
-    INDEX_FACTOR, NAME, Rescans, offload_all, offload_parts, runs_subqueries_once, saved_in_memory,
-    total_cost, uses_indexes,
+    INDEX_FACTOR, NAME, RescanCosts, cached_index_savings, offload_all, offload_subtrees,
+    runs_subqueries_once, total_cost, uses_indexes,
 };
-pub use distributed::{Peers, Readers, Sharing};
+pub use distributed::{DistributionOptions, Peers, ReaderDirectory};
+pub use row_group_reader::{prewarm, refresh_cached_columns};
 pub use run::DataFusion;
-pub use stretches::{prewarm, renew};
 pub use user_types::with_base_types;

@@ -8,14 +8,17 @@ use datafusion_execution::memory_pool::{
 use std::fmt;
 
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub(crate) struct SubtreeMemoryPool {
     fair: FairSpillPool,
     limit_bytes: usize,
 }
 
-impl Pool {
-    pub(crate) fn new(limit_bytes: usize) -> Pool {
-        Pool { fair: FairSpillPool::new(limit_bytes - (limit_bytes / 4).min(UNSHARED_BYTES)), limit_bytes }
+impl SubtreeMemoryPool {
+    pub(crate) fn new(limit_bytes: usize) -> SubtreeMemoryPool {
+        SubtreeMemoryPool {
+            fair: FairSpillPool::new(limit_bytes - (limit_bytes / 4).min(UNSPILLABLE_RESERVE_BYTES)),
+            limit_bytes,
+        }
     }
 }
 
@@ -25,23 +28,23 @@ pub(crate) fn limit_of(pool: &dyn MemoryPool) -> usize {
 }
 
 /// This last part of the memory is allocated only by fair shares, so that every operator has enough to spill.
-const KEPT_BYTES: usize = 56 << 20;
+const FAIR_SHARE_BYTES: usize = 56 << 20;
 /// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the limit is reserved.
-const UNSHARED_BYTES: usize = 8 << 20;
+const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
 /// Returns the bytes to charge for a request. The merge above the per-thread sorts is exempt: it needs one batch from
 /// each and cannot spill, and the sorts may have taken all memory.
-fn counted(reservation: &MemoryReservation, bytes: usize) -> usize {
+fn charged_bytes(reservation: &MemoryReservation, bytes: usize) -> usize {
     if reservation.consumer().name().starts_with("SortPreservingMergeExec") { 0 } else { bytes }
 }
 
-impl fmt::Display for Pool {
+impl fmt::Display for SubtreeMemoryPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.fair.fmt(f)
     }
 }
 
-impl MemoryPool for Pool {
+impl MemoryPool for SubtreeMemoryPool {
     fn name(&self) -> &str {
         "redoubt.datafusion_mem"
     }
@@ -55,22 +58,22 @@ impl MemoryPool for Pool {
     }
 
     fn grow(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair.grow(reservation, counted(reservation, bytes));
+        self.fair.grow(reservation, charged_bytes(reservation, bytes));
     }
 
     fn shrink(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair.shrink(reservation, counted(reservation, bytes));
+        self.fair.shrink(reservation, charged_bytes(reservation, bytes));
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
-        if counted(reservation, bytes) == 0 {
+        if charged_bytes(reservation, bytes) == 0 {
             return Ok(());
         }
         let free_bytes = self.limit_bytes.checked_sub(self.reserved() + bytes);
         let may_grow = match (reservation.consumer().can_spill(), free_bytes) {
             (false, free_bytes) => free_bytes.is_some(),
-            (true, Some(KEPT_BYTES..)) => true,
-            (true, None | Some(..UNSHARED_BYTES)) if self.limit_bytes > KEPT_BYTES => false,
+            (true, Some(FAIR_SHARE_BYTES..)) => true,
+            (true, None | Some(..UNSPILLABLE_RESERVE_BYTES)) if self.limit_bytes > FAIR_SHARE_BYTES => false,
             (true, _) => return self.fair.try_grow(reservation, bytes),
         };
         if !may_grow {

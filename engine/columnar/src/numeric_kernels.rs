@@ -4,9 +4,9 @@
 //! with a single scale is computed in 64 bits, any other in 128. The scale of a quotient depends on the operands'
 //! digits, so division uses the scalar function.
 
-use crate::decimal::{self, Units};
+use crate::decimal::{self, ScaledInt};
 use crate::evaluate::Column;
-use crate::kernels::{comparison_of, holds};
+use crate::kernels::{comparison_of, satisfies};
 use crate::repr::{Repr, widen};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray};
 use arrow::buffer::NullBuffer;
@@ -19,37 +19,39 @@ const MULTIPLY: Oid = 1726;
 
 #[derive(Clone, Copy)]
 enum Operand<'a> {
-    Same(Units),
-    Each(&'a BinaryViewArray),
+    Constant(ScaledInt),
+    PerRow(&'a BinaryViewArray),
 }
 
 impl<'a> Operand<'a> {
-    fn of(column: &'a Column) -> Option<Operand<'a>> {
+    fn from_column(column: &'a Column) -> Option<Operand<'a>> {
         match column {
-            Column::Same(datum @ Datum::Numeric(_)) => decimal::units_of_datum(datum).map(Operand::Same),
-            Column::Each(Repr::Numeric, array) => Some(Operand::Each(array.as_binary_view())),
+            Column::Constant(datum @ Datum::Numeric(_)) => {
+                decimal::units_of_datum(datum).map(Operand::Constant)
+            }
+            Column::PerRow(Repr::Numeric, array) => Some(Operand::PerRow(array.as_binary_view())),
             _ => None,
         }
     }
 
     fn nulls(self) -> Option<&'a NullBuffer> {
-        if let Operand::Each(array) = self { array.nulls() } else { None }
+        if let Operand::PerRow(array) = self { array.nulls() } else { None }
     }
 
     /// Returns a row's value, or `None` if it cannot be represented as a scaled integer.
     #[inline]
-    fn get(self, row: usize) -> Option<Units> {
+    fn get(self, row: usize) -> Option<ScaledInt> {
         match self {
-            Operand::Same(units) => Some(units),
-            Operand::Each(array) => decimal::units_at(array, row),
+            Operand::Constant(units) => Some(units),
+            Operand::PerRow(array) => decimal::units_at(array, row),
         }
     }
 
     /// Returns the scale shared by all of the operand's values, if there is one and they fit in 64 bits.
     fn common_scale(self) -> Option<u32> {
         match self {
-            Operand::Same((units, scale)) => i64::try_from(units).ok().map(|_| scale),
-            Operand::Each(array) => decimal::common_scale(array),
+            Operand::Constant((units, scale)) => i64::try_from(units).ok().map(|_| scale),
+            Operand::PerRow(array) => decimal::common_scale(array),
         }
     }
 }
@@ -59,11 +61,12 @@ impl<'a> Operand<'a> {
 pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
     let (left, right) = match (proc_oid, operands) {
         // Casts from integers.
-        (1740 | 1781 | 1782, [Column::Each(repr, array)]) if repr.is_integer() => {
-            let numbers = decimal::array(widen(array).values().iter().copied(), 0, array.nulls().cloned());
-            return Some(Column::Each(Repr::Numeric, Arc::new(numbers)));
+        (1740 | 1781 | 1782, [Column::PerRow(repr, array)]) if repr.is_integer() => {
+            let numbers =
+                decimal::array_from_units(widen(array).values().iter().copied(), 0, array.nulls().cloned());
+            return Some(Column::PerRow(Repr::Numeric, Arc::new(numbers)));
         }
-        (1718..=MULTIPLY, [left, right]) => (Operand::of(left)?, Operand::of(right)?),
+        (1718..=MULTIPLY, [left, right]) => (Operand::from_column(left)?, Operand::from_column(right)?),
         _ => return None,
     };
     let nulls = NullBuffer::union(left.nulls(), right.nulls());
@@ -71,35 +74,35 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Co
     if let Some(comparison) = comparison_of(proc_oid) {
         let mut truths = vec![false; rows];
         for row in (0..rows).filter(|row| is_valid(*row)) {
-            let (left, right, _) = aligned(left.get(row)?, right.get(row)?)?;
-            truths[row] = holds(comparison, left.cmp(&right));
+            let (left, right, _) = align_scales(left.get(row)?, right.get(row)?)?;
+            truths[row] = satisfies(comparison, left.cmp(&right));
         }
-        return Some(Column::Each(Repr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
+        return Some(Column::PerRow(Repr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
     }
-    if let Some(numbers) = in_64_bits(proc_oid, left, right, nulls.clone()) {
-        return Some(Column::Each(Repr::Numeric, numbers));
+    if let Some(numbers) = arithmetic_i64(proc_oid, left, right, nulls.clone()) {
+        return Some(Column::PerRow(Repr::Numeric, numbers));
     }
     let mut numbers = BinaryViewBuilder::with_capacity(rows);
     for row in 0..rows {
         match is_valid(row) {
             true => {
-                decimal::push_units(&mut numbers, in_128_bits(proc_oid, left.get(row)?, right.get(row)?)?)
+                decimal::push_units(&mut numbers, arithmetic_i128(proc_oid, left.get(row)?, right.get(row)?)?)
             }
             false => numbers.append_null(),
         }
     }
-    Some(Column::Each(Repr::Numeric, Arc::new(numbers.finish())))
+    Some(Column::PerRow(Repr::Numeric, Arc::new(numbers.finish())))
 }
 
-fn in_128_bits(proc_oid: Oid, left: Units, right: Units) -> Option<Units> {
+fn arithmetic_i128(proc_oid: Oid, left: ScaledInt, right: ScaledInt) -> Option<ScaledInt> {
     if proc_oid == MULTIPLY {
         return Some((left.0.checked_mul(right.0)?, left.1 + right.1));
     }
-    let (left, right, scale) = aligned(left, right)?;
+    let (left, right, scale) = align_scales(left, right)?;
     Some((if proc_oid == ADD { left.checked_add(right)? } else { left.checked_sub(right)? }, scale))
 }
 
-fn in_64_bits(
+fn arithmetic_i64(
     proc_oid: Oid,
     left: Operand<'_>,
     right: Operand<'_>,
@@ -107,24 +110,24 @@ fn in_64_bits(
 ) -> Option<ArrayRef> {
     let (left_scale, right_scale) = (left.common_scale()?, right.common_scale()?);
     if proc_oid == MULTIPLY {
-        return each_pair(left, right, left_scale + right_scale, nulls, i64::checked_mul);
+        return map_pairs(left, right, left_scale + right_scale, nulls, i64::checked_mul);
     }
     let (scale, sign) = (left_scale.max(right_scale), if proc_oid == SUBTRACT { -1 } else { 1 });
     let factors = (10_i64.pow(scale - left_scale), sign * 10_i64.pow(scale - right_scale));
-    each_pair(left, right, scale, nulls, move |left, right| {
+    map_pairs(left, right, scale, nulls, move |left, right| {
         left.checked_mul(factors.0)?.checked_add(right.checked_mul(factors.1)?)
     })
 }
 
 /// Applies `compute` to each pair of values. Returns `None` if any result cannot be stored inline in a view.
-fn each_pair(
+fn map_pairs(
     left: Operand<'_>,
     right: Operand<'_>,
     scale: u32,
     nulls: Option<NullBuffer>,
     compute: impl Fn(i64, i64) -> Option<i64>,
 ) -> Option<ArrayRef> {
-    fn all(array: &BinaryViewArray) -> impl Iterator<Item = i64> {
+    fn inline_units(array: &BinaryViewArray) -> impl Iterator<Item = i64> {
         array.views().iter().map(|view| decimal::units_of(*view))
     }
     let mut fits = scale <= decimal::MAX_SCALE;
@@ -135,25 +138,31 @@ fn each_pair(
         })
     };
     let numbers = match (left, right) {
-        (Operand::Each(left), Operand::Each(right)) => {
-            decimal::array(all(left).zip(all(right)).map(|(left, right)| compute(left, right)), scale, nulls)
-        }
-        (Operand::Each(left), Operand::Same((right, _))) => {
-            decimal::array(all(left).map(|left| compute(left, right as i64)), scale, nulls)
-        }
-        (Operand::Same((left, _)), Operand::Each(right)) => {
-            decimal::array(all(right).map(|right| compute(left as i64, right)), scale, nulls)
-        }
-        (Operand::Same(_), Operand::Same(_)) => return None,
+        (Operand::PerRow(left), Operand::PerRow(right)) => decimal::array_from_units(
+            inline_units(left).zip(inline_units(right)).map(|(left, right)| compute(left, right)),
+            scale,
+            nulls,
+        ),
+        (Operand::PerRow(left), Operand::Constant((right, _))) => decimal::array_from_units(
+            inline_units(left).map(|left| compute(left, right as i64)),
+            scale,
+            nulls,
+        ),
+        (Operand::Constant((left, _)), Operand::PerRow(right)) => decimal::array_from_units(
+            inline_units(right).map(|right| compute(left as i64, right)),
+            scale,
+            nulls,
+        ),
+        (Operand::Constant(_), Operand::Constant(_)) => return None,
     };
     fits.then(|| Arc::new(numbers) as ArrayRef)
 }
 
 /// Rescales both numbers to the larger scale, and returns them with that scale.
 #[inline]
-pub(crate) fn aligned(left: Units, right: Units) -> Option<(i128, i128, u32)> {
+pub(crate) fn align_scales(left: ScaledInt, right: ScaledInt) -> Option<(i128, i128, u32)> {
     let scale = left.1.max(right.1);
-    let raise = |(units, from): Units| match scale - from {
+    let raise = |(units, from): ScaledInt| match scale - from {
         0 => Some(units),
         by => units.checked_mul(10i128.checked_pow(by)?),
     };
@@ -163,7 +172,7 @@ pub(crate) fn aligned(left: Units, right: Units) -> Option<(i128, i128, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repr::{Collector, Reader};
+    use crate::repr::{ColumnBuilder, ColumnReader};
     use redoubt_functions::{CallContext, PlainEnv, builtin, io, types};
 
     const FUNCTIONS: [(Oid, &str); 9] = [
@@ -183,14 +192,14 @@ mod tests {
     }
 
     fn column(value: &Datum) -> Column {
-        let mut collector = Collector::new(Repr::Numeric, 1);
-        collector.push(value).unwrap();
-        Column::Each(Repr::Numeric, collector.finish())
+        let mut builder = ColumnBuilder::new(Repr::Numeric, 1);
+        builder.push(value).unwrap();
+        Column::PerRow(Repr::Numeric, builder.finish())
     }
 
     /// Tests every function on every pair of values, with each operand once as a column and once as a constant.
     #[test]
-    fn kernels_do_what_the_functions_do() {
+    fn kernels_match_the_scalar_functions() {
         let texts = [
             "0",
             "0.00",
@@ -212,12 +221,12 @@ mod tests {
                 let expect = function(&CallContext::new(&env), &[left.clone(), right.clone()]).unwrap();
                 for operands in [
                     [column(&left), column(&right)],
-                    [Column::Same(left.clone()), column(&right)],
-                    [column(&left), Column::Same(right.clone())],
+                    [Column::Constant(left.clone()), column(&right)],
+                    [column(&left), Column::Constant(right.clone())],
                 ] {
                     // A product that overflows 128 bits is left to the scalar function.
-                    let Some(Column::Each(repr, array)) = call(oid, &operands, 1) else { continue };
-                    let got = Reader::new(repr, &array).get(0).unwrap();
+                    let Some(Column::PerRow(repr, array)) = call(oid, &operands, 1) else { continue };
+                    let got = ColumnReader::new(repr, &array).get(0).unwrap();
                     assert_eq!(format!("{got:?}"), format!("{expect:?}"), "{name} of {left:?} and {right:?}");
                 }
             }
@@ -225,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_units_is_left_to_the_functions() {
+    fn special_and_huge_values_fall_back_to_scalar_functions() {
         let got = |left: &str, right: &str| call(1726, &[column(&number(left)), column(&number(right))], 1);
         assert!(got("21168.23", "0.04").is_some());
         assert!(got("NaN", "1").is_none());
@@ -233,6 +242,6 @@ mod tests {
         assert!(got("1e30", "1").is_none());
         assert!(got("99999999999999999999.5", "99999999999999999999.5").is_none(), "128 bits are too few");
         let null = call(1724, &[column(&Datum::Null), column(&number("1"))], 1);
-        assert!(matches!(null, Some(Column::Each(Repr::Numeric, array)) if array.is_null(0)));
+        assert!(matches!(null, Some(Column::PerRow(Repr::Numeric, array)) if array.is_null(0)));
     }
 }

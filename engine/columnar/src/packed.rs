@@ -1,7 +1,7 @@
 //! The compressed form in which the cache stores one column of a batch. It is unpacked only for the selected rows.
 
 use crate::decimal;
-use crate::flow::Rows;
+use crate::flow::Selection;
 use crate::repr::{Repr, widen};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, GenericByteViewArray, Int32Array, Int64Array, UInt8Array,
@@ -15,13 +15,13 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Packed {
+pub(crate) struct PackedColumn {
     pub repr: Repr,
-    pub form: Form,
+    pub encoding: PackedEncoding,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Form {
+pub(crate) enum PackedEncoding {
     Plain(ArrayRef),
     /// Up to 256 distinct values, one of which may be NULL, and each row's index into them.
     Dictionary {
@@ -29,115 +29,123 @@ pub(crate) enum Form {
         keys: ScalarBuffer<u8>,
     },
     /// Integers, or numerics with a common scale, stored as offsets from their minimum.
-    Distances {
-        least: i64,
-        greatest: i64,
+    FrameOfReference {
+        min: i64,
+        max: i64,
         scale: u32,
-        distances: Distances,
+        offsets: PackedOffsets,
         nulls: Option<NullBuffer>,
     },
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Distances {
-    Short(ScalarBuffer<u16>),
-    Medium(ScalarBuffer<u32>),
-    Long(ScalarBuffer<u64>),
+pub(crate) enum PackedOffsets {
+    U16(ScalarBuffer<u16>),
+    U32(ScalarBuffer<u32>),
+    U64(ScalarBuffer<u64>),
 }
 
-impl Packed {
-    pub(crate) fn plain(repr: Repr, array: ArrayRef) -> Packed {
-        Packed { repr, form: Form::Plain(array) }
+impl PackedColumn {
+    pub(crate) fn plain(repr: Repr, array: ArrayRef) -> PackedColumn {
+        PackedColumn { repr, encoding: PackedEncoding::Plain(array) }
     }
 
     /// Packs an array in the most compact encoding that applies.
-    pub(crate) fn new(repr: Repr, mut array: ArrayRef) -> Packed {
+    pub(crate) fn new(repr: Repr, mut array: ArrayRef) -> PackedColumn {
         let form = match repr {
-            Repr::Text => dictionary(array.as_string_view())
-                .or_else(|| Some(Form::Plain(Arc::new(array.as_string_view().gc())))),
-            Repr::Numeric => dictionary(array.as_binary_view()).or_else(|| {
+            Repr::Text => encode_dictionary(array.as_string_view())
+                .or_else(|| Some(PackedEncoding::Plain(Arc::new(array.as_string_view().gc())))),
+            Repr::Numeric => encode_dictionary(array.as_binary_view()).or_else(|| {
                 let numbers = array.as_binary_view();
                 let units = numbers.views().iter().map(|view| decimal::units_of(*view)).collect();
                 let units = Int64Array::new(units, array.nulls().cloned());
-                let packed = decimal::common_scale(numbers).and_then(|scale| distances(&units, scale));
-                packed.or_else(|| Some(Form::Plain(Arc::new(numbers.gc()))))
+                let packed = decimal::common_scale(numbers).and_then(|scale| encode_offsets(&units, scale));
+                packed.or_else(|| Some(PackedEncoding::Plain(Arc::new(numbers.gc()))))
             }),
             Repr::Int4 | Repr::Date | Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
-                distances(&widen(&array), 0)
+                encode_offsets(&widen(&array), 0)
             }
-            Repr::Enum => {
-                distinct(&array, widen(&array).iter()).map(|(values, keys)| Form::Dictionary { values, keys })
-            }
+            Repr::Enum => build_dictionary(&array, widen(&array).iter())
+                .map(|(values, keys)| PackedEncoding::Dictionary { values, keys }),
             _ => None,
         };
         array.shrink_to_fit();
-        Packed { repr, form: form.unwrap_or(Form::Plain(array)) }
+        PackedColumn { repr, encoding: form.unwrap_or(PackedEncoding::Plain(array)) }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let contents = match &self.form {
-            Form::Plain(array) => array.get_array_memory_size(),
-            Form::Dictionary { values, keys } => values.get_array_memory_size() + keys.len(),
-            Form::Distances { distances, nulls, .. } => {
-                let buffer = match distances {
-                    Distances::Short(all) => all.inner(),
-                    Distances::Medium(all) => all.inner(),
-                    Distances::Long(all) => all.inner(),
+        let contents = match &self.encoding {
+            PackedEncoding::Plain(array) => array.get_array_memory_size(),
+            PackedEncoding::Dictionary { values, keys } => values.get_array_memory_size() + keys.len(),
+            PackedEncoding::FrameOfReference { offsets, nulls, .. } => {
+                let buffer = match offsets {
+                    PackedOffsets::U16(all) => all.inner(),
+                    PackedOffsets::U32(all) => all.inner(),
+                    PackedOffsets::U64(all) => all.inner(),
                 };
                 buffer.len() + nulls.as_ref().map_or(0, |nulls| nulls.buffer().capacity())
             }
         };
-        size_of::<Packed>() + contents
+        size_of::<PackedColumn>() + contents
     }
 
     /// Returns the minimum and maximum, if they are known and no value is NULL.
     pub(crate) fn bounds(&self) -> Option<ArrayRef> {
-        let Form::Distances { least, greatest, scale, nulls: None, .. } = self.form else { return None };
-        Some(self.numbers([least, greatest].into_iter(), scale, None))
+        let PackedEncoding::FrameOfReference { min, max, scale, nulls: None, .. } = self.encoding else {
+            return None;
+        };
+        Some(self.to_array([min, max].into_iter(), scale, None))
     }
 
-    pub(crate) fn unpack(&self, rows: &Rows) -> ArrayRef {
-        match &self.form {
-            Form::Plain(array) => rows.of_array(array),
-            Form::Dictionary { values, keys } => {
+    pub(crate) fn unpack(&self, rows: &Selection) -> ArrayRef {
+        match &self.encoding {
+            PackedEncoding::Plain(array) => rows.take_from(array),
+            PackedEncoding::Dictionary { values, keys } => {
                 let keys = match rows {
-                    Rows::All => keys.clone(),
-                    Rows::Some(rows) => rows.iter().map(|row| keys[*row as usize]).collect(),
+                    Selection::All => keys.clone(),
+                    Selection::Some(rows) => rows.iter().map(|row| keys[*row as usize]).collect(),
                 };
-                look_up(values, keys)
+                unpack_dictionary(values, keys)
             }
-            Form::Distances { least, scale, distances, nulls, .. } => {
+            PackedEncoding::FrameOfReference { min, scale, offsets, nulls, .. } => {
                 let nulls = nulls.as_ref().map(|nulls| match rows {
-                    Rows::All => nulls.clone(),
-                    Rows::Some(rows) => rows.iter().map(|row| nulls.is_valid(*row as usize)).collect(),
+                    Selection::All => nulls.clone(),
+                    Selection::Some(rows) => rows.iter().map(|row| nulls.is_valid(*row as usize)).collect(),
                 });
-                match distances {
-                    Distances::Short(all) => self.numbers_from(*least, all, rows, *scale, nulls),
-                    Distances::Medium(all) => self.numbers_from(*least, all, rows, *scale, nulls),
-                    Distances::Long(all) => self.numbers_from(*least, all, rows, *scale, nulls),
+                match offsets {
+                    PackedOffsets::U16(all) => self.unpack_offsets(*min, all, rows, *scale, nulls),
+                    PackedOffsets::U32(all) => self.unpack_offsets(*min, all, rows, *scale, nulls),
+                    PackedOffsets::U64(all) => self.unpack_offsets(*min, all, rows, *scale, nulls),
                 }
             }
         }
     }
 
-    fn numbers_from<T: Copy + Into<u64>>(
+    fn unpack_offsets<T: Copy + Into<u64>>(
         &self,
         least: i64,
         all: &[T],
-        rows: &Rows,
+        rows: &Selection,
         scale: u32,
         nulls: Option<NullBuffer>,
     ) -> ArrayRef {
         let number = move |distance: T| least.wrapping_add_unsigned(distance.into());
         match rows {
-            Rows::All => self.numbers(all.iter().copied().map(number), scale, nulls),
-            Rows::Some(rows) => self.numbers(rows.iter().map(|row| number(all[*row as usize])), scale, nulls),
+            Selection::All => self.to_array(all.iter().copied().map(number), scale, nulls),
+            Selection::Some(rows) => {
+                self.to_array(rows.iter().map(|row| number(all[*row as usize])), scale, nulls)
+            }
         }
     }
 
-    fn numbers(&self, numbers: impl Iterator<Item = i64>, scale: u32, nulls: Option<NullBuffer>) -> ArrayRef {
+    fn to_array(
+        &self,
+        numbers: impl Iterator<Item = i64>,
+        scale: u32,
+        nulls: Option<NullBuffer>,
+    ) -> ArrayRef {
         match self.repr {
-            Repr::Numeric => Arc::new(decimal::array(numbers, scale, nulls)),
+            Repr::Numeric => Arc::new(decimal::array_from_units(numbers, scale, nulls)),
             Repr::Int4 | Repr::Date => {
                 Arc::new(Int32Array::new(numbers.map(|number| number as i32).collect(), nulls))
             }
@@ -146,7 +154,7 @@ impl Packed {
     }
 }
 
-fn look_up(values: &ArrayRef, keys: ScalarBuffer<u8>) -> ArrayRef {
+fn unpack_dictionary(values: &ArrayRef, keys: ScalarBuffer<u8>) -> ArrayRef {
     match values.as_boolean_opt() {
         Some(truths) if truths.null_count() == 0 => {
             let table: [bool; 256] = std::array::from_fn(|key| key < truths.len() && truths.value(key));
@@ -158,14 +166,14 @@ fn look_up(values: &ArrayRef, keys: ScalarBuffer<u8>) -> ArrayRef {
     }
 }
 
-fn dictionary<T: ByteViewType>(array: &GenericByteViewArray<T>) -> Option<Form> {
+fn encode_dictionary<T: ByteViewType>(array: &GenericByteViewArray<T>) -> Option<PackedEncoding> {
     let all = array.bytes_iter().enumerate().map(|(row, bytes)| array.is_valid(row).then_some(bytes));
-    let (values, keys) = distinct(array, all)?;
-    Some(Form::Dictionary { values: Arc::new(values.as_byte_view::<T>().gc()), keys })
+    let (values, keys) = build_dictionary(array, all)?;
+    Some(PackedEncoding::Dictionary { values: Arc::new(values.as_byte_view::<T>().gc()), keys })
 }
 
 /// Returns an array's distinct values and each row's index among them, or `None` if there are more than 256.
-fn distinct<V: Hash + Eq>(
+fn build_dictionary<V: Hash + Eq>(
     array: &dyn Array,
     all: impl Iterator<Item = V>,
 ) -> Option<(ArrayRef, ScalarBuffer<u8>)> {
@@ -180,13 +188,13 @@ fn distinct<V: Hash + Eq>(
     Some((take(array, &UInt32Array::from(firsts), None).ok()?, keys.into()))
 }
 
-fn distances(numbers: &Int64Array, scale: u32) -> Option<Form> {
-    let (least, greatest) = (numbers.iter().flatten().min()?, numbers.iter().flatten().max()?);
-    let all = numbers.values().iter().map(|number| number.wrapping_sub(least) as u64);
-    let distances = match greatest.abs_diff(least) {
-        ..=0xffff => Distances::Short(all.map(|distance| distance as u16).collect()),
-        0x1_0000..=0xffff_ffff => Distances::Medium(all.map(|distance| distance as u32).collect()),
-        _ => Distances::Long(all.collect()),
+fn encode_offsets(numbers: &Int64Array, scale: u32) -> Option<PackedEncoding> {
+    let (min, max) = (numbers.iter().flatten().min()?, numbers.iter().flatten().max()?);
+    let all = numbers.values().iter().map(|number| number.wrapping_sub(min) as u64);
+    let offsets = match max.abs_diff(min) {
+        ..=0xffff => PackedOffsets::U16(all.map(|distance| distance as u16).collect()),
+        0x1_0000..=0xffff_ffff => PackedOffsets::U32(all.map(|distance| distance as u32).collect()),
+        _ => PackedOffsets::U64(all.collect()),
     };
-    Some(Form::Distances { least, greatest, scale, distances, nulls: numbers.nulls().cloned() })
+    Some(PackedEncoding::FrameOfReference { min, max, scale, offsets, nulls: numbers.nulls().cloned() })
 }

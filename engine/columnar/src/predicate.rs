@@ -1,10 +1,10 @@
 //! A join condition in the form that DataFusion requires: an expression over a batch of candidate row pairs.
 
 use crate::error::to_datafusion;
-use crate::evaluate::Surroundings;
-use crate::flow::Rows;
-use crate::heap_scan::check_pending;
-use crate::program_exec::load;
+use crate::evaluate::EvalContext;
+use crate::flow::Selection;
+use crate::heap_scan::check_task_interrupts;
+use crate::program_exec::load_batch;
 use crate::repr::Repr;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 /// An expression that is true for the row pairs that pass a program.
 pub(crate) struct Predicate {
-    pub around: Arc<Surroundings>,
+    pub eval_context: Arc<EvalContext>,
     /// The backend to check for interrupts. While no pair passes, no other node gets a batch at which to check.
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
@@ -65,10 +65,10 @@ impl PhysicalExpr for Predicate {
     }
 
     fn evaluate(&self, input: &RecordBatch) -> Result<ColumnarValue> {
-        self.backend.as_deref().map_or(Ok(()), check_pending).map_err(to_datafusion)?;
-        let mut batch = load(&self.around, &self.columns, input);
-        let passing = batch.run(&self.program, Rows::All).map_err(to_datafusion)?;
-        Ok(ColumnarValue::Array(Arc::new(passing.flags(input.num_rows()))))
+        self.backend.as_deref().map_or(Ok(()), check_task_interrupts).map_err(to_datafusion)?;
+        let mut batch = load_batch(&self.eval_context, &self.columns, input);
+        let passing = batch.run(&self.program, Selection::All).map_err(to_datafusion)?;
+        Ok(ColumnarValue::Array(Arc::new(passing.to_mask(input.num_rows()))))
     }
 
     fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {

@@ -2,12 +2,12 @@
 //! arguments of joins, sorts and aggregates.
 
 use crate::error::to_datafusion;
-use crate::evaluate::{Batch, Column, Surroundings};
-use crate::flow::Rows;
-use crate::heap_scan::check_pending;
+use crate::evaluate::{Batch, Column, EvalContext};
+use crate::flow::Selection;
+use crate::heap_scan::check_task_interrupts;
 use crate::key_filter::KeyFilter;
-use crate::packed::Packed;
-use crate::repr::{Reader, Repr, widen};
+use crate::packed::PackedColumn;
+use crate::repr::{ColumnReader, Repr, widen};
 use crate::views::compact;
 use arrow::array::{Array, ArrayRef, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -37,7 +37,7 @@ const MIN_SLICE_ROWS: usize = 1024;
 
 /// An operation applied to each batch. A node applies its operations in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Work {
+pub(crate) enum BatchOp {
     /// A one-time filter that reads no columns. If it is not true, the input is never started.
     Once(Program),
     /// Splits batches into slices and yields between them, so that a reader can receive a cancel request.
@@ -58,7 +58,7 @@ pub(crate) enum Work {
 
 /// A column of the result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Output {
+pub(crate) enum OutputColumn {
     /// The value of a slot.
     Slot(Slot, Repr),
     /// An integer slot of any width, widened to 64 bits for use as a join key.
@@ -69,10 +69,10 @@ pub(crate) enum Output {
     Arguments(usize),
 }
 
-impl Output {
+impl OutputColumn {
     /// Returns a key column whose bytes are identical for equal values.
-    pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> Output {
-        Output::Key {
+    pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> OutputColumn {
+        OutputColumn::Key {
             slot,
             order: ValueOrder::plain(type_oid),
             descending: false,
@@ -84,27 +84,27 @@ impl Output {
 
 /// A node that applies a list of [`BatchOp`]s to each input batch and returns the `outputs` columns.
 pub(crate) struct ProgramExec {
-    around: Arc<Surroundings>,
+    eval_context: Arc<EvalContext>,
     backend: Option<Arc<Backend>>,
     input: Arc<dyn ExecutionPlan>,
     /// The slots of the input's columns; `None` for columns that are not needed.
     pub columns: Vec<Option<(Slot, Repr)>>,
-    pub work: Vec<Work>,
-    pub outputs: Vec<Output>,
+    pub ops: Vec<BatchOp>,
+    pub outputs: Vec<OutputColumn>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl ProgramExec {
     pub(crate) fn new(
-        around: Arc<Surroundings>,
+        eval_context: Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
         input: Arc<dyn ExecutionPlan>,
         columns: Vec<Option<(Slot, Repr)>>,
-        work: Vec<Work>,
-        outputs: Vec<Output>,
+        ops: Vec<BatchOp>,
+        outputs: Vec<OutputColumn>,
     ) -> Self {
-        let schema = schema_of(&outputs, &work);
+        let schema = schema_of(&outputs, &ops);
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             input.output_partitioning().clone(),
@@ -112,11 +112,11 @@ impl ProgramExec {
             Boundedness::Bounded,
         );
         ProgramExec {
-            around,
+            eval_context,
             backend,
             input,
             columns,
-            work,
+            ops,
             outputs,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -124,9 +124,9 @@ impl ProgramExec {
     }
 
     /// Evaluates the node's [`BatchOp::Once`] condition. Returns true if there is none.
-    fn is_open(&self) -> PgResult<bool> {
-        let Some(Work::Once(condition)) = self.work.first() else { return Ok(true) };
-        Ok(!Batch::new(&self.around, 1).run(condition, Rows::All)?.is_empty(1))
+    fn passes_one_time_filter(&self) -> PgResult<bool> {
+        let Some(BatchOp::Once(condition)) = self.ops.first() else { return Ok(true) };
+        Ok(!Batch::new(&self.eval_context, 1).run(condition, Selection::All)?.is_empty(1))
     }
 }
 
@@ -138,14 +138,14 @@ pub(crate) fn schema_of_types(types: impl IntoIterator<Item = DataType>) -> Sche
     Arc::new(Schema::new(fields))
 }
 
-pub(crate) fn schema_of(outputs: &[Output], work: &[Work]) -> SchemaRef {
+pub(crate) fn schema_of(outputs: &[OutputColumn], work: &[BatchOp]) -> SchemaRef {
     let mut types = Vec::new();
     for output in outputs {
         match output {
-            Output::Slot(_, repr) => types.push(repr.data_type()),
-            Output::Wide(_) => types.push(DataType::Int64),
-            Output::Key { .. } => types.push(DataType::LargeBinary),
-            Output::Arguments(call) => {
+            OutputColumn::Slot(_, repr) => types.push(repr.data_type()),
+            OutputColumn::Wide(_) => types.push(DataType::Int64),
+            OutputColumn::Key { .. } => types.push(DataType::LargeBinary),
+            OutputColumn::Arguments(call) => {
                 let (filter, args) = arguments(work, *call);
                 types.extend(args.iter().map(|(_, repr)| repr.data_type()));
                 types.extend(filter.map(|_| DataType::Boolean));
@@ -156,9 +156,9 @@ pub(crate) fn schema_of(outputs: &[Output], work: &[Work]) -> SchemaRef {
 }
 
 /// The n-th aggregate call's FILTER and arguments.
-fn arguments(work: &[Work], call: usize) -> (Option<&Value>, &[(Slot, Repr)]) {
+fn arguments(work: &[BatchOp], call: usize) -> (Option<&Value>, &[(Slot, Repr)]) {
     let mut calls = work.iter().filter_map(|work| match work {
-        Work::Arguments { filter, args, .. } => Some((filter.as_ref(), args.as_slice())),
+        BatchOp::Arguments { filter, args, .. } => Some((filter.as_ref(), args.as_slice())),
         _ => None,
     });
     calls.nth(call).expect("outputs name calls that there are")
@@ -166,7 +166,7 @@ fn arguments(work: &[Work], call: usize) -> (Option<&Value>, &[(Slot, Repr)]) {
 
 impl fmt::Debug for ProgramExec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ProgramExec({} programs, {} columns)", self.work.len(), self.outputs.len())
+        write!(f, "ProgramExec({} programs, {} columns)", self.ops.len(), self.outputs.len())
     }
 }
 
@@ -206,11 +206,11 @@ impl ExecutionPlan for ProgramExec {
         _: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(Arc::new(ProgramExec::new(
-            self.around.clone(),
+            self.eval_context.clone(),
             self.backend.clone(),
             children.swap_remove(0),
             self.columns.clone(),
-            self.work.clone(),
+            self.ops.clone(),
             self.outputs.clone(),
         )))
     }
@@ -224,26 +224,26 @@ impl ExecutionPlan for ProgramExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let input = match self.is_open() {
-            Ok(true) if matches!(self.work.first(), Some(Work::Slice)) => {
+        let input = match self.passes_one_time_filter() {
+            Ok(true) if matches!(self.ops.first(), Some(BatchOp::Slice)) => {
                 self.input.execute(partition, context)?.map_ok(slices).try_flatten().boxed()
             }
             Ok(true) => self.input.execute(partition, context)?.boxed(),
             // The error is raised only when a row is requested.
             closed => futures_util::stream::iter(closed.err().map(|error| Err(to_datafusion(error)))).boxed(),
         };
-        let runner = Runner {
-            around: self.around.clone(),
+        let runner = BatchProcessor {
+            eval_context: self.eval_context.clone(),
             backend: self.backend.clone(),
-            work: self.work.clone(),
+            ops: self.ops.clone(),
             outputs: self.outputs.clone(),
             schema: self.schema(),
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let (columns, work) = (self.columns.clone(), self.work.clone());
+        let (columns, work) = (self.columns.clone(), self.ops.clone());
         let end = futures_util::stream::poll_fn(move |_| {
             for work in &work {
-                if let Work::Collect(_, filter) = work {
+                if let BatchOp::Collect(_, filter) = work {
                     filter.finish();
                 }
             }
@@ -251,8 +251,9 @@ impl ExecutionPlan for ProgramExec {
         });
         let stream = input.map(move |batch| {
             let _timer = metrics.elapsed_compute().timer();
-            let batch =
-                runner.run(load(&runner.around, &columns, &batch?), Rows::All).map_err(to_datafusion)?;
+            let batch = runner
+                .run(load_batch(&runner.eval_context, &columns, &batch?), Selection::All)
+                .map_err(to_datafusion)?;
             metrics.record_output(batch.num_rows());
             Ok(batch)
         });
@@ -279,32 +280,32 @@ fn slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
 
 /// The parts of the node that a partition's stream needs to process batches.
 #[derive(Clone)]
-pub(crate) struct Runner {
-    pub around: Arc<Surroundings>,
+pub(crate) struct BatchProcessor {
+    pub eval_context: Arc<EvalContext>,
     pub backend: Option<Arc<Backend>>,
-    pub work: Vec<Work>,
-    pub outputs: Vec<Output>,
+    pub ops: Vec<BatchOp>,
+    pub outputs: Vec<OutputColumn>,
     pub schema: SchemaRef,
 }
 
-impl Runner {
-    pub(crate) fn run(&self, mut batch: Batch<'_>, mut rows: Rows) -> PgResult<RecordBatch> {
+impl BatchProcessor {
+    pub(crate) fn run(&self, mut batch: Batch<'_>, mut rows: Selection) -> PgResult<RecordBatch> {
         if let Some(backend) = &self.backend {
-            check_pending(backend)?;
+            check_task_interrupts(backend)?;
         }
         let mut calls = Vec::new();
-        for work in &self.work {
+        for work in &self.ops {
             match work {
-                Work::Filter(program) => rows = batch.run(program, rows)?,
-                Work::Probe(slot, filter) if filter.is_worthwhile() => {
-                    rows = rows.those(&filter.passes(&wide(&batch, *slot, &rows)?))
+                BatchOp::Filter(program) => rows = batch.run(program, rows)?,
+                BatchOp::Probe(slot, filter) if filter.is_worthwhile() => {
+                    rows = rows.filter(&filter.may_match(&widened_slot(&batch, *slot, &rows)?))
                 }
-                Work::Probe(..) | Work::Once(_) | Work::Slice => {}
-                Work::Collect(slot, filter) => filter.add(&wide(&batch, *slot, &rows)?),
-                Work::Set(slot, value) => batch.set_same(*slot, value.clone()),
-                Work::Compute(program) => drop(batch.run(program, rows.clone())?),
-                Work::Arguments { filter, program, args } => {
-                    assert!(matches!(rows, Rows::All), "rows are filtered in a node before");
+                BatchOp::Probe(..) | BatchOp::Once(_) | BatchOp::Slice => {}
+                BatchOp::Collect(slot, filter) => filter.add(&widened_slot(&batch, *slot, &rows)?),
+                BatchOp::Set(slot, value) => batch.set_constant(*slot, value.clone()),
+                BatchOp::Compute(program) => drop(batch.run(program, rows.clone())?),
+                BatchOp::Arguments { filter, program, args } => {
+                    assert!(matches!(rows, Selection::All), "rows are filtered in a node before");
                     calls.push(run_arguments(&mut batch, filter.as_ref(), program, args)?);
                 }
             }
@@ -313,10 +314,10 @@ impl Runner {
         let mut arrays = Vec::with_capacity(self.schema.fields().len());
         for output in &self.outputs {
             match *output {
-                Output::Slot(slot, repr) => arrays.push(compact(batch.array(slot, repr, &rows)?)),
-                Output::Wide(slot) => arrays.push(wide(&batch, slot, &rows)?),
-                Output::Key { slot, order, descending, nulls_first, keep_null } => {
-                    arrays.push(keys(
+                OutputColumn::Slot(slot, repr) => arrays.push(compact(batch.array(slot, repr, &rows)?)),
+                OutputColumn::Wide(slot) => arrays.push(widened_slot(&batch, slot, &rows)?),
+                OutputColumn::Key { slot, order, descending, nulls_first, keep_null } => {
+                    arrays.push(encode_keys(
                         batch.get(slot, &rows)?,
                         count,
                         order,
@@ -325,7 +326,7 @@ impl Runner {
                         keep_null,
                     )?);
                 }
-                Output::Arguments(call) => arrays.append(&mut calls[call]),
+                OutputColumn::Arguments(call) => arrays.append(&mut calls[call]),
             }
         }
         let options = RecordBatchOptions::new().with_row_count(Some(count));
@@ -335,15 +336,15 @@ impl Runner {
 }
 
 /// Creates a batch with the input's columns loaded into their slots.
-pub(crate) fn load<'s>(
-    around: &'s Surroundings,
+pub(crate) fn load_batch<'s>(
+    eval_context: &'s EvalContext,
     columns: &[Option<(Slot, Repr)>],
     input: &RecordBatch,
 ) -> Batch<'s> {
-    let mut batch = Batch::new(around, input.num_rows());
+    let mut batch = Batch::new(eval_context, input.num_rows());
     for (column, array) in columns.iter().zip(input.columns()) {
         if let Some((slot, repr)) = column {
-            batch.set(*slot, Packed::plain(*repr, array.clone()));
+            batch.set(*slot, PackedColumn::plain(*repr, array.clone()));
         }
     }
     batch
@@ -357,31 +358,31 @@ fn run_arguments(
     args: &[(Slot, Repr)],
 ) -> PgResult<Vec<ArrayRef>> {
     let passing = match filter {
-        None => Rows::All,
+        None => Selection::All,
         Some(filter) => {
-            batch.run(&filter.program, Rows::All)?;
-            Rows::All.those(&batch.is(filter.slot, &Rows::All, true)?)
+            batch.run(&filter.program, Selection::All)?;
+            Selection::All.filter(&batch.equals_mask(filter.slot, &Selection::All, true)?)
         }
     };
     batch.run(program, passing.clone())?;
     let mut arrays = Vec::with_capacity(args.len() + 1);
     for (slot, repr) in args {
-        arrays.push(batch.array(*slot, *repr, &Rows::All)?);
+        arrays.push(batch.array(*slot, *repr, &Selection::All)?);
     }
     if filter.is_some() {
-        arrays.push(Arc::new(passing.flags(batch.rows())));
+        arrays.push(Arc::new(passing.to_mask(batch.rows())));
     }
     Ok(arrays)
 }
 
-fn wide(batch: &Batch<'_>, slot: Slot, rows: &Rows) -> PgResult<ArrayRef> {
+fn widened_slot(batch: &Batch<'_>, slot: Slot, rows: &Selection) -> PgResult<ArrayRef> {
     let column = batch.get(slot, rows)?;
     // A constant NULL has no layout of its own.
     let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(Repr::Int8);
     Ok(Arc::new(widen(&column.into_array(repr, rows.len(batch.rows()))?)))
 }
 
-fn keys(
+fn encode_keys(
     column: Column,
     rows: usize,
     order: ValueOrder,
@@ -391,7 +392,7 @@ fn keys(
 ) -> PgResult<ArrayRef> {
     let repr = column.repr().unwrap_or(Repr::Encoded);
     let array = column.into_array(repr, rows)?;
-    let reader = Reader::new(repr, &array);
+    let reader = ColumnReader::new(repr, &array);
     let mut builder = LargeBinaryBuilder::with_capacity(rows, rows * 12);
     let mut bytes = Vec::new();
     for row in 0..rows {
@@ -400,7 +401,13 @@ fn keys(
             continue;
         }
         bytes.clear();
-        key::encode(order.type_oid, &order.stand_in(&reader.get(row)?), descending, nulls_first, &mut bytes)?;
+        key::encode(
+            order.type_oid,
+            &order.collated_form(&reader.get(row)?),
+            descending,
+            nulls_first,
+            &mut bytes,
+        )?;
         builder.append_value(&bytes);
     }
     Ok(Arc::new(builder.finish()))

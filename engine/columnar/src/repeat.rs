@@ -19,10 +19,10 @@ use std::{fmt, iter};
 #[derive(Debug)]
 pub(crate) struct RepeatExec {
     pub input: Arc<dyn ExecutionPlan>,
-    pub intersects: bool,
+    pub is_intersect: bool,
 }
 
-fn repeated(groups: RecordBatch, intersects: bool) -> impl Iterator<Item = Result<RecordBatch>> {
+fn repeat_groups(groups: RecordBatch, intersects: bool) -> impl Iterator<Item = Result<RecordBatch>> {
     let [all, right] =
         [2, 1].map(|back| groups.column(groups.num_columns() - back).as_primitive::<Int64Type>().clone());
     let mut rows = (0..groups.num_rows()).flat_map(move |row| {
@@ -69,8 +69,9 @@ impl ExecutionPlan for RepeatExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (groups, intersects) = (self.input.execute(partition, context)?, self.intersects);
-        let batches = groups.map_ok(move |groups| stream::iter(repeated(groups, intersects))).try_flatten();
+        let (groups, intersects) = (self.input.execute(partition, context)?, self.is_intersect);
+        let batches =
+            groups.map_ok(move |groups| stream::iter(repeat_groups(groups, intersects))).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }

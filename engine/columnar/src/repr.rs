@@ -6,10 +6,10 @@
 //! used.
 
 use crate::decimal;
-use crate::user_types::{enum_member, enum_number};
+use crate::user_types::{decode_enum, encode_enum};
 use arrow::array::*;
 use arrow::datatypes::{DataType, Int16Type, Int32Type};
-use redoubt_access::value::{self, Values};
+use redoubt_access::value::{self, ValueReader};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, TypeInfo, builtin_type, types};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(crate) enum Repr {
 
 impl Repr {
     /// Returns the layout for a type, or `None` if only the row executor supports the type.
-    pub(crate) fn of_type(type_oid: Oid) -> Option<Repr> {
+    pub(crate) fn for_type(type_oid: Oid) -> Option<Repr> {
         Some(match type_oid {
             types::BOOL => Repr::Bool,
             types::INT2 => Repr::Int2,
@@ -63,7 +63,7 @@ impl Repr {
     }
 
     /// Returns the layout for a value, or `None` for NULL, which fits every layout.
-    pub(crate) fn of_datum(datum: &Datum) -> Option<Repr> {
+    pub(crate) fn for_datum(datum: &Datum) -> Option<Repr> {
         Some(match datum {
             Datum::Null => return None,
             Datum::Bool(_) => Repr::Bool,
@@ -108,7 +108,7 @@ impl Repr {
 
     /// Whether equal values always have equal bytes and Arrow's order is PostgreSQL's, so that Arrow can group, join
     /// and sort by itself. False for floats (zeros, NaN), `numeric` and heap encodings.
-    pub(crate) fn is_identity(self) -> bool {
+    pub(crate) fn is_natively_comparable(self) -> bool {
         !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Numeric | Repr::Encoded)
     }
 }
@@ -122,12 +122,12 @@ pub(crate) fn is_opaque(type_oid: Oid) -> bool {
     matches!(type_oid, JSON | JSONB | JSONPATH | INET | CIDR | MACADDR | MACADDR8 | BIT | VARBIT | PG_LSN)
         || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE)
         || builtin_type(type_oid).is_some_and(|info| {
-            matches!(info.typtype, 'r' | 'm') || is_array(info) && Repr::of_type(info.elem).is_some()
+            matches!(info.typtype, 'r' | 'm') || is_array(info) && Repr::for_type(info.elem).is_some()
         })
 }
 
 /// Builds an Arrow array from datums.
-pub(crate) enum Collector {
+pub(crate) enum ColumnBuilder {
     Bool(BooleanBuilder),
     Int2(Int16Builder),
     Int4(Int32Builder),
@@ -142,24 +142,24 @@ pub(crate) enum Collector {
     Encoded(LargeBinaryBuilder, Vec<u8>),
 }
 
-impl Collector {
-    pub(crate) fn new(repr: Repr, rows: usize) -> Collector {
+impl ColumnBuilder {
+    pub(crate) fn new(repr: Repr, rows: usize) -> ColumnBuilder {
         match repr {
-            Repr::Bool => Collector::Bool(BooleanBuilder::with_capacity(rows)),
-            Repr::Int2 => Collector::Int2(Int16Builder::with_capacity(rows)),
-            Repr::Int4 | Repr::Date => Collector::Int4(Int32Builder::with_capacity(rows)),
+            Repr::Bool => ColumnBuilder::Bool(BooleanBuilder::with_capacity(rows)),
+            Repr::Int2 => ColumnBuilder::Int2(Int16Builder::with_capacity(rows)),
+            Repr::Int4 | Repr::Date => ColumnBuilder::Int4(Int32Builder::with_capacity(rows)),
             Repr::Int8 | Repr::Timestamp | Repr::TimestampTz | Repr::Enum => {
-                Collector::Int8(Int64Builder::with_capacity(rows))
+                ColumnBuilder::Int8(Int64Builder::with_capacity(rows))
             }
-            Repr::Float4 => Collector::Float4(Float32Builder::with_capacity(rows)),
-            Repr::Float8 => Collector::Float8(Float64Builder::with_capacity(rows)),
-            Repr::Oid => Collector::Oid(UInt32Builder::with_capacity(rows)),
-            Repr::Uuid => Collector::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
-            Repr::Text => Collector::Text(StringViewBuilder::with_capacity(rows)),
-            Repr::Numeric => Collector::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
-            Repr::Bytea => Collector::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
+            Repr::Float4 => ColumnBuilder::Float4(Float32Builder::with_capacity(rows)),
+            Repr::Float8 => ColumnBuilder::Float8(Float64Builder::with_capacity(rows)),
+            Repr::Oid => ColumnBuilder::Oid(UInt32Builder::with_capacity(rows)),
+            Repr::Uuid => ColumnBuilder::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
+            Repr::Text => ColumnBuilder::Text(StringViewBuilder::with_capacity(rows)),
+            Repr::Numeric => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
+            Repr::Bytea => ColumnBuilder::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
             Repr::Encoded => {
-                Collector::Encoded(LargeBinaryBuilder::with_capacity(rows, rows * 8), Vec::new())
+                ColumnBuilder::Encoded(LargeBinaryBuilder::with_capacity(rows, rows * 8), Vec::new())
             }
         }
     }
@@ -171,28 +171,28 @@ impl Collector {
     pub(crate) fn push(&mut self, datum: &Datum) -> PgResult<()> {
         match (&mut *self, datum) {
             (_, Datum::Null) => self.push_null(),
-            (Collector::Bool(to), Datum::Bool(value)) => to.append_value(*value),
-            (Collector::Int2(to), Datum::Int2(value)) => to.append_value(*value),
-            (Collector::Int4(to), Datum::Int4(value) | Datum::Date(value)) => to.append_value(*value),
-            (Collector::Int8(to), Datum::Int8(value)) => to.append_value(*value),
-            (Collector::Int8(to), Datum::Timestamp(value) | Datum::TimestampTz(value)) => {
+            (ColumnBuilder::Bool(to), Datum::Bool(value)) => to.append_value(*value),
+            (ColumnBuilder::Int2(to), Datum::Int2(value)) => to.append_value(*value),
+            (ColumnBuilder::Int4(to), Datum::Int4(value) | Datum::Date(value)) => to.append_value(*value),
+            (ColumnBuilder::Int8(to), Datum::Int8(value)) => to.append_value(*value),
+            (ColumnBuilder::Int8(to), Datum::Timestamp(value) | Datum::TimestampTz(value)) => {
                 to.append_value(*value)
             }
-            (Collector::Int8(to), Datum::Enum(member)) => to.append_value(enum_number(*member)),
-            (Collector::Float4(to), Datum::Float4(value)) => to.append_value(*value),
-            (Collector::Float8(to), Datum::Float8(value)) => to.append_value(*value),
-            (Collector::Oid(to), Datum::Oid(value)) => to.append_value(*value),
-            (Collector::Uuid(to), Datum::Uuid(value)) => {
+            (ColumnBuilder::Int8(to), Datum::Enum(member)) => to.append_value(encode_enum(*member)),
+            (ColumnBuilder::Float4(to), Datum::Float4(value)) => to.append_value(*value),
+            (ColumnBuilder::Float8(to), Datum::Float8(value)) => to.append_value(*value),
+            (ColumnBuilder::Oid(to), Datum::Oid(value)) => to.append_value(*value),
+            (ColumnBuilder::Uuid(to), Datum::Uuid(value)) => {
                 to.append_value(value).map_err(|error| PgError::internal(error.to_string()))?
             }
-            (Collector::Text(to), Datum::Text(value)) => to.append_value(value),
-            (Collector::Bytea(to), Datum::Bytea(value)) => to.append_value(value),
-            (Collector::Numeric(to, scratch), Datum::Numeric(_)) => {
+            (ColumnBuilder::Text(to), Datum::Text(value)) => to.append_value(value),
+            (ColumnBuilder::Bytea(to), Datum::Bytea(value)) => to.append_value(value),
+            (ColumnBuilder::Numeric(to, scratch), Datum::Numeric(_)) => {
                 scratch.clear();
                 value::encode(datum, scratch)?;
                 decimal::push_stored(to, scratch);
             }
-            (Collector::Encoded(to, scratch), datum) => {
+            (ColumnBuilder::Encoded(to, scratch), datum) => {
                 scratch.clear();
                 value::encode(datum, scratch)?;
                 to.append_value(&scratch);
@@ -204,17 +204,17 @@ impl Collector {
 
     pub(crate) fn push_null(&mut self) {
         match self {
-            Collector::Bool(to) => to.append_null(),
-            Collector::Int2(to) => to.append_null(),
-            Collector::Int4(to) => to.append_null(),
-            Collector::Int8(to) => to.append_null(),
-            Collector::Float4(to) => to.append_null(),
-            Collector::Float8(to) => to.append_null(),
-            Collector::Oid(to) => to.append_null(),
-            Collector::Uuid(to) => to.append_null(),
-            Collector::Text(to) => to.append_null(),
-            Collector::Numeric(to, _) => to.append_null(),
-            Collector::Bytea(to) | Collector::Encoded(to, _) => to.append_null(),
+            ColumnBuilder::Bool(to) => to.append_null(),
+            ColumnBuilder::Int2(to) => to.append_null(),
+            ColumnBuilder::Int4(to) => to.append_null(),
+            ColumnBuilder::Int8(to) => to.append_null(),
+            ColumnBuilder::Float4(to) => to.append_null(),
+            ColumnBuilder::Float8(to) => to.append_null(),
+            ColumnBuilder::Oid(to) => to.append_null(),
+            ColumnBuilder::Uuid(to) => to.append_null(),
+            ColumnBuilder::Text(to) => to.append_null(),
+            ColumnBuilder::Numeric(to, _) => to.append_null(),
+            ColumnBuilder::Bytea(to) | ColumnBuilder::Encoded(to, _) => to.append_null(),
         }
     }
 
@@ -223,11 +223,11 @@ impl Collector {
     /// # Errors
     /// `XX001` if the bytes are corrupt.
     #[inline]
-    pub(crate) fn push_stored(&mut self, values: &mut Values<'_>) -> PgResult<()> {
+    pub(crate) fn push_stored(&mut self, values: &mut ValueReader<'_>) -> PgResult<()> {
         match self {
-            Collector::Text(to) => to.append_option(values.read_text()?),
-            Collector::Encoded(to, _) => to.append_option(values.read_raw()?),
-            Collector::Numeric(to, _) => match values.read_raw()? {
+            ColumnBuilder::Text(to) => to.append_option(values.read_text()?),
+            ColumnBuilder::Encoded(to, _) => to.append_option(values.read_raw()?),
+            ColumnBuilder::Numeric(to, _) => match values.read_raw()? {
                 Some(stored) => decimal::push_stored(to, stored),
                 None => to.append_null(),
             },
@@ -238,23 +238,23 @@ impl Collector {
 
     pub(crate) fn finish(self) -> ArrayRef {
         match self {
-            Collector::Bool(mut to) => Arc::new(to.finish()),
-            Collector::Int2(mut to) => Arc::new(to.finish()),
-            Collector::Int4(mut to) => Arc::new(to.finish()),
-            Collector::Int8(mut to) => Arc::new(to.finish()),
-            Collector::Float4(mut to) => Arc::new(to.finish()),
-            Collector::Float8(mut to) => Arc::new(to.finish()),
-            Collector::Oid(mut to) => Arc::new(to.finish()),
-            Collector::Uuid(mut to) => Arc::new(to.finish()),
-            Collector::Text(mut to) => Arc::new(to.finish()),
-            Collector::Numeric(mut to, _) => Arc::new(to.finish()),
-            Collector::Bytea(mut to) | Collector::Encoded(mut to, _) => Arc::new(to.finish()),
+            ColumnBuilder::Bool(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Int2(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Int4(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Int8(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Float4(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Float8(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Oid(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Uuid(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Text(mut to) => Arc::new(to.finish()),
+            ColumnBuilder::Numeric(mut to, _) => Arc::new(to.finish()),
+            ColumnBuilder::Bytea(mut to) | ColumnBuilder::Encoded(mut to, _) => Arc::new(to.finish()),
         }
     }
 }
 
 /// Reads datums from an Arrow array.
-pub(crate) enum Reader<'a> {
+pub(crate) enum ColumnReader<'a> {
     Bool(&'a BooleanArray),
     Int2(&'a Int16Array),
     Int4(&'a Int32Array),
@@ -273,29 +273,29 @@ pub(crate) enum Reader<'a> {
     Encoded(&'a LargeBinaryArray),
 }
 
-fn typed<A: Array + 'static>(array: &dyn Array) -> &A {
+fn downcast_array<A: Array + 'static>(array: &dyn Array) -> &A {
     array.as_any().downcast_ref().expect("a column's array is laid out as its plan says")
 }
 
-impl<'a> Reader<'a> {
-    pub(crate) fn new(repr: Repr, array: &'a dyn Array) -> Reader<'a> {
+impl<'a> ColumnReader<'a> {
+    pub(crate) fn new(repr: Repr, array: &'a dyn Array) -> ColumnReader<'a> {
         match repr {
-            Repr::Bool => Reader::Bool(typed(array)),
-            Repr::Int2 => Reader::Int2(typed(array)),
-            Repr::Int4 => Reader::Int4(typed(array)),
-            Repr::Int8 => Reader::Int8(typed(array)),
-            Repr::Float4 => Reader::Float4(typed(array)),
-            Repr::Float8 => Reader::Float8(typed(array)),
-            Repr::Oid => Reader::Oid(typed(array)),
-            Repr::Date => Reader::Date(typed(array)),
-            Repr::Timestamp => Reader::Timestamp(typed(array)),
-            Repr::TimestampTz => Reader::TimestampTz(typed(array)),
-            Repr::Enum => Reader::Enum(typed(array)),
-            Repr::Uuid => Reader::Uuid(typed(array)),
-            Repr::Text => Reader::Text(typed(array)),
-            Repr::Numeric => Reader::Numeric(typed(array)),
-            Repr::Bytea => Reader::Bytea(typed(array)),
-            Repr::Encoded => Reader::Encoded(typed(array)),
+            Repr::Bool => ColumnReader::Bool(downcast_array(array)),
+            Repr::Int2 => ColumnReader::Int2(downcast_array(array)),
+            Repr::Int4 => ColumnReader::Int4(downcast_array(array)),
+            Repr::Int8 => ColumnReader::Int8(downcast_array(array)),
+            Repr::Float4 => ColumnReader::Float4(downcast_array(array)),
+            Repr::Float8 => ColumnReader::Float8(downcast_array(array)),
+            Repr::Oid => ColumnReader::Oid(downcast_array(array)),
+            Repr::Date => ColumnReader::Date(downcast_array(array)),
+            Repr::Timestamp => ColumnReader::Timestamp(downcast_array(array)),
+            Repr::TimestampTz => ColumnReader::TimestampTz(downcast_array(array)),
+            Repr::Enum => ColumnReader::Enum(downcast_array(array)),
+            Repr::Uuid => ColumnReader::Uuid(downcast_array(array)),
+            Repr::Text => ColumnReader::Text(downcast_array(array)),
+            Repr::Numeric => ColumnReader::Numeric(downcast_array(array)),
+            Repr::Bytea => ColumnReader::Bytea(downcast_array(array)),
+            Repr::Encoded => ColumnReader::Encoded(downcast_array(array)),
         }
     }
 
@@ -316,25 +316,25 @@ impl<'a> Reader<'a> {
             };
         }
         Ok(match self {
-            Reader::Bool(array) => read!(array, value => Datum::Bool(value)),
-            Reader::Int2(array) => read!(array, value => Datum::Int2(value)),
-            Reader::Int4(array) => read!(array, value => Datum::Int4(value)),
-            Reader::Int8(array) => read!(array, value => Datum::Int8(value)),
-            Reader::Float4(array) => read!(array, value => Datum::Float4(value)),
-            Reader::Float8(array) => read!(array, value => Datum::Float8(value)),
-            Reader::Oid(array) => read!(array, value => Datum::Oid(value)),
-            Reader::Date(array) => read!(array, value => Datum::Date(value)),
-            Reader::Timestamp(array) => read!(array, value => Datum::Timestamp(value)),
-            Reader::TimestampTz(array) => read!(array, value => Datum::TimestampTz(value)),
-            Reader::Enum(array) => read!(array, value => Datum::Enum(enum_member(value))),
-            Reader::Uuid(array) => read!(array, value => {
+            ColumnReader::Bool(array) => read!(array, value => Datum::Bool(value)),
+            ColumnReader::Int2(array) => read!(array, value => Datum::Int2(value)),
+            ColumnReader::Int4(array) => read!(array, value => Datum::Int4(value)),
+            ColumnReader::Int8(array) => read!(array, value => Datum::Int8(value)),
+            ColumnReader::Float4(array) => read!(array, value => Datum::Float4(value)),
+            ColumnReader::Float8(array) => read!(array, value => Datum::Float8(value)),
+            ColumnReader::Oid(array) => read!(array, value => Datum::Oid(value)),
+            ColumnReader::Date(array) => read!(array, value => Datum::Date(value)),
+            ColumnReader::Timestamp(array) => read!(array, value => Datum::Timestamp(value)),
+            ColumnReader::TimestampTz(array) => read!(array, value => Datum::TimestampTz(value)),
+            ColumnReader::Enum(array) => read!(array, value => Datum::Enum(decode_enum(value))),
+            ColumnReader::Uuid(array) => read!(array, value => {
                 Datum::Uuid(value.try_into().expect("a uuid has 16 bytes"))
             }),
-            Reader::Text(array) => read!(array, value => Datum::text(value)),
-            Reader::Numeric(array) if array.is_null(row) => Datum::Null,
-            Reader::Numeric(array) => decimal::datum_at(array, row)?,
-            Reader::Bytea(array) => read!(array, value => Datum::Bytea(value.into())),
-            Reader::Encoded(array) => read!(array, value => Values::new(value).read()?),
+            ColumnReader::Text(array) => read!(array, value => Datum::text(value)),
+            ColumnReader::Numeric(array) if array.is_null(row) => Datum::Null,
+            ColumnReader::Numeric(array) => decimal::datum_at(array, row)?,
+            ColumnReader::Bytea(array) => read!(array, value => Datum::Bytea(value.into())),
+            ColumnReader::Encoded(array) => read!(array, value => ValueReader::new(value).read()?),
         })
     }
 }
@@ -344,9 +344,9 @@ pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRe
     if datum.is_null() {
         return Ok(new_null_array(&repr.data_type(), rows));
     }
-    let mut collector = Collector::new(repr, 1);
-    collector.push(datum)?;
-    let one = collector.finish();
+    let mut builder = ColumnBuilder::new(repr, 1);
+    builder.push(datum)?;
+    let one = builder.finish();
     if rows == 1 {
         return Ok(one);
     }

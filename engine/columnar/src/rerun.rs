@@ -20,7 +20,7 @@ pub(crate) struct RerunExec {
 }
 
 impl RerunExec {
-    pub(crate) fn over(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+    pub(crate) fn wrap(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
         Arc::new(RerunExec { input, has_run: AtomicBool::new(false) })
     }
 }
@@ -55,7 +55,7 @@ impl ExecutionPlan for RerunExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(RerunExec::over(children.swap_remove(0)))
+        Ok(RerunExec::wrap(children.swap_remove(0)))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

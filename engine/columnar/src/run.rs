@@ -4,16 +4,16 @@
 //! occupy the threads that sessions run on. The session's thread checks for interrupts while it waits for batches, and
 //! the tasks check at every batch. Dropping the row source ends the tasks.
 
-use crate::distributed::{Sharing, Team};
+use crate::distributed::{DistributionOptions, ReaderSet};
 use crate::error::from_datafusion;
-use crate::evaluate::Surroundings;
-use crate::heap_scan::{Hold, Holders, Source};
-use crate::memory::Pool;
-use crate::repr::{Reader, Repr};
-use crate::spill::SpillFiles;
-use crate::subquery::{Answer, Reading, is_read_in_part};
+use crate::evaluate::EvalContext;
+use crate::heap_scan::{ScanSource, SnapshotGuard, SnapshotUsers};
+use crate::memory::SubtreeMemoryPool;
+use crate::repr::{ColumnReader, Repr};
+use crate::spill::SpillFileFactory;
+use crate::subquery::{SubqueryReader, SubqueryResult, can_stop_early};
 use crate::tasks;
-use crate::translate::{Refusal, Translator};
+use crate::translate::{Translator, Untranslatable};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
 use datafusion_common::config::ConfigNonZeroUsize;
@@ -27,7 +27,8 @@ use futures_util::StreamExt;
 use redoubt_access::Pushdown;
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_exec::{
-    ExecContext, Offload, OffloadedRows, PushdownMode, Supplier, Work, pushdown_detail, pushdown_of,
+    ExecContext, Offload, OffloadedRows, PushdownMode, RowSupplier, WorkLimits, pushdown_detail,
+    pushdown_for_scan,
 };
 use redoubt_functions::{Datum, PlainEnv};
 use redoubt_plan::explain::{NodeDetail, NodeStats};
@@ -46,9 +47,9 @@ use tokio::task::JoinHandle;
 /// Rows per batch.
 pub(crate) const BATCH_ROWS: usize = 8192;
 /// The number of result batches that can be queued for the session before the plan blocks.
-const WAITING_BATCHES: usize = 2;
+const MAX_QUEUED_BATCHES: usize = 2;
 /// How often a session that is waiting for a batch checks for interrupts.
-const LOOK_AROUND: Duration = Duration::from_millis(20);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The stack size of pool threads. Functions can recurse as deeply here as on a session's thread.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -61,15 +62,15 @@ pub struct DataFusion {
     /// The size of the column cache.
     pub cache_bytes: usize,
     /// Provides the temporary files to spill to.
-    pub work: Work,
+    pub spill_space: WorkLimits,
     /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
     pub forced: bool,
     /// The settings for distributed queries, if the cluster has readers.
-    pub sharing: Option<Sharing>,
+    pub distribution: Option<DistributionOptions>,
 }
 
 /// Returns the size of the thread pool: one thread per core, at most 16.
-pub(crate) fn threads() -> usize {
+pub(crate) fn thread_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).clamp(1, 16)
 }
 
@@ -84,7 +85,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     // Tokio panics if the system cannot create its first thread. The next statement tries again.
     let made = std::panic::catch_unwind(|| {
         Builder::new_multi_thread()
-            .worker_threads(threads())
+            .worker_threads(thread_count())
             .thread_name("columnar")
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(tasks::prepare_thread)
@@ -102,18 +103,18 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
 }
 
 /// Creates the memory pool and temporary files for a subtree, or for a reader's task.
-pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<RuntimeEnv>> {
-    let disk =
-        DiskManagerBuilder::default().with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles::new(work))));
+pub(crate) fn new_runtime_env(memory_bytes: usize, work: WorkLimits) -> PgResult<Arc<RuntimeEnv>> {
+    let disk = DiskManagerBuilder::default()
+        .with_mode(DiskManagerMode::Custom(Arc::new(SpillFileFactory::new(work))));
     RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(Pool::new(memory_bytes)))
+        .with_memory_pool(Arc::new(SubtreeMemoryPool::new(memory_bytes)))
         .with_disk_manager_builder(disk)
         .build_arc()
         .map_err(|error| from_datafusion(&error))
 }
 
 pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
-    let mut config = config.with_batch_size(BATCH_ROWS).with_target_partitions(threads());
+    let mut config = config.with_batch_size(BATCH_ROWS).with_target_partitions(thread_count());
     // Repartitioning threads deadlock if a batch is spilled to an open file other than the one being read.
     config.options_mut().execution.max_spill_file_size_bytes =
         ConfigNonZeroUsize::try_new(1).expect("not zero");
@@ -125,7 +126,7 @@ pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionCo
 
 impl DataFusion {
     fn task_context(&self) -> PgResult<TaskContext> {
-        let env = environment(self.memory_bytes, self.work.clone())?;
+        let env = new_runtime_env(self.memory_bytes, self.spill_space.clone())?;
         let config = configure(SessionConfig::new(), self.memory_bytes);
         let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
         Ok(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env))
@@ -136,101 +137,104 @@ impl DataFusion {
         &self,
         (plan, node): (&Arc<Plan>, NodeId),
         ctx: &ExecContext<'_>,
-        around: &Arc<Surroundings>,
-        team: Option<&Team>,
-        supplier: Supplier<'_>,
-    ) -> PgResult<Running> {
+        eval_context: &Arc<EvalContext>,
+        team: Option<&ReaderSet>,
+        supplier: RowSupplier<'_>,
+    ) -> PgResult<RunningSubtree> {
         let backend = ctx.storage.txn.backend().clone();
-        let holders = Arc::new(Holders::default());
+        let snapshot_users = Arc::new(SnapshotUsers::default());
         let pushdowns = RefCell::new(HashMap::new());
         let open = |id, relid| {
             let table = ctx.storage.relations.open(relid)?;
             let snapshot = ctx.storage.snapshot.clone();
-            let pushdown = pushdown_of(ctx, plan, id, &around.frame, &table.heap);
+            let pushdown = pushdown_for_scan(ctx, plan, id, &eval_context.frame, &table.heap);
             pushdowns.borrow_mut().extend(pushdown.clone().map(|pushdown| (id, pushdown)));
             let is_forced = pushdown.is_some() && ctx.storage.relations.pushdown_mode() == PushdownMode::On;
-            Ok(Source {
+            Ok(ScanSource {
                 heap: table.heap,
                 snapshot,
                 cache_bytes: if is_forced { 0 } else { self.cache_bytes },
                 pushdown,
-                hold: Hold::new(&holders),
+                guard: SnapshotGuard::new(&snapshot_users),
             })
         };
         // A plan shows where rows must be merged only if it has several partitions.
-        let partitions = threads().max(1 + usize::from(team.is_some()));
-        let mut translator = Translator::new(around, Some(backend.clone()), Some(&open), partitions);
-        translator.team = team;
+        let partitions = thread_count().max(1 + usize::from(team.is_some()));
+        let mut translator = Translator::new(eval_context, Some(backend.clone()), Some(&open), partitions);
+        translator.reader_set = team;
         let built = match translator.translate(node) {
             Ok(built) => built,
-            Err(Refusal(what)) => {
+            Err(Untranslatable(what)) => {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
-        let of_session = translator.questions.ask(ctx.env, around)?;
-        around.of_session.get_or_init(|| of_session);
-        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around)?;
-        let cut = translator.team.map_or(Ok(None), |team| team.cut(&built.exec));
+        let of_session = translator.session_requests.evaluate(ctx.env, eval_context)?;
+        eval_context.session_values.get_or_init(|| of_session);
+        let subquery_stats = self.run_subqueries(plan, &translator.subqueries, ctx, eval_context)?;
+        let cut = translator.reader_set.map_or(Ok(None), |team| team.split_into_stages(&built.exec));
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
-        let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
+        let ((sender, batches), context) = (mpsc::channel(MAX_QUEUED_BATCHES), self.task_context()?);
         translator.supplied.values().try_for_each(|rows| rows.fill(supplier, &context))?;
         let interrupts = tasks::SubtreeInterrupts::new(backend.clone());
-        let delegation = redoubt_functions::interrupts::Delegation::new(interrupts.clone());
+        let delegation = redoubt_functions::interrupts::WorkerContext::new(interrupts.clone());
         let task = match &cut {
-            None => {
-                runtime()?.spawn(delegation.task(run(ready(Ok((built.exec, Arc::new(context)))), sender)))
-            }
+            None => runtime()?
+                .spawn(delegation.task(execute_plan(ready(Ok((built.exec, Arc::new(context)))), sender))),
             Some((team, exec)) => {
-                let snapshot = (ctx.storage.snapshot.clone(), Hold::new(&holders));
-                let prepared = team.prepare((exec.clone(), &context), self, around, snapshot);
-                runtime()?.spawn(delegation.task(run(prepared, sender)))
+                let snapshot = (ctx.storage.snapshot.clone(), SnapshotGuard::new(&snapshot_users));
+                let prepared = team.prepare((exec.clone(), &context), self, eval_context, snapshot);
+                runtime()?.spawn(delegation.task(execute_plan(prepared, sender)))
             }
         };
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
-        Ok(Running {
+        Ok(RunningSubtree {
             pushdowns: pushdowns.take(),
             columns: built.columns,
-            nodes: std::mem::take(&mut translator.built),
-            of_subqueries,
-            team: cut.map(|(team, _)| team.clone()),
+            nodes: std::mem::take(&mut translator.translated),
+            subquery_stats,
+            reader_set: cut.map(|(team, _)| team.clone()),
             backend,
             interrupts,
             batches,
             task: Some(task),
-            holders: holders.clone(),
+            snapshot_users: snapshot_users.clone(),
             batch: None,
             row: 0,
-            failure: None,
-            computes_ahead: translator.computes_ahead,
+            pending_error: None,
+            evaluates_eagerly: translator.evaluates_eagerly,
         })
     }
 
     /// Runs the subqueries that have no result yet, and returns their node statistics.
-    fn answer(
+    fn run_subqueries(
         &self,
         plan: &Arc<Plan>,
         subqueries: &[SubPlanId],
         ctx: &ExecContext<'_>,
-        around: &Surroundings,
+        eval_context: &EvalContext,
     ) -> PgResult<Vec<(NodeId, NodeStats)>> {
         let mut measured = Vec::new();
-        for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
+        for id in subqueries.iter().filter(|id| eval_context.subquery_results[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
             // The only input that a subquery takes from the row executor is the single row of a SELECT without FROM.
-            let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, take| take(&[]))?;
-            let reading =
-                Reading { rows: &mut *rows, frame: around.frame.clone(), memory_bytes: self.memory_bytes };
-            match Answer::of(subplan, reading) {
-                Err(error) if is_read_in_part(&subplan.kind) && is_about_rows(&error) => {
+            let mut rows =
+                self.start(plan, subplan.root, ctx, &eval_context.frame, &mut |_, take| take(&[]))?;
+            let reading = SubqueryReader {
+                rows: &mut *rows,
+                frame: eval_context.frame.clone(),
+                memory_bytes: self.memory_bytes,
+            };
+            match SubqueryResult::from_rows(subplan, reading) {
+                Err(error) if can_stop_early(&subplan.kind) && is_data_dependent(&error) => {
                     return Err(crate::choose::unsupported(
                         "a subquery that fails in a row that may not be needed",
                     )
                     .detail(error.message()));
                 }
-                Err(error) if !is_about_rows(&error) => return Err(error),
-                answer => around.answers[id.index()].get_or_init(|| answer),
+                Err(error) if !is_data_dependent(&error) => return Err(error),
+                answer => eval_context.subquery_results[id.index()].get_or_init(|| answer),
             };
-            rows.measured(&mut |node, stats| measured.push((node, stats)));
+            rows.report_stats(&mut |node, stats| measured.push((node, stats)));
         }
         Ok(measured)
     }
@@ -238,7 +242,7 @@ impl DataFusion {
 
 /// Whether an error depends on the rows processed: their values, names that they look up in the session, or the memory
 /// that they need. Any other error always ends the statement.
-fn is_about_rows(error: &PgError) -> bool {
+fn is_data_dependent(error: &PgError) -> bool {
     matches!(
         error.class(),
         ErrorClass::CardinalityViolation
@@ -255,22 +259,25 @@ impl Offload for DataFusion {
         node: NodeId,
         ctx: &ExecContext<'_>,
         frame: &[Datum],
-        supplier: Supplier<'_>,
+        supplier: RowSupplier<'_>,
     ) -> PgResult<Box<dyn OffloadedRows>> {
         let settings = (*ctx.env.settings()).clone();
         let env = PlainEnv::new(settings, ctx.env.transaction_timestamp_us());
-        let around = Arc::new(Surroundings::new(plan, frame, env));
-        let team = self.sharing.as_ref().and_then(|sharing| Team::of(sharing, ctx));
-        let mut running = self.launch((plan, node), ctx, &around, team.as_ref(), supplier)?;
-        if let Some(error) = running.lost_before_rows() {
+        let eval_context = Arc::new(EvalContext::new(plan, frame, env));
+        let reader_set =
+            self.distribution.as_ref().and_then(|distribution| ReaderSet::choose(distribution, ctx));
+        let mut running = self.launch((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
+        if let Some(error) = running.early_reader_failure() {
             tracing::warn!(cause = error.fields().detail, "a query runs again without the readers");
             metrics::counter!("redoubt_datafusion_retries_total").increment(1);
             drop(running);
-            running = self.launch((plan, node), ctx, &around, None, supplier)?;
+            running = self.launch((plan, node), ctx, &eval_context, None, supplier)?;
         }
-        if running.computes_ahead && !self.forced {
-            running.failure = running.has_row().err();
-            if let Some(error) = running.failure.take_if(|error| error.class() == ErrorClass::DataException) {
+        if running.evaluates_eagerly && !self.forced {
+            running.pending_error = running.has_row().err();
+            if let Some(error) =
+                running.pending_error.take_if(|error| error.class() == ErrorClass::DataException)
+            {
                 return Err(crate::choose::unsupported("an error in a value that may not be needed")
                     .detail(error.message()));
             }
@@ -280,14 +287,14 @@ impl Offload for DataFusion {
 
     /// Allows fallback to the row executor after two errors. One is out of memory: sizes were only estimated, and the
     /// row executor can spill. The other is an unsupported subquery, which can depend on its rows.
-    fn may_run_by_rows(&self, error: &PgError) -> bool {
+    fn allows_fallback(&self, error: &PgError) -> bool {
         !self.forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
 }
 
 /// Starts a plan and runs it to completion. It is started here because nodes spawn their tasks on the runtime that
 /// starts them.
-async fn run(
+async fn execute_plan(
     prepared: impl Future<Output = Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>), DataFusionError>>,
     sender: mpsc::Sender<Result<RecordBatch, DataFusionError>>,
 ) {
@@ -296,7 +303,7 @@ async fn run(
         Ok(started) => started,
         Err(error) => {
             // The receiver is gone if the statement has already ended.
-            let _told = sender.send(Err(error)).await;
+            let _sent = sender.send(Err(error)).await;
             return;
         }
     };
@@ -309,56 +316,56 @@ async fn run(
 }
 
 /// An offloaded subtree that is running.
-struct Running {
+struct RunningSubtree {
     columns: Vec<Option<(Slot, Repr)>>,
     /// The DataFusion node for each plan node, for collecting statistics.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
-    of_subqueries: Vec<(NodeId, NodeStats)>,
+    subquery_stats: Vec<(NodeId, NodeStats)>,
     pushdowns: HashMap<NodeId, Pushdown>,
     /// The readers that run the subtree, if it is distributed.
-    team: Option<Team>,
+    reader_set: Option<ReaderSet>,
     backend: Arc<Backend>,
     interrupts: Arc<tasks::SubtreeInterrupts>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
     /// The task that runs the plan. `None` once it has ended.
     task: Option<JoinHandle<()>>,
-    holders: Arc<Holders>,
+    snapshot_users: Arc<SnapshotUsers>,
     batch: Option<RecordBatch>,
     row: usize,
     /// An error that occurred before a row was requested. The next fetch reports it.
-    failure: Option<PgError>,
+    pending_error: Option<PgError>,
     /// See [`Translator::evaluates_eagerly`].
-    computes_ahead: bool,
+    evaluates_eagerly: bool,
 }
 
-impl Drop for Running {
+impl Drop for RunningSubtree {
     fn drop(&mut self) {
         self.interrupts.end();
         self.task.iter().for_each(JoinHandle::abort);
         // Queued batches and the plan itself also hold the snapshot.
         self.batches.close();
         self.nodes.clear();
-        redoubt_buffer::blocking(|| self.holders.wait());
+        redoubt_buffer::blocking(|| self.snapshot_users.wait());
     }
 }
 
 /// Returns the error for a distributed query that failed because of its readers.
-fn lost(cause: &str) -> PgError {
+fn reader_failure(cause: &str) -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not finish the query on the readers").detail(cause)
 }
 
-impl Running {
+impl RunningSubtree {
     /// Waits for the first row of a distributed subtree. Returns the error if the readers fail before producing it.
-    fn lost_before_rows(&mut self) -> Option<PgError> {
-        self.team.as_ref()?;
-        self.failure = self.has_row().err();
-        self.failure.take_if(|error| error.code() == code::T_R_SERIALIZATION_FAILURE)
+    fn early_reader_failure(&mut self) -> Option<PgError> {
+        self.reader_set.as_ref()?;
+        self.pending_error = self.has_row().err();
+        self.pending_error.take_if(|error| error.code() == code::T_R_SERIALIZATION_FAILURE)
     }
 
     fn has_row(&mut self) -> PgResult<bool> {
         while self.batch.as_ref().is_none_or(|batch| self.row >= batch.num_rows()) {
             self.row = 0;
-            self.batch = self.failure.take().map_or_else(|| self.next_batch(), Err)?;
+            self.batch = self.pending_error.take().map_or_else(|| self.next_batch(), Err)?;
             if self.batch.is_none() {
                 return Ok(false);
             }
@@ -372,12 +379,13 @@ impl Running {
             self.backend.check_for_interrupts()?;
             let (batches, handle) = (&mut self.batches, runtime()?.handle());
             let waited = redoubt_buffer::blocking(|| {
-                handle.block_on(async { tokio::time::timeout(LOOK_AROUND, batches.recv()).await })
+                handle
+                    .block_on(async { tokio::time::timeout(INTERRUPT_CHECK_INTERVAL, batches.recv()).await })
             });
-            self.holders.take_over_usage();
+            self.snapshot_users.collect_usage();
             match waited {
-                Err(_) if self.team.as_ref().is_none_or(Team::is_alive) => continue,
-                Err(_) => return Err(lost("A reader has stopped or does not answer.")),
+                Err(_) if self.reader_set.as_ref().is_none_or(ReaderSet::all_alive) => continue,
+                Err(_) => return Err(reader_failure("A reader has stopped or does not answer.")),
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),
                 Ok(Some(Err(error))) => {
                     // Prefer the session's own interrupt, which gives the cause: a cancel, a timeout or a closed
@@ -394,15 +402,19 @@ impl Running {
                             | ErrorClass::InsufficientResources
                             | ErrorClass::ProgramLimitExceeded
                     );
-                    return Err(if is_own || self.team.is_none() { error } else { lost(error.message()) });
+                    return Err(if is_own || self.reader_set.is_none() {
+                        error
+                    } else {
+                        reader_failure(error.message())
+                    });
                 }
-                Ok(None) => return self.end(),
+                Ok(None) => return self.join_task(),
             }
         }
     }
 
     /// Joins the task after its channel has closed, which means that the plan has finished or the task has panicked.
-    fn end(&mut self) -> PgResult<Option<RecordBatch>> {
+    fn join_task(&mut self) -> PgResult<Option<RecordBatch>> {
         let (Some(task), handle) = (self.task.take(), runtime()?.handle()) else { return Ok(None) };
         match redoubt_buffer::blocking(|| handle.block_on(task)) {
             Ok(()) => Ok(None),
@@ -411,7 +423,7 @@ impl Running {
     }
 }
 
-impl OffloadedRows for Running {
+impl OffloadedRows for RunningSubtree {
     fn next(&mut self, frame: &mut [Datum]) -> PgResult<bool> {
         if !self.has_row()? {
             return Ok(false);
@@ -419,19 +431,19 @@ impl OffloadedRows for Running {
         let batch = self.batch.as_ref().expect("a batch with a row left");
         for (column, array) in self.columns.iter().zip(batch.columns()) {
             if let Some((slot, repr)) = column {
-                frame[slot.index()] = Reader::new(*repr, array).get(self.row)?;
+                frame[slot.index()] = ColumnReader::new(*repr, array).get(self.row)?;
             }
         }
         self.row += 1;
         Ok(true)
     }
 
-    fn measured(&self, tell: &mut dyn FnMut(NodeId, NodeStats)) {
-        self.of_subqueries.iter().for_each(|(id, stats)| tell(*id, *stats));
-        if let Some(team) = &self.team {
+    fn report_stats(&self, tell: &mut dyn FnMut(NodeId, NodeStats)) {
+        self.subquery_stats.iter().for_each(|(id, stats)| tell(*id, *stats));
+        if let Some(reader_set) = &self.reader_set {
             for (at, (id, _)) in self.nodes.iter().rev().enumerate() {
-                let detail = (at == 0).then_some(NodeDetail::Readers(team.readers.len() as u64));
-                tell(*id, NodeStats { detail, ..team.stats(*id) });
+                let detail = (at == 0).then_some(NodeDetail::Readers(reader_set.readers.len() as u64));
+                tell(*id, NodeStats { detail, ..reader_set.stats(*id) });
             }
             return;
         }

@@ -2,7 +2,7 @@
 //!
 //! They are fetched before the subtree starts. An error for a value is raised only if a row uses that value.
 
-use crate::evaluate::Surroundings;
+use crate::evaluate::EvalContext;
 use hashbrown::HashMap;
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, io};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The session values that a subtree needs.
 #[derive(Default)]
-pub(crate) struct Questions {
+pub(crate) struct SessionRequests {
     /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.
     pub calls: Vec<(ScalarFn, SiteId, Vec<Slot>)>,
     /// The enum types that are cast to or from text.
@@ -24,44 +24,45 @@ pub(crate) struct Questions {
 pub(crate) struct SessionValues {
     /// The results of the calls, keyed by call site.
     results: HashMap<u32, PgResult<Datum>>,
-    enums: HashMap<Oid, Labels>,
+    enums: HashMap<Oid, EnumLabels>,
 }
 
-struct Labels {
+struct EnumLabels {
     type_name: String,
-    of_member: HashMap<Oid, Arc<str>>,
+    labels_by_oid: HashMap<Oid, Arc<str>>,
     /// The enum values by label. An uncommitted label maps to an error, since it cannot be used yet.
     members: HashMap<Arc<str>, PgResult<Datum>>,
 }
 
-impl Questions {
-    pub(crate) fn ask(&self, env: &dyn Env, around: &Surroundings) -> PgResult<SessionValues> {
+impl SessionRequests {
+    pub(crate) fn evaluate(&self, env: &dyn Env, eval_context: &EvalContext) -> PgResult<SessionValues> {
         let mut values = SessionValues::default();
         for (function, site, args) in &self.calls {
-            let args: Vec<_> = args.iter().map(|slot| around.frame[slot.index()].clone()).collect();
-            let proc_oid = around.code.call_sites[site.0 as usize].proc_oid;
-            let context = CallContext { env, function: proc_oid, ..around.context(*site) };
+            let args: Vec<_> = args.iter().map(|slot| eval_context.frame[slot.index()].clone()).collect();
+            let proc_oid = eval_context.code.call_sites[site.0 as usize].proc_oid;
+            let context = CallContext { env, function: proc_oid, ..eval_context.call_context(*site) };
             let result =
                 if args.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, &args) };
-            values.results.insert(site.0, put_off(result)?);
+            values.results.insert(site.0, defer_error(result)?);
         }
         for &type_oid in &self.enums {
-            let (mut of_member, mut members) = (HashMap::new(), HashMap::new());
+            let (mut labels_by_oid, mut members) = (HashMap::new(), HashMap::new());
             for member in env.enum_members(type_oid)? {
                 let label: Arc<str> = io::output_string(&Datum::Enum(member), type_oid, env)?.into();
-                members.insert(label.clone(), put_off(io::input(type_oid, -1, &label, env))?);
-                of_member.insert(member.oid, label);
+                members.insert(label.clone(), defer_error(io::input(type_oid, -1, &label, env))?);
+                labels_by_oid.insert(member.oid, label);
             }
-            values
-                .enums
-                .insert(type_oid, Labels { type_name: env.type_name(type_oid, -1)?, of_member, members });
+            values.enums.insert(
+                type_oid,
+                EnumLabels { type_name: env.type_name(type_oid, -1)?, labels_by_oid, members },
+            );
         }
         Ok(values)
     }
 }
 
 /// Defers an error about a value or a name by returning it in the inner result. Any other error ends the statement.
-fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
+fn defer_error(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
     match result {
         Err(error)
             if !matches!(
@@ -77,10 +78,10 @@ fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
     }
 }
 
-impl Surroundings {
+impl EvalContext {
     /// Returns the result of a call, if the session evaluated it in advance.
     pub(crate) fn session_result(&self, site: SiteId) -> Option<PgResult<Datum>> {
-        self.of_session.get()?.results.get(&site.0).cloned()
+        self.session_values.get()?.results.get(&site.0).cloned()
     }
 
     pub(crate) fn is_enum(&self, type_oid: Oid) -> bool {
@@ -88,7 +89,12 @@ impl Surroundings {
     }
 
     /// Casts a value through its text form.
-    pub(crate) fn via_text(&self, value: &Datum, from: Oid, (to, typmod): (Oid, i32)) -> PgResult<Datum> {
+    pub(crate) fn cast_via_text(
+        &self,
+        value: &Datum,
+        from: Oid,
+        (to, typmod): (Oid, i32),
+    ) -> PgResult<Datum> {
         let text = match (value, self.labels(from)) {
             (Datum::Null, _) => return Ok(Datum::Null),
             (Datum::Enum(member), Some(labels)) => labels.label(member.oid)?,
@@ -97,14 +103,14 @@ impl Surroundings {
         self.labels(to).map_or_else(|| io::input(to, typmod, text, &self.env), |labels| labels.member(text))
     }
 
-    fn labels(&self, type_oid: Oid) -> Option<&Labels> {
-        self.of_session.get()?.enums.get(&type_oid)
+    fn labels(&self, type_oid: Oid) -> Option<&EnumLabels> {
+        self.session_values.get()?.enums.get(&type_oid)
     }
 }
 
-impl Labels {
+impl EnumLabels {
     fn label(&self, member: Oid) -> PgResult<&str> {
-        self.of_member.get(&member).map(|label| &**label).ok_or_else(|| {
+        self.labels_by_oid.get(&member).map(|label| &**label).ok_or_else(|| {
             PgError::new(
                 code::INVALID_BINARY_REPRESENTATION,
                 format!("invalid internal value for enum: {member}"),

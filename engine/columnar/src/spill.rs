@@ -9,7 +9,7 @@ use datafusion_execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures_util::{Stream, stream};
 use parking_lot::{Mutex, RwLock};
 use redoubt_error::PgResult;
-use redoubt_exec::{TempFile, Work};
+use redoubt_exec::{TempFile, WorkLimits};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use std::sync::Arc;
 const BLOCK_BYTES: usize = 32 << 10;
 
 /// Creates the spill files of a subtree.
-pub(crate) struct SpillFiles(Arc<Store>);
+pub(crate) struct SpillFileFactory(Arc<SpillBlockStore>);
 
 /// The temporary file that stores the blocks of all spill files. Its size is their peak combined size.
-struct Store {
-    work: Work,
+struct SpillBlockStore {
+    spill_space: WorkLimits,
     /// The file and its number of blocks. It is created when the first block is allocated.
     file: RwLock<Option<(TempFile, u64)>>,
     free: Mutex<Vec<u64>>,
@@ -29,30 +29,35 @@ struct Store {
 
 /// One spill file, which may be read while it is still being written.
 #[derive(Clone)]
-struct Spill(Arc<Mutex<Blocks>>);
+struct SpillFileHandle(Arc<Mutex<SpillFileBlocks>>);
 
-struct Blocks {
-    store: Arc<Store>,
-    numbers: Vec<u64>,
+struct SpillFileBlocks {
+    store: Arc<SpillBlockStore>,
+    block_numbers: Vec<u64>,
     /// The bytes after the last written block, buffered until the block is full or the file is finished.
     tail: Vec<u8>,
     bytes: usize,
 }
 
-impl SpillFiles {
-    pub(crate) fn new(work: Work) -> SpillFiles {
-        SpillFiles(Arc::new(Store { work, file: RwLock::default(), free: Mutex::default() }))
+impl SpillFileFactory {
+    pub(crate) fn new(spill_space: WorkLimits) -> SpillFileFactory {
+        SpillFileFactory(Arc::new(SpillBlockStore {
+            spill_space,
+            file: RwLock::default(),
+            free: Mutex::default(),
+        }))
     }
 }
 
-impl TempFileFactory for SpillFiles {
+impl TempFileFactory for SpillFileFactory {
     fn create_temp_file(&self, _description: &str) -> Result<Arc<dyn SpillFile>> {
-        let blocks = Blocks { store: self.0.clone(), numbers: Vec::new(), tail: Vec::new(), bytes: 0 };
-        Ok(Arc::new(Spill(Arc::new(Mutex::new(blocks)))))
+        let blocks =
+            SpillFileBlocks { store: self.0.clone(), block_numbers: Vec::new(), tail: Vec::new(), bytes: 0 };
+        Ok(Arc::new(SpillFileHandle(Arc::new(Mutex::new(blocks)))))
     }
 }
 
-impl SpillFile for Spill {
+impl SpillFile for SpillFileHandle {
     fn size(&self) -> Option<u64> {
         Some(self.0.lock().bytes as u64)
     }
@@ -71,7 +76,7 @@ impl SpillFile for Spill {
     }
 }
 
-impl io::Write for Spill {
+impl io::Write for SpillFileHandle {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().append(bytes).map_err(io::Error::other)
     }
@@ -82,7 +87,7 @@ impl io::Write for Spill {
     }
 }
 
-impl SpillWriter for Spill {
+impl SpillWriter for SpillFileHandle {
     fn finish(&mut self) -> Result<()> {
         let mut blocks = self.0.lock();
         blocks.write_tail().map_err(to_datafusion)?;
@@ -91,7 +96,7 @@ impl SpillWriter for Spill {
     }
 }
 
-impl Store {
+impl SpillBlockStore {
     fn allocate(&self) -> PgResult<u64> {
         if let Some(number) = self.free.lock().pop() {
             return Ok(number);
@@ -99,7 +104,7 @@ impl Store {
         let mut file = self.file.write();
         let (file, count) = match &mut *file {
             Some(file) => file,
-            none => none.insert((self.work.make_file(BLOCK_BYTES)?, 0)),
+            none => none.insert((self.spill_space.make_file(BLOCK_BYTES)?, 0)),
         };
         file.extend(BLOCK_BYTES as u64)?;
         *count += 1;
@@ -111,7 +116,7 @@ impl Store {
     }
 }
 
-impl Blocks {
+impl SpillFileBlocks {
     /// Appends as many bytes as fit in the current block, and returns their number.
     fn append(&mut self, bytes: &[u8]) -> PgResult<usize> {
         if self.tail.len() == BLOCK_BYTES {
@@ -127,7 +132,7 @@ impl Blocks {
         if !self.tail.is_empty() {
             let number = self.store.allocate()?;
             self.store.with_file(|file| file.write(number, &self.tail))?;
-            self.numbers.push(number);
+            self.block_numbers.push(number);
             self.tail.clear();
         }
         Ok(())
@@ -135,8 +140,8 @@ impl Blocks {
 
     fn rest_of_block(&self, at: usize) -> PgResult<Bytes> {
         let (start, within) = (at - at % BLOCK_BYTES, at % BLOCK_BYTES);
-        let Some(&number) = self.numbers.get(at / BLOCK_BYTES) else {
-            return Ok(Bytes::copy_from_slice(&self.tail[at - self.numbers.len() * BLOCK_BYTES..]));
+        let Some(&number) = self.block_numbers.get(at / BLOCK_BYTES) else {
+            return Ok(Bytes::copy_from_slice(&self.tail[at - self.block_numbers.len() * BLOCK_BYTES..]));
         };
         let mut block = vec![0; BLOCK_BYTES.min(self.bytes - start)];
         self.store.with_file(|file| file.read(number, &mut block))?;
@@ -144,8 +149,8 @@ impl Blocks {
     }
 }
 
-impl Drop for Blocks {
+impl Drop for SpillFileBlocks {
     fn drop(&mut self) {
-        self.store.free.lock().extend(self.numbers.iter().rev());
+        self.store.free.lock().extend(self.block_numbers.iter().rev());
     }
 }

@@ -8,8 +8,8 @@ mod groups;
 mod join;
 mod sort;
 
-pub(crate) use buckets::{Batches, Buckets};
-pub(crate) use sort::sorted;
+pub(crate) use buckets::{BatchStream, BucketWriter};
+pub(crate) use sort::sort_stream;
 
 use crate::error::to_datafusion;
 use crate::memory::limit_of;
@@ -46,16 +46,16 @@ pub(crate) struct SpillingExec {
     /// The node that describes the operation. It is never run, but is exposed as a child so that it is rewritten and
     /// serialised like any other.
     node: Exec,
-    join: join::Starts,
+    join: join::SharedBuild,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SpillingExec {
     /// Wraps a hash join, a sort without a limit, or a final aggregation.
-    pub(crate) fn over(node: Exec) -> Exec {
+    pub(crate) fn wrap(node: Exec) -> Exec {
         Arc::new(SpillingExec {
             node,
-            join: join::Starts::default(),
+            join: join::SharedBuild::default(),
             metrics: ExecutionPlanMetricsSet::new(),
         })
     }
@@ -63,13 +63,13 @@ impl SpillingExec {
 
 /// The context of one execution of a spilling node.
 #[derive(Clone)]
-struct Run {
+struct OperatorContext {
     node: Exec,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
 }
 
-impl Run {
+impl OperatorContext {
     fn partitions(&self) -> usize {
         self.node.output_partitioning().partition_count()
     }
@@ -79,7 +79,7 @@ impl Run {
     }
 
     /// Tries to reserve memory for groups or for rows to sort. A small request is granted even if memory is exhausted.
-    fn reserves(&self, memory: &MemoryReservation, bytes: usize) -> bool {
+    fn try_reserve(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         if bytes <= self.limit_bytes() / 16 / self.partitions() {
             memory.resize(bytes);
         }
@@ -87,15 +87,15 @@ impl Run {
     }
 
     /// Returns the size up to which a hash table may always stay in memory.
-    fn small_bytes(&self) -> usize {
+    fn small_table_bytes(&self) -> usize {
         self.limit_bytes() / 32
     }
 
     /// Tries to reserve memory for a hash table that stays in memory. Large tables must leave half of the limit for
     /// spilling joins, aggregations and sorts.
-    fn holds(&self, memory: &MemoryReservation, bytes: usize) -> bool {
+    fn try_reserve_table(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
-        (bytes <= self.small_bytes() || of_others + bytes <= self.limit_bytes() / 2)
+        (bytes <= self.small_table_bytes() || of_others + bytes <= self.limit_bytes() / 2)
             && memory.try_resize(bytes).is_ok()
     }
 
@@ -104,13 +104,13 @@ impl Run {
     }
 
     /// Returns a timer whose time EXPLAIN attributes to the node.
-    fn time(&self) -> Time {
+    fn compute_time(&self) -> Time {
         MetricBuilder::new(&self.metrics).elapsed_compute(0)
     }
 
     /// Starts all partitions of a DataFusion node whose inputs come from [`stream_source`]. Its memory must already be
     /// reserved.
-    fn in_library(&self, node: &dyn ExecutionPlan) -> Result<Vec<Batches>> {
+    fn execute_in_datafusion(&self, node: &dyn ExecutionPlan) -> Result<Vec<BatchStream>> {
         let memory_pool = Arc::new(UnboundedMemoryPool::default());
         let env = Arc::new(RuntimeEnv { memory_pool, ..(*self.context.runtime_env()).clone() });
         let config = self.context.session_config().clone();
@@ -129,7 +129,7 @@ impl Run {
 }
 
 /// Keeps memory reserved until the last batch has been consumed.
-pub(crate) fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batches {
+pub(crate) fn with_reservation(batches: BatchStream, memory: Arc<MemoryReservation>) -> BatchStream {
     batches
         .inspect(move |_| {
             let _held = &memory;
@@ -138,21 +138,21 @@ pub(crate) fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batch
 }
 
 /// Creates a leaf node from streams that are already running.
-fn leaf(schema: SchemaRef, partitions: Vec<Batches>) -> Result<Exec> {
-    let started = |batches| Arc::new(Started(schema.clone(), Mutex::new(Some(batches)))) as _;
+fn stream_source(schema: SchemaRef, partitions: Vec<BatchStream>) -> Result<Exec> {
+    let started = |batches| Arc::new(RunningStream(schema.clone(), Mutex::new(Some(batches)))) as _;
     let partitions = partitions.into_iter().map(started).collect();
     Ok(Arc::new(StreamingTableExec::try_new(schema, partitions, None, [], false, None)?))
 }
 
-struct Started(SchemaRef, Mutex<Option<Batches>>);
+struct RunningStream(SchemaRef, Mutex<Option<BatchStream>>);
 
-impl fmt::Debug for Started {
+impl fmt::Debug for RunningStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Started")
     }
 }
 
-impl PartitionStream for Started {
+impl PartitionStream for RunningStream {
     fn schema(&self) -> &SchemaRef {
         &self.0
     }
@@ -196,12 +196,12 @@ impl ExecutionPlan for SpillingExec {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Exec>) -> Result<Exec> {
-        Ok(SpillingExec::over(children.swap_remove(0)))
+        Ok(SpillingExec::wrap(children.swap_remove(0)))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let run = Run { node: self.node.clone(), context, metrics: self.metrics.clone() };
-        let input = |run: &Run| {
+        let run = OperatorContext { node: self.node.clone(), context, metrics: self.metrics.clone() };
+        let input = |run: &OperatorContext| {
             Result::<_>::Ok(run.node.children()[0].execute(partition, run.context.clone())?.boxed())
         };
         let batches = if self.node.is::<HashJoinExec>() {

@@ -1,10 +1,10 @@
 //! Refreshes cached columns by decoding the rows of changed blocks and splicing them between the unchanged rows.
 
-use crate::cache::{ColumnId, MAX_STRETCH_BYTES, Stretch};
-use crate::decode::Decoder;
-use crate::edition::{Block, Edition, Sight};
-use crate::flow::Rows;
-use crate::packed::Packed;
+use crate::cache::{ColumnId, MAX_ROW_GROUP_BYTES, RowGroup};
+use crate::decode::BlockDecoder;
+use crate::flow::Selection;
+use crate::packed::PackedColumn;
+use crate::row_group_version::{CachedBlock, RowGroupVersion, ScanView};
 use crate::run::BATCH_ROWS;
 use arrow::array::{Array, ArrayRef, new_empty_array};
 use arrow::compute::{concat, interleave};
@@ -16,50 +16,53 @@ use std::sync::Arc;
 /// Refreshes the requested columns, which must be cached, to match the scan's view. Returns the new row group and the
 /// number of blocks that did not have to be read, or `None` if the new rows are too large.
 pub(crate) fn splice(
-    held: &Stretch,
-    wanted: &[ColumnId],
-    (first, sight): (BlockNo, &Sight),
-    decoder: &mut Decoder,
-) -> PgResult<Option<(Stretch, usize)>> {
-    let (current, stale) = held.behind(wanted, sight);
-    let old = stale.first().map_or(&held.latest, |id| &held.editions[id]);
-    let stays = |at| old.has(at, sight) && stale.iter().all(|id| held.editions[id].has(at, sight));
-    let stay: Vec<bool> = (0..sight.changed_at.len()).map(stays).collect();
+    cached: &RowGroup,
+    requested: &[ColumnId],
+    (first, view): (BlockNo, &ScanView),
+    decoder: &mut BlockDecoder,
+) -> PgResult<Option<(RowGroup, usize)>> {
+    let (current, stale) = cached.stale_columns(requested, view);
+    let old = stale.first().map_or(&cached.latest, |id| &cached.versions[id]);
+    let stays = |at| {
+        old.is_block_valid(at, view) && stale.iter().all(|id| cached.versions[id].is_block_valid(at, view))
+    };
+    let stay: Vec<bool> = (0..view.changed_at.len()).map(stays).collect();
     let changed = stay.iter().zip(first..).filter(|(stays, _)| !**stays).map(|(_, block)| block);
     decoder.start(changed.collect(), None);
     let Some(fresh) = decode_all(decoder, &stale)? else { return Ok(None) };
-    let mut met = decoder.met().iter();
+    let mut met = decoder.block_info().iter();
     let block = |(at, stays): (usize, &bool)| match stays {
         true => old.blocks[at],
-        false => sight.block(at, *met.next().expect("each changed block was entered")),
+        false => view.decoded_block(at, *met.next().expect("each changed block was entered")),
     };
-    let blocks: Vec<Block> = stay.iter().enumerate().map(block).collect();
-    let edition = match current {
+    let blocks: Vec<CachedBlock> = stay.iter().enumerate().map(block).collect();
+    let version = match current {
         Some(current) if current.blocks.iter().zip(&blocks).all(|(one, other)| one.rows == other.rows) => {
             current
         }
-        Some(_) => return Err(other_rows()),
-        None => Arc::new(in_batches(blocks, old)),
+        Some(_) => return Err(row_mismatch_error()),
+        None => Arc::new(new_version(blocks, old)),
     };
-    let mut stretch = held.without(&stale, sight);
+    let mut row_group = cached.without_columns(&stale, view);
     for (id, fresh) in stale.iter().zip(fresh) {
-        let picks = picks(&held.editions[id], &edition, &stay);
-        let batches = column(id, [unpacked(&held.columns[id]), fresh], &picks, &edition.batch_rows);
-        stretch.columns.insert(id.clone(), batches.map_err(|error| PgError::internal(error.to_string()))?);
+        let picks = interleave_indices(&cached.versions[id], &version, &stay);
+        let batches =
+            splice_column(id, [unpack_all(&cached.columns[id]), fresh], &picks, &version.batch_rows);
+        row_group.columns.insert(id.clone(), batches.map_err(|error| PgError::internal(error.to_string()))?);
     }
-    stretch.publish(&stale, edition);
-    Ok(Some((stretch, stay.iter().filter(|stays| **stays).count())))
+    row_group.publish(&stale, version);
+    Ok(Some((row_group, stay.iter().filter(|stays| **stays).count())))
 }
 
-pub(crate) fn other_rows() -> PgError {
+pub(crate) fn row_mismatch_error() -> PgError {
     PgError::internal("the column cache has other rows than the table")
 }
 
 /// Decodes all remaining rows and returns the batches of each column, or `None` if they are too large to cache.
-fn decode_all(decoder: &mut Decoder, columns: &[ColumnId]) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
+fn decode_all(decoder: &mut BlockDecoder, columns: &[ColumnId]) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
     let (mut all, mut bytes) = (vec![Vec::new(); columns.len()], 0);
-    while bytes <= MAX_STRETCH_BYTES {
-        let (1.., arrays) = decoder.batch(columns, None)? else { return Ok(Some(all)) };
+    while bytes <= MAX_ROW_GROUP_BYTES {
+        let (1.., arrays) = decoder.next_batch(columns, None)? else { return Ok(Some(all)) };
         bytes += arrays.iter().map(|array| array.get_buffer_memory_size()).sum::<usize>();
         all.iter_mut().zip(arrays).for_each(|(batches, array)| batches.push(array));
     }
@@ -67,14 +70,14 @@ fn decode_all(decoder: &mut Decoder, columns: &[ColumnId]) -> PgResult<Option<Ve
 }
 
 /// Creates a version from `blocks`, keeping the old version's batch length, which wide rows may have shortened.
-fn in_batches(blocks: Vec<Block>, old: &Edition) -> Edition {
+fn new_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersion {
     let most = if let [first, _, ..] = old.batch_rows[..] { first } else { BATCH_ROWS };
     let rows: usize = blocks.iter().map(|block| block.rows).sum();
-    Edition::new(blocks, (0..rows).step_by(most).map(|done| most.min(rows - done)).collect())
+    RowGroupVersion::new(blocks, (0..rows).step_by(most).map(|done| most.min(rows - done)).collect())
 }
 
 /// Returns the source of each new row: (0, index among the old rows) or (1, index among the newly decoded rows).
-fn picks(old: &Edition, new: &Edition, stay: &[bool]) -> Vec<(usize, usize)> {
+fn interleave_indices(old: &RowGroupVersion, new: &RowGroupVersion, stay: &[bool]) -> Vec<(usize, usize)> {
     let (mut picks, mut next) = (Vec::with_capacity(new.batch_rows.iter().sum()), [0, 0]);
     for (at, block) in new.blocks.iter().enumerate() {
         let source = usize::from(!stay[at]);
@@ -85,16 +88,16 @@ fn picks(old: &Edition, new: &Edition, stay: &[bool]) -> Vec<(usize, usize)> {
     picks
 }
 
-fn unpacked(batches: &[Packed]) -> Vec<ArrayRef> {
-    batches.iter().map(|packed| packed.unpack(&Rows::All)).collect()
+fn unpack_all(batches: &[PackedColumn]) -> Vec<ArrayRef> {
+    batches.iter().map(|packed| packed.unpack(&Selection::All)).collect()
 }
 
-fn column(
+fn splice_column(
     id: &ColumnId,
     sources: [Vec<ArrayRef>; 2],
     mut picks: &[(usize, usize)],
     batch_rows: &[usize],
-) -> Result<Vec<Packed>, ArrowError> {
+) -> Result<Vec<PackedColumn>, ArrowError> {
     let [old, fresh] = sources.map(|batches| match batches.is_empty() {
         true => Ok(new_empty_array(&id.repr.data_type())),
         false => concat(&batches.iter().map(|batch| &**batch).collect::<Vec<_>>()),
@@ -102,7 +105,7 @@ fn column(
     let (old, fresh) = (old?, fresh?);
     let batch = |rows: &usize| {
         let own = picks.split_off(..*rows).expect("the batches have the blocks' rows");
-        Ok(Packed::new(id.repr, interleave(&[&old, &fresh], own)?))
+        Ok(PackedColumn::new(id.repr, interleave(&[&old, &fresh], own)?))
     };
     batch_rows.iter().map(batch).collect()
 }

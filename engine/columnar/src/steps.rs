@@ -1,9 +1,9 @@
 //! Computes the steps of a program from their operands, either with a kernel that is tested against the row executor's
 //! function, or with that function, row by row.
 
-use crate::evaluate::{Code, Column, Surroundings};
+use crate::evaluate::{Column, EvalContext, ProgramMetadata};
 use crate::kernels;
-use crate::repr::{Collector, Reader, Repr};
+use crate::repr::{ColumnBuilder, ColumnReader, Repr};
 use redoubt_analyze::equal::same_datum;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements, make_array, subscript};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Returns the slots that a step reads and the slot that it writes. Returns no slots for a step that cannot be
 /// translated.
-pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
+pub(crate) fn input_output_slots(code: &ProgramMetadata, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
         Step::Require(slot)
@@ -46,9 +46,9 @@ pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
 }
 
 /// Adds the slots that a program reads to `reads`.
-pub(crate) fn add_reads(code: &Code, program: &Program, reads: &mut SlotSet) {
+pub(crate) fn add_reads(code: &ProgramMetadata, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
-        reads.extend(slots(code, step).0);
+        reads.extend(input_output_slots(code, step).0);
         if let Step::SubPlan { id, .. } = step {
             add_reads(code, &code.look_ups[id.index()].0, reads);
         }
@@ -57,7 +57,7 @@ pub(crate) fn add_reads(code: &Code, program: &Program, reads: &mut SlotSet) {
 
 /// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
 /// it does so for all values between them.
-pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
+pub(crate) fn is_inequality(code: &ProgramMetadata, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
         Step::Call { site, .. } => kernels::comparison_of(code.call_sites[site.0 as usize].proc_oid),
@@ -67,34 +67,38 @@ pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
 }
 
 /// Whether a step only compares values or does simple arithmetic.
-pub(crate) fn only_compares(code: &Code, step: &Step) -> bool {
+pub(crate) fn only_compares(code: &ProgramMetadata, step: &Step) -> bool {
     let site = match step {
         Step::Call { site, .. } => site,
         Step::ArrayOp(op) => &op.site,
         _ => return matches!(step, Step::Fast { .. } | Step::IsNull { .. } | Step::Not { .. }),
     };
     let proc_oid = code.call_sites[site.0 as usize].proc_oid;
-    FastOp::of_function(proc_oid).is_some() || kernels::comparison_of(proc_oid).is_some()
+    FastOp::from_function(proc_oid).is_some() || kernels::comparison_of(proc_oid).is_some()
 }
 
 /// Computes a step's result for operands of `rows` rows each.
 pub(crate) fn compute(
-    around: &Surroundings,
+    eval_context: &EvalContext,
     step: &Step,
     operands: &[Column],
     rows: usize,
 ) -> PgResult<Column> {
-    let truths = |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| by_rows(Repr::Bool, operands, rows, of);
+    let truths =
+        |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| compute_row_by_row(Repr::Bool, operands, rows, of);
     let known = |datum: &Datum| if let Datum::Bool(value) = datum { Some(*value) } else { None };
     match *step {
         Step::Fast { op, .. } => kernels::apply(op, &operands[0], &operands[1], rows),
-        Step::Call { site, .. } if let Some(result) = around.session_result(site) => result.map(Column::Same),
+        Step::Call { site, .. } if let Some(result) = eval_context.session_result(site) => {
+            result.map(Column::Constant)
+        }
         Step::Call { function, strict, site, .. } => {
-            let (context, site) = (around.context(site), &around.code.call_sites[site.0 as usize]);
+            let (context, site) =
+                (eval_context.call_context(site), &eval_context.code.call_sites[site.0 as usize]);
             if let Some(column) = kernels::call(site.proc_oid, operands, rows)? {
                 return Ok(column);
             }
-            by_rows(layout(site.result_type)?, operands, rows, |values| {
+            compute_row_by_row(layout(site.result_type)?, operands, rows, |values| {
                 if strict && values.iter().any(Datum::is_null) {
                     Ok(Datum::Null)
                 } else {
@@ -105,7 +109,7 @@ pub(crate) fn compute(
         Step::Not { .. } => kernels::apply(
             FastOp::Bool(Comparison::Eq),
             &operands[0],
-            &Column::Same(Datum::Bool(false)),
+            &Column::Constant(Datum::Bool(false)),
             rows,
         ),
         Step::IsNull { negated, .. } => Ok(kernels::is_null(&operands[0], negated)),
@@ -113,71 +117,82 @@ pub(crate) fn compute(
             truths(&|values| Ok(Datum::Bool((known(&values[0]) == value) != negated)))
         }
         Step::Distinct { function, negated, site, .. } => {
-            truths(&|pair| Ok(Datum::Bool(around.equal(function, pair, site)? == negated)))
+            truths(&|pair| Ok(Datum::Bool(eval_context.equal(function, pair, site)? == negated)))
         }
         Step::NullIf { function, site, .. } => {
-            by_rows(operands[0].repr().unwrap_or(Repr::Encoded), operands, rows, |pair| {
-                Ok(if around.equal(function, pair, site)? { Datum::Null } else { pair[0].clone() })
+            compute_row_by_row(operands[0].repr().unwrap_or(Repr::Encoded), operands, rows, |pair| {
+                Ok(if eval_context.equal(function, pair, site)? { Datum::Null } else { pair[0].clone() })
             })
         }
-        Step::MinMax { greatest, type_oid, .. } => by_rows(layout(type_oid)?, operands, rows, |values| {
-            let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
-                let order = compare::cmp(type_oid, value, best);
-                if order.is_ne() && order.is_gt() == greatest { value } else { best }
-            });
-            Ok(best.cloned().unwrap_or(Datum::Null))
-        }),
-        Step::ViaText { from, to, typmod, .. } => {
-            let repr = if around.is_enum(to) { Repr::Enum } else { layout(to)? };
-            by_rows(repr, operands, rows, |values| around.via_text(&values[0], from, (to, typmod)))
+        Step::MinMax { greatest, type_oid, .. } => {
+            compute_row_by_row(layout(type_oid)?, operands, rows, |values| {
+                let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
+                    let order = compare::cmp(type_oid, value, best);
+                    if order.is_ne() && order.is_gt() == greatest { value } else { best }
+                });
+                Ok(best.cloned().unwrap_or(Datum::Null))
+            })
         }
-        Step::ArrayOp(ref op) => against_elements(around, op, operands, rows),
+        Step::ViaText { from, to, typmod, .. } => {
+            let repr = if eval_context.is_enum(to) { Repr::Enum } else { layout(to)? };
+            compute_row_by_row(repr, operands, rows, |values| {
+                eval_context.cast_via_text(&values[0], from, (to, typmod))
+            })
+        }
+        Step::ArrayOp(ref op) => compute_array_op(eval_context, op, operands, rows),
         Step::MakeArray { element_type, multidim, .. } => {
-            by_rows(Repr::Encoded, operands, rows, |elements| make_array(elements, element_type, multidim))
+            compute_row_by_row(Repr::Encoded, operands, rows, |elements| {
+                make_array(elements, element_type, multidim)
+            })
         }
         Step::Subscript(ref op) => {
-            let (read, _) = slots(&around.code, step);
+            let (read, _) = input_output_slots(&eval_context.code, step);
             let place = |slot| read.iter().position(|own| *own == slot).expect("it is an operand");
-            by_rows(layout(op.result_type)?, operands, rows, |values| {
+            compute_row_by_row(layout(op.result_type)?, operands, rows, |values| {
                 subscript(op, |slot| &values[place(slot)])
             })
         }
         Step::SubPlan { id, .. } => {
-            let answer = around.answers[id.index()].get().expect("subqueries have run before");
-            answer.as_ref().map_err(PgError::clone)?.apply(around, operands, rows)
+            let answer = eval_context.subquery_results[id.index()].get().expect("subqueries have run before");
+            answer.as_ref().map_err(PgError::clone)?.apply(eval_context, operands, rows)
         }
-        _ => Err(not_here(&format!("{step:?}"))),
+        _ => Err(unsupported_step(&format!("{step:?}"))),
     }
 }
 
 /// Computes `op ANY|ALL (array)`.
-fn against_elements(
-    around: &Surroundings,
+fn compute_array_op(
+    eval_context: &EvalContext,
     op: &ArrayOp,
     operands: &[Column],
     rows: usize,
 ) -> PgResult<Column> {
-    if let Some(column) =
-        kernels::any(around.code.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
-    {
+    if let Some(column) = kernels::scalar_array_op(
+        eval_context.code.call_sites[op.site.0 as usize].proc_oid,
+        op.any,
+        operands,
+        rows,
+    )? {
         return Ok(column);
     }
     let set = match (op.hashed, &operands[1]) {
-        (Some((type_oid, cache)), Column::Same(value @ Datum::Array(array))) => {
-            let (hashed, set) =
-                around.sets[cache as usize].get_or_init(|| (value.clone(), ElementSet::new(type_oid, array)));
+        (Some((type_oid, cache)), Column::Constant(value @ Datum::Array(array))) => {
+            let (hashed, set) = eval_context.element_sets[cache as usize]
+                .get_or_init(|| (value.clone(), ElementSet::new(type_oid, array)));
             // A CASE may choose another array for the next batch.
             let is_shared = matches!(hashed, Datum::Array(hashed) if Arc::ptr_eq(hashed, array));
             set.as_ref().filter(|_| is_shared || same_datum(0, hashed, value))
         }
         _ => None,
     };
-    let context = around.context(op.site);
-    by_rows(Repr::Bool, operands, rows, |pair| compare_with_elements(op, &context, &pair[0], &pair[1], set))
+    let context = eval_context.call_context(op.site);
+    compute_row_by_row(Repr::Bool, operands, rows, |pair| {
+        compare_with_elements(op, &context, &pair[0], &pair[1], set)
+    })
 }
 
 /// Evaluates `compute` for each row, or just once if all operands are constants.
-pub(crate) fn by_rows(
+pub(crate) fn compute_row_by_row(
     repr: Repr,
     operands: &[Column],
     rows: usize,
@@ -186,25 +201,25 @@ pub(crate) fn by_rows(
     let (mut values, mut readers) = (vec![Datum::Null; operands.len()], Vec::new());
     for (at, operand) in operands.iter().enumerate() {
         match operand {
-            Column::Same(datum) => values[at] = datum.clone(),
-            Column::Each(repr, array) => readers.push((at, Reader::new(*repr, array))),
+            Column::Constant(datum) => values[at] = datum.clone(),
+            Column::PerRow(repr, array) => readers.push((at, ColumnReader::new(*repr, array))),
         }
     }
     if readers.is_empty() {
-        return compute(&values).map(Column::Same);
+        return compute(&values).map(Column::Constant);
     }
-    let mut collector = Collector::new(repr, rows);
+    let mut builder = ColumnBuilder::new(repr, rows);
     for row in 0..rows {
         for (at, reader) in &readers {
             values[*at] = reader.get(row)?;
         }
-        collector.push(&compute(&values)?)?;
+        builder.push(&compute(&values)?)?;
     }
-    Ok(Column::Each(repr, collector.finish()))
+    Ok(Column::PerRow(repr, builder.finish()))
 }
 
-impl Surroundings {
-    pub(crate) fn context(&self, site: SiteId) -> CallContext<'_> {
+impl EvalContext {
+    pub(crate) fn call_context(&self, site: SiteId) -> CallContext<'_> {
         let site = &self.code.call_sites[site.0 as usize];
         CallContext {
             collation: site.collation,
@@ -218,16 +233,16 @@ impl Surroundings {
     fn equal(&self, function: ScalarFn, pair: &[Datum], site: SiteId) -> PgResult<bool> {
         match pair {
             [Datum::Null, other] | [other, Datum::Null] => Ok(other.is_null()),
-            _ => Ok(matches!(function(&self.context(site), pair)?, Datum::Bool(true))),
+            _ => Ok(matches!(function(&self.call_context(site), pair)?, Datum::Bool(true))),
         }
     }
 }
 
 fn layout(type_oid: Oid) -> PgResult<Repr> {
-    Repr::of_type(type_oid).ok_or_else(|| not_here("a result of this type"))
+    Repr::for_type(type_oid).ok_or_else(|| unsupported_step("a result of this type"))
 }
 
 /// Returns the error for a step that translation accepted by mistake, which is better than a wrong result.
-fn not_here(what: &str) -> PgError {
+fn unsupported_step(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
 }

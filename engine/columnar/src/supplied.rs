@@ -3,7 +3,7 @@
 
 use crate::error::from_datafusion;
 use crate::program_exec::schema_of_types;
-use crate::repr::{Collector, Repr};
+use crate::repr::{ColumnBuilder, Repr};
 use crate::run::BATCH_ROWS;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
@@ -13,7 +13,7 @@ use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::streaming::PartitionStream;
 use futures_util::stream;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::Supplier;
+use redoubt_exec::RowSupplier;
 use redoubt_plan::{NodeId, Slot};
 use std::sync::{Arc, OnceLock};
 
@@ -22,25 +22,25 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The rows that the row executor supplies for one plan node.
 #[derive(Debug)]
-pub(crate) struct Supplied {
+pub(crate) struct SuppliedRows {
     node: NodeId,
     columns: Vec<(Slot, Repr)>,
     schema: SchemaRef,
     batches: OnceLock<(Vec<RecordBatch>, MemoryReservation)>,
 }
 
-impl Supplied {
-    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> Supplied {
+impl SuppliedRows {
+    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> SuppliedRows {
         let schema = schema_of_types(columns.iter().map(|(_, repr)| repr.data_type()));
-        Supplied { node, columns, schema, batches: OnceLock::new() }
+        SuppliedRows { node, columns, schema, batches: OnceLock::new() }
     }
 
     /// Fetches the rows from the row executor, and charges them to the subtree's memory pool.
-    pub(crate) fn fill(&self, supplier: Supplier<'_>, context: &TaskContext) -> PgResult<()> {
+    pub(crate) fn fill(&self, supplier: RowSupplier<'_>, context: &TaskContext) -> PgResult<()> {
         let memory = MemoryConsumer::new("supplied rows").register(context.memory_pool());
-        let (mut batches, mut open) = (Vec::new(), self.begin());
+        let (mut batches, mut open) = (Vec::new(), self.new_batch());
         let mut close = |open: OpenBatch| {
-            let arrays = open.collectors.into_iter().map(Collector::finish).collect();
+            let arrays = open.builders.into_iter().map(ColumnBuilder::finish).collect();
             let options = RecordBatchOptions::new().with_row_count(Some(open.rows));
             let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
                 .map_err(|error| PgError::internal(format!("Arrow: {error}")))?;
@@ -52,32 +52,32 @@ impl Supplied {
             PgResult::Ok(())
         };
         supplier(self.node, &mut |frame| {
-            for (collector, (slot, _)) in open.collectors.iter_mut().zip(&self.columns) {
-                collector.push(&frame[slot.index()])?;
+            for (builder, (slot, _)) in open.builders.iter_mut().zip(&self.columns) {
+                builder.push(&frame[slot.index()])?;
                 open.bytes += frame[slot.index()].payload_bytes();
             }
             open.rows += 1;
             let is_full = open.rows == BATCH_ROWS || open.bytes >= MAX_BATCH_BYTES;
-            if is_full { close(std::mem::replace(&mut open, self.begin())) } else { Ok(()) }
+            if is_full { close(std::mem::replace(&mut open, self.new_batch())) } else { Ok(()) }
         })?;
         close(open)?;
         self.batches.get_or_init(|| (batches, memory));
         Ok(())
     }
 
-    fn begin(&self) -> OpenBatch {
-        let collectors = self.columns.iter().map(|(_, repr)| Collector::new(*repr, 0)).collect();
-        OpenBatch { collectors, rows: 0, bytes: 0 }
+    fn new_batch(&self) -> OpenBatch {
+        let builders = self.columns.iter().map(|(_, repr)| ColumnBuilder::new(*repr, 0)).collect();
+        OpenBatch { builders, rows: 0, bytes: 0 }
     }
 }
 
 struct OpenBatch {
-    collectors: Vec<Collector>,
+    builders: Vec<ColumnBuilder>,
     rows: usize,
     bytes: usize,
 }
 
-impl PartitionStream for Supplied {
+impl PartitionStream for SuppliedRows {
     fn schema(&self) -> &SchemaRef {
         &self.schema
     }

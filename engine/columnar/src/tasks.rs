@@ -4,7 +4,7 @@
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures_util::future::BoxFuture;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::interrupts::{Delegation, Interruptible};
+use redoubt_functions::interrupts::{Interruptible, WorkerContext};
 use redoubt_txn::{Backend, Interrupt};
 use std::any::Any;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ type Output = Box<dyn Any + Send>;
 /// Makes the tasks that DataFusion spawns inherit the session context of the spawning task.
 pub(crate) fn install_tracer() {
     // The tracer is already installed if an earlier attempt to start the pool failed.
-    let _installed = set_join_set_tracer(&Inheritance);
+    let _installed = set_join_set_tracer(&SessionContextTracer);
 }
 
 /// Initialises a thread of the pool.
@@ -64,15 +64,15 @@ fn canceled() -> PgError {
     PgError::new(code::QUERY_CANCELED, "canceling statement due to user request")
 }
 
-struct Inheritance;
+struct SessionContextTracer;
 
-impl JoinSetTracer for Inheritance {
+impl JoinSetTracer for SessionContextTracer {
     fn trace_future(&self, future: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
-        Box::pin(Delegation::inherit().task(future))
+        Box::pin(WorkerContext::inherit().task(future))
     }
 
     fn trace_block(&self, work: Box<dyn FnOnce() -> Output + Send>) -> Box<dyn FnOnce() -> Output + Send> {
-        let delegation = Delegation::inherit();
+        let delegation = WorkerContext::inherit();
         Box::new(move || delegation.run(work))
     }
 }

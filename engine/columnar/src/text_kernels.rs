@@ -1,7 +1,7 @@
 //! Vectorised string functions.
 
 use crate::evaluate::Column;
-use crate::kernels::{comparison_of, holds};
+use crate::kernels::{comparison_of, satisfies};
 use crate::repr::Repr;
 use arrow::array::{AsArray, BooleanArray, Int32Array, StringViewArray};
 use memchr::memmem::Finder;
@@ -10,45 +10,50 @@ use std::sync::Arc;
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel for it.
 pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
-    let [Column::Each(Repr::Text, texts), others @ ..] = operands else { return None };
+    let [Column::PerRow(Repr::Text, texts), others @ ..] = operands else { return None };
     let texts = texts.as_string_view();
     let truths = match (proc_oid, others) {
         // length
         (1257 | 1317 | 1381, []) => {
-            return Some(Column::Each(
+            return Some(Column::PerRow(
                 Repr::Int4,
                 Arc::new(Int32Array::from_unary(texts, |text| text.chars().count() as i32)),
             ));
         }
         // substr and substring
-        (877 | 936, &[Column::Same(Datum::Int4(from @ 1..)), Column::Same(Datum::Int4(count @ 0..))]) => {
+        (
+            877 | 936,
+            &[Column::Constant(Datum::Int4(from @ 1..)), Column::Constant(Datum::Int4(count @ 0..))],
+        ) => {
             let offset = |text: &str, chars: i32| {
                 text.char_indices().nth(chars as usize).map_or(text.len(), |(at, _)| at)
             };
             let rests = texts.iter().map(|text| text.map(|text| &text[offset(text, from - 1)..]));
             let parts: StringViewArray =
                 rests.map(|rest| rest.map(|rest| &rest[..offset(rest, count)])).collect();
-            return Some(Column::Each(Repr::Text, Arc::new(parts)));
+            return Some(Column::PerRow(Repr::Text, Arc::new(parts)));
         }
         // cast from char(n) to text
         (401, []) => {
             let trimmed: StringViewArray =
                 texts.iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect();
-            return Some(Column::Each(Repr::Text, Arc::new(trimmed)));
+            return Some(Column::PerRow(Repr::Text, Arc::new(trimmed)));
         }
         // LIKE and NOT LIKE, of text and of char(n)
-        (850 | 851 | 1631 | 1632, [Column::Same(Datum::Text(pattern))]) => {
-            let (pattern, is_like) = (Pattern::of(pattern)?, matches!(proc_oid, 850 | 1631));
+        (850 | 851 | 1631 | 1632, [Column::Constant(Datum::Text(pattern))]) => {
+            let (pattern, is_like) = (Pattern::parse(pattern)?, matches!(proc_oid, 850 | 1631));
             BooleanArray::from_unary(texts, |text| pattern.matches(text.as_bytes()) == is_like)
         }
         // equality of char(n); ordering is not handled, since it depends on the database's locale
-        (1048 | 1053, [Column::Same(Datum::Text(other))]) => {
+        (1048 | 1053, [Column::Constant(Datum::Text(other))]) => {
             let (comparison, other) = (comparison_of(proc_oid)?, other.trim_end_matches(' '));
-            BooleanArray::from_unary(texts, |text| holds(comparison, text.trim_end_matches(' ').cmp(other)))
+            BooleanArray::from_unary(texts, |text| {
+                satisfies(comparison, text.trim_end_matches(' ').cmp(other))
+            })
         }
         _ => return None,
     };
-    Some(Column::Each(Repr::Bool, Arc::new(truths)))
+    Some(Column::PerRow(Repr::Bool, Arc::new(truths)))
 }
 
 /// A LIKE pattern whose only special character is `%`.
@@ -59,7 +64,7 @@ struct Pattern<'a> {
 }
 
 impl<'a> Pattern<'a> {
-    fn of(pattern: &'a str) -> Option<Self> {
+    fn parse(pattern: &'a str) -> Option<Self> {
         let mut parts = pattern.split('%').map(str::as_bytes);
         let (prefix, suffix) = (parts.next()?, parts.next_back()?);
         (!pattern.contains(['_', '\\'])).then(|| Pattern {

@@ -12,7 +12,7 @@ const MINUTE_US: i64 = 60_000_000;
 pub(crate) const DAY_US: i64 = 24 * 60 * MINUTE_US;
 
 pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
-    let [Column::Same(Datum::Text(field)), Column::Each(_, array)] = operands else { return None };
+    let [Column::Constant(Datum::Text(field)), Column::PerRow(_, array)] = operands else { return None };
     let (units_per_day, infinities) = match proc_oid {
         6199 => (1, [i32::MIN, i32::MAX].map(i64::from)),
         6202 => (DAY_US, [i64::MIN, i64::MAX]),
@@ -36,5 +36,8 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
         "minute" if units_per_day > 1 => minutes.map(|minute| minute % 60).collect(),
         _ => return None,
     };
-    Some(Column::Each(Repr::Numeric, Arc::new(decimal::array(fields.into_iter(), 0, array.nulls().cloned()))))
+    Some(Column::PerRow(
+        Repr::Numeric,
+        Arc::new(decimal::array_from_units(fields.into_iter(), 0, array.nulls().cloned())),
+    ))
 }

@@ -6,14 +6,14 @@
 
 mod moving;
 
-pub(crate) use moving::Moving;
+pub(crate) use moving::MovingAggregate;
 
-use crate::accumulate::passes;
+use crate::accumulate::passes_filter;
 use crate::error::to_datafusion;
-use crate::evaluate::{Batch, Column, Surroundings};
-use crate::flow::Rows;
-use crate::repr::{Collector, Reader, Repr, is_opaque};
-use crate::waiting::Waiting;
+use crate::evaluate::{Batch, Column, EvalContext};
+use crate::flow::Selection;
+use crate::ordered_input::OrderedInput;
+use crate::repr::{ColumnBuilder, ColumnReader, Repr, is_opaque};
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -30,50 +30,50 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The OIDs of aggregates that do not depend on input order: `count`, and `sum` and `avg` of exact numbers.
-pub(crate) const EXACT: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+pub(crate) const ORDER_INSENSITIVE_OIDS: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 
 /// Returns the keys by which a call's input is sorted before aggregation. Their columns follow those of the arguments.
 pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
     match &call.expr {
-        Expr::Aggregate(aggregate) if EXACT.contains(&aggregate.proc_oid) => &[],
+        Expr::Aggregate(aggregate) if ORDER_INSENSITIVE_OIDS.contains(&aggregate.proc_oid) => &[],
         _ => &call.order,
     }
 }
 
 /// Whether a call's state grows with its input, as those of `array_agg` and `string_agg` do.
-pub(crate) fn collects(call: &AggCall) -> bool {
+pub(crate) fn has_growing_state(call: &AggCall) -> bool {
     let is_string = matches!(call.result_type, types::TEXT | types::BYTEA);
     is_opaque(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
 }
 
 /// The state of one aggregate call for one group.
-struct State {
+struct GroupState {
     state: AggState,
     /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
-    blank: bool,
+    no_trans_value: bool,
     /// For DISTINCT, the keys of the arguments aggregated so far.
     seen: HashSet<Box<[u8]>>,
 }
 
-impl State {
-    fn new(call: &AggCall) -> State {
-        State {
+impl GroupState {
+    fn new(call: &AggCall) -> GroupState {
+        GroupState {
             state: AggState::Value(call.initial.clone()),
-            blank: call.initial.is_null(),
+            no_trans_value: call.initial.is_null(),
             seen: HashSet::new(),
         }
     }
 }
 
 /// An accumulator that runs one call's transition function, with one state per group.
-pub(crate) struct Transitions {
-    around: Arc<Surroundings>,
+pub(crate) struct TransitionAccumulator {
+    eval_context: Arc<EvalContext>,
     node: NodeId,
-    at: usize,
+    call_index: usize,
     args: Vec<Repr>,
     result: Repr,
-    states: Vec<State>,
-    waiting: Waiting,
+    states: Vec<GroupState>,
+    ordered_input: OrderedInput,
     /// The approximate heap memory that the states own.
     bytes: usize,
 }
@@ -81,22 +81,22 @@ pub(crate) struct Transitions {
 /// The assumed size of an internal state, since states do not report their size.
 const STATE_BYTES: usize = 160;
 
-impl Transitions {
+impl TransitionAccumulator {
     pub(crate) fn new(
-        around: Arc<Surroundings>,
+        eval_context: Arc<EvalContext>,
         node: NodeId,
-        at: usize,
+        call_index: usize,
         args: Vec<Repr>,
         result: Repr,
     ) -> PgResult<Self> {
-        let transitions = Transitions {
-            around,
+        let transitions = TransitionAccumulator {
+            eval_context,
             node,
-            at,
+            call_index,
             args,
             result,
             states: Vec::new(),
-            waiting: Waiting::default(),
+            ordered_input: OrderedInput::default(),
             bytes: 0,
         };
         transitions.call()?;
@@ -104,12 +104,12 @@ impl Transitions {
     }
 
     fn call(&self) -> PgResult<&AggCall> {
-        call_of(&self.around, self.node, self.at)
+        find_call(&self.eval_context, self.node, self.call_index)
     }
 
     fn grow(&mut self, total: usize) -> PgResult<()> {
-        let call = call_of(&self.around, self.node, self.at)?;
-        self.states.resize_with(total.max(self.states.len()), || State::new(call));
+        let call = find_call(&self.eval_context, self.node, self.call_index)?;
+        self.states.resize_with(total.max(self.states.len()), || GroupState::new(call));
         Ok(())
     }
 
@@ -119,20 +119,20 @@ impl Transitions {
         groups: &[usize],
         filter: Option<&BooleanArray>,
     ) -> PgResult<()> {
-        let around = self.around.clone();
-        let call = call_of(&around, self.node, self.at)?;
+        let eval_context = self.eval_context.clone();
+        let call = find_call(&eval_context, self.node, self.call_index)?;
         let count = usize::from(call.count);
-        let readers: Vec<Reader<'_>> =
-            values.iter().zip(&self.args).map(|(array, repr)| Reader::new(*repr, array)).collect();
-        let context = around.context(call.transition_site);
+        let readers: Vec<ColumnReader<'_>> =
+            values.iter().zip(&self.args).map(|(array, repr)| ColumnReader::new(*repr, array)).collect();
+        let context = eval_context.call_context(call.transition_site);
         // An ordinary transition function takes the state as its first argument.
         let mut args = vec![Datum::Null; count + 1];
         let mut scratch = Vec::new();
-        let keeps_rows = collects(call);
+        let keeps_rows = has_growing_state(call);
         let kept_bytes = |arg: &Datum| size_of::<Datum>() + arg.payload_bytes();
         let order = sort_keys(call);
         for (row, &group) in groups.iter().enumerate() {
-            if !passes(filter, row) {
+            if !passes_filter(filter, row) {
                 continue;
             }
             for (arg, reader) in args[1..].iter_mut().zip(&readers) {
@@ -160,47 +160,49 @@ impl Transitions {
                         (ValueOrder { type_oid: by.type_oid, collator: by.collator }, reader.get(row)?);
                     key::encode(
                         by.type_oid,
-                        &order.stand_in(&value),
+                        &order.collated_form(&value),
                         by.descending,
                         by.nulls_first,
                         &mut scratch,
                     )?;
                 }
-                self.waiting.push(group, &scratch, &args[1..])?;
+                self.ordered_input.push(group, &scratch, &args[1..])?;
                 continue;
             }
             match args.get(1) {
-                Some(Datum::Text(text)) if keeps_rows || state.blank => self.bytes += text.len(),
+                Some(Datum::Text(text)) if keeps_rows || state.no_trans_value => self.bytes += text.len(),
                 _ if keeps_rows => self.bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
                 _ => {}
             }
-            take_in(call, &context, state, &mut args)?;
+            advance_state(call, &context, state, &mut args)?;
         }
         Ok(())
     }
 
     fn finish(&mut self, to: EmitTo) -> PgResult<ArrayRef> {
         assert!(to == EmitTo::All, "groups do not come sorted");
-        let (states, mut waiting) = (std::mem::take(&mut self.states), std::mem::take(&mut self.waiting));
-        let around = self.around.clone();
-        let call = call_of(&around, self.node, self.at)?;
-        let mut collector = Collector::new(self.result, states.len());
-        let context = around.context(call.transition_site);
+        let (states, mut waiting) =
+            (std::mem::take(&mut self.states), std::mem::take(&mut self.ordered_input));
+        let eval_context = self.eval_context.clone();
+        let call = find_call(&eval_context, self.node, self.call_index)?;
+        let mut builder = ColumnBuilder::new(self.result, states.len());
+        let context = eval_context.call_context(call.transition_site);
         let mut args = vec![Datum::Null; usize::from(call.count) + 1];
-        let direct = direct_arguments(&around, call)?;
+        let direct = direct_arguments(&eval_context, call)?;
         waiting.sort();
         for (group, mut state) in states.into_iter().enumerate() {
             while waiting.pop(group, &mut args[1..])? {
-                take_in(call, &context, &mut state, &mut args)?;
+                advance_state(call, &context, &mut state, &mut args)?;
             }
-            collector.push(&result(&around, call, &mut state.state, &direct)?)?;
+            builder.push(&finalize(&eval_context, call, &mut state.state, &direct)?)?;
         }
-        Ok(collector.finish())
+        Ok(builder.finish())
     }
 }
 
-fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall> {
-    let plan = around.plan.as_ref().ok_or_else(|| PgError::internal("an aggregate call without its plan"))?;
+fn find_call(eval_context: &EvalContext, node: NodeId, at: usize) -> PgResult<&AggCall> {
+    let plan =
+        eval_context.plan.as_ref().ok_or_else(|| PgError::internal("an aggregate call without its plan"))?;
     match &plan.nodes[node.index()].kind {
         NodeKind::Aggregate(aggregation) => Ok(&aggregation.calls[at]),
         NodeKind::Window(window) if let WindowFunction::Aggregate(call) = &window.calls[at].function => {
@@ -211,10 +213,15 @@ fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall>
 }
 
 /// Advances a state by one row, handling strict functions as the row executor does.
-fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &mut [Datum]) -> PgResult<()> {
+fn advance_state(
+    call: &AggCall,
+    context: &CallContext<'_>,
+    state: &mut GroupState,
+    args: &mut [Datum],
+) -> PgResult<()> {
     if call.strict {
-        if state.blank {
-            state.blank = false;
+        if state.no_trans_value {
+            state.no_trans_value = false;
             state.state = AggState::Value(args[1].clone());
             return Ok(());
         }
@@ -222,14 +229,14 @@ fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &
             return Ok(());
         }
     }
-    state.blank = false;
+    state.no_trans_value = false;
     apply(call.transition, context, state, args)
 }
 
 fn apply(
     transition: Transition,
     context: &CallContext<'_>,
-    state: &mut State,
+    state: &mut GroupState,
     args: &mut [Datum],
 ) -> PgResult<()> {
     match transition {
@@ -246,18 +253,23 @@ fn apply(
 }
 
 /// Returns the final function's arguments after the state: the direct arguments, which are constants, and dummy NULLs.
-fn direct_arguments(around: &Surroundings, call: &AggCall) -> PgResult<Vec<Datum>> {
+fn direct_arguments(eval_context: &EvalContext, call: &AggCall) -> PgResult<Vec<Datum>> {
     let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
-    let mut batch = Batch::new(around, 1);
-    batch.run(&finalizer.direct, Rows::All)?;
-    let value = |at| match batch.get(finalizer.args.plus(at), &Rows::All)? {
-        Column::Same(value) => Ok(value),
-        Column::Each(repr, array) => Reader::new(repr, &array).get(0),
+    let mut batch = Batch::new(eval_context, 1);
+    batch.run(&finalizer.direct, Selection::All)?;
+    let value = |at| match batch.get(finalizer.args.plus(at), &Selection::All)? {
+        Column::Constant(value) => Ok(value),
+        Column::PerRow(repr, array) => ColumnReader::new(repr, &array).get(0),
     };
     (1..=usize::from(finalizer.count)).map(value).collect()
 }
 
-fn result(around: &Surroundings, call: &AggCall, state: &mut AggState, direct: &[Datum]) -> PgResult<Datum> {
+fn finalize(
+    eval_context: &EvalContext,
+    call: &AggCall,
+    state: &mut AggState,
+    direct: &[Datum],
+) -> PgResult<Datum> {
     let Some(finalizer) = &call.finalizer else {
         return match state {
             AggState::Value(value) => Ok(value.clone()),
@@ -269,7 +281,7 @@ fn result(around: &Surroundings, call: &AggCall, state: &mut AggState, direct: &
     if finalizer.strict && state.is_null() {
         return Ok(Datum::Null);
     }
-    let context = around.context(finalizer.site);
+    let context = eval_context.call_context(finalizer.site);
     match finalizer.function {
         FinalFunction::State(function) => function(&context, state, direct),
         FinalFunction::Scalar(function) => {
@@ -281,7 +293,7 @@ fn result(around: &Surroundings, call: &AggCall, state: &mut AggState, direct: &
     }
 }
 
-impl GroupsAccumulator for Transitions {
+impl GroupsAccumulator for TransitionAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -298,22 +310,24 @@ impl GroupsAccumulator for Transitions {
     }
 
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef], _: &[usize], _: usize) -> Result<()> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Err(no_parts())
+        Err(partial_unsupported())
     }
 
     fn size(&self) -> usize {
-        self.states.len() * (size_of::<State>() + STATE_BYTES) + self.bytes + self.waiting.size_bytes()
+        self.states.len() * (size_of::<GroupState>() + STATE_BYTES)
+            + self.bytes
+            + self.ordered_input.size_bytes()
     }
 }
 
-pub(crate) fn no_parts() -> datafusion_common::DataFusionError {
+pub(crate) fn partial_unsupported() -> datafusion_common::DataFusionError {
     datafusion_common::internal_datafusion_err!("an aggregate without parts is asked for one")
 }

@@ -16,19 +16,19 @@ mod supplied;
 mod window;
 
 pub(crate) use group::depends_on_order;
-pub(crate) use sort::only_copies;
-pub(crate) use subqueries::is_independent;
-pub(crate) use supplied::is_supplied;
+pub(crate) use sort::cannot_fail_after_first_row;
+pub(crate) use subqueries::is_uncorrelated;
+pub(crate) use supplied::is_supplied_by_row_executor;
 
-use crate::cache::{ColumnId, STRETCH_BLOCKS};
+use crate::cache::{ColumnId, ROW_GROUP_BLOCKS};
 use crate::chain::ChainExec;
-use crate::distributed::{MeterExec, Team};
-use crate::evaluate::Surroundings;
-use crate::heap_scan::{HeapScanExec, Source};
-use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
+use crate::distributed::{MeterExec, ReaderSet};
+use crate::evaluate::EvalContext;
+use crate::heap_scan::{HeapScanExec, ScanSource};
+use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, schema_of};
 use crate::repr::Repr;
-use crate::session_values::Questions;
-use crate::supplied::Supplied;
+use crate::session_values::SessionRequests;
+use crate::supplied::SuppliedRows;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::union::UnionExec;
@@ -47,25 +47,25 @@ use std::sync::Arc;
 
 /// The reason why a subtree stays with the row executor: the feature that cannot be translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal(pub String);
+pub(crate) struct Untranslatable(pub String);
 
-pub(crate) type Translated<T> = Result<T, Refusal>;
+pub(crate) type TranslateResult<T> = Result<T, Untranslatable>;
 
-pub(crate) fn refuse<T>(what: impl Into<String>) -> Translated<T> {
-    Err(Refusal(what.into()))
+pub(crate) fn reject<T>(what: impl Into<String>) -> TranslateResult<T> {
+    Err(Untranslatable(what.into()))
 }
 
-impl From<DataFusionError> for Refusal {
+impl From<DataFusionError> for Untranslatable {
     fn from(error: DataFusionError) -> Self {
-        Refusal(format!("a plan that DataFusion refuses: {error}"))
+        Untranslatable(format!("a plan that DataFusion refuses: {error}"))
     }
 }
 
 /// A callback that opens the tables of a plan that is about to run.
-pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<Source>;
+pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanSource>;
 
 /// A translated subtree: its DataFusion node, and the slot that each output column belongs to.
-pub(crate) struct Built {
+pub(crate) struct TranslatedNode {
     pub exec: Arc<dyn ExecutionPlan>,
     /// `None` for columns that no parent node reads, such as keys.
     pub columns: Vec<Option<(Slot, Repr)>>,
@@ -74,89 +74,91 @@ pub(crate) struct Built {
 /// Translates one subtree.
 pub(crate) struct Translator<'a> {
     plan: &'a Plan,
-    around: Arc<Surroundings>,
+    eval_context: Arc<EvalContext>,
     backend: Option<Arc<Backend>>,
     /// `None` during a trial translation, which only checks whether the subtree can be translated.
     open: Option<OpenSource<'a>>,
     partitions: usize,
     /// The readers that the plan may be distributed across.
-    pub team: Option<&'a Team>,
+    pub reader_set: Option<&'a ReaderSet>,
     /// Whether rows must be produced in the row executor's order.
     in_order: bool,
     /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
     /// statement.
-    pub computes_ahead: bool,
+    pub evaluates_eagerly: bool,
     /// The number of grouping sets translated so far.
-    sets: usize,
+    grouping_set_count: usize,
     /// The key filters that joins have pushed down to scans that are not translated yet.
-    probes: HashMap<NodeId, Vec<Work>>,
+    pending_key_filters: HashMap<NodeId, Vec<BatchOp>>,
     /// The subqueries that must run before the subtree starts.
     pub subqueries: Vec<SubPlanId>,
     /// The values to fetch from the session before the subtree starts.
-    pub questions: Questions,
+    pub session_requests: SessionRequests,
     /// The rows that the row executor must supply before the subtree starts, by node ID.
-    pub supplied: BTreeMap<u32, Arc<Supplied>>,
+    pub supplied: BTreeMap<u32, Arc<SuppliedRows>>,
     /// The layouts of slots written in the subtree.
     layouts: HashMap<Slot, Repr>,
     /// The DataFusion node for each plan node.
-    pub built: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
+    pub translated: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     /// An error from opening a table, to be reported instead of the translation failure.
     pub error: Option<redoubt_error::PgError>,
 }
 
 impl<'a> Translator<'a> {
     pub(crate) fn new(
-        around: &'a Arc<Surroundings>,
+        eval_context: &'a Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
         open: Option<OpenSource<'a>>,
         partitions: usize,
     ) -> Self {
         Translator {
-            plan: around.plan.as_ref().expect("the statement is this instance's"),
-            around: around.clone(),
+            plan: eval_context.plan.as_ref().expect("the statement is this instance's"),
+            eval_context: eval_context.clone(),
             backend,
             open,
             partitions,
-            team: None,
+            reader_set: None,
             in_order: false,
-            computes_ahead: false,
-            sets: 0,
-            probes: HashMap::new(),
+            evaluates_eagerly: false,
+            grouping_set_count: 0,
+            pending_key_filters: HashMap::new(),
             subqueries: Vec::new(),
-            questions: Questions::default(),
+            session_requests: SessionRequests::default(),
             supplied: BTreeMap::new(),
             layouts: HashMap::new(),
-            built: Vec::new(),
+            translated: Vec::new(),
             error: None,
         }
     }
 
     /// Translates the subtree at `root` into a plan with a single output partition.
-    pub(crate) fn translate(&mut self, root: NodeId) -> Translated<Built> {
-        if order::is_read_in_order(self.plan, root) {
-            (self.in_order, self.partitions, self.team) = (true, 1, None);
+    pub(crate) fn translate(&mut self, root: NodeId) -> TranslateResult<TranslatedNode> {
+        if order::must_run_in_order(self.plan, root) {
+            (self.in_order, self.partitions, self.reader_set) = (true, 1, None);
         }
-        let built = self.node(root)?;
-        Ok(one_partition(built))
+        let built = self.translate_node(root)?;
+        Ok(coalesce_partitions(built))
     }
 
     fn plan_node(&self, id: NodeId) -> &'a PlanNode {
         &self.plan.nodes[id.index()]
     }
 
-    fn node(&mut self, id: NodeId) -> Translated<Built> {
+    fn translate_node(&mut self, id: NodeId) -> TranslateResult<TranslatedNode> {
         let node = self.plan_node(id);
         let built = match &node.kind {
             // The pattern lists every field, so that adding one causes a compile error here.
             NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.scan(id, scan)?,
-            NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return refuse("TABLESAMPLE"),
+            NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return reject("TABLESAMPLE"),
             NodeKind::SubqueryScan { child, .. }
             | NodeKind::Offload { child, .. }
             | NodeKind::Hash(child)
-            | NodeKind::Material(child) => self.node(*child)?,
-            NodeKind::Result { child: Some(child), once: None } => self.node(*child)?,
-            NodeKind::Result { child: Some(child), once: Some(once) } => self.gated(*child, &once.program)?,
-            kind if is_supplied(kind) => self.supplied(id)?,
+            | NodeKind::Material(child) => self.translate_node(*child)?,
+            NodeKind::Result { child: Some(child), one_time_filter: None } => self.translate_node(*child)?,
+            NodeKind::Result { child: Some(child), one_time_filter: Some(once) } => {
+                self.one_time_filter(*child, &once.program)?
+            }
+            kind if is_supplied_by_row_executor(kind) => self.translate_supplied(id)?,
             NodeKind::HashJoin(join) => self.hash_join(id, join)?,
             NodeKind::NestedLoop(join) => self.nested_loop(id, join)?,
             NodeKind::Aggregate(aggregation) => self.aggregate(id, aggregation)?,
@@ -168,50 +170,54 @@ impl<'a> Translator<'a> {
             NodeKind::Limit(limit) => self.limit(limit)?,
             NodeKind::SetOp(operation) => self.set_operation(operation)?,
             NodeKind::Append { children, pruning, .. } => {
-                self.computes_ahead |= pruning.is_some();
+                self.evaluates_eagerly |= pruning.is_some();
                 self.append(children)?
             }
-            other => return refuse(name_of(other)),
+            other => return reject(describe_node(other)),
         };
-        let built = if matches!(node.kind, NodeKind::SeqScan(_)) { built } else { self.finish(node, built)? };
-        self.built.push((id, built.exec.clone()));
-        let Some(team) = self.team else { return Ok(built) };
-        let exec = Arc::new(MeterExec { node: id, input: built.exec, meters: team.meters.clone() });
-        Ok(Built { exec, columns: built.columns })
+        let built = if matches!(node.kind, NodeKind::SeqScan(_)) {
+            built
+        } else {
+            self.filter_and_project(node, built)?
+        };
+        self.translated.push((id, built.exec.clone()));
+        let Some(reader_set) = self.reader_set else { return Ok(built) };
+        let exec = Arc::new(MeterExec { node: id, input: built.exec, metrics: reader_set.metrics.clone() });
+        Ok(TranslatedNode { exec, columns: built.columns })
     }
 
     /// Translates a child whose rows are returned only if a one-time filter is true.
-    fn gated(&mut self, child: NodeId, condition: &Program) -> Translated<Built> {
+    fn one_time_filter(&mut self, child: NodeId, condition: &Program) -> TranslateResult<TranslatedNode> {
         // Supplied rows are computed in advance, and might raise an error that the condition is meant to prevent.
         if has_supplied(self.plan, child) {
-            return refuse("a condition that is tested once before other rows than tables'");
+            return reject("a condition that is tested once before other rows than tables'");
         }
-        self.learn(condition)?;
-        let (built, wanted) = (self.node(child)?, self.live(self.plan_node(child)));
-        let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
-        let exec = self.program(built, vec![Work::Once(condition.clone())], outputs);
-        Ok(Built { exec, columns: wanted.into_iter().map(Some).collect() })
+        self.check_program(condition)?;
+        let (built, wanted) = (self.translate_node(child)?, self.live_columns(self.plan_node(child)));
+        let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
+        let exec = self.program_exec(built, vec![BatchOp::Once(condition.clone())], outputs);
+        Ok(TranslatedNode { exec, columns: wanted.into_iter().map(Some).collect() })
     }
 
     /// Translates a scan, including the node's filter and projection.
-    fn scan(&mut self, id: NodeId, scan: &ScanColumns) -> Translated<Built> {
+    fn scan(&mut self, id: NodeId, scan: &ScanColumns) -> TranslateResult<TranslatedNode> {
         if !scan.system.is_empty() {
-            return refuse("system columns");
+            return reject("system columns");
         }
         if scan.whole_row.is_some() {
-            return refuse("whole-row references");
+            return reject("whole-row references");
         }
         let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
             &self.plan.ranges[scan.range].kind
         else {
-            return refuse("a scan of something else than a table");
+            return reject("a scan of something else than a table");
         };
         let mut columns = Vec::with_capacity(scan.columns.len());
         let mut slots = Vec::with_capacity(scan.columns.len());
         for &(attno, slot) in &scan.columns {
             let attribute = attno as usize - 1;
-            let Some(column) = ColumnId::of(desc, attribute, &self.plan.base_types) else {
-                return refuse(format!("columns of {}", layout::type_name(desc.attrs[attribute].type_oid)));
+            let Some(column) = ColumnId::for_attribute(desc, attribute, &self.plan.base_types) else {
+                return reject(format!("columns of {}", layout::type_name(desc.attrs[attribute].type_oid)));
             };
             self.set_layout(slot, column.repr)?;
             columns.push(column);
@@ -223,46 +229,55 @@ impl<'a> Translator<'a> {
                 Ok(source) => Some(source),
                 Err(error) => {
                     self.error = Some(error);
-                    return refuse("a table that cannot be opened");
+                    return reject("a table that cannot be opened");
                 }
             },
         };
         let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
-        let partitions = match self.team {
-            Some(team) if blocks >= team.min_blocks => self.partitions,
-            _ => self.partitions.min((blocks / STRETCH_BLOCKS) as usize).max(1),
+        let partitions = match self.reader_set {
+            Some(reader_set) if blocks >= reader_set.min_blocks => self.partitions,
+            _ => self.partitions.min((blocks / ROW_GROUP_BLOCKS) as usize).max(1),
         };
-        let (node, probes) = (self.plan_node(id), self.probes.remove(&id).unwrap_or_default());
-        let (work, wanted) = (self.work_of(node, probes)?, self.live(node));
-        let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
-        let schema = schema_of(&outputs, &work);
-        let runner =
-            Runner { around: self.around.clone(), backend: self.backend.clone(), work, outputs, schema };
+        let (node, probes) = (self.plan_node(id), self.pending_key_filters.remove(&id).unwrap_or_default());
+        let (ops, wanted) = (self.node_ops(node, probes)?, self.live_columns(node));
+        let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
+        let schema = schema_of(&outputs, &ops);
+        let runner = BatchProcessor {
+            eval_context: self.eval_context.clone(),
+            backend: self.backend.clone(),
+            ops,
+            outputs,
+            schema,
+        };
         let exec = HeapScanExec::new(source, columns, slots, runner, partitions, self.in_order);
-        Ok(Built { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
+        Ok(TranslatedNode { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
     }
 
     /// Returns a node's filter, then the operations in `between`, then its projection.
-    fn work_of(&mut self, node: &PlanNode, mut between: Vec<Work>) -> Translated<Vec<Work>> {
+    fn node_ops(&mut self, node: &PlanNode, mut between: Vec<BatchOp>) -> TranslateResult<Vec<BatchOp>> {
         if let Some(filter) = &node.filter {
-            self.learn(&filter.program)?;
-            between.insert(0, Work::Filter(filter.program.clone()));
+            self.check_program(&filter.program)?;
+            between.insert(0, BatchOp::Filter(filter.program.clone()));
         }
         if !node.project.steps.is_empty() {
-            self.learn(&node.project)?;
-            between.push(Work::Compute(node.project.clone()));
+            self.check_program(&node.project)?;
+            between.push(BatchOp::Compute(node.project.clone()));
         }
         Ok(between)
     }
 
     /// Returns the slots that a node's parents need, with their layouts.
-    fn live(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
-        node.live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect()
+    fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
+        node.live.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
     }
 
     /// Applies a node's filter and projection to its output, keeping only the columns that its parents need.
-    fn finish(&mut self, node: &PlanNode, built: Built) -> Translated<Built> {
-        let (work, wanted) = (self.work_of(node, Vec::new())?, self.live(node));
+    fn filter_and_project(
+        &mut self,
+        node: &PlanNode,
+        built: TranslatedNode,
+    ) -> TranslateResult<TranslatedNode> {
+        let (work, wanted) = (self.node_ops(node, Vec::new())?, self.live_columns(node));
         // A nested loop can return many batches without reading any. The program node above it checks for interrupts.
         let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
         if work.is_empty()
@@ -271,61 +286,67 @@ impl<'a> Translator<'a> {
         {
             return Ok(built);
         }
-        let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
-        Ok(Built {
-            exec: self.program(built, work, outputs),
+        let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
+        Ok(TranslatedNode {
+            exec: self.program_exec(built, work, outputs),
             columns: wanted.into_iter().map(Some).collect(),
         })
     }
 
-    fn program(&self, input: Built, work: Vec<Work>, outputs: Vec<Output>) -> Arc<dyn ExecutionPlan> {
-        let (around, backend) = (self.around.clone(), self.backend.clone());
-        Arc::new(ProgramExec::new(around, backend, input.exec, input.columns, work, outputs))
+    fn program_exec(
+        &self,
+        input: TranslatedNode,
+        work: Vec<BatchOp>,
+        outputs: Vec<OutputColumn>,
+    ) -> Arc<dyn ExecutionPlan> {
+        let (eval_context, backend) = (self.eval_context.clone(), self.backend.clone());
+        Arc::new(ProgramExec::new(eval_context, backend, input.exec, input.columns, work, outputs))
     }
 
-    fn union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Translated<Arc<dyn ExecutionPlan>> {
+    fn union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> TranslateResult<Arc<dyn ExecutionPlan>> {
         let union = UnionExec::try_new(inputs)?;
-        Ok(if self.in_order { ChainExec::over(union) } else { union })
+        Ok(if self.in_order { ChainExec::wrap(union) } else { union })
     }
 
     /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
-    fn append(&mut self, children: &[NodeId]) -> Translated<Built> {
+    fn append(&mut self, children: &[NodeId]) -> TranslateResult<TranslatedNode> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
         let mut columns: Option<Vec<Option<(Slot, Repr)>>> = None;
         for child in children {
-            let built = self.node(*child)?;
-            let wanted = self.live(self.plan_node(*child));
-            let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+            let built = self.translate_node(*child)?;
+            let wanted = self.live_columns(self.plan_node(*child));
+            let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
             let these: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
             if columns.as_ref().is_some_and(|columns| *columns != these) {
-                return refuse("UNION ALL of columns that lie differently");
+                return reject("UNION ALL of columns that lie differently");
             }
-            inputs.push(self.program(built, Vec::new(), outputs));
+            inputs.push(self.program_exec(built, Vec::new(), outputs));
             columns = Some(these);
         }
         match columns {
-            Some(columns) if inputs.len() > 1 => Ok(Built { exec: self.union(inputs)?, columns }),
-            Some(columns) => Ok(Built { exec: inputs.swap_remove(0), columns }),
-            None => refuse("a query without tables"),
+            Some(columns) if inputs.len() > 1 => Ok(TranslatedNode { exec: self.union(inputs)?, columns }),
+            Some(columns) => Ok(TranslatedNode { exec: inputs.swap_remove(0), columns }),
+            None => reject("a query without tables"),
         }
     }
 }
 
 /// Merges a node's output into a single partition.
-pub(crate) fn one_partition(built: Built) -> Built {
+pub(crate) fn coalesce_partitions(built: TranslatedNode) -> TranslatedNode {
     if built.exec.output_partitioning().partition_count() <= 1 {
         return built;
     }
-    Built { exec: Arc::new(CoalescePartitionsExec::new(built.exec)), columns: built.columns }
+    TranslatedNode { exec: Arc::new(CoalescePartitionsExec::new(built.exec)), columns: built.columns }
 }
 
 fn has_supplied(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
-    is_supplied(kind) || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
+    is_supplied_by_row_executor(kind)
+        || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
 }
 
 /// Returns the description of an untranslatable node for the error message.
-fn name_of(kind: &NodeKind) -> &'static str {
+fn describe_node(kind: &NodeKind) -> &'static str {
     match kind {
         NodeKind::ProjectSet(_) => "set-returning functions",
         NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_) => "an index scan",

@@ -22,9 +22,9 @@ pub fn with_base_types(plan: Plan, env: &dyn Env) -> PgResult<Plan> {
     Ok(Plan { base_types: base_types(columns.map(|column| column.type_oid), env)?, ..plan })
 }
 
-pub(crate) fn base_types(of: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResult<BaseTypes> {
+pub(crate) fn base_types(type_oids: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResult<BaseTypes> {
     let mut bases = BaseTypes::new();
-    for mut type_oid in of {
+    for mut type_oid in type_oids {
         while !is_built_in(type_oid) && !bases.contains_key(&type_oid) {
             let base = match env.type_info(type_oid)? {
                 Some(info) if info.typtype == 'd' => info.basetype,
@@ -39,12 +39,12 @@ pub(crate) fn base_types(of: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResu
 
 /// Returns the type whose layout a type uses: a domain's base type, or `anyenum` for an enum.
 pub(crate) fn base_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
-    let type_oid = below_domains(bases, type_oid);
+    let type_oid = strip_domains(bases, type_oid);
     bases.get(&type_oid).copied().unwrap_or(type_oid)
 }
 
 /// Resolves domains to their base type, which is the argument type passed to functions.
-pub(crate) fn below_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
+pub(crate) fn strip_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
     while let Some(base) = bases.get(&type_oid).filter(|base| **base != types::ANYENUM) {
         type_oid = *base;
     }
@@ -52,16 +52,19 @@ pub(crate) fn below_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
 }
 
 /// Encodes an enum value as its sort position, which never changes, followed by its OID.
-pub(crate) fn enum_number(member: EnumValue) -> i64 {
-    i64::from(ordered(member.sort.to_bits().cast_signed())) << 32 | i64::from(member.oid)
+pub(crate) fn encode_enum(member: EnumValue) -> i64 {
+    i64::from(order_preserving_bits(member.sort.to_bits().cast_signed())) << 32 | i64::from(member.oid)
 }
 
-pub(crate) fn enum_member(number: i64) -> EnumValue {
-    EnumValue { oid: number as Oid, sort: f32::from_bits(ordered((number >> 32) as i32).cast_unsigned()) }
+pub(crate) fn decode_enum(number: i64) -> EnumValue {
+    EnumValue {
+        oid: number as Oid,
+        sort: f32::from_bits(order_preserving_bits((number >> 32) as i32).cast_unsigned()),
+    }
 }
 
 /// Maps a float's bits to an integer with the same ordering. The mapping is its own inverse.
-fn ordered(bits: i32) -> i32 {
+fn order_preserving_bits(bits: i32) -> i32 {
     if bits < 0 { bits ^ i32::MAX } else { bits }
 }
 
@@ -70,10 +73,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_keep_members_and_their_order() {
+    fn enum_encoding_round_trips_and_preserves_order() {
         let members = [(9, -2.0), (Oid::MAX, -1.5), (7, 0.0), (Oid::MAX, 0.5), (5, 1.0), (1, 300.0)];
-        let numbers = members.map(|(oid, sort)| enum_number(EnumValue { oid, sort }));
+        let numbers = members.map(|(oid, sort)| encode_enum(EnumValue { oid, sort }));
         assert!(numbers.is_sorted());
-        assert_eq!(numbers.map(enum_member).map(|member| (member.oid, member.sort)), members);
+        assert_eq!(numbers.map(decode_enum).map(|member| (member.oid, member.sort)), members);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 const MAX_BUFFERS: usize = 8;
 
 /// Copies the values of a view array into a new buffer that only it uses.
-pub(crate) fn with_own_bytes(array: ArrayRef) -> ArrayRef {
+pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
     match (array.as_string_view_opt(), array.as_binary_view_opt()) {
         (Some(views), _) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
         (_, Some(views)) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
@@ -27,5 +27,5 @@ pub(crate) fn compact(array: ArrayRef) -> ArrayRef {
         (_, Some(views)) => is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()),
         _ => false,
     };
-    if is_copied { with_own_bytes(array) } else { array }
+    if is_copied { copy_view_buffers(array) } else { array }
 }

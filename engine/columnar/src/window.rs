@@ -5,19 +5,19 @@
 
 mod frame;
 mod functions;
-mod reach;
+mod range_offset;
 mod sliding;
 mod spilled;
 
-pub(crate) use frame::{Edge, Frame, Runs};
-pub(crate) use functions::Function;
-pub(crate) use reach::Reach;
+pub(crate) use frame::{FrameEdge, FrameRanges, FrameSpec};
+pub(crate) use functions::WindowFunctionCall;
+pub(crate) use range_offset::RangeOffset;
 
 use crate::error::to_datafusion;
-use crate::heap_scan::check_pending;
+use crate::heap_scan::check_task_interrupts;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
-use crate::spilling::{Batches, holding};
+use crate::spilling::{BatchStream, with_reservation};
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, take};
 use arrow::datatypes::SchemaRef;
@@ -32,7 +32,7 @@ use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, Replac
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, Time};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
-use frame::{Frames, Peers};
+use frame::{Frames, PeerGroups};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use redoubt_error::PgResult;
 use redoubt_txn::Backend;
@@ -41,29 +41,29 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The memory per row that sorting and one function need, in addition to the row's columns.
-const ROW_BYTES: usize = 64;
+const ROW_OVERHEAD_BYTES: usize = 64;
 
 /// The definition of a window and its functions. Input columns are referenced by position.
-pub(crate) struct Window {
+pub(crate) struct WindowSpec {
     /// The number of leading input columns that are passed through. The function results follow them.
-    pub passed: usize,
+    pub passthrough_columns: usize,
     /// The columns to sort by. Empty if the input is already sorted.
     pub sort: Vec<(usize, SortOptions)>,
     /// The key columns: those of PARTITION BY, then those of ORDER BY.
     pub keys: Range<usize>,
     pub partition_keys: usize,
-    pub frame: Frame,
-    pub functions: Vec<Function>,
+    pub frame: FrameSpec,
+    pub functions: Vec<WindowFunctionCall>,
     pub backend: Option<Arc<Backend>>,
 }
 
-impl Window {
-    fn check_pending(&self) -> PgResult<()> {
-        self.backend.as_deref().map_or(Ok(()), check_pending)
+impl WindowSpec {
+    fn check_interrupts(&self) -> PgResult<()> {
+        self.backend.as_deref().map_or(Ok(()), check_task_interrupts)
     }
 
     /// Returns the row indices in sort order.
-    fn order(&self, all: &RecordBatch) -> Result<UInt32Array> {
+    fn sort_indices(&self, all: &RecordBatch) -> Result<UInt32Array> {
         if self.sort.is_empty() {
             return Ok((0..all.num_rows() as u32).collect());
         }
@@ -80,7 +80,7 @@ impl Window {
         redoubt_exec::quicksort(&mut entries, &mut |a: &([u64; 2], u32), b: &([u64; 2], u32)| {
             compared = compared.wrapping_add(1);
             if compared == 0 {
-                self.check_pending()?;
+                self.check_interrupts()?;
             }
             let order = (a.0[0], a.0[1]).cmp(&(b.0[0], b.0[1]));
             Ok(if order.is_ne() || are_short {
@@ -98,20 +98,20 @@ impl Window {
         let sorted = |columns: Range<usize>| -> Result<Vec<ArrayRef>> {
             columns.map(|at| Ok(take(all.column(at), order, None)?)).collect()
         };
-        let peers = Peers::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
-        let reached = |edge: &Edge, is_start| match edge {
-            Edge::Range(reach) if self.functions.iter().any(Function::looks_at_frame) => reach
-                .rows(&take(all.column(reach.column), order, None)?, &peers, is_start)
+        let peers = PeerGroups::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
+        let reached = |edge: &FrameEdge, is_start| match edge {
+            FrameEdge::Range(reach) if self.functions.iter().any(WindowFunctionCall::uses_frame) => reach
+                .bound_rows(&take(all.column(reach.column), order, None)?, &peers, is_start)
                 .map_err(to_datafusion),
             _ => Ok(Vec::new()),
         };
-        let reached = [reached(&self.frame.start, true)?, reached(&self.frame.end, false)?];
-        let frames = Frames { frame: &self.frame, peers: &peers, reached };
+        let range_bounds = [reached(&self.frame.start, true)?, reached(&self.frame.end, false)?];
+        let frames = Frames { frame: &self.frame, peers: &peers, range_bounds };
         let mut results = Vec::with_capacity(self.functions.len());
         for function in &self.functions {
-            self.check_pending().map_err(to_datafusion)?;
+            self.check_interrupts().map_err(to_datafusion)?;
             results.push(
-                function.compute(&sorted(function.columns.clone())?, &frames, || self.check_pending())?,
+                function.compute(&sorted(function.columns.clone())?, &frames, || self.check_interrupts())?,
             );
         }
         Ok(results)
@@ -129,15 +129,15 @@ fn prefix(key: &[u8]) -> [u64; 2] {
 /// The node that computes window functions. Its input must have a single partition.
 pub(crate) struct WindowExec {
     input: Arc<dyn ExecutionPlan>,
-    window: Arc<Window>,
+    window: Arc<WindowSpec>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl WindowExec {
-    pub(crate) fn new(input: Arc<dyn ExecutionPlan>, window: Arc<Window>) -> Self {
+    pub(crate) fn new(input: Arc<dyn ExecutionPlan>, window: Arc<WindowSpec>) -> Self {
         let fields = input.schema().fields().clone();
-        let passed = fields[..window.passed].iter().map(|field| field.data_type().clone());
+        let passed = fields[..window.passthrough_columns].iter().map(|field| field.data_type().clone());
         let schema = schema_of_types(passed.chain(window.functions.iter().map(|one| one.result.data_type())));
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
@@ -157,12 +157,12 @@ impl WindowExec {
 /// Returns the memory to reserve for a batch. It counts twice, since the batches and their concatenation briefly
 /// coexist.
 fn needed_bytes(batch: &RecordBatch) -> usize {
-    2 * get_record_batch_memory_size(batch) + ROW_BYTES * batch.num_rows()
+    2 * get_record_batch_memory_size(batch) + ROW_OVERHEAD_BYTES * batch.num_rows()
 }
 
 /// The state of one execution of a [`WindowExec`].
-struct Run {
-    window: Arc<Window>,
+struct WindowExecution {
+    window: Arc<WindowSpec>,
     input_schema: SchemaRef,
     schema: SchemaRef,
     context: Arc<TaskContext>,
@@ -171,33 +171,34 @@ struct Run {
     memory: MemoryReservation,
 }
 
-impl Run {
-    async fn results(self, mut input: Batches) -> Result<Batches> {
+impl WindowExecution {
+    async fn results(self, mut input: BatchStream) -> Result<BatchStream> {
         let mut batches = Vec::new();
         while let Some(batch) = input.try_next().await? {
             let reserved = self.memory.try_grow(needed_bytes(&batch));
             batches.push(batch);
             if reserved.is_err() && self.window.partition_keys > 0 {
-                return self.spilled(stream::iter(batches).map(Ok).chain(input).boxed()).await;
+                return self.compute_spilled(stream::iter(batches).map(Ok).chain(input).boxed()).await;
             }
             reserved?;
         }
         drop(input);
-        let results = self.computed(batches, Window::order)?;
-        Ok(holding(results, Arc::new(self.memory)))
+        let results = self.compute_partitions(batches, WindowSpec::sort_indices)?;
+        Ok(with_reservation(results, Arc::new(self.memory)))
     }
 
     /// Computes the output rows for complete partitions.
-    fn computed(
+    fn compute_partitions(
         &self,
         batches: Vec<RecordBatch>,
-        order: fn(&Window, &RecordBatch) -> Result<UInt32Array>,
-    ) -> Result<Batches> {
+        order: fn(&WindowSpec, &RecordBatch) -> Result<UInt32Array>,
+    ) -> Result<BatchStream> {
         let (_timer, all) = (self.time.timer(), concat_batches(&self.input_schema, &batches)?);
         drop(batches);
         let order = order(&self.window, &all)?;
         let (results, count) = (self.window.compute(&all, &order)?, order.len());
-        let (passed, schema, time) = (self.window.passed, self.schema.clone(), self.time.clone());
+        let (passed, schema, time) =
+            (self.window.passthrough_columns, self.schema.clone(), self.time.clone());
         let batch_at = move |start: usize| {
             let (_timer, rows) = (time.timer(), order.slice(start, BATCH_ROWS.min(count - start)));
             let passed = all.columns()[..passed].iter().map(|column| take(column, &rows, None));
@@ -258,7 +259,7 @@ impl ExecutionPlan for WindowExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = self.input.execute(partition, context.clone())?.boxed();
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let run = Run {
+        let run = WindowExecution {
             window: self.window.clone(),
             input_schema: self.input.schema(),
             schema: self.schema(),

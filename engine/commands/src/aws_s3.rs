@@ -11,22 +11,22 @@ use object::Object;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io, types};
 use redoubt_sql::tree::{Copy, CopySource, Statement, StatementKind, UtilityStatement};
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::run::Bound;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::transaction::Transaction;
 use std::cell::RefCell;
 use std::io::{BufReader, Cursor, Read};
 use std::rc::Rc;
 use transfer::{Download, Upload};
 
-const PIECE_BYTES: u64 = 64 << 10;
+const CHUNK_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Implements `aws_s3.table_import_from_s3`.
 pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let [table, columns, options, bucket, path, region, key_id, secret, token] = flattened(args);
-    let table = required(table, "table_name")?;
+    let [table, columns, options, bucket, path, region, key_id, secret, token] = flatten_arguments(args);
+    let table = require_argument(table, "table_name")?;
     let relation = env.scope.relation(io::input(types::REGCLASS, -1, table, env)?.as_oid()?)?;
     let name = env.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?;
     let columns = columns.map(|list| format!("({list})")).unwrap_or_default();
@@ -38,16 +38,16 @@ pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
     let download =
         Download::start(Object::locate(env.scope, [bucket, path, region], [key_id, secret, token], None)?)?;
     let bytes = download.size_bytes;
-    let mut data = uncompressed(download)?;
+    let mut data = decompress_if_gzip(download)?;
     let source = move || {
         redoubt_functions::interrupts::check()?;
-        read_piece(&mut data).map(|piece| Some(piece).filter(|piece| !piece.is_empty()))
+        read_chunk(&mut data).map(|piece| Some(piece).filter(|piece| !piece.is_empty()))
     };
-    let rows = run(
+    let rows = run_copy(
         env.tx,
         &statement,
         &text,
-        Captured { copy_source: Some(Box::new(source)), ..Captured::default() },
+        CapturedOutput { copy_source: Some(Box::new(source)), ..CapturedOutput::default() },
     )?;
     let path = path.unwrap_or_default();
     Ok(Datum::text(format!(
@@ -57,14 +57,14 @@ pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Implements `aws_s3.query_export_to_s3`. Returns the numbers of rows, files and bytes uploaded.
 pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
-    let [query, bucket, path, region, options, kms_key] = flattened(args);
-    let query = required(query, "query")?;
+    let [query, bucket, path, region, options, kms_key] = flatten_arguments(args);
+    let query = require_argument(query, "query")?;
     let source = Some(parse_one(query, "query")?).filter(|statement| statement.kind.as_dml().is_some());
-    let source = CopySource::Query { statement: source.ok_or_else(|| malformed("query"))?.into() };
+    let source = CopySource::Query { statement: source.ok_or_else(|| invalid_value_error("query"))?.into() };
     let options = options.map(|list| format!("({list})")).unwrap_or_default();
     let text = format!("COPY t TO STDOUT {options}");
     let statement = Copy { source, ..parse_copy(&text, "options")? };
-    crate::copy::check_options(&statement).map_err(|error| placed(error, &text))?;
+    crate::copy::check_options(&statement).map_err(|error| with_internal_query(error, &text))?;
 
     let upload = Rc::new(RefCell::new(Upload::new(Object::locate(
         env.scope,
@@ -74,8 +74,12 @@ pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
     )?)));
     let shared = upload.clone();
     let sink = move |data: &[u8]| shared.borrow_mut().write(data);
-    let rows =
-        run(env.tx, &statement, query, Captured { copy_sink: Some(Box::new(sink)), ..Captured::default() })?;
+    let rows = run_copy(
+        env.tx,
+        &statement,
+        query,
+        CapturedOutput { copy_sink: Some(Box::new(sink)), ..CapturedOutput::default() },
+    )?;
     // The query may have seen a commit that is not durable yet.
     env.tx.txn().wait_for_observed()?;
     let bytes = upload.borrow_mut().finish()?;
@@ -84,7 +88,7 @@ pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
 
 /// Returns the arguments as strings, with each record replaced by its fields. NULL, a blank string and a missing
 /// argument all become `None`.
-fn flattened<const N: usize>(args: &[Datum]) -> [Option<&str>; N] {
+fn flatten_arguments<const N: usize>(args: &[Datum]) -> [Option<&str>; N] {
     let mut values = args.iter().flat_map(|value| match value {
         Datum::Record(record) => &record.fields[..],
         other => std::slice::from_ref(other),
@@ -92,23 +96,23 @@ fn flattened<const N: usize>(args: &[Datum]) -> [Option<&str>; N] {
     std::array::from_fn(|_| values.next()?.as_str().ok().filter(|text| !text.trim().is_empty()))
 }
 
-fn required<'a>(value: Option<&'a str>, name: &str) -> PgResult<&'a str> {
+fn require_argument<'a>(value: Option<&'a str>, name: &str) -> PgResult<&'a str> {
     value.ok_or_else(|| {
         PgError::new(code::INVALID_PARAMETER_VALUE, format!("{name} must not be null or empty"))
     })
 }
 
-fn malformed(name: &str) -> PgError {
+fn invalid_value_error(name: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid value for {name}"))
 }
 
-fn placed(error: PgError, text: &str) -> PgError {
+fn with_internal_query(error: PgError, text: &str) -> PgError {
     if error.fields().position.is_some() { error.in_internal_query(text) } else { error }
 }
 
 fn parse_one(text: &str, argument: &str) -> PgResult<Statement> {
-    let mut statements = redoubt_sql::parse(text).map_err(|error| placed(error, text))?;
-    statements.pop().filter(|_| statements.is_empty()).ok_or_else(|| malformed(argument))
+    let mut statements = redoubt_sql::parse(text).map_err(|error| with_internal_query(error, text))?;
+    statements.pop().filter(|_| statements.is_empty()).ok_or_else(|| invalid_value_error(argument))
 }
 
 fn parse_copy(text: &str, argument: &str) -> PgResult<Copy> {
@@ -118,29 +122,32 @@ fn parse_copy(text: &str, argument: &str) -> PgResult<Copy> {
     {
         return Ok(Copy::clone(copy));
     }
-    Err(malformed(argument))
+    Err(invalid_value_error(argument))
 }
 
 /// Runs a COPY statement and returns the number of rows copied.
-fn run(tx: Transaction<'_>, statement: &Copy, text: &str, mut client: Captured) -> PgResult<i64> {
+fn run_copy(tx: Transaction<'_>, statement: &Copy, text: &str, mut client: CapturedOutput) -> PgResult<i64> {
     tx.txn().advance_command()?;
-    let frame =
-        tx.begin_utility_audit(&UtilityStatement::Copy(statement.clone()), text.trim_end(), Bound::default());
-    let tag = copy(tx, statement, &mut client).map_err(|error| placed(error, text));
+    let frame = tx.begin_utility_audit(
+        &UtilityStatement::Copy(statement.clone()),
+        text.trim_end(),
+        BoundParams::default(),
+    );
+    let tag = copy(tx, statement, &mut client).map_err(|error| with_internal_query(error, text));
     tx.end_utility_audit(frame, &tag);
     tag?.trim_start_matches("COPY ").parse().map_err(|_| PgError::internal("the tag of COPY has a number"))
 }
 
-fn uncompressed(mut download: Download) -> PgResult<Box<dyn Read>> {
-    let first = read_piece(&mut download)?;
+fn decompress_if_gzip(mut download: Download) -> PgResult<Box<dyn Read>> {
+    let first = read_chunk(&mut download)?;
     let is_gzip = first.starts_with(&GZIP_MAGIC);
     let whole = Cursor::new(first).chain(download);
     Ok(if is_gzip { Box::new(MultiGzDecoder::new(BufReader::new(whole))) } else { Box::new(whole) })
 }
 
-fn read_piece(data: &mut dyn Read) -> PgResult<Vec<u8>> {
+fn read_chunk(data: &mut dyn Read) -> PgResult<Vec<u8>> {
     let mut piece = Vec::new();
-    data.take(PIECE_BYTES).read_to_end(&mut piece).map_err(|error| {
+    data.take(CHUNK_BYTES).read_to_end(&mut piece).map_err(|error| {
         error.downcast().unwrap_or_else(|error| {
             PgError::new(code::BAD_COPY_FILE_FORMAT, format!("could not decompress the S3 object: {error}"))
         })

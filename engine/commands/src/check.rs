@@ -25,7 +25,7 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
 
 /// The number of example rows listed in a finding.
-const EXAMPLES: usize = 3;
+const MAX_EXAMPLES: usize = 3;
 /// The maximum number of rows that one repair statement covers. The statement lists each of them.
 const MAX_REPAIRED_ROWS: usize = 10_000;
 
@@ -42,7 +42,7 @@ pub struct Table {
 }
 
 /// One item of a table to check, such as its pages, an index or a constraint.
-pub struct Subject {
+pub struct CheckTarget {
     /// The kind of item, for display: `index`, `foreign key`.
     pub kind: &'static str,
     /// The quoted name; empty if a table has only one item of this kind.
@@ -83,7 +83,7 @@ pub enum Finding {
 ///
 /// # Errors
 /// `42P01` or `42809` if a name does not refer to a table.
-pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
+pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
     let scope = StatementScope::latest(tx)?;
     let (catalog, mut oids, mut tables) = (scope.catalog(), Vec::new(), Vec::new());
     let is_table = |kind| matches!(kind, 'r' | 'm' | 'p' | 'f');
@@ -93,7 +93,7 @@ pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
             let message = format!("\"{}\" is not a table or materialized view", named.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
-        oids.extend(catalog.tree_of(named.oid)?.into_iter().map(|(oid, _)| oid));
+        oids.extend(catalog.all_inheritors(named.oid)?.into_iter().map(|(oid, _)| oid));
     }
     oids.sort_unstable();
     for class in catalog.scan::<PgClass>()? {
@@ -115,12 +115,12 @@ pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<Vec<Subject>> {
+pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<Vec<CheckTarget>> {
     let scope = StatementScope::latest(tx)?;
-    let whole = |kind, task| Subject { kind, name: String::new(), task };
+    let whole = |kind, task| CheckTarget { kind, name: String::new(), task };
     let skipped = |reason| Ok(vec![whole("table", Task::Skip(reason))]);
     let table = match scope.catalog().relation_by_oid(table)? {
-        None => return skipped(DROPPED),
+        None => return skipped(REASON_DROPPED),
         Some(table) if table.persistence == 't' => return skipped("it is temporary"),
         Some(table) if table.kind == 'f' => return skipped("it is a foreign table"),
         Some(table) => table,
@@ -131,12 +131,14 @@ pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<V
         let has_not_null = table.attributes.iter().any(|column| table.is_never_null(column.attnum));
         all.extend(has_not_null.then(|| whole("not-null constraints", Task::NotNull)));
         all.extend(table.class.relispartition.then(|| whole("partition constraint", Task::Partition)));
-        all.extend(table.checks().map(|row| constraint("check constraint", row, Task::Check(row.oid))));
+        all.extend(
+            table.checks().map(|row| constraint_target("check constraint", row, Task::Check(row.oid))),
+        );
         let not_valid = table.constraints.iter().filter(|row| row.contype == 'n' && !row.convalidated);
-        all.extend(not_valid.map(|row| constraint("not-null constraints", row, Task::NotNull)));
+        all.extend(not_valid.map(|row| constraint_target("not-null constraints", row, Task::NotNull)));
         for index in scope.catalog().indexes_of(&table)? {
             let name = quote_identifier(&index.name);
-            all.push(Subject { kind: "index", name, task: Task::Index(index.oid) });
+            all.push(CheckTarget { kind: "index", name, task: Task::Index(index.oid) });
         }
     }
     for key in table.foreign_keys() {
@@ -144,7 +146,7 @@ pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<V
         let is_covered = scope.catalog().constraint_by_oid(key.conparentid)?.is_some_and(|parent| {
             parent.convalidated && chosen.binary_search_by_key(&parent.conrelid, |table| table.oid).is_ok()
         });
-        all.extend((!is_covered).then(|| constraint("foreign key", key, Task::ForeignKey(key.oid))));
+        all.extend((!is_covered).then(|| constraint_target("foreign key", key, Task::ForeignKey(key.oid))));
     }
     Ok(all)
 }
@@ -155,7 +157,7 @@ pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<V
 /// Returns the error that stopped the check. Anything found before it is in `findings`.
 pub fn check(
     tx: Transaction<'_>,
-    (table, subject): (Oid, &Subject),
+    (table, subject): (Oid, &CheckTarget),
     progress: &dyn Fn(f64),
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
@@ -163,8 +165,8 @@ pub fn check(
         findings.push(Finding::Skipped(reason));
         return Ok(());
     }
-    let Some(scope) = lock(tx, table, subject.task)? else {
-        findings.push(Finding::Skipped(DROPPED));
+    let Some(scope) = lock_for_task(tx, table, subject.task)? else {
+        findings.push(Finding::Skipped(REASON_DROPPED));
         return Ok(());
     };
     let table = scope.relation(table)?;
@@ -180,7 +182,7 @@ pub fn check(
         // Reload the table, because a constraint validated after the snapshot need not hold for the rows that the
         // snapshot sees.
         let table = scope.relation(table.oid)?;
-        let rows = Rows { scope: &scope, table: &table, heap, progress };
+        let rows = VisibleRows { scope: &scope, table: &table, heap, progress };
         match subject.task {
             Task::Pages => rows::check_pages(&rows, findings),
             Task::NotNull => rows::check_not_null(&rows, findings),
@@ -192,8 +194,8 @@ pub fn check(
     })
 }
 
-const DROPPED: &str = "it was dropped or replaced during the check";
-const NOT_VALID: &str = "it is not valid";
+const REASON_DROPPED: &str = "it was dropped or replaced during the check";
+const REASON_NOT_VALID: &str = "it is not valid";
 
 fn cost_pages(scope: &StatementScope<'_>, table: Oid) -> PgResult<u64> {
     let table = scope.relation(table)?;
@@ -201,15 +203,15 @@ fn cost_pages(scope: &StatementScope<'_>, table: Oid) -> PgResult<u64> {
     Ok(u64::from(pages) * (1 + table.indexes.len() + table.constraints.len()) as u64)
 }
 
-fn constraint(kind: &'static str, row: &PgConstraint, task: Task) -> Subject {
-    let task = if row.convalidated { task } else { Task::Skip(NOT_VALID) };
-    Subject { kind, name: quote_identifier(&row.conname), task }
+fn constraint_target(kind: &'static str, row: &PgConstraint, task: Task) -> CheckTarget {
+    let task = if row.convalidated { task } else { Task::Skip(REASON_NOT_VALID) };
+    CheckTarget { kind, name: quote_identifier(&row.conname), task }
 }
 
 /// Locks all relations that `task` reads and returns a scope taken under those locks, or `None` if the table was
 /// dropped. Never waits for a lock while holding another, so that a check cannot make a migration the victim of a
 /// deadlock.
-fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<StatementScope<'_>>> {
+fn lock_for_task(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {
         let scope = StatementScope::latest(tx)?;
@@ -217,7 +219,7 @@ fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<Statemen
         let mut needed = vec![table.oid];
         match task {
             Task::Index(index) => needed.push(index),
-            Task::ForeignKey(key) => needed.extend(foreign_key::tables(&scope, key)?),
+            Task::ForeignKey(key) => needed.extend(foreign_key::joined_tables(&scope, key)?),
             _ => {}
         }
         let (database, held_before, mut busy) = (table.table_id().database, held.len(), None);
@@ -230,8 +232,8 @@ fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<Statemen
         }
         if let Some(busy) = busy {
             drop(scope);
-            let locks = tx.facts.shared.engine.locks();
-            held.drain(..).for_each(|tag| locks.release_early(&tx.facts.backend, tag, mode));
+            let locks = tx.session_info.shared.engine.locks();
+            held.drain(..).for_each(|tag| locks.release_early(&tx.session_info.backend, tag, mode));
             tx.txn().lock(busy, mode, LockWait::Block)?;
             held.push(busy);
         } else if held.len() == held_before {
@@ -241,53 +243,53 @@ fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<Statemen
 }
 
 /// The rows of a locked table that are visible to the scope's snapshot.
-struct Rows<'a> {
+struct VisibleRows<'a> {
     scope: &'a StatementScope<'a>,
     table: &'a Relation,
     heap: Arc<Heap>,
     progress: &'a dyn Fn(f64),
 }
 
-impl Rows<'_> {
+impl VisibleRows<'_> {
     /// Calls `visit` for each row, in order of root TID (the start of the row's HOT chain, which index entries point
     /// to).
-    fn each(&self, mut visit: impl FnMut(Tid, TupleRef<'_>) -> PgResult<()>) -> PgResult<()> {
+    fn for_each_row(&self, mut visit: impl FnMut(Tid, TupleRef<'_>) -> PgResult<()>) -> PgResult<()> {
         let (tx, blocks) = (self.scope.tx, f64::from(self.heap.nblocks()));
         self.heap.visit_roots(&self.scope.snapshot, &mut |root, tuple| {
-            tx.facts.backend.check_for_interrupts()?;
+            tx.session_info.backend.check_for_interrupts()?;
             (self.progress)(f64::from(root.block) / blocks);
             visit(root, tuple)
         })
     }
 
     /// Formats a fault as `what: 2, at ctid (0,1), (0,7)`. Returns `None` if no row has the fault.
-    fn describe(&self, what: &str, tally: &Tally) -> PgResult<Option<String>> {
+    fn describe(&self, what: &str, tally: &FaultyRows) -> PgResult<Option<String>> {
         let (mut buf, mut places) = (FetchBuf::default(), Vec::new());
-        for root in tally.first.iter().take(EXAMPLES) {
+        for root in tally.first_tids.iter().take(MAX_EXAMPLES) {
             let seen = self.heap.fetch_from_index(*root, &self.scope.snapshot, &mut buf)?;
             places.push(seen.unwrap_or(*root).to_string());
         }
-        Ok((tally.count > 0).then(|| with_examples(what, tally.count, "ctid", &places)))
+        Ok((tally.count > 0).then(|| format_with_examples(what, tally.count, "ctid", &places)))
     }
 }
 
 /// The number of rows that have a particular fault, and the root TIDs of the first of them.
 #[derive(Default)]
-struct Tally {
+struct FaultyRows {
     count: u64,
-    first: Vec<Tid>,
+    first_tids: Vec<Tid>,
 }
 
-impl Tally {
+impl FaultyRows {
     fn add(&mut self, root: Tid) {
         self.count += 1;
-        if self.first.len() < MAX_REPAIRED_ROWS {
-            self.first.push(root);
+        if self.first_tids.len() < MAX_REPAIRED_ROWS {
+            self.first_tids.push(root);
         }
     }
 }
 
-fn with_examples(what: &str, count: u64, label: &str, examples: &[String]) -> String {
+fn format_with_examples(what: &str, count: u64, label: &str, examples: &[String]) -> String {
     let more = if count > examples.len() as u64 { ", ..." } else { "" };
     format!("{what}: {count}, at {label} {}{more}", examples.join(", "))
 }

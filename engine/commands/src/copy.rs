@@ -1,18 +1,18 @@
 //! COPY to and from the client or a server file, in text, CSV or binary format (PostgreSQL documentation, "COPY").
 
-mod ahead;
 mod binary;
 mod defaults;
 mod fields;
 mod file_fdw;
 mod files;
-mod former;
 mod from;
 mod input;
 mod lines;
+mod on_error;
 mod options;
-mod skipping;
+mod read_ahead;
 mod to;
+mod tuple_builder;
 
 pub use file_fdw::{read_foreign_table, validate_file_options};
 pub use files::{create_export, file_error};
@@ -27,7 +27,7 @@ use redoubt_statement::client::Client;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::{Command, Param, Shown};
+use redoubt_txn::progress::{Command, Param, ProgressGuard};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 use to::copy_to;
@@ -120,34 +120,33 @@ impl Target {
     }
 
     /// Returns the table's schema-qualified name, for use in a statement under any search path.
-    fn range_name(&self) -> RelationName {
-        let parts = vec![named(&self.schema), named(&self.relation.name)];
+    fn qualified_name(&self) -> RelationName {
+        let parts = vec![synthetic_ident(&self.schema), synthetic_ident(&self.relation.name)];
         RelationName { name: ObjectName { parts }, inherit: false, alias: None }
     }
 
-    fn refuse_kinds_to_fill(&self) -> PgResult<()> {
+    fn check_relkind_for_copy_from(&self) -> PgResult<()> {
         let name = &self.relation.name;
-        let what =
-            match self.relation.kind {
-                'r' | 'p' => return Ok(()),
-                'v' if self.relation.triggers.iter().any(|trigger| {
-                    trigger.is_row() && trigger.is_for(redoubt_catalog::TriggerEvent::Insert)
-                }) =>
-                {
-                    return Ok(());
-                }
-                'v' => {
-                    return Err(wrong_kind(format!("cannot copy to view \"{name}\""))
-                        .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
-                }
-                'm' => "materialized view",
-                'S' => "sequence",
-                _ => return Err(wrong_kind(format!("cannot copy to non-table relation \"{name}\""))),
-            };
+        let what = match self.relation.kind {
+            'r' | 'p' => return Ok(()),
+            'v' if self.relation.triggers.iter().any(|trigger| {
+                trigger.is_row() && trigger.fires_on(redoubt_catalog::TriggerEvent::Insert)
+            }) =>
+            {
+                return Ok(());
+            }
+            'v' => {
+                return Err(wrong_kind(format!("cannot copy to view \"{name}\""))
+                    .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
+            }
+            'm' => "materialized view",
+            'S' => "sequence",
+            _ => return Err(wrong_kind(format!("cannot copy to non-table relation \"{name}\""))),
+        };
         Err(wrong_kind(format!("cannot copy to {what} \"{name}\"")))
     }
 
-    fn refuse_kinds_to_read(&self) -> PgResult<()> {
+    fn check_relkind_for_copy_to(&self) -> PgResult<()> {
         let name = &self.relation.name;
         let what = match self.relation.kind {
             'r' => return Ok(()),
@@ -185,7 +184,7 @@ fn wrong_kind(message: String) -> PgError {
 }
 
 /// Makes an identifier that has no position in the statement's text.
-fn named(name: &Arc<str>) -> Ident {
+fn synthetic_ident(name: &Arc<str>) -> Ident {
     Ident { name: name.clone(), pos: 0 }
 }
 
@@ -199,8 +198,8 @@ fn os_error(error: &std::io::Error) -> String {
 }
 
 /// Starts progress reporting for a COPY. The numeric codes are those of `pg_stat_progress_copy`.
-fn show_copy(tx: Transaction<'_>, relation: u32, is_from: bool, is_file: bool) -> Shown {
+fn start_copy_progress(tx: Transaction<'_>, relation: u32, is_from: bool, is_file: bool) -> ProgressGuard {
     let first =
         [(Param::COPY_COMMAND, if is_from { 1 } else { 2 }), (Param::COPY_TYPE, if is_file { 1 } else { 3 })];
-    tx.facts.backend.show_progress(Command::Copy, relation, &first)
+    tx.session_info.backend.start_progress(Command::Copy, relation, &first)
 }

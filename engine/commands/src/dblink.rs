@@ -8,7 +8,7 @@ pub use link::validate_options;
 
 use crate::postgres_fdw::Connections;
 use crate::remote::Outcome;
-use link::{Link, is_lost};
+use link::{Link, is_connection_lost};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::{StoreWriter, TupleStore};
 use redoubt_functions::{Datum, TupleDesc, io};
@@ -48,7 +48,7 @@ pub struct Call<'a> {
 }
 
 /// The result of a remote statement, with the DateStyle and IntervalStyle that its values are formatted in.
-pub struct Fetched {
+pub struct DblinkResult {
     outcome: Option<Outcome>,
     styles: [(&'static str, String); 2],
 }
@@ -64,7 +64,13 @@ impl<'a> Call<'a> {
         let connection = connection.first().map(Datum::as_str).transpose()?;
         // The data sent to the other server may reveal a commit that is not durable yet.
         env.tx.txn().wait_for_observed()?;
-        Ok(Call { env, links: &Connections::of(env.tx).links.0, connection, args, fails_on_error })
+        Ok(Call {
+            env,
+            links: &Connections::for_transaction(env.tx).links.0,
+            connection,
+            args,
+            fails_on_error,
+        })
     }
 
     /// Opens a connection. An unnamed connection replaces the previous unnamed one.
@@ -84,25 +90,31 @@ impl<'a> Call<'a> {
 
     /// Closes a connection.
     pub fn disconnect(&self) -> PgResult<Datum> {
-        self.links.borrow_mut().remove(&self.key()).map(|_| status(true)).ok_or_else(|| self.missing())
+        self.links
+            .borrow_mut()
+            .remove(&self.key())
+            .map(|_| status(true))
+            .ok_or_else(|| self.no_connection_error())
     }
 
     /// Implements the `dblink` function: runs a query and returns its result.
-    pub fn query(&self) -> PgResult<Fetched> {
-        self.with_any_link(|link| {
-            Ok(Fetched::new(self.run(link, self.args[0].as_str()?, "executing query")?, link))
+    pub fn query(&self) -> PgResult<DblinkResult> {
+        self.with_named_or_temporary_link(|link| {
+            Ok(DblinkResult::new(self.run(link, self.args[0].as_str()?, "executing query")?, link))
         })
     }
 
     /// Runs a command and returns its command tag.
     pub fn exec(&self) -> PgResult<Datum> {
-        self.with_any_link(|link| match self.run(link, self.args[0].as_str()?, "executing command")? {
-            None => Ok(status(false)),
-            Some(Outcome::Command(tag)) => Ok(Datum::text(tag)),
-            Some(_) => Err(PgError::new(
-                code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED,
-                "statement returning results not allowed",
-            )),
+        self.with_named_or_temporary_link(|link| {
+            match self.run(link, self.args[0].as_str()?, "executing command")? {
+                None => Ok(status(false)),
+                Some(Outcome::Command(tag)) => Ok(Datum::text(tag)),
+                Some(_) => Err(PgError::new(
+                    code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED,
+                    "statement returning results not allowed",
+                )),
+            }
         })
     }
 
@@ -112,7 +124,7 @@ impl<'a> Call<'a> {
         let (cursor, query) = (self.args[0].as_str()?, self.args[1].as_str()?);
         let doing = format!("opening cursor \"{cursor}\"");
         self.with_link(|link| {
-            if !link.remote.reported.is_in_transaction {
+            if !link.remote.server_status.is_in_transaction {
                 link.cursors = self.run(link, "BEGIN", &doing)?.map(|_| 0);
             }
             link.cursors = link.cursors.map(|open| open + 1);
@@ -121,11 +133,11 @@ impl<'a> Call<'a> {
     }
 
     /// Fetches rows from a cursor.
-    pub fn fetch(&self) -> PgResult<Fetched> {
+    pub fn fetch(&self) -> PgResult<DblinkResult> {
         let (cursor, count) = (self.args[0].as_str()?, self.args[1].as_int4()?);
         let (sql, doing) =
             (format!("FETCH {count} FROM {cursor}"), format!("fetching from cursor \"{cursor}\""));
-        self.with_link(|link| Ok(Fetched::new(self.run(link, &sql, &doing)?, link)))
+        self.with_link(|link| Ok(DblinkResult::new(self.run(link, &sql, &doing)?, link)))
     }
 
     /// Closes a cursor. Closing the last one commits the transaction if [`Call::open`] started it.
@@ -148,9 +160,10 @@ impl<'a> Call<'a> {
             link.last_error = None;
             let failure = link.attempt(|remote| remote.send_query(self.args[0].as_str()?).map(|()| None))?;
             if let Some(Outcome::Failed(error)) = &failure {
-                self.env
-                    .tx
-                    .note(code::SUCCESSFUL_COMPLETION, format!("could not send query: {}", error.message()));
+                self.env.tx.send_notice(
+                    code::SUCCESSFUL_COMPLETION,
+                    format!("could not send query: {}", error.message()),
+                );
             }
             Ok(Datum::Int4(failure.is_none().into()))
         })
@@ -162,10 +175,10 @@ impl<'a> Call<'a> {
     }
 
     /// Waits for the result of the next statement of the query sent earlier.
-    pub fn get_result(&self) -> PgResult<Fetched> {
+    pub fn get_result(&self) -> PgResult<DblinkResult> {
         self.with_link(|link| {
-            let outcome = link.attempt(|remote| remote.next_outcome(&self.env.tx.work()))?;
-            Ok(Fetched::new(self.checked(link, outcome, "executing query")?, link))
+            let outcome = link.attempt(|remote| remote.next_outcome(&self.env.tx.work_limits()))?;
+            Ok(DblinkResult::new(self.handle_failure(link, outcome, "executing query")?, link))
         })
     }
 
@@ -185,7 +198,8 @@ impl<'a> Call<'a> {
     /// Returns and clears the notifications received so far.
     pub fn get_notify(&self) -> PgResult<Vec<Vec<Datum>>> {
         self.with_link(|link| {
-            poll(link).map(|_| link.remote.reported.notifications.replace(Vec::new()).unwrap_or_default())
+            poll(link)
+                .map(|_| link.remote.server_status.notifications.replace(Vec::new()).unwrap_or_default())
         })
     }
 
@@ -193,18 +207,18 @@ impl<'a> Call<'a> {
         self.connection.map(|name| name[..name.floor_char_boundary(MAX_NAME_BYTES)].into())
     }
 
-    fn missing(&self) -> PgError {
+    fn no_connection_error(&self) -> PgError {
         let name = self.connection.map(|name| format!(" \"{name}\"")).unwrap_or_default();
         PgError::new(code::CONNECTION_DOES_NOT_EXIST, format!("connection{name} not available"))
     }
 
     fn with_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
-        work(self.links.borrow_mut().get_mut(&self.key()).ok_or_else(|| self.missing())?)
+        work(self.links.borrow_mut().get_mut(&self.key()).ok_or_else(|| self.no_connection_error())?)
     }
 
     /// Runs `work` on the named connection. If there is none by that name, treats the name as a connection target and
     /// connects for this call only.
-    fn with_any_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
+    fn with_named_or_temporary_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
         match self.connection.filter(|_| !self.links.borrow().contains_key(&self.key())) {
             Some(target) => work(&mut Link::open(self.env.scope, None, target)?),
             None => self.with_link(work),
@@ -212,13 +226,18 @@ impl<'a> Call<'a> {
     }
 
     fn run(&self, link: &mut Link, sql: &str, doing: &str) -> PgResult<Option<Outcome>> {
-        let outcome = link.run(sql, &self.env.tx.work())?;
-        link.cursors = link.cursors.filter(|_| link.remote.reported.is_in_transaction);
-        self.checked(link, Some(outcome), doing)
+        let outcome = link.run(sql, &self.env.tx.work_limits())?;
+        link.cursors = link.cursors.filter(|_| link.remote.server_status.is_in_transaction);
+        self.handle_failure(link, Some(outcome), doing)
     }
 
     /// Turns a remote failure into an error or, if `fails_on_error` is off, into a notice and `None`.
-    fn checked(&self, link: &Link, outcome: Option<Outcome>, doing: &str) -> PgResult<Option<Outcome>> {
+    fn handle_failure(
+        &self,
+        link: &Link,
+        outcome: Option<Outcome>,
+        doing: &str,
+    ) -> PgResult<Option<Outcome>> {
         let Some(Outcome::Failed(error)) = outcome else { return Ok(outcome) };
         let error = error.context(format!("while {doing} on {}", link.description));
         if self.fails_on_error {
@@ -229,10 +248,10 @@ impl<'a> Call<'a> {
     }
 }
 
-impl Fetched {
-    fn new(outcome: Option<Outcome>, link: &Link) -> Fetched {
-        let reported = &link.remote.reported;
-        Fetched {
+impl DblinkResult {
+    fn new(outcome: Option<Outcome>, link: &Link) -> DblinkResult {
+        let reported = &link.remote.server_status;
+        DblinkResult {
             outcome,
             styles: [
                 ("datestyle", reported.date_style.clone()),
@@ -252,7 +271,7 @@ impl Fetched {
         let (columns, mut texts) = match self.outcome {
             Some(Outcome::Rows { columns, rows }) => (columns, *rows),
             Some(Outcome::Command(tag)) => {
-                let mut only = StoreWriter::new(env.tx.work());
+                let mut only = StoreWriter::new(env.tx.work_limits());
                 only.push([Datum::text(tag)])?;
                 (1, only.store)
             }
@@ -266,10 +285,10 @@ impl Fetched {
         let differs = |(name, value): &(&str, &str)| {
             !value.is_empty() && env.tx.settings.show(name).is_ok_and(|own| own != *value)
         };
-        env.tx.settings.during(&Vec::from_iter(styles.filter(differs)), || {
-            let mut rows = StoreWriter::new(env.tx.work());
+        env.tx.settings.with_values(&Vec::from_iter(styles.filter(differs)), || {
+            let mut rows = StoreWriter::new(env.tx.work_limits());
             for at in 0..texts.len() {
-                env.facts.backend.check_for_interrupts()?;
+                env.session_info.backend.check_for_interrupts()?;
                 let values =
                     texts.row(at)?.iter().zip(desc.attrs.iter()).map(|(value, column)| match value {
                         Datum::Text(text) => io::input(column.type_oid, column.typmod, text, env),
@@ -284,7 +303,7 @@ impl Fetched {
 
 /// Returns whether the connection is busy. A lost connection is not; reading its result reports the error.
 fn poll(link: &mut Link) -> PgResult<bool> {
-    link.remote.poll().or_else(|error| if is_lost(&error) { Ok(false) } else { Err(error) })
+    link.remote.poll().or_else(|error| if is_connection_lost(&error) { Ok(false) } else { Err(error) })
 }
 
 fn status(is_ok: bool) -> Datum {

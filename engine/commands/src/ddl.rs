@@ -44,7 +44,7 @@ pub use indexes::reindex::{ReindexOptions, reindex};
 pub use objects::comment::comment_on;
 pub use objects::drop::drop_objects;
 pub use objects::move_object::{alter_owner, set_schema};
-pub use objects::named_object::object_statement;
+pub use objects::named_object::execute_object_statement;
 pub use objects::object_address::object_address;
 pub use objects::rename::rename;
 pub use partitions::concurrent_detach::detach_concurrently;
@@ -62,9 +62,9 @@ pub use routines::operator::{alter_operator, create_operator};
 pub use sequences::sequence::{alter_sequence, create_sequence};
 pub use tables::alter_table::alter_table;
 pub use tables::create_table::create_table;
-pub use tables::create_table_as::{Explained, create_table_as, relation_is_there};
+pub use tables::create_table_as::{ExplainCapture, create_table_as, skip_if_exists};
 pub use tables::policy::{alter_policy, create_policy};
-pub use tables::temporary::{act_on_commit, discard_temporary, sweep_schemas};
+pub use tables::temporary::{clean_temporary_schemas, discard_temporary, run_on_commit_actions};
 pub use tables::trigger::create_trigger;
 pub use tables::truncate::truncate;
 pub use text_search::text_search;
@@ -80,7 +80,7 @@ use redoubt_statement::scope::{PG_TEMP, StatementScope};
 use redoubt_version::Behavior;
 
 /// The schema and name under which a new object will be created.
-pub(crate) struct Place {
+pub(crate) struct CreationTarget {
     pub namespace: Oid,
     pub name: String,
     /// The `pg_class.relpersistence` of a relation created there: `p`, `u` or `t`.
@@ -92,13 +92,13 @@ pub(crate) struct Place {
 /// # Errors
 /// `3F000` if the schema does not exist, `42501` if permission is denied, `42P16` if the schema and persistence are
 /// incompatible.
-pub(crate) fn place_for(
+pub(crate) fn creation_target(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     persistence: Persistence,
-) -> PgResult<Place> {
+) -> PgResult<CreationTarget> {
     let wrong = |message: &str| PgError::new(code::INVALID_TABLE_DEFINITION, message);
-    scope.catalog().check_database_of(name.parts.iter().map(|part| part.as_str()), false)?;
+    scope.catalog().check_database_qualifier(name.parts.iter().map(|part| part.as_str()), false)?;
     let temporary = persistence == Persistence::Temporary;
     let schema = match name.schema() {
         None if temporary => None,
@@ -108,8 +108,9 @@ pub(crate) fn place_for(
             Some(scope.schema_named(schema.as_str()).map_err(|error| error.at(Some(name.pos())))?)
         }
     };
-    let named =
-        |persistence| move |namespace| Place { namespace, name: name.last().name.to_string(), persistence };
+    let named = |persistence| {
+        move |namespace| CreationTarget { namespace, name: name.last().name.to_string(), persistence }
+    };
     let Some(namespace) = schema.filter(|oid| scope.own_temporary_schema() != Some(*oid)) else {
         if persistence == Persistence::Unlogged {
             return Err(wrong("only temporary relations may be created in temporary schemas"));
@@ -135,20 +136,20 @@ pub(crate) fn place_for(
 
 /// Whether a type is a domain.
 pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
-    Ok(scope.catalog().type_info_must(type_oid)?.typtype == 'd')
+    Ok(scope.catalog().require_type_info(type_oid)?.typtype == 'd')
 }
 
-/// Removes the error's position unless [`Behavior::DefinitionErrorPositions`] is on.
-fn revised_position(error: PgError) -> PgError {
+/// Removes the error's position unless [`DeletionBehavior::DefinitionErrorPositions`] is on.
+fn keep_position_if_enabled(error: PgError) -> PgError {
     if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
 }
 
 /// Like [`creation_target`], with the error messages for a relation.
-pub(crate) fn place_for_relation(
+pub(crate) fn relation_creation_target(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     persistence: Persistence,
-) -> PgResult<Place> {
-    scope.check_database_of(name)?;
-    place_for(scope, name, persistence)
+) -> PgResult<CreationTarget> {
+    scope.check_database_qualifier(name)?;
+    creation_target(scope, name, persistence)
 }

@@ -7,7 +7,7 @@ pub mod pgstattuple;
 pub mod prewarm;
 pub mod rowlocks;
 
-use crate::table_locks::kinds;
+use crate::table_locks::relkind_plural;
 use redoubt_access::Heap;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
@@ -35,7 +35,7 @@ fn with_target<T>(
     work: impl FnOnce(&Target<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
     let table = Target::open(tx, oid)?.table;
-    let database = if table.class.relisshared { 0 } else { tx.facts.database };
+    let database = if table.class.relisshared { 0 } else { tx.session_info.database };
     let (mode, mut acquired) = (LockMode::AccessShare, Vec::new());
     for tag in [table.oid, oid].map(|relation| LockTag::Relation { database, relation }) {
         if tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired {
@@ -43,9 +43,9 @@ fn with_target<T>(
         }
     }
     let result = redoubt_buffer::blocking(|| work(&Target::open(tx, oid)?))?;
-    acquired
-        .into_iter()
-        .for_each(|tag| tx.facts.shared.engine.locks().release_early(&tx.facts.backend, tag, mode));
+    acquired.into_iter().for_each(|tag| {
+        tx.session_info.shared.engine.locks().release_early(&tx.session_info.backend, tag, mode)
+    });
     Ok(result)
 }
 
@@ -85,18 +85,18 @@ impl<'a> Target<'a> {
         if allowed.contains(self.relation.kind) {
             return Ok(());
         }
-        let detail = format!("This operation is not supported for {}.", kinds(self.relation.kind));
+        let detail = format!("This operation is not supported for {}.", relkind_plural(self.relation.kind));
         Err(PgError::new(code, message(&self.relation.name)).detail(detail))
     }
 }
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 fn check_not_null(args: &[Datum], names: &[&str]) -> PgResult<()> {
     let missing = args.iter().zip(names).find(|(value, _)| value.is_null());
-    missing.map_or(Ok(()), |(_, name)| Err(invalid(format!("{name} cannot be null"))))
+    missing.map_or(Ok(()), |(_, name)| Err(invalid_parameter(format!("{name} cannot be null"))))
 }
 
 /// Returns the range of blocks from `first` to `last`. NULL means the relation's first or last block.
@@ -104,7 +104,7 @@ fn block_range(first: &Datum, last: &Datum, blocks: u32) -> PgResult<Range<u32>>
     let checked = |value: &Datum, which: &str| {
         let block = u32::try_from(value.as_int8()?).ok().filter(|block| *block < blocks);
         block.ok_or_else(|| {
-            invalid(format!("{which} block number must be between 0 and {}", i64::from(blocks) - 1))
+            invalid_parameter(format!("{which} block number must be between 0 and {}", i64::from(blocks) - 1))
         })
     };
     let start = if first.is_null() { 0 } else { checked(first, "starting")? };

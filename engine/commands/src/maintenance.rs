@@ -4,15 +4,15 @@ use redoubt_access::Workers;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
-pub(crate) fn workers_for(tx: Transaction<'_>) -> Workers {
+pub(crate) fn maintenance_workers(tx: Transaction<'_>) -> Workers {
     Workers::up_to(tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize)
 }
 
 /// Returns the memory limit for a maintenance operation, in bytes.
-pub(crate) fn memory_for(tx: Transaction<'_>) -> usize {
+pub(crate) fn maintenance_memory_bytes(tx: Transaction<'_>) -> usize {
     /// PostgreSQL raises a lower `autovacuum_work_mem` to this.
-    const LEAST_KIB: usize = 1024;
-    let is_automatic = tx.state.ledger.borrow().is_automatic;
+    const MIN_KIB: usize = 1024;
+    let is_automatic = tx.state.transaction_stats.borrow().is_automatic;
     let own = usize::try_from(tx.settings.int(Parameter::AutovacuumWorkMem)).ok().filter(|_| is_automatic);
-    own.map_or(tx.settings.int(Parameter::MaintenanceWorkMem) as usize, |kib| kib.max(LEAST_KIB)) * 1024
+    own.map_or(tx.settings.int(Parameter::MaintenanceWorkMem) as usize, |kib| kib.max(MIN_KIB)) * 1024
 }

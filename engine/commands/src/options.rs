@@ -27,7 +27,7 @@ pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgR
     if let [SetValue::Interval { type_name, text }] = values {
         return zone_of_interval(tx, type_name, text);
     }
-    let list = Parameter::by_name(name).is_some_and(|parameter| parameter.is(Flag::List));
+    let list = Parameter::by_name(name).is_some_and(|parameter| parameter.has_flag(Flag::List));
     if values.len() > 1 && !list {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
@@ -50,7 +50,8 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
     tx.ensure_transaction()?;
     let scope = StatementScope::latest(tx)?;
     let env = scope.env();
-    let (type_oid, typmod) = resolve_type_name(type_name, redoubt_statement::scope::analysis(&scope, &env))?;
+    let (type_oid, typmod) =
+        resolve_type_name(type_name, redoubt_statement::scope::analyze_context(&scope, &env))?;
     let value = io::input(type_oid, typmod, text, &env)?;
     let too_large = match &value {
         Datum::Interval(interval) if interval.months != 0 => "months",

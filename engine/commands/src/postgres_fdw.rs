@@ -4,7 +4,7 @@ pub(crate) mod connections;
 mod import;
 mod options;
 
-use crate::remote::{Answer, ConnectionInfo, EachRow, violation};
+use crate::remote::{ConnectionInfo, RemoteResult, RowCallback, protocol_violation};
 pub use connections::Connections;
 pub(crate) use import::table_definitions;
 pub use options::validate_options;
@@ -16,7 +16,7 @@ use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
 use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
 use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::printing;
+use redoubt_statement::stored_text::canonical_env;
 use std::sync::Arc;
 
 const DEFAULT_FETCH_SIZE: usize = 100;
@@ -38,32 +38,32 @@ pub fn read(
     scope: &StatementScope<'_>,
     read: &ForeignRead<'_>,
     cursor: &mut Option<u64>,
-    take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    emit: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<ForeignProgress> {
     let table = Table::open(scope, read.relid, read.user)?;
     let mut count = 0;
     let mut each = |texts: Vec<Option<String>>| {
         count += 1;
-        take(&Vec::from_iter(texts.into_iter().map(|text| text.map_or(Datum::Null, Datum::text))))
+        emit(&Vec::from_iter(texts.into_iter().map(|text| text.map_or(Datum::Null, Datum::text))))
     };
     let mut sql = String::new();
     if let Some(statement) = &read.statement {
         let text = statement_text(scope, statement)?;
         if !statement.uses_cursor {
-            return table.run_at_once(&text, read.target_of, &mut each);
+            return table.run_without_cursor(&text, read.modifying_command, &mut each);
         }
         // Do not use a cursor inside a savepoint: a rollback would close it, whereas a local sort or join would keep
         // its rows.
         if !statement.is_plain_scan && scope.tx.subtransactions() > 0 {
-            return table.run_at_once(&text, None, &mut each);
+            return table.run_without_cursor(&text, None, &mut each);
         }
-        let connections = Connections::of(scope.tx);
+        let connections = Connections::for_transaction(scope.tx);
         let number = connections.next_cursor();
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
-        let unfinished = cursor.replace(number).filter(|earlier| connections.is_surely_open(*earlier));
+        let unfinished = cursor.replace(number).filter(|earlier| connections.is_known_open(*earlier));
         sql.extend(unfinished.map(|unfinished| format!("CLOSE c{unfinished}; ")));
     }
-    let number = cursor.ok_or_else(changed_wrapper)?;
+    let number = cursor.ok_or_else(handler_changed_error)?;
     let fetch_size = table
         .options
         .get("fetch_size")
@@ -79,16 +79,16 @@ pub fn read(
 
 /// Inserts, updates or deletes one remote row. Returns the row as stored on the other server if that is needed, or
 /// `None` if no row changed.
-pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
+pub fn modify_row(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
     let table = Table::open(scope, change.relid, change.user)?;
-    scope.catalog().check_foreign_changes(&table.relation, change.operation.verb())?;
+    scope.catalog().check_foreign_table_writable(&table.relation, change.operation.verb())?;
     // The partition's own scan may run later and would see the moved row again.
-    if change.is_moving {
+    if change.is_moved_row {
         return Err(PgError::unsupported("moving a row into a foreign partition"));
     }
     let RemoteTable { name, columns, .. } = table.remote()?;
     let list = |indexes: &[usize]| Vec::from_iter(indexes.iter().map(|at| columns[*at].as_str()));
-    let [tableoid, ctid] = change.place.each_ref().map(|text| literal(scope, text, types::TEXT));
+    let [tableoid, ctid] = change.remote_row_id.each_ref().map(|text| literal(scope, text, types::TEXT));
     let place = format!("tableoid = {} AND ctid = {}", tableoid?, ctid?);
     let written: Vec<usize> = table.columns().filter(|at| change.written[*at]).collect();
     let value = |at: &usize| match &table.relation.desc.attrs[*at] {
@@ -118,11 +118,11 @@ pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResul
     if change.ignores_conflicts {
         sql += " ON CONFLICT DO NOTHING";
     }
-    let returned: Vec<usize> = table.columns().filter(|_| change.returns).collect();
+    let returned: Vec<usize> = table.columns().filter(|_| change.needs_returning).collect();
     if !returned.is_empty() {
         sql += &format!(" RETURNING {}", list(&returned).join(", "));
     }
-    let Answer { mut rows, tag } = table.query(&sql, None)?;
+    let RemoteResult { mut rows, tag } = table.query(&sql, None)?;
     (!tag.ends_with(" 0")).then(|| table.values(&returned, &rows.pop().unwrap_or_default())).transpose()
 }
 
@@ -160,20 +160,20 @@ impl<'a> Table<'a> {
         let foreign = catalog.foreign_table(oid)?;
         let server: PgForeignServer = catalog.row_by_oid(foreign.ftserver)?;
         let options =
-            ConnectionInfo::of_options(server.srvoptions.iter().chain(&foreign.ftoptions).flatten());
+            ConnectionInfo::from_options(server.srvoptions.iter().chain(&foreign.ftoptions).flatten());
         Ok(Table { scope, relation, server, options, user })
     }
 
-    fn query(&self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
-        Connections::of(self.scope.tx).query(self.scope, &self.server, self.user, sql, each)
+    fn query(&self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
+        Connections::for_transaction(self.scope.tx).query(self.scope, &self.server, self.user, sql, each)
     }
 
     /// Runs a statement without a cursor. `command` is set for an UPDATE or DELETE.
-    fn run_at_once(
+    fn run_without_cursor(
         &self,
         sql: &str,
         command: Option<CommandType>,
-        each: EachRow<'_>,
+        each: RowCallback<'_>,
     ) -> PgResult<ForeignProgress> {
         let Some(command) = command else {
             return self.query(sql, Some(each)).map(|_| ForeignProgress::Done);
@@ -181,7 +181,7 @@ impl<'a> Table<'a> {
         self.check_allows("updatable", if command == CommandType::Update { "updates" } else { "deletes" })?;
         let tag = self.query(sql, Some(each))?.tag;
         let count = tag.split_once(' ').and_then(|(_, count)| count.parse().ok());
-        count.map(ForeignProgress::Changed).ok_or_else(violation)
+        count.map(ForeignProgress::Changed).ok_or_else(protocol_violation)
     }
 
     fn check_allows(&self, option: &str, what: &str) -> PgResult<()> {
@@ -195,7 +195,7 @@ impl<'a> Table<'a> {
     }
 
     fn remote(&self) -> PgResult<RemoteTable> {
-        RemoteTable::of(self.scope.catalog(), &self.relation)?.ok_or_else(changed_wrapper)
+        RemoteTable::from_catalog(self.scope.catalog(), &self.relation)?.ok_or_else(handler_changed_error)
     }
 
     fn columns(&self) -> impl Iterator<Item = usize> {
@@ -205,7 +205,7 @@ impl<'a> Table<'a> {
     /// Builds a row of the table from the text values of `columns`. The other columns are NULL.
     fn values(&self, columns: &[usize], texts: &[Option<String>]) -> PgResult<Vec<Datum>> {
         if texts.len() != columns.len() {
-            return Err(violation());
+            return Err(protocol_violation());
         }
         let (mut row, env) = (vec![Datum::Null; self.relation.desc.len()], self.scope.env());
         for (at, text) in columns.iter().zip(texts) {
@@ -230,7 +230,7 @@ fn is_on(options: &ConnectionInfo, name: &str) -> bool {
     options.get(name).and_then(parse_bool).unwrap_or(true)
 }
 
-fn changed_wrapper() -> PgError {
+fn handler_changed_error() -> PgError {
     PgError::new(
         code::OBJECT_NOT_IN_PREREQUISITE_STATE,
         "the handler of the foreign-data wrapper has changed",
@@ -251,6 +251,6 @@ fn literal(scope: &StatementScope<'_>, value: &Datum, type_oid: Oid) -> PgResult
     Ok(if value.is_null() {
         "NULL".into()
     } else {
-        quote_literal(&io::output_string(value, type_oid, &printing(scope))?)
+        quote_literal(&io::output_string(value, type_oid, &canonical_env(scope))?)
     })
 }

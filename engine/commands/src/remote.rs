@@ -19,32 +19,32 @@ use redoubt_functions::interrupts;
 pub use redoubt_plan::foreign::quoted;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-pub(crate) use results::{Outcome, Reported};
+pub(crate) use results::{Outcome, RemoteServerStatus};
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 use transport::{Address, Stream};
 
 /// How long cleanup after an error may take before the connection is abandoned.
-const CLEARING_UP: Duration = Duration::from_secs(10);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
 /// Settings that make the other server format values so that they parse the same under any local settings.
-const SET_UP: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
+const SESSION_SETUP_SQL: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
                       SET intervalstyle = postgres; SET extra_float_digits = 3";
 
 /// A connection to another server.
-pub struct Remote {
+pub struct RemoteConnection {
     stream: Box<dyn Stream>,
     /// The address to send cancel requests to.
     address: socket2::SockAddr,
     input: Vec<u8>,
     /// The number of bytes of `input` that have been consumed.
-    taken: usize,
+    consumed: usize,
     cancel_key: Vec<u8>,
     deadline: Option<Instant>,
     /// Whether a query has been sent and its response is not yet complete.
     is_busy: bool,
     /// The status and notifications that the server has sent alongside query results.
-    pub(crate) reported: Reported,
+    pub(crate) server_status: RemoteServerStatus,
     /// Whether the server requested the password during authentication.
     pub used_password: bool,
     /// The server's major version.
@@ -53,7 +53,7 @@ pub struct Remote {
 
 /// The result of a remote query.
 #[derive(Default)]
-pub struct Answer {
+pub struct RemoteResult {
     /// The rows of all the query's statements, as text.
     pub rows: Vec<Vec<Option<String>>>,
     /// The command tag of the last statement.
@@ -61,32 +61,35 @@ pub struct Answer {
 }
 
 /// A callback that receives each row of a result as it arrives.
-pub(crate) type EachRow<'a> = &'a mut dyn FnMut(Vec<Option<String>>) -> PgResult<()>;
+pub(crate) type RowCallback<'a> = &'a mut dyn FnMut(Vec<Option<String>>) -> PgResult<()>;
 
 /// Reads the fields of a protocol message in order. All methods fail with `08P01` if the message is too short.
-pub struct Fields<'a>(pub &'a [u8]);
+pub struct MessageReader<'a>(pub &'a [u8]);
 
-impl Remote {
+impl RemoteConnection {
     /// Connects and authenticates. `parameters` go into the startup packet unless `info` overrides them.
     pub fn connect(
         tx: Transaction<'_>,
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
-    ) -> PgResult<Remote> {
-        Remote::open(&Remote::with_defaults(tx, info), parameters)
+    ) -> PgResult<RemoteConnection> {
+        RemoteConnection::open(&RemoteConnection::with_defaults(tx, info), parameters)
     }
 
     /// Like [`RemoteConnection::connect`], for running a user's own statements: the server's settings are left
     /// unchanged, and notifications are collected.
-    pub(crate) fn connect_plainly(tx: Transaction<'_>, info: &ConnectionInfo) -> PgResult<Remote> {
-        let mut remote = Remote::start(&Remote::with_defaults(tx, info), &[], None)?;
-        remote.reported.notifications = Some(Vec::new());
+    pub(crate) fn connect_without_setup(
+        tx: Transaction<'_>,
+        info: &ConnectionInfo,
+    ) -> PgResult<RemoteConnection> {
+        let mut remote = RemoteConnection::start(&RemoteConnection::with_defaults(tx, info), &[], None)?;
+        remote.server_status.notifications = Some(Vec::new());
         Ok(remote)
     }
 
     fn with_defaults(tx: Transaction<'_>, info: &ConnectionInfo) -> ConnectionInfo {
         let mut info = info.clone();
-        info.set_default("user", &tx.facts.current_user());
+        info.set_default("user", &tx.session_info.current_user());
         // Without a host, use this server's own socket directory and, by default, its port.
         if info.get("hostaddr").or(info.get("host")).is_none() {
             let directories = tx.settings.text(Parameter::UnixSocketDirectories);
@@ -98,14 +101,20 @@ impl Remote {
     }
 
     /// Connects from outside a session. `info` must specify the user.
-    pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<Remote> {
-        Remote::start(info, parameters, Some(SET_UP))
+    pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<RemoteConnection> {
+        RemoteConnection::start(info, parameters, Some(SESSION_SETUP_SQL))
     }
 
-    fn start(info: &ConnectionInfo, parameters: &[(&str, &str)], set_up: Option<&str>) -> PgResult<Remote> {
+    fn start(
+        info: &ConnectionInfo,
+        parameters: &[(&str, &str)],
+        set_up: Option<&str>,
+    ) -> PgResult<RemoteConnection> {
         info.check_supported()?;
-        let (address, deadline) =
-            (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
+        let (address, deadline) = (
+            Address::from_info(info)?,
+            info.duration_s("connect_timeout")?.map(|time| Instant::now() + time),
+        );
         let open = || {
             let stream = transport::open(&address, info, deadline)?;
             // For a Unix socket use the path that was given, because the peer may report a different one.
@@ -113,15 +122,15 @@ impl Remote {
                 Address::Unix(path) => socket2::SockAddr::unix(path),
                 Address::Tcp(..) => stream.socket().peer_addr(),
             };
-            let mut remote = Remote {
-                address: reached.map_err(failure)?,
+            let mut remote = RemoteConnection {
+                address: reached.map_err(connection_failure)?,
                 stream,
                 input: Vec::new(),
-                taken: 0,
+                consumed: 0,
                 cancel_key: Vec::new(),
                 deadline,
                 is_busy: false,
-                reported: Reported::default(),
+                server_status: RemoteServerStatus::default(),
                 used_password: false,
                 major_version: 0,
             };
@@ -132,21 +141,21 @@ impl Remote {
         };
         open().map_err(|error: PgError| match error.code() {
             found if found == code::ADMIN_SHUTDOWN || is_interrupt(&error) => error,
-            _ => failure(format!("connection to server {address} failed: {}", error.message())),
+            _ => connection_failure(format!("connection to server {address} failed: {}", error.message())),
         })
     }
 
     /// Runs statements and reads their results until they finish or COPY data begins.
-    pub fn query(&mut self, sql: &str) -> PgResult<Answer> {
+    pub fn query(&mut self, sql: &str) -> PgResult<RemoteResult> {
         self.query_into(sql, None)
     }
 
     /// Like [`RemoteConnection::query`]. If `each` is given, rows are passed to it instead of being collected in the
     /// result.
-    pub(crate) fn query_into(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
+    pub(crate) fn query_into(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         self.is_busy = true;
         self.send(Query::new(sql.into()))?;
-        self.answer_into(each)
+        self.read_result_into(each)
     }
 
     /// Returns the process ID of the session on the other server.
@@ -167,7 +176,7 @@ impl Remote {
         loop {
             match self.receive()? {
                 (b'd', data) => return Ok(Some(data)),
-                (b'E', report) => return Err(reported(&report)?),
+                (b'E', report) => return Err(parse_error_response(&report)?),
                 (b'Z', _) => return Ok(None),
                 _ => {}
             }
@@ -176,10 +185,10 @@ impl Remote {
 
     /// Whether a complete message has arrived. If `waits` is set, waits briefly for one first.
     pub fn has_message(&mut self, waits: bool) -> PgResult<bool> {
-        if waits && self.whole_message()?.is_none() {
+        if waits && self.complete_message_length()?.is_none() {
             self.read_some()?;
         }
-        Ok(self.whole_message()?.is_some())
+        Ok(self.complete_message_length()?.is_some())
     }
 
     /// Sends a chunk of COPY data.
@@ -188,19 +197,19 @@ impl Remote {
     }
 
     /// Ends the data of a COPY FROM STDIN and returns the command's result.
-    pub fn end_copy(&mut self) -> PgResult<Answer> {
+    pub fn end_copy(&mut self) -> PgResult<RemoteResult> {
         self.send(CopyDone::new())?;
-        self.answer()
+        self.read_result()
     }
 
     fn send(&mut self, message: impl Message) -> PgResult<()> {
-        self.write(&encoded(message)?)
+        self.write(&encode_message(message)?)
     }
 
     /// Cleans up after a local error: cancels any running remote statement, then runs `sql`. If this fails, the
     /// connection is unusable.
-    pub fn clear_up(&mut self, sql: &str) -> PgResult<()> {
-        self.deadline = Some(Instant::now() + CLEARING_UP);
+    pub fn cancel_and_run(&mut self, sql: &str) -> PgResult<()> {
+        self.deadline = Some(Instant::now() + CLEANUP_TIMEOUT);
         while self.is_busy {
             // The server ignores a cancel request that arrives before the statement has started, so repeat it.
             transport::cancel(&self.address, &self.cancel_key);
@@ -213,23 +222,23 @@ impl Remote {
 
     /// Ends a START_REPLICATION stream, and waits briefly for the server to end its side.
     pub fn end_stream(mut self) {
-        self.deadline = Some(Instant::now() + CLEARING_UP);
+        self.deadline = Some(Instant::now() + CLEANUP_TIMEOUT);
         if self.send(CopyDone::new()).is_ok() {
             while let Ok(Some(_)) = self.copy_data() {}
         }
     }
 
-    fn answer(&mut self) -> PgResult<Answer> {
-        self.answer_into(None)
+    fn read_result(&mut self) -> PgResult<RemoteResult> {
+        self.read_result_into(None)
     }
 
-    fn answer_into(&mut self, mut each: Option<EachRow<'_>>) -> PgResult<Answer> {
-        let (mut answer, mut error) = (Answer::default(), None);
+    fn read_result_into(&mut self, mut each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
+        let (mut answer, mut error) = (RemoteResult::default(), None);
         loop {
             let (kind, body) = self.receive().map_err(|lost| {
                 error.take().filter(|_| lost.code() == code::CONNECTION_FAILURE).unwrap_or(lost)
             })?;
-            let mut fields = Fields(&body);
+            let mut fields = MessageReader(&body);
             match kind {
                 b'D' => {
                     let values = (0..fields.u16()?)
@@ -241,27 +250,27 @@ impl Remote {
                     }
                 }
                 b'C' => answer.tag = fields.string()?.to_owned(),
-                b'E' => error = Some(reported(&body)?),
+                b'E' => error = Some(parse_error_response(&body)?),
                 b'K' => self.cancel_key = body,
                 b'S' if fields.string()? == "server_version" => {
                     let digits = fields.string()?.split(|c: char| !c.is_ascii_digit()).next();
                     self.major_version =
-                        digits.and_then(|digits| digits.parse().ok()).ok_or_else(violation)?;
+                        digits.and_then(|digits| digits.parse().ok()).ok_or_else(protocol_violation)?;
                 }
                 b'Z' | b'G' | b'H' | b'W' => return error.map_or(Ok(answer), Err),
                 b'T' | b'I' | b'S' => {}
-                _ => return Err(violation()),
+                _ => return Err(protocol_violation()),
             }
         }
     }
 
     fn receive(&mut self) -> PgResult<(u8, Vec<u8>)> {
         loop {
-            if let Some(bytes) = self.whole_message()? {
-                let message = &self.input[self.taken..][..bytes];
-                self.taken += bytes;
+            if let Some(bytes) = self.complete_message_length()? {
+                let message = &self.input[self.consumed..][..bytes];
+                self.consumed += bytes;
                 self.is_busy &= message[0] != b'Z';
-                self.reported.note(message[0], &message[5..])?;
+                self.server_status.handle_message(message[0], &message[5..])?;
                 return Ok((message[0], message[5..].to_vec()));
             }
             self.read_some()?;
@@ -270,14 +279,15 @@ impl Remote {
 
     /// Returns the length of the next message if all of it has arrived. Notices and notifications are consumed and
     /// skipped.
-    fn whole_message(&mut self) -> PgResult<Option<usize>> {
-        while let [kind, a, b, c, d, ..] = self.input[self.taken..] {
+    fn complete_message_length(&mut self) -> PgResult<Option<usize>> {
+        while let [kind, a, b, c, d, ..] = self.input[self.consumed..] {
             match u32::from_be_bytes([a, b, c, d]) as usize {
-                ..4 | MAX_MESSAGE_BYTES.. => return Err(violation()),
-                length if self.taken + length >= self.input.len() => break,
+                ..4 | MAX_MESSAGE_BYTES.. => return Err(protocol_violation()),
+                length if self.consumed + length >= self.input.len() => break,
                 length if matches!(kind, b'N' | b'A') => {
-                    self.reported.note(kind, &self.input[self.taken + 5..=self.taken + length])?;
-                    self.taken += length + 1;
+                    self.server_status
+                        .handle_message(kind, &self.input[self.consumed + 5..=self.consumed + length])?;
+                    self.consumed += length + 1;
                 }
                 length => return Ok(Some(length + 1)),
             }
@@ -286,11 +296,11 @@ impl Remote {
     }
 
     fn read_some(&mut self) -> PgResult<()> {
-        check_patience(self.deadline)?;
+        check_deadline(self.deadline)?;
         let mut piece = [0; 32 << 10];
-        self.input.drain(..std::mem::take(&mut self.taken));
-        match attempt(self.deadline, || self.stream.read(&mut piece))? {
-            Some(0) => return Err(failure("server closed the connection unexpectedly")),
+        self.input.drain(..std::mem::take(&mut self.consumed));
+        match try_io(self.deadline, || self.stream.read(&mut piece))? {
+            Some(0) => return Err(connection_failure("server closed the connection unexpectedly")),
             bytes => self.input.extend_from_slice(&piece[..bytes.unwrap_or(0)]),
         }
         Ok(())
@@ -298,35 +308,35 @@ impl Remote {
 
     fn write(&mut self, mut bytes: &[u8]) -> PgResult<()> {
         while !bytes.is_empty() {
-            bytes = &bytes[attempt(self.deadline, || self.stream.write(bytes))?.unwrap_or(0)..];
+            bytes = &bytes[try_io(self.deadline, || self.stream.write(bytes))?.unwrap_or(0)..];
         }
-        while attempt(self.deadline, || self.stream.flush())?.is_none() {}
+        while try_io(self.deadline, || self.stream.flush())?.is_none() {}
         Ok(())
     }
 }
 
-impl Drop for Remote {
+impl Drop for RemoteConnection {
     fn drop(&mut self) {
-        let _may_be_gone = encoded(Terminate::new()).map(|bytes| self.stream.write_all(&bytes));
+        let _may_be_gone = encode_message(Terminate::new()).map(|bytes| self.stream.write_all(&bytes));
     }
 }
 
-impl Answer {
+impl RemoteResult {
     /// Returns the rows, which must have `N` values each. NULL becomes the empty string.
     pub fn texts<const N: usize>(self) -> PgResult<Vec<[String; N]>> {
         let row = |row| {
             <[Option<String>; N]>::try_from(row)
                 .map(|row| row.map(Option::unwrap_or_default))
-                .map_err(|_| violation())
+                .map_err(|_| protocol_violation())
         };
         self.rows.into_iter().map(row).collect()
     }
 }
 
-impl<'a> Fields<'a> {
+impl<'a> MessageReader<'a> {
     /// Reads `N` bytes.
     pub fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
-        let (first, rest) = self.0.split_first_chunk().ok_or_else(violation)?;
+        let (first, rest) = self.0.split_first_chunk().ok_or_else(protocol_violation)?;
         self.0 = rest;
         Ok(*first)
     }
@@ -353,7 +363,7 @@ impl<'a> Fields<'a> {
 
     /// Reads a null-terminated string.
     pub fn string(&mut self) -> PgResult<&'a str> {
-        let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(violation)?);
+        let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(protocol_violation)?);
         self.0 = &rest[1..];
         text(string)
     }
@@ -362,22 +372,22 @@ impl<'a> Fields<'a> {
     pub fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
         match self.u32()? {
             u32::MAX => Ok(None),
-            length => self.0.split_off(..length as usize).map(Some).ok_or_else(violation),
+            length => self.0.split_off(..length as usize).map(Some).ok_or_else(protocol_violation),
         }
     }
 }
 
 /// Validates bytes from the other server as UTF-8 text without null bytes.
 pub fn text(bytes: &[u8]) -> PgResult<&str> {
-    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(violation)
+    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(protocol_violation)
 }
 
 /// Builds the `08P01` error for an invalid message from the other server.
-pub fn violation() -> PgError {
+pub fn protocol_violation() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "invalid message from the remote server")
 }
 
-fn encoded(message: impl Message) -> PgResult<bytes::BytesMut> {
+fn encode_message(message: impl Message) -> PgResult<bytes::BytesMut> {
     let mut bytes = bytes::BytesMut::new();
     let too_long =
         |_| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "message is too long for the remote server");
@@ -385,43 +395,44 @@ fn encoded(message: impl Message) -> PgResult<bytes::BytesMut> {
     Ok(bytes)
 }
 
-fn failure(message: impl ToString) -> PgError {
+fn connection_failure(message: impl ToString) -> PgError {
     PgError::new(code::CONNECTION_FAILURE, message.to_string())
 }
 
 /// Whether an error is a local cancellation or out-of-memory error, which ends the statement but does not mean that the
 /// connection failed.
 pub(crate) fn is_interrupt(error: &PgError) -> bool {
-    redoubt_txn::Interrupt::has_canceled(error) || error.code() == code::OUT_OF_MEMORY
+    redoubt_txn::Interrupt::is_cancellation(error) || error.code() == code::OUT_OF_MEMORY
 }
 
 /// Makes one call on a socket that has short timeouts. Returns `None` if the call must be retried.
-fn attempt<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) -> PgResult<Option<T>> {
+fn try_io<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) -> PgResult<Option<T>> {
     match redoubt_buffer::blocking(call) {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-            check_patience(deadline).map(|()| None)
+            check_deadline(deadline).map(|()| None)
         }
-        result => result.map(Some).map_err(failure),
+        result => result.map(Some).map_err(connection_failure),
     }
 }
 
-fn check_patience(deadline: Option<Instant>) -> PgResult<()> {
+fn check_deadline(deadline: Option<Instant>) -> PgResult<()> {
     interrupts::check()?;
     if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-        Err(failure("timeout expired"))
+        Err(connection_failure("timeout expired"))
     } else {
         Ok(())
     }
 }
 
 /// Converts an ErrorResponse from the other server to a local error.
-fn reported(body: &[u8]) -> PgResult<PgError> {
+fn parse_error_response(body: &[u8]) -> PgResult<PgError> {
     let field = |kind| {
         body.split(|byte| *byte == 0)
             .find_map(|field| field.strip_prefix(&[kind]))
             .map(String::from_utf8_lossy)
     };
-    let state = field(b'C').filter(|state| state.len() == 5 && state.is_ascii()).ok_or_else(violation)?;
+    let state =
+        field(b'C').filter(|state| state.len() == 5 && state.is_ascii()).ok_or_else(protocol_violation)?;
     let error = PgError::new(SqlState::new(&state), field(b'M').unwrap_or_default());
     let error = field(b'D').into_iter().fold(error, PgError::detail);
     let error = field(b'H').into_iter().fold(error, PgError::hint);

@@ -41,7 +41,7 @@ impl Verifier {
     pub fn accepts(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
         let fits = |form: &str| {
             is_same(
-                &Verifier::of_password(form, self.salt.clone(), self.iterations).stored_key,
+                &Verifier::from_password(form, self.salt.clone(), self.iterations).stored_key,
                 &self.stored_key,
             )
         };
@@ -50,7 +50,7 @@ impl Verifier {
     }
 
     /// Computes the verifier of a password, without applying SASLprep.
-    pub fn of_password(password: &str, salt: Vec<u8>, iterations: u32) -> Verifier {
+    pub fn from_password(password: &str, salt: Vec<u8>, iterations: u32) -> Verifier {
         let salted = derive(password.as_bytes(), &salt, iterations);
         let client_key = hmac(&salted, &[b"Client Key"]);
         Verifier {
@@ -98,7 +98,7 @@ pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -
     }
     let mut salt = vec![0; SALT_BYTES];
     getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
-    Ok(Verifier::of_password(&saslprep(password), salt, iterations).to_string())
+    Ok(Verifier::from_password(&saslprep(password), salt, iterations).to_string())
 }
 
 /// Normalizes a password with SASLprep (RFC 4013), as clients do. As in PostgreSQL, a password that cannot be
@@ -109,10 +109,12 @@ fn saslprep(password: &str) -> Cow<'_, str> {
 
 /// Whether the text is the empty password, in plain text or hashed. A verifier with a very high iteration count is not
 /// checked.
-pub(crate) fn is_of_empty_password(text: &str, role: &str) -> bool {
+pub(crate) fn is_empty_password(text: &str, role: &str) -> bool {
     const MAX_ITERATIONS: u32 = 100_000;
     match Verifier::parse(text).filter(|given| given.iterations <= MAX_ITERATIONS) {
-        Some(given) => Verifier::of_password("", given.salt, given.iterations).stored_key == given.stored_key,
+        Some(given) => {
+            Verifier::from_password("", given.salt, given.iterations).stored_key == given.stored_key
+        }
         None => text.is_empty() || text == md5("", role.as_bytes()),
     }
 }
@@ -161,9 +163,9 @@ mod tests {
 
     /// The example of RFC 7677, section 3.
     #[test]
-    fn keys_are_those_of_the_standard() {
+    fn keys_match_the_rfc_example() {
         let salt = from_base64("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
-        let verifier = Verifier::of_password("pencil", salt, 4096);
+        let verifier = Verifier::from_password("pencil", salt, 4096);
         assert_eq!(to_base64(&verifier.stored_key), "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=");
         assert_eq!(to_base64(&verifier.server_key), "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=");
         assert_eq!(Verifier::parse(&verifier.to_string()), Some(verifier));
@@ -171,12 +173,13 @@ mod tests {
 
     #[test]
     fn verifiers_with_and_without_saslprep_accept_their_password() {
-        let accepts = |stored, given| Verifier::of_password(stored, vec![1], 2).accepts(given, |a, b| a == b);
+        let accepts =
+            |stored, given| Verifier::from_password(stored, vec![1], 2).accepts(given, |a, b| a == b);
         assert!(accepts("IX", "\u{2168}") && accepts("\u{2168}", "\u{2168}") && !accepts("X", "\u{2168}"));
     }
 
     #[test]
-    fn only_verifiers_are_read_as_such() {
+    fn parse_rejects_text_that_is_not_a_verifier() {
         for text in ["", "pencil", "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", "SCRAM-SHA-256$x:AAAA$A:B"] {
             assert_eq!(Verifier::parse(text), None, "{text}");
         }
@@ -185,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn base64_goes_both_ways() {
+    fn base64_round_trips() {
         for (bytes, text) in
             [(&b""[..], ""), (b"f", "Zg=="), (b"fo", "Zm8="), (b"foo", "Zm9v"), (b"foob", "Zm9vYg==")]
         {

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
 /// The TID of a sequence's only row.
-pub const ROW: Tid = Tid { block: 0, slot: 1 };
+pub const SEQUENCE_ROW_TID: Tid = Tid { block: 0, slot: 1 };
 /// An upper bound on the size of the encoded row.
 pub const MAX_ROW_BYTES: usize = 96;
 /// How many values PostgreSQL logs ahead: `log_cnt` counts down from it.
@@ -64,7 +64,7 @@ impl SequenceRow {
 
 /// A range of values reserved from a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct ReservedValues {
     /// The sequence's row after the reservation.
     pub row: SequenceRow,
     /// The first value, which the current call returns.
@@ -77,7 +77,7 @@ pub struct Taken {
 ///
 /// # Errors
 /// `2200H` if the sequence is exhausted.
-pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
+pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<ReservedValues> {
     let mut next = row.last_value;
     let (mut first, mut last) = (next, next);
     let mut taken = 0;
@@ -93,7 +93,7 @@ pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
         logged = wanted;
     }
     while wanted > 0 {
-        next = match following(next, of) {
+        next = match next_in_bounds(next, of) {
             Some(value) => value,
             None if taken > 0 => break,
             None if of.seqcycle => {
@@ -103,7 +103,7 @@ pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
                     of.seqmax
                 }
             }
-            None => return Err(exhausted(of, name)),
+            None => return Err(exhausted_error(of, name)),
         };
         wanted -= 1;
         if taken < of.seqcache {
@@ -116,15 +116,15 @@ pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
         }
     }
     let row = SequenceRow { last_value: last, log_cnt: logged - wanted, is_called: true };
-    Ok(Taken { row, first, last })
+    Ok(ReservedValues { row, first, last })
 }
 
 /// Returns the value after this one, or `None` if that is out of bounds.
-fn following(value: i64, of: &PgSequence) -> Option<i64> {
+fn next_in_bounds(value: i64, of: &PgSequence) -> Option<i64> {
     value.checked_add(of.seqincrement).filter(|next| (of.seqmin..=of.seqmax).contains(next))
 }
 
-fn exhausted(of: &PgSequence, name: &str) -> PgError {
+fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
     let (bound, value) = if of.seqincrement > 0 { ("maximum", of.seqmax) } else { ("minimum", of.seqmin) };
     PgError::new(
         code::SEQUENCE_GENERATOR_LIMIT_EXCEEDED,
@@ -158,7 +158,7 @@ pub struct UsedSequences {
 impl UsedSequences {
     /// Returns the cached state for a sequence. Values reserved from storage that has since been replaced are
     /// discarded.
-    pub fn of(&mut self, sequence: Oid, node: RelNode) -> &mut UsedSequence {
+    pub fn entry(&mut self, sequence: Oid, node: RelNode) -> &mut UsedSequence {
         let known = self.known.entry(sequence).or_insert(UsedSequence {
             node,
             current: None,
@@ -174,7 +174,7 @@ impl UsedSequences {
     }
 
     /// Returns all cached state and the last used sequence, for moving the session to another instance.
-    pub fn describe_for_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
+    pub fn export_for_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
         let UsedSequences { known, last } = self;
         (known.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last)
     }
@@ -206,7 +206,7 @@ mod tests {
     fn check(of: &PgSequence, mut row: SequenceRow, calls: usize, expect: &str) {
         let mut shown = Vec::new();
         for _ in 0..calls {
-            match take(row, of, "s") {
+            match reserve_values(row, of, "s") {
                 Ok(taken) => {
                     shown.push(format!("{}-{}/{}", taken.first, taken.last, taken.row.log_cnt));
                     row = taken.row;
@@ -219,7 +219,7 @@ mod tests {
 
     /// Expected values are what PostgreSQL 15 shows for the same definitions.
     #[test]
-    fn values_are_taken_as_the_definition_says() {
+    fn reserved_values_follow_the_sequence_parameters() {
         let start = SequenceRow::starting_at;
         check(&sequence(1, 1, i64::MAX, 1, false), start(1), 3, "1-1/32, 2-2/31, 3-3/30");
         check(&sequence(1, 1, i64::MAX, 10, false), start(1), 2, "1-10/32, 11-20/22");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_survives_its_bytes() {
+    fn row_round_trips_through_its_encoding() {
         for row in [
             SequenceRow { last_value: i64::MIN, log_cnt: 0, is_called: false },
             SequenceRow { last_value: i64::MAX, log_cnt: 32, is_called: true },

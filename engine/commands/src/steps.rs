@@ -5,7 +5,7 @@ use redoubt_statement::transaction::Transaction;
 
 /// A series of transactions run by one command. Ending one requires `&mut`, so nothing borrowed from it can be used in
 /// the next.
-pub trait Steps {
+pub trait TransactionSteps {
     /// Returns the current transaction.
     fn tx(&self) -> Transaction<'_>;
     /// Commits the current transaction. The command's response is delayed until the commit is durable.

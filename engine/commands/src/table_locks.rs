@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The lock mode and wait policy of a LOCK TABLE.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct TableLockRequest {
     mode: LockMode,
     wait: LockWait,
 }
@@ -38,44 +38,48 @@ pub fn lock_named_tables(
     }
     tx.ensure_transaction()?;
     let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
-    let wanted = Wanted { mode: lock_mode(mode), wait };
+    let request = TableLockRequest { mode: lock_mode(mode), wait };
     for relation in relations {
-        lock_named_table(tx, relation, wanted)?;
+        lock_named_table(tx, relation, request)?;
     }
     Ok(())
 }
 
-fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) -> PgResult<()> {
+fn lock_named_table(tx: Transaction<'_>, name: &RelationName, request: TableLockRequest) -> PgResult<()> {
     loop {
         let scope = StatementScope::latest(tx)?;
-        let (seen, found) = (scope.catalog_seen(), scope.relation_named(&name.name)?);
+        let (seen, found) = (scope.catalog_lsn(), scope.relation_named(&name.name)?);
         if !matches!(found.kind, 'r' | 'p' | 'v') {
             let message = format!("cannot lock relation \"{}\"", found.name);
-            let detail = format!("This operation is not supported for {}.", kinds(found.kind));
+            let detail = format!("This operation is not supported for {}.", relkind_plural(found.kind));
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
         }
-        lock_one(&scope, &found, tx.facts.user_oid(), wanted)?;
+        check_and_lock(&scope, &found, tx.session_info.user_oid(), request)?;
         // The name may refer to a different table after the lock wait. If the catalogs changed, start over.
-        if seen != scope.catalog_seen() {
+        if seen != scope.catalog_lsn() {
             continue;
         }
         match found.kind {
-            'v' => lock_below_view(&scope, &found, wanted)?,
-            _ if name.inherit => lock_inheriting(&scope, &found, wanted)?,
+            'v' => lock_view_relations(&scope, &found, request)?,
+            _ if name.inherit => lock_descendant_tables(&scope, &found, request)?,
             _ => {}
         }
         // The table's descendants or the view's base tables may have changed too.
-        if seen == scope.catalog_seen() {
+        if seen == scope.catalog_lsn() {
             return Ok(());
         }
     }
 }
 
 /// Locks a table's descendants. The privilege on the parent is sufficient.
-fn lock_inheriting(scope: &StatementScope<'_>, table: &Relation, wanted: Wanted) -> PgResult<()> {
-    for (oid, _) in &scope.catalog().tree_of(table.oid)?[1..] {
+fn lock_descendant_tables(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    request: TableLockRequest,
+) -> PgResult<()> {
+    for (oid, _) in &scope.catalog().all_inheritors(table.oid)?[1..] {
         if let Some(child) = scope.catalog().relation_by_oid(*oid)? {
-            lock_table(scope.tx, &child, wanted)?;
+            lock_table(scope.tx, &child, request)?;
         }
     }
     Ok(())
@@ -83,7 +87,11 @@ fn lock_inheriting(scope: &StatementScope<'_>, table: &Relation, wanted: Wanted)
 
 /// Recursively locks the relations that a view reads. Privileges are checked for the role as which the view accesses
 /// each one.
-fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) -> PgResult<()> {
+fn lock_view_relations(
+    scope: &StatementScope<'_>,
+    view: &Relation,
+    request: TableLockRequest,
+) -> PgResult<()> {
     let lost = || PgError::internal(format!("view \"{}\" cannot be read", view.name));
     let schema = scope.catalog().namespace_by_oid(view.namespace)?.ok_or_else(lost)?;
     let text =
@@ -109,36 +117,41 @@ fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) 
         }
         let Some(relation) = scope.catalog().relation_by_oid(relid)? else { continue };
         if matches!(relation.kind, 'r' | 'p' | 'v') {
-            let role = if reads_as == 0 { scope.facts().user_oid() } else { reads_as };
-            lock_one(scope, &relation, role, wanted)?;
+            let role = if reads_as == 0 { scope.session_info().user_oid() } else { reads_as };
+            check_and_lock(scope, &relation, role, request)?;
             if !only {
-                lock_inheriting(scope, &relation, wanted)?;
+                lock_descendant_tables(scope, &relation, request)?;
             }
         }
     }
     Ok(())
 }
 
-fn lock_one(scope: &StatementScope<'_>, relation: &Arc<Relation>, role: Oid, wanted: Wanted) -> PgResult<()> {
+fn check_and_lock(
+    scope: &StatementScope<'_>,
+    relation: &Arc<Relation>,
+    role: Oid,
+    request: TableLockRequest,
+) -> PgResult<()> {
     let catalog = scope.catalog();
     if !catalog.is_superuser(role)? {
         let held = catalog.privileges_on_relation(role, relation)?;
-        if held.intersection(sufficient(wanted.mode)).is_empty() {
+        if held.intersection(privileges_allowing(request.mode)).is_empty() {
             let word = if relation.kind == 'v' { "view" } else { "table" };
             let message = format!("permission denied for {word} {}", relation.name);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
     }
-    lock_table(scope.tx, relation, wanted)
+    lock_table(scope.tx, relation, request)
 }
 
-fn lock_table(tx: Transaction<'_>, relation: &Relation, wanted: Wanted) -> PgResult<()> {
+fn lock_table(tx: Transaction<'_>, relation: &Relation, request: TableLockRequest) -> PgResult<()> {
     if relation.persistence == 't' {
-        tx.txn().note_temporary_use();
+        tx.txn().mark_used_temporary();
     }
-    let database = if relation.class.relisshared { 0 } else { tx.facts.database };
+    let database = if relation.class.relisshared { 0 } else { tx.session_info.database };
     let tag = LockTag::Relation { database, relation: relation.oid };
-    if tx.txn().lock(tag, wanted.mode, wanted.wait)? == LockOutcome::NotAvailable {
+    if tx.txn().lock(tag, request.mode, request.wait)? == LockOutcome::NotAvailable {
         let message = format!("could not obtain lock on relation \"{}\"", relation.name);
         return Err(PgError::new(code::LOCK_NOT_AVAILABLE, message));
     }
@@ -146,7 +159,7 @@ fn lock_table(tx: Transaction<'_>, relation: &Relation, wanted: Wanted) -> PgRes
 }
 
 /// Returns the plural name of a relation kind, for error messages.
-pub(crate) fn kinds(kind: char) -> &'static str {
+pub(crate) fn relkind_plural(kind: char) -> &'static str {
     match kind {
         'p' => "partitioned tables",
         'v' => "views",
@@ -161,15 +174,15 @@ pub(crate) fn kinds(kind: char) -> &'static str {
 }
 
 /// Returns the privileges of which any one allows locking in this mode.
-fn sufficient(mode: LockMode) -> Privileges {
+fn privileges_allowing(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
         // A privilege that allows a lock mode also allows the weaker ones.
         LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
-            sufficient(LockMode::RowExclusive).union(Privileges::SELECT)
+            privileges_allowing(LockMode::RowExclusive).union(Privileges::SELECT)
         }
         LockMode::RowShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
-            sufficient(LockMode::RowExclusive)
+            privileges_allowing(LockMode::RowExclusive)
         }
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.union(Privileges::INSERT),

@@ -17,9 +17,9 @@ pub use cluster::{cluster_all, cluster_table};
 
 pub(crate) use full::SCANNING_HEAP;
 
-use crate::maintenance::{memory_for, workers_for};
+use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use crate::options::option_boolean;
-use crate::steps::Steps;
+use crate::steps::TransactionSteps;
 use full::vacuum_full;
 use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, Workers};
 use redoubt_catalog::Relation;
@@ -56,7 +56,7 @@ struct Options {
     process_main: bool,
     /// Whether ONLY_DATABASE_STATS was specified. Those statistics are the oldest unfrozen transaction IDs, which never
     /// change here.
-    only_database: bool,
+    only_database_stats: bool,
     buffer_limit_pages: Option<u32>,
     /// Whether this is an autovacuum run.
     automatic: bool,
@@ -75,12 +75,12 @@ struct Target {
 
 /// Runs VACUUM, with or without ANALYZE, or an ANALYZE outside a transaction. Each table is processed in its own
 /// transaction.
-pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
+pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<()> {
     let options = read_options(steps.tx(), statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
-    steps.tx().check_outside(&verb.to_uppercase())?;
+    steps.tx().check_outside_block(&verb.to_uppercase())?;
     check_columns(statement, options)?;
-    if options.only_database {
+    if options.only_database_stats {
         return Ok(());
     }
     steps.tx().ensure_transaction()?;
@@ -132,7 +132,7 @@ fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgRe
 pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
     let options = read_options(tx, statement)?;
     if statement.is_vacuum {
-        return tx.check_outside("VACUUM");
+        return tx.check_outside_block("VACUUM");
     }
     check_columns(statement, options)?;
     tx.ensure_transaction()?;
@@ -143,11 +143,11 @@ pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
 /// Whether the user may vacuum or analyze a table. If not, warns that it is skipped (PostgreSQL's
 /// `vacuum_is_permitted_for_relation`).
 fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgResult<bool> {
-    let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
-    if scope.facts().superuser() || catalog.may_maintain(user, class)? {
+    let (catalog, user) = (scope.catalog(), scope.session_info().user_oid());
+    if scope.session_info().superuser() || catalog.may_maintain(user, class)? {
         return Ok(true);
     }
-    let database = catalog.database_by_oid(scope.facts().database)?;
+    let database = catalog.database_by_oid(scope.session_info().database)?;
     if let Some(row) = database.filter(|_| !class.relisshared)
         && catalog.has_privileges_of(user, row.datdba)?
     {
@@ -203,7 +203,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
         if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_on()) {
             continue;
         }
-        for (part, _) in catalog.tree_of(relation.oid)?.into_iter().skip(1) {
+        for (part, _) in catalog.all_inheritors(relation.oid)?.into_iter().skip(1) {
             let child = scope.relation(part)?;
             let is_foreign_temporary =
                 child.persistence == 't' && scope.own_temporary_schema() != Some(child.namespace);
@@ -235,7 +235,7 @@ fn lock_target(
     let is_gone = || pass_over(code::UNDEFINED_TABLE, "relation no longer exists");
     let scope = StatementScope::current(tx)?;
     let Some(relation) = scope.catalog().relation_by_oid(target.relid)? else { return is_gone() };
-    let database = if relation.class.relisshared { 0 } else { tx.facts.database };
+    let database = if relation.class.relisshared { 0 } else { tx.session_info.database };
     let tag = LockTag::Relation { database, relation: target.relid };
     let wait = if options.skip_locked { LockWait::NoWait } else { LockWait::Block };
     if tx.txn().lock(tag, mode, wait)? == LockOutcome::NotAvailable {
@@ -264,7 +264,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         return Ok(Some(String::new()));
     }
     let began = Instant::now();
-    let _shown = tx.facts.backend.show_progress(Command::Vacuum, relation.oid, &[]);
+    let _shown = tx.session_info.backend.start_progress(Command::Vacuum, relation.oid, &[]);
     let scope = StatementScope::current(tx)?;
     let table = scope.open(relation.oid)?;
     let indexes = scope.catalog().indexes_of(&relation)?;
@@ -279,8 +279,8 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         );
     }
     if options.verbose {
-        let place = format!("{}.{}.{}", tx.facts.database_name, table.schema, table.name);
-        inform(tx, format!("vacuuming \"{place}\""));
+        let place = format!("{}.{}.{}", tx.session_info.database_name, table.schema, table.name);
+        report_info(tx, format!("vacuuming \"{place}\""));
     }
     // Release the scope's snapshot, which would prevent the removal of rows that died after it was taken.
     drop(scope);
@@ -289,33 +289,38 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         index_cleanup: options
             .index_cleanup
             .unwrap_or_else(|| relation.boolean_option("vacuum_index_cleanup")),
-        workers: Workers(workers_for(tx).0.min(options.workers.unwrap_or(usize::MAX))),
-        max_dead_rows: memory_for(tx) / size_of::<Tid>(),
-        long_values: options.process_toast,
+        workers: Workers(maintenance_workers(tx).0.min(options.workers.unwrap_or(usize::MAX))),
+        max_dead_rows: maintenance_memory_bytes(tx) / size_of::<Tid>(),
+        process_toast: options.process_toast,
         buffer_limit_pages: options.buffer_limit_pages,
-        pause: pause_of(&relation).filter(|_| options.automatic),
+        pause: cost_delay(&relation).filter(|_| options.automatic),
     };
     if !options.process_main {
         return vacuum_toast(tx, &relation, &table.heap, how).map(|()| Some(String::new()));
     }
-    let run = || table.heap.vacuum(&tx.facts.backend, &trees, VacuumOptions { long_values: false, ..how });
+    let run =
+        || table.heap.vacuum(&tx.session_info.backend, &trees, VacuumOptions { process_toast: false, ..how });
     let stats = redoubt_buffer::blocking(run)?;
     vacuum_toast(tx, &relation, &table.heap, how)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
     if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
-        crate::ddl::index_builds::index_nearest::vacuum_graphs(tx, relation.oid, memory_for(tx))?;
+        crate::ddl::index_builds::index_nearest::vacuum_graphs(
+            tx,
+            relation.oid,
+            maintenance_memory_bytes(tx),
+        )?;
     }
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate"));
     let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
-    note_sizes(tx, &relation, &table.heap, &stats, began)?;
+    update_relation_sizes(tx, &relation, &table.heap, &stats, began)?;
     let summary = format!(
         "\"{}.{}.{}\": index scans: {}\n\
          pages: {} removed, {} remain, {} scanned\n\
          tuples: {} removed, {} remain, {} are dead but not yet removable",
-        tx.facts.database_name,
+        tx.session_info.database_name,
         table.schema,
         table.name,
         stats.index_passes,
@@ -327,7 +332,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         stats.rows_recently_dead,
     );
     if options.verbose {
-        inform(tx, format!("finished vacuuming {summary}"));
+        report_info(tx, format!("finished vacuuming {summary}"));
     }
     Ok(Some(summary))
 }
@@ -340,8 +345,8 @@ fn vacuum_toast(
     how: VacuumOptions,
 ) -> PgResult<()> {
     let began = Instant::now();
-    redoubt_buffer::blocking(|| heap.vacuum_long_values(&tx.facts.backend, how))?;
-    if how.long_values && table.class.reltoastrelid != 0 {
+    redoubt_buffer::blocking(|| heap.vacuum_toast(&tx.session_info.backend, how))?;
+    if how.process_toast && table.class.reltoastrelid != 0 {
         // TOAST chunks are not counted, because autovacuum decides by the table's rows.
         let toast = (table.database, table.class.reltoastrelid);
         tx.count_vacuum(toast, Some((0.0, began.elapsed())), 0);
@@ -350,7 +355,7 @@ fn vacuum_toast(
 }
 
 /// Updates the sizes of the table and its indexes in `pg_class`.
-fn note_sizes(
+fn update_relation_sizes(
     tx: Transaction<'_>,
     relation: &Relation,
     heap: &redoubt_access::Heap,
@@ -387,14 +392,14 @@ fn note_sizes(
     Ok(())
 }
 
-pub(crate) fn inform(tx: Transaction<'_>, message: String) {
+pub(crate) fn report_info(tx: Transaction<'_>, message: String) {
     let report = PgError::report(Severity::Info, code::SUCCESSFUL_COMPLETION, message);
     tx.notice(report);
 }
 
 /// Vacuums and/or analyzes one table for autovacuum. Returns the vacuum's summary, if one was run.
-pub fn look_after_table(
-    steps: &mut dyn Steps,
+pub fn autovacuum_table(
+    steps: &mut dyn TransactionSteps,
     relation: &Relation,
     vacuum: bool,
     analyze: bool,
@@ -408,7 +413,7 @@ pub fn look_after_table(
         index_cleanup: None,
         process_toast: true,
         process_main: true,
-        only_database: false,
+        only_database_stats: false,
         buffer_limit_pages: None,
         automatic: true,
         workers: Some(0),
@@ -457,7 +462,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
         index_cleanup: None,
         process_toast: true,
         process_main: true,
-        only_database: false,
+        only_database_stats: false,
         buffer_limit_pages: None,
         automatic: false,
         workers: None,
@@ -477,7 +482,9 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
             // FREEZE has no effect, because rows are never frozen.
             ("freeze", true) => does_work |= option_boolean(element)?,
             ("skip_database_stats", true) if has_stats => does_work |= option_boolean(element)?,
-            ("only_database_stats", true) if has_stats => options.only_database = option_boolean(element)?,
+            ("only_database_stats", true) if has_stats => {
+                options.only_database_stats = option_boolean(element)?
+            }
             ("process_main", true) if Behavior::VacuumProcessMain.is_on() => {
                 options.process_main = option_boolean(element)?
             }
@@ -505,13 +512,13 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if !options.process_toast && tx.refuses(Leniency::VacuumFullWithoutToast) => {
+        true if !options.process_toast && tx.rejects(Leniency::VacuumFullWithoutToast) => {
             refuse("PROCESS_TOAST required with VACUUM FULL")
         }
-        _ if options.only_database && !statement.relations.is_empty() => {
+        _ if options.only_database_stats && !statement.relations.is_empty() => {
             refuse("ONLY_DATABASE_STATS cannot be specified with a list of tables")
         }
-        _ if options.only_database && does_work => {
+        _ if options.only_database_stats && does_work => {
             refuse("ONLY_DATABASE_STATS cannot be specified with other VACUUM options")
         }
         _ => Ok(options),
@@ -520,7 +527,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
 
 /// Returns the autovacuum throttling that a table's cost parameters specify: a number of pages, and the delay after
 /// each such batch.
-fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
+fn cost_delay(table: &Relation) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_LIMIT: f64 = 200.0;
     const PAGE_COST: f64 = 2.0;
     let number = |name| table.option(name)?.parse::<f64>().ok();

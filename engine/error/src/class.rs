@@ -85,7 +85,7 @@ impl PgError {
 ///
 /// # Errors
 /// Fails if `result` is a [transient](PgError::is_transient) error.
-pub fn unless_transient<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
+pub fn propagate_transient<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
     match result {
         Err(error) if error.is_transient() => Err(error),
         other => Ok(other),
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_errors_of_the_input_may_be_ignored() {
+    fn only_input_errors_may_be_ignored() {
         let check = |code, expect| assert_eq!(PgError::new(code, "").is_transient(), expect, "{code}");
         check(code::QUERY_CANCELED, true);
         check(code::LOCK_NOT_AVAILABLE, true);

@@ -8,7 +8,7 @@
 mod class;
 mod sqlstate;
 
-pub use class::{ErrorClass, unless_transient};
+pub use class::{ErrorClass, propagate_transient};
 pub use sqlstate::{SqlState, code};
 
 use std::fmt;
@@ -90,7 +90,7 @@ pub struct Report {
     pub is_hard: bool,
     /// Whether the error reports corruption of stored data. The SQLSTATE alone does not show that: RAISE and remote
     /// servers can produce any code, and temporary files are not stored data.
-    pub is_damage: bool,
+    pub is_corruption: bool,
     /// The location in the server's source code that created the report.
     pub source: Source,
 }
@@ -151,7 +151,7 @@ impl PgError {
             constraint: None,
             internal_query: None,
             is_hard: false,
-            is_damage: false,
+            is_corruption: false,
             source: Source { location: Location::caller(), routine: None },
         }))
     }
@@ -170,17 +170,17 @@ impl PgError {
 
     /// Creates an `XX001` error for corrupted stored data. The corruption is also shown in the server's status.
     #[track_caller]
-    pub fn damaged_data(message: impl Into<String>) -> Self {
+    pub fn data_corrupted(message: impl Into<String>) -> Self {
         let mut error = Self::new(code::DATA_CORRUPTED, message);
-        error.0.is_damage = true;
+        error.0.is_corruption = true;
         error
     }
 
     /// Creates an `XX002` error for a corrupted stored index. The corruption is also shown in the server's status.
     #[track_caller]
-    pub fn damaged_index(message: impl Into<String>) -> Self {
+    pub fn index_corrupted(message: impl Into<String>) -> Self {
         let mut error = Self::new(code::INDEX_CORRUPTED, message);
-        error.0.is_damage = true;
+        error.0.is_corruption = true;
         error
     }
 
@@ -229,19 +229,19 @@ impl PgError {
     }
 
     /// Sets the table name field without a schema name.
-    pub fn table_alone(mut self, table: impl Into<String>) -> Self {
+    pub fn table_without_schema(mut self, table: impl Into<String>) -> Self {
         self.0.table = Some(table.into());
         self
     }
 
     /// Sets only the schema name field.
-    pub fn schema_alone(mut self, schema: impl Into<String>) -> Self {
+    pub fn schema_only(mut self, schema: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());
         self
     }
 
     /// Sets the data type name field without a schema name.
-    pub fn data_type_alone(mut self, data_type: impl Into<String>) -> Self {
+    pub fn data_type_without_schema(mut self, data_type: impl Into<String>) -> Self {
         self.0.data_type = Some(data_type.into());
         self
     }
@@ -262,7 +262,7 @@ impl PgError {
     }
 
     /// Advances the error position by `bytes`, for when the parsed text was a substring of a larger text.
-    pub fn moved_by(mut self, bytes: usize) -> Self {
+    pub fn offset_position(mut self, bytes: usize) -> Self {
         self.0.position = self.0.position.map(|position| position + bytes);
         self
     }

@@ -17,11 +17,11 @@ use std::cmp::Ordering;
 pub(crate) struct CallState {
     state: AggState,
     /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
-    blank: bool,
+    no_trans_value: bool,
     /// The input rows to be sorted, for DISTINCT and ORDER BY.
-    waiting: Option<Box<ExternalSort<SortedRow>>>,
+    sorter: Option<Box<ExternalSort<SortedRow>>>,
     /// The number of bytes by which the state has grown, which are charged to a reservation.
-    grown: usize,
+    reserved_bytes: usize,
     /// The number of rows aggregated into the state.
     rows: u64,
 }
@@ -31,9 +31,9 @@ impl CallState {
         let work = &x.ctx.storage.work;
         CallState {
             state: AggState::Value(call.initial.clone()),
-            blank: call.initial.is_null(),
-            waiting: (!call.order.is_empty()).then(|| Box::new(ExternalSort::new(work, work.sort_bytes))),
-            grown: 0,
+            no_trans_value: call.initial.is_null(),
+            sorter: (!call.order.is_empty()).then(|| Box::new(ExternalSort::new(work, work.sort_bytes))),
+            reserved_bytes: 0,
             rows: 0,
         }
     }
@@ -42,7 +42,7 @@ impl CallState {
 impl CallState {
     /// Drops the state and returns its memory to the reservation.
     pub(crate) fn release(self, held: &mut Reservation) -> PgResult<()> {
-        held.set(held.bytes() - self.grown)
+        held.set(held.bytes() - self.reserved_bytes)
     }
 }
 
@@ -65,8 +65,8 @@ impl<'a> Exec<'a> {
         {
             return Ok(());
         }
-        if let Some(waiting) = &mut state.waiting {
-            return self.keep_for_sort(call, waiting);
+        if let Some(waiting) = &mut state.sorter {
+            return self.add_to_sorter(call, waiting);
         }
         let first = match (&*call.program.steps, call.transition) {
             // A plain column argument is read from its own slot, without copying.
@@ -78,23 +78,23 @@ impl<'a> Exec<'a> {
             _ => self.run(&call.program).map(|_| call.args.index() + 1)?,
         };
         self.transition_from(call, first, state)?;
-        let grown = state.state.grown_bytes();
-        if grown != state.grown {
-            held.set(held.bytes() + grown - state.grown)?;
-            state.grown = grown;
+        let grown = state.state.heap_bytes();
+        if grown != state.reserved_bytes {
+            held.set(held.bytes() + grown - state.reserved_bytes)?;
+            state.reserved_bytes = grown;
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn keep_for_sort(&mut self, call: &'a AggCall, waiting: &mut ExternalSort<SortedRow>) -> PgResult<()> {
+    fn add_to_sorter(&mut self, call: &'a AggCall, waiting: &mut ExternalSort<SortedRow>) -> PgResult<()> {
         self.run(&call.program)?;
         // A strict transition function would skip the row anyway, so it need not be sorted.
         if call.strict && self.has_null_argument(call, call.args.index() + 1) {
             return Ok(());
         }
-        let row = SortedRow::of(self, sort_prefix(self, &call.order), &call.inputs);
-        waiting.push(row, &mut |a, b| self.compare_waiting(call, a, b))
+        let row = SortedRow::from_slots(self, sort_prefix(self, &call.order), &call.inputs);
+        waiting.push(row, &mut |a, b| self.compare_buffered(call, a, b))
     }
 
     /// Runs the transition function on the call's arguments, which must already be computed.
@@ -110,9 +110,9 @@ impl<'a> Exec<'a> {
         }
         state.rows += 1;
         if call.strict {
-            if state.blank {
+            if state.no_trans_value {
                 // The first value becomes the state.
-                state.blank = false;
+                state.no_trans_value = false;
                 state.state = AggState::Value(self.frame[first].clone());
                 return Ok(());
             }
@@ -120,7 +120,7 @@ impl<'a> Exec<'a> {
                 return Ok(());
             }
         }
-        state.blank = false;
+        state.no_trans_value = false;
         self.apply(call, first, (call.transition, call.transition_site), state)
     }
 
@@ -138,7 +138,7 @@ impl<'a> Exec<'a> {
         }
         // The inverse function cannot restore the initial state, which may be NULL.
         if state.rows <= 1 {
-            *state = CallState { grown: state.grown, ..CallState::new(call, self) };
+            *state = CallState { reserved_bytes: state.reserved_bytes, ..CallState::new(call, self) };
             return Ok(true);
         }
         if state.state.is_null() {
@@ -181,21 +181,21 @@ impl<'a> Exec<'a> {
 
     /// Computes a call's result into its slot.
     pub(crate) fn finish_call(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
-        if let Some(mut waiting) = state.waiting.take() {
+        if let Some(mut waiting) = state.sorter.take() {
             match &call.finalizer {
                 Some(finalizer) if call.hypothetical => {
-                    self.place_hypothetical(call, finalizer, state, &mut waiting)?
+                    self.aggregate_hypothetical(call, finalizer, state, &mut waiting)?
                 }
-                _ => self.take_sorted(call, state, &mut waiting)?,
+                _ => self.aggregate_sorted(call, state, &mut waiting)?,
             }
         }
-        let value = self.result(call, state)?;
+        let value = self.current_result(call, state)?;
         self.set(call.out, value);
         Ok(())
     }
 
     /// Returns the result for the current state, which remains usable.
-    pub(crate) fn result(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<Datum> {
+    pub(crate) fn current_result(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<Datum> {
         match &call.finalizer {
             Some(finalizer) => self.finalize(finalizer, state),
             None => state.state.to_datum().ok_or_else(|| {
@@ -228,7 +228,7 @@ impl<'a> Exec<'a> {
 
     /// Compares two buffered input rows by the call's sort keys.
     #[inline(always)]
-    fn compare_waiting(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+    fn compare_buffered(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
         left.prefix.compare(&right.prefix).map_or_else(|| self.compare_inputs(call, left, right), Ok)
     }
 
@@ -246,16 +246,16 @@ impl<'a> Exec<'a> {
     }
 
     /// Aggregates the buffered rows in sort order, skipping duplicates for DISTINCT.
-    fn take_sorted(
+    fn aggregate_sorted(
         &mut self,
         call: &'a AggCall,
         state: &mut CallState,
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
-        rows.finish(&mut |a, b| self.compare_waiting(call, a, b))?;
+        rows.finish(&mut |a, b| self.compare_buffered(call, a, b))?;
         let mut held = self.ctx.storage.work.reserve();
         let mut previous: Option<Box<[Datum]>> = None;
-        while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
+        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered(call, a, b))? {
             self.ctx.check_for_interrupts()?;
             if let Some(equalities) = &call.distinct {
                 if let Some(previous) = &previous
@@ -267,14 +267,14 @@ impl<'a> Exec<'a> {
             }
             row.load(self, &call.inputs);
             self.transition(call, state)?;
-            held.set(state.state.grown_bytes())?;
+            held.set(state.state.heap_bytes())?;
         }
         Ok(())
     }
 
     /// For a hypothetical-set aggregate, passes the transition function how each row compares with the hypothetical row
     /// and with the previous row.
-    fn place_hypothetical(
+    fn aggregate_hypothetical(
         &mut self,
         call: &'a AggCall,
         finalizer: &'a Finalizer,
@@ -282,20 +282,20 @@ impl<'a> Exec<'a> {
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
         let (Transition::State(transition), Expr::Aggregate(written)) = (call.transition, &call.expr) else {
-            return self.take_sorted(call, state, rows);
+            return self.aggregate_sorted(call, state, rows);
         };
         self.run(&finalizer.direct)?;
         let first = finalizer.args.index() + 1 + written.direct_args - call.order.len();
-        rows.finish(&mut |a, b| self.compare_waiting(call, a, b))?;
+        rows.finish(&mut |a, b| self.compare_buffered(call, a, b))?;
         let mut previous = None;
-        while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
+        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered(call, a, b))? {
             self.ctx.check_for_interrupts()?;
             let mut order = Ordering::Equal;
             for (key, (own, asked)) in call.order.iter().zip(row.values.iter().zip(&self.frame[first..])) {
                 order = order.then(compare_key(self, key, own, asked)?);
             }
             let differs = match &previous {
-                Some(previous) => self.compare_waiting(call, previous, row)?.is_ne(),
+                Some(previous) => self.compare_buffered(call, previous, row)?.is_ne(),
                 None => true,
             };
             transition(

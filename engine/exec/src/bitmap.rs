@@ -10,26 +10,26 @@ use redoubt_access::Tid;
 #[derive(Debug, Default)]
 pub(crate) struct Bitmap {
     /// The bitmap words. Once normalised, they are in ascending order, and a lossy page has only one.
-    words: Vec<Word>,
+    words: Vec<BitmapWord>,
     /// The number of words already consumed by `pop`.
-    taken: usize,
+    consumed: usize,
     /// The set is normalised automatically when it has more words than this, which bounds its memory.
     max_words: usize,
     /// The maximum number of exact (not lossy) pages.
-    exact_max: usize,
-    exact: usize,
+    max_exact_pages: usize,
+    exact_pages: usize,
 }
 
 /// The bits for 64 slots of one page. Bit `n` represents slot `64 * (number - 1) + n`.
 #[derive(Clone, Copy, Debug)]
-struct Word {
+struct BitmapWord {
     block: u32,
     number: u16,
     bits: u64,
 }
 
-impl Word {
-    fn place(&self) -> u64 {
+impl BitmapWord {
+    fn sort_key(&self) -> u64 {
         u64::from(self.block) << 16 | u64::from(self.number)
     }
 
@@ -44,24 +44,24 @@ const LOSSY: u16 = 0;
 const PAGE_BYTES: usize = 96;
 /// Unordered rows take a word each until the set is normalised, so that is done at this many words even if memory is
 /// plentiful.
-const UNSETTLED_WORDS: usize = 1 << 16;
+const MAX_UNSORTED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 
 impl Bitmap {
     /// Creates an empty set that uses about `bytes` of memory before it becomes lossy.
     pub(crate) fn new(bytes: usize) -> Self {
-        let exact_max = (bytes / PAGE_BYTES).max(16);
+        let max_exact_pages = (bytes / PAGE_BYTES).max(16);
         Bitmap {
             words: Vec::with_capacity(32),
-            taken: 0,
-            max_words: exact_max.min(UNSETTLED_WORDS),
-            exact_max,
-            exact: 0,
+            consumed: 0,
+            max_words: max_exact_pages.min(MAX_UNSORTED_WORDS),
+            max_exact_pages,
+            exact_pages: 0,
         }
     }
 
-    fn pages(&self) -> impl Iterator<Item = &[Word]> {
-        self.words[self.taken..].chunk_by(|a, b| a.block == b.block)
+    fn pages(&self) -> impl Iterator<Item = &[BitmapWord]> {
+        self.words[self.consumed..].chunk_by(|a, b| a.block == b.block)
     }
 
     /// Returns the block numbers of the remaining pages, in order.
@@ -77,7 +77,7 @@ impl Bitmap {
     /// Adds a row.
     #[inline]
     pub(crate) fn insert(&mut self, tid: Tid) {
-        self.add(Word {
+        self.add(BitmapWord {
             block: tid.block,
             number: tid.slot / WORD_BITS + 1,
             bits: 1 << (tid.slot % WORD_BITS),
@@ -86,31 +86,31 @@ impl Bitmap {
 
     /// Adds whole pages, as lossy entries.
     pub(crate) fn insert_pages(&mut self, blocks: std::ops::Range<u32>) {
-        blocks.for_each(|block| self.add(Word { block, number: LOSSY, bits: 0 }));
+        blocks.for_each(|block| self.add(BitmapWord { block, number: LOSSY, bits: 0 }));
     }
 
     #[inline]
-    fn add(&mut self, word: Word) {
+    fn add(&mut self, word: BitmapWord) {
         match self.words.last_mut() {
-            Some(last) if last.place() == word.place() => last.bits |= word.bits,
+            Some(last) if last.sort_key() == word.sort_key() => last.bits |= word.bits,
             _ => self.words.push(word),
         }
         if self.words.len() > self.max_words {
-            self.settle();
+            self.normalize();
         }
     }
 
     /// Sorts and merges the words. If the set exceeds its limit, makes enough pages lossy to leave space for growth.
-    pub(crate) fn settle(&mut self) {
-        self.words.sort_by_key(Word::place);
+    pub(crate) fn normalize(&mut self) {
+        self.words.sort_by_key(BitmapWord::sort_key);
         self.merge_words();
-        if self.exact > self.exact_max {
+        if self.exact_pages > self.max_exact_pages {
             let pages =
                 self.words.chunk_by_mut(|a, b| a.block == b.block).filter(|page| page[0].number != LOSSY);
-            pages.take(self.exact - self.exact_max / 2).for_each(|page| page[0].number = LOSSY);
+            pages.take(self.exact_pages - self.max_exact_pages / 2).for_each(|page| page[0].number = LOSSY);
             self.merge_words();
         }
-        self.max_words = self.exact_max.min(UNSETTLED_WORDS).max(2 * self.words.len());
+        self.max_words = self.max_exact_pages.min(MAX_UNSORTED_WORDS).max(2 * self.words.len());
     }
 
     fn merge_words(&mut self) {
@@ -119,11 +119,11 @@ impl Bitmap {
             kept.bits |= if is_covered { word.bits } else { 0 };
             is_covered
         });
-        self.exact = self.pages().filter(|page| page[0].number != LOSSY).count();
+        self.exact_pages = self.pages().filter(|page| page[0].number != LOSSY).count();
     }
 
     /// Adds all rows of another set.
-    pub(crate) fn unite(&mut self, other: Bitmap) {
+    pub(crate) fn union_with(&mut self, other: Bitmap) {
         other.words.into_iter().for_each(|word| self.add(word));
     }
 
@@ -139,7 +139,7 @@ impl Bitmap {
                 (LOSSY, _) => common.extend_from_slice(with),
                 _ => common.extend(page.iter().filter_map(|word| {
                     let bits = word.bits & with.iter().find(|with| with.number == word.number)?.bits;
-                    (bits != 0).then_some(Word { bits, ..*word })
+                    (bits != 0).then_some(BitmapWord { bits, ..*word })
                 })),
             }
         }
@@ -148,7 +148,7 @@ impl Bitmap {
 
     /// Whether the set has no rows.
     pub(crate) fn is_empty(&self) -> bool {
-        self.words.len() == self.taken
+        self.words.len() == self.consumed
     }
 
     /// Removes the lowest-numbered page and returns its block number. Fills `rows` with its TIDs in ascending order, or
@@ -156,13 +156,13 @@ impl Bitmap {
     #[inline]
     pub(crate) fn pop(&mut self, rows: &mut Vec<Tid>) -> Option<u32> {
         rows.clear();
-        let block = self.words.get(self.taken)?.block;
-        while let Some(mut word) = self.words.get(self.taken).copied().filter(|word| word.block == block) {
+        let block = self.words.get(self.consumed)?.block;
+        while let Some(mut word) = self.words.get(self.consumed).copied().filter(|word| word.block == block) {
             while word.number != LOSSY && word.bits != 0 {
                 rows.push(Tid::new(block, word.first_slot()));
                 word.bits &= word.bits - 1;
             }
-            self.taken += 1;
+            self.consumed += 1;
         }
         Some(block)
     }
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    fn numbers(seed: u64, len: usize, blocks: u64) -> Vec<(u32, u16)> {
+    fn random_tids(seed: u64, len: usize, blocks: u64) -> Vec<(u32, u16)> {
         let mut state = seed;
         let mut next = |range: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -185,7 +185,7 @@ mod tests {
     fn bitmap(rows: &[(u32, u16)], bytes: usize) -> Bitmap {
         let mut map = Bitmap::new(bytes);
         rows.iter().for_each(|(block, slot)| map.insert(Tid::new(*block, *slot)));
-        map.settle();
+        map.normalize();
         map
     }
 
@@ -202,14 +202,14 @@ mod tests {
     }
 
     #[test]
-    fn sets_of_places_unite_and_intersect() {
+    fn union_and_intersection_match_ordinary_sets() {
         for seed in 0..40 {
-            let (a, b) = (numbers(seed, 300, 20), numbers(seed + 1000, 300, 20));
+            let (a, b) = (random_tids(seed, 300, 20), random_tids(seed + 1000, 300, 20));
             let (set_a, set_b): (BTreeSet<_>, BTreeSet<_>) =
                 (a.iter().copied().collect(), b.iter().copied().collect());
             let mut union = bitmap(&a, 1 << 20);
-            union.unite(bitmap(&b, 1 << 20));
-            union.settle();
+            union.union_with(bitmap(&b, 1 << 20));
+            union.normalize();
             assert_eq!(members(union), set_a.union(&set_b).copied().collect());
             let mut both = bitmap(&a, 1 << 20);
             both.intersect(&bitmap(&b, 1 << 20));
@@ -218,16 +218,16 @@ mod tests {
     }
 
     #[test]
-    fn a_set_beyond_its_limit_loses_no_row() {
+    fn lossy_bitmap_loses_no_rows() {
         for seed in 0..20 {
-            let (a, b) = (numbers(seed, 500, 200), numbers(seed + 1000, 500, 200));
+            let (a, b) = (random_tids(seed, 500, 200), random_tids(seed + 1000, 500, 200));
             let (set_a, set_b): (BTreeSet<_>, BTreeSet<_>) =
                 (a.iter().copied().collect(), b.iter().copied().collect());
             let mut union = bitmap(&a, 0);
-            assert!(union.exact <= 16);
-            union.unite(bitmap(&b, 0));
-            union.settle();
-            assert!(union.exact <= 16);
+            assert!(union.exact_pages <= 16);
+            union.union_with(bitmap(&b, 0));
+            union.normalize();
+            assert!(union.exact_pages <= 16);
             assert!(members(union).is_superset(&set_a.union(&set_b).copied().collect()));
             let mut both = bitmap(&a, 0);
             both.intersect(&bitmap(&b, 1 << 20));

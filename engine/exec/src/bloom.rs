@@ -11,12 +11,12 @@ use redoubt_access::{BTreeScan, Direction, KeyRange};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, hash_words};
 use redoubt_plan::bloom::BloomLayout;
-use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
 
 /// Appends a row's index key to `out`.
-pub(crate) fn key<'v>(
-    index: &IndexFacts,
+pub(crate) fn encode_key<'v>(
+    index: &IndexInfo,
     layout: &BloomLayout,
     env: &dyn Env,
     values: impl Iterator<Item = &'v Datum>,
@@ -41,8 +41,8 @@ pub(crate) fn key<'v>(
 ///
 /// # Errors
 /// `XX002` for a corrupt key, and any error from the hash functions.
-pub fn is_bloom_key_of(
-    index: &IndexFacts,
+pub fn bloom_key_matches(
+    index: &IndexInfo,
     layout: &BloomLayout,
     env: &dyn Env,
     values: &[Datum],
@@ -55,7 +55,7 @@ pub fn is_bloom_key_of(
             hashes.push((at, hash_code(&part.hash_functions, column, (key_type(column), value), env)?));
         }
     }
-    Ok(key.ends_with(&Probe::like(key, layout.columns.len(), &hashes)?.signature))
+    Ok(key.ends_with(&SearchSignature::for_parameters_of(key, layout.columns.len(), &hashes)?.signature))
 }
 
 /// Adds the rows that may satisfy the conditions to `bitmap`, and returns their number.
@@ -75,16 +75,18 @@ pub(crate) fn search<'a>(
         let functions = &layout.columns[at].hash_functions;
         hashes.push((at, hash_code(functions, &node.index.columns[at], (*type_oid, value), env)?));
     }
-    storage.index_locks(node.relid, &node.index)?.all();
+    storage.index_locks(node.relid, &node.index)?.lock_all();
     let mut scan = BTreeScan::new(storage.open_index(node.index.storage)?, KeyRange::all());
-    let (mut probes, mut found) = (Vec::<Probe>::new(), 0);
+    let (mut probes, mut found) = (Vec::<SearchSignature>::new(), 0);
     while let Some(entry) = scan.next(Direction::Forward)? {
         x.ctx.check_for_interrupts()?;
-        let probe = match probes.iter().position(|probe| probe.fits(entry.key)) {
+        let probe = match probes.iter().position(|probe| probe.has_same_parameters(entry.key)) {
             Some(at) => &probes[at],
-            None => probes.push_mut(Probe::like(entry.key, layout.columns.len(), &hashes)?),
+            None => {
+                probes.push_mut(SearchSignature::for_parameters_of(entry.key, layout.columns.len(), &hashes)?)
+            }
         };
-        if entry.key[probe.runs.len()..]
+        if entry.key[probe.parameters.len()..]
             .iter()
             .zip(&probe.signature)
             .all(|(has, needs)| has & needs == *needs)
@@ -97,28 +99,28 @@ pub(crate) fn search<'a>(
 }
 
 /// The signature bits that a search requires in entries built with one set of parameters.
-struct Probe {
-    runs: Vec<u8>,
+struct SearchSignature {
+    parameters: Vec<u8>,
     signature: Vec<u8>,
 }
 
-impl Probe {
-    fn like(key: &[u8], columns: usize, hashes: &[(usize, u32)]) -> PgResult<Probe> {
+impl SearchSignature {
+    fn for_parameters_of(key: &[u8], columns: usize, hashes: &[(usize, u32)]) -> PgResult<SearchSignature> {
         let (mut bits, mut rest) = (Vec::new(), key);
         while bits.len() < columns {
             let &[count, each, _, ..] = rest else {
-                return Err(PgError::damaged_index("an entry of a bloom index is damaged"));
+                return Err(PgError::index_corrupted("an entry of a bloom index is damaged"));
             };
             bits.extend(std::iter::repeat_n(each, count.into()));
             rest = &rest[2..];
         }
         let mut signature = vec![0; rest.len()];
         hashes.iter().for_each(|&(column, hash)| set_bits(&mut signature, column, hash, bits[column]));
-        Ok(Probe { runs: key[..key.len() - rest.len()].to_vec(), signature })
+        Ok(SearchSignature { parameters: key[..key.len() - rest.len()].to_vec(), signature })
     }
 
-    fn fits(&self, key: &[u8]) -> bool {
-        key.len() == self.runs.len() + self.signature.len() && key.starts_with(&self.runs)
+    fn has_same_parameters(&self, key: &[u8]) -> bool {
+        key.len() == self.parameters.len() + self.signature.len() && key.starts_with(&self.parameters)
     }
 }
 

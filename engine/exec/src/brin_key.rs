@@ -3,10 +3,10 @@
 use crate::index_key::{encode_column, key_type};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinClass, BrinTest, bound};
-use redoubt_functions::{Datum, Env, neighbours};
-use redoubt_plan::facts::IndexColumn;
+use redoubt_functions::{Datum, Env, cross_type_bounds};
+use redoubt_plan::metadata::IndexColumn;
 
-const EQUAL: u8 = 3;
+const EQUAL_STRATEGY: u8 = 3;
 
 /// Returns the key of a non-NULL value. Equal integers of different widths have the same key.
 pub(crate) fn key(class: BrinClass, column: &IndexColumn, value: &Datum) -> PgResult<Vec<u8>> {
@@ -22,14 +22,14 @@ pub(crate) fn key(class: BrinClass, column: &IndexColumn, value: &Datum) -> PgRe
     Ok(key)
 }
 
-pub(crate) fn test(
+pub(crate) fn condition_test(
     class: BrinClass,
     column: &IndexColumn,
     strategy: u8,
     value: &Datum,
     env: &dyn Env,
 ) -> PgResult<BrinTest> {
-    let around = neighbours(value, key_type(column), env).unwrap_or_default();
+    let around = cross_type_bounds(value, key_type(column), env).unwrap_or_default();
     let [low, high] = [around.first(), around.last()].map(|end| key(class, column, end.unwrap_or(value)));
     Ok(match (class, strategy) {
         // These strategies compare ranges by sort order, about which their union says nothing.
@@ -37,8 +37,8 @@ pub(crate) fn test(
         (BrinClass::Inclusion(_), _) => BrinTest::Operator(strategy.into(), low?),
         (BrinClass::Bloom(..), _) => BrinTest::Equal(low?),
         // Even `<` and `>` include the bound, because other values may map to the same bound.
-        (_, ..EQUAL) => BrinTest::Between(0..=bound(&high?)),
-        (_, EQUAL) => BrinTest::Between(bound(&low?)..=bound(&high?)),
+        (_, ..EQUAL_STRATEGY) => BrinTest::Between(0..=bound(&high?)),
+        (_, EQUAL_STRATEGY) => BrinTest::Between(bound(&low?)..=bound(&high?)),
         _ => BrinTest::Between(bound(&low?)..=u128::MAX),
     })
 }

@@ -17,14 +17,14 @@ impl<'a> Exec<'a> {
     /// # Errors
     /// `23502`, `23514`, and any error from evaluating the expressions.
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
-        for (at, attr) in node.rules.desc.attrs.iter().enumerate() {
+        for (at, attr) in node.write_info.desc.attrs.iter().enumerate() {
             let value = &mut self.frame[node.new_row.plus(at).index()];
-            value.conform(self.ctx.env)?;
+            value.upgrade_composites(self.ctx.env)?;
             if attr.not_null && !attr.dropped && value.is_null() && !attr.is_virtual() {
                 return Err(self.not_null_violation(node, table, at));
             }
         }
-        for (attno, value) in &node.required {
+        for (attno, value) in &node.not_null_virtuals {
             if self.value(value)?.is_null() {
                 return Err(self.not_null_violation(node, table, *attno as usize - 1));
             }
@@ -36,7 +36,7 @@ impl<'a> Exec<'a> {
                 let error = PgError::new(code::CHECK_VIOLATION, message)
                     .table(&*table.schema, &*table.name)
                     .constraint(&**name);
-                return Err(self.with_row(node, error));
+                return Err(self.add_failing_row_detail(node, error));
             }
         }
         self.check_partition(node, &table.name).map_err(|error| error.table(&*table.schema, &*table.name))
@@ -63,7 +63,8 @@ impl<'a> Exec<'a> {
         for (view, check) in &node.view_checks {
             if !is_true(self.value(check)?) {
                 let message = format!("new row violates check option for view \"{view}\"");
-                return Err(self.with_row(node, PgError::new(code::WITH_CHECK_OPTION_VIOLATION, message)));
+                return Err(self
+                    .add_failing_row_detail(node, PgError::new(code::WITH_CHECK_OPTION_VIOLATION, message)));
             }
         }
         Ok(())
@@ -78,12 +79,12 @@ impl<'a> Exec<'a> {
             return Ok(());
         }
         let message = format!("new row for relation \"{name}\" violates partition constraint");
-        Err(self.with_row(node, PgError::new(code::CHECK_VIOLATION, message)))
+        Err(self.add_failing_row_detail(node, PgError::new(code::CHECK_VIOLATION, message)))
     }
 
     /// Whether the new row satisfies the partition constraint in the plan.
     pub(crate) fn belongs_to_partition(&mut self, node: &'a ModifyTable) -> PgResult<bool> {
-        match &node.partition {
+        match &node.partition_check {
             Some(condition) => Ok(!matches!(self.value(condition)?, Datum::Bool(false))),
             None => Ok(true),
         }
@@ -92,17 +93,17 @@ impl<'a> Exec<'a> {
     /// Whether the new row satisfies the current partition constraint, if that has been narrowed since planning.
     fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
-        if !node.rules.relation.class.relispartition || !relations.is_narrowed(node.relid) {
+        if !node.write_info.relation.class.relispartition || !relations.is_narrowed(node.relid) {
             return Ok(true);
         }
-        let Some(rules) = relations.rules_of(node.relid)? else { return Ok(true) };
-        let mut bound = relations.compile(&Expr::And(rules.partition.clone()), &rules.desc)?;
-        bound.evaluate(self.ctx, &self.whole_row(node, node.new_row)?)?;
+        let Some(rules) = relations.table_rules(node.relid)? else { return Ok(true) };
+        let mut bound = relations.compile(&Expr::And(rules.partition_constraint.clone()), &rules.desc)?;
+        bound.evaluate(self.ctx, &self.detoasted_row(node, node.new_row)?)?;
         Ok(!matches!(bound.output(0), Datum::Bool(false)))
     }
 
     fn not_null_violation(&self, node: &ModifyTable, table: &OpenTable, at: usize) -> PgError {
-        let column = &node.rules.desc.attrs[at].name;
+        let column = &node.write_info.desc.attrs[at].name;
         let message = format!(
             "null value in column \"{column}\" of relation \"{}\" violates not-null constraint",
             table.name
@@ -110,10 +111,10 @@ impl<'a> Exec<'a> {
         let error = PgError::new(code::NOT_NULL_VIOLATION, message)
             .table(&*table.schema, &*table.name)
             .column(&**column);
-        self.with_row(node, error)
+        self.add_failing_row_detail(node, error)
     }
 
-    fn with_row(&self, node: &ModifyTable, error: PgError) -> PgError {
+    fn add_failing_row_detail(&self, node: &ModifyTable, error: PgError) -> PgError {
         match self.row_text(node) {
             Ok(Some(row)) => error.detail(format!("Failing row contains {row}.")),
             Ok(None) => error,
@@ -125,9 +126,9 @@ impl<'a> Exec<'a> {
     /// whole table but can read, or has written, those columns (`ExecBuildSlotValueDescription`).
     fn row_text(&self, node: &ModifyTable) -> PgResult<Option<String>> {
         // For a partition or child table, columns are shown in the layout of the statement's target table.
-        let rules = node.named.as_ref().unwrap_or(&node.rules);
+        let rules = node.root_write_info.as_ref().unwrap_or(&node.write_info);
         let relations = self.ctx.storage.relations;
-        if relations.is_under_policies(rules.relid)? {
+        if relations.is_subject_to_policies(rules.relid)? {
             return Ok(None);
         }
         let may_read_all = relations.may_read(rules.relid, &[])?;
@@ -143,12 +144,12 @@ impl<'a> Exec<'a> {
             if !may_read_all && !written.contains(&attno) && !relations.may_read(rules.relid, &[attno])? {
                 continue;
             }
-            let slot = node.shown.get(live).map_or_else(|| node.new_row.plus(at), |(slot, _)| *slot);
+            let slot = node.error_columns.get(live).map_or_else(|| node.new_row.plus(at), |(slot, _)| *slot);
             names.push(&column.name);
             values.push(if column.is_virtual() {
                 "virtual".into()
             } else {
-                value_text(self.ctx, column.type_oid, &*self.complete_value(slot)?)
+                value_text(self.ctx, column.type_oid, &*self.detoasted_value(slot)?)
             });
         }
         Ok(match (may_read_all, values.join(", ")) {

@@ -4,18 +4,18 @@ use crate::foreign::{ForeignChange, ForeignProgress, ForeignRead};
 use crate::offload::Offload;
 use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
-use crate::spill::Work;
-use crate::triggers::Fired;
-use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, Nearest};
-use redoubt_access::{InsertOptions, LongValues};
+use crate::spill::WorkLimits;
+use crate::triggers::TriggerFiring;
+use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, VectorIndex};
+use redoubt_access::{InsertOptions, ToastOptions};
 use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_plan::Plan;
-use redoubt_plan::facts::ForeignKey;
-use redoubt_plan::facts::{IndexFacts, IndexForm, PgTrigger, Relation, TableRules};
+use redoubt_plan::metadata::ForeignKey;
+use redoubt_plan::metadata::{IndexForm, IndexInfo, PgTrigger, Relation, TableWriteInfo};
 use redoubt_txn::{LockMode, Snapshot, Txn};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub struct Storage<'a> {
     /// Opens tables by OID.
     pub relations: &'a dyn Relations,
     /// The statement's limits for memory and temporary files.
-    pub work: Work,
+    pub work: WorkLimits,
     /// The executor that runs offloaded subtrees. `None` if plans are never offloaded.
     pub offload: Option<&'a dyn Offload>,
 }
@@ -60,13 +60,13 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if locking or reading pages fails.
-    fn lock_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
+    fn lock_and_check_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
     /// Whether a new partition has taken over values from this default partition since a running statement was planned.
     fn is_narrowed(&self, partition: Oid) -> bool;
 
     /// Whether other transactions have changed the catalogs since the statement began.
-    fn has_old_catalogs(&self) -> bool;
+    fn has_stale_catalogs(&self) -> bool;
 
     /// Calls `run` with a context that reads rows under `snapshot` and sees the current catalogs.
     ///
@@ -79,7 +79,7 @@ pub trait Relations {
     ) -> PgResult<()>;
 
     /// Records changed rows in the table's statistics.
-    fn count_changes(&self, relid: Oid, changes: crate::Changes);
+    fn count_changes(&self, relid: Oid, changes: crate::ChangeCounts);
 
     /// Returns the transaction's scan counters.
     fn scans(&self) -> crate::TransactionScans;
@@ -102,7 +102,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    fn is_under_policies(&self, _relid: Oid) -> PgResult<bool> {
+    fn is_subject_to_policies(&self, _relid: Oid) -> PgResult<bool> {
         Ok(false)
     }
 
@@ -183,7 +183,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>>;
+    fn table_rules(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>>;
 
     /// Compiles an expression over a table's row.
     ///
@@ -192,7 +192,7 @@ pub trait Relations {
     fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator>;
 
     /// Returns the events deferred to the end of the transaction.
-    fn deferred(&self) -> &RefCell<DeferredEvents>;
+    fn deferred_events(&self) -> &RefCell<DeferredEvents>;
 
     /// Returns a function's volatility and side effects, or `None` if it has been dropped.
     ///
@@ -213,15 +213,15 @@ pub trait Relations {
     ///
     /// # Errors
     /// Returns any error from evaluating the condition.
-    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool>;
+    fn trigger_condition_passes(&self, firing: &TriggerFiring<'_>) -> PgResult<bool>;
 
     /// Runs a trigger's function. A BEFORE or INSTEAD OF trigger returns the row to continue with, or `None` to skip
     /// the change.
     ///
     /// # Errors
     /// Any error from the function, or `0A000` if this context cannot run triggers.
-    fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
-        Err(PgError::unsupported(format!("trigger \"{}\"", fired.trigger.tgname)))
+    fn fire(&self, firing: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
+        Err(PgError::unsupported(format!("trigger \"{}\"", firing.trigger.tgname)))
     }
 }
 
@@ -236,21 +236,21 @@ pub(crate) enum OpenIndex {
     /// A BRIN index, with one entry for each block range.
     Brin(Brin),
     /// A vector index: an HNSW graph or IVFFlat lists.
-    Nearest(Box<Nearest>),
+    Vector(Box<VectorIndex>),
 }
 
 impl Storage<'_> {
     /// Opens an index for inserting entries.
-    pub(crate) fn open_for_entries(&self, index: &IndexFacts) -> PgResult<OpenIndex> {
+    pub(crate) fn open_for_insert(&self, index: &IndexInfo) -> PgResult<OpenIndex> {
         Ok(match &index.form {
-            IndexForm::Searched(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
-            IndexForm::Inverted(_) => OpenIndex::Gin(self.open_index(index.storage)?),
-            IndexForm::Summarized(layout) => {
+            IndexForm::Gist(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
+            IndexForm::Gin(_) => OpenIndex::Gin(self.open_index(index.storage)?),
+            IndexForm::Brin(layout) => {
                 OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, layout: layout.clone() })
             }
-            &IndexForm::Nearest { method, class, .. } => {
+            &IndexForm::Vector { method, class, .. } => {
                 let tree = self.open_index(index.storage)?;
-                OpenIndex::Nearest(Box::new(Nearest::new(tree, method, class, self.work.hash_bytes)))
+                OpenIndex::Vector(Box::new(VectorIndex::new(tree, method, class, self.work.hash_bytes)))
             }
             _ => {
                 let tree = self.open_index(index.storage)?;
@@ -283,13 +283,13 @@ pub struct OpenTable {
     /// How full insertions may make a page, in percent.
     pub fillfactor: u8,
     /// The table's TOAST options.
-    pub long_values: LongValues,
+    pub toast_options: ToastOptions,
 }
 
 impl OpenTable {
     /// Returns the options for inserting rows into the table.
     pub fn insert_options(&self) -> InsertOptions<'_> {
-        InsertOptions { fillfactor: self.fillfactor, long_values: Some(&self.long_values), appends: false }
+        InsertOptions { fillfactor: self.fillfactor, toast: Some(&self.toast_options), append_only: false }
     }
 }
 

@@ -12,17 +12,17 @@ use redoubt_access::{
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, TupleDesc, types};
-use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
+use redoubt_plan::metadata::{IndexColumn, IndexForm, IndexInfo};
 use redoubt_txn::Xid;
 
 /// An existing row that conflicts with a new one.
-pub struct Rival {
+pub struct ConflictingRow {
     /// The TID of its live version.
     pub tid: Tid,
     /// Its values for the index's columns.
     pub values: Vec<Datum>,
     /// The in-progress transaction, if any, whose outcome decides whether the row is live.
-    pub undecided: Option<Xid>,
+    pub in_progress_xid: Option<Xid>,
 }
 
 /// Searches for a row, other than `own`, that conflicts with these values of the index's columns. `read` extracts the
@@ -30,14 +30,14 @@ pub struct Rival {
 ///
 /// # Errors
 /// Fails if reading rows fails or an operator raises an error.
-pub fn find_rival(
+pub fn find_conflicting_row(
     ctx: &ExecContext<'_>,
-    index: &IndexFacts,
+    index: &IndexInfo,
     heap: &Heap,
     values: &[Datum],
     own: Tid,
     read: &mut dyn FnMut(TupleRef<'_>) -> PgResult<Vec<Datum>>,
-) -> PgResult<Option<Rival>> {
+) -> PgResult<Option<ConflictingRow>> {
     let keys = &values[..index.key_columns];
     // An empty period overlaps nothing, so it would let duplicates in.
     if let Some((column, table)) = &index.period
@@ -52,46 +52,46 @@ pub fn find_rival(
     if keys.iter().any(Datum::is_null) {
         return Ok(None);
     }
-    let mut search = RivalSearch::new(ctx, index, keys)?;
+    let mut search = ConflictSearch::new(ctx, index, keys)?;
     let mut buf = FetchBuf::default();
     while let Some(root) = search.next_tid()? {
         ctx.check_for_interrupts()?;
         if root == own {
             continue;
         }
-        let (tid, undecided) = match heap.liveness(ctx.storage.txn, root)? {
+        let (tid, in_progress_xid) = match heap.liveness(ctx.storage.txn, root)? {
             Liveness::Dead => continue,
             Liveness::Live(tid) => (tid, None),
-            Liveness::Undecided(xid, tid) => (tid, Some(xid)),
+            Liveness::InProgress(xid, tid) => (tid, Some(xid)),
         };
         // A row that has been removed in the meantime cannot conflict.
         if !heap.fetch_any(tid, &mut buf)? {
             continue;
         }
         let found = read(buf.tuple())?;
-        if excludes(ctx, index, keys, &found)? {
-            return Ok(Some(Rival { tid, values: found, undecided }));
+        if rows_conflict(ctx, index, keys, &found)? {
+            return Ok(Some(ConflictingRow { tid, values: found, in_progress_xid }));
         }
     }
     Ok(None)
 }
 
 /// An index search for the rows that may conflict with a new one.
-pub enum RivalSearch {
+pub enum ConflictSearch {
     /// A GiST search with the constraint's operators.
     Gist(Box<GistSearch>),
     /// An equality search. Equality is the only B-tree or hash operator that is its own commutator.
     Equal(Box<BTreeScan>),
 }
 
-impl RivalSearch {
+impl ConflictSearch {
     /// Starts a search for a row with these key values, none of which may be NULL.
-    pub fn new(ctx: &ExecContext<'_>, index: &IndexFacts, keys: &[Datum]) -> PgResult<RivalSearch> {
-        let IndexForm::Searched(columns) = &index.form else {
+    pub fn new(ctx: &ExecContext<'_>, index: &IndexInfo, keys: &[Datum]) -> PgResult<ConflictSearch> {
+        let IndexForm::Gist(columns) = &index.form else {
             let mut key = Vec::new();
             encode_key(index, ctx.env, keys.iter(), &mut key)?;
             let tree = ctx.storage.open_index(index.storage)?;
-            return Ok(RivalSearch::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
+            return Ok(ConflictSearch::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
         };
         let mut conditions = Vec::with_capacity(keys.len());
         for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
@@ -105,20 +105,25 @@ impl RivalSearch {
             conditions.push(GistCondition { column, test });
         }
         let tree = ctx.storage.open_gist(index.storage)?;
-        Ok(RivalSearch::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
+        Ok(ConflictSearch::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
     }
 
     /// Returns the root TID of the next candidate row's HOT chain.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         match self {
-            RivalSearch::Gist(search) => search.next_tid(),
-            RivalSearch::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
+            ConflictSearch::Gist(search) => search.next_tid(),
+            ConflictSearch::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
         }
     }
 }
 
 /// Whether all of the constraint's operators are true for the two rows.
-pub fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Datum]) -> PgResult<bool> {
+pub fn rows_conflict(
+    ctx: &ExecContext<'_>,
+    index: &IndexInfo,
+    new: &[Datum],
+    old: &[Datum],
+) -> PgResult<bool> {
     for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
         let arg_types = [operator.type_oid; 2];
         let collation = index.columns[at].collation;

@@ -2,9 +2,9 @@
 
 use crate::context::ExecContext;
 use crate::cte::CteState;
-use crate::instrument::Meter;
+use crate::instrument::Instrumentation;
 use crate::interpret::ArrayCache;
-use crate::late_values::UnreadSources;
+use crate::lazy_detoast::ToastSources;
 use crate::node::PlanState;
 use crate::recheck::Candidates;
 use crate::referential::EventQueue;
@@ -12,7 +12,7 @@ use crate::sent_texts::SentTexts;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
 use crate::table::TableRow;
-use crate::triggers::Touched;
+use crate::triggers::TableTriggerState;
 use redoubt_access::Tid;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub(crate) struct Runtime {
     pub frame: Vec<Datum>,
-    pub arrays: Vec<Option<ArrayCache>>,
+    pub array_caches: Vec<Option<ArrayCache>>,
     pub subplans: Vec<Option<Box<SubPlanState>>>,
     pub ctes: Vec<Option<Box<CteState>>>,
     /// The working tables of recursive WITH queries.
@@ -38,12 +38,12 @@ pub(crate) struct Runtime {
     /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
     /// The tables with triggers that the statement changes.
-    pub touched: Vec<Touched>,
+    pub trigger_tables: Vec<TableTriggerState>,
     /// The instrumentation for EXPLAIN ANALYZE.
-    pub meter: Option<Box<Meter>>,
+    pub instrumentation: Option<Box<Instrumentation>>,
     /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck: Option<Arc<Snapshot>>,
-    pub unread_sources: UnreadSources,
+    pub toast_sources: ToastSources,
 }
 
 impl Runtime {
@@ -51,40 +51,40 @@ impl Runtime {
     fn reset(&mut self, plan: &Plan) {
         let Runtime {
             frame,
-            arrays,
+            array_caches,
             subplans,
             ctes,
             work_tables,
             processed,
             events,
-            touched,
-            meter,
+            trigger_tables,
+            instrumentation,
             crosscheck,
-            unread_sources,
+            toast_sources,
         } = self;
         for (slot, first) in frame.iter_mut().zip(&plan.frame) {
             if first.is_null() { slot.set(Datum::Null) } else { slot.set_copy(first) }
         }
-        arrays.fill_with(|| None);
+        array_caches.fill_with(|| None);
         subplans.iter_mut().flatten().for_each(|subplan| subplan.reset(plan));
         ctes.fill_with(|| None);
         work_tables.fill_with(TupleStore::default);
-        (*processed, *meter, *crosscheck) = (0, None, None);
+        (*processed, *instrumentation, *crosscheck) = (0, None, None);
         if !events.is_unused() {
             *events = EventQueue::default();
         }
-        touched.clear();
-        if !unread_sources.is_empty() {
-            unread_sources.clear();
+        trigger_tables.clear();
+        if !toast_sources.is_empty() {
+            toast_sources.clear();
         }
     }
 }
 
 /// A callback that receives each result row.
-pub type EachRow<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
+pub type RowCallback<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
 
 /// Like [`RowCallback`], but also receives the text columns that were not converted to datums.
-pub type EachSentRow<'a> = &'a mut dyn FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>;
+pub type SentRowCallback<'a> = &'a mut dyn FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>;
 
 /// An execution while it is running: its plan, context and frame.
 pub(crate) struct Exec<'a> {
@@ -93,7 +93,7 @@ pub(crate) struct Exec<'a> {
     pub shared_plan: Option<&'a Arc<Plan>>,
     pub ctx: &'a ExecContext<'a>,
     pub frame: Vec<Datum>,
-    pub arrays: Vec<Option<ArrayCache>>,
+    pub array_caches: Vec<Option<ArrayCache>>,
     pub subplans: Vec<Option<Box<SubPlanState>>>,
     pub ctes: Vec<Option<Box<CteState>>>,
     /// The working tables of recursive WITH queries.
@@ -102,20 +102,20 @@ pub(crate) struct Exec<'a> {
     /// During a recheck (EvalPlanQual), the row that each FROM item returns.
     pub candidates: Option<Candidates>,
     /// See [`Execution::will_fetch_all`].
-    pub is_fetched_whole: bool,
+    pub fetches_all_rows: bool,
     /// The text columns to send as stored bytes. Set only during [`Execution::send`].
     pub sent_texts: Option<Box<SentTexts>>,
     /// Whether an updated row is being moved to another partition.
-    pub is_moving: bool,
+    pub is_moving_row: bool,
     /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
     /// The tables with triggers that the statement changes.
-    pub touched: Vec<Touched>,
+    pub trigger_tables: Vec<TableTriggerState>,
     /// The instrumentation for EXPLAIN ANALYZE. `None` otherwise.
-    pub meter: Option<Box<Meter>>,
+    pub instrumentation: Option<Box<Instrumentation>>,
     /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck: Option<Arc<Snapshot>>,
-    pub unread_sources: UnreadSources,
+    pub toast_sources: ToastSources,
 }
 
 impl<'a> Exec<'a> {
@@ -123,36 +123,36 @@ impl<'a> Exec<'a> {
     pub(crate) fn resume(plan: &'a Plan, ctx: &'a ExecContext<'a>, runtime: Runtime) -> Self {
         let Runtime {
             frame,
-            arrays,
+            array_caches,
             subplans,
             ctes,
             work_tables,
             processed,
             events,
-            touched,
-            meter,
+            trigger_tables,
+            instrumentation,
             crosscheck,
-            unread_sources,
+            toast_sources,
         } = runtime;
         Exec {
             plan,
             shared_plan: None,
             ctx,
             frame,
-            arrays,
+            array_caches,
             subplans,
             ctes,
             work_tables,
             processed,
             candidates: None,
             sent_texts: None,
-            is_moving: false,
-            is_fetched_whole: false,
+            is_moving_row: false,
+            fetches_all_rows: false,
             events,
-            touched,
-            meter,
+            trigger_tables,
+            instrumentation,
             crosscheck,
-            unread_sources,
+            toast_sources,
         }
     }
 
@@ -160,30 +160,30 @@ impl<'a> Exec<'a> {
     pub(crate) fn suspend(self) -> Runtime {
         let Exec {
             frame,
-            arrays,
+            array_caches,
             subplans,
             ctes,
             work_tables,
             processed,
             events,
-            touched,
-            meter,
+            trigger_tables,
+            instrumentation,
             crosscheck,
-            unread_sources,
+            toast_sources,
             ..
         } = self;
         Runtime {
             frame,
-            arrays,
+            array_caches,
             subplans,
             ctes,
             work_tables,
             processed,
             events,
-            touched,
-            meter,
+            trigger_tables,
+            instrumentation,
             crosscheck,
-            unread_sources,
+            toast_sources,
         }
     }
 
@@ -220,9 +220,9 @@ impl<'a> Exec<'a> {
 }
 
 /// The output of a SELECT that is the action of a rule.
-pub enum Selected<'a> {
+pub enum RuleOutput<'a> {
     /// The start of a SELECT's result. Its rows follow.
-    Begins(&'a Plan),
+    Start(&'a Plan),
     /// One result row.
     Row(&'a [Datum]),
 }
@@ -234,14 +234,14 @@ pub struct Execution {
     runtime: Runtime,
     root: PlanState,
     done: bool,
-    is_fetched_whole: bool,
+    fetches_all_rows: bool,
     /// All result rows and the index of the next one, if the plan was run to completion before the first row was
     /// returned.
-    kept: Option<Box<(TupleStore, usize)>>,
+    stored_rows: Option<Box<(TupleStore, usize)>>,
     /// The parameter values, retained until the plans that rules generated from the statement have run.
-    for_rules: Option<Box<[Datum]>>,
+    rule_params: Option<Box<[Datum]>>,
     /// The execution time so far, while timing is on.
-    spent: Option<Duration>,
+    elapsed: Option<Duration>,
     has_failed: bool,
     sent_texts: Option<Box<SentTexts>>,
     /// Set by a caller that caches the execution between runs, to identify the state under which it was created. 0 if
@@ -252,16 +252,16 @@ pub struct Execution {
 impl Execution {
     /// Repositions the execution so that the next row is `row` (0-based), which was returned before. Returns false if
     /// the top node does not store its rows.
-    pub fn go_back(&mut self, row: usize) -> bool {
-        let went = self.root.go_back(row);
+    pub fn rewind_to(&mut self, row: usize) -> bool {
+        let went = self.root.rewind_to(row);
         self.done &= !went;
         went
     }
     /// Prepares an execution. `params` are the values of `$1`, `$2`, ...
     pub fn new(plan: Arc<Plan>, params: &[Datum]) -> Execution {
         let frame = plan.frame.clone();
-        let mut arrays = Vec::new();
-        arrays.resize_with(plan.array_caches as usize, || None);
+        let mut array_caches = Vec::new();
+        array_caches.resize_with(plan.array_caches as usize, || None);
         let mut subplans = Vec::new();
         subplans.resize_with(plan.subplans.len(), || None);
         let mut ctes = Vec::new();
@@ -269,17 +269,17 @@ impl Execution {
         let root = PlanState::new(&plan, plan.root);
         let mut work_tables = Vec::new();
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
-        let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
-        let for_rules = plan.rewritten.as_ref().map(|_| params.into());
+        let runtime = Runtime { frame, array_caches, subplans, ctes, work_tables, ..Runtime::default() };
+        let rule_params = plan.rewritten.as_ref().map(|_| params.into());
         let mut execution = Execution {
             plan,
             runtime,
             root,
             done: false,
-            is_fetched_whole: false,
-            kept: None,
-            for_rules,
-            spent: None,
+            fetches_all_rows: false,
+            stored_rows: None,
+            rule_params,
+            elapsed: None,
             has_failed: false,
             sent_texts: None,
             generation: 0,
@@ -302,47 +302,47 @@ impl Execution {
     /// run must have the same user and catalogs, and the plan's tables must be locked. Returns false if the execution
     /// cannot be reused.
     pub fn reset(&mut self) -> bool {
-        if self.has_failed || self.is_measured() || self.plan.rewritten.is_some() {
+        if self.has_failed || self.is_instrumented() || self.plan.rewritten.is_some() {
             return false;
         }
         self.root.reset(&self.plan);
         self.runtime.reset(&self.plan);
-        (self.done, self.is_fetched_whole, self.kept, self.spent) = (false, false, None, None);
+        (self.done, self.fetches_all_rows, self.stored_rows, self.elapsed) = (false, false, None, None);
         true
     }
 
     /// Enables instrumentation on a new execution: the rows and loops of every node and, with `timing`, their times.
-    pub fn measure(&mut self, timing: bool) {
-        self.runtime.meter = Some(Box::new(Meter::new(self.plan.nodes.len(), timing)));
+    pub fn instrument(&mut self, timing: bool) {
+        self.runtime.instrumentation = Some(Box::new(Instrumentation::new(self.plan.nodes.len(), timing)));
     }
 
     /// Declares that all remaining rows will be fetched, with no other statement in between. Some may then be computed
     /// ahead.
     pub fn will_fetch_all(&mut self) {
-        self.is_fetched_whole = true;
+        self.fetches_all_rows = true;
     }
 
     /// Whether instrumentation is enabled.
-    fn is_measured(&self) -> bool {
-        self.runtime.meter.is_some()
+    fn is_instrumented(&self) -> bool {
+        self.runtime.instrumentation.is_some()
     }
 
     /// Starts accumulating the time spent in [`Execution::next`].
     pub fn start_clock(&mut self) {
-        self.spent = Some(Duration::ZERO);
+        self.elapsed = Some(Duration::ZERO);
     }
 
     /// Stops timing and returns the accumulated time, or `None` if timing was off.
     #[inline]
     pub fn stop_clock(&mut self) -> Option<Duration> {
-        self.spent.take()
+        self.elapsed.take()
     }
 
     #[cold]
     fn timed_next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
-        let (spent, began) = (self.spent.take(), Instant::now());
+        let (spent, began) = (self.elapsed.take(), Instant::now());
         let found = self.next(ctx);
-        self.spent = spent.map(|spent| spent + began.elapsed());
+        self.elapsed = spent.map(|spent| spent + began.elapsed());
         found
     }
 
@@ -350,11 +350,11 @@ impl Execution {
     ///
     /// # Errors
     /// Returns any error from executing the statement.
-    pub fn run_and_keep_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
+    pub fn run_and_store_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let work = &ctx.storage.work;
         let mut rows = TupleStore::new(work, self.plan.columns.len());
         self.fetch(ctx, u64::MAX, &mut |row| rows.push_result(work, row.iter().cloned()))?;
-        self.kept = Some(Box::new((rows, 0)));
+        self.stored_rows = Some(Box::new((rows, 0)));
         Ok(())
     }
 
@@ -378,14 +378,14 @@ impl Execution {
 
     /// Returns the statistics collected so far. They are empty unless instrumentation is enabled.
     pub fn measurements(&mut self) -> Measurements {
-        match &mut self.runtime.meter {
-            Some(meter) => Measurements { nodes: meter.finish(), execution_ms: 0.0 },
+        match &mut self.runtime.instrumentation {
+            Some(instrumentation) => Measurements { nodes: instrumentation.finish(), execution_ms: 0.0 },
             None => Measurements::default(),
         }
     }
 
     /// Sets the crosscheck snapshot. Changing a row that is not visible to it fails with `40001`.
-    pub(crate) fn crosscheck(&mut self, snapshot: Option<Arc<Snapshot>>) {
+    pub(crate) fn set_crosscheck(&mut self, snapshot: Option<Arc<Snapshot>>) {
         self.runtime.crosscheck = snapshot;
     }
 
@@ -402,7 +402,7 @@ impl Execution {
 
     fn drive<T>(&mut self, ctx: &ExecContext<'_>, run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T) -> T {
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
-        (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
+        (exec.shared_plan, exec.fetches_all_rows) = (Some(&self.plan), self.fetches_all_rows);
         let result = run(&mut exec, &mut self.root);
         // The placeholder runtime is empty, so skip the cost of dropping it.
         std::mem::forget(std::mem::replace(&mut self.runtime, exec.suspend()));
@@ -424,13 +424,13 @@ impl Execution {
     /// # Errors
     /// Returns any error from executing the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
-        if self.spent.is_some() {
+        if self.elapsed.is_some() {
             return self.timed_next(ctx);
         }
-        if self.for_rules.is_some() {
+        if self.rule_params.is_some() {
             self.run_rewritten(ctx, &mut |_| Ok(()))?;
         }
-        let Some(kept) = &mut self.kept else { return self.step(ctx) };
+        let Some(kept) = &mut self.stored_rows else { return self.step(ctx) };
         let (rows, at) = &mut **kept;
         ctx.storage.txn.backend().check_for_interrupts()?;
         if *at == rows.len() {
@@ -447,8 +447,8 @@ impl Execution {
     ///
     /// # Errors
     /// The same as [`Execution::next`], and any error from `each`.
-    pub fn fetch(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
-        if self.goes_straight() {
+    pub fn fetch(&mut self, ctx: &ExecContext<'_>, limit: u64, each: RowCallback<'_>) -> PgResult<u64> {
+        if self.can_fetch_directly() {
             return self.run_nodes(ctx, limit, each);
         }
         let mut rows = 0;
@@ -463,11 +463,11 @@ impl Execution {
     ///
     /// # Errors
     /// The same as [`Execution::fetch`].
-    pub fn send(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachSentRow<'_>) -> PgResult<u64> {
-        if self.done || !self.goes_straight() {
+    pub fn send(&mut self, ctx: &ExecContext<'_>, limit: u64, each: SentRowCallback<'_>) -> PgResult<u64> {
+        if self.done || !self.can_fetch_directly() {
             return self.fetch(ctx, limit, &mut |row| each(row, None));
         }
-        let new_texts = || self.plan.has_only_sent().then(|| Box::new(SentTexts::new(&self.plan)));
+        let new_texts = || self.plan.has_output_only_columns().then(|| Box::new(SentTexts::new(&self.plan)));
         let texts = self.sent_texts.take().or_else(new_texts);
         let (fetched, mut texts) = self.drive(ctx, |exec, root| {
             exec.sent_texts = texts;
@@ -480,8 +480,8 @@ impl Execution {
 
     /// Whether rows can be fetched directly from the nodes: there is no timing, no pending rule and no stored result.
     #[inline]
-    fn goes_straight(&self) -> bool {
-        self.spent.is_none() && self.for_rules.is_none() && self.kept.is_none()
+    fn can_fetch_directly(&self) -> bool {
+        self.elapsed.is_none() && self.rule_params.is_none() && self.stored_rows.is_none()
     }
 
     /// Runs all the plans that rules generated from the statement to completion, and stores this plan's rows.
@@ -492,39 +492,39 @@ impl Execution {
     pub fn run_rewritten(
         &mut self,
         ctx: &ExecContext<'_>,
-        selected: &mut dyn FnMut(Selected<'_>) -> PgResult<()>,
+        selected: &mut dyn FnMut(RuleOutput<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let plan = self.plan.clone();
-        let (Some(rewritten), Some(params)) = (&plan.rewritten, &self.for_rules.take()) else {
+        let (Some(rewritten), Some(params)) = (&plan.rewritten, &self.rule_params.take()) else {
             return Ok(());
         };
         let mut rows = TupleStore::new(&ctx.storage.work, plan.columns.len());
         let (mut others, mut processed) = (rewritten.others.iter(), 0);
         for place in 0..=others.len() {
-            let other = if rewritten.place == Some(place) { None } else { others.next() };
+            let other = if rewritten.main_index == Some(place) { None } else { others.next() };
             let query = other.filter(|other| !other.columns.is_empty());
             if let Some(query) = query {
-                selected(Selected::Begins(query))?;
+                selected(RuleOutput::Start(query))?;
             }
             let mut started = other.map(|other| Execution::new(other.clone(), params));
-            started.iter_mut().for_each(|other| other.crosscheck(self.runtime.crosscheck.clone()));
+            started.iter_mut().for_each(|other| other.set_crosscheck(self.runtime.crosscheck.clone()));
             let execution = started.as_mut().unwrap_or(&mut *self);
             ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
                 while execution.step(ctx)? {
                     if other.is_none() {
                         rows.push_result(&ctx.storage.work, execution.row().iter().cloned())?;
                     } else if query.is_some() {
-                        selected(Selected::Row(execution.row()))?;
+                        selected(RuleOutput::Row(execution.row()))?;
                     }
                 }
                 Ok(())
             })?;
-            if rewritten.counted == Some(place) {
+            if rewritten.tag_index == Some(place) {
                 processed = execution.processed();
             }
         }
         ctx.storage.txn.command_for_write();
-        (self.runtime.processed, self.kept) = (processed, Some(Box::new((rows, 0))));
+        (self.runtime.processed, self.stored_rows) = (processed, Some(Box::new((rows, 0))));
         Ok(())
     }
 
@@ -533,7 +533,7 @@ impl Execution {
         self.run_nodes(ctx, 1, &mut |_| Ok(())).map(|rows| rows == 1)
     }
 
-    fn run_nodes(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
+    fn run_nodes(&mut self, ctx: &ExecContext<'_>, limit: u64, each: RowCallback<'_>) -> PgResult<u64> {
         if self.done {
             return Ok(0);
         }

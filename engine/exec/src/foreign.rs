@@ -15,7 +15,7 @@ pub struct ForeignRead<'a> {
     /// The remote statement that starts a `postgres_fdw` scan. If `None`, the scan continues with its open cursor.
     pub statement: Option<RemoteStatement<'a>>,
     /// The command that changes the scanned rows, if the table is the statement's target.
-    pub target_of: Option<CommandType>,
+    pub modifying_command: Option<CommandType>,
 }
 
 /// The state of a foreign scan after a fetch.
@@ -38,7 +38,7 @@ pub struct ForeignChange<'a> {
     /// Whether this is an INSERT, UPDATE or DELETE.
     pub operation: CommandType,
     /// The row's remote `tableoid` and `ctid` as text. Both are NULL for an INSERT.
-    pub place: [Datum; 2],
+    pub remote_row_id: [Datum; 2],
     /// The new row.
     pub row: &'a [Datum],
     /// For each column, whether it is written.
@@ -46,9 +46,9 @@ pub struct ForeignChange<'a> {
     /// Whether the statement has ON CONFLICT DO NOTHING.
     pub ignores_conflicts: bool,
     /// Whether the row is being moved from another partition.
-    pub is_moving: bool,
+    pub is_moved_row: bool,
     /// Whether the row must be returned as it was stored.
-    pub returns: bool,
+    pub needs_returning: bool,
 }
 
 /// Returns the permission entry through which a statement accesses a table: its own, or that of the ancestor named in

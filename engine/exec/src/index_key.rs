@@ -2,13 +2,13 @@
 //! stores hash codes instead, which cannot be decoded.
 
 use redoubt_access::compression::pglz_compress;
-use redoubt_access::value::{self, Values};
-use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, Nearest, gin_keys, gist_key};
+use redoubt_access::value::{self, ValueReader};
+use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, VectorIndex, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{ValueOrder, without_loose_parts};
+use redoubt_functions::collation::{ValueOrder, normalize_nested_domains};
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
 use redoubt_plan::Slot;
-use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
+use redoubt_plan::metadata::{IndexColumn, IndexForm, IndexInfo, SupportFunction};
 
 /// Returns the type used to encode a column's values: that of the operator class, unless it is polymorphic.
 pub(crate) fn key_type(column: &IndexColumn) -> Oid {
@@ -33,7 +33,7 @@ pub(crate) fn key_order(column: &IndexColumn) -> ValueOrder {
 #[inline]
 pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     let order = key_order(column);
-    key::encode(order.type_oid, &order.stand_in(value), column.descending, column.nulls_first, out)
+    key::encode(order.type_oid, &order.collated_form(value), column.descending, column.nulls_first, out)
 }
 
 /// Encodes a row's key columns into `out`, replacing its contents. Returns whether any of them is NULL, or `None` if
@@ -42,7 +42,7 @@ pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u
 /// # Errors
 /// `42883` if a column's type has no ordering, or part of a value has no hash function.
 pub fn encode_key<'v>(
-    index: &IndexFacts,
+    index: &IndexInfo,
     env: &dyn Env,
     values: impl Iterator<Item = &'v Datum>,
     out: &mut Vec<u8>,
@@ -50,28 +50,30 @@ pub fn encode_key<'v>(
     out.clear();
     let mut has_null = false;
     match &index.form {
-        IndexForm::Searched(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
-        IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
+        IndexForm::Gist(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
+        IndexForm::Gin(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
         IndexForm::Bloom(layout) => {
-            return crate::bloom::key(index, layout, env, values, out).map(|()| Some(false));
+            return crate::bloom::encode_key(index, layout, env, values, out).map(|()| Some(false));
         }
-        IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => {}
+        IndexForm::Btree | IndexForm::Hash(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } => {}
     }
     for (at, (column, value)) in index.columns[..index.key_columns].iter().zip(values).enumerate() {
         has_null |= value.is_null();
         match &index.form {
-            IndexForm::Ordered => encode_column(column, &*without_loose_parts(env, value)?, out)?,
+            IndexForm::Btree => encode_column(column, &*normalize_nested_domains(env, value)?, out)?,
             // A hash index supports only equality, which NULL never satisfies.
-            IndexForm::Hashed(_) if value.is_null() => return Ok(None),
-            IndexForm::Hashed(functions) => {
+            IndexForm::Hash(_) if value.is_null() => return Ok(None),
+            IndexForm::Hash(functions) => {
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
                 out.extend_from_slice(&code.to_be_bytes());
             }
-            IndexForm::Summarized(layout) if value.is_null() => layout.summarize(at, None, out),
-            IndexForm::Summarized(layout) => {
+            IndexForm::Brin(layout) if value.is_null() => layout.summarize(at, None, out),
+            IndexForm::Brin(layout) => {
                 layout.summarize(at, Some(&crate::brin_key::key(layout.classes[at], column, value)?), out)
             }
-            IndexForm::Nearest { class, .. } => return Ok(Nearest::key(class, value, out)?.then_some(false)),
+            IndexForm::Vector { class, .. } => {
+                return Ok(VectorIndex::key(class, value, out)?.then_some(false));
+            }
             _ => unreachable!("its key is made at once"),
         }
     }
@@ -108,7 +110,7 @@ pub(crate) fn hash_code(
 
 /// Returns the number of leading index columns that can be decoded from the key. The other columns' values are stored
 /// in the payload.
-pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
+pub(crate) fn columns_in_key(index: &IndexInfo) -> usize {
     let keys = &index.columns[..if index.is_ordered() { index.key_columns } else { 0 }];
     // An operator class for another type encodes keys as that type, as with `text_ops` on `varchar`.
     let reversible = |column: &IndexColumn| {
@@ -125,7 +127,7 @@ pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
 /// # Errors
 /// `54000` for a key that PostgreSQL could not store, and any error from encoding the values.
 pub fn encode_payload<'v>(
-    index: &IndexFacts,
+    index: &IndexInfo,
     values: impl Iterator<Item = &'v Datum>,
     key: &[u8],
     out: &mut Vec<u8>,
@@ -134,11 +136,15 @@ pub fn encode_payload<'v>(
     if index.is_ordered() && LongKey::new(key).is_some() {
         return check_compressed_size(index, values);
     }
-    for (_, value) in values.enumerate().skip(columns_in_key(index)).filter(|(at, _)| index.returns(*at)) {
+    for (_, value) in values.enumerate().skip(columns_in_key(index)).filter(|(at, _)| index.can_return(*at)) {
         value::encode(value, out)?;
     }
     if key.len() + out.len()
-        > if index.is_ordered() { MAX_PAIR_BYTES } else { redoubt_access::MAX_GIST_ENTRY_BYTES - 16 }
+        > if index.is_ordered() {
+            MAX_KEY_AND_PAYLOAD_BYTES
+        } else {
+            redoubt_access::MAX_GIST_ENTRY_BYTES - 16
+        }
     {
         out.clear();
     }
@@ -148,7 +154,7 @@ pub fn encode_payload<'v>(
 /// Rejects keys that PostgreSQL would certainly reject as too large, so that dumps can be restored there. The B-tree
 /// itself accepts keys of any length.
 #[cold]
-fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
+fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
     const ROW_HEADER_BYTES: usize = 8;
     const MAX_ROW_BYTES: usize = 8191;
     let (mut bytes, mut stored) = (ROW_HEADER_BYTES, Vec::new());
@@ -180,7 +186,7 @@ fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'
 }
 
 /// The maximum size of key plus payload that fits in an index entry, together with the TID.
-const MAX_PAIR_BYTES: usize = MAX_ENTRY_BYTES - 16;
+const MAX_KEY_AND_PAYLOAD_BYTES: usize = MAX_ENTRY_BYTES - 16;
 
 /// Decodes an entry's leading columns into their slots, skipping those without one. The first `in_key` come from the
 /// key and the rest from the payload. Returns false if the entry lacks some of the values.
@@ -189,7 +195,7 @@ const MAX_PAIR_BYTES: usize = MAX_ENTRY_BYTES - 16;
 /// `XX002` or `XX001` for a corrupt entry.
 #[inline]
 pub(crate) fn decode_entry(
-    index: &IndexFacts,
+    index: &IndexInfo,
     in_key: usize,
     entry: &IndexEntry<'_>,
     slots: &[Option<Slot>],
@@ -203,11 +209,11 @@ pub(crate) fn decode_entry(
         }
     }
     if slots.len() > in_key {
-        let mut stored = Values::new(entry.payload);
+        let mut stored = ValueReader::new(entry.payload);
         // A GiST entry written before its operator class stored values has fewer of them, which can be detected only at
         // its end.
         let end = if index.is_ordered() { slots.len() } else { index.columns.len() };
-        for at in (in_key..end).filter(|at| index.returns(*at)) {
+        for at in (in_key..end).filter(|at| index.can_return(*at)) {
             match slots.get(at) {
                 _ if stored.is_empty() => return Ok(false),
                 Some(Some(slot)) => stored.read_into(&mut frame[slot.index()])?,

@@ -9,48 +9,48 @@ use redoubt_plan::explain::{NodeStats, NodeUsage};
 use std::time::{Duration, Instant};
 
 /// The measurements of all nodes of a plan.
-pub(crate) struct Meter {
-    nodes: Vec<NodeMeter>,
+pub(crate) struct Instrumentation {
+    nodes: Vec<NodeInstrumentation>,
     timing: bool,
 }
 
 /// The measurements of one node.
 #[derive(Clone, Default)]
-struct NodeMeter {
+struct NodeInstrumentation {
     stats: NodeStats,
     /// Whether the node has been called since it was last started.
     running: bool,
     /// The time in this loop until the first call returned.
-    first: Duration,
+    first_row_time: Duration,
     /// The total time in this loop.
-    spent: Duration,
+    loop_time: Duration,
     /// The resource usage of all loops.
-    used: Usage,
+    usage: Usage,
 }
 
 /// The start time, if timing is enabled, and the usage counters at the start of a call.
-pub(crate) struct Started(Option<Instant>, Usage);
+pub(crate) struct CallStart(Option<Instant>, Usage);
 
-impl Meter {
+impl Instrumentation {
     pub(crate) fn new(nodes: usize, timing: bool) -> Self {
-        Meter { nodes: vec![NodeMeter::default(); nodes], timing }
+        Instrumentation { nodes: vec![NodeInstrumentation::default(); nodes], timing }
     }
 
     /// Takes the starting measurements before a node is called.
-    pub(crate) fn start(&self) -> Started {
-        Started(self.timing.then(Instant::now), Usage::so_far())
+    pub(crate) fn start(&self) -> CallStart {
+        CallStart(self.timing.then(Instant::now), Usage::thread_totals())
     }
 
     /// Records the measurements after a node has returned.
-    pub(crate) fn stop(&mut self, id: NodeId, Started(started, used): Started, found: bool) {
+    pub(crate) fn stop(&mut self, id: NodeId, CallStart(started, used): CallStart, found: bool) {
         let node = &mut self.nodes[id.index()];
         if let Some(started) = started {
-            node.spent += started.elapsed();
+            node.loop_time += started.elapsed();
         }
-        node.used += Usage::so_far() - used;
+        node.usage += Usage::thread_totals() - used;
         if !node.running {
             node.running = true;
-            node.first = node.spent;
+            node.first_row_time = node.loop_time;
         }
         node.stats.rows += u64::from(found);
     }
@@ -61,8 +61,8 @@ impl Meter {
         if !std::mem::take(&mut node.running) {
             return;
         }
-        node.stats.startup_ms += std::mem::take(&mut node.first).as_secs_f64() * 1000.0;
-        node.stats.total_ms += std::mem::take(&mut node.spent).as_secs_f64() * 1000.0;
+        node.stats.startup_ms += std::mem::take(&mut node.first_row_time).as_secs_f64() * 1000.0;
+        node.stats.total_ms += std::mem::take(&mut node.loop_time).as_secs_f64() * 1000.0;
         node.stats.loops += 1;
     }
 
@@ -76,31 +76,31 @@ impl Meter {
         for node in 0..self.nodes.len() {
             self.end_loop(NodeId(node as u32));
         }
-        self.nodes.iter().map(|node| NodeStats { usage: shown_usage(node.used), ..node.stats }).collect()
+        self.nodes.iter().map(|node| NodeStats { usage: explain_usage(node.usage), ..node.stats }).collect()
     }
 }
 
 impl Exec<'_> {
     /// Updates a node's statistics, if instrumentation is enabled.
     #[inline]
-    pub(crate) fn note(&mut self, id: NodeId, change: impl FnOnce(&mut NodeStats)) {
-        if let Some(meter) = &mut self.meter {
-            change(&mut meter.nodes[id.index()].stats);
+    pub(crate) fn update_stats(&mut self, id: NodeId, change: impl FnOnce(&mut NodeStats)) {
+        if let Some(instrumentation) = &mut self.instrumentation {
+            change(&mut instrumentation.nodes[id.index()].stats);
         }
     }
 
     /// Records one loop of a node that returns a bitmap instead of rows.
-    pub(crate) fn note_loop(&mut self, id: NodeId, rows: u64, started: Option<Started>) {
-        if let Some((meter, started)) = self.meter.as_mut().zip(started) {
-            meter.stop(id, started, false);
-            meter.end_loop(id);
-            meter.nodes[id.index()].stats.rows += rows;
+    pub(crate) fn record_bitmap_loop(&mut self, id: NodeId, rows: u64, started: Option<CallStart>) {
+        if let Some((instrumentation, started)) = self.instrumentation.as_mut().zip(started) {
+            instrumentation.stop(id, started, false);
+            instrumentation.end_loop(id);
+            instrumentation.nodes[id.index()].stats.rows += rows;
         }
     }
 }
 
 /// Converts usage counters to the figures that EXPLAIN shows.
-pub fn shown_usage(used: Usage) -> NodeUsage {
+pub fn explain_usage(used: Usage) -> NodeUsage {
     NodeUsage {
         hit: used[Count::BlocksHit],
         read: used[Count::BlocksRead],

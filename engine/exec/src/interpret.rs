@@ -65,7 +65,7 @@ impl<'a> Interpreter<'a> for Exec<'a> {
 
     #[inline]
     fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]) {
-        (&mut self.frame, &mut self.arrays)
+        (&mut self.frame, &mut self.array_caches)
     }
 
     fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum> {
@@ -142,7 +142,7 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
                 next = to as usize
             }
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
-                if connect(frame, arg, out, first, matches!(step, Step::And { .. })) {
+                if apply_bool_arg(frame, arg, out, first, matches!(step, Step::And { .. })) {
                     next = end as usize;
                 }
             }
@@ -194,7 +194,7 @@ fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: SiteId) -> CallConte
 
 /// Combines one argument into the result of an AND or OR. Returns true if that decides the result.
 #[inline(always)]
-fn connect(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
+fn apply_bool_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
     let Datum::Bool(value) = frame[arg.index()] else {
         frame[out.index()].set(Datum::Null);
         return false;
@@ -253,7 +253,7 @@ fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult
             (*out, value)
         }
         Step::Field { arg, field, ty, out } => (*out, row::field(&frame[arg.index()], *field, *ty, env)?),
-        Step::MakeRow(make) => (make.out, row::make(make, frame)),
+        Step::MakeRow(make) => (make.out, row::make_row(make, frame)),
         Step::MakeArray { args, count, element_type, multidim, out } => {
             let elements = &frame[args.index()..args.index() + *count as usize];
             (*out, array::make(elements, *element_type, *multidim)?)

@@ -30,26 +30,26 @@ pub(crate) fn equal_values(
     right: &Datum,
 ) -> PgResult<bool> {
     if equality.function.is_none()
-        && let Some(left) = NormalKey::of(equality.order(), left)
-        && let Some(right) = NormalKey::of(equality.order(), right)
+        && let Some(left) = NormalizedKey::from_datum(equality.order(), left)
+        && let Some(right) = NormalizedKey::from_datum(equality.order(), right)
     {
         return Ok(left == right);
     }
-    equal_others(x, equality, left, right)
+    equal_slow_path(x, equality, left, right)
 }
 
 /// A key in a normalised form in which equal values are identical. Its hash equals [`compare::hash`] of the value.
 #[derive(PartialEq, Eq)]
-enum NormalKey<'d> {
+enum NormalizedKey<'d> {
     Integer(i64),
     Text(&'d str),
     Uuid(&'d [u8; 16]),
 }
 
-impl<'d> NormalKey<'d> {
+impl<'d> NormalizedKey<'d> {
     /// Returns a value's normalised form, or `None` if it would have to be computed.
     #[inline(always)]
-    fn of(order: ValueOrder, value: &'d Datum) -> Option<Self> {
+    fn from_datum(order: ValueOrder, value: &'d Datum) -> Option<Self> {
         Some(match value {
             Datum::Int2(value) => Self::Integer((*value).into()),
             Datum::Int4(value) => Self::Integer((*value).into()),
@@ -64,7 +64,7 @@ impl<'d> NormalKey<'d> {
     }
 
     #[inline(always)]
-    fn add_to(self, hasher: &mut FxHasher) {
+    fn hash_into(self, hasher: &mut FxHasher) {
         match self {
             Self::Integer(value) => hasher.write_i64(value),
             Self::Text(text) => text.hash(hasher),
@@ -74,7 +74,7 @@ impl<'d> NormalKey<'d> {
 }
 
 #[inline(never)]
-fn equal_others(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
+fn equal_slow_path(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match &equality.function {
         None => equality.order().equal_in(x.ctx.env, left, right),
         Some((function, site)) => {
@@ -144,7 +144,7 @@ pub(crate) fn hash_keys<'d>(keys: impl Iterator<Item = (u32, &'d Datum)>) -> u64
     for (type_oid, value) in keys {
         compare::hash(type_oid, value, &mut hasher);
     }
-    spread(&hasher)
+    finish_hash(&hasher)
 }
 
 /// Like [`hash_keys`], for keys that are compared under collations.
@@ -155,15 +155,15 @@ pub(crate) fn hash_collated<'d>(
 ) -> PgResult<u64> {
     let mut hasher = FxHasher::default();
     for (order, value) in keys {
-        match NormalKey::of(order, value) {
-            Some(key) => key.add_to(&mut hasher),
-            None => compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher),
+        match NormalizedKey::from_datum(order, value) {
+            Some(key) => key.hash_into(&mut hasher),
+            None => compare::hash(order.type_oid, &*order.hashable_form(x.ctx.env, value)?, &mut hasher),
         }
     }
-    Ok(spread(&hasher))
+    Ok(finish_hash(&hasher))
 }
 
-fn spread(hasher: &FxHasher) -> u64 {
+fn finish_hash(hasher: &FxHasher) -> u64 {
     // The hash table uses the top bits, which a multiplicative hash mixes poorly for small numbers.
     let hash = hasher.finish();
     hash ^ (hash >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -174,14 +174,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn normal_keys_hash_and_compare_as_their_values() {
+    fn normalized_keys_hash_and_compare_like_their_values() {
         let check = |type_oid, values: [Datum; 2]| {
-            let key = |value| NormalKey::of(ValueOrder::plain(type_oid), value).expect("it has one");
+            let key =
+                |value| NormalizedKey::from_datum(ValueOrder::plain(type_oid), value).expect("it has one");
             assert!(key(&values[0]) != key(&values[1]));
             for value in &values {
                 let mut hasher = FxHasher::default();
-                key(value).add_to(&mut hasher);
-                assert_eq!(spread(&hasher), hash_keys([(type_oid, value)].into_iter()));
+                key(value).hash_into(&mut hasher);
+                assert_eq!(finish_hash(&hasher), hash_keys([(type_oid, value)].into_iter()));
             }
         };
         check(types::INT2, [-1, 1].map(Datum::Int2));
@@ -190,6 +191,6 @@ mod tests {
         check(types::TIMESTAMP, [-1, 1].map(Datum::Timestamp));
         check(types::UUID, [[0; 16], [1; 16]].map(Datum::Uuid));
         check(types::TEXT, ["a", "a "].map(Datum::text));
-        assert!(NormalKey::of(ValueOrder::plain(types::BPCHAR), &Datum::text("a ")).is_none());
+        assert!(NormalizedKey::from_datum(ValueOrder::plain(types::BPCHAR), &Datum::text("a ")).is_none());
     }
 }

@@ -6,34 +6,34 @@ mod rules;
 mod scans;
 
 pub use rules::is_self_contained;
-pub(crate) use rules::{has_no_subquery, is_order_free, runs_no_other_statement};
+pub(crate) use rules::{has_no_subquery, is_order_independent, runs_no_other_statement};
 pub(crate) use scans::add_first_scans;
 
 use crate::exec::Exec;
 use crate::node::PlanState;
 use crate::spill::row_bytes;
-use redoubt_access::Lookups;
+use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::{ColdReads, ReadAhead};
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;
 
 /// Adds to the prefetcher the index searches that a node will make for the row in the slots.
-type AddLookups = fn(&mut Exec<'_>, NodeId, &mut Lookups) -> PgResult<()>;
+type AddLookups = fn(&mut Exec<'_>, NodeId, &mut IndexPrefetcher) -> PgResult<()>;
 
 pub(crate) struct LookAhead {
     input: PlanState,
     consumer: NodeId,
     add_lookups: AddLookups,
     /// The count of cache misses when the last row was returned to the consumer.
-    handed_over: Option<ColdReads>,
+    misses_at_last_row: Option<ColdReads>,
     /// Created when the consumer first misses the cache.
-    early: Option<Box<EarlyRows>>,
+    buffer: Option<Box<LookAheadBuffer>>,
 }
 
 #[derive(Default)]
-struct EarlyRows {
+struct LookAheadBuffer {
     window: ReadAhead,
     is_allowed: Option<bool>,
     /// The input's live slots for each buffered row. Restoring the last row leaves them as the input expects.
@@ -44,24 +44,27 @@ struct EarlyRows {
 
 impl LookAhead {
     pub(crate) fn new(input: PlanState, consumer: NodeId, add_lookups: AddLookups) -> Self {
-        LookAhead { input, consumer, add_lookups, handed_over: None, early: None }
+        LookAhead { input, consumer, add_lookups, misses_at_last_row: None, buffer: None }
     }
 
     /// See [`PlanState::next`].
     #[inline]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let was_cold =
-            self.handed_over.is_some_and(ColdReads::have_grown) || x.plan.settings.always_looks_ahead;
-        let found =
-            if was_cold || self.early.is_some() { self.next_early(x, was_cold) } else { self.input.next(x) };
-        self.handed_over = Some(ColdReads::now());
+        let was_cold = self.misses_at_last_row.is_some_and(ColdReads::has_increased)
+            || x.plan.settings.always_looks_ahead;
+        let found = if was_cold || self.buffer.is_some() {
+            self.next_buffered(x, was_cold)
+        } else {
+            self.input.next(x)
+        };
+        self.misses_at_last_row = Some(ColdReads::now());
         found
     }
 
     /// See [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.handed_over = None;
-        if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+        self.misses_at_last_row = None;
+        if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
             self.input = PlanState::new(x.plan, self.input.id());
         }
         self.input.rescan(x, changed)
@@ -69,8 +72,8 @@ impl LookAhead {
 
     /// See [`PlanState::reset`].
     pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
-        self.handed_over = None;
-        if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+        self.misses_at_last_row = None;
+        if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
             self.input = PlanState::new(plan, self.input.id());
         } else {
             self.input.reset(plan);
@@ -78,30 +81,30 @@ impl LookAhead {
     }
 
     #[inline(never)]
-    fn next_early(&mut self, x: &mut Exec<'_>, was_cold: bool) -> PgResult<bool> {
-        let mut early = self.early.take().unwrap_or_default();
+    fn next_buffered(&mut self, x: &mut Exec<'_>, was_cold: bool) -> PgResult<bool> {
+        let mut early = self.buffer.take().unwrap_or_default();
         if was_cold && early.rows.is_empty() && early.end.is_none() {
             self.fill(x, &mut early)?;
         }
-        let early = self.early.insert(early);
+        let early = self.buffer.insert(early);
         if let Some(row) = early.rows.pop_front() {
-            x.write_live(self.input.id(), row);
+            x.restore_live_slots(self.input.id(), row);
             return Ok(true);
         }
         early.end.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
     }
 
-    fn fill(&mut self, x: &mut Exec<'_>, early: &mut EarlyRows) -> PgResult<()> {
+    fn fill(&mut self, x: &mut Exec<'_>, early: &mut LookAheadBuffer) -> PgResult<()> {
         let window = early.window.grow(x.ctx.storage.engine.pool());
         if window > 0 && early.is_allowed.is_none() {
-            early.is_allowed = Some(rules::may_run_early(x, self.consumer)?);
+            early.is_allowed = Some(rules::may_look_ahead(x, self.consumer)?);
         }
         if early.is_allowed != Some(true) {
             return Ok(());
         }
-        let (mut lookups, mut bytes) = (Lookups::default(), 0);
+        let (mut lookups, mut bytes) = (IndexPrefetcher::default(), 0);
         while early.rows.len() < window && bytes < x.ctx.storage.work.sort_bytes && !lookups.is_full() {
-            match unless_transient(self.input.next(x))? {
+            match propagate_transient(self.input.next(x))? {
                 Ok(true) => {}
                 end => {
                     early.end = Some(end.map(drop));
@@ -112,7 +115,7 @@ impl LookAhead {
             let row: Vec<Datum> = live.map(|slot| x.get(*slot).clone()).collect();
             bytes += row_bytes(&row);
             early.rows.push_back(row);
-            hint((self.add_lookups)(x, self.consumer, &mut lookups))?;
+            ignore_prefetch_error((self.add_lookups)(x, self.consumer, &mut lookups))?;
         }
         lookups.start();
         Ok(())
@@ -121,6 +124,6 @@ impl LookAhead {
 
 /// Ignores a non-transient error from work that only selects pages to prefetch. The real work will raise it, if it is
 /// ever done.
-pub(crate) fn hint(result: PgResult<()>) -> PgResult<()> {
-    unless_transient(result).map(drop)
+pub(crate) fn ignore_prefetch_error(result: PgResult<()>) -> PgResult<()> {
+    propagate_transient(result).map(drop)
 }

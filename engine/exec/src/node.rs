@@ -44,7 +44,7 @@ pub(crate) trait Node: Send {
 
     /// Repositions the node so that the next row is `row` (0-based), which was returned before. Returns false if the
     /// node does not store its rows.
-    fn go_back(&mut self, _row: usize) -> bool {
+    fn rewind_to(&mut self, _row: usize) -> bool {
         false
     }
 }
@@ -52,12 +52,12 @@ pub(crate) trait Node: Send {
 /// A node with its filter and projection.
 pub(crate) struct PlanState {
     id: NodeId,
-    filtered: bool,
-    projected: bool,
+    has_filter: bool,
+    has_projection: bool,
     /// Whether some columns are decoded only after the filter. See [`Node::finish_row`].
-    is_split: bool,
+    defers_columns: bool,
     /// Whether none of the three flags above is set, so that the node's rows are returned unchanged.
-    is_bare: bool,
+    is_pass_through: bool,
     watch: InterruptWatch,
     node: Box<dyn Node>,
 }
@@ -65,7 +65,7 @@ pub(crate) struct PlanState {
 impl PlanState {
     /// Builds the initial state of a node and its children.
     pub(crate) fn new(plan: &Plan, id: NodeId) -> PlanState {
-        PlanState::around(plan, id, build(plan, id))
+        PlanState::wrap(plan, id, build(plan, id))
     }
 
     /// Builds the state for a recheck, in which scans return the execution's candidate rows, except those of the
@@ -74,23 +74,33 @@ impl PlanState {
         let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
             Some(range) if searched.contains(&range) => build(plan, id),
             Some(range) => Box::new(CandidateScan::new(plan, id, range, recheck)),
-            None => build_over(plan, id, &|child| PlanState::for_recheck(plan, child, recheck, searched)),
+            None => {
+                build_with_children(plan, id, &|child| PlanState::for_recheck(plan, child, recheck, searched))
+            }
         };
-        PlanState::around(plan, id, state)
+        PlanState::wrap(plan, id, state)
     }
 
-    fn around(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
+    fn wrap(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
-        let filtered = node.filter.is_some();
-        let projected = !node.project.steps.is_empty() || !node.completes.is_empty();
-        let is_split = match &node.kind {
+        let has_filter = node.filter.is_some();
+        let has_projection = !node.project.steps.is_empty() || !node.deferred_fetches.is_empty();
+        let defers_columns = match &node.kind {
             NodeKind::SeqScan(node) => node.scan.split.is_some(),
             NodeKind::IndexScan(node) => node.scan.split.is_some(),
             NodeKind::BitmapHeapScan(node) => node.scan.split.is_some(),
             _ => false,
         };
-        let is_bare = !(filtered || projected || is_split);
-        PlanState { id, filtered, projected, is_split, is_bare, watch: InterruptWatch::NEW, node: state }
+        let is_pass_through = !(has_filter || has_projection || defers_columns);
+        PlanState {
+            id,
+            has_filter,
+            has_projection,
+            defers_columns,
+            is_pass_through,
+            watch: InterruptWatch::NEW,
+            node: state,
+        }
     }
 
     /// See [`Node::scanned_row`].
@@ -111,9 +121,9 @@ impl PlanState {
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.watch.is_due() {
             self.next_checked(x)
-        } else if x.meter.is_some() {
-            self.next_measured(x)
-        } else if self.is_bare {
+        } else if x.instrumentation.is_some() {
+            self.next_instrumented(x)
+        } else if self.is_pass_through {
             self.node.next(x)
         } else {
             self.next_row(x)
@@ -123,14 +133,14 @@ impl PlanState {
     #[cold]
     fn next_checked(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         self.watch.check(x.ctx)?;
-        if x.meter.is_some() { self.next_measured(x) } else { self.next_row(x) }
+        if x.instrumentation.is_some() { self.next_instrumented(x) } else { self.next_row(x) }
     }
 
     #[cold]
-    fn next_measured(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let started = x.meter.as_ref().map(|meter| meter.start());
+    fn next_instrumented(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let started = x.instrumentation.as_ref().map(|meter| meter.start());
         let found = self.next_row(x)?;
-        if let Some((meter, started)) = x.meter.as_mut().zip(started) {
+        if let Some((meter, started)) = x.instrumentation.as_mut().zip(started) {
             meter.stop(self.id, started, found);
         }
         Ok(found)
@@ -142,23 +152,23 @@ impl PlanState {
             if !self.node.next(x)? {
                 return Ok(false);
             }
-            if self.filtered {
+            if self.has_filter {
                 let filter = x.plan.nodes[self.id.index()].filter.as_ref().expect("filtered nodes have one");
                 if !x.run(&filter.program)? {
                     if self.watch.is_due() {
                         self.watch.check(x.ctx)?;
                     }
-                    x.note(self.id, |stats| stats.filtered += 1);
+                    x.update_stats(self.id, |stats| stats.filtered += 1);
                     continue;
                 }
             }
-            if self.is_split {
+            if self.defers_columns {
                 self.node.finish_row(x)?;
             }
-            if self.projected {
+            if self.has_projection {
                 let node = &x.plan.nodes[self.id.index()];
-                if !node.completes.is_empty() {
-                    x.complete(&node.completes)?;
+                if !node.deferred_fetches.is_empty() {
+                    x.detoast_slots(&node.deferred_fetches)?;
                 }
                 x.run(&node.project)?;
             }
@@ -168,7 +178,7 @@ impl PlanState {
 
     /// Restarts the node. See [`Node::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        if let Some(meter) = &mut x.meter {
+        if let Some(meter) = &mut x.instrumentation {
             meter.end_loop(self.id);
         }
         self.node.rescan(x, changed)
@@ -182,8 +192,8 @@ impl PlanState {
         }
     }
 
-    pub(crate) fn go_back(&mut self, row: usize) -> bool {
-        self.node.go_back(row)
+    pub(crate) fn rewind_to(&mut self, row: usize) -> bool {
+        self.node.rewind_to(row)
     }
 
     /// Whether the node's rows depend on any of these slots.
@@ -193,10 +203,10 @@ impl PlanState {
 }
 
 pub(crate) fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
-    build_over(plan, id, &|child| PlanState::new(plan, child))
+    build_with_children(plan, id, &|child| PlanState::new(plan, child))
 }
 
-fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> Box<dyn Node> {
+fn build_with_children(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> Box<dyn Node> {
     match &plan.nodes[id.index()].kind {
         NodeKind::Result { child: inner, .. } => {
             Box::new(nodes::result::ResultState::new(id, inner.map(child)))
@@ -206,7 +216,7 @@ fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> B
         }
         NodeKind::SeqScan(_) => Box::new(nodes::seq_scan::SeqScanState::new(id)),
         NodeKind::SubqueryScan { child: inner, .. } | NodeKind::Hash(inner) => {
-            Box::new(nodes::pass::PassState::new(child(*inner)))
+            Box::new(nodes::pass_through::PassThroughState::new(child(*inner)))
         }
         NodeKind::FunctionScan(node) => {
             Box::new(nodes::function_scan::FunctionScanState::new(id, node.functions.len()))
@@ -248,8 +258,8 @@ fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> B
         }
         NodeKind::RecursiveUnion(node) => Box::new(nodes::recursive_union::RecursiveUnionState::new(
             id,
-            child(node.start),
-            child(node.step),
+            child(node.non_recursive_term),
+            child(node.recursive_term),
         )),
         NodeKind::ModifyTable(node) => Box::new(nodes::modify::ModifyTableState::new(id, child(node.child))),
         NodeKind::LockRows(node) => Box::new(nodes::lock_rows::LockRowsState::new(id, child(node.child))),

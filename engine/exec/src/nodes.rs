@@ -16,7 +16,7 @@ pub(crate) mod merge_join;
 pub(crate) mod modify;
 pub(crate) mod nested_loop;
 pub(crate) mod offload;
-pub(crate) mod pass;
+pub(crate) mod pass_through;
 pub(crate) mod project_set;
 pub(crate) mod recursive_union;
 pub(crate) mod result;

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// A callback that runs a leaf node in the row executor, and passes on the frame for each of its rows, before filter
 /// and projection.
-pub type Supplier<'a> = &'a mut dyn FnMut(NodeId, &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
+pub type RowSupplier<'a> =
+    &'a mut dyn FnMut(NodeId, &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
 
 /// An executor to which subtrees can be offloaded.
 pub trait Offload {
@@ -26,11 +27,11 @@ pub trait Offload {
         node: NodeId,
         ctx: &ExecContext<'_>,
         frame: &[Datum],
-        supplier: Supplier<'_>,
+        supplier: RowSupplier<'_>,
     ) -> PgResult<Box<dyn OffloadedRows>>;
 
     /// Whether the row executor may take over a subtree that failed with this error before its first row.
-    fn may_run_by_rows(&self, error: &PgError) -> bool;
+    fn allows_fallback(&self, error: &PgError) -> bool;
 }
 
 /// The rows of an offloaded subtree. Dropping this stops its execution.
@@ -42,5 +43,5 @@ pub trait OffloadedRows: Send {
     fn next(&mut self, frame: &mut [Datum]) -> PgResult<bool>;
 
     /// Reports the statistics of the subtree's nodes. Called once, after the last row.
-    fn measured(&self, tell: &mut dyn FnMut(NodeId, NodeStats));
+    fn report_stats(&self, report: &mut dyn FnMut(NodeId, NodeStats));
 }

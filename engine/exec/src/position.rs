@@ -11,12 +11,12 @@ pub enum Updatable<'p> {
     /// A single scan of the table passes its rows straight to the output.
     ByScan,
     /// The output rows cannot be mapped to the table's rows.
-    Not,
+    NotUpdatable,
 }
 
 impl<'p> Updatable<'p> {
     /// Determines how a plan's rows map to those of `table`.
-    pub fn of(plan: &'p Plan, table: Oid) -> Self {
+    pub fn for_plan(plan: &'p Plan, table: Oid) -> Self {
         let (mut scans, mut open, mut has_branched) = (0, vec![plan.root], false);
         while let Some(id) = open.pop() {
             match &plan.nodes[id.index()].kind {
@@ -42,6 +42,6 @@ impl<'p> Updatable<'p> {
                 _ => {}
             }
         }
-        if scans == 1 { Self::ByScan } else { Self::Not }
+        if scans == 1 { Self::ByScan } else { Self::NotUpdatable }
     }
 }

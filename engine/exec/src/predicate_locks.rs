@@ -5,21 +5,23 @@ use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, gin_range
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::{GinQuery, Oid};
-use redoubt_plan::facts::IndexFacts;
-use redoubt_txn::{Isolation, Keys, Read, SerialReader};
+use redoubt_plan::metadata::IndexInfo;
+use redoubt_txn::{IndexKeySet, Isolation, ReadTarget, SerializableReader};
 use std::sync::Arc;
 
 /// Takes predicate locks on one index before it is searched. Does nothing at other isolation levels.
 pub(crate) struct IndexLocks<'a> {
-    reader: Option<SerialReader<'a>>,
-    index: &'a IndexFacts,
+    reader: Option<SerializableReader<'a>>,
+    index: &'a IndexInfo,
 }
 
 impl Storage<'_> {
     #[inline]
-    pub(crate) fn index_locks<'a>(&'a self, table: Oid, index: &'a IndexFacts) -> PgResult<IndexLocks<'a>> {
+    pub(crate) fn index_locks<'a>(&'a self, table: Oid, index: &'a IndexInfo) -> PgResult<IndexLocks<'a>> {
         let reader = match self.txn.isolation() {
-            Isolation::Serializable => self.snapshot.serial_reader(self.relations.open(table)?.heap.table()),
+            Isolation::Serializable => {
+                self.snapshot.serializable_reader(self.relations.open(table)?.heap.table())
+            }
             _ => None,
         };
         Ok(IndexLocks { reader, index })
@@ -27,18 +29,18 @@ impl Storage<'_> {
 }
 
 impl IndexLocks<'_> {
-    pub(crate) fn all(&self) {
-        self.lock(Keys::All);
+    pub(crate) fn lock_all(&self) {
+        self.lock(IndexKeySet::All);
     }
 
     #[inline]
-    pub(crate) fn range(&self, range: &KeyRange) {
+    pub(crate) fn lock_range(&self, range: &KeyRange) {
         if self.reader.is_some() && !range.is_empty() {
             self.lock(range.keys());
         }
     }
 
-    pub(crate) fn gist(&self, columns: &Arc<GistColumns>, conditions: &[GistCondition]) {
+    pub(crate) fn lock_gist_search(&self, columns: &Arc<GistColumns>, conditions: &[GistCondition]) {
         if self.reader.is_some() {
             self.lock(GistSearch::keys(columns.clone(), conditions.to_vec()));
         }
@@ -46,22 +48,22 @@ impl IndexLocks<'_> {
 
     /// Locks the keys of a GIN search. Every row that it finds has one of them; a search that requires no key scans the
     /// table.
-    pub(crate) fn gin(&self, queries: &[(usize, GinQuery)]) {
+    pub(crate) fn lock_gin_search(&self, queries: &[(usize, GinQuery)]) {
         if self.reader.is_some() {
             queries
                 .iter()
-                .for_each(|(column, query)| gin_ranges(*column, query, &mut |range| self.range(&range)));
+                .for_each(|(column, query)| gin_ranges(*column, query, &mut |range| self.lock_range(&range)));
         }
     }
 
     /// Locks the whole table, for a search that can find rows that have no index entry.
-    pub(crate) fn table(&self) {
-        self.reader.iter().for_each(|reader| reader.lock(Read::Table));
+    pub(crate) fn lock_table(&self) {
+        self.reader.iter().for_each(|reader| reader.lock(ReadTarget::Table));
     }
 
-    fn lock(&self, keys: Keys<'_>) {
+    fn lock(&self, keys: IndexKeySet<'_>) {
         if let Some(reader) = self.reader {
-            reader.lock(Read::Index(self.index.oid, RelNode(self.index.storage), keys));
+            reader.lock(ReadTarget::Index(self.index.oid, RelNode(self.index.storage), keys));
         }
     }
 }

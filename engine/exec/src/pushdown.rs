@@ -14,7 +14,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 use crate::ExecContext;
 
 /// Scans of fewer blocks never use pushdown, and do not even check the setting.
-const LEAST_BLOCKS: u32 = 16;
+const MIN_PUSHDOWN_BLOCKS: u32 = 16;
 /// Conditions nested more deeply than this are not pushed down.
 const MAX_DEPTH: u32 = 16;
 const NOT_NULL: u8 = LESS | EQUAL | GREATER;
@@ -33,7 +33,7 @@ pub enum PushdownMode {
 
 impl PushdownMode {
     /// Parses the setting's value.
-    pub fn named(name: &str) -> Self {
+    pub fn from_setting(name: &str) -> Self {
         match name {
             "on" => Self::On,
             "off" => Self::Off,
@@ -43,7 +43,7 @@ impl PushdownMode {
 }
 
 /// Returns what a Seq Scan of this heap should push down, if anything. `frame` contains the statement's parameters.
-pub fn pushdown_of(
+pub fn pushdown_for_scan(
     ctx: &ExecContext<'_>,
     plan: &Plan,
     id: NodeId,
@@ -54,23 +54,25 @@ pub fn pushdown_of(
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
         return None;
     };
-    let is_forced = match (heap.nblocks() >= LEAST_BLOCKS).then(|| ctx.storage.relations.pushdown_mode())? {
-        PushdownMode::On => true,
-        PushdownMode::Auto if heap.is_worth_pushdown() => false,
-        _ => return None,
-    };
-    let translator = Translator { env: ctx.env, plan, frame, range: scan.range };
+    let is_forced =
+        match (heap.nblocks() >= MIN_PUSHDOWN_BLOCKS).then(|| ctx.storage.relations.pushdown_mode())? {
+            PushdownMode::On => true,
+            PushdownMode::Auto if heap.is_worth_pushdown() => false,
+            _ => return None,
+        };
+    let translator = PushdownTranslator { env: ctx.env, plan, frame, range: scan.range };
     // A conjunct that may fail or have side effects must still see the rows that later conjuncts reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
     let conditions: Vec<Condition> =
         conjuncts.clone().map_while(|expr| translator.condition(expr, false, 0)).collect();
-    let roles = translator.roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
+    let roles = translator.column_roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
     let pushdown = match scan.whole_row {
         Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS, None),
         None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1), roles),
     };
-    pushdown
-        .filter(|pushdown| is_forced || pushdown.drops_rows() || pushdown.folds() && heap.seems_all_visible())
+    pushdown.filter(|pushdown| {
+        is_forced || pushdown.drops_rows() || pushdown.pre_aggregates() && heap.seems_all_visible()
+    })
 }
 
 /// Returns the conditions that a Seq Scan can test locally on stored bytes, before it decodes a row.
@@ -81,7 +83,7 @@ pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option
     };
     let filter =
         node.filter.as_ref().filter(|_| x.ctx.storage.relations.pushdown_mode() != PushdownMode::Off)?;
-    let translator = Translator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range: scan.range };
+    let translator = PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range: scan.range };
     let conditions: Vec<_> =
         filter.exprs.iter().map_while(|expr| translator.condition(expr, false, 0)).collect();
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::drops_rows)
@@ -90,11 +92,11 @@ pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option
 /// Returns the pushdown statistics for EXPLAIN ANALYZE, or `None` if storage has filtered no page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
     let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());
-    let aggregated = pushdown.filtering().folded_pages();
+    let aggregated = pushdown.filtering().aggregated_pages();
     (pages > 0).then(|| NodeDetail::Pushdown { pages, aggregated, kib: bytes.div_ceil(1024) })
 }
 
-struct Translator<'a> {
+struct PushdownTranslator<'a> {
     env: &'a dyn Env,
     plan: &'a Plan,
     frame: &'a [Datum],
@@ -103,17 +105,17 @@ struct Translator<'a> {
 
 /// The kind of operands that a comparison operator takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Operands {
-    Alike,
+enum OperandKind {
+    Plain,
     Text,
-    Padded,
+    BlankPadded,
     DateAndTimestamp,
 }
 
 /// An always-true condition, used for one that is harmless but cannot be tested in storage.
 const UNTESTED: Condition = Condition::All(Vec::new());
 
-impl Translator<'_> {
+impl PushdownTranslator<'_> {
     /// Returns a condition that holds whenever the expression is true or, with `is_negated`, false. Returns `None`
     /// unless the expression is known to have no side effects and raise no errors.
     fn condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
@@ -161,14 +163,14 @@ impl Translator<'_> {
     }
 
     fn column(&self, expr: &Expr) -> Option<u16> {
-        match without_labels(expr) {
+        match strip_relabels(expr) {
             Expr::Var(var) if var.rt == self.range && var.levels_up == 0 => u16::try_from(var.attno - 1).ok(),
             _ => None,
         }
     }
 
     fn value<'e>(&'e self, expr: &'e Expr) -> Option<&'e Datum> {
-        match without_labels(expr) {
+        match strip_relabels(expr) {
             Expr::Const { value, .. } => Some(value),
             Expr::Param { number, .. } => {
                 self.frame.get((*self.plan.params.get(number.checked_sub(1)?)?)?.index())
@@ -178,26 +180,26 @@ impl Translator<'_> {
     }
 
     /// Recognises a built-in comparison, and returns the outcomes for which it is true or, with `is_negated`, false.
-    fn operator(&self, call: &Call, is_negated: bool) -> Option<(Operands, u8)> {
+    fn operator(&self, call: &Call, is_negated: bool) -> Option<(OperandKind, u8)> {
         use Comparison::{Eq, Ge, Gt, Le, Lt, Ne};
         let (operands, comparison) = match call.proc_oid as usize {
-            bpchar @ 1048..=1053 => (Operands::Padded, [Eq, Lt, Le, Gt, Ge, Ne][bpchar - 1048]),
-            numeric @ 1718..=1723 => (Operands::Alike, [Eq, Ne, Gt, Ge, Lt, Le][numeric - 1718]),
-            date @ 2338..=2343 => (Operands::DateAndTimestamp, [Lt, Le, Eq, Gt, Ge, Ne][date - 2338]),
-            uuid @ 2954..=2959 => (Operands::Alike, [Lt, Le, Eq, Ge, Gt, Ne][uuid - 2954]),
-            _ => match FastOp::of_function(call.proc_oid)? {
-                FastOp::Text(how) => (Operands::Text, how),
+            bpchar @ 1048..=1053 => (OperandKind::BlankPadded, [Eq, Lt, Le, Gt, Ge, Ne][bpchar - 1048]),
+            numeric @ 1718..=1723 => (OperandKind::Plain, [Eq, Ne, Gt, Ge, Lt, Le][numeric - 1718]),
+            date @ 2338..=2343 => (OperandKind::DateAndTimestamp, [Lt, Le, Eq, Gt, Ge, Ne][date - 2338]),
+            uuid @ 2954..=2959 => (OperandKind::Plain, [Lt, Le, Eq, Ge, Gt, Ne][uuid - 2954]),
+            _ => match FastOp::from_function(call.proc_oid)? {
+                FastOp::Text(how) => (OperandKind::Text, how),
                 FastOp::Int(how)
                 | FastOp::Float(how)
                 | FastOp::Date(how)
                 | FastOp::Timestamp(how)
-                | FastOp::Bool(how) => (Operands::Alike, how),
+                | FastOp::Bool(how) => (OperandKind::Plain, how),
                 _ => return None,
             },
         };
         let collator =
             if matches!(comparison, Eq | Ne) { collation::for_equality } else { collation::for_order };
-        if matches!(operands, Operands::Text | Operands::Padded)
+        if matches!(operands, OperandKind::Text | OperandKind::BlankPadded)
             && collator(self.env, call.input_collation).ok()?.is_some()
         {
             return None;
@@ -214,24 +216,24 @@ impl Translator<'_> {
     }
 }
 
-fn comparison(column: u16, operands: Operands, passing: u8, value: &Datum) -> Condition {
+fn comparison(column: u16, operands: OperandKind, passing: u8, value: &Datum) -> Condition {
     let (passing, value) = match (operands, value) {
         (_, Datum::Null)
-        | (Operands::DateAndTimestamp, Datum::Date(_) | Datum::Timestamp(i64::MIN | i64::MAX)) => {
+        | (OperandKind::DateAndTimestamp, Datum::Date(_) | Datum::Timestamp(i64::MIN | i64::MAX)) => {
             return UNTESTED;
         }
-        (Operands::DateAndTimestamp, Datum::Timestamp(us)) => {
+        (OperandKind::DateAndTimestamp, Datum::Timestamp(us)) => {
             // For a timestamp after midnight, the date of the same day compares as less.
             let passing = if us % DAY_US == 0 { passing } else { passing & !EQUAL | (passing & LESS) << 1 };
             (passing, Datum::Date(us.div_euclid(DAY_US) as i32))
         }
         _ => (passing, value.clone()),
     };
-    Condition::Compare { column, passing, value, is_padded: operands == Operands::Padded }
+    Condition::Compare { column, passing, value, is_padded: operands == OperandKind::BlankPadded }
 }
 
 /// Strips COLLATE, and relabelling between string types, which is the only kind known to check and change nothing.
-fn without_labels(mut expr: &Expr) -> &Expr {
+fn strip_relabels(mut expr: &Expr) -> &Expr {
     use redoubt_functions::types::{BPCHAR, TEXT, VARCHAR};
     loop {
         expr = match expr {

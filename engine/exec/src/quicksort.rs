@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     /// Generates pseudo-random numbers from a seed, so that tests are repeatable.
-    fn numbers(seed: u64, len: usize, range: u64) -> Vec<u64> {
+    fn random_numbers(seed: u64, len: usize, range: u64) -> Vec<u64> {
         let mut state = seed;
         (0..len)
             .map(|_| {
@@ -197,7 +197,7 @@ mod tests {
     fn sorts_like_the_standard_library() {
         for seed in 0..200 {
             for (len, range) in [(0, 1), (1, 5), (6, 3), (7, 100), (41, 4), (300, 1000), (1000, 7)] {
-                let mut items = numbers(seed, len, range);
+                let mut items = random_numbers(seed, len, range);
                 let mut expected = items.clone();
                 expected.sort_unstable();
                 sort(&mut items, &mut |a, b| Ok(a.cmp(b))).unwrap();

@@ -12,7 +12,7 @@ use crate::cte::CteState;
 use crate::exec::Exec;
 use crate::node::{Node, PlanState, build};
 use crate::subplan::SubPlanState;
-use crate::table::deliver_row;
+use crate::table::load_row_version;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::equal::same_datum;
 use redoubt_error::{PgError, PgResult};
@@ -28,10 +28,10 @@ pub(crate) struct Candidate {
     item: usize,
     /// The table that contains the row, or 0 if the item is not a table.
     table: Oid,
-    row: Row,
+    row: CandidateRow,
 }
 
-enum Row {
+enum CandidateRow {
     Version(Tid, Vec<u8>),
     Values(Vec<(Slot, Datum)>),
 }
@@ -40,15 +40,15 @@ enum Row {
 pub(crate) type Candidates = Arc<[Candidate]>;
 
 /// The saved states of subqueries and WITH queries, with their indices.
-struct KeptStates {
+struct SavedStates {
     subplans: Vec<(usize, Option<Box<SubPlanState>>)>,
     ctes: Vec<(usize, Option<Box<CteState>>)>,
 }
 
 impl Candidate {
     /// Creates a candidate from a version of a table's row.
-    pub(crate) fn version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
-        Candidate { item, table, row: Row::Version(tid, row.bytes().to_vec()) }
+    pub(crate) fn from_version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
+        Candidate { item, table, row: CandidateRow::Version(tid, row.bytes().to_vec()) }
     }
 }
 
@@ -71,16 +71,16 @@ impl<'a> Exec<'a> {
         }
         // Save the slots, since the input's own node states are in the middle of their scans.
         let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
-        let outer = (self.candidates.replace(candidates.into()), self.meter.take());
-        let kept = self.set_aside(&recheck.written);
+        let outer = (self.candidates.replace(candidates.into()), self.instrumentation.take());
+        let kept = self.take_dependent_states(&recheck.written);
         let found = self.join_candidates(input, recheck);
-        (self.candidates, self.meter) = outer;
-        self.put_back(kept);
-        let row = found?.then(|| self.read_live(input));
+        (self.candidates, self.instrumentation) = outer;
+        self.restore_states(kept);
+        let row = found?.then(|| self.save_live_slots(input));
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
         let Some(row) = row else { return Ok(false) };
-        original.get_or_insert_with(|| self.read_live(input));
-        self.write_live(input, row);
+        original.get_or_insert_with(|| self.save_live_slots(input));
+        self.restore_live_slots(input, row);
         Ok(true)
     }
 
@@ -100,7 +100,7 @@ impl<'a> Exec<'a> {
             if searched.len() == known {
                 return Ok(found);
             }
-            let earlier = self.set_aside(&recheck.written);
+            let earlier = self.take_dependent_states(&recheck.written);
             let outcome = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
             // Keep the state of any WITH query that ran in an earlier iteration, so that it is known to have run.
             for (at, state) in earlier.ctes {
@@ -122,27 +122,27 @@ impl<'a> Exec<'a> {
             .scan_of(self.plan, input, range)
             .ok_or_else(|| PgError::internal("a row without a scan"))?;
         let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
-        deliver_row(self, scan, tid, version.bytes())?;
-        let row = self.read_live(input);
+        load_row_version(self, scan, tid, version.bytes())?;
+        let row = self.save_live_slots(input);
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
-        self.write_live(input, row);
+        self.restore_live_slots(input, row);
         Ok(())
     }
 
     /// Removes and returns the states that depend on these slots, since they contain results for the original row.
-    fn set_aside(&mut self, slots: &SlotSet) -> KeptStates {
+    fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].external.intersects(slots);
         let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
         let ctes =
             (0..plan.ctes.len()).filter(|at| plan.ctes[*at].as_ref().is_some_and(|cte| depends(cte.root)));
-        KeptStates {
+        SavedStates {
             subplans: subplans.map(|at| (at, self.subplans[at].take())).collect(),
             ctes: ctes.map(|at| (at, self.ctes[at].take())).collect(),
         }
     }
 
-    fn put_back(&mut self, kept: KeptStates) {
+    fn restore_states(&mut self, kept: SavedStates) {
         kept.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
         for (at, state) in kept.ctes {
             // A WITH query that ran during the recheck has had its slots overwritten, so it must restart.
@@ -156,21 +156,21 @@ impl<'a> Exec<'a> {
         match &mark.row {
             MarkedRow::Values(slots) => {
                 let values = slots.iter().map(|slot| (*slot, self.get(*slot).clone())).collect();
-                Ok(Some(Candidate { item: mark.range, table, row: Row::Values(values) }))
+                Ok(Some(Candidate { item: mark.range, table, row: CandidateRow::Values(values) }))
             }
-            MarkedRow::Place(ctid) => {
+            MarkedRow::Ctid(ctid) => {
                 let Datum::Tid(place) = self.get(*ctid) else { return Ok(None) };
                 let (tid, mut row) = (Tid::new(place.block, place.slot), FetchBuf::default());
                 if !self.ctx.storage.relations.open(table)?.heap.fetch_any(tid, &mut row)? {
                     return Err(PgError::internal(format!("the joined row {tid} of table {table} has gone")));
                 }
-                Ok(Some(Candidate::version(mark.range, table, tid, &row)))
+                Ok(Some(Candidate::from_version(mark.range, table, tid, &row)))
             }
         }
     }
 
     /// Loads an item's candidate row as the scan `id` of `range` would. Returns false if that scan would not find it.
-    fn deliver_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
+    fn load_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
         let (plan, candidates) = (self.plan, self.candidates.clone().expect("a row is being checked again"));
         let item = plan.ranges[range].parent.unwrap_or(range);
         let table = if let RangeKind::Relation { relid, .. } = plan.ranges[range].kind { relid } else { 0 };
@@ -178,8 +178,10 @@ impl<'a> Exec<'a> {
             return Ok(false);
         };
         match &candidate.row {
-            Row::Values(values) => values.iter().for_each(|(slot, value)| self.set(*slot, value.clone())),
-            Row::Version(tid, bytes) => deliver_row(self, id, *tid, bytes)?,
+            CandidateRow::Values(values) => {
+                values.iter().for_each(|(slot, value)| self.set(*slot, value.clone()))
+            }
+            CandidateRow::Version(tid, bytes) => load_row_version(self, id, *tid, bytes)?,
         }
         // The scan's own search conditions are not part of the filter, so check them here.
         match (&plan.nodes[id.index()].kind, &candidate.row) {
@@ -189,22 +191,22 @@ impl<'a> Exec<'a> {
                 let recheck = node.remote.as_ref().and_then(|query| query.recheck.as_ref());
                 recheck.map_or(Ok(true), |filter| self.run(&filter.program))
             }
-            (NodeKind::TidScan(node), Row::Version(tid, _))
+            (NodeKind::TidScan(node), CandidateRow::Version(tid, _))
                 if node.exprs.iter().all(|expr| expr.current_of().is_none()) =>
             {
-                crate::nodes::tid_scan::reads(self, node, *tid)
+                crate::nodes::tid_scan::includes_tid(self, node, *tid)
             }
             _ => Ok(true),
         }
     }
 
     /// Copies a subtree's live slots, to be restored by [`Exec::restore_live_slots`].
-    pub(crate) fn read_live(&self, child: NodeId) -> Vec<Datum> {
+    pub(crate) fn save_live_slots(&self, child: NodeId) -> Vec<Datum> {
         self.plan.nodes[child.index()].live.iter().map(|slot| self.get(*slot).clone()).collect()
     }
 
     /// Writes saved values back to a subtree's live slots.
-    pub(crate) fn write_live(&mut self, child: NodeId, values: Vec<Datum>) {
+    pub(crate) fn restore_live_slots(&mut self, child: NodeId, values: Vec<Datum>) {
         for (slot, value) in self.plan.nodes[child.index()].live.iter().zip(values) {
             self.frame[slot.index()] = value;
         }
@@ -230,7 +232,7 @@ impl CandidateScan {
 
 impl Node for CandidateScan {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if std::mem::replace(&mut self.is_done, true) || !x.deliver_candidate(self.id, self.range)? {
+        if std::mem::replace(&mut self.is_done, true) || !x.load_candidate(self.id, self.range)? {
             return Ok(false);
         }
         let Some(union) = &mut self.lateral else { return Ok(true) };

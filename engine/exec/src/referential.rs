@@ -6,27 +6,27 @@ mod actions;
 mod deferred;
 mod index_check;
 mod lookup;
-mod noting;
 mod queue;
 mod read_ahead;
+mod row_events;
 
 pub use deferred::DeferredEvents;
-pub(crate) use index_check::{conflicting, duplicate};
-pub(crate) use noting::{Change, row_changed, row_moved};
+pub(crate) use index_check::{exclusion_violation, unique_violation};
 pub(crate) use queue::EventQueue;
+pub(crate) use row_events::{RowChangeKind, row_changed, row_moved};
 
 use crate::context::ExecContext;
 use crate::exec::Exec;
-use crate::triggers::{RowPlaces, Touched};
+use crate::triggers::{RowTids, TableTriggerState};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::facts::{ForeignAction, ForeignKey, PgTrigger, Relation, TableRules};
+use redoubt_plan::metadata::{ForeignAction, ForeignKey, PgTrigger, Relation, TableWriteInfo};
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// The trigger or index that an event is for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Source {
+pub(crate) enum EventSource {
     /// A user trigger, which gets whole rows, or a foreign key trigger, which gets the key columns.
     Trigger(Oid),
     /// The index of a deferrable constraint, which gets the index's columns.
@@ -35,36 +35,36 @@ pub(crate) enum Source {
 
 /// One row change, queued for one trigger or index.
 #[derive(Clone)]
-pub struct Event {
+pub struct RowEvent {
     /// The constraints and triggers of the changed table.
-    pub(crate) rules: Arc<TableRules>,
-    pub(crate) source: Source,
+    pub(crate) rules: Arc<TableWriteInfo>,
+    pub(crate) source: EventSource,
     /// The user who made the change.
     pub(crate) user: Oid,
-    pub(crate) places: RowPlaces,
+    pub(crate) tids: RowTids,
     /// The old values, if they are needed.
     pub(crate) old: Option<Vec<Datum>>,
     /// The new values, unless the row was deleted.
     pub(crate) new: Option<Vec<Datum>>,
 }
 
-impl Event {
+impl RowEvent {
     /// Processes a deferred event, using the current catalogs.
     ///
     /// # Errors
     /// A constraint violation, or any error from a trigger function.
     pub fn fire(mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        let Some(rules) = ctx.storage.relations.rules_of(self.rules.relid)? else { return Ok(()) };
+        let Some(rules) = ctx.storage.relations.table_rules(self.rules.relid)? else { return Ok(()) };
         self.rules = rules;
-        let mut firing = Firing { ctx, events: EventQueue::default(), touched: Vec::new() };
+        let mut firing = EventProcessor { ctx, events: EventQueue::default(), trigger_tables: Vec::new() };
         firing.fire_and_read_ahead(&self, None)?;
         firing.finish()
     }
 
     /// Returns the other table that a foreign key event reads or changes, and the lock mode for it.
     fn other_table(&self) -> Option<(&Arc<Relation>, LockMode)> {
-        let Source::Trigger(trigger) = self.source else { return None };
-        let key = key_of(&self.rules, trigger_of(&self.rules, trigger)?)?;
+        let EventSource::Trigger(trigger) = self.source else { return None };
+        let key = foreign_key_for_trigger(&self.rules, find_trigger(&self.rules, trigger)?)?;
         if self.old.is_none() {
             return Some((&key.referenced_definition, LockMode::RowShare));
         }
@@ -78,44 +78,46 @@ impl Event {
 
 /// Processes events at the end of a statement. Changes made by foreign key actions count as part of the statement, so
 /// their events are added to its queue.
-pub(crate) struct Firing<'a> {
+pub(crate) struct EventProcessor<'a> {
     pub ctx: &'a ExecContext<'a>,
     events: EventQueue,
-    pub touched: Vec<Touched>,
+    pub trigger_tables: Vec<TableTriggerState>,
 }
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     fn finish(mut self) -> PgResult<()> {
         let storage = self.ctx.storage;
         let mut position = 0;
         loop {
-            self.after_statement(position)?;
+            self.fire_after_statement(position)?;
             let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;
-            let due = storage.relations.deferred().borrow_mut().keep_if_deferred(&storage.work, event)?;
+            let due =
+                storage.relations.deferred_events().borrow_mut().queue_if_deferred(&storage.work, event)?;
             if let Some(event) = due {
                 self.fire_and_read_ahead(&event, Some(position))?;
             }
         }
         storage.txn.advance_command()?;
-        self.after_statement(u64::MAX)
+        self.fire_after_statement(u64::MAX)
     }
 
     /// Processes one event. A foreign key's other table is locked only now, and may have been altered since the
     /// statement was planned. The event itself may come from a table that is newer than the statement.
-    fn fire(&mut self, event: &Event) -> PgResult<()> {
+    fn fire(&mut self, event: &RowEvent) -> PgResult<()> {
         let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         // The event must see the effects of the statement and of earlier events.
         txn.advance_command()?;
-        let is_unchanged =
-            event.other_table().map_or(Ok(true), |(table, mode)| relations.lock_unchanged(table, mode))?;
-        if is_unchanged && !relations.has_old_catalogs() {
+        let is_unchanged = event
+            .other_table()
+            .map_or(Ok(true), |(table, mode)| relations.lock_and_check_unchanged(table, mode))?;
+        if is_unchanged && !relations.has_stale_catalogs() {
             return self.handle(event, &event.rules);
         }
         relations.with_snapshot(txn.statement_snapshot()?, &mut |ctx| {
-            let Some(rules) = ctx.storage.relations.rules_of(event.rules.relid)? else { return Ok(()) };
-            if let (Source::Trigger(oid), Some(_)) = (event.source, event.other_table())
-                && trigger_of(&rules, oid).is_none()
+            let Some(rules) = ctx.storage.relations.table_rules(event.rules.relid)? else { return Ok(()) };
+            if let (EventSource::Trigger(oid), Some(_)) = (event.source, event.other_table())
+                && find_trigger(&rules, oid).is_none()
             {
                 let message = format!(
                     "a foreign key of \"{}\" was altered while a statement was changing the table",
@@ -123,41 +125,44 @@ impl Firing<'_> {
                 );
                 return Err(PgError::new(code::OBJECT_IN_USE, message));
             }
-            let mut current = Firing {
+            let mut current = EventProcessor {
                 ctx,
                 events: std::mem::take(&mut self.events),
-                touched: std::mem::take(&mut self.touched),
+                trigger_tables: std::mem::take(&mut self.trigger_tables),
             };
             current.handle(event, &rules)?;
-            (self.events, self.touched) = (current.events, current.touched);
+            (self.events, self.trigger_tables) = (current.events, current.trigger_tables);
             Ok(())
         })
     }
 
     /// Dispatches an event to its check, action or trigger. Does nothing if its trigger or index has been dropped.
-    fn handle(&mut self, event: &Event, rules: &TableRules) -> PgResult<()> {
+    fn handle(&mut self, event: &RowEvent, rules: &TableWriteInfo) -> PgResult<()> {
         let (old, new) = (event.old.as_deref(), event.new.as_deref());
         let trigger = match event.source {
-            Source::Index(index) => {
-                return self.check_index(rules, index, event.places.new, new.unwrap_or_default());
+            EventSource::Index(index) => {
+                return self.check_index(rules, index, event.tids.new, new.unwrap_or_default());
             }
-            Source::Trigger(oid) => trigger_of(rules, oid),
+            EventSource::Trigger(oid) => find_trigger(rules, oid),
         };
         let Some(trigger) = trigger else { return Ok(()) };
-        match (key_of(rules, trigger), old) {
-            (None, _) => self.fire_after_row(trigger, old, new, event.places, event.user),
-            (Some(key), None) => self.check_referencing(key, event.places.new, new.unwrap_or_default()),
-            (Some(key), Some(old)) => self.act_on_referenced(key, old, new),
+        match (foreign_key_for_trigger(rules, trigger), old) {
+            (None, _) => self.fire_after_row(trigger, old, new, event.tids, event.user),
+            (Some(key), None) => self.check_referencing(key, event.tids.new, new.unwrap_or_default()),
+            (Some(key), Some(old)) => self.apply_referential_action(key, old, new),
         }
     }
 }
 
-fn trigger_of(rules: &TableRules, oid: Oid) -> Option<&Arc<PgTrigger>> {
+fn find_trigger(rules: &TableWriteInfo, oid: Oid) -> Option<&Arc<PgTrigger>> {
     rules.relation.triggers.iter().find(|trigger| trigger.oid == oid)
 }
 
 /// Returns the foreign key that a trigger enforces, or `None` for a user trigger.
-fn key_of<'r>(rules: &'r TableRules, trigger: &PgTrigger) -> Option<&'r Arc<ForeignKey>> {
+fn foreign_key_for_trigger<'r>(
+    rules: &'r TableWriteInfo,
+    trigger: &PgTrigger,
+) -> Option<&'r Arc<ForeignKey>> {
     if trigger.checks_foreign_key() {
         return rules.foreign_keys.iter().find(|key| key.oid == trigger.tgconstraint);
     }
@@ -166,7 +171,7 @@ fn key_of<'r>(rules: &'r TableRules, trigger: &PgTrigger) -> Option<&'r Arc<Fore
 }
 
 impl Exec<'_> {
-    pub(crate) fn note_event(&mut self, event: Event) -> PgResult<()> {
+    pub(crate) fn queue_event(&mut self, event: RowEvent) -> PgResult<()> {
         self.events.push(&self.ctx.storage.work, event)
     }
 
@@ -176,12 +181,15 @@ impl Exec<'_> {
     /// # Errors
     /// Constraint violations, and any error from actions and triggers.
     pub(crate) fn run_events(&mut self) -> PgResult<()> {
-        if self.events.end() == 0 && self.touched.is_empty() {
+        if self.events.end() == 0 && self.trigger_tables.is_empty() {
             return Ok(());
         }
-        let mut firing =
-            Firing { ctx: self.ctx, events: std::mem::take(&mut self.events), touched: Vec::new() };
-        firing.absorb(std::mem::take(&mut self.touched))?;
+        let mut firing = EventProcessor {
+            ctx: self.ctx,
+            events: std::mem::take(&mut self.events),
+            trigger_tables: Vec::new(),
+        };
+        firing.merge_trigger_tables(std::mem::take(&mut self.trigger_tables))?;
         firing.finish()
     }
 }

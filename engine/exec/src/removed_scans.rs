@@ -2,7 +2,7 @@
 
 use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::node::{MergeAppend, children};
 use redoubt_plan::{NodeKind, Plan};
@@ -24,7 +24,7 @@ pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) 
         {
             let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env);
             // A condition higher in the plan may prevent a failing operand from ever being evaluated.
-            let Ok(kept) = unless_transient(kept)? else { continue };
+            let Ok(kept) = propagate_transient(kept)? else { continue };
             removed.extend(
                 (0..children.len()).filter(|at| kept.binary_search(at).is_err()).map(|at| children[at]),
             );

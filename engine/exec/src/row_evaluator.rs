@@ -14,13 +14,13 @@ use std::sync::Arc;
 pub struct RowEvaluator {
     program: RowProgram,
     frame: Vec<Datum>,
-    arrays: Vec<Option<ArrayCache>>,
+    array_caches: Vec<Option<ArrayCache>>,
 }
 
 impl RowEvaluator {
     /// Creates an evaluator for a program.
     pub fn new(program: RowProgram) -> Self {
-        RowEvaluator { frame: program.plan.frame.clone(), arrays: array_caches(&program.plan), program }
+        RowEvaluator { frame: program.plan.frame.clone(), array_caches: array_caches(&program.plan), program }
     }
 
     /// Evaluates all expressions over a row. `values` has one value per attribute.
@@ -28,16 +28,16 @@ impl RowEvaluator {
     /// # Errors
     /// Returns any error from the expressions.
     pub fn evaluate(&mut self, ctx: &ExecContext<'_>, values: &[Datum]) -> PgResult<()> {
-        let RowEvaluator { program, frame, arrays } = self;
+        let RowEvaluator { program, frame, array_caches } = self;
         assert_eq!(values.len(), program.columns, "a row has a value for each column");
         frame[program.row.index()..].iter_mut().zip(values).for_each(|(slot, value)| slot.set_copy(value));
-        Standalone { plan: &program.plan, env: ctx.env, frame, arrays }
+        StandaloneInterpreter { plan: &program.plan, env: ctx.env, frame, array_caches }
             .run_steps(&program.program.steps, 0)
             .map(drop)
     }
 
     /// Releases the last row and the values computed from it.
-    pub fn forget_row(&mut self) {
+    pub fn clear_row(&mut self) {
         self.frame.clone_from_slice(&self.program.plan.frame);
     }
 
@@ -52,7 +52,7 @@ impl RowEvaluator {
 pub struct LinkedProgram {
     source: Arc<RowProgram>,
     program: Program,
-    arrays: Vec<Option<ArrayCache>>,
+    array_caches: Vec<Option<ArrayCache>>,
     region: Range<usize>,
     /// The slots of the columns that are stored in the program's own region.
     own_columns: Range<usize>,
@@ -94,7 +94,7 @@ impl LinkedProgram {
         temporaries.sort_unstable();
         temporaries.dedup();
         let arrays = array_caches(&source.plan);
-        LinkedProgram { source, program, arrays, region, own_columns, temporaries, output }
+        LinkedProgram { source, program, array_caches: arrays, region, own_columns, temporaries, output }
     }
 
     /// Returns the program that this was linked from.
@@ -123,7 +123,12 @@ impl LinkedProgram {
 
     #[inline(never)]
     fn finish(&mut self, at: usize, frame: &mut [Datum], env: &dyn Env) -> PgResult<()> {
-        let mut interpreter = Standalone { plan: &self.source.plan, env, frame, arrays: &mut self.arrays };
+        let mut interpreter = StandaloneInterpreter {
+            plan: &self.source.plan,
+            env,
+            frame,
+            array_caches: &mut self.array_caches,
+        };
         let steps = &self.program.steps;
         let result = if at < steps.len() { interpreter.run_steps(steps, at).map(drop) } else { Ok(()) };
         self.temporaries.iter().for_each(|slot| frame[*slot].set(Datum::Null));
@@ -132,20 +137,20 @@ impl LinkedProgram {
 }
 
 /// An interpreter for programs that run outside an execution.
-struct Standalone<'a> {
+struct StandaloneInterpreter<'a> {
     plan: &'a Plan,
     env: &'a dyn Env,
     frame: &'a mut [Datum],
-    arrays: &'a mut [Option<ArrayCache>],
+    array_caches: &'a mut [Option<ArrayCache>],
 }
 
-impl<'a> Interpreter<'a> for Standalone<'a> {
+impl<'a> Interpreter<'a> for StandaloneInterpreter<'a> {
     fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env) {
         (self.plan, self.env)
     }
 
     fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]) {
-        (self.frame, self.arrays)
+        (self.frame, self.array_caches)
     }
 
     fn subquery(&mut self, _: SubPlanId) -> PgResult<Datum> {

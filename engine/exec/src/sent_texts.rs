@@ -4,27 +4,27 @@ use redoubt_plan::{Plan, Slot};
 use std::ops::Range;
 
 /// The maximum buffer size that an idle execution retains.
-const KEPT_BYTES: usize = 512;
+const MAX_RETAINED_BYTES: usize = 512;
 
 /// The text columns of the current result row that bypass the slots, as stored UTF-8 bytes.
 pub struct SentTexts {
     first_slot: usize,
     bytes: Vec<u8>,
     /// For each result column, its range in `bytes`, if it has one.
-    places: Vec<Option<Range<u32>>>,
+    ranges: Vec<Option<Range<u32>>>,
 }
 
 impl SentTexts {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let places = vec![None; plan.columns.len()];
-        Self { first_slot: plan.first_column.index(), bytes: Vec::new(), places }
+        let ranges = vec![None; plan.columns.len()];
+        Self { first_slot: plan.first_column.index(), bytes: Vec::new(), ranges }
     }
 
     /// Returns the text of a column (0-based), whose datum is then NULL. If this returns `None`, the datum has the
     /// value.
     #[inline]
     pub fn get(&self, column: usize) -> Option<&[u8]> {
-        let place = self.places.get(column)?.as_ref()?;
+        let place = self.ranges.get(column)?.as_ref()?;
         Some(&self.bytes[place.start as usize..place.end as usize])
     }
 
@@ -32,17 +32,17 @@ impl SentTexts {
     pub(crate) fn put(&mut self, slot: Slot, text: &[u8]) {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(text);
-        self.places[slot.index() - self.first_slot] = Some(start..self.bytes.len() as u32);
+        self.ranges[slot.index() - self.first_slot] = Some(start..self.bytes.len() as u32);
     }
 
     #[inline]
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
-        self.places.fill(None);
+        self.ranges.fill(None);
     }
 
     pub(crate) fn shrink(&mut self) {
         self.clear();
-        self.bytes.shrink_to(KEPT_BYTES);
+        self.bytes.shrink_to(MAX_RETAINED_BYTES);
     }
 }

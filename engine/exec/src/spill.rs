@@ -5,10 +5,10 @@
 //! statement's memory limit, and fail with `53200` instead of letting the process run out of memory. The README lists
 //! which is which.
 
+mod binary_heap;
 pub(crate) mod block_file;
 pub(crate) mod external_sort;
 mod hash_file;
-mod heap;
 pub(crate) mod row_format;
 pub(crate) mod row_set;
 pub(crate) mod sorted_row;
@@ -18,5 +18,5 @@ mod work;
 
 pub use external_sort::{ExternalSort, Sortable};
 pub use tuple_store::{StoreWriter, TupleStore};
-pub use work::{Account, TempFile, Work, WorkSpace};
 pub(crate) use work::{Reservation, row_bytes};
+pub use work::{TempFile, WorkLimits, WorkMemoryAccount, WorkSpace};

@@ -17,10 +17,10 @@ use std::sync::Arc;
 /// The run-time state of a subquery.
 pub(crate) struct SubPlanState {
     root: PlanState,
-    used: bool,
+    has_run: bool,
     /// The subquery's value, if it is cached.
     value: Option<Datum>,
-    hashed: Option<Hashed>,
+    hashed: Option<HashedSubPlan>,
     /// For a repeatable subquery, the last outer values and its result for them.
     last: Option<(Vec<Datum>, Datum)>,
 }
@@ -28,20 +28,20 @@ pub(crate) struct SubPlanState {
 impl SubPlanState {
     /// Resets the state for another run.
     pub(crate) fn reset(&mut self, plan: &Plan) {
-        let SubPlanState { root, used, value, hashed, last } = self;
+        let SubPlanState { root, has_run, value, hashed, last } = self;
         root.reset(plan);
-        (*used, *value, *hashed, *last) = (false, None, None, None);
+        (*has_run, *value, *hashed, *last) = (false, None, None, None);
     }
 }
 
 /// The hashed rows of an ANY subquery.
-struct Hashed {
+struct HashedSubPlan {
     /// The rows without NULLs.
     rows: RowSet,
     /// The rows that contain a NULL. They can only make the result NULL.
     with_nulls: RowStore,
     /// The memory reserved for the rows with NULLs, which do not spill.
-    held: Reservation,
+    reservation: Reservation,
 }
 
 impl<'a> Exec<'a> {
@@ -49,11 +49,11 @@ impl<'a> Exec<'a> {
     pub(crate) fn subplan(&mut self, id: SubPlanId) -> PgResult<Datum> {
         let plan = self.plan;
         let subplan = &plan.subplans[id.index()];
-        self.reset(&subplan.dependents)?;
+        self.reset_dependents(&subplan.dependents)?;
         let mut state = self.subplans[id.index()].take().unwrap_or_else(|| {
             Box::new(SubPlanState {
                 root: PlanState::new(plan, subplan.root),
-                used: false,
+                has_run: false,
                 value: None,
                 hashed: None,
                 last: None,
@@ -61,10 +61,12 @@ impl<'a> Exec<'a> {
         });
         let result = match &state.value {
             Some(value) => Ok(value.clone()),
-            None if subplan.is_repeatable && plan.read_only => self.repeat_subplan(subplan, &mut state),
+            None if subplan.is_repeatable && plan.read_only => {
+                self.evaluate_or_reuse_subplan(subplan, &mut state)
+            }
             None => self.evaluate_subplan(subplan, &mut state),
         };
-        if let (true, Ok(value)) = (subplan.is_kept, &result) {
+        if let (true, Ok(value)) = (subplan.caches_result, &result) {
             state.value = Some(value.clone());
         }
         // A row that was computed ahead may fail without ending the execution, so discard the state after an error.
@@ -74,7 +76,7 @@ impl<'a> Exec<'a> {
 
     /// Discards cached results, because slots that they depend on have new values.
     #[inline]
-    pub(crate) fn reset(&mut self, dependents: &Dependents) -> PgResult<()> {
+    pub(crate) fn reset_dependents(&mut self, dependents: &Dependents) -> PgResult<()> {
         for id in &dependents.subplans {
             if let Some(state) = &mut self.subplans[id.index()] {
                 (state.value, state.hashed) = (None, None);
@@ -85,7 +87,11 @@ impl<'a> Exec<'a> {
 
     /// Evaluates a subquery, reusing the last result if the outer values are unchanged. Join rows often come in runs
     /// with the same key.
-    fn repeat_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {
+    fn evaluate_or_reuse_subplan(
+        &mut self,
+        subplan: &'a SubPlan,
+        state: &mut SubPlanState,
+    ) -> PgResult<Datum> {
         let is_same = |(slot, last): (Slot, &Datum)| match (self.get(slot), last) {
             (Datum::Int4(now), Datum::Int4(last)) | (Datum::Date(now), Datum::Date(last)) => now == last,
             (Datum::Int8(now), Datum::Int8(last)) => now == last,
@@ -112,7 +118,7 @@ impl<'a> Exec<'a> {
         if let SubPlanKind::Quantified { left, .. } | SubPlanKind::RowCompare { left, .. } = &subplan.kind {
             self.run(left)?;
         }
-        self.restart(state)?;
+        self.restart_subplan(state)?;
         match &subplan.kind {
             SubPlanKind::Exists => Ok(Datum::Bool(state.root.next(self)?)),
             SubPlanKind::Scalar => {
@@ -120,7 +126,7 @@ impl<'a> Exec<'a> {
                     return Ok(Datum::Null);
                 }
                 let value = self.get(subplan.columns[0]).clone();
-                self.no_more(state)?;
+                self.check_no_more_rows(state)?;
                 Ok(value)
             }
             SubPlanKind::RowCompare { test, .. } => {
@@ -128,28 +134,28 @@ impl<'a> Exec<'a> {
                     return Ok(Datum::Null);
                 }
                 let value = self.value(test)?.clone();
-                self.no_more(state)?;
+                self.check_no_more_rows(state)?;
                 Ok(value)
             }
             SubPlanKind::Array { element_type, multidim } => {
                 self.subplan_array(subplan, state, *element_type, *multidim)
             }
-            SubPlanKind::Quantified { any, test, .. } => self.quantified(state, *any, test),
+            SubPlanKind::Quantified { any, test, .. } => self.evaluate_quantified(state, *any, test),
             SubPlanKind::HashedAny { .. } => unreachable!("handled above"),
         }
     }
 
     /// Restarts the subquery for the current outer row.
-    fn restart(&mut self, state: &mut SubPlanState) -> PgResult<()> {
-        if state.used {
+    fn restart_subplan(&mut self, state: &mut SubPlanState) -> PgResult<()> {
+        if state.has_run {
             let changed = &self.plan.nodes[state.root.id().index()].external;
             state.root.rescan(self, changed)?;
         }
-        state.used = true;
+        state.has_run = true;
         Ok(())
     }
 
-    fn no_more(&mut self, state: &mut SubPlanState) -> PgResult<()> {
+    fn check_no_more_rows(&mut self, state: &mut SubPlanState) -> PgResult<()> {
         if state.root.next(self)? {
             return Err(PgError::new(
                 code::CARDINALITY_VIOLATION,
@@ -180,7 +186,12 @@ impl<'a> Exec<'a> {
         Ok(Datum::Array(Arc::new(ArrayValue::from_elems(element_type, elements))))
     }
 
-    fn quantified(&mut self, state: &mut SubPlanState, any: bool, test: &'a Value) -> PgResult<Datum> {
+    fn evaluate_quantified(
+        &mut self,
+        state: &mut SubPlanState,
+        any: bool,
+        test: &'a Value,
+    ) -> PgResult<Datum> {
         let mut unknown = false;
         while state.root.next(self)? {
             match self.value(test)? {
@@ -199,7 +210,7 @@ impl<'a> Exec<'a> {
         test: &'a Value,
     ) -> PgResult<Datum> {
         if state.hashed.is_none() {
-            self.restart(state)?;
+            self.restart_subplan(state)?;
             state.hashed = Some(self.hash_subplan(state, keys)?);
         }
         let hashed = state.hashed.as_mut().expect("just made");
@@ -226,7 +237,7 @@ impl<'a> Exec<'a> {
     /// Compares row by row when NULLs are involved. Returns NULL if some comparison is NULL.
     fn probe_with_nulls(
         &mut self,
-        hashed: &mut Hashed,
+        hashed: &mut HashedSubPlan,
         slots: &[Slot],
         test: &'a Value,
         all: bool,
@@ -255,12 +266,12 @@ impl<'a> Exec<'a> {
         Ok(if unknown { Datum::Null } else { Datum::Bool(false) })
     }
 
-    fn hash_subplan(&mut self, state: &mut SubPlanState, keys: &'a [HashedKey]) -> PgResult<Hashed> {
+    fn hash_subplan(&mut self, state: &mut SubPlanState, keys: &'a [HashedKey]) -> PgResult<HashedSubPlan> {
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
-        let mut hashed = Hashed {
+        let mut hashed = HashedSubPlan {
             rows: RowSet::new(&self.ctx.storage.work, slots.len()),
             with_nulls: RowStore::new(slots.len()),
-            held: self.ctx.storage.work.reserve(),
+            reservation: self.ctx.storage.work.reserve(),
         };
         while state.root.next(self)? {
             if slots.iter().any(|slot| self.get(*slot).is_null()) {
@@ -268,7 +279,7 @@ impl<'a> Exec<'a> {
                     continue;
                 }
                 hashed.with_nulls.push(self, &slots);
-                hashed.held.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;
+                hashed.reservation.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;
                 continue;
             }
             let hash =

@@ -2,7 +2,7 @@
 
 use crate::context::OpenTable;
 use crate::exec::Exec;
-use crate::late_values::read_column;
+use crate::lazy_detoast::read_column;
 use crate::sent_texts::SentTexts;
 use redoubt_access::{PartialTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
@@ -27,7 +27,7 @@ pub(crate) struct TableReader {
     pub last: Cell<Option<TableRow>>,
     /// A row with at least this many columns can use the `IS_PLAIN` fast path of [`deform`]. [`usize::MAX`] if that is
     /// not known.
-    plain_from_natts: usize,
+    fast_path_min_natts: usize,
 }
 
 impl TableReader {
@@ -37,7 +37,7 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), plain_from_natts: usize::MAX })
+        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), fast_path_min_natts: usize::MAX })
     }
 
     /// Opens the table of a scan, and enables the fast path if the scan's columns allow it.
@@ -47,25 +47,25 @@ impl TableReader {
         if attrs.all(|attr| {
             !attr.dropped && matches!(attr.read_as, None | Some(ReadAs::Timestamp | ReadAs::TimestampTz))
         }) {
-            reader.plain_from_natts = scan.columns.last().map_or(0, |(attno, _)| *attno as usize);
+            reader.fast_path_min_natts = scan.columns.last().map_or(0, |(attno, _)| *attno as usize);
         }
         Ok(reader)
     }
 
     /// Writes the scan's columns of a row into their slots.
-    pub(crate) fn deliver(
+    pub(crate) fn load_row(
         &self,
         scan: &ScanColumns,
         tid: Tid,
         tuple: PartialTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
-        self.deliver_columns(scan, &scan.columns, tid, tuple, x)
+        self.load_columns(scan, &scan.columns, tid, tuple, x)
     }
 
     /// Like `load_row`, but with only some of the scan's user columns.
     #[inline(always)]
-    pub(crate) fn deliver_columns(
+    pub(crate) fn load_columns(
         &self,
         scan: &ScanColumns,
         columns: &[(i16, Slot)],
@@ -78,11 +78,11 @@ impl TableReader {
         if scan.system.is_empty() && scan.whole_row.is_none() {
             return Ok(());
         }
-        self.deliver_computed(scan, tid, tuple, &mut x.frame)
+        self.load_system_and_whole_row(scan, tid, tuple, &mut x.frame)
     }
 
     /// Decodes the columns of the current row that were deferred until after the filter.
-    pub(crate) fn deliver_rest(
+    pub(crate) fn load_deferred_columns(
         &self,
         scan: &ScanColumns,
         tuple: Option<PartialTuple<'_>>,
@@ -100,9 +100,9 @@ impl TableReader {
         tuple: PartialTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
-        let plain = tuple.whole().filter(|row| row.natts() >= self.plain_from_natts);
+        let plain = tuple.as_plain().filter(|row| row.natts() >= self.fast_path_min_natts);
         if let Some(texts) = &mut x.sent_texts
-            && !scan.only_sent.is_empty()
+            && !scan.output_only.is_empty()
         {
             texts.clear();
             if let Some(row) = plain {
@@ -111,20 +111,20 @@ impl TableReader {
                     &self.desc,
                     columns,
                     &mut x.frame,
-                    (&scan.only_sent, texts.as_mut()),
+                    (&scan.output_only, texts.as_mut()),
                 );
             }
         }
         match plain {
             Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame, None),
             None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
-                scan.late.contains(slot)
+                scan.deferred.contains(slot)
             }),
         }
     }
 
     #[inline(never)]
-    fn deliver_computed(
+    fn load_system_and_whole_row(
         &self,
         scan: &ScanColumns,
         tid: Tid,
@@ -132,8 +132,8 @@ impl TableReader {
         frame: &mut [Datum],
     ) -> PgResult<()> {
         for &(attno, slot) in &scan.system {
-            let locker =
-                (attno == XMAX && !tuple.stamps().xmax.is_valid()).then(|| self.table.heap.locker_of(tid));
+            let locker = (attno == XMAX && !tuple.mvcc_header().xmax.is_valid())
+                .then(|| self.table.heap.any_locker(tid));
             frame[slot.index()].set(match locker.flatten() {
                 Some(xid) => Datum::Oid(xid.low_bits()),
                 None => system_column(attno, scan.relid, tid, tuple),
@@ -147,7 +147,7 @@ impl TableReader {
 
     fn whole_row(&self, tuple: PartialTuple<'_>, scan: &ScanColumns) -> PgResult<Datum> {
         let (heap, mut fields) = (&self.table.heap, Vec::with_capacity(self.desc.len()));
-        if let Some(tuple) = tuple.whole() {
+        if let Some(tuple) = tuple.as_plain() {
             redoubt_access::deform(tuple, &self.desc, self.desc.len(), &mut fields)?;
         } else {
             let values = heap.stored_values(tuple)?;
@@ -155,7 +155,7 @@ impl TableReader {
                 fields.push(read_column(heap, attr, values.get(at))?);
             }
         }
-        Ok(record_of(fields, &self.desc, scan))
+        Ok(whole_row_value(fields, &self.desc, scan))
     }
 }
 
@@ -171,7 +171,7 @@ pub(crate) fn deform_into(
 }
 
 /// The slots whose text is only sent to the client, and the buffer for that text.
-type Sending<'a> = (&'a SlotSet, &'a mut SentTexts);
+type SendTarget<'a> = (&'a SlotSet, &'a mut SentTexts);
 
 #[inline(never)]
 fn deform_sending(
@@ -179,7 +179,7 @@ fn deform_sending(
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
-    sending: Sending<'_>,
+    sending: SendTarget<'_>,
 ) -> PgResult<()> {
     deform::<true>(tuple, desc, columns, frame, Some(sending))
 }
@@ -192,7 +192,7 @@ fn deform<const IS_PLAIN: bool>(
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
-    mut sending: Option<Sending<'_>>,
+    mut sending: Option<SendTarget<'_>>,
 ) -> PgResult<()> {
     let (mut values, mut next_attno) = (tuple.values(), 1);
     for &(attno, slot) in columns {
@@ -236,21 +236,21 @@ fn convert_stored(desc: &TupleDesc, attno: usize, value: &mut Datum) -> PgResult
 
 /// Returns the value of a system column.
 pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTuple<'_>) -> Datum {
-    let stamps = tuple.stamps();
+    let stamps = tuple.mvcc_header();
     match attno {
         -1 => Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
         // The xid type has 32 bits, so clients see the low half, without the epoch.
         -2 => Datum::Oid(stamps.xmin.get() as u32),
         // Show the stored value, whether it is cmin, cmax or a combo command ID, as PostgreSQL does.
         -3 | -5 => Datum::Oid(stamps.command.number),
-        XMAX => Datum::Oid(tuple.shown_xmax().low_bits()),
+        XMAX => Datum::Oid(tuple.reported_xmax().low_bits()),
         -6 => Datum::Oid(relid),
         other => unreachable!("no system column {other}"),
     }
 }
 
 /// Loads a given row version into the slots, as the scan node `id` would.
-pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) -> PgResult<()> {
+pub(crate) fn load_row_version(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) -> PgResult<()> {
     let plan = x.plan;
     let scan = match &plan.nodes[id.index()].kind {
         NodeKind::SeqScan(node) => &node.scan,
@@ -261,18 +261,18 @@ pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) 
     };
     let reader = TableReader::open(x, scan.range)?;
     let tuple = TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))?;
-    reader.deliver(scan, tid, tuple.into(), x)
+    reader.load_row(scan, tid, tuple.into(), x)
 }
 
 /// Returns a table's row as one composite value, of the type of the FROM item that the table is scanned for.
-pub(crate) fn record_of(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
-    if let Some(item) = &scan.as_item {
+pub(crate) fn whole_row_value(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
+    if let Some(item) = &scan.parent_row {
         let value = |attno: &i16| match attno {
             0 => Datum::Null,
             attno => fields[*attno as usize - 1].clone(),
         };
         fields = item.attnos.iter().map(value).collect();
     }
-    let desc = scan.as_item.as_ref().map_or(desc, |item| &item.desc).clone();
+    let desc = scan.parent_row.as_ref().map_or(desc, |item| &item.desc).clone();
     Datum::Record(Arc::new(RecordValue { type_oid: scan.row_type, desc, fields: fields.into() }))
 }

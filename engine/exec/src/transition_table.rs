@@ -1,7 +1,7 @@
 //! Transition tables: the rows that a statement has changed, for its AFTER triggers.
 
 use crate::context::ExecContext;
-use crate::spill::{TupleStore, Work};
+use crate::spill::{TupleStore, WorkLimits};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Rows, TableValue};
 use std::any::Any;
@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The old or new rows of one table, each as a record. A trigger's queries receive it as a parameter, which keeps it
 /// alive, since a cursor may outlive the trigger that opened it.
 #[derive(Debug, Default)]
-pub struct TransitionTable(Option<Arc<Shared>>);
+pub struct TransitionTable(Option<Arc<SharedStore>>);
 
 #[derive(Debug, Default)]
-struct Shared(Mutex<TupleStore>);
+struct SharedStore(Mutex<TupleStore>);
 
-impl TableValue for Shared {
+impl TableValue for SharedStore {
     fn row_count(&self) -> usize {
         lock(self).len()
     }
@@ -25,19 +25,19 @@ impl TupleStore {
     /// Returns single-column rows as a function's result set, whose only item is the store itself. A scan that reads
     /// the set several times then needs no copy, which could fail after the function has had its side effects.
     pub fn into_shared_set(self) -> Rows {
-        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(Shared(Mutex::new(self)))))))
+        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(SharedStore(Mutex::new(self)))))))
     }
 }
 
 impl TransitionTable {
     /// Returns the table as a parameter value.
     pub fn to_datum(&self) -> Datum {
-        let shared: Arc<Shared> = self.0.clone().unwrap_or_default();
+        let shared: Arc<SharedStore> = self.0.clone().unwrap_or_default();
         Datum::Table(shared)
     }
 
     /// Adds a row.
-    pub(crate) fn push(&mut self, work: &Work, record: Datum) -> PgResult<()> {
+    pub(crate) fn push(&mut self, work: &WorkLimits, record: Datum) -> PgResult<()> {
         lock(self.0.get_or_insert_default()).push_result(work, [record])
     }
 
@@ -56,9 +56,9 @@ impl TransitionTable {
     }
 
     /// Returns row number `row` (0-based) of the table in a parameter value, or `None` past the end.
-    pub(crate) fn row_of(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
+    pub(crate) fn row_at(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
         let store = match parameter {
-            Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<Shared>(),
+            Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<SharedStore>(),
             _ => None,
         };
         let mut store = lock(store.ok_or_else(|| parameter.mismatch("table"))?);
@@ -68,6 +68,6 @@ impl TransitionTable {
 
 /// Locks the store, ignoring poisoning. Only the session's own thread takes the lock, so nothing reads on after a
 /// panic.
-fn lock(store: &Shared) -> MutexGuard<'_, TupleStore> {
+fn lock(store: &SharedStore) -> MutexGuard<'_, TupleStore> {
     store.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

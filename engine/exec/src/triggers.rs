@@ -3,20 +3,20 @@
 
 use crate::context::{ExecContext, Relations};
 use crate::exec::Exec;
-use crate::referential::Firing;
+use crate::referential::EventProcessor;
 use crate::transition_table::TransitionTable;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
-use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
+use redoubt_plan::metadata::{PgTrigger, TableWriteInfo, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
 use redoubt_version::Behavior;
 use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The data for one firing of a trigger, like PostgreSQL's `TriggerData`.
-pub struct Fired<'a> {
+pub struct TriggerFiring<'a> {
     /// The trigger that fires.
     pub trigger: &'a Arc<PgTrigger>,
     /// The event that it fires for.
@@ -28,22 +28,22 @@ pub struct Fired<'a> {
     /// The new row, before or after it is stored.
     pub new: Option<&'a [Datum]>,
     /// The rows that the statement has changed, for triggers with transition tables.
-    pub changed: Option<&'a ChangedRows>,
+    pub transition_tables: Option<&'a ChangedRows>,
     /// The TIDs of the old and new rows.
-    pub places: RowPlaces,
+    pub tids: RowTids,
 }
 
 /// The TIDs of a changed row's versions. [`Tid::INVALID`] means that the version is not stored.
 #[derive(Clone, Copy)]
-pub struct RowPlaces {
+pub struct RowTids {
     /// The TID of the old version.
     pub old: Tid,
     /// The TID of the new version.
     pub new: Tid,
 }
 
-impl RowPlaces {
-    pub(crate) const NONE: RowPlaces = RowPlaces { old: Tid::INVALID, new: Tid::INVALID };
+impl RowTids {
+    pub(crate) const NONE: RowTids = RowTids { old: Tid::INVALID, new: Tid::INVALID };
 }
 
 /// Returns the system columns of a row version. One that is not stored gets zeros, and PostgreSQL's invalid `ctid`.
@@ -60,10 +60,18 @@ pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgR
     }))
 }
 
-impl<'a> Fired<'a> {
+impl<'a> TriggerFiring<'a> {
     /// Creates a firing without rows, as for a statement trigger.
     pub fn new(trigger: &'a Arc<PgTrigger>, event: TriggerEvent) -> Self {
-        Fired { trigger, event, assigned: &[], old: None, new: None, changed: None, places: RowPlaces::NONE }
+        TriggerFiring {
+            trigger,
+            event,
+            assigned: &[],
+            old: None,
+            new: None,
+            transition_tables: None,
+            tids: RowTids::NONE,
+        }
     }
 
     /// Runs an AFTER trigger for a change made by `user`.
@@ -76,8 +84,8 @@ impl<'a> Fired<'a> {
     ///
     /// # Errors
     /// Returns any error from evaluating the condition.
-    pub fn applies(&self, relations: &dyn Relations) -> PgResult<bool> {
-        Ok(relations.is_enabled(self.trigger) && relations.condition_holds(self)?)
+    pub fn should_fire(&self, relations: &dyn Relations) -> PgResult<bool> {
+        Ok(relations.is_enabled(self.trigger) && relations.trigger_condition_passes(self)?)
     }
 }
 
@@ -98,12 +106,12 @@ impl ChangedRows {
 }
 
 /// The state that a statement keeps for one table, for the triggers that fire at its end.
-pub(crate) struct Touched {
-    rules: Arc<TableRules>,
+pub(crate) struct TableTriggerState {
+    rules: Arc<TableWriteInfo>,
     /// Whether the statement names this table, so that statement triggers fire as well as row triggers.
     is_named: bool,
     /// The events that the statement performs on the table. An INSERT with ON CONFLICT DO UPDATE has two.
-    done: Vec<Done>,
+    events: Vec<StatementEventState>,
     /// The end of the event queue when this part of the statement ended, which is where its AFTER STATEMENT triggers
     /// fire.
     ended_at: u64,
@@ -115,14 +123,14 @@ pub(crate) struct Touched {
 }
 
 /// The state of one kind of event that a statement performs on a table.
-struct Done {
+struct StatementEventState {
     event: TriggerEvent,
     /// The columns that the statement assigns.
     assigned: Arc<[i16]>,
-    changed: ChangedRows,
+    transition_tables: ChangedRows,
     /// For each AFTER STATEMENT trigger, whether it was due to fire when the last part of the statement with this event
     /// ended.
-    applies: Vec<(Oid, bool)>,
+    should_fire: Vec<(Oid, bool)>,
     /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
     is_closed: bool,
 }
@@ -136,20 +144,20 @@ fn update_on_conflict(node: &ModifyTable) -> Option<(&ConflictUpdate, &ModifyTab
 }
 
 /// Returns the columns that a node assigns.
-fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
+fn assigned_columns(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
     if event != TriggerEvent::Update {
         return Arc::from([]);
     }
     let own = node.assigned.iter().map(|(attno, _)| *attno);
     let of_conflict = update_on_conflict(node).into_iter().flat_map(|(update, place)| {
-        let name = |attno: i16| &place.rules.desc.attrs[attno as usize - 1].name;
-        let attno = move |attno| node.rules.desc.position(name(attno)).map(|at| at as i16 + 1);
+        let name = |attno: i16| &place.write_info.desc.attrs[attno as usize - 1].name;
+        let attno = move |attno| node.write_info.desc.position(name(attno)).map(|at| at as i16 + 1);
         update.assigned.iter().filter_map(move |(column, _)| attno(*column))
     });
     let mut all: Vec<i16> = own.chain(of_conflict).collect();
     // A generated column is updated whenever its inputs are, and a trigger may change those too.
-    let has_trigger = node.rules.triggers.iter().any(|trigger| trigger.is_before_row(event));
-    for (attno, expr) in &node.rules.generated {
+    let has_trigger = node.write_info.triggers.iter().any(|trigger| trigger.is_before_row(event));
+    for (attno, expr) in &node.write_info.generated {
         if has_trigger
             || redoubt_analyze::references_of(expr).columns.iter().any(|column| all.contains(column))
         {
@@ -160,14 +168,14 @@ fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
 }
 
 /// Whether a trigger matches an event, timing and level, and for UPDATE OF the assigned columns.
-fn is_wanted(
+fn trigger_matches(
     trigger: &PgTrigger,
     event: TriggerEvent,
     timing: TriggerTiming,
     is_row: bool,
     assigned: &[i16],
 ) -> bool {
-    trigger.is_for(event)
+    trigger.fires_on(event)
         && trigger.timing() == timing
         && trigger.is_row() == is_row
         && (event != TriggerEvent::Update
@@ -176,7 +184,7 @@ fn is_wanted(
 }
 
 /// Returns the kinds of change that a node may make to rows.
-fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
+fn possible_events(node: &ModifyTable) -> Vec<TriggerEvent> {
     let does = |operation, command| {
         node.operation == operation || node.merge.iter().any(|when| when.command == command)
     };
@@ -193,7 +201,7 @@ fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
 }
 
 /// Converts a row to the column layout of another table in the same inheritance tree.
-pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Datum> {
+pub(crate) fn convert_row_layout(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Datum> {
     let place = |(at, column): (usize, &Attribute)| {
         // Most tables in a tree have the same layout.
         let is_same = from.attrs.get(at).is_some_and(|own| own.name == column.name && !own.dropped);
@@ -211,34 +219,35 @@ type EventRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
 impl<'a> Exec<'a> {
     /// Returns the columns that the statement assigns in a table with triggers.
     fn assigned_in(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
-        let tables = self.touched.iter().rev().filter(|touched| Arc::ptr_eq(&touched.rules, &node.rules));
-        let done = tables.flat_map(|touched| &touched.done).find(|done| done.event == event);
+        let tables =
+            self.trigger_tables.iter().rev().filter(|touched| Arc::ptr_eq(&touched.rules, &node.write_info));
+        let done = tables.flat_map(|touched| &touched.events).find(|done| done.event == event);
         done.map_or_else(|| Arc::from([]), |done| done.assigned.clone())
     }
 
     /// Whether a BEFORE ROW trigger fires for an event, in which case an existing row must be locked first.
-    pub(crate) fn has_before_row(&self, node: &ModifyTable, event: TriggerEvent) -> bool {
-        let triggers = &node.rules.triggers;
+    pub(crate) fn has_before_row_trigger(&self, node: &ModifyTable, event: TriggerEvent) -> bool {
+        let triggers = &node.write_info.triggers;
         if triggers.is_empty() {
             return false;
         }
         let assigned = self.assigned_in(node, event);
-        triggers.iter().any(|trigger| is_wanted(trigger, event, TriggerTiming::Before, true, &assigned))
+        triggers.iter().any(|trigger| trigger_matches(trigger, event, TriggerTiming::Before, true, &assigned))
     }
 
     /// Returns the old and new rows of an event, where they exist, with all values detoasted.
-    pub(crate) fn rows_of(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<EventRows<'_>> {
-        self.rows_with(node, event, &|_| true)
+    pub(crate) fn event_rows(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<EventRows<'_>> {
+        self.partly_detoasted_event_rows(node, event, &|_| true)
     }
 
     /// Like `event_rows`, but detoasts only the attributes that `is_wanted` selects.
-    pub(crate) fn rows_with(
+    pub(crate) fn partly_detoasted_event_rows(
         &self,
         node: &ModifyTable,
         event: TriggerEvent,
         is_wanted: &dyn Fn(i16) -> bool,
     ) -> PgResult<EventRows<'_>> {
-        let row = |slots| self.row_with(node, slots, is_wanted);
+        let row = |slots| self.partly_detoasted_row(node, slots, is_wanted);
         let old = node.old_row.filter(|_| event != TriggerEvent::Insert);
         Ok((
             old.map(row).transpose()?,
@@ -249,77 +258,79 @@ impl<'a> Exec<'a> {
     /// Fires the BEFORE STATEMENT triggers of the table that the statement names. An INSERT that may update fires them
     /// for both events. WITH queries and foreign key actions are parts of one statement, and only the first part with a
     /// given event on a table fires them.
-    pub(crate) fn before_statement(&mut self, node: &ModifyTable) -> PgResult<()> {
-        if node.rules.triggers.is_empty() {
+    pub(crate) fn fire_before_statement(&mut self, node: &ModifyTable) -> PgResult<()> {
+        if node.write_info.triggers.is_empty() {
             return Ok(());
         }
-        let touched = Touched::new(node, true, self.ctx.storage.relations.user());
-        for Done { event, assigned, .. } in &touched.done {
-            let mut earlier =
-                self.touched.iter().filter(|part| part.is_named && part.rules.relid == node.rules.relid);
-            if earlier.any(|part| part.done.iter().any(|done| done.event == *event && !done.is_closed)) {
+        let touched = TableTriggerState::new(node, true, self.ctx.storage.relations.user());
+        for StatementEventState { event, assigned, .. } in &touched.events {
+            let mut earlier = self
+                .trigger_tables
+                .iter()
+                .filter(|part| part.is_named && part.rules.relid == node.write_info.relid);
+            if earlier.any(|part| part.events.iter().any(|done| done.event == *event && !done.is_closed)) {
                 continue;
             }
-            for trigger in &node.rules.triggers {
-                if is_wanted(trigger, *event, TriggerTiming::Before, false, assigned) {
-                    let fired = Fired::new(trigger, *event);
-                    if fired.applies(self.ctx.storage.relations)? {
-                        self.ctx.storage.relations.fire(&fired)?;
+            for trigger in &node.write_info.triggers {
+                if trigger_matches(trigger, *event, TriggerTiming::Before, false, assigned) {
+                    let firing = TriggerFiring::new(trigger, *event);
+                    if firing.should_fire(self.ctx.storage.relations)? {
+                        self.ctx.storage.relations.fire(&firing)?;
                     }
                 }
             }
         }
-        self.touched.push(touched);
+        self.trigger_tables.push(touched);
         Ok(())
     }
 
     /// Registers a partition or child table before its first row is changed.
     pub(crate) fn enter_table(&mut self, node: &ModifyTable) {
-        if !node.rules.triggers.is_empty() {
-            self.touched.push(Touched::new(node, false, self.ctx.storage.relations.user()));
+        if !node.write_info.triggers.is_empty() {
+            self.trigger_tables.push(TableTriggerState::new(node, false, self.ctx.storage.relations.user()));
         }
     }
 
     /// Fires the BEFORE ROW triggers, and replaces the new row with their result. Returns false if the change must be
     /// skipped.
-    pub(crate) fn before_row(
+    pub(crate) fn fire_before_row(
         &mut self,
         node: &'a ModifyTable,
         event: TriggerEvent,
         old_tid: Tid,
     ) -> PgResult<bool> {
-        if !self.has_before_row(node, event) {
+        if !self.has_before_row_trigger(node, event) {
             return Ok(true);
         }
         let columns = self.assigned_in(node, event);
-        let (old, new) = self.rows_of(node, event)?;
+        let (old, new) = self.event_rows(node, event)?;
         let (old, mut new) = (old.map(Cow::into_owned), new.map(Cow::into_owned));
         if let Some(new) = &mut new {
             // Generated columns are computed later, from the row that the triggers return.
-            for (attno, _) in &node.rules.generated {
+            for (attno, _) in &node.write_info.generated {
                 new[*attno as usize - 1] = Datum::Null;
             }
         }
-        for trigger in &node.rules.triggers {
-            if !is_wanted(trigger, event, TriggerTiming::Before, true, &columns) {
+        for trigger in &node.write_info.triggers {
+            if !trigger_matches(trigger, event, TriggerTiming::Before, true, &columns) {
                 continue;
             }
-            let fired = Fired {
+            let firing = TriggerFiring {
                 trigger,
                 event,
                 old: old.as_deref(),
                 new: new.as_deref(),
-                changed: None,
+                transition_tables: None,
                 assigned: &columns,
-                places: RowPlaces { old: old_tid, ..RowPlaces::NONE },
+                tids: RowTids { old: old_tid, ..RowTids::NONE },
             };
-            if !fired.applies(self.ctx.storage.relations)? {
+            if !firing.should_fire(self.ctx.storage.relations)? {
                 continue;
             }
-            match self.ctx.storage.relations.fire(&fired)? {
+            match self.ctx.storage.relations.fire(&firing)? {
                 None => return Ok(false),
                 Some(mut row) if new.is_some() => {
-                    for (value, column) in row.iter_mut().zip(node.rules.desc.attrs.iter()) {
+                    for (value, column) in row.iter_mut().zip(node.write_info.desc.attrs.iter()) {
                         if column.is_virtual() || column.generated != 0 && event == TriggerEvent::Update {
                             *value = Datum::Null;
                         }
@@ -332,7 +343,7 @@ impl<'a> Exec<'a> {
                 self.set_row(node.new_row, row);
             }
             if event == TriggerEvent::Insert && trigger.tgparentid != 0 {
-                self.check_stays(node, trigger)?;
+                self.check_still_in_partition(node, trigger)?;
             }
         }
         Ok(true)
@@ -340,7 +351,7 @@ impl<'a> Exec<'a> {
 
     /// Fails if a trigger has moved the row out of its partition. A partitioned table's triggers fire in the partition
     /// that the row was routed to.
-    fn check_stays(&mut self, node: &'a ModifyTable, trigger: &PgTrigger) -> PgResult<()> {
+    fn check_still_in_partition(&mut self, node: &'a ModifyTable, trigger: &PgTrigger) -> PgResult<()> {
         if self.belongs_to_partition(node)? {
             return Ok(());
         }
@@ -355,55 +366,64 @@ impl<'a> Exec<'a> {
     /// Called when a part of the statement has changed its last row. Evaluates the conditions of its AFTER STATEMENT
     /// triggers.
     pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
-        let is_it = |part: &Touched| {
-            part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.rules)
+        let is_it = |part: &TableTriggerState| {
+            part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.write_info)
         };
-        if let Some(at) = self.touched.iter().rposition(is_it) {
-            let mut part = Touched { ended_at: self.events.end(), ..self.touched.remove(at) };
-            for Done { event, assigned, applies, .. } in &mut part.done {
-                let triggers = node.rules.triggers.iter();
+        if let Some(at) = self.trigger_tables.iter().rposition(is_it) {
+            let mut part =
+                TableTriggerState { ended_at: self.events.end(), ..self.trigger_tables.remove(at) };
+            for StatementEventState { event, assigned, should_fire, .. } in &mut part.events {
+                let triggers = node.write_info.triggers.iter();
                 for trigger in triggers
-                    .filter(|trigger| is_wanted(trigger, *event, TriggerTiming::After, false, assigned))
+                    .filter(|trigger| trigger_matches(trigger, *event, TriggerTiming::After, false, assigned))
                 {
-                    applies.push((
+                    should_fire.push((
                         trigger.oid,
-                        Fired::new(trigger, *event).applies(self.ctx.storage.relations)?,
+                        TriggerFiring::new(trigger, *event).should_fire(self.ctx.storage.relations)?,
                     ));
                 }
             }
-            let behind =
-                self.touched.iter().rposition(|other| other.ended_at != u64::MAX).map_or(0, |at| at + 1);
-            self.touched.insert(behind, part);
+            let behind = self
+                .trigger_tables
+                .iter()
+                .rposition(|other| other.ended_at != u64::MAX)
+                .map_or(0, |at| at + 1);
+            self.trigger_tables.insert(behind, part);
         }
         Ok(())
     }
 
     /// Whether a user trigger must fire after the change of the current row.
-    pub(crate) fn wants_after_row(
+    pub(crate) fn should_queue_after_row(
         &self,
         node: &ModifyTable,
         trigger: &Arc<PgTrigger>,
         event: TriggerEvent,
-        places: RowPlaces,
+        tids: RowTids,
     ) -> PgResult<bool> {
-        if !is_wanted(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
+        if !trigger_matches(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
             return Ok(false);
         }
-        let (old, new) = self.rows_of(node, event)?;
+        let (old, new) = self.event_rows(node, event)?;
         let (old, new) = (old.as_deref(), new.as_deref());
-        self.ctx.storage.relations.condition_holds(&Fired { old, new, places, ..Fired::new(trigger, event) })
+        self.ctx.storage.relations.trigger_condition_passes(&TriggerFiring {
+            old,
+            new,
+            tids,
+            ..TriggerFiring::new(trigger, event)
+        })
     }
 
     /// Adds a changed row to the transition tables, if a trigger on the table named in the statement uses them.
-    pub(crate) fn keep_for_transitions(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
-        let named = node.named.as_ref().unwrap_or(&node.rules);
-        let is_it = |touched: &Touched| touched.is_named && Arc::ptr_eq(&touched.rules, named);
-        let Some(table) = self.touched.iter().rposition(is_it) else { return Ok(()) };
-        let done = &self.touched[table].done;
+    pub(crate) fn capture_transition_row(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
+        let named = node.root_write_info.as_ref().unwrap_or(&node.write_info);
+        let is_it = |touched: &TableTriggerState| touched.is_named && Arc::ptr_eq(&touched.rules, named);
+        let Some(table) = self.trigger_tables.iter().rposition(is_it) else { return Ok(()) };
+        let done = &self.trigger_tables[table].events;
         // A row moved between partitions is a delete and an insert there, but an update for the statement.
         let at = done.iter().position(|done| done.event == event).unwrap_or(0);
         let (mut wants_old, mut wants_new) = (false, false);
-        for trigger in named.triggers.iter().filter(|trigger| trigger.is_for(done[at].event)) {
+        for trigger in named.triggers.iter().filter(|trigger| trigger.fires_on(done[at].event)) {
             wants_old |= trigger.tgoldtable.is_some();
             wants_new |= trigger.tgnewtable.is_some();
         }
@@ -412,77 +432,80 @@ impl<'a> Exec<'a> {
         }
         let shown = |row: Cow<'_, [Datum]>| {
             let (type_oid, desc) = (named.relation.class.reltype, named.relation.desc.clone());
-            let fields = row_as(&row, &node.rules.desc, &named.desc).into();
+            let fields = convert_row_layout(&row, &node.write_info.desc, &named.desc).into();
             Datum::Record(Arc::new(RecordValue { type_oid, desc, fields }))
         };
-        let (old, new) = self.rows_of(node, event)?;
+        let (old, new) = self.event_rows(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
-        let (changed, work) = (&mut self.touched[table].done[at].changed, &self.ctx.storage.work);
+        let (changed, work) =
+            (&mut self.trigger_tables[table].events[at].transition_tables, &self.ctx.storage.work);
         old.map_or(Ok(()), |row| changed.old.push(work, row))?;
         new.map_or(Ok(()), |row| changed.new.push(work, row))
     }
 }
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     /// Returns the state of an event on a table named in the statement, if rows can still be added to it.
-    fn done_in(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut Done> {
+    fn open_event_state(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut StatementEventState> {
         let named =
-            self.touched.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
-        named.flat_map(|touched| &mut touched.done).find(|done| done.event == event && !done.is_closed)
+            self.trigger_tables.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
+        named.flat_map(|touched| &mut touched.events).find(|done| done.event == event && !done.is_closed)
     }
 
     /// Closes and returns the transition tables for a row trigger. These are the oldest ones, since those of earlier
     /// events were dropped with their statement triggers.
     fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&ChangedRows> {
-        let is_it = |part: &Touched| {
-            part.is_named && part.rules.relid == table && part.done.iter().any(|done| done.event == event)
+        let is_it = |part: &TableTriggerState| {
+            part.is_named && part.rules.relid == table && part.events.iter().any(|done| done.event == event)
         };
-        let at = self.touched.iter().position(is_it)?;
+        let at = self.trigger_tables.iter().position(is_it)?;
         // An action may still postpone the part's other events, so each gets its own entry, in firing order.
-        while self.touched[at].done.len() > 1 {
-            let part = &mut self.touched[at];
-            let single = Touched { done: vec![part.done.remove(0)], rules: part.rules.clone(), ..*part };
-            self.touched.insert(at + 1, single);
+        while self.trigger_tables[at].events.len() > 1 {
+            let part = &mut self.trigger_tables[at];
+            let single =
+                TableTriggerState { events: vec![part.events.remove(0)], rules: part.rules.clone(), ..*part };
+            self.trigger_tables.insert(at + 1, single);
         }
-        let done = &mut self.touched.iter_mut().find(|part| is_it(part))?.done[0];
+        let done = &mut self.trigger_tables.iter_mut().find(|part| is_it(part))?.events[0];
         done.is_closed = true;
-        Some(&done.changed)
+        Some(&done.transition_tables)
     }
 
     /// Merges in the state from one part of the statement, so that AFTER STATEMENT triggers fire once per table and
     /// event.
-    pub(crate) fn absorb(&mut self, tables: Vec<Touched>) -> PgResult<()> {
+    pub(crate) fn merge_trigger_tables(&mut self, tables: Vec<TableTriggerState>) -> PgResult<()> {
         let ctx = self.ctx;
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
-            let is_repeated =
-                |done: &Done| !done.is_closed && touched.done.iter().any(|later| later.event == done.event);
-            for earlier in &mut self.touched {
-                if earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated) {
+            let is_repeated = |done: &StatementEventState| {
+                !done.is_closed && touched.events.iter().any(|later| later.event == done.event)
+            };
+            for earlier in &mut self.trigger_tables {
+                if earlier.rules.relid == touched.rules.relid && earlier.events.iter().any(is_repeated) {
                     match earlier.has_fired {
-                        true => earlier.done.retain(|done| !is_repeated(done)),
+                        true => earlier.events.retain(|done| !is_repeated(done)),
                         false => earlier.ended_at = earlier.ended_at.max(touched.ended_at),
                     }
                 }
             }
             // Among parts that end at one position of the queue, the one that was postponed last fires last.
-            self.touched.sort_by_key(|earlier| {
-                earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated)
+            self.trigger_tables.sort_by_key(|earlier| {
+                earlier.rules.relid == touched.rules.relid && earlier.events.iter().any(is_repeated)
             });
             let mut moved = Ok(());
-            touched.done.retain_mut(|done| {
-                let Some(known) = self.done_in(touched.rules.relid, done.event) else { return true };
+            touched.events.retain_mut(|done| {
+                let Some(known) = self.open_event_state(touched.rules.relid, done.event) else { return true };
                 if moved.is_ok() {
-                    moved = known.changed.append(ctx, &mut done.changed);
+                    moved = known.transition_tables.append(ctx, &mut done.transition_tables);
                 }
-                known.applies.retain(|(oid, _)| done.applies.iter().all(|(later, _)| later != oid));
-                known.applies.append(&mut done.applies);
+                known.should_fire.retain(|(oid, _)| done.should_fire.iter().all(|(later, _)| later != oid));
+                known.should_fire.append(&mut done.should_fire);
                 let more = done.assigned.iter().filter(|attno| !known.assigned.contains(attno));
                 known.assigned = known.assigned.iter().chain(more).copied().collect();
                 false
             });
             moved?;
-            if !touched.done.is_empty() {
-                self.touched.push(touched);
+            if !touched.events.is_empty() {
+                self.trigger_tables.push(touched);
             }
         }
         Ok(())
@@ -494,7 +517,7 @@ impl Firing<'_> {
         trigger: &Arc<PgTrigger>,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
-        places: RowPlaces,
+        tids: RowTids,
         user: Oid,
     ) -> PgResult<()> {
         let event = match (old, new) {
@@ -504,64 +527,71 @@ impl Firing<'_> {
         };
         let relations = self.ctx.storage.relations;
         let has_tables = trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
-        let changed = if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
-        Fired { trigger, event, old, new, changed, assigned: &[], places }.fire_queued(relations, user)
+        let transition_tables =
+            if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
+        TriggerFiring { trigger, event, old, new, transition_tables, assigned: &[], tids }
+            .fire_queued(relations, user)
     }
 
     /// Fires the AFTER STATEMENT triggers of the tables that the statement names, for the parts that had ended when the
     /// queue reached `position`.
-    pub(crate) fn after_statement(&mut self, position: u64) -> PgResult<()> {
-        if self.touched.is_empty() {
+    pub(crate) fn fire_after_statement(&mut self, position: u64) -> PgResult<()> {
+        if self.trigger_tables.is_empty() {
             return Ok(());
         }
         let mut ended = Vec::from_iter(
-            self.touched.extract_if(.., |touched| !touched.has_fired && touched.ended_at <= position),
+            self.trigger_tables.extract_if(.., |touched| !touched.has_fired && touched.ended_at <= position),
         );
         ended.sort_by_key(|touched| touched.ended_at);
         for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
             self.ctx.storage.txn.advance_command()?;
             // For an INSERT that also updates, the UPDATE triggers fire before the INSERT triggers.
-            for Done { event, assigned, changed, applies, .. } in touched.done.iter().rev() {
+            for StatementEventState { event, assigned, transition_tables, should_fire, .. } in
+                touched.events.iter().rev()
+            {
                 for trigger in &touched.rules.triggers {
-                    if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {
+                    if !trigger_matches(trigger, *event, TriggerTiming::After, false, assigned) {
                         continue;
                     }
-                    let fired = Fired { changed: Some(changed), ..Fired::new(trigger, *event) };
+                    let firing = TriggerFiring {
+                        transition_tables: Some(transition_tables),
+                        ..TriggerFiring::new(trigger, *event)
+                    };
                     let tested =
-                        applies.iter().find(|(oid, _)| *oid == trigger.oid).map(|(_, applies)| *applies);
-                    if tested.map_or_else(|| fired.applies(self.ctx.storage.relations), Ok)? {
-                        fired.fire_queued(self.ctx.storage.relations, touched.user)?;
+                        should_fire.iter().find(|(oid, _)| *oid == trigger.oid).map(|(_, applies)| *applies);
+                    if tested.map_or_else(|| firing.should_fire(self.ctx.storage.relations), Ok)? {
+                        firing.fire_queued(self.ctx.storage.relations, touched.user)?;
                     }
                 }
             }
             // Once a trigger has seen transition tables, further changes count as a new statement.
             let saw_rows =
                 |trigger: &&Arc<PgTrigger>| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
-            touched.done.retain(|done| {
-                !touched.rules.triggers.iter().filter(saw_rows).any(|trigger| trigger.is_for(done.event))
+            touched.events.retain(|done| {
+                !touched.rules.triggers.iter().filter(saw_rows).any(|trigger| trigger.fires_on(done.event))
             });
-            self.touched.insert(0, Touched { has_fired: true, ..touched });
+            self.trigger_tables.insert(0, TableTriggerState { has_fired: true, ..touched });
         }
         Ok(())
     }
 }
 
-impl Touched {
-    fn new(node: &ModifyTable, is_named: bool, user: Oid) -> Touched {
-        let done = |event| Done {
+impl TableTriggerState {
+    fn new(node: &ModifyTable, is_named: bool, user: Oid) -> TableTriggerState {
+        let done = |event| StatementEventState {
             event,
-            assigned: assigned(node, event),
-            changed: ChangedRows::default(),
-            applies: Vec::new(),
+            assigned: assigned_columns(node, event),
+            transition_tables: ChangedRows::default(),
+            should_fire: Vec::new(),
             is_closed: false,
         };
-        Touched {
-            rules: node.rules.clone(),
+        TableTriggerState {
+            rules: node.write_info.clone(),
             is_named,
             ended_at: u64::MAX,
             has_fired: false,
             user,
-            done: events_of(node).into_iter().map(done).collect(),
+            events: possible_events(node).into_iter().map(done).collect(),
         }
     }
 }

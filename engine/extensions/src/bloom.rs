@@ -14,9 +14,10 @@ pub(crate) const EXTENSION: Extension = Extension {
 };
 
 fn define(x: &mut Definition) {
-    x.not_built("blhandler(internal) index_am_handler");
+    x.unsupported_function("blhandler(internal) index_am_handler");
     x.access_methods.push(("bloom", BLOOM, "blhandler"));
     for name in ["int4", "text"] {
-        x.class(&format!("{name}_ops"), BLOOM, name, vec![(1, format!("hash{name}"))]).numbered(&["="]);
+        x.operator_class(&format!("{name}_ops"), BLOOM, name, vec![(1, format!("hash{name}"))])
+            .with_numbered_operators(&["="]);
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! Queries are stored in postfix order and no function here is recursive, so they may nest to any depth.
 
-use crate::calls::{push, syntax_error};
-use crate::index::terms::{Need, Step, Term};
+use crate::calls::{push_checked, syntax_error};
+use crate::index::terms::{Step, Term, TermCondition};
 use redoubt_error::PgResult;
 use std::fmt::Display;
 
@@ -30,22 +30,22 @@ impl<T> BooleanQuery<T> {
         loop {
             rest = rest.trim_ascii_start();
             match (wants_operand, rest.chars().next()) {
-                (true, Some('!')) => push(&mut waiting, Some(Item::Not))?,
-                (true, Some('(')) => push(&mut waiting, None)?,
+                (true, Some('!')) => push_checked(&mut waiting, Some(Item::Not))?,
+                (true, Some('(')) => push_checked(&mut waiting, None)?,
                 (true, _) => {
                     let (found, after) = operand(rest)?;
-                    push(&mut items, Item::Operand(found))?;
+                    push_checked(&mut items, Item::Operand(found))?;
                     (rest, wants_operand) = (after, false);
                     continue;
                 }
                 (false, next) => {
                     let is_due = |item: &Item<T>| next != Some('&') || !matches!(item, Item::Or);
                     while let Some(Some(item)) = waiting.pop_if(|top| top.as_ref().is_some_and(is_due)) {
-                        push(&mut items, item)?;
+                        push_checked(&mut items, item)?;
                     }
                     match next {
-                        Some('&') => push(&mut waiting, Some(Item::And))?,
-                        Some('|') => push(&mut waiting, Some(Item::Or))?,
+                        Some('&') => push_checked(&mut waiting, Some(Item::And))?,
+                        Some('|') => push_checked(&mut waiting, Some(Item::Or))?,
                         Some(')') if waiting.pop().is_some() => {}
                         None if waiting.is_empty() => return Ok(BooleanQuery(items)),
                         _ => return Err(syntax_error("syntax error")),
@@ -57,7 +57,7 @@ impl<T> BooleanQuery<T> {
         }
     }
 
-    pub(crate) fn holds(&self, test: impl Fn(&T) -> PgResult<bool>) -> PgResult<bool> {
+    pub(crate) fn evaluate(&self, test: impl Fn(&T) -> PgResult<bool>) -> PgResult<bool> {
         let mut results = Vec::new();
         for item in &self.0 {
             let mut pop = || results.pop() == Some(true);
@@ -74,23 +74,23 @@ impl<T> BooleanQuery<T> {
 
     /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `term`
     /// returns `None`, do not restrict the search.
-    pub(crate) fn need(&self, term: impl Fn(&T) -> Option<Term>) -> Need {
+    pub(crate) fn index_condition(&self, term: impl Fn(&T) -> Option<Term>) -> TermCondition {
         let step = |item: &Item<T>| match item {
             Item::Operand(operand) => term(operand).map_or(Step::AtLeast { needed: 0, of: 0 }, Step::Has),
             Item::Not => Step::AtLeast { needed: 0, of: 1 },
             Item::And => Step::AtLeast { needed: 2, of: 2 },
             Item::Or => Step::AtLeast { needed: 1, of: 2 },
         };
-        Need(self.0.iter().map(step).collect())
+        TermCondition(self.0.iter().map(step).collect())
     }
 }
 
 impl<T: Display> Display for BooleanQuery<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        enum Next {
+        enum PrintStep {
             Text(&'static str),
-            Bare(usize),
-            Enclosed(usize),
+            Unparenthesized(usize),
+            Parenthesized(usize),
         }
         // For each item, the index of the first item of the subexpression that it ends.
         let mut starts: Vec<usize> = Vec::with_capacity(self.0.len());
@@ -101,19 +101,34 @@ impl<T: Display> Display for BooleanQuery<T> {
                 Item::And | Item::Or => starts[starts[at - 1] - 1],
             });
         }
-        let side =
-            |at: usize| if matches!(self.0[at], Item::Or) { Next::Enclosed(at) } else { Next::Bare(at) };
-        let mut stack = vec![Next::Bare(self.0.len() - 1)];
+        let side = |at: usize| {
+            if matches!(self.0[at], Item::Or) {
+                PrintStep::Parenthesized(at)
+            } else {
+                PrintStep::Unparenthesized(at)
+            }
+        };
+        let mut stack = vec![PrintStep::Unparenthesized(self.0.len() - 1)];
         while let Some(next) = stack.pop() {
             match next {
-                Next::Text(text) => f.write_str(text)?,
-                Next::Enclosed(at) => stack.extend([Next::Text(" )"), Next::Bare(at), Next::Text("( ")]),
-                Next::Bare(at) => match &self.0[at] {
+                PrintStep::Text(text) => f.write_str(text)?,
+                PrintStep::Parenthesized(at) => stack.extend([
+                    PrintStep::Text(" )"),
+                    PrintStep::Unparenthesized(at),
+                    PrintStep::Text("( "),
+                ]),
+                PrintStep::Unparenthesized(at) => match &self.0[at] {
                     Item::Operand(operand) => operand.fmt(f)?,
-                    Item::Not if starts[at] == at - 1 => stack.extend([Next::Bare(at - 1), Next::Text("!")]),
-                    Item::Not => stack.extend([Next::Enclosed(at - 1), Next::Text("!")]),
-                    Item::And => stack.extend([side(at - 1), Next::Text(" & "), side(starts[at - 1] - 1)]),
-                    Item::Or => stack.extend([side(at - 1), Next::Text(" | "), side(starts[at - 1] - 1)]),
+                    Item::Not if starts[at] == at - 1 => {
+                        stack.extend([PrintStep::Unparenthesized(at - 1), PrintStep::Text("!")])
+                    }
+                    Item::Not => stack.extend([PrintStep::Parenthesized(at - 1), PrintStep::Text("!")]),
+                    Item::And => {
+                        stack.extend([side(at - 1), PrintStep::Text(" & "), side(starts[at - 1] - 1)])
+                    }
+                    Item::Or => {
+                        stack.extend([side(at - 1), PrintStep::Text(" | "), side(starts[at - 1] - 1)])
+                    }
                 },
             }
         }

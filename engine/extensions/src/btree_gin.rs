@@ -2,7 +2,7 @@
 //! arrays and documents.
 
 use crate::Extension;
-use crate::btree_gist::{ORDERED_TYPES, ordered};
+use crate::btree_gist::{ORDERED_TYPES, btree_key};
 use crate::definition::{COMPARISONS, Definition};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, GinClass, GinQuery, Oid, types};
@@ -18,28 +18,28 @@ pub(crate) const EXTENSION: Extension = Extension {
 /// A GIN operator class that indexes each value under a single key, its B-tree key. The type OID only matters for
 /// `bpchar`.
 #[derive(Debug)]
-struct Ordered(Oid);
+struct OrderedGinClass(Oid);
 
 fn define(x: &mut Definition) {
     for &name in ORDERED_TYPES.iter().chain(&["char", "name", "varchar"]) {
-        let code = if name == "bpchar" { &Ordered(types::BPCHAR) } else { &Ordered(0) };
+        let code = if name == "bpchar" { &OrderedGinClass(types::BPCHAR) } else { &OrderedGinClass(0) };
         let class = x.gin_class(&format!("{}_ops", name.trim_start_matches("any")), name, code);
-        class.left = match name {
+        class.left_type = match name {
             "cidr" => "inet",
             "varchar" => "text",
             other => other,
         };
-        class.numbered(&COMPARISONS);
+        class.with_numbered_operators(&COMPARISONS);
     }
 }
 
-impl GinClass for Ordered {
+impl GinClass for OrderedGinClass {
     fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
-        ordered(self.0, value).map(|key| keys.push(key))
+        btree_key(self.0, value).map(|key| keys.push(key))
     }
 
     fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
-        let key = ordered(self.0, value)?;
+        let key = btree_key(self.0, value)?;
         Ok(match strategy {
             1 | 2 => GinQuery::Between(None, Some(key)),
             3 => GinQuery::Key(key),

@@ -4,7 +4,7 @@
 use crate::Extension;
 use crate::calls::{call, scalar};
 use crate::definition::{COMPARISONS, Definition};
-use crate::index::bounds::{Bounds, Search};
+use crate::index::bounds::{BoundsClass, Search};
 use redoubt_error::PgResult;
 use redoubt_functions::{
     CallContext, DISTANCE_STRATEGY, Datum, Interval, Oid, ScalarFn, compare, key, types,
@@ -28,18 +28,19 @@ pub(crate) const ORDERED_TYPES: &[&str] = &[
 
 // `bpchar` is the only type whose sort order cannot be derived from the datum alone. A search with `<>` scans every
 // entry.
-static PLAIN: Bounds = Bounds {
-    ordered: |value| ordered(0, value),
+static PLAIN_CLASS: BoundsClass = BoundsClass {
+    encode: |value| btree_key(0, value),
     search: |value, strategy| {
-        Ok((Search::AtLeast, if strategy == DISTANCE_STRATEGY { ordered(0, value)? } else { Vec::new() }))
+        Ok((Search::AtLeast, if strategy == DISTANCE_STRATEGY { btree_key(0, value)? } else { Vec::new() }))
     },
-    keeps_values: true,
-    apart: None,
+    stores_values: true,
+    distance: None,
     terms: None,
 };
-static COUNTED: Bounds = Bounds { apart: Some(counts_apart), ..PLAIN };
-static FLOATING: Bounds = Bounds { apart: Some(floats_apart), ..PLAIN };
-static PADDED: Bounds = Bounds { ordered: |value| ordered(types::BPCHAR, value), ..PLAIN };
+static INTEGER_CLASS: BoundsClass = BoundsClass { distance: Some(min_integer_distance), ..PLAIN_CLASS };
+static FLOAT_CLASS: BoundsClass = BoundsClass { distance: Some(min_float_distance), ..PLAIN_CLASS };
+static BPCHAR_CLASS: BoundsClass =
+    BoundsClass { encode: |value| btree_key(types::BPCHAR, value), ..PLAIN_CLASS };
 
 /// Returns the key type of the operator class for the type `name`. The class for enums has none, because the engine
 /// needs the index column to have the actual enum type.
@@ -68,19 +69,20 @@ fn define(x: &mut Definition) {
             other => other,
         };
         let code = match name {
-            "bpchar" => &PADDED,
-            "float4" | "float8" => &FLOATING,
-            "date" | "int2" | "int4" | "int8" | "interval" | "money" | "oid" => &COUNTED,
-            "time" | "timestamp" | "timestamptz" => &COUNTED,
-            _ => &PLAIN,
+            "bpchar" => &BPCHAR_CLASS,
+            "float4" | "float8" => &FLOAT_CLASS,
+            "date" | "int2" | "int4" | "int8" | "interval" | "money" | "oid" => &INTEGER_CLASS,
+            "time" | "timestamp" | "timestamptz" => &INTEGER_CLASS,
+            _ => &PLAIN_CLASS,
         };
         let class = x.gist_class(&format!("gist_{short}_ops"), name, code);
         let left = if name == "cidr" { "inet" } else { name };
-        (class.left, class.key_type) = (left, key_type(name));
-        class.numbered(&COMPARISONS).with(&[(6, "<>", left)]);
+        (class.left_type, class.key_type) = (left, key_type(name));
+        class.with_numbered_operators(&COMPARISONS).with_operators(&[(6, "<>", left)]);
     }
     let mut add = |short, name, result, code: ScalarFn| {
-        x.function(&format!("{short}_dist({name}, {name}) {result}"), code).commuting("<->", "<->");
+        x.function(&format!("{short}_dist({name}, {name}) {result}"), code)
+            .operator_with_commutator("<->", "<->");
     };
     add("cash", "money", "money", |ctx, args| distance(ctx, "cash_mi", args));
     add("date", "date", "int4", |ctx, args| distance(ctx, "date_mi", args));
@@ -96,27 +98,27 @@ fn define(x: &mut Definition) {
     add("tstz", "timestamptz", "interval", timestamp_distance);
 }
 
-pub(crate) fn ordered(type_oid: Oid, value: &Datum) -> PgResult<Vec<u8>> {
+pub(crate) fn btree_key(type_oid: Oid, value: &Datum) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     key::encode(type_oid, value, false, false, &mut bytes)?;
     Ok(bytes)
 }
 
 /// Decodes the big-endian number that follows the marker byte of a B-tree key.
-fn number(key: &[u8]) -> u128 {
+fn key_to_integer(key: &[u8]) -> u128 {
     key.iter().skip(1).fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
 /// Returns a lower bound on the distance between two integer keys. It subtracts more than rounding can add, so that all
 /// entries whose distances round to the same value are found before any of them is returned.
-fn counts_apart(low: &[u8], high: &[u8]) -> f64 {
-    number(high).saturating_sub(number(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
+fn min_integer_distance(low: &[u8], high: &[u8]) -> f64 {
+    key_to_integer(high).saturating_sub(key_to_integer(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
 }
 
 /// Returns a lower bound on the distance between two float keys, allowing for single-precision rounding. It is 0 if
 /// either key is NaN.
-fn floats_apart(low: &[u8], high: &[u8]) -> f64 {
-    let float = |key| match number(key) as u64 {
+fn min_float_distance(low: &[u8], high: &[u8]) -> f64 {
+    let float = |key| match key_to_integer(key) as u64 {
         bits if bits >> 63 == 1 => f64::from_bits(bits ^ (1 << 63)),
         bits => f64::from_bits(!bits),
     };

@@ -62,12 +62,12 @@ pub fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
 
 /// Decodes text that is embedded in a stored value. Invalid UTF-8 is reported as corruption.
 pub fn stored_text(bytes: &[u8]) -> PgResult<&str> {
-    std::str::from_utf8(bytes).map_err(|_| damaged())
+    std::str::from_utf8(bytes).map_err(|_| corrupt_value_error())
 }
 
 /// Returns error `XX001`, for stored bytes that no valid input could have produced.
-pub fn damaged() -> PgError {
-    PgError::damaged_data("a value of an extension's type is damaged")
+pub fn corrupt_value_error() -> PgError {
+    PgError::data_corrupted("a value of an extension's type is damaged")
 }
 
 /// Returns error `22023` (invalid parameter value).
@@ -90,10 +90,10 @@ pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
 /// Appends `item`, checking for interrupts and reserving memory as the vector grows. Use it for lists that can be many
 /// times larger than the argument they are built from.
 #[inline]
-pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
+pub(crate) fn push_checked<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
     interrupts::check_if_large()?;
     if items.len() == items.capacity() {
-        memory::claim(2 * size_of_val(items.as_slice()))?;
+        memory::check_allocation(2 * size_of_val(items.as_slice()))?;
     }
     items.push(item);
     Ok(())
@@ -102,7 +102,7 @@ pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
 fn datums(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Vec<Datum>> {
     let mut datums = Vec::new();
     for value in values {
-        push(&mut datums, value.into_datum()?)?;
+        push_checked(&mut datums, value.into_datum()?)?;
     }
     Ok(datums)
 }

@@ -5,9 +5,9 @@
 
 use crate::Extension;
 use crate::calls::{call, scalar, stored_text};
-use crate::definition::{Aggregate, COMPARISONS, Definition, order_in};
+use crate::definition::{Aggregate, COMPARISONS, Definition, compare_with_collation};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{ExtensionType, Letters, TypeIo, arg};
+use redoubt_functions::extension::{CtypeRules, ExtensionType, TypeIo, arg};
 use redoubt_functions::{CallContext, Datum, Env, Rows, ScalarFn, io, set_returning, types};
 use redoubt_version::PostgresVersion;
 
@@ -23,9 +23,9 @@ static CITEXT: ExtensionType = ExtensionType {
     name: "citext",
     io: TypeIo {
         input: |text, _, env| citext(text, env),
-        output: |value, _, out| written(value).map(|text| out.extend(text.as_bytes())),
+        output: |value, _, out| original_text(value).map(|text| out.extend(text.as_bytes())),
         recv: |bytes, _, env| citext(io::recv(types::TEXT, -1, bytes, env)?.as_str()?, env),
-        send: |value, env, out| io::send(&Datum::text(written(value)?), types::TEXT, env, out),
+        send: |value, env, out| io::send(&Datum::text(original_text(value)?), types::TEXT, env, out),
     },
     subscript: None,
     to_json: None,
@@ -34,27 +34,43 @@ static CITEXT: ExtensionType = ExtensionType {
 fn define(x: &mut Definition) {
     x.base_type(&CITEXT).is_string = true;
     x.equality("citext");
-    x.btree_class_by::<true>("citext_ops", "citext", "citext", COMPARISONS);
+    x.btree_class_with_collation::<true>("citext_ops", "citext", "citext", COMPARISONS);
     x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
         .not_default();
     x.hash_class("citext_ops", "citext", "citext_hash");
     x.function(
         "citext_smaller(citext, citext) citext",
-        scalar!(ctx, |a: &Datum, b: &Datum| if order_in::<true>(ctx, a, b)?.is_lt() { a } else { b }.clone()),
+        scalar!(ctx, |a: &Datum, b: &Datum| if compare_with_collation::<true>(ctx, a, b)?.is_lt() {
+            a
+        } else {
+            b
+        }
+        .clone()),
     );
     x.function(
         "citext_larger(citext, citext) citext",
-        scalar!(ctx, |a: &Datum, b: &Datum| if order_in::<true>(ctx, a, b)?.is_gt() { a } else { b }.clone()),
+        scalar!(ctx, |a: &Datum, b: &Datum| if compare_with_collation::<true>(ctx, a, b)?.is_gt() {
+            a
+        } else {
+            b
+        }
+        .clone()),
     );
-    x.aggregate("min(citext) citext", Aggregate { transition: "citext_smaller", last: None, initial: None });
-    x.aggregate("max(citext) citext", Aggregate { transition: "citext_larger", last: None, initial: None });
+    x.aggregate(
+        "min(citext) citext",
+        Aggregate { transition: "citext_smaller", final_function: None, initial: None },
+    );
+    x.aggregate(
+        "max(citext) citext",
+        Aggregate { transition: "citext_larger", final_function: None, initial: None },
+    );
     define_casts(x);
     define_patterns(x);
     define_string_functions(x);
 }
 
 fn define_casts(x: &mut Definition) {
-    let to_text: ScalarFn = scalar!(|value: &Datum| written(value));
+    let to_text: ScalarFn = scalar!(|value: &Datum| original_text(value));
     x.function("citext_to_text(citext) text", to_text).implicit_cast();
     x.function("citext_to_varchar(citext) varchar", to_text).implicit_cast();
     x.function("citext_to_bpchar(citext) bpchar", to_text).assignment_cast();
@@ -77,23 +93,23 @@ fn define_casts(x: &mut Definition) {
 fn define_patterns(x: &mut Definition) {
     for pattern in ["citext", "text"] {
         let signature = |name| format!("{name}(citext, {pattern}) bool");
-        x.function(&signature("texticlike"), |ctx, args| call(ctx, "texticlike", &plain(args)?))
+        x.function(&signature("texticlike"), |ctx, args| call(ctx, "texticlike", &args_as_text(args)?))
             .comparison("~~", "", "!~~", "iclike")
             .comparison("~~*", "", "!~~*", "iclike");
-        x.function(&signature("texticnlike"), |ctx, args| call(ctx, "texticnlike", &plain(args)?))
+        x.function(&signature("texticnlike"), |ctx, args| call(ctx, "texticnlike", &args_as_text(args)?))
             .comparison("!~~", "", "~~", "icnlike")
             .comparison("!~~*", "", "~~*", "icnlike");
-        x.function(&signature("texticregexeq"), |ctx, args| call(ctx, "texticregexeq", &plain(args)?))
+        x.function(&signature("texticregexeq"), |ctx, args| call(ctx, "texticregexeq", &args_as_text(args)?))
             .comparison("~", "", "!~", "icregexeq")
             .comparison("~*", "", "!~*", "icregexeq");
-        x.function(&signature("texticregexne"), |ctx, args| call(ctx, "texticregexne", &plain(args)?))
+        x.function(&signature("texticregexne"), |ctx, args| call(ctx, "texticregexne", &args_as_text(args)?))
             .comparison("!~", "", "~", "icregexne")
             .comparison("!~*", "", "~*", "icregexne");
     }
 }
 
 fn define_string_functions(x: &mut Definition) {
-    let [first, replacement, flags] = if x.postgres >= PostgresVersion::V18 {
+    let [first, replacement, flags] = if x.postgres_version >= PostgresVersion::V18 {
         ["string citext, pattern citext", "replacement text", ", flags text"]
     } else {
         ["citext, citext", "text", ", text"]
@@ -101,18 +117,18 @@ fn define_string_functions(x: &mut Definition) {
     for flags in ["", flags] {
         let list = format!("{first}{flags}");
         x.function(&format!("regexp_match({list}) text[]"), |ctx, args| {
-            call(ctx, "regexp_match", &ignoring_case(args, 2)?)
+            call(ctx, "regexp_match", &case_insensitive_args(args, 2)?)
         });
         x.function(&format!("regexp_replace({first}, {replacement}{flags}) text"), |ctx, args| {
-            call(ctx, "textregexreplace", &ignoring_case(args, 3)?)
+            call(ctx, "textregexreplace", &case_insensitive_args(args, 3)?)
         });
         x.function(&format!("regexp_split_to_array({list}) text[]"), |ctx, args| {
-            call(ctx, "regexp_split_to_array", &ignoring_case(args, 2)?)
+            call(ctx, "regexp_split_to_array", &case_insensitive_args(args, 2)?)
         });
-        x.set_function(&format!("regexp_matches({list}) setof text[]"), |ctx, args| {
+        x.set_returning_function(&format!("regexp_matches({list}) setof text[]"), |ctx, args| {
             regexp_rows(ctx, "regexp_matches", args)
         });
-        x.set_function(&format!("regexp_split_to_table({list}) setof text"), |ctx, args| {
+        x.set_returning_function(&format!("regexp_split_to_table({list}) setof text"), |ctx, args| {
             regexp_rows(ctx, "regexp_split_to_table", args)
         });
     }
@@ -126,11 +142,11 @@ fn define_string_functions(x: &mut Definition) {
 }
 
 fn citext(text: &str, env: &dyn Env) -> PgResult<Datum> {
-    let letters = if text.is_ascii() { Letters::Ascii } else { Letters::of_database(env) };
+    let letters = if text.is_ascii() { CtypeRules::Ascii } else { CtypeRules::for_database(env) };
     Datum::citext(text, letters)
 }
 
-fn written(value: &Datum) -> PgResult<&str> {
+fn original_text(value: &Datum) -> PgResult<&str> {
     let (key, rest) = value.as_extension()?;
     stored_text(if rest.is_empty() { key } else { rest })
 }
@@ -140,18 +156,18 @@ fn lower(value: &Datum) -> PgResult<Datum> {
 }
 
 /// Returns the arguments with every `citext` value converted to `text`.
-fn plain(args: &[Datum]) -> PgResult<Vec<Datum>> {
+fn args_as_text(args: &[Datum]) -> PgResult<Vec<Datum>> {
     let one = |value: &Datum| match value {
-        Datum::Extension { .. } => written(value).map(Datum::text),
+        Datum::Extension { .. } => original_text(value).map(Datum::text),
         other => Ok(other.clone()),
     };
     args.iter().map(one).collect()
 }
 
 /// Returns the arguments for a regular expression function, adding the flag `i` unless the flags contain `c`.
-fn ignoring_case(args: &[Datum], flags_at: usize) -> PgResult<Vec<Datum>> {
+fn case_insensitive_args(args: &[Datum], flags_at: usize) -> PgResult<Vec<Datum>> {
     let flags = args.get(flags_at).map_or(Ok(""), Datum::as_str)?;
-    let mut args = plain(args)?;
+    let mut args = args_as_text(args)?;
     args.truncate(flags_at);
     args.push(Datum::text(if flags.contains('c') { flags.to_owned() } else { format!("{flags}i") }));
     Ok(args)
@@ -159,21 +175,22 @@ fn ignoring_case(args: &[Datum], flags_at: usize) -> PgResult<Vec<Datum>> {
 
 fn regexp_rows(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Rows> {
     let function = set_returning(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
-    function(ctx, &ignoring_case(args, 2)?)
+    function(ctx, &case_insensitive_args(args, 2)?)
 }
 
 fn replace(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    call(ctx, "textregexreplace", &[plain(args)?, vec![Datum::text("giq")]].concat())
+    call(ctx, "textregexreplace", &[args_as_text(args)?, vec![Datum::text("giq")]].concat())
 }
 
 fn split_part(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let number = arg(args, 2)?;
-    let parts = call(ctx, "regexp_split_to_array", &[plain(&args[..2])?, vec![Datum::text("iq")]].concat())?;
+    let parts =
+        call(ctx, "regexp_split_to_array", &[args_as_text(&args[..2])?, vec![Datum::text("iq")]].concat())?;
     Ok(parts.as_array()?.get(&[number]).cloned().unwrap_or(Datum::Null))
 }
 
 fn translate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (to, args): (&Datum, _) = (arg(args, 2)?, plain(args)?);
+    let (to, args): (&Datum, _) = (arg(args, 2)?, args_as_text(args)?);
     ["lower", "upper"].into_iter().try_fold(args[0].clone(), |text, case| {
         call(ctx, "translate", &[text, call(ctx, case, &args[1..2])?, to.clone()])
     })

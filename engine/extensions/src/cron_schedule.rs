@@ -13,22 +13,22 @@ const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
 const DAY_MINUTES: i64 = 24 * 60;
 /// How many days ahead to search for the next run. February 29 falls on every day of the week within this period.
-const SEARCHED_DAYS: i64 = 40 * 366;
+const MAX_SEARCH_DAYS: i64 = 40 * 366;
 /// The bit in the day-of-month mask that represents `$`, the last day of the month.
 const LAST_DAY: u64 = 1;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// A job's schedule.
-pub struct CronSchedule(Form);
+pub struct CronSchedule(ScheduleKind);
 
-enum Form {
+enum ScheduleKind {
     Seconds(i64),
-    Fields(Fields),
+    Fields(CronFields),
 }
 
 /// The five crontab fields, each as a bit mask with one bit per matching value.
-struct Fields {
+struct CronFields {
     minutes: u64,
     hours: u64,
     days: u64,
@@ -36,7 +36,7 @@ struct Fields {
     weekdays: u64,
     /// Whether both the day of the month and the day of the week are restricted. If so, a day only has to match one of
     /// them.
-    is_either_day: bool,
+    matches_either_day: bool,
     /// Whether the hour field starts with `*`. Such a job runs in both occurrences of the hour that repeats when clocks
     /// go back.
     is_any_hour: bool,
@@ -64,9 +64,9 @@ impl CronSchedule {
         };
         let form = match &Vec::from_iter(plain.split_whitespace())[..] {
             [count, "second" | "seconds"] => {
-                count.parse().ok().filter(|count| (1..60).contains(count)).map(Form::Seconds)
+                count.parse().ok().filter(|count| (1..60).contains(count)).map(ScheduleKind::Seconds)
             }
-            words => Fields::parse(words).map(Form::Fields),
+            words => CronFields::parse(words).map(ScheduleKind::Fields),
         };
         form.map(CronSchedule).ok_or_else(|| {
             PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid schedule: {text}")).hint(
@@ -79,9 +79,9 @@ impl CronSchedule {
     /// time of its last run again.
     pub fn clock_tolerance_us(&self) -> i64 {
         match &self.0 {
-            Form::Seconds(_) => 0,
-            Form::Fields(fields) if fields.is_any_hour || fields.is_any_minute => MINUTE_US,
-            Form::Fields(_) => Self::CLOCK_CORRECTION_US,
+            ScheduleKind::Seconds(_) => 0,
+            ScheduleKind::Fields(fields) if fields.is_any_hour || fields.is_any_minute => MINUTE_US,
+            ScheduleKind::Fields(_) => Self::CLOCK_CORRECTION_US,
         }
     }
 
@@ -92,8 +92,8 @@ impl CronSchedule {
     pub fn next(&self, after_us: i64, timezone: Arc<Zone>) -> PgResult<Option<i64>> {
         let fields = match &self.0 {
             _ if matches!(after_us, i64::MIN | i64::MAX) => return Ok(None),
-            Form::Seconds(seconds) => return Ok(after_us.checked_add(seconds * SECOND_US)),
-            Form::Fields(fields) => fields,
+            ScheduleKind::Seconds(seconds) => return Ok(after_us.checked_add(seconds * SECOND_US)),
+            ScheduleKind::Fields(fields) => fields,
         };
         let env = PlainEnv::new(Settings { timezone, ..Settings::default() }, after_us);
         let ctx = &CallContext::new(&env);
@@ -114,18 +114,18 @@ impl CronSchedule {
     }
 }
 
-impl Fields {
-    fn parse(words: &[&str]) -> Option<Fields> {
+impl CronFields {
+    fn parse(words: &[&str]) -> Option<CronFields> {
         // pg_cron ignores any further words, which in a crontab would be the command.
         let [minutes, hours, days, months, weekdays, ..] = *words else { return None };
-        let sunday_twice = field(weekdays, 0..=7, WEEKDAYS)?;
-        Some(Fields {
-            minutes: field(minutes, 0..=59, &[])?,
-            hours: field(hours, 0..=23, &[])?,
-            days: if days == "$" { LAST_DAY } else { field(days, 1..=31, &[])? },
-            months: field(months, 1..=12, MONTHS)?,
+        let sunday_twice = parse_field(weekdays, 0..=7, WEEKDAYS)?;
+        Some(CronFields {
+            minutes: parse_field(minutes, 0..=59, &[])?,
+            hours: parse_field(hours, 0..=23, &[])?,
+            days: if days == "$" { LAST_DAY } else { parse_field(days, 1..=31, &[])? },
+            months: parse_field(months, 1..=12, MONTHS)?,
             weekdays: sunday_twice | sunday_twice >> 7,
-            is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
+            matches_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
             is_any_hour: hours.starts_with('*'),
             is_any_minute: minutes.starts_with('*'),
         })
@@ -135,10 +135,12 @@ impl Fields {
     fn next(&self, ctx: &CallContext<'_>, after_us: i64) -> PgResult<Option<i64>> {
         let first = after_us.div_euclid(MINUTE_US) + 1;
         let today = first.div_euclid(DAY_MINUTES);
-        for day in today..today + SEARCHED_DAYS {
-            if self.has_day(ctx, day)? {
+        for day in today..today + MAX_SEARCH_DAYS {
+            if self.matches_day(ctx, day)? {
                 let mut minutes = (first - day * DAY_MINUTES).max(0)..DAY_MINUTES;
-                if let Some(at) = minutes.find(|at| has(self.hours, at / 60) && has(self.minutes, at % 60)) {
+                if let Some(at) =
+                    minutes.find(|at| has_bit(self.hours, at / 60) && has_bit(self.minutes, at % 60))
+                {
                     return Ok((day * DAY_MINUTES + at).checked_mul(MINUTE_US));
                 }
             }
@@ -146,31 +148,31 @@ impl Fields {
         Ok(None)
     }
 
-    fn has_day(&self, ctx: &CallContext<'_>, day: i64) -> PgResult<bool> {
+    fn matches_day(&self, ctx: &CallContext<'_>, day: i64) -> PgResult<bool> {
         let part = |name: &str, day: i64| -> PgResult<i64> {
             let args = [Datum::text(name), Datum::Timestamp(day.saturating_mul(DAY_MINUTES * MINUTE_US))];
             Ok(call(ctx, "timestamp_part", &args)?.as_float8()? as i64)
         };
-        if !has(self.months, part("month", day)?) {
+        if !has_bit(self.months, part("month", day)?) {
             return Ok(false);
         }
         let by_month = if self.days == LAST_DAY {
             part("day", day + 1)? == 1
         } else {
-            has(self.days, part("day", day)?)
+            has_bit(self.days, part("day", day)?)
         };
-        let by_week = has(self.weekdays, part("dow", day)?);
-        Ok(if self.is_either_day { by_month || by_week } else { by_month && by_week })
+        let by_week = has_bit(self.weekdays, part("dow", day)?);
+        Ok(if self.matches_either_day { by_month || by_week } else { by_month && by_week })
     }
 }
 
-fn has(bits: u64, number: i64) -> bool {
+fn has_bit(bits: u64, number: i64) -> bool {
     bits >> number & 1 == 1
 }
 
 /// Parses a crontab field into a bit mask. The field is a list of numbers, names and ranges with optional steps. A
 /// range such as `22-2` wraps around.
-fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> {
+fn parse_field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> {
     let number = |word: &str| {
         let named = names.iter().position(|name| *name == word).map(|at| at + all.start());
         named.or(word.parse().ok()).filter(|number| all.contains(number))
@@ -198,7 +200,7 @@ mod tests {
     use redoubt_functions::{io, types::TIMESTAMPTZ};
 
     #[test]
-    fn times_in_new_york() {
+    fn next_run_times_in_new_york_time_zone() {
         let env = PlainEnv::new(Settings::default(), 0);
         let time = |text| match io::input(TIMESTAMPTZ, -1, text, &env) {
             Ok(Datum::TimestampTz(us)) => Some(us),
@@ -228,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn faulty_schedules() {
+    fn invalid_schedules_are_rejected() {
         for text in ["", "* * * *", "60 * * * *", "*/0 * * * *", "* * 0 * *", "0 seconds", "60 seconds"] {
             assert!(CronSchedule::parse(text).is_err(), "{text}");
         }

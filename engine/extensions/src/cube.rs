@@ -1,6 +1,6 @@
 //! The `cube` extension: boxes and points of up to 100 dimensions.
 
-mod search;
+mod gist;
 mod text;
 mod value;
 
@@ -44,51 +44,54 @@ fn define(x: &mut Definition) {
         .comparison("<@", "@>", "", "cont");
     x.function(
         "cube_overlap(cube, cube) bool",
-        scalar!(|a: Cube, b: Cube| a.beside(&b).all(|(a, b)| a.overlaps(b))),
+        scalar!(|a: Cube, b: Cube| a.zip_sides(&b).all(|(a, b)| a.overlaps(b))),
     )
     .comparison("&&", "&&", "", "area");
     x.function(
         "cube_distance(cube, cube) float8",
         scalar!(|a: Cube, b: Cube| distance(Metric::Euclidean, &a, &b)),
     )
-    .commuting("<->", "<->");
+    .operator_with_commutator("<->", "<->");
     x.function(
         "distance_taxicab(cube, cube) float8",
         scalar!(|a: Cube, b: Cube| distance(Metric::Taxicab, &a, &b)),
     )
-    .commuting("<#>", "<#>");
+    .operator_with_commutator("<#>", "<#>");
     x.function(
         "distance_chebyshev(cube, cube) float8",
         scalar!(|a: Cube, b: Cube| distance(Metric::Chebyshev, &a, &b)),
     )
-    .commuting("<=>", "<=>");
+    .operator_with_commutator("<=>", "<=>");
     x.function("cube_dim(cube) int4", scalar!(|cube: Cube| cube.0.len() as i32));
     x.function("cube_is_point(cube) bool", scalar!(|cube: Cube| cube.is_point()));
     x.function("cube_size(cube) float8", scalar!(|cube: Cube| volume(&cube)));
     x.function(
         "cube_ll_coord(cube, int4) float8",
-        scalar!(|cube: Cube, number: i32| numbered(&cube.0, number).map_or(0.0, Side::low)),
+        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, Side::low)),
     );
     x.function(
         "cube_ur_coord(cube, int4) float8",
-        scalar!(|cube: Cube, number: i32| numbered(&cube.0, number).map_or(0.0, Side::high)),
+        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, Side::high)),
     );
     x.function("cube_coord(cube, int4) float8", scalar!(|cube: Cube, number: i32| coordinate(&cube, number)))
         .operator("->");
     x.function("cube_coord_llur(cube, int4) float8", scalar!(|cube: Cube, number: i32| bound(&cube, number)))
         .operator("~>");
-    x.gist_class("gist_cube_ops", "cube", &search::Cubes).with(search::OPERATORS);
+    x.gist_class("gist_cube_ops", "cube", &gist::CubeGistClass).with_operators(gist::OPERATORS);
 }
 
 fn define_constructors(x: &mut Definition) {
     x.function("cube(float8) cube", scalar!(|at: f64| Cube::point(&[at])));
     x.function("cube(float8, float8) cube", scalar!(|a: f64, b: f64| Cube(vec![Side(a, b)])));
     x.function("cube(float8[]) cube", scalar!(|at: &ArrayValue| Cube::point(&elements(at, TOO_LONG)?)));
-    x.function("cube(float8[], float8[]) cube", scalar!(|a: &ArrayValue, b: &ArrayValue| of_arrays(a, b)));
-    x.function("cube(cube, float8) cube", scalar!(|cube: Cube, at: f64| extended(cube, Side(at, at))));
+    x.function(
+        "cube(float8[], float8[]) cube",
+        scalar!(|a: &ArrayValue, b: &ArrayValue| cube_from_arrays(a, b)),
+    );
+    x.function("cube(cube, float8) cube", scalar!(|cube: Cube, at: f64| add_dimension(cube, Side(at, at))));
     x.function(
         "cube(cube, float8, float8) cube",
-        scalar!(|cube: Cube, a: f64, b: f64| extended(cube, Side(a, b))),
+        scalar!(|cube: Cube, a: f64, b: f64| add_dimension(cube, Side(a, b))),
     );
     x.function(
         "cube_subset(cube, int4[]) cube",
@@ -98,11 +101,11 @@ fn define_constructors(x: &mut Definition) {
     x.function("cube_inter(cube, cube) cube", scalar!(|a: Cube, b: Cube| intersection(&a, &b)));
     x.function(
         "cube_enlarge(cube, float8, int4) cube",
-        scalar!(|cube: Cube, by: f64, dimensions: i32| enlarged(&cube, by, dimensions)),
+        scalar!(|cube: Cube, by: f64, dimensions: i32| enlarge(&cube, by, dimensions)),
     );
 }
 
-fn bad_element(message: impl Into<String>) -> PgError {
+fn array_subscript_error(message: impl Into<String>) -> PgError {
     PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
@@ -110,44 +113,44 @@ fn bad_element(message: impl Into<String>) -> PgError {
 /// array that is too long.
 fn elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgResult<Vec<T>> {
     if array.has_nulls() {
-        return Err(bad_element("cannot work with arrays containing NULLs"));
+        return Err(array_subscript_error("cannot work with arrays containing NULLs"));
     }
     check_dimensions(array.elems.len(), too_many)?;
     array.elems.iter().map(T::from_datum).collect()
 }
 
 /// Returns the element at the 1-based position `number`.
-fn numbered<T: Copy>(all: &[T], number: i32) -> Option<T> {
+fn get_one_based<T: Copy>(all: &[T], number: i32) -> Option<T> {
     all.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
 }
 
-fn of_arrays(a: &ArrayValue, b: &ArrayValue) -> PgResult<Cube> {
+fn cube_from_arrays(a: &ArrayValue, b: &ArrayValue) -> PgResult<Cube> {
     let (a, b) = (elements(a, CANNOT_EXTEND)?, elements(b, CANNOT_EXTEND)?);
     if a.len() != b.len() {
-        return Err(bad_element("UR and LL arrays must be of same length"));
+        return Err(array_subscript_error("UR and LL arrays must be of same length"));
     }
     Ok(Cube::between(&a, &b))
 }
 
-fn extended(mut cube: Cube, side: Side) -> PgResult<Cube> {
+fn add_dimension(mut cube: Cube, side: Side) -> PgResult<Cube> {
     cube.0.push(side);
     check_dimensions(cube.0.len(), CANNOT_EXTEND).map(|()| cube)
 }
 
 fn subset(cube: &Cube, numbers: &ArrayValue) -> PgResult<Cube> {
-    let sides = elements(numbers, TOO_LONG)?.into_iter().map(|number| numbered(&cube.0, number));
-    sides.collect::<Option<_>>().map(Cube).ok_or_else(|| bad_element("Index out of bounds"))
+    let sides = elements(numbers, TOO_LONG)?.into_iter().map(|number| get_one_based(&cube.0, number));
+    sides.collect::<Option<_>>().map(Cube).ok_or_else(|| array_subscript_error("Index out of bounds"))
 }
 
 /// Returns the intersection of two cubes. In a dimension where they do not overlap, the result spans the gap between
 /// them.
 fn intersection(a: &Cube, b: &Cube) -> Cube {
-    Cube(a.beside(b).map(|(a, b)| Side(greater(a.low(), b.low()), lesser(a.high(), b.high()))).collect())
+    Cube(a.zip_sides(b).map(|(a, b)| Side(greater(a.low(), b.low()), lesser(a.high(), b.high()))).collect())
 }
 
 /// Grows a cube by `by` in every direction, or shrinks it if `by` is negative. A cube that grows gets at least
 /// `dimensions` dimensions. A side that shrinks stops at its midpoint.
-fn enlarged(cube: &Cube, by: f64, dimensions: i32) -> Cube {
+fn enlarge(cube: &Cube, by: f64, dimensions: i32) -> Cube {
     let least = if by > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
     let side = |at| match (cube.side(at).low() - by, cube.side(at).high() + by) {
         (low, high) if low > high => Side(low.midpoint(high), low.midpoint(high)),
@@ -161,20 +164,22 @@ fn volume(cube: &Cube) -> f64 {
 }
 
 fn distance(metric: Metric, a: &Cube, b: &Cube) -> f64 {
-    metric.of(a.beside(b).map(|(a, b)| a.gap(b)))
+    metric.combine(a.zip_sides(b).map(|(a, b)| a.gap(b)))
 }
 
 /// Implements `->`, which numbers the coordinates of the first corner and then those of the second.
 fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
-    numbered(&cube.corners().concat(), number)
-        .ok_or_else(|| bad_element(format!("cube index {number} is out of bounds")))
+    get_one_based(&cube.corners().concat(), number)
+        .ok_or_else(|| array_subscript_error(format!("cube index {number} is out of bounds")))
 }
 
 /// Implements `~>`, which numbers the lower and the upper bound of each dimension in turn. A negative `number` negates
 /// the result.
 fn bound(cube: &Cube, number: i32) -> PgResult<f64> {
-    let at =
-        number.unsigned_abs().checked_sub(1).ok_or_else(|| bad_element("zero cube index is not defined"))?;
+    let at = number
+        .unsigned_abs()
+        .checked_sub(1)
+        .ok_or_else(|| array_subscript_error("zero cube index is not defined"))?;
     let side = cube.side(at as usize / 2);
     let bound = if at.is_multiple_of(2) { side.low() } else { side.high() };
     Ok(if number < 0 { -bound } else { bound })

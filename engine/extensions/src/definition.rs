@@ -9,7 +9,7 @@ use crate::Extension;
 use crate::calls::{call, scalar};
 use redoubt_catalog::{BTREE, GIN, GIST, HASH};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{Code, ExtensionType, arg};
+use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, arg};
 use redoubt_functions::{
     CallContext, Datum, GinClass, GistClass, Oid, RegKind, ScalarFn, SrfFn, compare, io,
 };
@@ -22,12 +22,12 @@ pub const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 pub struct Definition {
     /// The PostgreSQL major version whose version of the extension is being defined. In an upgraded cluster this may be
     /// earlier than the cluster's own version.
-    pub postgres: PostgresVersion,
+    pub postgres_version: PostgresVersion,
     /// The other extensions that this extension depends on.
     pub requires: &'static [&'static str],
     /// Whether an earlier Redoubt release installed this same extension version with fewer functions and operator
     /// classes.
-    pub has_grown: bool,
+    pub has_added_objects: bool,
     /// SQL scripts that run after the declared objects have been created, to add tables, views and PL/pgSQL functions.
     /// `@extschema@` is replaced by the extension's schema, and makes the extension non-relocatable.
     pub scripts: Vec<&'static str>,
@@ -76,12 +76,12 @@ pub struct Function {
     pub result: String,
     pub returns_set: bool,
     /// The Rust implementation. `None` for aggregates, SQL functions, and functions that the session implements.
-    pub code: Option<Code>,
+    pub code: Option<ExtensionSymbol>,
     /// For a function written in SQL, the expression that it returns.
     pub body: Option<&'static str>,
     /// A suffix for the function's symbol. It is set when databases that have not updated the extension must not get
     /// the new implementation.
-    pub revision: &'static str,
+    pub symbol_suffix: &'static str,
     pub volatility: char,
     pub strict: bool,
     /// `pg_proc.procost`, if it differs from the language's default.
@@ -93,11 +93,11 @@ pub struct Function {
     pub cast: Option<char>,
     pub aggregate: Option<Aggregate>,
     /// If set, a view with the function's name is created, which calls the function with these arguments.
-    pub view: Option<&'static str>,
+    pub view_arguments: Option<&'static str>,
     /// Whether `PUBLIC` may execute the function.
     pub is_public: bool,
     /// False for a stub that only raises error `0A000`.
-    pub is_built: bool,
+    pub is_implemented: bool,
 }
 
 /// An operator implemented by a function, with the same argument types. An empty string means that there is no
@@ -114,7 +114,7 @@ pub struct Operator {
 /// An aggregate, given by the names of its functions. Its state type is the transition function's result type.
 pub struct Aggregate {
     pub transition: &'static str,
-    pub last: Option<&'static str>,
+    pub final_function: Option<&'static str>,
     pub initial: Option<&'static str>,
 }
 
@@ -128,7 +128,7 @@ pub struct OperatorClass {
     /// The type that the catalogs show for index columns of this class, if it differs from the indexed type.
     pub key_type: Option<&'static str>,
     /// The type of the left operand of the class's operators.
-    pub left: &'static str,
+    pub left_type: &'static str,
     pub is_default: bool,
     /// The operators, as (strategy number, name, right operand type).
     pub operators: Vec<(i16, &'static str, &'static str)>,
@@ -139,7 +139,7 @@ pub struct OperatorClass {
 impl Definition {
     /// Declares a function. It is immutable and strict unless the caller changes that on the result.
     pub fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
-        self.declare(signature, Some(Code::Scalar(code)))
+        self.declare(signature, Some(ExtensionSymbol::Scalar(code)))
     }
 
     /// Declares a function that returns the SQL expression `body`, in which `@name` is replaced by the schema of the
@@ -151,19 +151,23 @@ impl Definition {
         function
     }
 
-    pub fn set_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
-        self.declare(signature, Some(Code::Set(code)))
+    pub fn set_returning_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
+        self.declare(signature, Some(ExtensionSymbol::Set(code)))
     }
 
     /// Declares a stub function that raises error `0A000`, so that objects that refer to it can still be restored.
-    pub fn not_built(&mut self, signature: &str) -> &mut Function {
-        fn refuse<T>(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<T> {
+    pub fn unsupported_function(&mut self, signature: &str) -> &mut Function {
+        fn raise_unsupported<T>(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<T> {
             let name = ctx.env.reg_name(RegKind::Procedure, ctx.function)?.unwrap_or_default();
             Err(PgError::unsupported(format!("function {name}")))
         }
         let function = self.declare(signature, None);
-        function.code = Some(if function.returns_set { Code::Set(refuse) } else { Code::Scalar(refuse) });
-        function.is_built = false;
+        function.code = Some(if function.returns_set {
+            ExtensionSymbol::Set(raise_unsupported)
+        } else {
+            ExtensionSymbol::Scalar(raise_unsupported)
+        });
+        function.is_implemented = false;
         function
     }
 
@@ -171,17 +175,17 @@ impl Definition {
         self.declare(signature, None).called_on_null().aggregate = Some(aggregate);
     }
 
-    pub fn declare(&mut self, signature: &str, code: Option<Code>) -> &mut Function {
+    pub fn declare(&mut self, signature: &str, code: Option<ExtensionSymbol>) -> &mut Function {
         let (name, rest) = signature.split_once('(').expect("a signature has arguments");
         let (list, result) = rest.split_once(") ").expect("a signature has a result");
         self.functions.push_mut(Function {
             name: name.into(),
-            arguments: arguments(list),
+            arguments: parse_arguments(list),
             result: result.trim_start_matches("setof ").into(),
             returns_set: result.starts_with("setof "),
             code,
             body: None,
-            revision: "",
+            symbol_suffix: "",
             volatility: 'i',
             strict: true,
             cost: None,
@@ -189,9 +193,9 @@ impl Definition {
             operators: Vec::new(),
             cast: None,
             aggregate: None,
-            view: None,
+            view_arguments: None,
             is_public: true,
-            is_built: true,
+            is_implemented: true,
         })
     }
 
@@ -199,7 +203,7 @@ impl Definition {
     /// type modifier, which `NAME_typmod_out` prints.
     pub fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         let name = code.name;
-        self.not_built(&format!("{name}_recv(internal) {name}"));
+        self.unsupported_function(&format!("{name}_recv(internal) {name}"));
         self.function(&format!("{name}_send({name}) bytea"), |ctx, args| {
             let mut out = Vec::new();
             io::send(arg(args, 0)?, ctx.arg_type(0)?, ctx.env, &mut out)?;
@@ -210,19 +214,19 @@ impl Definition {
 
     /// Declares a base type that has no binary format.
     pub fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
-        self.type_named(code.name, code)
+        self.declare_type(code.name, code)
     }
 
     /// Declares a placeholder type that serves as the key type of an operator class. It has no values.
     pub fn key_type(&mut self, name: &'static str) -> &mut BaseType {
-        let base = self.type_named(name, &crate::index::KEY);
+        let base = self.declare_type(name, &crate::index::PLACEHOLDER_KEY_TYPE);
         base.storage = 'p';
         base
     }
 
-    fn type_named(&mut self, name: &'static str, code: &'static ExtensionType) -> &mut BaseType {
+    fn declare_type(&mut self, name: &'static str, code: &'static ExtensionType) -> &mut BaseType {
         let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
-        self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
+        self.declare(&format!("{name}_in(cstring) {name}"), Some(ExtensionSymbol::Input(input, code)));
         let output: ScalarFn =
             scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
         self.function(&format!("{name}_out({name}) cstring"), output);
@@ -230,14 +234,14 @@ impl Definition {
     }
 
     pub fn composite(&mut self, name: String, columns: &str) {
-        self.composites.push((name, arguments(columns)));
+        self.composites.push((name, parse_arguments(columns)));
     }
 
     /// Declares the operators `=` and `<>`, which compare the values' keys.
     pub fn equality(&mut self, name: &str) {
-        let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_eq());
+        let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_eq());
         self.function(&format!("{name}_eq({name}, {name}) bool"), equal).comparison("=", "=", "<>", "eq");
-        let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_ne());
+        let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ne());
         self.function(&format!("{name}_ne({name}, {name}) bool"), unequal).comparison("<>", "<>", "=", "neq");
     }
 
@@ -250,12 +254,12 @@ impl Definition {
         prefix: &str,
         operators: [&'static str; 5],
     ) -> &mut OperatorClass {
-        self.btree_class_by::<false>(class, name, prefix, operators)
+        self.btree_class_with_collation::<false>(class, name, prefix, operators)
     }
 
     /// Like [`Definition::btree_class`], but if `COLLATED` is true the keys are compared as text under the call's
     /// collation.
-    pub(crate) fn btree_class_by<const COLLATED: bool>(
+    pub(crate) fn btree_class_with_collation<const COLLATED: bool>(
         &mut self,
         class: &str,
         name: &'static str,
@@ -269,33 +273,34 @@ impl Definition {
         };
         add(
             "lt",
-            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_lt()),
+            scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)?.is_lt()),
             [lt, gt, ge],
             "scalarlt",
         );
         add(
             "le",
-            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_le()),
+            scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)?.is_le()),
             [le, ge, gt],
             "scalarle",
         );
         add(
             "ge",
-            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_ge()),
+            scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)?.is_ge()),
             [ge, le, lt],
             "scalarge",
         );
         add(
             "gt",
-            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_gt()),
+            scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)?.is_gt()),
             [gt, lt, le],
             "scalargt",
         );
         self.function(
             &format!("{prefix}_cmp({name}, {name}) int4"),
-            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)? as i32),
+            scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)? as i32),
         );
-        self.class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))]).numbered(&operators)
+        self.operator_class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))])
+            .with_numbered_operators(&operators)
     }
 
     /// Declares functions that hash the values' keys, and their hash operator class.
@@ -305,7 +310,8 @@ impl Definition {
         self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
             hash(ctx, "hashvarlenaextended", args)
         });
-        self.class(class, HASH, name, vec![(1, function.into()), (2, extended)]).numbered(&["="]);
+        self.operator_class(class, HASH, name, vec![(1, function.into()), (2, extended)])
+            .with_numbered_operators(&["="]);
     }
 
     pub fn gist_class(
@@ -315,8 +321,8 @@ impl Definition {
         code: &'static dyn GistClass,
     ) -> &mut OperatorClass {
         let support = format!("{class}_consistent");
-        self.declare(&format!("{support}(internal) bool"), Some(Code::Gist(code)));
-        self.class(class, GIST, name, vec![(1, support)])
+        self.declare(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(code)));
+        self.operator_class(class, GIST, name, vec![(1, support)])
     }
 
     pub fn gin_class(
@@ -326,11 +332,11 @@ impl Definition {
         code: &'static dyn GinClass,
     ) -> &mut OperatorClass {
         let support = format!("{class}_extract_value");
-        self.declare(&format!("{support}(internal) internal"), Some(Code::Gin(code)));
-        self.class(class, GIN, name, vec![(2, support)])
+        self.declare(&format!("{support}(internal) internal"), Some(ExtensionSymbol::Gin(code)));
+        self.operator_class(class, GIN, name, vec![(2, support)])
     }
 
-    pub fn class(
+    pub fn operator_class(
         &mut self,
         name: &str,
         method: Oid,
@@ -344,7 +350,7 @@ impl Definition {
             method,
             type_name,
             key_type: None,
-            left: type_name,
+            left_type: type_name,
             is_default: true,
             operators,
             support,
@@ -365,7 +371,7 @@ impl Function {
             extension.name,
             self.name,
             Vec::from_iter(self.inputs()).join(","),
-            self.revision
+            self.symbol_suffix
         )
     }
 
@@ -407,11 +413,11 @@ impl Function {
     }
 
     pub fn operator(&mut self, name: &str) -> &mut Self {
-        self.commuting(name, "")
+        self.operator_with_commutator(name, "")
     }
 
     /// Declares an operator for this function, with the given commutator.
-    pub fn commuting(&mut self, name: &str, commutator: &str) -> &mut Self {
+    pub fn operator_with_commutator(&mut self, name: &str, commutator: &str) -> &mut Self {
         let estimator = if self.result == "bool" { "matching" } else { "" };
         self.comparison(name, commutator, "", estimator)
     }
@@ -434,18 +440,18 @@ impl Function {
 }
 
 impl OperatorClass {
-    pub fn storing(&mut self, key_type: &'static str) -> &mut Self {
+    pub fn with_key_type(&mut self, key_type: &'static str) -> &mut Self {
         self.key_type = Some(key_type);
         self
     }
 
     /// Adds operators between two values of the class's type, with strategy numbers counting from 1.
-    pub fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
-        self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left)));
+    pub fn with_numbered_operators(&mut self, names: &[&'static str]) -> &mut Self {
+        self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left_type)));
         self
     }
 
-    pub fn with(&mut self, operators: &[(i16, &'static str, &'static str)]) -> &mut Self {
+    pub fn with_operators(&mut self, operators: &[(i16, &'static str, &'static str)]) -> &mut Self {
         self.operators.extend(operators);
         self
     }
@@ -457,20 +463,20 @@ impl OperatorClass {
 }
 
 /// Compares two values of an extension type. No type OID is needed for this.
-pub fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
+pub fn compare_values(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }
 
 /// Like [`compare_values`], but if `COLLATED` is true, uses the call's collation, or the database's if the inputs'
 /// collations conflict.
-pub(crate) fn order_in<const COLLATED: bool>(
+pub(crate) fn compare_with_collation<const COLLATED: bool>(
     ctx: &CallContext<'_>,
     a: &Datum,
     b: &Datum,
 ) -> PgResult<std::cmp::Ordering> {
     use redoubt_functions::collation::{DEFAULT, INDETERMINATE, ValueOrder, for_order};
     if !COLLATED {
-        return Ok(order(a, b));
+        return Ok(compare_values(a, b));
     }
     let collation = if ctx.collation == INDETERMINATE { DEFAULT } else { ctx.collation };
     Ok(ValueOrder { type_oid: 0, collator: for_order(ctx.env, collation)? }.compare(a, b))
@@ -481,7 +487,7 @@ fn hash(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> 
     call(ctx, symbol, &[&[key], &args[1..]].concat())
 }
 
-fn arguments(list: &str) -> Vec<Argument> {
+fn parse_arguments(list: &str) -> Vec<Argument> {
     let one = |text: &str| {
         let (text, default) =
             text.split_once(" = ").map_or((text, None), |(text, value)| (text, Some(value.into())));

@@ -67,9 +67,9 @@ fn define(x: &mut Definition) {
     );
     x.function(
         "geo_distance(point, point) float8",
-        scalar!(|a: &Datum, b: &Datum| miles(radians(a)?, radians(b)?)),
+        scalar!(|a: &Datum, b: &Datum| distance_in_miles(radians(a)?, radians(b)?)),
     )
-    .commuting("<@>", "<@>");
+    .operator_with_commutator("<@>", "<@>");
 }
 
 /// Returns a point's longitude and latitude in radians.
@@ -83,7 +83,7 @@ fn radians(value: &Datum) -> PgResult<[f64; 2]> {
 }
 
 /// Returns the distance in miles between two (longitude, latitude) positions, using the haversine formula.
-fn miles([east_a, north_a]: [f64; 2], [east_b, north_b]: [f64; 2]) -> f64 {
+fn distance_in_miles([east_a, north_a]: [f64; 2], [east_b, north_b]: [f64; 2]) -> f64 {
     let around = (east_a - east_b).abs();
     let [east, north] = [around.min(TAU - around), north_a - north_b].map(|angle| (angle / 2.0).sin());
     let haversine = north * north + north_a.cos() * north_b.cos() * east * east;

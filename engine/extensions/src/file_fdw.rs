@@ -13,6 +13,6 @@ pub(crate) const EXTENSION: Extension = Extension {
 };
 
 fn define(x: &mut Definition) {
-    x.not_built("file_fdw_handler() fdw_handler").volatile();
+    x.unsupported_function("file_fdw_handler() fdw_handler").volatile();
     x.declare("file_fdw_validator(text[], oid) void", None).volatile();
 }

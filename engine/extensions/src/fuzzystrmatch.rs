@@ -20,8 +20,8 @@ pub(crate) const EXTENSION: Extension = Extension {
 const MAX_CHARS: usize = 255;
 
 fn define(x: &mut Definition) {
-    if x.postgres >= PostgresVersion::V18 {
-        x.not_built("daitch_mokotoff(text) text[]");
+    if x.postgres_version >= PostgresVersion::V18 {
+        x.unsupported_function("daitch_mokotoff(text) text[]");
     }
     x.function("levenshtein(text, text) int4", scalar!(|a: &str, b: &str| levenshtein(a, b, [1; 3], -1)));
     x.function(

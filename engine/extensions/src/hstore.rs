@@ -6,7 +6,7 @@ mod value;
 use crate::Extension;
 use crate::calls::{array, key_value_rows, rows, scalar};
 use crate::definition::Definition;
-use crate::index::terms::{Need, Term, Terms};
+use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscript, arg};
 use redoubt_functions::{ArrayValue, Datum, Env, ScalarFn, types};
@@ -26,14 +26,19 @@ static HSTORE: ExtensionType = ExtensionType {
     }),
 };
 
-static KEYS_AND_VALUES: Terms = Terms { of_value, of_query };
+static KEYS_AND_VALUES: TermsClass =
+    TermsClass { extract_value: value_terms, extract_query: query_condition };
 
 const CONTAINS: i16 = 7;
-const HAS: i16 = 9;
+const HAS_KEY: i16 = 9;
 const HAS_ANY: i16 = 10;
 const HAS_ALL: i16 = 11;
-const INDEXED: &[(i16, &str, &str)] =
-    &[(CONTAINS, "@>", "hstore"), (HAS, "?", "text"), (HAS_ANY, "?|", "text[]"), (HAS_ALL, "?&", "text[]")];
+const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
+    (CONTAINS, "@>", "hstore"),
+    (HAS_KEY, "?", "text"),
+    (HAS_ANY, "?|", "text[]"),
+    (HAS_ALL, "?&", "text[]"),
+];
 
 fn define(x: &mut Definition) {
     x.base_type(&HSTORE);
@@ -41,14 +46,18 @@ fn define(x: &mut Definition) {
     x.equality("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
     x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
-    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES).storing("text").with(INDEXED);
-    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES).storing("ghstore").with(INDEXED);
-    define_tests(x);
-    define_parts(x);
+    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES)
+        .with_key_type("text")
+        .with_operators(INDEXED_OPERATORS);
+    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES)
+        .with_key_type("ghstore")
+        .with_operators(INDEXED_OPERATORS);
+    define_predicates(x);
+    define_accessors(x);
     convert::define(x);
 }
 
-fn define_tests(x: &mut Definition) {
+fn define_predicates(x: &mut Definition) {
     let exists: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).is_some());
     x.function("exist(hstore, text) bool", exists).operator("?");
     x.function("isexists(hstore, text) bool", exists);
@@ -67,17 +76,17 @@ fn define_tests(x: &mut Definition) {
     .operator("?&");
     x.function(
         "hs_contains(hstore, hstore) bool",
-        scalar!(|a: Hstore, b: Hstore| b.pairs().all(|pair| a.has(pair))),
+        scalar!(|a: Hstore, b: Hstore| b.pairs().all(|pair| a.contains_pair(pair))),
     )
-    .commuting("@>", "<@");
+    .operator_with_commutator("@>", "<@");
     x.function(
         "hs_contained(hstore, hstore) bool",
-        scalar!(|a: Hstore, b: Hstore| a.pairs().all(|pair| b.has(pair))),
+        scalar!(|a: Hstore, b: Hstore| a.pairs().all(|pair| b.contains_pair(pair))),
     )
-    .commuting("<@", "@>");
+    .operator_with_commutator("<@", "@>");
 }
 
-fn define_parts(x: &mut Definition) {
+fn define_accessors(x: &mut Definition) {
     x.function("fetchval(hstore, text) text", scalar!(|h: Hstore, key: &str| h.get(key))).operator("->");
     x.function(
         "slice_array(hstore, text[]) text[]",
@@ -86,7 +95,7 @@ fn define_parts(x: &mut Definition) {
     .operator("->");
     x.function(
         "slice(hstore, text[]) hstore",
-        scalar!(|h: Hstore, list: &ArrayValue| select(&h, list, true)),
+        scalar!(|h: Hstore, list: &ArrayValue| filter_by_keys(&h, list, true)),
     );
     x.function(
         "delete(hstore, text) hstore",
@@ -95,12 +104,12 @@ fn define_parts(x: &mut Definition) {
     .operator("-");
     x.function(
         "delete(hstore, text[]) hstore",
-        scalar!(|h: Hstore, list: &ArrayValue| select(&h, list, false)),
+        scalar!(|h: Hstore, list: &ArrayValue| filter_by_keys(&h, list, false)),
     )
     .operator("-");
     x.function(
         "delete(hstore, hstore) hstore",
-        scalar!(|a: Hstore, b: Hstore| Hstore::new(a.pairs().filter(|pair| !b.has(*pair)))),
+        scalar!(|a: Hstore, b: Hstore| Hstore::new(a.pairs().filter(|pair| !b.contains_pair(*pair)))),
     )
     .operator("-");
     x.function(
@@ -110,13 +119,13 @@ fn define_parts(x: &mut Definition) {
     .operator("||");
     x.function("akeys(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.0))));
     x.function("avals(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.1))));
-    x.set_function("skeys(hstore) setof text", |_, args| {
+    x.set_returning_function("skeys(hstore) setof text", |_, args| {
         rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.0))
     });
-    x.set_function("svals(hstore) setof text", |_, args| {
+    x.set_returning_function("svals(hstore) setof text", |_, args| {
         rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.1))
     });
-    x.set_function("each(hs hstore, out key text, out value text) setof record", |_, args| {
+    x.set_returning_function("each(hs hstore, out key text, out value text) setof record", |_, args| {
         key_value_rows(arg::<Hstore>(args, 0)?.pairs())
     });
 }
@@ -127,7 +136,7 @@ fn keys(list: &ArrayValue) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the pairs whose keys are in `list` if `listed` is true, and the other pairs if it is false.
-fn select<'a>(hstore: &Hstore<'a>, list: &ArrayValue, listed: bool) -> Hstore<'a> {
+fn filter_by_keys<'a>(hstore: &Hstore<'a>, list: &ArrayValue, listed: bool) -> Hstore<'a> {
     let keys: FxHashSet<&str> = keys(list).collect();
     Hstore::new(hstore.pairs().filter(|pair| keys.contains(pair.0) == listed))
 }
@@ -150,18 +159,18 @@ fn assign(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> {
 
 /// Returns the index terms of an `hstore`. Each pair yields two: the key alone, and the key and value separated by a
 /// zero byte.
-fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
     let terms =
         |(key, value): (&str, Option<&str>)| [key.into(), [key, value.unwrap_or("")].join("\0").into()];
     Ok(Hstore::from_datum(value)?.pairs().flat_map(terms).collect())
 }
 
-fn of_query(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     let listed = || value.as_array().map(|list| keys(&list).map(Term::from).collect());
     Ok(match strategy {
-        HAS => Need::all(vec![value.as_str()?.into()]),
-        HAS_ANY => Need::any(listed()?),
-        HAS_ALL => Need::all(listed()?),
-        _ => Need::all(of_value(value)?.into_iter().skip(1).step_by(2).collect()),
+        HAS_KEY => TermCondition::all(vec![value.as_str()?.into()]),
+        HAS_ANY => TermCondition::any(listed()?),
+        HAS_ALL => TermCondition::all(listed()?),
+        _ => TermCondition::all(value_terms(value)?.into_iter().skip(1).step_by(2).collect()),
     })
 }

@@ -7,18 +7,18 @@ use redoubt_functions::extension::{ExtensionType, TypeIo};
 pub(crate) use redoubt_functions::{bounds, terms};
 
 /// The implementation shared by all placeholder key types of operator classes.
-pub(crate) static KEY: ExtensionType = ExtensionType {
+pub(crate) static PLACEHOLDER_KEY_TYPE: ExtensionType = ExtensionType {
     name: "index key",
     io: TypeIo {
-        input: |_, _, _| Err(no_values()),
-        output: |_, _, _| Err(no_values()),
-        recv: |_, _, _| Err(no_values()),
-        send: |_, _, _| Err(no_values()),
+        input: |_, _, _| Err(no_values_error()),
+        output: |_, _, _| Err(no_values_error()),
+        recv: |_, _, _| Err(no_values_error()),
+        send: |_, _, _| Err(no_values_error()),
     },
     subscript: None,
     to_json: None,
 };
 
-fn no_values() -> PgError {
+fn no_values_error() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "the key type of an operator class has no values")
 }

@@ -10,7 +10,9 @@ mod update;
 
 use crate::Extension;
 use crate::definition::{Argument, BaseType, Definition};
-use redoubt_catalog::ddl::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{
+    Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, ObjectDependencies, class,
+};
 use redoubt_catalog::rows::{CatalogRow, PgAm, PgExtension, PgTsDict, PgTsTemplate, PgType};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, builtin_type_by_name};
@@ -21,7 +23,7 @@ const DEFAULT_COLLATION: Oid = 100;
 
 /// The schema that an extension is installed in, and its owners.
 #[derive(Clone, Copy, Debug)]
-pub struct Placement {
+pub struct InstallTarget {
     /// The schema for the extension's objects.
     pub schema: Oid,
     /// The extension's owner.
@@ -48,8 +50,8 @@ impl Extension {
     ///
     /// # Errors
     /// `42710` or `42723` if one of the objects already exists in the schema. Also fails if a page cannot be written.
-    pub fn install(&self, ddl: Ddl<'_>, version: &str, placement: Placement) -> PgResult<()> {
-        let Placement { schema, owner, objects_owner } = placement;
+    pub fn install(&self, ddl: Ddl<'_>, version: &str, placement: InstallTarget) -> PgResult<()> {
+        let InstallTarget { schema, owner, objects_owner } = placement;
         let oid = ddl.allocate_oid()?;
         let row = PgExtension {
             oid,
@@ -61,10 +63,14 @@ impl Extension {
             extconfig: None,
             extcondition: None,
         };
-        ddl.create_object(&row, oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
+        ddl.create_object(
+            &row,
+            oid,
+            &ObjectDependencies { namespace: schema, owner, ..ObjectDependencies::default() },
+        )?;
         let address = ObjectAddress::new(class::EXTENSION, oid);
         ddl.set_comment(address, Some(self.comment))?;
-        Installer::new(ddl, self, &self.definition_of(version), &row, objects_owner).run()
+        Installer::new(ddl, self, &self.definition_for_version(version), &row, objects_owner).run()
     }
 }
 
@@ -83,29 +89,34 @@ impl<'a> Installer<'a> {
 
     fn run(&mut self) -> PgResult<()> {
         let definition = self.definition;
-        definition.types.iter().try_for_each(|base| self.base_type(base))?;
-        definition.domains.iter().try_for_each(|domain| self.domain(domain))?;
+        definition.types.iter().try_for_each(|base| self.create_base_type(base))?;
+        definition.domains.iter().try_for_each(|domain| self.create_domain(domain))?;
         for (source, target) in &definition.binary_casts {
-            self.cast(self.type_oid(source)?, self.type_oid(target)?, 0, 'a')?;
+            self.create_cast(self.type_oid(source)?, self.type_oid(target)?, 0, 'a')?;
         }
         for (name, columns) in &definition.composites {
-            self.ddl.create_relation(&self.relation('c', name, columns)?)?;
+            self.ddl.create_relation(&self.relation_definition('c', name, columns)?)?;
             self.add_member(class::TYPE, self.type_oid(name)?)?;
         }
         for function in &definition.functions {
-            if !definition.types.iter().any(|base| io_names(base).contains(&function.name)) {
-                self.function(function)?;
+            if !definition.types.iter().any(|base| io_function_names(base).contains(&function.name)) {
+                self.create_function(function)?;
             }
         }
-        definition.dictionaries.iter().try_for_each(|(name, options)| self.dictionary(name, options))?;
+        definition
+            .dictionaries
+            .iter()
+            .try_for_each(|(name, options)| self.create_dictionary(name, options))?;
         for &(name, oid, handler) in &definition.access_methods {
             let amhandler = self.functions[handler];
-            let ties =
-                ObjectTies { needs: &[ObjectAddress::new(class::PROC, amhandler)], ..ObjectTies::default() };
+            let ties = ObjectDependencies {
+                normal: &[ObjectAddress::new(class::PROC, amhandler)],
+                ..ObjectDependencies::default()
+            };
             self.ddl.create_object(&PgAm { oid, amname: name.into(), amhandler, amtype: 'i' }, oid, &ties)?;
             self.add_member(class::ACCESS_METHOD, oid)?;
         }
-        definition.classes.iter().try_for_each(|class| self.operator_class(class))
+        definition.classes.iter().try_for_each(|class| self.create_operator_class(class))
     }
 
     fn add_member(&self, class: Oid, oid: Oid) -> PgResult<()> {
@@ -114,7 +125,11 @@ impl<'a> Installer<'a> {
 
     /// Creates an object that consists of one catalog row. It becomes a member of the extension, unless it is part of
     /// another object.
-    fn create<R: CatalogRow>(&self, ties: &ObjectTies<'_>, row: impl FnOnce(Oid) -> R) -> PgResult<Oid> {
+    fn create<R: CatalogRow>(
+        &self,
+        ties: &ObjectDependencies<'_>,
+        row: impl FnOnce(Oid) -> R,
+    ) -> PgResult<Oid> {
         let oid = self.ddl.allocate_oid()?;
         self.ddl.create_object(&row(oid), oid, ties)?;
         if ties.part_of.is_none() {
@@ -124,8 +139,13 @@ impl<'a> Installer<'a> {
     }
 
     /// Returns the dependencies of an object that has a schema and an owner, and that also depends on `needs`.
-    fn ties<'t>(&self, needs: &'t [ObjectAddress]) -> ObjectTies<'t> {
-        ObjectTies { namespace: self.schema, owner: self.owner, needs, ..ObjectTies::default() }
+    fn dependencies<'t>(&self, normal: &'t [ObjectAddress]) -> ObjectDependencies<'t> {
+        ObjectDependencies {
+            namespace: self.schema,
+            owner: self.owner,
+            normal,
+            ..ObjectDependencies::default()
+        }
     }
 
     /// Returns the schema of this extension, or of an extension that it requires.
@@ -137,7 +157,7 @@ impl<'a> Installer<'a> {
     }
 
     /// Replaces each `@extension` in SQL from the definition with that extension's schema.
-    fn qualified(&self, sql: &str) -> PgResult<String> {
+    fn substitute_schemas(&self, sql: &str) -> PgResult<String> {
         let mut parts = sql.split('@');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -164,12 +184,12 @@ impl<'a> Installer<'a> {
         found.ok_or_else(|| PgError::internal(format!("extension {} lacks type {name}", self.extension.name)))
     }
 
-    fn base_type(&mut self, base: &BaseType) -> PgResult<()> {
+    fn create_base_type(&mut self, base: &BaseType) -> PgResult<()> {
         let oid = self.ddl.create_shell_type(self.schema, base.name, self.owner)?;
         let mut made = [0; 7];
-        for (name, made) in io_names(base).iter().zip(&mut made) {
+        for (name, made) in io_function_names(base).iter().zip(&mut made) {
             if let Some(function) = self.definition.functions.iter().find(|function| function.name == *name) {
-                *made = self.function(function)?;
+                *made = self.create_function(function)?;
             }
         }
         let [typinput, typoutput, typreceive, typsend, typmodin, typmodout, typanalyze] = made;
@@ -187,13 +207,13 @@ impl<'a> Installer<'a> {
             typanalyze,
             typdelim: base.delimiter,
             typmodin,
-            ..self.ddl.view().type_must(oid)?.row.clone()
+            ..self.ddl.view().require_type(oid)?.row.clone()
         })?;
         self.ddl.set_comment(ObjectAddress::type_(oid), base.comment)?;
         self.add_member(class::TYPE, oid)
     }
 
-    fn relation<'c>(
+    fn relation_definition<'c>(
         &self,
         kind: char,
         name: &str,
@@ -201,13 +221,13 @@ impl<'a> Installer<'a> {
     ) -> PgResult<NewRelation> {
         let mut relation = NewRelation::new(kind, self.schema, name, self.owner);
         for column in columns {
-            let info = self.ddl.view().type_info_must(self.type_oid(&column.type_name)?)?;
+            let info = self.ddl.view().require_type_info(self.type_oid(&column.type_name)?)?;
             relation.columns.push(NewColumn::new(&*column.name, info.oid, -1, info.collation));
         }
         Ok(relation)
     }
 
-    fn dictionary(&self, name: &str, options: &str) -> PgResult<()> {
+    fn create_dictionary(&self, name: &str, options: &str) -> PgResult<()> {
         let tmpllexize = self.functions[&*format!("{name}_lexize")];
         let needs = [ObjectAddress::new(class::PROC, tmpllexize)];
         let row = |oid| PgTsTemplate {
@@ -217,7 +237,7 @@ impl<'a> Installer<'a> {
             tmplinit: 0,
             tmpllexize,
         };
-        let dicttemplate = self.create(&ObjectTies { owner: 0, ..self.ties(&needs) }, row)?;
+        let dicttemplate = self.create(&ObjectDependencies { owner: 0, ..self.dependencies(&needs) }, row)?;
         let row = |oid| PgTsDict {
             oid,
             dictname: name.into(),
@@ -226,12 +246,13 @@ impl<'a> Installer<'a> {
             dicttemplate,
             dictinitoption: Some(options.into()),
         };
-        self.create(&self.ties(&[ObjectAddress::new(class::TS_TEMPLATE, dicttemplate)]), row).map(drop)
+        self.create(&self.dependencies(&[ObjectAddress::new(class::TS_TEMPLATE, dicttemplate)]), row)
+            .map(drop)
     }
 }
 
 /// Returns the names of the functions that must be created before the base type can be defined.
-fn io_names(base: &BaseType) -> [String; 7] {
+fn io_function_names(base: &BaseType) -> [String; 7] {
     ["in", "out", "recv", "send", "typmod_in", "typmod_out", "analyze"]
         .map(|suffix| format!("{}_{suffix}", base.name))
 }

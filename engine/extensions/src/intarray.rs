@@ -5,7 +5,7 @@ use crate::Extension;
 use crate::boolean_query::BooleanQuery;
 use crate::calls::{array, invalid_parameter, scalar, stored_text, syntax_error, without_nulls};
 use crate::definition::Definition;
-use crate::index::terms::{Need, Term, Terms};
+use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{ArrayValue, Datum, Env, types};
@@ -30,11 +30,11 @@ static QUERY_INT: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-static ELEMENTS: Terms = Terms { of_value, of_query };
+static ELEMENTS: TermsClass = TermsClass { extract_value: value_terms, extract_query: query_condition };
 
 const OVERLAPS: i16 = 3;
 const MATCHES: i16 = 20;
-const INDEXED: &[(i16, &str, &str)] =
+const INDEXED_OPERATORS: &[(i16, &str, &str)] =
     &[(OVERLAPS, "&&", "int4[]"), (6, "=", "anyarray"), (7, "@>", "int4[]"), (MATCHES, "@@", "query_int")];
 
 type Query = BooleanQuery<i32>;
@@ -50,47 +50,65 @@ fn define(x: &mut Definition) {
     x.key_type("intbig_gkey");
     x.function(
         "boolop(int4[], query_int) bool",
-        scalar!(|set: Set, query: Query| query.holds(|n| Ok(set.has(n)))),
+        scalar!(|set: Set, query: Query| query.evaluate(|n| Ok(set.contains(n)))),
     )
-    .commuting("@@", "~~");
+    .operator_with_commutator("@@", "~~");
     x.function(
         "rboolop(query_int, int4[]) bool",
-        scalar!(|query: Query, set: Set| query.holds(|n| Ok(set.has(n)))),
+        scalar!(|query: Query, set: Set| query.evaluate(|n| Ok(set.contains(n)))),
     )
-    .commuting("~~", "@@");
+    .operator_with_commutator("~~", "@@");
     define_sets(x);
     define_lists(x);
-    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS).storing("int4").not_default().with(INDEXED);
-    x.gist_class("gist__int_ops", "int4[]", &ELEMENTS).with(INDEXED);
-    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS).storing("intbig_gkey").not_default().with(INDEXED);
+    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS)
+        .with_key_type("int4")
+        .not_default()
+        .with_operators(INDEXED_OPERATORS);
+    x.gist_class("gist__int_ops", "int4[]", &ELEMENTS).with_operators(INDEXED_OPERATORS);
+    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS)
+        .with_key_type("intbig_gkey")
+        .not_default()
+        .with_operators(INDEXED_OPERATORS);
 }
 
 fn define_sets(x: &mut Definition) {
-    x.function("_int_contains(int4[], int4[]) bool", scalar!(|a: Set, b: List| b.0.iter().all(|n| a.has(n))))
-        .commuting("@>", "<@");
+    x.function(
+        "_int_contains(int4[], int4[]) bool",
+        scalar!(|a: Set, b: List| b.0.iter().all(|n| a.contains(n))),
+    )
+    .operator_with_commutator("@>", "<@");
     x.function(
         "_int_contained(int4[], int4[]) bool",
-        scalar!(|a: List, b: Set| a.0.iter().all(|n| b.has(n))),
+        scalar!(|a: List, b: Set| a.0.iter().all(|n| b.contains(n))),
     )
-    .commuting("<@", "@>");
-    x.function("_int_overlap(int4[], int4[]) bool", scalar!(|a: List, b: Set| a.0.iter().any(|n| b.has(n))))
-        .commuting("&&", "&&");
+    .operator_with_commutator("<@", "@>");
+    x.function(
+        "_int_overlap(int4[], int4[]) bool",
+        scalar!(|a: List, b: Set| a.0.iter().any(|n| b.contains(n))),
+    )
+    .operator_with_commutator("&&", "&&");
     x.function("_int_same(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) == sorted(b.0)));
     x.function("_int_different(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) != sorted(b.0)));
     x.function(
         "_int_union(int4[], int4[]) int4[]",
         scalar!(|a: List, b: List| uniq(sorted([a.0, b.0].concat()))),
     )
-    .commuting("|", "|");
+    .operator_with_commutator("|", "|");
     x.function(
         "intset_union_elem(int4[], int4) int4[]",
         scalar!(|a: List, n: i32| uniq(sorted([a.0, vec![n]].concat()))),
     )
     .operator("|");
-    x.function("_int_inter(int4[], int4[]) int4[]", scalar!(|a: Set, b: Set| only(a.0, |n| b.has(n))))
-        .commuting("&", "&");
-    x.function("intset_subtract(int4[], int4[]) int4[]", scalar!(|a: Set, b: Set| only(a.0, |n| !b.has(n))))
-        .operator("-");
+    x.function(
+        "_int_inter(int4[], int4[]) int4[]",
+        scalar!(|a: Set, b: Set| retain_matching(a.0, |n| b.contains(n))),
+    )
+    .operator_with_commutator("&", "&");
+    x.function(
+        "intset_subtract(int4[], int4[]) int4[]",
+        scalar!(|a: Set, b: Set| retain_matching(a.0, |n| !b.contains(n))),
+    )
+    .operator("-");
     x.function("intset(int4) int4[]", scalar!(|n: i32| List(vec![n])));
 }
 
@@ -126,7 +144,7 @@ fn define_lists(x: &mut Definition) {
     .operator("+");
     x.function(
         "intarray_del_elem(int4[], int4) int4[]",
-        scalar!(|a: &Datum, n: i32| shaped_like(a, only(List::from_datum(a)?.0, |m| *m != n))),
+        scalar!(|a: &Datum, n: i32| shaped_like(a, retain_matching(List::from_datum(a)?.0, |m| *m != n))),
     )
     .operator("-");
 }
@@ -150,7 +168,7 @@ impl FromDatum<'_> for Set {
 }
 
 impl Set {
-    fn has(&self, number: &i32) -> bool {
+    fn contains(&self, number: &i32) -> bool {
         self.0.binary_search(number).is_ok()
     }
 }
@@ -181,7 +199,7 @@ fn uniq(mut numbers: Vec<i32>) -> List {
     List(numbers)
 }
 
-fn only(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
+fn retain_matching(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
     numbers.retain(keep);
     List(numbers)
 }
@@ -221,14 +239,14 @@ fn term(number: &i32) -> Term {
     number.to_be_bytes().into()
 }
 
-fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
     Ok(value.as_array()?.elems.iter().filter_map(|elem| elem.as_int4().ok()).map(|n| term(&n)).collect())
 }
 
-fn of_query(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     Ok(match strategy {
-        MATCHES => Query::from_datum(value)?.need(|number| Some(term(number))),
-        OVERLAPS => Need::any(of_value(value)?),
-        _ => Need::all(of_value(value)?),
+        MATCHES => Query::from_datum(value)?.index_condition(|number| Some(term(number))),
+        OVERLAPS => TermCondition::any(value_terms(value)?),
+        _ => TermCondition::all(value_terms(value)?),
     })
 }

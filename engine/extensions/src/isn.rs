@@ -6,7 +6,7 @@ mod number;
 
 use crate::Extension;
 use crate::calls::{call, scalar};
-use crate::definition::{COMPARISONS, Definition, order};
+use crate::definition::{COMPARISONS, Definition, compare_values};
 use number::{Kind, Number};
 use redoubt_catalog::{BTREE, HASH};
 use redoubt_error::{PgError, PgResult, code};
@@ -91,8 +91,9 @@ fn define(x: &mut Definition) {
         for (method, support, operators) in
             [(BTREE, format!("bt{name}cmp"), ordering), (HASH, format!("hash{name}"), equality)]
         {
-            x.class(&format!("{name}_ops"), method, name, vec![(1, support)]).with(&operators).family =
-                Some("isn_ops");
+            x.operator_class(&format!("{name}_ops"), method, name, vec![(1, support)])
+                .with_operators(&operators)
+                .family = Some("isn_ops");
         }
     }
     x.function("isn_weak(bool) bool", scalar!(ctx, |weak: bool| set_weak(ctx, weak))).volatile();
@@ -104,15 +105,15 @@ fn define_comparisons(x: &mut Definition, left: &str, right: &str) {
         x.function(&format!("isn{suffix}({left}, {right}) bool"), code)
             .comparison(own, commutator, negator, estimator);
     };
-    add("lt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_lt()), ["<", ">", ">=", "scalarlt"]);
-    add("le", scalar!(|a: &Datum, b: &Datum| order(a, b).is_le()), ["<=", ">=", ">", "scalarle"]);
-    add("eq", scalar!(|a: &Datum, b: &Datum| order(a, b).is_eq()), ["=", "=", "<>", "eq"]);
-    add("ge", scalar!(|a: &Datum, b: &Datum| order(a, b).is_ge()), [">=", "<=", "<", "scalarge"]);
-    add("gt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_gt()), [">", "<", "<=", "scalargt"]);
-    add("ne", scalar!(|a: &Datum, b: &Datum| order(a, b).is_ne()), ["<>", "<>", "=", "neq"]);
+    add("lt", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_lt()), ["<", ">", ">=", "scalarlt"]);
+    add("le", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_le()), ["<=", ">=", ">", "scalarle"]);
+    add("eq", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_eq()), ["=", "=", "<>", "eq"]);
+    add("ge", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ge()), [">=", "<=", "<", "scalarge"]);
+    add("gt", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_gt()), [">", "<", "<=", "scalargt"]);
+    add("ne", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ne()), ["<>", "<>", "=", "neq"]);
     x.function(
         &format!("bt{left}cmp({left}, {right}) int4"),
-        scalar!(|a: &Datum, b: &Datum| order(a, b) as i32),
+        scalar!(|a: &Datum, b: &Datum| compare_values(a, b) as i32),
     );
 }
 

@@ -34,13 +34,13 @@ mod vector;
 mod versions;
 
 pub use cron_schedule::CronSchedule;
-pub use install::Placement;
+pub use install::InstallTarget;
 pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement, query_id};
-pub use scripted::{SCRIPTED, Scripted};
+pub use scripted::{SCRIPTED, ScriptedExtension};
 pub use versions::later_versions;
 
 use definition::Definition;
-use redoubt_functions::extension::{self, Code};
+use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
 use std::sync::{LazyLock, OnceLock};
@@ -87,11 +87,11 @@ static EXTENSIONS: &[Extension] = &[
 ];
 
 /// The extensions that are implemented in separate crates.
-static OTHERS: OnceLock<&[Extension]> = OnceLock::new();
+static EXTERNAL_EXTENSIONS: OnceLock<&[Extension]> = OnceLock::new();
 
 /// Registers the extensions' functions with the engine. This must be called before any catalog is read.
 pub fn register(others: &'static [Extension]) {
-    static CODE: LazyLock<FxHashMap<String, Code>> = LazyLock::new(|| {
+    static CODE: LazyLock<FxHashMap<String, ExtensionSymbol>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
         for extension in Extension::all() {
             let functions = PostgresVersion::ALL.map(|postgres| extension.definition(postgres).functions);
@@ -104,7 +104,7 @@ pub fn register(others: &'static [Extension]) {
         }
         code
     });
-    OTHERS.get_or_init(|| others);
+    EXTERNAL_EXTENSIONS.get_or_init(|| others);
     // Most symbols looked up here belong to functions that the session implements, so avoid building the table for
     // them.
     extension::register(|symbol| {
@@ -112,7 +112,7 @@ pub fn register(others: &'static [Extension]) {
             CODE.get(symbol).copied().or_else(|| vector::outdated_code(symbol))
         } else if symbol == "unaccent_dict" {
             // Applications redeclare this function as IMMUTABLE in order to use it in an index.
-            Some(Code::Scalar(|context, args| {
+            Some(ExtensionSymbol::Scalar(|context, args| {
                 let symbol = if args.len() == 1 {
                     "unaccent:unaccent(text)"
                 } else {
@@ -121,7 +121,7 @@ pub fn register(others: &'static [Extension]) {
                 calls::call(context, symbol, args)
             }))
         } else {
-            tablefunc::code(symbol).or_else(|| regress::code(symbol))
+            tablefunc::code_for_symbol(symbol).or_else(|| regress::code_for_symbol(symbol))
         }
     });
 }
@@ -129,7 +129,7 @@ pub fn register(others: &'static [Extension]) {
 impl Extension {
     /// Returns all extensions except those in [`SCRIPTED`].
     pub fn all() -> impl Iterator<Item = &'static Extension> {
-        EXTENSIONS.iter().chain(OTHERS.get().copied().unwrap_or_default())
+        EXTENSIONS.iter().chain(EXTERNAL_EXTENSIONS.get().copied().unwrap_or_default())
     }
 
     /// Returns the SQL script to run after [`Extension::install`]. It is empty for most extensions.
@@ -138,13 +138,17 @@ impl Extension {
     }
 
     /// Returns the symbols of the extension's stub functions, which only raise error `0A000`.
-    pub fn unbuilt_symbols(&self) -> Vec<String> {
+    pub fn unsupported_symbols(&self) -> Vec<String> {
         let functions = self.definition(PostgresVersion::current()).functions;
-        functions.iter().filter(|function| !function.is_built).map(|function| function.symbol(self)).collect()
+        functions
+            .iter()
+            .filter(|function| !function.is_implemented)
+            .map(|function| function.symbol(self))
+            .collect()
     }
 
     /// Looks up an extension by name.
-    pub fn named(name: &str) -> Option<&'static Extension> {
+    pub fn by_name(name: &str) -> Option<&'static Extension> {
         Self::all().find(|extension| extension.name == name)
     }
 
@@ -153,12 +157,12 @@ impl Extension {
         self.definition(PostgresVersion::current()).requires
     }
 
-    fn definition_of(&self, version: &str) -> Definition {
-        self.definition(versions::postgres_of(self.name, version))
+    fn definition_for_version(&self, version: &str) -> Definition {
+        self.definition(versions::introducing_postgres_version(self.name, version))
     }
 
-    fn definition(&self, postgres: PostgresVersion) -> Definition {
-        let mut definition = Definition { postgres, ..Definition::default() };
+    fn definition(&self, postgres_version: PostgresVersion) -> Definition {
+        let mut definition = Definition { postgres_version, ..Definition::default() };
         (self.define)(&mut definition);
         definition
     }

@@ -12,7 +12,7 @@ use crate::calls::{invalid_parameter, scalar, stored_text};
 use crate::definition::{COMPARISONS, Definition};
 use pattern::{Lquery, Scanner};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{BinaryReader, ExtensionType, FromDatum, IntoDatum, Letters, TypeIo};
+use redoubt_functions::extension::{BinaryReader, CtypeRules, ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, interrupts, io, types};
 use redoubt_version::PostgresVersion;
 
@@ -37,7 +37,7 @@ static LTREE: ExtensionType = ExtensionType {
 static LQUERY: ExtensionType = ExtensionType {
     name: "lquery",
     io: TypeIo {
-        input: |text, _, env| stored(Lquery::parse(text, Letters::of_database(env))?),
+        input: |text, _, env| to_stored_datum(Lquery::parse(text, CtypeRules::for_database(env))?),
         output,
         recv: |bytes, _, env| recv(&LQUERY, bytes, env),
         send,
@@ -49,7 +49,7 @@ static LQUERY: ExtensionType = ExtensionType {
 static LTXTQUERY: ExtensionType = ExtensionType {
     name: "ltxtquery",
     io: TypeIo {
-        input: |text, _, env| stored(pattern::text_query(text, Letters::of_database(env))?),
+        input: |text, _, env| to_stored_datum(pattern::text_query(text, CtypeRules::for_database(env))?),
         output,
         recv: |bytes, _, env| recv(&LTXTQUERY, bytes, env),
         send,
@@ -67,12 +67,12 @@ fn define(x: &mut Definition) {
     }
     x.equality("ltree");
     x.btree_class("ltree_ops", "ltree", "ltree", COMPARISONS);
-    if x.postgres >= PostgresVersion::V18 {
+    if x.postgres_version >= PostgresVersion::V18 {
         x.hash_class("hash_ltree_ops", "ltree", "hash_ltree");
     }
     x.function(
         "subltree(ltree, int4, int4) ltree",
-        scalar!(|path: Path, start: i32, end: i32| path.part(start.into(), end.into())),
+        scalar!(|path: Path, start: i32, end: i32| path.slice(start.into(), end.into())),
     );
     x.function(
         "subpath(ltree, int4, int4) ltree",
@@ -96,15 +96,15 @@ fn define(x: &mut Definition) {
             common_ancestor(args)
         });
     }
-    x.function("ltree_addltree(ltree, ltree) ltree", scalar!(|a: Path, b: Path| a.then(b))).operator("||");
+    x.function("ltree_addltree(ltree, ltree) ltree", scalar!(|a: Path, b: Path| a.concat(b))).operator("||");
     x.function(
         "ltree_addtext(ltree, text) ltree",
-        scalar!(ctx, |a: Path, b: &str| a.then(Path::parse(b, ctx.env)?)),
+        scalar!(ctx, |a: Path, b: &str| a.concat(Path::parse(b, ctx.env)?)),
     )
     .operator("||");
     x.function(
         "ltree_textadd(text, ltree) ltree",
-        scalar!(ctx, |a: &str, b: Path| Path::parse(a, ctx.env)?.then(b)),
+        scalar!(ctx, |a: &str, b: Path| Path::parse(a, ctx.env)?.concat(b)),
     )
     .operator("||");
     search::define(x);
@@ -116,15 +116,17 @@ impl<'a> Path<'a> {
             return Ok(Path(Vec::new()));
         }
         check_levels("ltree labels", text.split('.').count())?;
-        Scanner::new("ltree", text, Letters::of_database(env)).dotted(Scanner::label).map(Path)
+        Scanner::new("ltree", text, CtypeRules::for_database(env))
+            .parse_dot_separated(Scanner::label)
+            .map(Path)
     }
 
-    fn then(mut self, other: Self) -> PgResult<Self> {
+    fn concat(mut self, other: Self) -> PgResult<Self> {
         self.0.extend(other.0);
         check_levels("ltree levels", self.0.len()).map(|()| self)
     }
 
-    fn part(&self, start: i64, end: i64) -> PgResult<Self> {
+    fn slice(&self, start: i64, end: i64) -> PgResult<Self> {
         let count = self.0.len() as i64;
         if !(0..count).contains(&start) || end < start {
             return Err(invalid_parameter("invalid positions"));
@@ -138,7 +140,7 @@ impl<'a> Path<'a> {
         let count = self.0.len() as i64;
         let from_end = |at: i64| if at < 0 { count + at } else { at };
         let start = from_end(from_end(start));
-        self.part(start, if len < 0 { count + len } else { start + len })
+        self.slice(start, if len < 0 { count + len } else { start + len })
     }
 
     fn find(&self, part: &Path, from: i32) -> PgResult<i32> {
@@ -161,7 +163,7 @@ impl<'a> FromDatum<'a> for Path<'a> {
 
 impl IntoDatum for Path<'_> {
     fn into_datum(self) -> PgResult<Datum> {
-        stored(self.0.join("."))
+        to_stored_datum(self.0.join("."))
     }
 }
 
@@ -185,7 +187,7 @@ fn check_levels(what: &str, count: usize) -> PgResult<()> {
     Ok(())
 }
 
-fn stored(value: impl ToString) -> PgResult<Datum> {
+fn to_stored_datum(value: impl ToString) -> PgResult<Datum> {
     let text = value.to_string();
     Datum::extension(&sort_key(&text), if text.contains('-') { text.as_bytes() } else { &[] })
 }

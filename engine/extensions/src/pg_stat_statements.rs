@@ -57,7 +57,7 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 fn define(x: &mut Definition) {
-    let (absent, reset) = if x.postgres >= PostgresVersion::V18 {
+    let (absent, reset) = if x.postgres_version >= PostgresVersion::V18 {
         ('-', ", minmax_only bool = false) timestamptz")
     } else {
         ('+', ") void")
@@ -67,11 +67,12 @@ fn define(x: &mut Definition) {
         names.map(move |name| format!("out {} {type_name}", name.trim_start_matches(['+', '-'])))
     });
     let outputs = Vec::from_iter(outputs).join(", ");
-    x.declare(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None).volatile().view =
-        Some("true");
+    x.declare(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None)
+        .volatile()
+        .view_arguments = Some("true");
     x.declare("pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record", None)
         .volatile()
-        .view = Some("");
+        .view_arguments = Some("");
     x.declare(
         &format!("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0{reset}"),
         None,
@@ -82,12 +83,12 @@ fn define(x: &mut Definition) {
 
 /// Computes a statement's query ID.
 pub fn query_id(text: &str) -> Option<i64> {
-    Fingerprint::of(text).map(|print| print.id)
+    Fingerprint::from_text(text).map(|print| print.id)
 }
 
 /// Returns a statement's query ID, and its text with the constants replaced by parameters.
 pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
-    Fingerprint::of(text).map(|print| (print.id, print.query()))
+    Fingerprint::from_text(text).map(|print| (print.id, print.normalized_text()))
 }
 
 /// Measurements of one execution of a statement, or of one fetch if its rows are fetched in batches.
@@ -105,7 +106,7 @@ pub struct StatementRun {
     pub rows: i64,
     /// Resource usage, in this order: blocks hit, blocks read, temporary blocks read, temporary blocks written, redo
     /// records, redo bytes, and microseconds spent reading.
-    pub used: [u64; 7],
+    pub resource_usage: [u64; 7],
     /// False if the client has more rows to fetch.
     pub is_complete: bool,
     /// False for a statement that runs inside a function or procedure.
@@ -131,25 +132,25 @@ struct State {
 #[derive(Clone, Default)]
 struct Entry {
     query: Arc<str>,
-    plans: Times,
-    calls: Times,
-    used: [i64; 7],
+    plans: TimingStats,
+    calls: TimingStats,
+    resource_usage: [i64; 7],
     rows: i64,
     /// The accumulated time of fetches from a statement that has not finished yet.
     pending_ms: f64,
     /// The number of runs, reduced by 1% at each eviction so that statements that no longer run are eventually evicted.
     usage: u64,
     since_us: i64,
-    extremes_since_us: i64,
+    min_max_since_us: i64,
 }
 
 #[derive(Clone, Default)]
-struct Times {
+struct TimingStats {
     count: i64,
     total_ms: f64,
     total_squared_ms: f64,
     /// The minimum and maximum time since they were last reset.
-    extremes_ms: Option<(f64, f64)>,
+    min_max_ms: Option<(f64, f64)>,
 }
 
 impl StatementStatistics {
@@ -162,8 +163,9 @@ impl StatementStatistics {
     }
 
     /// Records a run of the statement `text`.
-    pub fn count(&self, text: &str, run: StatementRun, with_utility: bool) {
-        let Some(print) = Fingerprint::of(text).filter(|print| with_utility || !print.is_utility) else {
+    pub fn record(&self, text: &str, run: StatementRun, with_utility: bool) {
+        let Some(print) = Fingerprint::from_text(text).filter(|print| with_utility || !print.is_utility)
+        else {
             return;
         };
         let (key, mut state) = ((run.user, run.database, print.id, run.is_top_level), self.state.lock());
@@ -171,11 +173,11 @@ impl StatementStatistics {
             state.evict();
         }
         let new = || {
-            let (query, since_us) = (print.query(), timestamp::now_us());
+            let (query, since_us) = (print.normalized_text(), timestamp::now_us());
             Entry {
                 query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
                 since_us,
-                extremes_since_us: since_us,
+                min_max_since_us: since_us,
                 ..Entry::default()
             }
         };
@@ -184,16 +186,16 @@ impl StatementStatistics {
 
     /// Removes the entries that match a user, a database and a query ID, where 0 matches any value. With
     /// `only_min_max`, only resets their minimum and maximum times. Returns the time of the reset.
-    pub fn reset(&self, user: Oid, database: Oid, id: i64, only_extremes: bool) -> i64 {
+    pub fn reset(&self, user: Oid, database: Oid, id: i64, only_min_max: bool) -> i64 {
         let (mut state, now_us) = (self.state.lock(), timestamp::now_us());
         state.entries.retain(|key, entry| {
             let is_meant =
                 [0, key.0].contains(&user) && [0, key.1].contains(&database) && [0, key.2].contains(&id);
             if is_meant {
-                (entry.plans.extremes_ms, entry.calls.extremes_ms, entry.extremes_since_us) =
+                (entry.plans.min_max_ms, entry.calls.min_max_ms, entry.min_max_since_us) =
                     (None, None, now_us);
             }
-            only_extremes || !is_meant
+            only_min_max || !is_meant
         });
         if state.entries.is_empty() {
             (state.evictions, state.reset_us) = (0, now_us);
@@ -248,7 +250,10 @@ impl Entry {
     fn add(&mut self, run: StatementRun) {
         self.usage += 1;
         self.rows += run.rows;
-        self.used.iter_mut().zip(run.used).for_each(|(total, more)| *total += more.cast_signed());
+        self.resource_usage
+            .iter_mut()
+            .zip(run.resource_usage)
+            .for_each(|(total, more)| *total += more.cast_signed());
         self.pending_ms += run.time_ms;
         if let Some(time_ms) = run.planning_ms {
             self.plans.add(time_ms);
@@ -263,17 +268,17 @@ impl Entry {
             "plans" => Datum::Int8(self.plans.count),
             "calls" => Datum::Int8(self.calls.count),
             "rows" => Datum::Int8(self.rows),
-            "shared_blks_hit" => Datum::Int8(self.used[0]),
-            "shared_blks_read" => Datum::Int8(self.used[1]),
-            "temp_blks_read" => Datum::Int8(self.used[2]),
-            "temp_blks_written" => Datum::Int8(self.used[3]),
+            "shared_blks_hit" => Datum::Int8(self.resource_usage[0]),
+            "shared_blks_read" => Datum::Int8(self.resource_usage[1]),
+            "temp_blks_read" => Datum::Int8(self.resource_usage[2]),
+            "temp_blks_written" => Datum::Int8(self.resource_usage[3]),
             "stats_since" => Datum::TimestampTz(self.since_us),
-            "minmax_stats_since" => Datum::TimestampTz(self.extremes_since_us),
-            "blk_read_time" | "shared_blk_read_time" => Datum::Float8(self.used[6] as f64 / 1000.0),
-            "wal_records" => Datum::Int8(self.used[4]),
-            "wal_bytes" => Datum::numeric(self.used[5].into()),
-            name if name.ends_with("_plan_time") => Datum::Float8(self.plans.figure_ms(name)),
-            name if name.ends_with("_exec_time") => Datum::Float8(self.calls.figure_ms(name)),
+            "minmax_stats_since" => Datum::TimestampTz(self.min_max_since_us),
+            "blk_read_time" | "shared_blk_read_time" => Datum::Float8(self.resource_usage[6] as f64 / 1000.0),
+            "wal_records" => Datum::Int8(self.resource_usage[4]),
+            "wal_bytes" => Datum::numeric(self.resource_usage[5].into()),
+            name if name.ends_with("_plan_time") => Datum::Float8(self.plans.statistic_ms(name)),
+            name if name.ends_with("_exec_time") => Datum::Float8(self.calls.statistic_ms(name)),
             // Zero, as in PostgreSQL without `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
             "query" | "queryid" => Datum::Null,
@@ -284,10 +289,10 @@ impl Entry {
     }
 }
 
-impl Times {
+impl TimingStats {
     fn add(&mut self, time_ms: f64) {
-        let (min_ms, max_ms) = self.extremes_ms.unwrap_or((time_ms, time_ms));
-        self.extremes_ms = Some((min_ms.min(time_ms), max_ms.max(time_ms)));
+        let (min_ms, max_ms) = self.min_max_ms.unwrap_or((time_ms, time_ms));
+        self.min_max_ms = Some((min_ms.min(time_ms), max_ms.max(time_ms)));
         self.count += 1;
         self.total_ms += time_ms;
         self.total_squared_ms += time_ms * time_ms;
@@ -295,11 +300,11 @@ impl Times {
 
     /// Returns the statistic named by the first word of `column`: `min`, `max`, `mean`, `stddev`, or otherwise the
     /// total.
-    fn figure_ms(&self, column: &str) -> f64 {
+    fn statistic_ms(&self, column: &str) -> f64 {
         let mean = |total: f64| total / self.count.max(1) as f64;
         match column.split('_').next() {
-            Some("min") => self.extremes_ms.unwrap_or_default().0,
-            Some("max") => self.extremes_ms.unwrap_or_default().1,
+            Some("min") => self.min_max_ms.unwrap_or_default().0,
+            Some("max") => self.min_max_ms.unwrap_or_default().1,
             Some("mean") => mean(self.total_ms),
             Some("stddev") => (mean(self.total_squared_ms) - mean(self.total_ms).powi(2)).max(0.0).sqrt(),
             _ => self.total_ms,

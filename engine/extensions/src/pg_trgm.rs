@@ -8,7 +8,7 @@ use crate::Extension;
 use crate::calls::{array, scalar};
 use crate::definition::Definition;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::Letters;
+use redoubt_functions::extension::CtypeRules;
 use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
 
 pub(crate) const EXTENSION: Extension = Extension {
@@ -24,7 +24,7 @@ const WORD_THRESHOLD: &str = "pg_trgm.word_similarity_threshold";
 const STRICT_THRESHOLD: &str = "pg_trgm.strict_word_similarity_threshold";
 
 /// The approximate memory needed to split a word into trigrams, per byte of the word.
-const WORD_BYTES: usize = 16;
+const MEMORY_PER_WORD_BYTE: usize = 16;
 
 /// Three ASCII characters, or the hash of three characters that are not all ASCII.
 type Trigram = [u8; 3];
@@ -39,29 +39,34 @@ fn define(x: &mut Definition) {
     x.function("similarity(text, text) float4", scalar!(ctx, |a: &str, b: &str| similarity(ctx, a, b)));
     x.function(
         "similarity_op(text, text) bool",
-        scalar!(ctx, |a: &str, b: &str| reaches(ctx, similarity(ctx, a, b)?, THRESHOLD)),
+        scalar!(ctx, |a: &str, b: &str| meets_threshold(ctx, similarity(ctx, a, b)?, THRESHOLD)),
     )
     .stable()
-    .commuting("%", "%");
+    .operator_with_commutator("%", "%");
     x.function(
         "similarity_dist(text, text) float4",
         scalar!(ctx, |a: &str, b: &str| 1.0 - similarity(ctx, a, b)?),
     )
-    .commuting("<->", "<->");
-    define_words::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
-    define_words::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
+    .operator_with_commutator("<->", "<->");
+    define_word_similarity::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
+    define_word_similarity::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
     x.key_type("gtrgm");
     x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS)
-        .storing("int4")
+        .with_key_type("int4")
         .not_default()
-        .with(search::OPERATORS);
+        .with_operators(search::OPERATORS);
     x.gist_class("gist_trgm_ops", "text", &gist::CLASS)
-        .storing("gtrgm")
+        .with_key_type("gtrgm")
         .not_default()
-        .with(search::OPERATORS);
+        .with_operators(search::OPERATORS);
 }
 
-fn define_words<const STRICT: bool>(x: &mut Definition, name: &str, test: [&str; 2], distance: [&str; 2]) {
+fn define_word_similarity<const STRICT: bool>(
+    x: &mut Definition,
+    name: &str,
+    test: [&str; 2],
+    distance: [&str; 2],
+) {
     x.function(
         &format!("{name}(text, text) float4"),
         scalar!(ctx, |a: &str, b: &str| word_similarity(ctx, a, b, STRICT)),
@@ -71,23 +76,23 @@ fn define_words<const STRICT: bool>(x: &mut Definition, name: &str, test: [&str;
         scalar!(ctx, |a: &str, b: &str| has_similar_word(ctx, a, b, STRICT)),
     )
     .stable()
-    .commuting(test[0], test[1]);
+    .operator_with_commutator(test[0], test[1]);
     x.function(
         &format!("{name}_commutator_op(text, text) bool"),
         scalar!(ctx, |a: &str, b: &str| has_similar_word(ctx, b, a, STRICT)),
     )
     .stable()
-    .commuting(test[1], test[0]);
+    .operator_with_commutator(test[1], test[0]);
     x.function(
         &format!("{name}_dist_op(text, text) float4"),
         scalar!(ctx, |a: &str, b: &str| 1.0 - word_similarity(ctx, a, b, STRICT)?),
     )
-    .commuting(distance[0], distance[1]);
+    .operator_with_commutator(distance[0], distance[1]);
     x.function(
         &format!("{name}_dist_commutator_op(text, text) float4"),
         scalar!(ctx, |a: &str, b: &str| 1.0 - word_similarity(ctx, b, a, STRICT)?),
     )
-    .commuting(distance[1], distance[0]);
+    .operator_with_commutator(distance[1], distance[0]);
 }
 
 fn set_limit(ctx: &CallContext<'_>, limit: f32) -> PgResult<f32> {
@@ -96,26 +101,26 @@ fn set_limit(ctx: &CallContext<'_>, limit: f32) -> PgResult<f32> {
         .map(|_| limit)
 }
 
-fn reaches(ctx: &CallContext<'_>, similarity: f32, threshold: &str) -> PgResult<bool> {
+fn meets_threshold(ctx: &CallContext<'_>, similarity: f32, threshold: &str) -> PgResult<bool> {
     Ok(f64::from(similarity) >= ctx.env.real_parameter(threshold)?)
 }
 
-fn words(text: &str, letters: Letters) -> impl Iterator<Item = &str> {
+fn words(text: &str, letters: CtypeRules) -> impl Iterator<Item = &str> {
     text.split(move |c| !letters.is_alphanumeric(c)).filter(|word| !word.is_empty())
 }
 
 /// Returns the trigrams of part of a word, in order. A word is padded with two spaces before it and one after it.
 fn trigrams_of_part(part: &str, starts_word: bool, ends_word: bool) -> Vec<Trigram> {
     let (before, after) = (if starts_word { "  " } else { "" }, if ends_word { " " } else { "" });
-    let padded = [before, &Letters::Unicode.lower_text(part), after].concat();
+    let padded = [before, &CtypeRules::Unicode.lower_text(part), after].concat();
     let starts: Vec<usize> = padded.char_indices().map(|(at, _)| at).chain([padded.len()]).collect();
     let groups = starts.windows(4).map(|group| &padded.as_bytes()[group[0]..group[3]]);
-    groups.map(|bytes| bytes.try_into().unwrap_or_else(|_| hashed(bytes))).collect()
+    groups.map(|bytes| bytes.try_into().unwrap_or_else(|_| hash_trigram(bytes))).collect()
 }
 
 /// Hashes a multibyte trigram. `show_trgm` prints the hash, so it must match PostgreSQL's: a CRC-32 with a reflected
 /// table but non-reflected shifts.
-fn hashed(bytes: &[u8]) -> Trigram {
+fn hash_trigram(bytes: &[u8]) -> Trigram {
     let entry = |index: u32| (0..8).fold(index, |crc, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320));
     let crc = bytes.iter().fold(u32::MAX, |crc, byte| entry((crc >> 24) ^ u32::from(*byte)) ^ (crc << 8));
     let [trigram @ .., _] = (!crc).to_le_bytes();
@@ -123,16 +128,16 @@ fn hashed(bytes: &[u8]) -> Trigram {
 }
 
 /// Returns the trigrams of `text`, sorted and without duplicates.
-fn trigrams(text: &str, letters: Letters) -> PgResult<Vec<Trigram>> {
+fn trigrams(text: &str, letters: CtypeRules) -> PgResult<Vec<Trigram>> {
     /// The list is sorted and deduplicated after about this many additions, because even a long text has few distinct
     /// trigrams.
-    const UNSORTED: usize = 1 << 16;
+    const MAX_UNSORTED: usize = 1 << 16;
     let (mut all, mut sorted) = (Vec::new(), 0);
     for word in words(text, letters) {
-        memory::claim(word.len() * WORD_BYTES)?;
-        for piece in trigrams_of_part(word, true, true).chunks(UNSORTED) {
+        memory::check_allocation(word.len() * MEMORY_PER_WORD_BYTE)?;
+        for piece in trigrams_of_part(word, true, true).chunks(MAX_UNSORTED) {
             all.extend_from_slice(piece);
-            if all.len() >= 2 * sorted + UNSORTED {
+            if all.len() >= 2 * sorted + MAX_UNSORTED {
                 interrupts::check()?;
                 all.sort_unstable();
                 all.dedup();
@@ -146,7 +151,7 @@ fn trigrams(text: &str, letters: Letters) -> PgResult<Vec<Trigram>> {
 }
 
 fn show(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
-    let mut all = trigrams(text, Letters::of_database(ctx.env))?;
+    let mut all = trigrams(text, CtypeRules::for_database(ctx.env))?;
     all.sort_by_key(|trigram| trigram.map(u8::cast_signed));
     let shown = |trigram @ [a, b, c]: Trigram| match trigram
         .iter()
@@ -163,14 +168,14 @@ fn ratio(shared: usize, in_either: usize) -> f32 {
 }
 
 fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<f32> {
-    let letters = Letters::of_database(ctx.env);
+    let letters = CtypeRules::for_database(ctx.env);
     let (a, b) = (trigrams(a, letters)?, trigrams(b, letters)?);
     let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
     Ok(ratio(shared, a.len() + b.len() - shared))
 }
 
 fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<bool> {
-    reaches(
+    meets_threshold(
         ctx,
         word_similarity(ctx, sought, text, strict)?,
         if strict { STRICT_THRESHOLD } else { WORD_THRESHOLD },
@@ -181,7 +186,7 @@ fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: boo
 struct Occurrence {
     /// The trigram's index among the text's distinct trigrams.
     number: usize,
-    is_sought: bool,
+    is_in_query: bool,
     may_start: bool,
     may_end: bool,
 }
@@ -189,23 +194,23 @@ struct Occurrence {
 /// Returns the greatest similarity between `sought` and a contiguous range of the text's trigrams. If `strict`, the
 /// range must consist of whole words. As in PostgreSQL, the search is greedy: the start of the range never moves back.
 fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<f32> {
-    let letters = Letters::of_database(ctx.env);
+    let letters = CtypeRules::for_database(ctx.env);
     let (sought, distinct) = (trigrams(sought, letters)?, trigrams(text, letters)?);
-    memory::claim(text.len() * size_of::<Occurrence>())?;
+    memory::check_allocation(text.len() * size_of::<Occurrence>())?;
     let mut sequence = Vec::new();
     for word in words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
         for (at, trigram) in word.iter().enumerate() {
             if sequence.len() % 4096 == 4095 {
                 interrupts::check()?;
             }
-            let (number, is_sought) =
+            let (number, is_in_query) =
                 (distinct.partition_point(|other| other < trigram), sought.binary_search(trigram).is_ok());
             let (may_start, may_end) =
-                if strict { (at == 0, at + 1 == word.len()) } else { (true, is_sought) };
-            sequence.push(Occurrence { number, is_sought, may_start, may_end });
+                if strict { (at == 0, at + 1 == word.len()) } else { (true, is_in_query) };
+            sequence.push(Occurrence { number, is_in_query, may_start, may_end });
         }
     }
-    let Some(first_sought) = sequence.iter().position(|one| one.is_sought) else { return Ok(0.0) };
+    let Some(first_sought) = sequence.iter().position(|one| one.is_in_query) else { return Ok(0.0) };
     let (mut start, mut best) = (if strict { 0 } else { first_sought }, 0.0_f32);
     let mut counted_for = vec![usize::MAX; distinct.len()];
     for end in (first_sought..sequence.len()).filter(|end| sequence[*end].may_end) {
@@ -213,7 +218,7 @@ fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool
         let (mut shared, mut others, mut best_here) = (0, 0, 0.0);
         for (at, one) in sequence[..=end].iter().enumerate().skip(start).rev() {
             if std::mem::replace(&mut counted_for[one.number], end) != end {
-                *(if one.is_sought { &mut shared } else { &mut others }) += 1;
+                *(if one.is_in_query { &mut shared } else { &mut others }) += 1;
             }
             let similarity = ratio(shared, sought.len() + others);
             if one.may_start && similarity >= best_here {

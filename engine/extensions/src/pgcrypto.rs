@@ -28,24 +28,24 @@ pub(crate) const EXTENSION: Extension = Extension {
 const MAX_RANDOM_BYTES: usize = 1024;
 
 fn define(x: &mut Definition) {
-    if x.postgres >= PostgresVersion::V18 {
+    if x.postgres_version >= PostgresVersion::V18 {
         // Always false: the cipher implementations have no FIPS mode.
         x.function("fips_mode() bool", |_, _| Ok(redoubt_functions::Datum::Bool(false))).volatile();
     }
     for data in ["text", "bytea"] {
         x.function(
             &format!("digest({data}, text) bytea"),
-            scalar!(|data: &Datum, name: &str| hash_named(name)?(bytes_of(data)?, None)),
+            scalar!(|data: &Datum, name: &str| hash_by_name(name)?(bytes_of(data)?, None)),
         );
         x.function(
             &format!("hmac({data}, {data}, text) bytea"),
-            scalar!(|data: &Datum, key: &Datum, name: &str| hash_named(name)?(
+            scalar!(|data: &Datum, key: &Datum, name: &str| hash_by_name(name)?(
                 bytes_of(data)?,
                 Some(bytes_of(key)?)
             )),
         );
     }
-    x.function("gen_random_bytes(int4) bytea", scalar!(|count: i32| some_random_bytes(count))).volatile();
+    x.function("gen_random_bytes(int4) bytea", scalar!(|count: i32| gen_random_bytes(count))).volatile();
     x.function("gen_random_uuid() uuid", |ctx, args| call(ctx, "gen_random_uuid", args)).volatile();
     password::define(x);
     cipher::define(x);
@@ -56,8 +56,8 @@ fn define(x: &mut Definition) {
 /// A function that computes the digest of its first argument, or the HMAC if a key is given.
 type Hash = fn(&[u8], Option<&[u8]>) -> Vec<u8>;
 
-fn hash_named(name: &str) -> PgResult<Hash> {
-    const NOT_BUILT: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
+fn hash_by_name(name: &str) -> PgResult<Hash> {
+    const UNSUPPORTED: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
     let name = name.to_ascii_lowercase();
     Ok(match &*name.replace("sha-", "sha") {
         "md5" => hash::<md5::Md5>,
@@ -66,7 +66,7 @@ fn hash_named(name: &str) -> PgResult<Hash> {
         "sha256" => hash::<sha2::Sha256>,
         "sha384" => hash::<sha2::Sha384>,
         "sha512" => hash::<sha2::Sha512>,
-        _ if NOT_BUILT.iter().any(|family| name.starts_with(family)) => {
+        _ if UNSUPPORTED.iter().any(|family| name.starts_with(family)) => {
             return Err(PgError::unsupported(format!("hash algorithm {name}")));
         }
         _ => return Err(invalid_parameter(format!("Cannot use \"{name}\": No such hash algorithm"))),
@@ -79,10 +79,10 @@ fn hash<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
     mac.chain_update(data).finalize().into_bytes().to_vec()
 }
 
-fn some_random_bytes(count: i32) -> PgResult<Vec<u8>> {
+fn gen_random_bytes(count: i32) -> PgResult<Vec<u8>> {
     match usize::try_from(count) {
         Ok(count @ 1..=MAX_RANDOM_BYTES) => Ok(random_bytes::<MAX_RANDOM_BYTES>()?[..count].to_vec()),
-        _ => Err(failure("Length not in range")),
+        _ => Err(pgcrypto_error("Length not in range")),
     }
 }
 
@@ -94,6 +94,6 @@ fn bytes_of(value: &Datum) -> PgResult<&[u8]> {
     }
 }
 
-fn failure(message: &str) -> PgError {
+fn pgcrypto_error(message: &str) -> PgError {
     PgError::new(code::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, message)
 }

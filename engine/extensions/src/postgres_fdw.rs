@@ -14,9 +14,9 @@ pub(crate) const EXTENSION: Extension = Extension {
 };
 
 fn define(x: &mut Definition) {
-    x.not_built("postgres_fdw_handler() fdw_handler").volatile();
+    x.unsupported_function("postgres_fdw_handler() fdw_handler").volatile();
     x.declare("postgres_fdw_validator(text[], oid) void", None).volatile();
-    let arguments = if x.postgres >= PostgresVersion::V18 {
+    let arguments = if x.postgres_version >= PostgresVersion::V18 {
         "check_conn bool = false, out server_name text, out user_name text, out valid bool, out used_in_xact bool, \
          out closed bool, out remote_backend_pid int4"
     } else {

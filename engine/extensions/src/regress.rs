@@ -3,25 +3,29 @@
 
 use crate::calls::{invalid_parameter, record, scalar};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{Code, ExtensionType, TypeIo};
+use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, TypeIo};
 use redoubt_functions::{
     Attribute, Converter, Datum, Encoding, Env, Geometry, ScalarFn, TupleDesc, io, types,
 };
 
-pub(crate) fn code(symbol: &str) -> Option<Code> {
+pub(crate) fn code_for_symbol(symbol: &str) -> Option<ExtensionSymbol> {
     let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
     let output: ScalarFn = scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
     Some(match symbol {
-        "widget_in" => Code::Input(input, &WIDGET),
-        "int44in" => Code::Input(input, &BUDGET),
-        "test_enc_setup" => Code::Scalar(|_, _| check_encodings()),
-        "test_enc_conversion" => Code::Scalar(scalar!(|bytes: &[u8], from: &str, to: &str, stops: bool| {
-            convert_prefix(bytes, from, to, stops)
-        })),
-        "widget_out" | "int44out" => Code::Scalar(output),
-        "pt_in_widget" => Code::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args)),
+        "widget_in" => ExtensionSymbol::Input(input, &WIDGET),
+        "int44in" => ExtensionSymbol::Input(input, &BUDGET),
+        "test_enc_setup" => ExtensionSymbol::Scalar(|_, _| check_encodings()),
+        "test_enc_conversion" => {
+            ExtensionSymbol::Scalar(scalar!(|bytes: &[u8], from: &str, to: &str, stops: bool| {
+                convert_prefix(bytes, from, to, stops)
+            }))
+        }
+        "widget_out" | "int44out" => ExtensionSymbol::Scalar(output),
+        "pt_in_widget" => {
+            ExtensionSymbol::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args))
+        }
         // There is nothing to do, because in-memory values are already shared by reference.
-        "make_tuple_indirect" => Code::Scalar(|_, args| Ok(args[0].clone())),
+        "make_tuple_indirect" => ExtensionSymbol::Scalar(|_, args| Ok(args[0].clone())),
         _ => return None,
     })
 }
@@ -59,7 +63,7 @@ static BUDGET: ExtensionType = ExtensionType {
 /// Checks that every multibyte encoding rejects the bytes that clients substitute for an invalid character when they
 /// escape a string.
 fn check_encodings() -> PgResult<Datum> {
-    for encoding in (0..).map_while(Encoding::numbered).filter(|encoding| encoding.longest_bytes() > 1) {
+    for encoding in (0..).map_while(Encoding::from_number).filter(|encoding| encoding.max_char_bytes() > 1) {
         let mut marker: &[u8] = if encoding == Encoding::UTF8 { b"\xC0 " } else { b"\x8D " };
         if Converter::new(encoding, encoding)
             .and_then(|check| check.convert(&mut marker, &mut Vec::new()))

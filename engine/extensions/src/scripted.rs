@@ -2,7 +2,7 @@
 //! the same way as extension scripts read from files.
 
 /// A built-in extension defined by a control file and the script for its first version.
-pub struct Scripted {
+pub struct ScriptedExtension {
     /// The extension's name.
     pub name: &'static str,
     /// The text of its control file.
@@ -20,87 +20,87 @@ const UPDATES: &[(&str, &str)] = &[
     ("pgaudit--1.7--18.0.sql", ""),
 ];
 
-impl Scripted {
+impl ScriptedExtension {
     /// Returns the update script with this file name or, if there is none, the first version's script.
-    pub fn script_named(&self, file: &str) -> &'static str {
+    pub fn script_for_file(&self, file: &str) -> &'static str {
         UPDATES.iter().find(|(name, _)| *name == file).map_or(self.script, |(_, text)| text)
     }
 }
 
 /// All scripted extensions.
-pub static SCRIPTED: &[Scripted] = &[
-    Scripted {
+pub static SCRIPTED: &[ScriptedExtension] = &[
+    ScriptedExtension {
         name: "amcheck",
         control: "default_version = 1.3 \n relocatable = on \n comment = 'checks of tables and B-trees'",
         script: include_str!("../scripts/amcheck.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "aurora_stat_utils",
         control: "default_version = 1.0 \n relocatable = on \n comment = 'a report of wait events'",
         script: include_str!("../scripts/aurora_stat_utils.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "aws_commons",
         control: "default_version = 1.2 \n comment = 'types for aws_s3'",
         script: include_str!("../scripts/aws_commons.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "aws_s3",
         control: "default_version = 1.2 \n requires = aws_commons \n comment = 'import from and export to S3'",
         script: include_str!("../scripts/aws_s3.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "dblink",
         control: "default_version = 1.2 \n relocatable = on \n comment = 'queries on other servers'",
         script: include_str!("../scripts/dblink.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "lo",
         control: "default_version = 1.1 \n relocatable = on \n trusted = on \n comment = 'large objects that go with their rows'",
         script: include_str!("../scripts/lo.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pg_buffercache",
         control: "default_version = 1.3 \n relocatable = on \n comment = 'the pages in the buffer pool'",
         script: include_str!("../scripts/pg_buffercache.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pg_cron",
         control: "default_version = 1.6 \n schema = pg_catalog \n comment = 'scheduled jobs'",
         script: include_str!("../scripts/pg_cron.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pg_hint_plan",
         control: "default_version = '1.5.2' \n schema = hint_plan \n comment = 'hints for the planner'",
         script: include_str!("../scripts/pg_hint_plan.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pg_prewarm",
         control: "default_version = 1.2 \n relocatable = on \n comment = 'loading relations into memory'",
         script: include_str!("../scripts/pg_prewarm.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pgaudit",
         control: "default_version = 1.7 \n relocatable = on \n comment = 'audit logging'",
         script: include_str!("../scripts/pgaudit.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pgrowlocks",
         control: "default_version = 1.2 \n relocatable = on \n comment = 'the locked rows of a table'",
         script: include_str!("../scripts/pgrowlocks.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "pgstattuple",
         control: "default_version = 1.5 \n relocatable = on \n comment = 'live, dead and free space'",
         script: include_str!("../scripts/pgstattuple.sql"),
     },
-    Scripted {
+    ScriptedExtension {
         name: "sslinfo",
         control: "default_version = 1.2 \n relocatable = on \n comment = 'facts about the TLS connection'",
         script: include_str!("../scripts/sslinfo.sql"),
     },
     // `plpgsql` is installed in every new database. Its members come from the built-in catalog data.
-    Scripted {
+    ScriptedExtension {
         name: "plpgsql",
         control: "default_version = 1.0 \n schema = pg_catalog \n trusted = on \n comment = 'the language PL/pgSQL'",
         script: "",

@@ -24,18 +24,22 @@ pub(crate) const EXTENSION: Extension = Extension {
 type TextRow = Vec<Option<String>>;
 
 fn define(x: &mut Definition) {
-    x.set_function("normal_rand(int4, float8, float8) setof float8", normal_rand).volatile();
-    x.set_function("crosstab(text) setof record", crosstab).stable();
-    x.set_function("crosstab(text, int4) setof record", crosstab).stable();
-    x.set_function("crosstab(text, text) setof record", crosstab_by_category).stable();
+    x.set_returning_function("normal_rand(int4, float8, float8) setof float8", normal_rand).volatile();
+    x.set_returning_function("crosstab(text) setof record", crosstab).stable();
+    x.set_returning_function("crosstab(text, int4) setof record", crosstab).stable();
+    x.set_returning_function("crosstab(text, text) setof record", crosstab_by_category).stable();
     let mut columns = String::from("row_name text, category_1 text");
     for count in 2..=4 {
         columns += &format!(", category_{count} text");
         x.composite(format!("tablefunc_crosstab_{count}"), &columns);
-        x.set_function(&format!("crosstab{count}(text) setof tablefunc_crosstab_{count}"), crosstab).stable();
+        x.set_returning_function(
+            &format!("crosstab{count}(text) setof tablefunc_crosstab_{count}"),
+            crosstab,
+        )
+        .stable();
     }
     for more in ["int4", "int4, text", "text, int4", "text, int4, text"] {
-        x.set_function(
+        x.set_returning_function(
             &format!("connectby(text, text, text, text, {more}) setof record"),
             connectby::connectby,
         )
@@ -95,22 +99,22 @@ fn result_row<'t>(
     Ok(record(ctx.result_type, desc, fields.collect::<PgResult<_>>()?))
 }
 
-fn wrong_result(detail: impl Into<String>) -> PgError {
+fn invalid_return_type_error(detail: impl Into<String>) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "invalid return type").detail(detail)
 }
 
 /// Looks up the symbols of `$libdir/tablefunc` that users refer to when they declare a `crosstab` function with their
 /// own result columns.
-pub(crate) fn code(symbol: &str) -> Option<redoubt_functions::extension::Code> {
+pub(crate) fn code_for_symbol(symbol: &str) -> Option<redoubt_functions::extension::ExtensionSymbol> {
     let function: redoubt_functions::SrfFn = match symbol {
         "crosstab" => crosstab,
         "crosstab_hash" => crosstab_by_category,
         _ => return None,
     };
-    Some(redoubt_functions::extension::Code::Set(function))
+    Some(redoubt_functions::extension::ExtensionSymbol::Set(function))
 }
 
-fn wrong_source(detail: &str) -> PgError {
+fn invalid_source_query_error(detail: &str) -> PgError {
     invalid_parameter("invalid source data SQL statement").detail(detail)
 }
 
@@ -121,13 +125,17 @@ fn crosstab(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     match (&types[..], &desc.attrs[..]) {
         _ if source.is_empty() => {}
         ([name, _, _], [first, _, ..]) if first.type_oid != *name => {
-            return Err(wrong_result("SQL rowid datatype does not match return rowid datatype."));
+            return Err(invalid_return_type_error(
+                "SQL rowid datatype does not match return rowid datatype.",
+            ));
         }
         ([_, _, value], [_, rest @ ..])
             if !rest.is_empty() && rest.iter().all(|column| column.type_oid == *value) => {}
         ([_, _, _], _) => return Err(syntax_error("return and sql tuple descriptions are incompatible")),
         _ => {
-            return Err(wrong_source("The provided SQL must return 3 columns: rowid, category, and values."));
+            return Err(invalid_source_query_error(
+                "The provided SQL must return 3 columns: rowid, category, and values.",
+            ));
         }
     }
     let groups = source.chunk_by(|a, b| a[0] == b[0]);
@@ -164,7 +172,7 @@ fn crosstab_by_category(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
         _ if source.is_empty() => {}
         _ if categories.is_empty() => return Err(no_categories()),
         _ if leading == 0 => {
-            return Err(wrong_source(
+            return Err(invalid_source_query_error(
                 "The provided SQL must return 3  columns; rowid, category, and values.",
             ));
         }

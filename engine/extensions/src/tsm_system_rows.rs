@@ -14,5 +14,5 @@ pub(crate) const EXTENSION: Extension = Extension {
 
 fn define(x: &mut Definition) {
     // The handler is never called: the analyzer recognizes the sampling method by this symbol.
-    x.not_built("system_rows(internal) tsm_handler").volatile();
+    x.unsupported_function("system_rows(internal) tsm_handler").volatile();
 }

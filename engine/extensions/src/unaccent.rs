@@ -22,7 +22,7 @@ fn define(x: &mut Definition) {
     x.function("unaccent(text) text", scalar!(|text: &str| unaccent(text))).stable();
     x.function(
         "unaccent(regdictionary, text) text",
-        scalar!(ctx, |dictionary: &Datum, text: &str| by_dictionary(ctx.env, dictionary, text)),
+        scalar!(ctx, |dictionary: &Datum, text: &str| unaccent_with_dictionary(ctx.env, dictionary, text)),
     )
     .stable();
     x.function(
@@ -45,7 +45,7 @@ fn unaccent(text: &str) -> String {
     plain
 }
 
-fn by_dictionary(env: &dyn Env, dictionary: &Datum, text: &str) -> PgResult<String> {
+fn unaccent_with_dictionary(env: &dyn Env, dictionary: &Datum, text: &str) -> PgResult<String> {
     let name = env.reg_name(RegKind::Dictionary, dictionary.as_oid()?)?.unwrap_or_default();
     if name.rsplit('.').next() != Some("unaccent") {
         return Err(PgError::unsupported(format!("unaccent with dictionary {name}")));

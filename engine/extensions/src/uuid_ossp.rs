@@ -22,16 +22,18 @@ fn define(x: &mut Definition) {
     x.function("uuid_ns_url() uuid", scalar!(|| namespace(1)));
     x.function("uuid_ns_oid() uuid", scalar!(|| namespace(2)));
     x.function("uuid_ns_x500() uuid", scalar!(|| namespace(4)));
-    x.function("uuid_generate_v1() uuid", |ctx, _| Ok(timed(ctx.env, own_node()?))).volatile();
-    x.function("uuid_generate_v1mc() uuid", |ctx, _| Ok(timed(ctx.env, random_bytes()?))).volatile();
+    x.function("uuid_generate_v1() uuid", |ctx, _| Ok(time_based_uuid(ctx.env, process_node_id()?)))
+        .volatile();
+    x.function("uuid_generate_v1mc() uuid", |ctx, _| Ok(time_based_uuid(ctx.env, random_bytes()?)))
+        .volatile();
     x.function(
         "uuid_generate_v3(namespace uuid, name text) uuid",
-        scalar!(|space: &Datum, name: &str| named::<Md5>(3, space, name)),
+        scalar!(|space: &Datum, name: &str| name_based_uuid::<Md5>(3, space, name)),
     );
     x.function("uuid_generate_v4() uuid", scalar!(|| with_version(4, random_bytes()?))).volatile();
     x.function(
         "uuid_generate_v5(namespace uuid, name text) uuid",
-        scalar!(|space: &Datum, name: &str| named::<Sha1>(5, space, name)),
+        scalar!(|space: &Datum, name: &str| name_based_uuid::<Sha1>(5, space, name)),
     );
 }
 
@@ -45,14 +47,14 @@ fn with_version(version: u8, mut bytes: [u8; 16]) -> Datum {
     Datum::Uuid(bytes)
 }
 
-fn named<D: Digest>(version: u8, space: &Datum, name: &str) -> PgResult<Datum> {
+fn name_based_uuid<D: Digest>(version: u8, space: &Datum, name: &str) -> PgResult<Datum> {
     let Datum::Uuid(space) = space else { return Err(space.mismatch("uuid")) };
     let hash = D::new().chain_update(space).chain_update(name).finalize();
     Ok(with_version(version, std::array::from_fn(|at| hash[at])))
 }
 
 /// Returns this process's clock sequence and node ID. They are random, rather than based on a MAC address.
-fn own_node() -> PgResult<[u8; 8]> {
+fn process_node_id() -> PgResult<[u8; 8]> {
     static NODE: OnceLock<[u8; 8]> = OnceLock::new();
     match NODE.get() {
         Some(node) => Ok(*node),
@@ -60,7 +62,7 @@ fn own_node() -> PgResult<[u8; 8]> {
     }
 }
 
-fn timed(env: &dyn Env, mut node: [u8; 8]) -> Datum {
+fn time_based_uuid(env: &dyn Env, mut node: [u8; 8]) -> Datum {
     /// The next timestamp to use, in units of 100 ns. No two calls get the same value.
     static NEXT_TICK: AtomicU64 = AtomicU64::new(0);
     NEXT_TICK.fetch_max((env.clock_timestamp_us() + EPOCH_US).unsigned_abs() * 10, Relaxed);

@@ -1,10 +1,10 @@
 //! The `vector` extension, with pgvector's interface: dense, half-precision, sparse and binary vectors, and distances
 //! between them.
 
-mod classes;
 mod dense;
 mod distance;
 mod half;
+mod operator_classes;
 mod sparse;
 mod value;
 
@@ -13,10 +13,10 @@ use crate::calls::{array, call, invalid_parameter, scalar, without_nulls};
 use crate::definition::{COMPARISONS, Definition};
 use distance::Bits;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{Code, ExtensionType, FromDatum};
+use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, FromDatum};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Env, ScalarFn, io, types};
 use sparse::Sparse;
-use value::{Dense, HalfVector, Limit, Vector, check_expected, invalid};
+use value::{Dense, DimensionLimit, HalfVector, Vector, check_typmod_dimensions, data_exception};
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "vector",
@@ -35,17 +35,17 @@ static SPARSEVEC: ExtensionType =
 
 /// Returns code that raises an error for the old typmod input symbols of `halfvec` and `sparsevec`. Earlier releases
 /// declared these types without the casts that enforce a column's dimensions.
-pub(crate) fn outdated_code(symbol: &str) -> Option<Code> {
+pub(crate) fn outdated_code(symbol: &str) -> Option<ExtensionSymbol> {
     let refuse: ScalarFn = |_, _| {
         Err(PgError::unsupported("type halfvec or sparsevec in this installation of extension \"vector\"")
             .hint("Run ALTER EXTENSION vector UPDATE."))
     };
     matches!(symbol, "vector:halfvec_typmod_in(cstring[])" | "vector:sparsevec_typmod_in(cstring[])")
-        .then_some(Code::Scalar(refuse))
+        .then_some(ExtensionSymbol::Scalar(refuse))
 }
 
 fn define(x: &mut Definition) {
-    x.has_grown = true;
+    x.has_added_objects = true;
     define_dense::<false>(x, &VECTOR);
     define_dense::<true>(x, &HALFVEC);
     x.function(
@@ -60,10 +60,10 @@ fn define(x: &mut Definition) {
     .assignment_cast();
     define_sparse(x);
     x.function("hamming_distance(bit, bit) float8", scalar!(|a: Bits<'_>, b: Bits<'_>| a.hamming(b)))
-        .commuting("<~>", "<~>");
+        .operator_with_commutator("<~>", "<~>");
     x.function("jaccard_distance(bit, bit) float8", scalar!(|a: Bits<'_>, b: Bits<'_>| a.jaccard(b)))
-        .commuting("<%>", "<%>");
-    classes::define(x);
+        .operator_with_commutator("<%>", "<%>");
+    operator_classes::define(x);
 }
 
 /// Declares a vector type with its sort order, its type modifier, the cast that enforces the modifier, and the casts
@@ -77,7 +77,7 @@ fn define_type(
 ) {
     let name = code.name;
     x.base_type(code).storage = 'e';
-    x.function(&format!("{name}_typmod_in(cstring[]) int4"), modifier).revision =
+    x.function(&format!("{name}_typmod_in(cstring[]) int4"), modifier).symbol_suffix =
         if name == "vector" { "" } else { "/2" };
     x.equality(name);
     x.btree_class(&format!("{name}_ops"), name, name, COMPARISONS);
@@ -92,10 +92,13 @@ fn define_dense<const HALF: bool>(x: &mut Definition, code: &'static ExtensionTy
     define_type(
         x,
         code,
-        scalar!(ctx, |words: &ArrayValue| modifier(Dense::<HALF>::LIMIT, words, ctx.env)),
-        scalar!(|v: &Datum, typmod: i32| check_expected(typmod, Dense::<HALF>::from_datum(v)?.0.len())
-            .map(|()| v.clone())),
-        scalar!(ctx, |list: &ArrayValue, typmod: i32| Dense::<HALF>(numbers(ctx, list)?)
+        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(Dense::<HALF>::LIMIT, words, ctx.env)),
+        scalar!(|v: &Datum, typmod: i32| check_typmod_dimensions(
+            typmod,
+            Dense::<HALF>::from_datum(v)?.0.len()
+        )
+        .map(|()| v.clone())),
+        scalar!(ctx, |list: &ArrayValue, typmod: i32| Dense::<HALF>(array_to_floats(ctx, list)?)
             .with_modifier(typmod)),
     );
     let to_array = x.function(
@@ -109,7 +112,7 @@ fn define_dense<const HALF: bool>(x: &mut Definition, code: &'static ExtensionTy
     }
     x.function(
         &format!("{name}_to_sparsevec({name}, int4, bool) sparsevec"),
-        scalar!(|v: Dense<HALF>, typmod: i32| Sparse::of_dense(v.0)?.with_modifier(typmod)),
+        scalar!(|v: Dense<HALF>, typmod: i32| Sparse::from_dense(v.0)?.with_modifier(typmod)),
     )
     .implicit_cast();
     x.function(
@@ -125,9 +128,9 @@ fn define_sparse(x: &mut Definition) {
     define_type(
         x,
         &SPARSEVEC,
-        scalar!(ctx, |words: &ArrayValue| modifier(sparse::LIMIT, words, ctx.env)),
+        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(sparse::LIMIT, words, ctx.env)),
         scalar!(|v: Sparse, typmod: i32| v.with_modifier(typmod)),
-        scalar!(ctx, |list: &ArrayValue, typmod: i32| Sparse::of_dense(numbers(ctx, list)?)?
+        scalar!(ctx, |list: &ArrayValue, typmod: i32| Sparse::from_dense(array_to_floats(ctx, list)?)?
             .with_modifier(typmod)),
     );
     distance::define::<Sparse>(x, "sparsevec");
@@ -135,7 +138,11 @@ fn define_sparse(x: &mut Definition) {
     x.function("l2_normalize(sparsevec) sparsevec", scalar!(|v: Sparse| v.normalized()));
 }
 
-fn modifier(Limit { name, dimensions }: Limit, words: &ArrayValue, env: &dyn Env) -> PgResult<i32> {
+fn parse_type_modifier(
+    DimensionLimit { name, dimensions }: DimensionLimit,
+    words: &ArrayValue,
+    env: &dyn Env,
+) -> PgResult<i32> {
     let [Datum::Text(word)] = &words.elems[..] else {
         return Err(invalid_parameter("invalid type modifier"));
     };
@@ -146,9 +153,9 @@ fn modifier(Limit { name, dimensions }: Limit, words: &ArrayValue, env: &dyn Env
     }
 }
 
-fn numbers(ctx: &CallContext<'_>, list: &ArrayValue) -> PgResult<Vec<f32>> {
+fn array_to_floats(ctx: &CallContext<'_>, list: &ArrayValue) -> PgResult<Vec<f32>> {
     if list.ndim() > 1 {
-        return Err(invalid("array must be 1-D"));
+        return Err(data_exception("array must be 1-D"));
     }
     let number = |elem: &Datum| match *elem {
         Datum::Int4(number) => Ok(number as f32),

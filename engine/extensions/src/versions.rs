@@ -3,7 +3,7 @@
 use redoubt_version::PostgresVersion::{self, V18};
 
 /// Rows of (extension, PostgreSQL version, extension version). The rows of each extension are in ascending order.
-const LATER: &[(&str, PostgresVersion, &str)] = &[
+const LATER_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
     ("amcheck", V18, "1.5"),
     ("btree_gist", V18, "1.8"),
     ("citext", V18, "1.8"),
@@ -22,15 +22,15 @@ const LATER: &[(&str, PostgresVersion, &str)] = &[
 
 /// Returns the versions of an extension, other than its first, that are available in this cluster, in ascending order.
 pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
-    let rows = LATER
+    let rows = LATER_VERSIONS
         .iter()
         .filter(move |(name, since, _)| *name == extension && *since <= PostgresVersion::current());
     rows.map(|(.., version)| *version)
 }
 
 /// Returns the PostgreSQL version that introduced the given version of an extension.
-pub(crate) fn postgres_of(extension: &str, version: &str) -> PostgresVersion {
-    LATER
+pub(crate) fn introducing_postgres_version(extension: &str, version: &str) -> PostgresVersion {
+    LATER_VERSIONS
         .iter()
         .find(|row| (row.0, row.2) == (extension, version))
         .map_or(PostgresVersion::ALL[0], |row| row.1)

@@ -14,7 +14,7 @@ mod interval;
 pub(crate) mod numeric;
 pub(crate) mod simple;
 
-use crate::extension::{self, Code};
+use crate::extension::{self, ExtensionSymbol};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -33,7 +33,7 @@ pub trait InternalState: Any + Send {
 
     /// The bytes of memory that grow with the number of input rows; 0 for states of a fixed size. Must be cheap,
     /// because it is called after every row.
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }
@@ -63,9 +63,9 @@ impl AggState {
 
     /// The bytes of heap memory owned by the state that grow with the number of input rows.
     #[inline]
-    pub fn grown_bytes(&self) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         match self {
-            AggState::Internal(state) => state.grown_bytes(),
+            AggState::Internal(state) => state.heap_bytes(),
             // Ordinary transition functions may build up arrays. Element payloads are not counted, because that would
             // visit every element.
             AggState::Value(Datum::Array(array)) => array.elems.len() * size_of::<Datum>(),
@@ -83,7 +83,7 @@ impl AggState {
     }
 
     /// Returns the internal state, first converting the SQL value with `make` if necessary.
-    pub fn get_or_make<T: InternalState>(
+    pub fn get_or_init<T: InternalState>(
         &mut self,
         make: impl FnOnce(&Datum) -> PgResult<T>,
     ) -> PgResult<&mut T> {
@@ -164,16 +164,16 @@ static COMBINES: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(||
 /// `None` means that it is an ordinary function of the state: look it up with
 /// [`crate::builtin`] and pass the state as its first argument.
 pub fn transition(prosrc: &str) -> Option<TransFn> {
-    TRANSITIONS.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
-        Code::Transition(function) => Some(function),
+    TRANSITIONS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+        ExtensionSymbol::Transition(function) => Some(function),
         _ => None,
     })
 }
 
 /// Looks a final function up by `pg_proc.prosrc`; `None` as for [`transition`].
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
-    FINALS.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
-        Code::Final(function) => Some(function),
+    FINALS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+        ExtensionSymbol::Final(function) => Some(function),
         _ => None,
     })
 }

@@ -1,8 +1,8 @@
 //! Conversions between datums and the Rust types that scalar function implementations take and return, and the macro
 //! that turns plain typed functions into registry entries.
 
-use crate::limits::claim_copy;
-use crate::memory::reserve_copies_of;
+use crate::limits::reserve_for_datum;
+use crate::memory::reserve_for_copies_of;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// A Rust type that can be read from an argument datum.
 pub trait FromDatum<'a>: Sized {
     /// Whether values of this type are always small enough not to need [`reserve_for_copies_of`].
-    const IS_SHORT: bool = false;
+    const IS_SMALL: bool = false;
 
     /// Converts the datum. Fails with `XX000` if it is a different `Datum` variant.
     fn from_datum(datum: &'a Datum) -> PgResult<Self>;
@@ -54,7 +54,7 @@ pub(crate) struct UuidArg(pub [u8; 16]);
 macro_rules! by_value {
     ($($type:ty: $variant:ident, $kind:literal;)*) => {$(
         impl<'a> FromDatum<'a> for $type {
-            const IS_SHORT: bool = true;
+            const IS_SMALL: bool = true;
 
             #[inline]
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
@@ -76,7 +76,7 @@ macro_rules! by_value {
 macro_rules! by_newtype {
     ($($type:ident: $variant:ident, $kind:literal;)*) => {$(
         impl<'a> FromDatum<'a> for $type {
-            const IS_SHORT: bool = true;
+            const IS_SMALL: bool = true;
 
             #[inline]
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
@@ -185,11 +185,11 @@ macro_rules! converted {
 
 converted! {
     Datum: value => value;
-    &str: value => claim_copy(value.len()).map(|()| Datum::Text(value.into()))?;
-    String: value => claim_copy(value.len()).map(|()| Datum::Text(value.into()))?;
+    &str: value => reserve_for_datum(value.len()).map(|()| Datum::Text(value.into()))?;
+    String: value => reserve_for_datum(value.len()).map(|()| Datum::Text(value.into()))?;
     Arc<str>: value => Datum::Text(value);
-    Vec<u8>: value => claim_copy(value.len()).map(|()| Datum::Bytea(value.into()))?;
-    &[u8]: value => claim_copy(value.len()).map(|()| Datum::Bytea(value.into()))?;
+    Vec<u8>: value => reserve_for_datum(value.len()).map(|()| Datum::Bytea(value.into()))?;
+    &[u8]: value => reserve_for_datum(value.len()).map(|()| Datum::Bytea(value.into()))?;
     Arc<[u8]>: value => Datum::Bytea(value);
     Numeric: value => Datum::Numeric(Arc::new(value));
     ArrayValue: value => Datum::Array(Arc::new(value));
@@ -216,8 +216,8 @@ impl<T: IntoDatum> IntoDatum for PgResult<T> {
 /// Reads argument `index`, after reserving memory for the copies that a function may make of it.
 #[inline]
 pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
-    if let Some(datum) = args.get(index).filter(|_| !T::IS_SHORT) {
-        reserve_copies_of(datum)?;
+    if let Some(datum) = args.get(index).filter(|_| !T::IS_SMALL) {
+        reserve_for_copies_of(datum)?;
     }
     arg_in_place(args, index)
 }
@@ -227,12 +227,12 @@ pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T>
 pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {
         Some(datum) => T::from_datum(datum),
-        None => Err(missing(index)),
+        None => Err(missing_argument(index)),
     }
 }
 
 #[cold]
-fn missing(index: usize) -> PgError {
+fn missing_argument(index: usize) -> PgError {
     PgError::internal(format!("function called without argument {}", index + 1))
 }
 

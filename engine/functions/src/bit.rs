@@ -3,8 +3,8 @@
 use crate::args::{FromDatum, builtins};
 use crate::integer::ops::out_of_range;
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, incorrect};
-use crate::memory::claim;
+use crate::io::binary::{BinaryReader, incorrect_format};
+use crate::memory::check_allocation;
 use crate::{BitString, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
@@ -12,19 +12,19 @@ use std::cmp::Ordering;
 /// The maximum length of a bit string (PostgreSQL's `VARBITMAXLEN`).
 const MAX_BITS: usize = i32::MAX as usize - 8;
 /// Loops over bits check for interrupts once per this many bits.
-const STRIDE_BITS: usize = 1 << 20;
+const INTERRUPT_CHECK_BITS: usize = 1 << 20;
 
 /// I/O functions of `bit`, whose length must equal the type modifier.
 pub(crate) static BIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
-        check_exact(&value, typmod)?;
+        check_exact_length(&value, typmod)?;
         Ok(datum(value))
     },
     output,
     recv: |bytes, typmod, _| {
         let value = receive(bytes)?;
-        check_exact(&value, typmod)?;
+        check_exact_length(&value, typmod)?;
         Ok(datum(value))
     },
     send,
@@ -34,20 +34,20 @@ pub(crate) static BIT_IO: TypeIo = TypeIo {
 pub(crate) static VARBIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
-        check_longest(&value, typmod)?;
+        check_max_length(&value, typmod)?;
         Ok(datum(value))
     },
     output,
     recv: |bytes, typmod, _| {
         let value = receive(bytes)?;
-        check_longest(&value, typmod)?;
+        check_max_length(&value, typmod)?;
         Ok(datum(value))
     },
     send,
 };
 
-fn check_stride(at: usize) -> PgResult<()> {
-    if at > 0 && at.is_multiple_of(STRIDE_BITS) { crate::interrupts::check() } else { Ok(()) }
+fn check_interrupts_at(at: usize) -> PgResult<()> {
+    if at > 0 && at.is_multiple_of(INTERRUPT_CHECK_BITS) { crate::interrupts::check() } else { Ok(()) }
 }
 
 fn datum(value: BitString) -> Datum {
@@ -56,10 +56,10 @@ fn datum(value: BitString) -> Datum {
 
 fn output(datum: &Datum, _: &dyn crate::Env, out: &mut Vec<u8>) -> PgResult<()> {
     let bits = <&BitString>::from_datum(datum)?;
-    claim(bits.len())?;
-    for first in (0..bits.len()).step_by(STRIDE_BITS) {
-        check_stride(first)?;
-        let places = first..bits.len().min(first + STRIDE_BITS);
+    check_allocation(bits.len())?;
+    for first in (0..bits.len()).step_by(INTERRUPT_CHECK_BITS) {
+        check_interrupts_at(first)?;
+        let places = first..bits.len().min(first + INTERRUPT_CHECK_BITS);
         out.extend(places.map(|at| if bits.get(at) { b'1' } else { b'0' }));
     }
     Ok(())
@@ -79,7 +79,7 @@ fn receive(bytes: &[u8]) -> PgResult<BitString> {
     })?;
     let value = reader.take(len.div_ceil(8))?.to_vec();
     if reader.remaining() > 0 {
-        return Err(incorrect());
+        return Err(incorrect_format());
     }
     Ok(BitString::from_bytes(value, len))
 }
@@ -118,7 +118,7 @@ fn parse(text: &str) -> PgResult<BitString> {
     Ok(BitString::from_bytes(bytes, digits.len()))
 }
 
-fn check_exact(value: &BitString, typmod: i32) -> PgResult<()> {
+fn check_exact_length(value: &BitString, typmod: i32) -> PgResult<()> {
     if typmod <= 0 || value.len() == typmod as usize {
         return Ok(());
     }
@@ -126,7 +126,7 @@ fn check_exact(value: &BitString, typmod: i32) -> PgResult<()> {
     Err(PgError::new(code::STRING_DATA_LENGTH_MISMATCH, message))
 }
 
-fn check_longest(value: &BitString, typmod: i32) -> PgResult<()> {
+fn check_max_length(value: &BitString, typmod: i32) -> PgResult<()> {
     if typmod <= 0 || value.len() <= typmod as usize {
         return Ok(());
     }
@@ -147,10 +147,10 @@ impl BitString {
     }
 
     fn from_bits(len: usize, bit: impl Fn(usize) -> bool) -> PgResult<Self> {
-        claim(len / 8)?;
+        check_allocation(len / 8)?;
         let mut bytes = vec![0; len.div_ceil(8)];
         for at in 0..len {
-            check_stride(at)?;
+            check_interrupts_at(at)?;
             bytes[at / 8] |= u8::from(bit(at)) << (7 - at % 8);
         }
         Ok(BitString { len_bits: len as u32, bytes: bytes.into() })
@@ -204,9 +204,9 @@ fn to_bit(value: &BitString, typmod: i32, explicit: bool) -> PgResult<BitString>
         return Ok(value.clone());
     }
     if !explicit {
-        check_exact(value, typmod)?;
+        check_exact_length(value, typmod)?;
     }
-    claim(typmod as usize / 8)?;
+    check_allocation(typmod as usize / 8)?;
     Ok(BitString::from_bytes(value.bytes.to_vec(), typmod as usize))
 }
 
@@ -215,7 +215,7 @@ fn to_varbit(value: &BitString, typmod: i32, explicit: bool) -> PgResult<BitStri
         return Ok(value.clone());
     }
     if !explicit {
-        check_longest(value, typmod)?;
+        check_max_length(value, typmod)?;
     }
     Ok(BitString::from_bytes(value.bytes.to_vec(), typmod as usize))
 }
@@ -226,7 +226,7 @@ fn concat(a: &BitString, b: &BitString) -> PgResult<BitString> {
         return Err(too_long());
     }
     if a.len().is_multiple_of(8) {
-        claim(len / 8)?;
+        check_allocation(len / 8)?;
         return Ok(BitString::from_bytes([&*a.bytes, &*b.bytes].concat(), len));
     }
     BitString::from_bits(len, |at| if at < a.len() { a.get(at) } else { b.get(at - a.len()) })
@@ -266,7 +266,7 @@ fn overlay(value: &BitString, new: &BitString, start: i32, length: i32) -> PgRes
     concat(&concat(&head, new)?, &slice(value, behind, None)?)
 }
 
-fn overlay_own_length(value: &BitString, new: &BitString, start: i32) -> PgResult<BitString> {
+fn overlay_default_length(value: &BitString, new: &BitString, start: i32) -> PgResult<BitString> {
     overlay(value, new, start, new.len() as i32)
 }
 
@@ -329,7 +329,7 @@ fn position(value: &BitString, part: &BitString) -> PgResult<i32> {
     'starts: for start in 0..=value.len() - part.len() {
         for at in 0..part.len() {
             compared += 1;
-            check_stride(compared)?;
+            check_interrupts_at(compared)?;
             if value.get(start + at) != part.get(at) {
                 continue 'starts;
             }
@@ -339,7 +339,7 @@ fn position(value: &BitString, part: &BitString) -> PgResult<i32> {
     Ok(0)
 }
 
-fn index(value: &BitString, at: i32) -> PgResult<usize> {
+fn checked_index(value: &BitString, at: i32) -> PgResult<usize> {
     usize::try_from(at).ok().filter(|at| *at < value.len()).ok_or_else(|| {
         let message = format!("bit index {at} out of valid range (0..{})", i64::from(value.len_bits) - 1);
         PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
@@ -347,11 +347,11 @@ fn index(value: &BitString, at: i32) -> PgResult<usize> {
 }
 
 fn get_bit(value: &BitString, at: i32) -> PgResult<i32> {
-    Ok(value.get(index(value, at)?).into())
+    Ok(value.get(checked_index(value, at)?).into())
 }
 
 fn set_bit(value: &BitString, at: i32, bit: i32) -> PgResult<BitString> {
-    let at = index(value, at)?;
+    let at = checked_index(value, at)?;
     let mut changed = value.clone();
     let mask = 0x80 >> (at % 8);
     match bit {
@@ -401,7 +401,7 @@ builtins! {
     "bitsubstr" = substring: 3;
     "bitsubstr_no_len" = substring_to_end: 2;
     "bitoverlay" = overlay: 4;
-    "bitoverlay_no_len" = overlay_own_length: 3;
+    "bitoverlay_no_len" = overlay_default_length: 3;
     "bitlength" = length: 1;
     "bitoctetlength" = octet_length: 1;
     "bit_bit_count" = count: 1;

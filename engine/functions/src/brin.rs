@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 /// When a bound has to be widened for a new value, it is extended further by the range's width divided by this number.
 const SLACK_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
-const HEAD_BYTES: usize = 1 + 2 * BOUND_BYTES;
+const HEADER_BYTES: usize = 1 + 2 * BOUND_BYTES;
 /// The space for the summaries of all columns, which share one B-tree entry.
 const ENTRY_BYTES: usize = 2600;
 
@@ -61,7 +61,7 @@ struct Summary<'a> {
     detail: &'a [u8],
 }
 
-const NOTHING: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, detail: &[] };
+const EMPTY_SUMMARY: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, detail: &[] };
 
 impl Summary<'_> {
     fn write(self, class: BrinClass, out: &mut Vec<u8>) {
@@ -73,13 +73,13 @@ impl Summary<'_> {
         }
     }
 
-    fn may_have(self, class: BrinClass, test: &BrinTest) -> bool {
+    fn may_contain(self, class: BrinClass, test: &BrinTest) -> bool {
         match (test, if self.detail.is_empty() { BrinClass::MinMax } else { class }) {
             (BrinTest::IsNull, _) => self.has_nulls,
             (BrinTest::Equal(key), BrinClass::Bloom(_, hashes)) => {
                 bloom_bits(key, hashes, self.detail.len()).all(|(at, bit)| self.detail[at] & bit != 0)
             }
-            (BrinTest::Equal(key), _) => self.may_have(class, &BrinTest::Between(bound(key)..=bound(key))),
+            (BrinTest::Equal(key), _) => self.may_contain(class, &BrinTest::Between(bound(key)..=bound(key))),
             (BrinTest::Between(wanted), BrinClass::Intervals(_)) => {
                 intervals(self.detail).any(|[low, high]| low <= *wanted.end() && *wanted.start() <= high)
             }
@@ -96,19 +96,19 @@ impl BrinLayout {
     /// Returns the summary of a range that has no rows.
     pub fn empty(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.classes.iter().for_each(|class| NOTHING.write(*class, &mut out));
+        self.classes.iter().for_each(|class| EMPTY_SUMMARY.write(*class, &mut out));
         out
     }
 
     /// Appends a column's summary of one value, given as its key or, in an inclusion class, its GiST key.
     pub fn summarize(&self, column: usize, key: Option<&[u8]>, out: &mut Vec<u8>) {
         let class = self.classes[column];
-        let Some(key) = key else { return Summary { has_nulls: true, ..NOTHING }.write(class, out) };
+        let Some(key) = key else { return Summary { has_nulls: true, ..EMPTY_SUMMARY }.write(class, out) };
         let (at, detail) = match class {
             BrinClass::MinMax => (bound(key), Vec::new()),
             BrinClass::Intervals(_) => (bound(key), bound(key).to_be_bytes().repeat(2)),
             BrinClass::Bloom(bytes, hashes) => {
-                let mut filter = vec![0; bytes.clamp(1, self.detail_bytes())];
+                let mut filter = vec![0; bytes.clamp(1, self.max_detail_bytes())];
                 bloom_bits(key, hashes, filter.len()).for_each(|(at, bit)| filter[at] |= bit);
                 (0, filter)
             }
@@ -116,7 +116,7 @@ impl BrinLayout {
         };
         // If a Bloom filter is dropped, only the bounds remain to decide a match, so they must cover all values.
         let max = if matches!(class, BrinClass::Bloom(..)) { u128::MAX } else { at };
-        Summary { has_nulls: false, min: at, max, detail: self.fitting(&detail) }.write(class, out);
+        Summary { has_nulls: false, min: at, max, detail: self.detail_if_fits(&detail) }.write(class, out);
     }
 
     /// Returns the union of two summaries. With `with_slack`, the bounds of `one` are widened further than `other`
@@ -124,7 +124,7 @@ impl BrinLayout {
     ///
     /// # Errors
     /// `XX002` for a corrupted summary.
-    pub fn unite(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
+    pub fn merge_summaries(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
         let mut out = Vec::with_capacity(one.len());
         for ((a, b), &class) in self.read(one)?.into_iter().zip(self.read(other)?).zip(&self.classes) {
             let (min, max) = (a.min.min(b.min), a.max.max(b.max));
@@ -136,15 +136,19 @@ impl BrinLayout {
                 _ if a.min > a.max || b.min > b.max => detail.extend(b.detail),
                 _ if a.detail.is_empty() || b.detail.is_empty() => detail.clear(),
                 BrinClass::Intervals(most) => {
-                    detail = merged(a.detail, b.detail, most.min(self.detail_bytes() / (2 * BOUND_BYTES)))
+                    detail = merge_intervals(
+                        a.detail,
+                        b.detail,
+                        most.min(self.max_detail_bytes() / (2 * BOUND_BYTES)),
+                    )
                 }
                 BrinClass::Bloom(..) if detail.len() == b.detail.len() => {
                     detail.iter_mut().zip(b.detail).for_each(|(a, b)| *a |= b)
                 }
-                BrinClass::Inclusion(class) => class.unite(&mut detail, b.detail),
+                BrinClass::Inclusion(class) => class.union_with(&mut detail, b.detail),
                 _ => detail.clear(),
             }
-            Summary { has_nulls: a.has_nulls || b.has_nulls, min, max, detail: self.fitting(&detail) }
+            Summary { has_nulls: a.has_nulls || b.has_nulls, min, max, detail: self.detail_if_fits(&detail) }
                 .write(class, &mut out);
         }
         Ok(out)
@@ -156,20 +160,20 @@ impl BrinLayout {
     /// `XX002` for a corrupted summary.
     pub fn may_match(&self, summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
         let columns = self.read(summary)?;
-        Ok(tests.iter().all(|(at, test)| columns[*at].may_have(self.classes[*at], test)))
+        Ok(tests.iter().all(|(at, test)| columns[*at].may_contain(self.classes[*at], test)))
     }
 
-    fn detail_bytes(&self) -> usize {
-        ENTRY_BYTES / self.classes.len() - HEAD_BYTES - 2
+    fn max_detail_bytes(&self) -> usize {
+        ENTRY_BYTES / self.classes.len() - HEADER_BYTES - 2
     }
 
-    fn fitting<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
-        if detail.len() <= self.detail_bytes() { detail } else { &[] }
+    fn detail_if_fits<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
+        if detail.len() <= self.max_detail_bytes() { detail } else { &[] }
     }
 
     fn read<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<Summary<'a>>> {
         let columns = self.classes.iter().map(|class| {
-            let head = bytes.split_off(..HEAD_BYTES)?;
+            let head = bytes.split_off(..HEADER_BYTES)?;
             let len = match class {
                 BrinClass::MinMax => 0,
                 _ => u16::from_be_bytes(*bytes.split_off(..2)?.first_chunk()?),
@@ -184,7 +188,7 @@ impl BrinLayout {
         });
         columns
             .collect::<Option<_>>()
-            .ok_or_else(|| PgError::damaged_index("a summary of a BRIN index is damaged"))
+            .ok_or_else(|| PgError::index_corrupted("a summary of a BRIN index is damaged"))
     }
 }
 
@@ -201,11 +205,11 @@ fn intervals(detail: &[u8]) -> impl Iterator<Item = [u128; 2]> {
 }
 
 /// Merges two lists of intervals, closing the narrowest gaps until at most `max_intervals` are left.
-fn merged(one: &[u8], other: &[u8], most: usize) -> Vec<u8> {
+fn merge_intervals(one: &[u8], other: &[u8], max_intervals: usize) -> Vec<u8> {
     let mut all = Vec::from_iter(intervals(one).chain(intervals(other)));
     all.sort_unstable();
     while let Some((gap, at)) = (1..all.len()).map(|at| (all[at][0].saturating_sub(all[at - 1][1]), at)).min()
-        && (gap == 0 || all.len() > most)
+        && (gap == 0 || all.len() > max_intervals)
     {
         all[at - 1][1] = all.remove(at)[1].max(all[at - 1][1]);
     }

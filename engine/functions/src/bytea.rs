@@ -19,12 +19,12 @@ pub(crate) static BYTEA_IO: TypeIo = TypeIo {
         let bytes = datum.as_bytes()?;
         match env.settings().bytea_output {
             ByteaOutput::Hex => {
-                crate::memory::claim(2 * bytes.len())?;
+                crate::memory::check_allocation(2 * bytes.len())?;
                 out.extend_from_slice(b"\\x");
                 hex_encode(bytes, out);
             }
             ByteaOutput::Escape => {
-                crate::memory::reserve_copies(bytes.len())?;
+                crate::memory::reserve_for_copies(bytes.len())?;
                 write_escaped(bytes, out);
             }
         }
@@ -86,7 +86,7 @@ fn write_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-fn difference(a: &[u8], b: &[u8]) -> i32 {
+fn compare_bytes(a: &[u8], b: &[u8]) -> i32 {
     match a.iter().zip(b).find(|(x, y)| x != y) {
         Some((x, y)) => i32::from(*x) - i32::from(*y),
         None => a.len().cmp(&b.len()) as i32,
@@ -94,7 +94,7 @@ fn difference(a: &[u8], b: &[u8]) -> i32 {
 }
 
 fn concat(a: &[u8], b: &[u8]) -> PgResult<Vec<u8>> {
-    crate::limits::claim_string(a.len() + b.len() + 4)?;
+    crate::limits::reserve_for_string(a.len() + b.len() + 4)?;
     Ok([a, b].concat())
 }
 
@@ -247,7 +247,7 @@ fn from_integer<const TYPE: crate::Oid>(ctx: &crate::CallContext<'_>, value: &Da
 }
 
 /// Pads `bytes` with zeros on the left to `BYTES` bytes. Fails if it is longer.
-fn widened<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; BYTES]> {
+fn zero_extend<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; BYTES]> {
     let start = BYTES.checked_sub(bytes.len()).ok_or_else(|| crate::integer::ops::out_of_range(type_name))?;
     let mut all = [0; BYTES];
     all[start..].copy_from_slice(bytes);
@@ -255,15 +255,15 @@ fn widened<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; B
 }
 
 fn to_int2(bytes: &[u8]) -> PgResult<i16> {
-    widened(bytes, "smallint").map(i16::from_be_bytes)
+    zero_extend(bytes, "smallint").map(i16::from_be_bytes)
 }
 
 fn to_int4(bytes: &[u8]) -> PgResult<i32> {
-    widened(bytes, "integer").map(i32::from_be_bytes)
+    zero_extend(bytes, "integer").map(i32::from_be_bytes)
 }
 
 fn to_int8(bytes: &[u8]) -> PgResult<i64> {
-    widened(bytes, "bigint").map(i64::from_be_bytes)
+    zero_extend(bytes, "bigint").map(i64::from_be_bytes)
 }
 
 fn reverse(bytes: &[u8]) -> Vec<u8> {
@@ -304,7 +304,7 @@ builtins! {
     "byteale" = le: (in_place, 0 1);
     "byteagt" = gt: (in_place, 0 1);
     "byteage" = ge: (in_place, 0 1);
-    "byteacmp" = difference: (in_place, 0 1);
+    "byteacmp" = compare_bytes: (in_place, 0 1);
     "byteacat" = concat: (in_place, 0 1);
     "byteaoctetlen" = length: (in_place, 0);
     "bytea_substr" = substr: (in_place, 0 1 2);

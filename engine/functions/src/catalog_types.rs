@@ -33,10 +33,10 @@ macro_rules! stored_text {
 /// I/O functions of `aclitem`. The datum is the text form with role OIDs instead of names, so that renaming a role
 /// rewrites nothing.
 pub(crate) static ACLITEM_IO: TypeIo = TypeIo {
-    input: |text, _, env| acl_item(text, env).map(Datum::text),
-    output: |datum, env, out| acl_text(datum.as_str()?, env, out),
-    recv: |_, _, _| Err(no_binary("input", "aclitem")),
-    send: |_, _, _| Err(no_binary("output", "aclitem")),
+    input: |text, _, env| parse_acl_item(text, env).map(Datum::text),
+    output: |datum, env, out| write_acl_item(datum.as_str()?, env, out),
+    recv: |_, _, _| Err(no_binary_io_error("input", "aclitem")),
+    send: |_, _, _| Err(no_binary_io_error("output", "aclitem")),
 };
 
 /// I/O functions of `pg_node_tree`, which in Redoubt holds SQL text.
@@ -53,13 +53,13 @@ pub(crate) static MCV_LIST_IO: TypeIo = TypeIo {
 };
 
 #[cold]
-fn no_binary(direction: &str, name: &str) -> PgError {
+fn no_binary_io_error(direction: &str, name: &str) -> PgError {
     let message = format!("no binary {direction} function available for type {name}");
     PgError::new(code::UNDEFINED_FUNCTION, message)
 }
 
 /// The privilege letters, in canonical order.
-const LETTERS: &str = "arwdDxtXUCTcsAm";
+const PRIVILEGE_LETTERS: &str = "arwdDxtXUCTcsAm";
 /// The bootstrap superuser, who initially owns all objects and is the default grantor.
 const BOOTSTRAP_SUPERUSER: Oid = 10;
 
@@ -68,15 +68,15 @@ fn syntax_error(message: &str) -> PgError {
 }
 
 /// Reads `[group|user] grantee=privileges[/grantor]` into the stored form (PostgreSQL's aclparse).
-fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
-    let (mut grantee, mut rest) = identifier(text)?;
+fn parse_acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
+    let (mut grantee, mut rest) = parse_identifier(text)?;
     if !rest.starts_with('=') && !grantee.is_empty() {
         // A keyword may precede the name.
         if grantee != "group" && grantee != "user" {
             return Err(syntax_error(&format!("unrecognized key word: \"{grantee}\""))
                 .hint("ACL key word must be \"group\" or \"user\"."));
         }
-        (grantee, rest) = identifier(rest)?;
+        (grantee, rest) = parse_identifier(rest)?;
         if grantee.is_empty() {
             return Err(
                 syntax_error("missing name").hint("A name must follow the \"group\" or \"user\" key word.")
@@ -86,13 +86,14 @@ fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     let letters = rest.strip_prefix('=').ok_or_else(|| syntax_error("missing \"=\" sign"))?;
     let end = letters.find(|c: char| !c.is_ascii_alphabetic() && c != '*').unwrap_or(letters.len());
     let (letters, rest) = letters.split_at(end);
-    if letters.chars().any(|c| c != '*' && !LETTERS.contains(c)) {
-        let listed = Behavior::MaintainPrivilege.choose(LETTERS, LETTERS.trim_end_matches('m'));
+    if letters.chars().any(|c| c != '*' && !PRIVILEGE_LETTERS.contains(c)) {
+        let listed =
+            Behavior::MaintainPrivilege.choose(PRIVILEGE_LETTERS, PRIVILEGE_LETTERS.trim_end_matches('m'));
         return Err(syntax_error(&format!("invalid mode character: must be one of \"{listed}\"")));
     }
     let (grantor, rest) = match rest.strip_prefix('/') {
         Some(rest) => {
-            let (name, rest) = identifier(rest)?;
+            let (name, rest) = parse_identifier(rest)?;
             if name.is_empty() {
                 return Err(syntax_error("a name must follow the \"/\" sign"));
             }
@@ -108,13 +109,13 @@ fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
         return Err(syntax_error("extra garbage at the end of the ACL specification"));
     }
     let grantee = if grantee.is_empty() { String::new() } else { role(&grantee, env)?.to_string() };
-    Ok(format!("{grantee}={}/{grantor}", in_order(letters)))
+    Ok(format!("{grantee}={}/{grantor}", normalize_privileges(letters)))
 }
 
 /// Returns the privilege letters without duplicates, in the order of [`PRIVILEGE_LETTERS`].
-fn in_order(letters: &str) -> String {
+fn normalize_privileges(letters: &str) -> String {
     let mut out = String::new();
-    for letter in LETTERS.chars() {
+    for letter in PRIVILEGE_LETTERS.chars() {
         let Some(_) = letters.find(letter) else { continue };
         out.push(letter);
         let starred = letters.char_indices().any(|(at, c)| c == letter && letters[at + 1..].starts_with('*'));
@@ -126,7 +127,7 @@ fn in_order(letters: &str) -> String {
 }
 
 /// Parses a quoted or unquoted name. Returns it and the remaining text.
-fn identifier(text: &str) -> PgResult<(String, &str)> {
+fn parse_identifier(text: &str) -> PgResult<(String, &str)> {
     const MAX_BYTES: usize = 63;
     let text = text.trim_start();
     let mut name = String::new();
@@ -164,7 +165,7 @@ fn role(name: &str, env: &dyn Env) -> PgResult<Oid> {
 }
 
 /// Writes a stored `aclitem` as text, replacing role OIDs with names.
-fn acl_text(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+fn write_acl_item(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
     let (letters, grantor) = rest.split_once('/').ok_or_else(damaged)?;
@@ -187,7 +188,7 @@ pub(crate) fn acl_sum(stored: &str) -> PgResult<u32> {
     let mut privileges = 0_u32;
     let mut last = 0;
     for letter in letters.chars() {
-        last = match LETTERS.find(letter) {
+        last = match PRIVILEGE_LETTERS.find(letter) {
             Some(bit) => 1 << bit,
             None => last << 16,
         };
@@ -221,9 +222,9 @@ mod tests {
 
     /// Expectations taken from PostgreSQL 15.18.
     #[test]
-    fn malformed_items_are_refused() {
+    fn malformed_items_are_rejected() {
         let check = |text: &str, expect: &str| {
-            let error = acl_item(text, &PlainEnv::default()).expect_err(text);
+            let error = parse_acl_item(text, &PlainEnv::default()).expect_err(text);
             assert_eq!(error.message(), expect, "{text}");
         };
         check("x y", "unrecognized key word: \"x\"");
@@ -234,15 +235,15 @@ mod tests {
 
     /// Expectations taken from PostgreSQL 15.18.
     #[test]
-    fn sums_of_items() {
+    fn acl_hash_sums_match_postgres() {
         for (stored, expect) in [("=r/10", 12), ("10=ar*w/10", 131_099), ("=/10", 10)] {
             assert_eq!(acl_sum(stored).unwrap(), expect, "{stored}");
         }
     }
 
     #[test]
-    fn privileges_come_in_order() {
-        assert_eq!(in_order("wr*a"), "ar*w");
-        assert_eq!(in_order(""), "");
+    fn privileges_are_sorted() {
+        assert_eq!(normalize_privileges("wr*a"), "ar*w");
+        assert_eq!(normalize_privileges(""), "");
     }
 }

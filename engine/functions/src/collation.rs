@@ -14,11 +14,11 @@ pub(crate) mod search;
 
 pub use collator::{Collator, Version};
 pub use locale::{builtin_locale, language_tag};
-pub use nested_domains::{nests_loose_domain, without_loose_parts};
-pub use ops::{greatest, least, stand_in_call};
+pub use nested_domains::{contains_loose_domain, normalize_nested_domains};
+pub use ops::{collated_form_call, greatest, least};
 
 use crate::text::bpchar_key;
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::is_built_in;
@@ -70,7 +70,7 @@ pub struct Collation {
     #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
     /// Which characters are letters.
-    pub letters: Letters,
+    pub letters: CtypeRules,
     /// Whether full case mapping applies, which may change the length and depend on neighboring characters (`ß`, final
     /// sigma).
     full_case: bool,
@@ -84,7 +84,7 @@ impl Collation {
     /// `"C"`.
     pub const C: Collation = Collation {
         collator: None,
-        letters: Letters::Ascii,
+        letters: CtypeRules::Ascii,
         full_case: false,
         turkic: false,
         is_builtin: false,
@@ -97,7 +97,7 @@ impl Collation {
     }
 
     /// Returns the collator, if it also applies to `citext` and `jsonb`.
-    pub fn for_all_types(self) -> Option<&'static Collator> {
+    pub fn all_types_collator(self) -> Option<&'static Collator> {
         self.collator.filter(|collator| collator.orders_all_types)
     }
 
@@ -110,7 +110,7 @@ impl Collation {
         }
     }
 
-    pub(crate) fn of_call(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Collation> {
+    pub(crate) fn for_call(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Collation> {
         if ctx.collation == INDETERMINATE {
             Err(indeterminate(purpose))
         } else {
@@ -119,36 +119,36 @@ impl Collation {
     }
 
     /// Whether the ASCII case rules, which are the fastest, give the right result for this text.
-    pub(crate) fn is_ascii_for(self, text: &str) -> bool {
-        self.letters == Letters::Ascii || !self.turkic && text.is_ascii()
+    pub(crate) fn can_use_ascii_case(self, text: &str) -> bool {
+        self.letters == CtypeRules::Ascii || !self.turkic && text.is_ascii()
     }
 
     pub(crate) fn lower(self, text: &str) -> String {
-        if self.is_ascii_for(text) {
+        if self.can_use_ascii_case(text) {
             return text.to_ascii_lowercase();
         }
         let text = if self.turkic { &text.replace('I', "ı").replace('İ', "i") } else { text };
         if self.full_case {
-            self.letters.map_known(text, str::to_lowercase)
+            self.letters.map_case(text, str::to_lowercase)
         } else {
             self.letters.lower_text(text)
         }
     }
 
     pub(crate) fn upper(self, text: &str) -> String {
-        if self.is_ascii_for(text) {
+        if self.can_use_ascii_case(text) {
             return text.to_ascii_uppercase();
         }
         let text = if self.turkic { &text.replace('i', "İ") } else { text };
         if self.full_case {
-            self.letters.map_known(text, str::to_uppercase)
+            self.letters.map_case(text, str::to_uppercase)
         } else {
             self.letters.upper_text(text)
         }
     }
 
     /// Converts one character to upper or lower case.
-    pub(crate) fn in_case(self, c: char, upper: bool) -> char {
+    pub(crate) fn convert_case(self, c: char, upper: bool) -> char {
         match (c, upper) {
             ('i', true) if self.turkic => 'İ',
             ('I', false) if self.turkic => 'ı',
@@ -188,7 +188,7 @@ pub fn for_values(env: &dyn Env, mut type_oid: Oid, collation: Oid) -> PgResult<
 
 /// The collator of the strings in `jsonb`.
 pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
-    Ok(env.collation(DEFAULT)?.for_all_types())
+    Ok(env.collation(DEFAULT)?.all_types_collator())
 }
 
 /// Returns the collator that equality tests must use. Only nondeterministic collations need one.
@@ -228,7 +228,7 @@ pub struct ValueOrder {
 }
 
 /// Finds the collator of a row's field by the field's collation.
-type OfField<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>>;
+type FieldCollatorFn<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>>;
 
 impl ValueOrder {
     /// Returns the ordering of a type that compares strings by code point.
@@ -245,7 +245,7 @@ impl ValueOrder {
                 collator.compare(self.unpadded(a), self.unpadded(b))
             }
             (Some(collator), Datum::Jsonb(a), Datum::Jsonb(b)) if collator.orders_all_types => {
-                a.compare_under(b, Some(collator))
+                a.compare_collated(b, Some(collator))
             }
             (Some(collator), ..)
                 if collator.orders_all_types
@@ -253,7 +253,7 @@ impl ValueOrder {
             {
                 collator.compare(a, b)
             }
-            _ => compare::cmp(self.type_oid, &self.stand_in(a), &self.stand_in(b)),
+            _ => compare::cmp(self.type_oid, &self.collated_form(a), &self.collated_form(b)),
         }
     }
 
@@ -286,21 +286,21 @@ impl ValueOrder {
     /// # Errors
     /// As [`for_order`].
     #[inline]
-    pub fn hashed_in<'v>(self, env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
+    pub fn hashable_form<'v>(self, env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
         if self.collator.is_none() && !is_nested(value) {
             return Ok(Cow::Borrowed(value));
         }
-        self.replaced(Some(env), value, &|collation| for_equality(env, collation))
+        self.replace_with_sort_keys(Some(env), value, &|collation| for_equality(env, collation))
     }
 
     /// Returns the collated form of a value, with its strings replaced by sort keys. Comparing collated forms without a
     /// collator gives this ordering.
     #[inline]
-    pub fn stand_in(self, value: &Datum) -> Cow<'_, Datum> {
+    pub fn collated_form(self, value: &Datum) -> Cow<'_, Datum> {
         if self.collator.is_none() {
             return Cow::Borrowed(value);
         }
-        self.replaced(None, value, &|_| Ok(self.collator)).expect("nothing is looked up")
+        self.replace_with_sort_keys(None, value, &|_| Ok(self.collator)).expect("nothing is looked up")
     }
 
     /// Like [`key::decode`], for the key of a collated form under a deterministic collator.
@@ -312,7 +312,7 @@ impl ValueOrder {
         let Datum::Bytea(sort_key) = key::decode(types::BYTEA, descending, bytes)? else {
             return Ok(Datum::Null);
         };
-        collator.read_key(&sort_key).map(Datum::text).ok_or_else(key::damaged)
+        collator.read_key(&sort_key).map(Datum::text).ok_or_else(key::corrupted_key_error)
     }
 
     pub(crate) fn unpadded(self, text: &str) -> &str {
@@ -324,18 +324,18 @@ impl ValueOrder {
         env: &dyn Env,
         a: &Datum,
         b: &Datum,
-        of_field: OfField<'_>,
+        of_field: FieldCollatorFn<'_>,
     ) -> PgResult<Ordering> {
         match (a, b) {
             (Datum::Record(a), Datum::Record(b)) => {
-                let (of_a, of_b) = (declared(env, a), declared(env, b));
+                let (of_a, of_b) = (declared_desc(env, a), declared_desc(env, b));
                 for (at, ((left, x), (right, y))) in
                     live_fields(&of_a, a).zip(live_fields(&of_b, b)).enumerate()
                 {
-                    if !have_one_form(x, y) {
+                    if !have_same_representation(x, y) {
                         return Err(dissimilar_columns(env, [left.type_oid, right.type_oid], at + 1));
                     }
-                    let collator = of_fields(left, right, of_field)?;
+                    let collator = common_field_collator(left, right, of_field)?;
                     let order = ValueOrder { type_oid: left.type_oid, collator }
                         .compare_nested(env, x, y, of_field)?;
                     if order.is_ne() {
@@ -344,7 +344,7 @@ impl ValueOrder {
                 }
                 Ok(live_fields(&of_a, a).count().cmp(&live_fields(&of_b, b).count()))
             }
-            (Datum::Array(a), Datum::Array(b)) if compare::are_unlike(a, b) => {
+            (Datum::Array(a), Datum::Array(b)) if compare::have_incomparable_elements(a, b) => {
                 Err(PgError::new(code::DATATYPE_MISMATCH, "cannot compare arrays of different element types"))
             }
             (Datum::Array(a), Datum::Array(b)) if self.type_oid != types::OIDVECTOR => {
@@ -360,27 +360,27 @@ impl ValueOrder {
                 Ok(a.elems.len().cmp(&b.elems.len()).then(shapes))
             }
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
-                Ok(self.of_part(env)?.compare(a, b))
+                Ok(self.for_component(env)?.compare(a, b))
             }
-            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_under(b, for_jsonb(env)?)),
+            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_collated(b, for_jsonb(env)?)),
             _ => Ok(self.compare(a, b)),
         }
     }
 
     /// Builds the collated form of a value. The value is borrowed, not copied, if nothing in it changes.
-    fn replaced<'v>(
+    fn replace_with_sort_keys<'v>(
         self,
         env: Option<&dyn Env>,
         value: &'v Datum,
-        of_field: OfField<'_>,
+        of_field: FieldCollatorFn<'_>,
     ) -> PgResult<Cow<'v, Datum>> {
         let new = match (value, self.collator) {
             (Datum::Text(text), _)
                 if let Some(env) = env
                     && text.ends_with(' ')
-                    && self.of_part(env)? != self =>
+                    && self.for_component(env)? != self =>
             {
-                Some(self.stand_in(&Datum::text(bpchar_key(text))).into_owned())
+                Some(self.collated_form(&Datum::text(bpchar_key(text))).into_owned())
             }
             (Datum::Text(text), Some(collator)) => {
                 Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
@@ -403,7 +403,7 @@ impl ValueOrder {
                 let mut new = None;
                 for (at, element) in array.elems.iter().enumerate() {
                     let order = ValueOrder { type_oid: array.elem_type, ..self };
-                    if let Cow::Owned(key) = order.replaced(env, element, of_field)? {
+                    if let Cow::Owned(key) = order.replace_with_sort_keys(env, element, of_field)? {
                         new.get_or_insert_with(|| ArrayValue::clone(array)).elems[at] = key;
                     }
                 }
@@ -411,16 +411,16 @@ impl ValueOrder {
             }
             (Datum::Record(record), _) => {
                 let mut new = None;
-                let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared(env, record));
+                let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared_desc(env, record));
                 let fields = desc.attrs.iter().zip(&record.fields).enumerate();
                 for (live, (at, (attr, field))) in fields.filter(|(_, (attr, _))| !attr.dropped).enumerate() {
                     let collator = if env.is_some() {
                         of_field(attr.collation)?
                     } else {
-                        self.collator.and_then(|collator| collator.of_field(live))
+                        self.collator.and_then(|collator| collator.for_field(live))
                     };
                     let order = ValueOrder { type_oid: attr.type_oid, collator };
-                    if let Cow::Owned(key) = order.replaced(env, field, of_field)? {
+                    if let Cow::Owned(key) = order.replace_with_sort_keys(env, field, of_field)? {
                         new.get_or_insert_with(|| RecordValue::clone(record)).fields[at] = key;
                     }
                 }
@@ -433,10 +433,10 @@ impl ValueOrder {
 }
 
 /// Returns the collator for comparing two row fields with each other.
-pub(crate) fn of_fields(
+pub(crate) fn common_field_collator(
     a: &crate::Attribute,
     b: &crate::Attribute,
-    find: OfField<'_>,
+    find: FieldCollatorFn<'_>,
 ) -> PgResult<Option<&'static Collator>> {
     match (a.collation, b.collation) {
         (0 | DEFAULT, other) | (other, 0 | DEFAULT) if other != 0 => find(other),
@@ -457,7 +457,7 @@ pub(crate) fn dissimilar_columns(env: &dyn Env, types: [Oid; 2], column: usize) 
     }
 }
 
-fn have_one_form(a: &Datum, b: &Datum) -> bool {
+fn have_same_representation(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Null, _) | (_, Datum::Null) => true,
         (Datum::Range(a), Datum::Range(b)) | (Datum::Multirange(a), Datum::Multirange(b)) => {
@@ -478,7 +478,7 @@ fn is_nested(value: &Datum) -> bool {
 }
 
 /// Returns a row's fields as its type declares them, because a stored row does not include their collations.
-pub(crate) fn declared<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
+pub(crate) fn declared_desc<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
     let of_type =
         (record.type_oid != types::RECORD).then(|| env.composite_desc(record.type_oid).ok()).flatten();
     of_type.filter(|desc| desc.len() >= record.fields.len()).map_or(Cow::Borrowed(&record.desc), Cow::Owned)
@@ -494,12 +494,13 @@ fn live_fields<'r>(
 impl CallContext<'_> {
     /// Returns the ordering of a type's values under the call's collation.
     pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        ValueOrder { type_oid, collator: for_values(self.env, type_oid, self.collation)? }.of_part(self.env)
+        ValueOrder { type_oid, collator: for_values(self.env, type_oid, self.collation)? }
+            .for_component(self.env)
     }
 
     /// Like [`CallContext::order`], for callers that only test equality.
     #[inline]
     pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.of_part(self.env)
+        ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.for_component(self.env)
     }
 }

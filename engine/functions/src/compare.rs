@@ -59,13 +59,15 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Jsonb(a), Datum::Jsonb(b)) => a.compare(b),
         // These types have no ordering in SQL, but the planner tests whether two constants are identical.
         (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_string().cmp(&b.to_string()),
-        (Datum::Geometry(a), Datum::Geometry(b)) => a.identity().cmp(&b.identity()),
+        (Datum::Geometry(a), Datum::Geometry(b)) => a.bitwise_key().cmp(&b.bitwise_key()),
         (Datum::TsVector(a), Datum::TsVector(b)) => a.order(b),
         (Datum::TsQuery(a), Datum::TsQuery(b)) => a.order(b),
         (Datum::Array(a), Datum::Array(b)) if type_oid == types::OIDVECTOR => {
             a.elems.len().cmp(&b.elems.len()).then_with(|| cmp_elems(types::OID, &a.elems, &b.elems))
         }
-        (Datum::Array(a), Datum::Array(b)) if are_unlike(a, b) => a.elem_type.cmp(&b.elem_type),
+        (Datum::Array(a), Datum::Array(b)) if have_incomparable_elements(a, b) => {
+            a.elem_type.cmp(&b.elem_type)
+        }
         (Datum::Array(a), Datum::Array(b)) => {
             cmp_elems(a.elem_type, &a.elems, &b.elems).then_with(|| cmp_shapes(a, b))
         }
@@ -147,7 +149,7 @@ pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
 
 /// Whether the elements of one array cannot be compared with those of the other, as can happen in the `anyarray`
 /// columns of statistics.
-pub(crate) fn are_unlike(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
+pub(crate) fn have_incomparable_elements(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
     let have_one_form = || match [a, b].map(|array| array.elems.iter().find(|elem| !elem.is_null())) {
         [Some(Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_)), Some(_)] => false,
         [Some(a), Some(b)] => std::mem::discriminant(a) == std::mem::discriminant(b),
@@ -212,7 +214,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
     match datum {
         Datum::Null => state.write_u8(0xFF),
         Datum::Void => {}
-        Datum::Unread(_) | Datum::Table(_) => panic!("a value of kind {} has no hash", datum.kind()),
+        Datum::Toasted(_) | Datum::Table(_) => panic!("a value of kind {} has no hash", datum.kind()),
         Datum::Bool(value) => state.write_u8(u8::from(*value)),
         Datum::Char(value) => state.write_u8(*value),
         Datum::Int2(value) => state.write_i64(i64::from(*value)),
@@ -230,7 +232,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Uuid(value) => state.write(value),
         Datum::Macaddr(value) => state.write(value),
         Datum::Macaddr8(value) => state.write(value),
-        Datum::Inet(value) => state.write_u64(value.hash(crate::hash::Width::Long(0))),
+        Datum::Inet(value) => state.write_u64(value.hash(crate::hash::HashWidth::Long(0))),
         Datum::Enum(value) => state.write_u32(value.oid),
         Datum::Numeric(value) => value.hash(state),
         Datum::Text(value) if type_oid == types::BPCHAR => bpchar_key(value).hash(state),
@@ -240,7 +242,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Bit(value) => value.hash(state),
         Datum::TsVector(value) => value.key().hash(state),
         Datum::TsQuery(value) => value.key().hash(state),
-        Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::Width::Long(0))),
+        Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::HashWidth::Long(0))),
         // These types have no hashable equality.
         Datum::JsonPath(_) | Datum::Geometry(_) => {}
         Datum::Range(value) | Datum::Multirange(value) => crate::range::hash(value, state),

@@ -117,11 +117,11 @@ pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
     let mut count = 1usize;
     for dim in dims {
         if dim.len < 0 {
-            return Err(size_limit());
+            return Err(array_size_error());
         }
         count = count.saturating_mul(dim.len as usize);
         if count > MAX_ARRAY_SIZE {
-            return Err(size_limit());
+            return Err(array_size_error());
         }
         if dim.lower.checked_add(dim.len).is_none() {
             return Err(PgError::new(
@@ -142,7 +142,7 @@ pub(crate) fn too_many_dimensions(found: usize) -> PgError {
 }
 
 /// `54000` for too many elements.
-pub(crate) fn size_limit() -> PgError {
+pub(crate) fn array_size_error() -> PgError {
     PgError::new(
         code::PROGRAM_LIMIT_EXCEEDED,
         format!("array size exceeds the maximum allowed ({MAX_ARRAY_SIZE})"),

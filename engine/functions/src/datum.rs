@@ -97,7 +97,7 @@ pub enum Datum {
     },
     /// A TOASTed value of any type that has not been fetched from its table yet. All that is known is that it is not
     /// NULL. The executor only carries it in its slots, and fetches it before any function or client sees it.
-    Unread(UnreadValue),
+    Toasted(ToastPointer),
     /// A trigger's transition table, passed as a query parameter. Only the executor's scan node reads its contents.
     Table(Arc<dyn TableValue>),
 }
@@ -110,7 +110,7 @@ pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
 
 /// The location of a TOASTed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnreadValue {
+pub struct ToastPointer {
     /// The storage number of the value's table. It changes when the table is rewritten.
     pub storage: u32,
     /// The stored length of the value, after compression.
@@ -179,7 +179,7 @@ impl Datum {
     /// memory.
     #[inline(always)]
     pub fn set(&mut self, value: Datum) {
-        if !self.owns_nothing() {
+        if !self.is_inline() {
             self.release();
         }
         std::mem::forget(std::mem::replace(self, value));
@@ -212,7 +212,7 @@ impl Datum {
     /// Whether the datum owns no heap memory. These variants are declared first, so the test compiles to one
     /// comparison.
     #[inline(always)]
-    fn owns_nothing(&self) -> bool {
+    fn is_inline(&self) -> bool {
         matches!(
             self,
             Datum::Null
@@ -257,22 +257,24 @@ impl Datum {
     #[inline]
     pub fn payload_bytes(&self) -> usize {
         /// The overhead of the reference counts and the allocator.
-        const SHARED: usize = 24;
+        const ARC_OVERHEAD_BYTES: usize = 24;
         match self {
-            Datum::Numeric(value) => SHARED + size_of::<Numeric>() + value.heap_bytes(),
-            Datum::Text(value) => SHARED + value.len(),
-            Datum::Bytea(value) | Datum::Extension { bytes: value, .. } => SHARED + value.len(),
-            Datum::Bit(value) => SHARED + size_of::<BitString>() + value.bytes.len(),
-            Datum::Array(value) => SHARED + size_of::<ArrayValue>() + nested_bytes(&value.elems),
-            Datum::Record(value) => SHARED + size_of::<RecordValue>() + nested_bytes(&value.fields),
-            Datum::Range(value) | Datum::Multirange(value) => {
-                SHARED + size_of::<RangeValue>() + value.payload_bytes()
+            Datum::Numeric(value) => ARC_OVERHEAD_BYTES + size_of::<Numeric>() + value.heap_bytes(),
+            Datum::Text(value) => ARC_OVERHEAD_BYTES + value.len(),
+            Datum::Bytea(value) | Datum::Extension { bytes: value, .. } => ARC_OVERHEAD_BYTES + value.len(),
+            Datum::Bit(value) => ARC_OVERHEAD_BYTES + size_of::<BitString>() + value.bytes.len(),
+            Datum::Array(value) => ARC_OVERHEAD_BYTES + size_of::<ArrayValue>() + nested_bytes(&value.elems),
+            Datum::Record(value) => {
+                ARC_OVERHEAD_BYTES + size_of::<RecordValue>() + nested_bytes(&value.fields)
             }
-            Datum::Jsonb(value) => SHARED + value.held_bytes(),
-            Datum::Geometry(value) => SHARED + geometry_bytes(value),
-            Datum::TsVector(value) => SHARED + vector_bytes(value),
-            Datum::TsQuery(value) => SHARED + value.count() * TREE_NODE_BYTES,
-            Datum::JsonPath(value) => SHARED + path_bytes(value),
+            Datum::Range(value) | Datum::Multirange(value) => {
+                ARC_OVERHEAD_BYTES + size_of::<RangeValue>() + value.payload_bytes()
+            }
+            Datum::Jsonb(value) => ARC_OVERHEAD_BYTES + value.original_form_bytes(),
+            Datum::Geometry(value) => ARC_OVERHEAD_BYTES + geometry_bytes(value),
+            Datum::TsVector(value) => ARC_OVERHEAD_BYTES + vector_bytes(value),
+            Datum::TsQuery(value) => ARC_OVERHEAD_BYTES + value.count() * TREE_NODE_BYTES,
+            Datum::JsonPath(value) => ARC_OVERHEAD_BYTES + path_bytes(value),
             _ => 0,
         }
     }
@@ -282,7 +284,7 @@ impl Datum {
         match self {
             Datum::Null => "null",
             Datum::Void => "void",
-            Datum::Unread(_) => "unread",
+            Datum::Toasted(_) => "unread",
             Datum::Table(_) => "table",
             Datum::Bool(_) => "bool",
             Datum::Char(_) => "\"char\"",

@@ -144,8 +144,8 @@ pub trait Env {
     fn settings(&self) -> Arc<Settings>;
 
     /// Whether the session's `redoubt.strict` setting turns this leniency into an error.
-    fn refuses(&self, leniency: Leniency) -> bool {
-        leniency.is_refused(false)
+    fn rejects(&self, leniency: Leniency) -> bool {
+        leniency.is_rejected(false)
     }
 
     /// The start time of the transaction, in microseconds since 2000-01-01 UTC.
@@ -372,7 +372,12 @@ pub trait Env {
     ///
     /// # Errors
     /// Fails if the function fails, and with `XX000` if there is no session.
-    fn call_upper(&self, function: &dyn Any, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    fn call_session_function(
+        &self,
+        function: &dyn Any,
+        context: &CallContext<'_>,
+        args: &[Datum],
+    ) -> PgResult<Datum> {
         let _ = (function, context, args);
         Err(PgError::internal("a function of the session was called outside of one"))
     }
@@ -381,7 +386,7 @@ pub trait Env {
     ///
     /// # Errors
     /// As [`Env::call_session_function`].
-    fn call_upper_set(
+    fn call_session_srf(
         &self,
         function: &dyn Any,
         context: &CallContext<'_>,

@@ -11,8 +11,8 @@ pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::regex::outline::{Outline, regex_outlines};
 pub use crate::regex::regex_is_match;
-pub use crate::text::unicode::Letters;
-pub use planning::{AnalyzeFn, Implied, Operand, SUMMARY_KIND, SelectivityFn, SupportFn};
+pub use crate::text::unicode::CtypeRules;
+pub use planning::{AnalyzeFn, ImpliedCondition, Operand, SUMMARY_KIND, SelectivityFn, SupportFn};
 pub use statement_cache::{StatementCache, cached};
 
 use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
@@ -21,7 +21,7 @@ use std::sync::OnceLock;
 
 /// The implementation that an extension's symbol resolves to.
 #[derive(Clone, Copy)]
-pub enum Code {
+pub enum ExtensionSymbol {
     /// A scalar function.
     Scalar(ScalarFn),
     /// A set-returning function.
@@ -140,15 +140,15 @@ impl PartialEq for ExtensionType {
 
 impl Eq for ExtensionType {}
 
-static LOOKUP: OnceLock<fn(&str) -> Option<Code>> = OnceLock::new();
+static LOOKUP: OnceLock<fn(&str) -> Option<ExtensionSymbol>> = OnceLock::new();
 
 /// Registers the function that looks up extension symbols. Calls after the first have no effect.
-pub fn register(lookup: fn(&str) -> Option<Code>) {
+pub fn register(lookup: fn(&str) -> Option<ExtensionSymbol>) {
     LOOKUP.get_or_init(|| lookup);
 }
 
 /// Looks up an extension's implementation by its symbol.
-pub fn code(symbol: &str) -> Option<Code> {
+pub fn lookup_symbol(symbol: &str) -> Option<ExtensionSymbol> {
     LOOKUP.get()?(symbol)
 }
 
@@ -159,7 +159,7 @@ impl Datum {
     /// # Errors
     /// Fails if the value exceeds the maximum size.
     pub fn extension(key: &[u8], rest: &[u8]) -> PgResult<Datum> {
-        crate::text::check_allocation(key.len() + rest.len())?;
+        crate::text::check_value_size(key.len() + rest.len())?;
         let bytes = if rest.is_empty() { key.into() } else { [key, rest].concat().into() };
         Ok(Datum::Extension { key_bytes: key.len() as u32, bytes })
     }

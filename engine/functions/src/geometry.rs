@@ -1,8 +1,8 @@
 //! Geometric types: values and their text and binary forms (PostgreSQL's `geo_ops.c`).
 
 pub(crate) mod circles;
-pub(crate) mod inside;
-pub(crate) mod meeting;
+pub(crate) mod containment;
+pub(crate) mod intersection;
 pub(crate) mod points;
 pub(crate) mod shapes;
 
@@ -68,7 +68,7 @@ impl Geometry {
     }
 
     /// Returns a key that compares values bit for bit, so that a NaN equals itself.
-    pub(crate) fn identity(&self) -> (u8, Vec<u64>) {
+    pub(crate) fn bitwise_key(&self) -> (u8, Vec<u64>) {
         let (kind, numbers) = self.numbers();
         (kind, numbers.iter().map(|number| number.to_bits()).collect())
     }
@@ -102,7 +102,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(whole: &'a str, type_name: &'static str) -> Self {
         let mut reader = Reader { rest: whole, whole, type_name };
-        reader.skip_blanks();
+        reader.skip_spaces();
         reader
     }
 
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
         invalid_syntax(self.type_name, self.whole)
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_spaces(&mut self) {
         self.rest = self.rest.trim_start_matches(is_c_space);
     }
 
@@ -140,21 +140,21 @@ impl<'a> Reader<'a> {
 
     /// `(x,y)`, with or without the parentheses.
     fn pair(&mut self) -> PgResult<Point> {
-        self.skip_blanks();
+        self.skip_spaces();
         let in_parentheses = self.take('(');
         let x = self.number()?;
         self.expect(',')?;
         let y = self.number()?;
         if in_parentheses {
             self.expect(')')?;
-            self.skip_blanks();
+            self.skip_spaces();
         }
         Ok(Point { x, y })
     }
 
     /// Parses `count` points enclosed in brackets, parentheses or nothing. Also returns whether they were in brackets.
     fn points(&mut self, count: usize, may_be_open: bool) -> PgResult<(bool, Vec<Point>)> {
-        self.skip_blanks();
+        self.skip_spaces();
         let mut depth = 0;
         let open = self.rest.starts_with('[');
         if open {
@@ -182,7 +182,7 @@ impl<'a> Reader<'a> {
                 return Err(self.invalid());
             }
             depth -= 1;
-            self.skip_blanks();
+            self.skip_spaces();
         }
         Ok((open, points))
     }
@@ -224,7 +224,7 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
     let mut reader = Reader::new(text, "line");
     if !reader.take('{') {
         let [a, b] = reader.two_points(true)?;
-        if crate::geometry::points::same(a, b) {
+        if crate::geometry::points::points_equal(a, b) {
             return Err(bad_line("must be two distinct points"));
         }
         let slope = crate::geometry::points::slope(a, b)?;
@@ -236,7 +236,7 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
     reader.expect(',')?;
     let c = reader.number()?;
     reader.expect('}')?;
-    reader.skip_blanks();
+    reader.skip_spaces();
     reader.finish()?;
     if crate::geometry::points::is_zero(a) && crate::geometry::points::is_zero(b) {
         return Err(bad_line("A and B cannot both be zero"));
@@ -255,7 +255,7 @@ fn parse_path(text: &str) -> PgResult<Geometry> {
     let (open, points) = reader.points(count, true)?;
     if wrapped {
         reader.expect(')')?;
-        reader.skip_blanks();
+        reader.skip_spaces();
     }
     reader.finish()?;
     Ok(Geometry::Path { closed: !open, points })
@@ -294,7 +294,7 @@ fn parse_circle(text: &str) -> PgResult<Geometry> {
             return Err(reader.invalid());
         }
         depth -= 1;
-        reader.skip_blanks();
+        reader.skip_spaces();
     }
     reader.finish()?;
     Ok(Geometry::Circle(center, radius))
@@ -363,7 +363,7 @@ fn send(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 /// Reads exactly `count` floats, and fails if any bytes remain.
-fn numbers(mut reader: BinaryReader<'_>, count: usize) -> PgResult<Vec<f64>> {
+fn read_numbers(mut reader: BinaryReader<'_>, count: usize) -> PgResult<Vec<f64>> {
     let mut numbers = Vec::with_capacity(count.min(reader.remaining() / 8));
     for _ in 0..count {
         numbers.push(f64::from_bits(reader.i64()? as u64));
@@ -372,28 +372,28 @@ fn numbers(mut reader: BinaryReader<'_>, count: usize) -> PgResult<Vec<f64>> {
     Ok(numbers)
 }
 
-fn received(kind: u8, numbers: &[f64]) -> PgResult<Datum> {
+fn datum_from_numbers(kind: u8, numbers: &[f64]) -> PgResult<Datum> {
     let value = Geometry::from_numbers(kind, numbers);
     value.map(Geometry::into_datum).ok_or_else(|| PgError::internal("a geometric value without its numbers"))
 }
 
-fn external(what: &str, type_name: &str) -> PgError {
+fn invalid_external_value(what: &str, type_name: &str) -> PgError {
     let message = format!("invalid {what} in external \"{type_name}\" value");
     PgError::new(code::INVALID_BINARY_REPRESENTATION, message)
 }
 
 fn receive_line(bytes: &[u8]) -> PgResult<Datum> {
-    let line = numbers(BinaryReader::new(bytes), 3)?;
+    let line = read_numbers(BinaryReader::new(bytes), 3)?;
     if crate::geometry::points::is_zero(line[0]) && crate::geometry::points::is_zero(line[1]) {
         let message = "invalid line specification: A and B cannot both be zero";
         return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
     }
-    received(2, &line)
+    datum_from_numbers(2, &line)
 }
 
 fn receive_box(bytes: &[u8]) -> PgResult<Datum> {
-    let [ax, ay, bx, by] = numbers(BinaryReader::new(bytes), 4)?[..] else {
-        return Err(crate::io::binary::insufficient());
+    let [ax, ay, bx, by] = read_numbers(BinaryReader::new(bytes), 4)?[..] else {
+        return Err(crate::io::binary::insufficient_data());
     };
     let corners = crate::geometry::shapes::corners(Point { x: ax, y: ay }, Point { x: bx, y: by });
     Ok(Geometry::Box(corners).into_datum())
@@ -403,16 +403,16 @@ fn receive_points(bytes: &[u8], type_name: &str) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let kind = if type_name == "path" { 4 + u8::from(reader.u8()? != 0) } else { 6 };
     let count = usize::try_from(reader.i32()?).ok().filter(|count| *count > 0);
-    let count = count.ok_or_else(|| external("number of points", type_name))?;
-    received(kind, &numbers(reader, count * 2)?)
+    let count = count.ok_or_else(|| invalid_external_value("number of points", type_name))?;
+    datum_from_numbers(kind, &read_numbers(reader, count * 2)?)
 }
 
 fn receive_circle(bytes: &[u8]) -> PgResult<Datum> {
-    let circle = numbers(BinaryReader::new(bytes), 3)?;
+    let circle = read_numbers(BinaryReader::new(bytes), 3)?;
     if circle[2] < 0.0 {
-        return Err(external("radius", "circle"));
+        return Err(invalid_external_value("radius", "circle"));
     }
-    received(7, &circle)
+    datum_from_numbers(7, &circle)
 }
 
 macro_rules! geometric_io {
@@ -429,9 +429,9 @@ macro_rules! geometric_io {
 
 geometric_io! {
     /// `point`
-    POINT_IO: parse_point, |bytes| received(0, &numbers(BinaryReader::new(bytes), 2)?);
+    POINT_IO: parse_point, |bytes| datum_from_numbers(0, &read_numbers(BinaryReader::new(bytes), 2)?);
     /// `lseg`
-    LSEG_IO: parse_lseg, |bytes| received(1, &numbers(BinaryReader::new(bytes), 4)?);
+    LSEG_IO: parse_lseg, |bytes| datum_from_numbers(1, &read_numbers(BinaryReader::new(bytes), 4)?);
     /// `line`
     LINE_IO: parse_line, receive_line;
     /// `box`

@@ -7,7 +7,7 @@ mod array;
 mod jsonb;
 mod tsvector;
 
-use crate::extension::{self, Code};
+use crate::extension::{self, ExtensionSymbol};
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult};
 use std::fmt::Debug;
@@ -79,8 +79,8 @@ pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
         "gin_extract_jsonb" => Some(&jsonb::JsonbOps::KeysAndValues),
         "gin_extract_jsonb_path" => Some(&jsonb::JsonbOps::Paths),
         "gin_extract_tsvector" => Some(&tsvector::TsVectorOps),
-        _ => match extension::code(symbol)? {
-            Code::Gin(class) => Some(class),
+        _ => match extension::lookup_symbol(symbol)? {
+            ExtensionSymbol::Gin(class) => Some(class),
             _ => None,
         },
     }

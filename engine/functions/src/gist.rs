@@ -8,11 +8,11 @@
 pub mod bounds;
 pub(crate) mod boxes;
 pub(crate) mod ranges;
-mod signed;
+mod signature_bounds;
 pub mod terms;
 mod text_search;
 
-use crate::extension::{self, Code};
+use crate::extension::{self, ExtensionSymbol};
 use crate::gist::boxes::BOXES;
 use crate::gist::ranges::RANGES;
 use crate::{Datum, Env};
@@ -52,7 +52,7 @@ pub trait GistClass: Debug + Send + Sync {
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool;
 
     /// Extends `key` so that it also covers `other`.
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]);
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]);
 
     /// Returns the cost of extending `key` to also cover `added`.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty;
@@ -66,7 +66,7 @@ pub trait GistClass: Debug + Send + Sync {
     }
 
     /// Returns a lower bound on the distance between a [`DISTANCE_STRATEGY`] query and any value that `key` covers.
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let _ = (key, query);
         0.0
     }
@@ -90,7 +90,7 @@ pub trait GistClass: Debug + Send + Sync {
 
     /// Whether leaves also store the original values, for index-only scans, when the class is declared for this type.
     /// This is part of the on-disk format.
-    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_values(&self, class_type: crate::Oid) -> bool {
         let _ = class_type;
         false
     }
@@ -115,8 +115,8 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         "spg_text_config" => Some(&bounds::TEXTS),
         "gtsvector_consistent" => Some(&text_search::VECTORS),
         "gtsquery_consistent" => Some(&text_search::QUERIES),
-        _ => match extension::code(symbol)? {
-            Code::Gist(class) => Some(class),
+        _ => match extension::lookup_symbol(symbol)? {
+            ExtensionSymbol::Gist(class) => Some(class),
             _ => None,
         },
     }

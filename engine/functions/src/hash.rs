@@ -17,37 +17,37 @@ const ELEMENTS_PER_CHECK: usize = 16;
 
 /// The hash variant: 32 bits, or 64 bits with a seed (PostgreSQL's extended hash).
 #[derive(Clone, Copy)]
-pub(crate) enum Width {
+pub(crate) enum HashWidth {
     Short,
     Long(u64),
 }
 
-impl Width {
+impl HashWidth {
     /// Returns the seed, or 0 for a 32-bit hash. Special values such as a zero float or a NaN numeric hash to this.
     pub(crate) fn seed(self) -> u64 {
         match self {
-            Width::Short => 0,
-            Width::Long(seed) => seed,
+            HashWidth::Short => 0,
+            HashWidth::Long(seed) => seed,
         }
     }
 }
 
 /// The context needed to hash the components of a value.
 #[derive(Clone, Copy)]
-struct Parts<'a> {
+struct HashContext<'a> {
     env: &'a dyn Env,
-    jsonb: fn(&Jsonb, Width) -> u64,
+    jsonb: fn(&Jsonb, HashWidth) -> u64,
 }
 
 /// The three-word internal state of `lookup3`.
-struct Words(u32, u32, u32);
+struct Lookup3State(u32, u32, u32);
 
-impl Words {
+impl Lookup3State {
     /// The initial state for a length, with the seed mixed in.
-    fn new(len: usize, width: Width) -> Self {
+    fn new(len: usize, width: HashWidth) -> Self {
         let start = 0x9E37_79B9_u32.wrapping_add(len as u32).wrapping_add(3_923_095);
-        let mut words = Words(start, start, start);
-        if let Width::Long(seed) = width
+        let mut words = Lookup3State(start, start, start);
+        if let HashWidth::Long(seed) = width
             && seed != 0
         {
             words.0 = words.0.wrapping_add((seed >> 32) as u32);
@@ -64,7 +64,7 @@ impl Words {
     }
 
     fn mix(&mut self) {
-        let Words(a, b, c) = self;
+        let Lookup3State(a, b, c) = self;
         let step = |x: &mut u32, y: &mut u32, z: &mut u32, by| {
             *x = x.wrapping_sub(*z) ^ z.rotate_left(by);
             *z = z.wrapping_add(*y);
@@ -77,8 +77,8 @@ impl Words {
         step(c, a, b, 4);
     }
 
-    fn finish(mut self, width: Width) -> u64 {
-        let Words(a, b, c) = &mut self;
+    fn finish(mut self, width: HashWidth) -> u64 {
+        let Lookup3State(a, b, c) = &mut self;
         let step = |x: &mut u32, y: &u32, by| *x = (*x ^ *y).wrapping_sub(y.rotate_left(by));
         step(c, b, 14);
         step(a, c, 11);
@@ -88,15 +88,15 @@ impl Words {
         step(b, a, 14);
         step(c, b, 24);
         match width {
-            Width::Short => u64::from(self.2),
-            Width::Long(_) => u64::from(self.1) << 32 | u64::from(self.2),
+            HashWidth::Short => u64::from(self.2),
+            HashWidth::Long(_) => u64::from(self.1) << 32 | u64::from(self.2),
         }
     }
 }
 
 /// Hashes bytes.
-pub(crate) fn hash_bytes(bytes: &[u8], width: Width) -> u64 {
-    let mut words = Words::new(bytes.len(), width);
+pub(crate) fn hash_bytes(bytes: &[u8], width: HashWidth) -> u64 {
+    let mut words = Lookup3State::new(bytes.len(), width);
     let word = |bytes: &[u8]| bytes.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte));
     let (blocks, tail) = bytes.as_chunks::<12>();
     for block in blocks {
@@ -110,14 +110,14 @@ pub(crate) fn hash_bytes(bytes: &[u8], width: Width) -> u64 {
 }
 
 /// Hashes four bytes.
-pub(crate) fn hash_u32(value: u32, width: Width) -> u64 {
-    let mut words = Words::new(4, width);
+pub(crate) fn hash_u32(value: u32, width: HashWidth) -> u64 {
+    let mut words = Lookup3State::new(4, width);
     words.add(value, 0, 0);
     words.finish(width)
 }
 
 /// Hashes eight bytes so that small numbers hash as four bytes do.
-pub(crate) fn hash_i64(value: i64, width: Width) -> u64 {
+pub(crate) fn hash_i64(value: i64, width: HashWidth) -> u64 {
     let (low, high) = (value as u32, (value >> 32) as u32);
     hash_u32(low ^ if value >= 0 { high } else { !high }, width)
 }
@@ -130,15 +130,15 @@ pub fn hash_words(words: &[u32]) -> u32 {
     for (at, word) in words.iter().enumerate() {
         bytes[at * 4..][..4].copy_from_slice(&word.to_le_bytes());
     }
-    hash_bytes(&bytes[..length], Width::Short) as u32
+    hash_bytes(&bytes[..length], HashWidth::Short) as u32
 }
 
 /// `hashfloat8`.
 pub fn hash_float(value: f64) -> u32 {
-    hash_f64(value, Width::Short) as u32
+    hash_f64(value, HashWidth::Short) as u32
 }
 
-fn hash_f64(value: f64, width: Width) -> u64 {
+fn hash_f64(value: f64, width: HashWidth) -> u64 {
     if value == 0.0 {
         return width.seed();
     }
@@ -146,25 +146,25 @@ fn hash_f64(value: f64, width: Width) -> u64 {
     hash_bytes(&value.to_le_bytes(), width)
 }
 
-pub(crate) fn hash_numeric(value: &Numeric, width: Width) -> u64 {
+pub(crate) fn hash_numeric(value: &Numeric, width: HashWidth) -> u64 {
     if !value.is_finite() {
         return width.seed();
     }
     if value.is_zero() {
         return match width {
-            Width::Short => u64::from(u32::MAX),
-            Width::Long(seed) => seed.wrapping_sub(1),
+            HashWidth::Short => u64::from(u32::MAX),
+            HashWidth::Long(seed) => seed.wrapping_sub(1),
         };
     }
     let digits: Vec<u8> = value.digits.iter().flat_map(|digit| digit.to_le_bytes()).collect();
     let hash = hash_bytes(&digits, width);
     match width {
-        Width::Short => u64::from(hash as u32 ^ value.weight as u32),
-        Width::Long(_) => hash ^ i64::from(value.weight) as u64,
+        HashWidth::Short => u64::from(hash as u32 ^ value.weight as u32),
+        HashWidth::Long(_) => hash ^ i64::from(value.weight) as u64,
     }
 }
 
-fn hash_array(array: &ArrayValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+fn hash_array(array: &ArrayValue, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
     check_hashable(array.elem_type, parts, width)?;
     let mut result = 1_u64;
     for (at, elem) in array.elems.iter().enumerate() {
@@ -177,7 +177,7 @@ fn hash_array(array: &ArrayValue, parts: Parts<'_>, width: Width) -> PgResult<u6
     Ok(result)
 }
 
-fn hash_record(record: &RecordValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+fn hash_record(record: &RecordValue, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
     let mut result = 0_u64;
     for (attr, field) in record.desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped) {
         check_hashable(attr.type_oid, parts, width)?;
@@ -188,23 +188,23 @@ fn hash_record(record: &RecordValue, parts: Parts<'_>, width: Width) -> PgResult
 }
 
 /// Hashes one range from its flags, lower bound and upper bound, rotating by one bit between the two bounds.
-fn hash_span(span: Option<&Span>, subtype: Oid, parts: Parts<'_>, width: Width) -> PgResult<u64> {
-    let Some(span) = span else { return Ok(turned(hash_u32(u32::from(flag::EMPTY), width), width)) };
+fn hash_span(span: Option<&Span>, subtype: Oid, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
+    let Some(span) = span else { return Ok(rotate_halves(hash_u32(u32::from(flag::EMPTY), width), width)) };
     let bound = |bound: &Bound| bound.value().map_or(Ok(0), |value| hash_value(subtype, value, parts, width));
     let result = hash_u32(u32::from(flags(span)), width) ^ bound(&span.lower)?;
-    Ok(turned(result, width) ^ bound(&span.upper)?)
+    Ok(rotate_halves(result, width) ^ bound(&span.upper)?)
 }
 
 /// Rotates each 32-bit half left by one bit.
-fn turned(hash: u64, width: Width) -> u64 {
+fn rotate_halves(hash: u64, width: HashWidth) -> u64 {
     let low = u64::from((hash as u32).rotate_left(1));
     match width {
-        Width::Short => low,
-        Width::Long(_) => u64::from(((hash >> 32) as u32).rotate_left(1)) << 32 | low,
+        HashWidth::Short => low,
+        HashWidth::Long(_) => u64::from(((hash >> 32) as u32).rotate_left(1)) << 32 | low,
     }
 }
 
-fn hash_multirange(value: &RangeValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+fn hash_multirange(value: &RangeValue, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
     check_hashable(value.subtype, parts, width)?;
     value.spans.iter().try_fold(1, |result, span| {
         Ok(combine(result, hash_span(Some(span), value.subtype, parts, width)?, width))
@@ -212,13 +212,13 @@ fn hash_multirange(value: &RangeValue, parts: Parts<'_>, width: Width) -> PgResu
 }
 
 /// Combines hashes as `31 * result + hash`.
-fn combine(result: u64, hash: u64, width: Width) -> u64 {
+fn combine(result: u64, hash: u64, width: HashWidth) -> u64 {
     let sum = result.wrapping_mul(31).wrapping_add(hash);
-    if matches!(width, Width::Short) { u64::from(sum as u32) } else { sum }
+    if matches!(width, HashWidth::Short) { u64::from(sum as u32) } else { sum }
 }
 
 /// Fails for types without a default hash operator class.
-fn check_hashable(type_oid: Oid, parts: Parts<'_>, width: Width) -> PgResult<()> {
+fn check_hashable(type_oid: Oid, parts: HashContext<'_>, width: HashWidth) -> PgResult<()> {
     let unhashable = matches!(
         type_oid,
         types::BIT
@@ -240,7 +240,8 @@ fn check_hashable(type_oid: Oid, parts: Parts<'_>, width: Width) -> PgResult<()>
     if !unhashable {
         return Ok(());
     }
-    let kind = if matches!(width, Width::Short) { "a hash function" } else { "an extended hash function" };
+    let kind =
+        if matches!(width, HashWidth::Short) { "a hash function" } else { "an extended hash function" };
     Err(PgError::new(
         code::UNDEFINED_FUNCTION,
         format!("could not identify {kind} for type {}", parts.env.type_name(type_oid, -1)?),
@@ -251,7 +252,7 @@ fn check_hashable(type_oid: Oid, parts: Parts<'_>, width: Width) -> PgResult<()>
 ///
 /// # Errors
 /// `42883` if the type, or the type of a component, has none.
-fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
     Ok(match datum {
         Datum::Bool(value) => hash_u32(u32::from(*value), width),
         Datum::Char(value) => hash_u32(i32::from(*value as i8) as u32, width),
@@ -278,8 +279,8 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> P
         Datum::Uuid(value) => hash_bytes(value, width),
         Datum::Numeric(value) => hash_numeric(value, width),
         Datum::Text(value) if type_oid == types::ACLITEM => match (acl_sum(value)?, width) {
-            (sum, Width::Short | Width::Long(0)) => u64::from(sum),
-            (sum, Width::Long(_)) => hash_u32(sum, width),
+            (sum, HashWidth::Short | HashWidth::Long(0)) => u64::from(sum),
+            (sum, HashWidth::Long(_)) => hash_u32(sum, width),
         },
         Datum::Text(value) if type_oid == types::BPCHAR => hash_bytes(bpchar_key(value).as_bytes(), width),
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
@@ -306,7 +307,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> P
         | Datum::TsQuery(_)
         | Datum::Bit(_)
         | Datum::Null
-        | Datum::Unread(_)
+        | Datum::Toasted(_)
         | Datum::Table(_)
         | Datum::Void => {
             return Err(datum.mismatch("a value with a hash"));
@@ -314,57 +315,62 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> P
     })
 }
 
-fn short(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, Parts { env: ctx.env, jsonb: Jsonb::hash }, Width::Short)
+fn hash32(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let value = ctx.equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, HashContext { env: ctx.env, jsonb: Jsonb::hash }, HashWidth::Short)
         .map(|hash| Datum::Int4(hash as i32))
 }
 
-fn long(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    seeded(type_oid, Parts { env: ctx.env, jsonb: Jsonb::hash }, ctx, args)
+fn hash64(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    hash_with_seed(type_oid, HashContext { env: ctx.env, jsonb: Jsonb::hash }, ctx, args)
 }
 
 fn hash_extended_format_4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    seeded(0, Parts { env: ctx.env, jsonb: Jsonb::hash_of_format_4 }, ctx, args)
+    hash_with_seed(0, HashContext { env: ctx.env, jsonb: Jsonb::hash_format_4 }, ctx, args)
 }
 
-fn seeded(type_oid: Oid, parts: Parts<'_>, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn hash_with_seed(
+    type_oid: Oid,
+    parts: HashContext<'_>,
+    ctx: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let seed: i64 = arg(args, 1)?;
-    let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, parts, Width::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
+    let value = ctx.equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, parts, HashWidth::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
 }
 
 // The datum's variant determines the hash function, except where several types share a variant.
 fn hash(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    short(0, ctx, args)
+    hash32(0, ctx, args)
 }
 
 fn hash_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    long(0, ctx, args)
+    hash64(0, ctx, args)
 }
 
 fn hash_aclitem(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    short(types::ACLITEM, ctx, args)
+    hash32(types::ACLITEM, ctx, args)
 }
 
 fn hash_aclitem_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    long(types::ACLITEM, ctx, args)
+    hash64(types::ACLITEM, ctx, args)
 }
 
 fn hash_bpchar(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    short(types::BPCHAR, ctx, args)
+    hash32(types::BPCHAR, ctx, args)
 }
 
 fn hash_bpchar_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    long(types::BPCHAR, ctx, args)
+    hash64(types::BPCHAR, ctx, args)
 }
 
 fn hash_oidvector(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    short(types::OIDVECTOR, ctx, args)
+    hash32(types::OIDVECTOR, ctx, args)
 }
 
 fn hash_oidvector_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    long(types::OIDVECTOR, ctx, args)
+    hash64(types::OIDVECTOR, ctx, args)
 }
 
 builtins! {

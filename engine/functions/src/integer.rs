@@ -103,7 +103,11 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
 /// Returns the error for a binary value of the wrong length. Too short and too long are different errors.
 #[cold]
 pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
-    if found < expected { crate::io::binary::insufficient() } else { crate::io::binary::incorrect() }
+    if found < expected {
+        crate::io::binary::insufficient_data()
+    } else {
+        crate::io::binary::incorrect_format()
+    }
 }
 
 /// The `22003` error in the wording of the input functions.
@@ -137,10 +141,11 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
         rest => (false, rest),
     };
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        if let Some((radix, digits)) = notation::plain_digits(digits)
+        if let Some((radix, digits)) = notation::strip_notation(digits)
             && digits.iter().all(|digit| char::from(*digit).is_digit(radix))
         {
-            let value = notation::value_of(&digits, radix).map(|value| if negative { -value } else { value });
+            let value = notation::parse_radix_digits(&digits, radix)
+                .map(|value| if negative { -value } else { value });
             return value
                 .and_then(|value| value.try_into().ok())
                 .ok_or_else(|| value_out_of_range(text, type_name));
@@ -206,23 +211,23 @@ pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
     if run != digits.len() {
         return Err(invalid_syntax("oid", text));
     }
-    narrowed(if negative { magnitude.wrapping_neg() } else { magnitude }).ok_or_else(out_of_range)
+    narrow_to_u32(if negative { magnitude.wrapping_neg() } else { magnitude }).ok_or_else(out_of_range)
 }
 
 /// Narrows a value to 32 bits, if it fits in either a signed or an unsigned 32-bit integer.
-fn narrowed(wide: u64) -> Option<u32> {
+fn narrow_to_u32(wide: u64) -> Option<u32> {
     (u32::try_from(wide).is_ok() || i32::try_from(wide as i64).is_ok()).then_some(wide as u32)
 }
 
 fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
     let wide = parse_unsigned(text, type_name)?;
     Behavior::StrictUnsignedInput
-        .choose(narrowed(wide), Some(wide as u32))
+        .choose(narrow_to_u32(wide), Some(wide as u32))
         .ok_or_else(|| value_out_of_range(text, type_name))
 }
 
 /// Parses an unsigned ID as C's `strtoul` with base 0 does: leading whitespace, a sign, and decimal, `0x` or octal
-/// digits. Never fails unless [`Behavior::StrictUnsignedInput`] is on.
+/// digits. Never fails unless [`DeletionBehavior::StrictUnsignedInput`] is on.
 fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     let trimmed = text.trim_start_matches(is_c_space);
     let (negative, body) = match trimmed.as_bytes() {

@@ -105,7 +105,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
 /// # Errors
 /// `22P02` and the type's own errors, with PostgreSQL's messages; `0A000` for unimplemented types.
 pub fn input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
-    make_room_for_input(type_oid, text.len())?;
+    reserve_for_input(type_oid, text.len())?;
     match base_io(type_oid) {
         Some(io) => (io.input)(text, typmod, env),
         None => generic_input(type_oid, typmod, text, env),
@@ -129,7 +129,7 @@ pub fn output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// `08P01` and `22P03` for malformed bytes, and the type's own errors.
 pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     check_convertible(type_oid, env)?;
-    make_room_for_input(type_oid, bytes.len())?;
+    reserve_for_input(type_oid, bytes.len())?;
     match base_io(type_oid) {
         Some(io) if is_sent_as_text(type_oid) && !bytes.is_ascii() => {
             (io.recv)(env.settings().client_encoding.decode(bytes)?.as_bytes(), typmod, env)
@@ -159,13 +159,13 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
 /// Reserves memory for parsing an input. A string type needs one copy of the input, and other types need a multiple of
 /// it.
 #[inline]
-fn make_room_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
+fn reserve_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
         _ if bytes < crate::memory::STEP_BYTES => Ok(()),
         types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA | types::JSON => {
-            crate::memory::claim(bytes)
+            crate::memory::check_allocation(bytes)
         }
-        _ => crate::memory::reserve_copies(bytes),
+        _ => crate::memory::reserve_for_copies(bytes),
     }
 }
 
@@ -182,7 +182,9 @@ fn is_sent_as_text(type_oid: Oid) -> bool {
 /// with binary numbers.
 #[inline]
 fn check_convertible(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
-    if matches!(type_oid, types::TSVECTOR | types::TSQUERY) && env.settings().client_encoding.is_converted() {
+    if matches!(type_oid, types::TSVECTOR | types::TSQUERY)
+        && env.settings().client_encoding.needs_conversion()
+    {
         return Err(PgError::unsupported("the binary form of text search types in this client encoding"));
     }
     Ok(())
@@ -224,7 +226,7 @@ pub(crate) fn into_string(bytes: Vec<u8>) -> PgResult<String> {
 }
 
 /// The I/O category of a type that is not a built-in base type.
-enum Generic {
+enum IoCategory {
     Array(ElementType),
     /// A user-defined base type.
     Base(TypeRef),
@@ -236,25 +238,25 @@ enum Generic {
     Multirange,
 }
 
-fn classify(type_oid: Oid, env: &dyn Env) -> PgResult<Generic> {
+fn classify(type_oid: Oid, env: &dyn Env) -> PgResult<IoCategory> {
     let Some(info) = env.type_info(type_oid)? else {
         return Err(PgError::internal(format!("cache lookup failed for type {type_oid}")));
     };
     if info.is_array() {
         let delim = env.type_info(info.elem)?.map_or(',', |elem| elem.delim);
-        return Ok(Generic::Array(ElementType { oid: info.elem, delim }));
+        return Ok(IoCategory::Array(ElementType { oid: info.elem, delim }));
     }
     if let Some(extension) = info.extension {
-        return Ok(Generic::Extension(&extension.io));
+        return Ok(IoCategory::Extension(&extension.io));
     }
     match info.typtype {
-        'd' => Ok(Generic::Domain(info)),
-        'e' => Ok(Generic::Enum),
-        'c' => Ok(Generic::Composite),
-        'r' => Ok(Generic::Range),
-        'm' => Ok(Generic::Multirange),
-        _ if type_oid == types::RECORD => Ok(Generic::Composite),
-        _ if info.alike != 0 => Ok(Generic::Base(info)),
+        'd' => Ok(IoCategory::Domain(info)),
+        'e' => Ok(IoCategory::Enum),
+        'c' => Ok(IoCategory::Composite),
+        'r' => Ok(IoCategory::Range),
+        'm' => Ok(IoCategory::Multirange),
+        _ if type_oid == types::RECORD => Ok(IoCategory::Composite),
+        _ if info.representation != 0 => Ok(IoCategory::Base(info)),
         _ => Err(PgError::unsupported(format!("type {}", info.name))),
     }
 }
@@ -293,7 +295,7 @@ pub fn null_input(type_oid: Oid, env: &dyn Env) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
-fn no_input(type_oid: Oid, env: &dyn Env) -> PgResult<PgError> {
+fn no_input_error(type_oid: Oid, env: &dyn Env) -> PgResult<PgError> {
     let name = env.type_name(type_oid, -1)?;
     Ok(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {name}")))
 }
@@ -327,21 +329,21 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
         return Ok(Datum::Void);
     }
     if is_any(type_oid) {
-        return Err(no_input(type_oid, env)?);
+        return Err(no_input_error(type_oid, env)?);
     }
     match classify(type_oid, env)? {
-        Generic::Array(elem) => crate::array::io::input(&elem, typmod, text, env),
-        Generic::Extension(io) => (io.input)(text, typmod, env),
-        Generic::Base(info) => input(info.alike, typmod, text, env),
-        Generic::Domain(info) => {
+        IoCategory::Array(elem) => crate::array::io::input(&elem, typmod, text, env),
+        IoCategory::Extension(io) => (io.input)(text, typmod, env),
+        IoCategory::Base(info) => input(info.representation, typmod, text, env),
+        IoCategory::Domain(info) => {
             let value = input(info.basetype, info.typmod, text, env)?;
             env.check_domain(type_oid, &value)?;
             Ok(value)
         }
-        Generic::Enum => enum_value(type_oid, text, env),
-        Generic::Composite => crate::io::record::input(type_oid, text, env),
-        Generic::Range => range::io::input(type_oid, text, env),
-        Generic::Multirange => range::io::multirange_input(type_oid, text, env),
+        IoCategory::Enum => enum_value(type_oid, text, env),
+        IoCategory::Composite => crate::io::record::input(type_oid, text, env),
+        IoCategory::Range => range::io::input(type_oid, text, env),
+        IoCategory::Multirange => range::io::multirange_input(type_oid, text, env),
     }
 }
 
@@ -368,9 +370,9 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
         _ => {}
     }
     match classify(type_oid, env)? {
-        Generic::Domain(info) => output(datum, info.basetype, env, out),
-        Generic::Extension(io) => (io.output)(datum, env, out),
-        Generic::Base(info) => output(datum, info.alike, env, out),
+        IoCategory::Domain(info) => output(datum, info.basetype, env, out),
+        IoCategory::Extension(io) => (io.output)(datum, env, out),
+        IoCategory::Base(info) => output(datum, info.representation, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }
 }
@@ -381,22 +383,22 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
         return Ok(Datum::Void);
     }
     if is_any(type_oid) {
-        return Err(no_input(type_oid, env)?);
+        return Err(no_input_error(type_oid, env)?);
     }
     match classify(type_oid, env)? {
-        Generic::Array(elem) => crate::array::io::recv(elem.oid, typmod, bytes, env),
-        Generic::Base(info) if info.receive == 0 => Err(no_binary(type_oid, "input", env)?),
-        Generic::Extension(io) => (io.recv)(bytes, typmod, env),
-        Generic::Base(info) => recv(info.alike, typmod, bytes, env),
-        Generic::Domain(info) => {
+        IoCategory::Array(elem) => crate::array::io::recv(elem.oid, typmod, bytes, env),
+        IoCategory::Base(info) if info.receive == 0 => Err(no_binary_io_error(type_oid, "input", env)?),
+        IoCategory::Extension(io) => (io.recv)(bytes, typmod, env),
+        IoCategory::Base(info) => recv(info.representation, typmod, bytes, env),
+        IoCategory::Domain(info) => {
             let value = recv(info.basetype, info.typmod, bytes, env)?;
             env.check_domain(type_oid, &value)?;
             Ok(value)
         }
-        Generic::Enum => enum_value(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
-        Generic::Composite => crate::io::record::recv(type_oid, bytes, env),
-        Generic::Range => range::io::recv(type_oid, bytes, env),
-        Generic::Multirange => range::io::multirange_recv(type_oid, bytes, env),
+        IoCategory::Enum => enum_value(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
+        IoCategory::Composite => crate::io::record::recv(type_oid, bytes, env),
+        IoCategory::Range => range::io::recv(type_oid, bytes, env),
+        IoCategory::Multirange => range::io::multirange_recv(type_oid, bytes, env),
     }
 }
 
@@ -412,16 +414,16 @@ fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) 
         _ => {}
     }
     match classify(type_oid, env)? {
-        Generic::Domain(info) => send(datum, info.basetype, env, out),
-        Generic::Base(info) if info.send == 0 => Err(no_binary(type_oid, "output", env)?),
-        Generic::Extension(io) => (io.send)(datum, env, out),
-        Generic::Base(info) => send(datum, info.alike, env, out),
+        IoCategory::Domain(info) => send(datum, info.basetype, env, out),
+        IoCategory::Base(info) if info.send == 0 => Err(no_binary_io_error(type_oid, "output", env)?),
+        IoCategory::Extension(io) => (io.send)(datum, env, out),
+        IoCategory::Base(info) => send(datum, info.representation, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }
 }
 
 /// `42883` for a type that has no binary form.
-fn no_binary(type_oid: Oid, direction: &str, env: &dyn Env) -> PgResult<PgError> {
+fn no_binary_io_error(type_oid: Oid, direction: &str, env: &dyn Env) -> PgResult<PgError> {
     let name = env.type_name(type_oid, -1)?;
     let message = format!("no binary {direction} function available for type {name}");
     Ok(PgError::new(code::UNDEFINED_FUNCTION, message))

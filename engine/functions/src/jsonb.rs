@@ -9,7 +9,7 @@ pub use stored::JsonbValue;
 
 use crate::Datum;
 use crate::collation::Collator;
-use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
+use crate::hash::{HashWidth, hash_bytes, hash_numeric, hash_u32};
 use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
 use crate::numeric::Numeric;
 use redoubt_error::{PgError, PgResult, code};
@@ -43,7 +43,7 @@ pub(crate) fn key_order(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.as_bytes().cmp(b.as_bytes()))
 }
 
-fn limit(message: &str) -> PgError {
+fn limit_error(message: &str) -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
@@ -96,7 +96,7 @@ impl Jsonb {
     pub(crate) fn array(items: Vec<Jsonb>) -> PgResult<Self> {
         if items.len() > MAX_PARTS {
             let message = format!("number of jsonb array elements exceeds the maximum allowed ({MAX_PARTS})");
-            return Err(limit(&message));
+            return Err(limit_error(&message));
         }
         Ok(Jsonb::Array(items))
     }
@@ -108,7 +108,7 @@ impl Jsonb {
     pub(crate) fn object(mut members: Vec<(Box<str>, Jsonb)>) -> PgResult<Self> {
         if members.len() > MAX_PARTS {
             let message = format!("number of jsonb object pairs exceeds the maximum allowed ({MAX_PARTS})");
-            return Err(limit(&message));
+            return Err(limit_error(&message));
         }
         // The sort is stable, so after reversing the list, the first of several equal keys is the one that was given
         // last.
@@ -126,14 +126,15 @@ impl Jsonb {
     /// Returns the approximate memory used, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         /// The allocator's overhead per allocation.
-        const ALLOCATION: usize = 16;
+        const ALLOCATION_OVERHEAD: usize = 16;
         size_of::<Jsonb>()
             + match self {
-                Jsonb::String(text) => ALLOCATION + text.len(),
+                Jsonb::String(text) => ALLOCATION_OVERHEAD + text.len(),
                 Jsonb::Array(items) => items.iter().map(Jsonb::memory_bytes).sum(),
-                Jsonb::Object(members) => {
-                    members.iter().map(|(key, value)| 2 * ALLOCATION + key.len() + value.memory_bytes()).sum()
-                }
+                Jsonb::Object(members) => members
+                    .iter()
+                    .map(|(key, value)| 2 * ALLOCATION_OVERHEAD + key.len() + value.memory_bytes())
+                    .sum(),
                 Jsonb::Null | Jsonb::Bool(_) | Jsonb::Number(_) => 0,
             }
     }
@@ -206,11 +207,11 @@ impl Jsonb {
     /// Compares top-level values as PostgreSQL does. A top-level scalar counts as a one-element array that sorts before
     /// real one-element arrays, so the empty array sorts first.
     pub fn compare(&self, other: &Self) -> Ordering {
-        self.compare_under(other, None)
+        self.compare_collated(other, None)
     }
 
     /// As [`Jsonb::compare`], with strings and keys in a collator's order.
-    pub(crate) fn compare_under(&self, other: &Self, collator: Option<&Collator>) -> Ordering {
+    pub(crate) fn compare_collated(&self, other: &Self, collator: Option<&Collator>) -> Ordering {
         match (self, other) {
             (Jsonb::Array(items), scalar) if scalar.is_scalar() => {
                 if items.is_empty() {
@@ -292,7 +293,7 @@ impl Jsonb {
     }
 
     /// PostgreSQL's hash, `jsonb_hash` and `jsonb_hash_extended`.
-    pub(crate) fn hash(&self, width: Width) -> u64 {
+    pub(crate) fn hash(&self, width: HashWidth) -> u64 {
         match self {
             Jsonb::Array(items) if items.is_empty() => width.seed(),
             Jsonb::Object(members) if members.is_empty() => width.seed(),
@@ -301,30 +302,30 @@ impl Jsonb {
     }
 
     /// The hash that assigned rows to partitions up to storage format 4.
-    pub(crate) fn hash_of_format_4(&self, width: Width) -> u64 {
+    pub(crate) fn hash_format_4(&self, width: HashWidth) -> u64 {
         self.hash_from(width.seed(), width)
     }
 
-    fn hash_from(&self, mut state: u64, width: Width) -> u64 {
+    fn hash_from(&self, mut state: u64, width: HashWidth) -> u64 {
         if self.is_scalar() {
-            mark(&mut state, ARRAY_FLAG, width);
+            hash_container_start(&mut state, ARRAY_FLAG, width);
         }
         self.hash_into(&mut state, width);
-        if matches!(width, Width::Short) { u64::from(state as u32) } else { state }
+        if matches!(width, HashWidth::Short) { u64::from(state as u32) } else { state }
     }
 
-    fn hash_into(&self, state: &mut u64, width: Width) {
+    fn hash_into(&self, state: &mut u64, width: HashWidth) {
         let seed = width.seed();
         let scalar = match self {
             Jsonb::Array(items) => {
-                mark(state, ARRAY_FLAG, width);
+                hash_container_start(state, ARRAY_FLAG, width);
                 items.iter().for_each(|item| item.hash_into(state, width));
                 return;
             }
             Jsonb::Object(members) => {
-                mark(state, OBJECT_FLAG, width);
+                hash_container_start(state, OBJECT_FLAG, width);
                 for (key, value) in members {
-                    fold(state, hash_bytes(key.as_bytes(), width), width);
+                    hash_combine_scalar(state, hash_bytes(key.as_bytes(), width), width);
                     value.hash_into(state, width);
                 }
                 return;
@@ -341,7 +342,7 @@ impl Jsonb {
             Jsonb::Number(value) => hash_numeric(value, width),
             Jsonb::String(value) => hash_bytes(value.as_bytes(), width),
         };
-        fold(state, scalar, width);
+        hash_combine_scalar(state, scalar, width);
     }
 }
 
@@ -350,7 +351,7 @@ fn check_string(value: &str) -> PgResult<()> {
         return Ok(());
     }
     let detail = "Due to an implementation restriction, jsonb strings cannot exceed 268435455 bytes.";
-    Err(limit("string too long to represent as jsonb string").detail(detail))
+    Err(limit_error("string too long to represent as jsonb string").detail(detail))
 }
 
 const ARRAY_FLAG: u32 = 0x4000_0000;
@@ -358,16 +359,16 @@ const OBJECT_FLAG: u32 = 0x2000_0000;
 const SCALAR_FLAG: u32 = 0x1000_0000;
 
 /// Mixes the start of a container into a hash.
-fn mark(state: &mut u64, flag: u32, width: Width) {
-    let high = if matches!(width, Width::Short) { 0 } else { u64::from(flag) << 32 };
+fn hash_container_start(state: &mut u64, flag: u32, width: HashWidth) {
+    let high = if matches!(width, HashWidth::Short) { 0 } else { u64::from(flag) << 32 };
     *state ^= high | u64::from(flag);
 }
 
 /// Mixes a scalar's hash into a hash: both halves are rotated by one bit each.
-fn fold(state: &mut u64, hash: u64, width: Width) {
+fn hash_combine_scalar(state: &mut u64, hash: u64, width: HashWidth) {
     let low = u64::from((*state as u32).rotate_left(1));
     let high = u64::from(((*state >> 32) as u32).rotate_left(1)) << 32;
-    *state = if matches!(width, Width::Short) { low ^ hash } else { (high | low) ^ hash };
+    *state = if matches!(width, HashWidth::Short) { low ^ hash } else { (high | low) ^ hash };
 }
 
 const ENTRY_STRING: u32 = 0x0000_0000;
@@ -434,7 +435,7 @@ fn write_parts(flags: u32, count: usize, parts: &[Part<'_>], what: &str, out: &m
         let end = out.len() - data;
         if end > MAX_PART_BYTES {
             let message = format!("total size of jsonb {what} exceeds the maximum of {MAX_PART_BYTES} bytes");
-            return Err(limit(&message));
+            return Err(limit_error(&message));
         }
         let entry = if at % OFFSET_STRIDE == 0 {
             kind | ENTRY_HAS_OFFSET | end as u32
@@ -537,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_forms_come_back() {
+    fn stored_form_round_trips() {
         let wide = format!("[{}]", (0..100).map(|at| at.to_string()).collect::<Vec<_>>().join(", "));
         for text in SORTED.iter().copied().chain([wide.as_str(), "[1.00, [{\"x\": [\"ä\", null]}], false]"])
         {
@@ -551,13 +552,13 @@ mod tests {
                 bent[at] ^= 0x55;
                 // Any result is acceptable, as long as it does not panic.
                 let _ = JsonbValue::from_bytes(&bent)
-                    .map(|value| (value.part(&["a"]).is_some(), value.to_text()));
+                    .map(|value| (value.at_path(&["a"]).is_some(), value.to_text()));
             }
         }
     }
 
     #[test]
-    fn the_last_of_equal_keys_counts() {
+    fn last_duplicate_key_wins() {
         assert_eq!(value("{\"bb\": 1, \"a\": 1, \"a\": 2, \"bb\": 3}").to_text(), "{\"a\": 2, \"bb\": 3}");
     }
 }

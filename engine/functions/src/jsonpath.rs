@@ -202,7 +202,7 @@ fn priority(step: &Step) -> u8 {
 
 impl JsonPath {
     /// Returns the path `$."key"`.
-    pub fn of_member(key: &str) -> Self {
+    pub fn for_member(key: &str) -> Self {
         JsonPath { lax: true, expr: Chain(vec![Step::Root, Step::Key(key.into())]) }
     }
 

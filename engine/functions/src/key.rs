@@ -109,8 +109,8 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
             }
         }
         Datum::Range(value) | Datum::Multirange(value) => value.encode_key(out)?,
-        Datum::JsonPath(_) | Datum::Geometry(_) => return Err(no_order(type_oid)),
-        Datum::Null | Datum::Void | Datum::Unread(_) | Datum::Table(_) => {
+        Datum::JsonPath(_) | Datum::Geometry(_) => return Err(no_order_error(type_oid)),
+        Datum::Null | Datum::Void | Datum::Toasted(_) | Datum::Table(_) => {
             panic!("a {} has no key", datum.kind())
         }
     }
@@ -150,7 +150,7 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
     }
     let flip = if descending { 0xff } else { 0 };
     let mut number = |bytes: usize| -> PgResult<u64> {
-        let (taken, rest) = key.split_at_checked(bytes).ok_or_else(damaged)?;
+        let (taken, rest) = key.split_at_checked(bytes).ok_or_else(corrupted_key_error)?;
         *key = rest;
         Ok(taken.iter().fold(0, |number, byte| number << 8 | u64::from(byte ^ flip)))
     };
@@ -171,11 +171,11 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
             Datum::Uuid(((u128::from(halves[0]) << 64) | u128::from(halves[1])).to_be_bytes())
         }
         types::TEXT | types::VARCHAR | types::NAME => {
-            let end = key.iter().position(|byte| byte ^ flip == 0).ok_or_else(damaged)?;
+            let end = key.iter().position(|byte| byte ^ flip == 0).ok_or_else(corrupted_key_error)?;
             let flipped = descending.then(|| Vec::from_iter(key[..end].iter().map(|byte| !byte)));
             let text = str::from_utf8(flipped.as_deref().unwrap_or(&key[..end])).map(Datum::text);
             *key = &key[end + 1..];
-            text.map_err(|_| damaged())?
+            text.map_err(|_| corrupted_key_error())?
         }
         types::BYTEA => {
             let mut bytes = Vec::new();
@@ -196,14 +196,14 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
 }
 
 fn take<const N: usize>(key: &mut &[u8]) -> PgResult<[u8; N]> {
-    let (taken, rest) = key.split_first_chunk().ok_or_else(damaged)?;
+    let (taken, rest) = key.split_first_chunk().ok_or_else(corrupted_key_error)?;
     *key = rest;
     Ok(*taken)
 }
 
 #[cold]
-pub(crate) fn damaged() -> PgError {
-    PgError::damaged_index("an index key is damaged")
+pub(crate) fn corrupted_key_error() -> PgError {
+    PgError::index_corrupted("an index key is damaged")
 }
 
 fn flip64(value: i64) -> u64 {
@@ -225,7 +225,7 @@ fn encode_float(value: f64, out: &mut Vec<u8>) {
 /// Encodes text with a terminating zero byte, which text cannot contain.
 fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
     if matches!(type_oid, types::JSON | types::XML) {
-        return Err(no_order(type_oid));
+        return Err(no_order_error(type_oid));
     }
     let value = if type_oid == types::BPCHAR { bpchar_key(value) } else { value };
     out.extend_from_slice(value.as_bytes());
@@ -271,7 +271,7 @@ fn encode_array(type_oid: Oid, array: &crate::ArrayValue, out: &mut Vec<u8>) -> 
     Ok(())
 }
 
-fn no_order(type_oid: Oid) -> PgError {
+fn no_order_error(type_oid: Oid) -> PgError {
     let name = crate::builtin_type(type_oid).map_or("unknown", |info| &info.name);
     PgError::new(
         code::UNDEFINED_FUNCTION,

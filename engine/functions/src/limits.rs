@@ -1,9 +1,9 @@
 //! Size limits for values. Code that makes a value grow calls these checks before it allocates (`docs/limits.md`).
 
 use crate::Datum;
-use crate::composite::{MAX_ARRAY_SIZE, size_limit};
-use crate::memory::{claim, claim_growth};
-use crate::text::check_allocation;
+use crate::composite::{MAX_ARRAY_SIZE, array_size_error};
+use crate::memory::{check_allocation, reserve_for_growth};
+use crate::text::check_value_size;
 use redoubt_error::{PgError, PgResult, code};
 
 /// The size of the length word that PostgreSQL includes in every string's size.
@@ -22,14 +22,14 @@ fn out_of_memory(bytes: usize) -> PgError {
 pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> {
     let count = elements.len().saturating_add(more);
     if count > MAX_ARRAY_SIZE {
-        return Err(size_limit());
+        return Err(array_size_error());
     }
-    claim_growth(elements, elements.capacity(), more)?;
+    reserve_for_growth(elements, elements.capacity(), more)?;
     elements.try_reserve(more).map_err(|_| out_of_memory(count * size_of::<Datum>()))
 }
 
 /// Concatenates two lists of elements. Fails like [`reserve_elements`].
-pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec<Datum>> {
+pub(crate) fn concat_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec<Datum>> {
     let mut elements = Vec::new();
     reserve_elements(&mut elements, first.len() + second.len())?;
     elements.extend_from_slice(first);
@@ -38,30 +38,30 @@ pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec
 }
 
 /// Checks the size limit and reserves memory for building a string of this length and then copying it into a datum.
-pub(crate) fn claim_string(bytes: usize) -> PgResult<()> {
-    check_allocation(bytes)?;
-    claim(2 * bytes)
+pub(crate) fn reserve_for_string(bytes: usize) -> PgResult<()> {
+    check_value_size(bytes)?;
+    check_allocation(2 * bytes)
 }
 
 /// Checks the size limit and reserves memory for copying a finished string into a datum.
 #[inline]
-pub(crate) fn claim_copy(bytes: usize) -> PgResult<()> {
-    check_allocation(bytes)?;
-    claim(bytes)
+pub(crate) fn reserve_for_datum(bytes: usize) -> PgResult<()> {
+    check_value_size(bytes)?;
+    check_allocation(bytes)
 }
 
 /// Checks the size limit and reserves memory for reallocating a growing string. Called after each append.
 #[inline]
-pub(crate) fn check_growing(bytes: usize) -> PgResult<()> {
-    check_allocation(bytes)?;
-    crate::memory::reserve_move(bytes)
+pub(crate) fn check_growing_string(bytes: usize) -> PgResult<()> {
+    check_value_size(bytes)?;
+    crate::memory::reserve_for_realloc(bytes)
 }
 
 /// Appends to a string that will become a value, checking the size and memory limits.
 pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     let bytes = text.len() + more.len();
-    check_allocation(bytes + HEADER_BYTES)?;
-    claim_growth(text.as_bytes(), text.capacity(), more.len())?;
+    check_value_size(bytes + HEADER_BYTES)?;
+    reserve_for_growth(text.as_bytes(), text.capacity(), more.len())?;
     text.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
     text.push_str(more);
     Ok(())
@@ -70,8 +70,8 @@ pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
 /// Like [`push_text`], for bytes.
 pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     let bytes = value.len() + more.len();
-    check_allocation(bytes + HEADER_BYTES)?;
-    claim_growth(value, value.capacity(), more.len())?;
+    check_value_size(bytes + HEADER_BYTES)?;
+    reserve_for_growth(value, value.capacity(), more.len())?;
     value.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
     value.extend_from_slice(more);
     Ok(())

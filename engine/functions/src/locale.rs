@@ -81,17 +81,17 @@ impl Locale {
     }
 
     pub(crate) fn decimal_point(self) -> &'static str {
-        or(locale_match!(self.0 => LC_NUMERIC::DECIMAL_POINT), ".")
+        non_empty_or(locale_match!(self.0 => LC_NUMERIC::DECIMAL_POINT), ".")
     }
 
     /// Returns the thousands separator for a number that is written with this decimal point.
     pub(crate) fn group_separator(self, point: &str) -> &'static str {
-        or(locale_match!(self.0 => LC_NUMERIC::THOUSANDS_SEP), if point == "," { "." } else { "," })
+        non_empty_or(locale_match!(self.0 => LC_NUMERIC::THOUSANDS_SEP), if point == "," { "." } else { "," })
     }
 
     /// The currency symbol, or `otherwise` if there is none.
     pub(crate) fn currency_symbol(self, otherwise: &'static str) -> &'static str {
-        or(locale_match!(self.0 => LC_MONETARY::CURRENCY_SYMBOL), otherwise)
+        non_empty_or(locale_match!(self.0 => LC_MONETARY::CURRENCY_SYMBOL), otherwise)
     }
 
     /// Returns the number of digits after the decimal point in an amount of money.
@@ -109,7 +109,7 @@ impl Locale {
         let groups: &[i64] = locale_match!(self.0 => LC_MONETARY::MON_GROUPING);
         MoneyFormat {
             point,
-            separator: or(separator, if point == ',' { "." } else { "," }),
+            separator: non_empty_or(separator, if point == ',' { "." } else { "," }),
             group_digits: groups
                 .first()
                 .filter(|size| (1..=6).contains(*size))
@@ -135,7 +135,7 @@ impl Locale {
     }
 }
 
-fn or(text: &'static str, otherwise: &'static str) -> &'static str {
+fn non_empty_or(text: &'static str, otherwise: &'static str) -> &'static str {
     if text.is_empty() { otherwise } else { text }
 }
 
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names() {
+    fn locale_names_are_parsed() {
         let found = |name| Locale::named(name).unwrap().map(|locale| locale.0.to_string());
         for name in ["", "C", "posix", "C.UTF-8", "C.utf8"] {
             assert_eq!(found(name).as_deref(), Some("POSIX"), "{name}");

@@ -11,8 +11,8 @@ use redoubt_error::PgResult;
 /// # Errors
 /// Fails if the memory limit does not allow it.
 #[inline]
-pub fn reserve_copies_of(value: &Datum) -> PgResult<()> {
-    reserve_copies(match value {
+pub fn reserve_for_copies_of(value: &Datum) -> PgResult<()> {
+    reserve_for_copies(match value {
         Datum::Text(text) => text.len(),
         Datum::Bytea(bytes) | Datum::Extension { bytes, .. } => bytes.len(),
         Datum::Bit(bits) => bits.bytes.len(),
@@ -25,9 +25,9 @@ pub fn reserve_copies_of(value: &Datum) -> PgResult<()> {
 ///
 /// # Errors
 /// Fails if the memory limit does not allow it.
-pub fn keep_row(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
+pub fn push_row_checked(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
     check()?;
-    claim_growth(rows, rows.capacity(), 1)?;
+    reserve_for_growth(rows, rows.capacity(), 1)?;
     rows.push(row.to_vec());
     Ok(())
 }
@@ -36,9 +36,9 @@ pub fn keep_row(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
 ///
 /// # Errors
 /// Fails if the memory limit does not allow it.
-pub fn keep_value(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
+pub fn push_value_checked(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
     check()?;
-    claim_growth(values, values.capacity(), 1)?;
+    reserve_for_growth(values, values.capacity(), 1)?;
     values.push(value);
     Ok(())
 }
@@ -48,7 +48,7 @@ pub fn keep_value(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
 /// # Errors
 /// Fails if the memory limit does not allow it.
 #[inline]
-pub fn claim_growth<T>(items: &[T], capacity: usize, more: usize) -> PgResult<()> {
+pub fn reserve_for_growth<T>(items: &[T], capacity: usize, more: usize) -> PgResult<()> {
     let moved = if items.len() + more > capacity { items.len() } else { 0 };
-    claim((moved + more) * size_of::<T>())
+    check_allocation((moved + more) * size_of::<T>())
 }

@@ -15,9 +15,9 @@ use redoubt_error::PgResult;
 
 /// I/O functions of `money`, whose values are stored as `int8`.
 pub(crate) static MONEY_IO: TypeIo = TypeIo {
-    input: |text, _, env| parse(text, locale_of(env))?.into_datum(),
+    input: |text, _, env| parse(text, monetary_locale(env))?.into_datum(),
     output: |datum, env, out| {
-        out.extend_from_slice(shown(i64::from_datum(datum)?, locale_of(env)).as_bytes());
+        out.extend_from_slice(format_amount(i64::from_datum(datum)?, monetary_locale(env)).as_bytes());
         Ok(())
     },
     recv: |bytes, _, _| {
@@ -32,11 +32,11 @@ pub(crate) static MONEY_IO: TypeIo = TypeIo {
     },
 };
 
-fn locale_of(env: &dyn Env) -> Locale {
+fn monetary_locale(env: &dyn Env) -> Locale {
     env.settings().locales.monetary
 }
 
-fn shown(value: i64, locale: Locale) -> String {
+fn format_amount(value: i64, locale: Locale) -> String {
     let (format, scale) = (locale.money_format(), locale.money_scale() as usize);
     let digits = format!("{:0width$}", value.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
@@ -67,7 +67,7 @@ fn shown(value: i64, locale: Locale) -> String {
     .concat()
 }
 
-fn without_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
+fn strip_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
     let rest = text.trim_start_matches(is_c_space);
     rest.strip_prefix(symbol).unwrap_or(rest).trim_start_matches(is_c_space)
 }
@@ -76,9 +76,9 @@ fn without_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
 fn parse(text: &str, locale: Locale) -> PgResult<i64> {
     let (MoneyFormat { point, separator, symbol, .. }, scale) = (locale.money_format(), locale.money_scale());
     let overflow = || value_out_of_range(text, "money");
-    let mut rest = without_symbol(text, symbol);
+    let mut rest = strip_symbol(text, symbol);
     let mut negative = rest.starts_with(['-', '(']);
-    rest = without_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), symbol);
+    rest = strip_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), symbol);
     // Accumulate as a negative number, because the negative range is larger by one.
     let mut value = 0_i64;
     let mut decimals: Option<u32> = None;
@@ -122,7 +122,7 @@ fn subtract(a: i64, b: i64) -> PgResult<i64> {
 }
 
 /// Rounds a floating-point product or quotient to an amount, with ties to even.
-fn rounded(value: f64) -> PgResult<i64> {
+fn round_to_amount(value: f64) -> PgResult<i64> {
     let value = value.round_ties_even();
     // The upper bound is the power of two just beyond the greatest integer.
     if value >= i64::MIN as f64 && value < -(i64::MIN as f64) {
@@ -132,7 +132,7 @@ fn rounded(value: f64) -> PgResult<i64> {
 }
 
 fn times_float(a: i64, b: f64) -> PgResult<i64> {
-    rounded(float::ops::mul(a as f64, b)?)
+    round_to_amount(float::ops::mul(a as f64, b)?)
 }
 
 fn float_times(a: f64, b: i64) -> PgResult<i64> {
@@ -140,7 +140,7 @@ fn float_times(a: f64, b: i64) -> PgResult<i64> {
 }
 
 fn divided_by_float(a: i64, b: f64) -> PgResult<i64> {
-    rounded(float::ops::div(a as f64, b)?)
+    round_to_amount(float::ops::div(a as f64, b)?)
 }
 
 fn times_float4(a: i64, b: f32) -> PgResult<i64> {
@@ -164,7 +164,7 @@ fn times_reversed<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
 }
 
 /// Integer division drops the fraction of a cent.
-fn divided<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
+fn divide_by_integer<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     match b.into() {
         0 => Err(division_by_zero()),
         b => a.checked_div(b).ok_or_else(|| out_of_range("money")),
@@ -177,7 +177,7 @@ fn ratio(a: i64, b: i64) -> PgResult<f64> {
 
 /// Returns the number of smallest units in one whole currency unit, such as 100 cents.
 fn units(ctx: &CallContext<'_>) -> i64 {
-    10_i64.pow(locale_of(ctx.env).money_scale())
+    10_i64.pow(monetary_locale(ctx.env).money_scale())
 }
 
 fn from_integer<T: Into<i64>>(ctx: &CallContext<'_>, value: T) -> PgResult<i64> {
@@ -185,7 +185,7 @@ fn from_integer<T: Into<i64>>(ctx: &CallContext<'_>, value: T) -> PgResult<i64> 
 }
 
 fn to_numeric(ctx: &CallContext<'_>, value: i64) -> Numeric {
-    Numeric::from_units(value.into(), locale_of(ctx.env).money_scale() as i32)
+    Numeric::from_units(value.into(), monetary_locale(ctx.env).money_scale() as i32)
 }
 
 fn from_numeric(ctx: &CallContext<'_>, value: &Numeric) -> PgResult<i64> {
@@ -235,7 +235,7 @@ fn words_below_1000(value: u64) -> String {
     }
 }
 
-fn words(value: i64) -> String {
+fn amount_in_words(value: i64) -> String {
     const GROUPS: [(u64, &str); 6] = [
         (100_000_000_000_000_000, " quadrillion "),
         (100_000_000_000_000, " trillion "),
@@ -285,15 +285,15 @@ builtins! {
     "cash_div_flt4" = divided_by_float4: 2;
     "cash_mul_int8" = times::<i64>: 2;
     "int8_mul_cash" = times_reversed::<i64>: 2;
-    "cash_div_int8" = divided::<i64>: 2;
+    "cash_div_int8" = divide_by_integer::<i64>: 2;
     "cash_mul_int4" = times::<i32>: 2;
     "int4_mul_cash" = times_reversed::<i32>: 2;
-    "cash_div_int4" = divided::<i32>: 2;
+    "cash_div_int4" = divide_by_integer::<i32>: 2;
     "cash_mul_int2" = times::<i16>: 2;
     "int2_mul_cash" = times_reversed::<i16>: 2;
-    "cash_div_int2" = divided::<i16>: 2;
+    "cash_div_int2" = divide_by_integer::<i16>: 2;
     "cash_div_cash" = ratio: 2;
-    "cash_words" = words: 1;
+    "cash_words" = amount_in_words: 1;
     "cash_numeric" = to_numeric: (ctx, 1);
     "numeric_cash" = from_numeric: (ctx, 1);
     "int4_cash" = from_integer::<i32>: (ctx, 1);
@@ -317,7 +317,11 @@ mod tests {
             ("92233720368547758.07", "$92,233,720,368,547,758.07"),
             ("-92233720368547758.08", "-$92,233,720,368,547,758.08"),
         ] {
-            assert_eq!(shown(parse(text, Locale::default()).unwrap(), Locale::default()), expected, "{text}");
+            assert_eq!(
+                format_amount(parse(text, Locale::default()).unwrap(), Locale::default()),
+                expected,
+                "{text}"
+            );
         }
         for text in ["92233720368547758.08", "\\x0001", "1 2x"] {
             assert!(parse(text, Locale::default()).is_err(), "{text}");
@@ -333,7 +337,7 @@ mod tests {
             (-11_001, "Minus one hundred and ten dollars and one cent"),
             (12_000, "One hundred twenty dollars and zero cents"),
         ] {
-            assert_eq!(words(cents), expected);
+            assert_eq!(amount_in_words(cents), expected);
         }
     }
 }

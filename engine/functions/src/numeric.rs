@@ -198,7 +198,7 @@ impl Numeric {
     ///
     /// # Errors
     /// `22003` when it is too large or has too many decimals.
-    pub(crate) fn checked(self) -> PgResult<Self> {
+    pub(crate) fn check_limits(self) -> PgResult<Self> {
         if self.weight > MAX_WEIGHT || self.weight < -MAX_WEIGHT - 1 || self.dscale > MAX_STORED_SCALE {
             return Err(format_overflow());
         }
@@ -207,18 +207,18 @@ impl Numeric {
 
     /// Rounds half away from zero to `scale` decimals, which may be negative.
     pub(crate) fn rounded(mut self, scale: i32) -> Self {
-        self.cut(scale, true);
+        self.round_or_truncate(scale, true);
         self
     }
 
     /// Truncates towards zero to `scale` decimals, which may be negative.
     pub(crate) fn truncated(mut self, scale: i32) -> Self {
-        self.cut(scale, false);
+        self.round_or_truncate(scale, false);
         self
     }
 
     /// Drops decimals beyond `scale` and sets the display scale.
-    fn cut(&mut self, scale: i32, round: bool) {
+    fn round_or_truncate(&mut self, scale: i32, round: bool) {
         if !self.is_finite() {
             return;
         }

@@ -14,7 +14,7 @@ impl Prng {
     pub fn from_seed(seed: u64) -> Self {
         let mut state = seed;
         let mut prng = Prng { s0: splitmix64(&mut state), s1: splitmix64(&mut state) };
-        prng.repair();
+        prng.avoid_zero_state();
         prng
     }
 
@@ -32,12 +32,12 @@ impl Prng {
         let (high, low) = bytes.split_at(8);
         let word = |half: &[u8]| u64::from_le_bytes(half.try_into().expect("eight bytes"));
         let mut prng = Prng { s0: word(high), s1: word(low) };
-        prng.repair();
+        prng.avoid_zero_state();
         prng
     }
 
     /// Replaces an all-zero state, which would stay zero forever.
-    fn repair(&mut self) {
+    fn avoid_zero_state(&mut self) {
         if self.s0 == 0 && self.s1 == 0 {
             self.s0 = 0x5851_F42D_4C95_7F2D;
             self.s1 = 0x1405_7B7E_F767_814F;
@@ -54,13 +54,13 @@ impl Prng {
     }
 
     /// Returns a uniformly distributed integer from 0 to `max`, inclusive.
-    pub(crate) fn up_to(&mut self, most: u64) -> u64 {
-        if most == 0 {
+    pub(crate) fn up_to(&mut self, max: u64) -> u64 {
+        if max == 0 {
             return 0;
         }
         loop {
-            let value = self.next_u64() >> most.leading_zeros();
-            if value <= most {
+            let value = self.next_u64() >> max.leading_zeros();
+            if value <= max {
                 return value;
             }
         }

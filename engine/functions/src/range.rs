@@ -122,47 +122,47 @@ impl RangeValue {
 
 /// A position in the ordering of a type: at a value, just before or after a value, or at an infinity.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct BoundPosition<'a> {
     /// -1 for minus infinity, 1 for plus infinity, and 0 for a position relative to `value`.
-    beyond: i8,
+    infinity_sign: i8,
     value: Option<&'a Datum>,
     /// -1 for just before the value, 1 for just after it, and 0 for exactly at it.
     shift: i8,
 }
 
-impl<'a> Place<'a> {
-    pub(crate) fn of_value(value: &'a Datum) -> Self {
-        Place { beyond: 0, value: Some(value), shift: 0 }
+impl<'a> BoundPosition<'a> {
+    pub(crate) fn at_value(value: &'a Datum) -> Self {
+        BoundPosition { infinity_sign: 0, value: Some(value), shift: 0 }
     }
 
     /// Returns the position of a bound. `side` is -1 for a lower bound and 1 for an upper one.
     fn new(bound: &'a Bound, side: i8) -> Self {
         match bound {
-            Bound::Infinite => Place { beyond: side, value: None, shift: 0 },
-            Bound::Inclusive(value) => Place { beyond: 0, value: Some(value), shift: 0 },
-            Bound::Exclusive(value) => Place { beyond: 0, value: Some(value), shift: -side },
+            Bound::Infinite => BoundPosition { infinity_sign: side, value: None, shift: 0 },
+            Bound::Inclusive(value) => BoundPosition { infinity_sign: 0, value: Some(value), shift: 0 },
+            Bound::Exclusive(value) => BoundPosition { infinity_sign: 0, value: Some(value), shift: -side },
         }
     }
 
-    pub(crate) fn cmp(self, other: Place<'_>, order: ValueOrder) -> Ordering {
+    pub(crate) fn cmp(self, other: BoundPosition<'_>, order: ValueOrder) -> Ordering {
         match (self.value, other.value) {
             (Some(a), Some(b)) => order.compare(a, b).then(self.shift.cmp(&other.shift)),
-            _ => self.beyond.cmp(&other.beyond),
+            _ => self.infinity_sign.cmp(&other.infinity_sign),
         }
     }
 }
 
 impl Span {
-    pub(crate) fn start(&self) -> Place<'_> {
-        Place::new(&self.lower, -1)
+    pub(crate) fn start(&self) -> BoundPosition<'_> {
+        BoundPosition::new(&self.lower, -1)
     }
 
-    pub(crate) fn end(&self) -> Place<'_> {
-        Place::new(&self.upper, 1)
+    pub(crate) fn end(&self) -> BoundPosition<'_> {
+        BoundPosition::new(&self.upper, 1)
     }
 
     /// Whether `next`, which does not begin before this span, begins exactly where this span ends.
-    pub(crate) fn meets(&self, next: &Span, order: ValueOrder) -> bool {
+    pub(crate) fn is_adjacent_to(&self, next: &Span, order: ValueOrder) -> bool {
         match (&self.upper, &next.lower) {
             (Bound::Inclusive(a), Bound::Exclusive(b)) | (Bound::Exclusive(a), Bound::Inclusive(b)) => {
                 compare::eq(order.type_oid, a, b)
@@ -194,20 +194,22 @@ pub(crate) fn cmp_spans(a: &[Span], b: &[Span], order: ValueOrder) -> Ordering {
 
 /// Returns the smallest span that contains both. If two bounds are equal, the second span's is used, which matters
 /// because equal values can have different text.
-pub(crate) fn cover(a: &Span, b: &Span, order: ValueOrder) -> Span {
+pub(crate) fn covering_span(a: &Span, b: &Span, order: ValueOrder) -> Span {
     let lower = if a.start().cmp(b.start(), order).is_lt() { a } else { b };
     let upper = if a.end().cmp(b.end(), order).is_gt() { a } else { b };
     Span { lower: lower.lower.clone(), upper: upper.upper.clone() }
 }
 
 /// Sorts spans and merges those that overlap or are adjacent.
-pub(crate) fn join(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1]> {
+pub(crate) fn normalize_spans(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1]> {
     spans.sort_by(|a, b| a.cmp(b, order));
     let mut joined: SmallVec<[Span; 1]> = SmallVec::new();
     for span in spans {
         match joined.last_mut() {
-            Some(last) if last.end().cmp(span.start(), order).is_ge() || last.meets(&span, order) => {
-                *last = cover(last, &span, order);
+            Some(last)
+                if last.end().cmp(span.start(), order).is_ge() || last.is_adjacent_to(&span, order) =>
+            {
+                *last = covering_span(last, &span, order);
             }
             _ => joined.push(span),
         }
@@ -260,7 +262,7 @@ pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<
 ///
 /// # Errors
 /// `22000` for a lower bound above the upper one; `22003` or `22008` if canonicalizing a bound overflows.
-pub(crate) fn span(
+pub(crate) fn canonical_span(
     range: &RangeType,
     order: ValueOrder,
     lower: Bound,
@@ -280,14 +282,14 @@ pub(crate) fn span(
         return Ok(Some(Span { lower, upper }));
     }
     let lower = match lower {
-        Bound::Exclusive(value) => following(value).map(|(value, moved)| match moved {
+        Bound::Exclusive(value) => successor(value).map(|(value, moved)| match moved {
             true => Bound::Inclusive(value),
             false => Bound::Exclusive(value),
         })?,
         other => other,
     };
     let upper = match upper {
-        Bound::Inclusive(value) => following(value).map(|(value, moved)| match moved {
+        Bound::Inclusive(value) => successor(value).map(|(value, moved)| match moved {
             true => Bound::Exclusive(value),
             false => Bound::Inclusive(value),
         })?,
@@ -301,7 +303,7 @@ pub(crate) fn span(
 }
 
 /// Returns the successor of a value of a discrete type, and true. An infinity is returned unchanged, with false.
-fn following(value: Datum) -> PgResult<(Datum, bool)> {
+fn successor(value: Datum) -> PgResult<(Datum, bool)> {
     Ok(match value {
         Datum::Int4(value) => {
             let next = value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
@@ -335,14 +337,14 @@ impl RangeValue {
     ///
     /// # Errors
     /// `XX000` if it is neither kind of type. Also fails if the catalog cannot be read.
-    pub(crate) fn types(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, ValueOrder)> {
+    pub(crate) fn lookup_type(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, ValueOrder)> {
         let range = env.range_type(type_oid)?;
         let range = range.ok_or_else(|| PgError::internal(format!("type {type_oid} is not a range type")))?;
         Ok((range, ValueOrder { type_oid: compared_type(range.subtype, env)?, collator: range.collator }))
     }
 
     /// A value of the same type with other spans.
-    pub(crate) fn with(&self, spans: SmallVec<[Span; 1]>) -> RangeValue {
+    pub(crate) fn with_spans(&self, spans: SmallVec<[Span; 1]>) -> RangeValue {
         RangeValue::new(self.type_oid, self.order(), spans)
     }
 
@@ -360,8 +362,8 @@ impl RangeValue {
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) -> PgResult<()> {
         for span in &self.spans {
             out.push(1);
-            encode_place(span.start(), self.order(), out)?;
-            encode_place(span.end(), self.order(), out)?;
+            encode_position(span.start(), self.order(), out)?;
+            encode_position(span.end(), self.order(), out)?;
         }
         out.push(0);
         Ok(())
@@ -369,10 +371,14 @@ impl RangeValue {
 }
 
 /// Appends the memory-comparable encoding of a bound position.
-pub(crate) fn encode_place(place: Place<'_>, order: ValueOrder, out: &mut Vec<u8>) -> PgResult<()> {
-    out.push((place.beyond + 1) as u8);
+pub(crate) fn encode_position(
+    place: BoundPosition<'_>,
+    order: ValueOrder,
+    out: &mut Vec<u8>,
+) -> PgResult<()> {
+    out.push((place.infinity_sign + 1) as u8);
     if let Some(value) = place.value {
-        crate::key::encode_value(order.type_oid, &order.stand_in(value), out)?;
+        crate::key::encode_value(order.type_oid, &order.collated_form(value), out)?;
         out.push((place.shift + 1) as u8);
     }
     Ok(())
@@ -382,7 +388,7 @@ pub(crate) fn encode_place(place: Place<'_>, order: ValueOrder, out: &mut Vec<u8
 pub(crate) fn hash<H: std::hash::Hasher>(value: &RangeValue, state: &mut H) {
     for span in &value.spans {
         for place in [span.start(), span.end()] {
-            state.write_i8(place.beyond);
+            state.write_i8(place.infinity_sign);
             if let Some(bound) = place.value {
                 compare::hash(value.subtype, bound, state);
                 state.write_i8(place.shift);
@@ -393,7 +399,7 @@ pub(crate) fn hash<H: std::hash::Hasher>(value: &RangeValue, state: &mut H) {
 
 /// The range type of a call's result, and how its bounds compare.
 pub(crate) fn result_types(ctx: &CallContext<'_>) -> PgResult<(RangeType, ValueOrder)> {
-    RangeValue::types(ctx.result_type, ctx.env)
+    RangeValue::lookup_type(ctx.result_type, ctx.env)
 }
 
 #[cfg(test)]

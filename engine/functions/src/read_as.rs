@@ -3,7 +3,7 @@
 //! them.
 
 use crate::Datum;
-use crate::extension::Letters;
+use crate::extension::CtypeRules;
 use redoubt_error::PgResult;
 
 /// The current type of a column whose stored values may still have an earlier type.
@@ -14,7 +14,7 @@ pub enum ReadAs {
     /// A `timestamptz` column that may contain stored `timestamp` values, which are taken as UTC.
     TimestampTz,
     /// A `citext` column that may contain stored `text` values.
-    Citext(Letters),
+    Citext(CtypeRules),
 }
 
 impl ReadAs {
@@ -39,7 +39,7 @@ impl Datum {
     ///
     /// # Errors
     /// Fails if the value exceeds the maximum size.
-    pub fn citext(text: &str, letters: Letters) -> PgResult<Datum> {
+    pub fn citext(text: &str, letters: CtypeRules) -> PgResult<Datum> {
         let key = letters.lower_text(text);
         Datum::extension(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })
     }

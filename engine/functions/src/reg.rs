@@ -70,7 +70,7 @@ fn look_up(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
     /// The number of copies of a name to reserve memory for: it is copied for the parser, and into an error, the log
     /// and the message to the client.
     const COPIES: usize = 8;
-    crate::memory::claim(COPIES * text.len())?;
+    crate::memory::check_allocation(COPIES * text.len())?;
     env.reg_lookup(kind, text)
 }
 

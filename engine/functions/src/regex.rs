@@ -11,17 +11,17 @@ pub(crate) mod basic;
 pub(crate) mod bracket;
 pub(crate) mod functions;
 mod greedy;
+mod interruptible;
 mod long_patterns;
 pub(crate) mod outline;
 pub(crate) mod parse;
-mod stepping;
 pub(crate) mod syntax_tree;
 
-use crate::regex::greedy::Greedy;
+use crate::regex::greedy::GreedyMatcher;
+use crate::regex::interruptible::{BYTES_PER_CHECK, InterruptibleSearch};
 use crate::regex::parse::{Flags, invalid, parse};
-use crate::regex::stepping::{BYTES_PER_CHECK, SteppingSearch};
 use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use redoubt_error::PgResult;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
@@ -44,7 +44,7 @@ const MAX_CACHED: usize = 64;
 const MAX_CACHED_BYTES: usize = 8 << 20;
 
 /// The approximate memory needed to compile one byte of a pattern.
-const COMPILING_BYTES: usize = 200;
+const COMPILE_BYTES_PER_PATTERN_BYTE: usize = 200;
 
 /// The maximum number of attempts at dissecting one text. Beyond it the expression is reported as too complex.
 const MAX_ATTEMPTS: usize = 5_000_000;
@@ -71,12 +71,12 @@ pub(crate) struct Regex {
     max_unchecked_bytes: usize,
     /// The interruptible search used for longer texts. It is `None` for a word list too large for an automaton, which
     /// `search` matches in one pass.
-    stepping: OnceCell<Option<RefCell<SteppingSearch>>>,
+    stepping: OnceCell<Option<RefCell<InterruptibleSearch>>>,
     is_regular: bool,
     /// Whether every match ends at the end of the text.
     is_anchored_at_end: bool,
     /// A fast path that is tried first for finding the groups of a simple sequence.
-    greedy: Option<Greedy>,
+    greedy: Option<GreedyMatcher>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
 
@@ -133,12 +133,16 @@ pub(crate) fn compile(pattern: &str, flags: Flags, env: Option<&dyn crate::Env>)
 
 impl Regex {
     fn new(pattern: &str, flags: Flags) -> PgResult<Self> {
-        crate::memory::claim(pattern.len().min(syntax_tree::MAX_NODES) * COMPILING_BYTES)?;
+        crate::memory::check_allocation(
+            pattern.len().min(syntax_tree::MAX_NODES) * COMPILE_BYTES_PER_PATTERN_BYTE,
+        )?;
         let tree = parse(pattern, flags)?;
         let hir = to_hir(&tree, tree.root, false);
         crate::interrupts::check_if_large()?;
         // The library builds an automaton for each direction without checking memory, so reserve for both now.
-        crate::memory::claim(2 * (tree.nodes.len() * COMPILING_BYTES).min(2 * MAX_AUTOMATON_BYTES))?;
+        crate::memory::check_allocation(
+            2 * (tree.nodes.len() * COMPILE_BYTES_PER_PATTERN_BYTE).min(2 * MAX_AUTOMATON_BYTES),
+        )?;
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let search =
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;
@@ -146,7 +150,7 @@ impl Regex {
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
         let max_unchecked_bytes = MAX_UNCHECKED_WORK / search.memory_usage().max(1);
         let (stepping, automata) = Default::default();
-        let greedy = if tree.groups.is_empty() { None } else { Greedy::new(&tree) };
+        let greedy = if tree.groups.is_empty() { None } else { GreedyMatcher::new(&tree) };
         Ok(Regex {
             bytes: pattern.len() + 2 * size_of_val(tree.nodes.as_slice()) + search.memory_usage(),
             tree,
@@ -162,7 +166,8 @@ impl Regex {
 
     /// Where the leftmost match of the automaton starts, at or after a byte offset.
     fn start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
-        let make = || SteppingSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
+        let make =
+            || InterruptibleSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
         if text.len() - from > self.max_unchecked_bytes
             && let Some(stepping) = self.stepping.get_or_init(make)
         {
@@ -195,7 +200,7 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
-        let greedily = |whole| self.greedy.as_ref().filter(|_| with_groups)?.divide(text, whole);
+        let greedily = |whole| self.greedy.as_ref().filter(|_| with_groups)?.dissect(text, whole);
         // Try matching the whole remaining text: no match could start earlier or be longer.
         if self.is_anchored_at_end
             && from <= text.len()
@@ -222,8 +227,8 @@ impl Regex {
                 }
                 let mut found = Match { whole: start..end, groups };
                 if with_groups && self.group_count() > 0 {
-                    let mut division = Division { regex: self, text, groups: found.groups, attempts: 0 };
-                    if !division.divide(self.tree.root, start, end)? {
+                    let mut division = Dissection { regex: self, text, groups: found.groups, attempts: 0 };
+                    if !division.dissect(self.tree.root, start, end)? {
                         return Err(too_complex());
                     }
                     found.groups = division.groups;
@@ -231,8 +236,8 @@ impl Regex {
                 return Ok(Some(found));
             }
             for end in ends {
-                let mut division = Division { regex: self, text, groups: groups.clone(), attempts: 0 };
-                if division.divide(self.tree.root, start, end)? {
+                let mut division = Dissection { regex: self, text, groups: groups.clone(), attempts: 0 };
+                if division.dissect(self.tree.root, start, end)? {
                     return Ok(Some(Match { whole: start..end, groups: division.groups }));
                 }
             }
@@ -341,17 +346,17 @@ fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
 }
 
 /// The state of dissecting a matched text among the subexpressions, to find the groups.
-struct Division<'a> {
+struct Dissection<'a> {
     regex: &'a Regex,
     text: &'a str,
     groups: Vec<Option<Range<usize>>>,
     attempts: usize,
 }
 
-impl Division<'_> {
+impl Dissection<'_> {
     /// Dissects the text matched by one node. Returns false if the node cannot match exactly that text. Groups remain
     /// set only on success.
-    fn divide(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
+    fn dissect(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
         crate::interrupts::check()?;
         if self.attempts > MAX_ATTEMPTS {
@@ -364,7 +369,7 @@ impl Division<'_> {
         match &tree.nodes[id] {
             Node::Group { node, index } => {
                 let before = self.groups.clone();
-                if self.divide(*node, start, end)? {
+                if self.dissect(*node, start, end)? {
                     self.groups[index - 1] = Some(start..end);
                     return Ok(true);
                 }
@@ -373,17 +378,17 @@ impl Division<'_> {
             }
             Node::Concat(parts) => {
                 let before = self.groups.clone();
-                if tree.is_regular(id) && self.divide_regular_sequence(id, parts, start, end)? {
+                if tree.is_regular(id) && self.dissect_regular_sequence(id, parts, start, end)? {
                     return Ok(true);
                 }
                 self.groups = before;
-                self.divide_sequence(id, 0, start, end)
+                self.dissect_sequence(id, 0, start, end)
             }
             Node::Alternation(branches) => {
                 let before = self.groups.clone();
                 for branch in branches {
                     if self.regex.automaton(*branch, 0)?.reaches(self.text, start, end)?
-                        && self.divide(*branch, start, end)?
+                        && self.dissect(*branch, start, end)?
                     {
                         return Ok(true);
                     }
@@ -391,14 +396,14 @@ impl Division<'_> {
                 }
                 Ok(false)
             }
-            Node::Repeat { node, .. } if start == end && self.refers_to_nothing(*node) => Ok(false),
-            Node::Repeat { node, min, max, .. } => self.divide_repetition(*node, (*min, *max), start, end),
+            Node::Repeat { node, .. } if start == end && self.refers_to_unset_group(*node) => Ok(false),
+            Node::Repeat { node, min, max, .. } => self.dissect_repetition(*node, (*min, *max), start, end),
             Node::BackReference(group) => {
                 let matched = self.groups[group - 1].clone();
                 Ok(matched.is_some_and(|range| self.same_text(range, start..end)))
             }
             Node::Boundary(holds) => {
-                let letters = self.regex.tree.word_letters.unwrap_or(Letters::Ascii);
+                let letters = self.regex.tree.word_letters.unwrap_or(CtypeRules::Ascii);
                 let in_word = |c| c == '_' || letters.is_alphanumeric(c);
                 Ok(start == end
                     && holds(self.text[..start].ends_with(in_word), self.text[start..].starts_with(in_word)))
@@ -412,7 +417,7 @@ impl Division<'_> {
 
     /// Whether a node is a back reference to a group that did not participate. Such a reference fails even when
     /// repeated zero times.
-    fn refers_to_nothing(&self, id: NodeId) -> bool {
+    fn refers_to_unset_group(&self, id: NodeId) -> bool {
         matches!(self.regex.tree.nodes[id], Node::BackReference(group) if self.groups[group - 1].is_none())
     }
 
@@ -428,14 +433,14 @@ impl Division<'_> {
         let regular = self.regex.tree.is_regular(node);
         if !behind {
             for end in automaton.ends(self.text, at, self.text.len())? {
-                if regular || self.divide(node, at, end)? {
+                if regular || self.dissect(node, at, end)? {
                     return Ok(true);
                 }
             }
             return Ok(false);
         }
         for start in (0..=at).rev().filter(|start| self.text.is_char_boundary(*start)) {
-            if automaton.reaches(self.text, start, at)? && (regular || self.divide(node, start, at)?) {
+            if automaton.reaches(self.text, start, at)? && (regular || self.dissect(node, start, at)?) {
                 return Ok(true);
             }
         }
@@ -445,7 +450,7 @@ impl Division<'_> {
     /// A fast path tried before [`Self::dissect_sequence`], for a sequence that its automaton matches exactly. If a
     /// part has only one possible end, the rest is known to match from there, and parts after the last group are
     /// skipped.
-    fn divide_regular_sequence(
+    fn dissect_regular_sequence(
         &mut self,
         id: NodeId,
         parts: &[NodeId],
@@ -478,7 +483,7 @@ impl Division<'_> {
                 Node::Group { node, index } if !tree.has_groups(node) => {
                     self.groups[index - 1] = Some(start..middle)
                 }
-                _ if tree.has_groups(part) && !self.divide(part, start, middle)? => return Ok(false),
+                _ if tree.has_groups(part) && !self.dissect(part, start, middle)? => return Ok(false),
                 _ => {}
             }
             start = middle;
@@ -489,12 +494,12 @@ impl Division<'_> {
     /// Dissects a sequence starting at part `first`. That part takes its preferred length among those that let the rest
     /// match.
     #[recursive::recursive]
-    fn divide_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
+    fn dissect_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
         let regex = self.regex;
         let Node::Concat(parts) = &regex.tree.nodes[id] else { return Ok(false) };
         let part = parts[first];
         if first + 1 == parts.len() {
-            return self.divide(part, start, end);
+            return self.dissect(part, start, end);
         }
         let mut middles = regex.automaton(part, 0)?.ends(self.text, start, end)?;
         if regex.tree.preference(part) != Preference::Short {
@@ -504,8 +509,8 @@ impl Division<'_> {
         let before = self.groups.clone();
         for middle in middles {
             if rest.reaches(self.text, middle, end)?
-                && self.divide(part, start, middle)?
-                && self.divide_sequence(id, first + 1, middle, end)?
+                && self.dissect(part, start, middle)?
+                && self.dissect_sequence(id, first + 1, middle, end)?
             {
                 return Ok(true);
             }
@@ -517,7 +522,7 @@ impl Division<'_> {
     /// Dissects a repetition. Each iteration takes the length that the repeated part prefers, and groups keep what the
     /// last iteration matched. Empty iterations are made only if the minimum count requires them, but one iteration is
     /// tried even if none is required, so that groups are set.
-    fn divide_repetition(
+    fn dissect_repetition(
         &mut self,
         node: NodeId,
         (min, max): (u32, Option<u32>),
@@ -527,14 +532,14 @@ impl Division<'_> {
         let least = min.max(1) as usize;
         let most = max.map_or(usize::MAX, |max| max as usize).min(end - start).max(least);
         let before = self.groups.clone();
-        if max != Some(0) && self.rounds(node, (least, most), start, end)? {
+        if max != Some(0) && self.dissect_iterations(node, (least, most), start, end)? {
             return Ok(true);
         }
         self.groups = before;
         Ok(min == 0 && start == end)
     }
 
-    fn rounds(
+    fn dissect_iterations(
         &mut self,
         node: NodeId,
         (least, most): (usize, usize),
@@ -566,7 +571,7 @@ impl Division<'_> {
             }
             // Clear the groups set by earlier iterations.
             tree.groups_in(node, &mut |group| self.groups[group - 1] = None);
-            match self.divide(node, start, round_end)? {
+            match self.dissect(node, start, round_end)? {
                 true if is_last => return Ok(true),
                 true => begun.push(begin(round_end)?),
                 false => {}

@@ -1,6 +1,6 @@
 //! The table of built-in functions, by the C symbol names of `pg_proc.prosrc`.
 
-use crate::extension::{self, Code};
+use crate::extension::{self, ExtensionSymbol};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -11,11 +11,11 @@ use std::sync::LazyLock;
 pub type ScalarFn = fn(&CallContext<'_>, &[Datum]) -> PgResult<Datum>;
 
 /// One module's functions, by symbol.
-type Family = &'static [(&'static str, ScalarFn)];
+type FunctionTable = &'static [(&'static str, ScalarFn)];
 
 /// The function tables of all modules. Each symbol appears only once across them, which a test checks.
 #[rustfmt::skip]
-static FAMILIES: &[Family] = &[
+static FUNCTION_TABLES: &[FunctionTable] = &[
     crate::aggregate::float::BUILTINS,
     crate::aggregate::simple::BUILTINS,
     crate::array::ops::BUILTINS,
@@ -36,8 +36,8 @@ static FAMILIES: &[Family] = &[
     crate::format::number::BUILTINS,
     crate::format::number_scan::BUILTINS,
     crate::geometry::circles::BUILTINS,
-    crate::geometry::inside::BUILTINS,
-    crate::geometry::meeting::BUILTINS,
+    crate::geometry::containment::BUILTINS,
+    crate::geometry::intersection::BUILTINS,
     crate::geometry::points::BUILTINS,
     crate::geometry::shapes::BUILTINS,
     crate::hash::BUILTINS,
@@ -75,39 +75,39 @@ static FAMILIES: &[Family] = &[
     crate::text_search::rank::BUILTINS,
     crate::text_search::rewrite::BUILTINS,
     crate::text_search::text::BUILTINS,
-    crate::text_search::words::BUILTINS,
+    crate::text_search::to_tsquery::BUILTINS,
     crate::types::modifiers::BUILTINS,
     crate::types::name::BUILTINS,
     crate::text::unicode::BUILTINS,
     crate::text::escapes::BUILTINS,
     crate::uuid_time::BUILTINS,
     crate::xml::BUILTINS,
-    crate::xml::forms::BUILTINS,
+    crate::xml::constructors::BUILTINS,
     crate::xml::query::BUILTINS,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
-    LazyLock::new(|| FAMILIES.iter().copied().flatten().copied().collect());
+    LazyLock::new(|| FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a built-in function by `pg_proc.prosrc`, PostgreSQL's C symbol name (`int4pl`).
 ///
 /// `None` means that it is not implemented; the caller reports `0A000`.
 pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
-    BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
-        Code::Scalar(function) | Code::Input(function, _) => Some(function),
+    BY_NAME.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+        ExtensionSymbol::Scalar(function) | ExtensionSymbol::Input(function, _) => Some(function),
         _ => None,
     })
 }
 
 /// Returns a symbol for a built-in function. There may be several, because the compiler merges identical functions.
 pub(crate) fn name_of(function: ScalarFn) -> Option<&'static str> {
-    let mut all = FAMILIES.iter().copied().flatten();
+    let mut all = FUNCTION_TABLES.iter().copied().flatten();
     all.find(|(_, known)| std::ptr::fn_addr_eq(*known, function)).map(|(name, _)| *name)
 }
 
 /// All built-in symbols, in no particular order, for completeness reports.
 pub fn builtin_names() -> impl Iterator<Item = &'static str> {
-    FAMILIES.iter().copied().flatten().map(|entry| entry.0)
+    FUNCTION_TABLES.iter().copied().flatten().map(|entry| entry.0)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::args::arg;
 use crate::numeric::Numeric;
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::{ArrayValue, CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -71,7 +71,7 @@ impl Iterator for NumericSeries {
         }
         let following = self.next.add_finite(&self.step);
         let value = std::mem::replace(&mut self.next, following);
-        Some(value.checked().map(Datum::numeric))
+        Some(value.check_limits().map(Datum::numeric))
     }
 }
 
@@ -123,7 +123,7 @@ fn text_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(fields.into_iter().map(Ok)))
 }
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("generate_series_int4", series_int4),
     ("generate_series_step_int4", series_int4),
     ("generate_series_int8", series_int8),

@@ -1,6 +1,6 @@
 //! Set-returning functions.
 
-use crate::extension::{self, Code};
+use crate::extension::{self, ExtensionSymbol};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -15,10 +15,10 @@ pub type Rows = Box<dyn Iterator<Item = PgResult<Datum>> + Send>;
 pub type SrfFn = fn(&CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
 /// One module's set-returning functions, by symbol.
-pub(crate) type Family = &'static [(&'static str, SrfFn)];
+pub(crate) type SrfTable = &'static [(&'static str, SrfFn)];
 
 #[rustfmt::skip]
-static FAMILIES: &[Family] = &[
+static SRF_TABLES: &[SrfTable] = &[
     crate::json::get::SET_RETURNING,
     crate::json::populate::SET_RETURNING,
     crate::jsonpath::functions::SET_RETURNING,
@@ -34,12 +34,12 @@ static FAMILIES: &[Family] = &[
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
-    LazyLock::new(|| FAMILIES.iter().copied().flatten().copied().collect());
+    LazyLock::new(|| SRF_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a set-returning function by `pg_proc.prosrc`. `None` means that it is not implemented.
 pub fn set_returning(prosrc: &str) -> Option<SrfFn> {
-    BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
-        Code::Set(function) => Some(function),
+    BY_NAME.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+        ExtensionSymbol::Set(function) => Some(function),
         _ => None,
     })
 }

@@ -25,7 +25,7 @@ pub(crate) static SNAPSHOT_IO: TypeIo = TypeIo {
         None => Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, "invalid external pg_snapshot data")),
     },
     send: |datum, _, out| {
-        let value = stored(datum)?;
+        let value = snapshot_from_datum(datum)?;
         out.extend_from_slice(&(value.in_progress.len() as u32).to_be_bytes());
         for number in [value.xmin, value.xmax].iter().chain(&value.in_progress) {
             out.extend_from_slice(&number.to_be_bytes());
@@ -52,7 +52,7 @@ pub struct SnapshotValue {
 
 impl SnapshotValue {
     /// Validates the fields and removes duplicate IDs. Returns `None` if they are invalid.
-    fn checked(xmin: u64, xmax: u64, mut in_progress: Vec<u64>) -> Option<Self> {
+    fn try_new(xmin: u64, xmax: u64, mut in_progress: Vec<u64>) -> Option<Self> {
         let in_order = in_progress.is_sorted() && in_progress.iter().all(|xid| (xmin..xmax).contains(xid));
         in_progress.dedup();
         // In PostgreSQL no ID has a low half of zero. Here such an ID is rejected only if it is zero or larger than any
@@ -78,7 +78,7 @@ impl SnapshotValue {
         } else {
             list.split(',').map(|xid| xid.parse().ok()).collect()
         };
-        Self::checked(xmin, xmax, in_progress?)
+        Self::try_new(xmin, xmax, in_progress?)
     }
 
     fn from_binary(bytes: &[u8]) -> Option<Self> {
@@ -88,7 +88,7 @@ impl SnapshotValue {
         let (xmin, xmax) = (numbers.next()?, numbers.next()?);
         let in_progress: Vec<u64> = numbers.collect();
         (in_progress.len() == u32::from_be_bytes(*count) as usize).then_some(())?;
-        Self::checked(xmin, xmax, in_progress)
+        Self::try_new(xmin, xmax, in_progress)
     }
 
     /// Returns the text form, which is also the stored form.
@@ -102,28 +102,28 @@ impl SnapshotValue {
     }
 }
 
-fn stored(datum: &Datum) -> PgResult<SnapshotValue> {
+fn snapshot_from_datum(datum: &Datum) -> PgResult<SnapshotValue> {
     let text = datum.as_str()?;
     SnapshotValue::parse(text).ok_or_else(|| PgError::internal(format!("damaged pg_snapshot: {text}")))
 }
 
 /// Converts a transaction ID to the function's result type: `bigint` for the `txid` functions, and otherwise `xid8`.
-fn number(result_type: Oid, xid: u64) -> Datum {
+fn xid_datum(result_type: Oid, xid: u64) -> Datum {
     if result_type == types::INT8 { Datum::Int8(xid as i64) } else { Datum::Xid8(xid) }
 }
 
 fn xmin(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(number(context.result_type, stored(arg(args, 0)?)?.xmin))
+    Ok(xid_datum(context.result_type, snapshot_from_datum(arg(args, 0)?)?.xmin))
 }
 
 fn xmax(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(number(context.result_type, stored(arg(args, 0)?)?.xmax))
+    Ok(xid_datum(context.result_type, snapshot_from_datum(arg(args, 0)?)?.xmax))
 }
 
 fn in_progress(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let result_type = context.result_type;
-    let value = stored(arg(args, 0)?)?;
-    Ok(Box::new(value.in_progress.into_iter().map(move |xid| Ok(number(result_type, xid)))))
+    let value = snapshot_from_datum(arg(args, 0)?)?;
+    Ok(Box::new(value.in_progress.into_iter().map(move |xid| Ok(xid_datum(result_type, xid)))))
 }
 
 fn is_visible(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -132,7 +132,7 @@ fn is_visible(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Datum::Xid8(xid) => *xid,
         other => return Err(other.mismatch("xid8")),
     };
-    let value = stored(arg(args, 1)?)?;
+    let value = snapshot_from_datum(arg(args, 1)?)?;
     let visible = xid < value.xmin || xid < value.xmax && value.in_progress.binary_search(&xid).is_err();
     Ok(Datum::Bool(visible))
 }
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_read_as_postgresql_reads_them() {
+    fn parsing_matches_postgres() {
         let check = |text: &str, expect: Option<&str>| {
             assert_eq!(SnapshotValue::parse(text).map(|value| value.to_text()).as_deref(), expect, "{text}");
         };
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_forms_come_back() {
+    fn binary_form_round_trips() {
         let env = crate::PlainEnv::default();
         let value = Datum::text("12:18:14,16");
         let mut bytes = Vec::new();

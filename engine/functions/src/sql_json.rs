@@ -102,7 +102,7 @@ impl<T> Arguments<T> {
 
 impl<'a, T> Arguments<&'a T> {
     /// The reverse of [`Arguments::into_list`].
-    pub fn of(list: &'a [T], count: i32) -> Self {
+    pub fn from_list(list: &'a [T], count: i32) -> Self {
         let (clauses, passing) = list[2..].split_at(count as usize * CLAUSE_ARGS);
         let clause = |args: &'a [T; CLAUSE_ARGS]| {
             let [kind, name, depth, path, typed, typmod, wrapper, omits_quotes, rest @ ..] = args;

@@ -13,9 +13,9 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax("uuid", text)),
     output: |datum, _, out| {
         let UuidArg(bytes) = UuidArg::from_datum(datum)?;
-        const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+        const BYTE_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
         let mut text = [b'-'; 36];
-        for (&at, byte) in PLACES.iter().zip(&bytes) {
+        for (&at, byte) in BYTE_OFFSETS.iter().zip(&bytes) {
             text[at..at + 2].copy_from_slice(&crate::bytea::encoding::hex_pair(*byte));
         }
         out.extend_from_slice(&text);

@@ -129,12 +129,12 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
     if missing == 0 {
         return Ok(Cow::Borrowed(text));
     }
-    crate::limits::claim_string(text.len() + missing + 4)?;
-    const BLANKS: &str = "                                                                ";
+    crate::limits::reserve_for_string(text.len() + missing + 4)?;
+    const SPACES: &str = "                                                                ";
     let mut padded = String::with_capacity(text.len() + missing);
     padded.push_str(text);
-    (0..missing / BLANKS.len()).for_each(|_| padded.push_str(BLANKS));
-    padded.push_str(&BLANKS[..missing % BLANKS.len()]);
+    (0..missing / SPACES.len()).for_each(|_| padded.push_str(SPACES));
+    padded.push_str(&SPACES[..missing % SPACES.len()]);
     Ok(Cow::Owned(padded))
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
 /// # Errors
 /// `XX000`, with the message of PostgreSQL's allocator. Also fails if the statement uses much memory and has a pending
 /// interrupt.
-pub fn check_allocation(bytes: usize) -> PgResult<()> {
+pub fn check_value_size(bytes: usize) -> PgResult<()> {
     const MAX_ALLOCATION: usize = 0x3FFF_FFFF;
     if bytes > MAX_ALLOCATION {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));

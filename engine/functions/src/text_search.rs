@@ -16,9 +16,9 @@ mod selectivity;
 mod snowball;
 pub(crate) mod text;
 mod thesaurus;
+pub(crate) mod to_tsquery;
 pub(crate) mod tsquery;
 pub(crate) mod tsvector;
-pub(crate) mod words;
 
 pub use dictionary::TsDictionary;
 pub use files::set_directory;

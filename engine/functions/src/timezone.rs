@@ -16,7 +16,7 @@ const SECS_PER_CYCLE: i64 = 146_097 * 86_400;
 
 /// A local time type of a zone (`ttinfo` in the tz database): an offset, a DST flag and an abbreviation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LocalKind {
+pub(crate) struct LocalTimeType {
     /// Seconds east of UTC.
     pub(crate) offset_s: i32,
     /// Whether this is daylight saving time.
@@ -29,15 +29,15 @@ pub(crate) struct LocalKind {
 pub(crate) struct Boundary<'a> {
     /// Unix time of the change, in seconds.
     pub(crate) at_s: i64,
-    pub(crate) before: &'a LocalKind,
-    pub(crate) after: &'a LocalKind,
+    pub(crate) before: &'a LocalTimeType,
+    pub(crate) after: &'a LocalTimeType,
 }
 
 /// A time zone, as named by the `TimeZone` setting.
 #[derive(Clone, Debug)]
 pub struct Zone {
     name: Arc<str>,
-    kinds: Vec<LocalKind>,
+    kinds: Vec<LocalTimeType>,
     /// The index of the local time type in effect before the first transition.
     first_kind: usize,
     /// The transitions in ascending order: a Unix time, and the index of the local time type that starts then.
@@ -59,16 +59,16 @@ impl Zone {
     /// Finds a zone by its name in the tz database, ignoring case, or by a POSIX specification
     /// (`EST5EDT,M3.2.0,M11.1.0`). Loaded zones are cached for the life of the process.
     pub fn load(name: &str) -> Option<Arc<Zone>> {
-        static KNOWN: LazyLock<Mutex<FxHashMap<String, Arc<Zone>>>> = LazyLock::new(Mutex::default);
+        static ZONE_CACHE: LazyLock<Mutex<FxHashMap<String, Arc<Zone>>>> = LazyLock::new(Mutex::default);
         /// The maximum number of zones in the cache. Further ones are not cached.
-        const MOST_KNOWN: usize = 2000;
+        const MAX_CACHED_ZONES: usize = 2000;
         let key = name.to_ascii_uppercase();
-        if let Some(zone) = KNOWN.lock().get(&key) {
+        if let Some(zone) = ZONE_CACHE.lock().get(&key) {
             return Some(zone.clone());
         }
         let zone = Self::find(name, &key)?;
-        let mut known = KNOWN.lock();
-        if known.len() < MOST_KNOWN {
+        let mut known = ZONE_CACHE.lock();
+        if known.len() < MAX_CACHED_ZONES {
             known.insert(key, zone.clone());
         }
         Some(zone)
@@ -111,7 +111,7 @@ impl Zone {
     fn fixed_named(name: &str, offset_s: i32, abbreviation: &str) -> Arc<Zone> {
         Arc::new(Zone {
             name: name.into(),
-            kinds: vec![LocalKind { offset_s, is_dst: false, abbreviation: abbreviation.into() }],
+            kinds: vec![LocalTimeType { offset_s, is_dst: false, abbreviation: abbreviation.into() }],
             first_kind: 0,
             transitions: Vec::new(),
             repeats_after: false,
@@ -136,7 +136,7 @@ impl Zone {
     }
 
     /// Returns all local time types that the zone has used.
-    pub(crate) fn kinds(&self) -> &[LocalKind] {
+    pub(crate) fn kinds(&self) -> &[LocalTimeType] {
         &self.kinds
     }
 
@@ -158,7 +158,7 @@ impl Zone {
     /// Appends the rule's transitions after the Unix time `after_s`, for a little more than 400 years.
     fn unroll(&mut self, rule: &PosixZone, first_year: i32, after_s: i64) {
         let Some(daylight) = &rule.daylight else { return };
-        let mut index_of = |kind: &LocalKind| match self.kinds.iter().position(|known| known == kind) {
+        let mut index_of = |kind: &LocalTimeType| match self.kinds.iter().position(|known| known == kind) {
             Some(at) => at,
             None => {
                 self.kinds.push(kind.clone());
@@ -204,7 +204,7 @@ impl Zone {
                 let name = chars.get(usize::from(kind[5])..)?;
                 let end = name.iter().position(|byte| *byte == 0)?;
                 let abbreviation = std::str::from_utf8(&name[..end]).ok()?.into();
-                Some(LocalKind { offset_s, is_dst: kind[4] != 0, abbreviation })
+                Some(LocalTimeType { offset_s, is_dst: kind[4] != 0, abbreviation })
             })
             .collect::<Option<Vec<_>>>()?;
         let transitions: Vec<(i64, usize)> = times
@@ -233,7 +233,7 @@ impl Zone {
 
     /// Maps a Unix time outside the transition table into it by whole 400-year cycles. Returns the mapped time and the
     /// shift.
-    fn mapped(&self, unix_s: i64) -> (i64, i64) {
+    fn map_into_table(&self, unix_s: i64) -> (i64, i64) {
         let (Some((first, _)), Some((last, _))) = (self.transitions.first(), self.transitions.last()) else {
             return (unix_s, 0);
         };
@@ -253,21 +253,21 @@ impl Zone {
         self.transitions.partition_point(|(at, _)| *at <= unix_s)
     }
 
-    fn kind_at(&self, position: usize) -> &LocalKind {
+    fn kind_at(&self, position: usize) -> &LocalTimeType {
         let index = position.checked_sub(1).map_or(self.first_kind, |at| self.transitions[at].1);
         &self.kinds[index]
     }
 
     /// Returns the local time type in effect at a Unix time.
     #[inline]
-    pub(crate) fn at(&self, unix_s: i64) -> &LocalKind {
-        let (moment, _) = self.mapped(unix_s);
+    pub(crate) fn at(&self, unix_s: i64) -> &LocalTimeType {
+        let (moment, _) = self.map_into_table(unix_s);
         self.kind_at(self.position(moment))
     }
 
     /// Returns the first transition after a Unix time.
     pub(crate) fn next_boundary(&self, unix_s: i64) -> Option<Boundary<'_>> {
-        let (moment, moved) = self.mapped(unix_s);
+        let (moment, moved) = self.map_into_table(unix_s);
         let position = self.position(moment);
         let (at_s, after) = *self.transitions.get(position)?;
         Some(Boundary { at_s: at_s + moved, before: self.kind_at(position), after: &self.kinds[after] })
@@ -281,7 +281,7 @@ impl Zone {
 
     /// Returns the local time type for a local time, given as if it were UTC. An ambiguous time uses the offset after
     /// the transition, and a skipped time uses the offset before it. Either way, that gives the later UTC time.
-    pub(crate) fn offset_at_local(&self, local_s: i64) -> &LocalKind {
+    pub(crate) fn offset_at_local(&self, local_s: i64) -> &LocalTimeType {
         // Offsets are less than a day, and transitions are more than two days apart.
         let Some(boundary) = self.next_boundary(local_s.saturating_sub(86_400)) else {
             return self.at(local_s);
@@ -301,11 +301,11 @@ impl Zone {
 
     /// Returns the local time type that an abbreviation denotes in this zone: its last use before a Unix time, or else
     /// its first use after it.
-    pub(crate) fn interpret(&self, abbreviation: &str, unix_s: i64) -> Option<&LocalKind> {
+    pub(crate) fn resolve_abbreviation(&self, abbreviation: &str, unix_s: i64) -> Option<&LocalTimeType> {
         let position = self.transitions.partition_point(|(at, _)| *at <= unix_s);
         let (past, future) = self.transitions.split_at(position);
         let kind = |(_, index): &(i64, usize)| &self.kinds[*index];
-        let matches = |kind: &&LocalKind| *kind.abbreviation == *abbreviation;
+        let matches = |kind: &&LocalTimeType| *kind.abbreviation == *abbreviation;
         past.iter().rev().map(kind).find(matches).or_else(|| future.iter().map(kind).find(matches))
     }
 }

@@ -1,7 +1,7 @@
 //! The type `xml`, which stores its input text after checking that it is well-formed. External entities and other
 //! outside resources are never read.
 
-pub(crate) mod forms;
+pub(crate) mod constructors;
 mod indent;
 mod parse;
 pub(crate) mod query;
@@ -10,7 +10,7 @@ mod values;
 mod xpath;
 
 pub use query::TABLE_COLUMN_ARGS;
-pub use values::{escape_attribute, identifier_of, name_of, push_element};
+pub use values::{escape_attribute, identifier_to_name, name_to_identifier, push_element};
 
 use crate::args::{IntoDatum, builtins};
 use crate::io::TypeIo;
@@ -27,16 +27,16 @@ pub(crate) static XML_IO: TypeIo = TypeIo {
     send: output,
 };
 
-fn wants_document(env: &dyn Env) -> bool {
+fn xmloption_is_document(env: &dyn Env) -> bool {
     env.text_parameter("xmloption").is_ok_and(|option| &*option == "document")
 }
 
 fn input(text: &str, env: &dyn Env) -> PgResult<Datum> {
-    parsed(text, wants_document(env))
+    parse_xml(text, xmloption_is_document(env))
 }
 
-fn parsed(text: &str, is_document: bool) -> PgResult<Datum> {
-    let Some(flaws) = parse::flaws(text, is_document)? else { return Ok(Datum::text(text)) };
+fn parse_xml(text: &str, is_document: bool) -> PgResult<Datum> {
+    let Some(flaws) = parse::well_formedness_errors(text, is_document)? else { return Ok(Datum::text(text)) };
     let error = match is_document {
         true => PgError::new(code::INVALID_XML_DOCUMENT, "invalid XML document"),
         false if flaws.lines().next().is_some_and(|first| first.ends_with(parse::BAD_DECLARATION)) => {
@@ -52,7 +52,7 @@ fn parsed(text: &str, is_document: bool) -> PgResult<Datum> {
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let (declaration, body) = Declaration::split(datum.as_str()?);
-    let head = declaration.written();
+    let head = declaration.to_text();
     let body = if head.is_empty() { body.strip_prefix('\n').unwrap_or(body) } else { body };
     out.extend(head.bytes().chain(body.bytes()));
     Ok(())
@@ -79,7 +79,7 @@ impl Declaration {
     }
 
     /// Formats the declaration, or returns an empty string if it has only default values.
-    fn written(&self) -> String {
+    fn to_text(&self) -> String {
         let version = self.version.as_deref().unwrap_or("1.0");
         match self.standalone {
             None if version == "1.0" => String::new(),
@@ -96,11 +96,11 @@ fn from_text(ctx: &CallContext<'_>, text: &str) -> PgResult<Datum> {
 }
 
 fn is_well_formed(ctx: &CallContext<'_>, text: &str) -> PgResult<bool> {
-    Ok(parse::flaws(text, wants_document(ctx.env))?.is_none())
+    Ok(parse::well_formedness_errors(text, xmloption_is_document(ctx.env))?.is_none())
 }
 
 fn is_well_formed_as<const DOCUMENT: bool>(text: &str) -> PgResult<bool> {
-    Ok(parse::flaws(text, DOCUMENT)?.is_none())
+    Ok(parse::well_formedness_errors(text, DOCUMENT)?.is_none())
 }
 
 fn comment(text: &str) -> PgResult<String> {
@@ -122,7 +122,7 @@ fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
         common = Some(own);
         crate::limits::push_text(&mut all, body)?;
     }
-    common.map(|common| common.written() + &all).into_datum()
+    common.map(|common| common.to_text() + &all).into_datum()
 }
 
 fn text_node(text: &str) -> String {

@@ -33,13 +33,13 @@ thread_local! {
 }
 
 /// Runs a closure with `source` installed as this thread's interrupt source.
-pub fn heeding<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
+pub fn with_interrupts<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
     with_source(Some(source), run)
 }
 
 /// Runs a closure with interrupts held off, for short attempts whose errors are ignored. An interrupt stays pending
 /// until the next check.
-pub fn deferring<T>(run: impl FnOnce() -> T) -> T {
+pub fn hold_interrupts<T>(run: impl FnOnce() -> T) -> T {
     with_source(None, run)
 }
 
@@ -120,32 +120,32 @@ pub fn all<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResu
 
 /// A statement's interrupt source and memory account, for use by a worker thread that runs on its behalf.
 #[derive(Clone)]
-pub struct Delegation {
+pub struct WorkerContext {
     source: Option<Arc<dyn Interruptible>>,
     account: Option<Arc<memory::Account>>,
 }
 
-impl Delegation {
+impl WorkerContext {
     /// Captures the calling thread's interrupt source and memory account.
-    pub fn inherit() -> Delegation {
-        Delegation { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
+    pub fn inherit() -> WorkerContext {
+        WorkerContext { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
     }
 
     /// Uses the calling thread's memory account with a separate interrupt source, because reporting one of the
     /// session's own interrupts would consume it.
-    pub fn new(source: Arc<dyn Interruptible>) -> Delegation {
-        Delegation { source: Some(source), account: memory::current_account() }
+    pub fn new(source: Arc<dyn Interruptible>) -> WorkerContext {
+        WorkerContext { source: Some(source), account: memory::current_account() }
     }
 
     /// Uses the calling thread's memory account and no interrupt source, for work that is done in short pieces.
-    pub fn without_interrupts() -> Delegation {
-        Delegation { source: None, account: memory::current_account() }
+    pub fn without_interrupts() -> WorkerContext {
+        WorkerContext { source: None, account: memory::current_account() }
     }
 
     /// Runs a closure with the statement's interrupt source and memory account installed.
     pub fn run<T>(&self, run: impl FnOnce() -> T) -> T {
         let heeded = || match &self.source {
-            Some(source) => heeding(source.clone(), run),
+            Some(source) => with_interrupts(source.clone(), run),
             None => run(),
         };
         let result = match &self.account {
@@ -163,7 +163,7 @@ impl Delegation {
 }
 
 struct Task<F> {
-    delegation: Delegation,
+    delegation: WorkerContext,
     /// `Some` until the task is dropped.
     future: Option<Pin<Box<F>>>,
 }

@@ -17,11 +17,11 @@ mod headroom;
 mod interner;
 mod mappings;
 
-pub use account::{Account, AccountUsage, Owner};
+pub use account::{Account, AccountOwner, AccountUsage};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
-pub use headroom::{pause, set_ceiling};
+pub use headroom::{pause, set_machine_limit};
 pub use interner::Interner;
-pub use mappings::{has_room_for_call_stack, has_room_for_stack, set_mapping_limits};
+pub use mappings::{can_map_call_stack, can_map_stack, set_mapping_limits};
 
 use allocator::Counters;
 use redoubt_error::PgResult;
@@ -74,7 +74,7 @@ pub fn check() -> PgResult<()> {
 
 #[inline]
 pub(crate) fn is_sample_due() -> bool {
-    METER.with(|meter| meter.counters.get().moved_bytes() >= meter.next_sample.get())
+    METER.with(|meter| meter.counters.get().traffic_bytes() >= meter.next_sample.get())
 }
 
 /// Checks that `bytes` more fit within the memory limit, before the caller allocates and fills them.
@@ -82,7 +82,7 @@ pub(crate) fn is_sample_due() -> bool {
 /// # Errors
 /// Same as [`check`], with these bytes included.
 #[inline]
-pub fn claim(bytes: usize) -> PgResult<()> {
+pub fn check_allocation(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { check() } else { sample(bytes) }
 }
 
@@ -91,7 +91,7 @@ pub fn claim(bytes: usize) -> PgResult<()> {
 /// # Errors
 /// Fails with `53200` if the machine lacks the free memory, or if the statement is canceled while waiting for it.
 #[inline]
-pub fn reserve_copies(bytes: usize) -> PgResult<()> {
+pub fn reserve_for_copies(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes.saturating_mul(headroom::COPIES)) }
 }
 
@@ -100,7 +100,7 @@ pub fn reserve_copies(bytes: usize) -> PgResult<()> {
 /// # Errors
 /// Same as [`reserve_for_copies`].
 #[inline]
-pub fn reserve_move(bytes: usize) -> PgResult<()> {
+pub fn reserve_for_realloc(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes) }
 }
 
@@ -133,8 +133,8 @@ pub fn adjust(bytes: i64) {
 /// Returns the error for a statement that was interrupted by [`AccountOwner::interrupt`]. Other statements wait until
 /// it has freed its memory.
 #[cold]
-pub fn fail() -> redoubt_error::PgError {
-    current_account().inspect(|account| account.note_failure());
+pub fn fail_statement() -> redoubt_error::PgError {
+    current_account().inspect(|account| account.mark_failing());
     // Force a sample at the next check, which shows how much memory remains.
     METER.with(|meter| meter.next_sample.update(|next| if next == NEVER { NEVER } else { 0 }));
     out_of_memory()
@@ -196,8 +196,8 @@ impl Meter {
     }
 
     #[inline]
-    fn sample_later(&self) {
-        self.next_sample.set(self.counters.get().moved_bytes().saturating_add(SAMPLE_BYTES));
+    fn schedule_next_sample(&self) {
+        self.next_sample.set(self.counters.get().traffic_bytes().saturating_add(SAMPLE_BYTES));
     }
 }
 
@@ -205,11 +205,11 @@ impl Meter {
 fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
     let bytes = METER.with(|meter| {
         if meter.counters.get().is_none() {
-            meter.counters.set(Counters::of_this_thread());
+            meter.counters.set(Counters::for_current_thread());
         }
         meter.next_measurement.set(None);
         if next.is_some() {
-            meter.sample_later()
+            meter.schedule_next_sample()
         } else {
             meter.next_sample.set(NEVER)
         }
@@ -219,13 +219,13 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
 }
 
 /// Charges the thread's outstanding bytes to the account, and returns the account's retained bytes.
-fn settle(account: &Account) -> i64 {
+fn flush_charges(account: &Account) -> i64 {
     account.add(METER.with(Meter::take_uncharged_bytes));
-    account.kept_bytes()
+    account.retained_bytes()
 }
 
-/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `claimed_bytes` forces a
-/// measurement.
+/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `declared_block_bytes`
+/// forces a measurement.
 #[cold]
 fn sample(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {
@@ -237,16 +237,16 @@ fn sample(claimed_bytes: usize) -> PgResult<()> {
         if account.needs_measurement() || is_time || claimed_bytes > 0 {
             meter.next_measurement.set(None);
             // Measuring allocates too.
-            let Some(is_near) = uncharged(|| budget::make_room(&account, claimed_bytes)) else {
+            let Some(is_near) = uncharged(|| budget::wait_for_memory(&account, claimed_bytes)) else {
                 // A cancel also ends the wait for memory, and its error takes precedence.
-                let error = fail();
+                let error = fail_statement();
                 return Err(uncharged(crate::check).err().unwrap_or(error));
             };
             meter.next_measurement.set(is_near.then(|| Instant::now() + MEASURE_EVERY));
         }
         match meter.next_measurement.get() {
             Some(_) => meter.next_sample.set(0),
-            None => meter.sample_later(),
+            None => meter.schedule_next_sample(),
         }
         Ok(())
     })
@@ -259,11 +259,11 @@ mod tests {
 
     const MB: usize = 1 << 20;
 
-    pub(super) struct Nobody;
+    pub(super) struct NoopOwner;
 
-    impl Owner for Nobody {
+    impl AccountOwner for NoopOwner {
         fn interrupt(&self) {}
-        fn withdraw_interrupt(&self) {}
+        fn clear_interrupt(&self) {}
         fn terminate(&self) {}
         fn wake(&self) -> bool {
             false
@@ -286,10 +286,10 @@ mod tests {
 
     #[test]
     fn a_session_is_charged_with_its_workers_and_without_shared_memory() {
-        let account = Account::new(Box::new(Nobody));
+        let account = Account::new(Box::new(NoopOwner));
         let (kept, shared) = account.run_statement(|| {
             let (kept, shared) = (block(2), uncharged(|| uncharged(|| block(16))));
-            let delegation = crate::Delegation::inherit();
+            let delegation = crate::WorkerContext::inherit();
             let workers = std::thread::spawn(move || delegation.run(|| block(8))).join().unwrap();
             check().unwrap();
             assert_eq!(megabytes(&account), [10, 10, 10]);

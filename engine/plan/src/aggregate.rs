@@ -46,9 +46,9 @@ pub struct Aggregation {
 impl Aggregation {
     /// Makes a node that only removes duplicates preserve all `needed` slots of each group's first row, including row
     /// marks. Such a node returns that row in its input's slots.
-    pub(crate) fn carry(&mut self, wanted: &SlotSet, input: &SlotSet) {
+    pub(crate) fn carry_columns(&mut self, needed: &SlotSet, input: &SlotSet) {
         if self.keys.first().is_some_and(|key| key.slot == self.key_outs[0]) {
-            let kept = wanted.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
+            let kept = needed.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
             self.carried = kept.map(|slot| (slot, slot)).collect();
         }
     }
@@ -60,7 +60,7 @@ pub struct GroupingSets {
     /// For each set, a flag per key that says whether the set groups by that key.
     pub sets: Vec<Box<[bool]>>,
     /// The sorted passes over the input. Each computes the sets that are prefixes of its sort order.
-    pub sorted: Vec<SortedRound>,
+    pub sorted: Vec<SortedPass>,
     /// The hashed sets, as (set number, key numbers). They are all computed in the first pass.
     pub hashed: Vec<(usize, Vec<usize>)>,
     /// For each GROUPING() call, its key numbers (most significant first) and the slot for the resulting bit mask.
@@ -69,7 +69,7 @@ pub struct GroupingSets {
 
 /// One sorted pass over the input.
 #[derive(Debug)]
-pub struct SortedRound {
+pub struct SortedPass {
     /// The sort order. The input arrives in the order of the first pass, and the node sorts it again for each later
     /// pass.
     pub sort: Vec<SortKey>,

@@ -1,6 +1,6 @@
 //! The signature layout for new entries of a bloom index, derived from its storage parameters and operator classes.
 
-use crate::facts::SupportFunction;
+use crate::metadata::SupportFunction;
 use redoubt_functions::Oid;
 use std::sync::Arc;
 

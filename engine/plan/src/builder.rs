@@ -1,7 +1,7 @@
 //! The state that accumulates while one statement is planned: the frame, range-table entries, nodes and call sites.
 
-use crate::facts::ColumnStats;
-use crate::facts::{PlannerContext, Rewrite};
+use crate::metadata::ColumnStats;
+use crate::metadata::{PlannerContext, Rewrite};
 use crate::node::{NodeId, NodeKind, Permission, PlanNode};
 use crate::planner::path::Path;
 use crate::planner::relset::RelSet;
@@ -9,7 +9,7 @@ use crate::program::{CallSite, SiteId};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
-use redoubt_analyze::query::{ColumnType, CommandType, Cte, Expr, Identity, SubLink, Var};
+use redoubt_analyze::query::{ColumnType, CommandType, Cte, EvaluationId, Expr, SubLink, Var};
 use redoubt_functions::{Datum, TupleDesc};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ pub(crate) struct Builder<'a> {
     /// The row type of each range-table entry that has a whole-row reference.
     pub row_types: HashMap<usize, redoubt_functions::Oid>,
     /// The columns that the statement refers to, by range-table entry.
-    pub used: HashMap<usize, BTreeSet<i16>>,
+    pub referenced_columns: HashMap<usize, BTreeSet<i16>>,
     /// For each member table of an inheritance tree, by range-table entry, the mapping of its columns to the parent's.
     pub inherited: HashMap<usize, ChildColumns>,
     /// The tables of `postgres_fdw`, by their range-table entries.
@@ -46,7 +46,7 @@ pub(crate) struct Builder<'a> {
     /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
     pub scanned_targets: Vec<(usize, CommandType)>,
     /// Scans that replace the Append of a whole inheritance tree, because all its other tables were excluded.
-    pub alone: Vec<NodeId>,
+    pub single_child_scans: Vec<NodeId>,
     /// The plan nodes created so far.
     pub nodes: Vec<PlanNode>,
     /// Call sites.
@@ -63,19 +63,19 @@ pub(crate) struct Builder<'a> {
     pub permissions: Vec<Permission>,
     /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
     /// compilation.
-    pub trails: Vec<Vec<SubPlanId>>,
+    pub compiled_subplans: Vec<Vec<SubPlanId>>,
     /// The estimated number of rows for which the node under construction evaluates its expressions: its own row count,
     /// or an input's if that is larger.
     pub expression_rows: f64,
     /// The estimated number of times that nested loops start the node under construction.
     pub expression_loops: f64,
     /// The most recently assigned `Identity`.
-    pub last_identity: Identity,
+    pub last_identity: EvaluationId,
     /// The subplans of each subquery in the statement. There is only one, unless rewrites have made copies that refer
     /// to different columns.
-    pub planned_sublinks: BTreeMap<Identity, Vec<(SubLink, SubPlanId)>>,
+    pub planned_sublinks: BTreeMap<EvaluationId, Vec<(SubLink, SubPlanId)>>,
     /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
-    pub rechecks: bool,
+    pub may_recheck_rows: bool,
     /// The subqueries that are a plain UNION ALL and return the same rows each time they run.
     pub repeatable_unions: RelSet,
     /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the needed columns.
@@ -83,22 +83,22 @@ pub(crate) struct Builder<'a> {
     /// Whether the statement changes data or locks rows.
     pub writes: bool,
     /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
-    pub replanning: Vec<crate::planner::path::driven_subquery::Replanning>,
+    pub replanning: Vec<crate::planner::path::parameterized_subquery::Replanning>,
     /// Becomes [`crate::Plan::prunable_partitions`] of the finished plan.
     pub prunable_partitions: Cell<usize>,
     /// Becomes [`crate::Plan::has_nonempty_table`] of the finished plan.
-    pub has_pages: Cell<bool>,
+    pub has_nonempty_table: Cell<bool>,
     /// Becomes [`crate::Plan::checks_domains`] of the finished plan.
     pub checks_domains: bool,
     /// Becomes [`crate::Plan::is_parameter_sensitive`] of the finished plan.
-    pub guesses_values: bool,
+    pub is_parameter_sensitive: bool,
     /// For each table that has conditions with parameters, the scan paths that perform well for any parameter values.
-    pub scans_for_any_values: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
+    pub generic_safe_scans: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
     /// The relations that hide rows from the user: tables with row security policies, and views with
     /// `security_barrier`.
-    pub hiding: RelSet,
+    pub security_barriers: RelSet,
     /// Whether constant folding also evaluates stable functions. True while an expression is folded for an estimate.
-    pub folds_stable: Cell<bool>,
+    pub folds_stable_functions: Cell<bool>,
     /// The WHERE condition of COPY FROM. It refers to the target table as range-table entry 0.
     pub copy_condition: Option<Expr>,
     /// A cache of function costs, which the join search reads repeatedly.
@@ -106,7 +106,7 @@ pub(crate) struct Builder<'a> {
     /// A cache of column statistics.
     pub statistics: RefCell<StatisticsByColumn>,
     /// A cache of extended statistics objects, by range-table entry.
-    pub joint_stats: RefCell<BTreeMap<usize, std::rc::Rc<[crate::joint_stats::JointStats]>>>,
+    pub extended_stats: RefCell<BTreeMap<usize, std::rc::Rc<[crate::extended_stats::ExtendedStats]>>>,
 }
 
 /// Maps the columns of an inheritance parent, as named in FROM, to those of one member table.
@@ -156,7 +156,7 @@ pub(crate) struct CteState {
     /// Total cost, once planned.
     pub total_cost: f64,
     /// For a recursive query, the slot that represents the contents of its working table.
-    pub work: Option<Slot>,
+    pub work_table_slot: Option<Slot>,
 }
 
 /// The data needed to plan a correlated WITH query again with different outer columns.
@@ -164,10 +164,10 @@ pub(crate) struct CorrelatedCte {
     /// The definition as it was after renumbering.
     pub definition: Cte,
     /// The original positions of its range-table entries, before any subquery was pulled up.
-    pub places: Vec<(usize, usize)>,
+    pub original_positions: Vec<(usize, usize)>,
     /// One entry per plan made so far: the expressions substituted for the outer columns, and the number of the
     /// resulting CTE plan.
-    pub stores: Vec<(Vec<Expr>, usize)>,
+    pub variants: Vec<(Vec<Expr>, usize)>,
 }
 
 /// A reference to a column of a range-table entry.
@@ -194,11 +194,11 @@ impl<'a> Builder<'a> {
             local_index: Vec::new(),
             columns: HashMap::new(),
             row_types: HashMap::new(),
-            used: HashMap::new(),
+            referenced_columns: HashMap::new(),
             inherited: HashMap::new(),
             remote_tables: BTreeMap::new(),
             scanned_targets: Vec::new(),
-            alone: Vec::new(),
+            single_child_scans: Vec::new(),
             nodes: Vec::new(),
             call_sites: Vec::new(),
             subplans: Vec::new(),
@@ -206,32 +206,32 @@ impl<'a> Builder<'a> {
             ctes: Vec::new(),
             array_caches: 0,
             permissions: Vec::new(),
-            trails: vec![Vec::new()],
-            rechecks: false,
+            compiled_subplans: vec![Vec::new()],
+            may_recheck_rows: false,
             repeatable_unions: RelSet::new(),
             narrowed_unions: RelSet::new(),
             writes: false,
             replanning: Vec::new(),
             prunable_partitions: Cell::new(0),
-            has_pages: Cell::new(false),
+            has_nonempty_table: Cell::new(false),
             checks_domains: false,
-            guesses_values: false,
-            scans_for_any_values: BTreeMap::new(),
-            hiding: RelSet::new(),
-            folds_stable: Cell::new(false),
+            is_parameter_sensitive: false,
+            generic_safe_scans: BTreeMap::new(),
+            security_barriers: RelSet::new(),
+            folds_stable_functions: Cell::new(false),
             copy_condition: None,
             expression_rows: 0.0,
             expression_loops: 1.0,
-            last_identity: Identity::default(),
+            last_identity: EvaluationId::default(),
             planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),
-            joint_stats: RefCell::default(),
+            extended_stats: RefCell::default(),
         }
     }
 
     /// Whether a rewrite is enabled.
-    pub(crate) fn allows(&self, rewrite: Rewrite) -> bool {
+    pub(crate) fn is_enabled(&self, rewrite: Rewrite) -> bool {
         self.ctx.settings.rewrites.contains(rewrite)
     }
 
@@ -242,11 +242,11 @@ impl<'a> Builder<'a> {
 
     /// Returns the slot that represents the contents of a recursive query's working table.
     pub(crate) fn work_slot(&mut self, cte: usize) -> Slot {
-        if let Some(slot) = self.ctes[cte].work {
+        if let Some(slot) = self.ctes[cte].work_table_slot {
             return slot;
         }
         let slot = self.new_slot();
-        self.ctes[cte].work = Some(slot);
+        self.ctes[cte].work_table_slot = Some(slot);
         slot
     }
 
@@ -295,7 +295,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a range-table entry for values that a lower node computes, so that upper nodes can refer to them as `Var`s.
-    pub(crate) fn computed_range(&mut self, exprs: Vec<Expr>) -> usize {
+    pub(crate) fn add_computed_range(&mut self, exprs: Vec<Expr>) -> usize {
         let range = self.ranges.len();
         self.ranges.push(PlanRange {
             sample: None,
@@ -315,14 +315,14 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the number of subplans compiled so far at the current level, as a mark for `name_subplans`.
-    pub(crate) fn trail_mark(&self) -> usize {
-        self.trails.last().map_or(0, Vec::len)
+    pub(crate) fn subplan_mark(&self) -> usize {
+        self.compiled_subplans.last().map_or(0, Vec::len)
     }
 
     /// Replaces the subqueries in `exprs`, which are kept for EXPLAIN, by references to the subplans compiled since
     /// `mark`. The compiler visited them in the same order.
     pub(crate) fn name_subplans<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mark: usize) {
-        let trail = self.trails.last_mut().expect("there is always a level");
+        let trail = self.compiled_subplans.last_mut().expect("there is always a level");
         let mut ids = trail.split_off(mark.min(trail.len())).into_iter();
         for expr in exprs {
             redoubt_analyze::visit::rewrite(expr, 0, &mut |node, _| {
@@ -347,17 +347,17 @@ impl<'a> Builder<'a> {
     }
 
     /// Registers a call site.
-    pub(crate) fn site(&mut self, site: CallSite) -> SiteId {
+    pub(crate) fn add_call_site(&mut self, site: CallSite) -> SiteId {
         self.call_sites.push(site);
         SiteId(self.call_sites.len() as u32 - 1)
     }
 
     /// Adds a node without filter and projection.
-    pub(crate) fn node(&mut self, kind: NodeKind) -> NodeId {
+    pub(crate) fn add_node(&mut self, kind: NodeKind) -> NodeId {
         self.nodes.push(PlanNode {
             kind,
             filter: None,
-            completes: Vec::new(),
+            deferred_fetches: Vec::new(),
             project: Default::default(),
             subplans: Vec::new(),
             dependents: Default::default(),
@@ -376,6 +376,6 @@ impl<'a> Builder<'a> {
 
     /// Returns the columns of a range-table entry that the statement refers to, in ascending order.
     pub(crate) fn used_columns(&self, range: usize) -> Vec<i16> {
-        self.used.get(&range).map(|set| set.iter().copied().collect()).unwrap_or_default()
+        self.referenced_columns.get(&range).map(|set| set.iter().copied().collect()).unwrap_or_default()
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct Compiler<'b, 'a> {
     pub(crate) builder: &'b mut Builder<'a>,
     steps: Vec<Step>,
     /// The slots of the `CaseTest` values of the enclosing CASE expressions and casts, innermost last.
-    tests: Vec<Slot>,
+    case_test_slots: Vec<Slot>,
     /// The subqueries of multiple-column assignments that have already been emitted, with the slots of their result
     /// rows.
     assigned_rows: Vec<(usize, SubPlanId, Slot)>,
@@ -31,7 +31,7 @@ impl<'a> Builder<'a> {
     /// Compiles an expression into a program and the slot that holds its result.
     pub(crate) fn compile(&mut self, expr: &Expr) -> PgResult<Value> {
         let mut compiler = Compiler::new(self);
-        let slot = compiler.value(expr, None)?;
+        let slot = compiler.emit_expr(expr, None)?;
         Ok(Value { program: compiler.finish(), slot })
     }
 
@@ -47,20 +47,20 @@ impl<'a> Builder<'a> {
     ) -> PgResult<Program> {
         let mut compiler = Compiler::new(self);
         for (expr, slot) in pairs {
-            compiler.value_into(expr, slot)?;
+            compiler.emit_expr_into(expr, slot)?;
         }
         Ok(compiler.finish())
     }
 
     /// Compiles a list of conjuncts, tested in order.
-    pub(crate) fn filter(&mut self, exprs: &[Expr]) -> PgResult<Option<Filter>> {
+    pub(crate) fn compile_filter(&mut self, exprs: &[Expr]) -> PgResult<Option<Filter>> {
         if exprs.is_empty() {
             return Ok(None);
         }
-        let mark = self.trail_mark();
+        let mark = self.subplan_mark();
         let mut compiler = Compiler::new(self);
         for expr in exprs {
-            let slot = compiler.value(expr, None)?;
+            let slot = compiler.emit_expr(expr, None)?;
             compiler.steps.push(Step::Require(slot));
         }
         let program = compiler.finish();
@@ -72,15 +72,15 @@ impl<'a> Builder<'a> {
     /// Compiles an expression in which a `CaseTest` stands for the value in `test`.
     pub(crate) fn compile_with_test(&mut self, expr: &Expr, test: Slot) -> PgResult<Value> {
         let mut compiler = Compiler::new(self);
-        compiler.tests.push(test);
-        let slot = compiler.value(expr, None)?;
+        compiler.case_test_slots.push(test);
+        let slot = compiler.emit_expr(expr, None)?;
         Ok(Value { program: compiler.finish(), slot })
     }
 }
 
 impl<'b, 'a> Compiler<'b, 'a> {
     pub(crate) fn new(builder: &'b mut Builder<'a>) -> Self {
-        Compiler { builder, steps: Vec::new(), tests: Vec::new(), assigned_rows: Vec::new() }
+        Compiler { builder, steps: Vec::new(), case_test_slots: Vec::new(), assigned_rows: Vec::new() }
     }
 
     pub(crate) fn finish(self) -> Program {
@@ -89,103 +89,109 @@ impl<'b, 'a> Compiler<'b, 'a> {
 
     /// Emits the steps that compute an expression, and returns the slot of its result. That is `target` if one is
     /// given. Otherwise a column, constant or parameter stays in its own slot.
-    pub(crate) fn value(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
+    pub(crate) fn emit_expr(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
             Expr::Const { value, ty } => {
                 let slot = self.builder.constant(crate::relabel::relabel(value.clone(), ty.type_oid));
-                Ok(self.deliver(slot, target))
+                Ok(self.copy_to_target(slot, target))
             }
             Expr::Var(var) => {
                 let slot = self.builder.column(var.rt, var.attno);
-                Ok(self.deliver(slot, target))
+                Ok(self.copy_to_target(slot, target))
             }
             Expr::Param { number, .. } => {
                 let slot = self.builder.param(*number);
-                Ok(self.deliver(slot, target))
+                Ok(self.copy_to_target(slot, target))
             }
             Expr::CaseTest(_) => {
                 let slot = *self
-                    .tests
+                    .case_test_slots
                     .last()
                     .ok_or_else(|| PgError::internal("a CASE test value has no CASE around it"))?;
-                Ok(self.deliver(slot, target))
+                Ok(self.copy_to_target(slot, target))
             }
-            Expr::Collate { arg, .. } => self.value(arg, target),
+            Expr::Collate { arg, .. } => self.emit_expr(arg, target),
             Expr::Relabel { arg, ty, .. } => self.relabel(arg, *ty, target),
             Expr::Call(call) => self.call(call, target),
-            Expr::And(args) => self.connective(args, true, target),
-            Expr::Or(args) => self.connective(args, false, target),
+            Expr::And(args) => self.and_or(args, true, target),
+            Expr::Or(args) => self.and_or(args, false, target),
             Expr::Not(arg) => {
-                let arg = self.value(arg, None)?;
-                self.unary(target, |out| Step::Not { arg, out })
+                let arg = self.emit_expr(arg, None)?;
+                self.emit_step(target, |out| Step::Not { arg, out })
             }
             Expr::IsNull { arg, negated, row } => {
-                let (arg, negated) = (self.value(arg, None)?, *negated);
+                let (arg, negated) = (self.emit_expr(arg, None)?, *negated);
                 if *row {
-                    self.unary(target, |out| Step::RowIsNull { arg, negated, out })
+                    self.emit_step(target, |out| Step::RowIsNull { arg, negated, out })
                 } else {
-                    self.unary(target, |out| Step::IsNull { arg, negated, out })
+                    self.emit_step(target, |out| Step::IsNull { arg, negated, out })
                 }
             }
             Expr::BooleanTest { arg, value, negated } => {
-                let (arg, value, negated) = (self.value(arg, None)?, *value, *negated);
-                self.unary(target, |out| Step::BooleanTest { arg, value, negated, out })
+                let (arg, value, negated) = (self.emit_expr(arg, None)?, *value, *negated);
+                self.emit_step(target, |out| Step::BooleanTest { arg, value, negated, out })
             }
             Expr::CoerceViaIo { arg, ty, .. } => {
                 let (from, to, typmod) = (self.builder.base_type(arg.ty().type_oid)?, ty.type_oid, ty.typmod);
-                let arg = self.value(arg, None)?;
+                let arg = self.emit_expr(arg, None)?;
                 self.builder.checks_domains |= !is_built_in(to);
-                self.unary(target, |out| Step::ViaText { arg, from, to, typmod, out })
+                self.emit_step(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
             Expr::Case { .. } => self.case(expr, target),
             Expr::Placeholder { presence, value } => self.placeholder(presence, value, target),
             Expr::Coalesce { args, .. } => self.coalesce(args, target),
             Expr::FieldSelect { arg, field, ty, .. } => {
-                let (arg, field) = (self.value(arg, None)?, *field);
-                self.unary(target, |out| Step::Field { arg, field, ty: (ty.type_oid, ty.typmod), out })
+                let (arg, field) = (self.emit_expr(arg, None)?, *field);
+                self.emit_step(target, |out| Step::Field { arg, field, ty: (ty.type_oid, ty.typmod), out })
             }
             Expr::SubLink(link) => self.sublink(link, target),
-            _ => self.uncommon(expr, target),
+            _ => self.emit_uncommon_expr(expr, target),
         }
     }
 
     fn sublink(&mut self, link: &SubLink, target: Option<Slot>) -> PgResult<Slot> {
         if let Some(hashed) = self.builder.hashed_exists(link)? {
-            return self.value(&hashed, target);
+            return self.emit_expr(&hashed, target);
         }
         // Assigned values are never skipped by a jump, so the first copy of the subquery has already run at this point.
         if let Some(&(_, id, row)) = self.assigned_rows.iter().find(|(of, ..)| Some(*of) == link.assignment) {
-            self.builder.trails.last_mut().expect("there is always a level").push(id);
-            return Ok(self.deliver(row, target));
+            self.builder.compiled_subplans.last_mut().expect("there is always a level").push(id);
+            return Ok(self.copy_to_target(row, target));
         }
         let id = self.builder.plan_sublink(link)?;
         let Some(assignment) = link.assignment else {
-            return self.unary(target, |out| Step::SubPlan { id, out });
+            return self.emit_step(target, |out| Step::SubPlan { id, out });
         };
-        let row = self.unary(None, |out| Step::SubPlan { id, out })?;
+        let row = self.emit_step(None, |out| Step::SubPlan { id, out })?;
         self.assigned_rows.push((assignment, id, row));
-        Ok(self.deliver(row, target))
+        Ok(self.copy_to_target(row, target))
     }
 
-    fn uncommon(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_uncommon_expr(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         match expr {
             Expr::Distinct { equality, negated } => self.distinct(equality, *negated, target),
             Expr::NullIf { equality, .. } => self.null_if(equality, target),
             Expr::ScalarArrayOp { call, any } => self.array_op(call, *any, target),
             Expr::MinMax { greatest, args, ty } if self.builder.may_be_collated(*ty)? => {
                 let function = if *greatest { collation::greatest } else { collation::least };
-                self.value(&collated_call(function, "GREATEST or LEAST", args.clone(), *ty), target)
+                self.emit_expr(&collated_call(function, "GREATEST or LEAST", args.clone(), *ty), target)
             }
             Expr::MinMax { greatest, args, ty } => {
                 let (first, count) = self.args(args)?;
                 let (greatest, type_oid) = (*greatest, self.builder.base_type(ty.type_oid)?);
-                self.unary(target, |out| Step::MinMax { greatest, args: first, count, type_oid, out })
+                self.emit_step(target, |out| Step::MinMax { greatest, args: first, count, type_oid, out })
             }
             Expr::Array { elements, element_type, multidim, .. } => {
                 let (first, _) = self.args(elements)?;
                 let (count, element_type, multidim) = (elements.len() as u32, *element_type, *multidim);
-                self.unary(target, |out| Step::MakeArray { args: first, count, element_type, multidim, out })
+                self.emit_step(target, |out| Step::MakeArray {
+                    args: first,
+                    count,
+                    element_type,
+                    multidim,
+                    out,
+                })
             }
             Expr::ArrayCoerce { arg, element, ty } => self.array_cast(arg, element, *ty, target),
             Expr::Row { fields, ty, names } => self.row(fields, names, *ty, target),
@@ -210,12 +216,12 @@ impl<'b, 'a> Compiler<'b, 'a> {
     }
 
     /// Emits the steps that compute an expression into `slot`.
-    pub(crate) fn value_into(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
-        self.value(expr, Some(slot)).map(|_| ())
+    pub(crate) fn emit_expr_into(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
+        self.emit_expr(expr, Some(slot)).map(|_| ())
     }
 
     /// Emits a copy of `slot` to `target`, if a different target is given. Returns the slot that holds the value.
-    fn deliver(&mut self, slot: Slot, target: Option<Slot>) -> Slot {
+    fn copy_to_target(&mut self, slot: Slot, target: Option<Slot>) -> Slot {
         match target {
             Some(to) if to != slot => {
                 self.steps.push(Step::Copy { from: slot, to });
@@ -226,7 +232,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
     }
 
     /// Emits one step that writes to `target`, or to a new slot if there is none.
-    fn unary(&mut self, target: Option<Slot>, step: impl FnOnce(Slot) -> Step) -> PgResult<Slot> {
+    fn emit_step(&mut self, target: Option<Slot>, step: impl FnOnce(Slot) -> Step) -> PgResult<Slot> {
         let out = target.unwrap_or_else(|| self.builder.new_slot());
         self.steps.push(step(out));
         Ok(out)
@@ -241,13 +247,14 @@ impl<'b, 'a> Compiler<'b, 'a> {
         let from = arg.ty().type_oid;
         let to = info(domain)?;
         if from == domain || to.typtype != 'd' {
-            let stored_as = |info: &TypeRef| if info.alike == 0 { info.oid } else { info.alike };
+            let stored_as =
+                |info: &TypeRef| if info.representation == 0 { info.oid } else { info.representation };
             let (from, to) = (stored_as(&info(from)?), stored_as(&to));
             let Some(function) = crate::relabel::conversion(from, to) else {
-                return self.value(arg, target);
+                return self.emit_expr(arg, target);
             };
             let (args, count) = self.args(std::slice::from_ref(arg))?;
-            let site = self.builder.site(CallSite {
+            let site = self.builder.add_call_site(CallSite {
                 arg_types: [from].into(),
                 result_type: to,
                 result_desc: None,
@@ -256,22 +263,29 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 proc_oid: 0,
                 name: "".into(),
             });
-            return self.unary(target, |out| Step::Call { function, args, count, strict: true, out, site });
+            return self.emit_step(target, |out| Step::Call {
+                function,
+                args,
+                count,
+                strict: true,
+                out,
+                site,
+            });
         }
         if !self.builder.ctx.catalog.has_constraints(domain)? {
-            return self.value(arg, target);
+            return self.emit_expr(arg, target);
         }
-        let arg = self.value(arg, None)?;
+        let arg = self.emit_expr(arg, None)?;
         self.builder.checks_domains = true;
-        self.unary(target, |out| Step::CheckDomain { arg, domain, out })
+        self.emit_step(target, |out| Step::CheckDomain { arg, domain, out })
     }
 
-    fn connective(&mut self, args: &[Expr], and: bool, target: Option<Slot>) -> PgResult<Slot> {
+    fn and_or(&mut self, args: &[Expr], and: bool, target: Option<Slot>) -> PgResult<Slot> {
         // The result is accumulated while the arguments are evaluated, so it must not be in a slot that they may read.
         let out = self.builder.new_slot();
         let mut jumps = Vec::with_capacity(args.len());
         for (index, arg) in args.iter().enumerate() {
-            let (arg, first) = (self.value(arg, None)?, index == 0);
+            let (arg, first) = (self.emit_expr(arg, None)?, index == 0);
             jumps.push(self.steps.len());
             self.steps.push(if and {
                 Step::And { arg, out, first, end: 0 }
@@ -279,12 +293,12 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 Step::Or { arg, out, first, end: 0 }
             });
         }
-        self.land(&jumps);
-        Ok(self.deliver(out, target))
+        self.patch_jumps(&jumps);
+        Ok(self.copy_to_target(out, target))
     }
 
     /// Sets the target of these jumps to the next step to be emitted.
-    fn land(&mut self, jumps: &[usize]) {
+    fn patch_jumps(&mut self, jumps: &[usize]) {
         let here = self.steps.len() as u32;
         for &jump in jumps {
             match &mut self.steps[jump] {
@@ -305,43 +319,43 @@ impl<'b, 'a> Compiler<'b, 'a> {
         if let Some(arg) = arg {
             // Copy the test value, because the conditions may reuse the argument's slots.
             let test = self.builder.new_slot();
-            self.value_into(arg, test)?;
-            self.tests.push(test);
+            self.emit_expr_into(arg, test)?;
+            self.case_test_slots.push(test);
         }
         let out = self.builder.new_slot();
         let mut ends = Vec::with_capacity(whens.len());
         for (condition, result) in whens {
-            let condition = self.value(condition, None)?;
+            let condition = self.emit_expr(condition, None)?;
             let next = self.emit_jump(Step::JumpUnless { condition, to: 0 });
             self.case_result(arg.is_some(), result, out)?;
             ends.push(self.emit_jump(Step::Jump(0)));
-            self.land(&[next]);
+            self.patch_jumps(&[next]);
         }
         self.case_result(arg.is_some(), otherwise, out)?;
-        self.land(&ends);
+        self.patch_jumps(&ends);
         if arg.is_some() {
-            self.tests.pop();
+            self.case_test_slots.pop();
         }
-        Ok(self.deliver(out, target))
+        Ok(self.copy_to_target(out, target))
     }
 
     fn placeholder(&mut self, presence: &Expr, value: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         let out = self.builder.new_slot();
-        let condition = self.value(presence, None)?;
+        let condition = self.emit_expr(presence, None)?;
         let absent = self.emit_jump(Step::JumpUnless { condition, to: 0 });
-        self.value_into(value, out)?;
+        self.emit_expr_into(value, out)?;
         let end = self.emit_jump(Step::Jump(0));
-        self.land(&[absent]);
-        self.value_into(&Expr::Const { value: redoubt_functions::Datum::Null, ty: value.ty() }, out)?;
-        self.land(&[end]);
-        Ok(self.deliver(out, target))
+        self.patch_jumps(&[absent]);
+        self.emit_expr_into(&Expr::Const { value: redoubt_functions::Datum::Null, ty: value.ty() }, out)?;
+        self.patch_jumps(&[end]);
+        Ok(self.copy_to_target(out, target))
     }
 
     /// Emits one result of a CASE. In it, `CaseTest` refers to the enclosing CASE's test value, not to this one's.
     fn case_result(&mut self, has_test: bool, result: &Expr, out: Slot) -> PgResult<()> {
-        let test = if has_test { self.tests.pop() } else { None };
-        let done = self.value_into(result, out);
-        self.tests.extend(test);
+        let test = if has_test { self.case_test_slots.pop() } else { None };
+        let done = self.emit_expr_into(result, out);
+        self.case_test_slots.extend(test);
         done
     }
 
@@ -349,13 +363,13 @@ impl<'b, 'a> Compiler<'b, 'a> {
         let out = self.builder.new_slot();
         let mut ends = Vec::with_capacity(args.len());
         for (index, arg) in args.iter().enumerate() {
-            self.value_into(arg, out)?;
+            self.emit_expr_into(arg, out)?;
             if index + 1 < args.len() {
                 ends.push(self.emit_jump(Step::JumpIfNotNull { value: out, to: 0 }));
             }
         }
-        self.land(&ends);
-        Ok(self.deliver(out, target))
+        self.patch_jumps(&ends);
+        Ok(self.copy_to_target(out, target))
     }
 
     fn array_cast(
@@ -365,13 +379,13 @@ impl<'b, 'a> Compiler<'b, 'a> {
         ty: ColumnType,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
-        let arg = self.value(arg, None)?;
+        let arg = self.emit_expr(arg, None)?;
         let slot = self.builder.new_slot();
-        self.tests.push(slot);
+        self.case_test_slots.push(slot);
         let outside = std::mem::take(&mut self.steps);
-        let value = self.value(element, None);
+        let value = self.emit_expr(element, None);
         let program = Program { steps: std::mem::replace(&mut self.steps, outside).into() };
-        self.tests.pop();
+        self.case_test_slots.pop();
         let cast = Value { program, slot: value? };
         let element_type = self
             .builder
@@ -380,7 +394,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
             .type_info(ty.type_oid)?
             .map(|info| info.elem)
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for type {}", ty.type_oid)))?;
-        self.unary(target, |out| {
+        self.emit_step(target, |out| {
             Step::ArrayCast(Box::new(ArrayCast { arg, element: slot, cast, element_type, out }))
         })
     }
@@ -401,6 +415,6 @@ impl<'b, 'a> Compiler<'b, 'a> {
             self.builder.fixed.insert(slot);
             return Ok(());
         }
-        self.value_into(expr, slot)
+        self.emit_expr_into(expr, slot)
     }
 }

@@ -133,7 +133,7 @@ pub enum NodeDetail {
         kib: u64,
     },
     /// A hashed aggregate.
-    Groups {
+    HashAggregate {
         /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
         /// The memory used.
@@ -197,7 +197,7 @@ pub struct Report<'a> {
     /// How long planning took.
     pub planning_ms: Option<f64>,
     /// The buffer usage of planning.
-    pub planning: NodeUsage,
+    pub planning_usage: NodeUsage,
     /// The memory used by planning, with the MEMORY option.
     pub memory: Option<PlanningMemory>,
     /// The cost of serializing the result, with the SERIALIZE option.
@@ -227,7 +227,7 @@ pub fn explain(
         .iter()
         .map(|other| (&**other, Report { measured: None, removed: &[], ..*report }))
         .collect();
-    if let Some(place) = rewritten.place {
+    if let Some(place) = rewritten.main_index {
         plans.insert(place, (plan, *report));
     }
     if plans.len() != 1 && !matches!(options.format, ExplainFormat::Text) {
@@ -254,12 +254,19 @@ fn explain_one(
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
     let layout = &layout::Layout::new(plan, report.removed)?;
-    let names = &names::Names::new(layout);
-    let explainer =
-        properties::Explainer { plan, options, measured: report.measured, context, layout, names, at: 0 };
-    let root = explainer.view(None)?;
+    let names = &names::RelationNames::new(layout);
+    let explainer = properties::Explainer {
+        plan,
+        options,
+        measured: report.measured,
+        context,
+        layout,
+        names,
+        line_index: 0,
+    };
+    let root = explainer.explain_node(None)?;
     let measured = report.measured;
-    let mut planning = if options.buffers { report.planning.buffers() } else { Vec::new() };
+    let mut planning = if options.buffers { report.planning_usage.buffers() } else { Vec::new() };
     planning.extend(report.memory.iter().flat_map(PlanningMemory::properties));
     let summary = properties::Summary {
         planning_ms: report.planning_ms.filter(|_| options.summary),

@@ -17,13 +17,13 @@ use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 
 /// The information about a query level that its nested levels need.
-pub(crate) struct Level {
+pub(crate) struct EnclosingLevel {
     /// The number of the level's first range-table entry.
     base: usize,
     /// Its WITH queries.
     ctes: Vec<CteUse>,
     /// The identity shared by the level's window functions.
-    identity: Identity,
+    identity: EvaluationId,
     /// The subqueries in the keys of the level's grouping sets, before and after renumbering. A subquery that repeats a
     /// key must stay equal to it.
     key_subqueries: Vec<(SubLink, Option<SubLink>)>,
@@ -35,22 +35,22 @@ enum CteUse {
     /// By a copy of this query, which is not yet renumbered.
     Inline(Box<Query>),
     /// By a scan of the materialized WITH query with this number.
-    Stored(usize),
+    Materialized(usize),
 }
 
 impl Builder<'_> {
     /// Renumbers a whole statement and records which columns it uses.
     pub(crate) fn flatten_statement(&mut self, query: &mut Query) -> PgResult<()> {
         self.flatten(query, &mut Vec::new())?;
-        self.note_used(query);
+        self.record_referenced_columns(query);
         Ok(())
     }
 
     /// Records the columns that the query's expressions refer to.
-    pub(crate) fn note_used(&mut self, query: &Query) {
+    pub(crate) fn record_referenced_columns(&mut self, query: &Query) {
         visit::visit_query(query, 0, &mut |expr, _| {
             if let Expr::Var(var) = expr {
-                self.used.entry(var.rt).or_default().insert(var.attno);
+                self.referenced_columns.entry(var.rt).or_default().insert(var.attno);
                 if var.attno == 0 {
                     self.row_types.insert(var.rt, var.type_oid);
                 }
@@ -59,13 +59,13 @@ impl Builder<'_> {
         });
     }
 
-    fn flatten(&mut self, query: &mut Query, outer: &mut Vec<Level>) -> PgResult<()> {
+    fn flatten(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let base = self.ranges.len();
         for (index, entry) in query.rtable.iter().enumerate() {
             self.add_range(entry, index);
         }
-        outer.push(Level {
+        outer.push(EnclosingLevel {
             base,
             ctes: Vec::new(),
             identity: self.new_identity(),
@@ -76,7 +76,12 @@ impl Builder<'_> {
         result
     }
 
-    fn flatten_level(&mut self, query: &mut Query, outer: &mut Vec<Level>, base: usize) -> PgResult<()> {
+    fn flatten_level(
+        &mut self,
+        query: &mut Query,
+        outer: &mut Vec<EnclosingLevel>,
+        base: usize,
+    ) -> PgResult<()> {
         for cte in std::mem::take(&mut query.ctes) {
             let usage = self.flatten_cte(cte, outer)?;
             outer.last_mut().expect("the level was pushed").ctes.push(usage);
@@ -105,7 +110,7 @@ impl Builder<'_> {
 
     /// Renumbers the expressions that belong to this level, not those of its range table (which
     /// `flatten_entry` has done).
-    fn flatten_own_exprs(&mut self, query: &mut Query, outer: &mut Vec<Level>) -> PgResult<()> {
+    fn flatten_own_exprs(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let rtable = std::mem::take(&mut query.rtable);
         let mut failure = None;
         visit::rewrite_query(query, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
@@ -119,7 +124,7 @@ impl Builder<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    fn flatten_expr(&mut self, expr: &mut Expr, outer: &mut Vec<Level>) -> PgResult<()> {
+    fn flatten_expr(&mut self, expr: &mut Expr, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let mut failure = None;
         visit::rewrite(expr, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
             Ok(descend) => descend && failure.is_none(),
@@ -132,7 +137,7 @@ impl Builder<'_> {
     }
 
     /// Renumbers one node. Returns whether the walker should descend into its children.
-    fn flatten_node(&mut self, expr: &mut Expr, outer: &mut Vec<Level>) -> PgResult<bool> {
+    fn flatten_node(&mut self, expr: &mut Expr, outer: &mut Vec<EnclosingLevel>) -> PgResult<bool> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
             Expr::Var(var) => {
@@ -166,12 +171,12 @@ impl Builder<'_> {
         }
     }
 
-    pub(crate) fn new_identity(&mut self) -> Identity {
+    pub(crate) fn new_identity(&mut self) -> EvaluationId {
         self.last_identity.0 += 1;
         self.last_identity
     }
 
-    fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<Level>) -> PgResult<()> {
+    fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let level = outer.len() - 1;
         let keys = &outer[level].key_subqueries;
         let key = keys.iter().position(|(written, _)| written == link);
@@ -195,7 +200,7 @@ impl Builder<'_> {
     fn flatten_entry(
         &mut self,
         entry: &mut RangeTblEntry,
-        outer: &mut Vec<Level>,
+        outer: &mut Vec<EnclosingLevel>,
         range: usize,
     ) -> PgResult<()> {
         match &mut entry.kind {
@@ -212,12 +217,12 @@ impl Builder<'_> {
                     .checked_sub(1 + *levels_up)
                     .ok_or_else(|| PgError::internal("bad levelsup for a CTE"))?;
                 match outer[level].ctes.get(*index).cloned() {
-                    Some(CteUse::Stored(number)) => {
+                    Some(CteUse::Materialized(number)) => {
                         (*levels_up, *index) = (0, number);
                         // List the definition's dependencies here, because code that inspects the enclosing query can
                         // no longer see the definition.
                         let definition = self.ctes[number].definition.as_ref();
-                        *reads = definition.map_or_else(Vec::new, |cte| store_inputs(&cte.query));
+                        *reads = definition.map_or_else(Vec::new, |cte| cte_dependencies(&cte.query));
                         self.ranges[range].kind = if *self_reference {
                             RangeKind::WorkTable(number)
                         } else {
@@ -246,7 +251,7 @@ impl Builder<'_> {
         }
     }
 
-    fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<Level>) -> PgResult<CteUse> {
+    fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<EnclosingLevel>) -> PgResult<CteUse> {
         if may_inline(&mut cte, self.ctx.settings.inlines_shared_ctes)? {
             return Ok(CteUse::Inline(cte.query));
         }
@@ -254,21 +259,21 @@ impl Builder<'_> {
         self.ctes.push(CteState::default());
         if cte.recursive {
             // A recursive query must be able to find itself while it is renumbered.
-            outer.last_mut().expect("the level was pushed").ctes.push(CteUse::Stored(number));
+            outer.last_mut().expect("the level was pushed").ctes.push(CteUse::Materialized(number));
         }
         let result = self.flatten(&mut cte.query, outer);
         if cte.recursive {
             outer.last_mut().expect("the level was pushed").ctes.pop();
         }
         result?;
-        self.note_used(&cte.query);
+        self.record_referenced_columns(&cte.query);
         self.ctes[number].definition = Some(cte);
-        Ok(CteUse::Stored(number))
+        Ok(CteUse::Materialized(number))
     }
 
     fn add_range(&mut self, entry: &RangeTblEntry, local: usize) {
         if entry.security_barrier || !entry.security_quals.is_empty() {
-            self.hiding.insert(self.ranges.len());
+            self.security_barriers.insert(self.ranges.len());
         }
         if entry.perms_relid != 0 {
             let relkind = match &entry.kind {
@@ -324,11 +329,11 @@ fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
 
 /// Returns the expressions that the result of a materialized WITH query depends on. These are its outer columns and, if
 /// it has any and so can run again, its volatile function calls.
-fn store_inputs(query: &Query) -> Vec<Expr> {
+fn cte_dependencies(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {
         visit::visit_query(query, 0, &mut |node, _| {
-            let volatile = visit::own_calls(node).filter(|call| call.properties.is_volatile());
+            let volatile = visit::direct_calls(node).filter(|call| call.properties.is_volatile());
             let bare =
                 volatile.map(|call| Call { args: Vec::new(), form: CallForm::Function, ..call.clone() });
             inputs.extend(bare.map(|call| Expr::Call(Box::new(call))));

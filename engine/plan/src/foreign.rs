@@ -19,7 +19,7 @@ pub struct ForeignScan {
     pub table: Option<ScanColumns>,
     /// The command that modifies the scanned rows, if any. Unless the remote query performs it, each row ends with its
     /// `tableoid` and `ctid`.
-    pub target_of: Option<CommandType>,
+    pub modifying_command: Option<CommandType>,
     /// The query for the remote server. A table of `file_fdw` has none.
     pub remote: Option<RemoteQuery>,
 }
@@ -27,7 +27,7 @@ pub struct ForeignScan {
 impl ForeignScan {
     /// Returns the command, if this node is an UPDATE or DELETE that the remote server runs as one statement.
     pub fn direct_command(&self) -> Option<CommandType> {
-        self.target_of.filter(|_| self.table.is_none())
+        self.modifying_command.filter(|_| self.table.is_none())
     }
 }
 

@@ -79,7 +79,7 @@ pub(crate) enum HintKind {
     },
     Rows {
         tables: Vec<String>,
-        correction: Correction,
+        correction: RowCorrection,
     },
     Parallel {
         table: String,
@@ -130,18 +130,18 @@ impl Methods {
 
 /// How a `Rows` hint changes a row estimate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Correction {
+pub(crate) enum RowCorrection {
     Replace(f64),
     Add(f64),
     Multiply(f64),
 }
 
-impl Correction {
+impl RowCorrection {
     pub(crate) fn apply(self, rows: f64) -> f64 {
         match self {
-            Correction::Replace(number) => number,
-            Correction::Add(number) => rows + number,
-            Correction::Multiply(number) => rows * number,
+            RowCorrection::Replace(number) => number,
+            RowCorrection::Add(number) => rows + number,
+            RowCorrection::Multiply(number) => rows * number,
         }
     }
 }
@@ -166,7 +166,7 @@ impl Hints {
     }
 
     /// Whether a hint determined a scan method, a join method or the join order.
-    pub fn have_shaped_plan(&self) -> bool {
+    pub fn affected_plan(&self) -> bool {
         self.active().any(|hint| {
             matches!(hint.kind, HintKind::Scan { .. } | HintKind::Join { .. } | HintKind::Leading { .. })
                 && hint.outcome() == HintOutcome::Used
@@ -183,11 +183,11 @@ impl Hints {
     }
 
     /// Marks the `Parallel` hints that a finished plan follows as used.
-    pub fn note_parallelism(&self, plan: &Plan) {
+    pub fn mark_parallel_hints_used(&self, plan: &Plan) {
         let is_parallel = plan.offloaded().next().is_some();
         for (hint, asked) in self.parallel_hints(plan) {
             if is_parallel == (asked.workers > 0) {
-                hint.note_use();
+                hint.mark_used();
             }
         }
     }
@@ -204,12 +204,12 @@ impl Hints {
 
 impl Hint {
     /// Marks the hint as used.
-    pub fn note_use(&self) {
+    pub fn mark_used(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
     /// Records why the hint is invalid. Only the first reason is kept.
-    pub fn note_error(&self, detail: String) {
+    pub fn record_error(&self, detail: String) {
         self.error.get_or_init(|| detail);
     }
 

@@ -7,15 +7,15 @@
 pub mod aggregate;
 pub mod bloom;
 mod builder;
-mod catalog_facts;
+mod catalog_reader;
 mod compile;
 pub mod explain;
-pub mod facts;
+pub mod extended_stats;
 mod flatten;
 pub mod foreign;
 pub mod hints;
 pub mod join;
-pub mod joint_stats;
+pub mod metadata;
 pub mod modify;
 pub mod node;
 mod offload;
@@ -34,10 +34,10 @@ pub mod window;
 
 use redoubt_analyze::equal;
 
-pub use catalog_facts::{CatalogFacts, FactsCache, FactsHost, Partitions, SampledTable};
-pub use facts::{PlanCatalog, PlannerContext, PlannerSettings};
+pub use catalog_reader::{CatalogReader, Partitions, PlannerCache, PlannerHost, SampledTable};
+pub use metadata::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
-pub use planner::{DISABLE_COST, children, is_implied, plan, plan_copy, skips_among, yields_null};
+pub use planner::{DISABLE_COST, children, is_implied, plan, plan_copy, uses_skipping, yields_null};
 pub use relabel::{can_relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, plan_row};
 pub use slot::{Slot, SlotSet};

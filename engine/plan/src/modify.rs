@@ -1,8 +1,8 @@
 //! Nodes that change tables or lock rows.
 
-use crate::facts::{IndexFacts, TableRules};
+use crate::metadata::{IndexInfo, TableWriteInfo};
 use crate::node::{Filter, NodeId, NodeKind, Plan};
-use crate::partition::PartitionTable;
+use crate::partition::PartitionLookup;
 use crate::program::{Program, SiteId, Value};
 use crate::slot::{RowSlots, Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MatchKind, MergeCommand, PolicyCheck};
@@ -29,21 +29,21 @@ pub struct ModifyTable {
     /// UPDATE: attributes assigned and where the child puts their values.
     pub assigned: Vec<(i16, Slot)>,
     /// The constraints, indexes and triggers of the target table.
-    pub rules: Arc<TableRules>,
+    pub write_info: Arc<TableWriteInfo>,
     /// For a member of an inheritance tree, the information of the table that the statement names. That table's
     /// statement triggers fire.
-    pub named: Option<Arc<TableRules>>,
+    pub root_write_info: Option<Arc<TableWriteInfo>>,
     /// Computes stored generated columns in the new row.
     pub generated: Program,
     /// The values of virtual columns that are NOT NULL, by attribute number.
-    pub required: Vec<(i16, Value)>,
+    pub not_null_virtuals: Vec<(i16, Value)>,
     /// COPY FROM ... WHERE over the new row: rows that do not satisfy it are left out.
     pub condition: Option<Value>,
     /// For COPY FROM, whether a default or the condition may read the rows inserted earlier.
     pub reads_earlier_rows: bool,
     /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
     /// have to move.
-    pub partition: Option<Value>,
+    pub partition_check: Option<Value>,
     /// CHECK constraints over the new row: a result of false fails.
     pub checks: Vec<(Arc<str>, Value)>,
     /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. Only true passes.
@@ -56,7 +56,7 @@ pub struct ModifyTable {
     pub indexed: Vec<bool>,
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
-    pub referable: Vec<bool>,
+    pub referenceable: Vec<bool>,
     /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it, so that a
     /// TOASTed value need not be fetched. May be empty.
     pub unread: Vec<bool>,
@@ -81,21 +81,21 @@ pub struct ModifyTable {
     pub tree: Option<Box<TargetTree>>,
     /// For a member table, the slots and types of the row's columns in the layout of the statement's target, for error
     /// messages. Empty for a standalone table.
-    pub shown: Vec<(Slot, Oid)>,
+    pub error_columns: Vec<(Slot, Oid)>,
     /// For a partitioned target, routes new rows, and rows that an UPDATE moves, to their partitions.
     pub routing: Option<Box<Routing>>,
 }
 
 impl ModifyTable {
     /// Whether RETURNING or a view's check option reads a row after it is modified.
-    pub fn shows_rows(&self) -> bool {
+    pub fn reads_modified_rows(&self) -> bool {
         self.returning || !self.view_checks.is_empty()
     }
 
     /// Whether the target, or the table that the statement names, has triggers.
     pub fn has_triggers(&self) -> bool {
-        let named = self.named.as_ref().is_some_and(|rules| !rules.triggers.is_empty());
-        named || !self.rules.triggers.is_empty()
+        let named = self.root_write_info.as_ref().is_some_and(|rules| !rules.triggers.is_empty());
+        named || !self.write_info.triggers.is_empty()
     }
 }
 
@@ -125,7 +125,7 @@ pub struct RoutedTable {
     /// An INSERT into the partition.
     pub node: ModifyTable,
     /// Copies the row's columns, as (partitioned table's slot, partition's slot).
-    pub given: Vec<(Slot, Slot)>,
+    pub input_slots: Vec<(Slot, Slot)>,
     /// Copies the columns back to the partitioned table's slots, for RETURNING.
     pub returned: Vec<(Slot, Slot)>,
 }
@@ -142,9 +142,9 @@ pub struct Router {
     /// The key's columns.
     pub keys: Vec<RouterKey>,
     /// The bounds.
-    pub table: PartitionTable,
+    pub lookup: PartitionLookup,
     /// The partitions, in the numbering of `lookup`.
-    pub places: Vec<RouterPlace>,
+    pub targets: Vec<RouterTarget>,
 }
 
 /// One column of the partition key by which rows are routed.
@@ -164,11 +164,11 @@ pub struct RouterKey {
 
 /// The destination of a routed row: a leaf partition, or a partition that is itself partitioned.
 #[derive(Debug)]
-pub enum RouterPlace {
+pub enum RouterTarget {
     /// A leaf partition, by its index in [`Routing::leaves`].
     Leaf(usize),
     /// A partition that is itself partitioned.
-    Further(Box<Router>),
+    Subpartitioned(Box<Router>),
 }
 
 /// The tables that an UPDATE or DELETE of an inheritance tree changes.
@@ -217,7 +217,7 @@ pub struct MergeWhen {
 #[derive(Debug)]
 pub struct IndexMaintenance {
     /// The index.
-    pub index: Arc<IndexFacts>,
+    pub index: Arc<IndexInfo>,
     /// Computes expression columns over the new row.
     pub program: Program,
     /// Column values over the new row.
@@ -279,7 +279,7 @@ pub struct SourceMark {
 #[derive(Debug)]
 pub enum MarkedRow {
     /// Its ctid.
-    Place(Slot),
+    Ctid(Slot),
     /// The row's column values, if it cannot be fetched again.
     Values(Vec<Slot>),
 }
@@ -305,7 +305,7 @@ impl Recheck {
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.marks.iter().flat_map(|mark| {
             let row = match &mark.row {
-                MarkedRow::Place(ctid) => std::slice::from_ref(ctid),
+                MarkedRow::Ctid(ctid) => std::slice::from_ref(ctid),
                 MarkedRow::Values(slots) => slots,
             };
             row.iter().copied().chain([mark.table])

@@ -18,7 +18,7 @@ use crate::scan::{
 };
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, Dependents, SubPlan};
-use crate::window::Windowing;
+use crate::window::WindowAgg;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Perms, SetOp};
 use redoubt_functions::collation::{Collator, ValueOrder};
 use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
@@ -70,14 +70,14 @@ pub struct Plan {
     /// Whether the statement neither changes data nor locks rows.
     pub read_only: bool,
     /// The start and end time of planning. `pg_stat_statements` takes the value out at the first execution.
-    pub planning: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
+    pub planning_period: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// The number of partitions that would be subject to pruning if the parameter values were known.
     pub prunable_partitions: usize,
     /// Whether the planner might find a much better plan if it knew the parameter values.
-    pub guesses_values: bool,
+    pub is_parameter_sensitive: bool,
     /// Whether any of the plan's tables had pages at planning time. The estimates assume ten pages for a new table even
     /// while it is empty.
-    pub has_pages: bool,
+    pub has_nonempty_table: bool,
     /// Whether a cast may run a domain's constraints, whose calls are not among the plan's call sites.
     pub checks_domains: bool,
     /// Whether the plan's calls may change data or observe changes. Computed by the first PL/pgSQL loop over the plan.
@@ -90,12 +90,12 @@ pub struct Plan {
     /// The relations whose row types the plan uses. Execution first waits for concurrent changes to them.
     pub row_types: Vec<Oid>,
     /// The settings that the plan was made with, for EXPLAIN.
-    pub settings: crate::facts::PlannerSettings,
+    pub settings: crate::metadata::PlannerSettings,
     /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled for an
     /// offloaded plan.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The additional plans that rewrite rules produced from the statement.
-    pub rewritten: Option<Box<redoubt_analyze::query::Rewritten<Arc<Plan>>>>,
+    pub rewritten: Option<Box<redoubt_analyze::query::RuleProducts<Arc<Plan>>>>,
 }
 
 impl Plan {
@@ -110,7 +110,7 @@ impl Plan {
     }
 
     /// Returns the additional plans that rewrite rules produced from the statement.
-    pub fn others(&self) -> &[Arc<Plan>] {
+    pub fn rule_plans(&self) -> &[Arc<Plan>] {
         self.rewritten.as_ref().map_or(&[], |rewritten| &rewritten.others)
     }
 }
@@ -156,7 +156,7 @@ pub struct PlanNode {
     pub filter: Option<Filter>,
     /// The slots whose TOASTed values the scans below leave unread. This node fetches them between its filter and its
     /// projection.
-    pub completes: Vec<Slot>,
+    pub deferred_fetches: Vec<Slot>,
     /// The projection, which is computed for every returned row.
     pub project: Program,
     /// The subqueries that its own expressions call.
@@ -257,7 +257,7 @@ pub enum NodeKind {
         /// Input.
         child: Option<NodeId>,
         /// The one-time filter.
-        once: Option<Filter>,
+        one_time_filter: Option<Filter>,
     },
     /// Expands set-returning functions in the target list.
     ProjectSet(ProjectSet),
@@ -321,7 +321,7 @@ pub enum NodeKind {
         /// Keys, most significant first.
         keys: Vec<SortKey>,
         /// The LIMIT and OFFSET of the parent node, if only that many rows are needed.
-        bound: Option<Bound>,
+        bound: Option<SortBound>,
     },
     /// LIMIT and OFFSET.
     Limit(Limit),
@@ -342,7 +342,7 @@ pub enum NodeKind {
     /// Groups rows and computes aggregates.
     Aggregate(Aggregation),
     /// Window functions.
-    Window(Windowing),
+    Window(WindowAgg),
     /// All rows of each child in turn.
     Append {
         /// Inputs.
@@ -402,7 +402,7 @@ pub struct MergeAppend {
 
 /// The bound of a top-N sort: how many sorted rows are needed.
 #[derive(Clone, Debug)]
-pub struct Bound {
+pub struct SortBound {
     /// LIMIT.
     pub count: Value,
     /// OFFSET.
@@ -474,13 +474,13 @@ pub struct SetOperationNode {
 #[derive(Debug)]
 pub struct RecursiveUnion {
     /// The non-recursive term.
-    pub start: NodeId,
+    pub non_recursive_term: NodeId,
     /// The recursive term.
-    pub step: NodeId,
+    pub recursive_term: NodeId,
     /// The working table's number among `Plan::ctes`.
     pub cte: usize,
     /// The slot that represents the contents of the working table.
-    pub work: Slot,
+    pub work_table_slot: Slot,
     /// Result columns, which both terms write.
     pub columns: Vec<Slot>,
     /// For UNION, the keys by which duplicates are detected. `None` for UNION ALL.
@@ -511,7 +511,7 @@ pub fn children(kind: &NodeKind) -> Vec<NodeId> {
         NodeKind::Aggregate(node) => vec![node.child],
         NodeKind::Window(node) => vec![node.child],
         NodeKind::SetOp(node) => vec![node.child],
-        NodeKind::RecursiveUnion(node) => vec![node.start, node.step],
+        NodeKind::RecursiveUnion(node) => vec![node.non_recursive_term, node.recursive_term],
         NodeKind::LockRows(node) => vec![node.child],
         NodeKind::ModifyTable(node) => vec![node.child],
         NodeKind::SeqScan(_)

@@ -15,21 +15,21 @@ impl Plan {
         self.nodes
             .iter_mut()
             .filter_map(|node| node.kind.table_scan_mut())
-            .for_each(|scan| scan.late = Default::default());
-        self.put_above(child, NodeKind::Offload { child, executor });
+            .for_each(|scan| scan.deferred = Default::default());
+        self.insert_above(child, NodeKind::Offload { child, executor });
     }
 
     /// Adds a Material node on top, so that a cursor can scroll backwards.
     pub fn materialize(&mut self) {
-        self.put_above(self.root, NodeKind::Material(self.root));
+        self.insert_above(self.root, NodeKind::Material(self.root));
     }
 
-    fn put_above(&mut self, child: NodeId, kind: NodeKind) {
+    fn insert_above(&mut self, child: NodeId, kind: NodeKind) {
         let top = &self.nodes[child.index()];
         let node = PlanNode {
             kind,
             filter: None,
-            completes: Vec::new(),
+            deferred_fetches: Vec::new(),
             project: Program::default(),
             subplans: Vec::new(),
             dependents: Default::default(),
@@ -91,7 +91,9 @@ fn replace_child(kind: &mut NodeKind, old: NodeId, new: NodeId) {
         NodeKind::NestedLoop(node) => [&mut node.outer, &mut node.inner].into_iter().for_each(replace),
         NodeKind::MergeJoin(node) => [&mut node.outer, &mut node.inner].into_iter().for_each(replace),
         NodeKind::HashJoin(node) => [&mut node.outer, &mut node.inner].into_iter().for_each(replace),
-        NodeKind::RecursiveUnion(node) => [&mut node.start, &mut node.step].into_iter().for_each(replace),
+        NodeKind::RecursiveUnion(node) => {
+            [&mut node.non_recursive_term, &mut node.recursive_term].into_iter().for_each(replace)
+        }
         _ => unreachable!("only nodes with inputs have this child"),
     }
 }

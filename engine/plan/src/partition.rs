@@ -25,7 +25,7 @@ pub enum PartitionStrategy {
 
 impl PartitionStrategy {
     /// Converts from `pg_partitioned_table.partstrat`.
-    pub fn of_letter(letter: char) -> PartitionStrategy {
+    pub fn from_partstrat(letter: char) -> PartitionStrategy {
         match letter {
             'l' => PartitionStrategy::List,
             'h' => PartitionStrategy::Hash,
@@ -34,7 +34,7 @@ impl PartitionStrategy {
     }
 
     /// Converts to `pg_partitioned_table.partstrat`.
-    pub fn letter(self) -> char {
+    pub fn partstrat(self) -> char {
         match self {
             PartitionStrategy::List => 'l',
             PartitionStrategy::Range => 'r',
@@ -43,7 +43,7 @@ impl PartitionStrategy {
     }
 
     /// Returns the strategy's name, for messages.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             PartitionStrategy::List => "list",
             PartitionStrategy::Range => "range",
@@ -80,9 +80,12 @@ pub struct PartitionColumn {
 impl PartitionColumn {
     /// Whether the planner can infer a row's partition from this column: a query computes and compares its values
     /// exactly as they were when the rows were stored.
-    pub(crate) fn tells_partition(&self, env: &dyn redoubt_functions::Env) -> redoubt_error::PgResult<bool> {
+    pub(crate) fn determines_partition(
+        &self,
+        env: &dyn redoubt_functions::Env,
+    ) -> redoubt_error::PgResult<bool> {
         Ok(self.user_order.is_none()
-            && !redoubt_functions::collation::nests_loose_domain(env, self.type_oid)?
+            && !redoubt_functions::collation::contains_loose_domain(env, self.type_oid)?
             && !redoubt_analyze::properties::has_varying_cast(&self.expr, env)?)
     }
 
@@ -107,7 +110,7 @@ pub struct PartitionKey {
 
 /// One column of the lower or upper bound of a range partition.
 #[derive(Clone, Debug)]
-pub enum RangeEnd {
+pub enum RangeDatum {
     /// MINVALUE, which is below all values.
     Min,
     /// A value.
@@ -126,9 +129,9 @@ pub enum PartitionBound {
     /// The rows whose key is between `from` (inclusive) and `to` (exclusive).
     Range {
         /// The lower bound.
-        from: Vec<RangeEnd>,
+        from: Vec<RangeDatum>,
         /// The upper bound.
-        to: Vec<RangeEnd>,
+        to: Vec<RangeDatum>,
     },
     /// The rows whose key's hash code has this remainder.
     Hash {
@@ -147,14 +150,16 @@ impl PartitionBound {
 }
 
 /// Compares two range bounds.
-pub fn compare_ends(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
+pub fn compare_range_bounds(types: &[ValueOrder], a: &[RangeDatum], b: &[RangeDatum]) -> Ordering {
     for ((a, b), ty) in a.iter().zip(b).zip(types) {
         let order = match (a, b) {
-            (RangeEnd::Value(a), RangeEnd::Value(b)) => ty.compare(a, b),
+            (RangeDatum::Value(a), RangeDatum::Value(b)) => ty.compare(a, b),
             // After MINVALUE or MAXVALUE in both bounds, the remaining columns are ignored.
-            (RangeEnd::Min, RangeEnd::Min) | (RangeEnd::Max, RangeEnd::Max) => return Ordering::Equal,
-            (RangeEnd::Min, _) | (_, RangeEnd::Max) => Ordering::Less,
-            (RangeEnd::Max, _) | (_, RangeEnd::Min) => Ordering::Greater,
+            (RangeDatum::Min, RangeDatum::Min) | (RangeDatum::Max, RangeDatum::Max) => {
+                return Ordering::Equal;
+            }
+            (RangeDatum::Min, _) | (_, RangeDatum::Max) => Ordering::Less,
+            (RangeDatum::Max, _) | (_, RangeDatum::Min) => Ordering::Greater,
         };
         if order.is_ne() {
             return order;
@@ -164,12 +169,12 @@ pub fn compare_ends(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Ord
 }
 
 /// Compares a row's key with a range bound.
-fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeEnd]) -> Ordering {
+fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum]) -> Ordering {
     for ((value, end), ty) in key.iter().zip(end).zip(types) {
         let order = match end {
-            RangeEnd::Min => Ordering::Greater,
-            RangeEnd::Max => Ordering::Less,
-            RangeEnd::Value(end) => ty.compare(value, end),
+            RangeDatum::Min => Ordering::Greater,
+            RangeDatum::Max => Ordering::Less,
+            RangeDatum::Value(end) => ty.compare(value, end),
         };
         if order.is_ne() {
             return order;
@@ -191,17 +196,17 @@ pub(crate) trait KeyIntervals {
 /// Returns the position, relative to the selected intervals, of the last keys before a range bound (with `is_before`)
 /// or else of the first keys from that bound on. A column is considered only if each earlier column is restricted to
 /// one value.
-fn locate_end(wanted: &impl KeyIntervals, end: &[RangeEnd], is_before: bool) -> Ordering {
+fn locate_bound(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool) -> Ordering {
     for (column, part) in end.iter().enumerate() {
         let side = match (end.get(column + 1), is_before) {
-            (None | Some(RangeEnd::Min), true) => Ordering::Less,
-            (Some(RangeEnd::Max), false) => Ordering::Greater,
+            (None | Some(RangeDatum::Min), true) => Ordering::Less,
+            (Some(RangeDatum::Max), false) => Ordering::Greater,
             _ => Ordering::Equal,
         };
         let place = match part {
-            RangeEnd::Min => Ordering::Less,
-            RangeEnd::Value(value) => wanted.locate(column, value, side),
-            RangeEnd::Max => Ordering::Greater,
+            RangeDatum::Min => Ordering::Less,
+            RangeDatum::Value(value) => wanted.locate(column, value, side),
+            RangeDatum::Max => Ordering::Greater,
         };
         if place.is_ne() || !wanted.is_point(column) {
             return place;
@@ -212,7 +217,7 @@ fn locate_end(wanted: &impl KeyIntervals, end: &[RangeEnd], is_before: bool) -> 
 
 /// The partition bounds of a table, organized for looking up a row's partition.
 #[derive(Clone, Debug)]
-pub struct PartitionTable {
+pub struct PartitionLookup {
     /// The partitioning strategy.
     pub strategy: PartitionStrategy,
     types: Vec<ValueOrder>,
@@ -221,7 +226,7 @@ pub struct PartitionTable {
     /// For list partitioning, the partition that accepts NULL.
     null: Option<usize>,
     /// For range partitioning, the sorted ranges, each with its partition.
-    ranges: Vec<(Vec<RangeEnd>, Vec<RangeEnd>, usize)>,
+    ranges: Vec<(Vec<RangeDatum>, Vec<RangeDatum>, usize)>,
     /// For hash partitioning, the partition for each remainder of the greatest modulus.
     remainders: Vec<Option<usize>>,
     default: Option<usize>,
@@ -233,14 +238,14 @@ pub struct PartitionTable {
     user_ranks: Vec<user_order::Ranks>,
 }
 
-impl PartitionTable {
+impl PartitionLookup {
     /// Sorts the bounds, which may be given in any order. A partition is identified by its index in `bounds`.
     pub fn new(
         strategy: PartitionStrategy,
         types: Vec<ValueOrder>,
         bounds: &[PartitionBound],
-    ) -> PartitionTable {
-        let mut table = PartitionTable {
+    ) -> PartitionLookup {
+        let mut table = PartitionLookup {
             strategy,
             types,
             values: Vec::new(),
@@ -270,7 +275,7 @@ impl PartitionTable {
         }
         let types = &table.types;
         table.values.sort_by(|a, b| types[0].compare(&a.0, &b.0));
-        table.ranges.sort_by(|a, b| compare_ends(types, &a.0, &b.0));
+        table.ranges.sort_by(|a, b| compare_range_bounds(types, &a.0, &b.0));
         hashes.sort_unstable();
         let greatest = hashes.last().map_or(0, |(modulus, ..)| *modulus as usize);
         table.remainders = vec![None; greatest];
@@ -305,8 +310,8 @@ impl PartitionTable {
         let locate = |value: &Datum| wanted.locate(0, value, Ordering::Equal);
         let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
         let values = &values[..values.partition_point(|(value, _)| locate(value).is_le())];
-        let none_before = |end: &[RangeEnd]| locate_end(wanted, end, true).is_lt();
-        let none_from = |end: &[RangeEnd]| locate_end(wanted, end, false).is_gt();
+        let none_before = |end: &[RangeDatum]| locate_bound(wanted, end, true).is_lt();
+        let none_from = |end: &[RangeDatum]| locate_bound(wanted, end, false).is_gt();
         let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| none_before(to))..];
         let ranges = &ranges[..ranges.partition_point(|(from, ..)| !none_from(from))];
         // The default partition holds the gaps between ranges, and every key that contains a NULL.
@@ -315,7 +320,9 @@ impl PartitionTable {
                 (0..self.types.len()).all(|column| wanted.excludes_null(column))
                     && none_before(from)
                     && none_from(to)
-                    && ranges.windows(2).all(|pair| compare_ends(&self.types, &pair[0].1, &pair[1].0).is_eq())
+                    && ranges
+                        .windows(2)
+                        .all(|pair| compare_range_bounds(&self.types, &pair[0].1, &pair[1].0).is_eq())
             }
             None => wanted.is_point(0) && !values.is_empty(),
         };
@@ -324,13 +331,13 @@ impl PartitionTable {
     }
 
     /// Returns a partition's position in [`PartitionLookup::in_order`].
-    pub(crate) fn place_of(&self, partition: usize) -> usize {
+    pub(crate) fn position_of(&self, partition: usize) -> usize {
         self.ranks[partition]
     }
 
     /// Returns a lookup with the same key in which a single partition accepts every row.
-    pub(crate) fn of_one(&self) -> PartitionTable {
-        PartitionTable::new(self.strategy, self.types.clone(), &[PartitionBound::Default])
+    pub(crate) fn with_single_partition(&self) -> PartitionLookup {
+        PartitionLookup::new(self.strategy, self.types.clone(), &[PartitionBound::Default])
     }
 
     /// The default partition.
@@ -369,14 +376,14 @@ impl PartitionTable {
 
     /// Returns the pairs of partitions, one from each of two tables with compatible keys, that may hold equal non-NULL
     /// keys. Pairs may be repeated. Returns `None` if neither hash modulus divides the other.
-    pub(crate) fn meeting(&self, other: &PartitionTable) -> Option<Vec<(usize, usize)>> {
+    pub(crate) fn overlapping_pairs(&self, other: &PartitionLookup) -> Option<Vec<(usize, usize)>> {
         let mut pairs = Vec::from_iter(self.default.zip(other.default));
         for (value, _) in self.values.iter().chain(&other.values) {
             let key = std::slice::from_ref(value);
             pairs.extend(self.find(key, 0).zip(other.find(key, 0)));
         }
         for end in self.ranges.iter().chain(&other.ranges).flat_map(|(from, to, _)| [from, to]) {
-            pairs.extend(self.following(end).zip(other.following(end)));
+            pairs.extend(self.partition_from_bound(end).zip(other.partition_from_bound(end)));
         }
         let moduli = [self, other].map(|table| table.remainders.len() as u64);
         let greatest = moduli[0].max(moduli[1]);
@@ -385,10 +392,12 @@ impl PartitionTable {
     }
 
     /// Returns the partition that holds the first keys at or after a range bound.
-    fn following(&self, end: &[RangeEnd]) -> Option<usize> {
-        let begun = self.ranges.partition_point(|(from, ..)| compare_ends(&self.types, from, end).is_le());
-        let last =
-            self.ranges[..begun].last().filter(|(_, to, _)| compare_ends(&self.types, end, to).is_lt());
+    fn partition_from_bound(&self, end: &[RangeDatum]) -> Option<usize> {
+        let begun =
+            self.ranges.partition_point(|(from, ..)| compare_range_bounds(&self.types, from, end).is_le());
+        let last = self.ranges[..begun]
+            .last()
+            .filter(|(_, to, _)| compare_range_bounds(&self.types, end, to).is_lt());
         last.map(|(.., at)| *at).or(self.default)
     }
 
@@ -404,9 +413,9 @@ impl PartitionTable {
                 }
             }),
             PartitionBound::Range { from, to } => {
-                let overlaps = |(start, end, _): &&(Vec<RangeEnd>, Vec<RangeEnd>, usize)| {
-                    compare_ends(&self.types, start, to).is_lt()
-                        && compare_ends(&self.types, from, end).is_lt()
+                let overlaps = |(start, end, _): &&(Vec<RangeDatum>, Vec<RangeDatum>, usize)| {
+                    compare_range_bounds(&self.types, start, to).is_lt()
+                        && compare_range_bounds(&self.types, from, end).is_lt()
                 };
                 self.ranges.iter().find(overlaps).map(|(.., at)| *at)
             }
@@ -430,7 +439,7 @@ pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
 
 /// The seeded hash functions that may encounter a `jsonb` value. Data format 4 hashed those differently from
 /// PostgreSQL.
-pub const HASHES_OF_JSONB: [&str; 5] = [
+pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
     "jsonb_hash_extended",
     "hash_array_extended",
     "hash_record_extended",
@@ -456,22 +465,26 @@ mod tests {
         Datum::Int4(value)
     }
 
-    fn range(from: RangeEnd, to: RangeEnd) -> PartitionBound {
+    fn range(from: RangeDatum, to: RangeDatum) -> PartitionBound {
         PartitionBound::Range { from: vec![from], to: vec![to] }
     }
 
     #[test]
-    fn rows_go_where_their_bounds_say() {
+    fn rows_are_routed_by_partition_bounds() {
         let check = |strategy, bounds: &[PartitionBound], expect: &[(Datum, Option<usize>)]| {
-            let table = PartitionTable::new(strategy, vec![ValueOrder::plain(INT4)], bounds);
+            let table = PartitionLookup::new(strategy, vec![ValueOrder::plain(INT4)], bounds);
             for (value, at) in expect {
                 assert_eq!(table.find(std::slice::from_ref(value), 0), *at, "{value:?} in {bounds:?}");
             }
         };
-        let value = |value| RangeEnd::Value(int(value));
+        let value = |value| RangeDatum::Value(int(value));
         check(
             PartitionStrategy::Range,
-            &[range(value(10), value(20)), range(RangeEnd::Min, value(5)), range(value(20), RangeEnd::Max)],
+            &[
+                range(value(10), value(20)),
+                range(RangeDatum::Min, value(5)),
+                range(value(20), RangeDatum::Max),
+            ],
             &[(int(4), Some(1)), (int(5), None), (int(10), Some(0)), (int(20), Some(2)), (Datum::Null, None)],
         );
         check(
@@ -487,15 +500,15 @@ mod tests {
 
     #[test]
     fn overlaps_are_found() {
-        let value = |value| RangeEnd::Value(int(value));
-        let known = [range(value(10), value(20)), range(RangeEnd::Min, value(5))];
-        let table = PartitionTable::new(PartitionStrategy::Range, vec![ValueOrder::plain(INT4)], &known);
+        let value = |value| RangeDatum::Value(int(value));
+        let known = [range(value(10), value(20)), range(RangeDatum::Min, value(5))];
+        let table = PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::plain(INT4)], &known);
         assert_eq!(table.overlapping(&range(value(5), value(10))), None);
         assert_eq!(table.overlapping(&range(value(5), value(11))), Some(0));
         assert_eq!(table.overlapping(&range(value(4), value(6))), Some(1));
-        assert_eq!(table.overlapping(&range(value(20), RangeEnd::Max)), None);
+        assert_eq!(table.overlapping(&range(value(20), RangeDatum::Max)), None);
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
-        let table = PartitionTable::new(
+        let table = PartitionLookup::new(
             PartitionStrategy::Hash,
             vec![ValueOrder::plain(INT4)],
             &[hash(4, 1), hash(2, 0)],

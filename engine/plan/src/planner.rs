@@ -18,7 +18,7 @@ pub(crate) mod prep;
 pub(crate) mod relset;
 
 use crate::builder::Builder;
-use crate::facts::{PlannerContext, Rewrite};
+use crate::metadata::{PlannerContext, Rewrite};
 use crate::node::{NodeKind, OutputColumn, Plan};
 use crate::projection::{ProjectionKind, junk_targets};
 use level::{LevelPlanner, PlannedLevel};
@@ -32,9 +32,9 @@ use redoubt_error::{PgError, PgResult};
 /// Fails if evaluating a constant expression or reading the catalog fails, and with `0A000` for an unsupported feature.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if let Some(rewritten) = query.rewritten.take() {
-        let Rewritten { command, others, place, counted, kind } = *rewritten;
+        let RuleProducts { command, others, main_index, tag_index, rule_kind } = *rewritten;
         let others = others.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
-        let rewritten = Some(Box::new(Rewritten { command, others, place, counted, kind }));
+        let rewritten = Some(Box::new(RuleProducts { command, others, main_index, tag_index, rule_kind }));
         return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
     }
     prep::expand::expand_sql_calls(&mut query, ctx)?;
@@ -42,12 +42,14 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
         prep::row_lists::make_subqueries(&mut query);
     }
-    if !prep::constant_relations::has_lone_values(&mut query) && !prep::fold::rows::has_constant_row(&query) {
+    if !prep::constant_relations::has_single_row_values(&mut query)
+        && !prep::fold::rows::has_constant_row(&query)
+    {
         return plan_statement(query, ctx);
     }
     // Once VALUES or row fields are substituted, constant folding may fail on an expression that no row reaches.
     // Existing SQL relies on such an expression not being evaluated, so retry without these rewrites.
-    redoubt_error::unless_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
+    redoubt_error::propagate_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
         let mut settings = ctx.settings.clone();
         settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup).without(Rewrite::RowFolding);
         plan_statement(query, &PlannerContext { settings: &settings, ..*ctx })
@@ -62,7 +64,7 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
         CommandType::Select => builder.plan_top_select(query)?,
         _ => builder.plan_modify(query, true)?,
     };
-    builder.plan_unread_changes()?;
+    builder.plan_unread_modifying_ctes()?;
     builder.finish(command, planned)
 }
 
@@ -101,7 +103,7 @@ impl<'a> Builder<'a> {
     fn plan_level_for(&mut self, query: Query, demand: &path::demand::Demand) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
         let mut planner = LevelPlanner::new(self, query, demand.fraction);
-        planner.demand = demand.accepted_by(&mut planner.query);
+        planner.demand = demand.applicable_to(&mut planner.query);
         if planner.query.set_operation.is_some() {
             planner.plan_set_operation()
         } else {
@@ -133,7 +135,7 @@ impl<'a> Builder<'a> {
         let path = path::cheapest_fractional(&planned.paths, fraction)
             .cloned()
             .ok_or_else(|| PgError::internal("failed to find a path for the query"))?;
-        let root = self.create(&planned.level, &path)?;
+        let root = self.create_plan(&planned.level, &path)?;
         let outputs: Vec<(Expr, crate::slot::Slot)> = visible
             .iter()
             .enumerate()
@@ -173,10 +175,10 @@ impl<'a> Builder<'a> {
             array_caches: self.array_caches,
             permissions: self.permissions,
             read_only: !self.writes,
-            planning: None.into(),
+            planning_period: None.into(),
             prunable_partitions: self.prunable_partitions.get(),
-            guesses_values: self.guesses_values,
-            has_pages: self.has_pages.get(),
+            is_parameter_sensitive: self.is_parameter_sensitive,
+            has_nonempty_table: self.has_nonempty_table.get(),
             checks_domains: self.checks_domains,
             has_effects: Default::default(),
             has_policies: false,
@@ -195,6 +197,6 @@ pub use crate::node::children;
 pub use conditions::constraint_proof::is_implied;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
-pub(crate) use path::inheritance::over_columns;
+pub(crate) use path::inheritance::map_columns_by_name;
 pub use path::order::DISABLE_COST;
-pub use path::skip_scan::skips_among;
+pub use path::skip_scan::uses_skipping;

@@ -56,7 +56,7 @@ pub struct Value {
 
 impl Value {
     /// Returns a value that is already in a slot and needs no program.
-    pub fn of(slot: Slot) -> Value {
+    pub fn from_slot(slot: Slot) -> Value {
         Value { program: Program::default(), slot }
     }
 }
@@ -419,7 +419,7 @@ pub struct StoreOp {
     /// The old value.
     pub old: Slot,
     /// The part to replace.
-    pub part: StoredPart,
+    pub part: AssignmentTarget,
     /// Its new value.
     pub new: Slot,
     /// Result.
@@ -428,7 +428,7 @@ pub struct StoreOp {
 
 /// Which part is replaced.
 #[derive(Debug, Clone)]
-pub enum StoredPart {
+pub enum AssignmentTarget {
     /// A field of a composite, by attribute number.
     Field {
         /// The field's attribute number.
@@ -479,7 +479,7 @@ pub struct ArrayCast {
 
 impl FastOp {
     /// Returns the specialized operator for a function, by `pg_proc.oid`. Its operands need not be in adjacent slots.
-    pub fn of_function(proc_oid: Oid) -> Option<FastOp> {
+    pub fn from_function(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {
             60 => FastOp::Bool(Eq),
@@ -502,11 +502,11 @@ impl FastOp {
             296 => FastOp::Float(Le),
             297 => FastOp::Float(Gt),
             298 => FastOp::Float(Ge),
-            _ => return FastOp::of_other_function(proc_oid),
+            _ => return FastOp::from_other_function(proc_oid),
         })
     }
 
-    fn of_other_function(proc_oid: Oid) -> Option<FastOp> {
+    fn from_other_function(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {
             62 | 67 => FastOp::Text(Eq),

@@ -3,11 +3,11 @@
 //!
 //! The result may include too many partitions, but never too few.
 
-use crate::facts::PartitionFacts;
+use crate::metadata::PartitionInfo;
 use crate::partition::{HASH_SEED, KeyIntervals, PartitionStrategy, combine_hashes};
-use crate::planner::conditions::implied::order_of_datums;
+use crate::planner::conditions::implication::order_of_datums;
 use crate::program::Value;
-use redoubt_error::{PgError, PgResult, unless_transient};
+use redoubt_error::{PgError, PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -27,11 +27,11 @@ pub struct Pruning {
     /// The values that the keys are compared with.
     pub operands: Vec<Value>,
     /// For each operand, whether it needs an outer row or a subquery.
-    pub(crate) is_late: Vec<bool>,
+    pub(crate) needs_outer_row: Vec<bool>,
     /// For each operand, whether an error in it may be ignored. The scans raise the error again if a row reaches the
     /// condition.
-    pub(crate) is_tried: Vec<bool>,
-    pub(crate) root: Choice,
+    pub(crate) is_speculative: Vec<bool>,
+    pub(crate) root: PruneNode,
 }
 
 impl Pruning {
@@ -57,7 +57,7 @@ impl Pruning {
         compute: impl FnMut(&'a Value) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
-        self.choose_without(self.is_late.clone(), compute, env)
+        self.choose_without(self.needs_outer_row.clone(), compute, env)
     }
 
     fn choose_without<'a>(
@@ -71,8 +71,8 @@ impl Pruning {
             if is_unknown.get(at) == Some(&true) {
                 continue;
             }
-            match unless_transient(compute(operand))? {
-                Err(_) if self.is_tried[at] => {
+            match propagate_transient(compute(operand))? {
+                Err(_) if self.is_speculative[at] => {
                     is_unknown.resize(values.len(), false);
                     is_unknown[at] = true;
                 }
@@ -86,9 +86,9 @@ impl Pruning {
         let (mut chosen, mut open) = (Vec::new(), vec![&self.root]);
         while let Some(choice) = open.pop() {
             match choice {
-                Choice::Child(place) => chosen.extend(place),
-                Choice::Among { facts, tests, partitions } => {
-                    let places = Search { facts, values, is_unknown, env }.places(tests)?;
+                PruneNode::Child(place) => chosen.extend(place),
+                PruneNode::Partitioned { info, tests, partitions } => {
+                    let places = BoundSearch { info, values, is_unknown, env }.matching_partitions(tests)?;
                     open.extend(places.into_iter().map(|place| &partitions[place]));
                 }
             }
@@ -100,11 +100,11 @@ impl Pruning {
 
 /// One table of the partition tree that is pruned.
 #[derive(Debug)]
-pub(crate) enum Choice {
+pub(crate) enum PruneNode {
     /// A leaf partition, with the index of the child that scans it. `None` if planning already excluded it.
     Child(Option<usize>),
     /// A partitioned table, with its partitions in the order of their bounds.
-    Among { facts: Arc<PartitionFacts>, tests: Vec<KeyTest>, partitions: Vec<Choice> },
+    Partitioned { info: Arc<PartitionInfo>, tests: Vec<KeyTest>, partitions: Vec<PruneNode> },
 }
 
 /// A condition on the partition key.
@@ -152,8 +152,8 @@ pub(crate) struct Comparison {
 /// A set of partitions, as positions in the order of their bounds. `None` means all partitions.
 type Candidates = Option<BTreeSet<usize>>;
 
-pub(crate) struct Search<'a> {
-    pub facts: &'a PartitionFacts,
+pub(crate) struct BoundSearch<'a> {
+    pub info: &'a PartitionInfo,
     pub values: &'a [Datum],
     /// For each value, whether it must not be used. Empty if all may be used.
     pub is_unknown: &'a [bool],
@@ -195,17 +195,17 @@ impl Alternatives<'_> {
     }
 }
 
-impl<'a> Search<'a> {
+impl<'a> BoundSearch<'a> {
     /// Returns the partitions that may have rows which pass all tests, as positions in the order of their bounds.
-    pub(crate) fn places(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
-        let budget = if self.facts.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
-        let found = self.for_all(tests, Vec::new(), Vec::new(), budget)?;
-        Ok(found.unwrap_or_else(|| (0..self.facts.table.in_order().len()).collect()))
+    pub(crate) fn matching_partitions(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
+        let budget = if self.info.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
+        let found = self.candidates_for_all(tests, Vec::new(), Vec::new(), budget)?;
+        Ok(found.unwrap_or_else(|| (0..self.info.lookup.in_order().len()).collect()))
     }
 
     /// Returns the candidates for rows that pass all of `tests`, `known` and `open`. At most `budget` combinations of
     /// alternatives are tried.
-    fn for_all(
+    fn candidates_for_all(
         &self,
         tests: &'a [KeyTest],
         mut known: Vec<Restriction<'a>>,
@@ -230,13 +230,13 @@ impl<'a> Search<'a> {
         }
         let Some((first, rest)) = open.split_first() else { return self.search(&known) };
         if open.iter().map(|one| one.count().max(1)).fold(1, usize::saturating_mul) <= budget {
-            return self.for_any(*first, &known, rest, budget);
+            return self.candidates_for_any(*first, &known, rest, budget);
         }
-        let sets = open.iter().map(|one| self.for_any(*one, &known, &[], budget));
+        let sets = open.iter().map(|one| self.candidates_for_any(*one, &known, &[], budget));
         Ok(sets.collect::<PgResult<Vec<_>>>()?.into_iter().flatten().reduce(|a, b| &a & &b))
     }
 
-    fn for_any(
+    fn candidates_for_any(
         &self,
         alternatives: Alternatives<'a>,
         known: &[Restriction<'a>],
@@ -245,20 +245,20 @@ impl<'a> Search<'a> {
     ) -> PgResult<Candidates> {
         let budget = budget / alternatives.count().max(1);
         match alternatives {
-            Alternatives::Arms(arms) => {
-                union(arms.iter().map(|arm| self.for_all(arm, known.to_vec(), open.to_vec(), budget)))
-            }
+            Alternatives::Arms(arms) => union(
+                arms.iter().map(|arm| self.candidates_for_all(arm, known.to_vec(), open.to_vec(), budget)),
+            ),
             Alternatives::Elements(test, values) => union(values.iter().map(|value| {
                 let known = known.iter().copied().chain([Restriction::new(test, value)]).collect();
-                self.for_all(&[], known, open.to_vec(), budget)
+                self.candidates_for_all(&[], known, open.to_vec(), budget)
             })),
         }
     }
 
     fn search(&self, known: &[Restriction<'_>]) -> PgResult<Candidates> {
-        let table = &self.facts.table;
+        let table = &self.info.lookup;
         let only =
-            |found: Option<usize>| BTreeSet::from_iter(found.map(|partition| table.place_of(partition)));
+            |found: Option<usize>| BTreeSet::from_iter(found.map(|partition| table.position_of(partition)));
         let nulls = || known.iter().filter(|one| one.value.is_null());
         let has_value = |column: usize| known.iter().any(|one| one.column == column && !one.value.is_null());
         if nulls().any(|null| null.test.is_some() || has_value(null.column)) {
@@ -286,7 +286,7 @@ impl<'a> Search<'a> {
     /// Returns the key's hash code, if every column has a known value. NULLs do not contribute to it.
     fn hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
         let mut all = 0;
-        for column in 0..self.facts.key.columns.len() {
+        for column in 0..self.info.key.columns.len() {
             match known.iter().find(|one| one.column == column) {
                 Some(Restriction { value: Datum::Null, .. }) => {}
                 Some(&Restriction { value, test: Some(test), .. }) => {
@@ -302,12 +302,11 @@ impl<'a> Search<'a> {
     /// Returns whether a bound, or the position just on one `side` of it, is below, among or above the keys that pass a
     /// test.
     fn locate(&self, one: &Restriction<'_>, bound: &Datum, side: Ordering) -> PgResult<Option<Ordering>> {
-        let Some(order) = order_of_datums(self.facts.key.columns[one.column].order(), bound, one.value)
-        else {
+        let Some(order) = order_of_datums(self.info.key.columns[one.column].order(), bound, one.value) else {
             let Some(test) = one.test.filter(|test| test.strategy != EQUAL) else { return Ok(None) };
             let mut args = [bound.clone(), one.value.clone()];
             args.rotate_left(usize::from(test.commuted));
-            let passes = unless_transient(self.call(test, args, types::BOOL))?.ok();
+            let passes = propagate_transient(self.call(test, args, types::BOOL))?.ok();
             return Ok(passes.map(|passes| match passes {
                 Datum::Bool(true) => Ordering::Equal,
                 _ => EQUAL.cmp(&test.strategy),
@@ -323,7 +322,7 @@ impl<'a> Search<'a> {
     fn call(&self, test: &Comparison, args: [Datum; 2], result_type: Oid) -> PgResult<Datum> {
         let context = CallContext::new(self.env).with_types(&test.arg_types, result_type);
         (test.function)(
-            &CallContext { collation: self.facts.key.columns[test.column].collation, ..context },
+            &CallContext { collation: self.info.key.columns[test.column].collation, ..context },
             &args,
         )
     }
@@ -331,7 +330,7 @@ impl<'a> Search<'a> {
 
 /// The restrictions with non-NULL values during one search of the bounds.
 struct Intervals<'a> {
-    search: &'a Search<'a>,
+    search: &'a BoundSearch<'a>,
     known: &'a [Restriction<'a>],
     /// The index of a restriction whose value cannot be compared with the bounds. The search must be repeated without
     /// it.

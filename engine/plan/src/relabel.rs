@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, types};
 /// Returns the function that converts datums of one built-in type to the other, which must be the call's result type.
 /// Returns `None` if both use the same kind of datum.
 pub(crate) fn conversion(from: Oid, to: Oid) -> Option<ScalarFn> {
-    let (from, to) = (of_bits(from, 0)?, of_bits(to, 0)?);
+    let (from, to) = (from_bits(from, 0)?, from_bits(to, 0)?);
     (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(reinterpret as ScalarFn)
 }
 
@@ -19,14 +19,16 @@ pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
 
 /// Relabels a constant as another type.
 pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
-    bits(&value).and_then(|bits| of_bits(to, bits)).unwrap_or(value)
+    bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
 }
 
 /// Whether values of one built-in type can be reinterpreted as the other. PostgreSQL lets a superuser create such a
 /// cast between any two types of the same length.
 pub fn can_relabel(from: Oid, to: Oid) -> bool {
     let is_text = |oid| redoubt_functions::is_string_type(oid);
-    from == to || (is_text(from) && is_text(to)) || (of_bits(from, 0).is_some() && of_bits(to, 0).is_some())
+    from == to
+        || (is_text(from) && is_text(to))
+        || (from_bits(from, 0).is_some() && from_bits(to, 0).is_some())
 }
 
 fn reinterpret(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -52,7 +54,7 @@ fn bits(value: &Datum) -> Option<u64> {
 }
 
 /// The value of a built-in type that has these bits, if it is one that PostgreSQL passes by value.
-fn of_bits(type_oid: Oid, bits: u64) -> Option<Datum> {
+fn from_bits(type_oid: Oid, bits: u64) -> Option<Datum> {
     let four = bits as u32;
     Some(match type_oid {
         types::BOOL => Datum::Bool(bits & 0xff != 0),
@@ -91,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_stay_and_labels_change() {
+    fn relabel_preserves_bits() {
         let check = |value: Datum, to: Oid, expect: Datum| {
             assert_eq!(format!("{:?}", relabel(value, to)), format!("{expect:?}"));
         };

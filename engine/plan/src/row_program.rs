@@ -2,7 +2,7 @@
 //! validating existing rows.
 
 use crate::builder::Builder;
-use crate::facts::{PlannerContext, column_type};
+use crate::metadata::{PlannerContext, column_type};
 use crate::node::{NodeId, Plan};
 use crate::program::Program;
 use crate::range::{PlanRange, RangeKind};
@@ -52,13 +52,13 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
     let mut program = Program::default();
     let mut outputs = Vec::with_capacity(exprs.len());
     for expr in exprs {
-        let expr = builder.over_row(expr, ROW_RANGE)?;
+        let expr = builder.map_to_row(expr, ROW_RANGE)?;
         let slot = builder.new_slot();
         let step = builder.compile_into(&expr, slot)?;
         program.append(step);
         outputs.push(slot);
     }
-    if builder.columns.keys().any(|(_, attno)| AttributeKind::of(*attno) == AttributeKind::System) {
+    if builder.columns.keys().any(|(_, attno)| AttributeKind::from_attno(*attno) == AttributeKind::System) {
         return Err(PgError::unsupported("system columns in expressions over a table's rows"));
     }
     if !builder.subplans.is_empty() {
@@ -80,10 +80,10 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         array_caches: builder.array_caches,
         permissions: Vec::new(),
         read_only: true,
-        planning: None.into(),
+        planning_period: None.into(),
         prunable_partitions: 0,
-        guesses_values: false,
-        has_pages: false,
+        is_parameter_sensitive: false,
+        has_nonempty_table: false,
         checks_domains: builder.checks_domains,
         has_effects: Default::default(),
         has_policies: false,

@@ -18,9 +18,9 @@ pub struct ScanColumns {
     pub columns: Box<[(i16, Slot)]>,
     /// The column slots that receive only the location of a TOASTed value. A node above fetches it, as listed in its
     /// `deferred_fetches`.
-    pub late: crate::slot::SlotSet,
+    pub deferred: crate::slot::SlotSet,
     /// The slots of text columns that go directly to the result, without any node reading or storing them.
-    pub only_sent: crate::slot::SlotSet,
+    pub output_only: crate::slot::SlotSet,
     /// Set if some columns should be decoded only for the rows that pass the filter.
     pub split: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.
@@ -30,7 +30,7 @@ pub struct ScanColumns {
     /// The type of that composite.
     pub row_type: Oid,
     /// For an inheritance child, the conversion of its row to the parent's row type.
-    pub as_item: Option<Arc<ItemRow>>,
+    pub parent_row: Option<Arc<ParentRowMap>>,
 }
 
 impl ScanColumns {
@@ -52,7 +52,7 @@ pub struct SplitColumns {
 
 /// Describes how to build a row of the parent table from a child table's columns.
 #[derive(Debug)]
-pub struct ItemRow {
+pub struct ParentRowMap {
     /// The parent's columns.
     pub desc: TupleDesc,
     /// For each of the parent's columns, its attribute number in the child, or 0 if it was dropped.
@@ -89,7 +89,7 @@ pub struct IndexCondition {
     /// The test on the column.
     pub test: IndexTest,
     /// For a row comparison, the bound's values for the following index columns.
-    pub further: Vec<Value>,
+    pub following_values: Vec<Value>,
 }
 
 /// The test that an index condition applies to its column.
@@ -125,7 +125,7 @@ pub struct IndexScan {
     /// The table and the columns to read.
     pub scan: ScanColumns,
     /// The index.
-    pub index: Arc<crate::facts::IndexFacts>,
+    pub index: Arc<crate::metadata::IndexInfo>,
     /// Conditions that position the scan or are checked on index entries.
     pub conditions: Vec<IndexCondition>,
     /// The conditions as a filter, for EXPLAIN and for rechecking rows.
@@ -146,7 +146,7 @@ pub struct IndexScan {
     /// The columns that only the predicate of a partial index refers to, and that are therefore not read.
     pub unread: Vec<i16>,
     /// The number of entries that the scan is expected to read before a LIMIT above stops it.
-    pub wanted_entries: Option<usize>,
+    pub expected_entries: Option<usize>,
 }
 
 /// Describes how a scan runs without its recheck. Whether it may do so depends on the search values, so it is decided
@@ -193,7 +193,7 @@ pub struct BitmapIndexScan {
     /// The table's range-table entry, for EXPLAIN.
     pub range: usize,
     /// The index.
-    pub index: Arc<crate::facts::IndexFacts>,
+    pub index: Arc<crate::metadata::IndexInfo>,
     /// Conditions.
     pub conditions: Vec<IndexCondition>,
     /// The conditions as expressions, for EXPLAIN.
@@ -239,7 +239,7 @@ pub struct ScanFunction {
     pub composite: bool,
     /// The column types that the query expects, for a function that returns anonymous records. Empty if the function's
     /// definition determines them.
-    pub expected: Box<[redoubt_functions::Oid]>,
+    pub expected_types: Box<[redoubt_functions::Oid]>,
 }
 
 /// A function in FROM returns a set or one value.
@@ -295,7 +295,7 @@ pub struct CteScan {
     pub name: Arc<str>,
     /// For a working table, the slot that represents its contents, so that dependent nodes restart when the contents
     /// change.
-    pub work: Option<Slot>,
+    pub work_table_slot: Option<Slot>,
 }
 
 /// How ctid is compared with a value.

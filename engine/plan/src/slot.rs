@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_behave_as_sets() {
+    fn set_operations_are_correct() {
         let mut left = set(&[1, 64, 200]);
         assert!(left.contains(Slot(64)) && !left.contains(Slot(63)) && !left.contains(Slot(900)));
         assert!(left.intersects(&set(&[200])) && !left.intersects(&set(&[0, 65])));

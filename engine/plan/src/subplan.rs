@@ -3,7 +3,7 @@
 use crate::node::{KeyEquality, NodeId};
 use crate::program::{Program, Value};
 use crate::slot::{Slot, SlotSet};
-use redoubt_analyze::query::{CommandType, Expr, Identity};
+use redoubt_analyze::query::{CommandType, EvaluationId, Expr};
 use std::sync::Arc;
 
 /// The number of a subquery in `Plan::subplans`.
@@ -21,7 +21,7 @@ impl SubPlanId {
 #[derive(Debug)]
 pub struct SubPlan {
     /// The identity of the subquery that this plan implements.
-    pub identity: Identity,
+    pub identity: EvaluationId,
     /// Its top node.
     pub root: NodeId,
     /// The kind of subquery.
@@ -32,7 +32,7 @@ pub struct SubPlan {
     pub init: bool,
     /// Whether the result is independent of the calling row, and so is cached until it is reset through some
     /// [`Dependents`].
-    pub is_kept: bool,
+    pub caches_result: bool,
     /// The cached results to reset for each calling row.
     pub dependents: Dependents,
     /// Whether this is a correlated aggregate without volatile calls, so that the same outer values give the same

@@ -9,7 +9,7 @@ use redoubt_functions::{Oid, ScalarFn};
 
 /// A window node: all functions over one window definition.
 #[derive(Debug)]
-pub struct Windowing {
+pub struct WindowAgg {
     /// The window's name in EXPLAIN.
     pub name: std::sync::Arc<str>,
     /// The start and end of the frame, for EXPLAIN.
@@ -109,7 +109,7 @@ pub enum WindowFunction {
         program: Program,
         /// A separate program for each argument, because the value is computed on a different row than the offset and
         /// the default.
-        each: Box<[Program]>,
+        arg_programs: Box<[Program]>,
         /// First argument.
         args: Slot,
         /// Number of arguments.

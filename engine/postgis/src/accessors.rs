@@ -1,10 +1,10 @@
 //! Accessor functions, which return the properties and parts of a geometry.
 
-use crate::calls::{error, paced, progress};
-use crate::edit::collections::homogenized;
+use crate::calls::{count_steps, error, interruptible};
+use crate::edit::collections::homogenize;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::memory;
@@ -12,31 +12,36 @@ use std::collections::HashMap;
 
 pub(crate) fn define(x: &mut Definition) {
     for first in ["geom geometry", "geog geography"] {
-        x.function(&format!("st_srid({first}) int4"), scalar!(|g: Stored| g.srid));
+        x.function(&format!("st_srid({first}) int4"), scalar!(|g: StoredGeometry| g.srid));
         x.function(
             &format!("geometrytype({first}) text"),
-            scalar!(|g: Stored| g.kind.name().to_uppercase() + if g.dims == Dims::XYM { "M" } else { "" }),
+            scalar!(
+                |g: StoredGeometry| g.kind.name().to_uppercase() + if g.dims == Dims::XYM { "M" } else { "" }
+            ),
         );
     }
-    x.function("st_geometrytype(geometry) text", scalar!(|g: Stored| format!("ST_{}", g.kind.name())));
-    x.function("st_x(geometry) float8", scalar!(|g: Stored| position(g, 'X')?.map(|at| at.x)));
-    x.function("st_y(geometry) float8", scalar!(|g: Stored| position(g, 'Y')?.map(|at| at.y)));
+    x.function(
+        "st_geometrytype(geometry) text",
+        scalar!(|g: StoredGeometry| format!("ST_{}", g.kind.name())),
+    );
+    x.function("st_x(geometry) float8", scalar!(|g: StoredGeometry| position(g, 'X')?.map(|at| at.x)));
+    x.function("st_y(geometry) float8", scalar!(|g: StoredGeometry| position(g, 'Y')?.map(|at| at.y)));
     x.function(
         "st_z(geometry) float8",
-        scalar!(|g: Stored| position(g, 'Z')?.filter(|_| g.dims.z).map(|at| at.z)),
+        scalar!(|g: StoredGeometry| position(g, 'Z')?.filter(|_| g.dims.z).map(|at| at.z)),
     );
     x.function(
         "st_m(geometry) float8",
-        scalar!(|g: Stored| position(g, 'M')?.filter(|_| g.dims.m).map(|at| at.m)),
+        scalar!(|g: StoredGeometry| position(g, 'M')?.filter(|_| g.dims.m).map(|at| at.m)),
     );
-    x.function("st_ndims(geometry) int2", scalar!(|g: Stored| g.dims.count() as i16));
-    x.function("st_coorddim(geometry geometry) int2", scalar!(|g: Stored| g.dims.count() as i16));
-    x.function("st_zmflag(geometry) int2", scalar!(|g: Stored| i16::from(g.dims.flags())));
+    x.function("st_ndims(geometry) int2", scalar!(|g: StoredGeometry| g.dims.count() as i16));
+    x.function("st_coorddim(geometry geometry) int2", scalar!(|g: StoredGeometry| g.dims.count() as i16));
+    x.function("st_zmflag(geometry) int2", scalar!(|g: StoredGeometry| i16::from(g.dims.flags())));
     x.function("st_dimension(geometry) int4", scalar!(|g: Geometry| dimension(&g.shape, g.dims)));
-    x.function("st_isempty(geometry) bool", scalar!(|g: Stored| g.is_empty()));
+    x.function("st_isempty(geometry) bool", scalar!(|g: StoredGeometry| g.is_empty()));
     x.function(
         "st_iscollection(geometry) bool",
-        scalar!(|g: Stored| matches!(Shape::empty(g.kind), Shape::Collection(..))),
+        scalar!(|g: StoredGeometry| matches!(Shape::empty(g.kind), Shape::Collection(..))),
     );
     x.function("st_isclosed(geometry) bool", scalar!(|g: Geometry| is_closed(&g.shape, g.dims)));
     x.function("st_hasarc(geometry geometry) bool", scalar!(|g: Geometry| g.shape.has_arc()));
@@ -55,7 +60,7 @@ pub(crate) fn define(x: &mut Definition) {
     for name in ["st_orderingequals", "_st_orderingequals"] {
         x.function(
             &format!("{name}(geom1 geometry, geom2 geometry) bool"),
-            scalar!(|a: Stored, b: Stored| a.bytes == b.bytes),
+            scalar!(|a: StoredGeometry, b: StoredGeometry| a.bytes == b.bytes),
         );
     }
     define_parts(x);
@@ -67,7 +72,7 @@ fn define_parts(x: &mut Definition) {
         "st_geometryn(geometry, int4) geometry",
         scalar!(|g: Geometry, n: i32| match g.kind() {
             Kind::CompoundCurve | Kind::CurvePolygon => (n == 1 && !g.is_empty()).then_some(g),
-            _ => nth(members(&g.shape), n).map(|member| g.with(member)),
+            _ => nth(members(&g.shape), n).map(|member| g.with_shape(member)),
         }),
     );
     x.function(
@@ -76,7 +81,9 @@ fn define_parts(x: &mut Definition) {
     );
     x.function(
         "st_patchn(geometry, int4) geometry",
-        scalar!(|g: Geometry, n: i32| patches(&g).and_then(|all| nth(all, n)).map(|patch| g.with(patch))),
+        scalar!(|g: Geometry, n: i32| patches(&g)
+            .and_then(|all| nth(all, n))
+            .map(|patch| g.with_shape(patch))),
     );
     for name in ["st_numinteriorring", "st_numinteriorrings"] {
         x.function(
@@ -99,17 +106,20 @@ fn define_parts(x: &mut Definition) {
     );
     x.function(
         "st_startpoint(geometry) geometry",
-        scalar!(|g: Geometry| g.shape.coords().next().map(|at| g.with(point(at)))),
+        scalar!(|g: Geometry| g.shape.coords().next().map(|at| g.with_shape(point(at)))),
     );
     x.function("st_endpoint(geometry) geometry", scalar!(|g: Geometry| vertex(&g, -1)));
     x.function("st_pointn(geometry, int4) geometry", scalar!(|g: Geometry, n: i32| vertex(&g, n)));
-    x.function("st_points(geometry) geometry", scalar!(|g: Geometry| g.with(multi_point(g.shape.coords()))));
+    x.function(
+        "st_points(geometry) geometry",
+        scalar!(|g: Geometry| g.with_shape(multi_point(g.shape.coords()))),
+    );
     x.function("st_boundary(geometry) geometry", scalar!(|g: Geometry| g.map(boundary)));
 }
 
 /// Whether the first and last positions of a path have the same X, Y and Z.
-pub(crate) fn ends_meet(mut path: impl Iterator<Item = Coord>) -> bool {
-    path.next().is_some_and(|first| place(first) == place(path.last().unwrap_or(first)))
+pub(crate) fn is_closed_3d(mut path: impl Iterator<Item = Coord>) -> bool {
+    path.next().is_some_and(|first| xyz_key(first) == xyz_key(path.last().unwrap_or(first)))
 }
 
 /// Returns the topological dimension: 0 for points, 1 for curves, 2 for surfaces and 3 for solids.
@@ -139,7 +149,7 @@ pub(crate) fn rings(shape: Shape) -> Option<Vec<Shape>> {
     }
 }
 
-pub(crate) fn position(g: Stored<'_>, letter: char) -> PgResult<Option<Coord>> {
+pub(crate) fn position(g: StoredGeometry<'_>, letter: char) -> PgResult<Option<Coord>> {
     if g.kind == Kind::Point {
         Ok(g.point())
     } else {
@@ -148,7 +158,7 @@ pub(crate) fn position(g: Stored<'_>, letter: char) -> PgResult<Option<Coord>> {
 }
 
 fn point(at: Coord) -> Shape {
-    progress(1);
+    count_steps(1);
     Shape::Point(Some(at))
 }
 
@@ -156,13 +166,13 @@ fn multi_point(positions: impl Iterator<Item = Coord>) -> Shape {
     Shape::Collection(Kind::MultiPoint, positions.map(point).collect())
 }
 
-fn place(at: Coord) -> [u64; 3] {
-    progress(1);
+fn xyz_key(at: Coord) -> [u64; 3] {
+    count_steps(1);
     [at.x, at.y, at.z].map(|value| (value + 0.0).to_bits())
 }
 
 fn is_curve(g: &Geometry) -> bool {
-    Kind::MultiCurve.admits(g.kind())
+    Kind::MultiCurve.can_contain(g.kind())
 }
 
 /// Returns the members of a collection. Any other non-empty shape is treated as its own only member.
@@ -186,24 +196,24 @@ fn nth<T: Clone>(items: &[T], n: i32) -> Option<T> {
 /// Returns vertex `n` of a curve, counting from 1 at the start or from -1 at the end.
 fn vertex(g: &Geometry, n: i32) -> Option<Geometry> {
     let path = is_curve(g).then(|| Vec::from_iter(g.shape.coords()))?;
-    nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with(point(at)))
+    nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with_shape(point(at)))
 }
 
 fn is_closed(shape: &Shape, dims: Dims) -> bool {
     match shape {
         _ if shape.is_empty() => false,
-        Shape::Collection(Kind::CompoundCurve, _) => ends_meet(shape.coords()),
+        Shape::Collection(Kind::CompoundCurve, _) => is_closed_3d(shape.coords()),
         Shape::Collection(Kind::PolyhedralSurface | Kind::Tin, faces) => {
             let mut faces_at = HashMap::<_, usize>::new();
             for edge in faces.iter().filter_map(|face| face.paths().next()).flat_map(|shell| shell.windows(2))
             {
-                let (a, b) = (place(edge[0]), place(edge[1]));
+                let (a, b) = (xyz_key(edge[0]), xyz_key(edge[1]));
                 *faces_at.entry((a.min(b), a.max(b))).or_default() += 1;
             }
             dims.z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a != b && *count == 2)
         }
         Shape::Collection(_, members) => members.iter().all(|member| is_closed(member, dims)),
-        _ => shape.paths().all(|path| ends_meet(path.iter().copied())),
+        _ => shape.paths().all(|path| is_closed_3d(path.iter().copied())),
     }
 }
 
@@ -211,7 +221,7 @@ fn boundary(shape: Shape) -> Shape {
     match shape.kind() {
         kind @ (Kind::Point | Kind::MultiPoint) => Shape::empty(kind),
         Kind::Polygon | Kind::Triangle => {
-            homogenized(Shape::Collection(Kind::MultiLineString, rings(shape).unwrap_or_default()))
+            homogenize(Shape::Collection(Kind::MultiLineString, rings(shape).unwrap_or_default()))
         }
         Kind::CurvePolygon => Shape::Collection(Kind::MultiCurve, rings(shape).unwrap_or_default()),
         Kind::LineString
@@ -225,20 +235,20 @@ fn boundary(shape: Shape) -> Shape {
                 shape.paths().flat_map(|path| path.first().into_iter().chain(path.last())).copied(),
             );
             for (number, end) in ends.iter().enumerate() {
-                if odd.remove(&place(*end)).is_none() {
-                    odd.insert(place(*end), number);
+                if odd.remove(&xyz_key(*end)).is_none() {
+                    odd.insert(xyz_key(*end), number);
                 }
             }
             multi_point(
                 ends.into_iter()
                     .enumerate()
-                    .filter(|(number, end)| odd.get(&place(*end)) == Some(number))
+                    .filter(|(number, end)| odd.get(&xyz_key(*end)) == Some(number))
                     .map(|(_, end)| end),
             )
         }
         _ => {
             let members = if let Shape::Collection(_, members) = shape { members } else { Vec::new() };
-            homogenized(Shape::Collection(
+            homogenize(Shape::Collection(
                 Kind::GeometryCollection,
                 members.into_iter().map(boundary).collect(),
             ))
@@ -247,7 +257,7 @@ fn boundary(shape: Shape) -> Shape {
 }
 
 /// Whether PostGIS would store a bounding box with this shape.
-fn is_boxed(shape: &Shape) -> bool {
+fn has_stored_bbox(shape: &Shape) -> bool {
     let is_plain =
         matches!(shape.kind(), Kind::Point | Kind::MultiPoint | Kind::LineString | Kind::MultiLineString);
     !(shape.is_empty() || is_plain && shape.members().len() < 2 && shape.coords().nth(2).is_none())
@@ -262,7 +272,9 @@ fn serialized_bytes(g: &Geometry) -> usize {
             _ => shape.members().iter().map(words).sum(),
         }
     }
-    8 * (1 + words(&g.shape) + g.dims.count() * (g.shape.coords().count() + usize::from(is_boxed(&g.shape))))
+    8 * (1
+        + words(&g.shape)
+        + g.dims.count() * (g.shape.coords().count() + usize::from(has_stored_bbox(&g.shape))))
 }
 
 fn summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
@@ -271,17 +283,17 @@ fn summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
 }
 
 fn summarize(out: &mut String, g: &Geometry, shape: &Shape, geodetic: &str, indent: usize) -> PgResult<()> {
-    progress(1 + indent);
-    memory::claim(indent)?;
+    count_steps(1 + indent);
+    memory::check_allocation(indent)?;
     let (boxed, located) =
-        (if indent == 0 && is_boxed(shape) { "B" } else { "" }, if g.srid == 0 { "" } else { "S" });
+        (if indent == 0 && has_stored_bbox(shape) { "B" } else { "" }, if g.srid == 0 { "" } else { "S" });
     *out += &format!("{:indent$}{}[{}{boxed}{geodetic}{located}]", "", shape.kind().name(), g.dims.suffix());
     let counted = |count: usize, noun| format!(" with {count} {noun}{}", ["s", ":", "s:"][count.min(2)]);
     match shape {
         Shape::Point(_) => {}
         Shape::Polygon(rings) => {
             *out += &counted(rings.len(), "ring");
-            for (at, ring) in paced(rings).enumerate() {
+            for (at, ring) in interruptible(rings).enumerate() {
                 *out += &format!("\n   ring {at} has {} points", ring.len());
             }
         }

@@ -3,10 +3,10 @@
 //! Both types have the same little-endian storage format: X, Y and Z of the lower corner, X, Y and Z of the upper
 //! corner, and the SRID.
 
-use crate::calls::progress;
+use crate::calls::count_steps;
 use crate::model::{Coord, Dims, Shape};
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::damaged;
+use redoubt_extensions::calls::corrupt_value_error;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 
@@ -28,7 +28,7 @@ pub struct BoxValue {
 
 impl Bounds {
     /// Returns the bounding box of a single position.
-    pub fn at(coord: Coord) -> Bounds {
+    pub fn from_coord(coord: Coord) -> Bounds {
         Bounds { min: coord, max: coord }
     }
 
@@ -69,20 +69,18 @@ impl Bounds {
         Shape::Polygon(vec![vec![min, Coord { y: max.y, ..min }, max, Coord { y: min.y, ..max }, min]])
     }
 
-    pub(crate) fn of_arc(arc: [Coord; 3]) -> Bounds {
+    pub(crate) fn from_arc(arc: [Coord; 3]) -> Bounds {
         let [start, middle, end] = arc;
-        let ends = Bounds::at(start).union(Bounds::at(end)).union(Bounds::at(Coord {
-            x: start.x,
-            y: start.y,
-            ..middle
-        }));
+        let ends = Bounds::from_coord(start)
+            .union(Bounds::from_coord(end))
+            .union(Bounds::from_coord(Coord { x: start.x, y: start.y, ..middle }));
         let Some((center, radius)) = circle_through(arc) else { return ends };
         let is_left = |at: Coord| (end.x - start.x) * (at.y - start.y) > (end.y - start.y) * (at.x - start.x);
         [(-radius, 0.0), (radius, 0.0), (0.0, -radius), (0.0, radius)]
             .into_iter()
             .map(|(dx, dy)| Coord { x: center.x + dx, y: center.y + dy, ..start })
             .filter(|extreme| start.same_xy(end) || is_left(*extreme) == is_left(middle))
-            .map(Bounds::at)
+            .map(Bounds::from_coord)
             .fold(ends, Bounds::union)
     }
 }
@@ -90,7 +88,7 @@ impl Bounds {
 /// Returns the center and radius of an arc, or `None` if the arc is a straight line. Stored keys depend on this exact
 /// arithmetic.
 pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
-    progress(1);
+    count_steps(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
     let (a, b, cross) = (ax * ax + ay * ay, bx * bx + by * by, 2.0 * (ax * by - bx * ay));
     let (x, y) = if start.same_xy(end) {
@@ -105,7 +103,7 @@ pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> 
 
 impl BoxValue {
     /// Builds a `box2d` value from the X and Y bounds.
-    pub fn flat(Bounds { min, max }: Bounds) -> BoxValue {
+    pub fn box2d(Bounds { min, max }: Bounds) -> BoxValue {
         BoxValue { bounds: Bounds { min: Coord::xy(min.x, min.y), max: Coord::xy(max.x, max.y) }, srid: 0 }
     }
 }
@@ -113,7 +111,7 @@ impl BoxValue {
 impl FromDatum<'_> for BoxValue {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (numbers @ [_, _, _, _, _, _], &[a, b, c, d]) = datum.as_extension()?.0.as_chunks::<8>() else {
-            return Err(damaged());
+            return Err(corrupt_value_error());
         };
         let corner = |at: usize| {
             Coord::from_ordinates(Dims::XYZ, numbers[at..].iter().copied().map(f64::from_le_bytes))

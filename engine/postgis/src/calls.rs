@@ -4,7 +4,7 @@ use crate::model::Geometry;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_extensions::calls::{array, record};
 use redoubt_extensions::definition::{Aggregate, Definition};
-use redoubt_functions::extension::{Code, FromDatum, IntoDatum};
+use redoubt_functions::extension::{ExtensionSymbol, FromDatum, IntoDatum};
 use redoubt_functions::{
     AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, interrupts, types,
 };
@@ -73,11 +73,11 @@ pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     }
     let outcome = catch_unwind(AssertUnwindSafe(run));
     IS_GUARDED.with(|is_guarded| is_guarded.set(was_guarded));
-    outcome.unwrap_or_else(|payload| Err(reason_of(payload)))
+    outcome.unwrap_or_else(|payload| Err(unwind_payload_to_error(payload)))
 }
 
 #[cold]
-fn reason_of(payload: Box<dyn Any + Send>) -> PgError {
+fn unwind_payload_to_error(payload: Box<dyn Any + Send>) -> PgError {
     payload.downcast::<PgError>().map(|interrupt| *interrupt).unwrap_or_else(|panic| {
         let reason = panic
             .downcast_ref::<String>()
@@ -91,7 +91,7 @@ fn reason_of(payload: Box<dyn Any + Send>) -> PgError {
 /// unwinds to [`guard`]. It can therefore be used where no error can be returned: in iterators, in comparison
 /// functions, and in R-tree callbacks.
 #[inline]
-pub fn progress(steps: usize) {
+pub fn count_steps(steps: usize) {
     STEPS.with(|sum| {
         sum.set(sum.get().wrapping_add(steps));
         if sum.get() >= STEPS_PER_CHECK {
@@ -111,8 +111,8 @@ fn check_or_unwind() {
 }
 
 /// Wraps an iterator so that each item counts as one step for [`count_steps`].
-pub fn paced<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-    items.into_iter().inspect(|_| progress(1))
+pub fn interruptible<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    items.into_iter().inspect(|_| count_steps(1))
 }
 
 /// Returns the argument at `position`. A missing argument reads as NULL, so one closure with `Option` parameters can
@@ -140,7 +140,7 @@ pub struct Geometries(pub Vec<Geometry>);
 
 impl Geometries {
     /// Collects the non-NULL values of an aggregate's first argument.
-    pub fn of_rows(rows: &[Vec<Datum>]) -> PgResult<Geometries> {
+    pub fn from_rows(rows: &[Vec<Datum>]) -> PgResult<Geometries> {
         Self::decode(rows.iter().filter_map(|row| row.first()))
     }
 
@@ -185,16 +185,19 @@ pub fn aggregate(
     transition: (&'static str, TransFn),
     last: (&'static str, FinalFn),
 ) {
-    x.aggregate(signature, Aggregate { transition: transition.0, last: Some(last.0), initial: None });
+    x.aggregate(
+        signature,
+        Aggregate { transition: transition.0, final_function: Some(last.0), initial: None },
+    );
     let declared = x.functions.pop().expect("it was just declared");
     let inputs = Vec::from_iter(declared.inputs()).join(", ");
     x.declare(
         &format!("{}(internal, {inputs}) internal", transition.0),
-        Some(Code::Transition(transition.1)),
+        Some(ExtensionSymbol::Transition(transition.1)),
     )
     .called_on_null();
     if x.functions.iter().all(|function| function.name != last.0) {
-        x.declare(&format!("{}(internal) {}", last.0, declared.result), Some(Code::Final(last.1)))
+        x.declare(&format!("{}(internal) {}", last.0, declared.result), Some(ExtensionSymbol::Final(last.1)))
             .called_on_null();
     }
     x.functions.push(declared);
@@ -202,7 +205,7 @@ pub fn aggregate(
 
 /// A `TransFn` that stores every input row in the aggregate's state.
 pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let gathered = state.get_or_make(|_| Ok(Gathered::default()))?;
+    let gathered = state.get_or_init(|_| Ok(GatheredRows::default()))?;
     gathered.bytes +=
         size_of::<Vec<Datum>>() + size_of_val(args) + args.iter().map(Datum::payload_bytes).sum::<usize>();
     gathered.rows.push(args.to_vec());
@@ -211,21 +214,21 @@ pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
 
 /// Returns the rows that [`gather`] has stored.
 pub fn gathered_rows(state: &AggState) -> &[Vec<Datum>] {
-    state.get::<Gathered>().map_or(&[], |gathered| &gathered.rows)
+    state.get::<GatheredRows>().map_or(&[], |gathered| &gathered.rows)
 }
 
 #[derive(Clone, Default)]
-struct Gathered {
+struct GatheredRows {
     rows: Vec<Vec<Datum>>,
     bytes: usize,
 }
 
-impl InternalState for Gathered {
+impl InternalState for GatheredRows {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.bytes
     }
 }

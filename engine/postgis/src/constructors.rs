@@ -53,7 +53,7 @@ pub(crate) fn define(x: &mut Definition) {
         x,
         "st_makeline(geometry) geometry",
         ("pgis_makeline_transfn", gather),
-        ("pgis_makeline_finalfn", gathered!(ctx, |rows| line(Geometries::of_rows(rows)?, ctx.env))),
+        ("pgis_makeline_finalfn", gathered!(ctx, |rows| line(Geometries::from_rows(rows)?, ctx.env))),
     );
     x.function(
         "st_linefrommultipoint(geometry) geometry",
@@ -61,7 +61,7 @@ pub(crate) fn define(x: &mut Definition) {
             if g.kind() != Kind::MultiPoint {
                 return Err(error("ST_LineFromMultiPoint takes only a multipoint"));
             }
-            g.with(Shape::LineString(g.shape.coords().collect()))
+            g.with_shape(Shape::LineString(g.shape.coords().collect()))
         }),
     );
     x.function("st_makepolygon(geometry) geometry", scalar!(|shell: Geometry| polygon(shell, Vec::new())));

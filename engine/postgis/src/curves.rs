@@ -4,7 +4,7 @@ mod fitting;
 
 use crate::accessors::rings;
 use crate::boxes::circle_through;
-use crate::calls::{error, progress};
+use crate::calls::{count_steps, error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use redoubt_error::{PgError, PgResult, code};
@@ -19,20 +19,20 @@ const RETAIN_ANGLE: i32 = 2;
 pub(crate) fn define(x: &mut Definition) {
     x.function(
         "st_curvetoline(geom geometry, tol float8 = 32, toltype int4 = 0, flags int4 = 0) geometry",
-        scalar!(|g: Geometry, tolerance: f64, meaning: i32, flags: i32| {
-            Geometry { shape: Stroke { tolerance, meaning, flags }.shape(g.shape)?, ..g }
+        scalar!(|g: Geometry, tolerance: f64, tolerance_type: i32, flags: i32| {
+            Geometry { shape: LinearizeOptions { tolerance, tolerance_type, flags }.shape(g.shape)?, ..g }
         }),
     );
     x.function(
         "st_linetocurve(geometry geometry) geometry",
-        scalar!(|g: Geometry| g.with(fitting::with_arcs(&g.shape))),
+        scalar!(|g: Geometry| g.with_shape(fitting::fit_arcs(&g.shape))),
     );
     x.function("st_forcecurve(geometry) geometry", scalar!(|g: Geometry| g.map(as_curve)));
     for version in ["", ", version text"] {
         x.function(
             &format!("st_forcesfs(geometry{version}) geometry"),
             scalar!(|g: Geometry, version: Option<&str>| {
-                let shape = linearized(g.shape)?;
+                let shape = linearize(g.shape)?;
                 Geometry { shape: if version == Some("1.2") { shape } else { without_surfaces(shape) }, ..g }
             }),
         );
@@ -40,8 +40,8 @@ pub(crate) fn define(x: &mut Definition) {
 }
 
 /// Approximates the arcs of a shape by straight segments, using 32 segments per quarter circle.
-pub(crate) fn linearized(shape: Shape) -> PgResult<Shape> {
-    Stroke { tolerance: 32.0, meaning: 0, flags: 0 }.shape(shape)
+pub(crate) fn linearize(shape: Shape) -> PgResult<Shape> {
+    LinearizeOptions { tolerance: 32.0, tolerance_type: 0, flags: 0 }.shape(shape)
 }
 
 fn as_curve(shape: Shape) -> Shape {
@@ -67,13 +67,13 @@ pub(crate) fn without_surfaces(shape: Shape) -> Shape {
 }
 
 /// The arguments of `ST_CurveToLine`.
-struct Stroke {
+struct LinearizeOptions {
     tolerance: f64,
-    meaning: i32,
+    tolerance_type: i32,
     flags: i32,
 }
 
-impl Stroke {
+impl LinearizeOptions {
     fn shape(&self, shape: Shape) -> PgResult<Shape> {
         Ok(match shape {
             Shape::CircularString(_) | Shape::Collection(Kind::CompoundCurve, _) => {
@@ -106,7 +106,7 @@ impl Stroke {
             };
             for arc in path.windows(3).step_by(2) {
                 out.push(arc[0]);
-                out.extend(self.between_ends([arc[0], arc[1], arc[2]])?);
+                out.extend(self.interior_points([arc[0], arc[1], arc[2]])?);
             }
             out.extend(path.last());
         }
@@ -117,9 +117,9 @@ impl Stroke {
     }
 
     /// Returns the angle that one segment spans on an arc of this radius.
-    fn step(&self, radius: f64) -> PgResult<f64> {
+    fn segment_angle(&self, radius: f64) -> PgResult<f64> {
         let tolerance = self.tolerance;
-        let rule = match self.meaning {
+        let rule = match self.tolerance_type {
             0 if tolerance.fract() != 0.0 => "a whole number of segments",
             0 if tolerance >= 1.0 => return Ok(FRAC_PI_2 / tolerance),
             0 => "one segment or more",
@@ -132,7 +132,7 @@ impl Stroke {
         Err(error(format!("the tolerance is {tolerance}, but must be {rule}")))
     }
 
-    fn between_ends(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {
+    fn interior_points(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {
         let Some((center, radius)) = circle_through(arc) else { return Ok(vec![middle]) };
         let is_clockwise =
             (middle.x - start.x) * (end.y - start.y) < (middle.y - start.y) * (end.x - start.x);
@@ -144,7 +144,7 @@ impl Stroke {
         let turn_to = |at| (sign * (bearing(at) - first)).rem_euclid(TAU);
         let (to_middle, (whole, least)) =
             (turn_to(middle), if start.same_xy(end) { (TAU, 3.0) } else { (turn_to(end), 2.0) });
-        let mut step = self.step(radius)?;
+        let mut step = self.segment_angle(radius)?;
         if (whole / step).ceil() < least {
             step = whole / least;
         }
@@ -164,9 +164,9 @@ impl Stroke {
             ));
         }
         interrupts::check()?;
-        memory::claim(2 * segments as usize * size_of::<Coord>())?;
+        memory::check_allocation(2 * segments as usize * size_of::<Coord>())?;
         let position = |number: u32| {
-            progress(1);
+            count_steps(1);
             let turn = lead + step * f64::from(number);
             let (from, to, share) = if turn <= to_middle {
                 (start, middle, turn / to_middle)

@@ -11,29 +11,29 @@ use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
 
 pub(crate) fn define(x: &mut Definition) {
-    x.set_function(
+    x.set_returning_function(
         "st_dump(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| Dump::run(ctx, &g, |dump, leaf| dump.emit(&[], leaf.clone()))?),
     );
-    x.set_function(
+    x.set_returning_function(
         "st_dumppoints(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
-            Dump::run(ctx, &g, |dump, leaf| dump.windows(leaf, 1, |run| Shape::Point(Some(run[0]))))?
+            Dump::run(ctx, &g, |dump, leaf| dump.emit_windows(leaf, 1, |run| Shape::Point(Some(run[0]))))?
         }),
     );
-    x.set_function(
+    x.set_returning_function(
         "st_dumpsegments(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
             Dump::run(ctx, &g, |dump, leaf| {
                 if leaf.has_arc() {
                     Ok(())
                 } else {
-                    dump.windows(leaf, 2, |run| Shape::LineString(run.into()))
+                    dump.emit_windows(leaf, 2, |run| Shape::LineString(run.into()))
                 }
             })?
         }),
     );
-    x.set_function(
+    x.set_returning_function(
         "st_dumprings(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
             let Shape::Polygon(_) = g.shape else { return Err(error("ST_DumpRings takes only a polygon")) };
@@ -75,7 +75,7 @@ impl Dump<'_> {
     }
 
     /// Emits a row for each run of `length` consecutive positions.
-    fn windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
+    fn emit_windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
         let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
         for (path, ring) in leaf.paths().zip(1..) {
             for (run, at) in path.windows(length).zip(1..) {
@@ -88,9 +88,9 @@ impl Dump<'_> {
     fn emit(&mut self, steps: &[i32], shape: Shape) -> PgResult<()> {
         interrupts::check()?;
         let path = array(types::INT4, self.path.iter().chain(steps).copied()).into_datum()?;
-        memory::keep_value(
+        memory::push_value_checked(
             &mut self.rows,
-            result_row(self.ctx, vec![path, self.whole.with(shape).into_datum()?])?,
+            result_row(self.ctx, vec![path, self.whole.with_shape(shape).into_datum()?])?,
         )
     }
 }

@@ -22,25 +22,25 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(ctx, |g: Geometry, srid: i32| geography(Geometry { srid, ..g }, ctx.env)),
     );
     x.function("postgis_noop(geometry) geometry", scalar!(|g: Geometry| g));
-    x.function("st_force2d(geometry) geometry", scalar!(|g: Geometry| forced(g, None, None)));
+    x.function("st_force2d(geometry) geometry", scalar!(|g: Geometry| force_dims(g, None, None)));
     for name in ["st_force3d", "st_force3dz"] {
         x.function(
             &format!("{name}(geom geometry, zvalue float8 = 0.0) geometry"),
-            scalar!(|g: Geometry, z: f64| forced(g, Some(z), None)),
+            scalar!(|g: Geometry, z: f64| force_dims(g, Some(z), None)),
         );
     }
     x.function(
         "st_force3dm(geom geometry, mvalue float8 = 0.0) geometry",
-        scalar!(|g: Geometry, m: f64| forced(g, None, Some(m))),
+        scalar!(|g: Geometry, m: f64| force_dims(g, None, Some(m))),
     );
     x.function(
         "st_force4d(geom geometry, zvalue float8 = 0.0, mvalue float8 = 0.0) geometry",
-        scalar!(|g: Geometry, z: f64, m: f64| forced(g, Some(z), Some(m))),
+        scalar!(|g: Geometry, z: f64, m: f64| force_dims(g, Some(z), Some(m))),
     );
-    x.function("st_flipcoordinates(geometry) geometry", scalar!(|g: Geometry| swapped(g, "xy")));
+    x.function("st_flipcoordinates(geometry) geometry", scalar!(|g: Geometry| swap_ordinates(g, "xy")));
     x.function(
         "st_swapordinates(geom geometry, ords cstring) geometry",
-        scalar!(|g: Geometry, names: &str| swapped(g, names)),
+        scalar!(|g: Geometry, names: &str| swap_ordinates(g, names)),
     );
     x.function(
         "st_shiftlongitude(geometry) geometry",
@@ -51,7 +51,7 @@ pub(crate) fn define(x: &mut Definition) {
                     g.kind().name()
                 )));
             }
-            moved(g, |at| match at.x {
+            map_coords(g, |at| match at.x {
                 x if x < 0.0 => Coord { x: x + 360.0, ..at },
                 x if x > 180.0 => Coord { x: x - 360.0, ..at },
                 _ => at,
@@ -62,7 +62,7 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(|g: Option<Geometry>, x: Option<i32>, y: Option<i32>, z: Option<i32>, m: Option<i32>| {
             let x = x.ok_or_else(|| error("Must specify precision"))?;
             let decimals = Coord::from_ordinates(Dims::XYZM, [None, y, z, m].map(|own| own.unwrap_or(x).into()));
-            g.map(|g| moved(g, |at| at.zip(decimals, quantized)))
+            g.map(|g| map_coords(g, |at| at.zip(decimals, quantize)))
         })).called_on_null();
     affine::define(x);
     collections::define(x);
@@ -70,26 +70,26 @@ pub(crate) fn define(x: &mut Definition) {
     vertices::define(x);
 }
 
-fn moved(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
+fn map_coords(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
     g.shape.edit_coords(|at| *at = to(*at));
     g
 }
 
 /// Gives the geometry Z if `z` is set and M if `m` is set, and removes them otherwise. The arguments are the values for
 /// ordinates that are added.
-fn forced(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
+fn force_dims(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
     let (had, dims) = (g.dims, Dims { z: z.is_some(), m: m.is_some() });
     if dims != had {
         collections::clear_empty(&mut g.shape);
     }
-    moved(Geometry { dims, ..g }, |at| Coord {
+    map_coords(Geometry { dims, ..g }, |at| Coord {
         z: z.filter(|_| !had.z).unwrap_or(at.z),
         m: m.filter(|_| !had.m).unwrap_or(at.m),
         ..at
     })
 }
 
-fn swapped(g: Geometry, names: &str) -> PgResult<Geometry> {
+fn swap_ordinates(g: Geometry, names: &str) -> PgResult<Geometry> {
     let &[first, second] = names.as_bytes() else {
         return Err(error(format!(
             "Invalid ordinate specification. Need two letters from the set (x,y,z,m). Got '{names}'"
@@ -106,7 +106,7 @@ fn swapped(g: Geometry, names: &str) -> PgResult<Geometry> {
             return Err(error(format!("Geometry does not have {name} ordinate")));
         }
     }
-    Ok(moved(g, |at| {
+    Ok(map_coords(g, |at| {
         let mut ordinates = [at.x, at.y, at.z, at.m];
         ordinates.swap(axes[0], axes[1]);
         Coord::from_ordinates(Dims::XYZM, ordinates)
@@ -114,7 +114,7 @@ fn swapped(g: Geometry, names: &str) -> PgResult<Geometry> {
 }
 
 /// Clears the mantissa bits that are not needed for `decimals` decimal places.
-fn quantized(value: f64, decimals: f64) -> f64 {
+fn quantize(value: f64, decimals: f64) -> f64 {
     if !value.is_normal() {
         return value;
     }

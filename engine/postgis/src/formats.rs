@@ -54,7 +54,7 @@ fn define_writers(x: &mut Definition) {
         x.function(
             &format!("st_astext({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
-                &operand(ctx, g)?,
+                &geometry_argument(ctx, g)?,
                 Iso,
                 decimals.unwrap_or(DECIMALS)
             )),
@@ -62,7 +62,7 @@ fn define_writers(x: &mut Definition) {
         x.function(
             &format!("st_asewkt({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
-                &operand(ctx, g)?,
+                &geometry_argument(ctx, g)?,
                 Extended,
                 decimals.unwrap_or(DECIMALS)
             )),
@@ -147,7 +147,7 @@ fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgRes
 
 /// Returns the geometry argument of an output function, parsing it if it is `text`. The `text` overloads exist to
 /// resolve calls with an untyped literal, which would match both `geometry` and `geography`.
-fn operand(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
+fn geometry_argument(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
     match value {
         Datum::Text(text) => types::parse(text, ctx.env),
         _ => Geometry::from_datum(value),
@@ -156,7 +156,7 @@ fn operand(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
 
 /// Returns the name of a spatial reference system, such as `EPSG:4326`, or its URN. Returns `None` for the unknown
 /// SRID 0.
-fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> {
+fn crs_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> {
     if srid == 0 {
         return Ok(None);
     }
@@ -172,7 +172,7 @@ fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String
 /// Returns an error if the shape contains a geometry type that the format `form` cannot represent.
 fn check_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
     shape
-        .kind_outside(also)
+        .find_unsupported_kind(also)
         .map_or(Ok(()), |kind| Err(error(format!("a {} cannot be written as {form}", kind.name()))))
 }
 

@@ -4,7 +4,7 @@ use crate::boxes::Bounds;
 use crate::calls::{argument, error};
 use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::record;
 use redoubt_extensions::definition::Definition;
@@ -21,18 +21,22 @@ pub(crate) fn define(x: &mut Definition) {
     const GRID: &str =
         "(size float8, bounds geometry, out geom geometry, out i int4, out j int4) setof record";
     x.function(&format!("st_tileenvelope(zoom int4, x int4, y int4, bounds geometry = '{WEB_MERCATOR}', margin float8 = 0.0) geometry"),
-        scalar!(|zoom: i32, x: i32, y: i32, world: Stored, margin: f64| tile(zoom, x, y, world, margin)));
-    x.function(&format!("st_square{CELL}"), |_, args| Tiling::Squares(argument(args, 0)?).one(args));
-    x.function(&format!("st_hexagon{CELL}"), |_, args| Tiling::Hexagons(argument(args, 0)?).one(args));
-    x.set_function(&format!("st_squaregrid{GRID}"), |ctx, args| {
-        Tiling::Squares(argument(args, 0)?).covering(ctx, argument(args, 1)?)
+        scalar!(|zoom: i32, x: i32, y: i32, world: StoredGeometry, margin: f64| tile(zoom, x, y, world, margin)));
+    x.function(&format!("st_square{CELL}"), |_, args| {
+        Tiling::Squares(argument(args, 0)?).cell_from_args(args)
     });
-    x.set_function(&format!("st_hexagongrid{GRID}"), |ctx, args| {
-        Tiling::Hexagons(argument(args, 0)?).covering(ctx, argument(args, 1)?)
+    x.function(&format!("st_hexagon{CELL}"), |_, args| {
+        Tiling::Hexagons(argument(args, 0)?).cell_from_args(args)
+    });
+    x.set_returning_function(&format!("st_squaregrid{GRID}"), |ctx, args| {
+        Tiling::Squares(argument(args, 0)?).cells_covering(ctx, argument(args, 1)?)
+    });
+    x.set_returning_function(&format!("st_hexagongrid{GRID}"), |ctx, args| {
+        Tiling::Hexagons(argument(args, 0)?).cells_covering(ctx, argument(args, 1)?)
     });
 }
 
-fn tile(zoom: i32, x: i32, y: i32, world: Stored<'_>, margin: f64) -> PgResult<Geometry> {
+fn tile(zoom: i32, x: i32, y: i32, world: StoredGeometry<'_>, margin: f64) -> PgResult<Geometry> {
     let refuse = |reason: String| Err(error(format!("ST_TileEnvelope: {reason}")));
     let Some(Bounds { min, max }) = world.bounds().filter(|b| b.min.x < b.max.x && b.min.y < b.max.y) else {
         return refuse("the bounds have no area".into());
@@ -104,8 +108,8 @@ impl Tiling {
         Geometry { srid, dims: Dims::XY, shape }.into_datum()
     }
 
-    fn one(self, args: &[Datum]) -> PgResult<Datum> {
-        let origin: Stored = argument(args, 3)?;
+    fn cell_from_args(self, args: &[Datum]) -> PgResult<Datum> {
+        let origin: StoredGeometry = argument(args, 3)?;
         self.cell(
             argument(args, 1)?,
             argument(args, 2)?,
@@ -114,7 +118,7 @@ impl Tiling {
         )
     }
 
-    fn covering(self, ctx: &CallContext<'_>, area: Stored<'_>) -> PgResult<Rows> {
+    fn cells_covering(self, ctx: &CallContext<'_>, area: StoredGeometry<'_>) -> PgResult<Rows> {
         let (Tiling::Squares(size) | Tiling::Hexagons(size), srid) = (self, area.srid);
         let Some(Bounds { min, max }) = area.bounds().map(Bounds::rounded).filter(|_| size > 0.0) else {
             return Ok(Box::new(std::iter::empty()));

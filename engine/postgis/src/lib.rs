@@ -12,11 +12,11 @@ mod formats;
 mod grids;
 mod management;
 pub mod model;
-mod not_built;
 mod planar;
 mod spatial;
 pub mod stored;
 mod types;
+mod unsupported;
 
 use redoubt_extensions::Extension;
 use redoubt_extensions::definition::Definition;
@@ -42,5 +42,5 @@ fn define(x: &mut Definition) {
     planar::define(x);
     spatial::define(x);
     management::define(x);
-    not_built::define(x);
+    unsupported::define(x);
 }

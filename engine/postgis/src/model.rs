@@ -2,7 +2,7 @@
 //! surfaces and empty points.
 
 use crate::boxes::Bounds;
-use crate::calls::{error, paced, progress};
+use crate::calls::{count_steps, error, interruptible};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The maximum nesting depth of collections. All parsers and the stored format enforce it, so other code can safely
@@ -198,7 +198,7 @@ impl Kind {
     }
 
     /// Returns the default member type of a collection, which is the one that WKT writes without a type name.
-    pub fn plain_member(self) -> Option<Kind> {
+    pub fn default_member(self) -> Option<Kind> {
         match self {
             Kind::MultiPoint => Some(Kind::Point),
             Kind::MultiLineString | Kind::CompoundCurve | Kind::CurvePolygon | Kind::MultiCurve => {
@@ -211,8 +211,8 @@ impl Kind {
     }
 
     /// Whether a collection of this type can contain a member of the type `member`.
-    pub fn admits(self, member: Kind) -> bool {
-        self.plain_member() == Some(member)
+    pub fn can_contain(self, member: Kind) -> bool {
+        self.default_member() == Some(member)
             || matches!(
                 (self, member),
                 (Kind::GeometryCollection, _)
@@ -257,7 +257,7 @@ impl Shape {
 
     /// Whether the shape is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
-        progress(1);
+        count_steps(1);
         match self {
             Shape::Collection(_, members) => members.iter().all(Shape::is_empty),
             Shape::Point(point) => point.is_none(),
@@ -274,7 +274,7 @@ impl Shape {
     /// Splits the shape into its individual points, curves and surfaces. Unlike with [`Shape::leaves`], compound curves
     /// and curve polygons are not split.
     pub fn into_parts(self) -> Vec<Shape> {
-        progress(1);
+        count_steps(1);
         match self {
             Shape::Collection(kind, members) if kind.multi() == Kind::GeometryCollection => {
                 members.into_iter().flat_map(Shape::into_parts).collect()
@@ -285,10 +285,10 @@ impl Shape {
 
     /// Returns the first geometry type in the shape that is neither one of the seven simple feature types nor in
     /// `also`.
-    pub fn kind_outside(&self, also: &[Kind]) -> Option<Kind> {
-        progress(1);
+    pub fn find_unsupported_kind(&self, also: &[Kind]) -> Option<Kind> {
+        count_steps(1);
         let own = Some(self.kind()).filter(|kind| *kind > Kind::GeometryCollection && !also.contains(kind));
-        own.or_else(|| self.members().iter().find_map(|member| member.kind_outside(also)))
+        own.or_else(|| self.members().iter().find_map(|member| member.find_unsupported_kind(also)))
     }
 
     /// Iterates over the non-collection shapes at any depth. A shape that is not a collection yields itself.
@@ -296,7 +296,7 @@ impl Shape {
         let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
         std::iter::from_fn(move || {
             loop {
-                progress(1);
+                count_steps(1);
                 match current.next() {
                     Some(Shape::Collection(_, members)) => {
                         outer.push(std::mem::replace(&mut current, members.iter()))
@@ -310,7 +310,7 @@ impl Shape {
 
     /// Applies `edit` to each shape that [`Shape::leaves`] would return.
     pub fn edit_leaves(&mut self, edit: &mut dyn FnMut(&mut Shape)) {
-        progress(1);
+        count_steps(1);
         match self {
             Shape::Collection(_, members) => members.iter_mut().for_each(|member| member.edit_leaves(edit)),
             leaf => edit(leaf),
@@ -328,7 +328,7 @@ impl Shape {
                 Shape::Polygon(rings) => (None, rings),
                 Shape::Collection(..) => (None, &[]),
             };
-            path.into_iter().chain(rings.iter().map(Vec::as_slice)).inspect(|path| progress(path.len()))
+            path.into_iter().chain(rings.iter().map(Vec::as_slice)).inspect(|path| count_steps(path.len()))
         })
     }
 
@@ -344,12 +344,16 @@ impl Shape {
 
     /// Iterates over all positions in order.
     pub fn coords(&self) -> impl Iterator<Item = Coord> {
-        self.paths().flat_map(|path| path.chunks(1024)).inspect(|run| progress(run.len())).flatten().copied()
+        self.paths()
+            .flat_map(|path| path.chunks(1024))
+            .inspect(|run| count_steps(run.len()))
+            .flatten()
+            .copied()
     }
 
     /// Applies `edit` to each position.
     pub fn edit_coords(&mut self, mut edit: impl FnMut(&mut Coord)) {
-        self.edit_paths(|path| paced(path).for_each(&mut edit));
+        self.edit_paths(|path| interruptible(path).for_each(&mut edit));
     }
 
     /// Whether the shape contains a circular string.
@@ -360,15 +364,15 @@ impl Shape {
     /// Returns the bounding box, including the extent of arcs, or `None` if the shape is empty.
     pub fn bounds(&self) -> Option<Bounds> {
         if let Shape::Point(at) = self {
-            return at.map(Bounds::at);
+            return at.map(Bounds::from_coord);
         }
         let of_leaf = |leaf: &Shape| match leaf {
             Shape::CircularString(path) if path.len() > 2 => path
                 .windows(3)
                 .step_by(2)
-                .map(|arc| Bounds::of_arc([arc[0], arc[1], arc[2]]))
+                .map(|arc| Bounds::from_arc([arc[0], arc[1], arc[2]]))
                 .reduce(Bounds::union),
-            _ => leaf.paths().next()?.iter().copied().map(Bounds::at).reduce(Bounds::union),
+            _ => leaf.paths().next()?.iter().copied().map(Bounds::from_coord).reduce(Bounds::union),
         };
         self.leaves().filter_map(of_leaf).reduce(Bounds::union)
     }
@@ -386,7 +390,7 @@ impl Geometry {
     }
 
     /// Returns a geometry with the given shape, and this geometry's SRID and dimensions.
-    pub fn with(&self, shape: Shape) -> Geometry {
+    pub fn with_shape(&self, shape: Shape) -> Geometry {
         Geometry { srid: self.srid, dims: self.dims, shape }
     }
 
@@ -415,7 +419,7 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
 }
 
 /// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds [`MAX_DEPTH`].
-pub(crate) fn deeper(depth: usize) -> PgResult<usize> {
+pub(crate) fn member_depth(depth: usize) -> PgResult<usize> {
     if depth >= MAX_DEPTH {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")
             .detail(format!("The limit is {MAX_DEPTH}.")));

@@ -6,7 +6,6 @@ mod area;
 mod buffer;
 mod concave;
 mod convert;
-mod corners;
 mod distance;
 mod distance_3d;
 mod fill;
@@ -25,6 +24,7 @@ mod runs;
 mod segments;
 mod simplify;
 mod validity;
+mod visvalingam;
 
 pub(crate) use distance_3d::measure_near;
 pub(crate) use functions::define;
@@ -55,8 +55,8 @@ fn check_vertices(count: usize) -> PgResult<()> {
 }
 
 /// Reserves the working memory for a computation on `count` vertices.
-fn claim_vertices(count: usize) -> PgResult<()> {
-    memory::claim(count.saturating_mul(WORKING_VERTEX_BYTES))
+fn reserve_vertex_memory(count: usize) -> PgResult<()> {
+    memory::check_allocation(count.saturating_mul(WORKING_VERTEX_BYTES))
 }
 
 fn is_in_range(at: geo::Coord) -> bool {

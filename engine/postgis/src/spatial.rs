@@ -1,11 +1,11 @@
 //! Spatial indexes and their selectivity estimates, the `geography` functions, and spatial reference systems.
 
-mod classes;
 mod epsg;
 mod estimates;
 mod extent;
 mod geography;
 mod measures;
+mod operator_classes;
 mod operators;
 mod reference;
 mod sphere;
@@ -14,7 +14,7 @@ mod support;
 mod surface;
 mod system;
 
-pub(crate) use reference::{authority, is_geographic, is_north_first, srid_of, transform};
+pub(crate) use reference::{authority, is_geographic, is_north_first, srid_for_authority_code, transform};
 
 use redoubt_extensions::definition::Definition;
 
@@ -26,7 +26,7 @@ const COST: f32 = 500.0;
 pub(crate) fn define(x: &mut Definition) {
     estimates::define(x);
     operators::define(x);
-    classes::define(x);
+    operator_classes::define(x);
     spheroid::define(x);
     geography::define(x);
     reference::define(x);

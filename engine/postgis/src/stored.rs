@@ -12,10 +12,10 @@
 //! starts with its length in 4 bytes. Lengths and ordinates are little-endian.
 
 use crate::boxes::Bounds;
-use crate::calls::{error, guard, paced, progress};
-use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84, check_same_srid, deeper};
+use crate::calls::{count_steps, error, guard, interruptible};
+use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84, check_same_srid, member_depth};
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::damaged;
+use redoubt_extensions::calls::corrupt_value_error;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{Datum, memory};
 
@@ -25,7 +25,7 @@ const POINT: u8 = 2;
 
 /// A `geometry` or `geography` in its storage format, with its shape not yet decoded.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored<'a> {
+pub struct StoredGeometry<'a> {
     /// The bytes of the whole value.
     pub bytes: &'a [u8],
     /// The ID of the spatial reference system.
@@ -39,24 +39,24 @@ pub struct Stored<'a> {
     shape: &'a [u8],
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredGeometry<'a> {
     /// Parses the header and the trailer of a stored value, without decoding its shape.
     pub fn new(bytes: &'a [u8]) -> PgResult<Self> {
         let Some(&[layout @ EMPTY..=POINT, ref rest @ .., a, b, c]) = bytes.get(8..) else {
-            return Err(damaged());
+            return Err(corrupt_value_error());
         };
         let (corners, shape) =
-            rest.split_at_checked(if layout == BOXED { 32 } else { 0 }).ok_or_else(damaged)?;
+            rest.split_at_checked(if layout == BOXED { 32 } else { 0 }).ok_or_else(corrupt_value_error)?;
         let (srid, dims) = (i32::from_be_bytes([0, a, b, c]) >> 2, Dims::from_flags(c));
         let kind = match layout {
             POINT => (shape.len() == 8 * dims.count()).then_some(Kind::Point),
             _ => shape.first().copied().and_then(Kind::from_number),
         };
-        Ok(Stored {
+        Ok(StoredGeometry {
             bytes,
             srid,
             dims,
-            kind: kind.ok_or_else(damaged)?,
+            kind: kind.ok_or_else(corrupt_value_error)?,
             layout,
             corners: corners.as_chunks().0,
             shape,
@@ -78,16 +78,16 @@ impl<'a> Stored<'a> {
         let corner = |x, y| Coord::xy(from_sortable(x), from_sortable(y));
         match *self.corners {
             [left, bottom, right, top] => Some(Bounds { min: corner(left, bottom), max: corner(right, top) }),
-            _ => self.point().map(|at| Bounds::at(Coord::xy(at.x, at.y))),
+            _ => self.point().map(|at| Bounds::from_coord(Coord::xy(at.x, at.y))),
         }
     }
 
     /// Decodes the whole geometry.
     pub fn decode(&self) -> PgResult<Geometry> {
-        progress(1);
+        count_steps(1);
         let shape = match self.point() {
             None => {
-                memory::claim(2 * self.shape.len())?;
+                memory::check_allocation(2 * self.shape.len())?;
                 guard(|| Reader { rest: self.shape, dims: self.dims }.shape(0))?
             }
             point => Shape::Point(point),
@@ -96,18 +96,18 @@ impl<'a> Stored<'a> {
     }
 
     /// Like [`Geometry::check_same_srid`], for stored values.
-    pub fn check_same_srid(&self, other: &Stored<'_>, function: &str) -> PgResult<()> {
+    pub fn check_same_srid(&self, other: &StoredGeometry<'_>, function: &str) -> PgResult<()> {
         check_same_srid(function, (self.kind, self.srid), (other.kind, other.srid))
     }
 }
 
-impl<'a> FromDatum<'a> for Stored<'a> {
+impl<'a> FromDatum<'a> for StoredGeometry<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        Stored::new(datum.as_extension()?.0)
+        StoredGeometry::new(datum.as_extension()?.0)
     }
 }
 
-impl IntoDatum for Stored<'_> {
+impl IntoDatum for StoredGeometry<'_> {
     fn into_datum(self) -> PgResult<Datum> {
         Datum::extension(self.bytes, &[])
     }
@@ -115,18 +115,18 @@ impl IntoDatum for Stored<'_> {
 
 impl FromDatum<'_> for Geometry {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        Stored::from_datum(datum)?.decode()
+        StoredGeometry::from_datum(datum)?.decode()
     }
 }
 
 impl IntoDatum for Geometry {
     fn into_datum(self) -> PgResult<Datum> {
-        guard(|| self.stored())
+        guard(|| self.encode())
     }
 }
 
 impl Geometry {
-    fn stored(&self) -> PgResult<Datum> {
+    fn encode(&self) -> PgResult<Datum> {
         if !(0..=MAX_SRID).contains(&self.srid) {
             return Err(error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
         }
@@ -138,12 +138,12 @@ impl Geometry {
         } else {
             out.push(if bounds.is_some() { BOXED } else { EMPTY });
             if let Some(Bounds { min, max }) = bounds {
-                out.extend([min.x, min.y, max.x, max.y].map(sortable).as_flattened());
+                out.extend([min.x, min.y, max.x, max.y].map(to_sortable).as_flattened());
             }
             put_shape(&mut out, &self.shape, self.dims, 0)?;
         }
         out.extend(&(self.srid << 2 | i32::from(self.dims.flags())).to_be_bytes()[1..]);
-        memory::claim(out.len())?;
+        memory::check_allocation(out.len())?;
         Datum::extension(&out, &[])
     }
 }
@@ -199,12 +199,12 @@ pub fn hilbert(x: u32, y: u32) -> u64 {
 
 /// Returns the bits of a float, using one canonical NaN. Processors produce different NaNs, but equal values must have
 /// equal bytes.
-fn bits(value: f64) -> u64 {
+fn canonical_bits(value: f64) -> u64 {
     if value.is_nan() { 0x7FF8 << 48 } else { value.to_bits() }
 }
 
-fn sortable(value: f64) -> [u8; 8] {
-    let bits = bits(value);
+fn to_sortable(value: f64) -> [u8; 8] {
+    let bits = canonical_bits(value);
     (if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }).to_be_bytes()
 }
 
@@ -223,14 +223,14 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
         Shape::Collection(kind, members) => {
             out.extend((members.len() as u32).to_le_bytes());
             return members.iter().try_for_each(|member| {
-                if !kind.admits(member.kind()) {
+                if !kind.can_contain(member.kind()) {
                     return Err(error(format!(
                         "a {} cannot have a {} as a member",
                         kind.name(),
                         member.kind().name()
                     )));
                 }
-                put_shape(out, member, dims, deeper(depth)?)
+                put_shape(out, member, dims, member_depth(depth)?)
             });
         }
         Shape::Polygon(rings) => out.extend((rings.len() as u32).to_le_bytes()),
@@ -238,10 +238,10 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
     }
     for path in shape.paths() {
         let bytes = 8 + 8 * dims.count() * path.len();
-        memory::claim(bytes)?;
+        memory::check_allocation(bytes)?;
         out.reserve(bytes);
         out.extend((path.len() as u32).to_le_bytes());
-        paced(path).for_each(|coord| put_coord(out, *coord, dims));
+        interruptible(path).for_each(|coord| put_coord(out, *coord, dims));
     }
     Ok(())
 }
@@ -257,32 +257,40 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn length(&mut self) -> PgResult<usize> {
-        progress(1);
-        let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(damaged)?;
+        count_steps(1);
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(corrupt_value_error)?;
         self.rest = rest;
         Ok(u32::from_le_bytes(*bytes) as usize)
     }
 
     fn path(&mut self) -> PgResult<Vec<Coord>> {
         let (length, coord_bytes) = (self.length()?, 8 * self.dims.count());
-        let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(damaged)?;
-        progress(length);
+        let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(corrupt_value_error)?;
+        count_steps(length);
         Ok(bytes.chunks_exact(coord_bytes).map(|bytes| coord(bytes, self.dims)).collect())
     }
 
     fn shape(&mut self, depth: usize) -> PgResult<Shape> {
-        Ok(match self.rest.split_off_first().copied().and_then(Kind::from_number).ok_or_else(damaged)? {
-            Kind::Point => Shape::Point(self.path()?.pop()),
-            Kind::LineString => Shape::LineString(self.path()?),
-            Kind::CircularString => Shape::CircularString(self.path()?),
-            Kind::Triangle => Shape::Triangle(self.path()?),
-            Kind::Polygon => {
-                Shape::Polygon((0..self.length()?).map(|_| self.path()).collect::<PgResult<_>>()?)
-            }
-            kind => Shape::Collection(
-                kind,
-                (0..self.length()?).map(|_| self.shape(deeper(depth)?)).collect::<PgResult<_>>()?,
-            ),
-        })
+        Ok(
+            match self
+                .rest
+                .split_off_first()
+                .copied()
+                .and_then(Kind::from_number)
+                .ok_or_else(corrupt_value_error)?
+            {
+                Kind::Point => Shape::Point(self.path()?.pop()),
+                Kind::LineString => Shape::LineString(self.path()?),
+                Kind::CircularString => Shape::CircularString(self.path()?),
+                Kind::Triangle => Shape::Triangle(self.path()?),
+                Kind::Polygon => {
+                    Shape::Polygon((0..self.length()?).map(|_| self.path()).collect::<PgResult<_>>()?)
+                }
+                kind => Shape::Collection(
+                    kind,
+                    (0..self.length()?).map(|_| self.shape(member_depth(depth)?)).collect::<PgResult<_>>()?,
+                ),
+            },
+        )
     }
 }

@@ -6,7 +6,7 @@ mod modifier;
 use crate::calls::{error, guard, notice};
 use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84};
-use crate::stored::{Stored, sort_position};
+use crate::stored::{StoredGeometry, sort_position};
 use crate::{scalar, spatial};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::invalid_parameter;
@@ -70,7 +70,7 @@ pub(crate) fn define(x: &mut Definition) {
         .explicit_cast();
     x.function(
         "_st_sortablehash(geom geometry) int8",
-        scalar!(|g: Stored| g.bounds().map(|bounds| sort_position(bounds, g.srid) as i64)),
+        scalar!(|g: StoredGeometry| g.bounds().map(|bounds| sort_position(bounds, g.srid) as i64)),
     );
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
 /// Converts a geometry to a `geography`. It must have no curves and a longitude/latitude reference system. Out-of-range
 /// coordinates are wrapped.
 pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
-    if let Some(kind) = g.shape.kind_outside(&[]) {
+    if let Some(kind) = g.shape.find_unsupported_kind(&[]) {
         return Err(invalid_parameter(format!("a {} cannot be a geography", kind.name())));
     }
     g.srid = geographic_srid(g.srid, env)?;
@@ -122,7 +122,9 @@ pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
             value.clamp(-most, most)
         }
     };
-    g.shape.edit_coords(|at| (at.x, at.y) = (limited(at.x, 180.0, longitude), limited(at.y, 90.0, latitude)));
+    g.shape.edit_coords(|at| {
+        (at.x, at.y) = (limited(at.x, 180.0, wrap_longitude), limited(at.y, 90.0, wrap_latitude))
+    });
     if has_wrapped {
         notice(env, "longitudes beyond 180 or latitudes beyond 90 degrees were wrapped around the globe");
     }
@@ -130,7 +132,7 @@ pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
 }
 
 /// Normalizes an angle to the range from -180 to 180 degrees.
-pub(crate) fn longitude(degrees: f64) -> f64 {
+pub(crate) fn wrap_longitude(degrees: f64) -> f64 {
     match degrees % 360.0 {
         turn if turn > 180.0 => turn - 360.0,
         turn if turn <= -180.0 && degrees < -180.0 => turn + 360.0,
@@ -139,8 +141,8 @@ pub(crate) fn longitude(degrees: f64) -> f64 {
 }
 
 /// Normalizes an angle to the latitude that is reached by travelling that far along a meridian, possibly across a pole.
-pub(crate) fn latitude(degrees: f64) -> f64 {
-    let turn = longitude(degrees);
+pub(crate) fn wrap_latitude(degrees: f64) -> f64 {
+    let turn = wrap_longitude(degrees);
     if turn.abs() > 90.0 { 180f64.copysign(turn) - turn } else { turn }
 }
 

@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env};
 use redoubt_sql::tree::{DmlStatement, FetchDirection, UtilityStatement};
 use redoubt_statement::client::Client;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -29,9 +29,9 @@ pub type Columns = Arc<[(Arc<str>, ColumnType)]>;
 #[derive(Clone)]
 pub enum CursorQuery {
     /// A query that does not modify rows.
-    Planned(Planned),
+    Planned(PlannedStatement),
     /// A data-modifying statement. It runs at the first fetch, and is replanned if DDL has changed its tables by then.
-    Change(Planned, Box<DmlStatement>, Params),
+    Modifying(PlannedStatement, Box<DmlStatement>, Params),
     /// An EXECUTE, SHOW, EXPLAIN, FETCH or CALL statement. It runs at the first fetch.
     Utility(Box<UtilityStatement>, Params, Columns),
 }
@@ -47,7 +47,7 @@ pub trait RoutineHost {
         &self,
         utility: &UtilityStatement,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String>;
     /// Returns the result columns of a utility statement without running it, or `None` if it returns no rows.

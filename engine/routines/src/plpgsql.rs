@@ -1,5 +1,6 @@
 //! PL/pgSQL (PostgreSQL's src/pl/plpgsql). See the README in this module's directory.
 
+mod activation;
 mod assign;
 mod cast;
 mod compile;
@@ -8,8 +9,6 @@ mod cursors;
 mod expression;
 mod extra_checks;
 mod for_query;
-mod holds;
-mod linked;
 mod loop_queries;
 mod machine;
 mod program;
@@ -18,17 +17,18 @@ mod raise;
 mod returns;
 mod run;
 mod trigger;
+mod variable_types;
 
-pub(crate) use cast::Casts;
-pub(crate) use expression::KeptPlans;
+pub(crate) use cast::CastCache;
+pub(crate) use expression::PlanRegistry;
 pub(crate) use loop_queries::LoopQueries;
 pub(crate) use machine::Frame;
 pub(crate) use program::Function;
 pub use trigger::{call_event_trigger, call_trigger};
 
 use crate::caller::Caller;
-use crate::routine::{CallShape, argument_types, called, deeper};
-use compile::{Source, compile};
+use crate::routine::{CallSignature, argument_types, called_function, run_nested_call};
+use compile::{CompileInput, compile};
 use machine::Machine;
 use redoubt_analyze::is_polymorphic;
 use redoubt_catalog::CatalogView;
@@ -48,7 +48,7 @@ pub fn call(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    let row = called(env, context)?;
+    let row = called_function(env, context)?;
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
     if matches!(result, types::TRIGGER | types::EVENT_TRIGGER) {
         let message = "trigger functions can only be called as triggers";
@@ -56,9 +56,15 @@ pub fn call(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).context(context));
     }
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
-    let call =
-        Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
+    let shape =
+        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
+    let call = Call {
+        row: &row,
+        shape,
+        caller_snapshot: snapshot_for_non_volatile(env, &row),
+        expected_columns: context.result_desc,
+        atomic: true,
+    };
     call.run(caller, Some(&env.scope.env()), args, |machine, returned| machine.result(returned))
 }
 
@@ -69,12 +75,18 @@ pub fn call_set(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
-    let row = called(env, context)?;
+    let row = called_function(env, context)?;
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
-    let call =
-        Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
+    let shape =
+        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
+    let call = Call {
+        row: &row,
+        shape,
+        caller_snapshot: snapshot_for_non_volatile(env, &row),
+        expected_columns: context.result_desc,
+        atomic: true,
+    };
     let rows = call.run(caller, Some(&env.scope.env()), args, |machine, _| Ok(machine.results.take()))?;
     Ok(match rows {
         Some(rows) => rows.store.into_values(),
@@ -83,16 +95,16 @@ pub fn call_set(
 }
 
 /// Returns the caller's snapshot if the function is not VOLATILE. Such a function sees the same data as its caller.
-fn callers(env: &StatementEnv<'_>, row: &PgProc) -> Option<Snapshot> {
+fn snapshot_for_non_volatile(env: &StatementEnv<'_>, row: &PgProc) -> Option<Snapshot> {
     (!row.is_volatile()).then(|| env.scope.snapshot.clone())
 }
 
 /// A call of a PL/pgSQL function or procedure.
 struct Call<'a> {
     row: &'a Arc<PgProc>,
-    shape: CallShape,
-    callers: Option<Snapshot>,
-    expected: Option<&'a TupleDesc>,
+    shape: CallSignature,
+    caller_snapshot: Option<Snapshot>,
+    expected_columns: Option<&'a TupleDesc>,
     atomic: bool,
 }
 
@@ -105,11 +117,11 @@ impl Call<'_> {
         finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
     ) -> PgResult<T> {
         caller.before_call(self.row)?;
-        deeper(caller.tx, self.row, || {
-            let function = compiled(caller, env, self.row, self.shape)?;
-            let mut machine = Machine::new(caller, &function, self.callers, self.atomic);
-            machine.callers_env = env;
-            machine.expected = self.expected.cloned();
+        run_nested_call(caller.tx, self.row, || {
+            let function = get_or_compile(caller, env, self.row, self.shape)?;
+            let mut machine = Machine::new(caller, &function, self.caller_snapshot, self.atomic);
+            machine.caller_env = env;
+            machine.expected_columns = self.expected_columns.cloned();
             for (slot, value) in function.inputs.iter().zip(args) {
                 machine.values[*slot].set_copy(value);
             }
@@ -131,33 +143,35 @@ fn run_body<T>(
     machine.caller.routines.stack.borrow_mut().push(Frame {
         function: function.clone(),
         line: 0,
-        doing: "",
+        activity: "",
         statement: None,
     });
     let result = machine.block(&function.body).and_then(|flow| {
-        machine.set_place((0, "during function exit"));
+        machine.set_position((0, "during function exit"));
         finish(&mut machine, matches!(flow, Flow::Return))
     });
     machine.caller.routines.stack.borrow_mut().pop();
-    let result = result.map_err(|error| machine.placed(error));
+    let result = result.map_err(|error| machine.with_function_context(error));
     function.deactivate(machine.activation, machine.values);
     result
 }
 
 /// Returns the compiled function for calls with this signature, recompiling it if the cached one is out of date.
-fn compiled(
+fn get_or_compile(
     caller: Caller<'_>,
     env: Option<&StatementEnv<'_>>,
     row: &Arc<PgProc>,
-    shape: CallShape,
+    shape: CallSignature,
 ) -> PgResult<Arc<Function>> {
     let is_good = |function: &Function, catalog: CatalogView<'_>| {
-        function.made_under.as_ref().is_some_and(|lookups| catalog.satisfies(lookups))
+        function.catalog_dependencies.as_ref().is_some_and(|lookups| catalog.satisfies(lookups))
     };
     let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
     let known = match caller.routines.find_plpgsql(&shape, row) {
-        Some(known) if known.leniency.is_some_and(|leniency| caller.tx.refuses(leniency)) => None,
-        Some(known) if !known.looks_up || current().is_some_and(|catalog| is_good(&known, catalog)) => {
+        Some(known) if known.leniency.is_some_and(|leniency| caller.tx.rejects(leniency)) => None,
+        Some(known)
+            if !known.depends_on_catalog || current().is_some_and(|catalog| is_good(&known, catalog)) =>
+        {
             return Ok(known);
         }
         known => known,
@@ -166,23 +180,23 @@ fn compiled(
     if let Some(function) = known.filter(|function| is_good(function, scope.catalog())) {
         return Ok(function);
     }
-    let source = Source {
+    let source = CompileInput {
         collation: shape.collation,
         text: &row.prosrc,
         name: &row.proname,
         signature: signature(&scope, row)?,
-        row: Some(row),
+        proc_row: Some(row),
         arguments: &shape.arguments,
         result: shape.result,
-        is_called: true,
-        begins: None,
+        is_for_call: true,
+        statement_offset: None,
     };
     let compiled = compile(&scope, &source).map_err(|error| match error.fields().position {
         Some(_) => error.in_internal_query(&*row.prosrc),
         None => error,
     });
     let function = Arc::new(compiled?);
-    caller.routines.keep_plpgsql(shape, function.clone());
+    caller.routines.insert_plpgsql(shape, function.clone());
     Ok(function)
 }
 
@@ -191,11 +205,16 @@ fn compiled(
 ///
 /// # Errors
 /// The same errors as in PostgreSQL, with positions relative to the body.
-pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Option<usize>) -> PgResult<()> {
+pub fn check_plpgsql_body(
+    scope: &StatementScope<'_>,
+    row: &PgProc,
+    statement_offset: Option<usize>,
+) -> PgResult<()> {
     let catalog = scope.catalog();
     let shown = |oid| catalog.format_type(oid, None, &scope.path);
     let invalid = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-    let is_pseudo = |oid| catalog.type_info_must(oid).map(|info| info.typtype == 'p' && !is_polymorphic(oid));
+    let is_pseudo =
+        |oid| catalog.require_type_info(oid).map(|info| info.typtype == 'p' && !is_polymorphic(oid));
     let allowed = [types::RECORD, types::VOID, types::TRIGGER, types::EVENT_TRIGGER];
     if is_pseudo(row.prorettype)? && !allowed.contains(&row.prorettype) {
         return invalid(format!("PL/pgSQL functions cannot return type {}", shown(row.prorettype)?));
@@ -206,18 +225,18 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Opti
         }
     }
     // The actual types of polymorphic parameters are only known when the function is called.
-    let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| stand_in(*oid)).collect();
+    let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| placeholder_type(*oid)).collect();
     let row = Arc::new(row.clone());
-    let source = Source {
+    let source = CompileInput {
         collation: 0,
         text: &row.prosrc,
         name: &row.proname,
         signature: row.proname.to_string(),
-        row: Some(&row),
+        proc_row: Some(&row),
         arguments: &arguments,
-        result: stand_in(row.prorettype),
-        is_called: false,
-        begins,
+        result: placeholder_type(row.prorettype),
+        is_for_call: false,
+        statement_offset,
     };
     compile(scope, &source).map(drop)
 }
@@ -226,16 +245,16 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Opti
 pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
     let scope = StatementScope::current(caller.tx)?;
     let name = "inline_code_block";
-    let source = Source {
+    let source = CompileInput {
         text,
         name,
         collation: 0,
         signature: name.to_string(),
-        row: None,
+        proc_row: None,
         arguments: &[],
         result: types::VOID,
-        is_called: false,
-        begins: None,
+        is_for_call: false,
+        statement_offset: None,
     };
     let function = Arc::new(compile(&scope, &source)?);
     drop(scope);
@@ -252,18 +271,18 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
 pub(crate) fn run_procedure(
     caller: Caller<'_>,
     row: &Arc<PgProc>,
-    shape: CallShape,
+    shape: CallSignature,
     args: &[Datum],
     atomic: bool,
 ) -> PgResult<Datum> {
     // A procedure cannot end transactions while SECURITY DEFINER or a SET clause is in effect.
     let atomic = atomic || row.prosecdef || row.proconfig.is_some();
-    let call = Call { row, shape, callers: None, expected: None, atomic };
+    let call = Call { row, shape, caller_snapshot: None, expected_columns: None, atomic };
     call.run(caller, None, args, |machine, returned| machine.result(returned))
 }
 
 /// Returns a concrete type to use in place of a polymorphic one when validating a function.
-fn stand_in(oid: Oid) -> Oid {
+fn placeholder_type(oid: Oid) -> Oid {
     match oid {
         types::ANYARRAY | types::ANYCOMPATIBLEARRAY => types::INT4_ARRAY,
         types::ANYRANGE | types::ANYCOMPATIBLERANGE => types::INT4RANGE,

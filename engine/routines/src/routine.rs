@@ -10,15 +10,15 @@ mod result;
 mod search_path;
 pub mod sql;
 
-pub(crate) use cache::CallShape;
+pub(crate) use cache::CallSignature;
 pub use cache::{MovedRoutines, Routines};
 pub use check::check_sql_body;
 pub use library_triggers::is_library_trigger;
 pub use procedure::{
-    FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
+    ResolvedCall, call_parameter_types, call_result_columns, do_block, output_columns, resolve_call, run_call,
 };
 pub use query_text::read_query;
-pub(crate) use result::{Shape, same_columns, shape_of_result};
+pub(crate) use result::{ResultShape, same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
 use redoubt_catalog::rows::PgProc;
@@ -35,19 +35,19 @@ use std::sync::Arc;
 const CALL_KB: i64 = 3;
 /// The minimum free stack space at the start of a call. Each call plans and runs statements, and the most deeply nested
 /// statement that is allowed needs 12 MB.
-const STACK_LEFT_BYTES: usize = 14 << 20;
+const MIN_FREE_STACK_BYTES: usize = 14 << 20;
 /// The amount by which the stack grows when less than `MIN_FREE_STACK_BYTES` is free.
 const STACK_GROWTH_BYTES: usize = 48 << 20;
 
 /// Returns the `pg_proc` row of the function being called.
-pub fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
+pub fn called_function(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
     let oid: Oid = context.function;
     let row = env.catalog.proc_by_oid(oid)?;
     row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
 }
 
 /// Runs a function's body or a DO block, enforcing `max_stack_depth` and growing the stack if necessary.
-pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let depth = &tx.state.call_depth;
     let limit_kb = tx.settings.int(Parameter::MaxStackDepth);
     if i64::from(depth.get()) * CALL_KB >= limit_kb {
@@ -58,8 +58,8 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
     }
     depth.set(depth.get() + 1);
     let result = match stacker::remaining_stack() {
-        Some(STACK_LEFT_BYTES..) => run(),
-        _ if memory::has_room_for_call_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
+        Some(MIN_FREE_STACK_BYTES..) => run(),
+        _ if memory::can_map_call_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
         _ => Err(memory::out_of_memory()),
     };
     depth.set(depth.get() - 1);
@@ -67,14 +67,18 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
 }
 
 /// Runs a function's body as a nested call, applying its SECURITY DEFINER and SET clauses if it has any.
-pub fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+pub fn run_nested_call<T>(
+    tx: Transaction<'_>,
+    row: &PgProc,
+    run: impl FnOnce() -> PgResult<T>,
+) -> PgResult<T> {
     tx.audit_call(row)?;
     let command = tx.txn().command();
     let run = || tx.count_call(row, run);
-    let result = on_stack(tx, || match (row.prosecdef, &row.proconfig) {
+    let result = with_stack_check(tx, || match (row.prosecdef, &row.proconfig) {
         (false, None) => run(),
-        (false, Some(_)) => with_settings_of(tx, row, run),
-        (true, _) => tx.as_owner(row.proowner, || with_settings_of(tx, row, run)),
+        (false, Some(_)) => with_function_settings(tx, row, run),
+        (true, _) => tx.as_owner(row.proowner, || with_function_settings(tx, row, run)),
     });
     // A procedure may have ended the transaction, in which case there is no command to resume.
     if row.prokind != 'p' {
@@ -84,7 +88,7 @@ pub fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResu
 }
 
 /// Runs a closure with a function's SET clauses applied.
-pub fn with_settings_of<T>(
+pub fn with_function_settings<T>(
     tx: Transaction<'_>,
     row: &PgProc,
     run: impl FnOnce() -> PgResult<T>,
@@ -98,7 +102,7 @@ pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Da
 }
 
 /// Returns the error for a COMMIT or ROLLBACK inside a loop over a data-modifying statement.
-pub fn commit_in_changing_loop() -> PgError {
+pub fn commit_in_modifying_loop_error() -> PgError {
     let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
@@ -118,7 +122,7 @@ pub fn missing_language(name: &str) -> PgError {
 
 /// Whether backslashes start escapes in ordinary string constants (`standard_conforming_strings` is off), for a
 /// function's body or, if `row` is `None`, for dynamic SQL.
-pub(crate) fn has_escapes(tx: Transaction<'_>, row: Option<&PgProc>) -> bool {
+pub(crate) fn uses_backslash_escapes(tx: Transaction<'_>, row: Option<&PgProc>) -> bool {
     if row.is_some_and(|row| (1..FIRST_NORMAL_OID).contains(&row.oid)) {
         return false;
     }

@@ -2,11 +2,11 @@
 
 use crate::session::Session;
 use parking_lot::Mutex;
-use redoubt_buffer::{Count, Wait};
+use redoubt_buffer::{Count, WaitEvent};
 use redoubt_error::{PgError, code};
 use redoubt_functions::{Oid, timestamp};
 use redoubt_plan::Plan;
-use redoubt_statement::facts::EncryptionFacts;
+use redoubt_statement::session_info::EncryptionInfo;
 use redoubt_statement::settings::Parameter;
 use redoubt_version::Behavior;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ pub(crate) const QUERY_BYTES: usize = 1023;
 
 /// A session's state, as shown in `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doing {
+pub(crate) enum ActivityState {
     /// Executing a statement.
     Active,
     /// Waiting for the client outside a transaction.
@@ -28,13 +28,13 @@ pub(crate) enum Doing {
     IdleInFailedTransaction,
 }
 
-impl Doing {
+impl ActivityState {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Doing::Active => "active",
-            Doing::Idle => "idle",
-            Doing::IdleInTransaction => "idle in transaction",
-            Doing::IdleInFailedTransaction => "idle in transaction (aborted)",
+            ActivityState::Active => "active",
+            ActivityState::Idle => "idle",
+            ActivityState::IdleInTransaction => "idle in transaction",
+            ActivityState::IdleInFailedTransaction => "idle in transaction (aborted)",
         }
     }
 }
@@ -45,9 +45,9 @@ pub(crate) struct Activity {
     pub database: Oid,
     pub user: Oid,
     /// Whether this is a background worker, such as autovacuum, rather than a client session.
-    pub automatic: bool,
+    pub is_background: bool,
     /// Whether this is a subscription's apply worker.
-    pub applies: bool,
+    pub is_apply_worker: bool,
     /// Whether this is the console's monitoring session.
     pub is_observer: bool,
     /// The session's `track_activities` setting.
@@ -56,16 +56,16 @@ pub(crate) struct Activity {
     pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
     pub client_address: Option<(IpAddr, u16)>,
-    pub encryption: Option<EncryptionFacts>,
+    pub encryption: Option<EncryptionInfo>,
     pub session_start_us: i64,
     pub transaction_start_us: i64,
     pub query_start_us: i64,
     pub state_change_us: i64,
-    pub doing: Doing,
+    pub state: ActivityState,
     pub query: String,
     /// The running statement if the query string has several statements, otherwise empty.
-    part: String,
-    part_start_us: i64,
+    substatement: String,
+    substatement_start_us: i64,
     /// The plan of the running query.
     pub plan: Option<Arc<Plan>>,
     /// `wait_event_type` and `wait_event`. Filled in only when another session reads the row.
@@ -82,7 +82,7 @@ pub(crate) struct MovedActivity {
 }
 
 impl Activity {
-    pub(crate) fn describe_for_move(&self) -> MovedActivity {
+    pub(crate) fn export_for_move(&self) -> MovedActivity {
         let Activity {
             session_start_us,
             query_start_us,
@@ -96,15 +96,15 @@ impl Activity {
             client_address: _,
             encryption: _,
             // Sessions of these kinds never move to another instance.
-            automatic: _,
-            applies: _,
+            is_background: _,
+            is_apply_worker: _,
             is_observer: _,
             sender: _,
             // These fields only matter during a statement or a transaction.
             transaction_start_us: _,
-            doing: _,
-            part: _,
-            part_start_us: _,
+            state: _,
+            substatement: _,
+            substatement_start_us: _,
             plan: _,
             wait: _,
         } = self.clone();
@@ -119,15 +119,15 @@ impl Activity {
 
     /// Returns the text of the running statement within the query string.
     pub(crate) fn statement(&self) -> &str {
-        if self.part.is_empty() { &self.query } else { &self.part }
+        if self.substatement.is_empty() { &self.query } else { &self.substatement }
     }
 
     pub(crate) fn statement_start_us(&self) -> i64 {
-        if self.part.is_empty() { self.query_start_us } else { self.part_start_us }
+        if self.substatement.is_empty() { self.query_start_us } else { self.substatement_start_us }
     }
 
     /// Returns the row as `pg_stat_activity` shows it, without the query and its times if `track_activities` is off.
-    pub(crate) fn shown(self) -> Activity {
+    pub(crate) fn for_display(self) -> Activity {
         if self.is_tracked {
             return self;
         }
@@ -141,34 +141,34 @@ impl Activity {
     }
 
     /// Switches to a new state, and adds the time spent in the previous state to the statistics.
-    fn change_state(&mut self, doing: Doing, now_us: i64) {
+    fn change_state(&mut self, doing: ActivityState, now_us: i64) {
         let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
-        Count::SessionUs.note(spent_us);
-        match self.doing {
-            Doing::Active => Count::ActiveUs.note(spent_us),
-            Doing::Idle => {}
-            _ => Count::IdleInTransactionUs.note(spent_us),
+        Count::SessionUs.record(spent_us);
+        match self.state {
+            ActivityState::Active => Count::ActiveUs.record(spent_us),
+            ActivityState::Idle => {}
+            _ => Count::IdleInTransactionUs.record(spent_us),
         }
-        (self.doing, self.state_change_us) = (doing, now_us);
+        (self.state, self.state_change_us) = (doing, now_us);
     }
 
     /// Returns a copy of the row for other sessions, with the wait event filled in. A statement counts as active until
     /// its response has been sent.
-    pub(crate) fn seen(&self, wait: Option<Wait>, lock: Option<&'static str>) -> Activity {
-        let doing = if wait.is_some() { Doing::Active } else { self.doing };
-        let wait = wait.or((doing != Doing::Active).then_some(Wait::ClientRead)).map(wait_names);
-        Activity { doing, wait: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
+    pub(crate) fn with_wait_event(&self, wait: Option<WaitEvent>, lock: Option<&'static str>) -> Activity {
+        let state = if wait.is_some() { ActivityState::Active } else { self.state };
+        let wait = wait.or((state != ActivityState::Active).then_some(WaitEvent::ClientRead)).map(wait_names);
+        Activity { state, wait: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
     }
 }
 
 /// Returns `wait_event_type` and `wait_event`, spelled as in the cluster's PostgreSQL version.
-pub(crate) fn wait_names(wait: Wait) -> (&'static str, &'static str) {
+pub(crate) fn wait_names(wait: WaitEvent) -> (&'static str, &'static str) {
     let (kind, name) = wait.names();
     let revised = match wait {
-        Wait::BufferIo => "BufferIo",
-        Wait::WalWrite => "WalWrite",
-        Wait::BufFileRead => "BuffileRead",
-        Wait::BufFileWrite => "BuffileWrite",
+        WaitEvent::BufferIo => "BufferIo",
+        WaitEvent::WalWrite => "WalWrite",
+        WaitEvent::BufFileRead => "BuffileRead",
+        WaitEvent::BufFileWrite => "BuffileWrite",
         _ => name,
     };
     (kind, Behavior::CamelCaseWaitEvents.choose(revised, name))
@@ -179,8 +179,8 @@ impl Default for Activity {
         Activity {
             database: 0,
             user: 0,
-            automatic: false,
-            applies: false,
+            is_background: false,
+            is_apply_worker: false,
             is_observer: false,
             is_tracked: true,
             sender: None,
@@ -191,10 +191,10 @@ impl Default for Activity {
             transaction_start_us: 0,
             query_start_us: 0,
             state_change_us: 0,
-            doing: Doing::Idle,
+            state: ActivityState::Idle,
             query: String::new(),
-            part: String::new(),
-            part_start_us: 0,
+            substatement: String::new(),
+            substatement_start_us: 0,
             plan: None,
             wait: None,
         }
@@ -206,15 +206,15 @@ pub(crate) type SharedActivity = Arc<Mutex<Activity>>;
 
 impl Session {
     /// Initializes the activity row when the session starts.
-    pub(crate) fn report_start(&self, encryption: Option<EncryptionFacts>) {
+    pub(crate) fn report_start(&self, encryption: Option<EncryptionInfo>) {
         let mut row = self.registration.activity.lock();
-        row.database = self.facts.database;
-        row.user = self.facts.user_oid();
-        row.client_address = self.facts.client_address;
+        row.database = self.info.database;
+        row.user = self.info.user_oid();
+        row.client_address = self.info.client_address;
         row.encryption = encryption;
         row.is_tracked = self.settings.bool(Parameter::TrackActivities);
-        row.session_start_us = self.facts.statement_timestamp_us;
-        row.state_change_us = self.facts.statement_timestamp_us;
+        row.session_start_us = self.info.statement_timestamp_us;
+        row.state_change_us = self.info.statement_timestamp_us;
         row.application_name.push_str(&self.settings.text(Parameter::ApplicationName));
     }
 
@@ -233,29 +233,29 @@ impl Session {
         }
         if end < text.len() {
             text.clone_into(&mut self.long_text.borrow_mut());
-            self.long_text_changed();
+            self.sync_long_text();
         } else if !self.long_text.borrow().is_empty() {
             self.long_text.take();
-            self.long_text_changed();
+            self.sync_long_text();
         }
-        let now = self.facts.statement_timestamp_us;
+        let now = self.info.statement_timestamp_us;
         let mut row = self.registration.activity.lock();
         // The buffers are kept, so that this copies and does not allocate.
         row.query.clear();
-        row.part.clear();
+        row.substatement.clear();
         row.query.push_str(&text[..end]);
         row.query_start_us = now;
-        row.change_state(Doing::Active, now);
+        row.change_state(ActivityState::Active, now);
         row.plan = None;
         row.transaction_start_us =
-            if self.txn.get().is_some() { self.facts.transaction_timestamp_us.get() } else { now };
+            if self.txn.get().is_some() { self.info.transaction_timestamp_us.get() } else { now };
     }
 
     /// Reports the start of one statement of a multi-statement query string.
-    pub(crate) fn report_part(&self, text: &str) {
+    pub(crate) fn report_substatement(&self, text: &str) {
         let mut row = self.registration.activity.lock();
-        text[..text.floor_char_boundary(QUERY_BYTES)].clone_into(&mut row.part);
-        row.part_start_us =
+        text[..text.floor_char_boundary(QUERY_BYTES)].clone_into(&mut row.substatement);
+        row.substatement_start_us =
             if self.instance.calls.is_on() { timestamp::now_us() } else { row.query_start_us };
         row.plan = None;
     }
@@ -282,7 +282,7 @@ impl Session {
 
     /// Counts a new client session in the statistics.
     pub fn report_connected(&self) {
-        self.lifeline().attend(|| Count::Sessions.note(1));
+        self.handle().run_in_session(|| Count::Sessions.record(1));
     }
 
     /// Counts the fatal error that ends the session in the statistics.
@@ -292,39 +292,39 @@ impl Session {
             code::ADMIN_SHUTDOWN => Count::SessionsKilled,
             _ => Count::SessionsFatal,
         };
-        self.lifeline().attend(|| {
-            count.note(1);
-            Count::LockConflicts.note((error.code() == code::T_R_SERIALIZATION_FAILURE).into());
-            Count::SnapshotConflicts.note((error.code() == code::SNAPSHOT_TOO_OLD).into());
+        self.handle().run_in_session(|| {
+            count.record(1);
+            Count::LockConflicts.record((error.code() == code::T_R_SERIALIZATION_FAILURE).into());
+            Count::SnapshotConflicts.record((error.code() == code::SNAPSHOT_TOO_OLD).into());
         });
     }
 
     /// Updates the statistics when the session ends, counting an open transaction as rolled back.
     pub(crate) fn report_end(&self) {
-        self.lifeline().attend(|| {
-            Count::Rollbacks.note(self.txn.get().is_some().into());
+        self.handle().run_in_session(|| {
+            Count::Rollbacks.record(self.txn.get().is_some().into());
             self.tx().publish_changes(0, false);
-            self.registration.activity.lock().change_state(Doing::Idle, timestamp::now_us());
+            self.registration.activity.lock().change_state(ActivityState::Idle, timestamp::now_us());
         });
     }
 
     /// Returns the full text of the last query that the client sent.
-    pub(crate) fn sent_text(&self) -> String {
+    pub(crate) fn last_query_text(&self) -> String {
         let long = self.long_text.borrow();
         if long.is_empty() { self.registration.activity.lock().query.clone() } else { long.clone() }
     }
 
     /// Marks the session as idle, waiting for its client.
-    pub(crate) fn report_waiting(&self) {
+    pub(crate) fn report_idle(&self) {
         let doing = match self.block.status() {
-            b'T' => Doing::IdleInTransaction,
-            b'E' => Doing::IdleInFailedTransaction,
-            _ => Doing::Idle,
+            b'T' => ActivityState::IdleInTransaction,
+            b'E' => ActivityState::IdleInFailedTransaction,
+            _ => ActivityState::Idle,
         };
         let mut row = self.registration.activity.lock();
         row.change_state(doing, timestamp::now_us());
         row.transaction_start_us =
-            if doing == Doing::Idle { 0 } else { self.facts.transaction_timestamp_us.get() };
+            if doing == ActivityState::Idle { 0 } else { self.info.transaction_timestamp_us.get() };
         row.is_tracked = self.settings.bool(Parameter::TrackActivities);
         let name = self.settings.text(Parameter::ApplicationName);
         if row.application_name != *name {

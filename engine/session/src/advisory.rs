@@ -4,37 +4,37 @@ mod freeze;
 
 pub(crate) use freeze::{Freeze, MovedLock};
 
-use crate::functions::{Family, session_functions};
+use crate::functions::{FunctionTable, session_functions};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::env::StatementEnv;
-use redoubt_txn::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_txn::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 
-const ALONE: LockMode = LockMode::Exclusive;
+const EXCLUSIVE: LockMode = LockMode::Exclusive;
 const SHARED: LockMode = LockMode::Share;
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-pub(crate) const BUILTINS: Family = session_functions! {
-    "pg_advisory_lock_int8": |env, _, args| lock(env, args, ALONE, true);
-    "pg_advisory_lock_int4": |env, _, args| lock(env, args, ALONE, true);
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
+    "pg_advisory_lock_int8": |env, _, args| lock(env, args, EXCLUSIVE, true);
+    "pg_advisory_lock_int4": |env, _, args| lock(env, args, EXCLUSIVE, true);
     "pg_advisory_lock_shared_int8": |env, _, args| lock(env, args, SHARED, true);
     "pg_advisory_lock_shared_int4": |env, _, args| lock(env, args, SHARED, true);
-    "pg_advisory_xact_lock_int8": |env, _, args| lock(env, args, ALONE, false);
-    "pg_advisory_xact_lock_int4": |env, _, args| lock(env, args, ALONE, false);
+    "pg_advisory_xact_lock_int8": |env, _, args| lock(env, args, EXCLUSIVE, false);
+    "pg_advisory_xact_lock_int4": |env, _, args| lock(env, args, EXCLUSIVE, false);
     "pg_advisory_xact_lock_shared_int8": |env, _, args| lock(env, args, SHARED, false);
     "pg_advisory_xact_lock_shared_int4": |env, _, args| lock(env, args, SHARED, false);
-    "pg_try_advisory_lock_int8": |env, _, args| try_lock(env, args, ALONE, true);
-    "pg_try_advisory_lock_int4": |env, _, args| try_lock(env, args, ALONE, true);
+    "pg_try_advisory_lock_int8": |env, _, args| try_lock(env, args, EXCLUSIVE, true);
+    "pg_try_advisory_lock_int4": |env, _, args| try_lock(env, args, EXCLUSIVE, true);
     "pg_try_advisory_lock_shared_int8": |env, _, args| try_lock(env, args, SHARED, true);
     "pg_try_advisory_lock_shared_int4": |env, _, args| try_lock(env, args, SHARED, true);
-    "pg_try_advisory_xact_lock_int8": |env, _, args| try_lock(env, args, ALONE, false);
-    "pg_try_advisory_xact_lock_int4": |env, _, args| try_lock(env, args, ALONE, false);
+    "pg_try_advisory_xact_lock_int8": |env, _, args| try_lock(env, args, EXCLUSIVE, false);
+    "pg_try_advisory_xact_lock_int4": |env, _, args| try_lock(env, args, EXCLUSIVE, false);
     "pg_try_advisory_xact_lock_shared_int8": |env, _, args| try_lock(env, args, SHARED, false);
     "pg_try_advisory_xact_lock_shared_int4": |env, _, args| try_lock(env, args, SHARED, false);
-    "pg_advisory_unlock_int8": |env, _, args| unlock(env, args, ALONE);
-    "pg_advisory_unlock_int4": |env, _, args| unlock(env, args, ALONE);
+    "pg_advisory_unlock_int8": |env, _, args| unlock(env, args, EXCLUSIVE);
+    "pg_advisory_unlock_int4": |env, _, args| unlock(env, args, EXCLUSIVE);
     "pg_advisory_unlock_shared_int8": |env, _, args| unlock(env, args, SHARED);
     "pg_advisory_unlock_shared_int4": |env, _, args| unlock(env, args, SHARED);
     "pg_advisory_unlock_all": unlock_all;
@@ -50,7 +50,7 @@ fn tag(env: &Env<'_>, args: &[Datum]) -> PgResult<LockTag> {
         [first, second] => (first.as_int4()? as u32, second.as_int4()? as u32, 2),
         _ => return Err(PgError::internal("an advisory lock has one key or two")),
     };
-    Ok(LockTag::Advisory { database: env.facts.database, key1, key2, kind })
+    Ok(LockTag::Advisory { database: env.session_info.database, key1, key2, kind })
 }
 
 fn acquire(
@@ -61,11 +61,12 @@ fn acquire(
     wait: LockWait,
 ) -> PgResult<LockOutcome> {
     let tag = tag(env, args)?;
-    let (backend, freeze) = (&env.facts.backend, &crate::Session::of(env.tx).instance.advisory_freeze);
-    let locks = env.facts.shared.engine.txns().locks();
+    let (backend, freeze) =
+        (&env.session_info.backend, &crate::Session::from_tx(env.tx).instance.advisory_freeze);
+    let locks = env.session_info.shared.engine.txns().locks();
     freeze.wait(backend)?;
     let outcome = match for_session {
-        true => locks.acquire(backend, tag, mode, LockLife::Session, wait)?,
+        true => locks.acquire(backend, tag, mode, LockScope::Session, wait)?,
         false => env.tx.txn().lock(tag, mode, wait)?,
     };
     // A request that was in progress when a freeze began may have acquired a lock released by a session that is moving
@@ -89,7 +90,7 @@ fn try_lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) ->
 
 fn unlock(env: &Env<'_>, args: &[Datum], mode: LockMode) -> PgResult<Datum> {
     let tag = tag(env, args)?;
-    let had = env.facts.shared.engine.txns().locks().release_one(&env.facts.backend, tag, mode);
+    let had = env.session_info.shared.engine.txns().locks().release_one(&env.session_info.backend, tag, mode);
     if !had {
         let message = format!("you don't own a lock of type {}", mode.name());
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
@@ -98,6 +99,6 @@ fn unlock(env: &Env<'_>, args: &[Datum], mode: LockMode) -> PgResult<Datum> {
 }
 
 fn unlock_all(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.facts.shared.engine.txns().locks().release_session(&env.facts.backend);
+    env.session_info.shared.engine.txns().locks().release_session(&env.session_info.backend);
     Ok(Datum::Void)
 }

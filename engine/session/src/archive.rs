@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 
 /// The archiver operations that SQL functions use.
-pub trait Archiving: Send + Sync {
+pub trait ArchiveControl: Send + Sync {
     /// Waits until everything written so far can be restored from the archive, and returns that LSN. If `point` is
     /// given, also creates a restore point of that name.
     ///
@@ -25,8 +25,8 @@ pub trait Archiving: Send + Sync {
 
 impl Instance {
     /// Registers the server's archiver. May be called only once.
-    pub fn set_archiving(&self, archiving: Box<dyn Archiving>) {
-        assert!(self.archiving.set(archiving).is_ok(), "a server has one archiver");
+    pub fn set_archiver(&self, archiving: Box<dyn ArchiveControl>) {
+        assert!(self.archiver.set(archiving).is_ok(), "a server has one archiver");
     }
 }
 

@@ -1,20 +1,20 @@
 //! The session's part of `pgaudit`: the text of client statements, and the extension's two event triggers.
 
-use crate::functions::{Family, session_functions};
+use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
-use redoubt_commands::ddl::event_trigger::{DROP, END};
+use redoubt_commands::ddl::event_trigger::{EVENT_COMMAND_END, EVENT_SQL_DROP};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::client::Client;
-use redoubt_statement::run::Bound;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// The symbol of both trigger functions.
 pub(crate) const EVENT_TRIGGER: &str = "pgaudit:log_objects";
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pgaudit:log_objects": |_, _, _| Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, "not fired by event trigger manager"));
 };
 
@@ -37,7 +37,8 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let is_grant = matches!(element, UtilityStatement::Grant(_));
-        let frame = is_grant.then(|| self.tx().begin_utility_audit(element, "", Bound::default())).flatten();
+        let frame =
+            is_grant.then(|| self.tx().begin_utility_audit(element, "", BoundParams::default())).flatten();
         let result = self.run_utility(element, "", client).map(drop);
         self.tx().end_utility_audit(frame, &result);
         result
@@ -52,10 +53,10 @@ pub(crate) fn log_objects(tx: Transaction<'_>, tag: &str) {
     let Some((event, rows)) = &*tx.state.triggers.event.borrow() else { return };
     for row in rows {
         match (*event, &row[..]) {
-            (END, [_, _, _, tag, kind, _, identity, ..]) => {
+            (EVENT_COMMAND_END, [_, _, _, tag, kind, _, identity, ..]) => {
                 tx.audit_object(text(tag), text(kind), text(identity))
             }
-            (DROP, [.., kind, schema, _, identity, _, _])
+            (EVENT_SQL_DROP, [.., kind, schema, _, identity, _, _])
                 if text(kind) != "type" && !matches!(text(schema), "" | "pg_toast") =>
             {
                 tx.audit_object(tag, text(kind), text(identity));

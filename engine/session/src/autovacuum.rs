@@ -10,10 +10,10 @@ use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_statement::facts::Shared;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::session_info::SharedState;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::statistics::counters::{Counted, TableKey};
+use redoubt_statement::statistics::counters::{TableActivity, TableKey};
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,7 +42,7 @@ const SCALE_FACTORS: [Parameter; 3] = [
     Parameter::AutovacuumAnalyzeScaleFactor,
 ];
 /// How long shutdown waits for the counters to be written to storage.
-const SAVE_PATIENCE: Duration = Duration::from_secs(2);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State shared by the launcher and the workers.
 #[derive(Default)]
@@ -67,7 +67,7 @@ struct Queue {
 
 impl Autovacuum {
     /// Returns the tables that have changed since the last call, and whether their counters could be saved.
-    fn save_counters(&self, shared: &Shared) -> (Vec<TableKey>, PgResult<()>) {
+    fn save_counters(&self, shared: &SharedState) -> (Vec<TableKey>, PgResult<()>) {
         let mut saved = self.saved.lock();
         let touched = shared.counters.take_touched(saved.as_mut());
         let save =
@@ -84,7 +84,7 @@ impl Autovacuum {
     }
 
     /// Makes the next round examine all tables.
-    pub(crate) fn look_at_all(&self) {
+    pub(crate) fn request_full_round(&self) {
         *self.last_settings.lock() = None;
     }
 
@@ -118,11 +118,11 @@ impl Instance {
             }
             Err(error) => tracing::warn!(error = error.message(), "the tables' counters could not be read"),
         }
-        self.after_each_nap("autovacuum", |instance| {
+        self.spawn_naptime_loop("autovacuum", |instance| {
             if instance.settings().bool(Parameter::Autovacuum)
-                && let Err(error) = round(instance)
+                && let Err(error) = run_launcher_round(instance)
             {
-                crate::damage::note(&error, None);
+                crate::corruption::report_if_corruption(&error, None);
                 tracing::warn!(error = error.message(), "autovacuum gave up a round");
             }
         })
@@ -130,22 +130,26 @@ impl Instance {
 
     /// Saves the table counters and sequence state at shutdown. This runs on a separate thread, because shutdown must
     /// not hang on storage that is full or unavailable.
-    pub(crate) fn save_at_stop(&self) {
+    pub(crate) fn save_at_shutdown(&self) {
         let (autovacuum, shared) = (self.autovacuum.clone(), self.shared.clone());
         let (done, saved) = std::sync::mpsc::channel();
-        let logged_ahead = self.logged_ahead.clone();
+        let logged_ahead = self.prelogged_sequences.clone();
         let save = move || {
             let _leaves_gaps = logged_ahead.close(shared.engine.space());
             done.send(autovacuum.save_counters(&shared).1.is_ok())
         };
         let is_started = std::thread::Builder::new().name("autovacuum".into()).spawn(save).is_ok();
-        if !is_started || saved.recv_timeout(SAVE_PATIENCE) != Ok(true) {
+        if !is_started || saved.recv_timeout(SAVE_TIMEOUT) != Ok(true) {
             tracing::info!("the tables' latest counters were not saved");
         }
     }
 
     /// Starts a thread that calls `work` every `autovacuum_naptime` until the server stops.
-    pub(crate) fn after_each_nap(self: &Arc<Self>, name: &str, work: fn(&Arc<Self>)) -> std::io::Result<()> {
+    pub(crate) fn spawn_naptime_loop(
+        self: &Arc<Self>,
+        name: &str,
+        work: fn(&Arc<Self>),
+    ) -> std::io::Result<()> {
         let signal = self.autovacuum.clone();
         let instance = Arc::downgrade(self);
         let body = move || {
@@ -163,7 +167,7 @@ impl Instance {
 }
 
 /// Runs one launcher round: saves the counters, and queues the tables that need vacuuming or analyzing.
-fn round(instance: &Arc<Instance>) -> PgResult<()> {
+fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     let (autovacuum, shared) = (&instance.autovacuum, &instance.shared);
     let settings = {
         let settings = instance.settings();
@@ -174,7 +178,7 @@ fn round(instance: &Arc<Instance>) -> PgResult<()> {
     let (touched, saved) = autovacuum.save_counters(shared);
     let tables = if sweeps || has_other_settings { shared.counters.tables() } else { touched };
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
-        if let Err(error) = look_at_database(instance, tables) {
+        if let Err(error) = examine_database(instance, tables) {
             tracing::warn!(
                 database = tables[0].0,
                 error = error.message(),
@@ -186,30 +190,33 @@ fn round(instance: &Arc<Instance>) -> PgResult<()> {
     saved
 }
 
-fn look_at_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
-    let Shared { engine, counters, .. } = &*instance.shared;
+fn examine_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
+    let SharedState { engine, counters, .. } = &*instance.shared;
     // Snapshots must see the catalog changes of the commits that updated the counters.
     engine.pool().wait_durable(engine.txns().last_catalog_commit())?;
     let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
         // The database and its tables have been dropped. Shared catalogs belong to no database, so their counters are
         // kept.
-        tables.iter().filter(|key| key.0 != 0).for_each(|key| counters.forget(*key));
+        tables.iter().filter(|key| key.0 != 0).for_each(|key| counters.remove(*key));
         return Ok(());
     };
-    tables.chunks(TABLES_PER_TRANSACTION).try_for_each(|tables| enqueue_needy(instance, &mut session, tables))
+    tables
+        .chunks(TABLES_PER_TRANSACTION)
+        .try_for_each(|tables| enqueue_due_tables(instance, &mut session, tables))
 }
 
 /// Queues those of `tables` that need vacuuming or analyzing. Reads only their `pg_class` rows, so that a sweep does
 /// not fill the caches with unused table definitions.
-fn enqueue_needy(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
+fn enqueue_due_tables(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
     let counters = &instance.shared.counters;
     session.tx().ensure_transaction()?;
     let scope = StatementScope::current(session.tx())?;
     for key in tables {
         let class = scope.catalog().probe::<PgClass>(index_oids::CLASS_OID, &[Datum::Oid(key.1)])?.pop();
         match class.filter(|class| class.relpersistence != 't') {
-            None => counters.forget(*key),
-            Some(class) if needs(instance, &class, &counters.of(*key)) == (false, false) => {}
+            None => counters.remove(*key),
+            Some(class)
+                if needs_vacuum_or_analyze(instance, &class, &counters.get(*key)) == (false, false) => {}
             Some(_) => enqueue(instance, *key),
         }
     }
@@ -236,7 +243,7 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
     }
     if queue.workers < most.min(queue.due.len()) {
         let (own, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
-        match thread.stack_size(STACK_BYTES).spawn(move || work(&own)) {
+        match thread.stack_size(STACK_BYTES).spawn(move || run_worker(&own)) {
             Ok(_) => queue.workers += 1,
             Err(error) => {
                 tracing::warn!(%error, "an autovacuum worker could not be started");
@@ -246,11 +253,11 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
     }
 }
 
-fn work(instance: &Arc<Instance>) {
+fn run_worker(instance: &Arc<Instance>) {
     while let Some(table) = instance.autovacuum.next_table() {
         // A panic has already been logged, and must not permanently use up a worker slot.
-        if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| look_after(instance, table))) {
-            crate::damage::note(&error, None);
+        if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| process_table(instance, table))) {
+            crate::corruption::report_if_corruption(&error, None);
             tracing::warn!(error = error.message(), "autovacuum passed over a table");
         }
         instance.autovacuum.queue.lock().due.remove(&table);
@@ -260,10 +267,11 @@ fn work(instance: &Arc<Instance>) {
 }
 
 /// Vacuums and analyzes a table, if it still needs it.
-fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
+fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     let Some(mut session) = Session::start_worker(instance, USER, table.0)? else { return Ok(()) };
     let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
-    let (vacuum, analyze) = needs(instance, &relation.class, &instance.shared.counters.of(table));
+    let (vacuum, analyze) =
+        needs_vacuum_or_analyze(instance, &relation.class, &instance.shared.counters.get(table));
     session.begin_work();
     session.report_running(&format!(
         "autovacuum: {} {}",
@@ -271,14 +279,14 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         relation.name
     ));
     let began = Instant::now();
-    let done = session.lifeline().attend(|| {
-        redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
+    let done = session.handle().run_in_session(|| {
+        redoubt_commands::vacuum::autovacuum_table(&mut session.steps(), &relation, vacuum, analyze)
     });
     let summary = match done {
         Ok(summary) => summary,
         Err(error) => {
             session.abort();
-            crate::damage::note(&error, Some(&*session.facts.database_name));
+            crate::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
             tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
             return Ok(());
         }
@@ -293,8 +301,7 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
             .catalog()
             .quote_in_schema(Some(relation.namespace), &relation.name)?;
         let vacuumed = summary.map(|summary| format!("vacuum of table {summary}"));
-        let analyzed =
-            analyze.then(|| format!("analyze of table \"{}.{name}\"", session.facts.database_name));
+        let analyzed = analyze.then(|| format!("analyze of table \"{}.{name}\"", session.info.database_name));
         for work in vacuumed.into_iter().chain(analyzed) {
             let message = format!("automatic {work}\nelapsed: {:.2} s", elapsed.as_secs_f64());
             session.tx().notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
@@ -306,7 +313,7 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
 
 /// Returns whether a table has changed enough to need VACUUM, and to need ANALYZE (PostgreSQL's
 /// `relation_needs_vacanalyze`).
-fn needs(instance: &Instance, class: &PgClass, counted: &Counted) -> (bool, bool) {
+fn needs_vacuum_or_analyze(instance: &Instance, class: &PgClass, counted: &TableActivity) -> (bool, bool) {
     if class.option("autovacuum_enabled").and_then(redoubt_functions::parse_bool) == Some(false) {
         return (false, false);
     }
@@ -346,10 +353,14 @@ impl Session {
     ) -> PgResult<Option<Session>> {
         let Some(name) = crate::login::database_name(instance, database)? else { return Ok(None) };
         let parameters = vec![("user".into(), user.into()), ("database".into(), name.to_string())];
-        let start =
-            SessionStart { parameters, keeps_user: true, is_automatic: true, ..SessionStart::default() };
+        let start = SessionStart {
+            parameters,
+            ignores_role_setting: true,
+            is_background: true,
+            ..SessionStart::default()
+        };
         let session = Session::start_as(instance, start, true, None)?;
-        session.state.ledger.borrow_mut().is_automatic = true;
+        session.state.transaction_stats.borrow_mut().is_automatic = true;
         Ok(Some(session))
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
-use crate::{Lifeline, login};
+use crate::{SessionHandle, login};
 use parking_lot::Mutex;
 use redoubt_buffer::PageId;
 use redoubt_catalog::rows::PgDatabase;
@@ -88,7 +88,7 @@ pub struct Handle {
     done_pages: AtomicU64,
     total_pages: AtomicU64,
     is_cancelled: AtomicBool,
-    session: Mutex<Option<Lifeline>>,
+    session: Mutex<Option<SessionHandle>>,
     visited: Mutex<Vec<(String, String)>>,
 }
 
@@ -128,9 +128,10 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
     // Shared catalogs are checked with the first database, which should be one that allows connections so that they can
     // be repaired there.
     databases.sort_by_key(|row| (!row.datallowconn, row.oid));
-    let (mut run, mut listed) = (Run { instance, request, handle, report: Report::default() }, Vec::new());
+    let (mut run, mut listed) =
+        (CheckRun { instance, request, handle, report: Report::default() }, Vec::new());
     for database in databases {
-        let list = |tx: Transaction<'_>| work::tables(tx, &request.tables);
+        let list = |tx: Transaction<'_>| work::list_tables(tx, &request.tables);
         match run.connect(database.oid).and_then(|mut session| transaction(&mut session, "tables", list)) {
             Ok(mut tables) => {
                 tables.retain(|table| listed.is_empty() || !table.is_shared);
@@ -140,7 +141,7 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
                 listed.push((database, tables));
             }
             Err(error) if request.database.is_some() => return Err(error),
-            Err(error) => drop(run.give_up(&database, error)),
+            Err(error) => drop(run.abandon_database(&database, error)),
         }
     }
     let (mut done_pages, mut stop) = (0, None);
@@ -151,7 +152,7 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
                 run.check_table(database.oid, (table, &tables), done_pages - table.cost_pages)
             })
         });
-        stop = stop.or(checked.err().and_then(|error| run.give_up(&database, error)));
+        stop = stop.or(checked.err().and_then(|error| run.abandon_database(&database, error)));
     }
     // List indexes first: repairing a foreign key may cascade, and cascades use indexes.
     run.report.damaged.sort_by_key(|finding| finding.kind != "index");
@@ -169,19 +170,19 @@ pub fn page_owners(instance: &Arc<Instance>, pages: &[PageId]) -> PgResult<Vec<O
         return Ok(Vec::new());
     };
     let request = Request { database: None, tables: Vec::new(), lock_timeout_s: 60 };
-    let run = Run { instance, request: &request, handle: &Handle::default(), report: Report::default() };
+    let run = CheckRun { instance, request: &request, handle: &Handle::default(), report: Report::default() };
     let mut session = run.connect(database.oid)?;
     transaction(&mut session, "pages", |tx| redoubt_commands::inspect::page_owners::describe(tx, pages))
 }
 
-struct Run<'a> {
+struct CheckRun<'a> {
     instance: &'a Arc<Instance>,
     request: &'a Request,
     handle: &'a Handle,
     report: Report,
 }
 
-impl Run<'_> {
+impl CheckRun<'_> {
     fn connect(&self, database: Oid) -> PgResult<Session> {
         let row = login::read_shared(self.instance, |catalog| catalog.database_by_oid(database))?;
         let row = row.ok_or_else(|| PgError::new(code::UNDEFINED_DATABASE, "the database was dropped"))?;
@@ -191,13 +192,13 @@ impl Run<'_> {
         let parameters = own.into_iter().chain(SETTINGS).map(|(name, value)| (name.into(), value.into()));
         let start = SessionStart {
             parameters: parameters.collect(),
-            is_admitted: true,
-            keeps_user: true,
+            bypasses_login_checks: true,
+            ignores_role_setting: true,
             ..SessionStart::default()
         };
         let mut session = Session::start_as(self.instance, start, true, None)?;
         session.begin_work();
-        *self.handle.session.lock() = Some(session.lifeline());
+        *self.handle.session.lock() = Some(session.handle());
         if self.handle.is_cancelled.load(Ordering::SeqCst) {
             self.handle.cancel();
         }
@@ -205,7 +206,7 @@ impl Run<'_> {
     }
 
     /// Records that a database was not checked completely. Returns the error if it must abort the whole check.
-    fn give_up(&mut self, database: &PgDatabase, error: PgError) -> Option<PgError> {
+    fn abandon_database(&mut self, database: &PgDatabase, error: PgError) -> Option<PgError> {
         let about =
             Finding { database: database.datname.to_string(), kind: "database".into(), ..Finding::default() };
         // Connecting waits for a concurrent DROP DATABASE that may have terminated the previous session.
@@ -231,16 +232,17 @@ impl Run<'_> {
     ) -> PgResult<()> {
         let mut session = self.connect(database)?;
         let about = Finding {
-            database: session.facts.database_name.to_string(),
+            database: session.info.database_name.to_string(),
             table: Some(table.name.clone()),
             kind: "table".into(),
             ..Finding::default()
         };
         self.handle.visited.lock().push((about.database.clone(), table.name.clone()));
-        let subjects = match transaction(&mut session, &table.name, |tx| work::subjects(tx, table.oid, all)) {
-            Ok(subjects) => subjects,
-            Err(error) => return self.note_error(about, error),
-        };
+        let subjects =
+            match transaction(&mut session, &table.name, |tx| work::list_targets(tx, table.oid, all)) {
+                Ok(subjects) => subjects,
+                Err(error) => return self.record_error(about, error),
+            };
         for (at, subject) in subjects.iter().enumerate() {
             let progress = |share: f64| {
                 let pages = table.cost_pages as f64 * (at as f64 + share) / subjects.len() as f64;
@@ -259,7 +261,7 @@ impl Run<'_> {
                 // The table's remaining checks would wait for the same lock.
                 let is_locked = subject.kind == "table"
                     && [code::LOCK_NOT_AVAILABLE, code::QUERY_CANCELED].contains(&error.code());
-                self.note_error(about.clone(), error)?;
+                self.record_error(about.clone(), error)?;
                 if is_locked {
                     break;
                 }
@@ -271,7 +273,7 @@ impl Run<'_> {
 
     /// Records an error in the report, or returns it if it is fatal to the session. A table's own functions may raise
     /// any non-fatal error.
-    fn note_error(&mut self, about: Finding, error: PgError) -> PgResult<()> {
+    fn record_error(&mut self, about: Finding, error: PgError) -> PgResult<()> {
         if error.fields().severity == Severity::Fatal {
             return Err(error);
         }
@@ -314,7 +316,7 @@ fn transaction<T>(
     work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
     session.report_running(&format!("check {}", activity.trim_end()));
-    let result = session.lifeline().attend(|| {
+    let result = session.handle().run_in_session(|| {
         session.check_for_interrupts()?;
         session.tx().ensure_transaction()?;
         let value = work(session.tx())?;

@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 
 pub use cpu::cpu_percent;
 pub use redoubt_functions::timestamp::now_us;
-pub use redoubt_statement::executor::Readers;
+pub use redoubt_statement::executor_choice::ReaderDirectory;
 
 /// How often a session that waits for another instance checks for interrupts.
-const LOOK: Duration = Duration::from_millis(20);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum expected age of the last heartbeat from a healthy instance on another machine.
-const NEWS_US: u64 = 2_000_000;
+const MAX_HEARTBEAT_AGE_US: u64 = 2_000_000;
 
 /// The current role of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,9 +72,9 @@ impl Member {
 
     /// Returns the lag, plus the time since the last heartbeat if a reader's heartbeats have stopped. Such a reader is
     /// not known to have applied anything since.
-    pub fn checked_lag_us(&self) -> u64 {
+    pub fn effective_lag_us(&self) -> u64 {
         let silence_us = u64::try_from(now_us().saturating_sub(self.at_us)).unwrap_or(0);
-        let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > NEWS_US;
+        let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > MAX_HEARTBEAT_AGE_US;
         self.lag_us.saturating_add(if is_silent { silence_us } else { 0 })
     }
 }
@@ -121,12 +121,12 @@ pub struct ClusterStatus {
     /// The commit time of the last transaction that this instance has replayed.
     pub last_commit_us: Option<i64>,
     /// Whether replay is paused, on a reader.
-    pub pause: Pause,
+    pub pause: ReplayPauseState,
 }
 
 /// The replay pause state, as controlled by `pg_wal_replay_pause()`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Pause {
+pub enum ReplayPauseState {
     /// Replay is not paused.
     #[default]
     Off,
@@ -136,16 +136,16 @@ pub enum Pause {
     Paused,
 }
 
-impl Pause {
+impl ReplayPauseState {
     /// Requests a pause if `is_wanted`, and otherwise resumes replay.
-    pub fn wish(&mut self, is_wanted: bool) {
+    pub fn set_requested(&mut self, is_wanted: bool) {
         if is_wanted == (*self == Self::Off) {
             *self = if is_wanted { Self::Requested } else { Self::Off };
         }
     }
 
     /// Called by replay between two steps to apply a requested pause. Returns whether replay must wait.
-    pub fn take_effect(&mut self) -> bool {
+    pub fn confirm_pause(&mut self) -> bool {
         if *self == Self::Requested {
             *self = Self::Paused;
         }
@@ -155,13 +155,13 @@ impl Pause {
 
 /// A cluster condition that a session can wait for.
 #[derive(Clone, Copy, Debug)]
-pub enum Goal {
+pub enum WaitCondition {
     /// This LSN is visible to snapshots on this instance.
     Visible(Lsn),
     /// This LSN is visible to snapshots on every reader.
     AppliedByReaders(Lsn),
     /// The request with this number, made by [`Cluster::request_catch_up`], has been satisfied.
-    Answered(u64),
+    CaughtUp(u64),
     /// This instance is the writer.
     Promoted,
 }
@@ -171,16 +171,16 @@ pub trait Cluster: Send + Sync {
     /// Returns the current status of the cluster.
     fn status(&self) -> ClusterStatus;
     /// Begins a switchover to this instance.
-    fn ask_for_promotion(&self);
+    fn request_promotion(&self);
     /// Passes a cancel request to all instances.
     fn forward_cancel(&self, pid: i32, secret: CancelSecret);
     /// Asks the writer for its latest commit. The returned condition is met once snapshots here see every commit that
     /// was acknowledged before the call. Returns `None` on a standby, which cannot make this request.
-    fn ask_writer(&self) -> Option<Goal>;
+    fn request_catch_up(&self) -> Option<WaitCondition>;
     /// Pauses or resumes replay.
     fn pause_replay(&self, is_wanted: bool);
     /// Blocks until the condition is met or the timeout expires. Returns whether it was met.
-    fn wait(&self, goal: Goal, patience: Duration) -> bool;
+    fn wait(&self, goal: WaitCondition, timeout: Duration) -> bool;
 }
 
 impl Session {
@@ -216,7 +216,7 @@ impl Session {
     /// Fails if the transaction is being made read-write, but runs on a reader or has already read data as SERIALIZABLE
     /// READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
-        if !read_only && self.txn.get().is_some_and(|txn| txn.is_bound_to_read_only()) {
+        if !read_only && self.txn.get().is_some_and(|txn| txn.must_stay_read_only()) {
             return Err(redoubt_statement::settings::too_late_for_read_write());
         }
         if !read_only && self.in_recovery() {
@@ -229,19 +229,19 @@ impl Session {
     }
 
     /// Waits interruptibly for a condition. Returns whether it was met within `limit`.
-    pub(crate) fn wait_for_goal(&self, goal: Goal, limit: Duration) -> PgResult<bool> {
+    pub(crate) fn wait_for_condition(&self, goal: WaitCondition, limit: Duration) -> PgResult<bool> {
         let begun = Instant::now();
         let look = |patience| match (self.instance.cluster(), goal) {
             (Some(cluster), _) => cluster.wait(goal, patience),
-            (None, Goal::Visible(lsn)) => {
-                let is_visible = || self.instance.durable_end() >= lsn;
-                self.facts.backend.interrupts().wait(Some(Instant::now() + patience), is_visible)
+            (None, WaitCondition::Visible(lsn)) => {
+                let is_visible = || self.instance.durable_lsn() >= lsn;
+                self.info.backend.interrupts().wait(Some(Instant::now() + patience), is_visible)
             }
             (None, _) => true,
         };
-        redoubt_buffer::Wait::SyncRep.blocking(|| {
-            while !look(LOOK.min(limit.saturating_sub(begun.elapsed()))) {
-                self.facts.backend.check_for_interrupts()?;
+        redoubt_buffer::WaitEvent::SyncRep.blocking(|| {
+            while !look(INTERRUPT_CHECK_INTERVAL.min(limit.saturating_sub(begun.elapsed()))) {
+                self.info.backend.check_for_interrupts()?;
                 if begun.elapsed() >= limit {
                     return Ok(false);
                 }
@@ -256,7 +256,7 @@ impl Session {
         let lsn = io::input(types::PG_LSN, -1, text, &StatementScope::current(self.tx())?.env())?;
         let Datum::Lsn(lsn) = lsn else { return Err(lsn.mismatch("pg_lsn")) };
         let limit = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms.into()) };
-        if self.wait_for_goal(Goal::Visible(Lsn::new(lsn)), limit)? {
+        if self.wait_for_condition(WaitCondition::Visible(Lsn::new(lsn)), limit)? {
             return Ok(());
         }
         Err(PgError::new(code::QUERY_CANCELED, format!("timed out while waiting for LSN {text}")))
@@ -269,9 +269,9 @@ impl Session {
         let Some(cluster) = self.instance.cluster().filter(is_wanted) else { return Ok(()) };
         let limit = Duration::from_secs(self.settings.int(Parameter::FailoverWait) as u64);
         let goal = cluster
-            .ask_writer()
+            .request_catch_up()
             .ok_or_else(|| PgError::unsupported("redoubt.read_consistency = session on a standby"))?;
-        if self.wait_for_goal(goal, limit)? {
+        if self.wait_for_condition(goal, limit)? {
             return Ok(());
         }
         Err(PgError::new(
@@ -286,8 +286,10 @@ impl Session {
         if self.instance.cluster().is_none() {
             return;
         }
-        let durable = self.facts.shared.engine.pool().wait_durable(commit);
-        if durable.is_ok() && self.wait_for_goal(Goal::AppliedByReaders(commit), Duration::MAX).is_err() {
+        let durable = self.info.shared.engine.pool().wait_durable(commit);
+        if durable.is_ok()
+            && self.wait_for_condition(WaitCondition::AppliedByReaders(commit), Duration::MAX).is_err()
+        {
             let warning = PgError::report(Severity::Warning, code::WARNING, "canceling wait for readers");
             self.notice(warning.detail("The transaction has committed, but readers may not show it yet."));
         }

@@ -5,7 +5,7 @@ use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_access::TableId;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_statement::executor::{renew, tables_in_use};
+use redoubt_statement::executor_choice::{recently_scanned_tables, refresh_cached_columns};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
@@ -15,13 +15,13 @@ impl Instance {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn start_renewing_columns(self: &Arc<Self>) -> std::io::Result<()> {
-        self.after_each_nap("column-cache", |instance| {
-            for table in tables_in_use().into_iter().filter(|_| instance.is_idle()) {
+    pub fn start_column_cache_refresh(self: &Arc<Self>) -> std::io::Result<()> {
+        self.spawn_naptime_loop("column-cache", |instance| {
+            for table in recently_scanned_tables().into_iter().filter(|_| instance.is_idle()) {
                 // A session that needs the table's lock or the database may cancel the refresh, which is not a failure.
                 let is_failure =
                     |error: &PgError| ![code::ADMIN_SHUTDOWN, code::QUERY_CANCELED].contains(&error.code());
-                if let Some(error) = renew_table(instance, table).err().filter(is_failure) {
+                if let Some(error) = refresh_table(instance, table).err().filter(is_failure) {
                     tracing::warn!(error = error.message(), "the column cache was not renewed");
                 }
             }
@@ -31,15 +31,15 @@ impl Instance {
     /// Whether only background workers are active. A session that waits for a lock counts as active, so the refresh
     /// yields to it.
     fn is_idle(&self) -> bool {
-        self.running_activities().iter().all(|(_, seen)| seen.automatic)
+        self.running_activities().iter().all(|(_, seen)| seen.is_background)
     }
 }
 
-fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
+fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
     let Some(mut session) = Session::start_worker(instance, USER, database)? else { return Ok(()) };
     session.begin_work();
     session.report_running("renewing the column cache");
-    session.lifeline().attend(|| {
+    session.handle().run_in_session(|| {
         let tx = session.tx();
         tx.ensure_transaction()?;
         let tag = LockTag::Relation { database, relation };
@@ -53,9 +53,13 @@ fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId
             return Ok(());
         };
         let heap = redoubt_exec::Relations::open(&scope, relation)?.heap;
-        renew(&heap, (&table.desc, &scope.env()), &scope.snapshot, tx.column_cache_bytes(), || {
-            instance.is_idle()
-        })
+        refresh_cached_columns(
+            &heap,
+            (&table.desc, &scope.env()),
+            &scope.snapshot,
+            tx.column_cache_bytes(),
+            || instance.is_idle(),
+        )
     })?;
     session.commit().map(drop)
 }

@@ -19,23 +19,23 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 /// commit.
 const SYNCHRONOUS_FOR_US: i64 = 1_000_000;
 /// The log is flushed after this many commits that only changed temporary tables.
-const TEMPORARY_COMMITS_TOGETHER: u8 = 64;
+const TEMPORARY_COMMITS_PER_FLUSH: u8 = 64;
 
 /// The LSN up to which the log must be durable before a session's output may be sent.
-pub struct Hold(Arc<Backend>);
+pub struct DurabilityBarrier(Arc<Backend>);
 
-impl Hold {
+impl DurabilityBarrier {
     /// Returns the LSN that covers the session's own commits and the commits of other sessions that it has observed.
     #[inline]
     pub fn position(&self) -> Lsn {
-        self.0.acknowledged().max(self.0.observed())
+        self.0.acknowledged_lsn().max(self.0.observed_lsn())
     }
 
     /// Returns the LSN that command tags must wait for. It excludes the commits that did not affect the number of rows
     /// changed.
     #[inline]
-    pub fn position_of_tags(&self) -> Lsn {
-        self.0.acknowledged().max(self.0.revealed())
+    pub fn position_for_command_tags(&self) -> Lsn {
+        self.0.acknowledged_lsn().max(self.0.revealed_lsn())
     }
 
     /// Whether the session may hold row locks, in which case delaying it also delays other sessions.
@@ -55,7 +55,7 @@ pub(crate) struct AsynchronousCommits {
 }
 
 impl AsynchronousCommits {
-    fn note(&self, lsn: Lsn) {
+    fn record(&self, lsn: Lsn) {
         self.last.fetch_max(lsn.get(), Ordering::Release);
     }
 }
@@ -77,8 +77,8 @@ enum SynchronousCommit {
 
 impl Session {
     /// Returns the barrier that the front end waits for before each write to the client.
-    pub fn hold(&self) -> Hold {
-        Hold(self.facts.backend.clone())
+    pub fn durability_barrier(&self) -> DurabilityBarrier {
+        DurabilityBarrier(self.info.backend.clone())
     }
 
     /// Commits the current transaction, if there is one, and returns the commit's LSN.
@@ -101,7 +101,7 @@ impl Session {
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| {
             let has_actions = !self.state.temporary.on_commit.borrow().is_empty();
-            if has_actions { ddl::act_on_commit(self.tx()) } else { Ok(()) }
+            if has_actions { ddl::run_on_commit_actions(self.tx()) } else { Ok(()) }
         });
         let ready = ready.and_then(|()| self.tx().check_statements_ended());
         let ready = ready.and_then(|()| self.record_origin_progress());
@@ -113,23 +113,23 @@ impl Session {
         if let Err(error) =
             ready.and_then(|()| self.check_notify_queue()).and_then(|()| self.foreign.commit())
         {
-            self.undo(0);
+            self.roll_back_transaction(0);
             return Err(error);
         }
         let level = u32::from(self.block.state() != State::Idle);
         self.large_objects.take();
         let frees_space =
-            self.freeing_xid.take().is_some_and(|xid| self.facts.backend.top_xid() == Some(xid));
-        let _freeing = frees_space.then(redoubt_buffer::FreeingSpace::begin);
+            self.space_freeing_xid.take().is_some_and(|xid| self.info.backend.top_xid() == Some(xid));
+        let _freeing = frees_space.then(redoubt_buffer::FreeingSpaceGuard::begin);
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
         // Read the setting after deferred triggers, which may change it, and before SET LOCAL values are reverted.
         let synchronous = self.synchronous_commit(changed_catalogs);
-        let has_written = self.facts.backend.top_xid().is_some();
+        let has_written = self.info.backend.top_xid().is_some();
         if let Some(sequence) =
-            self.unlisted_sequences.borrow_mut().take(self.facts.backend.local_xid(), has_written)
+            self.prelogging_candidate.borrow_mut().take(self.info.backend.local_xid(), has_written)
         {
-            let _commits_go_on_waiting = self.instance.logged_ahead.add(self.txns().space(), sequence);
+            let _commits_go_on_waiting = self.instance.prelogged_sequences.add(self.txns().space(), sequence);
         }
         // Notifications must be delivered in commit order.
         let instance = self.has_notified().then(|| self.instance.clone());
@@ -138,19 +138,19 @@ impl Session {
         match admitted.and_then(|()| self.tx().txn().commit()) {
             Ok(lsn) => {
                 match synchronous {
-                    SynchronousCommit::Off if has_written => self.instance.asynchronous_commits.note(lsn),
+                    SynchronousCommit::Off if has_written => self.instance.asynchronous_commits.record(lsn),
                     SynchronousCommit::Off => {}
                     SynchronousCommit::On | SynchronousCommit::RemoteApply => {
-                        self.facts.backend.acknowledge(lsn)
+                        self.info.backend.acknowledge(lsn)
                     }
                 }
                 self.apply_notify_actions(lsn);
                 drop(order);
-                if has_written && self.facts.backend.last_temporary_commit() > lsn {
+                if has_written && self.info.backend.last_temporary_commit() > lsn {
                     self.count_temporary_commit();
                 }
-                self.facts.shared.measures.committed();
-                redoubt_buffer::Count::Commits.note(1);
+                self.info.shared.metrics.count_commit();
+                redoubt_buffer::Count::Commits.record(1);
                 self.tx().publish_changes(0, true);
                 if let Some(pending) = pending {
                     pending.committed(lsn);
@@ -158,7 +158,7 @@ impl Session {
                 self.catalog.transaction_ended();
                 self.end_settings_level(level, true);
                 if changed_catalogs {
-                    self.instance.subscriptions.look_again();
+                    self.instance.subscriptions.wake_launcher();
                     self.sweep_storage();
                 }
                 if has_written && synchronous == SynchronousCommit::RemoteApply {
@@ -169,7 +169,7 @@ impl Session {
             }
             Err(error) => {
                 drop((pending, order));
-                self.undo(level);
+                self.roll_back_transaction(level);
                 Err(error)
             }
         }
@@ -179,17 +179,17 @@ impl Session {
     /// brief, because these must finish even while the log is stalled.
     #[inline]
     pub(crate) fn throttle_after_transaction(&self, has_committed_writes: bool) {
-        let gives_up = || !has_committed_writes || self.facts.backend.interrupts().is_pending();
+        let gives_up = || !has_committed_writes || self.info.backend.interrupts().is_pending();
         self.txns().space().pool().throttle_after_transaction(gives_up);
     }
 
     /// Counts a commit of temporary tables, and periodically flushes the log. No session waits for such commits, but
     /// their dead row versions can only be pruned once they are durable.
     fn count_temporary_commit(&self) {
-        let unsent = (self.unsent_temporary_commits.get() + 1) % TEMPORARY_COMMITS_TOGETHER;
+        let unsent = (self.unsent_temporary_commits.get() + 1) % TEMPORARY_COMMITS_PER_FLUSH;
         self.unsent_temporary_commits.set(unsent);
         if unsent == 0 {
-            self.instance.hasten(self.facts.backend.last_temporary_commit());
+            self.instance.request_flush(self.info.backend.last_temporary_commit());
         }
     }
 
@@ -197,9 +197,9 @@ impl Session {
     pub(crate) fn observe_asynchronous_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
         let last = self.instance.last_asynchronous_commit();
-        if last > self.facts.backend.dependency() && last > self.instance.durable_end() {
-            self.facts.backend.depend_on(last);
-            let until_us = self.facts.statement_timestamp_us + SYNCHRONOUS_FOR_US;
+        if last > self.info.backend.dependency_lsn() && last > self.instance.durable_lsn() {
+            self.info.backend.depend_on(last);
+            let until_us = self.info.statement_timestamp_us + SYNCHRONOUS_FOR_US;
             commits.suspended_until_us.store(until_us, Ordering::Relaxed);
         }
     }
@@ -208,7 +208,7 @@ impl Session {
     /// because logins and background workers must see it too.
     fn synchronous_commit(&self, changes_catalogs: bool) -> SynchronousCommit {
         let suspended_until_us = &self.instance.asynchronous_commits.suspended_until_us;
-        let is_suspended = || self.facts.statement_timestamp_us < suspended_until_us.load(Ordering::Relaxed);
+        let is_suspended = || self.info.statement_timestamp_us < suspended_until_us.load(Ordering::Relaxed);
         match &*self.settings.text(Parameter::SynchronousCommit) {
             "off" if self.has_client && !changes_catalogs && !is_suspended() => SynchronousCommit::Off,
             "remote_apply" if self.has_client => SynchronousCommit::RemoteApply,

@@ -1,7 +1,9 @@
 //! The current contents of the server's configuration files, for `pg_hba_file_rules` and `pg_file_settings`. The
 //! program that hosts the instance supplies the parser.
 
-use crate::functions::{SetFamily, all_rows, columns, declared_rows, record, row, session_sets};
+use crate::functions::{
+    SetFunctionTable, all_rows, columns, project_declared_rows, record, row, session_sets,
+};
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
@@ -13,14 +15,14 @@ use std::sync::Arc;
 
 /// The location of a line of `pg_hba.conf` or `pg_ident.conf`.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct LineLocation {
     /// The path of the included file, or `None` for the main file.
     pub included: Option<PathBuf>,
     /// The 1-based line number.
     pub line: i32,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LineLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}", self.line)?;
         self.included.iter().try_for_each(|path| write!(f, " of \"{}\"", path.display()))
@@ -61,7 +63,7 @@ pub struct FileSetting {
 
 /// A line that cannot be parsed.
 #[derive(Clone, Debug)]
-pub struct Unreadable {
+pub struct InvalidLine {
     /// The 1-based line number.
     pub line: i32,
     /// The error message.
@@ -72,14 +74,14 @@ pub struct Unreadable {
 #[derive(Clone, Debug, Default)]
 pub struct ConfigurationFiles {
     /// Settings in order, each with its file's path.
-    pub settings: Vec<(String, Result<FileSetting, Unreadable>)>,
+    pub settings: Vec<(String, Result<FileSetting, InvalidLine>)>,
     /// The rules of `pg_hba.conf`, in order.
-    pub rules: Vec<(Place, Result<AccessRule, String>)>,
+    pub rules: Vec<(LineLocation, Result<AccessRule, String>)>,
     /// The entries of `pg_ident.conf`: the location, then the map name, system user name and role.
-    pub mappings: Vec<(Place, Result<[String; 3], String>)>,
+    pub mappings: Vec<(LineLocation, Result<[String; 3], String>)>,
 }
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_hba_file_rules": rules;
     "pg_ident_file_mappings": mappings;
     "show_all_file_settings": settings;
@@ -97,7 +99,7 @@ fn optional(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(text.as_str()))
 }
 
-fn file_name(env: &Env<'_>, place: &Place, main: Parameter) -> Datum {
+fn file_name(env: &Env<'_>, place: &LineLocation, main: Parameter) -> Datum {
     let settings = env.tx.settings.borrow();
     let main = Path::new(settings.text(Parameter::DataDirectory)).join(settings.text(main));
     Datum::text(place.included.as_ref().unwrap_or(&main).display().to_string())
@@ -105,34 +107,35 @@ fn file_name(env: &Env<'_>, place: &Place, main: Parameter) -> Datum {
 
 fn rules(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let mut number = 0;
-    let rows = Session::of(env.tx).instance.configuration_files().rules.into_iter().map(|(place, rule)| {
-        number += i32::from(rule.is_ok());
-        let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
-        record([
-            ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
-            ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
-            ("line_number", types::INT4, Datum::Int4(place.line)),
-            ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
-            ("database", types::TEXT_ARRAY, of(&|rule| texts(&rule.databases))),
-            ("user_name", types::TEXT_ARRAY, of(&|rule| texts(&rule.users))),
-            ("address", types::TEXT, of(&|rule| optional(rule.address.as_ref()))),
-            ("netmask", types::TEXT, of(&|rule| optional(rule.netmask.as_ref()))),
-            ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
-            (
-                "options",
-                types::TEXT_ARRAY,
-                of(&|rule| if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) }),
-            ),
-            ("error", types::TEXT, optional(rule.as_ref().err())),
-        ])
-    });
-    declared_rows(env, context, rows.collect())
+    let rows =
+        Session::from_tx(env.tx).instance.configuration_files().rules.into_iter().map(|(place, rule)| {
+            number += i32::from(rule.is_ok());
+            let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
+            record([
+                ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
+                ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
+                ("line_number", types::INT4, Datum::Int4(place.line)),
+                ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
+                ("database", types::TEXT_ARRAY, of(&|rule| texts(&rule.databases))),
+                ("user_name", types::TEXT_ARRAY, of(&|rule| texts(&rule.users))),
+                ("address", types::TEXT, of(&|rule| optional(rule.address.as_ref()))),
+                ("netmask", types::TEXT, of(&|rule| optional(rule.netmask.as_ref()))),
+                ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
+                (
+                    "options",
+                    types::TEXT_ARRAY,
+                    of(&|rule| if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) }),
+                ),
+                ("error", types::TEXT, optional(rule.as_ref().err())),
+            ])
+        });
+    project_declared_rows(env, context, rows.collect())
 }
 
 fn mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let mut number = 0;
     let rows =
-        Session::of(env.tx).instance.configuration_files().mappings.into_iter().map(|(place, words)| {
+        Session::from_tx(env.tx).instance.configuration_files().mappings.into_iter().map(|(place, words)| {
             number += i32::from(words.is_ok());
             let word = |at: usize| optional(words.as_ref().ok().map(|words| &words[at]));
             record([
@@ -145,7 +148,7 @@ fn mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
                 ("error", types::TEXT, optional(words.as_ref().err())),
             ])
         });
-    declared_rows(env, context, rows.collect())
+    project_declared_rows(env, context, rows.collect())
 }
 
 /// Returns the rows of `pg_file_settings`. If a parameter is set more than once, the last entry is applied.
@@ -159,7 +162,7 @@ fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("applied", types::BOOL),
         ("error", types::TEXT),
     ]);
-    let files = Session::of(env.tx).instance.configuration_files();
+    let files = Session::from_tx(env.tx).instance.configuration_files();
     let mut rows = Vec::with_capacity(files.settings.len());
     for (at, (path, setting)) in files.settings.iter().enumerate() {
         let (line, name, value, applied, error) = match setting {

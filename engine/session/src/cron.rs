@@ -45,19 +45,19 @@ struct State {
     /// Whether this writer has read the tables since it started, and since the clock last jumped forward.
     has_read: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
-    changers: BTreeSet<Xid>,
+    modifying_xids: BTreeSet<Xid>,
     /// The running jobs, with the process IDs of their sessions.
     running: BTreeMap<i64, Option<i32>>,
     seen_reloads: u32,
 }
 
 impl State {
-    fn read_at(&mut self, at_us: Option<i64>) {
+    fn schedule_read(&mut self, at_us: Option<i64>) {
         self.next_us = self.next_us.into_iter().chain(at_us).min();
     }
 
     /// Detects a jump of the wall clock, which invalidates the due times computed before it.
-    fn watch_clock(&mut self, now_us: i64) {
+    fn detect_clock_jump(&mut self, now_us: i64) {
         let passed_us = now_us - std::mem::replace(&mut self.clock_us, now_us);
         if !(0..CronSchedule::CLOCK_CORRECTION_US).contains(&passed_us) {
             (self.next_us, self.not_before_us, self.has_read) = (Some(0), 0, self.has_read && passed_us < 0);
@@ -79,9 +79,9 @@ impl Instance {
         if !self.settings().preloads("pg_cron") {
             return Ok(());
         }
-        let changers =
+        let modifying_xids =
             self.shared.engine.txns().prepared_transactions().iter().map(|prepared| prepared.xid).collect();
-        *self.cron.state.lock() = State { next_us: Some(0), changers, ..State::default() };
+        *self.cron.state.lock() = State { next_us: Some(0), modifying_xids, ..State::default() };
         let instance = Arc::downgrade(self);
         let body = move || {
             while let Some(instance) = instance.upgrade().filter(|instance| !instance.is_stopping()) {
@@ -95,19 +95,19 @@ impl Instance {
     /// the next time is unknown.
     pub fn next_job_us(&self) -> Option<i64> {
         let state = self.cron.state.lock();
-        let is_idle = !state.is_reading && state.changers.is_empty() && state.running.is_empty();
+        let is_idle = !state.is_reading && state.modifying_xids.is_empty() && state.running.is_empty();
         if is_idle { state.next_us } else { Some(0) }
     }
 
     fn tick(self: &Arc<Self>) {
         let (txns, is_promoted) = (self.shared.engine.txns(), !self.settings().bool(Parameter::InHotStandby));
         let mut state = self.cron.state.lock();
-        state.watch_clock(now_us());
-        let before = (state.changers.len(), state.seen_reloads);
-        state.changers.retain(|xid| matches!(txns.state(*xid), Ok(XidState::Running(_))));
+        state.detect_clock_jump(now_us());
+        let before = (state.modifying_xids.len(), state.seen_reloads);
+        state.modifying_xids.retain(|xid| matches!(txns.state(*xid), Ok(XidState::Running(_))));
         state.seen_reloads = self.reloads();
-        if before != (state.changers.len(), state.seen_reloads) {
-            state.read_at(Some(0));
+        if before != (state.modifying_xids.len(), state.seen_reloads) {
+            state.schedule_read(Some(0));
         }
         let next_us = state.next_us.filter(|_| is_promoted);
         let wait_us = next_us.map_or(TICK_US, |at_us| at_us.max(state.not_before_us) - state.clock_us);
@@ -120,11 +120,11 @@ impl Instance {
         (state.next_us, state.is_reading) = (None, true);
         let running = state.running.clone();
         drop(state);
-        let result = without_panic(|| self.launch_due_jobs(&running));
+        let result = catch_panic(|| self.launch_due_jobs(&running));
         let mut state = self.cron.state.lock();
         state.is_reading = false;
         match result {
-            Ok(next_us) => state.read_at(next_us),
+            Ok(next_us) => state.schedule_read(next_us),
             Err(error) => state.retry(&error),
         }
     }
@@ -136,11 +136,11 @@ impl Instance {
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
         let has_read = self.cron.state.lock().has_read;
         let jobs = tables::transaction(self, |tx| {
-            tables::settle_lost_runs(tx, |job| running.contains_key(&job))?;
+            tables::resolve_orphaned_runs(tx, |job| running.contains_key(&job))?;
             if !has_read {
                 tables::skip_old_times(tx)?;
             }
-            tables::forget_future_times(tx)?;
+            tables::reset_future_times(tx)?;
             tables::jobs(tx, launches)
         })?;
         self.cron.state.lock().has_read = true;
@@ -177,12 +177,12 @@ impl Instance {
     fn launch(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {
         let (instance, id) = (self.clone(), job.id);
         let body = move || {
-            let result = without_panic(|| run::run(&instance, &job, due_us));
+            let result = catch_panic(|| run::run(&instance, &job, due_us));
             let mut state = instance.cron.state.lock();
             state.running.remove(&id);
             match result {
                 Err(error) if !instance.is_stopping() => state.retry(&error),
-                _ => state.read_at(Some(0)),
+                _ => state.schedule_read(Some(0)),
             }
             instance.cron.changed.notify_all();
         };
@@ -196,6 +196,6 @@ impl Instance {
 
 /// Converts a panic into an error. The panic has already been logged, and must not stop the scheduling of jobs
 /// permanently.
-fn without_panic<T>(work: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+fn catch_panic<T>(work: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(PgError::internal("an invariant was broken")))
 }

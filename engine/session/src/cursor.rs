@@ -7,12 +7,11 @@
 pub(crate) mod current_of;
 mod declaration;
 mod in_routines;
-mod kept_rows;
+mod row_store;
 
-use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::functions::{SetFunctionTable, all_rows, columns, row, session_sets};
 use crate::session::Session;
-use declaration::{check_declaration, runs_backward};
-use kept_rows::KeptRows;
+use declaration::{check_declaration, supports_backward_scan};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
@@ -21,14 +20,15 @@ use redoubt_routines::caller::{CursorQuery, Sink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::definitions::TableDefinitions;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::RunningStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
+use redoubt_statement::table_definitions::TableDefinitions;
 use redoubt_txn::Snapshot;
+use row_store::CursorRowStore;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -38,9 +38,9 @@ enum Scroll {
     /// The cursor cannot scroll backward.
     Never,
     /// The query is re-executed from the start.
-    Again,
+    Rescan,
     /// The rows are stored and read back.
-    Kept,
+    Materialize,
 }
 
 /// A declared cursor.
@@ -70,9 +70,9 @@ pub(crate) struct Cursor {
     definitions: Option<TableDefinitions>,
     /// The number of rows that the statement has returned.
     delivered: u64,
-    rows: KeptRows,
+    rows: CursorRowStore,
     /// The current row number, starting at 1. It is 0 before the first row, and the row count plus one after the last.
-    at: u64,
+    position: u64,
     /// The total number of rows, once it is known.
     count: Option<u64>,
 }
@@ -83,7 +83,7 @@ impl Session {
         &self,
         declare: &DeclareCursor,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
     ) -> PgResult<()> {
         if declare.name.as_str().is_empty() {
             let message = "invalid cursor name: must not be empty";
@@ -105,13 +105,13 @@ impl Session {
         &self,
         declare: &DeclareCursor,
         params: &redoubt_analyze::Params,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let fraction = self.settings.real(Parameter::CursorTupleFraction);
         let mut planned =
-            self.tx().plan_part(&DmlStatement::Select(declare.query.clone()), params, fraction)?;
+            self.tx().plan_for_fraction(&DmlStatement::Select(declare.query.clone()), params, fraction)?;
         if declare.scroll == Some(true)
             && let Some(plan) = Arc::get_mut(&mut planned.plan)
-            && !runs_backward(plan, plan.root)
+            && !supports_backward_scan(plan, plan.root)
         {
             plan.materialize();
         }
@@ -122,7 +122,7 @@ impl Session {
         &self,
         declare: &DeclareCursor,
         text: &str,
-        planned: Planned,
+        planned: PlannedStatement,
         values: &[Datum],
     ) -> PgResult<()> {
         if declare.hold {
@@ -153,11 +153,13 @@ impl Session {
         Ok(Cursor {
             snapshot: Some(tx.txn().statement_snapshot()?),
             definitions: match &query {
-                CursorQuery::Change(planned, ..) => Some(TableDefinitions::of(tx, &planned.plan)?),
+                CursorQuery::Modifying(planned, ..) => Some(TableDefinitions::capture(tx, &planned.plan)?),
                 _ => None,
             },
             statement: match &query {
-                CursorQuery::Planned(planned) => Some(tx.start_new(&planned.plan, &params, Owner::Client)),
+                CursorQuery::Planned(planned) => {
+                    Some(tx.start_new(&planned.plan, &params, StatementOwner::Client))
+                }
                 _ => None,
             },
             text_columns: columns.clone(),
@@ -165,15 +167,19 @@ impl Session {
             query,
             params,
             text: text.into(),
-            declared_us: self.facts.statement_timestamp_us,
+            declared_us: self.info.statement_timestamp_us,
             binary: false,
             scroll,
             hold: false,
             failed: false,
             level: self.tx().subtransactions(),
             delivered: 0,
-            rows: if scroll == Scroll::Kept { KeptRows::with_places() } else { KeptRows::default() },
-            at: 0,
+            rows: if scroll == Scroll::Materialize {
+                CursorRowStore::with_locations()
+            } else {
+                CursorRowStore::default()
+            },
+            position: 0,
             count: None,
         })
     }
@@ -182,10 +188,10 @@ impl Session {
     /// failed.
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
-        let mut cursor = found.ok_or_else(|| no_cursor(name))?;
+        let mut cursor = found.ok_or_else(|| cursor_not_found(name))?;
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
         if result.is_err() {
-            (cursor.failed, cursor.rows) = (true, KeptRows::default());
+            (cursor.failed, cursor.rows) = (true, CursorRowStore::default());
             cursor.statement.take().into_iter().for_each(RunningStatement::abort);
         }
         self.put_back(name.to_string(), cursor);
@@ -210,10 +216,10 @@ impl Session {
         if fetch.is_move {
             return match fetch.direction {
                 FetchDirection::Backward(count @ 1..) => cursor.step_back(count as u64),
-                direction => cursor.go(self, direction, &mut |_, _| Ok(())),
+                direction => cursor.fetch(self, direction, &mut |_, _| Ok(())),
             };
         }
-        let columns = self.announce(cursor.fetched_columns(self), client)?;
+        let columns = self.begin_result_rows(cursor.fetched_columns(self), client)?;
         self.send_from(cursor, fetch.direction, &columns, client)
     }
 
@@ -224,7 +230,7 @@ impl Session {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<u64> {
-        cursor.go(self, direction, &mut |row, env| client.data_row(columns, row, env))
+        cursor.fetch(self, direction, &mut |row, env| client.data_row(columns, row, env))
     }
 
     /// Handles Bind of a query to a named portal, which becomes a cursor. `columns` have the formats in which Execute
@@ -232,7 +238,7 @@ impl Session {
     pub(crate) fn bind_cursor(
         &self,
         name: &str,
-        planned: Planned,
+        planned: PlannedStatement,
         params: Vec<Datum>,
         columns: Arc<[OutputColumn]>,
         text: &str,
@@ -274,9 +280,14 @@ impl Session {
         };
         // A routine's cursor variable may hold an empty name, but that never refers to the unnamed portal.
         if name.is_empty() {
-            return self.cursors.borrow_mut().remove(name).map(Cursor::close).ok_or_else(|| no_cursor(name));
+            return self
+                .cursors
+                .borrow_mut()
+                .remove(name)
+                .map(Cursor::close)
+                .ok_or_else(|| cursor_not_found(name));
         }
-        if self.close_portal(name) { Ok(()) } else { Err(no_cursor(name)) }
+        if self.close_portal(name) { Ok(()) } else { Err(cursor_not_found(name)) }
     }
 
     /// Closes the portal or cursor with this name, and returns whether it existed.
@@ -305,14 +316,14 @@ impl Session {
     }
 
     /// Prepares the cursors for commit: WITH HOLD cursors store their remaining rows, and all others are closed.
-    pub(crate) fn keep_held_cursors(&self) -> PgResult<()> {
+    pub(crate) fn persist_holdable_cursors(&self) -> PgResult<()> {
         if self.cursors.borrow().is_empty() {
             return Ok(());
         }
         self.close_cursors(|cursor| !cursor.hold || cursor.failed && cursor.snapshot.is_some());
         let (mut cursors, mut result) = (self.cursors.take(), Ok(()));
         for cursor in cursors.values_mut().filter(|cursor| cursor.snapshot.is_some()) {
-            result = result.and_then(|()| cursor.keep_all(self));
+            result = result.and_then(|()| cursor.materialize_all(self));
         }
         // Close any cursors that functions in these queries have opened. If a query failed, the rollback closes this
         // transaction's cursors.
@@ -334,7 +345,7 @@ impl Session {
     }
 }
 
-pub(crate) fn no_cursor(name: &str) -> PgError {
+pub(crate) fn cursor_not_found(name: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
@@ -348,9 +359,9 @@ fn forward_only() -> PgError {
 }
 
 /// Sends a range of stored rows to `sink` in reverse order, and returns how many were sent.
-fn pass_backward(
+fn emit_rows_backward(
     session: &Session,
-    kept: &mut KeptRows,
+    kept: &mut CursorRowStore,
     rows: RangeInclusive<u64>,
     sink: Sink<'_>,
 ) -> PgResult<u64> {
@@ -381,25 +392,27 @@ impl Cursor {
     }
 
     /// Moves the cursor in a FETCH direction and sends the selected rows to `sink`. Returns the number of rows.
-    fn go(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
+    fn fetch(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
         use FetchDirection as D;
-        self.run_change(session)?;
+        self.run_modifying_statement(session)?;
         match direction {
-            D::Forward(0) | D::Backward(0) | D::Relative(0) => self.same(session, sink),
+            D::Forward(0) | D::Backward(0) | D::Relative(0) => self.refetch_current(session, sink),
             D::Forward(count) if count > 0 => self.forward(session, count as u64, sink),
             D::Backward(count) if count < 0 => self.forward(session, count.unsigned_abs(), sink),
             D::Forward(count) | D::Backward(count) => self.backward(session, count.unsigned_abs(), sink),
-            D::Absolute(row) if row >= 0 => self.to(session, row as u64, sink),
+            D::Absolute(row) if row >= 0 => self.fetch_absolute(session, row as u64, sink),
             D::Absolute(row) => {
                 self.check_backward()?;
                 let count = self.count_all(session)?;
                 let back = row.unsigned_abs();
-                self.to(session, (count + 1).saturating_sub(back), sink)
+                self.fetch_absolute(session, (count + 1).saturating_sub(back), sink)
             }
-            D::Relative(by) if by > 0 => self.to(session, self.at.saturating_add(by as u64), sink),
+            D::Relative(by) if by > 0 => {
+                self.fetch_absolute(session, self.position.saturating_add(by as u64), sink)
+            }
             D::Relative(by) => {
                 self.check_backward()?;
-                self.to(session, self.at.saturating_sub(by.unsigned_abs()), sink)
+                self.fetch_absolute(session, self.position.saturating_sub(by.unsigned_abs()), sink)
             }
         }
     }
@@ -410,92 +423,94 @@ impl Cursor {
 
     /// Rewinds the statement to the point where `delivered` rows had been returned, or to the start if the plan does
     /// not store its rows.
-    fn go_back(&mut self, delivered: u64) {
+    fn rewind(&mut self, delivered: u64) {
         if let Some(statement) = &mut self.statement {
-            self.delivered = statement.go_back(delivered, &self.params);
+            self.delivered = statement.rewind(delivered, &self.params);
         }
     }
 
     /// Fetches the current row again.
-    fn same(&mut self, session: &Session, sink: Sink<'_>) -> PgResult<u64> {
-        if self.at == 0 || self.count.is_some_and(|count| self.at > count) {
+    fn refetch_current(&mut self, session: &Session, sink: Sink<'_>) -> PgResult<u64> {
+        if self.position == 0 || self.count.is_some_and(|count| self.position > count) {
             return Ok(0);
         }
         self.check_backward()?;
-        self.pass(session, self.at, self.at, sink)
+        self.emit_rows(session, self.position, self.position, sink)
     }
 
     fn forward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
-        let last = self.at.saturating_add(count);
-        let passed = self.pass(session, self.at + 1, last, sink)?;
-        self.at = if passed == count { last } else { self.after_last() };
+        let last = self.position.saturating_add(count);
+        let passed = self.emit_rows(session, self.position + 1, last, sink)?;
+        self.position = if passed == count { last } else { self.after_last() };
         Ok(passed)
     }
 
     /// Moves backward without reading any rows, and returns the number of rows skipped.
     fn step_back(&mut self, count: u64) -> PgResult<u64> {
         self.check_backward()?;
-        let passed = count.min(self.at.saturating_sub(1));
-        self.at = self.at.saturating_sub(count);
+        let passed = count.min(self.position.saturating_sub(1));
+        self.position = self.position.saturating_sub(count);
         Ok(passed)
     }
 
     fn backward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
-        let high = self.at.saturating_sub(1);
+        let high = self.position.saturating_sub(1);
         let low = high + 1 - self.step_back(count)?;
         if low > high {
             return Ok(0);
         }
-        if self.rows.has(low) && self.rows.has(high) {
-            return pass_backward(session, &mut self.rows, low..=high, sink);
+        if self.rows.contains(low) && self.rows.contains(high) {
+            return emit_rows_backward(session, &mut self.rows, low..=high, sink);
         }
-        let mut read = StoreWriter::new(session.tx().work());
-        let count = self.pass(session, low, high, &mut |row, _| read.push(row.iter().cloned()))?;
-        pass_backward(session, &mut KeptRows::of(read.store), 1..=count, sink).map(|_| high - low + 1)
+        let mut read = StoreWriter::new(session.tx().work_limits());
+        let count = self.emit_rows(session, low, high, &mut |row, _| read.push(row.iter().cloned()))?;
+        emit_rows_backward(session, &mut CursorRowStore::from_store(read.store), 1..=count, sink)
+            .map(|_| high - low + 1)
     }
 
     /// Moves to the given row, and sends it to `sink` if it exists.
-    fn to(&mut self, session: &Session, row: u64, sink: Sink<'_>) -> PgResult<u64> {
-        if row <= self.at && self.at > 0 {
+    fn fetch_absolute(&mut self, session: &Session, row: u64, sink: Sink<'_>) -> PgResult<u64> {
+        if row <= self.position && self.position > 0 {
             self.check_backward()?;
         }
         if row == 0 {
-            self.at = 0;
+            self.position = 0;
             return Ok(0);
         }
-        let passed = self.pass(session, row, row, sink)?;
-        self.at = if passed == 1 { row } else { self.after_last() };
+        let passed = self.emit_rows(session, row, row, sink)?;
+        self.position = if passed == 1 { row } else { self.after_last() };
         Ok(passed)
     }
 
     fn after_last(&self) -> u64 {
-        self.count.map_or(self.at, |count| count + 1)
+        self.count.map_or(self.position, |count| count + 1)
     }
 
     fn count_all(&mut self, session: &Session) -> PgResult<u64> {
         if self.count.is_none() {
-            self.pass(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()))?;
+            self.emit_rows(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()))?;
         }
         self.count.ok_or_else(|| PgError::internal("a cursor has an end"))
     }
 
     /// Sends those of the rows from `first` to `last` that exist to `sink`, and returns how many were sent.
-    fn pass(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
+    fn emit_rows(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
         self.run_utility(session)?;
         let scope = match &self.snapshot {
             Some(snapshot) => StatementScope::new(session.tx(), snapshot.clone())?,
             None => StatementScope::current(session.tx())?,
         };
         let env = scope.env();
-        if self.scroll == Scroll::Again && self.statement.is_some() && self.delivered >= first {
-            self.go_back(first - 1);
+        if self.scroll == Scroll::Rescan && self.statement.is_some() && self.delivered >= first {
+            self.rewind(first - 1);
         }
         let (mut passed, mut next) = (0, first);
         while next <= last {
-            if self.rows.has(next) {
+            if self.rows.contains(next) {
                 session.check_for_interrupts()?;
                 sink(self.rows.values(next)?, &env)?;
-            } else if self.scroll != Scroll::Kept && self.count.is_none() && next == self.delivered + 1 {
+            } else if self.scroll != Scroll::Materialize && self.count.is_none() && next == self.delivered + 1
+            {
                 return Ok(passed + self.stream(&scope, &env, last - self.delivered, sink)?);
             } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, next)? {
                 break;
@@ -529,7 +544,7 @@ impl Cursor {
     /// Runs the statement until it has returned row number `row`. Returns false if it ends first.
     fn step_to(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
         let Some(statement) = &mut self.statement else { return Ok(false) };
-        let work = (self.scroll == Scroll::Kept).then(|| scope.tx.work());
+        let work = (self.scroll == Scroll::Materialize).then(|| scope.tx.work_limits());
         while self.delivered < row {
             if !statement.next_row(scope)? {
                 self.count = Some(self.delivered);
@@ -544,22 +559,22 @@ impl Cursor {
     }
 
     /// Reads and stores all rows that may be fetched later, so that the cursor no longer needs its transaction.
-    fn keep_all(&mut self, session: &Session) -> PgResult<()> {
+    fn materialize_all(&mut self, session: &Session) -> PgResult<()> {
         if self.failed {
             // A failed cursor has no statement left, and its rows will never be fetched.
             self.snapshot = None;
             return Ok(());
         }
         match self.scroll {
-            Scroll::Kept => {}
+            Scroll::Materialize => {}
             // A utility statement has no `statement`, and stores all of its rows when it runs.
             Scroll::Never if self.statement.is_none() => {}
-            Scroll::Never => self.rows = KeptRows::after(self.delivered),
-            Scroll::Again => self.go_back(0),
+            Scroll::Never => self.rows = CursorRowStore::starting_after(self.delivered),
+            Scroll::Rescan => self.rewind(0),
         }
-        let scroll = std::mem::replace(&mut self.scroll, Scroll::Kept);
+        let scroll = std::mem::replace(&mut self.scroll, Scroll::Materialize);
         self.count.take_if(|_| self.statement.is_some());
-        let read = self.pass(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()));
+        let read = self.emit_rows(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()));
         self.scroll = scroll;
         read?;
         self.statement.take().into_iter().for_each(RunningStatement::close);
@@ -568,7 +583,7 @@ impl Cursor {
     }
 }
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_cursor": cursors;
 };
 
@@ -583,7 +598,7 @@ const COLUMNS: [(&str, Oid); 6] = [
 
 fn cursors(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
-    let cursors = Session::of(env.tx).cursors.borrow();
+    let cursors = Session::from_tx(env.tx).cursors.borrow();
     let rows = cursors.iter().map(|(name, cursor)| {
         let fields = vec![
             Datum::text(name.as_str()),

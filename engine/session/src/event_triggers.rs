@@ -1,12 +1,12 @@
 //! Runs utility statements, firing event triggers before and after them.
 
 use crate::session::Session;
-use crate::utility::defines_nothing;
-use redoubt_commands::ddl::event_trigger::{Watch, on_login};
+use crate::utility::is_non_ddl;
+use redoubt_commands::ddl::event_trigger::{EventTriggerScope, on_login};
 use redoubt_error::PgResult;
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::client::Client;
-use redoubt_statement::run::Bound;
+use redoubt_statement::run::BoundParams;
 
 impl Session {
     /// Fires the database's login triggers for a new client, in a separate transaction.
@@ -18,11 +18,11 @@ impl Session {
             return Ok(());
         }
         self.begin_message();
-        let result = self.lifeline().attend(|| on_login(self.tx()).and_then(|()| self.commit()));
+        let result = self.handle().run_in_session(|| on_login(self.tx()).and_then(|()| self.commit()));
         if result.is_err() {
             self.abort();
         }
-        self.report_waiting();
+        self.report_idle();
         result.map(drop)
     }
 
@@ -31,39 +31,39 @@ impl Session {
         &self,
         utility: &UtilityStatement,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.check_utility_read_only(utility)?;
-        if let Some(action) = lasting_action(utility) {
+        if let Some(action) = session_state_action(utility) {
             self.tx().check_not_restricted(action)?;
         }
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
-        let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpace::begin);
-        let is_watched = !defines_nothing(utility) || matches!(utility, UtilityStatement::Reindex { .. });
-        let watch = if is_watched { Watch::begin(self.tx(), utility)? } else { None };
-        let result = self.carry_out(utility, text, bound, client);
+        let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpaceGuard::begin);
+        let is_watched = !is_non_ddl(utility) || matches!(utility, UtilityStatement::Reindex { .. });
+        let watch = if is_watched { EventTriggerScope::begin(self.tx(), utility)? } else { None };
+        let result = self.dispatch_utility(utility, text, bound, client);
         if freeing.is_some() && result.is_ok() {
-            self.freeing_xid.set(self.facts.backend.top_xid());
+            self.space_freeing_xid.set(self.info.backend.top_xid());
         }
-        Watch::end(watch, self.tx(), utility, result)
+        EventTriggerScope::end(watch, self.tx(), utility, result)
     }
 
     /// Runs a utility statement that commits internally, with its event triggers.
-    pub(crate) fn run_in_steps(
+    pub(crate) fn run_multi_transaction_utility(
         &mut self,
         utility: &UtilityStatement,
         run: impl FnOnce(&mut Session) -> PgResult<()>,
     ) -> PgResult<String> {
-        let watch = Watch::begin(self.tx(), utility)?;
+        let watch = EventTriggerScope::begin(self.tx(), utility)?;
         let result = run(self);
-        Watch::end(watch, self.tx(), utility, result).map(|()| utility.tag())
+        EventTriggerScope::end(watch, self.tx(), utility, result).map(|()| utility.tag())
     }
 }
 
 /// For a statement that changes session state visible to later statements, returns its description for the error raised
 /// in a security-restricted operation.
-fn lasting_action(utility: &UtilityStatement) -> Option<&'static str> {
+fn session_state_action(utility: &UtilityStatement) -> Option<&'static str> {
     Some(match utility {
         UtilityStatement::Prepare { .. } => "execute PREPARE",
         UtilityStatement::Deallocate { .. } => "execute DEALLOCATE",

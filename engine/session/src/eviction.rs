@@ -38,11 +38,11 @@ impl Session {
     /// Evicts the session's caches if the server has requested it. No statement may be running, but a transaction may
     /// be open.
     #[inline]
-    pub fn evict_caches_if_asked(&mut self) {
-        self.registration.lifeline.memory().evict_if_asked(|| {
+    pub fn evict_caches_if_requested(&mut self) {
+        self.registration.handle.memory().evict_if_requested(|| {
             self.evict_prepared();
-            self.unnamed.take();
-            self.frames.take();
+            self.unnamed_statement_cache.take();
+            self.transaction_statement_cache.take();
             self.routines.evict_plans();
             self.state.evict_caches();
         });
@@ -74,26 +74,26 @@ impl Prepared {
     pub(crate) fn rebuild_plan(&self, scope: &StatementScope<'_>) -> PgResult<()> {
         self.has_evicted_plan.store(false, Ordering::Relaxed);
         let evicted = self.evicted_plan.lock().take();
-        let analysis = self.analysis.as_ref().filter(|analysis| analysis.is_good(scope));
+        let analysis = self.analysis.as_ref().filter(|analysis| analysis.is_valid(scope));
         let (Some(evicted), Some(analysis)) = (evicted, analysis) else { return Ok(()) };
         let params = Params::fixed(self.param_types.to_vec());
-        scope.tx.note_statement_text(&self.text, self.range.as_ref().map_or(0, |range| range.start));
+        scope.tx.record_statement_text(&self.text, self.range.as_ref().map_or(0, |range| range.start));
         let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
-        *self.planned.lock() =
+        *self.cached_plan.lock() =
             cached.filter(|cached| self.has_columns(&cached.planned.columns)).map(Box::new);
         Ok(())
     }
 
     /// Drops everything that can be rebuilt.
     pub(crate) fn evict(&mut self) {
-        if let Some(cached) = self.planned.get_mut().take_if(|cached| cached.is_evictable()) {
+        if let Some(cached) = self.cached_plan.get_mut().take_if(|cached| cached.is_evictable()) {
             *self.evicted_plan.get_mut() = Some(cached.evict());
             *self.has_evicted_plan.get_mut() = true;
         }
         if let Some(analysis) = &mut self.analysis {
             analysis.evict();
         }
-        *self.formatted.get_mut() = None;
+        *self.formatted_columns.get_mut() = None;
         if self.dml.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {
             TEXTS.intern(&mut self.text);
             COLUMNS.intern(&mut self.columns);

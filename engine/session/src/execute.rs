@@ -7,13 +7,13 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult};
 use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
 use redoubt_statement::audit::AuditedPlan;
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::Client;
-use redoubt_statement::definitions::TableDefinitions;
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::run::tag;
 use redoubt_statement::running::{ALL_ROWS, changes_rows};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::table_definitions::TableDefinitions;
 use redoubt_version::Leniency;
 
 impl Session {
@@ -45,21 +45,21 @@ impl Session {
     ) -> PgResult<()> {
         let mut portal = self.portals.take(name);
         let (text, for_log) = match &mut portal {
-            Some(portal) => (portal.prepared.text.clone(), portal.for_log.take()),
-            None => match self.of_cursor(name, |cursor| cursor.text.clone()) {
+            Some(portal) => (portal.prepared.text.clone(), portal.log_info.take()),
+            None => match self.read_portal_cursor(name, |cursor| cursor.text.clone()) {
                 Ok(text) => (text, Some((format!("fetch from {name}"), None))),
-                Err(error) => return self.settle_extended(Err(error), "", client),
+                Err(error) => return self.finish_extended_command(Err(error), "", client),
             },
         };
         if !is_reported {
             self.report_running(&text);
         }
         let (limit, had_failed) = (if limit == 0 { ALL_ROWS } else { limit }, self.is_failed());
-        let result = self.logged(&text, for_log.as_ref(), |session| {
+        let result = self.run_with_logging(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
             session.before_other_statement()?;
             match portal.as_deref_mut() {
-                Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
+                Some(Portal { held_rows: Some(held), .. }) => held.send(session, limit, client),
                 Some(portal) if !may_run(portal) => {
                     session.block.check_not_failed().and_then(|()| Err(cannot_be_run(name)))
                 }
@@ -74,19 +74,19 @@ impl Session {
             if result.is_err() && !had_failed {
                 portal.fail();
             }
-            if self.txn.get().is_some() && (result.is_err() || !self.has_ended_itself(&portal)) {
+            if self.txn.get().is_some() && (result.is_err() || !self.ended_own_transaction(&portal)) {
                 portal.level = portal.level.min(self.block.depth());
                 self.portals.insert(name, portal);
             } else {
                 portal.close();
             }
         }
-        self.settle_extended(result, &text, client)
+        self.finish_extended_command(result, &text, client)
     }
 
     /// Whether a portal's own statement has ended the transaction or subtransaction that the portal belongs to.
     #[inline]
-    fn has_ended_itself(&self, portal: &Portal) -> bool {
+    fn ended_own_transaction(&self, portal: &Portal) -> bool {
         let Some(StatementKind::Utility(utility)) = portal.prepared.utility.as_ref().map(|own| &own.kind)
         else {
             return false;
@@ -114,10 +114,13 @@ impl Session {
         };
         let began = self.begin_counting();
         let text = &*portal.prepared.text;
-        self.tx().note_statement_text(text, statement.text_range.start);
+        self.tx().record_statement_text(text, statement.text_range.start);
         let is_limited = limit != ALL_ROWS && self.columns_of(&portal.prepared)?.is_some();
-        let mut captured =
-            if is_limited { Captured::keeping_rows(self.tx().work()) } else { Captured::default() };
+        let mut captured = if is_limited {
+            CapturedOutput::storing_rows(self.tx().work_limits())
+        } else {
+            CapturedOutput::default()
+        };
         self.portal_formats = Some(portal.formats.clone());
         let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
         self.block.take_needs_commit();
@@ -130,13 +133,13 @@ impl Session {
         if self.block.take_needs_commit() {
             self.finish_implicit()?;
         } else if !matches!(**utility, UtilityStatement::Transaction(_))
-            && self.tx().refuses(Leniency::UtilitiesInPipeline)
+            && self.tx().rejects(Leniency::UtilitiesInPipeline)
         {
             self.block.begin_pipeline();
         }
         portal.state = PortalState::Finished;
         if is_limited {
-            return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
+            return portal.held_rows.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
         }
         self.complete(&tag, client);
         Ok(())
@@ -151,17 +154,17 @@ impl Session {
         let limit = if portal.prepared.returns_rows() { limit } else { ALL_ROWS };
         let scope = match (portal.state, portal.snapshot.take()) {
             (PortalState::Bound, Some(bound_under)) if portal.definitions.is_none() => {
-                StatementScope::renewed(self.tx(), bound_under)?
+                StatementScope::reusing_snapshot(self.tx(), bound_under)?
             }
             (PortalState::Bound, bound_under) => self.scope_after_other_statements(portal, bound_under)?,
             (PortalState::Suspended, Some(snapshot)) => StatementScope::new(self.tx(), snapshot)?,
             _ => {
-                let planned = portal.planned.as_ref().ok_or_else(not_planned)?;
+                let planned = portal.planned.as_ref().ok_or_else(missing_plan_error)?;
                 self.complete(&tag(&planned.plan, 0), client);
                 return Ok(());
             }
         };
-        let plan = &portal.planned.as_ref().ok_or_else(not_planned)?.plan;
+        let plan = &portal.planned.as_ref().ok_or_else(missing_plan_error)?.plan;
         self.report_plan(plan);
         self.count_plan(plan);
         let mut audit = AuditedPlan::default();
@@ -172,7 +175,7 @@ impl Session {
             audit = self.tx().audit_plan(plan, Some(text), portal.bound())?;
         }
         let statement =
-            portal.statement.get_or_insert_with(|| scope.start(plan, &portal.params, Owner::Client));
+            portal.statement.get_or_insert_with(|| scope.start(plan, &portal.params, StatementOwner::Client));
         if is_first {
             statement.begin_auto_explain(self.tx());
         }
@@ -209,7 +212,7 @@ impl Session {
     ) -> PgResult<StatementScope<'_>> {
         let tx = self.tx();
         let (old, definitions) =
-            portal.planned.as_ref().zip(portal.definitions.take()).ok_or_else(not_planned)?;
+            portal.planned.as_ref().zip(portal.definitions.take()).ok_or_else(missing_plan_error)?;
         let new = definitions.replace_if_outdated(tx, &old.plan, || {
             self.plan_to_bind(&mut StatementScope::current(tx)?, &portal.prepared, &portal.params)
         })?;
@@ -238,24 +241,24 @@ impl Session {
         if self.portals.is_empty() || self.is_failed() {
             return Ok(());
         }
-        self.portals.visit(|portal| self.set_aside(portal))
+        self.portals.visit(|portal| self.save_portal_state(portal))
     }
 
-    fn set_aside(&self, portal: &mut Portal) -> PgResult<()> {
+    fn save_portal_state(&self, portal: &mut Portal) -> PgResult<()> {
         let (tx, Some(planned)) = (self.tx(), &portal.planned) else { return Ok(()) };
         if portal.state == PortalState::Bound && portal.definitions.is_none() {
-            portal.definitions = Some(TableDefinitions::of(tx, &planned.plan)?);
+            portal.definitions = Some(TableDefinitions::capture(tx, &planned.plan)?);
             // Bind may have waited for locks after it took its snapshot.
             portal.snapshot = match changes_rows(&planned.plan) {
                 true => None,
-                false => Some(tx.before_snapshot().statement_snapshot()?),
+                false => Some(tx.txn_for_snapshot().statement_snapshot()?),
             };
         }
         let is_idle =
             matches!(portal.state, PortalState::Bound | PortalState::Finished) && portal.statement.is_none();
-        if is_idle && !changes_rows(&planned.plan) && tx.refuses(Leniency::DdlUnderIdlePortal) {
+        if is_idle && !changes_rows(&planned.plan) && tx.rejects(Leniency::DdlUnderIdlePortal) {
             let statement =
-                portal.statement.insert(tx.start_new(&planned.plan, &portal.params, Owner::Client));
+                portal.statement.insert(tx.start_new(&planned.plan, &portal.params, StatementOwner::Client));
             statement.move_to_subtransaction(portal.level);
         }
         Ok(())
@@ -272,6 +275,6 @@ fn may_run(portal: &Portal) -> bool {
     }
 }
 
-fn not_planned() -> PgError {
+fn missing_plan_error() -> PgError {
     PgError::internal("a portal has no plan for its statement")
 }

@@ -15,8 +15,8 @@ use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
@@ -25,7 +25,7 @@ use std::time::Instant;
 
 /// The validated options of EXPLAIN.
 struct Options {
-    shown: ExplainOptions,
+    display: ExplainOptions,
     analyze: bool,
     settings: bool,
     generic: bool,
@@ -39,12 +39,12 @@ impl Session {
         &self,
         statement: &Explain,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let mut options = options(&statement.options)?;
         self.tx().ensure_transaction()?;
-        let (started, used) = (Instant::now(), Usage::so_far());
+        let (started, used) = (Instant::now(), Usage::thread_totals());
         let mut creates = None;
         if let StatementKind::Utility(utility) = &statement.statement.kind
             && let UtilityStatement::CreateTableAs(create) = &**utility
@@ -52,16 +52,17 @@ impl Session {
             if options.analyze {
                 self.check_utility_read_only(utility)?;
             }
-            if ddl::relation_is_there(self.tx(), create)? {
+            if ddl::skip_if_exists(self.tx(), create)? {
                 return Ok(());
             }
             creates = Some(create);
         }
         let plan = || self.explained_plan(&statement.statement.kind, bound, options.generic);
-        let (mut planned, params) = if options.analyze { plan()? } else { self.tx().only_planning(plan)? };
-        let memory = options.memory.then(|| PlanningMemory::of(&planned.plan));
+        let (mut planned, params) =
+            if options.analyze { plan()? } else { self.tx().plan_without_running(plan)? };
+        let memory = options.memory.then(|| PlanningMemory::measure(&planned.plan));
         let planning_ms = milliseconds(started);
-        let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
+        let planning_usage = redoubt_exec::explain_usage(Usage::thread_totals() - used);
         // CREATE TABLE AS audits its own plan when it fills the new relation.
         let is_audited = creates.is_none() || !options.analyze;
         let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
@@ -76,7 +77,7 @@ impl Session {
         let measured = match creates {
             _ if !options.analyze => None,
             Some(create) => {
-                Some(self.measure_creation(create, bound, (&mut planned, params), options.shown.timing)?)
+                Some(self.measure_creation(create, bound, (&mut planned, params), options.display.timing)?)
             }
             None => Some(self.measure(&planned, &params, &mut options)?),
         };
@@ -93,16 +94,16 @@ impl Session {
             measured: measured.as_ref(),
             removed: &removed,
             planning_ms: Some(planning_ms),
-            planning,
+            planning_usage,
             memory,
             serialization: options.serialization,
             settings: &settings,
             query_text: None,
-            query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.shown.verbose),
+            query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.display.verbose),
         };
         // Every output format is already rendered as text.
         let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];
-        for line in explain(&planned.plan, &options.shown, &report, &context)? {
+        for line in explain(&planned.plan, &options.display, &report, &context)? {
             client.data_row(&columns, &[Datum::text(line)], &env)?;
         }
         Ok(())
@@ -112,9 +113,9 @@ impl Session {
     fn explained_plan(
         &self,
         statement: &StatementKind,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         generic: bool,
-    ) -> PgResult<(Planned, Vec<Datum>)> {
+    ) -> PgResult<(PlannedStatement, Vec<Datum>)> {
         let params = if generic { Params::variable(bound.types.to_vec()) } else { bound.params() };
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
@@ -150,18 +151,18 @@ impl Session {
     fn measure_creation(
         &self,
         create: &CreateTableAs,
-        bound: Bound<'_>,
-        (planned, params): (&mut Planned, Vec<Datum>),
+        bound: BoundParams<'_>,
+        (planned, params): (&mut PlannedStatement, Vec<Datum>),
         timing: bool,
     ) -> PgResult<Measurements> {
-        let (started, mut explained) = (Instant::now(), ddl::Explained { timing, measured: None });
+        let (started, mut explained) = (Instant::now(), ddl::ExplainCapture { timing, measured: None });
         ddl::create_table_as(self.tx(), create, bound, Some(&mut explained), |_| {
             Ok((planned.clone(), params.clone()))
         })?;
         self.tx().txn().advance_command()?;
         let (plan, measured) = explained.measured.unwrap_or_else(|| {
             // With WITH NO DATA, no plan was executed.
-            let mut unused = self.tx().start_measured(&planned.plan, &params, Owner::Inner, timing);
+            let mut unused = self.tx().start_measured(&planned.plan, &params, StatementOwner::Nested, timing);
             let measured = unused.measurements();
             unused.abort();
             (planned.plan.clone(), measured)
@@ -171,16 +172,21 @@ impl Session {
     }
 
     /// Executes and measures the plan, discarding its rows.
-    fn measure(&self, planned: &Planned, params: &[Datum], options: &mut Options) -> PgResult<Measurements> {
+    fn measure(
+        &self,
+        planned: &PlannedStatement,
+        params: &[Datum],
+        options: &mut Options,
+    ) -> PgResult<Measurements> {
         let scope = StatementScope::current(self.tx())?;
         let mut statement =
-            self.tx().start_measured(&planned.plan, params, Owner::Client, options.shown.timing);
+            self.tx().start_measured(&planned.plan, params, StatementOwner::Client, options.display.timing);
         let started = Instant::now();
         if let Some(output) = &mut options.serialization {
             let (env, mut bytes, mut used) = (scope.env(), Vec::new(), Usage::default());
             let write = if output.is_binary { io::send } else { io::output };
             while statement.next_row(&scope)? {
-                let (started, before) = (options.shown.timing.then(Instant::now), Usage::so_far());
+                let (started, before) = (options.display.timing.then(Instant::now), Usage::thread_totals());
                 bytes.clear();
                 for (value, column) in
                     statement.row().iter().zip(&*planned.columns).filter(|(value, _)| !value.is_null())
@@ -189,10 +195,10 @@ impl Session {
                 }
                 // A DataRow message also contains the number of values and the length of each.
                 output.bytes += (2 + 4 * planned.columns.len() + bytes.len()) as u64;
-                output.spent_ms += started.map_or(0.0, milliseconds);
-                used += Usage::so_far() - before;
+                output.elapsed_ms += started.map_or(0.0, milliseconds);
+                used += Usage::thread_totals() - before;
             }
-            output.usage = redoubt_exec::shown_usage(used);
+            output.usage = redoubt_exec::explain_usage(used);
         } else {
             statement.will_fetch_all();
             statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
@@ -204,7 +210,7 @@ impl Session {
 }
 
 /// Whether EXPLAIN executes the statement (ANALYZE).
-pub(crate) fn runs(statement: &Explain) -> bool {
+pub(crate) fn is_analyze(statement: &Explain) -> bool {
     options(&statement.options).is_ok_and(|options| options.analyze)
 }
 
@@ -219,7 +225,7 @@ fn milliseconds(since: Instant) -> f64 {
 
 /// Returns the single result column of EXPLAIN.
 pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
-    let type_oid = match options(&statement.options).map(|options| options.shown.format) {
+    let type_oid = match options(&statement.options).map(|options| options.display.format) {
         Ok(ExplainFormat::Json) => types::JSON,
         Ok(ExplainFormat::Xml) => types::XML,
         _ => types::TEXT,
@@ -236,15 +242,15 @@ pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
 }
 
 fn options(elements: &[DefElem]) -> PgResult<Options> {
-    let mut shown = ExplainOptions::default();
+    let mut display = ExplainOptions::default();
     let (mut analyze, mut settings, mut wal) = (false, false, false);
     let (mut timing, mut summary, mut buffers) = (None, None, None);
     let (mut generic, mut memory, mut serialization) = (false, false, None);
     for element in elements {
         match element.name.as_str() {
             "analyze" => analyze = option_boolean(element)?,
-            "verbose" => shown.verbose = option_boolean(element)?,
-            "costs" => shown.costs = option_boolean(element)?,
+            "verbose" => display.verbose = option_boolean(element)?,
+            "costs" => display.costs = option_boolean(element)?,
             "buffers" => buffers = Some(option_boolean(element)?),
             "generic_plan" if Behavior::ExplainGenericPlan.is_on() => generic = option_boolean(element)?,
             "memory" if Behavior::ExplainMemory.is_on() => memory = option_boolean(element)?,
@@ -260,7 +266,7 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
             "settings" => settings = option_boolean(element)?,
             "timing" => timing = Some(option_boolean(element)?),
             "summary" => summary = Some(option_boolean(element)?),
-            "format" => shown.format = format(element)?,
+            "format" => display.format = format(element)?,
             other => {
                 let message = format!("unrecognized EXPLAIN option \"{other}\"");
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)));
@@ -284,10 +290,10 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
         let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    (shown.wal, shown.buffers) = (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_on()));
-    shown.timing = timing.unwrap_or(analyze);
-    shown.summary = summary.unwrap_or(analyze);
-    Ok(Options { shown, analyze, settings, generic, memory, serialization })
+    (display.wal, display.buffers) = (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_on()));
+    display.timing = timing.unwrap_or(analyze);
+    display.summary = summary.unwrap_or(analyze);
+    Ok(Options { display, analyze, settings, generic, memory, serialization })
 }
 
 fn format(element: &DefElem) -> PgResult<ExplainFormat> {

@@ -8,11 +8,11 @@ use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
-use redoubt_statement::analyzed::KeptAnalysis;
 use redoubt_statement::block::State;
+use redoubt_statement::cached_analysis::CachedAnalysis;
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::plan_cache::{CachedPlan, EvictedPlan};
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::running::changes_rows;
 use redoubt_statement::scope::StatementScope;
 use std::ops::Range;
@@ -29,9 +29,9 @@ pub(crate) struct Prepared {
     /// The statement, if it is plannable.
     pub(crate) dml: Option<SyntaxTree>,
     /// The parameter types that the client declared. 0 means that the type is to be inferred.
-    pub(crate) declared: Vec<Oid>,
+    pub(crate) declared_types: Vec<Oid>,
     /// The cached plan, with the conditions under which it stays valid.
-    pub(crate) planned: parking_lot::Mutex<Option<Box<CachedPlan>>>,
+    pub(crate) cached_plan: parking_lot::Mutex<Option<Box<CachedPlan>>>,
     pub(crate) evicted_plan: parking_lot::Mutex<Option<EvictedPlan>>,
     /// Whether `evicted_plan` is set. It lets Bind skip taking that lock.
     pub(crate) has_evicted_plan: AtomicBool,
@@ -39,12 +39,12 @@ pub(crate) struct Prepared {
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The result columns in the formats requested by the latest Bind.
-    pub(crate) formatted: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
+    pub(crate) formatted_columns: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
     /// When the statement was prepared, in microseconds since 2000-01-01 UTC.
     pub(crate) prepared_us: i64,
     /// The cached result of analysis. `None` for the unnamed statement, which is usually parsed again for each
     /// execution.
-    pub(crate) analysis: Option<KeptAnalysis>,
+    pub(crate) analysis: Option<CachedAnalysis>,
     /// Whether the statement was created by PREPARE rather than by a Parse message.
     pub(crate) from_sql: bool,
     /// How many times the cached generic plan has been used.
@@ -63,26 +63,26 @@ impl Prepared {
             range: statement.as_ref().map(|statement| statement.text_range.clone()),
             utility: statement.filter(|_| dml.is_none()).map(Box::new),
             dml: dml.map(|dml| SyntaxTree::new(dml, is_in_text)),
-            declared: Vec::new(),
-            planned: parking_lot::Mutex::default(),
+            declared_types: Vec::new(),
+            cached_plan: parking_lot::Mutex::default(),
             evicted_plan: parking_lot::Mutex::default(),
             has_evicted_plan: false.into(),
             param_types: Arc::from([]),
             columns: Arc::from([]),
-            formatted: parking_lot::Mutex::default(),
+            formatted_columns: parking_lot::Mutex::default(),
             prepared_us: 0,
-            analysis: (!name.is_empty()).then(KeptAnalysis::default),
+            analysis: (!name.is_empty()).then(CachedAnalysis::default),
             from_sql: false,
             generic_plans: 0.into(),
             custom_plans: 0.into(),
         }
     }
 
-    fn columns_in(&self, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
+    fn columns_with_formats(&self, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
         if formats.is_empty() {
             return Ok(self.columns.clone());
         }
-        match &mut *self.formatted.lock() {
+        match &mut *self.formatted_columns.lock() {
             Some(last) if have_formats(last, formats) => Ok(last.clone()),
             other => Ok(other.insert(with_formats(&self.columns, formats)?).clone()),
         }
@@ -109,7 +109,7 @@ impl Session {
         self.begin_message();
         let text = &*match self.standard_text(text) {
             Ok(text) => text,
-            Err(error) => return self.settle_extended(Err(error), text, client),
+            Err(error) => return self.finish_extended_command(Err(error), text, client),
         };
         self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| self.prepare(name, text, types));
@@ -121,15 +121,15 @@ impl Session {
         } else if name.is_empty() {
             self.prepared.get_mut().remove(name);
         }
-        self.settle_extended(result, text, client)
+        self.finish_extended_command(result, text, client)
     }
 
     fn prepare(&mut self, name: &str, text: &str, types: &[Oid]) -> PgResult<()> {
         self.before_other_statement()?;
-        if name.is_empty() && self.prepare_as_before(text, types)? {
+        if name.is_empty() && self.reuse_unnamed_statement(text, types)? {
             return Ok(());
         }
-        self.facts.shared.measures.parsing();
+        self.info.shared.metrics.count_parse();
         let mut statements = redoubt_sql::parse(text)?;
         if statements.len() > 1 {
             let message = "cannot insert multiple commands into a prepared statement";
@@ -139,14 +139,14 @@ impl Session {
         statement
             .iter()
             .flat_map(|statement| &statement.notices)
-            .for_each(|notice| self.notice_in(notice, text));
+            .for_each(|notice| self.notice_for_statement(notice, text));
         let has_notices = statement.as_ref().is_some_and(|statement| !statement.notices.is_empty());
-        self.keep_prepared(name, text, statement, types, false)?;
+        self.store_prepared(name, text, statement, types, false)?;
         if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {
             let prepared = self.find_prepared(name)?;
             // Without a plan, there is no way to detect that the parameter types are out of date.
             if prepared.dml.is_some() || prepared.param_types.is_empty() {
-                self.unnamed.borrow_mut().insert(text.to_string(), prepared);
+                self.unnamed_statement_cache.borrow_mut().insert(text.to_string(), prepared);
             }
         }
         Ok(())
@@ -155,17 +155,17 @@ impl Session {
     /// Reuses the unnamed statement that was last prepared from the same text. Drivers that do not name their
     /// statements send the text every time. Returns `false` if it cannot be reused, because the types differ or the
     /// plan is no longer valid.
-    fn prepare_as_before(&self, text: &str, types: &[Oid]) -> PgResult<bool> {
-        let known = self.unnamed.borrow_mut().get_mut(text).cloned();
-        let Some(known) = known.filter(|known| known.declared == types) else { return Ok(false) };
+    fn reuse_unnamed_statement(&self, text: &str, types: &[Oid]) -> PgResult<bool> {
+        let known = self.unnamed_statement_cache.borrow_mut().get_mut(text).cloned();
+        let Some(known) = known.filter(|known| known.declared_types == types) else { return Ok(false) };
         if known.dml.is_some() {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
-            let is_good = match &*known.planned.lock() {
-                Some(cached) if cached.planned.dated_us.is_some() => false,
+            let is_good = match &*known.cached_plan.lock() {
+                Some(cached) if cached.planned.evaluated_at_us.is_some() => false,
                 // Bind locks the partitions that its parameter values select.
                 Some(cached) if cached.planned.reads_many_partitions() => {
-                    cached.is_good(&StatementScope::current(self.tx())?)
+                    cached.is_valid(&StatementScope::current(self.tx())?)
                 }
                 Some(cached) => self.tx().reuse(cached)?.is_some(),
                 None => false,
@@ -182,7 +182,7 @@ impl Session {
     ///
     /// # Errors
     /// Fails with `42P05` if the name is already in use, or if the statement is invalid.
-    pub(crate) fn keep_prepared(
+    pub(crate) fn store_prepared(
         &self,
         name: &str,
         text: &str,
@@ -197,19 +197,19 @@ impl Session {
         // For a PREPARE inside a routine, `text` may differ from the text that was parsed.
         let is_in_text = self.state.call_depth.get() == 0;
         let mut prepared = Prepared {
-            declared: types.to_vec(),
-            prepared_us: self.facts.statement_timestamp_us,
+            declared_types: types.to_vec(),
+            prepared_us: self.info.statement_timestamp_us,
             from_sql,
             ..Prepared::new(name, text, statement, is_in_text)
         };
         if prepared.dml.is_some() {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
-            let params = Params::variable(prepared.declared.clone());
+            let params = Params::variable(prepared.declared_types.clone());
             (prepared.param_types, prepared.columns) =
-                match self.tx().plan_to_keep(|| self.plan_prepared(&prepared, &params, &[])) {
+                match self.tx().plan_for_cache(|| self.plan_prepared(&prepared, &params, &[])) {
                     Ok((planned, cached)) => {
-                        prepared.planned = parking_lot::Mutex::new(cached.map(Box::new));
+                        prepared.cached_plan = parking_lot::Mutex::new(cached.map(Box::new));
                         (planned.param_types, planned.columns)
                     }
                     // These errors belong at execution time, not at prepare time.
@@ -224,7 +224,7 @@ impl Session {
                         ]
                         .contains(&error.code()) =>
                     {
-                        self.describe_unplanned(prepared.syntax_tree()?, params.only_described())?
+                        self.describe_unplanned(prepared.syntax_tree()?, params.describe_only())?
                     }
                     Err(error) => return Err(error),
                 };
@@ -243,28 +243,28 @@ impl Session {
     ///
     /// # Errors
     /// Fails with `0A000` if the result columns differ from those described to the client.
-    pub(crate) fn planned_again<'s>(
+    pub(crate) fn revalidate_or_replan<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
         prepared: &Prepared,
-    ) -> PgResult<Planned> {
-        if let Some(cached) = &*prepared.planned.lock()
+    ) -> PgResult<PlannedStatement> {
+        if let Some(cached) = &*prepared.cached_plan.lock()
             && self.tx().revalidate_in(cached, scope, || StatementScope::current(self.tx()))?
         {
             return Ok(cached.planned.clone());
         }
         // When the text is parsed again, its parameters may get different types.
-        self.unnamed.borrow_mut().forget(&prepared.text);
+        self.unnamed_statement_cache.borrow_mut().remove(&prepared.text);
         let params = Params::fixed(prepared.param_types.to_vec());
-        let (planned, cached) = self.tx().plan_to_keep(|| self.plan_prepared(prepared, &params, &[]))?;
+        let (planned, cached) = self.tx().plan_for_cache(|| self.plan_prepared(prepared, &params, &[]))?;
         prepared.check_columns(&planned)?;
-        *prepared.planned.lock() = cached.map(Box::new);
+        *prepared.cached_plan.lock() = cached.map(Box::new);
         Ok(planned)
     }
 
     /// Sends a RowDescription in the simple protocol, and returns the columns in the formats in which rows must be
     /// sent. In the extended protocol, Describe has already sent the description and Bind has set the formats.
-    pub(crate) fn announce(
+    pub(crate) fn begin_result_rows(
         &self,
         columns: &Arc<[OutputColumn]>,
         client: &mut dyn Client,
@@ -298,13 +298,13 @@ impl Session {
         self.begin_message();
         self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| {
-            let prepared = known.as_ref().ok_or_else(|| crate::prepared::missing(statement))?;
+            let prepared = known.as_ref().ok_or_else(|| crate::prepared::statement_not_found(statement))?;
             self.make_portal(prepared, portal, statement, formats, values, result_formats)
         });
         if result.is_ok() {
             client.bind_complete();
         }
-        self.settle_extended(result, text, client)
+        self.finish_extended_command(result, text, client)
     }
 
     fn make_portal(
@@ -324,7 +324,7 @@ impl Session {
         self.before_other_statement()?;
         check_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Box::new(Portal {
-            columns: prepared.columns_in(result_formats)?,
+            columns: prepared.columns_with_formats(result_formats)?,
             formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
             planned: None,
             params: self.portals.take_spare_params(),
@@ -333,8 +333,8 @@ impl Session {
             snapshot: None,
             definitions: None,
             statement: None,
-            held: None,
-            for_log: None,
+            held_rows: None,
+            log_info: None,
             prepared: prepared.clone(),
         });
         if self.is_failed()
@@ -356,8 +356,8 @@ impl Session {
             }
         }
         if self.may_log_statements() {
-            let parameters = self.shown_parameters(bound.bound())?;
-            bound.for_log = Some(self.log_bind(statement, portal, &prepared.text, parameters));
+            let parameters = self.format_parameters_for_log(bound.bound())?;
+            bound.log_info = Some(self.log_bind(statement, portal, &prepared.text, parameters));
         }
         if let Some(planned) =
             bound.planned.take_if(|planned| !portal.is_empty() && !changes_rows(&planned.plan))
@@ -383,7 +383,7 @@ impl Session {
             describe_columns(columns.as_deref(), client);
             Ok(())
         });
-        self.settle_extended(described, "", client)
+        self.finish_extended_command(described, "", client)
     }
 
     /// Handles a Describe message for a portal.
@@ -402,13 +402,13 @@ impl Session {
             portal => portal.map(|portal| (portal.prepared.clone(), portal.formats.clone())),
         };
         let columns = match utility {
-            None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
+            None => self.read_portal_cursor(name, |cursor| Some(cursor.columns.clone())),
             Some((prepared, formats)) => self
                 .columns_of(&prepared)
                 .and_then(|columns| columns.map(|columns| with_formats(&columns, &formats)).transpose()),
         };
         let described = columns.map(|columns| describe_columns(columns.as_deref(), client));
-        self.settle_extended(described, "", client)
+        self.finish_extended_command(described, "", client)
     }
 
     /// Handles a Close message for a statement or portal. Closing one that does not exist is not an error.
@@ -432,14 +432,14 @@ impl Session {
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
         let result = self.finish_implicit();
-        let settled = self.settle(result, "", client);
-        self.report_waiting();
+        let settled = self.finish_command(result, "", client);
+        self.report_idle();
         settled
     }
 
     /// Like [`Session::finish_command`], but also returns the error, so that the connection skips to Sync.
     #[inline]
-    pub(crate) fn settle_extended(
+    pub(crate) fn finish_extended_command(
         &mut self,
         result: PgResult<()>,
         text: &str,
@@ -451,11 +451,11 @@ impl Session {
     #[cold]
     fn fail_extended(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgError {
         self.stop_statement_timer();
-        self.settle(Err(error.clone()), text, client).err().unwrap_or(error)
+        self.finish_command(Err(error.clone()), text, client).err().unwrap_or(error)
     }
 
     pub(crate) fn find_prepared(&self, name: &str) -> PgResult<Arc<Prepared>> {
-        self.prepared.borrow().get(name).cloned().ok_or_else(|| crate::prepared::missing(name))
+        self.prepared.borrow().get(name).cloned().ok_or_else(|| crate::prepared::statement_not_found(name))
     }
 
     /// Whether the transaction block has failed, so that only statements that end it are accepted.

@@ -1,14 +1,14 @@
 //! The protocol's FunctionCall message, which libpq and JDBC use to access large objects. The call is planned as a
 //! query, so privileges and strictness work as in any other query.
 
-use crate::portal::{pick, read_format};
+use crate::portal::{format_code_at, read_format};
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_statement::client::{Client, Format};
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
@@ -42,8 +42,8 @@ impl Session {
             self.finish_implicit().map(|()| answer = Some(value))
         });
         self.stop_statement_timer();
-        let settled = self.settle(result, "", client);
-        self.report_waiting();
+        let settled = self.finish_command(result, "", client);
+        self.report_idle();
         settled.map(|()| answer)
     }
 
@@ -53,10 +53,10 @@ impl Session {
         tx.ensure_transaction()?;
         self.before_other_statement()?;
         let scope = StatementScope::current(tx)?;
-        let (function, env) = (called(&scope, call)?, scope.env());
+        let (function, env) = (look_up_called_function(&scope, call)?, scope.env());
         let mut values = Vec::new();
         for (at, (bytes, type_oid)) in call.args.iter().zip(&function.proargtypes).enumerate() {
-            values.push(match (bytes, read_format(pick(&call.formats, at))?) {
+            values.push(match (bytes, read_format(format_code_at(&call.formats, at))?) {
                 (None, _) => io::null_input(*type_oid, &env)?,
                 (Some(bytes), Format::Binary) => io::recv(*type_oid, -1, bytes, &env)?,
                 (Some(bytes), Format::Text) => {
@@ -74,7 +74,7 @@ impl Session {
         let query = query.ok_or_else(|| PgError::internal("a call is a query"))?;
         let planned = tx.plan(&query, &Params::fixed(function.proargtypes.clone()))?;
         let mut value = Datum::Null;
-        scope.run(&planned.plan, &values, Owner::Client, 1, &mut |row| {
+        scope.run(&planned.plan, &values, StatementOwner::Client, 1, &mut |row| {
             value = row[0].clone();
             Ok(())
         })?;
@@ -92,7 +92,7 @@ impl Session {
     }
 }
 
-fn called(scope: &StatementScope<'_>, call: &FunctionCall<'_>) -> PgResult<Arc<PgProc>> {
+fn look_up_called_function(scope: &StatementScope<'_>, call: &FunctionCall<'_>) -> PgResult<Arc<PgProc>> {
     let missing = || {
         PgError::new(code::UNDEFINED_FUNCTION, format!("function with OID {} does not exist", call.function))
     };

@@ -9,18 +9,18 @@ use redoubt_functions::{
     set_returning, types,
 };
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::facts::SessionFacts;
+use redoubt_statement::session_info::SessionInfo;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};
 
 mod activity;
 mod archive;
 mod aurora;
-mod class_validation;
 mod clock;
 mod column_cache;
 mod commit_timestamps;
 mod control;
+mod currtid;
 mod definitions;
 mod extensions;
 mod index_properties;
@@ -29,6 +29,7 @@ mod io_statistics;
 mod languages;
 pub(crate) mod large_objects;
 mod objects;
+mod opclass_validation;
 mod parameters;
 mod partitions;
 mod privileges;
@@ -36,14 +37,13 @@ mod publications;
 mod remote;
 mod replication;
 mod routines;
-mod row_places;
 mod server;
 mod server_files;
 mod sizes;
 mod sslinfo;
 mod statistics;
 mod text_search;
-mod type_facts;
+mod type_info;
 mod type_input;
 mod visibility;
 mod xml_mapping;
@@ -58,7 +58,7 @@ macro_rules! session_functions {
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
                 const FUNCTION: redoubt_statement::env::SessionFn = $function;
-                context.env.call_upper(&FUNCTION, context, args)
+                context.env.call_session_function(&FUNCTION, context, args)
             },
         )),*]
     };
@@ -72,7 +72,7 @@ macro_rules! session_sets {
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
                 const FUNCTION: redoubt_statement::env::SessionSetFn = $function;
-                context.env.call_upper_set(&FUNCTION, context, args)
+                context.env.call_session_srf(&FUNCTION, context, args)
             },
         )),*]
     };
@@ -80,9 +80,9 @@ macro_rules! session_sets {
 pub(crate) use session_sets;
 
 /// A table of related scalar functions, each with its C symbol.
-pub(crate) type Family = &'static [(&'static str, ScalarFn)];
+pub(crate) type FunctionTable = &'static [(&'static str, ScalarFn)];
 /// A table of related set-returning functions, each with its C symbol.
-pub(crate) type SetFamily = &'static [(&'static str, SrfFn)];
+pub(crate) type SetFunctionTable = &'static [(&'static str, SrfFn)];
 
 /// Builds the tuple descriptor of a set-returning function's rows.
 pub(crate) fn columns(names_and_types: &[(&str, Oid)]) -> TupleDesc {
@@ -101,7 +101,7 @@ pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
 
 /// Projects records that have the columns of all PostgreSQL versions onto the output columns that `pg_proc` declares
 /// for the called function.
-pub(crate) fn declared_rows(
+pub(crate) fn project_declared_rows(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     records: Vec<Datum>,
@@ -122,8 +122,12 @@ pub(crate) fn declared_rows(
 }
 
 /// Like [`project_declared_rows`], for one record.
-pub(crate) fn declared(env: &StatementEnv<'_>, context: &CallContext<'_>, record: Datum) -> PgResult<Datum> {
-    declared_rows(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
+pub(crate) fn project_declared_row(
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    record: Datum,
+) -> PgResult<Datum> {
+    project_declared_rows(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
 }
 
 /// Returns an iterator over rows that have already been computed.
@@ -137,7 +141,7 @@ fn text_or_null(text: Option<impl Into<Arc<str>>>) -> Datum {
 }
 
 /// All tables of scalar session functions.
-static FAMILIES: &[Family] = &[
+static FUNCTION_TABLES: &[FunctionTable] = &[
     SESSION_FUNCTIONS,
     activity::BUILTINS,
     archive::BUILTINS,
@@ -147,7 +151,7 @@ static FAMILIES: &[Family] = &[
     control::BUILTINS,
     definitions::BUILTINS,
     extensions::BUILTINS,
-    class_validation::BUILTINS,
+    opclass_validation::BUILTINS,
     index_properties::BUILTINS,
     inspection::BUILTINS,
     io_statistics::BUILTINS,
@@ -159,7 +163,7 @@ static FAMILIES: &[Family] = &[
     remote::BUILTINS,
     replication::BUILTINS,
     routines::BUILTINS,
-    row_places::BUILTINS,
+    currtid::BUILTINS,
     server::BUILTINS,
     server_files::BUILTINS,
     sizes::BUILTINS,
@@ -167,7 +171,7 @@ static FAMILIES: &[Family] = &[
     statistics::BUILTINS,
     statistics::COUNTERS,
     text_search::BUILTINS,
-    type_facts::BUILTINS,
+    type_info::BUILTINS,
     type_input::BUILTINS,
     visibility::BUILTINS,
     xml_mapping::BUILTINS,
@@ -179,47 +183,47 @@ static FAMILIES: &[Family] = &[
     crate::subscriber::BUILTINS,
     crate::replication::functions::BUILTINS,
     crate::sequence_functions::BUILTINS,
-    crate::waiting::WAITING,
+    crate::blocking_pids::BUILTINS,
     crate::cursor::current_of::BUILTINS,
     languages::HANDLERS,
 ];
 
-static SET_FAMILIES: &[SetFamily] = &[
-    activity::SETS,
-    aurora::SETS,
-    column_cache::SETS,
-    definitions::SETS,
-    extensions::SETS,
-    inspection::SETS,
-    io_statistics::SETS,
-    objects::SETS,
-    parameters::SETS,
-    partitions::SETS,
-    privileges::SETS,
-    remote::SETS,
-    replication::SETS,
-    server::SETS,
-    server_files::SETS,
-    sslinfo::SETS,
-    statistics::SETS,
-    text_search::SETS,
-    type_facts::SETS,
+static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
+    activity::SET_FUNCTIONS,
+    aurora::SET_FUNCTIONS,
+    column_cache::SET_FUNCTIONS,
+    definitions::SET_FUNCTIONS,
+    extensions::SET_FUNCTIONS,
+    inspection::SET_FUNCTIONS,
+    io_statistics::SET_FUNCTIONS,
+    objects::SET_FUNCTIONS,
+    parameters::SET_FUNCTIONS,
+    partitions::SET_FUNCTIONS,
+    privileges::SET_FUNCTIONS,
+    remote::SET_FUNCTIONS,
+    replication::SET_FUNCTIONS,
+    server::SET_FUNCTIONS,
+    server_files::SET_FUNCTIONS,
+    sslinfo::SET_FUNCTIONS,
+    statistics::SET_FUNCTIONS,
+    text_search::SET_FUNCTIONS,
+    type_info::SET_FUNCTIONS,
     languages::SET_HANDLERS,
-    crate::configuration_files::SETS,
-    crate::cursor::SETS,
-    crate::history::SETS,
-    crate::two_phase::SETS,
-    crate::notify::SETS,
-    crate::subscriber::SETS,
-    crate::replication::functions::SETS,
-    crate::prepared::SETS,
+    crate::configuration_files::SET_FUNCTIONS,
+    crate::cursor::SET_FUNCTIONS,
+    crate::history::SET_FUNCTIONS,
+    crate::two_phase::SET_FUNCTIONS,
+    crate::notify::SET_FUNCTIONS,
+    crate::subscriber::SET_FUNCTIONS,
+    crate::replication::functions::SET_FUNCTIONS,
+    crate::prepared::SET_FUNCTIONS,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
-    LazyLock::new(|| FAMILIES.iter().copied().flatten().copied().collect());
+    LazyLock::new(|| FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
-static SETS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
-    LazyLock::new(|| SET_FAMILIES.iter().copied().flatten().copied().collect());
+static SET_FUNCTIONS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
+    LazyLock::new(|| SET_FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a built-in function of any crate by its C symbol.
 pub(crate) fn find(source: &str) -> Option<ScalarFn> {
@@ -228,19 +232,19 @@ pub(crate) fn find(source: &str) -> Option<ScalarFn> {
 
 /// Looks up a built-in set-returning function of any crate by its C symbol.
 pub(crate) fn find_set(source: &str) -> Option<SrfFn> {
-    SETS_BY_NAME.get(source).copied().or_else(|| set_returning(source))
+    SET_FUNCTIONS_BY_NAME.get(source).copied().or_else(|| set_returning(source))
 }
 
-const SESSION_FUNCTIONS: Family = &[
+const SESSION_FUNCTIONS: FunctionTable = &[
     ("pgsql_version", version),
     ("current_database", current_database),
     ("current_user", current_user),
     ("session_user", session_user),
-    ("system_user", |context, _| Ok(text_or_null(facts(context)?.system_user.as_deref()))),
+    ("system_user", |context, _| Ok(text_or_null(session_info(context)?.system_user.as_deref()))),
     ("pg_backend_pid", backend_pid),
 ];
 
-pub(crate) fn facts<'a>(context: &CallContext<'a>) -> PgResult<&'a SessionFacts> {
+pub(crate) fn session_info<'a>(context: &CallContext<'a>) -> PgResult<&'a SessionInfo> {
     context
         .env
         .as_any()
@@ -249,22 +253,22 @@ pub(crate) fn facts<'a>(context: &CallContext<'a>) -> PgResult<&'a SessionFacts>
 }
 
 fn version(_: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let compiler = server::product();
+    let compiler = server::product_name();
     Ok(Datum::text(format!("{compiler} on {}-{}", std::env::consts::ARCH, std::env::consts::OS)))
 }
 
 fn current_database(context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Text(facts(context)?.database_name.clone()))
+    Ok(Datum::Text(session_info(context)?.database_name.clone()))
 }
 
 fn current_user(context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Text(facts(context)?.current_user()))
+    Ok(Datum::Text(session_info(context)?.current_user()))
 }
 
 fn session_user(context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Text(facts(context)?.session_user()))
+    Ok(Datum::Text(session_info(context)?.session_user()))
 }
 
 fn backend_pid(context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Int4(facts(context)?.backend.pid()))
+    Ok(Datum::Int4(session_info(context)?.backend.pid()))
 }

@@ -4,7 +4,7 @@
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_exec::TupleStore;
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 
@@ -17,7 +17,7 @@ pub(crate) struct HeldRows {
 }
 
 impl HeldRows {
-    pub(crate) fn new(mut captured: Captured, tag: String) -> Self {
+    pub(crate) fn new(mut captured: CapturedOutput, tag: String) -> Self {
         Self { rows: captured.take_rows(), columns: captured.columns, sent: 0, tag }
     }
 

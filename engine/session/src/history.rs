@@ -2,15 +2,15 @@
 
 pub(crate) mod calls;
 mod latencies;
-mod observing;
+mod observation;
 mod redact;
 mod shape;
 
 pub use latencies::Latencies;
-pub use observing::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
+pub use observation::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
 
 use crate::activity::Activity;
-use crate::functions::{SetFamily, all_rows, columns, may_see, row, session_sets};
+use crate::functions::{SetFunctionTable, all_rows, columns, may_see, row, session_sets};
 use crate::{Instance, Session};
 use redoubt_error::PgResult;
 use redoubt_functions::types::{INT4, INT8, OID, TEXT, TIMESTAMPTZ};
@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 const INTERVAL_US: i64 = 1_000_000;
 const MAX_PLANS: usize = 256;
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "redoubt_session_history": samples;
     "redoubt_sampled_plan": sampled_plan;
 };
@@ -38,14 +38,14 @@ pub(crate) struct History {
     /// The samples, oldest first.
     samples: VecDeque<Sample>,
     /// The text of each statement, with the number of samples that refer to it.
-    texts: FxHashMap<Statement, (Arc<str>, usize)>,
+    texts: FxHashMap<HistoryKey, (Arc<str>, usize)>,
     /// The sampled plans, least recently seen first.
-    plans: VecDeque<(Statement, Arc<Plan>)>,
+    plans: VecDeque<(HistoryKey, Arc<Plan>)>,
 }
 
 /// The key under which executions are counted as the same statement.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Statement {
+pub struct HistoryKey {
     /// The database in which the statement runs.
     pub database: Oid,
     /// The login role.
@@ -58,12 +58,12 @@ pub struct Statement {
 struct Sample {
     at_us: i64,
     pid: i32,
-    statement: Statement,
+    statement: HistoryKey,
     wait: Option<(&'static str, &'static str)>,
 }
 
 impl History {
-    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, statement: Statement, text: &Arc<str>) {
+    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
         self.texts.entry(statement).or_insert_with(|| (text.clone(), 0)).1 += 1;
         self.samples.push_back(Sample { at_us, pid, statement, wait: seen.wait });
         if let Some(plan) = seen.plan.clone() {
@@ -72,7 +72,7 @@ impl History {
         }
     }
 
-    fn cut_to(&mut self, most: usize) {
+    fn trim_to(&mut self, most: usize) {
         self.plans.drain(..self.plans.len().saturating_sub(MAX_PLANS.min(most)));
         for sample in self.samples.drain(..self.samples.len().saturating_sub(most)) {
             let (_, uses) = self.texts.get_mut(&sample.statement).expect("a sample has a text");
@@ -119,13 +119,13 @@ impl Instance {
                 let (id, text) = redact::statement(seen.statement());
                 (id, Arc::from(text))
             });
-            let statement = Statement { database: seen.database, user: seen.user, id: *id };
+            let statement = HistoryKey { database: seen.database, user: seen.user, id: *id };
             history.add(now_us, *pid, seen, statement, text);
             if observer.is_some() && !seen.is_observer {
                 observation.add(seen, statement, text);
             }
         }
-        history.cut_to(most);
+        history.trim_to(most);
         drop(history);
         let Some(observe) = observer else { return };
         self.calls.is_on.store(most > 0, Ordering::Relaxed);
@@ -153,7 +153,7 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
         ("query_id", INT8),
         ("query", TEXT),
     ]);
-    let history = Session::of(env.tx).instance.history.lock();
+    let history = Session::from_tx(env.tx).instance.history.lock();
     let (samples, texts) = (history.samples.clone(), history.texts.clone());
     drop(history);
     let mut visible = FxHashMap::default();
@@ -161,7 +161,7 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
         visible.extend(may_see(env, statement.user)?.then_some((statement, text)));
     }
     Ok(Box::new(samples.into_iter().filter_map(move |Sample { at_us, pid, statement, wait }| {
-        let (text, Statement { database, user, id }) = (visible.get(&statement)?.clone(), statement);
+        let (text, HistoryKey { database, user, id }) = (visible.get(&statement)?.clone(), statement);
         let [kind, event] =
             wait.map_or([Datum::Null, Datum::Null], |(kind, event)| [kind, event].map(Datum::text));
         let fields = vec![
@@ -181,9 +181,16 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
 /// `redoubt_sampled_plan`. It prints the stored plan rather than replanning, because planning another role's text would
 /// run that role's functions with the caller's privileges.
 fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let wanted = Statement { database: env.facts.database, user: args[0].as_oid()?, id: args[1].as_int8()? };
-    let found =
-        Session::of(env.tx).instance.history.lock().plans.iter().find(|(known, _)| *known == wanted).cloned();
+    let wanted =
+        HistoryKey { database: env.session_info.database, user: args[0].as_oid()?, id: args[1].as_int8()? };
+    let found = Session::from_tx(env.tx)
+        .instance
+        .history
+        .lock()
+        .plans
+        .iter()
+        .find(|(known, _)| *known == wanted)
+        .cloned();
     let (Some((_, plan)), true) = (found, may_see(env, wanted.user)?) else {
         return Ok(all_rows(Vec::new()));
     };
@@ -197,7 +204,7 @@ fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
         measured: None,
         removed: &[],
         planning_ms: None,
-        planning: NodeUsage::default(),
+        planning_usage: NodeUsage::default(),
         memory: None,
         serialization: None,
         settings: &[],

@@ -5,20 +5,20 @@ mod migration;
 
 use crate::CancelSecret;
 use crate::activity::SharedActivity;
-use crate::archive::Archiving;
+use crate::archive::ArchiveControl;
 use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
-use crate::lifeline::Lifeline;
 use crate::notify::Notifications;
+use crate::session_handle::SessionHandle;
 use crate::set::SystemChange;
-use crate::timekeeper::Timekeeper;
+use crate::timers::TimerService;
 use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Oid, memory};
 use redoubt_page::Lsn;
-use redoubt_statement::facts::Shared;
+use redoubt_statement::session_info::SharedState;
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
@@ -33,18 +33,18 @@ pub(crate) mod statistics;
 
 /// The exclusive upper bound of process IDs. Linux PIDs have at most seven digits, and monitoring tools such as
 /// pganalyze's collector rely on that.
-const PROCESS_IDS: u32 = 10_000_000;
+const PROCESS_ID_LIMIT: u32 = 10_000_000;
 
 /// Access to the log's durable LSN, with asynchronous waits for it to advance.
 pub trait Durability: Send + Sync {
     /// Returns the current volume durable LSN (VDL).
     fn vdl(&self) -> Lsn;
     /// Whether responses may be sent to clients now. If not, `wait` completes when they may.
-    fn may_answer(&self) -> bool {
+    fn may_respond(&self) -> bool {
         true
     }
     /// Starts sending the log up to `lsn` immediately, whereas `wait` would delay it for group commit.
-    fn hasten(&self, _lsn: Lsn) {}
+    fn request_flush(&self, _lsn: Lsn) {}
     /// Completes when the durable LSN reaches `lsn`. Fails if this instance stops being the writer.
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>>;
 }
@@ -53,14 +53,14 @@ pub trait Durability: Send + Sync {
 pub struct Instance {
     /// The counters of `pg_stat_statements`, if it is loaded.
     pub(crate) statement_statistics: Option<redoubt_extensions::StatementStatistics>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     durability: Box<dyn Durability>,
     cluster: std::sync::OnceLock<Arc<dyn crate::cluster::Cluster>>,
     settings: RwLock<Arc<Settings>>,
-    sessions: Mutex<FxHashMap<i32, Registered>>,
+    sessions: Mutex<FxHashMap<i32, RegisteredSession>>,
     /// Signaled when a session is removed from the registry.
-    session_left: Condvar,
-    on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    session_ended: Condvar,
+    on_session_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicU32,
     stopping: AtomicBool,
     started_us: i64,
@@ -70,11 +70,11 @@ pub struct Instance {
     pub(crate) advisory_freeze: crate::advisory::Freeze,
     pub(crate) notifications: Notifications,
     pub(crate) asynchronous_commits: crate::commit::AsynchronousCommits,
-    pub(crate) logged_ahead: Arc<crate::logged_ahead::LoggedAhead>,
-    pub(crate) timekeeper: Timekeeper,
-    pub(crate) origins: Arc<crate::replication_origins::Holders>,
+    pub(crate) prelogged_sequences: Arc<crate::sequence_prelogging::PreloggedSequences>,
+    pub(crate) timers: TimerService,
+    pub(crate) origins: Arc<crate::replication_origins::ActiveOrigins>,
     pub(crate) history: Mutex<crate::history::History>,
-    pub(crate) calls: crate::history::calls::Calls,
+    pub(crate) calls: crate::history::calls::CallStatistics,
     totals: Mutex<statistics::Totals>,
     /// The key from which fake SCRAM salts are derived for users that do not exist.
     pub(crate) mock_key: [u8; 32],
@@ -82,14 +82,14 @@ pub struct Instance {
     reloads: AtomicU32,
     reload: Mutex<Option<Reload>>,
     read_files: Mutex<Option<ReadFiles>>,
-    pub(crate) archiving: OnceLock<Box<dyn Archiving>>,
-    keep_settings: Mutex<Option<KeepSettings>>,
+    pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
+    persist_settings: Mutex<Option<PersistSettings>>,
     /// The parameters whose values in the configuration files only take effect after a restart.
     pending_restart: Mutex<Vec<&'static str>>,
 }
 
 /// A callback that durably stores a change made by ALTER SYSTEM.
-type KeepSettings = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
+type PersistSettings = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
 
 /// A callback that reads the current contents of the configuration files.
 type ReadFiles = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
@@ -101,10 +101,10 @@ type Reload = Box<dyn Fn(&Instance) + Send + Sync>;
 pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
 /// A session's entry in the registry, through which other sessions access it.
-struct Registered {
+struct RegisteredSession {
     is_worker: bool,
     secret: CancelSecret,
-    lifeline: Lifeline,
+    handle: SessionHandle,
     waker: SharedWaker,
     activity: SharedActivity,
 }
@@ -114,7 +114,7 @@ pub(crate) struct Registration {
     instance: Arc<Instance>,
     pub process_id: i32,
     pub secret: CancelSecret,
-    pub lifeline: Lifeline,
+    pub handle: SessionHandle,
     pub activity: SharedActivity,
     waker: SharedWaker,
 }
@@ -134,7 +134,7 @@ impl Registration {
 
     /// Returns a closure that interrupts the session from another thread, even while it waits for its client.
     pub(crate) fn interrupter(&self, interrupt: Interrupt) -> impl FnOnce() + Send + use<> {
-        let (lifeline, waker) = (self.lifeline.clone(), self.waker.clone());
+        let (lifeline, waker) = (self.handle.clone(), self.waker.clone());
         move || {
             lifeline.raise(interrupt);
             waker.lock().iter().for_each(|wake| wake());
@@ -144,11 +144,11 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.instance.notifications.forget(self.process_id);
-        self.instance.totals.lock().collect(&self.activity, &self.lifeline);
+        self.instance.notifications.remove_listener(self.process_id);
+        self.instance.totals.lock().collect(&self.activity, &self.handle);
         self.instance.sessions.lock().remove(&self.process_id);
-        self.instance.session_left.notify_all();
-        self.instance.on_session_left.get().into_iter().for_each(|tell| tell());
+        self.instance.session_ended.notify_all();
+        self.instance.on_session_end.get().into_iter().for_each(|tell| tell());
     }
 }
 
@@ -163,20 +163,20 @@ impl Instance {
         for assignment in settings.ignored() {
             tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
         }
-        redoubt_statement::work::clean(&settings);
-        redoubt_statement::executor::cache_columns_in_file(&settings);
+        redoubt_statement::work_limits::remove_leftover_files(&settings);
+        redoubt_statement::executor_choice::cache_columns_in_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         engine.txns().limit_change_log(crate::replication::retention_bytes(&settings));
         Arc::new(Instance {
-            statement_statistics: crate::statement_statistics::if_loaded(&settings),
-            shared: Shared::new(engine, catalog),
+            statement_statistics: crate::statement_statistics::create_if_preloaded(&settings),
+            shared: SharedState::new(engine, catalog),
             durability,
             cluster: std::sync::OnceLock::new(),
             settings: RwLock::new(Arc::new(settings)),
             sessions: Mutex::default(),
-            session_left: Condvar::new(),
-            on_session_left: OnceLock::new(),
+            session_ended: Condvar::new(),
+            on_session_end: OnceLock::new(),
             next_process_id: AtomicU32::new(1),
             stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
@@ -186,8 +186,8 @@ impl Instance {
             advisory_freeze: Default::default(),
             notifications: Notifications::default(),
             asynchronous_commits: Default::default(),
-            logged_ahead: Arc::default(),
-            timekeeper: Timekeeper::default(),
+            prelogged_sequences: Arc::default(),
+            timers: TimerService::default(),
             origins: Arc::default(),
             history: Mutex::default(),
             calls: Default::default(),
@@ -196,8 +196,8 @@ impl Instance {
             reloads: AtomicU32::new(0),
             reload: Mutex::new(None),
             read_files: Mutex::new(None),
-            archiving: OnceLock::new(),
-            keep_settings: Mutex::new(None),
+            archiver: OnceLock::new(),
+            persist_settings: Mutex::new(None),
             pending_restart: Mutex::default(),
         })
     }
@@ -220,7 +220,7 @@ impl Instance {
     }
 
     /// Sets the callback that reads the configuration files for `pg_file_settings` and similar views.
-    pub fn on_files_asked(&self, read: impl Fn() -> ConfigurationFiles + Send + Sync + 'static) {
+    pub fn set_configuration_reader(&self, read: impl Fn() -> ConfigurationFiles + Send + Sync + 'static) {
         *self.read_files.lock() = Some(Box::new(read));
     }
 
@@ -232,29 +232,29 @@ impl Instance {
 
     /// Applies reloaded settings, immediately for new sessions and before the next statement for existing ones. Returns
     /// the names of the settings that only change at the next restart.
-    pub fn adopt_settings(&self, new: &Settings) -> Vec<&'static str> {
+    pub fn apply_reloaded_settings(&self, new: &Settings) -> Vec<&'static str> {
         let mut settings = self.settings.write();
         let mut adopted = (**settings).clone();
-        let refused = adopted.adopt(new);
+        let refused = adopted.apply_reload(new);
         self.pending_restart.lock().clone_from(&refused);
         self.shared.engine.txns().limit_change_log(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
-        crate::log::files::adopt(&settings);
+        crate::log::files::apply_settings(&settings);
         self.reloads.fetch_add(1, Ordering::Release);
         refused
     }
 
     /// Applies parameters that normally need a restart, for a server component that is only starting now. Existing
     /// sessions keep showing the old values.
-    pub fn adopt_start_settings(&self, new: &Settings, parameters: &[Parameter]) {
+    pub fn apply_restart_settings(&self, new: &Settings, parameters: &[Parameter]) {
         let mut settings = self.settings.write();
         for parameter in parameters {
-            Arc::make_mut(&mut settings).take_from(new, *parameter);
+            Arc::make_mut(&mut settings).copy_parameter_from(new, *parameter);
             self.pending_restart.lock().retain(|name| *name != parameter.definition().name);
         }
     }
 
-    pub(crate) fn waits_for_restart(&self, parameter: &'static str) -> bool {
+    pub(crate) fn is_pending_restart(&self, parameter: &'static str) -> bool {
         self.pending_restart.lock().contains(&parameter)
     }
 
@@ -263,11 +263,11 @@ impl Instance {
         &self,
         keep: impl Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync + 'static,
     ) {
-        *self.keep_settings.lock() = Some(Box::new(keep));
+        *self.persist_settings.lock() = Some(Box::new(keep));
     }
 
     pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> PgResult<()> {
-        match &*self.keep_settings.lock() {
+        match &*self.persist_settings.lock() {
             Some(keep) => keep(change).map_err(|message| PgError::new(code::CONFIG_FILE_ERROR, message)),
             None => Err(PgError::unsupported("ALTER SYSTEM without a data directory")),
         }
@@ -288,11 +288,11 @@ impl Instance {
     /// # Errors
     /// Fails if this writer is fenced or has failed. The outcome that was to be reported to the client is then in
     /// doubt.
-    pub async fn wait_durable(&self, lsn: Lsn, session: &Lifeline) -> PgResult<()> {
-        if self.may_answer_up_to(lsn) {
+    pub async fn wait_durable(&self, lsn: Lsn, session: &SessionHandle) -> PgResult<()> {
+        if self.may_respond_up_to(lsn) {
             return Ok(());
         }
-        let _shown = session.wait_sign().show(crate::Wait::QuorumCommit);
+        let _shown = session.wait_state().publish(crate::WaitEvent::QuorumCommit);
         let began = Instant::now();
         // With a single client, this thread does the storage client's work here, which must not be charged to the
         // session.
@@ -300,7 +300,7 @@ impl Instance {
         let result = poll_fn(|context| memory::uncharged(|| durable.as_mut().poll(context))).await;
         memory::uncharged(|| drop(durable));
         let waited = began.elapsed();
-        self.shared.measures.waited(waited);
+        self.shared.metrics.record_commit_wait(waited);
         if self.calls.is_on() {
             session.calls().lock().count_commit_wait(waited);
         }
@@ -308,19 +308,19 @@ impl Instance {
     }
 
     /// See [`Durability::request_flush`].
-    pub fn hasten(&self, lsn: Lsn) {
-        memory::uncharged(|| self.durability.hasten(lsn));
+    pub fn request_flush(&self, lsn: Lsn) {
+        memory::uncharged(|| self.durability.request_flush(lsn));
     }
 
     /// Whether [`Instance::wait_durable`] would return immediately.
     #[inline]
-    pub fn may_answer_up_to(&self, lsn: Lsn) -> bool {
-        self.durability.vdl() >= lsn && self.durability.may_answer()
+    pub fn may_respond_up_to(&self, lsn: Lsn) -> bool {
+        self.durability.vdl() >= lsn && self.durability.may_respond()
     }
 
     /// Returns the number of sessions that are waiting in lock queues that are making progress.
     pub fn short_lock_waits(&self) -> usize {
-        self.shared.engine.txns().locks().short_waits()
+        self.shared.engine.txns().locks().short_wait_count()
     }
 
     /// Returns the type and name of a session's wait event, as in `pg_stat_activity`.
@@ -329,7 +329,7 @@ impl Instance {
     }
 
     /// Returns the LSN up to which the log is durable.
-    pub fn durable_end(&self) -> Lsn {
+    pub fn durable_lsn(&self) -> Lsn {
         self.durability.vdl()
     }
 
@@ -387,7 +387,7 @@ impl Instance {
         for session in self.sessions.lock().values() {
             raise(session, Interrupt::Terminate);
         }
-        self.save_at_stop();
+        self.save_at_shutdown();
     }
 
     /// Waits up to `timeout` until no session other than `own` is connected to a database, terminating background
@@ -396,16 +396,16 @@ impl Instance {
     ///
     /// # Errors
     /// Fails if `check_for_interrupts` fails.
-    pub(crate) fn wait_until_left(
+    pub(crate) fn wait_for_other_sessions(
         &self,
         database: Oid,
         own: i32,
-        patience: Duration,
+        timeout: Duration,
         check_for_interrupts: &mut dyn FnMut() -> PgResult<()>,
     ) -> PgResult<usize> {
         /// How often to check for interrupts.
-        const LOOK: Duration = Duration::from_millis(20);
-        let deadline = Instant::now() + patience;
+        const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+        let deadline = Instant::now() + timeout;
         loop {
             check_for_interrupts()?;
             let mut sessions = self.sessions.lock();
@@ -413,7 +413,7 @@ impl Instance {
             for (_, session) in sessions.iter().filter(|(pid, _)| **pid != own) {
                 let (there, automatic) = {
                     let activity = session.activity.lock();
-                    (activity.database == database, activity.automatic)
+                    (activity.database == database, activity.is_background)
                 };
                 others += usize::from(there);
                 if there && automatic {
@@ -424,7 +424,7 @@ impl Instance {
             if others == 0 || now >= deadline {
                 return Ok(others);
             }
-            self.session_left.wait_for(&mut sessions, LOOK.min(deadline - now));
+            self.session_ended.wait_for(&mut sessions, INTERRUPT_CHECK_INTERVAL.min(deadline - now));
         }
     }
 
@@ -434,7 +434,7 @@ impl Instance {
         let mut counts = (0, 0);
         for session in sessions.values() {
             let activity = session.activity.lock();
-            if !activity.automatic {
+            if !activity.is_background {
                 counts.0 += usize::from(activity.database == database);
                 counts.1 += usize::from(activity.user == user);
             }
@@ -445,8 +445,8 @@ impl Instance {
     /// The process id, user and memory of each session.
     pub(crate) fn memory_usage(&self) -> Vec<(i32, Oid, memory::AccountUsage)> {
         let sessions = self.sessions.lock();
-        let usage = |(pid, session): (&i32, &Registered)| {
-            (*pid, session.activity.lock().user, session.lifeline.memory().usage())
+        let usage = |(pid, session): (&i32, &RegisteredSession)| {
+            (*pid, session.activity.lock().user, session.handle.memory().usage())
         };
         sessions.iter().map(usage).collect()
     }
@@ -465,8 +465,8 @@ impl Instance {
     }
 
     /// Returns the next process ID in sequence. It may still be in use by a session.
-    pub(crate) fn draw_process_id(&self) -> i32 {
-        (self.next_process_id.fetch_add(1, Ordering::Relaxed) % PROCESS_IDS).max(1).cast_signed()
+    pub(crate) fn allocate_process_id(&self) -> i32 {
+        (self.next_process_id.fetch_add(1, Ordering::Relaxed) % PROCESS_ID_LIMIT).max(1).cast_signed()
     }
 
     /// Adds a session to the registry, enforcing the connection limits. Workers have separate limits.
@@ -488,24 +488,24 @@ impl Instance {
         if is_full(limit) {
             return fatal(code::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
         }
-        let mut process_id = logged_id.unwrap_or_else(|| self.draw_process_id());
+        let mut process_id = logged_id.unwrap_or_else(|| self.allocate_process_id());
         while sessions.contains_key(&process_id) {
-            process_id = self.draw_process_id();
+            process_id = self.allocate_process_id();
         }
         let cancel_key = cancel_key.filter(|(known, _)| !sessions.contains_key(known));
         let (process_id, secret) = cancel_key.unwrap_or((process_id, CancelSecret::random_short()?));
         let waker = Arc::default();
         let activity = SharedActivity::default();
-        let lifeline = Lifeline::new(backend(process_id), Arc::clone(&waker));
-        let registered = Registered {
+        let handle = SessionHandle::new(backend(process_id), Arc::clone(&waker));
+        let registered = RegisteredSession {
             is_worker,
             secret,
-            lifeline: lifeline.clone(),
+            handle: handle.clone(),
             waker: Arc::clone(&waker),
             activity: activity.clone(),
         };
         sessions.insert(process_id, registered);
-        Ok(Registration { instance: self.clone(), process_id, secret, lifeline, activity, waker })
+        Ok(Registration { instance: self.clone(), process_id, secret, handle, activity, waker })
     }
 }
 
@@ -515,8 +515,8 @@ fn random_key() -> [u8; 32] {
     key
 }
 
-fn raise(session: &Registered, interrupt: Interrupt) {
-    session.lifeline.raise(interrupt);
+fn raise(session: &RegisteredSession, interrupt: Interrupt) {
+    session.handle.raise(interrupt);
     if let Some(wake) = session.waker.lock().as_ref() {
         wake();
     }

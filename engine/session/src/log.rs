@@ -6,10 +6,10 @@ pub(crate) mod files;
 mod lock_waits;
 mod statements;
 
-use crate::activity::{Doing, SharedActivity};
+use crate::activity::{ActivityState, SharedActivity};
 use crate::instance::Instance;
 use crate::session::Session;
-use entry::{Client, Entry, LineNumbers, Origin};
+use entry::{Client, Entry, LineNumbers, ProcessInfo};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, Severity, code};
 use redoubt_functions::timestamp;
@@ -21,7 +21,7 @@ use std::sync::{Arc, Weak};
 
 /// The information about a session that its log entries need.
 #[derive(Default)]
-pub(crate) struct Subject {
+pub(crate) struct LogContext {
     backend: Weak<Backend>,
     activity: SharedActivity,
     user: Arc<str>,
@@ -42,16 +42,16 @@ pub fn log_server_event(level: tracing::Level, message: impl FnOnce() -> String)
     let report = match level {
         tracing::Level::ERROR => PgError::internal(message()),
         tracing::Level::WARN => PgError::report(Severity::Warning, code::WARNING, message()),
-        _ => entry(message()),
+        _ => log_report(message()),
     };
     let pid = std::process::id().cast_signed();
-    let origin = Origin { pid, backend_type: "postmaster", started_us, ..Origin::default() };
+    let origin = ProcessInfo { pid, backend_type: "postmaster", started_us, ..ProcessInfo::default() };
     if let Some(entry) = Entry::new(&settings, &report, "", &NUMBERS, || origin) {
         entry.write_to_files();
     }
 }
 
-fn entry(message: String) -> PgError {
+fn log_report(message: String) -> PgError {
     PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message)
 }
 
@@ -59,10 +59,10 @@ fn host_and_port(peer: Option<(IpAddr, u16)>) -> String {
     peer.map_or("host=[local]".into(), |(host, port)| format!("host={host} port={port}"))
 }
 
-impl Subject {
+impl LogContext {
     /// Returns the last log line number, which the session continues from after a move.
-    pub(crate) fn describe_for_move(&self) -> u64 {
-        let Subject {
+    pub(crate) fn export_for_move(&self) -> u64 {
+        let LogContext {
             numbers,
             // These fields are derived from the login and the settings.
             backend: _,
@@ -87,14 +87,20 @@ impl Subject {
         activity: SharedActivity,
         user: Arc<str>,
         database: Arc<str>,
-    ) -> Arc<Subject> {
-        Arc::new(Subject { backend: Arc::downgrade(backend), activity, user, database, ..Subject::default() })
+    ) -> Arc<LogContext> {
+        Arc::new(LogContext {
+            backend: Arc::downgrade(backend),
+            activity,
+            user,
+            database,
+            ..LogContext::default()
+        })
     }
 
     /// Writes a report to the log if the settings require it. `statement` is the related statement, or empty if there
     /// is none.
     fn write(&self, settings: &Settings, report: &PgError, statement: &str) {
-        if let Some(entry) = Entry::new(settings, report, statement, &self.numbers, || self.origin()) {
+        if let Some(entry) = Entry::new(settings, report, statement, &self.numbers, || self.process_info()) {
             entry.write();
         }
     }
@@ -105,25 +111,25 @@ impl Subject {
         *self.phase.lock() = None;
     }
 
-    fn origin(&self) -> Origin {
+    fn process_info(&self) -> ProcessInfo {
         let (phase, backend) = (*self.phase.lock(), self.backend.upgrade());
-        let is_waiting = backend.as_ref().is_some_and(|backend| backend.waits_for().is_some());
+        let is_waiting = backend.as_ref().is_some_and(|backend| backend.awaited_lock_tag().is_some());
         let activity = self.activity.lock();
-        let backend_type = match (activity.automatic, activity.applies, &activity.sender) {
+        let backend_type = match (activity.is_background, activity.is_apply_worker, &activity.sender) {
             (_, true, _) => "logical replication worker",
             (true, ..) => "autovacuum worker",
             (.., Some(_)) => "walsender",
             _ => "client backend",
         };
-        let client = (!activity.automatic).then(|| Client {
+        let client = (!activity.is_background).then(|| Client {
             user: self.user.clone(),
             database: self.database.clone(),
             application: activity.application_name.clone(),
             address: activity.client_address,
         });
-        let is_active = activity.doing == Doing::Active;
-        let in_transaction = activity.doing != Doing::Idle;
-        Origin {
+        let is_active = activity.state == ActivityState::Active;
+        let in_transaction = activity.state != ActivityState::Idle;
+        ProcessInfo {
             pid: backend.as_ref().map_or(0, |backend| backend.pid()),
             backend_type,
             started_us: activity.session_start_us,
@@ -131,7 +137,7 @@ impl Subject {
             virtual_xid: (backend.as_ref())
                 .map(|backend| (backend.id().get(), if in_transaction { backend.local_xid() } else { 0 })),
             xid: backend.as_ref().and_then(|backend| backend.top_xid()).map_or(0, |xid| xid.get() as u32),
-            phase: phase.or((!is_active).then(|| activity.doing.as_str())),
+            phase: phase.or((!is_active).then(|| activity.state.as_str())),
             running: if is_active { activity.statement().to_string() } else { String::new() },
             is_waiting,
         }
@@ -141,8 +147,8 @@ impl Subject {
 impl Instance {
     /// Logs a report about a client that has no session.
     pub fn log(&self, logged_id: Option<i32>, address: Option<(IpAddr, u16)>, report: &PgError) {
-        let origin = || Origin {
-            pid: logged_id.unwrap_or_else(|| self.draw_process_id()),
+        let origin = || ProcessInfo {
+            pid: logged_id.unwrap_or_else(|| self.allocate_process_id()),
             backend_type: "not initialized",
             started_us: timestamp::now_us(),
             client: Some(Client {
@@ -151,7 +157,7 @@ impl Instance {
                 application: String::new(),
                 address,
             }),
-            ..Origin::default()
+            ..ProcessInfo::default()
         };
         let (settings, numbers) = (self.settings(), LineNumbers::new());
         // An error's line number follows that of the "connection received" entry, if there was one.
@@ -163,10 +169,12 @@ impl Instance {
 
     /// Logs a new connection if `log_connections` requires it. In that case returns the process ID that the session
     /// must use, because tools correlate its entries by that ID.
-    pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
-        let logged_id =
-            self.settings().lists(Parameter::LogConnections, "receipt").then(|| self.draw_process_id())?;
-        self.log(Some(logged_id), peer, &entry(format!("connection received: {}", host_and_port(peer))));
+    pub fn log_connection_received(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
+        let logged_id = self
+            .settings()
+            .list_includes(Parameter::LogConnections, "receipt")
+            .then(|| self.allocate_process_id())?;
+        self.log(Some(logged_id), peer, &log_report(format!("connection received: {}", host_and_port(peer))));
         Some(logged_id)
     }
 }
@@ -174,33 +182,35 @@ impl Instance {
 impl Session {
     /// Logs a report.
     pub fn log(&self, report: &PgError, statement: &str) {
-        self.subject.write(&self.settings.borrow(), report, statement);
+        self.log_context.write(&self.settings.borrow(), report, statement);
     }
 
     /// Logs that the connection has been authorized.
     pub fn log_connection(&self) {
-        if self.settings.borrow().lists(Parameter::LogConnections, "authorization") {
-            let Subject { user, database, .. } = &*self.subject;
+        if self.settings.borrow().list_includes(Parameter::LogConnections, "authorization") {
+            let LogContext { user, database, .. } = &*self.log_context;
             let application = match &*self.settings.text(Parameter::ApplicationName) {
                 "" => String::new(),
                 name => format!(" application_name={name}"),
             };
             let report =
-                entry(format!("connection authorized: user={user} database={database}{application}"));
-            self.subject.in_phase(Some("authentication"), || self.log(&report, ""));
+                log_report(format!("connection authorized: user={user} database={database}{application}"));
+            self.log_context.in_phase(Some("authentication"), || self.log(&report, ""));
         }
     }
 
     /// Logs the end of the connection.
     pub fn log_disconnection(&self) {
         if self.settings.bool(Parameter::LogDisconnections) {
-            let Subject { user, database, activity, .. } = &*self.subject;
+            let LogContext { user, database, activity, .. } = &*self.log_context;
             let ms = (timestamp::now_us() - activity.lock().session_start_us) / 1000;
             let time =
                 format!("{}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
-            let peer = host_and_port(self.facts.client_address);
+            let peer = host_and_port(self.info.client_address);
             self.log(
-                &entry(format!("disconnection: session time: {time} user={user} database={database} {peer}")),
+                &log_report(format!(
+                    "disconnection: session time: {time} user={user} database={database} {peer}"
+                )),
                 "",
             );
         }

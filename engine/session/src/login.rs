@@ -17,7 +17,7 @@ use std::sync::Arc;
 const TEMPLATE1: Oid = 1;
 
 /// The user and database information found at login.
-pub(crate) struct Found {
+pub(crate) struct LoginInfo {
     pub database: Oid,
     pub user: Oid,
     pub superuser: bool,
@@ -26,16 +26,20 @@ pub(crate) struct Found {
     /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
     locale: (String, String, redoubt_functions::collation::Collation),
     /// The settings stored by ALTER DATABASE ... SET and ALTER ROLE ... SET, lowest precedence first.
-    kept: Vec<(Source, Vec<Arc<str>>)>,
+    stored_settings: Vec<(Source, Vec<Arc<str>>)>,
 }
 
-impl Found {
+impl LoginInfo {
     /// Applies the settings stored for the database and the role. A setting that is no longer valid is skipped with a
     /// warning.
-    pub(crate) fn apply_kept(&self, settings: &mut Settings, roles: &mut LoginRoles) -> Vec<PgError> {
+    pub(crate) fn apply_stored_settings(
+        &self,
+        settings: &mut Settings,
+        roles: &mut LoginRoles,
+    ) -> Vec<PgError> {
         settings.set_locale(&self.locale.0, &self.locale.1, self.locale.2);
         let mut warnings = Vec::new();
-        for (source, assignments) in &self.kept {
+        for (source, assignments) in &self.stored_settings {
             for assignment in assignments {
                 let Some((name, value)) = assignment.split_once('=') else { continue };
                 // An earlier release may have stored a server-wide parameter as a custom one.
@@ -44,7 +48,7 @@ impl Found {
                         && !known.is_custom_in_sessions()
                 });
                 if !is_the_servers
-                    && !roles.take(name, value, *source)
+                    && !roles.intercept(name, value, *source)
                     && let Err(error) = settings.set_base(name, value, *source)
                 {
                     warnings.push(PgError::report(
@@ -71,7 +75,7 @@ pub(crate) fn find(
     user: &str,
     database: &str,
     is_admitted: bool,
-) -> PgResult<Found> {
+) -> PgResult<LoginInfo> {
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
         fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
@@ -110,19 +114,20 @@ pub(crate) fn find(
     }
     // `pg_db_role_setting` has no cache, so a change of it may have been committed asynchronously.
     let last_commit = instance.last_asynchronous_commit();
-    if last_commit > instance.durable_end() {
+    if last_commit > instance.durable_lsn() {
         backend.depend_on(last_commit);
     }
-    let kept = with_catalog(instance, &txn, |catalog| kept_settings(catalog, row.oid, role.oid))?;
+    let stored_settings =
+        with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?;
     let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
-    Ok(Found {
+    Ok(LoginInfo {
         database: row.oid,
         user: role.oid,
         superuser: role.rolsuper,
         may_replicate: with_catalog(instance, &txn, |catalog| catalog.may_replicate(role.oid))?,
         may_have_login_triggers: row.dathasloginevt,
         locale,
-        kept,
+        stored_settings,
     })
 }
 
@@ -186,7 +191,7 @@ fn check_limits(
 
 /// Returns the stored settings for all roles and databases, for the database, for the role, and for the role in the
 /// database, in that order.
-fn kept_settings(
+fn read_stored_settings(
     catalog: CatalogView<'_>,
     database: Oid,
     role: Oid,
@@ -233,7 +238,7 @@ pub struct LoginSecret {
     pub verifier: Verifier,
     /// If set, authentication must fail, for this reason. The reason is only logged, and must not be revealed to the
     /// client.
-    pub doomed: Option<&'static str>,
+    pub failure_reason: Option<&'static str>,
     /// The hexadecimal digits of the password's hash, if it is stored as MD5 and has not expired.
     pub md5: Option<String>,
     /// The role, if it exists.
@@ -255,7 +260,7 @@ impl Instance {
         let has_expired = until_us.is_some_and(|until_us| until_us < timestamp::now_us());
         let stored = role.as_ref().and_then(|role| role.rolpassword.as_deref());
         let verifier = stored.and_then(Verifier::parse);
-        let doomed = match (&role, stored, &verifier) {
+        let failure_reason = match (&role, stored, &verifier) {
             (None, ..) => Some("the role does not exist"),
             (_, None, _) => Some("the role has no password"),
             (.., None) => Some("the role's password is not a SCRAM-SHA-256 verifier"),
@@ -263,7 +268,7 @@ impl Instance {
         };
         Ok(LoginSecret {
             verifier: verifier.unwrap_or_else(|| self.mock_verifier(user)),
-            doomed,
+            failure_reason,
             md5: stored
                 .and_then(|stored| stored.strip_prefix("md5"))
                 .filter(|_| !has_expired)

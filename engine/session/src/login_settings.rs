@@ -10,7 +10,7 @@ pub(crate) struct LoginRoles(Vec<(Parameter, String, Source)>);
 
 impl LoginRoles {
     /// Stores a setting if it is `role` or `session_authorization`, and returns whether it was.
-    pub(crate) fn take(&mut self, name: &str, value: &str, source: Source) -> bool {
+    pub(crate) fn intercept(&mut self, name: &str, value: &str, source: Source) -> bool {
         let parameter = [Parameter::Role, Parameter::SessionAuthorization]
             .into_iter()
             .find(|parameter| parameter.definition().name.eq_ignore_ascii_case(name));
@@ -32,10 +32,10 @@ impl Session {
             // A reader may reject the default isolation level.
             tx.start_transaction("read committed")?;
         }
-        self.settings.set_fact(Parameter::Role, "none");
+        self.settings.set_internal(Parameter::Role, "none");
         for (parameter, name, source) in roles {
-            match tx.admit_role(parameter, Some(&name)) {
-                Ok(()) if parameter == Parameter::Role => self.settings.set_fact(parameter, &name),
+            match tx.authorize_role_change(parameter, Some(&name)) {
+                Ok(()) if parameter == Parameter::Role => self.settings.set_internal(parameter, &name),
                 Err(error)
                     if source != Source::Client
                         && [code::INSUFFICIENT_PRIVILEGE, code::INVALID_PARAMETER_VALUE]
@@ -57,7 +57,7 @@ impl Session {
                 Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
                     tx.warn(error.code(), error.message().to_owned())
                 }
-                canonical => self.settings.set_fact(parameter, &canonical?),
+                canonical => self.settings.set_internal(parameter, &canonical?),
             }
         }
         self.commit().map(drop)

@@ -7,13 +7,13 @@ use redoubt_statement::settings::Parameter;
 use std::cell::{OnceCell, RefCell};
 
 /// A callback that receives a report, and the statement that its position refers to.
-type Outlet = Box<dyn Fn(&PgError, &str) + Send>;
+type NoticeSink = Box<dyn Fn(&PgError, &str) + Send>;
 
 /// The path by which notices reach the client, separately from statement results. Internal sessions have no client and
 /// therefore no sink.
 #[derive(Default)]
 pub(crate) struct Notices {
-    outlet: OnceCell<Outlet>,
+    sink: OnceCell<NoticeSink>,
     /// Notices raised during session startup, before the client could receive them.
     early: RefCell<Vec<PgError>>,
     /// Whether notices are still being queued in `early`.
@@ -21,7 +21,7 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
-    pub fn beginning_with(early: Vec<PgError>) -> Notices {
+    pub fn with_startup_notices(early: Vec<PgError>) -> Notices {
         Notices { early: RefCell::new(early), is_starting: true, ..Notices::default() }
     }
 }
@@ -30,7 +30,7 @@ impl Session {
     /// Sets the callback for notices. Call this once, when the client can receive them. The callback runs in the middle
     /// of statements.
     pub fn on_notice(&self, outlet: impl Fn(&PgError, &str) + Send + 'static) {
-        let is_first = self.notices.outlet.set(Box::new(outlet)).is_ok();
+        let is_first = self.notices.sink.set(Box::new(outlet)).is_ok();
         assert!(is_first, "a session has one client");
         self.notices.early.take().into_iter().for_each(|report| self.notice(report));
     }
@@ -39,15 +39,15 @@ impl Session {
     pub(crate) fn notice(&self, report: PgError) {
         match report.fields().position {
             _ if self.notices.is_starting => self.notices.early.borrow_mut().push(report),
-            Some(_) => self.notice_in(&report, &self.sent_text()),
-            None => self.notice_in(&report, ""),
+            Some(_) => self.notice_for_statement(&report, &self.last_query_text()),
+            None => self.notice_for_statement(&report, ""),
         }
     }
 
     /// Like [`Session::notice`], for a report whose position refers to `statement`.
-    pub(crate) fn notice_in(&self, report: &PgError, statement: &str) {
+    pub(crate) fn notice_for_statement(&self, report: &PgError, statement: &str) {
         self.log(report, statement);
-        let Some(outlet) = self.notices.outlet.get() else { return };
+        let Some(outlet) = self.notices.sink.get() else { return };
         let least = match &*self.settings.text(Parameter::ClientMinMessages) {
             "warning" => Severity::Warning,
             "error" | "fatal" | "panic" => Severity::Error,

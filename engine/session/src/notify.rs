@@ -8,7 +8,7 @@ mod queue;
 
 pub use queue::QueuePosition;
 
-use crate::functions::{Family, SetFamily, all_rows, session_functions, session_sets};
+use crate::functions::{FunctionTable, SetFunctionTable, all_rows, session_functions, session_sets};
 use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
@@ -53,7 +53,7 @@ pub(crate) struct NotifyActions {
     /// The channel and payload of each NOTIFY action, for detecting duplicates.
     notified: FxHashSet<(Arc<str>, Arc<str>)>,
     /// The number of actions at the time each savepoint was created.
-    marks: Vec<usize>,
+    savepoint_marks: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,27 +71,27 @@ impl NotifyActions {
 
     /// Records a new savepoint.
     pub(crate) fn push(&mut self) {
-        self.marks.push(self.actions.len());
+        self.savepoint_marks.push(self.actions.len());
     }
 
     /// Releases the savepoints at `level` (starting at 1) and above.
     pub(crate) fn release(&mut self, level: usize) {
-        self.marks.truncate(level - 1);
+        self.savepoint_marks.truncate(level - 1);
     }
 
     /// Drops the actions since the savepoint at `level`. The savepoint itself remains.
     pub(crate) fn roll_back(&mut self, level: usize) {
-        if let Some(mark) = self.marks.get(level - 1) {
+        if let Some(mark) = self.savepoint_marks.get(level - 1) {
             self.truncate(*mark);
         }
-        self.marks.truncate(level);
+        self.savepoint_marks.truncate(level);
     }
 
     /// Discards all actions at the end of the transaction.
     pub(crate) fn clear(&mut self) {
         self.actions.clear();
         self.notified.clear();
-        self.marks.clear();
+        self.savepoint_marks.clear();
     }
 
     /// Records a NOTIFY. Duplicates within a transaction are sent only once.
@@ -176,7 +176,7 @@ impl Session {
     pub(crate) fn apply_notify_actions(&self, commit: Lsn) {
         let mut pending = self.notify_actions.borrow_mut();
         if pending.actions.is_empty() {
-            return pending.marks.clear();
+            return pending.savepoint_marks.clear();
         }
         let NotifyActions { actions, .. } = std::mem::take(&mut *pending);
         drop(pending);
@@ -189,8 +189,8 @@ impl Session {
         // the whole batch.
         for action in actions {
             let Action::Notify(channel, payload) = action else { continue };
-            let key = (self.facts.database, channel);
-            notifications.change(|queue| queue.push(&key, process_id, &payload, commit));
+            let key = (self.info.database, channel);
+            notifications.with_queue(|queue| queue.push(&key, process_id, &payload, commit));
             channels.insert(key);
         }
         let mut listeners = BTreeSet::new();
@@ -217,8 +217,8 @@ impl Session {
         if is_wanted.is_empty() && !drops_others {
             return;
         }
-        let (process_id, database) = (self.process_id(), self.facts.database);
-        let added = self.instance.notifications.change(|queue| {
+        let (process_id, database) = (self.process_id(), self.info.database);
+        let added = self.instance.notifications.with_queue(|queue| {
             let before = queue.channel_count(process_id);
             if drops_others {
                 let others = queue.channels_of(process_id).into_iter();
@@ -234,19 +234,19 @@ impl Session {
         memory::adjust(added * LISTEN_BYTES);
         if is_wanted.values().any(|is_wanted| *is_wanted) {
             // The session's next query must see any commit whose notification it has missed.
-            self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
+            self.info.backend.depend_on(self.info.shared.engine.txns().last_commit());
         }
     }
 
     /// Restores the session's channels after a move. It also receives the notifications that the instance has retained:
     /// see [`Instance::retain_notifications`].
     pub(crate) fn restore_channels(&self, channels: &[String]) {
-        self.instance.notifications.change(|queue| {
+        self.instance.notifications.with_queue(|queue| {
             for channel in channels {
-                queue.listen_with_retained(self.process_id(), (self.facts.database, channel.as_str().into()));
+                queue.listen_with_retained(self.process_id(), (self.info.database, channel.as_str().into()));
             }
         });
-        self.registration.lifeline.memory().charge(|| memory::adjust(channels.len() as i64 * LISTEN_BYTES));
+        self.registration.handle.memory().charge(|| memory::adjust(channels.len() as i64 * LISTEN_BYTES));
     }
 
     /// Returns the queue position up to which notifications should be delivered now, or `None` if there are none or a
@@ -265,9 +265,9 @@ impl Session {
     /// writes out each batch before requesting the next, so that no listener holds a copy of the whole queue.
     pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> bool {
         let batch =
-            self.instance.notifications.change(|queue| queue.read(self.process_id(), end, BATCH_BYTES));
+            self.instance.notifications.with_queue(|queue| queue.read(self.process_id(), end, BATCH_BYTES));
         for (channel, notification) in &batch {
-            self.facts.backend.depend_on(notification.commit);
+            self.info.backend.depend_on(notification.commit);
             client.notification(notification.sender, channel, &notification.payload);
         }
         let has_delivered = !batch.is_empty();
@@ -279,12 +279,12 @@ impl Session {
 impl Instance {
     /// Retains all notifications from now on, for listeners that are moving here from another instance.
     pub fn retain_notifications(&self) {
-        self.notifications.change(Queue::retain);
+        self.notifications.with_queue(Queue::retain);
     }
 
     /// Ends [`Instance::retain_notifications`], and frees the notifications that only those listeners would have read.
     pub fn release_notifications(&self) {
-        self.notifications.change(Queue::release);
+        self.notifications.with_queue(Queue::release);
     }
 
     /// Whether a transaction is committing and has not queued its notifications yet. Once this is false after
@@ -311,8 +311,8 @@ impl Notifications {
     }
 
     /// Removes a session that has ended from all channels.
-    pub(crate) fn forget(&self, process_id: i32) {
-        self.change(|queue| queue.unlisten_all(process_id));
+    pub(crate) fn remove_listener(&self, process_id: i32) {
+        self.with_queue(|queue| queue.unlisten_all(process_id));
     }
 
     /// The channels that a session listens to.
@@ -322,7 +322,7 @@ impl Notifications {
 
     /// Modifies the queue under its lock. Its memory is not charged to any session, because one session allocates it
     /// and another frees it.
-    fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+    fn with_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         memory::uncharged(|| {
             let mut queue = self.queue.lock();
             let result = change(&mut queue);
@@ -336,12 +336,12 @@ impl Notifications {
     }
 }
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_notify": pg_notify;
     "pg_notification_queue_usage": queue_usage;
 };
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_listening_channels": listening_channels;
 };
 
@@ -351,18 +351,18 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
         Datum::Null => Ok(Arc::from("")),
         arg => arg.as_str().map(Arc::<str>::from),
     };
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     session.check_not_in_recovery("NOTIFY")?;
     session.notify_actions.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }
 
 fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Float8(Session::of(env.tx).notify_queue_usage()))
+    Ok(Datum::Float8(Session::from_tx(env.tx).notify_queue_usage()))
 }
 
 fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let channels = Session::of(env.tx).instance.notifications.channels(env.facts.backend.pid());
+    let channels = Session::from_tx(env.tx).instance.notifications.channels(env.session_info.backend.pid());
     Ok(all_rows(channels.into_iter().map(Datum::Text).collect()))
 }
 
@@ -380,10 +380,10 @@ mod tests {
         pending.push();
         pending.notify("c", "").expect("it is valid");
         pending.roll_back(2);
-        assert_eq!((pending.actions.len(), pending.marks.len()), (2, 2));
+        assert_eq!((pending.actions.len(), pending.savepoint_marks.len()), (2, 2));
         pending.release(2);
         pending.roll_back(1);
-        assert_eq!((pending.actions.len(), pending.marks.len()), (1, 1));
+        assert_eq!((pending.actions.len(), pending.savepoint_marks.len()), (1, 1));
         let error = pending.notify("", "x").expect_err("empty");
         assert_eq!(error.message(), "channel name cannot be empty");
     }

@@ -11,17 +11,17 @@ use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DmlStatement, FuncCall, Statement, StatementKind, UtilityStatement,
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::run::Bound;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use std::sync::Arc;
 
 /// Returns the plannable statement that `statement` is or contains.
-fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
+fn plannable_statement(statement: &StatementKind) -> Option<DmlStatement> {
     let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
     match &**utility {
         UtilityStatement::Explain(explain) if !crate::explain::is_generic(explain) => {
-            planned_part(&explain.statement.kind)
+            plannable_statement(&explain.statement.kind)
         }
         UtilityStatement::DeclareCursor(declare) => Some(DmlStatement::Select(declare.query.clone())),
         UtilityStatement::CreateTableAs(CreateTableAs {
@@ -44,7 +44,7 @@ impl Session {
         let env = scope.env();
         params.reserve(types.len());
         for (index, (type_oid, value)) in types.iter().zip(values).enumerate() {
-            let format = read_format(pick(formats, index))?;
+            let format = read_format(format_code_at(formats, index))?;
             params.push(match value {
                 None => io::null_input(*type_oid, &env)?,
                 Some(bytes) => match format {
@@ -68,13 +68,14 @@ impl Session {
             && let UtilityStatement::Call(call) = &**utility
         {
             begin()?;
-            return Ok(routine::parameters_of_call(self.tx(), call, params)?.into());
+            return Ok(routine::call_parameter_types(self.tx(), call, params)?.into());
         }
-        if let Some(dml) = planned_part(statement) {
+        if let Some(dml) = plannable_statement(statement) {
             begin()?;
             let scope = StatementScope::current(self.tx())?;
             let env = scope.env();
-            let context = AnalyzeContext { params, ..redoubt_statement::scope::analysis(&scope, &env) };
+            let context =
+                AnalyzeContext { params, ..redoubt_statement::scope::analyze_context(&scope, &env) };
             return Ok(analyze_statement(&dml, context)?.1.types().into());
         }
         Ok(declared.into())
@@ -92,7 +93,7 @@ impl Session {
             UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
             UtilityStatement::Call(call) => {
                 self.block.check_not_failed()?;
-                routine::columns_of_call(
+                routine::call_result_columns(
                     self.tx(),
                     call,
                     &redoubt_analyze::Params::fixed(prepared.param_types.to_vec()),
@@ -105,7 +106,7 @@ impl Session {
     }
 
     /// Reads a value from the cursor that a protocol message refers to as a portal.
-    pub(crate) fn of_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
+    pub(crate) fn read_portal_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
         if self.cursors.borrow().contains_key(name)
             || self.failed_portals.borrow().iter().any(|failed| failed == name)
         {
@@ -137,7 +138,7 @@ impl Session {
     }
 
     /// Formats the parameter values for the log. Returns `None` if there are none or they are not to be logged.
-    pub(crate) fn shown_parameters(&self, bound: Bound<'_>) -> PgResult<Option<String>> {
+    pub(crate) fn format_parameters_for_log(&self, bound: BoundParams<'_>) -> PgResult<Option<String>> {
         let most_bytes =
             usize::try_from(self.settings.int(Parameter::LogParameterMaxLength)).unwrap_or(usize::MAX);
         if bound.values.is_empty() || most_bytes == 0 {
@@ -162,18 +163,18 @@ impl Session {
     pub(crate) fn call_procedure(
         &self,
         call: &FuncCall,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        let found = routine::find_call(self.tx(), call, bound.params(), bound.values)?;
+        let found = routine::resolve_call(self.tx(), call, bound.params(), bound.values)?;
         let Datum::Record(record) =
             routine::run_call(self.caller(), &found, !self.tx().may_end_transactions())?
         else {
             return Ok(());
         };
         let scope = StatementScope::current(self.tx())?;
-        let columns = self.announce(&output_columns(&scope, &record.desc)?, client)?;
+        let columns = self.begin_result_rows(&output_columns(&scope, &record.desc)?, client)?;
         client.data_row(&columns, &record.fields, &scope.env())
     }
 }
@@ -206,7 +207,7 @@ pub(crate) fn check_counts(statement: &str, formats: usize, values: usize, requi
 
 /// Returns the format code for the value at `index`. The list has one code for all values, one per value, or none,
 /// which means text.
-pub(crate) fn pick(formats: &[i16], index: usize) -> i16 {
+pub(crate) fn format_code_at(formats: &[i16], index: usize) -> i16 {
     match formats {
         [] => 0,
         [all] => *all,
@@ -228,7 +229,10 @@ pub(crate) fn read_format(format: i16) -> PgResult<Format> {
 /// Whether the columns already have the formats that a Bind requests.
 pub(crate) fn have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
     (formats.len() <= 1 || formats.len() == columns.len())
-        && columns.iter().enumerate().all(|(index, column)| column.format as i16 == pick(formats, index))
+        && columns
+            .iter()
+            .enumerate()
+            .all(|(index, column)| column.format as i16 == format_code_at(formats, index))
 }
 
 pub(crate) fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
@@ -247,7 +251,7 @@ pub(crate) fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> Pg
         .iter()
         .enumerate()
         .map(|(index, column)| {
-            Ok(OutputColumn { format: read_format(pick(formats, index))?, ..column.clone() })
+            Ok(OutputColumn { format: read_format(format_code_at(formats, index))?, ..column.clone() })
         })
         .collect::<PgResult<Vec<_>>>()
         .map(Arc::from)

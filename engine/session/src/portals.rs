@@ -5,9 +5,9 @@ use crate::held_rows::HeldRows;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_statement::client::OutputColumn;
-use redoubt_statement::definitions::TableDefinitions;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::RunningStatement;
+use redoubt_statement::table_definitions::TableDefinitions;
 use redoubt_txn::Snapshot;
 use rustc_hash::FxHashMap;
 use std::cell::{Ref, RefCell};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A bound statement that is running or ready to run. A query that is bound to a named portal becomes a cursor instead.
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
-    pub(crate) planned: Option<Planned>,
+    pub(crate) planned: Option<PlannedStatement>,
     pub(crate) params: Vec<Datum>,
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The result formats requested by Bind, for a utility statement.
@@ -31,9 +31,9 @@ pub(crate) struct Portal {
     /// The running statement while it is suspended. Under `redoubt.strict`, a query always has one while other
     /// statements run.
     pub(crate) statement: Option<RunningStatement>,
-    pub(crate) held: Option<Box<HeldRows>>,
+    pub(crate) held_rows: Option<Box<HeldRows>>,
     /// The statement's name and formatted parameters, if they may be logged.
-    pub(crate) for_log: Option<(String, Option<String>)>,
+    pub(crate) log_info: Option<(String, Option<String>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,8 +48,8 @@ pub(crate) enum PortalState {
 }
 
 impl Portal {
-    pub(crate) fn bound(&self) -> Bound<'_> {
-        Bound::numbered(&self.prepared.param_types, &self.params)
+    pub(crate) fn bound(&self) -> BoundParams<'_> {
+        BoundParams::numbered(&self.prepared.param_types, &self.params)
     }
 
     /// Closes the portal's statement. A data-modifying statement has either made its changes at the first Execute or
@@ -65,17 +65,17 @@ impl Portal {
         if let Some(statement) = self.statement.take() {
             statement.abort();
         }
-        (self.state, self.snapshot, self.held) = (PortalState::Failed, None, None);
+        (self.state, self.snapshot, self.held_rows) = (PortalState::Failed, None, None);
     }
 }
 
 /// A session's portals by name, except the one that is being executed. A routine may close them, with CLOSE or by
 /// ending the transaction.
 #[derive(Default)]
-pub(crate) struct Portals(RefCell<ByName>);
+pub(crate) struct Portals(RefCell<PortalTable>);
 
 #[derive(Default)]
-struct ByName {
+struct PortalTable {
     /// The unnamed portal. It is stored separately because nearly all portals are unnamed.
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
@@ -138,7 +138,7 @@ impl Portals {
     #[inline]
     pub(crate) fn clear(&self) {
         self.close_unnamed();
-        let ByName { named, unvisited, .. } = &mut *self.0.borrow_mut();
+        let PortalTable { named, unvisited, .. } = &mut *self.0.borrow_mut();
         unvisited.clear();
         if !named.is_empty() {
             named.drain().for_each(|(_, mut portal)| portal.close());

@@ -1,22 +1,23 @@
 //! PREPARE, EXECUTE and DEALLOCATE. They share their prepared statements with the extended protocol.
 
 use crate::extended::Prepared;
-use crate::functions::{SetFamily, columns, declared_rows, row, session_sets};
+use crate::functions::{SetFunctionTable, columns, project_declared_rows, row, session_sets};
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
-    Place, analyze_default, analyze_expression, analyze_statement, resolve_type_name, visit, without_position,
+    ParseExprKind, analyze_default, analyze_expression, analyze_statement, resolve_type_name, visit,
+    without_position,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::executor::Origin;
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::executor_choice::StatementOrigin;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::plan_cache::{CachedPlan, FIRST_CUSTOM_PLANS, unless_data_exception};
-use redoubt_statement::run::{Bound, Planned};
-use redoubt_statement::scope::{StatementScope, analysis};
+use redoubt_statement::run::{BoundParams, PlannedStatement};
+use redoubt_statement::scope::{StatementScope, analyze_context};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -44,8 +45,10 @@ impl Session {
     ) -> PgResult<(Arc<[Oid]>, redoubt_routines::caller::Columns)> {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
-        let (query, params) =
-            analyze_statement(dml, redoubt_analyze::AnalyzeContext { params, ..analysis(&scope, &env) })?;
+        let (query, params) = analyze_statement(
+            dml,
+            redoubt_analyze::AnalyzeContext { params, ..analyze_context(&scope, &env) },
+        )?;
         let shown = query.outputs().iter().filter(|target| !target.junk);
         Ok((params.types().into(), shown.map(|target| (target.name.clone(), target.expr.ty())).collect()))
     }
@@ -72,10 +75,10 @@ impl Session {
             let scope = StatementScope::current(self.tx())?;
             let env = scope.env();
             for name in types {
-                declared.push(resolve_type_name(name, analysis(&scope, &env))?.0);
+                declared.push(resolve_type_name(name, analyze_context(&scope, &env))?.0);
             }
         }
-        self.keep_prepared(name.as_str(), text, Some(statement.clone()), &declared, true)
+        self.store_prepared(name.as_str(), text, Some(statement.clone()), &declared, true)
     }
 
     /// Executes DEALLOCATE, or DEALLOCATE ALL if `name` is `None`.
@@ -84,7 +87,7 @@ impl Session {
             None => self.prepared.borrow_mut().retain(|name, _| name.is_empty()),
             Some(name) => {
                 if self.prepared.borrow_mut().remove(name.as_str()).is_none() {
-                    return Err(missing(name.as_str()));
+                    return Err(statement_not_found(name.as_str()));
                 }
             }
         }
@@ -102,10 +105,13 @@ impl Session {
         let (prepared, planned, params) = self.bind_execute(execute)?;
         self.report_executed_plan(&planned.plan);
         self.count_plan(&planned.plan);
-        let columns =
-            if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };
+        let columns = if prepared.returns_rows() {
+            self.begin_result_rows(&planned.columns, client)?
+        } else {
+            Arc::from([])
+        };
 
-        let bound = Bound::numbered(&prepared.param_types, &params);
+        let bound = BoundParams::numbered(&prepared.param_types, &params);
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(&prepared.text)), bound)?;
         let tag =
@@ -115,7 +121,10 @@ impl Session {
     }
 
     /// Returns the prepared statement that an EXECUTE names, its plan, and the values of its parameters.
-    pub(crate) fn bind_execute(&self, execute: &Execute) -> PgResult<(Arc<Prepared>, Planned, Vec<Datum>)> {
+    pub(crate) fn bind_execute(
+        &self,
+        execute: &Execute,
+    ) -> PgResult<(Arc<Prepared>, PlannedStatement, Vec<Datum>)> {
         let name = execute.name.as_str();
         let prepared = self.find_prepared(name)?;
         if prepared.dml.is_none() {
@@ -134,10 +143,14 @@ impl Session {
     }
 
     /// Makes a custom plan for specific parameter values, as shown by EXPLAIN.
-    pub(crate) fn plan_with_values(&self, dml: &ast::DmlStatement, bound: Bound<'_>) -> PgResult<Planned> {
+    pub(crate) fn plan_with_values(
+        &self,
+        dml: &ast::DmlStatement,
+        bound: BoundParams<'_>,
+    ) -> PgResult<PlannedStatement> {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
-        let mut context = analysis(&scope, &env);
+        let mut context = analyze_context(&scope, &env);
         context.params = bound.params().with_values(bound.values);
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::params_to_constants(&mut query, bound.values);
@@ -171,22 +184,26 @@ impl Session {
                 origin: (0, 0),
             });
         }
-        self.values_of(&scope, targets)
+        self.evaluate_expressions(&scope, targets)
     }
 
     /// Evaluates expressions that refer to no table, by running them as a one-row SELECT.
-    fn values_of(&self, scope: &StatementScope<'_>, targets: Vec<TargetEntry>) -> PgResult<Vec<Datum>> {
-        scope.check_may_compute(targets.iter().map(|target| &target.expr))?;
+    fn evaluate_expressions(
+        &self,
+        scope: &StatementScope<'_>,
+        targets: Vec<TargetEntry>,
+    ) -> PgResult<Vec<Datum>> {
+        scope.check_may_evaluate(targets.iter().map(|target| &target.expr))?;
         let env = scope.env();
         let select = redoubt_sql::parse("SELECT 1")?.pop().and_then(|statement| statement.kind.as_dml());
         let select = select.ok_or_else(|| PgError::internal("SELECT is a query"))?;
-        let (mut query, _) = analyze_statement(&select, analysis(scope, &env))?;
+        let (mut query, _) = analyze_statement(&select, analyze_context(scope, &env))?;
         query.target_list = targets;
         let settings = self.tx().planner_settings();
         let plan =
             Arc::new(self.tx().with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?);
         let mut values = None;
-        scope.run(&plan, &[], Owner::Inner, 1, &mut |row| {
+        scope.run(&plan, &[], StatementOwner::Nested, 1, &mut |row| {
             values = Some(row.to_vec());
             Ok(())
         })?;
@@ -199,15 +216,18 @@ impl Session {
         prepared: &Prepared,
         params: &redoubt_analyze::Params,
         values: &[Datum],
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let dml = prepared.syntax_tree()?;
-        self.tx().note_statement_text(&prepared.text, prepared.range.as_ref().map_or(0, |range| range.start));
+        self.tx()
+            .record_statement_text(&prepared.text, prepared.range.as_ref().map_or(0, |range| range.start));
         self.tx().plan_locked(
             || StatementScope::current(self.tx()),
             |scope| match &prepared.analysis {
                 Some(analysis) => analysis.plan(scope, dml, params, values),
-                None if values.is_empty() => self.tx().plan_under(scope, dml, params, Origin::Client),
-                None => self.plan_with_values(dml, Bound::numbered(&prepared.param_types, values)),
+                None if values.is_empty() => {
+                    self.tx().plan_in_scope(scope, dml, params, StatementOrigin::Client)
+                }
+                None => self.plan_with_values(dml, BoundParams::numbered(&prepared.param_types, values)),
             },
         )
     }
@@ -218,14 +238,15 @@ impl Session {
         scope: &mut StatementScope<'s>,
         prepared: &Prepared,
         values: &[Datum],
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         if prepared.has_evicted_plan.load(Ordering::Relaxed) {
             prepared.rebuild_plan(scope)?;
         }
         self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.dml {
             // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
-                let (dml, bound) = (prepared.syntax_tree()?, Bound::numbered(&prepared.param_types, values));
+                let (dml, bound) =
+                    (prepared.syntax_tree()?, BoundParams::numbered(&prepared.param_types, values));
                 let planned = self.tx().plan_locked(
                     || StatementScope::current(self.tx()),
                     |_| self.plan_with_values(dml, bound),
@@ -241,41 +262,43 @@ impl Session {
         scope: &mut StatementScope<'s>,
         prepared: &Prepared,
         values: &[Datum],
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let is_new = prepared.from_sql
             && !values.is_empty()
-            && self.tx().plans_for_values(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
+            && self
+                .tx()
+                .should_use_custom_plan(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
         let pays = |generic: &CachedPlan| match prepared.analysis {
-            Some(_) => generic.loses_to_custom(),
+            Some(_) => generic.prefers_custom_plan(),
             // The unnamed statement.
-            None => generic.planned.needs_values() || generic.is_on_trial(),
+            None => generic.planned.requires_custom_plan() || generic.is_trial_due(),
         };
         let needs_values = is_new
-            || match &*prepared.planned.lock() {
-                Some(cached) if !values.is_empty() && self.tx().plans_for_values(pays(cached)) => {
-                    cached.is_good(scope)
+            || match &*prepared.cached_plan.lock() {
+                Some(cached) if !values.is_empty() && self.tx().should_use_custom_plan(pays(cached)) => {
+                    cached.is_valid(scope)
                 }
                 _ => false,
             };
         if needs_values {
             let planned = self.plan_prepared(
                 prepared,
-                &Bound::numbered(&prepared.param_types, values).params(),
+                &BoundParams::numbered(&prepared.param_types, values).params(),
                 values,
             );
             let planned = if is_new { Some(planned?) } else { unless_data_exception(planned)? };
             if let Some(planned) = planned.filter(|planned| prepared.has_columns(&planned.columns)) {
-                prepared.planned.lock().iter().for_each(|generic| generic.note_custom(&planned));
+                prepared.cached_plan.lock().iter().for_each(|generic| generic.record_custom_plan(&planned));
                 prepared.custom_plans.fetch_add(1, Ordering::Relaxed);
                 return Ok(planned);
             }
         }
         prepared.generic_plans.fetch_add(1, Ordering::Relaxed);
-        self.planned_again(scope, prepared)
+        self.revalidate_or_replan(scope, prepared)
     }
 
     /// Like [`Session::bind_execute`], but fails unless the prepared statement is a query.
-    pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(Planned, Vec<Datum>)> {
+    pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(PlannedStatement, Vec<Datum>)> {
         let (prepared, planned, values) = self.bind_execute(execute)?;
         match prepared.is_query() {
             true => Ok((planned, values)),
@@ -292,9 +315,9 @@ fn parameter(
     type_oid: Oid,
     index: usize,
 ) -> PgResult<Expr> {
-    let given = analyze_expression(raw, Place::ExecuteParameter, None, analysis(scope, env))?;
+    let given = analyze_expression(raw, ParseExprKind::ExecuteParameter, None, analyze_context(scope, env))?;
     let column = Attribute::new("", type_oid);
-    analyze_default(raw, &column, analysis(scope, env)).map_err(|error| {
+    analyze_default(raw, &column, analyze_context(scope, env)).map_err(|error| {
         if error.code() != code::DATATYPE_MISMATCH {
             return error;
         }
@@ -313,7 +336,7 @@ fn parameter(
 }
 
 /// Returns the `26000` error for a prepared statement that does not exist.
-pub(crate) fn missing(name: &str) -> PgError {
+pub(crate) fn statement_not_found(name: &str) -> PgError {
     let message = if name.is_empty() {
         "unnamed prepared statement does not exist".to_string()
     } else {
@@ -324,7 +347,7 @@ pub(crate) fn missing(name: &str) -> PgError {
 
 impl Prepared {
     /// Rejects a new plan whose result columns differ from those described to the client.
-    pub(crate) fn check_columns(&self, planned: &Planned) -> PgResult<()> {
+    pub(crate) fn check_columns(&self, planned: &PlannedStatement) -> PgResult<()> {
         if self.has_columns(&planned.columns) {
             return Ok(());
         }
@@ -343,12 +366,12 @@ impl Prepared {
     }
 
     /// Returns the part of the query string that contains this statement.
-    pub(crate) fn own_text(&self) -> Option<&str> {
+    pub(crate) fn statement_text(&self) -> Option<&str> {
         self.text.get(self.range.clone()?)
     }
 }
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_prepared_statement": prepared_statements;
 };
 
@@ -366,7 +389,7 @@ const COLUMNS: [(&str, Oid); 8] = [
 fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
     // The unnamed statement is internal to the protocol and is not listed.
-    let prepared = Session::of(env.tx).prepared.borrow();
+    let prepared = Session::from_tx(env.tx).prepared.borrow();
     let mut named: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).collect();
     named.sort_by_key(|(name, _)| *name);
     let rows = named.into_iter().map(|(name, prepared)| {
@@ -385,5 +408,5 @@ fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[D
         ];
         row(&desc, fields)
     });
-    declared_rows(env, context, rows.collect())
+    project_declared_rows(env, context, rows.collect())
 }

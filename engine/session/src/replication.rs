@@ -18,7 +18,7 @@ use redoubt_sql::replication::{self, Command, Options, check_slot_name, format_l
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{HeldSlot, Isolation, SlotDefinition, Snapshot, TxnManager};
+use redoubt_txn::{AcquiredSlot, Isolation, SlotDefinition, Snapshot, TxnManager};
 use redoubt_version::Behavior;
 pub(crate) use sender::Progress;
 use std::time::{Duration, Instant};
@@ -78,7 +78,7 @@ impl Instance {
 
 impl Session {
     /// Ends the transaction that exports a new slot's snapshot, if there is one.
-    pub(crate) fn withdraw_slot_snapshot(&mut self) {
+    pub(crate) fn clear_exported_snapshot(&mut self) {
         if self
             .replication
             .as_mut()
@@ -103,7 +103,7 @@ impl Session {
                 let definition = SlotDefinition {
                     name,
                     plugin,
-                    database: self.facts.database,
+                    database: self.info.database,
                     is_temporary: temporary,
                     failover: false,
                 };
@@ -114,7 +114,7 @@ impl Session {
             }
             Command::DropSlot { name, wait } => self.drop_slot(&name, wait).map(|()| "DROP_REPLICATION_SLOT"),
             Command::Start { slot, lsn, options } => {
-                self.tx().check_outside("START_REPLICATION")?;
+                self.tx().check_outside_block("START_REPLICATION")?;
                 sender::stream(self, &slot, Lsn::new(lsn), &options, client).map(|()| "START_REPLICATION")
             }
         }?;
@@ -126,7 +126,7 @@ impl Session {
     }
 
     pub(crate) fn txns(&self) -> &TxnManager {
-        self.facts.shared.engine.txns()
+        self.info.shared.engine.txns()
     }
 
     fn identify_system(&self, client: &mut dyn Client) -> PgResult<()> {
@@ -135,13 +135,18 @@ impl Session {
         let row = [
             Datum::text(self.txns().space().system_identifier().to_string()),
             Datum::Int4(1),
-            Datum::text(format_lsn(self.instance.durable_end().get())),
-            Datum::Text(self.facts.database_name.clone()),
+            Datum::text(format_lsn(self.instance.durable_lsn().get())),
+            Datum::Text(self.info.database_name.clone()),
         ];
-        self.answer_row(&columns, &row, client)
+        self.send_single_row(&columns, &row, client)
     }
 
-    fn answer_row(&self, columns: &[OutputColumn], row: &[Datum], client: &mut dyn Client) -> PgResult<()> {
+    fn send_single_row(
+        &self,
+        columns: &[OutputColumn],
+        row: &[Datum],
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         client.row_description(columns);
         client.data_row(columns, row, &StatementScope::latest(self.tx())?.env())
     }
@@ -167,7 +172,7 @@ impl Session {
                 ("failover", _) if Behavior::FailoverSlots.is_on() => {
                     definition.failover = boolean(name, value)?
                 }
-                ("two_phase", _) => refuse_two_phase(boolean(name, value)?)?,
+                ("two_phase", _) => reject_two_phase(boolean(name, value)?)?,
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
             }
         }
@@ -196,7 +201,7 @@ impl Session {
         }
         self.replication = Some(ReplicationConnection { exports_snapshot: !exported.is_null() });
         let columns = ["slot_name", "consistent_point", "snapshot_name", "output_plugin"].map(text_column);
-        self.answer_row(
+        self.send_single_row(
             &columns,
             &[Datum::text(definition.name), Datum::text(lsn), exported, Datum::text(definition.plugin)],
             client,
@@ -209,10 +214,10 @@ impl Session {
             let message = "cannot create logical replication slot in transaction that has performed writes";
             return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
         }
-        slot.start(&self.facts.backend, txn.command())
+        slot.start(&self.info.backend, txn.command())
     }
 
-    fn reserve_slot(&self, definition: SlotDefinition) -> PgResult<HeldSlot> {
+    fn reserve_slot(&self, definition: SlotDefinition) -> PgResult<AcquiredSlot> {
         self.check_may_decode()?;
         check_slot_name(&definition.name)?;
         check_failover(&definition, definition.failover)?;
@@ -226,12 +231,12 @@ impl Session {
 
     fn alter_slot(&self, slot: &str, options: &Options) -> PgResult<()> {
         check_distinct(options)?;
-        let mut slot = self.hold_slot(slot)?;
+        let mut slot = self.acquire_slot(slot)?;
         let mut failover = slot.definition.failover;
         for (name, value) in options {
             match name.as_str() {
                 "failover" => failover = boolean(name, value)?,
-                "two_phase" => refuse_two_phase(boolean(name, value)?)?,
+                "two_phase" => reject_two_phase(boolean(name, value)?)?,
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
             }
         }
@@ -240,14 +245,14 @@ impl Session {
     }
 
     /// Acquires a slot for decoding.
-    fn hold_slot(&self, name: &str) -> PgResult<HeldSlot> {
+    fn acquire_slot(&self, name: &str) -> PgResult<AcquiredSlot> {
         self.check_may_decode()?;
-        let slot = self.txns().hold_slot(name, self.process_id())?;
+        let slot = self.txns().acquire_slot(name, self.process_id())?;
         self.check_own_database(&slot.definition).map(|()| slot)
     }
 
     fn check_own_database(&self, slot: &SlotDefinition) -> PgResult<()> {
-        if slot.database == self.facts.database {
+        if slot.database == self.info.database {
             return Ok(());
         }
         let message = format!("replication slot \"{}\" was not created in this database", slot.name);
@@ -255,14 +260,14 @@ impl Session {
     }
 
     fn drop_slot(&self, name: &str, waits: bool) -> PgResult<()> {
-        const LOOK: Duration = Duration::from_millis(20);
+        const RETRY_INTERVAL: Duration = Duration::from_millis(20);
         loop {
-            match self.txns().hold_slot(name, self.process_id()) {
+            match self.txns().acquire_slot(name, self.process_id()) {
                 Err(error) if waits && error.code() == code::OBJECT_IN_USE => {
                     redoubt_buffer::blocking(|| {
-                        self.facts.backend.interrupts().wait(Some(Instant::now() + LOOK), || false)
+                        self.info.backend.interrupts().wait(Some(Instant::now() + RETRY_INTERVAL), || false)
                     });
-                    self.facts.backend.check_for_interrupts()?;
+                    self.info.backend.check_for_interrupts()?;
                 }
                 held => return held?.remove(),
             }
@@ -301,7 +306,7 @@ fn check_failover(slot: &SlotDefinition, failover: bool) -> PgResult<()> {
     Ok(())
 }
 
-fn refuse_two_phase(is_wanted: bool) -> PgResult<()> {
+fn reject_two_phase(is_wanted: bool) -> PgResult<()> {
     if is_wanted { Err(PgError::unsupported("decoding at PREPARE TRANSACTION (two_phase)")) } else { Ok(()) }
 }
 

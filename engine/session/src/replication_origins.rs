@@ -3,7 +3,7 @@
 //! Progress is stored in the same way as for subscriptions, and advances atomically with the commit of the rows. Origin
 //! IDs are below [`FIRST_NORMAL_OID`], where those of subscriptions begin.
 
-use crate::functions::{Family, session_functions};
+use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
 use parking_lot::Mutex;
 use redoubt_catalog::ddl::Ddl;
@@ -17,26 +17,26 @@ use redoubt_version::{Behavior, FIRST_NORMAL_OID};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-pub(crate) const BUILTINS: Family = session_functions! {
-    "pg_replication_origin_create": |env, _, args| Session::of(env.tx).create_origin(&args[0]);
-    "pg_replication_origin_drop": |env, _, args| Session::of(env.tx).drop_origin(&args[0]);
-    "pg_replication_origin_oid": |env, _, args| Ok(Session::of(env.tx).find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
-    "pg_replication_origin_advance": |env, _, args| Session::of(env.tx).advance_origin(&args[0], lsn(&args[1])?);
-    "pg_replication_origin_progress": |env, _, args| Session::of(env.tx).origin_progress(Some(&args[0]));
-    "pg_replication_origin_session_setup": |env, _, args| Session::of(env.tx).set_up_origin(&args[0]);
-    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::of(env.tx).origin.borrow().is_some()));
-    "pg_replication_origin_session_progress": |env, _, _| Session::of(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.facts.backend.set_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(not_set_up);
-    "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_remote_commit(lsn(&args[0])?, Some(time_us(&args[1])?)).ok_or_else(not_set_up);
-    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
+    "pg_replication_origin_create": |env, _, args| Session::from_tx(env.tx).create_origin(&args[0]);
+    "pg_replication_origin_drop": |env, _, args| Session::from_tx(env.tx).drop_origin(&args[0]);
+    "pg_replication_origin_oid": |env, _, args| Ok(Session::from_tx(env.tx).find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
+    "pg_replication_origin_advance": |env, _, args| Session::from_tx(env.tx).advance_origin(&args[0], lsn(&args[1])?);
+    "pg_replication_origin_progress": |env, _, args| Session::from_tx(env.tx).origin_progress(Some(&args[0]));
+    "pg_replication_origin_session_setup": |env, _, args| Session::from_tx(env.tx).set_up_origin(&args[0]);
+    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::from_tx(env.tx).origin.borrow().is_some()));
+    "pg_replication_origin_session_progress": |env, _, _| Session::from_tx(env.tx).origin_progress(None);
+    "pg_replication_origin_session_reset": |env, _, _| Session::from_tx(env.tx).origin.take().inspect(|_| env.session_info.backend.set_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_setup": |env, _, args| Session::from_tx(env.tx).set_remote_commit(lsn(&args[0])?, Some(time_us(&args[1])?)).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::from_tx(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
 /// The origins that sessions have set up, each with its session's process ID.
-pub(crate) type Holders = Mutex<FxHashMap<Oid, i32>>;
+pub(crate) type ActiveOrigins = Mutex<FxHashMap<Oid, i32>>;
 
 /// The origin that a session has set up for its exclusive use.
 pub(crate) struct SessionOrigin {
-    holders: Arc<Holders>,
+    active_origins: Arc<ActiveOrigins>,
     id: Oid,
     /// The remote LSN to which the next commit advances the origin.
     remote_lsn: u64,
@@ -44,7 +44,7 @@ pub(crate) struct SessionOrigin {
 
 impl Drop for SessionOrigin {
     fn drop(&mut self) {
-        self.holders.lock().remove(&self.id);
+        self.active_origins.lock().remove(&self.id);
     }
 }
 
@@ -66,7 +66,7 @@ impl Session {
 
     fn pending_origin_progress(&self) -> PgResult<Option<(Oid, u64)>> {
         let Some(SessionOrigin { id, remote_lsn, .. }) = *self.origin.borrow() else { return Ok(None) };
-        let moves = self.facts.backend.top_xid().is_some() && remote_lsn > self.txns().origin_progress(id)?;
+        let moves = self.info.backend.top_xid().is_some() && remote_lsn > self.txns().origin_progress(id)?;
         Ok(moves.then_some((id, remote_lsn)))
     }
 
@@ -157,7 +157,7 @@ impl Session {
         let remote_lsn =
             self.txns().origin_progress(name.map_or_else(own, |name| self.origin_named(name))?)?;
         // The result must be durable, because the caller may tell its source to discard earlier changes.
-        self.facts.backend.acknowledge(self.txns().last_commit());
+        self.info.backend.acknowledge(self.txns().last_commit());
         Ok(if remote_lsn == 0 { Datum::Null } else { Datum::Lsn(remote_lsn) })
     }
 
@@ -168,10 +168,10 @@ impl Session {
                 "cannot setup replication origin when one is already setup",
             ));
         }
-        let (id, holders) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
-        holders.lock().insert(id, self.process_id());
-        self.origin.replace(Some(SessionOrigin { holders, id, remote_lsn: 0 }));
-        self.facts.backend.set_origin(CommitOrigin { id, time_us: None });
+        let (id, active_origins) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
+        active_origins.lock().insert(id, self.process_id());
+        self.origin.replace(Some(SessionOrigin { active_origins, id, remote_lsn: 0 }));
+        self.info.backend.set_origin(CommitOrigin { id, time_us: None });
         Ok(Datum::Void)
     }
 
@@ -179,7 +179,7 @@ impl Session {
     /// origin.
     fn set_remote_commit(&self, remote_lsn: u64, time_us: Option<i64>) -> Option<Datum> {
         self.origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
-        self.facts.backend.set_origin(CommitOrigin { time_us, ..self.facts.backend.origin() });
+        self.info.backend.set_origin(CommitOrigin { time_us, ..self.info.backend.origin() });
         Some(Datum::Void)
     }
 }

@@ -7,11 +7,11 @@ use redoubt_access::sequence_list::Sequence;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
-use redoubt_commands::sequence::{MAX_ROW_BYTES, ROW, SequenceRow, take};
+use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow, reserve_values};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::object_names::cannot_open;
+use redoubt_statement::object_names::cannot_open_error;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{LockMode, mark_time, mark_time_coarsely};
@@ -26,7 +26,7 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
     "setval_oid": setval;
     "setval3_oid": setval;
     "pg_sequence_last_value": last_value;
-    "pg_get_sequence_data": data;
+    "pg_get_sequence_data": sequence_data;
     "pg_sequence_parameters": parameters;
 };
 
@@ -35,21 +35,21 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     // For an identity column's sequence, the call has a second argument that SQL cannot supply, and no privilege is
     // needed.
     if args.len() == 1 {
-        allowed(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
+        check_privileges(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
     }
-    refuse_read_only(env, &sequence, "nextval()")?;
+    check_not_read_only(env, &sequence, "nextval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
-    let known = used.of(sequence.oid, sequence.node);
+    let known = used.entry(sequence.oid, sequence.node);
     let value = if known.last != known.cached {
         known.last += known.increment;
         known.last
     } else {
         let mut taken = None;
-        change(session, env, &sequence, Change::Take, |row| {
-            let new = take(row, definition, &sequence.name)?;
+        update_sequence_row(session, env, &sequence, SequenceUpdate::Advance, |row| {
+            let new = reserve_values(row, definition, &sequence.name)?;
             taken = Some(new);
             Ok(new.row)
         })?;
@@ -66,19 +66,22 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 
 fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
-    allowed(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = Session::of(env.tx).sequences.borrow_mut().of(sequence.oid, sequence.node).current;
+    check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
+    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(sequence.oid, sequence.node).current;
     current.map(Datum::Int8).ok_or_else(|| {
-        not_ready(format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name))
+        not_yet_defined(format!(
+            "currval of sequence \"{}\" is not yet defined in this session",
+            sequence.name
+        ))
     })
 }
 
 fn lastval(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let undefined = || not_ready("lastval is not yet defined in this session".into());
-    let last = Session::of(env.tx).sequences.borrow().last.ok_or_else(undefined)?;
+    let undefined = || not_yet_defined("lastval is not yet defined in this session".into());
+    let last = Session::from_tx(env.tx).sequences.borrow().last.ok_or_else(undefined)?;
     let sequence = env.catalog.relation_by_oid(last)?.ok_or_else(undefined)?;
-    allowed(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = Session::of(env.tx).sequences.borrow_mut().of(last, sequence.node).current;
+    check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
+    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(last, sequence.node).current;
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
@@ -87,13 +90,13 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     let sequence = open(env, args[0].as_oid()?)?;
     let value = args[1].as_int8()?;
     let is_called = args.get(2).map_or(Ok(true), Datum::as_bool)?;
-    allowed(env, &sequence, Privileges::UPDATE)?;
-    refuse_read_only(env, &sequence, "setval()")?;
+    check_privileges(env, &sequence, Privileges::UPDATE)?;
+    check_not_read_only(env, &sequence, "setval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
-    let known = used.of(sequence.oid, sequence.node);
+    let known = used.entry(sequence.oid, sequence.node);
     if !(definition.seqmin..=definition.seqmax).contains(&value) {
         let (low, high) = (definition.seqmin, definition.seqmax);
         return Err(PgError::new(
@@ -104,7 +107,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
             ),
         ));
     }
-    change(session, env, &sequence, Change::Set, |_| {
+    update_sequence_row(session, env, &sequence, SequenceUpdate::Set, |_| {
         Ok(SequenceRow { last_value: value, log_cnt: 0, is_called })
     })?;
     if is_called {
@@ -122,7 +125,7 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     if Behavior::UnreadableSequencesGiveNull.is_on() && !is_readable(env, &sequence, privileges)? {
         return Ok(Datum::Null);
     }
-    allowed(env, &sequence, privileges)?;
+    check_privileges(env, &sequence, privileges)?;
     let Some(sequence) = env.scope.try_open_relation(sequence.oid, LockMode::RowExclusive)? else {
         return Ok(Datum::Null);
     };
@@ -132,7 +135,7 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 
 /// `pg_get_sequence_data`. `pg_dump` calls it for all sequences at once, so a sequence that is dropped or not readable
 /// gives NULL rather than an error.
-fn data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn sequence_data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let (last_value, is_called) = match env.scope.try_open_relation(oid, LockMode::AccessShare)? {
         Some(sequence) if sequence.kind == 'S' && is_readable(env, &sequence, Privileges::SELECT)? => {
@@ -148,7 +151,7 @@ fn data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult
 }
 
 fn is_readable(env: &StatementEnv<'_>, sequence: &Relation, any_of: Privileges) -> PgResult<bool> {
-    let held = env.catalog.privileges_on_relation(env.facts.user_oid(), sequence)?;
+    let held = env.catalog.privileges_on_relation(env.session_info.user_oid(), sequence)?;
     Ok(!held.intersection(any_of).is_empty()
         && (sequence.persistence != 't' || env.scope.own_temporary_schema() == Some(sequence.namespace)))
 }
@@ -170,7 +173,7 @@ static PARAMETERS: LazyLock<TupleDesc> = LazyLock::new(|| {
 fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
     let any = Privileges::SELECT.union(Privileges::UPDATE).union(Privileges::USAGE);
-    allowed(env, &sequence, any)?;
+    check_privileges(env, &sequence, any)?;
     let row = definition(&sequence)?;
     Ok(Datum::Record(Arc::new(RecordValue {
         type_oid: types::RECORD,
@@ -189,11 +192,11 @@ fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 }
 
 fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
-    let relation = env.find(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
+    let relation = env.look_up_with_retry(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
         PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
     })?;
     if relation.kind != 'S' {
-        return Err(cannot_open(&relation.name, relation.kind, "is not a sequence"));
+        return Err(cannot_open_error(&relation.name, relation.kind, "is not a sequence"));
     }
     Ok(relation)
 }
@@ -204,11 +207,11 @@ fn definition(sequence: &Relation) -> PgResult<&PgSequence> {
 }
 
 /// Checks that the current user has at least one of `privileges` on the sequence.
-fn allowed(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) -> PgResult<()> {
-    if env.facts.superuser() {
+fn check_privileges(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) -> PgResult<()> {
+    if env.session_info.superuser() {
         return Ok(());
     }
-    let held = env.catalog.privileges_on_relation(env.facts.user_oid(), sequence)?;
+    let held = env.catalog.privileges_on_relation(env.session_info.user_oid(), sequence)?;
     if held.intersection(privileges).is_empty() {
         let message = format!("permission denied for sequence {}", sequence.name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -216,7 +219,7 @@ fn allowed(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) 
     Ok(())
 }
 
-fn refuse_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> PgResult<()> {
+fn check_not_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> PgResult<()> {
     if env.tx.settings.bool(Parameter::TransactionReadOnly) && sequence.class.relpersistence != 't' {
         let message = format!("cannot execute {what} in a read-only transaction");
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
@@ -225,59 +228,60 @@ fn refuse_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> 
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
-    Take,
+enum SequenceUpdate {
+    Advance,
     Set,
 }
 
 /// Updates the sequence's row in place. The update is immediately visible to all sessions, and is not rolled back with
 /// the transaction.
-fn change(
+fn update_sequence_row(
     session: &Session,
     env: &StatementEnv<'_>,
     sequence: &LockedRelation,
-    kind: Change,
+    kind: SequenceUpdate,
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
     session.instance.recover_sequences()?;
     session.txns().space().pool().throttle()?;
-    let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.logged_ahead);
+    let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.prelogged_sequences);
     let entry =
         Sequence { node: sequence.node, table: heap.table(), increment: definition(sequence)?.seqincrement };
     match kind {
         _ if sequence.persistence == 't' => {}
-        Change::Take => mark_time_coarsely(session.txns().space())?,
-        Change::Set => mark_time(session.txns().space())?,
+        SequenceUpdate::Advance => mark_time_coarsely(session.txns().space())?,
+        SequenceUpdate::Set => mark_time(session.txns().space())?,
     }
     let mut reservation = None;
-    let changed = heap.modify_in_place(ROW, MAX_ROW_BYTES, |old| {
+    let changed = heap.modify_in_place(SEQUENCE_ROW_TID, MAX_ROW_BYTES, |old| {
         let old = SequenceRow::read(old)?;
         let new = make(old)?;
-        reservation = logged_ahead.reserve(entry, (kind == Change::Take).then_some(old), new);
+        reservation = logged_ahead.reserve(entry, (kind == SequenceUpdate::Advance).then_some(old), new);
         new.form().map(Some)
     })?;
     let mut lsn = changed.expect("the row is always written");
     match reservation {
         _ if sequence.persistence == 't' => return Ok(()),
-        Some(number) => lsn = logged_ahead.position_of(entry.node, number, lsn),
-        None if kind == Change::Take => {
-            session.unlisted_sequences.borrow_mut().last = Some((entry, env.facts.backend.local_xid()))
+        Some(number) => lsn = logged_ahead.required_lsn(entry.node, number, lsn),
+        None if kind == SequenceUpdate::Advance => {
+            session.prelogging_candidate.borrow_mut().last =
+                Some((entry, env.session_info.backend.local_xid()))
         }
         None => {}
     }
-    env.facts.backend.note_permanent(lsn);
+    env.session_info.backend.record_permanent_change(lsn);
     Ok(())
 }
 
 fn read_row(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
     let mut found = FetchBuf::default();
-    if !env.scope.heap_of(sequence)?.fetch_any(ROW, &mut found)? {
+    if !env.scope.heap_of(sequence)?.fetch_any(SEQUENCE_ROW_TID, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::damaged_data(message));
+        return Err(PgError::data_corrupted(message));
     }
     SequenceRow::read(found.tuple())
 }
 
-fn not_ready(message: String) -> PgError {
+fn not_yet_defined(message: String) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

@@ -6,7 +6,7 @@ use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
 use crate::portals::Portals;
 use crate::startup_options::apply_startup;
-use crate::timekeeper::Timer;
+use crate::timers::Timer;
 use redoubt_catalog::SessionCatalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::timestamp;
@@ -14,10 +14,10 @@ use redoubt_page::Lsn;
 use redoubt_sql::tree::Statement;
 use redoubt_statement::block::{Block, State};
 use redoubt_statement::client::Client;
-use redoubt_statement::facts::{EncryptionFacts, SessionFacts, Users};
 use redoubt_statement::host::TransactionControl as _;
-use redoubt_statement::remembered::Remembered;
+use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
 use redoubt_statement::settings::{Parameter, SessionSettings};
+use redoubt_statement::text_map::BoundedTextMap;
 use redoubt_statement::transaction::StatementState;
 use redoubt_txn::{Backend, Interrupt, Txn};
 use rustc_hash::FxHashMap;
@@ -37,16 +37,16 @@ pub struct SessionStart {
     /// `SYSTEM_USER`: the authentication method and the identity that it proved.
     pub system_user: Option<String>,
     /// The connection's TLS details, if it is encrypted.
-    pub encryption: Option<EncryptionFacts>,
+    pub encryption: Option<EncryptionInfo>,
     /// For internal sessions: connect even if the role has NOLOGIN or the database has ALLOW_CONNECTIONS off.
-    pub is_admitted: bool,
+    pub bypasses_login_checks: bool,
     /// For internal sessions: ignore a `role` setting stored for the user or the database.
-    pub keeps_user: bool,
+    pub ignores_role_setting: bool,
     /// For background workers: the session does not count towards any CONNECTION LIMIT, and DROP DATABASE terminates
     /// it.
-    pub is_automatic: bool,
+    pub is_background: bool,
     /// The process ID under which the connection has already been logged.
-    pub logged_id: Option<i32>,
+    pub logged_pid: Option<i32>,
 }
 
 /// The session of one connection. Only its connection drives it. It never waits for its own commits: its [`Client`]
@@ -54,11 +54,11 @@ pub struct SessionStart {
 pub struct Session {
     pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
     /// The last transaction that dropped or truncated something. It is allowed to commit on a full disk.
-    pub(crate) freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
+    pub(crate) space_freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
     pub(crate) instance: Arc<Instance>,
     /// The parameters of the startup packet.
     pub(crate) parameters: Vec<(String, String)>,
-    pub(crate) facts: SessionFacts,
+    pub(crate) info: SessionInfo,
     pub(crate) state: StatementState,
     pub(crate) notify_actions: RefCell<crate::notify::NotifyActions>,
     pub(crate) registration: Registration,
@@ -76,14 +76,14 @@ pub struct Session {
     /// The result formats requested by Bind, while the portal of a utility statement runs.
     pub(crate) portal_formats: Option<Box<[i16]>>,
     /// A cache of the statements that were prepared without a name, keyed by their text.
-    pub(crate) unnamed: RefCell<Remembered<Arc<Prepared>>>,
+    pub(crate) unnamed_statement_cache: RefCell<BoundedTextMap<Arc<Prepared>>>,
     /// A cache of parsed query strings that contain only transaction control statements.
-    pub(crate) frames: RefCell<Remembered<Arc<[Statement]>>>,
+    pub(crate) transaction_statement_cache: RefCell<BoundedTextMap<Arc<[Statement]>>>,
     /// The start and end of the running statement's planning, if that has not been counted yet.
     pub(crate) planning: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
-    pub(crate) unlisted_sequences: RefCell<crate::logged_ahead::Unlisted>,
+    pub(crate) prelogging_candidate: RefCell<crate::sequence_prelogging::PreloggingCandidate>,
     pub(crate) unsent_temporary_commits: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
     pub(crate) long_text: RefCell<String>,
@@ -101,7 +101,7 @@ pub struct Session {
     /// The database's `dathasloginevt` when the session started.
     pub(crate) may_have_login_triggers: bool,
     /// The information about this session that its log entries need.
-    pub(crate) subject: Arc<crate::log::Subject>,
+    pub(crate) log_context: Arc<crate::log::LogContext>,
 }
 
 impl Session {
@@ -122,7 +122,7 @@ impl Session {
         is_worker: bool,
         cancel_key: Option<(i32, CancelSecret)>,
     ) -> PgResult<Session> {
-        let (mut backend, logged_id) = (None, start.logged_id);
+        let (mut backend, logged_id) = (None, start.logged_pid);
         let registration = instance.register(is_worker, logged_id, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
@@ -130,14 +130,14 @@ impl Session {
             interrupts
         })?;
         let backend = backend.expect("a registered session has a backend");
-        registration.activity.lock().automatic = start.is_automatic;
+        registration.activity.lock().is_background = start.is_background;
         let (mut roles, encryption, keeps_user) =
-            (LoginRoles::default(), start.encryption.clone(), start.keeps_user);
+            (LoginRoles::default(), start.encryption.clone(), start.ignores_role_setting);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
         // The "connection received" entry was the session's first log line.
-        session.subject.continue_after(logged_id.is_some().into());
-        redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database);
+        session.log_context.continue_after(logged_id.is_some().into());
+        redoubt_catalog::prefetch_catalogs(&instance.shared.engine, session.info.database);
         let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
         session.notices.is_starting = false;
         session.report_start(encryption);
@@ -158,13 +158,19 @@ impl Session {
         let database_name: Arc<str> =
             parameter("database").filter(|name| !name.is_empty()).unwrap_or(&user).into();
         let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
-        let found =
-            crate::login::find(instance, &backend, &registration, &user, &database_name, start.is_admitted)?;
+        let found = crate::login::find(
+            instance,
+            &backend,
+            &registration,
+            &user,
+            &database_name,
+            start.bypasses_login_checks,
+        )?;
         let mut settings = (*instance.settings()).clone();
-        let warnings = found.apply_kept(&mut settings, roles);
+        let warnings = found.apply_stored_settings(&mut settings, roles);
         apply_startup(&mut settings, &start.parameters, found.superuser, roles)?;
-        settings.set_fact(Parameter::SessionAuthorization, &user);
-        settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
+        settings.set_internal(Parameter::SessionAuthorization, &user);
+        settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
         let replication =
             crate::replication::admit(instance, &registration, &start.parameters, found.may_replicate)?;
         let activity = registration.activity.clone();
@@ -174,8 +180,8 @@ impl Session {
             state: StatementState::new(&settings, registration.process_id),
             notify_actions: RefCell::default(),
             foreign: Default::default(),
-            subject: crate::log::Subject::new(&backend, activity, user.clone(), database_name.clone()),
-            facts: SessionFacts {
+            log_context: crate::log::LogContext::new(&backend, activity, user.clone(), database_name.clone()),
+            info: SessionInfo {
                 shared: instance.shared.clone(),
                 txns: instance.shared.engine.txns().for_session(),
                 backend,
@@ -201,15 +207,15 @@ impl Session {
             failed_portals: RefCell::default(),
             cursors: RefCell::default(),
             portal_formats: None,
-            unnamed: RefCell::default(),
-            frames: RefCell::default(),
+            unnamed_statement_cache: RefCell::default(),
+            transaction_statement_cache: RefCell::default(),
             planning: Cell::default(),
-            notices: crate::notices::Notices::beginning_with(warnings),
+            notices: crate::notices::Notices::with_startup_notices(warnings),
             sequences: RefCell::default(),
-            unlisted_sequences: RefCell::default(),
+            prelogging_candidate: RefCell::default(),
             unsent_temporary_commits: Cell::default(),
             large_objects: RefCell::default(),
-            freeing_xid: std::cell::Cell::new(None),
+            space_freeing_xid: std::cell::Cell::new(None),
             long_text: RefCell::default(),
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
@@ -230,7 +236,7 @@ impl Session {
     }
 
     /// Replaces the cancel key with a long one for protocol 3.2. Must be called before the key is sent to the client.
-    pub fn lengthen_secret(&mut self) -> PgResult<()> {
+    pub fn use_long_cancel_secret(&mut self) -> PgResult<()> {
         CancelSecret::random_long().map(|secret| self.registration.replace_secret(secret))
     }
 
@@ -246,8 +252,8 @@ impl Session {
 
     /// Returns a handle for the threads that manage the connection.
     #[inline]
-    pub fn lifeline(&self) -> crate::Lifeline {
-        self.registration.lifeline.clone()
+    pub fn handle(&self) -> crate::SessionHandle {
+        self.registration.handle.clone()
     }
 
     /// `client_encoding`.
@@ -263,12 +269,12 @@ impl Session {
     }
 
     /// Returns all settings that are reported to the client with ParameterStatus, for the start of the session.
-    pub fn reports(&self) -> Vec<(&'static str, String)> {
+    pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
         self.settings.all_reports()
     }
 
     /// Returns the settings reported with ParameterStatus that have changed since the last call.
-    pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
+    pub fn take_changed_settings(&mut self) -> Vec<(&'static str, String)> {
         self.settings.take_reports()
     }
 
@@ -281,7 +287,7 @@ impl Session {
     /// for it without blocking a thread.
     #[inline]
     pub fn dependency(&self) -> Option<Lsn> {
-        let lsn = self.facts.backend.barrier();
+        let lsn = self.info.backend.snapshot_barrier_lsn();
         (lsn > Lsn::ZERO).then_some(lsn)
     }
 
@@ -290,9 +296,9 @@ impl Session {
     #[inline]
     pub fn needs_admission(&self) -> bool {
         let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];
-        self.facts.backend.has_waited_lately()
+        self.info.backend.has_waited_recently()
             && self.is_between_transactions()
-            && !self.facts.backend.has_session_locks()
+            && !self.info.backend.has_session_locks()
             && timeouts.into_iter().all(|timeout| self.settings.int(timeout) == 0)
     }
 
@@ -301,7 +307,7 @@ impl Session {
     /// # Errors
     /// Fails if the statement is canceled or the session is terminated.
     pub fn check_for_interrupts(&self) -> PgResult<()> {
-        self.facts.backend.check_for_interrupts()
+        self.info.backend.check_for_interrupts()
     }
 
     /// Returns the idle timeout that applies in the current transaction state, in milliseconds.
@@ -334,7 +340,7 @@ impl Session {
     /// # Errors
     /// Returns the fatal error that terminates the session.
     pub fn check_while_idle(&self) -> PgResult<()> {
-        let interrupts = self.facts.backend.interrupts();
+        let interrupts = self.info.backend.interrupts();
         interrupts.clear(Interrupt::Cancel);
         interrupts.clear(Interrupt::OutOfThreads);
         interrupts.clear(Interrupt::OutOfMemory);
@@ -346,7 +352,7 @@ impl Session {
 
     /// Counts a finished statement and sends its CommandComplete.
     pub(crate) fn complete(&self, tag: &str, client: &mut dyn Client) {
-        self.facts.shared.measures.completed(tag);
+        self.info.shared.metrics.count_statement(tag);
         client.command_complete(tag);
         client.set_encoding(self.client_encoding());
     }
@@ -354,7 +360,7 @@ impl Session {
     /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit, and the
     /// remaining storage is retried next time.
     pub(crate) fn sweep_storage(&self) {
-        if let Err(error) = self.facts.shared.engine.sweep_oldest_storage() {
+        if let Err(error) = self.info.shared.engine.sweep_oldest_storage() {
             let message = format!("storage could not be freed: {}", error.message());
             self.notice(PgError::report(Severity::Warning, error.code(), message));
         }
@@ -363,7 +369,7 @@ impl Session {
     /// Rolls back the current transaction, if there is one.
     pub(crate) fn abort(&mut self) {
         self.portals.clear();
-        self.undo(0);
+        self.roll_back_transaction(0);
         self.txn.take();
     }
 
@@ -381,7 +387,7 @@ impl Session {
             }
             State::Block => {
                 self.portals.clear();
-                self.undo(1);
+                self.roll_back_transaction(1);
                 self.txn.take();
             }
             State::Failed => {}
@@ -389,14 +395,14 @@ impl Session {
     }
 
     /// Applies the server's configuration if it has been reloaded.
-    pub(crate) fn adopt_reloaded_settings(&mut self) {
+    pub(crate) fn apply_reloaded_settings(&mut self) {
         let reloads = self.instance.reloads();
         if reloads != self.seen_reloads {
             self.seen_reloads = reloads;
             let settings = self.instance.settings();
-            self.settings.adopt(&settings);
+            self.settings.apply_reload(&settings);
             if self.in_recovery() && !settings.bool(Parameter::InHotStandby) {
-                self.settings.set_fact(Parameter::InHotStandby, "off");
+                self.settings.set_internal(Parameter::InHotStandby, "off");
                 if self.txn.get().is_none() {
                     self.tx().reset_access_mode();
                 }
@@ -408,9 +414,9 @@ impl Session {
     /// Propagates the timeout and logging settings to the transaction layer, which keeps its own copies.
     pub(crate) fn apply_timeouts(&self) {
         let millis = |parameter| std::time::Duration::from_millis(self.settings.int(parameter) as u64);
-        self.facts.backend.set_lock_timeout(millis(Parameter::LockTimeout));
-        self.facts.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
-        self.registration.lifeline.check_client_after(millis(Parameter::ClientConnectionCheckInterval));
+        self.info.backend.set_lock_timeout(millis(Parameter::LockTimeout));
+        self.info.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
+        self.registration.handle.set_client_check_interval(millis(Parameter::ClientConnectionCheckInterval));
         self.apply_log_settings();
         if let Err(error) = self.update_transaction_timer() {
             self.notice(error.with_severity(Severity::Warning));
@@ -428,7 +434,7 @@ impl Session {
         }
         loop {
             self.tx().fire_deferred(true)?;
-            self.keep_held_cursors()?;
+            self.persist_holdable_cursors()?;
             if self.state.triggers.deferred.borrow().is_empty() {
                 self.state.triggers.deferred.take();
                 return Ok(());
@@ -444,7 +450,7 @@ impl Drop for Session {
         self.has_client = false;
         self.transaction_timer.take();
         self.origin.take();
-        self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
+        self.registration.handle.set_client_check_interval(std::time::Duration::ZERO);
         self.portals.clear();
         self.tx().abort_statements(0);
         self.cursors.get_mut().clear();
@@ -454,7 +460,7 @@ impl Drop for Session {
             txn.abort();
             self.catalog.transaction_ended();
         }
-        self.end_temporary();
-        self.facts.shared.engine.txns().disconnect(&self.facts.backend);
+        self.drop_temporary_objects();
+        self.info.shared.engine.txns().disconnect(&self.info.backend);
     }
 }

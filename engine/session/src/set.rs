@@ -63,7 +63,7 @@ impl Session {
     /// a login trigger.
     pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
         // A session that logged in as a superuser could switch back to its login role and reset anything.
-        let may_reset_any = self.facts.login_superuser && self.tx().owner_depth() == 0;
+        let may_reset_any = self.info.login_superuser && self.tx().owner_depth() == 0;
         let changed = self.settings.borrow().changed_privileged();
         let mut kept = Vec::new();
         for parameter in changed {
@@ -84,7 +84,7 @@ impl Session {
 
     /// Executes ALTER SYSTEM. The change takes effect when the configuration is reloaded.
     pub(crate) fn alter_system(&self, set: &SetStatement) -> PgResult<()> {
-        self.tx().check_outside("ALTER SYSTEM")?;
+        self.tx().check_outside_block("ALTER SYSTEM")?;
         if !self.settings.bool(Parameter::AllowAlterSystem) {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -100,7 +100,7 @@ impl Session {
                 (name, Some(options::setting_text(self.tx(), name, values)?))
             }
             SetAction::Default { name } | SetAction::Reset { name } => (name, None),
-            SetAction::ResetAll if self.facts.superuser() => {
+            SetAction::ResetAll if self.info.superuser() => {
                 return instance.alter_system(&SystemChange::ResetAll);
             }
             SetAction::ResetAll => return denied("perform ALTER SYSTEM RESET ALL"),
@@ -123,7 +123,7 @@ impl Session {
             self.settings.show(name)?;
         }
         if Parameter::by_name(name).is_some_and(|parameter| {
-            parameter.definition().context == Context::Internal || parameter.is(Flag::NoResetAll)
+            parameter.definition().context == Context::Internal || parameter.has_flag(Flag::NoResetAll)
         }) {
             let message = format!("parameter \"{name}\" cannot be changed");
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));

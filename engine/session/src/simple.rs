@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, timestamp};
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
 use redoubt_statement::block::State;
 use redoubt_statement::client::Client;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Interrupt;
@@ -25,31 +25,31 @@ impl Session {
         self.begin_message();
         let text = &*match self.standard_text(text) {
             Ok(text) => text,
-            Err(error) => return self.refuse(error, text, client),
+            Err(error) => return self.reject_message(error, text, client),
         };
         self.report_running(text);
-        let result = self.logged(text, None, |session| session.run_statements(text, client));
+        let result = self.run_with_logging(text, None, |session| session.run_statements(text, client));
         self.stop_statement_timer();
-        let settled = self.settle(result, text, client);
-        self.report_waiting();
+        let settled = self.finish_command(result, text, client);
+        self.report_idle();
         settled
     }
 
     /// Fails the current transaction as an error would, unless it has failed already, and marks the session as idle.
-    pub fn give_up(&mut self) {
+    pub fn abandon_statement(&mut self) {
         self.stop_statement_timer();
         self.fail();
-        self.report_waiting();
+        self.report_idle();
     }
 
     /// Reports a message that could not be parsed, with the same effects as a failed statement.
     ///
     /// # Errors
     /// Returns only fatal errors.
-    pub fn refuse(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgResult<()> {
+    pub fn reject_message(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
-        let settled = self.settle(Err(error), text, client);
-        self.report_waiting();
+        let settled = self.finish_command(Err(error), text, client);
+        self.report_idle();
         settled
     }
 
@@ -61,7 +61,7 @@ impl Session {
         }
         self.tx().backslashes().standardize(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
-                self.notice_in(&warning, text);
+                self.notice_for_statement(&warning, text);
             }
         })
     }
@@ -75,17 +75,17 @@ impl Session {
     /// Prepares for a message or a background job: sets the statement timestamp, and clears a cancel that arrived after
     /// the previous statement ended.
     pub(crate) fn begin_work(&mut self) {
-        self.facts.statement_timestamp_us = timestamp::now_us();
-        self.facts.backend.interrupts().clear(Interrupt::Cancel);
-        self.facts.backend.interrupts().clear(Interrupt::OutOfThreads);
+        self.info.statement_timestamp_us = timestamp::now_us();
+        self.info.backend.interrupts().clear(Interrupt::Cancel);
+        self.info.backend.interrupts().clear(Interrupt::OutOfThreads);
         self.observe_asynchronous_commits();
-        self.adopt_reloaded_settings();
-        self.withdraw_slot_snapshot();
+        self.apply_reloaded_settings();
+        self.clear_exported_snapshot();
     }
 
     /// If `result` is an error, sends it to the client and rolls back the failed work. Fatal errors are returned
     /// instead.
-    pub(crate) fn settle(
+    pub(crate) fn finish_command(
         &mut self,
         result: PgResult<()>,
         text: &str,
@@ -94,9 +94,9 @@ impl Session {
         let Err(error) = result else { return Ok(()) };
         let error = self.with_hint_for_restore(error);
         redoubt_buffer::Count::Deadlocks
-            .note((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
+            .record((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         self.count_error(&error);
-        crate::damage::note(&error, Some(&*self.facts.database_name));
+        crate::corruption::report_if_corruption(&error, Some(&*self.info.database_name));
         let is_fatal =
             error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);
         if !is_fatal {
@@ -133,7 +133,7 @@ impl Session {
         }
         self.start_statement_timer()?;
         let began = self.begin_counting();
-        let known = self.frames.get_mut().get_mut(text).cloned();
+        let known = self.transaction_statement_cache.get_mut().get_mut(text).cloned();
         if known.is_none()
             && let Some(tag) = self.run_from_cache(text, client)?
         {
@@ -151,14 +151,14 @@ impl Session {
             client.empty_query();
             return Ok(());
         }
-        self.take_over_unnamed_portal()?;
+        self.replace_unnamed_portal()?;
         let several = statements.len() > 1;
         let last = statements.len() - 1;
         for (index, statement) in statements.iter().enumerate() {
-            statement.notices.iter().for_each(|notice| self.notice_in(notice, text));
+            statement.notices.iter().for_each(|notice| self.notice_for_statement(notice, text));
             if several {
                 self.block.begin_implicit();
-                self.report_part(&text[statement.text_range.clone()]);
+                self.report_substatement(&text[statement.text_range.clone()]);
             }
             self.start_statement_timer()?;
             let began = self.begin_counting();
@@ -186,7 +186,7 @@ impl Session {
 
     /// Closes the unnamed portal, because a simple query replaces it.
     #[inline]
-    fn take_over_unnamed_portal(&self) -> PgResult<()> {
+    fn replace_unnamed_portal(&self) -> PgResult<()> {
         if self.portals.is_empty() {
             return Ok(());
         }
@@ -197,7 +197,7 @@ impl Session {
     /// Parses a query string. Transaction control statements such as BEGIN and COMMIT are cached, because every
     /// transaction sends them.
     fn parse_text(&self, text: &str) -> PgResult<Arc<[Statement]>> {
-        self.facts.shared.measures.parsing();
+        self.info.shared.metrics.count_parse();
         let statements: Arc<[Statement]> = redoubt_sql::parse(text)?.into();
         let is_frame = |statement: &Statement| {
             matches!(&statement.kind, StatementKind::Utility(utility)
@@ -205,7 +205,7 @@ impl Session {
                 && statement.notices.is_empty()
         };
         if statements.iter().all(is_frame) {
-            self.frames.borrow_mut().insert(text.to_string(), statements.clone());
+            self.transaction_statement_cache.borrow_mut().insert(text.to_string(), statements.clone());
         }
         Ok(statements)
     }
@@ -228,7 +228,7 @@ impl Session {
             return Ok(None);
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
-        self.take_over_unnamed_portal()?;
+        self.replace_unnamed_portal()?;
         self.tx().ensure_transaction()?;
         let Some((planned, scope, params)) = self.tx().plan_of_text(text, normalised)? else {
             return Ok(None);
@@ -240,7 +240,7 @@ impl Session {
     fn run_planned(
         &self,
         scope: &StatementScope<'_>,
-        planned: &Planned,
+        planned: &PlannedStatement,
         params: &[Datum],
         text: &str,
         client: &mut dyn Client,
@@ -249,7 +249,7 @@ impl Session {
         self.count_plan(&planned.plan);
         // The parameters are constants extracted from the text, so they are not audited as parameters.
         let mut audit =
-            self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), Bound::default())?;
+            self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), BoundParams::default())?;
         let columns = &planned.columns;
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.repeated_row_description(columns);
@@ -271,7 +271,7 @@ impl Session {
         own: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        self.tx().note_statement_text(text, statement.text_range.start);
+        self.tx().record_statement_text(text, statement.text_range.start);
         if let StatementKind::Utility(utility) = &statement.kind {
             if let UtilityStatement::Show { name } = &**utility {
                 // Send the row description before the rows, but only once SHOW is known to succeed.
@@ -283,8 +283,9 @@ impl Session {
                 self.block.check_not_failed()?;
                 client.row_description(&crate::explain::columns(explain));
             }
-            let frame = self.tx().begin_utility_audit(utility, self.audited_text(own), Bound::default());
-            let tag = self.run_client_utility(utility, text, Bound::default(), client);
+            let frame =
+                self.tx().begin_utility_audit(utility, self.audited_text(own), BoundParams::default());
+            let tag = self.run_client_utility(utility, text, BoundParams::default(), client);
             self.tx().end_utility_audit(frame, &tag);
             return tag;
         }

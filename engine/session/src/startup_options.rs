@@ -11,7 +11,7 @@ pub(crate) fn apply_startup(
     superuser: bool,
     roles: &mut LoginRoles,
 ) -> PgResult<()> {
-    let mut set = |name: &str, value: &str| match roles.take(name, value, Source::Client) {
+    let mut set = |name: &str, value: &str| match roles.intercept(name, value, Source::Client) {
         true => Ok(()),
         false => settings.set_startup(name, value, superuser),
     };
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_not_be_set_may_not_be_started_with() {
+    fn startup_options_have_the_same_restrictions_as_set() {
         let check = |name: &str, superuser: bool, expect: &str| {
             let parameters = [("options".to_string(), format!("-c {name}"))];
             let got = match apply_startup(

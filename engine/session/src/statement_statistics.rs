@@ -6,16 +6,16 @@ use redoubt_buffer::Usage;
 use redoubt_extensions::{StatementRun, StatementStatistics};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::nested::{Spent, take_planning};
+use redoubt_statement::nested_usage::{StatementUsage, take_planning};
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_version::Behavior;
 use std::time::Instant;
 
 /// The time and usage counters at the start of a statement, or `None` if it is not tracked.
-type Began = Option<Box<(Instant, Usage)>>;
+type StatementBaseline = Option<Box<(Instant, Usage)>>;
 
 /// Creates the `pg_stat_statements` counters, if these settings preload the extension.
-pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
+pub(crate) fn create_if_preloaded(settings: &Settings) -> Option<StatementStatistics> {
     let is_loaded = settings.preloads("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
 }
@@ -29,9 +29,9 @@ pub(crate) fn with_comments<'t>(text: &'t str, statements: &[Statement], index: 
 
 impl Session {
     /// Captures the time and usage counters, if the statement that starts now is tracked.
-    pub(crate) fn begin_counting(&self) -> Began {
+    pub(crate) fn begin_counting(&self) -> StatementBaseline {
         self.planning.set(None);
-        self.tracks(|level| level != "none").then(|| Box::new((Instant::now(), Usage::so_far())))
+        self.is_tracking(|level| level != "none").then(|| Box::new((Instant::now(), Usage::thread_totals())))
     }
 
     /// Records the planning time of the plan that the tracked statement runs.
@@ -43,7 +43,13 @@ impl Session {
 
     /// Counts a statement. `text` contains only this statement and its comments. EXECUTE is counted as the statement
     /// that it runs, and PREPARE is not counted.
-    pub(crate) fn count_parsed(&self, began: Began, statement: &Statement, text: &str, tag: &str) {
+    pub(crate) fn count_parsed(
+        &self,
+        began: StatementBaseline,
+        statement: &Statement,
+        text: &str,
+        tag: &str,
+    ) {
         let utility = match &statement.kind {
             StatementKind::Utility(utility) if began.is_some() => Some(&**utility),
             _ => None,
@@ -55,7 +61,7 @@ impl Session {
             }
             Some(UtilityStatement::Execute(execute)) => {
                 if let Ok(prepared) = self.find_prepared(execute.name.as_str())
-                    && let Some(own) = prepared.own_text()
+                    && let Some(own) = prepared.statement_text()
                 {
                     self.count_statement(began, own, tag);
                 }
@@ -83,18 +89,18 @@ impl Session {
             && let UtilityStatement::Execute(execute) = &**utility
         {
             let prepared = self.find_prepared(execute.name.as_str()).ok()?;
-            return self.query_id(prepared.own_text()?);
+            return self.query_id(prepared.statement_text()?);
         }
         self.query_id(text.get(statement.text_range.clone())?)
     }
 
-    pub(crate) fn tracks(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
+    pub(crate) fn is_tracking(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
         self.instance.statement_statistics.is_some()
             && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))
     }
 
     /// Counts a statement that has completed with a command tag.
-    pub(crate) fn count_statement(&self, began: Began, text: &str, tag: &str) {
+    pub(crate) fn count_statement(&self, began: StatementBaseline, text: &str, tag: &str) {
         if began.is_some() || self.instance.calls.is_on() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
             self.count_fetch(began, text, rows.unwrap_or(0), true);
@@ -102,57 +108,62 @@ impl Session {
     }
 
     /// Counts one Execute of a portal.
-    pub(crate) fn count_fetch(&self, began: Began, text: &str, rows: u64, is_complete: bool) {
+    pub(crate) fn count_fetch(&self, began: StatementBaseline, text: &str, rows: u64, is_complete: bool) {
         if self.instance.calls.is_on() {
             self.count_call(rows, is_complete);
         }
         if let Some((began, before)) = began.map(|began| *began) {
             let span = self.planning.take();
             let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));
-            let spent = Spent {
+            let spent = StatementUsage {
                 time: began.elapsed().saturating_sub(planned_since.unwrap_or_default()),
-                used: Usage::so_far() - before,
+                usage: Usage::thread_totals() - before,
                 planning: span.map(|span| span.end - span.start),
             };
-            self.count_run(text, rows, &spent, if is_complete { Run::Whole } else { Run::Part });
+            self.count_run(
+                text,
+                rows,
+                &spent,
+                if is_complete { ExecutionKind::Complete } else { ExecutionKind::Partial },
+            );
         }
     }
 
-    pub(crate) fn count_run(&self, text: &str, rows: u64, spent: &Spent, run: Run) {
+    pub(crate) fn count_run(&self, text: &str, rows: u64, spent: &StatementUsage, run: ExecutionKind) {
         let Some(statistics) = &self.instance.statement_statistics else { return };
-        let used = redoubt_exec::shown_usage(spent.used);
+        let used = redoubt_exec::explain_usage(spent.usage);
         let run = StatementRun {
-            used: [
+            resource_usage: [
                 used.hit,
                 used.read,
                 used.temp_read,
                 used.temp_written,
                 used.wal_records,
                 used.wal_bytes,
-                spent.used[redoubt_buffer::Count::BlockReadUs],
+                spent.usage[redoubt_buffer::Count::BlockReadUs],
             ],
-            user: self.facts.user_oid(),
-            database: self.facts.database,
+            user: self.info.user_oid(),
+            database: self.info.database,
             time_ms: spent.time.as_secs_f64() * 1000.0,
             planning_ms: (spent
                 .planning
                 .filter(|_| self.settings.bool(Parameter::PgStatStatementsTrackPlanning)))
             .map(|time| time.as_secs_f64() * 1000.0),
             rows: rows.cast_signed(),
-            is_complete: run != Run::Part,
-            is_top_level: run != Run::Nested,
+            is_complete: run != ExecutionKind::Partial,
+            is_top_level: run != ExecutionKind::Nested,
         };
-        statistics.count(text, run, self.settings.bool(Parameter::PgStatStatementsTrackUtility));
+        statistics.record(text, run, self.settings.bool(Parameter::PgStatStatementsTrackUtility));
     }
 }
 
 /// The kind of execution that is counted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Run {
+pub(crate) enum ExecutionKind {
     /// A client's statement, or the last fetch from it.
-    Whole,
+    Complete,
     /// A fetch other than the last.
-    Part,
+    Partial,
     /// A statement inside a routine.
     Nested,
 }

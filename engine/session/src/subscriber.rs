@@ -8,7 +8,8 @@ mod roles;
 mod worker;
 
 use crate::functions::{
-    Family, SetFamily, all_rows, declared, declared_rows, record, session_functions, session_sets,
+    FunctionTable, SetFunctionTable, all_rows, project_declared_row, project_declared_rows, record,
+    session_functions, session_sets,
 };
 use crate::instance::Instance;
 use crate::session::Session;
@@ -29,13 +30,13 @@ use std::time::{Duration, Instant};
 /// The stack size of worker threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_subscription_stats": errors;
     "pg_stat_reset_subscription_stats": reset_errors;
     "redoubt_mark_table_copied": mark_table_copied;
 };
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_stat_get_subscription": workers;
     "pg_show_replication_origin_status": origins;
     "redoubt_subscription_errors": last_errors;
@@ -52,7 +53,7 @@ pub(crate) struct Subscriptions {
 struct State {
     /// Whether a subscription exists or has existed, in which case DDL commits must wake the launcher.
     is_in_use: bool,
-    has_news: bool,
+    is_wakeup_pending: bool,
     is_stopping: bool,
     all: BTreeMap<Oid, Status>,
     last_errors: BTreeMap<Oid, Failure>,
@@ -94,10 +95,10 @@ enum Conflict {
 
 impl Subscriptions {
     /// Wakes the launcher after a transaction that changed the catalogs has committed, or a worker has ended.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn wake_launcher(&self) {
         let mut state = self.state.lock();
         if state.is_in_use {
-            state.has_news = true;
+            state.is_wakeup_pending = true;
             self.changed.notify_all();
         }
     }
@@ -115,8 +116,12 @@ impl Subscriptions {
     fn wait(&self, retry: Duration) -> bool {
         let mut state = self.state.lock();
         let patience = if state.all.is_empty() { Duration::MAX } else { retry };
-        self.changed.wait_while_for(&mut state, |state| !state.has_news && !state.is_stopping, patience);
-        state.has_news = false;
+        self.changed.wait_while_for(
+            &mut state,
+            |state| !state.is_wakeup_pending && !state.is_stopping,
+            patience,
+        );
+        state.is_wakeup_pending = false;
         !state.is_stopping
     }
 }
@@ -142,7 +147,7 @@ impl Instance {
 
     /// Called before a statement creates, alters or drops a subscription. Clears its retry delay, and stops its worker
     /// if `stops_worker` is set.
-    pub(crate) fn subscription_changes(&self, subscription: Oid, stops_worker: bool) {
+    pub(crate) fn before_subscription_change(&self, subscription: Oid, stops_worker: bool) {
         self.subscriptions.state.lock().is_in_use = true;
         let pid = self.subscriptions.with_status(subscription, |status| {
             status.not_before = None;
@@ -195,7 +200,7 @@ impl Instance {
 
     fn run_worker(self: Arc<Self>, row: &PgSubscription) {
         let has_failed = worker::run(&self, row).unwrap_or_else(|error| {
-            crate::damage::note(&error, None);
+            crate::corruption::report_if_corruption(&error, None);
             tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
             true
         });
@@ -210,7 +215,7 @@ impl Instance {
                 ..*status
             };
         });
-        self.subscriptions.look_again();
+        self.subscriptions.wake_launcher();
     }
 }
 
@@ -219,17 +224,17 @@ fn mark_table_copied(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRe
     subscription::mark_table_copied(env.tx, args[0].as_str()?, args[1].as_oid()?, lsn).map(Datum::Bool)
 }
 
-fn time(at_us: Option<i64>) -> Datum {
+fn timestamp_or_null(at_us: Option<i64>) -> Datum {
     at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
 /// Whether a function's argument selects this subscription. NULL selects all subscriptions.
-fn is_meant(argument: &Datum, subscription: Oid) -> bool {
+fn is_selected(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
 fn state_of<'a>(env: &Env<'a>) -> MutexGuard<'a, State> {
-    Session::of(env.tx).instance.subscriptions.state.lock()
+    Session::from_tx(env.tx).instance.subscriptions.state.lock()
 }
 
 fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -253,7 +258,7 @@ fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
 
 fn workers(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let all = state_of(env).all.clone();
-    let rows = all.iter().filter(|(oid, _)| is_meant(&args[0], **oid)).filter_map(|(oid, status)| {
+    let rows = all.iter().filter(|(oid, _)| is_selected(&args[0], **oid)).filter_map(|(oid, status)| {
         Some(record([
             ("subid", OID, Datum::Oid(*oid)),
             ("relid", OID, Datum::Null),
@@ -261,21 +266,29 @@ fn workers(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult
             ("leader_pid", INT4, Datum::Null),
             ("worker_type", TEXT, Datum::text("apply")),
             ("received_lsn", PG_LSN, status.received.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
-            ("last_msg_send_time", TIMESTAMPTZ, time(status.received.map(|(_, sent_us, _)| sent_us))),
+            (
+                "last_msg_send_time",
+                TIMESTAMPTZ,
+                timestamp_or_null(status.received.map(|(_, sent_us, _)| sent_us)),
+            ),
             (
                 "last_msg_receipt_time",
                 TIMESTAMPTZ,
-                time(status.received.map(|(.., received_us)| received_us)),
+                timestamp_or_null(status.received.map(|(.., received_us)| received_us)),
             ),
             ("latest_end_lsn", PG_LSN, status.latest_end.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn))),
-            ("latest_end_time", TIMESTAMPTZ, time(status.latest_end.map(|(_, sent_us)| sent_us))),
+            (
+                "latest_end_time",
+                TIMESTAMPTZ,
+                timestamp_or_null(status.latest_end.map(|(_, sent_us)| sent_us)),
+            ),
         ]))
     });
-    declared_rows(env, context, rows.collect())
+    project_declared_rows(env, context, rows.collect())
 }
 
 fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     let named = env.catalog.scan::<redoubt_catalog::rows::PgReplicationOrigin>()?;
     let named = named.into_iter().map(|row| (row.roident, row.roname.to_string()));
     let subscribed =
@@ -292,13 +305,13 @@ fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
 }
 
 fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let status = Session::of(env.tx)
+    let status = Session::from_tx(env.tx)
         .instance
         .subscriptions
         .with_status(args[0].as_oid()?, |status| *status)
         .unwrap_or_default();
     let count = |conflict: Conflict| Datum::Int8(status.conflicts[conflict as usize]);
-    declared(
+    project_declared_row(
         env,
         context,
         record([
@@ -313,13 +326,13 @@ fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<
             ("confl_update_origin_differs", INT8, Datum::Int8(0)),
             ("confl_delete_origin_differs", INT8, Datum::Int8(0)),
             ("confl_multiple_unique_conflicts", INT8, Datum::Int8(0)),
-            ("stats_reset", TIMESTAMPTZ, time(status.reset_us)),
+            ("stats_reset", TIMESTAMPTZ, timestamp_or_null(status.reset_us)),
         ]),
     )
 }
 
 fn reset_errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_meant(&args[0], row.oid)) {
+    for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_selected(&args[0], row.oid)) {
         let mut state = state_of(env);
         state.last_errors.remove(&row.oid);
         let status = state.all.entry(row.oid).or_default();

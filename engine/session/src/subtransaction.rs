@@ -10,7 +10,7 @@ use redoubt_statement::transaction::isolation_named;
 impl Session {
     /// Commits or reverts the settings of a transaction or subtransaction, and updates the state derived from them.
     pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
-        if self.settings.changes() > 0 {
+        if self.settings.undo_len() > 0 {
             self.settings.end_level(level, commit);
             self.tx().apply_role();
             // Skip this during session cleanup, because it would re-enable the client connection check.
@@ -21,7 +21,7 @@ impl Session {
     }
 
     /// Rolls back the transaction and the settings from `level` up, but leaves the ended transaction in `self.txn`.
-    pub(crate) fn undo(&self, level: u32) {
+    pub(crate) fn roll_back_transaction(&self, level: u32) {
         self.transaction_timer.take();
         self.drop_cursors(0);
         self.tx().abort_statements(0);
@@ -29,8 +29,8 @@ impl Session {
         self.state.triggers.deferred.take();
         self.notify_actions.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
-            self.facts.shared.measures.rolled_back();
-            redoubt_buffer::Count::Rollbacks.note(1);
+            self.info.shared.metrics.count_rollback();
+            redoubt_buffer::Count::Rollbacks.record(1);
             txn.abort();
         }
         self.foreign.end_level(0, false);
@@ -53,7 +53,7 @@ impl TransactionControl for Session {
         let level = self.tx().subtransactions();
         self.tx().txn().commit_sub();
         self.foreign.end_level(level, true);
-        self.state.ledger.borrow_mut().release(level);
+        self.state.transaction_stats.borrow_mut().release(level);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
         self.tx().release_statements(level);
@@ -85,17 +85,17 @@ impl TransactionControl for Session {
         let ended = match commit {
             true => self.end_transaction().map(drop),
             false => {
-                self.undo(0);
+                self.roll_back_transaction(0);
                 Ok(())
             }
         };
-        self.facts.transaction_timestamp_us.set(redoubt_functions::timestamp::now_us());
+        self.info.transaction_timestamp_us.set(redoubt_functions::timestamp::now_us());
         self.tx().txn().begin_next();
         if !chain {
             self.tx().reset_access_mode();
             let level = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
             self.tx().txn().set_isolation(isolation_named(&level));
-            self.settings.set_fact(Parameter::TransactionIsolation, &level);
+            self.settings.set_internal(Parameter::TransactionIsolation, &level);
         }
         ended.and(self.update_transaction_timer()).and(chained.map_or(Ok(()), |modes| self.set_modes(&modes)))
     }

@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 impl Session {
     /// Drops the session's temporary objects when it ends, and frees its temporary schema for another session.
-    pub(crate) fn end_temporary(&mut self) {
+    pub(crate) fn drop_temporary_objects(&mut self) {
         if self.state.temporary.schema_name().is_none() {
             return;
         }
         // The interrupt that ended the session must not abort this cleanup.
-        let interrupts = self.facts.backend.interrupts();
+        let interrupts = self.info.backend.interrupts();
         let all = [
             Interrupt::Cancel,
             Interrupt::OutOfThreads,
             Interrupt::OutOfMemory,
-            Interrupt::KeepsTooMuchMemory,
+            Interrupt::SessionMemoryExceeded,
             Interrupt::StatementTimeout,
             Interrupt::Terminate,
             Interrupt::IdleInTransactionTimeout,
@@ -52,13 +52,13 @@ impl Instance {
     ///
     /// # Errors
     /// Fails if a page cannot be read or written.
-    pub fn sweep_temporary(self: &Arc<Self>) -> PgResult<()> {
-        self.in_each_database(|session| ddl::sweep_schemas(session.tx()))
+    pub fn drop_orphaned_temporary_objects(self: &Arc<Self>) -> PgResult<()> {
+        self.in_each_database(|session| ddl::clean_temporary_schemas(session.tx()))
     }
 
     /// The alternative to [`Instance::drop_orphaned_temporary_objects`] for a server that cannot commit yet. The
     /// objects remain until the next start, and their schemas are not assigned to any session.
-    pub fn withhold_temporary(self: &Arc<Self>) -> PgResult<()> {
+    pub fn reserve_orphaned_temporary_schemas(self: &Arc<Self>) -> PgResult<()> {
         self.in_each_database(|session| session.tx().withhold_temporary_schemas())
     }
 
@@ -68,11 +68,11 @@ impl Instance {
         for database in databases {
             let parameters =
                 vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];
-            let start = SessionStart { parameters, keeps_user: true, ..SessionStart::default() };
+            let start = SessionStart { parameters, ignores_role_setting: true, ..SessionStart::default() };
             let mut session = Session::start(self, start)?;
             // Only a prepared transaction can hold a conflicting lock, and it cannot be finished before the server has
             // started.
-            session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
+            session.info.backend.set_lock_timeout(std::time::Duration::from_secs(1));
             session.tx().ensure_transaction()?;
             work(&session)?;
             session.commit()?;

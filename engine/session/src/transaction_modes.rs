@@ -34,12 +34,13 @@ impl Session {
             let txn = self.tx().txn();
             if txn.has_read()
                 && (txn.isolation() == Isolation::Serializable
-                    || self.tx().refuses(Leniency::LateTransactionModes))
+                    || self.tx().rejects(Leniency::LateTransactionModes))
             {
                 let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
             }
-            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
+            self.settings
+                .set_internal(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
         Ok(())
     }
@@ -89,12 +90,12 @@ impl Session {
         let is_nested = self.state.call_depth.get() > 0 || self.state.is_in_executor.get();
         let is_fixed = is_nested
             || [txn.isolation(), isolation].contains(&Isolation::Serializable)
-            || self.tx().refuses(Leniency::LateTransactionModes);
+            || self.tx().rejects(Leniency::LateTransactionModes);
         if txn.xid_if_assigned().is_some() || txn.nesting() > 1 || txn.has_read() && is_fixed {
             return Err(too_late_for_isolation());
         }
         txn.set_isolation(isolation);
-        self.settings.set_fact(Parameter::TransactionIsolation, level.as_str());
+        self.settings.set_internal(Parameter::TransactionIsolation, level.as_str());
         Ok(())
     }
 }

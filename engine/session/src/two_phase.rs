@@ -1,6 +1,6 @@
 //! PREPARE TRANSACTION, COMMIT PREPARED, ROLLBACK PREPARED and `pg_prepared_xacts`.
 
-use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::functions::{SetFunctionTable, all_rows, columns, row, session_sets};
 use crate::session::Session;
 use redoubt_buffer::Count;
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +11,7 @@ use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::PreparedInfo;
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_prepared_xact": prepared_transactions;
 };
 
@@ -24,11 +24,11 @@ impl Session {
             self.tx().ensure_transaction()?;
         }
         self.portals.clear();
-        let prepared = self.check_no_origin_progress().and_then(|()| self.hand_over(gid));
+        let prepared = self.check_no_origin_progress().and_then(|()| self.finish_and_prepare(gid));
         self.transaction_timer.take();
         self.block.reset();
         let lsn = prepared.inspect_err(|_| self.abort())?;
-        self.facts.backend.acknowledge(lsn);
+        self.info.backend.acknowledge(lsn);
         // Count the changes as committed: statistics are estimates, and nearly all prepared transactions commit.
         self.tx().publish_changes(0, true);
         self.txn.take();
@@ -40,7 +40,7 @@ impl Session {
         Ok("PREPARE TRANSACTION".into())
     }
 
-    fn hand_over(&self, gid: &str) -> PgResult<Lsn> {
+    fn finish_and_prepare(&self, gid: &str) -> PgResult<Lsn> {
         let tx = self.tx();
         self.check_not_in_recovery("PREPARE TRANSACTION")?;
         while tx.subtransactions() > 0 {
@@ -64,40 +64,40 @@ impl Session {
             xid: tx.txn().xid()?,
             gid: gid.to_owned(),
             prepared_us: timestamp::now_us(),
-            owner: self.facts.user_oid(),
-            database: self.facts.database,
+            owner: self.info.user_oid(),
+            database: self.info.database,
             changes_catalog: self.catalog.has_changes(),
         };
         let limit = self.settings.int(Parameter::MaxPreparedTransactions) as usize;
-        self.facts.shared.engine.prepare(tx.txn(), info, limit)
+        self.info.shared.engine.prepare(tx.txn(), info, limit)
     }
 
     pub(crate) fn finish_prepared(&self, gid: &str, commit: bool) -> PgResult<String> {
         let tag = if commit { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
         self.block.check_not_failed()?;
         self.check_not_in_recovery(tag)?;
-        self.tx().check_outside(tag)?;
-        let (shared, mut changes_catalog) = (&self.facts.shared, false);
+        self.tx().check_outside_block(tag)?;
+        let (shared, mut changes_catalog) = (&self.info.shared, false);
         let check = |info: &PreparedInfo| {
             changes_catalog = info.changes_catalog;
             self.check_may_finish(info)
         };
         let lsn =
-            shared.engine.txns().finish_prepared(gid, commit, self.facts.backend.origin(), check, |lsn| {
+            shared.engine.txns().finish_prepared(gid, commit, self.info.backend.origin(), check, |lsn| {
                 shared.catalog.invalidate(lsn)
             })?;
-        self.facts.backend.acknowledge(lsn);
+        self.info.backend.acknowledge(lsn);
         if commit {
-            shared.measures.committed();
-            Count::Commits.note(1);
+            shared.metrics.count_commit();
+            Count::Commits.record(1);
         } else {
-            shared.measures.rolled_back();
-            Count::Rollbacks.note(1);
+            shared.metrics.count_rollback();
+            Count::Rollbacks.record(1);
         }
         if changes_catalog {
-            self.instance.subscriptions.look_again();
+            self.instance.subscriptions.wake_launcher();
             // The tables were marked as changed at PREPARE, when their new storage parameters were not yet visible.
-            self.instance.autovacuum.look_at_all();
+            self.instance.autovacuum.request_full_round();
             self.sweep_storage();
         }
         if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {
@@ -107,14 +107,14 @@ impl Session {
     }
 
     fn check_may_finish(&self, info: &PreparedInfo) -> PgResult<()> {
-        if info.owner != self.facts.user_oid() && !self.facts.superuser() {
+        if info.owner != self.info.user_oid() && !self.info.superuser() {
             return Err(PgError::new(
                 code::INSUFFICIENT_PRIVILEGE,
                 "permission denied to finish prepared transaction",
             )
             .hint("Must be superuser or the user that prepared the transaction."));
         }
-        if info.database != self.facts.database {
+        if info.database != self.info.database {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
                 "prepared transaction belongs to another database",
@@ -133,7 +133,7 @@ fn prepared_transactions(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum
         ("ownerid", types::OID),
         ("dbid", types::OID),
     ]);
-    let rows = env.facts.shared.engine.txns().prepared_transactions().into_iter().map(|info| {
+    let rows = env.session_info.shared.engine.txns().prepared_transactions().into_iter().map(|info| {
         let [xid, owner, database] = [info.xid.low_bits(), info.owner, info.database].map(Datum::Oid);
         row(&desc, vec![xid, Datum::text(info.gid), Datum::TimestampTz(info.prepared_us), owner, database])
     });

@@ -13,10 +13,10 @@ use redoubt_sql::tree::{
 use redoubt_statement::block::{Action, Control, State};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
-use redoubt_statement::run::Bound;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::transaction::not_from_inside;
+use redoubt_statement::transaction::not_top_level_error;
 
 impl Session {
     /// Runs a top-level utility statement from the client, and returns its command tag.
@@ -24,7 +24,7 @@ impl Session {
         &mut self,
         utility: &UtilityStatement,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         if let UtilityStatement::Transaction(statement) = utility {
@@ -37,7 +37,7 @@ impl Session {
             UtilityStatement::Vacuum(_) | UtilityStatement::Cluster { .. } | UtilityStatement::CreateIndex(_)
         ) {
             // A row version only counts as dead once its deletion is durably committed.
-            self.txns().space().pool().wait_durable(self.facts.backend.last_temporary_commit())?;
+            self.txns().space().pool().wait_durable(self.info.backend.last_temporary_commit())?;
         }
         // ANALYZE of a single table must not commit if that would close portals that are bound in the same pipeline.
         let has_portals = || !self.portals.is_empty() || !self.cursors.borrow().is_empty();
@@ -45,7 +45,7 @@ impl Session {
             UtilityStatement::Vacuum(vacuum)
                 if vacuum.is_vacuum
                     || self.block.state() == State::Idle
-                        && self.facts.backend.top_xid().is_none()
+                        && self.info.backend.top_xid().is_none()
                         && !(vacuum.relations.len() == 1 && has_portals()) =>
             {
                 vacuum::vacuum(&mut self.steps(), vacuum)?;
@@ -56,13 +56,14 @@ impl Session {
                 return Ok(utility.tag());
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
-                return self
-                    .run_in_steps(utility, |s| ddl::create_index_concurrently(&mut s.steps(), create));
+                return self.run_multi_transaction_utility(utility, |s| {
+                    ddl::create_index_concurrently(&mut s.steps(), create)
+                });
             }
             UtilityStatement::Reindex { kind, options, name }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
-                return self.run_in_steps(utility, |s| {
+                return self.run_multi_transaction_utility(utility, |s| {
                     ddl::reindex_concurrently(&mut s.steps(), *kind, name.as_ref(), options)
                 });
             }
@@ -70,7 +71,9 @@ impl Session {
                 return Ok(utility.tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
-                return self.run_in_steps(utility, |s| ddl::drop_index_concurrently(&mut s.steps(), drop));
+                return self.run_multi_transaction_utility(utility, |s| {
+                    ddl::drop_index_concurrently(&mut s.steps(), drop)
+                });
             }
             _ => {}
         }
@@ -82,7 +85,7 @@ impl Session {
     /// # Errors
     /// Fails with `25006` if the statement is not allowed.
     pub(crate) fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
-        if defines_nothing(utility) {
+        if is_non_ddl(utility) {
             return self.check_utility_in_recovery(utility);
         }
         self.tx().ensure_transaction()?;
@@ -101,20 +104,20 @@ impl Session {
         text: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        self.run_bound_utility(utility, text, Bound::default(), client)
+        self.run_bound_utility(utility, text, BoundParams::default(), client)
     }
 
     /// Dispatches a utility statement to its implementation. `bound` has the parameter values for the query or call
     /// that it contains.
-    pub(crate) fn carry_out(
+    pub(crate) fn dispatch_utility(
         &self,
         utility: &UtilityStatement,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         match utility {
-            UtilityStatement::Object(statement) => ddl::object_statement(self.tx(), statement)?,
+            UtilityStatement::Object(statement) => ddl::execute_object_statement(self.tx(), statement)?,
             UtilityStatement::Copy(copy) => {
                 let tag = copy::copy(self.tx(), copy, client)?;
                 return self.end_command(tag);
@@ -205,18 +208,18 @@ impl Session {
             UtilityStatement::Cluster { verbose, relation: Some(name), index } => {
                 vacuum::cluster_table(self.tx(), *verbose, name, index.as_ref())?;
             }
-            UtilityStatement::Cluster { relation: None, .. } => return Err(not_from_inside("CLUSTER")),
+            UtilityStatement::Cluster { relation: None, .. } => return Err(not_top_level_error("CLUSTER")),
             UtilityStatement::Rename(rename) if rename.object == ObjectType::Database => {
                 ddl::rename_database(self.tx(), self, rename.target.name.last(), &rename.new_name)?;
             }
             UtilityStatement::CreateFunction(create) => ddl::create_function(self.tx(), create)?,
             UtilityStatement::Call(call) => self.call_procedure(call, bound, client)?,
-            UtilityStatement::Do { language, body, body_begins } => {
+            UtilityStatement::Do { language, body, body_offset } => {
                 routine::do_block(
                     self.caller(),
                     language.as_ref(),
                     body,
-                    *body_begins,
+                    *body_offset,
                     !self.tx().may_end_transactions(),
                 )?;
             }
@@ -239,7 +242,7 @@ impl Session {
             UtilityStatement::AlterOperator { target, options } => {
                 ddl::alter_operator(self.tx(), target, options)?
             }
-            UtilityStatement::Ordering(statement) => ddl::define_ordering(self.tx(), statement)?,
+            UtilityStatement::CollationOrOpclass(statement) => ddl::define_ordering(self.tx(), statement)?,
             UtilityStatement::Load { file } => ddl::load_library(self.tx(), file)?,
             UtilityStatement::SecurityLabel(provider) => {
                 return Err(ddl::no_label_provider(provider.as_deref()));
@@ -336,19 +339,20 @@ impl Session {
 
     /// Runs a utility statement from an extension's script, discarding its rows.
     fn run_in_script(&self, utility: &UtilityStatement, text: &str) -> PgResult<()> {
-        self.run_utility(utility, text, &mut redoubt_statement::captured::Captured::default()).map(drop)
+        self.run_utility(utility, text, &mut redoubt_statement::captured_output::CapturedOutput::default())
+            .map(drop)
     }
 
     /// Executes DISCARD PLANS.
     fn discard_plans(&self) {
         self.evict_prepared();
         self.state.discard_plans();
-        self.unnamed.take();
+        self.unnamed_statement_cache.take();
     }
 
     /// Executes DISCARD ALL, which resets the session to its initial state.
     fn discard_all(&self) -> PgResult<()> {
-        self.tx().check_outside("DISCARD ALL")?;
+        self.tx().check_outside_block("DISCARD ALL")?;
         self.close_cursor(None)?;
         self.tx().set_session_authorization(None, false)?;
         self.reset_all_settings()?;
@@ -356,7 +360,7 @@ impl Session {
         self.unlisten(None)?;
         self.discard_plans();
         self.sequences.borrow_mut().discard();
-        self.facts.shared.engine.txns().locks().release_session(&self.facts.backend);
+        self.info.shared.engine.txns().locks().release_session(&self.info.backend);
         self.tx().ensure_transaction()?;
         ddl::discard_temporary(self.tx())
     }
@@ -391,7 +395,7 @@ impl Session {
             }
             Action::Abort { .. } => {
                 self.abort();
-                self.facts.backend.acknowledge(self.facts.backend.permanent());
+                self.info.backend.acknowledge(self.info.backend.permanent_change_lsn());
             }
             Action::Push(_) => {
                 self.begin_subtransaction()?;
@@ -423,12 +427,12 @@ impl Session {
         self.tx().ensure_transaction()?;
         if StatementScope::current(self.tx())?
             .catalog()
-            .has_privileges_of(self.facts.user_oid(), PG_CHECKPOINT)?
+            .has_privileges_of(self.info.user_oid(), PG_CHECKPOINT)?
         {
             return Ok(());
         }
         let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-        Err(redoubt_statement::privileges::refusal(
+        Err(redoubt_statement::privileges::versioned_permission_error(
             message,
             "execute CHECKPOINT command",
             "privileges of the \"pg_checkpoint\" role may execute this command",
@@ -460,7 +464,7 @@ impl Session {
             }
             SetAction::TransactionSnapshot(name) => {
                 self.tx().ensure_transaction()?;
-                self.tx().before_snapshot().import_snapshot(name, self.facts.database).map_err(|error| {
+                self.tx().txn_for_snapshot().import_snapshot(name, self.info.database).map_err(|error| {
                     let is_missing = error.code() == code::INVALID_PARAMETER_VALUE
                         && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F' | b'-'));
                     match is_missing && redoubt_version::Behavior::MissingSnapshotMessage.is_on() {
@@ -488,7 +492,9 @@ impl Session {
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
         let parameter = Parameter::by_name(name);
         match parameter {
-            Some(parameter) if text.is_none() && parameter.is(redoubt_statement::settings::Flag::NoReset) => {
+            Some(parameter)
+                if text.is_none() && parameter.has_flag(redoubt_statement::settings::Flag::NoReset) =>
+            {
                 let message = format!("parameter \"{name}\" cannot be reset");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
             }
@@ -523,7 +529,7 @@ impl Session {
 }
 
 /// Whether a statement does not itself create, alter or drop any object.
-pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
+pub(crate) fn is_non_ddl(utility: &UtilityStatement) -> bool {
     use UtilityStatement as U;
     matches!(
         utility,

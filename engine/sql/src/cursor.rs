@@ -1,7 +1,7 @@
 //! A cursor over the token stream, with the lookahead and token-consuming helpers that all grammar rules use.
 
 use crate::keywords::{self, Category};
-use crate::lexer::{Lexed, bare_word, byte_range, is_interruptible, lex_to_parse};
+use crate::lexer::{LexerOutput, bare_word, byte_range, is_interruptible, lex_for_parser};
 use crate::tree::{Ident, ObjectName};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -20,7 +20,7 @@ pub const MAX_EXPRESSION_HEIGHT: usize = 2_500;
 pub const MAX_QUERY_CHAIN: usize = 1_000;
 
 /// PostgreSQL's "stack depth limit exceeded" error.
-pub fn too_deep() -> PgError {
+pub fn stack_depth_error() -> PgError {
     PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(
         "Increase the configuration parameter \"max_stack_depth\" (currently 2048kB), \
          after ensuring the platform's stack depth limit is adequate.",
@@ -47,10 +47,10 @@ pub(crate) struct Cursor<'t> {
 impl<'t> Cursor<'t> {
     /// Lexes the text and positions the cursor before the first token.
     pub(crate) fn new(text: &'t str) -> Self {
-        Self::from_lexed(text, lex_to_parse(text))
+        Self::from_lexed(text, lex_for_parser(text))
     }
 
-    pub(crate) fn from_lexed(text: &'t str, lexed: Lexed) -> Self {
+    pub(crate) fn from_lexed(text: &'t str, lexed: LexerOutput) -> Self {
         let (tokens, lexical_error) = (lexed.tokens, lexed.error);
         Cursor {
             text,
@@ -74,7 +74,7 @@ impl<'t> Cursor<'t> {
     #[recursive::recursive]
     pub(crate) fn nested<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         if self.depth >= MAX_NESTING {
-            return Err(too_deep());
+            return Err(stack_depth_error());
         }
         self.check_interrupts()?;
         self.depth += 1;
@@ -142,7 +142,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Byte offset of the end of the last consumed token.
-    pub(crate) fn end_of_last(&self) -> usize {
+    pub(crate) fn last_token_end(&self) -> usize {
         self.tokens.get(self.index.wrapping_sub(1)).map_or(0, |token| byte_range(token.span).end)
     }
 
@@ -246,7 +246,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Steps back over the last token.
-    pub(crate) fn back(&mut self) {
+    pub(crate) fn step_back(&mut self) {
         self.index -= 1;
     }
 
@@ -285,7 +285,7 @@ impl<'t> Cursor<'t> {
 
     // Names.
 
-    fn ident_where(&mut self, allowed: impl Fn(Category) -> bool) -> PgResult<Ident> {
+    fn ident_if_allowed(&mut self, allowed: impl Fn(Category) -> bool) -> PgResult<Ident> {
         let pos = self.pos();
         let name = match self.peek() {
             Token::Word(Word { value, quote_style: Some(_), .. }) => value,
@@ -314,7 +314,7 @@ impl<'t> Cursor<'t> {
 
     /// A column or table name (gram.y's ColId).
     pub(crate) fn col_id(&mut self) -> PgResult<Ident> {
-        self.ident_where(|c| matches!(c, Category::Unreserved | Category::ColumnName))
+        self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::ColumnName))
     }
 
     pub(crate) fn at_type_function_name(&self) -> bool {
@@ -329,17 +329,17 @@ impl<'t> Cursor<'t> {
 
     /// Parses an identifier or any keyword (gram.y's ColLabel).
     pub(crate) fn col_label(&mut self) -> PgResult<Ident> {
-        self.ident_where(|_| true)
+        self.ident_if_allowed(|_| true)
     }
 
     /// A function or type name (type_function_name).
     pub(crate) fn type_function_name(&mut self) -> PgResult<Ident> {
-        self.ident_where(|c| matches!(c, Category::Unreserved | Category::TypeOrFunction))
+        self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::TypeOrFunction))
     }
 
     /// Parses an identifier or a non-reserved keyword (gram.y's NonReservedWord).
     pub(crate) fn non_reserved_word(&mut self) -> PgResult<Ident> {
-        self.ident_where(|c| c != Category::Reserved)
+        self.ident_if_allowed(|c| c != Category::Reserved)
     }
 
     /// A column alias without AS (BareColLabel), if one is next.

@@ -48,8 +48,8 @@ pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comm
         if at == 0 {
             shared = own.clone().filter(|comment| comment.is_leading);
         }
-        if let Some(place) = statement.kind.place_of_hints() {
-            *place = own.or_else(|| shared.clone());
+        if let Some(slot) = statement.kind.hints_mut() {
+            *slot = own.or_else(|| shared.clone());
         }
         start = end;
     }
@@ -69,7 +69,7 @@ impl StatementKind {
     }
 
     /// The hint field of the plannable part of the statement.
-    fn place_of_hints(&mut self) -> Option<&mut Option<Arc<HintComment>>> {
+    fn hints_mut(&mut self) -> Option<&mut Option<Arc<HintComment>>> {
         match self {
             StatementKind::Query(query) => Some(&mut query.hints),
             StatementKind::Insert(insert) => Some(&mut insert.hints),
@@ -77,15 +77,15 @@ impl StatementKind {
             StatementKind::Delete(delete) => Some(&mut delete.hints),
             StatementKind::Merge(merge) => Some(&mut merge.hints),
             StatementKind::Utility(utility) => match &mut **utility {
-                UtilityStatement::Explain(explain) => explain.statement.kind.place_of_hints(),
-                UtilityStatement::Prepare { statement, .. } => statement.kind.place_of_hints(),
+                UtilityStatement::Explain(explain) => explain.statement.kind.hints_mut(),
+                UtilityStatement::Prepare { statement, .. } => statement.kind.hints_mut(),
                 UtilityStatement::DeclareCursor(declare) => Some(&mut declare.query.hints),
                 UtilityStatement::CreateTableAs(create) => match &mut create.source {
                     CreateTableAsSource::Query(query) => Some(&mut query.hints),
                     CreateTableAsSource::Execute(_) => None,
                 },
                 UtilityStatement::Copy(copy) => match &mut copy.source {
-                    CopySource::Query { statement } => statement.kind.place_of_hints(),
+                    CopySource::Query { statement } => statement.kind.hints_mut(),
                     CopySource::Relation { .. } => None,
                 },
                 _ => None,
@@ -132,7 +132,7 @@ impl DmlStatement {
 mod tests {
     fn check(text: &str, expected: &[Option<(&str, bool)>]) {
         let mut statements = crate::parse(text).expect(text);
-        let found = statements.iter_mut().map(|statement| statement.kind.place_of_hints()?.clone());
+        let found = statements.iter_mut().map(|statement| statement.kind.hints_mut()?.clone());
         let found = Vec::from_iter(found);
         let found = found.iter().map(|own| own.as_ref().map(|own| (own.text.as_str(), own.is_leading)));
         assert_eq!(Vec::from_iter(found), expected, "{text}");

@@ -7,7 +7,7 @@
 mod backslashes;
 mod strings;
 
-pub use backslashes::Backslashes;
+pub use backslashes::BackslashSettings;
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_version::Behavior;
@@ -20,7 +20,7 @@ pub const MAX_IDENTIFIER_BYTES: usize = 63;
 
 /// The lexer's output.
 #[derive(Debug)]
-pub struct Lexed {
+pub struct LexerOutput {
     /// The tokens, without white space and comments.
     pub tokens: Vec<TokenWithSpan>,
     /// Notices about truncated identifiers.
@@ -43,17 +43,17 @@ fn span(start: usize, end: usize) -> Span {
 }
 
 /// Builds a synthetic token with an empty span.
-pub(crate) fn nothing_at(at: usize, token: Token) -> TokenWithSpan {
+pub(crate) fn synthetic_token(at: usize, token: Token) -> TokenWithSpan {
     TokenWithSpan { token, span: span(at, at) }
 }
 
 /// Splits a query string into tokens.
-pub fn lex(text: &str) -> Lexed {
+pub fn lex(text: &str) -> LexerOutput {
     lex_with(text, false)
 }
 
 /// Splits a query string into tokens for the parser. An interrupt stops lexing and is reported like a lexical error.
-pub(crate) fn lex_to_parse(text: &str) -> Lexed {
+pub(crate) fn lex_for_parser(text: &str) -> LexerOutput {
     let mut lexed = lex_with(text, is_interruptible(text));
     // Drop the tokens, so that no syntax error takes precedence over the interrupt.
     if lexed.error.as_ref().is_some_and(PgError::is_transient) {
@@ -68,23 +68,23 @@ pub(crate) fn is_interruptible(text: &str) -> bool {
     text.len() > 64 << 10
 }
 
-fn lex_with(text: &str, checks_interrupts: bool) -> Lexed {
+fn lex_with(text: &str, checks_interrupts: bool) -> LexerOutput {
     let mut lexer = Lexer {
         text,
         bytes: text.as_bytes(),
-        at: 0,
+        pos: 0,
         tokens: Vec::new(),
         notices: Vec::new(),
         hints: Vec::new(),
     };
     let error = lexer.run(checks_interrupts).err();
-    Lexed { tokens: lexer.tokens, notices: lexer.notices, hints: lexer.hints, error }
+    LexerOutput { tokens: lexer.tokens, notices: lexer.notices, hints: lexer.hints, error }
 }
 
 pub(crate) struct Lexer<'t> {
     text: &'t str,
     bytes: &'t [u8],
-    at: usize,
+    pos: usize,
     tokens: Vec<TokenWithSpan>,
     notices: Vec<PgError>,
     hints: Vec<std::ops::Range<usize>>,
@@ -102,17 +102,17 @@ fn is_operator_char(b: u8) -> bool {
     b"~!@#^&|`?+-*/%<>=".contains(&b)
 }
 
-fn is_blank(b: u8) -> bool {
+fn is_whitespace(b: u8) -> bool {
     matches!(b, b' ' | b'\t' | b'\n' | b'\r' | 0x0c)
 }
 
 impl Lexer<'_> {
     fn run(&mut self, checks_interrupts: bool) -> PgResult<()> {
-        while self.skip_blank()? {
+        while self.skip_whitespace()? {
             if checks_interrupts {
                 redoubt_interrupts::check()?;
                 if self.tokens.len() == self.tokens.capacity() {
-                    redoubt_interrupts::memory::claim(size_of_val(self.tokens.as_slice()))?;
+                    redoubt_interrupts::memory::check_allocation(size_of_val(self.tokens.as_slice()))?;
                 }
             }
             self.token()?;
@@ -121,16 +121,16 @@ impl Lexer<'_> {
     }
 
     fn peek(&self, ahead: usize) -> u8 {
-        self.bytes.get(self.at + ahead).copied().unwrap_or(0)
+        self.bytes.get(self.pos + ahead).copied().unwrap_or(0)
     }
 
     fn push(&mut self, token: Token, start: usize) {
-        self.tokens.push(TokenWithSpan { token, span: span(start, self.at) });
+        self.tokens.push(TokenWithSpan { token, span: span(start, self.pos) });
     }
 
     /// Builds a lexical error that quotes the text from `start` to the current position.
     fn error_from(&self, start: usize, message: &str) -> PgError {
-        let near = &self.text[start..self.at.max(start)];
+        let near = &self.text[start..self.pos.max(start)];
         let text = if near.is_empty() {
             format!("{message} at end of input")
         } else {
@@ -140,11 +140,11 @@ impl Lexer<'_> {
     }
 
     /// Skips whitespace and comments. Returns false at the end of the text.
-    fn skip_blank(&mut self) -> PgResult<bool> {
+    fn skip_whitespace(&mut self) -> PgResult<bool> {
         loop {
-            match self.bytes.get(self.at) {
+            match self.bytes.get(self.pos) {
                 None => return Ok(false),
-                Some(b) if is_blank(*b) => self.at += 1,
+                Some(b) if is_whitespace(*b) => self.pos += 1,
                 Some(b'-') if self.peek(1) == b'-' => self.skip_line_comment(),
                 Some(b'/') if self.peek(1) == b'*' => self.skip_block_comment()?,
                 Some(_) => return Ok(true),
@@ -153,39 +153,39 @@ impl Lexer<'_> {
     }
 
     fn skip_line_comment(&mut self) {
-        while self.at < self.bytes.len() && !matches!(self.bytes[self.at], b'\n' | b'\r') {
-            self.at += 1;
+        while self.pos < self.bytes.len() && !matches!(self.bytes[self.pos], b'\n' | b'\r') {
+            self.pos += 1;
         }
     }
 
     /// Skips a block comment, including nested ones.
     fn skip_block_comment(&mut self) -> PgResult<()> {
-        let start = self.at;
+        let start = self.pos;
         let mut depth = 0usize;
         loop {
-            match (self.bytes.get(self.at), self.peek(1)) {
+            match (self.bytes.get(self.pos), self.peek(1)) {
                 (None, _) => return Err(self.error_from(start, "unterminated /* comment")),
                 (Some(b'/'), b'*') => {
                     depth += 1;
-                    self.at += 2;
+                    self.pos += 2;
                 }
                 (Some(b'*'), b'/') => {
                     depth -= 1;
-                    self.at += 2;
+                    self.pos += 2;
                     if depth == 0 {
                         if self.bytes[start + 2] == b'+' {
-                            self.hints.push(start..self.at);
+                            self.hints.push(start..self.pos);
                         }
                         return Ok(());
                     }
                 }
-                _ => self.at += 1,
+                _ => self.pos += 1,
             }
         }
     }
 
     fn token(&mut self) -> PgResult<()> {
-        let start = self.at;
+        let start = self.pos;
         let b = self.bytes[start];
         match b {
             b'\'' => self.standard_string(start, 0, Token::SingleQuotedString),
@@ -201,7 +201,7 @@ impl Lexer<'_> {
                 self.unicode_token(start)
             }
             b'"' => self.quoted_identifier(start),
-            b'$' => self.dollar(start),
+            b'$' => self.dollar_token(start),
             _ if is_ident_start(b) => {
                 self.word(start);
                 Ok(())
@@ -231,21 +231,21 @@ impl Lexer<'_> {
             (b':', _) => (Token::Colon, 1),
             (other, _) => (Token::Char(other as char), 1),
         };
-        self.at += len;
+        self.pos += len;
         self.push(token, start);
     }
 
     fn skip_ident_part(&mut self) {
-        while self.at < self.bytes.len() && is_ident_part(self.bytes[self.at]) {
-            self.at += 1;
+        while self.pos < self.bytes.len() && is_ident_part(self.bytes[self.pos]) {
+            self.pos += 1;
         }
     }
 
     fn word(&mut self, start: usize) {
         self.skip_ident_part();
-        let folded = self.text[start..self.at].to_ascii_lowercase();
+        let folded = self.text[start..self.pos].to_ascii_lowercase();
         let value = self.truncate(folded);
-        self.push(word(value, None), start);
+        self.push(word_token(value, None), start);
     }
 
     /// Truncates an identifier to [`MAX_IDENTIFIER_BYTES`], with a notice.
@@ -267,42 +267,42 @@ impl Lexer<'_> {
             return Err(self.error_from(start, "zero-length delimited identifier"));
         }
         let name = self.truncate(name);
-        self.push(word(name, Some('"')), start);
+        self.push(word_token(name, Some('"')), start);
         Ok(())
     }
 
     /// Reads from the opening quote up to and including the closing quote.
     fn quoted_identifier_body(&mut self, start: usize) -> PgResult<String> {
         let mut name = String::new();
-        self.at += 1;
+        self.pos += 1;
         loop {
-            let rest = &self.text[self.at..];
+            let rest = &self.text[self.pos..];
             let Some(quote) = rest.find('"') else {
-                self.at = self.bytes.len();
+                self.pos = self.bytes.len();
                 return Err(self.error_from(start, "unterminated quoted identifier"));
             };
             name.push_str(&rest[..quote]);
-            self.at += quote + 1;
+            self.pos += quote + 1;
             if self.peek(0) != b'"' {
                 return Ok(name);
             }
             name.push('"');
-            self.at += 1;
+            self.pos += 1;
         }
     }
 
     /// `$1`, `$$...$$`, `$tag$...$tag$`, or a lone `$` for the grammar to reject.
-    fn dollar(&mut self, start: usize) -> PgResult<()> {
+    fn dollar_token(&mut self, start: usize) -> PgResult<()> {
         if self.peek(1).is_ascii_digit() {
-            self.at += 1;
+            self.pos += 1;
             while self.peek(0).is_ascii_digit() {
-                self.at += 1;
+                self.pos += 1;
             }
             if is_ident_start(self.peek(0)) {
                 self.skip_ident_part();
                 return Err(self.error_from(start, "trailing junk after parameter"));
             }
-            let number = self.text[start..self.at].to_string();
+            let number = self.text[start..self.pos].to_string();
             if Behavior::ExtendedNumbers.is_on() && number[1..].parse::<i32>().is_err() {
                 return Err(self.error_from(start, "parameter number too large"));
             }
@@ -316,33 +316,33 @@ impl Lexer<'_> {
             end += 1;
         }
         if self.bytes.get(end) != Some(&b'$') {
-            self.at += 1;
+            self.pos += 1;
             self.push(Token::Char('$'), start);
             return Ok(());
         }
         let delimiter = &self.text[start..=end];
         let body = end + 1;
         let Some(len) = self.text[body..].find(delimiter) else {
-            self.at = self.bytes.len();
+            self.pos = self.bytes.len();
             return Err(self.error_from(start, "unterminated dollar-quoted string"));
         };
         let value = self.text[body..body + len].to_string();
-        self.at = body + len + delimiter.len();
+        self.pos = body + len + delimiter.len();
         self.push(Token::DollarQuotedString(DollarQuotedString { value, tag: None }), start);
         Ok(())
     }
 
     fn char_len(&self) -> usize {
-        self.text[self.at..].chars().next().map_or(0, char::len_utf8)
+        self.text[self.pos..].chars().next().map_or(0, char::len_utf8)
     }
 
     /// Skips digits and the single underscores between them.
-    fn digits(&mut self, radix: u32) {
+    fn skip_digits(&mut self, radix: u32) {
         let is_digit = |byte: u8| char::from(byte).is_digit(radix);
         while is_digit(self.peek(0)) {
-            self.at += 1;
+            self.pos += 1;
             if self.peek(0) == b'_' && is_digit(self.peek(1)) && Behavior::ExtendedNumbers.is_on() {
-                self.at += 1;
+                self.pos += 1;
             }
         }
     }
@@ -350,12 +350,12 @@ impl Lexer<'_> {
     /// Lexes an integer with a `0x`, `0o` or `0b` prefix. The token holds its decimal form, unless the value overflows
     /// `u128`.
     fn prefixed_integer(&mut self, start: usize, radix: u32, name: &str) -> PgResult<()> {
-        self.at += 2 + usize::from(self.peek(2) == b'_');
-        let first = self.at;
-        self.digits(radix);
-        let end = self.at;
+        self.pos += 2 + usize::from(self.peek(2) == b'_');
+        let first = self.pos;
+        self.skip_digits(radix);
+        let end = self.pos;
         self.skip_ident_part();
-        if self.at > end {
+        if self.pos > end {
             return Err(self.error_from(start, "trailing junk after numeric literal"));
         }
         if first == end {
@@ -376,18 +376,18 @@ impl Lexer<'_> {
                 _ => {}
             }
         }
-        self.digits(10);
+        self.skip_digits(10);
         if self.peek(0) == b'.' && self.peek(1) != b'.' {
-            self.at += 1;
-            self.digits(10);
+            self.pos += 1;
+            self.skip_digits(10);
         }
         if matches!(self.peek(0), b'e' | b'E') {
             let signed = matches!(self.peek(1), b'+' | b'-');
             if self.peek(1 + usize::from(signed)).is_ascii_digit() {
-                self.at += 1 + usize::from(signed);
-                self.digits(10);
+                self.pos += 1 + usize::from(signed);
+                self.skip_digits(10);
             } else if signed {
-                self.at += 2;
+                self.pos += 2;
                 return Err(self.error_from(start, "trailing junk after numeric literal"));
             }
         }
@@ -395,7 +395,7 @@ impl Lexer<'_> {
             self.skip_ident_part();
             return Err(self.error_from(start, "trailing junk after numeric literal"));
         }
-        let mut digits = self.text[start..self.at].to_string();
+        let mut digits = self.text[start..self.pos].to_string();
         digits.retain(|c| c != '_');
         self.push(Token::Number(digits, false), start);
         Ok(())
@@ -414,7 +414,7 @@ impl Lexer<'_> {
             op = if trimmed.is_empty() { &op[..1] } else { trimmed };
         }
         let op = op.to_string();
-        self.at = start + op.len();
+        self.pos = start + op.len();
         if op.len() > MAX_IDENTIFIER_BYTES {
             return Err(self.error_from(start, "operator too long"));
         }
@@ -440,7 +440,7 @@ impl Lexer<'_> {
 }
 
 /// Builds a word token. sqlparser's keyword field is left unset, because this crate has its own keyword list.
-pub(crate) fn word(value: String, quote_style: Option<char>) -> Token {
+pub(crate) fn word_token(value: String, quote_style: Option<char>) -> Token {
     Token::Word(Word { value, quote_style, keyword: Keyword::NoKeyword })
 }
 

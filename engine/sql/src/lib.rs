@@ -12,15 +12,15 @@ pub mod tree;
 mod cursor;
 mod grammar;
 mod hint_comment;
-mod lift;
 mod normalise;
+mod parameterize;
 mod tag;
 mod utility;
 
-pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, too_deep};
+pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, stack_depth_error};
 pub use hint_comment::HintComment;
-pub use lift::{Lifted, lift_literals};
-pub use normalise::{LiteralKind, LiteralToken, Normalised, normalise};
+pub use normalise::{LiteralKind, LiteralToken, NormalisedStatement, normalise};
+pub use parameterize::{LiteralParam, parameterize_literals};
 pub use redoubt_version::keywords;
 pub use tree::{Statement, StatementKind, UtilityStatement};
 
@@ -36,7 +36,7 @@ pub const MAX_TEXT_BYTES: usize = 1 << 30;
 /// The whole string is parsed before anything is executed, so a syntax error in the last statement prevents all of them
 /// from running. Errors are PostgreSQL's (42601 and others), with byte positions.
 pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
-    let mut lexed = lexer::lex_to_parse(text);
+    let mut lexed = lexer::lex_for_parser(text);
     let mut notices = std::mem::take(&mut lexed.notices);
     let hints = std::mem::take(&mut lexed.hints);
     let mut cursor = Cursor::from_lexed(text, lexed);

@@ -10,7 +10,7 @@ use sqlparser::tokenizer::Token;
 
 /// A statement split into its shape and its literals.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Normalised {
+pub struct NormalisedStatement {
     /// The statement's tokens and hints, with each literal reduced to its kind. Statements with the same shape have the
     /// same parse tree except for literal values.
     pub shape: String,
@@ -50,7 +50,7 @@ const MAX_TEXT_BYTES: usize = 64 * 1024;
 
 /// Takes the literals out of a single SELECT, INSERT, UPDATE or DELETE. `None` for anything else, and for
 /// statements with parameters of their own.
-pub fn normalise(text: &str) -> Option<Normalised> {
+pub fn normalise(text: &str) -> Option<NormalisedStatement> {
     if text.len() > MAX_TEXT_BYTES {
         return None;
     }
@@ -71,7 +71,7 @@ pub fn normalise(text: &str) -> Option<Normalised> {
         let range = byte_range(token.span);
         let minus_pos =
             std::mem::replace(&mut last_minus, (token.token == Token::Minus).then_some(range.start));
-        match (kind_of(&token.token).filter(|_| literals.len() < MAX_LITERALS), token.token) {
+        match (literal_kind(&token.token).filter(|_| literals.len() < MAX_LITERALS), token.token) {
             (_, Token::Placeholder(_) | Token::SemiColon) => return None,
             (Some(kind), Token::Number(text, _) | Token::SingleQuotedString(text)) => {
                 shape.push_str(match kind {
@@ -91,10 +91,10 @@ pub fn normalise(text: &str) -> Option<Normalised> {
         let HintComment { text, is_leading } = HintComment::new(text, 0, comment);
         shape.extend([if is_leading { "\0/*+" } else { "\0 /*+" }, text.as_str(), "*/"]);
     }
-    Some(Normalised { shape, literals })
+    Some(NormalisedStatement { shape, literals })
 }
 
-fn kind_of(token: &Token) -> Option<LiteralKind> {
+fn literal_kind(token: &Token) -> Option<LiteralKind> {
     let digits = match token {
         Token::SingleQuotedString(_) => return Some(LiteralKind::String),
         Token::Number(digits, _) => digits,

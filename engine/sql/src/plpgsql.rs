@@ -12,10 +12,10 @@ mod raise;
 mod statement;
 pub mod tree;
 
-pub use fragment::{parse_value, words};
+pub use fragment::{distinct_names, parse_as_select};
 
 use crate::cursor::Cursor;
-use crate::lexer::lex_to_parse;
+use crate::lexer::lex_for_parser;
 use redoubt_error::{PgError, PgResult};
 use tree::Body;
 
@@ -24,7 +24,7 @@ use tree::Body;
 /// # Errors
 /// Returns PostgreSQL's syntax error, with a position in the body, and the line being parsed.
 pub fn parse_body(text: &str) -> Result<Body, (PgError, u32)> {
-    let mut lexed = lex_to_parse(text);
+    let mut lexed = lex_for_parser(text);
     let notices = std::mem::take(&mut lexed.notices);
     let mut cursor = Cursor::from_lexed(text, lexed);
     read_body(&mut cursor, notices).map_err(|error| (error, cursor.line_of(cursor.pos())))
@@ -43,7 +43,7 @@ mod tests {
     use super::tree::*;
     use super::*;
 
-    fn message(text: &str) -> String {
+    fn parse_outcome(text: &str) -> String {
         match parse_body(text) {
             Ok(_) => "read".to_string(),
             Err((error, line)) => {
@@ -54,8 +54,8 @@ mod tests {
     }
 
     #[test]
-    fn bodies_and_what_is_wrong_with_them() {
-        let check = |text: &str, expect: &str| assert_eq!(message(text), expect, "{text}");
+    fn valid_bodies_parse_and_invalid_ones_report_errors() {
+        let check = |text: &str, expect: &str| assert_eq!(parse_outcome(text), expect, "{text}");
         check("begin end", "read");
         check("declare a int := 1; b text; begin a := b.c[1] + 1; end;", "read");
         check("<<x>> begin <<y>> loop exit x when a(1, 2); continue y; end loop y; end x", "read");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_take_the_place_of_into() {
+    fn into_clause_is_replaced_with_spaces() {
         let body =
             parse_body("begin select a into strict b, c from t where a = 1; end").expect("it is right");
         let StatementKind::Sql { query, into: Some(into) } = &body.block.body[0].kind else {

@@ -27,27 +27,27 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
     let command = if c.eat("identify_system") {
         Command::IdentifySystem
     } else if c.eat("create_replication_slot") {
-        let (name, temporary) = (label(&mut c)?, c.eat("temporary"));
+        let (name, temporary) = (identifier(&mut c)?, c.eat("temporary"));
         if c.expect_one(&["logical", "physical"])? == "physical" {
-            return Err(physical());
+            return Err(physical_unsupported_error());
         }
-        Command::CreateSlot { name, temporary, plugin: label(&mut c)?, options: slot_options(&mut c)? }
+        Command::CreateSlot { name, temporary, plugin: identifier(&mut c)?, options: slot_options(&mut c)? }
     } else if Behavior::FailoverSlots.is_on() && c.eat("alter_replication_slot") {
-        Command::AlterSlot { name: label(&mut c)?, options: options(&mut c)? }
+        Command::AlterSlot { name: identifier(&mut c)?, options: options(&mut c)? }
     } else if c.eat("drop_replication_slot") {
-        Command::DropSlot { name: label(&mut c)?, wait: c.eat("wait") }
+        Command::DropSlot { name: identifier(&mut c)?, wait: c.eat("wait") }
     } else if c.eat("start_replication") {
-        let slot = c.eat("slot").then(|| label(&mut c)).transpose()?;
-        let Some(slot) = slot.filter(|_| c.eat("logical")) else { return Err(physical()) };
+        let slot = c.eat("slot").then(|| identifier(&mut c)).transpose()?;
+        let Some(slot) = slot.filter(|_| c.eat("logical")) else { return Err(physical_unsupported_error()) };
         // An LSN is not an SQL token, so it is read directly from the text.
-        let rest = text[c.end_of_last()..].trim_start();
+        let rest = text[c.last_token_end()..].trim_start();
         let after = rest.trim_start_matches(|c: char| c.is_ascii_hexdigit() || c == '/');
         let lsn = parse_lsn(&rest[..rest.len() - after.len()])
             .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "syntax error"))?;
         c = Cursor::new(after);
         Command::Start { slot, lsn, options: options(&mut c)? }
     } else if c.at_any(&["base_backup", "timeline_history", "read_replication_slot"]) {
-        return Err(physical());
+        return Err(physical_unsupported_error());
     } else {
         return Ok(None);
     };
@@ -97,24 +97,24 @@ pub fn origin_is_none(value: &str) -> PgResult<bool> {
     }
 }
 
-fn physical() -> PgError {
+fn physical_unsupported_error() -> PgError {
     PgError::unsupported("physical replication")
 }
 
-fn label(c: &mut Cursor<'_>) -> PgResult<String> {
+fn identifier(c: &mut Cursor<'_>) -> PgResult<String> {
     Ok(c.col_label()?.name.to_string())
 }
 
 /// Parses slot options: a parenthesized list, or the keyword syntax from before PostgreSQL 15.
 fn slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
-    const WORDS: [(&str, &str, &str); 4] = [
+    const LEGACY_OPTIONS: [(&str, &str, &str); 4] = [
         ("export_snapshot", "snapshot", "export"),
         ("noexport_snapshot", "snapshot", "nothing"),
         ("use_snapshot", "snapshot", "use"),
         ("two_phase", "two_phase", "true"),
     ];
     let mut all = options(c)?;
-    while let Some((_, name, value)) = WORDS.iter().find(|(word, ..)| c.eat(word)) {
+    while let Some((_, name, value)) = LEGACY_OPTIONS.iter().find(|(word, ..)| c.eat(word)) {
         all.push((name.to_string(), Some(value.to_string())));
     }
     Ok(all)
@@ -125,12 +125,12 @@ fn options(c: &mut Cursor<'_>) -> PgResult<Options> {
         return Ok(Vec::new());
     }
     let options = c.comma_list(|c| {
-        let name = label(c)?;
+        let name = identifier(c)?;
         let value = match c.peek() {
             Token::Comma | Token::RParen => None,
             Token::Number(..) => Some(c.numeric_only()?),
             _ if c.at_string_nth(0) => Some(c.string()?),
-            _ => Some(label(c)?),
+            _ => Some(identifier(c)?),
         };
         Ok((name, value))
     })?;

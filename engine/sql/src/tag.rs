@@ -26,7 +26,7 @@ impl UtilityStatement {
             U::CreateTableAs(c) if c.materialized_view => "CREATE MATERIALIZED VIEW",
             U::CreateTableAs(c) if c.select_into => "SELECT INTO",
             U::CreateTableAs(_) => "CREATE TABLE AS",
-            U::AlterTable(a) => return format!("ALTER {}", a.object.tag_words()),
+            U::AlterTable(a) => return format!("ALTER {}", a.object.tag_name()),
             U::CreateIndex(_) => "CREATE INDEX",
             U::CreatePolicy(_) => "CREATE POLICY",
             U::AlterPolicy(_) => "ALTER POLICY",
@@ -62,13 +62,13 @@ impl UtilityStatement {
                 }
             }
             U::AlterDefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
-            U::Drop(d) => return format!("DROP {}", d.object.tag_words()),
+            U::Drop(d) => return format!("DROP {}", d.object.tag_name()),
             U::CreateAggregate(_) => "CREATE AGGREGATE",
             U::TextSearch(statement) => statement.tag(),
             U::CreateOperator(_) => "CREATE OPERATOR",
             U::AlterOperator { .. } => "ALTER OPERATOR",
             U::CreateCast(_) => "CREATE CAST",
-            U::Ordering(statement) => statement.tag(),
+            U::CollationOrOpclass(statement) => statement.tag(),
             U::SecurityLabel(_) => "SECURITY LABEL",
             U::DropCast { .. } => "DROP CAST",
             U::Rename(r) => {
@@ -76,10 +76,10 @@ impl UtilityStatement {
                     ObjectType::Column | ObjectType::TableConstraint => r.relation_kind,
                     other => other,
                 };
-                return format!("ALTER {}", object.tag_words());
+                return format!("ALTER {}", object.tag_name());
             }
             U::AlterObjectSchema { object, .. } | U::AlterOwner { object, .. } => {
-                return format!("ALTER {}", object.tag_words());
+                return format!("ALTER {}", object.tag_name());
             }
             U::Comment { .. } => "COMMENT",
             U::Set(s) => match s.action {
@@ -140,7 +140,7 @@ impl UtilityStatement {
                     "CREATE FUNCTION"
                 }
             }
-            U::AlterFunction(a) => return format!("ALTER {}", a.object.tag_words()),
+            U::AlterFunction(a) => return format!("ALTER {}", a.object.tag_name()),
             U::AlterExtension { .. } => "ALTER EXTENSION",
             U::CreateExtension { .. } => "CREATE EXTENSION",
             U::Object(statement) => return statement.tag(),

@@ -4,10 +4,10 @@
 //! carries the byte offset that PostgreSQL would report. Fields are named after the grammar.
 
 pub mod catalog_object;
+pub mod collation_opclass;
 pub mod expr;
 pub mod json;
 pub mod object;
-pub mod ordering;
 pub mod policy;
 pub mod query;
 pub mod routine;
@@ -18,10 +18,10 @@ pub mod text_search;
 pub mod utility;
 
 pub use catalog_object::*;
+pub use collation_opclass::*;
 pub use expr::*;
 pub use json::*;
 pub use object::*;
-pub use ordering::*;
 pub use policy::*;
 pub use query::*;
 pub use routine::*;

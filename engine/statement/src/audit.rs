@@ -9,11 +9,11 @@ mod relations;
 
 pub(crate) use class::is_class_list;
 
-use crate::run::Bound;
+use crate::run::BoundParams;
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use class::Class;
+use class::AuditClass;
 use redoubt_analyze::query::CommandType;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -36,7 +36,7 @@ pub(crate) struct AuditState {
 
 impl AuditState {
     /// Returns the last statement ID, for moving the session. The other state does not outlive a statement.
-    pub(crate) fn describe_for_move(&self) -> u64 {
+    pub(crate) fn export_for_move(&self) -> u64 {
         let AuditState { statement_id, stack: _, frames: _, substatements: _ } = self;
         *statement_id
     }
@@ -57,7 +57,7 @@ struct Frame {
     parameters: Cow<'static, str>,
     substatement_id: Option<u64>,
     /// The class of a utility statement.
-    class: Option<Class>,
+    class: Option<AuditClass>,
     /// Whether the statement is a COPY of a table, which is logged through its plan.
     copies_table: bool,
     /// The entries to log when the statement ends.
@@ -70,14 +70,14 @@ struct Frame {
 struct Entry {
     /// Whether this is an object audit entry, which `pgaudit.role` selects regardless of its class.
     is_object: bool,
-    class: Class,
+    class: AuditClass,
     command: String,
     object_type: String,
     object_name: String,
 }
 
 impl Entry {
-    fn new(class: Class, command: &str) -> Entry {
+    fn new(class: AuditClass, command: &str) -> Entry {
         Entry {
             is_object: false,
             class,
@@ -128,7 +128,12 @@ impl<'s> Transaction<'s> {
 
     /// Starts auditing a plan that is about to run. If `text` is `None`, the plan is part of the running statement.
     #[inline]
-    pub fn audit_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
+    pub fn audit_plan(
+        self,
+        plan: &Plan,
+        text: Option<&str>,
+        bound: BoundParams<'_>,
+    ) -> PgResult<AuditedPlan<'s>> {
         if self.is_audited() { self.begin_plan(plan, text, bound) } else { Ok(AuditedPlan(None)) }
     }
 
@@ -137,7 +142,7 @@ impl<'s> Transaction<'s> {
     #[inline]
     pub(crate) fn audit_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
         if self.is_audited() && plan.command != CommandType::Select {
-            self.begin_plan(plan, Some(text), Bound::numbered(types, &[]))?.finish(0);
+            self.begin_plan(plan, Some(text), BoundParams::numbered(types, &[]))?.finish(0);
         }
         Ok(())
     }
@@ -148,7 +153,7 @@ impl<'s> Transaction<'s> {
         self,
         utility: &UtilityStatement,
         text: &str,
-        bound: Bound<'_>,
+        bound: BoundParams<'_>,
     ) -> Option<FrameId> {
         (self.is_audited() && self.block.status() != b'E').then(|| self.begin_utility(utility, text, bound))
     }
@@ -182,9 +187,14 @@ impl<'s> Transaction<'s> {
     }
 
     #[cold]
-    fn begin_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
-        let may_log = self.logs_class(Class::Read)
-            || self.logs_class(Class::Write)
+    fn begin_plan(
+        self,
+        plan: &Plan,
+        text: Option<&str>,
+        bound: BoundParams<'_>,
+    ) -> PgResult<AuditedPlan<'s>> {
+        let may_log = self.logs_class(AuditClass::Read)
+            || self.logs_class(AuditClass::Write)
             || !self.settings.text(Parameter::PgauditRole).is_empty();
         let entries =
             if may_log { relations::entries(&StatementScope::latest(self)?, plan)? } else { Vec::new() };
@@ -203,8 +213,8 @@ impl<'s> Transaction<'s> {
     }
 
     #[cold]
-    fn begin_utility(self, utility: &UtilityStatement, text: &str, bound: Bound<'_>) -> FrameId {
-        let (class, tag) = (Class::of_utility(utility), utility.tag());
+    fn begin_utility(self, utility: &UtilityStatement, text: &str, bound: BoundParams<'_>) -> FrameId {
+        let (class, tag) = (AuditClass::of_utility(utility), utility.tag());
         let text = without_password(&tag, text);
         let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
         let id = frame.id;
@@ -216,7 +226,7 @@ impl<'s> Transaction<'s> {
             frame.pending.push(Entry::new(class, &tag));
         }
         self.audit().stack.push(frame);
-        if class == Class::Function {
+        if class == AuditClass::Function {
             self.write_pending(id, 0);
         }
         id
@@ -225,7 +235,7 @@ impl<'s> Transaction<'s> {
     #[cold]
     fn log_call(self, function: &PgProc) -> PgResult<()> {
         let is_trigger = matches!(function.prorettype, types::TRIGGER | types::EVENT_TRIGGER);
-        if is_trigger || function.pronamespace == PG_CATALOG || !self.logs_class(Class::Function) {
+        if is_trigger || function.pronamespace == PG_CATALOG || !self.logs_class(AuditClass::Function) {
             return Ok(());
         }
         match self.audit().stack.last_mut() {
@@ -236,12 +246,12 @@ impl<'s> Transaction<'s> {
         let object_name = StatementScope::latest(self)?
             .catalog()
             .quote_in_schema(Some(function.pronamespace), &function.proname)?;
-        let mut frame = self.new_frame(None, Bound::default());
+        let mut frame = self.new_frame(None, BoundParams::default());
         let id = frame.id;
         frame.pending.push(Entry {
             object_type: "FUNCTION".into(),
             object_name,
-            ..Entry::new(Class::Function, "EXECUTE")
+            ..Entry::new(AuditClass::Function, "EXECUTE")
         });
         self.audit().stack.push(frame);
         self.pop_frame(id, Some(0));
@@ -252,11 +262,11 @@ impl<'s> Transaction<'s> {
         self.state.audit.as_ref().expect("the entry points have checked").borrow_mut()
     }
 
-    fn logs_class(self, class: Class) -> bool {
-        class.is_in(&self.settings.text(Parameter::PgauditLog)) == Some(true)
+    fn logs_class(self, class: AuditClass) -> bool {
+        class.is_included_in(&self.settings.text(Parameter::PgauditLog)) == Some(true)
     }
 
-    fn new_frame(self, text: Option<&str>, bound: Bound<'_>) -> Frame {
+    fn new_frame(self, text: Option<&str>, bound: BoundParams<'_>) -> Frame {
         let parameters = match bound.values {
             [] if bound.types.is_empty() => "<none>".into(),
             [] => NOT_LOGGED.into(),
@@ -279,7 +289,7 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    fn parameter_list(self, bound: Bound<'_>) -> PgResult<String> {
+    fn parameter_list(self, bound: BoundParams<'_>) -> PgResult<String> {
         self.ensure_transaction()?;
         let (scope, max_bytes) = (
             StatementScope::latest(self)?,

@@ -29,7 +29,7 @@ impl Transaction<'_> {
         {
             execution.start_clock();
             if settings.bool(Parameter::AutoExplainLogAnalyze) {
-                execution.measure(settings.bool(Parameter::AutoExplainLogTiming));
+                execution.instrument(settings.bool(Parameter::AutoExplainLogTiming));
             }
         }
     }
@@ -85,7 +85,7 @@ impl StatementScope<'_> {
             measured: measured.as_ref(),
             removed: &[],
             planning_ms: None,
-            planning: NodeUsage::default(),
+            planning_usage: NodeUsage::default(),
             memory: None,
             serialization: None,
             settings: &settings,

@@ -4,15 +4,15 @@
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
-use redoubt_sql::lexer::Backslashes;
+use redoubt_sql::lexer::BackslashSettings;
 use std::borrow::Cow;
 
 impl Transaction<'_> {
     /// Returns the current rules for backslashes in string constants.
-    pub fn backslashes(self) -> Backslashes {
-        Backslashes {
-            escape_everywhere: !self.settings.bool(Parameter::StandardConformingStrings),
-            may_quote: match &*self.settings.text(Parameter::BackslashQuote) {
+    pub fn backslashes(self) -> BackslashSettings {
+        BackslashSettings {
+            escapes_in_plain_strings: !self.settings.bool(Parameter::StandardConformingStrings),
+            allows_backslash_quote: match &*self.settings.text(Parameter::BackslashQuote) {
                 "safe_encoding" => !self.client_encoding().embeds_ascii(),
                 other => other == "on",
             },
@@ -20,11 +20,14 @@ impl Transaction<'_> {
     }
 
     /// Rewrites SQL that a routine contains or generates to use standard-conforming strings.
-    pub fn standard_source(self, text: &str, escape_everywhere: bool) -> PgResult<Cow<'_, str>> {
-        Backslashes { escape_everywhere, may_quote: true }.standardize(text, |warning, _| {
-            if self.settings.bool(Parameter::EscapeStringWarning) {
-                self.notice(warning.in_internal_query(text));
-            }
-        })
+    pub fn standard_source(self, text: &str, escapes_in_plain_strings: bool) -> PgResult<Cow<'_, str>> {
+        BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }.standardize(
+            text,
+            |warning, _| {
+                if self.settings.bool(Parameter::EscapeStringWarning) {
+                    self.notice(warning.in_internal_query(text));
+                }
+            },
+        )
     }
 }

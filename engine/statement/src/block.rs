@@ -176,7 +176,7 @@ impl Block {
     }
 
     /// Fails inside a transaction block. Called for statements that cannot run in one (`VACUUM`, `CREATE DATABASE`).
-    pub fn check_outside(&self, statement: &str) -> PgResult<()> {
+    pub fn check_outside_block(&self, statement: &str) -> PgResult<()> {
         if self.state == State::Idle {
             self.needs_commit.set(true);
             return Ok(());
@@ -197,21 +197,21 @@ impl Block {
                 self.check_not_failed()?;
                 self.require_block("SAVEPOINT")?;
                 self.savepoints.push(name.to_string());
-                Ok(done(Action::Push(self.savepoints.len()), "SAVEPOINT"))
+                Ok(outcome_without_warning(Action::Push(self.savepoints.len()), "SAVEPOINT"))
             }
             Control::Release(name) => {
                 self.check_not_failed()?;
                 self.require_block("RELEASE SAVEPOINT")?;
                 let index = self.find(name)?;
                 self.savepoints.truncate(index);
-                Ok(done(Action::Release(index + 1), "RELEASE"))
+                Ok(outcome_without_warning(Action::Release(index + 1), "RELEASE"))
             }
             Control::RollbackTo(name) => {
                 self.require_block("ROLLBACK TO SAVEPOINT")?;
                 let index = self.find(name)?;
                 self.savepoints.truncate(index + 1);
                 self.state = State::Block;
-                Ok(done(Action::RollbackTo(index + 1), "ROLLBACK"))
+                Ok(outcome_without_warning(Action::RollbackTo(index + 1), "ROLLBACK"))
             }
         }
     }
@@ -223,7 +223,7 @@ impl Block {
             return Ok(Outcome { action: Action::Nothing, warning: Some(warning), tag });
         }
         self.state = State::Block;
-        Ok(done(Action::Start, tag))
+        Ok(outcome_without_warning(Action::Start, tag))
     }
 
     fn end(&mut self, commit: bool, chain: bool) -> PgResult<Outcome> {
@@ -264,7 +264,7 @@ impl Block {
     }
 }
 
-fn done(action: Action, tag: &'static str) -> Outcome {
+fn outcome_without_warning(action: Action, tag: &'static str) -> Outcome {
     Outcome { action, warning: None, tag }
 }
 
@@ -316,7 +316,7 @@ mod tests {
 
     /// The expected tags, warnings and errors are those of PostgreSQL 15.18.
     #[test]
-    fn blocks() {
+    fn transaction_blocks_match_postgresql() {
         check(
             &["begin", "begin", "commit", "commit"],
             &[

@@ -106,7 +106,7 @@ pub trait Client {
     }
     /// Sends the buffered output, then behaves like [`Client::read_copy`], but returns as interrupted after the
     /// timeout.
-    fn exchange_copy(&mut self, data: &mut Vec<u8>, _patience: Duration) -> PgResult<CopyData> {
+    fn exchange_copy(&mut self, data: &mut Vec<u8>, _timeout: Duration) -> PgResult<CopyData> {
         self.read_copy(data)
     }
     /// Appends any COPY data that has already arrived to `data`. This neither sends nor waits, so it also works after a

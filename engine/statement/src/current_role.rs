@@ -4,8 +4,8 @@
 //! settings contain role names. The role that each name referred to when it was set is stored here, because the role
 //! may have been renamed by the time a rollback restores the name.
 
-use crate::facts::Users;
 use crate::scope::StatementScope;
+use crate::session_info::Users;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_catalog::rows::PgAuthid;
@@ -20,15 +20,15 @@ pub(crate) const NONE: &str = "none";
 
 /// A role's OID and superuser status at the time it was set.
 #[derive(Clone, Copy, Debug)]
-struct Chosen {
+struct ResolvedRole {
     oid: Oid,
     superuser: bool,
 }
 
 /// The roles that the session has switched to, by name.
 #[derive(Debug, Default)]
-pub(crate) struct ChosenRoles {
-    by_name: FxHashMap<Arc<str>, Chosen>,
+pub(crate) struct ResolvedRoles {
+    by_name: FxHashMap<Arc<str>, ResolvedRole>,
     /// The values of `session_authorization` and `role` that were last applied to the session's users.
     applied: Option<(String, String)>,
     /// The current user that results from the applied settings.
@@ -38,7 +38,7 @@ pub(crate) struct ChosenRoles {
 impl Transaction<'_> {
     /// Implements SET ROLE, or RESET ROLE if `name` is `None`.
     pub fn set_role(self, name: Option<&str>, local: bool) -> PgResult<()> {
-        self.admit_role(Parameter::Role, name)?;
+        self.authorize_role_change(Parameter::Role, name)?;
         self.settings.set("role", name, local, self.setting_level(), true)?;
         self.apply_role();
         Ok(())
@@ -46,7 +46,7 @@ impl Transaction<'_> {
 
     /// Implements SET SESSION AUTHORIZATION, or its DEFAULT form if `name` is `None`. Also resets any SET ROLE.
     pub fn set_session_authorization(self, name: Option<&str>, local: bool) -> PgResult<()> {
-        self.admit_role(Parameter::SessionAuthorization, name)?;
+        self.authorize_role_change(Parameter::SessionAuthorization, name)?;
         let level = self.setting_level();
         self.settings.set("session_authorization", name, local, level, true)?;
         self.settings.set("role", name.and(Some(NONE)), local, level, true)?;
@@ -56,12 +56,12 @@ impl Transaction<'_> {
 
     /// Checks that `role` or `session_authorization` may be set to `name` now, and stores the role that the name
     /// resolves to.
-    pub fn admit_role(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
-        if self.state.definers.get() > 0 {
-            return Err(self.role_is_fixed(parameter));
+    pub fn authorize_role_change(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
+        if self.state.definer_depth.get() > 0 {
+            return Err(self.role_change_forbidden_error(parameter));
         }
         if let Some(name) = name
-            && let Some(chosen) = self.choose(parameter, name, "denied")?
+            && let Some(chosen) = self.resolve_permitted_role(parameter, name, "denied")?
         {
             self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
         }
@@ -70,34 +70,42 @@ impl Transaction<'_> {
 
     /// Like [`Transaction::authorize_role_change`], for a function's SET clause. The end of the call restores the user
     /// given by the settings, so the caller must be that user.
-    pub(crate) fn admit_role_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
-        if self.state.roles.borrow().current.unwrap_or(self.facts.login_oid) != self.facts.user_oid() {
-            return Err(self.role_is_fixed(parameter));
+    pub(crate) fn authorize_role_change_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
+        if self.state.roles.borrow().current.unwrap_or(self.session_info.login_oid)
+            != self.session_info.user_oid()
+        {
+            return Err(self.role_change_forbidden_error(parameter));
         }
-        self.admit_role(parameter, Some(name))
+        self.authorize_role_change(parameter, Some(name))
     }
 
     /// Sends a notice if a role setting that is being stored for later use would fail now. The real check happens when
     /// it is used.
-    pub(crate) fn note_unusable_role(self, parameter: Parameter, name: &str) -> PgResult<()> {
-        match self.choose(parameter, name, "will be denied") {
+    pub(crate) fn notify_if_role_unusable(self, parameter: Parameter, name: &str) -> PgResult<()> {
+        match self.resolve_permitted_role(parameter, name, "will be denied") {
             Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {
-                self.note(error.code(), error.message().to_owned())
+                self.send_notice(error.code(), error.message().to_owned())
             }
             Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
-                self.note(code::UNDEFINED_OBJECT, error.message().to_owned())
+                self.send_notice(code::UNDEFINED_OBJECT, error.message().to_owned())
             }
             other => return other.map(drop),
         }
         Ok(())
     }
 
-    fn choose(self, parameter: Parameter, name: &str, denied: &str) -> PgResult<Option<Chosen>> {
+    fn resolve_permitted_role(
+        self,
+        parameter: Parameter,
+        name: &str,
+        denied: &str,
+    ) -> PgResult<Option<ResolvedRole>> {
         if parameter == Parameter::Role && name == NONE {
             return Ok(None);
         }
         self.ensure_transaction()?;
-        let (chosen, scope, facts) = (self.look_up(name)?, StatementScope::latest(self)?, self.facts);
+        let (chosen, scope, facts) =
+            (self.resolve_role(name)?, StatementScope::latest(self)?, self.session_info);
         let (what, is_allowed) = if parameter == Parameter::Role {
             ("role", scope.catalog().may_set_role(facts.session_user_oid(), chosen.oid)?)
         } else {
@@ -114,8 +122,10 @@ impl Transaction<'_> {
     }
 
     /// Builds the error for changing roles inside a security-definer function or a security-restricted operation.
-    fn role_is_fixed(self, parameter: Parameter) -> PgError {
-        let place = match self.state.maintained.borrow().len() < self.state.definers.get().max(1) as usize {
+    fn role_change_forbidden_error(self, parameter: Parameter) -> PgError {
+        let place = match self.state.tables_in_maintenance.borrow().len()
+            < self.state.definer_depth.get().max(1) as usize
+        {
             true => "security-definer function",
             false => "security-restricted operation",
         };
@@ -123,13 +133,13 @@ impl Transaction<'_> {
         PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
     }
 
-    fn look_up(self, name: &str) -> PgResult<Chosen> {
+    fn resolve_role(self, name: &str) -> PgResult<ResolvedRole> {
         let scope = StatementScope::latest(self)?;
         let row = scope.catalog().role_by_name(name)?;
         let row = row.ok_or_else(|| {
             PgError::new(code::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"))
         })?;
-        Ok(Chosen { oid: row.oid, superuser: row.rolsuper })
+        Ok(ResolvedRole { oid: row.oid, superuser: row.rolsuper })
     }
 
     /// Updates the session's users to match the role settings, after those were changed or rolled back.
@@ -149,44 +159,45 @@ impl Transaction<'_> {
             }
             (session_user.to_string(), role.to_string())
         };
-        let login = Chosen { oid: self.facts.login_oid, superuser: self.facts.login_superuser };
+        let login =
+            ResolvedRole { oid: self.session_info.login_oid, superuser: self.session_info.login_superuser };
         let chosen = |name: &str| roles.by_name.get(name).copied();
         let user = chosen(&session_user).unwrap_or(login);
         let current = chosen(&role).filter(|_| role != NONE);
         let current_user = if current.is_some() { role.as_str() } else { session_user.as_str() };
         let current = current.unwrap_or(user);
-        self.facts.users.replace(Users {
+        self.session_info.users.replace(Users {
             session_user: session_user.as_str().into(),
             session_user_oid: user.oid,
             current_user: current_user.into(),
             user_oid: current.oid,
             superuser: current.superuser,
         });
-        self.settings.set_fact(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
+        self.settings.set_internal(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
         roles.applied = Some((session_user, role));
         roles.current = Some(current.oid);
     }
 
     /// Runs `f` with `user` as the current user, so that everything it calls has that user's privileges.
     pub fn as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        if user == self.facts.user_oid() {
+        if user == self.session_info.user_oid() {
             return f();
         }
         let scope = StatementScope::current(self)?;
         let name = self.role_name(&scope, user)?;
         let superuser = scope.catalog().is_superuser(user)?;
         drop(scope);
-        let before = self.facts.users.borrow().clone();
+        let before = self.session_info.users.borrow().clone();
         let other = Users { user_oid: user, current_user: name, superuser, ..before.clone() };
-        self.facts.users.replace(other);
+        self.session_info.users.replace(other);
         let result = f();
-        self.facts.users.replace(before);
+        self.session_info.users.replace(before);
         result
     }
 
     /// Runs code supplied by an object's owner as that owner. The code cannot switch to another role.
     pub fn as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        let definers = &self.state.definers;
+        let definers = &self.state.definer_depth;
         definers.set(definers.get() + 1);
         let result = self.as_user(owner, run);
         definers.set(definers.get() - 1);
@@ -195,15 +206,15 @@ impl Transaction<'_> {
 
     /// How many calls of [`Transaction::as_owner`] are running.
     pub fn owner_depth(self) -> u32 {
-        self.state.definers.get()
+        self.state.definer_depth.get()
     }
 
     /// Rechecks whether the current user is a superuser, which a statement may have changed.
     pub fn refresh_role(self) -> PgResult<()> {
         let scope = StatementScope::current(self)?;
-        let superuser = scope.catalog().is_superuser(self.facts.user_oid())?;
+        let superuser = scope.catalog().is_superuser(self.session_info.user_oid())?;
         drop(scope);
-        self.facts.users.borrow_mut().superuser = superuser;
+        self.session_info.users.borrow_mut().superuser = superuser;
         Ok(())
     }
 

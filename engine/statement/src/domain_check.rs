@@ -3,29 +3,29 @@
 
 use crate::env::StatementEnv;
 use parking_lot::Mutex;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_check, domain_shape};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_check, domain_value_table};
 use redoubt_catalog::CatalogState;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Datum, Env, Oid};
-use redoubt_plan::facts::PlannerContext;
-use redoubt_plan::{CatalogFacts, plan_row};
+use redoubt_plan::metadata::PlannerContext;
+use redoubt_plan::{CatalogReader, plan_row};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// A session's cache of compiled domain constraints.
 #[derive(Default)]
 pub(crate) struct DomainChecks {
-    known: FxHashMap<Oid, Known>,
+    by_domain: FxHashMap<Oid, CachedDomain>,
 }
 
-struct Known {
+struct CachedDomain {
     /// The catalog state in which the constraints were compiled.
     version: Option<CatalogState>,
-    rules: Arc<Mutex<Rules>>,
+    rules: Arc<Mutex<DomainConstraints>>,
 }
 
-struct Rules {
+struct DomainConstraints {
     not_null: bool,
     names: Vec<Arc<str>>,
     /// The functions that the conditions call.
@@ -35,9 +35,9 @@ struct Rules {
     checks: Option<Vec<RowEvaluator>>,
 }
 
-impl Rules {
+impl DomainConstraints {
     /// Whether the constraints are available, that is, not currently being evaluated.
-    fn is_free(&self) -> bool {
+    fn is_available(&self) -> bool {
         self.checks.is_some() || self.names.is_empty()
     }
 }
@@ -61,9 +61,9 @@ fn first_violated(
 impl StatementEnv<'_> {
     /// Checks a value of the underlying base type against the domain's constraints.
     pub(crate) fn check_domain_value(&self, domain: Oid, value: &Datum) -> PgResult<()> {
-        let rules = self.domain_rules(domain)?;
+        let rules = self.cached_domain_constraints(domain)?;
         let refuse = |code, message: String| -> PgResult<()> {
-            let row = self.catalog.type_must(domain)?;
+            let row = self.catalog.require_type(domain)?;
             let schema = self.catalog.namespace_by_oid(row.row.typnamespace)?;
             let schema = schema.map_or_else(String::new, |schema| schema.nspname.to_string());
             Err(PgError::new(code, message).data_type(schema, &*row.row.typname))
@@ -89,28 +89,29 @@ impl StatementEnv<'_> {
         }
     }
 
-    fn domain_rules(&self, domain: Oid) -> PgResult<Arc<Mutex<Rules>>> {
+    fn cached_domain_constraints(&self, domain: Oid) -> PgResult<Arc<Mutex<DomainConstraints>>> {
         let version = self.catalog.state();
-        if let Some(known) = self.tx.state.domain_checks.borrow().known.get(&domain)
+        if let Some(known) = self.tx.state.domain_checks.borrow().by_domain.get(&domain)
             && known.version.is_some()
             && known.version == version
-            && known.rules.lock().is_free()
+            && known.rules.lock().is_available()
         {
             return Ok(known.rules.clone());
         }
-        let rules = Arc::new(Mutex::new(self.compile_rules(domain)?));
-        let known = Known { version, rules: rules.clone() };
-        self.tx.state.domain_checks.borrow_mut().known.insert(domain, known);
+        let rules = Arc::new(Mutex::new(self.compile_domain_constraints(domain)?));
+        let known = CachedDomain { version, rules: rules.clone() };
+        self.tx.state.domain_checks.borrow_mut().by_domain.insert(domain, known);
         Ok(rules)
     }
 
     /// Compiles the constraints of a domain and of its base domains, innermost first.
-    fn compile_rules(&self, domain: Oid) -> PgResult<Rules> {
-        let mut rules = Rules { not_null: false, names: Vec::new(), functions: Vec::new(), checks: None };
+    fn compile_domain_constraints(&self, domain: Oid) -> PgResult<DomainConstraints> {
+        let mut rules =
+            DomainConstraints { not_null: false, names: Vec::new(), functions: Vec::new(), checks: None };
         let (mut exprs, mut levels) = (Vec::new(), Vec::new());
         let mut at = domain;
         loop {
-            let row = self.catalog.type_must(at)?;
+            let row = self.catalog.require_type(at)?;
             if row.row.typtype != 'd' {
                 break;
             }
@@ -120,7 +121,7 @@ impl StatementEnv<'_> {
         }
         let mut desc = None;
         for (oid, row) in levels.into_iter().rev() {
-            let shape = domain_shape(&row.row, &self.catalog)?;
+            let shape = domain_value_table(&row.row, &self.catalog)?;
             for constraint in self.catalog.domain_constraints(oid)?.iter() {
                 let Some(text) = &constraint.conbin else { continue };
                 let raw = redoubt_sql::parse_expression(text)?;
@@ -138,7 +139,7 @@ impl StatementEnv<'_> {
         }
         rules.functions = crate::privileges::functions_in(&exprs);
         if let Some(desc) = desc.filter(|_| !exprs.is_empty()) {
-            let facts = CatalogFacts { view: self.catalog, env: self, path: self.path, host: self.scope };
+            let facts = CatalogReader { view: self.catalog, env: self, path: self.path, host: self.scope };
             let settings = self.tx.planner_settings();
             let planner = PlannerContext {
                 catalog: &facts,

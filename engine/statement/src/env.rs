@@ -1,7 +1,7 @@
 //! The environment through which functions access the session and the catalogs during a statement.
 
-use crate::facts::SessionFacts;
 use crate::scope::StatementScope;
+use crate::session_info::SessionInfo;
 use crate::settings::{Kind, Parameter};
 use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
@@ -18,7 +18,7 @@ use redoubt_functions::{
     CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
     TypeRef,
 };
-use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_version::Leniency;
 use std::any::Any;
 use std::cell::RefCell;
@@ -31,7 +31,7 @@ pub struct StatementEnv<'a> {
     /// The statement's snapshot and search path.
     pub scope: &'a StatementScope<'a>,
     /// Information about the server, the database and the user.
-    pub facts: &'a SessionFacts,
+    pub session_info: &'a SessionInfo,
     /// The catalogs.
     pub catalog: CatalogView<'a>,
     /// The search path.
@@ -49,7 +49,7 @@ impl StatementEnv<'_> {
     /// Same as [`RowSecurity::apply`].
     pub fn apply_policies(&self, query: &mut Query) -> PgResult<RowSecurity<'_>> {
         let allowed = self.tx.settings.bool(Parameter::RowSecurity);
-        let mut security = RowSecurity::new(self.catalog, self, self.facts.user_oid(), allowed);
+        let mut security = RowSecurity::new(self.catalog, self, self.session_info.user_oid(), allowed);
         security.apply(query)?;
         Ok(security)
     }
@@ -72,9 +72,12 @@ impl StatementEnv<'_> {
     /// Looks up an object that a value refers to, retrying with the latest catalogs if it is not found. The value may
     /// be newer than the statement's catalogs: it can come from a row that the statement waited for, or from a volatile
     /// function.
-    pub fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
+    pub fn look_up_with_retry<T>(
+        &self,
+        look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>,
+    ) -> PgResult<Option<T>> {
         match look_up(self.catalog)? {
-            None if self.scope.has_old_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
+            None if self.scope.has_stale_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
             found => Ok(found),
         }
     }
@@ -89,20 +92,20 @@ impl Env for StatementEnv<'_> {
         }
     }
 
-    fn refuses(&self, leniency: Leniency) -> bool {
-        self.tx.refuses(leniency)
+    fn rejects(&self, leniency: Leniency) -> bool {
+        self.tx.rejects(leniency)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {
-        self.facts.transaction_timestamp_us.get()
+        self.session_info.transaction_timestamp_us.get()
     }
 
     fn statement_timestamp_us(&self) -> i64 {
-        self.facts.statement_timestamp_us
+        self.session_info.statement_timestamp_us
     }
 
     fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
-        self.find(|catalog| catalog.type_info(oid))
+        self.look_up_with_retry(|catalog| catalog.type_info(oid))
     }
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
@@ -125,11 +128,11 @@ impl Env for StatementEnv<'_> {
     }
 
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
-        self.find(|catalog| catalog.range_type(oid))
+        self.look_up_with_retry(|catalog| catalog.range_type(oid))
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
-        let found = self.find(|catalog| catalog.enum_by_label(type_oid, label))?;
+        let found = self.look_up_with_retry(|catalog| catalog.enum_by_label(type_oid, label))?;
         if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_label(member.oid)) {
             let message =
                 format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
@@ -140,7 +143,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
-        self.find(|catalog| catalog.enum_label(member))
+        self.look_up_with_retry(|catalog| catalog.enum_label(member))
     }
 
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {
@@ -161,16 +164,18 @@ impl Env for StatementEnv<'_> {
             self.tx.state.has_read_session.set(true);
             self.scope.check_schema_usage(schema)?;
         }
-        self.with_current_path(|env| env.find(|catalog| catalog.reg_lookup(kind, text, env.path)))
-            .map_err(|error| if kind == RegKind::Type { in_parsers_words(error, text) } else { error })
+        self.with_current_path(|env| {
+            env.look_up_with_retry(|catalog| catalog.reg_lookup(kind, text, env.path))
+        })
+        .map_err(|error| if kind == RegKind::Type { with_parser_error(error, text) } else { error })
     }
 
     fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
-        self.catalog.reg_missing(kind, text)
+        self.catalog.reg_not_found_error(kind, text)
     }
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.with_current_path(|env| env.find(|catalog| catalog.reg_name(kind, oid, env.path)))
+        self.with_current_path(|env| env.look_up_with_retry(|catalog| catalog.reg_name(kind, oid, env.path)))
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
@@ -220,8 +225,8 @@ impl Env for StatementEnv<'_> {
     fn column_summary(&self, table: Oid, column: &str, inherited: bool) -> PgResult<Option<Vec<f32>>> {
         let Some(table) = self.catalog.relation_by_oid(table)? else { return Ok(None) };
         let Some(attno) = self.scope.wholly_readable_column(&table, column)? else { return Ok(None) };
-        let facts = CatalogFacts { view: self.catalog, env: self, path: self.path, host: self.scope };
-        let of_tree = facts.tree_stats(table.oid, attno)?.filter(|_| inherited);
+        let facts = CatalogReader { view: self.catalog, env: self, path: self.path, host: self.scope };
+        let of_tree = facts.inherited_stats(table.oid, attno)?.filter(|_| inherited);
         Ok(of_tree.or(facts.column_stats(table.oid, attno)?).map(|stats| stats.summary.clone()))
     }
 
@@ -240,7 +245,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn check_interrupts(&self) -> PgResult<()> {
-        self.facts.backend.check_for_interrupts()
+        self.session_info.backend.check_for_interrupts()
     }
 
     fn notice(&self, report: PgError) {
@@ -252,17 +257,22 @@ impl Env for StatementEnv<'_> {
     }
 
     fn as_any(&self) -> &dyn Any {
-        self.facts
+        self.session_info
     }
 
-    fn call_upper(&self, function: &dyn Any, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    fn call_session_function(
+        &self,
+        function: &dyn Any,
+        context: &CallContext<'_>,
+        args: &[Datum],
+    ) -> PgResult<Datum> {
         match function.downcast_ref::<SessionFn>() {
             Some(function) => self.with_current_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
         }
     }
 
-    fn call_upper_set(
+    fn call_session_srf(
         &self,
         function: &dyn Any,
         context: &CallContext<'_>,
@@ -282,7 +292,7 @@ pub type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResu
 pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
 /// Replaces the catalog's generic error for a malformed type name with the parser's, which says where the problem is.
-fn in_parsers_words(error: PgError, name: &str) -> PgError {
+fn with_parser_error(error: PgError, name: &str) -> PgError {
     if error.code() != code::SYNTAX_ERROR || name.trim().is_empty() {
         return error;
     }

@@ -3,7 +3,7 @@
 //!
 //! Unused subquery columns are removed from the query itself, so no plan can call a function that was not checked.
 
-use crate::privileges::{functions_in, guarded_among, guarded_functions};
+use crate::privileges::{filter_guarded, functions_in, guarded_functions};
 use crate::scope::StatementScope;
 use crate::stored_text::virtual_columns;
 use redoubt_analyze::query::{CommandType, Distinct, Expr, Query, RteKind, SetOp, SetOperation, SubLinkKind};
@@ -19,7 +19,7 @@ type Columns = BTreeSet<i16>;
 /// Returns the functions that a query calls and that not every role may execute. If the query mentions any, its unused
 /// columns are removed first.
 pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
-    if named_or_virtual(scope, query)?.is_empty() {
+    if mentioned_guarded_functions(scope, query)?.is_empty() {
         return Ok(Vec::new());
     }
     visit::rewrite_query(query, 0, &mut |node, _| {
@@ -31,25 +31,25 @@ pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> Pg
         true
     });
     visit::each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
-    visit::each_query(query, 0, &mut |level, _| clear_unread_of_ctes(level));
-    named_or_virtual(scope, query)
+    visit::each_query(query, 0, &mut |level, _| clear_unread_cte_outputs(level));
+    mentioned_guarded_functions(scope, query)
 }
 
-fn named_or_virtual(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+fn mentioned_guarded_functions(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
     let (mut guarded, mut tables) = (guarded_functions(&scope.catalog(), query)?, Vec::new());
     if Behavior::VirtualColumns.is_on() {
-        visit::each_query(query, 0, &mut |level, _| note_virtual_tables(level, &mut tables));
+        visit::each_query(query, 0, &mut |level, _| collect_virtual_column_tables(level, &mut tables));
     }
     for (table, read) in tables {
         let columns = virtual_columns(scope, &*scope.relation(table)?)?;
         let computed = columns.expressions().filter(|(attno, _)| read.contains(attno) || read.contains(&0));
-        guarded.extend(guarded_among(&scope.catalog(), functions_in(computed.map(|(_, expr)| expr)))?);
+        guarded.extend(filter_guarded(&scope.catalog(), functions_in(computed.map(|(_, expr)| expr)))?);
     }
     Ok(guarded)
 }
 
 /// Collects the tables of a query level that have virtual columns, each with the columns that are read.
-fn note_virtual_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
+fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
     let mut read = None;
     for (rt, entry) in level.rtable.iter().enumerate() {
         let is_of_target = entry.is_old_or_new() || matches!(entry.kind, RteKind::Excluded);
@@ -99,30 +99,30 @@ fn clear_unread_inputs(level: &mut Query) {
 
 /// Clears the unused output columns of a level's non-materialized WITH queries. They are processed last to first, since
 /// a later one may read earlier ones.
-fn clear_unread_of_ctes(level: &mut Query) {
+fn clear_unread_cte_outputs(level: &mut Query) {
     if level.ctes.is_empty() {
         return;
     }
     let mut ctes = std::mem::take(&mut level.ctes);
     let mut read = vec![Columns::new(); ctes.len()];
-    note_cte_columns(level, 0, 0, &mut read);
+    collect_cte_columns(level, 0, 0, &mut read);
     for (at, cte) in ctes.iter_mut().enumerate() {
         // With RECURSIVE, a WITH query may also read later ones.
-        note_cte_columns(&mut cte.query, 1, at, &mut read);
+        collect_cte_columns(&mut cte.query, 1, at, &mut read);
     }
     for (at, cte) in ctes.iter_mut().enumerate().rev() {
         if !cte.recursive && !cte.materialized.unwrap_or(cte.references > 1) {
             clear_outputs(&mut cte.query, &read[at]);
             visit::each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_inputs(inner));
         }
-        note_cte_columns(&mut cte.query, 1, 0, &mut read);
+        collect_cte_columns(&mut cte.query, 1, 0, &mut read);
     }
     level.ctes = ctes;
 }
 
 /// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it, starting at index
 /// `first`.
-fn note_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [Columns]) {
+fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [Columns]) {
     visit::each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;
         for (rt, entry) in level.rtable.iter().enumerate() {
@@ -144,7 +144,7 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
         return;
     }
     if let Some(operation) = &query.set_operation {
-        if query.sort.is_empty() && only_appends(operation) {
+        if query.sort.is_empty() && is_union_all_only(operation) {
             for entry in &mut query.rtable {
                 if let RteKind::Subquery(branch) = &mut entry.kind {
                     clear_outputs(branch, read);
@@ -161,7 +161,7 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
     let shown = query.target_list.iter_mut().enumerate().filter(|(_, entry)| !entry.junk);
     for ((at, entry), attno) in shown.zip(1..) {
         let has_effects = |node: &Expr| {
-            visit::own_calls(node).any(|call| call.properties.is_volatile() || call.returns_set)
+            visit::direct_calls(node).any(|call| call.properties.is_volatile() || call.returns_set)
         };
         if !read.contains(&attno)
             && !keys.contains(&at)
@@ -172,7 +172,7 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
     }
 }
 
-fn only_appends(operation: &SetOperation) -> bool {
+fn is_union_all_only(operation: &SetOperation) -> bool {
     let mut open = vec![operation];
     while let Some(next) = open.pop() {
         match next {

@@ -4,9 +4,9 @@ mod table;
 
 pub(crate) use table::ClientText;
 
-use crate::run::Planned;
+use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
-use crate::settings::{BeforeCall, Context, Flag, Parameter};
+use crate::settings::{Context, Flag, Parameter, SavedSetting};
 use crate::transaction::Transaction;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgExtension;
@@ -33,7 +33,7 @@ pub(crate) enum StatementText<'t> {
 struct AppliedHints {
     hints: Arc<Hints>,
     /// The previous values of the settings that `Set` hints changed.
-    changed: Vec<BeforeCall>,
+    changed: Vec<SavedSetting>,
 }
 
 impl Transaction<'_> {
@@ -51,8 +51,8 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         comment: Option<Arc<HintComment>>,
         text: StatementText<'_>,
-        plan: impl FnOnce(Option<&Arc<Hints>>) -> PgResult<Planned>,
-    ) -> PgResult<Planned> {
+        plan: impl FnOnce(Option<&Arc<Hints>>) -> PgResult<PlannedStatement>,
+    ) -> PgResult<PlannedStatement> {
         let may_have_hints = comment.is_some() || self.uses_hint_table();
         let applied = if may_have_hints { self.apply_hints(scope, comment.as_deref(), text)? } else { None };
         let planned = plan(applied.as_ref().map(|applied| &applied.hints));
@@ -89,20 +89,20 @@ impl Transaction<'_> {
         let mut changed = Vec::new();
         for (hint, name, value) in hints.settings() {
             match Parameter::by_name(name) {
-                Some(parameter) if only_steers_planning(parameter) => {
+                Some(parameter) if affects_only_planning(parameter) => {
                     match self.settings.set_for_call(name, value, false) {
                         Ok(before) => {
                             changed.push(before);
                             // An executor hint is marked as used later, once the plan shows whether it was followed.
                             if parameter != Parameter::RedoubtExecutor {
-                                hint.note_use();
+                                hint.mark_used();
                             }
                         }
-                        Err(error) => hint.note_error(error.message().into()),
+                        Err(error) => hint.record_error(error.message().into()),
                     }
                 }
                 None if !name.contains('.') => {
-                    hint.note_error(format!("unrecognized configuration parameter \"{name}\""));
+                    hint.record_error(format!("unrecognized configuration parameter \"{name}\""));
                 }
                 _ => {}
             }
@@ -111,19 +111,23 @@ impl Transaction<'_> {
     }
 
     #[cold]
-    fn finish_hints(self, applied: AppliedHints, planned: PgResult<Planned>) -> PgResult<Planned> {
+    fn finish_hints(
+        self,
+        applied: AppliedHints,
+        planned: PgResult<PlannedStatement>,
+    ) -> PgResult<PlannedStatement> {
         let AppliedHints { hints, changed } = applied;
         let reported = planned.and_then(|planned| self.report_hints(&hints, &planned).map(|()| planned));
         changed.into_iter().rev().for_each(|before| self.settings.end_call(before));
         reported
     }
 
-    fn report_hints(self, hints: &Hints, planned: &Planned) -> PgResult<()> {
-        hints.note_parallelism(&planned.plan);
+    fn report_hints(self, hints: &Hints, planned: &PlannedStatement) -> PgResult<()> {
+        hints.mark_parallel_hints_used(&planned.plan);
         let has_executor = !self.datafusion_only() || planned.plan.offloaded().next().is_some();
         for (hint, name, _) in hints.settings() {
             if has_executor && Parameter::by_name(name) == Some(Parameter::RedoubtExecutor) {
-                hint.note_use();
+                hint.mark_used();
             }
         }
         for hint in hints.all() {
@@ -177,14 +181,14 @@ impl Transaction<'_> {
 
 /// Whether a `Set` hint may change this parameter, because it only affects planning. Others, such as `TimeZone` or
 /// `role`, could change the result.
-fn only_steers_planning(parameter: Parameter) -> bool {
+fn affects_only_planning(parameter: Parameter) -> bool {
     use Parameter as P;
     match parameter {
         P::HintPlanDebugPrint | P::HintPlanMessageLevel | P::HintPlanParseMessages => true,
         P::SearchPath | P::PlanCacheMode => false,
         // These are read at execution time.
         P::StoragePushdown | P::MaxReadersPerQuery | P::MinParallelTableScanSize => false,
-        _ => parameter.is(Flag::Explain) && parameter.definition().context == Context::User,
+        _ => parameter.has_flag(Flag::Explain) && parameter.definition().context == Context::User,
     }
 }
 

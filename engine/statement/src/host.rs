@@ -2,7 +2,7 @@
 
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
-use crate::triggers::Occasion;
+use crate::triggers::TriggerData;
 use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
@@ -33,13 +33,13 @@ pub trait Connection {
     /// The connections of `postgres_fdw` and `dblink`.
     fn foreign_connections(&self) -> &dyn Any;
     /// Called before a subscription is created, altered or dropped.
-    fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
+    fn before_subscription_change(&self, subscription: Oid, stops_worker: bool);
     /// Whether any cursor is open.
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.
     fn counts_nested(&self) -> bool;
     /// Counts a nested statement that returned or changed `rows` rows.
-    fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested::Spent);
+    fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested_usage::StatementUsage);
 }
 
 /// Access to the functions implemented in all crates.
@@ -65,7 +65,7 @@ pub trait Functions {
         text: &str,
     ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)>;
     /// Runs a trigger's function.
-    fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum>;
+    fn call_trigger(&self, trigger_data: &TriggerData<'_>) -> PgResult<Datum>;
 
     /// Reads a foreign table through its wrapper.
     fn read_foreign(

@@ -14,19 +14,19 @@ use std::sync::Arc;
 /// The kind of caller that started a statement. This determines which DDL is rejected on tables that the statement only
 /// reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub enum StatementOwner {
     /// The client, a portal or a cursor. All DDL is rejected.
     Client,
     /// A routine or a command. Unless `redoubt.strict` is on, only DDL that replaces or drops storage is rejected.
-    Inner,
+    Nested,
 }
 
 /// The registry of a session's running statements. Each statement has a handle to it, so that the statement can be kept
 /// between messages.
-pub(crate) type Register = Arc<Mutex<Statements>>;
+pub(crate) type StatementRegistry = Arc<Mutex<RunningStatements>>;
 
 #[derive(Default)]
-pub(crate) struct Statements {
+pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
     running: Vec<Entry>,
     started: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Statements {
 struct Entry {
     number: u64,
     plan: Arc<Plan>,
-    owner: Owner,
+    owner: StatementOwner,
     /// The subtransaction nesting level of the statement.
     level: usize,
     changes_rows: bool,
@@ -66,7 +66,7 @@ impl Entry {
     }
 }
 
-impl Statements {
+impl RunningStatements {
     #[inline]
     fn position(&self, number: u64) -> Option<usize> {
         match self.running.last() {
@@ -92,7 +92,7 @@ pub(crate) struct Registration {
 
 enum State {
     /// The statement has an entry in the registry, unless a rollback has removed it.
-    Running(Register),
+    Running(StatementRegistry),
     Complete,
     Aborted,
 }
@@ -140,7 +140,7 @@ impl Registration {
 
     /// Records that the statement was dropped unfinished. Only a rollback clears this record.
     #[cold]
-    fn note_dropped(&self, register: &Register) {
+    fn record_dropped(&self, register: &StatementRegistry) {
         let statements = &mut *register.lock();
         let Some(entry) = statements.remove(self.number) else { return };
         let mark = if self.may_have_written {
@@ -156,14 +156,19 @@ impl Drop for Registration {
     #[inline]
     fn drop(&mut self) {
         if let State::Running(register) = &self.state {
-            self.note_dropped(register);
+            self.record_dropped(register);
         }
     }
 }
 
 impl Transaction<'_> {
     #[inline]
-    pub(crate) fn register(self, plan: &Arc<Plan>, owner: Owner, changes_rows: bool) -> Registration {
+    pub(crate) fn register(
+        self,
+        plan: &Arc<Plan>,
+        owner: StatementOwner,
+        changes_rows: bool,
+    ) -> Registration {
         let (register, plan, level) = (self.state.running.clone(), plan.clone(), self.subtransactions());
         let mut statements = register.lock();
         statements.started += 1;
@@ -192,7 +197,8 @@ impl Transaction<'_> {
 
     /// Transfers the statements of the committing subtransaction at `level` to its parent.
     pub fn release_statements(self, level: usize) {
-        let Statements { running, dropped_query, dropped_change, .. } = &mut *self.state.running.lock();
+        let RunningStatements { running, dropped_query, dropped_change, .. } =
+            &mut *self.state.running.lock();
         let levels =
             running.iter_mut().map(|entry| &mut entry.level).chain(dropped_query).chain(dropped_change);
         levels.for_each(|own| *own = (*own).min(level - 1));
@@ -226,7 +232,7 @@ impl Transaction<'_> {
 
     /// Whether all DDL on a table must be rejected, because it is being written or is being read for the client.
     pub fn is_in_use(self, table: Oid) -> bool {
-        let is_read = |entry: &Entry| entry.owner == Owner::Client && entry.reads(table);
+        let is_read = |entry: &Entry| entry.owner == StatementOwner::Client && entry.reads(table);
         self.is_writing_to(table) || self.state.running.lock().running.iter().any(is_read)
     }
 
@@ -238,7 +244,7 @@ impl Transaction<'_> {
     /// Whether a table is being written by a running statement, or by a command that called the current function.
     pub fn is_writing_to(self, table: Oid) -> bool {
         let depth = self.state.call_depth.get();
-        self.state.maintained.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
+        self.state.tables_in_maintenance.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
             || self.state.running.lock().running.iter().any(|entry| entry.writes(table))
     }
 
@@ -246,7 +252,7 @@ impl Transaction<'_> {
     pub fn storage_in_use(self) -> BTreeSet<Oid> {
         let statements = self.state.running.lock();
         let mut used: BTreeSet<Oid> = statements.running.iter().filter_map(|entry| entry.target).collect();
-        for node in statements.running.iter().flat_map(Entry::plans).flat_map(unpruned) {
+        for node in statements.running.iter().flat_map(Entry::plans).flat_map(unprunable_nodes) {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
                 NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
@@ -261,7 +267,7 @@ impl Transaction<'_> {
     }
 
     /// Records in the running statements that a new partition has shrunk the range of these default partitions.
-    pub fn note_narrowed(self, partitions: &[Oid]) {
+    pub fn record_narrowed_partitions(self, partitions: &[Oid]) {
         let mut statements = self.state.running.lock();
         statements.has_narrowed = true;
         for entry in statements.running.iter_mut().filter(|entry| entry.changes_rows) {
@@ -278,7 +284,7 @@ impl Transaction<'_> {
 
 /// Returns a statement's plan and the additional plans produced by rewrite rules.
 pub(crate) fn plans_of(plan: &Plan) -> impl Iterator<Item = &Plan> {
-    plan.others().iter().map(|other| &**other).chain([plan])
+    plan.rule_plans().iter().map(|other| &**other).chain([plan])
 }
 
 /// The relations in a plan's range table.
@@ -304,7 +310,7 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
 
 /// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most of those are never
 /// opened.
-fn unpruned(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
+fn unprunable_nodes(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
     let prunes = |node: &&PlanNode| match &node.kind {
         NodeKind::Append { pruning, .. } => pruning.is_some(),
         NodeKind::MergeAppend(merge) => merge.pruning.is_some(),

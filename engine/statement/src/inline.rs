@@ -5,16 +5,16 @@
 //! the statement.
 
 use crate::env::StatementEnv;
-use crate::privileges::guarded_among;
-use crate::run::Planned;
+use crate::privileges::filter_guarded;
+use crate::run::PlannedStatement;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
-use redoubt_analyze::{AnalyzeContext, Params, label_results, visit};
+use redoubt_analyze::{AnalyzeContext, Params, relabel_results, visit};
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
-use redoubt_error::{ErrorClass, PgResult, unless_transient};
+use redoubt_error::{ErrorClass, PgResult, propagate_transient};
 use redoubt_functions::{Datum, Oid, types};
-use redoubt_plan::facts::Rewrite;
+use redoubt_plan::metadata::Rewrite;
 use redoubt_plan::yields_null;
 use redoubt_version::{Leniency, is_built_in};
 
@@ -23,7 +23,7 @@ const MAX_DEPTH: usize = 6;
 
 /// The information that a plan needs about the function bodies examined during inlining.
 #[derive(Default)]
-pub(crate) struct Inlined {
+pub(crate) struct InliningInfo {
     /// The tables that the bodies read, whether or not they were inlined.
     pub tables: Vec<Oid>,
     /// The inlined functions that not every role may execute. The current user may, but each execution must check that
@@ -33,7 +33,7 @@ pub(crate) struct Inlined {
     skips_set_functions: bool,
 }
 
-impl Inlined {
+impl InliningInfo {
     /// Inlines the same calls in another copy of the query.
     pub(crate) fn repeat(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
         inline_calls(env, query, self.skips_set_functions).map(drop)
@@ -48,28 +48,33 @@ impl Inlined {
 pub(crate) fn plan_inlined(
     env: &StatementEnv<'_>,
     query: Query,
-    plan: &dyn Fn(Query, Inlined) -> PgResult<Planned>,
-) -> PgResult<Planned> {
-    if !visit::any_in_query(&query, &mut |node, _| candidate(node).is_some()) {
-        return plan(query, Inlined::default());
+    plan: &dyn Fn(Query, InliningInfo) -> PgResult<PlannedStatement>,
+) -> PgResult<PlannedStatement> {
+    if !visit::any_in_query(&query, &mut |node, _| inlining_candidate(node).is_some()) {
+        return plan(query, InliningInfo::default());
     }
     let attempt = |mut query, skips_set_functions| {
         let inlined = inline_calls(env, &mut query, skips_set_functions)?;
         plan(query, inlined)
     };
-    let has_set =
-        visit::any_in_query(&query, &mut |node, _| candidate(node).is_some_and(|call| call.returns_set));
-    if !has_set || env.tx.refuses(Leniency::UnreachedErrorsInSetFunctions) {
+    let has_set = visit::any_in_query(&query, &mut |node, _| {
+        inlining_candidate(node).is_some_and(|call| call.returns_set)
+    });
+    if !has_set || env.tx.rejects(Leniency::UnreachedErrorsInSetFunctions) {
         return attempt(query, false);
     }
-    unless_transient(attempt(query.clone(), false))?
-        .or_else(|first_error| unless_transient(attempt(query, true))?.map_err(|_| first_error))
+    propagate_transient(attempt(query.clone(), false))?
+        .or_else(|first_error| propagate_transient(attempt(query, true))?.map_err(|_| first_error))
 }
 
-fn inline_calls(env: &StatementEnv<'_>, query: &mut Query, skips_set_functions: bool) -> PgResult<Inlined> {
+fn inline_calls(
+    env: &StatementEnv<'_>,
+    query: &mut Query,
+    skips_set_functions: bool,
+) -> PgResult<InliningInfo> {
     let mut inliner = Inliner::new(env);
-    inliner.found.skips_set_functions = skips_set_functions;
-    inliner.query(query).map(|()| inliner.found)
+    inliner.info.skips_set_functions = skips_set_functions;
+    inliner.inline_query(query).map(|()| inliner.info)
 }
 
 /// Whether an expression is immutable once its calls are inlined. Indexes, partition keys and generated columns may
@@ -92,12 +97,12 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
         }
         true
     });
-    done.map(|()| properties::may_be_stored(&expr))
+    done.map(|()| properties::is_valid_stored_expr(&expr))
 }
 
 fn is_immutable_body(body: &Query) -> bool {
     body.target_list.iter().all(|target| {
-        properties::may_be_stored(&target.expr)
+        properties::is_valid_stored_expr(&target.expr)
             && !visit::any(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
     })
 }
@@ -105,30 +110,30 @@ fn is_immutable_body(body: &Query) -> bool {
 struct Inliner<'a, 'e> {
     env: &'a StatementEnv<'e>,
     /// The stack of functions whose bodies are being inlined.
-    open: Vec<Oid>,
+    stack: Vec<Oid>,
     /// Whether a function on the stack is recursive or nested too deeply. If so, none of them is inlined.
-    is_endless: bool,
-    found: Inlined,
+    is_recursive: bool,
+    info: InliningInfo,
 }
 
 impl<'a, 'e> Inliner<'a, 'e> {
     fn new(env: &'a StatementEnv<'e>) -> Self {
-        Inliner { env, open: Vec::new(), is_endless: false, found: Inlined::default() }
+        Inliner { env, stack: Vec::new(), is_recursive: false, info: InliningInfo::default() }
     }
 
-    fn query(&mut self, query: &mut Query) -> PgResult<()> {
-        if !visit::any_in_query(query, &mut |node, _| candidate(node).is_some()) {
+    fn inline_query(&mut self, query: &mut Query) -> PgResult<()> {
+        if !visit::any_in_query(query, &mut |node, _| inlining_candidate(node).is_some()) {
             return Ok(());
         }
         let mut done = Ok(());
         visit::each_query(query, 0, &mut |query, _| {
             if done.is_ok() {
-                done = query.rtable.iter_mut().try_for_each(|entry| self.table(entry));
+                done = query.rtable.iter_mut().try_for_each(|entry| self.inline_set_returning_call(entry));
             }
         });
         visit::rewrite_query(query, 0, &mut |node, _| {
             if done.is_ok() {
-                done = self.scalar(node);
+                done = self.inline_scalar_call(node);
             }
             done.is_ok()
         });
@@ -136,8 +141,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
     }
 
     fn body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
-        self.is_endless |= self.open.contains(&call.proc_oid) || self.open.len() == MAX_DEPTH;
-        if self.is_endless {
+        self.is_recursive |= self.stack.contains(&call.proc_oid) || self.stack.len() == MAX_DEPTH;
+        if self.is_recursive {
             return Ok(None);
         }
         let body = match self.env.tx.host.body_to_inline(self.env, call, columns) {
@@ -152,18 +157,18 @@ impl<'a, 'e> Inliner<'a, 'e> {
         };
         let Some(mut body) = body else { return Ok(None) };
         visit::each_query(&mut body, 0, &mut |query, _| {
-            self.found
+            self.info
                 .tables
                 .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
         });
         if !call.returns_set && !body.is_expression() {
             return Ok(None);
         }
-        self.open.push(call.proc_oid);
-        self.query(&mut body)?;
-        self.open.pop();
-        let body = (!self.is_endless).then_some(body);
-        self.is_endless &= !self.open.is_empty();
+        self.stack.push(call.proc_oid);
+        self.inline_query(&mut body)?;
+        self.stack.pop();
+        let body = (!self.is_recursive).then_some(body);
+        self.is_recursive &= !self.stack.is_empty();
         Ok(body)
     }
 
@@ -175,9 +180,9 @@ impl<'a, 'e> Inliner<'a, 'e> {
             .filter(|_| self.env.tx.planner_settings().rewrites.contains(Rewrite::FunctionInlining)))
     }
 
-    fn scalar(&mut self, node: &mut Expr) -> PgResult<()> {
+    fn inline_scalar_call(&mut self, node: &mut Expr) -> PgResult<()> {
         let is_fit = |call: &&Call| !call.returns_set && call.ty.type_oid != types::RECORD;
-        let Some(call) = candidate(node).filter(is_fit) else { return Ok(()) };
+        let Some(call) = inlining_candidate(node).filter(is_fit) else { return Ok(()) };
         if call.strict && call.args.iter().any(has_null) {
             return Ok(());
         }
@@ -188,24 +193,26 @@ impl<'a, 'e> Inliner<'a, 'e> {
                 matches!(node, Expr::SubLink(_))
                     || !call.properties.is_volatile() && properties::calls_volatile(node)
             })
-            || !(1..).zip(&call.args).all(|(number, arg)| may_move(arg, uses(&value, number)))
+            || !(1..)
+                .zip(&call.args)
+                .all(|(number, arg)| can_substitute(arg, count_parameter_uses(&value, number)))
             || call.strict && !is_strict(&value, &call.args)
             || call.properties.is_immutable()
-                && (!properties::keeps_its_value(&value, self.env)?
-                    || self.is_part_of_table(call.proc_oid)?)
+                && (!properties::is_reproducible(&value, self.env)?
+                    || self.is_used_in_table_definition(call.proc_oid)?)
         {
             return Ok(());
         }
-        visit::rewrite(&mut value, 0, &mut |node, depth| visit::put_argument(node, depth, &call.args));
-        *node = value.labelled(call.ty);
+        visit::rewrite(&mut value, 0, &mut |node, depth| visit::substitute_argument(node, depth, &call.args));
+        *node = value.relabeled(call.ty);
         // The traversal continues below this node, so process the node itself again. An argument that ended up here
         // must be rewritten as it is elsewhere, for example in GROUP BY.
-        self.scalar(node)
+        self.inline_scalar_call(node)
     }
 
     /// Whether an index, partition key, constraint or statistics object uses the function. Those are matched by the
     /// function call, so it must not be inlined.
-    fn is_part_of_table(&self, function: Oid) -> PgResult<bool> {
+    fn is_used_in_table_definition(&self, function: Oid) -> PgResult<bool> {
         let key = [Datum::Oid(PgProc::CATALOG.oid), Datum::Oid(function)];
         let users = self.env.catalog.probe::<PgDepend>(DEPEND_REFERENCE, &key)?;
         Ok(users.iter().any(|user| {
@@ -214,13 +221,14 @@ impl<'a, 'e> Inliner<'a, 'e> {
         }))
     }
 
-    fn table(&mut self, entry: &mut RangeTblEntry) -> PgResult<()> {
+    fn inline_set_returning_call(&mut self, entry: &mut RangeTblEntry) -> PgResult<()> {
         let RteKind::Function { functions, with_ordinality: false } = &entry.kind else { return Ok(()) };
         let [function] = &functions[..] else { return Ok(()) };
-        let Some(call) = candidate(&function.call).filter(|call| call.returns_set && !call.strict) else {
+        let Some(call) = inlining_candidate(&function.call).filter(|call| call.returns_set && !call.strict)
+        else {
             return Ok(());
         };
-        if self.found.skips_set_functions
+        if self.info.skips_set_functions
             || visit::any(&function.call, &mut |node, _| {
                 properties::calls_volatile(node)
                     || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
@@ -229,8 +237,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(());
         }
         // If EXECUTE is denied, leave the call in place so that it is rejected like any other.
-        let guarded = guarded_among(&self.env.catalog, vec![call.proc_oid])?;
-        if unless_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
+        let guarded = filter_guarded(&self.env.catalog, vec![call.proc_oid])?;
+        if propagate_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
             return Ok(());
         }
         let Some(mut body) = self.replacement(call, &entry.columns)? else { return Ok(()) };
@@ -239,10 +247,10 @@ impl<'a, 'e> Inliner<'a, 'e> {
         let env = self.env;
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
-        if only_selects && let Some(mut body) = label_results(body, &entry.columns, context)? {
-            self.found.guarded_functions.extend(guarded);
+        if only_selects && let Some(mut body) = relabel_results(body, &entry.columns, context)? {
+            self.info.guarded_functions.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
-                visit::put_argument(node, depth, &call.args)
+                visit::substitute_argument(node, depth, &call.args)
             });
             entry.lateral = visit::any(&function.call, &mut |node, _| matches!(node, Expr::Var(_)));
             entry.kind = RteKind::Subquery(Box::new(body));
@@ -251,7 +259,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
     }
 }
 
-fn candidate(node: &Expr) -> Option<&Call> {
+fn inlining_candidate(node: &Expr) -> Option<&Call> {
     let Expr::Call(call) = node else { return None };
     let is_plain = matches!(call.form, CallForm::Function | CallForm::Named(_));
     (!is_built_in(call.proc_oid) && is_plain && call.function.is_none()).then_some(call)
@@ -281,7 +289,7 @@ fn has_null(arg: &Expr) -> bool {
     visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }))
 }
 
-fn uses(value: &Expr, parameter: usize) -> usize {
+fn count_parameter_uses(value: &Expr, parameter: usize) -> usize {
     let mut count = 0;
     visit::visit(value, 0, &mut |node, _| {
         count += usize::from(matches!(node, Expr::Param { number, .. } if *number == parameter));
@@ -291,7 +299,7 @@ fn uses(value: &Expr, parameter: usize) -> usize {
 }
 
 /// Whether an argument can be substituted into a body that uses it `uses` times.
-fn may_move(arg: &Expr, uses: usize) -> bool {
+fn can_substitute(arg: &Expr, uses: usize) -> bool {
     let is_bound_to_place = visit::any(arg, &mut |node, _| match node {
         Expr::Call(call) => call.returns_set,
         other => matches!(other, Expr::CaseTest { .. }),

@@ -1,6 +1,6 @@
 //! Plans for statements that the executor generates internally, such as foreign key actions on referencing rows.
 
-use crate::executor::Origin;
+use crate::executor_choice::StatementOrigin;
 use crate::plan_cache::CachedPlan;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
-use redoubt_plan::facts::ForeignKey;
+use redoubt_plan::metadata::ForeignKey;
 use redoubt_txn::LockMode;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,8 +39,9 @@ impl Transaction<'_> {
             _ => None,
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
-        let (planned, cached) =
-            self.plan_to_keep(|| self.plan_for(&dml, &Params::fixed(types.to_vec()), Origin::Server))?;
+        let (planned, cached) = self.plan_for_cache(|| {
+            self.plan_for(&dml, &Params::fixed(types.to_vec()), StatementOrigin::Server)
+        })?;
         if let Some(cached) = cached {
             let mut plans = self.state.internal_plans.borrow_mut();
             if plans.0.len() >= MAX_PLANS {
@@ -55,12 +56,12 @@ impl Transaction<'_> {
 impl StatementScope<'_> {
     /// Returns the copies of a foreign key in partitions whose detach is pending. See
     /// [`Relations::keys_of_pending_partitions`].
-    pub(crate) fn pending_copies_of(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+    pub(crate) fn keys_in_detaching_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         let (mut parents, mut copies) = (vec![key.table], Vec::new());
         while let Some(parent) = parents.pop() {
             for child in self.catalog().all_children_of(parent)?.iter() {
                 if child.inhdetachpending {
-                    copies.extend(self.copy_of(key, child.inhrelid)?);
+                    copies.extend(self.key_in_partition(key, child.inhrelid)?);
                 } else if self
                     .catalog()
                     .relation_by_oid(child.inhrelid)?
@@ -73,7 +74,7 @@ impl StatementScope<'_> {
         Ok(copies)
     }
 
-    fn copy_of(&self, key: &ForeignKey, partition: Oid) -> PgResult<Option<Arc<ForeignKey>>> {
+    fn key_in_partition(&self, key: &ForeignKey, partition: Oid) -> PgResult<Option<Arc<ForeignKey>>> {
         let root_of = |mut constraint: Oid| {
             while let Some(row) =
                 self.catalog().constraint_by_oid(constraint)?.filter(|row| row.conparentid != 0)
@@ -83,7 +84,7 @@ impl StatementScope<'_> {
             PgResult::Ok(constraint)
         };
         self.tx.lock_relation(self, partition, LockMode::RowShare)?;
-        for own in self.rules_of(partition)?.iter().flat_map(|rules| &rules.foreign_keys) {
+        for own in self.table_rules(partition)?.iter().flat_map(|rules| &rules.foreign_keys) {
             if root_of(own.oid)? == root_of(key.oid)? {
                 return Ok(Some(own.clone()));
             }

@@ -3,7 +3,7 @@
 
 use crate::current_role::NONE;
 use crate::scope::StatementScope;
-use crate::settings::{BeforeCall, Kind, Parameter, hint_value, invalid_value};
+use crate::settings::{Kind, Parameter, SavedSetting, hint_value, invalid_value};
 use crate::transaction::Transaction;
 use redoubt_catalog::ddl::truncate_name;
 use redoubt_catalog::regnames::split_name;
@@ -19,7 +19,7 @@ impl Transaction<'_> {
             Some(Parameter::ApplicationName) => {
                 let cut = truncate_name(text);
                 if cut != text {
-                    self.note(
+                    self.send_notice(
                         code::NAME_TOO_LONG,
                         format!("identifier \"{text}\" will be truncated to \"{cut}\""),
                     );
@@ -28,12 +28,12 @@ impl Transaction<'_> {
             }
             Some(parameter @ Parameter::DefaultTextSearchConfig) => match self.text_search_config(text)? {
                 Some(name) => Ok(name.into()),
-                None if self.refuses(Leniency::MissingTextSearchConfig) => {
+                None if self.rejects(Leniency::MissingTextSearchConfig) => {
                     Err(invalid_value(parameter.definition(), text))
                 }
                 None => Ok(text.into()),
             },
-            Some(parameter @ Parameter::ClientMinMessages) if self.refuses(Leniency::FatalClientMessages) => {
+            Some(parameter @ Parameter::ClientMinMessages) if self.rejects(Leniency::FatalClientMessages) => {
                 let is_fatal = ["fatal", "panic"].iter().any(|level| text.eq_ignore_ascii_case(level));
                 match parameter.definition().kind {
                     Kind::Enum(levels) if is_fatal => Err(invalid_value(parameter.definition(), text)
@@ -42,16 +42,16 @@ impl Transaction<'_> {
                 }
             }
             Some(parameter) if parameter.is_for_hints() => {
-                self.review_hint_setting(parameter, text).map(|()| Cow::Borrowed(text))
+                self.check_hint_setting(parameter, text).map(|()| Cow::Borrowed(text))
             }
             _ => Ok(text.into()),
         }
     }
 
     /// Warns that an invalid value for a `pg_hint_plan` parameter is replaced by the default.
-    fn review_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
+    fn check_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         let Err(error) = hint_value(parameter, text) else { return Ok(()) };
-        if self.refuses(Leniency::InvalidHintSettings) {
+        if self.rejects(Leniency::InvalidHintSettings) {
             return Err(error);
         }
         let warning = PgError::report(Severity::Warning, error.code(), error.message().to_string());
@@ -73,20 +73,22 @@ impl Transaction<'_> {
     }
 
     /// Checks a value that is being stored for a role, database or function, and sends any notices about it.
-    pub fn review_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
+    pub fn check_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         match parameter {
-            Parameter::Role | Parameter::SessionAuthorization => self.note_unusable_role(parameter, text),
+            Parameter::Role | Parameter::SessionAuthorization => {
+                self.notify_if_role_unusable(parameter, text)
+            }
             Parameter::ApplicationName | Parameter::ClientMinMessages => {
                 self.canonical_setting(Some(parameter), text).map(drop)
             }
             Parameter::DefaultTextSearchConfig if matches!(self.text_search_config(text), Ok(None)) => {
-                self.note(
+                self.send_notice(
                     code::UNDEFINED_OBJECT,
                     format!("text search configuration \"{text}\" does not exist"),
                 );
                 Ok(())
             }
-            _ if parameter.is_for_hints() => self.review_hint_setting(parameter, text),
+            _ if parameter.is_for_hints() => self.check_hint_setting(parameter, text),
             _ => Ok(()),
         }
     }
@@ -97,7 +99,7 @@ impl Transaction<'_> {
         clauses: &[std::sync::Arc<str>],
         run: impl FnOnce() -> PgResult<T>,
     ) -> PgResult<T> {
-        let (mut before, mut sets_role) = (Vec::<BeforeCall>::new(), false);
+        let (mut before, mut sets_role) = (Vec::<SavedSetting>::new(), false);
         let set = clauses.iter().try_for_each(|clause| -> PgResult<()> {
             let (name, text) = clause.split_once('=').unwrap_or((clause, ""));
             let parameter = Parameter::by_name(name);
@@ -107,7 +109,7 @@ impl Transaction<'_> {
                 before.push(self.settings.set_for_call(name, &text, is_privileged)?);
                 return Ok(());
             };
-            self.admit_role_for_call(parameter, text)?;
+            self.authorize_role_change_for_call(parameter, text)?;
             sets_role = true;
             before.push(self.settings.set_for_call(name, text, true)?);
             if parameter == Parameter::SessionAuthorization {

@@ -13,7 +13,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `0A000` for a name in another database. Also fails if a catalog page cannot be read.
     pub fn find_relation(&self, name: &ObjectName) -> PgResult<Option<Arc<Relation>>> {
-        self.check_database_of(name)?;
+        self.check_database_qualifier(name)?;
         let catalog = self.catalog();
         match name.schema() {
             None => catalog.relation_in_path(&self.path, name.last().as_str()),
@@ -38,7 +38,7 @@ impl StatementScope<'_> {
         if let Some(schema) = name.schema() {
             self.schema_named(schema.as_str())?;
         }
-        let name = relation_words(name);
+        let name = relation_display_name(name);
         Err(PgError::new(code::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
     }
 
@@ -63,7 +63,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `3F000` if there is no such schema, `0A000` for a name in another database.
     pub fn schema_of(&self, name: &ObjectName) -> PgResult<Option<Oid>> {
-        self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), false)?;
+        self.catalog().check_database_qualifier(name.parts.iter().map(Ident::as_str), false)?;
         name.schema().map(|schema| self.schema_named(schema.as_str())).transpose()
     }
 
@@ -74,13 +74,13 @@ impl StatementScope<'_> {
     }
 
     /// Rejects a relation name that refers to another database.
-    pub fn check_database_of(&self, name: &ObjectName) -> PgResult<()> {
-        self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), true)
+    pub fn check_database_qualifier(&self, name: &ObjectName) -> PgResult<()> {
+        self.catalog().check_database_qualifier(name.parts.iter().map(Ident::as_str), true)
     }
 }
 
 /// Formats a relation's name for messages, including the schema if one was specified.
-pub fn relation_words(name: &ObjectName) -> String {
+pub fn relation_display_name(name: &ObjectName) -> String {
     match name.schema() {
         Some(schema) => format!("{}.{}", schema.name, name.last().name),
         None => name.last().name.to_string(),
@@ -89,16 +89,16 @@ pub fn relation_words(name: &ObjectName) -> String {
 
 /// Builds the error for opening a relation of the wrong kind. `fact` completes the message that older PostgreSQL
 /// versions use.
-pub fn cannot_open(name: &str, kind: char, fact: &str) -> PgError {
+pub fn cannot_open_error(name: &str, kind: char, fact: &str) -> PgError {
     match redoubt_version::Behavior::CannotOpenRelationMessage.is_on() {
         true => PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot open relation \"{name}\""))
-            .detail(not_for(kind)),
+            .detail(unsupported_relkind_detail(kind)),
         false => PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" {fact}")),
     }
 }
 
 /// Returns the error detail for an operation that is not supported on relations of this kind.
-pub fn not_for(kind: char) -> String {
+pub fn unsupported_relkind_detail(kind: char) -> String {
     let kinds = match kind {
         'r' => "tables",
         'i' => "indexes",
@@ -115,7 +115,7 @@ pub fn not_for(kind: char) -> String {
 }
 
 /// Returns the word that messages use for a relation of this kind.
-pub fn kind_word(kind: char) -> &'static str {
+pub fn relkind_name(kind: char) -> &'static str {
     match kind {
         'S' => "sequence",
         'i' | 'I' => "index",

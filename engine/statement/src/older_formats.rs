@@ -5,13 +5,13 @@ use crate::privileges::functions_in;
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
 use redoubt_access::Engine;
-use redoubt_analyze::stored::objects_in;
-use redoubt_buffer::Register;
+use redoubt_analyze::stored::referenced_objects;
+use redoubt_buffer::ControlRegister;
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::{HASH, Index};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, collation, types};
-use redoubt_plan::partition::HASHES_OF_JSONB;
+use redoubt_plan::partition::JSONB_HASH_FUNCTIONS;
 use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ impl Migration {
 
     /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
-        engine.space().register(Register::Migrations) & self.bit() == 0
+        engine.space().register(ControlRegister::Migrations) & self.bit() == 0
     }
 
     /// Records that every database has completed this migration.
@@ -55,7 +55,10 @@ impl Migration {
     /// Fails if the control page cannot be written.
     pub fn complete(self, engine: &Engine) -> PgResult<()> {
         let space = engine.space();
-        space.set_register(Register::Migrations, space.register(Register::Migrations) | self.bit())
+        space.set_register(
+            ControlRegister::Migrations,
+            space.register(ControlRegister::Migrations) | self.bit(),
+        )
     }
 
     /// Whether this migration changes the keys of an index.
@@ -69,13 +72,13 @@ impl Migration {
         let table = scope.relation(index.table)?;
         for column in &index.columns[..index.key_columns] {
             let holds = |part| match &column.expression {
-                Some(text) => type_holds(scope, read_expression(scope, text, &table)?.ty().type_oid, part),
-                None => type_holds(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
+                Some(text) => type_contains(scope, read_expression(scope, text, &table)?.ty().type_oid, part),
+                None => type_contains(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
             };
             let is_changed = match self {
                 Self::BoundDefinitions => {
-                    collation::nests_loose_domain(&scope.env(), column.type_oid)?
-                        && type_holds(scope, column.type_oid, types::BPCHAR)?
+                    collation::contains_loose_domain(&scope.env(), column.type_oid)?
+                        && type_contains(scope, column.type_oid, types::BPCHAR)?
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
@@ -97,7 +100,7 @@ impl Migration {
 ///
 /// # Errors
 /// Fails if a catalog page cannot be read.
-pub fn type_holds(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult<bool> {
+pub fn type_contains(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult<bool> {
     let (catalog, mut open, mut seen) = (scope.catalog(), vec![whole], BTreeSet::from([0]));
     while let Some(oid) = open.pop() {
         if seen.insert(oid)
@@ -132,13 +135,16 @@ fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool>
     while let Some(oid) = open.pop() {
         let Some(function) = catalog.proc_by_oid(oid)?.filter(|_| seen.insert(oid)) else { continue };
         let source = &*function.prosrc;
-        if HASHES_OF_JSONB.iter().any(|name| [*name, name.trim_end_matches("_extended")].contains(&source)) {
+        if JSONB_HASH_FUNCTIONS
+            .iter()
+            .any(|name| [*name, name.trim_end_matches("_extended")].contains(&source))
+        {
             return Ok(true);
         }
         if is_built_in(oid) {
             continue;
         }
-        let bound = function.prosqlbody.iter().flat_map(|body| objects_in(body));
+        let bound = function.prosqlbody.iter().flat_map(|body| referenced_objects(body));
         open.extend(bound.filter(|named| named.class == class::PROC).map(|named| named.object));
         let folded = source.to_ascii_lowercase();
         let words = folded.split(|letter: char| !letter.is_alphanumeric() && letter != '_');

@@ -6,7 +6,7 @@
 
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
-use redoubt_access::{Heap, LongValues, TableId};
+use redoubt_access::{Heap, TableId, ToastOptions};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{CatalogState, Relation};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// The SQLSTATE classes of errors that can depend on table definitions: unsupported features, data exceptions, and
 /// syntax or access rule violations.
-const REFUSALS: [ErrorClass; 3] =
+const DEFINITION_DEPENDENT_ERRORS: [ErrorClass; 3] =
     [ErrorClass::FeatureNotSupported, ErrorClass::DataException, ErrorClass::SyntaxOrAccessRule];
 
 /// A relation's definition, read after the transaction locked it. Access to the relation's rows requires one of these.
@@ -38,7 +38,7 @@ impl std::ops::Deref for LockedRelation {
 /// A session's cache of open tables, valid for one catalog state.
 #[derive(Default)]
 pub(crate) struct OpenTables {
-    under: Option<CatalogState>,
+    catalog_state: Option<CatalogState>,
     by_oid: rustc_hash::FxHashMap<Oid, OpenTable>,
 }
 
@@ -46,11 +46,11 @@ impl OpenTables {
     const MAX_TABLES: usize = 28;
 
     fn get(&self, now: CatalogState, oid: Oid) -> Option<OpenTable> {
-        self.by_oid.get(&oid).filter(|_| self.under == Some(now)).cloned()
+        self.by_oid.get(&oid).filter(|_| self.catalog_state == Some(now)).cloned()
     }
 
     fn insert(&mut self, now: CatalogState, oid: Oid, table: OpenTable) {
-        if self.under.replace(now) != Some(now) || self.by_oid.len() >= Self::MAX_TABLES {
+        if self.catalog_state.replace(now) != Some(now) || self.by_oid.len() >= Self::MAX_TABLES {
             self.by_oid.clear();
         }
         self.by_oid.insert(oid, table);
@@ -63,9 +63,10 @@ impl StatementScope<'_> {
     /// # Errors
     /// Fails if the lock cannot be acquired or the catalogs cannot be read.
     pub fn try_open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<Option<LockedRelation>> {
-        let (seen, relation) = (self.catalog_seen(), self.catalog().relation_by_oid(oid)?);
-        crate::run::RelationLock::on(self, oid, relation.as_deref(), mode).acquire(self.tx.txn())?;
-        let is_unchanged = seen == self.catalog_seen() && self.catalog().state().is_some();
+        let (seen, relation) = (self.catalog_lsn(), self.catalog().relation_by_oid(oid)?);
+        crate::run::RelationLock::for_relation(self, oid, relation.as_deref(), mode)
+            .acquire(self.tx.txn())?;
+        let is_unchanged = seen == self.catalog_lsn() && self.catalog().state().is_some();
         if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked(oid) }
     }
 
@@ -74,13 +75,13 @@ impl StatementScope<'_> {
     /// # Errors
     /// `XX000` if it does not, as in PostgreSQL.
     pub fn open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<LockedRelation> {
-        self.try_open_relation(oid, mode)?.ok_or_else(|| missing(oid))
+        self.try_open_relation(oid, mode)?.ok_or_else(|| missing_relation_error(oid))
     }
 
     /// Opens a relation under the lock that the transaction already has on it, or else under ACCESS SHARE.
     fn reopen(&self, oid: Oid) -> PgResult<LockedRelation> {
         self.ensure_lock(oid)?;
-        self.read_locked(oid)?.ok_or_else(|| missing(oid))
+        self.read_locked(oid)?.ok_or_else(|| missing_relation_error(oid))
     }
 
     /// Takes ACCESS SHARE on each of a plan's tables that the transaction has not locked. Returns whether there were
@@ -96,10 +97,10 @@ impl StatementScope<'_> {
     }
 
     fn ensure_lock(&self, oid: Oid) -> PgResult<bool> {
-        let tag = LockTag::Relation { database: self.facts().database, relation: oid };
+        let tag = LockTag::Relation { database: self.session_info().database, relation: oid };
         // System catalogs need no lock, since their columns and storage never change.
-        let is_safe =
-            is_built_in(oid) || self.engine().locks().strongest_held(&self.facts().backend, tag).is_some();
+        let is_safe = is_built_in(oid)
+            || self.engine().locks().strongest_held(&self.session_info().backend, tag).is_some();
         Ok(!is_safe && self.tx.lock_relation(self, oid, LockMode::AccessShare)?)
     }
 
@@ -117,9 +118,9 @@ impl StatementScope<'_> {
         mut list: impl FnMut() -> PgResult<Vec<Oid>>,
     ) -> PgResult<Vec<Oid>> {
         loop {
-            let (seen, listed) = (self.catalog_seen(), list()?);
+            let (seen, listed) = (self.catalog_lsn(), list()?);
             listed.iter().try_for_each(|oid| self.tx.lock_relation(self, *oid, mode).map(drop))?;
-            if seen == self.catalog_seen() {
+            if seen == self.catalog_lsn() {
                 return Ok(listed);
             }
         }
@@ -132,15 +133,15 @@ impl StatementScope<'_> {
     /// # Errors
     /// Fails if `analyze` fails or a lock cannot be acquired.
     pub fn analyze_unlocked<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
-        let seen = self.catalog_seen();
-        let (error, named) = match self.tx.catalog.noting_names(analyze) {
-            (Err(error), named) if REFUSALS.contains(&error.class()) => (error, named),
+        let seen = self.catalog_lsn();
+        let (error, named) = match self.tx.catalog.collect_named_relations(analyze) {
+            (Err(error), named) if DEFINITION_DEPENDENT_ERRORS.contains(&error.class()) => (error, named),
             (result, _) => return result.map(Some),
         };
         for oid in &named {
             self.tx.lock_relation(self, *oid, LockMode::AccessShare)?;
         }
-        if seen == self.catalog_seen() { Err(error) } else { Ok(None) }
+        if seen == self.catalog_lsn() { Err(error) } else { Ok(None) }
     }
 
     /// Opens the heap of a table or sequence.
@@ -178,7 +179,7 @@ impl StatementScope<'_> {
     }
 
     fn heap_in(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
-        let database = if relation.class.relisshared { 0 } else { self.facts().database };
+        let database = if relation.class.relisshared { 0 } else { self.session_info().database };
         let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
         // A table whose persistence changes gets new storage, so mark only the current storage.
         if relation.persistence == 't' && node == relation.node {
@@ -194,7 +195,7 @@ impl StatementScope<'_> {
         let default_method = if is_lz4 { 'l' } else { 'p' };
         let Some(now) = self.catalog().state() else { return self.read_table(oid, default_method) };
         let known = self.tx.state.open_tables.borrow().get(now, oid);
-        if let Some(table) = known.filter(|table| table.long_values.default_method == default_method) {
+        if let Some(table) = known.filter(|table| table.toast_options.default_method == default_method) {
             return Ok(table);
         }
         let table = self.read_table(oid, default_method)?;
@@ -203,9 +204,10 @@ impl StatementScope<'_> {
     }
 
     fn read_table(&self, oid: Oid, default_method: char) -> PgResult<OpenTable> {
-        let (catalog, relation) = (self.catalog(), self.read_locked(oid)?.ok_or_else(|| missing(oid))?);
+        let (catalog, relation) =
+            (self.catalog(), self.read_locked(oid)?.ok_or_else(|| missing_relation_error(oid))?);
         if relation.kind == 'f' {
-            catalog.check_foreign_changes(&relation, "change or lock rows of")?;
+            catalog.check_foreign_table_writable(&relation, "change or lock rows of")?;
             return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
         }
         let schema = catalog.namespace_by_oid(relation.namespace)?;
@@ -214,7 +216,7 @@ impl StatementScope<'_> {
             name: relation.name.clone(),
             schema: schema.map_or_else(|| "".into(), |row| row.nspname.clone()),
             fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),
-            long_values: LongValues {
+            toast_options: ToastOptions {
                 columns: relation.column_storage.clone(),
                 default_method,
                 target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
@@ -223,6 +225,6 @@ impl StatementScope<'_> {
     }
 }
 
-pub(crate) fn missing(oid: Oid) -> PgError {
+pub(crate) fn missing_relation_error(oid: Oid) -> PgError {
     PgError::internal(format!("could not open relation with OID {oid}"))
 }

@@ -4,14 +4,14 @@
 mod eviction;
 mod executions;
 mod growth;
-mod weighing;
+mod plan_choice;
 
 pub use eviction::{EvictedPlan, ResolvedNames};
-pub(crate) use executions::KeptExecutions;
-pub use weighing::FIRST_CUSTOM_PLANS;
-pub(crate) use weighing::MAX_PARTITIONS;
+pub(crate) use executions::ExecutionCache;
+pub use plan_choice::FIRST_CUSTOM_PLANS;
+pub(crate) use plan_choice::MAX_PARTITIONS;
 
-use crate::run::{Planned, RelationLock};
+use crate::run::{PlannedStatement, RelationLock};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextCache;
@@ -19,19 +19,19 @@ use crate::transaction::Transaction;
 use executions::ExecutionSlot;
 use growth::SizeLimits;
 use parking_lot::Mutex;
+use plan_choice::{CustomPlanStats, GenericPlanCost};
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::{ErrorClass, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
-use redoubt_plan::FactsCache;
+use redoubt_plan::PlannerCache;
 use redoubt_txn::CommandId;
 use std::cell::RefCell;
 use std::sync::Arc;
-use weighing::{CustomPlans, Weight};
 
 /// The conditions under which a plan was built. The same conditions give the same plan.
 #[derive(Clone)]
-pub struct Circumstances {
+pub struct PlanConditions {
     catalogs: Dependencies,
     path: Vec<Oid>,
     /// The format settings. The identity of this `Arc` represents all settings (`settings/derived.rs`).
@@ -44,20 +44,20 @@ pub struct Circumstances {
     first_command: CommandId,
 }
 
-impl Circumstances {
+impl PlanConditions {
     /// Returns the current conditions, with a dependency on all of the catalogs. Returns `None` while another
     /// transaction is committing catalog changes.
-    pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
-        Some(Circumstances::with(scope, Dependencies::on_all(scope.first_catalog().state()?)))
+    pub fn current(scope: &StatementScope<'_>) -> Option<PlanConditions> {
+        Some(PlanConditions::with_dependencies(scope, Dependencies::on_all(scope.initial_catalog().state()?)))
     }
 
     /// Like [`PlanConditions::current`], but depends only on the recorded lookups.
-    pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<Circumstances> {
-        Some(Circumstances::with(scope, recording.finish()?))
+    pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<PlanConditions> {
+        Some(PlanConditions::with_dependencies(scope, recording.finish()?))
     }
 
-    fn with(scope: &StatementScope<'_>, catalogs: Dependencies) -> Circumstances {
-        Circumstances {
+    fn with_dependencies(scope: &StatementScope<'_>, catalogs: Dependencies) -> PlanConditions {
+        PlanConditions {
             old_snapshot: snapshot_before(scope, &catalogs),
             first_command: if catalogs.include_own_changes() {
                 scope.snapshot.command()
@@ -71,7 +71,7 @@ impl Circumstances {
     }
 
     /// Whether the conditions are unchanged in `scope`.
-    pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
+    pub fn are_unchanged(&self, scope: &StatementScope<'_>) -> bool {
         scope.catalog().satisfies(&self.catalogs)
             && self.old_snapshot == snapshot_before(scope, &self.catalogs)
             && self.first_command <= scope.snapshot.command()
@@ -86,32 +86,36 @@ fn snapshot_before(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Optio
 
 /// A plan, with the conditions under which it is valid.
 pub struct CachedPlan {
-    made_under: Circumstances,
+    conditions: PlanConditions,
     /// The plan.
-    pub planned: Planned,
-    checked: Mutex<Option<Checked>>,
+    pub planned: PlannedStatement,
+    checked: Mutex<Option<CheckedAccess>>,
     execution: Arc<Mutex<ExecutionSlot>>,
-    weight: Weight,
+    generic_cost: GenericPlanCost,
     sizes: SizeLimits,
     /// If set, the plan is valid only in the transaction with this start time.
-    only_at_us: Option<i64>,
-    custom: Mutex<CustomPlans>,
+    only_for_transaction_us: Option<i64>,
+    custom: Mutex<CustomPlanStats>,
 }
 
 /// The cached result of a successful privilege check, with the locks that the plan needs. It is valid for the same role
 /// and catalog state.
-struct Checked {
-    under: (Oid, CatalogState),
+struct CheckedAccess {
+    role_and_state: (Oid, CatalogState),
     locks: Vec<RelationLock>,
 }
 
 impl CachedPlan {
-    pub(crate) fn new(scope: &StatementScope<'_>, made_under: Circumstances, planned: Planned) -> CachedPlan {
+    pub(crate) fn new(
+        scope: &StatementScope<'_>,
+        conditions: PlanConditions,
+        planned: PlannedStatement,
+    ) -> CachedPlan {
         CachedPlan {
-            made_under,
-            only_at_us: planned.dated_us,
-            weight: Weight::of(&planned),
-            sizes: SizeLimits::of(scope, &planned),
+            conditions,
+            only_for_transaction_us: planned.evaluated_at_us,
+            generic_cost: GenericPlanCost::from_plan(&planned),
+            sizes: SizeLimits::for_plan(scope, &planned),
             planned,
             checked: Mutex::default(),
             execution: Arc::default(),
@@ -122,15 +126,17 @@ impl CachedPlan {
     /// Marks the plan as a prepared statement's, so that constants such as `date 'today'` keep their values in later
     /// transactions.
     pub fn prepared(self) -> CachedPlan {
-        CachedPlan { only_at_us: None, ..self }
+        CachedPlan { only_for_transaction_us: None, ..self }
     }
 
     /// Whether the plan is still valid, because none of its conditions has changed.
-    pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
-        self.made_under.hold(scope)
-            && self.sizes.hold()
-            && self.planned.only_for.is_none_or(|user| user == scope.facts().user_oid())
-            && self.only_at_us.is_none_or(|at_us| at_us == scope.facts().transaction_timestamp_us.get())
+    pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
+        self.conditions.are_unchanged(scope)
+            && self.sizes.are_respected()
+            && self.planned.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
+            && self
+                .only_for_transaction_us
+                .is_none_or(|at_us| at_us == scope.session_info().transaction_timestamp_us.get())
     }
 }
 
@@ -157,7 +163,7 @@ pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
 pub(crate) struct StatementCache {
     /// The plans of statements sent as text, keyed by their normalized form.
     pub(crate) texts: RefCell<TextCache>,
-    pub(crate) facts: FactsCache,
+    pub(crate) planner_cache: PlannerCache,
 }
 
 impl StatementScope<'_> {
@@ -165,15 +171,17 @@ impl StatementScope<'_> {
     /// [`Transaction::lock_tables`].
     fn check_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
         let (tx, plan) = (&self.tx, &cached.planned.plan);
-        let under = self.catalog().state().map(|state| (tx.facts.user_oid(), state));
-        if let Some(checked) = cached.checked.lock().as_ref().filter(|checked| Some(checked.under) == under) {
+        let under = self.catalog().state().map(|state| (tx.session_info.user_oid(), state));
+        if let Some(checked) =
+            cached.checked.lock().as_ref().filter(|checked| Some(checked.role_and_state) == under)
+        {
             tx.check_read_only(plan)?;
             tx.state.executions.borrow_mut().admit(plan, &cached.execution);
             let mut any_new = false;
             for lock in &checked.locks {
                 any_new |= lock.acquire(tx.txn())?;
             }
-            for plan in plan.others().iter().chain([plan]).filter(|plan| !plan.row_types.is_empty()) {
+            for plan in plan.rule_plans().iter().chain([plan]).filter(|plan| !plan.row_types.is_empty()) {
                 any_new |= self.await_row_types(&plan.row_types)?;
             }
             return Ok(any_new);
@@ -182,14 +190,14 @@ impl StatementScope<'_> {
         tx.check_read_only(plan)?;
         let mut locks = Vec::new();
         let any_new = tx.lock_and_list_tables(self, plan, &mut locks)?;
-        *cached.checked.lock() = under.map(|under| Checked { under, locks });
+        *cached.checked.lock() = under.map(|role_and_state| CheckedAccess { role_and_state, locks });
         Ok(any_new)
     }
 }
 
 impl<'s> Transaction<'s> {
     /// Returns the cached plan, with its tables locked, if it is still valid.
-    pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<Planned>> {
+    pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<PlannedStatement>> {
         let look = || StatementScope::current(self);
         Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
@@ -202,7 +210,7 @@ impl<'s> Transaction<'s> {
         scope: &mut StatementScope<'s>,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
     ) -> PgResult<bool> {
-        if !cached.is_good(scope) {
+        if !cached.is_valid(scope) {
             return Ok(false);
         }
         if !scope.check_and_lock(cached)? {
@@ -210,44 +218,44 @@ impl<'s> Transaction<'s> {
         }
         if !self.txn().is_latest(&scope.snapshot) {
             *scope = look()?;
-        } else if scope.first_catalog().state().is_some() {
+        } else if scope.initial_catalog().state().is_some() {
             // No transaction has changed the catalogs since the check above, and none is about to.
             return Ok(true);
         }
-        Ok(cached.is_good(scope))
+        Ok(cached.is_valid(scope))
     }
 
     /// Whether to build a custom plan. `is_worthwhile` is the cost-based choice, which `plan_cache_mode` may override.
     #[inline]
-    pub fn plans_for_values(self, pays: bool) -> bool {
+    pub fn should_use_custom_plan(self, is_worthwhile: bool) -> bool {
         match self.settings.borrow().text(Parameter::PlanCacheMode) {
-            "auto" => pays,
+            "auto" => is_worthwhile,
             mode => mode == "force_custom_plan",
         }
     }
 
     /// Plans a statement and builds a cache entry for it. The entry is `None` if the catalogs are being changed, so
     /// that nothing can be cached.
-    pub fn plan_to_keep(
+    pub fn plan_for_cache(
         self,
-        plan: impl FnOnce() -> PgResult<Planned>,
-    ) -> PgResult<(Planned, Option<CachedPlan>)> {
-        let (planned, cached) = self.plan_to_keep_under(|| StatementScope::current(self), plan)?;
+        plan: impl FnOnce() -> PgResult<PlannedStatement>,
+    ) -> PgResult<(PlannedStatement, Option<CachedPlan>)> {
+        let (planned, cached) = self.plan_for_cache_in(|| StatementScope::current(self), plan)?;
         Ok((planned, cached.map(CachedPlan::prepared)))
     }
 
     /// Like [`Transaction::plan_for_cache`], in a scope with a different search path or snapshot from the session's.
     /// The entry is not marked as [`CachedPlan::prepared`].
-    pub fn plan_to_keep_under(
+    pub fn plan_for_cache_in(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
-        plan: impl FnOnce() -> PgResult<Planned>,
-    ) -> PgResult<(Planned, Option<CachedPlan>)> {
+        plan: impl FnOnce() -> PgResult<PlannedStatement>,
+    ) -> PgResult<(PlannedStatement, Option<CachedPlan>)> {
         // Use the catalog state from before planning, because the plan's locks do not block CONCURRENTLY commands.
         let recording = self.catalog.record(look()?.catalog().state());
         let planned = plan()?;
         let scope = look()?;
-        let made_under = Circumstances::recorded(&scope, recording);
+        let made_under = PlanConditions::recorded(&scope, recording);
         let cached = made_under.map(|made_under| CachedPlan::new(&scope, made_under, planned.clone()));
         Ok((planned, cached))
     }

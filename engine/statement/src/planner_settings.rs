@@ -4,11 +4,11 @@ use crate::scope::StatementScope;
 use crate::settings::{Flag, Parameter, Source, value};
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
-use redoubt_plan::CatalogFacts;
-use redoubt_plan::facts::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
+use redoubt_plan::CatalogReader;
+use redoubt_plan::metadata::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
 
 /// Each planner rewrite, with the parameter that enables it.
-const SWITCHES: &[(Rewrite, Parameter)] = &[
+const REWRITE_PARAMETERS: &[(Rewrite, Parameter)] = &[
     (Rewrite::AntiJoins, Parameter::EnableAntiJoins),
     (Rewrite::BooleanFolding, Parameter::EnableBooleanFolding),
     (Rewrite::CrossTypeIndex, Parameter::EnableCrossTypeIndex),
@@ -37,7 +37,7 @@ impl<'s> Transaction<'s> {
     pub fn planner_settings(self) -> PlannerSettings {
         use Parameter as P;
         let settings = self.settings.borrow();
-        let switched_off = SWITCHES.iter().filter(|(_, switch)| !settings.bool(*switch));
+        let switched_off = REWRITE_PARAMETERS.iter().filter(|(_, switch)| !settings.bool(*switch));
         PlannerSettings {
             seq_page_cost: settings.real(P::SeqPageCost),
             random_page_cost: settings.real(P::RandomPageCost),
@@ -72,8 +72,8 @@ impl<'s> Transaction<'s> {
                 "off" => ConstraintExclusion::Off,
                 _ => ConstraintExclusion::Partition,
             },
-            groups_subqueries: false,
-            filters_probes: false,
+            decorrelates_aggregates: false,
+            has_runtime_join_filters: false,
             hashes_smaller_side: false,
             rewrites: switched_off.fold(Rewrites::ALL, |on, (rewrite, _)| on.without(*rewrite)),
             inlines_shared_ctes: false,
@@ -93,7 +93,7 @@ impl<'s> Transaction<'s> {
         plan: impl FnOnce(&PlannerContext<'_>) -> PgResult<R>,
     ) -> PgResult<R> {
         let env = scope.env();
-        let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+        let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
         plan(&PlannerContext { catalog: &facts, env: &env, settings, params: None, tuple_fraction: 0.0 })
     }
 
@@ -106,7 +106,7 @@ impl<'s> Transaction<'s> {
         let listed = self.settings.borrow().listed();
         listed
             .iter()
-            .filter(|parameter| parameter.is(Flag::Explain))
+            .filter(|parameter| parameter.has_flag(Flag::Explain))
             .filter(changed)
             .map(|parameter| (parameter.definition().name, self.settings.borrow().show_parameter(*parameter)))
             .collect()

@@ -5,7 +5,7 @@
 //! instead of the user's. The result depends only on the catalogs and the role, so a cached plan is checked once for
 //! each combination.
 
-use crate::run::Planned;
+use crate::run::PlannedStatement;
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::{Flag, Parameter};
 use crate::transaction::Transaction;
@@ -17,21 +17,21 @@ use redoubt_catalog::rows::PgLanguage;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Permission, Plan};
 use redoubt_version::{Behavior, is_built_in};
 
 /// The privileges that may also be granted on individual columns.
-const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
-const CHANGES: Privileges = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
+const COLUMN_PRIVILEGES: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
+const WRITE_PRIVILEGES: Privileges = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
 
 impl Transaction<'_> {
     /// Checks that the current role has all the privileges that a plan needs.
     ///
     /// # Errors
     /// `42501` if it does not.
-    pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &Planned) -> PgResult<()> {
+    pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &PlannedStatement) -> PgResult<()> {
         self.check_permissions(scope, &planned.plan)?;
         scope.check_may_call(&planned.guarded_functions)
     }
@@ -44,9 +44,9 @@ impl Transaction<'_> {
         let catalog = scope.catalog();
         for permission in &plan.permissions {
             let wanted = Privileges(permission.perms.0);
-            let changes = !wanted.intersection(CHANGES).is_empty();
+            let changes = !wanted.intersection(WRITE_PRIVILEGES).is_empty();
             let role = match permission.check_as_user {
-                0 => self.facts.user_oid(),
+                0 => self.session_info.user_oid(),
                 role => role,
             };
             let superuser = catalog.is_superuser(role)?;
@@ -59,19 +59,22 @@ impl Transaction<'_> {
                 && relation.kind != 'v'
                 && !crate::catalog_edits::is_allowed(&relation, permission)
             {
-                return Err(denied(format!("permission denied: \"{}\" is a system catalog", relation.name)));
+                return Err(permission_denied(format!(
+                    "permission denied: \"{}\" is a system catalog",
+                    relation.name
+                )));
             }
             if superuser {
                 continue;
             }
             check_permission(&catalog, role, permission)?;
         }
-        plan.others().iter().try_for_each(|other| self.check_permissions(scope, other))?;
+        plan.rule_plans().iter().try_for_each(|other| self.check_permissions(scope, other))?;
         plan.nodes.iter().try_for_each(|node| match &node.kind {
             NodeKind::ModifyTable(modify) if modify.operation != CommandType::Delete => {
-                scope.check_may_store(modify).and_then(|()| scope.check_published(modify))
+                scope.check_may_store(modify).and_then(|()| scope.check_replica_identities(modify))
             }
-            NodeKind::ModifyTable(modify) => scope.check_published(modify),
+            NodeKind::ModifyTable(modify) => scope.check_replica_identities(modify),
             _ => Ok(()),
         })
     }
@@ -81,12 +84,12 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn may_read(self, scope: &StatementScope<'_>, relid: Oid, columns: &[i16]) -> PgResult<bool> {
-        let (catalog, role) = (scope.catalog(), self.facts.user_oid());
-        if self.facts.superuser() {
+        let (catalog, role) = (scope.catalog(), self.session_info.user_oid());
+        if self.session_info.superuser() {
             return Ok(true);
         }
         let Some(relation) = catalog.relation_by_oid(relid)? else { return Ok(false) };
-        if redoubt_analyze::is_under_policies(&catalog, role, &relation)? {
+        if redoubt_analyze::policies_apply_to(&catalog, role, &relation)? {
             return Ok(false);
         }
         if catalog.privileges_on_relation(role, &relation)?.contains(Privileges::SELECT) {
@@ -94,7 +97,7 @@ impl Transaction<'_> {
         }
         // For an expression, the columns that it uses are unknown.
         let named = !columns.is_empty() && !columns.contains(&0);
-        Ok(named && on_columns(&catalog, role, &relation, Privileges::SELECT, columns)?)
+        Ok(named && has_column_privilege(&catalog, role, &relation, Privileges::SELECT, columns)?)
     }
 
     /// Checks that the current role may create a foreign key that references these columns of a table.
@@ -107,22 +110,22 @@ impl Transaction<'_> {
         table: &Relation,
         columns: &[i16],
     ) -> PgResult<()> {
-        let (catalog, role) = (scope.catalog(), self.facts.user_oid());
-        if self.facts.superuser()
+        let (catalog, role) = (scope.catalog(), self.session_info.user_oid());
+        if self.session_info.superuser()
             || catalog.privileges_on_relation(role, table)?.contains(Privileges::REFERENCES)
-            || on_columns(&catalog, role, table, Privileges::REFERENCES, columns)?
+            || has_column_privilege(&catalog, role, table, Privileges::REFERENCES, columns)?
         {
             return Ok(());
         }
-        Err(denied(format!("permission denied for table {}", table.name)))
+        Err(permission_denied(format!("permission denied for table {}", table.name)))
     }
 
     /// Builds a plan that will not be run now, which is allowed in a READ ONLY transaction. Routines called during
     /// planning are still checked as usual.
-    pub fn only_planning<T>(self, plan: impl FnOnce() -> T) -> T {
-        let before = self.state.only_plans_at.replace(Some(self.state.call_depth.get()));
+    pub fn plan_without_running<T>(self, plan: impl FnOnce() -> T) -> T {
+        let before = self.state.plan_only_depth.replace(Some(self.state.call_depth.get()));
         let planned = plan();
-        self.state.only_plans_at.set(before);
+        self.state.plan_only_depth.set(before);
         planned
     }
 
@@ -132,8 +135,8 @@ impl Transaction<'_> {
     /// `25006` if the plan is rejected.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
         if plan.read_only
-            || self.state.only_plans_at.get() == Some(self.state.call_depth.get())
-            || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().is_bound_to_read_only())
+            || self.state.plan_only_depth.get() == Some(self.state.call_depth.get())
+            || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().must_stay_read_only())
         {
             return Ok(());
         }
@@ -152,14 +155,14 @@ impl Transaction<'_> {
     }
 
     /// Whether the current role has a privilege on the session's database.
-    pub fn may_in_database(self, scope: &StatementScope<'_>, privilege: Privileges) -> PgResult<bool> {
-        if self.facts.superuser() {
+    pub fn has_database_privilege(self, scope: &StatementScope<'_>, privilege: Privileges) -> PgResult<bool> {
+        if self.session_info.superuser() {
             return Ok(true);
         }
         let catalog = scope.catalog();
-        let Some(row) = catalog.database_by_oid(self.facts.database)? else { return Ok(true) };
+        let Some(row) = catalog.database_by_oid(self.session_info.database)? else { return Ok(true) };
         let held = catalog.privileges(
-            self.facts.user_oid(),
+            self.session_info.user_oid(),
             AclObject::Database,
             row.datdba,
             row.datacl.as_ref(),
@@ -174,29 +177,31 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if it may not.
     pub fn check_may_call(&self, functions: &[Oid]) -> PgResult<()> {
-        if self.facts().superuser() {
+        if self.session_info().superuser() {
             return Ok(());
         }
-        functions.iter().try_for_each(|oid| check_execute(&self.catalog(), self.facts().user_oid(), *oid))
+        functions
+            .iter()
+            .try_for_each(|oid| check_execute(&self.catalog(), self.session_info().user_oid(), *oid))
     }
 
     /// Like [`StatementScope::check_may_call`], for the functions in expressions that are not part of a query.
-    pub fn check_may_compute<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
-        if self.facts().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
+    pub fn check_may_evaluate<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
+        if self.session_info().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
     }
 
     /// Checks EXECUTE on the functions that a table evaluates for new rows: in CHECK constraints, generated columns and
     /// index entries.
     fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
-        let rules = &node.rules;
-        self.check_may_compute(rules.checks.iter().map(|(_, expr)| expr))?;
+        let rules = &node.write_info;
+        self.check_may_evaluate(rules.checks.iter().map(|(_, expr)| expr))?;
         let computed = rules.generated.iter().filter(|(attno, _)| {
             let column = &rules.desc.attrs[*attno as usize - 1];
             !column.is_virtual() || column.not_null
         });
-        self.check_may_compute(computed.map(|(_, expr)| expr))?;
-        self.check_may_compute(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
-        self.check_may_compute(&rules.partition)?;
+        self.check_may_evaluate(computed.map(|(_, expr)| expr))?;
+        self.check_may_evaluate(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
+        self.check_may_evaluate(&rules.partition_constraint)?;
         let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
         tables.chain(leaves).try_for_each(|node| self.check_may_store(node))
@@ -208,7 +213,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if it does not.
     pub fn check_type_usage(&self, types: impl IntoIterator<Item = Oid>) -> PgResult<()> {
-        let (catalog, facts) = (self.catalog(), self.facts());
+        let (catalog, facts) = (self.catalog(), self.session_info());
         if facts.superuser() {
             return Ok(());
         }
@@ -216,12 +221,13 @@ impl StatementScope<'_> {
             let Some(found) = catalog.type_by_oid(catalog.array_element(oid)?.unwrap_or(oid))? else {
                 continue;
             };
-            let row =
-                &catalog.type_must(catalog.governing_range(found.row.oid)?.unwrap_or(found.row.oid))?.row;
+            let row = &catalog
+                .require_type(catalog.owning_range_type(found.row.oid)?.unwrap_or(found.row.oid))?
+                .row;
             let held =
                 catalog.privileges(facts.user_oid(), AclObject::Type, row.typowner, row.typacl.as_ref())?;
             if !held.contains(Privileges::USAGE) {
-                return Err(denied(format!(
+                return Err(permission_denied(format!(
                     "permission denied for type {}",
                     catalog.format_type(found.row.oid, None, &self.path)?
                 )));
@@ -259,12 +265,12 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if it may not.
     pub fn check_language_usage(&self, language: &PgLanguage) -> PgResult<()> {
-        let (role, acl) = (self.facts().user_oid(), language.lanacl.as_ref());
+        let (role, acl) = (self.session_info().user_oid(), language.lanacl.as_ref());
         let held = self.catalog().privileges(role, AclObject::Language, language.lanowner, acl)?;
-        if self.facts().superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
+        if self.session_info().superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
             return Ok(());
         }
-        Err(denied(format!("permission denied for language {}", language.lanname)))
+        Err(permission_denied(format!("permission denied for language {}", language.lanname)))
     }
 }
 
@@ -278,7 +284,7 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
     if missing.is_empty() {
         return Ok(());
     }
-    let mut allowed = missing.minus(ON_COLUMNS).is_empty();
+    let mut allowed = missing.minus(COLUMN_PRIVILEGES).is_empty();
     for (privilege, columns) in [
         (Privileges::SELECT, &permission.selected),
         (Privileges::INSERT, &permission.modified),
@@ -288,7 +294,7 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
         ),
     ] {
         if allowed && missing.contains(privilege) {
-            allowed = on_columns(catalog, role, &relation, privilege, columns)?;
+            allowed = has_column_privilege(catalog, role, &relation, privilege, columns)?;
         }
     }
     if allowed {
@@ -302,11 +308,11 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
         'i' | 'I' => "index",
         _ => "table",
     };
-    Err(denied(format!("permission denied for {word} {}", relation.name)))
+    Err(permission_denied(format!("permission denied for {word} {}", relation.name)))
 }
 
 /// Whether the role has a privilege on each of the columns, or on at least one column if `columns` is empty.
-fn on_columns(
+fn has_column_privilege(
     catalog: &CatalogView<'_>,
     role: Oid,
     relation: &Relation,
@@ -356,7 +362,7 @@ pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgR
         'a' => "aggregate",
         _ => "function",
     };
-    Err(denied(format!("permission denied for {word} {}", row.proname)))
+    Err(permission_denied(format!("permission denied for {word} {}", row.proname)))
 }
 
 /// Returns the functions in a query that have a non-default ACL. By default, every role may execute a function.
@@ -366,10 +372,10 @@ pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<V
         called.extend(functions_of(node));
         true
     });
-    guarded_among(catalog, called)
+    filter_guarded(catalog, called)
 }
 
-pub(crate) fn guarded_among(catalog: &CatalogView<'_>, mut called: Vec<Oid>) -> PgResult<Vec<Oid>> {
+pub(crate) fn filter_guarded(catalog: &CatalogView<'_>, mut called: Vec<Oid>) -> PgResult<Vec<Oid>> {
     called.sort_unstable();
     called.dedup();
     let mut guarded = Vec::new();
@@ -394,7 +400,7 @@ pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec
 }
 
 /// Returns the expressions that an index evaluates for a row: its key expressions and its predicate.
-pub fn index_expressions(index: &IndexFacts) -> impl Iterator<Item = &Expr> {
+pub fn index_expressions(index: &IndexInfo) -> impl Iterator<Item = &Expr> {
     index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
 }
 
@@ -404,10 +410,10 @@ fn functions_of(node: &Expr) -> impl Iterator<Item = Oid> {
         Expr::WindowFunc(function) => Some(function.proc_oid),
         _ => None,
     };
-    visit::own_calls(node).map(|call| call.proc_oid).chain(aggregate)
+    visit::direct_calls(node).map(|call| call.proc_oid).chain(aggregate)
 }
 
-fn denied(message: String) -> PgError {
+fn permission_denied(message: String) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
 }
 
@@ -420,8 +426,8 @@ impl StatementScope<'_> {
     pub fn may_examine(&self, parameter: Parameter) -> PgResult<bool> {
         /// `pg_authid.oid` of `pg_read_all_settings`.
         const PG_READ_ALL_SETTINGS: Oid = 3374;
-        let facts = self.facts();
-        Ok(!parameter.is(Flag::SuperuserOnly)
+        let facts = self.session_info();
+        Ok(!parameter.has_flag(Flag::SuperuserOnly)
             || facts.superuser()
             || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
     }
@@ -438,7 +444,7 @@ impl StatementScope<'_> {
         let name = parameter.definition().name;
         let message =
             format!("must be superuser or have privileges of pg_read_all_settings to examine \"{name}\"");
-        Err(refusal(
+        Err(versioned_permission_error(
             message,
             &format!("examine \"{name}\""),
             "privileges of the \"pg_read_all_settings\" role may examine this parameter",
@@ -450,15 +456,15 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
     let mut changed = plan
         .permissions
         .iter()
-        .filter(|used| !Privileges(used.perms.0).intersection(CHANGES).is_empty())
+        .filter(|used| !Privileges(used.perms.0).intersection(WRITE_PRIVILEGES).is_empty())
         .peekable();
-    let is_plain = changed.peek().is_some() && plan.others().is_empty();
+    let is_plain = changed.peek().is_some() && plan.rule_plans().is_empty();
     changed.try_fold(is_plain, |all, used| Ok(all && scope.relation(used.relid)?.persistence == 't'))
 }
 
 impl Transaction<'_> {
     /// Calls `run` to recreate a stored definition. This needs no USAGE on its types and no CREATE on its tablespace.
-    pub fn recreating<T>(self, run: impl FnOnce() -> T) -> T {
+    pub fn while_recreating<T>(self, run: impl FnOnce() -> T) -> T {
         let before = self.state.is_recreating.replace(true);
         let result = run();
         self.state.is_recreating.set(before);
@@ -467,11 +473,11 @@ impl Transaction<'_> {
 
     /// Whether the current role is a superuser or has the privileges of `rds_superuser`.
     pub fn is_administrator(self) -> PgResult<bool> {
-        if self.facts.superuser() {
+        if self.session_info.superuser() {
             return Ok(true);
         }
         self.ensure_transaction()?;
-        StatementScope::latest(self)?.catalog().is_administrator(self.facts.user_oid())
+        StatementScope::latest(self)?.catalog().is_administrator(self.session_info.user_oid())
     }
 
     /// Whether the current role is treated as a superuser when setting this parameter.
@@ -480,13 +486,13 @@ impl Transaction<'_> {
             Some(crate::settings::Context::Superuser) => Ok(self
                 .has_parameter_privilege(name, Privileges::SET)?
                 || crate::settings::is_for_administrators(name) && self.is_administrator()?),
-            _ => Ok(self.facts.superuser()),
+            _ => Ok(self.session_info.superuser()),
         }
     }
 
     /// Whether the current role is a superuser or has been granted a privilege on a parameter.
     pub fn has_parameter_privilege(self, name: &str, privilege: Privileges) -> PgResult<bool> {
-        if self.facts.superuser() {
+        if self.session_info.superuser() {
             return Ok(true);
         }
         self.ensure_transaction()?;
@@ -494,20 +500,20 @@ impl Transaction<'_> {
         let Some(acl) = scope.catalog().parameter_acl(name)?.and_then(|row| row.paracl) else {
             return Ok(false);
         };
-        let roles = scope.catalog().roles_of(self.facts.user_oid(), true)?;
+        let roles = scope.catalog().roles_of(self.session_info.user_oid(), true)?;
         Ok(acl.privileges(|role| roles.contains(&role)).contains(privilege))
     }
 }
 
 /// Builds a permission error, with PostgreSQL 15's message `old` or with the later wording, which says what was denied
 /// and who may do it.
-pub fn refusal(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
+pub fn versioned_permission_error(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
     Behavior::DenialsSayWhoMay
-        .choose(denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
+        .choose(permission_denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
 }
 
 /// Builds the error "permission denied to ...", with the detail "Only roles with ...".
-pub fn denied_to(action: &str, who_may: &str) -> PgError {
+pub fn permission_denied_to(action: &str, who_may: &str) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {action}"))
         .detail(format!("Only roles with {who_may}."))
 }

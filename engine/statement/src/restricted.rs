@@ -14,11 +14,11 @@ impl Transaction<'_> {
     /// Calls `run` as a security-restricted operation, as the owner of `table`.
     pub fn as_owner_of<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
-        let for_another = &self.state.acts_for_another;
-        let was_for_another = for_another.replace(for_another.get() || owner != self.facts.user_oid());
-        let was_restricted = self.state.triggers.deferred.borrow_mut().restrict(true);
-        let changes = self.settings.changes();
-        self.state.maintained.borrow_mut().push((table, self.state.call_depth.get()));
+        let for_another = &self.state.is_restricted_for_other_owner;
+        let was_for_another = for_another.replace(for_another.get() || owner != self.session_info.user_oid());
+        let was_restricted = self.state.triggers.deferred.borrow_mut().set_restricted(true);
+        let changes = self.settings.undo_len();
+        self.state.tables_in_maintenance.borrow_mut().push((table, self.state.call_depth.get()));
         let result = self.as_owner(owner, || {
             if Behavior::MaintainPrivilege.is_on() {
                 self.settings.set(
@@ -31,11 +31,11 @@ impl Transaction<'_> {
             }
             run()
         });
-        self.state.maintained.borrow_mut().pop();
+        self.state.tables_in_maintenance.borrow_mut().pop();
         if self.settings.undo_since(changes) {
             self.host.apply_timeouts();
         }
-        self.state.triggers.deferred.borrow_mut().restrict(was_restricted);
+        self.state.triggers.deferred.borrow_mut().set_restricted(was_restricted);
         for_another.set(was_for_another);
         result
     }
@@ -46,9 +46,9 @@ impl Transaction<'_> {
     /// # Errors
     /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
-        let binds_owner =
-            !self.state.maintained.borrow().is_empty() && self.refuses(Leniency::UnrestrictedOwner);
-        if !self.state.acts_for_another.get() && !binds_owner {
+        let binds_owner = !self.state.tables_in_maintenance.borrow().is_empty()
+            && self.rejects(Leniency::UnrestrictedOwner);
+        if !self.state.is_restricted_for_other_owner.get() && !binds_owner {
             return Ok(());
         }
         let message = format!("cannot {action} within security-restricted operation");

@@ -26,7 +26,7 @@ impl StatementScope<'_> {
         let is_users = |oid: &Oid| !is_built_in(*oid);
         visit::visit_query(query, 0, &mut |node, _| {
             for Call { proc_oid, arg_types, ty, .. } in
-                visit::own_calls(node).filter(|call| is_users(&call.proc_oid))
+                visit::direct_calls(node).filter(|call| is_users(&call.proc_oid))
             {
                 passed.extend(arg_types.iter().copied().chain([ty.type_oid]).filter(is_users));
                 with_outputs.extend((ty.type_oid == types::RECORD).then_some(*proc_oid));
@@ -83,12 +83,12 @@ impl StatementScope<'_> {
     /// Like [`Transaction::await_row_types`]. Returns whether the caller needs a new scope.
     pub fn await_row_types(&self, relations: &[Oid]) -> PgResult<bool> {
         let mut is_outdated = self.tx.await_row_types(relations)?;
-        if relations.is_empty() || self.first_catalog().state().is_some() {
+        if relations.is_empty() || self.initial_catalog().state().is_some() {
             return Ok(is_outdated);
         }
         for oid in relations {
             let (then, now) =
-                (self.first_catalog().relation_by_oid(*oid)?, self.catalog().relation_by_oid(*oid)?);
+                (self.initial_catalog().relation_by_oid(*oid)?, self.catalog().relation_by_oid(*oid)?);
             is_outdated |= then.as_deref().map(columns_of) != now.as_deref().map(columns_of);
         }
         Ok(is_outdated)
@@ -100,16 +100,16 @@ impl Transaction<'_> {
     /// After the session's first use of a relation, it waits only for transactions that added or dropped a column.
     pub fn await_row_types(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
-            (self.facts.shared.engine.locks(), &self.facts.backend, LockMode::AccessShare);
+            (self.session_info.shared.engine.locks(), &self.session_info.backend, LockMode::AccessShare);
         let mut has_waited = false;
         for &relation in relations {
-            let tag = LockTag::Relation { database: self.facts.database, relation };
+            let tag = LockTag::Relation { database: self.session_info.database, relation };
             let is_first_use = self.state.used_row_types.borrow_mut().insert(relation);
             if locks.strongest_held(backend, tag).is_some() {
                 continue;
             }
             if self.txn().lock(tag, mode, LockWait::NoWait)? == LockOutcome::NotAvailable {
-                if !(is_first_use || self.is_being_reshaped(relation)?)
+                if !(is_first_use || self.has_pending_column_change(relation)?)
                     || self.has_locked_table_storing(relation)?
                 {
                     continue;
@@ -124,14 +124,18 @@ impl Transaction<'_> {
 
     /// Whether another open transaction has added or dropped a column of the relation. That takes an EXCLUSIVE lock on
     /// the row type.
-    fn is_being_reshaped(self, relation: Oid) -> PgResult<bool> {
+    fn has_pending_column_change(self, relation: Oid) -> PgResult<bool> {
         let scope = StatementScope::latest(self)?;
         let Some(relation) = scope.catalog().relation_by_oid(relation)? else { return Ok(true) };
-        let (database, object) = (self.facts.database, relation.class.reltype);
+        let (database, object) = (self.session_info.database, relation.class.reltype);
         let tag = LockTag::Object { database, class: class::TYPE, object, sub: 0 };
         let outcome = self.txn().lock(tag, LockMode::RowShare, LockWait::NoWait)?;
         if outcome == LockOutcome::Acquired {
-            self.facts.shared.engine.locks().release_early(&self.facts.backend, tag, LockMode::RowShare);
+            self.session_info.shared.engine.locks().release_early(
+                &self.session_info.backend,
+                tag,
+                LockMode::RowShare,
+            );
         }
         Ok(outcome == LockOutcome::NotAvailable)
     }
@@ -140,8 +144,8 @@ impl Transaction<'_> {
     /// drops a column of the type waits for the users of such tables.
     fn has_locked_table_storing(self, relation: Oid) -> PgResult<bool> {
         let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
-        for lock in self.facts.shared.engine.locks().list() {
-            if lock.backend.id() == self.facts.backend.id()
+        for lock in self.session_info.shared.engine.locks().list() {
+            if lock.backend.id() == self.session_info.backend.id()
                 && let LockTag::Relation { relation: locked, .. } = lock.tag
                 && let Some(table) = scope.catalog().relation_by_oid(locked)?
                 && matches!(table.kind, 'r' | 'm' | 'p')

@@ -1,11 +1,11 @@
 //! Plans statements, locks their tables and runs the plans.
 
 use crate::client::{Client, Format, OutputColumn};
-use crate::executor::Origin;
+use crate::executor_choice::StatementOrigin;
 use crate::guarded_calls::guarded_calls;
 use crate::hints::StatementText;
-use crate::in_use::Owner;
-use crate::inline::{Inlined, plan_inlined};
+use crate::in_use::StatementOwner;
+use crate::inline::{InliningInfo, plan_inlined};
 use crate::running::ALL_ROWS;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -14,10 +14,10 @@ use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Selected;
+use redoubt_exec::RuleOutput;
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::hints::Hints;
+use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
 use redoubt_plan::node::{NodeKind, Plan};
 use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
@@ -28,7 +28,7 @@ use std::time::Instant;
 
 /// An analyzed and planned statement, with the conditions that limit its reuse.
 #[derive(Clone)]
-pub struct Planned {
+pub struct PlannedStatement {
     /// The plan that the executor runs.
     pub plan: Arc<Plan>,
     /// The types of `$1` and so on.
@@ -38,10 +38,10 @@ pub struct Planned {
     /// The functions that the statement calls and that not every role may execute.
     pub guarded_functions: Arc<[Oid]>,
     /// The only user for whom the plan is valid, if it involves a table with row security.
-    pub only_for: Option<Oid>,
+    pub only_for_user: Option<Oid>,
     /// The start time of the transaction that built the plan, if the statement has a relative constant such as `date
     /// 'today'`.
-    pub dated_us: Option<i64>,
+    pub evaluated_at_us: Option<i64>,
 }
 
 /// A relation lock to acquire, with all the catalog information needed to acquire it.
@@ -55,10 +55,10 @@ pub(crate) struct RelationLock {
 impl RelationLock {
     fn new(scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<RelationLock> {
         let relation = scope.catalog().relation_by_oid(relid)?;
-        Ok(RelationLock::on(scope, relid, relation.as_deref(), mode))
+        Ok(RelationLock::for_relation(scope, relid, relation.as_deref(), mode))
     }
 
-    pub(crate) fn on(
+    pub(crate) fn for_relation(
         scope: &StatementScope<'_>,
         relid: Oid,
         relation: Option<&Relation>,
@@ -66,14 +66,14 @@ impl RelationLock {
     ) -> RelationLock {
         let is_temporary = relation.is_some_and(|relation| relation.persistence == 't');
         let shared = relation.is_some_and(|relation| relation.class.relisshared);
-        let database = if shared { 0 } else { scope.facts().database };
+        let database = if shared { 0 } else { scope.session_info().database };
         RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary }
     }
 
     /// Acquires the lock until the transaction ends. Returns whether it was newly acquired.
     pub(crate) fn acquire(&self, txn: &Txn) -> PgResult<bool> {
         if self.is_temporary {
-            txn.note_temporary_use();
+            txn.mark_used_temporary();
         }
         match txn.lock(self.tag, self.mode, LockWait::Block)? {
             LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),
@@ -88,8 +88,8 @@ const MAX_REPLANS: usize = 100;
 
 impl<'s> Transaction<'s> {
     /// Plans a client statement and locks its tables. The session must be in a transaction.
-    pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<Planned> {
-        self.plan_for(statement, params, Origin::Client)
+    pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<PlannedStatement> {
+        self.plan_for(statement, params, StatementOrigin::Client)
     }
 
     /// Like [`Transaction::plan`], for a statement from either the client or the server itself.
@@ -97,23 +97,36 @@ impl<'s> Transaction<'s> {
         self,
         statement: &DmlStatement,
         params: &Params,
-        origin: Origin,
-    ) -> PgResult<Planned> {
+        origin: StatementOrigin,
+    ) -> PgResult<PlannedStatement> {
         self.plan_locked(
             || {
                 let mut scope = StatementScope::current(self)?;
-                scope.for_constraint = matches!(origin, Origin::Server);
+                scope.for_constraint = matches!(origin, StatementOrigin::Server);
                 Ok(scope)
             },
-            |scope| self.plan_under(scope, statement, params, origin),
+            |scope| self.plan_in_scope(scope, statement, params, origin),
         )
     }
 
     /// Like [`Transaction::plan`], for a client that is expected to fetch only this fraction of the rows.
-    pub fn plan_part(self, statement: &DmlStatement, params: &Params, fraction: f64) -> PgResult<Planned> {
+    pub fn plan_for_fraction(
+        self,
+        statement: &DmlStatement,
+        params: &Params,
+        fraction: f64,
+    ) -> PgResult<PlannedStatement> {
         self.plan_locked(
             || StatementScope::current(self),
-            |scope| self.plan_part_under(scope, statement, params, as_share(fraction), Origin::Client),
+            |scope| {
+                self.plan_for_fraction_in_scope(
+                    scope,
+                    statement,
+                    params,
+                    clamp_tuple_fraction(fraction),
+                    StatementOrigin::Client,
+                )
+            },
         )
     }
 
@@ -121,13 +134,13 @@ impl<'s> Transaction<'s> {
     pub fn plan_locked(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
-        mut make: impl FnMut(&StatementScope<'s>) -> PgResult<Planned>,
-    ) -> PgResult<Planned> {
+        mut make: impl FnMut(&StatementScope<'s>) -> PgResult<PlannedStatement>,
+    ) -> PgResult<PlannedStatement> {
         for _ in 0..MAX_REPLANS {
             let scope = look()?;
             let version = scope.catalog().version();
             let allowed = || {
-                let planned = self.dated(|| make(&scope))?;
+                let planned = self.tracking_relative_times(|| make(&scope))?;
                 self.check_privileges(&scope, &planned).map(|()| planned)
             };
             let Some(planned) = scope.analyze_unlocked(allowed)? else { continue };
@@ -147,9 +160,15 @@ impl<'s> Transaction<'s> {
     }
 
     /// Calls `make` to analyze and plan, and records in the result whether that read the current time.
-    pub(crate) fn dated(self, make: impl FnOnce() -> PgResult<Planned>) -> PgResult<Planned> {
-        let (planned, is_dated) = redoubt_functions::noting_relative_times(make);
-        Ok(Planned { dated_us: is_dated.then(|| self.facts.transaction_timestamp_us.get()), ..planned? })
+    pub(crate) fn tracking_relative_times(
+        self,
+        make: impl FnOnce() -> PgResult<PlannedStatement>,
+    ) -> PgResult<PlannedStatement> {
+        let (planned, is_dated) = redoubt_functions::detect_relative_times(make);
+        Ok(PlannedStatement {
+            evaluated_at_us: is_dated.then(|| self.session_info.transaction_timestamp_us.get()),
+            ..planned?
+        })
     }
 
     /// Enforces `restrict_nonsystem_relation_kind`, which pg_dump uses to prevent user-defined views from running with
@@ -169,24 +188,24 @@ impl<'s> Transaction<'s> {
     }
 
     /// Plans a statement in `scope`, without taking locks or checking privileges.
-    pub fn plan_under(
+    pub fn plan_in_scope(
         self,
         scope: &StatementScope<'_>,
         statement: &DmlStatement,
         params: &Params,
-        origin: Origin,
-    ) -> PgResult<Planned> {
-        self.plan_part_under(scope, statement, params, 0.0, origin)
+        origin: StatementOrigin,
+    ) -> PgResult<PlannedStatement> {
+        self.plan_for_fraction_in_scope(scope, statement, params, 0.0, origin)
     }
 
-    fn plan_part_under(
+    fn plan_for_fraction_in_scope(
         self,
         scope: &StatementScope<'_>,
         statement: &DmlStatement,
         params: &Params,
         fraction: f64,
-        origin: Origin,
-    ) -> PgResult<Planned> {
+        origin: StatementOrigin,
+    ) -> PgResult<PlannedStatement> {
         let env = scope.env();
         let analyzed = || {
             let context = AnalyzeContext {
@@ -199,8 +218,10 @@ impl<'s> Transaction<'s> {
         };
         let (query, params) = analyzed()?;
         match origin {
-            Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            Origin::Server => self.plan_as_it_is(scope, query, &params, Inlined::default(), None),
+            StatementOrigin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
+            StatementOrigin::Server => {
+                self.plan_without_policies(scope, query, &params, InliningInfo::default(), None)
+            }
         }
     }
 
@@ -213,12 +234,14 @@ impl<'s> Transaction<'s> {
         params: &Params,
         fraction: f64,
         again: impl Fn() -> PgResult<Query>,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let began = Instant::now();
         self.with_hints(scope, query.hints.take(), StatementText::Client, |hints| {
             // Only a cursor has a fraction, and a `Set` hint may have changed it.
             let fraction = match hints {
-                Some(_) if fraction > 0.0 => as_share(self.settings.real(Parameter::CursorTupleFraction)),
+                Some(_) if fraction > 0.0 => {
+                    clamp_tuple_fraction(self.settings.real(Parameter::CursorTupleFraction))
+                }
                 _ => fraction,
             };
             plan_inlined(&scope.env(), query, &|query, inlined| {
@@ -230,15 +253,15 @@ impl<'s> Transaction<'s> {
     fn plan_for_best_executor(
         self,
         scope: &StatementScope<'_>,
-        (mut query, inlined, hints): (Query, Inlined, Option<&Arc<Hints>>),
+        (mut query, inlined, hints): (Query, InliningInfo, Option<&Arc<Hints>>),
         params: &Params,
         fraction: f64,
         began: Instant,
         again: &dyn Fn() -> PgResult<Query>,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
-        let only_for =
-            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
+        let only_for_user =
+            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.session_info.user_oid());
         let mut guarded_functions = guarded_calls(scope, &mut query)?;
         guarded_functions.extend(&inlined.guarded_functions);
         let row_types = scope.row_types_of(&mut query)?;
@@ -262,16 +285,19 @@ impl<'s> Transaction<'s> {
             guarded_calls(scope, &mut query)?;
             plan(query, settings)
         })?;
-        Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions, began)? })
+        Ok(PlannedStatement {
+            only_for_user,
+            ..self.finish_planning(scope, chosen, params, guarded_functions, began)?
+        })
     }
 
     /// Plans a routine's analyzed statement for the row executor.
-    pub fn plan_by_rows(
+    pub fn plan_for_row_executor(
         self,
         scope: &StatementScope<'_>,
         query: Query,
         params: &Params,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         self.plan_routine_query(scope, query, params, None)
     }
 
@@ -282,38 +308,41 @@ impl<'s> Transaction<'s> {
         mut query: Query,
         params: &Params,
         text: Option<&str>,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let text = text.map_or(StatementText::Unknown, StatementText::Routine);
         self.with_hints(scope, query.hints.take(), text, |hints| {
             plan_inlined(&scope.env(), query, &|mut query, inlined| {
                 let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-                let only_for =
-                    (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
-                Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined, hints)? })
+                let only_for_user = (depends_on_user || !inlined.guarded_functions.is_empty())
+                    .then(|| self.session_info.user_oid());
+                Ok(PlannedStatement {
+                    only_for_user,
+                    ..self.plan_without_policies(scope, query, params, inlined, hints)?
+                })
             })
         })
     }
 
     /// Plans a query for the row executor without applying row security. Constraints apply to all rows, regardless of
     /// who may see them.
-    fn plan_as_it_is(
+    fn plan_without_policies(
         self,
         scope: &StatementScope<'_>,
         mut query: Query,
         params: &Params,
-        inlined: Inlined,
+        inlined: InliningInfo,
         hints: Option<&Arc<Hints>>,
-    ) -> PgResult<Planned> {
+    ) -> PgResult<PlannedStatement> {
         let mut guarded_functions = guarded_calls(scope, &mut query)?;
         guarded_functions.extend(&inlined.guarded_functions);
         let row_types = scope.row_types_of(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         settings.hints = hints.cloned();
-        if scope.validates {
-            settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;
+        if scope.is_validating {
+            settings.constraint_exclusion = redoubt_plan::metadata::ConstraintExclusion::Off;
         }
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        self.described(
+        self.finish_planning(
             scope,
             Plan { tables_of_functions: inlined.tables, row_types, ..plan },
             params,
@@ -323,25 +352,25 @@ impl<'s> Transaction<'s> {
     }
 
     /// Wraps a finished plan with the parameter and column descriptions that clients receive.
-    fn described(
+    fn finish_planning(
         self,
         scope: &StatementScope<'_>,
         mut plan: Plan,
         params: &Params,
         guarded_functions: Vec<Oid>,
         began: Instant,
-    ) -> PgResult<Planned> {
-        self.facts.shared.measures.planning();
-        plan.planning = Some(began..Instant::now()).into();
+    ) -> PgResult<PlannedStatement> {
+        self.session_info.shared.metrics.count_plan();
+        plan.planning_period = Some(began..Instant::now()).into();
         let columns = output_columns(scope, &plan)?;
         let (plan, param_types) = (Arc::new(plan), params.types().into());
-        Ok(Planned {
+        Ok(PlannedStatement {
             plan,
             param_types,
             columns: columns.into(),
             guarded_functions: guarded_functions.into(),
-            only_for: None,
-            dated_us: None,
+            only_for_user: None,
+            evaluated_at_us: None,
         })
     }
 
@@ -359,7 +388,7 @@ impl<'s> Transaction<'s> {
         locks: &mut Vec<RelationLock>,
     ) -> PgResult<bool> {
         let mut any_new = false;
-        for other in plan.others() {
+        for other in plan.rule_plans() {
             any_new |= self.lock_and_list_tables(scope, other, locks)?;
         }
         let mut lock = |relid, mode| {
@@ -416,15 +445,15 @@ impl<'s> Transaction<'s> {
         params: &[Datum],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let (mut statement, mut columns) = (scope.start(plan, params, Owner::Client), Vec::new());
+        let (mut statement, mut columns) = (scope.start(plan, params, StatementOwner::Client), Vec::new());
         statement.drive(scope, |execution, context| {
             execution.run_rewritten(context, &mut |selected| match selected {
-                Selected::Begins(action) => {
+                RuleOutput::Start(action) => {
                     columns = output_columns(scope, action)?;
                     client.row_description(&columns);
                     Ok(())
                 }
-                Selected::Row(row) => client.data_row(&columns, row, context.env),
+                RuleOutput::Row(row) => client.data_row(&columns, row, context.env),
             })
         })?;
         Ok(tag(plan, statement.finish(scope)?))
@@ -434,12 +463,12 @@ impl<'s> Transaction<'s> {
     pub fn run_plan(
         self,
         scope: &StatementScope<'_>,
-        planned: &Planned,
+        planned: &PlannedStatement,
         params: &[Datum],
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let mut statement = scope.start(&planned.plan, params, Owner::Client);
+        let mut statement = scope.start(&planned.plan, params, StatementOwner::Client);
         statement.begin_auto_explain(self);
         statement.send(scope, columns, ALL_ROWS, client)?;
         Ok(tag(&planned.plan, statement.finish(scope)?))
@@ -476,7 +505,7 @@ fn push_digits(text: &mut String, number: u64) {
 
 /// A statement's bound parameters: their types and values.
 #[derive(Clone, Copy, Default)]
-pub struct Bound<'a> {
+pub struct BoundParams<'a> {
     /// The types of `$1` and so on.
     pub types: &'a [Oid],
     /// One value for each type.
@@ -485,15 +514,15 @@ pub struct Bound<'a> {
     variables: Option<&'a Params>,
 }
 
-impl<'a> Bound<'a> {
+impl<'a> BoundParams<'a> {
     /// Binds parameters that are referenced only by number.
     pub fn numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
-        Bound { types, values, variables: None }
+        BoundParams { types, values, variables: None }
     }
 
     /// Binds a routine's variables as named parameters.
     pub fn named(params: &'a Params, values: &'a [Datum]) -> Self {
-        Bound { types: params.types(), values, variables: Some(params) }
+        BoundParams { types: params.types(), values, variables: Some(params) }
     }
 
     /// Returns the parameters in the form that the analyzer takes.
@@ -525,7 +554,7 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
             table_oid: column.origin.0,
             attribute: column.origin.1,
             type_oid,
-            type_length: scope.catalog().type_info_must(type_oid)?.len,
+            type_length: scope.catalog().require_type_info(type_oid)?.len,
             typmod,
             format: Format::Text,
         });
@@ -535,7 +564,7 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
 
 /// Clamps `cursor_tuple_fraction` to the open interval (0, 1), because the planner takes 0 to mean all rows and 1 to
 /// mean one row.
-fn as_share(fraction: f64) -> f64 {
+fn clamp_tuple_fraction(fraction: f64) -> f64 {
     const MARGIN: f64 = 1e-10;
     fraction.clamp(MARGIN, 1.0 - MARGIN)
 }

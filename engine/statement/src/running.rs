@@ -1,12 +1,12 @@
 //! The life cycle of a running statement: start, fetch, and finish or abort. Every caller of the executor uses it.
 
 use crate::client::{Client, OutputColumn};
-use crate::in_use::{Owner, Registration};
+use crate::in_use::{Registration, StatementOwner};
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{EachRow, ExecContext, Execution};
+use redoubt_exec::{ExecContext, Execution, RowCallback};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::explain::Measurements;
 use redoubt_plan::{NodeKind, Plan};
@@ -43,7 +43,7 @@ pub fn changes_rows(plan: &Plan) -> bool {
 impl StatementScope<'_> {
     /// Starts a plan whose tables are locked. A cached plan reuses the execution of its last run.
     #[inline]
-    pub fn start(&self, plan: &Arc<Plan>, params: &[Datum], owner: Owner) -> RunningStatement {
+    pub fn start(&self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
         RunningStatement::new(self.tx, self.execution_of(plan, params), owner)
     }
 
@@ -56,9 +56,9 @@ impl StatementScope<'_> {
         &self,
         plan: &Arc<Plan>,
         params: &[Datum],
-        owner: Owner,
+        owner: StatementOwner,
         limit: u64,
-        each: EachRow<'_>,
+        each: RowCallback<'_>,
     ) -> PgResult<u64> {
         let mut statement = self.start(plan, params, owner);
         statement.fetch(self, limit, each)?;
@@ -68,7 +68,7 @@ impl StatementScope<'_> {
 
 impl Transaction<'_> {
     /// Like [`StatementScope::start`], but always creates a new execution.
-    pub fn start_new(self, plan: &Arc<Plan>, params: &[Datum], owner: Owner) -> RunningStatement {
+    pub fn start_new(self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
         RunningStatement::new(self, Box::new(Execution::new(plan.clone(), params)), owner)
     }
 
@@ -78,18 +78,18 @@ impl Transaction<'_> {
         self,
         plan: &Arc<Plan>,
         params: &[Datum],
-        owner: Owner,
+        owner: StatementOwner,
         timing: bool,
     ) -> RunningStatement {
         let mut statement = self.start_new(plan, params, owner);
-        statement.execution.measure(timing);
+        statement.execution.instrument(timing);
         statement
     }
 }
 
 impl RunningStatement {
     #[inline]
-    fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: Owner) -> RunningStatement {
+    fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: StatementOwner) -> RunningStatement {
         let plan = execution.plan();
         let (changes_rows, uses_datafusion) = (changes_rows(plan), plan.offloaded().next().is_some());
         let registration = tx.register(plan, owner, changes_rows);
@@ -104,7 +104,7 @@ impl RunningStatement {
     }
 
     /// Records that the statement's rows are being stored in `table`, which is then also in use.
-    pub fn fills(&mut self, table: Oid) {
+    pub fn set_target_table(&mut self, table: Oid) {
         self.registration.add_target(table);
     }
 
@@ -173,7 +173,7 @@ impl RunningStatement {
     ///
     /// # Errors
     /// Fails if execution or `each` fails. The statement is then aborted.
-    pub fn fetch(&mut self, scope: &StatementScope<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
+    pub fn fetch(&mut self, scope: &StatementScope<'_>, limit: u64, each: RowCallback<'_>) -> PgResult<u64> {
         let rows = self.drive(scope, |execution, context| execution.fetch(context, limit, each))?;
         self.fetched += rows;
         Ok(rows)
@@ -214,14 +214,14 @@ impl RunningStatement {
         if !self.has_pending_changes() {
             return Ok(());
         }
-        self.drive(scope, |execution, context| execution.run_and_keep_rows(context))
+        self.drive(scope, |execution, context| execution.run_and_store_rows(context))
     }
 
     /// Rewinds a query so that the already fetched row `row` (counted from 0) is fetched next. If the plan does not
     /// store its rows, rewinds to the start instead. Returns the number of the next row.
-    pub fn go_back(&mut self, row: u64, params: &[Datum]) -> u64 {
+    pub fn rewind(&mut self, row: u64, params: &[Datum]) -> u64 {
         assert!(!self.changes_rows, "a statement that changes rows runs only once");
-        if self.execution.go_back(row as usize) {
+        if self.execution.rewind_to(row as usize) {
             return row;
         }
         *self.execution = Execution::new(self.plan().clone(), params);
@@ -235,24 +235,24 @@ impl RunningStatement {
     /// Fails if any of that work fails.
     #[inline]
     pub fn finish(self, scope: &StatementScope<'_>) -> PgResult<u64> {
-        self.finish_as(scope, None)
+        self.finish_with_text(scope, None)
     }
 
     /// Like [`finish`](Self::finish), with the text for `auto_explain` to log if it is not the client's.
     ///
     /// # Errors
     /// Same as [`finish`](Self::finish).
-    pub fn finish_as(mut self, scope: &StatementScope<'_>, text: Option<&str>) -> PgResult<u64> {
+    pub fn finish_with_text(mut self, scope: &StatementScope<'_>, text: Option<&str>) -> PgResult<u64> {
         if self.has_pending_changes() {
             self.drive(scope, |execution, context| execution.finish(context))?;
         }
         if !self.registration.complete() {
-            return Err(was_aborted());
+            return Err(aborted_statement_error());
         }
         let is_query = self.plan().command == CommandType::Select;
         let rows = if is_query { self.fetched } else { self.execution.processed() };
         scope.end_auto_explain(&mut self.execution, text);
-        scope.keep_execution(self.execution);
+        scope.release_execution(self.execution);
         Ok(rows)
     }
 
@@ -294,7 +294,8 @@ impl RunningStatement {
             storage.snapshot = snapshot.clone();
         }
         let was_in_executor = scope.tx.state.is_in_executor.replace(true);
-        let result = self.lend(|execution| run(execution, &ExecContext { env: &env, storage: &storage }));
+        let result =
+            self.with_execution(|execution| run(execution, &ExecContext { env: &env, storage: &storage }));
         scope.tx.state.is_in_executor.set(was_in_executor);
         result
     }
@@ -304,9 +305,9 @@ impl RunningStatement {
     /// # Errors
     /// Returns any error from `run`. The statement is then aborted.
     #[inline]
-    pub fn lend<T>(&mut self, run: impl FnOnce(&mut Execution) -> PgResult<T>) -> PgResult<T> {
+    pub fn with_execution<T>(&mut self, run: impl FnOnce(&mut Execution) -> PgResult<T>) -> PgResult<T> {
         if self.is_aborted() {
-            return Err(was_aborted());
+            return Err(aborted_statement_error());
         }
         self.registration.may_have_written = self.changes_rows;
         let result = run(&mut self.execution);
@@ -326,6 +327,6 @@ impl RunningStatement {
 }
 
 #[cold]
-fn was_aborted() -> PgError {
+fn aborted_statement_error() -> PgError {
     PgError::internal("a statement was resumed after it had been aborted")
 }

@@ -3,7 +3,7 @@
 mod relations;
 
 use crate::env::StatementEnv;
-use crate::facts::{SessionFacts, Users};
+use crate::session_info::{SessionInfo, Users};
 use crate::transaction::Transaction;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
@@ -30,7 +30,7 @@ pub struct StatementScope<'a> {
     /// would be inconsistent. They are refreshed after each relation lock.
     store: PageStore<'a>,
     /// The catalogs as they were when the scope was created. A running plan's functions use these, as the plan does.
-    first_store: PageStore<'a>,
+    initial_store: PageStore<'a>,
     /// The snapshot with which table rows are read.
     pub snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
@@ -42,7 +42,7 @@ pub struct StatementScope<'a> {
     /// State that the statement's functions cache between calls.
     pub(crate) cache: redoubt_functions::extension::StatementCache,
     /// The schema in which unqualified new objects are created.
-    creation: Creation,
+    creation: CreationSchema,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
     /// Whether the scope plans a constraint's query, which excludes a partition with a pending detach at any isolation
@@ -50,12 +50,12 @@ pub struct StatementScope<'a> {
     pub(crate) for_constraint: bool,
     /// Whether the scope's queries look for rows that violate constraints, so that the planner must not assume the
     /// constraints hold.
-    pub validates: bool,
+    pub is_validating: bool,
 }
 
 /// The default creation schema: the first usable one in `search_path`.
 #[derive(Clone, Copy)]
-enum Creation {
+enum CreationSchema {
     Nowhere,
     Schema(Oid),
     /// `pg_temp`, which may not exist yet.
@@ -63,10 +63,10 @@ enum Creation {
 }
 
 /// The most recently computed search path. It is valid while its inputs are unchanged.
-pub(crate) struct KnownPath {
-    made_of: PathInputs,
+pub(crate) struct CachedSearchPath {
+    inputs: PathInputs,
     path: Vec<Oid>,
-    creation: Creation,
+    creation: CreationSchema,
     temporary_schema: Option<Oid>,
 }
 
@@ -75,20 +75,20 @@ struct PathInputs {
     setting: Arc<[String]>,
     users: Users,
     temporary_name: Option<Arc<str>>,
-    schema_in_making: Option<Oid>,
+    schema_being_created: Option<Oid>,
 }
 
 impl PathInputs {
     /// Whether these inputs equal the current ones.
     #[inline]
-    fn hold(&self, tx: &Transaction<'_>, catalogs: CatalogState) -> bool {
-        let users = tx.facts.users.borrow();
+    fn are_current(&self, tx: &Transaction<'_>, catalogs: CatalogState) -> bool {
+        let users = tx.session_info.users.borrow();
         self.catalogs == catalogs
             && is_same(&self.setting, tx.settings.borrow().search_path())
             && (self.users.user_oid, self.users.superuser) == (users.user_oid, users.superuser)
             && is_same(&self.users.current_user, &users.current_user)
             && self.temporary_name == tx.state.temporary.schema_name()
-            && self.schema_in_making == tx.state.schema_in_making.get()
+            && self.schema_being_created == tx.state.schema_being_created.get()
     }
 }
 
@@ -104,28 +104,28 @@ impl<'a> StatementScope<'a> {
         let txn = tx.txn();
         let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_latest(&snapshot);
         let catalog_snapshot = if is_enough { None } else { Some(txn.latest_snapshot()?) };
-        StatementScope::with(tx, snapshot, catalog_snapshot)
+        StatementScope::with_snapshots(tx, snapshot, catalog_snapshot)
     }
 
     /// Creates a scope with separate snapshots for rows and catalogs. Without `catalog_snapshot`, `snapshot` is used
     /// for both.
-    fn with(
+    fn with_snapshots(
         tx: Transaction<'a>,
         snapshot: Snapshot,
         catalog_snapshot: Option<Snapshot>,
     ) -> PgResult<StatementScope<'a>> {
         let store = PageStore::new(
-            &tx.facts.shared.engine,
-            &tx.facts.shared.catalog,
+            &tx.session_info.shared.engine,
+            &tx.session_info.shared.catalog,
             tx.catalog,
             tx.txn(),
             catalog_snapshot.as_ref().unwrap_or(&snapshot),
         );
         let catalogs = tx.catalog.view_of(&store, store.lsn()).state();
         if let Some(known) = &*tx.state.path.borrow()
-            && catalogs.is_some_and(|now| known.made_of.hold(&tx, now))
+            && catalogs.is_some_and(|now| known.inputs.are_current(&tx, now))
         {
-            return Ok(StatementScope::over(
+            return Ok(StatementScope::from_parts(
                 tx,
                 snapshot,
                 store,
@@ -134,56 +134,57 @@ impl<'a> StatementScope<'a> {
                 known.temporary_schema,
             ));
         }
-        let mut scope = StatementScope::over(tx, snapshot, store, Vec::new(), Creation::Nowhere, None);
+        let mut scope =
+            StatementScope::from_parts(tx, snapshot, store, Vec::new(), CreationSchema::Nowhere, None);
         scope.set_path()?;
         Ok(scope)
     }
 
     #[inline(always)]
-    fn over(
+    fn from_parts(
         tx: Transaction<'a>,
         snapshot: Snapshot,
         store: PageStore<'a>,
         path: Vec<Oid>,
-        creation: Creation,
+        creation: CreationSchema,
         temporary_schema: Option<Oid>,
     ) -> Self {
         StatementScope {
             tx,
-            store: store.following_locks(),
-            first_store: store,
+            store: store.refreshing_on_locks(),
+            initial_store: store,
             snapshot,
             path,
-            path_for: (tx.settings.search_path(), tx.facts.user_oid()),
+            path_for: (tx.settings.search_path(), tx.session_info.user_oid()),
             called: RefCell::default(),
             cache: Default::default(),
             creation,
             temporary_schema,
             for_constraint: false,
-            validates: false,
+            is_validating: false,
         }
     }
 
     /// Returns the LSN up to which commits are visible in the scope's catalogs.
-    pub fn catalog_seen(&self) -> Lsn {
+    pub fn catalog_lsn(&self) -> Lsn {
         self.store.lsn()
     }
 
     /// Creates a scope with the snapshot that a new statement would get.
     pub fn current(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
-        let snapshot = tx.before_snapshot().statement_snapshot()?;
+        let snapshot = tx.txn_for_snapshot().statement_snapshot()?;
         match tx.txn().isolation() {
             // The statement's snapshot is already the latest one.
-            Isolation::ReadCommitted => StatementScope::with(tx, snapshot, None),
+            Isolation::ReadCommitted => StatementScope::with_snapshots(tx, snapshot, None),
             Isolation::RepeatableRead | Isolation::Serializable => StatementScope::new(tx, snapshot),
         }
     }
 
     /// Like [`StatementScope::current`], but reuses an earlier snapshot of the transaction if a new one would see
     /// nothing more.
-    pub fn renewed(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
+    pub fn reusing_snapshot(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
         if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_latest(&earlier) {
-            return StatementScope::with(tx, earlier, None);
+            return StatementScope::with_snapshots(tx, earlier, None);
         }
         drop(earlier);
         StatementScope::current(tx)
@@ -193,7 +194,7 @@ impl<'a> StatementScope<'a> {
     /// snapshot, which must come after any LOCK TABLE.
     pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.txn().latest_snapshot()?;
-        StatementScope::with(tx, snapshot, None)
+        StatementScope::with_snapshots(tx, snapshot, None)
     }
 
     /// Returns the store through which catalog rows are read and changed.
@@ -209,23 +210,23 @@ impl<'a> StatementScope<'a> {
 
     /// Returns a view of the catalogs as they were when the scope was created.
     #[inline]
-    pub(crate) fn first_catalog(&self) -> CatalogView<'_> {
-        self.tx.catalog.view_of(&self.first_store, self.first_store.lsn())
+    pub(crate) fn initial_catalog(&self) -> CatalogView<'_> {
+        self.tx.catalog.view_of(&self.initial_store, self.initial_store.lsn())
     }
 
     /// Returns the storage engine.
     pub fn engine(&self) -> &std::sync::Arc<redoubt_access::Engine> {
-        &self.tx.facts.shared.engine
+        &self.tx.session_info.shared.engine
     }
 
     /// Returns the session information that is available to functions.
-    pub fn facts(&self) -> &SessionFacts {
-        self.tx.facts
+    pub fn session_info(&self) -> &SessionInfo {
+        self.tx.session_info
     }
 
     /// The name of the session's database.
     pub fn database_name(&self) -> &str {
-        &self.tx.facts.database_name
+        &self.tx.session_info.database_name
     }
 
     /// Returns the environment that is passed to functions.
@@ -234,8 +235,8 @@ impl<'a> StatementScope<'a> {
         StatementEnv {
             tx: self.tx,
             scope: self,
-            facts: self.tx.facts,
-            catalog: self.first_catalog(),
+            session_info: self.tx.session_info,
+            catalog: self.initial_catalog(),
             path: &self.path,
             formats: None,
             random: &self.tx.state.random,
@@ -255,14 +256,14 @@ impl<'a> StatementScope<'a> {
             txn: self.tx.txn(),
             snapshot: self.snapshot.clone(),
             relations: self,
-            work: self.tx.work(),
+            work: self.tx.work_limits(),
             offload: None,
         }
     }
 
     /// Returns a relation that must exist.
     pub fn relation(&self, oid: Oid) -> PgResult<Arc<redoubt_catalog::Relation>> {
-        self.catalog().relation_by_oid(oid)?.ok_or_else(|| crate::open::missing(oid))
+        self.catalog().relation_by_oid(oid)?.ok_or_else(|| crate::open::missing_relation_error(oid))
     }
 
     /// Whether the row snapshot predates a partition's pending detach, and so still sees it as attached.
@@ -278,7 +279,7 @@ impl<'a> StatementScope<'a> {
         index: Oid,
         object: Oid,
     ) -> PgResult<Vec<R>> {
-        let (tx, shared) = (self.tx, &self.tx.facts.shared);
+        let (tx, shared) = (self.tx, &self.tx.session_info.shared);
         let store = PageStore::new(&shared.engine, &shared.catalog, tx.catalog, tx.txn(), &self.snapshot);
         tx.catalog.view_of(&store, self.snapshot.lsn()).probe(index, &[redoubt_functions::Datum::Oid(object)])
     }
@@ -287,7 +288,9 @@ impl<'a> StatementScope<'a> {
     /// scope was created.
     pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
         let (setting, role) = &self.path_for;
-        if is_same(setting, self.tx.settings.borrow().search_path()) && *role == self.tx.facts.user_oid() {
+        if is_same(setting, self.tx.settings.borrow().search_path())
+            && *role == self.tx.session_info.user_oid()
+        {
             return Ok(None);
         }
         let mut scope = Box::new(StatementScope::new(self.tx, self.snapshot.clone())?);
@@ -296,7 +299,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// Records a successful call of a SQL function.
-    pub fn note_call(&self, function: Oid, role: Oid) {
+    pub fn record_call(&self, function: Oid, role: Oid) {
         let mut called = self.called.borrow_mut();
         if called.iter().all(|(known, _)| *known != function) {
             called.push((function, role));
@@ -314,54 +317,59 @@ impl<'a> StatementScope<'a> {
         self.called
             .borrow()
             .iter()
-            .any(|(known, role)| *known == function && *role != self.tx.facts.user_oid())
+            .any(|(known, role)| *known == function && *role != self.tx.session_info.user_oid())
     }
 
     /// Computes the search path, and caches it for later scopes.
     #[cold]
     fn set_path(&mut self) -> PgResult<()> {
-        let Some(catalogs) = self.first_catalog().state() else { return self.find_schemas() };
+        let Some(catalogs) = self.initial_catalog().state() else { return self.compute_search_path() };
         let state = self.tx.state;
-        self.find_schemas()?;
-        let made_of = PathInputs {
+        self.compute_search_path()?;
+        let inputs = PathInputs {
             catalogs,
             setting: self.tx.settings.search_path(),
-            users: self.tx.facts.users.borrow().clone(),
+            users: self.tx.session_info.users.borrow().clone(),
             temporary_name: state.temporary.schema_name(),
-            schema_in_making: state.schema_in_making.get(),
+            schema_being_created: state.schema_being_created.get(),
         };
         let StatementScope { creation, temporary_schema, .. } = *self;
-        state.path.replace(Some(KnownPath { made_of, path: self.path.clone(), creation, temporary_schema }));
+        state.path.replace(Some(CachedSearchPath {
+            inputs,
+            path: self.path.clone(),
+            creation,
+            temporary_schema,
+        }));
         Ok(())
     }
 
     /// Builds the search path from the existing schemas in `search_path`. `pg_catalog` comes first unless it is listed,
     /// and the temporary schema comes before that.
     #[cold]
-    fn find_schemas(&mut self) -> PgResult<()> {
+    fn compute_search_path(&mut self) -> PgResult<()> {
         // Refresh the superuser flag: the catalogs or the user have changed, perhaps through another session's ALTER
         // ROLE.
-        let superuser = self.catalog().is_superuser(self.tx.facts.user_oid())?;
-        if superuser != self.tx.facts.superuser() {
-            self.tx.facts.users.borrow_mut().superuser = superuser;
+        let superuser = self.catalog().is_superuser(self.tx.session_info.user_oid())?;
+        if superuser != self.tx.session_info.superuser() {
+            self.tx.session_info.users.borrow_mut().superuser = superuser;
         }
         let mut path = Vec::new();
-        let mut creation = Creation::Nowhere;
-        if let Some(schema) = self.tx.state.schema_in_making.get() {
+        let mut creation = CreationSchema::Nowhere;
+        if let Some(schema) = self.tx.state.schema_being_created.get() {
             path.push(schema);
-            creation = Creation::Schema(schema);
+            creation = CreationSchema::Schema(schema);
         }
         let temporary = match self.tx.state.temporary.schema_name() {
             Some(name) => self.catalog().namespace_by_name(&name)?.map(|row| row.oid),
             None => None,
         };
         self.temporary_schema = temporary;
-        let user = self.tx.facts.current_user();
+        let user = self.tx.session_info.current_user();
         for name in self.tx.settings.search_path().iter() {
             let name = if name == "$user" { &*user } else { name.as_str() };
             if name == PG_TEMP {
-                if matches!(creation, Creation::Nowhere) {
-                    creation = Creation::Temporary;
+                if matches!(creation, CreationSchema::Nowhere) {
+                    creation = CreationSchema::Temporary;
                 }
                 path.extend(temporary.filter(|oid| !path.contains(oid)));
                 continue;
@@ -371,10 +379,10 @@ impl<'a> StatementScope<'a> {
                 && self.may_use_schema(&namespace)?
             {
                 path.push(namespace.oid);
-                if matches!(creation, Creation::Nowhere)
+                if matches!(creation, CreationSchema::Nowhere)
                     && (namespace.oid != PG_CATALOG || self.tx.catalog.extension_script().lock().is_some())
                 {
-                    creation = Creation::Schema(namespace.oid);
+                    creation = CreationSchema::Schema(namespace.oid);
                 }
             }
         }
@@ -398,24 +406,24 @@ impl<'a> StatementScope<'a> {
     }
 
     fn may_use_schema(&self, schema: &redoubt_catalog::rows::PgNamespace) -> PgResult<bool> {
-        self.may_in_schema(schema, Privileges::USAGE)
+        self.has_schema_privilege(schema, Privileges::USAGE)
     }
 
-    fn may_in_schema(
+    fn has_schema_privilege(
         &self,
         schema: &redoubt_catalog::rows::PgNamespace,
         privilege: Privileges,
     ) -> PgResult<bool> {
-        let facts = self.tx.facts;
+        let facts = self.tx.session_info;
         // A session needs no further privileges on its own temporary schema, since it was allowed to create it.
         if self.temporary_schema == Some(schema.oid) {
             return Ok(true);
         }
-        Ok(facts.superuser() || self.role_may_in_schema(facts.user_oid(), schema, privilege)?)
+        Ok(facts.superuser() || self.role_has_schema_privilege(facts.user_oid(), schema, privilege)?)
     }
 
     /// Whether a role has a privilege on a schema.
-    pub fn role_may_in_schema(
+    pub fn role_has_schema_privilege(
         &self,
         role: Oid,
         schema: &redoubt_catalog::rows::PgNamespace,
@@ -431,7 +439,7 @@ impl<'a> StatementScope<'a> {
     /// # Errors
     /// `42501` if it does not.
     pub fn check_schema_usage(&self, schema: Oid) -> PgResult<()> {
-        self.check_in_schema(schema, Privileges::USAGE)
+        self.check_schema_privilege(schema, Privileges::USAGE)
     }
 
     /// Checks that the current role may create objects in a schema.
@@ -439,7 +447,7 @@ impl<'a> StatementScope<'a> {
     /// # Errors
     /// `42501` if it may not.
     pub fn check_may_create_in(&self, schema: Oid) -> PgResult<()> {
-        self.check_in_schema(schema, Privileges::CREATE)
+        self.check_schema_privilege(schema, Privileges::CREATE)
     }
 
     /// Whether a schema is the temporary schema of any session.
@@ -448,12 +456,12 @@ impl<'a> StatementScope<'a> {
         Ok(row.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
     }
 
-    fn check_in_schema(&self, schema: Oid, privilege: Privileges) -> PgResult<()> {
-        if self.tx.facts.superuser() {
+    fn check_schema_privilege(&self, schema: Oid, privilege: Privileges) -> PgResult<()> {
+        if self.tx.session_info.superuser() {
             return Ok(());
         }
         match self.catalog().namespace_by_oid(schema)? {
-            Some(row) if !self.may_in_schema(&row, privilege)? => Err(PgError::new(
+            Some(row) if !self.has_schema_privilege(&row, privilege)? => Err(PgError::new(
                 redoubt_error::code::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for schema {}", row.nspname),
             )),
@@ -465,9 +473,9 @@ impl<'a> StatementScope<'a> {
     /// means the temporary schema.
     pub fn creation_namespace(&self) -> PgResult<Option<Oid>> {
         match self.creation {
-            Creation::Schema(oid) => Ok(Some(oid)),
-            Creation::Temporary => Ok(None),
-            Creation::Nowhere => Err(PgError::new(
+            CreationSchema::Schema(oid) => Ok(Some(oid)),
+            CreationSchema::Temporary => Ok(None),
+            CreationSchema::Nowhere => Err(PgError::new(
                 redoubt_error::code::UNDEFINED_SCHEMA,
                 "no schema has been selected to create in",
             )),
@@ -476,6 +484,6 @@ impl<'a> StatementScope<'a> {
 }
 
 /// Returns the analyzer context for a statement without parameters.
-pub fn analysis<'a>(scope: &'a StatementScope<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
+pub fn analyze_context<'a>(scope: &'a StatementScope<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
     AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
 }

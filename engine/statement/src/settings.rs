@@ -12,27 +12,27 @@ mod derived;
 pub mod file;
 mod identifiers;
 mod libraries;
-mod live;
 mod lookup;
-mod moving;
 mod rds;
 mod reload;
 mod reports;
+mod session_move;
+mod session_settings;
 pub mod table;
 pub mod value;
 mod versions;
 
-pub use calls::BeforeCall;
+pub use calls::SavedSetting;
 use checks::{check_context, unrecognized};
 pub(crate) use checks::{hint_value, invalid_value};
 pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;
-pub use live::SessionSettings;
-pub use moving::MovedSettings;
 pub(crate) use rds::is_for_administrators;
 use redoubt_error::PgResult;
 use redoubt_functions::{ByteaOutput, Encoding, IntervalStyle, Settings as FormatSettings};
+pub use session_move::MovedSettings;
+pub use session_settings::SessionSettings;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 pub use table::{DEFINITIONS, Parameter};
@@ -113,7 +113,7 @@ pub struct Settings {
     reported_path: Option<String>,
     ignored: Vec<String>,
     /// The cached derived settings for recent combinations of values, most recent first.
-    combinations: Vec<Arc<derived::Combination>>,
+    combinations: Vec<Arc<derived::ValueCombination>>,
 }
 
 impl Default for Settings {
@@ -149,7 +149,7 @@ impl Settings {
     /// value that RESET restores.
     pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
         let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
-        let known = if is_the_servers { Self::defined } else { Self::assignable };
+        let known = if is_the_servers { Self::defined_parameter } else { Self::assignable_parameter };
         if is_custom(name) && known(self, name).is_none() {
             let value = (Value::Text(text.to_string()), source);
             self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
@@ -167,7 +167,7 @@ impl Settings {
             }
             Ok((parameter, self.check(parameter, text)?))
         });
-        if checked.is_err() && is_the_servers && self.suits_another_version(name, text) {
+        if checked.is_err() && is_the_servers && self.is_valid_in_some_version(name, text) {
             self.ignored.push(format!("{name} = '{text}'"));
             return Ok(());
         }
@@ -185,7 +185,7 @@ impl Settings {
     /// `42501` or `55P02` if the client may not set the parameter, `42704` for an unknown name, `22023` for an invalid
     /// value.
     pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
-        if let Some(parameter) = self.assignable(name) {
+        if let Some(parameter) = self.assignable_parameter(name) {
             match parameter.definition().context {
                 Context::Backend => {}
                 Context::SuperuserBackend if superuser => {}
@@ -196,7 +196,7 @@ impl Settings {
     }
 
     /// Sets a parameter that reflects session state, such as `is_superuser`, bypassing the checks of SET.
-    pub fn set_fact(&mut self, parameter: Parameter, text: &str) {
+    pub fn set_internal(&mut self, parameter: Parameter, text: &str) {
         // Fast path: each transaction sets its modes, which are nearly always those of the previous one.
         let says_so = |value: &Value| match value {
             Value::Bool(on) => text == if *on { "on" } else { "off" },
@@ -209,7 +209,7 @@ impl Settings {
         let value = value::parse(parameter.definition(), text).expect("facts are valid values");
         self.reset[parameter as usize].0 = value.clone();
         self.values[parameter as usize].0 = value;
-        self.note_report(parameter);
+        self.queue_report(parameter);
     }
 
     /// Whether the transaction modes already equal the defaults with which the next transaction begins.
@@ -232,8 +232,8 @@ impl Settings {
         collation: redoubt_functions::collation::Collation,
     ) {
         Arc::make_mut(&mut self.formats).collation = collation;
-        self.set_fact(Parameter::LcCollate, collate);
-        self.set_fact(Parameter::LcCtype, ctype);
+        self.set_internal(Parameter::LcCollate, collate);
+        self.set_internal(Parameter::LcCtype, ctype);
         self.refresh_base();
     }
 
@@ -247,7 +247,7 @@ impl Settings {
         level: u32,
         superuser: bool,
     ) -> PgResult<()> {
-        let Some(parameter) = self.assignable(name) else {
+        let Some(parameter) = self.assignable_parameter(name) else {
             return self.set_custom(name, text, local, level);
         };
         check_context(parameter, superuser)?;
@@ -257,7 +257,7 @@ impl Settings {
         };
         let previous = std::mem::replace(&mut self.values[parameter as usize], new);
         self.undo.push(Undo { level, local, target: Target::Known(parameter), previous: Some(previous) });
-        self.note_report(parameter);
+        self.queue_report(parameter);
         if derived::may_affect_plans(parameter) {
             self.refresh();
         }
@@ -300,7 +300,7 @@ impl Settings {
         }
         for parameter in table::ALL {
             let index = *parameter as usize;
-            if !parameter.is(Flag::NoResetAll)
+            if !parameter.has_flag(Flag::NoResetAll)
                 && self.values[index] != self.reset[index]
                 && matches!(parameter.definition().context, Context::User | Context::Superuser)
                 && !kept.contains(parameter)
@@ -308,7 +308,7 @@ impl Settings {
                 let previous = std::mem::replace(&mut self.values[index], self.reset[index].clone());
                 let target = Target::Known(*parameter);
                 self.undo.push(Undo { level, local: false, target, previous: Some(previous) });
-                self.note_report(*parameter);
+                self.queue_report(*parameter);
             }
         }
         self.refresh();
@@ -357,7 +357,7 @@ impl Settings {
         match (entry.target, entry.previous) {
             (Target::Known(parameter), Some(previous)) => {
                 self.values[parameter as usize] = previous;
-                self.note_report(parameter);
+                self.queue_report(parameter);
             }
             (Target::Known(_), None) => unreachable!("known parameters always have a value"),
             (Target::Custom(name), Some(previous)) => {
@@ -372,7 +372,7 @@ impl Settings {
 
     /// Returns the text that `SHOW` prints. Fails for an unknown name.
     pub fn show(&self, name: &str) -> PgResult<String> {
-        match self.shown(name) {
+        match self.shown_parameter(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
             None => match self.custom.get(&name.to_ascii_lowercase()) {
                 Some((value, _)) => Ok(value::show_raw(value)),
@@ -392,7 +392,7 @@ impl Settings {
     pub fn bool(&self, parameter: Parameter) -> bool {
         match &self.values[parameter as usize].0 {
             Value::Bool(on) => *on,
-            other => of_another_kind(parameter, other),
+            other => wrong_value_kind(parameter, other),
         }
     }
 
@@ -401,7 +401,7 @@ impl Settings {
     pub fn int(&self, parameter: Parameter) -> i64 {
         match &self.values[parameter as usize].0 {
             Value::Int(number) => *number,
-            other => of_another_kind(parameter, other),
+            other => wrong_value_kind(parameter, other),
         }
     }
 
@@ -410,7 +410,7 @@ impl Settings {
     pub fn real(&self, parameter: Parameter) -> f64 {
         match &self.values[parameter as usize].0 {
             Value::Real(number) => *number,
-            other => of_another_kind(parameter, other),
+            other => wrong_value_kind(parameter, other),
         }
     }
 
@@ -419,12 +419,12 @@ impl Settings {
     pub fn text(&self, parameter: Parameter) -> &str {
         match &self.values[parameter as usize].0 {
             Value::Text(text) => text,
-            other => of_another_kind(parameter, other),
+            other => wrong_value_kind(parameter, other),
         }
     }
 
     /// Whether a list-valued parameter includes `word`. The values `all` and `on` include every word.
-    pub fn lists(&self, parameter: Parameter, word: &str) -> bool {
+    pub fn list_includes(&self, parameter: Parameter, word: &str) -> bool {
         let words = split_identifiers(&self.show_parameter(parameter)).unwrap_or_default();
         words.iter().any(|listed| [word, "all", "on"].iter().any(|word| listed.eq_ignore_ascii_case(word)))
     }
@@ -455,7 +455,7 @@ impl Settings {
 
     /// Returns the names of the custom (dotted) parameters that have been set and that the server does not define.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
-        self.custom.keys().map(String::as_str).filter(|name| self.shown(name).is_none())
+        self.custom.keys().map(String::as_str).filter(|name| self.shown_parameter(name).is_none())
     }
 
     /// Recomputes the format settings and the search path from the parameter values.
@@ -496,7 +496,7 @@ impl Settings {
 
 #[cold]
 #[inline(never)]
-fn of_another_kind(parameter: Parameter, value: &Value) -> ! {
+fn wrong_value_kind(parameter: Parameter, value: &Value) -> ! {
     unreachable!("{parameter:?} is of another kind: {value:?}")
 }
 
@@ -545,7 +545,7 @@ mod tests {
 
     /// Expectations taken from PostgreSQL 15.18.
     #[test]
-    fn refusals() {
+    fn invalid_assignments_are_rejected() {
         let check = |name: &str, text: &str, superuser: bool, expect: &str| {
             let error = Settings::default().set(name, Some(text), false, 0, superuser).expect_err(name);
             assert_eq!(format!("{} {}", error.code(), error.message()), expect);
@@ -567,7 +567,7 @@ mod tests {
 
     /// Expectations taken from PostgreSQL 15.18.
     #[test]
-    fn zones() {
+    fn time_zone_names_are_canonicalized() {
         let check = |text: &str, expect: &str| {
             let mut settings = Settings::default();
             settings.set("timezone", Some(text), false, 0, false).expect(text);

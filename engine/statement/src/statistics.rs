@@ -5,5 +5,5 @@ mod catalog_samples;
 mod column_bounds;
 pub mod column_statistics;
 pub mod counters;
-pub mod ledger;
 pub mod sampling;
+pub mod transaction_stats;

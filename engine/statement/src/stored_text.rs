@@ -7,7 +7,7 @@ use crate::scope::StatementScope;
 use redoubt_analyze::VirtualColumns;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_for_names,
+    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_for_names,
     analyze_generated, deparse_expr, deparse_query, stored,
 };
 use redoubt_catalog::ddl::PG_CATALOG;
@@ -33,7 +33,7 @@ pub fn shape_of(table: &Relation) -> TableShape {
 
 /// Returns the environment for printing constants in canonical SQL. `reg*` names are qualified, and dates, intervals
 /// and floats use the default settings, whose output is parsed identically under any settings.
-pub fn printing<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
+pub fn canonical_env<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
     let mut env = scope.env();
     env.path = PATH;
     env.formats = Some(Arc::default());
@@ -42,11 +42,11 @@ pub fn printing<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
 
 /// Converts an expression to its stored form.
 pub fn store_expression(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
-    stored::store_expression(expr, scope.catalog())
+    stored::serialize_expression(expr, scope.catalog())
 }
 
 /// Parses a stored expression of `table`, for a statement that copies it to another table with matching columns.
-pub fn copied(text: &str, table: Oid) -> PgResult<ast::Expr> {
+pub fn copied_expression(text: &str, table: Oid) -> PgResult<ast::Expr> {
     let mut raw = redoubt_sql::parse_expression(text)?;
     if let ast::Expr::Stored(stored) = &mut raw {
         stored.copied_from = Some(table);
@@ -56,13 +56,13 @@ pub fn copied(text: &str, table: Oid) -> PgResult<ast::Expr> {
 
 /// Converts a table's stored expression to canonical SQL.
 pub fn as_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
-    canonical(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
+    canonical_sql(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
 }
 
 /// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
 /// It is round-tripped through SQL, because that moves some casts, and one of the two may have come from SQL: from a
 /// dump, or from an older format.
-pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
+pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     let sql = as_sql(scope, text, table)?;
     match as_sql(scope, &sql, table) {
         // The SQL's names or constants can no longer be parsed back.
@@ -74,8 +74,12 @@ pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> P
 }
 
 /// Converts an expression to canonical SQL.
-pub fn canonical(scope: &StatementScope<'_>, expr: &Expr, table: Option<&TableShape>) -> PgResult<Arc<str>> {
-    let env = printing(scope);
+pub fn canonical_sql(
+    scope: &StatementScope<'_>,
+    expr: &Expr,
+    table: Option<&TableShape>,
+) -> PgResult<Arc<str>> {
+    let env = canonical_env(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     Ok(deparse_expr(expr, table, context)?.into())
 }
@@ -86,23 +90,23 @@ pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>
         let message = "views must not contain data-modifying statements in WITH";
         return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
     }
-    let env = printing(scope);
+    let env = canonical_env(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     // Check that the query can be deparsed, since otherwise it could not be dumped.
     deparse_query(query, Some(columns), context)?;
-    stored::store_view(query, scope.catalog())
+    stored::serialize_view(query, scope.catalog())
 }
 
 /// Calls `analyze` with the analyzer context for the statement's expressions.
-pub fn with_analysis<T>(
+pub fn with_analyze_context<T>(
     scope: &StatementScope<'_>,
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
-    analysis_under(scope, &scope.path, analyze)
+    with_analyze_context_in_path(scope, &scope.path, analyze)
 }
 
 /// Like [`with_analyze_context`], with a different search path.
-pub fn analysis_under<T>(
+pub fn with_analyze_context_in_path<T>(
     scope: &StatementScope<'_>,
     path: &[Oid],
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
@@ -117,13 +121,21 @@ pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation)
     let raw = redoubt_sql::parse_expression(text)?;
     let shape = shape_of(table);
     let path = [PG_CATALOG, table.namespace];
-    analysis_under(scope, &path, |context| analyze_expression(&raw, Place::Other, Some(&shape), context))
+    with_analyze_context_in_path(scope, &path, |context| {
+        analyze_expression(&raw, ParseExprKind::Other, Some(&shape), context)
+    })
 }
 
 /// Reads a stored expression of a domain or function.
-pub fn read_over(scope: &StatementScope<'_>, text: &str, shape: Option<&TableShape>) -> PgResult<Expr> {
+pub fn read_standalone_expression(
+    scope: &StatementScope<'_>,
+    text: &str,
+    shape: Option<&TableShape>,
+) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
-    analysis_under(scope, &[PG_CATALOG], |context| analyze_expression(&raw, Place::Other, shape, context))
+    with_analyze_context_in_path(scope, &[PG_CATALOG], |context| {
+        analyze_expression(&raw, ParseExprKind::Other, shape, context)
+    })
 }
 
 /// Reads a generated column's stored expression, cast to the column's type.
@@ -135,31 +147,33 @@ pub fn read_generated(
 ) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
     let path = [PG_CATALOG, table.namespace];
-    analysis_under(scope, &path, |context| analyze_generated(&raw, column, &shape_of(table), context))
+    with_analyze_context_in_path(scope, &path, |context| {
+        analyze_generated(&raw, column, &shape_of(table), context)
+    })
 }
 
 /// The expressions of a table's virtual columns.
 pub fn virtual_columns(scope: &StatementScope<'_>, table: &Relation) -> PgResult<VirtualColumns> {
-    with_analysis(scope, |context| VirtualColumns::of(table, context))
+    with_analyze_context(scope, |context| VirtualColumns::load(table, context))
 }
 
 /// Reads a view's stored query.
 pub fn read_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
     let path = [PG_CATALOG, view.namespace];
-    analysis_under(scope, &path, |context| analyze_for_names(&dml, context))
+    with_analyze_context_in_path(scope, &path, |context| analyze_for_names(&dml, context))
 }
 
 /// Returns a constraint's definition as written in ALTER TABLE ... ADD, with all names qualified.
 pub fn definition_of_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<String> {
-    let env = printing(scope);
+    let env = canonical_env(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     context.constraint_definition(row)
 }
 
 /// Returns the CREATE INDEX statement for an index, with all names qualified.
 pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<String> {
-    let env = printing(scope);
+    let env = canonical_env(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     context.index_definition(index)
 }
@@ -169,9 +183,9 @@ pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResul
 /// # Errors
 /// Fails if a catalog page cannot be read.
 pub fn store_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
-    let env = printing(scope);
+    let env = canonical_env(scope);
     // Check that the body can be deparsed, since otherwise it could not be dumped.
     DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
         .routine_body(body, None)?;
-    body.store(scope.catalog())
+    body.serialize(scope.catalog())
 }

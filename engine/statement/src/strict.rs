@@ -13,13 +13,13 @@ const PLPGSQL_PREFIX: &str = "plpgsql.";
 impl Transaction<'_> {
     /// Whether the behavior that `leniency` describes is currently an error. It is still accepted while a stored
     /// definition is being recreated.
-    pub fn refuses(self, leniency: Leniency) -> bool {
-        leniency.is_refused(self.settings.bool(Parameter::Strict) && !self.state.is_recreating.get())
+    pub fn rejects(self, leniency: Leniency) -> bool {
+        leniency.is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating.get())
     }
 
     /// Checks the name of a setting that the server does not define.
     pub fn check_custom_name(self, name: &str) -> PgResult<()> {
-        if !self.refuses(Leniency::CustomSettingNames) || !name.contains('.') {
+        if !self.rejects(Leniency::CustomSettingNames) || !name.contains('.') {
             return Ok(());
         }
         let detail = if !name.split('.').all(is_identifier) {
@@ -34,7 +34,7 @@ impl Transaction<'_> {
 
     /// Records a use of PL/pgSQL. The first use reserves the prefix of its settings.
     pub fn load_plpgsql(self) {
-        if self.state.has_loaded_plpgsql.replace(true) || !self.refuses(Leniency::CustomSettingNames) {
+        if self.state.has_loaded_plpgsql.replace(true) || !self.rejects(Leniency::CustomSettingNames) {
             return;
         }
         let names: Vec<String> = self.settings.borrow().custom_names().map(String::from).collect();

@@ -4,7 +4,7 @@
 //! N is unique among the server's sessions. When the session ends, the schema's row remains for the next session that
 //! gets the number, and its contents are dropped. The number is reused only if that succeeded, and only by sessions
 //! whose snapshots see the drop. After a crash, the contents are dropped at server start, before any client can connect
-//! (`Instance::sweep_temporary`).
+//! (`Instance::drop_orphaned_temporary_objects`).
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -31,7 +31,7 @@ pub struct TemporaryNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 
 /// A session's state for temporary objects.
 #[derive(Default)]
-pub struct Temporary {
+pub struct TemporaryState {
     /// The schema's number and name, assigned on first use.
     schema: RefCell<Option<(u32, Arc<str>)>>,
     /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
@@ -40,7 +40,7 @@ pub struct Temporary {
 
 impl TemporaryNumbers {
     /// Allocates the smallest number that is free for a snapshot that sees commits up to LSN `seen`.
-    fn take(&self, seen: Lsn) -> u32 {
+    fn allocate(&self, seen: Lsn) -> u32 {
         let mut numbers = self.0.lock();
         let is_free = |number: &u32| {
             numbers.get(number).is_none_or(|empty_since| empty_since.is_some_and(|since| since <= seen))
@@ -50,12 +50,12 @@ impl TemporaryNumbers {
         number
     }
 
-    fn give_back(&self, number: u32, empty_since: Lsn) {
+    fn release(&self, number: u32, empty_since: Lsn) {
         self.0.lock().insert(number, Some(empty_since));
     }
 }
 
-impl Temporary {
+impl TemporaryState {
     /// The schema's name, if the session has used it.
     #[inline]
     pub fn schema_name(&self) -> Option<Arc<str>> {
@@ -64,12 +64,12 @@ impl Temporary {
 
     /// Fails if the session has a temporary schema, because temporary objects cannot move to another instance.
     pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
-        let Temporary { schema, on_commit: _ } = self;
+        let TemporaryState { schema, on_commit: _ } = self;
         if schema.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
     }
 
     /// Registers a table's ON COMMIT action.
-    pub fn at_commit(&self, table: Oid, action: OnCommit) {
+    pub fn register_on_commit(&self, table: Oid, action: OnCommit) {
         if matches!(action, OnCommit::DeleteRows | OnCommit::Drop) {
             self.on_commit.borrow_mut().push((table, action));
         }
@@ -83,11 +83,11 @@ impl Transaction<'_> {
     /// `42501` if the role may not create temporary tables in the database.
     pub fn temporary_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
         self.check_may_make_temporary(scope)?;
-        self.txn().note_temporary_use();
+        self.txn().mark_used_temporary();
         let name = match self.state.temporary.schema_name() {
             Some(name) => name,
             None => {
-                let number = self.facts.shared.temporary_numbers.take(scope.catalog_seen());
+                let number = self.session_info.shared.temporary_numbers.allocate(scope.catalog_lsn());
                 let name: Arc<str> = format!("{PREFIX}{number}").into();
                 *self.state.temporary.schema.borrow_mut() = Some((number, name.clone()));
                 name
@@ -102,10 +102,10 @@ impl Transaction<'_> {
 
     fn check_may_make_temporary(self, scope: &StatementScope<'_>) -> PgResult<()> {
         self.check_not_restricted("create temporary table")?;
-        if self.may_in_database(scope, Privileges::TEMPORARY)? {
+        if self.has_database_privilege(scope, Privileges::TEMPORARY)? {
             return Ok(());
         }
-        let name = &self.facts.database_name;
+        let name = &self.session_info.database_name;
         let message = format!("permission denied to create temporary tables in database \"{name}\"");
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
     }
@@ -114,14 +114,14 @@ impl Transaction<'_> {
     pub fn withhold_temporary_schemas(self) -> PgResult<()> {
         let schemas = StatementScope::current(self)?.catalog().scan::<PgNamespace>()?;
         let numbers = schemas.iter().filter_map(|row| row.nspname.strip_prefix(PREFIX)?.parse::<u32>().ok());
-        self.facts.shared.temporary_numbers.0.lock().extend(numbers.map(|number| (number, None)));
+        self.session_info.shared.temporary_numbers.0.lock().extend(numbers.map(|number| (number, None)));
         Ok(())
     }
 
     /// Releases the session's temporary schema, which a commit has emptied, for use by another session.
     pub fn release_temporary_schema(self, empty_since: Lsn) {
         if let Some((number, _)) = self.state.temporary.schema.take() {
-            self.facts.shared.temporary_numbers.give_back(number, empty_since);
+            self.session_info.shared.temporary_numbers.release(number, empty_since);
         }
     }
 }
@@ -156,12 +156,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_free_for_who_sees_that_its_schema_is_empty() {
+    fn number_is_reused_only_by_snapshots_that_see_its_schema_empty() {
         let numbers = TemporaryNumbers::default();
-        assert_eq!((numbers.take(Lsn::new(5)), numbers.take(Lsn::new(5))), (1, 2));
-        numbers.give_back(1, Lsn::new(9));
+        assert_eq!((numbers.allocate(Lsn::new(5)), numbers.allocate(Lsn::new(5))), (1, 2));
+        numbers.release(1, Lsn::new(9));
         // An older snapshot would still see the previous session's tables in that schema.
-        assert_eq!(numbers.take(Lsn::new(8)), 3);
-        assert_eq!(numbers.take(Lsn::new(9)), 1);
+        assert_eq!(numbers.allocate(Lsn::new(8)), 3);
+        assert_eq!(numbers.allocate(Lsn::new(9)), 1);
     }
 }

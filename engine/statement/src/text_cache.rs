@@ -1,51 +1,51 @@
 //! Caches plans for statements that are sent as text and differ from earlier ones only in their literal values.
 //!
 //! A statement is identified by its shape, the text without its literals (`redoubt_sql::normalise`). The second time
-//! that a shape is seen, its parse tree determines which literals become parameters (`redoubt_sql::lift_literals`). The
-//! shape and the remaining literals form the key of a plan, which is used if it suits all values. If any step fails,
-//! the statement is planned as written.
+//! that a shape is seen, its parse tree determines which literals become parameters
+//! (`redoubt_sql::parameterize_literals`). The shape and the remaining literals form the key of a plan, which is used
+//! if it suits all values. If any step fails, the statement is planned as written.
 
-use crate::executor::Origin;
-use crate::plan_cache::{CachedPlan, Circumstances, MAX_PARTITIONS};
-use crate::remembered::Remembered;
-use crate::run::Planned;
-use crate::scope::{StatementScope, analysis};
+use crate::executor_choice::StatementOrigin;
+use crate::plan_cache::{CachedPlan, MAX_PARTITIONS, PlanConditions};
+use crate::run::PlannedStatement;
+use crate::scope::{StatementScope, analyze_context};
+use crate::text_map::BoundedTextMap;
 use crate::transaction::Transaction;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_sql::tree::DmlStatement;
-use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
+use redoubt_sql::{LiteralKind, LiteralParam, LiteralToken, NormalisedStatement};
 use redoubt_version::is_built_in;
 
 /// `interval(interval, integer)`, the cast to an interval with a type modifier.
 const INTERVAL_WITH_FIELDS: Oid = 1200;
 
 /// A plan, the scope to run it in, and the values of its parameters.
-type Found<'s> = (Planned, StatementScope<'s>, Vec<Datum>);
+type TextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
 
 #[derive(Default)]
 pub(crate) struct TextCache {
     /// For each shape, a bit mask of the literals that become parameters. `None` if the shape has been seen only once.
-    shapes: Remembered<Option<u128>>,
+    shapes: BoundedTextMap<Option<u128>>,
     /// The plans, keyed by shape and by the literals that do not become parameters.
-    plans: Remembered<State>,
+    plans: BoundedTextMap<TextPlanState>,
 }
 
-enum State {
+enum TextPlanState {
     /// Seen only once. Most statements never recur.
-    Met,
-    Planned(Box<LiftedPlan>),
+    SeenOnce,
+    Planned(Box<ParameterizedPlan>),
     /// The statement cannot be planned with parameters while these conditions hold.
-    Refused(Circumstances),
+    Uncacheable(PlanConditions),
 }
 
-struct LiftedPlan {
+struct ParameterizedPlan {
     cached: CachedPlan,
-    lifted: Vec<Lifted>,
+    lifted: Vec<LiteralParam>,
     /// The expressions over the literals that the planner would have constant-folded. They are evaluated first, so that
     /// their errors are raised even if the statement processes no rows.
     folded: Option<RowEvaluator>,
@@ -54,7 +54,7 @@ struct LiftedPlan {
 impl<'s> Transaction<'s> {
     /// Returns a cached plan for a statement sent as text, or `None` if it must be planned as written. The session must
     /// be in a transaction.
-    pub fn plan_of_text(self, text: &str, normalised: Normalised) -> PgResult<Option<Found<'s>>> {
+    pub fn plan_of_text(self, text: &str, normalised: NormalisedStatement) -> PgResult<Option<TextPlan<'s>>> {
         if self.datafusion_only() {
             // DataFusion might be unable to run a generic plan, and few of its queries are cheap enough to benefit.
             return Ok(None);
@@ -69,9 +69,9 @@ impl<'s> Transaction<'s> {
         self,
         cache: &mut TextCache,
         text: &str,
-        normalised: Normalised,
-    ) -> PgResult<Option<Found<'s>>> {
-        let Normalised { shape: mut key, literals } = normalised;
+        normalised: NormalisedStatement,
+    ) -> PgResult<Option<TextPlan<'s>>> {
+        let NormalisedStatement { shape: mut key, literals } = normalised;
         let Some(known) = cache.shapes.get_mut(&key) else {
             cache.shapes.insert(key, None);
             return Ok(None);
@@ -79,7 +79,7 @@ impl<'s> Transaction<'s> {
         let mut parsed = None;
         if known.is_none() {
             parsed = self.parse_lifted(text, &literals);
-            *known = parsed.as_ref().map(|(_, lifted)| bits_of(lifted));
+            *known = parsed.as_ref().map(|(_, lifted)| lifted_literal_mask(lifted));
         }
         let Some(bits) = *known else { return Ok(None) };
         for (_, literal) in literals.iter().enumerate().filter(|(at, _)| bits & (1 << at) == 0) {
@@ -87,98 +87,108 @@ impl<'s> Transaction<'s> {
             key.extend(["\0", &literal.text]);
         }
         if parsed.is_some() {
-            cache.plans.insert(key.clone(), State::Met);
+            cache.plans.insert(key.clone(), TextPlanState::SeenOnce);
         }
         let Some(state) = cache.plans.get_mut(&key) else {
-            cache.plans.insert(key, State::Met);
+            cache.plans.insert(key, TextPlanState::SeenOnce);
             return Ok(None);
         };
         let look = || StatementScope::current(self);
         let mut scope = look()?;
         match state {
-            State::Planned(plan) if plan.cached.is_good(&scope) => {}
-            State::Refused(circumstances) if circumstances.hold(&scope) => return Ok(None),
+            TextPlanState::Planned(plan) if plan.cached.is_valid(&scope) => {}
+            TextPlanState::Uncacheable(circumstances) if circumstances.are_unchanged(&scope) => {
+                return Ok(None);
+            }
             _ => {
-                let Some(made_under) = Circumstances::now(&scope) else { return Ok(None) };
+                let Some(made_under) = PlanConditions::current(&scope) else { return Ok(None) };
                 let parsed = parsed.or_else(|| self.parse_lifted(text, &literals));
-                let Some((statement, lifted)) = parsed.filter(|(_, lifted)| bits_of(lifted) == bits) else {
+                let Some((statement, lifted)) =
+                    parsed.filter(|(_, lifted)| lifted_literal_mask(lifted) == bits)
+                else {
                     return Ok(None);
                 };
                 // Do not cache a statement whose analysis emits a notice, because it must do so on every execution.
-                self.state.dropped_notice.set(Some(false));
+                self.state.suppressed_notice.set(Some(false));
                 let plan = plan_lifted(&scope, &statement, lifted, &literals);
-                let is_quiet = self.state.dropped_notice.take() == Some(false);
-                let plan = unless_transient(plan)?.ok().flatten().filter(|_| is_quiet);
-                *state = plan.map_or(State::Refused(made_under), State::Planned);
+                let is_quiet = self.state.suppressed_notice.take() == Some(false);
+                let plan = propagate_transient(plan)?.ok().flatten().filter(|_| is_quiet);
+                *state = plan.map_or(TextPlanState::Uncacheable(made_under), TextPlanState::Planned);
                 scope = look()?;
             }
         }
-        let State::Planned(plan) = state else { return Ok(None) };
-        if plan.cached.is_on_trial() {
+        let TextPlanState::Planned(plan) = state else { return Ok(None) };
+        if plan.cached.is_trial_due() {
             drop(scope);
             let Some(statement) = self.parse_single(text) else { return Ok(None) };
             let custom = self.plan(&statement, &Params::default())?;
-            plan.cached.note_custom(&custom);
+            plan.cached.record_custom_plan(&custom);
             return Ok(Some((custom, look()?, Vec::new())));
         }
         if !self.revalidate_in(&plan.cached, &mut scope, look)? {
             return Ok(None);
         }
-        let params = unless_transient(plan.bind(&scope, &literals))?.ok();
+        let params = propagate_transient(plan.bind(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 
     fn parse_single(self, text: &str) -> Option<DmlStatement> {
-        self.facts.shared.measures.parsing();
+        self.session_info.shared.metrics.count_parse();
         redoubt_sql::parse(text).ok()?.pop()?.kind.as_dml()
     }
 
-    fn parse_lifted(self, text: &str, literals: &[LiteralToken]) -> Option<(DmlStatement, Vec<Lifted>)> {
+    fn parse_lifted(
+        self,
+        text: &str,
+        literals: &[LiteralToken],
+    ) -> Option<(DmlStatement, Vec<LiteralParam>)> {
         let mut statement = self.parse_single(text)?;
-        let lifted = redoubt_sql::lift_literals(&mut statement, literals);
+        let lifted = redoubt_sql::parameterize_literals(&mut statement, literals);
         Some((statement, lifted))
     }
 }
 
-impl LiftedPlan {
+impl ParameterizedPlan {
     fn bind(&mut self, scope: &StatementScope<'_>, literals: &[LiteralToken]) -> PgResult<Vec<Datum>> {
-        let params = values(scope, &self.cached.planned.param_types, &self.lifted, literals)?;
+        let params = literal_values(scope, &self.cached.planned.param_types, &self.lifted, literals)?;
         if let Some(folded) = &mut self.folded {
             let computed = scope.with_executor(|context| folded.evaluate(context, &params));
-            folded.forget_row();
+            folded.clear_row();
             computed?;
         }
         Ok(params)
     }
 }
 
-fn bits_of(lifted: &[Lifted]) -> u128 {
+fn lifted_literal_mask(lifted: &[LiteralParam]) -> u128 {
     lifted.iter().fold(0, |bits, lifted| bits | (1 << lifted.literal))
 }
 
 fn plan_lifted(
     scope: &StatementScope<'_>,
     statement: &DmlStatement,
-    lifted: Vec<Lifted>,
+    lifted: Vec<LiteralParam>,
     literals: &[LiteralToken],
-) -> PgResult<Option<Box<LiftedPlan>>> {
+) -> PgResult<Option<Box<ParameterizedPlan>>> {
     if scope.tx.uses_hint_table() {
         return Ok(None);
     }
     let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().record());
     let params =
         Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());
-    let analyzed = |params| analyze_statement(statement, AnalyzeContext { params, ..analysis(scope, &env) });
-    if !tx.state.statements.borrow().facts.partitions.is_empty() {
+    let analyzed =
+        |params| analyze_statement(statement, AnalyzeContext { params, ..analyze_context(scope, &env) });
+    if !tx.state.statements.borrow().planner_cache.partitions.is_empty() {
         // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
         // cached.
         let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());
         settings.max_prunable_partitions = MAX_PARTITIONS;
         tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
     }
-    let planned = tx.dated(|| tx.plan_under(scope, statement, &params, Origin::Client))?;
+    let planned =
+        tx.tracking_relative_times(|| tx.plan_in_scope(scope, statement, &params, StatementOrigin::Client))?;
     tx.check_views_allowed(scope, &planned.plan)?;
-    if planned.needs_values() || planned.dated_us.is_some() {
+    if planned.requires_custom_plan() || planned.evaluated_at_us.is_some() {
         return Ok(None);
     }
     let mut folded = None;
@@ -195,8 +205,12 @@ fn plan_lifted(
         }
         folded = compile_folded(scope, &query, &planned.param_types)?;
     }
-    let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
-    Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(scope, made_under, planned), lifted, folded })))
+    let Some(made_under) = PlanConditions::recorded(scope, recording) else { return Ok(None) };
+    Ok(Some(Box::new(ParameterizedPlan {
+        cached: CachedPlan::new(scope, made_under, planned),
+        lifted,
+        folded,
+    })))
 }
 
 /// Compiles the calls that depend only on parameters and may fail, for evaluation over a row of the parameter values.
@@ -239,14 +253,14 @@ fn compile_folded(
 }
 
 /// Converts the literals that became parameters to values of the parameters' types.
-fn values(
+fn literal_values(
     scope: &StatementScope<'_>,
     types: &[Oid],
-    lifted: &[Lifted],
+    lifted: &[LiteralParam],
     literals: &[LiteralToken],
 ) -> PgResult<Vec<Datum>> {
     let mut values = Vec::with_capacity(lifted.len());
-    for (&Lifted { literal, is_negative }, type_oid) in lifted.iter().zip(types) {
+    for (&LiteralParam { literal, is_negative }, type_oid) in lifted.iter().zip(types) {
         let LiteralToken { kind, text, .. } = &literals[literal];
         values.push(match *kind {
             LiteralKind::Int4(value) => Datum::Int4(if is_negative { -value } else { value }),

@@ -1,22 +1,22 @@
 //! The transaction that a statement runs in.
 
 use crate::block::Block;
-use crate::current_role::ChosenRoles;
+use crate::current_role::ResolvedRoles;
 use crate::domain_check::DomainChecks;
-use crate::facts::SessionFacts;
 use crate::host::Host;
 use crate::internal_plan::InternalPlans;
-use crate::plan_cache::{KeptExecutions, StatementCache};
-use crate::scope::KnownPath;
+use crate::plan_cache::{ExecutionCache, StatementCache};
+use crate::scope::CachedSearchPath;
+use crate::session_info::SessionInfo;
 use crate::settings::{Parameter, SessionSettings, Settings};
-use crate::temporary::Temporary;
+use crate::temporary::TemporaryState;
 use crate::triggers::TriggerState;
 use redoubt_catalog::SessionCatalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::WorkSpace;
 use redoubt_functions::Oid;
 use redoubt_functions::random::Prng;
-use redoubt_txn::{Isolation, Promotion, SerialOptions, Txn};
+use redoubt_txn::{Isolation, LockPromotionLimits, SerializableOptions, Txn};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 pub struct Transaction<'a> {
     /// Information about the server, the database and the user.
-    pub facts: &'a SessionFacts,
+    pub session_info: &'a SessionInfo,
     /// The settings, which savepoints and rollback restore.
     pub settings: &'a SessionSettings,
     /// The session's catalog state, including the transaction's own changes.
@@ -46,44 +46,44 @@ pub struct Transaction<'a> {
 pub struct StatementState {
     /// The planning caches, including the plans of statements sent as text.
     pub(crate) statements: RefCell<StatementCache>,
-    pub(crate) executions: RefCell<KeptExecutions>,
+    pub(crate) executions: RefCell<ExecutionCache>,
     pub(crate) open_tables: RefCell<crate::open::OpenTables>,
     /// The cached plans of foreign key actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
-    pub(crate) described: RefCell<crate::changes::DescribedTables>,
+    pub(crate) described_tables: RefCell<crate::change_log::DescribedTables>,
     /// The audit state. `None` unless `pgaudit` is preloaded.
     pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
     /// The pages that `pg_buffercache` last listed, in `bufferid` order.
     pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
-    pub(crate) path: RefCell<Option<KnownPath>>,
-    pub(crate) roles: RefCell<ChosenRoles>,
+    pub(crate) path: RefCell<Option<CachedSearchPath>>,
+    pub(crate) roles: RefCell<ResolvedRoles>,
     /// The relations whose row types the session has used.
     pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
     /// The temporary file space to which statements spill data.
     pub work_space: WorkSpace,
     /// The number of running functions that execute with their owner's privileges.
-    pub(crate) definers: Cell<u32>,
+    pub(crate) definer_depth: Cell<u32>,
     /// Whether a security-restricted operation is running on a table owned by a role other than the one that requested
     /// it.
-    pub(crate) acts_for_another: Cell<bool>,
+    pub(crate) is_restricted_for_other_owner: Cell<bool>,
     /// Whether a stored definition is being recreated from its SQL.
     pub is_recreating: Cell<bool>,
     /// The call depth at which plans are being built that will not be run, if any.
-    pub(crate) only_plans_at: Cell<Option<u32>>,
+    pub(crate) plan_only_depth: Cell<Option<u32>>,
     /// `Some` while notices are suppressed, during trial planning or a rebuild after eviction. The value is whether a
     /// notice has been suppressed.
-    pub(crate) dropped_notice: Cell<Option<bool>>,
+    pub(crate) suppressed_notice: Cell<Option<bool>>,
     /// Set when a function reads session state other than the format settings. See [`crate::cached_analysis`].
     pub(crate) has_read_session: Cell<bool>,
     /// The nesting depth of running function calls.
     pub call_depth: Cell<u32>,
     /// The statements that have been started and have not ended.
-    pub(crate) running: crate::in_use::Register,
+    pub(crate) running: crate::in_use::StatementRegistry,
     /// Whether a running statement is currently inside the executor.
     pub is_in_executor: Cell<bool>,
     /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
-    pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
+    pub(crate) tables_in_maintenance: RefCell<Vec<(Oid, u32)>>,
     /// Whether `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
     /// Whether `LOAD 'pg_hint_plan'` has run.
@@ -95,14 +95,14 @@ pub struct StatementState {
     /// The generator behind `random()`.
     pub random: RefCell<Prng>,
     /// The session's temporary schema and ON COMMIT actions.
-    pub temporary: Temporary,
+    pub temporary: TemporaryState,
     /// Compiled trigger conditions and deferred trigger events.
     pub triggers: TriggerState,
     /// The transaction's row change counts and other statistics.
-    pub ledger: RefCell<crate::statistics::ledger::Ledger>,
+    pub transaction_stats: RefCell<crate::statistics::transaction_stats::TransactionStats>,
     /// The schema that a CREATE SCHEMA with subcommands is creating. It comes first in the search path and receives new
     /// objects.
-    pub schema_in_making: Cell<Option<Oid>>,
+    pub schema_being_created: Cell<Option<Oid>>,
 }
 
 impl StatementState {
@@ -114,32 +114,32 @@ impl StatementState {
             open_tables: RefCell::default(),
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
-            described: RefCell::default(),
+            described_tables: RefCell::default(),
             audit: settings.preloads("pgaudit").then(RefCell::default),
             listed_buffers: RefCell::default(),
             path: RefCell::default(),
             roles: RefCell::default(),
             used_row_types: RefCell::default(),
-            work_space: crate::work::space(settings, process_id),
-            definers: Cell::new(0),
-            acts_for_another: Cell::new(false),
+            work_space: crate::work_limits::new_work_space(settings, process_id),
+            definer_depth: Cell::new(0),
+            is_restricted_for_other_owner: Cell::new(false),
             is_recreating: Cell::new(false),
-            only_plans_at: Cell::new(None),
-            dropped_notice: Cell::new(None),
+            plan_only_depth: Cell::new(None),
+            suppressed_notice: Cell::new(None),
             has_read_session: Cell::new(false),
             call_depth: Cell::new(0),
             running: Arc::default(),
             is_in_executor: Cell::new(false),
-            maintained: RefCell::default(),
+            tables_in_maintenance: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
             has_loaded_hint_plan: Cell::new(false),
             client_text: RefCell::default(),
             has_loaded_plpgsql: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
-            temporary: Temporary::default(),
+            temporary: TemporaryState::default(),
             triggers: TriggerState::default(),
-            ledger: RefCell::default(),
-            schema_in_making: Cell::new(None),
+            transaction_stats: RefCell::default(),
+            schema_being_created: Cell::new(None),
         }
     }
 
@@ -160,7 +160,7 @@ impl<'s> Transaction<'s> {
         if self.subtransactions() > 0 {
             return self.settings.set("transaction_read_only", Some(text), true, self.setting_level(), true);
         }
-        self.settings.set_fact(Parameter::TransactionReadOnly, text);
+        self.settings.set_internal(Parameter::TransactionReadOnly, text);
         Ok(())
     }
 
@@ -181,18 +181,19 @@ impl<'s> Transaction<'s> {
 
     /// Starts a transaction with the given isolation level.
     pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
-        self.settings.set_fact(Parameter::TransactionIsolation, isolation);
+        self.settings.set_internal(Parameter::TransactionIsolation, isolation);
         self.reset_access_mode();
         let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
         if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
-            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
+            self.settings
+                .set_internal(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
         self.begin_at(isolation_named(isolation))
     }
 
     fn begin_at(self, level: Isolation) -> PgResult<()> {
-        self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
-        let txn = self.facts.txns.begin(&self.facts.backend, level);
+        self.session_info.transaction_timestamp_us.set(self.session_info.statement_timestamp_us);
+        let txn = self.session_info.txns.begin(&self.session_info.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
         self.host.update_transaction_timer()?;
         if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }
@@ -202,7 +203,7 @@ impl<'s> Transaction<'s> {
     pub fn reset_access_mode(self) {
         let read_only = self.settings.bool(Parameter::DefaultTransactionReadOnly)
             || self.settings.bool(Parameter::InHotStandby);
-        self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
+        self.settings.set_internal(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
     }
 
     /// Returns the underlying transaction, which must have begun.
@@ -213,7 +214,7 @@ impl<'s> Transaction<'s> {
 
     /// Like [`Transaction::txn`], for callers that may take the transaction's first snapshot. A serializable
     /// transaction receives its modes at that point.
-    pub fn before_snapshot(self) -> &'s Txn {
+    pub fn txn_for_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
         if txn.isolation() == Isolation::Serializable && !txn.has_read() {
             let per_relation = match settings.int(Parameter::MaxPredLocksPerRelation) {
@@ -221,11 +222,11 @@ impl<'s> Transaction<'s> {
                 count => count,
             };
             let per_page = settings.int(Parameter::MaxPredLocksPerPage) as usize;
-            txn.set_serial_options(SerialOptions {
+            txn.set_serializable_options(SerializableOptions {
                 // Ignore READ ONLY inside a subtransaction, since it may be rolled back.
                 read_only: settings.bool(Parameter::TransactionReadOnly) && txn.nesting() == 1,
                 deferrable: settings.bool(Parameter::TransactionDeferrable),
-                promotion: Promotion { per_page, per_relation: per_relation as usize },
+                promotion: LockPromotionLimits { per_page, per_relation: per_relation as usize },
             });
         }
         txn
@@ -238,11 +239,11 @@ impl<'s> Transaction<'s> {
 
     /// Fails inside a transaction block or a function. Called for statements that cannot run there (`VACUUM`, `CREATE
     /// DATABASE`).
-    pub fn check_outside(self, statement: &str) -> PgResult<()> {
+    pub fn check_outside_block(self, statement: &str) -> PgResult<()> {
         if self.state.call_depth.get() > 0 {
-            return Err(not_from_inside(statement));
+            return Err(not_top_level_error(statement));
         }
-        self.block.check_outside(statement)
+        self.block.check_outside_block(statement)
     }
 
     /// Returns the nesting level whose rollback would undo a SET made now: 0 outside a block, 1 inside one, and one
@@ -262,8 +263,8 @@ impl<'s> Transaction<'s> {
 
     /// Logs a notice or warning and sends it to the client, unless notices are suppressed.
     pub fn notice(self, report: PgError) {
-        match self.state.dropped_notice.get() {
-            Some(_) => self.state.dropped_notice.set(Some(true)),
+        match self.state.suppressed_notice.get() {
+            Some(_) => self.state.suppressed_notice.set(Some(true)),
             None => self.host.notice(report),
         }
     }
@@ -275,7 +276,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Sends the client a message with severity NOTICE.
-    pub fn note(self, code: redoubt_error::SqlState, message: String) {
+    pub fn send_notice(self, code: redoubt_error::SqlState, message: String) {
         self.notice(PgError::report(Severity::Notice, code, message));
     }
 
@@ -306,7 +307,7 @@ pub fn isolation_named(name: &str) -> Isolation {
 }
 
 /// Builds the error for a top-level-only statement that is run from a function or another statement.
-pub fn not_from_inside(statement: &str) -> PgError {
+pub fn not_top_level_error(statement: &str) -> PgError {
     let message = format!("{statement} cannot be executed from a function");
     PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
 }

@@ -3,18 +3,18 @@
 mod deferred;
 
 use crate::env::StatementEnv;
-use crate::plan_cache::Circumstances;
+use crate::plan_cache::PlanConditions;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, Place, RecordFields, VariableName, VariableNames, VirtualColumns,
-    analyze_expression, deparse_over_rows, visit,
+    AnalyzeContext, DeparseContext, Params, ParseExprKind, RecordFields, VariableName, VariableNames,
+    VirtualColumns, analyze_expression, deparse_with_row_params, visit,
 };
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator, RowPlaces};
+use redoubt_exec::{DeferredEvents, Relations, RowEvaluator, RowTids, TriggerFiring};
 use redoubt_functions::types::RECORD;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
 use redoubt_sql::tree as ast;
@@ -26,9 +26,9 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct TriggerState {
     /// The cache of compiled WHEN conditions, keyed by trigger and by the role that was authorized to evaluate them.
-    conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, Condition)>>,
+    conditions: RefCell<FxHashMap<(Oid, Oid), (PlanConditions, Condition)>>,
     /// The cached constraints and triggers of tables that have had deferred events.
-    rules: RefCell<Option<deferred::KnownRules>>,
+    rules: RefCell<Option<deferred::CachedTableRules>>,
     /// The nesting depth of running trigger functions.
     pub depth: Cell<i32>,
     /// The events that are deferred until the end of the transaction.
@@ -49,7 +49,7 @@ impl TriggerState {
 }
 
 /// The data that a trigger function receives when its trigger fires (PostgreSQL's `TriggerData`).
-pub struct Occasion<'a> {
+pub struct TriggerData<'a> {
     /// The scope for the call. It sees the current catalogs, but its snapshot and search path may be older.
     pub scope: &'a StatementScope<'a>,
     /// The trigger.
@@ -65,12 +65,12 @@ pub struct Occasion<'a> {
     /// The `NEW` row, or NULL.
     pub new: Datum,
     /// The physical locations of the `OLD` and `NEW` rows.
-    pub places: RowPlaces,
+    pub locations: RowTids,
     /// The transition tables that the trigger declares. Each has the type of an array of the table's rows.
-    pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+    pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
 
-impl Occasion<'_> {
+impl TriggerData<'_> {
     /// Returns the name of the table's schema (`TG_TABLE_SCHEMA`).
     ///
     /// # Errors
@@ -86,7 +86,7 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// Returns any error from the trigger function.
-    pub fn fire_trigger(self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
+    pub fn fire_trigger(self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
         self.fire_trigger_in(&StatementScope::current(self)?, fired)
     }
 
@@ -94,36 +94,36 @@ impl Transaction<'_> {
     pub(crate) fn fire_trigger_in(
         self,
         scope: &StatementScope<'_>,
-        fired: &Fired<'_>,
+        fired: &TriggerFiring<'_>,
     ) -> PgResult<Option<Vec<Datum>>> {
         let trigger = fired.trigger;
         let table = scope.relation(trigger.tgrelid)?;
-        let row = |values: Option<&[Datum]>| record(&table, values);
+        let row = |values: Option<&[Datum]>| row_datum(&table, values);
         let (old, new) = (row(fired.old), row(fired.new));
         let unchanged = || Some(fired.new.or(fired.old).unwrap_or_default().to_vec());
-        let mut tables = Vec::new();
-        if let Some(changed) = fired.changed {
+        let mut transition_tables = Vec::new();
+        if let Some(changed) = fired.transition_tables {
             for (name, rows) in [(&trigger.tgoldtable, &changed.old), (&trigger.tgnewtable, &changed.new)] {
                 let Some(name) = name else { continue };
                 let array = scope.catalog().array_type(table.class.reltype)?;
                 let type_oid = array.ok_or_else(|| PgError::internal("a table's rows have an array type"))?;
-                tables.push((
+                transition_tables.push((
                     name.clone(),
                     ColumnType { type_oid, typmod: -1, collation: 0 },
                     rows.to_datum(),
                 ));
             }
         }
-        let occasion = Occasion {
+        let occasion = TriggerData {
             scope,
             trigger,
             table: &table,
             event: fired.event,
             assigned: fired.assigned,
-            places: fired.places,
+            locations: fired.tids,
             old,
             new,
-            tables,
+            transition_tables,
         };
         let depth = self.state.triggers.depth.replace(self.state.triggers.depth.get() + 1);
         let result = self.host.call_trigger(&occasion);
@@ -141,24 +141,25 @@ impl Transaction<'_> {
     }
 
     /// Evaluates a trigger's WHEN condition.
-    pub(crate) fn trigger_condition(self, fired: &Fired<'_>) -> PgResult<bool> {
+    pub(crate) fn trigger_condition(self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
         let (scope, trigger) = (&StatementScope::current(self)?, fired.trigger);
         let table = &*scope.relation(trigger.tgrelid)?;
-        let (conditions, key) = (&self.state.triggers.conditions, (trigger.oid, self.facts.user_oid()));
+        let (conditions, key) =
+            (&self.state.triggers.conditions, (trigger.oid, self.session_info.user_oid()));
         let known = conditions.borrow_mut().remove(&key);
         let Condition { mut evaluator, reads_system_columns } =
-            match known.filter(|(made_under, _)| made_under.hold(scope)) {
+            match known.filter(|(made_under, _)| made_under.are_unchanged(scope)) {
                 Some((_, condition)) => condition,
                 None => self.compile_condition(scope, trigger, table)?,
             };
-        let mut rows = [fired.old, fired.new, None, None].map(|values| record(table, values));
+        let mut rows = [fired.old, fired.new, None, None].map(|values| row_datum(table, values));
         if reads_system_columns {
-            let system = system_rows(scope, table.oid, [&rows[0], &rows[1]], fired.places)?;
+            let system = system_rows(scope, table.oid, [&rows[0], &rows[1]], fired.tids)?;
             rows[2..].clone_from_slice(&system);
         }
         let computed = scope.with_executor(|context| evaluator.evaluate(context, &rows));
         let holds = matches!(evaluator.output(0), Datum::Bool(true));
-        if let Some(made_under) = Circumstances::now(scope) {
+        if let Some(made_under) = PlanConditions::current(scope) {
             conditions.borrow_mut().insert(key, (made_under, Condition { evaluator, reads_system_columns }));
         }
         computed.map(|()| holds)
@@ -191,8 +192,9 @@ fn expand_virtual_columns(
     timing: TriggerTiming,
 ) -> PgResult<()> {
     let columns = crate::stored_text::virtual_columns(scope, table)?;
-    let of_new =
-        crate::stored_text::with_analysis(scope, |context| VirtualColumns::of_new_row(table, context))?;
+    let of_new = crate::stored_text::with_analyze_context(scope, |context| {
+        VirtualColumns::load_for_new_row(table, context)
+    })?;
     visit::rewrite(condition, 0, &mut |node, _| {
         let (row, attno) = match &*node {
             Expr::FieldSelect { arg, field, .. } => (&**arg, *field),
@@ -207,7 +209,7 @@ fn expand_virtual_columns(
             1.. => Expr::FieldSelect { name: Default::default(), arg: Box::new(row.clone()), field, ty },
             _ => Expr::Const { value: Datum::Oid(table.oid), ty },
         };
-        if let Some(value) = columns.value(attno, node.ty(), &stored) {
+        if let Some(value) = columns.column_expr(attno, node.ty(), &stored) {
             *node = value;
         }
         false
@@ -216,7 +218,7 @@ fn expand_virtual_columns(
 }
 
 /// Converts a table's row to a record datum, or to NULL if there is no row.
-fn record(table: &Relation, values: Option<&[Datum]>) -> Datum {
+fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
     let Some(values) = values else { return Datum::Null };
     let (type_oid, desc) = (table.class.reltype, table.desc.clone());
     Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
@@ -240,7 +242,7 @@ pub fn system_rows(
     scope: &StatementScope<'_>,
     table: Oid,
     rows: [&Datum; 2],
-    places: RowPlaces,
+    places: RowTids,
 ) -> PgResult<Vec<Datum>> {
     let columns = redoubt_analyze::SYSTEM_COLUMNS.map(|(name, _, type_oid)| Attribute::new(name, type_oid));
     let desc = TupleDesc::new(columns.to_vec());
@@ -266,7 +268,7 @@ pub fn analyze_when(
 ) -> PgResult<Expr> {
     let name = |name: &&str| VariableName {
         name: (*name).into(),
-        fields: RecordFields::Row,
+        fields: RecordFields::TableRow,
         ..VariableName::default()
     };
     let system_rows = ROWS[2..].iter().map(|row| VariableName::system_columns_of(row));
@@ -276,7 +278,7 @@ pub fn analyze_when(
     };
     let params = Params::named(row_types(table), Arc::new(names));
     let context = AnalyzeContext { catalog: env.catalog, env, path, params };
-    analyze_expression(raw, Place::TriggerWhen, None, context)
+    analyze_expression(raw, ParseExprKind::TriggerWhen, None, context)
 }
 
 /// Reads a WHEN condition from its stored form.
@@ -285,12 +287,12 @@ pub fn read_condition(env: &StatementEnv<'_>, table: &Relation, text: &str) -> P
 }
 
 /// Deparses a WHEN condition, as `pg_get_triggerdef` shows it.
-pub fn shown_condition(
+pub fn deparse_condition(
     env: &StatementEnv<'_>,
     table: &Relation,
     text: &str,
     pretty: bool,
 ) -> PgResult<String> {
     let expr = read_condition(env, table, text)?;
-    deparse_over_rows(&expr, ROWS, DeparseContext { catalog: env.catalog, env, path: env.path, pretty })
+    deparse_with_row_params(&expr, ROWS, DeparseContext { catalog: env.catalog, env, path: env.path, pretty })
 }

@@ -12,7 +12,7 @@ pub(crate) const WORD_BACKENDS: usize = 64;
 
 /// The kind of resource that a bitmap tracks.
 #[derive(Clone, Copy)]
-pub(crate) enum Holding {
+pub(crate) enum HeldResource {
     Snapshots,
     FastPathLocks,
 }
@@ -23,7 +23,7 @@ pub(crate) struct ActiveWords([AtomicU64; 2]);
 
 impl ActiveWords {
     /// Returns the positions of the set bits.
-    pub(crate) fn places(&self, holding: Holding) -> impl Iterator<Item = usize> {
+    pub(crate) fn set_bits(&self, holding: HeldResource) -> impl Iterator<Item = usize> {
         let word = self.0[holding as usize].load(Ordering::SeqCst);
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
         rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)
@@ -45,7 +45,7 @@ impl ActiveBits {
     /// Sets the backend's bit. Either a concurrent scan sees the bit, or the caller's later reads see everything that
     /// the scanner read or wrote before its scan.
     #[inline]
-    pub(crate) fn set(&self, holding: Holding) {
+    pub(crate) fn set(&self, holding: HeldResource) {
         let word = &self.words.0[holding as usize];
         if word.load(Ordering::Relaxed) & self.mask == 0 {
             word.fetch_or(self.mask, Ordering::SeqCst);
@@ -53,7 +53,7 @@ impl ActiveBits {
         }
     }
 
-    pub(crate) fn clear(&self, holding: Holding) {
+    pub(crate) fn clear(&self, holding: HeldResource) {
         self.words.0[holding as usize].fetch_and(!self.mask, Ordering::SeqCst);
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     use redoubt_buffer::{BufferPool, MemVolume, Space};
 
     #[test]
-    fn scans_pass_over_idle_backends() {
+    fn scans_skip_idle_backends() {
         let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 1).expect("a volume");
         let txns = TxnManager::open(Arc::new(space)).expect("opened");
         let table = LockTag::Relation { database: 1, relation: 1 };
@@ -84,7 +84,7 @@ mod tests {
             assert_eq!(locked.expect("an answer"), LockOutcome::NotAvailable);
             writer.xid().and_then(|_| writer.commit()).expect("a commit");
             assert_eq!(txns.horizon().lsn(), before);
-            for (holding, expected) in [(Holding::Snapshots, 1), (Holding::FastPathLocks, 0)] {
+            for (holding, expected) in [(HeldResource::Snapshots, 1), (HeldResource::FastPathLocks, 0)] {
                 let mut visited = 0;
                 txns.inner.backends.for_each_active(holding, |_| visited += 1);
                 assert_eq!(visited, expected);

@@ -10,12 +10,12 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 
-use crate::active::{ActiveBits, ActiveWords, Holding, WORD_BACKENDS};
+use crate::active::{ActiveBits, ActiveWords, HeldResource, WORD_BACKENDS};
 use crate::combo::ComboCommands;
 use crate::commit_timestamps::CommitOrigin;
 use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
-use crate::journal::Effects;
+use crate::journal::CommitEffects;
 use crate::locks::{HeldLocks, LastWait, LockTag, WaitLog, WaitLogging};
 use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
@@ -50,12 +50,12 @@ pub struct Backend {
     pub(crate) active: ActiveBits,
     pub(crate) dependencies: Dependencies,
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
-    pub(crate) last_waited_in: AtomicU32,
+    pub(crate) last_waiting_local_xid: AtomicU32,
     pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
     /// See [`Backend::acknowledged_lsn`].
     acknowledged: AtomicU64,
     /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
-    permanent: AtomicU64,
+    permanent_change_lsn: AtomicU64,
     /// The local number of the current or last transaction, which is the second half of its virtual transaction ID.
     local_xid: AtomicU32,
     /// The ID of the current top-level transaction, or 0 if it has none.
@@ -69,10 +69,10 @@ pub struct Backend {
     pub(crate) wait: Mutex<LastWait>,
     pub(crate) row_locks: Mutex<OwnedTiles>,
     /// The effects that the next commit must report to read replicas.
-    pub(crate) effects: Mutex<Effects>,
+    pub(crate) effects: Mutex<CommitEffects>,
     /// See [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
-    pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
+    pub(crate) changes: Mutex<Option<crate::changes::PendingChanges>>,
     origin: Mutex<CommitOrigin>,
     pub(crate) wait_log: Mutex<WaitLogging>,
     /// The progress of the current long-running command.
@@ -88,10 +88,10 @@ impl Backend {
             snapshots: Mutex::default(),
             active: ActiveBits::default(),
             dependencies: Dependencies::default(),
-            last_waited_in: AtomicU32::new(0),
+            last_waiting_local_xid: AtomicU32::new(0),
             temporary_commits: Default::default(),
             acknowledged: AtomicU64::new(0),
-            permanent: AtomicU64::new(0),
+            permanent_change_lsn: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),
             top_xid: AtomicU64::new(0),
             combos: ComboCommands::default(),
@@ -161,58 +161,58 @@ impl Backend {
     }
 
     /// Returns the lock that the backend is waiting for, if any.
-    pub fn waits_for(&self) -> Option<LockTag> {
-        self.waiting_for().map(|(tag, _)| tag)
+    pub fn awaited_lock_tag(&self) -> Option<LockTag> {
+        self.awaited_lock().map(|(tag, _)| tag)
     }
 
     /// Whether one of the backend's recent transactions has waited for a lock.
     #[inline]
-    pub fn has_waited_lately(&self) -> bool {
-        let waited_in = self.last_waited_in.load(Ordering::Relaxed);
+    pub fn has_waited_recently(&self) -> bool {
+        let waited_in = self.last_waiting_local_xid.load(Ordering::Relaxed);
         waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < CONTENDED_TRANSACTIONS
     }
 
     /// Locks the backend's list of snapshots in order to add one, and marks the backend as holding snapshots.
     #[inline]
-    pub(crate) fn snapshots_to_extend(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
+    pub(crate) fn lock_snapshots_for_add(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
         let kept = self.snapshots.lock();
-        self.active.set(Holding::Snapshots);
+        self.active.set(HeldResource::Snapshots);
         kept
     }
 
     /// Returns the highest LSN passed to [`Backend::acknowledge`].
     #[inline]
-    pub fn acknowledged(&self) -> Lsn {
+    pub fn acknowledged_lsn(&self) -> Lsn {
         Lsn::new(self.acknowledged.load(Ordering::Relaxed))
     }
 
     /// Records that any further output promises the client that the log is durable up to `lsn`.
     #[inline]
     pub fn acknowledge(&self, lsn: Lsn) {
-        if lsn > self.acknowledged() {
+        if lsn > self.acknowledged_lsn() {
             self.acknowledged.fetch_max(lsn.get(), Ordering::Relaxed);
         }
     }
 
     /// Returns the LSN of the backend's last non-transactional change.
-    pub fn permanent(&self) -> Lsn {
-        Lsn::new(self.permanent.load(Ordering::Relaxed))
+    pub fn permanent_change_lsn(&self) -> Lsn {
+        Lsn::new(self.permanent_change_lsn.load(Ordering::Relaxed))
     }
 
     /// Records a non-transactional change at `lsn`, such as advancing a sequence. The end of the transaction is not
     /// reported to the client until the change is durable. While the transaction runs, a crash may still undo the
     /// change, as in PostgreSQL.
-    pub fn note_permanent(&self, lsn: Lsn) {
-        self.permanent.fetch_max(lsn.get(), Ordering::Relaxed);
+    pub fn record_permanent_change(&self, lsn: Lsn) {
+        self.permanent_change_lsn.fetch_max(lsn.get(), Ordering::Relaxed);
     }
 
     /// Returns the LSN up to which the log must be durable before the session migrates to another instance.
     ///
-    /// The pattern names every field, so that adding a field forces a decision; see `engine/session/src/moving.rs`.
-    pub fn position_for_move(&self) -> Lsn {
+    /// The pattern names every field, so that adding a field forces a decision; see `engine/session/src/session_move.rs`.
+    pub fn lsn_for_migration(&self) -> Lsn {
         let Self {
             acknowledged,
-            permanent,
+            permanent_change_lsn,
             // The session itself saves its process ID, its advisory locks and its settings.
             pid: _,
             held: _,
@@ -230,7 +230,7 @@ impl Backend {
             // These are local to this instance.
             id: _,
             local_xid: _,
-            last_waited_in: _,
+            last_waiting_local_xid: _,
             // These last only as long as a transaction.
             snapshots: _,
             active: _,
@@ -244,7 +244,7 @@ impl Backend {
             changes: _,
             progress: _,
         } = self;
-        Lsn::new(acknowledged.load(Ordering::Relaxed).max(permanent.load(Ordering::Relaxed)))
+        Lsn::new(acknowledged.load(Ordering::Relaxed).max(permanent_change_lsn.load(Ordering::Relaxed)))
     }
 
     /// Returns the local number of the current transaction. `pg_locks.virtualxid` is `id/local`.
@@ -329,8 +329,8 @@ impl Backends {
         let mut slots = self.slots.write();
         let old = slots[backend.id.0 as usize].take();
         assert!(old.is_some_and(|old| std::ptr::eq(&*old, backend)), "a connection ends once");
-        backend.active.clear(Holding::Snapshots);
-        backend.active.clear(Holding::FastPathLocks);
+        backend.active.clear(HeldResource::Snapshots);
+        backend.active.clear(HeldResource::FastPathLocks);
     }
 
     pub(crate) fn find(&self, id: BackendId) -> Option<Arc<Backend>> {
@@ -338,11 +338,11 @@ impl Backends {
     }
 
     /// Calls `visit` for every backend that holds this kind of resource, and possibly for others.
-    pub(crate) fn for_each_active(&self, holding: Holding, mut visit: impl FnMut(&Arc<Backend>)) {
+    pub(crate) fn for_each_active(&self, holding: HeldResource, mut visit: impl FnMut(&Arc<Backend>)) {
         fence(Ordering::SeqCst);
         let slots = self.slots.read();
         for (slots, words) in slots.chunks(WORD_BACKENDS).zip(self.active.read().iter()) {
-            words.places(holding).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
+            words.set_bits(holding).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
         }
     }
 

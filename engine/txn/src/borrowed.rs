@@ -12,17 +12,17 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId};
 use crate::manager::TxnManager;
-use crate::snapshot::{Shared, Snapshot};
+use crate::snapshot::{Snapshot, SnapshotData};
 use crate::xid::{CommandId, Xid};
 
 /// The backend ID for borrowed snapshots, which never owns a transaction.
-const NOBODY: BackendId = BackendId::new(u32::MAX - 2);
+const BORROWED_SNAPSHOT_BACKEND: BackendId = BackendId::new(u32::MAX - 2);
 
 impl TxnManager {
     /// Prevents borrowing snapshots below `lsn` from now on, because the pages may lack their row versions, or the
     /// transaction table may lack the LSNs of later commits.
-    pub fn refuse_borrowing_below(&self, lsn: Lsn) {
-        self.inner.borrowable_from.fetch_max(lsn.get(), Ordering::SeqCst);
+    pub fn set_min_borrowable_lsn(&self, lsn: Lsn) {
+        self.inner.min_borrowable_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
     }
 
     /// Returns a snapshot that sees the same commits as the one with this `lsn` and `xmin`. Data read through it is
@@ -36,11 +36,11 @@ impl TxnManager {
         }
         let (xmax, directory) = (self.next_xid(), self.inner.table.directory());
         if !directory.reaches_back_to(xmin) {
-            return Err(too_old());
+            return Err(snapshot_too_old_error());
         }
-        let backend = Arc::new(Backend::new(NOBODY, 0));
+        let backend = Arc::new(Backend::new(BORROWED_SNAPSHOT_BACKEND, 0));
         backend.snapshots.lock().push((lsn, xmin));
-        let shared = Shared {
+        let shared = SnapshotData {
             txns: self.inner.clone(),
             backend,
             lsn,
@@ -61,11 +61,11 @@ impl Snapshot {
     /// # Errors
     /// `72000` if it has not.
     pub fn check_borrowed(&self) -> PgResult<()> {
-        let from = self.shared.txns.borrowable_from.load(Ordering::SeqCst);
-        if self.lsn().get() < from { Err(too_old()) } else { Ok(()) }
+        let from = self.shared.txns.min_borrowable_lsn.load(Ordering::SeqCst);
+        if self.lsn().get() < from { Err(snapshot_too_old_error()) } else { Ok(()) }
     }
 }
 
-fn too_old() -> PgError {
+fn snapshot_too_old_error() -> PgError {
     PgError::new(code::SNAPSHOT_TOO_OLD, "the snapshot is too old for the reader")
 }

@@ -2,10 +2,10 @@
 //! (`docs/decisions/0032-the-change-log.md`). The contents of a change are defined by higher layers.
 
 mod origins;
-mod reading;
-mod register;
+mod reader;
 mod ring;
 mod slots;
+mod state_store;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use crate::commit_record::mark_time;
 use crate::manager::{TxnManager, now_us};
 use crate::transaction::Txn;
 use crate::xid::Xid;
-pub use reading::{ChangeReader, LogEnd, LoggedChange};
-use register::Register;
+pub use reader::{ChangeReader, LogEnd, LoggedChange};
 pub use ring::LoggedCommit;
 pub(crate) use ring::NewItem;
-use ring::{Place, Ring};
-pub use slots::{HeldSlot, SlotDefinition, SlotStatistics, SlotStatus};
+use ring::{ChangeLogPosition, Ring};
+pub use slots::{AcquiredSlot, SlotDefinition, SlotStatistics, SlotStatus};
+use state_store::ReplicationStateStore;
 
 /// A transaction's buffered changes are written to the log's pages once they reach this size.
 const BUFFER_BYTES: usize = 32 << 10;
@@ -37,7 +37,7 @@ const FRAME_BYTES: usize = 20;
 pub(crate) struct ChangeLog {
     space: Arc<Space>,
     /// Whether any slot exists. Each transaction checks this once, when it is assigned its ID.
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     limit_pages: AtomicU64,
     /// Held across a logged commit, so that the log is in commit LSN order.
     state: Mutex<State>,
@@ -47,20 +47,20 @@ pub(crate) struct ChangeLog {
 struct State {
     /// The pages of the log, created with the first slot.
     ring: Option<Ring>,
-    register: Register,
+    state_store: ReplicationStateStore,
     slots: BTreeMap<String, slots::Slot>,
-    origins: BTreeMap<u32, origins::Origin>,
+    origins: BTreeMap<u32, origins::OriginProgress>,
     /// The first page of each running transaction that has fragments in the ring.
-    open: BTreeMap<Xid, u64>,
+    running_first_pages: BTreeMap<Xid, u64>,
     last_commit: Lsn,
 }
 
 /// The logged changes of a running transaction. Stored as part of a prepared transaction's record.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Pending {
+pub(crate) struct PendingChanges {
     database: u32,
     first_page: Option<u64>,
-    last_piece: Option<Place>,
+    last_piece: Option<ChangeLogPosition>,
     /// The LSN of the last change.
     last_lsn: u64,
     /// The LSN of the last change that clients see as an event: a row change, a truncation or a message.
@@ -72,7 +72,7 @@ pub(crate) struct Pending {
 /// A position between two commits, and the first page on which later commits may have fragments.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Cursor {
-    place: Place,
+    place: ChangeLogPosition,
     first_page: u64,
 }
 
@@ -91,7 +91,7 @@ impl Txn {
     pub fn log_change(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
         let (log, top) = (&self.manager().inner.changes, self.top_xid().expect("it has changed something"));
         let mut pending = self.backend().changes.lock();
-        let pending = pending.get_or_insert_with(|| Pending { database, ..Pending::default() });
+        let pending = pending.get_or_insert_with(|| PendingChanges { database, ..PendingChanges::default() });
         let lsn = pending.push(by, redoubt_buffer::last_appended(), change)?;
         if pending.buffer.len() >= BUFFER_BYTES {
             log.spill(top, pending)?;
@@ -134,16 +134,17 @@ impl TxnManager {
         let log = &self.inner.changes;
         let _deferred = log.space.pool().defer_throttle()?;
         let mut state = log.state.lock();
-        log.make_room(&mut state)?;
-        state.ring().piece(None, &[]).append(&log.space)
+        log.ensure_free_space(&mut state)?;
+        state.ring().fragment_item(None, &[]).append(&log.space)
     }
 
     /// Logs a non-transactional change in a database that has or had a slot. Returns its end LSN.
     ///
     /// # Errors
     /// Same as [`Txn::log_change`].
-    pub fn log_change_at_once(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
-        let (log, mut pending) = (&self.inner.changes, Pending { database, ..Pending::default() });
+    pub fn log_non_transactional_change(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
+        let (log, mut pending) =
+            (&self.inner.changes, PendingChanges { database, ..PendingChanges::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
         log.space.pool().throttle()?;
         mark_time(&log.space)?;
@@ -156,7 +157,7 @@ impl TxnManager {
     }
 }
 
-impl Pending {
+impl PendingChanges {
     fn push(&mut self, by: Xid, lsn: Lsn, change: &[u8]) -> PgResult<Lsn> {
         let length = u32::try_from(change.len()).map_err(|_| {
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "row is too large for logical replication")
@@ -174,7 +175,7 @@ impl ChangeLog {
     pub(crate) fn new(space: Arc<Space>) -> Self {
         Self {
             space,
-            is_on: AtomicBool::new(false),
+            is_enabled: AtomicBool::new(false),
             limit_pages: AtomicU64::new(u64::MAX),
             state: Mutex::default(),
         }
@@ -184,27 +185,31 @@ impl ChangeLog {
     pub(crate) fn recover(&self) -> PgResult<()> {
         let mut state = self.state.lock();
         *state = State { ring: Ring::open(&self.space)?, ..State::default() };
-        for record in state.register.read(&self.space)? {
+        for record in state.state_store.read(&self.space)? {
             match record {
-                register::Record::Slot(slot) => drop(state.slots.insert(slot.definition.name.clone(), slot)),
-                register::Record::Origin(origin) => drop(state.origins.insert(origin.subscription, origin)),
+                state_store::Record::Slot(slot) => {
+                    drop(state.slots.insert(slot.definition.name.clone(), slot))
+                }
+                state_store::Record::Origin(origin) => {
+                    drop(state.origins.insert(origin.subscription, origin))
+                }
             }
         }
         if state.ring.is_none() && !state.slots.is_empty() {
-            return Err(ring::damaged());
+            return Err(ring::corrupt_log_error());
         }
-        self.is_on.store(!state.slots.is_empty(), Ordering::SeqCst);
+        self.is_enabled.store(!state.slots.is_empty(), Ordering::SeqCst);
         Ok(())
     }
 
     /// Decides whether a transaction logs its changes. Called when it is assigned its ID.
     pub(crate) fn begin(&self, backend: &Backend) {
-        backend.logs_changes.store(self.is_on.load(Ordering::SeqCst), Ordering::Relaxed);
+        backend.logs_changes.store(self.is_enabled.load(Ordering::SeqCst), Ordering::Relaxed);
     }
 
     /// Attaches a prepared transaction's changes to its backend.
-    pub(crate) fn adopt(&self, backend: &Backend, xid: Xid, pending: &Pending) {
-        self.state.lock().open.extend(pending.first_page.map(|page| (xid, page)));
+    pub(crate) fn adopt(&self, backend: &Backend, xid: Xid, pending: &PendingChanges) {
+        self.state.lock().running_first_pages.extend(pending.first_page.map(|page| (xid, page)));
         *backend.changes.lock() = Some(pending.clone());
         backend.logs_changes.store(true, Ordering::Relaxed);
     }
@@ -215,19 +220,19 @@ impl ChangeLog {
             return;
         }
         backend.logs_changes.store(false, Ordering::Relaxed);
-        if let (Some(Pending { first_page: Some(_), .. }), Some(top)) =
+        if let (Some(PendingChanges { first_page: Some(_), .. }), Some(top)) =
             (backend.changes.lock().take(), xids.first())
         {
-            self.state.lock().open.remove(top);
+            self.state.lock().running_first_pages.remove(top);
         }
     }
 
     /// Writes a transaction's buffered changes to the ring. Other transactions may commit between two fragments.
-    pub(crate) fn spill(&self, xid: Xid, pending: &mut Pending) -> PgResult<()> {
+    pub(crate) fn spill(&self, xid: Xid, pending: &mut PendingChanges) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
             result = self.space.pool().defer_throttle().and_then(|_deferred| {
-                self.write_piece(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
+                self.write_fragment(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
             });
         }
         pending.buffer.drain(..done);
@@ -235,18 +240,21 @@ impl ChangeLog {
         result
     }
 
-    fn write_piece(
+    fn write_fragment(
         &self,
         state: &mut State,
         xid: Xid,
-        pending: &mut Pending,
+        pending: &mut PendingChanges,
         from: usize,
     ) -> PgResult<usize> {
-        let bytes = self.make_room(state)?.min(pending.buffer.len() - from);
+        let bytes = self.ensure_free_space(state)?.min(pending.buffer.len() - from);
         let place = state.ring().end();
-        state.ring().piece(pending.last_piece, &pending.buffer[from..from + bytes]).append(&self.space)?;
+        state
+            .ring()
+            .fragment_item(pending.last_piece, &pending.buffer[from..from + bytes])
+            .append(&self.space)?;
         pending.last_piece = Some(place);
-        state.open.insert(xid, *pending.first_page.get_or_insert(place.page));
+        state.running_first_pages.insert(xid, *pending.first_page.get_or_insert(place.page));
         Ok(bytes)
     }
 
@@ -256,7 +264,7 @@ impl ChangeLog {
     pub(crate) fn commit(
         &self,
         xid: Xid,
-        pending: &mut Pending,
+        pending: &mut PendingChanges,
         time_us: i64,
         append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
     ) -> PgResult<Lsn> {
@@ -264,39 +272,42 @@ impl ChangeLog {
         let (mut state, mut done) = (self.state.lock(), 0);
         // An error here aborts the transaction. A prepared transaction, whose commit may be retried, has no buffered
         // changes.
-        while self.make_room(&mut state)? < pending.buffer.len() - done {
-            done += self.write_piece(&mut state, xid, pending, done)?;
+        while self.ensure_free_space(&mut state)? < pending.buffer.len() - done {
+            done += self.write_fragment(&mut state, xid, pending, done)?;
         }
-        let lsn = self.complete_to(&state).max(Lsn::new(pending.last_lsn)).next();
-        let first_page = state.end_without(xid).first_page;
+        let lsn = self.complete_up_to_lsn(&state).max(Lsn::new(pending.last_lsn)).next();
+        let first_page = state.end_cursor_excluding(xid).first_page;
         let commit = LoggedCommit { xid, lsn, time_us, database: pending.database, first_page };
         state.last_commit =
-            append(&state.ring().commit(pending.last_piece, &commit, &pending.buffer[done..]), &commit)?;
-        state.open.remove(&xid);
+            append(&state.ring().commit_item(pending.last_piece, &commit, &pending.buffer[done..]), &commit)?;
+        state.running_first_pages.remove(&xid);
         state.slots.values_mut().filter_map(|slot| slot.waker.take()).for_each(|wake| wake());
         Ok(state.last_commit)
     }
 
     /// Returns an LSN such that every commit that is not yet in the ring will have a higher one.
-    fn complete_to(&self, state: &State) -> Lsn {
+    fn complete_up_to_lsn(&self, state: &State) -> Lsn {
         state.last_commit.max(self.space.pool().vdl())
     }
 
     /// Starts a new page if the current one is full. Returns how many bytes of changes the next item can hold.
-    fn make_room(&self, state: &mut State) -> PgResult<usize> {
-        if state.ring().room_bytes() == 0 {
+    fn ensure_free_space(&self, state: &mut State) -> PgResult<usize> {
+        if state.ring().free_bytes() == 0 {
             let oldest = state.ring().oldest_page;
-            let mut needed =
-                state.slots.values().map(|slot| slot.cursor.first_page).chain(state.open.values().copied());
+            let mut needed = state
+                .slots
+                .values()
+                .map(|slot| slot.cursor.first_page)
+                .chain(state.running_first_pages.values().copied());
             let reuses = !needed.any(|page| page == oldest)
                 || state.ring().pages() >= self.limit_pages.load(Ordering::Relaxed);
             // These slots are invalidated regardless of the transaction's outcome.
             if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
                 mark_time(&self.space)?;
             }
-            state.ring.as_mut().expect("it has just been read").turn_page(&self.space, reuses)?;
+            state.ring.as_mut().expect("it has just been read").start_new_page(&self.space, reuses)?;
         }
-        Ok(state.ring().room_bytes())
+        Ok(state.ring().free_bytes())
     }
 }
 
@@ -306,9 +317,11 @@ impl State {
     }
 
     /// Returns a cursor at the end of the ring, treating `xid` as already committed.
-    fn end_without(&self, xid: Xid) -> Cursor {
-        let (place, others) =
-            (self.ring().end(), self.open.iter().filter(|(open, _)| **open != xid && open.is_valid()));
+    fn end_cursor_excluding(&self, xid: Xid) -> Cursor {
+        let (place, others) = (
+            self.ring().end(),
+            self.running_first_pages.iter().filter(|(open, _)| **open != xid && open.is_valid()),
+        );
         Cursor { place, first_page: others.fold(place.page, |first, (_, page)| first.min(*page)) }
     }
 }

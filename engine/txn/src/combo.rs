@@ -32,46 +32,46 @@ pub(crate) struct ComboCommands {
     /// An exclusive upper bound on the command IDs in all pairs, or zero if there are none. Most visibility checks need
     /// only this, and take no lock.
     bound: AtomicU64,
-    known: Mutex<Known>,
+    table: Mutex<ComboTable>,
 }
 
 #[derive(Default)]
-struct Known {
-    pairs: Vec<Pair>,
-    numbers: FxHashMap<Pair, u32>,
+struct ComboTable {
+    pairs: Vec<CommandPair>,
+    numbers: FxHashMap<CommandPair, u32>,
 }
 
 /// The `cmin` and `cmax` of a row version.
-type Pair = (CommandId, CommandId);
+type CommandPair = (CommandId, CommandId);
 
 impl ComboCommands {
     /// Returns the command that inserted a row version of the current transaction.
     #[inline]
-    pub(crate) fn made(&self, command: RowCommand) -> CommandId {
+    pub(crate) fn cmin(&self, command: RowCommand) -> CommandId {
         if command.is_combo { self.pair(command.number).0 } else { CommandId::new(command.number) }
     }
 
     /// Returns the command of the current transaction that deleted or updated a row version.
     #[inline]
-    pub(crate) fn ended(&self, command: RowCommand) -> CommandId {
+    pub(crate) fn cmax(&self, command: RowCommand) -> CommandId {
         if command.is_combo { self.pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
     /// Whether a version is known to have been both inserted and deleted before `command`, without looking up its pair.
     #[inline]
-    pub(crate) fn is_past(&self, carried: RowCommand, command: CommandId) -> bool {
+    pub(crate) fn is_entirely_before(&self, carried: RowCommand, command: CommandId) -> bool {
         carried.is_combo && self.bound.load(Ordering::Relaxed) <= command.get().into()
     }
 
     /// Looks up a pair. It is missing only if the transaction ended after its state was checked. A thread that is still
     /// reading for a cancelled statement can see that, but its result is discarded.
-    fn pair(&self, number: u32) -> Pair {
-        self.known.lock().pairs.get(number as usize).copied().unwrap_or((CommandId::MAX, CommandId::MAX))
+    fn pair(&self, number: u32) -> CommandPair {
+        self.table.lock().pairs.get(number as usize).copied().unwrap_or((CommandId::MAX, CommandId::MAX))
     }
 
     /// Returns the combo command ID for a version inserted by `made` and deleted or updated by `ended`.
     pub(crate) fn combine(&self, made: CommandId, ended: CommandId) -> RowCommand {
-        let mut known = self.known.lock();
+        let mut known = self.table.lock();
         let next = u32::try_from(known.pairs.len()).expect("memory ends before numbers do");
         let number = *known.numbers.entry((made, ended)).or_insert(next);
         if number == next {
@@ -84,7 +84,7 @@ impl ComboCommands {
     /// Discards all pairs at the end of the transaction.
     pub(crate) fn clear(&self) {
         if self.bound.load(Ordering::Relaxed) != 0 {
-            *self.known.lock() = Known::default();
+            *self.table.lock() = ComboTable::default();
             self.bound.store(0, Ordering::Relaxed);
         }
     }

@@ -22,17 +22,17 @@ const HEADER: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overfl
 
 /// The size of an entry: a time and an origin. An all-zero entry is empty.
 const ENTRY_BYTES: usize = 12;
-const PAGE_XIDS: u64 = 672;
+const XIDS_PER_PAGE: u64 = 672;
 /// The offset of the entries. A page starts with its first transaction ID, because pages are reused after trimming.
-const AT_ENTRIES: usize = 8;
-const SPECIAL_BYTES: usize = AT_ENTRIES + PAGE_XIDS as usize * ENTRY_BYTES;
+const ENTRIES_OFFSET: usize = 8;
+const SPECIAL_BYTES: usize = ENTRIES_OFFSET + XIDS_PER_PAGE as usize * ENTRY_BYTES;
 
 /// Offsets in the header, which holds the period's first transaction ID (0 while tracking is off), its first block, and
 /// the last commit.
-const AT_FIRST_BLOCK: usize = 8;
-const AT_LAST_XID: usize = 12;
-const AT_LAST_ENTRY: usize = 20;
-const HEADER_BYTES: usize = AT_LAST_ENTRY + ENTRY_BYTES;
+const FIRST_BLOCK_OFFSET: usize = 8;
+const LAST_XID_OFFSET: usize = 12;
+const LAST_ENTRY_OFFSET: usize = 20;
+const HEADER_BYTES: usize = LAST_ENTRY_OFFSET + ENTRY_BYTES;
 
 /// An upper bound on the encoded size of a patch, excluding its data.
 const PATCH_OVERHEAD_BYTES: usize = 8;
@@ -67,18 +67,18 @@ pub struct TrackedCommits {
 }
 
 /// The writer's state while tracking is on.
-pub(crate) struct Tracker {
+pub(crate) struct TimestampTracker {
     period: Period,
     header: PinnedPage,
     entries: Arc<Relation>,
     /// The number of most recent transaction IDs whose timestamps are retained.
-    kept_xids: u64,
-    extending: Mutex<()>,
+    retained_xids: u64,
+    extension_lock: Mutex<()>,
 }
 
 /// The timestamp data that a commit's mini-transaction must write.
 pub(crate) struct PendingTimestamp<'a> {
-    tracker: &'a Tracker,
+    tracker: &'a TimestampTracker,
     page: PinnedPage,
     /// The transaction, and those of its subtransactions that are on the same page.
     xids: &'a [Xid],
@@ -105,7 +105,7 @@ impl TxnManager {
         let space = &*self.inner.space;
         let stored = read_header(space)?.map(|(period, _)| period);
         let tracker = match kept_xids {
-            Some(kept_xids) => Some(Tracker::open(space, stored, self.next_xid(), kept_xids)?),
+            Some(kept_xids) => Some(TimestampTracker::open(space, stored, self.next_xid(), kept_xids)?),
             None => {
                 if stored.is_some() {
                     write_header(space, &space.pin(&*space.existing_relation(HEADER)?, 0)?, None)?;
@@ -137,7 +137,7 @@ impl TxnManager {
     pub fn commit_timestamp(&self, xid: Xid) -> PgResult<Option<CommitTimestamp>> {
         let space = &*self.inner.space;
         let Some((period, _)) = read_header(space)? else { return Ok(None) };
-        let (Some(block), Some(entries)) = (period.block_of(xid), space.relation(ENTRIES)?) else {
+        let (Some(block), Some(entries)) = (period.block_for_xid(xid), space.relation(ENTRIES)?) else {
             return Ok(None);
         };
         // The entries of subtransactions may be written before the commit, which a crash can then prevent.
@@ -150,15 +150,15 @@ impl TxnManager {
         {
             let pin = space.pin(&entries, block)?;
             let page = pin.read();
-            if period.is_block(&page, block) {
-                return Ok(CommitTimestamp::decode(&page.special()[period.offset_of(xid)..]));
+            if period.page_matches_block(&page, block) {
+                return Ok(CommitTimestamp::decode(&page.special()[period.entry_offset(xid)..]));
             }
         }
         // The page was trimmed concurrently. On a read replica, pages can be newer than the cached relation metadata.
         if space.pool().is_replaying() {
             space.reload(&entries)?;
         }
-        if block < entries.first_block() { Ok(None) } else { Err(damaged()) }
+        if block < entries.first_block() { Ok(None) } else { Err(corrupt_page_error()) }
     }
 
     /// Frees a batch of pages whose timestamps are no longer retained. Returns whether more remain to be freed.
@@ -171,20 +171,23 @@ impl TxnManager {
             return Ok(false);
         };
         // A running transaction still needs its page.
-        let first_kept = tracker.as_ref().map_or(BlockNo::MAX, |Tracker { period, kept_xids, .. }| {
-            let oldest = self.settled().min(Xid::new(self.next_xid().get().saturating_sub(*kept_xids)));
-            period.block_of(oldest).unwrap_or(period.first_block)
-        });
+        let first_kept =
+            tracker.as_ref().map_or(BlockNo::MAX, |TimestampTracker { period, retained_xids, .. }| {
+                let oldest = self
+                    .settled_watermark()
+                    .min(Xid::new(self.next_xid().get().saturating_sub(*retained_xids)));
+                period.block_for_xid(oldest).unwrap_or(period.first_block)
+            });
         let watermark = first_kept.min(entries.nblocks().saturating_sub(1));
         let end = watermark.min(entries.first_block().saturating_add(TRIM_BATCH));
-        space.cut_front(&entries, end)?;
+        space.truncate_front(&entries, end)?;
         Ok(end < watermark)
     }
 }
 
-impl Tracker {
+impl TimestampTracker {
     /// Continues the `stored` period, or starts a new one at `next_xid`.
-    fn open(space: &Space, stored: Option<Period>, next_xid: Xid, kept_xids: u64) -> PgResult<Self> {
+    fn open(space: &Space, stored: Option<Period>, next_xid: Xid, retained_xids: u64) -> PgResult<Self> {
         let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
         let (entries, header) = (open(ENTRIES)?, open(HEADER)?);
         let header = match header.nblocks() {
@@ -195,7 +198,7 @@ impl Tracker {
         if stored.is_none() {
             write_header(space, &header, Some(period))?;
         }
-        Ok(Self { period, header, entries, kept_xids, extending: Mutex::new(()) })
+        Ok(Self { period, header, entries, retained_xids, extension_lock: Mutex::new(()) })
     }
 
     /// Prepares the timestamps for a commit of `xids` (sorted, starting with the top-level transaction).
@@ -207,7 +210,7 @@ impl Tracker {
         xids: &'a [Xid],
         timestamp: CommitTimestamp,
     ) -> PgResult<Option<PendingTimestamp<'a>>> {
-        let mut groups = xids.chunk_by(|a, b| self.period.block_of(*a) == self.period.block_of(*b));
+        let mut groups = xids.chunk_by(|a, b| self.period.block_for_xid(*a) == self.period.block_for_xid(*b));
         let Some(first) = groups.next().filter(|first| first[0].get() >= self.period.first_xid) else {
             return Ok(None);
         };
@@ -222,9 +225,9 @@ impl Tracker {
 
     /// Pins the page for `xid`, creating it if necessary.
     fn pin(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
-        let block = self.period.block_of(xid).ok_or_else(damaged)?;
+        let block = self.period.block_for_xid(xid).ok_or_else(corrupt_page_error)?;
         if block >= self.entries.nblocks() {
-            let _turn = self.extending.lock();
+            let _turn = self.extension_lock.lock();
             while block >= self.entries.nblocks() {
                 let mut special = self.period.first_xid_on(self.entries.nblocks()).to_le_bytes().to_vec();
                 special.resize(SPECIAL_BYTES, 0);
@@ -232,15 +235,15 @@ impl Tracker {
             }
         }
         let pin = space.pin(&self.entries, block)?;
-        let is_sound = self.period.is_block(&pin.read(), block);
-        if is_sound { Ok(pin) } else { Err(damaged()) }
+        let is_sound = self.period.page_matches_block(&pin.read(), block);
+        if is_sound { Ok(pin) } else { Err(corrupt_page_error()) }
     }
 
     fn write_entries(&self, mtr: &mut Mtr<'_>, pin: &PinnedPage, xids: &[Xid], timestamp: CommitTimestamp) {
         let (page, entry) = (mtr.latch(pin), timestamp.encode());
         for run in xids.chunk_by(|a, b| a.get() + 1 == b.get()) {
             // A special area is shorter than a page; the cast is exact.
-            let (offset, bytes) = (self.period.offset_of(run[0]) as u16, entry.repeat(run.len()));
+            let (offset, bytes) = (self.period.entry_offset(run[0]) as u16, entry.repeat(run.len()));
             mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes: &bytes });
         }
     }
@@ -257,33 +260,33 @@ impl PendingTimestamp<'_> {
     /// Writes the timestamp in `mtr`. The header stays latched until the commit is appended, so it always names the
     /// last commit in the log.
     pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
-        let mut last = [0; HEADER_BYTES - AT_LAST_XID];
-        let (xid, entry) = last.split_at_mut(AT_LAST_ENTRY - AT_LAST_XID);
+        let mut last = [0; HEADER_BYTES - LAST_XID_OFFSET];
+        let (xid, entry) = last.split_at_mut(LAST_ENTRY_OFFSET - LAST_XID_OFFSET);
         xid.copy_from_slice(&self.xids[0].get().to_le_bytes());
         entry.copy_from_slice(&self.timestamp.encode());
         let (header, target) = (mtr.latch(&self.tracker.header), PatchTarget::Special);
-        mtr.change(header, &Op::PatchBytes { target, offset: AT_LAST_XID as u16, bytes: &last });
+        mtr.change(header, &Op::PatchBytes { target, offset: LAST_XID_OFFSET as u16, bytes: &last });
         self.tracker.write_entries(mtr, &self.page, self.xids, self.timestamp);
     }
 }
 
 impl Period {
     /// Returns the block that holds the entry for `xid`, or `None` if `xid` is outside the period.
-    fn block_of(self, xid: Xid) -> Option<BlockNo> {
-        let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / PAGE_XIDS).ok()?;
+    fn block_for_xid(self, xid: Xid) -> Option<BlockNo> {
+        let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / XIDS_PER_PAGE).ok()?;
         self.first_block.checked_add(pages)
     }
 
     /// Returns the offset in the special area of the entry for `xid`, which must be in the period.
-    fn offset_of(self, xid: Xid) -> usize {
-        AT_ENTRIES + ((xid.get() - self.first_xid) % PAGE_XIDS) as usize * ENTRY_BYTES
+    fn entry_offset(self, xid: Xid) -> usize {
+        ENTRIES_OFFSET + ((xid.get() - self.first_xid) % XIDS_PER_PAGE) as usize * ENTRY_BYTES
     }
 
     fn first_xid_on(self, block: BlockNo) -> u64 {
-        self.first_xid.saturating_add(u64::from(block.saturating_sub(self.first_block)) * PAGE_XIDS)
+        self.first_xid.saturating_add(u64::from(block.saturating_sub(self.first_block)) * XIDS_PER_PAGE)
     }
 
-    fn is_block(self, page: &Page, block: BlockNo) -> bool {
+    fn page_matches_block(self, page: &Page, block: BlockNo) -> bool {
         page.kind() == kinds::COMMIT_TIMESTAMPS
             && page.special().len() == SPECIAL_BYTES
             && u64_at(page.special(), 0) == self.first_xid_on(block)
@@ -321,11 +324,11 @@ fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     let page = pin.read();
     let special = page.special();
     if page.kind() != kinds::COMMIT_TIMESTAMP_HEADER || special.len() != HEADER_BYTES {
-        return Err(damaged());
+        return Err(corrupt_page_error());
     }
-    let period = Period { first_xid: u64_at(special, 0), first_block: u32_at(special, AT_FIRST_BLOCK) };
-    let last = CommitTimestamp::decode(&special[AT_LAST_ENTRY..])
-        .map(|timestamp| (Xid::new(u64_at(special, AT_LAST_XID)), timestamp));
+    let period = Period { first_xid: u64_at(special, 0), first_block: u32_at(special, FIRST_BLOCK_OFFSET) };
+    let last = CommitTimestamp::decode(&special[LAST_ENTRY_OFFSET..])
+        .map(|timestamp| (Xid::new(u64_at(special, LAST_XID_OFFSET)), timestamp));
     Ok((period.first_xid != 0).then_some((period, last)))
 }
 
@@ -333,8 +336,8 @@ fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
 fn write_header(space: &Space, header: &PinnedPage, period: Option<Period>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
     if let Some(Period { first_xid, first_block }) = period {
-        special[..AT_FIRST_BLOCK].copy_from_slice(&first_xid.to_le_bytes());
-        special[AT_FIRST_BLOCK..AT_LAST_XID].copy_from_slice(&first_block.to_le_bytes());
+        special[..FIRST_BLOCK_OFFSET].copy_from_slice(&first_xid.to_le_bytes());
+        special[FIRST_BLOCK_OFFSET..LAST_XID_OFFSET].copy_from_slice(&first_block.to_le_bytes());
     }
     let mut mtr = space.pool().begin_mtr(1, PATCH_OVERHEAD_BYTES + HEADER_BYTES)?;
     let page = mtr.latch(header);
@@ -347,6 +350,6 @@ fn max_patch_bytes(xids: &[Xid]) -> usize {
     xids.len() * (PATCH_OVERHEAD_BYTES + ENTRY_BYTES)
 }
 
-fn damaged() -> PgError {
-    PgError::damaged_data("a page of commit timestamps is damaged")
+fn corrupt_page_error() -> PgError {
+    PgError::data_corrupted("a page of commit timestamps is damaged")
 }

@@ -7,18 +7,18 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId};
 use crate::snapshot::Snapshot;
-use crate::temporary_commits::Positions;
+use crate::temporary_commits::CommitLsns;
 use crate::transaction::{Isolation, Txn};
 
 /// An exported snapshot.
-pub(crate) struct Exported {
+pub(crate) struct ExportedSnapshot {
     name: String,
-    pub(crate) by: BackendId,
+    pub(crate) exporter: BackendId,
     database: u32,
     pub(crate) snapshot: Snapshot,
     /// For each backend, its temporary-table commits above the snapshot that had been acknowledged at the time of the
     /// export. An importer sees its own.
-    temporary: HashMap<BackendId, Positions>,
+    temporary: HashMap<BackendId, CommitLsns>,
 }
 
 impl Txn {
@@ -45,7 +45,8 @@ impl Txn {
             .map(of_each)
             .filter(|(_, commits)| !commits.is_empty())
             .collect();
-        let exported = Exported { name: name.clone(), by: backend.id(), database, snapshot, temporary };
+        let exported =
+            ExportedSnapshot { name: name.clone(), exporter: backend.id(), database, snapshot, temporary };
         self.manager().inner.exported.write().push(exported);
         Ok(name)
     }
@@ -89,10 +90,10 @@ impl Txn {
                     "a non-read-only serializable transaction cannot import a snapshot from a read-only transaction",
                 );
             }
-            Some(_) if options.defers() => {
+            Some(_) if options.waits_for_safe_snapshot() => {
                 return refuse("a snapshot-importing transaction must not be READ ONLY DEFERRABLE");
             }
-            Some(source) => Some(self.join_beside(source, options)),
+            Some(source) => Some(self.join_with_snapshot_of(source, options)),
         };
         let temporary = found.temporary.get(&self.backend().id()).cloned().unwrap_or_default();
         self.adopt_snapshot(

@@ -35,17 +35,17 @@ pub enum Interrupt {
     /// The server is at its memory limit, and this statement uses the most.
     OutOfMemory = 1024,
     /// The memory that the session retains between statements kept growing while the server was over its memory limit.
-    KeepsTooMuchMemory = 2048,
+    SessionMemoryExceeded = 2048,
 }
 
 const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
 
 /// See [`Interrupts::global_raise_count`].
-static RAISED: AtomicU32 = AtomicU32::new(0);
+static RAISE_COUNT: AtomicU32 = AtomicU32::new(0);
 
 impl Interrupt {
     /// Whether an error is a statement cancellation. Code that catches all errors must propagate these.
-    pub fn has_canceled(error: &PgError) -> bool {
+    pub fn is_cancellation(error: &PgError) -> bool {
         error.code() == code::QUERY_CANCELED
             || error.code() == code::INSUFFICIENT_RESOURCES && error.message() == OUT_OF_THREADS
     }
@@ -68,7 +68,7 @@ impl Interrupts {
 
     fn set(&self, interrupt: Interrupt) {
         self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
-        RAISED.fetch_add(1, Ordering::Release);
+        RAISE_COUNT.fetch_add(1, Ordering::Release);
     }
 
     /// Raises an interrupt only if the connection is sleeping in [`Interrupts::wait`], and returns whether it was.
@@ -98,8 +98,8 @@ impl Interrupts {
     /// Returns a wrapping count of the interrupts raised in the whole process. While it is unchanged, no connection has
     /// a new interrupt. Reading it needs no pointer, so a loop can afford to do so for every row.
     #[inline]
-    pub fn raised_so_far() -> u32 {
-        RAISED.load(Ordering::Acquire)
+    pub fn global_raise_count() -> u32 {
+        RAISE_COUNT.load(Ordering::Acquire)
     }
 
     /// Whether the given interrupt is pending.
@@ -155,7 +155,7 @@ impl Interrupts {
         if is(Interrupt::IdleSessionTimeout) {
             return fatal(code::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout");
         }
-        if is(Interrupt::KeepsTooMuchMemory) {
+        if is(Interrupt::SessionMemoryExceeded) {
             let message = "terminating connection because it keeps too much memory between statements";
             return Err(PgError::report(Severity::Fatal, code::OUT_OF_MEMORY, message)
                 .hint("Close cursors and prepared statements, or raise \"redoubt.memory_limit\"."));
@@ -176,7 +176,7 @@ impl Interrupts {
         }
         if is(Interrupt::OutOfMemory) {
             self.clear(Interrupt::OutOfMemory);
-            return Err(memory::fail());
+            return Err(memory::fail_statement());
         }
         Ok(())
     }
@@ -216,12 +216,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_reported() {
+    fn each_interrupt_reports_its_error_code() {
         for (interrupt, code, again) in [
             (Interrupt::Cancel, "57014", false),
             (Interrupt::StatementTimeout, "57014", false),
             (Interrupt::OutOfMemory, "53200", false),
-            (Interrupt::KeepsTooMuchMemory, "53200", true),
+            (Interrupt::SessionMemoryExceeded, "53200", true),
             (Interrupt::Terminate, "57P01", true),
             (Interrupt::IdleInTransactionTimeout, "25P03", true),
             (Interrupt::IdleSessionTimeout, "57P05", true),

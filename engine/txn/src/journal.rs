@@ -15,7 +15,7 @@ use crate::xid::Xid;
 
 /// The effects of a commit on the sessions of read replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Effects {
+pub struct CommitEffects {
     /// The objects that the transaction had locked in ACCESS EXCLUSIVE mode.
     pub locks: Vec<LockTag>,
     /// Whether the transaction changed a system catalog.
@@ -24,7 +24,7 @@ pub struct Effects {
 
 /// The outcomes of the transactions that ended between two LSNs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outcomes {
+pub struct TxnOutcomes {
     /// The committed transactions, with their commit LSNs.
     pub commits: Vec<(Xid, u64)>,
     /// Every other transaction with a lower ID has aborted, or committed earlier.
@@ -34,7 +34,7 @@ pub struct Outcomes {
     /// The time of the last of the commits, in microseconds since 2000-01-01.
     pub commit_time_us: Option<i64>,
     /// The combined effects of all the commits.
-    pub effects: Effects,
+    pub effects: CommitEffects,
 }
 
 /// A commit that has not been sent to the read replicas yet.
@@ -42,45 +42,45 @@ pub(crate) struct Commit {
     pub(crate) lsn: Lsn,
     pub(crate) time_us: i64,
     pub(crate) xids: Vec<Xid>,
-    pub(crate) effects: Effects,
+    pub(crate) effects: CommitEffects,
 }
 
 /// The writer's state for its read replicas. It exists only if replicas are possible.
-pub(crate) struct Journal {
+pub(crate) struct ReplicaJournal {
     /// The unsent commits, in log order, since they are added during the log append.
     pub(crate) commits: Mutex<VecDeque<Commit>>,
     /// The LSN and `xmin` of the oldest snapshot on any read replica.
-    pub(crate) held: Mutex<(Lsn, Xid)>,
+    pub(crate) replica_horizon: Mutex<(Lsn, Xid)>,
 }
 
 impl TxnManager {
     /// Starts recording commits for read replicas. No row version is removed until [`TxnManager::set_replica_horizon`]
     /// allows it.
     pub fn begin_journal(&self) {
-        let held = Mutex::new((Lsn::ZERO, Xid::INVALID));
-        self.inner.journal.get_or_init(|| Journal { commits: Mutex::default(), held });
+        let replica_horizon = Mutex::new((Lsn::ZERO, Xid::INVALID));
+        self.inner.journal.get_or_init(|| ReplicaJournal { commits: Mutex::default(), replica_horizon });
     }
 
-    fn journal(&self) -> &Journal {
+    fn journal(&self) -> &ReplicaJournal {
         self.inner.journal.get().expect("the journal was begun")
     }
 
     /// Records that no read replica has or will have a snapshot older than `lsn` and `xmin`.
-    pub fn hold_for_readers(&self, lsn: Lsn, xmin: Xid) {
-        *self.journal().held.lock() = (lsn, xmin);
+    pub fn set_replica_horizon(&self, lsn: Lsn, xmin: Xid) {
+        *self.journal().replica_horizon.lock() = (lsn, xmin);
     }
 
     /// Advances and returns the settled watermark. Every transaction with a lower ID has aborted, or committed at or
     /// below any VDL that is read afterwards.
-    pub fn settled(&self) -> Xid {
-        self.inner.settle_all();
-        Xid::new(self.inner.settled.load(Ordering::Acquire))
+    pub fn settled_watermark(&self) -> Xid {
+        self.inner.advance_watermark_fully();
+        Xid::new(self.inner.settled_watermark.load(Ordering::Acquire))
     }
 
     /// Removes and returns the unsent commits up to `vdl`, which must have been read after `settled`.
-    pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> Outcomes {
+    pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let mut outcomes =
-            Outcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..Outcomes::default() };
+            TxnOutcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..TxnOutcomes::default() };
         let mut commits = self.journal().commits.lock();
         while let Some(commit) = commits.pop_front_if(|commit| commit.lsn <= vdl) {
             outcomes.commits.extend(commit.xids.iter().map(|xid| (*xid, commit.lsn.get())));
@@ -93,13 +93,13 @@ impl TxnManager {
 
     /// Returns the outcomes for a read replica that starts at `vdl`. It cannot read them from the status pages, which
     /// will be ahead of its snapshots.
-    pub fn outcomes_at(&self, settled: Xid, vdl: Lsn) -> Outcomes {
+    pub fn outcomes_at(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let (settled, next_xid) = (settled.get(), self.next_xid().get());
         let directory = self.inner.table.directory();
         let commits = (settled..next_xid).map(Xid::new).filter_map(|xid| match directory.state(xid) {
             Some(XidState::Committed(lsn)) if lsn <= vdl => Some((xid, lsn.get())),
             _ => None,
         });
-        Outcomes { commits: commits.collect(), settled, next_xid, ..Outcomes::default() }
+        TxnOutcomes { commits: commits.collect(), settled, next_xid, ..TxnOutcomes::default() }
     }
 }

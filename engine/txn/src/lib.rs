@@ -31,7 +31,6 @@ mod commit_record;
 mod commit_timestamps;
 mod dependencies;
 mod exported;
-mod gate;
 mod interrupts;
 mod journal;
 mod locks;
@@ -43,6 +42,7 @@ mod rowlocks;
 mod serializable;
 mod snapshot;
 mod speculation;
+mod standby_gate;
 mod status;
 mod table;
 mod temporary_commits;
@@ -51,15 +51,16 @@ mod xid;
 
 pub use backend::{Backend, BackendId};
 pub use changes::{
-    ChangeReader, HeldSlot, LogEnd, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus,
+    AcquiredSlot, ChangeReader, LogEnd, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics,
+    SlotStatus,
 };
 pub use combo::RowCommand;
 pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_coarsely};
 pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
 pub use interrupts::{Interrupt, Interrupts};
-pub use journal::{Effects, Outcomes};
+pub use journal::{CommitEffects, TxnOutcomes};
 pub use locks::{
-    LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, LongWait, RowAction, RowWait,
+    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongWait, RowAction, RowWait,
     TupleLock, WaitLog,
 };
 pub use manager::TxnManager;
@@ -67,10 +68,11 @@ pub use prepared::{PreparedInfo, RowVersion};
 pub use replay::ReplayLocks;
 pub use rowlocks::{RowKey, RowLockMode, RowLocks};
 pub use serializable::{
-    Extent, KeyTest, Keys, PredicateLock, Promotion, Read, SerialOptions, SerialReader, TableId, Write,
+    IndexKeySet, KeyTest, LockPromotionLimits, PredicateLock, PredicateLockExtent, ReadTarget,
+    SerializableOptions, SerializableReader, TableId, WriteTarget,
 };
-pub use snapshot::{Horizon, Snapshot, Stamps, View, ViewCache};
-pub use speculation::Speculation;
+pub use snapshot::{Horizon, MvccHeader, Snapshot, VisibilityCache, XidVisibility};
+pub use speculation::SpeculativeInsertion;
 pub use status::StatusMissing;
 pub use table::XidState;
 pub use transaction::{Isolation, SubId, Txn};

@@ -78,12 +78,12 @@ impl LockMode {
     /// Whether a request for this mode must wait for another backend that holds `other` (PostgreSQL's documentation,
     /// "Conflicting Lock Modes").
     pub const fn conflicts_with(self, other: Self) -> bool {
-        self.conflicts().has(other)
+        self.conflicts().contains(other)
     }
 
-    const fn conflicts(self) -> Modes {
+    const fn conflicts(self) -> LockModeSet {
         // Bit n represents mode n. Each line is a row of the table in the documentation.
-        Modes(match self {
+        LockModeSet(match self {
             Self::AccessShare => 0b1_0000_0000,
             Self::RowShare => 0b1_1000_0000,
             Self::RowExclusive => 0b1_1110_0000,
@@ -108,16 +108,16 @@ impl LockMode {
 
 /// A set of lock modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Modes(u16);
+struct LockModeSet(u16);
 
-impl Modes {
+impl LockModeSet {
     const WEAK: Self = Self(0b1110);
 
-    const fn of(mode: LockMode) -> Self {
+    const fn single(mode: LockMode) -> Self {
         Self(1 << mode as u8)
     }
 
-    const fn has(self, mode: LockMode) -> bool {
+    const fn contains(self, mode: LockMode) -> bool {
         self.0 & 1 << mode as u8 != 0
     }
 
@@ -125,11 +125,11 @@ impl Modes {
         self.0 == 0
     }
 
-    const fn and(self, other: Self) -> Self {
+    const fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    const fn or(self, other: Self) -> Self {
+    const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
@@ -138,7 +138,7 @@ impl Modes {
     }
 
     fn iter(self) -> impl Iterator<Item = LockMode> {
-        LockMode::ALL.into_iter().filter(move |&mode| self.has(mode))
+        LockMode::ALL.into_iter().filter(move |&mode| self.contains(mode))
     }
 }
 
@@ -265,7 +265,7 @@ pub enum LockOutcome {
 
 /// How long a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LockLife {
+pub enum LockScope {
     /// Until the subtransaction at this depth (1 for the top-level transaction) ends. If it commits, the lock passes to
     /// its parent.
     Transaction {

@@ -5,37 +5,38 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use redoubt_buffer::{Ceiling, Fate, Lsn, Space};
+use redoubt_buffer::{Lsn, ReservedLimit, Space, TransactionOutcome};
 use redoubt_error::{PgError, PgResult, code};
 
-use crate::active::Holding;
+use crate::active::HeldResource;
 use crate::backend::{Backend, BackendId, Backends};
 use crate::changes::{ChangeLog, NewItem};
-use crate::commit_timestamps::Tracker;
-use crate::exported::Exported;
-use crate::gate::Gate;
-use crate::journal::{Commit, Journal};
+use crate::commit_timestamps::TimestampTracker;
+use crate::exported::ExportedSnapshot;
+use crate::journal::{Commit, ReplicaJournal};
 use crate::locks::LockManager;
 use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
-use crate::serializable::{Graph, Serial};
-use crate::snapshot::{Horizon, Shared, Snapshot};
+use crate::serializable::{ConflictGraph, SerializableTxn};
+use crate::snapshot::{Horizon, Snapshot, SnapshotData};
+use crate::standby_gate::SnapshotGate;
 use crate::status::{CommitExtras, StatusLog, StatusMissing};
 use crate::table::{CHUNK_XIDS, CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
 /// The number of transaction IDs that one log record reserves. Up to this many are skipped after a crash.
-const CEILING_STEP: u64 = 8192;
+const XID_RESERVATION_STEP: u64 = 8192;
 /// The number of transaction IDs that are made assignable at once. They share a status page and a chunk of the
 /// transaction table.
 const ASSIGNABLE_STEP: u64 = 256;
 const _: () = assert!(
-    crate::status::PAGE_XIDS.is_multiple_of(ASSIGNABLE_STEP) && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
+    crate::status::XIDS_PER_PAGE.is_multiple_of(ASSIGNABLE_STEP)
+        && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
 );
 /// The maximum number of IDs by which one snapshot advances the settled watermark, so that no single snapshot does all
 /// the work.
-const SETTLE_STEPS: usize = 1024;
+const MAX_WATERMARK_STEPS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
 
@@ -62,29 +63,29 @@ pub(crate) struct Inner {
     pub(crate) space: Arc<Space>,
     pub(crate) status: StatusLog,
     pub(crate) table: CommitTable,
-    pub(crate) gate: Gate,
+    pub(crate) gate: SnapshotGate,
     pub(crate) backends: Arc<Backends>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
-    pub(crate) conflicts: Mutex<Graph>,
+    pub(crate) conflicts: Mutex<ConflictGraph>,
     pub(crate) prepared: PreparedTransactions,
-    pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
+    pub(crate) exported: parking_lot::RwLock<Vec<ExportedSnapshot>>,
     /// IDs below this are durably reserved, and have a status page and an entry in the transaction table.
-    assignable: AtomicU64,
+    assignable_limit: AtomicU64,
     /// Held while `assignable_limit` is raised.
-    extending: Mutex<()>,
+    extension_lock: Mutex<()>,
     pub(crate) changes: ChangeLog,
     pub(crate) next_xid: AtomicU64,
     /// The settled watermark: all transactions with lower IDs have aborted or committed durably.
-    pub(crate) settled: AtomicU64,
-    settling: Mutex<()>,
+    pub(crate) settled_watermark: AtomicU64,
+    watermark_lock: Mutex<()>,
     /// The LSN of the last commit that changed the catalogs.
     last_catalog_commit: AtomicU64,
-    pub(crate) journal: OnceLock<Journal>,
+    pub(crate) journal: OnceLock<ReplicaJournal>,
     /// Set by [`TxnManager::track_commit_timestamps`].
-    pub(crate) timestamps: OnceLock<Option<Tracker>>,
+    pub(crate) timestamps: OnceLock<Option<TimestampTracker>>,
     /// See [`TxnManager::set_min_borrowable_lsn`].
-    pub(crate) borrowable_from: AtomicU64,
+    pub(crate) min_borrowable_lsn: AtomicU64,
 }
 
 impl TxnManager {
@@ -110,29 +111,29 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn open_at(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
         let status = StatusLog::open(&space)?;
-        let next = Xid::new(space.ceiling(Ceiling::Xid)).min(settled);
+        let next = Xid::new(space.reserved_limit(ReservedLimit::Xid)).min(settled);
         let backends = Arc::<Backends>::default();
         let inner = Inner {
             changes: ChangeLog::new(space.clone()),
             space,
             status,
             table: CommitTable::new(next),
-            gate: Gate::default(),
+            gate: SnapshotGate::default(),
             locks: LockManager::new(backends.clone()),
             backends,
             row_locks: RowLocks::default(),
             conflicts: Mutex::default(),
             prepared: PreparedTransactions::default(),
             exported: parking_lot::RwLock::default(),
-            assignable: AtomicU64::new(0),
-            extending: Mutex::new(()),
+            assignable_limit: AtomicU64::new(0),
+            extension_lock: Mutex::new(()),
             next_xid: AtomicU64::new(next.get()),
-            settled: AtomicU64::new(next.get()),
-            settling: Mutex::new(()),
+            settled_watermark: AtomicU64::new(next.get()),
+            watermark_lock: Mutex::new(()),
             last_catalog_commit: AtomicU64::new(0),
             journal: OnceLock::new(),
             timestamps: OnceLock::new(),
-            borrowable_from: AtomicU64::new(0),
+            min_borrowable_lsn: AtomicU64::new(0),
         };
         Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
     }
@@ -203,7 +204,7 @@ impl TxnManager {
     /// # Errors
     /// Fails if this instance is fenced.
     pub fn take_snapshot(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
-        self.inner.space.pool().wait_durable(backend.dependency())?;
+        self.inner.space.pool().wait_durable(backend.dependency_lsn())?;
         Ok(self.snapshot_now(backend, command))
     }
 
@@ -214,14 +215,14 @@ impl TxnManager {
         backend: &Arc<Backend>,
         command: CommandId,
     ) -> PgResult<Snapshot> {
-        let dependency = backend.dependency();
+        let dependency = backend.dependency_lsn();
         // A commit can be encountered while it is still recording its subtransactions in the table.
-        if backend.observed() > self.last_commit() {
+        if backend.observed_lsn() > self.last_commit() {
             return self.take_snapshot(backend, command);
         }
         // Catalogs are read through shared caches, which would not record the commits that they reveal.
         let catalogs = self.last_catalog_commit();
-        self.inner.space.pool().wait_durable(backend.barrier().max(catalogs.min(dependency)))?;
+        self.inner.space.pool().wait_durable(backend.snapshot_barrier_lsn().max(catalogs.min(dependency)))?;
         Ok(self.snapshot_including(backend, command, dependency))
     }
 
@@ -239,10 +240,10 @@ impl TxnManager {
         let shared = {
             // Register under the same lock that a horizon computation takes. The horizon then either includes this
             // snapshot, or was computed from values that are not above ours.
-            let mut kept = inner.gate.pass(backend);
+            let mut kept = inner.gate.wait_for_admission(backend);
             // The order matters. A transaction that was settled before VDL was read has committed at or below it, and
             // one that had no ID when VDL was read commits above it.
-            let xmin = Xid::new(inner.settled.load(Ordering::Acquire));
+            let xmin = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
             let durable = inner.space.pool().vdl();
             // Commits enter the table in the order of the log, so all up to `commit` are there.
             let lsn = durable.max(commit);
@@ -250,10 +251,10 @@ impl TxnManager {
             let directory = inner.table.directory();
             kept.push((lsn, xmin));
             let (txns, temporary) = (inner.clone(), backend.temporary_commits.above(durable));
-            Shared { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory, temporary }
+            SnapshotData { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory, temporary }
         };
         if shared.xmin < shared.xmax {
-            inner.settle(shared.durable, shared.xmax);
+            inner.try_advance_watermark(shared.durable, shared.xmax);
         }
         Snapshot::new(shared, command)
     }
@@ -262,29 +263,31 @@ impl TxnManager {
     /// later horizon may allow removing more.
     pub fn horizon(&self) -> Horizon {
         let inner = &self.inner;
-        let settled = Xid::new(inner.settled.load(Ordering::Acquire));
-        let (of_readers, xmin) =
-            inner.journal.get().map_or((Lsn::MAX, settled), |journal| *journal.held.lock());
-        let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(of_readers), xmin.min(settled));
+        let settled_watermark = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
+        let (replica_lsn, xmin) = inner
+            .journal
+            .get()
+            .map_or((Lsn::MAX, settled_watermark), |journal| *journal.replica_horizon.lock());
+        let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(replica_lsn), xmin.min(settled_watermark));
         let directory = inner.table.directory();
         // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
         // was already scanned.
         let _exported = inner.exported.read();
-        inner.backends.for_each_active(Holding::Snapshots, |backend| {
+        inner.backends.for_each_active(HeldResource::Snapshots, |backend| {
             let kept = backend.snapshots.lock();
             if kept.is_empty() {
-                backend.active.clear(Holding::Snapshots);
+                backend.active.clear(HeldResource::Snapshots);
             }
             for &(kept_lsn, kept_xmin) in kept.iter() {
                 lsn = lsn.min(kept_lsn);
                 xmin = xmin.min(kept_xmin);
             }
         });
-        Horizon { txns: inner.clone(), lsn, xmin, settled, of_readers, directory }
+        Horizon { txns: inner.clone(), lsn, xmin, settled_watermark, replica_lsn, directory }
     }
 
     /// Like [`TxnManager::horizon`], for a session's temporary tables, which no other session's snapshot reads.
-    pub fn private_horizon(&self, backend: &Backend) -> Horizon {
+    pub fn temporary_table_horizon(&self, backend: &Backend) -> Horizon {
         let common = self.horizon();
         let durable = self.inner.space.pool().vdl();
         let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
@@ -338,7 +341,7 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_relations(&self) -> PgResult<usize> {
-        self.inner.space.sweep(&mut self.fates())
+        self.inner.space.sweep(&mut self.outcome_resolver())
     }
 
     /// Like [`TxnManager::sweep_relations`], but only for the oldest transactions; see [`Space::sweep_oldest`].
@@ -346,24 +349,24 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_oldest_relations(&self) -> PgResult<usize> {
-        self.inner.space.sweep_oldest(&mut self.fates())
+        self.inner.space.sweep_oldest(&mut self.outcome_resolver())
     }
 
-    fn fates(&self) -> impl FnMut(u64) -> PgResult<Fate> {
+    fn outcome_resolver(&self) -> impl FnMut(u64) -> PgResult<TransactionOutcome> {
         let horizon = self.horizon();
         move |xid| {
             let xid = Xid::new(xid);
             Ok(match self.state_blocking(xid)? {
-                XidState::Running(_) => Fate::Unsettled,
-                XidState::Aborted => Fate::Aborted,
+                XidState::Running(_) => TransactionOutcome::Unsettled,
+                XidState::Aborted => TransactionOutcome::Aborted,
                 XidState::Committed(_) => {
                     let settled = loop {
-                        match horizon.all_see(xid) {
+                        match horizon.is_visible_to_all(xid) {
                             Ok(settled) => break settled,
                             Err(missing) => self.load_status(missing)?,
                         }
                     };
-                    if settled { Fate::Settled } else { Fate::Unsettled }
+                    if settled { TransactionOutcome::Settled } else { TransactionOutcome::Unsettled }
                 }
             })
         }
@@ -384,25 +387,25 @@ impl TxnManager {
             && lsn > vdl
             && !backend.temporary_commits.above(vdl).contains(lsn)
         {
-            backend.meet(lsn);
+            backend.depend_on_row_commit(lsn);
         }
     }
 }
 
 impl Inner {
     /// Assigns the next transaction ID to a transaction or subtransaction of `backend`.
-    pub(crate) fn assign(&self, backend: BackendId) -> PgResult<Xid> {
+    pub(crate) fn assign_xid(&self, backend: BackendId) -> PgResult<Xid> {
         if self.space.pool().is_replaying() {
             let message = "cannot assign TransactionIds during recovery";
             return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
         }
         loop {
             let next = self.next_xid.load(Ordering::Acquire);
-            if next >= self.assignable.load(Ordering::Acquire) {
+            if next >= self.assignable_limit.load(Ordering::Acquire) {
                 self.extend_assignable()?;
                 continue;
             }
-            let is_ours = self.table.claim(Xid::new(next), backend);
+            let is_ours = self.table.try_assign(Xid::new(next), backend);
             // A snapshot that sees the ID as assigned also finds its state in the table. Threads that lose the race do
             // not wait for the winner.
             self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
@@ -414,17 +417,19 @@ impl Inner {
 
     #[cold]
     fn extend_assignable(&self) -> PgResult<()> {
-        let _turn = self.extending.lock();
+        let _turn = self.extension_lock.lock();
         let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
-        if xid.get() >= self.space.ceiling(Ceiling::Xid) {
-            self.space.raise_ceiling(Ceiling::Xid, xid.get() + CEILING_STEP)?;
+        if xid.get() >= self.space.reserved_limit(ReservedLimit::Xid) {
+            self.space.raise_reserved_limit(ReservedLimit::Xid, xid.get() + XID_RESERVATION_STEP)?;
         }
         self.status.ensure_page(&self.space, xid)?;
-        let settled = Xid::new(self.settled.load(Ordering::Acquire));
-        let for_readers = self.journal.get().map_or(settled, |journal| journal.held.lock().1);
-        self.table.make_room(xid, settled.min(for_readers));
-        let end = (xid.get() + 1).next_multiple_of(ASSIGNABLE_STEP).min(self.space.ceiling(Ceiling::Xid));
-        self.assignable.store(end, Ordering::Release);
+        let settled = Xid::new(self.settled_watermark.load(Ordering::Acquire));
+        let for_readers = self.journal.get().map_or(settled, |journal| journal.replica_horizon.lock().1);
+        self.table.ensure_chunk_for(xid, settled.min(for_readers));
+        let end = (xid.get() + 1)
+            .next_multiple_of(ASSIGNABLE_STEP)
+            .min(self.space.reserved_limit(ReservedLimit::Xid));
+        self.assignable_limit.store(end, Ordering::Release);
         Ok(())
     }
 
@@ -443,7 +448,7 @@ impl Inner {
         };
         let mut effects = std::mem::take(&mut *backend.effects.lock());
         if journal.is_some() {
-            effects.locks.extend(backend.held.lock().exclusive());
+            effects.locks.extend(backend.held.lock().access_exclusive_tags());
         }
         let append = |logged: Option<&NewItem<'_>>| {
             let extras = CommitExtras {
@@ -469,12 +474,12 @@ impl Inner {
             }
             _ => append(None)?,
         };
-        self.locks.note_commit(lsn);
+        self.locks.record_commit(lsn);
         Ok(lsn)
     }
 
     #[inline]
-    pub(crate) fn timestamp_tracker(&self) -> Option<&Tracker> {
+    pub(crate) fn timestamp_tracker(&self) -> Option<&TimestampTracker> {
         self.timestamps.get()?.as_ref()
     }
 
@@ -483,7 +488,7 @@ impl Inner {
         &self,
         backend: &Arc<Backend>,
         xids: &[Xid],
-        serial: Option<Arc<Serial>>,
+        serial: Option<Arc<SerializableTxn>>,
         commit: Option<Lsn>,
     ) {
         if commit.is_none() {
@@ -502,29 +507,29 @@ impl Inner {
         self.changes.end(backend, xids);
         self.row_locks.release_from(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
-        self.locks.transactions_ended(xids);
-        self.locks.virtual_transaction_ended(backend);
+        self.locks.wake_transaction_waiters(xids);
+        self.locks.wake_virtual_transaction_waiters(backend);
     }
 
     /// Advances the settled watermark past transactions that have aborted or committed at or below `vdl`, unless
     /// another thread is doing so.
-    fn settle(&self, vdl: Lsn, next: Xid) {
-        if let Some(_turn) = self.settling.try_lock() {
-            self.settle_some(vdl, next, SETTLE_STEPS);
+    fn try_advance_watermark(&self, vdl: Lsn, next: Xid) {
+        if let Some(_turn) = self.watermark_lock.try_lock() {
+            self.advance_watermark(vdl, next, MAX_WATERMARK_STEPS);
         }
     }
 
-    pub(crate) fn settle_all(&self) {
-        let _turn = self.settling.lock();
-        self.settle_some(
+    pub(crate) fn advance_watermark_fully(&self) {
+        let _turn = self.watermark_lock.lock();
+        self.advance_watermark(
             self.space.pool().vdl(),
             Xid::new(self.next_xid.load(Ordering::Acquire)),
             usize::MAX,
         );
     }
 
-    fn settle_some(&self, vdl: Lsn, next: Xid, steps: usize) {
-        let mut settled = Xid::new(self.settled.load(Ordering::Relaxed));
+    fn advance_watermark(&self, vdl: Lsn, next: Xid, steps: usize) {
+        let mut settled = Xid::new(self.settled_watermark.load(Ordering::Relaxed));
         for _ in 0..steps {
             let is_settled = settled < next
                 && match self.table.state(settled) {
@@ -537,7 +542,7 @@ impl Inner {
             }
             settled = Xid::new(settled.get() + 1);
         }
-        self.settled.store(settled.get(), Ordering::Release);
+        self.settled_watermark.store(settled.get(), Ordering::Release);
     }
 }
 

@@ -14,9 +14,9 @@ use redoubt_error::{PgError, PgResult, code};
 use crate::backend::Backend;
 use crate::commit_timestamps::CommitOrigin;
 use crate::manager::{Inner, TxnManager};
-use crate::replay::WRITER;
+use crate::replay::WRITER_BACKEND;
 use crate::rowlocks::RowKey;
-use crate::serializable::Serial;
+use crate::serializable::SerializableTxn;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
@@ -53,13 +53,13 @@ pub(crate) struct PreparedTransactions {
 struct Entry {
     info: Option<PreparedInfo>,
     /// The transaction's resources. The session that commits or rolls it back takes them out.
-    held: Option<Held>,
+    resources: Option<PreparedResources>,
 }
 
-struct Held {
+struct PreparedResources {
     backend: Arc<Backend>,
     xids: Vec<Xid>,
-    serial: Option<Arc<Serial>>,
+    serial: Option<Arc<SerializableTxn>>,
     blocks: Vec<BlockNo>,
 }
 
@@ -79,22 +79,22 @@ impl Txn {
         let (prepared, gid) = (&self.manager().inner.prepared, info.gid.clone());
         prepared.reserve(&gid, limit)?;
         let (held, lsn) = self
-            .hand_over(info.clone(), version_at)
+            .detach_as_prepared(info.clone(), version_at)
             .inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
         // Even if the wait fails, the record may become durable, so the transaction stays prepared.
         let durable = self.manager().space().pool().wait_durable(lsn);
-        prepared.by_gid.lock().insert(gid, Entry { info: Some(info), held: Some(held) });
+        prepared.by_gid.lock().insert(gid, Entry { info: Some(info), resources: Some(held) });
         durable.map(|()| lsn)
     }
 
-    fn hand_over(
+    fn detach_as_prepared(
         &self,
         info: PreparedInfo,
         version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
-    ) -> PgResult<(Held, Lsn)> {
+    ) -> PgResult<(PreparedResources, Lsn)> {
         let (inner, session) = (&self.manager().inner, self.backend());
         let refuse = |what| PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot PREPARE {what}"));
-        if inner.exported.read().iter().any(|exported| exported.by == session.id()) {
+        if inner.exported.read().iter().any(|exported| exported.exporter == session.id()) {
             return Err(refuse("a transaction that has exported snapshots"));
         }
         let locks = session.held.lock().transferable().ok_or_else(|| {
@@ -105,9 +105,9 @@ impl Txn {
         // This snapshot stays registered until the prepared transaction holds back the horizon itself.
         let now = self.manager().snapshot_now(session, self.command());
         let row_lock_tiles = row_locks::list(self, now.lsn(), version_at)?;
-        let serial = self.serial();
-        serial.iter().try_for_each(|serial| serial.decide(inner))?;
-        let tables_read = serial.as_deref().map(Serial::detach);
+        let serial = self.serializable_state();
+        serial.iter().try_for_each(|serial| serial.pre_commit_check(inner))?;
+        let tables_read = serial.as_deref().map(SerializableTxn::detach);
         let record = Record {
             info,
             xids: self.end(),
@@ -118,15 +118,15 @@ impl Txn {
             tables_read,
             changes,
         };
-        let backend = inner.adopt(&record);
+        let backend = inner.create_prepared_backend(&record);
         *backend.effects.lock() = std::mem::take(&mut *session.effects.lock());
         inner.row_locks.transfer(session, &backend);
-        inner.keep_versions(&backend, &record, now.lsn());
+        inner.retain_key_share_versions(&backend, &record, now.lsn());
         inner.release(session, &[], Lsn::ZERO);
         let written = inner.prepared.store.write(&inner.space, &record);
-        let held = Held { backend, xids: record.xids, serial, blocks: Vec::new() };
+        let held = PreparedResources { backend, xids: record.xids, serial, blocks: Vec::new() };
         match written {
-            Ok((blocks, lsn)) => Ok((Held { blocks, ..held }, lsn)),
+            Ok((blocks, lsn)) => Ok((PreparedResources { blocks, ..held }, lsn)),
             Err(error) => {
                 held.end(self.manager(), None);
                 Err(error)
@@ -174,7 +174,11 @@ impl TxnManager {
             Store::cancel(&inner.space, &held.blocks).and_then(|lsn| pool.wait_durable(lsn).map(|()| lsn))
         };
         let Ok(lsn) = ended else {
-            inner.prepared.by_gid.lock().insert(gid.to_owned(), Entry { info: Some(info), held: Some(held) });
+            inner
+                .prepared
+                .by_gid
+                .lock()
+                .insert(gid.to_owned(), Entry { info: Some(info), resources: Some(held) });
             return ended;
         };
         held.end(self, commit.then_some(lsn));
@@ -195,23 +199,27 @@ impl TxnManager {
     ) -> PgResult<()> {
         let inner = &self.inner;
         inner.changes.recover()?;
-        let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER));
+        let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
         let Contents { records, unused } = Store::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
         inner.prepared.store.free(&unused);
         if let Some((record, _)) = records.iter().find(|(record, _)| !record.xids.iter().all(is_inherited)) {
-            return Err(store::damaged(record.info.xid));
+            return Err(store::corrupt_record_error(record.info.xid));
         }
-        let backends: Vec<_> = records.iter().map(|(record, _)| inner.adopt(record)).collect();
-        let others = (self.settled().get()..self.next_xid().get()).map(Xid::new);
+        let backends: Vec<_> =
+            records.iter().map(|(record, _)| inner.create_prepared_backend(record)).collect();
+        let others = (self.settled_watermark().get()..self.next_xid().get()).map(Xid::new);
         others.filter(is_inherited).for_each(|xid| inner.table.set_aborted(xid));
         for ((record, blocks), backend) in records.into_iter().zip(backends) {
-            record.locks.iter().for_each(|&(tag, mode)| inner.locks.end_sessions_in_the_way(tag, mode));
-            inner.keep_versions(&backend, &record, Lsn::ZERO);
+            record
+                .locks
+                .iter()
+                .for_each(|&(tag, mode)| inner.locks.terminate_conflicting_sessions(tag, mode));
+            inner.retain_key_share_versions(&backend, &record, Lsn::ZERO);
             row_locks::restore(self, &backend, &record, &mut version_at)?;
             let Record { info, xids, tables_read, .. } = record;
-            let serial = tables_read.map(|tables| Serial::recover(inner, &backend, &xids, &tables));
-            let held = Some(Held { backend, xids, serial, blocks });
-            inner.prepared.by_gid.lock().insert(info.gid.clone(), Entry { info: Some(info), held });
+            let serial = tables_read.map(|tables| SerializableTxn::recover(inner, &backend, &xids, &tables));
+            let resources = Some(PreparedResources { backend, xids, serial, blocks });
+            inner.prepared.by_gid.lock().insert(info.gid.clone(), Entry { info: Some(info), resources });
         }
         Ok(())
     }
@@ -253,22 +261,22 @@ impl PreparedTransactions {
         &self,
         gid: &str,
         check: impl FnOnce(&PreparedInfo) -> PgResult<()>,
-    ) -> PgResult<(PreparedInfo, Held)> {
+    ) -> PgResult<(PreparedInfo, PreparedResources)> {
         let refuse =
             |code, why| PgError::new(code, format!("prepared transaction with identifier \"{gid}\" {why}"));
         let mut by_gid = self.by_gid.lock();
-        let Some(Entry { info: Some(info), held }) = by_gid.get_mut(gid) else {
+        let Some(Entry { info: Some(info), resources }) = by_gid.get_mut(gid) else {
             return Err(refuse(code::UNDEFINED_OBJECT, "does not exist"));
         };
         check(info)?;
         Ok((
             info.clone(),
-            held.take().ok_or_else(|| refuse(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "is busy"))?,
+            resources.take().ok_or_else(|| refuse(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "is busy"))?,
         ))
     }
 }
 
-impl Held {
+impl PreparedResources {
     fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
         // The memory of a prepared transaction's locks was not charged to the session that finishes it.
         redoubt_interrupts::memory::uncharged(|| {
@@ -282,7 +290,7 @@ impl Held {
 
 impl Inner {
     /// Creates the backend that owns a prepared transaction's IDs and heavyweight locks from now on.
-    fn adopt(&self, record: &Record) -> Arc<Backend> {
+    fn create_prepared_backend(&self, record: &Record) -> Arc<Backend> {
         let backend = self.backends.add(0);
         backend.top_xid.store(record.info.xid.get(), Ordering::Release);
         record.locks.iter().for_each(|&(tag, mode)| self.locks.grant(&backend, tag, mode));
@@ -296,12 +304,12 @@ impl Inner {
 
     /// Holds back the horizon if the transaction has locked rows FOR KEY SHARE. Such a row may be updated, and recovery
     /// finds its newest version from the one in the record, so no version in between may be removed.
-    fn keep_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
+    fn retain_key_share_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
         if row_locks::has_key_share(record) {
             // Block horizon computations meanwhile, since one could check this backend too early and the session too
             // late.
             let _exported = self.exported.write();
-            backend.snapshots_to_extend().push((since, record.xmin));
+            backend.lock_snapshots_for_add().push((since, record.xmin));
         }
     }
 }

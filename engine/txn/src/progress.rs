@@ -95,7 +95,7 @@ impl Progress {
     }
 
     /// Returns the relation and the parameters, if `command` is in progress.
-    pub fn of(&self, command: Command) -> Option<(u32, [i64; PARAMS])> {
+    pub fn for_command(&self, command: Command) -> Option<(u32, [i64; PARAMS])> {
         (self.command.load(Acquire) == command as u8)
             .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))
     }
@@ -103,25 +103,30 @@ impl Progress {
 
 /// A guard that reports a command's progress until it is dropped.
 #[must_use]
-pub struct Shown(Option<Arc<Backend>>);
+pub struct ProgressGuard(Option<Arc<Backend>>);
 
 impl Backend {
     /// Starts reporting a command on a relation, with initial parameters. Does nothing if an enclosing command is
     /// already being reported.
-    pub fn show_progress(self: &Arc<Self>, command: Command, relation: u32, first: &[(Param, u32)]) -> Shown {
+    pub fn start_progress(
+        self: &Arc<Self>,
+        command: Command,
+        relation: u32,
+        first: &[(Param, u32)],
+    ) -> ProgressGuard {
         let progress = &self.progress;
         if progress.command.load(Relaxed) != IDLE {
-            return Shown(None);
+            return ProgressGuard(None);
         }
         progress.params.iter().for_each(|param| param.store(0, Relaxed));
         first.iter().for_each(|(param, value)| progress.params[param.1 - 1].store((*value).into(), Relaxed));
         progress.relation.store(relation, Relaxed);
         progress.command.store(command as u8, Release);
-        Shown(Some(self.clone()))
+        ProgressGuard(Some(self.clone()))
     }
 }
 
-impl Drop for Shown {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         self.0.iter().for_each(|backend| backend.progress.command.store(IDLE, Release));
     }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use redoubt_buffer::{Ceiling, Lsn};
+use redoubt_buffer::{Lsn, ReservedLimit};
 use redoubt_error::{PgError, PgResult};
 
 use crate::backend::{Backend, BackendId};
-use crate::journal::Outcomes;
-use crate::locks::{LockLife, LockMode, LockTag, LockWait};
+use crate::journal::TxnOutcomes;
+use crate::locks::{LockMode, LockScope, LockTag, LockWait};
 use crate::manager::TxnManager;
 use crate::table::XidState;
 use crate::xid::Xid;
 
 /// The backend ID that represents all of the writer's backends.
-pub(crate) const WRITER: BackendId = BackendId::new(u32::MAX - 1);
+pub(crate) const WRITER_BACKEND: BackendId = BackendId::new(u32::MAX - 1);
 
 impl TxnManager {
     /// Records the outcomes of the writer's transactions. Call this after their records were applied and before a
@@ -24,22 +24,22 @@ impl TxnManager {
     ///
     /// # Errors
     /// `XX001` if a transaction commits that was not running.
-    pub fn replay(&self, outcomes: &Outcomes) -> PgResult<()> {
+    pub fn replay(&self, outcomes: &TxnOutcomes) -> PgResult<()> {
         let inner = &self.inner;
         // IDs above the durably reserved limit would be assigned again by the next writer.
-        let next_xid = outcomes.next_xid.min(inner.space.ceiling(Ceiling::Xid));
-        let settled = self.settled();
+        let next_xid = outcomes.next_xid.min(inner.space.reserved_limit(ReservedLimit::Xid));
+        let settled = self.settled_watermark();
         for xid in (self.next_xid().get()..next_xid).map(Xid::new) {
-            inner.table.make_room(xid, settled);
-            inner.table.set_running(xid, WRITER);
+            inner.table.ensure_chunk_for(xid, settled);
+            inner.table.set_running(xid, WRITER_BACKEND);
         }
         inner.next_xid.fetch_max(next_xid, Ordering::AcqRel);
         let directory = inner.table.directory();
-        let is_running = |xid: &Xid| directory.state(*xid) == Some(XidState::Running(WRITER));
+        let is_running = |xid: &Xid| directory.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
         for (xid, lsn) in &outcomes.commits {
             if !is_running(xid) || lsn.cast_signed() <= 0 {
                 let message = format!("transaction {xid} cannot commit at LSN {lsn}");
-                return Err(PgError::damaged_data(message));
+                return Err(PgError::data_corrupted(message));
             }
             inner.table.set_committed(*xid, Lsn::new(*lsn));
         }
@@ -53,14 +53,14 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<Outcomes> {
+    pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<TxnOutcomes> {
         let inner = &self.inner;
-        let ceiling = inner.space.ceiling(Ceiling::Xid);
+        let ceiling = inner.space.reserved_limit(ReservedLimit::Xid);
         let settled = self.oldest_prepared()?.map_or(ceiling, Xid::get);
-        let mut outcomes = Outcomes { settled, next_xid: ceiling, ..Outcomes::default() };
+        let mut outcomes = TxnOutcomes { settled, next_xid: ceiling, ..TxnOutcomes::default() };
         outcomes.effects.changes_catalog = true;
         let is_open = |xid: &Xid| matches!(inner.table.state(*xid), None | Some(XidState::Running(_)));
-        for xid in (self.settled().get()..ceiling).map(Xid::new).filter(is_open) {
+        for xid in (self.settled_watermark().get()..ceiling).map(Xid::new).filter(is_open) {
             outcomes.commits.extend(self.has_commit_bits(xid)?.then_some((xid, vdl.get())));
         }
         Ok(outcomes)
@@ -86,7 +86,7 @@ impl TxnManager {
     ) -> ReplayLocks {
         let (backend, locks) = (self.connect(0), self.locks());
         backend.set_lock_timeout(interval);
-        let life = LockLife::Transaction { depth: 1 };
+        let life = LockScope::Transaction { depth: 1 };
         for &tag in tags {
             while locks.acquire(&backend, tag, LockMode::AccessExclusive, life, LockWait::Block).is_err() {
                 let holders =

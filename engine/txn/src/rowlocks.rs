@@ -21,7 +21,7 @@ use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 pub(crate) use owners::OwnedTiles;
-use tile::Place;
+use tile::TilePosition;
 pub(crate) use tile::{Bitmap, Tile};
 
 const SHARDS: usize = 64;
@@ -78,7 +78,7 @@ pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
     /// For each row hash and mode, the LSN of the last commit that released such a lock. The commit may not be durable
     /// yet, but a transaction that the lock would have blocked must see it.
-    released: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
+    release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of tiles in all shards. While it is zero, a look-up costs one load.
     tiles: AtomicUsize,
 }
@@ -100,7 +100,7 @@ struct Holder {
 /// Iterates over the owners of the locks on one row version.
 struct Owners<'a> {
     holders: std::slice::Iter<'a, Holder>,
-    place: Place,
+    position: TilePosition,
 }
 
 impl Iterator for Owners<'_> {
@@ -108,7 +108,7 @@ impl Iterator for Owners<'_> {
 
     #[inline]
     fn next(&mut self) -> Option<Owner> {
-        self.holders.find(|holder| holder.rows.contains(self.place)).map(|holder| holder.owner)
+        self.holders.find(|holder| holder.rows.contains(self.position)).map(|holder| holder.owner)
     }
 }
 
@@ -116,7 +116,7 @@ impl Default for RowLocks {
     fn default() -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            released: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
+            release_lsns: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
             tiles: AtomicUsize::new(0),
         }
     }
@@ -128,7 +128,7 @@ impl RowLocks {
     pub fn try_lock(&self, txn: &Txn, xid: Xid, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let inner = &txn.manager().inner;
         let own = Owner { xid, backend: txn.backend().id(), mode };
-        let (tile, place) = Tile::of(key);
+        let (tile, place) = Tile::locate(key);
         let mut shard = self.shard(tile);
         let holders = shard.entry(tile).or_default();
         let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
@@ -150,7 +150,7 @@ impl RowLocks {
             _ if is_covered => (),
             Some(rows) => rows.insert(place),
             None => {
-                self.push_holder(holders, own, Bitmap::of(place));
+                self.push_holder(holders, own, Bitmap::single(place));
                 drop(shard);
                 txn.backend().row_locks.lock().add(xid, tile);
             }
@@ -161,7 +161,7 @@ impl RowLocks {
 
     /// Returns the other running transactions that have locked the row version in a conflicting mode. The caller must
     /// hold an exclusive latch on the row's page.
-    pub fn in_the_way(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
+    pub fn conflicting_lockers(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         let blocks = |owner: &Owner| {
             owner.backend != own && owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner)
@@ -193,7 +193,7 @@ impl RowLocks {
 
     /// Copies other transactions' locks from a row version to the version with which `txn` has replaced it. The caller
     /// must hold exclusive latches on both pages.
-    pub fn carry_over(&self, txn: &Txn, from: RowKey, to: RowKey) {
+    pub fn copy_locks_to_successor(&self, txn: &Txn, from: RowKey, to: RowKey) {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         loop {
             let others: Vec<Owner> =
@@ -205,19 +205,19 @@ impl RowLocks {
         // The update did not conflict with FOR KEY SHARE, so it does not depend on a commit that has just released such a
         // lock. A deletion of the new version must.
         let mode = RowLockMode::KeyShare;
-        let released = Lsn::new(self.releases(from)[mode as usize].load(Ordering::Acquire));
+        let released = Lsn::new(self.release_lsns_for(from)[mode as usize].load(Ordering::Acquire));
         if released > inner.space.pool().vdl() {
-            self.note_release(to, mode, released);
+            self.record_release(to, mode, released);
         }
     }
 
     /// Clears all locks on row versions that are being removed from their page, so that the next row in the same slot
     /// does not inherit them. The caller must hold an exclusive latch on the page.
-    pub fn forget(&self, rows: impl Iterator<Item = RowKey>) {
+    pub fn clear_locks(&self, rows: impl Iterator<Item = RowKey>) {
         if self.is_empty() {
             return;
         }
-        for (tile, place) in rows.map(Tile::of) {
+        for (tile, place) in rows.map(Tile::locate) {
             // A holder without rows remains until its owner ends, because the owner's list refers to it.
             self.shard(tile)
                 .get_mut(&tile)
@@ -234,7 +234,7 @@ impl RowLocks {
     }
 
     /// Returns the memory used by the bitmaps and their hash tables.
-    pub fn bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
             shard.capacity() * size_of::<(Tile, Vec<Holder>)>() + holders * size_of::<Holder>()
@@ -249,10 +249,10 @@ impl RowLocks {
         if self.is_empty() {
             return T::default();
         }
-        let (tile, place) = Tile::of(key);
+        let (tile, position) = Tile::locate(key);
         let shard = self.shard(tile);
         let Some(holders) = shard.get(&tile) else { return T::default() };
-        read(Owners { holders: holders.iter(), place })
+        read(Owners { holders: holders.iter(), position })
     }
 
     #[inline]
@@ -269,7 +269,7 @@ impl RowLocks {
     fn is_held(&self, inner: &Inner, key: RowKey, owner: Owner) -> bool {
         match inner.table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
-            Some(XidState::Committed(lsn)) => self.note_release(key, owner.mode, lsn),
+            Some(XidState::Committed(lsn)) => self.record_release(key, owner.mode, lsn),
             // A transaction leaves the transaction table only once its outcome is durable.
             Some(XidState::Aborted) | None => (),
         }
@@ -277,24 +277,24 @@ impl RowLocks {
     }
 
     #[inline]
-    fn note_release(&self, key: RowKey, mode: RowLockMode, commit: Lsn) {
-        self.releases(key)[mode as usize].fetch_max(commit.get(), Ordering::AcqRel);
+    fn record_release(&self, key: RowKey, mode: RowLockMode, commit: Lsn) {
+        self.release_lsns_for(key)[mode as usize].fetch_max(commit.get(), Ordering::AcqRel);
     }
 
     /// Makes `txn` depend on the commits that released conflicting locks on the row.
     fn depend_on_releases(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
         let mut last = 0;
-        for (lsn, other) in self.releases(key).iter().zip(&RowLockMode::ALL) {
+        for (lsn, other) in self.release_lsns_for(key).iter().zip(&RowLockMode::ALL) {
             if other.conflicts_with(mode) {
                 last = last.max(lsn.load(Ordering::Acquire));
             }
         }
-        txn.backend().meet(Lsn::new(last));
+        txn.backend().depend_on_row_commit(Lsn::new(last));
     }
 
     #[inline]
-    fn releases(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
-        &self.released[hash(key) % RELEASE_SLOTS]
+    fn release_lsns_for(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
+        &self.release_lsns[hash(key) % RELEASE_SLOTS]
     }
 
     #[inline]

@@ -1,11 +1,13 @@
 //! Serializable snapshot isolation; see `serializable/README.md`.
 
 mod graph;
-mod reads;
+mod predicate_locks;
 
-pub use reads::{Extent, KeyTest, Keys, Promotion, Read, TableId, Write};
+pub use predicate_locks::{
+    IndexKeySet, KeyTest, LockPromotionLimits, PredicateLockExtent, ReadTarget, TableId, WriteTarget,
+};
 
-pub(crate) use graph::Graph;
+pub(crate) use graph::ConflictGraph;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
@@ -18,25 +20,25 @@ use redoubt_version::is_built_in;
 use crate::backend::Backend;
 use crate::interrupts::Interrupts;
 use crate::manager::{Inner, TxnManager};
-use crate::snapshot::{Snapshot, Stamps, View};
+use crate::snapshot::{MvccHeader, Snapshot, XidVisibility};
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
-use reads::Reads;
+use predicate_locks::PredicateLockSet;
 
 /// The options of a serializable transaction, which must be set before its first snapshot.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SerialOptions {
+pub struct SerializableOptions {
     /// Whether the transaction is READ ONLY.
     pub read_only: bool,
     /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
     /// The thresholds at which its predicate locks are promoted to coarser ones.
-    pub promotion: Promotion,
+    pub promotion: LockPromotionLimits,
 }
 
-impl SerialOptions {
-    pub(crate) fn defers(&self) -> bool {
+impl SerializableOptions {
+    pub(crate) fn waits_for_safe_snapshot(&self) -> bool {
         self.read_only && self.deferrable
     }
 }
@@ -47,7 +49,7 @@ pub struct PredicateLock {
     /// The table or index.
     pub relation: TableId,
     /// The part of the relation that the lock covers.
-    pub extent: Extent,
+    pub extent: PredicateLockExtent,
     /// The process ID of the session that took the lock, or 0 for prepared and summarized transactions.
     pub pid: i32,
     /// The virtual transaction ID: the backend ID and the transaction's local number.
@@ -55,17 +57,17 @@ pub struct PredicateLock {
 }
 
 /// The state of a serializable transaction that can be accessed without the conflict graph's mutex.
-pub(crate) struct Serial {
+pub(crate) struct SerializableTxn {
     id: u64,
     pid: AtomicI32,
     virtual_xid: (u32, u32),
     interrupts: Arc<Interrupts>,
     snapshot: Lsn,
-    pub(crate) options: SerialOptions,
-    reads: Mutex<Reads>,
+    pub(crate) options: SerializableOptions,
+    reads: Mutex<PredicateLockSet>,
     /// The last writer whose change this transaction read without seeing it. Cached because adjacent rows usually have
     /// the same writer.
-    last_passed: AtomicU64,
+    last_unseen_writer: AtomicU64,
     has_written: AtomicBool,
     /// Whether another transaction has marked this one to be aborted.
     is_doomed: AtomicBool,
@@ -75,8 +77,13 @@ pub(crate) struct Serial {
     is_unsafe: AtomicBool,
 }
 
-impl Serial {
-    fn join(graph: &mut Graph, backend: &Backend, snapshot: Lsn, options: SerialOptions) -> Arc<Self> {
+impl SerializableTxn {
+    fn join(
+        graph: &mut ConflictGraph,
+        backend: &Backend,
+        snapshot: Lsn,
+        options: SerializableOptions,
+    ) -> Arc<Self> {
         let serial = Arc::new(Self {
             id: graph.next_id(),
             pid: backend.pid().into(),
@@ -85,7 +92,7 @@ impl Serial {
             snapshot,
             options,
             reads: Mutex::default(),
-            last_passed: 0.into(),
+            last_unseen_writer: 0.into(),
             has_written: false.into(),
             is_doomed: false.into(),
             is_released: false.into(),
@@ -98,10 +105,10 @@ impl Serial {
     /// Restores a transaction that an earlier writer prepared, with locks on the tables that it had read.
     pub(crate) fn recover(inner: &Inner, backend: &Backend, xids: &[Xid], tables: &[TableId]) -> Arc<Self> {
         let mut graph = inner.conflicts.lock();
-        let serial = Self::join(&mut graph, backend, Lsn::ZERO, SerialOptions::default());
+        let serial = Self::join(&mut graph, backend, Lsn::ZERO, SerializableOptions::default());
         graph.assume_worst(serial.id);
         xids.iter().for_each(|xid| graph.add_xid(&serial, *xid));
-        tables.iter().for_each(|table| serial.lock(*table, Read::Table));
+        tables.iter().for_each(|table| serial.lock(*table, ReadTarget::Table));
         serial.has_written.store(true, Ordering::Relaxed);
         serial
     }
@@ -114,8 +121,8 @@ impl Serial {
     }
 
     /// Runs the final check for a serialization failure, before commit or PREPARE.
-    pub(crate) fn decide(&self, inner: &Inner) -> PgResult<()> {
-        inner.conflicts.lock().decide(self, inner.space.pool().vdl())
+    pub(crate) fn pre_commit_check(&self, inner: &Inner) -> PgResult<()> {
+        inner.conflicts.lock().pre_commit_check(self, inner.space.pool().vdl())
     }
 
     /// Ends the transaction in the conflict graph, after the transaction table has recorded its end. A commit without a
@@ -133,7 +140,7 @@ impl Serial {
         self.pid.load(Ordering::Relaxed)
     }
 
-    fn lock(&self, table: TableId, read: Read<'_>) {
+    fn lock(&self, table: TableId, read: ReadTarget<'_>) {
         self.reads.lock().add(table, read, self.options.promotion);
     }
 
@@ -143,7 +150,7 @@ impl Serial {
     }
 
     /// Whether it is known yet if the transaction's snapshot is safe.
-    fn is_judged(&self) -> bool {
+    fn is_safety_known(&self) -> bool {
         self.is_released.load(Ordering::SeqCst) || self.is_unsafe.load(Ordering::SeqCst)
     }
 
@@ -157,7 +164,7 @@ impl Serial {
 
     fn check_not_doomed(&self, during: &str) -> PgResult<()> {
         match self.is_doomed() {
-            true => Err(failure(&format!("identification as a pivot, during {during}"))),
+            true => Err(serialization_failure(&format!("identification as a pivot, during {during}"))),
             false => Ok(()),
         }
     }
@@ -165,15 +172,15 @@ impl Serial {
 
 /// Tracks a serializable transaction's reads of one table. It never waits, and may be used under a page's latch.
 #[derive(Clone, Copy)]
-pub struct SerialReader<'a> {
+pub struct SerializableReader<'a> {
     snapshot: &'a Snapshot,
-    serial: &'a Serial,
+    serial: &'a SerializableTxn,
     table: TableId,
 }
 
-impl SerialReader<'_> {
+impl SerializableReader<'_> {
     /// Takes a predicate lock. Call this before reading, or under the same latch (rule 1).
-    pub fn lock(self, read: Read<'_>) {
+    pub fn lock(self, read: ReadTarget<'_>) {
         self.serial.lock(self.table, read);
     }
 
@@ -181,25 +188,25 @@ impl SerialReader<'_> {
     ///
     /// # Errors
     /// `40001` on a serialization failure.
-    pub fn met(self, stamps: &Stamps, is_visible: bool) -> PgResult<()> {
+    pub fn check_conflict_out(self, stamps: &MvccHeader, is_visible: bool) -> PgResult<()> {
         let Self { snapshot, serial, .. } = self;
         serial.check_not_doomed("conflict out checking")?;
         let xid = if is_visible { stamps.xmax } else { stamps.xmin };
         if xid < snapshot.xmin()
-            || xid.get() == serial.last_passed.load(Ordering::Relaxed)
-            || matches!(snapshot.view(xid), Ok(View::Committed | View::Own))
+            || xid.get() == serial.last_unseen_writer.load(Ordering::Relaxed)
+            || matches!(snapshot.xid_visibility(xid), Ok(XidVisibility::Committed | XidVisibility::Own))
         {
             return Ok(());
         }
         let inner = &snapshot.shared.txns;
         if inner.table.state(xid) != Some(XidState::Aborted) {
-            inner.conflicts.lock().read_past(serial, xid, || match inner.table.state(xid) {
+            inner.conflicts.lock().record_conflict_out(serial, xid, || match inner.table.state(xid) {
                 Some(XidState::Committed(lsn)) => Some(lsn),
                 Some(XidState::Running(_) | XidState::Aborted) => None,
                 None => Some(Lsn::ZERO),
             })?;
         }
-        serial.last_passed.store(xid.get(), Ordering::Relaxed);
+        serial.last_unseen_writer.store(xid.get(), Ordering::Relaxed);
         Ok(())
     }
 }
@@ -207,9 +214,9 @@ impl SerialReader<'_> {
 impl Snapshot {
     /// Returns the tracker for reads of `table`, or `None` if they need not be tracked.
     #[inline]
-    pub fn serial_reader(&self, table: TableId) -> Option<SerialReader<'_>> {
+    pub fn serializable_reader(&self, table: TableId) -> Option<SerializableReader<'_>> {
         let serial = self.serial.as_deref().filter(|serial| serial.tracks(table))?;
-        Some(SerialReader { snapshot: self, serial, table })
+        Some(SerializableReader { snapshot: self, serial, table })
     }
 
     /// Returns the same snapshot without conflict tracking, for reads that affect no result, such as ANALYZE's.
@@ -224,29 +231,31 @@ impl Txn {
     /// # Errors
     /// `40001` on a serialization failure.
     #[inline]
-    pub fn note_write(&self, table: TableId, write: Write<'_>) -> PgResult<()> {
-        let Some(serial) = self.serial().filter(|serial| serial.tracks(table)) else { return Ok(()) };
+    pub fn record_serializable_write(&self, table: TableId, write: WriteTarget<'_>) -> PgResult<()> {
+        let Some(serial) = self.serializable_state().filter(|serial| serial.tracks(table)) else {
+            return Ok(());
+        };
         serial.check_not_doomed("conflict in checking")?;
         serial.has_written.store(true, Ordering::Relaxed);
-        self.manager().inner.conflicts.lock().written(&serial, table, write)
+        self.manager().inner.conflicts.lock().record_conflicts_in(&serial, table, write)
     }
 
     /// Declares the storage of the heap and indexes that a statement will write. Call this before writing (rule 2).
     #[inline]
-    pub fn note_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
-        if let Some(serial) = self.serial() {
+    pub fn declare_write_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
+        if let Some(serial) = self.serializable_state() {
             let current: Vec<_> = storage.collect();
             self.manager().inner.conflicts.lock().promote_outdated(&serial, table, &current);
         }
     }
 
     /// Whether the transaction is serializable and has already read as READ ONLY, so that it must stay read-only.
-    pub fn is_bound_to_read_only(&self) -> bool {
-        self.serial().is_some_and(|serial| serial.options.read_only)
+    pub fn must_stay_read_only(&self) -> bool {
+        self.serializable_state().is_some_and(|serial| serial.options.read_only)
     }
 
     /// Takes the snapshot of a serializable transaction. READ ONLY DEFERRABLE waits for a safe one.
-    pub(crate) fn serializable_snapshot(&self, options: SerialOptions) -> PgResult<Snapshot> {
+    pub(crate) fn serializable_snapshot(&self, options: SerializableOptions) -> PgResult<Snapshot> {
         let (inner, backend) = (&self.manager().inner, self.backend());
         if inner.space.pool().is_replaying() {
             return Err(PgError::new(
@@ -256,17 +265,17 @@ impl Txn {
             .hint("You can use REPEATABLE READ instead."));
         }
         loop {
-            inner.space.pool().wait_durable(backend.dependency().max(backend.last_temporary_commit()))?;
+            inner.space.pool().wait_durable(backend.dependency_lsn().max(backend.last_temporary_commit()))?;
             // Take the snapshot under the graph's mutex, so that no commit that it misses is removed from the graph
             // meanwhile.
             let mut graph = inner.conflicts.lock();
             let snapshot = self.manager().snapshot_now(backend, self.command());
-            let serial = Serial::join(&mut graph, backend, snapshot.lsn(), options);
+            let serial = SerializableTxn::join(&mut graph, backend, snapshot.lsn(), options);
             drop(graph);
-            if options.defers() {
-                blocking(|| backend.interrupts().wait(None, || serial.is_judged()));
+            if options.waits_for_safe_snapshot() {
+                blocking(|| backend.interrupts().wait(None, || serial.is_safety_known()));
             }
-            if !options.defers() || serial.is_released.load(Ordering::SeqCst) {
+            if !options.waits_for_safe_snapshot() || serial.is_released.load(Ordering::SeqCst) {
                 return Ok(snapshot.tracked_by(Some(serial)));
             }
             serial.end(inner, None);
@@ -276,8 +285,17 @@ impl Txn {
     }
 
     /// Joins the conflict graph with the snapshot of `source`, which must still be open.
-    pub(crate) fn join_beside(&self, source: &Serial, options: SerialOptions) -> Arc<Serial> {
-        Serial::join(&mut self.manager().inner.conflicts.lock(), self.backend(), source.snapshot, options)
+    pub(crate) fn join_with_snapshot_of(
+        &self,
+        source: &SerializableTxn,
+        options: SerializableOptions,
+    ) -> Arc<SerializableTxn> {
+        SerializableTxn::join(
+            &mut self.manager().inner.conflicts.lock(),
+            self.backend(),
+            source.snapshot,
+            options,
+        )
     }
 }
 
@@ -295,7 +313,7 @@ impl TxnManager {
     }
 }
 
-fn failure(reason: &str) -> PgError {
+fn serialization_failure(reason: &str) -> PgError {
     let message = "could not serialize access due to read/write dependencies among transactions";
     PgError::new(code::T_R_SERIALIZATION_FAILURE, message)
         .detail(format!("Reason code: Canceled on {reason}."))

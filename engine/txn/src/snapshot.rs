@@ -13,23 +13,23 @@ use redoubt_buffer::Lsn;
 use crate::backend::Backend;
 use crate::combo::RowCommand;
 use crate::manager::Handle;
-use crate::serializable::Serial;
+use crate::serializable::SerializableTxn;
 use crate::status::StatusMissing;
 use crate::table::{Directory, XidState};
-use crate::temporary_commits::Positions;
+use crate::temporary_commits::CommitLsns;
 use crate::xid::{CommandId, Xid};
 
 /// An MVCC snapshot. It is cheap to clone, and the row versions that it needs are retained until the last clone is
 /// dropped.
 #[derive(Clone)]
 pub struct Snapshot {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SnapshotData>,
     command: CommandId,
     /// The serializable transaction whose reads through this snapshot are tracked.
-    pub(crate) serial: Option<Arc<Serial>>,
+    pub(crate) serial: Option<Arc<SerializableTxn>>,
 }
 
-pub(crate) struct Shared {
+pub(crate) struct SnapshotData {
     pub(crate) txns: Arc<Handle>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
@@ -39,12 +39,12 @@ pub(crate) struct Shared {
     pub(crate) xmax: Xid,
     pub(crate) directory: Arc<Directory>,
     /// The session's commits of temporary tables, which are visible regardless of their LSNs.
-    pub(crate) temporary: Positions,
+    pub(crate) temporary: CommitLsns,
 }
 
 /// The visibility of a transaction to a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum View {
+pub enum XidVisibility {
     /// Committed at or before the snapshot.
     Committed,
     /// Running, aborted, or committed after the snapshot.
@@ -55,7 +55,7 @@ pub enum View {
 
 /// The header fields of a row version that determine its visibility: two transaction IDs and a command ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamps {
+pub struct MvccHeader {
     /// The inserting transaction, or [`Xid::INVALID`] after an aborted speculative insertion.
     pub xmin: Xid,
     /// The deleting or updating transaction, if any.
@@ -66,24 +66,24 @@ pub struct Stamps {
 
 /// Caches a scan's last visibility result, since adjacent rows usually come from the same transaction.
 #[derive(Clone, Copy, Debug)]
-pub struct ViewCache {
+pub struct VisibilityCache {
     xid: Xid,
-    view: View,
+    visibility: XidVisibility,
 }
 
-impl Default for ViewCache {
+impl Default for VisibilityCache {
     #[inline]
     fn default() -> Self {
-        Self { xid: Xid::INVALID, view: View::Invisible }
+        Self { xid: Xid::INVALID, visibility: XidVisibility::Invisible }
     }
 }
 
 impl Snapshot {
-    pub(crate) fn new(shared: Shared, command: CommandId) -> Self {
+    pub(crate) fn new(shared: SnapshotData, command: CommandId) -> Self {
         Self { shared: Arc::new(shared), command, serial: None }
     }
 
-    pub(crate) fn tracked_by(self, serial: Option<Arc<Serial>>) -> Self {
+    pub(crate) fn tracked_by(self, serial: Option<Arc<SerializableTxn>>) -> Self {
         Self { serial, ..self }
     }
 
@@ -114,12 +114,12 @@ impl Snapshot {
     }
 
     /// Copies the snapshot for another connection, whose commits of temporary tables are `temporary`.
-    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: Positions) -> Self {
-        let Shared { lsn, durable, xmin, xmax, .. } = *self.shared;
-        backend.snapshots_to_extend().push((lsn, xmin));
+    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: CommitLsns) -> Self {
+        let SnapshotData { lsn, durable, xmin, xmax, .. } = *self.shared;
+        backend.lock_snapshots_for_add().push((lsn, xmin));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
         let backend = backend.clone();
-        Self::new(Shared { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
+        Self::new(SnapshotData { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
     }
 
     /// Whether the snapshot may see commits of temporary tables above [`Snapshot::lsn`].
@@ -135,7 +135,7 @@ impl Snapshot {
         let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
         let unseen = range.map(Xid::new).filter(|&xid| match self.shared.directory.state(xid) {
             Some(XidState::Running(backend)) => {
-                backend == crate::replay::WRITER || backends.insert(backend.get())
+                backend == crate::replay::WRITER_BACKEND || backends.insert(backend.get())
             }
             Some(XidState::Committed(lsn)) => {
                 lsn > self.shared.lsn && !self.shared.temporary.contains(lsn) && commits.insert(lsn)
@@ -150,8 +150,12 @@ impl Snapshot {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn view(&self, xid: Xid) -> Result<View, StatusMissing> {
-        if self.is_recent_durable_commit(xid) { Ok(View::Committed) } else { self.view_by_state(xid) }
+    pub fn xid_visibility(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
+        if self.is_recent_durable_commit(xid) {
+            Ok(XidVisibility::Committed)
+        } else {
+            self.visibility_from_state(xid)
+        }
     }
 
     #[inline]
@@ -160,24 +164,26 @@ impl Snapshot {
     }
 
     #[inline(never)]
-    fn view_by_state(&self, xid: Xid) -> Result<View, StatusMissing> {
+    fn visibility_from_state(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
         if xid.is_normal() && xid < self.shared.xmax {
             return match self.shared.directory.state(xid) {
-                Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(View::Committed),
-                Some(XidState::Committed(lsn)) if self.shared.temporary.contains(lsn) => Ok(View::Committed),
+                Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(XidVisibility::Committed),
+                Some(XidState::Committed(lsn)) if self.shared.temporary.contains(lsn) => {
+                    Ok(XidVisibility::Committed)
+                }
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.lsn => {
-                    self.shared.backend.reveal(lsn);
-                    Ok(View::Committed)
+                    self.shared.backend.mark_revealed(lsn);
+                    Ok(XidVisibility::Committed)
                 }
-                Some(XidState::Committed(_) | XidState::Aborted) => Ok(View::Invisible),
+                Some(XidState::Committed(_) | XidState::Aborted) => Ok(XidVisibility::Invisible),
                 Some(XidState::Running(backend)) if backend == self.shared.backend.id() => {
-                    Ok(self.view_of_own())
+                    Ok(self.own_visibility())
                 }
-                Some(XidState::Running(_)) => Ok(View::Invisible),
-                None => self.view_from_status(xid),
+                Some(XidState::Running(_)) => Ok(XidVisibility::Invisible),
+                None => self.visibility_from_status_page(xid),
             };
         }
-        if xid.is_normal() { Ok(self.view_of_later(xid)) } else { Ok(view_of_special(xid)) }
+        if xid.is_normal() { Ok(self.later_xid_visibility(xid)) } else { Ok(special_xid_visibility(xid)) }
     }
 
     /// Marks every commit that the snapshot includes as revealed. For callers that read rows as of this snapshot
@@ -185,34 +191,34 @@ impl Snapshot {
     #[inline]
     pub fn reveal_all(&self) {
         if self.shared.lsn > self.shared.durable {
-            self.shared.backend.reveal(self.shared.lsn);
+            self.shared.backend.mark_revealed(self.shared.lsn);
         }
     }
 
     /// Returns [`XidVisibility::Own`] and reveals all dependencies, since the transaction's own rows may have been
     /// computed from theirs.
     #[inline]
-    fn view_of_own(&self) -> View {
+    fn own_visibility(&self) -> XidVisibility {
         self.reveal_all();
-        View::Own
+        XidVisibility::Own
     }
 
-    fn view_from_status(&self, xid: Xid) -> Result<View, StatusMissing> {
+    fn visibility_from_status_page(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
         // The transaction left the table before the snapshot was taken, so its outcome was final by then.
         let committed = self.shared.txns.status.has_committed(&self.shared.txns.space, xid)?;
-        Ok(if committed { View::Committed } else { View::Invisible })
+        Ok(if committed { XidVisibility::Committed } else { XidVisibility::Invisible })
     }
 
     /// Returns the visibility of an ID assigned after the snapshot was taken, which is visible only if it belongs to
     /// the snapshot's own transaction.
-    fn view_of_later(&self, xid: Xid) -> View {
+    fn later_xid_visibility(&self, xid: Xid) -> XidVisibility {
         let own_first = self.shared.backend.top_xid.load(Ordering::Acquire);
         if own_first == 0 || xid.get() < own_first {
-            return View::Invisible;
+            return XidVisibility::Invisible;
         }
         match self.shared.directory.state(xid).or_else(|| self.shared.txns.table.state(xid)) {
-            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => self.view_of_own(),
-            _ => View::Invisible,
+            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => self.own_visibility(),
+            _ => XidVisibility::Invisible,
         }
     }
 
@@ -221,53 +227,65 @@ impl Snapshot {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn sees(&self, stamps: &Stamps, cache: &mut ViewCache) -> Result<bool, StatusMissing> {
+    pub fn is_visible(
+        &self,
+        stamps: &MvccHeader,
+        cache: &mut VisibilityCache,
+    ) -> Result<bool, StatusMissing> {
         if stamps.xmax.is_valid() {
             // The inserting transaction then committed no later, so it reveals nothing new.
             if self.is_recent_durable_commit(stamps.xmax) {
                 return Ok(false);
             }
-        } else if stamps.xmin == cache.xid && cache.view == View::Committed
+        } else if stamps.xmin == cache.xid && cache.visibility == XidVisibility::Committed
             || self.is_recent_durable_commit(stamps.xmin)
         {
-            *cache = ViewCache { xid: stamps.xmin, view: View::Committed };
+            *cache = VisibilityCache { xid: stamps.xmin, visibility: XidVisibility::Committed };
             return Ok(true);
         }
-        self.sees_by_views(*stamps, cache)
+        self.is_visible_slow(*stamps, cache)
     }
 
     #[inline(never)]
-    fn sees_by_views(&self, stamps: Stamps, cache: &mut ViewCache) -> Result<bool, StatusMissing> {
+    fn is_visible_slow(
+        &self,
+        stamps: MvccHeader,
+        cache: &mut VisibilityCache,
+    ) -> Result<bool, StatusMissing> {
         let made = if stamps.xmin == cache.xid {
-            cache.view
+            cache.visibility
         } else {
-            let view = self.view(stamps.xmin)?;
-            *cache = ViewCache { xid: stamps.xmin, view };
-            view
+            let visibility = self.xid_visibility(stamps.xmin)?;
+            *cache = VisibilityCache { xid: stamps.xmin, visibility };
+            visibility
         };
         let (combos, command) = (&self.shared.backend.combos, stamps.command);
         let is_made = match made {
-            View::Committed => true,
-            View::Own => combos.is_past(command, self.command) || combos.made(command) < self.command,
-            View::Invisible => false,
+            XidVisibility::Committed => true,
+            XidVisibility::Own => {
+                combos.is_entirely_before(command, self.command) || combos.cmin(command) < self.command
+            }
+            XidVisibility::Invisible => false,
         };
         if !is_made || !stamps.xmax.is_valid() {
             return Ok(is_made);
         }
-        Ok(match self.view(stamps.xmax)? {
-            View::Committed => false,
-            View::Own => !combos.is_past(command, self.command) && combos.ended(command) >= self.command,
-            View::Invisible => true,
+        Ok(match self.xid_visibility(stamps.xmax)? {
+            XidVisibility::Committed => false,
+            XidVisibility::Own => {
+                !combos.is_entirely_before(command, self.command) && combos.cmax(command) >= self.command
+            }
+            XidVisibility::Invisible => true,
         })
     }
 }
 
 /// Returns the visibility of the special IDs: the invalid ID, and the two that always count as committed.
-fn view_of_special(xid: Xid) -> View {
-    if xid.is_valid() { View::Committed } else { View::Invisible }
+fn special_xid_visibility(xid: Xid) -> XidVisibility {
+    if xid.is_valid() { XidVisibility::Committed } else { XidVisibility::Invisible }
 }
 
-impl Drop for Shared {
+impl Drop for SnapshotData {
     fn drop(&mut self) {
         let mut kept = self.backend.snapshots.lock();
         let own = (self.lsn, self.xmin);
@@ -279,7 +297,7 @@ impl Drop for Shared {
 
 impl std::fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Shared { lsn, xmin, xmax, .. } = &*self.shared;
+        let SnapshotData { lsn, xmin, xmax, .. } = &*self.shared;
         write!(f, "Snapshot(lsn {lsn}, {xmin}:{xmax}, command {})", self.command)
     }
 }
@@ -292,9 +310,9 @@ pub struct Horizon {
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
     /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
-    pub(crate) settled: Xid,
+    pub(crate) settled_watermark: Xid,
     /// The LSN of the oldest snapshot on any read replica.
-    pub(crate) of_readers: Lsn,
+    pub(crate) replica_lsn: Lsn,
     pub(crate) directory: Arc<Directory>,
 }
 
@@ -312,7 +330,7 @@ impl Horizon {
     /// Whether no search can still reach an index page that was unlinked at `lsn`, when `next_xid` was the next
     /// transaction ID.
     pub fn may_recycle(&self, next_xid: Xid, lsn: Lsn) -> bool {
-        next_xid < self.xmin && lsn <= self.of_readers
+        next_xid < self.xmin && lsn <= self.replica_lsn
     }
 
     /// Whether every current and future snapshot sees `xid` as committed.
@@ -320,7 +338,7 @@ impl Horizon {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn all_see(&self, xid: Xid) -> Result<bool, StatusMissing> {
+    pub fn is_visible_to_all(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {
             return Ok(xid.is_valid());
         }
@@ -340,10 +358,10 @@ impl Horizon {
     pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusMissing> {
         match self.directory.state(xid) {
             Some(state) => Ok(matches!(state, XidState::Committed(_))),
-            None if xid.is_normal() && xid < self.settled => {
+            None if xid.is_normal() && xid < self.settled_watermark => {
                 self.txns.status.has_committed(&self.txns.space, xid)
             }
-            None => self.all_see(xid),
+            None => self.is_visible_to_all(xid),
         }
     }
 
@@ -352,14 +370,16 @@ impl Horizon {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn none_sees(&self, xid: Xid) -> Result<bool, StatusMissing> {
+    pub fn has_aborted(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {
             return Ok(!xid.is_valid());
         }
         match self.directory.state(xid) {
             Some(XidState::Aborted) => Ok(true),
             Some(_) => Ok(false),
-            None if xid < self.settled => Ok(!self.txns.status.has_committed(&self.txns.space, xid)?),
+            None if xid < self.settled_watermark => {
+                Ok(!self.txns.status.has_committed(&self.txns.space, xid)?)
+            }
             None => Ok(false),
         }
     }

@@ -9,14 +9,14 @@ use crate::transaction::Txn;
 use crate::xid::Xid;
 
 /// A guard for an in-progress speculative insertion. Drop it once the insertion is confirmed or aborted.
-pub struct Speculation<'a> {
+pub struct SpeculativeInsertion<'a> {
     txn: &'a Txn,
     tag: LockTag,
     /// Whether this guard acquired the lock. A nested insertion shares the outer one's lock.
     is_acquired: bool,
 }
 
-impl Drop for Speculation<'_> {
+impl Drop for SpeculativeInsertion<'_> {
     fn drop(&mut self) {
         if self.is_acquired {
             self.txn.manager().locks().release_early(self.txn.backend(), self.tag, LockMode::Exclusive);
@@ -30,10 +30,10 @@ impl Txn {
     ///
     /// # Errors
     /// Same as [`Txn::lock`].
-    pub fn speculate(&self) -> PgResult<Speculation<'_>> {
+    pub fn begin_speculative_insertion(&self) -> PgResult<SpeculativeInsertion<'_>> {
         let tag = LockTag::Speculation(self.xid_for_temporary_work()?);
         let outcome = self.lock(tag, LockMode::Exclusive, LockWait::Block)?;
-        Ok(Speculation { txn: self, tag, is_acquired: outcome == LockOutcome::Acquired })
+        Ok(SpeculativeInsertion { txn: self, tag, is_acquired: outcome == LockOutcome::Acquired })
     }
 
     /// Waits for the outcome of a row that `xid` has inserted: for the end of its speculative insertion if one is in

@@ -20,17 +20,17 @@ use redoubt_page::{MAX_MTR_PAGES, Op, Page, PatchTarget};
 use crate::changes::NewItem;
 use crate::commit_timestamps::PendingTimestamp;
 use crate::xid::Xid;
-use history::History;
+use history::StatusHistory;
 use summary::{Summary, SummaryCache};
 
 /// The offset of the status bits. They are preceded by the time of the last commit on the page.
-const AT_BITS: usize = 8;
+const BITS_OFFSET: usize = 8;
 const BITS_BYTES: usize = 8000;
 /// The offset of the page's block number, which follows the bits and is needed because pages are reused. Formats 2 and
 /// 3 did not write it.
-const AT_BLOCK: usize = AT_BITS + BITS_BYTES;
+const BLOCK_NUMBER_OFFSET: usize = BITS_OFFSET + BITS_BYTES;
 /// The number of transactions per status page.
-pub(crate) const PAGE_XIDS: u64 = BITS_BYTES as u64 * 4;
+pub(crate) const XIDS_PER_PAGE: u64 = BITS_BYTES as u64 * 4;
 
 const COMMITTED: u8 = 0b01;
 /// The length of [`StatusLog::known_commits`].
@@ -57,7 +57,7 @@ pub(crate) struct CommitExtras<'a> {
 /// The commit status pages, like PostgreSQL's `pg_xact`.
 pub(crate) struct StatusLog {
     relation: Arc<Relation>,
-    history: History,
+    history: StatusHistory,
     cache: SummaryCache,
     /// A direct-mapped cache of transactions that were found committed. It serves the purpose of PostgreSQL's hint
     /// bits: the next check of such a row takes no lock and writes nothing.
@@ -74,21 +74,26 @@ impl StatusLog {
         };
         // An empty cell holds an ID that maps to a different cell, so it never matches.
         let known_commits = Box::new(std::array::from_fn(|at| AtomicU64::new(at as u64 + 1)));
-        Ok(Self { relation, history: History::default(), cache: SummaryCache::default(), known_commits })
+        Ok(Self {
+            relation,
+            history: StatusHistory::default(),
+            cache: SummaryCache::default(),
+            known_commits,
+        })
     }
 
     /// Makes sure that there is a page for `xid`.
     pub(crate) fn ensure_page(&self, space: &Space, xid: Xid) -> PgResult<()> {
-        while self.relation.nblocks() <= block_of(xid) {
-            let special = [&[0; AT_BLOCK][..], &self.relation.nblocks().to_le_bytes()].concat();
+        while self.relation.nblocks() <= block_for_xid(xid) {
+            let special = [&[0; BLOCK_NUMBER_OFFSET][..], &self.relation.nblocks().to_le_bytes()].concat();
             space.extend(&self.relation, kinds::TRANSACTION_STATUS, &special)?;
         }
         Ok(())
     }
 
     /// Returns the first transaction whose status page has not been truncated. All earlier transactions have ended.
-    pub(crate) fn first_uncut(&self) -> Xid {
-        Xid::new((u64::from(self.relation.first_block()) * PAGE_XIDS).max(1))
+    pub(crate) fn first_untruncated_xid(&self) -> Xid {
+        Xid::new((u64::from(self.relation.first_block()) * XIDS_PER_PAGE).max(1))
     }
 
     /// Whether `xid`, which is not running, has committed. Never blocks.
@@ -107,11 +112,11 @@ impl StatusLog {
     #[inline(never)]
     fn look_up(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
         let missing = StatusMissing { xid };
-        if block_of(xid) >= self.relation.nblocks() {
+        if block_for_xid(xid) >= self.relation.nblocks() {
             // The ID is below the reserved limit, but no ID on its page was ever used.
             return Ok(false);
         }
-        let (block, index) = (block_of(xid), (xid.get() % PAGE_XIDS) as u16);
+        let (block, index) = (block_for_xid(xid), (xid.get() % XIDS_PER_PAGE) as u16);
         if let Some(has_committed) = self.cache.has_committed(block, index) {
             return Ok(has_committed);
         }
@@ -123,24 +128,24 @@ impl StatusLog {
         }
         let pin = space.pin_cached(&self.relation, block).ok_or(missing)?;
         let page = pin.read();
-        let bits = bits_of(&page, block).ok_or(missing)?;
+        let bits = status_bits(&page, block).ok_or(missing)?;
         let has_committed = is_committed(bits, index);
-        if has_committed && self.cache.is_worth_making(block) {
-            self.cache.put(block, Summary::of(bits), false);
+        if has_committed && self.cache.should_build_summary(block) {
+            self.cache.put(block, Summary::from_bits(bits), false);
         }
         Ok(has_committed)
     }
 
     /// Loads the page that holds the status of `xid`. May block.
     pub(crate) fn load(&self, space: &Space, xid: Xid) -> PgResult<()> {
-        let block = block_of(xid);
+        let block = block_for_xid(xid);
         if block >= self.relation.first_block() {
-            if bits_of(&space.pin(&self.relation, block)?.read(), block).is_some() {
+            if status_bits(&space.pin(&self.relation, block)?.read(), block).is_some() {
                 return Ok(());
             }
             space.reload(&self.relation)?;
             if block >= self.relation.first_block() {
-                return Err(damaged(block));
+                return Err(status_access_error(block));
             }
         }
         self.history.load(space, block)
@@ -158,8 +163,8 @@ impl StatusLog {
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
-        for group in xids.chunk_by(|a, b| block_of(*a) == block_of(*b)) {
-            groups.push((space.pin(&self.relation, block_of(group[0]))?, group));
+        for group in xids.chunk_by(|a, b| block_for_xid(*a) == block_for_xid(*b)) {
+            groups.push((space.pin(&self.relation, block_for_xid(group[0]))?, group));
         }
         let max_bytes: usize =
             groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(2 * BITS_BYTES)).sum();
@@ -177,13 +182,13 @@ impl StatusLog {
         for (pin, group) in &groups {
             mark_committed(&mut mtr, pin, group, time_us);
         }
-        Ok(mtr.commit_stamped(on_cpl))
+        Ok(mtr.commit_with_callback(on_cpl))
     }
 }
 
 /// Returns the status bits of `block`, or `None` if the page has since been truncated and reused.
-fn bits_of(page: &Page, block: BlockNo) -> Option<&[u8]> {
-    let (bits, number) = page.special().get(AT_BITS..)?.split_at_checked(BITS_BYTES)?;
+fn status_bits(page: &Page, block: BlockNo) -> Option<&[u8]> {
+    let (bits, number) = page.special().get(BITS_OFFSET..)?.split_at_checked(BITS_BYTES)?;
     (number.is_empty() || number == block.to_le_bytes()).then_some(bits)
 }
 
@@ -191,14 +196,14 @@ fn is_committed(bits: &[u8], index: u16) -> bool {
     bits[usize::from(index / 4)] >> (index % 4 * 2) & 0b11 == COMMITTED
 }
 
-fn damaged(block: BlockNo) -> PgError {
-    let first = u64::from(block) * PAGE_XIDS;
-    PgError::damaged_data(format!("could not access status of transaction {first}"))
+fn status_access_error(block: BlockNo) -> PgError {
+    let first = u64::from(block) * XIDS_PER_PAGE;
+    PgError::data_corrupted(format!("could not access status of transaction {first}"))
 }
 
 /// Whether one mini-transaction can record the commit of IDs ranging from `first` to `last`.
 pub(crate) fn fits_one_commit(first: Xid, last: Xid, has_timestamp: bool) -> bool {
-    let pages = block_of(last) - block_of(first) + 1;
+    let pages = block_for_xid(last) - block_for_xid(first) + 1;
     pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::PAGES <= MAX_MTR_PAGES
 }
 
@@ -208,15 +213,15 @@ fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i
     mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &time_us.to_le_bytes() });
     // The IDs of one transaction are usually adjacent, and patching runs of bytes is cheaper than patching single
     // bytes.
-    let patch_of = |xid: &Xid| place_of(*xid).0 / PATCH_BYTES;
+    let patch_of = |xid: &Xid| bit_position(*xid).0 / PATCH_BYTES;
     for run in group.chunk_by(|a, b| b.get() - a.get() <= 16 && patch_of(a) == patch_of(b)) {
-        let (first, _) = place_of(run[0]);
-        let (last, _) = place_of(run[run.len() - 1]);
+        let (first, _) = bit_position(run[0]);
+        let (last, _) = bit_position(run[run.len() - 1]);
         let mut bytes = [0; PATCH_BYTES];
         let bytes = &mut bytes[..last - first + 1];
         bytes.copy_from_slice(&mtr.page(page).special()[first..=last]);
         for &xid in run {
-            let (byte, shift) = place_of(xid);
+            let (byte, shift) = bit_position(xid);
             bytes[byte - first] |= COMMITTED << shift;
         }
         // A special area is shorter than a page; the cast is exact.
@@ -224,13 +229,13 @@ fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i
     }
 }
 
-fn block_of(xid: Xid) -> BlockNo {
+fn block_for_xid(xid: Xid) -> BlockNo {
     // 2^32 pages of 32,000 transactions would take centuries to fill.
-    BlockNo::try_from(xid.get() / PAGE_XIDS).expect("transaction numbers stay below 2^46")
+    BlockNo::try_from(xid.get() / XIDS_PER_PAGE).expect("transaction numbers stay below 2^46")
 }
 
 /// Returns the offset in the special area of the byte that holds the bits for `xid`, and their shift.
-fn place_of(xid: Xid) -> (usize, u32) {
-    let index = xid.get() % PAGE_XIDS;
-    (AT_BITS + (index / 4) as usize, (index % 4) as u32 * 2)
+fn bit_position(xid: Xid) -> (usize, u32) {
+    let index = xid.get() % XIDS_PER_PAGE;
+    (BITS_OFFSET + (index / 4) as usize, (index % 4) as u32 * 2)
 }

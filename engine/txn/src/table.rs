@@ -121,7 +121,7 @@ impl CommitTable {
 
     /// Adds a chunk if one is needed for `xid`, the next ID to be assigned, and drops excess chunks whose transactions
     /// are all below `settled`. Calls must not overlap.
-    pub(crate) fn make_room(&self, xid: Xid, settled: Xid) {
+    pub(crate) fn ensure_chunk_for(&self, xid: Xid, settled: Xid) {
         let now = self.directory();
         if now.word(xid).is_some() {
             return;
@@ -138,7 +138,7 @@ impl CommitTable {
     }
 
     /// Marks `xid` as running in `backend`. Returns false if another thread has already taken the ID.
-    pub(crate) fn claim(&self, xid: Xid, backend: BackendId) -> bool {
+    pub(crate) fn try_assign(&self, xid: Xid, backend: BackendId) -> bool {
         let running = RUNNING | u64::from(backend.get());
         let take =
             |word: &AtomicU64| word.compare_exchange(0, running, Ordering::AcqRel, Ordering::Acquire).is_ok();
@@ -175,14 +175,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_come_and_go() {
+    fn chunks_are_added_and_dropped() {
         let table = CommitTable::new(Xid::new(20_000));
         let old = table.directory();
         assert_eq!(table.state(Xid::new(20_000)), None);
         let me = BackendId::new(5);
         let last = 20_000 + 300 * CHUNK_XIDS;
         for xid in 20_000..last {
-            table.make_room(Xid::new(xid), Xid::new(xid.min(30 * CHUNK_XIDS)));
+            table.ensure_chunk_for(Xid::new(xid), Xid::new(xid.min(30 * CHUNK_XIDS)));
             table.set_running(Xid::new(xid), me);
         }
         // No chunk above the settled transactions was dropped, although that exceeds the number normally retained.
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(table.state(Xid::new(last - 1)), Some(XidState::Committed(Lsn::new(77))));
         assert_eq!(table.state(Xid::new(last - 2)), Some(XidState::Aborted));
         let next_chunk = Xid::new((last / CHUNK_XIDS + 1) * CHUNK_XIDS);
-        table.make_room(next_chunk, Xid::new(last - 10));
+        table.ensure_chunk_for(next_chunk, Xid::new(last - 10));
         assert!(table.directory().chunks.len() <= RETAINED_CHUNKS);
     }
 }

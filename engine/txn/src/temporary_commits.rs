@@ -12,9 +12,9 @@ use crate::backend::Backend;
 
 /// A list of commit LSNs, in ascending order.
 #[derive(Clone, Default)]
-pub(crate) struct Positions(Option<Arc<VecDeque<Lsn>>>);
+pub(crate) struct CommitLsns(Option<Arc<VecDeque<Lsn>>>);
 
-impl Positions {
+impl CommitLsns {
     pub(crate) fn contains(&self, lsn: Lsn) -> bool {
         self.0.as_ref().is_some_and(|positions| positions.binary_search(&lsn).is_ok())
     }
@@ -42,8 +42,8 @@ impl TemporaryCommits {
 
     /// Returns a list that includes at least all commits above `vdl`.
     #[inline]
-    pub(crate) fn above(&self, vdl: Lsn) -> Positions {
-        Positions((self.last.load(Ordering::Relaxed) > vdl.get()).then(|| self.positions.lock().clone()))
+    pub(crate) fn above(&self, vdl: Lsn) -> CommitLsns {
+        CommitLsns((self.last.load(Ordering::Relaxed) > vdl.get()).then(|| self.positions.lock().clone()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! A transaction: its IDs, commands and subtransactions, and its commit or abort.
 
-mod numbers;
+mod subtransactions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
@@ -11,9 +11,9 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
 use crate::combo::RowCommand;
-use crate::locks::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
+use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::TxnManager;
-use crate::serializable::{Serial, SerialOptions};
+use crate::serializable::{SerializableOptions, SerializableTxn};
 use crate::snapshot::Snapshot;
 use crate::status::StatusMissing;
 use crate::table::XidState;
@@ -48,7 +48,7 @@ pub struct Txn {
     /// The [`Isolation`] level, stored as an integer.
     isolation: AtomicU8,
     /// The ID of the innermost subtransaction, or 0 until it has one that it may write with.
-    current: AtomicU64,
+    current_xid: AtomicU64,
     /// The number of open nesting levels, readable without locking `state`.
     depth: AtomicU32,
     command: AtomicU32,
@@ -78,7 +78,7 @@ struct State {
     snapshot: Option<Snapshot>,
     /// The number of snapshots that the transaction has exported.
     exports: u32,
-    serial_options: SerialOptions,
+    serial_options: SerializableOptions,
 }
 
 struct Level {
@@ -93,7 +93,7 @@ impl Level {
 }
 
 impl State {
-    fn serial(&self) -> Option<Arc<Serial>> {
+    fn serial(&self) -> Option<Arc<SerializableTxn>> {
         self.snapshot.as_ref()?.serial.clone()
     }
 }
@@ -105,7 +105,7 @@ impl Txn {
             txns,
             backend,
             isolation: AtomicU8::new(isolation as u8),
-            current: AtomicU64::new(0),
+            current_xid: AtomicU64::new(0),
             depth: AtomicU32::new(1),
             command: AtomicU32::new(0),
             last_command: AtomicU32::new(0),
@@ -121,7 +121,7 @@ impl Txn {
                 next_sub: 2,
                 snapshot: None,
                 exports: 0,
-                serial_options: SerialOptions::default(),
+                serial_options: SerializableOptions::default(),
             }),
         }
     }
@@ -150,7 +150,7 @@ impl Txn {
     /// # Panics
     /// If the transaction has already read at the SERIALIZABLE level.
     pub fn set_isolation(&self, isolation: Isolation) {
-        assert!(self.serial().is_none(), "a serializable transaction stays so");
+        assert!(self.serializable_state().is_none(), "a serializable transaction stays so");
         self.isolation.store(isolation as u8, Ordering::Relaxed);
         let snapshot = self.state.lock().snapshot.take();
         drop(snapshot);
@@ -163,7 +163,7 @@ impl Txn {
 
     /// Records that the transaction has created, locked or dropped a temporary object, so that it cannot outlive its
     /// session.
-    pub fn note_temporary_use(&self) {
+    pub fn mark_used_temporary(&self) {
         self.has_used_temporary.store(true, Ordering::Relaxed);
     }
 
@@ -173,16 +173,16 @@ impl Txn {
     }
 
     /// Sets the options that apply if the transaction is serializable when it takes its snapshot.
-    pub fn set_serial_options(&self, options: SerialOptions) {
+    pub fn set_serializable_options(&self, options: SerializableOptions) {
         self.state.lock().serial_options = options;
     }
 
-    pub(crate) fn serial_options(&self) -> SerialOptions {
+    pub(crate) fn serial_options(&self) -> SerializableOptions {
         self.state.lock().serial_options
     }
 
     #[inline]
-    pub(crate) fn serial(&self) -> Option<Arc<Serial>> {
+    pub(crate) fn serializable_state(&self) -> Option<Arc<SerializableTxn>> {
         if self.isolation() == Isolation::Serializable { self.state.lock().serial() } else { None }
     }
 
@@ -201,8 +201,8 @@ impl Txn {
     /// durability.
     #[inline]
     pub fn xid_for_temporary_work(&self) -> PgResult<Xid> {
-        match self.current.load(Ordering::Relaxed) {
-            0 => self.assign(true),
+        match self.current_xid.load(Ordering::Relaxed) {
+            0 => self.assign_xids(true),
             xid => Ok(Xid::new(xid)),
         }
     }
@@ -217,12 +217,12 @@ impl Txn {
         if !is_temporary {
             self.needs_quorum.store(true, Ordering::Relaxed);
         }
-        self.xid_if_assigned().map_or_else(|| self.assign(false), Ok)
+        self.xid_if_assigned().map_or_else(|| self.assign_xids(false), Ok)
     }
 
     /// Returns the ID of the innermost subtransaction, if it has one that it may write with.
     pub fn xid_if_assigned(&self) -> Option<Xid> {
-        let xid = Xid::new(self.current.load(Ordering::Relaxed));
+        let xid = Xid::new(self.current_xid.load(Ordering::Relaxed));
         xid.is_valid().then_some(xid)
     }
 
@@ -253,23 +253,23 @@ impl Txn {
     }
 
     /// Returns the command ID to store when the current command deletes or updates a row version that `xmin` inserted.
-    pub fn command_for_end(&self, xmin: Xid, carried: RowCommand) -> RowCommand {
+    pub fn command_for_delete(&self, xmin: Xid, carried: RowCommand) -> RowCommand {
         let ended = self.command_for_write();
         if self.is_own(xmin) {
-            self.backend.combos.combine(self.made_by(carried), ended)
+            self.backend.combos.combine(self.resolve_cmin(carried), ended)
         } else {
             ended.into()
         }
     }
 
     /// Returns the command that inserted a row version of this transaction.
-    pub fn made_by(&self, carried: RowCommand) -> CommandId {
-        self.backend.combos.made(carried)
+    pub fn resolve_cmin(&self, carried: RowCommand) -> CommandId {
+        self.backend.combos.cmin(carried)
     }
 
     /// Returns the command of this transaction that deleted or updated a row version.
-    pub fn ended_by(&self, carried: RowCommand) -> CommandId {
-        self.backend.combos.ended(carried)
+    pub fn resolve_cmax(&self, carried: RowCommand) -> CommandId {
+        self.backend.combos.cmax(carried)
     }
 
     /// Ends the current command, so that later snapshots see its changes. Does nothing if it wrote nothing.
@@ -352,14 +352,14 @@ impl Txn {
         if self.isolation() == Isolation::ReadCommitted {
             return self.txns.take_dependent_snapshot(&self.backend, self.command());
         }
-        Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serial()))
+        Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serializable_state()))
     }
 
     /// Whether a snapshot taken now would see no more than this one.
     pub fn is_latest(&self, snapshot: &Snapshot) -> bool {
         Arc::ptr_eq(&snapshot.shared.backend, &self.backend)
             && snapshot.command() == self.command()
-            && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency())
+            && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency_lsn())
     }
 
     /// Records that the commit changes the catalogs, so that read replicas invalidate their caches and dependent
@@ -368,7 +368,7 @@ impl Txn {
     /// # Errors
     /// Same as [`Txn::xid`]. An ID is needed because even an in-place change reaches the replicas through a commit
     /// record.
-    pub fn note_catalog_change(&self) -> PgResult<()> {
+    pub fn record_catalog_change(&self) -> PgResult<()> {
         if self.txns.inner.journal.get().is_some() {
             self.xid()?;
         }
@@ -392,11 +392,11 @@ impl Txn {
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
     pub fn lock(&self, tag: LockTag, mode: LockMode, wait: LockWait) -> PgResult<LockOutcome> {
-        let life = LockLife::Transaction { depth: self.nesting() };
+        let life = LockScope::Transaction { depth: self.nesting() };
         let outcome = self.txns.inner.locks.acquire(&self.backend, tag, mode, life, wait)?;
         if outcome == LockOutcome::Acquired && matches!(tag, LockTag::Relation { .. }) {
-            self.relation_locks.store(self.relation_locks().wrapping_add(1), Ordering::Relaxed);
-            let changed = self.txns.last_catalog_commit().min(self.backend.dependency());
+            self.relation_locks.store(self.relation_lock_count().wrapping_add(1), Ordering::Relaxed);
+            let changed = self.txns.last_catalog_commit().min(self.backend.dependency_lsn());
             self.txns.inner.space.pool().wait_durable(changed)?;
         }
         Ok(outcome)
@@ -404,7 +404,7 @@ impl Txn {
 
     /// Returns the number of relation locks that the transaction has been granted so far.
     #[inline]
-    pub fn relation_locks(&self) -> u32 {
+    pub fn relation_lock_count(&self) -> u32 {
         self.relation_locks.load(Ordering::Relaxed)
     }
 
@@ -433,7 +433,7 @@ impl Txn {
     pub fn is_committing(&self, xid: Xid) -> bool {
         let inner = &self.txns.inner;
         matches!(inner.table.state(xid),
-            Some(XidState::Committed(lsn)) if lsn > inner.space.pool().vdl().max(self.backend.dependency()))
+            Some(XidState::Committed(lsn)) if lsn > inner.space.pool().vdl().max(self.backend.dependency_lsn()))
     }
 
     /// Waits until the commits that the transaction has observed are durable. Call this before sending data anywhere
@@ -442,7 +442,7 @@ impl Txn {
     /// # Errors
     /// Fails if this instance is fenced.
     pub fn wait_for_observed(&self) -> PgResult<()> {
-        self.txns.space().pool().wait_durable(self.backend.observed())
+        self.txns.space().pool().wait_durable(self.backend.observed_lsn())
     }
 
     /// Returns the current state of a transaction.
@@ -450,7 +450,7 @@ impl Txn {
     /// # Errors
     /// If a status page must be loaded first; see [`TxnManager::load_status`].
     #[inline]
-    pub fn state_of(&self, xid: Xid) -> Result<XidState, StatusMissing> {
+    pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusMissing> {
         self.txns.state(xid)
     }
 
@@ -464,27 +464,28 @@ impl Txn {
         while self.nesting() > 1 {
             self.commit_sub();
         }
-        let (inner, serial) = (&self.txns.inner, self.serial());
+        let (inner, serial) = (&self.txns.inner, self.serializable_state());
         let xids = self.end();
         let is_temporary = !xids.is_empty()
             && !self.needs_quorum.load(Ordering::Relaxed)
             && serial.is_none()
             && !self.backend.effects.lock().changes_catalog;
-        let mut committed = serial.iter().try_for_each(|serial| serial.decide(inner)).and_then(|()| {
-            if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
-        });
+        let mut committed =
+            serial.iter().try_for_each(|serial| serial.pre_commit_check(inner)).and_then(|()| {
+                if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
+            });
         if is_temporary && let Ok(lsn) = &mut committed {
             self.backend.temporary_commits.add(std::mem::take(lsn), inner.space.pool().vdl());
         }
         inner.finish(&self.backend, &xids, serial, committed.as_ref().ok().copied());
-        self.backend.note_own_commit(committed?);
-        Ok(self.backend.dependency().max(self.backend.permanent()))
+        self.backend.record_own_commit(committed?);
+        Ok(self.backend.dependency_lsn().max(self.backend.permanent_change_lsn()))
     }
 
     /// Aborts the transaction. This is immediate and writes no record, since a transaction without a commit record
     /// counts as aborted.
     pub fn abort(&self) {
-        let serial = self.serial();
+        let serial = self.serializable_state();
         self.txns.inner.finish(&self.backend, &self.end(), serial, None);
     }
 
@@ -517,7 +518,7 @@ impl Txn {
     pub(crate) fn end(&self) -> Vec<Xid> {
         let mut state = self.state.lock();
         assert!(!state.levels.is_empty(), "a transaction ends once");
-        self.current.store(0, Ordering::Relaxed);
+        self.current_xid.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
         let xids = std::mem::take(&mut state.xids);
         state.spare_xids = 0;
@@ -525,7 +526,7 @@ impl Txn {
         let exports = std::mem::take(&mut state.exports);
         drop(state);
         if exports > 0 {
-            self.txns.inner.exported.write().retain(|exported| exported.by != self.backend.id());
+            self.txns.inner.exported.write().retain(|exported| exported.exporter != self.backend.id());
         }
         drop(snapshot);
         xids

@@ -51,7 +51,7 @@ fn lookup(word: &str) -> Option<&'static Entry> {
 }
 
 fn table(version: PostgresVersion) -> &'static [Entry] {
-    static OF_18: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+    static KEYWORDS_18: LazyLock<Vec<Entry>> = LazyLock::new(|| {
         let kept = KEYWORDS.iter().filter(|entry| entry.word != "recheck");
         let mut all: Vec<Entry> = kept.chain(ADDED_BY_18).copied().collect();
         all.sort_by_key(|entry| entry.word);
@@ -59,7 +59,7 @@ fn table(version: PostgresVersion) -> &'static [Entry] {
     });
     match version {
         PostgresVersion::V15 => KEYWORDS,
-        PostgresVersion::V18 => &OF_18,
+        PostgresVersion::V18 => &KEYWORDS_18,
     }
 }
 

@@ -186,7 +186,7 @@ leniencies! {
 
 impl Leniency {
     /// Whether this process's cluster rejects the construct, given the value of `redoubt.strict`.
-    pub fn is_refused(self, is_strict: bool) -> bool {
+    pub fn is_rejected(self, is_strict: bool) -> bool {
         match (self.versions(), PostgresVersion::current()) {
             (LenientVersions::All, _) | (_, PostgresVersion::V15) => is_strict,
             (LenientVersions::RefusedOn18, _) => true,

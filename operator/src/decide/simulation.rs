@@ -13,7 +13,7 @@ use std::time::Duration;
 const FAULTY_TICKS: u64 = 500;
 const HEALING_TICKS: u64 = 1500;
 /// How long the writer still considers a dead node to be connected.
-const SILENCE_TICKS: u64 = 4;
+const FAILURE_DETECTION_TICKS: u64 = 4;
 const MAX_INSTANCES: usize = 4;
 
 /// An injected bug that either falsifies the operator's observations or alters its decisions.
@@ -41,7 +41,7 @@ enum Phase {
 }
 
 /// The true state of one StatefulSet ordinal in the model.
-struct Place {
+struct ModelSlot {
     name: String,
     kind: Kind,
     ordinal: usize,
@@ -58,11 +58,11 @@ struct World {
     rng: Rng,
     bug: Option<Bug>,
     now: u64,
-    wanted: Wanted,
+    wanted: DesiredState,
     /// The pod template version in the spec, and the version that the StatefulSets currently have.
     templates: (u32, u32),
     replicas: usize,
-    places: Vec<Place>,
+    model_slots: Vec<ModelSlot>,
     members: Vec<Member>,
     last_id: u16,
     writer: Option<usize>,
@@ -74,12 +74,14 @@ fn run(seed: u64, bug: Option<Bug>) -> Verdict {
     while world.now < FAULTY_TICKS + HEALING_TICKS {
         world.now += 1;
         if world.now < FAULTY_TICKS {
-            world.disturb();
+            world.inject_fault();
         }
-        for index in 0..world.places.len() {
+        for index in 0..world.model_slots.len() {
             world.advance(index)?;
         }
-        if world.pass()? == Step::Settled && world.now > FAULTY_TICKS + SILENCE_TICKS && world.is_as_wanted()
+        if world.pass()? == Step::Settled
+            && world.now > FAULTY_TICKS + FAILURE_DETECTION_TICKS
+            && world.is_in_desired_state()
         {
             return Ok(());
         }
@@ -92,7 +94,7 @@ impl World {
         let copies = if seed.is_multiple_of(3) { 3 } else { 6 };
         let seats =
             (0..copies).map(|n| (Kind::Node, n)).chain((0..MAX_INSTANCES).map(|n| (Kind::Instance, n)));
-        let place = |(kind, ordinal): (Kind, usize)| Place {
+        let place = |(kind, ordinal): (Kind, usize)| ModelSlot {
             name: format!("{}-{ordinal}", kind.label()),
             kind,
             ordinal,
@@ -107,10 +109,10 @@ impl World {
             rng: Rng::with_seed(seed),
             bug,
             now: 0,
-            wanted: Wanted { copies, readers: 1, is_restoring: false },
+            wanted: DesiredState { copies, readers: 1, is_restoring: false },
             templates: (0, 0),
             replicas: 0,
-            places: seats.map(place).collect(),
+            model_slots: seats.map(place).collect(),
             members: Vec::new(),
             last_id: 0,
             writer: None,
@@ -123,7 +125,10 @@ impl World {
     }
 
     fn serving_nodes(&self) -> usize {
-        self.places.iter().filter(|place| place.kind == Kind::Node && place.phase == Phase::Serving).count()
+        self.model_slots
+            .iter()
+            .filter(|place| place.kind == Kind::Node && place.phase == Phase::Serving)
+            .count()
     }
 
     fn has_quorum(&self) -> bool {
@@ -132,27 +137,27 @@ impl World {
 
     fn stop(&mut self, index: usize, phase: Phase) {
         self.writer.take_if(|writer| *writer == index);
-        if ![Phase::Absent, Phase::Terminating].contains(&self.places[index].phase) {
-            self.places[index].phase = phase;
+        if ![Phase::Absent, Phase::Terminating].contains(&self.model_slots[index].phase) {
+            self.model_slots[index].phase = phase;
         }
     }
 
-    fn disturb(&mut self) {
-        let index = self.rng.usize(..self.places.len());
+    fn inject_fault(&mut self) {
+        let index = self.rng.usize(..self.model_slots.len());
         let may_lose =
-            self.serving_nodes() == self.wanted.copies && self.places[index].claim == Claim::Present;
+            self.serving_nodes() == self.wanted.copies && self.model_slots[index].claim == Claim::Present;
         match self.rng.u32(..250) {
             0..2 => self.templates.0 += 1,
             2..7 => self.wanted.readers = self.rng.usize(..MAX_INSTANCES),
             7..10 => self.stop(index, Phase::Starting),
             10..13 => self.stop(index, Phase::Terminating),
-            13..15 if may_lose && self.places.iter().all(|place| place.claim != Claim::Terminating) => {
-                (self.places[index].claim, self.places[index].member) = (Claim::Lost, None);
+            13..15 if may_lose && self.model_slots.iter().all(|place| place.claim != Claim::Terminating) => {
+                (self.model_slots[index].claim, self.model_slots[index].member) = (Claim::Lost, None);
                 self.stop(index, Phase::Starting);
             }
-            15 if may_lose => self.places[index].claim = Claim::Terminating,
+            15 if may_lose => self.model_slots[index].claim = Claim::Terminating,
             16 if self.rng.bool() => {
-                (0..self.places.len()).for_each(|index| self.stop(index, Phase::Starting))
+                (0..self.model_slots.len()).for_each(|index| self.stop(index, Phase::Starting))
             }
             _ => {}
         }
@@ -160,11 +165,12 @@ impl World {
 
     /// Simulates one tick of what Kubernetes and the server do to a pod without the operator.
     fn advance(&mut self, index: usize) -> Verdict {
-        let is_wanted = self.places[index].kind == Kind::Node || self.places[index].ordinal < self.replicas;
+        let is_wanted =
+            self.model_slots[index].kind == Kind::Node || self.model_slots[index].ordinal < self.replicas;
         if !is_wanted {
             self.stop(index, Phase::Terminating);
         }
-        let (has_quorum, place) = (self.has_quorum(), &mut self.places[index]);
+        let (has_quorum, place) = (self.has_quorum(), &mut self.model_slots[index]);
         let is_namesake = |member: &Member| member.name.as_ref() == Some(&place.name);
         match place.phase {
             Phase::Serving => place.served_at = Some(self.now),
@@ -220,11 +226,11 @@ impl World {
     /// Returns the writer's status report. The volume is idle, so only the connection state shows whether a node is
     /// serving.
     fn writers_report(&self) -> Writer {
-        let segment = |place: &Place| {
-            let ready = place.served_at.is_some_and(|at| self.now <= at + SILENCE_TICKS);
+        let segment = |place: &ModelSlot| {
+            let ready = place.served_at.is_some_and(|at| self.now <= at + FAILURE_DETECTION_TICKS);
             Some(Segment { node: place.member?, segment: 0, scl: 1, ready })
         };
-        let segments = self.places[..self.wanted.copies].iter().filter_map(segment).collect();
+        let segments = self.model_slots[..self.wanted.copies].iter().filter_map(segment).collect();
         Writer {
             postgres_version: None,
             archiver: None,
@@ -232,18 +238,24 @@ impl World {
         }
     }
 
-    fn observe(&mut self) -> Observed {
+    fn observe(&mut self) -> ObservedState {
         let has_report = !self.fault(10);
         let report = self.writer.filter(|_| has_report).map(|_| self.writers_report());
         if let Some(report) = &report {
-            let running =
-                self.places.iter().filter(|place| matches!(place.phase, Phase::Running | Phase::Serving));
+            let running = self
+                .model_slots
+                .iter()
+                .filter(|place| matches!(place.phase, Phase::Running | Phase::Serving));
             let at = Duration::from_secs(
                 self.now * if self.bug == Some(Bug::HistoryDoesNotAge) { 100 } else { 1 },
             );
-            self.history.note(at, running.map(|place| place.container.to_string()).collect(), report);
+            self.history.record_sample(
+                at,
+                running.map(|place| place.container.to_string()).collect(),
+                report,
+            );
         }
-        let seat = |(index, place): (usize, &Place)| {
+        let seat = |(index, place): (usize, &ModelSlot)| {
             let health = match (place.phase, place.kind, &report) {
                 (Phase::Terminating, ..) => Health::Terminating,
                 (Phase::Starting, ..) => Health::Down,
@@ -269,8 +281,8 @@ impl World {
             });
             let is_seen = pod.is_some()
                 || place.claim != Claim::Absent
-                || member_in(&self.members, &place.name).is_some();
-            is_seen.then(|| Seat {
+                || member_for_pod(&self.members, &place.name).is_some();
+            is_seen.then(|| PodSlot {
                 name: place.name.clone(),
                 kind: place.kind,
                 ordinal: place.ordinal,
@@ -278,49 +290,50 @@ impl World {
                 claim: place.claim,
             })
         };
-        let seats = self.places.iter().enumerate().filter_map(seat).collect();
-        Observed {
+        let slots = self.model_slots.iter().enumerate().filter_map(seat).collect();
+        ObservedState {
             instance_replicas: self.replicas,
-            seats,
+            slots,
             members: has_report.then(|| self.members.clone()),
         }
     }
 
-    fn restarts(&mut self) -> bool {
+    fn maybe_restart_operator(&mut self) -> bool {
         self.fault(60).then(|| self.history = History::default()).is_some()
     }
 
     fn pass(&mut self) -> Result<Step, &'static str> {
         let Decision { instance_replicas, step, .. } = decide(self.wanted, &self.observe());
-        if self.restarts() {
+        if self.maybe_restart_operator() {
             return Ok(step);
         }
         self.templates.1 = self.templates.0;
         self.replicas =
             if self.bug == Some(Bug::ScalesDownAtOnce) { self.wanted.readers + 1 } else { instance_replicas };
-        if self.writer.is_some_and(|writer| self.places[writer].ordinal >= self.replicas) {
+        if self.writer.is_some_and(|writer| self.model_slots[writer].ordinal >= self.replicas) {
             return Err("the writer is scaled away");
         }
         let step = match (self.bug, step) {
             (Some(Bug::EvictsTheWriter), Step::SwitchOver(_)) => {
-                Step::Evict(self.places[self.writer.unwrap()].name.clone())
+                Step::Evict(self.model_slots[self.writer.unwrap()].name.clone())
             }
             (Some(Bug::NeverDrains), Step::DrainNode(_)) => Step::Settled,
             (Some(Bug::RemovesTheMemberBeforeItsClaim), Step::DeleteClaim(name)) => {
-                let member = member_in(&self.members, &name).filter(|member| member.kind == Kind::Instance);
+                let member =
+                    member_for_pod(&self.members, &name).filter(|member| member.kind == Kind::Instance);
                 member.map_or(Step::DeleteClaim(name), |member| Step::RemoveInstance(member.id))
             }
             (_, step) => step,
         };
-        if !self.restarts() {
-            self.take(&step)?;
+        if !self.maybe_restart_operator() {
+            self.execute_step(&step)?;
         }
         Ok(step)
     }
 
-    fn take(&mut self, step: &Step) -> Verdict {
-        let named = |name: &str| self.places.iter().position(|place| place.name == name).unwrap();
-        let holder = |id: &u16| self.places.iter().position(|place| place.member == Some(*id));
+    fn execute_step(&mut self, step: &Step) -> Verdict {
+        let named = |name: &str| self.model_slots.iter().position(|place| place.name == name).unwrap();
+        let holder = |id: &u16| self.model_slots.iter().position(|place| place.member == Some(*id));
         match step {
             Step::Settled | Step::Wait(_) => {}
             Step::Evict(name) | Step::DeletePod(name) => {
@@ -335,10 +348,10 @@ impl World {
             }
             Step::DeleteClaim(name) => {
                 let index = named(name);
-                if self.places[index].kind == Kind::Node && self.places[index].member.is_some() {
+                if self.model_slots[index].kind == Kind::Node && self.model_slots[index].member.is_some() {
                     return Err("a copy is deleted");
                 }
-                self.places[index].claim = Claim::Terminating;
+                self.model_slots[index].claim = Claim::Terminating;
             }
             Step::SwitchOver(id) => self.writer = holder(id),
             Step::DrainNode(id) | Step::RemoveNode(id) if holder(id).is_some() => {
@@ -353,8 +366,8 @@ impl World {
         Ok(())
     }
 
-    fn is_as_wanted(&self) -> bool {
-        let (used, unused) = self.places.split_at(self.wanted.copies + self.wanted.readers + 1);
+    fn is_in_desired_state(&self) -> bool {
+        let (used, unused) = self.model_slots.split_at(self.wanted.copies + self.wanted.readers + 1);
         used.iter().all(|place| {
             (place.phase, place.template, place.claim) == (Phase::Serving, self.templates.0, Claim::Present)
         }) && unused.iter().all(|place| (place.phase, place.claim) == (Phase::Absent, Claim::Absent))
@@ -370,7 +383,7 @@ fn the_write_quorum_is_kept_and_the_cluster_settles() {
 }
 
 #[test]
-fn planted_bugs_are_caught() {
+fn injected_bugs_are_caught() {
     for (bug, verdict) in [
         (Bug::RunningCountsAsCaughtUp, "the write quorum is given up"),
         (Bug::UnknownCountsAsCaughtUp, "the write quorum is given up"),

@@ -3,8 +3,8 @@ use super::*;
 /// Builds a healthy cluster with the nodes `n0` to `n5` and `instances` instances, of which `i0` is the writer. Member
 /// IDs equal the ordinals. Each comma-separated entry of `deviations` is a prefix of pod names, followed by words that
 /// say how those pods differ.
-fn observed(instances: usize, deviations: &str) -> Observed {
-    let (mut seats, mut members) = (Vec::new(), Vec::new());
+fn observed(instances: usize, deviations: &str) -> ObservedState {
+    let (mut slots, mut members) = (Vec::new(), Vec::new());
     for (kind, ordinal) in (0..6).map(|n| (Kind::Node, n)).chain((0..instances).map(|n| (Kind::Instance, n)))
     {
         let name = format!("{:.1}{ordinal}", kind.label());
@@ -19,7 +19,7 @@ fn observed(instances: usize, deviations: &str) -> Observed {
         for word in own.flat_map(|(_, words)| words.split(' ')) {
             match word {
                 "old" => pod.revision = Revision::Outdated,
-                "other-formats" => pod.revision = Revision::OtherFormats,
+                "other-formats" => pod.revision = Revision::IncompatibleFormats,
                 "down" => pod.health = Health::Down,
                 "behind" => pod.health = Health::Behind,
                 "unknown" => pod.health = Health::Unknown,
@@ -38,15 +38,15 @@ fn observed(instances: usize, deviations: &str) -> Observed {
             }
         }
         members.push(member);
-        seats.push(Seat { name, kind, ordinal, pod: has_pod.then_some(pod), claim });
+        slots.push(PodSlot { name, kind, ordinal, pod: has_pod.then_some(pod), claim });
     }
     let instance_replicas =
-        seats.iter().filter(|seat| seat.kind == Kind::Instance && seat.pod.is_some()).count();
-    Observed { instance_replicas, seats, members: Some(members) }
+        slots.iter().filter(|seat| seat.kind == Kind::Instance && seat.pod.is_some()).count();
+    ObservedState { instance_replicas, slots, members: Some(members) }
 }
 
-fn wanting(readers: usize) -> Wanted {
-    Wanted { copies: 6, readers, is_restoring: false }
+fn desired_with_readers(readers: usize) -> DesiredState {
+    DesiredState { copies: 6, readers, is_restoring: false }
 }
 
 /// Checks the decisions for a cluster with two instances. Each row has the deviations, and the expected replica count
@@ -54,13 +54,14 @@ fn wanting(readers: usize) -> Wanted {
 #[track_caller]
 fn check(readers: usize, rows: &[(&str, &str)]) {
     for (deviations, expected) in rows {
-        let Decision { instance_replicas, step, .. } = decide(wanting(readers), &observed(2, deviations));
+        let Decision { instance_replicas, step, .. } =
+            decide(desired_with_readers(readers), &observed(2, deviations));
         assert_eq!(format!("{instance_replicas} {step:?}").replace('"', ""), *expected, "{deviations}");
     }
 }
 
 #[test]
-fn an_update_takes_nodes_then_readers_then_the_writer() {
+fn an_update_restarts_nodes_then_readers_then_the_writer() {
     check(
         1,
         &[
@@ -111,7 +112,7 @@ fn a_lost_volume_is_replaced_while_the_others_have_a_quorum() {
 }
 
 #[test]
-fn scaling_down_spares_the_writer() {
+fn scaling_down_never_removes_the_writer() {
     check(
         0,
         &[
@@ -127,20 +128,21 @@ fn scaling_down_spares_the_writer() {
 
 #[test]
 fn a_writer_without_readers_gets_one_for_its_update() {
-    assert_eq!(decide(wanting(0), &observed(1, "i0 old")).instance_replicas, 2);
+    assert_eq!(decide(desired_with_readers(0), &observed(1, "i0 old")).instance_replicas, 2);
     check(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
 }
 
 #[test]
 fn a_restore_has_one_instance() {
     assert_eq!(
-        decide(Wanted { is_restoring: true, ..wanting(3) }, &Observed::default()).instance_replicas,
+        decide(DesiredState { is_restoring: true, ..desired_with_readers(3) }, &ObservedState::default())
+            .instance_replicas,
         1
     );
 }
 
 #[test]
-fn other_formats_stop_instances_and_then_nodes() {
+fn incompatible_formats_stop_instances_and_then_nodes() {
     for (deviations, expected) in [
         ("n other-formats", (true, 0)),
         ("n5 other-formats, i gone", (false, 0)),
@@ -149,7 +151,7 @@ fn other_formats_stop_instances_and_then_nodes() {
         ("n other-formats deleted, i gone", (true, 0)),
         ("n gone, i gone", (true, 2)),
     ] {
-        let decision = decide(wanting(1), &observed(2, deviations));
+        let decision = decide(desired_with_readers(1), &observed(2, deviations));
         assert_eq!((decision.runs_nodes, decision.instance_replicas), expected, "{deviations}");
     }
 }

@@ -6,9 +6,9 @@ use super::{
 use crate::api::{Archive, Import};
 use crate::config;
 use crate::decide::Kind;
-use crate::quantity::least;
+use crate::quantity::min_quantity;
 use crate::record::digest;
-use crate::sql::uri_part;
+use crate::sql::percent_encode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -36,7 +36,7 @@ impl Manifests<'_> {
         let credentials = if kind == Kind::Node { "" } else { &self.record.credentials_digest };
         let revision = digest(format!("{spec} {} {credentials}", self.record.progress.restarts));
         let mut annotations = BTreeMap::from([(REVISION, revision), (FORMATS, self.record.formats.clone())]);
-        let origin = self.read_origin().filter(|_| kind == Kind::Instance);
+        let origin = self.restore_container().filter(|_| kind == Kind::Instance);
         annotations.extend(origin.map(|origin| (ORIGIN, digest(origin.finish().to_string()))));
         annotations
     }
@@ -58,13 +58,13 @@ impl Manifests<'_> {
             "postgres-version",
             self.record.spec.postgres_version.filter(|_| self.record.origin.is_none()),
         );
-        pod.mount("config", FOLDER, json!({ "configMap": { "name": self.cluster.child("state") } }));
+        pod.mount("config", FOLDER, json!({ "configMap": { "name": self.cluster.child_name("state") } }));
         // Corrected files change the digest, so the task is replaced without waiting for the failed one's back-off.
         pod.variable(
             "CONFIGURATION_DIGEST",
             json!({ "value": digest(config::files(self.record).to_string()) }),
         );
-        self.admit(&mut pod);
+        self.grant_cluster_access(&mut pod);
         self.task("init", pod)
     }
 
@@ -72,13 +72,13 @@ impl Manifests<'_> {
         let mut pod = self.pod(Kind::Instance, &["redoubt", "import", "$(SOURCE_URI)"]);
         let from = |name: &str, key| json!({ "valueFrom": { "secretKeyRef": { "name": name, "key": key } } });
         pod.variable("SOURCE_URI", from(&import.uri_secret, "uri"));
-        pod.variable("REDOUBT_TARGET_PASSWORD", from(&self.cluster.child("superuser"), "password"));
+        pod.variable("REDOUBT_TARGET_PASSWORD", from(&self.cluster.child_name("superuser"), "password"));
         pod.option(
             "target",
             Some(format!(
                 "postgres://postgres@{}/{}",
                 SocketAddr::new(writer, 5432),
-                uri_part(&import.database)
+                percent_encode(&import.database)
             )),
         );
         import.exclude.iter().for_each(|object| pod.option("exclude", Some(object)));
@@ -88,7 +88,12 @@ impl Manifests<'_> {
 
     pub fn destroy_archive_task(&self) -> Option<Value> {
         let archive = self.record.spec.archive.as_ref()?;
-        Some(self.final_task("destroy-archive", &["backup", "destroy"], archive, &self.record.archive_folder))
+        Some(self.cleanup_task(
+            "destroy-archive",
+            &["backup", "destroy"],
+            archive,
+            &self.record.archive_folder,
+        ))
     }
 
     pub fn release_origin_task(&self) -> Option<Value> {
@@ -97,7 +102,7 @@ impl Manifests<'_> {
         // Before release 0.6.0, `backup release` takes no name argument.
         let [command, action] =
             if self.record.spec.is_clone_on_demand() { ["backup", "release"] } else { ["snapshot", "drop"] };
-        Some(self.final_task("release-origin", &[command, action, name], archive, folder))
+        Some(self.cleanup_task("release-origin", &[command, action, name], archive, folder))
     }
 
     pub(super) fn node(&self, zone: usize) -> Value {
@@ -110,9 +115,9 @@ impl Manifests<'_> {
         node.finish()
     }
 
-    pub(super) fn instance_with_origin(&self) -> Value {
+    pub(super) fn instance_with_restore_container(&self) -> Value {
         let mut pod = self.instance().finish();
-        if let Some(mut first) = self.read_origin() {
+        if let Some(mut first) = self.restore_container() {
             first.container["name"] = json!("origin");
             pod["initContainers"] = json!([first.container]);
             first.pod["volumes"]
@@ -144,12 +149,12 @@ impl Manifests<'_> {
                 .map(|(what, end)| format!("-cssl_{what}_file={TLS_FOLDER}/tls.{end}"));
             instance.arguments(["-cssl=on", &files[0], &files[1]]);
         }
-        self.record.archives_in_use().for_each(|archive| instance.reach(archive));
+        self.record.archives_in_use().for_each(|archive| instance.add_archive_access(archive));
         instance
     }
 
     /// Returns the init container that fills the volume by a restore or a clone before the first instance starts.
-    fn read_origin(&self) -> Option<PodSpec> {
+    fn restore_container(&self) -> Option<PodSpec> {
         let (archive, folder) = self.record.origin.as_ref().filter(|_| !self.record.has_volume())?;
         let origin = self.record.spec.origin()?;
         let command: &[_] =
@@ -167,7 +172,7 @@ impl Manifests<'_> {
         ] {
             pod.option(name, value.as_ref());
         }
-        pod.reach(archive);
+        pod.add_archive_access(archive);
         Some(pod)
     }
 
@@ -194,18 +199,18 @@ impl Manifests<'_> {
             let spread = json!({ "topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector });
             add(&mut member.pod["topologySpreadConstraints"], spread);
         }
-        self.admit(&mut member);
+        self.grant_cluster_access(&mut member);
         member
     }
 
     /// Gives a pod access to the cluster's metadata and master keys.
-    fn admit(&self, pod: &mut PodSpec) {
-        pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
+    fn grant_cluster_access(&self, pod: &mut PodSpec) {
+        pod.pod["serviceAccountName"] = json!(self.cluster.child_name("member"));
         pod.pod["automountServiceAccountToken"] = json!(true);
-        self.give_keys(pod);
+        self.mount_master_keys(pod);
     }
 
-    fn give_keys(&self, pod: &mut PodSpec) {
+    fn mount_master_keys(&self, pod: &mut PodSpec) {
         if let Some(secret) = &self.record.spec.encryption_secret {
             pod.mount_secret("encryption", KEYS_FOLDER, secret);
             pod.variable("REDOUBT_KEY_FILE", json!({ "value": format!("{KEYS_FOLDER}/keys") }));
@@ -271,8 +276,9 @@ impl Manifests<'_> {
                 .and_then(|instances| instances.resources.limits.get(name));
             resources["requests"][name] = json!(request);
             if let Some(limit) = of_instances.map(|limit| limit.text()) {
-                resources["requests"][name] = json!(least(request, &limit));
-                resources["limits"][name] = json!(if is_import { &*limit } else { least(enough, &limit) });
+                resources["requests"][name] = json!(min_quantity(request, &limit));
+                resources["limits"][name] =
+                    json!(if is_import { &*limit } else { min_quantity(enough, &limit) });
             }
         }
         resources
@@ -280,21 +286,21 @@ impl Manifests<'_> {
 
     /// Returns a cleanup task that runs a `ctl` command on an archive. The pod has no owner, because foreground
     /// deletion of the Cluster would otherwise terminate it.
-    fn final_task(&self, suffix: &str, words: &[&str], archive: &Archive, folder: &str) -> Value {
+    fn cleanup_task(&self, suffix: &str, words: &[&str], archive: &Archive, folder: &str) -> Value {
         let mut pod = self.pod(Kind::Instance, &[&["redoubt", "ctl"], words].concat());
         pod.option("from", Some(archive.location(folder)));
-        pod.reach(archive);
+        pod.add_archive_access(archive);
         if archive.uses_role() {
-            pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
+            pod.pod["serviceAccountName"] = json!(self.cluster.child_name("member"));
         }
-        self.give_keys(&mut pod);
+        self.mount_master_keys(&mut pod);
         let mut task = self.task(suffix, pod);
         task["metadata"]["ownerReferences"] = json!([]);
         task
     }
 
     fn metadata_url(&self) -> String {
-        format!("kubernetes://{}/{}", self.namespace(), self.cluster.child("metadata"))
+        format!("kubernetes://{}/{}", self.namespace(), self.cluster.child_name("metadata"))
     }
 }
 
@@ -324,7 +330,7 @@ impl PodSpec {
         self.mount(name, path, json!({ "secret": { "secretName": secret, "defaultMode": 0o440 } }));
     }
 
-    fn reach(&mut self, archive: &Archive) {
+    fn add_archive_access(&mut self, archive: &Archive) {
         if let Some(path) = archive.mount_path() {
             let name = format!("archive-{}", &digest(&path)[..8]);
             self.mount(&name, &path, json!({ "persistentVolumeClaim": { "claimName": archive.claim } }));

@@ -1,18 +1,18 @@
 use super::*;
 use crate::api::spec_with;
 
-fn with<T>(record: &Record, look: impl Fn(Manifests) -> T) -> T {
+fn with<T>(record: &ClusterRecord, look: impl Fn(Manifests) -> T) -> T {
     let mut cluster = Cluster::new("shop", record.spec.clone());
     cluster.metadata.uid = Some("1".into());
     look(Manifests { cluster: &cluster, record })
 }
 
-fn record(fields: &str) -> Record {
-    Record::new(spec_with(fields), "folder".into())
+fn record(fields: &str) -> ClusterRecord {
+    ClusterRecord::new(spec_with(fields), "folder".into())
 }
 
 #[test]
-fn a_change_restarts_only_the_pods_that_it_concerns() {
+fn a_change_restarts_only_the_affected_pods() {
     for (fields, expected) in [
         ("readers: 5, roles: [{name: r}], accessRules: [], settings: {work_mem: 1MB}", [false, false]),
         ("image: next", [true, true]),
@@ -29,11 +29,11 @@ fn a_change_restarts_only_the_pods_that_it_concerns() {
 }
 
 #[test]
-fn a_restore_takes_its_target_as_text_and_its_end_restarts_nothing() {
+fn a_restore_target_is_escaped_and_finishing_a_restore_restarts_no_pods() {
     let mut record =
         record("archive: {claim: backups}, source: {restore: {cluster: old, restorePoint: '$(PGDATA)'}}");
     record.origin = record.spec.archive.clone().zip(Some("old".into()));
-    let template = |record: &Record| {
+    let template = |record: &ClusterRecord| {
         with(record, |manifests| manifests.stateful_sets(true, 1)[3]["spec"]["template"].clone())
     };
     let during = template(&record);
@@ -63,7 +63,7 @@ fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
 #[test]
 fn the_budget_leaves_a_write_quorum() {
     for (fields, expected) in [("copies: 6", 4), ("copies: 3", 2), ("copies: 1", 0)] {
-        let objects = with(&record(fields), |manifests| manifests.surroundings());
+        let objects = with(&record(fields), |manifests| manifests.supporting_objects());
         let budget = objects.iter().find(|object| object["metadata"]["name"] == "shop-node").unwrap();
         assert_eq!(budget["spec"]["minAvailable"], expected);
         assert!(budget["spec"]["maxUnavailable"].is_null());
@@ -71,7 +71,7 @@ fn the_budget_leaves_a_write_quorum() {
 }
 
 #[test]
-fn tasks_have_the_limits_that_a_quota_asks_of_instances() {
+fn tasks_have_resource_limits_where_instances_have_them() {
     let small = json!({ "cpu": "50m", "memory": "128Mi" });
     for (limits, requests, of_others, of_imports) in [
         ("{}", &small, json!(null), json!(null)),
@@ -109,7 +109,7 @@ fn tasks_have_the_limits_that_a_quota_asks_of_instances() {
 }
 
 #[test]
-fn final_tasks_reach_an_archive_as_the_members_do() {
+fn cleanup_tasks_access_an_archive_as_the_members_do() {
     for (url, account) in
         [("s3://b?region=r&credentials=role", json!("shop-member")), ("s3://b?region=r", json!(null))]
     {
@@ -124,7 +124,7 @@ fn final_tasks_reach_an_archive_as_the_members_do() {
             .unwrap();
             assert_eq!(task["spec"]["serviceAccountName"], account);
             assert_eq!(task["spec"]["automountServiceAccountToken"], false);
-            let objects = with(&record, |manifests| manifests.surroundings());
+            let objects = with(&record, |manifests| manifests.supporting_objects());
             let object = objects.iter().find(|object| object["kind"] == "ServiceAccount").unwrap();
             assert_eq!(object["metadata"]["ownerReferences"].is_null(), !account.is_null());
         }
@@ -132,6 +132,6 @@ fn final_tasks_reach_an_archive_as_the_members_do() {
 }
 
 #[test]
-fn an_image_is_asked_for_the_formats_that_it_writes() {
+fn the_image_task_prints_all_formats() {
     assert!(with(&record(""), |manifests| manifests.image_task()).to_string().contains("formats --all"));
 }

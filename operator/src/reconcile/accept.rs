@@ -1,13 +1,13 @@
 //! Validates a new spec, and stores it in the record only if all of it is valid. Kubernetes and the server each
 //! validate their own parts.
 
-use super::Pass;
+use super::ReconcilePass;
 use crate::api::{Archive, ClusterSpec, Storage};
 use crate::decide::Kind;
 use crate::error::{Error, Result, refuse_if};
 use crate::manifests::{Manifests, TOPOLOGY_ZONE};
 use crate::observe::{claim_phase, kind_of};
-use crate::record::{Record, digest};
+use crate::record::{ClusterRecord, digest};
 use crate::{config, quantity, refusals};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim};
 use kube::api::ListParams;
@@ -18,14 +18,14 @@ use std::collections::BTreeSet;
 
 /// The output of `redoubt ctl config replace`.
 #[derive(Deserialize)]
-struct Replaced {
+struct ConfigReplaceOutput {
     start_settings: BTreeSet<String>,
 }
 
-impl Pass<'_> {
+impl ReconcilePass<'_> {
     pub(super) async fn accept(&mut self) -> Result {
         let (mut new, is_first) =
-            (Record { spec: self.wanted_spec(), ..self.record.clone() }, self.stored.is_none());
+            (ClusterRecord { spec: self.desired_spec(), ..self.record.clone() }, self.stored.is_none());
         if !is_first && new == self.record {
             self.record.credentials_digest = self.credentials_digest(&new).await?;
             self.record.cluster_uid = self.cluster.uid();
@@ -33,7 +33,7 @@ impl Pass<'_> {
         }
         refusals::check_spec(&new.spec)?;
         if is_first {
-            let claims = self.facts.claims.values().filter(|claim| kind_of(*claim) == Some(Kind::Node));
+            let claims = self.view.claims.values().filter(|claim| kind_of(*claim) == Some(Kind::Node));
             refusals::check_found_claims(claims.count(), &new.spec)?;
             new.zones = self.find_zones(&new.spec).await?;
         } else {
@@ -71,14 +71,14 @@ impl Pass<'_> {
             self.publish(&new).await?;
         }
         self.record =
-            Record { progress: self.record.progress.clone(), cluster_uid: self.cluster.uid(), ..new };
+            ClusterRecord { progress: self.record.progress.clone(), cluster_uid: self.cluster.uid(), ..new };
         self.save().await
     }
 
     /// Publishes the accepted configuration files again if a pass was interrupted while publishing other ones. This
     /// also runs once initially, to learn which of the settings need a restart.
     pub(super) async fn restore_configuration(&mut self) -> Result {
-        if self.record.progress.is_published || self.facts.report.is_none() {
+        if self.record.progress.is_published || self.view.report.is_none() {
             return Ok(());
         }
         self.publish(&self.record.clone()).await?;
@@ -86,7 +86,7 @@ impl Pass<'_> {
     }
 
     pub(super) async fn resize_claims(&self, storage: &Storage, dry_run: bool) -> Result {
-        for claim in self.facts.claims.values().filter(|claim| claim_phase(claim) == Some("Bound")) {
+        for claim in self.view.claims.values().filter(|claim| claim_phase(claim) == Some("Bound")) {
             let is_node = kind_of(claim) == Some(Kind::Node);
             let [accepted, size] = [&self.record.spec.storage, storage]
                 .map(|storage| if is_node { &storage.size } else { &storage.instance_size });
@@ -98,13 +98,13 @@ impl Pass<'_> {
         Ok(())
     }
 
-    pub(super) fn wanted_spec(&self) -> ClusterSpec {
+    pub(super) fn desired_spec(&self) -> ClusterSpec {
         let mut spec = self.cluster.spec.clone();
         spec.image.get_or_insert_with(|| self.operator.server_image.clone());
         spec
     }
 
-    async fn publish(&mut self, record: &Record) -> Result {
+    async fn publish(&mut self, record: &ClusterRecord) -> Result {
         let (pod, files) = (self.any_member()?, config::files(record).to_string());
         let was_published = std::mem::take(&mut self.record.progress.is_published);
         self.save().await?;
@@ -112,7 +112,7 @@ impl Pass<'_> {
         let progress = &mut self.record.progress;
         progress.is_published = was_published && matches!(answer, Err(Error::Refused(_)));
         let (replaced, mut settings) =
-            (serde_json::from_str::<Replaced>(&answer?)?, config::settings(record));
+            (serde_json::from_str::<ConfigReplaceOutput>(&answer?)?, config::settings(record));
         settings.retain(|name, _| replaced.start_settings.contains(name));
         progress.restarts +=
             u32::from(progress.start_settings.as_ref().is_some_and(|before| *before != settings));
@@ -156,7 +156,7 @@ impl Pass<'_> {
 
     /// Checks that the Secrets and claims that the spec refers to exist. A pod that refers to a missing one would never
     /// start.
-    async fn check_references(&self, new: &Record) -> Result {
+    async fn check_references(&self, new: &ClusterRecord) -> Result {
         let spec = &new.spec;
         let mut entries = vec![
             (spec.encryption_secret.as_ref(), "keys"),
@@ -184,7 +184,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn credentials_digest(&self, new: &Record) -> Result<String> {
+    async fn credentials_digest(&self, new: &ClusterRecord) -> Result<String> {
         let names =
             BTreeSet::from_iter(new.archives_in_use().flat_map(|archive| &archive.credentials_secret));
         refuse_if(names.len() > 1, "a clone needs the same credentialsSecret as its source")?;
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claims() {
+    fn decides_which_claims_need_resizing() {
         for (request, capacity, accepted, size, expected) in [
             ("1Gi", "1Gi", "1Gi", "1024Mi", false),
             ("1Gi", "8Gi", "1Gi", "2Gi", true),

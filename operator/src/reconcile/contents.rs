@@ -1,11 +1,11 @@
 //! The reconcile steps inside a running cluster: roles, renewed Secrets, the data source, major version upgrades and
 //! scheduled snapshots.
 
-use super::Pass;
+use super::ReconcilePass;
 use crate::api::{Import, Role, Snapshot};
 use crate::decide::Kind;
 use crate::error::{Error, Result};
-use crate::kubernetes::{COMMAND_LIMIT, LONG_COMMAND_LIMIT, exclusive_command, redoubt_command};
+use crate::kubernetes::{COMMAND_TIMEOUT, LONG_COMMAND_TIMEOUT, exclusive_command, redoubt_command};
 use crate::manifests::{CLUSTER, DATA, KEYS_FOLDER, TLS_FOLDER};
 use crate::record::{ImportStage, digest};
 use crate::{schedule, sql};
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// The label on snapshots that the schedule has created and will eventually delete.
 const SCHEDULED: &str = "redoubt.dev/scheduled";
 
-impl Pass<'_> {
+impl ReconcilePass<'_> {
     pub(super) async fn apply_roles(&mut self, writer: &str) -> Result {
         let (spec, mut passwords) = (self.record.spec.clone(), BTreeMap::new());
         for role in spec.all_roles().into_iter().filter(Role::can_log_in) {
@@ -26,10 +26,10 @@ impl Pass<'_> {
         }
         let contents =
             digest(json!([spec.roles, spec.databases, passwords, self.record.progress.import]).to_string());
-        if self.memory.contents == contents {
+        if self.cache.contents == contents {
             return Ok(());
         }
-        self.memory.contents.clear();
+        self.cache.contents.clear();
         self.record.progress.grants.extend(sql::grants(&spec));
         self.save().await?;
         // The salt is deterministic, so that setting the same password again changes nothing.
@@ -41,7 +41,7 @@ impl Pass<'_> {
         self.namespace.psql(writer, &script).await?;
         (self.record.progress.grants, self.record.progress.has_roles) = (sql::grants(&spec), true);
         self.record.progress.owners = spec.databases.into_iter().map(|one| (one.name, one.owner)).collect();
-        self.save().await.map(|()| self.memory.contents = contents)
+        self.save().await.map(|()| self.cache.contents = contents)
     }
 
     /// Activates a new certificate or master key once the kubelets have delivered it to all pods that need it.
@@ -56,14 +56,14 @@ impl Pass<'_> {
             if self.record.progress.secrets.get(entry) == Some(&wanted) {
                 continue;
             }
-            let seats = self.observed().seats.into_iter();
+            let seats = self.observed().slots.into_iter();
             let pods = Vec::from_iter(
                 seats.filter(|seat| is_key || seat.kind == Kind::Instance).map(|seat| seat.name),
             );
             for pod in &pods {
                 let found = self
                     .namespace
-                    .exec(pod, &["sha256sum", &format!("{folder}/{entry}")], None, COMMAND_LIMIT)
+                    .exec(pod, &["sha256sum", &format!("{folder}/{entry}")], None, COMMAND_TIMEOUT)
                     .await;
                 if !found.is_ok_and(|line| line.starts_with(&wanted)) {
                     return Err(Error::Waiting(format!("waiting for the Secret {secret} to reach {pod}")));
@@ -85,13 +85,13 @@ impl Pass<'_> {
     /// Records the name of the snapshot or hold that a clone has in its source's archive, because the name is needed
     /// after the last member is gone. A clone of an existing snapshot has neither, unless it is an on-demand clone,
     /// which has a hold.
-    pub(super) async fn note_origin_snapshot(&mut self) -> Result {
+    pub(super) async fn record_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
             && spec.origin().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
         if has_one && self.record.progress.origin_snapshot.is_none() {
             let command = ["cat", &format!("{DATA}/machine.json")];
-            let text = self.namespace.exec(&self.any_member()?, &command, None, COMMAND_LIMIT).await?;
+            let text = self.namespace.exec(&self.any_member()?, &command, None, COMMAND_TIMEOUT).await?;
             let number = serde_json::from_str::<Value>(&text)?["cluster"].as_u64();
             self.record.progress.origin_snapshot = number.map(|number| format!("clone-{number:016x}"));
         }
@@ -105,7 +105,7 @@ impl Pass<'_> {
             return Ok(());
         }
         let command = [vec!["timeout", "15"], redoubt_command("ctl detach")].concat();
-        match self.namespace.exec(writer, &command, None, COMMAND_LIMIT).await {
+        match self.namespace.exec(writer, &command, None, COMMAND_TIMEOUT).await {
             Ok(_) => {
                 // The writer releases the hold only after the command has returned. By then its pod may have been
                 // restarted without access to the source's archive, so release it here.
@@ -139,10 +139,10 @@ impl Pass<'_> {
         let (words, note) =
             (format!("upgrade-postgres --to={version}"), format!("upgrading to PostgreSQL {version}"));
         self.any_member()?;
-        if let Some(pod) = self.facts.writer().or_else(|| self.facts.running(Kind::Instance).next()) {
+        if let Some(pod) = self.view.writer().or_else(|| self.view.running(Kind::Instance).next()) {
             self.event("Upgrade", &note).await;
             self.namespace
-                .exec(pod, &exclusive_command("/tmp/upgrade.lock", &words), None, LONG_COMMAND_LIMIT)
+                .exec(pod, &exclusive_command("/tmp/upgrade.lock", &words), None, LONG_COMMAND_TIMEOUT)
                 .await?;
         }
         Err(Error::Waiting(note))
@@ -163,9 +163,9 @@ impl Pass<'_> {
             // Any instance forwards connections to the writer. Always using the first keeps the task's spec unchanged
             // after a switchover.
             let address = self
-                .facts
+                .view
                 .running(Kind::Instance)
-                .find_map(|pod| self.facts.pods[pod].status.as_ref()?.pod_ip.as_ref()?.parse().ok());
+                .find_map(|pod| self.view.pods[pod].status.as_ref()?.pod_ip.as_ref()?.parse().ok());
             let address = address.ok_or_else(|| Error::Waiting("no instance has an address".into()))?;
             self.namespace
                 .run_task(&self.manifests().import_task(import, address, next == ImportStage::CutOver))
@@ -174,7 +174,7 @@ impl Pass<'_> {
         }
     }
 
-    pub(super) async fn follow_schedule(&mut self) -> Result {
+    pub(super) async fn apply_snapshot_schedule(&mut self) -> Result {
         let Some(plan) = self.record.spec.snapshots.clone() else {
             self.record.progress.scheduled_until_s = None;
             return Ok(());
@@ -195,7 +195,7 @@ impl Pass<'_> {
         let since_s = *self.record.progress.scheduled_until_s.get_or_insert(now_s);
         if let Some(time) = schedule::due(&schedule::parse(&plan.schedule)?, since_s, now_s) {
             let (cluster, name) =
-                (self.cluster.name_any(), self.cluster.child(&time.format("%Y%m%d-%H%M").to_string()));
+                (self.cluster.name_any(), self.cluster.child_name(&time.format("%Y%m%d-%H%M").to_string()));
             let snapshot = json!({
                 "apiVersion": "redoubt.dev/v1alpha1", "kind": "Snapshot",
                 "metadata": { "name": name, "labels": { CLUSTER: cluster, SCHEDULED: "true" } },
@@ -219,7 +219,7 @@ impl Pass<'_> {
         };
         Ok(self
             .namespace
-            .secret_if_any(&self.cluster.child(&role.secret_suffix()), "password")
+            .secret_if_any(&self.cluster.child_name(&role.secret_suffix()), "password")
             .await?
             .unwrap_or_else(generate))
     }

@@ -1,7 +1,7 @@
 //! Deletes a Cluster's data. Objects that contain data have no owner reference, so they are deleted only here,
 //! according to the deletion policy that the Cluster has at that time.
 
-use super::Pass;
+use super::ReconcilePass;
 use crate::api::{DeletionPolicy, Snapshot};
 use crate::decide::Kind;
 use crate::error::{Error, Result};
@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams};
 
-impl Pass<'_> {
+impl ReconcilePass<'_> {
     /// Runs the finalizer's cleanup. Returns whether it is complete, so that the Cluster can be deleted.
     pub(super) async fn finalize(&mut self) -> Result<bool> {
         self.list_members().await?;
@@ -23,16 +23,16 @@ impl Pass<'_> {
             }
         }
         for name in ["destroy-archive", "release-origin"] {
-            let Some(task) = self.facts.pods.get(&self.cluster.child(name)) else { continue };
+            let Some(task) = self.view.pods.get(&self.cluster.child_name(name)) else { continue };
             self.namespace.delete(task).await?;
         }
         self.namespace.set_finalizer(self.cluster, false).await.map(|()| true)
     }
 
     async fn delete_data(&mut self) -> Result {
-        if self.facts.pods.values().any(|pod| kind_of(pod).is_some()) {
+        if self.view.pods.values().any(|pod| kind_of(pod).is_some()) {
             // Nodes stop last, so that the writer can finish archiving.
-            let has_instances = self.facts.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
+            let has_instances = self.view.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
             self.apply(self.manifests().stateful_sets(has_instances, 0)).await?;
             return Err(Error::Waiting("waiting for all members to stop".into()));
         }
@@ -51,7 +51,7 @@ impl Pass<'_> {
                 }
             }
         }
-        for claim in self.facts.claims.values() {
+        for claim in self.view.claims.values() {
             self.namespace.delete(claim).await?;
         }
         self.release_origin().await?;
@@ -59,7 +59,9 @@ impl Pass<'_> {
             account.owner_references().is_empty()
                 && account.labels().get(CLUSTER) == Some(&self.cluster.name_any())
         };
-        if let Some(account) = self.namespace.get(&self.cluster.child("member")).await?.filter(is_retained) {
+        if let Some(account) =
+            self.namespace.get(&self.cluster.child_name("member")).await?.filter(is_retained)
+        {
             self.namespace.delete(&account).await?;
         }
         let own =
@@ -67,7 +69,7 @@ impl Pass<'_> {
         self.namespace.api::<Secret>().delete_collection(&DeleteParams::default(), &own).await?;
         self.namespace
             .api::<ConfigMap>()
-            .delete(&self.cluster.child("state"), &DeleteParams::default())
+            .delete(&self.cluster.child_name("state"), &DeleteParams::default())
             .await?;
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Collects the state of a cluster's members, and executes the step that is decided from it.
 
-use super::Pass;
-use crate::decide::{Health, Kind, Observed, Step, Wanted, decide};
+use super::ReconcilePass;
+use crate::decide::{DesiredState, Health, Kind, ObservedState, Step, decide};
 use crate::error::{Error, Result};
-use crate::kubernetes::{only, redoubt_command};
+use crate::kubernetes::{delete_by_uid, redoubt_command};
 use crate::manifests::{CAUGHT_UP, ROLE};
-use crate::observe::{has_condition, kind_of, running_container, trouble};
+use crate::observe::{has_condition, kind_of, running_container, startup_failure};
 use crate::report::{Report, Role};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -14,19 +14,19 @@ use kube::api::{EvictParams, Patch, PatchParams};
 use serde_json::json;
 use std::time::Duration;
 
-const REPORT_LIMIT: Duration = Duration::from_secs(15);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 
-impl Pass<'_> {
+impl ReconcilePass<'_> {
     pub(super) async fn list_members(&mut self) -> Result {
         let selector = self.cluster.selector();
-        let set = self.namespace.get::<StatefulSet>(&self.cluster.child("instance")).await?;
-        self.facts.instance_replicas = set.and_then(|set| set.spec?.replicas).unwrap_or(0) as usize;
+        let set = self.namespace.get::<StatefulSet>(&self.cluster.child_name("instance")).await?;
+        self.view.instance_replicas = set.and_then(|set| set.spec?.replicas).unwrap_or(0) as usize;
         let claims = self.namespace.list::<PersistentVolumeClaim>(&selector).await?.into_iter();
         let by_pod = |claim: PersistentVolumeClaim| {
             kind_of(&claim).and(Some((claim.name_any().strip_prefix("data-")?.into(), claim)))
         };
-        self.facts.claims = claims.filter_map(by_pod).collect();
-        self.facts.pods = self
+        self.view.claims = claims.filter_map(by_pod).collect();
+        self.view.pods = self
             .namespace
             .list::<Pod>(&selector)
             .await?
@@ -36,23 +36,23 @@ impl Pass<'_> {
         Ok(())
     }
 
-    pub(super) async fn look(&mut self) -> Result {
+    pub(super) async fn observe_cluster(&mut self) -> Result {
         self.list_members().await?;
         let at = self.operator.started.elapsed();
-        self.facts.report = self.ask_for_report().await;
-        self.memory.reporter = self.any_member().ok();
-        if let Some(writer) = self.facts.report().and_then(Report::writer) {
+        self.view.report = self.fetch_report().await;
+        self.cache.reporter = self.any_member().ok();
+        if let Some(writer) = self.view.report().and_then(Report::writer) {
             let containers =
-                self.facts.pods.values().filter_map(running_container).map(String::from).collect();
-            self.memory.history.note(at, containers, writer);
+                self.view.pods.values().filter_map(running_container).map(String::from).collect();
+            self.cache.history.record_sample(at, containers, writer);
             self.record.progress.postgres_version = writer.postgres_version;
             self.record.origin.take_if(|_| !self.record.spec.is_clone());
         }
         Ok(())
     }
 
-    pub(super) async fn tend_members(&mut self) -> Result {
-        self.apply(self.manifests().surroundings()).await?;
+    pub(super) async fn reconcile_members(&mut self) -> Result {
+        self.apply(self.manifests().supporting_objects()).await?;
         if !self.record.progress.is_initialized {
             self.namespace.run_task(&self.manifests().init_task()).await?;
             self.record.progress.is_initialized = true;
@@ -62,24 +62,24 @@ impl Pass<'_> {
         let (spec, observed) = (&self.record.spec, self.observed());
         let is_restoring = spec.origin().is_some() && !self.record.has_volume();
         let decision = decide(
-            Wanted { copies: spec.copies as usize, readers: spec.readers as usize, is_restoring },
+            DesiredState { copies: spec.copies as usize, readers: spec.readers as usize, is_restoring },
             &observed,
         );
         self.mark_pods(&observed).await?;
         self.apply(self.manifests().stateful_sets(decision.runs_nodes, decision.instance_replicas)).await?;
-        self.take(decision.step).await
+        self.execute_step(decision.step).await
     }
 
     pub(super) async fn remove_finished_tasks(&self) -> Result {
         let has_no_import = self.record.spec.import().is_none();
         for (task, is_finished) in [
-            ("image", self.wanted_spec().image == self.record.spec.image),
+            ("image", self.desired_spec().image == self.record.spec.image),
             ("init", self.record.progress.is_initialized),
             ("import", has_no_import),
             ("release-origin", self.record.origin.is_none()),
             ("cutover", self.record.spec.import().is_none_or(|import| !import.cutover)),
         ] {
-            if let Some(pod) = self.facts.pods.get(&self.cluster.child(task)).filter(|_| is_finished) {
+            if let Some(pod) = self.view.pods.get(&self.cluster.child_name(task)).filter(|_| is_finished) {
                 self.namespace.delete(pod).await?;
             }
         }
@@ -88,19 +88,18 @@ impl Pass<'_> {
 
     /// Fetches the cluster's status report from a member. A member that sees no writer may be partitioned, so the other
     /// ready instances are then tried too.
-    async fn ask_for_report(&self) -> Option<(String, Report)> {
-        let is_ready = |pod: &str| has_condition(&self.facts.pods[pod], "ContainersReady");
-        let is_node = |pod: &str| kind_of(&self.facts.pods[pod]) == Some(Kind::Node);
-        let mut pods =
-            Vec::from_iter(self.facts.running(Kind::Instance).chain(self.facts.running(Kind::Node)));
-        pods.sort_by_key(|pod| (!is_ready(pod), is_node(pod), self.memory.reporter.as_deref() != Some(pod)));
+    async fn fetch_report(&self) -> Option<(String, Report)> {
+        let is_ready = |pod: &str| has_condition(&self.view.pods[pod], "ContainersReady");
+        let is_node = |pod: &str| kind_of(&self.view.pods[pod]) == Some(Kind::Node);
+        let mut pods = Vec::from_iter(self.view.running(Kind::Instance).chain(self.view.running(Kind::Node)));
+        pods.sort_by_key(|pod| (!is_ready(pod), is_node(pod), self.cache.reporter.as_deref() != Some(pod)));
         let mut found = None;
         for pod in pods {
             if found.is_some() && (is_node(pod) || !is_ready(pod)) {
                 break;
             }
             let text =
-                self.namespace.exec(pod, &redoubt_command("ctl status --json"), None, REPORT_LIMIT).await;
+                self.namespace.exec(pod, &redoubt_command("ctl status --json"), None, REPORT_TIMEOUT).await;
             match text.and_then(|text| Ok(serde_json::from_str::<Report>(&text)?)) {
                 Ok(report) if report.writer().is_some() => return Some((pod.into(), report)),
                 Ok(report) => found = Some((pod.into(), report)),
@@ -111,10 +110,10 @@ impl Pass<'_> {
     }
 
     /// Sets the readiness gate on node pods, which the disruption budget counts, and the role label on instance pods.
-    async fn mark_pods(&self, observed: &Observed) -> Result {
-        for seat in &observed.seats {
+    async fn mark_pods(&self, observed: &ObservedState) -> Result {
+        for seat in &observed.slots {
             let is_known = !seat.is(Health::Unknown) && !seat.is(Health::Terminating);
-            let Some(pod) = self.facts.pods.get(&seat.name).filter(|_| is_known) else { continue };
+            let Some(pod) = self.view.pods.get(&seat.name).filter(|_| is_known) else { continue };
             if seat.kind == Kind::Node && has_condition(pod, CAUGHT_UP) != seat.is(Health::Serving) {
                 let gate = json!({ "type": CAUGHT_UP, "status": if seat.is(Health::Serving) { "True" } else { "False" } });
                 let patch = json!({ "metadata": { "uid": pod.uid() }, "status": { "conditions": [gate] } });
@@ -123,7 +122,7 @@ impl Pass<'_> {
                     .patch_status(&seat.name, &PatchParams::default(), &Patch::Strategic(patch))
                     .await?;
             }
-            let role = match self.facts.role(&seat.name) {
+            let role = match self.view.role(&seat.name) {
                 Some(Role::Writer) => Some("writer"),
                 Some(Role::Reader) => Some("reader"),
                 _ => None,
@@ -136,32 +135,36 @@ impl Pass<'_> {
     }
 
     /// Executes a step. Returns `Ok` only if there was nothing to do.
-    async fn take(&self, step: Step) -> Result {
+    async fn execute_step(&self, step: Step) -> Result {
         let (reason, note) = match step {
             Step::Settled => return Ok(()),
             Step::Wait(what) => {
                 let stuck = self
-                    .facts
+                    .view
                     .pods
                     .values()
                     .filter(|pod| kind_of(*pod).is_some() && !has_condition(pod, "Ready"));
-                let why = stuck.filter_map(trouble).next().map(|why| format!("; {why}")).unwrap_or_default();
+                let why = stuck
+                    .filter_map(startup_failure)
+                    .next()
+                    .map(|why| format!("; {why}"))
+                    .unwrap_or_default();
                 return Err(Error::Waiting(format!("waiting for {what}{why}")));
             }
             Step::Evict(pod) => {
                 let parameters = EvictParams {
-                    delete_options: Some(only(&self.facts.pods[&pod])),
+                    delete_options: Some(delete_by_uid(&self.view.pods[&pod])),
                     ..EvictParams::default()
                 };
                 self.namespace.api::<Pod>().evict(&pod, &parameters).await?;
                 ("Restart", format!("restarting {pod}"))
             }
             Step::DeletePod(pod) => {
-                self.namespace.delete(&self.facts.pods[&pod]).await?;
+                self.namespace.delete(&self.view.pods[&pod]).await?;
                 ("Restart", format!("replacing {pod}, which does not run"))
             }
             Step::DeleteClaim(pod) => {
-                self.namespace.delete(&self.facts.claims[&pod]).await?;
+                self.namespace.delete(&self.view.claims[&pod]).await?;
                 ("DeleteClaim", format!("deleting the claim of {pod}"))
             }
             Step::SwitchOver(id) => {

@@ -1,22 +1,22 @@
 //! Interprets a cluster's status: an overall verdict, and a list of problems with their remedies.
 
-use super::{Kind, Status};
-use crate::admin::nodes::Registered;
-use crate::admin::signalling;
+use super::{Status, TopologyKind};
+use crate::admin::nodes::RegisteredMember;
+use crate::admin::process_control;
 use crate::backup::archiving;
 use crate::cluster::standby::StandbyStatus;
 use crate::datadir::damage::{Damage, DamageRecord};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::last_start::{self, LastStart, StartOption};
-use crate::datadir::owner::{self, Description};
-use crate::datadir::requests::Call;
-use crate::datadir::running;
+use crate::datadir::process_discovery;
+use crate::datadir::requests::RequestConnection;
 use crate::datadir::shared_config::SharedConfig;
+use crate::datadir::supervisor_socket::{self, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
-use crate::error::{Class, Error, Result};
+use crate::error::{Error, ErrorClass, Result};
 use crate::instance::reports::{ArchiverStatus, WriterStatus};
-use crate::program::quoted;
+use crate::program::shell_quote;
 use redoubt_commands::unknown_settings;
 use redoubt_session::cluster::Role;
 use redoubt_session::settings::{Parameter, Settings};
@@ -31,7 +31,7 @@ const MAX_ARCHIVE_LAG_S: u64 = 300;
 /// The timeout for a test write to the metadata store.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for `redoubt start` to respond to a `Describe` request.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(5);
 const HANG_REMEDY: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
 /// A disk with less free space than this beyond its reserve is reported as nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
@@ -50,7 +50,7 @@ pub(crate) enum Verdict {
 }
 
 #[derive(Serialize)]
-pub(crate) struct Trouble {
+pub(crate) struct HealthIssue {
     pub(crate) problem: String,
     pub(crate) remedy: String,
 }
@@ -59,9 +59,9 @@ pub(crate) struct Trouble {
 #[derive(Serialize)]
 pub(crate) struct Diagnosis {
     pub(crate) verdict: Verdict,
-    pub(crate) troubles: Vec<Trouble>,
+    pub(crate) troubles: Vec<HealthIssue>,
     /// Problems that do not affect the verdict.
-    pub(crate) warnings: Vec<Trouble>,
+    pub(crate) warnings: Vec<HealthIssue>,
     /// Whether any member is running in this directory.
     pub(crate) running: bool,
     /// The command line of the directory's last start, without secrets. Earlier releases did not record it.
@@ -75,16 +75,16 @@ pub(crate) struct Diagnosis {
 impl Diagnosis {
     /// Diagnoses the cluster in `dir`. Fails only if the directory has no readable cluster. Does not resume a paused
     /// cluster.
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        let running = running::is_running(dir);
+    pub(crate) fn diagnose(dir: &Path) -> Result<Self> {
+        let running = process_discovery::is_running(dir);
         let directory = match DataDirectory::read(dir) {
-            Err(Error::NoCluster(_)) if running => return Ok(Self::of_first_start(dir)),
+            Err(Error::NoCluster(_)) if running => return Ok(Self::during_first_start(dir)),
             directory => directory?,
         };
         let topology = directory.topology().clone();
-        let mut status = match Status::seen_from(&directory) {
-            Err(error) if error.class() == Class::Unavailable => {
-                Status { mode: Kind::of(&topology), ..Status::default() }
+        let mut status = match Status::query_with_remote_writer(&directory) {
+            Err(error) if error.class() == ErrorClass::Unavailable => {
+                Status { mode: TopologyKind::from_topology(&topology), ..Status::default() }
             }
             status => status?.with_members(&topology),
         };
@@ -102,13 +102,14 @@ impl Diagnosis {
         Ok(Self { verdict, troubles, warnings, running, start_command, pending_restart, status })
     }
 
-    fn of_first_start(dir: &Path) -> Self {
-        let trouble = Trouble {
+    fn during_first_start(dir: &Path) -> Self {
+        let trouble = HealthIssue {
             problem: "the cluster is being made".into(),
             remedy: "wait; if that lasts, see the server's log".into(),
         };
         let mode = if directory::volume_dir(dir).exists() { Mode::Embedded } else { Mode::Processes };
-        let mode = Topology::to_start(dir, mode).as_ref().map(Kind::of).unwrap_or_default();
+        let mode =
+            Topology::for_start(dir, mode).as_ref().map(TopologyKind::from_topology).unwrap_or_default();
         Self {
             verdict: Verdict::Unavailable,
             troubles: vec![trouble],
@@ -139,7 +140,7 @@ fn start_command(dir: &Path, topology: &Topology, options: &[StartOption]) -> St
 }
 
 fn command(words: &str, dir: &Path) -> String {
-    format!("redoubt {words} -D {}", quoted(&dir.to_string_lossy()))
+    format!("redoubt {words} -D {}", shell_quote(&dir.to_string_lossy()))
 }
 
 /// Tests a write to the metadata store under a short timeout, because the store's own retries could take longer than an
@@ -156,8 +157,8 @@ struct Findings {
     dir: PathBuf,
     topology: Topology,
     verdict: Verdict,
-    troubles: Vec<Trouble>,
-    warnings: Vec<Trouble>,
+    troubles: Vec<HealthIssue>,
+    warnings: Vec<HealthIssue>,
 }
 
 impl Findings {
@@ -172,15 +173,15 @@ impl Findings {
     }
 
     fn warn(&mut self, problem: impl ToString, remedy: impl ToString) {
-        self.warnings.push(Trouble { problem: problem.to_string(), remedy: remedy.to_string() });
+        self.warnings.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
     fn add(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
         self.verdict = self.verdict.max(verdict);
-        self.troubles.push(Trouble { problem: problem.to_string(), remedy: remedy.to_string() });
+        self.troubles.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
-    fn degrade(&mut self, problem: impl ToString, remedy: impl ToString) {
+    fn add_degraded(&mut self, problem: impl ToString, remedy: impl ToString) {
         self.add(Verdict::Degraded, problem, remedy);
     }
 
@@ -189,7 +190,7 @@ impl Findings {
         if !is_running {
             let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Stopped };
             let remedy = start_advice(&self.dir, &self.topology);
-            self.add(verdict, Error::stopped(&self.dir), remedy);
+            self.add(verdict, Error::no_server_running(&self.dir), remedy);
         }
         if self.verdict != Verdict::Stopped {
             let expected = self.expected_instances(status);
@@ -202,10 +203,12 @@ impl Findings {
                 (Some(writer), _) => self.check_volume(writer),
                 (_, Some(standby)) => self.check_standby(standby),
                 _ if status.router_hangs => {}
-                _ if status.mode == Kind::Processes && expected.as_ref().is_some_and(BTreeSet::is_empty) => {
+                _ if status.mode == TopologyKind::Processes
+                    && expected.as_ref().is_some_and(BTreeSet::is_empty) =>
+                {
                     self.verdict = Verdict::Paused
                 }
-                _ => self.note_silence(status.mode, expected.is_some()),
+                _ => self.report_no_response(status.mode, expected.is_some()),
             }
             self.check_nodes(status);
             self.check_instances(status, expected.unwrap_or_default());
@@ -216,13 +219,13 @@ impl Findings {
             }
         }
         if writer.is_none() && self.dir.join(archiving::BEHIND_FILE).exists() {
-            self.degrade(
+            self.add_degraded(
                 "the archive lacks the last writer's last commits",
                 "make redoubt.archive_location writable; the next writer archives them",
             );
         }
         if !writer.is_some_and(|writer| writer.disk_full) {
-            self.check_room();
+            self.check_disk_space();
         }
         self.check_metadata(status);
     }
@@ -237,7 +240,7 @@ impl Findings {
         let forget = command("ctl forget-options", &self.dir);
         let remedy = format!("if that was meant, run {forget}. Otherwise restart with: {whole}");
         if dropped.iter().any(StartOption::protects_cluster) {
-            self.degrade(problem, remedy);
+            self.add_degraded(problem, remedy);
         } else {
             self.warn(problem, remedy);
         }
@@ -246,10 +249,10 @@ impl Findings {
     /// Reports recorded damage, and also fills in `status.damage`.
     fn check_damage(&mut self, status: &mut Status) {
         // An unreadable metadata store has been reported already.
-        if status.mode != Kind::Machine || status.members.is_some() {
-            match DamageRecord::of(&self.dir, &self.topology).and_then(|record| record.read()) {
+        if status.mode != TopologyKind::Machine || status.members.is_some() {
+            match DamageRecord::open(&self.dir, &self.topology).and_then(|record| record.read()) {
                 Ok(damage) => status.damage = damage,
-                Err(error) => self.degrade(
+                Err(error) => self.add_degraded(
                     format!("the record of damage cannot be read: {error}"),
                     "until it can, only the log tells of damaged data",
                 ),
@@ -271,11 +274,11 @@ impl Findings {
                     "bring missing nodes back. Repair, drop or restore what this finds, and run it again: {check}"
                 ),
             };
-            self.degrade(format!("data are damaged{place}: {problem}{more}"), remedy);
+            self.add_degraded(format!("data are damaged{place}: {problem}{more}"), remedy);
         }
         let embedded = status.any_writer().and_then(|writer| writer.embedded_nodes.as_ref());
         if let Some(nodes) = embedded.filter(|nodes| nodes.unrepaired_segments > 0) {
-            self.degrade(
+            self.add_degraded(
                 format!("segments that are not repaired yet: {}", nodes.unrepaired_segments),
                 "wait; if that lasts, check the disk",
             );
@@ -296,23 +299,24 @@ impl Findings {
 
     /// Reports a nearly full disk. The writer reports a full disk only after writes have waited for a while, and not at
     /// all if a quorum still has free space.
-    fn check_room(&mut self) {
+    fn check_disk_space(&mut self) {
         let is_short =
-            |folder: &PathBuf| matches!(redoubt_archive::missing_bytes(folder, MIN_FREE_BYTES), Ok(1..));
-        let short = running::folders(&self.dir).find(is_short);
+            |folder: &PathBuf| matches!(redoubt_archive::bytes_to_free(folder, MIN_FREE_BYTES), Ok(1..));
+        let short = process_discovery::member_dirs(&self.dir).find(is_short);
         if let Some(folder) = short {
-            self.degrade(
+            self.add_degraded(
                 format!("the disk of \"{}\" is nearly full", folder.display()),
                 "free space before writes fail",
             );
         }
     }
 
-    fn note_silence(&mut self, mode: Kind, are_instances_known: bool) {
-        let problem = if mode == Kind::Standby { "the standby does not answer" } else { "no writer answers" };
+    fn report_no_response(&mut self, mode: TopologyKind, are_instances_known: bool) {
+        let problem =
+            if mode == TopologyKind::Standby { "the standby does not answer" } else { "no writer answers" };
         let mut remedy =
             "wait if it is starting, recovering or failing over; the server's log tells".to_owned();
-        if mode == Kind::Processes && !are_instances_known {
+        if mode == TopologyKind::Processes && !are_instances_known {
             // A manually started writer would fence the router's writer.
             remedy += &match crate::cluster::members(&self.dir) {
                 Ok(Some(_)) => ". A server of an earlier release may only be paused: connect to it".into(),
@@ -332,7 +336,7 @@ impl Findings {
             );
         }
         if let Some(error) = &writer.origin_error {
-            self.degrade(
+            self.add_degraded(
                 format!("the volume still depends on its origin: {error}"),
                 format!("mend that; the volume needs no origin after {}", command("ctl detach", &self.dir)),
             );
@@ -352,7 +356,7 @@ impl Findings {
         }
         let changing = writer.groups.iter().filter(|group| group.change.is_some()).count();
         if changing > 0 {
-            self.degrade(
+            self.add_degraded(
                 format!("segments are being replaced in {changing} of {} groups", writer.groups.len()),
                 "wait, and keep the other nodes running",
             );
@@ -374,14 +378,14 @@ impl Findings {
             let Some(process) = &node.process else {
                 failing.remove(&id);
                 let start = command(&format!("node --id {id}"), &self.dir);
-                self.degrade(
+                self.add_degraded(
                     format!("node {id} does not answer"),
                     format!("unless it is starting, start it with: {start}"),
                 );
                 continue;
             };
             if process.segments.iter().any(|segment| segment.joined && !segment.clean) {
-                self.degrade(
+                self.add_degraded(
                     format!("node {id} has segments that are not repaired yet"),
                     "wait, and keep the other nodes running; if that lasts, check its disk",
                 );
@@ -389,13 +393,13 @@ impl Findings {
         }
         for (id, failure) in failing {
             let remedy = match status.mode {
-                Kind::Machine => format!(
+                TopologyKind::Machine => format!(
                     "check its process, disk and network. If it is gone for good, add another to its zone, then: {}",
                     command(&format!("ctl node drain {id}"), &self.dir)
                 ),
                 _ => "if that lasts, check the disk, and see the server's log".into(),
             };
-            self.degrade(
+            self.add_degraded(
                 format!("node {id} takes no writes: {}", failure.as_deref().unwrap_or("not connected")),
                 remedy,
             );
@@ -405,21 +409,26 @@ impl Findings {
     /// Returns the IDs of the instances that should be running. `None` if there is no router or they cannot be
     /// determined.
     fn expected_instances(&mut self, status: &Status) -> Option<BTreeSet<u16>> {
-        if status.mode == Kind::Machine {
-            let instance = |member: &Registered| match member {
-                Registered::Instance { id, .. } => Some(*id),
-                Registered::Node { .. } => None,
+        if status.mode == TopologyKind::Machine {
+            let instance = |member: &RegisteredMember| match member {
+                RegisteredMember::Instance { id, .. } => Some(*id),
+                RegisteredMember::Node { .. } => None,
             };
             return Some(status.members.as_ref()?.iter().filter_map(instance).collect());
         }
-        if status.mode != Kind::Processes || status.router_hangs {
+        if status.mode != TopologyKind::Processes || status.router_hangs {
             return None;
         }
-        let answer = Call::to(&self.dir, owner::SOCKET)
-            .map_err(|error| Error::not_connected("server", &self.dir, error))
-            .and_then(|call| call.ask::<Description>(&owner::Request::Describe, Some(OWNER_TIMEOUT)));
-        if matches!(answer, Err(Error::NoAnswer(_))) {
-            self.degrade(
+        let answer = RequestConnection::open(&self.dir, supervisor_socket::SOCKET)
+            .map_err(|error| Error::connect_failed("server", &self.dir, error))
+            .and_then(|call| {
+                call.request::<SupervisorInfo>(
+                    &supervisor_socket::Request::Describe,
+                    Some(SUPERVISOR_TIMEOUT),
+                )
+            });
+        if matches!(answer, Err(Error::NoResponse(_))) {
+            self.add_degraded(
                 "redoubt start does not answer, so no member that crashes is started again",
                 HANG_REMEDY,
             );
@@ -433,9 +442,9 @@ impl Findings {
             let (name, lag_s) = (member.name(), member.lag_us / 1_000_000);
             match member.role {
                 Role::Starting => {
-                    self.degrade(format!("{name} is starting"), "wait; if that lasts, see its log")
+                    self.add_degraded(format!("{name} is starting"), "wait; if that lasts, see its log")
                 }
-                Role::Reader if lag_s >= MAX_READER_LAG_S => self.degrade(
+                Role::Reader if lag_s >= MAX_READER_LAG_S => self.add_degraded(
                     format!("{name} is {lag_s} s behind the writer"),
                     "check its load and its network",
                 ),
@@ -444,12 +453,12 @@ impl Findings {
         }
         for id in missing {
             let (advice, words) = match status.mode {
-                Kind::Machine => {
+                TopologyKind::Machine => {
                     ("start it on its machine. If that is gone for good", "cluster remove-instance")
                 }
                 _ => ("unless it is starting, start it with", "reader --id"),
             };
-            self.degrade(
+            self.add_degraded(
                 format!("instance-{id} does not answer"),
                 format!("{advice}: {}", command(&format!("{words} {id}"), &self.dir)),
             );
@@ -459,18 +468,18 @@ impl Findings {
     fn check_archive(&mut self, archiver: &ArchiverStatus, timeout_s: u64) {
         let lag_s = archiver.lag_ms / 1000;
         match &archiver.error {
-            Some(error) => self.degrade(
+            Some(error) => self.add_degraded(
                 format!("archiving fails: {error}"),
                 "make that place writable, or correct redoubt.archive_location and restart",
             ),
-            None if lag_s > MAX_ARCHIVE_LAG_S + timeout_s => self.degrade(
+            None if lag_s > MAX_ARCHIVE_LAG_S + timeout_s => self.add_degraded(
                 format!("the archive is {lag_s} s behind"),
                 "check that its store answers, and is fast enough",
             ),
             None => {}
         }
         for warning in &archiver.warnings {
-            self.degrade(
+            self.add_degraded(
                 warning,
                 format!("mend that, then prove the archive with: {}", command("ctl backup drill", &self.dir)),
             );
@@ -480,11 +489,11 @@ impl Findings {
     fn check_standby(&mut self, standby: &StandbyStatus) {
         let lag_s = standby.lag_ms / 1000;
         match &standby.error {
-            Some(error) => self.degrade(
+            Some(error) => self.add_degraded(
                 format!("the standby does not follow: {error}"),
                 "make the archive readable; after a gap in its log, make a new standby with redoubt restore --standby",
             ),
-            None if lag_s > MAX_ARCHIVE_LAG_S => self.degrade(
+            None if lag_s > MAX_ARCHIVE_LAG_S => self.add_degraded(
                 format!("the standby is {lag_s} s behind"),
                 "check that the primary archives, and that no long transaction here holds replay up",
             ),
@@ -494,12 +503,12 @@ impl Findings {
 
     fn check_files(&mut self, status: &Status) -> Option<Settings> {
         let remedy = format!("correct it, then: {}", command("reload", &self.dir));
-        let loaded = signalling::load_settings(&self.dir, status);
+        let loaded = process_control::load_settings(&self.dir, status);
         let settings = loaded
-            .map_err(|error| self.degrade(format!("the configuration does not load: {error}"), &remedy))
+            .map_err(|error| self.add_degraded(format!("the configuration does not load: {error}"), &remedy))
             .ok()??;
         for warning in settings.custom_names().filter_map(unknown_settings::warning) {
-            self.degrade(warning.message(), &remedy);
+            self.add_degraded(warning.message(), &remedy);
         }
         Some(settings)
     }
@@ -509,16 +518,16 @@ impl Findings {
             "until it is back there is no failover; if its data are lost, see redoubt cluster rebuild";
         let Topology::Machine(machine) = &self.topology else { return };
         if status.members.is_none() {
-            return self.degrade("the metadata store cannot be read", REMEDY);
+            return self.add_degraded("the metadata store cannot be read", REMEDY);
         }
         if let Err(error) = probe_metadata(machine.clone()) {
-            return self.degrade(format!("the metadata store takes no writes: {error}"), REMEDY);
+            return self.add_degraded(format!("the metadata store takes no writes: {error}"), REMEDY);
         }
         // Configuration files that do not load have been reported already.
         for difference in
-            SharedConfig::of(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
+            SharedConfig::for_directory(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
         {
-            self.degrade(difference, "reload to share an edit; otherwise see redoubt ctl config --help");
+            self.add_degraded(difference, "reload to share an edit; otherwise see redoubt ctl config --help");
         }
     }
 }
@@ -540,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writers_troubles_are_named_and_the_worst_gives_the_verdict() {
+    fn writer_problems_are_listed_and_the_worst_sets_the_verdict() {
         use Verdict::{Degraded, Healthy, Unavailable};
         check(json!({ "archiver": { "lag_ms": 360_000 } }), Healthy, &[]);
         check(json!({ "archiver": { "lag_ms": 361_000 } }), Degraded, &["the archive is 361 s behind"]);

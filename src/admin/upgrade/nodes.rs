@@ -2,8 +2,8 @@
 //! command, so the command writes its request there, and each node writes its reply there.
 
 use super::check_server;
-use crate::cluster::waiting::{LIMIT, LOOK, Sign, answered};
-use crate::error::{Error, Failure, Result};
+use crate::cluster::progress_wait::{POLL_INTERVAL, ProgressMark, STALL_TIMEOUT, progress_now};
+use crate::error::{Error, RemoteError, Result};
 use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 const REQUEST_KEY: &str = "instances/upgrade";
 /// How often a node polls for a request while no upgrade is in progress.
-const IDLE_LOOK: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub(super) struct Reply {
     /// The node's run ID, chosen randomly at each start.
     pub(super) run: u64,
     /// The version of the binary installed for the node, or why that binary cannot be used.
-    pub(super) version: Result<String, Failure>,
+    pub(super) version: Result<String, RemoteError>,
 }
 
 fn reply_key(node: u16) -> String {
@@ -50,7 +50,8 @@ pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, wor
     let beat = move || {
         while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
             if read::<Request>(&*metadata, REQUEST_KEY).is_some() {
-                let _another_follows = overwrite(&*metadata, &heartbeat_key(node), &answered(program::run()));
+                let _another_follows =
+                    overwrite(&*metadata, &heartbeat_key(node), &progress_now(program::run_id()));
             }
         }
     };
@@ -69,8 +70,8 @@ fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) ->
 
 /// Starts the thread with which a storage node replies to upgrade requests. On a restart request, it sets the returned
 /// flag and signals the process to stop.
-pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
-    let (run, is_upgraded) = (program::run(), Arc::new(AtomicBool::new(false)));
+pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
+    let (run, is_upgraded) = (program::run_id(), Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
     let watch = move || {
         loop {
@@ -82,7 +83,7 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
                 }
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
                     let version = with_heartbeat(metadata.clone(), node, check_server);
-                    let reply = Reply { upgrade, run, version: version.map_err(Failure::from) };
+                    let reply = Reply { upgrade, run, version: version.map_err(RemoteError::from) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()
                         .map(|_| (upgrade, Instant::now()));
@@ -90,8 +91,9 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
                 _ => {}
             }
             // A command that is killed leaves its request in the store.
-            let is_under_way = request.is_some() && answered.is_some_and(|(_, at)| at.elapsed() < LIMIT);
-            std::thread::park_timeout(if is_under_way { 5 * LOOK } else { IDLE_LOOK });
+            let is_under_way =
+                request.is_some() && answered.is_some_and(|(_, at)| at.elapsed() < STALL_TIMEOUT);
+            std::thread::park_timeout(if is_under_way { 5 * POLL_INTERVAL } else { IDLE_POLL_INTERVAL });
         }
     };
     std::thread::Builder::new().name("redoubt-upgrade".into()).spawn(watch).map_err(Error::Threads)?;
@@ -116,7 +118,7 @@ impl NodeUpgrade {
         read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade)
     }
 
-    pub(super) fn heartbeat(&self, node: u16) -> Option<Sign> {
+    pub(super) fn heartbeat(&self, node: u16) -> Option<ProgressMark> {
         read(&*self.metadata, &heartbeat_key(node))
     }
 

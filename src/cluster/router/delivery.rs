@@ -4,12 +4,12 @@
 
 use super::Router;
 use super::remote::Command;
-use crate::cluster::addresses::Waiting;
-use crate::cluster::link::Order;
+use crate::cluster::addresses::WaitingClient;
+use crate::cluster::link::RouterMessage;
 use crate::error::{Error, Result};
 use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
-use redoubt_wire::Ends;
+use redoubt_wire::ConnectionAddresses;
 use serde::{Deserialize, Serialize};
 use std::os::fd::OwnedFd;
 
@@ -18,7 +18,7 @@ const CLIENTS_PER_OFFER: usize = 32;
 
 /// An operation that a router performs for another router or for itself. Instances are identified by their run IDs.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Call {
+pub(super) enum RouterCall {
     /// Opens a gossip stream, which lasts as long as the connection.
     Gossip,
     /// Connects this connection to the named socket in the router's data directory.
@@ -35,7 +35,7 @@ pub(super) enum Call {
     Warm(u64),
     Client {
         run: u64,
-        ends: Option<Ends>,
+        ends: Option<ConnectionAddresses>,
         /// The calling router. Release 0.4.0 does not send it.
         router: Option<u16>,
     },
@@ -51,23 +51,29 @@ pub(super) enum Call {
 }
 
 /// Who must be notified if a call fails. Anyone else just finds their socket closed.
-pub(super) enum Sender {
+pub(super) enum FailureRecipient {
     Nobody,
-    Asker(u64),
+    Requester(u64),
     Reader(u64),
     Client { address: usize, since_ms: u64 },
 }
 
-pub(super) struct Parcel {
-    pub(super) call: Call,
+pub(super) struct OutgoingCall {
+    pub(super) call: RouterCall,
     /// The attached files: none, a socket, or a client's socket and its serialised session.
     pub(super) files: Vec<OwnedFd>,
-    sender: Sender,
+    on_failure: FailureRecipient,
 }
 
 impl Router {
-    pub(super) fn deliver(&mut self, to: u64, call: Call, files: Vec<OwnedFd>, sender: Sender) {
-        let parcel = Parcel { call, files, sender };
+    pub(super) fn deliver(
+        &mut self,
+        to: u64,
+        call: RouterCall,
+        files: Vec<OwnedFd>,
+        on_failure: FailureRecipient,
+    ) {
+        let parcel = OutgoingCall { call, files, on_failure };
         if let Some((peers, address)) = self.peers.as_ref().zip(self.address_of_run(to)) {
             peers.deliver(address, vec![parcel]);
         } else if !self.execute(&parcel.call, &parcel.files) {
@@ -76,55 +82,80 @@ impl Router {
     }
 
     /// Executes a call locally. Returns whether an instance on this machine received the message.
-    pub(super) fn execute(&mut self, call: &Call, files: &[OwnedFd]) -> bool {
+    pub(super) fn execute(&mut self, call: &RouterCall, files: &[OwnedFd]) -> bool {
         match *call {
-            Call::Gossip | Call::Dial(_) | Call::Command(_) | Call::Resume(_) => false,
-            Call::Feed { writer, reader } => self.tell(writer, &Order::Feed { reader }, files),
-            Call::Tasks(run) => self.tell(run, &Order::Tasks, files),
-            Call::Warm(run) => self.tell(run, &Order::Warm, files),
-            Call::Client { run, ends, router } => {
-                self.is_serving(run) && self.tell(run, &Order::Client { ends, router }, files)
+            RouterCall::Gossip | RouterCall::Dial(_) | RouterCall::Command(_) | RouterCall::Resume(_) => {
+                false
             }
-            Call::Cancel { run, pid, secret } => self.tell(run, &Order::Cancel { pid, secret }, &[]),
-            Call::StepDown { run, successor } => self.step_down(run, successor),
+            RouterCall::Feed { writer, reader } => {
+                self.send_to(writer, &RouterMessage::Feed { reader }, files)
+            }
+            RouterCall::Tasks(run) => self.send_to(run, &RouterMessage::Tasks, files),
+            RouterCall::Warm(run) => self.send_to(run, &RouterMessage::Warm, files),
+            RouterCall::Client { run, ends, router } => {
+                self.is_serving(run) && self.send_to(run, &RouterMessage::Client { ends, router }, files)
+            }
+            RouterCall::Cancel { run, pid, secret } => {
+                self.send_to(run, &RouterMessage::Cancel { pid, secret }, &[])
+            }
+            RouterCall::StepDown { run, successor } => self.step_down(run, successor),
         }
     }
 
-    pub(super) fn on_undelivered(&mut self, Parcel { call, files, sender }: Parcel) {
-        match sender {
-            Sender::Nobody => {}
-            Sender::Asker(key) => {
-                self.locals.entry(key).and_modify(|local| local.switchover = None);
-                self.tell(key, &Order::refusal(Error::Unavailable("the writer does not answer".into())), &[]);
+    pub(super) fn on_undelivered(&mut self, OutgoingCall { call, files, on_failure }: OutgoingCall) {
+        match on_failure {
+            FailureRecipient::Nobody => {}
+            FailureRecipient::Requester(key) => {
+                self.connections.entry(key).and_modify(|local| local.switchover = None);
+                self.send_to(
+                    key,
+                    &RouterMessage::from_error(Error::Unavailable("the writer does not answer".into())),
+                    &[],
+                );
             }
-            Sender::Reader(key) => {
-                if let (Some(local), Call::Feed { writer, .. }) = (self.locals.get_mut(&key), call) {
-                    local.follows.take_if(|followed| *followed == writer);
+            FailureRecipient::Reader(key) => {
+                if let (Some(local), RouterCall::Feed { writer, .. }) = (self.connections.get_mut(&key), call)
+                {
+                    local.followed_writer.take_if(|followed| *followed == writer);
                 }
             }
-            Sender::Client { address, since_ms } if self.now_ms > since_ms + self.failover_wait_ms => {
-                self.addresses[address].refuse(&files[0]);
+            FailureRecipient::Client { address, since_ms }
+                if self.now_ms > since_ms + self.failover_wait_ms =>
+            {
+                self.addresses[address].reject(&files[0]);
             }
-            Sender::Client { address, since_ms } => {
+            FailureRecipient::Client { address, since_ms } => {
                 let waiting = &mut self.addresses[address].waiting;
                 let at = waiting.partition_point(|client| client.since_ms <= since_ms);
-                waiting.insert(at, Waiting { files, since_ms, instance: None });
+                waiting.insert(at, WaitingClient { files, since_ms, instance: None });
             }
         }
     }
 
     /// Handles [`crate::cluster::link::Request::Dial`].
-    pub(super) fn dial(&self, instance: Option<u16>, socket: String, files: Vec<OwnedFd>) -> Result<Order> {
+    pub(super) fn dial(
+        &self,
+        instance: Option<u16>,
+        socket: String,
+        files: Vec<OwnedFd>,
+    ) -> Result<RouterMessage> {
         let appointment = self.election.appointment();
         let router = instance.or(appointment.writer.map(|_| appointment.router)).unwrap_or(self.id);
         let Some(peers) = self.peers.as_ref().filter(|_| router != self.id) else {
-            return Ok(Order::Dialed { is_local: true });
+            return Ok(RouterMessage::Dialed { is_local: true });
         };
         let address = self
             .address_of_router(router)
             .ok_or(format!("the machine of instance-{router} does not answer"))?;
-        peers.deliver(address, vec![Parcel { call: Call::Dial(socket), files, sender: Sender::Nobody }]);
-        Ok(Order::Dialed { is_local: false })
+        peers.deliver(
+            address,
+            vec![OutgoingCall {
+                call: RouterCall::Dial(socket),
+                files,
+                on_failure: FailureRecipient::Nobody,
+            }],
+        );
+        Ok(RouterMessage::Dialed { is_local: false })
     }
 
     /// Accepts clients, and offers them to local instances or proxies them to remote ones.
@@ -134,60 +165,67 @@ impl Router {
         for address in &mut self.addresses {
             address.accept(self.now_ms);
             if self.drain_ordered_ms.is_some() {
-                address.refuse_new();
+                address.reject_new();
             }
             address.assign(&Vec::from_iter(&serving));
-            address.refuse_before(self.now_ms.saturating_sub(self.failover_wait_ms));
+            address.reject_older_than(self.now_ms.saturating_sub(self.failover_wait_ms));
         }
         for member in serving {
             let mut clients = self.addresses.iter().flat_map(|address| &address.waiting);
             if clients.any(|client| client.instance == Some(member.id)) {
-                match self.locals.get_mut(&member.run) {
+                match self.connections.get_mut(&member.run) {
                     Some(local) => {
-                        local.has_offer = local.has_offer || local.link.send(&Order::Offer, &[]).is_ok()
+                        local.has_offer =
+                            local.has_offer || local.link.send(&RouterMessage::Offer, &[]).is_ok()
                     }
-                    None => self.carry_clients(&member),
+                    None => self.proxy_clients(&member),
                 }
             }
         }
     }
 
-    fn carry_clients(&mut self, to: &Member) {
+    fn proxy_clients(&mut self, to: &Member) {
         let Some((peers, other)) = self.peers.as_ref().zip(self.address_of_run(to.run)) else { return };
         // Moved sessions are delivered one at a time and in order, because those that use LISTEN come first.
         let mut sessions = Vec::new();
         for (at, address) in self.addresses.iter_mut().enumerate() {
             let (taken, left) = address.waiting.drain(..).partition(|client| client.instance == Some(to.id));
             address.waiting = left;
-            for Waiting { files, since_ms, .. } in taken {
+            for WaitingClient { files, since_ms, .. } in taken {
                 let is_new = files.len() == 1;
                 // This fails if the client has gone. A moved session already has its addresses, and the instance
                 // expects it in any case.
-                let ends = if is_new { redoubt_wire::ends_of(&files[0]) } else { Ok(None) };
+                let ends = if is_new { redoubt_wire::connection_addresses(&files[0]) } else { Ok(None) };
                 let Ok(ends) = ends else { continue };
                 // The instance has no TCP socket on which to set keepalives. A moved session keeps the ones it has.
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "TCP keepalives were refused");
                 }
-                let sender = Sender::Client { address: at, since_ms };
-                let parcel =
-                    Parcel { call: Call::Client { run: to.run, ends, router: Some(self.id) }, files, sender };
+                let on_failure = FailureRecipient::Client { address: at, since_ms };
+                let parcel = OutgoingCall {
+                    call: RouterCall::Client { run: to.run, ends, router: Some(self.id) },
+                    files,
+                    on_failure,
+                };
                 if is_new { peers.deliver(other, vec![parcel]) } else { sessions.push(parcel) }
             }
         }
         peers.deliver(other, sessions);
     }
 
-    pub(super) fn hand_over(&mut self, key: u64) {
+    pub(super) fn hand_over_clients(&mut self, key: u64) {
         let id = self.serving().find(|member| member.run == key).map(|member| member.id);
-        let Some(local) = self.locals.get_mut(&key) else { return };
+        let Some(local) = self.connections.get_mut(&key) else { return };
         local.has_offer = false;
         for address in self.addresses.iter_mut().filter(|_| id.is_some()) {
             let mut room = CLIENTS_PER_OFFER;
             address.waiting.retain(|client| {
                 let is_taken = room > 0
                     && client.instance == id
-                    && local.link.send(&Order::Client { ends: None, router: None }, &client.files).is_ok();
+                    && local
+                        .link
+                        .send(&RouterMessage::Client { ends: None, router: None }, &client.files)
+                        .is_ok();
                 room -= usize::from(is_taken);
                 !is_taken
             });

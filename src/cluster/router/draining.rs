@@ -6,18 +6,18 @@
 //! nothing has to be undone when the machine returns.
 
 use super::{Router, RouterHandle};
-use crate::cluster::link::Order;
+use crate::cluster::link::RouterMessage;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const ORDER_INTERVAL_MS: u64 = 100;
-const LOOK: Duration = Duration::from_millis(20);
+const DRAIN_RESEND_INTERVAL_MS: u64 = 100;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl RouterHandle {
     /// Rejects new clients from now on, and waits up to `limit` for the existing ones to disconnect.
     pub(crate) fn drain(&self, limit: Duration) {
         tracing::info!("draining sessions");
-        self.wind_down();
+        self.begin_shutdown();
         self.0.drain.store(true, Ordering::SeqCst);
         let begun = Instant::now();
         while !self.0.is_drained.load(Ordering::SeqCst) {
@@ -25,7 +25,7 @@ impl RouterHandle {
                 tracing::warn!("connections that are still open after --drain-seconds are cut");
                 break;
             }
-            std::thread::park_timeout(LOOK);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
     }
 }
@@ -35,17 +35,17 @@ impl Router {
         if !self.signals.drain.load(Ordering::SeqCst) {
             return;
         }
-        if self.drain_ordered_ms.is_none_or(|at_ms| self.now_ms >= at_ms + ORDER_INTERVAL_MS) {
+        if self.drain_ordered_ms.is_none_or(|at_ms| self.now_ms >= at_ms + DRAIN_RESEND_INTERVAL_MS) {
             self.drain_ordered_ms = Some(self.now_ms);
-            self.tell_all(&Order::Drain { router: None });
+            self.broadcast(&RouterMessage::Drain { router: None });
         }
-        let is_drained = self.locals.values().all(|local| local.member.is_none() || local.is_drained)
+        let is_drained = self.connections.values().all(|local| local.member.is_none() || local.is_drained)
             && self.addresses.iter().all(|address| address.waiting.is_empty())
-            && self.peers.as_ref().is_none_or(|peers| !peers.carries_clients());
+            && self.peers.as_ref().is_none_or(|peers| !peers.has_proxied_clients());
         self.signals.is_drained.store(is_drained, Ordering::SeqCst);
     }
 
     pub(super) fn on_drained(&mut self, key: u64) {
-        self.locals.entry(key).and_modify(|local| local.is_drained = true);
+        self.connections.entry(key).and_modify(|local| local.is_drained = true);
     }
 }

@@ -1,8 +1,8 @@
 //! The channel through which the threads that wait on the metadata store and on other machines send events to the
 //! router.
 
-use super::delivery::{Call, Parcel};
-use super::roles::Change;
+use super::delivery::{OutgoingCall, RouterCall};
+use super::roles::RequestedChange;
 use super::view::Gossip;
 use crate::error::Result;
 use redoubt_protocol::ElectionRecord;
@@ -14,13 +14,13 @@ use tokio::sync::oneshot;
 
 pub(super) enum Event {
     /// The metadata store's response to a request of the election.
-    Stored(Result<Option<(u64, ElectionRecord)>>),
+    StoreResponse(Result<Option<(u64, ElectionRecord)>>),
     /// The result of checking that the metadata store is writable, for a role change requested on this link.
-    Checked(u64, Change, Result<()>),
+    StoreChecked(u64, RequestedChange, Result<()>),
     Gossip(Gossip),
     /// A call from another router, with the channel on which to report whether it was executed.
-    Called(Call, Vec<OwnedFd>, oneshot::Sender<bool>),
-    Undelivered(Parcel),
+    IncomingCall(RouterCall, Vec<OwnedFd>, oneshot::Sender<bool>),
+    Undelivered(OutgoingCall),
 }
 
 /// A channel that can be polled together with sockets.
@@ -43,12 +43,12 @@ impl Inbox {
     }
 
     /// Returns the eventfd that is readable while events are pending.
-    pub(super) fn bell(&self) -> &OwnedFd {
+    pub(super) fn wakeup_fd(&self) -> &OwnedFd {
         &self.1.1
     }
 
-    pub(super) fn take(&self) -> impl Iterator<Item = Event> {
-        let _not_rung = rustix::io::read(self.bell(), &mut [0; 8]);
+    pub(super) fn drain(&self) -> impl Iterator<Item = Event> {
+        let _not_rung = rustix::io::read(self.wakeup_fd(), &mut [0; 8]);
         self.0.try_iter()
     }
 }

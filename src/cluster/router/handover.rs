@@ -5,13 +5,13 @@
 //! running instances. The new router measures every lease from its own start, which is later than any renewal.
 
 use super::events::Inbox;
-use super::peers::Suspended;
+use super::peers::SuspendedSocket;
 use super::store::AppointmentJson;
 use super::view::Gossip;
-use super::{Local, Router};
-use crate::cluster::addresses::{Address, Waiting};
+use super::{LocalConnection, Router};
+use crate::cluster::addresses::{Address, WaitingClient};
 use crate::cluster::link::Link;
-use crate::cluster::restart::{FileNumber, Files};
+use crate::cluster::restart::{FileIndex, HandoverFiles};
 use crate::error::Result;
 use redoubt_protocol::{Announcement, Appointment};
 use redoubt_session::cluster::Member;
@@ -24,13 +24,13 @@ use std::os::fd::{AsFd, OwnedFd};
 /// to read it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Handover {
-    door: FileNumber,
-    listeners: Vec<FileNumber>,
+    door: FileIndex,
+    listeners: Vec<FileIndex>,
     /// The files of each waiting client, grouped by address.
-    waiting: Vec<Vec<Vec<FileNumber>>>,
-    locals: BTreeMap<u64, KeptLocal>,
+    waiting: Vec<Vec<Vec<FileIndex>>>,
+    locals: BTreeMap<u64, SavedConnection>,
     others: BTreeMap<u16, Gossip>,
-    carried: Vec<Suspended<FileNumber>>,
+    carried: Vec<SuspendedSocket<FileIndex>>,
     #[serde(with = "AppointmentJson")]
     appointment: Appointment,
     fenced_epoch: u64,
@@ -43,8 +43,8 @@ pub(crate) struct Handover {
 }
 
 #[derive(Serialize, Deserialize)]
-struct KeptLocal {
-    link: FileNumber,
+struct SavedConnection {
+    link: FileIndex,
     member: Option<Member>,
     follows: Option<u64>,
     has_offer: bool,
@@ -52,7 +52,7 @@ struct KeptLocal {
 
 impl Handover {
     /// Makes the new router reuse these listeners instead of binding their addresses.
-    pub(crate) fn offer_listeners(&self, files: &mut Files) -> Result<()> {
+    pub(crate) fn offer_listeners(&self, files: &mut HandoverFiles) -> Result<()> {
         files.take_all(&self.listeners).map(Listeners::inherit)
     }
 }
@@ -62,21 +62,21 @@ impl Router {
     pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
         let limit = *self.signals.hand_over.lock();
         if !self.is_suspending {
-            let Some(limit) = limit.filter(|_| self.is_settled()) else { return false };
+            let Some(limit) = limit.filter(|_| self.is_quiescent()) else { return false };
             self.peers.iter().for_each(|peers| peers.suspend(limit));
             self.is_suspending = true;
         }
         if self.peers.as_ref().is_some_and(|peers| !peers.is_suspended()) {
             return false;
         }
-        inbox.take().for_each(|event| self.on_event(event));
-        self.is_suspending = self.is_settled();
+        inbox.drain().for_each(|event| self.on_event(event));
+        self.is_suspending = self.is_quiescent();
         self.peers.iter().filter(|_| !self.is_suspending).for_each(|peers| peers.resume());
         self.is_suspending
     }
 
-    fn is_settled(&self) -> bool {
-        let is_steady = |(key, local): (&u64, &Local)| {
+    fn is_quiescent(&self) -> bool {
+        let is_steady = |(key, local): (&u64, &LocalConnection)| {
             !local.is_expelled
                 && local.switchover.is_none()
                 && (local.member.is_none() || self.serving().any(|member| member.run == *key))
@@ -84,15 +84,15 @@ impl Router {
         // The new router cannot start without the metadata store.
         !self.is_store_down
             && self.pending_changes == 0
-            && self.locals.iter().all(is_steady)
+            && self.connections.iter().all(is_steady)
             && !self.addresses.iter().any(Address::awaits_reader)
             && self.peers.as_ref().is_none_or(|peers| !peers.has_parked())
     }
 
-    pub(super) fn into_handover(self, door: OwnedFd) -> Result<(Handover, Files)> {
+    pub(super) fn into_handover(self, door: OwnedFd) -> Result<(Handover, HandoverFiles)> {
         let (mut files, mut listeners, mut waiting, mut carried) =
-            (Files::default(), Vec::new(), Vec::new(), Vec::new());
-        let others = self.heard().map(|said| (said.router, said.clone())).collect();
+            (HandoverFiles::default(), Vec::new(), Vec::new(), Vec::new());
+        let others = self.recent_gossip().map(|said| (said.router, said.clone())).collect();
         for (sockets, clients) in self.addresses.into_iter().map(Address::into_sockets) {
             listeners.extend(files.put_all(sockets));
             waiting.push(clients.into_iter().map(|client| files.put_all(client.files)).collect());
@@ -107,12 +107,12 @@ impl Router {
                     .map(|(socket, other, number)| (files.put(socket), other, number)),
             );
         }
-        let keep = |(key, Local { link, member, follows, has_offer, .. })| {
-            (key, KeptLocal { link: files.put(link.0), member, follows, has_offer })
+        let keep = |(key, LocalConnection { link, member, followed_writer, has_offer, .. })| {
+            (key, SavedConnection { link: files.put(link.0), member, follows: followed_writer, has_offer })
         };
         let Announcement { appointment, fenced_epoch, .. } = self.election.announcement(self.now_ms);
         let handover = Handover {
-            locals: self.locals.into_iter().map(keep).collect(),
+            locals: self.connections.into_iter().map(keep).collect(),
             door: files.put(door),
             listeners,
             waiting,
@@ -120,31 +120,38 @@ impl Router {
             carried,
             appointment,
             fenced_epoch,
-            inherited: self.inherited,
+            inherited: self.inherited_readers,
             evicted: self.evicted,
             keepalive: self.keepalive.0,
             next_job_us: self.scaler.as_ref().and_then(|scaler| scaler.next_job_us),
-            wanted: self.scaler.map(|scaler| scaler.wanted.lock().clone()),
+            wanted: self.scaler.map(|scaler| scaler.desired.lock().clone()),
         };
         Ok((handover, files))
     }
 
     /// Restores the handed-over state into a router that has not run yet. Returns the listening socket on which
     /// instances join.
-    pub(super) fn take_over(&mut self, left: Handover, files: &mut Files) -> Result<OwnedFd> {
+    pub(super) fn take_over(&mut self, left: Handover, files: &mut HandoverFiles) -> Result<OwnedFd> {
         for (address, clients) in self.addresses.iter_mut().zip(left.waiting) {
             for client in clients {
-                address.waiting.push_back(Waiting {
+                address.waiting.push_back(WaitingClient {
                     files: files.take_all(&client)?,
                     since_ms: 0,
                     instance: None,
                 });
             }
         }
-        for (key, KeptLocal { link, member, follows, has_offer }) in left.locals {
+        for (key, SavedConnection { link, member, follows: followed_writer, has_offer }) in left.locals {
             member.iter().for_each(|member| self.election.on_joined(key, member.id, 0));
-            self.locals
-                .insert(key, Local { member, follows, has_offer, ..Local::new(Link(files.take(&link)?)) });
+            self.connections.insert(
+                key,
+                LocalConnection {
+                    member,
+                    followed_writer,
+                    has_offer,
+                    ..LocalConnection::new(Link(files.take(&link)?))
+                },
+            );
         }
         let Handover { appointment, fenced_epoch, .. } = left;
         self.election.on_announcement(
@@ -153,11 +160,11 @@ impl Router {
             0,
         );
         let _leads_already = self.election.poll_roles(0);
-        self.others = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
-        (self.inherited, self.evicted, self.keepalive) =
+        self.peer_gossip = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
+        (self.inherited_readers, self.evicted, self.keepalive) =
             (left.inherited, left.evicted, Keepalive(left.keepalive));
         if let Some((scaler, wanted)) = self.scaler.as_mut().zip(left.wanted) {
-            *scaler.wanted.lock() = wanted;
+            *scaler.desired.lock() = wanted;
             scaler.next_job_us = left.next_job_us;
         }
         if let Some(peers) = &self.peers {

@@ -2,17 +2,17 @@
 //! message and an empty response, after which a proxied socket's bytes may follow. A call is rejected with
 //! [`REJECTED`], or by closing the connection.
 
-use super::delivery::{Call, Parcel};
+use super::delivery::{OutgoingCall, RouterCall};
 use super::events::{Event, EventSender};
 use super::relay::{self, Outcome};
 use super::view::Gossip;
-use crate::cluster::{orders, stream};
+use crate::cluster::{router_client, stream};
 use crate::datadir::members::Cluster;
 use crate::datadir::requests;
-use crate::error::{Error, Failure, Result};
+use crate::error::{Error, RemoteError, Result};
 use parking_lot::Mutex;
 use redoubt_protocol::heartbeat_interval_ms;
-use redoubt_quic::{Admitted, MemberName, tls};
+use redoubt_quic::{MemberAllowlist, MemberName, tls};
 use redoubt_wire::SecretBytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,45 +33,45 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The timeout for the response to a call.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a failed call is returned to the router to be retried.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Connections through a machine are closed after this many consecutive intervals without gossip from it. Intervals are
 /// counted rather than timed, so that a stall of this process closes nothing.
 const SILENT_INTERVALS: u32 = 7;
-const INTERVAL: Duration = Duration::from_millis(500);
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a router that has suspended a connection may take to resume it.
-const RESUME_LIMIT: Duration = Duration::from_secs(60);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The response to a call that reached no instance. Release 0.4.0 cannot parse it, and so also treats it as a
 /// rejection.
-const REFUSED: bool = false;
+const REJECTED: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
 /// Held by every task that may own a client's socket. It signals when the task must suspend, and how long it may take
 /// to do so.
-type Busy = watch::Receiver<Option<Duration>>;
+type SuspendSignal = watch::Receiver<Option<Duration>>;
 
 /// A suspended proxied socket, with the router at which its other end waits and the number that identifies it there.
-pub(super) type Suspended<File = OwnedFd> = (File, SocketAddr, u64);
+pub(super) type SuspendedSocket<File = OwnedFd> = (File, SocketAddr, u64);
 
 pub(super) struct Peers {
     pub(super) address: SocketAddr,
     directory: PathBuf,
     connector: TlsConnector,
     acceptor: TlsAcceptor,
-    admitted: Admitted,
+    admitted: MemberAllowlist,
     runtime: Handle,
     events: EventSender,
     gossip: watch::Sender<Option<Gossip>>,
     gossip_interval: Duration,
     /// The routers that this one sends gossip to, each with the number of messages received from it.
-    heard: Mutex<BTreeMap<SocketAddr, u64>>,
+    received_counts: Mutex<BTreeMap<SocketAddr, u64>>,
     pub(super) listener: TcpListener,
     suspension: watch::Sender<Option<Duration>>,
-    pub(super) suspended: Mutex<Vec<Suspended>>,
+    pub(super) suspended: Mutex<Vec<SuspendedSocket>>,
     /// The sockets whose proxying another router has suspended, each with the time of suspension.
     parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
     /// Its reference count tracks the proxied clients. See [`Peers::count_client`].
@@ -79,7 +79,7 @@ pub(super) struct Peers {
 }
 
 /// Completes when the router suspends. Returns the time allowed for suspending.
-async fn suspension(mut busy: Busy) -> Duration {
+async fn wait_for_suspension(mut busy: SuspendSignal) -> Duration {
     busy.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default()
 }
 
@@ -89,7 +89,7 @@ async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]
 }
 
 async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
-    timeout(PATIENCE, read(connection)).await?
+    timeout(CALL_TIMEOUT, read(connection)).await?
 }
 
 async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
@@ -121,12 +121,12 @@ impl Peers {
             directory: cluster.directory.clone(),
             connector: Arc::new(identity.tls_client_config()?).into(),
             acceptor: Arc::new(identity.tls_server_config()?).into(),
-            admitted: identity.admitted().clone(),
+            admitted: identity.allowlist().clone(),
             runtime: runtime.handle().clone(),
             events,
             gossip: watch::Sender::new(None),
             gossip_interval: Duration::from_millis(heartbeat_interval_ms(lease_ms)),
-            heard: Mutex::default(),
+            received_counts: Mutex::default(),
             listener,
             suspension: watch::Sender::new(None),
             suspended: Mutex::default(),
@@ -144,9 +144,9 @@ impl Peers {
             loop {
                 tokio::select! {
                     biased;
-                    _ = suspension(busy.clone()) => return,
+                    _ = wait_for_suspension(busy.clone()) => return,
                     accepted = peers.listener.accept() => match accepted {
-                        Ok((socket, _)) => drop(tokio::spawn(peers.clone().answer(socket, busy.clone()))),
+                        Ok((socket, _)) => drop(tokio::spawn(peers.clone().serve_call(socket, busy.clone()))),
                         Err(_) => sleep(RETRY_AFTER).await,
                     },
                 }
@@ -154,11 +154,11 @@ impl Peers {
         });
         for (socket, other, number) in self.suspended.lock().drain(..) {
             let (peers, busy) = (self.clone(), self.suspension.subscribe());
-            self.introduce(other);
+            self.add_peer(other);
             self.runtime.spawn(async move {
-                let call = Call::Resume(number);
+                let call = RouterCall::Resume(number);
                 let (client, connection) = (peers.count_client(&call), peers.call(other, &call).await?);
-                peers.carry(socket, connection, other, busy, client).await
+                peers.proxy(socket, connection, other, busy, client).await
             });
         }
     }
@@ -166,7 +166,7 @@ impl Peers {
     /// Stops accepting calls, which stay in the listen backlog, and suspends proxying. A connection whose bytes are not
     /// consumed within `limit` is closed.
     pub(super) fn suspend(&self, limit: Duration) {
-        self.suspension.send_replace(Some(limit + PATIENCE));
+        self.suspension.send_replace(Some(limit + CALL_TIMEOUT));
     }
 
     /// Returns whether every task has acted on [`Peers::suspend`].
@@ -180,34 +180,34 @@ impl Peers {
     }
 
     /// Returns whether any proxied client connection is still open on both sides.
-    pub(super) fn carries_clients(&self) -> bool {
+    pub(super) fn has_proxied_clients(&self) -> bool {
         Arc::strong_count(&self.clients) > 1
     }
 
     /// Returns a guard that counts a proxied client while it lives. The purpose of a resumed connection is unknown, so
     /// it is counted as a client.
-    fn count_client(&self, call: &Call) -> Option<Arc<()>> {
-        matches!(call, Call::Client { .. } | Call::Resume(_)).then(|| self.clients.clone())
+    fn count_client(&self, call: &RouterCall) -> Option<Arc<()>> {
+        matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_)).then(|| self.clients.clone())
     }
 
     /// Closes the parked sockets of a router that has not come back in time.
     pub(super) fn expire_parked(&self) {
-        self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_LIMIT);
+        self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_TIMEOUT);
     }
 
     /// Sets the gossip that is sent to the other routers from now on.
     pub(super) fn publish(&self, gossip: Gossip) {
         self.gossip.send_if_modified(|last| {
-            let is_news = last.as_ref().is_none_or(|last| gossip.is_news_after(last));
+            let is_news = last.as_ref().is_none_or(|last| gossip.differs_materially_from(last));
             *last = Some(gossip);
             is_news
         });
     }
 
     /// Starts sending gossip to a router, unless this has already started.
-    pub(super) fn introduce(self: &Arc<Self>, other: SocketAddr) {
+    pub(super) fn add_peer(self: &Arc<Self>, other: SocketAddr) {
         if other != self.address
-            && let Entry::Vacant(entry) = self.heard.lock().entry(other)
+            && let Entry::Vacant(entry) = self.received_counts.lock().entry(other)
         {
             entry.insert(0);
             let peers = self.clone();
@@ -220,7 +220,7 @@ impl Peers {
     }
 
     /// Makes the calls in order. The first that fails is returned to the router, along with all later ones.
-    pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<Parcel>) {
+    pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
         let (peers, busy) = (self.clone(), self.suspension.subscribe());
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
@@ -234,7 +234,7 @@ impl Peers {
                 match called {
                     Ok(Some(connection)) => {
                         if let Some(socket) = parcel.files.into_iter().next() {
-                            tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone(), client));
+                            tokio::spawn(peers.clone().proxy(socket, connection, to, busy.clone(), client));
                         }
                     }
                     Ok(None) => failed.push(parcel),
@@ -260,11 +260,11 @@ impl Peers {
     async fn call_with_session(
         &self,
         to: SocketAddr,
-        call: &Call,
+        call: &RouterCall,
         session: &OwnedFd,
     ) -> io::Result<Option<Connection>> {
         let (Ok(session), Ok(Ok(mut connection))) =
-            (orders::contents_of(session), timeout(PATIENCE, self.connect(to)).await)
+            (router_client::read_memory_file(session), timeout(CALL_TIMEOUT, self.connect(to)).await)
         else {
             return Ok(None);
         };
@@ -273,25 +273,25 @@ impl Peers {
             read::<Option<bool>>(&mut connection).await
         };
         let (answer, _) = tokio::select! {
-            answer = timeout(RESUME_LIMIT, exchange) => answer??,
-            () = self.lost(to) => return Err(io::ErrorKind::TimedOut.into()),
+            answer = timeout(RESUME_TIMEOUT, exchange) => answer??,
+            () = self.wait_until_peer_lost(to) => return Err(io::ErrorKind::TimedOut.into()),
         };
-        Ok((answer != Some(REFUSED)).then_some(connection))
+        Ok((answer != Some(REJECTED)).then_some(connection))
     }
 
     /// Completes when another machine has stopped sending gossip.
-    async fn lost(&self, other: SocketAddr) {
-        let (heard, mut silent) = (|| self.heard.lock().get(&other).copied(), 0);
+    async fn wait_until_peer_lost(&self, other: SocketAddr) {
+        let (heard, mut silent) = (|| self.received_counts.lock().get(&other).copied(), 0);
         while silent < SILENT_INTERVALS {
             let before = heard();
-            sleep(INTERVAL).await;
+            sleep(LIVENESS_INTERVAL).await;
             silent = if heard() == before { silent + 1 } else { 0 };
         }
     }
 
-    async fn call(&self, to: SocketAddr, call: &Call) -> io::Result<Connection> {
+    async fn call(&self, to: SocketAddr, call: &RouterCall) -> io::Result<Connection> {
         // All connections are resumed at the same time, and none is retried, so allow more time.
-        let patience = if matches!(call, Call::Resume(_)) { RESUME_LIMIT } else { PATIENCE };
+        let patience = if matches!(call, RouterCall::Resume(_)) { RESUME_TIMEOUT } else { CALL_TIMEOUT };
         let exchange = async {
             let mut connection = self.connect(to).await?;
             send(&mut connection, &(self.address, call), &[]).await?;
@@ -304,7 +304,8 @@ impl Peers {
     /// Sends gossip to a router. Each message is acknowledged, so that none can sit in a buffer and later be mistaken
     /// for current.
     async fn gossip_to(&self, other: SocketAddr) -> io::Result<()> {
-        let (mut connection, mut news) = (self.call(other, &Call::Gossip).await?, self.gossip.subscribe());
+        let (mut connection, mut news) =
+            (self.call(other, &RouterCall::Gossip).await?, self.gossip.subscribe());
         loop {
             let gossip = news.borrow_and_update().clone();
             if let Some(gossip) = gossip {
@@ -320,8 +321,10 @@ impl Peers {
     async fn accept(&self, socket: TcpStream) -> io::Result<(Connection, bool)> {
         socket.set_nodelay(true)?;
         let connection = self.acceptor.accept(socket).await?;
-        let is_instance =
-            tls::names(connection.get_ref().1.peer_certificates().unwrap_or_default(), MemberName::Writer);
+        let is_instance = tls::is_issued_to(
+            connection.get_ref().1.peer_certificates().unwrap_or_default(),
+            MemberName::Writer,
+        );
         Ok((connection.into(), is_instance))
     }
 
@@ -330,64 +333,65 @@ impl Peers {
         if self.admitted.contains(chain) { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
     }
 
-    async fn answer(self: Arc<Self>, socket: TcpStream, busy: Busy) -> io::Result<()> {
-        let (mut connection, is_instance) = timeout(PATIENCE, self.accept(socket)).await??;
+    async fn serve_call(self: Arc<Self>, socket: TcpStream, busy: SuspendSignal) -> io::Result<()> {
+        let (mut connection, is_instance) = timeout(CALL_TIMEOUT, self.accept(socket)).await??;
         self.check_admitted(&connection)?;
         let ((other, call), session) = receive(&mut connection).await?;
-        if let Call::Command(command) = call {
+        if let RouterCall::Command(command) = call {
             drop(busy);
-            let run = move || command.run_here(&self.directory).map_err(Failure::from);
+            let run = move || command.run_locally(&self.directory).map_err(RemoteError::from);
             return send(&mut connection, &tokio::task::spawn_blocking(run).await?, &[]).await;
         }
         if !is_instance {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        self.introduce(other);
+        self.add_peer(other);
         let client = self.count_client(&call);
         let ours = match call {
-            Call::Gossip => {
+            RouterCall::Gossip => {
                 drop(busy);
                 loop {
                     self.check_admitted(&connection)?;
                     send(&mut connection, &(), &[]).await?;
                     self.events.send(Event::Gossip(receive(&mut connection).await?.0));
-                    self.heard.lock().entry(other).and_modify(|count| *count += 1);
+                    self.received_counts.lock().entry(other).and_modify(|count| *count += 1);
                 }
             }
-            Call::Resume(number) => {
+            RouterCall::Resume(number) => {
                 self.parked.lock().remove(&number).ok_or(io::ErrorKind::NotFound)?.0.into()
             }
-            Call::Dial(name)
+            RouterCall::Dial(name)
                 if Path::new(&name).components().all(|part| matches!(part, Component::Normal(_))) =>
             {
                 requests::connect(&self.directory, &name)?
             }
             call => {
                 let ((ours, theirs), (tell, told)) = (UnixStream::pair()?, oneshot::channel());
-                let described = (!session.is_empty()).then(|| orders::file_of(&session)).transpose()?;
-                self.events.send(Event::Called(
+                let described =
+                    (!session.is_empty()).then(|| router_client::to_memory_file(&session)).transpose()?;
+                self.events.send(Event::IncomingCall(
                     call,
                     [theirs.into()].into_iter().chain(described).collect(),
                     tell,
                 ));
                 if told.await != Ok(true) {
-                    return send(&mut connection, &REFUSED, &[]).await;
+                    return send(&mut connection, &REJECTED, &[]).await;
                 }
                 ours
             }
         };
         drop(session);
         send(&mut connection, &(), &[]).await?;
-        self.carry(ours.into(), connection, other, busy, client).await
+        self.proxy(ours.into(), connection, other, busy, client).await
     }
 
     /// Proxies bytes in both directions until the streams end or are suspended, or the other machine is lost.
-    async fn carry(
+    async fn proxy(
         self: Arc<Self>,
         socket: OwnedFd,
         mut connection: Connection,
         other: SocketAddr,
-        busy: Busy,
+        busy: SuspendSignal,
         client: Option<Arc<()>>,
     ) -> io::Result<()> {
         let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
@@ -401,14 +405,14 @@ impl Peers {
         let client = Mutex::new(client);
         let carried = async {
             let suspend = async {
-                suspension(busy.clone()).await;
+                wait_for_suspension(busy.clone()).await;
             };
             match relay::run(&mut socket, &mut connection, suspend, || *client.lock() = None).await? {
                 Outcome::Ended => {}
-                Outcome::SuspendedThere(number) => {
+                Outcome::SuspendedByPeer(number) => {
                     self.parked.lock().insert(number, (socket.into_std()?.into(), Instant::now()));
                 }
-                Outcome::SuspendedHere(number) => {
+                Outcome::SuspendedLocally(number) => {
                     // The other router closes the connection once it has parked its socket.
                     let _closed = connection.read_u8().await;
                     self.suspended.lock().push((socket.into_std()?.into(), other, number));
@@ -418,8 +422,8 @@ impl Peers {
         };
         tokio::select! {
             carried = carried => carried,
-            () = self.lost(other) => Ok(()),
-            () = async { sleep(suspension(busy.clone()).await).await } => Ok(()),
+            () = self.wait_until_peer_lost(other) => Ok(()),
+            () = async { sleep(wait_for_suspension(busy.clone()).await).await } => Ok(()),
         }
     }
 }

@@ -21,8 +21,8 @@ const FRAME_BYTES: usize = 16 << 10;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Ended,
-    SuspendedHere(u64),
-    SuspendedThere(u64),
+    SuspendedLocally(u64),
+    SuspendedByPeer(u64),
 }
 
 /// Proxies until both directions have ended, or either side's `suspend` completes. Each direction calls `on_end` after
@@ -49,8 +49,8 @@ pub(super) async fn run(
     };
     let sent = async { send(from_socket, to_peer, stop).await.inspect(|_| on_end()) };
     Ok(match tokio::try_join!(sent, received)? {
-        (Some(0), Some(number)) => Outcome::SuspendedThere(number),
-        (Some(number), Some(0)) => Outcome::SuspendedHere(number),
+        (Some(0), Some(number)) => Outcome::SuspendedByPeer(number),
+        (Some(number), Some(0)) => Outcome::SuspendedLocally(number),
         _ => Outcome::Ended,
     })
 }

@@ -1,16 +1,16 @@
 //! Runs commands from a directory that has no running router, such as a storage node's or a stopped instance's. Another
 //! machine's router executes them.
 
-use super::delivery::Call;
+use super::delivery::RouterCall;
 use super::store;
 use crate::cluster::link::Link;
 use crate::cluster::{self, Overview, Recipient, stream};
-use crate::datadir::endpoints::PROBE_LIMIT;
+use crate::datadir::endpoints::PROBE_TIMEOUT;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::Registry;
 use crate::datadir::requests::{self, PING_INTERVAL};
-use crate::error::{Error, Failure, Result};
-use redoubt_quic::{Admitted, Identity, MemberName};
+use crate::error::{Error, RemoteError, Result};
+use redoubt_quic::{Identity, MemberAllowlist, MemberName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 /// The timeout for connecting to another machine.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
 pub(in crate::cluster) enum Command {
@@ -39,28 +39,30 @@ impl Command {
     pub(in crate::cluster) fn run<A: DeserializeOwned>(self, dir: &Path) -> Result<A> {
         let answer = match Machine::read(dir)?.filter(|_| Link::connect(dir).is_err()) {
             Some(machine) => self.forward(&machine)?,
-            None => self.run_here(dir)?,
+            None => self.run_locally(dir)?,
         };
         Ok(serde_json::from_value(answer)?)
     }
 
-    pub(super) fn run_here(self, dir: &Path) -> Result<Value> {
+    pub(super) fn run_locally(self, dir: &Path) -> Result<Value> {
         Ok(match self {
-            Self::Overview => to_value(Overview::here(dir)?)?,
-            Self::Failover { to } => to_value(cluster::failover_here(dir, to)?)?,
-            Self::Restart { id } => Link::ask(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?,
-            Self::Request { to, request, limit } => to.connect(dir)?.ask(&request, limit)?,
+            Self::Overview => to_value(Overview::fetch_local(dir)?)?,
+            Self::Failover { to } => to_value(cluster::failover_via_local_router(dir, to)?)?,
+            Self::Restart { id } => {
+                Link::request(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?
+            }
+            Self::Request { to, request, limit } => to.connect(dir)?.request(&request, limit)?,
         })
     }
 
     pub(in crate::cluster) fn forward(self, machine: &Machine) -> Result<Value> {
-        let (store, admitted) = (machine.connect()?, Admitted::default());
+        let (store, admitted) = (machine.connect()?, MemberAllowlist::default());
         admitted.set(Registry::read(&store)?.fingerprints(), thread::current());
-        let identity = Arc::new(machine.identity()?.admitting(admitted));
-        let (router, overview) = choose(store::routers(&store)?.1.into_values(), &identity)?;
+        let identity = Arc::new(machine.identity()?.with_allowlist(admitted));
+        let (router, overview) = choose_router(store::routers(&store)?.1.into_values(), &identity)?;
         let limit = match self {
             Self::Overview => return Ok(overview),
-            Self::Request { limit, .. } => limit.map(|limit| limit + PATIENCE),
+            Self::Request { limit, .. } => limit.map(|limit| limit + CONNECT_TIMEOUT),
             Self::Failover { .. } | Self::Restart { .. } => None,
         };
         if limit.is_some() {
@@ -71,15 +73,15 @@ impl Command {
         thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
         let receive =
             || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
-        let answers_ping = || Self::Overview.send(router, &identity, Some(2 * PATIENCE)).is_ok();
-        requests::wait_while_alive(receive, answers_ping).map_err(|_| Error::NoAnswer("the router"))?
+        let answers_ping = || Self::Overview.send(router, &identity, Some(2 * CONNECT_TIMEOUT)).is_ok();
+        requests::wait_while_alive(receive, answers_ping).map_err(|_| Error::NoResponse("the router"))?
     }
 
     fn send(self, router: SocketAddr, identity: &Identity, limit: Option<Duration>) -> Result<Value> {
-        let exchange = || -> io::Result<Result<Value, Failure>> {
-            let (tls, socket) = connect(router, identity, PATIENCE)?;
+        let exchange = || -> io::Result<Result<Value, RemoteError>> {
+            let (tls, socket) = connect(router, identity, CONNECT_TIMEOUT)?;
             socket.set_read_timeout(limit)?;
-            let request = stream::encode(&(socket.local_addr()?, Call::Command(self)), &[]);
+            let request = stream::encode(&(socket.local_addr()?, RouterCall::Command(self)), &[]);
             let mut connection = StreamOwned::new(tls, socket);
             connection.write_all(&request)?;
             Ok(stream::read(&mut connection)?.0)
@@ -92,13 +94,13 @@ impl Command {
 
 /// Called before an instance listens at `own`. Fails if a router with the same certificate responds at the instance's
 /// previous address.
-pub(super) fn refuse_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
+pub(super) fn check_no_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
     let last = store::routers(&machine.connect()?)?.1.remove(&machine.id);
     let Some(address) = last.filter(|last| *last != own) else { return Ok(()) };
-    let (identity, only_itself) = (machine.identity()?, Admitted::default());
+    let (identity, only_itself) = (machine.identity()?, MemberAllowlist::default());
     only_itself.set([identity.fingerprint()].into(), thread::current());
-    match connect(address, &identity.admitting(only_itself), PROBE_LIMIT) {
-        Ok(_) => Err(Error::Duplicate { member: format!("instance-{}", machine.id), address }),
+    match connect(address, &identity.with_allowlist(only_itself), PROBE_TIMEOUT) {
+        Ok(_) => Err(Error::DuplicateMember { member: format!("instance-{}", machine.id), address }),
         Err(_) => Ok(()),
     }
 }
@@ -116,7 +118,7 @@ fn connect(
     let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
     let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
     tls.complete_io(&mut socket)?;
-    if !identity.admitted().contains(tls.peer_certificates().unwrap_or_default()) {
+    if !identity.allowlist().contains(tls.peer_certificates().unwrap_or_default()) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     Ok((tls, socket))
@@ -124,7 +126,7 @@ fn connect(
 
 /// Picks a router and returns it with its overview. All are queried in parallel, because some may be down. A
 /// partitioned router reports no writer, and is chosen only if no other reports one.
-fn choose(
+fn choose_router(
     routers: impl Iterator<Item = SocketAddr>,
     identity: &Arc<Identity>,
 ) -> Result<(SocketAddr, Value)> {
@@ -132,7 +134,7 @@ fn choose(
     for router in routers {
         let (tell, identity) = (tell.clone(), identity.clone());
         let ask = move || {
-            if let Ok(overview) = Command::Overview.send(router, &identity, Some(2 * PATIENCE)) {
+            if let Ok(overview) = Command::Overview.send(router, &identity, Some(2 * CONNECT_TIMEOUT)) {
                 let _another_was_faster = tell.send((router, overview));
             }
         };

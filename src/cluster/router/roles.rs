@@ -2,11 +2,11 @@
 //! step down.
 
 use super::Router;
-use super::delivery::{Call, Sender};
+use super::delivery::{FailureRecipient, RouterCall};
 use super::store::Job;
 use crate::cluster::addresses::Address;
-use crate::cluster::link::Order;
-use crate::cluster::{MAX_INSTANCES, SWITCHOVER_IS_SLOW};
+use crate::cluster::link::RouterMessage;
+use crate::cluster::{MAX_INSTANCES, SWITCHOVER_TIMEOUT_MESSAGE};
 use crate::error::{Error, Result};
 use redoubt_client::MetadataError;
 use redoubt_protocol::{ElectionRecord, RoleChange};
@@ -15,21 +15,21 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 
 /// The number of evicted readers that are remembered, for the benefit of partitioned routers.
-const EVICTIONS_KEPT: usize = 256;
+const MAX_REMEMBERED_EVICTIONS: usize = 256;
 /// The metadata store counts as recovered after this long without a failure. One success is not enough, because a full
 /// store fails every write but no read.
-const RECOVERY_MS: u64 = 1000;
+const STORE_RECOVERY_MS: u64 = 1000;
 
 /// A role change that an operator can request.
 #[derive(Clone, Copy)]
-pub(super) enum Change {
+pub(super) enum RequestedChange {
     Switchover { to: Option<u16> },
     Restart { id: u16 },
 }
 
 impl Router {
     /// Ensures that there is a writer, and that this machine's other instances follow it.
-    pub(super) fn direct(&mut self) {
+    pub(super) fn update_roles(&mut self) {
         if self.signals.wind_down.load(Ordering::SeqCst) {
             for seen in self.own_instances().collect::<Vec<_>>() {
                 match seen.member.role {
@@ -40,7 +40,7 @@ impl Router {
             }
         }
         if self.signals.reload.swap(false, Ordering::SeqCst) {
-            self.tell_all(&Order::Reload);
+            self.broadcast(&RouterMessage::Reload);
         }
         for change in self.election.poll_roles(self.now_ms) {
             self.change_role(change);
@@ -49,11 +49,11 @@ impl Router {
             let _panic_was_reported = self.store.send(Job::Election(request));
         }
         self.release_missing_readers();
-        self.answer_switchovers();
-        self.feed_readers();
+        self.respond_to_switchovers();
+        self.connect_readers_to_writer();
     }
 
-    pub(super) fn on_stored(&mut self, answer: Result<Option<(u64, ElectionRecord)>>) {
+    pub(super) fn on_store_response(&mut self, answer: Result<Option<(u64, ElectionRecord)>>) {
         let failure =
             answer.as_ref().err().filter(|error| !matches!(error, Error::Metadata(MetadataError::Conflict)));
         self.is_store_down = failure.is_some();
@@ -61,7 +61,7 @@ impl Router {
             if self.store_failed_ms.replace(self.now_ms).is_none() {
                 tracing::warn!(%error, "roles cannot change");
             }
-        } else if self.store_failed_ms.take_if(|at_ms| self.now_ms > *at_ms + RECOVERY_MS).is_some() {
+        } else if self.store_failed_ms.take_if(|at_ms| self.now_ms > *at_ms + STORE_RECOVERY_MS).is_some() {
             tracing::info!("roles can change again");
         }
         match answer {
@@ -72,15 +72,15 @@ impl Router {
 
     fn change_role(&mut self, change: RoleChange) {
         let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
-        let Some(member) = self.locals.get(&run).and_then(|local| local.member.as_ref()) else { return };
+        let Some(member) = self.connections.get(&run).and_then(|local| local.member.as_ref()) else { return };
         if change == RoleChange::Depose(run) {
             tracing::warn!("the lease of {} has run out", member.name());
             return self.expel(run);
         }
         tracing::info!("{} is appointed writer", member.name());
         let readers = self.instances().filter(|seen| seen.has_followed && seen.member.run != run);
-        self.inherited = readers.map(|seen| seen.member.run).collect();
-        if !self.tell(run, &Order::Lead { readers: self.inherited.clone() }, &[]) {
+        self.inherited_readers = readers.map(|seen| seen.member.run).collect();
+        if !self.send_to(run, &RouterMessage::Lead { readers: self.inherited_readers.clone() }, &[]) {
             self.expel(run);
         }
     }
@@ -88,7 +88,7 @@ impl Router {
     /// Expels an instance by closing its link, which makes it restart. The receiving direction stays open, to detect
     /// when it has exited.
     pub(super) fn expel(&mut self, run: u64) {
-        if let Some(local) = self.locals.get_mut(&run) {
+        if let Some(local) = self.connections.get_mut(&run) {
             (local.member, local.is_expelled) = (None, true);
             local.link.close();
             self.election.withdraw(run);
@@ -98,7 +98,7 @@ impl Router {
     pub(super) fn evict(&mut self, writer: u64, reader: u64) {
         if self.is_appointed(writer) && reader != writer && !self.evicted.contains(&reader) {
             self.evicted.push_front(reader);
-            self.evicted.truncate(EVICTIONS_KEPT);
+            self.evicted.truncate(MAX_REMEMBERED_EVICTIONS);
             self.expel(reader);
         }
     }
@@ -106,23 +106,24 @@ impl Router {
     /// Notifies the writer of expected readers that have gone. It would otherwise wait until the timeout for a reader
     /// that exits before it gets a stream.
     fn release_missing_readers(&mut self) {
-        let Some(writer) = self.election.appointment().writer.filter(|run| self.locals.contains_key(run))
+        let Some(writer) =
+            self.election.appointment().writer.filter(|run| self.connections.contains_key(run))
         else {
-            self.inherited.clear();
+            self.inherited_readers.clear();
             return self.evicted.clear();
         };
-        let (mut inherited, members) = (std::mem::take(&mut self.inherited), self.members());
+        let (mut inherited, members) = (std::mem::take(&mut self.inherited_readers), self.members());
         inherited.retain(|reader| {
             members.iter().any(|member| member.run == *reader)
-                || !self.tell(writer, &Order::Release { reader: *reader }, &[])
+                || !self.send_to(writer, &RouterMessage::Release { reader: *reader }, &[])
         });
-        self.inherited = inherited;
+        self.inherited_readers = inherited;
     }
 
-    fn feed_readers(&mut self) {
+    fn connect_readers_to_writer(&mut self) {
         let Some(writer) = self.serving_writer().map(|writer| writer.run) else { return };
-        let unfed = self.locals.iter().filter(|(key, local)| {
-            **key != writer && local.member.is_some() && local.follows != Some(writer)
+        let unfed = self.connections.iter().filter(|(key, local)| {
+            **key != writer && local.member.is_some() && local.followed_writer != Some(writer)
         });
         for reader in unfed.map(|(key, _)| *key).collect::<Vec<_>>() {
             let fed = self
@@ -131,15 +132,15 @@ impl Router {
             if fed.count() + 1 < MAX_INSTANCES.into()
                 && let Ok((writers, readers)) = UnixStream::pair()
             {
-                self.locals.entry(reader).and_modify(|local| local.follows = Some(writer));
+                self.connections.entry(reader).and_modify(|local| local.followed_writer = Some(writer));
                 self.deliver(
                     writer,
-                    Call::Feed { writer, reader },
+                    RouterCall::Feed { writer, reader },
                     vec![writers.into()],
-                    Sender::Reader(reader),
+                    FailureRecipient::Reader(reader),
                 );
                 // If this send fails, the writer finds the stream closed and evicts the reader.
-                self.tell(reader, &Order::Follow, &[readers.into()]);
+                self.send_to(reader, &RouterMessage::Follow, &[readers.into()]);
             }
         }
     }
@@ -154,52 +155,61 @@ impl Router {
 
     /// Queues a role change behind a check that the metadata store accepts writes. Otherwise no instance could replace
     /// the one that steps down.
-    pub(super) fn ask_for_change(&mut self, asker: u64, change: Change) {
+    pub(super) fn request_change(&mut self, asker: u64, change: RequestedChange) {
         self.pending_changes += 1;
         let _panic_was_reported = self.store.send(Job::Check(asker, change));
     }
 
-    pub(super) fn begin_change(&mut self, asker: u64, change: Change) -> Result<()> {
+    pub(super) fn begin_change(&mut self, asker: u64, change: RequestedChange) -> Result<()> {
         let (run, successor) = match change {
-            Change::Switchover { to } => {
+            RequestedChange::Switchover { to } => {
                 let writer = self.serving_writer().ok_or(Error::FailoverUnderWay)?.run;
                 let successor = self.successor(to)?;
-                self.locals.entry(asker).and_modify(|local| local.switchover = Some((self.now_ms, writer)));
+                self.connections
+                    .entry(asker)
+                    .and_modify(|local| local.switchover = Some((self.now_ms, writer)));
                 (writer, Some(successor))
             }
-            Change::Restart { id } => {
+            RequestedChange::Restart { id } => {
                 let instance = self.serving().find(|member| member.id == id);
                 let run = instance.ok_or(Error::Unavailable(format!("instance-{id} is not running")))?.run;
-                self.tell(asker, &Order::Members(self.members()), &[]);
+                self.send_to(asker, &RouterMessage::Members(self.members()), &[]);
                 (run, None)
             }
         };
-        self.deliver(run, Call::StepDown { run, successor }, Vec::new(), Sender::Asker(asker));
+        self.deliver(
+            run,
+            RouterCall::StepDown { run, successor },
+            Vec::new(),
+            FailureRecipient::Requester(asker),
+        );
         Ok(())
     }
 
     /// Executes [`RouterCall::StepDown`].
     pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
         let member = self.serving().find(|member| member.run == run && !self.is_store_down);
-        let Some(member) = member.filter(|_| self.tell(run, &Order::StepDown, &[])) else { return false };
+        let Some(member) = member.filter(|_| self.send_to(run, &RouterMessage::StepDown, &[])) else {
+            return false;
+        };
         let returns_at = match member.role {
             Role::Writer => 0,
-            _ => Address::of_reader(&mut self.addresses, member.id),
+            _ => Address::index_for_reader(&mut self.addresses, member.id),
         };
-        self.locals.entry(run).and_modify(|local| local.returns_at = Some(returns_at));
+        self.connections.entry(run).and_modify(|local| local.session_address = Some(returns_at));
         self.election.withdraw(run);
         successor.into_iter().for_each(|successor| self.election.prefer(successor));
         true
     }
 
-    fn answer_switchovers(&mut self) {
+    fn respond_to_switchovers(&mut self) {
         let writer = self.serving_writer();
-        for local in self.locals.values_mut() {
+        for local in self.connections.values_mut() {
             let Some((asked_ms, before)) = local.switchover else { continue };
             let answer = match &writer {
-                Some(writer) if writer.run != before => Order::Promoted(writer.clone()),
+                Some(writer) if writer.run != before => RouterMessage::Promoted(writer.clone()),
                 _ if self.now_ms <= asked_ms + self.failover_wait_ms => continue,
-                _ => Order::refusal(Error::Unavailable(SWITCHOVER_IS_SLOW.into())),
+                _ => RouterMessage::from_error(Error::Unavailable(SWITCHOVER_TIMEOUT_MESSAGE.into())),
             };
             local.switchover = None;
             let _gone = local.link.send(&answer, &[]);

@@ -2,7 +2,7 @@
 
 use super::events::{Event, EventSender};
 use super::peers::Peers;
-use super::roles::Change;
+use super::roles::RequestedChange;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata;
 use crate::error::Result;
@@ -23,7 +23,7 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) enum Job {
     Election(ElectionRequest),
     /// Checks that the store is writable before a role change. See [`Event::StoreChecked`].
-    Check(u64, Change),
+    Check(u64, RequestedChange),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,9 +57,9 @@ pub(super) fn spawn(
     thread::Builder::new().name("redoubt-election".into()).spawn(move || {
         for job in jobs {
             events.send(match job {
-                Job::Election(request) => Event::Stored(store.ask(request)),
+                Job::Election(request) => Event::StoreResponse(store.execute(request)),
                 Job::Check(key, change) => {
-                    Event::Checked(key, change, metadata::check_writable(&*store.metadata))
+                    Event::StoreChecked(key, change, metadata::check_writable(&*store.metadata))
                 }
             });
         }
@@ -68,9 +68,9 @@ pub(super) fn spawn(
 }
 
 impl Store {
-    fn ask(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
+    fn execute(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
         if let Some(machine) = &self.awaits_nodes
-            && let Some(nodes) = machine.registry(&*self.metadata)?.awaited_nodes()
+            && let Some(nodes) = machine.registry(&*self.metadata)?.missing_nodes()
             && !Placement::exists(&*self.metadata)?
         {
             return Err(format!("the volume needs {nodes}").into());
@@ -116,7 +116,7 @@ pub(super) fn routers(metadata: &dyn MetadataStore) -> Result<(Option<u64>, BTre
 
 fn register(metadata: &dyn MetadataStore, id: u16, peers: &Arc<Peers>) -> Result<()> {
     let (revision, mut routers) = routers(metadata)?;
-    routers.values().for_each(|address| peers.introduce(*address));
+    routers.values().for_each(|address| peers.add_peer(*address));
     if routers.insert(id, peers.address) != Some(peers.address) {
         metadata.compare_and_set(ROUTERS_KEY, revision, &serde_json::to_vec(&routers)?)?;
     }

@@ -2,15 +2,15 @@
 
 use super::Router;
 use super::store::AppointmentJson;
-use crate::cluster::link::Order;
-use crate::cluster::state::NEWS_MS;
+use crate::cluster::link::RouterMessage;
+use crate::cluster::state::GOSSIP_DELAY_MS;
 use redoubt_protocol::{Announcement, Appointment, Candidate};
 use redoubt_session::cluster::{Member, Role};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Seen {
+pub(super) struct InstanceView {
     pub(super) member: Member,
     /// Whether the instance is alive, and is neither stepping down nor being drained.
     is_available: bool,
@@ -28,7 +28,7 @@ pub(super) struct Gossip {
     has_writer: bool,
     fenced_epoch: u64,
     candidate: Option<u64>,
-    instances: Vec<Seen>,
+    instances: Vec<InstanceView>,
     /// The readers that the sender's writer has evicted.
     evicted: Vec<u64>,
     /// Whether the sender's machine is about to stop. Release 0.4.0 does not send this.
@@ -39,9 +39,10 @@ pub(super) struct Gossip {
 impl Gossip {
     /// Returns whether this differs from `before` in more than LSNs and counters, which can wait for the next
     /// heartbeat.
-    pub(super) fn is_news_after(&self, before: &Self) -> bool {
+    pub(super) fn differs_materially_from(&self, before: &Self) -> bool {
         let head = |said: &Self| (said.appointment, said.has_writer, said.fenced_epoch, said.candidate);
-        let role = |seen: &Seen| (seen.member.run, seen.member.role, seen.is_available, seen.has_followed);
+        let role =
+            |seen: &InstanceView| (seen.member.run, seen.member.role, seen.is_available, seen.has_followed);
         head(self) != head(before)
             || self.evicted != before.evicted
             || self.instances.iter().map(role).ne(before.instances.iter().map(role))
@@ -59,7 +60,7 @@ impl Router {
             appointment,
             has_writer,
             fenced_epoch,
-            candidate: candidate.map(|candidate| candidate.run),
+            candidate: candidate.map(|candidate| candidate.run_id),
             instances: self.own_instances().collect(),
             evicted: self.evicted.iter().copied().collect(),
             is_draining: self.drain_ordered_ms.is_some(),
@@ -71,7 +72,7 @@ impl Router {
         let candidate =
             said.instances.iter().map(|seen| &seen.member).find(|member| Some(member.run) == said.candidate);
         let candidate =
-            candidate.map(|member| Candidate { run: member.run, id: member.id, applied: member.lsn });
+            candidate.map(|member| Candidate { run_id: member.run, id: member.id, applied_lsn: member.lsn });
         let announcement = Announcement { appointment, has_writer, fenced_epoch, candidate };
         self.election.on_announcement(router, &announcement, self.now_ms);
         // Ignore the evictions of a deposed writer: it evicts the readers that have moved to the next writer.
@@ -79,37 +80,39 @@ impl Router {
             said.evicted.iter().for_each(|reader| self.expel(*reader));
         }
         if said.is_draining {
-            self.tell_all(&Order::Drain { router: Some(router) });
+            self.broadcast(&RouterMessage::Drain { router: Some(router) });
         }
-        let is_news = self.others.get(&router).is_none_or(|(before, _)| said.is_news_after(before));
-        self.others.insert(router, (said, self.now_ms));
+        let is_news =
+            self.peer_gossip.get(&router).is_none_or(|(before, _)| said.differs_materially_from(before));
+        self.peer_gossip.insert(router, (said, self.now_ms));
         if is_news {
-            self.tell_all(&Order::Members(self.members()));
+            self.broadcast(&RouterMessage::Members(self.members()));
         }
     }
 
-    pub(super) fn own_instances(&self) -> impl Iterator<Item = Seen> {
-        self.locals.iter().filter_map(|(key, local)| {
+    pub(super) fn own_instances(&self) -> impl Iterator<Item = InstanceView> {
+        self.connections.iter().filter_map(|(key, local)| {
             let member = local.member.clone()?;
-            let is_available = local.returns_at.is_none()
+            let is_available = local.session_address.is_none()
                 && self.drain_ordered_ms.is_none()
                 && self.election.is_alive(*key, self.now_ms)
-                && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(&member));
-            Some(Seen { member, is_available, has_followed: local.follows.is_some() })
+                && self.scaler.as_ref().is_none_or(|scaler| scaler.accepts_clients(&member));
+            Some(InstanceView { member, is_available, has_followed: local.followed_writer.is_some() })
         })
     }
 
     /// Returns the last gossip of each router that has sent any recently.
-    pub(super) fn heard(&self) -> impl Iterator<Item = &Gossip> {
-        let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(NEWS_MS));
-        self.others.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
+    pub(super) fn recent_gossip(&self) -> impl Iterator<Item = &Gossip> {
+        let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(GOSSIP_DELAY_MS));
+        self.peer_gossip.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }
 
     /// Returns all known instances, except deposed writers and evicted readers whose routers have not learned of that
     /// yet.
-    pub(super) fn instances(&self) -> impl Iterator<Item = Seen> {
-        let all = self.own_instances().chain(self.heard().flat_map(|said| said.instances.iter().cloned()));
-        all.filter(|Seen { member, .. }| {
+    pub(super) fn instances(&self) -> impl Iterator<Item = InstanceView> {
+        let all =
+            self.own_instances().chain(self.recent_gossip().flat_map(|said| said.instances.iter().cloned()));
+        all.filter(|InstanceView { member, .. }| {
             self.is_appointed(member.run)
                 || member.role != Role::Writer && !self.evicted.contains(&member.run)
         })
@@ -139,12 +142,12 @@ impl Router {
 
     /// Returns the address of the router of a remote instance, given the instance's run ID.
     pub(super) fn address_of_run(&self, run: u64) -> Option<SocketAddr> {
-        self.heard()
+        self.recent_gossip()
             .find(|said| said.instances.iter().any(|seen| seen.member.run == run))
             .map(|said| said.address)
     }
 
     pub(super) fn address_of_router(&self, router: u16) -> Option<SocketAddr> {
-        self.heard().find(|said| said.router == router).map(|said| said.address)
+        self.recent_gossip().find(|said| said.router == router).map(|said| said.address)
     }
 }

@@ -2,10 +2,10 @@
 //! operator.
 
 use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, key_of};
-use super::record::{Author, DEFAULT, Record};
-use super::{ENCRYPTION, SharedConfig, note_reload};
+use super::record::{Author, DEFAULT_STAMP, Record};
+use super::{ENCRYPTION_KEY, SharedConfig, record_reload};
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::{Context, Result};
 use redoubt_client::MetadataStore;
@@ -16,12 +16,12 @@ use std::fs;
 use std::path::Path;
 
 /// The record key that is present once the cluster has a declarative configuration.
-const DECLARED: &str = "declared";
+const DECLARED_KEY: &str = "declared";
 
 /// The contents of the configuration files.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Declared {
+pub(crate) struct DeclaredConfig {
     #[serde(rename = "postgresql.conf")]
     settings: String,
     #[serde(rename = "pg_hba.conf")]
@@ -33,11 +33,11 @@ pub(crate) struct Declared {
 /// Returns whether a directory's cluster has a declarative configuration. Files restored from an archive do not replace
 /// it.
 pub(crate) fn is_declared(dir: &Path) -> Result<bool> {
-    let Some((_, store)) = SharedConfig::of(dir)?.member else { return Ok(false) };
-    Ok(super::read(&*store)?.1.value(DECLARED).is_some())
+    let Some((_, store)) = SharedConfig::for_directory(dir)?.member else { return Ok(false) };
+    Ok(super::read(&*store)?.1.value(DECLARED_KEY).is_some())
 }
 
-impl Declared {
+impl DeclaredConfig {
     pub(crate) fn read(folder: &Path) -> Result<Self> {
         let read = |name| fs::read_to_string(folder.join(name)).context(folder.join(name).display());
         let maps = folder.join(IDENT_FILE).exists().then(|| read(IDENT_FILE)).transpose()?;
@@ -48,8 +48,8 @@ impl Declared {
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
         let (values, encryption) = (self.checked_values()?, super::encryption_of_process()?);
         let change = |record: &mut Record| {
-            record.0.remove(ENCRYPTION);
-            record.seed(ENCRYPTION, &encryption, DEFAULT);
+            record.0.remove(ENCRYPTION_KEY);
+            record.seed(ENCRYPTION_KEY, &encryption, DEFAULT_STAMP);
             assign(record, &values, super::author(0));
         };
         super::update(store, change).map(drop)
@@ -57,18 +57,18 @@ impl Declared {
 
     /// Makes this the configuration of a member's cluster, and makes all instances reload.
     pub(crate) fn replace(&self, dir: &Path) -> Result<()> {
-        let (values, shared) = (self.checked_values()?, SharedConfig::of(dir)?);
+        let (values, shared) = (self.checked_values()?, SharedConfig::for_directory(dir)?);
         if !shared.spans_machines() {
             return Err("this needs a cluster made with redoubt cluster init".into());
         }
         shared.change(|record, author| {
             assign(record, &values, author);
-            note_reload(record, author);
+            record_reload(record, author);
         })
     }
 
     /// Returns the names of the settings in this configuration that need a restart.
-    pub(crate) fn start_settings(&self) -> Result<BTreeSet<String>> {
+    pub(crate) fn settings_needing_restart(&self) -> Result<BTreeSet<String>> {
         let needs_start = |name: &String| {
             Parameter::by_name(name)
                 .is_some_and(|known| known.definition().context == SettingContext::Postmaster)
@@ -82,7 +82,7 @@ impl Declared {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
         self.load_in(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
-        let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (DECLARED, "")];
+        let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (DECLARED_KEY, "")];
         let mut values = BTreeMap::from(texts.map(|(key, text)| (key.to_owned(), text.to_owned())));
         for Assignment { name, value } in config::parse(&self.settings)? {
             if name.starts_with("redoubt.") && Parameter::by_name(&name).is_none() {
@@ -99,8 +99,11 @@ impl Declared {
         for (name, text) in [(MAIN_FILE, &self.settings), (HBA_FILE, &self.rules), (IDENT_FILE, &self.maps)] {
             fs::write(dir.join(name), text)?;
         }
-        let loaded = settings::load_settings(&Start { directory: dir.into(), ..Start::default() }, true)?;
-        settings::refuse_scaling(&loaded)?;
+        let loaded = settings::load_settings(
+            &ServerOptions { directory: dir.into(), ..ServerOptions::default() },
+            true,
+        )?;
+        settings::check_no_scaling(&loaded)?;
         settings::shard_options(&loaded)?;
         settings::load_rules(dir, &loaded, None, true).map(drop)
     }

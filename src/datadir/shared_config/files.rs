@@ -15,7 +15,7 @@ pub(super) const HBA_FILE: &str = "pg_hba.conf";
 pub(super) const IDENT_FILE: &str = "pg_ident.conf";
 
 /// Per-instance settings, which are never shared.
-const OF_AN_INSTANCE: &[&str] = &[
+const INSTANCE_SETTINGS: &[&str] = &[
     "ident_file",
     "listen_addresses",
     "port",
@@ -25,7 +25,7 @@ const OF_AN_INSTANCE: &[&str] = &[
     "unix_socket_directories",
 ];
 /// Sizes and paths. In `postgresql.conf` they apply only to that machine; with ALTER SYSTEM they apply to all.
-const OF_A_MACHINE: &[&str] = &[
+const MACHINE_SETTINGS: &[&str] = &[
     "effective_cache_size",
     "redoubt.column_cache_file_size",
     "redoubt.data_api_port",
@@ -47,12 +47,13 @@ const OF_A_MACHINE: &[&str] = &[
 /// Returns the record key of a setting in a file, or `None` if the setting is not shared.
 pub(super) fn key_of(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
-    let is_local = OF_AN_INSTANCE.contains(&&*name) || (file == MAIN_FILE && OF_A_MACHINE.contains(&&*name));
+    let is_local =
+        INSTANCE_SETTINGS.contains(&&*name) || (file == MAIN_FILE && MACHINE_SETTINGS.contains(&&*name));
     (!is_local).then(|| format!("{file}/{name}"))
 }
 
 /// Returns access rules without comment lines and with normalised whitespace.
-pub(super) fn rules_in(text: &str) -> String {
+pub(super) fn normalise_rules(text: &str) -> String {
     let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     rules.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>().join("; ")
 }
@@ -164,10 +165,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_password_for_a_directory_is_not_shown() {
+    fn the_ldap_bind_password_is_hidden() {
         let rules = "host all all all ldap ldapbindpasswd=\"two \\\nwords\"\nlocal all all trust\n";
         assert_eq!(
-            rules_in(&without_passwords(rules)),
+            normalise_rules(&without_passwords(rules)),
             "host all all all ldap ldapbindpasswd=...; local all all trust"
         );
     }

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The timestamp of a default value.
-pub(super) const DEFAULT: u64 = 0;
+pub(super) const DEFAULT_STAMP: u64 = 0;
 /// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
 /// higher one.
-pub(super) const INHERITED: u64 = 1;
+pub(super) const INHERITED_STAMP: u64 = 1;
 
 /// A versioned value. Of two entries for the same key, the greater wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl Record {
     }
 
     pub(super) fn set(&mut self, key: &str, value: Option<&str>, author: Author) {
-        let before = self.0.get(key).map_or(INHERITED, |entry| entry.stamp.max(INHERITED));
+        let before = self.0.get(key).map_or(INHERITED_STAMP, |entry| entry.stamp.max(INHERITED_STAMP));
         let stamp = author.now_us.max(before.saturating_add(1));
         self.0.insert(key.into(), Entry { stamp, by: author.id, value: value.map(String::from) });
     }
@@ -75,36 +75,38 @@ pub(super) struct Replica {
 
 /// The action that reconciles one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum SyncAction {
     /// The file and the record have the same value.
-    Agree,
+    InSync,
     /// The values differ, and both are left as they are.
     Keep,
     /// The file has a local edit to publish to the record.
     Publish,
     /// The record has a change to write to the file. `overwrites_local` is whether the file thereby loses a value that
     /// the cluster never had.
-    Write { loses_own: bool },
+    Write { overwrites_local: bool },
 }
 
 impl Replica {
     /// Decides how to reconcile a key. `local` is the file's value, and `edited_us` is the file's modification time if
     /// the file is valid. Between a local edit and an incoming change, the later wins.
-    pub(super) fn compare(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> Step {
+    pub(super) fn compare(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> SyncAction {
         if local == self.record.value(key) {
-            return Step::Agree;
+            return SyncAction::InSync;
         }
         let edit_us = edited_us.filter(|_| local != self.seen.get(key).map(String::as_str));
         let news = self.record.0.get(key).filter(|entry| Some(*entry) != self.applied.0.get(key));
-        match news.map(|entry| entry.stamp).filter(|stamp| !self.keeps_own || *stamp > INHERITED) {
-            news_us if edit_us > news_us => Step::Publish,
-            Some(_) => Step::Write { loses_own: local.is_some() && local != self.applied.value(key) },
-            None => Step::Keep,
+        match news.map(|entry| entry.stamp).filter(|stamp| !self.keeps_own || *stamp > INHERITED_STAMP) {
+            news_us if edit_us > news_us => SyncAction::Publish,
+            Some(_) => {
+                SyncAction::Write { overwrites_local: local.is_some() && local != self.applied.value(key) }
+            }
+            None => SyncAction::Keep,
         }
     }
 
     /// Records that the file now matches the record for this key.
-    pub(super) fn agree(&mut self, key: &str) {
+    pub(super) fn mark_in_sync(&mut self, key: &str) {
         self.applied.0.extend(self.record.0.get(key).map(|entry| (key.into(), entry.clone())));
         self.seen.remove(key);
         self.seen.extend(self.record.value(key).map(|value| (key.into(), value.into())));
@@ -115,20 +117,20 @@ impl Replica {
 mod tests {
     use super::*;
 
-    fn at(now_us: u64) -> Author {
+    fn author_at(now_us: u64) -> Author {
         Author { id: 1, now_us }
     }
 
     #[test]
-    fn an_older_copy_undoes_nothing_although_a_clock_is_behind() {
+    fn merging_an_older_copy_undoes_nothing_even_if_a_clock_is_behind() {
         let mut old = Record::default();
-        old.seed("rules", "trust", DEFAULT);
-        old.set("work_mem", Some("1MB"), at(500));
+        old.seed("rules", "trust", DEFAULT_STAMP);
+        old.set("work_mem", Some("1MB"), author_at(500));
         let mut new = old.clone();
-        new.set("rules", Some("reject"), at(0));
-        new.set("work_mem", None, at(100));
+        new.set("rules", Some("reject"), author_at(0));
+        new.set("work_mem", None, author_at(100));
         // The store has reverted to the old copy, which is then changed.
-        old.set("timezone", Some("UTC"), at(900));
+        old.set("timezone", Some("UTC"), author_at(900));
         new.merge(&old);
         old.merge(&new);
         assert_eq!(old, new);
@@ -139,16 +141,25 @@ mod tests {
     }
 
     #[test]
-    fn of_an_edit_and_news_the_later_counts() {
+    fn the_later_of_a_local_edit_and_a_remote_change_wins() {
         let mut replica = Replica::default();
-        replica.record.set("key", Some("a"), at(10));
-        replica.agree("key");
-        assert_eq!(replica.compare("key", Some("edit"), Some(5)), Step::Publish);
-        assert_eq!(replica.compare("key", Some("invalid"), None), Step::Keep);
-        replica.record.set("key", Some("b"), at(20));
-        assert_eq!(replica.compare("key", Some("a"), Some(30)), Step::Write { loses_own: false });
-        assert_eq!(replica.compare("key", Some("edit"), Some(30)), Step::Publish);
-        assert_eq!(replica.compare("key", Some("edit"), Some(15)), Step::Write { loses_own: true });
-        assert_eq!(replica.compare("key", Some("invalid"), None), Step::Write { loses_own: true });
+        replica.record.set("key", Some("a"), author_at(10));
+        replica.mark_in_sync("key");
+        assert_eq!(replica.compare("key", Some("edit"), Some(5)), SyncAction::Publish);
+        assert_eq!(replica.compare("key", Some("invalid"), None), SyncAction::Keep);
+        replica.record.set("key", Some("b"), author_at(20));
+        assert_eq!(
+            replica.compare("key", Some("a"), Some(30)),
+            SyncAction::Write { overwrites_local: false }
+        );
+        assert_eq!(replica.compare("key", Some("edit"), Some(30)), SyncAction::Publish);
+        assert_eq!(
+            replica.compare("key", Some("edit"), Some(15)),
+            SyncAction::Write { overwrites_local: true }
+        );
+        assert_eq!(
+            replica.compare("key", Some("invalid"), None),
+            SyncAction::Write { overwrites_local: true }
+        );
     }
 }

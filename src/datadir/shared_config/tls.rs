@@ -2,37 +2,37 @@
 //! with the cluster's.
 
 use super::files::{MAIN_FILE, key_of};
-use super::record::{Replica, Step};
+use super::record::{Replica, SyncAction};
 use crate::datadir::config::{self, AUTO_FILE, LOCAL_FILE};
-use crate::datadir::options::Start;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::Result;
 use redoubt_session::settings::{Settings, Source};
 
-const NAMES: [&str; 5] = ["ssl", "ssl_ca_file", "ssl_cert_file", "ssl_crl_file", "ssl_key_file"];
+const TLS_SETTINGS: [&str; 5] = ["ssl", "ssl_ca_file", "ssl_cert_file", "ssl_crl_file", "ssl_key_file"];
 
-pub(super) fn is_key(key: &str) -> bool {
-    key.split_once('/').is_some_and(|(_, name)| NAMES.contains(&name))
+pub(super) fn is_tls_key(key: &str) -> bool {
+    key.split_once('/').is_some_and(|(_, name)| TLS_SETTINGS.contains(&name))
 }
 
 /// Returns whether the certificates would load once the cluster's changes are written to the files. Logs the reason if
 /// not.
-pub(super) fn could_load(start: &Start, replica: &Replica) -> bool {
+pub(super) fn could_load(start: &ServerOptions, replica: &Replica) -> bool {
     with_changes(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))
         .inspect_err(|error| tracing::error!(%error, "the cluster's settings for TLS are not taken here; mend that and reload"))
         .is_ok()
 }
 
-fn with_changes(start: &Start, replica: &Replica) -> Result<Settings> {
+fn with_changes(start: &ServerOptions, replica: &Replica) -> Result<Settings> {
     let mut settings = Settings::default();
     for file in [MAIN_FILE, AUTO_FILE, LOCAL_FILE] {
         let lines = config::parse(&std::fs::read_to_string(start.directory.join(file)).unwrap_or_default())?;
-        for name in NAMES {
+        for name in TLS_SETTINGS {
             let own =
                 lines.iter().rfind(|line| line.name.eq_ignore_ascii_case(name)).map(|line| &*line.value);
             let changed = key_of(file, name)
-                .filter(|key| matches!(replica.compare(key, own, None), Step::Write { .. }));
+                .filter(|key| matches!(replica.compare(key, own, None), SyncAction::Write { .. }));
             if let Some(value) = changed.map_or(own, |key| replica.record.value(&key)) {
                 settings.set_base(name, value, Source::ConfigurationFile)?;
             }

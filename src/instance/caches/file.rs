@@ -5,7 +5,7 @@
 //! there is any doubt, the cache starts empty.
 
 use super::saved_index::SavedIndex;
-use super::{Changes, Sources, Upstream};
+use super::{CacheContext, ChangedPages, Upstream};
 use crate::datadir::settings::page_cache_bytes;
 use crate::error::Result;
 use redoubt_buffer::{BufferPool, CacheFiles};
@@ -35,19 +35,19 @@ const PAGES_PER_SECOND: usize = 10_000;
 /// How often holes are punched for free blocks, however large the cache is.
 const TICK: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for the last save.
-const STOP_LIMIT: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that saves the index. Dropping it triggers a final save.
-pub(super) struct Saving {
+pub(super) struct SaverHandle {
     pub(super) capacity_blocks: usize,
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
-impl Drop for Saving {
+impl Drop for SaverHandle {
     fn drop(&mut self) {
         let (done, wait) = mpsc::channel();
         drop(self.stop.send(done));
-        let _done_or_late = wait.recv_timeout(STOP_LIMIT);
+        let _done_or_late = wait.recv_timeout(STOP_TIMEOUT);
     }
 }
 
@@ -55,12 +55,12 @@ impl Drop for Saving {
 /// been validated.
 pub(super) fn start(
     pool: &BufferPool,
-    sources: &Sources<'_>,
+    sources: &CacheContext<'_>,
     settings: &Settings,
     verifying: mpsc::Sender<()>,
-) -> Result<Option<Saving>> {
+) -> Result<Option<SaverHandle>> {
     let (directory, written, upstream) =
-        (sources.directory, sources.written.clone(), sources.upstream.clone());
+        (sources.directory, sources.writer_volume.clone(), sources.upstream.clone());
     let (folder, size_kb) = (directory.join(FOLDER), settings.int(Parameter::FileCacheSize));
     let (mut token, mut key) = ([0; 8], [0; KEY_BYTES]);
     getrandom::fill(&mut token).and(getrandom::fill(&mut key)).map_err(|error| error.to_string())?;
@@ -68,7 +68,7 @@ pub(super) fn start(
     let paths_of = |token: u64| ["pages", "patches"].map(|name| folder.join(format!("{name}-{token:016x}")));
     let paths = paths_of(token);
     let saved = SavedIndex::read(&folder)
-        .filter(|saved| size_kb != 0 && is_of_this_history(saved, sources, pool.vdl()))
+        .filter(|saved| size_kb != 0 && is_from_same_history(saved, sources, pool.vdl()))
         .filter(|saved| {
             paths_of(saved.token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
         });
@@ -93,7 +93,7 @@ pub(super) fn start(
     for (file, bytes) in files.iter().zip(block_bytes()) {
         file.set_len(blocks.min(capacity_blocks as u64) * bytes)?;
     }
-    let cipher = redoubt_crypto::is_on().then(|| Cipher::new(key));
+    let cipher = redoubt_crypto::is_enabled().then(|| Cipher::new(key));
     pool.set_file_cache(CacheFiles::new(files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
         Saver {
@@ -114,7 +114,7 @@ pub(super) fn start(
         drop(verifying);
         saver.run(&stopped);
     })?;
-    Ok(Some(Saving { capacity_blocks, stop }))
+    Ok(Some(SaverHandle { capacity_blocks, stop }))
 }
 
 fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
@@ -126,12 +126,12 @@ fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io
 
 fn block_bytes() -> [u64; 2] {
     CacheFiles::BLOCK_BYTES
-        .map(|bytes| (bytes + if redoubt_crypto::is_on() { TRAILER_BYTES } else { 0 }) as u64)
+        .map(|bytes| (bytes + if redoubt_crypto::is_enabled() { TRAILER_BYTES } else { 0 }) as u64)
 }
 
-fn is_of_this_history(saved: &SavedIndex, sources: &Sources<'_>, vdl: Lsn) -> bool {
-    match (sources.written.get(), &sources.upstream) {
-        (Some(volume), _) => is_predecessor(saved, volume),
+fn is_from_same_history(saved: &SavedIndex, sources: &CacheContext<'_>, vdl: Lsn) -> bool {
+    match (sources.writer_volume.get(), &sources.upstream) {
+        (Some(volume), _) => is_from_previous_writer(saved, volume),
         (None, Some(upstream)) => {
             saved.lineage.is_some() && saved.lineage == upstream.lineage() && saved.last_lsn() <= vdl
         }
@@ -141,7 +141,7 @@ fn is_of_this_history(saved: &SavedIndex, sources: &Sources<'_>, vdl: Lsn) -> bo
 
 /// Returns whether the previous writer saved this index, and the volume has not been rolled back since, as by restoring
 /// a disk snapshot.
-fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
+fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
     let log = volume.follow(0, || ());
     saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())
         && log.is_durable(saved.last_lsn())
@@ -155,8 +155,8 @@ fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
 
 /// Returns the LSN of the last record of each page changed after `after`, or `None` if the storage nodes cannot supply
 /// all the records.
-pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<Changes> {
-    let (log, mut changes) = (volume.follow(0, || ()), Changes::new());
+pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<ChangedPages> {
+    let (log, mut changes) = (volume.follow(0, || ()), ChangedPages::new());
     log.wait_for_appended().ok()?;
     let end = volume.vdl();
     while after < end {
@@ -200,7 +200,7 @@ impl Saver {
         loop {
             let stopping = stop.recv_timeout(pause);
             let stats = self.pool.stats();
-            let state = Some((self.pool.vdl(), stats.pages_dropped, self.pool.is_replaying()));
+            let state = Some((self.pool.vdl(), stats.pages_evicted, self.pool.is_replaying()));
             let is_last = !matches!(stopping, Err(RecvTimeoutError::Timeout));
             let is_due = is_last || ticks_since_save > stats.file_pages / PAGES_PER_SECOND;
             if is_due && saved != state && stats.file_pages > 0 {

@@ -36,7 +36,7 @@ impl SavedIndex {
     /// Reads the index. Returns `None` if it is missing, damaged, or encrypted with another key.
     pub(super) fn read(folder: &Path) -> Option<Self> {
         let mut bytes = fs::read(folder.join(FILE)).ok()?;
-        if redoubt_crypto::is_on() {
+        if redoubt_crypto::is_enabled() {
             bytes = MasterKeys::get().ok()?.decrypt(MAGIC, &bytes).ok()?;
         }
         let (body, _) =
@@ -74,7 +74,7 @@ impl SavedIndex {
                 .flat_map(u64::to_le_bytes),
         );
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-        if redoubt_crypto::is_on() {
+        if redoubt_crypto::is_enabled() {
             bytes = MasterKeys::get().map_err(io::Error::other)?.encrypt(MAGIC, &bytes);
         }
         let unfinished = folder.join(FILE).with_extension("tmp");

@@ -1,6 +1,6 @@
 //! Reports on a page whose copies differ, and replaces all of its copies with the one that an operator has chosen.
 
-use super::{Copies, Findings, UncomparedNode, record};
+use super::{CopyChecker, Findings, UncomparedNode, update_damage_record};
 use crate::datadir::saved_pages::SavedPages;
 use crate::error::{Error, Result};
 use redoubt_client::{ComparedPage, Comparison};
@@ -16,12 +16,12 @@ const SHOWN_BYTES: usize = 160;
 
 /// The report on one page's copies: an entry in the output of `redoubt ctl repair --json`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Evidence {
+pub(crate) struct PageReport {
     pub(crate) page: u64,
     /// The block, relation and database that the page belongs to. The command fills this in.
     pub(crate) owner: Option<String>,
     pub(crate) verdict: Verdict,
-    pub(crate) copies: Vec<CopyEvidence>,
+    pub(crate) copies: Vec<CopyReport>,
     pub(crate) uncompared: Vec<UncomparedNode>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Verdict {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct CopyEvidence {
+pub(crate) struct CopyReport {
     pub(crate) node: u16,
     /// The LSN of this copy, or zero if the node lacks the page.
     pub(crate) lsn: u64,
@@ -50,7 +50,7 @@ pub(crate) struct CopyEvidence {
 
 /// The image to repair a page with.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Choice {
+pub(crate) enum RepairSource {
     Node(u16),
     /// This node's copy, but only if the copies have not diverged and none is newer.
     NodeIfNewest(u16),
@@ -59,7 +59,7 @@ pub(crate) enum Choice {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Outcome {
+pub(crate) struct RepairOutcome {
     pub(crate) page: u64,
     /// The names of the files in which the nodes' previous images were saved.
     pub(crate) saved: Vec<String>,
@@ -67,28 +67,33 @@ pub(crate) struct Outcome {
     pub(crate) error: Option<String>,
 }
 
-impl Copies {
-    pub(super) fn evidence(&self, pages: &[PageId], with_items: bool) -> Result<Vec<Evidence>> {
+impl CopyChecker {
+    pub(super) fn inspect_pages(&self, pages: &[PageId], with_items: bool) -> Result<Vec<PageReport>> {
         let (mut all, mut slow) = (Vec::new(), Vec::new());
         for page in pages {
             let comparison = self.read_copies(*page, &mut slow)?;
-            all.extend(comparison.pages.iter().map(|page| Evidence {
-                page: page.page.get(),
-                owner: None,
-                verdict: match page.difference() {
-                    None => Verdict::Equal,
-                    Some(Difference::Outdated) => Verdict::Outdated,
-                    Some(Difference::Diverged) => Verdict::Diverged,
-                },
-                copies:
-                    page.copies.iter().map(|(node, copy)| describe(page, *node, copy, with_items)).collect(),
-                uncompared: Findings::of(&comparison).uncompared,
+            all.extend(comparison.pages.iter().map(|page| {
+                PageReport {
+                    page: page.page.get(),
+                    owner: None,
+                    verdict: match page.difference() {
+                        None => Verdict::Equal,
+                        Some(Difference::Outdated) => Verdict::Outdated,
+                        Some(Difference::Diverged) => Verdict::Diverged,
+                    },
+                    copies: page
+                        .copies
+                        .iter()
+                        .map(|(node, copy)| describe_copy(page, *node, copy, with_items))
+                        .collect(),
+                    uncompared: Findings::from_comparison(&comparison).uncompared,
+                }
             }));
         }
         Ok(all)
     }
 
-    pub(super) fn repair(&self, pages: &[PageId], choice: &Choice) -> Vec<Outcome> {
+    pub(super) fn repair(&self, pages: &[PageId], choice: &RepairSource) -> Vec<RepairOutcome> {
         let (mut outcomes, mut repaired, mut slow) = (Vec::new(), Vec::new(), Vec::new());
         for id in pages {
             let page = id.get();
@@ -96,12 +101,12 @@ impl Copies {
                 Ok(saved) => {
                     tracing::warn!(target: "event::repair", page, ?saved, "ctl repair has replaced a page");
                     repaired.push(page..page + 1);
-                    Outcome { page, saved, error: None }
+                    RepairOutcome { page, saved, error: None }
                 }
-                Err(error) => Outcome { page, saved: Vec::new(), error: Some(error.to_string()) },
+                Err(error) => RepairOutcome { page, saved: Vec::new(), error: Some(error.to_string()) },
             });
         }
-        if let Err(error) = record(&repaired, &[]) {
+        if let Err(error) = update_damage_record(&repaired, &[]) {
             tracing::warn!(%error, "the repair is not recorded for the status");
         }
         outcomes
@@ -113,7 +118,7 @@ impl Copies {
         if pages.is_empty() {
             return Ok(());
         }
-        let folder = SavedPages::of(&self.directory)?;
+        let folder = SavedPages::open(&self.directory)?;
         for id in pages {
             let (comparison, mut seen) = (self.read_copies(*id, &mut slow)?, BTreeSet::new());
             for (node, copy) in comparison.pages.iter().flat_map(|page| &page.copies) {
@@ -126,21 +131,21 @@ impl Copies {
     }
 
     /// Saves every copy, and then writes the chosen image through the log. Returns the names of the saved files.
-    fn repair_page(&self, id: PageId, choice: &Choice, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
-        let folder = SavedPages::of(&self.directory)?;
+    fn repair_page(&self, id: PageId, choice: &RepairSource, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
+        let folder = SavedPages::open(&self.directory)?;
         let pin = self.pool.pin(id).ok();
         for _ in 0..ATTEMPTS {
-            let Comparison { at, pages, uncompared, .. } = self.read_copies(id, slow)?;
-            if let Some((node, reason)) = uncompared.first_key_value() {
+            let Comparison { at, pages, not_compared, .. } = self.read_copies(id, slow)?;
+            if let Some((node, reason)) = not_compared.first_key_value() {
                 return Err(
                     format!("the copy of node {} cannot be saved, because {reason}", node.get()).into()
                 );
             }
             let page = pages.first().ok_or("there is no such page")?;
             let image = match choice {
-                Choice::Node(node) => chosen_image(page, *node, false)?,
-                Choice::NodeIfNewest(node) => chosen_image(page, *node, true)?,
-                Choice::Saved(name) => folder.load(name, id)?,
+                RepairSource::Node(node) => chosen_image(page, *node, false)?,
+                RepairSource::NodeIfNewest(node) => chosen_image(page, *node, true)?,
+                RepairSource::Saved(name) => folder.load(name, id)?,
             };
             let mut saved = Vec::new();
             for (node, copy) in page.copies.iter().filter(|(_, copy)| copy.lsn > Lsn::ZERO) {
@@ -158,7 +163,7 @@ impl Copies {
     /// Reads all copies of a page. Adds the nodes that timed out to `slow`.
     fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<Comparison> {
         let comparison = self.volume.read_copies(page, slow)?;
-        *slow = Findings::of(&comparison).slow_nodes().map(NodeId::new).collect();
+        *slow = Findings::from_comparison(&comparison).slow_nodes().map(NodeId::new).collect();
         Ok(comparison)
     }
 }
@@ -185,7 +190,7 @@ fn image_of(copy: &PageCopy) -> Result<&Page> {
     copy.image.as_ref().ok_or_else(|| Error::from("a node has sent no image"))
 }
 
-fn describe(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items: bool) -> CopyEvidence {
+fn describe_copy(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items: bool) -> CopyReport {
     // Items are compared by their contents, because an insertion into an index moves them to other slots.
     let is_missing_somewhere = |item: &[u8]| {
         let mut images = page.copies.iter().filter_map(|(_, other)| other.image.as_ref());
@@ -193,13 +198,13 @@ fn describe(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items: bool
     };
     let items = || copy.image.iter().flat_map(|image| image.items());
     let differing = items().filter(|(_, item)| with_items && is_missing_somewhere(item));
-    CopyEvidence {
+    CopyReport {
         node: node.get(),
         lsn: copy.lsn.get(),
         digest: copy.digest,
         items: items().count(),
         unapplied_lsn: copy.unapplied.map(|record| record.lsn.get()),
-        unapplied_follows: copy.unapplied.map(|record| record.follows.get()),
+        unapplied_follows: copy.unapplied.map(|record| record.prev_page_lsn.get()),
         differing_items: differing.map(|(slot, item)| (slot, printable(item))).collect(),
     }
 }

@@ -1,8 +1,8 @@
 //! Compares the copies of all pages in the background, once every `redoubt.scrub_days`, one small request at a time.
 
-use super::Copies;
+use super::CopyChecker;
 use crate::error::Result;
-use redoubt_client::COMPARED_PAGES;
+use redoubt_client::MAX_COMPARED_PAGES;
 use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ struct Scrub {
 }
 
 /// Runs the scrub until the sender of `stop` is dropped.
-pub(super) fn run(copies: &Weak<Copies>, period: Duration, stop: &Receiver<()>) {
+pub(super) fn run(copies: &Weak<CopyChecker>, period: Duration, stop: &Receiver<()>) {
     let mut scrub = Scrub { period, next_page: None, round_begun: None, is_round_complete: true };
     let mut pause = START_DELAY;
     while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
@@ -42,7 +42,7 @@ pub(super) fn run(copies: &Weak<Copies>, period: Duration, stop: &Receiver<()>) 
 
 impl Scrub {
     /// Compares one batch of pages. Returns how long to wait before the next step.
-    fn step(&mut self, copies: &Copies) -> Result<Duration> {
+    fn step(&mut self, copies: &CopyChecker) -> Result<Duration> {
         let (begun, volume_pages) = (Instant::now(), copies.volume.page_count().max(1));
         // The position is not stored. Each start picks a random one, so that short-lived writers together still cover
         // the volume.
@@ -71,7 +71,7 @@ impl Scrub {
 /// Returns the pause that spreads the requests for the whole volume over half of the period, or a longer one if that
 /// would keep the nodes busy.
 fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
-    let requests = volume_pages.div_ceil(COMPARED_PAGES);
+    let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
     period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * PAUSE_FACTOR)
 }
 

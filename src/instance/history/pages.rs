@@ -7,7 +7,7 @@
 use redoubt_access::Engine;
 use redoubt_buffer::fields::u16_at;
 use redoubt_buffer::{Access, BlockNo, RelKey, RelNode, Relation, kinds};
-use redoubt_console::history::{Pages, SLOTS};
+use redoubt_console::history::{HistoryPages, SLOTS};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PatchTarget};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl VolumePages {
     }
 }
 
-impl Pages for VolumePages {
+impl HistoryPages for VolumePages {
     fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
         let Some(relation) = self.0.space().relation(self.1)? else { return Ok(Vec::new()) };
         let Some(block) = self.block_of(&relation, slot)? else { return Ok(Vec::new()) };

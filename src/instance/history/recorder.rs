@@ -4,11 +4,12 @@ use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
 use redoubt_client::ThrottleCause;
 use redoubt_console::history::{
-    Figures, History, Measure, PAGE_BYTES, Second, Source, StatementKey, Summary, TextKey, now_s,
+    History, Measure, PAGE_BYTES, SampleSource, SecondSample, StatementKey, StatementStats, Summary, TextKey,
+    now_s,
 };
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Role, cpu_percent};
-use redoubt_session::history::{Observation, ObservedPlan, Observer, Statement};
+use redoubt_session::history::{HistoryKey, Observation, ObservedPlan, Observer};
 use redoubt_session::settings::Parameter;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,9 +22,9 @@ use std::time::Instant;
 /// The most observations that are queued while the recorder is blocked. Further ones are dropped.
 const MAX_QUEUED: usize = 120;
 /// The interval after which a text that is still in use is included in the history again.
-const TEXT_S: u64 = 60;
+const TEXT_RESEND_INTERVAL_S: u64 = 60;
 /// The interval after which a statement's plan is printed again.
-const PLAN_S: u64 = 10;
+const PLAN_REFRESH_INTERVAL_S: u64 = 10;
 const MAX_PLANS_PER_S: usize = 8;
 
 type Measures = Vec<(Measure, u64)>;
@@ -33,7 +34,7 @@ pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
     let settings = instance.settings();
     let name = match settings.text(Parameter::InstanceName) {
         // A standby's volume already contains the history of the primary's instances.
-        _ if matches!(Topology::of(directory), Ok(Topology::Standby(..))) => "standby",
+        _ if matches!(Topology::detect(directory), Ok(Topology::Standby(..))) => "standby",
         "" => "writer",
         name => name,
     };
@@ -50,12 +51,12 @@ pub(super) fn start(
 ) -> io::Result<Observer> {
     let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED));
     let mut recorder =
-        Recorder { source: (name.into(), now_s()), carried: BTreeMap::new(), plans: BTreeMap::new() };
+        Recorder { source: (name.into(), now_s()), text_sent_at: BTreeMap::new(), plans: BTreeMap::new() };
     let run = move || {
         // Skip the first observation, which is taken before the instance has a role.
         for (at_s, observation, measures) in queued.into_iter().skip(1) {
             let Some(instance) = instance.upgrade() else { return };
-            history.record(recorder.second(&instance, at_s, &observation, measures));
+            history.record(recorder.build_second(&instance, at_s, &observation, measures));
         }
     };
     std::thread::Builder::new()
@@ -135,56 +136,59 @@ fn resident_kb() -> Option<u64> {
 }
 
 struct Recorder {
-    source: Source,
+    source: SampleSource,
     /// When each text was last included in the history.
-    carried: BTreeMap<TextKey, u64>,
+    text_sent_at: BTreeMap<TextKey, u64>,
     /// When each statement's plan was last printed, and the plan's hash unless printing failed.
     plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
 }
 
 impl Recorder {
-    fn second(
+    fn build_second(
         &mut self,
         instance: &Arc<Instance>,
         at_s: u64,
         seen: &Observation,
         measures: Measures,
-    ) -> Second {
+    ) -> SecondSample {
         let name = self.source.0.clone();
         let mut summary = summarize(seen, &name);
-        measures.into_iter().for_each(|(measure, amount)| summary.measure(&name, measure, amount));
-        let mut texts = self.describe(instance, at_s, seen, &mut summary);
-        self.carried.retain(|_, then_s| then_s.abs_diff(at_s) < TEXT_S);
-        texts.retain(|(key, _)| *self.carried.entry(*key).or_insert(at_s) == at_s);
-        Second { at_s, source: self.source.clone(), summary, texts }
+        measures.into_iter().for_each(|(measure, amount)| summary.add_measure(&name, measure, amount));
+        let mut texts = self.attach_plans(instance, at_s, seen, &mut summary);
+        self.text_sent_at.retain(|_, then_s| then_s.abs_diff(at_s) < TEXT_RESEND_INTERVAL_S);
+        texts.retain(|(key, _)| *self.text_sent_at.entry(*key).or_insert(at_s) == at_s);
+        SecondSample { at_s, source: self.source.clone(), summary, texts }
     }
 
     /// Attaches plans to the statements, most expensive first. Returns the statements' texts and the texts of the newly
     /// printed plans.
-    fn describe(
+    fn attach_plans(
         &mut self,
         instance: &Arc<Instance>,
         at_s: u64,
         seen: &Observation,
         summary: &mut Summary,
     ) -> Vec<(TextKey, String)> {
-        self.plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_S);
+        self.plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_REFRESH_INTERVAL_S);
         let (mut rows, mut texts, mut printed) = (Vec::from_iter(&mut summary.statements), Vec::new(), 0);
         rows.sort_by_key(|(_, figures)| Reverse(figures.weight_us()));
         for (&key, figures) in rows {
-            let statement = Statement { user: key.0, database: key.1, id: key.2 };
+            let statement = HistoryKey { user: key.0, database: key.1, id: key.2 };
             let Some(observed) = seen.statements.get(&statement) else { continue };
             texts.push(((key, None), observed.text.to_string()));
-            let is_due = self.plans.get(&key).is_none_or(|(then_s, _)| then_s.abs_diff(at_s) >= PLAN_S);
+            let is_due = self
+                .plans
+                .get(&key)
+                .is_none_or(|(then_s, _)| then_s.abs_diff(at_s) >= PLAN_REFRESH_INTERVAL_S);
             if let Some(plan) = observed.plan.as_ref().filter(|_| is_due && printed < MAX_PLANS_PER_S) {
                 printed += 1;
-                let (hash, text) = print(instance, &statement, plan).unzip();
+                let (hash, text) = print_plan(instance, &statement, plan).unzip();
                 self.plans.insert(key, (at_s, hash));
                 texts.extend(text.map(|text| ((key, hash), text)));
             }
             // The next call of a rare statement may come after its plan has expired.
             if is_due || figures.calls <= 1 {
-                instance.ask_for_plan(&statement);
+                instance.request_plan(&statement);
             }
             figures.plan = self.plans.get(&key).and_then(|(_, hash)| *hash);
         }
@@ -193,11 +197,15 @@ impl Recorder {
 }
 
 fn summarize(seen: &Observation, instance: &str) -> Summary {
-    let key = |statement: &Statement| StatementKey(statement.user, statement.database, statement.id);
+    let key = |statement: &HistoryKey| StatementKey(statement.user, statement.database, statement.id);
     let mut summary = Summary::default();
     for (statement, one) in &seen.statements {
-        let figures =
-            Figures { calls: one.calls, time_us: one.time_us, rows: one.rows, ..Figures::default() };
+        let figures = StatementStats {
+            calls: one.calls,
+            time_us: one.time_us,
+            rows: one.rows,
+            ..StatementStats::default()
+        };
         summary.statements.insert(key(statement), figures);
     }
     for session in &seen.sessions {
@@ -206,13 +214,17 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
         summary.add_sample(key(&session.statement), &wait, &session.application, &client, instance);
     }
     seen.latencies.buckets().for_each(|(time_us, count)| summary.add_latency(time_us, count));
-    summary.cut();
+    summary.trim();
     summary
 }
 
 /// Returns a plan's hash and text, or `None` if the plan refers to a dropped or uncommitted object. A panic is caught
 /// here, and has already been logged.
-fn print(instance: &Arc<Instance>, statement: &Statement, plan: &ObservedPlan) -> Option<(u32, String)> {
+fn print_plan(
+    instance: &Arc<Instance>,
+    statement: &HistoryKey,
+    plan: &ObservedPlan,
+) -> Option<(u32, String)> {
     let (hash, mut text) =
         catch_unwind(AssertUnwindSafe(|| instance.print_plan(statement, plan))).ok()?.ok()??;
     if text.len() > PAGE_BYTES {

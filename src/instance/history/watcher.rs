@@ -42,7 +42,7 @@ struct Watcher {
 }
 
 /// An event's kind, level, message and detail.
-type Found = (EventKind, EventLevel, String, String);
+type DetectedEvent = (EventKind, EventLevel, String, String);
 
 /// Starts the watcher thread. It watches once there is a volume, and runs until the result is dropped.
 pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> io::Result<mpsc::Sender<()>> {
@@ -51,8 +51,10 @@ pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> 
         let (mut watcher, begun) = (Watcher::default(), Instant::now());
         while stopping.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let Some(instance) = instance.upgrade() else { return };
-            let Some(volume) = volume.get().filter(|volume| volume.ended().is_none()) else { continue };
-            let status = WriterStatus::of(volume, &[], 0, None);
+            let Some(volume) = volume.get().filter(|volume| volume.terminal_error().is_none()) else {
+                continue;
+            };
+            let status = WriterStatus::collect(volume, &[], 0, None);
             let members = instance.cluster().map_or_else(Vec::new, |cluster| cluster.status().members);
             for (kind, level, message, detail) in watcher.step(begun.elapsed().as_secs(), &status, &members) {
                 events::record(kind, level, &message, &detail);
@@ -63,7 +65,7 @@ pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> 
 }
 
 impl Watcher {
-    fn step(&mut self, now_s: u64, status: &WriterStatus, members: &[Member]) -> Vec<Found> {
+    fn step(&mut self, now_s: u64, status: &WriterStatus, members: &[Member]) -> Vec<DetectedEvent> {
         let (present, mut found) = (conditions(status), Vec::new());
         for condition in &present {
             let new = Episode { first_s: now_s, last_s: now_s, is_reported: false };
@@ -73,7 +75,7 @@ impl Watcher {
             // moment later.
             let is_certain = condition.kind() == EventKind::Throttling || now_s > episode.first_s;
             if is_certain && !std::mem::replace(&mut episode.is_reported, true) {
-                let (level, message) = condition.beginning();
+                let (level, message) = condition.start_message();
                 found.push((condition.kind(), level, message, String::new()));
             }
         }
@@ -82,7 +84,7 @@ impl Watcher {
                 || (matches!(condition, Condition::Throttled(_)) && now_s < episode.last_s + THROTTLE_GAP_S);
             if !goes_on && episode.is_reported {
                 let detail = format!("it lasted about {} s", episode.last_s - episode.first_s + 1);
-                found.push((condition.kind(), EventLevel::Info, condition.end(status), detail));
+                found.push((condition.kind(), EventLevel::Info, condition.end_message(status), detail));
             }
             goes_on
         });
@@ -128,7 +130,7 @@ impl Condition {
         }
     }
 
-    fn beginning(&self) -> (EventLevel, String) {
+    fn start_message(&self) -> (EventLevel, String) {
         match self {
             Self::NodeDown(node) => (EventLevel::Warning, format!("storage node {node} is down")),
             Self::NoWriteQuorum => (EventLevel::Error, "there is no write quorum; commits wait".into()),
@@ -137,7 +139,7 @@ impl Condition {
         }
     }
 
-    fn end(&self, status: &WriterStatus) -> String {
+    fn end_message(&self, status: &WriterStatus) -> String {
         let mut segments = status.groups.iter().flat_map(|group| &group.segments);
         match self {
             Self::NodeDown(node) if segments.any(|segment| segment.node == *node) => {
@@ -161,11 +163,12 @@ mod tests {
             |&node: &u16| SegmentStatus { node, ready: !down.contains(&node), ..SegmentStatus::default() };
         let group = GroupStatus { segments: nodes.iter().map(segment).collect(), ..GroupStatus::default() };
         let (copies, throttled_by) = (Some(3), throttled_by.map(String::from));
-        WriterStatus { copies, throttled_by, groups: vec![group], ..WriterStatus::default() }.assessed(&[])
+        WriterStatus { copies, throttled_by, groups: vec![group], ..WriterStatus::default() }
+            .with_fault_tolerance(&[])
     }
 
     #[test]
-    fn a_condition_has_one_beginning_and_one_end() {
+    fn a_condition_is_reported_once_at_its_start_and_once_at_its_end() {
         let mut watcher = Watcher::default();
         let mut check = |now_s, status: WriterStatus, expect: &[&str]| {
             let found = watcher.step(now_s, &status, &[]);

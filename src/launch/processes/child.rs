@@ -1,6 +1,6 @@
 //! A handle to a child process that survives a re-exec of the parent, which `std::process::Child` does not.
 
-use crate::cluster::restart::{FileNumber, Files};
+use crate::cluster::restart::{FileIndex, HandoverFiles};
 use crate::error::Result;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde::{Deserialize, Serialize};
@@ -14,9 +14,9 @@ pub(super) struct Child {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct KeptChild {
+pub(super) struct SavedChild {
     pid: i32,
-    stdin: Option<FileNumber>,
+    stdin: Option<FileIndex>,
 }
 
 impl From<std::process::Child> for Child {
@@ -35,16 +35,16 @@ impl Child {
         Some(ExitStatus::from_raw(waitpid(Some(self.pid), options).ok()??.1.as_raw()))
     }
 
-    pub(super) fn keep(&mut self, files: &mut Files) -> KeptChild {
-        KeptChild {
+    pub(super) fn save(&mut self, files: &mut HandoverFiles) -> SavedChild {
+        SavedChild {
             pid: self.pid.as_raw_nonzero().get(),
             stdin: self.stdin.take().map(|stdin| files.put(stdin)),
         }
     }
 }
 
-impl KeptChild {
-    pub(super) fn adopt(self, files: &mut Files) -> Result<Child> {
+impl SavedChild {
+    pub(super) fn adopt(self, files: &mut HandoverFiles) -> Result<Child> {
         let pid = Pid::from_raw(self.pid).ok_or("the program before has left a wrong process id")?;
         Ok(Child { pid, stdin: self.stdin.map(|stdin| files.take(&stdin)).transpose()? })
     }

@@ -1,21 +1,21 @@
 //! Re-executes the supervisor from a new binary. Its members keep running, and remain its children.
 
-use super::child::KeptChild;
-use super::{Members, Owned};
+use super::child::SavedChild;
+use super::{SupervisedMember, Supervisor};
 use crate::backup::reservation::Reservation;
 use crate::cluster::Handover;
-use crate::cluster::restart::Files;
-use crate::datadir::options::Start;
+use crate::cluster::restart::HandoverFiles;
+use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::Result;
-use crate::launch::owner::Owner;
+use crate::launch::supervisor_requests::SupervisorSocket;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
 /// The settings that the running instances depend on. They keep their values across the upgrade, whatever the files now
 /// contain.
-const KEPT_SETTINGS: [Parameter; 9] = [
+const PRESERVED_SETTINGS: [Parameter; 9] = [
     Parameter::ConsoleAddress,
     Parameter::DataApiPort,
     Parameter::ListenAddresses,
@@ -29,16 +29,16 @@ const KEPT_SETTINGS: [Parameter; 9] = [
 
 /// The supervisor state that is passed across `exec`. It is part of the instance protocol.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Kept {
-    running: Vec<(Owned, KeptChild)>,
-    due: Vec<Owned>,
+pub(super) struct SavedSupervisor {
+    running: Vec<(SupervisedMember, SavedChild)>,
+    due: Vec<SupervisedMember>,
     settings: Vec<(String, String)>,
     pub(super) reservation: Option<Reservation>,
     pub(super) router: Option<Handover>,
 }
 
-impl Kept {
-    pub(super) fn settings(&self, start: &Start) -> Result<Settings> {
+impl SavedSupervisor {
+    pub(super) fn settings(&self, start: &ServerOptions) -> Result<Settings> {
         let mut settings = settings::load_settings(start, true)?;
         for (name, value) in &self.settings {
             settings.set_base(name, value, Source::CommandLine)?;
@@ -47,10 +47,10 @@ impl Kept {
     }
 }
 
-impl Members<'_> {
+impl Supervisor<'_> {
     /// Re-executes this process if an upgrade was requested and its router is ready.
     pub(super) fn upgrade_when_due(&mut self) -> Result<()> {
-        let is_asked = self.was_ready && Owner::take_upgrade();
+        let is_asked = self.was_ready && SupervisorSocket::take_upgrade_request();
         let (router, mut files) = match &mut self.router {
             Some(router) => {
                 if is_asked {
@@ -61,31 +61,31 @@ impl Members<'_> {
                 let Some((handover, files)) = router.take_handover().transpose()? else { return Ok(()) };
                 (Some(handover), files)
             }
-            None if is_asked => (None, Files::default()),
+            None if is_asked => (None, HandoverFiles::default()),
             None => return Ok(()),
         };
-        let kept = Kept {
+        let kept = SavedSupervisor {
             running: self
                 .running
                 .iter_mut()
-                .map(|(member, child)| (*member, child.keep(&mut files)))
+                .map(|(member, child)| (*member, child.save(&mut files)))
                 .collect(),
-            due: self.due.iter().map(|(member, _)| *member).collect(),
-            settings: KEPT_SETTINGS
+            due: self.pending_starts.iter().map(|(member, _)| *member).collect(),
+            settings: PRESERVED_SETTINGS
                 .map(|kept| (kept.definition().name.into(), self.settings.row(kept).0))
                 .into(),
             reservation: self.reservation.clone(),
             router,
         };
         tracing::info!("the supervisor starts again");
-        files.start_again(&kept)
+        files.re_exec(&kept)
     }
 
-    pub(super) fn adopt(&mut self, kept: Kept, files: &mut Files) -> Result<()> {
+    pub(super) fn adopt(&mut self, kept: SavedSupervisor, files: &mut HandoverFiles) -> Result<()> {
         for (member, child) in kept.running {
             self.running.push((member, child.adopt(files)?));
         }
-        self.due = kept.due.into_iter().map(|member| (member, Instant::now())).collect();
+        self.pending_starts = kept.due.into_iter().map(|member| (member, Instant::now())).collect();
         self.was_ready = true;
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! behind, but never blocks them.
 
 mod pin;
-mod shift;
+mod session;
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -14,40 +14,40 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_client::{Backpressure, Follower, ThrottleCause, Volume};
 use redoubt_page::{Lsn, Page};
-use redoubt_protocol::{ArchiveWriter, ClockWatch, ClusterHome, Stamp};
+use redoubt_protocol::{ArchiveWriter, ClockJumpDetector, ClusterHome, Stamp};
 
-use crate::Files;
+use crate::ArchivedConfigFiles;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::moment::{Moment, Time};
-use crate::name::Name;
+use crate::name::ObjectName;
+use crate::point_in_time::{PointInTime, Time};
 use crate::restore::CommitTime;
-use crate::retention::Limits;
+use crate::retention::ArchiveLimits;
 pub use pin::LogPin;
-use shift::{Scrub, Shift};
+use session::{ArchiveSession, Scrub};
 
 /// How often the thread polls for work, and retries after a store failure.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged again.
-const REMINDER: Duration = Duration::from_secs(60);
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the writer records its archiving progress in the `owner` object.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
 /// How long a server that is shutting down waits for a slow store.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The store is considered hung after this long without a response.
-const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+const HANG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping writer waits for the archiver when clients may be waiting for the next writer.
-const SHORT_LIMIT: Duration = Duration::from_secs(2);
+const SHORT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request that waits for a running base backup fails only if archiving has been failing for this long.
-const BASE_PATIENCE: Duration = Duration::from_secs(120);
+const BASE_BACKUP_RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Write throttling is lifted when the store has not responded for this long.
 const THROTTLE_LEASE: Duration = Duration::from_secs(10);
 /// This many consecutive conflicts are retried immediately, because a deposed writer can cause a few.
-const CONFLICTS: u32 = 4;
+const MAX_CONFLICT_RETRIES: u32 = 4;
 
 /// The reason why the writer is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopReason {
     /// Another writer takes over immediately and archives the remaining log.
     Handover,
     /// This writer was asked to stop. Another takes over, unless it is being stopped too.
@@ -55,17 +55,17 @@ pub enum Stop {
     /// The cluster is pausing. The next writer starts when a client connects.
     Pause,
     /// The whole cluster is stopping. The last object is marked so that standbys can see that the log is complete.
-    Final,
+    ClusterShutdown,
 }
 
 /// The interface through which the archiver calls the server.
-pub trait Host: Send + 'static {
+pub trait ArchiverHost: Send + 'static {
     /// Returns the current archive settings.
-    fn limits(&self) -> Limits;
+    fn limits(&self) -> ArchiveLimits;
     /// Returns the rate to which writes are throttled while the archive is behind, or `None` if throttling is off.
     fn throttle_bytes_per_s(&self) -> Option<NonZeroU64>;
     /// Returns the current configuration files.
-    fn files(&self) -> Files;
+    fn config_files(&self) -> ArchivedConfigFiles;
     /// Returns the format version of the data directory.
     fn format_version(&self) -> u32;
     /// Returns the number of pages that a volume has used, given its page 0.
@@ -76,16 +76,16 @@ pub trait Host: Send + 'static {
     ///
     /// # Errors
     /// When the metadata store fails.
-    fn note_folder(&self, folder: &str) -> Result<()>;
+    fn record_folder(&self, folder: &str) -> Result<()>;
     /// Called once the archive contains everything that earlier writers committed.
-    fn note_caught_up(&self);
+    fn on_caught_up(&self);
     /// Returns the identity that distinguishes this cluster from its copies.
     fn home(&self) -> ClusterHome;
 }
 
 /// A request to the archiver. The response is a restorable LSN at or above the VDL at the time of the request.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
-pub enum Request {
+pub enum ArchiveRequest {
     /// Only archive the log up to the current VDL.
     Flush,
     /// Create a restore point with this name.
@@ -100,25 +100,25 @@ pub enum Request {
     Renew,
 }
 
-impl Request {
-    fn is_for_base(&self) -> bool {
+impl ArchiveRequest {
+    fn is_base_backup(&self) -> bool {
         matches!(self, Self::Base | Self::FullBase)
     }
 }
 
 /// The archiver's progress and error counters.
 #[derive(Clone, Debug, Default)]
-pub struct Status {
+pub struct ArchiverProgress {
     /// The start of the newest restore window, or `None` until its base backup has finished.
-    pub restorable_from: Option<Moment>,
+    pub restorable_from: Option<PointInTime>,
     /// The end of the archived log, and the last time at which that was also the end of the durable log.
-    pub archived: Moment,
+    pub archived: PointInTime,
     /// The archive's size.
     pub bytes: u64,
     /// The number of log objects that this writer has archived.
     pub archived_count: u64,
     /// The log object archived most recently, and when.
-    pub last_archived: Option<(Name, Time)>,
+    pub last_archived: Option<(ObjectName, Time)>,
     /// The number of failed archiving attempts.
     pub failed_count: u64,
     /// The time of the last failed attempt.
@@ -138,26 +138,26 @@ pub struct Status {
     /// The number of bytes that the scrub has read.
     pub scrubbed_bytes: u64,
     /// The error that prevents expiry or scrubbing, if any. The log is still archived in that case.
-    pub review_error: Option<String>,
+    pub maintenance_error: Option<String>,
     /// Since when the thread has been working without completing an object.
     busy_since: Option<Instant>,
 }
 
-type Asked = (Request, Sender<Result<Lsn>>);
+type PendingRequest = (ArchiveRequest, Sender<Result<Lsn>>);
 
-enum Call {
+enum ArchiverMessage {
     /// Wakes the thread because many records have accumulated.
-    Look,
-    Ask(Asked),
+    Wake,
+    Request(PendingRequest),
     /// Stops the thread. A reply is sent only if everything was archived.
-    Stop(Stop, Sender<()>),
+    Stop(StopReason, Sender<()>),
 }
 
 /// A handle to the archiver thread. Clones share the thread.
 #[derive(Clone)]
 pub struct Archiver {
-    calls: Sender<Call>,
-    status: Arc<Mutex<Status>>,
+    messages: Sender<ArchiverMessage>,
+    status: Arc<Mutex<ArchiverProgress>>,
     /// Held here so that the pin outlives the thread, which may exit before everything is archived.
     _pin: LogPin,
 }
@@ -173,20 +173,20 @@ impl Archiver {
         pin: LogPin,
         location: Location,
         buffer_bytes: usize,
-        host: impl Host,
+        host: impl ArchiverHost,
     ) -> io::Result<Self> {
-        let (calls, called) = mpsc::channel();
-        let bell = calls.clone();
-        let follower = volume.follow(buffer_bytes, move || drop(bell.send(Call::Look)));
-        let archived = Moment { lsn: Lsn::ZERO, time: Time::now() };
-        let status = Arc::new(Mutex::new(Status { archived, ..Status::default() }));
+        let (messages, called) = mpsc::channel();
+        let wake_sender = messages.clone();
+        let follower = volume.follow(buffer_bytes, move || drop(wake_sender.send(ArchiverMessage::Wake)));
+        let archived = PointInTime { lsn: Lsn::ZERO, time: Time::now() };
+        let status = Arc::new(Mutex::new(ArchiverProgress { archived, ..ArchiverProgress::default() }));
         let (volume, host, serial) = (volume.clone(), Box::new(host), Cell::new(0));
         let token = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         let identity = ArchiveWriter { token, epoch: volume.volume_epoch(), home: host.home() };
         let worker = Worker {
             identity,
             pin: pin.clone(),
-            is_copying: Cell::new(false),
+            is_backup_running: Cell::new(false),
             volume,
             follower,
             location,
@@ -198,18 +198,18 @@ impl Archiver {
             scrub: RefCell::default(),
         };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
-        Ok(Self { calls, status, _pin: pin })
+        Ok(Self { messages, status, _pin: pin })
     }
 
     /// Returns the archiver's current status.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> ArchiverProgress {
         self.status.lock().clone()
     }
 
     /// Submits a request and returns the channel for its response. No response arrives if the archiver has stopped.
-    pub fn ask(&self, request: Request) -> Receiver<Result<Lsn>> {
+    pub fn submit(&self, request: ArchiveRequest) -> Receiver<Result<Lsn>> {
         let (answer, answered) = mpsc::channel();
-        let _stopped = self.calls.send(Call::Ask((request, answer)));
+        let _stopped = self.messages.send(ArchiverMessage::Request((request, answer)));
         answered
     }
 
@@ -217,24 +217,24 @@ impl Archiver {
     ///
     /// # Errors
     /// When the store fails, or the archiver has stopped.
-    pub fn wait_for(&self, request: Request) -> Result<Lsn> {
-        self.ask(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
+    pub fn wait_for(&self, request: ArchiveRequest) -> Result<Lsn> {
+        self.submit(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
     }
 
     /// Archives all appended log and stops the thread. Returns whether that finished in time; otherwise the next writer
     /// archives the rest.
-    pub fn stop(&self, stop: Stop) -> bool {
+    pub fn stop(&self, stop: StopReason) -> bool {
         let ((done, wait), begun) = (mpsc::channel(), Instant::now());
-        drop(self.calls.send(Call::Stop(stop, done)));
+        drop(self.messages.send(ArchiverMessage::Stop(stop, done)));
         let limit = match stop {
-            Stop::Handover => Duration::ZERO,
-            Stop::Resign | Stop::Pause => SHORT_LIMIT,
-            Stop::Final => STOP_LIMIT,
+            StopReason::Handover => Duration::ZERO,
+            StopReason::Resign | StopReason::Pause => SHORT_STOP_TIMEOUT,
+            StopReason::ClusterShutdown => STOP_TIMEOUT,
         };
         let hangs =
-            || self.status.lock().busy_since.is_some_and(|since| since.elapsed() >= SILENCE_LIMIT.min(limit));
+            || self.status.lock().busy_since.is_some_and(|since| since.elapsed() >= HANG_TIMEOUT.min(limit));
         while begun.elapsed() < limit && !hangs() {
-            match wait.recv_timeout(LOOK / 10) {
+            match wait.recv_timeout(POLL_INTERVAL / 10) {
                 Err(RecvTimeoutError::Timeout) => {}
                 answer => return answer.is_ok(),
             }
@@ -245,12 +245,12 @@ impl Archiver {
     /// Like `stop`, for a command-line operation. If no writer follows, no client is waiting and nothing else would
     /// archive the rest, so this waits for a slow store without a timeout. A store that is already failing gets only
     /// the normal timeout.
-    pub fn stop_after_command(&self, stop: Stop) -> bool {
-        if stop != Stop::Final || self.status().error.is_some() {
+    pub fn stop_after_command(&self, stop: StopReason) -> bool {
+        if stop != StopReason::ClusterShutdown || self.status().error.is_some() {
             return self.stop(stop);
         }
         let (done, wait) = mpsc::channel();
-        self.calls.send(Call::Stop(stop, done)).is_ok() && wait.recv().is_ok()
+        self.messages.send(ArchiverMessage::Stop(stop, done)).is_ok() && wait.recv().is_ok()
     }
 }
 
@@ -259,51 +259,52 @@ struct Worker {
     identity: ArchiveWriter,
     pin: LogPin,
     /// Whether a base backup was in progress in the last iteration.
-    is_copying: Cell<bool>,
+    is_backup_running: Cell<bool>,
     volume: Volume,
     follower: Follower,
     location: Location,
-    host: Box<dyn Host>,
-    status: Arc<Mutex<Status>>,
+    host: Box<dyn ArchiverHost>,
+    status: Arc<Mutex<ArchiverProgress>>,
     serial: Cell<u64>,
     started: Instant,
-    clock: RefCell<ClockWatch>,
+    clock: RefCell<ClockJumpDetector>,
     scrub: RefCell<Scrub>,
 }
 
 impl Worker {
-    fn run(&self, calls: &Receiver<Call>) {
-        let (mut shift, mut asked, mut pause) = (None, Vec::new(), Duration::ZERO);
+    fn run(&self, calls: &Receiver<ArchiverMessage>) {
+        let (mut session, mut requests, mut pause) = (None, Vec::new(), Duration::ZERO);
         let (mut stop, mut logged, mut worked) = (None, None, Instant::now());
         while stop.is_none() {
             for call in calls.recv_timeout(pause).into_iter().chain(calls.try_iter()) {
                 match call {
-                    Call::Look => {}
-                    Call::Ask(one) => asked.push(one),
-                    Call::Stop(why, done) => stop = Some((why, done)),
+                    ArchiverMessage::Wake => {}
+                    ArchiverMessage::Request(one) => requests.push(one),
+                    ArchiverMessage::Stop(why, done) => stop = Some((why, done)),
                 }
             }
-            if self.volume.ended().is_some() || matches!(stop, Some((Stop::Handover, _))) {
+            if self.volume.terminal_error().is_some() || matches!(stop, Some((StopReason::Handover, _))) {
                 break;
             }
             // Until recovery has reached its write quorum, another recovering writer may truncate records below this
             // VDL.
             if self.volume.is_recovering() {
-                pause = LOOK / 10;
+                pause = POLL_INTERVAL / 10;
                 continue;
             }
             self.read_clock();
             self.status.lock().busy_since = Some(Instant::now());
-            let turn = self.in_shift(&mut shift, |shift| match &stop {
-                Some((why, _)) => shift.finish(*why).map(|()| LOOK),
-                None => shift.turn(&mut asked),
+            let turn = self.with_session(&mut session, |shift| match &stop {
+                Some((why, _)) => shift.finish(*why).map(|()| POLL_INTERVAL),
+                None => shift.poll(&mut requests),
             });
             self.status.lock().busy_since = None;
-            pause = *turn.as_ref().unwrap_or(&LOOK);
+            pause = *turn.as_ref().unwrap_or(&POLL_INTERVAL);
             if let Err(error) = turn {
-                self.note_failure(&error, &mut logged);
-                let is_patient = self.is_copying.get() && worked.elapsed() < BASE_PATIENCE;
-                let failed = asked.extract_if(.., |(request, _)| !(is_patient && request.is_for_base()));
+                self.record_failure(&error, &mut logged);
+                let is_patient = self.is_backup_running.get() && worked.elapsed() < BASE_BACKUP_RETRY_TIMEOUT;
+                let failed =
+                    requests.extract_if(.., |(request, _)| !(is_patient && request.is_base_backup()));
                 failed.for_each(|(_, answer)| drop(answer.send(Err(error.clone()))));
                 continue;
             }
@@ -317,16 +318,16 @@ impl Worker {
 
     /// Runs `work` in the current archive session, starting one if needed. After a failure the store's contents are
     /// unknown, so the next session starts by listing them.
-    fn in_shift<'a>(
+    fn with_session<'a>(
         &'a self,
-        shift: &mut Option<Shift<'a>>,
-        mut work: impl FnMut(&mut Shift<'a>) -> Result<Duration>,
+        session: &mut Option<ArchiveSession<'a>>,
+        mut work: impl FnMut(&mut ArchiveSession<'a>) -> Result<Duration>,
     ) -> Result<Duration> {
         let mut conflicts = 0;
         loop {
-            let begun = shift.take().map_or_else(|| Shift::begin(self), Ok);
-            match begun.and_then(|mut current| work(&mut current).inspect(|_| *shift = Some(current))) {
-                Err(error @ ArchiveError::Conflict(_)) if conflicts < CONFLICTS => {
+            let begun = session.take().map_or_else(|| ArchiveSession::begin(self), Ok);
+            match begun.and_then(|mut current| work(&mut current).inspect(|_| *session = Some(current))) {
+                Err(error @ ArchiveError::Conflict(_)) if conflicts < MAX_CONFLICT_RETRIES => {
                     tracing::warn!("{error}; listing it again");
                     conflicts += 1;
                 }
@@ -355,9 +356,9 @@ impl Worker {
         self.status.lock().throttled = Duration::from_micros(waited_us);
     }
 
-    fn note_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
+    fn record_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
         self.follower.set_backpressure(None, THROTTLE_LEASE);
-        if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
+        if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
             tracing::error!(target: "event::backup", %error, "archiving has failed and is tried again; writes go on");
             *logged = Some(Instant::now());
         }

@@ -6,8 +6,8 @@ use std::fmt;
 
 use redoubt_page::Lsn;
 
-use crate::moment::{Moment, Time};
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
+use crate::point_in_time::{PointInTime, Time};
 
 /// Object sizes are rounded up to this, because a small file takes a whole block and a quiet server writes many small
 /// files.
@@ -15,14 +15,14 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// A range in which every point in time can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
+pub struct RestoreWindow {
     /// The earliest restorable point.
-    pub from: Moment,
+    pub from: PointInTime,
     /// The latest restorable point.
-    pub to: Moment,
+    pub to: PointInTime,
 }
 
-impl fmt::Display for Window {
+impl fmt::Display for RestoreWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} to {}", self.from, self.to)
     }
@@ -31,12 +31,12 @@ impl fmt::Display for Window {
 /// The objects of one volume's archive, with their sizes.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
-    objects: BTreeMap<Name, u64>,
+    objects: BTreeMap<ObjectName, u64>,
     bytes: u64,
 }
 
-impl Extend<(Name, u64)> for Catalog {
-    fn extend<T: IntoIterator<Item = (Name, u64)>>(&mut self, objects: T) {
+impl Extend<(ObjectName, u64)> for Catalog {
+    fn extend<T: IntoIterator<Item = (ObjectName, u64)>>(&mut self, objects: T) {
         for (name, bytes) in objects {
             let bytes = bytes.next_multiple_of(BLOCK_BYTES);
             self.bytes += bytes;
@@ -52,25 +52,25 @@ impl Catalog {
     }
 
     /// Returns the names of all objects, ordered by kind.
-    pub fn names(&self) -> impl ExactSizeIterator<Item = &Name> {
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &ObjectName> {
         self.objects.keys()
     }
 
     /// The objects of one kind, oldest first.
-    pub fn of(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Name> {
-        let first = Name { kind, ..Name::default() };
-        self.objects.range(first..Name { after: Lsn::MAX, ..first }).map(|(name, _)| name)
+    pub fn of_kind(&self, kind: ObjectKind) -> impl DoubleEndedIterator<Item = &ObjectName> {
+        let first = ObjectName { kind, ..ObjectName::default() };
+        self.objects.range(first..ObjectName { after: Lsn::MAX, ..first }).map(|(name, _)| name)
     }
 
     /// Returns the size of a base backup's image objects, excluding its parent's.
-    pub fn base_bytes(&self, base: &Name) -> u64 {
+    pub fn base_bytes(&self, base: &ObjectName) -> u64 {
         self.objects.range(base.images(0)..base.images(base.part)).map(|(_, bytes)| bytes).sum()
     }
 
     /// Returns the restore windows, oldest first. There are several if the log has gaps.
-    pub fn windows(&self) -> Vec<Window> {
-        let mut windows: Vec<Window> = Vec::new();
-        for base in self.of(Kind::Base) {
+    pub fn windows(&self) -> Vec<RestoreWindow> {
+        let mut windows: Vec<RestoreWindow> = Vec::new();
+        for base in self.of_kind(ObjectKind::Base) {
             if windows.last().is_none_or(|last| last.to.lsn < base.after) {
                 windows.extend(self.window_of(base));
             }
@@ -78,35 +78,38 @@ impl Catalog {
         windows
     }
 
-    pub(crate) fn bytes_of(&self, name: &Name) -> u64 {
+    pub(crate) fn object_bytes(&self, name: &ObjectName) -> u64 {
         self.objects.get(name).copied().unwrap_or(0)
     }
 
-    pub(crate) fn contains(&self, name: &Name) -> bool {
+    pub(crate) fn contains(&self, name: &ObjectName) -> bool {
         self.objects.contains_key(name)
     }
 
-    pub(crate) fn remove(&mut self, name: &Name) {
+    pub(crate) fn remove(&mut self, name: &ObjectName) {
         self.bytes -= self.objects.remove(name).unwrap_or(0);
     }
 
     /// Adds the objects of another catalog.
-    pub(crate) fn absorb(&mut self, other: Catalog) {
+    pub(crate) fn merge_from(&mut self, other: Catalog) {
         self.extend(other.objects);
     }
 
     /// Removes and returns the objects that a merge has replaced or left unfinished.
-    pub(crate) fn remove_merged(&mut self) -> Vec<Name> {
-        let replaced_by = |merged: &Name| {
-            let (merged, first) = (*merged, Name { kind: Kind::Log, after: merged.after, ..Name::default() });
-            let within = self.objects.range(first..=Name { after: merged.upto, upto: Lsn::MAX, ..first });
+    pub(crate) fn remove_merged(&mut self) -> Vec<ObjectName> {
+        let replaced_by = |merged: &ObjectName| {
+            let (merged, first) =
+                (*merged, ObjectName { kind: ObjectKind::Log, after: merged.after, ..ObjectName::default() });
+            let within =
+                self.objects.range(first..=ObjectName { after: merged.upto, upto: Lsn::MAX, ..first });
             within.map(|(name, _)| *name).filter(move |name| merged.replaces(name))
         };
         let mut gone: Vec<_> =
-            self.of(Kind::Log).filter(|log| log.level() > 0).flat_map(replaced_by).collect();
+            self.of_kind(ObjectKind::Log).filter(|log| log.merge_level() > 0).flat_map(replaced_by).collect();
         gone.iter().for_each(|name| self.remove(name));
         gone.extend(
-            self.of(Kind::Times).filter(|times| !self.contains(&Name { kind: Kind::Log, ..**times })),
+            self.of_kind(ObjectKind::Times)
+                .filter(|times| !self.contains(&ObjectName { kind: ObjectKind::Log, ..**times })),
         );
         gone.iter().for_each(|name| self.remove(name));
         gone
@@ -119,8 +122,8 @@ impl Catalog {
 
     /// Returns the log objects from an LSN up to the first hole. Objects of a deposed writer may overlap those of its
     /// successor.
-    pub(crate) fn log_from(&self, mut end: Lsn) -> impl Iterator<Item = &Name> {
-        self.of(Kind::Log).filter(move |log| {
+    pub(crate) fn log_from(&self, mut end: Lsn) -> impl Iterator<Item = &ObjectName> {
+        self.of_kind(ObjectKind::Log).filter(move |log| {
             let goes_on = (log.after..=log.upto).contains(&end);
             if goes_on {
                 end = log.upto;
@@ -131,26 +134,33 @@ impl Catalog {
 
     /// Returns the restore window that starts at a base backup, or `None` if the log written during the backup is
     /// missing.
-    pub(crate) fn window_of(&self, base: &Name) -> Option<Window> {
-        let later = |a: Moment, b: Moment| if b.time == Time::MARK { Moment { lsn: b.lsn, ..a } } else { b };
-        let ends = self.log_from(base.after).map(Name::end).filter(|end| end.lsn >= base.upto);
-        Some(Window { from: base.end(), to: ends.reduce(later)? })
+    pub(crate) fn window_of(&self, base: &ObjectName) -> Option<RestoreWindow> {
+        let later = |a: PointInTime, b: PointInTime| {
+            if b.time == Time::CLOCK_JUMP { PointInTime { lsn: b.lsn, ..a } } else { b }
+        };
+        let ends = self.log_from(base.after).map(ObjectName::end).filter(|end| end.lsn >= base.upto);
+        Some(RestoreWindow { from: base.end(), to: ends.reduce(later)? })
     }
 
     /// Returns an interrupted base backup, with `part` set to its number of finished parts, and the end of the log
     /// since it started.
-    pub(crate) fn unfinished_base(&self) -> Option<(Name, Moment)> {
-        let first = self.of(Kind::Images).next_back()?.images(0);
+    pub(crate) fn unfinished_base(&self) -> Option<(ObjectName, PointInTime)> {
+        let first = self.of_kind(ObjectKind::Images).next_back()?.images(0);
         let end = self.log_from(first.after).last()?.end();
         let part = (0..).take_while(|part| self.contains(&first.images(*part))).count() as u64;
-        (self.of(Kind::Base).all(|base| base.images(0) < first) && end.lsn == self.end())
-            .then_some((Name { kind: Kind::Base, part, ..first }, end))
+        (self.of_kind(ObjectKind::Base).all(|base| base.images(0) < first) && end.lsn == self.end())
+            .then_some((ObjectName { kind: ObjectKind::Base, part, ..first }, end))
     }
 
     /// Returns the LSN ranges that were once archived but are now missing.
     pub(crate) fn holes(&self) -> Vec<(Lsn, Lsn)> {
-        let Some(mut end) = self.of(Kind::Base).next().map(|base| base.after) else { return Vec::new() };
-        let known = self.of(Kind::Log).chain(self.of(Kind::Gap)).map(|name| (name.after, name.upto));
+        let Some(mut end) = self.of_kind(ObjectKind::Base).next().map(|base| base.after) else {
+            return Vec::new();
+        };
+        let known = self
+            .of_kind(ObjectKind::Log)
+            .chain(self.of_kind(ObjectKind::Gap))
+            .map(|name| (name.after, name.upto));
         let mut known: Vec<_> = known.chain([(self.end(), self.end())]).collect();
         known.sort_unstable();
         let mut holes = Vec::new();

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use redoubt_client::{MetadataError, VolumeError};
 
-use crate::name::Name;
+use crate::name::ObjectName;
 
 /// An error in reading or writing an archive.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -24,13 +24,13 @@ pub enum ArchiveError {
     #[error("archived object \"{name}\" is damaged: {reason}")]
     Damaged {
         /// The object's name.
-        name: Box<Name>,
+        name: Box<ObjectName>,
         /// A description of the damage.
         reason: String,
     },
     /// The archive is missing data that the volume has, or differs from the volume.
     #[error("{0}")]
-    Unsound(String),
+    Inconsistent(String),
     /// The request cannot be satisfied from the archive's contents.
     #[error("{0}")]
     Refused(String),
@@ -47,13 +47,13 @@ pub enum ArchiveError {
 
 impl ArchiveError {
     /// Whether a bucket rejected the request or its credentials.
-    pub(crate) fn is_refusal_of_bucket(&self) -> bool {
-        matches!(self, Self::Store { reason, .. } if redoubt_s3::is_refusal(reason))
+    pub(crate) fn is_rejected_by_bucket(&self) -> bool {
+        matches!(self, Self::Store { reason, .. } if redoubt_s3::is_rejection(reason))
     }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 
-pub(crate) fn damaged(name: &Name, reason: impl Display) -> ArchiveError {
+pub(crate) fn damaged(name: &ObjectName, reason: impl Display) -> ArchiveError {
     ArchiveError::Damaged { name: Box::new(*name), reason: reason.to_string() }
 }

@@ -6,18 +6,18 @@
 use std::time::Duration;
 
 use crate::error::{ArchiveError, Result};
-use crate::moment::Time;
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::origin::published;
+use crate::point_in_time::Time;
 use crate::restore::Archive;
 use crate::store::Store;
 
 /// How long an unconfirmed hold lasts. It can be confirmed only during the first half of this time, which tolerates
 /// hours of clock skew.
-const UNCONFIRMED_FOR: Duration = Duration::from_secs(86_400);
+const UNCONFIRMED_HOLD_TTL: Duration = Duration::from_secs(86_400);
 
 /// A retention hold that a clone has placed on an archive.
-pub struct Hold {
+pub struct RetentionHold {
     /// When the hold was created. This also identifies it.
     pub time: Time,
     /// Where the clone was created, or `None` if its creation has not finished.
@@ -29,14 +29,14 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn holds(&self) -> Result<Vec<Hold>> {
-        let all = self.store.list_kinds(&[Kind::Hold, Kind::Clone])?;
-        let read = |name: Name| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
-        let describe = |hold: &Name| Hold {
+    pub fn holds(&self) -> Result<Vec<RetentionHold>> {
+        let all = self.store.list_kinds(&[ObjectKind::Hold, ObjectKind::Clone])?;
+        let read = |name: ObjectName| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
+        let describe = |hold: &ObjectName| RetentionHold {
             time: hold.time,
-            clone: Some(confirmation(hold)).filter(|name| all.contains(name)).map(read),
+            clone: Some(confirmation_name(hold)).filter(|name| all.contains(name)).map(read),
         };
-        Ok(all.of(Kind::Hold).map(describe).collect())
+        Ok(all.of_kind(ObjectKind::Hold).map(describe).collect())
     }
 
     /// Deletes the retention hold that was created at `time`. Returns whether it existed.
@@ -44,16 +44,17 @@ impl Archive {
     /// # Errors
     /// When the store fails.
     pub fn release_hold(&self, time: Time) -> Result<bool> {
-        let found = self.store.list_kinds(&[Kind::Hold])?.names().copied().find(|hold| hold.time == time);
+        let found =
+            self.store.list_kinds(&[ObjectKind::Hold])?.names().copied().find(|hold| hold.time == time);
         found.map_or(Ok(false), |hold| release(&self.store, &hold).map(|()| true))
     }
 }
 
 /// Deletes the holds that have expired, and returns the others.
-pub(crate) fn expire(store: &Store) -> Result<Vec<Name>> {
+pub(crate) fn expire(store: &Store) -> Result<Vec<ObjectName>> {
     let mut live = Vec::new();
-    for hold in store.list_kinds(&[Kind::Hold])?.names() {
-        if Time::now().since(hold.time) < UNCONFIRMED_FOR || is_confirmed(store, hold)? {
+    for hold in store.list_kinds(&[ObjectKind::Hold])?.names() {
+        if Time::now().since(hold.time) < UNCONFIRMED_HOLD_TTL || is_confirmed(store, hold)? {
             live.push(*hold);
         } else {
             // Another OS user may have published the origin. Failing to remove it must not block all expiry.
@@ -67,13 +68,13 @@ pub(crate) fn expire(store: &Store) -> Result<Vec<Name>> {
     Ok(live)
 }
 
-pub(crate) fn is_confirmed(store: &Store, hold: &Name) -> Result<bool> {
-    store.has(&confirmation(hold))
+pub(crate) fn is_confirmed(store: &Store, hold: &ObjectName) -> Result<bool> {
+    store.has(&confirmation_name(hold))
 }
 
-pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
-    store.put_json(&confirmation(hold), &clone)?;
-    if Time::now().since(hold.time) < UNCONFIRMED_FOR / 2 && store.has(hold)? {
+pub(crate) fn confirm(store: &Store, hold: &ObjectName, clone: &str) -> Result<()> {
+    store.put_json(&confirmation_name(hold), &clone)?;
+    if Time::now().since(hold.time) < UNCONFIRMED_HOLD_TTL / 2 && store.has(hold)? {
         return Ok(());
     }
     release(store, hold)?;
@@ -81,12 +82,12 @@ pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
 }
 
 /// Deletes a retention hold. If this is interrupted, the remaining objects expire later.
-pub(crate) fn release(store: &Store, hold: &Name) -> Result<()> {
-    store.delete(&[confirmation(hold)])?;
+pub(crate) fn release(store: &Store, hold: &ObjectName) -> Result<()> {
+    store.delete(&[confirmation_name(hold)])?;
     published::remove(store, hold)?;
     store.delete(&[*hold])
 }
 
-fn confirmation(hold: &Name) -> Name {
-    Name { kind: Kind::Clone, ..*hold }
+fn confirmation_name(hold: &ObjectName) -> ObjectName {
+    ObjectName { kind: ObjectKind::Clone, ..*hold }
 }

@@ -18,7 +18,8 @@ pub fn master_keys_in(folder: &Path) -> io::Result<BTreeSet<String>> {
     let mut ids = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        match if path.is_dir() { master_keys_in(&path) } else { key_of(&path).map(BTreeSet::from_iter) } {
+        match if path.is_dir() { master_keys_in(&path) } else { read_key_id(&path).map(BTreeSet::from_iter) }
+        {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             found => ids.extend(found?),
         }
@@ -26,9 +27,9 @@ pub fn master_keys_in(folder: &Path) -> io::Result<BTreeSet<String>> {
     Ok(ids)
 }
 
-fn key_of(object: &Path) -> io::Result<Option<String>> {
+fn read_key_id(object: &Path) -> io::Result<Option<String>> {
     let mut header = Vec::new();
     File::open(object)?.take(32).read_to_end(&mut header)?;
     let after_checksum = header.strip_prefix(ENCRYPTED_MAGIC).and_then(|rest| rest.get(4..));
-    Ok(after_checksum.and_then(KeyId::named_in).map(|id| id.to_string()))
+    Ok(after_checksum.and_then(KeyId::from_ciphertext).map(|id| id.to_string()))
 }

@@ -10,17 +10,17 @@ use crate::s3::Bucket;
 
 /// The root location of archives, which has one folder per volume, or one of those folders.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Location(pub(crate) Place);
+pub struct Location(pub(crate) LocationKind);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum LocationKind {
     Directory(PathBuf),
     S3(Bucket, ObjectPath),
 }
 
 impl Location {
     /// Parses a directory path (absolute, or relative to `home`) or a `file://` or `s3://` URL. Accepts the output of
-    /// `Display`.
+    /// `DisplayFactory`.
     ///
     /// # Errors
     /// For any other URL.
@@ -34,7 +34,7 @@ impl Location {
                 let (path, options) = rest.split_once('?').unwrap_or((rest, ""));
                 let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
                 let prefix = ObjectPath::parse(prefix).map_err(|error| error.to_string())?;
-                Ok(Self(Place::S3(Bucket::parse(bucket, options)?, prefix)))
+                Ok(Self(LocationKind::S3(Bucket::parse(bucket, options)?, prefix)))
             }
             Some((scheme, _)) => {
                 Err(format!("an archive at {scheme}:// is not supported; use a directory or s3://"))
@@ -45,9 +45,9 @@ impl Location {
     /// Returns the location of a subfolder.
     pub fn join(&self, folder: &str) -> Self {
         match &self.0 {
-            Place::Directory(path) => path.join(folder).into(),
-            Place::S3(bucket, prefix) => {
-                Self(Place::S3(bucket.clone(), prefix.parts().chain([folder.into()]).collect()))
+            LocationKind::Directory(path) => path.join(folder).into(),
+            LocationKind::S3(bucket, prefix) => {
+                Self(LocationKind::S3(bucket.clone(), prefix.parts().chain([folder.into()]).collect()))
             }
         }
     }
@@ -55,8 +55,10 @@ impl Location {
     /// Returns the location of the parent folder.
     pub fn parent(&self) -> Self {
         match &self.0 {
-            Place::Directory(path) => path.parent().unwrap_or(path).to_owned().into(),
-            Place::S3(bucket, prefix) => Self(Place::S3(bucket.clone(), prefix.parent().unwrap_or_default())),
+            LocationKind::Directory(path) => path.parent().unwrap_or(path).to_owned().into(),
+            LocationKind::S3(bucket, prefix) => {
+                Self(LocationKind::S3(bucket.clone(), prefix.parent().unwrap_or_default()))
+            }
         }
     }
 
@@ -68,27 +70,27 @@ impl Location {
     /// Returns the local directory, or `None` for a location in a bucket.
     pub fn directory(&self) -> Option<&Path> {
         match &self.0 {
-            Place::Directory(path) => Some(path),
-            Place::S3(..) => None,
+            LocationKind::Directory(path) => Some(path),
+            LocationKind::S3(..) => None,
         }
     }
 
-    pub(crate) fn failed(&self, reason: impl Display) -> ArchiveError {
+    pub(crate) fn store_error(&self, reason: impl Display) -> ArchiveError {
         ArchiveError::Store { place: self.to_string(), reason: reason.to_string().replace('\n', " ") }
     }
 }
 
 impl From<PathBuf> for Location {
     fn from(directory: PathBuf) -> Self {
-        Self(Place::Directory(directory))
+        Self(LocationKind::Directory(directory))
     }
 }
 
 impl Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Place::Directory(path) => path.display().fmt(f),
-            Place::S3(bucket, prefix) => write!(f, "s3://{}/{prefix}?{}", bucket.name, bucket.options),
+            LocationKind::Directory(path) => path.display().fmt(f),
+            LocationKind::S3(bucket, prefix) => write!(f, "s3://{}/{prefix}?{}", bucket.name, bucket.options),
         }
     }
 }

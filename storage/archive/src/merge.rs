@@ -6,9 +6,9 @@ use redoubt_page::{Lsn, records};
 
 use crate::catalog::Catalog;
 use crate::error::{Result, damaged};
-use crate::moment::{Moment, Time};
-use crate::name::{Kind, Name};
-use crate::parallel::ahead;
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
+use crate::point_in_time::{PointInTime, Time};
 use crate::replay::records_above;
 use crate::store::Store;
 
@@ -18,7 +18,7 @@ const FAN_IN: usize = 64;
 const MIN_FAN_IN: usize = 4;
 const LEVELS: u64 = 2;
 /// How many of the newest log objects are never merged, because standbys and new snapshots read them.
-const KEPT_OBJECTS: usize = 64;
+const UNMERGED_TAIL_OBJECTS: usize = 64;
 /// Objects of this size or larger are not merged.
 const LARGE_BYTES: u64 = 512 << 10;
 /// A merge ends with the object that brings its records to this size.
@@ -26,17 +26,20 @@ const MERGED_BYTES: usize = 16 << 20;
 
 /// Returns the next run of objects to merge, and the level of the result. The first object is not empty, and each
 /// starts at or before the end of the previous one.
-pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option<(Vec<Name>, u64)> {
-    let old = catalog.of(Kind::Log).count().checked_sub(KEPT_OBJECTS)?;
+pub(crate) fn next_run(
+    catalog: &Catalog,
+    unreadable: &BTreeSet<ObjectName>,
+) -> Option<(Vec<ObjectName>, u64)> {
+    let old = catalog.of_kind(ObjectKind::Log).count().checked_sub(UNMERGED_TAIL_OBJECTS)?;
     (1..=LEVELS).find_map(|level| {
-        let (mut run, mut weight, mut before) = (Vec::<Name>::new(), 0, Time(i64::MIN));
-        for log in catalog.of(Kind::Log).take(old) {
+        let (mut run, mut weight, mut before) = (Vec::<ObjectName>::new(), 0, Time(i64::MIN));
+        for log in catalog.of_kind(ObjectKind::Log).take(old) {
             // Do not merge across a clock jump: a listing must show where the clock jumped, and how far back.
-            let is_at_jump = log.time < before || [log.time, before].contains(&Time::MARK);
+            let is_at_jump = log.time < before || [log.time, before].contains(&Time::CLOCK_JUMP);
             before = log.time;
             let is_small = !is_at_jump
-                && log.level() < level
-                && catalog.bytes_of(log) < LARGE_BYTES
+                && log.merge_level() < level
+                && catalog.object_bytes(log) < LARGE_BYTES
                 && !unreadable.contains(log);
             if !is_small || run.last().is_some_and(|last| !(log.after..=log.upto).contains(&last.upto)) {
                 if weight >= MIN_FAN_IN {
@@ -46,7 +49,7 @@ pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option
             }
             if is_small && (log.after < log.upto || !run.is_empty()) {
                 run.push(*log);
-                weight += usize::from(log.level() + 1 == level);
+                weight += usize::from(log.merge_level() + 1 == level);
             }
             if weight == FAN_IN {
                 return Some((run, level));
@@ -58,54 +61,60 @@ pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option
 
 /// Returns the end LSN of the last old object that will never be merged. No merge crosses that LSN.
 pub(crate) fn settled_end(catalog: &Catalog) -> Option<Lsn> {
-    let is_settled = |log: &&Name| log.level() >= LEVELS || catalog.bytes_of(log) >= LARGE_BYTES;
-    catalog.of(Kind::Log).rev().skip(KEPT_OBJECTS).find(is_settled).map(|log| log.upto)
+    let is_settled =
+        |log: &&ObjectName| log.merge_level() >= LEVELS || catalog.object_bytes(log) >= LARGE_BYTES;
+    catalog.of_kind(ObjectKind::Log).rev().skip(UNMERGED_TAIL_OBJECTS).find(is_settled).map(|log| log.upto)
 }
 
 /// The log object produced by a merge.
-pub(crate) struct Merged {
-    pub(crate) name: Name,
+pub(crate) struct MergedObject {
+    pub(crate) name: ObjectName,
     pub(crate) records: Vec<u8>,
     /// The end LSN and time of each source object: the content of the companion [`ObjectKind::Times`] object.
     pub(crate) ends: Vec<(u64, i64)>,
 }
 
 /// Merges a run of log objects, or a prefix of the run if it is too large.
-pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
+pub(crate) fn merge(store: &Store, run: &[ObjectName], level: u64) -> Result<MergedObject> {
     let (after, mut records, mut ends) = (run[0].after, Vec::new(), Vec::new());
-    let mut name = Name { upto: after, ..run[0] };
-    for (log, read) in run.iter().zip(ahead(run, |log| Ok((store.get(log)?, ends_in(store, log)?)))) {
+    let mut name = ObjectName { upto: after, ..run[0] };
+    for (log, read) in run.iter().zip(parallel_map(run, |log| Ok((store.get(log)?, end_points(store, log)?))))
+    {
         let (content, own_ends) = read?;
         records_above(log, &content, name.upto)?
             .iter()
             .for_each(|record| records.extend_from_slice(record.bytes()));
         // The clock was not monitored between two writers, so record a possible jump.
-        ends.extend((log.epoch != name.epoch).then_some((name.upto.get(), Time::MARK.0)));
+        ends.extend((log.epoch != name.epoch).then_some((name.upto.get(), Time::CLOCK_JUMP.0)));
         ends.extend(own_ends.iter().map(|end| (end.lsn.get(), end.time.0)));
         // The result takes the epoch and end LSN of an object that is not fenced off, so it is not fenced off either.
-        name = Name { after, part: level + 1, time: name.time.max(log.time), ..*log };
+        name = ObjectName { after, part: level + 1, time: name.time.max(log.time), ..*log };
         if records.len() >= MERGED_BYTES {
             break;
         }
     }
-    Ok(Merged { name, records, ends })
+    Ok(MergedObject { name, records, ends })
 }
 
 /// Returns the end LSN and time of a log object, or of each object that it was merged from.
-pub(crate) fn ends_in(store: &Store, log: &Name) -> Result<Vec<Moment>> {
-    if log.level() == 0 {
+pub(crate) fn end_points(store: &Store, log: &ObjectName) -> Result<Vec<PointInTime>> {
+    if log.merge_level() == 0 {
         return Ok(vec![log.end()]);
     }
-    let ends: Vec<(u64, i64)> = store.get_json(&log.times())?;
-    Ok(ends.into_iter().map(|(lsn, time)| Moment { lsn: Lsn::new(lsn), time: Time(time) }).collect())
+    let ends: Vec<(u64, i64)> = store.get_json(&log.times_name())?;
+    Ok(ends.into_iter().map(|(lsn, time)| PointInTime { lsn: Lsn::new(lsn), time: Time(time) }).collect())
 }
 
 /// Extracts the records of the log object `original` from the merged object that replaced it.
-pub(crate) fn cut(merged: &Name, content: &[u8], wanted: &Name) -> Result<Vec<u8>> {
+pub(crate) fn extract_original(
+    merged: &ObjectName,
+    content: &[u8],
+    original: &ObjectName,
+) -> Result<Vec<u8>> {
     let mut cut = Vec::new();
     for record in records(content) {
         let record = record.map_err(|error| damaged(merged, error))?;
-        if wanted.after < record.lsn() && record.lsn() <= wanted.upto {
+        if original.after < record.lsn() && record.lsn() <= original.upto {
             cut.extend_from_slice(record.bytes());
         }
     }
@@ -117,22 +126,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_objects_stay_few_and_leave_no_hole() {
+    fn merging_bounds_the_object_count_and_leaves_no_hole() {
         let (mut catalog, mut end) = (Catalog::default(), 0);
         for serial in 0..10_000 {
             let after = Lsn::new(end);
             end += serial % 7;
-            let name = Name {
-                kind: Kind::Log,
+            let name = ObjectName {
+                kind: ObjectKind::Log,
                 after,
                 upto: Lsn::new(end),
                 serial,
                 time: Time(1),
-                ..Name::default()
+                ..ObjectName::default()
             };
             catalog.extend([(name, if serial == 300 { LARGE_BYTES } else { 100 })]);
             if let Some((run, level)) = next_run(&catalog, &BTreeSet::new()) {
-                catalog.extend([(Name { after: run[0].after, part: level + 1, ..run[run.len() - 1] }, 100)]);
+                catalog.extend([(
+                    ObjectName { after: run[0].after, part: level + 1, ..run[run.len() - 1] },
+                    100,
+                )]);
                 assert_eq!(catalog.remove_merged(), run);
                 assert_eq!(catalog.log_from(Lsn::ZERO).last(), Some(&name));
             }

@@ -12,63 +12,63 @@ use redoubt_protocol::Departure;
 use crate::archiver::HEARTBEAT;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::moment::{Position, Time};
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::origin::Origin;
 use crate::owner::Owner;
-use crate::parallel::ahead;
+use crate::parallel::parallel_map;
+use crate::point_in_time::{PgLsn, Time};
 use crate::replay::records_above;
 use crate::store::Store;
 
 /// The primary's state according to the archive, after all available log has been received.
 #[derive(Clone, Copy, Debug)]
-pub struct Primary {
+pub struct ArchivedPrimaryState {
     /// Every commit before this time, by the primary's clock, has been received.
     pub complete_at: Time,
     /// Whether the primary was cleanly stopped at that time, with no known restart since.
     pub is_stopped: bool,
     /// Whether the primary is presumed to be running, and so should send heartbeats while idle.
-    owes_heartbeats: bool,
+    expects_heartbeats: bool,
 }
 
-impl Primary {
+impl ArchivedPrimaryState {
     /// Whether the primary's heartbeat is overdue. If so, it may be committing without being able to reach its archive.
     pub fn is_overdue(&self, now: Time) -> bool {
-        self.owes_heartbeats && now.since(self.complete_at) > HEARTBEAT + Duration::from_secs(5)
+        self.expects_heartbeats && now.since(self.complete_at) > HEARTBEAT + Duration::from_secs(5)
     }
 }
 
 /// A standby's local copy of its primary's log. One thread may receive log while another replays it.
-pub struct Mirror {
+pub struct LogMirror {
     origin: Arc<Origin>,
     source: Location,
     /// Held by the thread that is receiving log.
-    turn: Mutex<()>,
+    receive_lock: Mutex<()>,
     /// Returns whether an image of page 0 shows a backtrack in progress. Supplied by the engine, which defines that
     /// page's format.
     is_backtracking: fn(&Page) -> bool,
-    end: Mutex<End>,
+    end: Mutex<ReceivedEnd>,
     /// The received log objects that have not been applied to the origin yet.
-    waiting: Mutex<VecDeque<Name>>,
+    waiting: Mutex<VecDeque<ObjectName>>,
 }
 
 /// The end of the received log.
 #[derive(Clone, Copy)]
-struct End {
+struct ReceivedEnd {
     /// The newest received log object.
-    last: Name,
+    last: ObjectName,
     /// If a backtrack has started and its end has not been received, the LSN just before it.
     before_backtrack: Option<Lsn>,
 }
 
 /// A full-image record of page 0, which marks the start or end of a backtrack.
-struct Mark {
+struct BacktrackMarker {
     after: Lsn,
     is_backtracking: bool,
 }
 
-impl End {
-    fn add(&mut self, name: Name, marks: &[Mark]) {
+impl ReceivedEnd {
+    fn add(&mut self, name: ObjectName, marks: &[BacktrackMarker]) {
         // Objects may overlap.
         for mark in marks.iter().filter(|mark| mark.after >= self.last.upto) {
             self.before_backtrack = mark.is_backtracking.then(|| self.before_backtrack.unwrap_or(mark.after));
@@ -77,40 +77,44 @@ impl End {
     }
 }
 
-fn marks_in(content: &[u8], is_backtracking: fn(&Page) -> bool) -> Vec<Mark> {
+fn find_backtrack_markers(content: &[u8], is_backtracking: fn(&Page) -> bool) -> Vec<BacktrackMarker> {
     let mark = |record: RecordRef<'_>| {
         let image = record.ops().next().filter(|op| matches!(op, Op::FullImage { .. }))?;
         let mut page = Page::absent(record.page_id());
         apply_op(&mut page, &image).ok()?;
-        Some(Mark { after: record.header().prev_volume_lsn, is_backtracking: is_backtracking(&page) })
+        Some(BacktrackMarker {
+            after: record.header().prev_volume_lsn,
+            is_backtracking: is_backtracking(&page),
+        })
     };
     records(content).flatten().filter(|record| record.page_id() == PageId::new(0)).filter_map(mark).collect()
 }
 
-impl Mirror {
+impl LogMirror {
     /// Opens the mirror, resuming from the log in the origin's directory. `source` is the primary's archive folder,
     /// which is not accessed yet.
     ///
     /// # Errors
     /// When the directory cannot be read.
     pub fn open(origin: Arc<Origin>, source: Location, is_backtracking: fn(&Page) -> bool) -> Result<Self> {
-        let (lsn, here) = (origin.lsn(), origin.store.list_from(Kind::Log, Lsn::ZERO)?);
+        let (lsn, here) = (origin.lsn(), origin.store.list_from(ObjectKind::Log, Lsn::ZERO)?);
         origin.store.clear_incoming()?;
         // The origin may have been saved in the middle of a backtrack, so that the backtrack's start is before the
         // origin's LSN.
         let before_backtrack = is_backtracking(&origin.page(PageId::new(0))?).then_some(Lsn::ZERO);
-        let mut end = End { last: Name { upto: lsn, ..Name::default() }, before_backtrack };
+        let mut end =
+            ReceivedEnd { last: ObjectName { upto: lsn, ..ObjectName::default() }, before_backtrack };
         let mut waiting = VecDeque::new();
         for name in here.log_from(lsn) {
             // A corrupt local copy is fetched again.
             let Ok(content) = origin.store.get(name) else { break };
-            end.add(*name, &marks_in(&content, is_backtracking));
+            end.add(*name, &find_backtrack_markers(&content, is_backtracking));
             waiting.push_back(*name);
         }
         Ok(Self {
             origin,
             source,
-            turn: Mutex::default(),
+            receive_lock: Mutex::default(),
             is_backtracking,
             end: Mutex::new(end),
             waiting: Mutex::new(waiting),
@@ -118,7 +122,7 @@ impl Mirror {
     }
 
     /// Returns the newest log object that is durable locally.
-    pub fn last(&self) -> Name {
+    pub fn last(&self) -> ObjectName {
         self.end.lock().last
     }
 
@@ -141,41 +145,45 @@ impl Mirror {
     /// # Errors
     /// When a store fails, an object is damaged, the archived log continues only after a gap, or the primary has
     /// stopped using the archive.
-    pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<Primary> {
-        let (_turn, source, last) = (self.turn.lock(), Store::open(self.source.clone())?, self.last());
-        let mut log = source.list_from(Kind::Log, last.after)?;
+    pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<ArchivedPrimaryState> {
+        let (_turn, source, last) =
+            (self.receive_lock.lock(), Store::open(self.source.clone())?, self.last());
+        let mut log = source.list_from(ObjectKind::Log, last.after)?;
         let mut end = log.end();
         if log.log_from(last.upto).last().is_none_or(|name| name.upto < end) {
             // A new writer's first object may start before its predecessor's last one, and a listing may miss a new
             // object.
-            log = source.list_from(Kind::Log, Lsn::ZERO)?;
+            log = source.list_from(ObjectKind::Log, Lsn::ZERO)?;
         }
         let owner = Owner::read(&source)?;
-        owner.remove_void(&mut log);
+        owner.remove_fenced(&mut log);
         end = end.min(log.end());
-        let departure = owner.departure().map(|reason| ArchiveError::Refused(reason.into()));
+        let departure = owner.departure_reason().map(|reason| ArchiveError::Refused(reason.into()));
         if let Some(rival) = departure.clone().filter(|_| owner.record.departure == Some(Departure::Rival)) {
             return Err(rival);
         }
         if owner.record.sealed_by.is_some() && !is_last_call {
-            return Ok(self.primary(&owner));
+            return Ok(self.primary_state(&owner));
         }
         let is_new =
-            |name: &&Name| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
+            |name: &&ObjectName| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
         let new: Vec<_> = log.log_from(last.upto).filter(is_new).copied().collect();
-        let copy = |name: &Name| {
+        let copy = |name: &ObjectName| {
             let content = source.get(name)?;
             if (name.after..name.upto).contains(&last.upto)
                 && records_above(name, &content, last.upto).is_err()
             {
-                let lsn = Position(last.upto);
+                let lsn = PgLsn(last.upto);
                 return Err(ArchiveError::Refused(format!(
                     "the archive is of another branch, which lacks LSN {lsn}; make this standby anew"
                 )));
             }
-            self.origin.store.put(name, &content).map(|_| (*name, marks_in(&content, self.is_backtracking)))
+            self.origin
+                .store
+                .put(name, &content)
+                .map(|_| (*name, find_backtrack_markers(&content, self.is_backtracking)))
         };
-        for copied in ahead(&new, copy) {
+        for copied in parallel_map(&new, copy) {
             let (name, marks) = copied?;
             self.waiting.lock().push_back(name);
             self.end.lock().add(name, &marks);
@@ -184,21 +192,21 @@ impl Mirror {
         match self.last().upto {
             upto if upto < end => Err(ArchiveError::Refused(format!(
                 "the archive lacks the log after LSN {}; make this standby anew",
-                Position(upto)
+                PgLsn(upto)
             ))),
-            upto if upto > log.end() => Err(self.source.failed("its log is missing")),
-            _ if owner.is_damaged => Err(self.source.failed("its object \"owner\" is damaged")),
-            _ => departure.map_or_else(|| Ok(self.primary(&owner)), Err),
+            upto if upto > log.end() => Err(self.source.store_error("its log is missing")),
+            _ if owner.is_damaged => Err(self.source.store_error("its object \"owner\" is damaged")),
+            _ => departure.map_or_else(|| Ok(self.primary_state(&owner)), Err),
         }
     }
 
-    fn primary(&self, owner: &Owner) -> Primary {
+    fn primary_state(&self, owner: &Owner) -> ArchivedPrimaryState {
         let (last, heartbeat) = (self.last(), owner.heartbeat);
         let has_all = heartbeat.lsn <= last.upto.get();
-        Primary {
+        ArchivedPrimaryState {
             complete_at: if has_all { last.time.max(Time(heartbeat.time_us)) } else { last.time },
-            is_stopped: has_all && last.is_final() && owner.record.ends_with(last.epoch),
-            owes_heartbeats: owner.record.owner.is_some() && !(has_all && heartbeat.is_last),
+            is_stopped: has_all && last.is_final() && owner.record.has_no_writer_after(last.epoch),
+            expects_heartbeats: owner.record.owner.is_some() && !(has_all && heartbeat.is_last),
         }
     }
 
@@ -210,7 +218,7 @@ impl Mirror {
     ///
     /// # Panics
     /// When the origin has already reached that LSN.
-    pub fn next(&self) -> Result<(Name, Vec<u8>)> {
+    pub fn next(&self) -> Result<(ObjectName, Vec<u8>)> {
         let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
         while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}
         let name = *waiting.front().expect("the origin is behind");
@@ -219,6 +227,6 @@ impl Mirror {
         let (upto, above) = (name.upto.min(self.replayable_end()), records_above(&name, &content, lsn)?);
         let records: Vec<_> =
             above.iter().filter(|record| record.lsn() <= upto).map(RecordRef::bytes).collect();
-        Ok((Name { upto, ..name }, records.concat()))
+        Ok((ObjectName { upto, ..name }, records.concat()))
     }
 }

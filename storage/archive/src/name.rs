@@ -7,11 +7,11 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::Stamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::moment::{Moment, Time};
+use crate::point_in_time::{PointInTime, Time};
 
 /// The type of an archived object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ObjectKind {
     /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
     #[default]
     Base,
@@ -40,32 +40,32 @@ pub enum Kind {
     Listing,
 }
 
-impl Kind {
+impl ObjectKind {
     pub(crate) fn folder(self) -> &'static str {
         FOLDERS[self as usize].1
     }
 }
 
-const FOLDERS: [(Kind, &str); 12] = [
-    (Kind::Base, "bases"),
-    (Kind::Images, "images"),
-    (Kind::Point, "points"),
-    (Kind::Log, "log"),
-    (Kind::Gap, "gaps"),
-    (Kind::Files, "files"),
-    (Kind::Changes, "changes"),
-    (Kind::Index, "index"),
-    (Kind::Times, "times"),
-    (Kind::Hold, "holds"),
-    (Kind::Clone, "clones"),
-    (Kind::Listing, "listings"),
+const FOLDERS: [(ObjectKind, &str); 12] = [
+    (ObjectKind::Base, "bases"),
+    (ObjectKind::Images, "images"),
+    (ObjectKind::Point, "points"),
+    (ObjectKind::Log, "log"),
+    (ObjectKind::Gap, "gaps"),
+    (ObjectKind::Files, "files"),
+    (ObjectKind::Changes, "changes"),
+    (ObjectKind::Index, "index"),
+    (ObjectKind::Times, "times"),
+    (ObjectKind::Hold, "holds"),
+    (ObjectKind::Clone, "clones"),
+    (ObjectKind::Listing, "listings"),
 ];
 
 /// The name of an archived object. Within one kind, names sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name {
+pub struct ObjectName {
     /// The object's type, which determines the meaning of the other fields.
-    pub kind: Kind,
+    pub kind: ObjectKind,
     /// The start LSN (exclusive).
     pub after: Lsn,
     /// The end LSN (inclusive).
@@ -79,13 +79,13 @@ pub struct Name {
     /// The object's timestamp.
     pub time: Time,
     /// For an incremental base backup and its images: the full backup that holds the unchanged pages.
-    pub parent: Option<FullBase>,
+    pub parent: Option<FullBackupId>,
 }
 
 /// Identifies the images of a full base backup. They outlive its manifest for as long as an incremental backup needs
 /// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FullBase {
+pub struct FullBackupId {
     after: Lsn,
     epoch: VolumeEpoch,
     serial: u64,
@@ -93,10 +93,10 @@ pub struct FullBase {
     time: Time,
 }
 
-impl Name {
+impl ObjectName {
     /// Returns the object's end LSN and time.
-    pub fn end(&self) -> Moment {
-        Moment { lsn: self.upto, time: self.time }
+    pub fn end(&self) -> PointInTime {
+        PointInTime { lsn: self.upto, time: self.time }
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
@@ -104,48 +104,48 @@ impl Name {
     }
 
     /// Returns a key that sorts objects in the order in which they were named, independent of the clock.
-    pub(crate) fn sequence(&self) -> (Lsn, VolumeEpoch, u64) {
+    pub(crate) fn sequence_key(&self) -> (Lsn, VolumeEpoch, u64) {
         (self.upto, self.epoch, self.serial)
     }
 
     /// Whether this is the last log object written before a clean cluster shutdown.
     pub fn is_final(&self) -> bool {
-        self.kind == Kind::Log && self.part == 1
+        self.kind == ObjectKind::Log && self.part == 1
     }
 
     /// Returns how many times the records in this log object have been merged.
-    pub(crate) fn level(&self) -> u64 {
+    pub(crate) fn merge_level(&self) -> u64 {
         self.part.saturating_sub(1)
     }
 
     /// Whether this is a merged log object that makes `other` obsolete.
     pub(crate) fn replaces(&self, other: &Self) -> bool {
-        self.level() > other.level()
+        self.merge_level() > other.merge_level()
             && self.after <= other.after
             && self.after < other.upto
             && (other.upto, other.epoch, other.serial) <= (self.upto, self.epoch, self.serial)
     }
 
     /// Returns the name of the `Times` object that accompanies this merged log object.
-    pub(crate) fn times(&self) -> Self {
-        Self { kind: Kind::Times, ..*self }
+    pub(crate) fn times_name(&self) -> Self {
+        Self { kind: ObjectKind::Times, ..*self }
     }
 
     /// Whether this is an image object of a base backup, as opposed to one written by an origin.
-    pub(crate) fn is_of_base(&self) -> bool {
-        self.kind == Kind::Images && self.time == Time(0)
+    pub(crate) fn is_base_backup_images(&self) -> bool {
+        self.kind == ObjectKind::Images && self.time == Time(0)
     }
 
     /// Returns the name of the image object for one part of this base backup.
     pub(crate) fn images(&self, part: u64) -> Self {
-        Self { kind: Kind::Images, upto: self.after, part, time: Time(0), ..*self }
+        Self { kind: ObjectKind::Images, upto: self.after, part, time: Time(0), ..*self }
     }
 
     /// Returns this base backup if it is full, or otherwise its parent. The parent's end LSN is not known here, and is
     /// set to its start LSN.
-    pub(crate) fn full(&self) -> Self {
-        self.parent.map_or(*self, |FullBase { after, epoch, serial, parts, time }| Self {
-            kind: Kind::Base,
+    pub(crate) fn full_backup(&self) -> Self {
+        self.parent.map_or(*self, |FullBackupId { after, epoch, serial, parts, time }| Self {
+            kind: ObjectKind::Base,
             after,
             upto: after,
             epoch,
@@ -157,14 +157,14 @@ impl Name {
     }
 
     /// Returns the parent that an incremental base backup taken after this one would have.
-    pub(crate) fn as_parent(&self) -> FullBase {
-        let Self { after, epoch, serial, part, time, .. } = self.full();
-        FullBase { after, epoch, serial, parts: part, time }
+    pub(crate) fn as_parent(&self) -> FullBackupId {
+        let Self { after, epoch, serial, part, time, .. } = self.full_backup();
+        FullBackupId { after, epoch, serial, parts: part, time }
     }
 
     /// Returns the parent backup's image object for a part, if there is one.
     pub(crate) fn parent_images(&self, part: u64) -> Option<Self> {
-        self.parent.filter(|parent| part < parent.parts).map(|_| self.full().images(part))
+        self.parent.filter(|parent| part < parent.parts).map(|_| self.full_backup().images(part))
     }
 
     /// Returns all image objects that this base backup may have, in order of parts. Pages in a later object replace
@@ -188,7 +188,7 @@ impl Name {
             time: Time(next(10)?.try_into().ok()?),
             parent: next(16).and_then(|after| {
                 let (epoch, serial, parts) = (VolumeEpoch::new(next(10)?), next(10)?, next(10)?);
-                Some(FullBase {
+                Some(FullBackupId {
                     after: Lsn::new(after),
                     epoch,
                     serial,
@@ -201,24 +201,24 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, after, upto, epoch, serial, part, time, parent } = *self;
         let (folder, after, upto) = (kind.folder(), after.get(), upto.get());
         write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)?;
-        parent.map_or(Ok(()), |FullBase { after, epoch, serial, parts, time }| {
+        parent.map_or(Ok(()), |FullBackupId { after, epoch, serial, parts, time }| {
             write!(f, "-{:016X}-{epoch}-{serial}-{parts}-{}", after.get(), time.0)
         })
     }
 }
 
-impl Serialize for Name {
+impl Serialize for ObjectName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Name {
+impl<'de> Deserialize<'de> for ObjectName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::parse(&String::deserialize(deserializer)?)
             .ok_or_else(|| de::Error::custom("not an object's name"))

@@ -4,79 +4,80 @@
 
 mod cache;
 pub(crate) mod head;
+mod persistence;
 pub(crate) mod published;
-mod saving;
 mod source;
-mod verifying;
+mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use parking_lot::Mutex;
-use redoubt_client::{Inherited, VolumeError};
+use redoubt_client::{CloneOrigin, VolumeError};
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
-use crate::base::{Contents, Manifest, PART_PAGES, images_in};
+use crate::base_backup::{BaseBackupContents, Manifest, PART_PAGES, parse_images};
 use crate::error::{ArchiveError, Result, damaged};
-use crate::moment::Time;
-use crate::name::{Kind, Name};
-use crate::pages::Pages;
-use crate::parallel::ahead;
+use crate::name::{ObjectKind, ObjectName};
+use crate::pages::ScratchPages;
+use crate::parallel::parallel_map;
+use crate::point_in_time::Time;
 use crate::replay::records_above;
-use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
 use crate::store::Store;
 use crate::times::{last_commit, time_mark};
 pub use cache::CachedOrigin;
-use published::Published;
-pub use source::Held;
-use source::Source;
+use published::PublishedOrigin;
+pub use source::HoldRef;
+use source::OriginSource;
 
 /// Buffered records are saved, grouped by part, when they reach this size.
-const UNSAVED_BYTES: usize = 64 << 20;
+const MAX_UNSAVED_BYTES: usize = 64 << 20;
 /// A possible commit record whose time is this many seconds before its log object's is ignored, to avoid unpacking a
 /// part just to check it.
-const IMPLAUSIBLE_S: u64 = 365 * 86_400;
+const MAX_COMMIT_AGE_S: u64 = 365 * 86_400;
 
 /// A point-in-time image of another volume, from which a clone or standby reads pages. Any thread may read pages; only
 /// one at a time may advance or save it.
 pub struct Origin {
     pub(crate) store: Store,
     /// Where to read the objects that are not in `store`.
-    source: Option<Source>,
-    state: Mutex<State>,
+    source: Option<OriginSource>,
+    state: Mutex<OriginState>,
 }
 
-/// The content of an [`ObjectKind::Index`] object.
+/// The content of an [`ObjectKind::OriginIndex`] object.
 #[derive(Clone, Serialize, Deserialize)]
-struct Index {
+struct OriginIndex {
     manifest: Manifest,
     /// The base backup that the origin started from.
     #[serde(default)]
-    base: Option<Name>,
+    base: Option<ObjectName>,
     last_commit_us: Option<i64>,
     /// Like `last_commit_us`, but time marks also count as commits.
     #[serde(default)]
     last_change_us: Option<i64>,
     /// The objects of each part: its image objects, if any, followed by its change objects in log order.
-    parts: BTreeMap<u64, Vec<Name>>,
+    parts: BTreeMap<u64, Vec<ObjectName>>,
     /// The retention hold of a clone that has not fetched all its objects yet.
     #[serde(default)]
-    held: Option<Held>,
+    held: Option<HoldRef>,
     /// Set instead of `held` for a published origin, because the hold in `held` is released as soon as one directory
     /// has all objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    published: Option<Published>,
+    published: Option<PublishedOrigin>,
 }
 
-impl Index {
+impl OriginIndex {
     /// Returns the index of a base backup with no log applied, and its LSN.
-    fn of_base(archive: &Store, base: Name) -> Result<(Index, Lsn)> {
-        let (contents, mut parts) = (archive.get_json::<Contents>(&base)?, BTreeMap::<_, Vec<_>>::new());
+    fn from_base_backup(archive: &Store, base: ObjectName) -> Result<(OriginIndex, Lsn)> {
+        let (contents, mut parts) =
+            (archive.get_json::<BaseBackupContents>(&base)?, BTreeMap::<_, Vec<_>>::new());
         contents.images(&base).into_iter().for_each(|name| parts.entry(name.part).or_default().push(name));
         Ok((
-            Index {
+            OriginIndex {
                 manifest: contents.manifest,
                 base: Some(base),
                 last_commit_us: None,
@@ -89,37 +90,37 @@ impl Index {
         ))
     }
 
-    fn objects(&self) -> impl Iterator<Item = Name> {
+    fn objects(&self) -> impl Iterator<Item = ObjectName> {
         self.parts.values().flatten().copied()
     }
 
     /// Returns the newest index in a store, and its LSN.
-    fn newest(store: &Store) -> Result<(Index, Lsn)> {
+    fn newest(store: &Store) -> Result<(OriginIndex, Lsn)> {
         let name = Self::newest_name(store)?;
         Ok((store.get_json(&name)?, name.upto))
     }
 
     /// Writes this index as the store's newest, at the same LSN as the previous one.
-    fn supersede(&self, store: &Store) -> Result<Name> {
+    fn supersede(&self, store: &Store) -> Result<ObjectName> {
         let last = Self::newest_name(store)?;
-        let name = Name { part: last.part + 1, ..last };
+        let name = ObjectName { part: last.part + 1, ..last };
         store.put_json(&name, self).map(|_| name)
     }
 
-    fn newest_name(store: &Store) -> Result<Name> {
-        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
-        newest.ok_or_else(|| store.location.failed("its index is missing"))
+    fn newest_name(store: &Store) -> Result<ObjectName> {
+        let newest = store.list_from(ObjectKind::Index, Lsn::ZERO)?.names().last().copied();
+        newest.ok_or_else(|| store.location.store_error("its index is missing"))
     }
 }
 
-struct State {
-    index: Index,
+struct OriginState {
+    index: OriginIndex,
     lsn: Lsn,
     /// For each part, the records that have not been saved in an object yet.
     unsaved: BTreeMap<u64, Vec<u8>>,
     /// The parts that have been unpacked into `pages`, which are current as of `lsn`.
     unpacked: BTreeSet<u64>,
-    pages: Pages,
+    pages: ScratchPages,
 }
 
 impl Origin {
@@ -131,7 +132,7 @@ impl Origin {
     /// When a store fails, or the log is damaged. Images are checked when they are read.
     pub fn create(
         archive: &Archive,
-        plan: &Plan,
+        plan: &RestorePlan,
         commit_time: CommitTime,
         directory: &Path,
         progress: Progress<'_>,
@@ -145,16 +146,18 @@ impl Origin {
 
     fn create_from(
         archive: &Archive,
-        plan: &Plan,
+        plan: &RestorePlan,
         uses_head: bool,
         commit_time: CommitTime,
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
         let base = plan.base();
-        let must_encrypt = redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)?;
+        let must_encrypt = redoubt_crypto::is_enabled() && !archive.store.is_encrypted(&base)?;
         // Writers of format 3 do not respect retention holds.
-        if plan.is_on_demand && !must_encrypt && archive.store.get_json::<Contents>(&base)?.objects.is_some()
+        if plan.is_on_demand
+            && !must_encrypt
+            && archive.store.get_json::<BaseBackupContents>(&base)?.objects.is_some()
         {
             return Self::create_on_demand(archive, plan, uses_head, commit_time, directory, progress);
         }
@@ -163,62 +166,65 @@ impl Origin {
             tracing::warn!("the base backup {reason}, so it is not read on demand");
         }
         let (store, source) =
-            (Store::create(directory.to_owned().into())?, Source::open(archive.location(), &base)?);
-        let take = |(index, lsn): (Index, Lsn)| -> Result<_> {
+            (Store::create(directory.to_owned().into())?, OriginSource::open(archive.location(), &base)?);
+        let take = |(index, lsn): (OriginIndex, Lsn)| -> Result<_> {
             let objects: Vec<_> = index.objects().collect();
             match must_encrypt {
-                true => ahead(&objects, |name| store.put(name, &source.get(name)?).map(drop))
+                true => parallel_map(&objects, |name| store.put(name, &source.get(name)?).map(drop))
                     .collect::<Result<()>>()?,
-                false => source.share(objects, &store)?,
+                false => source.link_or_copy(objects, &store)?,
             }
             Ok((index, lsn))
         };
         let start = match source.checkpoint(plan).filter(|_| uses_head).map(take) {
             Some(Ok(start)) => start,
-            _ => take(Index::of_base(&archive.store, base)?)?,
+            _ => take(OriginIndex::from_base_backup(&archive.store, base)?)?,
         };
-        let origin = Self::at(store, None, start, directory)?;
-        origin.read_log(archive, plan, commit_time, Self::save, progress)?;
+        let origin = Self::from_index(store, None, start, directory)?;
+        origin.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
         origin.save().map(|()| origin)
     }
 
     /// Creates a temporary origin that reads from the archive and is not saved. The log after the checkpoint spills to
     /// `directory` if it is long.
-    pub(crate) fn borrow(
+    pub(crate) fn create_temporary(
         archive: &Archive,
-        plan: &Plan,
+        plan: &RestorePlan,
         uses_head: bool,
         commit_time: CommitTime,
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
-        let (store, source) =
-            (Store::create(directory.to_owned().into())?, Source::of(archive.store.clone(), &plan.base()));
+        let (store, source) = (
+            Store::create(directory.to_owned().into())?,
+            OriginSource::new(archive.store.clone(), &plan.base()),
+        );
         let checkpoint = if uses_head { source.checkpoint(plan) } else { None };
         // A backtrack needs no such check, because it reads all required pages before relying on them.
-        let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.is_whole(index));
-        let start = checkpoint.map_or_else(|| Index::of_base(&archive.store, plan.base()), Ok)?;
+        let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.has_all_objects(index));
+        let start =
+            checkpoint.map_or_else(|| OriginIndex::from_base_backup(&archive.store, plan.base()), Ok)?;
         if plan.is_on_demand {
             source.check_images(&start.0, &plan.base())?;
         }
-        let origin = Self::at(store, Some(source), start, directory)?;
-        origin.read_log(archive, plan, commit_time, Self::save, progress).map(|()| origin)
+        let origin = Self::from_index(store, Some(source), start, directory)?;
+        origin.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| origin)
     }
 
     /// Advances to a plan's target. Calls `save` whenever the record buffer is full.
-    fn read_log(
+    fn advance_to_target(
         &self,
         archive: &Archive,
-        plan: &Plan,
+        plan: &RestorePlan,
         commit_time: CommitTime,
         save: fn(&Self) -> Result<()>,
         progress: Progress<'_>,
     ) -> Result<()> {
         let (base, lsn) = (plan.base(), self.lsn());
-        let mut log = archive.log_of(plan, &base);
+        let mut log = archive.log_objects_for(plan, &base);
         log.retain(|name| name.upto > lsn);
-        for (done, content) in ahead(&log, |name| archive.store.get(name)).enumerate() {
-            if self.take(&log[done], &content?, commit_time, Some(plan))?.is_break() {
+        for (done, content) in parallel_map(&log, |name| archive.store.get(name)).enumerate() {
+            if self.apply_log(&log[done], &content?, commit_time, Some(plan))?.is_break() {
                 break;
             }
             if self.is_save_due() {
@@ -235,10 +241,13 @@ impl Origin {
     /// When the directory has no origin, or its index is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
-        let (index, lsn) = Index::newest(&store)?;
-        let source =
-            index.published.as_ref().map(Published::source).or(index.held.as_ref().map(Held::source));
-        Self::at(store, source.transpose()?, (index, lsn), directory)
+        let (index, lsn) = OriginIndex::newest(&store)?;
+        let source = index
+            .published
+            .as_ref()
+            .map(PublishedOrigin::source)
+            .or(index.held.as_ref().map(HoldRef::source));
+        Self::from_index(store, source.transpose()?, (index, lsn), directory)
     }
 
     /// Returns the consistency point that the origin's pages reflect.
@@ -263,7 +272,7 @@ impl Origin {
     pub fn page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
         self.unpack(&mut state, id.get() / PART_PAGES)?;
-        state.pages.copy(id)
+        state.pages.read_copy(id)
     }
 
     /// Returns the number of parts (page ranges) in the origin.
@@ -281,32 +290,37 @@ impl Origin {
     ///
     /// # Errors
     /// When the records do not apply to their pages. The origin must then be reopened.
-    pub fn advance(&self, name: &Name, content: &[u8], commit_time: CommitTime) -> Result<()> {
-        self.take(name, content, commit_time, None).map(drop)
+    pub fn advance(&self, name: &ObjectName, content: &[u8], commit_time: CommitTime) -> Result<()> {
+        self.apply_log(name, content, commit_time, None).map(drop)
     }
 
     /// Whether the unsaved records have reached the memory limit.
     pub fn is_save_due(&self) -> bool {
-        self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= UNSAVED_BYTES
+        self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= MAX_UNSAVED_BYTES
     }
 
     fn log_failure(&self, error: &ArchiveError) {
         tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
     }
 
-    fn at(store: Store, source: Option<Source>, (index, lsn): (Index, Lsn), scratch: &Path) -> Result<Self> {
-        let (unsaved, unpacked, pages) = (BTreeMap::new(), BTreeSet::new(), Pages::new(scratch)?);
-        Ok(Self { store, source, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
+    fn from_index(
+        store: Store,
+        source: Option<OriginSource>,
+        (index, lsn): (OriginIndex, Lsn),
+        scratch: &Path,
+    ) -> Result<Self> {
+        let (unsaved, unpacked, pages) = (BTreeMap::new(), BTreeSet::new(), ScratchPages::new(scratch)?);
+        Ok(Self { store, source, state: Mutex::new(OriginState { index, lsn, unsaved, unpacked, pages }) })
     }
 
     /// Applies whole mini-transactions, and returns `Break` at the plan's target. Up to the end of the base backup, a
     /// page may be newer than a record for it.
-    fn take(
+    fn apply_log(
         &self,
-        name: &Name,
+        name: &ObjectName,
         content: &[u8],
         commit_time: CommitTime,
-        plan: Option<&Plan>,
+        plan: Option<&RestorePlan>,
     ) -> Result<ControlFlow<()>> {
         let (state, consistent) = (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.base().upto));
         let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.excludes(cpl, committed));
@@ -317,11 +331,11 @@ impl Origin {
             let marked = time_mark(mtr, commit_time).filter(|_| cpl > consistent);
             for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
-                    && (is_beyond(cpl, Some(time)) || name.time.since(time).as_secs() < IMPLAUSIBLE_S)
+                    && (is_beyond(cpl, Some(time)) || name.time.since(time).as_secs() < MAX_COMMIT_AGE_S)
                 {
                     self.unpack(state, record.page_id().get() / PART_PAGES)?;
-                    committed =
-                        committed.or((state.pages.page(record.page_id())?.kind() == kind).then_some(time));
+                    committed = committed
+                        .or((state.pages.page_mut(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
             if is_beyond(cpl, committed.or(marked)) {
@@ -331,12 +345,12 @@ impl Origin {
                 let part = record.page_id().get() / PART_PAGES;
                 state.unsaved.entry(part).or_default().extend_from_slice(record.bytes());
                 if state.unpacked.contains(&part) {
-                    apply(state.pages.page(record.page_id())?, record)
+                    apply(state.pages.page_mut(record.page_id())?, record)
                         .map_err(|error| damaged(name, error))?;
                 }
             }
             state.lsn = cpl;
-            let Index { last_commit_us, last_change_us, .. } = &mut state.index;
+            let OriginIndex { last_commit_us, last_change_us, .. } = &mut state.index;
             for (last_us, time) in [(last_commit_us, committed), (last_change_us, committed.or(marked))] {
                 *last_us = last_commit(last_us.map(Time), time, name).map(|time| time.0);
             }
@@ -344,12 +358,12 @@ impl Origin {
         Ok(ControlFlow::Continue(()))
     }
 
-    fn assemble_current(&self, state: &State, part: u64) -> Result<Vec<Page>> {
+    fn assemble_current(&self, state: &OriginState, part: u64) -> Result<Vec<Page>> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
         self.assemble(part, objects, state.unsaved.get(&part).map_or(&[][..], Vec::as_slice))
     }
 
-    fn unpack(&self, state: &mut State, part: u64) -> Result<()> {
+    fn unpack(&self, state: &mut OriginState, part: u64) -> Result<()> {
         if !state.unpacked.contains(&part) {
             self.assemble_current(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
             state.unpacked.insert(part);
@@ -358,9 +372,9 @@ impl Origin {
     }
 
     /// Builds the sealed pages of a part from its objects and unsaved records, omitting pages that were never written.
-    fn assemble(&self, part: u64, objects: &[Name], unsaved: &[u8]) -> Result<Vec<Page>> {
+    fn assemble(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
-        let change = |pages: &mut BTreeMap<PageId, Page>, name: &Name, content: &[u8]| -> Result<()> {
+        let change = |pages: &mut BTreeMap<PageId, Page>, name: &ObjectName, content: &[u8]| -> Result<()> {
             for record in records(content) {
                 let record = record.map_err(|error| damaged(name, error))?;
                 let page = pages.entry(record.page_id()).or_insert_with_key(|id| Page::absent(*id));
@@ -370,19 +384,23 @@ impl Origin {
         };
         for (name, content) in objects.iter().zip(self.get_all(objects)?) {
             match name.kind {
-                Kind::Images => {
-                    pages.extend(images_in(name, &content)?.into_iter().map(|page| (page.page_id(), page)))
+                ObjectKind::Images => {
+                    pages.extend(parse_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)))
                 }
                 _ => change(&mut pages, name, &content)?,
             }
         }
-        change(&mut pages, &Name { kind: Kind::Changes, part, ..Name::default() }, unsaved)?;
-        pages.iter_mut().for_each(|(id, page)| page.seal(*id));
+        change(
+            &mut pages,
+            &ObjectName { kind: ObjectKind::Changes, part, ..ObjectName::default() },
+            unsaved,
+        )?;
+        pages.iter_mut().for_each(|(id, page)| page.set_checksum(*id));
         Ok(pages.into_values().collect())
     }
 }
 
-impl Inherited for Origin {
+impl CloneOrigin for Origin {
     fn lsn(&self) -> Lsn {
         self.lsn()
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::store::{Store, Version};
 
 const OBJECT: &str = "owner";
@@ -18,7 +18,7 @@ pub(crate) struct Owner {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
     /// The valid saved listing. A deposed writer cannot change this field.
-    pub(crate) listing: Option<Name>,
+    pub(crate) listing: Option<ObjectName>,
     /// Whether the object was damaged. It is then treated as missing, so that it cannot block a restore, and the next
     /// writer replaces it.
     pub(crate) is_damaged: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Heartbeat {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredOwner {
     /// A random value. The object's version is derived from its content, which must therefore never repeat.
     nonce: u64,
     /// The owning writer's token, epoch and cluster identity.
@@ -46,7 +46,7 @@ struct Stored {
     fences: Vec<(u64, u64)>,
     departure: Option<StoredDeparture>,
     heartbeat: Heartbeat,
-    listing: Option<Name>,
+    listing: Option<ObjectName>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -64,7 +64,8 @@ impl Owner {
         let Some((object, version)) = store.read_versioned(OBJECT)? else { return Ok(Self::default()) };
         let (version, framed) = (Some(version), object.split_at_checked(checksum_line(&[]).len()));
         let sound = framed.filter(|(line, json)| *line == checksum_line(json).as_bytes());
-        let Some(stored) = sound.and_then(|(_, json)| serde_json::from_slice::<Stored>(json).ok()) else {
+        let Some(stored) = sound.and_then(|(_, json)| serde_json::from_slice::<StoredOwner>(json).ok())
+        else {
             return Ok(Self { is_damaged: true, version, ..Self::default() });
         };
         let record = OwnerRecord {
@@ -87,8 +88,8 @@ impl Owner {
     /// Fails with `Conflict` if the object has changed since it was read.
     pub(crate) fn write(&mut self, store: &Store) -> Result<()> {
         let record = &self.record;
-        let stored = Stored {
-            nonce: getrandom::u64().map_err(|error| store.location.failed(error))?,
+        let stored = StoredOwner {
+            nonce: getrandom::u64().map_err(|error| store.location.store_error(error))?,
             owner: record.owner.map(|ArchiveWriter { token, epoch, home }| {
                 (token, epoch.get(), [home.id, home.path, home.device])
             }),
@@ -106,15 +107,16 @@ impl Owner {
 
     /// Removes the fenced-off log and gap objects of deposed writers from a catalog, and returns them. Other kinds of
     /// object refer only to log that their writer had confirmed as archived.
-    pub(crate) fn remove_void(&self, catalog: &mut Catalog) -> Vec<Name> {
-        let log = catalog.of(Kind::Log).chain(catalog.of(Kind::Gap));
-        let void: Vec<_> = log.filter(|name| self.record.voids(name.epoch, name.upto)).copied().collect();
+    pub(crate) fn remove_fenced(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
+        let log = catalog.of_kind(ObjectKind::Log).chain(catalog.of_kind(ObjectKind::Gap));
+        let void: Vec<_> =
+            log.filter(|name| self.record.is_fenced_off(name.epoch, name.upto)).copied().collect();
         void.iter().for_each(|name| catalog.remove(name));
         void
     }
 
     /// Returns the reason, if any, why the primary may have commits that will never reach this archive.
-    pub(crate) fn departure(&self) -> Option<&'static str> {
+    pub(crate) fn departure_reason(&self) -> Option<&'static str> {
         self.record.departure.map(|departure| match departure {
             Departure::Moved => "the primary, or a copy of it, has gone on without this archive",
             Departure::Rival => {

@@ -5,15 +5,15 @@ use std::thread;
 use crate::error::Result;
 
 /// The number of concurrent requests, which also bounds the number of objects in memory.
-const WIDTH: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Applies `work` to each item and yields the results in order. Items are processed in parallel batches, ahead of the
 /// consumer.
-pub(crate) fn ahead<T: Sync, R: Send>(
+pub(crate) fn parallel_map<T: Sync, R: Send>(
     items: &[T],
     work: impl Fn(&T) -> Result<R> + Sync,
 ) -> impl Iterator<Item = Result<R>> {
-    items.chunks(WIDTH).flat_map(move |some| {
+    items.chunks(CONCURRENCY).flat_map(move |some| {
         let work = &work;
         thread::scope(|scope| {
             let begin = |item| (item, thread::Builder::new().spawn_scoped(scope, move || work(item)));

@@ -5,17 +5,17 @@ use std::path::Path;
 
 use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::base::{Contents, Manifest, images_in};
+use crate::base_backup::{BaseBackupContents, Manifest, parse_images};
 use crate::error::{Result, damaged};
-use crate::moment::Time;
-use crate::name::Name;
-use crate::pages::Pages;
-use crate::parallel::ahead;
-use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::name::ObjectName;
+use crate::pages::ScratchPages;
+use crate::parallel::parallel_map;
+use crate::point_in_time::Time;
+use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
 use crate::times::{last_commit, time_mark};
 
 /// A volume's pages, restored to a point in time.
-pub struct Restored<'a> {
+pub struct RestoredVolume<'a> {
     /// The volume's format and geometry.
     pub manifest: Manifest,
     /// The consistency point that the pages reflect.
@@ -23,22 +23,23 @@ pub struct Restored<'a> {
     /// The time of the last commit, if there was one after the base backup.
     pub last_commit: Option<Time>,
     archive: &'a Archive,
-    pub(crate) pages: Pages,
-    base: Name,
-    images: Vec<Name>,
+    pub(crate) pages: ScratchPages,
+    base: ObjectName,
+    images: Vec<ObjectName>,
 }
 
-impl<'a> Restored<'a> {
+impl<'a> RestoredVolume<'a> {
     /// Returns a restored page.
     ///
     /// # Errors
     /// When the temporary file fails.
     pub fn page(&mut self, id: PageId) -> Result<&mut Page> {
-        self.pages.page(id)
+        self.pages.page_mut(id)
     }
 
-    pub(crate) fn begin(archive: &'a Archive, base: Name, scratch: &Path) -> Result<Self> {
-        let (contents, pages) = (archive.store.get_json::<Contents>(&base)?, Pages::new(scratch)?);
+    pub(crate) fn begin(archive: &'a Archive, base: ObjectName, scratch: &Path) -> Result<Self> {
+        let (contents, pages) =
+            (archive.store.get_json::<BaseBackupContents>(&base)?, ScratchPages::new(scratch)?);
         Ok(Self {
             images: contents.images(&base),
             manifest: contents.manifest,
@@ -52,24 +53,24 @@ impl<'a> Restored<'a> {
 
     pub(crate) fn replay(
         &mut self,
-        plan: &Plan,
+        plan: &RestorePlan,
         commit_time: CommitTime,
         progress: Progress<'_>,
     ) -> Result<()> {
         let (catalog, base) = (&self.archive.catalog, self.base);
-        let (store, log) = (&self.archive.store, self.archive.log_of(plan, &base));
+        let (store, log) = (&self.archive.store, self.archive.log_objects_for(plan, &base));
         let images = std::mem::take(&mut self.images);
         let (mut done_bytes, total_bytes) =
-            (0, images.iter().chain(&log).map(|name| catalog.bytes_of(name)).sum());
-        let mut count = |name: &Name| {
-            done_bytes += catalog.bytes_of(name);
+            (0, images.iter().chain(&log).map(|name| catalog.object_bytes(name)).sum());
+        let mut count = |name: &ObjectName| {
+            done_bytes += catalog.object_bytes(name);
             progress(done_bytes, total_bytes);
         };
-        for (name, content) in images.iter().zip(ahead(&images, |name| store.get(name))) {
-            images_in(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
+        for (name, content) in images.iter().zip(parallel_map(&images, |name| store.get(name))) {
+            parse_images(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
             count(name);
         }
-        for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
+        for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
             if self.apply_log(name, &content?, plan, commit_time)?.is_break() {
                 break;
             }
@@ -81,9 +82,9 @@ impl<'a> Restored<'a> {
     /// Applies whole mini-transactions, and returns `Break` at the plan's target.
     fn apply_log(
         &mut self,
-        name: &Name,
+        name: &ObjectName,
         content: &[u8],
-        plan: &Plan,
+        plan: &RestorePlan,
         commit_time: CommitTime,
     ) -> Result<ControlFlow<()>> {
         for mtr in
@@ -114,7 +115,11 @@ impl<'a> Restored<'a> {
 
 /// Returns the records above `last` in a log object. They must form an unbroken chain from `last` to the end LSN in the
 /// object's name.
-pub(crate) fn records_above<'a>(name: &Name, content: &'a [u8], mut last: Lsn) -> Result<Vec<RecordRef<'a>>> {
+pub(crate) fn records_above<'a>(
+    name: &ObjectName,
+    content: &'a [u8],
+    mut last: Lsn,
+) -> Result<Vec<RecordRef<'a>>> {
     let mut chain = Vec::new();
     for record in records(content) {
         let record = record.map_err(|error| damaged(name, error))?;

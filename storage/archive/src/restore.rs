@@ -5,18 +5,18 @@ use std::path::Path;
 
 use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
-use crate::Files;
+use crate::ArchivedConfigFiles;
 use crate::catalog::Catalog;
-use crate::claim::listing;
 use crate::error::{ArchiveError, Result, damaged};
 use crate::location::Location;
-use crate::moment::{Position, Time};
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::owner::Owner;
-use crate::replay::Restored;
+use crate::ownership::listing;
+use crate::point_in_time::{PgLsn, Time};
+use crate::replay::RestoredVolume;
 use crate::store::Store;
 
-pub(crate) const NO_FILES: &str = "the archived configuration files are missing";
+pub(crate) const MISSING_CONFIG_FILES_MESSAGE: &str = "the archived configuration files are missing";
 
 /// A progress callback, called with the amount of work done and the total.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
@@ -27,7 +27,7 @@ pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum RestoreTarget {
     /// At the end of the archive.
     Latest,
     /// Before the first commit or time mark later than this time.
@@ -38,12 +38,12 @@ pub enum Target {
     Name(String),
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for RestoreTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Latest => f.write_str("the end of the archive"),
             Self::Time(time) => time.fmt(f),
-            Self::Lsn(lsn) => write!(f, "LSN {}", Position(*lsn)),
+            Self::Lsn(lsn) => write!(f, "LSN {}", PgLsn(*lsn)),
             Self::Name(name) => write!(f, "restore point \"{name}\""),
         }
     }
@@ -51,21 +51,21 @@ impl fmt::Display for Target {
 
 /// The base backups and log range with which to reach a restore target.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct RestorePlan {
     /// The base backups from which the target can be reached, with the best one last.
-    pub(crate) bases: Vec<Name>,
+    pub(crate) bases: Vec<ObjectName>,
     /// No record above this LSN is applied.
     pub(crate) upto: Lsn,
     /// Replay also stops at the first commit or time mark that is above this LSN and later than this time.
     until: Option<(Lsn, Time)>,
     /// The object that holds the configuration files.
-    pub(crate) files: Option<Name>,
+    pub(crate) files: Option<ObjectName>,
     pub(crate) is_on_demand: bool,
 }
 
-impl Plan {
+impl RestorePlan {
     /// Returns a plan that restores only the pages, without configuration files.
-    pub(crate) fn from_base(base: Name, upto: Lsn) -> Self {
+    pub(crate) fn from_base(base: ObjectName, upto: Lsn) -> Self {
         Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
     }
 
@@ -75,7 +75,7 @@ impl Plan {
     }
 
     /// Returns the base backup that the restore tries first.
-    pub(crate) fn base(&self) -> Name {
+    pub(crate) fn base(&self) -> ObjectName {
         self.bases[self.bases.len() - 1]
     }
 
@@ -108,10 +108,10 @@ impl Archive {
     /// # Errors
     /// When the store fails, or the location contains several volumes.
     pub fn open(location: &Location, source: CatalogSource) -> Result<Self> {
-        Self::in_store(Store::open(location.clone())?.only_volume()?, source)
+        Self::from_store(Store::open(location.clone())?.into_single_volume()?, source)
     }
 
-    pub(crate) fn in_store(store: Store, source: CatalogSource) -> Result<Self> {
+    pub(crate) fn from_store(store: Store, source: CatalogSource) -> Result<Self> {
         // Read the heartbeat before listing, so that the listing must reach at least as far.
         let Owner { listing, heartbeat, .. } = Owner::read(&store)?;
         let mut catalog = match source {
@@ -123,20 +123,20 @@ impl Archive {
             let (end, again) = (catalog.end(), store.list()?);
             catalog = Catalog::default();
             catalog.extend(
-                again.names().filter(|name| name.upto <= end).map(|name| (*name, again.bytes_of(name))),
+                again.names().filter(|name| name.upto <= end).map(|name| (*name, again.object_bytes(name))),
             );
         }
         // Read the owner again after listing, so that it has the fences of every writer that appears in the listing.
         let mut owner = Owner::read(&store)?;
         owner.heartbeat = heartbeat;
-        owner.remove_void(&mut catalog);
+        owner.remove_fenced(&mut catalog);
         catalog.remove_merged();
         Ok(Self { store, catalog, owner })
     }
 
     /// Returns the reason, if any, why the cluster may have commits that will never reach this archive.
-    pub fn departure(&self) -> Option<&'static str> {
-        self.owner.departure()
+    pub fn departure_reason(&self) -> Option<&'static str> {
+        self.owner.departure_reason()
     }
 
     /// The epoch of the last writer that has archived here, if that is known.
@@ -146,13 +146,13 @@ impl Archive {
 
     /// Returns the LSN in the writer's last heartbeat if the archived log now ends before it, which means that log was
     /// lost.
-    pub fn lost_end(&self) -> Option<Lsn> {
+    pub fn lost_log_end(&self) -> Option<Lsn> {
         Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end())
     }
 
     /// Caches objects downloaded from a bucket in this directory. Objects that are already there are not downloaded
     /// again.
-    pub fn keep_downloads_in(&mut self, directory: &Path) {
+    pub fn cache_downloads_in(&mut self, directory: &Path) {
         self.store.downloads = Some(directory.into());
     }
 
@@ -165,7 +165,7 @@ impl Archive {
     ///
     /// # Errors
     /// When its object cannot be read.
-    pub fn point_name(&self, point: &Name) -> Result<String> {
+    pub fn point_name(&self, point: &ObjectName) -> Result<String> {
         String::from_utf8(self.store.get(point)?).map_err(|error| damaged(point, error))
     }
 
@@ -173,34 +173,38 @@ impl Archive {
     ///
     /// # Errors
     /// When the target cannot be reached. The message lists what can be restored.
-    pub fn plan(&self, target: &Target) -> Result<Plan> {
+    pub fn plan(&self, target: &RestoreTarget) -> Result<RestorePlan> {
         let (upto, point, timed) = match target {
-            Target::Latest => (self.catalog.end(), None, None),
-            Target::Lsn(lsn) => (*lsn, None, None),
-            Target::Name(name) => self.point(name).map(|point| (point.upto, Some(point), None))?,
-            Target::Time(time) => self.locate(*time).map(|at| (at.upto, None, Some((at.from, *time))))?,
+            RestoreTarget::Latest => (self.catalog.end(), None, None),
+            RestoreTarget::Lsn(lsn) => (*lsn, None, None),
+            RestoreTarget::Name(name) => {
+                self.find_restore_point(name).map(|point| (point.upto, Some(point), None))?
+            }
+            RestoreTarget::Time(time) => {
+                self.locate(*time).map(|at| (at.upto, None, Some((at.from, *time))))?
+            }
         };
-        let leads_there = |base: &&Name| {
+        let leads_there = |base: &&ObjectName| {
             let window = self.catalog.window_of(base);
             window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&upto))
                 && timed.is_none_or(|(from, until)| {
                     base.upto <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
                 })
         };
-        let bases: Vec<_> = self.catalog.of(Kind::Base).filter(leads_there).copied().collect();
+        let bases: Vec<_> = self.catalog.of_kind(ObjectKind::Base).filter(leads_there).copied().collect();
         if bases.is_empty() {
-            return Err(self.out_of_reach(target));
+            return Err(self.out_of_range_error(target));
         }
-        let was_there = |files: &&Name| {
+        let was_there = |files: &&ObjectName| {
             files.upto <= upto
-                && point.is_none_or(|point| files.sequence() < point.sequence())
+                && point.is_none_or(|point| files.sequence_key() < point.sequence_key())
                 && timed.is_none_or(|(from, until)| {
                     (files.upto, files.epoch) < (from.lsn, from.epoch) || files.time <= until
                 })
         };
-        let all = || self.catalog.of(Kind::Files);
+        let all = || self.catalog.of_kind(ObjectKind::Files);
         let files = all().rfind(was_there).or(all().next()).copied();
-        Ok(Plan {
+        Ok(RestorePlan {
             bases,
             upto,
             until: timed.map(|(from, until)| (from.lsn, until)),
@@ -213,10 +217,10 @@ impl Archive {
     ///
     /// # Errors
     /// When their object cannot be read.
-    pub fn files(&self, plan: &Plan) -> Result<Files> {
+    pub fn config_files(&self, plan: &RestorePlan) -> Result<ArchivedConfigFiles> {
         let Some(name) = &plan.files else {
-            tracing::warn!("{NO_FILES}; the defaults are used");
-            return Ok(Files::new());
+            tracing::warn!("{MISSING_CONFIG_FILES_MESSAGE}; the defaults are used");
+            return Ok(ArchivedConfigFiles::new());
         };
         self.store.get_json(name)
     }
@@ -227,18 +231,18 @@ impl Archive {
     /// When a required object is damaged.
     pub fn restore(
         &self,
-        plan: &Plan,
+        plan: &RestorePlan,
         commit_time: CommitTime,
         scratch: &Path,
         progress: Progress<'_>,
-    ) -> Result<Restored<'_>> {
+    ) -> Result<RestoredVolume<'_>> {
         let mut bases = plan.bases.clone();
         loop {
             let base = bases.pop().expect("a plan has a base backup");
-            let begun = Restored::begin(self, base, scratch);
+            let begun = RestoredVolume::begin(self, base, scratch);
             match begun.and_then(|mut past| past.replay(plan, commit_time, progress).map(|()| past)) {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
-                    if name.kind != Kind::Log && !bases.is_empty() =>
+                    if name.kind != ObjectKind::Log && !bases.is_empty() =>
                 {
                     tracing::warn!("{error}; trying an older base backup");
                 }
@@ -248,21 +252,21 @@ impl Archive {
     }
 
     /// Returns the log objects needed to get from a base backup to a plan's target.
-    pub(crate) fn log_of(&self, plan: &Plan, base: &Name) -> Vec<Name> {
-        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
+    pub(crate) fn log_objects_for(&self, plan: &RestorePlan, base: &ObjectName) -> Vec<ObjectName> {
+        let is_needed = |log: &&ObjectName| log.after.max(base.after) < log.upto.min(plan.upto);
         self.catalog.log_from(base.after).filter(is_needed).copied().collect()
     }
 
-    fn point(&self, wanted: &str) -> Result<&Name> {
-        for point in self.catalog.of(Kind::Point).rev() {
-            if self.point_name(point)? == wanted {
+    fn find_restore_point(&self, point_name: &str) -> Result<&ObjectName> {
+        for point in self.catalog.of_kind(ObjectKind::Point).rev() {
+            if self.point_name(point)? == point_name {
                 return Ok(point);
             }
         }
-        Err(ArchiveError::Refused(format!("restore point \"{wanted}\" is not in the archive")))
+        Err(ArchiveError::Refused(format!("restore point \"{point_name}\" is not in the archive")))
     }
 
-    pub(crate) fn out_of_reach(&self, target: &Target) -> ArchiveError {
+    pub(crate) fn out_of_range_error(&self, target: &RestoreTarget) -> ArchiveError {
         let windows: Vec<_> = self.catalog.windows().iter().map(ToString::to_string).collect();
         ArchiveError::Refused(match windows.is_empty() {
             true => format!("\"{}\" holds no complete base backup", self.location()),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use redoubt_s3::{Client, Config, Credentials, parse_endpoint};
 use tokio::runtime::Runtime;
 
-const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A bucket's settings, parsed from a URL. They contain no secrets, so they can be displayed and archived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,11 +19,11 @@ pub(crate) struct Bucket {
     pub(crate) options: String,
     region: Option<String>,
     endpoint: Option<String>,
-    credentials: KeySource,
+    credentials: CredentialSource,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum KeySource {
+enum CredentialSource {
     #[default]
     Environment,
     File,
@@ -45,8 +45,8 @@ impl Bucket {
                 ("endpoint", url) if has_host(url) && parse_endpoint(url).is_some() => {
                     bucket.endpoint = parse_endpoint(url)
                 }
-                ("credentials", "role") => bucket.credentials = KeySource::Role,
-                ("credentials", "file") => bucket.credentials = KeySource::File,
+                ("credentials", "role") => bucket.credentials = CredentialSource::Role,
+                ("credentials", "file") => bucket.credentials = CredentialSource::File,
                 (key, _) => {
                     return Err(format!(
                         "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT], credentials=role or credentials=file"
@@ -76,12 +76,12 @@ impl Bucket {
             region: self.region.as_deref(),
             endpoint: self.endpoint.as_deref(),
             credentials: match self.credentials {
-                KeySource::Environment => Credentials::Environment,
-                KeySource::File => Credentials::File,
-                KeySource::Role => Credentials::Role,
+                CredentialSource::Environment => Credentials::Environment,
+                CredentialSource::File => Credentials::File,
+                CredentialSource::Role => Credentials::Role,
             },
             kms_key: None,
-            request_limit: REQUEST_LIMIT,
+            request_timeout: REQUEST_TIMEOUT,
         }
     }
 }

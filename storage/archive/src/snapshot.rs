@@ -3,14 +3,14 @@
 
 use redoubt_page::Lsn;
 
-use crate::base::Contents;
+use crate::base_backup::BaseBackupContents;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::moment::Time;
-use crate::name::{Kind, Name};
-use crate::parallel::ahead;
-use crate::restore::{Archive, Target};
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
+use crate::point_in_time::Time;
+use crate::restore::{Archive, RestoreTarget};
 use crate::store::Store;
 
 pub(crate) const FOLDER: &str = "snapshots";
@@ -22,40 +22,38 @@ impl Archive {
     /// # Errors
     /// When the name is invalid or already in use, the store fails, or an object cannot be read back.
     pub fn create_snapshot(&self, name: &str, lsn: Lsn) -> Result<()> {
-        let place = self.place_of(name)?;
+        let place = self.snapshot_location(name)?;
         if self.has_snapshot(name)? {
             return Err(ArchiveError::Refused(format!("snapshot \"{name}\" already exists")));
         }
-        let plan = self.plan(&Target::Lsn(lsn))?;
+        let plan = self.plan(&RestoreTarget::Lsn(lsn))?;
         let base = plan.base();
-        let mut names = self.store.get_json::<Contents>(&base)?.images(&base);
+        let mut names = self.store.get_json::<BaseBackupContents>(&base)?.images(&base);
         names.extend(plan.files);
-        let is_needed = |log: &&Name| log.upto <= lsn || log.level() > 0 && log.after < lsn;
+        let is_needed = |log: &&ObjectName| log.upto <= lsn || log.merge_level() > 0 && log.after < lsn;
         let log = self.catalog.log_from(base.after).filter(is_needed);
         // If a merged object extends past the snapshot's LSN, keep only its records up to that LSN.
         let log: Vec<_> = log
-            .map(
-                |log| {
-                    if log.upto > lsn { Name { upto: lsn, part: 0, time: base.time, ..*log } } else { *log }
-                },
-            )
+            .map(|log| {
+                if log.upto > lsn { ObjectName { upto: lsn, part: 0, time: base.time, ..*log } } else { *log }
+            })
             .collect();
         // This restore point marks the end, so that a loss of the last records can be detected.
-        let last = log.iter().rfind(|log| log.time != Time::MARK).unwrap_or(&base);
-        let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..*last };
+        let last = log.iter().rfind(|log| log.time != Time::CLOCK_JUMP).unwrap_or(&base);
+        let end = ObjectName { kind: ObjectKind::Point, after: lsn, upto: lsn, ..*last };
         let replayed: Vec<_> = log.iter().filter(|log| log.upto > base.after).copied().collect();
         let kept = Store::create(place)?;
         let made = self
-            .share_log(&log, &kept)
-            .and_then(|()| self.store.share(&names, &kept))
-            .and_then(|()| ahead(&[&names[..], &replayed].concat(), |name| kept.check(name)).collect())
+            .link_or_copy_log(&log, &kept)
+            .and_then(|()| self.store.link_or_copy(&names, &kept))
+            .and_then(|()| parallel_map(&[&names[..], &replayed].concat(), |name| kept.check(name)).collect())
             .and_then(|()| kept.put(&end, name.as_bytes()));
         // The manifest goes last, because nothing can be restored from the snapshot without it.
-        made.and_then(|_| self.store.share(&[base], &kept)).and_then(|()| kept.check(&base)).inspect_err(
-            |_| {
+        made.and_then(|_| self.store.link_or_copy(&[base], &kept))
+            .and_then(|()| kept.check(&base))
+            .inspect_err(|_| {
                 let _in_vain = kept.destroy();
-            },
-        )
+            })
     }
 
     /// Returns the names of all snapshots, including unfinished ones.
@@ -65,7 +63,7 @@ impl Archive {
     pub fn snapshots(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
         for name in self.store.folders(FOLDER)? {
-            if self.place_of(&name).is_ok() && self.has_snapshot(&name)? {
+            if self.snapshot_location(&name).is_ok() && self.has_snapshot(&name)? {
                 names.push(name);
             }
         }
@@ -77,8 +75,8 @@ impl Archive {
     /// # Errors
     /// When the snapshot does not exist or is unfinished, or the store fails.
     pub fn snapshot(&self, name: &str) -> Result<Archive> {
-        let snapshot = Archive::open(&self.existing(name)?, crate::CatalogSource::Store)?;
-        if snapshot.catalog.of(Kind::Base).next().is_none() {
+        let snapshot = Archive::open(&self.existing_snapshot_location(name)?, crate::CatalogSource::Store)?;
+        if snapshot.catalog.of_kind(ObjectKind::Base).next().is_none() {
             return Err(ArchiveError::Refused(format!("snapshot \"{name}\" is unfinished")));
         }
         Ok(snapshot)
@@ -89,7 +87,7 @@ impl Archive {
     /// # Errors
     /// When the snapshot does not exist, or the store fails.
     pub fn drop_snapshot(&self, name: &str) -> Result<()> {
-        let store = Store::open(self.existing(name)?)?;
+        let store = Store::open(self.existing_snapshot_location(name)?)?;
         if let Some(hold) = holds::expire(&store)?.first() {
             return Err(ArchiveError::Refused(format!(
                 "a clone still reads from snapshot \"{name}\"; start and detach that, or delete it and run: redoubt ctl backup release {}",
@@ -101,23 +99,24 @@ impl Archive {
 
     /// Links or copies log objects to another store. Objects that have been merged since they were listed are extracted
     /// from the merged object.
-    fn share_log(&self, log: &[Name], to: &Store) -> Result<()> {
-        let copy =
-            |name: &Name| if to.has(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) };
-        self.store.share(log, to).or_else(|_| ahead(log, copy).collect())
+    fn link_or_copy_log(&self, log: &[ObjectName], to: &Store) -> Result<()> {
+        let copy = |name: &ObjectName| {
+            if to.has(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) }
+        };
+        self.store.link_or_copy(log, to).or_else(|_| parallel_map(log, copy).collect())
     }
 
     fn has_snapshot(&self, name: &str) -> Result<bool> {
         self.store.has_objects_in(&format!("{FOLDER}/{name}"))
     }
 
-    fn existing(&self, name: &str) -> Result<Location> {
-        let place = self.place_of(name)?;
+    fn existing_snapshot_location(&self, name: &str) -> Result<Location> {
+        let place = self.snapshot_location(name)?;
         let absent = || ArchiveError::Refused(format!("snapshot \"{name}\" does not exist"));
         self.has_snapshot(name)?.then_some(place).ok_or_else(absent)
     }
 
-    fn place_of(&self, name: &str) -> Result<Location> {
+    fn snapshot_location(&self, name: &str) -> Result<Location> {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if !is_plain || name.starts_with('.') || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
             return Err(ArchiveError::Refused(format!(

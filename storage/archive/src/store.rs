@@ -8,7 +8,7 @@
 //! ```
 
 mod conditional;
-mod destroying;
+mod deletion;
 mod downloads;
 mod files;
 
@@ -33,16 +33,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
-use crate::base::Contents;
+use crate::base_backup::BaseBackupContents;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result, damaged};
-use crate::location::{Location, Place};
+use crate::location::{Location, LocationKind};
 use crate::merge;
-use crate::name::{Kind, Name};
-use crate::parallel::ahead;
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
 use crate::s3;
 pub(crate) use conditional::Version;
-pub use destroying::destroy;
+pub use deletion::destroy;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
@@ -54,15 +54,15 @@ const INCOMING: &str = "incoming";
 /// The name prefix of each volume's folder.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
 /// A long-running job abandons a request that has been failing for this long. The archiver has its own retry loop.
-const PATIENCE: Duration = Duration::from_secs(600);
+const LONG_RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Whether stores opened by this process retry requests for `LONG_RETRY_TIMEOUT`.
-static IS_PATIENT: AtomicBool = AtomicBool::new(false);
+static USES_LONG_RETRIES: AtomicBool = AtomicBool::new(false);
 
 /// Makes this process retry failed bucket requests for ten minutes from now on. Meant for a process that runs one long
 /// job.
-pub fn outlast_outages() {
-    IS_PATIENT.store(true, Ordering::Relaxed);
+pub fn enable_long_retries() {
+    USES_LONG_RETRIES.store(true, Ordering::Relaxed);
 }
 
 /// The object store for one volume's archive. All methods block.
@@ -73,7 +73,7 @@ pub(crate) struct Store {
     backend: Backend,
     pub(crate) location: Location,
     /// Caches the merged log object that was last read as a substitute for an object that it replaced.
-    merged: Arc<Mutex<Option<Unpacked>>>,
+    merged_cache: Arc<Mutex<Option<DecodedObject>>>,
     /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
     /// The directory in which objects downloaded from a bucket are cached.
@@ -88,70 +88,75 @@ enum Backend {
     Bucket(Client, &'static Runtime),
 }
 
-type Unpacked = (Name, Vec<u8>);
+type DecodedObject = (ObjectName, Vec<u8>);
 
 impl Store {
     pub(crate) fn open(location: Location) -> Result<Self> {
         let connect = || -> io::Result<(Arc<dyn ObjectStore>, _, _)> {
             Ok(match &location.0 {
-                Place::Directory(path) => (
+                LocationKind::Directory(path) => (
                     Arc::new(LocalFileSystem::new_with_prefix(path)?),
                     ObjectPath::default(),
                     Backend::Directory(path.clone()),
                 ),
-                Place::S3(bucket, prefix) => {
+                LocationKind::S3(bucket, prefix) => {
                     let client = bucket.client()?;
                     (client.objects()?, prefix.clone(), Backend::Bucket(client, s3::runtime()?))
                 }
             })
         };
-        let (objects, prefix, backend) = connect().map_err(|error| location.failed(error))?;
+        let (objects, prefix, backend) = connect().map_err(|error| location.store_error(error))?;
         let store = Self {
             objects,
             prefix,
             backend,
             location,
-            merged: Arc::default(),
+            merged_cache: Arc::default(),
             keys: None,
             downloads: None,
             is_uncached: false,
         };
-        Ok(if IS_PATIENT.load(Ordering::Relaxed) { store.with_patience() } else { store })
+        Ok(if USES_LONG_RETRIES.load(Ordering::Relaxed) { store.with_long_retries() } else { store })
     }
 
-    fn with_patience(mut self) -> Self {
+    fn with_long_retries(mut self) -> Self {
         if let Backend::Bucket(client, _) = &mut self.backend {
             let location = self.location.clone();
-            *client = client.with_patience(PATIENCE, move |error| {
-                tracing::warn!("{}; trying again for {} s", location.failed(error), PATIENCE.as_secs());
+            *client = client.with_retry_timeout(LONG_RETRY_TIMEOUT, move |error| {
+                tracing::warn!(
+                    "{}; trying again for {} s",
+                    location.store_error(error),
+                    LONG_RETRY_TIMEOUT.as_secs()
+                );
             });
         }
         self
     }
 
     /// Opens the store as a restore on a new machine would: with the current master key only.
-    pub(crate) fn open_afresh(location: Location) -> Result<Self> {
-        let keys = redoubt_crypto::is_on().then(MasterKeys::read_current).transpose();
-        let keys = keys.map_err(|error| location.failed(error))?.map(Arc::new);
-        Ok(Self { keys, ..Self::open(location)?.with_patience().uncached() })
+    pub(crate) fn open_with_current_key(location: Location) -> Result<Self> {
+        let keys = redoubt_crypto::is_enabled().then(MasterKeys::read_current).transpose();
+        let keys = keys.map_err(|error| location.store_error(error))?.map(Arc::new);
+        Ok(Self { keys, ..Self::open(location)?.with_long_retries().uncached() })
     }
 
     /// Opens the store, or returns `None` if its directory does not exist.
-    pub(crate) fn existing(location: Location) -> Result<Option<Self>> {
+    pub(crate) fn open_if_exists(location: Location) -> Result<Option<Self>> {
         let exists = location.directory().map_or(Ok(true), Path::try_exists);
-        exists.map_err(|error| location.failed(error))?.then(|| Self::open(location)).transpose()
+        exists.map_err(|error| location.store_error(error))?.then(|| Self::open(location)).transpose()
     }
 
     /// Returns the store of the single volume archived at this location or in a subfolder of it.
-    pub(crate) fn only_volume(self) -> Result<Self> {
+    pub(crate) fn into_single_volume(self) -> Result<Self> {
         let mut folders = self.folders("")?;
         folders.retain(|name| name.starts_with(VOLUME_PREFIX));
         match folders.as_slice() {
             [] => Ok(self),
             [folder] => Self::open(self.location.join(folder)),
-            _ => Err(self
-                .location
-                .failed(format!("it holds several volumes; add one of {} to the path", folders.join(", ")))),
+            _ => Err(self.location.store_error(format!(
+                "it holds several volumes; add one of {} to the path",
+                folders.join(", ")
+            ))),
         }
     }
 
@@ -159,14 +164,14 @@ impl Store {
     /// because that could put the archive under the mount point of an unmounted disk.
     pub(crate) fn create(location: Location) -> Result<Self> {
         for directory in location.parent().directory().into_iter().chain(location.directory()) {
-            make_directory(directory).map_err(|error| location.failed(error))?;
+            make_directory(directory).map_err(|error| location.store_error(error))?;
         }
         Self::open(location)
     }
 
     /// If root created this folder inside another user's archive, changes the owner of the folder, its parent and these
     /// objects to that user.
-    pub(crate) fn give_to_owner_of(&self, archive: &Store, names: &[Name]) -> Result<()> {
+    pub(crate) fn chown_to_owner_of(&self, archive: &Store, names: &[ObjectName]) -> Result<()> {
         let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
             return Ok(());
         };
@@ -175,14 +180,16 @@ impl Store {
             .chain([INCOMING, "..", "."].map(String::from))
             .map(|path| folder.join(path))
             .filter(|path| path.exists())
-            .try_for_each(|path| give_to_owner_of(root, &path))
-            .map_err(|error| self.location.failed(error))
+            .try_for_each(|path| chown_to_owner_of(root, &path))
+            .map_err(|error| self.location.store_error(error))
     }
 
     /// Removes the partial objects that earlier writers left in the staging folder.
     pub(crate) fn clear_incoming(&self) -> Result<()> {
         let Some(root) = self.location.directory() else { return Ok(()) };
-        let files = incoming(root).and_then(fs::read_dir).map_err(|error| self.location.failed(error))?;
+        let files = staging_directory(root)
+            .and_then(fs::read_dir)
+            .map_err(|error| self.location.store_error(error))?;
         // Errors are ignored: a leftover file is harmless, and a deposed writer may be renaming it.
         files.flatten().for_each(|file| drop(fs::remove_file(file.path())));
         Ok(())
@@ -191,7 +198,7 @@ impl Store {
     /// Returns the sorted names of a folder's subfolders. Some stores also list folders that have become empty.
     pub(crate) fn folders(&self, within: &str) -> Result<Vec<String>> {
         let listed = self
-            .ask(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
+            .request(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
             .common_prefixes;
         let mut names: Vec<_> = listed.iter().filter_map(ObjectPath::filename).map(String::from).collect();
         names.sort();
@@ -199,68 +206,74 @@ impl Store {
     }
 
     pub(crate) fn has_objects_in(&self, folder: &str) -> Result<bool> {
-        Ok(self.ask(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
+        Ok(self.request(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
     }
 
-    pub(crate) fn has(&self, name: &Name) -> Result<bool> {
-        match self.retrying(async || self.objects.head(&self.path(&name.to_string())).await) {
+    pub(crate) fn has(&self, name: &ObjectName) -> Result<bool> {
+        match self.with_retries(async || self.objects.head(&self.path(&name.to_string())).await) {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
-            found => found.map(|_| true).map_err(|error| self.location.failed(error)),
+            found => found.map(|_| true).map_err(|error| self.location.store_error(error)),
         }
     }
 
     /// Lists all objects of an archive, including those that are fenced off.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[
-            Kind::Base,
-            Kind::Images,
-            Kind::Point,
-            Kind::Log,
-            Kind::Times,
-            Kind::Gap,
-            Kind::Files,
+            ObjectKind::Base,
+            ObjectKind::Images,
+            ObjectKind::Point,
+            ObjectKind::Log,
+            ObjectKind::Times,
+            ObjectKind::Gap,
+            ObjectKind::Files,
         ])
     }
 
     /// Like `list`, but for a writer and without the log. Images are taken from the manifests and only newer ones are
     /// listed, so older orphaned images are not included.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
-        let mut catalog = self.list_kinds(&[Kind::Base, Kind::Point, Kind::Gap, Kind::Files])?;
-        let (bases, folder): (Vec<_>, _) = (catalog.of(Kind::Base).copied().collect(), Kind::Images.folder());
-        let named: Option<Vec<_>> = ahead(&bases, |base| self.get_json::<Contents>(base))
+        let mut catalog =
+            self.list_kinds(&[ObjectKind::Base, ObjectKind::Point, ObjectKind::Gap, ObjectKind::Files])?;
+        let (bases, folder): (Vec<_>, _) =
+            (catalog.of_kind(ObjectKind::Base).copied().collect(), ObjectKind::Images.folder());
+        let named: Option<Vec<_>> = parallel_map(&bases, |base| self.get_json::<BaseBackupContents>(base))
             .map(|contents| contents.ok()?.objects)
             .collect();
-        let Some((named, Name { after, epoch, serial, .. })) = named.zip(bases.last()) else {
-            catalog.absorb(self.list_kinds(&[Kind::Images])?);
+        let Some((named, ObjectName { after, epoch, serial, .. })) = named.zip(bases.last()) else {
+            catalog.merge_from(self.list_kinds(&[ObjectKind::Images])?);
             return Ok(catalog);
         };
         catalog.extend(named.into_iter().flatten());
         // A dot sorts just after the dash that the newest backup's image names have at this position.
         let offset = self.path(&format!("{folder}/{0:016X}-{0:016X}-{epoch}-{serial}.", after.get()));
-        catalog.absorb(self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(folder)), &offset))?);
+        catalog.merge_from(
+            self.collect_catalog(|| self.objects.list_with_offset(Some(&self.path(folder)), &offset))?,
+        );
         Ok(catalog)
     }
 
-    pub(crate) fn list_kinds(&self, kinds: &[Kind]) -> Result<Catalog> {
-        self.catalog_of(|| {
+    pub(crate) fn list_kinds(&self, kinds: &[ObjectKind]) -> Result<Catalog> {
+        self.collect_catalog(|| {
             stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder()))))
         })
     }
 
     /// Lists the objects of one kind that start at or after `after`.
-    pub(crate) fn list_from(&self, kind: Kind, after: Lsn) -> Result<Catalog> {
-        self.list_some(kind, after, usize::MAX)
+    pub(crate) fn list_from(&self, kind: ObjectKind, after: Lsn) -> Result<Catalog> {
+        self.list_limited(kind, after, usize::MAX)
     }
 
     /// Like `list_from`, but returns at most `limit` objects: the first ones, if the store lists in order.
-    pub(crate) fn list_some(&self, kind: Kind, after: Lsn, most: usize) -> Result<Catalog> {
+    pub(crate) fn list_limited(&self, kind: ObjectKind, after: Lsn, limit: usize) -> Result<Catalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
-        self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(most))
+        self.collect_catalog(|| {
+            self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(limit)
+        })
     }
 
     /// Copies these objects to another store: as hard links within one file system, by server-side copy within one
     /// bucket, and otherwise through this process.
-    pub(crate) fn share(&self, names: &[Name], to: &Store) -> Result<()> {
+    pub(crate) fn link_or_copy(&self, names: &[ObjectName], to: &Store) -> Result<()> {
         if let Some((from, to)) = self.location.directory().zip(to.location.directory()) {
             use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
             match names.chunk_by(|a, b| a.kind == b.kind).try_for_each(|names| link(names, from, to)) {
@@ -269,27 +282,27 @@ impl Store {
                         error.kind(),
                         CrossesDevices | PermissionDenied | TooManyLinks | Unsupported
                     ) => {}
-                linked => return linked.map_err(|error| self.location.failed(error)),
+                linked => return linked.map_err(|error| self.location.store_error(error)),
             }
         }
-        let copy = |name: &Name| match name.to_string() {
+        let copy = |name: &ObjectName| match name.to_string() {
             path if Arc::ptr_eq(&self.objects, &to.objects) => {
-                self.ask(async || self.objects.copy(&self.path(&path), &to.path(&path)).await)
+                self.request(async || self.objects.copy(&self.path(&path), &to.path(&path)).await)
             }
             _ => {
                 let object = self.read(name)?;
-                checked(name, &object)?;
+                verified_payload(name, &object)?;
                 to.write(name, object)
             }
         };
-        ahead(names, copy).collect()
+        parallel_map(names, copy).collect()
     }
 
     /// Writes an object, and returns its stored size.
-    pub(crate) fn put(&self, name: &Name, content: &[u8]) -> Result<u64> {
-        let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.failed(error))?;
+    pub(crate) fn put(&self, name: &ObjectName, content: &[u8]) -> Result<u64> {
+        let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.store_error(error))?;
         let path = name.to_string();
-        let (magic, stored) = match redoubt_crypto::is_on() {
+        let (magic, stored) = match redoubt_crypto::is_enabled() {
             true => (ENCRYPTED_MAGIC, self.keys()?.encrypt(path.as_bytes(), &packed)),
             false => (MAGIC, packed),
         };
@@ -298,43 +311,45 @@ impl Store {
         self.write(name, object).map(|()| object_bytes)
     }
 
-    pub(crate) fn put_json(&self, name: &Name, content: &impl Serialize) -> Result<u64> {
+    pub(crate) fn put_json(&self, name: &ObjectName, content: &impl Serialize) -> Result<u64> {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
     /// Reads an object's content. A log object that has been merged since it was listed is extracted from the merged
     /// object.
-    pub(crate) fn get(&self, name: &Name) -> Result<Vec<u8>> {
-        let error = match self.unpack(name) {
-            Err(error @ ArchiveError::Damaged { .. }) if name.kind == Kind::Log => error,
+    pub(crate) fn get(&self, name: &ObjectName) -> Result<Vec<u8>> {
+        let error = match self.read_and_decode(name) {
+            Err(error @ ArchiveError::Damaged { .. }) if name.kind == ObjectKind::Log => error,
             content => return content,
         };
-        let mut merged = self.merged.lock();
+        let mut merged = self.merged_cache.lock();
         if merged.as_ref().is_none_or(|(merged, _)| !merged.replaces(name)) {
             let found = self
-                .list_kinds(&[Kind::Log])?
+                .list_kinds(&[ObjectKind::Log])?
                 .names()
                 .copied()
                 .filter(|log| log.replaces(name))
-                .max_by_key(Name::level);
-            *merged = found.map(|found| self.unpack(&found).map(|content| (found, content))).transpose()?;
+                .max_by_key(ObjectName::merge_level);
+            *merged = found
+                .map(|found| self.read_and_decode(&found).map(|content| (found, content)))
+                .transpose()?;
         }
-        merged.as_ref().map_or(Err(error), |(merged, content)| merge::cut(merged, content, name))
+        merged.as_ref().map_or(Err(error), |(merged, content)| merge::extract_original(merged, content, name))
     }
 
-    fn unpack(&self, name: &Name) -> Result<Vec<u8>> {
+    fn read_and_decode(&self, name: &ObjectName) -> Result<Vec<u8>> {
         let object = self.read(name)?;
-        let stored = checked(name, &object)?;
+        let stored = verified_payload(name, &object)?;
         let decrypt = || {
             self.keys()?
                 .decrypt(name.to_string().as_bytes(), stored)
-                .map_err(|error| self.location.failed(format!("{name}: {error}")))
+                .map_err(|error| self.location.store_error(format!("{name}: {error}")))
         };
         let decrypted = object.starts_with(ENCRYPTED_MAGIC).then(decrypt).transpose()?;
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
         // Objects of these kinds grow with the size of the volume.
-        let most_bytes = if matches!(name.kind, Kind::Index | Kind::Base | Kind::Listing) {
+        let most_bytes = if matches!(name.kind, ObjectKind::Index | ObjectKind::Base | ObjectKind::Listing) {
             32 * MAX_CONTENT_BYTES
         } else {
             MAX_CONTENT_BYTES
@@ -343,12 +358,12 @@ impl Store {
             .map_err(|error| damaged(name, error))
     }
 
-    pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &Name) -> Result<T> {
+    pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &ObjectName) -> Result<T> {
         serde_json::from_slice(&self.get(name)?).map_err(|error| damaged(name, error))
     }
 
     /// Deletes the objects in the order given, finishing one kind before starting the next.
-    pub(crate) fn delete(&self, names: &[Name]) -> Result<()> {
+    pub(crate) fn delete(&self, names: &[ObjectName]) -> Result<()> {
         for names in names.chunk_by(|a, b| a.kind == b.kind) {
             let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
             let deleted =
@@ -356,7 +371,7 @@ impl Store {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
                     Err(error) => Err(error),
                 });
-            self.wait(deleted.try_collect::<()>()).map_err(|error| self.location.failed(error))?;
+            self.wait(deleted.try_collect::<()>()).map_err(|error| self.location.store_error(error))?;
         }
         Ok(())
     }
@@ -367,47 +382,50 @@ impl Store {
         self.location
             .directory()
             .map_or(Ok(()), fs::remove_dir_all)
-            .map_err(|error| self.location.failed(error))
+            .map_err(|error| self.location.store_error(error))
     }
 
-    pub(crate) fn is_encrypted(&self, name: &Name) -> Result<bool> {
+    pub(crate) fn is_encrypted(&self, name: &ObjectName) -> Result<bool> {
         Ok(self.read(name)?.starts_with(ENCRYPTED_MAGIC))
     }
 
     /// Whether an object is encrypted with the key that a new object would use, or is unencrypted when encryption is
     /// off.
-    pub(crate) fn has_current_key(&self, name: &Name) -> Result<bool> {
+    pub(crate) fn has_current_key(&self, name: &ObjectName) -> Result<bool> {
         let object = self.read(name)?;
-        let used = KeyId::named_in(checked(name, &object)?).filter(|_| object.starts_with(ENCRYPTED_MAGIC));
+        let used = KeyId::from_ciphertext(verified_payload(name, &object)?)
+            .filter(|_| object.starts_with(ENCRYPTED_MAGIC));
         Ok(used == self.current_key()?)
     }
 
     /// The key that encrypts new objects.
     pub(crate) fn current_key(&self) -> Result<Option<KeyId>> {
-        Ok(redoubt_crypto::is_on().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
+        Ok(redoubt_crypto::is_enabled().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
     }
 
     fn keys(&self) -> Result<Arc<MasterKeys>> {
-        self.keys.clone().map_or_else(MasterKeys::get, Ok).map_err(|error| self.location.failed(error))
+        self.keys.clone().map_or_else(MasterKeys::get, Ok).map_err(|error| self.location.store_error(error))
     }
 
-    fn write(&self, name: &Name, object: Vec<u8>) -> Result<()> {
+    fn write(&self, name: &ObjectName, object: Vec<u8>) -> Result<()> {
         let path = self.path(&name.to_string());
         let root = match &self.backend {
             Backend::Directory(root) => root,
             Backend::Bucket(client, _) => {
                 let payload = PutPayload::from(object);
-                return self.ask(async || client.put(&path, &payload, &PutMode::Overwrite).await).map(drop);
+                return self
+                    .request(async || client.put(&path, &payload, &PutMode::Overwrite).await)
+                    .map(drop);
             }
         };
         let write = || -> io::Result<()> {
             let folder = root.join(name.kind.folder());
             // The object store library would recreate a missing root directory, hiding the loss of everything else.
             make_directory(&folder)?;
-            if matches!(name.kind, Kind::Hold | Kind::Clone) {
-                give_to_owner_of(root, &folder)?;
+            if matches!(name.kind, ObjectKind::Hold | ObjectKind::Clone) {
+                chown_to_owner_of(root, &folder)?;
             }
-            check_room(root)?;
+            check_free_space(root)?;
             // The object store library never flushes.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
             self.wait(self.objects.put(&staged, object.into()))?;
@@ -415,10 +433,10 @@ impl Store {
             self.wait(self.objects.rename(&staged, &path))?;
             File::open(folder)?.sync_all()
         };
-        write().map_err(|error| self.location.failed(error))
+        write().map_err(|error| self.location.store_error(error))
     }
 
-    fn read(&self, name: &Name) -> Result<Vec<u8>> {
+    fn read(&self, name: &ObjectName) -> Result<Vec<u8>> {
         let path = name.to_string();
         let read = match &self.backend {
             // Read the file directly: a clone's session threads call this, and on them the library would hand the work
@@ -432,19 +450,19 @@ impl Store {
             _ if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)) => {
                 damaged(name, error)
             }
-            _ => self.location.failed(format!("{name}: {error}")),
+            _ => self.location.store_error(format!("{name}: {error}")),
         })
     }
 
-    fn catalog_of<S: stream::Stream<Item = object_store::Result<ObjectMeta>>>(
+    fn collect_catalog<S: stream::Stream<Item = object_store::Result<ObjectMeta>>>(
         &self,
         objects: impl Fn() -> S,
     ) -> Result<Catalog> {
         let ours = |object: ObjectMeta| {
             let path = object.location.as_ref().strip_prefix(self.prefix.as_ref())?;
-            Some((Name::parse(path.trim_start_matches('/'))?, object.size))
+            Some((ObjectName::parse(path.trim_start_matches('/'))?, object.size))
         };
-        self.ask(async || {
+        self.request(async || {
             objects().try_filter_map(|object| std::future::ready(Ok(ours(object)))).try_collect().await
         })
     }
@@ -453,12 +471,12 @@ impl Store {
         self.prefix.parts().chain(ObjectPath::from(within).parts()).collect()
     }
 
-    fn ask<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
-        self.retrying(request).map_err(|error| self.location.failed(error))
+    fn request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
+        self.with_retries(request).map_err(|error| self.location.store_error(error))
     }
 
     /// Performs an idempotent request, with retries if the store is a bucket.
-    fn retrying<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> object_store::Result<T> {
+    fn with_retries<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> object_store::Result<T> {
         match &self.backend {
             Backend::Bucket(client, _) => self.wait(client.retrying(|| request())),
             Backend::Directory(_) => self.wait(request()),
@@ -474,7 +492,7 @@ impl Store {
 }
 
 /// Verifies an object's header and checksum, and returns its payload.
-fn checked<'a>(name: &Name, object: &'a [u8]) -> Result<&'a [u8]> {
+fn verified_payload<'a>(name: &ObjectName, object: &'a [u8]) -> Result<&'a [u8]> {
     let framed = object
         .strip_prefix(MAGIC)
         .or(object.strip_prefix(ENCRYPTED_MAGIC))
@@ -487,10 +505,10 @@ fn checked<'a>(name: &Name, object: &'a [u8]) -> Result<&'a [u8]> {
 }
 
 /// Hard-links objects, which must all be of one kind, into another directory.
-fn link(names: &[Name], from: &Path, to: &Path) -> io::Result<()> {
+fn link(names: &[ObjectName], from: &Path, to: &Path) -> io::Result<()> {
     let folder = to.join(names[0].kind.folder());
     make_directory(&folder)?;
-    for path in names.iter().map(Name::to_string) {
+    for path in names.iter().map(ObjectName::to_string) {
         match fs::hard_link(from.join(&path), to.join(&path)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
@@ -501,14 +519,14 @@ fn link(names: &[Name], from: &Path, to: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn incoming(root: &Path) -> io::Result<PathBuf> {
+fn staging_directory(root: &Path) -> io::Result<PathBuf> {
     make_directory(&root.join(INCOMING))?;
-    give_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
+    chown_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
 }
 
 /// When running as root, gives `path` the same owner as `folder`. A cluster copy started by root writes to the
 /// original's folder, and must not lock out the original's user.
-fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
+fn chown_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
     let folder = folder.metadata()?;
     if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {
         std::os::unix::fs::lchown(path, Some(folder.uid()), Some(folder.gid()))?;
@@ -516,8 +534,8 @@ fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
-    if missing_bytes(directory, 0)? > 0 {
+pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
+    if bytes_to_free(directory, 0)? > 0 {
         return Err(io::Error::new(io::ErrorKind::StorageFull, "its file system is nearly full"));
     }
     Ok(())
@@ -528,7 +546,7 @@ pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// When the file system's free space cannot be queried.
-pub fn missing_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
+pub fn bytes_to_free(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     let wanted_bytes = needed_bytes.saturating_add(RESERVE_BYTES.min(bytes(space.f_blocks) / 16));

@@ -4,36 +4,35 @@
 use std::time::Duration;
 
 use redoubt_page::{PageId, RecordRef};
-use redoubt_protocol::{Crossing, Located, Stamp, elapsed_us, locate_time};
+use redoubt_protocol::{Crossing, Stamp, TimeLocation, elapsed_us, locate_time};
 
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
-use crate::merge::ends_in;
-use crate::moment::{Position, Time};
-use crate::name::{Kind, Name};
-use crate::restore::{Archive, CommitTime, Target};
+use crate::merge::end_points;
+use crate::name::{ObjectKind, ObjectName};
+use crate::point_in_time::{PgLsn, Time};
+use crate::restore::{Archive, CommitTime, RestoreTarget};
 
 /// How much later than its log object's time a commit's time can be, if the clock has not jumped.
-const COMMIT_LEAD: Duration = Duration::from_secs(1);
+const MAX_COMMIT_TIME_LEAD: Duration = Duration::from_secs(1);
 /// A period without a running writer counts as at most the retention time divided by this.
 const STOPS_PER_RETENTION: u32 = 4;
 
 impl Archive {
     pub(crate) fn locate(&self, time: Time) -> Result<Crossing> {
         match locate_time(self.stamps_around(time)?, time.0) {
-            Located::Outside => Err(self.out_of_reach(&Target::Time(time))),
-            Located::At { crossing, is_disputed } => {
+            TimeLocation::Outside => Err(self.out_of_range_error(&RestoreTarget::Time(time))),
+            TimeLocation::At { crossing, is_disputed } => {
                 if is_disputed {
                     tracing::warn!(
                         "the writer's clock has jumped across {time}; going to where it showed that time, near LSN {}",
-                        Position(crossing.last_before)
+                        PgLsn(crossing.last_before)
                     );
                 }
                 Ok(crossing)
             }
-            Located::Ambiguous(all) => {
-                let place =
-                    |at: &Crossing| format!("from {} to {}", Position(at.last_before), Position(at.upto));
+            TimeLocation::Ambiguous(all) => {
+                let place = |at: &Crossing| format!("from {} to {}", PgLsn(at.last_before), PgLsn(at.upto));
                 Err(ArchiveError::Refused(format!(
                     "{time} is ambiguous, since the writer's clock has jumped: it passed that time in the log {}; choose with --lsn",
                     all.iter().map(place).collect::<Vec<_>>().join(" and ")
@@ -45,14 +44,14 @@ impl Archive {
     /// Returns the timestamps of the whole log. Those inside a merged object are read only if the clock may have passed
     /// `time` within it.
     fn stamps_around(&self, time: Time) -> Result<Vec<Stamp>> {
-        let (log, mut stamps): (Vec<_>, _) = (self.catalog.of(Kind::Log).collect(), Vec::new());
+        let (log, mut stamps): (Vec<_>, _) = (self.catalog.of_kind(ObjectKind::Log).collect(), Vec::new());
         for (at, name) in log.iter().enumerate() {
             // Format 4 merged across clock jumps, and gave the merged object the latest time.
             let may_pass = name.time >= time
                 && (at == 0
                     || log[at - 1].time < time
                     || log.get(at + 1).is_some_and(|next| next.time < name.time));
-            let ends = match may_pass.then(|| ends_in(&self.store, name)) {
+            let ends = match may_pass.then(|| end_points(&self.store, name)) {
                 // The commit times in the records still determine the exact stopping point.
                 None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end()],
                 Some(ends) => ends?,
@@ -64,7 +63,7 @@ impl Archive {
             }));
         }
         // The restore window starts at its base backup, even if no earlier timestamp remains.
-        if let Some(base) = self.catalog.of(Kind::Base).next()
+        if let Some(base) = self.catalog.of_kind(ObjectKind::Base).next()
             && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != Stamp::MARK_US)
             && first.time_us >= base.time.0
         {
@@ -77,12 +76,13 @@ impl Archive {
 impl Catalog {
     /// Returns the time known to have passed since a base backup. All clock jumps before `now` must already be marked
     /// in the log.
-    pub(crate) fn age_of(&self, base: &Name, now: Stamp, retention: Duration) -> Duration {
-        let mut log = self.of(Kind::Log).filter(|log| log.sequence() > base.sequence()).peekable();
+    pub(crate) fn age_of(&self, base: &ObjectName, now: Stamp, retention: Duration) -> Duration {
+        let mut log =
+            self.of_kind(ObjectKind::Log).filter(|log| log.sequence_key() > base.sequence_key()).peekable();
         // A log object is written when a base backup ends. Once that object has been merged, the manifest's timestamp
         // is used instead.
-        let first = log.peek().filter(|log| log.level() > 0).map(|_| base);
-        let stamps = first.into_iter().chain(log).map(Name::stamp).chain([now]);
+        let first = log.peek().filter(|log| log.merge_level() > 0).map(|_| base);
+        let stamps = first.into_iter().chain(log).map(ObjectName::stamp).chain([now]);
         Duration::from_micros(elapsed_us(stamps, (retention / STOPS_PER_RETENTION).as_micros() as u64))
     }
 }
@@ -96,9 +96,9 @@ pub(crate) fn time_mark(mtr: &[RecordRef<'_>], commit_time: CommitTime) -> Optio
 
 /// Returns the updated time of the last commit after a mini-transaction in the object `log`. Commit times may be out of
 /// order, so the latest time wins, unless the clock has been set back since.
-pub(crate) fn last_commit(before: Option<Time>, committed: Option<Time>, log: &Name) -> Option<Time> {
+pub(crate) fn last_commit(before: Option<Time>, committed: Option<Time>, log: &ObjectName) -> Option<Time> {
     let is_taken_back = |before: &Time| {
-        committed.is_some_and(|time| time <= log.time) && before.since(log.time) > COMMIT_LEAD
+        committed.is_some_and(|time| time <= log.time) && before.since(log.time) > MAX_COMMIT_TIME_LEAD
     };
     committed.max(before.filter(|before| !is_taken_back(before)))
 }

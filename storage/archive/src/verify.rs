@@ -5,27 +5,27 @@ use std::path::Path;
 
 use redoubt_page::Lsn;
 
-use crate::base::images_in;
+use crate::base_backup::parse_images;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
-use crate::moment::Position;
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::origin::{head, published};
-use crate::parallel::ahead;
+use crate::parallel::parallel_map;
+use crate::point_in_time::PgLsn;
 use crate::replay::records_above;
-use crate::restore::{Archive, NO_FILES, Plan, Progress, Target};
+use crate::restore::{Archive, MISSING_CONFIG_FILES_MESSAGE, Progress, RestorePlan, RestoreTarget};
 use crate::store::Store;
 
 /// The problems found by verification. The archive is valid if both sets are empty.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct VerificationReport {
     /// Descriptions of the damage found.
     pub damaged: BTreeSet<String>,
     /// Descriptions of objects that could not be read, because a key was missing or the store did not respond.
     pub unverified: BTreeSet<String>,
 }
 
-impl Findings {
+impl VerificationReport {
     fn add(&mut self, place: &str, error: &ArchiveError) {
         let is_damage = matches!(error, ArchiveError::Damaged { .. });
         if is_damage { &mut self.damaged } else { &mut self.unverified }.insert(format!("{place}{error}"));
@@ -34,18 +34,18 @@ impl Findings {
 
 impl Store {
     /// Reads an object, and checks its pages or its chain of records.
-    pub(crate) fn check(&self, name: &Name) -> Result<()> {
+    pub(crate) fn check(&self, name: &ObjectName) -> Result<()> {
         let content = self.get(name)?;
         match name.kind {
-            Kind::Images => images_in(name, &content).map(drop),
-            Kind::Log => records_above(name, &content, name.after).map(drop),
+            ObjectKind::Images => parse_images(name, &content).map(drop),
+            ObjectKind::Log => records_above(name, &content, name.after).map(drop),
             _ => Ok(()),
         }
     }
 }
 
 pub(crate) fn describe_hole((after, upto): (Lsn, Lsn)) -> String {
-    format!("the log from LSN {} to {} is missing", Position(after), Position(upto))
+    format!("the log from LSN {} to {} is missing", PgLsn(after), PgLsn(upto))
 }
 
 impl Archive {
@@ -53,24 +53,24 @@ impl Archive {
     ///
     /// # Errors
     /// When there is nothing to restore, or the store or the temporary file in `scratch` fails.
-    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<Findings> {
+    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<VerificationReport> {
         let catalog = &self.catalog;
-        let bases: Vec<_> = catalog.of(Kind::Base).copied().collect();
+        let bases: Vec<_> = catalog.of_kind(ObjectKind::Base).copied().collect();
         if bases.is_empty() {
-            return Err(self.out_of_reach(&Target::Latest));
+            return Err(self.out_of_range_error(&RestoreTarget::Latest));
         }
         // Each error, with the object that was being checked when it occurred.
         let mut found = Vec::new();
         let (mut done_bytes, total_bytes) = (0, 2 * catalog.bytes());
         let names: Vec<_> = catalog.names().copied().collect();
-        for (name, read) in names.iter().zip(ahead(&names, |name| self.store.get(name).map(drop))) {
+        for (name, read) in names.iter().zip(parallel_map(&names, |name| self.store.get(name).map(drop))) {
             found.extend(read.err().map(|error| (*name, error)));
-            done_bytes += catalog.bytes_of(name);
+            done_bytes += catalog.object_bytes(name);
             progress(done_bytes, total_bytes);
         }
         for (at, base) in bases.iter().enumerate() {
             let upto = bases.get(at + 1).map_or(catalog.end(), |next| next.upto);
-            let (plan, before_bytes) = (Plan::from_base(*base, upto), done_bytes);
+            let (plan, before_bytes) = (RestorePlan::from_base(*base, upto), done_bytes);
             let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
                 progress(done_bytes, total_bytes);
@@ -78,11 +78,13 @@ impl Archive {
             found.extend(restored.err().map(|error| (*base, error)));
         }
         // Objects that expired during verification are not reported as missing.
-        let (now, mut findings) = (self.store.list()?, Findings::default());
-        let lost_end = self.lost_end().map(|once| (catalog.end(), once));
+        let (now, mut findings) = (self.store.list()?, VerificationReport::default());
+        let lost_end = self.lost_log_end().map(|once| (catalog.end(), once));
         findings.damaged.extend(catalog.holes().into_iter().chain(lost_end).map(describe_hole));
         findings.damaged.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
-        findings.damaged.extend(catalog.of(Kind::Files).next().is_none().then(|| NO_FILES.into()));
+        findings.damaged.extend(
+            catalog.of_kind(ObjectKind::Files).next().is_none().then(|| MISSING_CONFIG_FILES_MESSAGE.into()),
+        );
         for (_, error) in found.into_iter().filter(|(name, _)| now.contains(name)) {
             match error {
                 ArchiveError::Scratch(_) => return Err(error),
@@ -90,7 +92,7 @@ impl Archive {
             }
         }
         head::verify(&self.store)?.iter().for_each(|error| findings.add("in \"head\": ", error));
-        for hold in self.store.list_kinds(&[Kind::Hold])?.names() {
+        for hold in self.store.list_kinds(&[ObjectKind::Hold])?.names() {
             let errors = published::verify(&self.store, hold).unwrap_or_else(|error| vec![error]);
             if holds::is_confirmed(&self.store, hold)? {
                 errors.iter().for_each(|error| findings.add(&format!("for hold {}: ", hold.time.0), error));

@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CopyReport, Difference, Message, NodeId, PageCopy, RangeForm, ReadPage, ReadRange, Refusal,
+    Address, CopyReport, Difference, Message, NodeId, PageCopy, RangeForm, ReadPage, ReadRange, RejectReason,
 };
 
-use crate::core::Core;
+use crate::core::VolumeCore;
 use crate::error::VolumeError;
-use crate::following::next_fetch_request;
-use crate::reads::Source;
+use crate::follower::next_fetch_request;
+use crate::reads::PageSource;
 use crate::volume::Volume;
 
 /// The maximum number of pages that one call compares.
-pub const COMPARED_PAGES: u64 = 64;
+pub const MAX_COMPARED_PAGES: u64 = 64;
 /// The time limit for a comparison, and thus for how long it pins the read floor.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying a segment that is behind.
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why a node's copies were not compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Uncompared {
+pub enum NotComparedReason {
     /// The writer has no connection to the node.
     #[error("it is not connected")]
     Unreachable,
@@ -42,7 +42,7 @@ pub enum Uncompared {
     Unreadable,
     /// The node's segment rejected the read.
     #[error("it refuses: {0}")]
-    Refused(Refusal),
+    Rejected(RejectReason),
 }
 
 /// The readable copies of one page.
@@ -69,7 +69,7 @@ pub struct Comparison {
     /// The requested pages.
     pub pages: Vec<ComparedPage>,
     /// The nodes whose copy of some or all pages is missing from `pages`.
-    pub uncompared: BTreeMap<NodeId, Uncompared>,
+    pub not_compared: BTreeMap<NodeId, NotComparedReason>,
     /// The page at which to continue. No node that responded stores a page between the last of `pages` and this one.
     pub next_page: u64,
 }
@@ -81,7 +81,7 @@ impl Volume {
     /// # Errors
     /// Fails if the page is beyond the end of the volume, recovery has not finished, or this writer is fenced.
     pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
-        self.ask_full_segments(first, COMPARED_PAGES, RangeForm::Digests, slow)
+        self.query_full_segments(first, MAX_COMPARED_PAGES, RangeForm::Digests, slow)
     }
 
     /// Like [`Volume::compare_copies`], but for a single page and including its images.
@@ -89,10 +89,10 @@ impl Volume {
     /// # Errors
     /// Same as [`Volume::compare_copies`].
     pub fn read_copies(&self, page: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
-        self.ask_full_segments(page, 1, RangeForm::Images, slow)
+        self.query_full_segments(page, 1, RangeForm::Images, slow)
     }
 
-    fn ask_full_segments(
+    fn query_full_segments(
         &self,
         first: PageId,
         count: u64,
@@ -108,16 +108,16 @@ impl Volume {
         let pg = first.get() / self.core.segment_pages;
         let group_end = (pg + 1) * self.core.segment_pages;
         let end = group_end.min(first.get() + count);
-        let wanted = u64::MAX >> (COMPARED_PAGES - (end - first.get()));
-        let query = Query::begin(&self.core, PgId::new(pg as u32), first, wanted, form);
+        let wanted = u64::MAX >> (MAX_COMPARED_PAGES - (end - first.get()));
+        let query = ComparisonQuery::begin(&self.core, PgId::new(pg as u32), first, wanted, form);
         let (at, answers) = (query.at, query.run(slow)?);
         let pages = ReadRange::pages(first, wanted).map(|page| ComparedPage { page, copies: Vec::new() });
         let mut comparison =
-            Comparison { at, pages: pages.collect(), uncompared: BTreeMap::new(), next_page: group_end };
+            Comparison { at, pages: pages.collect(), not_compared: BTreeMap::new(), next_page: group_end };
         for (node, answer) in answers {
             match answer {
                 Ok(report) => comparison.add(node, report, end),
-                Err(reason) => drop(comparison.uncompared.insert(node, reason)),
+                Err(reason) => drop(comparison.not_compared.insert(node, reason)),
             }
         }
         comparison.pages.iter_mut().for_each(|page| page.copies.sort_by_key(|(node, _)| *node));
@@ -136,80 +136,83 @@ impl Comparison {
                 |copy: &PageCopy| copy.image.as_ref().is_none_or(|image| image.page_id() == page.page);
             match copies.next().flatten().filter(is_this_page) {
                 Some(copy) => page.copies.push((node, copy)),
-                None => drop(self.uncompared.insert(node, Uncompared::Unreadable)),
+                None => drop(self.not_compared.insert(node, NotComparedReason::Unreadable)),
             }
         }
     }
 }
 
-type Answer = (NodeId, Result<CopyReport, Uncompared>);
+type NodeResponse = (NodeId, Result<CopyReport, NotComparedReason>);
 
 /// One comparison request to all full segments of a group. It pins the read floor until it is dropped.
-struct Query<'a> {
-    core: &'a Core,
+struct ComparisonQuery<'a> {
+    core: &'a VolumeCore,
     at: Lsn,
     pg_tail: Lsn,
     first: PageId,
-    wanted: u64,
+    page_mask: u64,
     form: RangeForm,
     /// The segments that have not sent a final response yet.
     pending: Vec<(NodeId, Address)>,
-    answers: Vec<Answer>,
+    responses: Vec<NodeResponse>,
 }
 
-impl<'a> Query<'a> {
-    fn begin(core: &'a Core, pg: PgId, first: PageId, wanted: u64, form: RangeForm) -> Self {
-        let mut writing = core.writing.lock();
+impl<'a> ComparisonQuery<'a> {
+    fn begin(core: &'a VolumeCore, pg: PgId, first: PageId, page_mask: u64, form: RangeForm) -> Self {
+        let mut writing = core.write_state.lock();
         let (at, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
         let mut pending = Vec::new();
         if let Some(membership) = writing.writer.membership(pg) {
             let full = membership.members().iter().filter(|member| membership.is_full(member.segment));
             pending.extend(full.map(|member| (member.node, Address { pg, segment: member.segment })));
         }
-        writing.tail.compared_at.push(at);
-        core.note_holds(&mut writing);
-        Self { core, at, pg_tail, first, wanted, form, pending, answers: Vec::new() }
+        writing.tail.comparison_read_points.push(at);
+        core.update_pinned_floor(&mut writing);
+        Self { core, at, pg_tail, first, page_mask, form, pending, responses: Vec::new() }
     }
 
-    fn run(mut self, slow: &[NodeId]) -> Result<Vec<Answer>, VolumeError> {
+    fn run(mut self, slow: &[NodeId]) -> Result<Vec<NodeResponse>, VolumeError> {
         let (begun, core) = (Instant::now(), self.core);
-        self.give_up(Uncompared::Slow, |node, _| slow.contains(&node));
+        self.abandon_where(NotComparedReason::Slow, |node, _| slow.contains(&node));
         loop {
-            self.give_up_unreachable();
-            self.give_up(Uncompared::OlderRelease, |node, pg| !core.transport.reports_copies(node, pg));
-            self.ask_pending(begun + TIMEOUT);
-            if let Some(error) = core.waiters.ended() {
+            self.abandon_unreachable();
+            self.abandon_where(NotComparedReason::OlderRelease, |node, pg| {
+                !core.transport.supports_comparison(node, pg)
+            });
+            self.query_pending(begun + TIMEOUT);
+            if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);
             }
-            self.give_up(Uncompared::Slow, |_, _| begun.elapsed() >= RETRY_LIMIT);
+            self.abandon_where(NotComparedReason::Slow, |_, _| begun.elapsed() >= RETRY_LIMIT);
             if self.pending.is_empty() {
-                return Ok(std::mem::take(&mut self.answers));
+                return Ok(std::mem::take(&mut self.responses));
             }
             std::thread::park_timeout(RETRY_INTERVAL);
         }
     }
 
     /// Sends one request to each pending segment. Segments that are behind or do not respond stay pending.
-    fn ask_pending(&mut self, deadline: Instant) {
+    fn query_pending(&mut self, deadline: Instant) {
         let ((sender, replies), mut asked) = (mpsc::channel(), Vec::new());
         for (node, to) in self.pending.iter().copied() {
-            let Some(epochs) = self.core.writing.lock().writer.epochs(to) else { continue };
+            let Some(epochs) = self.core.write_state.lock().writer.epochs(to) else { continue };
             let (request, page) = (next_fetch_request(), self.first);
             let first = ReadPage { to, request, epochs, page, read_point: self.at, pg_tail: self.pg_tail };
-            let range = ReadRange { first, wanted: self.wanted, filter: None, form: self.form };
+            let range = ReadRange { first, page_mask: self.page_mask, filter: None, form: self.form };
             self.core.fetches.lock().insert(request, sender.clone());
             self.core.transport.send(node, Message::ReadRange(range));
             asked.push((to, request));
         }
         let mut awaited: Vec<Address> = asked.iter().map(|(to, _)| *to).collect();
-        while !awaited.is_empty() && Instant::now() < deadline && self.core.waiters.ended().is_none() {
+        while !awaited.is_empty() && Instant::now() < deadline && self.core.waiters.terminal_error().is_none()
+        {
             match replies.recv_timeout(POLL_INTERVAL) {
                 Ok(reply) => {
                     awaited.retain(|to| *to != reply.address());
-                    self.take_reply(&reply);
+                    self.handle_reply(&reply);
                 }
                 Err(_) => {
-                    self.give_up_unreachable();
+                    self.abandon_unreachable();
                     awaited.retain(|to| self.pending.iter().any(|(_, pending)| pending == to));
                 }
             }
@@ -217,38 +220,40 @@ impl<'a> Query<'a> {
         self.core.fetches.lock().retain(|request, _| asked.iter().all(|(_, own)| own != request));
     }
 
-    fn take_reply(&mut self, reply: &Message) {
+    fn handle_reply(&mut self, reply: &Message) {
         let answer = match reply {
             Message::RangeReply(reply) => {
-                CopyReport::decode(&reply.parts).map_err(|_| Uncompared::Unreadable)
+                CopyReport::decode(&reply.parts).map_err(|_| NotComparedReason::Unreadable)
             }
-            Message::Refused(refused) if !Core::will_pass(refused.reason) => {
-                Err(Uncompared::Refused(refused.reason))
+            Message::Rejected(refused) if !VolumeCore::is_transient(refused.reason) => {
+                Err(NotComparedReason::Rejected(refused.reason))
             }
             _ => return,
         };
         if let Some(index) = self.pending.iter().position(|(_, to)| *to == reply.address()) {
-            self.answers.push((self.pending.remove(index).0, answer));
+            self.responses.push((self.pending.remove(index).0, answer));
         }
     }
 
-    fn give_up_unreachable(&mut self) {
+    fn abandon_unreachable(&mut self) {
         let core = self.core;
-        self.give_up(Uncompared::Unreachable, |node, _| core.writing.lock().unreachable.contains(&node));
+        self.abandon_where(NotComparedReason::Unreachable, |node, _| {
+            core.write_state.lock().unreachable.contains(&node)
+        });
     }
 
-    fn give_up(&mut self, reason: Uncompared, applies: impl Fn(NodeId, PgId) -> bool) {
+    fn abandon_where(&mut self, reason: NotComparedReason, applies: impl Fn(NodeId, PgId) -> bool) {
         let given_up = self.pending.extract_if(.., |(node, to)| applies(*node, to.pg));
-        self.answers.extend(given_up.map(|(node, _)| (node, Err(reason))));
+        self.responses.extend(given_up.map(|(node, _)| (node, Err(reason))));
     }
 }
 
-impl Drop for Query<'_> {
+impl Drop for ComparisonQuery<'_> {
     fn drop(&mut self) {
-        let mut writing = self.core.writing.lock();
-        if let Some(index) = writing.tail.compared_at.iter().position(|at| *at == self.at) {
-            writing.tail.compared_at.swap_remove(index);
+        let mut writing = self.core.write_state.lock();
+        if let Some(index) = writing.tail.comparison_read_points.iter().position(|at| *at == self.at) {
+            writing.tail.comparison_read_points.swap_remove(index);
         }
-        self.core.note_holds(&mut writing);
+        self.core.update_pinned_floor(&mut writing);
     }
 }

@@ -9,23 +9,23 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, AskStatus, Budget, DISK_FULL_NOTICE, Message, NodeId, Refusal, RequestId, SegmentId,
-    SegmentView, VolumeId, WriterCore, WriterEvent,
+    Address, Append, Budget, DISK_FULL_NOTICE, Message, NodeId, RejectReason, RequestId, SegmentId,
+    SegmentView, StatusRequest, VolumeId, WriterCore, WriterEvent,
 };
 
-use crate::confirmation::Confirmation;
-use crate::disk_full::DiskFull;
+use crate::budget_pool::BudgetPool;
+use crate::disk_full::DiskFullState;
 use crate::error::VolumeError;
-use crate::following::Fetches;
+use crate::follower::PendingFetches;
 use crate::growth::Growth;
-use crate::membership::{Changes, Unreachable};
+use crate::log_tail::LogTail;
+use crate::membership::{MembershipDriver, UnreachableNodes};
 use crate::metadata::{MetadataStore, VolumeRecord};
-use crate::reads::Reads;
-use crate::stock::Stock;
-use crate::tail::Tail;
-use crate::throttle::{Throttling, unlock_and_notify};
-use crate::transport::{Load, Transport};
-use crate::waiters::{Due, Waiters};
+use crate::read_lease::LeaseConfirmation;
+use crate::reads::ReadTracker;
+use crate::throttle::{ThrottleDriver, unlock_and_notify};
+use crate::transport::{DrainOptions, Transport};
+use crate::waiters::{ReadyWakers, Waiters};
 
 /// Set in the IDs of page read requests. The writer state machine numbers its own requests from one.
 pub(crate) const READ_REQUEST: u64 = 1 << 63;
@@ -35,41 +35,41 @@ pub(crate) const CREATE_REQUEST: u64 = 1 << 62;
 pub(crate) const FETCH_REQUEST: u64 = 1 << 61;
 
 /// Buffered records of open transactions are sent with the next commit, or once they reach this many bytes.
-const GATHERED_BYTES: u64 = 64 << 10;
+const MAX_BUFFERED_BYTES: u64 = 64 << 10;
 
 /// The state shared by all handles of a [`crate::Volume`].
-pub(crate) struct Core {
+pub(crate) struct VolumeCore {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) metadata: Arc<dyn MetadataStore>,
     pub(crate) waiters: Waiters,
-    pub(crate) reads: Reads,
-    pub(crate) confirmation: Confirmation,
-    pub(crate) writing: Mutex<Writing>,
-    pub(crate) stock: Stock,
+    pub(crate) reads: ReadTracker,
+    pub(crate) confirmation: LeaseConfirmation,
+    pub(crate) write_state: Mutex<WriteState>,
+    pub(crate) budget_pool: BudgetPool,
     /// Signalled when capacity may have become available for another mini-transaction.
-    pub(crate) room: Condvar,
+    pub(crate) capacity_freed: Condvar,
     /// The LSN that nodes are waiting for VDL and the read floor to reach, or `u64::MAX` if no node is waiting.
-    wanted: AtomicU64,
+    requested_position: AtomicU64,
     /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
     /// The lowest LSN at which a follower or a page comparison has pinned the read floor.
-    held_floor: AtomicU64,
-    pub(crate) fetches: Fetches,
+    pinned_floor: AtomicU64,
+    pub(crate) fetches: PendingFetches,
     /// The highest LSN whose durability any caller has waited for.
-    awaited: AtomicU64,
+    awaited_lsn: AtomicU64,
     /// Whether the transport has been notified of outgoing messages and has not collected them yet.
-    is_rung: AtomicBool,
+    is_transport_notified: AtomicBool,
     /// Locked while the volume grows, so that one group is created at a time. Retains a growth that a metadata store
     /// failure interrupted.
-    pub(crate) growing: Mutex<Option<Growth>>,
+    pub(crate) growth: Mutex<Option<Growth>>,
     /// Responses to segment creation requests that the growing thread has not processed yet.
-    pub(crate) created: Mutex<Vec<Message>>,
-    pub(crate) creation_answered: Condvar,
+    pub(crate) creation_responses: Mutex<Vec<Message>>,
+    pub(crate) creation_responded: Condvar,
     /// Whether recovery is still running in the background. The volume then sends only reads, and all other messages
     /// belong to the recovery.
     pub(crate) is_recovering: AtomicBool,
     /// Membership changes in progress.
-    pub(crate) changes: Changes,
+    pub(crate) membership_changes: MembershipDriver,
     pub(crate) volume: VolumeId,
     pub(crate) segment_pages: u64,
     /// The number of pages covered by the existing protection groups.
@@ -78,8 +78,8 @@ pub(crate) struct Core {
 
 /// A group's send flags, which can be checked without consulting the writer state machine.
 #[derive(Clone, Copy, Debug, Default)]
-struct Dirty {
-    is_listed: bool,
+struct DirtyFlags {
+    is_queued: bool,
     /// Whether records were appended since the group last had nothing left to send.
     has_records: bool,
 }
@@ -95,44 +95,44 @@ enum Unsent {
 }
 
 /// The writer state machine, and the groups that have something to send.
-pub(crate) struct Writing {
+pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
     /// The budgets counted by [`VolumeCore::budget_pool`].
-    pub(crate) stocked: Vec<Budget>,
+    pub(crate) pooled_budgets: Vec<Budget>,
     /// The node that stores each segment.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
     /// The queue of groups that have something to send. `dirty_flags` has the flags of each group.
     dirty: VecDeque<PgId>,
-    is_dirty: Vec<Dirty>,
-    announce: bool,
+    dirty_flags: Vec<DirtyFlags>,
+    must_announce: bool,
     /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub(crate) redo_bytes: u64,
     /// The part of `redo_bytes` that was appended since the last send.
-    gathered_bytes: u64,
+    buffered_bytes: u64,
     /// The highest LSN that nodes were waiting for and that has been announced to them.
-    announced: u64,
+    announced_position: u64,
     /// Segments that cannot serve requests, each with the reason.
-    pub(crate) failed: BTreeMap<Address, Refusal>,
+    pub(crate) failed: BTreeMap<Address, RejectReason>,
     /// The group whose segments the last tick probed to check that they still exist.
-    probed: u32,
+    probed_group: u32,
     /// Nodes to which there is no connection.
-    pub(crate) unreachable: Unreachable,
-    pub(crate) tail: Tail,
-    pub(crate) disk_full: DiskFull,
-    pub(crate) throttling: Throttling,
+    pub(crate) unreachable: UnreachableNodes,
+    pub(crate) tail: LogTail,
+    pub(crate) disk_full: DiskFullState,
+    pub(crate) throttling: ThrottleDriver,
 }
 
-impl Writing {
+impl WriteState {
     /// Marks a group as having something to send. `has_records` is true if that may include records.
     #[inline]
-    pub(crate) fn mark(&mut self, pg: PgId, has_records: bool) {
+    pub(crate) fn mark_dirty(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
-        if self.is_dirty.len() <= at {
-            self.is_dirty.resize(at + 1, Dirty::default());
+        if self.dirty_flags.len() <= at {
+            self.dirty_flags.resize(at + 1, DirtyFlags::default());
         }
-        let dirty = &mut self.is_dirty[at];
+        let dirty = &mut self.dirty_flags[at];
         dirty.has_records |= has_records;
-        if !std::mem::replace(&mut dirty.is_listed, true) {
+        if !std::mem::replace(&mut dirty.is_queued, true) {
             self.dirty.push_back(pg);
         }
     }
@@ -140,41 +140,41 @@ impl Writing {
     /// Counts newly appended bytes. Returns whether enough are buffered that they must be sent without waiting for a
     /// commit.
     #[inline]
-    pub(crate) fn gather(&mut self, bytes: u64) -> bool {
+    pub(crate) fn add_buffered_bytes(&mut self, bytes: u64) -> bool {
         self.redo_bytes += bytes;
-        self.gathered_bytes += bytes;
-        self.gathered_bytes >= GATHERED_BYTES
+        self.buffered_bytes += bytes;
+        self.buffered_bytes >= MAX_BUFFERED_BYTES
     }
 
     /// Whether there are buffered records whose sending has not been requested yet.
-    pub(crate) fn has_gathered(&self) -> bool {
-        self.gathered_bytes > 0
+    pub(crate) fn has_buffered(&self) -> bool {
+        self.buffered_bytes > 0
     }
 
     /// Like `has_buffered`, but resets the count. The caller must then trigger a send.
-    pub(crate) fn take_gathered(&mut self) -> bool {
-        std::mem::take(&mut self.gathered_bytes) > 0
+    pub(crate) fn take_buffered(&mut self) -> bool {
+        std::mem::take(&mut self.buffered_bytes) > 0
     }
 
-    fn mark_awake(&mut self) {
+    fn mark_awake_groups_dirty(&mut self) {
         for at in 0..self.writer.awake_groups().len() {
             let pg = self.writer.awake_groups()[at];
             if self.writer.has_any_pending(pg) {
-                self.mark(pg, false);
+                self.mark_dirty(pg, false);
             }
         }
     }
 
     /// Sends one group's pending messages, round-robin over its segments, so that the copies of a batch are adjacent.
-    fn load_group(
+    fn drain_group(
         &mut self,
         pg: PgId,
-        load: Load<'_>,
+        load: DrainOptions<'_>,
         loaded_bytes: &mut usize,
         send: &mut dyn FnMut(NodeId, Message),
     ) -> Unsent {
-        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.wanted)(node, pg));
-        let has_records = self.is_dirty[pg.get() as usize].has_records;
+        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.accepts)(node, pg));
+        let has_records = self.dirty_flags[pg.get() as usize].has_records;
         while !due.is_empty() {
             if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
                 return Unsent::OverLimit;
@@ -203,57 +203,57 @@ impl Writing {
                 self.writer.on_connected(Address { pg, segment: member.segment });
             }
         }
-        self.mark(pg, true);
+        self.mark_dirty(pg, true);
     }
 }
 
-impl Core {
+impl VolumeCore {
     pub(crate) fn new(
         writer: WriterCore,
         &VolumeRecord { volume, segment_pages, .. }: &VolumeRecord,
         transport: Arc<dyn Transport>,
         metadata: Arc<dyn MetadataStore>,
-        changes: Changes,
+        membership_changes: MembershipDriver,
     ) -> Self {
         let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
-        let mut writing = Writing {
-            throttling: Throttling::new(writer.max_unacked_bytes()),
+        let mut writing = WriteState {
+            throttling: ThrottleDriver::new(writer.max_unacked_bytes()),
             writer,
-            stocked: Vec::new(),
+            pooled_budgets: Vec::new(),
             nodes: BTreeMap::new(),
             dirty: VecDeque::new(),
-            is_dirty: Vec::new(),
-            announce: false,
+            dirty_flags: Vec::new(),
+            must_announce: false,
             redo_bytes: 0,
-            gathered_bytes: 0,
-            announced: 0,
+            buffered_bytes: 0,
+            announced_position: 0,
             failed: BTreeMap::new(),
-            probed: 0,
-            unreachable: Unreachable::new(),
-            tail: Tail::default(),
-            disk_full: DiskFull::default(),
+            probed_group: 0,
+            unreachable: UnreachableNodes::new(),
+            tail: LogTail::default(),
+            disk_full: DiskFullState::default(),
         };
         (0..groups).for_each(|pg| writing.connect_group(PgId::new(pg as u32)));
         Self {
             transport,
             metadata,
             waiters: Waiters::new(vdl),
-            reads: Reads::default(),
-            confirmation: Confirmation::new(),
-            writing: Mutex::new(writing),
-            stock: Stock::default(),
-            room: Condvar::new(),
-            wanted: AtomicU64::new(u64::MAX),
+            reads: ReadTracker::default(),
+            confirmation: LeaseConfirmation::new(),
+            write_state: Mutex::new(writing),
+            budget_pool: BudgetPool::default(),
+            capacity_freed: Condvar::new(),
+            requested_position: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),
-            held_floor: AtomicU64::new(u64::MAX),
-            fetches: Fetches::default(),
-            awaited: AtomicU64::new(0),
-            is_rung: AtomicBool::new(false),
-            growing: Mutex::new(None),
-            created: Mutex::default(),
-            creation_answered: Condvar::new(),
+            pinned_floor: AtomicU64::new(u64::MAX),
+            fetches: PendingFetches::default(),
+            awaited_lsn: AtomicU64::new(0),
+            is_transport_notified: AtomicBool::new(false),
+            growth: Mutex::new(None),
+            creation_responses: Mutex::default(),
+            creation_responded: Condvar::new(),
             is_recovering: AtomicBool::new(false),
-            changes,
+            membership_changes,
             volume,
             segment_pages,
             page_count: AtomicU64::new(groups as u64 * segment_pages),
@@ -261,33 +261,33 @@ impl Core {
     }
 
     /// Notifies the transport that there are messages to collect, unless it has been notified already.
-    pub(crate) fn ring(&self) {
-        if !self.is_rung.swap(true, Ordering::AcqRel) {
-            self.transport.ring();
+    pub(crate) fn notify_transport(&self) {
+        if !self.is_transport_notified.swap(true, Ordering::AcqRel) {
+            self.transport.notify_outgoing();
         }
     }
 
     /// Called before waiting for `lsn` to become durable. Sends everything appended so far, unless `lsn` is durable
     /// already.
-    pub(crate) fn send_for(&self, lsn: Lsn) {
+    pub(crate) fn send_up_to(&self, lsn: Lsn) {
         if self.waiters.vdl() >= lsn {
             return;
         }
-        self.awaited.fetch_max(lsn.get(), Ordering::SeqCst);
-        if !self.is_rung.swap(true, Ordering::AcqRel) {
-            self.transport.ring_and_lend_thread();
+        self.awaited_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
+        if !self.is_transport_notified.swap(true, Ordering::AcqRel) {
+            self.transport.notify_outgoing_inline();
         }
     }
 
     /// The highest LSN whose durability any caller has waited for.
-    pub(crate) fn awaited(&self) -> Lsn {
-        Lsn::new(self.awaited.load(Ordering::SeqCst))
+    pub(crate) fn awaited_lsn(&self) -> Lsn {
+        Lsn::new(self.awaited_lsn.load(Ordering::SeqCst))
     }
 
     /// Sends buffered records that no caller has waited for, such as those of an asynchronous commit.
-    pub(crate) fn send_gathered(&self) {
-        if self.writing.lock().has_gathered() {
-            self.ring();
+    pub(crate) fn send_buffered(&self) {
+        if self.write_state.lock().has_buffered() {
+            self.notify_transport();
         }
     }
 
@@ -297,39 +297,39 @@ impl Core {
         let before = self.read_floor.fetch_max(lsn.get(), Ordering::SeqCst);
         // Load `requested_position` after raising the floor. `request_positions` does the reverse, so one of the two
         // sees the other.
-        if before < lsn.get() && lsn.get() >= self.wanted.load(Ordering::SeqCst) {
-            self.announce_if_wanted(&mut self.writing.lock());
+        if before < lsn.get() && lsn.get() >= self.requested_position.load(Ordering::SeqCst) {
+            self.announce_if_requested(&mut self.write_state.lock());
         }
     }
 
     /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
     /// until then. It is sent even if no further record follows.
-    pub(crate) fn positions_wanted(&self, lsn: Lsn) {
-        let mut writing = self.writing.lock();
+    pub(crate) fn request_positions(&self, lsn: Lsn) {
+        let mut writing = self.write_state.lock();
         // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
-        self.wanted.fetch_min(lsn.get(), Ordering::SeqCst);
-        self.announce_if_wanted(&mut writing);
+        self.requested_position.fetch_min(lsn.get(), Ordering::SeqCst);
+        self.announce_if_requested(&mut writing);
     }
 
-    fn announce_if_wanted(&self, writing: &mut Writing) {
-        let wanted = self.wanted.load(Ordering::SeqCst);
+    fn announce_if_requested(&self, writing: &mut WriteState) {
+        let wanted = self.requested_position.load(Ordering::SeqCst);
         if writing.writer.vdl().min(self.read_floor()).get() >= wanted {
-            self.wanted.store(u64::MAX, Ordering::SeqCst);
+            self.requested_position.store(u64::MAX, Ordering::SeqCst);
             // Announcing the same position again would not help.
-            writing.announce |= wanted > writing.announced;
-            if writing.announce {
-                writing.announced = wanted;
-                self.ring();
+            writing.must_announce |= wanted > writing.announced_position;
+            if writing.must_announce {
+                writing.announced_position = wanted;
+                self.notify_transport();
             }
         }
     }
 
     /// Recomputes `pinned_floor` after a pin on the read floor has changed.
-    pub(crate) fn note_holds(&self, writing: &mut Writing) {
+    pub(crate) fn update_pinned_floor(&self, writing: &mut WriteState) {
         let floors = writing.tail.followers.values().map(|wants| wants.floor);
-        let lowest = floors.chain(writing.tail.compared_at.iter().copied()).min();
-        self.held_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
-        self.announce_if_wanted(writing);
+        let lowest = floors.chain(writing.tail.comparison_read_points.iter().copied()).min();
+        self.pinned_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
+        self.announce_if_requested(writing);
     }
 
     /// The read floor requested by the engine, or the lowest pin if that is lower.
@@ -337,12 +337,12 @@ impl Core {
         // The order of the loads matters: a pin that is missed here was set later, at a VDL that is not below this
         // floor.
         let floor = self.read_floor.load(Ordering::SeqCst);
-        Lsn::new(floor.min(self.held_floor.load(Ordering::SeqCst)))
+        Lsn::new(floor.min(self.pinned_floor.load(Ordering::SeqCst)))
     }
 
     /// Records that a connection to a node was established or lost.
     pub(crate) fn set_reachable(&self, node: NodeId, is_reachable: bool) {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_state.lock();
         match is_reachable {
             true => writing.unreachable.remove(&node),
             false => writing.unreachable.insert(node),
@@ -354,7 +354,7 @@ impl Core {
                 let address = Address { pg, segment: view.segment };
                 if is_reachable {
                     writing.writer.on_connected(address);
-                    writing.mark(pg, true);
+                    writing.mark_dirty(pg, true);
                 } else {
                     writing.writer.on_disconnected(address);
                 }
@@ -362,41 +362,45 @@ impl Core {
         }
         drop(writing);
         // Also notify after a disconnect, because another segment may have to replace this one in the leading quorum.
-        self.ring();
+        self.notify_transport();
     }
 
     /// Implements `Receiver::tick`.
     pub(crate) fn tick(&self, resend: bool) {
-        if self.waiters.ended().is_some() {
+        if self.waiters.terminal_error().is_some() {
             return;
         }
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_state.lock();
         if resend {
             writing.writer.on_tick();
         }
-        writing.announce = true;
+        writing.must_announce = true;
         // Group 0 reveals a newer writer, which seals a write quorum of it but only a read quorum of the other groups.
-        let mut questions = writing.status_questions(PgId::new(0), self.confirmation.request());
+        let mut questions = writing.status_requests(PgId::new(0), self.confirmation.next_request_id());
         // Probe the other groups round-robin, because a connected node may lose a segment that receives no writes.
-        writing.probed = (writing.probed + 1) % writing.writer.group_count().max(1) as u32;
-        let probed = PgId::new(writing.probed);
+        writing.probed_group = (writing.probed_group + 1) % writing.writer.group_count().max(1) as u32;
+        let probed = PgId::new(writing.probed_group);
         writing.writer.refresh_positions(probed);
-        if writing.probed > 0 {
-            questions.extend(writing.status_questions(probed, RequestId::new(0)));
+        if writing.probed_group > 0 {
+            questions.extend(writing.status_requests(probed, RequestId::new(0)));
         }
         drop(writing);
         questions.into_iter().for_each(|(node, question)| self.transport.send(node, question));
-        self.ring();
+        self.notify_transport();
     }
 
     /// Implements `Receiver::drain_outgoing`.
-    pub(crate) fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
+    pub(crate) fn drain_outgoing(
+        &self,
+        load: DrainOptions<'_>,
+        send: &mut dyn FnMut(NodeId, Message),
+    ) -> bool {
         // Clear the flag first, so that anything added from now on notifies the transport again.
-        self.is_rung.store(false, Ordering::Release);
-        let mut writing = self.writing.lock();
+        self.is_transport_notified.store(false, Ordering::Release);
+        let mut writing = self.write_state.lock();
         let writing = &mut *writing;
         // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
-        if writing.take_gathered() && writing.throttling.machine.is_active() {
+        if writing.take_buffered() && writing.throttling.machine.is_active() {
             let now_us = writing.throttling.time_us(Instant::now());
             writing.throttling.machine.on_send(now_us, writing.writer.backlog());
         }
@@ -404,9 +408,9 @@ impl Core {
         if floor > writing.writer.read_floor() {
             writing.writer.set_read_floor(floor);
         }
-        if std::mem::take(&mut writing.announce) {
+        if std::mem::take(&mut writing.must_announce) {
             writing.writer.announce_positions();
-            writing.mark_awake();
+            writing.mark_awake_groups_dirty();
         }
         let (mut loaded_bytes, mut is_left) = (0, false);
         for _ in 0..writing.dirty.len() {
@@ -414,25 +418,25 @@ impl Core {
                 return true;
             }
             let Some(pg) = writing.dirty.pop_front() else { break };
-            let unsent = writing.load_group(pg, load, &mut loaded_bytes, send);
+            let unsent = writing.drain_group(pg, load, &mut loaded_bytes, send);
             is_left |= unsent == Unsent::OverLimit;
             if unsent != Unsent::Nothing {
                 // Requeue at the back, because VDL only advances once the records of every group are sent.
                 writing.dirty.push_back(pg);
             } else {
-                writing.is_dirty[pg.get() as usize] = Dirty::default();
+                writing.dirty_flags[pg.get() as usize] = DirtyFlags::default();
             }
         }
         is_left
     }
 
     /// Processes messages received from the nodes.
-    pub(crate) fn take(&self, messages: &mut Vec<Message>) {
+    pub(crate) fn handle_messages(&self, messages: &mut Vec<Message>) {
         let mut for_writer = false;
         messages.retain(|message| {
-            let is_for_writer = matches!(message, Message::AppendAck(_)) || !self.take_answer(message);
+            let is_for_writer = matches!(message, Message::AppendAck(_)) || !self.handle_response(message);
             if is_for_writer {
-                self.changes.on_message(message);
+                self.membership_changes.on_message(message);
             }
             for_writer |= is_for_writer;
             is_for_writer
@@ -442,46 +446,46 @@ impl Core {
         }
         let mut wake = false;
         let mut fenced = None;
-        let mut due = Due::default();
-        let mut writing = self.writing.lock();
+        let mut due = ReadyWakers::default();
+        let mut writing = self.write_state.lock();
         let before = (writing.writer.vdl(), writing.writer.unacked_bytes());
         for message in messages.iter() {
-            writing.note_sound(message);
+            writing.clear_failure(message);
             if let Message::Status(status) = message {
-                self.confirmation.note(status, &writing.writer);
+                self.confirmation.on_status(status, &writing.writer);
                 // The segment may not have been ready for the last announcement, or may have lost it, so allow a
                 // repeat.
-                writing.announced = 0;
+                writing.announced_position = 0;
             }
             match writing.writer.on_message(message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
                 WriterEvent::Wake(address) => {
-                    writing.mark(address.pg, true);
+                    writing.mark_dirty(address.pg, true);
                     wake = true;
                 }
                 WriterEvent::Fenced { by } => fenced = Some(by),
-                WriterEvent::SegmentFailed(address, reason) => writing.note_failed(address, reason),
+                WriterEvent::SegmentFailed(address, reason) => writing.record_failure(address, reason),
                 WriterEvent::StaleMembership(address) => {
                     let known = writing.writer.membership(address.pg).map(|known| known.epoch());
                     let current = known.unwrap_or_default();
-                    writing.note_failed(address, Refusal::StaleMembership { current });
+                    writing.record_failure(address, RejectReason::StaleMembership { current });
                 }
                 WriterEvent::Contradiction(address) => {
-                    writing.note_failed(address, Refusal::BadRecords);
+                    writing.record_failure(address, RejectReason::BadRecords);
                 }
             }
         }
         let after = (writing.writer.vdl(), writing.writer.unacked_bytes());
         if after.0 > before.0 {
-            writing.disk_full.since = None;
+            writing.disk_full.full_since = None;
             // Done under the lock, so that the published VDL only increases.
             due = self.waiters.advance(after.0);
-            self.announce_if_wanted(&mut writing);
+            self.announce_if_requested(&mut writing);
         }
         let mut admitted = None;
         if after.0 > before.0 && writing.throttling.machine.is_active() {
             let now_us = writing.throttling.time_us(Instant::now());
-            writing.throttling.machine.on_durable(now_us, after.0, self.awaited());
+            writing.throttling.machine.on_durable(now_us, after.0, self.awaited_lsn());
             // The remaining records that the throttle is timing may have been held back until this batch was durable.
             wake |= writing.throttling.machine.is_active();
             admitted = writing.throttling.next_sleeper();
@@ -493,44 +497,44 @@ impl Core {
         }
         messages.clear();
         if after != before {
-            self.room.notify_all();
+            self.capacity_freed.notify_all();
             // Another batch may have been held back until this one was durable.
-            wake |= self.awaited() > after.0;
+            wake |= self.awaited_lsn() > after.0;
         }
         if let Some(by) = fenced {
-            self.end(VolumeError::Fenced { by });
+            self.terminate(VolumeError::Fenced { by });
         }
         if wake {
-            self.ring();
+            self.notify_transport();
         }
     }
 
     /// Handles a response to a page read, a record fetch or a segment creation. Returns whether the message was such a
     /// response.
-    pub(crate) fn take_answer(&self, message: &Message) -> bool {
+    pub(crate) fn handle_response(&self, message: &Message) -> bool {
         let request = match message {
             Message::PageReply(reply) => reply.request,
             Message::RangeReply(reply) => reply.request,
-            Message::Refused(refused) => refused.request,
+            Message::Rejected(refused) => refused.request,
             Message::Status(status) => status.request,
             Message::Records(records) => records.request,
             Message::HistoryWritten(written) => written.request,
             _ => return false,
         };
         if request == DISK_FULL_NOTICE {
-            self.note_disk_full(message.address());
+            self.on_disk_full(message.address());
             return true;
         }
-        if crate::disk_full::is_low_notice(message) {
-            self.note_disk_low();
+        if crate::disk_full::is_disk_low_notice(message) {
+            self.on_disk_low();
             return true;
         }
-        if let Some(permille) = redoubt_protocol::log_fill_of(message) {
-            self.note_log_fill(message.address(), permille);
+        if let Some(permille) = redoubt_protocol::reported_log_fill(message) {
+            self.record_log_fill(message.address(), permille);
             return true;
         }
         if request.get() & READ_REQUEST != 0 {
-            self.reads.answer(request, message);
+            self.reads.on_response(request, message);
             return true;
         }
         if request.get() & FETCH_REQUEST != 0 {
@@ -540,39 +544,39 @@ impl Core {
             return true;
         }
         if request.get() & CREATE_REQUEST != 0 {
-            self.created.lock().push(message.clone());
-            self.creation_answered.notify_all();
+            self.creation_responses.lock().push(message.clone());
+            self.creation_responded.notify_all();
             return true;
         }
         false
     }
 
     /// Terminates this writer, and wakes all waiting threads with `error`.
-    pub(crate) fn end(&self, error: VolumeError) {
+    pub(crate) fn terminate(&self, error: VolumeError) {
         // Terminate `waiters` first: a read that is just starting checks there after it has registered in `reads`.
-        self.waiters.end(error.clone());
-        self.reads.end(&error);
+        self.waiters.terminate(error.clone());
+        self.reads.fail_all(&error);
         // Threads that wait for capacity check for termination under this lock.
-        unlock_and_notify(self.writing.lock());
-        self.room.notify_all();
+        unlock_and_notify(self.write_state.lock());
+        self.capacity_freed.notify_all();
     }
 }
 
-impl Writing {
+impl WriteState {
     /// Clears a segment's failure when it sends any message other than a rejection.
-    fn note_sound(&mut self, message: &Message) {
-        if !self.failed.is_empty() && !matches!(message, Message::Refused(_)) {
+    fn clear_failure(&mut self, message: &Message) {
+        if !self.failed.is_empty() && !matches!(message, Message::Rejected(_)) {
             self.failed.remove(&message.address());
         }
     }
 
-    fn status_questions(&self, pg: PgId, request: RequestId) -> Vec<(NodeId, Message)> {
-        let ask = |segment| Message::AskStatus(AskStatus { to: Address { pg, segment }, request });
+    fn status_requests(&self, pg: PgId, request: RequestId) -> Vec<(NodeId, Message)> {
+        let ask = |segment| Message::StatusRequest(StatusRequest { to: Address { pg, segment }, request });
         let views = self.writer.segments(pg);
         views.filter_map(|view| Some((*self.nodes.get(&view.segment)?, ask(view.segment)))).collect()
     }
 
-    fn note_failed(&mut self, address: Address, reason: Refusal) {
+    fn record_failure(&mut self, address: Address, reason: RejectReason) {
         self.failed.insert(address, reason);
     }
 }

@@ -5,13 +5,13 @@ use redoubt_page::PAGE_BYTES;
 use zstd::bulk::Decompressor;
 
 /// A pool of idle decompression contexts. One per thread would cost 100 kB for every session that waits for a page.
-static SPARE: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
+static IDLE_CONTEXTS: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
 
 /// Decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
 pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
-    let spare = SPARE.lock().pop();
+    let spare = IDLE_CONTEXTS.lock().pop();
     let mut context = spare.unwrap_or_default();
     let length = context.decompress_to_buffer(frame, &mut contents[..]).ok();
-    SPARE.lock().push(context);
+    IDLE_CONTEXTS.lock().push(context);
     length
 }

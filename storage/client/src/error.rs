@@ -1,7 +1,7 @@
 //! The errors that a volume reports to the engine.
 
 use redoubt_page::{Lsn, PageId, VolumeEpoch};
-use redoubt_protocol::{DecodeError, Undecided};
+use redoubt_protocol::{DecisionError, DecodeError};
 
 /// An error from an operation on a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ pub enum OpenError {
     Exists,
     /// Another writer has started to open the volume with a newer epoch.
     #[error("another writer is opening the volume (volume epoch {by})")]
-    Overtaken {
+    Superseded {
         /// The other writer's epoch.
         by: VolumeEpoch,
     },
@@ -76,7 +76,7 @@ pub enum OpenError {
     Unavailable(String),
     /// The segments' reports do not allow a recovery decision.
     #[error("the volume cannot be recovered: {0}")]
-    Undecided(#[from] Undecided),
+    Unrecoverable(#[from] DecisionError),
     /// The metadata store failed.
     #[error(transparent)]
     Metadata(#[from] MetadataError),

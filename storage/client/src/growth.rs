@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, Copies, GrowthCore, GrowthError, GrowthStep, History, Membership, Message, PROTOCOL_VERSION,
-    RequestId, SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
+    Address, Copies, GrowthCore, GrowthError, GrowthStep, Membership, Message, PROTOCOL_VERSION, RequestId,
+    SharedBytes, TruncationHistory, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
-use crate::core::{CREATE_REQUEST, Core};
+use crate::core::{CREATE_REQUEST, VolumeCore};
 use crate::error::{MetadataError, VolumeError};
 use crate::layout::restore_if_behind;
-use crate::metadata::{MetadataStore, Revised, VOLUME_KEY, VolumeRecord, group_key};
+use crate::metadata::{MetadataStore, RevisedValue, VOLUME_KEY, VolumeRecord, group_key};
 use crate::placement::Placement;
 use crate::transport::Transport;
 
 /// How many memberships are read in one request, and how many groups are added per snapshot of the writer's layout.
-const GROUPS_TOGETHER: usize = 512;
+const GROUP_BATCH_SIZE: usize = 512;
 
 /// The next ID for a request to create segments.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
@@ -30,14 +30,14 @@ pub(crate) fn next_create_request() -> RequestId {
 /// A protection group that is being added.
 pub(crate) struct Growth {
     machine: GrowthCore,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Growth {
     pub(crate) fn begin(
         metadata: &dyn MetadataStore,
         layout: &VolumeLayout,
-        history: Arc<History>,
+        history: Arc<TruncationHistory>,
         placement: &mut Placement,
         copies: Copies,
         has_tails: bool,
@@ -48,10 +48,10 @@ impl Growth {
             layout,
             history,
             next_create_request(),
-            placement.for_new_group(layout.counters.groups, copies, has_tails),
+            placement.choose_nodes_for_group(layout.counters.groups, copies, has_tails),
             has_tails,
         );
-        Ok(Self { machine, begun: Instant::now() })
+        Ok(Self { machine, started_at: Instant::now() })
     }
 
     /// Runs the state machine to completion. After an outer error it is unfinished and must be run again. `wait`
@@ -68,7 +68,7 @@ impl Growth {
         let (mut volume, mut group_revision) = (None, None);
         loop {
             keep_up(&mut self.machine);
-            match self.machine.next_step(self.begun.elapsed().as_millis() as u64) {
+            match self.machine.next_step(self.started_at.elapsed().as_millis() as u64) {
                 GrowthStep::ReadVolume => {
                     volume = find_volume(metadata)?;
                     self.machine.on_volume(
@@ -92,14 +92,14 @@ impl Growth {
                     messages.into_iter().for_each(|(node, message)| transport.send(node, message))
                 }
                 GrowthStep::Wait(until_ms) => {
-                    for message in wait(self.begun + Duration::from_millis(until_ms))? {
+                    for message in wait(self.started_at + Duration::from_millis(until_ms))? {
                         self.machine.on_message(&message);
                     }
                 }
                 GrowthStep::RestoreLayout => {
                     restore_if_behind(
                         metadata,
-                        &VolumeLayout { counters: self.machine.known(), ..layout.clone() },
+                        &VolumeLayout { counters: self.machine.known_counters(), ..layout.clone() },
                     )?;
                 }
                 GrowthStep::Done(outcome) => return Ok(outcome),
@@ -117,17 +117,15 @@ impl From<GrowthError> for VolumeError {
     fn from(error: GrowthError) -> Self {
         match error {
             GrowthError::Fenced(by) => Self::Fenced { by },
-            GrowthError::Overtaken => {
-                Self::Unavailable("another process has added a protection group".into())
-            }
+            GrowthError::Conflict => Self::Unavailable("another process has added a protection group".into()),
             GrowthError::TooFewNodes => Self::Unavailable("too few nodes made their segments".into()),
-            GrowthError::Nodes(error) => MetadataError::Damaged(error.to_string()).into(),
+            GrowthError::InvalidMembership(error) => MetadataError::Damaged(error.to_string()).into(),
         }
     }
 }
 
 /// Updates the volume record, retrying if another process changed it first. Returns the updated record.
-pub(crate) fn change_volume(
+pub(crate) fn update_volume_record(
     metadata: &dyn MetadataStore,
     change: impl Fn(&mut VolumeRecord) -> Result<(), VolumeError>,
 ) -> Result<VolumeRecord, VolumeError> {
@@ -176,7 +174,10 @@ pub(crate) fn read_groups(
     metadata: &dyn MetadataStore,
     groups: u32,
 ) -> Result<Vec<Arc<Membership>>, MetadataError> {
-    (0..).zip(find_groups(metadata, groups)?).map(|(pg, found)| found.ok_or_else(|| missing(pg))).collect()
+    (0..)
+        .zip(find_groups(metadata, groups)?)
+        .map(|(pg, found)| found.ok_or_else(|| missing_group_error(pg)))
+        .collect()
 }
 
 /// Like `read_groups`, but with `None` for each missing key.
@@ -185,8 +186,8 @@ pub(crate) fn find_groups(
     groups: u32,
 ) -> Result<Vec<Option<Arc<Membership>>>, MetadataError> {
     let mut found = Vec::new();
-    for first in (0..groups).step_by(GROUPS_TOGETHER) {
-        let keys = Vec::from_iter((first..groups).take(GROUPS_TOGETHER).map(group_key));
+    for first in (0..groups).step_by(GROUP_BATCH_SIZE) {
+        let keys = Vec::from_iter((first..groups).take(GROUP_BATCH_SIZE).map(group_key));
         for (pg, stored) in (first..).zip(metadata.read_range(&keys)?) {
             found.push(decode_group(pg, stored)?.map(|stored| stored.membership));
         }
@@ -194,7 +195,7 @@ pub(crate) fn find_groups(
     Ok(found)
 }
 
-fn missing(pg: u32) -> MetadataError {
+fn missing_group_error(pg: u32) -> MetadataError {
     MetadataError::Damaged(format!("{} is missing", group_key(pg)))
 }
 
@@ -206,7 +207,7 @@ pub(crate) struct StoredGroup {
 
 /// Reads the membership of one group.
 pub(crate) fn read_group(metadata: &dyn MetadataStore, pg: u32) -> Result<StoredGroup, MetadataError> {
-    find_group(metadata, pg)?.ok_or_else(|| missing(pg))
+    find_group(metadata, pg)?.ok_or_else(|| missing_group_error(pg))
 }
 
 pub(crate) fn find_group(
@@ -216,7 +217,7 @@ pub(crate) fn find_group(
     decode_group(pg, metadata.read(&group_key(pg))?)
 }
 
-fn decode_group(pg: u32, stored: Option<Revised>) -> Result<Option<StoredGroup>, MetadataError> {
+fn decode_group(pg: u32, stored: Option<RevisedValue>) -> Result<Option<StoredGroup>, MetadataError> {
     let Some(mut stored) = stored else { return Ok(None) };
     // The encoding of this message has not changed since protocol version 2.
     if let Some(version @ 2) = stored.value.first_mut() {
@@ -249,21 +250,21 @@ pub(crate) fn put_group(
     metadata.compare_and_set(&group_key(pg.get()), expected, &encode_membership(pg, next)).map(|_| ())
 }
 
-impl Core {
+impl VolumeCore {
     /// Adds protection groups until one covers the page `up_to`.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
-        let mut unfinished = self.growing.lock();
+        let mut unfinished = self.growth.lock();
         let is_short = || self.page_count.load(Ordering::Acquire) <= up_to.get();
         while is_short() {
             let mut layout = self.layout();
-            let mut placement = Placement::of(&layout.groups);
-            for _ in (0..GROUPS_TOGETHER).take_while(|_| is_short()) {
-                self.waiters.ended().map_or(Ok(()), Err)?;
+            let mut placement = Placement::from_groups(&layout.groups);
+            for _ in (0..GROUP_BATCH_SIZE).take_while(|_| is_short()) {
+                self.waiters.terminal_error().map_or(Ok(()), Err)?;
                 let group = self.add_group(&mut unfinished, &layout, &mut placement)?;
-                placement.count(&group);
+                placement.count_group(&group);
                 layout.counters.groups += 1;
                 layout.counters.next_segment =
-                    layout.counters.next_segment.max(group.last_segment().saturating_add(1));
+                    layout.counters.next_segment.max(group.max_segment_id().saturating_add(1));
                 layout.groups.push(group);
             }
         }
@@ -280,38 +281,38 @@ impl Core {
         let growth = match unfinished {
             Some(growth) => growth,
             None => {
-                let history = Arc::clone(self.writing.lock().writer.history());
+                let history = Arc::clone(self.write_state.lock().writer.history());
                 let (copies, has_tails) = (layout.groups[0].copies(), layout.groups[0].has_tails());
                 unfinished.insert(Growth::begin(metadata, layout, history, placement, copies, has_tails)?)
             }
         };
         let keep_up = |growth: &mut GrowthCore| {
-            let mut members = self.changes.machine.lock();
-            growth.keep_up(&self.writing.lock().writer, &mut members);
+            let mut members = self.membership_changes.machine.lock();
+            growth.sync_with_writer(&self.write_state.lock().writer, &mut members);
         };
         let outcome = growth
-            .run(metadata, &*self.transport, layout, keep_up, |deadline| self.wait_for_answers(deadline))?;
+            .run(metadata, &*self.transport, layout, keep_up, |deadline| self.wait_for_responses(deadline))?;
         *unfinished = None;
-        if outcome == Err(GrowthError::Overtaken) {
+        if outcome == Err(GrowthError::Conflict) {
             // Only a new recovery can adopt the group that the other process added.
-            self.end(GrowthError::Overtaken.into());
+            self.terminate(GrowthError::Conflict.into());
         }
-        let (group, mut writing) = (outcome?, self.writing.lock());
+        let (group, mut writing) = (outcome?, self.write_state.lock());
         let pg = writing.writer.add_group(Arc::clone(&group));
         writing.connect_group(pg);
         drop(writing);
         self.page_count.fetch_add(self.segment_pages, Ordering::AcqRel);
-        self.ring();
+        self.notify_transport();
         Ok(group)
     }
 
-    fn wait_for_answers(&self, deadline: Instant) -> Result<Vec<Message>, VolumeError> {
-        if let Some(error) = self.waiters.ended() {
+    fn wait_for_responses(&self, deadline: Instant) -> Result<Vec<Message>, VolumeError> {
+        if let Some(error) = self.waiters.terminal_error() {
             return Err(error);
         }
-        let mut created = self.created.lock();
+        let mut created = self.creation_responses.lock();
         if created.is_empty() {
-            self.creation_answered.wait_until(&mut created, deadline);
+            self.creation_responded.wait_until(&mut created, deadline);
         }
         Ok(std::mem::take(&mut created))
     }
@@ -340,15 +341,19 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_overtaken_is_made_again() {
+    fn update_is_retried_after_a_conflict() {
         let metadata = volume();
         let take_one = |record: &mut VolumeRecord| {
             record.next_segment += 1;
             Ok(())
         };
-        let changed = change_volume(&metadata, |record| {
+        let changed = update_volume_record(&metadata, |record| {
             record.next_segment += 10;
-            if record.next_segment == 11 { change_volume(&metadata, take_one).map(drop) } else { Ok(()) }
+            if record.next_segment == 11 {
+                update_volume_record(&metadata, take_one).map(drop)
+            } else {
+                Ok(())
+            }
         });
         assert_eq!(changed.map(|record| record.next_segment), Ok(12));
     }

@@ -10,23 +10,23 @@ use redoubt_protocol::{
     VolumeLayout, Zone,
 };
 
-use crate::core::Core;
+use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{find_group, find_groups, find_volume, next_create_request, put_group};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::opening::Receiver;
+use crate::startup::Receiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
 /// How long to wait for the remaining nodes once the survey has a tentative result.
-const STRAGGLERS: Duration = Duration::from_secs(1);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A survey that takes longer than this is repeated, because the store may have changed and been restored in the
 /// meantime.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry interval for requests that are sent to every group of a volume.
-pub(crate) fn resend_after(groups: u32) -> Duration {
+pub(crate) fn resend_interval(groups: u32) -> Duration {
     Duration::from_millis(250) + groups * Duration::from_micros(100)
 }
 
@@ -47,14 +47,14 @@ impl Volume {
             let (begun, found) = (Instant::now(), find_volume(metadata)?);
             let stored = stored_layout(metadata, found.as_ref())?;
             let survey = SurveyCore::new(next_create_request(), nodes, stored.clone());
-            let layout = run_survey(survey, resend_after(stored.counters.groups), transport, receiver)?;
+            let layout = run_survey(survey, resend_interval(stored.counters.groups), transport, receiver)?;
             let has_changed = find_volume(metadata)? != found;
             let is_confirmed = previous.replace(layout.clone()).as_ref() == Some(&layout);
             if has_changed || begun.elapsed() > CONFIRM_AFTER && !is_confirmed {
                 continue;
             }
             let Some(layout) = layout else { return Ok(()) };
-            match restore(metadata, found, &stored, &layout, layout.correction_of(stored.counters)) {
+            match restore(metadata, found, &stored, &layout, layout.corrected_counters(stored.counters)) {
                 Err(MetadataError::Conflict) => {}
                 restored => return Ok(restored?),
             }
@@ -62,16 +62,16 @@ impl Volume {
     }
 }
 
-impl Core {
+impl VolumeCore {
     /// The layout that the writer currently uses.
     pub(crate) fn layout(&self) -> VolumeLayout {
-        let writing = self.writing.lock();
+        let writing = self.write_state.lock();
         let (writer, volume_epoch) = (&writing.writer, writing.writer.volume_epoch());
         let count = writer.group_count() as u32;
         let groups: Vec<_> = (0..count).filter_map(|pg| writer.membership(PgId::new(pg)).cloned()).collect();
         drop(writing);
         let next_segment =
-            groups.iter().map(|group| group.last_segment()).max().unwrap_or(0).saturating_add(1);
+            groups.iter().map(|group| group.max_segment_id()).max().unwrap_or(0).saturating_add(1);
         let counters = VolumeCounters { volume_epoch, next_segment, groups: count };
         VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
     }
@@ -121,26 +121,27 @@ fn run_survey(
 ) -> Result<Option<VolumeLayout>, OpenError> {
     let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + tick);
     loop {
-        transport
-            .send_all(survey.questions().into_iter().map(|ask| (ask.node, Message::AskHeld(ask))).collect());
+        transport.send_all(
+            survey.poll_lookups().into_iter().map(|ask| (ask.node, Message::SegmentLookup(ask))).collect(),
+        );
         let mut deadline = tick_at;
-        while let Some(message) = receiver.next(deadline) {
+        while let Some(message) = receiver.recv_until(deadline) {
             deadline = Instant::now();
-            if let Message::Held(held) = message {
-                survey.on_held(*held);
+            if let Message::SegmentLookupReply(held) = message {
+                survey.on_lookup_reply(*held);
                 heard_at = deadline;
             }
         }
         if let Some(found) =
-            survey.outcome().filter(|found| !found.is_tentative || heard_at.elapsed() >= STRAGGLERS)
+            survey.outcome().filter(|found| !found.is_tentative || heard_at.elapsed() >= STRAGGLER_TIMEOUT)
         {
             return Ok(found.layout);
         }
         if let Some(reason) = receiver.failure() {
             return Err(OpenError::Unavailable(reason));
         }
-        if heard_at.elapsed() >= GIVE_UP_AFTER {
-            let silent: Vec<_> = survey.silent().map(|node| node.to_string()).collect();
+        if heard_at.elapsed() >= SURVEY_TIMEOUT {
+            let silent: Vec<_> = survey.pending_nodes().map(|node| node.to_string()).collect();
             return Err(OpenError::Unavailable(format!(
                 "storage nodes {} do not answer; if they are lost for good, remove the spares among them \
                  (redoubt ctl node remove), or else restore a backup or see redoubt salvage",
@@ -170,7 +171,7 @@ fn restore(
     for (pg, membership) in (0..).zip(&layout.groups) {
         if stored.groups.get(pg as usize).and_then(Option::as_ref) != Some(membership) {
             let before = find_group(metadata, pg)?;
-            if before.as_ref().is_none_or(|before| membership.corrects(&before.membership)) {
+            if before.as_ref().is_none_or(|before| membership.should_replace_stored(&before.membership)) {
                 put_group(metadata, PgId::new(pg), before.map(|before| before.revision), membership)?;
             }
         }
@@ -197,13 +198,13 @@ fn restore(
 /// its last was drained. An earlier restore may already have rewritten some groups, so each zone is also filled up to
 /// the number of nodes that a group needs.
 fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
-    fn holders<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
+    fn member_nodes<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
     }
-    let (before, now) = (holders(stored.groups.iter().flatten()), holders(layout.groups.iter()));
+    let (before, now) = (member_nodes(stored.groups.iter().flatten()), member_nodes(layout.groups.iter()));
     let first_unknown = stored.counters.next_segment;
     // If groups were rewritten, an idle node cannot be distinguished from a drained one.
-    let is_rewritten = stored.groups.iter().flatten().any(|group| group.last_segment() >= first_unknown);
+    let is_rewritten = stored.groups.iter().flatten().any(|group| group.max_segment_id() >= first_unknown);
     let kept =
         stored.active.iter().filter(|node| now.contains(node) || !before.contains(node) && !is_rewritten);
     let mut active: Vec<_> = kept.copied().collect();
@@ -215,7 +216,7 @@ fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zo
         let needed = group
             .members()
             .iter()
-            .filter(|m| m.zone == zone && group.alternatives()[0].write.names(m.segment));
+            .filter(|m| m.zone == zone && group.alternatives()[0].write.contains(m.segment));
         let is_short = active.iter().filter(|(_, of)| *of == zone).count() < needed.count();
         let is_new = segment.get() >= first_unknown || !before.contains(&(node, zone));
         if (is_new || is_short) && !active.contains(&(node, zone)) {
@@ -233,7 +234,7 @@ mod tests {
     use redoubt_protocol::{SegmentId, VolumeId};
 
     #[test]
-    fn a_restore_that_was_cut_short_leaves_no_zone_short() {
+    fn interrupted_restore_leaves_enough_nodes_in_every_zone() {
         let (zone, join_point) = (Zone::new(0), Lsn::ZERO);
         let group = |members: [(u16, u64); 2]| {
             let members = members.map(|(node, id)| Member {

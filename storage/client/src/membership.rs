@@ -10,73 +10,73 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    Address, ChangeReason, ChangeStatus, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
-    Message, NewSegment, NodeId, NodePool, OpeningCore, RequestId, Zone,
+    Address, ChangeReason, ChangeStatus, LayoutRequest, LayoutResponse, MembershipCore, MembershipOutput,
+    Message, NewSegmentParams, NodeId, NodePool, RecoveryCore, RequestId, Zone,
 };
 
-use crate::core::Core;
+use crate::core::VolumeCore;
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{change_volume, read_group, read_volume, write_group};
+use crate::growth::{read_group, read_volume, update_volume_record, write_group};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::placement::Placement;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
 /// The interval between ticks of the membership state machine.
-const LOOK: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node may take to create a segment.
-const PATIENCE_MS: u64 = 10_000;
+const CREATE_TIMEOUT_MS: u64 = 10_000;
 
 /// Nodes to which there is no connection.
-pub(crate) type Unreachable = HashSet<NodeId>;
+pub(crate) type UnreachableNodes = HashSet<NodeId>;
 
 /// The membership state machine and its driver's state.
 #[derive(Debug)]
-pub(crate) struct Changes {
+pub(crate) struct MembershipDriver {
     /// The state machine. This lock is never held during I/O.
     pub(crate) machine: Mutex<MembershipCore>,
     /// Locked for the duration of requests to the metadata store.
-    store_turn: Mutex<StoreTurn>,
-    begun: Instant,
+    store_state: Mutex<StoreState>,
+    started_at: Instant,
 }
 
 #[derive(Debug, Default)]
-struct StoreTurn {
+struct StoreState {
     /// Whether a metadata store failure was logged and no request has succeeded since.
-    has_complained: bool,
-    joined: BTreeMap<NodeId, Zone>,
+    has_logged_failure: bool,
+    joined_nodes: BTreeMap<NodeId, Zone>,
     replace_after: Option<Duration>,
 }
 
-impl Changes {
+impl MembershipDriver {
     /// Creates the driver for the writer that has acquired the volume epoch in `record`.
     pub(crate) fn new(record: &VolumeRecord) -> Self {
-        let new = NewSegment {
+        let new = NewSegmentParams {
             volume: record.volume,
             segment_pages: record.segment_pages,
             request: RequestId::new(0),
         };
-        let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, PATIENCE_MS));
+        let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, CREATE_TIMEOUT_MS));
         machine.lock().reserve_segments_below(record.next_segment);
-        Self { machine, store_turn: Mutex::default(), begun: Instant::now() }
+        Self { machine, store_state: Mutex::default(), started_at: Instant::now() }
     }
 
     /// The status of the group's membership change, if one is in progress.
-    pub(crate) fn of(&self, pg: PgId) -> Option<ChangeStatus> {
-        self.machine.lock().change(pg)
+    pub(crate) fn change_status(&self, pg: PgId) -> Option<ChangeStatus> {
+        self.machine.lock().change_status(pg)
     }
 
     pub(crate) fn on_message(&self, message: &Message) {
-        if MembershipCore::wants(message) {
+        if MembershipCore::is_relevant(message) {
             self.machine.lock().on_message(message);
         }
     }
 
     /// Runs one tick during recovery. Returns whether any group's membership has changed.
-    pub(crate) fn tick_opening(
+    pub(crate) fn tick_recovery(
         &self,
-        opening: &mut OpeningCore,
-        unreachable: &Unreachable,
+        opening: &mut RecoveryCore,
+        unreachable: &UnreachableNodes,
         metadata: &dyn MetadataStore,
         transport: &dyn Transport,
     ) -> bool {
@@ -87,34 +87,34 @@ impl Changes {
         let mut machine = self.machine.lock();
         machine.set_pool(active.map(|active| NodePool { active, ..NodePool::default() }));
         machine.observe(self.now_ms(), unreachable.iter().copied());
-        machine.tick_opening(opening);
+        machine.tick_recovery(opening);
         // A running writer moves segments between nodes only after `follow_placement` has been called.
         machine.set_pool(None);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         drop(machine);
         let has_changed = outputs.iter().any(|output| matches!(output, MembershipOutput::Wake(..)));
-        outputs.into_iter().for_each(|output| carry_out(output, transport));
-        self.ask_store(metadata);
+        outputs.into_iter().for_each(|output| handle_output(output, transport));
+        self.run_store_requests(metadata);
         has_changed
     }
 
     fn now_ms(&self) -> u64 {
-        self.begun.elapsed().as_millis() as u64
+        self.started_at.elapsed().as_millis() as u64
     }
 
     /// Executes the state machine's metadata requests until one fails. Returns whether there was at least one and all
     /// succeeded.
-    fn ask_store(&self, metadata: &dyn MetadataStore) -> bool {
-        let (mut turn, mut has_asked) = (self.store_turn.lock(), false);
+    fn run_store_requests(&self, metadata: &dyn MetadataStore) -> bool {
+        let (mut turn, mut has_asked) = (self.store_state.lock(), false);
         loop {
             let Some(request) = self.machine.lock().poll_request() else { return has_asked };
             let answer = execute(request, metadata);
-            self.machine.lock().on_answer(answer.clone().unwrap_or(LayoutAnswer::Failed));
+            self.machine.lock().on_response(answer.clone().unwrap_or(LayoutResponse::Failed));
             match answer {
-                Ok(_) => (turn.has_complained, has_asked) = (false, true),
+                Ok(_) => (turn.has_logged_failure, has_asked) = (false, true),
                 Err(VolumeError::Metadata(MetadataError::Conflict)) => return false,
                 Err(error) => {
-                    if !std::mem::replace(&mut turn.has_complained, true) {
+                    if !std::mem::replace(&mut turn.has_logged_failure, true) {
                         tracing::warn!(%error, "changes of membership wait");
                     }
                     return false;
@@ -124,20 +124,20 @@ impl Changes {
     }
 }
 
-fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<LayoutAnswer, VolumeError> {
+fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<LayoutResponse, VolumeError> {
     match request {
-        LayoutRequest::TakeIdentities { count, at_least } => {
-            let record = change_volume(metadata, |record| {
+        LayoutRequest::AllocateSegmentIds { count, at_least } => {
+            let record = update_volume_record(metadata, |record| {
                 record.next_segment = record.next_segment.max(at_least).saturating_add(count);
                 Ok(())
             })?;
-            return Ok(LayoutAnswer::Identities(record.next_segment - count..record.next_segment));
+            return Ok(LayoutResponse::SegmentIds(record.next_segment - count..record.next_segment));
         }
         LayoutRequest::ReadGroup(pg) => {
             let stored = read_group(metadata, pg.get())?;
-            return Ok(LayoutAnswer::Group(stored.revision, stored.membership));
+            return Ok(LayoutResponse::Group(stored.revision, stored.membership));
         }
-        LayoutRequest::ReadEpoch => return Ok(LayoutAnswer::Epoch(read_volume(metadata)?.0.volume_epoch)),
+        LayoutRequest::ReadEpoch => return Ok(LayoutResponse::Epoch(read_volume(metadata)?.0.volume_epoch)),
         LayoutRequest::WriteGroup(pg, revision, next) => write_group(metadata, pg, revision, &next)?,
         LayoutRequest::Activate(node, zone) => {
             Placement::add(metadata, node, zone)?;
@@ -148,10 +148,10 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
             tracing::warn!(target: "event::repair", %node, "a storage node that stays away has been replaced; it is a spare if it returns");
         }
     }
-    Ok(LayoutAnswer::Written)
+    Ok(LayoutResponse::Written)
 }
 
-fn carry_out(output: MembershipOutput, transport: &dyn Transport) {
+fn handle_output(output: MembershipOutput, transport: &dyn Transport) {
     match output {
         MembershipOutput::Create(node, create) => transport.send(node, Message::CreateSegment(create)),
         MembershipOutput::Wake(..) => {}
@@ -173,27 +173,28 @@ fn carry_out(output: MembershipOutput, transport: &dyn Transport) {
 }
 
 /// Starts the thread that ticks the membership state machine for as long as the volume is in use.
-pub(crate) fn start(core: &Arc<Core>) {
+pub(crate) fn start(core: &Arc<VolumeCore>) {
     let watched = Arc::downgrade(core);
-    let spawned = std::thread::Builder::new().name("redoubt-members".into()).spawn(move || watch(&watched));
+    let spawned =
+        std::thread::Builder::new().name("redoubt-members".into()).spawn(move || run_tick_loop(&watched));
     if let Err(error) = spawned {
         tracing::error!(%error, "no thread for changes of membership: lost segments are not replaced");
     }
 }
 
-fn watch(watched: &Weak<Core>) {
+fn run_tick_loop(watched: &Weak<VolumeCore>) {
     loop {
         match watched.upgrade() {
-            Some(core) if core.waiters.ended().is_none() => {
-                core.send_gathered();
-                core.tick_members();
-                if core.changes.ask_store(&*core.metadata) {
-                    core.tick_members();
+            Some(core) if core.waiters.terminal_error().is_none() => {
+                core.send_buffered();
+                core.tick_membership();
+                if core.membership_changes.run_store_requests(&*core.metadata) {
+                    core.tick_membership();
                 }
             }
             _ => return,
         }
-        std::thread::park_timeout(LOOK);
+        std::thread::park_timeout(TICK_INTERVAL);
     }
 }
 
@@ -201,49 +202,49 @@ impl Volume {
     /// Sets the list of all nodes that have joined the cluster. From the next `follow_placement` on, those that the
     /// volume does not use serve as spares, and replace a node that has been unreachable for `replace_after`.
     pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
-        let mut turn = self.core.changes.store_turn.lock();
-        (turn.joined, turn.replace_after) = (joined, replace_after);
+        let mut turn = self.core.membership_changes.store_state.lock();
+        (turn.joined_nodes, turn.replace_after) = (joined, replace_after);
     }
 }
 
-impl Core {
-    fn tick_members(&self) {
-        let mut machine = self.changes.machine.lock();
-        let mut writing = self.writing.lock();
-        machine.observe(self.changes.now_ms(), writing.unreachable.iter().copied());
+impl VolumeCore {
+    fn tick_membership(&self) {
+        let mut machine = self.membership_changes.machine.lock();
+        let mut writing = self.write_state.lock();
+        machine.observe(self.membership_changes.now_ms(), writing.unreachable.iter().copied());
         machine.tick_writer(&mut writing.writer);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         for output in &outputs {
             if let MembershipOutput::Wake(pg, membership) | MembershipOutput::Done(pg, membership) = output {
                 writing.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
-                writing.mark(*pg, true);
+                writing.mark_dirty(*pg, true);
             }
             if let MembershipOutput::Done(pg, membership) = output {
                 let has_left = |of: &Address| membership.member(of.segment).is_none();
-                writing.failed.extract_if(Address::all_of(*pg), |of, _| has_left(of)).for_each(drop);
+                writing.failed.extract_if(Address::group_range(*pg), |of, _| has_left(of)).for_each(drop);
             }
         }
         drop((writing, machine));
         if !outputs.is_empty() {
-            outputs.into_iter().for_each(|output| carry_out(output, &*self.transport));
-            self.ring();
+            outputs.into_iter().for_each(|output| handle_output(output, &*self.transport));
+            self.notify_transport();
         }
     }
 
     pub(crate) fn follow_placement(&self) -> Result<(), VolumeError> {
-        let turn = self.changes.store_turn.lock();
+        let turn = self.membership_changes.store_state.lock();
         let (record, _) = read_volume(&*self.metadata)?;
-        if record.volume_epoch > self.writing.lock().writer.volume_epoch() {
+        if record.volume_epoch > self.write_state.lock().writer.volume_epoch() {
             return Err(VolumeError::Fenced { by: record.volume_epoch });
         }
         let active: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
         let mut leaving = self.nodes_in_quorums();
         leaving.retain(|node| !active.contains_key(node));
         Placement::set_leaving(&*self.metadata, &leaving)?;
-        let mut spares = turn.joined.clone();
+        let mut spares = turn.joined_nodes.clone();
         spares.retain(|node, _| !active.contains_key(node) && !leaving.contains(node));
         let replace_after_ms = turn.replace_after.map(|after| after.as_millis() as u64);
-        self.changes.machine.lock().set_pool(Some(NodePool { active, spares, replace_after_ms }));
+        self.membership_changes.machine.lock().set_pool(Some(NodePool { active, spares, replace_after_ms }));
         Ok(())
     }
 

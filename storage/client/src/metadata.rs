@@ -11,7 +11,7 @@ use crate::error::MetadataError;
 
 /// A value from the metadata store, with its revision. The revision increases with every change to the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Revised {
+pub struct RevisedValue {
     /// The revision to pass to `compare_and_set` when changing the value.
     pub revision: u64,
     /// The stored bytes.
@@ -24,13 +24,13 @@ pub trait MetadataStore: Send + Sync {
     ///
     /// # Errors
     /// Fails if the store is unreachable or the value is damaged. A damaged value is never reported as absent.
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError>;
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError>;
 
     /// Reads adjacent keys, which must be in ascending order. A remote store reads them with one range request.
     ///
     /// # Errors
     /// Same as `read`.
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         keys.iter().map(|key| self.read(key)).collect()
     }
 
@@ -46,11 +46,11 @@ pub trait MetadataStore: Send + Sync {
 /// An in-memory metadata store for tests.
 #[derive(Debug, Default)]
 pub struct MemoryMetadata {
-    values: Mutex<BTreeMap<String, Revised>>,
+    values: Mutex<BTreeMap<String, RevisedValue>>,
 }
 
 impl MetadataStore for MemoryMetadata {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         Ok(self.values.lock().get(key).cloned())
     }
 
@@ -61,7 +61,7 @@ impl MetadataStore for MemoryMetadata {
             return Err(MetadataError::Conflict);
         }
         let revision = current.unwrap_or(0) + 1;
-        values.insert(key.to_owned(), Revised { revision, value: value.to_vec() });
+        values.insert(key.to_owned(), RevisedValue { revision, value: value.to_vec() });
         Ok(revision)
     }
 }
@@ -77,7 +77,7 @@ pub fn newest_epoch(store: &dyn MetadataStore) -> Result<Option<VolumeEpoch>, Me
 /// The metadata key of the [`VolumeRecord`].
 pub(crate) const VOLUME_KEY: &str = "volume";
 const VERSION: u8 = 1;
-const HEAD_BYTES: usize = 1 + 16 + 8 + 8 + 8 + 8 + 4 + 2;
+const HEADER_BYTES: usize = 1 + 16 + 8 + 8 + 8 + 8 + 4 + 2;
 
 /// The metadata key of a protection group's membership.
 pub(crate) fn group_key(pg: u32) -> String {
@@ -130,7 +130,7 @@ impl VolumeRecord {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MetadataError> {
         let damaged = || MetadataError::Damaged("the volume's record".into());
-        let (head, nodes) = bytes.split_at_checked(HEAD_BYTES).ok_or_else(damaged)?;
+        let (head, nodes) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(damaged)?;
         if head[0] != VERSION {
             return Err(MetadataError::Damaged(format!("record version {} is not known here", head[0])));
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use redoubt_protocol::{Copies, Membership, NodeId, Zone};
 
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{change_volume, find_group, read_groups};
+use crate::growth::{find_group, read_groups, update_volume_record};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
 /// The metadata key that lists the drained nodes still in one of the writer's quorums, at two bytes each. A membership
@@ -44,7 +44,8 @@ impl Placement {
     pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
         let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
         let record = VolumeRecord::decode(&stored.value)?;
-        let Self { mut segments, full_segments, .. } = Self::of(&read_groups(metadata, record.groups)?);
+        let Self { mut segments, full_segments, .. } =
+            Self::from_groups(&read_groups(metadata, record.groups)?);
         // Read this key after the groups, because a node is added to it before its first segment moves.
         let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
         for node in leaving.as_chunks().0 {
@@ -54,13 +55,13 @@ impl Placement {
     }
 
     /// Counts the segments of `groups`. The `nodes` list is left empty.
-    pub(crate) fn of(groups: &[Arc<Membership>]) -> Self {
+    pub(crate) fn from_groups(groups: &[Arc<Membership>]) -> Self {
         let mut placement = Self::default();
-        groups.iter().for_each(|group| placement.count(group));
+        groups.iter().for_each(|group| placement.count_group(group));
         placement
     }
 
-    pub(crate) fn count(&mut self, group: &Membership) {
+    pub(crate) fn count_group(&mut self, group: &Membership) {
         for member in group.members() {
             *self.segments.entry(member.node).or_default() += 1;
             *self.full_segments.entry(member.node).or_default() += usize::from(group.is_full(member.segment));
@@ -87,13 +88,13 @@ impl Placement {
     pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
         let add = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             if nodes.iter().all(|(_, other)| *other != zone) {
-                return Err(VolumeError::ZoneTooSmall(Self::per_zone(metadata)?));
+                return Err(VolumeError::ZoneTooSmall(Self::segments_per_zone(metadata)?));
             }
             nodes.retain(|(known, _)| *known != node);
             nodes.push((node, zone));
             Ok(())
         };
-        change_volume(metadata, add).map(drop)
+        update_volume_record(metadata, add).map(drop)
     }
 
     /// Marks a node as drained, so that the writer moves its segments to other nodes in its zone.
@@ -101,22 +102,22 @@ impl Placement {
     /// # Errors
     /// Fails if too few nodes would remain in the zone, or the metadata store fails.
     pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
-        let needed = Self::per_zone(metadata)?;
+        let needed = Self::segments_per_zone(metadata)?;
         let drain = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             let Some(at) = nodes.iter().position(|(known, _)| *known == node) else { return Ok(()) };
             let (_, zone) = nodes.remove(at);
             let left = nodes.iter().filter(|(_, other)| *other == zone).count();
             if left >= needed { Ok(()) } else { Err(VolumeError::ZoneTooSmall(needed)) }
         };
-        change_volume(metadata, drain).map(drop)
+        update_volume_record(metadata, drain).map(drop)
     }
 
-    fn per_zone(metadata: &dyn MetadataStore) -> Result<usize, MetadataError> {
+    fn segments_per_zone(metadata: &dyn MetadataStore) -> Result<usize, MetadataError> {
         Ok(find_group(metadata, 0)?.map(|first| first.membership.copies()).unwrap_or_default().per_zone())
     }
 
     /// The active nodes of a zone, ordered by ascending number of segments.
-    fn emptiest(&self, zone: Zone) -> Vec<NodeId> {
+    fn least_loaded_nodes(&self, zone: Zone) -> Vec<NodeId> {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
         nodes.sort_by_key(|node| self.segments.get(node));
@@ -125,9 +126,14 @@ impl Placement {
 
     /// Chooses the nodes for a new group. In each zone, the node with fewer full segments comes first and gets the full
     /// segment.
-    pub(crate) fn for_new_group(&self, pg: u32, copies: Copies, has_tails: bool) -> Vec<(NodeId, Zone)> {
+    pub(crate) fn choose_nodes_for_group(
+        &self,
+        pg: u32,
+        copies: Copies,
+        has_tails: bool,
+    ) -> Vec<(NodeId, Zone)> {
         let is_chosen = |(node, zone): &(NodeId, Zone)| {
-            self.emptiest(*zone).iter().take(copies.per_zone()).any(|n| n == node)
+            self.least_loaded_nodes(*zone).iter().take(copies.per_zone()).any(|n| n == node)
         };
         let mut chosen: Vec<_> = self.nodes.iter().copied().filter(is_chosen).collect();
         // Break ties by a hash. Groups go round-robin to a node's shards, so strict alternation would give half of the
@@ -146,16 +152,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_groups_go_to_the_emptiest_of_each_zone() {
-        let check =
-            |held: &[(u16, usize)], expect: [u16; 4]| {
-                let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
-                    .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
-                let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
-                let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }
-                    .for_new_group(0, Copies::Six, true);
-                assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
-            };
+    fn new_groups_go_to_the_least_loaded_nodes_of_each_zone() {
+        let check = |held: &[(u16, usize)], expect: [u16; 4]| {
+            let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
+                .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
+            let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
+            let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }
+                .choose_nodes_for_group(0, Copies::Six, true);
+            assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
+        };
         check(&[], [1, 2, 3, 4]);
         check(&[(1, 2), (2, 1), (3, 9)], [2, 3, 4, 5]);
     }

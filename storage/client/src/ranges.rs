@@ -9,24 +9,24 @@ use redoubt_page::filter::{Group, RowFilter};
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 
 use crate::error::VolumeError;
-use crate::reads::{Asking, STRIPE_PAGES, Source, checked_page};
+use crate::reads::{ActiveRead, PageSource, STRIPE_PAGES, verified_page};
 
 /// The maximum number of pages in one range request, whose page mask has one bit per page.
 const RANGE_PAGES: u64 = 64;
 
 /// A row filter, with statistics on the pages read through it.
 #[derive(Debug)]
-pub struct Filtering {
+pub struct FilteredScan {
     filter: Arc<RowFilter>,
     pages: AtomicU64,
     bytes: AtomicU64,
-    folded_pages: AtomicU64,
+    aggregated_pages: AtomicU64,
 }
 
-impl Filtering {
+impl FilteredScan {
     /// Creates a scan whose counters are zero.
     pub fn new(filter: RowFilter) -> Self {
-        Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), folded_pages: 0.into() }
+        Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), aggregated_pages: 0.into() }
     }
 
     /// The filter program that the nodes evaluate.
@@ -40,8 +40,8 @@ impl Filtering {
     }
 
     /// The number of filtered pages that the nodes have also aggregated.
-    pub fn folded_pages(&self) -> u64 {
-        self.folded_pages.load(Ordering::Relaxed)
+    pub fn aggregated_pages(&self) -> u64 {
+        self.aggregated_pages.load(Ordering::Relaxed)
     }
 
     /// The number of bytes that the nodes have sent for the filtered pages.
@@ -57,33 +57,33 @@ impl<F: FnOnce() -> Vec<Result<Page, VolumeError>> + Send> StartedRead for F {}
 
 /// Reads the pages as of `at` and returns them in order. Blocks.
 pub(crate) fn read(
-    source: &impl Source,
+    source: &impl PageSource,
     pages: &[PageId],
     at: Lsn,
-    filtering: Option<&Filtering>,
+    filtering: Option<&FilteredScan>,
 ) -> Vec<Result<Page, VolumeError>> {
-    Ranges::start(source, pages, at, filtering).finish(source, filtering)
+    RangeReads::start(source, pages, at, filtering).finish(source, filtering)
 }
 
-pub(crate) fn start_shared<S: Source + Send + Sync>(
+pub(crate) fn start_shared<S: PageSource + Send + Sync>(
     source: Arc<S>,
     pages: &[PageId],
     at: Lsn,
 ) -> impl StartedRead + use<S> {
-    let ranges = Ranges::start(&*source, pages, at, None);
+    let ranges = RangeReads::start(&*source, pages, at, None);
     move || ranges.finish(&*source, None)
 }
 
 /// The outstanding range requests of one multi-page read.
-struct Ranges {
+struct RangeReads {
     at: Lsn,
-    begun: Instant,
-    askings: Vec<(Vec<PageId>, Result<Asking, VolumeError>)>,
+    started_at: Instant,
+    reads: Vec<(Vec<PageId>, Result<ActiveRead, VolumeError>)>,
 }
 
-impl Ranges {
-    fn start(source: &impl Source, pages: &[PageId], at: Lsn, filtering: Option<&Filtering>) -> Self {
-        let (segment_pages, begun, mut requests) = (source.segment_pages(), Instant::now(), Vec::new());
+impl RangeReads {
+    fn start(source: &impl PageSource, pages: &[PageId], at: Lsn, filtering: Option<&FilteredScan>) -> Self {
+        let (segment_pages, started_at, mut requests) = (source.segment_pages(), Instant::now(), Vec::new());
         let place = |page: &PageId| (page.get() / segment_pages, page.get() / RANGE_PAGES);
         // Use short stripes for filtered reads, so that the nodes share the filtering work.
         let stripe_pages = if filtering.is_some() { RANGE_PAGES } else { STRIPE_PAGES };
@@ -95,30 +95,34 @@ impl Ranges {
             Ok(asking)
         };
         let ranges = pages.chunk_by(|a, b| a < b && place(a) == place(b));
-        let askings = ranges.map(|range| (range.to_vec(), begin(range))).collect();
+        let reads = ranges.map(|range| (range.to_vec(), begin(range))).collect();
         source.transport().send_reads(requests);
-        Self { at, begun, askings }
+        Self { at, started_at, reads }
     }
 
-    fn finish(self, source: &impl Source, filtering: Option<&Filtering>) -> Vec<Result<Page, VolumeError>> {
+    fn finish(
+        self,
+        source: &impl PageSource,
+        filtering: Option<&FilteredScan>,
+    ) -> Vec<Result<Page, VolumeError>> {
         let (reads, mut read, mut unavailable) = (source.reads(), Vec::new(), None);
         // Use the longest timeout: a node works on several requests at once, so the first response may arrive only when
         // all are done.
-        let patience = self.askings.iter().flat_map(|(_, asking)| asking).map(|asking| asking.patience).max();
+        let patience = self.reads.iter().flat_map(|(_, asking)| asking).map(|asking| asking.timeout).max();
         // Wait for the last request first. The others have usually arrived by then, which saves wake-ups.
-        for (range, asking) in self.askings.into_iter().rev() {
+        for (range, asking) in self.reads.into_iter().rev() {
             let pages = asking.and_then(|mut asking| {
                 if let Some(error) = unavailable.clone() {
                     // Fail at once, because each remaining request would wait for the same timeout again.
-                    reads.forget(&asking);
+                    reads.unregister(&asking);
                     return Err(error);
                 }
-                asking.patience = patience.unwrap_or_default();
-                source.finish_read(asking, self.begun, &|parts| pages_of(&range, parts, filtering))
+                asking.timeout = patience.unwrap_or_default();
+                source.finish_read(asking, self.started_at, &|parts| decode_pages(&range, parts, filtering))
             });
             match pages {
                 Ok(pages) => {
-                    read.extend(pages.into_iter().rev().map(|page| reads.inheritance.complete(page)))
+                    read.extend(pages.into_iter().rev().map(|page| reads.inheritance.or_inherited(page)))
                 }
                 // Retry page by page, because a different page may be damaged on each segment.
                 Err(VolumeError::Corrupt { .. }) => {
@@ -135,17 +139,17 @@ impl Ranges {
     }
 }
 
-fn pages_of(range: &[PageId], mut parts: &[u8], filtering: Option<&Filtering>) -> Option<Vec<Page>> {
+fn decode_pages(range: &[PageId], mut parts: &[u8], filtering: Option<&FilteredScan>) -> Option<Vec<Page>> {
     let take = |id: &PageId| {
         let length = usize::from(u16::from_le_bytes(parts.split_off(..2)?.try_into().ok()?));
         let part = parts.split_off(..length)?;
         let Some(filtering) = filtering.filter(|_| length < PAGE_BYTES) else {
-            return checked_page(*id, part);
+            return verified_page(*id, part);
         };
         filtering.pages.fetch_add(1, Ordering::Relaxed);
         filtering.bytes.fetch_add(2 + length as u64, Ordering::Relaxed);
-        let page = filtering.filter.page_of(*id, part)?;
-        filtering.folded_pages.fetch_add(Group::are_on(&page).into(), Ordering::Relaxed);
+        let page = filtering.filter.build_page(*id, part)?;
+        filtering.aggregated_pages.fetch_add(Group::is_aggregated_page(&page).into(), Ordering::Relaxed);
         Some(page)
     };
     range.iter().map(take).collect::<Option<_>>().filter(|_| parts.is_empty())

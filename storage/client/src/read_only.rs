@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, RangeReply, Refused};
+use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, RangeReply, Rejected};
 
 use crate::error::VolumeError;
 use crate::growth::{read_groups, read_volume};
 use crate::metadata::MetadataStore;
-use crate::opening::Receiver;
-use crate::ranges::{self, Filtering, StartedRead};
-use crate::reads::{GIVE_UP_AFTER, Question, Reads, Source, take_turns};
+use crate::ranges::{self, FilteredScan, StartedRead};
+use crate::reads::{PageSource, READ_TIMEOUT, ReadPlan, ReadTracker, rank_and_rotate};
+use crate::startup::Receiver;
 use crate::transport::Transport;
 
 /// Set in the IDs of a reader's requests, because after promotion the read-only and the writable volume share one
@@ -31,7 +31,7 @@ pub struct ReadOnlyVolume {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
     unreachable: Arc<Mutex<HashSet<NodeId>>>,
-    reads: Reads,
+    reads: ReadTracker,
     layout: RwLock<Layout>,
     tails: RwLock<HashMap<PgId, Lsn>>,
 }
@@ -65,8 +65,9 @@ impl ReadOnlyVolume {
         transport: Arc<dyn Transport>,
         receiver: &Receiver,
     ) -> Result<Arc<Self>, VolumeError> {
-        let (layout, reads) = (RwLock::new(Layout::read(&*metadata)?), Reads::marked(READER_REQUEST));
-        Ok(receiver.serve_reader(|unreachable| Self {
+        let (layout, reads) =
+            (RwLock::new(Layout::read(&*metadata)?), ReadTracker::with_request_bit(READER_REQUEST));
+        Ok(receiver.attach_reader(|unreachable| Self {
             metadata,
             transport,
             unreachable,
@@ -78,7 +79,7 @@ impl ReadOnlyVolume {
 
     /// Advances each group's tail LSN to the given durable records. A read point may only be used after all records up
     /// to it were passed here.
-    pub fn raise_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
+    pub fn advance_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
         let mut tails = self.tails.write();
         for (pg, lsn) in records {
             let tail = tails.entry(pg).or_default();
@@ -93,9 +94,9 @@ impl ReadOnlyVolume {
     pub fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
         loop {
-            match Source::read_page(self, page, at) {
+            match PageSource::read_page(self, page, at) {
                 Err(VolumeError::Fenced { .. } | VolumeError::Unavailable(_))
-                    if begun.elapsed() < GIVE_UP_AFTER =>
+                    if begun.elapsed() < READ_TIMEOUT =>
                 {
                     std::thread::park_timeout(RETRY_AFTER.max(begun.elapsed() / 8));
                     self.refresh_layout();
@@ -131,21 +132,21 @@ impl ReadOnlyVolume {
         &self,
         pages: &[PageId],
         at: Lsn,
-        filtering: &Filtering,
+        filtering: &FilteredScan,
     ) -> Vec<Result<Page, VolumeError>> {
         ranges::read(self, pages, at, Some(filtering))
     }
 
     /// Handles a response to one of this volume's reads. Returns whether the message was such a response.
-    pub(crate) fn take(&self, message: &Message) -> bool {
+    pub(crate) fn handle_response(&self, message: &Message) -> bool {
         match message {
             Message::PageReply(PageReply { request, .. })
             | Message::RangeReply(RangeReply { request, .. })
-            | Message::Refused(Refused { request, .. })
+            | Message::Rejected(Rejected { request, .. })
                 if request.get() & READER_REQUEST != 0
-                    && redoubt_protocol::log_fill_of(message).is_none() =>
+                    && redoubt_protocol::reported_log_fill(message).is_none() =>
             {
-                self.reads.answer(*request, message);
+                self.reads.on_response(*request, message);
                 true
             }
             _ => false,
@@ -153,7 +154,7 @@ impl ReadOnlyVolume {
     }
 }
 
-impl Source for ReadOnlyVolume {
+impl PageSource for ReadOnlyVolume {
     fn refresh_layout(&self) {
         // Ignore errors: while the metadata store is down, the layout cannot change.
         if let Ok(layout) = Layout::read(&*self.metadata)
@@ -163,7 +164,7 @@ impl Source for ReadOnlyVolume {
         }
     }
 
-    fn reads(&self) -> &Reads {
+    fn reads(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -175,11 +176,11 @@ impl Source for ReadOnlyVolume {
         self.layout.read().segment_pages
     }
 
-    fn ended(&self) -> Option<VolumeError> {
+    fn terminal_error(&self) -> Option<VolumeError> {
         None
     }
 
-    fn question(&self, page: PageId, _: Lsn, stripe: u64) -> Result<Question, VolumeError> {
+    fn plan_read(&self, page: PageId, _: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError> {
         let layout = self.layout.read();
         let group = page.get() / layout.segment_pages;
         let Some(membership) = layout.groups.get(group as usize) else {
@@ -190,7 +191,12 @@ impl Source for ReadOnlyVolume {
         let members = membership.members().iter().filter(|member| !unreachable.contains(&member.node));
         let mut targets: Vec<_> =
             members.map(|member| (Address { pg, segment: member.segment }, member.node, epochs)).collect();
-        let equals = take_turns(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
-        Ok(Question { targets, equals, pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default() })
+        let preferred_count =
+            rank_and_rotate(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
+        Ok(ReadPlan {
+            targets,
+            preferred_count,
+            pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default(),
+        })
     }
 }

@@ -9,37 +9,37 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, Message, NodeId, RangeForm, ReadBalancer, ReadPage, ReadRange, Refusal, RequestId,
+    Address, Epochs, Message, NodeId, RangeForm, ReadBalancer, ReadPage, ReadRange, RejectReason, RequestId,
     SharedBytes,
 };
 
-use crate::core::{Core, READ_REQUEST};
+use crate::core::{READ_REQUEST, VolumeCore};
 use crate::error::VolumeError;
-use crate::inheriting::Inheritance;
+use crate::inheritance::Inheritance;
 use crate::transport::Transport;
 
 /// The minimum delay before a read is hedged to a second segment. A timer shorter than the kernel's tick would have to
 /// be reprogrammed for every read.
-const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
-const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(5);
+const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// This many consecutive pages are requested from the same segment first, to benefit from its kernel's read-ahead.
 pub(crate) const STRIPE_PAGES: u64 = 4096;
 /// The minimum number of stripes per segment. Stripes are shortened for small segments.
-const LEAST_STRIPES: u64 = 64;
+const MIN_STRIPES: u64 = 64;
 /// After this long without a response, all segments are retried, at growing intervals. A request is lost if its
 /// connection breaks.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// If no segment responds for this long, the volume is reported as unavailable.
-pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outstanding page reads, and their latency statistics.
 #[derive(Debug)]
-pub(crate) struct Reads {
-    next: AtomicU64,
-    waiting: Mutex<HashMap<RequestId, Arc<Pending>>>,
+pub(crate) struct ReadTracker {
+    next_request_id: AtomicU64,
+    waiting: Mutex<HashMap<RequestId, Arc<PendingRead>>>,
     balancer: Mutex<ReadBalancer>,
     /// The time from which `now_us` is measured.
-    began: Instant,
+    started_at: Instant,
     /// The number of reads that were also sent to a second segment.
     pub(crate) hedged: AtomicU64,
     /// The number of responses that were damaged, in transit or at the segment.
@@ -47,13 +47,13 @@ pub(crate) struct Reads {
     pub(crate) inheritance: Inheritance,
 }
 
-impl Default for Reads {
+impl Default for ReadTracker {
     fn default() -> Self {
         Self {
-            next: AtomicU64::new(1),
+            next_request_id: AtomicU64::new(1),
             waiting: Mutex::default(),
             balancer: Mutex::default(),
-            began: Instant::now(),
+            started_at: Instant::now(),
             hedged: AtomicU64::default(),
             damaged: AtomicU64::default(),
             inheritance: Inheritance::default(),
@@ -63,41 +63,41 @@ impl Default for Reads {
 
 /// The shared state of one read, which may have been sent to several segments.
 #[derive(Debug, Default)]
-struct Pending {
-    state: Mutex<Answers>,
-    answered: Condvar,
+struct PendingRead {
+    state: Mutex<ReadResponses>,
+    responded: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Answers {
+struct ReadResponses {
     /// Replies that have not been validated yet. The waiting thread validates them.
     replies: Vec<(Address, SharedBytes)>,
     /// The segments that have rejected the read since the last decision on which to retry.
-    refusers: Vec<(Address, Refusal)>,
-    refusals: Vec<Refusal>,
-    ended: Option<VolumeError>,
+    rejected_by: Vec<(Address, RejectReason)>,
+    rejections: Vec<RejectReason>,
+    terminal_error: Option<VolumeError>,
 }
 
 /// The segments from which to request a page, in order of preference, with the epochs and group tail to send.
-pub(crate) struct Question {
+pub(crate) struct ReadPlan {
     pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
     /// The number of leading `targets` that are equally likely to have the page.
-    pub(crate) equals: usize,
+    pub(crate) preferred_count: usize,
     pub(crate) pg_tail: Lsn,
 }
 
-impl Reads {
+impl ReadTracker {
     /// Creates a tracker whose request IDs all have `bit` set.
-    pub(crate) fn marked(bit: u64) -> Self {
-        Self { next: AtomicU64::new(bit), ..Self::default() }
+    pub(crate) fn with_request_bit(bit: u64) -> Self {
+        Self { next_request_id: AtomicU64::new(bit), ..Self::default() }
     }
 
     fn now_us(&self) -> u64 {
-        self.began.elapsed().as_micros() as u64
+        self.started_at.elapsed().as_micros() as u64
     }
 
     /// Unregisters a read's requests, so that late responses are ignored.
-    pub(crate) fn forget(&self, asking: &Asking) {
+    pub(crate) fn unregister(&self, asking: &ActiveRead) {
         let mut waiting = self.waiting.lock();
         for request in &asking.requests {
             waiting.remove(request);
@@ -105,91 +105,91 @@ impl Reads {
     }
 
     /// Passes a response to the read that is waiting for it.
-    pub(crate) fn answer(&self, request: RequestId, message: &Message) {
+    pub(crate) fn on_response(&self, request: RequestId, message: &Message) {
         match message {
-            Message::Refused(_) => self.balancer.lock().on_refusal(request, self.now_us()),
-            _ => self.balancer.lock().on_answer(request, self.now_us()),
+            Message::Rejected(_) => self.balancer.lock().on_rejection(request, self.now_us()),
+            _ => self.balancer.lock().on_response(request, self.now_us()),
         }
         let Some(pending) = self.waiting.lock().remove(&request) else { return };
         let mut state = pending.state.lock();
         match message {
             Message::PageReply(reply) => state.replies.push((reply.from, reply.image.clone())),
             Message::RangeReply(reply) => state.replies.push((reply.from, reply.parts.clone())),
-            Message::Refused(refused) => self.note_refusal(&mut state, refused.from, refused.reason),
+            Message::Rejected(refused) => self.record_rejection(&mut state, refused.from, refused.reason),
             _ => return,
         }
         drop(state);
-        pending.answered.notify_all();
+        pending.responded.notify_all();
     }
 
     /// Fails all outstanding reads with `error`.
-    pub(crate) fn end(&self, error: &VolumeError) {
+    pub(crate) fn fail_all(&self, error: &VolumeError) {
         for pending in self.waiting.lock().drain().map(|(_, pending)| pending) {
-            pending.state.lock().ended = Some(error.clone());
-            pending.answered.notify_all();
+            pending.state.lock().terminal_error = Some(error.clone());
+            pending.responded.notify_all();
         }
     }
 
-    fn note_refusal(&self, state: &mut Answers, from: Address, reason: Refusal) {
-        self.damaged.fetch_add(u64::from(reason == Refusal::Damaged), Ordering::Relaxed);
-        state.refusers.push((from, reason));
-        state.refusals.push(reason);
+    fn record_rejection(&self, state: &mut ReadResponses, from: Address, reason: RejectReason) {
+        self.damaged.fetch_add(u64::from(reason == RejectReason::Damaged), Ordering::Relaxed);
+        state.rejected_by.push((from, reason));
+        state.rejections.push(reason);
     }
 
     /// Waits until a valid response arrives, all requested segments have rejected the read, or `until` passes.
-    fn wait_for_one<T>(
+    fn wait_for_response<T>(
         &self,
-        asking: &Asking,
+        asking: &ActiveRead,
         until: Instant,
-        check: Check<'_, T>,
+        check: ResponseDecoder<'_, T>,
     ) -> Result<Option<T>, VolumeError> {
         let mut state = asking.pending.state.lock();
         loop {
             while let Some((from, bytes)) = state.replies.pop() {
                 match MutexGuard::unlocked(&mut state, || check(&bytes)) {
-                    None => self.note_refusal(&mut state, from, Refusal::Damaged),
+                    None => self.record_rejection(&mut state, from, RejectReason::Damaged),
                     good => return Ok(good),
                 }
             }
-            if let Some(error) = &state.ended {
+            if let Some(error) = &state.terminal_error {
                 return Err(error.clone());
             }
-            if state.refusals.len() >= asking.requests.len() || Instant::now() >= until {
+            if state.rejections.len() >= asking.requests.len() || Instant::now() >= until {
                 return Ok(None);
             }
-            asking.pending.answered.wait_until(&mut state, until);
+            asking.pending.responded.wait_until(&mut state, until);
         }
     }
 }
 
 /// Validates and decodes a response. Returns `None` if it is damaged.
-type Check<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
+type ResponseDecoder<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 
 /// Decodes and verifies a page. The client verifies it again so that corruption in transit is also detected.
-pub(crate) fn checked_page(id: PageId, image: &[u8]) -> Option<Page> {
-    redoubt_protocol::served_page(Some(id), image, crate::decompress)
+pub(crate) fn verified_page(id: PageId, image: &[u8]) -> Option<Page> {
+    redoubt_protocol::decode_served_page(Some(id), image, crate::decompress)
 }
 
 /// A read in progress: the requests sent so far, and the segments that remain to be tried.
-pub(crate) struct Asking {
+pub(crate) struct ActiveRead {
     page: PageId,
     /// For a range read, the mask of requested pages starting at `page`, and the row filter. `None` for a single page.
     pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
     /// How long to wait for the segment to which the last request was sent.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     at: Lsn,
-    question: Question,
-    pending: Arc<Pending>,
+    plan: ReadPlan,
+    pending: Arc<PendingRead>,
     requests: Vec<RequestId>,
 }
 
 /// A volume from which pages are read: the writer's or a reader's.
-pub(crate) trait Source {
-    fn reads(&self) -> &Reads;
+pub(crate) trait PageSource {
+    fn reads(&self) -> &ReadTracker;
     fn transport(&self) -> &dyn Transport;
     fn segment_pages(&self) -> u64;
-    fn ended(&self) -> Option<VolumeError>;
-    fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError>;
+    fn terminal_error(&self) -> Option<VolumeError>;
+    fn plan_read(&self, page: PageId, at: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError>;
 
     /// Reloads the epochs and memberships. Called before all segments are retried.
     fn refresh_layout(&self) {}
@@ -198,153 +198,158 @@ pub(crate) trait Source {
     fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
         let mut asking = self.begin_read(page, at, STRIPE_PAGES)?;
-        self.ask_next(&mut asking);
+        self.send_next_request(&mut asking);
         self.probe(&mut asking);
-        let page = self.finish_read(asking, begun, &|image| checked_page(page, image))?;
-        self.reads().inheritance.complete(page)
+        let page = self.finish_read(asking, begun, &|image| verified_page(page, image))?;
+        self.reads().inheritance.or_inherited(page)
     }
 
-    fn begin_read(&self, page: PageId, at: Lsn, stripe_pages: u64) -> Result<Asking, VolumeError> {
-        let stripe = page.get() / (self.segment_pages() / LEAST_STRIPES).clamp(1, stripe_pages);
-        let (mut question, requests) = (self.question(page, at, stripe)?, Vec::with_capacity(2));
+    fn begin_read(&self, page: PageId, at: Lsn, stripe_pages: u64) -> Result<ActiveRead, VolumeError> {
+        let stripe = page.get() / (self.segment_pages() / MIN_STRIPES).clamp(1, stripe_pages);
+        let (mut plan, requests) = (self.plan_read(page, at, stripe)?, Vec::with_capacity(2));
         if self.transport().is_network() {
-            let (equals, now_us) = (&mut question.targets[..question.equals], self.reads().now_us());
+            let (equals, now_us) = (&mut plan.targets[..plan.preferred_count], self.reads().now_us());
             self.reads().balancer.lock().order(equals, |target| target.1, now_us);
         }
-        Ok(Asking {
+        Ok(ActiveRead {
             page,
             range: None,
             at,
-            patience: HEDGE_AT_LEAST,
-            question,
+            timeout: MIN_HEDGE_DELAY,
+            plan,
             pending: Arc::default(),
             requests,
         })
     }
 
     /// Occasionally sends the read to a second segment right away, to measure that node's latency.
-    fn probe(&self, asking: &mut Asking) {
+    fn probe(&self, asking: &mut ActiveRead) {
         if !self.transport().is_network() {
             return;
         }
-        let (equals, patience) = (&mut asking.question.targets[..asking.question.equals], asking.patience);
+        let (equals, patience) = (&mut asking.plan.targets[..asking.plan.preferred_count], asking.timeout);
         let Some(at) = self.reads().balancer.lock().probe(equals, |target| target.1) else { return };
         equals.swap(1, at);
-        self.ask_next(asking);
-        asking.patience = patience;
+        self.send_next_request(asking);
+        asking.timeout = patience;
     }
 
     /// Waits for a read whose first request was sent at `begun`.
     fn finish_read<T>(
         &self,
-        mut asking: Asking,
+        mut asking: ActiveRead,
         begun: Instant,
-        check: Check<'_, T>,
+        check: ResponseDecoder<'_, T>,
     ) -> Result<T, VolumeError> {
-        let result = self.wait_in_turn(&mut asking, begun, check);
+        let result = self.wait_with_hedging(&mut asking, begun, check);
         if asking.requests.len() > 1 || result.is_err() {
-            self.reads().forget(&asking);
+            self.reads().unregister(&asking);
         }
         result
     }
 
     /// Sends the read to the next segment. Returns false if there is none left.
-    fn ask_next(&self, asking: &mut Asking) -> bool {
+    fn send_next_request(&self, asking: &mut ActiveRead) -> bool {
         self.next_request(asking).map(|(node, request)| self.transport().send(node, request)).is_some()
     }
 
-    fn next_request(&self, asking: &mut Asking) -> Option<(NodeId, Message)> {
-        let (address, node, epochs) = asking.question.targets.get(asking.requests.len())?;
-        let request = RequestId::new(READ_REQUEST | self.reads().next.fetch_add(1, Ordering::Relaxed));
+    fn next_request(&self, asking: &mut ActiveRead) -> Option<(NodeId, Message)> {
+        let (address, node, epochs) = asking.plan.targets.get(asking.requests.len())?;
+        let request =
+            RequestId::new(READ_REQUEST | self.reads().next_request_id.fetch_add(1, Ordering::Relaxed));
         self.reads().waiting.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
         let pages = asking.range.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
         let patience_us =
             self.reads().balancer.lock().on_request(request, *node, pages, self.reads().now_us());
-        asking.patience = Duration::from_micros(patience_us).clamp(HEDGE_AT_LEAST, HEDGE_AT_MOST);
+        asking.timeout = Duration::from_micros(patience_us).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY);
         let read = ReadPage {
             to: *address,
             request,
             epochs: *epochs,
             page: asking.page,
             read_point: asking.at,
-            pg_tail: asking.question.pg_tail,
+            pg_tail: asking.plan.pg_tail,
         };
         Some(match asking.range.clone() {
-            Some((wanted, filter)) => {
-                (*node, Message::ReadRange(ReadRange { first: read, wanted, filter, form: RangeForm::Pages }))
-            }
+            Some((page_mask, filter)) => (
+                *node,
+                Message::ReadRange(ReadRange { first: read, page_mask, filter, form: RangeForm::Pages }),
+            ),
             None => (*node, Message::ReadPage(read)),
         })
     }
 
     /// Waits for a response, and tries the next segment whenever the last one rejects the read or is slow.
-    fn wait_in_turn<T>(
+    fn wait_with_hedging<T>(
         &self,
-        asking: &mut Asking,
+        asking: &mut ActiveRead,
         mut asked_at: Instant,
-        check: Check<'_, T>,
+        check: ResponseDecoder<'_, T>,
     ) -> Result<T, VolumeError> {
         let (mut all_asked_at, mut repeat_at) = (None, None);
         while !asking.requests.is_empty() {
             // The volume may have failed all reads before this one was registered.
-            if let Some(error) = self.ended() {
+            if let Some(error) = self.terminal_error() {
                 return Err(error);
             }
-            if let Some(answer) = self.reads().wait_for_one(asking, asked_at + asking.patience, check)? {
+            if let Some(answer) = self.reads().wait_for_response(asking, asked_at + asking.timeout, check)? {
                 return Ok(answer);
             }
             asked_at = Instant::now();
-            if asking.requests.len() == asking.question.targets.len() {
+            if asking.requests.len() == asking.plan.targets.len() {
                 let waited = asked_at - *all_asked_at.get_or_insert(asked_at);
-                if waited >= GIVE_UP_AFTER || !self.has_hope(asking)? {
+                if waited >= READ_TIMEOUT || !self.requeue_retryable(asking)? {
                     break;
                 }
                 if asked_at >= *repeat_at.get_or_insert(asked_at + REPEAT_AFTER.max(waited / 3)) {
                     repeat_at = None;
                     self.refresh_layout();
-                    asking.question.targets.extend(self.question(asking.page, asking.at, 0)?.targets);
+                    asking.plan.targets.extend(self.plan_read(asking.page, asking.at, 0)?.targets);
                 }
             }
-            if self.ask_next(asking) && asking.requests.len() == 2 {
+            if self.send_next_request(asking) && asking.requests.len() == 2 {
                 self.reads().hedged.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let mut refusals = std::mem::take(&mut asking.pending.state.lock().refusals);
+        let mut refusals = std::mem::take(&mut asking.pending.state.lock().rejections);
         refusals.dedup();
-        Err(why_not(&refusals, asking.page, asking.at))
+        Err(error_from_rejections(&refusals, asking.page, asking.at))
     }
 
     /// Called once all segments were tried. After a short delay, requeues those whose rejection is transient, with the
     /// current epochs: the only one of three full segments that could have served the read may just have died. Returns
     /// whether a response is still possible.
-    fn has_hope(&self, asking: &mut Asking) -> Result<bool, VolumeError> {
+    fn requeue_retryable(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
-        let again: Vec<_> = state.refusers.drain(..).filter(|(_, reason)| Self::will_pass(*reason)).collect();
-        if again.is_empty() || state.refusals.iter().any(|reason| matches!(reason, Refusal::Fenced { .. })) {
-            return Ok(state.refusals.len() < asking.requests.len());
+        let again: Vec<_> =
+            state.rejected_by.drain(..).filter(|(_, reason)| Self::is_transient(*reason)).collect();
+        if again.is_empty()
+            || state.rejections.iter().any(|reason| matches!(reason, RejectReason::Fenced { .. }))
+        {
+            return Ok(state.rejections.len() < asking.requests.len());
         }
-        asking.pending.answered.wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
+        asking.pending.responded.wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
         drop(state);
-        let targets = self.question(asking.page, asking.at, 0)?.targets.into_iter();
-        asking.question.targets.extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
+        let targets = self.plan_read(asking.page, asking.at, 0)?.targets.into_iter();
+        asking.plan.targets.extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
         Ok(true)
     }
 
     /// Whether a rejection is transient, so that a retry is enough.
-    fn will_pass(reason: Refusal) -> bool {
-        matches!(reason, Refusal::Behind { .. })
+    fn is_transient(reason: RejectReason) -> bool {
+        matches!(reason, RejectReason::Behind { .. })
     }
 }
 
-impl Source for Core {
+impl PageSource for VolumeCore {
     /// For a writer, epoch mismatches are also transient, because it synchronizes its segments' epochs with its own.
-    fn will_pass(reason: Refusal) -> bool {
-        use Refusal::{Behind, NeedHistory, NeedMembership, StaleMembership};
+    fn is_transient(reason: RejectReason) -> bool {
+        use RejectReason::{Behind, NeedHistory, NeedMembership, StaleMembership};
         matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })
     }
 
-    fn reads(&self) -> &Reads {
+    fn reads(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -356,15 +361,15 @@ impl Source for Core {
         self.segment_pages
     }
 
-    fn ended(&self) -> Option<VolumeError> {
-        self.waiters.ended()
+    fn terminal_error(&self) -> Option<VolumeError> {
+        self.waiters.terminal_error()
     }
 
-    fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError> {
-        if let Some(error) = self.waiters.ended() {
+    fn plan_read(&self, page: PageId, at: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError> {
+        if let Some(error) = self.waiters.terminal_error() {
             return Err(error);
         }
-        let writing = self.writing.lock();
+        let writing = self.write_state.lock();
         let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
         let writer = &writing.writer;
         let Some(pg_tail) = writer.pg_tail(pg) else {
@@ -378,7 +383,7 @@ impl Source for Core {
         let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
         let is_away =
             |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable.contains(node));
-        let equals = take_turns(&mut views, stripe, |view| {
+        let equals = rank_and_rotate(&mut views, stripe, |view| {
             ((!view.ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
         });
         let targets = views.iter().filter_map(|view| {
@@ -387,12 +392,12 @@ impl Source for Core {
             Some((address, node, writer.epochs(address)?))
         });
         let targets: Vec<_> = targets.collect();
-        Ok(Question { equals: equals.min(targets.len()), targets, pg_tail })
+        Ok(ReadPlan { preferred_count: equals.min(targets.len()), targets, pg_tail })
     }
 }
 
 /// Sorts segments by rank, and rotates those of the best rank by `stripe`. Returns the number of segments of that rank.
-pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) -> usize {
+pub(crate) fn rank_and_rotate<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) -> usize {
     segments.sort_by_key(&rank);
     let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() else { return 0 };
     best.rotate_left(stripe as usize % best.len());
@@ -400,17 +405,17 @@ pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl 
 }
 
 /// Converts the rejections from all segments into one error.
-fn why_not(refusals: &[Refusal], page: PageId, at: Lsn) -> VolumeError {
+fn error_from_rejections(refusals: &[RejectReason], page: PageId, at: Lsn) -> VolumeError {
     for refusal in refusals {
         match refusal {
-            Refusal::Fenced { current } => return VolumeError::Fenced { by: *current },
-            Refusal::BelowReadFloor { floor } => {
+            RejectReason::Fenced { current } => return VolumeError::Fenced { by: *current },
+            RejectReason::BelowReadFloor { floor } => {
                 return VolumeError::ReadPointTooOld { page, at, floor: *floor };
             }
             _ => {}
         }
     }
-    if refusals.contains(&Refusal::Damaged) {
+    if refusals.contains(&RejectReason::Damaged) {
         return VolumeError::Corrupt { page, at };
     }
     let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();

@@ -15,9 +15,9 @@ use redoubt_protocol::{
     Ticket,
 };
 
-use crate::core::{Core, Writing};
-use crate::disk_full::FreeingSpace;
-use crate::volume::{STANDSTILL, Volume};
+use crate::core::{VolumeCore, WriteState};
+use crate::disk_full::FreeingSpaceGuard;
+use crate::volume::{STALL_TIMEOUT, Volume};
 
 /// A thread that has appended this many bytes without requesting admission waits at its next reservation.
 const OVERDUE_BYTES: u32 = 16 * PORTION_BYTES;
@@ -84,7 +84,7 @@ pub fn is_throttle_due() -> bool {
 /// Whether this thread must be admitted before it gets another reservation.
 #[inline]
 pub fn is_throttle_overdue() -> bool {
-    WRITES.get().unpaid_bytes() >= OVERDUE_BYTES && DEFERRALS.get() == 0
+    WRITES.get().unadmitted_bytes() >= OVERDUE_BYTES && DEFERRALS.get() == 0
 }
 
 /// Records that this thread's transaction has ended, and calls `wait` if the session must request admission now.
@@ -93,18 +93,18 @@ pub fn throttle_between_transactions(wait: impl FnOnce()) {
     if WRITES.get().is_due_between_transactions() && DEFERRALS.get() == 0 {
         wait();
     }
-    WRITES.set(WRITES.get().transaction_ended());
+    WRITES.set(WRITES.get().after_transaction());
 }
 
 #[inline]
 pub(crate) fn count_appended(bytes: u64) {
-    WRITES.set(WRITES.get().appended(bytes as u32));
+    WRITES.set(WRITES.get().after_append(bytes as u32));
 }
 
 /// The throttle state machine, its clock, and the log usage that the nodes have reported.
-pub(crate) struct Throttling {
+pub(crate) struct ThrottleDriver {
     pub(crate) machine: Throttle,
-    started: Instant,
+    started_at: Instant,
     /// The sleeping sessions, by ticket number. Only the next one in the queue is woken.
     sleepers: BTreeMap<u64, Arc<Condvar>>,
     /// How full each shard's log is, keyed by the segment that reported it.
@@ -117,11 +117,11 @@ struct LogFill {
     expires: Instant,
 }
 
-impl Throttling {
+impl ThrottleDriver {
     pub(crate) fn new(max_unacked_bytes: u64) -> Self {
         Self {
             machine: Throttle::new(max_unacked_bytes),
-            started: Instant::now(),
+            started_at: Instant::now(),
             sleepers: BTreeMap::new(),
             log_fills: BTreeMap::new(),
         }
@@ -130,7 +130,7 @@ impl Throttling {
     /// The throttle's clock. It starts at one second, so that a session that was never admitted does not appear to be a
     /// fast writer.
     pub(crate) fn time_us(&self, now: Instant) -> u64 {
-        1_000_000 + now.duration_since(self.started).as_micros() as u64
+        1_000_000 + now.duration_since(self.started_at).as_micros() as u64
     }
 
     /// The session to notify, after the lock is released, when VDL, the pressure or the queue has changed.
@@ -149,7 +149,7 @@ impl Throttling {
 }
 
 /// Releases the volume's lock, and wakes the next session in the throttle's queue so that it retries.
-pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, Writing>) {
+pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, WriteState>) {
     let next = writing.throttling.next_sleeper();
     drop(writing);
     if let Some(next) = next {
@@ -157,51 +157,52 @@ pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, Writing>) {
     }
 }
 
-impl Core {
-    pub(crate) fn note_log_fill(&self, from: Address, permille: u16) {
-        let mut writing = self.writing.lock();
+impl VolumeCore {
+    pub(crate) fn record_log_fill(&self, from: Address, permille: u16) {
+        let mut writing = self.write_state.lock();
         let Some(&node) = writing.nodes.get(&from.segment) else { return };
         let fill = LogFill { node, permille, expires: Instant::now() + LOG_FILL_LIFETIME };
         writing.throttling.log_fills.insert(from.segment, fill);
         unlock_and_notify(writing);
     }
 
-    fn pressure(&self, writing: &mut Writing, now: Instant) -> Option<Pressure> {
+    fn pressure(&self, writing: &mut WriteState, now: Instant) -> Option<Pressure> {
         let first = writing.writer.membership(redoubt_page::PgId::new(0));
         // The nodes of an embedded cluster share their logs.
         let has_spare_node =
             self.transport.is_network() && first.is_some_and(|first| first.copies().count() > 1);
-        let of_log = Pressure::of_log(writing.throttling.log_fill(now, has_spare_node));
+        let of_log = Pressure::from_log_fill(writing.throttling.log_fill(now, has_spare_node));
         Pressure::strongest(writing.tail.pressures(now).chain(of_log))
     }
 
     /// Adds this thread's session to the admission queue.
     fn request_admission(&self) -> Ticket {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_state.lock();
         let now = Instant::now();
         let (now_us, pressure) = (writing.throttling.time_us(now), self.pressure(&mut writing, now));
         let (backlog, portion) = (writing.writer.backlog(), WRITES.get().portion(now_us));
-        let ticket = writing.throttling.machine.request(now_us, backlog, self.awaited(), portion, pressure);
-        let must_send = ticket.is_heavy() && writing.take_gathered();
+        let ticket =
+            writing.throttling.machine.request(now_us, backlog, self.awaited_lsn(), portion, pressure);
+        let must_send = ticket.is_heavy() && writing.take_buffered();
         drop(writing);
         if must_send {
-            self.ring();
+            self.notify_transport();
         }
         ticket
     }
 
     /// Waits up to `timeout` for admission. Returns `None` if the session was admitted, and otherwise the ticket.
     fn wait_for_admission(&self, ticket: Ticket, timeout: Duration) -> Option<Ticket> {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_state.lock();
         let mut now = Instant::now();
         let deadline = now + timeout;
         loop {
             let now_us = writing.throttling.time_us(now);
             // In the first two cases the reservation itself fails or waits. Work that frees space must not be throttled
             // while space is low.
-            if self.waiters.ended().is_some()
-                || writing.disk_full.since.is_some()
-                || FreeingSpace::is_active() && !writing.disk_full.admits_all()
+            if self.waiters.terminal_error().is_some()
+                || writing.disk_full.full_since.is_some()
+                || FreeingSpaceGuard::is_active() && !writing.disk_full.allows_all_appends()
             {
                 writing.throttling.machine.withdraw(ticket);
             } else {
@@ -218,18 +219,18 @@ impl Core {
                     writing.throttling.sleepers.remove(&ticket.number());
                     now = Instant::now();
                     let later_us = writing.throttling.time_us(now);
-                    writing.throttling.machine.note_wait(later_us, cause, later_us - now_us);
+                    writing.throttling.machine.record_wait(later_us, cause, later_us - now_us);
                     continue;
                 }
             }
-            WRITES.set(RecentWrites::admitted(now_us));
+            WRITES.set(RecentWrites::after_admission(now_us));
             unlock_and_notify(writing);
             return None;
         }
     }
 
     fn withdraw(&self, ticket: Ticket) {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_state.lock();
         writing.throttling.machine.withdraw(ticket);
         unlock_and_notify(writing);
     }
@@ -238,7 +239,7 @@ impl Core {
 /// A session's position in the throttle's queue. Dropping it leaves the queue.
 #[must_use = "the session has not been admitted yet"]
 pub struct ThrottleWait<'a> {
-    core: &'a Core,
+    core: &'a VolumeCore,
     ticket: Option<Ticket>,
 }
 
@@ -247,9 +248,10 @@ impl ThrottleWait<'_> {
     pub fn wait_briefly(&mut self) -> bool {
         if self.ticket.is_some() {
             // The end of the backlog may consist of buffered records that have not been sent.
-            self.core.send_gathered();
+            self.core.send_buffered();
         }
-        self.ticket = self.ticket.take().and_then(|ticket| self.core.wait_for_admission(ticket, STANDSTILL));
+        self.ticket =
+            self.ticket.take().and_then(|ticket| self.core.wait_for_admission(ticket, STALL_TIMEOUT));
         self.ticket.is_none()
     }
 }
@@ -272,7 +274,7 @@ impl Volume {
 
     /// The backlog as a duration, and why and for how long sessions have waited.
     pub fn throttle_status(&self) -> ThrottleStatus {
-        let throttling = &self.core.writing.lock().throttling;
+        let throttling = &self.core.write_state.lock().throttling;
         throttling.machine.status(throttling.time_us(Instant::now()))
     }
 }

@@ -26,31 +26,31 @@ pub trait Transport: Send + Sync {
     }
 
     /// Whether the latency to the nodes is so high that the transport keeps several batches in flight.
-    fn is_distant(&self) -> bool {
+    fn is_high_latency(&self) -> bool {
         false
     }
 
     /// Whether the node that stores this group supports page comparison requests. Older releases do not.
-    fn reports_copies(&self, _node: NodeId, _pg: PgId) -> bool {
+    fn supports_comparison(&self, _node: NodeId, _pg: PgId) -> bool {
         true
     }
 
     /// Signals that there are messages to collect with [`crate::Receiver::drain_outgoing`]. The transport collects them
     /// when it is ready to send, and until then they accumulate.
-    fn ring(&self);
+    fn notify_outgoing(&self);
 
     /// Like `notify_outgoing`, for a caller that holds no lock and is about to wait. The transport may collect and send
     /// on the caller's thread.
-    fn ring_and_lend_thread(&self) {
-        self.ring();
+    fn notify_outgoing_inline(&self) {
+        self.notify_outgoing();
     }
 }
 
 /// Selects the messages that a transport collects with [`crate::Receiver::drain_outgoing`].
 #[derive(Clone, Copy)]
-pub struct Load<'a> {
+pub struct DrainOptions<'a> {
     /// Whether the transport currently accepts messages for a node's segment of a group.
-    pub wanted: &'a dyn Fn(NodeId, PgId) -> bool,
+    pub accepts: &'a dyn Fn(NodeId, PgId) -> bool,
     /// The pacing, which determines the batches that are sent.
     pub pace: Pace,
     /// The approximate limit on bytes of records, counting every copy. With zero, only messages without records are

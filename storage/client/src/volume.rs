@@ -7,18 +7,18 @@ use std::time::Duration;
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, ChangeStatus, Copies, NewRecord, NodeId, SegmentView};
 
-use crate::core::Core;
+use crate::budget_pool::ReservedBudget;
+use crate::core::VolumeCore;
 use crate::error::VolumeError;
-use crate::following::Follower;
-use crate::ranges::{self, Filtering};
-use crate::reads::Source;
-use crate::stock::Reserved;
+use crate::follower::Follower;
+use crate::ranges::{self, FilteredScan};
+use crate::reads::PageSource;
 use crate::throttle::{count_appended, is_throttle_overdue};
 
 pub use redoubt_protocol::AppendedMtr;
 
 /// The log counts as stalled if nothing has become durable for this long.
-pub(crate) const STANDSTILL: Duration = Duration::from_millis(80);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_millis(80);
 
 /// A record of a mini-transaction that has no LSN yet: the page, the page version that it applies to, and the changes.
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ pub struct PendingRecord {
 /// Permission to append one mini-transaction. It is released if it is dropped unused.
 #[must_use = "a reservation is used by `append`"]
 pub struct Reservation {
-    core: Arc<Core>,
-    budget: Option<Reserved>,
+    core: Arc<VolumeCore>,
+    budget: Option<ReservedBudget>,
 }
 
 impl Reservation {
@@ -51,11 +51,11 @@ impl Drop for Reservation {
     #[inline]
     fn drop(&mut self) {
         if let Some(budget) = self.budget.take() {
-            let mut writing = self.core.writing.lock();
+            let mut writing = self.core.write_state.lock();
             let budget = budget.into_budget(&mut writing);
             writing.writer.release(budget);
             drop(writing);
-            self.core.room.notify_all();
+            self.core.capacity_freed.notify_all();
         }
     }
 }
@@ -69,7 +69,7 @@ impl std::fmt::Debug for Reservation {
 /// A volume that this process writes to. Cloning the handle shares the volume.
 #[derive(Clone)]
 pub struct Volume {
-    pub(crate) core: Arc<Core>,
+    pub(crate) core: Arc<VolumeCore>,
 }
 
 impl std::fmt::Debug for Volume {
@@ -79,7 +79,7 @@ impl std::fmt::Debug for Volume {
 }
 
 impl Volume {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<VolumeCore>) -> Self {
         Self { core }
     }
 
@@ -109,8 +109,8 @@ impl Volume {
     }
 
     /// Whether commit latency is dominated by the network rather than by the CPU.
-    pub fn is_distant(&self) -> bool {
-        self.core.transport.is_distant()
+    pub fn is_high_latency(&self) -> bool {
+        self.core.transport.is_high_latency()
     }
 
     /// Like `read_pages`, but the pages contain only the data that passes a row filter.
@@ -118,7 +118,7 @@ impl Volume {
         &self,
         pages: &[PageId],
         at: Lsn,
-        filtering: &Filtering,
+        filtering: &FilteredScan,
     ) -> Vec<Result<Page, VolumeError>> {
         ranges::read(&*self.core, pages, at, Some(filtering))
     }
@@ -136,7 +136,7 @@ impl Volume {
             while !wait.wait_briefly() {}
         }
         loop {
-            if let Some(reservation) = self.reserve_while_moving(records, bytes)? {
+            if let Some(reservation) = self.reserve_unless_stalled(records, bytes)? {
                 return Ok(reservation);
             }
         }
@@ -147,31 +147,36 @@ impl Volume {
     ///
     /// # Errors
     /// Same as `reserve`.
-    pub fn reserve_while_moving(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
-        let mut writing = self.core.writing.lock();
+    pub fn reserve_unless_stalled(
+        &self,
+        records: u32,
+        bytes: u32,
+    ) -> Result<Option<Reservation>, VolumeError> {
+        let mut writing = self.core.write_state.lock();
         loop {
-            if let Some(error) = self.core.waiters.ended() {
+            if let Some(error) = self.core.waiters.terminal_error() {
                 return Err(error);
             }
-            let budget = self.core.stock.reserve(&mut writing, records, self.room_bytes(records, bytes));
-            if let Some(budget) = budget.map(Reserved::Own) {
+            let budget =
+                self.core.budget_pool.reserve(&mut writing, records, self.bytes_to_reserve(records, bytes));
+            if let Some(budget) = budget.map(ReservedBudget::Owned) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
-            writing.disk_full.note_need(self.vdl().next());
-            if writing.disk_full.is_overdue() {
+            writing.disk_full.record_freeing_wait(self.vdl().next());
+            if writing.disk_full.has_timed_out() {
                 return Err(VolumeError::DiskFull);
             }
             // Capacity is freed when records become durable, and some may not have been sent yet.
-            self.core.ring();
-            if self.core.room.wait_for(&mut writing, STANDSTILL).timed_out() {
+            self.core.notify_transport();
+            if self.core.capacity_freed.wait_for(&mut writing, STALL_TIMEOUT).timed_out() {
                 return Ok(None);
             }
         }
     }
 
     /// Sets how long reservations and commits wait while the nodes' disks are full.
-    pub fn set_disk_full_patience(&self, patience: Duration) {
-        self.core.writing.lock().disk_full.patience = patience;
+    pub fn set_disk_full_timeout(&self, patience: Duration) {
+        self.core.write_state.lock().disk_full.timeout = patience;
     }
 
     /// Like `reserve`, but returns `None` instead of waiting.
@@ -179,22 +184,24 @@ impl Volume {
     /// # Errors
     /// Same as `reserve`.
     pub fn try_reserve(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
-        if let Some(error) = self.core.waiters.ended() {
+        if let Some(error) = self.core.waiters.terminal_error() {
             return Err(error);
         }
         if is_throttle_overdue() {
             return Ok(None);
         }
-        let (stock, bytes) = (&self.core.stock, self.room_bytes(records, bytes));
-        let budget = match stock.claim(records, bytes) {
-            true => Some(Reserved::Claim),
-            false => stock.reserve(&mut self.core.writing.lock(), records, bytes).map(Reserved::Own),
+        let (stock, bytes) = (&self.core.budget_pool, self.bytes_to_reserve(records, bytes));
+        let budget = match stock.try_reserve_pooled(records, bytes) {
+            true => Some(ReservedBudget::Pooled),
+            false => {
+                stock.reserve(&mut self.core.write_state.lock(), records, bytes).map(ReservedBudget::Owned)
+            }
         };
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
     /// The number of bytes to reserve. On a clone, this allows for any record to become a full page image.
-    fn room_bytes(&self, records: u32, bytes: u32) -> u32 {
+    fn bytes_to_reserve(&self, records: u32, bytes: u32) -> u32 {
         bytes + self.origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
 
@@ -220,13 +227,13 @@ impl Volume {
             );
             record.prev_page_lsn = Lsn::ZERO;
         }
-        let mut writing = self.core.writing.lock();
+        let mut writing = self.core.write_state.lock();
         let segment_pages = self.core.segment_pages;
         for record in records.iter() {
-            writing.mark(PgId::new((record.page.get() / segment_pages) as u32), true);
+            writing.mark_dirty(PgId::new((record.page.get() / segment_pages) as u32), true);
         }
-        let must_leave =
-            writing.gather(records.iter().map(|record| record.ops.as_bytes().len() as u64).sum::<u64>());
+        let must_leave = writing
+            .add_buffered_bytes(records.iter().map(|record| record.ops.as_bytes().len() as u64).sum::<u64>());
         let new = records.iter().map(|record| NewRecord {
             page: record.page,
             prev_page_lsn: record.prev_page_lsn,
@@ -236,15 +243,15 @@ impl Volume {
         let before_bytes = writing.writer.unacked_bytes();
         let appended = writing.writer.append(budget, new, stamp);
         count_appended(writing.writer.unacked_bytes() - before_bytes);
-        self.core.stock.refill(&mut writing);
-        writing.disk_full.note_need(appended.cpl);
+        self.core.budget_pool.refill(&mut writing);
+        writing.disk_full.record_freeing_wait(appended.cpl);
         if !writing.tail.followers.is_empty() {
-            let last = writing.before(appended.first);
+            let last = writing.previous_lsn(appended.first);
             writing.tail.push(last, appended.first, records, segment_pages);
         }
         drop(writing);
         if must_leave {
-            self.core.ring();
+            self.core.notify_transport();
         }
         appended
     }
@@ -252,8 +259,8 @@ impl Volume {
     /// Registers a log follower. Up to `limit_bytes` of the records appended from now on are retained in memory until
     /// the follower releases them. Appends never wait for a follower unless it sets backpressure. `waker` is called
     /// under the volume's lock after every [`crate::RECORD_RANGE_BYTES`].
-    pub fn follow(&self, limit_bytes: usize, bell: impl Fn() + Send + 'static) -> Follower {
-        Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(bell))
+    pub fn follow(&self, limit_bytes: usize, waker: impl Fn() + Send + 'static) -> Follower {
+        Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(waker))
     }
 
     /// The durable end of the log: the highest consistency point that no crash can lose. Costs one atomic load.
@@ -274,7 +281,7 @@ impl Volume {
 
     /// The first half of `wait_durable`: triggers sending of all records up to `lsn`. May make system calls.
     pub fn send_up_to(&self, lsn: Lsn) {
-        self.core.send_for(lsn);
+        self.core.send_up_to(lsn);
     }
 
     /// The second half of `wait_durable`: waits without triggering a send.
@@ -298,9 +305,9 @@ impl Volume {
     /// # Errors
     /// Same as `watch_commit`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
-        self.core.send_for(lsn);
-        if crate::FreeingSpace::is_active() && lsn > self.vdl() {
-            self.core.writing.lock().disk_full.note_need(lsn);
+        self.core.send_up_to(lsn);
+        if crate::FreeingSpaceGuard::is_active() && lsn > self.vdl() {
+            self.core.write_state.lock().disk_full.record_freeing_wait(lsn);
             // Other waiters may already have timed out. This thread frees space, so it first waits for the disk
             // reserve.
             drop(self.reserve(1, 0)?);
@@ -310,13 +317,13 @@ impl Volume {
 
     /// Sends the buffered records that no caller has waited for. They would be sent shortly anyway, so this is for use
     /// before shutdown.
-    pub fn send(&self) {
-        self.core.send_gathered();
+    pub fn send_buffered(&self) {
+        self.core.send_buffered();
     }
 
     /// The error that terminated this writer, such as being fenced, or `None` if it is still running.
-    pub fn ended(&self) -> Option<VolumeError> {
-        self.core.waiters.ended()
+    pub fn terminal_error(&self) -> Option<VolumeError> {
+        self.core.waiters.terminal_error()
     }
 
     /// Declares that this instance will no longer read pages as of an LSN below `lsn`. The read floor never decreases.
@@ -348,7 +355,7 @@ impl Volume {
     }
 
     /// Immediately requests confirmation from the nodes that this writer is not fenced.
-    pub fn ask_for_confirmation(&self) {
+    pub fn request_confirmation(&self) {
         self.core.tick(false);
     }
 
@@ -363,15 +370,16 @@ impl Volume {
 
     /// This writer's volume epoch.
     pub fn volume_epoch(&self) -> VolumeEpoch {
-        self.core.writing.lock().writer.volume_epoch()
+        self.core.write_state.lock().writer.volume_epoch()
     }
 
     /// The current status of the volume, its groups and their segments.
     pub fn status(&self) -> VolumeStatus {
-        let count = self.core.writing.lock().writer.group_count() as u32;
+        let count = self.core.write_state.lock().writer.group_count() as u32;
         // The membership lock comes before `write_state` in the lock order.
-        let changes: Vec<_> = (0..count).map(|pg| self.core.changes.of(PgId::new(pg))).collect();
-        let writing = self.core.writing.lock();
+        let changes: Vec<_> =
+            (0..count).map(|pg| self.core.membership_changes.change_status(PgId::new(pg))).collect();
+        let writing = self.core.write_state.lock();
         let writer = &writing.writer;
         let groups = (0..count).map(PgId::new).map(|pg| {
             let segments = writer.segments(pg).map(|view| SegmentStatus {

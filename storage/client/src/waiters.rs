@@ -22,7 +22,7 @@ use crate::error::VolumeError;
 pub(crate) struct Waiters {
     vdl: AtomicU64,
     /// The error after which nothing more becomes durable. It is set before the queue is emptied.
-    ended: OnceLock<VolumeError>,
+    terminal_error: OnceLock<VolumeError>,
     queue: Mutex<Queue>,
 }
 
@@ -40,21 +40,21 @@ impl Queue {
         self.waiting.binary_search_by_key(&key, |(key, _)| *key)
     }
 
-    fn take_up_to(&mut self, lsn: Lsn) -> Due {
+    fn take_up_to(&mut self, lsn: Lsn) -> ReadyWakers {
         let mut due = Vec::with_capacity(self.waiting.partition_point(|((awaited, _), _)| *awaited <= lsn));
         while let Some((_, waker)) = self.waiting.pop_front_if(|((awaited, _), _)| *awaited <= lsn) {
             due.push(waker);
         }
-        Due(due)
+        ReadyWakers(due)
     }
 }
 
 /// Wakers that were removed from the queue and must be woken.
 #[must_use = "who is due waits to be woken"]
 #[derive(Debug, Default)]
-pub(crate) struct Due(Vec<Waker>);
+pub(crate) struct ReadyWakers(Vec<Waker>);
 
-impl Due {
+impl ReadyWakers {
     /// Wakes the tasks, lowest LSN first. Do not call this under a lock that they may need.
     pub(crate) fn wake(self) {
         self.0.into_iter().for_each(Waker::wake);
@@ -73,7 +73,7 @@ impl Waiters {
     }
 
     /// Advances VDL and dequeues the waiters that it satisfies. Must be called with ascending values.
-    pub(crate) fn advance(&self, vdl: Lsn) -> Due {
+    pub(crate) fn advance(&self, vdl: Lsn) -> ReadyWakers {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
         queue.is_stalled = false;
@@ -82,15 +82,15 @@ impl Waiters {
 
     /// Makes commit waits fail until VDL advances again. Dequeues all waiters, so that each checks whether it is
     /// affected.
-    pub(crate) fn stall(&self) -> Due {
+    pub(crate) fn stall(&self) -> ReadyWakers {
         let mut queue = self.queue.lock();
         queue.is_stalled = true;
         queue.take_up_to(Lsn::MAX)
     }
 
     /// Records that nothing more will become durable, and wakes all waiters with `error`.
-    pub(crate) fn end(&self, error: VolumeError) {
-        self.ended.get_or_init(|| error);
+    pub(crate) fn terminate(&self, error: VolumeError) {
+        self.terminal_error.get_or_init(|| error);
         let mut queue = self.queue.lock();
         let all = queue.take_up_to(Lsn::MAX);
         drop(queue);
@@ -98,18 +98,18 @@ impl Waiters {
     }
 
     /// The error after which nothing more becomes durable, if there is one.
-    pub(crate) fn ended(&self) -> Option<VolumeError> {
-        self.ended.get().cloned()
+    pub(crate) fn terminal_error(&self) -> Option<VolumeError> {
+        self.terminal_error.get().cloned()
     }
 
     /// Waits until VDL has reached `lsn`.
     pub(crate) fn wait(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, place: None, gives_up: false }
+        DurableWait { waiters: self, lsn, arrival: None, fails_on_stall: false }
     }
 
     /// Like `wait`, but fails if full disks stall the log.
     pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, place: None, gives_up: true }
+        DurableWait { waiters: self, lsn, arrival: None, fails_on_stall: true }
     }
 
     /// Like `wait_for_commit`, but blocks the thread.
@@ -142,8 +142,8 @@ impl Wake for Unpark {
 pub(crate) struct DurableWait<'a> {
     waiters: &'a Waiters,
     lsn: Lsn,
-    place: Option<u64>,
-    gives_up: bool,
+    arrival: Option<u64>,
+    fails_on_stall: bool,
 }
 
 impl Future for DurableWait<'_> {
@@ -159,13 +159,13 @@ impl Future for DurableWait<'_> {
         if self.waiters.vdl() >= self.lsn {
             return Poll::Ready(Ok(()));
         }
-        if let Some(error) = self.waiters.ended.get() {
+        if let Some(error) = self.waiters.terminal_error.get() {
             return Poll::Ready(Err(error.clone()));
         }
-        if self.gives_up && queue.is_stalled {
+        if self.fails_on_stall && queue.is_stalled {
             return Poll::Ready(Err(VolumeError::DiskFullInDoubt));
         }
-        let place = self.place.unwrap_or(queue.arrivals);
+        let place = self.arrival.unwrap_or(queue.arrivals);
         queue.arrivals = queue.arrivals.max(place + 1);
         let key = (self.lsn, place);
         match queue.find(key) {
@@ -173,7 +173,7 @@ impl Future for DurableWait<'_> {
             Err(at) => queue.waiting.insert(at, (key, context.waker().clone())),
         }
         drop(queue);
-        self.place = Some(place);
+        self.arrival = Some(place);
         Poll::Pending
     }
 }
@@ -181,7 +181,7 @@ impl Future for DurableWait<'_> {
 impl Drop for DurableWait<'_> {
     fn drop(&mut self) {
         // If VDL has reached the LSN, the thread that advanced it removes this entry.
-        if let Some(place) = self.place.filter(|_| self.waiters.vdl() < self.lsn) {
+        if let Some(place) = self.arrival.filter(|_| self.waiters.vdl() < self.lsn) {
             let mut queue = self.waiters.queue.lock();
             if let Ok(at) = queue.find((self.lsn, place)) {
                 queue.waiting.remove(at);
@@ -194,23 +194,23 @@ impl Drop for DurableWait<'_> {
 mod tests {
     use super::*;
 
-    struct Log(Mutex<Vec<u64>>);
-    struct Named(Arc<Log>, u64);
+    struct WakeLog(Mutex<Vec<u64>>);
+    struct LoggingWaker(Arc<WakeLog>, u64);
 
-    impl Wake for Named {
+    impl Wake for LoggingWaker {
         fn wake(self: Arc<Self>) {
             self.0.0.lock().push(self.1);
         }
     }
 
-    fn poll(wait: &mut DurableWait<'_>, log: &Arc<Log>, name: u64) -> Poll<Result<(), VolumeError>> {
-        let waker = Waker::from(Arc::new(Named(Arc::clone(log), name)));
+    fn poll(wait: &mut DurableWait<'_>, log: &Arc<WakeLog>, name: u64) -> Poll<Result<(), VolumeError>> {
+        let waker = Waker::from(Arc::new(LoggingWaker(Arc::clone(log), name)));
         Pin::new(wait).poll(&mut Context::from_waker(&waker))
     }
 
     #[test]
-    fn wakes_who_is_due_in_order_and_nobody_else() {
-        let (waiters, log) = (Waiters::new(Lsn::new(3)), Arc::new(Log(Mutex::default())));
+    fn wakes_only_satisfied_waiters_in_lsn_order() {
+        let (waiters, log) = (Waiters::new(Lsn::new(3)), Arc::new(WakeLog(Mutex::default())));
         let mut waits: Vec<DurableWait<'_>> =
             [9, 5, 7, 5].iter().map(|lsn| waiters.wait(Lsn::new(*lsn))).collect();
         for (name, wait) in waits.iter_mut().enumerate() {
@@ -222,7 +222,7 @@ mod tests {
         waiters.advance(Lsn::new(7)).wake();
         assert_eq!(*log.0.lock(), [1, 3, 2]);
         assert_eq!(poll(&mut waits[2], &log, 2), Poll::Ready(Ok(())));
-        waiters.end(VolumeError::OutOfSpace);
+        waiters.terminate(VolumeError::OutOfSpace);
         assert_eq!(*log.0.lock(), [1, 3, 2, 0]);
         assert_eq!(poll(&mut waits[0], &log, 0), Poll::Ready(Err(VolumeError::OutOfSpace)));
         assert_eq!(waiters.wait_blocking(Lsn::new(7)), Ok(()));
@@ -230,8 +230,8 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_is_not_woken() {
-        let (waiters, log) = (Waiters::new(Lsn::ZERO), Arc::new(Log(Mutex::default())));
+    fn dropped_waiter_is_not_woken() {
+        let (waiters, log) = (Waiters::new(Lsn::ZERO), Arc::new(WakeLog(Mutex::default())));
         let mut wait = waiters.wait(Lsn::new(1));
         assert!(poll(&mut wait, &log, 0).is_pending());
         drop(wait);

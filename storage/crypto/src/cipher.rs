@@ -38,11 +38,11 @@ impl Cipher {
     ///
     /// # Panics
     /// When `bytes` is shorter than the trailer.
-    pub fn encrypt(&self, place: &[u8], bytes: &mut [u8]) {
+    pub fn encrypt(&self, context: &[u8], bytes: &mut [u8]) {
         let (message, trailer) =
             bytes.split_last_chunk_mut::<TRAILER_BYTES>().expect("there is room for a trailer");
         let salt: [u8; SALT_BYTES] = random();
-        let tag = self.key_for(&salt).seal_in_place_separate_tag(nonce(), Aad::from(place), message);
+        let tag = self.key_for(&salt).seal_in_place_separate_tag(nonce(), Aad::from(context), message);
         trailer[..SALT_BYTES].copy_from_slice(&salt);
         trailer[SALT_BYTES..].copy_from_slice(tag.expect("no message has 64 GiB").as_ref());
     }
@@ -51,12 +51,12 @@ impl Cipher {
     ///
     /// # Errors
     /// When `bytes` was not produced by [`Cipher::encrypt`] with this `context`. Its contents are then undefined.
-    pub fn decrypt<'a>(&self, place: &[u8], bytes: &'a mut [u8]) -> Result<&'a mut [u8], NotAuthentic> {
+    pub fn decrypt<'a>(&self, context: &[u8], bytes: &'a mut [u8]) -> Result<&'a mut [u8], NotAuthentic> {
         let (message, trailer) = bytes.split_last_chunk_mut::<TRAILER_BYTES>().ok_or(NotAuthentic)?;
         let (salt, tag) = trailer.split_at(SALT_BYTES);
         let tag = Tag::try_from(tag).map_err(|_| NotAuthentic)?;
         self.key_for(salt)
-            .open_in_place_separate_tag(nonce(), Aad::from(place), tag, message, 0..)
+            .open_in_place_separate_tag(nonce(), Aad::from(context), tag, message, 0..)
             .map_err(|_| NotAuthentic)
     }
 

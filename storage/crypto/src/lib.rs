@@ -6,5 +6,5 @@ mod master;
 mod scratch;
 
 pub use cipher::{Cipher, KEY_BYTES, NotAuthentic, TRAILER_BYTES};
-pub use master::{KeyError, KeyId, MasterKeys, is_on};
+pub use master::{KeyError, KeyId, MasterKeys, is_enabled};
 pub use scratch::ScratchFile;

@@ -17,8 +17,8 @@ const COMMAND: &str = "REDOUBT_KEY_COMMAND";
 static LOADED: Mutex<Option<Arc<MasterKeys>>> = Mutex::new(None);
 
 /// Whether this process encrypts what it stores.
-pub fn is_on() -> bool {
-    variable(FILE).or_else(|| variable(COMMAND)).is_some()
+pub fn is_enabled() -> bool {
+    env_var(FILE).or_else(|| env_var(COMMAND)).is_some()
 }
 
 /// Identifies a key without revealing it.
@@ -75,11 +75,11 @@ impl MasterKeys {
     }
 
     fn read() -> Result<Self, KeyError> {
-        let text = match (variable(FILE), variable(COMMAND)) {
+        let text = match (env_var(FILE), env_var(COMMAND)) {
             (None, None) => return Err(KeyError::NoSource),
             (Some(_), Some(_)) => Err(format!("both {FILE} and {COMMAND} are set")),
             (Some(path), None) => fs::read(&path).map_err(|error| format!("\"{}\": {error}", path.display())),
-            (None, Some(command)) => output_of(command),
+            (None, Some(command)) => run_key_command(command),
         };
         Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::Source)?))
     }
@@ -101,14 +101,14 @@ impl MasterKeys {
 
     /// Returns the ID of the key used for encryption.
     pub fn current(&self) -> KeyId {
-        KeyId::of(&self.0[0])
+        KeyId::from_key(&self.0[0])
     }
 
     /// Encrypts a message with the current key, bound to `context`. The result starts with the key's ID.
-    pub fn encrypt(&self, place: &[u8], message: &[u8]) -> Vec<u8> {
+    pub fn encrypt(&self, context: &[u8], message: &[u8]) -> Vec<u8> {
         let id = self.current().0;
         let mut bytes = [&id, message, &[0; TRAILER_BYTES]].concat();
-        self.0[0].encrypt(place, &mut bytes[id.len()..]);
+        self.0[0].encrypt(context, &mut bytes[id.len()..]);
         bytes
     }
 
@@ -116,11 +116,11 @@ impl MasterKeys {
     ///
     /// # Errors
     /// `Unknown` or `Damaged`.
-    pub fn decrypt(&self, place: &[u8], bytes: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let id = KeyId::named_in(bytes).ok_or(NotAuthentic)?;
-        let key = self.0.iter().find(|key| KeyId::of(key) == id).ok_or(KeyError::Unknown(id))?;
+    pub fn decrypt(&self, context: &[u8], bytes: &[u8]) -> Result<Vec<u8>, KeyError> {
+        let id = KeyId::from_ciphertext(bytes).ok_or(NotAuthentic)?;
+        let key = self.0.iter().find(|key| KeyId::from_key(key) == id).ok_or(KeyError::Unknown(id))?;
         let mut message = bytes[id.0.len()..].to_vec();
-        let message_bytes = key.decrypt(place, &mut message)?.len();
+        let message_bytes = key.decrypt(context, &mut message)?.len();
         message.truncate(message_bytes);
         Ok(message)
     }
@@ -128,13 +128,13 @@ impl MasterKeys {
 
 impl KeyId {
     /// Returns the ID of the key that a result of [`MasterKeys::encrypt`] was encrypted with.
-    pub fn named_in(encrypted: &[u8]) -> Option<Self> {
+    pub fn from_ciphertext(encrypted: &[u8]) -> Option<Self> {
         encrypted.first_chunk().copied().map(Self)
     }
 
     /// Derives a key's ID. The label is shorter than a salt, so the ID cannot be part of any message's key.
-    fn of(key: &Cipher) -> Self {
-        Self::named_in(key.derive(b"key id").as_ref()).expect("SHA-256 is longer than an id")
+    fn from_key(key: &Cipher) -> Self {
+        Self::from_ciphertext(key.derive(b"key id").as_ref()).expect("SHA-256 is longer than an id")
     }
 }
 
@@ -144,11 +144,11 @@ impl fmt::Display for KeyId {
     }
 }
 
-fn variable(name: &str) -> Option<OsString> {
+fn env_var(name: &str) -> Option<OsString> {
     env::var_os(name).filter(|value| !value.is_empty())
 }
 
-fn output_of(command: OsString) -> Result<Vec<u8>, String> {
+fn run_key_command(command: OsString) -> Result<Vec<u8>, String> {
     match Command::new("/bin/sh")
         .arg("-c")
         .arg(command)

@@ -10,7 +10,7 @@ fn keys(digits: &str) -> MasterKeys {
 
 /// The test vector was produced with OpenSSL from the description in the manual.
 #[test]
-fn the_format_stays() {
+fn the_encrypted_format_is_stable() {
     let text = "997d11a8c321c9e39376b3e660000102030405060708090a0b0c0d0e0f1541a8508e4e0c954fe824e4dcbfe144";
     let stored: Vec<u8> =
         (0..text.len()).step_by(2).flat_map(|at| u8::from_str_radix(&text[at..at + 2], 16)).collect();
@@ -18,7 +18,7 @@ fn the_format_stays() {
 }
 
 #[test]
-fn only_the_same_bytes_place_and_key_decrypt() {
+fn decryption_requires_the_same_bytes_context_and_key() {
     let stored = keys("12").encrypt(b"here", b"a row");
     assert_ne!(stored, keys("12").encrypt(b"here", b"a row"));
     assert_eq!(keys("31").decrypt(b"here", &stored), Ok(b"a row".to_vec()));
@@ -33,7 +33,7 @@ fn only_the_same_bytes_place_and_key_decrypt() {
 }
 
 #[test]
-fn the_text_of_keys() {
+fn key_files_are_parsed_and_validated() {
     let check = |text: &str, expect: Option<&str>| {
         let error = MasterKeys::parse(&text.replace('K', &"aB".repeat(32))).err();
         assert_eq!(error, expect.map(|reason| KeyError::Source(reason.into())), "{text}");
@@ -46,7 +46,7 @@ fn the_text_of_keys() {
 }
 
 #[test]
-fn blocks_of_a_temporary_file() {
+fn a_temporary_file_stores_encrypted_blocks() {
     let file = tempfile::tempfile().expect("a file");
     let scratch = ScratchFile::with_cipher(file.try_clone().expect("a handle"), 8, Some(Cipher::random()));
     let read = |block, mut bytes: Vec<u8>| scratch.read(block, &mut bytes).ok().map(|()| bytes);

@@ -14,7 +14,7 @@ use redoubt_io::IoMethod;
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind};
 
 /// The number of pages that each committer cycles through. Each commit has three records, like a small transaction.
-const PAGES_EACH: u64 = 300;
+const PAGES_PER_COMMITTER: u64 = 300;
 const ITEM_BYTES: usize = 120;
 
 fn main() {
@@ -77,9 +77,9 @@ fn run(volume: &Volume, cluster: &redoubt_embedded::ClusterHandle, count: u64, t
 }
 
 fn commit_until_over(volume: &Volume, number: u64, all_read: &Barrier, is_over: &AtomicBool) -> Vec<u64> {
-    let first = number * PAGES_EACH;
-    volume.reserve_pages(PageId::new(first + PAGES_EACH)).expect("the volume grows");
-    let mut lsns = vec![Lsn::ZERO; PAGES_EACH as usize];
+    let first = number * PAGES_PER_COMMITTER;
+    volume.reserve_pages(PageId::new(first + PAGES_PER_COMMITTER)).expect("the volume grows");
+    let mut lsns = vec![Lsn::ZERO; PAGES_PER_COMMITTER as usize];
     // Pages from an earlier round are reinitialised, so their current LSNs must be read once.
     for (at, lsn) in lsns.iter_mut().enumerate() {
         let page = volume.read_page(PageId::new(first + at as u64), volume.vdl()).expect("readable");

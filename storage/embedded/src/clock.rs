@@ -18,7 +18,7 @@ pub(crate) fn start_clock(
     thread::Builder::new().name("redoubt-clock".into()).spawn(move || {
         let start = Instant::now();
         loop {
-            let (now, company) = (start.elapsed(), LazyCell::new(|| company_time(&statistics)));
+            let (now, company) = (start.elapsed(), LazyCell::new(|| other_cpu_time(&statistics)));
             let Some(next) = shards.iter().map(|shard| shard.tick(now, || *company)).min() else { return };
             if ended.recv_timeout(next.saturating_sub(start.elapsed()))
                 != Err(mpsc::RecvTimeoutError::Timeout)
@@ -31,7 +31,7 @@ pub(crate) fn start_clock(
 }
 
 /// Returns the path of the calling thread's `schedstat` file, which has its CPU time.
-pub(crate) fn own_statistics() -> PathBuf {
+pub(crate) fn thread_schedstat_path() -> PathBuf {
     // This file exists only on Linux. Elsewhere the path is empty, and reading it yields nothing.
     fs::read_link("/proc/thread-self")
         .map(|own| Path::new("/proc").join(own).join("schedstat"))
@@ -42,7 +42,7 @@ pub(crate) fn own_statistics() -> PathBuf {
 ///
 /// If the kernel has no per-thread statistics, those threads are included. A shard that builds page images then
 /// mistakes its own work for competing load, and pauses occasionally.
-fn company_time(statistics: &[PathBuf]) -> Duration {
+fn other_cpu_time(statistics: &[PathBuf]) -> Duration {
     let taken_ns = |thread: &PathBuf| fs::read_to_string(thread).ok()?.split(' ').next()?.parse::<u64>().ok();
     let own_ns = statistics.iter().filter_map(taken_ns).sum();
     processor_time(ClockId::ProcessCPUTime).saturating_sub(Duration::from_nanos(own_ns))
@@ -65,14 +65,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_is_not_its_own_company() {
+    fn other_cpu_time_excludes_the_shards_own_thread() {
         let (much, most) = (Duration::from_millis(300), Duration::from_millis(250));
-        let before = company_time(&[own_statistics()]);
+        let before = other_cpu_time(&[thread_schedstat_path()]);
         thread::spawn(move || work(much)).join().expect("it only computes");
-        assert!(company_time(&[own_statistics()]) - before >= most, "another thread's time counts");
+        assert!(other_cpu_time(&[thread_schedstat_path()]) - before >= most, "another thread's time counts");
         work(much);
         // Any other work in this process counts in both terms of the difference.
-        let counted = company_time(&[own_statistics()]);
+        let counted = other_cpu_time(&[thread_schedstat_path()]);
         assert!(processor_time(ClockId::ProcessCPUTime) - counted >= most, "its own does not");
     }
 }

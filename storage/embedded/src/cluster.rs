@@ -4,16 +4,16 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use redoubt_client::{MetadataStore, MirroredMetadata, OpenError, Receiver, Volume, VolumeShape};
+use redoubt_client::{MetadataStore, MirroredMetadata, OpenError, Receiver, Volume, VolumeParameters};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{DirectoryLock, DiskStorage, LockError, Storage, Within, block_on};
-use redoubt_node::{Counters, Outbound, ShardError, ShardHandle, ShardIdentity};
+use redoubt_io::{DirectoryLock, DiskStorage, LockError, PrefixedStorage, Storage, block_on};
+use redoubt_node::{Outbound, ShardCounters, ShardError, ShardHandle, ShardIdentity};
 use redoubt_protocol::{Copies, NodeId, VolumeId, Zone};
 
 use crate::metadata::ControlFileMetadata;
 use crate::options::{EmbeddedOptions, OnFailure};
 use crate::shards::{ShardPlan, Shards, random};
-use crate::wiring::{VolumeOutbound, connect};
+use crate::transport::{VolumeOutbound, connect};
 
 /// An error from creating or opening a cluster.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +90,7 @@ impl EmbeddedCluster {
     where
         S: Storage + Clone + Send + 'static,
     {
-        let shape = VolumeShape {
+        let shape = VolumeParameters {
             has_tails: false,
             volume: VolumeId::new(random()?),
             segment_pages: options.segment_pages,
@@ -101,7 +101,7 @@ impl EmbeddedCluster {
         };
         let receiver = Receiver::new();
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
-        let metadata = metadata_on(storage);
+        let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
         let volume = Volume::create(&shape, options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
@@ -121,7 +121,7 @@ impl EmbeddedCluster {
             .ok_or(ClusterError::Options("the number of nodes is not 1, 3 or 6"))?;
         let options = EmbeddedOptions { copies, ..options };
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
-        let metadata = metadata_on(storage);
+        let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
         Volume::verify_layout(&Vec::from_iter(Self::nodes(copies)), &*metadata, &*transport, &receiver)?;
         let volume = Volume::open(options.writer, metadata, transport, &receiver)?;
@@ -150,7 +150,7 @@ impl ClusterHandle {
     }
 
     /// Returns the nodes' cumulative counters.
-    pub fn counters(&self) -> Counters {
+    pub fn counters(&self) -> ShardCounters {
         self.shards.counters()
     }
 
@@ -168,8 +168,8 @@ impl ClusterHandle {
     }
 }
 
-fn metadata_on<S: Storage + Clone + Send + 'static>(storage: S) -> Arc<dyn MetadataStore> {
-    let copy = ControlFileMetadata::new(Within::new(storage.clone(), "meta-copy/".into()));
+fn open_metadata_store<S: Storage + Clone + Send + 'static>(storage: S) -> Arc<dyn MetadataStore> {
+    let copy = ControlFileMetadata::new(PrefixedStorage::new(storage.clone(), "meta-copy/".into()));
     Arc::new(MirroredMetadata::new(Box::new(ControlFileMetadata::new(storage)), Box::new(copy)))
 }
 

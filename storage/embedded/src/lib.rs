@@ -11,10 +11,10 @@ mod options;
 mod scheduler;
 mod shards;
 mod shared_metadata;
-mod wiring;
+mod transport;
 
 pub use cluster::{ClusterError, ClusterHandle, EmbeddedCluster};
 pub use metadata::ControlFileMetadata;
 pub use options::{EmbeddedOptions, MIN_LOG_BYTES, OnFailure};
-pub use shards::{Connect, ShardPlan, Shards, random, shard_storages};
+pub use shards::{ConnectOutbound, ShardPlan, Shards, random, shard_storages};
 pub use shared_metadata::SharedFileMetadata;

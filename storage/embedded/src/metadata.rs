@@ -1,7 +1,7 @@
 //! The metadata store of an embedded cluster: control files in the data directory.
 
 use parking_lot::Mutex;
-use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 use redoubt_io::{Storage, block_on};
 
 /// A metadata store with one control file per key, holding the revision and the value. Control files are replaced
@@ -17,18 +17,18 @@ impl<S: Storage> ControlFileMetadata<S> {
         Self { storage: Mutex::new(storage) }
     }
 
-    fn read_from(storage: &S, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read_from(storage: &S, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         let stored = block_on(storage.read_control(&file_name(key)));
-        let Some(bytes) = stored.map_err(|error| failure(key, &error))? else { return Ok(None) };
+        let Some(bytes) = stored.map_err(|error| metadata_error(key, &error))? else { return Ok(None) };
         let Some((revision, value)) = bytes.split_first_chunk::<8>() else {
             return Err(MetadataError::Damaged(format!("{key} is cut off")));
         };
-        Ok(Some(Revised { revision: u64::from_le_bytes(*revision), value: value.to_vec() }))
+        Ok(Some(RevisedValue { revision: u64::from_le_bytes(*revision), value: value.to_vec() }))
     }
 }
 
 impl<S: Storage + Send> MetadataStore for ControlFileMetadata<S> {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         Self::read_from(&self.storage.lock(), key)
     }
 
@@ -42,7 +42,7 @@ impl<S: Storage + Send> MetadataStore for ControlFileMetadata<S> {
         let mut bytes = revision.to_le_bytes().to_vec();
         bytes.extend_from_slice(value);
         let written = block_on(storage.write_control(&file_name(key), &bytes));
-        written.map_err(|error| failure(key, &error))?;
+        written.map_err(|error| metadata_error(key, &error))?;
         Ok(revision)
     }
 }
@@ -51,7 +51,7 @@ fn file_name(key: &str) -> String {
     format!("metadata/{key}")
 }
 
-fn failure(key: &str, error: &std::io::Error) -> MetadataError {
+fn metadata_error(key: &str, error: &std::io::Error) -> MetadataError {
     match error.kind() {
         std::io::ErrorKind::InvalidData => MetadataError::Damaged(format!("{key}: {error}")),
         _ => MetadataError::Failed(format!("{key}: {error}")),

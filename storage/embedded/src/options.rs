@@ -1,7 +1,7 @@
 //! Options for creating and running an embedded cluster.
 
 use redoubt_client::WriterOptions;
-use redoubt_io::{Device, IO_ALIGNMENT};
+use redoubt_io::{IO_ALIGNMENT, IoBackend};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_page::Lsn;
@@ -36,7 +36,7 @@ pub struct EmbeddedOptions {
     /// The writer's back-pressure limits.
     pub writer: WriterOptions,
     /// The I/O backend. `redoubt_io::IoMethod` detects which ones are available.
-    pub device: Device,
+    pub device: IoBackend,
     /// The action taken on a fatal shard error.
     pub on_failure: OnFailure,
 }
@@ -80,7 +80,7 @@ impl Default for EmbeddedOptions {
             shard: ShardOptions::default(),
             shards: 1,
             writer: WriterOptions::default(),
-            device: Device::Portable,
+            device: IoBackend::Portable,
             on_failure: OnFailure::StopProcess,
         }
     }

@@ -14,17 +14,17 @@ use std::thread::{self, JoinHandle};
 
 use futures_channel::oneshot;
 use futures_util::future::{Either, select, try_join_all};
-use redoubt_io::{DiskStorage, Storage, Within, block_on};
+use redoubt_io::{DiskStorage, PrefixedStorage, Storage, block_on};
 use redoubt_node::{
-    Counters, MAX_SHARDS, Outbound, PageWork, Placement, Shard, ShardError, ShardHandle, ShardIdentity,
+    MAX_SHARDS, Outbound, PageWork, Placement, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity,
     ShardOptions,
 };
 use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::clock::{own_statistics, start_clock};
+use crate::clock::{start_clock, thread_schedstat_path};
 use crate::scheduler::SystemScheduler;
-use crate::wiring::WRITER;
+use crate::transport::WRITER;
 
 /// The maximum number of copies of a page image that the nodes of one shard keep: one per zone.
 const MAX_STORES: usize = 3;
@@ -43,7 +43,7 @@ pub struct ShardPlan {
 }
 
 /// A closure that opens a shard's outbound channel. It is called on the shard's thread.
-pub type Connect = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
+pub type ConnectOutbound = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
 
 /// Keeps shards running. When this is dropped, they finish their pending requests and stop.
 pub struct Shards {
@@ -59,13 +59,16 @@ pub struct Shards {
 ///
 /// # Errors
 /// Fails if the storage cannot be listed.
-pub fn shard_storages<S: Storage + Clone>(storage: &S, at_least: usize) -> io::Result<Vec<Within<S>>> {
+pub fn shard_storages<S: Storage + Clone>(
+    storage: &S,
+    at_least: usize,
+) -> io::Result<Vec<PrefixedStorage<S>>> {
     let number = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse::<usize>().ok();
     let last =
         block_on(storage.names())?.iter().filter_map(number).filter(|number| *number < MAX_SHARDS).max();
     let prefix = |number| if number == 0 { String::new() } else { format!("shard-{number}/") };
     let count = at_least.max(last.unwrap_or(0) + 1);
-    Ok((0..count).map(|number| Within::new(storage.clone(), prefix(number))).collect())
+    Ok((0..count).map(|number| PrefixedStorage::new(storage.clone(), prefix(number))).collect())
 }
 
 impl Shards {
@@ -94,12 +97,13 @@ impl Shards {
         // A log that holds the copies of several nodes fills too fast to defer coalescing.
         let scheduler = (plan.nodes.len() == 1).then(SystemScheduler::start).transpose()?.map(Arc::new);
         for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
-            let mut handle = ShardHandle::sharing(work[number % plan.executors].clone()).with_clock();
+            let mut handle =
+                ShardHandle::with_shared_page_work(work[number % plan.executors].clone()).with_clock();
             if let Some(scheduler) = &scheduler {
                 handle = handle.with_scheduler(scheduler.clone());
             }
             shards.handles.push(handle.clone());
-            executors[number % plan.executors].push(Unopened {
+            executors[number % plan.executors].push(UnopenedShard {
                 storage,
                 connect: connect(handle.clone())?,
                 handle,
@@ -138,7 +142,7 @@ impl Shards {
     pub fn start_on_disk(
         storage: &DiskStorage,
         plan: &ShardPlan,
-        connect: &mut dyn FnMut(ShardHandle) -> io::Result<Connect>,
+        connect: &mut dyn FnMut(ShardHandle) -> io::Result<ConnectOutbound>,
         on_end: fn(&Result<(), ShardError>),
     ) -> Result<Self, ShardError> {
         Self::start(storage, plan, connect, on_end)
@@ -150,7 +154,7 @@ impl Shards {
     }
 
     /// Returns the sum of all shards' counters.
-    pub fn counters(&self) -> Counters {
+    pub fn counters(&self) -> ShardCounters {
         self.handles.iter().map(ShardHandle::counters).sum()
     }
 
@@ -175,7 +179,7 @@ impl Shards {
         self.handles.iter().for_each(ShardHandle::close);
         let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         // Break a reference cycle: an embedded writer holds the handles, and they hold the writer.
-        self.handles.iter().for_each(|handle| handle.forget(WRITER));
+        self.handles.iter().for_each(|handle| handle.remove_sender(WRITER));
         ended.into_iter().try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 }
@@ -191,7 +195,7 @@ impl Drop for Shards {
 }
 
 /// The parts needed to open a shard on its executor thread.
-struct Unopened<S, C> {
+struct UnopenedShard<S, C> {
     storage: S,
     handle: ShardHandle,
     connect: C,
@@ -200,13 +204,15 @@ struct Unopened<S, C> {
 /// The main function of an executor thread. It sends on `started` either the error from opening its shards, or the path
 /// of its `schedstat` file.
 async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
-    shards: Vec<Unopened<S, C>>,
+    shards: Vec<UnopenedShard<S, C>>,
     plan: ShardPlan,
     started: mpsc::Sender<Result<PathBuf, ShardError>>,
 ) -> Result<(), ShardError> {
     let open =
-        async |Unopened { storage, handle, connect }: Unopened<S, C>| match ShardIdentity::read(&storage)
-            .await?
+        async |UnopenedShard { storage, handle, connect }: UnopenedShard<S, C>| match ShardIdentity::read(
+            &storage,
+        )
+        .await?
         {
             Some(_) => Shard::open(Rc::new(storage), plan.options, handle, connect()?).await,
             None => {
@@ -215,7 +221,7 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
         };
     match try_join_all(shards.into_iter().map(open)).await {
         Ok(shards) => {
-            let _ = started.send(Ok(own_statistics()));
+            let _ = started.send(Ok(thread_schedstat_path()));
             try_join_all(shards.into_iter().map(Shard::run)).await.map(drop)
         }
         Err(error) => {
@@ -233,7 +239,7 @@ fn helper_threads(plan: &ShardPlan) -> usize {
 }
 
 fn start_helper(work: PageWork) -> io::Result<oneshot::Sender<()>> {
-    let ((keep, ended), handle) = (oneshot::channel(), ShardHandle::sharing(work));
+    let ((keep, ended), handle) = (oneshot::channel(), ShardHandle::with_shared_page_work(work));
     let serve = move || drop(block_on(select(ended, pin!(handle.serve_page_work()))));
     thread::Builder::new().name("redoubt-pages".into()).spawn(serve)?;
     Ok(keep)
@@ -275,9 +281,9 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wiring::VolumeOutbound;
+    use crate::transport::VolumeOutbound;
     use redoubt_client::Receiver;
-    use redoubt_io::forgetting::ForgettingStorage;
+    use redoubt_io::crash_sim::CrashSimStorage;
 
     #[test]
     fn pinned_shards_have_a_core_each() {
@@ -291,7 +297,7 @@ mod tests {
                 Ok(Box::new(VolumeOutbound { receiver: Receiver::new() }) as Box<dyn Outbound>)
             })
         };
-        drop(Shards::start(&ForgettingStorage::new(), &plan, connect, |_| {}).expect("started"));
+        drop(Shards::start(&CrashSimStorage::new(), &plan, connect, |_| {}).expect("started"));
         let cores: Vec<CpuSet> = told.try_iter().collect();
         assert_eq!(cores.iter().map(CpuSet::count).collect::<Vec<_>>(), [1, 1]);
         assert_eq!(cores[0] == cores[1], sched_getaffinity(None).expect("Linux tells").count() == 1);

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 use redoubt_io::DirectoryLock;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 
@@ -35,7 +35,7 @@ impl SharedFileMetadata {
 }
 
 impl MetadataStore for SharedFileMetadata {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         self.files.read(key)
     }
 
@@ -52,7 +52,7 @@ mod tests {
     use std::sync::Barrier;
 
     #[test]
-    fn of_several_who_change_the_same_one_succeeds() {
+    fn exactly_one_concurrent_compare_and_set_succeeds() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let start = Barrier::new(4);
         let wins: usize = std::thread::scope(|scope| {

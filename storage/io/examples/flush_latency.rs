@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{Device, DiskStorage, IoBuf, IoMethod, LogDevice, Storage};
+use redoubt_io::{DiskStorage, IoBackend, IoBuf, IoMethod, LogDevice, Storage};
 use rustix::time::{ClockId, clock_gettime};
 
 const LOG_BYTES: u64 = 16 << 20;
 /// The number of writes with one backend before switching to the next.
-const TURN: u64 = 200;
+const WRITES_PER_ROUND: u64 = 200;
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
@@ -23,19 +23,19 @@ fn main() {
     let best = IoMethod::Auto.choose().expect("there is always one");
     println!("best device: {best}; {bytes} bytes and a flush each");
     let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
-    let devices: Vec<Device> =
+    let devices: Vec<IoBackend> =
         methods.iter().filter_map(|method| Some(method.choose().ok()?.device)).collect();
     let mut taken_us = vec![Vec::new(); devices.len()];
     let mut busy_us = vec![0; devices.len()];
     for _ in 0..rounds {
         for (at, device) in devices.iter().enumerate() {
             let storage = DiskStorage::open(&root, *device, PortableOptions::default()).expect("opened");
-            let before_us = processor_us();
+            let before_us = cpu_time_us();
             let used = storage.clone();
             let turn = async move {
                 let log = used.open_log("log", LOG_BYTES).await.expect("opened");
                 let mut taken_us = Vec::new();
-                for step in 0..TURN {
+                for step in 0..WRITES_PER_ROUND {
                     let offset = step * bytes % (LOG_BYTES - bytes) / 4096 * 4096;
                     let begun = Instant::now();
                     let buffer = IoBuf::zeroed(bytes as usize);
@@ -45,7 +45,7 @@ fn main() {
                 taken_us
             };
             taken_us[at].extend(storage.drive(turn).expect("an executor"));
-            busy_us[at] += processor_us() - before_us;
+            busy_us[at] += cpu_time_us() - before_us;
         }
     }
     println!("device     p50_us  p90_us  p99_us  cpu_us");
@@ -61,7 +61,7 @@ fn main() {
 }
 
 /// Returns the CPU time used by all threads of this process.
-fn processor_us() -> u64 {
+fn cpu_time_us() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }

@@ -19,7 +19,7 @@ pub struct IoBuf {
     start: usize,
     len: usize,
     /// The pool that the allocation returns to when the buffer is dropped, if any.
-    home: Option<SpareBuffers>,
+    pool: Option<IoBufPool>,
 }
 
 /// The maximum number of pooled buffers. The next two constants bound the size of one: larger buffers are rare, and
@@ -35,14 +35,14 @@ const HUGE_BACKING_BYTES: usize = HUGE_BYTES + HUGE_PAGE_BYTES;
 
 /// A pool of reusable I/O buffers, so that a commit's flush does not allocate or zero memory. Clones share the pool.
 #[derive(Clone, Default)]
-pub struct SpareBuffers(Arc<Mutex<Vec<Vec<u8>>>>);
+pub struct IoBufPool(Arc<Mutex<Vec<Vec<u8>>>>);
 
-impl SpareBuffers {
+impl IoBufPool {
     /// Returns a buffer of `len` bytes with arbitrary contents. Its memory returns to the pool when it is dropped.
     pub fn take(&self, len: usize) -> IoBuf {
         let needed = len + IO_ALIGNMENT - 1;
         let is_huge = needed > SPARE_MAX_BYTES && len <= HUGE_BYTES;
-        let mut spare = self.spare();
+        let mut spare = self.lock_free_list();
         let fitting = spare.iter().position(|backing| backing.len() >= needed);
         let fitting = fitting.map(|at| spare.swap_remove(at));
         drop(spare);
@@ -50,16 +50,16 @@ impl SpareBuffers {
             true => huge_backing(),
             false => vec![0; needed.next_power_of_two().max(SPARE_MIN_BYTES)],
         });
-        let mut buffer = IoBuf::over(backing);
+        let mut buffer = IoBuf::from_backing(backing);
         if is_huge {
             buffer.start = buffer.backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
         }
-        (buffer.len, buffer.home) = (len, Some(self.clone()));
+        (buffer.len, buffer.pool) = (len, Some(self.clone()));
         buffer
     }
 
-    fn give_back(&self, backing: Vec<u8>) {
-        let mut spare = self.spare();
+    fn recycle(&self, backing: Vec<u8>) {
+        let mut spare = self.lock_free_list();
         let is_huge = |backing: &Vec<u8>| backing.len() == HUGE_BACKING_BYTES;
         if spare.len() < SPARE_COUNT && backing.len() <= SPARE_MAX_BYTES
             || is_huge(&backing) && !spare.iter().any(is_huge)
@@ -68,7 +68,7 @@ impl SpareBuffers {
         }
     }
 
-    fn spare(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
+    fn lock_free_list(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
         // Poisoning can be ignored: nothing panics while the list is partly modified.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -90,16 +90,16 @@ fn huge_backing() -> Vec<u8> {
     backing
 }
 
-impl fmt::Debug for SpareBuffers {
+impl fmt::Debug for IoBufPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SpareBuffers({})", self.spare().len())
+        write!(f, "IoBufPool({})", self.lock_free_list().len())
     }
 }
 
 impl Drop for IoBuf {
     fn drop(&mut self) {
-        if let Some(home) = self.home.take() {
-            home.give_back(std::mem::take(&mut self.backing));
+        if let Some(home) = self.pool.take() {
+            home.recycle(std::mem::take(&mut self.backing));
         }
     }
 }
@@ -115,7 +115,7 @@ impl IoBuf {
     /// Creates an unaligned buffer of `len` zero bytes, for reads through the page cache, where aligning a short buffer
     /// costs more than the read.
     pub(crate) fn unaligned(len: usize) -> Self {
-        Self { backing: vec![0; len], start: 0, len, home: None }
+        Self { backing: vec![0; len], start: 0, len, pool: None }
     }
 
     /// Converts the buffer to a `Vec`, without copying if the bytes fill the whole allocation.
@@ -125,13 +125,13 @@ impl IoBuf {
 
     /// Creates an empty buffer with the given capacity.
     pub fn with_capacity(capacity: usize) -> Self {
-        Self::over(vec![0; capacity + IO_ALIGNMENT - 1])
+        Self::from_backing(vec![0; capacity + IO_ALIGNMENT - 1])
     }
 
-    fn over(backing: Vec<u8>) -> Self {
+    fn from_backing(backing: Vec<u8>) -> Self {
         let start = backing.as_ptr().align_offset(IO_ALIGNMENT);
         assert!(start < IO_ALIGNMENT, "an allocation can be aligned by skipping bytes");
-        Self { backing, start, len: 0, home: None }
+        Self { backing, start, len: 0, pool: None }
     }
 
     /// Creates a buffer with a copy of `bytes`.
@@ -229,8 +229,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_spare_buffers_share_one_area_of_huge_pages() {
-        let (spares, mut addresses) = (SpareBuffers::default(), Vec::new());
+    fn large_pooled_buffers_reuse_one_huge_page_allocation() {
+        let (spares, mut addresses) = (IoBufPool::default(), Vec::new());
         for len in [SPARE_MAX_BYTES, HUGE_BYTES, 100, HUGE_BYTES + 1, 3 * HUGE_BYTES, HUGE_PAGE_BYTES] {
             let mut buffer = spares.take(len);
             buffer.fill(7);
@@ -239,7 +239,7 @@ mod tests {
         }
         assert!(addresses[0].is_multiple_of(HUGE_PAGE_BYTES));
         assert_eq!([addresses[1], addresses[5]], [addresses[0]; 2]);
-        assert_eq!(spares.spare().len(), 1);
+        assert_eq!(spares.lock_free_list().len(), 1);
     }
 
     fn is_aligned(buffer: &IoBuf) -> bool {
@@ -261,8 +261,8 @@ mod tests {
     }
 
     #[test]
-    fn spare_memory_is_used_again_and_stays_bounded() {
-        let spare = SpareBuffers::default();
+    fn pooled_memory_is_reused_and_bounded() {
+        let spare = IoBufPool::default();
         let mut buffer = spare.take(5000);
         assert!(is_aligned(&buffer) && buffer.len() == 5000);
         buffer.fill(7);
@@ -274,12 +274,12 @@ mod tests {
         let many: Vec<IoBuf> = (0..3 * SPARE_COUNT).map(|_| spare.take(100)).collect();
         drop(many);
         drop(spare.take(2 * HUGE_BYTES));
-        let kept = spare.spare();
+        let kept = spare.lock_free_list();
         assert_eq!((kept.len(), kept.iter().map(Vec::len).max()), (SPARE_COUNT, Some(SPARE_MIN_BYTES)));
     }
 
     #[test]
-    fn padding_is_zero_even_where_bytes_were() {
+    fn padding_is_zeroed_after_truncation() {
         let mut buffer = IoBuf::from_slice(&[7; 5000]);
         buffer.resize(10);
         buffer.pad_to(IO_ALIGNMENT);

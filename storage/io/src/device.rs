@@ -8,8 +8,8 @@ use std::io;
 use rustix::io::Errno;
 
 use crate::buffer::IoBuf;
-use crate::event_loop::drive_by_poll;
-use crate::shipping::{Stretch, check_size};
+use crate::bulk_read::{FileRange, check_size};
+use crate::event_loop::drive_with_poll;
 
 /// Whether a read error is specific to the location read: a media error, or a file system checksum failure.
 pub fn is_bad_sector(error: &io::Error) -> bool {
@@ -58,10 +58,10 @@ pub trait LogDevice {
     /// # Errors
     /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
     /// device error.
-    async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(stretches)?;
-        let mut all = Vec::with_capacity(stretches.len());
-        for stretch in stretches {
+    async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
+        check_size(ranges)?;
+        let mut all = Vec::with_capacity(ranges.len());
+        for stretch in ranges {
             all.push(self.read_at(stretch.offset, stretch.len).await?.to_vec());
         }
         Ok(all)
@@ -102,10 +102,10 @@ pub trait PageDevice {
     /// # Errors
     /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
     /// device error.
-    async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(stretches)?;
-        let mut all = Vec::with_capacity(stretches.len());
-        for stretch in stretches {
+    async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
+        check_size(ranges)?;
+        let mut all = Vec::with_capacity(ranges.len());
+        for stretch in ranges {
             all.push(self.read_at(stretch.offset, stretch.len).await?.to_vec());
         }
         Ok(all)
@@ -211,6 +211,6 @@ pub trait Storage {
         F: Future + 'static,
         F::Output: 'static,
     {
-        drive_by_poll(future)
+        drive_with_poll(future)
     }
 }

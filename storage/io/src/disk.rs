@@ -5,11 +5,11 @@ use std::io;
 use std::path::Path;
 
 use crate::buffer::IoBuf;
+use crate::bulk_read::{BulkReader, FileRange, check_size};
 use crate::device::{LogDevice, PageDevice, Storage};
-use crate::event_loop::drive_by_poll;
+use crate::event_loop::drive_with_poll;
+use crate::glommio_backend::{self, GlommioFile};
 use crate::portable::{FileCore, LogFile, PageFile, PortableOptions, PortableStorage};
-use crate::ring::{self, RingFile};
-use crate::shipping::{Shipping, Stretch, check_size};
 use crate::uring::{self, Ring, UringFile};
 
 /// The requested I/O backend.
@@ -42,16 +42,16 @@ impl IoMethod {
     ///
     /// # Errors
     /// `Unsupported`, with the reason, when io_uring is required but unavailable.
-    pub fn choose(self) -> io::Result<Choice> {
+    pub fn choose(self) -> io::Result<BackendChoice> {
         let (device, refusal) = match self {
-            Self::Auto | Self::IoUring => (Device::IoUring, uring::refusal()),
-            Self::Glommio => (Device::Glommio, ring::refusal()),
-            Self::Portable => (Device::Portable, None),
+            Self::Auto | Self::IoUring => (IoBackend::IoUring, uring::unavailable_reason()),
+            Self::Glommio => (IoBackend::Glommio, glommio_backend::unavailable_reason()),
+            Self::Portable => (IoBackend::Portable, None),
         };
         match refusal {
-            None => Ok(Choice { device, instead_because: None }),
+            None => Ok(BackendChoice { device, fallback_reason: None }),
             Some(_) if self == Self::Auto => {
-                Ok(Choice { device: Device::Portable, instead_because: refusal })
+                Ok(BackendChoice { device: IoBackend::Portable, fallback_reason: refusal })
             }
             Some(reason) => Err(io::Error::new(io::ErrorKind::Unsupported, reason)),
         }
@@ -60,7 +60,7 @@ impl IoMethod {
 
 /// An I/O backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Device {
+pub enum IoBackend {
     /// io_uring, with a single ring for file I/O, socket events and timeouts.
     IoUring,
     /// io_uring through glommio.
@@ -71,21 +71,21 @@ pub enum Device {
 
 /// The result of choosing an I/O backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Choice {
+pub struct BackendChoice {
     /// The chosen backend.
-    pub device: Device,
+    pub device: IoBackend,
     /// Why the preferred backend could not be used, if this is a fallback.
-    pub instead_because: Option<String>,
+    pub fallback_reason: Option<String>,
 }
 
-impl fmt::Display for Choice {
+impl fmt::Display for BackendChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.device {
-            Device::IoUring => "io_uring",
-            Device::Glommio => "glommio",
-            Device::Portable => "portable",
+            IoBackend::IoUring => "io_uring",
+            IoBackend::Glommio => "glommio",
+            IoBackend::Portable => "portable",
         })?;
-        self.instead_because.iter().try_for_each(|reason| write!(f, ", because {reason}"))
+        self.fallback_reason.iter().try_for_each(|reason| write!(f, ", because {reason}"))
     }
 }
 
@@ -94,22 +94,22 @@ impl fmt::Display for Choice {
 #[derive(Clone, Debug)]
 pub struct DiskStorage {
     portable: PortableStorage,
-    device: Device,
-    shipping: Shipping,
+    device: IoBackend,
+    bulk_reader: BulkReader,
 }
 
 /// An open log of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskLog(AnyFile<LogFile>, Shipping);
+pub struct DiskLog(AnyFile<LogFile>, BulkReader);
 
 /// An open page file of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskPages(AnyFile<PageFile>, Shipping);
+pub struct DiskPages(AnyFile<PageFile>, BulkReader);
 
 #[derive(Clone, Debug)]
 enum AnyFile<P> {
     Portable(P),
-    Ring(RingFile),
+    Glommio(GlommioFile),
     Uring(UringFile),
 }
 
@@ -118,7 +118,7 @@ macro_rules! any {
     ($any:expr, $file:ident => $call:expr) => {
         match &$any {
             AnyFile::Portable($file) => $call,
-            AnyFile::Ring($file) => $call,
+            AnyFile::Glommio($file) => $call,
             AnyFile::Uring($file) => $call,
         }
     };
@@ -130,20 +130,21 @@ impl DiskStorage {
     ///
     /// # Errors
     /// As [`PortableStorage::open`].
-    pub fn open(root: &Path, device: Device, options: PortableOptions) -> io::Result<Self> {
+    pub fn open(root: &Path, device: IoBackend, options: PortableOptions) -> io::Result<Self> {
         let portable = PortableStorage::open(root, options)?;
-        let shipping = Shipping::new(ring::bare_ring_refusal(), portable.page_threads());
-        Ok(Self { portable, device, shipping })
+        let bulk_reader =
+            BulkReader::new(glommio_backend::io_uring_unavailable_reason(), portable.page_threads());
+        Ok(Self { portable, device, bulk_reader })
     }
 
     /// Describes, for the server log, the backend that serves bulk reads for peers that are catching up, and why if it
     /// is not tokio-uring.
-    pub fn reader_for_peers(&self) -> String {
-        self.shipping.to_string()
+    pub fn describe_bulk_reader(&self) -> String {
+        self.bulk_reader.to_string()
     }
 }
 
-fn not_driven() -> io::Error {
+fn wrong_executor_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidInput,
         "a file of a ring can be opened only by what `Storage::drive` runs",
@@ -160,18 +161,18 @@ impl Storage for DiskStorage {
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLog> {
         let file = match (self.device, Ring::current()) {
-            (Device::Portable, _) => AnyFile::Portable(self.portable.open_log(name, len_bytes).await?),
-            (Device::IoUring, Some(ring)) => {
+            (IoBackend::Portable, _) => AnyFile::Portable(self.portable.open_log(name, len_bytes).await?),
+            (IoBackend::IoUring, Some(ring)) => {
                 let (_, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
                 AnyFile::Uring(UringFile::new(ring, core, threads))
             }
-            (Device::Glommio, _) if ring::is_driven() => {
+            (IoBackend::Glommio, _) if glommio_backend::is_in_executor() => {
                 let (path, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
-                AnyFile::Ring(RingFile::open_log(&path, core, threads).await?)
+                AnyFile::Glommio(GlommioFile::open_log(&path, core, threads).await?)
             }
-            _ => return Err(not_driven()),
+            _ => return Err(wrong_executor_error()),
         };
-        Ok(DiskLog(file, self.shipping.clone()))
+        Ok(DiskLog(file, self.bulk_reader.clone()))
     }
 
     async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
@@ -180,18 +181,18 @@ impl Storage for DiskStorage {
 
     async fn open_pages(&self, name: &str) -> io::Result<DiskPages> {
         let file = match (self.device, Ring::current()) {
-            (Device::Portable, _) => AnyFile::Portable(self.portable.open_pages(name).await?),
-            (Device::IoUring, Some(ring)) => {
+            (IoBackend::Portable, _) => AnyFile::Portable(self.portable.open_pages(name).await?),
+            (IoBackend::IoUring, Some(ring)) => {
                 let (_, core, threads) = self.portable.open_pages_core(name).await?;
                 AnyFile::Uring(UringFile::new(ring, core, threads))
             }
-            (Device::Glommio, _) if ring::is_driven() => {
+            (IoBackend::Glommio, _) if glommio_backend::is_in_executor() => {
                 let (path, core, threads) = self.portable.open_pages_core(name).await?;
-                AnyFile::Ring(RingFile::open_pages(&path, core, threads).await?)
+                AnyFile::Glommio(GlommioFile::open_pages(&path, core, threads).await?)
             }
-            _ => return Err(not_driven()),
+            _ => return Err(wrong_executor_error()),
         };
-        Ok(DiskPages(file, self.shipping.clone()))
+        Ok(DiskPages(file, self.bulk_reader.clone()))
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -216,9 +217,9 @@ impl Storage for DiskStorage {
         F::Output: 'static,
     {
         match self.device {
-            Device::Glommio => ring::drive(future),
-            Device::IoUring => uring::drive(future),
-            Device::Portable => drive_by_poll(future),
+            IoBackend::Glommio => glommio_backend::drive(future),
+            IoBackend::IoUring => uring::drive(future),
+            IoBackend::Portable => drive_with_poll(future),
         }
     }
 }
@@ -236,8 +237,8 @@ impl LogDevice for DiskLog {
         any!(self.0, file => file.read_at(offset, len).await)
     }
 
-    async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        ship(&self.1, any!(self.0, file => file.core()), stretches).await
+    async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
+        bulk_read(&self.1, any!(self.0, file => file.core()), ranges).await
     }
 
     fn len_bytes(&self) -> u64 {
@@ -266,8 +267,8 @@ impl PageDevice for DiskPages {
         any!(self.0, file => file.read_at(offset, len).await)
     }
 
-    async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        ship(&self.1, any!(self.0, file => file.core()), stretches).await
+    async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
+        bulk_read(&self.1, any!(self.0, file => file.core()), ranges).await
     }
 
     fn len_bytes(&self) -> u64 {
@@ -287,7 +288,7 @@ impl PageDevice for DiskPages {
     }
 }
 
-async fn ship(shipping: &Shipping, file: &FileCore, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-    check_size(stretches)?;
-    shipping.read(file.handle_for(stretches)?, stretches).await
+async fn bulk_read(reader: &BulkReader, file: &FileCore, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
+    check_size(ranges)?;
+    reader.read(file.clone_for_reading(ranges)?, ranges).await
 }

@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
-use crate::lending::{self, PollSlot};
+use crate::inline_poll::{self, PollSlot};
 use crate::uring::Ring;
-use crate::watch::{self, Watched};
+use crate::watch::{self, WatchedSocket};
 
 /// How many times in a row a self-waking future is polled before the loop checks the kernel for events.
-const POLLS_IN_A_ROW: usize = 2;
+const MAX_CONSECUTIVE_POLLS: usize = 2;
 
 const RUNNING: u8 = 0;
 const WOKEN: u8 = 1;
@@ -31,22 +31,22 @@ const ASLEEP: u8 = 2;
 ///
 /// # Errors
 /// When the system is out of file descriptors or memory.
-pub fn drive_by_poll<F: Future>(future: F) -> io::Result<F::Output> {
-    run(future, &mut ByPoll)
+pub fn drive_with_poll<F: Future>(future: F) -> io::Result<F::Output> {
+    run(future, &mut PollWaiter)
 }
 
 /// The mechanism with which an event loop waits for events.
-pub(crate) trait Sleep {
+pub(crate) trait EventWaiter {
     /// Waits for the wake-up eventfd, one of the sockets or the timeout, and marks the sockets that are readable.
     fn sleep(
         &mut self,
-        doorbell: BorrowedFd<'_>,
-        sockets: &[Rc<Watched>],
+        wake_fd: BorrowedFd<'_>,
+        sockets: &[Rc<WatchedSocket>],
         timeout: Option<Duration>,
     ) -> io::Result<()>;
 
     /// Wakes the tasks whose I/O operations have completed.
-    fn complete(&mut self) {}
+    fn wake_completed(&mut self) {}
 
     /// Returns the io_uring that the loop sleeps on, if it has no operations in flight.
     fn idle_ring(&self) -> Option<Ring> {
@@ -55,15 +55,15 @@ pub(crate) trait Sleep {
 }
 
 /// Runs a future to completion.
-pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F::Output> {
+pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Result<F::Output> {
     let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-    let doorbell = Arc::new(Doorbell { state: AtomicU8::new(WOKEN), event, poll: PollSlot::default() });
+    let doorbell = Arc::new(LoopWaker { state: AtomicU8::new(WOKEN), event, poll: PollSlot::default() });
     let waker = Waker::from(Arc::clone(&doorbell));
     let mut context = Context::from_waker(&waker);
     let mut future = pin!(future);
     let mut sockets = Vec::new();
     loop {
-        for _ in 0..POLLS_IN_A_ROW {
+        for _ in 0..MAX_CONSECUTIVE_POLLS {
             if doorbell.state.swap(RUNNING, Ordering::AcqRel) != WOKEN {
                 break;
             }
@@ -71,12 +71,12 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
                 return Ok(output);
             }
         }
-        let deadline = watch::armed(&mut sockets);
-        let timeout = match doorbell.change(RUNNING, ASLEEP) {
+        let deadline = watch::collect_armed(&mut sockets);
+        let timeout = match doorbell.try_transition(RUNNING, ASLEEP) {
             true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
             false => Some(Duration::ZERO),
         };
-        match sleep.idle_ring().filter(|_| timeout.is_none() && !watch::is_used()) {
+        match sleep.idle_ring().filter(|_| timeout.is_none() && !watch::has_watched_sockets()) {
             Some(ring) => {
                 if let Poll::Ready(output) = sleep_shared(ring, &doorbell, future.as_mut(), &mut context)? {
                     return Ok(output);
@@ -85,8 +85,8 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
             None => sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?,
         }
         // Mark the loop as running before waking any task, so that those wake-ups need no system call.
-        doorbell.change(ASLEEP, RUNNING);
-        sleep.complete();
+        doorbell.try_transition(ASLEEP, RUNNING);
+        sleep.wake_completed();
         sockets.drain(..).for_each(|socket| socket.wake_if_due());
     }
 }
@@ -96,71 +96,71 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
 #[expect(unsafe_code, reason = "see the module `lending`")]
 fn sleep_shared<F: Future>(
     mut ring: Ring,
-    doorbell: &Doorbell,
+    loop_waker: &LoopWaker,
     mut future: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> io::Result<Poll<F::Output>> {
     let (mut polled, for_files) = (Ok(Poll::Pending), ring.clone());
     // Returns whether the loop may keep sleeping.
     let mut poll = || {
-        (0..POLLS_IN_A_ROW).any(|_| {
+        (0..MAX_CONSECUTIVE_POLLS).any(|_| {
             if matches!(polled, Ok(Poll::Pending)) {
-                doorbell.state.swap(RUNNING, Ordering::AcqRel);
-                polled =
-                    for_files.as_current(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))));
+                loop_waker.state.swap(RUNNING, Ordering::AcqRel);
+                polled = for_files
+                    .with_current(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))));
             }
-            matches!(polled, Ok(Poll::Pending)) && doorbell.change(RUNNING, ASLEEP)
+            matches!(polled, Ok(Poll::Pending)) && loop_waker.try_transition(RUNNING, ASLEEP)
         })
     };
     // SAFETY: sleeping touches only the ring's queues, not even its reference count. The future has no request in them,
     // and `Ring::run` makes none on a thread that is lent.
-    unsafe { doorbell.poll.share(&mut poll, || ring.sleep(doorbell.event.as_fd(), &[], None))? };
+    unsafe { loop_waker.poll.share(&mut poll, || ring.sleep(loop_waker.event.as_fd(), &[], None))? };
     Ok(polled.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 /// The future's waker. It makes a system call only while the loop sleeps.
-pub(crate) struct Doorbell {
+pub(crate) struct LoopWaker {
     state: AtomicU8,
     event: OwnedFd,
     poll: PollSlot,
 }
 
-impl Doorbell {
+impl LoopWaker {
     /// Polls the woken future on the calling thread, and wakes the loop's thread if work remains.
-    pub(crate) fn answer_here(&self) {
+    pub(crate) fn poll_on_this_thread(&self) {
         if std::thread::panicking() || !self.poll.call() {
-            self.ring();
+            self.signal_eventfd();
         }
     }
 
-    fn ring(&self) {
+    fn signal_eventfd(&self) {
         rustix::io::write(&self.event, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
     }
 
-    fn change(&self, from: u8, to: u8) -> bool {
+    fn try_transition(&self, from: u8, to: u8) -> bool {
         self.state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
-impl Wake for Doorbell {
+impl Wake for LoopWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP && !lending::borrow_thread(self) {
-            self.ring();
+        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP && !inline_poll::borrow_thread(self) {
+            self.signal_eventfd();
         }
     }
 }
 
-struct ByPoll;
+struct PollWaiter;
 
-impl Sleep for ByPoll {
+impl EventWaiter for PollWaiter {
     fn sleep(
         &mut self,
         doorbell: BorrowedFd<'_>,
-        sockets: &[Rc<Watched>],
+        sockets: &[Rc<WatchedSocket>],
         timeout: Option<Duration>,
     ) -> io::Result<()> {
         if sockets.is_empty() && timeout == Some(Duration::ZERO) {

@@ -19,31 +19,31 @@
 //! 5. Dropping a future does not reliably cancel its operation, which may or may not take effect.
 
 mod buffer;
+mod bulk_read;
+pub mod crash_sim;
 mod device;
 mod disk;
 mod event_loop;
 mod executor;
-pub mod forgetting;
-mod lending;
+mod glommio_backend;
+mod inline_poll;
 mod lock;
 mod names;
 pub mod portable;
+mod prefixed;
 mod reserve;
-mod ring;
-mod shipping;
 mod short_writes;
 mod uring;
 mod watch;
-mod within;
 
-pub use buffer::{IO_ALIGNMENT, IoBuf, SpareBuffers};
+pub use buffer::{IO_ALIGNMENT, IoBuf, IoBufPool};
+pub use bulk_read::{FileRange, MAX_BULK_READ_BYTES};
 pub use device::{LogDevice, PageDevice, Storage, is_bad_sector};
-pub use disk::{Choice, Device, DiskLog, DiskPages, DiskStorage, IoMethod};
-pub use event_loop::drive_by_poll;
+pub use disk::{BackendChoice, DiskLog, DiskPages, DiskStorage, IoBackend, IoMethod};
+pub use event_loop::drive_with_poll;
 pub use executor::block_on;
-pub use lending::lend_thread;
+pub use inline_poll::lend_thread;
 pub use lock::{DirectoryLock, LockError};
+pub use prefixed::PrefixedStorage;
 pub use reserve::DiskReserve;
-pub use shipping::{SHIPMENT_BYTES, Stretch};
-pub use watch::Watch;
-pub use within::Within;
+pub use watch::SocketWatch;

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_outlasts_its_file() {
+    fn a_lock_survives_deletion_of_its_file() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let dir = directory.path();
         let lock = DirectoryLock::acquire(dir).expect("nobody has it");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn it_works_beside_the_locks_of_release_0_5() {
+    fn locks_are_compatible_with_release_0_5() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let dir = directory.path();
         let old = open_lock_file(dir, FILE_NAME).expect("opened");

@@ -20,7 +20,7 @@ mod tests {
     use super::check_name;
 
     #[test]
-    fn names() {
+    fn only_valid_names_are_accepted() {
         let check = |name: &str, expected: bool| assert_eq!(check_name(name).is_ok(), expected, "{name:?}");
         check("log", true);
         check("node-1/segment_2.pages", true);

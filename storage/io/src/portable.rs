@@ -6,7 +6,7 @@
 
 mod control;
 mod file;
-mod threads;
+mod thread_pool;
 
 use std::fs::{self, File};
 use std::io;
@@ -16,13 +16,13 @@ use std::sync::Arc;
 use crate::device::Storage;
 use crate::names::check_name;
 use control::ControlFiles;
-pub use control::double_control_files;
+pub use control::add_second_copy_to_control_files;
 pub(crate) use file::FileCore;
 pub use file::{LogFile, PageFile};
-pub(crate) use threads::Threads;
+pub(crate) use thread_pool::IoThreadPool;
 
 /// The name prefix of files that are still being created. No name given by a caller starts with a dot.
-const UNFINISHED: &str = ".tmp-";
+const TEMP_PREFIX: &str = ".tmp-";
 
 /// Options for a [`PortableStorage`].
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +53,8 @@ impl PortableOptions {
 pub struct PortableStorage {
     root: Arc<Path>,
     control: Arc<ControlFiles>,
-    log_threads: Arc<Threads>,
-    page_threads: Arc<Threads>,
+    log_threads: Arc<IoThreadPool>,
+    page_threads: Arc<IoThreadPool>,
     direct_log: bool,
 }
 
@@ -68,12 +68,12 @@ impl PortableStorage {
     pub fn open(root: &Path, options: PortableOptions) -> io::Result<Self> {
         create_directories(root)?;
         sync_parent(root)?;
-        tidy_up(root)?;
+        clean_up_after_crash(root)?;
         Ok(Self {
             root: root.into(),
             control: Arc::new(ControlFiles::open(root)?),
-            log_threads: Threads::start("redoubt-log-io", options.log_threads)?,
-            page_threads: Threads::start("redoubt-page-io", options.page_threads)?,
+            log_threads: IoThreadPool::start("redoubt-log-io", options.log_threads)?,
+            page_threads: IoThreadPool::start("redoubt-page-io", options.page_threads)?,
             direct_log: options.direct_log,
         })
     }
@@ -84,7 +84,7 @@ impl PortableStorage {
         &self,
         name: &str,
         len_bytes: u64,
-    ) -> io::Result<(PathBuf, FileCore, Arc<Threads>)> {
+    ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
         let (path, direct) = (self.path(name)?, self.direct_log);
         let opened = path.clone();
         let core = self.page_threads.run(move || FileCore::open_log(&opened, len_bytes, direct)).await?;
@@ -92,7 +92,10 @@ impl PortableStorage {
     }
 
     /// Like `open_log_core`, for a page file.
-    pub(crate) async fn open_pages_core(&self, name: &str) -> io::Result<(PathBuf, FileCore, Arc<Threads>)> {
+    pub(crate) async fn open_pages_core(
+        &self,
+        name: &str,
+    ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
         let path = self.path(name)?;
         let opened = path.clone();
         let core = self.page_threads.run(move || FileCore::open_pages(&opened)).await?;
@@ -100,7 +103,7 @@ impl PortableStorage {
     }
 
     /// Returns the thread pool for I/O that commits do not wait for.
-    pub(crate) fn page_threads(&self) -> Arc<Threads> {
+    pub(crate) fn page_threads(&self) -> Arc<IoThreadPool> {
         Arc::clone(&self.page_threads)
     }
 
@@ -194,8 +197,8 @@ fn create_directories(path: &Path) -> io::Result<()> {
 }
 
 /// Returns the temporary path under which a file is created before it is renamed.
-fn unfinished(path: &Path) -> PathBuf {
-    let mut name = std::ffi::OsString::from(UNFINISHED);
+fn temp_path(path: &Path) -> PathBuf {
+    let mut name = std::ffi::OsString::from(TEMP_PREFIX);
     name.push(path.file_name().expect("checked names end in a file name"));
     path.with_file_name(name)
 }
@@ -207,7 +210,7 @@ fn create_atomically(path: &Path, fill: impl FnOnce(&File, &Path) -> io::Result<
     if let Some(parent) = path.parent() {
         create_directories(parent)?;
     }
-    let temporary = unfinished(path);
+    let temporary = temp_path(path);
     let create = || {
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
         fill(&file, &temporary)?;
@@ -224,14 +227,14 @@ fn create_atomically(path: &Path, fill: impl FnOnce(&File, &Path) -> io::Result<
 
 /// Removes temporary files left by a crash, and flushes all directories. The previous process may have created some
 /// without flushing them, and the durability of files inside must not depend on an unflushed entry.
-fn tidy_up(directory: &Path) -> io::Result<()> {
+fn clean_up_after_crash(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
-        if kind.is_dir() && is_named_by_us(&entry) {
-            tidy_up(&entry.path())?;
+        if kind.is_dir() && has_storage_name(&entry) {
+            clean_up_after_crash(&entry.path())?;
         } else if kind.is_file()
-            && entry.file_name().to_str().is_some_and(|name| name.starts_with(UNFINISHED))
+            && entry.file_name().to_str().is_some_and(|name| name.starts_with(TEMP_PREFIX))
         {
             fs::remove_file(entry.path())?;
         }
@@ -243,7 +246,7 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
-        if kind.is_dir() && is_named_by_us(&entry) {
+        if kind.is_dir() && has_storage_name(&entry) {
             visit_files(&entry.path(), visit)?;
         } else if kind.is_file() {
             visit(&entry.path())?;
@@ -254,6 +257,6 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
 
 /// Whether an entry has a valid storage name. Other entries are skipped: a file system's `lost+found` cannot even be
 /// listed.
-fn is_named_by_us(entry: &fs::DirEntry) -> bool {
+fn has_storage_name(entry: &fs::DirEntry) -> bool {
     entry.file_name().to_str().is_some_and(|name| check_name(name).is_ok())
 }

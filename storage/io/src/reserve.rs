@@ -14,7 +14,7 @@ const RESERVE_BYTES: u64 = 128 << 20;
 const LOW_BYTES: u64 = 1 << 30;
 
 /// The time until which files may grow into the reserve. Process-wide, because the shards share a directory.
-static OPEN_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
+static UNLOCKED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// The reserve of free disk space on the file system that contains a directory.
 #[derive(Debug)]
@@ -22,13 +22,14 @@ pub struct DiskReserve(pub(crate) PathBuf);
 
 impl DiskReserve {
     /// Whether free space is low, so that files may soon be unable to grow.
-    pub fn is_near(&self) -> bool {
-        statvfs(&self.0).is_ok_and(|space| has_less(&space, LOW_BYTES))
+    pub fn is_space_low(&self) -> bool {
+        statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, LOW_BYTES))
     }
 
     /// Whether part of the reserve is in use although the reserve is not unlocked.
     pub fn is_overdrawn(&self) -> bool {
-        !is_open() && statvfs(&self.0).is_ok_and(|space| has_less(&space, reserve_bytes(&space)))
+        !is_unlocked()
+            && statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, reserve_bytes(&space)))
     }
 
     /// Returns the free space of the file system, or `None` if it does not report a size.
@@ -38,8 +39,8 @@ impl DiskReserve {
     }
 
     /// Allows files to grow into the reserve for the given time.
-    pub fn open_for(&self, time: Duration) {
-        let mut until = OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn unlock_for(&self, time: Duration) {
+        let mut until = UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
         *until = (*until).max(Some(Instant::now() + time));
     }
 }
@@ -54,26 +55,26 @@ pub(crate) enum FileKind {
 }
 
 /// Whether a file may grow by `len` bytes.
-pub(crate) fn has_room(file: &File, kind: FileKind, len: u64) -> bool {
+pub(crate) fn can_grow(file: &File, kind: FileKind, len: u64) -> bool {
     let Ok(space) = fstatvfs(file) else { return true };
-    let part = match (kind, is_open()) {
+    let part = match (kind, is_unlocked()) {
         (FileKind::Log, false) => 1,
         (FileKind::Pages, false) => 2,
         (FileKind::Log, true) => 16,
         (FileKind::Pages, true) => 64,
     };
-    !has_less(&space, len.saturating_add(reserve_bytes(&space) / part))
+    !has_less_free_than(&space, len.saturating_add(reserve_bytes(&space) / part))
 }
 
 fn reserve_bytes(space: &StatVfs) -> u64 {
     RESERVE_BYTES.min(space.f_blocks.saturating_mul(space.f_frsize) / 16)
 }
 
-fn is_open() -> bool {
-    OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|end| Instant::now() < end)
+fn is_unlocked() -> bool {
+    UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|end| Instant::now() < end)
 }
 
-fn has_less(space: &StatVfs, bytes: u64) -> bool {
+fn has_less_free_than(space: &StatVfs, bytes: u64) -> bool {
     // Some file systems do not report a size.
     space.f_blocks > 0 && space.f_bavail.saturating_mul(space.f_frsize) < bytes
 }

@@ -21,17 +21,17 @@ use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
 use slab::Slab;
 
 use crate::buffer::IoBuf;
-use crate::event_loop::{self, Sleep};
-use crate::lending;
+use crate::event_loop::{self, EventWaiter};
+use crate::inline_poll;
 use crate::portable::FileCore;
-use crate::watch::Watched;
+use crate::watch::WatchedSocket;
 
 pub(crate) use file::UringFile;
 
 /// Entries of the submission queue. More operations than that take more system calls.
 const ENTRIES: u32 = 256;
 /// The `user_data` of the request that polls the wake-up eventfd.
-const DOORBELL: u64 = u64::MAX;
+const WAKE_FD_KEY: u64 = u64::MAX;
 const READABLE: u32 = PollFlags::IN.bits() as u32;
 
 thread_local! {
@@ -39,8 +39,8 @@ thread_local! {
 }
 
 /// Returns a log message explaining why this backend cannot be used, or `None` if it can.
-pub(crate) fn refusal() -> Option<String> {
-    crate::ring::bare_ring_refusal()
+pub(crate) fn unavailable_reason() -> Option<String> {
+    crate::glommio_backend::io_uring_unavailable_reason()
         .or_else(|| Ring::new().err().map(|error| format!("io_uring is refused: {error}")))
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Ring(Rc<RefCell<Queues>>);
 struct Queues {
     uring: IoUring,
     requests: Slab<Request>,
-    polls_doorbell: bool,
+    is_polling_wake_fd: bool,
 }
 
 /// A file I/O operation.
@@ -79,7 +79,7 @@ enum Operation {
 }
 
 enum Request {
-    Socket(Rc<Watched>),
+    Socket(Rc<WatchedSocket>),
     /// Submitted to the kernel. `waker` is `None` once the future has been dropped.
     Running {
         buffer: IoBuf,
@@ -106,7 +106,7 @@ impl Ring {
         if !uring.params().is_feature_resource_tagging() {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "Linux 5.13 or later is needed"));
         }
-        Ok(Self(Rc::new(RefCell::new(Queues { uring, requests: Slab::new(), polls_doorbell: false }))))
+        Ok(Self(Rc::new(RefCell::new(Queues { uring, requests: Slab::new(), is_polling_wake_fd: false }))))
     }
 
     /// Returns the ring that this thread's event loop uses, if any.
@@ -116,7 +116,7 @@ impl Ring {
 
     /// Runs `poll` with this as the thread's current ring, so that files opened on a lent thread belong to it. `poll`
     /// must not panic.
-    pub(crate) fn as_current<T>(&self, poll: impl FnOnce() -> T) -> T {
+    pub(crate) fn with_current<T>(&self, poll: impl FnOnce() -> T) -> T {
         let outer = CURRENT.replace(Some(self.clone()));
         let polled = poll();
         CURRENT.set(outer);
@@ -132,15 +132,15 @@ impl Ring {
     ) -> io::Result<(usize, IoBuf)> {
         if let Operation::Write { offset, flags } = operation
             && flags == ReadWriteFlags::DSYNC
-            && lending::take_write()
+            && inline_poll::take_write_permit()
         {
             let write =
-                || pwritev2(file.handle(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags);
+                || pwritev2(file.write_handle(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags);
             return Ok((retry_on_intr(write)?, buffer));
         }
-        poll_fn(on_own_thread).await;
+        poll_fn(wait_for_own_thread).await;
         let key = self.0.borrow_mut().start(file, operation, buffer)?;
-        let _claim = Claim { ring: self, key };
+        let _claim = RequestGuard { ring: self, key };
         poll_fn(|context| match &mut self.0.borrow_mut().requests[key] {
             Request::Running { waker, .. } => {
                 *waker = Some(context.waker().clone());
@@ -158,8 +158,8 @@ impl Ring {
 
 /// On a lent thread, yields so that the ring's own thread resumes the operation. Only that thread may use the ring's
 /// queues.
-fn on_own_thread(context: &mut Context<'_>) -> Poll<()> {
-    if !lending::is_lent() {
+fn wait_for_own_thread(context: &mut Context<'_>) -> Poll<()> {
+    if !inline_poll::is_lent() {
         return Poll::Ready(());
     }
     context.waker().wake_by_ref();
@@ -167,12 +167,12 @@ fn on_own_thread(context: &mut Context<'_>) -> Poll<()> {
 }
 
 /// A guard for a future's request. Dropping it detaches a running request, or frees a completed one.
-struct Claim<'a> {
+struct RequestGuard<'a> {
     ring: &'a Ring,
     key: usize,
 }
 
-impl Drop for Claim<'_> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
         let requests = &mut self.ring.0.borrow_mut().requests;
         match &mut requests[self.key] {
@@ -193,7 +193,7 @@ impl Queues {
                 opcode::Read::new(fd, rest.as_mut_ptr(), len).offset(offset).build()
             }
             Operation::Write { offset, flags } => {
-                let fd = Fd(file.handle(offset, &buffer).as_raw_fd());
+                let fd = Fd(file.write_handle(offset, &buffer).as_raw_fd());
                 let write = opcode::Write::new(fd, buffer.as_ptr(), length(&buffer)?);
                 write.offset(offset).rw_flags(flags.bits().cast_signed()).build()
             }
@@ -255,8 +255,8 @@ impl Queues {
 
     fn reap(&mut self) {
         for completion in self.uring.completion() {
-            if completion.user_data() == DOORBELL {
-                self.polls_doorbell = cqueue::more(completion.flags());
+            if completion.user_data() == WAKE_FD_KEY {
+                self.is_polling_wake_fd = cqueue::more(completion.flags());
                 continue;
             }
             let key = completion.user_data() as usize;
@@ -291,18 +291,20 @@ impl Drop for Queues {
     }
 }
 
-impl Sleep for Ring {
+impl EventWaiter for Ring {
     fn sleep(
         &mut self,
-        doorbell: BorrowedFd<'_>,
-        sockets: &[Rc<Watched>],
+        wake_fd: BorrowedFd<'_>,
+        sockets: &[Rc<WatchedSocket>],
         timeout: Option<Duration>,
     ) -> io::Result<()> {
         let mut queues = self.0.borrow_mut();
         // A multishot poll completes on every write to the eventfd, so its counter never needs to be read.
-        if !std::mem::replace(&mut queues.polls_doorbell, true) {
-            queues
-                .start_poll(opcode::PollAdd::new(Fd(doorbell.as_raw_fd()), READABLE).multi(true), DOORBELL)?;
+        if !std::mem::replace(&mut queues.is_polling_wake_fd, true) {
+            queues.start_poll(
+                opcode::PollAdd::new(Fd(wake_fd.as_raw_fd()), READABLE).multi(true),
+                WAKE_FD_KEY,
+            )?;
         }
         for watched in sockets.iter().filter(|watched| !watched.is_in_ring.replace(true)) {
             let key = queues.requests.insert(Request::Socket(Rc::clone(watched)));
@@ -311,7 +313,7 @@ impl Sleep for Ring {
         queues.enter(timeout)
     }
 
-    fn complete(&mut self) {
+    fn wake_completed(&mut self) {
         self.0.borrow_mut().reap();
     }
 

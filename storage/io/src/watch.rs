@@ -7,23 +7,23 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Waker};
 use std::time::Instant;
 
-use crate::ring::{self, GlommioWatch};
+use crate::glommio_backend::{self, GlommioWatch};
 
 thread_local! {
-    static WATCHED: RefCell<Vec<Weak<Watched>>> = const { RefCell::new(Vec::new()) };
+    static WATCHED: RefCell<Vec<Weak<WatchedSocket>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Wakes a task when a socket has a datagram or a deadline has passed. For futures run by [`crate::Storage::drive`] or
 /// [`crate::drive_with_poll`].
-pub struct Watch(Executor);
+pub struct SocketWatch(Executor);
 
 enum Executor {
-    EventLoop(Rc<Watched>),
+    EventLoop(Rc<WatchedSocket>),
     Glommio(GlommioWatch),
 }
 
 /// The event loop's state for a watched socket.
-pub(crate) struct Watched {
+pub(crate) struct WatchedSocket {
     pub(crate) socket: UdpSocket,
     pub(crate) is_readable: Cell<bool>,
     /// Whether a poll request for this socket is pending in an io_uring.
@@ -31,18 +31,18 @@ pub(crate) struct Watched {
     armed: RefCell<Option<(Waker, Instant)>>,
 }
 
-impl Watch {
+impl SocketWatch {
     /// Watches a socket from the calling thread.
     ///
     /// # Errors
     /// When the process has no descriptor left.
     pub fn new(socket: &UdpSocket) -> io::Result<Self> {
-        assert!(!crate::lending::is_lent(), "sockets are watched from the loop's own thread");
+        assert!(!crate::inline_poll::is_lent(), "sockets are watched from the loop's own thread");
         let socket = socket.try_clone()?;
-        if ring::is_driven() {
+        if glommio_backend::is_in_executor() {
             return Ok(Self(Executor::Glommio(GlommioWatch::new(socket))));
         }
-        let watched = Rc::new(Watched {
+        let watched = Rc::new(WatchedSocket {
             socket,
             is_readable: false.into(),
             is_in_ring: false.into(),
@@ -75,7 +75,7 @@ impl Watch {
     }
 }
 
-impl Watched {
+impl WatchedSocket {
     pub(crate) fn wake_if_due(&self) {
         let is_due =
             |(_, deadline): &mut (Waker, Instant)| self.is_readable.get() || *deadline <= Instant::now();
@@ -86,12 +86,12 @@ impl Watched {
 }
 
 /// Whether this thread has ever watched a socket.
-pub(crate) fn is_used() -> bool {
+pub(crate) fn has_watched_sockets() -> bool {
     WATCHED.with_borrow(|all| !all.is_empty())
 }
 
 /// Collects this thread's armed sockets, and returns the earliest of their deadlines.
-pub(crate) fn armed(sockets: &mut Vec<Rc<Watched>>) -> Option<Instant> {
+pub(crate) fn collect_armed(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
     WATCHED.with_borrow(|all| {
         sockets
             .extend(all.iter().filter_map(Weak::upgrade).filter(|watched| watched.armed.borrow().is_some()));

@@ -1,6 +1,6 @@
 //! The HTTP client, which is rebuilt when its certificate files are replaced.
 
-use crate::access::{Access, SetupError};
+use crate::credentials::{EtcdCredentials, SetupError};
 use crate::resolver::HostResolver;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use ureq::unversioned::transport::DefaultConnector;
 /// times.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-type Contents = [Option<Vec<u8>>; 3];
+type CertificateFileContents = [Option<Vec<u8>>; 3];
 
-pub(crate) struct RenewedAgent {
-    access: Access,
+pub(crate) struct ReloadingAgent {
+    access: EtcdCredentials,
     is_secure: bool,
     state: Mutex<State>,
 }
@@ -22,12 +22,12 @@ pub(crate) struct RenewedAgent {
 struct State {
     agent: Agent,
     /// The file contents from which the agent was built.
-    contents: Contents,
+    contents: CertificateFileContents,
     checked_at: Instant,
 }
 
-impl RenewedAgent {
-    pub(crate) fn new(access: &Access, is_secure: bool) -> Result<Self, SetupError> {
+impl ReloadingAgent {
+    pub(crate) fn new(access: &EtcdCredentials, is_secure: bool) -> Result<Self, SetupError> {
         let state = State {
             contents: contents(access),
             agent: agent(access, is_secure)?,
@@ -53,11 +53,11 @@ impl RenewedAgent {
     }
 }
 
-fn contents(access: &Access) -> Contents {
+fn contents(access: &EtcdCredentials) -> CertificateFileContents {
     [&access.cacert, &access.cert, &access.key].map(|path| std::fs::read(path.as_ref()?).ok())
 }
 
-fn agent(access: &Access, is_secure: bool) -> Result<Agent, SetupError> {
+fn agent(access: &EtcdCredentials, is_secure: bool) -> Result<Agent, SetupError> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
     Ok(Agent::with_parts(
         config.tls_config(access.tls(is_secure)?).build(),

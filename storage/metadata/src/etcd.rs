@@ -1,10 +1,10 @@
 //! A metadata store in etcd, accessed through the JSON gateway of its version 3 API.
 
-use crate::access::{Access, SetupError};
 use crate::agent;
+use crate::credentials::{EtcdCredentials, SetupError};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
-use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 const DEFAULT_PORT: u16 = 2379;
 /// The request timeout when there is another server to try.
-const PATIENCE: Duration = Duration::from_millis(600);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(600);
 /// The request timeout when there is no other server to try.
-const LAST_PATIENCE: Duration = Duration::from_secs(5);
+const FINAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a write on one of several servers.
-const WRITE_PATIENCE: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The key to which every compare-and-set also writes a random number, its *receipt*. If the response is lost, the
 /// receipt shows whether the write was applied.
@@ -24,10 +24,10 @@ const RECEIPT_KEY: &str = "receipt";
 /// The maximum number of later versions of a key that are searched for a write whose response was lost.
 const MAX_LATER_VERSIONS: usize = 64;
 /// The gRPC status codes for a token that has expired, or that predates a change to etcd's users.
-const LOGIN_AGAIN: [u64; 3] = [2, 3, 16];
+const STALE_TOKEN_CODES: [u64; 3] = [2, 3, 16];
 /// The etcd error messages for which retrying does not help. They are matched by text, because transient errors use the
 /// same codes.
-const DENIALS: [&str; 3] =
+const ACCESS_DENIED_MESSAGES: [&str; 3] =
     ["etcdserver: authentication failed", "etcdserver: user name is empty", "etcdserver: permission denied"];
 
 /// A client for one cluster's keys in etcd.
@@ -35,8 +35,8 @@ pub struct Etcd {
     servers: Vec<String>,
     prefix: String,
     /// The index of the server that is tried first.
-    turn: AtomicUsize,
-    agent: agent::RenewedAgent,
+    current_server: AtomicUsize,
+    agent: agent::ReloadingAgent,
     scheme: &'static str,
     /// `NAME:PASSWORD`.
     user: Mutex<Option<String>>,
@@ -55,32 +55,33 @@ enum CallError {
     #[error(transparent)]
     Transport(#[from] ureq::Error),
     #[error("{reason} (HTTP {status})")]
-    Refused { status: u16, code: u64, reason: String },
+    Rejected { status: u16, code: u64, reason: String },
 }
 
 impl CallError {
-    fn is_denial(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if DENIALS.iter().any(|denial| reason.contains(denial)))
+    fn is_access_denied(&self) -> bool {
+        matches!(self, Self::Rejected { reason, .. } if ACCESS_DENIED_MESSAGES.iter().any(|denial| reason.contains(denial)))
     }
 
-    fn wants_login(&self) -> bool {
-        self.is_denial() || matches!(self, Self::Refused { code, .. } if LOGIN_AGAIN.contains(code))
+    fn needs_login(&self) -> bool {
+        self.is_access_denied()
+            || matches!(self, Self::Rejected { code, .. } if STALE_TOKEN_CODES.contains(code))
     }
 }
 
 /// Parses a 64-bit number. The gateway encodes these as strings, and omits fields that are zero.
-fn number(value: &Value) -> u64 {
+fn parse_u64(value: &Value) -> u64 {
     value.as_str().and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
-fn bytes(value: &Value) -> Result<Vec<u8>, MetadataError> {
+fn decode_bytes(value: &Value) -> Result<Vec<u8>, MetadataError> {
     BASE64_STANDARD
         .decode(value.as_str().unwrap_or_default())
         .map_err(|error| MetadataError::Damaged(error.to_string()))
 }
 
-fn revised(entry: &Value) -> Result<Revised, MetadataError> {
-    Ok(Revised { revision: number(&entry["mod_revision"]), value: bytes(&entry["value"])? })
+fn parse_entry(entry: &Value) -> Result<RevisedValue, MetadataError> {
+    Ok(RevisedValue { revision: parse_u64(&entry["mod_revision"]), value: decode_bytes(&entry["value"])? })
 }
 
 impl Etcd {
@@ -88,7 +89,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if the URL is malformed, or `access` is not suitable for it.
-    pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
+    pub fn new(url: &str, access: &EtcdCredentials) -> Result<Self, SetupError> {
         let wrong = || SetupError::Url(url.into());
         let (scheme, rest) = match url.split_once("://") {
             Some(("etcd", rest)) => ("http", rest),
@@ -106,8 +107,8 @@ impl Etcd {
         Ok(Self {
             servers: servers.filter(|_| !name.is_empty() && !name.contains('/')).ok_or_else(wrong)?,
             prefix: format!("/redoubt/{name}/"),
-            turn: AtomicUsize::new(0),
-            agent: agent::RenewedAgent::new(access, scheme == "https")?,
+            current_server: AtomicUsize::new(0),
+            agent: agent::ReloadingAgent::new(access, scheme == "https")?,
             scheme,
             user: Mutex::new(access.user.clone()),
             renewed_user: Box::new(|| None),
@@ -142,40 +143,40 @@ impl Etcd {
     }
 
     /// Sends a request to one server. After a failure, the next call goes to another server.
-    fn call_once(&self, method: &str, request: &Value, patience: Duration) -> Result<Value, MetadataError> {
-        let turn = self.turn.load(Ordering::Relaxed);
+    fn call_once(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value, MetadataError> {
+        let turn = self.current_server.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
-        let post = |login: &Login| self.post(server, method, login.token.as_deref(), request, patience);
+        let post = |login: &Login| self.post(server, method, login.token.as_deref(), request, timeout);
         let post_as = |user: Option<&str>| {
-            let login = self.log_in(server, user, patience)?;
+            let login = self.log_in(server, user, timeout)?;
             *self.login.lock() = Some(login.clone());
             post(&login)
         };
         let (user, known) = (self.user.lock().clone(), self.login.lock().clone());
         let known = known.as_ref().map(post);
         let known =
-            known.filter(|answer| user.is_none() || !answer.as_ref().is_err_and(CallError::wants_login));
+            known.filter(|answer| user.is_none() || !answer.as_ref().is_err_and(CallError::needs_login));
         let mut answer = known.unwrap_or_else(|| post_as(user.as_deref()));
-        if answer.as_ref().is_err_and(CallError::is_denial)
+        if answer.as_ref().is_err_and(CallError::is_access_denied)
             && let Some(renewed) = (self.renewed_user)().filter(|renewed| Some(renewed) != user.as_ref())
         {
             answer = post_as(Some(&renewed)).inspect(|_| *self.user.lock() = Some(renewed));
         }
         answer.map_err(|error| {
-            self.turn.store(turn + 1, Ordering::Relaxed);
+            self.current_server.store(turn + 1, Ordering::Relaxed);
             let text = format!("etcd at {server}: {error}");
-            if error.is_denial() { MetadataError::Denied(text) } else { MetadataError::Failed(text) }
+            if error.is_access_denied() { MetadataError::Denied(text) } else { MetadataError::Failed(text) }
         })
     }
 
-    fn log_in(&self, server: &str, user: Option<&str>, patience: Duration) -> Result<Login, CallError> {
+    fn log_in(&self, server: &str, user: Option<&str>, timeout: Duration) -> Result<Login, CallError> {
         let Some((name, password)) = user.and_then(|user| user.split_once(':')) else {
             return Ok(Login { token: None });
         };
         let request = json!({ "name": name, "password": password });
         // etcd is slow to check a password.
-        match self.post(server, "auth/authenticate", None, &request, patience.max(WRITE_PATIENCE)) {
-            Err(CallError::Refused { reason, .. }) if reason.contains("authentication is not enabled") => {
+        match self.post(server, "auth/authenticate", None, &request, timeout.max(WRITE_TIMEOUT)) {
+            Err(CallError::Rejected { reason, .. }) if reason.contains("authentication is not enabled") => {
                 Ok(Login { token: None })
             }
             answer => Ok(Login { token: answer?["token"].as_str().map(str::to_owned) }),
@@ -188,20 +189,20 @@ impl Etcd {
         method: &str,
         token: Option<&str>,
         request: &Value,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Value, CallError> {
         let mut post = self.agent.current().post(format!("{}://{server}/v3/{method}", self.scheme));
         if let Some(token) = token {
             post = post.header("Authorization", token);
         }
-        let mut response = post.config().timeout_global(Some(patience)).build().send(request.to_string())?;
+        let mut response = post.config().timeout_global(Some(timeout)).build().send(request.to_string())?;
         let (status, body) = (response.status(), response.body_mut().read_to_vec()?);
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status.is_success() && answer["header"].is_object() {
             return Ok(answer);
         }
-        let reason = crate::reason_in(&answer, &body);
-        Err(CallError::Refused {
+        let reason = crate::error_message(&answer, &body);
+        Err(CallError::Rejected {
             status: status.as_u16(),
             code: answer["code"].as_u64().unwrap_or(0),
             reason,
@@ -212,9 +213,9 @@ impl Etcd {
     /// leader.
     fn call(&self, method: &str, request: &Value) -> Result<Value, MetadataError> {
         let attempts = if self.servers.len() > 1 { 3 * self.servers.len() } else { 0 };
-        let answer = (0..attempts).find_map(|_| self.call_once(method, request, PATIENCE).ok());
+        let answer = (0..attempts).find_map(|_| self.call_once(method, request, REQUEST_TIMEOUT).ok());
         answer.map_or_else(
-            || self.call_once(method, request, if attempts > 0 { PATIENCE } else { LAST_PATIENCE }),
+            || self.call_once(method, request, if attempts > 0 { REQUEST_TIMEOUT } else { FINAL_TIMEOUT }),
             Ok,
         )
     }
@@ -224,10 +225,10 @@ impl Etcd {
     }
 
     /// Reads a key as of a store revision. Revision zero means the latest.
-    fn read_at(&self, key: &str, revision: u64) -> Result<Option<Revised>, MetadataError> {
+    fn read_at(&self, key: &str, revision: u64) -> Result<Option<RevisedValue>, MetadataError> {
         let answer =
             self.call("kv/range", &json!({ "key": self.key(key), "revision": revision.to_string() }))?;
-        answer["kvs"].get(0).map(revised).transpose()
+        answer["kvs"].get(0).map(parse_entry).transpose()
     }
 
     /// Called when a retried write gets a conflict. Returns the revision of the write's own earlier attempt if that was
@@ -236,7 +237,7 @@ impl Etcd {
     fn find_own_write(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
         let mut at = 0;
         for _ in 0..MAX_LATER_VERSIONS {
-            let Some(Revised { revision, .. }) =
+            let Some(RevisedValue { revision, .. }) =
                 self.read_at(key, at)?.filter(|found| found.revision > expected)
             else {
                 return Err(MetadataError::Conflict);
@@ -254,11 +255,11 @@ impl Etcd {
 }
 
 impl MetadataStore for Etcd {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         self.read_at(key, 0)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(Vec::new()) };
         let answer = self.call(
             "kv/range",
@@ -267,7 +268,9 @@ impl MetadataStore for Etcd {
         let entries = answer["kvs"].as_array().into_iter().flatten();
         let found: HashMap<&str, &Value> =
             entries.filter_map(|entry| Some((entry["key"].as_str()?, entry))).collect();
-        keys.iter().map(|key| found.get(self.key(key).as_str()).copied().map(revised).transpose()).collect()
+        keys.iter()
+            .map(|key| found.get(self.key(key).as_str()).copied().map(parse_entry).transpose())
+            .collect()
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
@@ -278,19 +281,19 @@ impl MetadataStore for Etcd {
             "compare": [{ "key": self.key(key), "target": "MOD", "result": "EQUAL", "mod_revision": expected.to_string() }],
             "success": [put(key, value), put(RECEIPT_KEY, receipt.as_bytes())],
         });
-        let patience = if self.servers.len() > 1 { WRITE_PATIENCE } else { LAST_PATIENCE };
+        let patience = if self.servers.len() > 1 { WRITE_TIMEOUT } else { FINAL_TIMEOUT };
         let (begun, mut failures) = (Instant::now(), 0);
         loop {
             match self.call_once("kv/txn", &request, patience) {
                 Ok(answer) if answer["succeeded"] == true => {
-                    return Ok(number(&answer["header"]["revision"]));
+                    return Ok(parse_u64(&answer["header"]["revision"]));
                 }
                 // After a new login, a single call may have sent the write twice.
                 Ok(_) if failures == 0 && self.user.lock().is_none() => return Err(MetadataError::Conflict),
                 Ok(_) => return self.find_own_write(key, expected, receipt.as_bytes()),
                 Err(error)
                     if failures >= 3 * self.servers.len()
-                        || failures > 0 && begun.elapsed() > LAST_PATIENCE =>
+                        || failures > 0 && begun.elapsed() > FINAL_TIMEOUT =>
                 {
                     return Err(error);
                 }

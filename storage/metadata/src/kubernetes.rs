@@ -6,12 +6,12 @@
 
 mod records;
 
-use crate::access::{Access, SetupError};
-use crate::agent::RenewedAgent;
+use crate::agent::ReloadingAgent;
+use crate::credentials::{EtcdCredentials, SetupError};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use records::Records;
-use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use ureq::http::{Method, Request};
 const SCHEME: &str = "kubernetes://";
 const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The field of the Secret's `data` that holds the records.
-const FIELD: &str = "records";
+const RECORDS_FIELD: &str = "records";
 /// The timeout of a read's first attempt. It is short because a pooled connection may lead to a server that no longer
 /// exists, and the retry uses a new connection.
-const FIRST_PATIENCE: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a write is retried while it conflicts with writes to other keys, or while responses are lost.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 const MAX_RETRY_PAUSE_MS: u64 = 200;
@@ -43,7 +43,7 @@ pub struct ServiceAccount {
 
 impl ServiceAccount {
     /// Returns the service account that Kubernetes provides to every container.
-    pub(crate) fn of_pod() -> Result<Self, SetupError> {
+    pub(crate) fn from_pod_environment() -> Result<Self, SetupError> {
         let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
         else {
             return Err(SetupError::Options(
@@ -60,7 +60,7 @@ pub struct Kubernetes {
     account: ServiceAccount,
     /// The Secret's URL.
     address: String,
-    agent: RenewedAgent,
+    agent: ReloadingAgent,
     /// The last text read from [`RECORDS_FIELD`], and its decoded form. Almost every read finds it unchanged.
     decoded: Mutex<(String, Arc<Records>)>,
 }
@@ -85,11 +85,12 @@ impl Kubernetes {
             .and_then(|rest| rest.split_once('/'))
             .filter(|(namespace, name)| is_name(namespace) && is_name(name))
             .ok_or_else(|| SetupError::Url(url.into()))?;
-        let access = Access { cacert: Some(account.folder.join("ca.crt")), ..Access::default() };
+        let access =
+            EtcdCredentials { cacert: Some(account.folder.join("ca.crt")), ..EtcdCredentials::default() };
         Ok(Self {
             account: account.clone(),
             address: format!("https://{}/api/v1/namespaces/{namespace}/secrets/{name}", account.server),
-            agent: RenewedAgent::new(&access, true)?,
+            agent: ReloadingAgent::new(&access, true)?,
             decoded: Mutex::default(),
         })
     }
@@ -99,7 +100,7 @@ impl Kubernetes {
     /// # Errors
     /// Fails if a real write would fail.
     pub fn probe(&self) -> Result<(), MetadataError> {
-        match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), PATIENCE) {
+        match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), REQUEST_TIMEOUT) {
             Ok(_) | Err(MetadataError::Conflict) => Ok(()),
             Err(error) => Err(error),
         }
@@ -120,7 +121,7 @@ impl Kubernetes {
         method: Method,
         query: &str,
         body: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Value, MetadataError> {
         let path = self.account.folder.join("token");
         let token = std::fs::read_to_string(&path).map_err(|error| {
@@ -136,9 +137,9 @@ impl Kubernetes {
             let agent = self.agent.current();
             let mut response = match body {
                 "" => agent
-                    .run(agent.configure_request(request.body(())?).timeout_global(Some(patience)).build()),
+                    .run(agent.configure_request(request.body(())?).timeout_global(Some(timeout)).build()),
                 _ => agent
-                    .run(agent.configure_request(request.body(body)?).timeout_global(Some(patience)).build()),
+                    .run(agent.configure_request(request.body(body)?).timeout_global(Some(timeout)).build()),
             }?;
             let retry_after_s =
                 response.headers().get("Retry-After").and_then(|value| value.to_str().ok()?.parse().ok());
@@ -160,7 +161,7 @@ impl Kubernetes {
         let is_secret =
             answer["metadata"]["resourceVersion"].as_str().is_some_and(|version| !version.is_empty())
                 && matches!(answer["data"], Value::Null | Value::Object(_));
-        let reason = || format!("{place}: {} (HTTP {status})", crate::reason_in(&answer, &body));
+        let reason = || format!("{place}: {} (HTTP {status})", crate::error_message(&answer, &body));
         match status {
             200 if is_secret => Ok(answer),
             200 => Err(MetadataError::Failed(format!("{place}: the answer is not a Secret"))),
@@ -174,11 +175,12 @@ impl Kubernetes {
     /// cached one.
     fn fetch(&self) -> Result<(Value, Arc<Records>), MetadataError> {
         let get = |patience| self.call(Method::GET, "", "", patience);
-        let secret = get(FIRST_PATIENCE).or_else(|_| get(PATIENCE))?;
-        let (text, mut decoded) = (secret["data"][FIELD].as_str().unwrap_or_default(), self.decoded.lock());
+        let secret = get(FIRST_READ_TIMEOUT).or_else(|_| get(REQUEST_TIMEOUT))?;
+        let (text, mut decoded) =
+            (secret["data"][RECORDS_FIELD].as_str().unwrap_or_default(), self.decoded.lock());
         if decoded.0 != text {
             let records = BASE64_STANDARD.decode(text).ok().and_then(|bytes| Records::decode(&bytes));
-            let damaged = || MetadataError::Damaged(format!("\"{FIELD}\" of {}", self.address));
+            let damaged = || MetadataError::Damaged(format!("\"{RECORDS_FIELD}\" of {}", self.address));
             *decoded = (text.into(), Arc::new(records.ok_or_else(damaged)?));
         }
         Ok((secret, decoded.1.clone()))
@@ -186,19 +188,20 @@ impl Kubernetes {
 }
 
 impl MetadataStore for Kubernetes {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         Ok(self.fetch()?.1.get(key).cloned())
     }
 
     /// Unlike the trait's contract, this implementation accepts any keys in any order.
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         let records = self.fetch()?.1;
         Ok(keys.iter().map(|key| records.get(key).cloned()).collect())
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?;
-        // `in_doubt` is the revision of the first attempt that got no response and may have been stored.
+        // `possible_lost_write_error` is the revision of the first attempt that got no response and may have been
+        // stored.
         let (begun, mut in_doubt, mut pause_ms) = (Instant::now(), None, 4);
         loop {
             let (mut secret, records) = self.fetch()?;
@@ -213,8 +216,8 @@ impl MetadataStore for Kubernetes {
                 });
             }
             let (revision, bytes) = records.encode_with(key, value, receipt)?;
-            secret["data"][FIELD] = BASE64_STANDARD.encode(bytes).into();
-            let failure = match self.call(Method::PUT, "", &secret.to_string(), PATIENCE) {
+            secret["data"][RECORDS_FIELD] = BASE64_STANDARD.encode(bytes).into();
+            let failure = match self.call(Method::PUT, "", &secret.to_string(), REQUEST_TIMEOUT) {
                 Ok(_) => return Ok(revision),
                 Err(MetadataError::Conflict) => format!("other writes kept coming before that of {key}"),
                 Err(MetadataError::Failed(reason)) => {

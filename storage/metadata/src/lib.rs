@@ -2,17 +2,17 @@
 //!
 //! Every call blocks. Reads are linearizable.
 
-mod access;
 mod agent;
+mod credentials;
 mod etcd;
 mod kubernetes;
 mod resolver;
 
-pub use access::{Access, SetupError};
+pub use credentials::{EtcdCredentials, SetupError};
 pub use etcd::Etcd;
 pub use kubernetes::{Kubernetes, ServiceAccount};
 
-use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 
 /// A metadata store selected by URL.
 pub enum RemoteStore {
@@ -28,9 +28,9 @@ impl RemoteStore {
     ///
     /// # Errors
     /// Fails if the URL is malformed, or the credentials are not suitable for it.
-    pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
+    pub fn new(url: &str, access: &EtcdCredentials) -> Result<Self, SetupError> {
         match Kubernetes::is_url(url) {
-            true => Kubernetes::new(url, &ServiceAccount::of_pod()?).map(Self::Kubernetes),
+            true => Kubernetes::new(url, &ServiceAccount::from_pod_environment()?).map(Self::Kubernetes),
             false => Etcd::new(url, access).map(Self::Etcd),
         }
     }
@@ -63,11 +63,11 @@ impl RemoteStore {
 }
 
 impl MetadataStore for RemoteStore {
-    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         self.store().read(key)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         self.store().read_range(keys)
     }
 
@@ -77,8 +77,8 @@ impl MetadataStore for RemoteStore {
 }
 
 /// Extracts the error message from a server's response, shortened and cleaned up for one log line.
-fn reason_in(answer: &serde_json::Value, body: &[u8]) -> String {
+fn error_message(response: &serde_json::Value, body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
-    let reason = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or(text.trim());
+    let reason = response["message"].as_str().or(response["error"].as_str()).unwrap_or(text.trim());
     reason.chars().filter(|letter| !letter.is_control()).take(300).collect()
 }

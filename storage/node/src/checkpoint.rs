@@ -13,9 +13,9 @@ use crate::log::block::trailer_bytes;
 use crate::log::bytes::u64_at;
 use crate::state::{NodeState, encode_state};
 
-const NAME: &str = "segments";
+const FILE_NAME: &str = "segments";
 /// The size of the header: the log's ID and the checkpoint's number.
-const HEAD_BYTES: usize = 16;
+const HEADER_BYTES: usize = 16;
 
 /// A checkpoint of the states of all segments of a shard.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(crate) struct Checkpoint {
     /// The state of each node, indexed by node slot.
     pub(crate) nodes: Vec<NodeState>,
     /// The number of segment states written at the start of log generations since this checkpoint.
-    pub(crate) repeated: usize,
+    pub(crate) states_rewritten: usize,
 }
 
 impl Checkpoint {
@@ -36,7 +36,7 @@ impl Checkpoint {
         cipher: Option<Cipher>,
     ) -> io::Result<Self> {
         Ok(storage
-            .read_control(NAME)
+            .read_control(FILE_NAME)
             .await?
             .and_then(|bytes| Self::decode(bytes, log_id, cipher))
             .unwrap_or_default())
@@ -59,12 +59,12 @@ impl Checkpoint {
         let mut body = zstd::bulk::compress(&plain, 1)?;
         body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
         cipher.inspect(|cipher| cipher.encrypt(&head, &mut body));
-        storage.write_control(NAME, &[head, body].concat()).await
+        storage.write_control(FILE_NAME, &[head, body].concat()).await
     }
 
     fn decode(mut bytes: Vec<u8>, log_id: u64, cipher: Option<Cipher>) -> Option<Self> {
         let (head, mut body) =
-            bytes.split_at_mut_checked(HEAD_BYTES).filter(|(head, _)| u64_at(head, 0) == log_id)?;
+            bytes.split_at_mut_checked(HEADER_BYTES).filter(|(head, _)| u64_at(head, 0) == log_id)?;
         if let Some(cipher) = cipher {
             body = cipher.decrypt(head, body).ok()?;
         }
@@ -72,9 +72,9 @@ impl Checkpoint {
         let (mut rest, mut nodes) = (&plain[..], Vec::new());
         while let Some(length) = rest.split_off(..8) {
             let mut node = NodeState::default();
-            node.take(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
+            node.apply_items(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
             nodes.push(node);
         }
-        Some(Self { number: u64_at(head, 8), nodes, repeated: 0 })
+        Some(Self { number: u64_at(head, 8), nodes, states_rewritten: 0 })
     }
 }

@@ -17,32 +17,32 @@ use redoubt_protocol::{CATCH_UP_TICK_MS, ImageProgress, Message, NodeId, Origin,
 
 use crate::page_work::PageWork;
 use crate::signal::register_waker;
-use crate::slice::Slicing;
+use crate::time_slice::Slicing;
 
 /// The interval between periodic ticks.
-const NUDGE_MS: u64 = 1_000;
+const PERIODIC_TICK_MS: u64 = 1_000;
 /// The interval between two periodic ticks counts as idle only if fewer bytes of records than this arrive.
-const QUIET_BYTES: u64 = 64 << 10;
+const IDLE_BYTES: u64 = 64 << 10;
 /// After this many consecutive idle periodic ticks, the shard is expected to stay idle for a while.
-const QUIET_NUDGES: u32 = 20;
+const IDLE_TICKS: u32 = 20;
 /// The shard is not idle if this many pages are read between two periodic ticks.
 const BUSY_PAGES: u64 = 500;
 /// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, a second apart.
 /// That indicates an engine working on pages that are all in memory.
-const BUSY_TIME: Duration = Duration::from_millis(100);
+const BUSY_CPU_TIME: Duration = Duration::from_millis(100);
 
 /// A writer's pending batches, which the shard pulls when it is ready to write them.
-pub trait Cargo: Send + Sync {
+pub trait BatchSource: Send + Sync {
     /// Appends the pending messages, with up to about `max_bytes` of records, counting every copy. If `max_bytes` is
     /// zero, appends only messages without records. Returns whether more is pending. Called on the shard's thread.
-    fn load(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool;
+    fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool;
 
     /// Returns the lowest read point that the writer or its readers may still use.
     fn read_floor(&self) -> Lsn;
 
     /// Requests a position update once VDL and the read floor have reached `lsn`, even if no more records follow. The
     /// shard cannot free space until it receives that. Called on the shard's thread.
-    fn positions_wanted(&self, lsn: Lsn);
+    fn request_positions(&self, lsn: Lsn);
 }
 
 /// The transport for a shard's outgoing messages.
@@ -63,25 +63,25 @@ pub trait Outbound {
     }
 
     /// Whether the receiver supports [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
-    fn reads_page_parts(&self, _to: Origin) -> bool {
+    fn supports_page_parts(&self, _to: Origin) -> bool {
         true
     }
 
     /// Called before the shard is polled, so that a transport on the same thread can deliver incoming messages.
-    fn before_turn(&self, _context: &mut Context<'_>) {}
+    fn before_poll(&self, _context: &mut Context<'_>) {}
 
     /// Called after the shard is polled, so that a transport on the same thread can send, and can arrange to wake the
     /// shard when more messages arrive.
-    fn after_turn(&self, _context: &mut Context<'_>) {}
+    fn after_poll(&self, _context: &mut Context<'_>) {}
 }
 
 /// A handle through which other threads communicate with a shard. Clones share it.
 #[derive(Clone, Default)]
 pub struct ShardHandle {
     inbox: Arc<Mutex<Inbox>>,
-    ticks: Arc<Ticks>,
-    counters: Arc<Mutex<Counters>>,
-    statuses: Arc<Mutex<Published>>,
+    ticks: Arc<ShardClock>,
+    counters: Arc<Mutex<ShardCounters>>,
+    statuses: Arc<Mutex<PublishedStatus>>,
     pub(crate) work: PageWork,
     pub(crate) slicing: Slicing,
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
@@ -89,25 +89,25 @@ pub struct ShardHandle {
 
 /// The shard's clock. The write loop reads it in every iteration, without a lock.
 #[derive(Default)]
-struct Ticks {
-    nudges: AtomicU64,
+struct ShardClock {
+    periodic_ticks: AtomicU64,
     /// The time of the last tick.
     now_ms: AtomicU64,
     /// The time at which `CatchUp` next needs the write loop to run.
     deadline_ms: AtomicU64,
-    is_quiet: AtomicBool,
+    is_idle: AtomicBool,
 }
 
 /// The segment status that the shard publishes to other threads.
 #[derive(Clone, Debug, Default)]
-struct Published {
+struct PublishedStatus {
     statuses: Vec<Status>,
-    taking: Vec<(SegmentId, ImageProgress)>,
+    incoming_transfers: Vec<(SegmentId, ImageProgress)>,
 }
 
 /// Statistics of a shard since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct ShardCounters {
     /// Log writes, each with one flush.
     pub log_writes: u64,
     /// Pages served.
@@ -154,7 +154,7 @@ pub struct Counters {
     pub page_jobs_stolen: u64,
 }
 
-impl std::iter::Sum for Counters {
+impl std::iter::Sum for ShardCounters {
     fn sum<I: Iterator<Item = Self>>(shards: I) -> Self {
         shards.fold(Self::default(), |a, b| Self {
             log_writes: a.log_writes + b.log_writes,
@@ -186,53 +186,53 @@ impl std::iter::Sum for Counters {
 #[derive(Default)]
 struct Inbox {
     changes: VecDeque<(Origin, Message)>,
-    questions: VecDeque<(Origin, Message)>,
-    cargo: Vec<(Origin, Arc<dyn Cargo>)>,
-    rung: Vec<Origin>,
+    reads: VecDeque<(Origin, Message)>,
+    batch_sources: Vec<(Origin, Arc<dyn BatchSource>)>,
+    ready_senders: Vec<Origin>,
     /// Senders whose records were not fetched because the log had no space for them.
     held_back: Vec<Origin>,
     /// Whether the write loop must run, even if there are no messages.
-    is_turn_due: bool,
-    quiet: Quiet,
+    is_poll_due: bool,
+    idle: IdleDetector,
     closed: bool,
     change_waiter: Option<Waker>,
-    question_waiter: Option<Waker>,
+    read_waiter: Option<Waker>,
 }
 
 /// Detects when the shard is idle enough for deferrable work.
 #[derive(Default)]
-struct Quiet {
+struct IdleDetector {
     /// Bytes of records received as of the last periodic tick.
     record_bytes: u64,
     /// Pages served as of the last periodic tick.
     pages_served: u64,
     /// CPU time used by the rest of the process as of the last periodic tick.
-    company_time: Duration,
+    other_cpu_time: Duration,
     /// The number of consecutive periodic ticks with almost no writes, reads or CPU use.
-    nudges: u32,
+    idle_ticks: u32,
     /// Whether more than a few records arrived before the last periodic tick.
-    is_written: bool,
+    has_recent_writes: bool,
 }
 
-impl Quiet {
-    fn look(&mut self, counters: &Counters, company_time: Duration) {
+impl IdleDetector {
+    fn observe(&mut self, counters: &ShardCounters, other_cpu_time: Duration) {
         let record_bytes = counters.writer_record_bytes + counters.peer_record_bytes;
-        self.is_written = record_bytes - self.record_bytes >= QUIET_BYTES;
-        let is_quiet = !self.is_written
+        self.has_recent_writes = record_bytes - self.record_bytes >= IDLE_BYTES;
+        let is_quiet = !self.has_recent_writes
             && counters.pages_served - self.pages_served < BUSY_PAGES
-            && company_time.saturating_sub(self.company_time) < BUSY_TIME;
+            && other_cpu_time.saturating_sub(self.other_cpu_time) < BUSY_CPU_TIME;
         (self.record_bytes, self.pages_served) = (record_bytes, counters.pages_served);
-        self.company_time = company_time;
-        self.nudges = if is_quiet { self.nudges.saturating_add(1) } else { 0 };
+        self.other_cpu_time = other_cpu_time;
+        self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
     }
 
-    fn is_quiet(&self) -> bool {
-        self.nudges >= QUIET_NUDGES
+    fn is_idle(&self) -> bool {
+        self.idle_ticks >= IDLE_TICKS
     }
 }
 
 /// The result of waiting for read requests.
-pub(crate) enum Work {
+pub(crate) enum ReadWork {
     /// Messages to handle, in order.
     Messages(Vec<(Origin, Message)>),
     /// The shard has been closed.
@@ -241,11 +241,11 @@ pub(crate) enum Work {
 
 /// The messages for one iteration of the write loop. The vectors are reused.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub(crate) struct WriteMessages {
     pub(crate) messages: Vec<Message>,
     /// The sender of each message.
-    pub(crate) origins: Vec<Origin>,
-    to_fetch: Vec<(Origin, Arc<dyn Cargo>)>,
+    pub(crate) senders: Vec<Origin>,
+    to_fetch: Vec<(Origin, Arc<dyn BatchSource>)>,
 }
 
 impl ShardHandle {
@@ -255,7 +255,7 @@ impl ShardHandle {
     }
 
     /// Like `new`, for a shard that shares its page jobs with other threads.
-    pub fn sharing(work: PageWork) -> Self {
+    pub fn with_shared_page_work(work: PageWork) -> Self {
         Self { work, ..Self::default() }
     }
 
@@ -274,7 +274,7 @@ impl ShardHandle {
     /// Runs page jobs for all shards of the node. Each thread must run one such future while its shards are opening or
     /// running.
     pub async fn serve_page_work(&self) -> Infallible {
-        self.work.serve(|jobs| self.count(|counters| counters.page_jobs_stolen += jobs)).await
+        self.work.serve(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs)).await
     }
 
     #[inline]
@@ -284,11 +284,11 @@ impl ShardHandle {
     }
 
     /// Returns the shard's statistics.
-    pub fn counters(&self) -> Counters {
+    pub fn counters(&self) -> ShardCounters {
         *self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn count(&self, change: impl FnOnce(&mut Counters)) {
+    pub(crate) fn update_counters(&self, change: impl FnOnce(&mut ShardCounters)) {
         change(&mut self.counters.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
@@ -297,7 +297,7 @@ impl ShardHandle {
         if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX)
             || matches!(message, Message::ReadRange(_))
         {
-            return self.ask(from, std::iter::once(message));
+            return self.send_reads(from, std::iter::once(message));
         }
         let mut inbox = self.inbox();
         inbox.changes.push_back((from, message));
@@ -307,47 +307,47 @@ impl ShardHandle {
     }
 
     /// Sends page reads to the shard, which is woken once for all of them.
-    pub fn ask(&self, from: Origin, reads: impl Iterator<Item = Message>) {
+    pub fn send_reads(&self, from: Origin, reads: impl Iterator<Item = Message>) {
         let mut inbox = self.inbox();
-        inbox.questions.extend(reads.map(|read| (from, read)));
-        let waiter = inbox.question_waiter.take();
+        inbox.reads.extend(reads.map(|read| (from, read)));
+        let waiter = inbox.read_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
 
     /// Registers the source from which a sender's batches are fetched.
-    pub fn set_cargo(&self, from: Origin, cargo: Arc<dyn Cargo>) {
+    pub fn set_batch_source(&self, from: Origin, source: Arc<dyn BatchSource>) {
         let mut inbox = self.inbox();
-        inbox.cargo.retain(|(origin, _)| *origin != from);
-        inbox.cargo.push((from, cargo));
+        inbox.batch_sources.retain(|(origin, _)| *origin != from);
+        inbox.batch_sources.push((from, source));
     }
 
     /// Returns the senders that have registered a batch source.
-    pub(crate) fn origins(&self) -> Vec<Origin> {
-        self.inbox().cargo.iter().map(|(origin, _)| *origin).collect()
+    pub(crate) fn connected_senders(&self) -> Vec<Origin> {
+        self.inbox().batch_sources.iter().map(|(origin, _)| *origin).collect()
     }
 
     /// Removes a sender that will send nothing more. Its batches that have not been fetched are dropped.
-    pub fn forget(&self, from: Origin) {
+    pub fn remove_sender(&self, from: Origin) {
         let mut inbox = self.inbox();
-        inbox.cargo.retain(|(origin, _)| *origin != from);
-        inbox.rung.retain(|origin| *origin != from);
+        inbox.batch_sources.retain(|(origin, _)| *origin != from);
+        inbox.ready_senders.retain(|origin| *origin != from);
         inbox.held_back.retain(|origin| *origin != from);
     }
 
     /// Advances the shard's clock to `now`, the monotonic time since its start, and returns when to call again. This is
     /// the shard's only timer, in every deployment and in the simulator. `other_cpu_time` is called once a second, for
     /// `periodic_tick`.
-    pub fn tick(&self, now: Duration, company_time: impl FnOnce() -> Duration) -> Duration {
+    pub fn tick(&self, now: Duration, other_cpu_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
         let before_ms = self.ticks.now_ms.fetch_max(now_ms, Ordering::AcqRel);
         let deadline_ms = self.ticks.deadline_ms.load(Ordering::Acquire);
-        if now_ms / NUDGE_MS > before_ms / NUDGE_MS {
-            self.nudge(company_time());
+        if now_ms / PERIODIC_TICK_MS > before_ms / PERIODIC_TICK_MS {
+            self.periodic_tick(other_cpu_time());
         } else if deadline_ms <= now_ms {
             let mut inbox = self.inbox();
-            inbox.is_turn_due = true;
+            inbox.is_poll_due = true;
             let waiter = inbox.change_waiter.take();
             drop(inbox);
             waiter.into_iter().for_each(Waker::wake);
@@ -355,7 +355,7 @@ impl ShardHandle {
         // An expired deadline is replaced in the write loop iteration that starts now, so the next deadline is not
         // known yet.
         Duration::from_millis(
-            deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / NUDGE_MS + 1) * NUDGE_MS),
+            deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / PERIODIC_TICK_MS + 1) * PERIODIC_TICK_MS),
         )
     }
 
@@ -373,8 +373,8 @@ impl ShardHandle {
 
     /// Returns the number of periodic ticks so far.
     #[inline]
-    pub(crate) fn nudges(&self) -> u64 {
-        self.ticks.nudges.load(Ordering::Acquire)
+    pub(crate) fn periodic_ticks(&self) -> u64 {
+        self.ticks.periodic_ticks.load(Ordering::Acquire)
     }
 
     /// Returns the segments' statuses as of the last gossip round, or as of startup.
@@ -383,23 +383,23 @@ impl ShardHandle {
     }
 
     /// Returns the segments that are receiving page images instead of records, as of the last gossip round.
-    pub fn taking(&self) -> Vec<(SegmentId, ImageProgress)> {
-        self.published().taking.clone()
+    pub fn incoming_transfers(&self) -> Vec<(SegmentId, ImageProgress)> {
+        self.published().incoming_transfers.clone()
     }
 
-    fn published(&self) -> MutexGuard<'_, Published> {
+    fn published(&self) -> MutexGuard<'_, PublishedStatus> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn publish(&self, statuses: Vec<Status>, taking: Vec<(SegmentId, ImageProgress)>) {
-        *self.published() = Published { statuses, taking };
+    pub(crate) fn publish(&self, statuses: Vec<Status>, incoming_transfers: Vec<(SegmentId, ImageProgress)>) {
+        *self.published() = PublishedStatus { statuses, incoming_transfers };
     }
 
     /// Notifies the shard that a sender has batches to fetch. Repeated calls before the fetch have no further effect.
-    pub fn ring(&self, from: Origin) {
+    pub fn notify_batches_ready(&self, from: Origin) {
         let mut inbox = self.inbox();
-        if !inbox.rung.contains(&from) {
-            inbox.rung.push(from);
+        if !inbox.ready_senders.contains(&from) {
+            inbox.ready_senders.push(from);
         }
         let waiter = inbox.change_waiter.take();
         drop(inbox);
@@ -408,28 +408,28 @@ impl ShardHandle {
 
     /// Returns the highest read floor among the writers. A newer writer never reads below an older one's floor.
     pub(crate) fn read_floor(&self) -> Lsn {
-        let cargo: Vec<Arc<dyn Cargo>> =
-            self.inbox().cargo.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
+        let cargo: Vec<Arc<dyn BatchSource>> =
+            self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().map(|cargo| cargo.read_floor()).max().unwrap_or(Lsn::ZERO)
     }
 
     /// Requests a position update from every writer once VDL and the read floor have reached `lsn`.
-    pub(crate) fn want_positions(&self, lsn: Lsn) {
-        let cargo: Vec<Arc<dyn Cargo>> =
-            self.inbox().cargo.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
-        cargo.iter().for_each(|cargo| cargo.positions_wanted(lsn));
+    pub(crate) fn request_positions(&self, lsn: Lsn) {
+        let cargo: Vec<Arc<dyn BatchSource>> =
+            self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
+        cargo.iter().for_each(|cargo| cargo.request_positions(lsn));
     }
 
     /// The periodic tick, which `tick` calls every second. It lets the shard retry work that failed for lack of space,
     /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process: an engine
     /// whose pages are all in memory sends no reads or writes, but must not be slowed down either.
-    pub fn nudge(&self, company_time: Duration) {
+    pub fn periodic_tick(&self, other_cpu_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
-        inbox.quiet.look(&counters, company_time);
-        inbox.is_turn_due = true;
-        self.ticks.is_quiet.store(inbox.quiet.is_quiet(), Ordering::Release);
-        self.ticks.nudges.fetch_add(1, Ordering::AcqRel);
+        inbox.idle.observe(&counters, other_cpu_time);
+        inbox.is_poll_due = true;
+        self.ticks.is_idle.store(inbox.idle.is_idle(), Ordering::Release);
+        self.ticks.periodic_ticks.fetch_add(1, Ordering::AcqRel);
         let waiter = inbox.change_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
@@ -437,20 +437,20 @@ impl ShardHandle {
 
     /// Whether there have been almost no writes, reads or CPU use for a while.
     #[inline]
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.ticks.is_quiet.load(Ordering::Acquire)
+    pub(crate) fn is_idle(&self) -> bool {
+        self.ticks.is_idle.load(Ordering::Acquire)
     }
 
     /// Whether more than a few records arrived between the last two periodic ticks.
-    pub(crate) fn is_written(&self) -> bool {
-        self.inbox().quiet.is_written
+    pub(crate) fn has_recent_writes(&self) -> bool {
+        self.inbox().idle.has_recent_writes
     }
 
     /// Stops the shard once it has handled the messages already sent.
     pub fn close(&self) {
         let mut inbox = self.inbox();
         inbox.closed = true;
-        let waiters = [inbox.change_waiter.take(), inbox.question_waiter.take()];
+        let waiters = [inbox.change_waiter.take(), inbox.read_waiter.take()];
         drop(inbox);
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
@@ -462,15 +462,15 @@ impl ShardHandle {
         &self,
         context: &Context<'_>,
         max_bytes: usize,
-        changes: &mut Changes,
+        changes: &mut WriteMessages,
     ) -> Poll<bool> {
         let mut guard = self.inbox();
         let inbox = &mut *guard;
         if max_bytes > 0 && !inbox.held_back.is_empty() {
-            inbox.rung.append(&mut inbox.held_back);
+            inbox.ready_senders.append(&mut inbox.held_back);
         }
-        let is_tick = std::mem::take(&mut inbox.is_turn_due);
-        if inbox.changes.is_empty() && inbox.rung.is_empty() && !is_tick {
+        let is_tick = std::mem::take(&mut inbox.is_poll_due);
+        if inbox.changes.is_empty() && inbox.ready_senders.is_empty() && !is_tick {
             if inbox.closed {
                 return Poll::Ready(false);
             }
@@ -479,37 +479,37 @@ impl ShardHandle {
         }
         inbox.change_waiter = None;
         while let Some((origin, message)) = inbox.changes.pop_front() {
-            changes.origins.push(origin);
+            changes.senders.push(origin);
             changes.messages.push(message);
         }
-        changes
-            .to_fetch
-            .extend(inbox.cargo.iter().filter(|(origin, _)| inbox.rung.contains(origin)).cloned());
-        inbox.rung.clear();
+        changes.to_fetch.extend(
+            inbox.batch_sources.iter().filter(|(origin, _)| inbox.ready_senders.contains(origin)).cloned(),
+        );
+        inbox.ready_senders.clear();
         drop(guard);
         // Fetch without holding the lock, because the writer may be notifying the shard at the same time.
         for (origin, cargo) in changes.to_fetch.drain(..) {
-            if cargo.load(max_bytes, &mut changes.messages) {
+            if cargo.fetch_batches(max_bytes, &mut changes.messages) {
                 let mut inbox = self.inbox();
-                let later = if max_bytes > 0 { &mut inbox.rung } else { &mut inbox.held_back };
+                let later = if max_bytes > 0 { &mut inbox.ready_senders } else { &mut inbox.held_back };
                 later.push(origin);
             }
-            changes.origins.resize(changes.messages.len(), origin);
+            changes.senders.resize(changes.messages.len(), origin);
         }
         Poll::Ready(true)
     }
 
     /// Waits for read requests.
-    pub(crate) async fn questions(&self) -> Work {
+    pub(crate) async fn next_reads(&self) -> ReadWork {
         poll_fn(|context| {
             let mut inbox = self.inbox();
-            if !inbox.questions.is_empty() {
-                return Poll::Ready(Work::Messages(inbox.questions.drain(..).collect()));
+            if !inbox.reads.is_empty() {
+                return Poll::Ready(ReadWork::Messages(inbox.reads.drain(..).collect()));
             }
             if inbox.closed {
-                return Poll::Ready(Work::Closed);
+                return Poll::Ready(ReadWork::Closed);
             }
-            register_waker(&mut inbox.question_waiter, context.waker());
+            register_waker(&mut inbox.read_waiter, context.waker());
             Poll::Pending
         })
         .await
@@ -521,7 +521,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tick_wakes_the_write_loop_for_deadlines_and_nudges() {
+    fn a_tick_wakes_the_write_loop_for_deadlines_and_periodic_ticks() {
         let handle = ShardHandle::new();
         // Each case has the deadline and the time, then the expected results: whether a poll is due, the periodic tick
         // count, and the next tick.
@@ -534,25 +534,27 @@ mod tests {
         ] {
             handle.set_deadline(deadline_ms);
             let next = handle.tick(Duration::from_millis(now_ms), Duration::default);
-            let is_turn_due = std::mem::take(&mut handle.inbox().is_turn_due);
-            assert_eq!((is_turn_due, handle.nudges(), next.as_millis()), expected, "at {now_ms} ms");
+            let is_turn_due = std::mem::take(&mut handle.inbox().is_poll_due);
+            assert_eq!((is_turn_due, handle.periodic_ticks(), next.as_millis()), expected, "at {now_ms} ms");
         }
     }
 
     #[test]
-    fn there_is_time_when_nobody_writes_reads_or_computes() {
-        let (mut quiet, mut counters, mut time) = (Quiet::default(), Counters::default(), Duration::ZERO);
+    fn the_shard_is_idle_without_writes_reads_or_cpu_use() {
+        let (mut quiet, mut counters, mut time) =
+            (IdleDetector::default(), ShardCounters::default(), Duration::ZERO);
         let mut look = |bytes: u64, pages: u64, company: Duration| {
             counters.writer_record_bytes += bytes;
             counters.pages_served += pages;
             time += company;
-            quiet.look(&counters, time);
-            quiet.is_quiet()
+            quiet.observe(&counters, time);
+            quiet.is_idle()
         };
         let hardly = Duration::from_millis(5);
-        for (bytes, pages, company) in [(QUIET_BYTES, 0, hardly), (0, BUSY_PAGES, hardly), (0, 0, BUSY_TIME)]
+        for (bytes, pages, company) in
+            [(IDLE_BYTES, 0, hardly), (0, BUSY_PAGES, hardly), (0, 0, BUSY_CPU_TIME)]
         {
-            (1..QUIET_NUDGES).for_each(|_| assert!(!look(100, 5, hardly)));
+            (1..IDLE_TICKS).for_each(|_| assert!(!look(100, 5, hardly)));
             assert!(look(100, 5, hardly));
             assert!(!look(bytes, pages, company), "somebody is busy");
             assert!(!look(0, 0, hardly), "he may go on");

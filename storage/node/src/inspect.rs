@@ -13,13 +13,13 @@ use redoubt_protocol::NodeId;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
+use crate::log::batch_directory::decode_batches;
 use crate::log::block::{BlockKind, SECTOR_BYTES, block_bytes};
-use crate::log::boxcar::parts;
 use crate::log::error::LogError;
-use crate::log::open::Scanned;
+use crate::log::open::ScannedChunk;
 use crate::log::ring::{Chunk, Log};
 use crate::pages::store::{PageStore, StoreOptions};
-use crate::shard::{Remembered, ShardIdentity, ShardOptions, remember};
+use crate::shard::{RecoveredNode, ShardIdentity, ShardOptions, recover_node_state};
 use crate::state::SegmentState;
 
 /// A shard's files, opened read-only for inspection.
@@ -28,7 +28,7 @@ pub struct Inspector<S: Storage> {
     identity: ShardIdentity,
     cipher: Option<Cipher>,
     log: Log<S>,
-    scanned: Vec<Scanned>,
+    scanned: Vec<ScannedChunk>,
     checkpoint: Checkpoint,
 }
 
@@ -55,7 +55,7 @@ impl<S: Storage> Inspector<S> {
     /// `Absent`, or when the storage fails.
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
-        let shape = identity.shape(&ShardOptions { cipher, ..ShardOptions::default() });
+        let shape = identity.log_config(&ShardOptions { cipher, ..ShardOptions::default() });
         let (log, scanned) = Log::open(Rc::clone(&storage), shape).await?;
         let checkpoint = Checkpoint::read(&*storage, identity.log_id, cipher).await?;
         Ok(Self { storage, identity, cipher, log, scanned, checkpoint })
@@ -70,10 +70,13 @@ impl<S: Storage> Inspector<S> {
     ///
     /// # Errors
     /// When there is no such node, or the storage fails.
-    pub async fn holds(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
+    pub async fn has_segment_for(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
         let slot = self.slot(node)?;
-        Ok(segment_of(&remember(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?, page)
-            .is_ok())
+        Ok(find_segment(
+            &recover_node_state(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?,
+            page,
+        )
+        .is_ok())
     }
 
     /// Describes a page as stored on this node: its durable image, every later record up to `upto`, and the resulting
@@ -82,17 +85,17 @@ impl<S: Storage> Inspector<S> {
     /// # Errors
     /// `Unusable` when the node has no segment of the page's group, or its state or image cannot be read. Also when the
     /// storage fails.
-    pub async fn page(
+    pub async fn describe_stored_page(
         &mut self,
         node: NodeId,
         page: PageId,
         upto: Option<Lsn>,
     ) -> Result<String, ShardError> {
         let slot = self.slot(node)?;
-        let memory = remember(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?;
-        let (pg, segment) = segment_of(&memory, page)?;
+        let memory = recover_node_state(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?;
+        let (pg, segment) = find_segment(&memory, page)?;
         let mut text = describe_segment(node, segment);
-        let (name, store_id) = self.identity.store_of(slot);
+        let (name, store_id) = self.identity.store_file_and_id(slot);
         if !self.storage.names().await?.contains(&name) {
             return Err(ShardError::Unusable(format!("its page store {name} is missing")));
         }
@@ -103,8 +106,8 @@ impl<S: Storage> Inspector<S> {
             StoreOptions { cipher: self.cipher, ..StoreOptions::default() },
         )
         .await?;
-        let applied = store.applied(segment.control.address.segment);
-        if store.is_bare(segment.control.address.segment) {
+        let applied = store.applied_lsn(segment.control.address.segment);
+        if store.is_log_only(segment.control.address.segment) {
             let _ = writeln!(
                 text,
                 "this tail segment has shed its records up to {applied}; a full one has the page"
@@ -120,13 +123,13 @@ impl<S: Storage> Inspector<S> {
             text.push_str("there is no image of this page yet\n");
             Page::absent(page)
         });
-        let upto = upto.unwrap_or_else(|| self.known_durable(node, slot, &memory, segment));
-        self.bring_on(&mut text, slot, pg, segment, image, upto).await?;
+        let upto = upto.unwrap_or_else(|| self.highest_persisted_vdl(node, slot, &memory, segment));
+        self.describe_replay(&mut text, slot, pg, segment, image, upto).await?;
         Ok(text)
     }
 
     /// Applies the records above a page's image, describing each record and the resulting page.
-    async fn bring_on(
+    async fn describe_replay(
         &self,
         text: &mut String,
         slot: usize,
@@ -138,7 +141,7 @@ impl<S: Storage> Inspector<S> {
         let found = self.log.find(pg, image.page_id(), image.lsn(), upto).await?;
         for places in found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn) {
             let lsn = places[0].entry.lsn;
-            if segment.control.history.is_voided(lsn) {
+            if segment.control.history.is_truncated(lsn) {
                 let _ = writeln!(text, "record {lsn} was voided by a recovery");
                 continue;
             }
@@ -148,13 +151,13 @@ impl<S: Storage> Inspector<S> {
             };
             let copy = match self.log.read_copy(&place.chunk, &place.entry, slot).await {
                 Ok(copy) => copy,
-                Err(LogError::Rot) => {
+                Err(LogError::Corrupt) => {
                     let _ = writeln!(text, "record {lsn} is DAMAGED on this node");
                     break;
                 }
                 Err(error) => return Err(error.into()),
             };
-            let bytes = copy.payload().get(place.entry.record_at as usize..);
+            let bytes = copy.payload().get(place.entry.record_offset as usize..);
             let Some((record, _)) = bytes.and_then(|bytes| decode_record_prefix(bytes).ok()) else {
                 let _ = writeln!(text, "record {lsn} is not where the index says: DAMAGED");
                 break;
@@ -170,13 +173,23 @@ impl<S: Storage> Inspector<S> {
     }
 
     /// Returns the highest VDL that the node has persisted, either in its segment state or with later records.
-    fn known_durable(&self, node: NodeId, slot: usize, memory: &Remembered, segment: &SegmentState) -> Lsn {
+    fn highest_persisted_vdl(
+        &self,
+        node: NodeId,
+        slot: usize,
+        recovered: &RecoveredNode,
+        segment: &SegmentState,
+    ) -> Lsn {
         let mut vdl = segment.point.persisted_vdl;
-        let recent = self.scanned.iter().filter(|chunk| memory.since.is_none_or(|since| chunk.lap >= since));
+        let recent = self
+            .scanned
+            .iter()
+            .filter(|chunk| recovered.state_generation.is_none_or(|since| chunk.generation >= since));
         for chunk in recent {
             let blocks = chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records);
-            let all =
-                blocks.filter_map(|block| parts(&block.header, &block.contents(&chunk.bytes)?)).flatten();
+            let all = blocks
+                .filter_map(|block| decode_batches(&block.header, &block.contents(&chunk.bytes)?))
+                .flatten();
             let own = all.filter(|part| part.segments[slot] == segment.control.address.segment);
             vdl = own.map(|part| part.positions.vdl).fold(vdl, Lsn::max);
         }
@@ -188,11 +201,11 @@ impl<S: Storage> Inspector<S> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub async fn log(&self, node: NodeId, from: Lsn, upto: Lsn) -> Result<String, ShardError> {
+    pub async fn describe_log(&self, node: NodeId, from: Lsn, upto: Lsn) -> Result<String, ShardError> {
         let slot = self.slot(node)?;
         let mut text = String::new();
         for chunk in self.log.chunks() {
-            let overlaps = chunk.ranges().iter().any(|(_, low, high)| *low <= upto && *high >= from);
+            let overlaps = chunk.lsn_ranges().iter().any(|(_, low, high)| *low <= upto && *high >= from);
             if overlaps {
                 let scanned = self.log.rescan(&chunk).await?;
                 describe_chunk(&mut text, &chunk, &scanned, node, slot, from, upto);
@@ -211,8 +224,8 @@ impl<S: Storage> Inspector<S> {
 }
 
 /// Returns a page's protection group, and the node's segment of that group.
-fn segment_of(memory: &Remembered, page: PageId) -> Result<(PgId, &SegmentState), ShardError> {
-    let segments = &memory.state.segments;
+fn find_segment(recovered: &RecoveredNode, page: PageId) -> Result<(PgId, &SegmentState), ShardError> {
+    let segments = &recovered.state.segments;
     let Some(any) = segments.values().next() else {
         return Err(ShardError::Unusable("the node remembers no segment".into()));
     };
@@ -244,20 +257,20 @@ fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
 fn describe_chunk(
     text: &mut String,
     chunk: &Chunk,
-    scanned: &Scanned,
+    scanned: &ScannedChunk,
     node: NodeId,
     slot: usize,
     from: Lsn,
     upto: Lsn,
 ) {
-    let _ = writeln!(text, "chunk file {} in lap {}", chunk.place, chunk.lap.get());
+    let _ = writeln!(text, "chunk file {} in lap {}", chunk.file_number, chunk.generation.get());
     for range in &scanned.scan.unreadable {
         let (first, sectors) = (range.start / SECTOR_BYTES, range.len() / SECTOR_BYTES);
         let _ = writeln!(text, "  sectors {first} and on, {sectors} in all: no readable block");
     }
     for block in scanned.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
         let Some(contents) = block.contents(&scanned.bytes) else { continue };
-        for part in parts(&block.header, &contents).unwrap_or_default() {
+        for part in decode_batches(&block.header, &contents).unwrap_or_default() {
             let (positions, body) = (part.positions, &contents[part.records]);
             let wanted: Vec<String> = redoubt_page::records(body)
                 .map_while(Result::ok)
@@ -272,7 +285,7 @@ fn describe_chunk(
                 text,
                 "  block {} of node {node} at sector {}, {} sectors, segment {}, flushed up to {}: epoch {}, VDL {}, tail {}, read floor {}",
                 header.sequence,
-                block.at / SECTOR_BYTES,
+                block.offset / SECTOR_BYTES,
                 block_bytes(block.header.length as usize) / SECTOR_BYTES,
                 part.segments[slot],
                 header.flushed.get(),

@@ -5,6 +5,7 @@
 //! one log and one thread; that unit is a shard. This crate's README describes the on-disk formats and the rules for
 //! changing them.
 
+mod bad_sectors;
 mod checkpoint;
 mod error;
 mod inbox;
@@ -16,13 +17,12 @@ pub mod pages;
 mod placement;
 mod shard;
 mod signal;
-mod slice;
 mod state;
-mod unreadable;
+mod time_slice;
 
 pub use error::ShardError;
-pub use inbox::{Cargo, Counters, Outbound, ShardHandle};
+pub use inbox::{BatchSource, Outbound, ShardCounters, ShardHandle};
 pub use inspect::{Inspector, image_offsets};
 pub use page_work::PageWork;
 pub use placement::{MAX_SHARDS, Placement};
-pub use shard::{Remains, Salvage, SalvageError, Scheduler, Shard, ShardIdentity, ShardOptions};
+pub use shard::{Salvage, SalvageError, SalvagedShard, Scheduler, Shard, ShardIdentity, ShardOptions};

@@ -16,7 +16,7 @@ struct Entry<K, V> {
 /// A map of at most `capacity` entries. Entries live in one vector, linked by the order of their use.
 pub struct Lru<K, V> {
     capacity: usize,
-    places: HashMap<K, usize>,
+    indexes: HashMap<K, usize>,
     entries: Vec<Entry<K, V>>,
     newest: usize,
     oldest: usize,
@@ -25,12 +25,12 @@ pub struct Lru<K, V> {
 impl<K: Copy + Eq + Hash, V> Lru<K, V> {
     /// Creates an empty map for up to `capacity` entries. With zero, it stores nothing.
     pub fn new(capacity: usize) -> Self {
-        Self { capacity, places: HashMap::new(), entries: Vec::new(), newest: NONE, oldest: NONE }
+        Self { capacity, indexes: HashMap::new(), entries: Vec::new(), newest: NONE, oldest: NONE }
     }
 
     /// The value of `key`, which becomes the most recently used.
     pub fn get(&mut self, key: K) -> Option<&V> {
-        let place = *self.places.get(&key)?;
+        let place = *self.indexes.get(&key)?;
         self.unlink(place);
         self.link_newest(place);
         Some(&self.entries[place].value)
@@ -41,7 +41,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         if self.capacity == 0 {
             return;
         }
-        let place = if let Some(&place) = self.places.get(&key) {
+        let place = if let Some(&place) = self.indexes.get(&key) {
             self.entries[place].value = value;
             self.unlink(place);
             place
@@ -51,18 +51,18 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         } else {
             let place = self.oldest;
             self.unlink(place);
-            self.places.remove(&self.entries[place].key);
+            self.indexes.remove(&self.entries[place].key);
             self.entries[place].key = key;
             self.entries[place].value = value;
             place
         };
-        self.places.insert(key, place);
+        self.indexes.insert(key, place);
         self.link_newest(place);
     }
 
     /// Removes the entry for `key`.
     pub fn remove(&mut self, key: K) {
-        let Some(place) = self.places.remove(&key) else { return };
+        let Some(place) = self.indexes.remove(&key) else { return };
         self.unlink(place);
         let last = self.entries.len() - 1;
         self.entries.swap_remove(place);
@@ -71,7 +71,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
         // The last entry moved into the removed one's position, so update its neighbours and the key map.
         let (newer, older) = (self.entries[place].newer, self.entries[place].older);
-        self.places.insert(self.entries[place].key, place);
+        self.indexes.insert(self.entries[place].key, place);
         match newer {
             NONE => self.newest = place,
             _ => self.entries[newer].older = place,
@@ -91,7 +91,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             by_age.push(place);
             place = entries[place].newer;
         }
-        self.places.clear();
+        self.indexes.clear();
         (self.newest, self.oldest) = (NONE, NONE);
         let mut entries: Vec<Option<Entry<K, V>>> = entries.into_iter().map(Some).collect();
         for place in by_age {
@@ -102,8 +102,8 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
     }
 
-    fn unlink(&mut self, place: usize) {
-        let (newer, older) = (self.entries[place].newer, self.entries[place].older);
+    fn unlink(&mut self, index: usize) {
+        let (newer, older) = (self.entries[index].newer, self.entries[index].older);
         match newer {
             NONE => self.newest = older,
             _ => self.entries[newer].older = older,
@@ -114,14 +114,14 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
     }
 
-    fn link_newest(&mut self, place: usize) {
-        self.entries[place].newer = NONE;
-        self.entries[place].older = self.newest;
+    fn link_newest(&mut self, index: usize) {
+        self.entries[index].newer = NONE;
+        self.entries[index].older = self.newest;
         match self.newest {
-            NONE => self.oldest = place,
-            newest => self.entries[newest].newer = place,
+            NONE => self.oldest = index,
+            newest => self.entries[newest].newer = index,
         }
-        self.newest = place;
+        self.newest = index;
     }
 }
 
@@ -129,12 +129,12 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
 mod tests {
     use super::Lru;
 
-    fn held(lru: &mut Lru<u32, &'static str>, keys: &[u32]) -> Vec<Option<&'static str>> {
+    fn get_all(lru: &mut Lru<u32, &'static str>, keys: &[u32]) -> Vec<Option<&'static str>> {
         keys.iter().map(|key| lru.get(*key).copied()).collect()
     }
 
     #[test]
-    fn forgets_the_least_recently_used() {
+    fn evicts_the_least_recently_used() {
         let mut lru = Lru::new(2);
         lru.insert(1, "one");
         lru.insert(2, "two");
@@ -149,11 +149,11 @@ mod tests {
         assert_eq!(lru.get(1), None);
         lru.insert(4, "four");
         lru.insert(5, "five");
-        assert_eq!(held(&mut lru, &[3, 4, 5]), [None, Some("four"), Some("five")]);
+        assert_eq!(get_all(&mut lru, &[3, 4, 5]), [None, Some("four"), Some("five")]);
         lru.remove(4);
-        assert_eq!(held(&mut lru, &[4, 5]), [None, Some("five")]);
+        assert_eq!(get_all(&mut lru, &[4, 5]), [None, Some("five")]);
         lru.insert(6, "six");
         lru.insert(7, "seven");
-        assert_eq!(held(&mut lru, &[5, 6, 7]), [None, Some("six"), Some("seven")]);
+        assert_eq!(get_all(&mut lru, &[5, 6, 7]), [None, Some("six"), Some("seven")]);
     }
 }

@@ -13,11 +13,11 @@ use std::task::Poll;
 use futures_channel::oneshot;
 use futures_util::task::AtomicWaker;
 
-use crate::pages::store::READS_AT_ONCE;
-use crate::signal::step_back;
+use crate::pages::store::MAX_CONCURRENT_READS;
+use crate::signal::yield_now;
 
 /// How many jobs a thread runs before yielding to its log. A smaller backlog is not worth waking another thread for.
-const JOBS_PER_TURN: usize = 4;
+const JOBS_PER_YIELD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -33,8 +33,8 @@ pub struct PageWork {
 struct Queue {
     jobs: Mutex<VecDeque<Job>>,
     /// How many times this queue's thread has woken another, used to choose the next one round-robin.
-    calls: AtomicUsize,
-    is_called: AtomicBool,
+    help_requests: AtomicUsize,
+    is_notified: AtomicBool,
     waker: AtomicWaker,
 }
 
@@ -70,8 +70,8 @@ impl PageWork {
     }
 
     /// Returns how many jobs a caller should keep in flight.
-    pub(crate) fn width(&self) -> usize {
-        if self.is_shared() { READS_AT_ONCE } else { 1 }
+    pub(crate) fn concurrency(&self) -> usize {
+        if self.is_shared() { MAX_CONCURRENT_READS } else { 1 }
     }
 
     /// Runs a job on any of the node's threads, and returns its result.
@@ -84,10 +84,10 @@ impl PageWork {
             jobs.len()
         };
         // Always wake this thread too, because the others may be busy or may have exited.
-        own.call();
-        if waiting > JOBS_PER_TURN && waiting % JOBS_PER_TURN == 1 {
-            let step = 1 + own.calls.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
-            queues[(self.thread + step) % queues.len()].call();
+        own.notify();
+        if waiting > JOBS_PER_YIELD && waiting % JOBS_PER_YIELD == 1 {
+            let step = 1 + own.help_requests.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
+            queues[(self.thread + step) % queues.len()].notify();
         }
         result.await.expect("a job on a page does not panic")
     }
@@ -96,16 +96,16 @@ impl PageWork {
     pub(crate) async fn serve(&self, on_stolen: impl Fn(u64)) -> Infallible {
         let Some(queues) = &self.queues else { return std::future::pending().await };
         loop {
-            queues[self.thread].called().await;
+            queues[self.thread].notified().await;
             loop {
-                let turn = std::iter::from_fn(|| self.run_next()).take(JOBS_PER_TURN);
+                let turn = std::iter::from_fn(|| self.run_next()).take(JOBS_PER_YIELD);
                 let (done, stolen) =
                     turn.fold((0, 0), |(done, stolen), is_stolen| (done + 1, stolen + u64::from(is_stolen)));
                 on_stolen(stolen);
-                if done < JOBS_PER_TURN {
+                if done < JOBS_PER_YIELD {
                     break;
                 }
-                step_back().await;
+                yield_now().await;
             }
         }
     }
@@ -117,16 +117,16 @@ impl Queue {
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn call(&self) {
-        if !self.is_called.swap(true, Ordering::AcqRel) {
+    fn notify(&self) {
+        if !self.is_notified.swap(true, Ordering::AcqRel) {
             self.waker.wake();
         }
     }
 
-    async fn called(&self) {
+    async fn notified(&self) {
         poll_fn(|context| {
             self.waker.register(context.waker());
-            if self.is_called.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+            if self.is_notified.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_threads_are_called_only_for_a_backlog_and_need_not_come() {
+    fn other_threads_are_woken_only_for_a_backlog_and_are_not_required() {
         for (jobs, expected) in [(4, [0, 0]), (8, [4, 0]), (20, [4, 4])] {
             let threads = PageWork::for_threads(3);
             let mut all = pin!(join_all((0..jobs).map(|job| threads[0].run(move || job))));

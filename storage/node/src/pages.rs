@@ -2,15 +2,15 @@
 
 pub mod blob;
 mod cleaner;
+mod commit;
 pub mod entry;
 pub mod error;
 mod extents;
 mod file;
 mod index;
+pub mod injected_bugs;
 mod migration;
-pub mod planted;
 pub mod staging;
 pub mod store;
 mod superblock;
-mod switch;
 pub mod transfer;

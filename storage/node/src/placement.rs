@@ -16,9 +16,9 @@ pub const MAX_SHARDS: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// Protection groups are assigned round-robin to this many shards.
-    spread: usize,
+    shard_count: usize,
     /// The exceptions: protection groups that were assigned when the shard count was different.
-    elsewhere: BTreeMap<PgId, usize>,
+    exceptions: BTreeMap<PgId, usize>,
 }
 
 impl Placement {
@@ -26,38 +26,39 @@ impl Placement {
     ///
     /// # Panics
     /// When `shard_count` is zero.
-    pub fn new(spread: usize, held: impl Iterator<Item = (usize, Address)>) -> Self {
-        assert!(spread > 0, "a node has a shard");
+    pub fn new(shard_count: usize, held: impl Iterator<Item = (usize, Address)>) -> Self {
+        assert!(shard_count > 0, "a node has a shard");
         let mut held: Vec<(usize, Address)> = held.collect();
         // If a group has two segments, the later one counts, because it has replaced the other.
         held.sort_by_key(|(_, address)| address.segment);
-        let mut elsewhere = BTreeMap::new();
-        elsewhere.extend(held.iter().map(|(shard, address)| (address.pg, *shard)));
-        elsewhere.retain(|pg: &PgId, shard| pg.get() as usize % spread != *shard);
-        Self { spread, elsewhere }
+        let mut exceptions = BTreeMap::new();
+        exceptions.extend(held.iter().map(|(shard, address)| (address.pg, *shard)));
+        exceptions.retain(|pg: &PgId, shard| pg.get() as usize % shard_count != *shard);
+        Self { shard_count, exceptions }
     }
 
     /// Returns the shard that holds, or will hold, a protection group.
     pub fn shard_of(&self, pg: PgId) -> usize {
-        self.elsewhere.get(&pg).copied().unwrap_or(pg.get() as usize % self.spread)
+        self.exceptions.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
     }
 
-    /// Parses the output of `Display`. Returns `None` if the text is malformed or needs more than `shards` shards.
+    /// Parses the output of `DisplayFactory`. Returns `None` if the text is malformed or needs more than `shards`
+    /// shards.
     pub fn parse(text: &str, shards: usize) -> Option<Self> {
         let mut words = text.split(',');
-        let spread = words.next()?.parse().ok().filter(|spread| (1..=shards).contains(spread))?;
+        let shard_count = words.next()?.parse().ok().filter(|spread| (1..=shards).contains(spread))?;
         let place = |word: &str| {
             let (pg, shard) = word.split_once(':')?;
             Some((PgId::new(pg.parse().ok()?), shard.parse().ok().filter(|shard| *shard < shards)?))
         };
-        Some(Self { spread, elsewhere: words.map(place).collect::<Option<_>>()? })
+        Some(Self { shard_count, exceptions: words.map(place).collect::<Option<_>>()? })
     }
 }
 
 impl fmt::Display for Placement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.spread)?;
-        self.elsewhere.iter().try_for_each(|(pg, shard)| write!(f, ",{}:{shard}", pg.get()))
+        write!(f, "{}", self.shard_count)?;
+        self.exceptions.iter().try_for_each(|(pg, shard)| write!(f, ",{}:{shard}", pg.get()))
     }
 }
 
@@ -67,7 +68,7 @@ mod tests {
     use redoubt_protocol::SegmentId;
 
     #[test]
-    fn segments_stay_and_new_groups_go_round() {
+    fn existing_segments_stay_and_new_groups_are_assigned_round_robin() {
         let check = |spread: usize, held: &[(usize, u32, u64)], expect: [usize; 5]| {
             let held = held
                 .iter()

@@ -5,37 +5,37 @@
 //! point. The *background loop* writes indexes and page images, and recycles chunks. An executor with priorities may
 //! put them in separate queues; `run` simply joins them.
 
+mod bulk_load;
 mod catch_up;
-mod chains;
 mod coalesce;
 mod comparison;
 mod create;
 mod disk_full;
-mod donating;
-mod held;
-mod imaging;
+mod donor;
+mod hot_pages;
 mod listing;
-mod loading;
 mod materialise;
-mod mending;
-mod open;
 mod outgoing;
 mod pacing;
-mod pack_ahead;
+mod page_updates;
+mod peer_repair;
 mod pending;
+mod precompression;
 mod prefetch;
 mod pressure;
 mod ranges;
 mod read_loop;
-mod receiving;
+mod receiver;
 mod reclaim;
+mod recovery;
 mod repair;
+mod reset;
 mod salvage;
 mod scrub;
+mod segment_lookup;
 mod serving;
-mod shedding;
-mod starting_over;
 mod states;
+mod tail_trim;
 mod write_loop;
 
 use std::cell::{Cell, RefCell, RefMut};
@@ -49,20 +49,20 @@ use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{CatchUp, History, NodeId, Origin, SegmentCore, SegmentId};
+use redoubt_protocol::{CatchUp, NodeId, Origin, SegmentCore, SegmentId, TruncationHistory};
 
 use crate::error::ShardError;
-use crate::inbox::{Counters, Outbound, ShardHandle};
-use crate::log::position::Lap;
+use crate::inbox::{Outbound, ShardCounters, ShardHandle};
+use crate::log::position::LogGeneration;
 use crate::log::ring::Log;
 use crate::lru::Lru;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
 
 pub use create::ShardIdentity;
-pub(crate) use open::{Remembered, remember};
 pub use pacing::Scheduler;
-pub use salvage::{Remains, Salvage, SalvageError};
+pub(crate) use recovery::{RecoveredNode, recover_node_state};
+pub use salvage::{Salvage, SalvageError, SalvagedShard};
 
 /// Options for a shard. The parameters that are fixed at creation are stored in its `ShardIdentity`.
 #[derive(Clone, Copy, Debug)]
@@ -73,21 +73,21 @@ pub struct ShardOptions {
     pub chunk_bytes: usize,
     /// How many chunks may fill up before the oldest is coalesced into page images, while records are arriving. When
     /// the shard has been idle for a while, all chunks but one are coalesced.
-    pub lazy_chunks: usize,
+    pub coalesce_threshold_chunks: usize,
     /// How many page images are kept in memory.
     pub cached_pages: usize,
     /// How many log blocks, of up to 16 KiB of records each, are cached after being read. Four times as many 4 KiB
     /// index blocks are cached.
     pub cached_blocks: usize,
     /// The size of the cache of recently appended records.
-    pub fresh_bytes: usize,
+    pub tail_cache_bytes: usize,
     /// Coalescing may use this much memory, or `tail_cache_bytes` if that is more, to read scattered records in one
     /// pass.
     pub prefetch_bytes: usize,
     /// How many nodes of its page index, of 3 KiB for 64 pages, each storage node keeps in memory.
     pub cached_index_nodes: usize,
     /// The number of periodic ticks within which the scrub verifies every page image. Zero disables the scrub.
-    pub scrub_nudges: u64,
+    pub scrub_period_ticks: u64,
     /// The cipher for the log and page stores, if they are encrypted. Fixed when the shard is created.
     pub cipher: Option<Cipher>,
 }
@@ -97,20 +97,20 @@ impl Default for ShardOptions {
         Self {
             log_bytes: 2 << 30,
             chunk_bytes: 16 << 20,
-            lazy_chunks: 32,
+            coalesce_threshold_chunks: 32,
             cached_pages: 1024,
             cached_blocks: 128,
-            fresh_bytes: 24 << 20,
+            tail_cache_bytes: 24 << 20,
             prefetch_bytes: 1 << 20,
             cached_index_nodes: 8192,
-            scrub_nudges: 0,
+            scrub_period_ticks: 0,
             cipher: None,
         }
     }
 }
 
 impl ShardOptions {
-    fn store(&self) -> StoreOptions {
+    fn store_options(&self) -> StoreOptions {
         StoreOptions {
             cached_nodes: self.cached_index_nodes,
             extent_bytes: self.chunk_bytes / 16,
@@ -124,23 +124,23 @@ impl ShardOptions {
 const RESERVED_CHUNKS: usize = 2;
 
 /// The sender and destination address for messages between nodes of the same shard.
-const PEERS: Origin = Origin::new(u64::MAX);
+const LOCAL_PEERS: Origin = Origin::new(u64::MAX);
 
 /// One storage node of a shard.
 struct Node<S: Storage> {
     id: NodeId,
     /// The slot of the first node that uses the same page store. That node updates the store for all that share it.
-    keeper: usize,
+    store_owner: usize,
     store: Rc<RefCell<Rc<PageStore<S::Pages>>>>,
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
     by_group: RefCell<BTreeMap<PgId, SegmentId>>,
     /// The histories that have already been written in the current log generation.
-    known_histories: RefCell<BTreeMap<VolumeEpoch, Arc<History>>>,
+    logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store was lost and everything must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
     /// Whether the page store's free space has been determined, which is required before changing it.
-    knows_space: Rc<Cell<bool>>,
+    is_free_space_known: Rc<Cell<bool>>,
 }
 
 /// A cached page, as of a given LSN.
@@ -162,67 +162,67 @@ pub struct Shard<S: Storage> {
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
     /// Whether the page stores' indexes have been walked since startup, and any lost stores handled.
-    are_stores_settled: Cell<bool>,
+    are_stores_checked: Cell<bool>,
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
-    outgoing: RefCell<outgoing::Outgoing>,
-    pending: RefCell<pending::Pending>,
-    creating: RefCell<Vec<write_loop::Creation>>,
+    outgoing: RefCell<outgoing::OutgoingMessages>,
+    pending: RefCell<pending::PendingWrites>,
+    creating: RefCell<Vec<write_loop::PendingCreation>>,
     catch_up: RefCell<CatchUp>,
     transfers: catch_up::TransferBuffers,
-    reads: RefCell<std::collections::VecDeque<read_loop::Job>>,
+    reads: RefCell<std::collections::VecDeque<read_loop::ReadJob>>,
     cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
     damage: RefCell<repair::Damage>,
-    mending: RefCell<mending::Mending>,
-    sound_peers: RefCell<starting_over::SoundPeers>,
+    peer_repairs: RefCell<peer_repair::PeerRepairs>,
+    healthy_peers: RefCell<reset::HealthyPeers>,
     /// Set when the page store is lost and every protection group has a write quorum without this shard.
-    start_over_wanted: Signal,
-    reclaim: reclaim::Reclaim,
+    reset_signal: Signal,
+    reclaim: reclaim::ReclaimState,
     scrub: Cell<scrub::Scrub>,
     /// Tracks the pages that have many records above their images.
-    chains: RefCell<chains::Chains>,
+    hot_pages: RefCell<hot_pages::HotPages>,
     /// Set when there are reads to serve.
     reads_waiting: Signal,
     /// Wakes the background loop: a chunk has filled up, positions have advanced, space is low, or damage was found.
-    background_wanted: Signal,
+    background_signal: Signal,
     /// Whether the background loop still had work to do at the end of its last time slice.
     has_background_yielded: Cell<bool>,
     /// Wakes the write loop: a chunk has become free, or a repair has to be written.
-    write_wanted: Signal,
+    write_signal: Signal,
     /// Whether the write loop is waiting for log space.
-    starved: Cell<bool>,
+    is_waiting_for_space: Cell<bool>,
     /// This generation and later ones may hold the start of a batch whose end has not been written yet.
-    unfinished_from: Cell<Option<Lap>>,
+    partial_batch_from: Cell<Option<LogGeneration>>,
     /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
     is_store_full: Cell<bool>,
     /// The periodic tick at which writers were last notified that the disk is full.
-    disk_full_told_at: Cell<Option<u64>>,
+    disk_full_reported_at: Cell<Option<u64>>,
     /// Prefetched records of the pages that are being coalesced.
-    prefetched: RefCell<prefetch::Prefetched>,
+    prefetched: RefCell<prefetch::PrefetchedRecords>,
     pacing: RefCell<pacing::Pacing>,
     fill_report: Cell<pressure::FillReport>,
     /// The periodic tick at which free disk space was last checked.
     disk_checked_at: Cell<Option<u64>>,
     /// Whether records waiting for a gap to be filled were dropped for lack of space. While set, no more such records
     /// are accepted.
-    is_cramped: Cell<bool>,
+    is_rejecting_out_of_order: Cell<bool>,
     /// Set once the page stores' latest commits have been recorded in the log.
-    switch_noted: Signal,
+    store_commit_logged: Signal,
     /// Whether the background loop is waiting for positions to be persisted, or for a segment to receive missing
     /// records.
     awaits_progress: Cell<bool>,
     /// Whether a tail segment may have become worth trimming since the last check.
-    is_shed_due: Cell<bool>,
+    is_trim_due: Cell<bool>,
     /// Whether no segment is waiting to be marked clean again after damage.
-    is_all_trusted: Cell<bool>,
+    are_all_segments_clean: Cell<bool>,
     /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
     /// tick.
-    idle_work_left: Cell<(u64, usize)>,
+    idle_coalesce_budget: Cell<(u64, usize)>,
     /// The LSN of the bulk load record for which a position update was last requested from the writer.
-    load_awaits: Cell<Lsn>,
+    bulk_load_requested_lsn: Cell<Lsn>,
     closed: Cell<bool>,
-    #[cfg(feature = "planted-bugs")]
-    planted: Cell<redoubt_protocol::Planted>,
+    #[cfg(feature = "injected-bugs")]
+    injected_bug: Cell<redoubt_protocol::InjectedBug>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -232,12 +232,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Injects a bug into every segment, for tests that must detect it.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant(&self, planted: redoubt_protocol::Planted) {
-        self.planted.set(planted);
-        self.catch_up.borrow_mut().plant(planted);
+    #[cfg(feature = "injected-bugs")]
+    pub fn inject_bug(&self, bug: redoubt_protocol::InjectedBug) {
+        self.injected_bug.set(bug);
+        self.catch_up.borrow_mut().inject_bug(bug);
         for node in &self.nodes {
-            node.segments.borrow_mut().values_mut().for_each(|core| core.plant(planted));
+            node.segments.borrow_mut().values_mut().for_each(|core| core.inject_bug(bug));
         }
     }
 
@@ -248,11 +248,11 @@ impl<S: Storage> Shard<S> {
     pub async fn run(mut self) -> Result<(), ShardError> {
         loop {
             if let Either::Left((ended, _)) =
-                select(pin!(self.run_loops()), pin!(self.start_over_wanted.wait())).await
+                select(pin!(self.run_loops()), pin!(self.reset_signal.wait())).await
             {
                 return ended;
             }
-            self = self.start_over().await?;
+            self = self.reset().await?;
         }
     }
 
@@ -270,21 +270,24 @@ impl<S: Storage> Shard<S> {
         });
         let mut loops = pin!(futures_util::future::try_join3(write, read, background));
         let turn = |context: &mut std::task::Context<'_>| {
-            self.outbound.before_turn(context);
+            self.outbound.before_poll(context);
             let polled = loops.as_mut().poll(context);
-            self.outbound.after_turn(context);
+            self.outbound.after_poll(context);
             polled
         };
         poll_fn(turn).await.map(|_| ())
     }
 
     /// Returns the nodes that use the same page store as the node in `slot`, including that node.
-    fn sharing(&self, slot: usize) -> impl Iterator<Item = (usize, &Node<S>)> {
-        self.nodes.iter().enumerate().filter(move |(_, node)| node.keeper == self.nodes[slot].keeper)
+    fn nodes_sharing_store(&self, slot: usize) -> impl Iterator<Item = (usize, &Node<S>)> {
+        self.nodes
+            .iter()
+            .enumerate()
+            .filter(move |(_, node)| node.store_owner == self.nodes[slot].store_owner)
     }
 
-    fn count(&self, change: impl FnOnce(&mut Counters)) {
-        self.handle.count(change);
+    fn update_counters(&self, change: impl FnOnce(&mut ShardCounters)) {
+        self.handle.update_counters(change);
     }
 
     /// Returns the slot of the node that holds a segment.
@@ -306,14 +309,14 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Starts a new log generation, which begins with every node's state.
-    async fn begin_lap(&self) -> Result<(), ShardError> {
-        let mut states = self.states().await?;
+    async fn begin_generation(&self) -> Result<(), ShardError> {
+        let mut states = self.encode_node_states().await?;
         self.carry_histories(&mut states);
-        self.log.begin_lap(&states).await?;
-        self.is_shed_due.set(true);
+        self.log.begin_generation(&states).await?;
+        self.is_trim_due.set(true);
         let in_use = self.log.chunks().len() as u64;
-        self.count(|counters| counters.chunks_in_use = in_use);
-        self.background_wanted.set();
+        self.update_counters(|counters| counters.chunks_in_use = in_use);
+        self.background_signal.set();
         Ok(())
     }
 }

@@ -7,15 +7,15 @@ use std::task::{Context, Poll, Waker};
 /// A flag that one task waits on. Setting it several times before a wait has the same effect as setting it once.
 #[derive(Debug, Default)]
 pub struct Signal {
-    set: Cell<bool>,
-    waiting: RefCell<Option<Waker>>,
+    is_set: Cell<bool>,
+    waiter: RefCell<Option<Waker>>,
 }
 
 impl Signal {
     /// Sets the signal, and wakes the waiting task.
     pub fn set(&self) {
-        self.set.set(true);
-        if let Some(waker) = self.waiting.borrow_mut().take() {
+        self.is_set.set(true);
+        if let Some(waker) = self.waiter.borrow_mut().take() {
             waker.wake();
         }
     }
@@ -28,10 +28,10 @@ impl Signal {
     /// One poll of [`Signal::wait`].
     #[inline]
     pub fn poll_wait(&self, context: &Context<'_>) -> Poll<()> {
-        if self.set.take() {
+        if self.is_set.take() {
             return Poll::Ready(());
         }
-        register_waker(&mut self.waiting.borrow_mut(), context.waker());
+        register_waker(&mut self.waiter.borrow_mut(), context.waker());
         Poll::Pending
     }
 }
@@ -46,14 +46,14 @@ pub(crate) fn register_waker(stored: &mut Option<Waker>, waker: &Waker) {
 }
 
 /// Yields once, so that all other runnable tasks can run first.
-pub async fn step_back() {
+pub async fn yield_now() {
     let mut stepped = false;
     poll_fn(|context| {
         if stepped {
             return Poll::Ready(());
         }
         stepped = true;
-        crate::slice::note_yield();
+        crate::time_slice::mark_yielded();
         context.waker().wake_by_ref();
         Poll::Pending
     })

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{ControlState, History, RestorePoint, SegmentId, VoidedRange};
+use redoubt_protocol::{ControlState, RestorePoint, SegmentId, TruncatedRange, TruncationHistory};
 
 use crate::log::bytes::{u32_at, u64_at};
 
-const HISTORY: u8 = 1;
-const SEGMENT: u8 = 2;
-const STORE: u8 = 3;
-const CHECKPOINT: u8 = 4;
+const HISTORY_TAG: u8 = 1;
+const SEGMENT_TAG: u8 = 2;
+const STORE_TAG: u8 = 3;
+const CHECKPOINT_TAG: u8 = 4;
 /// The size of an item's header: its tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
@@ -43,7 +43,7 @@ pub struct NodeState {
     pub store: (u64, u64),
     /// The number of the checkpoint that holds the remaining segments, or zero.
     pub checkpoint: u64,
-    pub(crate) histories: BTreeMap<VolumeEpoch, Arc<History>>,
+    pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
 
 /// An error in decoding the items of an undamaged block, which means that another version wrote them.
@@ -55,7 +55,7 @@ pub struct StateError(&'static str);
 pub const MISSING_HISTORY: StateError = StateError("a segment's history is missing");
 
 /// Appends the item of a history.
-pub fn put_history(out: &mut Vec<u8>, history: &History) {
+pub fn put_history(out: &mut Vec<u8>, history: &TruncationHistory) {
     let mut item = Vec::with_capacity(8 + history.ranges().len() * 24);
     item.extend_from_slice(&history.epoch().get().to_le_bytes());
     for range in history.ranges() {
@@ -63,7 +63,7 @@ pub fn put_history(out: &mut Vec<u8>, history: &History) {
             item.extend_from_slice(&number.to_le_bytes());
         }
     }
-    put_item(out, HISTORY, &item);
+    put_item(out, HISTORY_TAG, &item);
 }
 
 /// Appends a segment item. The segment's history must be written before it in the same generation.
@@ -80,16 +80,16 @@ pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoi
     ];
     item.extend_from_slice(&epoch.get().to_le_bytes());
     positions.iter().for_each(|lsn| item.extend_from_slice(&lsn.get().to_le_bytes()));
-    let bare = ControlState { history: Arc::new(History::new(epoch)), ..control.clone() };
+    let bare = ControlState { history: Arc::new(TruncationHistory::new(epoch)), ..control.clone() };
     bare.encode(&mut item);
-    put_item(out, SEGMENT, &item);
+    put_item(out, SEGMENT_TAG, &item);
 }
 
 /// Appends a page store item: the store's ID and the sequence number of its last commit.
 pub fn put_store(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
-    put_item(out, STORE, &item);
+    put_item(out, STORE_TAG, &item);
 }
 
 fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
@@ -108,7 +108,7 @@ pub fn encode_state<'a>(
     let mut parts = vec![Vec::new()];
     let mut histories = BTreeMap::new();
     put_store(&mut parts[0], store);
-    put_item(&mut parts[0], CHECKPOINT, &checkpoint.to_le_bytes());
+    put_item(&mut parts[0], CHECKPOINT_TAG, &checkpoint.to_le_bytes());
     for (control, point) in segments {
         if parts.last().is_some_and(|part| part.len() >= PART_BYTES) {
             parts.push(Vec::new());
@@ -127,17 +127,17 @@ impl NodeState {
     ///
     /// # Errors
     /// When they cannot be decoded.
-    pub fn take(&mut self, mut items: &[u8]) -> Result<(), StateError> {
+    pub fn apply_items(&mut self, mut items: &[u8]) -> Result<(), StateError> {
         while !items.is_empty() {
             let (header, rest) =
                 items.split_at_checked(ITEM_HEADER_BYTES).ok_or(StateError("an item is cut off"))?;
             let (item, rest) =
                 rest.split_at_checked(u32_at(header, 1) as usize).ok_or(StateError("an item is cut off"))?;
             match header[0] {
-                HISTORY => self.take_history(item)?,
-                SEGMENT => self.take_segment(item)?,
-                STORE if item.len() == 16 => self.store = (u64_at(item, 0), u64_at(item, 8)),
-                CHECKPOINT if item.len() == 8 => self.checkpoint = u64_at(item, 0),
+                HISTORY_TAG => self.apply_history(item)?,
+                SEGMENT_TAG => self.apply_segment(item)?,
+                STORE_TAG if item.len() == 16 => self.store = (u64_at(item, 0), u64_at(item, 8)),
+                CHECKPOINT_TAG if item.len() == 8 => self.checkpoint = u64_at(item, 0),
                 _ => return Err(StateError("an unknown item")),
             }
             items = rest;
@@ -145,23 +145,23 @@ impl NodeState {
         Ok(())
     }
 
-    fn take_history(&mut self, item: &[u8]) -> Result<(), StateError> {
+    fn apply_history(&mut self, item: &[u8]) -> Result<(), StateError> {
         let (epoch, ranges) = item.split_at_checked(8).ok_or(StateError("a history is cut off"))?;
         let (ranges, []) = ranges.as_chunks::<24>() else {
             return Err(StateError("a history is cut off"));
         };
-        let ranges = ranges.iter().map(|range| VoidedRange {
+        let ranges = ranges.iter().map(|range| TruncatedRange {
             after: Lsn::new(u64_at(range, 0)),
             upto: Lsn::new(u64_at(range, 8)),
             epoch: VolumeEpoch::new(u64_at(range, 16)),
         });
         let epoch = VolumeEpoch::new(u64_at(epoch, 0));
-        let history = History::from_ranges(epoch, ranges.collect());
+        let history = TruncationHistory::from_ranges(epoch, ranges.collect());
         self.histories.insert(epoch, Arc::new(history.map_err(|_| StateError("a history"))?));
         Ok(())
     }
 
-    fn take_segment(&mut self, item: &[u8]) -> Result<(), StateError> {
+    fn apply_segment(&mut self, item: &[u8]) -> Result<(), StateError> {
         let (head, control) =
             item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is cut off"))?;
         let lsn = |at: usize| Lsn::new(u64_at(head, 8 + at * 8));

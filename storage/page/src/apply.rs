@@ -10,19 +10,19 @@ use crate::delta::visit_steps;
 use crate::ids::{Lsn, PageId};
 use crate::op::{Op, Ops, PatchTarget};
 use crate::page::{
-    AT_CHECKSUM, AT_FREE_END, AT_FREE_START, AT_GARBAGE, AT_KIND, AT_LSN, AT_PAGE_ID, AT_SLOT_COUNT,
-    AT_SPECIAL_START, AT_UNUSED_SLOTS, AT_VERSION, BLANK_KIND, MAX_SPECIAL_BYTES, PAGE_BYTES,
-    PAGE_HEADER_BYTES, PAGE_VERSION, Page, PageError, SLOT_BYTES, split_slot,
+    BLANK_KIND, CHECKSUM_OFFSET, FREE_END_OFFSET, FREE_START_OFFSET, GARBAGE_OFFSET, KIND_OFFSET, LSN_OFFSET,
+    MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES, PAGE_ID_OFFSET, PAGE_VERSION, Page, PageError,
+    SLOT_BYTES, SLOT_COUNT_OFFSET, SPECIAL_START_OFFSET, UNUSED_SLOTS_OFFSET, VERSION_OFFSET, split_slot,
 };
 use crate::record::RecordRef;
 
 /// The outcome of [`apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// The record was applied, and the page is now at its LSN.
     Done,
     /// The page was already at or above the record's LSN, and is unchanged.
-    AlreadyIn,
+    AlreadyApplied,
 }
 
 /// Why a change cannot be applied to a page. The page is left unchanged.
@@ -75,7 +75,7 @@ pub enum ApplyError {
     },
     /// A patch extends beyond the end of its target.
     #[error("patch of bytes {start}..{end} in {len_bytes}")]
-    PatchOutside {
+    PatchOutOfBounds {
         /// The offset of the patch's first byte.
         start: usize,
         /// The offset just past the patch's last byte.
@@ -98,16 +98,16 @@ pub enum ApplyError {
 ///
 /// # Errors
 /// Returns an [`ApplyError`] and leaves the page unchanged, even if the failing operation was not the first.
-pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyError> {
+pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, ApplyError> {
     let header = record.header();
     if page.page_id() != header.page_id {
         return Err(ApplyError::WrongPage { page: page.page_id(), record_page: header.page_id.get() });
     }
     let page_lsn = page.lsn();
     if page_lsn >= header.lsn {
-        return Ok(Applied::AlreadyIn);
+        return Ok(ApplyOutcome::AlreadyApplied);
     }
-    if page_lsn != header.prev_page_lsn && !record.stands_alone() {
+    if page_lsn != header.prev_page_lsn && !record.is_self_contained() {
         return Err(ApplyError::ChainBroken {
             page: header.page_id,
             page_lsn,
@@ -126,17 +126,17 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyEr
         apply_or_restore(page, record.ops())?;
     }
     finish(page, header.lsn);
-    Ok(Applied::Done)
+    Ok(ApplyOutcome::Done)
 }
 
 /// Whether the remaining operations are patches that already fit, and `first` preserves every item's slot and length.
 /// This is true of commits and most updates.
 fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
-    let Ok(space) = Space::load(page) else { return false };
+    let Ok(space) = SpaceInfo::load(page) else { return false };
     matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shift: false, .. })
         && rest.all(|op| match op {
             Op::PatchBytes { target, offset, bytes } => {
-                space.patched(page, target, offset, bytes.len()).is_ok()
+                space.patch_range(page, target, offset, bytes.len()).is_ok()
             }
             _ => false,
         })
@@ -157,8 +157,8 @@ fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError>
 pub fn finish(page: &mut Page, lsn: Lsn) {
     assert!(page.lsn() < lsn, "page {} is at {} and cannot go to {lsn}", page.page_id(), page.lsn());
     assert!(page.is_initialised(), "page {} goes to {lsn} and is not initialised", page.page_id());
-    page.put_u64(AT_LSN, lsn.get());
-    page.put_u32(AT_CHECKSUM, 0);
+    page.put_u64(LSN_OFFSET, lsn.get());
+    page.put_u32(CHECKSUM_OFFSET, 0);
 }
 
 /// Applies one operation without changing the page's LSN. Call [`finish`] to set it.
@@ -174,7 +174,7 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
         Op::PatchBytes { target, offset, bytes } => patch_bytes(page, target, offset, bytes),
         Op::TruncateItems { from_slot } => truncate_items(page, from_slot),
         Op::Compact => {
-            let mut space = Space::load(page)?;
+            let mut space = SpaceInfo::load(page)?;
             space.compact(page, None)?;
             space.store(page);
             Ok(())
@@ -186,7 +186,7 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
 }
 
 fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<(), ApplyError> {
-    let mut space = Space::load(page)?;
+    let mut space = SpaceInfo::load(page)?;
     let (_, source_bytes) = space.item(page, source)?;
     let len = visit_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
     let mut at = space.insert(page, slot, len, false)?.start;
@@ -208,19 +208,19 @@ fn initialise(page: &mut Page, kind: u8, special: &[u8]) -> Result<(), ApplyErro
     }
     let special_start = PAGE_BYTES - special.len();
     let bytes = page.bytes_mut();
-    let (lsn, page_id) = (AT_LSN..AT_LSN + 8, AT_PAGE_ID..AT_PAGE_ID + 8);
+    let (lsn, page_id) = (LSN_OFFSET..LSN_OFFSET + 8, PAGE_ID_OFFSET..PAGE_ID_OFFSET + 8);
     bytes[..lsn.start].fill(0);
     bytes[page_id.end..special_start].fill(0);
     bytes[special_start..].copy_from_slice(special);
-    bytes[AT_VERSION] = PAGE_VERSION;
-    bytes[AT_KIND] = kind;
-    page.put_u16(AT_SPECIAL_START, to_u16(special_start));
-    Space::empty(special_start).store(page);
+    bytes[VERSION_OFFSET] = PAGE_VERSION;
+    bytes[KIND_OFFSET] = kind;
+    page.put_u16(SPECIAL_START_OFFSET, to_u16(special_start));
+    SpaceInfo::empty(special_start).store(page);
     Ok(())
 }
 
 fn insert_item(page: &mut Page, slot: u16, item: &[u8], shift: bool) -> Result<(), ApplyError> {
-    let mut space = Space::load(page)?;
+    let mut space = SpaceInfo::load(page)?;
     let place = space.insert(page, slot, item.len(), shift)?;
     page.bytes_mut()[place].copy_from_slice(item);
     space.store(page);
@@ -228,20 +228,23 @@ fn insert_item(page: &mut Page, slot: u16, item: &[u8], shift: bool) -> Result<(
 }
 
 fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyError> {
-    let mut space = Space::load(page)?;
+    let mut space = SpaceInfo::load(page)?;
     let (offset, old_len) = space.item(page, slot)?;
     let index = usize::from(slot);
     if item.len() <= old_len {
         // The item does not move. The bytes freed at its end become garbage.
-        space.garbage =
-            space.garbage.checked_add(old_len - item.len()).filter(|&g| g <= PAGE_BYTES).ok_or(COUNTERS)?;
+        space.garbage = space
+            .garbage
+            .checked_add(old_len - item.len())
+            .filter(|&g| g <= PAGE_BYTES)
+            .ok_or(BAD_COUNTERS)?;
         page.bytes_mut()[offset..offset + item.len()].copy_from_slice(item);
         let offset = if item.is_empty() { space.special_start } else { offset };
         put_slot(page, index, offset, item.len());
     } else {
         space.release(offset, old_len)?;
-        space.make_room(page, item.len(), Some(index))?;
-        let place = space.place(page, index, item.len());
+        space.ensure_free_space(page, item.len(), Some(index))?;
+        let place = space.allocate(page, index, item.len());
         page.bytes_mut()[place].copy_from_slice(item);
     }
     space.store(page);
@@ -249,7 +252,7 @@ fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyErro
 }
 
 fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError> {
-    let mut space = Space::load(page)?;
+    let mut space = SpaceInfo::load(page)?;
     let (offset, len) = space.item(page, slot)?;
     space.release(offset, len)?;
     let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
@@ -266,13 +269,13 @@ fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError
 }
 
 fn patch_bytes(page: &mut Page, target: PatchTarget, offset: u16, patch: &[u8]) -> Result<(), ApplyError> {
-    let place = Space::load(page)?.patched(page, target, offset, patch.len())?;
+    let place = SpaceInfo::load(page)?.patch_range(page, target, offset, patch.len())?;
     page.bytes_mut()[place].copy_from_slice(patch);
     Ok(())
 }
 
 fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
-    let mut space = Space::load(page)?;
+    let mut space = SpaceInfo::load(page)?;
     let first = usize::from(from_slot);
     if first > space.slot_count {
         return Err(space.no_such_slot(from_slot));
@@ -280,7 +283,7 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
     for index in first..space.slot_count {
         match space.slot(page, index)? {
             Some((offset, len)) => space.release(offset, len)?,
-            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(COUNTERS)?,
+            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS)?,
         }
     }
     space.set_slot_count(first);
@@ -295,23 +298,23 @@ fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyErro
     let before: [u8; PAGE_BYTES] = *page.bytes();
     let (page_id, lsn) = (page.page_id(), page.lsn());
     page.bytes_mut().copy_from_slice(image);
-    let sound = page.check_number(page_id).and_then(|()| page.validate());
+    let sound = page.check_page_id(page_id).and_then(|()| page.validate());
     if sound.is_err() || !page.is_initialised() {
         *page.bytes_mut() = before;
         return Err(sound.map_or_else(ApplyError::Damaged, |()| ApplyError::NotInitialised));
     }
-    page.put_u64(AT_LSN, lsn.get());
-    page.put_u32(AT_CHECKSUM, 0);
+    page.put_u64(LSN_OFFSET, lsn.get());
+    page.put_u32(CHECKSUM_OFFSET, 0);
     Ok(())
 }
 
-const COUNTERS: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
+const BAD_COUNTERS: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
 
 /// A working copy of the page header's free-space fields. It is loaded and checked at the start of an operation and
 /// stored at the end.
 ///
 /// An operation updates this copy and fails before it writes to the page, which makes it atomic.
-struct Space {
+struct SpaceInfo {
     slot_count: usize,
     unused_slots: usize,
     free_start: usize,
@@ -320,7 +323,7 @@ struct Space {
     garbage: usize,
 }
 
-impl Space {
+impl SpaceInfo {
     const fn empty(special_start: usize) -> Self {
         Self {
             slot_count: 0,
@@ -334,7 +337,7 @@ impl Space {
 
     #[inline(always)]
     fn load(page: &Page) -> Result<Self, ApplyError> {
-        let version = page.bytes()[AT_VERSION];
+        let version = page.bytes()[VERSION_OFFSET];
         if version != PAGE_VERSION {
             return Err(if version == 0 {
                 ApplyError::NotInitialised
@@ -344,12 +347,12 @@ impl Space {
         }
         let field = |at| usize::from(page.u16_at(at));
         let space = Self {
-            slot_count: field(AT_SLOT_COUNT),
-            unused_slots: field(AT_UNUSED_SLOTS),
-            free_start: field(AT_FREE_START),
-            free_end: field(AT_FREE_END),
-            special_start: field(AT_SPECIAL_START),
-            garbage: field(AT_GARBAGE),
+            slot_count: field(SLOT_COUNT_OFFSET),
+            unused_slots: field(UNUSED_SLOTS_OFFSET),
+            free_start: field(FREE_START_OFFSET),
+            free_end: field(FREE_END_OFFSET),
+            special_start: field(SPECIAL_START_OFFSET),
+            garbage: field(GARBAGE_OFFSET),
         };
         let ordered = space.free_start == PAGE_HEADER_BYTES + space.slot_count * SLOT_BYTES
             && space.free_start <= space.free_end
@@ -362,11 +365,11 @@ impl Space {
 
     #[inline(always)]
     fn store(&self, page: &mut Page) {
-        page.put_u16(AT_SLOT_COUNT, to_u16(self.slot_count));
-        page.put_u16(AT_UNUSED_SLOTS, to_u16(self.unused_slots));
-        page.put_u16(AT_FREE_START, to_u16(self.free_start));
-        page.put_u16(AT_FREE_END, to_u16(self.free_end));
-        page.put_u16(AT_GARBAGE, to_u16(self.garbage));
+        page.put_u16(SLOT_COUNT_OFFSET, to_u16(self.slot_count));
+        page.put_u16(UNUSED_SLOTS_OFFSET, to_u16(self.unused_slots));
+        page.put_u16(FREE_START_OFFSET, to_u16(self.free_start));
+        page.put_u16(FREE_END_OFFSET, to_u16(self.free_end));
+        page.put_u16(GARBAGE_OFFSET, to_u16(self.garbage));
     }
 
     fn no_such_slot(&self, slot: u16) -> ApplyError {
@@ -403,7 +406,7 @@ impl Space {
 
     /// The byte range of the page that a patch overwrites.
     #[inline(always)]
-    fn patched(
+    fn patch_range(
         &self,
         page: &Page,
         target: PatchTarget,
@@ -417,7 +420,7 @@ impl Space {
         let start = usize::from(offset);
         let end = start + len;
         if end > len_bytes {
-            return Err(ApplyError::PatchOutside { start, end, len_bytes });
+            return Err(ApplyError::PatchOutOfBounds { start, end, len_bytes });
         }
         Ok(target_start + start..target_start + end)
     }
@@ -441,15 +444,15 @@ impl Space {
             return Err(ApplyError::SlotInUse(slot));
         }
         if reuse {
-            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(COUNTERS)?;
+            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS)?;
         }
-        self.make_room(page, len + if reuse { 0 } else { SLOT_BYTES }, None)?;
+        self.ensure_free_space(page, len + if reuse { 0 } else { SLOT_BYTES }, None)?;
         if !reuse {
             let at = PAGE_HEADER_BYTES + index * SLOT_BYTES;
             page.bytes_mut().copy_within(at..self.free_start, at + SLOT_BYTES);
             self.set_slot_count(self.slot_count + 1);
         }
-        Ok(self.place(page, index, len))
+        Ok(self.allocate(page, index, len))
     }
 
     /// Frees an item's bytes. They join the free space if they are adjacent to it, and otherwise count as garbage.
@@ -461,13 +464,13 @@ impl Space {
             self.garbage += len;
         }
         // Only overlapping items can free more bytes than there are.
-        if self.garbage > self.special_start - self.free_end { Err(COUNTERS) } else { Ok(()) }
+        if self.garbage > self.special_start - self.free_end { Err(BAD_COUNTERS) } else { Ok(()) }
     }
 
     /// Ensures `needed_bytes` of contiguous free space, compacting only if necessary. The slot `without`, whose item
     /// has been released, is left out of the compaction.
     #[inline]
-    fn make_room(
+    fn ensure_free_space(
         &mut self,
         page: &mut Page,
         needed_bytes: usize,
@@ -500,7 +503,7 @@ impl Space {
             }
             *page.bytes_mut() = before;
             let mut others = (0..self.slot_count).filter(|&index| Some(index) != without);
-            return Err(others.find_map(|index| self.slot(page, index).err()).unwrap_or(COUNTERS));
+            return Err(others.find_map(|index| self.slot(page, index).err()).unwrap_or(BAD_COUNTERS));
         };
         page.bytes_mut()[self.free_start..end].fill(0);
         self.free_end = end;
@@ -544,7 +547,7 @@ impl Space {
 
     /// Allocates an item's bytes from the free space, which must be large enough, and points its slot at them.
     #[inline(always)]
-    fn place(&mut self, page: &mut Page, index: usize, len: usize) -> Range<usize> {
+    fn allocate(&mut self, page: &mut Page, index: usize, len: usize) -> Range<usize> {
         self.free_end -= len;
         assert!(self.free_start <= self.free_end, "room was made");
         // An empty item points at the end of the item area. Anywhere else, the free space could grow past it when its

@@ -37,10 +37,10 @@ pub fn describe_op(op: &Op<'_>) -> String {
     match *op {
         Op::Initialise { kind, special } => format!("initialise kind {kind} special {}", hex(special)),
         Op::InsertItem { slot, bytes, shift } => {
-            format!("insert item slot {slot}{} {}", shifted(shift), hex(bytes))
+            format!("insert item slot {slot}{} {}", shift_suffix(shift), hex(bytes))
         }
         Op::ReplaceItem { slot, bytes } => format!("replace item slot {slot} {}", hex(bytes)),
-        Op::DeleteItem { slot, shift } => format!("delete item slot {slot}{}", shifted(shift)),
+        Op::DeleteItem { slot, shift } => format!("delete item slot {slot}{}", shift_suffix(shift)),
         Op::PatchBytes { target: PatchTarget::Slot(slot), offset, bytes } => {
             format!("patch slot {slot} at {offset} {}", hex(bytes))
         }
@@ -89,7 +89,7 @@ pub fn describe_page(page: &Page) -> String {
     text
 }
 
-fn shifted(shift: bool) -> &'static str {
+fn shift_suffix(shift: bool) -> &'static str {
     if shift { " shifting" } else { "" }
 }
 

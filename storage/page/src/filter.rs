@@ -9,21 +9,21 @@ use core::ops::RangeInclusive;
 
 use crate::{MAX_SPECIAL_BYTES, Op, Page, PageId, PageKind, SLOT_BYTES, apply_op};
 
+mod aggregate;
 mod codec;
 mod compare;
-mod fold;
 
+pub use aggregate::{FieldRole, FieldTotal, Group, MAX_TOTALS, PageAggregation};
 pub use compare::Comparison;
-pub use fold::{Folding, Group, MAX_TOTALS, Role, Total};
 
 /// The maximum number of tests in a program.
 pub const MAX_TESTS: usize = 128;
 /// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
 /// In [`RowLayout::lengths`], marks a tag that is followed by a varint with the value's length.
-pub const COUNTED: u8 = 0xfe;
+pub const LENGTH_PREFIXED: u8 = 0xfe;
 /// In [`RowLayout::lengths`], marks a tag that no field uses.
-pub const NO_FIELD: u8 = 0xff;
+pub const UNUSED_TAG: u8 = 0xff;
 /// The jump target that keeps the row.
 pub const KEEP: u8 = 0xfe;
 /// The jump target that drops the row.
@@ -50,7 +50,7 @@ pub struct RowLayout {
 
 /// One instruction of a filter program: it compares a field with an operand and jumps according to the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Test {
+pub struct FieldTest {
     /// The zero-based number of the field to test.
     pub field: u16,
     /// The tags of values that can be compared.
@@ -71,10 +71,10 @@ pub struct Test {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowFilter {
     layout: RowLayout,
-    tests: Vec<Test>,
+    tests: Vec<FieldTest>,
     /// A bitmap of the fields to return.
-    wanted: Vec<u8>,
-    folding: Option<Folding>,
+    field_mask: Vec<u8>,
+    aggregation: Option<PageAggregation>,
 }
 
 /// The result of running the tests on a row.
@@ -91,9 +91,9 @@ impl RowLayout {
     pub fn take_field<'a>(&self, fields: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         let tag = *fields.split_off_first()?;
         let length = match self.lengths[usize::from(tag)] {
-            NO_FIELD => return None,
+            UNUSED_TAG => return None,
             // Two varint bytes suffice for any length within a page.
-            COUNTED => match usize::from(*fields.split_off_first()?) {
+            LENGTH_PREFIXED => match usize::from(*fields.split_off_first()?) {
                 low @ ..0x80 => low,
                 low => low & 0x7f | usize::from(*fields.split_off_first()?) << 7,
             },
@@ -106,17 +106,17 @@ impl RowLayout {
 impl RowFilter {
     /// Creates a filter. Returns `None` if a jump does not go forward or a limit is exceeded. `field_mask` has one bit
     /// per field to return, lowest bit first.
-    pub fn new(layout: RowLayout, tests: Vec<Test>, wanted: Vec<u8>) -> Option<Self> {
-        let is_sound = |(at, test): (usize, &Test)| {
+    pub fn new(layout: RowLayout, tests: Vec<FieldTest>, field_mask: Vec<u8>) -> Option<Self> {
+        let is_sound = |(at, test): (usize, &FieldTest)| {
             let goes_on = |to: u8| to >= KEEP || (at + 1..tests.len()).contains(&usize::from(to));
             goes_on(test.on_pass) && goes_on(test.on_fail) && test.operand.len() <= MAX_OPERAND_BYTES
         };
-        let fits = tests.len() <= MAX_TESTS && wanted.len() <= MAX_OPERAND_BYTES;
+        let fits = tests.len() <= MAX_TESTS && field_mask.len() <= MAX_OPERAND_BYTES;
         (fits && tests.iter().enumerate().all(is_sound)).then_some(Self {
             layout,
             tests,
-            wanted,
-            folding: None,
+            field_mask,
+            aggregation: None,
         })
     }
 
@@ -125,9 +125,10 @@ impl RowFilter {
     /// would hardly shrink.
     pub fn run(&self, page: &Page, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        let has_flag =
-            |folding: &&Folding| page.special().first().is_some_and(|flags| flags & folding.flag != 0);
-        let mut put = || match self.folding.as_ref().filter(has_flag) {
+        let has_flag = |folding: &&PageAggregation| {
+            page.special().first().is_some_and(|flags| flags & folding.flag != 0)
+        };
+        let mut put = || match self.aggregation.as_ref().filter(has_flag) {
             Some(folding) => self.put_groups(&folding.roles, page, out),
             None => self.put_rows(page, out),
         };
@@ -143,9 +144,13 @@ impl RowFilter {
 
     /// Builds a page from the output of [`RowFilter::run`], with each row in its slot and a single zero byte in the
     /// slots between.
-    pub fn page_of(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
+    pub fn build_page(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
         let mut page = Page::absent(id);
-        let special = if rows.starts_with(&fold::MARK) { rows.split_off(..fold::MARK.len())? } else { &[] };
+        let special = if rows.starts_with(&aggregate::AGGREGATED_MARKER) {
+            rows.split_off(..aggregate::AGGREGATED_MARKER.len())?
+        } else {
+            &[]
+        };
         apply_op(&mut page, &Op::Initialise { kind: self.layout.kind, special }).ok()?;
         while !rows.is_empty() {
             let (slot, length) = (codec::take_u16(&mut rows)?, codec::take_u16(&mut rows)?);
@@ -162,7 +167,7 @@ impl RowFilter {
     pub fn count_failing<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut seen = Vec::with_capacity(16);
         let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));
-        fields.take_while(|fields| self.judge(fields, &mut seen) == Some(Verdict::Fails)).count()
+        fields.take_while(|fields| self.evaluate(fields, &mut seen) == Some(Verdict::Fails)).count()
     }
 
     fn put_rows(&self, page: &Page, out: &mut Vec<u8>) -> Option<()> {
@@ -171,29 +176,29 @@ impl RowFilter {
             let Some((header, fields)) = item.split_at_checked(self.layout.header_bytes.into()) else {
                 continue;
             };
-            if self.judge(fields, &mut seen)? == Verdict::Fails {
+            if self.evaluate(fields, &mut seen)? == Verdict::Fails {
                 continue;
             }
             out.extend(slot.to_le_bytes().into_iter().chain([0; 2]));
             let start = out.len();
             out.extend_from_slice(header);
-            self.put_wanted(fields, out)?;
+            self.put_requested_fields(fields, out)?;
             let length = (out.len() - start) as u16;
             out[start - 2..start].copy_from_slice(&length.to_le_bytes());
         }
         Some(())
     }
 
-    fn wants(&self, field: usize) -> bool {
-        self.wanted.get(field / 8).is_some_and(|bits| bits >> (field % 8) & 1 != 0)
+    fn is_field_requested(&self, field: usize) -> bool {
+        self.field_mask.get(field / 8).is_some_and(|bits| bits >> (field % 8) & 1 != 0)
     }
 
-    fn put_wanted(&self, mut fields: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    fn put_requested_fields(&self, mut fields: &[u8], out: &mut Vec<u8>) -> Option<()> {
         let mut number = 0;
         while !fields.is_empty() {
             let field = fields;
             self.layout.take_field(&mut fields)?;
-            out.extend_from_slice(if self.wants(number) {
+            out.extend_from_slice(if self.is_field_requested(number) {
                 &field[..field.len() - fields.len()]
             } else {
                 &[0]
@@ -204,7 +209,7 @@ impl RowFilter {
     }
 
     /// Runs the tests on a row. Fields are decoded into `seen` only as far as the tests need them.
-    fn judge<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<Verdict> {
+    fn evaluate<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<Verdict> {
         let (mut next, mut verdict) = (0, Verdict::Passes);
         seen.clear();
         while let Some(test) = self.tests.get(usize::from(next)) {

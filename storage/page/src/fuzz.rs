@@ -1,6 +1,6 @@
 //! The bodies of the fuzz targets. They are plain functions so that both a smoke test and a fuzzer can call them.
 
-use crate::apply::{Applied, apply};
+use crate::apply::{ApplyOutcome, apply};
 use crate::describe::{describe, describe_page};
 use crate::ids::PageId;
 use crate::op::OpsBuf;
@@ -28,8 +28,8 @@ pub fn fuzz_decode_and_apply(bytes: &[u8]) {
         let aimed = crate::decode_record(&encoded).expect("what was encoded decodes");
         let before = page.clone();
         match apply(&mut page, &aimed) {
-            Ok(Applied::Done) => page.validate().expect("an applied record leaves a sound page"),
-            Ok(Applied::AlreadyIn) => unreachable!("the record was aimed above the page"),
+            Ok(ApplyOutcome::Done) => page.validate().expect("an applied record leaves a sound page"),
+            Ok(ApplyOutcome::AlreadyApplied) => unreachable!("the record was aimed above the page"),
             Err(_) => assert!(page == before, "a refused record leaves the page alone"),
         }
     }

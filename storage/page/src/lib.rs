@@ -22,7 +22,7 @@ mod page;
 mod record;
 mod varint;
 
-pub use apply::{Applied, ApplyError, apply, apply_op, finish};
+pub use apply::{ApplyError, ApplyOutcome, apply, apply_op, finish};
 pub use checksum::page_checksum;
 pub use delta::encode_delta;
 pub use describe::{describe, describe_op, describe_page};
@@ -34,7 +34,7 @@ pub use page::{
 };
 pub use record::{
     MAX_MTR_BYTES, MAX_MTR_PAGES, MAX_OPS_BYTES, MAX_RECORD_BYTES, MAX_RECORD_HEADER_BYTES, RecordFlags,
-    RecordHeader, RecordOutline, RecordRef, Records, decode_record, decode_record_prefix, encode_record,
-    encoded_len, outlines, records,
+    RecordHeader, RecordRef, RecordSummary, Records, decode_record, decode_record_prefix, encode_record,
+    encoded_len, record_summaries, records,
 };
 pub use varint::DecodeError;

@@ -165,10 +165,10 @@ impl<'a> Op<'a> {
             },
             TAG_INSERT | SHIFTED_INSERT => Op::InsertItem {
                 slot: reader.u16("slot")?,
-                bytes: item(reader)?,
+                bytes: read_item(reader)?,
                 shift: tag == SHIFTED_INSERT,
             },
-            TAG_REPLACE => Op::ReplaceItem { slot: reader.u16("slot")?, bytes: item(reader)? },
+            TAG_REPLACE => Op::ReplaceItem { slot: reader.u16("slot")?, bytes: read_item(reader)? },
             TAG_DELETE | SHIFTED_DELETE => {
                 Op::DeleteItem { slot: reader.u16("slot")?, shift: tag == SHIFTED_DELETE }
             }
@@ -184,9 +184,11 @@ impl<'a> Op<'a> {
             TAG_TRUNCATE => Op::TruncateItems { from_slot: reader.u16("slot")? },
             TAG_COMPACT => Op::Compact,
             TAG_DISCARD => Op::Discard,
-            TAG_COPY => {
-                Op::CopyItem { slot: reader.u16("slot")?, source: reader.u16("slot")?, delta: item(reader)? }
-            }
+            TAG_COPY => Op::CopyItem {
+                slot: reader.u16("slot")?,
+                source: reader.u16("slot")?,
+                delta: read_item(reader)?,
+            },
             TAG_FULL_IMAGE => Op::FullImage {
                 bytes: reader.take(PAGE_BYTES)?.try_into().map_err(|_| DecodeError::Truncated)?,
             },
@@ -311,7 +313,7 @@ impl<'a> Iterator for Ops<'a> {
 }
 
 #[inline(always)]
-fn item<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
+fn read_item<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     reader.slice("item length", MAX_ITEM_BYTES)
 }
 

@@ -25,19 +25,19 @@ pub const PAGE_VERSION: u8 = 1;
 /// The kind of a discarded page.
 pub(crate) const BLANK_KIND: u8 = 0;
 
-pub(crate) const AT_CHECKSUM: usize = 0;
-pub(crate) const AT_VERSION: usize = 4;
-pub(crate) const AT_KIND: usize = 5;
-pub(crate) const AT_FLAGS: usize = 6;
-pub(crate) const AT_LSN: usize = 8;
-pub(crate) const AT_PAGE_ID: usize = 16;
-pub(crate) const AT_SLOT_COUNT: usize = 24;
-pub(crate) const AT_FREE_START: usize = 26;
-pub(crate) const AT_FREE_END: usize = 28;
-pub(crate) const AT_SPECIAL_START: usize = 30;
-pub(crate) const AT_GARBAGE: usize = 32;
-pub(crate) const AT_UNUSED_SLOTS: usize = 34;
-pub(crate) const AT_RESERVED: usize = 36;
+pub(crate) const CHECKSUM_OFFSET: usize = 0;
+pub(crate) const VERSION_OFFSET: usize = 4;
+pub(crate) const KIND_OFFSET: usize = 5;
+pub(crate) const FLAGS_OFFSET: usize = 6;
+pub(crate) const LSN_OFFSET: usize = 8;
+pub(crate) const PAGE_ID_OFFSET: usize = 16;
+pub(crate) const SLOT_COUNT_OFFSET: usize = 24;
+pub(crate) const FREE_START_OFFSET: usize = 26;
+pub(crate) const FREE_END_OFFSET: usize = 28;
+pub(crate) const SPECIAL_START_OFFSET: usize = 30;
+pub(crate) const GARBAGE_OFFSET: usize = 32;
+pub(crate) const UNUSED_SLOTS_OFFSET: usize = 34;
+pub(crate) const RESERVED_OFFSET: usize = 36;
 
 /// Why a page image is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +79,7 @@ impl Page {
     /// Creates a page that no record has touched: uninitialised, with LSN 0.
     pub fn absent(page_id: PageId) -> Self {
         let mut page = Self { bytes: zeroed() };
-        page.put_u64(AT_PAGE_ID, page_id.get());
+        page.put_u64(PAGE_ID_OFFSET, page_id.get());
         page
     }
 
@@ -88,15 +88,15 @@ impl Page {
     pub fn blank(page_id: PageId, lsn: Lsn) -> Self {
         let mut page = Self::absent(page_id);
         crate::apply_op(&mut page, &crate::Op::Discard).expect("any page can be discarded");
-        page.put_u64(AT_LSN, lsn.get());
+        page.put_u64(LSN_OFFSET, lsn.get());
         page
     }
 
     /// Whether this page equals [`Page::blank`] for its ID and LSN, ignoring the checksum.
     pub fn is_blank(&self) -> bool {
-        self.bytes[AT_KIND] == BLANK_KIND
+        self.bytes[KIND_OFFSET] == BLANK_KIND
             && self.slot_count() == 0
-            && usize::from(self.u16_at(AT_FREE_END)) == PAGE_BYTES
+            && usize::from(self.u16_at(FREE_END_OFFSET)) == PAGE_BYTES
             && self.bytes[PAGE_HEADER_BYTES..] == [0; MAX_SPECIAL_BYTES]
     }
 
@@ -124,10 +124,10 @@ impl Page {
     }
 
     /// Returns a copy with a different page ID, for use in an [`crate::Op::FullImage`] of a copied page.
-    pub fn relabelled(&self, page_id: PageId) -> Self {
+    pub fn with_page_id(&self, page_id: PageId) -> Self {
         let mut copy = self.clone();
-        copy.put_u64(AT_PAGE_ID, page_id.get());
-        copy.put_u32(AT_CHECKSUM, 0);
+        copy.put_u64(PAGE_ID_OFFSET, page_id.get());
+        copy.put_u32(CHECKSUM_OFFSET, 0);
         copy
     }
 
@@ -145,38 +145,38 @@ impl Page {
     /// The LSN of the last record applied, or [`Lsn::ZERO`] if there is none.
     #[inline]
     pub fn lsn(&self) -> Lsn {
-        Lsn::new(self.u64_at(AT_LSN))
+        Lsn::new(self.u64_at(LSN_OFFSET))
     }
 
     /// The page's number.
     #[inline]
     pub fn page_id(&self) -> PageId {
         // The mask prevents a panic on damaged bytes. `verify` reports them.
-        PageId::new(self.u64_at(AT_PAGE_ID) & PageId::MAX.get())
+        PageId::new(self.u64_at(PAGE_ID_OFFSET) & PageId::MAX.get())
     }
 
     /// The type of content that the engine stores in this page.
     #[inline]
     pub fn kind(&self) -> PageKind {
-        PageKind::new(self.bytes[AT_KIND])
+        PageKind::new(self.bytes[KIND_OFFSET])
     }
 
     /// Whether an [`crate::Op::Initialise`] or [`crate::Op::FullImage`] has been applied.
     #[inline]
     pub fn is_initialised(&self) -> bool {
-        self.bytes[AT_VERSION] != 0
+        self.bytes[VERSION_OFFSET] != 0
     }
 
     /// The number of slots, including unused ones.
     #[inline]
     pub fn slot_count(&self) -> u16 {
-        self.u16_at(AT_SLOT_COUNT)
+        self.u16_at(SLOT_COUNT_OFFSET)
     }
 
     /// The number of unused slots.
     #[inline]
     pub fn unused_slot_count(&self) -> u16 {
-        self.u16_at(AT_UNUSED_SLOTS)
+        self.u16_at(UNUSED_SLOTS_OFFSET)
     }
 
     /// The item in `slot`, or `None` if the slot is unused, does not exist, or points outside the page.
@@ -206,19 +206,19 @@ impl Page {
         if !self.is_initialised() {
             return &[];
         }
-        self.bytes.get(usize::from(self.u16_at(AT_SPECIAL_START))..).unwrap_or(&[])
+        self.bytes.get(usize::from(self.u16_at(SPECIAL_START_OFFSET))..).unwrap_or(&[])
     }
 
     /// Bytes between the slot array and the items.
     #[inline]
     pub fn free_bytes(&self) -> usize {
-        usize::from(self.u16_at(AT_FREE_END).saturating_sub(self.u16_at(AT_FREE_START)))
+        usize::from(self.u16_at(FREE_END_OFFSET).saturating_sub(self.u16_at(FREE_START_OFFSET)))
     }
 
     /// Bytes that would be free after a compaction.
     #[inline]
     pub fn reclaimable_free_bytes(&self) -> usize {
-        self.free_bytes() + usize::from(self.u16_at(AT_GARBAGE))
+        self.free_bytes() + usize::from(self.u16_at(GARBAGE_OFFSET))
     }
 
     /// Whether an item of `len` bytes and its slot fit, possibly after a compaction, which the insertion performs
@@ -245,10 +245,10 @@ impl Page {
     ///
     /// # Panics
     /// Panics if the page's ID is not `page_id`, because the caller is about to write it to the wrong location.
-    pub fn seal(&mut self, page_id: PageId) {
+    pub fn set_checksum(&mut self, page_id: PageId) {
         assert_eq!(self.page_id(), page_id, "a page is sealed under its own number");
         let checksum = page_checksum(&self.bytes);
-        self.put_u32(AT_CHECKSUM, checksum);
+        self.put_u32(CHECKSUM_OFFSET, checksum);
     }
 
     /// Verifies a checksummed image: its checksum, page ID, layout version and header.
@@ -256,11 +256,11 @@ impl Page {
     /// # Errors
     /// Returns the first problem found. The caller must repair the page from a peer, and never treat it as absent.
     pub fn verify(&self, page_id: PageId) -> Result<(), PageError> {
-        let (stored, computed) = (self.u32_at(AT_CHECKSUM), page_checksum(&self.bytes));
+        let (stored, computed) = (self.u32_at(CHECKSUM_OFFSET), page_checksum(&self.bytes));
         if stored != computed {
             return Err(PageError::Checksum { stored, computed });
         }
-        self.check_number(page_id)?;
+        self.check_page_id(page_id)?;
         self.check_header()
     }
 
@@ -268,9 +268,9 @@ impl Page {
     ///
     /// # Errors
     /// Same as [`Page::verify`]. The page is then unchanged.
-    pub fn unseal(&mut self, page_id: PageId) -> Result<(), PageError> {
+    pub fn verify_and_clear_checksum(&mut self, page_id: PageId) -> Result<(), PageError> {
         self.verify(page_id)?;
-        self.put_u32(AT_CHECKSUM, 0);
+        self.put_u32(CHECKSUM_OFFSET, 0);
         Ok(())
     }
 
@@ -284,7 +284,7 @@ impl Page {
         if !self.is_initialised() {
             return Ok(());
         }
-        let (free_end, special_start) = (self.u16_at(AT_FREE_END), self.u16_at(AT_SPECIAL_START));
+        let (free_end, special_start) = (self.u16_at(FREE_END_OFFSET), self.u16_at(SPECIAL_START_OFFSET));
         let (mut live_bytes, mut unused) = (0usize, 0u16);
         let mut taken = [0u64; PAGE_BYTES / 64];
         for slot in 0..self.slot_count() {
@@ -317,35 +317,40 @@ impl Page {
         if self.slot_count() > 0 && matches!(self.slot_at(self.slot_count() - 1), Some((0, _))) {
             return Err(PageError::Structure("the last slot is unused"));
         }
-        if live_bytes + usize::from(self.u16_at(AT_GARBAGE)) != usize::from(special_start - free_end) {
+        if live_bytes + usize::from(self.u16_at(GARBAGE_OFFSET)) != usize::from(special_start - free_end) {
             return Err(PageError::Structure("garbage count"));
         }
         Ok(())
     }
 
-    pub(crate) fn check_number(&self, page_id: PageId) -> Result<(), PageError> {
-        let found = self.u64_at(AT_PAGE_ID);
+    pub(crate) fn check_page_id(&self, page_id: PageId) -> Result<(), PageError> {
+        let found = self.u64_at(PAGE_ID_OFFSET);
         if found == page_id.get() { Ok(()) } else { Err(PageError::WrongPage { wanted: page_id, found }) }
     }
 
     /// Checks only the header: that the version is known and the boundaries are in order.
     fn check_header(&self) -> Result<(), PageError> {
-        match self.bytes[AT_VERSION] {
+        match self.bytes[VERSION_OFFSET] {
             0 => {
                 // A page that was never initialised contains only its page ID.
-                let number = AT_PAGE_ID..AT_PAGE_ID + 8;
+                let number = PAGE_ID_OFFSET..PAGE_ID_OFFSET + 8;
                 let blank = self
                     .bytes
                     .iter()
                     .enumerate()
-                    .skip(AT_VERSION)
+                    .skip(VERSION_OFFSET)
                     .all(|(at, &byte)| byte == 0 || number.contains(&at));
                 if blank { Ok(()) } else { Err(PageError::Structure("contents before initialisation")) }
             }
             PAGE_VERSION => {
-                let [slots, start, end, special, garbage] =
-                    [AT_SLOT_COUNT, AT_FREE_START, AT_FREE_END, AT_SPECIAL_START, AT_GARBAGE]
-                        .map(|at| usize::from(self.u16_at(at)));
+                let [slots, start, end, special, garbage] = [
+                    SLOT_COUNT_OFFSET,
+                    FREE_START_OFFSET,
+                    FREE_END_OFFSET,
+                    SPECIAL_START_OFFSET,
+                    GARBAGE_OFFSET,
+                ]
+                .map(|at| usize::from(self.u16_at(at)));
                 if start != PAGE_HEADER_BYTES + slots * SLOT_BYTES {
                     return Err(PageError::Structure("end of the slot array"));
                 }
@@ -355,7 +360,7 @@ impl Page {
                 if garbage > special - end || usize::from(self.unused_slot_count()) > slots {
                     return Err(PageError::Structure("counters"));
                 }
-                if self.u16_at(AT_FLAGS) != 0 || self.u32_at(AT_RESERVED) != 0 {
+                if self.u16_at(FLAGS_OFFSET) != 0 || self.u32_at(RESERVED_OFFSET) != 0 {
                     return Err(PageError::Structure("reserved bits"));
                 }
                 Ok(())

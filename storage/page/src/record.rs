@@ -82,10 +82,10 @@ impl RecordHeader {
         1 + varint_len(self.lsn.get())
             + varint_len(self.page_id.get())
             + varint_len(u64::from(self.pg.get()))
-            + self.previous().iter().map(|&prev| varint_len(self.lsn.records_since(prev))).sum::<usize>()
+            + self.previous_lsns().iter().map(|&prev| varint_len(self.lsn.records_since(prev))).sum::<usize>()
     }
 
-    const fn previous(&self) -> [Lsn; 3] {
+    const fn previous_lsns(&self) -> [Lsn; 3] {
         [self.prev_pg_lsn, self.prev_page_lsn, self.prev_volume_lsn]
     }
 }
@@ -104,14 +104,14 @@ pub fn encoded_len(header: &RecordHeader, ops_bytes: usize) -> usize {
 pub fn encode_record(header: &RecordHeader, ops: &[u8], out: &mut Vec<u8>) {
     assert!(!ops.is_empty(), "record {} has no operation", header.lsn);
     assert!(
-        header.previous().iter().all(|&prev| prev < header.lsn),
+        header.previous_lsns().iter().all(|&prev| prev < header.lsn),
         "record {} follows itself or a later one: {header:?}",
         header.lsn
     );
     let mut fields = [0; MAX_RECORD_HEADER_BYTES];
     fields[0] = header.flags.bits();
     let mut end = 1;
-    let [in_pg, in_page, in_volume] = header.previous().map(|prev| header.lsn.records_since(prev));
+    let [in_pg, in_page, in_volume] = header.previous_lsns().map(|prev| header.lsn.records_since(prev));
     for value in [header.lsn.get(), header.page_id.get(), header.pg.get().into(), in_pg, in_page, in_volume] {
         write_varint(value, |byte| {
             fields[end] = byte;
@@ -163,7 +163,7 @@ impl<'a> RecordRef<'a> {
     /// Whether the record applies to any older version of its page. This is true of a discard, and of a clone's first
     /// record for an inherited page.
     #[inline]
-    pub fn stands_alone(&self) -> bool {
+    pub fn is_self_contained(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
             && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
     }
@@ -171,7 +171,7 @@ impl<'a> RecordRef<'a> {
     /// Whether the record does nothing but discard its page.
     #[inline]
     pub fn is_discard(&self) -> bool {
-        self.ops.len() == 1 && self.stands_alone()
+        self.ops.len() == 1 && self.is_self_contained()
     }
 
     /// The record's operations in encoded form.
@@ -201,14 +201,14 @@ pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
 /// # Errors
 /// Fails if the encoding is invalid.
 pub fn decode_record_prefix(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
-    let (record, rest) = delimit_record(bytes)?;
+    let (record, rest) = split_first_record(bytes)?;
     Ops::checked(record.ops)?;
     Ok((record, rest))
 }
 
 /// The information about a record that is needed to index it.
 #[derive(Clone, Copy, Debug)]
-pub struct RecordOutline {
+pub struct RecordSummary {
     /// The record's header.
     pub header: RecordHeader,
     /// The record's encoded length.
@@ -219,18 +219,18 @@ pub struct RecordOutline {
 
 /// Iterates over summaries of concatenated records, and stops at the first with an invalid length or header. Operations
 /// are not validated.
-pub fn outlines(mut bytes: &[u8]) -> impl Iterator<Item = RecordOutline> {
+pub fn record_summaries(mut bytes: &[u8]) -> impl Iterator<Item = RecordSummary> {
     core::iter::from_fn(move || {
         let record;
-        (record, bytes) = delimit_record(bytes).ok()?;
+        (record, bytes) = split_first_record(bytes).ok()?;
         let is_discard = record.ops.len() == 1 && Ops::checked(record.ops).is_ok() && record.is_discard();
-        Some(RecordOutline { header: record.header, len_bytes: record.bytes.len(), is_discard })
+        Some(RecordSummary { header: record.header, len_bytes: record.bytes.len(), is_discard })
     })
 }
 
 /// Splits off the first record without validating its operations.
 #[inline]
-fn delimit_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
+fn split_first_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let mut outer = Reader::new(bytes);
     let body = outer.slice("record length", MAX_RECORD_BYTES)?;
     let record_bytes = bytes.len() - outer.rest().len();

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_refused() {
+    fn truncated_and_non_canonical_integers_are_rejected() {
         for (bytes, error) in [
             (&[][..], DecodeError::Truncated),
             (&[0x80], DecodeError::Truncated),

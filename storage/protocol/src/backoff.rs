@@ -10,21 +10,21 @@ const MAX_TICKS: u32 = 64;
 pub struct Backoff {
     interval_ticks: u32,
     /// Ticks since the request was first sent.
-    open_ticks: u32,
+    outstanding_ticks: u32,
     /// Ticks since the request was last sent.
     waited_ticks: u32,
 }
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self { interval_ticks: 1, open_ticks: 0, waited_ticks: 0 }
+        Self { interval_ticks: 1, outstanding_ticks: 0, waited_ticks: 0 }
     }
 }
 
 impl Backoff {
     /// Records a tick without a response. Returns whether to resend the request now.
     pub fn on_tick(&mut self) -> bool {
-        self.open_ticks = self.open_ticks.saturating_add(1);
+        self.outstanding_ticks = self.outstanding_ticks.saturating_add(1);
         self.waited_ticks += 1;
         let is_due = self.waited_ticks >= self.interval_ticks;
         if is_due {
@@ -35,9 +35,9 @@ impl Backoff {
     }
 
     /// Records that the response has arrived. Returns how many ticks it took.
-    pub fn on_answer(&mut self) -> u32 {
-        let interval_ticks = (2 * self.open_ticks.min(self.interval_ticks)).clamp(1, MAX_TICKS);
-        core::mem::replace(self, Self { interval_ticks, ..Self::default() }).open_ticks
+    pub fn on_response(&mut self) -> u32 {
+        let interval_ticks = (2 * self.outstanding_ticks.min(self.interval_ticks)).clamp(1, MAX_TICKS);
+        core::mem::replace(self, Self { interval_ticks, ..Self::default() }).outstanding_ticks
     }
 
     /// Caps the interval. Used for a request for which no response does not indicate a slow link.
@@ -51,11 +51,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interval_follows_the_time_that_answers_take() {
+    fn the_interval_adapts_to_the_response_time() {
         let mut backoff = Backoff::default();
         let repetitions = [40, 40, 40, 40, 0, 1].map(|ticks| {
             let count = (0..ticks).filter(|_| backoff.on_tick()).count();
-            assert_eq!(backoff.on_answer(), ticks);
+            assert_eq!(backoff.on_response(), ticks);
             count
         });
         assert_eq!(repetitions, [7, 1, 0, 0, 0, 1]);

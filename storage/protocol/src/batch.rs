@@ -14,7 +14,7 @@ use crate::bytes::SharedBytes;
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// The initial capacity of a summary's CPL list, enough for the mini-transactions of a short transaction.
-const USUAL_CPLS: usize = 16;
+const INITIAL_CPL_CAPACITY: usize = 16;
 /// Extra capacity, so that a batch can be this much longer than the previous one without a reallocation.
 const SPARE_BYTES: usize = 256;
 
@@ -64,18 +64,18 @@ pub enum BatchError {
 }
 
 impl BatchSummary {
-    fn starting(header: &RecordHeader) -> BatchSummary {
+    fn from_first_record(header: &RecordHeader) -> BatchSummary {
         let mut summary = BatchSummary {
             pg: header.pg,
             prev_pg_lsn: header.prev_pg_lsn,
             first: header.lsn,
             last: header.lsn,
             runs: Vec::with_capacity(1),
-            cpls: Vec::with_capacity(USUAL_CPLS),
+            cpls: Vec::with_capacity(INITIAL_CPL_CAPACITY),
             record_count: 0,
         };
         summary.push_run(header);
-        summary.count(header);
+        summary.count_record(header);
         summary
     }
 
@@ -94,7 +94,7 @@ impl BatchSummary {
         } else {
             self.push_run(header);
         }
-        self.count(header);
+        self.count_record(header);
         Ok(())
     }
 
@@ -103,7 +103,7 @@ impl BatchSummary {
     }
 
     #[inline]
-    fn count(&mut self, header: &RecordHeader) {
+    fn count_record(&mut self, header: &RecordHeader) {
         if header.flags.is_cpl() {
             self.cpls.push(header.lsn);
         }
@@ -191,7 +191,7 @@ impl RecordBatch {
         for record in records(&bytes) {
             let record = record?;
             match &mut summary {
-                None => summary = Some(BatchSummary::starting(record.header())),
+                None => summary = Some(BatchSummary::from_first_record(record.header())),
                 Some(summary) => summary.push(record.header())?,
             }
         }
@@ -248,7 +248,7 @@ impl RecordBatch {
                 match &mut summary {
                     None => {
                         start = record_end - record.bytes().len();
-                        summary = Some(BatchSummary::starting(record.header()));
+                        summary = Some(BatchSummary::from_first_record(record.header()));
                     }
                     Some(summary) => {
                         summary.push(record.header()).expect("a part of a linked batch is linked");
@@ -282,7 +282,7 @@ impl BatchBuilder {
     pub fn push(&mut self, header: &RecordHeader, ops: &[u8]) {
         encode_record(header, ops, &mut self.bytes);
         match &mut self.summary {
-            None => self.summary = Some(BatchSummary::starting(header)),
+            None => self.summary = Some(BatchSummary::from_first_record(header)),
             Some(summary) => summary.push(header).expect("the writer's records follow each other"),
         }
     }

@@ -14,14 +14,14 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, PgId};
 
 use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
-use crate::message::{Address, AskGaps, AskImages, Images, Message};
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
+use crate::message::{Address, GapRequest, ImageRequest, Images, Message};
 use crate::segment::SegmentCore;
 
-pub use donor::DonationId;
 use donor::Donor;
+pub use donor::TransferId;
 use gossip::Gossip;
-pub use gossip::peer_in_turn;
+pub use gossip::select_peer;
 pub use receiver::ImageProgress;
 
 /// The gossip interval. Every other interval is a multiple of it, so a driver's clock needs no finer resolution.
@@ -63,7 +63,7 @@ pub enum CatchUpEvent {
     /// A segment of the group has received pages.
     PagesReceived(PgId),
     /// The background worker has finished a pass, during which some segments of the shard may have overtaken others.
-    BackgroundPassed,
+    BackgroundPassDone,
     /// The pages of the segment's oldest `StageImages` are staged.
     PagesStaged(Address),
     /// The segment's `CommitImages` is durable.
@@ -78,9 +78,9 @@ pub enum CatchUpEvent {
         request: Images,
     },
     /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now reads the next message ahead.
-    PagesSent(DonationId),
+    PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
-    ServingEnded(DonationId),
+    ServingEnded(TransferId),
     /// Records are waiting for log space that a pin may be occupying.
     OutOfSpace,
 }
@@ -91,7 +91,7 @@ pub enum CatchUpAction {
     /// Send a message.
     Send(Origin, Message),
     /// Pass this request to a segment of the same shard.
-    AskNeighbour(AskGaps),
+    RequestFromNeighbour(GapRequest),
     /// Read the requested pages and send them, then read the next message ahead. Report `PagesSent` and `ServingEnded`.
     ServePages {
         /// The requester.
@@ -100,11 +100,11 @@ pub enum CatchUpAction {
         request: Images,
     },
     /// Drop the pages that were read ahead for a transfer that has ended.
-    DropReadAhead(DonationId),
+    DropReadAhead(TransferId),
     /// Poll this segment and process its outputs.
     PollSegment(SegmentId),
     /// A tail segment of this group is stuck: trim its records if that is allowed by now.
-    TryShedding(PgId),
+    TryTrimming(PgId),
     /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
     /// it.
     GossipRound(u64),
@@ -120,7 +120,7 @@ pub struct CatchUp {
     /// Whether several nodes share the shard.
     has_neighbours: bool,
     /// The groups whose segments in this shard may have different records.
-    uneven: BTreeSet<PgId>,
+    unsynced_groups: BTreeSet<PgId>,
     /// When the segments of those groups are next compared.
     compare_at_ms: Option<u64>,
     /// The groups in which a segment may be receiving pages, each with the time of its next retry.
@@ -128,7 +128,7 @@ pub struct CatchUp {
     donor: Donor,
     /// Whether records have arrived since the last `Tick`.
     has_received_records: bool,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl CatchUp {
@@ -138,19 +138,19 @@ impl CatchUp {
         Self {
             gossip: has_remote_peers.then(Gossip::new),
             has_neighbours: node_count > 1,
-            uneven: BTreeSet::new(),
+            unsynced_groups: BTreeSet::new(),
             compare_at_ms: None,
             retry_at_ms: BTreeMap::new(),
             donor: Donor::default(),
             has_received_records: false,
-            bugs: Bugs::default(),
+            bugs: BugInjection::default(),
         }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Handles an event at the given time of the driver's monotonic clock, and returns the actions to perform.
@@ -169,11 +169,11 @@ impl CatchUp {
             CatchUpEvent::GroupChanged(pg) => self.on_group_changed(now_ms, pg),
             CatchUpEvent::RecordsReceived => self.has_received_records = true,
             CatchUpEvent::PagesReceived(pg) => {
-                if self.gossip.is_some() || !self.bugs.has(Planted::EmbeddedRequestNotRepeated) {
+                if self.gossip.is_some() || !self.bugs.has(InjectedBug::EmbeddedRequestNotRepeated) {
                     self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_MS);
                 }
             }
-            CatchUpEvent::BackgroundPassed => self.compare_neighbours(now_ms, local, &mut actions),
+            CatchUpEvent::BackgroundPassDone => self.compare_neighbours(now_ms, local, &mut actions),
             CatchUpEvent::PagesStaged(at) => {
                 with_segment(at, local, &mut actions, SegmentCore::on_images_staged);
             }
@@ -216,7 +216,7 @@ impl CatchUp {
             gossip.wake(now_ms, pg);
         }
         if self.has_neighbours {
-            self.uneven.insert(pg);
+            self.unsynced_groups.insert(pg);
             self.compare_at_ms.get_or_insert(now_ms + RETRY_MS);
         }
     }
@@ -229,11 +229,11 @@ impl CatchUp {
         self.retry_transfers(now_ms, local, actions);
         match &mut self.gossip {
             Some(gossip) if gossip.next_round_ms() <= now_ms => gossip.run_round(now_ms, local, actions),
-            Some(gossip) if has_received_records => gossip.continue_after_answer(local, actions),
+            Some(gossip) if has_received_records => gossip.continue_after_response(local, actions),
             _ => {}
         }
         if self.compare_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
-            && !self.bugs.has(Planted::EmbeddedTransferNotRestarted)
+            && !self.bugs.has(InjectedBug::EmbeddedTransferNotRestarted)
         {
             self.compare_neighbours(now_ms, local, actions);
         }
@@ -242,7 +242,7 @@ impl CatchUp {
 
     /// Resends the outstanding requests of transfers whose timers have expired, and abandons unresponsive donors.
     fn retry_transfers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
-        let reports_end = !self.bugs.has(Planted::EmbeddedTransferNotRestarted);
+        let reports_end = !self.bugs.has(InjectedBug::EmbeddedTransferNotRestarted);
         self.retry_at_ms.retain(|pg, at_ms| {
             if *at_ms > now_ms {
                 return true;
@@ -258,10 +258,10 @@ impl CatchUp {
                 for donor in core.responsive_donors() {
                     self.donor.renew(now_ms, donor, core.control().address);
                 }
-                for (by_way_of, request) in core.image_questions() {
+                for (by_way_of, request) in core.retry_image_requests() {
                     match by_way_of {
                         Some(recovery) => {
-                            actions.push(CatchUpAction::Send(recovery, Message::AskImages(request)));
+                            actions.push(CatchUpAction::Send(recovery, Message::ImageRequest(request)));
                         }
                         None => request_pages(core, request, local, actions),
                     }
@@ -283,7 +283,7 @@ impl CatchUp {
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
     ) {
-        self.uneven.retain(|pg| {
+        self.unsynced_groups.retain(|pg| {
             let mut best: Option<(Lsn, Address)> = None;
             local.visit_group(*pg, &mut |core| {
                 if best.is_none_or(|(scl, _)| core.scl() > scl) {
@@ -296,13 +296,13 @@ impl CatchUp {
                 let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_count() > 0);
                 // Records that are being flushed may close the gap.
                 if is_behind && !is_flushing {
-                    actions.extend(core.gap_question(best).map(CatchUpAction::AskNeighbour));
+                    actions.extend(core.gap_request(best).map(CatchUpAction::RequestFromNeighbour));
                 }
                 is_uneven |= is_behind || is_flushing || core.is_receiving();
             });
             is_uneven
         });
-        self.compare_at_ms = (!self.uneven.is_empty()).then_some(now_ms + RETRY_MS);
+        self.compare_at_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_MS);
     }
 }
 
@@ -328,13 +328,13 @@ fn route_to(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Opt
 /// Sends a page request to a donor. An unreachable donor is abandoned at once.
 fn request_pages(
     core: &mut SegmentCore,
-    request: AskImages,
+    request: ImageRequest,
     local: &dyn LocalSegments,
     actions: &mut Vec<CatchUpAction>,
 ) {
     match route_to(core, request.to, local) {
         Some(Route::Local(origin) | Route::Remote(origin)) => {
-            actions.push(CatchUpAction::Send(origin, Message::AskImages(request)));
+            actions.push(CatchUpAction::Send(origin, Message::ImageRequest(request)));
         }
         None => core.on_source_gone(request.to.segment),
     }
@@ -345,7 +345,7 @@ fn request_pages(
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
     for invitation in core.image_invitations() {
         if let Some(Route::Remote(origin)) = route_to(core, invitation.to, local) {
-            actions.push(CatchUpAction::Send(origin, Message::AskImages(invitation)));
+            actions.push(CatchUpAction::Send(origin, Message::ImageRequest(invitation)));
         }
     }
 }

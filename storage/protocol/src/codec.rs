@@ -6,7 +6,7 @@ use redoubt_page::{DecodeError as RecordDecodeError, Lsn, MembershipEpoch, PgId,
 
 use crate::batch::BatchError;
 use crate::geometry::{Member, Membership, QuorumPair};
-use crate::history::{History, HistoryError, VoidedRange};
+use crate::history::{HistoryError, TruncatedRange, TruncationHistory};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet};
 
@@ -51,13 +51,13 @@ impl From<RecordDecodeError> for DecodeError {
 }
 
 /// Appends encoded values to a buffer.
-pub(crate) struct Writer<'a> {
+pub(crate) struct Encoder<'a> {
     out: &'a mut Vec<u8>,
 }
 
-impl<'a> Writer<'a> {
-    pub(crate) fn new(out: &'a mut Vec<u8>) -> Writer<'a> {
-        Writer { out }
+impl<'a> Encoder<'a> {
+    pub(crate) fn new(out: &'a mut Vec<u8>) -> Encoder<'a> {
+        Encoder { out }
     }
 
     pub(crate) fn u8(&mut self, value: u8) {
@@ -100,7 +100,7 @@ impl<'a> Writer<'a> {
         self.u64(value.get());
     }
 
-    pub(crate) fn history(&mut self, history: &History) {
+    pub(crate) fn history(&mut self, history: &TruncationHistory) {
         self.u64(history.epoch().get());
         self.count(history.ranges().len());
         for range in history.ranges() {
@@ -128,11 +128,11 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn quorum(&mut self, quorum: &QuorumSet) {
         match quorum {
-            QuorumSet::AtLeast { k, of } => {
+            QuorumSet::AtLeast { k, segments } => {
                 self.u8(0);
                 self.u8(*k);
-                self.count(of.len());
-                of.iter().for_each(|s| self.u64(s.get()));
+                self.count(segments.len());
+                segments.iter().for_each(|s| self.u64(s.get()));
             }
             QuorumSet::And(terms) => self.terms(1, terms),
             QuorumSet::Or(terms) => self.terms(2, terms),
@@ -147,14 +147,14 @@ impl<'a> Writer<'a> {
 }
 
 /// A cursor over untrusted bytes.
-pub(crate) struct Reader<'a> {
+pub(crate) struct Decoder<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Reader<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader { bytes, at: 0 }
+impl<'a> Decoder<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Decoder<'a> {
+        Decoder { bytes, at: 0 }
     }
 
     /// How many bytes have been read.
@@ -262,14 +262,18 @@ impl<'a> Reader<'a> {
         Ok(VolumeId::new(self.array()?))
     }
 
-    pub(crate) fn history(&mut self) -> Result<History, DecodeError> {
+    pub(crate) fn history(&mut self) -> Result<TruncationHistory, DecodeError> {
         let epoch = self.volume_epoch()?;
         let count = self.count("voided ranges", 24)?;
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
-            ranges.push(VoidedRange { after: self.lsn()?, upto: self.lsn()?, epoch: self.volume_epoch()? });
+            ranges.push(TruncatedRange {
+                after: self.lsn()?,
+                upto: self.lsn()?,
+                epoch: self.volume_epoch()?,
+            });
         }
-        Ok(History::from_ranges(epoch, ranges)?)
+        Ok(TruncationHistory::from_ranges(epoch, ranges)?)
     }
 
     pub(crate) fn membership(&mut self) -> Result<Membership, DecodeError> {
@@ -309,8 +313,8 @@ impl<'a> Reader<'a> {
             if count > MAX_QUORUM_SEGMENTS {
                 return Err(DecodeError::OutOfRange { field: "quorum segments", value: count as u64 });
             }
-            let of = (0..count).map(|_| self.segment()).collect::<Result<Vec<_>, _>>()?;
-            return Ok(QuorumSet::AtLeast { k, of });
+            let segments = (0..count).map(|_| self.segment()).collect::<Result<Vec<_>, _>>()?;
+            return Ok(QuorumSet::AtLeast { k, segments });
         }
         let depth_left = depth_left.checked_sub(1).ok_or(QuorumError::TooDeep)?;
         let count = self.count("quorum terms", 5)?;

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, RecordRef, apply, page_checksum};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{DecodeError, Decoder, Encoder};
 
 /// What the response to a [`crate::ReadRange`] contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct UnappliedRecord {
     /// The record's LSN.
     pub lsn: Lsn,
     /// The page version that the record applies to.
-    pub follows: Lsn,
+    pub prev_page_lsn: Lsn,
 }
 
 /// A page to which records are being applied. After a record fails to apply, only one that replaces the whole page has
@@ -45,11 +45,11 @@ impl PageReplay {
     /// Applies the page's next record.
     #[inline]
     pub fn apply(&mut self, record: &RecordRef<'_>) {
-        if self.unapplied.is_none() || record.stands_alone() {
+        if self.unapplied.is_none() || record.is_self_contained() {
             let header = record.header();
             let is_refused = apply(&mut self.page, record).is_err();
-            self.unapplied =
-                is_refused.then_some(UnappliedRecord { lsn: header.lsn, follows: header.prev_page_lsn });
+            self.unapplied = is_refused
+                .then_some(UnappliedRecord { lsn: header.lsn, prev_page_lsn: header.prev_page_lsn });
         }
     }
 
@@ -98,7 +98,7 @@ impl Difference {
         };
         // A copy that is merely outdated is older than the version that its unapplied record applies to.
         let was_passed_over =
-            |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.follows <= copy.lsn);
+            |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.prev_page_lsn <= copy.lsn);
         if copies.clone().any(|copy| has_twin(copy) || was_passed_over(copy)) {
             return Some(Self::Diverged);
         }
@@ -119,7 +119,7 @@ impl CopyReport {
     /// Encodes the report as described in `storage/protocol/MESSAGES.md`.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let mut w = Writer::new(&mut bytes);
+        let mut w = Encoder::new(&mut bytes);
         w.u64(self.next_stored.map_or(u64::MAX, |page| page.get()));
         w.count(self.copies.len());
         for copy in &self.copies {
@@ -130,7 +130,7 @@ impl CopyReport {
             w.bool(copy.unapplied.is_some());
             if let Some(record) = copy.unapplied {
                 w.lsn(record.lsn);
-                w.lsn(record.follows);
+                w.lsn(record.prev_page_lsn);
             }
             w.bool(copy.image.is_some());
             if let Some(image) = &copy.image {
@@ -145,7 +145,7 @@ impl CopyReport {
     /// # Errors
     /// Fails if the bytes are malformed, or an image does not match its digest.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut r = Reader::new(bytes);
+        let mut r = Decoder::new(bytes);
         let mut report = Self { next_stored: PageId::try_new(r.u64()?), copies: Vec::new() };
         let count = r.count("copies", 1)?;
         if count > u64::BITS as usize {
@@ -158,10 +158,10 @@ impl CopyReport {
     }
 }
 
-fn decode_copy(r: &mut Reader<'_>) -> Result<PageCopy, DecodeError> {
+fn decode_copy(r: &mut Decoder<'_>) -> Result<PageCopy, DecodeError> {
     let mut copy = PageCopy { lsn: r.lsn()?, digest: r.u32()?, unapplied: None, image: None };
     if r.bool("has an unapplied record")? {
-        copy.unapplied = Some(UnappliedRecord { lsn: r.lsn()?, follows: r.lsn()? });
+        copy.unapplied = Some(UnappliedRecord { lsn: r.lsn()?, prev_page_lsn: r.lsn()? });
     }
     if r.bool("has an image")? {
         let image = Page::from_slice(r.take(PAGE_BYTES)?).map_err(|_| DecodeError::Truncated)?;
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn records_tell_outdated_copies_from_diverged_ones() {
+    fn records_distinguish_outdated_copies_from_diverged_ones() {
         let check = |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<Difference>| {
             let copies = images.map(|lsn| replayed(lsn, records));
             assert_eq!(Difference::between(copies.iter()), expected, "{images:?} {records:?}");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_survives_its_bytes() {
+    fn a_report_round_trips() {
         let stopped = PageCopy { image: None, ..replayed(5, &[(9, 3, Op::Compact)]) };
         let report =
             CopyReport { next_stored: Some(PAGE), copies: vec![None, Some(stopped), Some(replayed(5, &[]))] };

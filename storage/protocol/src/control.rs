@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::geometry::{Membership, VolumeGeometry};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::VolumeId;
 use crate::message::{Address, CreateSegment, Epochs};
 
@@ -27,7 +27,7 @@ pub struct ControlState {
     /// The newest volume epoch that the segment has promised. It rejects older ones.
     pub volume_epoch: VolumeEpoch,
     /// The truncated LSN ranges, as of the history's own epoch.
-    pub history: Arc<History>,
+    pub history: Arc<TruncationHistory>,
     /// The volume epoch of the writer that stored the history here. It takes precedence over the histories' own epochs
     /// in deciding which is later, because a recovery may have to roll back a newer history whose recovery never
     /// completed.
@@ -44,7 +44,7 @@ impl ControlState {
     /// # Errors
     /// Fails if the message has a geometry without pages, a history newer than its epoch, or a membership that does not
     /// include the segment.
-    pub fn created(message: &CreateSegment) -> Result<ControlState, DecodeError> {
+    pub fn for_new_segment(message: &CreateSegment) -> Result<ControlState, DecodeError> {
         let pages = message.segment_pages;
         let geometry = VolumeGeometry::new(pages)
             .ok_or(DecodeError::OutOfRange { field: "segment pages", value: pages })?;
@@ -81,7 +81,7 @@ impl ControlState {
 
     /// Whether a history supersedes the stored one: it was written by a later writer, or by the same writer with a
     /// later history epoch (rule 6).
-    pub fn is_superseded_by(&self, history: &History, writer: VolumeEpoch) -> bool {
+    pub fn is_superseded_by(&self, history: &TruncationHistory, writer: VolumeEpoch) -> bool {
         (writer, history.epoch()) > (self.history_writer, self.history.epoch())
     }
 
@@ -102,7 +102,7 @@ impl ControlState {
 
     /// Appends the encoded state. The driver adds a checksum.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let mut w = Writer::new(out);
+        let mut w = Encoder::new(out);
         w.u8(CONTROL_VERSION);
         w.bytes(&self.volume.get());
         w.u32(self.address.pg.get());
@@ -120,7 +120,7 @@ impl ControlState {
     /// # Errors
     /// Fails if the bytes are not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<ControlState, DecodeError> {
-        let mut r = Reader::new(bytes);
+        let mut r = Decoder::new(bytes);
         let version = r.u8()?;
         if version != CONTROL_VERSION {
             return Err(DecodeError::Version(version));

@@ -16,8 +16,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::lease::{Renewal, heartbeat_interval_ms};
-use crate::planted::{Bugs, Planted};
 
 /// The choice of an instance as the writer. Of two appointments, the greater is in effect. Terms can only be equal
 /// after the store was rolled back.
@@ -44,11 +44,11 @@ pub struct ElectionRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The instance's run ID, which is new at each start.
-    pub run: u64,
+    pub run_id: u64,
     /// The number in the instance's name.
     pub id: u16,
     /// The LSN up to which the instance has applied the writer's log, or zero before it has attached.
-    pub applied: u64,
+    pub applied_lsn: u64,
 }
 
 /// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
@@ -83,7 +83,7 @@ pub enum RoleChange {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum InstanceRole {
     Eligible,
     Withdrawn,
     Leading,
@@ -93,16 +93,16 @@ enum Standing {
 #[derive(Debug)]
 struct Instance {
     candidate: Candidate,
-    standing: Standing,
+    standing: InstanceRole,
     /// The time of the instance's last heartbeat. For a deposed writer, this is the last one that renewed its lease.
-    heard_ms: u64,
+    last_heartbeat_ms: u64,
     /// The instance's volume epoch, once its takeover is complete.
     epoch: u64,
 }
 
 /// The election record as it was last read or written.
 #[derive(Clone, Copy, Debug, Default)]
-struct Stored {
+struct StoredElection {
     revision: Option<u64>,
     record: ElectionRecord,
     first_seen_ms: u64,
@@ -121,12 +121,12 @@ pub struct Election {
     trusted_until_ms: u64,
     successor: Option<u64>,
     fenced_epoch: u64,
-    stored: Stored,
+    stored: StoredElection,
     /// Whether `stored` is recent enough to base a write on.
     is_stored_current: bool,
     request: Option<ElectionRequest>,
     next_read_ms: u64,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl Election {
@@ -136,9 +136,9 @@ impl Election {
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// The appointment in effect, as far as this router knows.
@@ -147,10 +147,12 @@ impl Election {
     }
 
     /// Registers an instance that has started on this machine.
-    pub fn on_joined(&mut self, run: u64, id: u16, now_ms: u64) {
-        let candidate = Candidate { run, id, applied: 0 };
-        self.instances
-            .insert(run, Instance { candidate, standing: Standing::Eligible, heard_ms: now_ms, epoch: 0 });
+    pub fn on_joined(&mut self, run_id: u64, id: u16, now_ms: u64) {
+        let candidate = Candidate { run_id, id, applied_lsn: 0 };
+        self.instances.insert(
+            run_id,
+            Instance { candidate, standing: InstanceRole::Eligible, last_heartbeat_ms: now_ms, epoch: 0 },
+        );
     }
 
     /// Handles a heartbeat that an instance sent at `sent_ms` on its own clock. `epoch` is zero until it has completed
@@ -165,11 +167,13 @@ impl Election {
     ) -> Option<Renewal> {
         let instance = self.instances.get_mut(&run)?;
         let renewal = Renewal { sent_ms, fenced_epoch: self.fenced_epoch };
-        if instance.standing == Standing::Deposed {
-            return self.bugs.has(Planted::DeposedRenewed).then_some(renewal);
+        if instance.standing == InstanceRole::Deposed {
+            return self.bugs.has(InjectedBug::DeposedLeaseRenewed).then_some(renewal);
         }
-        (instance.candidate.applied, instance.epoch, instance.heard_ms) = (applied, epoch, now_ms);
-        (instance.standing == Standing::Leading && self.appointment.writer == Some(run)).then_some(renewal)
+        (instance.candidate.applied_lsn, instance.epoch, instance.last_heartbeat_ms) =
+            (applied, epoch, now_ms);
+        (instance.standing == InstanceRole::Leading && self.appointment.writer == Some(run))
+            .then_some(renewal)
     }
 
     /// Removes an instance that is known to have stopped serving clients, so that its lease need not be waited for.
@@ -182,9 +186,9 @@ impl Election {
     /// Marks an instance that is about to stop as ineligible for appointment.
     pub fn withdraw(&mut self, run: u64) {
         if let Some(instance) =
-            self.instances.get_mut(&run).filter(|found| found.standing == Standing::Eligible)
+            self.instances.get_mut(&run).filter(|found| found.standing == InstanceRole::Eligible)
         {
-            instance.standing = Standing::Withdrawn;
+            instance.standing = InstanceRole::Withdrawn;
         }
     }
 
@@ -195,7 +199,7 @@ impl Election {
 
     /// Whether a local instance has sent a heartbeat within half a lease. After a pause of the whole machine, none has.
     pub fn is_alive(&self, run: u64, now_ms: u64) -> bool {
-        self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.heard_ms, now_ms))
+        self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms))
     }
 
     /// The instance that this router would appoint now, and that instance's router.
@@ -203,7 +207,7 @@ impl Election {
         let heard = self.peers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
         let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
         let all = others.chain(self.own_candidate(now_ms).map(|own| (self.router, own)));
-        all.filter(|(_, candidate)| Some(candidate.run) != self.appointment.writer)
+        all.filter(|(_, candidate)| Some(candidate.run_id) != self.appointment.writer)
             .max_by_key(|(_, candidate)| self.rank(candidate))
     }
 
@@ -218,14 +222,14 @@ impl Election {
     }
 
     /// Handles an announcement from another router.
-    pub fn on_announcement(&mut self, router: u16, said: &Announcement, now_ms: u64) {
-        self.peers.insert(router, (said.candidate, now_ms));
-        self.fenced_epoch = self.fenced_epoch.max(said.fenced_epoch);
-        if said.appointment > self.appointment {
-            self.adopt(said.appointment, now_ms);
+    pub fn on_announcement(&mut self, router: u16, announcement: &Announcement, now_ms: u64) {
+        self.peers.insert(router, (announcement.candidate, now_ms));
+        self.fenced_epoch = self.fenced_epoch.max(announcement.fenced_epoch);
+        if announcement.appointment > self.appointment {
+            self.adopt(announcement.appointment, now_ms);
             (self.is_stored_current, self.next_read_ms) = (false, now_ms);
         }
-        if said.has_writer && said.appointment == self.appointment {
+        if announcement.has_writer && announcement.appointment == self.appointment {
             self.trusted_until_ms = now_ms + self.lease_ms / 2;
         }
     }
@@ -236,7 +240,7 @@ impl Election {
             return None;
         }
         let wanted = self
-            .wanted_record(now_ms)
+            .desired_record(now_ms)
             .filter(|record| self.is_stored_current && *record != self.stored.record);
         let write = wanted.map(|record| ElectionRequest::Write(self.stored.revision, record));
         self.request = write.or((now_ms >= self.next_read_ms).then_some(ElectionRequest::Read));
@@ -256,12 +260,12 @@ impl Election {
                 // costs two writes.
                 self.trusted_until_ms = now_ms + 2 * self.lease_ms;
             }
-            self.stored = Stored { revision, record, first_seen_ms: now_ms };
+            self.stored = StoredElection { revision, record, first_seen_ms: now_ms };
         }
         (self.request, self.is_stored_current) = (None, true);
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms);
         let is_believed =
-            self.bugs.has(Planted::OldAppointmentBelieved) && record.appointment < self.appointment;
+            self.bugs.has(InjectedBug::OldAppointmentObeyed) && record.appointment < self.appointment;
         if record.appointment > self.appointment || is_believed {
             self.adopt(record.appointment, now_ms);
         }
@@ -270,7 +274,7 @@ impl Election {
     /// Handles a conflict or a timeout. The next read shows whether a write took effect.
     pub fn on_store_failed(&mut self, now_ms: u64) {
         if let Some(ElectionRequest::Write(_, record)) = self.request.take()
-            && self.bugs.has(Planted::AppointedWithoutAnswer)
+            && self.bugs.has(InjectedBug::AppointedWithoutResponse)
         {
             self.adopt(record.appointment, now_ms);
         }
@@ -280,30 +284,30 @@ impl Election {
 
     /// Returns the role changes that the current appointment requires of this machine's instances.
     pub fn poll_roles(&mut self, now_ms: u64) -> Vec<RoleChange> {
-        let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_ms());
+        let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_lease_ms());
         for (run, instance) in &mut self.instances {
-            if instance.standing == Standing::Leading && self.appointment.writer != Some(*run) {
-                instance.standing = Standing::Deposed;
+            if instance.standing == InstanceRole::Leading && self.appointment.writer != Some(*run) {
+                instance.standing = InstanceRole::Deposed;
                 changes.push(RoleChange::Depose(*run));
             }
             match instance.standing {
                 // The deposed writer may have woken up and renewed its lease while the record was being written.
-                Standing::Deposed if now_ms <= instance.heard_ms + lease_ms => may_lead = false,
-                Standing::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.epoch),
+                InstanceRole::Deposed if now_ms <= instance.last_heartbeat_ms + lease_ms => may_lead = false,
+                InstanceRole::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.epoch),
                 _ => {}
             }
         }
         let appointed = self.appointment.writer.and_then(|run| self.instances.get_mut(&run));
         if let Some(instance) =
-            appointed.filter(|instance| may_lead && instance.standing == Standing::Eligible)
+            appointed.filter(|instance| may_lead && instance.standing == InstanceRole::Eligible)
         {
-            instance.standing = Standing::Leading;
-            changes.push(RoleChange::Lead(instance.candidate.run));
+            instance.standing = InstanceRole::Leading;
+            changes.push(RoleChange::Lead(instance.candidate.run_id));
         }
         changes
     }
 
-    fn wanted_record(&self, now_ms: u64) -> Option<ElectionRecord> {
+    fn desired_record(&self, now_ms: u64) -> Option<ElectionRecord> {
         let appointment = self.appointment;
         let next = |router, writer| ElectionRecord {
             appointment: Appointment { term: appointment.term.saturating_add(1), writer, router },
@@ -314,18 +318,18 @@ impl Election {
         }
         if appointment.writer.is_some() && appointment.router == self.router {
             return match self.next_writer(now_ms) {
-                Some((router, candidate)) => Some(next(router, Some(candidate.run))),
+                Some((router, candidate)) => Some(next(router, Some(candidate.run_id))),
                 // Without a candidate, keep an unresponsive writer rather than having none.
                 None => self.own_writer().is_none().then(|| next(self.router, None)),
             };
         }
-        let takeover = next(self.router, Some(self.own_candidate(now_ms)?.run));
+        let takeover = next(self.router, Some(self.own_candidate(now_ms)?.run_id));
         if appointment.writer.is_none() {
             return Some(takeover);
         }
         let challenge = ElectionRecord { appointment, is_challenged: true };
         let has_stood = self.stored.record == challenge && now_ms > self.stored.first_seen_ms + self.lease_ms;
-        let may_take_over = has_stood || self.bugs.has(Planted::DeposedWithoutChallenge);
+        let may_take_over = has_stood || self.bugs.has(InjectedBug::DeposedWithoutChallenge);
         (now_ms > self.trusted_until_ms).then_some(if may_take_over { takeover } else { challenge })
     }
 
@@ -336,28 +340,29 @@ impl Election {
 
     fn own_writer(&self) -> Option<&Instance> {
         let appointed = self.instances.get(&self.appointment.writer?);
-        appointed.filter(|instance| matches!(instance.standing, Standing::Eligible | Standing::Leading))
+        appointed
+            .filter(|instance| matches!(instance.standing, InstanceRole::Eligible | InstanceRole::Leading))
     }
 
     fn has_writer(&self, now_ms: u64) -> bool {
-        self.own_writer().is_some_and(|writer| now_ms <= writer.heard_ms + self.granted_ms())
+        self.own_writer().is_some_and(|writer| now_ms <= writer.last_heartbeat_ms + self.granted_lease_ms())
     }
 
     fn own_candidate(&self, now_ms: u64) -> Option<Candidate> {
-        let eligible = self.instances.values().filter(|instance| instance.standing == Standing::Eligible);
-        let alive = eligible.filter(|instance| self.is_recent(instance.heard_ms, now_ms));
+        let eligible = self.instances.values().filter(|instance| instance.standing == InstanceRole::Eligible);
+        let alive = eligible.filter(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms));
         alive.map(|instance| instance.candidate).max_by_key(|candidate| self.rank(candidate))
     }
 
     fn rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
-        (Some(candidate.run) == self.successor, candidate.applied, Reverse(candidate.id))
+        (Some(candidate.run_id) == self.successor, candidate.applied_lsn, Reverse(candidate.id))
     }
 
     fn is_recent(&self, heard_ms: u64, now_ms: u64) -> bool {
         now_ms <= heard_ms + self.lease_ms / 2
     }
 
-    fn granted_ms(&self) -> u64 {
-        self.lease_ms / if self.bugs.has(Planted::LeaseCutShort) { 2 } else { 1 }
+    fn granted_lease_ms(&self) -> u64 {
+        self.lease_ms / if self.bugs.has(InjectedBug::LeaseCutShort) { 2 } else { 1 }
     }
 }

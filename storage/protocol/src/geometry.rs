@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId};
 
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{NodeId, SegmentId, Zone};
 use crate::quorum::{QuorumError, QuorumSet, overlaps};
 
@@ -95,9 +95,15 @@ impl Member {
     /// Whether an SCL covers all records up to the join point. The join point may not be a record, if the group was
     /// empty or a recovery has truncated it. That case is decided by `durable`: a VDL and the group's last record at or
     /// below it.
-    pub(crate) fn is_filled(&self, scl: Lsn, history: &History, durable: Option<(Lsn, Lsn)>) -> bool {
+    pub(crate) fn has_reached_join_point(
+        &self,
+        scl: Lsn,
+        history: &TruncationHistory,
+        durable: Option<(Lsn, Lsn)>,
+    ) -> bool {
         scl >= self.join_point
-            || durable.is_some_and(|(vdl, pg_tail)| vdl >= history.clipped(self.join_point) && scl >= pg_tail)
+            || durable
+                .is_some_and(|(vdl, pg_tail)| vdl >= history.clamp_to_live(self.join_point) && scl >= pg_tail)
     }
 }
 
@@ -135,8 +141,8 @@ impl Membership {
         members: Vec<Member>,
         alternatives: Vec<QuorumPair>,
     ) -> Result<Membership, QuorumError> {
-        let write = joined(&alternatives, |p| p.write.clone(), QuorumSet::And)?;
-        let read = joined(&alternatives, |p| p.read.clone(), QuorumSet::Or)?;
+        let write = combine_quorums(&alternatives, |p| p.write.clone(), QuorumSet::And)?;
+        let read = combine_quorums(&alternatives, |p| p.read.clone(), QuorumSet::Or)?;
         write.check()?;
         read.check()?;
         let mut segments: Vec<SegmentId> = members.iter().map(|m| m.segment).collect();
@@ -149,7 +155,7 @@ impl Membership {
             return Err(QuorumError::MembersDiffer);
         }
         let membership = Membership { epoch, members, alternatives, write, read };
-        membership.check_reads_see(&membership.write)?;
+        membership.check_reads_overlap(&membership.write)?;
         if !overlaps(&membership.write, &membership.write, &[])? {
             return Err(QuorumError::WritesDisjoint);
         }
@@ -178,15 +184,15 @@ impl Membership {
     pub fn full_and_tail(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
         let Membership { members, write, read, .. } = Membership::uniform(epoch, members)?;
         let is_first = |m: &&Member| members.iter().find(|first| first.zone == m.zone) == Some(m);
-        let of = members.iter().filter(is_first).map(|m| m.segment).collect();
-        let read = QuorumSet::And(alloc::vec![read, QuorumSet::AtLeast { k: 1, of }]);
+        let segments = members.iter().filter(is_first).map(|m| m.segment).collect();
+        let read = QuorumSet::And(alloc::vec![read, QuorumSet::AtLeast { k: 1, segments }]);
         Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
     }
 
     /// Whether a segment is a full segment, which must store page images.
     pub fn is_full(&self, segment: SegmentId) -> bool {
         self.alternatives.iter().any(|pair| match &pair.read {
-            QuorumSet::And(terms) => terms.last().is_some_and(|full| full.names(segment)),
+            QuorumSet::And(terms) => terms.last().is_some_and(|full| full.contains(segment)),
             _ => true,
         })
     }
@@ -250,7 +256,7 @@ impl Membership {
         let mut members = self.members.clone();
         members.push(joining);
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
-        next.check_reads_see(&self.write)?;
+        next.check_reads_overlap(&self.write)?;
         Ok(next)
     }
 
@@ -261,9 +267,9 @@ impl Membership {
     /// Fails if every alternative includes `leaving`, or the quorums would not overlap.
     pub fn without(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
         let alternatives: Vec<QuorumPair> =
-            self.alternatives.iter().filter(|p| !p.write.names(leaving)).cloned().collect();
+            self.alternatives.iter().filter(|p| !p.write.contains(leaving)).cloned().collect();
         if alternatives.is_empty() {
-            return Err(QuorumError::NothingLeft);
+            return Err(QuorumError::NoQuorumLeft);
         }
         let members = self.members.iter().filter(|m| m.segment != leaving).copied().collect();
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
@@ -286,30 +292,30 @@ impl Membership {
             read: pair.read.substituted(*old, new.segment),
         });
         let all = self.members.iter().chain(swaps.iter().map(|(_, new)| new));
-        let members = all.filter(|member| pair.write.names(member.segment)).copied().collect();
+        let members = all.filter(|member| pair.write.contains(member.segment)).copied().collect();
         let next = Membership::new(epoch, members, alloc::vec![pair])?;
-        next.check_reads_see(&self.write)?;
+        next.check_reads_overlap(&self.write)?;
         Ok(next)
     }
 
     /// Checks that every read quorum intersects every set of segments that meets `write`. Members that are still
     /// joining do not count for the read.
-    fn check_reads_see(&self, write: &QuorumSet) -> Result<(), QuorumError> {
+    fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
-            self.members.iter().map(|m| m.segment).filter(|s| !write.names(*s)).collect();
+            self.members.iter().map(|m| m.segment).filter(|s| !write.contains(*s)).collect();
         if overlaps(&self.read, write, &joining)? { Ok(()) } else { Err(QuorumError::ReadMissesWrite) }
     }
 }
 
 /// Combines one expression from each alternative into a single expression. With only one alternative, returns its
 /// expression unchanged.
-fn joined(
+fn combine_quorums(
     alternatives: &[QuorumPair],
     part: impl Fn(&QuorumPair) -> QuorumSet,
     combine: impl Fn(Vec<QuorumSet>) -> QuorumSet,
 ) -> Result<QuorumSet, QuorumError> {
     match alternatives {
-        [] => Err(QuorumError::NothingLeft),
+        [] => Err(QuorumError::NoQuorumLeft),
         [only] => Ok(part(only)),
         several => Ok(combine(several.iter().map(part).collect())),
     }

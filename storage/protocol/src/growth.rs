@@ -12,20 +12,20 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
 use crate::geometry::{Member, Membership};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{NodeId, RequestId, SegmentId, Zone};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::membership::MembershipCore;
-use crate::message::{Address, AskStatus, CreateSegment, Message, WriteHistory};
-use crate::planted::{Bugs, Planted};
+use crate::message::{Address, CreateSegment, Message, StatusRequest, WriteHistory};
 use crate::quorum::QuorumError;
-use crate::replacement::NewSegment;
+use crate::replacement::NewSegmentParams;
 use crate::survey::VolumeLayout;
 use crate::writer::WriterCore;
 
 const RESEND_MS: u64 = 1000;
 /// How long to wait for the remaining nodes once a write quorum has created its segments.
-const STRAGGLERS_MS: u64 = 2000;
-const GIVE_UP_MS: u64 = 30_000;
+const STRAGGLER_TIMEOUT_MS: u64 = 2000;
+const ROUND_TIMEOUT_MS: u64 = 30_000;
 /// How many segment IDs are skipped when a stale volume record is corrected. Nodes that are down may have segments with
 /// IDs that were never reported.
 const SKIPPED_SEGMENTS: u64 = 1 << 20;
@@ -99,11 +99,11 @@ pub enum GrowthError {
     /// There is a newer writer.
     Fenced(VolumeEpoch),
     /// Another process has already added a group with this number.
-    Overtaken,
+    Conflict,
     /// Too few nodes responded. The caller may try again with a new state machine.
     TooFewNodes,
     /// The nodes do not form a valid membership.
-    Nodes(QuorumError),
+    InvalidMembership(QuorumError),
 }
 
 /// The kind of request that is currently being sent to the segments.
@@ -117,12 +117,12 @@ enum Round {
 /// The state machine that adds one protection group to a volume.
 #[derive(Debug)]
 pub struct GrowthCore {
-    known: VolumeCounters,
-    new: NewSegment,
-    history: Arc<History>,
+    known_counters: VolumeCounters,
+    new_segment: NewSegmentParams,
+    history: Arc<TruncationHistory>,
     nodes: Vec<(NodeId, Zone)>,
     /// The nodes that already store segments of other groups.
-    holders: BTreeSet<NodeId>,
+    nodes_in_use: BTreeSet<NodeId>,
     /// The membership of group 0, or `None` in a new volume.
     first_group: Option<Arc<Membership>>,
     has_tails: bool,
@@ -132,9 +132,9 @@ pub struct GrowthCore {
     membership: Option<Arc<Membership>>,
     round: Round,
     round_since_ms: Option<u64>,
-    answered: BTreeSet<SegmentId>,
-    is_named: bool,
-    bugs: Bugs,
+    responded: BTreeSet<SegmentId>,
+    is_published: bool,
+    bugs: BugInjection,
 }
 
 impl GrowthCore {
@@ -142,7 +142,7 @@ impl GrowthCore {
     /// by another state machine.
     pub fn new(
         layout: &VolumeLayout,
-        history: Arc<History>,
+        history: Arc<TruncationHistory>,
         request: RequestId,
         nodes: Vec<(NodeId, Zone)>,
         has_tails: bool,
@@ -150,10 +150,14 @@ impl GrowthCore {
         let is_holder =
             |node: &NodeId| layout.groups.iter().flat_map(|group| group.members()).any(|m| m.node == *node);
         Self {
-            known: layout.counters,
-            new: NewSegment { volume: layout.volume, segment_pages: layout.segment_pages, request },
+            known_counters: layout.counters,
+            new_segment: NewSegmentParams {
+                volume: layout.volume,
+                segment_pages: layout.segment_pages,
+                request,
+            },
             history,
-            holders: nodes.iter().map(|(node, _)| *node).filter(is_holder).collect(),
+            nodes_in_use: nodes.iter().map(|(node, _)| *node).filter(is_holder).collect(),
             nodes,
             first_group: layout.groups.first().cloned(),
             has_tails,
@@ -162,15 +166,15 @@ impl GrowthCore {
             membership: None,
             round: Round::Create,
             round_since_ms: None,
-            answered: BTreeSet::new(),
-            is_named: false,
-            bugs: Bugs::default(),
+            responded: BTreeSet::new(),
+            is_published: false,
+            bugs: BugInjection::default(),
         }
     }
 
     /// Synchronizes with the running writer. In an open volume, call this before each step, because group 0 may change
     /// and `MembershipCore` also allocates segment IDs.
-    pub fn keep_up(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
+    pub fn sync_with_writer(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
         self.first_group = writer.membership(PgId::new(0)).cloned();
         // The store may have been rolled back, and given the same IDs to both state machines, while its response was in
         // flight.
@@ -178,18 +182,18 @@ impl GrowthCore {
         if is_just_planned && members.reserve_segments_below(0) > self.stored.next_segment {
             (self.membership, self.step) = (None, GrowthStep::ReadVolume);
         }
-        self.known.next_segment = members.reserve_segments_below(self.known.next_segment);
+        self.known_counters.next_segment = members.reserve_segments_below(self.known_counters.next_segment);
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// The minimum counters that the store must have, including the IDs that this state machine has reserved.
-    pub fn known(&self) -> VolumeCounters {
-        self.known
+    pub fn known_counters(&self) -> VolumeCounters {
+        self.known_counters
     }
 
     /// Returns the driver's next step. A read step is returned repeatedly until its result is supplied.
@@ -197,12 +201,12 @@ impl GrowthCore {
         match (&self.step, self.membership.clone()) {
             (&GrowthStep::Wait(resend_ms), Some(membership)) => {
                 let waited_ms = now_ms.saturating_sub(*self.round_since_ms.get_or_insert(now_ms));
-                if self.end_round(&membership, waited_ms) {
-                    (self.round_since_ms, self.answered) = (None, BTreeSet::new());
+                if self.try_end_round(&membership, waited_ms) {
+                    (self.round_since_ms, self.responded) = (None, BTreeSet::new());
                     return self.next_step(now_ms);
                 } else if now_ms >= resend_ms {
                     self.step = GrowthStep::Wait(now_ms + RESEND_MS);
-                    return GrowthStep::Send(self.questions(&membership));
+                    return GrowthStep::Send(self.round_requests(&membership));
                 }
             }
             (GrowthStep::RestoreLayout, _) => {
@@ -217,21 +221,22 @@ impl GrowthCore {
     /// Handles the result of reading the volume record.
     pub fn on_volume(&mut self, stored: VolumeCounters) {
         self.stored = stored;
-        let is_fenced =
-            stored.volume_epoch > self.known.volume_epoch && !self.bugs.has(Planted::DeposedWriterGrows);
-        let is_stale = stored.is_behind(self.known) && !self.bugs.has(Planted::GrowthTrustsStaleStore);
+        let is_fenced = stored.volume_epoch > self.known_counters.volume_epoch
+            && !self.bugs.has(InjectedBug::DeposedWriterGrows);
+        let is_stale =
+            stored.is_behind(self.known_counters) && !self.bugs.has(InjectedBug::GrowthTrustsStaleStore);
         self.step = match self.membership.clone() {
             _ if is_fenced => GrowthStep::Done(Err(GrowthError::Fenced(stored.volume_epoch))),
             _ if is_stale => GrowthStep::RestoreLayout,
-            own if stored.groups > self.known.groups => {
-                let is_own = self.is_named && !self.bugs.has(Planted::LostAnswerTakenForFailure);
-                GrowthStep::Done(own.filter(|_| is_own).ok_or(GrowthError::Overtaken))
+            own if stored.groups > self.known_counters.groups => {
+                let is_own = self.is_published && !self.bugs.has(InjectedBug::LostResponseTreatedAsFailure);
+                GrowthStep::Done(own.filter(|_| is_own).ok_or(GrowthError::Conflict))
             }
             None => {
                 let next_segment = stored.next_segment.saturating_add(self.nodes.len() as u64);
                 GrowthStep::WriteVolume(VolumeCounters { next_segment, ..stored })
             }
-            Some(_) if self.is_named => self.count(),
+            Some(_) if self.is_published => self.increment_group_count(),
             Some(membership) => GrowthStep::WriteGroup(membership),
         };
     }
@@ -239,7 +244,7 @@ impl GrowthCore {
     /// Handles the result of reading the group's key. The epoch is checked after this read, so that a deposed writer
     /// cannot overwrite the next writer's value.
     pub fn on_group(&mut self, stored: Option<&Membership>) {
-        self.is_named = stored == self.membership.as_deref();
+        self.is_published = stored == self.membership.as_deref();
         self.step = GrowthStep::ReadVolume;
     }
 
@@ -247,9 +252,9 @@ impl GrowthCore {
     pub fn on_written(&mut self, is_confirmed: bool) {
         self.step = match (&self.step, self.membership.clone()) {
             _ if !is_confirmed => self.first_read(),
-            (GrowthStep::WriteGroup(_), _) => self.count(),
+            (GrowthStep::WriteGroup(_), _) => self.increment_group_count(),
             (_, Some(membership)) => GrowthStep::Done(Ok(membership)),
-            (_, None) => self.plan(),
+            (_, None) => self.plan_membership(),
         };
     }
 
@@ -260,29 +265,29 @@ impl GrowthCore {
             (Round::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
             _ => return,
         };
-        if request != self.new.request
-            || from.pg != self.asked_group()
+        if request != self.new_segment.request
+            || from.pg != self.target_group()
             || !matches!(self.step, GrowthStep::Wait(_))
         {
             return;
         }
-        if epoch > self.known.volume_epoch {
+        if epoch > self.known_counters.volume_epoch {
             self.step = GrowthStep::Done(Err(GrowthError::Fenced(epoch)));
         }
-        self.answered.insert(from.segment);
+        self.responded.insert(from.segment);
     }
 
-    fn asked_group(&self) -> PgId {
-        PgId::new(if self.round == Round::Confirm { 0 } else { self.known.groups })
+    fn target_group(&self) -> PgId {
+        PgId::new(if self.round == Round::Confirm { 0 } else { self.known_counters.groups })
     }
 
-    fn questions(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
-        let (NewSegment { volume, segment_pages, request }, volume_epoch) =
-            (self.new, self.known.volume_epoch);
+    fn round_requests(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
+        let (NewSegmentParams { volume, segment_pages, request }, volume_epoch) =
+            (self.new_segment, self.known_counters.volume_epoch);
         let question = |to| match self.round {
             Round::Create => {
                 let history = match self.first_group {
-                    Some(_) => Arc::new(History::new(VolumeEpoch::ZERO)),
+                    Some(_) => Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                     None => Arc::clone(&self.history),
                 };
                 let membership = Arc::clone(new_group);
@@ -296,30 +301,31 @@ impl GrowthCore {
                 volume_epoch,
                 history: Arc::clone(&self.history),
             }),
-            Round::Confirm => Message::AskStatus(AskStatus { to, request }),
+            Round::Confirm => Message::StatusRequest(StatusRequest { to, request }),
         };
         let asked = self.first_group.as_ref().filter(|_| self.round == Round::Confirm).unwrap_or(new_group);
-        let silent = asked.members().iter().filter(|member| !self.answered.contains(&member.segment));
-        silent.map(|m| (m.node, question(Address { pg: self.asked_group(), segment: m.segment }))).collect()
+        let silent = asked.members().iter().filter(|member| !self.responded.contains(&member.segment));
+        silent.map(|m| (m.node, question(Address { pg: self.target_group(), segment: m.segment }))).collect()
     }
 
     /// Moves on to the next step if the current round is complete or has timed out. Returns whether it did.
-    fn end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
-        let has_answered = |segment| self.answered.contains(&segment);
+    fn try_end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
+        let has_answered = |segment| self.responded.contains(&segment);
         let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));
-        let is_holder =
-            |m: &Member| self.holders.contains(&m.node) || self.bugs.has(Planted::GrowthHiddenOnSpares);
+        let is_holder = |m: &Member| {
+            self.nodes_in_use.contains(&m.node) || self.bugs.has(InjectedBug::GrowthHiddenOnSpares)
+        };
         let has_quorum = is_complete
             || new_group.write().is_met(|s| has_answered(s) && new_group.member(s).is_some_and(is_holder))
-            || self.bugs.has(Planted::GroupCountedWithoutQuorum);
-        let (is_late, ask) = (waited_ms >= STRAGGLERS_MS, GrowthStep::Wait(0));
+            || self.bugs.has(InjectedBug::GroupCountedWithoutQuorum);
+        let (is_late, ask) = (waited_ms >= STRAGGLER_TIMEOUT_MS, GrowthStep::Wait(0));
         (self.round, self.step) = match (self.round, &self.first_group) {
             // A new volume starts with all its segments, and its first recovery activates them.
             (round, None) if is_complete => (round, GrowthStep::ReadGroup),
             (Round::Create, Some(_)) if is_complete || has_quorum && is_late => (Round::Activate, ask),
             (Round::Activate, _) if has_quorum => (Round::Confirm, ask),
             (Round::Confirm, Some(first))
-                if first.write().is_met(has_answered) || self.bugs.has(Planted::GrowthUnconfirmed) =>
+                if first.write().is_met(has_answered) || self.bugs.has(InjectedBug::GrowthUnconfirmed) =>
             {
                 (Round::Confirm, GrowthStep::ReadGroup)
             }
@@ -329,14 +335,16 @@ impl GrowthCore {
                 if is_late && !new_group.members().iter().all(is_holder) =>
             {
                 let mut members = first.members().to_vec();
-                members.retain(|member| first.alternatives()[0].write.names(member.segment));
+                members.retain(|member| first.alternatives()[0].write.contains(member.segment));
                 members.sort_by_key(|member| !first.is_full(member.segment));
                 self.nodes = members.iter().map(|member| (member.node, member.zone)).collect();
-                self.holders.extend(members.iter().map(|member| member.node));
+                self.nodes_in_use.extend(members.iter().map(|member| member.node));
                 self.membership = None;
                 (Round::Create, GrowthStep::ReadVolume)
             }
-            (round, _) if waited_ms >= GIVE_UP_MS => (round, GrowthStep::Done(Err(GrowthError::TooFewNodes))),
+            (round, _) if waited_ms >= ROUND_TIMEOUT_MS => {
+                (round, GrowthStep::Done(Err(GrowthError::TooFewNodes)))
+            }
             _ => return false,
         };
         true
@@ -346,13 +354,13 @@ impl GrowthCore {
         if self.membership.is_some() { GrowthStep::ReadGroup } else { GrowthStep::ReadVolume }
     }
 
-    fn count(&self) -> GrowthStep {
-        GrowthStep::WriteVolume(VolumeCounters { groups: self.known.groups + 1, ..self.stored })
+    fn increment_group_count(&self) -> GrowthStep {
+        GrowthStep::WriteVolume(VolumeCounters { groups: self.known_counters.groups + 1, ..self.stored })
     }
 
-    fn plan(&mut self) -> GrowthStep {
+    fn plan_membership(&mut self) -> GrowthStep {
         let first = self.stored.next_segment;
-        self.known.next_segment = first.saturating_add(self.nodes.len() as u64);
+        self.known_counters.next_segment = first.saturating_add(self.nodes.len() as u64);
         let members = self.nodes.iter().zip(first..u64::MAX).map(|(&(node, zone), segment)| Member {
             segment: SegmentId::new(segment),
             node,
@@ -365,7 +373,7 @@ impl GrowthCore {
                 self.membership = Some(Arc::new(membership));
                 GrowthStep::Wait(0)
             }
-            Err(error) => GrowthStep::Done(Err(GrowthError::Nodes(error))),
+            Err(error) => GrowthStep::Done(Err(GrowthError::InvalidMembership(error))),
         }
     }
 }

@@ -10,11 +10,11 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 /// The maximum number of ranges in a history, as a limit for decoding. A recovery that finds nothing written since the
 /// previous one does not lengthen the list.
-pub const MAX_VOIDED_RANGES: usize = 1 << 20;
+pub const MAX_TRUNCATED_RANGES: usize = 1 << 20;
 
 /// A range of LSNs, `(after, upto]`, that a recovery truncated, so that they never became part of the volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VoidedRange {
+pub struct TruncatedRange {
     /// The VDL that the recovery found. It is not itself truncated.
     pub after: Lsn,
     /// The highest LSN any earlier epoch could have allocated.
@@ -25,9 +25,9 @@ pub struct VoidedRange {
 
 /// All truncated LSN ranges of a volume, as of one volume epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct History {
+pub struct TruncationHistory {
     epoch: VolumeEpoch,
-    ranges: Vec<VoidedRange>,
+    ranges: Vec<TruncatedRange>,
 }
 
 /// Why a list of ranges is not a valid history.
@@ -44,7 +44,7 @@ pub enum HistoryError {
     EpochOutOfOrder,
     /// A new range starts from an LSN that is itself truncated.
     #[error("a voided range starts inside an earlier one")]
-    StartsInVoid,
+    StartsInTruncatedRange,
     /// A new range ends below an old one, or its epoch is not above the history's.
     #[error("a voided range does not extend the history")]
     NotAnExtension,
@@ -53,18 +53,21 @@ pub enum HistoryError {
     TooLong,
 }
 
-impl History {
+impl TruncationHistory {
     /// The history of a volume that has never been recovered.
-    pub const fn new(epoch: VolumeEpoch) -> History {
-        History { epoch, ranges: Vec::new() }
+    pub const fn new(epoch: VolumeEpoch) -> TruncationHistory {
+        TruncationHistory { epoch, ranges: Vec::new() }
     }
 
     /// Creates a history from its parts, as read from a message or a control file.
     ///
     /// # Errors
     /// Fails if a range is empty, out of order, or newer than the epoch.
-    pub fn from_ranges(epoch: VolumeEpoch, ranges: Vec<VoidedRange>) -> Result<History, HistoryError> {
-        if ranges.len() > MAX_VOIDED_RANGES {
+    pub fn from_ranges(
+        epoch: VolumeEpoch,
+        ranges: Vec<TruncatedRange>,
+    ) -> Result<TruncationHistory, HistoryError> {
+        if ranges.len() > MAX_TRUNCATED_RANGES {
             return Err(HistoryError::TooLong);
         }
         for (i, range) in ranges.iter().enumerate() {
@@ -82,7 +85,7 @@ impl History {
                 return Err(HistoryError::EpochOutOfOrder);
             }
         }
-        Ok(History { epoch, ranges })
+        Ok(TruncationHistory { epoch, ranges })
     }
 
     /// The volume epoch under which this list was written.
@@ -91,7 +94,7 @@ impl History {
     }
 
     /// The truncated ranges, in ascending order.
-    pub fn ranges(&self) -> &[VoidedRange] {
+    pub fn ranges(&self) -> &[TruncatedRange] {
         &self.ranges
     }
 
@@ -106,42 +109,47 @@ impl History {
     ///
     /// # Errors
     /// Fails if the range does not extend the history. See `HistoryError`.
-    pub fn extended(&self, epoch: VolumeEpoch, after: Lsn, upto: Lsn) -> Result<History, HistoryError> {
+    pub fn with_truncation(
+        &self,
+        epoch: VolumeEpoch,
+        after: Lsn,
+        upto: Lsn,
+    ) -> Result<TruncationHistory, HistoryError> {
         if epoch <= self.epoch || upto < self.end() {
             return Err(HistoryError::NotAnExtension);
         }
         if after >= upto {
             return Err(HistoryError::EmptyRange);
         }
-        if self.is_voided(after) {
-            return Err(HistoryError::StartsInVoid);
+        if self.is_truncated(after) {
+            return Err(HistoryError::StartsInTruncatedRange);
         }
         let kept = self.ranges.partition_point(|r| r.after < after);
         let mut ranges = Vec::with_capacity(kept + 1);
         ranges.extend_from_slice(&self.ranges[..kept]);
-        ranges.push(VoidedRange { after, upto, epoch });
-        History::from_ranges(epoch, ranges)
+        ranges.push(TruncatedRange { after, upto, epoch });
+        TruncationHistory::from_ranges(epoch, ranges)
     }
 
     /// Whether `lsn` lies in a truncated range.
     #[inline]
-    pub fn is_voided(&self, lsn: Lsn) -> bool {
-        self.range_of(lsn).is_some()
+    pub fn is_truncated(&self, lsn: Lsn) -> bool {
+        self.range_containing(lsn).is_some()
     }
 
     /// The highest LSN at or below `lsn` that is not truncated.
     #[inline]
-    pub fn clipped(&self, lsn: Lsn) -> Lsn {
-        self.range_of(lsn).map_or(lsn, |r| r.after)
+    pub fn clamp_to_live(&self, lsn: Lsn) -> Lsn {
+        self.range_containing(lsn).map_or(lsn, |r| r.after)
     }
 
     /// Whether any LSN in `first..=last` is truncated.
-    pub fn voids_any(&self, first: Lsn, last: Lsn) -> bool {
-        self.first_voided_in(first, last).is_some()
+    pub fn truncates_any(&self, first: Lsn, last: Lsn) -> bool {
+        self.first_truncated_in(first, last).is_some()
     }
 
     /// The lowest truncated LSN in `first..=last`.
-    pub fn first_voided_in(&self, first: Lsn, last: Lsn) -> Option<Lsn> {
+    pub fn first_truncated_in(&self, first: Lsn, last: Lsn) -> Option<Lsn> {
         if first > self.end() || first > last {
             return None;
         }
@@ -151,7 +159,7 @@ impl History {
     }
 
     #[inline]
-    fn range_of(&self, lsn: Lsn) -> Option<&VoidedRange> {
+    fn range_containing(&self, lsn: Lsn) -> Option<&TruncatedRange> {
         // Fast path: nearly every lookup is for a live LSN above all ranges.
         if lsn > self.end() {
             return None;

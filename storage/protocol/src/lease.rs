@@ -11,7 +11,7 @@ use redoubt_page::VolumeEpoch;
 
 use crate::geometry::Membership;
 use crate::ids::SegmentId;
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The part of a lease during which its holder serves clients. The remainder allows for clock drift.
 pub const fn usable_lease_ms(lease_ms: u64) -> u64 {
@@ -38,26 +38,26 @@ pub struct Takeover {
     epoch: VolumeEpoch,
     opened_ms: u64,
     read_lease_ms: u64,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl Takeover {
     /// Starts a takeover right after the volume was opened. `read_lease_ms` is zero in a single-machine cluster.
     pub fn new(epoch: VolumeEpoch, now_ms: u64, read_lease_ms: u64) -> Self {
-        Self { epoch, opened_ms: now_ms, read_lease_ms, bugs: Bugs::default() }
+        Self { epoch, opened_ms: now_ms, read_lease_ms, bugs: BugInjection::default() }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Whether this writer is still appointed, and all earlier writers have stopped serving. Earlier writers are
     /// identified by epoch, because the election record may have lost one.
     pub fn is_complete(&self, renewal: Renewal) -> bool {
         let follows_fenced = renewal.fenced_epoch.checked_add(1) == Some(self.epoch.get())
-            || self.bugs.has(Planted::ReadLeaseNotAwaited);
+            || self.bugs.has(InjectedBug::ReadLeaseNotAwaited);
         renewal.sent_ms > self.opened_ms + if follows_fenced { 0 } else { self.read_lease_ms }
     }
 }
@@ -69,21 +69,21 @@ impl Takeover {
 #[derive(Debug, Default)]
 pub struct ReadLease {
     /// For each segment, the send time of the latest request that it has responded to.
-    answered: BTreeMap<SegmentId, u64>,
+    responded_ms: BTreeMap<SegmentId, u64>,
     confirmed_ms: Option<u64>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl ReadLease {
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Records that a segment of the first group reported `epoch` in response to a request sent at `asked_ms`.
     /// `own_epoch` and `membership` are the writer's.
-    pub fn on_answer(
+    pub fn on_response(
         &mut self,
         segment: SegmentId,
         asked_ms: u64,
@@ -91,13 +91,13 @@ impl ReadLease {
         own_epoch: VolumeEpoch,
         membership: &Membership,
     ) {
-        if epoch != own_epoch && !self.bugs.has(Planted::ConfirmedUnderAnyEpoch) {
+        if epoch != own_epoch && !self.bugs.has(InjectedBug::ConfirmedUnderAnyEpoch) {
             return;
         }
-        let last = self.answered.entry(segment).or_default();
+        let last = self.responded_ms.entry(segment).or_default();
         *last = asked_ms.max(*last);
-        let oldest_ms = if self.bugs.has(Planted::ConfirmedByOldAnswers) { 0 } else { asked_ms };
-        let has_answered = |segment| self.answered.get(&segment) >= Some(&oldest_ms);
+        let oldest_ms = if self.bugs.has(InjectedBug::ConfirmedByOldResponses) { 0 } else { asked_ms };
+        let has_answered = |segment| self.responded_ms.get(&segment) >= Some(&oldest_ms);
         // During a membership change, the next writer may seal either alternative.
         if membership.alternatives().iter().all(|pair| pair.read.is_met(has_answered)) {
             self.confirmed_ms = self.confirmed_ms.max(Some(asked_ms));

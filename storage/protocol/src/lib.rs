@@ -21,30 +21,30 @@ mod election;
 pub mod fuzz;
 mod geometry;
 mod growth;
-mod held;
 mod history;
 mod ids;
+mod injected_bugs;
 mod lease;
 mod links;
 mod membership;
 mod message;
-mod opening;
 mod ownership;
-mod planted;
 mod quorum;
 mod read_balancer;
 mod reader;
-mod recovery;
-mod refusal;
+mod recovery_decision;
+mod rejection;
 mod replacement;
 mod roster;
 mod segment;
+mod segment_lookup;
 mod served_page;
 mod stored_page;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod volume_recovery;
 mod wall_clock;
 mod wire;
 mod writer;
@@ -52,8 +52,8 @@ mod writer;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
 pub use catch_up::{
-    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, DonationId, ImageProgress, LocalSegments, Route,
-    peer_in_turn,
+    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, ImageProgress, LocalSegments, Route, TransferId,
+    select_peer,
 };
 pub use codec::DecodeError;
 pub use comparison::{CopyReport, Difference, PageCopy, PageReplay, RangeForm, UnappliedRecord};
@@ -63,40 +63,40 @@ pub use election::{
 };
 pub use geometry::{Copies, Member, Membership, QuorumPair, VolumeGeometry};
 pub use growth::{GrowthCore, GrowthError, GrowthStep, VolumeCounters};
-pub use held::{AskHeld, Held, HeldSegment};
-pub use history::{History, HistoryError, MAX_VOIDED_RANGES, VoidedRange};
+pub use history::{HistoryError, MAX_TRUNCATED_RANGES, TruncatedRange, TruncationHistory};
 pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
+pub use injected_bugs::InjectedBug;
 pub use lease::{ReadLease, Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{
-    ChangeReason, ChangeStatus, ChangeStep, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
+    ChangeReason, ChangeStatus, ChangeStep, LayoutRequest, LayoutResponse, MembershipCore, MembershipOutput,
     NodePool,
 };
 pub use message::*;
-pub use opening::{OpeningCore, OpeningState};
 pub use ownership::{
     ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
     OwnershipStep,
 };
-pub use planted::Planted;
 pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
 pub use read_balancer::ReadBalancer;
-pub use reader::{Accepted, ReaderCore, StreamError};
-pub use recovery::{Decision, GroupReports, Undecided, decide};
-pub use refusal::{
-    DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST, log_fill_notice,
-    log_fill_of,
+pub use reader::{AcceptedRecords, ReaderCore, StreamError};
+pub use recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide};
+pub use rejection::{
+    DISK_FULL_NOTICE, DISK_LOW_NOTICE, RejectReason, USE_RESERVE_DURATION, USE_RESERVE_REQUEST,
+    log_fill_notice, reported_log_fill,
 };
-pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
-pub use roster::{Floors, Roster};
-pub use segment::{CompactOutput, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
-pub use served_page::{Decompress, PageParts, served_page};
+pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
+pub use roster::{Floors, ReaderRoster};
+pub use segment::{CompactOutput, Output, Positions, RecordRequester, RestorePoint, SegmentCore};
+pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
+pub use served_page::{Decompress, PageParts, decode_served_page};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
-pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
+pub use survey::{StoredLayout, SurveyCore, SurveyResult, VolumeLayout};
 pub use throttle::{
     Admission, Backlog, PORTION_BYTES, Portion, Pressure, RecentWrites, Throttle, ThrottleCause,
     ThrottleStatus, Ticket,
 };
-pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};
+pub use volume_recovery::{RecoveryCore, RecoveryState};
+pub use wall_clock::{ClockJumpDetector, Crossing, Stamp, TimeLocation, elapsed_us, locate_time};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
     AppendedMtr, Budget, DueSegments, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace,

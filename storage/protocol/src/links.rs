@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::{BatchSummary, LsnRun, RecordBatch};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::PersistToken;
 
 /// The maximum number of extents that may wait for gaps to close.
@@ -18,11 +18,11 @@ pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 
 /// The error for records that conflict with the stored ones, by giving one record two different successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Contradiction;
+pub(crate) struct ChainConflict;
 
 /// The error for a history that truncates records which are no longer tracked individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct VoidsTooDeep;
+pub(crate) struct TruncationTooDeep;
 
 /// Consecutive records above SCL that were received together.
 #[derive(Clone, Debug)]
@@ -37,14 +37,14 @@ struct Extent {
 
 /// A batch of durable, linked records that a recovery may still need to know about.
 #[derive(Clone, Debug)]
-struct Linked {
+struct LinkedBatch {
     summary: Arc<BatchSummary>,
     last: Lsn,
 }
 
 /// The LSNs of the records that a segment has: the linked chain up to SCL, and the extents that wait above it.
 #[derive(Clone, Debug)]
-pub(crate) struct Links {
+pub(crate) struct RecordLinks {
     scl: Lsn,
     /// The extents above SCL, in ascending order and without overlap.
     waiting: VecDeque<Extent>,
@@ -55,13 +55,20 @@ pub(crate) struct Links {
     /// The persisted VDL. Records below it need not be tracked individually.
     chain_floor: Lsn,
     /// Batches with linked records above `chain_floor`.
-    chain: VecDeque<Linked>,
+    chain: VecDeque<LinkedBatch>,
 }
 
-impl Links {
+impl RecordLinks {
     /// Starts with all records linked up to `scl`, none of which is tracked individually.
-    pub(crate) fn starting_at(scl: Lsn, chain_floor: Lsn) -> Links {
-        Links { scl, waiting: VecDeque::new(), highest: scl, base: scl, chain_floor, chain: VecDeque::new() }
+    pub(crate) fn starting_at(scl: Lsn, chain_floor: Lsn) -> RecordLinks {
+        RecordLinks {
+            scl,
+            waiting: VecDeque::new(),
+            highest: scl,
+            base: scl,
+            chain_floor,
+            chain: VecDeque::new(),
+        }
     }
 
     pub(crate) fn scl(&self) -> Lsn {
@@ -83,15 +90,15 @@ impl Links {
     }
 
     #[inline]
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
     /// Drops those missing parts of a batch for which there is no capacity, and returns whether the batch is accepted.
     /// The part that directly follows SCL is always accepted, because only it can close the gap.
-    pub(crate) fn keep_what_has_room(&self, parts: &mut Vec<RecordBatch>) -> bool {
-        parts.retain(|part| self.has_room() || part.summary().prev_pg_lsn() == self.scl);
-        self.has_room() || !parts.is_empty()
+    pub(crate) fn retain_within_capacity(&self, parts: &mut Vec<RecordBatch>) -> bool {
+        parts.retain(|part| self.has_capacity() || part.summary().prev_pg_lsn() == self.scl);
+        self.has_capacity() || !parts.is_empty()
     }
 
     /// Whether a batch lies entirely above the newest record, with or without a gap, so that all of it is new. This is
@@ -102,15 +109,15 @@ impl Links {
     }
 
     /// Collects the parts of a batch that the segment does not have yet, in ascending order.
-    pub(crate) fn missing(
+    pub(crate) fn collect_missing(
         &self,
         batch: &RecordBatch,
         parts: &mut Vec<RecordBatch>,
-    ) -> Result<(), Contradiction> {
+    ) -> Result<(), ChainConflict> {
         let summary = batch.summary();
         if summary.first() > self.highest {
             if !self.is_extended_by(summary) {
-                return Err(Contradiction);
+                return Err(ChainConflict);
             }
             parts.push(batch.clone());
             return Ok(());
@@ -118,28 +125,28 @@ impl Links {
         let mut lower = self.scl;
         for extent in &self.waiting {
             let before = extent.summary.first().checked_sub(1).unwrap_or(Lsn::ZERO);
-            self.missing_between(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
+            self.collect_missing_between(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
             lower = extent.last;
         }
-        self.missing_between(batch, lower, Lsn::MAX, Lsn::MAX, parts)
+        self.collect_missing_between(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
     /// Collects the part of `batch` in `(lower, upto]`. It must follow `lower`, and end at or before `next_prev`, the
     /// predecessor of the next stored record.
-    fn missing_between(
+    fn collect_missing_between(
         &self,
         batch: &RecordBatch,
         lower: Lsn,
         upto: Lsn,
         next_prev: Lsn,
         parts: &mut Vec<RecordBatch>,
-    ) -> Result<(), Contradiction> {
+    ) -> Result<(), ChainConflict> {
         if batch.summary().last() <= lower || batch.summary().first() > upto {
             return Ok(());
         }
         let Some(part) = batch.slice(lower, upto) else { return Ok(()) };
         if part.summary().prev_pg_lsn() < lower || part.summary().last() > next_prev {
-            return Err(Contradiction);
+            return Err(ChainConflict);
         }
         parts.push(part);
         Ok(())
@@ -177,7 +184,7 @@ impl Links {
 
     /// Drops the durable extents that wait for a gap to close, and returns whether there were any. They count in no
     /// quorum, and are sent again after the missing records.
-    pub(crate) fn forget_waiting(&mut self) -> bool {
+    pub(crate) fn drop_waiting(&mut self) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|extent| !extent.persisted);
         self.highest = self.waiting.back().map_or(self.scl, |e| e.last);
@@ -204,7 +211,7 @@ impl Links {
             }
             let Some(extent) = self.waiting.pop_front() else { break };
             self.scl = extent.last;
-            self.chain.push_back(Linked { summary: extent.summary, last: extent.last });
+            self.chain.push_back(LinkedBatch { summary: extent.summary, last: extent.last });
         }
         self.trim_chain();
         self.scl > before
@@ -258,20 +265,20 @@ impl Links {
     }
 
     /// Checks that this history can be applied, which requires that it truncates nothing below the tracked chain.
-    pub(crate) fn can_void(&self, history: &History) -> Result<(), VoidsTooDeep> {
-        if history.is_voided(self.base) { Err(VoidsTooDeep) } else { Ok(()) }
+    pub(crate) fn check_can_truncate(&self, history: &TruncationHistory) -> Result<(), TruncationTooDeep> {
+        if history.is_truncated(self.base) { Err(TruncationTooDeep) } else { Ok(()) }
     }
 
     /// Drops every truncated record. SCL may decrease.
     ///
     /// # Panics
     /// Panics if `check_can_truncate` fails for this history.
-    pub(crate) fn apply_history(&mut self, history: &History) {
-        assert!(self.can_void(history).is_ok(), "the history voids what is not tracked");
-        self.chain_floor = history.clipped(self.chain_floor);
-        self.clip_chain(history);
+    pub(crate) fn apply_history(&mut self, history: &TruncationHistory) {
+        assert!(self.check_can_truncate(history).is_ok(), "the history voids what is not tracked");
+        self.chain_floor = history.clamp_to_live(self.chain_floor);
+        self.truncate_chain(history);
         for extent in &mut self.waiting {
-            let last = live_part(&extent.summary, extent.last, history);
+            let last = last_live_record(&extent.summary, extent.last, history);
             extent.last = last.unwrap_or(Lsn::ZERO);
         }
         self.waiting.retain(|e| e.last > Lsn::ZERO);
@@ -279,10 +286,10 @@ impl Links {
         self.advance(false);
     }
 
-    fn clip_chain(&mut self, history: &History) {
+    fn truncate_chain(&mut self, history: &TruncationHistory) {
         for at in 0..self.chain.len() {
             let part = &self.chain[at];
-            let live = live_part(&part.summary, part.last, history);
+            let live = last_live_record(&part.summary, part.last, history);
             if live == Some(part.last) {
                 continue;
             }
@@ -317,8 +324,8 @@ impl Links {
 }
 
 /// The last record of a batch that is at or below `last` and precedes the first truncated one.
-fn live_part(summary: &BatchSummary, last: Lsn, history: &History) -> Option<Lsn> {
-    match history.first_voided_in(summary.first(), last) {
+fn last_live_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
+    match history.first_truncated_in(summary.first(), last) {
         None => Some(last),
         Some(voided) => summary.last_at_or_below(voided.checked_sub(1)?),
     }

@@ -5,8 +5,8 @@
 //! The driver forwards the segments' messages, calls `tick_recovery` or `tick_writer` periodically, and executes what
 //! `poll_output` and `poll_request` return.
 
-mod naming;
-mod placing;
+mod metadata_requests;
+mod placement;
 mod repair;
 
 use alloc::boxed::Box;
@@ -18,30 +18,30 @@ use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
 use crate::geometry::{Member, Membership};
 use crate::ids::{NodeId, SegmentId};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, CreateSegment, Message};
-use crate::planted::{Bugs, Planted};
-use crate::refusal::Refusal;
-use crate::replacement::{NewSegment, ReplacementCore, ReplacementState};
+use crate::rejection::RejectReason;
+use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 use crate::writer::WriterCore;
 
-use naming::Job;
-pub use naming::{LayoutAnswer, LayoutRequest};
-use placing::Loads;
-pub use placing::NodePool;
+use metadata_requests::StoreJob;
+pub use metadata_requests::{LayoutRequest, LayoutResponse};
+use placement::NodeLoads;
+pub use placement::NodePool;
 use repair::Repair;
 
 /// The maximum number of concurrent changes at which a working segment is still moved.
-const MOVES: usize = 4;
+const MAX_CONCURRENT_MOVES: usize = 4;
 /// After a tick with nothing to do, one tick is skipped per this many groups, unless something changes.
-const GROUPS_PER_REST: usize = 64;
+const GROUPS_PER_SKIPPED_TICK: usize = 64;
 /// Like `GROUPS_PER_SKIPPED_TICK`, but used while some node is unreachable.
-const GROUPS_PER_SHORT_REST: usize = 1024;
+const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
 /// No segment of an unreachable node is replaced while this many changes are in progress. The node may return before
 /// the rest are started.
-const REBUILDS: usize = 16;
+const MAX_CONCURRENT_REBUILDS: usize = 16;
 /// No lost segment is replaced while this many changes are in progress. The store publishes one membership at a time,
 /// so more would time out.
-const REFILLS: usize = 256;
+const MAX_CONCURRENT_REFILLS: usize = 256;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,7 @@ pub enum ChangeStep {
     /// Waiting for the node to create the new segment.
     Creating,
     /// Waiting for the new membership to be written to the metadata store. Status output calls this step `naming`.
-    Naming,
+    Publishing,
     /// Waiting for enough segments to store the new membership.
     Settling,
     /// Waiting for the new segment to receive everything that was durable when it joined.
@@ -98,18 +98,18 @@ pub enum MembershipOutput {
 }
 
 #[derive(Debug)]
-enum Kind {
+enum ChangeKind {
     Replacement(ReplacementCore),
     Repair(Repair),
 }
 
 #[derive(Debug)]
 struct Change {
-    kind: Kind,
+    kind: ChangeKind,
     /// Each leaving segment, with the member that replaces it.
     swaps: Vec<(SegmentId, Member)>,
     step: ChangeStep,
-    begun_ms: u64,
+    started_ms: u64,
     /// The member whose node was unreachable, if that is the only reason for the change.
     absent: Option<Member>,
 }
@@ -119,91 +119,91 @@ struct Change {
 #[derive(Debug)]
 pub struct MembershipCore {
     epoch: VolumeEpoch,
-    new: NewSegment,
-    patience_ms: u64,
+    new_segment: NewSegmentParams,
+    timeout_ms: u64,
     /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (rule 30).
-    creation_ms: u64,
+    creation_timeout_ms: u64,
     /// For each node, the last segment whose creation timed out.
     overdue: BTreeMap<NodeId, SegmentId>,
     now_ms: u64,
     /// The nodes that may store segments, or `None` before `set_pool`. Until then, segments stay on their nodes.
     pool: Option<NodePool>,
-    away_since_ms: BTreeMap<NodeId, u64>,
+    unreachable_since_ms: BTreeMap<NodeId, u64>,
     /// When each node last failed to create a segment.
     failed_at_ms: BTreeMap<NodeId, u64>,
     lost: BTreeSet<Address>,
     /// Segments that were considered lost but have responded since the last tick.
-    found: Vec<Address>,
+    reappeared: Vec<Address>,
     /// The highest membership epoch that each member has reported.
-    reported: BTreeMap<Address, MembershipEpoch>,
+    reported_epochs: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, Change>,
     /// The segment IDs allocated from the store for the next tick. `segment_ids_needed` is how many more the current
     /// tick needs.
-    identities: Range<u64>,
-    identities_wanted: u64,
+    segment_ids: Range<u64>,
+    segment_ids_needed: u64,
     /// The lowest segment ID that may be used, even if the store hands out a lower one.
     next_segment: u64,
     /// The spare nodes that this state machine has activated.
     activated: BTreeSet<NodeId>,
     /// The queue of work for the metadata store, which gets one request at a time.
-    jobs: VecDeque<Job>,
-    is_asking: bool,
+    jobs: VecDeque<StoreJob>,
+    is_request_outstanding: bool,
     is_deposed: bool,
     /// The group that was last compared with the store, and when.
-    audited: (u32, u64),
+    last_audit: (u32, u64),
     /// The number of upcoming ticks that skip the scan of the groups.
-    rest_ticks: usize,
+    ticks_to_skip: usize,
     outputs: VecDeque<MembershipOutput>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl MembershipCore {
     /// Creates the state machine for the owner of a volume epoch. Its clock starts at zero. The node of a new segment
     /// may be unresponsive for `timeout_ms` before another is chosen.
-    pub fn new(epoch: VolumeEpoch, new: NewSegment, patience_ms: u64) -> Self {
+    pub fn new(epoch: VolumeEpoch, new_segment: NewSegmentParams, timeout_ms: u64) -> Self {
         Self {
             epoch,
-            new,
-            patience_ms,
-            creation_ms: patience_ms,
+            new_segment,
+            timeout_ms,
+            creation_timeout_ms: timeout_ms,
             overdue: BTreeMap::new(),
             now_ms: 0,
             pool: None,
-            away_since_ms: BTreeMap::new(),
+            unreachable_since_ms: BTreeMap::new(),
             failed_at_ms: BTreeMap::new(),
             lost: BTreeSet::new(),
-            found: Vec::new(),
-            reported: BTreeMap::new(),
+            reappeared: Vec::new(),
+            reported_epochs: BTreeMap::new(),
             changes: BTreeMap::new(),
-            identities: 0..0,
-            identities_wanted: 0,
+            segment_ids: 0..0,
+            segment_ids_needed: 0,
             next_segment: 0,
             activated: BTreeSet::new(),
             jobs: VecDeque::new(),
-            is_asking: false,
+            is_request_outstanding: false,
             is_deposed: false,
-            audited: (0, 0),
-            rest_ticks: 0,
+            last_audit: (0, 0),
+            ticks_to_skip: 0,
             outputs: VecDeque::new(),
-            bugs: Bugs::default(),
+            bugs: BugInjection::default(),
         }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Sets the nodes that may store segments. The pool must have been read after the last `on_response`.
     pub fn set_pool(&mut self, pool: Option<NodePool>) {
         // A newly added node gets the full timeout to come up.
         if let Some((before, now)) = self.pool.as_ref().zip(pool.as_ref()) {
-            self.away_since_ms
+            self.unreachable_since_ms
                 .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
         }
         if self.pool != pool {
-            (self.pool, self.rest_ticks) = (pool, 0);
+            (self.pool, self.ticks_to_skip) = (pool, 0);
         }
     }
 
@@ -215,41 +215,43 @@ impl MembershipCore {
 
     /// Supplies the current time and the unreachable nodes. Call this before each tick.
     pub fn observe(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
-        let since = |node| (node, self.away_since_ms.get(&node).copied().unwrap_or(now_ms));
+        let since = |node| (node, self.unreachable_since_ms.get(&node).copied().unwrap_or(now_ms));
         let away: BTreeMap<_, _> = unreachable.map(since).collect();
-        if away != self.away_since_ms {
-            self.rest_ticks = 0;
+        if away != self.unreachable_since_ms {
+            self.ticks_to_skip = 0;
         }
-        (self.away_since_ms, self.now_ms) = (away, now_ms);
+        (self.unreachable_since_ms, self.now_ms) = (away, now_ms);
     }
 
     /// Whether `on_message` needs this message. Acknowledgements and pages need not be forwarded.
-    pub fn wants(message: &Message) -> bool {
-        matches!(message, Message::Status(_) | Message::Refused(_) | Message::SealReport(_))
+    pub fn is_relevant(message: &Message) -> bool {
+        matches!(message, Message::Status(_) | Message::Rejected(_) | Message::SealReport(_))
     }
 
     /// Handles a message from a segment.
     pub fn on_message(&mut self, message: &Message) {
         let from = message.address();
         match message {
-            Message::Refused(refused) if refused.reason == Refusal::UnknownSegment => {
+            Message::Rejected(refused) if refused.reason == RejectReason::UnknownSegment => {
                 self.lost.insert(from);
-                self.rest_ticks = 0;
+                self.ticks_to_skip = 0;
             }
             Message::SealReport(_) => _ = self.lost.remove(&from),
             Message::Status(status) => {
                 if self.overdue.values().any(|segment| *segment == from.segment) {
                     self.overdue.clear();
-                    self.creation_ms = self.creation_ms.saturating_mul(2);
+                    self.creation_timeout_ms = self.creation_timeout_ms.saturating_mul(2);
                 }
-                self.found.extend(self.lost.take(&from));
-                let before = self.reported.insert(from, status.membership_epoch);
+                self.reappeared.extend(self.lost.take(&from));
+                let before = self.reported_epochs.insert(from, status.membership_epoch);
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
-                    self.rest_ticks = 0;
+                    self.ticks_to_skip = 0;
                 }
                 match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
-                    Some(Kind::Replacement(core)) => core.on_created(status),
-                    Some(Kind::Repair(repair)) => repair.uncreated.retain(|new| new.segment != from.segment),
+                    Some(ChangeKind::Replacement(core)) => core.on_created(status),
+                    Some(ChangeKind::Repair(repair)) => {
+                        repair.uncreated.retain(|new| new.segment != from.segment)
+                    }
                     None => {}
                 }
             }
@@ -263,7 +265,7 @@ impl MembershipCore {
     }
 
     /// The status of a group's membership change, if one is in progress.
-    pub fn change(&self, pg: PgId) -> Option<ChangeStatus> {
+    pub fn change_status(&self, pg: PgId) -> Option<ChangeStatus> {
         let Change { swaps, step, .. } = self.changes.get(&pg)?;
         let (leaving, Member { segment: joining, join_point, .. }) = *swaps.first()?;
         Some(ChangeStatus { leaving, joining, join_point, step: *step })
@@ -274,12 +276,12 @@ impl MembershipCore {
         if self.is_deposed || writer.fenced_by().is_some() {
             return;
         }
-        for address in core::mem::take(&mut self.found) {
+        for address in core::mem::take(&mut self.reappeared) {
             writer.on_connected(address);
             self.wake(writer, address.pg);
         }
-        if self.rest_ticks > 0 {
-            self.rest_ticks -= 1;
+        if self.ticks_to_skip > 0 {
+            self.ticks_to_skip -= 1;
             return self.audit(writer);
         }
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
@@ -287,7 +289,7 @@ impl MembershipCore {
         if !groups.iter().any(|group| self.reaches_read_quorum(group)) {
             // The writer itself is partitioned. Its connections return one by one, so restart the timers to give the
             // later ones the full timeout.
-            self.away_since_ms.values_mut().for_each(|since_ms| *since_ms = self.now_ms);
+            self.unreachable_since_ms.values_mut().for_each(|since_ms| *since_ms = self.now_ms);
         }
         let mut loads = self.loads(&groups);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
@@ -295,14 +297,18 @@ impl MembershipCore {
         }
         self.rebalance(writer, &groups, &mut loads);
         self.release_absent_nodes(&loads, groups.first().map_or(0, |first| first.copies().per_zone()));
-        if self.changes.is_empty() && self.identities_wanted == 0 && self.jobs.is_empty() {
-            self.rest_ticks = groups.len()
-                / if self.away_since_ms.is_empty() { GROUPS_PER_REST } else { GROUPS_PER_SHORT_REST };
+        if self.changes.is_empty() && self.segment_ids_needed == 0 && self.jobs.is_empty() {
+            self.ticks_to_skip = groups.len()
+                / if self.unreachable_since_ms.is_empty() {
+                    GROUPS_PER_SKIPPED_TICK
+                } else {
+                    GROUPS_PER_SKIPPED_TICK_IN_OUTAGE
+                };
         }
-        self.order_identities(&groups);
+        self.request_segment_ids(&groups);
         self.audit(writer);
         let mut changes = core::mem::take(&mut self.changes);
-        changes.retain(|pg, change| self.take_step(writer, *pg, change));
+        changes.retain(|pg, change| self.advance_change(writer, *pg, change));
         self.changes = changes;
     }
 
@@ -311,12 +317,12 @@ impl MembershipCore {
         writer: &mut WriterCore,
         pg: PgId,
         newest: &Arc<Membership>,
-        loads: &mut Loads,
+        loads: &mut NodeLoads,
     ) {
         let is_writable = |membership: &Arc<Membership>| {
             membership
                 .write()
-                .is_met(|segment| membership.member(segment).is_some_and(|m| self.is_there(pg, m)))
+                .is_met(|segment| membership.member(segment).is_some_and(|m| self.is_available(pg, m)))
         };
         if !is_writable(newest) || !writer.membership(pg).is_some_and(is_writable) {
             return self.begin_writer_repair(writer, pg, newest, loads);
@@ -331,24 +337,24 @@ impl MembershipCore {
         if let Some(core) = ReplacementCore::resume(pg, newest) {
             let swaps =
                 Vec::from_iter(newest.member(core.joining()).map(|joining| (core.leaving(), *joining)));
-            return self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Settling);
+            return self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Settling);
         }
         let movable = newest.members().iter().filter_map(|member| {
             let reason = self.reason_to_leave(pg, member).filter(|reason| self.may_begin(*reason))?;
-            Some((reason, *member, self.destination(pg, newest, member, &[], loads)?))
+            Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {
-            loads.shift(leaving.node, node, newest.is_full(leaving.segment));
+            loads.move_segment(leaving.node, node, newest.is_full(leaving.segment));
             self.begin_replacement(writer, pg, leaving, node, reason);
         }
     }
 
     fn may_begin(&self, reason: ChangeReason) -> bool {
-        let under_way = self.changes.len() + self.identities_wanted as usize;
+        let under_way = self.changes.len() + self.segment_ids_needed as usize;
         match reason {
-            ChangeReason::Lost => under_way < REFILLS,
-            ChangeReason::Away => under_way < REBUILDS,
-            ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MOVES,
+            ChangeReason::Lost => under_way < MAX_CONCURRENT_REFILLS,
+            ChangeReason::Away => under_way < MAX_CONCURRENT_REBUILDS,
+            ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MAX_CONCURRENT_MOVES,
         }
     }
 
@@ -360,48 +366,50 @@ impl MembershipCore {
         node: NodeId,
         reason: ChangeReason,
     ) {
-        let Some(first) = self.take_identities(1) else { return };
+        let Some(first) = self.take_segment_ids(1) else { return };
         let joining = Member { segment: SegmentId::new(first), node, ..leaving };
-        let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new) else { return };
+        let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new_segment) else {
+            return;
+        };
         let swaps = alloc::vec![(leaving.segment, Member { join_point: core.join_point(), ..joining })];
         self.outputs.push_back(MembershipOutput::Replacing(pg, leaving, joining, reason));
-        self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Creating);
+        self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Creating);
         self.changes
             .entry(pg)
             .and_modify(|change| change.absent = (reason == ChangeReason::Away).then_some(leaving));
     }
 
-    fn add_change(&mut self, pg: PgId, kind: Kind, swaps: Vec<(SegmentId, Member)>, step: ChangeStep) {
-        self.changes.insert(pg, Change { kind, swaps, step, begun_ms: self.now_ms, absent: None });
+    fn add_change(&mut self, pg: PgId, kind: ChangeKind, swaps: Vec<(SegmentId, Member)>, step: ChangeStep) {
+        self.changes.insert(pg, Change { kind, swaps, step, started_ms: self.now_ms, absent: None });
     }
 
     /// Advances a change by one step. Returns whether it is still in progress.
-    fn take_step(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut Change) -> bool {
-        let Kind::Replacement(core) = &mut change.kind else {
+    fn advance_change(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut Change) -> bool {
+        let ChangeKind::Replacement(core) = &mut change.kind else {
             return self.step_writer_repair(writer, pg, change);
         };
         let Some(&(_, joining)) = change.swaps.first() else { return false };
         let is_late = change.step == ChangeStep::Creating
-            && self.now_ms >= change.begun_ms.saturating_add(self.creation_ms);
+            && self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms);
         self.overdue.extend(is_late.then_some((joining.node, joining.segment)));
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
         let is_drained = change.step == ChangeStep::Filling && self.is_drained(joining.node);
-        if is_late || is_lost || is_drained || self.is_away_for(joining.node, self.patience_ms) {
+        if is_late || is_lost || is_drained || self.is_unreachable_for(joining.node, self.timeout_ms) {
             self.failed_at_ms.insert(joining.node, self.now_ms);
-            core.give_up();
+            core.abandon();
         }
         let is_back = |old: Member| self.reason_to_leave(pg, &old).is_none() && writer.has_joined(pg, &old);
         if change.absent.is_some_and(is_back) {
-            core.give_up();
+            core.abandon();
         }
         change.step = match core.next_step(writer) {
             Ok(ReplacementState::Create(create)) => {
                 self.create(joining.node, create);
                 ChangeStep::Creating
             }
-            Ok(ReplacementState::Name(next)) => {
-                self.name_once(pg, change, next);
-                ChangeStep::Naming
+            Ok(ReplacementState::Publish(next)) => {
+                self.publish_once(pg, change, next);
+                ChangeStep::Publishing
             }
             Ok(ReplacementState::Install(next)) => {
                 let is_new = writer.segments(pg).all(|view| view.segment != joining.segment);
@@ -418,13 +426,13 @@ impl MembershipCore {
                 self.finish(pg, membership);
                 return false;
             }
-            Ok(ReplacementState::Overtaken) | Err(_) => return false,
+            Ok(ReplacementState::Superseded) | Err(_) => return false,
         };
         true
     }
 
     fn create(&mut self, node: NodeId, create: Box<CreateSegment>) {
-        if !self.is_away_for(node, 0) {
+        if !self.is_unreachable_for(node, 0) {
             self.outputs.push_back(MembershipOutput::Create(node, create));
         }
     }
@@ -435,13 +443,15 @@ impl MembershipCore {
 
     fn finish(&mut self, pg: PgId, membership: Arc<Membership>) {
         let has_left = |address: &Address| membership.member(address.segment).is_none();
-        self.lost.extract_if(Address::all_of(pg), has_left).for_each(drop);
-        self.reported.extract_if(Address::all_of(pg), |address, _| has_left(address)).for_each(drop);
+        self.lost.extract_if(Address::group_range(pg), has_left).for_each(drop);
+        self.reported_epochs
+            .extract_if(Address::group_range(pg), |address, _| has_left(address))
+            .for_each(drop);
         self.outputs.push_back(MembershipOutput::Done(pg, membership));
     }
 
     fn highest_epoch(&self, pg: PgId, membership: &Membership) -> MembershipEpoch {
-        let reported = |m: &Member| self.reported.get(&Address { pg, segment: m.segment }).copied();
+        let reported = |m: &Member| self.reported_epochs.get(&Address { pg, segment: m.segment }).copied();
         let usable =
             membership.members().iter().filter_map(reported).filter(|epoch| epoch.get() < u64::MAX / 2);
         usable.fold(membership.epoch(), MembershipEpoch::max)
@@ -451,16 +461,19 @@ impl MembershipCore {
         self.lost.contains(&Address { pg, segment: member.segment })
     }
 
-    fn is_away_for(&self, node: NodeId, for_ms: u64) -> bool {
-        self.away_since_ms.get(&node).is_some_and(|since_ms| self.now_ms.saturating_sub(*since_ms) >= for_ms)
+    fn is_unreachable_for(&self, node: NodeId, for_ms: u64) -> bool {
+        self.unreachable_since_ms
+            .get(&node)
+            .is_some_and(|since_ms| self.now_ms.saturating_sub(*since_ms) >= for_ms)
     }
 
     fn reaches_read_quorum(&self, group: &Membership) -> bool {
-        let is_reachable = |segment| group.member(segment).is_some_and(|m| !self.is_away_for(m.node, 0));
+        let is_reachable =
+            |segment| group.member(segment).is_some_and(|m| !self.is_unreachable_for(m.node, 0));
         group.alternatives().iter().any(|pair| pair.read.is_met(is_reachable))
     }
 
-    fn is_there(&self, pg: PgId, member: &Member) -> bool {
-        !self.is_lost(pg, member) && !self.is_away_for(member.node, 0)
+    fn is_available(&self, pg: PgId, member: &Member) -> bool {
+        !self.is_lost(pg, member) && !self.is_unreachable_for(member.node, 0)
     }
 }

@@ -11,10 +11,10 @@ use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::comparison::RangeForm;
 use crate::geometry::Membership;
-use crate::held::{AskHeld, Held};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{RequestId, SegmentId, VolumeId};
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
+use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 use crate::stored_page::PageImages;
 
 /// The segment that a message is sent to or from.
@@ -28,7 +28,7 @@ pub struct Address {
 
 impl Address {
     /// The range of all addresses in a group.
-    pub fn all_of(pg: PgId) -> core::ops::RangeInclusive<Self> {
+    pub fn group_range(pg: PgId) -> core::ops::RangeInclusive<Self> {
         Self { pg, segment: SegmentId::new(0) }..=Self { pg, segment: SegmentId::new(u64::MAX) }
     }
 }
@@ -75,13 +75,13 @@ pub struct AppendAck {
 
 /// Segment to requester: the request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct Rejected {
     /// The sending segment.
     pub from: Address,
     /// The ID of the rejected request, or zero for an `Append` or a `Fill`, which have none.
     pub request: RequestId,
     /// Why the request was rejected.
-    pub reason: Refusal,
+    pub reason: RejectReason,
 }
 
 /// Instance to segment: requests a page as of a read point. The response is `PageReply` or `Rejected`.
@@ -119,7 +119,7 @@ pub struct ReadRange {
     /// The read request for the first page.
     pub first: ReadPage,
     /// A bit mask of the requested pages. The lowest bit is the first page.
-    pub wanted: u64,
+    pub page_mask: u64,
     /// A filter that selects the rows to return, or `None` for whole pages.
     pub filter: Option<Arc<RowFilter>>,
     /// What the response should contain. Only `Pages` can be combined with a filter.
@@ -128,9 +128,9 @@ pub struct ReadRange {
 
 impl ReadRange {
     /// The pages selected by a page mask, in ascending order.
-    pub fn pages(first: PageId, wanted: u64) -> impl Iterator<Item = PageId> {
+    pub fn pages(first: PageId, page_mask: u64) -> impl Iterator<Item = PageId> {
         (0..64)
-            .filter(move |bit| wanted >> bit & 1 != 0)
+            .filter(move |bit| page_mask >> bit & 1 != 0)
             .filter_map(move |bit| PageId::try_new(first.get() + bit))
     }
 }
@@ -185,7 +185,7 @@ pub struct SealReport {
     /// Whether all of the segment's data can be read back from disk. A damaged segment cannot vote.
     pub clean: bool,
     /// The history that is durable on the segment. The following positions are relative to it.
-    pub history: Arc<History>,
+    pub history: Arc<TruncationHistory>,
     /// The last record up to which the segment has all records durably, without a gap.
     pub scl: Lsn,
     /// The highest VDL that the segment has persisted.
@@ -212,7 +212,7 @@ pub struct WriteHistory {
     pub volume_epoch: VolumeEpoch,
     /// The history. Its own epoch may be older than `volume_epoch` when a recovery installs its base history, either to
     /// update the segment or to roll back the history of a recovery that never completed.
-    pub history: Arc<History>,
+    pub history: Arc<TruncationHistory>,
 }
 
 /// Segment to recovery or writer: reports the history that is now durable, and the SCL under it.
@@ -270,7 +270,7 @@ pub struct CreateSegment {
     /// The writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
     /// The truncation history in effect.
-    pub history: Arc<History>,
+    pub history: Arc<TruncationHistory>,
     /// The protection group's membership.
     pub membership: Arc<Membership>,
 }
@@ -332,14 +332,14 @@ pub struct Fill {
 
 impl Fill {
     /// Creates a peer's response to a `GapRequest`.
-    pub fn of_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> Fill {
+    pub fn from_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> Fill {
         Fill { to, epochs, source: FillSource::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
     }
 }
 
 /// Segment to peer: requests the records above the sender's SCL, up to the end of its gap. The response is `Fill`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AskGaps {
+pub struct GapRequest {
     /// The destination peer.
     pub to: Address,
     /// The requesting segment.
@@ -355,7 +355,7 @@ pub struct AskGaps {
 /// Segment to peer: requests the next pages of a transfer. The response is `Images`, with the next pages, or with the
 /// first pages as of a later LSN if the earlier one can no longer be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AskImages {
+pub struct ImageRequest {
     /// The destination peer.
     pub to: Address,
     /// The requesting segment.
@@ -404,7 +404,7 @@ pub struct Images {
 /// Requests a segment's `Status`. The response includes the promised epoch, so a read quorum of responses renews a
 /// writer's read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AskStatus {
+pub struct StatusRequest {
     /// The destination segment.
     pub to: Address,
     /// The request ID, echoed in the response.
@@ -448,7 +448,7 @@ pub enum Message {
     /// See [`AppendAck`].
     AppendAck(AppendAck),
     /// See [`Rejected`].
-    Refused(Refused),
+    Rejected(Rejected),
     /// See [`ReadPage`].
     ReadPage(ReadPage),
     /// See [`PageReply`].
@@ -474,13 +474,13 @@ pub enum Message {
     /// See [`Fill`].
     Fill(Fill),
     /// See [`GapRequest`].
-    AskGaps(AskGaps),
+    GapRequest(GapRequest),
     /// See [`StatusRequest`].
-    AskStatus(AskStatus),
+    StatusRequest(StatusRequest),
     /// See [`Status`].
     Status(Status),
     /// See [`ImageRequest`].
-    AskImages(AskImages),
+    ImageRequest(ImageRequest),
     /// See [`Images`].
     Images(Images),
     /// See [`ReadRange`].
@@ -490,9 +490,9 @@ pub enum Message {
     /// See [`PackedAppend`].
     PackedAppend(Box<PackedAppend>),
     /// See [`SegmentLookup`].
-    AskHeld(AskHeld),
+    SegmentLookup(SegmentLookup),
     /// See [`SegmentLookupReply`].
-    Held(Box<Held>),
+    SegmentLookupReply(Box<SegmentLookupReply>),
 }
 
 impl Message {
@@ -502,7 +502,7 @@ impl Message {
         !matches!(
             self,
             Message::AppendAck(_)
-                | Message::Refused(_)
+                | Message::Rejected(_)
                 | Message::PageReply(_)
                 | Message::RangeReply(_)
                 | Message::SealReport(_)
@@ -510,7 +510,7 @@ impl Message {
                 | Message::MembershipWritten(_)
                 | Message::Records(_)
                 | Message::Status(_)
-                | Message::Held(_)
+                | Message::SegmentLookupReply(_)
         )
     }
 
@@ -520,7 +520,7 @@ impl Message {
         match self {
             Message::Append(m) => m.to,
             Message::AppendAck(m) => m.from,
-            Message::Refused(m) => m.from,
+            Message::Rejected(m) => m.from,
             Message::ReadPage(m) => m.to,
             Message::PageReply(m) => m.from,
             Message::Seal(m) => m.to,
@@ -533,16 +533,16 @@ impl Message {
             Message::FetchRecords(m) => m.to,
             Message::Records(m) => m.from,
             Message::Fill(m) => m.to,
-            Message::AskGaps(m) => m.to,
-            Message::AskStatus(m) => m.to,
+            Message::GapRequest(m) => m.to,
+            Message::StatusRequest(m) => m.to,
             Message::Status(m) => m.from,
-            Message::AskImages(m) => m.to,
+            Message::ImageRequest(m) => m.to,
             Message::Images(m) => m.to,
             Message::ReadRange(m) => m.first.to,
             Message::RangeReply(m) => m.from,
             Message::PackedAppend(m) => m.head.to,
-            Message::AskHeld(m) => m.to,
-            Message::Held(m) => m.ask.to,
+            Message::SegmentLookup(m) => m.to,
+            Message::SegmentLookupReply(m) => m.lookup.to,
         }
     }
 }

@@ -13,10 +13,10 @@ use alloc::vec::Vec;
 
 use redoubt_page::{Lsn, VolumeEpoch};
 
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// How many writer tokens a claim retains, and how many fences that invalidate nothing an owner record retains.
-const REMEMBERED: usize = 32;
+const MAX_RETAINED: usize = 32;
 
 /// The physical location of a cluster. Unlike the cluster's files, it is not carried over when the cluster is copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct ArchiveClaim {
     /// The tokens of this cluster's most recent writers.
     pub tokens: Vec<u64>,
     /// A former folder in which the departure has not been recorded yet.
-    pub left: Option<(u64, Departure)>,
+    pub pending_departure: Option<(u64, Departure)>,
 }
 
 /// Identifies one run of a writer to the archive.
@@ -87,12 +87,12 @@ pub struct OwnerRecord {
 
 impl OwnerRecord {
     /// Whether a log object that ends at `upto` was uploaded after its writer had lost the folder.
-    pub fn voids(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
+    pub fn is_fenced_off(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
         self.fences.iter().any(|(from, end)| epoch < *from && upto > *end)
     }
 
     /// Whether no writer is known to have run after the writer of this epoch.
-    pub fn ends_with(&self, epoch: VolumeEpoch) -> bool {
+    pub fn has_no_writer_after(&self, epoch: VolumeEpoch) -> bool {
         self.owner.is_none_or(|owner| owner.epoch <= epoch)
             && self.sealed_by.is_none()
             && self.departure.is_none()
@@ -121,7 +121,7 @@ pub struct FolderListing {
     /// How the objects relate to the volume's log.
     pub lineage: Lineage,
     /// Whether the folder also contains objects that are fenced off.
-    pub has_void: bool,
+    pub has_fenced_objects: bool,
 }
 
 /// The driver's next step. Each write is conditional on the value that the driver last read or wrote there.
@@ -142,7 +142,7 @@ pub enum OwnershipStep {
         /// The folder whose record was read last.
         folder: u64,
         /// Whether the folder's last records must be compared with the volume's.
-        wants_proof: bool,
+        needs_proof: bool,
     },
     /// This writer owns the folder, whose contents are as last listed.
     Owned(u64),
@@ -156,14 +156,14 @@ pub enum OwnershipStep {
 pub struct OwnershipCore {
     writer: ArchiveWriter,
     new_folder: u64,
-    claim: Claim,
+    claim: ClaimState,
     record: Option<(u64, OwnerRecord)>,
     listing: Option<FolderListing>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 #[derive(Debug)]
-enum Claim {
+enum ClaimState {
     Unread,
     Absent,
     Known(ArchiveClaim),
@@ -172,18 +172,25 @@ enum Claim {
 impl OwnershipCore {
     /// Starts an attempt. `new_folder` is a random number to use if a new folder is needed.
     pub fn new(writer: ArchiveWriter, new_folder: u64) -> Self {
-        Self { writer, new_folder, claim: Claim::Unread, record: None, listing: None, bugs: Bugs::default() }
+        Self {
+            writer,
+            new_folder,
+            claim: ClaimState::Unread,
+            record: None,
+            listing: None,
+            bugs: BugInjection::default(),
+        }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Supplies the claim that the metadata store contains.
     pub fn on_claim(&mut self, claim: Option<ArchiveClaim>) {
-        self.claim = claim.map_or(Claim::Absent, Claim::Known);
+        self.claim = claim.map_or(ClaimState::Absent, ClaimState::Known);
     }
 
     /// Supplies the folders at the archive location. One may belong to this cluster if its metadata was lost.
@@ -191,7 +198,7 @@ impl OwnershipCore {
         let owned = folders.into_iter().filter_map(|(folder, record)| Some((folder, record.owner?)));
         let ours = owned.filter(|(_, owner)| owner.home.is_same(&self.writer.home));
         let folder = ours.max_by_key(|(_, owner)| owner.epoch).map_or(self.new_folder, |(folder, _)| folder);
-        self.claim = Claim::Known(ArchiveClaim { folder, ..ArchiveClaim::default() });
+        self.claim = ClaimState::Known(ArchiveClaim { folder, ..ArchiveClaim::default() });
     }
 
     /// Supplies the owner record that was read from a folder.
@@ -201,7 +208,7 @@ impl OwnershipCore {
 
     /// Reports that this owner record was written to a folder.
     pub fn on_record_written(&mut self, folder: u64, record: OwnerRecord) {
-        if record.sealed_by.is_some() && !self.bugs.has(Planted::ArchiveListedBeforeSeal) {
+        if record.sealed_by.is_some() && !self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) {
             self.listing = None;
         }
         self.record = Some((folder, record));
@@ -214,48 +221,48 @@ impl OwnershipCore {
 
     /// Whether an object counts as archived. Both inputs must be read after the upload: the owner record, and whether
     /// the store still has the previous object, which it lacks if it was rolled back.
-    pub fn confirms(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
+    pub fn confirms_upload(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
-            && (record.sealed_by.is_none() || self.bugs.has(Planted::ArchiveSealIgnored))
-            && (has_previous_object || self.bugs.has(Planted::ArchiveRollbackIgnored))
+            && (record.sealed_by.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
+            && (has_previous_object || self.bugs.has(InjectedBug::ArchiveRollbackIgnored))
     }
 
     /// Computes the next step from the results supplied so far.
     pub fn next_step(&self) -> OwnershipStep {
         let claim = match &self.claim {
-            Claim::Unread => return OwnershipStep::ReadClaim,
-            Claim::Absent => return OwnershipStep::Search,
-            Claim::Known(claim) => claim,
+            ClaimState::Unread => return OwnershipStep::ReadClaim,
+            ClaimState::Absent => return OwnershipStep::Search,
+            ClaimState::Known(claim) => claim,
         };
         if claim.epoch > self.writer.epoch {
             return OwnershipStep::Deposed(claim.epoch);
         }
         let is_copy = claim.home.is_some_and(|home| !home.is_same(&self.writer.home));
-        if claim.left.is_none() && is_copy && !self.bugs.has(Planted::ArchiveTakenByCopy) {
-            return self.leave(claim, Departure::Moved);
+        if claim.pending_departure.is_none() && is_copy && !self.bugs.has(InjectedBug::ArchiveTakenByCopy) {
+            return self.leave_folder(claim, Departure::Moved);
         }
-        let folder = claim.left.map_or(claim.folder, |(folder, _)| folder);
-        match (self.record.as_ref().filter(|(read, _)| *read == folder), claim.left) {
+        let folder = claim.pending_departure.map_or(claim.folder, |(folder, _)| folder);
+        match (self.record.as_ref().filter(|(read, _)| *read == folder), claim.pending_departure) {
             (None, _) => OwnershipStep::ReadRecord(folder),
             (Some((_, record)), Some((_, departure))) => {
-                self.note_departure(claim, folder, record, departure)
+                self.record_departure(claim, folder, record, departure)
             }
-            (Some((_, record)), None) => self.take(claim, record),
+            (Some((_, record)), None) => self.takeover_step(claim, record),
         }
     }
 
-    fn take(&self, claim: &ArchiveClaim, record: &OwnerRecord) -> OwnershipStep {
+    fn takeover_step(&self, claim: &ArchiveClaim, record: &OwnerRecord) -> OwnershipStep {
         let (me, folder) = (self.writer, claim.folder);
         let is_mine = record.owner == Some(me);
         let is_known = is_mine || record.owner.is_some_and(|owner| claim.tokens.contains(&owner.token));
         let is_foreign = |owner: ArchiveWriter| owner.epoch >= me.epoch || !owner.home.is_same(&me.home);
         if !is_known && record.owner.is_some_and(is_foreign) {
-            return self.leave(claim, Departure::Rival);
+            return self.leave_folder(claim, Departure::Rival);
         }
-        let list = OwnershipStep::List { folder, wants_proof: !is_known };
+        let list = OwnershipStep::List { folder, needs_proof: !is_known };
         let is_continued = |listing: FolderListing| match listing.lineage {
             Lineage::Diverged => false,
-            Lineage::Plausible if is_known || self.bugs.has(Planted::ArchiveLsnTrusted) => true,
+            Lineage::Plausible if is_known || self.bugs.has(InjectedBug::ArchiveLsnTrusted) => true,
             Lineage::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
             // A format 3 writer that started after this claim may still be running, and it ignores owner records.
             Lineage::Proven if claim.home.is_none() && record.owner.is_none() => {
@@ -264,18 +271,24 @@ impl OwnershipCore {
             Lineage::Proven => listing.newest_epoch <= Some(me.epoch),
         };
         match self.listing {
-            Some(listing) if !is_continued(listing) => return self.leave(claim, Departure::Rival),
+            Some(listing) if !is_continued(listing) => return self.leave_folder(claim, Departure::Rival),
             // List the folder of an unknown owner before disturbing that owner with a seal.
-            None if !is_known || self.bugs.has(Planted::ArchiveListedBeforeSeal) => return list,
+            None if !is_known || self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) => return list,
             _ => {}
         }
         if !claim.tokens.contains(&me.token) {
-            let mut tokens = last(&claim.tokens);
+            let mut tokens = most_recent(&claim.tokens);
             let owner = record.owner.map(|owner| owner.token);
             tokens.extend(owner.filter(|token| is_known && !tokens.contains(token)));
             tokens.push(me.token);
             let (epoch, home) = (me.epoch, Some(me.home));
-            return OwnershipStep::WriteClaim(ArchiveClaim { folder, epoch, home, tokens, left: None });
+            return OwnershipStep::WriteClaim(ArchiveClaim {
+                folder,
+                epoch,
+                home,
+                tokens,
+                pending_departure: None,
+            });
         }
         let mut next = OwnerRecord { sealed_by: None, ..record.clone() };
         match self.listing {
@@ -285,10 +298,10 @@ impl OwnershipCore {
             None => return list,
             Some(_) if is_mine => return OwnershipStep::Owned(folder),
             Some(listing) => {
-                if !listing.has_void {
-                    next.fences = last(&record.fences);
+                if !listing.has_fenced_objects {
+                    next.fences = most_recent(&record.fences);
                 }
-                if !self.bugs.has(Planted::ArchiveUnfenced) {
+                if !self.bugs.has(InjectedBug::ArchiveUnfenced) {
                     next.fences.push((me.epoch, listing.end));
                 }
                 next.owner = Some(me);
@@ -300,18 +313,19 @@ impl OwnershipCore {
 
     /// Moves to a new folder. The claim is changed first. That fails for a deposed writer, which would mistake its
     /// successor for an unknown owner.
-    fn leave(&self, claim: &ArchiveClaim, departure: Departure) -> OwnershipStep {
+    fn leave_folder(&self, claim: &ArchiveClaim, departure: Departure) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
             // Another copy of the cluster may already have taken this attempt's first new folder.
             folder: self.new_folder.wrapping_add(u64::from(claim.folder == self.new_folder)),
             epoch: self.writer.epoch,
             home: Some(self.writer.home),
             tokens: vec![self.writer.token],
-            left: (!self.bugs.has(Planted::ArchiveLeftSilently)).then_some((claim.folder, departure)),
+            pending_departure: (!self.bugs.has(InjectedBug::ArchiveLeftSilently))
+                .then_some((claim.folder, departure)),
         })
     }
 
-    fn note_departure(
+    fn record_departure(
         &self,
         claim: &ArchiveClaim,
         folder: u64,
@@ -322,19 +336,19 @@ impl OwnershipCore {
         next.sealed_by.take_if(|token| *token == self.writer.token);
         let is_unused = match self.listing {
             _ if *record != OwnerRecord::default() => false,
-            None => return OwnershipStep::List { folder, wants_proof: false },
+            None => return OwnershipStep::List { folder, needs_proof: false },
             Some(listing) => listing.newest_epoch.is_none(),
         };
         if is_unused || next == *record {
-            OwnershipStep::WriteClaim(ArchiveClaim { left: None, ..claim.clone() })
+            OwnershipStep::WriteClaim(ArchiveClaim { pending_departure: None, ..claim.clone() })
         } else {
             OwnershipStep::WriteRecord(folder, next)
         }
     }
 }
 
-fn last<T: Clone>(items: &[T]) -> Vec<T> {
-    items[items.len().saturating_sub(REMEMBERED)..].to_vec()
+fn most_recent<T: Clone>(items: &[T]) -> Vec<T> {
+    items[items.len().saturating_sub(MAX_RETAINED)..].to_vec()
 }
 
 #[cfg(test)]
@@ -356,7 +370,7 @@ mod tests {
                 newest_epoch: Some(VolumeEpoch::new(newest_epoch)),
                 end: Lsn::new(9),
                 lineage: Lineage::Proven,
-                has_void: false,
+                has_fenced_objects: false,
             });
             let OwnershipStep::WriteClaim(claim) = core.next_step() else { panic!("a claim comes first") };
             claim.folder

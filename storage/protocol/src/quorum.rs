@@ -27,7 +27,7 @@ pub enum QuorumSet {
         /// The number of segments needed, from 1 to `segments.len()`.
         k: u8,
         /// The segments that count, without duplicates.
-        of: Vec<SegmentId>,
+        segments: Vec<SegmentId>,
     },
     /// Met if every term is met.
     And(Vec<QuorumSet>),
@@ -67,13 +67,13 @@ pub enum QuorumError {
     NotReplaceable,
     /// A change would leave no quorum expression at all.
     #[error("the change would leave no quorum")]
-    NothingLeft,
+    NoQuorumLeft,
 }
 
 impl QuorumSet {
     /// A quorum of at least `k` of the given segments.
     pub fn at_least(k: u8, of: &[SegmentId]) -> QuorumSet {
-        QuorumSet::AtLeast { k, of: of.to_vec() }
+        QuorumSet::AtLeast { k, segments: of.to_vec() }
     }
 
     /// Whether the segments for which `has` is true meet this expression.
@@ -83,7 +83,9 @@ impl QuorumSet {
 
     fn met_by(&self, has: &impl Fn(SegmentId) -> bool) -> bool {
         match self {
-            QuorumSet::AtLeast { k, of } => of.iter().filter(|s| has(**s)).count() >= usize::from(*k),
+            QuorumSet::AtLeast { k, segments } => {
+                segments.iter().filter(|s| has(**s)).count() >= usize::from(*k)
+            }
             QuorumSet::And(terms) => terms.iter().all(|t| t.met_by(has)),
             QuorumSet::Or(terms) => terms.iter().any(|t| t.met_by(has)),
         }
@@ -94,17 +96,17 @@ impl QuorumSet {
     ///
     /// Because expressions are monotone, the threshold distributes over them: the k-th highest for `AtLeast`, the
     /// minimum for **and**, and the maximum for **or**. Nothing is allocated.
-    pub fn reached(&self, position: impl Fn(SegmentId) -> Lsn) -> Lsn {
+    pub fn quorum_lsn(&self, position: impl Fn(SegmentId) -> Lsn) -> Lsn {
         self.threshold(&position)
     }
 
     fn threshold(&self, position: &impl Fn(SegmentId) -> Lsn) -> Lsn {
         match self {
-            QuorumSet::AtLeast { k, of } => {
+            QuorumSet::AtLeast { k, segments } => {
                 // Track the k highest so far, in descending order, by insertion sort over at most sixteen entries.
                 let mut highest = [Lsn::ZERO; MAX_QUORUM_SEGMENTS];
                 let k = usize::from(*k);
-                for segment in of {
+                for segment in segments {
                     let mut lsn = position(*segment);
                     for held in &mut highest[..k] {
                         (*held, lsn) = (lsn.max(*held), lsn.min(*held));
@@ -118,18 +120,18 @@ impl QuorumSet {
     }
 
     /// A lower bound on the number of segments needed to meet the expression.
-    pub(crate) fn fewest_segments(&self) -> usize {
+    pub(crate) fn min_segments(&self) -> usize {
         match self {
             QuorumSet::AtLeast { k, .. } => usize::from(*k),
-            QuorumSet::And(terms) => terms.iter().map(Self::fewest_segments).max().unwrap_or(0),
-            QuorumSet::Or(terms) => terms.iter().map(Self::fewest_segments).min().unwrap_or(0),
+            QuorumSet::And(terms) => terms.iter().map(Self::min_segments).max().unwrap_or(0),
+            QuorumSet::Or(terms) => terms.iter().map(Self::min_segments).min().unwrap_or(0),
         }
     }
 
     /// Calls `visit` for every segment in the expression, including repeats.
     pub fn for_each_segment(&self, visit: &mut dyn FnMut(SegmentId)) {
         match self {
-            QuorumSet::AtLeast { of, .. } => of.iter().for_each(|s| visit(*s)),
+            QuorumSet::AtLeast { segments, .. } => segments.iter().for_each(|s| visit(*s)),
             QuorumSet::And(terms) | QuorumSet::Or(terms) => {
                 terms.iter().for_each(|t| t.for_each_segment(visit));
             }
@@ -146,7 +148,7 @@ impl QuorumSet {
     }
 
     /// Whether this segment appears anywhere in the expression.
-    pub fn names(&self, segment: SegmentId) -> bool {
+    pub fn contains(&self, segment: SegmentId) -> bool {
         let mut found = false;
         self.for_each_segment(&mut |s| found |= s == segment);
         found
@@ -155,9 +157,9 @@ impl QuorumSet {
     /// Returns the expression with the segment `old` replaced by `new`.
     pub fn substituted(&self, old: SegmentId, new: SegmentId) -> QuorumSet {
         match self {
-            QuorumSet::AtLeast { k, of } => QuorumSet::AtLeast {
+            QuorumSet::AtLeast { k, segments } => QuorumSet::AtLeast {
                 k: *k,
-                of: of.iter().map(|s| if *s == old { new } else { *s }).collect(),
+                segments: segments.iter().map(|s| if *s == old { new } else { *s }).collect(),
             },
             QuorumSet::And(terms) => QuorumSet::And(terms.iter().map(|t| t.substituted(old, new)).collect()),
             QuorumSet::Or(terms) => QuorumSet::Or(terms.iter().map(|t| t.substituted(old, new)).collect()),
@@ -177,14 +179,14 @@ impl QuorumSet {
     fn check_term(&self, depth_left: usize, terms_left: &mut usize) -> Result<(), QuorumError> {
         *terms_left = terms_left.checked_sub(1).ok_or(QuorumError::TooLarge)?;
         match self {
-            QuorumSet::AtLeast { k, of } => {
-                if of.len() > MAX_QUORUM_SEGMENTS {
+            QuorumSet::AtLeast { k, segments } => {
+                if segments.len() > MAX_QUORUM_SEGMENTS {
                     return Err(QuorumError::TooLarge);
                 }
-                if *k == 0 || usize::from(*k) > of.len() {
+                if *k == 0 || usize::from(*k) > segments.len() {
                     return Err(QuorumError::ImpossibleCount);
                 }
-                let repeated = of.iter().enumerate().any(|(i, s)| of[..i].contains(s));
+                let repeated = segments.iter().enumerate().any(|(i, s)| segments[..i].contains(s));
                 if repeated { Err(QuorumError::DuplicateSegment) } else { Ok(()) }
             }
             QuorumSet::And(terms) | QuorumSet::Or(terms) => {
@@ -230,8 +232,8 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
 /// segment.
 fn overlap_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
-        (QuorumSet::AtLeast { k, of }, QuorumSet::AtLeast { k: other_k, of: other }) => {
-            of == other && usize::from(*k) + usize::from(*other_k) > of.len()
+        (QuorumSet::AtLeast { k, segments }, QuorumSet::AtLeast { k: other_k, segments: other }) => {
+            segments == other && usize::from(*k) + usize::from(*other_k) > segments.len()
         }
         (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlap_by_counts(term, second)),
         (QuorumSet::And(terms), _) => terms.iter().any(|term| overlap_by_counts(term, second)),

@@ -5,7 +5,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::ids::{NodeId, RequestId};
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The number of latency samples retained per node.
 const SAMPLES: usize = 32;
@@ -24,26 +24,26 @@ const EAGER_PROBE_INTERVAL: u64 = 8;
 /// Balances page reads across nodes, by their latency and queue length.
 #[derive(Debug, Default)]
 pub struct ReadBalancer {
-    nodes: BTreeMap<NodeId, Node>,
-    requests: BTreeMap<RequestId, Request>,
+    nodes: BTreeMap<NodeId, NodeStats>,
+    requests: BTreeMap<RequestId, OutstandingRead>,
     reads: u64,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 #[derive(Debug, Default)]
-struct Node {
+struct NodeStats {
     /// Recent latencies, newest first.
     latencies_us: VecDeque<u64>,
     /// The time per page in a long queue.
     page_us: u64,
     queued_pages: u64,
     /// When the node last responded, or when its queue last became non-empty.
-    silent_since_us: u64,
-    asked_at_us: u64,
+    waiting_since_us: u64,
+    requested_at_us: u64,
 }
 
 #[derive(Debug)]
-struct Request {
+struct OutstandingRead {
     node: NodeId,
     sent_at_us: u64,
     pages: u64,
@@ -51,10 +51,10 @@ struct Request {
     queued_pages: u64,
 }
 
-impl Node {
+impl NodeStats {
     /// The minimum of the last `samples` latencies. It is zero for an unmeasured node, so that the node gets chosen and
     /// measured.
-    fn least_latency_us(&self, samples: usize) -> u64 {
+    fn min_latency_us(&self, samples: usize) -> u64 {
         self.latencies_us.iter().take(samples).copied().min().unwrap_or(0)
     }
 
@@ -73,9 +73,9 @@ fn is_much_slower(us: u64, than_us: u64) -> bool {
 
 impl ReadBalancer {
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Moves the candidates that are much slower than the best to the end, fastest first. The others keep their order.
@@ -90,17 +90,18 @@ impl ReadBalancer {
     /// faster.
     pub fn probe<T>(&mut self, candidates: &[T], node_of: impl Fn(&T) -> NodeId) -> Option<usize> {
         self.reads += 1;
-        if !self.reads.is_multiple_of(EAGER_PROBE_INTERVAL) || self.bugs.has(Planted::SlowNodeNeverProbed) {
+        if !self.reads.is_multiple_of(EAGER_PROBE_INTERVAL) || self.bugs.has(InjectedBug::SlowNodeNeverProbed)
+        {
             return None;
         }
         let node = |at: usize| self.nodes.get(&node_of(candidates.get(at)?));
-        let chosen_us = node(0)?.least_latency_us(RECENT_SAMPLES);
-        let is_due = |other: &Node| {
+        let chosen_us = node(0)?.min_latency_us(RECENT_SAMPLES);
+        let is_due = |other: &NodeStats| {
             self.reads.is_multiple_of(PROBE_INTERVAL)
-                || other.queued_pages == 0 && is_much_slower(chosen_us, other.least_latency_us(SAMPLES))
+                || other.queued_pages == 0 && is_much_slower(chosen_us, other.min_latency_us(SAMPLES))
         };
         let due = (1..candidates.len())
-            .filter_map(|at| Some((node(at).filter(|other| is_due(other))?.asked_at_us, at)));
+            .filter_map(|at| Some((node(at).filter(|other| is_due(other))?.requested_at_us, at)));
         due.min().map(|(_, at)| at)
     }
 
@@ -114,49 +115,54 @@ impl ReadBalancer {
         while let Some((&oldest, sent)) = self.requests.first_key_value()
             && sent.sent_at_us + LOST_AFTER_US < now_us
         {
-            self.on_answer(oldest, sent.sent_at_us + LOST_AFTER_US);
+            self.on_response(oldest, sent.sent_at_us + LOST_AFTER_US);
         }
         let asked = self.nodes.entry(node).or_default();
         if asked.queued_pages == 0 {
-            asked.silent_since_us = now_us;
+            asked.waiting_since_us = now_us;
         }
-        (asked.queued_pages, asked.asked_at_us) = (asked.queued_pages + pages, now_us);
-        self.requests
-            .insert(request, Request { node, sent_at_us: now_us, pages, queued_pages: asked.queued_pages });
+        (asked.queued_pages, asked.requested_at_us) = (asked.queued_pages + pages, now_us);
+        self.requests.insert(
+            request,
+            OutstandingRead { node, sent_at_us: now_us, pages, queued_pages: asked.queued_pages },
+        );
         asked.p95_us() + (asked.queued_pages - 1) * asked.page_us.max(DISK_PAGE_US) * QUEUE_SLACK
     }
 
     /// Records a response with pages. Call this even if another node responded first.
-    pub fn on_answer(&mut self, request: RequestId, now_us: u64) {
-        let Some((request, node)) = self.settle(request, now_us) else { return };
+    pub fn on_response(&mut self, request: RequestId, now_us: u64) {
+        let Some((request, node)) = self.complete_request(request, now_us) else { return };
         let taken_us = now_us.saturating_sub(request.sent_at_us);
         if request.queued_pages <= SHORT_QUEUE_PAGES {
             node.latencies_us.truncate(SAMPLES - 1);
             node.latencies_us.push_front(taken_us);
         } else {
-            let page_us =
-                taken_us.saturating_sub(node.least_latency_us(RECENT_SAMPLES)) / request.queued_pages;
+            let page_us = taken_us.saturating_sub(node.min_latency_us(RECENT_SAMPLES)) / request.queued_pages;
             node.page_us = (node.page_us * 3 + page_us) / 4;
         }
     }
 
     /// Records a rejection, which gives no latency sample.
-    pub fn on_refusal(&mut self, request: RequestId, now_us: u64) {
-        self.settle(request, now_us);
+    pub fn on_rejection(&mut self, request: RequestId, now_us: u64) {
+        self.complete_request(request, now_us);
     }
 
-    fn settle(&mut self, request: RequestId, now_us: u64) -> Option<(Request, &mut Node)> {
+    fn complete_request(
+        &mut self,
+        request: RequestId,
+        now_us: u64,
+    ) -> Option<(OutstandingRead, &mut NodeStats)> {
         let request = self.requests.remove(&request)?;
         let node = self.nodes.get_mut(&request.node)?;
-        (node.queued_pages, node.silent_since_us) = (node.queued_pages - request.pages, now_us);
+        (node.queued_pages, node.waiting_since_us) = (node.queued_pages - request.pages, now_us);
         Some((request, node))
     }
 
     fn expected_us(&self, node: NodeId, now_us: u64) -> u64 {
         let Some(node) = self.nodes.get(&node) else { return 0 };
-        let queued_pages = if self.bugs.has(Planted::ReadQueueIgnored) { 0 } else { node.queued_pages };
-        let silent_us = if queued_pages > 0 { now_us.saturating_sub(node.silent_since_us) } else { 0 };
+        let queued_pages = if self.bugs.has(InjectedBug::ReadQueueIgnored) { 0 } else { node.queued_pages };
+        let silent_us = if queued_pages > 0 { now_us.saturating_sub(node.waiting_since_us) } else { 0 };
         let backlog_us = queued_pages.saturating_sub(SHORT_QUEUE_PAGES) * node.page_us;
-        node.least_latency_us(RECENT_SAMPLES).max(silent_us) + backlog_us
+        node.min_latency_us(RECENT_SAMPLES).max(silent_us) + backlog_us
     }
 }

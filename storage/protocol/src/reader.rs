@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use redoubt_page::{ApplyError, DecodeError, Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// Why a reader cannot continue with a stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,12 +28,12 @@ pub enum StreamError {
 
 /// Complete, durable mini-transactions that follow the reader's position without a gap.
 #[derive(Debug)]
-pub struct Accepted<'a> {
+pub struct AcceptedRecords<'a> {
     records: Vec<RecordRef<'a>>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
-impl<'a> Accepted<'a> {
+impl<'a> AcceptedRecords<'a> {
     /// All records, in order.
     pub fn records(&self) -> &[RecordRef<'a>] {
         &self.records
@@ -42,8 +42,9 @@ impl<'a> Accepted<'a> {
     /// The records, grouped by mini-transaction. A mini-transaction's pages must not be visible between its first
     /// record and its last.
     pub fn mtrs(&self) -> impl Iterator<Item = &[RecordRef<'a>]> {
-        self.records
-            .split_inclusive(|record| record.header().flags.is_cpl() || self.bugs.has(Planted::HalfMtrShown))
+        self.records.split_inclusive(|record| {
+            record.header().flags.is_cpl() || self.bugs.has(InjectedBug::PartialMtrVisible)
+        })
     }
 }
 
@@ -53,7 +54,7 @@ pub struct ReaderCore {
     applied: Lsn,
     /// The pages being fetched, each with the records that have arrived for it in the meantime.
     loading: BTreeMap<PageId, Vec<u8>>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl ReaderCore {
@@ -63,9 +64,9 @@ impl ReaderCore {
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// The LSN of the last accepted record, which is the read point for fetches that start now.
@@ -78,7 +79,7 @@ impl ReaderCore {
     ///
     /// # Errors
     /// Fails, without changing anything, if `bytes` is not exactly those records.
-    pub fn accept<'a>(&mut self, bytes: &'a [u8], vdl: Lsn) -> Result<Accepted<'a>, StreamError> {
+    pub fn accept<'a>(&mut self, bytes: &'a [u8], vdl: Lsn) -> Result<AcceptedRecords<'a>, StreamError> {
         let records = records(bytes).collect::<Result<Vec<_>, _>>()?;
         let mut last = self.applied;
         for header in records.iter().map(RecordRef::header) {
@@ -91,16 +92,16 @@ impl ReaderCore {
             return Err(StreamError::Gap(last));
         }
         let is_whole = records.last().is_none_or(|record| record.header().flags.is_cpl());
-        if !is_whole || last > vdl && !self.bugs.has(Planted::AppliedAboveVdl) {
+        if !is_whole || last > vdl && !self.bugs.has(InjectedBug::AppliedAboveVdl) {
             return Err(StreamError::NotDurable(last));
         }
-        for record in records.iter().filter(|_| !self.bugs.has(Planted::FetchedBesideStream)) {
+        for record in records.iter().filter(|_| !self.bugs.has(InjectedBug::RecordsDroppedDuringFetch)) {
             if let Some(kept) = self.loading.get_mut(&record.header().page_id) {
                 kept.extend_from_slice(record.bytes());
             }
         }
         self.applied = last;
-        Ok(Accepted { records, bugs: self.bugs })
+        Ok(AcceptedRecords { records, bugs: self.bugs })
     }
 
     /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied`].

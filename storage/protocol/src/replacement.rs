@@ -17,7 +17,7 @@ use crate::writer::WriterCore;
 
 /// The parameters for creating a segment, other than its membership.
 #[derive(Clone, Copy, Debug)]
-pub struct NewSegment {
+pub struct NewSegmentParams {
     /// The volume that the segment belongs to.
     pub volume: VolumeId,
     /// The number of pages in each segment of the volume.
@@ -33,7 +33,7 @@ pub enum ReplacementState {
     Create(Box<CreateSegment>),
     /// Replace the previous membership in the metadata store with this one, by compare-and-set, then call
     /// `on_published` or `on_superseded`. The store shows whether this was already done before a crash.
-    Name(Arc<Membership>),
+    Publish(Arc<Membership>),
     /// Pass this to `WriterCore::change_membership`, and connect to its new segments.
     Install(Arc<Membership>),
     /// Wait until the membership is on a write quorum of both alternatives.
@@ -44,17 +44,17 @@ pub enum ReplacementState {
     Done(Arc<Membership>),
     /// The store's membership differs from the one that this replacement started from, or the replacement was abandoned
     /// before it was published. Reread the store and start again.
-    Overtaken,
+    Superseded,
 }
 
 /// The internal phase of a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     Creating(Box<CreateSegment>),
-    Naming,
+    Publishing,
     Installing,
     Filling,
-    Overtaken,
+    Superseded,
 }
 
 /// The state machine that replaces one segment of a protection group with another.
@@ -66,7 +66,7 @@ pub struct ReplacementCore {
     /// The membership that the current phase concerns: the one being published, being installed, or in effect.
     target: Arc<Membership>,
     phase: Phase,
-    gives_up: bool,
+    is_abandoned: bool,
 }
 
 impl ReplacementCore {
@@ -83,7 +83,7 @@ impl ReplacementCore {
         pg: PgId,
         failed: SegmentId,
         joining: Member,
-        new: NewSegment,
+        new: NewSegmentParams,
     ) -> Result<ReplacementCore, QuorumError> {
         let known = writer.membership(pg).ok_or(QuorumError::NotReplaceable)?;
         let join_point = writer.pgcl(pg).ok_or(QuorumError::NotReplaceable)?;
@@ -106,18 +106,25 @@ impl ReplacementCore {
         };
         writer.expect_membership(pg, Some(Arc::clone(&target)));
         let phase = Phase::Creating(Box::new(create));
-        Ok(ReplacementCore { pg, leaving: failed, joining: joining.segment, target, phase, gives_up: false })
+        Ok(ReplacementCore {
+            pg,
+            leaving: failed,
+            joining: joining.segment,
+            target,
+            phase,
+            is_abandoned: false,
+        })
     }
 
     /// Resumes a change that is in the metadata store but that an earlier writer did not finish. Returns `None` if the
     /// membership has no change in progress. Of nested changes, the newest is resumed first.
     pub fn resume(pg: PgId, known: &Arc<Membership>) -> Option<ReplacementCore> {
         let joining = known.members().last().filter(|_| known.alternatives().len() > 1)?.segment;
-        let with = known.alternatives().iter().find(|p| p.write.names(joining))?;
-        let without = known.alternatives().iter().find(|p| !p.write.names(joining))?;
-        let leaving = without.write.segments().into_iter().find(|s| !with.write.names(*s))?;
+        let with = known.alternatives().iter().find(|p| p.write.contains(joining))?;
+        let without = known.alternatives().iter().find(|p| !p.write.contains(joining))?;
+        let leaving = without.write.segments().into_iter().find(|s| !with.write.contains(*s))?;
         let target = Arc::clone(known);
-        Some(ReplacementCore { pg, leaving, joining, target, phase: Phase::Installing, gives_up: false })
+        Some(ReplacementCore { pg, leaving, joining, target, phase: Phase::Installing, is_abandoned: false })
     }
 
     /// The protection group.
@@ -141,28 +148,28 @@ impl ReplacementCore {
     }
 
     /// Reverts the change, unless it completes first.
-    pub fn give_up(&mut self) {
-        self.gives_up = true;
+    pub fn abandon(&mut self) {
+        self.is_abandoned = true;
     }
 
     /// Handles the `Status` response to `Create`, which shows that the joining segment durably exists.
     pub fn on_created(&mut self, status: &Status) {
         let is_it = status.from == Address { pg: self.pg, segment: self.joining };
         if is_it && matches!(self.phase, Phase::Creating(_)) {
-            self.phase = Phase::Naming;
+            self.phase = Phase::Publishing;
         }
     }
 
     /// Reports that the metadata store now has the membership from `Publish`.
-    pub fn on_named(&mut self) {
-        if self.phase == Phase::Naming {
+    pub fn on_published(&mut self) {
+        if self.phase == Phase::Publishing {
             self.phase = Phase::Installing;
         }
     }
 
     /// Reports that the metadata store has a different membership, or that there is a newer writer.
-    pub fn on_overtaken(&mut self) {
-        self.phase = Phase::Overtaken;
+    pub fn on_superseded(&mut self) {
+        self.phase = Phase::Superseded;
     }
 
     /// Returns the next step, given the writer's progress.
@@ -174,12 +181,12 @@ impl ReplacementCore {
         loop {
             let in_force = writer.membership(self.pg).map(|m| m.epoch());
             match &self.phase {
-                Phase::Creating(_) if self.gives_up => self.phase = Phase::Overtaken,
+                Phase::Creating(_) if self.is_abandoned => self.phase = Phase::Superseded,
                 Phase::Creating(create) => return Ok(ReplacementState::Create(create.clone())),
-                Phase::Naming => return Ok(ReplacementState::Name(Arc::clone(&self.target))),
-                Phase::Overtaken => {
+                Phase::Publishing => return Ok(ReplacementState::Publish(Arc::clone(&self.target))),
+                Phase::Superseded => {
                     writer.expect_membership(self.pg, None);
-                    return Ok(ReplacementState::Overtaken);
+                    return Ok(ReplacementState::Superseded);
                 }
                 Phase::Installing if in_force < Some(self.target.epoch()) => {
                     let known = writer.newest_membership(self.pg).map(|m| m.epoch());
@@ -188,26 +195,26 @@ impl ReplacementCore {
                     return Ok(if is_known { ReplacementState::Settling } else { install() });
                 }
                 Phase::Installing => self.phase = Phase::Filling,
-                Phase::Filling if self.target.member(self.joining).is_none() || !self.is_between() => {
+                Phase::Filling if self.target.member(self.joining).is_none() || !self.has_both_members() => {
                     return Ok(ReplacementState::Done(Arc::clone(&self.target)));
                 }
                 Phase::Filling => {
                     let leaving = if self.is_complete(writer) {
                         self.leaving
-                    } else if self.gives_up {
+                    } else if self.is_abandoned {
                         self.joining
                     } else {
                         return Ok(ReplacementState::Filling);
                     };
                     self.target = Arc::new(self.target.without(leaving)?);
-                    self.phase = Phase::Naming;
+                    self.phase = Phase::Publishing;
                 }
             }
         }
     }
 
     /// Whether both the leaving and the joining segment are still members.
-    fn is_between(&self) -> bool {
+    fn has_both_members(&self) -> bool {
         self.target.member(self.leaving).is_some() && self.target.member(self.joining).is_some()
     }
 

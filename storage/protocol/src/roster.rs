@@ -7,11 +7,11 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use redoubt_page::Lsn;
 
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::throttle::Pressure;
 
 /// A reader that has applied nothing for this long no longer slows down writers.
-const PROGRESS_MS: u64 = 1000;
+const PROGRESS_TIMEOUT_MS: u64 = 1000;
 
 /// The oldest page versions and snapshots that an instance may still need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,16 +36,16 @@ impl Floors {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct ReaderEntry {
     floors: Floors,
-    heard_ms: u64,
+    last_report_ms: u64,
     /// When the reader's read point last advanced.
     advanced_ms: Option<u64>,
 }
 
 /// The writer's list of its readers. Each is identified by a number that its process chooses anew at each start.
 #[derive(Debug)]
-pub struct Roster {
+pub struct ReaderRoster {
     timeout_ms: u64,
     max_lag_bytes: u64,
     /// The end of the stream, where the next reader will start.
@@ -53,15 +53,15 @@ pub struct Roster {
     streamed_bytes: u64,
     /// The LSNs that some reader has not passed yet, each with the number of bytes streamed before it.
     marks: VecDeque<(Lsn, u64)>,
-    readers: BTreeMap<u64, Entry>,
+    readers: BTreeMap<u64, ReaderEntry>,
     /// For each barrier that is not logged yet, the floors that hold back vacuum until it is.
     unlogged_barriers: VecDeque<Floors>,
     /// How many of those barriers the driver has been requested to log.
     requested_barriers: usize,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
-impl Roster {
+impl ReaderRoster {
     /// Creates a roster without readers, for a stream that starts at `head`.
     pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (marks, readers, bugs) = Default::default();
@@ -81,22 +81,26 @@ impl Roster {
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
-        if self.bugs.has(Planted::NoBarrierAtStart) {
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
+        if self.bugs.has(InjectedBug::NoBarrierAtStart) {
             self.unlogged_barriers.clear();
         }
     }
 
     /// Adds a new reader, which starts at the end of the stream.
     pub fn attach(&mut self, reader: u64, now_ms: u64) {
-        self.readers.insert(reader, Entry { floors: self.head, heard_ms: now_ms, advanced_ms: None });
+        self.readers
+            .insert(reader, ReaderEntry { floors: self.head, last_report_ms: now_ms, advanced_ms: None });
     }
 
     /// Adds a reader of the previous writer. Everything is retained for it until it reports its floors.
     pub fn inherit(&mut self, reader: u64, now_ms: u64) {
-        self.readers.insert(reader, Entry { floors: Floors::default(), heard_ms: now_ms, advanced_ms: None });
+        self.readers.insert(
+            reader,
+            ReaderEntry { floors: Floors::default(), last_report_ms: now_ms, advanced_ms: None },
+        );
     }
 
     /// Whether the reader is in the roster, so that its floors are respected.
@@ -105,8 +109,8 @@ impl Roster {
     }
 
     /// Restarts every reader's timeout.
-    pub fn excuse(&mut self, now_ms: u64) {
-        self.readers.values_mut().for_each(|entry| entry.heard_ms = now_ms);
+    pub fn reset_timeouts(&mut self, now_ms: u64) {
+        self.readers.values_mut().for_each(|entry| entry.last_report_ms = now_ms);
     }
 
     /// Handles a reader's report of its floors.
@@ -114,7 +118,7 @@ impl Roster {
         if let Some(entry) = self.readers.get_mut(&reader) {
             let has_advanced = floors.read_point > entry.floors.read_point;
             let advanced_ms = if has_advanced { Some(now_ms) } else { entry.advanced_ms };
-            *entry = Entry { floors, heard_ms: now_ms, advanced_ms };
+            *entry = ReaderEntry { floors, last_report_ms: now_ms, advanced_ms };
         }
     }
 
@@ -138,16 +142,18 @@ impl Roster {
 
     /// The backpressure on heavy sessions from readers that are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
-        let advancing = |entry: &&Entry| entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_MS);
+        let advancing = |entry: &&ReaderEntry| {
+            entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
+        };
         let lags =
             self.readers.values().filter(advancing).map(|entry| self.bytes_above(entry.floors.read_point));
-        Pressure::of_reader(lags.max()?, self.max_lag_bytes)
+        Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
     }
 
     /// The readers that have timed out or are too far behind. They still count until [`ReaderRoster::remove`].
     pub fn overdue(&self, now_ms: u64) -> Vec<u64> {
-        let is_overdue = |entry: &Entry| {
-            now_ms > entry.heard_ms + self.timeout_ms
+        let is_overdue = |entry: &ReaderEntry| {
+            now_ms > entry.last_report_ms + self.timeout_ms
                 || self.bytes_above(entry.floors.read_point) > self.max_lag_bytes
         };
         self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
@@ -175,13 +181,13 @@ impl Roster {
     /// The floors that vacuum must respect. The nodes' log need not wait for a barrier, because a read below the read
     /// floor fails.
     pub fn vacuum_floors(&self) -> Floors {
-        let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(Planted::VacuumBeforeBarrier));
+        let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
         held.copied().fold(self.floors(), Floors::lowest)
     }
 
     /// The floors needed by current and future readers.
     pub fn floors(&self) -> Floors {
-        let counted = self.readers.values().filter(|_| !self.bugs.has(Planted::FloorForgotten));
+        let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderFloorsIgnored));
         counted.fold(self.head, |lowest, entry| lowest.lowest(entry.floors))
     }
 }

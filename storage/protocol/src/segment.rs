@@ -11,13 +11,13 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::RecordBatch;
-use crate::catch_up::receiver::Receiver;
+use crate::catch_up::receiver::TransferReceiver;
 use crate::control::ControlState;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
-use crate::links::Links;
+use crate::injected_bugs::{BugInjection, InjectedBug};
+use crate::links::RecordLinks;
 use crate::message::*;
-use crate::planted::{Bugs, Planted};
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
 
 /// Whether the segment's log can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ enum Health {
 
 /// A request to persist records that the driver has not yet reported durable.
 #[derive(Clone, Copy, Debug)]
-struct Unflushed {
+struct UnflushedWrite {
     token: PersistToken,
     /// The LSN of the first record, or zero if only positions are written.
     first: Lsn,
@@ -42,14 +42,14 @@ struct Unflushed {
 struct UnflushedControl {
     token: ControlToken,
     control: ControlState,
-    then: Option<(Origin, RequestId, Then)>,
+    reply: Option<(Origin, RequestId, ControlReply)>,
     /// A report taken too early. Only used by an injected bug.
     early_report: Option<SealReport>,
 }
 
 /// The response to send once a control state is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
+enum ControlReply {
     Seal,
     History,
     Membership,
@@ -67,11 +67,11 @@ pub struct SegmentCore {
     next_control_token: u64,
     /// The seal to which an epoch was first promised (rule 25). It is lost on restart.
     first_seal: Option<Seal>,
-    links: Links,
-    unflushed: VecDeque<Unflushed>,
+    links: RecordLinks,
+    unflushed: VecDeque<UnflushedWrite>,
     next_token: u64,
     /// The newest positions received.
-    heard: Positions,
+    received: Positions,
     /// The newest positions persisted.
     persisted: Positions,
     coalesced: Lsn,
@@ -79,15 +79,15 @@ pub struct SegmentCore {
     /// The sender of the last append, to which SCL changes are pushed unsolicited.
     writer: Option<Origin>,
     /// The incoming page transfer, if any.
-    receiver: Receiver,
-    tail: tail::Tail,
+    receiver: TransferReceiver,
+    tail: tail::TailState,
     health: Health,
     clean: bool,
     out_of_space: bool,
     /// Whether records that leave a gap are rejected, because the log has no space for the records that would close it.
-    is_cramped: bool,
+    rejects_gaps: bool,
     outputs: VecDeque<CompactOutput>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl SegmentCore {
@@ -106,23 +106,23 @@ impl SegmentCore {
             unflushed_control: VecDeque::new(),
             next_control_token: 1,
             first_seal: None,
-            links: Links::starting_at(point.linked, point.persisted_vdl),
+            links: RecordLinks::starting_at(point.linked, point.persisted_vdl),
             unflushed: VecDeque::new(),
             next_token: 1,
-            heard: positions,
+            received: positions,
             persisted: positions,
             // The group has no record between `linked` and the persisted VDL, so this loses nothing.
             coalesced: point.coalesced.min(point.linked),
             collected: point.collected.min(point.linked),
             writer: None,
-            receiver: Receiver::default(),
-            tail: tail::Tail::default(),
+            receiver: TransferReceiver::default(),
+            tail: tail::TailState::default(),
             health: Health::Running,
             clean: true,
             out_of_space: false,
-            is_cramped: false,
+            rejects_gaps: false,
             outputs: VecDeque::new(),
-            bugs: Bugs::default(),
+            bugs: BugInjection::default(),
         };
         core.check_order();
         core
@@ -137,37 +137,37 @@ impl SegmentCore {
         &mut self,
         batch: Option<&RecordBatch>,
         positions: Positions,
-    ) -> Result<Vec<RecordBatch>, Refusal> {
+    ) -> Result<Vec<RecordBatch>, RejectReason> {
         let mut taken = Vec::new();
         if let Some(batch) = batch {
             let history = Arc::clone(&self.durable.history);
-            let voided = history.first_voided_in(batch.summary().first(), batch.summary().last());
+            let voided = history.first_truncated_in(batch.summary().first(), batch.summary().last());
             let live = match voided.map(|lsn| lsn.checked_sub(1)) {
                 None => Some(batch.clone()),
                 Some(Some(upto)) => batch.slice(Lsn::ZERO, upto),
                 Some(None) => None,
             };
             if let Some(live) = live {
-                self.links.missing(&live, &mut taken).map_err(|_| Refusal::BadRecords)?;
+                self.links.collect_missing(&live, &mut taken).map_err(|_| RejectReason::BadRecords)?;
             }
         }
         for part in &taken {
-            let token = self.take_token();
+            let token = self.allocate_token();
             self.links.insert(part.summary(), token, positions.volume_epoch);
             self.links.mark_persisted(token, part.summary().first());
         }
         self.links.advance(false);
         self.persist_positions(positions);
-        self.heard = self.persisted;
+        self.received = self.persisted;
         self.check_order();
         Ok(taken)
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
-        if self.bugs.has(Planted::VolatileEpoch) {
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
+        if self.bugs.has(InjectedBug::VolatileEpoch) {
             // This is injected right after a restart. It loses any promised epoch that is not in a history yet.
             self.durable.volume_epoch = self.durable.history_writer;
             self.promised = self.durable.clone();
@@ -179,28 +179,28 @@ impl SegmentCore {
     pub fn on_message(&mut self, from: Origin, message: Message) {
         // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
         self.join_if_reached();
-        self.note_recovery(from, &message);
+        self.track_recovery_sender(from, &message);
         match message {
             Message::Append(m) => self.on_append(from, m),
             Message::ReadPage(m) => self.on_read(from, m),
             Message::Seal(m) => self.on_seal(from, m),
             Message::WriteHistory(m) => self.on_write_history(from, &m),
             Message::WriteMembership(m) => self.on_write_membership(from, &m),
-            Message::CreateSegment(m) => self.on_create_again(from, &m),
+            Message::CreateSegment(m) => self.on_duplicate_create(from, &m),
             Message::FetchRecords(m) => self.on_fetch(from, m),
             Message::Fill(m) => self.on_fill(from, m),
-            Message::AskGaps(m) => self.on_ask_gaps(from, m),
-            Message::AskStatus(m) => self.send_status(from, m.request),
-            Message::AskImages(m) => self.on_ask_images(from, &m),
+            Message::GapRequest(m) => self.on_gap_request(from, m),
+            Message::StatusRequest(m) => self.send_status(from, m.request),
+            Message::ImageRequest(m) => self.on_image_request(from, &m),
             Message::Images(m) => self.on_images(from, m),
             Message::AppendAck(_)
-            | Message::Refused(_)
+            | Message::Rejected(_)
             | Message::PageReply(_)
             | Message::ReadRange(_)
             | Message::RangeReply(_)
             | Message::PackedAppend(_)
-            | Message::AskHeld(_)
-            | Message::Held(_)
+            | Message::SegmentLookup(_)
+            | Message::SegmentLookupReply(_)
             | Message::SealReport(_)
             | Message::HistoryWritten(_)
             | Message::MembershipWritten(_)
@@ -213,31 +213,31 @@ impl SegmentCore {
     pub fn on_append(&mut self, from: Origin, append: Append) {
         self.join_if_reached();
         if let Err(reason) = self.admit_append(&append) {
-            return self.refuse(from, RequestId::new(0), reason);
+            return self.reject(from, RequestId::new(0), reason);
         }
         self.writer = Some(from);
-        self.hear(&append);
+        self.receive_positions(&append);
         self.join_if_reached();
         match append.batch {
-            None => self.persist_positions_alone(from),
+            None => self.persist_positions_only(from),
             // A log that fills up with waiting records has no space left for the records that they wait for.
-            Some(batch) if self.is_beyond_images(&batch) || self.leaves_gap_when_cramped(&batch) => {
-                self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
+            Some(batch) if self.is_beyond_images(&batch) || self.leaves_disallowed_gap(&batch) => {
+                self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
             }
-            Some(batch) => self.take_batch(from, batch),
+            Some(batch) => self.accept_batch(from, batch),
         }
         self.check_order();
     }
 
-    fn admit_append(&self, append: &Append) -> Result<(), Refusal> {
+    fn admit_append(&self, append: &Append) -> Result<(), RejectReason> {
         self.admit(append.epochs)?;
         if append.read_floor > append.vdl || append.pg_tail > append.vdl {
-            return Err(Refusal::BadRecords);
+            return Err(RejectReason::BadRecords);
         }
         let Some(batch) = &append.batch else { return Ok(()) };
         // A writer only allocates LSNs above every truncated range.
         if batch.summary().first() <= self.durable.history.end() {
-            return Err(Refusal::BadRecords);
+            return Err(RejectReason::BadRecords);
         }
         Ok(())
     }
@@ -246,14 +246,16 @@ impl SegmentCore {
     pub fn on_fill(&mut self, from: Origin, fill: Fill) {
         let admitted = self.admit_fill(fill.epochs, fill.source);
         match admitted {
-            _ if fill.source == FillSource::Peer && self.bugs.has(Planted::StaleGossipTaken) => {
-                self.take_batch(from, fill.batch);
+            _ if fill.source == FillSource::Peer && self.bugs.has(InjectedBug::StaleGossipAccepted) => {
+                self.accept_batch(from, fill.batch);
             }
-            Err(reason) => self.refuse(from, RequestId::new(0), reason),
-            Ok(()) if fill.pg_tail > fill.vdl => self.refuse(from, RequestId::new(0), Refusal::BadRecords),
+            Err(reason) => self.reject(from, RequestId::new(0), reason),
+            Ok(()) if fill.pg_tail > fill.vdl => {
+                self.reject(from, RequestId::new(0), RejectReason::BadRecords)
+            }
             Ok(()) => {
-                self.hear_vdl(fill.vdl, fill.pg_tail);
-                self.take_fill(from, &fill.batch);
+                self.receive_vdl(fill.vdl, fill.pg_tail);
+                self.accept_fill(from, &fill.batch);
             }
         }
         self.check_order();
@@ -262,44 +264,44 @@ impl SegmentCore {
     /// Checks the epochs of an append, gossip or read. They must equal the durable ones, the history must be of that
     /// volume epoch, and no newer promise may be pending (rules 3 and 5).
     #[inline]
-    fn admit(&self, epochs: Epochs) -> Result<(), Refusal> {
+    fn admit(&self, epochs: Epochs) -> Result<(), RejectReason> {
         self.admit_recovery(epochs.volume)?;
         let installed = self.durable.history.epoch();
         if installed != epochs.volume {
-            return Err(Refusal::NeedHistory { installed });
+            return Err(RejectReason::NeedHistory { installed });
         }
         let current = self.promised.membership_epoch();
         if epochs.membership < current {
-            return Err(Refusal::StaleMembership { current });
+            return Err(RejectReason::StaleMembership { current });
         }
         let installed = self.durable.membership_epoch();
         if epochs.membership > installed {
-            return Err(Refusal::NeedMembership { installed });
+            return Err(RejectReason::NeedMembership { installed });
         }
-        if self.is_retired() { Err(Refusal::UnknownSegment) } else { Ok(()) }
+        if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) }
     }
 
     /// Accepts the records of a fill. They may span a truncated range, because its two sides are adjacent in the
     /// group's chain. They are split there, since a stored extent is cut off at the first truncated LSN.
-    fn take_fill(&mut self, from: Origin, batch: &RecordBatch) {
+    fn accept_fill(&mut self, from: Origin, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable.history);
-        if !history.voids_any(batch.summary().first(), batch.summary().last()) {
-            return self.take_batch(from, batch.clone());
+        if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
+            return self.accept_batch(from, batch.clone());
         }
         let ranges = history.ranges();
         if ranges.iter().any(|void| batch.slice(void.after, void.upto).is_some()) {
-            return self.refuse(from, RequestId::new(0), Refusal::BadRecords);
+            return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         }
         let mut after = Lsn::ZERO;
         for end in ranges.iter().map(|void| void.after).chain([Lsn::MAX]) {
             if let Some(part) = batch.slice(after, end) {
-                self.take_batch(from, part);
+                self.accept_batch(from, part);
             }
             after = end;
         }
     }
 
-    fn admit_fill(&self, epochs: Epochs, source: FillSource) -> Result<(), Refusal> {
+    fn admit_fill(&self, epochs: Epochs, source: FillSource) -> Result<(), RejectReason> {
         match source {
             FillSource::Peer => self.admit(epochs),
             FillSource::Recovery => self.admit_recovery(epochs.volume),
@@ -308,60 +310,60 @@ impl SegmentCore {
 
     /// Checks the epoch of a recovery's copies. Its promise must be durable here, but its history is not written yet
     /// (rule 5).
-    fn admit_recovery(&self, epoch: VolumeEpoch) -> Result<(), Refusal> {
+    fn admit_recovery(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
         let current = self.promised.volume_epoch;
         if epoch < current {
-            return Err(Refusal::Fenced { current });
+            return Err(RejectReason::Fenced { current });
         }
         if epoch > self.durable.volume_epoch {
-            return Err(Refusal::NeedHistory { installed: self.durable.history.epoch() });
+            return Err(RejectReason::NeedHistory { installed: self.durable.history.epoch() });
         }
         Ok(())
     }
 
-    fn check_health(&self) -> Result<(), Refusal> {
+    fn check_health(&self) -> Result<(), RejectReason> {
         match self.health {
             Health::Running => Ok(()),
-            Health::LogDead => Err(Refusal::LogDead),
+            Health::LogDead => Err(RejectReason::LogDead),
         }
     }
 
-    fn hear(&mut self, append: &Append) {
-        self.heard.volume_epoch = append.epochs.volume;
-        self.heard.read_floor = self.heard.read_floor.max(append.read_floor);
-        self.hear_vdl(append.vdl, append.pg_tail);
+    fn receive_positions(&mut self, append: &Append) {
+        self.received.volume_epoch = append.epochs.volume;
+        self.received.read_floor = self.received.read_floor.max(append.read_floor);
+        self.receive_vdl(append.vdl, append.pg_tail);
     }
 
-    fn hear_vdl(&mut self, vdl: Lsn, pg_tail: Lsn) {
-        if vdl > self.heard.vdl {
-            self.heard.vdl = vdl;
-            self.heard.pg_tail = pg_tail;
+    fn receive_vdl(&mut self, vdl: Lsn, pg_tail: Lsn) {
+        if vdl > self.received.vdl {
+            self.received.vdl = vdl;
+            self.received.pg_tail = pg_tail;
         }
     }
 
     /// Links the new records of a batch, and outputs them to be persisted.
     #[inline(always)]
-    fn take_batch(&mut self, from: Origin, batch: RecordBatch) {
+    fn accept_batch(&mut self, from: Origin, batch: RecordBatch) {
         if self.out_of_space {
-            return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
+            return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
         if batch.summary().pg() != self.durable.address.pg {
-            return self.refuse(from, RequestId::new(0), Refusal::BadRecords);
+            return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         }
-        if self.links.is_extended_by(batch.summary()) && self.links.has_room() {
+        if self.links.is_extended_by(batch.summary()) && self.links.has_capacity() {
             return self.persist_part(from, batch);
         }
-        self.take_missing_parts(from, &batch);
+        self.accept_missing_parts(from, &batch);
     }
 
     #[cold]
-    fn take_missing_parts(&mut self, from: Origin, batch: &RecordBatch) {
+    fn accept_missing_parts(&mut self, from: Origin, batch: &RecordBatch) {
         let mut parts = Vec::new();
-        if self.links.missing(batch, &mut parts).is_err() {
-            self.refuse(from, RequestId::new(0), Refusal::BadRecords);
-        } else if !self.links.keep_what_has_room(&mut parts) {
-            self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
+        if self.links.collect_missing(batch, &mut parts).is_err() {
+            self.reject(from, RequestId::new(0), RejectReason::BadRecords);
+        } else if !self.links.retain_within_capacity(&mut parts) {
+            self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
         } else if parts.is_empty() {
             // The segment has all these records. Acknowledge again, in case the earlier acknowledgement was lost.
             self.send_ack(from);
@@ -374,44 +376,44 @@ impl SegmentCore {
 
     #[inline(always)]
     fn persist_part(&mut self, from: Origin, part: RecordBatch) {
-        let token = self.take_token();
+        let token = self.allocate_token();
         // A recovery's copies are received under its promised epoch, which may be newer than that of the received
         // positions.
-        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.heard };
+        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.received };
         self.links.insert(part.summary(), token, positions.volume_epoch);
-        self.unflushed.push_back(Unflushed { token, first: part.summary().first(), positions, from });
+        self.unflushed.push_back(UnflushedWrite { token, first: part.summary().first(), positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: Some(part), positions });
-        if self.bugs.has(Planted::AckBeforeFlush) {
+        if self.bugs.has(InjectedBug::AckBeforeFlush) {
             let scl = self.links.highest();
-            self.send_ack_of(from, scl);
+            self.send_ack_with_scl(from, scl);
         }
     }
 
-    fn persist_positions_alone(&mut self, from: Origin) {
-        if self.heard == self.persisted {
+    fn persist_positions_only(&mut self, from: Origin) {
+        if self.received == self.persisted {
             return self.send_ack(from);
         }
-        let token = self.take_token();
-        let positions = self.heard;
-        self.unflushed.push_back(Unflushed { token, first: Lsn::ZERO, positions, from });
+        let token = self.allocate_token();
+        let positions = self.received;
+        self.unflushed.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
     /// Persists the received positions without their records, unless that is in progress. Used when the log has no
     /// space for records, because the new positions may free some.
-    pub fn persist_heard(&mut self) {
-        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.heard };
+    pub fn persist_received_positions(&mut self) {
+        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.received };
         let alone = self.unflushed.iter().rev().find(|intent| intent.first == Lsn::ZERO);
         let newest = alone.map_or(self.persisted, |intent| intent.positions);
         let is_news = positions.vdl > newest.vdl || positions.read_floor > newest.read_floor;
         let told_by = self.unflushed.back().map(|intent| intent.from).or(self.writer);
         let Some(from) = told_by.filter(|_| is_news && self.health == Health::Running) else { return };
-        let token = self.take_token();
-        self.unflushed.push_back(Unflushed { token, first: Lsn::ZERO, positions, from });
+        let token = self.allocate_token();
+        self.unflushed.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
-    fn take_token(&mut self) -> PersistToken {
+    fn allocate_token(&mut self) -> PersistToken {
         let token = PersistToken::new(self.next_token);
         self.next_token += 1;
         token
@@ -427,7 +429,7 @@ impl SegmentCore {
         while let Some(done) = self.unflushed.front().copied().filter(|u| u.token <= upto) {
             self.unflushed.pop_front();
             let fenced = done.positions.volume_epoch != self.promised.volume_epoch;
-            if fenced && !self.bugs.has(Planted::EpochCheckedOnlyAtReceipt) {
+            if fenced && !self.bugs.has(InjectedBug::EpochCheckedOnlyAtReceipt) {
                 // These records were discarded when the newer epoch was promised.
                 continue;
             }
@@ -435,16 +437,16 @@ impl SegmentCore {
             self.persist_positions(done.positions);
             if fenced {
                 self.links.advance(false);
-                self.send_ack_under(done.positions.volume_epoch, done.from);
+                self.send_ack_with_epoch(done.positions.volume_epoch, done.from);
                 continue;
             }
             // One flush completes many batches, nearly always from one sender, so send one acknowledgement per sender.
             if last_origin.is_some_and(|o| o != done.from) {
-                self.answer_persisted(last_origin);
+                self.acknowledge_persisted(last_origin);
             }
             last_origin = Some(done.from);
         }
-        self.answer_persisted(last_origin);
+        self.acknowledge_persisted(last_origin);
         self.check_order();
     }
 
@@ -471,8 +473,8 @@ impl SegmentCore {
     }
 
     #[inline(always)]
-    fn answer_persisted(&mut self, origin: Option<Origin>) {
-        let moved = self.links.advance(self.bugs.has(Planted::SclOverGaps));
+    fn acknowledge_persisted(&mut self, origin: Option<Origin>) {
+        let moved = self.links.advance(self.bugs.has(InjectedBug::SclOverGaps));
         if let Some(origin) = origin {
             self.send_ack(origin);
         }
@@ -491,7 +493,7 @@ impl SegmentCore {
             return;
         }
         self.promised.volume_epoch = epoch;
-        if self.bugs.has(Planted::EpochCheckedOnlyAtReceipt) {
+        if self.bugs.has(InjectedBug::EpochCheckedOnlyAtReceipt) {
             return;
         }
         for intent in &self.unflushed {
@@ -505,11 +507,11 @@ impl SegmentCore {
     fn persist_positions(&mut self, positions: Positions) {
         self.persisted.volume_epoch = self.persisted.volume_epoch.max(positions.volume_epoch);
         // A new history may have taken effect since the positions were received.
-        let vdl = self.durable.history.clipped(positions.vdl);
+        let vdl = self.durable.history.clamp_to_live(positions.vdl);
         self.persisted.read_floor = self.persisted.read_floor.max(positions.read_floor.min(vdl));
         if vdl > self.persisted.vdl {
             self.persisted.vdl = vdl;
-            self.persisted.pg_tail = self.durable.history.clipped(positions.pg_tail);
+            self.persisted.pg_tail = self.durable.history.clamp_to_live(positions.pg_tail);
             self.links.raise_chain_floor(vdl);
         }
     }
@@ -537,20 +539,20 @@ impl SegmentCore {
     /// Drops the records that wait for a gap to close, and returns whether there were any. Used when they keep a full
     /// log from being freed, since closing the gap needs space too. They are above SCL, so nothing relies on them.
     /// Records that would wait are rejected until `allow_gaps`.
-    pub fn forget_waiting(&mut self) -> bool {
-        self.is_cramped = true;
-        let had_any = self.links.forget_waiting();
+    pub fn drop_waiting(&mut self) -> bool {
+        self.rejects_gaps = true;
+        let had_any = self.links.drop_waiting();
         self.check_order();
         had_any
     }
 
     /// Accepts records that leave a gap again, once the log has space for them.
-    pub fn set_roomy(&mut self) {
-        self.is_cramped = false;
+    pub fn allow_gaps(&mut self) {
+        self.rejects_gaps = false;
     }
 
-    fn leaves_gap_when_cramped(&self, batch: &RecordBatch) -> bool {
-        self.is_cramped && batch.summary().prev_pg_lsn() > self.links.highest()
+    fn leaves_disallowed_gap(&self, batch: &RecordBatch) -> bool {
+        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.links.highest()
     }
 
     /// Reports that the durable page images now include every record up to `upto`, which no recovery can truncate. If
@@ -562,8 +564,8 @@ impl SegmentCore {
             // there.
             self.persisted.vdl = upto;
             self.persisted.pg_tail = upto;
-            self.heard.vdl = self.heard.vdl.max(upto);
-            self.heard.pg_tail = self.heard.pg_tail.max(upto);
+            self.received.vdl = self.received.vdl.max(upto);
+            self.received.pg_tail = self.received.pg_tail.max(upto);
         }
         if upto > self.links.scl() {
             self.links.jump_to(upto, self.persisted.vdl);
@@ -572,7 +574,7 @@ impl SegmentCore {
         }
         self.coalesced = self.coalesced.max(upto);
         if self.is_tail() {
-            self.receiver.on_shed(self.coalesced);
+            self.receiver.on_trimmed(self.coalesced);
         }
         self.check_order();
     }
@@ -584,11 +586,11 @@ impl SegmentCore {
     }
 }
 
-mod answers;
-mod belonging;
 mod images;
+mod membership;
 mod outputs;
 mod promises;
-pub use outputs::{CompactOutput, Output, Positions, RecordsFor, RestorePoint};
+mod responses;
+pub use outputs::{CompactOutput, Output, Positions, RecordRequester, RestorePoint};
 mod reads;
 mod tail;

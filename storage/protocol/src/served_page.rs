@@ -51,7 +51,7 @@ impl<'a> PageParts<'a> {
     fn assemble(&self, decompress: Decompress) -> Option<Page> {
         let mut image = Box::new([0; PAGE_BYTES]);
         decompress(self.image, &mut image).filter(|bytes| *bytes == PAGE_BYTES)?;
-        let mut page = unsealed(Page::from_box(image))?;
+        let mut page = verified(Page::from_box(image))?;
         let mut apply_all = |bytes: &[u8]| {
             records(bytes).try_for_each(|record| apply(&mut page, &record.ok()?).ok().map(drop))
         };
@@ -66,14 +66,14 @@ impl<'a> PageParts<'a> {
 }
 
 /// Decodes and verifies the page in a read response. Returns `None` if it is damaged, or is not the `expected` page.
-pub fn served_page(expected: Option<PageId>, bytes: &[u8], decompress: Decompress) -> Option<Page> {
+pub fn decode_served_page(expected: Option<PageId>, bytes: &[u8], decompress: Decompress) -> Option<Page> {
     let page = match bytes.len() {
-        PAGE_BYTES => unsealed(Page::from_slice(bytes).ok()?),
+        PAGE_BYTES => verified(Page::from_slice(bytes).ok()?),
         _ => PageParts::decode(bytes)?.assemble(decompress),
     };
     page.filter(|page| expected.is_none_or(|id| page.page_id() == id))
 }
 
-fn unsealed(mut page: Page) -> Option<Page> {
-    page.unseal(page.page_id()).ok().map(|()| page)
+fn verified(mut page: Page) -> Option<Page> {
+    page.verify_and_clear_checksum(page.page_id()).ok().map(|()| page)
 }

@@ -15,10 +15,10 @@ use redoubt_page::{PgId, VolumeEpoch};
 
 use crate::geometry::{Copies, Member, Membership};
 use crate::growth::VolumeCounters;
-use crate::held::{AskHeld, Held, HeldSegment};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::Address;
-use crate::planted::{Bugs, Planted};
+use crate::segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 
 /// A volume's layout according to the nodes or its running writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct StoredLayout {
 
 /// The result of a survey.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Surveyed {
+pub struct SurveyResult {
     /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
     /// Whether something is unusual and some nodes have not responded. A node that lost its disk reports having no
@@ -56,19 +56,19 @@ pub struct Surveyed {
 
 impl Membership {
     /// The highest segment ID in the membership.
-    pub fn last_segment(&self) -> u64 {
+    pub fn max_segment_id(&self) -> u64 {
         self.members().iter().map(|member| member.segment.get()).max().unwrap_or(0)
     }
 
     /// Whether this membership is later than another of the same group. Attempts with the same epoch are ordered by
     /// their segment IDs.
     pub fn supersedes(&self, other: &Membership) -> bool {
-        (self.epoch(), self.last_segment()) > (other.epoch(), other.last_segment())
+        (self.epoch(), self.max_segment_id()) > (other.epoch(), other.max_segment_id())
     }
 
     /// Whether this membership, as reported by segments, should overwrite the stored one. The store may legitimately be
     /// one step ahead of the segments.
-    pub fn corrects(&self, stored: &Membership) -> bool {
+    pub fn should_replace_stored(&self, stored: &Membership) -> bool {
         self != stored && !(self.shares_segment_with(stored) && stored.epoch() > self.epoch())
     }
 
@@ -79,7 +79,7 @@ impl Membership {
 
 impl VolumeLayout {
     /// The counters to write to the volume record after a survey, if the stored ones are wrong.
-    pub fn correction_of(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
+    pub fn corrected_counters(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
         let groups = self.counters.groups;
         (stored.is_behind(self.counters) || stored.groups > groups)
             .then(|| VolumeCounters { groups, ..stored.raised_to(self.counters) })
@@ -87,7 +87,7 @@ impl VolumeLayout {
 }
 
 /// The state of a group according to the nodes' responses.
-enum Group {
+enum SurveyedGroup {
     /// No writer uses this group or any later one.
     Absent,
     /// The group is in the store's group count, but neither the store nor the nodes have its membership.
@@ -102,13 +102,13 @@ pub struct SurveyCore {
     stored: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
     /// The nodes that a new group can have relied on, unless memberships changed without the store recording it.
-    holders: BTreeSet<NodeId>,
+    nodes_in_use: BTreeSet<NodeId>,
     /// The first group to query.
-    first: usize,
+    first_group: usize,
     /// The responses for each group. No node has reported a segment of the last group.
-    answers: Vec<BTreeMap<NodeId, Option<HeldSegment>>>,
-    asked: BTreeSet<(usize, NodeId)>,
-    bugs: Bugs,
+    responses: Vec<BTreeMap<NodeId, Option<SegmentLayoutInfo>>>,
+    requested: BTreeSet<(usize, NodeId)>,
+    bugs: BugInjection,
 }
 
 impl SurveyCore {
@@ -118,9 +118,18 @@ impl SurveyCore {
         let members = members.map(|member| (member.node, member.zone));
         let holders: BTreeMap<NodeId, Zone> = stored.active.iter().copied().chain(members).collect();
         let nodes = nodes.iter().copied().chain(holders.clone()).collect();
-        let answers = alloc::vec![BTreeMap::new(); stored.groups.len() + 1];
-        let (holders, asked) = (holders.into_keys().collect(), BTreeSet::new());
-        Self { request, stored, nodes, holders, first: 0, answers, asked, bugs: Bugs::default() }
+        let responses = alloc::vec![BTreeMap::new(); stored.groups.len() + 1];
+        let (nodes_in_use, requested) = (holders.into_keys().collect(), BTreeSet::new());
+        Self {
+            request,
+            stored,
+            nodes,
+            nodes_in_use,
+            first_group: 0,
+            responses,
+            requested,
+            bugs: BugInjection::default(),
+        }
     }
 
     /// Creates a survey of only the end of the volume, for [`SurveyCore::confirms_stored_groups`].
@@ -128,25 +137,25 @@ impl SurveyCore {
         request: RequestId,
         nodes: &[(NodeId, Zone)],
         stored: StoredLayout,
-        bugs: Bugs,
+        bugs: BugInjection,
     ) -> Self {
-        Self { first: stored.groups.len().saturating_sub(1), bugs, ..Self::new(request, nodes, stored) }
+        Self { first_group: stored.groups.len().saturating_sub(1), bugs, ..Self::new(request, nodes, stored) }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Returns the lookups that have no response and have not been sent since the last tick.
-    pub fn questions(&mut self) -> Vec<AskHeld> {
+    pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
         let mut questions = Vec::new();
-        for (pg, answers) in self.answers.iter().enumerate().skip(self.first) {
+        for (pg, answers) in self.responses.iter().enumerate().skip(self.first_group) {
             let to = Address { pg: PgId::new(pg as u32), segment: SegmentId::new(0) };
             for &node in self.nodes.keys() {
-                if !answers.contains_key(&node) && self.asked.insert((pg, node)) {
-                    questions.push(AskHeld { to, request: self.request, node });
+                if !answers.contains_key(&node) && self.requested.insert((pg, node)) {
+                    questions.push(SegmentLookup { to, request: self.request, node });
                 }
             }
         }
@@ -155,102 +164,105 @@ impl SurveyCore {
 
     /// Makes all lookups without a response due again, because messages may have been lost.
     pub fn on_tick(&mut self) {
-        self.asked.clear();
+        self.requested.clear();
     }
 
     /// Handles a node's response to a lookup.
-    pub fn on_held(&mut self, Held { ask, segment }: Held) {
-        let pg = ask.to.pg.get() as usize;
-        if ask.request != self.request || pg >= self.answers.len() || !self.nodes.contains_key(&ask.node) {
+    pub fn on_lookup_reply(&mut self, SegmentLookupReply { lookup, segment }: SegmentLookupReply) {
+        let pg = lookup.to.pg.get() as usize;
+        if lookup.request != self.request
+            || pg >= self.responses.len()
+            || !self.nodes.contains_key(&lookup.node)
+        {
             return;
         }
         if let Some(segment) = &segment {
             self.nodes.extend(segment.membership.members().iter().map(|member| (member.node, member.zone)));
-            self.answers.resize(self.answers.len().max(pg + 2), BTreeMap::new());
+            self.responses.resize(self.responses.len().max(pg + 2), BTreeMap::new());
         }
-        self.answers[pg].insert(ask.node, segment);
+        self.responses[pg].insert(lookup.node, segment);
     }
 
     /// The nodes that have not responded to every lookup.
-    pub fn silent(&self) -> impl Iterator<Item = NodeId> {
+    pub fn pending_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes
             .keys()
             .copied()
-            .filter(|node| self.answers[self.first..].iter().any(|of| !of.contains_key(node)))
+            .filter(|node| self.responses[self.first_group..].iter().any(|of| !of.contains_key(node)))
     }
 
     /// The result, once enough nodes have responded.
-    pub fn outcome(&self) -> Option<Surveyed> {
+    pub fn outcome(&self) -> Option<SurveyResult> {
         let (groups, count) = self.groups()?;
-        Some(Surveyed { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
+        Some(SurveyResult { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
     }
 
     /// Whether the store's last group is really the volume's last. `None` until enough nodes have responded.
-    pub(crate) fn confirms_stored_groups(&self, takes_tentative: bool) -> Option<bool> {
+    pub(crate) fn confirms_stored_groups(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
-            self.groups().filter(|(groups, _)| takes_tentative || !self.is_tentative(groups))?;
+            self.groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
         Some(
-            matches!((&groups[..], self.stored_group(self.first)), ([last], Some(stored)) if last.shares_segment_with(stored)),
+            matches!((&groups[..], self.stored_group(self.first_group)), ([last], Some(stored)) if last.shares_segment_with(stored)),
         )
     }
 
     /// The memberships starting at the first queried group, and the volume's number of groups.
     fn groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
         let (mut groups, mut has_changed) = (Vec::new(), self.stored.groups.is_empty());
-        for pg in self.first..self.answers.len() {
-            let group = match self.group(pg, has_changed)? {
-                Group::Absent => break,
-                Group::Lost => return Some((groups, self.stored.groups.len())),
-                Group::InUse(group) => group,
+        for pg in self.first_group..self.responses.len() {
+            let group = match self.classify_group(pg, has_changed)? {
+                SurveyedGroup::Absent => break,
+                SurveyedGroup::Lost => return Some((groups, self.stored.groups.len())),
+                SurveyedGroup::InUse(group) => group,
             };
             let is_witnessed =
                 self.is_complete(pg) || !group.write().is_met(|segment| !self.has_reported(pg, segment));
-            if !is_witnessed && !self.bugs.has(Planted::SurveyEndsEarly) {
+            if !is_witnessed && !self.bugs.has(InjectedBug::SurveyEndsEarly) {
                 return None;
             }
             has_changed |= group.epoch().get() > 1 && self.stored_group(pg) != Some(&group);
             groups.push(group);
         }
-        let count = self.first + groups.len();
+        let count = self.first_group + groups.len();
         Some((groups, count))
     }
 
     fn is_tentative(&self, groups: &[Arc<Membership>]) -> bool {
         let counted = self.stored.groups.len();
         let has_lost_segment = |(pg, group): (usize, &Arc<Membership>)| {
-            group.members().iter().any(|member| self.answers[pg].get(&member.node) == Some(&None))
+            group.members().iter().any(|member| self.responses[pg].get(&member.node) == Some(&None))
         };
         let is_unusual = counted == 0
-            || self.answers.len() > counted + 1
-            || (self.first..).zip(groups).any(has_lost_segment);
-        is_unusual && self.silent().next().is_some()
+            || self.responses.len() > counted + 1
+            || (self.first_group..).zip(groups).any(has_lost_segment);
+        is_unusual && self.pending_nodes().next().is_some()
     }
 
     fn layout(&self, groups: Vec<Arc<Membership>>, count: usize) -> Option<VolumeLayout> {
         let first_group = groups.first()?;
-        let first = self.held(0).find(|held| first_group.member(held.id).is_some())?;
-        let all = || (0..self.answers.len()).flat_map(|pg| self.held(pg));
+        let first = self.reported_segments(0).find(|held| first_group.member(held.id).is_some())?;
+        let all = || (0..self.responses.len()).flat_map(|pg| self.reported_segments(pg));
         let counters = VolumeCounters {
-            volume_epoch: match self.bugs.has(Planted::SurveyKeepsStoredEpoch) {
+            volume_epoch: match self.bugs.has(InjectedBug::SurveyKeepsStoredEpoch) {
                 true => self.stored.counters.volume_epoch,
                 false => all().map(|held| held.volume_epoch).max()?,
             },
-            next_segment: all().map(|held| held.membership.last_segment()).max()?.saturating_add(1),
+            next_segment: all().map(|held| held.membership.max_segment_id()).max()?.saturating_add(1),
             groups: count as u32,
         };
         Some(VolumeLayout { volume: first.volume, segment_pages: first.segment_pages, counters, groups })
     }
 
-    fn held(&self, pg: usize) -> impl Iterator<Item = &HeldSegment> {
-        self.answers[pg].values().flatten()
+    fn reported_segments(&self, pg: usize) -> impl Iterator<Item = &SegmentLayoutInfo> {
+        self.responses[pg].values().flatten()
     }
 
     fn has_reported(&self, pg: usize, segment: SegmentId) -> bool {
-        self.held(pg).any(|held| held.id == segment)
+        self.reported_segments(pg).any(|held| held.id == segment)
     }
 
     fn is_complete(&self, pg: usize) -> bool {
-        self.answers[pg].len() == self.nodes.len()
+        self.responses[pg].len() == self.nodes.len()
     }
 
     fn stored_group(&self, pg: usize) -> Option<&Arc<Membership>> {
@@ -259,58 +271,58 @@ impl SurveyCore {
 
     /// Classifies a group, or returns `None` while the responses are inconclusive. `has_changed` means that the store
     /// has missed a change of an earlier group.
-    fn group(&self, pg: usize, has_changed: bool) -> Option<Group> {
+    fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroup> {
         let counted = self.stored.groups.len();
-        if pg >= counted && self.bugs.has(Planted::SurveyStopsAtStoredCount) {
-            return Some(Group::Absent);
+        if pg >= counted && self.bugs.has(InjectedBug::SurveyStopsAtStoredCount) {
+            return Some(SurveyedGroup::Absent);
         }
-        let has_records = self.held(pg).any(|held| held.has_records);
-        if !has_records && self.silent_could_hold(pg, has_changed) {
+        let has_records = self.reported_segments(pg).any(|held| held.has_records);
+        if !has_records && self.could_be_on_pending_nodes(pg, has_changed) {
             return None;
         }
         let Some(group) = self.newest_membership(pg) else {
             return match pg < counted || has_records {
-                true => self.is_complete(pg).then_some(Group::Lost),
-                false => Some(Group::Absent),
+                true => self.is_complete(pg).then_some(SurveyedGroup::Lost),
+                false => Some(SurveyedGroup::Absent),
             };
         };
-        let has_successor = pg + 1 < counted || pg + 2 < self.answers.len();
+        let has_successor = pg + 1 < counted || pg + 2 < self.responses.len();
         let may_exist = |segment| {
-            let is_silent = |member: &Member| !self.answers[pg].contains_key(&member.node);
+            let is_silent = |member: &Member| !self.responses[pg].contains_key(&member.node);
             self.has_reported(pg, segment) || group.member(segment).is_some_and(is_silent)
         };
         // Only a later attempt proves that a counted group was abandoned. Otherwise its segments may simply have been
         // lost.
         let is_displaced = |stored: &Arc<Membership>| {
-            self.held(pg)
-                .any(|held| held.membership.epoch().get() == 1 && held.id.get() > stored.last_segment())
+            self.reported_segments(pg)
+                .any(|held| held.membership.epoch().get() == 1 && held.id.get() > stored.max_segment_id())
         };
         let is_counted = pg < counted && !self.stored_group(pg).is_some_and(is_displaced);
         let is_used = has_records || has_successor || is_counted || group.read().is_met(may_exist);
-        Some(if is_used { Group::InUse(group) } else { Group::Absent })
+        Some(if is_used { SurveyedGroup::InUse(group) } else { SurveyedGroup::Absent })
     }
 
     fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
         let stored = self.stored_group(pg).map(|stored| self.follow_changes(pg, stored));
         // Ignore new segments: a segment is created with a membership that may never take effect.
-        let is_witness = |held: &&HeldSegment| {
+        let is_witness = |held: &&SegmentLayoutInfo| {
             let own = &held.membership;
-            let is_settled = own.member(held.id).is_none() || own.alternatives()[0].write.names(held.id);
+            let is_settled = own.member(held.id).is_none() || own.alternatives()[0].write.contains(held.id);
             held.joined && is_settled && held.history_epoch > VolumeEpoch::ZERO
         };
-        let witness = self.held(pg).filter(is_witness).max_by_key(|held| {
-            (held.has_records, held.history_epoch, held.membership.epoch(), held.membership.last_segment())
+        let witness = self.reported_segments(pg).filter(is_witness).max_by_key(|held| {
+            (held.has_records, held.history_epoch, held.membership.epoch(), held.membership.max_segment_id())
         });
         let Some(witness) = witness else { return stored };
         let found = self.follow_changes(pg, &witness.membership);
         let is_ahead = |stored: &Arc<Membership>| match stored.shares_segment_with(&found) {
             true => stored.epoch() > found.epoch(),
-            false if self.bugs.has(Planted::AbandonedGroupKept) => true,
+            false if self.bugs.has(InjectedBug::AbandonedGroupKept) => true,
             // Every segment has moved since the witness was last updated.
             false => {
                 witness.has_records
                     && stored.epoch() > found.epoch()
-                    && stored.last_segment() > found.last_segment()
+                    && stored.max_segment_id() > found.max_segment_id()
             }
         };
         stored.filter(is_ahead).or(Some(found))
@@ -318,7 +330,7 @@ impl SurveyCore {
 
     /// Follows newer memberships reported by each membership's members, and returns the newest.
     fn follow_changes<'a>(&'a self, pg: usize, mut newest: &'a Arc<Membership>) -> Arc<Membership> {
-        while let Some(held) = self.held(pg).find(|held| {
+        while let Some(held) = self.reported_segments(pg).find(|held| {
             held.joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
         }) {
             newest = &held.membership;
@@ -328,16 +340,17 @@ impl SurveyCore {
 
     /// Whether a group in use could exist only on unresponsive nodes. Such a group started with a write quorum on nodes
     /// that stored other groups, or with all its segments (rule 26).
-    fn silent_could_hold(&self, pg: usize, has_changed: bool) -> bool {
-        let could_hold = |copies: Copies| self.silent_could_hold_with(pg, has_changed, copies.per_zone());
-        match self.stored_group(0).or_else(|| self.held(0).next().map(|held| &held.membership)) {
+    fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
+        let could_hold =
+            |copies: Copies| self.could_be_on_pending_nodes_with(pg, has_changed, copies.per_zone());
+        match self.stored_group(0).or_else(|| self.reported_segments(0).next().map(|held| &held.membership)) {
             _ if self.is_complete(pg) => false,
             Some(first) => could_hold(first.copies()),
             None => could_hold(Copies::Six) || could_hold(Copies::Three),
         }
     }
 
-    fn silent_could_hold_with(&self, pg: usize, has_changed: bool, per_zone: usize) -> bool {
+    fn could_be_on_pending_nodes_with(&self, pg: usize, has_changed: bool, per_zone: usize) -> bool {
         let places = |counts: &dyn Fn(&NodeId) -> bool| {
             let mut zones = BTreeMap::<Zone, usize>::new();
             for (_, zone) in self.nodes.iter().filter(|(node, _)| counts(node)) {
@@ -345,17 +358,18 @@ impl SurveyCore {
             }
             zones.values().map(|count| per_zone.min(*count)).sum::<usize>()
         };
-        let is_silent = |node: &NodeId| !self.answers[pg].contains_key(node);
+        let is_silent = |node: &NodeId| !self.responses[pg].contains_key(node);
         // Nodes with segments of groups beyond the store's count are in use too.
         let is_holder = |node: &NodeId| {
-            let mut uncounted = (self.stored.groups.len().saturating_sub(1)..pg).flat_map(|pg| self.held(pg));
+            let mut uncounted =
+                (self.stored.groups.len().saturating_sub(1)..pg).flat_map(|pg| self.reported_segments(pg));
             has_changed
-                || self.holders.contains(node)
+                || self.nodes_in_use.contains(node)
                 || uncounted.any(|held| held.membership.members().iter().any(|member| member.node == *node))
         };
         let copies = places(&is_holder);
         (places(&|node| is_silent(node) && is_holder(node)) > copies / 2
             || places(&is_silent) >= copies.max(1))
-            && !self.bugs.has(Planted::SurveyEndsEarly)
+            && !self.bugs.has(InjectedBug::SurveyEndsEarly)
     }
 }

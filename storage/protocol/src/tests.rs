@@ -75,7 +75,7 @@ fn member(segment: u64, join_point: u64) -> Member {
     }
 }
 
-fn six(first_segment: u64) -> Arc<Membership> {
+fn six_members(first_segment: u64) -> Arc<Membership> {
     let members = (first_segment..first_segment + 6).map(|s| member(s, 0)).collect();
     Arc::new(Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members"))
 }

@@ -16,7 +16,7 @@ mod window;
 use alloc::collections::VecDeque;
 use redoubt_page::Lsn;
 
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 pub use pressure::Pressure;
 pub use session::{PORTION_BYTES, Portion, RecentWrites};
@@ -122,9 +122,9 @@ pub struct Throttle {
     window: Window,
     /// The tickets of heavy sessions, oldest first.
     queue: VecDeque<u64>,
-    tickets: u64,
+    last_ticket_number: u64,
     /// The highest LSN that any session is known to have waited for.
-    awaited: Lsn,
+    awaited_lsn: Lsn,
     /// The expected backlog once the just-admitted sessions have appended. `expected_until_us` is when the estimate
     /// expires.
     expected_bytes: u64,
@@ -134,7 +134,7 @@ pub struct Throttle {
     next_light_us: u64,
     waited_us: [u64; 4],
     last_wait: Option<(u64, ThrottleCause)>,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl Throttle {
@@ -144,22 +144,22 @@ impl Throttle {
         Self {
             window: Window::new(max_unacked_bytes / 4 * 3),
             queue: VecDeque::new(),
-            tickets: 0,
-            awaited: Lsn::ZERO,
+            last_ticket_number: 0,
+            awaited_lsn: Lsn::ZERO,
             expected_bytes: 0,
             expected_until_us: 0,
             next_heavy_us: 0,
             next_light_us: 0,
             waited_us: [0; 4],
             last_wait: None,
-            bugs: Bugs::default(),
+            bugs: BugInjection::default(),
         }
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Requests admission for a session that has appended a portion. If the ticket is heavy, the driver must send the
@@ -173,15 +173,16 @@ impl Throttle {
         pressure: Option<Pressure>,
     ) -> Ticket {
         let light_bytes_per_ms = pressure.map_or(LIGHT_BYTES_PER_MS, Pressure::light_bytes_per_ms);
-        let is_heavy = portion.is_heavy(light_bytes_per_ms) || self.bugs.has(Planted::LightSessionsThrottled);
-        self.tickets += 1;
-        self.note_awaited(now_us, awaited, portion.is_in_large_transaction);
+        let is_heavy =
+            portion.is_heavy(light_bytes_per_ms) || self.bugs.has(InjectedBug::LightSessionsThrottled);
+        self.last_ticket_number += 1;
+        self.update_awaited_lsn(now_us, awaited, portion.is_in_large_transaction);
         if is_heavy {
             self.window.on_portion(now_us, backlog, self.bugs);
-            self.queue.push_back(self.tickets);
+            self.queue.push_back(self.last_ticket_number);
         }
-        let mut ticket = Ticket { number: self.tickets, is_heavy, start_us: now_us, cost_us: 0 };
-        let Some(pressure) = pressure.filter(|_| !self.bugs.has(Planted::PressureIgnored)) else {
+        let mut ticket = Ticket { number: self.last_ticket_number, is_heavy, start_us: now_us, cost_us: 0 };
+        let Some(pressure) = pressure.filter(|_| !self.bugs.has(InjectedBug::PressureIgnored)) else {
             (self.next_heavy_us, self.next_light_us) = (0, 0);
             return ticket;
         };
@@ -261,22 +262,22 @@ impl Throttle {
     pub fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
         self.expected_bytes = 0;
         if !self.queue.is_empty() {
-            self.note_awaited(now_us, awaited, false);
+            self.update_awaited_lsn(now_us, awaited, false);
         }
         self.window.on_durable(now_us, vdl);
     }
 
     /// Detects commits by other sessions, because a bulk job's own commits must not narrow its window. A commit is
     /// known to be another session's if it occurred while a heavy session was queued or in the middle of a transaction.
-    fn note_awaited(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
-        if awaited > self.awaited && (is_within_transaction || !self.queue.is_empty()) {
-            self.window.note_commit(now_us);
+    fn update_awaited_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
+        if awaited > self.awaited_lsn && (is_within_transaction || !self.queue.is_empty()) {
+            self.window.on_concurrent_commit(now_us);
         }
-        self.awaited = awaited;
+        self.awaited_lsn = awaited;
     }
 
     /// Records time that a session has spent waiting.
-    pub fn note_wait(&mut self, now_us: u64, cause: ThrottleCause, waited_us: u64) {
+    pub fn record_wait(&mut self, now_us: u64, cause: ThrottleCause, waited_us: u64) {
         self.waited_us[cause as usize] += waited_us;
         // Keep reporting another recent cause, because sessions throttled for it also wait for the quorum occasionally.
         if cause != ThrottleCause::Quorum || self.recent_cause(now_us).is_none_or(|recent| recent == cause) {

@@ -16,7 +16,7 @@ const TOLERANCE_US: u64 = 250_000;
 /// a whole period of downtime ambiguous.
 const ADJUSTMENT_US: i64 = 60_000_000;
 /// The limit on stamps that wait to be archived. Beyond it, further jumps are merged into the last one.
-const MAX_OWED: usize = 192;
+const MAX_PENDING_STAMPS: usize = 192;
 
 /// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the clock of the writer of
 /// `epoch` showed `time_us`.
@@ -38,12 +38,12 @@ impl Stamp {
 
 /// Detects jumps of one writer's wall clock.
 #[derive(Debug, Default)]
-pub struct ClockWatch {
+pub struct ClockJumpDetector {
     last: Option<(Stamp, i64)>,
-    owed: VecDeque<Stamp>,
+    pending_stamps: VecDeque<Stamp>,
 }
 
-impl ClockWatch {
+impl ClockJumpDetector {
     /// Records a reading of both clocks. Returns how far the wall clock has jumped since the last reading, if it has.
     pub fn observe(&mut self, now: Stamp, monotonic_us: i64) -> Option<i64> {
         let (before, before_us) = self.last.replace((now, monotonic_us))?;
@@ -51,24 +51,24 @@ impl ClockWatch {
         if jump_us.unsigned_abs() <= TOLERANCE_US {
             return None;
         }
-        if self.owed.len() < MAX_OWED {
-            self.owed.extend([before, Stamp { time_us: Stamp::MARK_US, ..before }]);
+        if self.pending_stamps.len() < MAX_PENDING_STAMPS {
+            self.pending_stamps.extend([before, Stamp { time_us: Stamp::MARK_US, ..before }]);
         } else {
-            self.owed.pop_back();
+            self.pending_stamps.pop_back();
         }
-        self.owed.push_back(now);
+        self.pending_stamps.push_back(now);
         Some(jump_us)
     }
 
     /// The next stamp that must be archived before any newer reading: one of the two around a jump, or the mark between
     /// them.
-    pub fn owed(&self) -> Option<Stamp> {
-        self.owed.front().copied()
+    pub fn next_pending_stamp(&self) -> Option<Stamp> {
+        self.pending_stamps.front().copied()
     }
 
     /// Reports that the pending stamp has been archived.
     pub fn on_archived(&mut self) {
-        self.owed.pop_front();
+        self.pending_stamps.pop_front();
     }
 }
 
@@ -85,7 +85,7 @@ pub struct Crossing {
 
 /// The result of looking up a time in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Located {
+pub enum TimeLocation {
     /// The time is before the log's first stamp, or after all of them.
     Outside,
     /// The time maps to one position in the log.
@@ -100,7 +100,7 @@ pub enum Located {
 }
 
 /// Looks up a time among stamps, which must be in log order.
-pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Located {
+pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> TimeLocation {
     let readings = readings(stamps);
     let time = |at: usize| readings[at].1.time_us;
     let crossing = |at: usize| {
@@ -123,22 +123,26 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Loc
         };
         let (below_us, above_us) = (time(at - 1) + slack_us(at - 1), time(at) - slack_us(at));
         divides(at, below_us, above_us)
-            && time_us <= time(at).saturating_sub(taken_back_us(&readings[at - 1..]))
+            && time_us <= time(at).saturating_sub(corrected_error_us(&readings[at - 1..]))
     };
     let all: Vec<_> =
         (1..readings.len()).filter(|at| time(at - 1) < time_us && time_us <= time(*at)).collect();
     let shown: Vec<_> = all.iter().copied().filter(|at| readings[*at].0 == Interval::Steady).collect();
     match (&shown[..], &all[..]) {
-        (_, []) => Located::Outside,
-        (&[at], _) => Located::At { crossing: crossing(at), is_disputed: !divides(at, time_us, time_us) },
-        ([], &[at]) if is_skipped_rightly(at) => Located::At { crossing: crossing(at), is_disputed: false },
-        _ => Located::Ambiguous(all.into_iter().map(crossing).collect()),
+        (_, []) => TimeLocation::Outside,
+        (&[at], _) => {
+            TimeLocation::At { crossing: crossing(at), is_disputed: !divides(at, time_us, time_us) }
+        }
+        ([], &[at]) if is_skipped_rightly(at) => {
+            TimeLocation::At { crossing: crossing(at), is_disputed: false }
+        }
+        _ => TimeLocation::Ambiguous(all.into_iter().map(crossing).collect()),
     }
 }
 
 /// How much of the first interval was clock error, judging by later corrections. A backward step is attributed to the
 /// last downtime or jump before it that was long enough to hide it.
-fn taken_back_us(readings: &[(Interval, Stamp)]) -> i64 {
+fn corrected_error_us(readings: &[(Interval, Stamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != Interval::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
     let (first_us, mut longest_us, mut sum_us) = (steps_us.next().unwrap_or(0), 0, 0_i64);
@@ -155,7 +159,7 @@ fn taken_back_us(readings: &[(Interval, Stamp)]) -> i64 {
 /// clock was later set back. It also excludes the longest period without a writer, because the next writer may have
 /// started with a wrong clock. Others may have too, so each further such period counts for at most
 /// `max_per_downtime_us`.
-pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, most_per_stop_us: u64) -> u64 {
+pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, max_per_downtime_us: u64) -> u64 {
     let (mut sum_us, mut longest_us, mut end_us) = (0_u64, 0, i64::MAX);
     for pair in readings(stamps).windows(2).rev() {
         let ((_, from), (interval, to)) = (pair[0], pair[1]);
@@ -165,9 +169,9 @@ pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, most_per_stop_us: u64
             Interval::Steady => length_us,
             Interval::Jump => 0,
             Interval::Restart if length_us > longest_us => {
-                core::mem::replace(&mut longest_us, length_us).min(most_per_stop_us)
+                core::mem::replace(&mut longest_us, length_us).min(max_per_downtime_us)
             }
-            Interval::Restart => length_us.min(most_per_stop_us),
+            Interval::Restart => length_us.min(max_per_downtime_us),
         };
         sum_us = sum_us.saturating_add(counted_us);
     }
@@ -215,11 +219,11 @@ mod tests {
             time_us: time_s * 1_000_000,
             epoch: VolumeEpoch::new(*epoch),
         });
-        matches!(locate_time(stamps, time_s * 1_000_000), Located::At { .. })
+        matches!(locate_time(stamps, time_s * 1_000_000), TimeLocation::At { .. })
     }
 
     #[test]
-    fn a_late_correction_shows_that_a_stop_ended_earlier() {
+    fn a_late_clock_correction_shortens_an_earlier_downtime() {
         // The second writer actually started at time 2000.
         let stamps = [(1, 1), (1, 1000), (2, 5000), (2, 20_000), (2, 17_000)];
         assert!(is_found(&stamps, 1500));
@@ -227,12 +231,12 @@ mod tests {
     }
 
     #[test]
-    fn a_correction_of_a_later_jump_says_nothing_of_a_stop() {
+    fn correcting_a_later_jump_does_not_affect_a_downtime() {
         assert!(is_found(&[(1, 1), (1, 1000), (2, 5000), (2, 6000), (2, 0), (2, 9001), (2, 6002)], 3000));
     }
 
     #[test]
-    fn small_steps_cast_doubt_only_on_the_ends_of_a_stop() {
+    fn small_clock_steps_make_only_the_ends_of_a_downtime_ambiguous() {
         let stamps = [(1, 1), (1, 1002), (2, 1000), (3, 5000), (4, 4998)];
         assert!(is_found(&stamps, 3000));
         assert!(!is_found(&stamps, 4990));

@@ -16,12 +16,12 @@ use redoubt_page::{Lsn, PAGE_BYTES, PageId};
 
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::comparison::RangeForm;
-use crate::held::{AskHeld, Held};
 use crate::ids::RequestId;
 use crate::message::*;
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
+use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 use crate::stored_page::PageImages;
 
 mod data;
@@ -60,7 +60,7 @@ impl Message {
     pub fn encode(&self, head: &mut Vec<u8>) -> Option<SharedBytes> {
         let start = head.len();
         head.extend_from_slice(&[PROTOCOL_VERSION, self.kind(), 0, 0, 0, 0, 0, 0]);
-        let mut writer = Writer::new(head);
+        let mut writer = Encoder::new(head);
         let address = self.address();
         writer.u32(address.pg.get());
         writer.u64(address.segment.get());
@@ -95,7 +95,7 @@ impl Message {
             return Err(DecodeError::Trailing(found - length));
         }
         let body = frame.slice(FRAME_HEADER_BYTES..frame.len());
-        let mut reader = Reader::new(&body);
+        let mut reader = Decoder::new(&body);
         let address = Address { pg: reader.pg()?, segment: reader.segment()? };
         let message = decode_body(header[1], address, &mut reader, &body)?;
         reader.finish()?;
@@ -106,7 +106,7 @@ impl Message {
         match self {
             Message::Append(_) => 1,
             Message::AppendAck(_) => 2,
-            Message::Refused(_) => 3,
+            Message::Rejected(_) => 3,
             Message::ReadPage(_) => 4,
             Message::PageReply(_) => 5,
             Message::Seal(_) => 6,
@@ -119,35 +119,35 @@ impl Message {
             Message::FetchRecords(_) => 13,
             Message::Records(_) => 14,
             Message::Fill(_) => 15,
-            Message::AskGaps(_) => 16,
-            Message::AskStatus(_) => 17,
+            Message::GapRequest(_) => 16,
+            Message::StatusRequest(_) => 17,
             Message::Status(_) => 18,
-            Message::AskImages(_) => 19,
+            Message::ImageRequest(_) => 19,
             Message::Images(Images { images: PageImages::Whole(_), .. }) => 20,
             Message::ReadRange(ReadRange { form: RangeForm::Pages, .. }) => 21,
             Message::RangeReply(_) => 22,
             Message::PackedAppend(_) => 23,
-            Message::AskHeld(_) => 24,
-            Message::Held(_) => 25,
+            Message::SegmentLookup(_) => 24,
+            Message::SegmentLookupReply(_) => 25,
             Message::Images(_) => 26,
             Message::ReadRange(_) => 27,
         }
     }
 
-    fn encode_body(&self, w: &mut Writer<'_>) -> Option<SharedBytes> {
+    fn encode_body(&self, w: &mut Encoder<'_>) -> Option<SharedBytes> {
         match self {
-            Message::Append(m) => return data::append(w, m, m.batch.as_ref().map(RecordBatch::bytes)),
-            Message::PackedAppend(m) => return data::append(w, &m.head, Some(&m.blocks)),
+            Message::Append(m) => return data::write_append(w, m, m.batch.as_ref().map(RecordBatch::bytes)),
+            Message::PackedAppend(m) => return data::write_append(w, &m.head, Some(&m.blocks)),
             Message::AppendAck(m) => {
                 w.u64(m.volume_epoch.get());
                 w.lsn(m.scl);
             }
-            Message::Refused(m) => {
+            Message::Rejected(m) => {
                 w.u64(m.request.get());
-                refusal(w, m.reason);
+                write_reject_reason(w, m.reason);
             }
-            Message::ReadPage(m) => data::read(w, m),
-            Message::ReadRange(m) => return data::range(w, m),
+            Message::ReadPage(m) => data::write_page_request(w, m),
+            Message::ReadRange(m) => return data::write_range_request(w, m),
             Message::RangeReply(m) => {
                 w.u64(m.request.get());
                 return Some(m.parts.clone());
@@ -160,7 +160,7 @@ impl Message {
                 w.u64(m.request.get());
                 w.u64(m.volume_epoch.get());
             }
-            Message::SealReport(m) => seal_report(w, m),
+            Message::SealReport(m) => write_seal_report(w, m),
             Message::WriteHistory(m) => {
                 w.u64(m.request.get());
                 w.u64(m.volume_epoch.get());
@@ -201,33 +201,33 @@ impl Message {
                 return m.batch.as_ref().map(|b| b.bytes().clone());
             }
             Message::Fill(m) => {
-                epochs(w, m.epochs);
-                fill_source(w, m.source);
+                write_epochs(w, m.epochs);
+                write_fill_source(w, m.source);
                 w.lsn(m.vdl);
                 w.lsn(m.pg_tail);
                 return Some(m.batch.bytes().clone());
             }
-            Message::AskGaps(m) => {
+            Message::GapRequest(m) => {
                 w.u64(m.from.get());
-                epochs(w, m.epochs);
+                write_epochs(w, m.epochs);
                 w.lsn(m.scl);
                 w.lsn(m.upto);
             }
-            Message::AskStatus(m) => w.u64(m.request.get()),
-            Message::Status(m) => status(w, m),
-            Message::AskHeld(m) => m.encode(w),
-            Message::Held(m) => m.encode(w),
-            Message::AskImages(m) => {
+            Message::StatusRequest(m) => w.u64(m.request.get()),
+            Message::Status(m) => write_status(w, m),
+            Message::SegmentLookup(m) => m.encode(w),
+            Message::SegmentLookupReply(m) => m.encode(w),
+            Message::ImageRequest(m) => {
                 w.u64(m.from.get());
-                epochs(w, m.epochs);
-                fill_source(w, m.source);
+                write_epochs(w, m.epochs);
+                write_fill_source(w, m.source);
                 [m.at, m.pg_tail, m.above].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
             }
             Message::Images(m) => {
                 w.u64(m.from.get());
-                epochs(w, m.epochs);
-                fill_source(w, m.source);
+                write_epochs(w, m.epochs);
+                write_fill_source(w, m.source);
                 [m.at, m.pg_tail, m.above].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
                 w.u64(m.next_page.map_or(u64::MAX, |p| p.get()));
@@ -238,19 +238,19 @@ impl Message {
     }
 }
 
-fn epochs(w: &mut Writer<'_>, epochs: Epochs) {
+fn write_epochs(w: &mut Encoder<'_>, epochs: Epochs) {
     w.u64(epochs.volume.get());
     w.u64(epochs.membership.get());
 }
 
-fn fill_source(w: &mut Writer<'_>, source: FillSource) {
+fn write_fill_source(w: &mut Encoder<'_>, source: FillSource) {
     w.u8(match source {
         FillSource::Recovery => 0,
         FillSource::Peer => 1,
     });
 }
 
-fn seal_report(w: &mut Writer<'_>, m: &SealReport) {
+fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
     w.u64(m.request.get());
     w.u64(m.volume_epoch.get());
     w.bool(m.joined);
@@ -275,7 +275,7 @@ fn seal_report(w: &mut Writer<'_>, m: &SealReport) {
     }
 }
 
-fn status(w: &mut Writer<'_>, m: &Status) {
+fn write_status(w: &mut Encoder<'_>, m: &Status) {
     w.u64(m.request.get());
     w.u64(m.volume_epoch.get());
     w.u64(m.history_epoch.get());
@@ -287,24 +287,24 @@ fn status(w: &mut Writer<'_>, m: &Status) {
     w.bool(m.clean);
 }
 
-fn refusal(w: &mut Writer<'_>, reason: Refusal) {
+fn write_reject_reason(w: &mut Encoder<'_>, reason: RejectReason) {
     let (code, value) = match reason {
-        Refusal::Fenced { current } => (1, current.get()),
-        Refusal::NeedHistory { installed } => (2, installed.get()),
-        Refusal::StaleMembership { current } => (3, current.get()),
-        Refusal::NeedMembership { installed } => (4, installed.get()),
-        Refusal::Behind { scl } => (5, scl.get()),
-        Refusal::BelowReadFloor { floor } => (6, floor.get()),
-        Refusal::UnknownSegment => (7, 0),
-        Refusal::WrongPage => (8, 0),
-        Refusal::BadRecords => (9, 0),
-        Refusal::TooManyGaps => (10, 0),
-        Refusal::LogDead => (11, 0),
-        Refusal::Damaged => (12, 0),
-        Refusal::OutOfSpace => (13, 0),
-        Refusal::RecordsCollected { floor } => (14, floor.get()),
-        Refusal::HistoryTooDeep { linked } => (15, linked.get()),
-        Refusal::NoPages => (16, 0),
+        RejectReason::Fenced { current } => (1, current.get()),
+        RejectReason::NeedHistory { installed } => (2, installed.get()),
+        RejectReason::StaleMembership { current } => (3, current.get()),
+        RejectReason::NeedMembership { installed } => (4, installed.get()),
+        RejectReason::Behind { scl } => (5, scl.get()),
+        RejectReason::BelowReadFloor { floor } => (6, floor.get()),
+        RejectReason::UnknownSegment => (7, 0),
+        RejectReason::WrongPage => (8, 0),
+        RejectReason::BadRecords => (9, 0),
+        RejectReason::TooManyGaps => (10, 0),
+        RejectReason::LogDead => (11, 0),
+        RejectReason::Damaged => (12, 0),
+        RejectReason::OutOfSpace => (13, 0),
+        RejectReason::RecordsCollected { floor } => (14, floor.get()),
+        RejectReason::HistoryTooDeep { linked } => (15, linked.get()),
+        RejectReason::NoPages => (16, 0),
     };
     w.u8(code);
     w.u64(value);
@@ -313,14 +313,18 @@ fn refusal(w: &mut Writer<'_>, reason: Refusal) {
 fn decode_body(
     kind: u8,
     address: Address,
-    r: &mut Reader<'_>,
+    r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
     Ok(match kind {
         1 => data::read_append(address, r, body)?,
         2 => Message::AppendAck(AppendAck { from: address, volume_epoch: r.volume_epoch()?, scl: r.lsn()? }),
-        3 => Message::Refused(Refused { from: address, request: r.request()?, reason: read_refusal(r)? }),
-        4 => Message::ReadPage(data::read_read(address, r)?),
+        3 => Message::Rejected(Rejected {
+            from: address,
+            request: r.request()?,
+            reason: read_reject_reason(r)?,
+        }),
+        4 => Message::ReadPage(data::read_page_request(address, r)?),
         5 => read_page_reply(address, r, body)?,
         6 => Message::Seal(Seal { to: address, request: r.request()?, volume_epoch: r.volume_epoch()? }),
         7 => Message::SealReport(Box::new(read_seal_report(address, r)?)),
@@ -377,16 +381,16 @@ fn decode_body(
             pg_tail: r.lsn()?,
             batch: read_batch(r, body)?.ok_or(DecodeError::Truncated)?,
         }),
-        16 => Message::AskGaps(AskGaps {
+        16 => Message::GapRequest(GapRequest {
             to: address,
             from: r.segment()?,
             epochs: read_epochs(r)?,
             scl: r.lsn()?,
             upto: r.lsn()?,
         }),
-        17 => Message::AskStatus(AskStatus { to: address, request: r.request()? }),
+        17 => Message::StatusRequest(StatusRequest { to: address, request: r.request()? }),
         18 => Message::Status(read_status(address, r)?),
-        19 => Message::AskImages(AskImages {
+        19 => Message::ImageRequest(ImageRequest {
             to: address,
             from: r.segment()?,
             epochs: read_epochs(r)?,
@@ -397,41 +401,41 @@ fn decode_body(
             first_page: read_page_id(r)?,
         }),
         20 | 26 => read_images(kind, address, r, body)?,
-        21 | 27 => data::read_range(kind, address, r, body)?,
+        21 | 27 => data::read_range_request(kind, address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
             request: r.request()?,
             parts: read_rest(r, body)?,
         }),
         23 => data::read_packed(address, r, body)?,
-        24 => Message::AskHeld(AskHeld::decode(address, r)?),
-        25 => Held::decode(address, r)?,
+        24 => Message::SegmentLookup(SegmentLookup::decode(address, r)?),
+        25 => SegmentLookupReply::decode(address, r)?,
         other => return Err(DecodeError::Kind(other)),
     })
 }
 
-fn read_epochs(r: &mut Reader<'_>) -> Result<Epochs, DecodeError> {
+fn read_epochs(r: &mut Decoder<'_>) -> Result<Epochs, DecodeError> {
     Ok(Epochs { volume: r.volume_epoch()?, membership: r.membership_epoch()? })
 }
 
-fn read_page_id(r: &mut Reader<'_>) -> Result<PageId, DecodeError> {
+fn read_page_id(r: &mut Decoder<'_>) -> Result<PageId, DecodeError> {
     let value = r.u64()?;
     PageId::try_new(value).ok_or(DecodeError::OutOfRange { field: "page id", value })
 }
 
 /// Returns the rest of the body as shared bytes.
-fn read_rest(r: &mut Reader<'_>, body: &SharedBytes) -> Result<SharedBytes, DecodeError> {
+fn read_rest(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<SharedBytes, DecodeError> {
     let rest = body.slice(r.position()..body.len());
     r.take(rest.len())?;
     Ok(rest)
 }
 
-fn read_batch(r: &mut Reader<'_>, body: &SharedBytes) -> Result<Option<RecordBatch>, DecodeError> {
+fn read_batch(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<RecordBatch>, DecodeError> {
     let rest = read_rest(r, body)?;
     if rest.is_empty() { Ok(None) } else { Ok(Some(RecordBatch::parse(rest)?)) }
 }
 
-fn read_page_reply(from: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
+fn read_page_reply(from: Address, r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
     let request: RequestId = r.request()?;
     let image = read_rest(r, body)?;
     if image.is_empty() || image.len() > PAGE_BYTES {
@@ -443,7 +447,7 @@ fn read_page_reply(from: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Res
 fn read_images(
     kind: u8,
     to: Address,
-    r: &mut Reader<'_>,
+    r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
     let (from, epochs, source) = (r.segment()?, read_epochs(r)?, read_fill_source(r)?);
@@ -471,7 +475,7 @@ fn read_images(
     }))
 }
 
-fn read_fill_source(r: &mut Reader<'_>) -> Result<FillSource, DecodeError> {
+fn read_fill_source(r: &mut Decoder<'_>) -> Result<FillSource, DecodeError> {
     match r.u8()? {
         0 => Ok(FillSource::Recovery),
         1 => Ok(FillSource::Peer),
@@ -479,7 +483,7 @@ fn read_fill_source(r: &mut Reader<'_>) -> Result<FillSource, DecodeError> {
     }
 }
 
-fn read_seal_report(from: Address, r: &mut Reader<'_>) -> Result<SealReport, DecodeError> {
+fn read_seal_report(from: Address, r: &mut Decoder<'_>) -> Result<SealReport, DecodeError> {
     Ok(SealReport {
         from,
         request: r.request()?,
@@ -498,18 +502,18 @@ fn read_seal_report(from: Address, r: &mut Reader<'_>) -> Result<SealReport, Dec
 }
 
 /// Reads a distance, which must be at least one, and adds it to `at`.
-fn read_step(r: &mut Reader<'_>, at: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
+fn read_lsn_delta(r: &mut Decoder<'_>, at: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
     let value = r.varint(field)?;
     let moved = if value == 0 { None } else { at.checked_add(value) };
     moved.ok_or(DecodeError::OutOfRange { field, value })
 }
 
-fn read_chain(r: &mut Reader<'_>) -> Result<Vec<LsnRun>, DecodeError> {
+fn read_chain(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
     let count = r.count("chain runs", 3)?;
     let mut chain = Vec::with_capacity(count);
     let mut at = Lsn::ZERO;
     for _ in 0..count {
-        let first = read_step(r, at, "chain run start")?;
+        let first = read_lsn_delta(r, at, "chain run start")?;
         let back = r.varint("chain run link")?;
         let link = if back == 0 { None } else { first.checked_sub(back) };
         let prev_volume = link.ok_or(DecodeError::OutOfRange { field: "chain run link", value: back })?;
@@ -522,18 +526,18 @@ fn read_chain(r: &mut Reader<'_>) -> Result<Vec<LsnRun>, DecodeError> {
     Ok(chain)
 }
 
-fn read_cpls(r: &mut Reader<'_>) -> Result<Vec<Lsn>, DecodeError> {
+fn read_cpls(r: &mut Decoder<'_>) -> Result<Vec<Lsn>, DecodeError> {
     let count = r.count("consistency points", 1)?;
     let mut cpls = Vec::with_capacity(count);
     let mut at = Lsn::ZERO;
     for _ in 0..count {
-        at = read_step(r, at, "consistency point")?;
+        at = read_lsn_delta(r, at, "consistency point")?;
         cpls.push(at);
     }
     Ok(cpls)
 }
 
-fn read_status(from: Address, r: &mut Reader<'_>) -> Result<Status, DecodeError> {
+fn read_status(from: Address, r: &mut Decoder<'_>) -> Result<Status, DecodeError> {
     Ok(Status {
         from,
         request: r.request()?,
@@ -550,7 +554,7 @@ fn read_status(from: Address, r: &mut Reader<'_>) -> Result<Status, DecodeError>
     })
 }
 
-fn read_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
+fn read_reject_reason(r: &mut Decoder<'_>) -> Result<RejectReason, DecodeError> {
     let code = r.u8()?;
     let value = r.u64()?;
     let (epoch, lsn) = (redoubt_page::VolumeEpoch::new(value), Lsn::new(value));
@@ -559,22 +563,22 @@ fn read_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
         return Err(DecodeError::OutOfRange { field: "refusal value", value });
     }
     Ok(match code {
-        1 => Refusal::Fenced { current: epoch },
-        2 => Refusal::NeedHistory { installed: epoch },
-        3 => Refusal::StaleMembership { current: membership },
-        4 => Refusal::NeedMembership { installed: membership },
-        5 => Refusal::Behind { scl: lsn },
-        6 => Refusal::BelowReadFloor { floor: lsn },
-        7 => Refusal::UnknownSegment,
-        8 => Refusal::WrongPage,
-        9 => Refusal::BadRecords,
-        10 => Refusal::TooManyGaps,
-        11 => Refusal::LogDead,
-        12 => Refusal::Damaged,
-        13 => Refusal::OutOfSpace,
-        14 => Refusal::RecordsCollected { floor: lsn },
-        15 => Refusal::HistoryTooDeep { linked: lsn },
-        16 => Refusal::NoPages,
+        1 => RejectReason::Fenced { current: epoch },
+        2 => RejectReason::NeedHistory { installed: epoch },
+        3 => RejectReason::StaleMembership { current: membership },
+        4 => RejectReason::NeedMembership { installed: membership },
+        5 => RejectReason::Behind { scl: lsn },
+        6 => RejectReason::BelowReadFloor { floor: lsn },
+        7 => RejectReason::UnknownSegment,
+        8 => RejectReason::WrongPage,
+        9 => RejectReason::BadRecords,
+        10 => RejectReason::TooManyGaps,
+        11 => RejectReason::LogDead,
+        12 => RejectReason::Damaged,
+        13 => RejectReason::OutOfSpace,
+        14 => RejectReason::RecordsCollected { floor: lsn },
+        15 => RejectReason::HistoryTooDeep { linked: lsn },
+        16 => RejectReason::NoPages,
         other => {
             return Err(DecodeError::OutOfRange { field: "refusal code", value: u64::from(other) });
         }

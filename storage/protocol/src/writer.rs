@@ -11,11 +11,11 @@ use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_RECORD_HEADER_BYTES, PageId, PgId, Re
 use redoubt_page::{VolumeEpoch, encoded_len};
 
 use crate::geometry::{Membership, VolumeGeometry};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::NodeId;
+use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::*;
-use crate::planted::{Bugs, Planted};
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
 
 mod group;
 mod link;
@@ -62,7 +62,7 @@ pub struct WriterStart {
     /// How the volume's pages are divided into groups.
     pub geometry: VolumeGeometry,
     /// The history written under `volume_epoch`.
-    pub history: Arc<History>,
+    pub history: Arc<TruncationHistory>,
     /// The recovered VDL, or zero for a new volume.
     pub vdl: Lsn,
     /// The initial read floor, at most `vdl`.
@@ -134,14 +134,14 @@ pub enum WriterEvent {
     /// A segment has a newer membership than the writer's. Read it from the metadata store.
     StaleMembership(Address),
     /// The segment cannot serve requests and needs attention. Nothing is sent to it until `on_connected`.
-    SegmentFailed(Address, Refusal),
+    SegmentFailed(Address, RejectReason),
     /// The segment reported something impossible: an SCL above everything written, or that valid records are invalid.
     Contradiction(Address),
 }
 
 /// Consecutive records of one mini-transaction in one protection group.
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct RecordRun {
     group: u32,
     first: Lsn,
     last: Lsn,
@@ -154,20 +154,20 @@ struct Run {
 pub struct WriterCore {
     volume_epoch: VolumeEpoch,
     geometry: VolumeGeometry,
-    history: Arc<History>,
+    history: Arc<TruncationHistory>,
     allocation_limit: u64,
     max_unacked_bytes: u64,
     max_straggler_bytes: u64,
     /// The last record appended, or the recovered VDL. The next record follows it in the volume.
-    last: Lsn,
-    next: Lsn,
+    last_lsn: Lsn,
+    next_lsn: Lsn,
     vcl: Lsn,
     vdl: Lsn,
     read_floor: Lsn,
     groups: Vec<Group>,
-    awake: Vec<PgId>,
+    awake_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
-    runs: VecDeque<Run>,
+    runs: VecDeque<RecordRun>,
     /// The number of leading runs that are at or below VCL.
     complete_runs: usize,
     /// The number of those runs up to and including the last one that ends a mini-transaction.
@@ -177,7 +177,7 @@ pub struct WriterCore {
     reserved_bytes: u64,
     fenced_by: Option<VolumeEpoch>,
     next_request: u64,
-    bugs: Bugs,
+    bugs: BugInjection,
 }
 
 impl WriterCore {
@@ -199,13 +199,13 @@ impl WriterCore {
             allocation_limit: start.allocation_limit,
             max_unacked_bytes: start.max_unacked_bytes,
             max_straggler_bytes: start.max_straggler_bytes,
-            last: start.vdl,
-            next: start.history.end().max(start.vdl).next(),
+            last_lsn: start.vdl,
+            next_lsn: start.history.end().max(start.vdl).next(),
             vcl: start.vdl,
             vdl: start.vdl,
             read_floor: start.read_floor,
             groups: groups.collect(),
-            awake: Vec::new(),
+            awake_groups: Vec::new(),
             history: start.history,
             runs: VecDeque::new(),
             complete_runs: 0,
@@ -215,16 +215,16 @@ impl WriterCore {
             reserved_bytes: 0,
             fenced_by: None,
             next_request: 1,
-            bugs: Bugs::default(),
+            bugs: BugInjection::default(),
         };
         core.check_order();
         core
     }
 
     /// Injects a bug, for tests that must detect it.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, planted: Planted) {
-        self.bugs = Bugs::planted(planted);
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
     /// Reserves capacity for up to `records` records with up to `ops_bytes` bytes of operations. Returns `None` if too
@@ -246,7 +246,7 @@ impl WriterCore {
     #[inline]
     pub fn can_allocate(&self, records: u64, bytes: u64) -> bool {
         let limit = self.allocation_base().checked_add(self.allocation_limit);
-        let wanted = self.next.checked_add(self.reserved_records).and_then(|l| l.checked_add(records));
+        let wanted = self.next_lsn.checked_add(self.reserved_records).and_then(|l| l.checked_add(records));
         let numbers = match (limit, wanted) {
             // `wanted` is one above the last LSN that would be allocated.
             (Some(limit), Some(wanted)) => wanted <= limit.next(),
@@ -277,18 +277,18 @@ impl WriterCore {
         let count = records.len();
         assert!(count > 0, "a mini-transaction has at least one record");
         assert!(count as u64 <= budget.records, "{count} records exceed the budget of {budget:?}");
-        let first = self.next;
+        let first = self.next_lsn;
         let mut bytes = 0;
         for (at, record) in records.enumerate() {
             let is_last = at + 1 == count;
             bytes += self.append_record(&record, is_last);
-            stamp(at, self.last);
+            stamp(at, self.last_lsn);
         }
         assert!(bytes <= budget.bytes, "{bytes} bytes exceed the budget of {budget:?}");
         self.unacked_bytes += bytes;
         self.release(budget);
         self.check_order();
-        AppendedMtr { first, cpl: self.last }
+        AppendedMtr { first, cpl: self.last_lsn }
     }
 
     fn append_record(&mut self, record: &NewRecord<'_>, is_last: bool) -> u64 {
@@ -297,32 +297,32 @@ impl WriterCore {
         let group = self.groups.get_mut(pg.get() as usize);
         let group = group.expect("a page is appended to only after its protection group was added");
         let header = RecordHeader {
-            lsn: self.next,
+            lsn: self.next_lsn,
             page_id: record.page,
             pg,
             prev_pg_lsn: group.last(),
             prev_page_lsn: record.prev_page_lsn,
-            prev_volume_lsn: self.last,
+            prev_volume_lsn: self.last_lsn,
             flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
         };
-        group.note_idle_stretch(self.read_floor, self.history.end(), self.next);
+        group.update_idle_range(self.read_floor, self.history.end(), self.next_lsn);
         let bytes = group.push(&header, record.ops) as u64;
-        self.last = self.next;
-        self.next = self.next.next();
+        self.last_lsn = self.next_lsn;
+        self.next_lsn = self.next_lsn.next();
         self.push_run(pg.get(), bytes, is_last);
         bytes
     }
 
     /// Adds the last record to the newest run, or starts a new run.
     fn push_run(&mut self, group: u32, bytes: u64, ends_mtr: bool) {
-        let lsn = self.last;
+        let lsn = self.last_lsn;
         match self.runs.back_mut() {
             Some(run) if run.group == group && !run.ends_mtr => {
                 run.last = lsn;
                 run.bytes += bytes;
                 run.ends_mtr = ends_mtr;
             }
-            _ => self.runs.push_back(Run { group, first: lsn, last: lsn, bytes, ends_mtr }),
+            _ => self.runs.push_back(RecordRun { group, first: lsn, last: lsn, bytes, ends_mtr }),
         }
     }
 
@@ -351,7 +351,7 @@ impl WriterCore {
             self.vdl = run.last;
             self.unacked_bytes -= run.bytes;
         }
-        if self.bugs.has(Planted::VdlIgnoresCpl) {
+        if self.bugs.has(InjectedBug::VdlIgnoresCpl) {
             self.vdl = self.vcl;
         }
         self.vdl > before
@@ -379,7 +379,7 @@ impl WriterCore {
         self.wake(message.address().pg);
         match message {
             Message::AppendAck(m) => self.on_ack(m),
-            Message::Refused(m) => self.on_refused(m),
+            Message::Rejected(m) => self.on_rejected(m),
             Message::Status(m) => self.on_status(m),
             Message::HistoryWritten(m) => self.on_history_written(m),
             Message::MembershipWritten(m) => self.on_membership_written(m),
@@ -396,18 +396,18 @@ impl WriterCore {
         if ack.volume_epoch < self.volume_epoch {
             return WriterEvent::Nothing;
         }
-        self.take_scl(ack.from, ack.scl)
+        self.update_scl(ack.from, ack.scl)
     }
 
     #[inline(always)]
-    fn take_scl(&mut self, from: Address, scl: Lsn) -> WriterEvent {
+    fn update_scl(&mut self, from: Address, scl: Lsn) -> WriterEvent {
         if self.fenced_by.is_some() {
             return WriterEvent::Nothing;
         }
         let Some(group) = self.groups.get_mut(from.pg.get() as usize) else {
             return WriterEvent::Nothing;
         };
-        if self.history.is_voided(scl) {
+        if self.history.is_truncated(scl) {
             // This is a late response to the recovery, from before the segment had its history (rule 12).
             return WriterEvent::Nothing;
         }
@@ -415,7 +415,7 @@ impl WriterCore {
             return WriterEvent::Contradiction(from);
         }
         // Even an unchanged SCL may advance PGCL, because the quorum may have changed.
-        group.take_scl(from.segment, scl);
+        group.update_scl(from.segment, scl);
         if !group.raise_pgcl(self.bugs) {
             return WriterEvent::Nothing;
         }
@@ -430,12 +430,12 @@ impl WriterCore {
         if advanced { WriterEvent::VdlAdvanced } else { WriterEvent::Nothing }
     }
 
-    fn on_refused(&mut self, refused: &Refused) -> WriterEvent {
-        if let Refusal::Fenced { current } = refused.reason {
+    fn on_rejected(&mut self, refused: &Rejected) -> WriterEvent {
+        if let RejectReason::Fenced { current } = refused.reason {
             return if current > self.volume_epoch { self.fence(current) } else { WriterEvent::Nothing };
         }
         match self.groups.get_mut(refused.from.pg.get() as usize) {
-            Some(group) => group.on_refused(refused),
+            Some(group) => group.on_rejected(refused),
             None => WriterEvent::Nothing,
         }
     }
@@ -449,11 +449,11 @@ impl WriterCore {
         };
         if status.history_epoch < self.volume_epoch {
             // The segment's SCL may include truncated records, so it is ignored for now (rule 12).
-            return group.needs_history(status.from);
+            return group.on_history_missing(status.from);
         }
-        group.take_positions(status);
-        let woken = group.is_up_to_date(status.from, status.membership_epoch);
-        self.take_scl_of(status.from, status.scl, woken)
+        group.update_positions(status);
+        let woken = group.on_membership_reported(status.from, status.membership_epoch);
+        self.update_scl_or(status.from, status.scl, woken)
     }
 
     fn on_history_written(&mut self, written: &HistoryWritten) -> WriterEvent {
@@ -466,22 +466,22 @@ impl WriterCore {
         let Some(group) = self.groups.get_mut(written.from.pg.get() as usize) else {
             return WriterEvent::Nothing;
         };
-        let woken = group.has_history(written.from);
-        self.take_scl_of(written.from, written.scl, woken)
+        let woken = group.on_history_written(written.from);
+        self.update_scl_or(written.from, written.scl, woken)
     }
 
     fn on_membership_written(&mut self, written: &MembershipWritten) -> WriterEvent {
         let Some(group) = self.groups.get_mut(written.from.pg.get() as usize) else {
             return WriterEvent::Nothing;
         };
-        let woken = group.is_up_to_date(written.from, written.membership_epoch);
+        let woken = group.on_membership_reported(written.from, written.membership_epoch);
         // A membership change that has just taken effect may have advanced PGCL.
         group.raise_pgcl(self.bugs);
         if self.advance() { WriterEvent::VdlAdvanced } else { woken }
     }
 
-    fn take_scl_of(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
-        match self.take_scl(from, scl) {
+    fn update_scl_or(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
+        match self.update_scl(from, scl) {
             WriterEvent::Nothing => woken,
             event => event,
         }

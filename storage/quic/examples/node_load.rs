@@ -7,24 +7,24 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use redoubt_client::{MemoryMetadata, PendingRecord, Receiver, Volume, VolumeShape, WriterOptions};
+use redoubt_client::{MemoryMetadata, PendingRecord, Receiver, Volume, VolumeParameters, WriterOptions};
 use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, IoMethod};
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind};
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeId, Zone};
-use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
+use redoubt_quic::{AddressDirectory, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
 
 const NODE: NodeId = NodeId::new(1);
 const CLIENTS: u64 = 8;
 const SEGMENT_PAGES: u64 = 1024;
-const READS_EACH_COMMIT: u64 = 8;
+const READS_PER_COMMIT: u64 = 8;
 
 #[derive(Default)]
-struct Listening(OnceLock<NodeAddress>);
+struct SingleNodeAddress(OnceLock<NodeAddress>);
 
-impl Addresses for Listening {
+impl AddressDirectory for SingleNodeAddress {
     fn address(&self, _: NodeId) -> Option<NodeAddress> {
         self.0.get().cloned()
     }
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("shards  commits/s  pages/s");
     for shards in numbers.get(1..).filter(|counts| !counts.is_empty()).unwrap_or(&[1, 2]) {
         let commits = measure(*shards, Duration::from_secs(seconds))? / seconds;
-        println!("{shards:>6} {commits:>10} {:>8}", commits * READS_EACH_COMMIT);
+        println!("{shards:>6} {commits:>10} {:>8}", commits * READS_PER_COMMIT);
     }
     Ok(())
 }
@@ -50,7 +50,7 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
         PortableOptions::for_shards(executors),
     )?;
     let (identity, listening) =
-        (Identity::load(home.path(), MemberName::Node(NODE))?, Arc::new(Listening::default()));
+        (Identity::load(home.path(), MemberName::Node(NODE))?, Arc::new(SingleNodeAddress::default()));
     let mut server = NodeServer::new(identity, ([127, 0, 0, 1], 0).into(), &[NODE], listening.clone())?;
     let plan = ShardPlan { nodes: vec![NODE], executors, is_pinned: false, options: ShardOptions::default() };
     let shards = Shards::start(
@@ -63,7 +63,7 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
 
     let (identity, receiver) = (Identity::load(home.path(), MemberName::Writer)?, Receiver::new());
     let transport = QuicTransport::start(&identity, &[NODE], listening, &receiver)?;
-    let shape = VolumeShape {
+    let shape = VolumeParameters {
         has_tails: false,
         copies: redoubt_protocol::Copies::Six,
         volume: VolumeId::new([1; 16]),
@@ -101,7 +101,7 @@ fn client(volume: &Volume, group: u64, until: Instant) -> u64 {
             .append(room, &mut [PendingRecord { page: page(commits), prev_page_lsn: *lsn, ops }], |_, _| {})
             .cpl;
         volume.wait_durable_blocking(*lsn).expect("durable");
-        let pages: Vec<PageId> = (0..READS_EACH_COMMIT).map(|read| page(commits * 37 + read * 101)).collect();
+        let pages: Vec<PageId> = (0..READS_PER_COMMIT).map(|read| page(commits * 37 + read * 101)).collect();
         assert!(volume.read_pages(&pages, *lsn).iter().all(Result::is_ok));
         commits += 1;
     }

@@ -22,7 +22,7 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// Parses the format that `Display` writes.
+    /// Parses the format that `DisplayFactory` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);
@@ -41,7 +41,7 @@ impl fmt::Display for NodeAddress {
 
 /// Looks up the addresses of nodes. It is polled while there is no connection to a node, because a restarted node
 /// listens on a new address. May block.
-pub trait Addresses: Send + Sync {
+pub trait AddressDirectory: Send + Sync {
     /// Returns the node's address, or `None` if it is not known yet.
     fn address(&self, node: NodeId) -> Option<NodeAddress>;
 
@@ -54,18 +54,18 @@ pub trait Addresses: Send + Sync {
 /// Looks up addresses on a background thread, so that no commit waits for the metadata store. Clones share the thread.
 #[derive(Clone)]
 pub(crate) struct Resolver {
-    known: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
+    cache: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
     /// The nodes with a queued lookup. Each node is queued at most once, because with a slow store the lookups for a
     /// node that is gone would otherwise starve all others.
     queued: Arc<Mutex<HashSet<NodeId>>>,
-    questions: mpsc::Sender<NodeId>,
+    lookups: mpsc::Sender<NodeId>,
 }
 
 impl Resolver {
-    pub(crate) fn start(addresses: Arc<dyn Addresses>) -> io::Result<Self> {
-        let (questions, asked) = mpsc::channel();
-        let resolver = Self { known: Arc::default(), queued: Arc::default(), questions };
-        let (known, queued) = (Arc::clone(&resolver.known), Arc::clone(&resolver.queued));
+    pub(crate) fn start(addresses: Arc<dyn AddressDirectory>) -> io::Result<Self> {
+        let (lookups, asked) = mpsc::channel();
+        let resolver = Self { cache: Arc::default(), queued: Arc::default(), lookups };
+        let (known, queued) = (Arc::clone(&resolver.cache), Arc::clone(&resolver.queued));
         std::thread::Builder::new().name("redoubt-resolve".into()).spawn(move || {
             for node in asked {
                 queued.lock().remove(&node);
@@ -78,11 +78,11 @@ impl Resolver {
     }
 
     /// Returns the node's cached address, and queues a lookup to refresh it.
-    pub(crate) fn ask(&self, node: NodeId) -> Option<NodeAddress> {
+    pub(crate) fn get_and_refresh(&self, node: NodeId) -> Option<NodeAddress> {
         if self.queued.lock().insert(node) {
-            let _panic_was_reported = self.questions.send(node);
+            let _panic_was_reported = self.lookups.send(node);
         }
-        self.known.lock().get(&node).cloned()
+        self.cache.lock().get(&node).cloned()
     }
 }
 
@@ -91,20 +91,20 @@ mod tests {
     use super::*;
 
     /// An address directory whose lookups block until the test receives them.
-    struct Slow(mpsc::SyncSender<u16>);
+    struct SlowDirectory(mpsc::SyncSender<u16>);
 
-    impl Addresses for Slow {
+    impl AddressDirectory for SlowDirectory {
         fn address(&self, node: NodeId) -> Option<NodeAddress> {
             self.0.send(node.get()).ok().and(None)
         }
     }
 
     #[test]
-    fn a_node_that_is_gone_does_not_keep_another_waiting() {
+    fn lookups_for_a_missing_node_do_not_starve_others() {
         let (tell, asked) = mpsc::sync_channel(0);
-        let resolver = Resolver::start(Arc::new(Slow(tell))).expect("a thread");
+        let resolver = Resolver::start(Arc::new(SlowDirectory(tell))).expect("a thread");
         for node in [1; 100].into_iter().chain([2]) {
-            resolver.ask(NodeId::new(node));
+            resolver.get_and_refresh(NodeId::new(node));
         }
         assert!(asked.iter().take(3).any(|node| node == 2));
     }

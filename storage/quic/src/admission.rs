@@ -12,24 +12,24 @@ use sha2::{Digest, Sha256};
 /// An allowlist of certificate fingerprints. Until a list is set, every certificate signed by the authority is allowed.
 /// Clones share the list.
 #[derive(Clone, Debug, Default)]
-pub struct Admitted(Arc<Shared>);
+pub struct MemberAllowlist(Arc<AllowlistState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct AllowlistState {
     /// The fingerprints, and the thread that refreshes them.
     list: RwLock<Option<(BTreeSet<String>, Thread)>>,
     version: AtomicU64,
 }
 
-impl Admitted {
+impl MemberAllowlist {
     /// Replaces the list. Connections of members that are not on it are closed. `refresher` is unparked when an
     /// unlisted certificate is presented, because its owner may have just joined.
-    pub fn set(&self, fingerprints: BTreeSet<String>, keeper: Thread) {
+    pub fn set(&self, fingerprints: BTreeSet<String>, refresher: Thread) {
         let mut list = self.0.list.write();
         if list.as_ref().is_none_or(|(before, _)| *before != fingerprints) {
             self.0.version.fetch_add(1, Ordering::Release);
         }
-        *list = Some((fingerprints, keeper));
+        *list = Some((fingerprints, refresher));
     }
 
     /// Whether a verified certificate chain belongs to a current member.

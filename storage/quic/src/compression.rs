@@ -1,14 +1,14 @@
 //! Compression of frames that carry pages or missed records (`storage/protocol/MESSAGES.md`). Most pages then fit in
 //! one or two packets instead of six.
 
-use redoubt_node::pages::transfer::whole_form;
+use redoubt_node::pages::transfer::to_sealed_page;
 use redoubt_page::PAGE_BYTES;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};
 
 use crate::error::LinkError;
 
 /// The value in a frame header's message kind field that marks a compressed frame.
-const COMPRESSED: u8 = 0xff;
+const COMPRESSED_KIND: u8 = 0xff;
 /// The size of a compressed frame's header plus the length of the inner frame.
 const HEAD_BYTES: usize = FRAME_HEADER_BYTES + 4;
 /// Frames longer than this are sent uncompressed.
@@ -26,7 +26,7 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     let Some(packed) = packed.filter(|packed| HEAD_BYTES + packed.len() < plain.len() / 8 * 7) else {
         return false;
     };
-    out.extend([PROTOCOL_VERSION, COMPRESSED, 0, 0]);
+    out.extend([PROTOCOL_VERSION, COMPRESSED_KIND, 0, 0]);
     for length in [HEAD_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
         out.extend((length as u32).to_le_bytes());
     }
@@ -35,24 +35,25 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
 }
 
 /// Decompresses a compressed frame. Returns any other frame unchanged.
-pub(crate) fn expand(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
-    let Some((&[_, COMPRESSED, .., a, b, c, d], packed)) = frame.split_first_chunk::<HEAD_BYTES>() else {
+pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
+    let Some((&[_, COMPRESSED_KIND, .., a, b, c, d], packed)) = frame.split_first_chunk::<HEAD_BYTES>()
+    else {
         return Ok(frame);
     };
     let plain_bytes = u32::from_le_bytes([a, b, c, d]) as usize;
     let mut plain = vec![0; plain_bytes.min(MAX_PLAIN_BYTES)];
     match lz4_flex::decompress_into(packed, &mut plain) {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
-        _ => Err(LinkError::Rules("a compressed frame is damaged")),
+        _ => Err(LinkError::ProtocolViolation("a compressed frame is damaged")),
     }
 }
 
 /// Builds a message with uncompressed page images, for a member that does not support compression. Returns `None` if a
 /// page is corrupt.
-pub(crate) fn with_whole_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
+pub(crate) fn with_uncompressed_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
     let mut whole = Vec::new();
     for page in pages {
-        whole.extend_from_slice(whole_form(page)?.bytes());
+        whole.extend_from_slice(to_sealed_page(page)?.bytes());
     }
     Some(Message::Images(Images { images: PageImages::Whole(whole.into()), ..head.clone() }))
 }

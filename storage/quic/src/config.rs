@@ -9,18 +9,18 @@ use quinn_proto::{AckFrequencyConfig, EndpointConfig, MtuDiscoveryConfig, Transp
 use crate::congestion::{FlooredCubicFactory, UNACKED_PACKETS};
 
 /// A connection is closed when nothing has been received on it for this long.
-const IDLE_LIMIT: Duration = Duration::from_secs(4);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Something is sent at least this often, so that silence means failure.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The round-trip time assumed until one has been measured. A member that is still starting misses the first packets,
 /// and with QUIC's default of 333 ms they would be retransmitted only after one and three seconds.
-const FIRST_ROUND_TRIP: Duration = Duration::from_millis(20);
+const INITIAL_RTT: Duration = Duration::from_millis(20);
 /// A stream's flow control window. More data would only wait in the receiver's memory, and less would leave a fast
 /// network idle.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// How many later packets may overtake a packet before it counts as lost. Reordering is common because a writer's
 /// threads send concurrently.
-const REORDERED_PACKETS: u32 = 16;
+const PACKET_REORDER_THRESHOLD: u32 = 16;
 /// The largest datagram size that MTU discovery tries. Loopback and jumbo frames support it; on other paths discovery
 /// finds a smaller size.
 const MAX_DATAGRAM_BYTES: u16 = 16_000;
@@ -38,19 +38,20 @@ pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MAX_DATAGRAM_BYTES);
     let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(UNACKED_PACKETS.into()).reordering_threshold((REORDERED_PACKETS - 1).into());
+    acks.ack_eliciting_threshold(UNACKED_PACKETS.into())
+        .reordering_threshold((PACKET_REORDER_THRESHOLD - 1).into());
     acks.max_ack_delay((!other.ip().is_loopback()).then_some(MAX_ACK_DELAY));
     config
-        .max_idle_timeout(Some(IDLE_LIMIT.try_into().expect("a few seconds can be encoded")))
+        .max_idle_timeout(Some(IDLE_TIMEOUT.try_into().expect("a few seconds can be encoded")))
         .keep_alive_interval(Some(KEEP_ALIVE))
-        .initial_rtt(FIRST_ROUND_TRIP)
+        .initial_rtt(INITIAL_RTT)
         .max_concurrent_bidi_streams(VarInt::from_u32(LANES))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
         .receive_window(VarInt::from_u32(LANES * STREAM_WINDOW_BYTES))
         // The send window exceeds the sum of all stream windows, so that records never block reads.
         .send_window(u64::from(2 * LANES * STREAM_WINDOW_BYTES))
-        .packet_threshold(REORDERED_PACKETS)
+        .packet_threshold(PACKET_REORDER_THRESHOLD)
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(Arc::new(FlooredCubicFactory))
         .datagram_receive_buffer_size(None)

@@ -13,7 +13,7 @@ use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig}
 pub(crate) const UNACKED_PACKETS: u32 = 14;
 /// The minimum congestion window. It exceeds `UNACKED_PACKETS` packets of the largest size, or every window would end
 /// with a wait for the delayed acknowledgement.
-const LEAST_WINDOW_BYTES: u64 = 256 << 10;
+const MIN_WINDOW_BYTES: u64 = 256 << 10;
 
 pub(crate) struct FlooredCubicFactory;
 
@@ -42,7 +42,7 @@ impl Controller for FlooredCubic {
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(LEAST_WINDOW_BYTES)
+        self.cubic.window().max(MIN_WINDOW_BYTES)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -12,12 +12,12 @@ use crate::link::Link;
 
 /// The minimum and maximum interval between address lookups for a disconnected node. Within these bounds, the interval
 /// is a sixteenth of the time since it was disconnected.
-const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+const LOOKUP_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 /// After a minute, the lookup interval grows slowly up to this, because the node may have been replaced and each lookup
 /// is a request to the metadata store.
-const RAREST_LOOK: Duration = Duration::from_secs(5);
+const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum and maximum interval between connection attempts to the same address.
-const ATTEMPTS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const RETRY_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 pub(crate) struct Dialler {
     pub(crate) node: NodeId,
@@ -26,8 +26,8 @@ pub(crate) struct Dialler {
     links: Vec<Origin>,
     is_up: bool,
     down_since: Instant,
-    look_at: Instant,
-    dial_at: Instant,
+    next_lookup_at: Instant,
+    next_dial_at: Instant,
 }
 
 impl Dialler {
@@ -39,8 +39,8 @@ impl Dialler {
             links: Vec::new(),
             is_up: false,
             down_since: now,
-            look_at: now,
-            dial_at: now,
+            next_lookup_at: now,
+            next_dial_at: now,
         }
     }
 
@@ -59,28 +59,32 @@ impl Dialler {
 
     /// Returns the time at which `poll_connect` should next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        (!self.is_up).then_some(self.look_at)
+        (!self.is_up).then_some(self.next_lookup_at)
     }
 
     /// Starts a connection attempt if one is due. An attempt at an address that the node no longer uses is abandoned
     /// immediately.
-    pub(crate) fn look(&mut self, endpoint: &mut Endpoint, resolver: &Resolver, now: Instant) {
-        if self.is_up || now < self.look_at {
+    pub(crate) fn poll_connect(&mut self, endpoint: &mut Endpoint, resolver: &Resolver, now: Instant) {
+        if self.is_up || now < self.next_lookup_at {
             return;
         }
         let away = now - self.down_since;
-        self.look_at = now + (away / 16).clamp(LOOKS.0, (away / 300).clamp(LOOKS.1, RAREST_LOOK));
-        let Some(address) = resolver.ask(self.node) else { return };
-        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.dial_at) {
+        self.next_lookup_at = now
+            + (away / 16).clamp(
+                LOOKUP_INTERVAL_BOUNDS.0,
+                (away / 300).clamp(LOOKUP_INTERVAL_BOUNDS.1, MAX_LOOKUP_INTERVAL),
+            );
+        let Some(address) = resolver.get_and_refresh(self.node) else { return };
+        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_dial_at) {
             return;
         }
-        self.hang_up(endpoint, now);
+        self.disconnect(endpoint, now);
         for shard in &address.shards {
             match endpoint.dial(self.node, *shard, address.incarnation, now) {
                 Ok(link) => self.links.push(link),
                 Err(error) => {
                     tracing::debug!(node = self.node.get(), %error, "storage node is not reachable");
-                    self.hang_up(endpoint, now);
+                    self.disconnect(endpoint, now);
                     break;
                 }
             }
@@ -95,7 +99,7 @@ impl Dialler {
     }
 
     /// Closes all connections to the node. Returns whether the node was up.
-    pub(crate) fn hang_up(&mut self, endpoint: &mut Endpoint, now: Instant) -> bool {
+    pub(crate) fn disconnect(&mut self, endpoint: &mut Endpoint, now: Instant) -> bool {
         for link in self.links.drain(..) {
             if let Some(link) = endpoint.links.get_mut(link) {
                 link.close(LinkError::Closed);
@@ -104,7 +108,8 @@ impl Dialler {
         if self.is_up {
             self.down_since = now;
         }
-        self.dial_at = now + (now - self.down_since).clamp(ATTEMPTS.0, ATTEMPTS.1);
+        self.next_dial_at =
+            now + (now - self.down_since).clamp(RETRY_INTERVAL_BOUNDS.0, RETRY_INTERVAL_BOUNDS.1);
         std::mem::take(&mut self.is_up)
     }
 }
@@ -116,11 +121,11 @@ mod tests {
 
     use super::*;
     use crate::socket::Socket;
-    use crate::{Addresses, Identity, MemberName, tls};
+    use crate::{AddressDirectory, Identity, MemberName, tls};
 
-    struct Moving(AtomicU16);
+    struct ChangingAddress(AtomicU16);
 
-    impl Addresses for Moving {
+    impl AddressDirectory for ChangingAddress {
         fn address(&self, _: NodeId) -> Option<NodeAddress> {
             NodeAddress::parse(&format!("7 1 127.0.0.1:{}", self.0.load(Ordering::Relaxed)))
         }
@@ -128,13 +133,13 @@ mod tests {
 
     /// No packet is sent and no timer expires in this test, so only the new address can end the first attempt.
     #[test]
-    fn an_attempt_at_an_address_that_a_node_has_left_is_given_up() {
+    fn connection_attempt_is_abandoned_when_the_address_changes() {
         let home = tempfile::tempdir().expect("a temporary directory");
         tls::issue(home.path(), &[MemberName::Writer]).expect("certificates");
         let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
         let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
         let mut endpoint = Endpoint::new(&identity, &socket, None).expect("an endpoint");
-        let moving = Arc::new(Moving(AtomicU16::new(0)));
+        let moving = Arc::new(ChangingAddress(AtomicU16::new(0)));
         let (resolver, mut dialler) =
             (Resolver::start(moving.clone()).expect("a thread"), Dialler::new(NodeId::new(1)));
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -147,7 +152,7 @@ mod tests {
                 .any(|link| link.connection.remote_address().port() == port)
             {
                 assert!(Instant::now() < deadline, "port {port} is not dialled");
-                dialler.look(&mut endpoint, &resolver, Instant::now());
+                dialler.poll_connect(&mut endpoint, &resolver, Instant::now());
             }
             assert_eq!(dialler.links.len(), 1);
         }

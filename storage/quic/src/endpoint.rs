@@ -9,33 +9,33 @@ use std::time::Instant;
 use quinn_proto::{ClientConfig, ConnectionHandle, DatagramEvent, EcnCodepoint, ServerConfig, Transmit};
 use redoubt_protocol::{NodeId, Origin};
 
-use crate::admission::Admitted;
+use crate::admission::MemberAllowlist;
 use crate::config;
 use crate::error::{LinkError, QuicError};
-use crate::link::{Link, News, Stage};
+use crate::link::{Link, LinkEvent, LinkSetupState};
 use crate::links::Links;
-use crate::socket::{Incoming, MAX_CALL_BYTES, Outgoing, Socket};
+use crate::socket::{IncomingDatagrams, MAX_CALL_BYTES, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
 /// No more connections than this are accepted.
 const MAX_LINKS: usize = 4096;
 /// The number of send calls' worth of datagrams that one connection may produce before other connections and the shard
 /// get to run.
-const CALLS_PER_TURN: usize = 16;
+const MAX_SENDS_PER_POLL: usize = 16;
 
 pub(crate) struct Endpoint {
     quic: quinn_proto::Endpoint,
-    dialling: ClientConfig,
-    accepting: ServerConfig,
-    own: MemberName,
-    admitted: Admitted,
+    client_config: ClientConfig,
+    server_config: ServerConfig,
+    own_name: MemberName,
+    allowlist: MemberAllowlist,
     /// The allowlist's version when the idle connections were last checked.
-    admitted_version: u64,
+    allowlist_version: u64,
     incarnation: u64,
     /// The connections, keyed by an ID that is never reused.
     pub(crate) links: Links,
-    origins: BTreeMap<ConnectionHandle, Origin>,
-    last_origin: u64,
+    link_ids: BTreeMap<ConnectionHandle, Origin>,
+    last_link_id: u64,
 }
 
 impl Endpoint {
@@ -45,8 +45,8 @@ impl Endpoint {
         socket: &Socket,
         incarnation: Option<u64>,
     ) -> Result<Self, QuicError> {
-        let accepting = ServerConfig::with_crypto(Arc::new(identity.server_config()?));
-        let server = incarnation.map(|_| Arc::new(accepting.clone()));
+        let server_config = ServerConfig::with_crypto(Arc::new(identity.server_config()?));
+        let server = incarnation.map(|_| Arc::new(server_config.clone()));
         Ok(Self {
             quic: quinn_proto::Endpoint::new(
                 Arc::new(config::endpoint()),
@@ -54,15 +54,15 @@ impl Endpoint {
                 socket.can_probe_mtu(),
                 None,
             ),
-            dialling: ClientConfig::new(Arc::new(identity.client_config()?)),
-            accepting,
-            own: identity.name(),
-            admitted: identity.admitted().clone(),
-            admitted_version: 0,
+            client_config: ClientConfig::new(Arc::new(identity.client_config()?)),
+            server_config,
+            own_name: identity.name(),
+            allowlist: identity.allowlist().clone(),
+            allowlist_version: 0,
             incarnation: incarnation.unwrap_or_default(),
             links: Links::default(),
-            origins: BTreeMap::new(),
-            last_origin: 0,
+            link_ids: BTreeMap::new(),
+            last_link_id: 0,
         })
     }
 
@@ -75,30 +75,39 @@ impl Endpoint {
         now: Instant,
     ) -> Result<Origin, LinkError> {
         let other = MemberName::Node(node);
-        let config = self.dialling.transport_config(config::transport(address)).clone();
+        let config = self.client_config.transport_config(config::transport(address)).clone();
         let connection = self.quic.connect(now, config, address, &other.to_string())?;
-        Ok(self.add(Link::new(connection, Stage::Dialling { own: self.own, other, incarnation }, now)))
+        Ok(self.add(Link::new(
+            connection,
+            LinkSetupState::Dialling { own: self.own_name, other, incarnation },
+            now,
+        )))
     }
 
     fn add(&mut self, link: Link) -> Origin {
-        self.last_origin += 1;
-        let origin = Origin::new(self.last_origin);
-        self.origins.insert(link.handle, origin);
+        self.last_link_id += 1;
+        let origin = Origin::new(self.last_link_id);
+        self.link_ids.insert(link.handle, origin);
         self.links.insert(origin, Box::new(link));
         origin
     }
 
     /// Processes received datagrams and expired timers.
-    pub(crate) fn advance(&mut self, now: Instant, incoming: &mut Incoming, outgoing: &mut Outgoing) {
+    pub(crate) fn advance(
+        &mut self,
+        now: Instant,
+        incoming: &mut IncomingDatagrams,
+        outgoing: &mut OutgoingDatagrams,
+    ) {
         for (meta, datagram) in incoming.datagrams.drain(..) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
             outgoing.add(|answer| {
                 let event = self.quic.handle(now, meta.addr, meta.dst_ip, ecn, datagram, answer)?;
-                self.take(event, now, answer)
+                self.handle_datagram_event(event, now, answer)
             });
         }
-        let version = self.admitted.version();
-        if std::mem::replace(&mut self.admitted_version, version) != version
+        let version = self.allowlist.version();
+        if std::mem::replace(&mut self.allowlist_version, version) != version
             || self.links.idle_until().is_some_and(|until| until <= now)
         {
             self.links.activate_all();
@@ -108,29 +117,34 @@ impl Endpoint {
                 link.connection.handle_timeout(now);
                 link.advance(now);
             }
-            link.check_admission(&self.admitted);
+            link.check_admission(&self.allowlist);
         }
     }
 
-    fn take(&mut self, event: DatagramEvent, now: Instant, answer: &mut Vec<u8>) -> Option<Transmit> {
+    fn handle_datagram_event(
+        &mut self,
+        event: DatagramEvent,
+        now: Instant,
+        response: &mut Vec<u8>,
+    ) -> Option<Transmit> {
         match event {
             DatagramEvent::ConnectionEvent(handle, event) => {
-                let link = self.links.get_mut(*self.origins.get(&handle)?)?;
+                let link = self.links.get_mut(*self.link_ids.get(&handle)?)?;
                 link.connection.handle_event(event);
                 link.advance(now);
                 None
             }
             DatagramEvent::NewConnection(caller) if self.links.len() >= MAX_LINKS => {
-                Some(self.quic.refuse(caller, answer))
+                Some(self.quic.refuse(caller, response))
             }
             DatagramEvent::NewConnection(caller) => {
                 let config =
-                    self.accepting.transport_config(config::transport(caller.remote_address())).clone();
-                match self.quic.accept(caller, now, answer, Some(Arc::new(config))) {
+                    self.server_config.transport_config(config::transport(caller.remote_address())).clone();
+                match self.quic.accept(caller, now, response, Some(Arc::new(config))) {
                     Ok(connection) => {
                         self.add(Link::new(
                             connection,
-                            Stage::Accepting { incarnation: self.incarnation, heard: Vec::new() },
+                            LinkSetupState::Accepting { incarnation: self.incarnation, received: Vec::new() },
                             now,
                         ));
                         None
@@ -143,25 +157,25 @@ impl Endpoint {
     }
 
     /// Returns the next connection event, with the connection's ID and remote address.
-    pub(crate) fn next_news(&mut self) -> Option<(Origin, SocketAddr, News)> {
-        let (origin, link) = self.links.active_mut().find(|(_, link)| !link.news.is_empty())?;
-        Some((origin, link.connection.remote_address(), link.news.pop_front()?))
+    pub(crate) fn next_event(&mut self) -> Option<(Origin, SocketAddr, LinkEvent)> {
+        let (origin, link) = self.links.active_mut().find(|(_, link)| !link.events.is_empty())?;
+        Some((origin, link.connection.remote_address(), link.events.pop_front()?))
     }
 
     /// Produces the datagrams that are ready to send. Returns the time at which to call again, at most `latest`.
     pub(crate) fn transmit(
         &mut self,
         socket: &Socket,
-        outgoing: &mut Outgoing,
+        outgoing: &mut OutgoingDatagrams,
         mut latest: Instant,
     ) -> Instant {
         let now = Instant::now();
         self.links.retain_active(now, |link| {
-            if link.is_touched {
+            if link.needs_poll {
                 link.write();
                 while let Some(event) = link.connection.poll_endpoint_events() {
                     if event.is_drained() {
-                        self.origins.remove(&link.handle);
+                        self.link_ids.remove(&link.handle);
                         link.close(LinkError::Closed);
                     }
                     if let Some(event) = self.quic.handle_event(link.handle, event) {
@@ -170,13 +184,13 @@ impl Endpoint {
                 }
                 let segments =
                     socket.max_segments().min(MAX_CALL_BYTES / usize::from(link.connection.current_mtu()));
-                link.is_touched = (0..CALLS_PER_TURN)
+                link.needs_poll = (0..MAX_SENDS_PER_POLL)
                     .all(|_| outgoing.add(|bytes| link.connection.poll_transmit(now, segments, bytes)));
                 link.deadline = link.connection.poll_timeout();
                 // The connection may have ended while producing datagrams. The next poll handles that.
-                link.is_touched |= link.connection.is_drained() && link.is_open();
+                link.needs_poll |= link.connection.is_drained() && link.is_open();
             }
-            let is_due = link.is_touched || !link.news.is_empty();
+            let is_due = link.needs_poll || !link.events.is_empty();
             latest = latest.min(if is_due { now } else { link.deadline.unwrap_or(latest) });
             is_due || !link.connection.is_drained()
         });
@@ -185,7 +199,7 @@ impl Endpoint {
 
     /// Closes every connection and notifies the peers.
     pub(crate) fn close(&mut self, socket: &Socket) {
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = OutgoingDatagrams::default();
         self.links.activate_all();
         self.links.active_mut().for_each(|(_, link)| link.close(LinkError::Closed));
         self.transmit(socket, &mut outgoing, Instant::now());

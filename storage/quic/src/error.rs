@@ -44,9 +44,9 @@ pub(crate) enum LinkError {
     #[error("it does not speak the protocol: {0}")]
     Decode(#[from] DecodeError),
     #[error("it is not who it should be: {0}")]
-    Stranger(&'static str),
+    WrongIdentity(&'static str),
     #[error("it broke the rules: {0}")]
-    Rules(&'static str),
+    ProtocolViolation(&'static str),
     #[error("it closed the connection")]
     Closed,
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PageImages, SharedBytes, body_length};
 
-use crate::compression::{compress, expand, with_whole_pages};
+use crate::compression::{compress, decompress, with_uncompressed_pages};
 use crate::error::LinkError;
 use crate::packing::unpack;
 
@@ -16,7 +16,7 @@ const COPY_BELOW_BYTES: usize = 4096;
 /// state machines retry.
 const MAX_WAITING_BYTES: usize = 16 << 20;
 /// The most that is allocated for a frame, on the basis of its declared length, before the data has arrived.
-const TRUSTED_BYTES: usize = 1 << 20;
+const MAX_PREALLOCATED_BYTES: usize = 1 << 20;
 
 /// A queue of encoded messages. Long records and images are shared rather than copied.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl FrameWriter {
         if let Message::Images(head @ Images { images: PageImages::Stored(pages), .. }) = message
             && !self.compresses
         {
-            return match with_whole_pages(head, pages) {
+            return match with_uncompressed_pages(head, pages) {
                 Some(whole) => self.push(&whole),
                 None => tracing::warn!("page images were not sent to a peer: one cannot be decompressed"),
             };
@@ -90,13 +90,13 @@ impl FrameReader {
             let body_bytes = begun.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
             if missing == 0 {
-                let frame = expand(std::mem::take(&mut self.frame))?;
+                let frame = decompress(std::mem::take(&mut self.frame))?;
                 messages.push(unpack(Message::decode(&SharedBytes::from(frame))?)?);
             } else if bytes.is_empty() {
                 return Ok(());
             } else {
                 let (part, rest) = bytes.split_at(missing.min(bytes.len()));
-                self.frame.reserve(missing.min(TRUSTED_BYTES));
+                self.frame.reserve(missing.min(MAX_PREALLOCATED_BYTES));
                 self.frame.extend_from_slice(part);
                 bytes = rest;
             }
@@ -108,14 +108,16 @@ impl FrameReader {
 mod tests {
     use super::*;
     use redoubt_page::PgId;
-    use redoubt_protocol::{Address, AskStatus, PROTOCOL_VERSION, PageReply, RequestId, SegmentId};
+    use redoubt_protocol::{Address, PROTOCOL_VERSION, PageReply, RequestId, SegmentId, StatusRequest};
 
     fn address() -> Address {
         Address { pg: PgId::new(1), segment: SegmentId::new(2) }
     }
 
-    fn sent() -> Vec<Message> {
-        let ask = |request| Message::AskStatus(AskStatus { to: address(), request: RequestId::new(request) });
+    fn sample_messages() -> Vec<Message> {
+        let ask = |request| {
+            Message::StatusRequest(StatusRequest { to: address(), request: RequestId::new(request) })
+        };
         let image = SharedBytes::from(vec![7; 8192]);
         let reply = Message::PageReply(PageReply { from: address(), request: RequestId::new(9), image });
         vec![ask(1), reply, ask(2)]
@@ -123,15 +125,15 @@ mod tests {
 
     fn bytes() -> Vec<u8> {
         let mut writer = FrameWriter::default();
-        sent().iter().for_each(|message| writer.push(message));
+        sample_messages().iter().for_each(|message| writer.push(message));
         let chunks = writer.chunks().make_contiguous();
         assert_eq!(chunks.len(), 3, "only the image is a chunk of its own");
         chunks.concat()
     }
 
     #[test]
-    fn what_waits_for_a_slow_peer_is_bounded_in_bytes() {
-        let (mut writer, reply) = (FrameWriter::default(), &sent()[1]);
+    fn queue_for_a_slow_peer_is_bounded_in_bytes() {
+        let (mut writer, reply) = (FrameWriter::default(), &sample_messages()[1]);
         for _ in 0..2 {
             for _ in 0..5000 {
                 writer.push(reply);
@@ -144,26 +146,26 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in_wherever_the_stream_is_cut() {
+    fn messages_round_trip_wherever_the_stream_is_split() {
         let bytes = bytes();
         for cut_at in [0, 1, 7, 8, 30, 100, 8000, bytes.len()] {
             let mut messages = Vec::new();
             let mut reader = FrameReader::default();
             reader.push(&bytes[..cut_at], &mut messages).expect("good so far");
             reader.push(&bytes[cut_at..], &mut messages).expect("good to the end");
-            assert_eq!(messages, sent(), "cut at {cut_at}");
+            assert_eq!(messages, sample_messages(), "cut at {cut_at}");
         }
     }
 
     #[test]
-    fn pages_are_compressed_for_who_reads_that() {
+    fn pages_are_compressed_if_the_peer_supports_it() {
         let (mut writer, mut messages) =
             (FrameWriter { compresses: true, ..FrameWriter::default() }, Vec::new());
-        sent().iter().for_each(|message| writer.push(message));
+        sample_messages().iter().for_each(|message| writer.push(message));
         let good = writer.chunks().make_contiguous().concat();
         assert!(good.len() < 200, "{} bytes", good.len());
         FrameReader::default().push(&good, &mut messages).expect("good");
-        assert_eq!(messages, sent());
+        assert_eq!(messages, sample_messages());
         for bit in 0..8 * good.len() {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error_and_never_a_panic() {
+    fn corrupt_frames_never_cause_a_panic() {
         let good = bytes();
         for at in 0..64 {
             for bit in 0..8 {

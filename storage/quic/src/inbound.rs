@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use redoubt_node::Cargo;
+use redoubt_node::BatchSource;
 use redoubt_page::Lsn;
 use redoubt_protocol::Message;
 
@@ -17,7 +17,7 @@ const MAX_QUEUED_MESSAGES: usize = 4096;
 
 /// The queue of one member's messages that the shard has not fetched yet.
 #[derive(Default)]
-pub(crate) struct Inbound {
+pub(crate) struct InboundQueue {
     queue: Mutex<Queue>,
 }
 
@@ -44,8 +44,8 @@ fn record_bytes(message: &Message) -> usize {
     }
 }
 
-impl Inbound {
-    pub(crate) fn has_room(&self) -> bool {
+impl InboundQueue {
+    pub(crate) fn has_capacity(&self) -> bool {
         let queue = self.queue.lock();
         queue.bytes < MAX_QUEUED_BYTES && queue.messages.len() < MAX_QUEUED_MESSAGES
     }
@@ -58,8 +58,8 @@ impl Inbound {
     }
 }
 
-impl Cargo for Inbound {
-    fn load(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
+impl BatchSource for InboundQueue {
+    fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
         let mut queue = self.queue.lock();
         let mut loaded_bytes = 0;
         let mut held_back = VecDeque::new();
@@ -87,7 +87,7 @@ impl Cargo for Inbound {
         Lsn::ZERO
     }
 
-    fn positions_wanted(&self, _lsn: Lsn) {
+    fn request_positions(&self, _lsn: Lsn) {
         // A writer in another process periodically announces changed positions on its own.
     }
 }
@@ -96,14 +96,14 @@ impl Cargo for Inbound {
 mod tests {
     use super::*;
     use redoubt_page::PgId;
-    use redoubt_protocol::{Address, AskStatus, BatchBuilder, Epochs, Fill, RequestId, SegmentId};
+    use redoubt_protocol::{Address, BatchBuilder, Epochs, Fill, RequestId, SegmentId, StatusRequest};
 
     fn address() -> Address {
         Address { pg: PgId::new(0), segment: SegmentId::new(1) }
     }
 
-    fn question(number: u64) -> Message {
-        Message::AskStatus(AskStatus { to: address(), request: RequestId::new(number) })
+    fn status_request(number: u64) -> Message {
+        Message::StatusRequest(StatusRequest { to: address(), request: RequestId::new(number) })
     }
 
     fn records() -> Message {
@@ -125,19 +125,19 @@ mod tests {
         batch.push(&header, ops.as_bytes());
         let epochs = Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) };
         let batch = batch.take().expect("a record was pushed");
-        Message::Fill(Fill::of_peer(address(), epochs, batch))
+        Message::Fill(Fill::from_peer(address(), epochs, batch))
     }
 
     #[test]
-    fn without_space_only_what_carries_no_records_is_fetched() {
-        let inbound = Inbound::default();
-        inbound.queue.lock().messages.extend([question(1), records(), question(2)]);
+    fn only_messages_without_records_are_fetched_when_the_log_is_full() {
+        let inbound = InboundQueue::default();
+        inbound.queue.lock().messages.extend([status_request(1), records(), status_request(2)]);
         inbound.queue.lock().bytes = queued_bytes(&records());
         let mut loaded = Vec::new();
-        assert!(inbound.load(0, &mut loaded), "the records are left");
-        assert_eq!(loaded, [question(1), question(2)]);
+        assert!(inbound.fetch_batches(0, &mut loaded), "the records are left");
+        assert_eq!(loaded, [status_request(1), status_request(2)]);
         loaded.clear();
-        assert!(!inbound.load(1, &mut loaded));
+        assert!(!inbound.fetch_batches(1, &mut loaded));
         assert_eq!(loaded, [records()]);
         assert_eq!(inbound.queue.lock().bytes, 0);
     }

@@ -23,8 +23,8 @@ mod socket;
 pub mod tls;
 mod transport;
 
-pub use addresses::{Addresses, NodeAddress};
-pub use admission::Admitted;
+pub use addresses::{AddressDirectory, NodeAddress};
+pub use admission::MemberAllowlist;
 pub use error::QuicError;
 pub use server::NodeServer;
 pub use tls::{Identity, MemberName};

@@ -18,10 +18,10 @@ use quinn_proto::{
 };
 use redoubt_protocol::Message;
 
-use crate::admission::Admitted;
+use crate::admission::MemberAllowlist;
 use crate::error::LinkError;
 use crate::frames::{FrameReader, FrameWriter};
-use crate::tls::{MemberName, agreed_version, names, peer_chain};
+use crate::tls::{MemberName, is_issued_to, negotiated_version, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
 /// The connection versions that introduced compressed frames, partial page replies, and reports of page copies.
@@ -30,7 +30,7 @@ const PAGE_PARTS_VERSION: u8 = 5;
 const COPY_REPORTS_VERSION: u8 = 6;
 const GREETING_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
-const GREETING_LIMIT: Duration = Duration::from_secs(5);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One of a connection's three streams, identified by the traffic that it carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Lane {
 }
 
 /// The state of a connection's setup.
-pub(crate) enum Stage {
+pub(crate) enum LinkSetupState {
     /// This member is connecting to a specific incarnation of a node.
     Dialling {
         own: MemberName,
@@ -62,14 +62,14 @@ pub(crate) enum Stage {
     /// This incarnation of a node has accepted the connection, and has received part of the greeting.
     Accepting {
         incarnation: u64,
-        heard: Vec<u8>,
+        received: Vec<u8>,
     },
     Open,
     Closed,
 }
 
 /// A change in a connection's state.
-pub(crate) enum News {
+pub(crate) enum LinkEvent {
     /// The connection is ready to carry messages to and from this member.
     Opened(MemberName),
     Closed(LinkError),
@@ -79,14 +79,14 @@ pub(crate) struct Link {
     pub(crate) handle: ConnectionHandle,
     pub(crate) connection: Connection,
     /// Whether anything has happened since the connection was last polled for datagrams.
-    pub(crate) is_touched: bool,
+    pub(crate) needs_poll: bool,
     /// The time at which the connection's earliest timer expires.
     pub(crate) deadline: Option<Instant>,
-    pub(crate) news: VecDeque<News>,
-    stage: Stage,
-    begun: Instant,
+    pub(crate) events: VecDeque<LinkEvent>,
+    state: LinkSetupState,
+    started_at: Instant,
     /// The version of the member allowlist against which the connection was last checked.
-    admitted_version: u64,
+    allowlist_version: u64,
     streams: [Stream; Lane::ALL.len()],
     /// The stream used for multi-page reads. Nodes of release 0.3.0 or earlier have no third stream.
     pub(crate) lane_for_ranges: Lane,
@@ -104,18 +104,18 @@ struct Stream {
 impl Link {
     pub(crate) fn new(
         (handle, connection): (ConnectionHandle, Connection),
-        stage: Stage,
+        state: LinkSetupState,
         now: Instant,
     ) -> Self {
         Self {
             handle,
             connection,
-            is_touched: true,
+            needs_poll: true,
             deadline: None,
-            news: VecDeque::new(),
-            stage,
-            begun: now,
-            admitted_version: 0,
+            events: VecDeque::new(),
+            state,
+            started_at: now,
+            allowlist_version: 0,
             streams: Default::default(),
             lane_for_ranges: Lane::Reads,
             reads_page_parts: false,
@@ -125,16 +125,16 @@ impl Link {
 
     /// Processes the events caused by received datagrams and expired timers.
     pub(crate) fn advance(&mut self, now: Instant) {
-        self.is_touched = true;
-        if let Err(error) = self.take_events(now) {
+        self.needs_poll = true;
+        if let Err(error) = self.process_events(now) {
             self.close(error);
         }
     }
 
-    fn take_events(&mut self, now: Instant) -> Result<(), LinkError> {
+    fn process_events(&mut self, now: Instant) -> Result<(), LinkError> {
         while let Some(event) = self.connection.poll() {
             match event {
-                Event::Connected => self.greet()?,
+                Event::Connected => self.send_greeting()?,
                 Event::ConnectionLost { reason } => return Err(reason.into()),
                 Event::Stream(StreamEvent::Opened { dir }) => {
                     while self.connection.streams().accept(dir).is_some() {}
@@ -148,20 +148,20 @@ impl Link {
                 _ => {}
             }
         }
-        self.hear_greeting()?;
-        match self.stage {
-            Stage::Accepting { .. } if now > self.begun + GREETING_LIMIT => {
-                Err(LinkError::Rules("it does not say who it is"))
+        self.receive_greeting()?;
+        match self.state {
+            LinkSetupState::Accepting { .. } if now > self.started_at + GREETING_TIMEOUT => {
+                Err(LinkError::ProtocolViolation("it does not say who it is"))
             }
             _ => Ok(()),
         }
     }
 
-    fn greet(&mut self) -> Result<(), LinkError> {
-        let Stage::Dialling { own, other, incarnation } = self.stage else { return Ok(()) };
+    fn send_greeting(&mut self) -> Result<(), LinkError> {
+        let LinkSetupState::Dialling { own, other, incarnation } = self.state else { return Ok(()) };
         let is_granted = |lane: &Lane| self.connection.streams().open(Dir::Bi) == Some(lane.stream());
         let last = Lane::ALL.into_iter().take_while(is_granted).last().filter(|lane| *lane != Lane::Changes);
-        self.lane_for_ranges = last.ok_or(LinkError::Rules("it allows too few streams"))?;
+        self.lane_for_ranges = last.ok_or(LinkError::ProtocolViolation("it allows too few streams"))?;
         let mut greeting = [&MAGIC[..], &incarnation.to_le_bytes(), own.to_string().as_bytes()].concat();
         greeting.resize(GREETING_BYTES, 0);
         self.streams[Lane::Changes as usize].writer.chunks().push_back(greeting.into());
@@ -169,32 +169,36 @@ impl Link {
         self.open(other, [self.lane_for_ranges, Lane::Reads])
     }
 
-    fn hear_greeting(&mut self) -> Result<(), LinkError> {
-        let Stage::Accepting { incarnation, heard } = &mut self.stage else { return Ok(()) };
+    fn receive_greeting(&mut self) -> Result<(), LinkError> {
+        let LinkSetupState::Accepting { incarnation, received } = &mut self.state else { return Ok(()) };
         if !self.streams[Lane::Changes as usize].may_have_bytes {
             return Ok(());
         }
-        read(&mut self.connection, Lane::Changes, GREETING_BYTES - heard.len(), |bytes| {
-            heard.extend_from_slice(bytes);
+        read(&mut self.connection, Lane::Changes, GREETING_BYTES - received.len(), |bytes| {
+            received.extend_from_slice(bytes);
             Ok(())
         })?;
-        if heard.len() < GREETING_BYTES {
+        if received.len() < GREETING_BYTES {
             return Ok(());
         }
-        let rest =
-            heard.strip_prefix(&MAGIC).ok_or(LinkError::Rules("its stream begins with something else"))?;
+        let rest = received
+            .strip_prefix(&MAGIC)
+            .ok_or(LinkError::ProtocolViolation("its stream begins with something else"))?;
         let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
         // Acknowledgements have priority over pages, and single pages over ranges.
-        self.open(name.ok_or(LinkError::Stranger("its name is no member's"))?, [Lane::Reads, Lane::Changes])
+        self.open(
+            name.ok_or(LinkError::WrongIdentity("its name is no member's"))?,
+            [Lane::Reads, Lane::Changes],
+        )
     }
 
     /// Verifies the peer's identity and marks the connection open. The `urgent` lanes have priority over the remaining
     /// one, and the last of them has the highest priority.
     fn open(&mut self, other: MemberName, urgent: [Lane; 2]) -> Result<(), LinkError> {
-        if !names(&peer_chain(&self.connection), other) {
-            return Err(LinkError::Stranger("its certificate is another member's"));
+        if !is_issued_to(&peer_chain(&self.connection), other) {
+            return Err(LinkError::WrongIdentity("its certificate is another member's"));
         }
         for (lane, priority) in urgent.into_iter().zip(1..) {
             self.connection
@@ -202,45 +206,45 @@ impl Link {
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
-        let version = agreed_version(&self.connection);
+        let version = negotiated_version(&self.connection);
         self.streams.iter_mut().for_each(|stream| stream.writer.compresses = version >= COMPRESSION_VERSION);
         self.reads_page_parts = version >= PAGE_PARTS_VERSION;
         self.reports_copies = version >= COPY_REPORTS_VERSION;
-        self.stage = Stage::Open;
-        self.news.push_back(News::Opened(other));
+        self.state = LinkSetupState::Open;
+        self.events.push_back(LinkEvent::Opened(other));
         Ok(())
     }
 
     /// Closes the connection if the peer is not, or is no longer, a cluster member, regardless of which side initiated
     /// it.
-    pub(crate) fn check_admission(&mut self, admitted: &Admitted) {
+    pub(crate) fn check_admission(&mut self, admitted: &MemberAllowlist) {
         let version = admitted.version();
-        if version != self.admitted_version && self.is_open() {
-            self.admitted_version = version;
+        if version != self.allowlist_version && self.is_open() {
+            self.allowlist_version = version;
             if !admitted.contains(&peer_chain(&self.connection)) {
-                self.close(LinkError::Stranger("its certificate is not in the cluster's registry"));
+                self.close(LinkError::WrongIdentity("its certificate is not in the cluster's registry"));
             }
         }
     }
 
     /// Closes the connection, unless it is already closed.
     pub(crate) fn close(&mut self, why: LinkError) {
-        if !matches!(std::mem::replace(&mut self.stage, Stage::Closed), Stage::Closed) {
+        if !matches!(std::mem::replace(&mut self.state, LinkSetupState::Closed), LinkSetupState::Closed) {
             self.connection.close(Instant::now(), 0_u32.into(), Bytes::new());
             self.streams = Default::default();
-            self.is_touched = true;
-            self.news.push_back(News::Closed(why));
+            self.needs_poll = true;
+            self.events.push_back(LinkEvent::Closed(why));
         }
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        matches!(self.stage, Stage::Open)
+        matches!(self.state, LinkSetupState::Open)
     }
 
     /// Whether the connection has no work until a datagram arrives, a timer expires or a message is queued.
     pub(crate) fn is_idle(&self) -> bool {
         let is_waiting = |stream: &Stream| stream.may_have_bytes || stream.writer.is_blocked;
-        self.is_open() && !self.is_touched && self.news.is_empty() && !self.streams.iter().any(is_waiting)
+        self.is_open() && !self.needs_poll && self.events.is_empty() && !self.streams.iter().any(is_waiting)
     }
 
     /// Whether a stream may have bytes that were not read.
@@ -260,13 +264,15 @@ impl Link {
         if !self.is_readable(lane) {
             return;
         }
-        self.is_touched = true;
+        self.needs_poll = true;
         let (stream, first) = (&mut self.streams[lane as usize], messages.len());
         match read(&mut self.connection, lane, max_bytes, |bytes| stream.reader.push(bytes, messages)) {
             Ok(is_left) if messages[first..].iter().all(is_allowed) => stream.may_have_bytes = is_left,
             failed => {
                 messages.truncate(first);
-                self.close(failed.err().unwrap_or(LinkError::Rules("this member may not say that")));
+                self.close(
+                    failed.err().unwrap_or(LinkError::ProtocolViolation("this member may not say that")),
+                );
             }
         }
     }
@@ -275,7 +281,7 @@ impl Link {
     pub(crate) fn send(&mut self, lane: Lane, message: &Message) {
         if self.is_open() {
             self.streams[lane as usize].writer.push(message);
-            self.is_touched = true;
+            self.needs_poll = true;
         }
     }
 

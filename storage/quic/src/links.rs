@@ -10,7 +10,7 @@ use crate::link::Link;
 
 /// A connection stays active if its next timer expires within this time, because it is then waiting for an
 /// acknowledgement or has to send one.
-const LEAST_IDLE: Duration = Duration::from_millis(200);
+const MIN_IDLE_TIME: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(crate) struct Links {
@@ -27,19 +27,19 @@ impl Links {
     }
 
     pub(crate) fn insert(&mut self, origin: Origin, link: Box<Link>) {
-        let at = self.place(origin).expect_err("a number is not used again");
+        let at = self.active_index(origin).expect_err("a number is not used again");
         self.active.insert(at, (origin, link));
     }
 
     pub(crate) fn get(&self, origin: Origin) -> Option<&Link> {
-        self.place(origin)
+        self.active_index(origin)
             .map_or_else(|_| self.idle.get(&origin), |at| Some(&self.active[at].1))
             .map(|link| &**link)
     }
 
     /// Returns a connection for modification, and marks it active.
     pub(crate) fn get_mut(&mut self, origin: Origin) -> Option<&mut Link> {
-        let place = self.place(origin);
+        let place = self.active_index(origin);
         if let Err(at) = place {
             self.active.insert(at, self.idle.remove_entry(&origin)?);
         }
@@ -75,14 +75,14 @@ impl Links {
     /// to the idle set.
     pub(crate) fn retain_active(&mut self, now: Instant, mut keep: impl FnMut(&mut Link) -> bool) {
         self.active.retain_mut(|(_, link)| keep(link));
-        let soon = Some(now + LEAST_IDLE);
+        let soon = Some(now + MIN_IDLE_TIME);
         for (origin, link) in self.active.extract_if(.., |(_, link)| link.deadline > soon && link.is_idle()) {
             self.idle_until = self.idle_until.into_iter().chain(link.deadline).min();
             self.idle.insert(origin, link);
         }
     }
 
-    fn place(&self, origin: Origin) -> Result<usize, usize> {
+    fn active_index(&self, origin: Origin) -> Result<usize, usize> {
         self.active.binary_search_by_key(&origin, |(origin, _)| *origin)
     }
 }

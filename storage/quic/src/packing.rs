@@ -4,33 +4,33 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
-use redoubt_node::log::packing::{WORTHWHILE_BYTES, unpack_batch};
+use redoubt_node::log::compression::{MIN_COMPRESSED_BYTES, decompress_batch};
 use redoubt_page::Lsn;
 use redoubt_protocol::{
     Append, BatchSummary, DecodeError, Message, NodeId, PackedAppend, RecordBatch, SharedBytes,
 };
 
 /// The size of the cache of packed batches, which are kept for segments that are sent the same batch later.
-const KEPT_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 16 << 20;
 /// The cache's size limit while the writer still holds the oldest cached batch. For a segment that is further behind,
 /// batches are packed again.
-const MAX_KEPT_BYTES: usize = 64 << 20;
+const MAX_CACHE_BYTES: usize = 64 << 20;
 
 /// A queue that keeps messages in order while their batches are packed. Each batch is packed once for all segments. The
 /// queue's owner does the packing, without holding a lock.
 #[derive(Default)]
-pub(crate) struct Packing {
+pub(crate) struct PackingQueue {
     /// The queued messages, starting with the first one whose batch is not packed yet.
     waiting: VecDeque<(NodeId, Message)>,
     /// Packed batches, keyed by their first and last LSN. The key is unique because no LSN is reused.
-    kept: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
-    kept_bytes: usize,
+    cache: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
+    cached_bytes: usize,
 }
 
-impl Packing {
+impl PackingQueue {
     /// Returns the message in the form to send, or queues it and returns `None` if it must wait for packing.
     pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
-        let message = self.with_kept_blocks(message);
+        let message = self.with_cached_blocks(message);
         if self.waiting.is_empty() && batch_to_pack(&message).is_none() {
             return Some(message);
         }
@@ -49,20 +49,21 @@ impl Packing {
     }
 
     pub(crate) fn on_packed(&mut self, batch: &RecordBatch, blocks: SharedBytes) {
-        while let Some(oldest) = self.kept.first_entry()
-            && self.kept_bytes > if oldest.get().1.strong_count() > 0 { MAX_KEPT_BYTES } else { KEPT_BYTES }
+        while let Some(oldest) = self.cache.first_entry()
+            && self.cached_bytes
+                > if oldest.get().1.strong_count() > 0 { MAX_CACHE_BYTES } else { CACHE_BYTES }
         {
-            self.kept_bytes -= oldest.remove().0.len();
+            self.cached_bytes -= oldest.remove().0.len();
         }
-        self.kept_bytes += blocks.len();
-        let replaced = self.kept.insert(key(batch), (blocks, Arc::downgrade(batch.summary())));
-        self.kept_bytes -= replaced.map_or(0, |(blocks, _)| blocks.len());
+        self.cached_bytes += blocks.len();
+        let replaced = self.cache.insert(key(batch), (blocks, Arc::downgrade(batch.summary())));
+        self.cached_bytes -= replaced.map_or(0, |(blocks, _)| blocks.len());
         let waiting = std::mem::take(&mut self.waiting).into_iter();
-        self.waiting = waiting.map(|(node, message)| (node, self.with_kept_blocks(message))).collect();
+        self.waiting = waiting.map(|(node, message)| (node, self.with_cached_blocks(message))).collect();
     }
 
-    fn with_kept_blocks(&self, message: Message) -> Message {
-        match (batch_to_pack(&message).and_then(|batch| self.kept.get(&key(batch))), message) {
+    fn with_cached_blocks(&self, message: Message) -> Message {
+        match (batch_to_pack(&message).and_then(|batch| self.cache.get(&key(batch))), message) {
             (Some((blocks, _)), Message::Append(append)) => {
                 let head = Append { batch: None, ..append };
                 Message::PackedAppend(Box::new(PackedAppend { head, blocks: blocks.clone() }))
@@ -75,12 +76,15 @@ impl Packing {
 pub(crate) fn unpack(message: Message) -> Result<Message, DecodeError> {
     let Message::PackedAppend(packed) = message else { return Ok(message) };
     let damaged = DecodeError::OutOfRange { field: "packed records", value: packed.blocks.len() as u64 };
-    Ok(Message::Append(Append { batch: Some(unpack_batch(packed.blocks).ok_or(damaged)?), ..packed.head }))
+    Ok(Message::Append(Append {
+        batch: Some(decompress_batch(packed.blocks).ok_or(damaged)?),
+        ..packed.head
+    }))
 }
 
 fn batch_to_pack(message: &Message) -> Option<&RecordBatch> {
     let Message::Append(append) = message else { return None };
-    append.batch.as_ref().filter(|batch| batch.bytes().len() >= WORTHWHILE_BYTES)
+    append.batch.as_ref().filter(|batch| batch.bytes().len() >= MIN_COMPRESSED_BYTES)
 }
 
 fn key(batch: &RecordBatch) -> (Lsn, Lsn) {
@@ -89,7 +93,7 @@ fn key(batch: &RecordBatch) -> (Lsn, Lsn) {
 
 #[cfg(test)]
 mod tests {
-    use redoubt_node::log::packing::Packer;
+    use redoubt_node::log::compression::BlockCompressor;
     use redoubt_page::{
         MembershipEpoch, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
     };
@@ -128,7 +132,7 @@ mod tests {
 
     #[test]
     fn messages_keep_their_order_and_a_batch_is_packed_once() {
-        let (mut packing, node) = (Packing::default(), NodeId::new(1));
+        let (mut packing, node) = (PackingQueue::default(), NodeId::new(1));
         let (long, short, second) = (batch(1, 2000), batch(2001, 1), batch(2002, 2000));
         assert_eq!(packing.push(node, append(&short)), Some(append(&short)));
         let sent = [&long, &short, &second, &long, &second];
@@ -136,7 +140,7 @@ mod tests {
         assert_eq!(packing.pop(), None);
         let (mut packed, mut received) = (0, Vec::new());
         while let Some(batch) = packing.next_batch().cloned() {
-            packing.on_packed(&batch, Packer::default().pack_batch(&batch));
+            packing.on_packed(&batch, BlockCompressor::default().compress_batch(&batch));
             packed += 1;
             while let Some((_, message)) = packing.pop() {
                 let Ok(Message::Append(append)) = unpack(message) else { panic!("an append was sent") };
@@ -148,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn more_is_kept_while_the_writer_holds_the_batches() {
-        let (mut packing, blocks) = (Packing::default(), SharedBytes::from(vec![0; 1 << 20]));
+    fn cache_is_larger_while_the_writer_holds_the_batches() {
+        let (mut packing, blocks) = (PackingQueue::default(), SharedBytes::from(vec![0; 1 << 20]));
         let held: Vec<_> = (1..100).map(|lsn| batch(lsn, 1)).collect();
         held.iter().for_each(|batch| packing.on_packed(batch, blocks.clone()));
-        assert_eq!(packing.kept_bytes, MAX_KEPT_BYTES + blocks.len());
+        assert_eq!(packing.cached_bytes, MAX_CACHE_BYTES + blocks.len());
         drop(held);
         packing.on_packed(&batch(100, 1), blocks.clone());
-        assert_eq!(packing.kept_bytes, KEPT_BYTES + blocks.len());
+        assert_eq!(packing.cached_bytes, CACHE_BYTES + blocks.len());
     }
 }

@@ -12,18 +12,18 @@ use std::task::Context;
 use std::time::{Duration, Instant};
 
 use quinn_proto::ConnectionError;
-use redoubt_io::Watch;
+use redoubt_io::SocketWatch;
 use redoubt_node::{Outbound, Placement, ShardHandle};
 use redoubt_page::PgId;
 use redoubt_protocol::{FillSource, Message, NodeId, Origin, RequestId};
 
-use crate::addresses::{Addresses, NodeAddress, Resolver};
+use crate::addresses::{AddressDirectory, NodeAddress, Resolver};
 use crate::dialler::Dialler;
 use crate::endpoint::Endpoint;
 use crate::error::{LinkError, QuicError};
-use crate::inbound::Inbound;
-use crate::link::{Lane, Link, News};
-use crate::socket::{Incoming, Outgoing, Socket};
+use crate::inbound::InboundQueue;
+use crate::link::{Lane, Link, LinkEvent};
+use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
 /// The network is polled at least this often.
@@ -52,7 +52,7 @@ impl NodeServer {
         identity: Identity,
         listen: SocketAddr,
         nodes: &[NodeId],
-        addresses: Arc<dyn Addresses>,
+        addresses: Arc<dyn AddressDirectory>,
     ) -> Result<Self, QuicError> {
         let peers = nodes.iter().copied().filter(|node| MemberName::Node(*node) != identity.name()).collect();
         let incarnation = getrandom::u64().map_err(io::Error::other)?;
@@ -82,8 +82,8 @@ impl NodeServer {
         let (peers, resolver) =
             (self.peers.iter().copied().map(Dialler::new).collect(), self.resolver.clone());
         Ok(move || {
-            let network = Network {
-                watch: Watch::new(&socket.udp)?,
+            let network = ShardNetwork {
+                watch: SocketWatch::new(&socket.udp)?,
                 socket,
                 endpoint,
                 peers,
@@ -91,8 +91,8 @@ impl NodeServer {
                 shard,
                 members: BTreeMap::new(),
                 poll_at: Instant::now(),
-                incoming: Incoming::default(),
-                outgoing: Outgoing::default(),
+                incoming: IncomingDatagrams::default(),
+                outgoing: OutgoingDatagrams::default(),
                 messages: Vec::new(),
             };
             Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn Outbound>)
@@ -105,32 +105,32 @@ impl NodeServer {
     }
 }
 
-struct ShardServer(RefCell<Network>);
+struct ShardServer(RefCell<ShardNetwork>);
 
 /// One shard's socket and connections.
-struct Network {
+struct ShardNetwork {
     socket: Socket,
-    watch: Watch,
+    watch: SocketWatch,
     endpoint: Endpoint,
     peers: Vec<Dialler>,
     resolver: Resolver,
     shard: ShardHandle,
-    members: BTreeMap<Origin, Member>,
+    members: BTreeMap<Origin, RemoteMember>,
     poll_at: Instant,
-    incoming: Incoming,
-    outgoing: Outgoing,
+    incoming: IncomingDatagrams,
+    outgoing: OutgoingDatagrams,
     messages: Vec<Message>,
 }
 
 /// The remote member of an open connection.
-struct Member {
+struct RemoteMember {
     name: MemberName,
     /// Whether this node initiated the connection, in order to request data that it is missing.
-    is_asked: bool,
-    inbound: Arc<Inbound>,
+    is_outgoing: bool,
+    inbound: Arc<InboundQueue>,
     /// The outstanding page reads, each with its lane and number of pages.
-    reading: BTreeMap<RequestId, (Lane, u32)>,
-    reading_pages: [u32; Lane::ALL.len()],
+    pending_reads: BTreeMap<RequestId, (Lane, u32)>,
+    pending_pages: [u32; Lane::ALL.len()],
 }
 
 impl Outbound for ShardServer {
@@ -142,7 +142,7 @@ impl Outbound for ShardServer {
             return messages.clear();
         };
         let has_ack = messages.iter().any(|message| matches!(message, Message::AppendAck(_)));
-        messages.drain(..).for_each(|answer| link.send(member.lane_of(&answer), &answer));
+        messages.drain(..).for_each(|answer| link.send(member.response_lane(&answer), &answer));
         if has_ack {
             // Send acknowledgements now, so that a commit does not wait for the rest of the shard's iteration.
             network.transmit();
@@ -162,30 +162,30 @@ impl Outbound for ShardServer {
         peers.iter().find(|peer| peer.node == node)?.link_for(pg)
     }
 
-    fn reads_page_parts(&self, to: Origin) -> bool {
+    fn supports_page_parts(&self, to: Origin) -> bool {
         self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.reads_page_parts)
     }
 
-    fn before_turn(&self, context: &mut Context<'_>) {
+    fn before_poll(&self, context: &mut Context<'_>) {
         let network = &mut *self.0.borrow_mut();
         if network.watch.take_readable(context) {
             network.socket.receive(&mut network.incoming);
         }
         let now = Instant::now();
         network.endpoint.advance(now, &mut network.incoming, &mut network.outgoing);
-        network.keep_connections(now);
-        network.hand_in();
+        network.maintain_connections(now);
+        network.deliver_to_shard();
         if now >= network.poll_at {
             network.poll_at = now + POLL_INTERVAL;
         }
     }
 
-    fn after_turn(&self, context: &mut Context<'_>) {
+    fn after_poll(&self, context: &mut Context<'_>) {
         let network = &mut *self.0.borrow_mut();
         let deadline = network.transmit();
         network.watch.arm(context, deadline);
         // This iteration may have freed capacity for data that was left unread on a stream.
-        let Network { members, endpoint, .. } = network;
+        let ShardNetwork { members, endpoint, .. } = network;
         let is_left = |(origin, link): (Origin, &Link)| {
             let mut readable = Lane::ALL.into_iter().filter(|lane| link.is_readable(*lane));
             readable.any(|lane| members.get(&origin).is_some_and(|member| member.may_read(link, lane)))
@@ -196,7 +196,7 @@ impl Outbound for ShardServer {
     }
 }
 
-impl Network {
+impl ShardNetwork {
     /// Sends the datagrams that are ready, and returns the time of the next deadline.
     fn transmit(&mut self) -> Instant {
         let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.poll_at, Instant::min);
@@ -205,29 +205,29 @@ impl Network {
         deadline
     }
 
-    fn keep_connections(&mut self, now: Instant) {
-        while let Some((origin, from, news)) = self.endpoint.next_news() {
+    fn maintain_connections(&mut self, now: Instant) {
+        while let Some((origin, from, news)) = self.endpoint.next_event() {
             let peer = self.peers.iter_mut().find(|peer| peer.owns(origin));
             match news {
-                News::Opened(name) => {
-                    let is_asked = peer.map(|peer| peer.on_opened(&self.endpoint)).is_some();
-                    let member = Member {
+                LinkEvent::Opened(name) => {
+                    let is_outgoing = peer.map(|peer| peer.on_opened(&self.endpoint)).is_some();
+                    let member = RemoteMember {
                         name,
-                        is_asked,
+                        is_outgoing,
                         inbound: Arc::default(),
-                        reading: BTreeMap::new(),
-                        reading_pages: Default::default(),
+                        pending_reads: BTreeMap::new(),
+                        pending_pages: Default::default(),
                     };
-                    self.shard.set_cargo(origin, Arc::clone(&member.inbound) as _);
+                    self.shard.set_batch_source(origin, Arc::clone(&member.inbound) as _);
                     self.members.insert(origin, member);
                 }
-                News::Closed(ended) => {
+                LinkEvent::Closed(ended) => {
                     if let Some(peer) = peer {
-                        peer.hang_up(&mut self.endpoint, now);
+                        peer.disconnect(&mut self.endpoint, now);
                     }
                     self.members.remove(&origin);
-                    self.shard.forget(origin);
-                    if is_misconduct(&ended) {
+                    self.shard.remove_sender(origin);
+                    if is_peer_fault(&ended) {
                         tracing::warn!(%from, %ended, "a connection was closed");
                     }
                 }
@@ -236,108 +236,112 @@ impl Network {
         self.peers
             .iter_mut()
             .filter(|peer| !peer.is_up())
-            .for_each(|peer| peer.look(&mut self.endpoint, &self.resolver, now));
+            .for_each(|peer| peer.poll_connect(&mut self.endpoint, &self.resolver, now));
     }
 
     /// Passes received messages to the shard, as far as it has capacity.
-    fn hand_in(&mut self) {
+    fn deliver_to_shard(&mut self) {
         let is_readable = |link: &Link| Lane::ALL.into_iter().any(|lane| link.is_readable(lane));
         for (origin, link) in self.endpoint.links.active_mut().filter(|(_, link)| is_readable(link)) {
             let Some(member) = self.members.get_mut(&origin) else { continue };
             for lane in Lane::ALL {
                 while member.may_read(link, lane) {
                     let is_allowed = |message: &Message| {
-                        member.is_asked && lane == Lane::Changes || may_say(member.name, lane, message)
+                        member.is_outgoing && lane == Lane::Changes
+                            || is_message_allowed(member.name, lane, message)
                     };
                     link.receive(lane, READ_BYTES, is_allowed, &mut self.messages);
-                    member.take(lane, &mut self.messages, &self.shard, origin);
+                    member.dispatch(lane, &mut self.messages, &self.shard, origin);
                 }
             }
         }
     }
 }
 
-impl Drop for Network {
+impl Drop for ShardNetwork {
     fn drop(&mut self) {
         self.endpoint.close(&self.socket);
     }
 }
 
-impl Member {
+impl RemoteMember {
     fn may_read(&self, link: &Link, lane: Lane) -> bool {
         link.is_readable(lane)
             && match lane {
-                Lane::Changes => self.inbound.has_room(),
+                Lane::Changes => self.inbound.has_capacity(),
                 Lane::Reads | Lane::Ranges => {
-                    self.reading_pages[lane as usize] < MAX_READ_PAGES && !link.is_blocked(lane)
+                    self.pending_pages[lane as usize] < MAX_READ_PAGES && !link.is_blocked(lane)
                 }
             }
     }
 
-    fn take(&mut self, lane: Lane, messages: &mut Vec<Message>, shard: &ShardHandle, origin: Origin) {
+    fn dispatch(&mut self, lane: Lane, messages: &mut Vec<Message>, shard: &ShardHandle, origin: Origin) {
         messages.retain(|message| match message {
-            Message::Fill(fill) if self.is_asked => fill.source == FillSource::Peer,
-            Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
-            Message::WriteMembership(write) if self.is_asked => write.is_notice_of_retirement(),
-            _ if self.is_asked => matches!(message, Message::PageReply(_) | Message::Status(_)),
+            Message::Fill(fill) if self.is_outgoing => fill.source == FillSource::Peer,
+            Message::Images(images) if self.is_outgoing => images.source == FillSource::Peer,
+            Message::WriteMembership(write) if self.is_outgoing => write.is_retirement_notice(),
+            _ if self.is_outgoing => matches!(message, Message::PageReply(_) | Message::Status(_)),
             Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(lane, read.request, 1),
             Message::ReadRange(range) => {
-                self.begin_read(lane, range.first.request, range.wanted.count_ones())
+                self.begin_read(lane, range.first.request, range.page_mask.count_ones())
             }
             // Responses to a fill are of no use to a peer, so drop them.
-            message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
+            message => !matches!(message, Message::AppendAck(_) | Message::Rejected(_)),
         });
         match lane {
             _ if messages.is_empty() => {}
-            Lane::Reads | Lane::Ranges => shard.ask(origin, messages.drain(..)),
+            Lane::Reads | Lane::Ranges => shard.send_reads(origin, messages.drain(..)),
             Lane::Changes => {
                 self.inbound.put(messages);
-                shard.ring(origin);
+                shard.notify_batches_ready(origin);
             }
         }
     }
 
     /// Registers an outstanding read. Returns whether the request is new.
     fn begin_read(&mut self, lane: Lane, request: RequestId, pages: u32) -> bool {
-        let is_new = !self.reading.contains_key(&request);
+        let is_new = !self.pending_reads.contains_key(&request);
         if is_new {
-            self.reading.insert(request, (lane, pages));
-            self.reading_pages[lane as usize] += pages;
+            self.pending_reads.insert(request, (lane, pages));
+            self.pending_pages[lane as usize] += pages;
         }
         is_new
     }
 
     /// Returns the lane for a response, which is the lane that its request arrived on.
-    fn lane_of(&mut self, answer: &Message) -> Lane {
-        let request = match answer {
+    fn response_lane(&mut self, response: &Message) -> Lane {
+        let request = match response {
             Message::PageReply(reply) => reply.request,
             Message::RangeReply(reply) => reply.request,
-            Message::Refused(refused) => refused.request,
+            Message::Rejected(refused) => refused.request,
             _ => return Lane::Changes,
         };
-        let Some((lane, pages)) = self.reading.remove(&request) else { return Lane::Changes };
-        self.reading_pages[lane as usize] -= pages;
+        let Some((lane, pages)) = self.pending_reads.remove(&request) else { return Lane::Changes };
+        self.pending_pages[lane as usize] -= pages;
         lane
     }
 }
 
 /// Whether the connection ended because the peer misbehaved, rather than just disconnecting.
-fn is_misconduct(ended: &LinkError) -> bool {
-    use LinkError::{Connection, Decode, Rules, Stranger};
-    matches!(ended, Stranger(_) | Rules(_) | Decode(_) | Connection(ConnectionError::TransportError(_)))
+fn is_peer_fault(ended: &LinkError) -> bool {
+    use LinkError::{Connection, Decode, ProtocolViolation, WrongIdentity};
+    matches!(
+        ended,
+        WrongIdentity(_) | ProtocolViolation(_) | Decode(_) | Connection(ConnectionError::TransportError(_))
+    )
 }
 
 /// Whether a member may send this message on this lane. Only a holder of the writer's certificate may change anything;
 /// peers may only request data that they are missing. Whether a writer is still the current one is decided by its
 /// epoch.
-fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
+fn is_message_allowed(member: MemberName, lane: Lane, message: &Message) -> bool {
     match (member, lane) {
         (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),
         (MemberName::Writer, Lane::Ranges) => matches!(message, Message::ReadRange(_)),
         (MemberName::Writer, Lane::Changes) => match message {
             Message::Fill(fill) => fill.source == FillSource::Recovery,
             // During recovery, the writer relays one node's request to another, and relays the response back.
-            Message::AskImages(ask) => ask.source == FillSource::Recovery,
+            Message::ImageRequest(ask) => ask.source == FillSource::Recovery,
             Message::Images(images) => images.source == FillSource::Recovery,
             Message::Append(_)
             | Message::Seal(_)
@@ -345,14 +349,17 @@ fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
             | Message::WriteMembership(_)
             | Message::CreateSegment(_)
             | Message::FetchRecords(_)
-            | Message::AskHeld(_)
-            | Message::AskStatus(_) => true,
+            | Message::SegmentLookup(_)
+            | Message::StatusRequest(_) => true,
             _ => false,
         },
         (MemberName::Node(_), Lane::Changes) => match message {
-            Message::AskImages(ask) => ask.source == FillSource::Peer,
+            Message::ImageRequest(ask) => ask.source == FillSource::Peer,
             Message::ReadPage(read) => read.read_point == redoubt_page::Lsn::MAX,
-            Message::AskGaps(_) | Message::AskStatus(_) | Message::AppendAck(_) | Message::Refused(_) => true,
+            Message::GapRequest(_)
+            | Message::StatusRequest(_)
+            | Message::AppendAck(_)
+            | Message::Rejected(_) => true,
             _ => false,
         },
         (MemberName::Node(_), Lane::Reads | Lane::Ranges) => false,

@@ -19,7 +19,7 @@ const SLOTS: usize = 16;
 const BUFFER_BYTES: usize = 4 << 20;
 /// How long to retry binding a port that is in use. The kernel tears down a killed process's io_uring, and with it the
 /// socket, shortly after the process has exited.
-const PORT_PATIENCE: Duration = Duration::from_millis(500);
+const BIND_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Socket {
     pub(crate) udp: UdpSocket,
@@ -28,24 +28,24 @@ pub(crate) struct Socket {
 
 /// Datagrams queued for sending, and spare buffers for further ones.
 #[derive(Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingDatagrams {
     ready: Vec<(Transmit, Vec<u8>)>,
     spare: Vec<Vec<u8>>,
 }
 
 /// Received datagrams, and the buffer for further ones.
-pub(crate) struct Incoming {
+pub(crate) struct IncomingDatagrams {
     pub(crate) datagrams: Vec<(RecvMeta, BytesMut)>,
     slots: Vec<u8>,
 }
 
-impl Default for Incoming {
+impl Default for IncomingDatagrams {
     fn default() -> Self {
         Self { datagrams: Vec::new(), slots: vec![0; SLOTS * SLOT_BYTES] }
     }
 }
 
-impl Outgoing {
+impl OutgoingDatagrams {
     /// Queues the datagram that `make` writes, if any. Returns whether it wrote one.
     pub(crate) fn add(&mut self, make: impl FnOnce(&mut Vec<u8>) -> Option<Transmit>) -> bool {
         let mut bytes = self.spare.pop().unwrap_or_default();
@@ -64,8 +64,8 @@ impl Socket {
         let begun = Instant::now();
         let udp = loop {
             match UdpSocket::bind(address) {
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse && begun.elapsed() < PORT_PATIENCE => {
-                    std::thread::park_timeout(PORT_PATIENCE / 50);
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse && begun.elapsed() < BIND_TIMEOUT => {
+                    std::thread::park_timeout(BIND_TIMEOUT / 50);
                 }
                 bound => break bound.map_err(|source| QuicError::Listen { address, source })?,
             }
@@ -87,7 +87,7 @@ impl Socket {
     }
 
     /// Sends all queued datagrams. One that the kernel rejects counts as lost, and QUIC retransmits its content.
-    pub(crate) fn send(&self, outgoing: &mut Outgoing) {
+    pub(crate) fn send(&self, outgoing: &mut OutgoingDatagrams) {
         for (transmit, bytes) in outgoing.ready.drain(..) {
             let datagrams = quinn_udp::Transmit {
                 destination: transmit.destination,
@@ -104,7 +104,7 @@ impl Socket {
 
     /// Receives the datagrams that one system call returns. Errors are ignored, because they refer to earlier datagrams
     /// whose loss QUIC detects itself.
-    pub(crate) fn receive(&self, incoming: &mut Incoming) {
+    pub(crate) fn receive(&self, incoming: &mut IncomingDatagrams) {
         let mut slots = incoming.slots.chunks_mut(SLOT_BYTES).map(IoSliceMut::new);
         let mut slots: [IoSliceMut<'_>; SLOTS] =
             std::array::from_fn(|_| slots.next().expect("there are so many"));

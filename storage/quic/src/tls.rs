@@ -26,7 +26,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use sha2::{Digest, Sha256};
 
-use crate::admission::{Admitted, fingerprint};
+use crate::admission::{MemberAllowlist, fingerprint};
 use crate::error::QuicError;
 
 /// The connection versions as ALPN protocol names, newest first. Two members use the first that both support. Release
@@ -55,7 +55,7 @@ impl fmt::Display for MemberName {
 }
 
 impl MemberName {
-    /// Parses a name in the format that `Display` writes. Returns `None` if it is not a member name.
+    /// Parses a name in the format that `DisplayFactory` writes. Returns `None` if it is not a member name.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "writer" {
             return Some(Self::Writer);
@@ -73,7 +73,7 @@ pub struct Identity {
     authority: CertificateDer<'static>,
     certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
-    admitted: Admitted,
+    allowlist: MemberAllowlist,
 }
 
 /// Creates a certificate authority and a certificate for each member, in a directory that must not contain any yet.
@@ -84,7 +84,7 @@ pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> 
     let key = new_authority_key()?;
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
     write_file(file(directory, AUTHORITY, "key"), &key, 0o600)?;
-    issue_under(directory, &key, members)
+    issue_with_key(directory, &key, members)
 }
 
 /// Generates a private key, in PEM format. The key alone defines a certificate authority.
@@ -92,14 +92,18 @@ pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> 
 /// # Errors
 /// Fails if the system cannot supply random numbers.
 pub fn new_authority_key() -> Result<String, QuicError> {
-    Ok(KeyPair::generate().map_err(certificates)?.serialize_pem())
+    Ok(KeyPair::generate().map_err(certificate_error)?.serialize_pem())
 }
 
 /// Like [`issue`], but with an authority whose key is stored elsewhere.
 ///
 /// # Errors
 /// Fails like [`issue`], or if the key is invalid.
-pub fn issue_under(directory: &Path, authority_key: &str, members: &[MemberName]) -> Result<(), QuicError> {
+pub fn issue_with_key(
+    directory: &Path,
+    authority_key: &str,
+    members: &[MemberName],
+) -> Result<(), QuicError> {
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
     let failure = |error: rcgen::Error| QuicError::Certificates(error.to_string());
     let key = KeyPair::from_pem(authority_key).map_err(failure)?;
@@ -190,16 +194,18 @@ impl Identity {
             authority,
             certificate,
             key: PemObject::from_pem_slice(next())?,
-            admitted: Admitted::default(),
+            allowlist: MemberAllowlist::default(),
         };
         identity.verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
         identity.tls_client_config()?;
-        let is_its_own = names(std::slice::from_ref(&identity.certificate), name);
+        let is_its_own = is_issued_to(std::slice::from_ref(&identity.certificate), name);
         is_its_own.then_some(identity).ok_or_else(|| "the certificate is another member's".into())
     }
 
     fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, QuicError> {
-        WebPkiClientVerifier::builder_with_provider(self.roots()?, provider()).build().map_err(certificates)
+        WebPkiClientVerifier::builder_with_provider(self.roots()?, provider())
+            .build()
+            .map_err(certificate_error)
     }
 
     /// Returns the member's name.
@@ -208,13 +214,13 @@ impl Identity {
     }
 
     /// Restricts this member to communicating with the members on an allowlist.
-    pub fn admitting(self, admitted: Admitted) -> Self {
-        Self { admitted, ..self }
+    pub fn with_allowlist(self, allowlist: MemberAllowlist) -> Self {
+        Self { allowlist, ..self }
     }
 
     /// Returns the allowlist. Code that opens TCP connections must check them against it itself.
-    pub fn admitted(&self) -> &Admitted {
-        &self.admitted
+    pub fn allowlist(&self) -> &MemberAllowlist {
+        &self.allowlist
     }
 
     /// SHA-256 of its certificate, in hexadecimal.
@@ -233,13 +239,13 @@ impl Identity {
 
     fn roots(&self) -> Result<Arc<RootCertStore>, QuicError> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.clone()).map_err(certificates)?;
+        roots.add(self.authority.clone()).map_err(certificate_error)?;
         Ok(Arc::new(roots))
     }
 
     /// Returns the QUIC configuration for outgoing connections.
     pub(crate) fn client_config(&self) -> Result<QuicClientConfig, QuicError> {
-        self.tls_client_config()?.try_into().map_err(certificates)
+        self.tls_client_config()?.try_into().map_err(certificate_error)
     }
 
     /// Returns the TLS configuration for outgoing connections, which also works over TCP.
@@ -249,17 +255,17 @@ impl Identity {
     pub fn tls_client_config(&self) -> Result<rustls::ClientConfig, QuicError> {
         let mut config = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(certificates)?
+            .map_err(certificate_error)?
             .with_root_certificates(self.roots()?)
             .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key())
-            .map_err(certificates)?;
+            .map_err(certificate_error)?;
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         Ok(config)
     }
 
     /// Returns the QUIC configuration for incoming connections, which accepts only cluster members.
     pub(crate) fn server_config(&self) -> Result<QuicServerConfig, QuicError> {
-        self.tls_server_config()?.try_into().map_err(certificates)
+        self.tls_server_config()?.try_into().map_err(certificate_error)
     }
 
     /// Returns the TLS configuration for incoming connections, which also works over TCP.
@@ -269,10 +275,10 @@ impl Identity {
     pub fn tls_server_config(&self) -> Result<rustls::ServerConfig, QuicError> {
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(certificates)?
+            .map_err(certificate_error)?
             .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
-            .map_err(certificates)?;
+            .map_err(certificate_error)?;
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         // Disable 0-RTT data, because it can be replayed, which would duplicate an append.
         config.max_early_data_size = 0;
@@ -287,7 +293,7 @@ pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<Certificat
 }
 
 /// Returns the newest connection version that both ends support.
-pub(crate) fn agreed_version(connection: &quinn_proto::Connection) -> u8 {
+pub(crate) fn negotiated_version(connection: &quinn_proto::Connection) -> u8 {
     let agreed = connection.crypto_session().handshake_data();
     let agreed =
         agreed.and_then(|agreed| agreed.downcast::<quinn_proto::crypto::rustls::HandshakeData>().ok());
@@ -295,7 +301,7 @@ pub(crate) fn agreed_version(connection: &quinn_proto::Connection) -> u8 {
 }
 
 /// Whether a verified certificate chain belongs to this member.
-pub fn names(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
+pub fn is_issued_to(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
     let Some(certificate) = chain.first() else { return false };
     let text = name.to_string();
     let (Ok(certificate), Ok(name)) =
@@ -310,7 +316,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn certificates(error: impl fmt::Display) -> QuicError {
+fn certificate_error(error: impl fmt::Display) -> QuicError {
     QuicError::Certificates(error.to_string())
 }
 
@@ -319,7 +325,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_and_their_copy_are_written_again_from_each_other() {
+    fn certificates_and_their_backup_are_restored_from_each_other() {
         let home = tempfile::tempdir().expect("a directory");
         issue(home.path(), &[MemberName::Writer]).expect("issued");
         let load = || Identity::load(home.path(), MemberName::Writer).map(drop);
@@ -343,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn member_names_round_trip() {
         let check =
             |text: &str, expect: Option<MemberName>| assert_eq!(MemberName::parse(text), expect, "{text}");
         check("writer", Some(MemberName::Writer));

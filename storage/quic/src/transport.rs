@@ -16,22 +16,22 @@ use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use redoubt_client::{Load, Receiver, Transport};
-use redoubt_io::{Watch, drive_by_poll};
-use redoubt_node::log::packing::Packer;
+use redoubt_client::{DrainOptions, Receiver, Transport};
+use redoubt_io::{SocketWatch, drive_with_poll};
+use redoubt_node::log::compression::BlockCompressor;
 use redoubt_protocol::{FillSource, Message, NodeId, Pace};
 
-use crate::addresses::{Addresses, Resolver};
+use crate::addresses::{AddressDirectory, Resolver};
 use crate::dialler::Dialler;
 use crate::endpoint::Endpoint;
 use crate::error::QuicError;
-use crate::link::{Lane, News};
-use crate::packing::Packing;
-use crate::socket::{Incoming, Outgoing, Socket};
+use crate::link::{Lane, LinkEvent};
+use crate::packing::PackingQueue;
+use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::Identity;
 
 /// The maximum number of record bytes fetched from the volume at once, counting every copy.
-const LOAD_BYTES: usize = 4 << 20;
+const MAX_FETCH_BYTES: usize = 4 << 20;
 /// The thread that fetches records packs up to this many bytes itself, which takes about as long as waking the packing
 /// thread.
 const INLINE_PACK_BYTES: usize = 32 << 10;
@@ -43,34 +43,34 @@ const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_RESEND: u32 = 4;
 /// How often records are sent to the segments outside the leading quorum. This is also the most that a slow or dead
 /// leading segment can add to a commit's latency.
-const TRAIL: Duration = Duration::from_millis(10);
+const TRAILING_INTERVAL: Duration = Duration::from_millis(10);
 /// The round-trip time from which a node counts as distant. Nearer nodes get one batch at a time.
-const DISTANT: Duration = Duration::from_micros(400);
+const DISTANT_RTT: Duration = Duration::from_micros(400);
 /// Distant nodes get on average at most one batch per this interval, which is about the duration of a flush.
 const BATCH_INTERVAL: Duration = Duration::from_micros(125);
 /// The maximum number of batches sent to a distant node per round trip.
 const MAX_BATCHES: usize = 16;
 
 thread_local! {
-    static OUTGOING: RefCell<Outgoing> = RefCell::default();
+    static OUTGOING: RefCell<OutgoingDatagrams> = RefCell::default();
 }
 
 /// The writer's QUIC transport to the storage nodes.
 pub struct QuicTransport {
-    shared: Arc<Shared>,
+    shared: Arc<TransportShared>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-struct Shared {
+struct TransportShared {
     socket: Socket,
     receiver: Receiver,
     connections: Mutex<Connections>,
     /// Wakes the packing thread.
-    packing_wanted: Condvar,
-    thread: AtomicWaker,
+    packing_needed: Condvar,
+    receive_thread_waker: AtomicWaker,
     /// The number of batches that a protection group may have in flight.
-    batches: AtomicUsize,
-    is_rung: AtomicBool,
+    max_batches_in_flight: AtomicUsize,
+    is_notified: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -79,16 +79,16 @@ struct Connections {
     /// The nodes, each with the messages queued until it is connected.
     nodes: Vec<(Dialler, Vec<Message>)>,
     /// When records are next sent to the trailing segments, or `None` if they have been sent everything.
-    trail_at: Option<Instant>,
+    trailing_deadline: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     wake_at: Option<Instant>,
     loaded: Vec<(NodeId, Message)>,
     /// The pending fetches from the volume. They are deferred while a batch needs packing, so that the volume's batches
     /// fill up meanwhile.
-    due: VecDeque<Pace>,
-    packing: Packing,
+    pending_fetches: VecDeque<Pace>,
+    packing: PackingQueue,
     /// The packer, or `None` while a thread is using it.
-    packer: Option<Packer>,
+    packer: Option<BlockCompressor>,
 }
 
 impl QuicTransport {
@@ -99,34 +99,34 @@ impl QuicTransport {
     pub fn start(
         identity: &Identity,
         nodes: &[NodeId],
-        addresses: Arc<dyn Addresses>,
+        addresses: Arc<dyn AddressDirectory>,
         receiver: &Receiver,
     ) -> Result<Arc<Self>, QuicError> {
         let socket = Socket::bind((addresses.source(), 0).into())?;
-        nodes.iter().for_each(|node| receiver.disconnected(*node));
+        nodes.iter().for_each(|node| receiver.on_disconnected(*node));
         let connections = Mutex::new(Connections {
             endpoint: Endpoint::new(identity, &socket, None)?,
             nodes: nodes.iter().map(|node| (Dialler::new(*node), Vec::new())).collect(),
-            trail_at: None,
+            trailing_deadline: None,
             wake_at: None,
             loaded: Vec::new(),
-            due: VecDeque::new(),
-            packing: Packing::default(),
-            packer: Some(Packer::default()),
+            pending_fetches: VecDeque::new(),
+            packing: PackingQueue::default(),
+            packer: Some(BlockCompressor::default()),
         });
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransportShared {
             socket,
             receiver: receiver.clone(),
             connections,
-            packing_wanted: Condvar::new(),
-            thread: AtomicWaker::new(),
-            batches: 1.into(),
-            is_rung: false.into(),
+            packing_needed: Condvar::new(),
+            receive_thread_waker: AtomicWaker::new(),
+            max_batches_in_flight: 1.into(),
+            is_notified: false.into(),
             is_stopped: false.into(),
         });
         let (own, resolver) = (Arc::clone(&shared), Resolver::start(addresses)?);
         let thread = thread::Builder::new().name("redoubt-quic".into()).spawn(move || {
-            if let Err(error) = Listener::run(&own, resolver) {
+            if let Err(error) = ReceiveLoop::run(&own, resolver) {
                 own.receiver.fail(format!("the network failed: {error}"));
             }
             own.connections.lock().endpoint.close(&own.socket);
@@ -151,10 +151,10 @@ impl QuicTransport {
     /// Closes all connections. Queued messages are dropped.
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
-        self.shared.thread.wake();
+        self.shared.receive_thread_waker.wake();
         // The packing thread checks the flag under this lock.
         drop(self.shared.connections.lock());
-        self.shared.packing_wanted.notify_one();
+        self.shared.packing_needed.notify_one();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != thread::current().id()) {
             // A panic was reported when it happened.
@@ -188,37 +188,37 @@ impl Transport for QuicTransport {
         true
     }
 
-    fn reports_copies(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
+    fn supports_comparison(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
         let connections = self.shared.connections.lock();
         let dialler = connections.nodes.iter().find(|(dialler, _)| dialler.node == node);
         let link = dialler.and_then(|(dialler, _)| connections.endpoint.links.get(dialler.link_for(pg)?));
         link.is_none_or(|link| link.reports_copies || !link.is_open())
     }
 
-    fn is_distant(&self) -> bool {
+    fn is_high_latency(&self) -> bool {
         self.shared.pace() != Pace::Leading
     }
 
-    fn ring(&self) {
-        self.shared.ring();
+    fn notify_outgoing(&self) {
+        self.shared.notify();
     }
 
-    fn ring_and_lend_thread(&self) {
-        self.shared.transmit(INLINE_PACK_BYTES, |connections| connections.want_fetch(self.shared.pace()));
+    fn notify_outgoing_inline(&self) {
+        self.shared.transmit(INLINE_PACK_BYTES, |connections| connections.request_fetch(self.shared.pace()));
     }
 }
 
-impl Shared {
+impl TransportShared {
     fn pace(&self) -> Pace {
-        match self.batches.load(Ordering::Relaxed) {
+        match self.max_batches_in_flight.load(Ordering::Relaxed) {
             1 => Pace::Leading,
             batches => Pace::Pipelined(batches),
         }
     }
 
-    fn ring(&self) {
-        self.is_rung.store(true, Ordering::Release);
-        self.thread.wake();
+    fn notify(&self) {
+        self.is_notified.store(true, Ordering::Release);
+        self.receive_thread_waker.wake();
     }
 
     /// Sends the messages that `queue` adds. Wakes the receive thread if that set a timer earlier than its next wakeup.
@@ -233,7 +233,7 @@ impl Shared {
             drop(connections);
             self.socket.send(outgoing);
             if is_sooner {
-                self.thread.wake();
+                self.receive_thread_waker.wake();
             }
         });
     }
@@ -244,12 +244,12 @@ impl Shared {
         while connections.packer.is_some() {
             if let Some(batch) = connections.packing.next_batch() {
                 let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
-                    self.packing_wanted.notify_one();
+                    self.packing_needed.notify_one();
                     return;
                 };
                 pack_bytes = left_bytes;
                 pack_next(connections);
-            } else if let Some(pace) = connections.due.pop_front() {
+            } else if let Some(pace) = connections.pending_fetches.pop_front() {
                 self.fetch(connections, pace);
             } else {
                 return;
@@ -268,12 +268,12 @@ impl Shared {
                 .and_then(|(dialler, _)| dialler.link_for(pg));
             link.and_then(|link| endpoint.links.get(link)).is_some_and(|link| !link.is_blocked(Lane::Changes))
         };
-        let load = Load { wanted: &wanted, pace, max_bytes: LOAD_BYTES };
-        if self.receiver.load(load, &mut |node, message| loaded.push((node, message))) {
-            connections.want_fetch(pace);
+        let load = DrainOptions { accepts: &wanted, pace, max_bytes: MAX_FETCH_BYTES };
+        if self.receiver.drain_outgoing(load, &mut |node, message| loaded.push((node, message))) {
+            connections.request_fetch(pace);
         }
         if !loaded.is_empty() || connections.blocked_links() > 0 {
-            connections.trail_at.get_or_insert_with(|| Instant::now() + TRAIL);
+            connections.trailing_deadline.get_or_insert_with(|| Instant::now() + TRAILING_INTERVAL);
         }
         loaded.drain(..).for_each(|(node, message)| connections.queue(node, message));
         connections.write();
@@ -285,7 +285,7 @@ impl Shared {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
             self.transmit(0, pack_next);
-            self.packing_wanted.wait_while(&mut self.connections.lock(), |connections| {
+            self.packing_needed.wait_while(&mut self.connections.lock(), |connections| {
                 !is_stopped() && (connections.packer.is_none() || connections.packing.next_batch().is_none())
             });
         }
@@ -297,7 +297,7 @@ impl Shared {
 fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
     let Some(batch) = connections.packing.next_batch().cloned() else { return };
     let Some(mut packer) = connections.packer.take() else { return };
-    let blocks = MutexGuard::unlocked(connections, || packer.pack_batch(&batch));
+    let blocks = MutexGuard::unlocked(connections, || packer.compress_batch(&batch));
     connections.packer = Some(packer);
     connections.packing.on_packed(&batch, blocks);
     while let Some((node, message)) = connections.packing.pop() {
@@ -307,9 +307,9 @@ fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
 }
 
 impl Connections {
-    fn want_fetch(&mut self, pace: Pace) {
-        if !self.due.contains(&pace) {
-            self.due.push_back(pace);
+    fn request_fetch(&mut self, pace: Pace) {
+        if !self.pending_fetches.contains(&pace) {
+            self.pending_fetches.push_back(pace);
         }
     }
 
@@ -337,7 +337,7 @@ impl Connections {
             (Some(link), _) => link.send(Lane::Changes, &message),
             // Drop the request. It is retried, here or on another node, and by the time there is a connection nothing
             // would be waiting for the response.
-            (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::AskStatus(_)) => {}
+            (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::StatusRequest(_)) => {}
             (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
             // Drop the message, as an overloaded network would.
             (None, _) => {}
@@ -348,7 +348,7 @@ impl Connections {
         self.endpoint
             .links
             .active_mut()
-            .filter(|(_, link)| link.is_touched)
+            .filter(|(_, link)| link.needs_poll)
             .for_each(|(_, link)| link.write());
     }
 
@@ -369,76 +369,79 @@ impl Connections {
     }
 
     /// Produces the datagrams that are ready to send. Returns the time of the next deadline, at most `latest`.
-    fn transmit(&mut self, socket: &Socket, outgoing: &mut Outgoing, latest: Instant) -> Instant {
-        let timers = self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.trail_at);
+    fn transmit(&mut self, socket: &Socket, outgoing: &mut OutgoingDatagrams, latest: Instant) -> Instant {
+        let timers =
+            self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.trailing_deadline);
         self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
     }
 
     /// Connects to nodes as needed, and notifies the volume of nodes that have connected or disconnected.
-    fn keep_connected(&mut self, receiver: &Receiver, resolver: &Resolver, now: Instant) {
-        while let Some((link, _, news)) = self.endpoint.next_news() {
+    fn maintain_connections(&mut self, receiver: &Receiver, resolver: &Resolver, now: Instant) {
+        while let Some((link, _, news)) = self.endpoint.next_event() {
             let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.owns(link))
             else {
                 continue;
             };
             let node = dialler.node;
             match news {
-                News::Opened(_) if dialler.on_opened(&self.endpoint) => {
+                LinkEvent::Opened(_) if dialler.on_opened(&self.endpoint) => {
                     tracing::info!(node = node.get(), "connected to storage node");
                     std::mem::take(waiting).into_iter().for_each(|message| self.queue_packed(node, message));
-                    receiver.connected(node);
+                    receiver.on_connected(node);
                 }
-                News::Closed(ended) if dialler.hang_up(&mut self.endpoint, now) => {
+                LinkEvent::Closed(ended) if dialler.disconnect(&mut self.endpoint, now) => {
                     tracing::warn!(node = node.get(), %ended, "lost storage node");
-                    receiver.disconnected(node);
+                    receiver.on_disconnected(node);
                 }
-                News::Opened(_) | News::Closed(_) => {}
+                LinkEvent::Opened(_) | LinkEvent::Closed(_) => {}
             }
         }
-        self.nodes.iter_mut().for_each(|(dialler, _)| dialler.look(&mut self.endpoint, resolver, now));
+        self.nodes
+            .iter_mut()
+            .for_each(|(dialler, _)| dialler.poll_connect(&mut self.endpoint, resolver, now));
     }
 }
 
 /// Returns the number of batches to keep in flight on one path. The minimum round-trip time reflects the distance. Any
 /// excess in the smoothed round-trip time is queueing delay, for which fewer batches work better.
-fn batches_for(least_trip: Duration, usual_trip: Duration) -> usize {
-    if least_trip < DISTANT {
+fn batches_for(min_rtt: Duration, smoothed_rtt: Duration) -> usize {
+    if min_rtt < DISTANT_RTT {
         return 1;
     }
-    let idle_share = least_trip.div_duration_f32(usual_trip.max(least_trip));
-    ((least_trip.div_duration_f32(BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES)
+    let idle_share = min_rtt.div_duration_f32(smoothed_rtt.max(min_rtt));
+    ((min_rtt.div_duration_f32(BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES)
 }
 
 /// The state of the receive thread.
-struct Listener<'a> {
-    shared: &'a Shared,
+struct ReceiveLoop<'a> {
+    shared: &'a TransportShared,
     resolver: Resolver,
-    watch: Watch,
-    incoming: Incoming,
-    outgoing: Outgoing,
+    watch: SocketWatch,
+    incoming: IncomingDatagrams,
+    outgoing: OutgoingDatagrams,
     messages: Vec<Message>,
     tick_at: Instant,
     ticks: u32,
 }
 
-impl Listener<'_> {
-    fn run(shared: &Shared, resolver: Resolver) -> io::Result<()> {
-        let mut listener = Listener {
+impl ReceiveLoop<'_> {
+    fn run(shared: &TransportShared, resolver: Resolver) -> io::Result<()> {
+        let mut listener = ReceiveLoop {
             shared,
             resolver,
-            watch: Watch::new(&shared.socket.udp)?,
-            incoming: Incoming::default(),
-            outgoing: Outgoing::default(),
+            watch: SocketWatch::new(&shared.socket.udp)?,
+            incoming: IncomingDatagrams::default(),
+            outgoing: OutgoingDatagrams::default(),
             messages: Vec::new(),
             tick_at: Instant::now(),
             ticks: 0,
         };
-        drive_by_poll(poll_fn(|context| {
+        drive_with_poll(poll_fn(|context| {
             // A notification that arrives while responses are processed is seen by `send`, and needs no further
             // iteration.
-            shared.thread.take();
+            shared.receive_thread_waker.take();
             listener.receive(context);
-            shared.thread.register(context.waker());
+            shared.receive_thread_waker.register(context.waker());
             listener.send(context);
             if shared.is_stopped.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
         }))
@@ -452,15 +455,15 @@ impl Listener<'_> {
         connections.wake_at = None;
         let (now, blocked) = (Instant::now(), connections.blocked_links());
         connections.endpoint.advance(now, &mut self.incoming, &mut self.outgoing);
-        connections.keep_connected(&self.shared.receiver, &self.resolver, now);
+        connections.maintain_connections(&self.shared.receiver, &self.resolver, now);
         for (_, link) in connections.endpoint.links.active_mut() {
             Lane::ALL
                 .into_iter()
-                .for_each(|lane| link.receive(lane, usize::MAX, may_hear, &mut self.messages));
+                .for_each(|lane| link.receive(lane, usize::MAX, is_allowed_from_node, &mut self.messages));
         }
         connections.write();
         if connections.blocked_links() < blocked {
-            self.shared.ring();
+            self.shared.notify();
         }
         drop(connections);
         if !self.messages.is_empty() {
@@ -477,13 +480,13 @@ impl Listener<'_> {
         }
         let mut connections = self.shared.connections.lock();
         if is_tick {
-            self.shared.batches.store(connections.batches_per_round_trip(), Ordering::Relaxed);
+            self.shared.max_batches_in_flight.store(connections.batches_per_round_trip(), Ordering::Relaxed);
         }
-        if connections.trail_at.take_if(|trail_at| *trail_at <= now).is_some() {
-            connections.want_fetch(Pace::Trailing);
+        if connections.trailing_deadline.take_if(|trail_at| *trail_at <= now).is_some() {
+            connections.request_fetch(Pace::Trailing);
         }
-        if self.shared.is_rung.swap(false, Ordering::AcqRel) || is_tick {
-            connections.want_fetch(if is_tick { Pace::All } else { self.shared.pace() });
+        if self.shared.is_notified.swap(false, Ordering::AcqRel) || is_tick {
+            connections.request_fetch(if is_tick { Pace::All } else { self.shared.pace() });
         }
         self.shared.fetch_and_pack(&mut connections, INLINE_PACK_BYTES);
         let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.tick_at);
@@ -496,9 +499,9 @@ impl Listener<'_> {
 
 /// Whether a node may send this message to a writer. Allowed are responses and, during recovery, messages that the
 /// writer relays to another segment.
-fn may_hear(message: &Message) -> bool {
+fn is_allowed_from_node(message: &Message) -> bool {
     match message {
-        Message::AskImages(ask) => ask.source == FillSource::Recovery,
+        Message::ImageRequest(ask) => ask.source == FillSource::Recovery,
         Message::Images(images) => images.source == FillSource::Recovery,
         message => !message.is_to_segment(),
     }
@@ -509,7 +512,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distance_adds_batches_and_queues_take_them_away() {
+    fn batches_in_flight_grow_with_distance_and_shrink_with_queueing() {
         let check = |least_us, usual_us, expect| {
             assert_eq!(batches_for(Duration::from_micros(least_us), Duration::from_micros(usual_us)), expect);
         };

@@ -12,14 +12,14 @@ use object_store::{ClientOptions, Result, RetryConfig};
 use parking_lot::Mutex;
 use url::Url;
 
-use crate::answer::Connector;
 use crate::credentials::Credentials;
-use crate::retrying::Patience;
-use crate::upload::Learned;
+use crate::error_response::Connector;
+use crate::retry::RetryPolicy;
+use crate::upload::UploadTuning;
 
 /// Enough retries for a busy store's transient errors. [`Client::retrying`] handles longer outages.
 const QUICK_RETRIES: usize = 4;
-const QUICK_RETRY_LIMIT: Duration = Duration::from_secs(10);
+const QUICK_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ENDPOINT_BYTES: usize = 1024;
 
 /// A bucket's location and connection settings. The strings go into requests unescaped, so the caller must have
@@ -36,25 +36,25 @@ pub struct Config<'a> {
     /// The KMS key with which the store should encrypt uploads.
     pub kms_key: Option<&'a str>,
     /// The timeout of a request. It is extended for large transfers over a slow link.
-    pub request_limit: Duration,
+    pub request_timeout: Duration,
 }
 
 /// A client for one bucket. Clones share the connections and the upload settings learned for the store.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) patience: Option<Arc<Patience>>,
+    pub(crate) retry_policy: Option<Arc<RetryPolicy>>,
 }
 
 pub(crate) struct Shared {
     builder: AmazonS3Builder,
     is_plain_http: bool,
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
-    pub(crate) request_limit: Duration,
-    pub(crate) learned: Mutex<Learned>,
+    pub(crate) request_timeout: Duration,
+    pub(crate) upload_tuning: Mutex<UploadTuning>,
     /// Whether any request has succeeded. Until then, a rejection or connection failure more likely means a mistyped
     /// key or URL.
-    pub(crate) has_answered: AtomicBool,
+    pub(crate) has_succeeded: AtomicBool,
 }
 
 /// The options that an [`AmazonS3`] instance fixes for all its requests. Only uploads use non-default options.
@@ -62,7 +62,7 @@ pub(crate) struct Shared {
 pub(crate) struct RequestOptions {
     pub(crate) has_checksum: bool,
     /// How many times the timeout is doubled.
-    pub(crate) doublings: u32,
+    pub(crate) timeout_doublings: u32,
 }
 
 impl Client {
@@ -73,7 +73,7 @@ impl Client {
     pub fn new(config: Config<'_>) -> io::Result<Self> {
         let builder = config.credentials.builder()?.with_bucket_name(config.bucket).with_retry(RetryConfig {
             max_retries: QUICK_RETRIES,
-            retry_timeout: QUICK_RETRY_LIMIT,
+            retry_timeout: QUICK_RETRY_TIMEOUT,
             ..RetryConfig::default()
         });
         let builder = config.region.into_iter().fold(builder, AmazonS3Builder::with_region);
@@ -87,11 +87,11 @@ impl Client {
             builder,
             is_plain_http: config.endpoint.is_some_and(|url| url.starts_with("http://")),
             stores: Mutex::default(),
-            request_limit: config.request_limit,
-            learned: Mutex::default(),
-            has_answered: AtomicBool::new(false),
+            request_timeout: config.request_timeout,
+            upload_tuning: Mutex::default(),
+            has_succeeded: AtomicBool::new(false),
         };
-        Ok(Self { shared: Arc::new(shared), patience: None })
+        Ok(Self { shared: Arc::new(shared), retry_policy: None })
     }
 
     /// Returns the store for listing, copying, deleting and small reads. Clones of the client return the same instance.
@@ -112,7 +112,7 @@ impl Client {
 
 impl Shared {
     fn build(&self, options: RequestOptions) -> Result<AmazonS3> {
-        let limit = self.request_limit * (1 << options.doublings);
+        let limit = self.request_timeout * (1 << options.timeout_doublings);
         let http = ClientOptions::new().with_allow_http(self.is_plain_http).with_timeout(limit);
         let builder = self.builder.clone().with_client_options(http).with_http_connector(Connector);
         if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder }.build()

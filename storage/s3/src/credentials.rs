@@ -28,7 +28,7 @@ impl Credentials {
         let provider: AwsCredentialProvider = match self {
             Self::Role => return Ok(AmazonS3Builder::from_env()),
             Self::Keys(keys) => Arc::new(StaticCredentialProvider::new(keys)),
-            Self::Environment => Arc::new(StaticCredentialProvider::new(in_environment()?)),
+            Self::Environment => Arc::new(StaticCredentialProvider::new(credentials_from_environment()?)),
             Self::File => Arc::new(Profile::from_environment()?),
         };
         Ok(AmazonS3Builder::new().with_credentials(provider))
@@ -36,7 +36,7 @@ impl Credentials {
 }
 
 /// Whether a key or token is valid in an HTTP header. `object_store` panics on one that is not.
-pub fn fits_header(text: &str) -> bool {
+pub fn is_valid_header_value(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
@@ -60,7 +60,7 @@ impl Profile {
         let text =
             fs::read_to_string(&self.path).map_err(|error| io::Error::other(format!("{source}: {error}")))?;
         let heading = format!("[{}]", self.name);
-        keys(&source, |wanted| {
+        read_credentials(&source, |wanted| {
             let section = text.lines().map(str::trim).skip_while(|line| !line.starts_with(&heading)).skip(1);
             let mut pairs =
                 section.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
@@ -76,18 +76,18 @@ impl CredentialProvider for Profile {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        self.read().map(Arc::new).map_err(crate::failed)
+        self.read().map(Arc::new).map_err(crate::generic_error)
     }
 }
 
-fn in_environment() -> io::Result<AwsCredential> {
-    keys("the environment", |name| env::var(name).ok())
+fn credentials_from_environment() -> io::Result<AwsCredential> {
+    read_credentials("the environment", |name| env::var(name).ok())
 }
 
-fn keys(source: &str, value_of: impl Fn(&str) -> Option<String>) -> io::Result<AwsCredential> {
+fn read_credentials(source: &str, value_of: impl Fn(&str) -> Option<String>) -> io::Result<AwsCredential> {
     let get = |name| {
         value_of(name)
-            .filter(|value| fits_header(value))
+            .filter(|value| is_valid_header_value(value))
             .ok_or_else(|| io::Error::other(format!("{source} has no valid {name}")))
     };
     Ok(AwsCredential {

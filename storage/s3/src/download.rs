@@ -7,7 +7,7 @@ use object_store::path::Path;
 use object_store::{Error, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, Result};
 
 use crate::Client;
-use crate::retrying::Backoff;
+use crate::retry::Backoff;
 
 type Body = BoxStream<'static, Result<Bytes>>;
 
@@ -43,7 +43,7 @@ impl Download {
     ///
     /// # Errors
     /// As [`Client::retrying`], and [`Error::Precondition`] if the object has been replaced.
-    pub async fn next_piece(&mut self) -> Result<Option<Bytes>> {
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>> {
         let mut backoff = Backoff::new();
         loop {
             match self.read().await {
@@ -65,7 +65,7 @@ impl Download {
         };
         let Some(piece) = body.try_next().await? else {
             let is_whole = self.received_bytes >= self.version.size;
-            return if is_whole { Ok(None) } else { Err(crate::failed("the answer has ended early")) };
+            return if is_whole { Ok(None) } else { Err(crate::generic_error("the answer has ended early")) };
         };
         self.received_bytes += piece.len() as u64;
         self.body = Some(body);

@@ -4,21 +4,21 @@
 //! download resumes, whether uploads carry a checksum, and how long they may take. Each user runs the futures on its
 //! own runtime, so that exports never delay the archive.
 
-mod answer;
 mod client;
 mod credentials;
 mod download;
+mod error_response;
 mod multipart;
-mod retrying;
+mod retry;
 mod upload;
 
-pub use answer::{is_refusal, status_of};
 pub use client::{Client, Config, parse_endpoint};
-pub use credentials::{Credentials, fits_header};
+pub use credentials::{Credentials, is_valid_header_value};
 pub use download::Download;
+pub use error_response::{http_status, is_rejection};
 pub use multipart::Multipart;
 
 /// Creates an error for a failure that is not a response from the store.
-fn failed(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
+fn generic_error(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
     object_store::Error::Generic { store: "S3", source: source.into() }
 }

@@ -60,7 +60,8 @@ impl Multipart {
     /// # Errors
     /// As [`Client::retrying`].
     pub async fn complete(mut self) -> Result<()> {
-        let store = self.client.store(RequestOptions { has_checksum: self.has_checksum, doublings: 0 })?;
+        let store =
+            self.client.store(RequestOptions { has_checksum: self.has_checksum, timeout_doublings: 0 })?;
         self.client.retrying(|| store.complete_multipart(&self.path, &self.id, self.parts.clone())).await?;
         self.is_complete = true;
         Ok(())

@@ -6,19 +6,19 @@ use object_store::client::HttpErrorKind;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, PutMode, PutPayload, PutResult, Result};
 
-use crate::answer::{Answer, status_of};
 use crate::client::{Client, RequestOptions};
-use crate::retrying::transport_error;
+use crate::error_response::{S3ErrorResponse, http_status};
+use crate::retry::transport_error;
 
 /// An upload of this size fits the normal timeout on any link, so a small upload never waits long for a hung store.
 const SMALL_BYTES: usize = 16 << 10;
 const MAX_DOUBLINGS: u32 = 6;
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Learned {
+pub(crate) struct UploadTuning {
     options: RequestOptions,
     /// The size of the upload that last caused the timeout to be raised.
-    late_bytes: usize,
+    timed_out_bytes: usize,
 }
 
 impl Client {
@@ -41,33 +41,38 @@ impl Client {
         bytes: usize,
         put: impl Fn(RequestOptions) -> F,
     ) -> Result<T> {
-        let (limit, begun) = (self.shared.request_limit, Instant::now());
+        let (limit, begun) = (self.shared.request_timeout, Instant::now());
         let most_doublings = MAX_DOUBLINGS.min(bytes.div_ceil(SMALL_BYTES).next_power_of_two().ilog2());
-        let mut options = self.shared.learned.lock().options;
-        options.doublings = options.doublings.min(most_doublings);
+        let mut options = self.shared.upload_tuning.lock().options;
+        options.timeout_doublings = options.timeout_doublings.min(most_doublings);
         let mut answer = put(options).await;
-        if answer.as_ref().is_err_and(|error| status_of(error) == Some(400)) {
+        if answer.as_ref().is_err_and(|error| http_status(error) == Some(400)) {
             options.has_checksum = !options.has_checksum;
             match put(options).await {
                 // This 501 is about the checksum, and must not be mistaken for missing support for conditional writes.
                 Err(error)
-                    if status_of(&error) == Some(501) && !answer.as_ref().is_err_and(names_checksum) => {}
+                    if http_status(&error) == Some(501) && !answer.as_ref().is_err_and(mentions_checksum) => {
+                }
                 second => answer = second,
             }
         }
-        let learned = &mut *self.shared.learned.lock();
+        let learned = &mut *self.shared.upload_tuning.lock();
         match &answer {
             Ok(_) => {
                 learned.options.has_checksum = options.has_checksum;
-                if bytes >= learned.late_bytes && begun.elapsed() < limit / 2 {
-                    learned.options.doublings = 0;
+                if bytes >= learned.timed_out_bytes && begun.elapsed() < limit / 2 {
+                    learned.options.timeout_doublings = 0;
                 }
             }
             Err(error) => {
                 let is_late =
                     transport_error(error) == Some(HttpErrorKind::Timeout) && begun.elapsed() >= limit;
-                if is_late && (learned.options.doublings..most_doublings).contains(&options.doublings) {
-                    (learned.options.doublings, learned.late_bytes) = (options.doublings + 1, bytes);
+                if is_late
+                    && (learned.options.timeout_doublings..most_doublings)
+                        .contains(&options.timeout_doublings)
+                {
+                    (learned.options.timeout_doublings, learned.timed_out_bytes) =
+                        (options.timeout_doublings + 1, bytes);
                 }
             }
         }
@@ -75,8 +80,10 @@ impl Client {
     }
 }
 
-fn names_checksum(error: &Error) -> bool {
-    let Some(Answer { code, message, .. }) = Answer::of(error) else { return false };
+fn mentions_checksum(error: &Error) -> bool {
+    let Some(S3ErrorResponse { code, message, .. }) = S3ErrorResponse::from_error(error) else {
+        return false;
+    };
     let text = format!("{code} {message}").to_lowercase();
     text.contains("checksum") || text.contains("md5")
 }

@@ -12,15 +12,15 @@ use redoubt_protocol::{
     OwnershipStep,
 };
 
-use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
+use crate::metadata_store::{SimulatedStore, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
-const FAULTS_MS: u64 = 2000;
+const FAULTS_END_MS: u64 = 2000;
 const END_MS: u64 = 4000;
 /// The number of LSNs that a recovery truncates. It is more than a writer appends in a run.
-const VOIDED_LSNS: u64 = 10_000;
+const TRUNCATED_LSNS: u64 = 10_000;
 const MAX_CLUSTERS: usize = 5;
 
 /// A log record: its LSN and its content.
@@ -48,7 +48,7 @@ struct Object {
 }
 
 impl Object {
-    fn upto(&self) -> Lsn {
+    fn last_lsn(&self) -> Lsn {
         Lsn::new(self.records.last().map_or(0, |(lsn, _)| *lsn))
     }
 
@@ -58,13 +58,13 @@ impl Object {
 }
 
 #[derive(Clone)]
-enum Value {
+enum StoredValue {
     Claim(ArchiveClaim),
     Record(OwnerRecord),
     Object,
 }
 
-enum Pending {
+enum PendingRequest {
     Step(OwnershipStep),
     Put(usize),
     Confirmation(Option<usize>),
@@ -76,7 +76,7 @@ struct Writer {
     /// Set once the writer is deposed: the log's length at that time, and the time when its process exits.
     deposed: Option<(usize, u64)>,
     core: Option<OwnershipCore>,
-    pending: Option<Pending>,
+    pending: Option<PendingRequest>,
     claim_revision: Option<u64>,
     record: (Option<u64>, OwnerRecord),
     /// The number of records that the writer considers archived, and the object that contains the last of them.
@@ -85,12 +85,12 @@ struct Writer {
 
 struct World {
     rng: Rng,
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
-    wrong: Wrong,
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
+    bugs: SimBugs,
     now_ms: u64,
     has_twins: bool,
-    metadata: SimulatedStore<usize, Value>,
-    store: SimulatedStore<usize, Value>,
+    metadata: SimulatedStore<usize, StoredValue>,
+    store: SimulatedStore<usize, StoredValue>,
     clusters: Vec<Cluster>,
     writers: Vec<Writer>,
     objects: Vec<Object>,
@@ -105,14 +105,14 @@ struct World {
 /// # Errors
 /// Fails if a folder mixes histories, loses confirmed objects or is taken over by a copy, or if a cluster is not fully
 /// archived in the end.
-pub fn run_archives(seed: u64, wrong: Wrong) -> Result<(), String> {
+pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
     let faults =
         |goes_back: bool| StoreFaults { rollback: 10 * u64::from(goes_back), ..StoreFaults::UNRELIABLE };
     let first =
         Cluster { home: ClusterHome::default(), epoch: 0, log: Vec::new(), next_lsn: 1, folder: None };
     let mut world = World {
         rng: Rng::new(seed, 0),
-        wrong,
+        bugs,
         now_ms: 0,
         has_twins: seed.is_multiple_of(2),
         metadata: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
@@ -126,23 +126,23 @@ pub fn run_archives(seed: u64, wrong: Wrong) -> Result<(), String> {
     world.start_writer(0);
     for now_ms in 0..END_MS {
         world.now_ms = now_ms;
-        if now_ms < FAULTS_MS {
-            world.strike();
+        if now_ms < FAULTS_END_MS {
+            world.inject_random_events();
         } else {
             (world.metadata.faults, world.store.faults) = Default::default();
         }
         while let Some((id, answer)) = world.metadata.poll(now_ms).or_else(|| world.store.poll(now_ms)) {
-            world.on_answer(id, answer);
+            world.on_response(id, answer);
         }
-        (0..world.writers.len()).try_for_each(|id| world.act(id))?;
+        (0..world.writers.len()).try_for_each(|id| world.step_writer(id))?;
         if now_ms % 100 == 99 {
             world.check_folders()?;
         }
     }
     let is_archived = |cluster: &Cluster| {
         let folder = cluster.folder.unwrap_or(0);
-        let listed = world.list(folder, &world.record_of(folder));
-        world.unbroken(&listed).0 == cluster.log.len()
+        let listed = world.list(folder, &world.owner_record(folder));
+        world.contiguous_prefix(&listed).0 == cluster.log.len()
             && listed.iter().all(|at| world.objects[*at].is_part_of(&cluster.log))
     };
     ensure(world.clusters.iter().all(is_archived), "a cluster's log is not in its folder")
@@ -157,7 +157,7 @@ fn record_key(folder: u64) -> String {
 }
 
 impl World {
-    fn strike(&mut self) {
+    fn inject_random_events(&mut self) {
         let at = self.rng.below(self.clusters.len());
         if self.rng.permille(80) {
             let cluster = &mut self.clusters[at];
@@ -191,7 +191,7 @@ impl World {
         }
         // Failed attempts to open the volume also consume epochs.
         cluster.epoch += self.rng.between(1, 2);
-        cluster.next_lsn += VOIDED_LSNS;
+        cluster.next_lsn += TRUNCATED_LSNS;
         let (token, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
         self.writers.push(Writer {
             cluster: at,
@@ -210,20 +210,26 @@ impl World {
         &log[..writer.deposed.map_or(log.len(), |(length, _)| length)]
     }
 
-    fn act(&mut self, id: usize) -> Result<(), String> {
+    fn step_writer(&mut self, id: usize) -> Result<(), String> {
         let (writer, now_ms) = (&mut self.writers[id], self.now_ms);
         let has_ended = writer.deposed.is_some_and(|(_, end_ms)| end_ms <= now_ms);
         if writer.pending.is_some() || has_ended || self.rng.permille(700) {
             return Ok(());
         }
         let core = writer.core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
-        #[cfg(feature = "planted-bugs")]
-        core.plant(self.wrong.planted);
+        #[cfg(feature = "injected-bugs")]
+        core.inject_bug(self.bugs.protocol);
         let (step, key) = (core.next_step(), claim_key(writer.cluster));
         match step.clone() {
             OwnershipStep::ReadClaim => self.metadata.read(now_ms, id, &key),
             OwnershipStep::WriteClaim(claim) => {
-                self.metadata.compare_and_set(now_ms, id, &key, writer.claim_revision, Value::Claim(claim));
+                self.metadata.compare_and_set(
+                    now_ms,
+                    id,
+                    &key,
+                    writer.claim_revision,
+                    StoredValue::Claim(claim),
+                );
             }
             OwnershipStep::Search | OwnershipStep::List { .. } => self.store.read(now_ms, id, ""),
             OwnershipStep::ReadRecord(folder) => self.store.read(now_ms, id, &record_key(folder)),
@@ -233,13 +239,13 @@ impl World {
                     id,
                     &record_key(folder),
                     writer.record.0,
-                    Value::Record(record),
+                    StoredValue::Record(record),
                 );
             }
             OwnershipStep::Owned(folder) => return self.archive(id, folder),
             OwnershipStep::Deposed(_) => return ensure(writer.deposed.is_some(), "the writer gives up"),
         }
-        writer.pending = Some(Pending::Step(step));
+        writer.pending = Some(PendingRequest::Step(step));
         Ok(())
     }
 
@@ -258,10 +264,10 @@ impl World {
         let records = self.log_of(id).get(start..).unwrap_or_default().to_vec();
         self.writers[id].pending = Some(if records.is_empty() {
             self.store.read(self.now_ms, id, &record_key(folder));
-            Pending::Confirmation(None)
+            PendingRequest::Confirmation(None)
         } else {
             let key = format!("{folder}/{}", self.objects.len());
-            self.store.compare_and_set(self.now_ms, id, &key, None, Value::Object);
+            self.store.compare_and_set(self.now_ms, id, &key, None, StoredValue::Object);
             self.objects.push(Object {
                 key,
                 folder,
@@ -270,57 +276,57 @@ impl World {
                 records,
                 is_confirmed: false,
             });
-            Pending::Put(self.objects.len() - 1)
+            PendingRequest::Put(self.objects.len() - 1)
         });
         Ok(())
     }
 
-    fn on_answer(&mut self, id: usize, answer: StoreAnswer<Value>) {
+    fn on_response(&mut self, id: usize, response: StoreResponse<StoredValue>) {
         let writer = &mut self.writers[id];
         let (Some(mut core), Some(pending)) = (writer.core.take(), writer.pending.take()) else { return };
-        let (revision, value) = match answer {
-            StoreAnswer::Conflict | StoreAnswer::TimedOut => return,
-            StoreAnswer::Written(revision) => (Some(revision), None),
-            StoreAnswer::Read(read) => read.unzip(),
+        let (revision, value) = match response {
+            StoreResponse::Conflict | StoreResponse::TimedOut => return,
+            StoreResponse::Written(revision) => (Some(revision), None),
+            StoreResponse::Read(read) => read.unzip(),
         };
         let (claim, record) = match value {
-            Some(Value::Claim(claim)) => (Some(claim), OwnerRecord::default()),
-            Some(Value::Record(record)) => (None, record),
-            Some(Value::Object) | None => Default::default(),
+            Some(StoredValue::Claim(claim)) => (Some(claim), OwnerRecord::default()),
+            Some(StoredValue::Record(record)) => (None, record),
+            Some(StoredValue::Object) | None => Default::default(),
         };
         match pending {
-            Pending::Step(OwnershipStep::ReadClaim) => {
+            PendingRequest::Step(OwnershipStep::ReadClaim) => {
                 writer.claim_revision = revision;
                 core.on_claim(claim);
             }
-            Pending::Step(OwnershipStep::WriteClaim(claim)) => {
+            PendingRequest::Step(OwnershipStep::WriteClaim(claim)) => {
                 writer.claim_revision = revision;
                 core.on_claim(Some(claim));
             }
-            Pending::Step(OwnershipStep::ReadRecord(folder)) => {
+            PendingRequest::Step(OwnershipStep::ReadRecord(folder)) => {
                 self.departed.extend(record.departure.map(|_| folder));
                 writer.record = (revision, record.clone());
                 core.on_record(folder, record);
             }
-            Pending::Step(OwnershipStep::WriteRecord(folder, record)) => {
+            PendingRequest::Step(OwnershipStep::WriteRecord(folder, record)) => {
                 self.departed.extend(record.departure.map(|_| folder));
                 writer.record = (revision, record.clone());
                 core.on_record_written(folder, record);
             }
-            Pending::Step(OwnershipStep::List { folder, wants_proof }) => {
-                core.on_listing(self.listing(id, folder, wants_proof));
+            PendingRequest::Step(OwnershipStep::List { folder, needs_proof }) => {
+                core.on_listing(self.listing(id, folder, needs_proof));
             }
-            Pending::Step(_) => {
-                core.on_folders(self.homes.keys().map(|folder| (*folder, self.record_of(*folder))))
+            PendingRequest::Step(_) => {
+                core.on_folders(self.homes.keys().map(|folder| (*folder, self.owner_record(*folder))))
             }
-            Pending::Put(at) => {
+            PendingRequest::Put(at) => {
                 self.store.read(self.now_ms, id, &record_key(self.objects[at].folder));
-                writer.pending = Some(Pending::Confirmation(Some(at)));
+                writer.pending = Some(PendingRequest::Confirmation(Some(at)));
             }
-            Pending::Confirmation(put) => {
+            PendingRequest::Confirmation(put) => {
                 let has_previous =
                     writer.archived.1.is_none_or(|at| self.store.peek(&self.objects[at].key).is_some());
-                if !core.confirms(&record, has_previous) {
+                if !core.confirms_upload(&record, has_previous) {
                     return;
                 }
                 if let Some(object) = put.map(|at| &mut self.objects[at]) {
@@ -332,32 +338,32 @@ impl World {
         self.writers[id].core = Some(core);
     }
 
-    fn listing(&mut self, id: usize, folder: u64, wants_proof: bool) -> FolderListing {
+    fn listing(&mut self, id: usize, folder: u64, needs_proof: bool) -> FolderListing {
         let listed = self.list(folder, &self.writers[id].record.1);
-        self.writers[id].archived = self.unbroken(&listed);
+        self.writers[id].archived = self.contiguous_prefix(&listed);
         // The nodes may no longer have the records needed for a comparison.
-        let can_compare = wants_proof && self.rng.permille(500);
+        let can_compare = needs_proof && self.rng.permille(500);
         let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.log_of(id));
-        let last = objects.clone().max_by_key(|object| object.upto());
+        let last = objects.clone().max_by_key(|object| object.last_lsn());
         let lineage = match last {
             None => Lineage::Proven,
             Some(last) if can_compare && last.is_part_of(log) => Lineage::Proven,
-            Some(last) if !can_compare && log.iter().any(|(lsn, _)| *lsn == last.upto().get()) => {
+            Some(last) if !can_compare && log.iter().any(|(lsn, _)| *lsn == last.last_lsn().get()) => {
                 Lineage::Plausible
             }
             Some(_) => Lineage::Diverged,
         };
         FolderListing {
             newest_epoch: objects.map(|object| object.epoch).max(),
-            end: last.map_or(Lsn::ZERO, Object::upto),
+            end: last.map_or(Lsn::ZERO, Object::last_lsn),
             lineage,
-            has_void: self.list(folder, &OwnerRecord::default()).len() > listed.len(),
+            has_fenced_objects: self.list(folder, &OwnerRecord::default()).len() > listed.len(),
         }
     }
 
-    fn record_of(&self, folder: u64) -> OwnerRecord {
+    fn owner_record(&self, folder: u64) -> OwnerRecord {
         match self.store.peek(&record_key(folder)) {
-            Some(Value::Record(record)) => record.clone(),
+            Some(StoredValue::Record(record)) => record.clone(),
             _ => OwnerRecord::default(),
         }
     }
@@ -367,7 +373,7 @@ impl World {
         let is_listed = |object: &Object| {
             object.folder == folder
                 && self.store.peek(&object.key).is_some()
-                && !record.voids(object.epoch, object.upto())
+                && !record.is_fenced_off(object.epoch, object.last_lsn())
         };
         let mut listed: Vec<_> = (0..self.objects.len()).filter(|at| is_listed(&self.objects[*at])).collect();
         listed.sort_by_key(|at| self.objects[*at].start);
@@ -375,7 +381,7 @@ impl World {
     }
 
     /// Returns the number of records before the first gap, and the object that contains the last of them.
-    fn unbroken(&self, listed: &[usize]) -> (usize, Option<usize>) {
+    fn contiguous_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
             let Object { start, records, .. } = &self.objects[*at];
             let end = start + records.len();
@@ -385,7 +391,7 @@ impl World {
 
     fn check_folders(&self) -> Result<(), String> {
         self.homes.keys().try_for_each(|folder| {
-            let listed = self.list(*folder, &self.record_of(*folder));
+            let listed = self.list(*folder, &self.owner_record(*folder));
             let has_all =
                 |cluster: &Cluster| listed.iter().all(|at| self.objects[*at].is_part_of(&cluster.log));
             ensure(self.clusters.iter().any(has_all), "a folder mixes two histories")?;

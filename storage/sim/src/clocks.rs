@@ -3,27 +3,27 @@
 //! and true time of all events.
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{ClockWatch, Located, Stamp, elapsed_us, locate_time};
+use redoubt_protocol::{ClockJumpDetector, Stamp, TimeLocation, elapsed_us, locate_time};
 
 use crate::readers::ensure;
 use crate::rng::Rng;
 
 const TICKS: usize = 300;
 const TICK_US: i64 = 1_000_000;
-const MOST_PER_STOP_US: i64 = 100 * TICK_US;
+const MAX_AGE_PER_RESTART_US: i64 = 100 * TICK_US;
 const START_US: i64 = 1 << 50;
 
 /// An injected bug in the use of the clock, which the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockBug {
     /// The archiver does not record clock jumps.
-    Unmarked,
+    JumpsNotRecorded,
     /// A restore stops at the first commit with a later timestamp, wherever it is in the log.
-    FirstLateCommit,
+    StopAtFirstLaterCommit,
     /// A restore to an ambiguous time uses the first of the matching positions.
-    FirstCrossing,
+    FirstAmbiguousMatchUsed,
     /// An age is computed as the difference of two wall clock readings.
-    WallAge,
+    AgeFromWallClock,
 }
 
 /// An interval between two clock readings in which the clock did not jump.
@@ -38,7 +38,7 @@ struct World {
     true_us: i64,
     offset_us: i64,
     epoch: u64,
-    watch: ClockWatch,
+    jump_detector: ClockJumpDetector,
     /// The timestamp of each commit. A commit's LSN is its position here, counted from 1.
     commits: Vec<i64>,
     archived: Vec<Stamp>,
@@ -46,7 +46,7 @@ struct World {
     readings: Vec<(Stamp, i64)>,
     ticks: Vec<Tick>,
     /// The true times of restarts at which the clock had jumped forward, and the true time of the last restart or jump.
-    wrong_starts_us: Vec<i64>,
+    skewed_restarts_us: Vec<i64>,
     steady_since_us: i64,
 }
 
@@ -97,9 +97,9 @@ impl World {
         if rng.permille(500) {
             self.jump(rng);
         }
-        self.wrong_starts_us.extend((self.offset_us > before_us).then_some(self.true_us));
-        (self.epoch, self.watch, self.steady_since_us) =
-            (self.epoch + 1, ClockWatch::default(), self.true_us);
+        self.skewed_restarts_us.extend((self.offset_us > before_us).then_some(self.true_us));
+        (self.epoch, self.jump_detector, self.steady_since_us) =
+            (self.epoch + 1, ClockJumpDetector::default(), self.true_us);
         self.archive(bug);
     }
 
@@ -111,7 +111,7 @@ impl World {
             false => self.ticks.push(Tick { from_us, commits: self.commits.len() }),
         }
         self.half_tick(rng);
-        self.look();
+        self.read_clock();
     }
 
     fn half_tick(&mut self, rng: &mut Rng) {
@@ -119,19 +119,19 @@ impl World {
         self.true_us += TICK_US / 2;
     }
 
-    fn look(&mut self) -> Stamp {
+    fn read_clock(&mut self) -> Stamp {
         let (lsn, epoch) = (Lsn::new(self.commits.len() as u64), VolumeEpoch::new(self.epoch));
         let now = Stamp { lsn, time_us: self.wall_us(), epoch };
-        self.watch.observe(now, self.true_us);
+        self.jump_detector.observe(now, self.true_us);
         self.readings.push((now, self.true_us));
         now
     }
 
     fn archive(&mut self, bug: Option<ClockBug>) {
-        let now = self.look();
-        while let Some(owed) = self.watch.owed() {
-            self.archived.extend((bug != Some(ClockBug::Unmarked)).then_some(owed));
-            self.watch.on_archived();
+        let now = self.read_clock();
+        while let Some(owed) = self.jump_detector.next_pending_stamp() {
+            self.archived.extend((bug != Some(ClockBug::JumpsNotRecorded)).then_some(owed));
+            self.jump_detector.on_archived();
         }
         self.archived.push(now);
     }
@@ -142,11 +142,11 @@ impl World {
             return Ok(());
         };
         let age_us = match bug {
-            Some(ClockBug::WallAge) => (self.wall_us() - stamps[0].time_us).max(0),
-            _ => elapsed_us(stamps.iter().copied(), MOST_PER_STOP_US.cast_unsigned()).cast_signed(),
+            Some(ClockBug::AgeFromWallClock) => (self.wall_us() - stamps[0].time_us).max(0),
+            _ => elapsed_us(stamps.iter().copied(), MAX_AGE_PER_RESTART_US.cast_unsigned()).cast_signed(),
         };
-        let further_wrong_starts = self.wrong_starts_us.iter().filter(|at_us| *at_us > then_us).skip(1);
-        let error_us: i64 = further_wrong_starts.map(|_| MOST_PER_STOP_US).sum();
+        let further_wrong_starts = self.skewed_restarts_us.iter().filter(|at_us| *at_us > then_us).skip(1);
+        let error_us: i64 = further_wrong_starts.map(|_| MAX_AGE_PER_RESTART_US).sum();
         ensure(age_us <= self.true_us - then_us + error_us, "something expires early")?;
         ensure(
             age_us + TICK_US >= self.true_us - self.steady_since_us.max(*then_us),
@@ -158,8 +158,8 @@ impl World {
         let target_us = tick.from_us + TICK_US / 2;
         let shows = |other: &&Tick| (1..=TICK_US).contains(&(target_us - other.from_us));
         let crossing = match locate_time(self.archived.iter().copied(), target_us) {
-            Located::At { crossing, .. } => crossing,
-            Located::Ambiguous(all) if bug == Some(ClockBug::FirstCrossing) => all[0],
+            TimeLocation::At { crossing, .. } => crossing,
+            TimeLocation::Ambiguous(all) if bug == Some(ClockBug::FirstAmbiguousMatchUsed) => all[0],
             _ => {
                 return ensure(
                     self.ticks.iter().filter(shows).count() > 1,
@@ -167,7 +167,8 @@ impl World {
                 );
             }
         };
-        let timed_from = if bug == Some(ClockBug::FirstLateCommit) { 0 } else { crossing.from.lsn.get() };
+        let timed_from =
+            if bug == Some(ClockBug::StopAtFirstLaterCommit) { 0 } else { crossing.from.lsn.get() };
         let is_taken = |(lsn, time_us): &(u64, &i64)| *lsn <= timed_from || **time_us <= target_us;
         let restored = (1..=crossing.upto.get()).zip(&self.commits).take_while(is_taken).count();
         ensure(restored == tick.commits, "a restore has the wrong commits")

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use redoubt_node::pages::blob::decompress;
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish};
 use redoubt_protocol::{
-    Address, History, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, OpeningCore,
-    OpeningState, ReadPage, RequestId, VolumeGeometry, WriterCore, WriterEvent,
+    Address, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, ReadPage, RecoveryCore,
+    RecoveryState, RequestId, TruncationHistory, VolumeGeometry, WriterCore, WriterEvent,
 };
 
+use crate::invariants::GroundTruth;
 use crate::rng::Rng;
-use crate::truth::Truth;
 
 /// This bit is set in the IDs of read requests, to separate them from the writer's request IDs, which start at one.
-const READ_REQUEST: u64 = 1 << 63;
+const READ_REQUEST_BIT: u64 = 1 << 63;
 /// One in this many records discards its page.
 const DISCARD_ONE_IN: u64 = 7;
 
@@ -27,25 +27,25 @@ pub struct PendingRead {
 }
 
 /// The number of messages that a connection accepts per send window.
-const ROOM_MESSAGES: u32 = 6;
+const SEND_WINDOW_MESSAGES: u32 = 6;
 /// The duration of a send window.
-const ROOM_US: u64 = 400;
+const SEND_WINDOW_US: u64 = 400;
 
 /// Limits the rate at which a connection accepts messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Room {
+pub struct SendWindow {
     since_us: u64,
-    taken: u32,
+    attempts: u32,
 }
 
-impl Room {
+impl SendWindow {
     /// Reserves capacity for one message. Returns whether there was any.
-    pub fn take(&mut self, now_us: u64) -> bool {
-        if now_us >= self.since_us + ROOM_US {
-            *self = Room { since_us: now_us, taken: 0 };
+    pub fn try_reserve(&mut self, now_us: u64) -> bool {
+        if now_us >= self.since_us + SEND_WINDOW_US {
+            *self = SendWindow { since_us: now_us, attempts: 0 };
         }
-        self.taken += 1;
-        self.taken <= ROOM_MESSAGES
+        self.attempts += 1;
+        self.attempts <= SEND_WINDOW_MESSAGES
     }
 }
 
@@ -57,7 +57,7 @@ pub struct Compute {
     pub is_alive: bool,
     /// The interval between its ticks, at which it resends lost messages.
     pub tick_us: u64,
-    opening: OpeningCore,
+    recovery: RecoveryCore,
     has_decided: bool,
     /// Whether the writer sends only to the leading quorum between ticks, as it does over a network. Otherwise it
     /// always sends to all segments.
@@ -65,26 +65,26 @@ pub struct Compute {
     /// Whether a tick has occurred since the writer last sent.
     pub has_ticked: bool,
     /// The send window of the connection to each segment.
-    pub rooms: BTreeMap<Address, Room>,
+    pub send_windows: BTreeMap<Address, SendWindow>,
     /// The writer state machine, once the volume is open.
     pub writer: Option<WriterCore>,
-    history: Arc<History>,
+    history: Arc<TruncationHistory>,
     geometry: VolumeGeometry,
     /// The current pages in this process's memory.
     pages: BTreeMap<PageId, Page>,
     reads: BTreeMap<RequestId, PendingRead>,
     next_read: u64,
     /// The pages that were read and verified, with their read points.
-    pub compared: BTreeSet<(PageId, Lsn)>,
+    pub verified_reads: BTreeSet<(PageId, Lsn)>,
     /// The recent read points that reads may still use. The read floor is the oldest of them.
-    points: VecDeque<Lsn>,
+    read_points: VecDeque<Lsn>,
     /// The membership state machine, which replaces and repairs segments.
     pub members: MembershipCore,
     /// The time when the process started.
     pub started_us: u64,
     /// Whether the metadata store has been rolled back. A recovery decision is then not binding until sealing is
     /// complete.
-    pub may_be_misled: bool,
+    pub may_have_stale_metadata: bool,
     /// Whether some of the process's records discard their page.
     pub has_discards: bool,
     next_value: u64,
@@ -92,17 +92,17 @@ pub struct Compute {
 
 /// The effect of a message on a compute process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum MessageOutcome {
     /// Nothing of interest happened.
     Nothing,
     /// The VDL advanced. The value is the number of MTRs spanning several groups that became durable.
-    Advanced(u64),
+    VdlAdvanced(u64),
     /// A newer writer exists.
     Fenced,
     /// A page read returned the correct page.
-    Compared,
+    ReadVerified,
     /// A page read was rejected.
-    ReadRefused(&'static str),
+    ReadRejected(&'static str),
 }
 
 impl Compute {
@@ -121,65 +121,65 @@ impl Compute {
             is_paced: epoch.get().is_multiple_of(3),
             has_ticked: false,
             tick_us,
-            opening: OpeningCore::start(epoch, allocation_limit, memberships),
+            recovery: RecoveryCore::start(epoch, allocation_limit, memberships),
             has_decided: false,
-            rooms: BTreeMap::new(),
+            send_windows: BTreeMap::new(),
             writer: None,
-            history: Arc::new(History::new(epoch)),
+            history: Arc::new(TruncationHistory::new(epoch)),
             geometry,
             pages: BTreeMap::new(),
             reads: BTreeMap::new(),
-            compared: BTreeSet::new(),
+            verified_reads: BTreeSet::new(),
             next_read: 1,
-            points: VecDeque::new(),
+            read_points: VecDeque::new(),
             members,
             started_us: 0,
-            may_be_misled: false,
+            may_have_stale_metadata: false,
             has_discards: false,
             next_value: 0,
         }
     }
 
     /// Injects a bug into the process's state machines.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, planted: redoubt_protocol::Planted) {
-        self.opening.plant(planted);
-        self.members.plant(planted);
+    #[cfg(feature = "injected-bugs")]
+    pub fn inject_bug(&mut self, bug: redoubt_protocol::InjectedBug) {
+        self.recovery.inject_bug(bug);
+        self.members.inject_bug(bug);
     }
 
     /// Returns the state of the recovery.
-    pub fn opening(&self) -> &OpeningState {
-        self.opening.state()
+    pub fn recovery_state(&self) -> &RecoveryState {
+        self.recovery.state()
     }
 
     /// Returns the next message that the recovery has to send.
-    pub fn poll_opening(&mut self) -> Option<(Address, Message)> {
-        self.opening.poll_output()
+    pub fn poll_recovery(&mut self) -> Option<(Address, Message)> {
+        self.recovery.poll_output()
     }
 
     /// Checks the recovery's progress and creates the writer when it completes. Returns whether the volume has just
     /// been opened.
-    pub fn look(&mut self, truth: &mut Truth, max_straggler_bytes: u64) -> bool {
-        let is_binding = self.opening.is_sealed() || !self.may_be_misled;
-        if let Some(decision) = self.opening.decision().filter(|_| !self.has_decided && is_binding) {
-            truth.decided(self.epoch, decision);
+    pub fn check_recovery_progress(&mut self, truth: &mut GroundTruth, max_straggler_bytes: u64) -> bool {
+        let is_binding = self.recovery.is_sealed() || !self.may_have_stale_metadata;
+        if let Some(decision) = self.recovery.decision().filter(|_| !self.has_decided && is_binding) {
+            truth.on_decided(self.epoch, decision);
             self.has_decided = true;
         }
-        if self.writer.is_some() || *self.opening.state() != OpeningState::Open {
+        if self.writer.is_some() || *self.recovery.state() != RecoveryState::Open {
             return false;
         }
-        let start = self.opening.writer_start(
+        let start = self.recovery.writer_start(
             self.geometry,
             redoubt_protocol::MIN_UNACKED_BYTES,
             max_straggler_bytes,
         );
         let start = start.expect("an open volume has a start");
-        truth.opened(&start);
+        truth.on_opened(&start);
         self.history = Arc::clone(&start.history);
         for page in truth.pages() {
             self.pages.insert(page, truth.page_at(&self.history, page, start.vdl));
         }
-        self.points.push_back(start.vdl);
+        self.read_points.push_back(start.vdl);
         self.writer = Some(WriterCore::open(start));
         true
     }
@@ -189,7 +189,7 @@ impl Compute {
         self.has_ticked = true;
         match &mut self.writer {
             Some(writer) => writer.on_tick(),
-            None => self.opening.on_tick(),
+            None => self.recovery.on_tick(),
         }
     }
 
@@ -199,42 +199,46 @@ impl Compute {
         self.members.observe((now_us - self.started_us) / 1000, unreachable.into_iter());
         match &mut self.writer {
             Some(writer) => self.members.tick_writer(writer),
-            None => self.members.tick_opening(&mut self.opening),
+            None => self.members.tick_recovery(&mut self.recovery),
         }
-        self.has_decided &= self.opening.decision().is_some();
+        self.has_decided &= self.recovery.decision().is_some();
     }
 
     /// Handles a message from a segment.
-    pub fn on_message(&mut self, message: &Message, truth: &mut Truth) -> Heard {
-        if let Some(heard) = self.take_read(message, truth) {
+    pub fn on_message(&mut self, message: &Message, truth: &mut GroundTruth) -> MessageOutcome {
+        if let Some(heard) = self.handle_read_response(message, truth) {
             return heard;
         }
         self.members.on_message(message);
         let Some(writer) = &mut self.writer else {
-            self.opening.on_message(message);
-            return if matches!(self.opening.state(), OpeningState::Fenced(_)) {
-                Heard::Fenced
+            self.recovery.on_message(message);
+            return if matches!(self.recovery.state(), RecoveryState::Fenced(_)) {
+                MessageOutcome::Fenced
             } else {
-                Heard::Nothing
+                MessageOutcome::Nothing
             };
         };
         let event = writer.on_message(message);
-        truth.saw_vcl(self.epoch, writer.vdl(), writer.vcl());
+        truth.check_vcl(self.epoch, writer.vdl(), writer.vcl());
         match event {
-            WriterEvent::VdlAdvanced => Heard::Advanced(truth.acknowledged(self.epoch, writer.vdl())),
-            WriterEvent::Fenced { .. } => Heard::Fenced,
+            WriterEvent::VdlAdvanced => {
+                MessageOutcome::VdlAdvanced(truth.on_acknowledged(self.epoch, writer.vdl()))
+            }
+            WriterEvent::Fenced { .. } => MessageOutcome::Fenced,
             WriterEvent::Contradiction(from) if !truth.is_damaged(from.segment) => {
                 panic!("a segment contradicts the writer of epoch {}: {message:?}", self.epoch)
             }
-            _ => Heard::Nothing,
+            _ => MessageOutcome::Nothing,
         }
     }
 
-    fn take_read(&mut self, message: &Message, truth: &Truth) -> Option<Heard> {
+    fn handle_read_response(&mut self, message: &Message, truth: &GroundTruth) -> Option<MessageOutcome> {
         match message {
             Message::PageReply(reply) => {
-                let Some(read) = self.reads.remove(&reply.request) else { return Some(Heard::Nothing) };
-                let found = redoubt_protocol::served_page(Some(read.page), &reply.image, decompress)
+                let Some(read) = self.reads.remove(&reply.request) else {
+                    return Some(MessageOutcome::Nothing);
+                };
+                let found = redoubt_protocol::decode_served_page(Some(read.page), &reply.image, decompress)
                     .unwrap_or_else(|| panic!("{:?} sent page {} damaged", reply.from, read.page));
                 let expected = truth.page_at(&self.history, read.page, read.at);
                 assert!(
@@ -246,16 +250,16 @@ impl Compute {
                     found.lsn(),
                     expected.lsn()
                 );
-                self.compared.insert((read.page, read.at));
-                Some(Heard::Compared)
+                self.verified_reads.insert((read.page, read.at));
+                Some(MessageOutcome::ReadVerified)
             }
-            Message::Refused(refused) if refused.request.get() & READ_REQUEST != 0 => {
+            Message::Rejected(refused) if refused.request.get() & READ_REQUEST_BIT != 0 => {
                 self.reads.remove(&refused.request);
-                Some(Heard::ReadRefused(match refused.reason {
-                    redoubt_protocol::Refusal::Behind { .. } => "read refused: behind",
-                    redoubt_protocol::Refusal::BelowReadFloor { .. } => "read refused: below the floor",
-                    redoubt_protocol::Refusal::Damaged => "read refused: damaged",
-                    redoubt_protocol::Refusal::NoPages => "read refused: a bare tail",
+                Some(MessageOutcome::ReadRejected(match refused.reason {
+                    redoubt_protocol::RejectReason::Behind { .. } => "read refused: behind",
+                    redoubt_protocol::RejectReason::BelowReadFloor { .. } => "read refused: below the floor",
+                    redoubt_protocol::RejectReason::Damaged => "read refused: damaged",
+                    redoubt_protocol::RejectReason::NoPages => "read refused: a bare tail",
                     _ => "read refused: epoch or segment",
                 }))
             }
@@ -265,7 +269,7 @@ impl Compute {
 
     /// Appends one MTR that changes these pages. Returns false if the writer has no capacity for it. Each page is
     /// either discarded or gets an item that identifies the writer, the MTR and the page.
-    pub fn append(&mut self, pages: &[PageId], padding: usize, truth: &mut Truth) -> bool {
+    pub fn append(&mut self, pages: &[PageId], padding: usize, truth: &mut GroundTruth) -> bool {
         let Some(writer) = &mut self.writer else { return false };
         let mut records = Vec::new();
         self.next_value += 1;
@@ -275,7 +279,7 @@ impl Compute {
             let prev_page_lsn = if is_freed || image.is_blank() { Lsn::ZERO } else { image.lsn() };
             let mut text = format!("e{} m{} p{page} ", self.epoch, self.next_value).into_bytes();
             text.resize(text.len() + padding, b'.');
-            let ops = change(&mut image, (!is_freed).then_some(&text[..]));
+            let ops = change_page(&mut image, (!is_freed).then_some(&text[..]));
             records.push((*page, prev_page_lsn, ops, image));
         }
         let bytes: usize = records.iter().map(|(_, _, ops, _)| ops.len_bytes()).sum();
@@ -294,7 +298,7 @@ impl Compute {
             self.pages.insert(page, image.clone());
             told.push((lsn, pg, image));
         }
-        truth.appended(self.epoch, told);
+        truth.on_appended(self.epoch, told);
         true
     }
 
@@ -303,7 +307,7 @@ impl Compute {
         let writer = self.writer.as_ref()?;
         let (vdl, floor) = (writer.vdl(), writer.read_floor());
         // Usually read at the current VDL, and otherwise at an earlier VDL of this writer.
-        let older = self.points.iter().filter(|p| **p >= floor).nth(rng.below(4)).copied();
+        let older = self.read_points.iter().filter(|p| **p >= floor).nth(rng.below(4)).copied();
         self.read_at(to, page, if rng.permille(700) { vdl } else { older.unwrap_or(vdl) })
     }
 
@@ -311,7 +315,7 @@ impl Compute {
     pub fn read_at(&mut self, to: Address, page: PageId, at: Lsn) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (epochs, pg_tail) = (writer.epochs(to)?, writer.pg_tail(to.pg)?);
-        let request = RequestId::new(READ_REQUEST | self.next_read);
+        let request = RequestId::new(READ_REQUEST_BIT | self.next_read);
         self.next_read += 1;
         self.reads.insert(request, PendingRead { page, at });
         Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: at, pg_tail }))
@@ -319,33 +323,33 @@ impl Compute {
 
     /// Adds the current VDL to the read points, retains the newest `keep` of them, and advances the read floor to the
     /// oldest.
-    pub fn move_floor(&mut self, keep: usize) {
+    pub fn advance_read_floor(&mut self, keep: usize) {
         let Some(writer) = &mut self.writer else { return };
-        if self.points.back() != Some(&writer.vdl()) {
-            self.points.push_back(writer.vdl());
+        if self.read_points.back() != Some(&writer.vdl()) {
+            self.read_points.push_back(writer.vdl());
         }
-        while self.points.len() > keep {
-            self.points.pop_front();
+        while self.read_points.len() > keep {
+            self.read_points.pop_front();
         }
-        if let Some(floor) = self.points.front().filter(|floor| **floor > writer.read_floor()) {
+        if let Some(floor) = self.read_points.front().filter(|floor| **floor > writer.read_floor()) {
             writer.set_read_floor(*floor);
         }
     }
 
     /// Abandons all pending reads.
-    pub fn forget_reads(&mut self) {
+    pub fn abandon_reads(&mut self) {
         self.reads.clear();
     }
 
     /// Returns the number of reads that have no response yet.
-    pub fn open_reads(&self) -> usize {
+    pub fn pending_read_count(&self) -> usize {
         self.reads.len()
     }
 }
 
 /// Inserts `text` as the first item of a page, reinitialising the page if it is full. If `text` is `None`, discards the
 /// page instead. Returns the operations.
-fn change(image: &mut Page, text: Option<&[u8]>) -> OpsBuf {
+fn change_page(image: &mut Page, text: Option<&[u8]>) -> OpsBuf {
     let mut ops = OpsBuf::new();
     let mut push = |op: Op<'_>, image: &mut Page| {
         apply_op(image, &op).expect("the operation fits");

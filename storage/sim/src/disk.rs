@@ -7,8 +7,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use redoubt_io::forgetting::{ForgettingLog, ForgettingPages, ForgettingStorage};
-use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, Stretch};
+use redoubt_io::crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
+use redoubt_io::{FileRange, IoBuf, LogDevice, PageDevice, Storage};
 
 /// An injected bug in the handling of flushes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum FlushBug {
 
 /// Counts of the disk operations that actually failed.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Failures {
+pub struct FailureCounts {
     /// The number of failed flushes.
     pub flushes: u64,
     /// The number of failed writes.
@@ -38,9 +38,9 @@ pub struct Failures {
 /// A simulated disk that counts failures and can inject flush bugs. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
-    below: ForgettingStorage,
+    inner: CrashSimStorage,
     bug: FlushBug,
-    failures: Rc<Cell<Failures>>,
+    failures: Rc<Cell<FailureCounts>>,
     /// The number of page images read for peers that are catching up.
     shipped_pages: Rc<Cell<u64>>,
 }
@@ -48,23 +48,18 @@ pub struct SimDisk {
 /// An open file.
 #[derive(Debug)]
 pub struct SimFile<F> {
-    below: F,
+    inner: F,
     disk: Rc<SimDisk>,
 }
 
 impl SimDisk {
     /// Creates an empty disk.
     pub fn new(bug: FlushBug) -> SimDisk {
-        SimDisk {
-            below: ForgettingStorage::new(),
-            bug,
-            failures: Rc::default(),
-            shipped_pages: Rc::default(),
-        }
+        SimDisk { inner: CrashSimStorage::new(), bug, failures: Rc::default(), shipped_pages: Rc::default() }
     }
 
     /// Returns the counts of failed operations so far.
-    pub fn failures(&self) -> Failures {
+    pub fn failures(&self) -> FailureCounts {
         self.failures.get()
     }
 
@@ -73,7 +68,11 @@ impl SimDisk {
         self.shipped_pages.get()
     }
 
-    fn note<T>(&self, result: io::Result<T>, count: impl FnOnce(&mut Failures)) -> io::Result<T> {
+    fn count_failure<T>(
+        &self,
+        result: io::Result<T>,
+        count: impl FnOnce(&mut FailureCounts),
+    ) -> io::Result<T> {
         if let Err(error) = &result {
             let mut failures = self.failures.get();
             match error.kind() {
@@ -89,111 +88,111 @@ impl SimDisk {
 
     /// Returns the names and durable contents of the log and page files.
     pub fn files(&self) -> Vec<(String, Vec<u8>)> {
-        let mut names = pin!(self.below.names());
+        let mut names = pin!(self.inner.names());
         let Poll::Ready(Ok(names)) = names.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
             panic!("names in memory are known at once");
         };
-        let durable = |name: String| self.below.durable(&name).map(|bytes| (name, bytes));
+        let durable = |name: String| self.inner.durable_contents(&name).map(|bytes| (name, bytes));
         names.into_iter().filter_map(durable).collect()
     }
 
     /// Returns the underlying storage.
-    pub fn below(&self) -> &ForgettingStorage {
-        &self.below
+    pub fn inner(&self) -> &CrashSimStorage {
+        &self.inner
     }
 
     async fn flush(&self, flush: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         match self.bug {
-            FlushBug::None => self.note(flush.await, |f| f.flushes += 1),
+            FlushBug::None => self.count_failure(flush.await, |f| f.flushes += 1),
             FlushBug::NeverFlushed => Ok(()),
             FlushBug::ErrorSwallowed => {
-                let _ = self.note(flush.await, |f| f.flushes += 1);
+                let _ = self.count_failure(flush.await, |f| f.flushes += 1);
                 Ok(())
             }
         }
     }
 }
 
-impl LogDevice for SimFile<ForgettingLog> {
+impl LogDevice for SimFile<CrashSimLog> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.disk.note(self.below.write_at(offset, bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.writes += 1)
     }
 
     async fn flush(&self) -> io::Result<()> {
-        self.disk.flush(self.below.flush()).await
+        self.disk.flush(self.inner.flush()).await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.disk.note(self.below.read_at(offset, len).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.reads += 1)
     }
 
     fn len_bytes(&self) -> u64 {
-        self.below.len_bytes()
+        self.inner.len_bytes()
     }
 }
 
-impl PageDevice for SimFile<ForgettingPages> {
+impl PageDevice for SimFile<CrashSimPages> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.disk.note(self.below.write_at(offset, bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.writes += 1)
     }
 
     async fn flush(&self) -> io::Result<()> {
-        self.disk.flush(self.below.flush()).await
+        self.disk.flush(self.inner.flush()).await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.disk.note(self.below.read_at(offset, len).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.reads += 1)
     }
 
-    async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
+    async fn read_ranges(&self, stretches: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
         let shipped = &self.disk.shipped_pages;
         shipped.set(shipped.get() + stretches.len() as u64);
-        self.disk.note(self.below.read_stretches(stretches).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_ranges(stretches).await, |f| f.reads += 1)
     }
 
     async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        self.disk.note(self.below.grow(len_bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.grow(len_bytes).await, |f| f.writes += 1)
     }
 
     async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
-        self.disk.note(self.below.punch_hole(offset, len).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.punch_hole(offset, len).await, |f| f.writes += 1)
     }
 
     async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.disk.note(self.below.fill_hole(offset, len).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.fill_hole(offset, len).await, |f| f.writes += 1)
     }
 
     fn len_bytes(&self) -> u64 {
-        self.below.len_bytes()
+        self.inner.len_bytes()
     }
 }
 
 impl Storage for SimDisk {
-    type Log = SimFile<ForgettingLog>;
-    type Pages = SimFile<ForgettingPages>;
+    type Log = SimFile<CrashSimLog>;
+    type Pages = SimFile<CrashSimPages>;
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
-        let below = self.note(self.below.open_log(name, len_bytes).await, |f| f.writes += 1)?;
-        Ok(SimFile { below, disk: Rc::new(self.clone()) })
+        let inner = self.count_failure(self.inner.open_log(name, len_bytes).await, |f| f.writes += 1)?;
+        Ok(SimFile { inner, disk: Rc::new(self.clone()) })
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<Self::Pages> {
-        Ok(SimFile { below: self.below.open_pages(name).await?, disk: Rc::new(self.clone()) })
+        Ok(SimFile { inner: self.inner.open_pages(name).await?, disk: Rc::new(self.clone()) })
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.below.write_control(name, bytes).await
+        self.inner.write_control(name, bytes).await
     }
 
     async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        self.below.read_control(name).await
+        self.inner.read_control(name).await
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
-        self.below.remove(name).await
+        self.inner.remove(name).await
     }
 
     async fn names(&self) -> io::Result<Vec<String>> {
-        self.below.names().await
+        self.inner.names().await
     }
 }

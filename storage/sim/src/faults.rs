@@ -82,10 +82,10 @@ pub struct FaultPlan {
     /// Whether the logs are small enough to wrap around. Nodes do not yet send pages in place of records that they have
     /// recycled, so a segment that is more than one log behind cannot catch up. These seeds therefore have no faults
     /// that cause such a lag. Only these seeds have full disks, on which nodes free whatever they can.
-    pub is_tight: bool,
+    pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
     /// more than it contains, so their host may be killed while it wraps around.
-    pub is_together: bool,
+    pub shares_log: bool,
     /// Whether a script drives the run. It then has no random faults, one host per node, and several groups.
     pub is_scripted: bool,
     /// Whether nodes 3 to 5 have tail segments. Each node then has its own host.
@@ -97,9 +97,9 @@ pub struct FaultPlan {
     /// Whether most pages are rarely changed.
     pub has_cold_pages: bool,
     /// Whether background jobs on pages are delayed like flushes, as if another thread ran them.
-    pub shares_work: bool,
+    pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight.
-    pub pipelines: bool,
+    pub is_pipelined: bool,
     /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
     pub slowdown: u64,
     /// The number of copies. Groups start on that many of the first nodes. If each node has its own host, they are
@@ -108,11 +108,11 @@ pub struct FaultPlan {
 }
 
 /// The faults allowed in seeds with small logs.
-const IN_TIGHT_LOGS: &[Fault] =
+const SMALL_LOG_FAULTS: &[Fault] =
     &[Fault::Duplicate, Fault::ReadError, Fault::DiskFull, Fault::WriterKill, Fault::Takeover];
 
 /// The faults allowed in seeds with one small log shared by all nodes.
-const IN_ONE_TIGHT_LOG: &[Fault] = &[
+const SHARED_LOG_FAULTS: &[Fault] = &[
     Fault::Duplicate,
     Fault::Kill,
     Fault::FlushError,
@@ -126,18 +126,18 @@ const IN_ONE_TIGHT_LOG: &[Fault] = &[
 impl FaultPlan {
     /// Chooses the faults of a seed at random. The faults in `without` are omitted without affecting the choice of the
     /// others.
-    pub fn draw(seed: u64, without: &[Fault]) -> FaultPlan {
+    pub fn from_seed(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
         // Vary the fault probability between seeds, because a fixed probability would hide some bugs.
         let likely = [250, 450, 650][rng.below(3)];
-        let is_tight = rng.permille(250);
-        let is_together = is_tight && Rng::new(seed, 10).permille(400);
+        let has_small_logs = rng.permille(250);
+        let shares_log = has_small_logs && Rng::new(seed, 10).permille(400);
         let mut strength = BTreeMap::new();
         for fault in Fault::ALL {
             let (is_on, how) = (rng.permille(likely), 1 + rng.below(3) as u64);
-            let fits = match (is_tight, is_together) {
-                (true, true) => IN_ONE_TIGHT_LOG.contains(fault),
-                (true, false) => IN_TIGHT_LOGS.contains(fault),
+            let fits = match (has_small_logs, shares_log) {
+                (true, true) => SHARED_LOG_FAULTS.contains(fault),
+                (true, false) => SMALL_LOG_FAULTS.contains(fault),
                 (false, _) => *fault != Fault::DiskFull,
             };
             if is_on && fits && !without.contains(fault) {
@@ -146,15 +146,15 @@ impl FaultPlan {
         }
         FaultPlan {
             strength,
-            is_tight,
-            is_together,
+            has_small_logs,
+            shares_log,
             is_scripted: false,
             has_tails: false,
             has_spares: false,
             has_discards: false,
             has_cold_pages: false,
-            shares_work: false,
-            pipelines: false,
+            offloads_page_work: false,
+            is_pipelined: false,
             slowdown: 1,
             copies: Copies::Six,
         }
@@ -162,27 +162,27 @@ impl FaultPlan {
 
     /// Returns a plan in which all nodes share one small log, with sector corruption in addition to the usual faults of
     /// such seeds.
-    pub fn in_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
+    pub fn with_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
-        let drawn = IN_ONE_TIGHT_LOG.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.below(4) as u64));
+        let drawn = SHARED_LOG_FAULTS.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.below(4) as u64));
         let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
-        FaultPlan { strength, is_tight: true, is_together: true, ..Self::draw(seed, without) }
+        FaultPlan { strength, has_small_logs: true, shares_log: true, ..Self::from_seed(seed, without) }
     }
 
     /// Returns a plan without random faults, for a script. Half of the seeds have small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
-        let is_tight = Rng::new(seed, 1).permille(500);
+        let has_small_logs = Rng::new(seed, 1).permille(500);
         FaultPlan {
             strength: BTreeMap::new(),
-            is_tight,
-            is_together: false,
+            has_small_logs,
+            shares_log: false,
             is_scripted: true,
             has_tails: false,
             has_spares: false,
             has_discards: false,
             has_cold_pages: false,
-            shares_work: false,
-            pipelines: false,
+            offloads_page_work: false,
+            is_pipelined: false,
             slowdown: 1,
             copies: Copies::Six,
         }
@@ -194,7 +194,7 @@ impl FaultPlan {
     }
 
     /// Returns the faults that the plan includes.
-    pub fn present(&self) -> impl Iterator<Item = Fault> {
+    pub fn enabled_faults(&self) -> impl Iterator<Item = Fault> {
         self.strength.keys().copied()
     }
 
@@ -251,7 +251,7 @@ impl Coverage {
 
 /// The events that must occur in a sufficiently long range of seeds for the range to prove anything: every fault, and
 /// every situation that the protocol exists to handle.
-pub const MUST_HAPPEN: &[&str] = &[
+pub const REQUIRED_EVENTS: &[&str] = &[
     "message lost",
     "message duplicated",
     "message overtaken",

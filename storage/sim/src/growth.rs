@@ -3,13 +3,13 @@
 //! are lost or delayed, and deposed writers keep running.
 
 /// Returns the given state machine with the run's bug injected.
-macro_rules! planted {
+macro_rules! with_injected_bug {
     ($machine:expr, $wrong:expr) => {{
-        let (machine, _wrong) = ($machine, $wrong);
-        #[cfg(feature = "planted-bugs")]
+        let (machine, _bugs) = ($machine, $wrong);
+        #[cfg(feature = "injected-bugs")]
         let mut machine = machine;
-        #[cfg(feature = "planted-bugs")]
-        machine.plant(_wrong.planted);
+        #[cfg(feature = "injected-bugs")]
+        machine.inject_bug(_bugs.protocol);
         machine
     }};
 }
@@ -24,47 +24,47 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, GrowthStep, History, Member, Membership, Message, NodeId, Origin, RequestId,
-    SegmentId, VolumeCounters, VolumeId, Zone,
+    Address, CreateSegment, GrowthStep, Member, Membership, Message, NodeId, Origin, RequestId, SegmentId,
+    TruncationHistory, VolumeCounters, VolumeId, Zone,
 };
 
-use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreBackup, StoreFaults};
+use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 use nodes::{Node, Segment};
 use process::Process;
-use store::Value;
+use store::StoredValue;
 
 const VOLUME: VolumeId = VolumeId::new([1; 16]);
 /// The zones of the first six nodes, and of the three spares that half of the seeds have.
 const ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
 /// Process IDs are above this value, and node IDs are below it.
-const PROCESSES_ABOVE: u32 = 100;
+const PROCESS_ID_BASE: u32 = 100;
 const FAULTY_TICKS: u64 = 2000;
-const SOUND_TICKS: u64 = 4000;
+const FAULT_FREE_TICKS: u64 = 4000;
 
 struct World {
     now: u64,
     rng: Rng,
-    wrong: Wrong,
+    bugs: SimBugs,
     is_traced: bool,
     wipes_disks: bool,
     /// A scripted step that runs at each tick in place of random faults, until it finishes.
     prelude: Option<fn(&mut World)>,
     /// Until this tick a recovering process is frozen, and writers grow the volume more often without its knowledge.
-    hurries_until: u64,
+    fast_growth_until: u64,
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
-    store: SimulatedStore<(u32, GrowthStep), Value>,
-    backups: Vec<StoreBackup<Value>>,
+    store: SimulatedStore<(u32, GrowthStep), StoredValue>,
+    backups: Vec<StoreBackup<StoredValue>>,
     joined: Vec<(NodeId, Zone)>,
     nodes: Vec<Node>,
     /// The messages in flight, as (sender, receiver, message), keyed by arrival time.
     network: BTreeMap<u64, Vec<(u32, u32, Message)>>,
     processes: Vec<Process>,
     last_process: u32,
-    opened: BTreeMap<VolumeEpoch, checks::Opened>,
+    opened: BTreeMap<VolumeEpoch, checks::RecoveredState>,
     group_counts: BTreeMap<VolumeEpoch, usize>,
     acknowledged: BTreeMap<Lsn, (VolumeEpoch, PgId)>,
     opened_at: u64,
@@ -77,8 +77,8 @@ struct World {
 /// # Errors
 /// Fails if a commit or a group is lost, an epoch is used twice, a read is wrong, or the volume does not recover in the
 /// end.
-pub fn run_growth(seed: u64, wrong: Wrong) -> Result<(), String> {
-    let mut world = World::new(seed, wrong);
+pub fn run_growth(seed: u64, bugs: SimBugs) -> Result<(), String> {
+    let mut world = World::new(seed, bugs);
     world.create_volume();
     let outcome = world.run();
     for (node, segment) in
@@ -90,22 +90,22 @@ pub fn run_growth(seed: u64, wrong: Wrong) -> Result<(), String> {
         let (Address { pg, segment }, epochs, history) =
             (control.address, control.epochs(), control.history.epoch());
         let (volume, membership, joined) = (epochs.volume, epochs.membership, control.joined);
-        world.say(format_args!("g{pg} node {node} s{segment} e{volume} h{history} scl {scl} joined {joined} m{membership} {members:?}"));
+        world.trace(format_args!("g{pg} node {node} s{segment} e{volume} h{history} scl {scl} joined {joined} m{membership} {members:?}"));
     }
     outcome
 }
 
 impl World {
-    fn new(seed: u64, wrong: Wrong) -> Self {
+    fn new(seed: u64, bugs: SimBugs) -> Self {
         let zones = &ZONES[..if seed.is_multiple_of(2) { 6 } else { ZONES.len() }];
         Self {
             now: 0,
             rng: Rng::new(seed, 0),
-            wrong,
-            hurries_until: 0,
+            bugs,
+            fast_growth_until: 0,
             wipes_disks: seed.is_multiple_of(3),
             prelude: match seed % 16 {
-                1 | 9 => Some(Self::hide_on_spares),
+                1 | 9 => Some(Self::grow_onto_spares_then_roll_back),
                 2 => Some(Self::abandon_a_group),
                 _ => None,
             },
@@ -117,7 +117,7 @@ impl World {
             nodes: zones.iter().map(|_| Node::default()).collect(),
             network: BTreeMap::new(),
             processes: Vec::new(),
-            last_process: PROCESSES_ABOVE,
+            last_process: PROCESS_ID_BASE,
             opened: BTreeMap::new(),
             group_counts: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
@@ -134,8 +134,10 @@ impl World {
             zone,
             join_point: Lsn::ZERO,
         };
-        let group =
-            Membership::uniform(MembershipEpoch::new(1), (1..).zip(self.active()).map(member).collect());
+        let group = Membership::uniform(
+            MembershipEpoch::new(1),
+            (1..).zip(self.active_nodes()).map(member).collect(),
+        );
         let (group, volume_epoch) = (Arc::new(group.expect("six members")), VolumeEpoch::new(1));
         for (member, node) in group.members().iter().zip(&mut self.nodes) {
             let create = CreateSegment {
@@ -144,12 +146,12 @@ impl World {
                 volume: VOLUME,
                 segment_pages: 1,
                 volume_epoch,
-                history: Arc::new(History::new(VolumeEpoch::ZERO)),
+                history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                 membership: Arc::clone(&group),
             };
-            node.take(Origin::new(0), Message::CreateSegment(Box::new(create)), self.wrong);
+            node.handle_message(Origin::new(0), Message::CreateSegment(Box::new(create)), self.bugs);
         }
-        self.correct(Some(VolumeCounters { volume_epoch, next_segment: 7, groups: 1 }), &[group]);
+        self.correct_layout(Some(VolumeCounters { volume_epoch, next_segment: 7, groups: 1 }), &[group]);
     }
 
     fn run(&mut self) -> Result<(), String> {
@@ -158,7 +160,7 @@ impl World {
             || self.committed_at < self.grown_at
         {
             ensure(
-                self.now < FAULTY_TICKS + SOUND_TICKS,
+                self.now < FAULTY_TICKS + FAULT_FREE_TICKS,
                 "the volume does not open, grow and commit in the end",
             )?;
             self.now += 1;
@@ -166,7 +168,7 @@ impl World {
                 self.store.faults = StoreFaults::default();
                 self.processes.clear();
             } else if self.is_faulty() && !self.opened.is_empty() {
-                self.prelude.unwrap_or(Self::strike)(self);
+                self.prelude.unwrap_or(Self::inject_fault)(self);
             }
             if self
                 .processes
@@ -180,10 +182,10 @@ impl World {
                 if let Some((_, backup)) = process.frozen.take_if(|(until, _)| self.now >= *until) {
                     self.backups.push(self.store.backup());
                     self.store.restore(backup);
-                    if process.opening.is_some() && self.rng.permille(500) {
+                    if process.recovery.is_some() && self.rng.permille(500) {
                         self.start_process();
                     }
-                    self.say(format_args!("process {} goes on with {:?}", process.id, self.counters()));
+                    self.trace(format_args!("process {} goes on with {:?}", process.id, self.counters()));
                 }
                 if self.now >= process.paused_until && process.frozen.is_none() {
                     self.step(&mut process)?;
@@ -198,15 +200,15 @@ impl World {
         self.now < FAULTY_TICKS
     }
 
-    fn say(&self, what: std::fmt::Arguments<'_>) {
+    fn trace(&self, what: std::fmt::Arguments<'_>) {
         if self.is_traced {
             println!("{:5} {what}", self.now);
         }
     }
 
     /// Injects a random fault. Backups and pauses occur mostly during a growth or a recovery.
-    fn strike(&mut self) {
-        let is_busy = |process: &Process| process.growth.is_some() || process.opening.is_some();
+    fn inject_fault(&mut self) {
+        let is_busy = |process: &Process| process.growth.is_some() || process.recovery.is_some();
         let busy =
             self.processes.iter().position(|process| is_busy(process) && process.paused_until <= self.now);
         let (node, until) = (self.rng.below(self.nodes.len()), self.now + self.rng.between(1, 300));
@@ -226,7 +228,7 @@ impl World {
                 let back = if self.rng.permille(700) { 3 } else { usize::MAX };
                 let chosen = self.backups.len() - 1 - self.rng.below(self.backups.len().min(back));
                 self.store.restore(self.backups[chosen].clone());
-                self.say(format_args!("the store goes back to {:?}", self.counters()));
+                self.trace(format_args!("the store goes back to {:?}", self.counters()));
                 if self.rng.permille(500) {
                     self.start_process();
                 }
@@ -243,7 +245,7 @@ impl World {
 
     /// Randomly decides to freeze a process at a critical step. Returns when it resumes and the store's contents at
     /// that step, which it continues with.
-    fn perhaps_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<Value>)> {
+    fn maybe_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
         let longest = if self.rng.permille(300) { 12 } else { 150 };
         (self.is_faulty() && !self.opened.is_empty() && self.prelude.is_none() && self.rng.permille(permille))
             .then(|| (self.now + self.rng.between(longest / 3, longest), self.store.backup()))
@@ -251,7 +253,7 @@ impl World {
 
     /// A scripted start for some seeds. Two spares become active while a zone is down. As soon as the volume has grown,
     /// those spares and another zone go down instead, and the store is rolled back to before all this.
-    fn hide_on_spares(&mut self) {
+    fn grow_onto_spares_then_roll_back(&mut self) {
         let has_grown = self.grown_at > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
             let is_away = if has_grown { matches!(at, 2 | 3 | 6 | 7) } else { ZONES[at] == 2 };
@@ -296,7 +298,7 @@ impl World {
 
     /// Wipes up to three disks, provided that every group keeps a read quorum that has all its records.
     fn wipe_disks(&mut self) {
-        let [Process { writer: Some(writer), opening: None, growth: None, .. }] = &self.processes[..] else {
+        let [Process { writer: Some(writer), recovery: None, growth: None, .. }] = &self.processes[..] else {
             return;
         };
         let wiped: Vec<usize> =
@@ -317,7 +319,7 @@ impl World {
                 .all(|member| self.segment(pg, &group, member.segment).is_some_and(is_complete))
         };
         if writer.unacked_bytes() == 0 && (0..).map(PgId::new).zip(process::groups_of(writer)).all(is_whole) {
-            self.say(format_args!("nodes {wiped:?} lose their disks"));
+            self.trace(format_args!("nodes {wiped:?} lose their disks"));
             wiped.iter().for_each(|node| self.nodes[*node].segments.clear());
             self.network
                 .values_mut()
@@ -334,7 +336,7 @@ impl World {
         self.now >= self.nodes[usize::from(node.get())].down_until
     }
 
-    fn ask(&mut self, from: u32, node: NodeId, message: Message) {
+    fn send_to_node(&mut self, from: u32, node: NodeId, message: Message) {
         self.send(from, node.get().into(), message);
     }
 
@@ -355,21 +357,21 @@ impl World {
             } else if let Some(node) =
                 self.nodes.get_mut(to as usize).filter(|node| self.now >= node.down_until)
             {
-                for (origin, answer) in node.take(Origin::new(from.into()), message, self.wrong) {
+                for (origin, answer) in node.handle_message(Origin::new(from.into()), message, self.bugs) {
                     self.send(to, origin.get() as u32, answer);
                 }
             }
         }
         while let Some(((id, step), answer)) = self.store.poll(self.now) {
             if let Some(process) = self.processes.iter_mut().find(|process| process.id == id) {
-                process.answer = Some((step, answer));
+                process.store_response = Some((step, answer));
             }
         }
         let turn = (self.now % 40) as u32;
         if let Some(node) = self.nodes.get(turn as usize).filter(|node| self.now >= node.down_until) {
             node.gossip(&mut self.rng)
                 .into_iter()
-                .for_each(|(peer, question)| self.ask(turn, peer, question));
+                .for_each(|(peer, question)| self.send_to_node(turn, peer, question));
         }
     }
 }

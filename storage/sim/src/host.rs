@@ -10,12 +10,12 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use redoubt_io::Storage;
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::{Outbound, PageWork, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin};
 
-#[cfg(feature = "planted-bugs")]
-use redoubt_protocol::Planted;
+#[cfg(feature = "injected-bugs")]
+use redoubt_protocol::InjectedBug;
 
 use crate::disk::SimDisk;
 use crate::party::Party;
@@ -23,16 +23,16 @@ use crate::party::Party;
 /// The messages that a host's nodes have queued for sending, in order.
 type Outbox = Rc<RefCell<Vec<(Origin, Message)>>>;
 
-type Opening = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
-type Running = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
+type StartupFuture = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
+type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
 /// An `Outbound` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
-struct IntoOutbox {
+struct OutboxSender {
     outbox: Outbox,
     hosts: Rc<Vec<Vec<NodeId>>>,
 }
 
-impl Outbound for IntoOutbox {
+impl Outbound for OutboxSender {
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
         self.outbox.borrow_mut().extend(messages.drain(..).map(|message| (to, message)));
     }
@@ -48,9 +48,9 @@ impl Outbound for IntoOutbox {
 }
 
 /// A waker that only sets a flag.
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -60,14 +60,14 @@ enum Process {
     /// No process is running.
     Down,
     /// The process is starting up and reading its disk.
-    Opening(Opening),
+    Starting(StartupFuture),
     /// The process is serving requests.
-    Running(Running),
+    Running(ShardFuture),
 }
 
 /// The reason why a host's process exited on its own.
 #[derive(Debug)]
-pub enum Ended {
+pub enum ExitReason {
     /// The process hit a fatal error or could not start.
     Failed(ShardError),
     /// The process stopped without being asked to.
@@ -77,7 +77,7 @@ pub enum Ended {
 /// A simulated host with one disk and at most one process, which runs a shard of storage nodes.
 pub struct Host {
     /// The storage underlying the host's disk.
-    pub storage: ForgettingStorage,
+    pub storage: CrashSimStorage,
     disk: Rc<SimDisk>,
     /// The nodes of the shard.
     pub nodes: Vec<NodeId>,
@@ -92,9 +92,9 @@ pub struct Host {
     tick_at: Duration,
     work: PageWork,
     outbox: Outbox,
-    woken: Arc<Woken>,
-    #[cfg(feature = "planted-bugs")]
-    planted: Planted,
+    woken: Arc<WakeFlag>,
+    #[cfg(feature = "injected-bugs")]
+    injected_bug: InjectedBug,
 }
 
 impl Host {
@@ -103,7 +103,7 @@ impl Host {
         let nodes = hosts[at].clone();
         Host {
             hosts,
-            storage: disk.below().clone(),
+            storage: disk.inner().clone(),
             disk: Rc::new(disk),
             nodes,
             options,
@@ -113,9 +113,9 @@ impl Host {
             tick_at: Duration::ZERO,
             work: PageWork::default(),
             outbox: Outbox::default(),
-            woken: Arc::new(Woken(AtomicBool::new(false))),
-            #[cfg(feature = "planted-bugs")]
-            planted: Planted::None,
+            woken: Arc::new(WakeFlag(AtomicBool::new(false))),
+            #[cfg(feature = "injected-bugs")]
+            injected_bug: InjectedBug::None,
         }
     }
 
@@ -130,9 +130,9 @@ impl Host {
     }
 
     /// Injects a bug into every segment, starting with the next start of the process.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, planted: Planted) {
-        self.planted = planted;
+    #[cfg(feature = "injected-bugs")]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.injected_bug = bug;
     }
 
     /// Whether the process is starting or serving.
@@ -146,21 +146,21 @@ impl Host {
     }
 
     /// Starts the process. If the disk is empty, it creates the shard with IDs derived from `log_id`.
-    pub fn start(&mut self, log_id: u64, shares_work: bool) {
+    pub fn start(&mut self, log_id: u64, offloads_page_work: bool) {
         assert!(!self.is_up(), "a host has one process");
-        self.work = PageWork::for_threads(1 + usize::from(shares_work)).swap_remove(0);
-        self.handle = ShardHandle::sharing(self.work.clone());
+        self.work = PageWork::for_threads(1 + usize::from(offloads_page_work)).swap_remove(0);
+        self.handle = ShardHandle::with_shared_page_work(self.work.clone());
         (self.clock, self.tick_at) = (Duration::ZERO, Duration::ZERO);
         self.outbox = Outbox::default();
-        self.woken = Arc::new(Woken(AtomicBool::new(true)));
+        self.woken = Arc::new(WakeFlag(AtomicBool::new(true)));
         let (disk, options, handle) = (Rc::clone(&self.disk), self.options, self.handle.clone());
         let outbound =
-            Box::new(IntoOutbox { outbox: Rc::clone(&self.outbox), hosts: Rc::clone(&self.hosts) });
+            Box::new(OutboxSender { outbox: Rc::clone(&self.outbox), hosts: Rc::clone(&self.hosts) });
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
         // In most runs, nodes that share a log also share page stores, two nodes per store.
         let stores = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
         let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, stores };
-        self.process = Process::Opening(Box::pin(async move {
+        self.process = Process::Starting(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,
                 None => {
@@ -209,25 +209,25 @@ impl Host {
     }
 
     /// Returns the number of flushes and control file writes that have started but not completed.
-    pub fn held_flushes(&self) -> usize {
+    pub fn pending_flushes(&self) -> usize {
         self.storage.held_flushes()
     }
 
     /// Whether any flushes or page jobs are pending.
-    pub fn is_waiting(&self) -> bool {
-        self.held_flushes() + self.work.waiting_jobs() > 0
+    pub fn has_pending_work(&self) -> bool {
+        self.pending_flushes() + self.work.waiting_jobs() > 0
     }
 
     /// Completes all pending flushes and page jobs. Those that the process starts afterwards stay pending until the
     /// next call.
-    pub fn release_flushes(&self) {
+    pub fn complete_pending_work(&self) {
         while self.work.run_next().is_some() {}
         self.storage.release_flushes();
         self.storage.hold_flushes();
     }
 
     /// Returns the nodes' counters, such as recycled chunks and detected damage.
-    pub fn counters(&self) -> redoubt_node::Counters {
+    pub fn counters(&self) -> redoubt_node::ShardCounters {
         self.handle.counters()
     }
 
@@ -235,7 +235,7 @@ impl Host {
     ///
     /// # Errors
     /// The second result is an error if the process has exited.
-    pub fn run(&mut self) -> (Vec<(Origin, Message)>, Result<(), Ended>) {
+    pub fn run(&mut self) -> (Vec<(Origin, Message)>, Result<(), ExitReason>) {
         let waker = Waker::from(Arc::clone(&self.woken));
         let mut context = Context::from_waker(&waker);
         let mut result = Ok(());
@@ -243,23 +243,23 @@ impl Host {
         while self.woken.0.swap(false, Ordering::Relaxed) {
             match &mut self.process {
                 Process::Down => break,
-                Process::Opening(opening) => match opening.as_mut().poll(&mut context) {
+                Process::Starting(opening) => match opening.as_mut().poll(&mut context) {
                     Poll::Pending => {}
                     Poll::Ready(Ok(shard)) => {
-                        #[cfg(feature = "planted-bugs")]
-                        shard.plant(self.planted);
+                        #[cfg(feature = "injected-bugs")]
+                        shard.inject_bug(self.injected_bug);
                         self.process = Process::Running(Box::pin(shard.run()));
                         self.woken.0.store(true, Ordering::Relaxed);
                     }
                     Poll::Ready(Err(error)) => {
                         self.process = Process::Down;
-                        result = Err(Ended::Failed(error));
+                        result = Err(ExitReason::Failed(error));
                     }
                 },
                 Process::Running(running) => {
                     if let Poll::Ready(ended) = running.as_mut().poll(&mut context) {
                         self.process = Process::Down;
-                        result = Err(ended.map_or_else(Ended::Failed, |()| Ended::Stopped));
+                        result = Err(ended.map_or_else(ExitReason::Failed, |()| ExitReason::Stopped));
                     }
                 }
             }

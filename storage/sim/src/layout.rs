@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use redoubt_page::{PgId, VolumeEpoch};
 use redoubt_protocol::{
-    LayoutAnswer, LayoutRequest, Membership, MembershipOutput, Message, NodeId, NodePool, SegmentId, Zone,
+    LayoutRequest, LayoutResponse, Membership, MembershipOutput, Message, NodeId, NodePool, SegmentId, Zone,
 };
 
-use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
+use crate::metadata_store::{SimulatedStore, StoreFaults, StoreResponse};
 use crate::party::Party;
 use crate::world::{World, ZONES};
 
 /// The timeout passed to `MembershipCore::new`.
-pub(crate) const PATIENCE_MS: u64 = 300;
+pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 
 /// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a store
 /// that fails. The volume's record is kept outside that store: its requests are delayed and fail in the same way, but
@@ -27,7 +27,7 @@ pub(crate) struct Metadata {
     /// The memberships that the store currently contains.
     pub(crate) memberships: Vec<Arc<Membership>>,
     /// Every membership that the store has ever contained, with the volume epoch at which it first appeared.
-    named: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
+    published: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
     /// The node of every segment in those memberships.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
 }
@@ -49,22 +49,22 @@ impl Metadata {
             pool: NodePool { active: (0..nodes).map(node_of).collect(), ..NodePool::default() },
             store: SimulatedStore::new(seed, faults),
             memberships: Vec::new(),
-            named: Vec::new(),
+            published: Vec::new(),
             nodes: BTreeMap::new(),
         }
     }
 
     pub(crate) fn add_group(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.store.put(&key(pg), membership);
-        self.look_into_store();
+        self.sync_from_store();
     }
 
-    pub(crate) fn look_into_store(&mut self) {
+    pub(crate) fn sync_from_store(&mut self) {
         let stored = (0_u32..).map(PgId::new).map_while(|pg| self.store.peek(&key(pg)).cloned());
         self.memberships = stored.collect();
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&self.memberships) {
-            if !self.named.iter().any(|(_, known, _)| Arc::ptr_eq(known, membership)) {
-                self.named.push((pg, Arc::clone(membership), self.epoch));
+            if !self.published.iter().any(|(_, known, _)| Arc::ptr_eq(known, membership)) {
+                self.published.push((pg, Arc::clone(membership), self.epoch));
                 self.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
             }
         }
@@ -72,8 +72,9 @@ impl Metadata {
 
     /// Asserts that a membership used by the writer of epoch `by` was in the store before any later recovery could read
     /// the group.
-    fn check_named(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
-        let is_named = self.named.iter().any(|(of, named, at)| *of == pg && named == membership && *at <= by);
+    fn check_published(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
+        let is_named =
+            self.published.iter().any(|(of, named, at)| *of == pg && named == membership && *at <= by);
         assert!(
             is_named,
             "epoch {by} uses membership {} of group {pg}, which was not named in time",
@@ -91,14 +92,20 @@ impl Metadata {
         }
     }
 
-    fn answer(&mut self, request: &LayoutRequest, answer: StoreAnswer<Arc<Membership>>) -> LayoutAnswer {
+    fn to_layout_response(
+        &mut self,
+        request: &LayoutRequest,
+        answer: StoreResponse<Arc<Membership>>,
+    ) -> LayoutResponse {
         match (request, answer) {
-            (_, StoreAnswer::Conflict | StoreAnswer::TimedOut) => return LayoutAnswer::Failed,
-            (_, StoreAnswer::Read(Some((revision, stored)))) => return LayoutAnswer::Group(revision, stored),
-            (LayoutRequest::ReadEpoch, _) => return LayoutAnswer::Epoch(self.epoch),
-            (LayoutRequest::TakeIdentities { count, .. }, _) => {
+            (_, StoreResponse::Conflict | StoreResponse::TimedOut) => return LayoutResponse::Failed,
+            (_, StoreResponse::Read(Some((revision, stored)))) => {
+                return LayoutResponse::Group(revision, stored);
+            }
+            (LayoutRequest::ReadEpoch, _) => return LayoutResponse::Epoch(self.epoch),
+            (LayoutRequest::AllocateSegmentIds { count, .. }, _) => {
                 self.next_segment += count;
-                return LayoutAnswer::Identities(self.next_segment - count..self.next_segment);
+                return LayoutResponse::SegmentIds(self.next_segment - count..self.next_segment);
             }
             (LayoutRequest::Activate(node, zone), _) => self.pool.active.extend([(*node, *zone)]),
             (LayoutRequest::Deactivate(node), _) => {
@@ -106,7 +113,7 @@ impl Metadata {
             }
             _ => {}
         }
-        LayoutAnswer::Written
+        LayoutResponse::Written
     }
 }
 
@@ -118,13 +125,13 @@ impl World {
             return;
         }
         while let Some(((by, request), answer)) = self.metadata.store.poll(now_ms) {
-            self.metadata.look_into_store();
-            let answer = self.metadata.answer(&request, answer);
+            self.metadata.sync_from_store();
+            let answer = self.metadata.to_layout_response(&request, answer);
             if let Some(compute) = self.computes.iter_mut().find(|c| c.epoch == by) {
-                compute.members.on_answer(answer);
+                compute.members.on_response(answer);
             }
         }
-        self.metadata.look_into_store();
+        self.metadata.sync_from_store();
         for compute in self.computes.iter_mut().filter(|c| c.is_alive) {
             if let Some(request) = compute.members.poll_request() {
                 self.metadata.submit(now_ms, compute.epoch, request);
@@ -137,10 +144,11 @@ impl World {
         let epoch = self.computes[at].epoch;
         let party = Party::Compute(epoch);
         let is_cut_off = |host: &usize| {
-            !self.places[*host].host.is_running() || self.network.is_cut(party, Party::Host(*host))
+            !self.host_states[*host].host.is_running() || self.network.is_cut(party, Party::Host(*host))
         };
-        let hosts = (0..self.places.len()).filter(is_cut_off);
-        let unreachable: Vec<NodeId> = hosts.flat_map(|host| self.places[host].host.nodes.clone()).collect();
+        let hosts = (0..self.host_states.len()).filter(is_cut_off);
+        let unreachable: Vec<NodeId> =
+            hosts.flat_map(|host| self.host_states[host].host.nodes.clone()).collect();
         self.computes[at].tick_members(self.now_us, unreachable, self.metadata.pool.clone());
         while let Some(output) = self.computes[at].members.poll_output() {
             match output {
@@ -148,12 +156,12 @@ impl World {
                     self.send(party, Party::Host(self.host_of(node)), Message::CreateSegment(create));
                 }
                 MembershipOutput::Wake(pg, membership) => {
-                    self.metadata.check_named(pg, &membership, epoch);
-                    self.excuse_retired(pg, &membership);
+                    self.metadata.check_published(pg, &membership, epoch);
+                    self.mark_retired_segments(pg, &membership);
                 }
                 MembershipOutput::Replacing(pg, old, new, reason) => {
                     self.coverage.hit("replacement begun");
-                    self.say(
+                    self.trace_major(
                         &party,
                         format_args!(
                             "replaces g{pg}/s{} by s{} on node {}: {reason:?}",
@@ -166,26 +174,32 @@ impl World {
                     self.coverage.hit(if is_open { "repair by a writer" } else { "repair by an opener" });
                     let new: Vec<_> =
                         new.iter().map(|member| (member.segment.get(), member.node.get())).collect();
-                    self.say(&party, format_args!("repairs group {pg} with segments on nodes {new:?}"));
+                    self.trace_major(
+                        &party,
+                        format_args!("repairs group {pg} with segments on nodes {new:?}"),
+                    );
                 }
                 MembershipOutput::Done(pg, membership) => {
                     self.coverage.hit("segment replaced");
-                    self.say(&party, format_args!("has membership {} of group {pg}", membership.epoch()));
+                    self.trace_major(
+                        &party,
+                        format_args!("has membership {} of group {pg}", membership.epoch()),
+                    );
                 }
             }
         }
     }
 
     /// Marks the segments that have left the group as retired, because they may drop records that they once reported.
-    pub(crate) fn excuse_retired(&mut self, pg: PgId, membership: &Membership) {
+    pub(crate) fn mark_retired_segments(&mut self, pg: PgId, membership: &Membership) {
         let earlier = self
             .metadata
-            .named
+            .published
             .iter()
             .filter(|(of, named, _)| *of == pg && named.epoch() < membership.epoch());
         let members = earlier.flat_map(|(_, named, _)| named.members()).map(|member| member.segment);
         members
             .filter(|segment| membership.member(*segment).is_none())
-            .for_each(|segment| self.truth.retired(segment));
+            .for_each(|segment| self.truth.mark_retired(segment));
     }
 }

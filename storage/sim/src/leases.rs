@@ -11,10 +11,10 @@ use redoubt_protocol::{
     RoleChange, SegmentId, Takeover, Zone, heartbeat_interval_ms, usable_lease_ms,
 };
 
-use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreBackup, StoreFaults};
+use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
 const KEY: &str = "election";
 const LEASE_MS: u64 = 160;
@@ -40,7 +40,7 @@ enum Stage {
     Writing,
 }
 
-enum Order {
+enum RouterMessage {
     Renewed(Renewal),
     Role(RoleChange),
 }
@@ -48,7 +48,7 @@ enum Order {
 #[derive(Default)]
 struct Instance {
     machine: usize,
-    run: u64,
+    run_id: u64,
     stage: Stage,
     epoch: VolumeEpoch,
     paused_until_ms: u64,
@@ -58,38 +58,38 @@ struct Instance {
     read_lease: ReadLease,
     /// The heartbeats in flight, each with its send time and the epoch that it reports.
     heartbeats: VecDeque<(u64, u64)>,
-    orders: VecDeque<Order>,
+    router_messages: VecDeque<RouterMessage>,
     /// The segment responses in flight, each with the segment, the time of the request and the segment's epoch.
-    answers: VecDeque<(usize, u64, VolumeEpoch)>,
+    segment_responses: VecDeque<(usize, u64, VolumeEpoch)>,
 }
 
 #[derive(Default)]
 struct Machine {
     election: Election,
     /// Identifies this run of the router, so that the store's responses to an earlier run are ignored.
-    run: u64,
+    run_id: u64,
     rate_percent: u64,
     paused_until_ms: u64,
     no_peers_until_ms: u64,
     no_store_until_ms: u64,
     no_segment_until_ms: [u64; SEGMENTS],
     announcements: Vec<(u16, Announcement)>,
-    answer: Option<(ElectionRequest, StoreAnswer<ElectionRecord>)>,
+    store_response: Option<(ElectionRequest, StoreResponse<ElectionRecord>)>,
 }
 
 struct World {
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
-    wrong: Wrong,
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
+    bugs: SimBugs,
     rng: Rng,
     now_ms: u64,
     store: SimulatedStore<(u64, ElectionRequest), ElectionRecord>,
     machines: Vec<Machine>,
     instances: [Instance; 3],
-    last_run: u64,
+    last_run_id: u64,
     membership: Membership,
     sealed: [VolumeEpoch; SEGMENTS],
     /// The newest epoch in which a commit may have happened.
-    written: VolumeEpoch,
+    last_write_epoch: VolumeEpoch,
     leaders_by_term: BTreeMap<u64, u64>,
 }
 
@@ -98,7 +98,7 @@ fn segment_id(index: usize) -> SegmentId {
 }
 
 impl World {
-    fn new(seed: u64, wrong: Wrong) -> Self {
+    fn new(seed: u64, bugs: SimBugs) -> Self {
         let member = |index: usize| Member {
             segment: segment_id(index),
             node: NodeId::new(index as u16),
@@ -108,7 +108,7 @@ impl World {
         let members = (0..SEGMENTS).map(member).collect();
         let machines = if seed.is_multiple_of(3) { 1 } else { 3 };
         let mut world = Self {
-            wrong,
+            bugs,
             rng: Rng::new(seed, 0),
             now_ms: 0,
             store: SimulatedStore::new(
@@ -117,10 +117,10 @@ impl World {
             ),
             machines: (0..machines).map(|_| Machine::default()).collect(),
             instances: std::array::from_fn(|id| Instance { machine: id % machines, ..Instance::default() }),
-            last_run: 0,
+            last_run_id: 0,
             membership: Membership::uniform(MembershipEpoch::new(1), members).expect("two in each zone"),
             sealed: Default::default(),
-            written: VolumeEpoch::default(),
+            last_write_epoch: VolumeEpoch::default(),
             leaders_by_term: BTreeMap::new(),
         };
         (0..machines).for_each(|machine| world.restart_machine(machine));
@@ -136,27 +136,28 @@ impl World {
     }
 
     fn restart_machine(&mut self, at: usize) {
-        self.last_run += 1;
+        self.last_run_id += 1;
         let (election, rate_percent) = (Election::new(at as u16, LEASE_MS), self.rng.between(98, 102));
-        self.machines[at] = Machine { election, run: self.last_run, rate_percent, ..Machine::default() };
-        #[cfg(feature = "planted-bugs")]
-        self.machines[at].election.plant(self.wrong.planted);
+        self.machines[at] =
+            Machine { election, run_id: self.last_run_id, rate_percent, ..Machine::default() };
+        #[cfg(feature = "injected-bugs")]
+        self.machines[at].election.inject_bug(self.bugs.protocol);
         for id in (at..self.instances.len()).step_by(self.machines.len()) {
             self.restart_instance(id);
         }
     }
 
     fn restart_instance(&mut self, id: usize) {
-        let Instance { machine, run: before, .. } = self.instances[id];
-        let (own_ms, run) = (self.clock_ms(machine), self.rng.next());
+        let Instance { machine, run_id: before, .. } = self.instances[id];
+        let (own_ms, run_id) = (self.clock_ms(machine), self.rng.next());
         self.machines[machine].election.on_ended(before);
-        self.machines[machine].election.on_joined(run, id as u16, own_ms);
-        self.instances[id] = Instance { machine, run, ..Instance::default() };
-        #[cfg(feature = "planted-bugs")]
-        self.instances[id].read_lease.plant(self.wrong.planted);
+        self.machines[machine].election.on_joined(run_id, id as u16, own_ms);
+        self.instances[id] = Instance { machine, run_id, ..Instance::default() };
+        #[cfg(feature = "injected-bugs")]
+        self.instances[id].read_lease.inject_bug(self.bugs.protocol);
     }
 
-    fn strike(&mut self) {
+    fn inject_fault(&mut self) {
         let id = self.rng.below(self.instances.len());
         let (at, until_ms) = (self.instances[id].machine, self.now_ms + self.rng.between(1, 5 * LEASE_MS));
         let machine = &mut self.machines[at];
@@ -169,16 +170,16 @@ impl World {
             11 => machine.no_store_until_ms = until_ms,
             12..16 => (machine.no_peers_until_ms, machine.no_store_until_ms) = (until_ms, until_ms),
             16..24 => machine.no_segment_until_ms[self.rng.below(SEGMENTS)] = until_ms,
-            24 => machine.election.prefer(self.instances[self.rng.below(3)].run),
+            24 => machine.election.prefer(self.instances[self.rng.below(3)].run_id),
             _ => {}
         }
     }
 
     fn step_store(&mut self, at: usize) {
         let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
-        match machine.answer.take() {
-            Some((_, StoreAnswer::Read(stored))) => machine.election.on_stored(stored, own_ms),
-            Some((ElectionRequest::Write(_, record), StoreAnswer::Written(revision))) => {
+        match machine.store_response.take() {
+            Some((_, StoreResponse::Read(stored))) => machine.election.on_stored(stored, own_ms),
+            Some((ElectionRequest::Write(_, record), StoreResponse::Written(revision))) => {
                 machine.election.on_stored(Some((revision, record)), own_ms);
             }
             Some(_) => machine.election.on_store_failed(own_ms),
@@ -187,11 +188,11 @@ impl World {
         let Some(request) = machine.election.poll_request(own_ms) else { return };
         match request {
             _ if self.now_ms < machine.no_store_until_ms => {
-                machine.answer = Some((request, StoreAnswer::TimedOut))
+                machine.store_response = Some((request, StoreResponse::TimedOut))
             }
-            ElectionRequest::Read => self.store.read(self.now_ms, (machine.run, request), KEY),
+            ElectionRequest::Read => self.store.read(self.now_ms, (machine.run_id, request), KEY),
             ElectionRequest::Write(expected, record) => {
-                self.store.compare_and_set(self.now_ms, (machine.run, request), KEY, expected, record);
+                self.store.compare_and_set(self.now_ms, (machine.run_id, request), KEY, expected, record);
             }
         }
     }
@@ -204,8 +205,8 @@ impl World {
         }
         for instance in self.instances.iter_mut().filter(|instance| instance.machine == at) {
             if let Some((sent_ms, epoch)) = instance.heartbeats.pop_front_if(|_| self.rng.permille(400)) {
-                let renewal = machine.election.on_heartbeat(instance.run, sent_ms, 0, epoch, own_ms);
-                instance.orders.extend(renewal.map(Order::Renewed));
+                let renewal = machine.election.on_heartbeat(instance.run_id, sent_ms, 0, epoch, own_ms);
+                instance.router_messages.extend(renewal.map(RouterMessage::Renewed));
             }
         }
         for change in machine.election.poll_roles(own_ms) {
@@ -214,11 +215,11 @@ impl World {
                 let before = self.leaders_by_term.insert(machine.election.appointment().term, run);
                 ensure(before.is_none(), "two instances lead in one term")?;
             }
-            let instance = self.instances.iter_mut().find(|instance| instance.run == run);
+            let instance = self.instances.iter_mut().find(|instance| instance.run_id == run);
             instance
                 .ok_or("an instance that has ended is given a role")?
-                .orders
-                .push_back(Order::Role(change));
+                .router_messages
+                .push_back(RouterMessage::Role(change));
         }
         if self.now_ms >= machine.no_peers_until_ms && self.is_heartbeat_due() {
             let said = self.machines[at].election.announcement(own_ms);
@@ -237,16 +238,16 @@ impl World {
     }
 
     /// Seals the segments that the instance can reach, and starts the takeover if they are a write quorum.
-    fn open(&mut self, id: usize, own_ms: u64) {
+    fn try_open_volume(&mut self, id: usize, own_ms: u64) {
         let epoch = self.sealed.iter().max().copied().unwrap_or_default().next();
         let reached = self.reachable_segments(id);
         reached.iter().for_each(|segment| self.sealed[*segment] = epoch);
         if reached.len() >= WRITE_QUORUM {
             let read_lease_ms = if self.machines.len() > 1 { READ_LEASE_MS } else { 0 };
-            #[cfg_attr(not(feature = "planted-bugs"), expect(unused_mut, reason = "planted only"))]
+            #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "bug only"))]
             let mut takeover = Takeover::new(epoch, own_ms, read_lease_ms);
-            #[cfg(feature = "planted-bugs")]
-            takeover.plant(self.wrong.planted);
+            #[cfg(feature = "injected-bugs")]
+            takeover.inject_bug(self.bugs.protocol);
             (self.instances[id].epoch, self.instances[id].stage) = (epoch, Stage::TakingOver(takeover));
         }
     }
@@ -260,12 +261,14 @@ impl World {
             instance.heartbeats.push_back((own_ms, epoch));
             if matches!(instance.stage, Stage::TakingOver(_) | Stage::Writing) {
                 instance
-                    .answers
+                    .segment_responses
                     .extend(asked.into_iter().map(|segment| (segment, own_ms, self.sealed[segment])));
             }
         }
-        if let Some((segment, asked_ms, epoch)) = instance.answers.pop_front_if(|_| self.rng.permille(800)) {
-            instance.read_lease.on_answer(
+        if let Some((segment, asked_ms, epoch)) =
+            instance.segment_responses.pop_front_if(|_| self.rng.permille(800))
+        {
+            instance.read_lease.on_response(
                 segment_id(segment),
                 asked_ms,
                 epoch,
@@ -278,10 +281,10 @@ impl World {
                 self.sealed[segment] = self.sealed[segment].max(instance.epoch);
             }
         }
-        match instance.orders.pop_front_if(|_| self.rng.permille(400)) {
-            Some(Order::Renewed(renewal)) => instance.renewal = Some(renewal),
-            Some(Order::Role(RoleChange::Lead(_))) => instance.stage = Stage::Appointed,
-            Some(Order::Role(RoleChange::Depose(_))) => has_failed = true,
+        match instance.router_messages.pop_front_if(|_| self.rng.permille(400)) {
+            Some(RouterMessage::Renewed(renewal)) => instance.renewal = Some(renewal),
+            Some(RouterMessage::Role(RoleChange::Lead(_))) => instance.stage = Stage::Appointed,
+            Some(RouterMessage::Role(RoleChange::Depose(_))) => has_failed = true,
             None => {}
         }
         if has_failed {
@@ -289,18 +292,19 @@ impl World {
         }
         match instance.stage {
             _ if instance.ends_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.restart_instance(id),
-            Stage::Appointed if self.rng.permille(200) => self.open(id, own_ms),
+            Stage::Appointed if self.rng.permille(200) => self.try_open_volume(id, own_ms),
             Stage::TakingOver(takeover)
                 if instance.renewal.is_some_and(|renewal| takeover.is_complete(renewal)) =>
             {
-                (instance.stage, self.written) = (Stage::Writing, self.written.max(instance.epoch));
+                (instance.stage, self.last_write_epoch) =
+                    (Stage::Writing, self.last_write_epoch.max(instance.epoch));
             }
             _ => {}
         }
     }
 
     /// Whether the instance would respond to a client now, even if it is currently paused.
-    fn answers(&self, instance: &Instance) -> bool {
+    fn would_serve(&self, instance: &Instance) -> bool {
         let own_ms = self.clock_ms(instance.machine);
         let runs = |since_ms: Option<u64>, lease_ms| {
             since_ms.is_some_and(|ms| own_ms < ms + usable_lease_ms(lease_ms))
@@ -312,8 +316,8 @@ impl World {
 
     fn step(&mut self) -> Result<(), String> {
         while let Some(((run, request), answer)) = self.store.poll(self.now_ms) {
-            if let Some(machine) = self.machines.iter_mut().find(|machine| machine.run == run) {
-                machine.answer = Some((request, answer));
+            if let Some(machine) = self.machines.iter_mut().find(|machine| machine.run_id == run) {
+                machine.store_response = Some((request, answer));
             }
         }
         for at in 0..self.machines.len() {
@@ -326,7 +330,8 @@ impl World {
                 self.step_instance(id);
             }
         }
-        let is_stale = |instance: &Instance| instance.epoch < self.written && self.answers(instance);
+        let is_stale =
+            |instance: &Instance| instance.epoch < self.last_write_epoch && self.would_serve(instance);
         ensure(!self.instances.iter().any(is_stale), "an instance answers that is not the writer")
     }
 }
@@ -336,14 +341,14 @@ impl World {
 /// # Errors
 /// Fails if an instance would serve clients after a newer writer has started, if no writer emerges, or if a healthy
 /// writer is deposed.
-pub fn run_leases(seed: u64, wrong: Wrong) -> Result<(), String> {
-    let (mut world, mut backup, mut settled) = (World::new(seed, wrong), StoreBackup::default(), None);
+pub fn run_leases(seed: u64, bugs: SimBugs) -> Result<(), String> {
+    let (mut world, mut backup, mut settled) = (World::new(seed, bugs), StoreBackup::default(), None);
     let backup_ms = world.rng.between(0, FAULTS_END_MS - 1);
     for now_ms in 0..END_MS {
         world.now_ms = now_ms;
         match now_ms {
             _ if now_ms == backup_ms => backup = world.store.backup(),
-            0..FAULTS_END_MS => world.strike(),
+            0..FAULTS_END_MS => world.inject_fault(),
             FAULTS_END_MS | STORE_FAULTS_END_MS => world.store.faults = StoreFaults::default(),
             HEALED_MS => {
                 // A backup from a history that was itself rolled back may contain a term that no router has retained.
@@ -356,8 +361,11 @@ pub fn run_leases(seed: u64, wrong: Wrong) -> Result<(), String> {
         }
         world.step()?;
         if now_ms >= HEALED_MS {
-            let writer =
-                world.instances.iter().find(|instance| world.answers(instance)).map(|writer| writer.run);
+            let writer = world
+                .instances
+                .iter()
+                .find(|instance| world.would_serve(instance))
+                .map(|writer| writer.run_id);
             ensure(*settled.get_or_insert(writer) == writer, "a sound writer is deposed")?;
             ensure(writer.is_some(), "there is no writer in the end")?;
         }

@@ -6,19 +6,19 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
+use redoubt_sim::{Coverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, run, shrink};
 
 const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--shared-log] [--shared-work] [--pipelined]";
 
-enum Wanted {
+enum SeedSelection {
     One(u64),
     Many(Range<u64>),
 }
 
 fn main() -> ExitCode {
-    match arguments(std::env::args().skip(1)) {
-        Ok((Wanted::One(seed), options)) => one(seed, &options),
-        Ok((Wanted::Many(seeds), options)) => many(seeds, &options),
+    match parse_arguments(std::env::args().skip(1)) {
+        Ok((SeedSelection::One(seed), options)) => run_one_seed(seed, &options),
+        Ok((SeedSelection::Many(seeds), options)) => run_seed_range(seeds, &options),
         Err(why) => {
             eprintln!("{why}\n{USAGE}");
             ExitCode::from(2)
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Options), String> {
+fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedSelection, Options), String> {
     let (mut wanted, mut options) = (None, Options::default());
     while let Some(name) = arguments.next() {
         let switch = match name.as_str() {
@@ -34,8 +34,8 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
             "--cold-pages" => Some(&mut options.has_cold_pages),
             "--discards" => Some(&mut options.has_discards),
             "--shared-log" => Some(&mut options.shares_log),
-            "--pipelined" => Some(&mut options.pipelines),
-            "--shared-work" => Some(&mut options.shares_work),
+            "--pipelined" => Some(&mut options.is_pipelined),
+            "--shared-work" => Some(&mut options.offloads_page_work),
             _ => None,
         };
         if let Some(switch) = switch {
@@ -45,10 +45,10 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
         let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is no number"));
         match name.as_str() {
-            "--seed" => wanted = Some(Wanted::One(number(&value)?)),
+            "--seed" => wanted = Some(SeedSelection::One(number(&value)?)),
             "--seeds" => {
                 let (first, end) = value.split_once("..").ok_or_else(|| format!("{value:?} is no range"))?;
-                wanted = Some(Wanted::Many(number(first)?..number(end)?));
+                wanted = Some(SeedSelection::Many(number(first)?..number(end)?));
             }
             "--copies" => {
                 options.copies =
@@ -57,11 +57,11 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
             "--without" => {
                 for word in value.split(',') {
                     let found = Fault::ALL.iter().find(|fault| fault.word() == word);
-                    options.without.push(*found.ok_or_else(|| format!("{word:?} is no fault"))?);
+                    options.disabled_faults.push(*found.ok_or_else(|| format!("{word:?} is no fault"))?);
                 }
             }
             "--script" => {
-                let found = Script::ALL.iter().find(|script| script.word() == value);
+                let found = Script::ALL.iter().find(|script| script.name() == value);
                 options.script = Some(*found.ok_or_else(|| format!("{value:?} is no script"))?);
             }
             _ => return Err(format!("{name:?} is not known")),
@@ -71,9 +71,9 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
 }
 
 /// Runs one seed with a trace. If it fails, reports which faults are needed to reproduce the failure.
-fn one(seed: u64, options: &Options) -> ExitCode {
+fn run_one_seed(seed: u64, options: &Options) -> ExitCode {
     let path = std::env::temp_dir().join(format!("redoubt-sim-{seed}.trace"));
-    let trace = match Trace::tell(&path) {
+    let trace = match Trace::to_file(&path) {
         Ok(trace) => trace,
         Err(error) => {
             eprintln!("{}: {error}", path.display());
@@ -95,13 +95,13 @@ fn one(seed: u64, options: &Options) -> ExitCode {
     let without = shrink(seed, options);
     let words: Vec<&str> = without.iter().map(|fault| fault.word()).collect();
     let needed: Vec<String> =
-        outcome.plan.present().filter(|f| !without.contains(f)).map(|f| f.to_string()).collect();
+        outcome.plan.enabled_faults().filter(|f| !without.contains(f)).map(|f| f.to_string()).collect();
     println!("it fails with {} alone: --without {}", needed.join(", "), words.join(","));
     ExitCode::FAILURE
 }
 
 /// Runs a range of seeds on all CPUs.
-fn many(seeds: Range<u64>, options: &Options) -> ExitCode {
+fn run_seed_range(seeds: Range<u64>, options: &Options) -> ExitCode {
     let (next, started) = (AtomicU64::new(seeds.start), Instant::now());
     let total = Mutex::new((Coverage::default(), 0_u64, Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get());
@@ -133,8 +133,9 @@ fn many(seeds: Range<u64>, options: &Options) -> ExitCode {
         "{count} seeds, {events} events in {seconds:.1} s: {:.0} events a second",
         events as f64 / seconds
     );
-    let absent: Vec<&str> = MUST_HAPPEN.iter().copied().filter(|what| coverage.count(what) == 0).collect();
-    let is_drawn = options.without.is_empty()
+    let absent: Vec<&str> =
+        REQUIRED_EVENTS.iter().copied().filter(|what| coverage.count(what) == 0).collect();
+    let is_drawn = options.disabled_faults.is_empty()
         && options.script.is_none()
         && !options.shares_log
         && options.copies.count() == 6;

@@ -16,7 +16,7 @@ pub struct StoreFaults {
     /// The request is lost and has no effect.
     pub lost_request: u64,
     /// The request takes effect, but the response is lost and the caller times out.
-    pub lost_answer: u64,
+    pub lost_response: u64,
     /// The request takes effect after its caller has timed out, possibly after that caller's later requests.
     pub late_request: u64,
     /// The store serves no requests for up to ten timeouts, then applies the queued ones.
@@ -28,12 +28,12 @@ pub struct StoreFaults {
 impl StoreFaults {
     /// Enables every fault under which the store remains linearizable.
     pub const UNRELIABLE: Self =
-        Self { lost_request: 30, lost_answer: 50, late_request: 20, hang: 5, rollback: 0 };
+        Self { lost_request: 30, lost_response: 50, late_request: 20, hang: 5, rollback: 0 };
 }
 
 /// The response to a store request. Every request gets exactly one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreAnswer<V> {
+pub enum StoreResponse<V> {
     /// The result of a read: the key's revision and value, if the key exists.
     Read(Option<(u64, V)>),
     /// The key was written and now has this revision.
@@ -66,7 +66,7 @@ struct Request<V> {
 enum Event<T, V> {
     /// Applies a request. The tag is present only if the caller will receive the response.
     Apply(Request<V>, Option<T>),
-    Answer(T, StoreAnswer<V>),
+    Respond(T, StoreResponse<V>),
 }
 
 /// A simulated compare-and-set store with values of type `V`. Each request has a tag of type `T`, which is returned
@@ -76,7 +76,7 @@ pub struct SimulatedStore<T, V> {
     pub faults: StoreFaults,
     rng: Rng,
     contents: StoreBackup<V>,
-    earlier: StoreBackup<V>,
+    rollback_target: StoreBackup<V>,
     rollbacks: u64,
     hangs_until_ms: u64,
     /// The scheduled events, ordered by time and then by order of scheduling.
@@ -91,7 +91,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
             faults,
             rng: Rng::new(seed, RNG_STREAM),
             contents: StoreBackup::default(),
-            earlier: StoreBackup::default(),
+            rollback_target: StoreBackup::default(),
             rollbacks: 0,
             hangs_until_ms: 0,
             events: BTreeMap::new(),
@@ -110,15 +110,15 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     }
 
     /// Applies the requests that are due, and returns the next response that is due.
-    pub fn poll(&mut self, now_ms: u64) -> Option<(T, StoreAnswer<V>)> {
+    pub fn poll(&mut self, now_ms: u64) -> Option<(T, StoreResponse<V>)> {
         loop {
             match self.events.first_entry().filter(|first| first.key().0 <= now_ms)?.remove() {
-                Event::Answer(tag, answer) => return Some((tag, answer)),
+                Event::Respond(tag, answer) => return Some((tag, answer)),
                 Event::Apply(request, tag) => {
                     let answer = self.apply(request);
                     if let Some(tag) = tag {
                         let at_ms = now_ms + self.rng.between(0, MAX_DELAY_MS);
-                        self.schedule(at_ms, Event::Answer(tag, answer));
+                        self.schedule(at_ms, Event::Respond(tag, answer));
                     }
                 }
             }
@@ -156,8 +156,8 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     /// Simulates a restart of the store. Requests in flight are not applied, and their callers time out.
     pub fn drop_requests(&mut self, now_ms: u64) {
         for event in std::mem::take(&mut self.events).into_values() {
-            if let Event::Apply(_, Some(tag)) | Event::Answer(tag, _) = event {
-                self.schedule(now_ms, Event::Answer(tag, StoreAnswer::TimedOut));
+            if let Event::Apply(_, Some(tag)) | Event::Respond(tag, _) = event {
+                self.schedule(now_ms, Event::Respond(tag, StoreResponse::TimedOut));
             }
         }
     }
@@ -169,9 +169,9 @@ impl<T, V: Clone> SimulatedStore<T, V> {
 
     fn submit(&mut self, now_ms: u64, tag: T, request: Request<V>) {
         if self.rng.permille(self.faults.rollback) {
-            self.restore(self.earlier.clone());
+            self.restore(self.rollback_target.clone());
         } else if self.rng.permille(2 * self.faults.rollback) {
-            self.earlier = self.backup();
+            self.rollback_target = self.backup();
         }
         if now_ms >= self.hangs_until_ms && self.rng.permille(self.faults.hang) {
             self.hangs_until_ms = now_ms + self.rng.between(1, 10 * STORE_TIMEOUT_MS);
@@ -182,22 +182,24 @@ impl<T, V: Clone> SimulatedStore<T, V> {
             at_ms += self.rng.between(STORE_TIMEOUT_MS, 4 * STORE_TIMEOUT_MS);
         }
         let is_lost = self.rng.permille(self.faults.lost_request);
-        if !is_lost && at_ms + MAX_DELAY_MS < deadline_ms && !self.rng.permille(self.faults.lost_answer) {
+        if !is_lost && at_ms + MAX_DELAY_MS < deadline_ms && !self.rng.permille(self.faults.lost_response) {
             self.schedule(at_ms, Event::Apply(request, Some(tag)));
             return;
         }
         if !is_lost {
             self.schedule(at_ms, Event::Apply(request, None));
         }
-        self.schedule(deadline_ms, Event::Answer(tag, StoreAnswer::TimedOut));
+        self.schedule(deadline_ms, Event::Respond(tag, StoreResponse::TimedOut));
     }
 
-    fn apply(&mut self, Request { key, write }: Request<V>) -> StoreAnswer<V> {
+    fn apply(&mut self, Request { key, write }: Request<V>) -> StoreResponse<V> {
         let stored = self.contents.values.get(&key);
         match write {
-            None => StoreAnswer::Read(stored.cloned()),
-            Some((expected, _)) if expected != stored.map(|(revision, _)| *revision) => StoreAnswer::Conflict,
-            Some((_, value)) => StoreAnswer::Written(self.put(&key, value)),
+            None => StoreResponse::Read(stored.cloned()),
+            Some((expected, _)) if expected != stored.map(|(revision, _)| *revision) => {
+                StoreResponse::Conflict
+            }
+            Some((_, value)) => StoreResponse::Written(self.put(&key, value)),
         }
     }
 

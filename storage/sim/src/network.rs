@@ -14,7 +14,7 @@ const BYTES_PER_US: u64 = 1000;
 
 /// A rule that blocks messages in one direction between two parties.
 #[derive(Clone, Copy, Debug)]
-pub struct Block {
+pub struct BlockRule {
     /// The ID shared by rules that are removed together.
     pub id: u64,
     from: Party,
@@ -23,7 +23,7 @@ pub struct Block {
     pg: Option<PgId>,
     is_one_way: bool,
     /// Whether only messages with records or pages are blocked, as on a path that drops large packets.
-    is_for_long: bool,
+    is_bulk_only: bool,
 }
 
 /// The simulated network, which decides whether and when each message arrives.
@@ -36,14 +36,14 @@ pub struct Network {
     slowdown: u64,
     /// For each direction of a slow link, the time until which it is busy with queued copies.
     busy_until_us: BTreeMap<(Party, Party), u64>,
-    blocks: Vec<Block>,
+    blocks: Vec<BlockRule>,
     next_block: u64,
     /// Whether to drop `Append` messages that carry only positions and no records.
-    pub loses_notices: bool,
+    pub drops_position_updates: bool,
     /// A segment to which the writer's records are not delivered.
-    pub loses_records_to: Option<SegmentId>,
+    pub drops_records_to: Option<SegmentId>,
     /// If set, collects the sender and the segment of every message other than page reads.
-    pub addressed: Option<Vec<(Party, redoubt_protocol::Address)>>,
+    pub traffic_log: Option<Vec<(Party, redoubt_protocol::Address)>>,
     /// The sequence number of the newest message delivered in each direction.
     delivered: BTreeMap<(Party, Party), u64>,
 }
@@ -63,9 +63,9 @@ impl Network {
             busy_until_us: BTreeMap::new(),
             blocks: Vec::new(),
             next_block: 1,
-            loses_notices: false,
-            loses_records_to: None,
-            addressed: None,
+            drops_position_updates: false,
+            drops_records_to: None,
+            traffic_log: None,
             delivered: BTreeMap::new(),
         }
     }
@@ -88,7 +88,7 @@ impl Network {
     /// Returns how long a copy of records or pages takes to cross a slow link, including the wait behind earlier
     /// copies. A writer's batches are exempt, because they have their own limit.
     pub fn queue_us(&mut self, from: Party, to: Party, message: &Message, now_us: u64) -> u64 {
-        if self.slowdown == 1 || !is_long(message) || matches!(message, Message::Append(_)) {
+        if self.slowdown == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
             return 0;
         }
         let until_us = self.busy_until_us.entry((from, to)).or_default();
@@ -102,23 +102,31 @@ impl Network {
     }
 
     /// Whether a message can be delivered now.
-    pub fn passes(&mut self, from: Party, to: Party, message: &Message, coverage: &mut Coverage) -> bool {
-        if let Some(addressed) = self.addressed.as_mut().filter(|_| !matches!(message, Message::ReadPage(_)))
+    pub fn can_deliver(
+        &mut self,
+        from: Party,
+        to: Party,
+        message: &Message,
+        coverage: &mut Coverage,
+    ) -> bool {
+        if let Some(addressed) =
+            self.traffic_log.as_mut().filter(|_| !matches!(message, Message::ReadPage(_)))
         {
             addressed.push((from, message.address()));
         }
-        if self.loses_notices && matches!(message, Message::Append(append) if append.batch.is_none()) {
+        if self.drops_position_updates && matches!(message, Message::Append(append) if append.batch.is_none())
+        {
             return false;
         }
         if let Message::Append(append) = message
             && append.batch.is_some()
-            && self.loses_records_to == Some(append.to.segment)
+            && self.drops_records_to == Some(append.to.segment)
         {
             return false;
         }
-        let (pg, is_long) = (message.address().pg, is_long(message));
-        let is_blocked = |b: &&Block| {
-            let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.is_for_long);
+        let (pg, is_long) = (message.address().pg, is_bulk(message));
+        let is_blocked = |b: &&BlockRule| {
+            let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.is_bulk_only);
             b.from == from && b.to == to && is_meant
         };
         match self.blocks.iter().find(is_blocked) {
@@ -136,11 +144,11 @@ impl Network {
 
     /// Whether all messages from `from` to `to` are blocked, so that a connection would break.
     pub fn is_cut(&self, from: Party, to: Party) -> bool {
-        self.blocks.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_for_long)
+        self.blocks.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_bulk_only)
     }
 
     /// Records a message's arrival, to count reordering. `number` increases in the order of sending.
-    pub fn arrived(&mut self, from: Party, to: Party, number: u64, coverage: &mut Coverage) {
+    pub fn record_arrival(&mut self, from: Party, to: Party, number: u64, coverage: &mut Coverage) {
         let newest = self.delivered.entry((from, to)).or_default();
         if number < *newest {
             coverage.hit("message overtaken");
@@ -149,27 +157,27 @@ impl Network {
     }
 
     /// Returns a new ID for a set of block rules that are removed together.
-    pub fn new_block(&mut self) -> u64 {
+    pub fn new_block_id(&mut self) -> u64 {
         self.next_block += 1;
         self.next_block
     }
 
     /// Blocks messages from `from` to `to`.
     pub fn block_one_way(&mut self, id: u64, from: Party, to: Party, pg: Option<PgId>) {
-        self.blocks.push(Block { id, from, to, pg, is_one_way: true, is_for_long: false });
+        self.blocks.push(BlockRule { id, from, to, pg, is_one_way: true, is_bulk_only: false });
     }
 
     /// Blocks a group's records and pages between two parties, in both directions. Other messages still pass.
-    pub fn block_long(&mut self, id: u64, a: Party, b: Party, pg: PgId) {
+    pub fn block_bulk(&mut self, id: u64, a: Party, b: Party, pg: PgId) {
         for (from, to) in [(a, b), (b, a)] {
-            self.blocks.push(Block { id, from, to, pg: Some(pg), is_one_way: false, is_for_long: true });
+            self.blocks.push(BlockRule { id, from, to, pg: Some(pg), is_one_way: false, is_bulk_only: true });
         }
     }
 
     /// Blocks messages between two parties, in both directions.
     pub fn block(&mut self, id: u64, a: Party, b: Party, pg: Option<PgId>) {
         for (from, to) in [(a, b), (b, a)] {
-            self.blocks.push(Block { id, from, to, pg, is_one_way: false, is_for_long: false });
+            self.blocks.push(BlockRule { id, from, to, pg, is_one_way: false, is_bulk_only: false });
         }
     }
 
@@ -185,7 +193,7 @@ impl Network {
     }
 }
 
-fn is_long(message: &Message) -> bool {
+fn is_bulk(message: &Message) -> bool {
     match message {
         Message::Append(append) => append.batch.is_some(),
         Message::Fill(_) | Message::Records(_) | Message::Images(_) => true,

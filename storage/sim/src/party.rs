@@ -18,22 +18,22 @@ pub enum Party {
     Probe(usize),
 }
 
-const KIND: u64 = 1 << 40;
+const KIND_STRIDE: u64 = 1 << 40;
 
 impl Party {
     /// Returns the `Origin` by which nodes identify this party.
     pub fn origin(self) -> Origin {
         Origin::new(match self {
             Party::Compute(epoch) => epoch.get(),
-            Party::Host(at) => KIND + at as u64,
-            Party::Status(at) => 2 * KIND + at as u64,
-            Party::Probe(at) => 3 * KIND + at as u64,
+            Party::Host(at) => KIND_STRIDE + at as u64,
+            Party::Status(at) => 2 * KIND_STRIDE + at as u64,
+            Party::Probe(at) => 3 * KIND_STRIDE + at as u64,
         })
     }
 
     /// Returns the party that an `Origin` identifies.
-    pub fn of(origin: Origin) -> Party {
-        let (kind, at) = (origin.get() / KIND, origin.get() % KIND);
+    pub fn from_origin(origin: Origin) -> Party {
+        let (kind, at) = (origin.get() / KIND_STRIDE, origin.get() % KIND_STRIDE);
         match kind {
             0 => Party::Compute(VolumeEpoch::new(at)),
             1 => Party::Host(at as usize),

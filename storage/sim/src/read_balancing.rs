@@ -6,35 +6,36 @@ use std::collections::BTreeSet;
 use redoubt_protocol::{NodeId, ReadBalancer, RequestId};
 
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
 const NEAR_US: u64 = 200;
 const FAR_US: u64 = 1000;
-const SILENT_US: u64 = 1 << 40;
+const UNRESPONSIVE_US: u64 = 1 << 40;
 const PAGE_US: u64 = 20;
 const READS: u64 = 20_000;
 
-struct Zones {
+struct ReadModel {
     rng: Rng,
     balancer: ReadBalancer,
     now_us: u64,
     requests: u64,
     busy_until_us: [u64; 3],
     /// The arrival time of each pending response.
-    answers: BTreeSet<(u64, RequestId)>,
+    responses: BTreeSet<(u64, RequestId)>,
 }
 
-impl Zones {
+impl ReadModel {
     /// Issues a read of `pages` pages every 100 us on average. Returns the percentage of reads that went to each node,
     /// including probes.
-    fn read(&mut self, trips_us: [u64; 3], pages: u64) -> [u64; 3] {
+    fn read(&mut self, round_trips_us: [u64; 3], pages: u64) -> [u64; 3] {
         let mut asked = [0; 3];
         for _ in 0..READS {
             self.now_us += self.rng.interval(100);
-            while let Some(&(at_us, request)) = self.answers.first().filter(|answer| answer.0 <= self.now_us)
+            while let Some(&(at_us, request)) =
+                self.responses.first().filter(|answer| answer.0 <= self.now_us)
             {
-                self.answers.pop_first();
-                self.balancer.on_answer(request, at_us);
+                self.responses.pop_first();
+                self.balancer.on_response(request, at_us);
             }
             let (mut nodes, id) = ([0, 1, 2], |node: &usize| NodeId::new(*node as u16));
             nodes.rotate_left(self.rng.below(3));
@@ -45,7 +46,7 @@ impl Zones {
                 self.balancer.on_request(request, id(&node), pages, self.now_us);
                 self.busy_until_us[node] = self.busy_until_us[node].max(self.now_us) + pages * PAGE_US;
                 let jitter_us = if self.rng.permille(10) { 3000 } else { self.rng.interval(30) };
-                self.answers.insert((self.busy_until_us[node] + trips_us[node] + jitter_us, request));
+                self.responses.insert((self.busy_until_us[node] + round_trips_us[node] + jitter_us, request));
             }
         }
         asked.map(|count| count * 100 / READS)
@@ -56,18 +57,18 @@ impl Zones {
 ///
 /// # Errors
 /// Describes the first phase in which the first node got too large or too small a share of the reads.
-#[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
-pub fn run_read_balancing(seed: u64, wrong: Wrong) -> Result<(), String> {
-    let mut zones = Zones {
+#[cfg_attr(not(feature = "injected-bugs"), expect(unused_variables, reason = "bug only"))]
+pub fn run_read_balancing(seed: u64, bugs: SimBugs) -> Result<(), String> {
+    let mut zones = ReadModel {
         rng: Rng::new(seed, 0),
         balancer: ReadBalancer::default(),
         now_us: 0,
         requests: 0,
         busy_until_us: [0; 3],
-        answers: BTreeSet::new(),
+        responses: BTreeSet::new(),
     };
-    #[cfg(feature = "planted-bugs")]
-    zones.balancer.plant(wrong.planted);
+    #[cfg(feature = "injected-bugs")]
+    zones.balancer.inject_bug(bugs.protocol);
     for (phase, trip_us, pages, percent) in [
         ("as far as the others", FAR_US, 1, 28..40),
         ("in the own zone", NEAR_US, 1, 95..101),
@@ -75,7 +76,7 @@ pub fn run_read_balancing(seed: u64, wrong: Wrong) -> Result<(), String> {
         ("recovered", NEAR_US, 1, 95..101),
         ("asked for twice what it can serve", NEAR_US, 10, 30..52),
         ("relieved", NEAR_US, 1, 95..101),
-        ("silent", SILENT_US, 1, 0..2),
+        ("silent", UNRESPONSIVE_US, 1, 0..2),
     ] {
         let shares = zones.read([trip_us, FAR_US, FAR_US], pages);
         if !percent.contains(&shares[0]) {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader};
 use redoubt_page::{apply, decode_record, encode_record};
-use redoubt_protocol::{Floors, ReaderCore, Roster};
+use redoubt_protocol::{Floors, ReaderCore, ReaderRoster};
 
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
 const PAGES: u64 = 6;
 const STEPS: u64 = 3000;
@@ -81,8 +81,8 @@ impl Log {
     }
 }
 
-pub(crate) fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+pub(crate) fn ensure(condition: bool, message: &str) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(message.to_owned()) }
 }
 
 fn floors_at(lsn: Lsn) -> Floors {
@@ -108,7 +108,7 @@ impl Reader {
     }
 
     /// Applies a frame. Returns whether the frame was accepted.
-    fn take(&mut self, (bytes, vdl): &Frame, log: &Log) -> Result<bool, String> {
+    fn apply_frame(&mut self, (bytes, vdl): &Frame, log: &Log) -> Result<bool, String> {
         let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
         for mtr in accepted.mtrs() {
             for record in mtr {
@@ -123,7 +123,7 @@ impl Reader {
     }
 
     /// Advances a page one step through the cycle of absent, being fetched, and cached.
-    fn turn(&mut self, id: PageId, log: &Log) -> Result<(), String> {
+    fn cycle_page(&mut self, id: PageId, log: &Log) -> Result<(), String> {
         if let Some(at) = self.fetches.remove(&id) {
             let mut page = log.read(id, at)?;
             self.core.finish_fetch(&mut page).map_err(|error| error.to_string())?;
@@ -137,15 +137,15 @@ impl Reader {
 }
 
 struct World {
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
-    wrong: Wrong,
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
+    bugs: SimBugs,
     rng: Rng,
     log: Log,
-    roster: Roster,
+    roster: ReaderRoster,
     streamed: Lsn,
     readers: BTreeMap<u64, Reader>,
     /// Readers that the writer no longer tracks, and that are waiting for the next writer.
-    unaware: BTreeMap<u64, Reader>,
+    untracked_readers: BTreeMap<u64, Reader>,
 }
 
 impl World {
@@ -156,22 +156,23 @@ impl World {
         log.records.retain(|lsn, _| *lsn <= log.vdl);
         log.barriers.retain(|lsn| *lsn <= log.vdl);
         log.cleanups.retain(|lsn, _| *lsn <= log.vdl);
-        (self.roster, self.streamed) = (Roster::new(floors_at(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
-        #[cfg(feature = "planted-bugs")]
-        self.roster.plant(self.wrong.planted);
+        (self.roster, self.streamed) =
+            (ReaderRoster::new(floors_at(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
+        #[cfg(feature = "injected-bugs")]
+        self.roster.inject_bug(self.bugs.protocol);
         let is_kept = |reader: &Reader| reader.core.applied() >= log.read_floor;
         ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
         // Nodes may still have the records below the read floor, although they serve no pages there.
-        self.unaware.values_mut().for_each(|reader| reader.fetches.clear());
-        let returning = std::mem::take(&mut self.unaware).into_iter();
+        self.untracked_readers.values_mut().for_each(|reader| reader.fetches.clear());
+        let returning = std::mem::take(&mut self.untracked_readers).into_iter();
         let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied());
         for (id, mut reader) in returning.filter(|(_, reader)| may_bridge(reader)) {
             reader.core = ReaderCore::new(reader.core.applied());
-            reader.take(&(log.between(reader.core.applied(), log.vdl), log.vdl), log)?;
+            reader.apply_frame(&(log.between(reader.core.applied(), log.vdl), log.vdl), log)?;
             self.readers.insert(id, reader);
         }
         self.readers.retain(|_, reader| may_bridge(reader));
-        self.unaware.extend(self.readers.extract_if(.., |_, _| self.rng.permille(200)));
+        self.untracked_readers.extend(self.readers.extract_if(.., |_, _| self.rng.permille(200)));
         for (id, reader) in &mut self.readers {
             self.roster.inherit(*id, now_ms);
             reader.frames = [(log.between(reader.core.applied(), log.vdl), log.vdl)].into();
@@ -180,14 +181,14 @@ impl World {
         Ok(())
     }
 
-    fn ship(&mut self, now_ms: u64) {
+    fn stream_records(&mut self, now_ms: u64) {
         let frame = (self.log.between(self.streamed, self.log.vdl), self.log.vdl);
         self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
         self.streamed = frame.1;
         self.roster.on_streamed(floors_at(frame.1), frame.0.len() as u64);
         for id in self.roster.overdue(now_ms) {
             self.roster.remove(id);
-            self.unaware.extend(self.readers.remove_entry(&id));
+            self.untracked_readers.extend(self.readers.remove_entry(&id));
         }
         self.log.read_floor = self.log.read_floor.max(self.roster.floors().read_point);
     }
@@ -206,8 +207,8 @@ impl World {
                 snapshot: self.streamed,
             }
         });
-        #[cfg(feature = "planted-bugs")]
-        reader.core.plant(self.wrong.planted);
+        #[cfg(feature = "injected-bugs")]
+        reader.core.inject_bug(self.bugs.protocol);
         let log = &self.log;
         match self.rng.below(200) {
             _ if now_ms < reader.paused_until_ms => {}
@@ -216,11 +217,12 @@ impl World {
             1..5 if log.last() > log.vdl => {
                 let after = reader.core.applied();
                 for frame in [(log.between(after, log.last()), log.vdl), (Vec::new(), log.last())] {
-                    ensure(!reader.take(&frame, log)?, "a wrong frame was accepted")?;
+                    ensure(!reader.apply_frame(&frame, log)?, "a wrong frame was accepted")?;
                 }
             }
             1..70 => {
-                let taken = reader.frames.pop_front().map(|frame| reader.take(&frame, log)).transpose()?;
+                let taken =
+                    reader.frames.pop_front().map(|frame| reader.apply_frame(&frame, log)).transpose()?;
                 ensure(taken != Some(false), "a good frame was refused")?;
             }
             70..130 => reader
@@ -229,7 +231,7 @@ impl World {
                 .into_iter()
                 .for_each(|floors| self.roster.on_report(id, floors, now_ms)),
             130..140 => reader.snapshot = reader.core.applied(),
-            _ => reader.turn(PageId::new(self.rng.next() % PAGES), log)?,
+            _ => reader.cycle_page(PageId::new(self.rng.next() % PAGES), log)?,
         }
         Ok(())
     }
@@ -239,16 +241,16 @@ impl World {
 ///
 /// # Errors
 /// Describes the first violated invariant.
-pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
-    let (rng, roster) = (Rng::new(seed, 0), Roster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
+pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
+    let (rng, roster) = (Rng::new(seed, 0), ReaderRoster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
     let mut world = World {
-        wrong,
+        bugs,
         rng,
         roster,
         log: Log::default(),
         streamed: Lsn::ZERO,
         readers: BTreeMap::new(),
-        unaware: BTreeMap::new(),
+        untracked_readers: BTreeMap::new(),
     };
     for now_ms in 0..STEPS {
         match world.rng.next() % 400 {
@@ -263,7 +265,7 @@ pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
                 }
             }
             40..60 => world.log.vdl = world.log.last(),
-            60..80 => world.ship(now_ms),
+            60..80 => world.stream_records(now_ms),
             80..82 if world.roster.poll_barrier() => {
                 world.log.append(PageId::new(0), RecordFlags::CPL);
                 world.log.barriers.insert(world.log.last());

@@ -11,14 +11,14 @@ use crate::trace::Trace;
 use crate::world::World;
 
 /// How long faults are injected.
-const FAULTS_US: u64 = 1_000_000;
+const FAULT_PHASE_US: u64 = 1_000_000;
 
 /// The bugs that are deliberately injected into a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wrong {
+pub struct SimBugs {
     /// The bug injected into the protocol's state machines.
-    #[cfg(feature = "planted-bugs")]
-    pub planted: redoubt_protocol::Planted,
+    #[cfg(feature = "injected-bugs")]
+    pub protocol: redoubt_protocol::InjectedBug,
     /// The flush bug injected into every node.
     pub flush: FlushBug,
 }
@@ -27,13 +27,13 @@ pub struct Wrong {
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The faults to disable.
-    pub without: Vec<Fault>,
+    pub disabled_faults: Vec<Fault>,
     /// Whether writers discard pages.
     pub has_discards: bool,
     /// Whether most pages are rarely changed, so that no later record masks a lost one.
     pub has_cold_pages: bool,
     /// The bugs to inject.
-    pub wrong: Wrong,
+    pub bugs: SimBugs,
     /// The script to run in place of random faults, if any.
     pub script: Option<Script>,
     /// Whether three of the six segments are tail segments.
@@ -41,11 +41,11 @@ pub struct Options {
     /// Whether all nodes share one small log, as in an embedded cluster, on a disk that also suffers corruption.
     pub shares_log: bool,
     /// Whether the nodes' page jobs are delayed, as if another thread ran them.
-    pub shares_work: bool,
+    pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight, as they do across zones.
-    pub pipelines: bool,
+    pub is_pipelined: bool,
     /// Whether to end the run with the check of idle groups.
-    pub idles: bool,
+    pub checks_idle_groups: bool,
     /// The number of segments in each group. Scripts and tail segments require six.
     pub copies: redoubt_protocol::Copies,
 }
@@ -72,7 +72,7 @@ thread_local! {
 }
 
 /// Installs a panic hook that captures the panics of simulated runs instead of printing them.
-fn keep_panics() {
+fn capture_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let usual = std::panic::take_hook();
@@ -90,14 +90,14 @@ fn keep_panics() {
 
 /// Runs the storage simulation for one seed.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
-    keep_panics();
+    capture_panics();
     let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
-        None if options.shares_log => FaultPlan::in_shared_log(seed, &options.without),
-        None => FaultPlan::draw(seed, &options.without),
+        None if options.shares_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
+        None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
     if options.has_tails || options.script == Some(Script::FullSegmentsAway) {
-        (plan.has_tails, plan.is_together) = (true, false);
+        (plan.has_tails, plan.shares_log) = (true, false);
     }
     if options.script.is_some_and(|script| Script::WITH_SPARES.contains(&script)) {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
@@ -108,40 +108,40 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     plan.has_discards = options.has_discards;
     plan.has_cold_pages = options.has_cold_pages;
     if options.script == Some(Script::AwayForARound) {
-        (plan.has_cold_pages, plan.is_tight) = (true, true);
+        (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
     if options.script.is_some_and(|script| Script::EMBEDDED.contains(&script)) {
         // Use a large log, because wrapping around would by itself give the lagging segment its neighbours' page
         // images.
-        (plan.is_together, plan.is_tight, plan.has_tails) = (true, false, false);
+        (plan.shares_log, plan.has_small_logs, plan.has_tails) = (true, false, false);
     }
-    plan.pipelines = options.pipelines;
-    plan.shares_work = options.shares_work;
+    plan.is_pipelined = options.is_pipelined;
+    plan.offloads_page_work = options.offloads_page_work;
     plan.copies = options.copies;
-    let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
-    #[cfg(feature = "planted-bugs")]
-    world.plant(options.wrong.planted);
+    let mut world = World::new(seed, plan.clone(), options.bugs.flush, trace);
+    #[cfg(feature = "injected-bugs")]
+    world.inject_bug(options.bugs.protocol);
     LAST_PANIC.with(|last| *last.borrow_mut() = Some(String::new()));
     let result = catch_unwind(AssertUnwindSafe(|| {
-        world.make_cluster();
-        world.begin();
+        world.create_cluster();
+        world.schedule_initial_events();
         match options.script {
-            Some(script) => world.play(script),
-            None => world.run_until(FAULTS_US),
+            Some(script) => world.run_script(script),
+            None => world.run_until(FAULT_PHASE_US),
         }
-        world.heal();
-        if options.idles {
+        world.heal_and_check();
+        if options.checks_idle_groups {
             world.check_idle_groups();
         }
     }));
     let panic = LAST_PANIC.with(|last| last.borrow_mut().take());
-    world.count_hosts();
+    world.collect_host_counters();
     Outcome {
         seed,
         plan,
         coverage: world.coverage.clone(),
-        events: world.handled,
-        trace: world.trace.kept(),
+        events: world.events_handled,
+        trace: world.trace.retained_lines(),
         failure: result.err().map(|_| panic.unwrap_or_default()),
     }
 }
@@ -149,12 +149,12 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
 /// Disables one kind of fault after another, as long as the seed still fails. Returns the faults that can all be
 /// disabled together.
 pub fn shrink(seed: u64, options: &Options) -> Vec<Fault> {
-    let mut without = options.without.clone();
+    let mut without = options.disabled_faults.clone();
     let plan = run(seed, options, Trace::Off).plan;
-    for fault in plan.present().collect::<Vec<_>>() {
+    for fault in plan.enabled_faults().collect::<Vec<_>>() {
         let mut fewer = without.clone();
         fewer.push(fault);
-        let attempt = Options { without: fewer.clone(), ..options.clone() };
+        let attempt = Options { disabled_faults: fewer.clone(), ..options.clone() };
         if run(seed, &attempt, Trace::Off).failure.is_some() {
             without = fewer;
         }

@@ -82,7 +82,7 @@ impl Script {
         [Script::ZonePlusOneLost, Script::GivenUpComeBack, Script::TooManyGivenUp, Script::SparesTakeOver];
 
     /// Returns the script's name on the command line.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Script::WipedWhileTwoLag => "wiped-while-two-lag",
             Script::ThreeAndThree => "three-and-three",
@@ -104,24 +104,24 @@ impl Script {
 }
 
 /// The protection group that the scripts partition.
-const GROUP: PgId = PgId::new(1);
+const TARGET_GROUP: PgId = PgId::new(1);
 /// The hosts that have all acknowledged records.
-const AHEAD: [usize; 3] = [0, 1, 2];
+const UP_TO_DATE_HOSTS: [usize; 3] = [0, 1, 2];
 /// The hosts that lag or receive fewer records.
-const LAGGING: [usize; 2] = [3, 4];
+const LAGGING_HOSTS: [usize; 2] = [3, 4];
 /// The host that loses its disk.
-const WIPED: usize = 5;
+const WIPED_HOST: usize = 5;
 
 impl World {
     /// Runs a script.
-    pub(crate) fn play(&mut self, script: Script) {
+    pub(crate) fn run_script(&mut self, script: Script) {
         if script == Script::LeadersFallSilent {
             // Only the writer can bring a lagging segment up to date, so it must retain all records.
-            self.shape.straggler_bytes = u64::MAX;
+            self.config.straggler_bytes = u64::MAX;
         }
         self.run_until(100_000);
         while self.writer_epoch().is_none() && self.now_us < 100_000 * self.plan.slowdown {
-            self.go_on_for(100_000);
+            self.run_for(100_000);
         }
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    fn go_on_for(&mut self, for_us: u64) {
+    fn run_for(&mut self, for_us: u64) {
         self.run_until(self.now_us + for_us);
     }
 
@@ -154,114 +154,119 @@ impl World {
     }
 
     /// Blocks the target group's messages between `hosts` and `others`.
-    fn cut(&mut self, id: u64, hosts: &[usize], others: &[Party]) {
+    fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Party]) {
         for host in hosts {
             let apart = others.iter().filter(|other| **other != Party::Host(*host));
-            apart.for_each(|other| self.network.block(id, Party::Host(*host), *other, Some(GROUP)));
+            apart.for_each(|other| self.network.block(id, Party::Host(*host), *other, Some(TARGET_GROUP)));
         }
     }
 
     fn wiped_while_two_lag(&mut self) {
         let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
-        let all: Vec<Party> = (0..self.places.len()).map(Party::Host).collect();
-        let lag = self.network.new_block();
-        self.cut(lag, &LAGGING, &all);
-        self.cut(lag, &LAGGING, &[writer]);
-        self.go_on_for(150_000);
-        let empty = self.network.new_block();
-        self.cut(empty, &[WIPED], &all);
-        self.wipe(WIPED);
+        let all: Vec<Party> = (0..self.host_states.len()).map(Party::Host).collect();
+        let lag = self.network.new_block_id();
+        self.partition_group(lag, &LAGGING_HOSTS, &all);
+        self.partition_group(lag, &LAGGING_HOSTS, &[writer]);
+        self.run_for(150_000);
+        let empty = self.network.new_block_id();
+        self.partition_group(empty, &[WIPED_HOST], &all);
+        self.wipe(WIPED_HOST);
         let is_named = |world: &World| world.metadata.memberships.iter().all(|m| m.alternatives().len() > 1);
         for _ in 0..100 {
             if is_named(self) {
                 break;
             }
-            self.go_on_for(10_000);
+            self.run_for(10_000);
         }
         assert!(is_named(self), "the lost segments are not replaced");
         // The next recovery can reach the up-to-date hosts only in the other groups.
         let next = Party::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block();
-        self.cut(hidden, &AHEAD, &[next]);
+        let hidden = self.network.new_block_id();
+        self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
-        self.go_on_for(200_000);
+        self.run_for(200_000);
         [lag, empty, hidden].into_iter().for_each(|id| self.network.unblock(id));
         for _ in 0..6 {
-            let delay_us = self.strikes.between(3_000, 60_000);
-            self.go_on_for(delay_us);
-            let host = [WIPED, WIPED, AHEAD[0], AHEAD[1]][self.strikes.below(4)];
+            let delay_us = self.fault_rng.between(3_000, 60_000);
+            self.run_for(delay_us);
+            let host =
+                [WIPED_HOST, WIPED_HOST, UP_TO_DATE_HOSTS[0], UP_TO_DATE_HOSTS[1]][self.fault_rng.below(4)];
             self.kill_for(host, 5_000, "host killed");
         }
-        self.go_on_for(100_000);
+        self.run_for(100_000);
     }
 
     fn sealed_while_slow(&mut self) {
         let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
-        let [slow, without @ ..] = AHEAD;
-        let all: Vec<Party> = (0..self.places.len()).map(Party::Host).collect();
-        let apart = self.network.new_block();
-        self.cut(apart, &without, &all);
-        self.cut(apart, &without, &[writer]);
-        self.places[slow].slowness = self.strikes.between(50, 300);
-        self.go_on_for(200_000);
+        let [slow, without @ ..] = UP_TO_DATE_HOSTS;
+        let all: Vec<Party> = (0..self.host_states.len()).map(Party::Host).collect();
+        let apart = self.network.new_block_id();
+        self.partition_group(apart, &without, &all);
+        self.partition_group(apart, &without, &[writer]);
+        self.host_states[slow].slowness = self.fault_rng.between(50, 300);
+        self.run_for(200_000);
         // From now on, the writer sends nothing and receives only the responses for the target group, such as the slow
         // host's.
         for host in &all {
             self.network.block_one_way(apart, writer, *host, None);
-            for pg in (0..self.shape.groups).map(PgId::new).filter(|pg| *pg != GROUP) {
+            for pg in (0..self.config.groups).map(PgId::new).filter(|pg| *pg != TARGET_GROUP) {
                 self.network.block_one_way(apart, *host, writer, Some(pg));
             }
         }
         let next = Party::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block();
-        self.cut(hidden, &LAGGING, &[next]);
-        self.cut(hidden, &[WIPED], &[next]);
+        let hidden = self.network.new_block_id();
+        self.partition_group(hidden, &LAGGING_HOSTS, &[next]);
+        self.partition_group(hidden, &[WIPED_HOST], &[next]);
         self.start_compute();
-        self.go_on_for(400_000);
-        self.places[slow].slowness = 1;
+        self.run_for(400_000);
+        self.host_states[slow].slowness = 1;
         self.network.unblock(hidden);
-        self.go_on_for(200_000);
+        self.run_for(200_000);
         self.network.unblock(apart);
     }
 
     fn replaced_while_one_pauses(&mut self) {
         let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
-        let [.., paused] = AHEAD;
-        let ahead: Vec<Party> = AHEAD.into_iter().map(Party::Host).chain([writer]).collect();
-        let thin = self.network.new_block();
-        for host in LAGGING {
-            ahead.iter().for_each(|other| self.network.block_long(thin, Party::Host(host), *other, GROUP));
-            self.network.block_long(thin, Party::Host(host), Party::Host(WIPED), GROUP);
+        let [.., paused] = UP_TO_DATE_HOSTS;
+        let ahead: Vec<Party> = UP_TO_DATE_HOSTS.into_iter().map(Party::Host).chain([writer]).collect();
+        let thin = self.network.new_block_id();
+        for host in LAGGING_HOSTS {
+            ahead
+                .iter()
+                .for_each(|other| self.network.block_bulk(thin, Party::Host(host), *other, TARGET_GROUP));
+            self.network.block_bulk(thin, Party::Host(host), Party::Host(WIPED_HOST), TARGET_GROUP);
         }
-        self.places[paused].is_paused = true;
-        self.go_on_for(20_000);
-        self.wipe(WIPED);
+        self.host_states[paused].is_paused = true;
+        self.run_for(20_000);
+        self.wipe(WIPED_HOST);
         self.network.unblock(thin);
-        for host in LAGGING.into_iter().chain([WIPED]) {
-            ahead.iter().for_each(|other| self.network.block_long(thin, Party::Host(host), *other, GROUP));
+        for host in LAGGING_HOSTS.into_iter().chain([WIPED_HOST]) {
+            ahead
+                .iter()
+                .for_each(|other| self.network.block_bulk(thin, Party::Host(host), *other, TARGET_GROUP));
         }
         let has_begun = |world: &World| {
-            world.computes.last().is_some_and(|compute| compute.members.change(GROUP).is_some())
+            world.computes.last().is_some_and(|compute| compute.members.change_status(TARGET_GROUP).is_some())
         };
         for _ in 0..500 {
             if has_begun(self) {
                 break;
             }
-            self.go_on_for(1_000);
+            self.run_for(1_000);
         }
         assert!(has_begun(self), "the lost segment is not replaced");
-        self.places[paused].is_paused = false;
+        self.host_states[paused].is_paused = false;
         self.run_host(paused);
         // The VDL is stalled. The other groups must not fill the small logs, or the recovery would have no space for
         // its copies.
-        self.go_on_for(300_000);
+        self.run_for(300_000);
         let next = Party::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block();
-        self.cut(hidden, &AHEAD, &[next]);
+        let hidden = self.network.new_block_id();
+        self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
-        self.go_on_for(200_000);
+        self.run_for(200_000);
         [thin, hidden].into_iter().for_each(|id| self.network.unblock(id));
-        self.go_on_for(100_000);
+        self.run_for(100_000);
     }
 
     /// Runs until a record that has not been appended yet is acknowledged. Panics if that takes longer than
@@ -274,18 +279,18 @@ impl World {
                 return;
             }
             assert!(self.now_us < end_us, "four nodes are there, and commits wait");
-            self.go_on_for(5_000);
+            self.run_for(5_000);
         }
     }
 
     fn full_segments_away(&mut self) {
-        let [away @ .., last] = AHEAD;
-        self.go_on_for(150_000);
+        let [away @ .., last] = UP_TO_DATE_HOSTS;
+        self.run_for(150_000);
         away.into_iter().for_each(|host| self.kill_host(host));
         for _ in 0..4 {
-            let delay_us = self.strikes.between(50_000, 250_000);
-            self.go_on_for(delay_us);
-            match self.strikes.below(6) {
+            let delay_us = self.fault_rng.between(50_000, 250_000);
+            self.run_for(delay_us);
+            match self.fault_rng.below(6) {
                 0..3 => self.start_compute(),
                 tail => self.kill_for(tail, 5_000, "host killed"),
             }
@@ -295,72 +300,72 @@ impl World {
     }
 
     fn away_for_a_round(&mut self) {
-        let [away @ .., _] = AHEAD;
+        let [away @ .., _] = UP_TO_DATE_HOSTS;
         for host in away {
-            let delay_us = self.strikes.between(50_000, 300_000);
-            self.go_on_for(delay_us);
+            let delay_us = self.fault_rng.between(50_000, 300_000);
+            self.run_for(delay_us);
             self.kill_host(host);
         }
-        self.go_on_for(800_000);
-        if self.strikes.permille(500) {
+        self.run_for(800_000);
+        if self.fault_rng.permille(500) {
             self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
-            LAGGING.into_iter().for_each(|host| self.kill_host(host));
+            LAGGING_HOSTS.into_iter().for_each(|host| self.kill_host(host));
             self.start_compute();
         }
         away.into_iter().for_each(|host| self.start_host(host));
-        let delay_us = self.strikes.between(5_000, 100_000);
-        self.go_on_for(delay_us);
+        let delay_us = self.fault_rng.between(5_000, 100_000);
+        self.run_for(delay_us);
         self.kill_for(away[0], 5_000, "host killed");
         self.expect_commit(3_000_000);
-        self.go_on_for(200_000);
+        self.run_for(200_000);
     }
 
     fn slow_links_and_disks(&mut self) {
         const WITHIN_US: u64 = 60_000_000;
-        self.shape.work_us *= 4;
+        self.config.mtr_interval_us *= 4;
         self.expect_commit(WITHIN_US);
-        LAGGING.into_iter().for_each(|host| self.kill_host(host));
-        for _ in 0..self.strikes.between(2, 12) {
+        LAGGING_HOSTS.into_iter().for_each(|host| self.kill_host(host));
+        for _ in 0..self.fault_rng.between(2, 12) {
             self.expect_commit(WITHIN_US);
         }
         self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
-        let [lost @ .., _] = AHEAD;
+        let [lost @ .., _] = UP_TO_DATE_HOSTS;
         lost.into_iter().for_each(|host| self.kill_host(host));
-        LAGGING.into_iter().for_each(|host| self.start_host(host));
+        LAGGING_HOSTS.into_iter().for_each(|host| self.start_host(host));
         self.start_compute();
         self.expect_commit(WITHIN_US);
-        self.wipe(WIPED);
+        self.wipe(WIPED_HOST);
         // Slow down the workload, because the final check waits for a time without pending reads.
-        self.shape.work_us = 200_000;
+        self.config.mtr_interval_us = 200_000;
     }
 
     fn leaders_fall_silent(&mut self) {
         self.computes.iter_mut().for_each(|compute| compute.is_paced = true);
-        let hosts: Vec<usize> = (0..self.places.len()).collect();
-        let apart = self.network.new_block();
-        self.cut(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Party::Host)));
+        let hosts: Vec<usize> = (0..self.host_states.len()).collect();
+        let apart = self.network.new_block_id();
+        self.partition_group(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Party::Host)));
         for host in hosts {
-            self.places[host].is_paused = true;
+            self.host_states[host].is_paused = true;
             self.expect_commit(200_000);
-            self.places[host].is_paused = false;
+            self.host_states[host].is_paused = false;
             self.run_host(host);
-            self.go_on_for(20_000);
+            self.run_for(20_000);
         }
     }
 
     fn three_and_three(&mut self) {
         let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
-        let far: Vec<usize> = LAGGING.into_iter().chain([WIPED]).collect();
+        let far: Vec<usize> = LAGGING_HOSTS.into_iter().chain([WIPED_HOST]).collect();
         let others: Vec<Party> = far.iter().copied().map(Party::Host).collect();
-        let apart = self.network.new_block();
-        self.cut(apart, &AHEAD, &others);
-        self.cut(apart, &AHEAD, &[writer]);
-        self.go_on_for(100_000);
+        let apart = self.network.new_block_id();
+        self.partition_group(apart, &UP_TO_DATE_HOSTS, &others);
+        self.partition_group(apart, &UP_TO_DATE_HOSTS, &[writer]);
+        self.run_for(100_000);
         let next = Party::Compute(self.metadata.epoch.next());
-        self.cut(apart, &far, &[next]);
+        self.partition_group(apart, &far, &[next]);
         self.start_compute();
-        self.go_on_for(200_000);
+        self.run_for(200_000);
         self.network.unblock(apart);
-        self.go_on_for(100_000);
+        self.run_for(100_000);
     }
 }

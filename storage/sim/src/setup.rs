@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, History, Member, Membership, MembershipCore, Message, NewSegment, NodeId,
-    OpeningState, RequestId, SegmentId, Undecided, Zone,
+    Address, CreateSegment, DecisionError, Member, Membership, MembershipCore, Message, NewSegmentParams,
+    NodeId, RecoveryState, RequestId, SegmentId, TruncationHistory, Zone,
 };
 
 use crate::compute::Compute;
 use crate::faults::Fault;
-use crate::layout::PATIENCE_MS;
+use crate::layout::MEMBERSHIP_TIMEOUT_MS;
 use crate::party::Party;
 use crate::world::{Event, NODES, World, ZONES};
 
@@ -21,10 +21,10 @@ const COLD_PERMILLE: u64 = 50;
 
 impl World {
     /// Starts the hosts and creates the segments of all groups, without faults.
-    pub(crate) fn make_cluster(&mut self) {
-        (0..self.places.len()).for_each(|host| self.start_host(host));
-        let history = Arc::new(History::new(VolumeEpoch::ZERO));
-        for pg in (0..self.shape.groups).map(PgId::new) {
+    pub(crate) fn create_cluster(&mut self) {
+        (0..self.host_states.len()).for_each(|host| self.start_host(host));
+        let history = Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
+        for pg in (0..self.config.groups).map(PgId::new) {
             let first = self.metadata.next_segment;
             self.metadata.next_segment += u64::from(NODES);
             let members = (0..NODES).zip(first..).map(|(node, segment)| Member {
@@ -46,50 +46,50 @@ impl World {
                     to: Address { pg, segment: member.segment },
                     request: RequestId::new(0),
                     volume: self.volume,
-                    segment_pages: self.shape.segment_pages,
+                    segment_pages: self.config.segment_pages,
                     volume_epoch: VolumeEpoch::new(1),
                     history: Arc::clone(&history),
                     membership: Arc::clone(&membership),
                 };
                 let host = self.host_of(member.node);
                 let from = Party::Probe(host).origin();
-                self.places[host].host.deliver(from, Message::CreateSegment(Box::new(create)));
+                self.host_states[host].host.deliver(from, Message::CreateSegment(Box::new(create)));
                 self.run_host(host);
             }
             self.metadata.add_group(pg, membership);
         }
-        for host in 0..self.places.len() {
+        for host in 0..self.host_states.len() {
             // From now on, flushes take simulated time.
-            self.places[host].host.storage.hold_flushes();
+            self.host_states[host].host.storage.hold_flushes();
         }
     }
 
     /// Schedules the first occurrence of all recurring events.
-    pub(crate) fn begin(&mut self) {
-        for host in 0..self.places.len() {
+    pub(crate) fn schedule_initial_events(&mut self) {
+        for host in 0..self.host_states.len() {
             let delay_us = self.rng.between(1_000, 15_000);
-            self.at(delay_us, Event::Clock { host });
+            self.schedule(delay_us, Event::Clock { host });
         }
-        self.at(0, Event::Watch);
-        self.at(10_000, Event::Probe);
+        self.schedule(0, Event::EnsureWriter);
+        self.schedule(10_000, Event::Probe);
         for fault in Fault::ALL {
             if let Some(mean_us) = self.plan.mean_us(*fault) {
-                let delay_us = self.strikes.interval(mean_us);
-                self.at(delay_us, Event::Strike(*fault));
+                let delay_us = self.fault_rng.interval(mean_us);
+                self.schedule(delay_us, Event::InjectFault(*fault));
             }
         }
     }
 
     /// Starts a compute process unless one is already writing or recovering.
-    pub(crate) fn watch(&mut self) {
+    pub(crate) fn ensure_writer(&mut self) {
         let is_busy = self.computes.last().is_some_and(|c| {
-            c.is_alive && (c.writer.is_some() || !matches!(c.opening(), OpeningState::Fenced(_)))
+            c.is_alive && (c.writer.is_some() || !matches!(c.recovery_state(), RecoveryState::Fenced(_)))
         });
         if !is_busy {
             self.start_compute();
         }
         let delay_us = self.rng.between(10_000, 40_000);
-        self.at(delay_us, Event::Watch);
+        self.schedule(delay_us, Event::EnsureWriter);
     }
 
     /// Starts a compute process, which takes the next epoch by compare-and-set and begins to recover the volume.
@@ -98,43 +98,47 @@ impl World {
         let epoch = self.metadata.epoch;
         let tick_us = self.rng.between(3_000, 12_000);
         let memberships = self.metadata.memberships.clone();
-        let limit = self.shape.allocation_limit;
-        (0_u32..).map(PgId::new).zip(&memberships).for_each(|(pg, stored)| self.excuse_retired(pg, stored));
-        let new = NewSegment {
+        let limit = self.config.allocation_limit;
+        (0_u32..)
+            .map(PgId::new)
+            .zip(&memberships)
+            .for_each(|(pg, stored)| self.mark_retired_segments(pg, stored));
+        let new = NewSegmentParams {
             volume: self.volume,
-            segment_pages: self.shape.segment_pages,
+            segment_pages: self.config.segment_pages,
             request: RequestId::new(0),
         };
-        let members = MembershipCore::new(epoch, new, PATIENCE_MS);
+        let members = MembershipCore::new(epoch, new, MEMBERSHIP_TIMEOUT_MS);
         let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships, members);
         compute.has_discards = self.plan.has_discards;
-        (compute.started_us, compute.may_be_misled) = (self.now_us, self.metadata.store.rollbacks() > 0);
-        #[cfg(feature = "planted-bugs")]
-        compute.plant(self.planted);
-        self.say(&Party::Compute(epoch), format_args!("begins to open the volume"));
+        (compute.started_us, compute.may_have_stale_metadata) =
+            (self.now_us, self.metadata.store.rollbacks() > 0);
+        #[cfg(feature = "injected-bugs")]
+        compute.inject_bug(self.injected_bug);
+        self.trace_major(&Party::Compute(epoch), format_args!("begins to open the volume"));
         self.computes.push(compute);
-        self.cut_off(epoch);
-        self.at(tick_us, Event::Tick { epoch });
-        self.after_compute(self.computes.len() - 1);
+        self.partition_recovery(epoch);
+        self.schedule(tick_us, Event::Tick { epoch });
+        self.poll_compute(self.computes.len() - 1);
     }
 
     /// Connects the writer of a newly opened volume to all running hosts and starts its workload.
-    pub(crate) fn opened(&mut self, at: usize) {
+    pub(crate) fn on_volume_opened(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
-        self.say(&Party::Compute(epoch), format_args!("has opened the volume"));
-        #[cfg(feature = "planted-bugs")]
+        self.trace_major(&Party::Compute(epoch), format_args!("has opened the volume"));
+        #[cfg(feature = "injected-bugs")]
         if let Some(writer) = &mut self.computes[at].writer {
-            writer.plant(self.planted);
+            writer.inject_bug(self.injected_bug);
         }
-        let running: Vec<bool> = self.places.iter().map(|place| place.host.is_running()).collect();
+        let running: Vec<bool> = self.host_states.iter().map(|place| place.host.is_running()).collect();
         self.connect_writer(at, |host| running[host]);
-        self.at(100, Event::Work { epoch });
+        self.schedule(100, Event::Work { epoch });
     }
 
     /// Connects a writer to its segments on the hosts for which `is_up` is true.
     pub(crate) fn connect_writer(&mut self, at: usize, is_up: impl Fn(usize) -> bool) {
         let Some(mut writer) = self.computes[at].writer.take() else { return };
-        for pg in (0..self.shape.groups).map(PgId::new) {
+        for pg in (0..self.config.groups).map(PgId::new) {
             let all: Vec<Address> =
                 writer.segments(pg).map(|view| Address { pg, segment: view.segment }).collect();
             let up = all.into_iter().filter(|to| self.host_of_segment(*to).is_some_and(&is_up));
@@ -148,24 +152,26 @@ impl World {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         self.computes[at].tick();
         self.tick_members(at);
-        if let OpeningState::Stuck(why @ Undecided::Contradiction(_)) = self.computes[at].opening() {
+        if let RecoveryState::Stuck(why @ DecisionError::Contradiction(_)) =
+            self.computes[at].recovery_state()
+        {
             panic!("the recovery of epoch {epoch} is stuck: {why}");
         }
-        let keep = self.shape.keep_points;
-        self.computes[at].move_floor(keep);
+        let keep = self.config.retained_read_points;
+        self.computes[at].advance_read_floor(keep);
         if self.rng.permille(300) {
             self.computes[at].writer.iter_mut().for_each(|w| w.announce_positions());
         }
-        self.after_compute(at);
+        self.poll_compute(at);
         let tick_us = self.computes[at].tick_us;
-        self.at(tick_us, Event::Tick { epoch });
+        self.schedule(tick_us, Event::Tick { epoch });
     }
 
     /// Runs one step of a writer's workload: an MTR, and sometimes a read.
-    pub(crate) fn work(&mut self, epoch: VolumeEpoch) {
+    pub(crate) fn run_workload_step(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let pages = self.pages_to_change();
-        let padding = self.rng.below(self.shape.padding + 1);
+        let padding = self.rng.below(self.config.padding + 1);
         if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.truth) {
             self.coverage.hit("mini-transaction appended");
             let newest = self.computes.iter().filter(|c| c.writer.is_some()).map(|c| c.epoch).max();
@@ -174,22 +180,25 @@ impl World {
             }
             if self.trace.is_on() {
                 let next = self.computes[at].writer.as_ref().map(|w| w.next_lsn());
-                self.note(&Party::Compute(epoch), format_args!("appends to {pages:?}, next LSN {next:?}"));
+                self.trace_minor(
+                    &Party::Compute(epoch),
+                    format_args!("appends to {pages:?}, next LSN {next:?}"),
+                );
             }
         }
         if self.rng.permille(300) {
-            self.read_somewhere(at);
+            self.read_random_page(at);
         }
-        self.pump(epoch);
-        let delay_us = self.rng.interval(self.shape.work_us);
-        self.at(delay_us, Event::Work { epoch });
+        self.send_writer_messages(epoch);
+        let delay_us = self.rng.interval(self.config.mtr_interval_us);
+        self.schedule(delay_us, Event::Work { epoch });
     }
 
     fn pages_to_change(&mut self) -> Vec<PageId> {
-        let mut pages = self.some_pages();
+        let mut pages = self.random_pages();
         if self.plan.has_cold_pages {
             for page in pages.iter_mut().filter(|_| !self.rng.permille(COLD_PERMILLE)) {
-                let within = page.get() % self.shape.segment_pages;
+                let within = page.get() % self.config.segment_pages;
                 *page = PageId::new(page.get() - within + within % HOT_PAGES);
             }
             pages.sort();
@@ -198,8 +207,8 @@ impl World {
         pages
     }
 
-    fn read_somewhere(&mut self, at: usize) {
-        let page = self.some_pages()[0];
+    fn read_random_page(&mut self, at: usize) {
+        let page = self.random_pages()[0];
         let pg = self.geometry.pg_of(page);
         let epoch = self.computes[at].epoch;
         let Some(writer) = &self.computes[at].writer else { return };

@@ -14,8 +14,8 @@ use std::task::{Context, Waker};
 use redoubt_crypto::Cipher;
 use redoubt_io::{IoBuf, PageDevice, Storage, block_on};
 use redoubt_node::pages::error::StoreError;
-use redoubt_node::pages::planted::StoreBug;
-use redoubt_node::pages::staging::{PageUpdate, Staged};
+use redoubt_node::pages::injected_bugs::StoreBug;
+use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::{
     Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
@@ -31,20 +31,20 @@ const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
 const STEPS: usize = 120;
 /// The most space that a store without page images may use: its spare, open and growing extents of 64 KiB.
-const EMPTY_BYTES: u64 = 28 << 16;
+const MAX_EMPTY_STORE_BYTES: u64 = 28 << 16;
 
-type Checked<T = ()> = Result<T, Box<dyn Error>>;
-type Read = Result<Option<Page>, StoreError>;
+type CheckResult<T = ()> = Result<T, Box<dyn Error>>;
+type ReadResult = Result<Option<Page>, StoreError>;
 type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
 
 /// Runs the page store simulation for one seed. Odd seeds start with a version 1 store. `bug` has an effect only with
-/// the feature `planted-bugs`.
+/// the feature `injected-bugs`.
 ///
 /// # Errors
 /// Describes the first violation found.
 pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
     let run = async {
-        let mut run = Run::new(seed, bug).await?;
+        let mut run = StoreSimulation::new(seed, bug).await?;
         for step in 0..STEPS {
             run.step(step).await.map_err(|error| format!("step {step}: {error}"))?;
         }
@@ -58,7 +58,7 @@ pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
 struct Model {
     pages: BTreeMap<PageId, Rc<Page>>,
     /// The pages that have a corrupted blob.
-    rotten: BTreeSet<PageId>,
+    corrupted: BTreeSet<PageId>,
     applied: Lsn,
 }
 
@@ -95,24 +95,24 @@ impl Model {
     fn discard(&mut self, id: PageId) -> PageUpdate {
         self.applied = Lsn::new(self.applied.get() + 1);
         self.pages.insert(id, Page::blank(id, self.applied).into());
-        self.rotten.remove(&id);
+        self.corrupted.remove(&id);
         PageUpdate::image(&sealed(&self.pages[&id]))
     }
 
-    fn allows(&self, id: PageId, read: &Read) -> bool {
+    fn allows(&self, id: PageId, read: &ReadResult) -> bool {
         match read {
             Ok(page) => page.as_ref() == self.pages.get(&id).map(Rc::as_ref),
-            Err(error) => matches!(error, StoreError::Rot(_)) && self.rotten.contains(&id),
+            Err(error) => matches!(error, StoreError::Corrupt(_)) && self.corrupted.contains(&id),
         }
     }
 }
 
-struct Run {
+struct StoreSimulation {
     rng: Rng,
     machine: Rc<Machine>,
     options: StoreOptions,
     store: Rc<PageStore<Device>>,
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "there is nothing to plant"))]
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "there is nothing to plant"))]
     bug: Option<StoreBug>,
     model: Model,
     /// A read that is blocked on the device while the store changes. Its output is whether it returned the correct
@@ -121,8 +121,8 @@ struct Run {
     coverage: Coverage,
 }
 
-impl Run {
-    async fn new(seed: u64, bug: Option<StoreBug>) -> Checked<Self> {
+impl StoreSimulation {
+    async fn new(seed: u64, bug: Option<StoreBug>) -> CheckResult<Self> {
         let (mut rng, machine, mut model) = (Rng::new(seed, 0), Rc::<Machine>::default(), Model::default());
         let cipher = rng.permille(300).then(Cipher::random);
         let options = StoreOptions { cached_nodes: [0, 8, 1000][rng.below(3)], extent_bytes: 0, cipher };
@@ -131,9 +131,9 @@ impl Run {
             PageStore::create(device, STORE_ID, options).await?
         } else {
             for _ in 0..1 + rng.below(600) {
-                model.change(any_page(&mut rng), &mut rng);
+                model.change(random_page(&mut rng), &mut rng);
             }
-            let bytes = version_1::file_of(&model, cipher, &mut rng);
+            let bytes = version_1::build_file(&model, cipher, &mut rng);
             device.grow(bytes.len() as u64).await?;
             device.write_at(0, IoBuf::from_slice(&bytes)).await?;
             device.flush().await?;
@@ -156,20 +156,20 @@ impl Run {
 
     async fn open(&self) -> Result<PageStore<Device>, StoreError> {
         let device = Device(Rc::clone(&self.machine), self.machine.storage.open_pages(FILE).await?);
-        #[cfg_attr(not(feature = "planted-bugs"), expect(unused_mut, reason = "there is nothing to plant"))]
+        #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "there is nothing to plant"))]
         let mut store = PageStore::open(device, STORE_ID, self.options).await?;
-        #[cfg(feature = "planted-bugs")]
-        store.plant(self.bug);
+        #[cfg(feature = "injected-bugs")]
+        store.inject_bug(self.bug);
         store.find_free_space().await?;
         Ok(store)
     }
 
-    async fn step(&mut self, step: usize) -> Checked {
+    async fn step(&mut self, step: usize) -> CheckResult {
         // Inject more faults in the first steps, because the migration happens then and is short.
-        self.strike(if step < 4 { 400 } else { 50 }).await?;
+        self.inject_faults(if step < 4 { 400 } else { 50 }).await?;
         let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
         let (done, killed) = match self.rng.below(10) {
-            0 | 1 => (self.store.sweep_some(u64::MAX).await.map(drop), "killed while cleaning"),
+            0 | 1 => (self.store.sweep_step(u64::MAX).await.map(drop), "killed while cleaning"),
             2 => (self.store.punch_holes().await, "killed while punching"),
             _ => match self.rng.below(12) {
                 kind @ (0 | 1) => (self.change(&mut next, kind).await, "killed while discarding"),
@@ -180,7 +180,7 @@ impl Run {
             _ if self.machine.is_killed.take() => {
                 self.coverage.hit(if was_migrating { "killed while migrating" } else { killed });
                 (self.slow_read, self.store) = (None, self.open().await?.into());
-                if self.store.applied(SEGMENT) == next.applied {
+                if self.store.applied_lsn(SEGMENT) == next.applied {
                     self.model = next;
                 }
                 self.check_pages().await?;
@@ -195,8 +195,8 @@ impl Run {
         Ok(())
     }
 
-    async fn strike(&mut self, permille: u64) -> Checked {
-        let (machine, id) = (Rc::clone(&self.machine), any_page(&mut self.rng));
+    async fn inject_faults(&mut self, permille: u64) -> CheckResult {
+        let (machine, id) = (Rc::clone(&self.machine), random_page(&mut self.rng));
         if self.rng.permille(permille) {
             machine.kill_after.set(Some((self.rng.below(16), self.rng.next())));
         }
@@ -213,14 +213,15 @@ impl Run {
         if self.slow_read.is_none() && self.rng.permille(150) {
             let blobs: Vec<_> = self.store.entry(id).await?.unwrap_or_default().blobs().collect();
             if let Some(blob) = self.rng.pick(&blobs) {
-                let durable_bytes = machine.storage.durable(FILE).map_or(0, |bytes| bytes.len() as u64);
+                let durable_bytes =
+                    machine.storage.durable_contents(FILE).map_or(0, |bytes| bytes.len() as u64);
                 ensure(blob.offset < durable_bytes, "a current blob lies beyond the flushed file")?;
                 machine.storage.damage(
                     FILE,
                     blob.offset + self.rng.below(usize::from(blob.len) - 7) as u64,
                     b"it rots!",
                 );
-                self.model.rotten.insert(id);
+                self.model.corrupted.insert(id);
                 self.coverage.hit(if self.store.is_migrating() {
                     "rot while migrating"
                 } else {
@@ -230,21 +231,21 @@ impl Run {
         } else if self.slow_read.is_none() && self.rng.permille(50) {
             let (store, model) = (Rc::clone(&self.store), self.model.clone());
             let mut read: SlowRead = Box::pin(async move { model.allows(id, &store.read(id).await) });
-            machine.holds_reads.set(true);
+            machine.blocks_reads.set(true);
             self.slow_read =
                 read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(read);
-            machine.holds_reads.set(false);
+            machine.blocks_reads.set(false);
         }
         Ok(())
     }
 
-    async fn end_slow_read(&mut self) -> Checked {
+    async fn end_slow_read(&mut self) -> CheckResult {
         let Some(read) = self.slow_read.take() else { return Ok(()) };
         ensure(read.await, "a slow read is not as of its beginning")
     }
 
     async fn change(&mut self, next: &mut Model, kind: usize) -> Result<(), StoreError> {
-        let ids: BTreeSet<PageId> = (0..1 + self.rng.below(60)).map(|_| any_page(&mut self.rng)).collect();
+        let ids: BTreeSet<PageId> = (0..1 + self.rng.below(60)).map(|_| random_page(&mut self.rng)).collect();
         let mut updates = Vec::new();
         for id in ids {
             updates.push(match kind {
@@ -257,7 +258,7 @@ impl Run {
                 _ => self.merge(next, id).await?,
             });
         }
-        self.switch(&updates, next.applied).await
+        self.commit_updates(&updates, next.applied).await
     }
 
     async fn merge(&mut self, next: &mut Model, id: PageId) -> Result<PageUpdate, StoreError> {
@@ -270,21 +271,21 @@ impl Run {
                 return Ok(update);
             }
             Ok(None) => {}
-            Err(StoreError::Rot(_)) if next.rotten.contains(&id) => {}
+            Err(StoreError::Corrupt(_)) if next.corrupted.contains(&id) => {}
             Err(error) => return Err(error),
         }
-        next.rotten.remove(&id);
+        next.corrupted.remove(&id);
         Ok(PageUpdate::image(&sealed(&next.pages[&id])))
     }
 
-    async fn switch(&self, updates: &[PageUpdate], applied: Lsn) -> Result<(), StoreError> {
-        let mut staged = Staged::default();
+    async fn commit_updates(&self, updates: &[PageUpdate], applied: Lsn) -> Result<(), StoreError> {
+        let mut staged = StagedUpdates::default();
         self.store.stage_updates(&mut staged, updates).await?;
-        self.store.switch(staged, &[(SEGMENT, applied)]).await
+        self.store.commit_staged(staged, &[(SEGMENT, applied)]).await
     }
 
-    async fn check_pages(&self) -> Checked {
-        ensure(self.store.applied(SEGMENT) == self.model.applied, "the applied LSN is wrong")?;
+    async fn check_pages(&self) -> CheckResult {
+        ensure(self.store.applied_lsn(SEGMENT) == self.model.applied, "the applied LSN is wrong")?;
         ensure(self.store.page_ids().await?.iter().eq(self.model.pages.keys()), "other pages are stored")?;
         for id in self.model.pages.keys() {
             ensure(self.model.allows(*id, &self.store.read(*id).await), "a page is not what was written")?;
@@ -293,7 +294,7 @@ impl Run {
     }
 
     /// Checks that the store's incrementally maintained space counts equal those from a walk of its index.
-    async fn check_space(&self) -> Checked {
+    async fn check_space(&self) -> CheckResult {
         let space = |store: &PageStore<Device>| (store.live_bytes(), store.counts());
         ensure(
             self.slow_read.is_some() || space(&self.store) == space(&self.open().await?),
@@ -302,47 +303,49 @@ impl Run {
     }
 
     /// Ends the run by discarding all pages on a full disk, or by corrupting random parts of the file.
-    async fn finish(mut self) -> Checked<Coverage> {
+    async fn finish(mut self) -> CheckResult<Coverage> {
         let storage = self.machine.storage.clone();
         self.machine.kill_after.set(None);
         storage.set_capacity_bytes(None);
         self.end_slow_read().await?;
-        self.store.sweep_some(u64::MAX).await?;
+        self.store.sweep_step(u64::MAX).await?;
         self.check_space().await?;
         self.check_pages().await?;
         let ids: Vec<PageId> = self.model.pages.keys().copied().collect();
         if self.rng.permille(300) {
-            return self.rot_anywhere(&ids).await;
+            return self.corrupt_randomly(&ids).await;
         }
-        self.switch(&[], self.model.applied).await?;
+        self.commit_updates(&[], self.model.applied).await?;
         storage.set_capacity_bytes(Some(storage.used_bytes()));
         let updates: Vec<_> = ids.into_iter().map(|id| self.model.discard(id)).collect();
-        self.switch(&updates, self.model.applied).await.map_err(|error| format!("discarding: {error}"))?;
+        self.commit_updates(&updates, self.model.applied)
+            .await
+            .map_err(|error| format!("discarding: {error}"))?;
         for _ in 0..8 {
-            if self.store.is_sweeping() || self.store.wants_sweep(true) {
-                self.store.sweep_some(u64::MAX).await?;
+            if self.store.is_sweeping() || self.store.needs_sweep(true) {
+                self.store.sweep_step(u64::MAX).await?;
             }
             self.store.punch_holes().await?;
         }
-        ensure(storage.used_bytes() <= EMPTY_BYTES, "space does not come back")?;
-        ensure(!self.store.wants_sweep(true), "the cleaner finds no end")?;
+        ensure(storage.used_bytes() <= MAX_EMPTY_STORE_BYTES, "space does not come back")?;
+        ensure(!self.store.needs_sweep(true), "the cleaner finds no end")?;
         storage.kill(self.rng.next());
         self.store = self.open().await?.into();
         self.check_pages().await?;
         Ok(self.coverage)
     }
 
-    async fn rot_anywhere(mut self, ids: &[PageId]) -> Checked<Coverage> {
+    async fn corrupt_randomly(mut self, ids: &[PageId]) -> CheckResult<Coverage> {
         let len = self.machine.storage.open_pages(FILE).await?.len_bytes();
         for _ in 0..200 {
             self.machine.storage.damage(FILE, self.rng.between(20_000, len - 8), b"it rots!");
         }
-        self.model.rotten.extend(ids);
+        self.model.corrupted.extend(ids);
         match self.open().await {
             Err(StoreError::Lost(_)) => self.coverage.hit("index rotted"),
             store => {
                 self.store = store?.into();
-                self.store.sweep_some(u64::MAX).await?;
+                self.store.sweep_step(u64::MAX).await?;
                 self.check_pages().await?;
             }
         }
@@ -352,7 +355,7 @@ impl Run {
 
 /// Returns a random page ID. Most are close together, some span a leaf boundary of the version 1 index, and some are so
 /// high that the index gains levels.
-fn any_page(rng: &mut Rng) -> PageId {
+fn random_page(rng: &mut Rng) -> PageId {
     PageId::new(match rng.below(100) {
         0 => 1 << rng.below(36),
         1..40 => rng.between(900, 1200),
@@ -362,10 +365,10 @@ fn any_page(rng: &mut Rng) -> PageId {
 
 fn sealed(page: &Page) -> Page {
     let mut sealed = page.clone();
-    sealed.seal(page.page_id());
+    sealed.set_checksum(page.page_id());
     sealed
 }
 
-fn ensure(holds: bool, otherwise: &str) -> Checked {
-    if holds { Ok(()) } else { Err(otherwise.into()) }
+fn ensure(condition: bool, message: &str) -> CheckResult {
+    if condition { Ok(()) } else { Err(message.into()) }
 }

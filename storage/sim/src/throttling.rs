@@ -10,13 +10,13 @@ use redoubt_page::Lsn;
 use redoubt_protocol::{Admission, Backlog, Pressure, RecentWrites, Throttle, Ticket};
 
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
 const MB: u64 = 1 << 20;
 const STEP_US: u64 = 50;
 /// Each phase warms up for `WARM_UP_US` and is then measured for `MEASURED_US`.
-const SETTLING_US: u64 = 7_000_000;
-const JUDGED_US: u64 = 5_000_000;
+const WARM_UP_US: u64 = 7_000_000;
+const MEASURED_US: u64 = 5_000_000;
 const MAX_UNACKED_BYTES: u64 = 32 * MB;
 const MAX_WRITE_BYTES: u64 = 4 * MB;
 /// A bulk writer can append up to 320 MB per second, and a small transaction starts every 2 ms.
@@ -32,7 +32,7 @@ const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not 
 #[derive(Clone, Copy)]
 struct Phase {
     name: &'static str,
-    trip_us: u64,
+    round_trip_us: u64,
     flush_us: u64,
     disk_mb_per_s: u64,
     /// The delay that other work on the node adds to one write in fifty.
@@ -45,7 +45,7 @@ struct Phase {
     bulk_writers: usize,
     has_commits: bool,
     /// The total bytes that additional light sessions append in each step.
-    crowd_bytes: u64,
+    light_session_bytes: u64,
     /// The maximum allowed 99th percentile of the latency of small commits.
     p99_us: u64,
     /// The minimum throughput of the bulk writers, as a percentage of the disk's or the archive's bandwidth, whichever
@@ -53,9 +53,9 @@ struct Phase {
     bulk_percent: u64,
 }
 
-const USUAL: Phase = Phase {
+const BASE_PHASE: Phase = Phase {
     name: "usual",
-    trip_us: 100,
+    round_trip_us: 100,
     flush_us: 400,
     disk_mb_per_s: 100,
     pause_us: 0,
@@ -64,58 +64,58 @@ const USUAL: Phase = Phase {
     archive_mb_per_s: 1000,
     bulk_writers: 1,
     has_commits: true,
-    crowd_bytes: 0,
+    light_session_bytes: 0,
     p99_us: 15_000,
     bulk_percent: 80,
 };
 
 const PHASES: [Phase; 11] = [
-    USUAL,
+    BASE_PHASE,
     Phase {
         name: "no commits",
         has_commits: false,
-        trip_us: 1_000,
+        round_trip_us: 1_000,
         flush_us: 3_000,
         bulk_percent: 90,
-        ..USUAL
+        ..BASE_PHASE
     },
     Phase {
         name: "only the job commits",
         has_commits: false,
         transaction_bytes: 8 * MB,
-        trip_us: 1_000,
+        round_trip_us: 1_000,
         flush_us: 3_000,
         bulk_percent: 90,
-        ..USUAL
+        ..BASE_PHASE
     },
-    Phase { name: "busy processors", contention_us: 3_000, p99_us: 12_000, bulk_percent: 10, ..USUAL },
-    Phase { name: "many bulk writers", bulk_writers: 32, ..USUAL },
+    Phase { name: "busy processors", contention_us: 3_000, p99_us: 12_000, bulk_percent: 10, ..BASE_PHASE },
+    Phase { name: "many bulk writers", bulk_writers: 32, ..BASE_PHASE },
     Phase {
         name: "slow disk",
         flush_us: 10_000,
         disk_mb_per_s: 20,
         p99_us: 90_000,
         bulk_percent: 50,
-        ..USUAL
+        ..BASE_PHASE
     },
-    Phase { name: "disk recovered", ..USUAL },
-    Phase { name: "lost zone", trip_us: 2_000, p99_us: 25_000, bulk_percent: 75, ..USUAL },
-    Phase { name: "repair", disk_mb_per_s: 40, pause_us: 5_000, p99_us: 25_000, ..USUAL },
+    Phase { name: "disk recovered", ..BASE_PHASE },
+    Phase { name: "lost zone", round_trip_us: 2_000, p99_us: 25_000, bulk_percent: 75, ..BASE_PHASE },
+    Phase { name: "repair", disk_mb_per_s: 40, pause_us: 5_000, p99_us: 25_000, ..BASE_PHASE },
     Phase {
         name: "slow archive",
         archive_mb_per_s: 10,
         bulk_writers: 2,
         p99_us: 5_000,
         bulk_percent: 90,
-        ..USUAL
+        ..BASE_PHASE
     },
     Phase {
         name: "light sessions fill the window",
         flush_us: 20_000,
-        crowd_bytes: 1 << 10,
+        light_session_bytes: 1 << 10,
         p99_us: 350_000,
         bulk_percent: 20,
-        ..USUAL
+        ..BASE_PHASE
     },
 ];
 
@@ -153,11 +153,15 @@ impl Model {
     }
 
     fn pressure(&self) -> Option<Pressure> {
-        Pressure::of_archive(self.appended - self.archived, ARCHIVE_BUFFER_BYTES, ARCHIVE_MIN_BYTES_PER_S)
+        Pressure::from_archive_lag(
+            self.appended - self.archived,
+            ARCHIVE_BUFFER_BYTES,
+            ARCHIVE_MIN_BYTES_PER_S,
+        )
     }
 
     /// Requests admission from the throttle if `is_due` is set. Returns whether the session may append.
-    fn admits(&mut self, session: &mut Session, is_due: bool) -> bool {
+    fn try_admit(&mut self, session: &mut Session, is_due: bool) -> bool {
         if is_due && session.ticket.is_none() {
             let portion = session.writes.portion(self.now_us);
             session.ticket = Some(self.throttle.request(
@@ -175,13 +179,13 @@ impl Model {
             {
                 return false;
             }
-            (session.writes, session.ticket) = (RecentWrites::admitted(self.now_us), None);
+            (session.writes, session.ticket) = (RecentWrites::after_admission(self.now_us), None);
         }
         self.backlog().bytes < MAX_UNACKED_BYTES
     }
 
     fn append(&mut self, session: &mut Session, bytes: u64) {
-        session.writes = session.writes.appended(bytes as u32);
+        session.writes = session.writes.after_append(bytes as u32);
         session.appended_bytes += bytes;
         self.appended += bytes;
     }
@@ -189,22 +193,23 @@ impl Model {
     fn step(&mut self, phase: &Phase, bulk: &mut [Session], small: &mut Session) {
         self.now_us += STEP_US;
         for session in bulk {
-            if self.admits(session, session.writes.is_due()) {
+            if self.try_admit(session, session.writes.is_due()) {
                 self.append(session, BULK_STEP_BYTES);
                 self.busy_until_us = self.now_us + BUSY_US;
                 if session.appended_bytes % phase.transaction_bytes == 0 {
                     (self.sent, self.awaited) = (self.appended, self.appended);
-                    session.writes = session.writes.transaction_ended();
+                    session.writes = session.writes.after_transaction();
                 }
             }
         }
-        self.appended += phase.crowd_bytes;
+        self.appended += phase.light_session_bytes;
         if !phase.has_commits {
             self.next_commit_us = self.now_us;
         }
-        if self.admits(small, small.writes.is_due_between_transactions()) && self.next_commit_us < self.now_us
+        if self.try_admit(small, small.writes.is_due_between_transactions())
+            && self.next_commit_us < self.now_us
         {
-            small.writes = small.writes.transaction_ended();
+            small.writes = small.writes.after_transaction();
             self.append(small, SMALL_BYTES);
             (self.sent, self.awaited) = (self.appended, self.appended);
             if self.throttle.is_active() {
@@ -225,7 +230,7 @@ impl Model {
             self.written += bytes;
             self.disk_free_us =
                 self.now_us + pause_us + flush_us + bytes * 1_000_000 / (phase.disk_mb_per_s * MB);
-            self.acknowledgements.push_back((self.disk_free_us + phase.trip_us, self.written));
+            self.acknowledgements.push_back((self.disk_free_us + phase.round_trip_us, self.written));
         }
         while let Some((_, vdl)) = self.acknowledgements.pop_front_if(|(at_us, _)| *at_us <= self.now_us) {
             self.vdl = vdl;
@@ -241,10 +246,10 @@ impl Model {
 
     fn run_phase(&mut self, phase: &Phase, small: &mut Session) -> Result<(), String> {
         let mut bulk: Vec<_> = (0..phase.bulk_writers).map(|_| Session::default()).collect();
-        (0..SETTLING_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
+        (0..WARM_UP_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
         self.latencies_us.clear();
         bulk.iter_mut().for_each(|session| session.appended_bytes = 0);
-        (0..JUDGED_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
+        (0..MEASURED_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
         let mut shares: Vec<_> = bulk.iter().map(|session| session.appended_bytes).collect();
         bulk.into_iter()
             .filter_map(|session| session.ticket)
@@ -252,7 +257,7 @@ impl Model {
         shares.sort_unstable();
         self.latencies_us.sort_unstable();
         let p99_us = self.latencies_us.get(self.latencies_us.len() * 99 / 100);
-        let possible_bytes = phase.disk_mb_per_s.min(phase.archive_mb_per_s) * MB * JUDGED_US / 1_000_000;
+        let possible_bytes = phase.disk_mb_per_s.min(phase.archive_mb_per_s) * MB * MEASURED_US / 1_000_000;
         let percent = shares.iter().sum::<u64>() * 100 / possible_bytes;
         if phase.has_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.p99_us) {
             Err(format!("small commits take {p99_us:?} us"))
@@ -272,8 +277,8 @@ impl Model {
 ///
 /// # Errors
 /// Describes the first phase in which small commits were too slow or bulk writers got too little bandwidth.
-#[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
-pub fn run_throttling(seed: u64, wrong: Wrong) -> Result<(), String> {
+#[cfg_attr(not(feature = "injected-bugs"), expect(unused_variables, reason = "bug only"))]
+pub fn run_throttling(seed: u64, bugs: SimBugs) -> Result<(), String> {
     let mut model = Model {
         rng: Rng::new(seed, 0),
         throttle: Throttle::new(MAX_UNACKED_BYTES),
@@ -291,8 +296,8 @@ pub fn run_throttling(seed: u64, wrong: Wrong) -> Result<(), String> {
         next_commit_us: 0,
         latencies_us: Vec::new(),
     };
-    #[cfg(feature = "planted-bugs")]
-    model.throttle.plant(wrong.planted);
+    #[cfg(feature = "injected-bugs")]
+    model.throttle.inject_bug(bugs.protocol);
     let mut small = Session::default();
     PHASES.iter().try_for_each(|phase| {
         model.run_phase(phase, &mut small).map_err(|problem| format!("{}: {problem}", phase.name))

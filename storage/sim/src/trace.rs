@@ -16,23 +16,23 @@ pub enum Trace {
     #[default]
     Off,
     /// Keeps up to the given number of the newest lines in memory.
-    Keep(usize, RefCell<VecDeque<String>>),
+    Memory(usize, RefCell<VecDeque<String>>),
     /// Writes all lines to a file. Major events of hosts, writers and the network also go to standard output.
-    Tell(RefCell<BufWriter<File>>),
+    File(RefCell<BufWriter<File>>),
 }
 
 impl Trace {
     /// Creates a trace that keeps the newest `lines` lines in memory.
-    pub fn keep(lines: usize) -> Trace {
-        Trace::Keep(lines, RefCell::default())
+    pub fn in_memory(lines: usize) -> Trace {
+        Trace::Memory(lines, RefCell::default())
     }
 
     /// Creates a trace that writes all lines to a new file and prints the major events.
     ///
     /// # Errors
     /// Fails if the file cannot be created.
-    pub fn tell(path: &Path) -> io::Result<Trace> {
-        Ok(Trace::Tell(RefCell::new(BufWriter::new(File::create(path)?))))
+    pub fn to_file(path: &Path) -> io::Result<Trace> {
+        Ok(Trace::File(RefCell::new(BufWriter::new(File::create(path)?))))
     }
 
     /// Whether the trace is enabled.
@@ -42,20 +42,20 @@ impl Trace {
 
     /// Records one event with its time, its actor and its description. `is_major` events are also printed by a file
     /// trace.
-    pub fn line(&self, now_us: u64, is_story: bool, who: &dyn fmt::Display, what: fmt::Arguments<'_>) {
+    pub fn record(&self, now_us: u64, is_major: bool, who: &dyn fmt::Display, what: fmt::Arguments<'_>) {
         let line = || format!("{:>10.3} ms  {who:<10} {what}", now_us as f64 / 1000.0);
         match self {
             Trace::Off => {}
-            Trace::Keep(most, kept) => {
+            Trace::Memory(most, kept) => {
                 let mut kept = kept.borrow_mut();
                 if kept.len() == *most {
                     kept.pop_front();
                 }
                 kept.push_back(line());
             }
-            Trace::Tell(file) => {
+            Trace::File(file) => {
                 let line = line();
-                if is_story {
+                if is_major {
                     println!("{line}");
                 }
                 writeln!(file.borrow_mut(), "{line}").expect("there is room for a trace");
@@ -64,18 +64,18 @@ impl Trace {
     }
 
     /// Returns the lines kept in memory.
-    pub fn kept(&self) -> Vec<String> {
+    pub fn retained_lines(&self) -> Vec<String> {
         match self {
-            Trace::Keep(_, kept) => kept.borrow().iter().cloned().collect(),
+            Trace::Memory(_, kept) => kept.borrow().iter().cloned().collect(),
             _ => Vec::new(),
         }
     }
 }
 
 /// Formats a message as a short summary.
-pub struct Brief<'a>(pub &'a Message);
+pub struct MessageSummary<'a>(pub &'a Message);
 
-impl fmt::Display for Brief<'_> {
+impl fmt::Display for MessageSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = self.0.address();
         write!(f, "g{}/s{} ", address.pg.get(), address.segment.get())?;
@@ -84,11 +84,11 @@ impl fmt::Display for Brief<'_> {
                 write!(f, "Append e{} vdl {} tail {}", m.epochs.volume, m.vdl, m.pg_tail)?;
                 match &m.batch {
                     Some(b) => write!(f, " records {}..{}", b.summary().first(), b.summary().last()),
-                    None => f.write_str(" positions alone"),
+                    None => f.write_str(" positions only"),
                 }
             }
             Message::AppendAck(m) => write!(f, "AppendAck e{} scl {}", m.volume_epoch, m.scl),
-            Message::Refused(m) => write!(f, "Refused {:?}", m.reason),
+            Message::Rejected(m) => write!(f, "Rejected {:?}", m.reason),
             Message::ReadPage(m) => write!(f, "ReadPage {} at {} tail {}", m.page, m.read_point, m.pg_tail),
             Message::PageReply(_) => f.write_str("PageReply"),
             Message::ReadRange(m) => write!(f, "ReadRange {} at {}", m.first.page, m.first.read_point),
@@ -123,12 +123,14 @@ impl fmt::Display for Brief<'_> {
                 let b = m.batch.summary();
                 write!(f, "Fill e{} {:?} records {}..{}", m.epochs.volume, m.source, b.first(), b.last())
             }
-            Message::AskGaps(m) => write!(f, "AskGaps e{} from s{} above {}", m.epochs.volume, m.from, m.scl),
-            Message::AskStatus(_) => f.write_str("AskStatus"),
-            Message::AskHeld(_) => f.write_str("AskHeld"),
-            Message::Held(_) => f.write_str("Held"),
+            Message::GapRequest(m) => {
+                write!(f, "GapRequest e{} from s{} above {}", m.epochs.volume, m.from, m.scl)
+            }
+            Message::StatusRequest(_) => f.write_str("StatusRequest"),
+            Message::SegmentLookup(_) => f.write_str("SegmentLookup"),
+            Message::SegmentLookupReply(_) => f.write_str("SegmentLookupReply"),
             Message::Status(m) => write!(f, "Status e{} h{} scl {}", m.volume_epoch, m.history_epoch, m.scl),
-            Message::AskImages(m) => write!(f, "AskImages at {} from page {}", m.at, m.first_page),
+            Message::ImageRequest(m) => write!(f, "ImageRequest at {} from page {}", m.at, m.first_page),
             Message::Images(m) => {
                 write!(f, "Images at {} tail {} from page {}", m.at, m.pg_tail, m.first_page)
             }

@@ -28,7 +28,7 @@ pub(crate) fn extensions(certificate: &[u8]) -> Vec<(String, String, bool)> {
     let Some(parsed) = super::parse(certificate) else { return Vec::new() };
     let row = |Extension { extn_id, critical, extn_value }: &Extension| {
         let (number, bytes) = (extn_id.to_string(), extn_value.as_bytes());
-        match described(&number, bytes) {
+        match describe_extension(&number, bytes) {
             Some((name, parts)) => (name.into(), parts.join(", ").replace('\0', "\\0"), *critical),
             None => (number, hexadecimal(bytes), *critical),
         }
@@ -36,7 +36,7 @@ pub(crate) fn extensions(certificate: &[u8]) -> Vec<(String, String, bool)> {
     parsed.tbs_certificate().extensions().into_iter().flatten().map(row).collect()
 }
 
-fn described(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<String>)> {
+fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<String>)> {
     Some(match number.strip_prefix("2.5.29.")? {
         "14" => (
             "subjectKeyIdentifier",

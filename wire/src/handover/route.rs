@@ -1,7 +1,7 @@
 //! Tracks the machines that a connection's traffic passes through. When one of them is about to stop, the connection is
 //! drained: it is closed between two transactions.
 
-use super::{Handover, Ticket};
+use super::{Handover, HandoverHandle};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,7 +26,7 @@ impl Handover {
     }
 }
 
-impl Ticket {
+impl HandoverHandle {
     #[inline]
     pub(crate) fn is_drained(&self) -> bool {
         self.1.is_drained.load(Ordering::SeqCst)

@@ -34,7 +34,7 @@ impl Client {
         // Wrap the error, so that a firewall's `PermissionDenied` is not mistaken for a rejection by the server.
         let socket = TcpStream::connect((host, port)).await.map_err(Error::other)?;
         socket.set_nodelay(true)?;
-        let mut plain = Client::over(socket);
+        let mut plain = Client::from_stream(socket);
         match encryption {
             Encryption::None => return Ok(plain),
             Encryption::Ldaps => {}
@@ -48,13 +48,13 @@ impl Client {
                 let LdapOp::ExtendedResponse(response) = plain.receive().await? else {
                     return Err(unexpected());
                 };
-                succeeded(&response.res, "could not start TLS").map_err(Error::other)?;
+                check_result(&response.res, "could not start TLS").map_err(Error::other)?;
             }
         }
         let connector = tokio::task::spawn_blocking(connector).await??;
         let name = ServerName::try_from(host.to_owned()).map_err(Error::other)?;
         // Any data received before the TLS handshake is dropped with the buffer.
-        connector.connect(name, plain.stream.into_inner()).await.map(Client::over)
+        connector.connect(name, plain.stream.into_inner()).await.map(Client::from_stream)
     }
 
     pub(super) async fn bind(&mut self, name: &str, password: &[u8]) -> Result<()> {
@@ -65,7 +65,7 @@ impl Client {
         set_last_value(&mut message, password);
         self.write(message).await?;
         let LdapOp::BindResponse(response) = self.receive().await? else { return Err(unexpected()) };
-        succeeded(&response.res, &format!("could not bind as \"{name}\""))
+        check_result(&response.res, &format!("could not bind as \"{name}\""))
     }
 
     /// Returns the name of the only entry that matches. References to other servers are not followed.
@@ -93,7 +93,7 @@ impl Client {
                 LdapOp::SearchResultEntry(_) => return Err(denied("the user is not unique")),
                 LdapOp::SearchResultReference(_) => {}
                 LdapOp::SearchResultDone(result) => {
-                    succeeded(&result, "could not search")?;
+                    check_result(&result, "could not search")?;
                     return found
                         .filter(|name| !name.is_empty())
                         .ok_or_else(|| denied("the user does not exist"));
@@ -110,7 +110,7 @@ impl Client {
         }
     }
 
-    fn over(stream: impl Stream + 'static) -> Client {
+    fn from_stream(stream: impl Stream + 'static) -> Client {
         Client { stream: FramedRead::new(Box::new(stream), LdapCodec::default()), last_id: 0 }
     }
 
@@ -161,7 +161,7 @@ fn connector() -> Result<tokio_rustls::TlsConnector> {
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
 }
 
-fn succeeded(result: &LdapResult, failure: &str) -> Result<()> {
+fn check_result(result: &LdapResult, failure: &str) -> Result<()> {
     let reason = || format!("{failure}: {:?} {}", result.code, result.message);
     match result.code {
         LdapResultCode::Success => Ok(()),

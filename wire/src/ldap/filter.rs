@@ -74,11 +74,11 @@ fn comparison(text: &str, user: &str) -> Option<LdapFilter> {
 }
 
 fn value(text: &str, user: &str) -> Option<String> {
-    Some(text.split(PLACEHOLDER).map(unescaped).collect::<Option<Vec<_>>>()?.join(user))
+    Some(text.split(PLACEHOLDER).map(unescape).collect::<Option<Vec<_>>>()?.join(user))
 }
 
 /// Decodes escapes, where a backslash and two hexadecimal digits represent a byte.
-fn unescaped(text: &str) -> Option<String> {
+fn unescape(text: &str) -> Option<String> {
     let mut pieces = text.split('\\');
     let mut bytes = Vec::from(pieces.next()?);
     for piece in pieces {

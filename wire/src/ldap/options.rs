@@ -1,29 +1,34 @@
 //! The options of an `ldap` rule.
 
-use super::{Directory, Encryption, Mode, filter};
+use super::{Encryption, LdapConfig, Mode, filter};
 use ldap3_proto::proto::LdapSearchScope;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-const COMMON: [&str; 4] = ["ldapserver", "ldapport", "ldapscheme", "ldaptls"];
-const OF_SIMPLE_BIND: [&str; 2] = ["ldapprefix", "ldapsuffix"];
-const OF_SEARCH: [&str; 5] =
+const COMMON_OPTIONS: [&str; 4] = ["ldapserver", "ldapport", "ldapscheme", "ldaptls"];
+const SIMPLE_BIND_OPTIONS: [&str; 2] = ["ldapprefix", "ldapsuffix"];
+const SEARCH_OPTIONS: [&str; 5] =
     ["ldapbasedn", "ldapbinddn", "ldapbindpasswd", "ldapsearchattribute", "ldapsearchfilter"];
 
 /// Option values by name. `ldapscope` can only come from a URL.
 type Options<'a> = BTreeMap<&'a str, String>;
 
-impl Directory {
+impl LdapConfig {
     /// Parses a rule's LDAP options. If an option is repeated, the last value is used.
-    pub(crate) fn parse(words: &[String]) -> Result<Directory, String> {
+    pub(crate) fn parse(words: &[String]) -> Result<LdapConfig, String> {
         let mut options = Options::new();
         for word in words {
             match word.split_once('=') {
                 Some(("ldapurl", url)) => {
-                    options.extend(of_url(url).ok_or_else(|| format!("could not parse LDAP URL \"{url}\""))?);
+                    options
+                        .extend(parse_url(url).ok_or_else(|| format!("could not parse LDAP URL \"{url}\""))?);
                 }
                 Some((name, value))
-                    if COMMON.iter().chain(&OF_SIMPLE_BIND).chain(&OF_SEARCH).any(|known| *known == name) =>
+                    if COMMON_OPTIONS
+                        .iter()
+                        .chain(&SIMPLE_BIND_OPTIONS)
+                        .chain(&SEARCH_OPTIONS)
+                        .any(|known| *known == name) =>
                 {
                     options.insert(name, value.into());
                 }
@@ -53,7 +58,7 @@ impl Directory {
         if servers.is_empty() {
             return Err("authentication method \"ldap\" requires argument \"ldapserver\" to be set".into());
         }
-        Ok(Directory {
+        Ok(LdapConfig {
             servers,
             encryption,
             mode: mode(&options)?,
@@ -65,8 +70,8 @@ impl Directory {
 fn mode(options: &Options<'_>) -> Result<Mode, String> {
     let has_any = |names: &[&str]| names.iter().any(|name| options.contains_key(name));
     let text = |name| options.get(name).cloned().unwrap_or_default();
-    if has_any(&OF_SIMPLE_BIND) {
-        return match has_any(&OF_SEARCH) {
+    if has_any(&SIMPLE_BIND_OPTIONS) {
+        return match has_any(&SEARCH_OPTIONS) {
             true => Err("cannot mix options for simple bind and search+bind modes".into()),
             false => Ok(Mode::SimpleBind { prefix: text("ldapprefix"), suffix: text("ldapsuffix") }),
         };
@@ -100,7 +105,7 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
 
 /// Parses `scheme://host:port/base?attribute?scope?filter?extensions` (RFC 4516) into options. The default scope is
 /// `base`.
-fn of_url(url: &str) -> Option<Options<'static>> {
+fn parse_url(url: &str) -> Option<Options<'static>> {
     let (scheme, rest) = url.split_once("://")?;
     let scheme = scheme.to_ascii_lowercase();
     let (address, path) = rest.split_once('/').unwrap_or((rest, ""));

@@ -55,7 +55,7 @@ impl TrafficKeys {
     }
 
     /// Whether the key may protect only one more record: a key update, or an alert.
-    pub(super) fn is_used_up(&self, suite: SupportedCipherSuite) -> bool {
+    pub(super) fn is_exhausted(&self, suite: SupportedCipherSuite) -> bool {
         let common = match suite {
             SupportedCipherSuite::Tls12(suite) => &suite.common,
             SupportedCipherSuite::Tls13(suite) => &suite.common,

@@ -3,7 +3,7 @@
 
 use super::cipher::{HEADER_BYTES, record_bytes};
 use super::keys::{TrafficKeys, TrafficSecrets};
-use super::records::{MovedTls, Records};
+use super::records::{MovableRecordLayer, MovedTls};
 use crate::socket::Socket;
 use rustls::{AlertDescription, ServerConfig, ServerConnection};
 use std::io;
@@ -26,7 +26,7 @@ pub(super) struct Handshake {
 
 pub(super) struct MovableSocket {
     pub(super) socket: Socket,
-    pub(super) records: Records,
+    pub(super) records: MovableRecordLayer,
 }
 
 impl Handshake {
@@ -44,15 +44,19 @@ impl Handshake {
             let mut header = [0; HEADER_BYTES];
             stream.read_exact(&mut header).await?;
             // Pass the header first, so that rustls rejects a bad one without waiting for the body.
-            handshake.answer(&header, stream).await?;
+            handshake.process_input(&header, stream).await?;
             let mut body = vec![0; record_bytes(&header) - HEADER_BYTES];
             stream.read_exact(&mut body).await?;
-            handshake.answer(&body, stream).await?;
+            handshake.process_input(&body, stream).await?;
         }
         Ok(handshake)
     }
 
-    async fn answer(&mut self, mut bytes: &[u8], stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    async fn process_input(
+        &mut self,
+        mut bytes: &[u8],
+        stream: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<()> {
         while !bytes.is_empty() {
             if self.connection.read_tls(&mut bytes)? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -80,7 +84,7 @@ impl Handshake {
 
 impl MovableSocket {
     pub(super) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
-        Ok(Self { socket, records: Records::resume(moved)? })
+        Ok(Self { socket, records: MovableRecordLayer::resume(moved)? })
     }
 
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -104,7 +108,7 @@ impl AsyncRead for MovableSocket {
             if this.records.read(output)? {
                 return Poll::Ready(Ok(()));
             }
-            if ready!(pin!(this.socket.read_buf(this.records.room())).poll(context))? == 0 {
+            if ready!(pin!(this.socket.read_buf(this.records.receive_buffer())).poll(context))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
         }

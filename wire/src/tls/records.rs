@@ -26,7 +26,7 @@ const FATAL: u8 = 2;
 
 /// The cryptographic state that both ends share.
 #[derive(Serialize, Deserialize)]
-struct State {
+struct RecordState {
     receiving: TrafficKeys,
     sending: TrafficKeys,
     /// The beginning of a KeyUpdate that spans records.
@@ -41,7 +41,7 @@ struct State {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MovedTls {
     suite: u16,
-    state: State,
+    state: RecordState,
     received: Vec<u8>,
     plaintext: Vec<u8>,
 }
@@ -57,9 +57,9 @@ struct Fragments {
     hello_body_bytes: usize,
 }
 
-pub(super) struct Records {
+pub(super) struct MovableRecordLayer {
     suite: SupportedCipherSuite,
-    state: State,
+    state: RecordState,
     decrypter: Cipher,
     encrypter: Cipher,
     /// Records that are not decrypted yet; the last may be incomplete.
@@ -77,12 +77,12 @@ pub(super) struct Records {
 impl MovedTls {
     /// Creates the state at the end of a handshake.
     pub(super) fn new(suite: SupportedCipherSuite, receiving: TrafficKeys, sending: TrafficKeys) -> Self {
-        let state = State { receiving, sending, handshake: Vec::new(), owes_key_update: false };
+        let state = RecordState { receiving, sending, handshake: Vec::new(), owes_key_update: false };
         Self { suite: suite.suite().into(), state, received: Vec::new(), plaintext: Vec::new() }
     }
 }
 
-impl Records {
+impl MovableRecordLayer {
     pub(super) fn resume(MovedTls { suite, state, received, plaintext }: MovedTls) -> io::Result<Self> {
         let suite = ALL_CIPHER_SUITES.iter().copied().find(|known| known.suite() == suite.into());
         let unsupported = || io::Error::other("the cipher suite is not supported");
@@ -117,7 +117,7 @@ impl Records {
     }
 
     /// Returns the buffer for bytes from the socket, with enough capacity for the current record.
-    pub(super) fn room(&mut self) -> &mut BytesMut {
+    pub(super) fn receive_buffer(&mut self) -> &mut BytesMut {
         self.received.reserve(self.received.first_chunk().map_or(0, record_bytes).max(MIN_READ_BYTES));
         &mut self.received
     }
@@ -142,7 +142,7 @@ impl Records {
     /// Encrypts data into `unsent`.
     pub(super) fn write(&mut self, data: &[u8]) -> io::Result<()> {
         for piece in data.chunks(MAX_RECORD_BYTES - HEADER_BYTES) {
-            if self.state.owes_key_update || self.state.sending.is_used_up(self.suite) {
+            if self.state.owes_key_update || self.state.sending.is_exhausted(self.suite) {
                 self.update_sending_key()?;
             }
             self.seal(ContentType::ApplicationData, piece)?;
@@ -250,7 +250,7 @@ impl Records {
                 continue;
             }
             (*received, *body) = (0, 0);
-            if self.state.sending.is_used_up(self.suite) {
+            if self.state.sending.is_exhausted(self.suite) {
                 return Err(AlertDescription::CloseNotify);
             }
             if self.unsent.len() < MAX_UNSENT_BYTES {

@@ -32,7 +32,7 @@ impl TlsSocket {
         Self { layer: Some(RecordLayer::Movable(socket.into())), has_logged_error: false }
     }
 
-    pub(super) fn of_rustls(stream: TlsStream<BufReader<Socket>>) -> Self {
+    pub(super) fn from_rustls(stream: TlsStream<BufReader<Socket>>) -> Self {
         Self { layer: Some(RecordLayer::Rustls(stream.into())), has_logged_error: false }
     }
 

@@ -2,7 +2,7 @@
 //! tools send, against PostgreSQL. `conformance/growth/README.md` describes the options and the format of the jobs.
 
 mod memory;
-mod others;
+mod unrelated_objects;
 
 use redoubt_conformance::raw_client::{RawClient, startup};
 use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
@@ -15,8 +15,8 @@ const INTROSPECTION: &str = include_str!("../../../growth/introspection.sql");
 
 /// The maximum ratio of Redoubt's time to PostgreSQL's: for a job at ten times its size, and (below) for a catalog
 /// query.
-const JOB_BAR: f64 = 3.0;
-const INTROSPECTION_BAR: f64 = 2.0;
+const MAX_JOB_RATIO: f64 = 3.0;
+const MAX_INTROSPECTION_RATIO: f64 = 2.0;
 /// A catalog query is scored by the best of this many runs. So is a job that exceeds its limit in the first run.
 const TRIES: usize = 3;
 
@@ -31,7 +31,7 @@ struct Options {
 }
 
 impl Options {
-    fn chooses(&self, job: &Job) -> bool {
+    fn is_selected(&self, job: &Job) -> bool {
         self.only.split(',').any(|word| job.name.contains(word))
     }
 
@@ -127,7 +127,7 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
     if let Some(rows) = options.rows {
         return Ok(summarize(&memory::run_beyond_limit(options, ports[1], rows)));
     }
-    let is_chosen = |job: &&Job| options.chooses(job);
+    let is_chosen = |job: &&Job| options.is_selected(job);
     let size = |job: &Job| options.size_of(job);
     let mut verdicts = Vec::new();
     println!(
@@ -142,7 +142,7 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
             sizes.map(|n| memory::measure(ports[1], job, n, options, &mut peaks_mb)),
         ];
         if let [[_, Ok((theirs, _))], [_, Ok((ours, _))]] = &mut outcomes
-            && *ours > *theirs * JOB_BAR
+            && *ours > *theirs * MAX_JOB_RATIO
         {
             println!(
                 "{}: {:.1} the first time; both servers are timed twice more",
@@ -154,7 +154,7 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
                 *ours = ours.min(time(ports[1], 10 * size(job))?.0);
             }
         }
-        verdicts.push(report(job, size(job), &outcomes, &peaks_mb, JOB_BAR));
+        verdicts.push(report(job, size(job), &outcomes, &peaks_mb, MAX_JOB_RATIO));
     }
     let questions = parse(INTROSPECTION);
     let (schema, questions) = questions.split_first().expect("the first job makes the tables");
@@ -163,10 +163,10 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
         let mut databases = [theirs?, ours?];
         for job in questions.iter().filter(is_chosen) {
             let outcomes = databases.each_mut().map(|database| [database.best_time(&job.timed)]);
-            verdicts.push(report(job, size(schema), &outcomes, &[], INTROSPECTION_BAR));
+            verdicts.push(report(job, size(schema), &outcomes, &[], MAX_INTROSPECTION_RATIO));
         }
     }
-    verdicts.extend(others::compare(options, ports[1])?);
+    verdicts.extend(unrelated_objects::compare(options, ports[1])?);
     Ok(summarize(&verdicts))
 }
 
@@ -195,7 +195,9 @@ fn report<const SIZES: usize>(
         (Ok((_, a)), Ok((_, b))) if a != b => {
             Err(format!("the rows differ: {:?}", a.iter().zip(b).find(|(a, b)| a != b)))
         }
-        _ if peaks_mb.iter().any(|peak| *peak > memory::BAR_MB) => Err(format!("OVER {} MB", memory::BAR_MB)),
+        _ if peaks_mb.iter().any(|peak| *peak > memory::MAX_PEAK_MB) => {
+            Err(format!("OVER {} MB", memory::MAX_PEAK_MB))
+        }
         (Ok((theirs, _)), Ok((ours, _))) => Ok(ours / theirs),
     });
     let words = match &verdict {
@@ -220,10 +222,10 @@ struct Database {
 impl Database {
     fn new(port: u16, job: &Job, n: u64, options: &Options) -> Result<Database, String> {
         let mut administrator = RawClient::session(port);
-        ask(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth WITH (FORCE)")?;
-        ask(&mut administrator, "CREATE DATABASE redoubt_growth")?;
+        query_summary(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth WITH (FORCE)")?;
+        query_summary(&mut administrator, "CREATE DATABASE redoubt_growth")?;
         let mut client = connect(port, options.limit_s)?;
-        ask(&mut client, &format!("SET statement_timeout = '{}s'", options.limit_s))?;
+        query_summary(&mut client, &format!("SET statement_timeout = '{}s'", options.limit_s))?;
         let mut database = Database { client, port, idle: Vec::new(), n, limit_s: options.limit_s };
         database.time(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
         Ok(database)
@@ -234,7 +236,7 @@ impl Database {
         for statement in statements {
             let statement = statement.replace("{n}", &self.n.to_string());
             let texts = match statement.strip_suffix("\\gexec") {
-                Some(generator) => ask(&mut self.client, generator)?,
+                Some(generator) => query_summary(&mut self.client, generator)?,
                 None => vec![statement],
             };
             for text in texts {
@@ -242,7 +244,7 @@ impl Database {
                 match text.as_str() {
                     "\\open" => self.idle.push(connect(self.port, self.limit_s)?),
                     "\\connect" => drop(connect(self.port, self.limit_s)?),
-                    _ => rows.extend(ask(&mut self.client, &text)?),
+                    _ => rows.extend(query_summary(&mut self.client, &text)?),
                 }
                 seconds += started.elapsed().as_secs_f64();
                 if seconds > self.limit_s {
@@ -267,16 +269,16 @@ impl Database {
 fn connect(port: u16, limit_s: f64) -> Result<RawClient, String> {
     let open = || {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
-        let client = RawClient::over(stream.try_clone()?);
+        let client = RawClient::from_stream(stream.try_clone()?);
         stream.set_read_timeout(Duration::try_from_secs_f64(2.0 * limit_s + 120.0).ok()).map(|()| client)
     };
     let mut client = open().map_err(|error: std::io::Error| format!("port {port}: {error}"))?;
     client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
-    let refusal = client.until_ready().into_iter().find(|message| message.kind == b'E');
+    let refusal = client.read_until_ready().into_iter().find(|message| message.kind == b'E');
     refusal.map_or(Ok(client), |message| Err(message.error()))
 }
 
-fn ask(client: &mut RawClient, text: &str) -> Result<Vec<String>, String> {
+fn query_summary(client: &mut RawClient, text: &str) -> Result<Vec<String>, String> {
     let mut rows = Vec::new();
     for message in client.query(text) {
         match message.kind {

@@ -1,9 +1,9 @@
 //! Measures the memory that Redoubt uses for a job, and runs jobs whose data exceeds its memory limit.
 
-use crate::{Database, JOBS, Job, Options, Outcome, ask, parse};
+use crate::{Database, JOBS, Job, Options, Outcome, parse, query_summary};
 
 /// The maximum memory that any statement may use when its job runs at ten times the usual size.
-pub(crate) const BAR_MB: f64 = 128.0;
+pub(crate) const MAX_PEAK_MB: f64 = 128.0;
 /// The settings of the server for `--rows`.
 pub(crate) const LIMITED_SERVER: &[&str] =
     &["redoubt.verify_plans=off", "redoubt.memory_limit=300MB", "shared_buffers=32MB"];
@@ -14,7 +14,7 @@ pub(crate) fn measure(port: u16, job: &Job, n: u64, options: &Options, peaks_mb:
         "SELECT peak_statement_bytes / 2 ^ 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
     let mut database = Database::new(port, job, n, options)?;
     let outcome = database.time(&job.timed)?;
-    let peak = ask(&mut database.client, PEAK)?.concat();
+    let peak = query_summary(&mut database.client, PEAK)?.concat();
     peaks_mb.push(peak.parse().map_err(|_| format!("the peak is no number: {peak}"))?);
     Ok(outcome)
 }
@@ -33,7 +33,7 @@ pub(crate) fn run_beyond_limit(options: &Options, port: u16, rows: u64) -> Vec<b
     };
     parse(JOBS)
         .iter()
-        .filter(|job| job.name.starts_with("rows:") && options.chooses(job))
+        .filter(|job| job.name.starts_with("rows:") && options.is_selected(job))
         .map(finishes)
         .collect()
 }

@@ -6,7 +6,7 @@
 //! by their `<key>`.
 
 /// A kind of ageing step, with its templates.
-pub(in crate::generators) struct Kind {
+pub(in crate::generators) struct StepKind {
     pub name: &'static str,
     /// How often this kind is chosen, relative to the others.
     pub weight: usize,
@@ -26,10 +26,10 @@ pub(in crate::generators) enum Effect {
 }
 
 /// The kinds of steps that preserve every row, and the values of the table's original integer columns.
-pub(in crate::generators) const HARMLESS: &[Kind] = &[
+pub(in crate::generators) const HARMLESS: &[StepKind] = &[
     LONG_VALUES,
     UPDATES,
-    Kind {
+    StepKind {
         name: "added column",
         weight: 7,
         effect: Effect::Columns,
@@ -39,14 +39,14 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             "ALTER TABLE <table> ADD <new> <type> DEFAULT {<short>|<long>}; ALTER TABLE <table> ALTER <new> DROP DEFAULT",
         ],
     },
-    Kind {
+    StepKind {
         name: "dropped column",
         weight: 3,
         effect: Effect::Columns,
         templates: &["ALTER TABLE <table> DROP <added> CASCADE"],
     },
     // After this step, the generator's statements use a column that some rows do not store.
-    Kind {
+    StepKind {
         name: "replaced column",
         weight: 2,
         effect: Effect::Unpublished,
@@ -54,13 +54,13 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             UPDATE <table> SET successor = <last> WHERE ROW(successor)::text COLLATE \"C\" <> ROW(<last>)::text; \
             ALTER TABLE <table> DROP <last>, ALTER successor DROP DEFAULT; ALTER TABLE <table> RENAME successor TO <last>"],
     },
-    Kind {
+    StepKind {
         name: "retyped column",
         weight: 5,
         effect: Effect::Unpublished,
         templates: &["ALTER TABLE <table> ALTER <narrow> TYPE <wider>"],
     },
-    Kind {
+    StepKind {
         name: "generated column",
         weight: 1,
         effect: Effect::Unpublished,
@@ -68,7 +68,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             {<type> GENERATED ALWAYS AS (<written>)|text GENERATED ALWAYS AS (md5(<written>::text))} {STORED|STORED|VIRTUAL}"],
     },
     // Whether an index build sees a dead row depends on timing, so no value may be too long for these indexes.
-    Kind {
+    StepKind {
         name: "index",
         weight: 3,
         effect: Effect::Other,
@@ -77,7 +77,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
              |(<any>) WHERE length(<any>::text) < 500|((<key>)) WHERE <any> IS NOT NULL}"],
     },
     // These policies are true for every value, but only if the value is actually read.
-    Kind {
+    StepKind {
         name: "policy",
         weight: 3,
         effect: Effect::Other,
@@ -88,7 +88,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             "<policy> USING (true) WITH CHECK (length(concat(<columns>)) < 9999999)",
         ],
     },
-    Kind {
+    StepKind {
         name: "trigger",
         weight: 2,
         effect: Effect::Other,
@@ -100,19 +100,19 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
     },
     // Policies and triggers are dropped again: a policy prevents type changes of its columns, and a trigger causes all
     // columns to be read.
-    Kind {
+    StepKind {
         name: "dropped policy",
         weight: 1,
         effect: Effect::Other,
         templates: &["DROP POLICY aged_{0|1} ON <table>"],
     },
-    Kind {
+    StepKind {
         name: "dropped trigger",
         weight: 4,
         effect: Effect::Other,
         templates: &["DROP TRIGGER aged ON <table>"],
     },
-    Kind {
+    StepKind {
         name: "storage",
         weight: 2,
         effect: Effect::Other,
@@ -122,17 +122,17 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             "ALTER TABLE <table> SET (toast_tuple_target = 128)",
         ],
     },
-    UPKEEP,
+    MAINTENANCE,
 ];
 
-pub(in crate::generators) const LONG_VALUES: Kind = Kind {
+pub(in crate::generators) const LONG_VALUES: StepKind = StepKind {
     name: "long values",
     weight: 9,
     effect: Effect::Rows,
     templates: &["UPDATE <table> x SET <extensible> = <long> WHERE <some>"],
 };
 
-pub(in crate::generators) const UPDATES: Kind = Kind {
+pub(in crate::generators) const UPDATES: StepKind = StepKind {
     name: "update",
     weight: 3,
     effect: Effect::Rows,
@@ -145,7 +145,7 @@ pub(in crate::generators) const UPDATES: Kind = Kind {
     ],
 };
 
-pub(in crate::generators) const UPKEEP: Kind = Kind {
+pub(in crate::generators) const MAINTENANCE: StepKind = StepKind {
     name: "upkeep",
     weight: 1,
     effect: Effect::Other,
@@ -153,7 +153,7 @@ pub(in crate::generators) const UPKEEP: Kind = Kind {
 };
 
 /// Widens an integer column, which rewrites the table. For generators whose statements accept any integer type.
-pub(in crate::generators) const WIDER_INTEGERS: Kind = Kind {
+pub(in crate::generators) const WIDER_INTEGERS: StepKind = StepKind {
     name: "wider integer",
     weight: 1,
     effect: Effect::Other,
@@ -161,7 +161,7 @@ pub(in crate::generators) const WIDER_INTEGERS: Kind = Kind {
 };
 
 /// Policies that reject some rows. For generators whose statements may fail at any row.
-pub(in crate::generators) const STRICT_POLICIES: Kind = Kind {
+pub(in crate::generators) const STRICT_POLICIES: StepKind = StepKind {
     name: "strict policy",
     weight: 1,
     effect: Effect::Other,
@@ -171,7 +171,7 @@ pub(in crate::generators) const STRICT_POLICIES: Kind = Kind {
 };
 
 /// Steps that lock, insert, change and delete rows. For tables whose contents no generator depends on.
-pub(in crate::generators) const OTHER_WRITES: Kind = Kind {
+pub(in crate::generators) const OTHER_WRITES: StepKind = StepKind {
     name: "other write",
     weight: 8,
     effect: Effect::Rows,
@@ -194,7 +194,7 @@ pub(in crate::generators) const OTHER_WRITES: Kind = Kind {
 };
 
 /// Steps that rebuild a table or its indexes, so that none of the old pages remain.
-pub(in crate::generators) const REBUILDS: Kind = Kind {
+pub(in crate::generators) const REBUILDS: StepKind = StepKind {
     name: "rebuild",
     weight: 1,
     effect: Effect::Other,

@@ -6,7 +6,7 @@
 use super::table::{Column, Table};
 use super::values::is_integer;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{Answers, SideBySide, ask_rows, compare, sorted_rows};
+use crate::side_by_side::{Comparison, SideBySide, compare, query_rows, sorted_rows};
 use std::time::{Duration, Instant};
 
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(60);
@@ -23,34 +23,38 @@ pub(super) struct Subscriber {
 
 impl Subscriber {
     pub(super) fn start(both: &mut SideBySide, table: &str) -> Result<Subscriber, String> {
-        let SideBySide { ours, theirs } = both;
-        if ask_rows(ours, "SELECT FROM pg_database WHERE datname = 'subscriber'")?.is_empty() {
-            ask_rows(ours, "CREATE DATABASE subscriber")?;
+        let SideBySide { redoubt, postgres } = both;
+        if query_rows(redoubt, "SELECT FROM pg_database WHERE datname = 'subscriber'")?.is_empty() {
+            query_rows(redoubt, "CREATE DATABASE subscriber")?;
         }
-        let port =
-            ask_rows(ours, "SHOW port")?.concat().parse().map_err(|error| format!("the port: {error}"))?;
-        let (mut copy, leaves) = (RawClient::session_in(port, "subscriber"), leaves(theirs, table)?);
-        ask_rows(&mut copy, "CREATE SCHEMA IF NOT EXISTS ageing; CREATE TABLE ageing.marks (number int)")?;
-        ask_rows(ours, "CREATE PUBLICATION aged FOR TABLE ageing.marks")?;
+        let port = query_rows(redoubt, "SHOW port")?
+            .concat()
+            .parse()
+            .map_err(|error| format!("the port: {error}"))?;
+        let (mut copy, leaves) = (RawClient::session_in(port, "subscriber"), leaves(postgres, table)?);
+        query_rows(&mut copy, "CREATE SCHEMA IF NOT EXISTS ageing; CREATE TABLE ageing.marks (number int)")?;
+        query_rows(redoubt, "CREATE PUBLICATION aged FOR TABLE ageing.marks")?;
         for leaf in &leaves {
-            let (name, mut parts) = (full_name(leaf), Vec::from_iter(leaf.written().map(definition)));
-            let key = Vec::from_iter(leaf.written().filter(|it| it.is_primary).map(|it| it.name.as_str()));
+            let (name, mut parts) =
+                (full_name(leaf), Vec::from_iter(leaf.writable_columns().map(definition)));
+            let key =
+                Vec::from_iter(leaf.writable_columns().filter(|it| it.is_primary).map(|it| it.name.as_str()));
             if key.is_empty() {
-                ask_rows(ours, &format!("ALTER TABLE {name} REPLICA IDENTITY FULL"))?;
+                query_rows(redoubt, &format!("ALTER TABLE {name} REPLICA IDENTITY FULL"))?;
             } else {
                 parts.push(format!("PRIMARY KEY ({})", key.join(", ")));
             }
-            ask_rows(ours, &format!("ALTER PUBLICATION aged ADD TABLE ONLY {name}"))?;
+            query_rows(redoubt, &format!("ALTER PUBLICATION aged ADD TABLE ONLY {name}"))?;
             let (schema, parts) = (&leaf.schema, parts.join(", "));
-            ask_rows(
+            query_rows(
                 &mut copy,
                 &format!("CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {name} ({parts})"),
             )?;
         }
         // Within one cluster, CREATE SUBSCRIPTION would wait for itself if it created the slot.
-        ask_rows(ours, "SELECT pg_create_logical_replication_slot('aged', 'pgoutput')")?;
+        query_rows(redoubt, "SELECT pg_create_logical_replication_slot('aged', 'pgoutput')")?;
         let source = format!("host=127.0.0.1 port={port} user=postgres dbname=postgres");
-        ask_rows(
+        query_rows(
             &mut copy,
             &format!(
                 "CREATE SUBSCRIPTION aged CONNECTION '{source}' PUBLICATION aged WITH (create_slot = false)"
@@ -63,17 +67,18 @@ impl Subscriber {
 
     /// Adds and drops the same columns as the publisher just did. This ages the copy too.
     pub(super) fn follow_columns(&mut self, both: &mut SideBySide) -> Result<(), String> {
-        let lacks = |table: &Table, column: &Column| table.written().all(|other| other.name != column.name);
+        let lacks =
+            |table: &Table, column: &Column| table.writable_columns().all(|other| other.name != column.name);
         let mut changes = String::new();
         for before in &mut self.leaves {
-            let (now, table) = (Table::read(&mut both.theirs, &before.name)?, full_name(before));
-            for column in before.written().filter(|column| lacks(&now, column)) {
+            let (now, table) = (Table::read(&mut both.postgres, &before.name)?, full_name(before));
+            for column in before.writable_columns().filter(|column| lacks(&now, column)) {
                 changes += &format!("ALTER TABLE {table} DROP {}; ", column.name);
             }
-            for column in now.written().filter(|column| lacks(before, column)) {
+            for column in now.writable_columns().filter(|column| lacks(before, column)) {
                 let (name, definition) = (&column.name, definition(column));
                 let query = format!("SELECT quote_nullable((SELECT {name} FROM ONLY {table} LIMIT 1))");
-                let value = ask_rows(&mut both.ours, &query)?.concat();
+                let value = query_rows(&mut both.redoubt, &query)?.concat();
                 changes += &match value.len() {
                     ..MAX_DEFAULT_BYTES => format!("ALTER TABLE {table} ADD {definition} DEFAULT {value}; "),
                     _ => {
@@ -85,8 +90,8 @@ impl Subscriber {
             *before = now;
         }
         if !changes.is_empty() {
-            self.catch_up(&mut both.ours)?;
-            ask_rows(&mut self.copy, &changes)?;
+            self.catch_up(&mut both.redoubt)?;
+            query_rows(&mut self.copy, &changes)?;
         }
         Ok(())
     }
@@ -95,32 +100,32 @@ impl Subscriber {
     /// tables compared.
     pub(super) fn finish(mut self, ours: &mut RawClient) -> Result<usize, String> {
         self.catch_up(ours)?;
-        ask_rows(&mut self.copy, "DROP SUBSCRIPTION aged")?;
+        query_rows(&mut self.copy, "DROP SUBSCRIPTION aged")?;
         for leaf in &self.leaves {
             let query = format!("SELECT ROW({}) FROM ONLY {}", leaf.column_list(), full_name(leaf));
             let answers = compare(&ours.query(&query), &self.copy.query(&query), sorted_rows);
-            if answers != Answers::Same {
+            if answers != Comparison::Same {
                 return Err(format!(
                     "the publisher, in PostgreSQL's place, and its subscriber: {query}: {answers:?}"
                 ));
             }
-            ask_rows(&mut self.copy, &format!("DROP TABLE {}", full_name(leaf)))?;
+            query_rows(&mut self.copy, &format!("DROP TABLE {}", full_name(leaf)))?;
         }
-        ask_rows(&mut self.copy, "DROP TABLE ageing.marks")?;
-        ask_rows(ours, "DROP PUBLICATION aged")?;
+        query_rows(&mut self.copy, "DROP TABLE ageing.marks")?;
+        query_rows(ours, "DROP PUBLICATION aged")?;
         Ok(self.leaves.len())
     }
 
     fn catch_up(&mut self, ours: &mut RawClient) -> Result<(), String> {
         let mark = "SET LOCAL synchronous_commit = on; INSERT INTO ageing.marks SELECT count(*) FROM ageing.marks RETURNING *";
-        let number = ask_rows(ours, mark)?.concat();
+        let number = query_rows(ours, mark)?.concat();
         self.wait_for(&format!("SELECT max(number) = {number} FROM ageing.marks"))
     }
 
     fn wait_for(&mut self, condition: &str) -> Result<(), String> {
         let started = Instant::now();
-        while ask_rows(&mut self.copy, condition)? != ["t"] {
-            let errors = ask_rows(&mut self.copy, "SELECT * FROM redoubt_subscription_errors()")?;
+        while query_rows(&mut self.copy, condition)? != ["t"] {
+            let errors = query_rows(&mut self.copy, "SELECT * FROM redoubt_subscription_errors()")?;
             if !errors.is_empty() || started.elapsed() > CATCH_UP_LIMIT {
                 return Err(format!("the subscriber of {} does not catch up: {errors:?}", self.table));
             }
@@ -135,7 +140,7 @@ fn leaves(theirs: &mut RawClient, table: &str) -> Result<Vec<Table>, String> {
         "SELECT oid::regclass FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' \
          AND (oid = '{table}'::regclass OR oid IN (SELECT relid FROM pg_partition_tree('{table}')))"
     );
-    let mut leaves = ask_rows(theirs, &query)?
+    let mut leaves = query_rows(theirs, &query)?
         .iter()
         .map(|name| Table::read(theirs, name))
         .collect::<Result<Vec<_>, _>>()?;

@@ -1,14 +1,14 @@
 //! Describes a table from PostgreSQL's catalogs, and fills in the placeholders of step templates.
 
 use super::values;
-use crate::dice::Dice;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{ask_rows, error_of};
+use crate::rng::SeededRng;
+use crate::side_by_side::{first_error, query_rows};
 use serde::Deserialize;
 
 const MAX_ADDED_COLUMNS: usize = 4;
 /// The number of distinct names for indexes and policies. A new one replaces the existing one with the same name.
-const NAMES: usize = 2;
+const NAME_COUNT: usize = 2;
 
 const DESCRIPTION: &str = "
     SELECT json_build_object('name', c.oid::regclass, 'schema', relnamespace::regnamespace, 'bare_name', relname,
@@ -26,17 +26,17 @@ const DESCRIPTION: &str = "
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0))
     FROM pg_class c LEFT JOIN pg_constraint k ON conrelid = c.oid AND contype = 'p' AND NOT condeferrable WHERE c.oid = ";
 
-type Class = fn(&Table, &Column) -> bool;
+type ColumnFilter = fn(&Table, &Column) -> bool;
 
 /// The column placeholders, each with a filter for the columns that it may stand for. `<new>` stands for a column that
 /// the table does not have yet.
-const CLASSES: &[(&str, Class)] = &[
+const CLASSES: &[(&str, ColumnFilter)] = &[
     ("<any>", |_, _| true),
     ("<written>", |_, column| !column.is_generated),
     ("<added>", |_, column| column.is_added()),
     ("<integer>", |_, column| values::is_integer(&column.declared)),
-    ("<extensible>", |_, column| !column.is_generated && values::long(&column.base).is_some()),
-    ("<narrow>", |_, column| !column.wider().is_empty()),
+    ("<extensible>", |_, column| !column.is_generated && values::large_value(&column.base).is_some()),
+    ("<narrow>", |_, column| !column.wider_types().is_empty()),
     ("<last>", |table, column| !column.has_dependents && table.columns.last() == Some(column)),
 ];
 
@@ -66,35 +66,37 @@ pub(super) struct Column {
 
 impl Table {
     pub(super) fn read(theirs: &mut RawClient, name: &str) -> Result<Table, String> {
-        let description = ask_rows(theirs, &format!("{DESCRIPTION}'{name}'::regclass"))?.concat();
+        let description = query_rows(theirs, &format!("{DESCRIPTION}'{name}'::regclass"))?.concat();
         serde_json::from_str(&description).map_err(|error| format!("the description of {name}: {error}"))
     }
 
     /// Returns the columns that an INSERT can name.
-    pub(super) fn written(&self) -> impl Iterator<Item = &Column> {
+    pub(super) fn writable_columns(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !column.is_generated)
     }
 
     pub(super) fn column_list(&self) -> String {
-        Vec::from_iter(self.written().map(|column| column.name.as_str())).join(", ")
+        Vec::from_iter(self.writable_columns().map(|column| column.name.as_str())).join(", ")
     }
 
     /// Fills in a template. Returns `None` if the table has no value for one of its placeholders.
     pub(super) fn fill(
         &self,
         template: &str,
-        dice: &mut Dice,
+        dice: &mut SeededRng,
         theirs: &mut RawClient,
     ) -> Result<Option<String>, String> {
-        let Some((class, column)) = self.draw_column(template, dice) else { return Ok(None) };
-        let index = format!("{}_aged_{}", self.bare_name, dice.roll(NAMES));
+        let Some((class, column)) = self.random_column(template, dice) else { return Ok(None) };
+        let index = format!("{}_aged_{}", self.bare_name, dice.below(NAME_COUNT));
         let template = template.replace(class, &column.name).replace("<index>", &index);
         let mut parts = template.split('<');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             match part.split_once('>').filter(|_| part.starts_with(char::is_alphabetic)) {
                 Some((hole, rest)) => {
-                    let Some(filling) = self.filling(hole, &column, dice, theirs)? else { return Ok(None) };
+                    let Some(filling) = self.placeholder_value(hole, &column, dice, theirs)? else {
+                        return Ok(None);
+                    };
                     text += &(filling + rest);
                 }
                 None => text += &format!("<{part}"),
@@ -103,10 +105,10 @@ impl Table {
         Ok(Some(text))
     }
 
-    fn draw_column(&self, template: &str, dice: &mut Dice) -> Option<(&'static str, Column)> {
+    fn random_column(&self, template: &str, dice: &mut SeededRng) -> Option<(&'static str, Column)> {
         if template.contains("<new>") {
             let (name, declared) =
-                (format!("aged_{}", dice.roll(1_000_000)), dice.pick(values::ADDED).0.to_owned());
+                (format!("aged_{}", dice.below(1_000_000)), dice.pick(values::ADDED_TYPES).0.to_owned());
             let has_room = self.columns.iter().filter(|column| column.is_added()).count() < MAX_ADDED_COLUMNS;
             return has_room
                 .then(|| ("<new>", Column { name, base: declared.clone(), declared, ..Column::default() }));
@@ -114,18 +116,18 @@ impl Table {
         let (class, admits) =
             CLASSES.iter().find(|(class, _)| template.contains(class)).unwrap_or(&CLASSES[0]);
         let columns = Vec::from_iter(self.columns.iter().filter(|column| admits(self, column)));
-        (!columns.is_empty()).then(|| (*class, columns[dice.roll(columns.len())].clone()))
+        (!columns.is_empty()).then(|| (*class, columns[dice.below(columns.len())].clone()))
     }
 
-    fn filling(
+    fn placeholder_value(
         &self,
-        hole: &str,
+        placeholder: &str,
         column: &Column,
-        dice: &mut Dice,
+        dice: &mut SeededRng,
         theirs: &mut RawClient,
     ) -> Result<Option<String>, String> {
         let (table, name) = (&self.name, &column.name);
-        Ok(Some(match hole {
+        Ok(Some(match placeholder {
             "table" => table.clone(),
             "schema" => self.schema.clone(),
             "constraint" => return Ok(self.primary_key.clone()),
@@ -133,29 +135,29 @@ impl Table {
             "key" => self.key(),
             "policy" => self.policy(dice),
             "type" => format!("{}{}", column.declared, column.collation),
-            "wider" => format!("{}{}", dice.pick(column.wider()), column.collation),
+            "wider" => format!("{}{}", dice.pick(column.wider_types()), column.collation),
             "short" => {
-                let known = values::ADDED.iter().find(|(of, _)| *of == column.declared);
+                let known = values::ADDED_TYPES.iter().find(|(of, _)| *of == column.declared);
                 known.map_or_else(|| "NULL".into(), |(_, values)| format!("'{}'", dice.pick(values)))
             }
             "long" => {
-                let Some(long) = values::long(&column.base) else { return Ok(None) };
+                let Some(long) = values::large_value(&column.base) else { return Ok(None) };
                 let so_far = if self.columns.contains(column) { name } else { "NULL" };
                 format!(
                     "({})::{}",
-                    long.replace('@', so_far).replace('?', &dice.roll(6).to_string()),
+                    long.replace('@', so_far).replace('?', &dice.below(6).to_string()),
                     column.base
                 )
             }
             "present" => {
                 let text = format!("{name}::text COLLATE \"C\"");
-                ask_rows(
+                query_rows(
                     theirs,
                     &format!("SELECT quote_nullable(min({text})) FROM {table} WHERE length({text}) < 200"),
                 )?
                 .concat()
             }
-            "some" if dice.in_hundred(50) => format!("{} IN ({})", self.key(), self.key_query(dice, theirs)?),
+            "some" if dice.chance(50) => format!("{} IN ({})", self.key(), self.key_query(dice, theirs)?),
             "some" => self.some_rows(dice, theirs)?,
             "keys" => self.key_query(dice, theirs)?,
             "fresh" => self.fresh_row(dice),
@@ -165,9 +167,9 @@ impl Table {
                     theirs.query(&format!("COPY (SELECT {row} FROM {table} WHERE {some}) TO STDOUT"));
                 let lines = answer.iter().filter(|message| message.kind == b'd');
                 let data = lines.map(|line| String::from_utf8_lossy(&line.body)).collect();
-                return Ok(error_of(&answer).is_none().then_some(data));
+                return Ok(first_error(&answer).is_none().then_some(data));
             }
-            _ => unreachable!("no hole is called {hole}"),
+            _ => unreachable!("no hole is called {placeholder}"),
         }))
     }
 
@@ -181,17 +183,17 @@ impl Table {
 
     /// Returns a condition that selects a few rows. They are usually among the first rows, so that steps overlap with
     /// each other and with the generator's statements.
-    fn some_rows(&self, dice: &mut Dice, theirs: &mut RawClient) -> Result<String, String> {
+    fn some_rows(&self, dice: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         let (key, table, among, salt) =
-            (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.roll(1000));
+            (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.below(1000));
         let keys = format!("SELECT DISTINCT {key} AS k FROM {table} ORDER BY 1 LIMIT {among}");
         let query =
             format!("SELECT quote_nullable(k) FROM ({keys}) s ORDER BY md5(concat(k, {salt})) LIMIT 3");
-        let keys = ask_rows(theirs, &query)?;
+        let keys = query_rows(theirs, &query)?;
         Ok(if keys.is_empty() { "true".into() } else { format!("{key} IN ({})", keys.join(", ")) })
     }
 
-    fn key_query(&self, dice: &mut Dice, theirs: &mut RawClient) -> Result<String, String> {
+    fn key_query(&self, dice: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         Ok(format!(
             "SELECT DISTINCT {} AS wanted FROM {} WHERE {}",
             self.key(),
@@ -201,8 +203,8 @@ impl Table {
     }
 
     /// Returns a select list that copies a row, with new values in its unique columns.
-    fn fresh_row(&self, dice: &mut Dice) -> String {
-        let shift = 100_000 + dice.roll(10_000_000);
+    fn fresh_row(&self, dice: &mut SeededRng) -> String {
+        let shift = 100_000 + dice.below(10_000_000);
         let value = |Column { name, base, is_unique, .. }: &Column| match base.split('(').next() {
             _ if !is_unique => name.clone(),
             Some("integer" | "bigint" | "numeric") => format!("{name} + {shift}"),
@@ -211,13 +213,13 @@ impl Table {
             Some("jsonb") => format!("jsonb_build_array({name}, {shift})"),
             _ => name.clone(),
         };
-        Vec::from_iter(self.written().map(value)).join(", ")
+        Vec::from_iter(self.writable_columns().map(value)).join(", ")
     }
 
     /// Returns a CREATE POLICY statement without its conditions. Roles other than `bound` can still access the same
     /// rows as before.
-    fn policy(&self, dice: &mut Dice) -> String {
-        let (table, name) = (&self.name, format!("aged_{}", dice.roll(NAMES)));
+    fn policy(&self, dice: &mut SeededRng) -> String {
+        let (table, name) = (&self.name, format!("aged_{}", dice.below(NAME_COUNT)));
         let first = match self.has_row_security {
             true => format!("DROP POLICY IF EXISTS {name} ON {table}"),
             false => format!("CREATE POLICY everybody ON {table} USING (true)"),
@@ -235,7 +237,7 @@ impl Column {
         self.name.starts_with("aged_")
     }
 
-    fn wider(&self) -> &'static [&'static str] {
-        values::wider(&self.declared, self.is_added())
+    fn wider_types(&self) -> &'static [&'static str] {
+        values::wider_types(&self.declared, self.is_added())
     }
 }

@@ -1,7 +1,7 @@
 //! Sample values and conversions for column types. Types are named as `format_type` prints them.
 
 /// The types of added columns, each with sample values, most of which are equal but not identical.
-pub(super) const ADDED: &[(&str, &[&str])] = &[
+pub(super) const ADDED_TYPES: &[(&str, &[&str])] = &[
     ("text", &["ann", "Ann", ""]),
     ("character varying(9)", &["ann", "ann ", "bob"]),
     ("citext", &["ann", "Ann", "ANN", "bob"]),
@@ -20,7 +20,7 @@ pub(super) fn is_integer(of: &str) -> bool {
 
 /// Returns an expression that casts to a value of this type that is large enough for TOAST. `@` stands for the current
 /// value, and `?` for the argument of `ageing.long`.
-pub(super) fn long(of: &str) -> Option<&'static str> {
+pub(super) fn large_value(of: &str) -> Option<&'static str> {
     Some(match of {
         // Values that were equal stay equal.
         "text" | "character varying" | "bpchar" | "citext" => "concat(left(@::text, 12), ageing.long(?))",
@@ -43,7 +43,7 @@ pub(super) fn long(of: &str) -> Option<&'static str> {
 
 /// Returns the types to which a column can be changed without a table rewrite. Only an added column may get a type with
 /// different operators.
-pub(super) fn wider(of: &str, is_added: bool) -> &'static [&'static str] {
+pub(super) fn wider_types(of: &str, is_added: bool) -> &'static [&'static str] {
     match of.split_once('(').map_or((of, false), |(name, _)| (name, true)) {
         _ if of.ends_with("[]") => &[],
         ("character varying", true) => &["varchar(200)", "varchar", "text"],

@@ -3,7 +3,7 @@
 //!
 //! In the patterns, `#` is a small number, and a word in braces is a random entry of the list with that name.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 const TARGETS: &[&str] = &["plain", "shown", "parted", "inherited", "watched"];
 const KEYS: &[(&str, &str)] = &[
@@ -16,7 +16,7 @@ const KEYS: &[(&str, &str)] = &[
     ("parted_parent", "parted_child"),
 ];
 
-const OVER_ROWS: &[&str] = &[
+const ROW_STATEMENTS: &[&str] = &[
     "UPDATE {table} t SET {set} WHERE t.id = #",
     "UPDATE {table} t SET {set} WHERE {where} RETURNING *",
     "UPDATE {table} t SET {set} WHERE {where} AND {where} RETURNING *",
@@ -44,7 +44,7 @@ const OVER_ROWS: &[&str] = &[
     "MERGE INTO {base} t USING (VALUES (#)) s (id) ON t.id = s.id WHEN MATCHED AND t.n < 3 THEN UPDATE SET {set} WHEN NOT MATCHED THEN INSERT VALUES (s.id, 1, 1)",
 ];
 
-const OVER_KEYS: &[&str] = &[
+const FOREIGN_KEY_STATEMENTS: &[&str] = &[
     "DELETE FROM {parent} WHERE id = #",
     "DELETE FROM {parent} WHERE id = 1",
     "UPDATE {parent} SET id = id + 3 WHERE id = #",
@@ -99,24 +99,24 @@ const ASSIGNMENTS: &[&str] = &[
 ];
 
 /// The tables that both transactions of a case work on.
-pub(super) struct Subject {
+pub(super) struct CaseTables {
     table: &'static str,
     /// The table that `table` references, if the case tests foreign keys.
     parent: Option<&'static str>,
 }
 
-impl Subject {
-    pub(super) fn choose(dice: &mut Dice) -> Subject {
-        if dice.in_hundred(70) {
-            return Subject { table: TARGETS[dice.roll(TARGETS.len())], parent: None };
+impl CaseTables {
+    pub(super) fn choose(dice: &mut SeededRng) -> CaseTables {
+        if dice.chance(70) {
+            return CaseTables { table: TARGETS[dice.below(TARGETS.len())], parent: None };
         }
         let (parent, table) = *dice.pick(KEYS);
-        Subject { table, parent: Some(parent) }
+        CaseTables { table, parent: Some(parent) }
     }
 
     /// Returns the statements that restore the initial rows of a case.
     pub(super) fn reset(&self) -> String {
-        let table = self.base();
+        let table = self.base_table();
         let Some(parent) = self.parent else {
             let first = if table == "inherited" { "heir" } else { table };
             return format!(
@@ -132,27 +132,27 @@ impl Subject {
     }
 
     pub(super) fn tables(&self) -> Vec<&'static str> {
-        self.parent.into_iter().chain([self.base()]).collect()
+        self.parent.into_iter().chain([self.base_table()]).collect()
     }
 
     pub(super) fn contents(&self) -> String {
         let other = self.parent.unwrap_or("journal");
         format!(
             "SELECT t::text FROM {} t WHERE id < 100 UNION ALL SELECT o::text FROM {other} o",
-            self.base()
+            self.base_table()
         )
     }
 
-    pub(super) fn statement(&self, dice: &mut Dice) -> String {
-        let pattern = *dice.pick(if self.parent.is_some() { OVER_KEYS } else { OVER_ROWS });
+    pub(super) fn statement(&self, dice: &mut SeededRng) -> String {
+        let pattern = *dice.pick(if self.parent.is_some() { FOREIGN_KEY_STATEMENTS } else { ROW_STATEMENTS });
         self.expand(pattern, dice)
     }
 
-    fn base(&self) -> &'static str {
+    fn base_table(&self) -> &'static str {
         if self.table == "shown" { "plain" } else { self.table }
     }
 
-    fn expand(&self, pattern: &str, dice: &mut Dice) -> String {
+    fn expand(&self, pattern: &str, dice: &mut SeededRng) -> String {
         let mut text = String::new();
         for (at, part) in pattern.split(['{', '}']).enumerate() {
             if at % 2 == 1 {
@@ -167,10 +167,10 @@ impl Subject {
         text
     }
 
-    fn word(&self, list: &str, dice: &mut Dice) -> &'static str {
+    fn word(&self, list: &str, dice: &mut SeededRng) -> &'static str {
         let words: &[&'static str] = match list {
             "table" => &[self.table],
-            "base" => &[self.base()],
+            "base" => &[self.base_table()],
             "parent" => self.parent.as_slice(),
             "where" => CONDITIONS,
             "source" => SOURCES,
@@ -189,6 +189,6 @@ impl Subject {
             "next" => &["SELECT id FROM {table} WHERE n < 3 ORDER BY id LIMIT 1 FOR UPDATE {wait}"],
             _ => unreachable!("no list is called {list}"),
         };
-        words[dice.roll(words.len())]
+        words[dice.below(words.len())]
     }
 }

@@ -5,15 +5,15 @@
 //! command's table, and `<leaf>` is that table or one of its partitions. `<stop>` is the condition in which the
 //! statement pauses at `<row>`. [`Case::fill`] defines the other placeholders.
 
-use super::commands::{FAMILIES, Family};
+use super::commands::{COMMAND_GROUPS, CommandGroup};
 use super::schema::{self, COLUMNS, Column, OBJECTS, ROWS, TABLES};
 use super::script::{Role, Step};
-use super::statements::{Access, READ_BACK, SHORT_CHANGES, USES, WIDE_CHANGE};
-use crate::dice::Dice;
+use super::statements::{Access, OBJECT_USES, READ_BACK, SHORT_CHANGES, WIDE_CHANGE};
+use crate::rng::SeededRng;
 
 /// The point at which the worker is paused while the command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Point {
+pub(super) enum PausePoint {
     /// The worker's transaction has a snapshot and no locks.
     AfterSnapshot,
     BetweenStatements,
@@ -25,14 +25,14 @@ pub(super) enum Point {
     InTrigger,
     InCascade,
     /// The command has already run, but is not committed.
-    BehindCommand,
+    AfterUncommittedCommand,
     /// The command itself is paused, at a row whose index entry it is computing.
     InsideCommand,
 }
 
-impl Point {
-    fn draw(dice: &mut Dice, access: Access) -> Point {
-        use Point::*;
+impl PausePoint {
+    fn random(dice: &mut SeededRng, access: Access) -> PausePoint {
+        use PausePoint::*;
         let of_all = [
             AfterSnapshot,
             AfterSnapshot,
@@ -41,10 +41,10 @@ impl Point {
             BetweenRows,
             BetweenRows,
             AtTableLock,
-            BehindCommand,
-            BehindCommand,
+            AfterUncommittedCommand,
+            AfterUncommittedCommand,
         ];
-        let own: &[Point] = match access {
+        let own: &[PausePoint] = match access {
             Access::Query | Access::Function => &[InCursor, InCursor, InCursor],
             Access::Update | Access::OtherChange => &[AtRowLock, AtRowLock, InTrigger, InTrigger],
             Access::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
@@ -61,7 +61,7 @@ const STOP_TRIGGER: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|
     |CONSTRAINT TRIGGER stop AFTER <events> INITIALLY DEFERRED FOR EACH ROW} EXECUTE FUNCTION stop_trigger(<row>)";
 
 struct Case<'a> {
-    dice: &'a mut Dice,
+    dice: &'a mut SeededRng,
     /// Indexes into [`TABLES`] of the worker's table and of the command's table.
     table: usize,
     target: usize,
@@ -74,30 +74,30 @@ struct Case<'a> {
     steps: Vec<Step>,
 }
 
-pub(super) struct Drawn {
-    pub point: Point,
+pub(super) struct GeneratedCase {
+    pub point: PausePoint,
     /// The command's table.
     pub target: &'static str,
     /// The steps that create and fill the tables.
-    pub tables: Vec<Step>,
-    pub rest: Vec<Step>,
+    pub table_steps: Vec<Step>,
+    pub other_steps: Vec<Step>,
 }
 
-pub(super) fn draw(dice: &mut Dice) -> Drawn {
-    let families: Vec<&Family> =
-        FAMILIES.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
+pub(super) fn generate(dice: &mut SeededRng) -> GeneratedCase {
+    let families: Vec<&CommandGroup> =
+        COMMAND_GROUPS.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
     let family = *dice.pick(&families);
-    let access = if dice.in_hundred(50) { family.exposed } else { *dice.pick(Access::ALL) };
-    let (mut point, any) = (Point::draw(dice, access), dice.roll(3));
+    let access = if dice.chance(50) { family.least_blocked } else { *dice.pick(Access::ALL) };
+    let (mut point, any) = (PausePoint::random(dice, access), dice.below(3));
     let (table, target) = match access {
         Access::Cascade => *dice.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
-        Access::Function => (dice.roll(3), any),
-        _ => (if dice.in_hundred(75) { any } else { dice.roll(3) }, any),
+        Access::Function => (dice.below(3), any),
+        _ => (if dice.chance(75) { any } else { dice.below(3) }, any),
     };
-    let mut is_partitioned = [(); 3].map(|()| dice.in_hundred(12));
+    let mut is_partitioned = [(); 3].map(|()| dice.chance(12));
     is_partitioned[target] = family.partitioned.unwrap_or(is_partitioned[target]);
     let levels = ["REPEATABLE READ", "SERIALIZABLE", "READ COMMITTED", "READ COMMITTED", "READ COMMITTED"];
-    let level = *dice.pick(if point == Point::AfterSnapshot { &levels[..2] } else { &levels });
+    let level = *dice.pick(if point == PausePoint::AfterSnapshot { &levels[..2] } else { &levels });
     let (column, row) = (dice.pick(COLUMNS), dice.between(1, 4));
     let mut case = Case {
         dice,
@@ -112,125 +112,125 @@ pub(super) fn draw(dice: &mut Dice) -> Drawn {
     };
     let template = *case.dice.pick(family.commands);
     case.command = case.fill(template).split(" THEN ").map(|text| Step::new(family.role, text)).collect();
-    if point == Point::BehindCommand
-        && ["CONCURRENTLY", "VACUUM"].iter().any(|word| names(&case.command, word))
+    if point == PausePoint::AfterUncommittedCommand
+        && ["CONCURRENTLY", "VACUUM"].iter().any(|word| mentions(&case.command, word))
     {
-        point = Point::InsideCommand;
+        point = PausePoint::InsideCommand;
     }
-    case.draw_sessions(access, point);
+    case.generate_sessions(access, point);
     case.with_schema(point)
 }
 
 impl Case<'_> {
-    fn draw_sessions(&mut self, access: Access, point: Point) {
+    fn generate_sessions(&mut self, access: Access, point: PausePoint) {
         self.add(Role::Worker, SCANS);
         self.add(Role::Third, SCANS);
-        let statement = self.stopped_statement(access, point);
-        self.third(0, 1);
-        if matches!(point, Point::BehindCommand | Point::InsideCommand) {
-            self.command_first(point, &statement);
+        let statement = self.paused_statement(access, point);
+        self.add_third_session_steps(0, 1);
+        if matches!(point, PausePoint::AfterUncommittedCommand | PausePoint::InsideCommand) {
+            self.move_command_first(point, &statement);
         } else {
             self.worker_first(point, &statement);
         }
         self.add(Role::Worker, READ_BACK);
-        if self.dice.in_hundred(40) {
+        if self.dice.chance(40) {
             let next = self.any_statement();
             self.add(Role::Worker, next);
         }
-        self.third(0, 1);
+        self.add_third_session_steps(0, 1);
         self.add(Role::Worker, END);
         self.add(Role::Third, "COMMIT");
-        if point != Point::InCursor && self.dice.in_hundred(20) {
+        if point != PausePoint::InCursor && self.dice.chance(20) {
             self.add(Role::Worker, &statement);
         }
     }
 
     /// Returns the statement to pause. It may be prepared, and may have run before, so that its plans are cached.
-    fn stopped_statement(&mut self, access: Access, point: Point) -> String {
+    fn paused_statement(&mut self, access: Access, point: PausePoint) -> String {
         let template = self.statement(access);
         let stop = match point {
-            Point::BeforeFirstRow => "AND (SELECT stop_if(true))",
-            Point::BetweenRows => "AND stop_if(id = <row>)",
+            PausePoint::BeforeFirstRow => "AND (SELECT stop_if(true))",
+            PausePoint::BetweenRows => "AND stop_if(id = <row>)",
             _ => "",
         };
         let mut statement = self.fill(&template.replace("<stop>", stop));
-        if point != Point::InCursor && !statement.starts_with("DO") && self.dice.in_hundred(20) {
+        if point != PausePoint::InCursor && !statement.starts_with("DO") && self.dice.chance(20) {
             self.add(Role::Worker, &format!("PREPARE work AS {statement}"));
             statement = "EXECUTE work".into();
         }
-        if self.dice.in_hundred(25) {
+        if self.dice.chance(25) {
             self.add(Role::Worker, &format!("BEGIN; {statement}"));
             self.add(Role::Worker, "ROLLBACK");
         }
         statement
     }
 
-    fn worker_first(&mut self, point: Point, statement: &str) {
+    fn worker_first(&mut self, point: PausePoint, statement: &str) {
         match point {
-            Point::BeforeFirstRow | Point::BetweenRows => self.hold_back(Role::Worker),
-            Point::InTrigger => {
+            PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.block_session(Role::Worker),
+            PausePoint::InTrigger => {
                 self.add(Role::Setup, STOP_TRIGGER);
-                self.hold_back(Role::Worker);
+                self.block_session(Role::Worker);
             }
-            Point::AtTableLock => {
+            PausePoint::AtTableLock => {
                 self.add(Role::Holder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
             }
-            Point::AtRowLock => self.add(
+            PausePoint::AtRowLock => self.add(
                 Role::Holder,
                 "BEGIN; {SELECT FROM <table> WHERE id = <row> FOR UPDATE|UPDATE <table> SET <change> WHERE id = <row>}",
             ),
-            Point::InCascade => self.add(Role::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
+            PausePoint::InCascade => self.add(Role::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
             _ => {}
         }
         self.add(Role::Worker, BEGIN);
         match point {
-            Point::AfterSnapshot => self.add(Role::Worker, "SELECT 1"),
-            Point::InCursor => {
+            PausePoint::AfterSnapshot => self.add(Role::Worker, "SELECT 1"),
+            PausePoint::InCursor => {
                 self.add(Role::Worker, &format!("DECLARE work CURSOR FOR {statement}{{|; FETCH 2 work}}"));
             }
             _ => self.add(Role::Worker, statement),
         }
         // A session that queues for the same lock as the worker races with it afterwards, and then the results cannot
         // be compared.
-        let has_third = point != Point::AtTableLock || self.dice.in_hundred(20);
-        if matches!(point, Point::AfterSnapshot | Point::BeforeFirstRow | Point::InCursor)
-            && self.dice.in_hundred(60)
+        let has_third = point != PausePoint::AtTableLock || self.dice.chance(20);
+        if matches!(point, PausePoint::AfterSnapshot | PausePoint::BeforeFirstRow | PausePoint::InCursor)
+            && self.dice.chance(60)
         {
             self.add(Role::Third, WIDE_CHANGE);
         } else if has_third {
-            self.third(0, 2);
+            self.add_third_session_steps(0, 2);
         }
         for step in self.command.clone() {
             self.steps.push(step);
             if has_third {
-                self.third(1, 2);
+                self.add_third_session_steps(1, 2);
             }
         }
         match point {
-            Point::AfterSnapshot | Point::BetweenStatements => {
-                if self.dice.in_hundred(75) {
+            PausePoint::AfterSnapshot | PausePoint::BetweenStatements => {
+                if self.dice.chance(75) {
                     self.add(Role::Worker, READ_BACK);
                 }
                 self.add(Role::Worker, statement);
             }
-            Point::InCursor => self.add(Role::Worker, "FETCH ALL work; CLOSE work"),
+            PausePoint::InCursor => self.add(Role::Worker, "FETCH ALL work; CLOSE work"),
             _ => self.add(Role::Holder, END),
         }
     }
 
-    fn command_first(&mut self, point: Point, statement: &str) {
+    fn move_command_first(&mut self, point: PausePoint, statement: &str) {
         let role = self.command[0].role;
-        if point == Point::InsideCommand {
+        if point == PausePoint::InsideCommand {
             self.add(Role::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");
-            self.hold_back(role);
+            self.block_session(role);
         } else {
             self.add(role, "BEGIN");
         }
         self.steps.push(self.command[0].clone());
         self.add(Role::Worker, BEGIN);
         self.add(Role::Worker, statement);
-        if point == Point::InsideCommand {
-            self.third(1, 3);
+        if point == PausePoint::InsideCommand {
+            self.add_third_session_steps(1, 3);
             self.add(Role::Holder, "COMMIT");
         } else {
             self.add(role, END);
@@ -239,30 +239,30 @@ impl Case<'_> {
     }
 
     /// Makes a session block in `stop_if` until the holder's transaction ends.
-    fn hold_back(&mut self, role: Role) {
+    fn block_session(&mut self, role: Role) {
         self.add(Role::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
         self.add(role, "SET application_name = stopped");
     }
 
-    fn third(&mut self, at_least: i32, at_most: i32) {
+    fn add_third_session_steps(&mut self, at_least: i32, at_most: i32) {
         for _ in 0..self.dice.between(at_least, at_most) {
             let has_begun =
                 self.steps.iter().any(|step| step.role == Role::Third && step.sql.starts_with("BEGIN"));
-            if !has_begun && self.dice.in_hundred(4) {
+            if !has_begun && self.dice.chance(4) {
                 self.add(Role::Third, BEGIN);
             }
             let template =
-                if self.dice.in_hundred(80) { *self.dice.pick(SHORT_CHANGES) } else { self.any_statement() };
+                if self.dice.chance(80) { *self.dice.pick(SHORT_CHANGES) } else { self.any_statement() };
             self.add(Role::Third, template);
         }
     }
 
     fn statement(&mut self, access: Access) -> &'static str {
-        let uses: Vec<_> = USES.iter().filter(|(object, _)| names(&self.command, object)).collect();
-        if !uses.is_empty() && self.dice.in_hundred(60) {
+        let uses: Vec<_> = OBJECT_USES.iter().filter(|(object, _)| mentions(&self.command, object)).collect();
+        if !uses.is_empty() && self.dice.chance(60) {
             return self.dice.pick(&uses).1;
         }
-        access.statements()[self.dice.roll(access.statements().len())]
+        access.statements()[self.dice.below(access.statements().len())]
     }
 
     fn any_statement(&mut self) -> &'static str {
@@ -272,26 +272,26 @@ impl Case<'_> {
 
     /// Returns the complete case: its steps, preceded by those that create the tables and any other objects that they
     /// use.
-    fn with_schema(mut self, point: Point) -> Drawn {
+    fn with_schema(mut self, point: PausePoint) -> GeneratedCase {
         // With an index on `shelf`, some updates are heap-only and others are not.
         for (chances, template) in [(80, "CREATE INDEX ON <target> (shelf)"), (15, "ANALYZE <target>")] {
-            if self.dice.in_hundred(chances) {
+            if self.dice.chance(chances) {
                 self.add(Role::Setup, template);
             }
         }
         for (name, template) in OBJECTS {
-            if names(&self.steps, name) || ["audited", "old_index"].contains(name) && self.dice.in_hundred(15)
+            if mentions(&self.steps, name) || ["audited", "old_index"].contains(name) && self.dice.chance(15)
             {
                 self.add(Role::Setup, template);
                 self.steps.rotate_right(1);
             }
         }
-        let mut rest = std::mem::take(&mut self.steps);
+        let mut other_steps = std::mem::take(&mut self.steps);
         for template in schema::tables(self.dice, self.is_partitioned) {
             self.add(Role::Setup, &template);
         }
-        rest.sort_by_key(|step| step.role != Role::Setup);
-        Drawn { point, target: TABLES[self.target], tables: self.steps, rest }
+        other_steps.sort_by_key(|step| step.role != Role::Setup);
+        GeneratedCase { point, target: TABLES[self.target], table_steps: self.steps, other_steps }
     }
 
     fn add(&mut self, role: Role, template: &str) {
@@ -310,7 +310,7 @@ impl Case<'_> {
             ("<events>", "INSERT OR UPDATE OR DELETE ON <table or child>"),
             ("<table or child>", *self.dice.pick(&["<table>", "<table>", "<child>"])),
             ("<change>", "<column> = <changed>"),
-            ("<changed>", self.column.changed),
+            ("<changed>", self.column.new_value),
             ("<column>", self.column.name),
             ("<condition>", self.column.condition),
             ("<index>", *self.dice.pick(self.column.indexes)),
@@ -325,11 +325,11 @@ impl Case<'_> {
             ("<late id>", &late_id.to_string()),
         ];
         let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
-        self.dice.choose(&text)
+        self.dice.expand(&text)
     }
 }
 
-fn names(steps: &[Step], name: &str) -> bool {
+fn mentions(steps: &[Step], name: &str) -> bool {
     let mut words = steps.iter().flat_map(|step| step.sql.split(|c: char| !c.is_alphanumeric() && c != '_'));
     words.any(|word| word == name)
 }

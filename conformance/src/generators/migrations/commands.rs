@@ -5,79 +5,79 @@ use super::script::Role;
 use super::statements::Access;
 
 /// A group of commands of the same kind.
-pub(super) struct Family {
+pub(super) struct CommandGroup {
     /// How often this group is chosen, relative to the others.
     pub weight: usize,
     pub role: Role,
     /// Whether `<target>` must be partitioned, or must not be.
     pub partitioned: Option<bool>,
     /// The kind of statement that the commands' locks block least. It is used in half of the group's cases.
-    pub exposed: Access,
+    pub least_blocked: Access,
     pub commands: &'static [&'static str],
 }
 
-pub(super) const FAMILIES: &[Family] = &[
-    Family {
+pub(super) const COMMAND_GROUPS: &[CommandGroup] = &[
+    CommandGroup {
         weight: 7,
         role: Role::Maintenance,
         partitioned: None,
-        exposed: Access::Update,
+        least_blocked: Access::Update,
         commands: CONCURRENT,
     },
-    Family {
+    CommandGroup {
         weight: 2,
         role: Role::Maintenance,
         partitioned: None,
-        exposed: Access::Cascade,
+        least_blocked: Access::Cascade,
         commands: COMPACTIONS,
     },
-    Family {
+    CommandGroup {
         weight: 2,
         role: Role::Maintenance,
         partitioned: None,
-        exposed: Access::Function,
-        commands: UPKEEP,
+        least_blocked: Access::Function,
+        commands: MAINTENANCE,
     },
-    Family {
+    CommandGroup {
         weight: 2,
         role: Role::Migration,
         partitioned: None,
-        exposed: Access::Cascade,
+        least_blocked: Access::Cascade,
         commands: REWRITES,
     },
-    Family {
+    CommandGroup {
         weight: 3,
         role: Role::Migration,
         partitioned: None,
-        exposed: Access::Function,
+        least_blocked: Access::Function,
         commands: COLUMNS,
     },
-    Family {
+    CommandGroup {
         weight: 3,
         role: Role::Migration,
         partitioned: Some(false),
-        exposed: Access::OtherChange,
+        least_blocked: Access::OtherChange,
         commands: CONSTRAINTS,
     },
-    Family {
+    CommandGroup {
         weight: 2,
         role: Role::Migration,
         partitioned: Some(true),
-        exposed: Access::Cascade,
+        least_blocked: Access::Cascade,
         commands: PARTITIONS,
     },
-    Family {
+    CommandGroup {
         weight: 1,
         role: Role::Migration,
         partitioned: Some(false),
-        exposed: Access::Function,
+        least_blocked: Access::Function,
         commands: TABLES,
     },
-    Family {
+    CommandGroup {
         weight: 3,
         role: Role::Migration,
         partitioned: None,
-        exposed: Access::OtherChange,
+        least_blocked: Access::OtherChange,
         commands: OTHER_OBJECTS,
     },
 ];
@@ -94,7 +94,7 @@ const COMPACTIONS: &[&str] = &["VACUUM FULL {<target>|<leaf>}", "CLUSTER <leaf> 
 
 /// Routine maintenance commands. VACUUM FREEZE is omitted: in PostgreSQL it waits for the page that a paused scan has
 /// pinned, without reporting a blocker.
-const UPKEEP: &[&str] = &[
+const MAINTENANCE: &[&str] = &[
     "{VACUUM|VACUUM ANALYZE|VACUUM (INDEX_CLEANUP off)|ANALYZE} <target>",
     "CREATE INDEX ON <target> <index>",
     "REINDEX {TABLE <leaf>|INDEX <leaf>_pkey|INDEX old_index}",

@@ -8,7 +8,7 @@ use super::probes;
 use super::script::{Role, Step};
 use super::sessions::{Sessions, Waits, waits_for};
 use crate::generators::Servers;
-use crate::side_by_side::{Answers, SideBySide, compare, error_of, rows_and_tags, sorted_rows};
+use crate::side_by_side::{Comparison, SideBySide, compare, first_error, rows_and_tags, sorted_rows};
 use std::collections::BTreeMap;
 
 pub(in crate::generators) const NEW_SCHEMA: &str = "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
@@ -23,7 +23,7 @@ pub(super) struct Player<'a> {
     ours: Sessions,
     /// The steps that have not ended on both servers.
     running: BTreeMap<Role, Step>,
-    verdict: Answers,
+    verdict: Comparison,
     /// The number of steps that started before the first difference.
     steps_compared: usize,
     internal_error: Option<String>,
@@ -36,29 +36,30 @@ impl<'a> Player<'a> {
         Ok(Player {
             servers,
             observer: SideBySide::new(servers, include_str!("stops.sql"))?,
-            theirs: Sessions::open(servers.their_port),
-            ours: Sessions::open(servers.our_port),
+            theirs: Sessions::open(servers.postgres_port),
+            ours: Sessions::open(servers.redoubt_port),
             running: BTreeMap::new(),
-            verdict: Answers::Same,
+            verdict: Comparison::Same,
             steps_compared: 0,
             internal_error: None,
             trace: Vec::new(),
         })
     }
 
-    pub(super) fn judge(&mut self, steps: &[Step]) -> Result<Answers, String> {
+    pub(super) fn run_case(&mut self, steps: &[Step]) -> Result<Comparison, String> {
         let verdict = self.play(steps, false)?;
         if let Err(fault) = self.check() {
-            return Ok(Answers::Different(fault));
+            return Ok(Comparison::Different(fault));
         }
-        if matches!(verdict, Answers::Different(_)) && steps.iter().any(|step| step.alternative.is_some()) {
+        if matches!(verdict, Comparison::Different(_)) && steps.iter().any(|step| step.alternative.is_some())
+        {
             let (trace, differing_step) = (std::mem::take(&mut self.trace), self.steps_compared);
             let second = self.play(steps, true)?;
             if let Err(fault) = self.check() {
-                return Ok(Answers::Different(fault));
+                return Ok(Comparison::Different(fault));
             }
             // The alternatives only explain the difference if the comparison gets at least as far with them.
-            if second == Answers::Same || self.steps_compared >= differing_step {
+            if second == Comparison::Same || self.steps_compared >= differing_step {
                 return Ok(second);
             }
             self.trace = trace;
@@ -69,19 +70,19 @@ impl<'a> Player<'a> {
     /// Checks the invariants that must hold regardless of the order in which the sessions ran.
     fn check(&mut self) -> Result<(), String> {
         self.internal_error.take().map_or(Ok(()), Err)?;
-        probes::check(&mut self.observer.ours)?;
-        self.servers.check_tables(&probes::tables(&mut self.observer.ours)?)
+        probes::check(&mut self.observer.redoubt)?;
+        self.servers.check_tables(&probes::tables(&mut self.observer.redoubt)?)
     }
 
-    fn play(&mut self, steps: &[Step], with_alternatives: bool) -> Result<Answers, String> {
-        (self.verdict, self.steps_compared, self.trace) = (Answers::Same, 0, Vec::new());
+    fn play(&mut self, steps: &[Step], with_alternatives: bool) -> Result<Comparison, String> {
+        (self.verdict, self.steps_compared, self.trace) = (Comparison::Same, 0, Vec::new());
         let (setup, mut pending): (Vec<_>, Vec<_>) =
             steps.iter().cloned().partition(|step| step.role == Role::Setup);
         let roles: Vec<Role> =
             Role::ALL.into_iter().filter(|role| steps.iter().any(|step| step.role == *role)).collect();
         self.trace.extend(setup.iter().map(Step::to_string));
         self.set_up(&roles, &setup)?;
-        if self.verdict != Answers::Same {
+        if self.verdict != Comparison::Same {
             return Ok(self.verdict.clone());
         }
         for role in roles {
@@ -97,10 +98,10 @@ impl<'a> Player<'a> {
             self.step(pending.remove(at), with_alternatives)?;
         }
         if !self.running.is_empty() {
-            self.finish_apart(&pending)?;
+            self.finish_separately(&pending)?;
         }
-        for query in probes::contents(&mut self.observer.theirs)? {
-            let outcome = self.observer.ask(&query, sorted_rows)?;
+        for query in probes::contents(&mut self.observer.postgres)? {
+            let outcome = self.observer.compare_query(&query, sorted_rows)?;
             self.verdict.keep_first(&query, outcome);
         }
         Ok(self.verdict.clone())
@@ -114,14 +115,14 @@ impl<'a> Player<'a> {
         for (role, sql) in roles.iter().map(|role| (*role, settings)).chain(schema) {
             self.theirs.send(role, sql)?;
             self.ours.send(role, sql)?;
-            let outcome = compare(&self.theirs.answer(role)?, &self.ours.answer(role)?, sorted_rows);
+            let outcome = compare(&self.theirs.response(role)?, &self.ours.response(role)?, sorted_rows);
             self.verdict.keep_first("the setup", outcome);
         }
         Ok(())
     }
 
     fn step(&mut self, step: Step, with_alternatives: bool) -> Result<(), String> {
-        self.steps_compared += usize::from(self.verdict == Answers::Same);
+        self.steps_compared += usize::from(self.verdict == Comparison::Same);
         let before = [self.theirs.waits.clone(), self.ours.waits.clone()];
         self.theirs
             .send(step.role, step.alternative.as_ref().filter(|_| with_alternatives).unwrap_or(&step.sql))?;
@@ -129,8 +130,8 @@ impl<'a> Player<'a> {
         self.trace.push(step.to_string());
         let role = step.role;
         self.running.insert(role, step);
-        self.theirs.settle(&mut self.observer.theirs).map_err(|error| format!("PostgreSQL: {error}"))?;
-        self.ours.settle(&mut self.observer.ours).map_err(|error| format!("Redoubt: {error}"))?;
+        self.theirs.settle(&mut self.observer.postgres).map_err(|error| format!("PostgreSQL: {error}"))?;
+        self.ours.settle(&mut self.observer.redoubt).map_err(|error| format!("Redoubt: {error}"))?;
         let (theirs, ours) = (&self.theirs.waits, &self.ours.waits);
         if [theirs, ours] != before.each_ref() {
             self.trace.push(format!("-- waiting in PostgreSQL: {theirs:?}; in Redoubt: {ours:?}"));
@@ -140,21 +141,22 @@ impl<'a> Player<'a> {
             .get(&role)
             .is_some_and(|blockers| blockers.iter().all(|other| !self.running.contains_key(other)));
         if waits_for_idle
-            && self.theirs.answers.get(&role).is_some_and(|answer| error_of(answer).is_none())
-            && self.ours.waits_for_row(role, &mut self.observer.ours)
+            && self.theirs.responses.get(&role).is_some_and(|answer| first_error(answer).is_none())
+            && self.ours.waits_for_row(role, &mut self.observer.redoubt)
         {
             self.verdict.keep_first(
                 &self.running[&role].to_string(),
-                Answers::Different("only Redoubt waits for a row".into()),
+                Comparison::Different("only Redoubt waits for a row".into()),
             );
         }
-        if let Some(reason) = self.reason_for_no_order(&before).filter(|_| self.verdict == Answers::Same) {
+        if let Some(reason) = self.nondeterminism_reason(&before).filter(|_| self.verdict == Comparison::Same)
+        {
             self.trace.push(format!("-- not compared from here: {reason}"));
-            self.verdict = Answers::Unordered;
+            self.verdict = Comparison::Unordered;
         }
         for role in Role::ALL {
-            if self.theirs.answers.contains_key(&role) && self.ours.answers.contains_key(&role) {
-                self.compare_answers(role);
+            if self.theirs.responses.contains_key(&role) && self.ours.responses.contains_key(&role) {
+                self.compare_responses(role);
             }
         }
         Ok(())
@@ -162,22 +164,22 @@ impl<'a> Player<'a> {
 
     /// Finishes the case on each server separately. Used when sessions block each other in one direction in PostgreSQL
     /// and in the opposite direction in Redoubt.
-    fn finish_apart(&mut self, pending: &[Step]) -> Result<(), String> {
+    fn finish_separately(&mut self, pending: &[Step]) -> Result<(), String> {
         self.running.clear();
         self.trace.extend(pending.iter().map(Step::to_string));
-        self.verdict.keep_first("", Answers::Unordered);
-        self.theirs.finish(pending.to_vec(), &mut self.observer.theirs)?;
-        let answers = self.ours.finish(pending.to_vec(), &mut self.observer.ours)?;
-        let mut errors = answers.iter().filter_map(|answer| error_of(answer));
+        self.verdict.keep_first("", Comparison::Unordered);
+        self.theirs.finish(pending.to_vec(), &mut self.observer.postgres)?;
+        let answers = self.ours.finish(pending.to_vec(), &mut self.observer.redoubt)?;
+        let mut errors = answers.iter().filter_map(|answer| first_error(answer));
         if let Some(error) = errors.find(|error| error.starts_with(INTERNAL_ERROR)) {
             self.internal_error = Some(error);
         }
         Ok(())
     }
 
-    fn reason_for_no_order(&self, before: &[Waits; 2]) -> Option<&'static str> {
+    fn nondeterminism_reason(&self, before: &[Waits; 2]) -> Option<&'static str> {
         let errors = |sessions: &Sessions| {
-            sessions.answers.values().filter_map(|answer| error_of(answer)).collect::<Vec<_>>()
+            sessions.responses.values().filter_map(|answer| first_error(answer)).collect::<Vec<_>>()
         };
         let (theirs, ours) = (errors(&self.theirs), errors(&self.ours));
         if have_raced(&before[0], &self.theirs.waits) || have_raced(&before[1], &self.ours.waits) {
@@ -192,9 +194,9 @@ impl<'a> Player<'a> {
             Some("in PostgreSQL, foreign keys do not act on a half-detached partition")
         } else if !waiters(&self.theirs.waits).eq(waiters(&self.ours.waits)) {
             Some("other sessions wait")
-        } else if !held_up_by_maintenance(&self.theirs.waits).eq(held_up_by_maintenance(&self.ours.waits)) {
+        } else if !blocked_by_maintenance(&self.theirs.waits).eq(blocked_by_maintenance(&self.ours.waits)) {
             Some("maintenance holds up other sessions")
-        } else if are_reversed(&self.theirs.waits, &self.ours.waits) {
+        } else if are_waits_reversed(&self.theirs.waits, &self.ours.waits) {
             Some("sessions are queued in another order")
         } else {
             None
@@ -210,11 +212,11 @@ impl<'a> Player<'a> {
         })
     }
 
-    fn compare_answers(&mut self, role: Role) {
+    fn compare_responses(&mut self, role: Role) {
         let [theirs, ours] =
-            [&mut self.theirs, &mut self.ours].map(|side| side.answers.remove(&role).unwrap_or_default());
+            [&mut self.theirs, &mut self.ours].map(|side| side.responses.remove(&role).unwrap_or_default());
         let step = self.running.remove(&role).expect("an answer has a step");
-        let errors = [error_of(&theirs), error_of(&ours)];
+        let errors = [first_error(&theirs), first_error(&ours)];
         if errors != [None, None] {
             let [theirs, ours] = errors.each_ref().map(|error| error.as_deref().unwrap_or("no error"));
             self.trace.push(format!("-- {} in PostgreSQL: {theirs}; in Redoubt: {ours}", role.name()));
@@ -224,8 +226,8 @@ impl<'a> Player<'a> {
                 self.internal_error.get_or_insert(format!("{step}: {ours}"));
                 return;
             }
-            [Some(theirs), Some(ours)] if theirs.get(..5) == ours.get(..5) => Answers::Same,
-            [None, Some(ours)] => Answers::Different(format!("only Redoubt fails: {ours}")),
+            [Some(theirs), Some(ours)] if theirs.get(..5) == ours.get(..5) => Comparison::Same,
+            [None, Some(ours)] => Comparison::Different(format!("only Redoubt fails: {ours}")),
             _ => {
                 compare(&theirs, &ours, if step.alternative.is_some() { sorted_rows } else { rows_and_tags })
             }
@@ -239,11 +241,11 @@ fn waiters(waits: &Waits) -> impl Iterator<Item = Role> {
     waits.keys().copied().filter(|role| *role != Role::Maintenance)
 }
 
-fn held_up_by_maintenance(waits: &Waits) -> impl Iterator<Item = Role> {
+fn blocked_by_maintenance(waits: &Waits) -> impl Iterator<Item = Role> {
     waiters(waits).filter(|role| waits[role].contains(&Role::Maintenance))
 }
 
-fn are_reversed(theirs: &Waits, ours: &Waits) -> bool {
+fn are_waits_reversed(theirs: &Waits, ours: &Waits) -> bool {
     waiters(theirs).any(|a| waiters(theirs).any(|b| waits_for(theirs, a, b) && waits_for(ours, b, a)))
 }
 

@@ -2,7 +2,7 @@
 //! planner and the scans.
 
 use crate::raw_client::RawClient;
-use crate::side_by_side::ask_rows;
+use crate::side_by_side::query_rows;
 
 const TABLES: &str = "SELECT format('app.%I', relname) FROM pg_class
     WHERE relnamespace = 'app'::regnamespace AND relkind IN ('r', 'p', 'm') ORDER BY 1";
@@ -11,7 +11,7 @@ const RELATIONS: &str = "SELECT relname, relkind, relispartition, (SELECT indisv
     FROM pg_class c WHERE relnamespace = 'app'::regnamespace";
 
 /// Generates, for each index, a query that scans the whole index and looks up each row's key.
-const THROUGH_INDEXES: &str = "
+const INDEX_QUERIES: &str = "
     SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
                   'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
                   indrelid::regclass, pg_get_indexdef(indexrelid, 1, false), CASE amname WHEN 'gin' THEN '@>' ELSE '=' END,
@@ -20,14 +20,14 @@ const THROUGH_INDEXES: &str = "
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'i' AND indisvalid";
 
 /// Generates, for each validated foreign key, a query for the rows that violate it.
-const ORPHANS: &str = "
+const ORPHAN_QUERIES: &str = "
     SELECT format('SELECT id FROM %s %s WHERE %I NOT IN (SELECT id FROM %s UNION ALL SELECT -1)',
                   (SELECT 'ONLY' FROM pg_class WHERE oid = conrelid AND relkind = 'r'), conrelid::regclass,
                   (SELECT attname FROM pg_attribute WHERE attrelid = conrelid AND attnum = conkey[1]), confrelid::regclass)
     FROM pg_constraint WHERE connamespace = 'app'::regnamespace AND contype = 'f' AND convalidated AND conparentid = 0";
 
-const BY_TABLE: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
-const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
+const FORCE_SEQ_SCAN: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
+const FORCE_INDEX_SCAN: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
 
 /// Returns queries that list the relations and all their rows.
 pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
@@ -36,22 +36,22 @@ pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<Stri
 }
 
 pub(in crate::generators) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
-    ask_rows(client, TABLES)
+    query_rows(client, TABLES)
 }
 
 /// Fails if an index scan returns different rows than a table scan, or if a row's referenced row is missing.
 pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String> {
-    for query in ask_rows(client, THROUGH_INDEXES)? {
-        let by_table = ask_rows(client, &format!("{BY_TABLE}; {query}"))?;
-        let by_index = ask_rows(client, &format!("{BY_INDEX}; {query}"))?;
+    for query in query_rows(client, INDEX_QUERIES)? {
+        let by_table = query_rows(client, &format!("{FORCE_SEQ_SCAN}; {query}"))?;
+        let by_index = query_rows(client, &format!("{FORCE_INDEX_SCAN}; {query}"))?;
         if by_table != by_index {
             return Err(format!(
                 "an index differs from its table: {query}: {by_index:?} against {by_table:?}"
             ));
         }
     }
-    for query in ask_rows(client, ORPHANS)? {
-        let orphans = ask_rows(client, &query)?;
+    for query in query_rows(client, ORPHAN_QUERIES)? {
+        let orphans = query_rows(client, &query)?;
         if !orphans.is_empty() {
             return Err(format!("orphans: {query}: {orphans:?}"));
         }

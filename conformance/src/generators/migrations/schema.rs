@@ -1,6 +1,6 @@
 //! Generates a random schema: three tables with the same columns, each with a foreign key to the previous one.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 pub(super) const TABLES: [&str; 3] = ["customer", "invoice", "entry"];
 /// The number of rows in each table. Their IDs start at 1.
@@ -10,7 +10,7 @@ pub(super) const ROWS: i32 = 10;
 pub(super) struct Column {
     pub name: &'static str,
     /// An expression for a new value of the column.
-    pub changed: &'static str,
+    pub new_value: &'static str,
     /// A condition that the column's indexes can serve.
     pub condition: &'static str,
     /// Index definitions for the column: the text after `CREATE INDEX ON table`.
@@ -20,37 +20,37 @@ pub(super) struct Column {
 pub(super) const COLUMNS: &[Column] = &[
     Column {
         name: "amount",
-        changed: "amount + 7",
+        new_value: "amount + 7",
         condition: "amount > 20",
         indexes: &["(amount)", "(amount DESC, id)", "(amount) WHERE amount > 20", "USING brin (amount)"],
     },
     Column {
         name: "code",
-        changed: "code + 1000",
+        new_value: "code + 1000",
         condition: "code IN (<row>, <id>, 1000 + <id>)",
         indexes: &["(code)", "(code) INCLUDE (id)", "USING hash (code)", "((code + 1))"],
     },
     Column {
         name: "note",
-        changed: "note || 'x'",
+        new_value: "note || 'x'",
         condition: "note >= 'n3'",
         indexes: &["(note)", "(note)", "(lower(note))", "USING spgist (note)"],
     },
     Column {
         name: "state",
-        changed: "enum_last(state)",
+        new_value: "enum_last(state)",
         condition: "state = 'new'",
         indexes: &["(state)", "(state, id)"],
     },
     Column {
         name: "tags",
-        changed: "ARRAY[tags[1] + 20, 0]",
+        new_value: "ARRAY[tags[1] + 20, 0]",
         condition: "tags && ARRAY[<row>, <id>, 0]",
         indexes: &["USING gin (tags)", "(tags)"],
     },
     Column {
         name: "span",
-        changed: "int4range(lower(span) + 1000, upper(span) + 1000)",
+        new_value: "int4range(lower(span) + 1000, upper(span) + 1000)",
         condition: "span && '[3, 1005)'",
         indexes: &["USING gist (span)", "USING spgist (span)"],
     },
@@ -104,7 +104,7 @@ pub(super) const OBJECTS: &[(&str, &str)] = &[
 ];
 
 /// Returns the statements that create and fill the tables.
-pub(super) fn tables(dice: &mut Dice, is_partitioned: [bool; 3]) -> Vec<String> {
+pub(super) fn tables(dice: &mut SeededRng, is_partitioned: [bool; 3]) -> Vec<String> {
     let mut statements = vec!["CREATE TYPE state AS ENUM ('new', 'open', 'paid')".to_owned()];
     for (at, table) in TABLES.into_iter().enumerate() {
         let columns = "id int PRIMARY KEY, spare int, parent int, amount int, code int, shelf int DEFAULT 0,
@@ -126,7 +126,7 @@ pub(super) fn tables(dice: &mut Dice, is_partitioned: [bool; 3]) -> Vec<String> 
             let actions = dice.pick(ACTIONS);
             statements
                 .push(format!("ALTER TABLE {table} ADD FOREIGN KEY (parent) REFERENCES {parent} {actions}"));
-            statements.extend(dice.in_hundred(30).then(|| format!("CREATE INDEX ON {table} (parent)")));
+            statements.extend(dice.chance(30).then(|| format!("CREATE INDEX ON {table} (parent)")));
         }
     }
     statements

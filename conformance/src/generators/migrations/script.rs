@@ -68,13 +68,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<Step>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Dice;
+    use crate::SeededRng;
 
     #[test]
-    fn a_printed_case_is_read_back() {
+    fn a_printed_case_parses_to_the_same_steps() {
         for seed in 0..200 {
-            let case = super::super::case::draw(&mut Dice::new(seed));
-            let steps = [case.tables, case.rest].concat();
+            let case = super::super::case::generate(&mut SeededRng::new(seed));
+            let steps = [case.table_steps, case.other_steps].concat();
             let lines: Vec<String> = steps.iter().map(Step::to_string).collect();
             assert_eq!(parse(&lines.join("\n  -- a comment\n  ")), Ok(steps));
         }

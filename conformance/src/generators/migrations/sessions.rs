@@ -17,7 +17,7 @@ pub(super) struct Sessions {
     sessions: [Session; Role::ALL.len()],
     running: BTreeSet<Role>,
     /// Responses that have arrived but have not been consumed.
-    pub answers: BTreeMap<Role, Vec<Message>>,
+    pub responses: BTreeMap<Role, Vec<Message>>,
     /// The lock waits as of the last [`Sessions::settle`].
     pub waits: Waits,
 }
@@ -25,7 +25,7 @@ pub(super) struct Sessions {
 impl Sessions {
     pub(super) fn open(port: u16) -> Sessions {
         let sessions = Role::ALL.map(|_| Session::open(port));
-        Sessions { sessions, running: BTreeSet::new(), answers: BTreeMap::new(), waits: Waits::new() }
+        Sessions { sessions, running: BTreeSet::new(), responses: BTreeMap::new(), waits: Waits::new() }
     }
 
     pub(super) fn send(&mut self, role: Role, sql: &str) -> Result<(), String> {
@@ -34,9 +34,9 @@ impl Sessions {
     }
 
     /// Waits for the response to a statement that cannot be blocked.
-    pub(super) fn answer(&mut self, role: Role) -> Result<Vec<Message>, String> {
+    pub(super) fn response(&mut self, role: Role) -> Result<Vec<Message>, String> {
         self.running.remove(&role);
-        self.sessions[role as usize].answer()
+        self.sessions[role as usize].response()
     }
 
     /// Waits until no session can make progress without another step: every statement has finished or is blocked by an
@@ -49,8 +49,8 @@ impl Sessions {
                 let patience = Duration::from_millis(3) + started.elapsed() / 4;
                 let patience = if self.waits.contains_key(&role) { Duration::ZERO } else { patience };
                 if self.sessions[role as usize].ends_within(patience)? {
-                    let answer = self.answer(role)?;
-                    self.answers.insert(role, answer);
+                    let answer = self.response(role)?;
+                    self.responses.insert(role, answer);
                 }
             }
             self.waits = self.read_waits(observer);
@@ -71,7 +71,7 @@ impl Sessions {
     ) -> Result<Vec<Vec<Message>>, String> {
         let mut answers = Vec::new();
         loop {
-            answers.extend(std::mem::take(&mut self.answers).into_values());
+            answers.extend(std::mem::take(&mut self.responses).into_values());
             let Some(at) = pending.iter().position(|step| !self.running.contains(&step.role)) else { break };
             let step = pending.remove(at);
             self.send(step.role, &step.sql)?;

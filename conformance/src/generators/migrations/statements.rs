@@ -97,7 +97,7 @@ pub(super) const SHORT_CHANGES: &[&str] = &[
 ];
 
 /// Statements that use a particular object, for cases whose commands mention that object.
-pub(super) const USES: &[(&str, &str)] = &[
+pub(super) const OBJECT_USES: &[(&str, &str)] = &[
     ("summary", "SELECT id, summary_of(id) FROM generate_series(1, 10) id WHERE id >= <row> <stop>"),
     ("summary", "SELECT * FROM summary WHERE <rows> <stop> ORDER BY id"),
     ("listing", "SELECT * FROM listing WHERE <rows> <stop> ORDER BY id"),

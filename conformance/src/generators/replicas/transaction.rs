@@ -1,7 +1,7 @@
 //! The transactions during which replicas are queried. They work on any table, and a pair of them leaves its rows
 //! unchanged, except for the effects of its triggers and foreign keys.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 use crate::side_by_side::{SideBySide, rows};
 
 /// The statements that end a transaction, each with a description of the resulting state.
@@ -18,7 +18,7 @@ pub(super) const COMMITS: &[Ending] = &[
 pub(super) const ROLLBACKS: &[Ending] =
     &[&[("ROLLBACK", "after a rollback")], &[PREPARE, ("ROLLBACK PREPARED 'replicas'", "after a rollback")]];
 
-const MOST_ROWS: usize = 8;
+const MAX_ROWS: usize = 8;
 
 /// A table from which a few rows have been copied to the schema `replicas`.
 pub(super) struct Table {
@@ -33,12 +33,12 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn set_rows_aside(
+    pub(super) fn copy_some_rows(
         both: &mut SideBySide,
         name: &str,
-        dice: &mut Dice,
+        dice: &mut SeededRng,
     ) -> Result<Table, String> {
-        let mut ask = |query: String| rows(&both.theirs.query(&query));
+        let mut ask = |query: String| rows(&both.postgres.query(&query));
         let columns = ask(format!(
             "SELECT quote_ident(attname) FROM pg_attribute \
              WHERE attrelid = '{name}'::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum"
@@ -47,9 +47,9 @@ impl Table {
             ask(format!("SELECT relkind FROM pg_class WHERE oid = '{name}'::regclass")) == ["p"];
         let (own_rows, list) =
             (format!("{}{name}", if is_partitioned { "" } else { "ONLY " }), columns.join(", "));
-        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", dice.roll(1000));
+        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", dice.below(1000));
         let last =
-            ask(format!("SELECT {hash} FROM {own_rows} ORDER BY 1 LIMIT {}", 1 + dice.roll(MOST_ROWS))).pop();
+            ask(format!("SELECT {hash} FROM {own_rows} ORDER BY 1 LIMIT {}", 1 + dice.below(MAX_ROWS))).pop();
         let condition = format!("{hash} <= '{}'", last.unwrap_or_default());
         both.execute(&format!(
             "CREATE TABLE replicas.{name} AS SELECT {list} FROM {own_rows} WHERE {condition}"
@@ -67,11 +67,11 @@ impl Table {
         ]
     }
 
-    pub(super) fn removal(&self, dice: &mut Dice) -> String {
+    pub(super) fn removal(&self, dice: &mut SeededRng) -> String {
         let Table { own_rows, condition, columns, .. } = self;
         let (delete, column) = (format!("DELETE FROM {own_rows} WHERE {condition}; "), dice.pick(columns));
         let update = format!("UPDATE {own_rows} SET {column} = {column} WHERE {condition}; ");
-        match dice.roll(5) {
+        match dice.below(5) {
             0 => update + &delete,
             1 => format!("SAVEPOINT s; {delete}RELEASE s; "),
             2 => format!("{delete}SAVEPOINT s; {}ROLLBACK TO s; ", self.insertion()),

@@ -1,8 +1,8 @@
 //! Reads a grammar from `conformance/grammars` and generates random scripts from it. The README there describes the
 //! notation.
 
-use crate::dice::Dice;
 use crate::project_path;
+use crate::rng::SeededRng;
 use std::collections::HashMap;
 
 /// The start rule of every grammar.
@@ -25,9 +25,9 @@ struct Alternative {
 }
 
 /// The state of generating one script.
-struct Drawing<'a> {
+struct Expansion<'a> {
     grammar: &'a Grammar,
-    dice: &'a mut Dice,
+    dice: &'a mut SeededRng,
     /// The bound variables. A later one shadows an earlier one with the same name.
     variables: Vec<(String, String)>,
     /// The last value of `@next`.
@@ -69,10 +69,14 @@ impl Grammar {
     }
 
     /// Generates a random script, with one step per line.
-    pub(super) fn draw(&self, dice: &mut Dice, variables: &[(&str, &str)]) -> Result<String, String> {
+    pub(super) fn generate(
+        &self,
+        dice: &mut SeededRng,
+        variables: &[(&str, &str)],
+    ) -> Result<String, String> {
         let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let mut drawing = Drawing { grammar: self, dice, variables, counter: 0, depth: 0 };
-        Ok(drawing.name(START)?.replace(END_OF_STEP, "\n"))
+        let mut drawing = Expansion { grammar: self, dice, variables, counter: 0, depth: 0 };
+        Ok(drawing.expand_name(START)?.replace(END_OF_STEP, "\n"))
     }
 }
 
@@ -87,14 +91,14 @@ impl Alternative {
     }
 }
 
-impl Drawing<'_> {
+impl Expansion<'_> {
     fn variable(&self, name: &str) -> Option<&str> {
         self.variables.iter().rev().find(|(bound, _)| bound == name).map(|(_, value)| value.as_str())
     }
 
-    fn holds(&self, guard: &str) -> bool {
+    fn is_satisfied(&self, guard: &str) -> bool {
         if let Some(opposite) = guard.strip_prefix('!') {
-            return !self.holds(opposite);
+            return !self.is_satisfied(opposite);
         }
         match guard.split_once('=') {
             Some((name, value)) => self.variable(name) == Some(value),
@@ -103,7 +107,7 @@ impl Drawing<'_> {
     }
 
     /// Expands a name to the value of that variable, or else to a random alternative of that rule.
-    fn name(&mut self, name: &str) -> Result<String, String> {
+    fn expand_name(&mut self, name: &str) -> Result<String, String> {
         if let Some(value) = self.variable(name) {
             return Ok(value.into());
         }
@@ -112,7 +116,7 @@ impl Drawing<'_> {
             return Ok(self.counter.to_string());
         }
         let rule = self.grammar.rules.get(name).ok_or_else(|| format!("the grammar has no rule {name}"))?;
-        let allowed = rule.iter().filter(|it| it.guards.iter().all(|guard| self.holds(guard)));
+        let allowed = rule.iter().filter(|it| it.guards.iter().all(|guard| self.is_satisfied(guard)));
         let weighted = Vec::from_iter(allowed.flat_map(|it| std::iter::repeat_n(it, it.weight)));
         if weighted.is_empty() {
             return Err(format!("the rule {name} has no alternative for {:?}", self.variables));
@@ -161,7 +165,7 @@ impl Drawing<'_> {
         }
         let (name, rest) = split_while(text, |letter| letter.is_ascii_alphanumeric() || letter == '_');
         let (count, rest) = rest.strip_prefix('*').and_then(|range| self.number(range)).unwrap_or((1, rest));
-        let pieces = (0..count).map(|_| self.name(name)).collect::<Result<Vec<_>, _>>()?;
+        let pieces = (0..count).map(|_| self.expand_name(name)).collect::<Result<Vec<_>, _>>()?;
         Ok((pieces.join(" "), rest))
     }
 
@@ -208,19 +212,19 @@ mod tests {
     fn sentences(text: &str) -> Result<Vec<String>, String> {
         let mut grammar = Grammar::default();
         grammar.add(&Vec::from_iter(text.lines().map(str::to_owned)))?;
-        let drawn = (0..100).map(|seed| grammar.draw(&mut Dice::new(seed), &[]));
+        let drawn = (0..100).map(|seed| grammar.generate(&mut SeededRng::new(seed), &[]));
         drawn.collect::<Result<BTreeSet<_>, _>>().map(Vec::from_iter)
     }
 
     #[test]
-    fn choices_numbers_and_repetitions_are_drawn() {
+    fn choices_numbers_and_repetitions_are_expanded() {
         assert_eq!(sentences("case:\n 1 {a|b{c|}}").unwrap(), ["a", "b", "bc"]);
         assert_eq!(sentences("case:\n 1 @1..2.\n        x").unwrap(), ["1. x", "2. x"]);
         assert_eq!(sentences("case:\n 1 @next*1..2;;").unwrap(), ["1\n", "1 2\n"]);
     }
 
     #[test]
-    fn a_variable_holds_until_its_alternative_ends() {
+    fn a_variable_is_in_scope_until_its_alternative_ends() {
         let text = "case:\n 1 @outer @inner\nouter:\n 1 @(x={a|b})@x@inner\ninner:\n 1 [x=a] A\n 1 [!x=a] -";
         assert_eq!(sentences(text).unwrap(), ["aA -", "b- -"]);
     }
@@ -233,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn every_grammar_draws_scripts() {
+    fn every_grammar_generates_valid_scripts() {
         for name in ["protocol", "routines", "row_locks"] {
-            let (grammar, mut dice) = (Grammar::read(name).unwrap(), Dice::new(0));
+            let (grammar, mut dice) = (Grammar::read(name).unwrap(), SeededRng::new(0));
             for version in ["15", "18"].repeat(25) {
-                let lines = grammar.draw(&mut dice, &[("version", version), ("switches", "")]).unwrap();
+                let lines = grammar.generate(&mut dice, &[("version", version), ("switches", "")]).unwrap();
                 super::super::script::parse(&lines).unwrap();
             }
         }

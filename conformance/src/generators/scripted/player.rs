@@ -4,14 +4,14 @@
 //! session blocks, its statement is cancelled. So no two sessions race for an unlocked row, and no deadlock victim has
 //! to be chosen.
 
-use super::answers::{self, Failure, error_in};
 use super::grammar::read_lines;
+use super::responses::{self, Failure, error_in};
 use super::script::{Action, MAINTENANCE, SCHEMA, Step};
 use super::server::{Blockers, Server};
 use crate::generators::Servers;
 use crate::generators::migrations::{NEW_SCHEMA, probes};
 use crate::raw_client::{Message, message};
-use crate::side_by_side::{Answers, ask_rows, compare, sorted_rows};
+use crate::side_by_side::{Comparison, compare, query_rows, sorted_rows};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ use std::time::Duration;
 const GRACE: Duration = Duration::from_secs(2);
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERRORS: &str = "XX";
-const OURS: usize = 0;
-const THEIRS: usize = 1;
+const REDOUBT: usize = 0;
+const POSTGRES: usize = 1;
 
 pub(super) struct Player {
     servers: [Server; 2],
     /// Fragments of error messages that indicate a bug in PostgreSQL itself.
-    their_faults: Vec<String>,
+    postgres_bugs: Vec<String>,
 }
 
 /// The result of running a script.
@@ -47,39 +47,39 @@ impl Outcome {
         self.trace.join("\n  ")
     }
 
-    pub(super) fn verdict(&self) -> Answers {
+    pub(super) fn verdict(&self) -> Comparison {
         match &self.failure {
-            Some(failure) => Answers::Different(failure.report.clone()),
-            None if self.is_cut_short => Answers::Refused,
-            None => Answers::Same,
+            Some(failure) => Comparison::Different(failure.report.clone()),
+            None if self.is_cut_short => Comparison::BothFailed,
+            None => Comparison::Same,
         }
     }
 }
 
 /// The reason why a script did not run to its end.
-enum Stop {
+enum StopReason {
     Failed(Failure),
     /// A server has hung or closed a connection, so no further script can run.
     Broken(String),
 }
 
-impl From<Failure> for Stop {
-    fn from(failure: Failure) -> Stop {
-        Stop::Failed(failure)
+impl From<Failure> for StopReason {
+    fn from(failure: Failure) -> StopReason {
+        StopReason::Failed(failure)
     }
 }
 
-impl From<String> for Stop {
-    fn from(error: String) -> Stop {
-        Stop::Broken(error)
+impl From<String> for StopReason {
+    fn from(error: String) -> StopReason {
+        StopReason::Broken(error)
     }
 }
 
 /// The state of one running script.
-struct Play<'a> {
+struct ScriptRun<'a> {
     /// Redoubt, and also PostgreSQL until the comparison stops.
     servers: &'a mut [Server],
-    their_faults: &'a [String],
+    postgres_bugs: &'a [String],
     /// For each session, the messages that will be sent with the next Sync.
     unsent: BTreeMap<&'static str, Vec<u8>>,
     /// For each session, the transaction status in its last ReadyForQuery.
@@ -92,37 +92,37 @@ struct Play<'a> {
 impl Player {
     pub(super) fn new(servers: &Servers) -> Result<Player, String> {
         let servers =
-            [Server::new("Redoubt", servers.our_port), Server::new("PostgreSQL", servers.their_port)];
-        Ok(Player { servers, their_faults: read_lines("postgresql_faults")? })
+            [Server::new("Redoubt", servers.redoubt_port), Server::new("PostgreSQL", servers.postgres_port)];
+        Ok(Player { servers, postgres_bugs: read_lines("postgresql_faults")? })
     }
 
     /// Runs the steps in a new schema, with new sessions.
     pub(super) fn play(&mut self, steps: &[Step]) -> Result<Outcome, String> {
         for server in &mut self.servers {
             server.is_strict = true;
-            ask_rows(&mut server.observer, NEW_SCHEMA)?;
+            query_rows(&mut server.observer, NEW_SCHEMA)?;
         }
-        let mut play = Play {
+        let mut play = ScriptRun {
             servers: &mut self.servers,
-            their_faults: &self.their_faults,
+            postgres_bugs: &self.postgres_bugs,
             unsent: BTreeMap::new(),
             statuses: BTreeMap::new(),
             waiter: None,
             outcome: Outcome::default(),
         };
-        let (result, mut outcome) = (play.all(steps), play.outcome);
+        let (result, mut outcome) = (play.run_steps(steps), play.outcome);
         match result {
             Ok(()) => {}
-            Err(Stop::Failed(failure)) => outcome.failure = Some(failure),
-            Err(Stop::Broken(error)) => return Err(format!("{error}\n  {}", outcome.script())),
+            Err(StopReason::Failed(failure)) => outcome.failure = Some(failure),
+            Err(StopReason::Broken(error)) => return Err(format!("{error}\n  {}", outcome.script())),
         }
         self.servers.iter_mut().try_for_each(Server::close_sessions)?;
         Ok(outcome)
     }
 }
 
-impl Play<'_> {
-    fn all(&mut self, steps: &[Step]) -> Result<(), Stop> {
+impl ScriptRun<'_> {
+    fn run_steps(&mut self, steps: &[Step]) -> Result<(), StopReason> {
         let mut remaining = Vec::from_iter(steps);
         while !remaining.is_empty() || self.waiter.is_some() {
             let waiting = self.waiter.as_ref().map(|step| step.session);
@@ -134,7 +134,7 @@ impl Play<'_> {
         self.check_tables()
     }
 
-    fn step(&mut self, step: &Step) -> Result<(), Stop> {
+    fn step(&mut self, step: &Step) -> Result<(), StopReason> {
         let session = step.session;
         if step.action == Action::Query && self.unsent.contains_key(session) {
             // After an error, a server would skip the query while it looks for a Sync.
@@ -162,47 +162,47 @@ impl Play<'_> {
             Action::Lenient => {
                 self.check_tables()?;
                 self.stop_comparing();
-                self.servers[OURS].is_strict = false;
+                self.servers[REDOUBT].is_strict = false;
                 Ok(())
             }
         }
     }
 
     fn stop_comparing(&mut self) {
-        self.servers = &mut std::mem::take(&mut self.servers)[..=OURS];
+        self.servers = &mut std::mem::take(&mut self.servers)[..=REDOUBT];
     }
 
-    fn note(&mut self, remark: &str) {
+    fn add_comment(&mut self, remark: &str) {
         self.outcome.trace.push(format!("-- {remark}"));
     }
 
     /// Returns the servers on which a session runs.
     fn servers_of(&mut self, session: &str) -> &mut [Server] {
-        if session == MAINTENANCE { &mut self.servers[..=OURS] } else { self.servers }
+        if session == MAINTENANCE { &mut self.servers[..=REDOUBT] } else { self.servers }
     }
 
     /// Sends a request and waits until it has finished or blocked. Then does the same for the request that was blocked
     /// before.
-    fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), Stop> {
+    fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), StopReason> {
         self.outcome.events.push("requests".into());
         for server in self.servers_of(step.session) {
             server.send(step.session, messages)?;
         }
         let blockers = self.settle(step)?;
         if blockers.is_empty() {
-            self.take_answers(step)?;
+            self.collect_responses(step)?;
         } else if self.waiter.is_some() || step.has_any_order() {
             self.cancel(step)?;
         } else {
-            self.note(&format!("{} waits for {:?}", step.session, blockers[OURS]));
+            self.add_comment(&format!("{} waits for {:?}", step.session, blockers[REDOUBT]));
             self.outcome.events.push("waits".into());
             self.waiter = Some(step.clone());
             return self.check_blockers(&blockers);
         }
         if let Some(waiter) = self.waiter.take() {
             if self.settle(&waiter)?.is_empty() {
-                self.note(&format!("{} goes on", waiter.session));
-                self.take_answers(&waiter)?;
+                self.add_comment(&format!("{} goes on", waiter.session));
+                self.collect_responses(&waiter)?;
             } else {
                 self.waiter = Some(waiter);
             }
@@ -212,7 +212,7 @@ impl Play<'_> {
 
     /// Waits until the step has finished or blocked. Returns its blockers on each server, or an empty list if it has
     /// finished.
-    fn settle(&mut self, step: &Step) -> Result<Vec<Blockers>, Stop> {
+    fn settle(&mut self, step: &Step) -> Result<Vec<Blockers>, StopReason> {
         let servers = self.servers_of(step.session);
         let waits = servers.iter_mut().map(|server| server.settle(step.session));
         let waits = waits.collect::<Result<Vec<_>, _>>()?;
@@ -231,12 +231,12 @@ impl Play<'_> {
 
     /// Checks the blockers that the servers report. If several sessions lock a row, each server may report a different
     /// one. In that case the wait must continue after the one that PostgreSQL reports has rolled back.
-    fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), Stop> {
+    fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), StopReason> {
         let [ours, theirs] = blockers else { return Ok(()) };
         let Some(&named) = theirs.first().filter(|_| !ours.is_empty() && ours.is_disjoint(theirs)) else {
             return Ok(());
         };
-        self.note(&format!("PostgreSQL names {named} instead, so the player rolls that session back"));
+        self.add_comment(&format!("PostgreSQL names {named} instead, so the player rolls that session back"));
         self.request(&Step::new(named, "ROLLBACK")?, &query("ROLLBACK"))?;
         if self.waiter.is_none() {
             return Err(
@@ -246,20 +246,22 @@ impl Play<'_> {
         Ok(())
     }
 
-    fn cancel(&mut self, step: &Step) -> Result<(), Stop> {
-        self.note(&format!("{} waits and is cancelled", step.session));
+    fn cancel(&mut self, step: &Step) -> Result<(), StopReason> {
+        self.add_comment(&format!("{} waits and is cancelled", step.session));
         self.outcome.events.push("cancels".into());
         self.servers_of(step.session).iter_mut().try_for_each(|server| server.cancel(step.session))?;
-        self.take_answers(step)
+        self.collect_responses(step)
     }
 
-    fn take_answers(&mut self, step: &Step) -> Result<(), Stop> {
-        let answers = self.servers_of(step.session).iter_mut().map(|server| server.answer(step.session));
+    fn collect_responses(&mut self, step: &Step) -> Result<(), StopReason> {
+        let answers = self.servers_of(step.session).iter_mut().map(|server| server.response(step.session));
         let answers = answers.collect::<Result<Vec<_>, _>>()?;
-        self.record(step.session, &answers[OURS]);
+        self.record(step.session, &answers[REDOUBT]);
         let errors = Vec::from_iter(answers.iter().map(|answer| error_in(answer).map(Message::error)));
         // A routine's handler reports the error that it has caught as a notice.
-        if let Some(error) = reports(&answers[OURS]).find(|report| report.starts_with(INTERNAL_ERRORS)) {
+        if let Some(error) =
+            errors_and_notices(&answers[REDOUBT]).find(|report| report.starts_with(INTERNAL_ERRORS))
+        {
             return Err(Failure::new("Redoubt has an internal error", &error).into());
         }
         if let Some(error) =
@@ -272,11 +274,13 @@ impl Play<'_> {
         if step.has_any_order() && errors.iter().all(Option::is_some) {
             return Ok(());
         }
-        let Err(failure) = answers::compare(theirs, ours) else { return Ok(()) };
-        if !reports(theirs).any(|report| self.their_faults.iter().any(|fault| report.contains(fault))) {
+        let Err(failure) = responses::compare(theirs, ours) else { return Ok(()) };
+        if !errors_and_notices(theirs)
+            .any(|report| self.postgres_bugs.iter().any(|fault| report.contains(fault)))
+        {
             return Err(failure.into());
         }
-        self.note("PostgreSQL has a fault here, so Redoubt goes on alone");
+        self.add_comment("PostgreSQL has a fault here, so Redoubt goes on alone");
         self.outcome.is_cut_short = true;
         self.stop_comparing();
         Ok(())
@@ -286,28 +290,28 @@ impl Play<'_> {
     fn record(&mut self, session: &'static str, answer: &[Message]) {
         self.statuses
             .extend(answer.last().and_then(|ready| ready.body.first()).map(|status| (session, *status)));
-        self.outcome
-            .events
-            .extend(reports(answer).filter_map(|report| report.split(' ').next().map(str::to_owned)));
+        self.outcome.events.extend(
+            errors_and_notices(answer).filter_map(|report| report.split(' ').next().map(str::to_owned)),
+        );
         if let Some(error) = error_in(answer) {
-            self.note(&format!("{session}: {}", error.error()));
+            self.add_comment(&format!("{session}: {}", error.error()));
         }
     }
 
     /// Ends all transactions, and checks that Redoubt's tables equal PostgreSQL's and are consistent with their indexes
     /// and foreign keys.
-    fn check_tables(&mut self) -> Result<(), Stop> {
+    fn check_tables(&mut self) -> Result<(), StopReason> {
         self.servers.iter_mut().try_for_each(Server::close_sessions)?;
         (self.unsent, self.statuses, self.waiter) = Default::default();
-        if self.servers.len() > THEIRS {
-            for question in probes::contents(&mut self.servers[THEIRS].observer)? {
-                let [theirs, ours] = [THEIRS, OURS].map(|at| self.servers[at].observer.query(&question));
-                if let Answers::Different(what) = compare(&theirs, &ours, sorted_rows) {
+        if self.servers.len() > POSTGRES {
+            for question in probes::contents(&mut self.servers[POSTGRES].observer)? {
+                let [theirs, ours] = [POSTGRES, REDOUBT].map(|at| self.servers[at].observer.query(&question));
+                if let Comparison::Different(what) = compare(&theirs, &ours, sorted_rows) {
                     return Err(Failure::new("the tables differ", &format!("{question}: {what}")).into());
                 }
             }
         }
-        probes::check(&mut self.servers[OURS].observer)
+        probes::check(&mut self.servers[REDOUBT].observer)
             .map_err(|report| Failure::new("a table of Redoubt is damaged", &report).into())
     }
 }
@@ -317,6 +321,6 @@ fn query(text: &str) -> Vec<u8> {
 }
 
 /// Returns the SQLSTATE and message of each error and notice.
-fn reports(answer: &[Message]) -> impl Iterator<Item = String> {
+fn errors_and_notices(answer: &[Message]) -> impl Iterator<Item = String> {
     answer.iter().filter(|message| matches!(message.kind, b'E' | b'N')).map(Message::error)
 }

@@ -2,7 +2,7 @@
 
 use crate::generators::session::Session;
 use crate::raw_client::{Message, RawClient};
-use crate::side_by_side::{ask_rows, error_of};
+use crate::side_by_side::{first_error, query_rows};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,7 @@ impl Server {
         if !self.sessions.contains_key(name) {
             let mut session = Session::open(self.port);
             session.send(&format!("{SETTINGS}; SET redoubt.strict = {}", self.is_strict))?;
-            if let Some(error) = error_of(&session.answer()?) {
+            if let Some(error) = first_error(&session.response()?) {
                 return Err(format!("{} refuses the settings of a session: {error}", self.name));
             }
             self.sessions.insert(name, session);
@@ -63,7 +63,7 @@ impl Server {
             if self.ends_within(name, patience)? {
                 return Ok(None);
             }
-            let pids = ask_rows(&mut self.observer, &question)?;
+            let pids = query_rows(&mut self.observer, &question)?;
             if !pids.is_empty() && pids == earlier {
                 let blockers = self.sessions.iter().filter(|(_, session)| pids.contains(&session.pid));
                 return Ok(Some(blockers.map(|(name, _)| *name).collect()));
@@ -77,16 +77,18 @@ impl Server {
         self.session(name).ends_within(limit)
     }
 
-    pub(super) fn answer(&mut self, name: &str) -> Result<Vec<Message>, String> {
+    pub(super) fn response(&mut self, name: &str) -> Result<Vec<Message>, String> {
         self.running.remove(name);
-        self.session(name).answer().map_err(|_| format!("{} has closed the connection of {name}", self.name))
+        self.session(name)
+            .response()
+            .map_err(|_| format!("{} has closed the connection of {name}", self.name))
     }
 
     /// Cancels the session's request, unless it has already finished.
     pub(super) fn cancel(&mut self, name: &str) -> Result<(), String> {
         if !self.ends_within(name, Duration::ZERO)? {
             let request = format!("SELECT pg_cancel_backend({})", self.session(name).pid);
-            ask_rows(&mut self.observer, &request)?;
+            query_rows(&mut self.observer, &request)?;
         }
         if self.ends_within(name, HANG_LIMIT)? {
             Ok(())
@@ -101,8 +103,8 @@ impl Server {
             self.cancel(name)?;
         }
         self.sessions.clear();
-        for name in ask_rows(&mut self.observer, "SELECT gid FROM pg_prepared_xacts")? {
-            ask_rows(&mut self.observer, &format!("ROLLBACK PREPARED '{name}'"))?;
+        for name in query_rows(&mut self.observer, "SELECT gid FROM pg_prepared_xacts")? {
+            query_rows(&mut self.observer, &format!("ROLLBACK PREPARED '{name}'"))?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Generates random shapes as SQL literals.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 use std::f64::consts::TAU;
 
 /// The coordinate space in which shapes are generated.
@@ -15,8 +15,8 @@ pub enum Space {
 }
 
 impl Space {
-    pub fn random(dice: &mut Dice) -> Space {
-        match dice.roll(4) {
+    pub fn random(dice: &mut SeededRng) -> Space {
+        match dice.below(4) {
             0 => Space::Plane { offset: *dice.pick(&[-4.0, 0.0, 1000.0]) },
             1 => Space::Globe {
                 longitude: *dice.pick(&[0.0, 100.0, 180.0]),
@@ -49,29 +49,29 @@ impl Space {
 }
 
 /// Returns a random WKT dimension suffix, such as `Z` or `ZM`. The shapes of a case share it.
-pub fn dimensions(dice: &mut Dice) -> &'static str {
-    ["", "", "", "Z", "M", "ZM"][dice.roll(6)]
+pub fn dimensions(dice: &mut SeededRng) -> &'static str {
+    ["", "", "", "Z", "M", "ZM"][dice.below(6)]
 }
 
 /// Returns a random shape as a literal, with collections nested at most `depth` levels deep.
-pub fn shape(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
+pub fn shape(dice: &mut SeededRng, space: Space, dims: &str, depth: usize) -> String {
     let on_globe = matches!(space, Space::Globe { .. });
-    format!("'{}'::{}", text(dice, space, dims, depth), if on_globe { "geography" } else { "geometry" })
+    format!("'{}'::{}", shape_wkt(dice, space, dims, depth), if on_globe { "geography" } else { "geometry" })
 }
 
-fn text(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
-    if depth > 0 && dice.in_hundred(if depth > 1 { 80 } else { 20 }) {
-        let members = Vec::from_iter((0..dice.roll(5)).map(|_| text(dice, space, dims, depth - 1)));
+fn shape_wkt(dice: &mut SeededRng, space: Space, dims: &str, depth: usize) -> String {
+    if depth > 0 && dice.chance(if depth > 1 { 80 } else { 20 }) {
+        let members = Vec::from_iter((0..dice.below(5)).map(|_| shape_wkt(dice, space, dims, depth - 1)));
         return format!(
             "GEOMETRYCOLLECTION {dims} {}",
             if members.is_empty() { "EMPTY".into() } else { list(members) }
         );
     }
     let kind = *dice.pick(&["POINT", "LINESTRING", "LINESTRING", "POLYGON", "POLYGON", "POLYGON", "POLYGON"]);
-    let part = |dice: &mut Dice| {
-        if depth > 0 && dice.in_hundred(15) { "EMPTY".into() } else { member(dice, space, dims, kind) }
+    let part = |dice: &mut SeededRng| {
+        if depth > 0 && dice.chance(15) { "EMPTY".into() } else { member(dice, space, dims, kind) }
     };
-    match dice.roll(40) {
+    match dice.below(40) {
         0 => format!("{kind} {dims} EMPTY"),
         1..15 if !matches!((space, kind), (Space::Globe { .. }, "POLYGON")) => {
             format!("MULTI{kind} {dims} {}", list((0..dice.between(2, 3)).map(|_| part(dice))))
@@ -80,7 +80,7 @@ fn text(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
     }
 }
 
-fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
+fn member(dice: &mut SeededRng, space: Space, dims: &str, kind: &str) -> String {
     // Z and M are linear functions of X and Y, so that polygons are flat and all interpolation methods agree.
     let position = |place: &[f64; 2]| {
         let [x, y] = space.position(*place);
@@ -92,15 +92,15 @@ fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
     let scattered = [(); 6].map(|()| [8.0 * fraction(dice), 8.0 * fraction(dice)]);
     match kind {
         "POINT" => path(&scattered[..1]),
-        "LINESTRING" if dice.in_hundred(15) => ring(&scattered[..3]),
-        "LINESTRING" => path(&scattered[dice.roll(5)..]),
+        "LINESTRING" if dice.chance(15) => ring(&scattered[..3]),
+        "LINESTRING" => path(&scattered[dice.below(5)..]),
         _ if matches!(space, Space::Globe { .. }) => list([ring(&star(dice, scattered[0], 4.0))]),
-        _ => match dice.roll(3) {
-            0 => list([ring(&scattered[dice.roll(4)..])]),
+        _ => match dice.below(3) {
+            0 => list([ring(&scattered[dice.below(4)..])]),
             1 => list([ring(&star(dice, scattered[0], 3.0))]),
             _ => {
                 let mut rings = vec![ring(&star(dice, [4.0, 4.0], 7.0))];
-                for center in &scattered[..dice.roll(3)] {
+                for center in &scattered[..dice.below(3)] {
                     rings.push(ring(&star(dice, center.map(|along| 2.0 + along / 2.0), 1.5)));
                 }
                 list(rings)
@@ -110,7 +110,7 @@ fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
 }
 
 /// Returns vertices that go once around a center, in either direction.
-fn star(dice: &mut Dice, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
+fn star(dice: &mut SeededRng, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
     let (corners, turn) = (*dice.pick(&[4, 4, 5, 7, 20, 70]), *dice.pick(&[TAU, -TAU]));
     let corner = |index: i32| {
         let (sin, cos) = (turn * (f64::from(index) + fraction(dice) / 2.0) / f64::from(corners)).sin_cos();
@@ -120,8 +120,8 @@ fn star(dice: &mut Dice, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
     (0..corners).map(corner).collect()
 }
 
-fn fraction(dice: &mut Dice) -> f64 {
-    dice.roll(1_000_000) as f64 / 1e6
+fn fraction(dice: &mut SeededRng) -> f64 {
+    dice.below(1_000_000) as f64 / 1e6
 }
 
 fn list(items: impl IntoIterator<Item = String>) -> String {

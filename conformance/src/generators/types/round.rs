@@ -1,16 +1,18 @@
 //! Generates the tables `a`, `b` and `c` for one family of types, and statements over them.
 
-use super::families::Family;
-use super::templates::{CONDITIONS, JOINS, OF_ARRAYS, OF_FOREIGN_KEYS, OF_KEYS, OF_SCALARS, QUERIES};
-use crate::dice::Dice;
+use super::families::TypeFamily;
+use super::templates::{
+    ARRAY_STATEMENTS, CONDITIONS, FOREIGN_KEY_STATEMENTS, JOINS, KEY_STATEMENTS, QUERIES, SCALAR_STATEMENTS,
+};
+use crate::rng::SeededRng;
 
 pub struct Round<'a> {
-    family: &'a Family,
-    pub dice: &'a mut Dice,
+    family: &'a TypeFamily,
+    pub dice: &'a mut SeededRng,
 }
 
 impl<'a> Round<'a> {
-    pub fn new(family: &'a Family, dice: &'a mut Dice) -> Round<'a> {
+    pub fn new(family: &'a TypeFamily, dice: &'a mut SeededRng) -> Round<'a> {
         Round { family, dice }
     }
 
@@ -20,14 +22,14 @@ impl<'a> Round<'a> {
     }
 
     pub fn statement(&mut self) -> String {
-        let templates = match self.dice.roll(12) {
+        let templates = match self.dice.below(12) {
             // PostgreSQL fails on foreign keys of arrays with a type modifier.
-            0 if self.family.is_key && !self.family.types.contains(")[]") && self.dice.in_hundred(50) => {
-                OF_FOREIGN_KEYS
+            0 if self.family.is_key && !self.family.types.contains(")[]") && self.dice.chance(50) => {
+                FOREIGN_KEY_STATEMENTS
             }
-            0 if self.family.is_key => OF_KEYS,
-            1 if self.family.is_array() => OF_ARRAYS,
-            1 => OF_SCALARS,
+            0 if self.family.is_key => KEY_STATEMENTS,
+            1 if self.family.is_array() => ARRAY_STATEMENTS,
+            1 => SCALAR_STATEMENTS,
             2..=6 => JOINS,
             _ => QUERIES,
         };
@@ -40,10 +42,9 @@ impl<'a> Round<'a> {
     fn table(&mut self, name: &str) -> String {
         let key_type = self.fill("column");
         let mut text = self.expand(&format!("CREATE TABLE {name} (id int, k {key_type}, j {{column}})"));
-        text +=
-            &if self.family.is_key && self.dice.in_hundred(30) { self.partitions(name) } else { "; ".into() };
+        text += &if self.family.is_key && self.dice.chance(30) { self.partitions(name) } else { "; ".into() };
         let method = self.dice.pick(self.family.methods);
-        text += &match self.dice.roll(7) {
+        text += &match self.dice.below(7) {
             0 | 1 if self.family.is_key => format!("CREATE UNIQUE INDEX ON {name} (k); "),
             2 => format!("CREATE INDEX ON {name} (k DESC, j DESC); "),
             3 => self.expand(&format!("CREATE INDEX ON {name} (j) WHERE k {{op}} {{literal}}::{key_type}; ")),
@@ -53,14 +54,14 @@ impl<'a> Round<'a> {
         let rows: Vec<String> =
             (1..=12).map(|id| self.expand(&format!("({id}, {{stored}}, {{stored}})"))).collect();
         text += &format!("INSERT INTO {name} VALUES {} ON CONFLICT DO NOTHING; ", rows.join(", "));
-        if self.dice.in_hundred(50) { format!("{text}ANALYZE {name}; ") } else { text }
+        if self.dice.chance(50) { format!("{text}ANALYZE {name}; ") } else { text }
     }
 
     fn partitions(&mut self, name: &str) -> String {
         let first_spelling = |value: &str| format!("'{}'", value.split('~').next().unwrap_or(value));
         let values: Vec<String> = self.family.values.split('|').map(first_spelling).collect();
         let (low, middle, high) = (&values[1], &values[2], &values[3]);
-        let (strategy, bounds) = match self.dice.roll(3) {
+        let (strategy, bounds) = match self.dice.below(3) {
             0 if self.family.methods.contains(&"hash") => {
                 ("HASH", [0, 1, 2].map(|at| format!("FOR VALUES WITH (MODULUS 3, REMAINDER {at})")))
             }
@@ -97,10 +98,10 @@ impl<'a> Round<'a> {
         text + template
     }
 
-    fn fill(&mut self, hole: &str) -> String {
+    fn fill(&mut self, placeholder: &str) -> String {
         let source = self.family.types.split('|').next().unwrap_or_default();
-        match hole {
-            "a" | "b" | "c" => self.operand(hole),
+        match placeholder {
+            "a" | "b" | "c" => self.operand(placeholder),
             "column" => self.one_of(self.family.types, '|').into(),
             // PostgreSQL's referential actions affect the rows of other keys if only the referencing column ignores
             // case.
@@ -111,12 +112,12 @@ impl<'a> Round<'a> {
             "literal" => {
                 format!("'{}'", self.one_of(self.family.values, '|').split('~').next().unwrap_or_default())
             }
-            "stored" if self.dice.in_hundred(8) => format!("NULL::{source}"),
+            "stored" if self.dice.chance(8) => format!("NULL::{source}"),
             "stored" => {
                 let value = self.one_of(self.family.values, '|');
                 format!("'{}'::{source}", self.one_of(value, '~'))
             }
-            "value" if self.dice.in_hundred(20) => self.expand("(SELECT {stored}::{type})"),
+            "value" if self.dice.chance(20) => self.expand("(SELECT {stored}::{type})"),
             "value" => self.expand("{stored}::{type}"),
             "list" => {
                 let count = *self.dice.pick(&[2, 3, 14]);
@@ -133,12 +134,12 @@ impl<'a> Round<'a> {
     }
 
     fn operand(&mut self, table: &str) -> String {
-        let cast = if self.dice.in_hundred(15) { "::{column}" } else { "" };
+        let cast = if self.dice.chance(15) { "::{column}" } else { "" };
         self.expand(&format!("{table}.{{k|k|j}}{cast}"))
     }
 
     fn one_of<'t>(&mut self, all: &'t str, separator: char) -> &'t str {
         let all: Vec<&str> = all.split(separator).collect();
-        all[self.dice.roll(all.len())]
+        all[self.dice.below(all.len())]
     }
 }

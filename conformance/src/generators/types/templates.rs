@@ -77,19 +77,19 @@ pub const QUERIES: &[&str] = &[
 ];
 
 /// Statements for values that are not arrays.
-pub const OF_SCALARS: &[&str] = &[
+pub const SCALAR_STATEMENTS: &[&str] = &[
     "SELECT id FROM a WHERE {a} {op} {ANY|ALL} (ARRAY(SELECT {b} FROM b WHERE id < {3|11}))",
     "SELECT id, array_positions(ARRAY(SELECT k FROM a ORDER BY id), k) FROM a",
     "SELECT a.id, b.id FROM a, a b WHERE ARRAY[a.k] {=|<|@>|&&} ARRAY[b.k]",
 ];
 
-pub const OF_ARRAYS: &[&str] = &[
+pub const ARRAY_STATEMENTS: &[&str] = &[
     "SELECT id FROM a WHERE {a} {@>|<@|&&} {value}",
     "SELECT a.id, b.id FROM a, b WHERE a.k[1] = ANY ({b})",
     "SELECT id FROM a WHERE k = (SELECT {min|max}(k) FROM a)",
 ];
 
-pub const OF_KEYS: &[&str] = &[
+pub const KEY_STATEMENTS: &[&str] = &[
     "CREATE TABLE p (id int, k {column} UNIQUE); \
      INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT (k) DO NOTHING RETURNING id",
     "CREATE TABLE p AS SELECT * FROM a WHERE id < 4; CREATE UNIQUE INDEX ON p (k)",
@@ -97,7 +97,7 @@ pub const OF_KEYS: &[&str] = &[
      INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING RETURNING id",
 ];
 
-pub const OF_FOREIGN_KEYS: &[&str] = &[
+pub const FOREIGN_KEY_STATEMENTS: &[&str] = &[
     "CREATE TABLE p (id int, k {referenced} UNIQUE); INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING; \
      CREATE TABLE f (id int, k {column} REFERENCES p (k) ON DELETE {CASCADE|SET NULL|RESTRICT}); \
      INSERT INTO f SELECT id, k FROM a WHERE id < {3|13}; DELETE FROM p WHERE id = {1|5}; SELECT id, k IS NULL FROM f",

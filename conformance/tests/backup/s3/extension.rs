@@ -1,47 +1,49 @@
 //! Tests the extension `aws_s3`. The server's environment has valid credentials, which it must never use.
 
-use crate::{Home, start};
+use crate::{DataDir, start};
 use redoubt_conformance::Server;
-use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store};
+use redoubt_conformance::s3::{KEY_ID, ProxyMode, S3Server, SECRET};
 use std::process::Command;
 
 #[test]
-fn tables_go_to_s3_and_back() {
-    let Some(store) = &Store::start() else { return };
+fn tables_are_exported_to_and_imported_from_s3() {
+    let Some(store) = &S3Server::start() else { return };
     for version in ["--postgres-version=15", "--postgres-version=18"] {
-        let (home, (url, set_link)) = (Home::new("aws_s3"), store.location(""));
+        let (home, (url, set_link)) = (DataDir::new("aws_s3"), store.location(""));
         let server = &start(&home.0, &[version, "-cshared_preload_libraries=pgaudit"]);
-        only_an_administrator_opens_the_way(
+        only_an_administrator_can_enable_access(
             server,
             url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
         );
-        formats_and_columns_are_copys(server, store);
-        arguments_stay_in_their_places(server);
+        formats_and_columns_work_as_in_copy(server, store);
+        arguments_cannot_inject_sql(server);
         the_audit_shows_what_is_copied(server);
         a_large_object_appears_whole_or_not_at_all(server, store);
-        set_link(Link::Silent);
-        check_refusal(
+        set_link(ProxyMode::Unresponsive);
+        check_error(
             server,
             &format!("SET statement_timeout = 300; {}", import("'t', '', ''", "one")),
             "statement timeout",
         );
-        set_link(Link::Refusing("507 Insufficient Storage"));
-        check_refusal(server, &export("SELECT 1", "one", ""), "request to S3 failed");
+        set_link(ProxyMode::RejectUploads("507 Insufficient Storage"));
+        check_error(server, &export("SELECT 1", "one", ""), "request to S3 failed");
     }
 }
 
 #[test]
-fn transfers_outlast_throttling_broken_connections_and_object_lock() {
-    let Some(store) = &Store::start() else { return };
-    let (home, (url, set_link)) = (Home::new("aws_s3-trouble"), store.location(""));
+fn transfers_survive_throttling_broken_connections_and_object_lock() {
+    let Some(store) = &S3Server::start() else { return };
+    let (home, (url, set_link)) = (DataDir::new("aws_s3-trouble"), store.location(""));
     let server = &start(&home.0, &["--copies=1"]);
-    only_an_administrator_opens_the_way(
+    only_an_administrator_can_enable_access(
         server,
         url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
     );
-    for link in
-        [Link::Failing(6, "503 Slow Down"), Link::Failing(6, "500 Internal Server Error"), Link::Locking]
-    {
+    for link in [
+        ProxyMode::FailNext(6, "503 Slow Down"),
+        ProxyMode::FailNext(6, "500 Internal Server Error"),
+        ProxyMode::RequireChecksums,
+    ] {
         set_link(link);
         server.psql(&export("SELECT generate_series(1, 6000)", "numbers", ""));
     }
@@ -50,7 +52,7 @@ fn transfers_outlast_throttling_broken_connections_and_object_lock() {
         "200|1|20000000"
     );
     assert_eq!(store.read("parts").map(|object| object.len()), Some(20_000_000));
-    set_link(Link::Breaking);
+    set_link(ProxyMode::TruncateResponses);
     server.psql(&import("'t', 'id', ''", "numbers"));
     assert_eq!(server.psql("SELECT count(*), sum(id) FROM t WHERE v IS NULL"), "6000|18003000");
 }
@@ -67,12 +69,12 @@ fn export(query: &str, path: &str, options: &str) -> String {
     )
 }
 
-fn check_refusal(server: &Server, sql: &str, expected: &str) {
+fn check_error(server: &Server, sql: &str, expected: &str) {
     let answer = server.try_psql(sql);
     assert!(answer.as_ref().is_err_and(|error| error.contains(expected)), "{sql}: {answer:?}");
 }
 
-fn only_an_administrator_opens_the_way(server: &Server, endpoint: &str) {
+fn only_an_administrator_can_enable_access(server: &Server, endpoint: &str) {
     server.psql(
         "CREATE EXTENSION aws_s3 CASCADE; CREATE ROLE app; GRANT USAGE ON SCHEMA aws_s3 TO app;
          CREATE TABLE t (id int DEFAULT 7, v text); CREATE TABLE hidden (LIKE t); GRANT ALL ON t TO app",
@@ -81,35 +83,35 @@ fn only_an_administrator_opens_the_way(server: &Server, endpoint: &str) {
     let define = format!(
         "CREATE SERVER s3 FOREIGN DATA WRAPPER aws_s3 OPTIONS (endpoint '{endpoint}', bucket 'backups')"
     );
-    check_refusal(
+    check_error(
         server,
         &format!("GRANT USAGE ON FOREIGN DATA WRAPPER aws_s3 TO app; SET ROLE app; {define}"),
         "must be superuser",
     );
     server.psql(&define);
-    check_refusal(server, &one, "permission denied for function");
+    check_error(server, &one, "permission denied for function");
     server.psql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA aws_s3 TO app");
-    check_refusal(server, &one.replace("backups", "another"), "no S3 endpoint is set");
-    check_refusal(server, &one, "user mapping not found");
+    check_error(server, &one.replace("backups", "another"), "no S3 endpoint is set");
+    check_error(server, &one, "user mapping not found");
     server.psql(&format!("CREATE USER MAPPING FOR app SERVER s3 OPTIONS (access_key_id '{KEY_ID}', secret_access_key '{SECRET}')"));
     assert_eq!(server.psql(&one), "1|1|4");
     assert_eq!(server.psql("SET ROLE app; SELECT umoptions FROM pg_user_mappings"), "");
-    check_refusal(server, &export("TABLE hidden", "one", ""), "permission denied for table");
-    check_refusal(server, &import("'hidden', '', ''", "one"), "permission denied for table");
+    check_error(server, &export("TABLE hidden", "one", ""), "permission denied for table");
+    check_error(server, &import("'hidden', '', ''", "one"), "permission denied for table");
     let with_keys = |secret| {
         format!(
             "SELECT aws_s3.table_import_from_s3('t', '', '', ('backups', 'one', NULL), aws_commons.create_aws_credentials('{KEY_ID}', '{secret}', ''))"
         )
     };
-    check_refusal(server, &with_keys("wrong"), "S3 has denied access");
-    check_refusal(server, &with_keys("two\nlines"), "invalid value for a key");
+    check_error(server, &with_keys("wrong"), "S3 has denied access");
+    check_error(server, &with_keys("two\nlines"), "invalid value for a key");
     assert_eq!(
         server.psql(&with_keys(SECRET)),
         "1 rows imported into relation \"t\" from file one of 4 bytes"
     );
 }
 
-fn formats_and_columns_are_copys(server: &Server, store: &Store) {
+fn formats_and_columns_work_as_in_copy(server: &Server, store: &S3Server) {
     server.psql(&export("SELECT 'é;' AS v; -- a comment", "/dir/a.csv", "format csv, header, delimiter ';'"));
     assert_eq!(store.read("dir/a.csv"), Some("v\n\"é;\"\n".into()));
     server.psql(&import("'public.t', 'v', 'CSV HEADER'", "dir/a.csv"));
@@ -122,11 +124,11 @@ fn formats_and_columns_are_copys(server: &Server, store: &Store) {
         Command::new("sh").args(["-c", "seq 2 | gzip; seq 3 4 | gzip"]).output().expect("it runs").stdout;
     assert!(store.overwrite("packed", &packed) && store.overwrite("cut", &packed[..packed.len() - 4]));
     server.psql(&import("'t', 'id', ''", "packed"));
-    check_refusal(server, &import("'t', 'id', ''", "cut"), "could not decompress");
+    check_error(server, &import("'t', 'id', ''", "cut"), "could not decompress");
     assert_eq!(server.psql("DELETE FROM t RETURNING id"), "1\n2\n3\n4");
 }
 
-fn arguments_stay_in_their_places(server: &Server) {
+fn arguments_cannot_inject_sql(server: &Server) {
     for (sql, refusal) in [
         (import("'t', '', '; DELETE FROM t'", "one"), "invalid value for options"),
         (import("'t', 'id) FROM ''file'' --', ''", "one"), "invalid value for column_list"),
@@ -140,7 +142,7 @@ fn arguments_stay_in_their_places(server: &Server) {
         (export("SELECT 1; SELECT 2", "one", ""), "invalid value for query"),
         (export("SELECT 1", "one", "format parquet"), "not supported"),
     ] {
-        check_refusal(server, &sql, refusal);
+        check_error(server, &sql, refusal);
     }
 }
 
@@ -154,9 +156,9 @@ fn the_audit_shows_what_is_copied(server: &Server) {
     );
 }
 
-fn a_large_object_appears_whole_or_not_at_all(server: &Server, store: &Store) {
+fn a_large_object_appears_whole_or_not_at_all(server: &Server, store: &S3Server) {
     let rows = |value| format!("SELECT {value}, repeat('x', 99995) FROM generate_series(100, 499) n");
-    check_refusal(server, &export(&rows("1 / (n - 300)"), "one", ""), "division by zero");
+    check_error(server, &export(&rows("1 / (n - 300)"), "one", ""), "division by zero");
     assert_eq!(store.read("one"), Some("1\ta\n".into()));
     assert_eq!(server.psql(&export(&rows("n"), "large", "")), "400|1|40000000");
     server.psql(&import("'t', '', ''", "large"));

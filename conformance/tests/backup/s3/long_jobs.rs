@@ -1,27 +1,30 @@
 //! Tests that restores and servers survive bucket failures and the rotation of their credentials.
 
-use super::{ROWS, give_keys};
-use crate::{Home, archived_at, ask_new, ask_restored, restore, start, start_as, verify, wait_until};
+use super::{ROWS, set_credentials};
+use crate::{
+    DataDir, location_setting, query_restored, restore, start, start_and_query, start_with_env, verify,
+    wait_until,
+};
 use redoubt_conformance::redoubt_binary;
-use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store};
+use redoubt_conformance::s3::{KEY_ID, ProxyMode, S3Server, SECRET};
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};
 
-const THROTTLING_LOG: Link = Link::RefusingSome("/log/", "503 Slow Down");
+const THROTTLING_LOG: ProxyMode = ProxyMode::RejectMatching("/log/", "503 Slow Down");
 
 #[test]
-fn with_seaweedfs() {
-    let Some(store) = &Store::start() else { return };
+fn long_jobs_survive_failures_of_seaweedfs() {
+    let Some(store) = &S3Server::start() else { return };
     std::thread::scope(|scope| {
         for test in [
             a_restore_waits_for_a_store_that_throttles,
             a_download_may_take_longer_than_a_request,
-            a_restore_goes_on_with_what_it_has_fetched,
+            a_restore_resumes_with_the_objects_it_has_fetched,
             an_upload_may_take_longer_than_a_request,
-            uploads_have_checksums_where_the_store_wants_them,
-            renewed_keys_are_read,
-            the_endpoint_of_the_url_counts,
+            uploads_have_checksums_if_the_store_requires_them,
+            rotated_credentials_are_reloaded,
+            the_endpoint_in_the_url_takes_precedence,
         ] {
             scope.spawn(move || test(store));
         }
@@ -30,16 +33,16 @@ fn with_seaweedfs() {
 
 /// Fills an archive with a base backup and, in the log after it, a hundred rows.
 fn fill(url: &Path) {
-    let home = Home::new("filled");
-    let server = start(&home.0, &["--copies=1", &archived_at(url)]);
+    let home = DataDir::new("filled");
+    let server = start(&home.0, &["--copies=1", &location_setting(url)]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100); COMMIT; SELECT pg_switch_wal()");
     assert_eq!(server.stop(), Some(0));
 }
 
 /// Starts a restore, and returns once it has hit a failure that persists beyond the S3 client's own retries.
-fn begin_restore(url: &Path, home: &Home) -> Child {
+fn begin_restore(url: &Path, home: &DataDir) -> Child {
     let (log, mut command) = (home.0.with_extension("said"), Command::new(redoubt_binary()));
-    give_keys(&mut command).args(["restore", "--copies=1", "--from"]).arg(url).arg("-D").arg(&home.0);
+    set_credentials(&mut command).args(["restore", "--copies=1", "--from"]).arg(url).arg("-D").arg(&home.0);
     let child = command.stderr(File::create(&log).expect("a file")).spawn().expect("the binary starts");
     wait_until("it is throttled", || {
         std::thread::park_timeout(std::time::Duration::from_millis(50));
@@ -48,66 +51,66 @@ fn begin_restore(url: &Path, home: &Home) -> Child {
     child
 }
 
-fn a_restore_waits_for_a_store_that_throttles(store: &Store) {
+fn a_restore_waits_for_a_store_that_throttles(store: &S3Server) {
     let (url, link) = store.location("waiting");
     fill(&url);
-    for fault in [THROTTLING_LOG, Link::RefusingSome("list-type", "503 Slow Down")] {
+    for fault in [THROTTLING_LOG, ProxyMode::RejectMatching("list-type", "503 Slow Down")] {
         link(fault);
-        let home = Home::new("waiting");
+        let home = DataDir::new("waiting");
         let mut restore = begin_restore(&url, &home);
-        link(Link::Sound);
+        link(ProxyMode::Healthy);
         assert!(restore.wait().expect("it ends").success());
-        assert_eq!(ask_new(&home, &[], ROWS), "100");
+        assert_eq!(start_and_query(&home, &[], ROWS), "100");
     }
 }
 
-fn a_download_may_take_longer_than_a_request(store: &Store) {
+fn a_download_may_take_longer_than_a_request(store: &S3Server) {
     let (url, link) = store.location("slow");
     fill(&url);
-    link(Link::Stalling);
-    assert_eq!(ask_restored(&url, &["--copies=1"], ROWS), "100");
+    link(ProxyMode::StallImageDownloads);
+    assert_eq!(query_restored(&url, &["--copies=1"], ROWS), "100");
 }
 
-fn a_restore_goes_on_with_what_it_has_fetched(store: &Store) {
-    let (home, (url, link)) = (Home::new("resumed"), store.location("resumed"));
+fn a_restore_resumes_with_the_objects_it_has_fetched(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("resumed"), store.location("resumed"));
     fill(&url);
     link(THROTTLING_LOG);
     let mut killed = begin_restore(&url, &home);
     assert!(restore(&url, &[], &home.0).expect_err("in use").contains("another command"));
     killed.kill().and_then(|()| killed.wait()).expect("it ends");
-    link(Link::RefusingSome("/log/", "403 Access Denied"));
+    link(ProxyMode::RejectMatching("/log/", "403 Access Denied"));
     assert!(restore(&url, &[], &home.0).expect_err("no log").contains("repeat the command"));
     assert!(verify(&url).expect_err("no log").contains("is unverified"));
-    link(Link::RefusingSome("/bases/", "403 Access Denied"));
+    link(ProxyMode::RejectMatching("/bases/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect_err("the manifest is read anew");
-    link(Link::RefusingSome("/images/", "403 Access Denied"));
+    link(ProxyMode::RejectMatching("/images/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect("it has the images");
     assert!(!home.0.join("restore-downloads").exists());
-    assert_eq!(ask_new(&home, &[], ROWS), "100");
+    assert_eq!(start_and_query(&home, &[], ROWS), "100");
 }
 
-fn an_upload_may_take_longer_than_a_request(store: &Store) {
-    let (home, (url, link)) = (Home::new("crawling"), store.location("crawling"));
-    link(Link::Crawling);
-    let server = start(&home.0, &["--copies=1", &archived_at(&url)]);
+fn an_upload_may_take_longer_than_a_request(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("crawling"), store.location("crawling"));
+    link(ProxyMode::SlowFirstPart);
+    let server = start(&home.0, &["--copies=1", &location_setting(&url)]);
     wait_until("it has a base backup", || server.try_psql("SELECT pg_switch_wal()").is_ok());
     verify(&url).expect("a sound archive");
 }
 
-fn uploads_have_checksums_where_the_store_wants_them(store: &Store) {
-    let (home, (url, link)) = (Home::new("locked"), store.location("locked"));
-    link(Link::RefusingChecksums("501 Not Implemented"));
-    let server = start(&home.0, &["--copies=1", &archived_at(&url)]);
+fn uploads_have_checksums_if_the_store_requires_them(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("locked"), store.location("locked"));
+    link(ProxyMode::RejectChecksums("501 Not Implemented"));
+    let server = start(&home.0, &["--copies=1", &location_setting(&url)]);
     server.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
-    for rule in [Link::Locking, Link::RefusingChecksums("400 Bad Request")] {
+    for rule in [ProxyMode::RequireChecksums, ProxyMode::RejectChecksums("400 Bad Request")] {
         link(rule);
         server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
     }
-    assert_eq!(ask_restored(&url, &["--copies=1"], ROWS), "2");
+    assert_eq!(query_restored(&url, &["--copies=1"], ROWS), "2");
 }
 
-fn renewed_keys_are_read(store: &Store) {
-    let (home, (url, _link)) = (Home::new("renewed"), store.location("renewed"));
+fn rotated_credentials_are_reloaded(store: &S3Server) {
+    let (home, (url, _link)) = (DataDir::new("renewed"), store.location("renewed"));
     let file = home.0.with_extension("credentials");
     let renew = |secret| {
         let profile = |name, secret| {
@@ -116,9 +119,11 @@ fn renewed_keys_are_read(store: &Store) {
         fs::write(&file, profile("default", "another") + &profile("backup", secret)).expect("written");
     };
     renew("expired");
-    let server = start_as(&home.0, &["--copies=1", &(archived_at(&url) + "&credentials=file")], |command| {
-        command.env("AWS_SHARED_CREDENTIALS_FILE", &file).env("AWS_PROFILE", "backup")
-    });
+    let server = start_with_env(
+        &home.0,
+        &["--copies=1", &(location_setting(&url) + "&credentials=file")],
+        |command| command.env("AWS_SHARED_CREDENTIALS_FILE", &file).env("AWS_PROFILE", "backup"),
+    );
     assert!(server.try_psql("SELECT pg_switch_wal()").expect_err("old keys").contains("403"));
     renew(SECRET);
     wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
@@ -126,9 +131,9 @@ fn renewed_keys_are_read(store: &Store) {
 
 /// The command has credentials, and every endpoint that its environment could name is a proxy of this test that rejects
 /// all requests.
-fn the_endpoint_of_the_url_counts(store: &Store) {
+fn the_endpoint_in_the_url_takes_precedence(store: &S3Server) {
     let ((url, _link), (other, link)) = (store.location("role"), store.location("role"));
-    link(Link::RefusingSome("", "403 Access Denied"));
+    link(ProxyMode::RejectMatching("", "403 Access Denied"));
     let (_, other) = other.to_str().and_then(|url| url.split_once("endpoint=")).expect("an endpoint");
     let endpoints = [
         "AWS_ENDPOINT_URL_S3",
@@ -137,7 +142,7 @@ fn the_endpoint_of_the_url_counts(store: &Store) {
         "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     ];
     let mut command = Command::new(redoubt_binary());
-    give_keys(command.env_clear()).envs(endpoints.map(|name| (name, other)));
+    set_credentials(command.env_clear()).envs(endpoints.map(|name| (name, other)));
     let said = command
         .args(["ctl", "backup", "list", "-D", &format!("{}&credentials=role", url.display())])
         .output();

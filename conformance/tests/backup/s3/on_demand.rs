@@ -2,9 +2,9 @@
 //! several machines.
 
 use super::listener;
-use crate::{Home, archived_at, clone, count, redoubt, restore, start, start_as, wait_until};
+use crate::{DataDir, clone, count, location_setting, redoubt, restore, start, start_with_env, wait_until};
 use redoubt_conformance::Server;
-use redoubt_conformance::s3::{Link, Store, Traffic};
+use redoubt_conformance::s3::{ProxyMode, S3Server, Traffic};
 use std::fs;
 use std::path::Path;
 use std::thread;
@@ -15,8 +15,8 @@ const TABLE: &str =
     "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10)";
 const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
 
-fn parent(home: &Home, url: &Path) -> Server {
-    let server = start(&home.0, &["--copies=1", &archived_at(url), "autovacuum=off"]);
+fn parent(home: &DataDir, url: &Path) -> Server {
+    let server = start(&home.0, &["--copies=1", &location_setting(url), "autovacuum=off"]);
     server.psql(TABLE);
     server
 }
@@ -32,36 +32,43 @@ fn grow(parent: &Server, rows: u32) {
 }
 
 /// Starts a server whose background work pauses at `step`.
-fn start_up_to(home: &Home, step: &str) -> Server {
+fn start_paused_at(home: &DataDir, step: &str) -> Server {
     let steps = home.0.with_file_name(step);
     fs::create_dir(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");
     let settings = ["archive_mode=off", "autovacuum=off", "shared_buffers=8MB", "redoubt.file_cache_size=0"];
-    let server = start_as(&home.0, &settings, |command| command.env("REDOUBT_TEST_STEPS", &steps));
+    let server = start_with_env(&home.0, &settings, |command| command.env("REDOUBT_TEST_STEPS", &steps));
     wait_until(step, || steps.join("waiting").exists());
     server
 }
 
-fn restored(url: &Path) -> Home {
-    let home = Home::new("restored");
+fn restore_on_demand(url: &Path) -> DataDir {
+    let home = DataDir::new("restored");
     restore(url, &ON_DEMAND, &home.0).expect("restored");
     home
 }
 
 #[test]
-fn the_first_answer_costs_the_same_with_ten_times_the_data() {
-    let Some(store) = Store::start() else { return };
-    let (home, (url, link)) = (Home::new("parent"), store.watched_location(listener(), "sizes"));
+fn the_first_query_costs_the_same_with_ten_times_the_data() {
+    let Some(store) = S3Server::start() else { return };
+    let (home, (url, link)) = (DataDir::new("parent"), store.watched_location(listener(), "sizes"));
     let parent = parent(&home, &store.location("sizes").0);
-    let cost = |make: &dyn Fn() -> Home| {
-        *link.lock().expect("no panic") = Link::Counting(Traffic::default());
+    let cost = |make: &dyn Fn() -> DataDir| {
+        *link.lock().expect("no panic") = ProxyMode::Counting(Traffic::default());
         let home = make();
-        assert_eq!(start_up_to(&home, "clone-opened").psql("SELECT noise = 'later' FROM t WHERE n = 7"), "t");
-        let Link::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
+        assert_eq!(
+            start_paused_at(&home, "clone-opened").psql("SELECT noise = 'later' FROM t WHERE n = 7"),
+            "t"
+        );
+        let ProxyMode::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
         traffic
     };
     let [small, large] = [3000, 30_000].map(|rows| {
         grow(&parent, rows);
-        [cost(&|| clone(&url, &ON_DEMAND)), cost(&|| restored(&url)), cost(&|| clone(&url, &["--copies=1"]))]
+        [
+            cost(&|| clone(&url, &ON_DEMAND)),
+            cost(&|| restore_on_demand(&url)),
+            cost(&|| clone(&url, &["--copies=1"])),
+        ]
     });
     println!("{small:?}\n{large:?}");
     let is_level = |at: usize| {
@@ -71,28 +78,28 @@ fn the_first_answer_costs_the_same_with_ten_times_the_data() {
 }
 
 #[test]
-fn a_restore_answers_while_it_fills_its_nodes() {
-    let Some(store) = Store::start() else { return };
-    let (home, (url, link)) = (Home::new("parent"), store.watched_location(listener(), "filling"));
+fn a_restore_serves_queries_while_it_fills_its_nodes() {
+    let Some(store) = S3Server::start() else { return };
+    let (home, (url, link)) = (DataDir::new("parent"), store.watched_location(listener(), "filling"));
     let (parent, link) = (parent(&home, &store.location("filling").0), || link.lock().expect("no panic"));
     // This exceeds the 64 MB that are cached uncompressed.
     grow(&parent, 12_000);
-    let new = restored(&url);
-    let server = start_up_to(&new, "clone-opened");
+    let new = restore_on_demand(&url);
+    let server = start_paused_at(&new, "clone-opened");
     let row = |n: u32| server.try_psql(&format!("SELECT length(noise) FROM t WHERE n = {n}"));
     assert_eq!([row(1), row(6000)], [Ok("320".into()), Ok("320".into())]);
 
     // One session waits for the bucket, while another reads a page from a part that is already local.
-    *link() = Link::AboutToHoldImages;
+    *link() = ProxyMode::BlockImageDownload;
     thread::scope(|scope| {
         let waiting = scope.spawn(|| row(9000));
-        wait_until("a download waits", || *link() == Link::Holding);
+        wait_until("a download waits", || *link() == ProxyMode::Blocked);
         assert!(row(6001).is_ok() && !waiting.is_finished());
-        *link() = Link::Sound;
+        *link() = ProxyMode::Healthy;
     });
-    *link() = Link::Away;
+    *link() = ProxyMode::Down;
     assert!(server.try_psql(DIGEST).expect_err("no bucket").contains("s3://backups/filling"));
-    *link() = Link::Sound;
+    *link() = ProxyMode::Healthy;
     wait_until("the bucket is read again", || server.try_psql(DIGEST).is_ok());
     let change_both = |server: &Server, sql: &str| {
         let sql = format!("{sql}; {DIGEST}");
@@ -102,12 +109,12 @@ fn a_restore_answers_while_it_fills_its_nodes() {
     assert_eq!(unpacked_mb(&server), 64);
 
     server.kill();
-    let server = start_up_to(&new, "clone-partly-detached");
+    let server = start_paused_at(&new, "clone-partly-detached");
     change_both(&server, "UPDATE t SET noise = 'new' WHERE n % 100 = 2");
     let server = start(&server.kill(), &["archive_mode=off"]);
     wait_until("it detaches itself", || !new.0.join("origin").exists());
     assert_eq!(count(&url, "holds"), 0);
-    *link() = Link::Away;
+    *link() = ProxyMode::Down;
     let server = start(&server.kill(), &["archive_mode=off", "redoubt.file_cache_size=0"]);
     assert_eq!(server.psql(DIGEST), parent.psql(DIGEST));
     server.assert_integrity();
@@ -127,8 +134,8 @@ fn unpacked_mb(server: &Server) -> u64 {
 
 #[test]
 fn the_head_of_a_large_volume_follows_writes_to_few_parts_closely() {
-    let Some(store) = Store::start() else { return };
-    let (home, (url, _link)) = (Home::new("parent"), store.location("head"));
+    let Some(store) = S3Server::start() else { return };
+    let (home, (url, _link)) = (DataDir::new("parent"), store.location("head"));
     let parent = parent(&home, &url);
     grow(&parent, 20_000);
     crate::set(&parent, "redoubt.archive_head_lag", "1MB");

@@ -2,29 +2,32 @@
 
 use super::{ROWS, listener};
 use crate::ownership::run;
-use crate::{Home, archived_at, ask_restored, copy, count, folder, list, redoubt, start, verify, wait_until};
+use crate::{
+    DataDir, archive_folder, copy, count, list, location_setting, query_restored, redoubt, start, verify,
+    wait_until,
+};
 use redoubt_conformance::Server;
 use redoubt_conformance::members::status;
-use redoubt_conformance::s3::{Link, Store};
+use redoubt_conformance::s3::{ProxyMode, S3Server};
 use std::fs;
 
-pub(super) fn refused_deletes_stop_no_log(store: &Store) {
-    let (home, (url, link)) = (Home::new("undeletable"), store.location("undeletable"));
-    link(Link::RefusingSome("?delete", "403 Access Denied"));
-    let server = start(&home.0, &[&archived_at(&url), "redoubt.archive_retention=2s", "autovacuum=off"]);
+pub(super) fn rejected_deletes_do_not_stop_log_archiving(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("undeletable"), store.location("undeletable"));
+    link(ProxyMode::RejectMatching("?delete", "403 Access Denied"));
+    let server = start(&home.0, &[&location_setting(&url), "redoubt.archive_retention=2s", "autovacuum=off"]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t ()");
     let is_failing = || status(&home.0)["writer"]["archiver"]["error"].is_string();
     wait_until("something should expire", is_failing);
     server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
-    assert_eq!(ask_restored(&url, &[], ROWS), "1");
-    link(Link::Sound);
+    assert_eq!(query_restored(&url, &[], ROWS), "1");
+    link(ProxyMode::Healthy);
     wait_until("it expires", || !is_failing() && count(&url, "base_backups") == 1);
 }
 
-pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &Store) {
-    let (home, (url, link)) = (Home::new("outrun"), store.location("outrun"));
+pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("outrun"), store.location("outrun"));
     let settings = [
-        &archived_at(&url),
+        &location_setting(&url),
         "redoubt.archive_buffers=8MB",
         "redoubt.archive_throttle_rate=64kB",
         "redoubt.archive_head_lag=0",
@@ -40,77 +43,77 @@ pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &Store) {
          CREATE TABLE t (LIKE noise); SELECT pg_switch_wal()",
     );
     let load = "INSERT INTO t SELECT noise.* FROM generate_series(1, 50) g, LATERAL (SELECT * FROM noise OFFSET g * 0) noise";
-    link(Link::Slow);
+    link(ProxyMode::SlowLogUploads);
     server.psql(&format!("{load}; COMMIT; SELECT pg_switch_wal()"));
-    link(Link::Sound);
+    link(ProxyMode::Healthy);
     assert_eq!(count(&url, "windows"), 1, "{}", Server::log(&home.0));
-    assert_eq!(ask_restored(&url, &[], ROWS), "30000");
+    assert_eq!(query_restored(&url, &[], ROWS), "30000");
     // If it were still throttled, this load would time out.
-    link(Link::Silent);
+    link(ProxyMode::Unresponsive);
     server.psql(load);
     server.kill();
 }
 
-pub(super) fn conditional_writes_may_be_missing(store: &Store) {
-    let (home, (url, link)) = (Home::new("unconditional"), store.location("unconditional"));
-    link(Link::Unconditional);
+pub(super) fn a_store_without_conditional_writes_works(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("unconditional"), store.location("unconditional"));
+    link(ProxyMode::NoConditionalWrites);
     for statement in ["CREATE TABLE t ()", "INSERT INTO t DEFAULT VALUES"] {
-        let server = start(&home.0, &[&archived_at(&url)]);
+        let server = start(&home.0, &[&location_setting(&url)]);
         server.psql(&format!("{statement}; COMMIT; SELECT pg_switch_wal()"));
         assert!(Server::log(&home.0).contains("the store has no conditional writes"));
         server.kill();
     }
-    assert_eq!(ask_restored(&url, &[], ROWS), "1");
+    assert_eq!(query_restored(&url, &[], ROWS), "1");
 }
 
-pub(super) fn a_base_backup_resumes(store: &Store) {
-    let (home, (url, link)) = (Home::new("throttled"), store.location("throttled"));
+pub(super) fn a_base_backup_resumes(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("throttled"), store.location("throttled"));
     let server = start(&home.0, &["archive_mode=off"]);
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 6000) n");
-    let throttle_part = |ending| link(Link::RefusingSome(ending, "503 Slow Down"));
+    let throttle_part = |ending| link(ProxyMode::RejectMatching(ending, "503 Slow Down"));
     let resumes_at = |part| {
         let line = format!("resuming a base backup parts_done={part}");
         wait_until(&line, || Server::log(&home.0).contains(&line));
     };
     throttle_part("-2-0 ");
-    let server = start(&server.kill(), &[&archived_at(&url)]);
+    let server = start(&server.kill(), &[&location_setting(&url)]);
     resumes_at(2);
     server.psql("DELETE FROM t WHERE n % 2 = 0");
     server.kill();
     // If the next writer restarted the backup from the first part, it would never finish.
     throttle_part("-0-0 ");
-    let server = start(&home.0, &[&archived_at(&url)]);
+    let server = start(&home.0, &[&location_setting(&url)]);
     wait_until("it is done", || count(&url, "windows") == 1);
     assert_eq!(server.psql(ROWS), "3000");
     throttle_part("-1-0 ");
     std::thread::scope(|scope| {
         scope.spawn(|| redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that"));
         resumes_at(1);
-        link(Link::Sound);
+        link(ProxyMode::Healthy);
     });
     verify(&url).expect("a sound archive");
     let first = list(&url)["windows"][0]["from"]["lsn"].clone();
-    assert_eq!(ask_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
+    assert_eq!(query_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
 }
 
 /// A copy of the server reads the owner object, and writes it after the original has been restarted.
-pub(super) fn a_late_conditional_write_fails(store: &Store) {
-    let (home, (url, link)) = (Home::new("late"), store.watched_location(listener(), "late"));
+pub(super) fn a_late_conditional_write_fails(store: &S3Server) {
+    let (home, (url, link)) = (DataDir::new("late"), store.watched_location(listener(), "late"));
     let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));
     run(&home.0, &url, "CREATE TABLE t ()");
-    let volume = folder(&home.0).display().to_string();
+    let volume = archive_folder(&home.0).display().to_string();
     let key = format!("{}/owner", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
     let owner = || {
         let object = store.read(&key).expect("an object");
         serde_json::from_slice::<serde_json::Value>(&object[9..]).expect("JSON")["owner"].clone()
     };
     copy(&home.0, &other);
-    *state() = Link::AboutToHold;
-    let copied = start(&other, &[&archived_at(&url)]);
-    wait_until("its write is under way", || *state() == Link::Holding);
+    *state() = ProxyMode::BlockOwnerUpload;
+    let copied = start(&other, &[&location_setting(&url)]);
+    wait_until("its write is under way", || *state() == ProxyMode::Blocked);
     run(&home.0, &url, "INSERT INTO t DEFAULT VALUES");
     let before = owner();
-    *state() = Link::Sound;
+    *state() = ProxyMode::Healthy;
     wait_until("the copy archives", || copied.try_psql("SELECT pg_switch_wal()").is_ok());
     assert_eq!(owner(), before);
     fs::remove_dir_all(copied.kill()).expect("removed");

@@ -1,6 +1,6 @@
 //! Simulates another region with a network namespace that has only a loopback interface.
 
-use redoubt_conformance::say_skipped;
+use redoubt_conformance::report_skipped;
 use rustix::thread::move_into_link_name_space;
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -20,7 +20,7 @@ impl Region {
         // The namespace exists for as long as the file is open.
         ip(format!("netns del {name}"));
         if namespace.is_none() {
-            say_skipped("a standby in a network namespace", "ip netns add has failed");
+            report_skipped("a standby in a network namespace", "ip netns add has failed");
         }
         Region(namespace)
     }

@@ -1,13 +1,13 @@
 //! Tests the import of a database that uses PostGIS.
 
-use super::{Servers, printed};
+use super::{Servers, check_output};
 use crate::replication::Postgres;
 use redoubt_conformance::{Target, copy_with_postgis, scratch_dir, start_postgis, unused_port};
 
 #[test]
 fn a_live_postgis_database_is_imported() {
     let postgres = Postgres { target: start_postgis().expect("PostGIS starts"), home: scratch_dir("import") };
-    let (servers, mut old, mut new) = Servers::of(postgres, "--postgres-version=15");
+    let (servers, mut old, mut new) = Servers::start_with(postgres, "--postgres-version=15");
     old.run(
         "CREATE EXTENSION postgis;
          INSERT INTO spatial_ref_sys (srid, proj4text) VALUES (990001, '+proj=longlat +R=1737400'), (990002, '+proj=eqc +R=1737400');
@@ -44,7 +44,7 @@ fn a_live_postgis_database_is_imported() {
 }
 
 #[test]
-fn unused_companions_of_postgis_are_left_out() {
+fn unused_postgis_add_on_extensions_are_skipped() {
     let home = scratch_dir("import");
     let suite = copy_with_postgis(&home).expect("PostGIS");
     // Debian creates these files as links when it installs the packages.
@@ -55,7 +55,7 @@ fn unused_companions_of_postgis_are_left_out() {
     let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
     target.settings = &["wal_level=logical"];
     target.start_fresh().expect("PostgreSQL starts");
-    let (servers, mut old, mut new) = Servers::of(Postgres { target, home }, "--postgres-version=15");
+    let (servers, mut old, mut new) = Servers::start_with(Postgres { target, home }, "--postgres-version=15");
     old.run(
         "CREATE EXTENSION postgis; CREATE EXTENSION postgis_topology; CREATE EXTENSION fuzzystrmatch;
          CREATE EXTENSION postgis_tiger_geocoder;
@@ -81,7 +81,7 @@ fn unused_companions_of_postgis_are_left_out() {
         ),
     ] {
         old.run(using);
-        printed(
+        check_output(
             &mut servers.command(&["--check"]),
             false,
             &[&format!("problem: EXTENSION {used}"), &left_out(unused)],

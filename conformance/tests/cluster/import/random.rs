@@ -2,7 +2,7 @@
 //! reported the difference.
 
 use super::*;
-use redoubt_conformance::Dice;
+use redoubt_conformance::SeededRng;
 use redoubt_conformance::generators::SchemaHistory;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ const WRITES: &[&str] = &[
 
 /// Set `SEEDS=3..9`, for example, to run other seeds.
 #[test]
-fn a_random_database_arrives_whole_or_the_difference_is_named() {
+fn a_random_database_is_imported_exactly_or_the_difference_is_reported() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..3".into());
     let (first, end) = seeds.split_once("..").expect("a range");
     (first.parse().expect("a seed")..end.parse().expect("a seed")).for_each(import);
@@ -37,17 +37,17 @@ fn a_random_database_arrives_whole_or_the_difference_is_named() {
 fn import(seed: u64) {
     println!("seed {seed}");
     let (servers, mut old, mut new) = Servers::start();
-    let (mut history, dice) = (SchemaHistory::new(seed), &mut Dice::new(seed));
+    let (mut history, dice) = (SchemaHistory::new(seed), &mut SeededRng::new(seed));
     old.run("CREATE EXTENSION citext; ALTER DATABASE postgres SET search_path = app, lib, public");
     old.run(&history.begin());
     for step in 1..=IMPORTED_AFTER {
-        history.step(step, |sql| Ok(old.attempt(sql).is_ok())).expect("no error");
-        on_some_table(&mut old, dice, if step % 2 == 0 { IDENTITIES } else { WRITES });
+        history.step(step, |sql| Ok(old.try_run(sql).is_ok())).expect("no error");
+        run_on_random_table(&mut old, dice, if step % 2 == 0 { IDENTITIES } else { WRITES });
     }
     std::thread::scope(|scope| {
-        let import = scope.spawn(|| insist(&servers, &[]));
+        let import = scope.spawn(|| retry_with_advice(&servers, &[]));
         while !import.is_finished() {
-            on_some_table(&mut old, dice, WRITES);
+            run_on_random_table(&mut old, dice, WRITES);
             old.run("SELECT pg_sleep(0.05)");
         }
     });
@@ -55,18 +55,18 @@ fn import(seed: u64) {
     for step in IMPORTED_AFTER + 1..=SchemaHistory::STEPS {
         let mut done = None;
         let is_change = history.step(step, |sql| {
-            done = old.attempt(sql).ok().map(|_| sql.to_owned());
+            done = old.try_run(sql).ok().map(|_| sql.to_owned());
             Ok(done.is_some())
         });
         // The simulated operator repeats changes on the target, but sometimes omits changes of functions.
         if let Some(sql) = done.filter(|_| is_change == Ok(true))
-            && !(sql.contains("DEFAULT") && sql.contains("FUNCTION") && dice.in_hundred(50))
+            && !(sql.contains("DEFAULT") && sql.contains("FUNCTION") && dice.chance(50))
         {
-            println!("{sql}: {:?}", new.attempt(&sql));
+            println!("{sql}: {:?}", new.try_run(&sql));
         }
-        (0..3).for_each(|_| on_some_table(&mut old, dice, WRITES));
+        (0..3).for_each(|_| run_on_random_table(&mut old, dice, WRITES));
     }
-    let report = insist(&servers, &["--cutover", "--recopy"]);
+    let report = retry_with_advice(&servers, &["--cutover", "--recopy"]);
     println!("{report}");
     let [old, new] = [&servers.source, &servers.target].map(|uri| objects(uri));
     let named = |starts: &[&str]| -> BTreeSet<&str> {
@@ -85,19 +85,19 @@ fn import(seed: u64) {
 
 /// Runs a random template on a random table. The schema's constraints may reject it, but the import's publications must
 /// not.
-fn on_some_table(server: &mut Client, dice: &mut Dice, templates: &[&str]) {
+fn run_on_random_table(server: &mut Client, dice: &mut SeededRng, templates: &[&str]) {
     let tables = server.run(TABLES);
     let (table, column) = dice.pick(&Vec::from_iter(tables.lines())).split_once('|').expect("two columns");
     let sql = dice
         .pick(templates)
         .replace("$t", table)
         .replace("$c", column)
-        .replace("$n", &dice.roll(50).to_string());
-    assert!(!server.attempt(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
+        .replace("$n", &dice.below(50).to_string());
+    assert!(!server.try_run(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
 }
 
 /// Runs the command repeatedly, following the advice in its errors, until it succeeds.
-fn insist(servers: &Servers, arguments: &[&str]) -> String {
+fn retry_with_advice(servers: &Servers, arguments: &[&str]) -> String {
     let mut choices = BTreeSet::new();
     loop {
         let output = servers.command(arguments).args(&choices).output().expect("it starts");
@@ -134,7 +134,7 @@ fn insist(servers: &Servers, arguments: &[&str]) -> String {
 /// Returns the words or the sorted rows of each object in a plain dump, keyed by the name that the import uses for it.
 fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
     let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
-    for line in printed(Command::new("pg_dump").arg(uri), true, &[]).lines() {
+    for line in check_output(Command::new("pg_dump").arg(uri), true, &[]).lines() {
         if line.starts_with("-- ") && line.contains("; Type: ") {
             let fields: Vec<_> =
                 line.split("; ").filter_map(|field| Some(field.split_once(": ")?.1)).collect();

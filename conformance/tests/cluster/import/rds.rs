@@ -21,9 +21,9 @@ const APPLICATION: &str = "
 const ROLES: &str = "SELECT string_agg(concat(rolname, rolconfig), ' ' ORDER BY rolname) FROM pg_roles WHERE rolname ~ '^rds'";
 
 #[test]
-fn the_administrator_imports_and_the_accounts_of_the_service_stay_behind() {
+fn the_master_user_can_import_and_rds_service_roles_are_skipped() {
     for version in ["--postgres-version=15", "--postgres-version=18"] {
-        let (mut servers, mut old, _) = Servers::of(Postgres::start(), version);
+        let (mut servers, mut old, _) = Servers::start_with(Postgres::start(), version);
         for sql in [SERVICE, "CREATE DATABASE rdsadmin OWNER rdsadmin", APPLICATION] {
             old.run(sql);
         }

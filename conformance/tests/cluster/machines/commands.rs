@@ -1,25 +1,25 @@
 //! Tests `redoubt status`, `reload` and `stop` in the directories of individual members.
 
-use super::loopback::{Site, refused};
+use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{local, wait};
 
 #[test]
-fn each_member_is_stopped_by_itself_and_missed_by_the_others() {
-    let mut site = Site::new();
+fn each_member_stops_individually_and_the_others_report_it_missing() {
+    let mut site = LoopbackCluster::new();
     site.start("etcd");
     let token = site.run(&format!("cluster init --copies 1 --metadata etcd://{}", local(site.etcd_port())));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     site.start("n1 i1 i2");
-    let wait_for = |site: &Site, name: &str, text: &str| {
+    let wait_for = |site: &LoopbackCluster, name: &str, text: &str| {
         wait(text, || site.run(&format!("ctl status -D {name}")).is_ok_and(|said| said.contains(text)));
     };
-    let stop = |site: &mut Site, name: &str| {
+    let stop = |site: &mut LoopbackCluster, name: &str| {
         wait(name, || site.run(&format!("stop -D {name}")).is_ok());
-        site.wait_for_end(name);
+        site.wait_for_exit(name);
     };
     ["n1", "i1", "i2"].iter().for_each(|name| wait_for(&site, name, "healthy"));
 
-    refused(site.run("reload -D n1"), "only storage nodes run here");
+    assert_fails_with(site.run("reload -D n1"), "only storage nodes run here");
     site.shell("echo work_mem=7MB >>i2/postgresql.conf")
         .and_then(|_| site.run("reload -D i2"))
         .expect("reloaded");

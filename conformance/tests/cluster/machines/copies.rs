@@ -1,6 +1,6 @@
 //! Tests volumes with one or three copies, in every topology.
 
-use super::loopback::{Site, refused};
+use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{local, wait};
 use redoubt_conformance::{Server, members};
 use serde_json::json;
@@ -29,9 +29,9 @@ fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
 
 #[test]
 fn restores_and_clones_choose_their_own_copies() {
-    let site = Site::new();
+    let site = LoopbackCluster::new();
     let start = |name: &str, words: &[&str]| Server::start_with(&site.home.join(name), site.port(1), words);
-    refused(site.run("start -D one --copies 2"), "expected 1, 3 or 6");
+    assert_fails_with(site.run("start -D one --copies 2"), "expected 1, 3 or 6");
     let server = start("one", &["--copies=1", "--segment-pages=1024", "-carchive_mode=on"]);
     server.psql(FILL);
     wait_for_status(&server.dir, 1, 0, 0);
@@ -45,7 +45,7 @@ fn restores_and_clones_choose_their_own_copies() {
         site.run(words).expect(words);
     }
     server.kill();
-    refused(site.run("start -D one --copies 3"), "made with --copies 1");
+    assert_fails_with(site.run("start -D one --copies 3"), "made with --copies 1");
     for (name, words, copies) in [
         ("one", &["--copies=1"][..], 1),
         ("three", &[], 3),
@@ -65,14 +65,14 @@ fn restores_and_clones_choose_their_own_copies() {
 }
 
 #[test]
-fn three_processes_do_without_one_and_repair_it() {
-    let site = Site::new();
+fn three_node_processes_tolerate_losing_one_and_repair_it() {
+    let site = LoopbackCluster::new();
     let words = ["--processes", "--copies=3", "--segment-pages=1024", "-crestart_after_crash=off"];
     let server = Server::start_with(&site.home.join("data"), site.port(1), &words);
     server.psql(FILL);
     let lose = |node: &str| {
         wait("three copies", || {
-            (1..=3).all(|node| members::is_complete(&members::status(&server.dir), node))
+            (1..=3).all(|node| members::is_caught_up(&members::status(&server.dir), node))
         });
         members::kill_9(&server.dir, node);
         site.shell(&format!("rm -r data/{node}")).expect("removed");
@@ -87,9 +87,9 @@ fn three_processes_do_without_one_and_repair_it() {
 }
 
 #[test]
-fn machines_with_fewer_copies_move_segments_and_start_again() {
+fn machines_with_fewer_copies_move_segments_and_restart() {
     for (copies, zones, nodes) in [(3, "abc", "n1 n2 n3"), (1, "a", "n1")] {
-        let mut site = Site::new();
+        let mut site = LoopbackCluster::new();
         site.zones = zones;
         site.start("etcd");
         let init = format!(
@@ -100,13 +100,16 @@ fn machines_with_fewer_copies_move_segments_and_start_again() {
         site.start(&format!("i1 {nodes}"));
         site.sql(FILL);
         if copies == 1 {
-            refused(site.run("node -D other --zone b"), "only zone a");
+            assert_fails_with(site.run("node -D other --zone b"), "only zone a");
         }
-        refused(site.run("ctl node drain 1 -D i1"), "every zone needs an active node");
+        assert_fails_with(site.run("ctl node drain 1 -D i1"), "every zone needs an active node");
         site.start(&format!("n{}", copies + 1));
         site.run(&format!("ctl node add {} -D i1", copies + 1)).expect("added");
         site.stop("i1");
-        refused(site.run("ctl node drain 1 --timeout 1 -D i1"), "no segment has left node 1 within 1 s");
+        assert_fails_with(
+            site.run("ctl node drain 1 --timeout 1 -D i1"),
+            "no segment has left node 1 within 1 s",
+        );
         site.start("i1");
         site.run("ctl node drain 1 -D i1").expect("drained");
         site.stop("i1 n1");

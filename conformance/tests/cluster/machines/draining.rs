@@ -1,14 +1,14 @@
 //! Tests that a stopping machine ends the sessions that run on it or are routed through it, between their transactions.
 
-use super::loopback::{Site, refused};
-use crate::{Client, WHO, local, wait};
+use super::loopback::{LoopbackCluster, assert_fails_with};
+use crate::{Client, INSTANCE_AND_ROLE, local, wait};
 
 const DRAINED: &str = "57P01 terminating connection because a server is stopping";
 const OPEN: &str = "BEGIN; INSERT INTO t DEFAULT VALUES";
 
 /// Starts a cluster in which instance 1 is the writer and instance 2 is its reader.
-fn two_machines(drain_s: u32) -> Site {
-    let mut site = Site::new();
+fn two_machines(drain_s: u32) -> LoopbackCluster {
+    let mut site = LoopbackCluster::new();
     site.start("etcd");
     let token = site.run(&format!("cluster init --copies 1 --metadata etcd://{}", local(site.etcd_port())));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
@@ -22,11 +22,11 @@ fn two_machines(drain_s: u32) -> Site {
     site
 }
 
-fn wait_for_reader(site: &Site, who: &str) {
+fn wait_for_reader(site: &LoopbackCluster, who: &str) {
     for id in [1, 2] {
         wait(who, || {
             let client = Client::connect_at(local(site.port(id) + 1), "postgres");
-            client.and_then(|mut client| client.attempt(WHO)).as_deref() == Ok(who)
+            client.and_then(|mut client| client.try_run(INSTANCE_AND_ROLE)).as_deref() == Ok(who)
         });
     }
 }
@@ -38,35 +38,35 @@ fn transactions_end_before_their_machine_stops() {
     let [moved, returned] = [1, 2].map(|id| Client::connect(site.port(id)));
     site.run("ctl failover -D i1").expect("switched");
     wait_for_reader(&site, "instance-1|t");
-    let writing = [moved, returned, Client::connect(site.port(1))].map(|client| client.after(OPEN));
-    let reading = [2, 1].map(|id| Client::connect(site.port(id) + 1).after("BEGIN; TABLE t"));
+    let writing = [moved, returned, Client::connect(site.port(1))].map(|client| client.with_sql(OPEN));
+    let reading = [2, 1].map(|id| Client::connect(site.port(id) + 1).with_sql("BEGIN; TABLE t"));
     let mut idle = [site.port(1), site.port(1) + 1].map(Client::connect);
     let mut elsewhere = Client::connect(site.port(2));
 
     site.begin_stop("i1");
     for client in &mut idle {
-        assert_eq!(client.answer(), Err(DRAINED.into()));
+        assert_eq!(client.read_result(), Err(DRAINED.into()));
     }
-    assert!(site.attempt(1, "SELECT").is_err(), "it takes no new clients");
+    assert!(site.try_sql(1, "SELECT").is_err(), "it takes no new clients");
     for mut client in writing.into_iter().chain(reading) {
         client.run("COMMIT");
         client.check("INSERT INTO t DEFAULT VALUES", DRAINED);
     }
     // The instance must exit although the idle clients have not closed their sockets.
-    site.wait_for_end("i1");
+    site.wait_for_exit("i1");
     elsewhere.check("SELECT count(*) FROM t", "3");
     site.start("i1");
     assert_eq!(site.sql("SELECT count(*) FROM t"), "3");
 }
 
 #[test]
-fn a_transaction_holds_up_a_stop_only_so_long() {
+fn an_open_transaction_delays_a_stop_only_until_the_drain_timeout() {
     let mut site = two_machines(1);
-    let mut open = Client::connect(site.port(2)).after(OPEN);
+    let mut open = Client::connect(site.port(2)).with_sql(OPEN);
     site.stop("i2");
     assert!(site.log("i2").contains("still open after --drain-seconds"));
     open.check("COMMIT", "closed");
     assert_eq!(site.sql("SELECT count(*) FROM t"), "0");
     site.environment.remove("REDOUBT_JOIN");
-    refused(site.run(&format!("start -D alone -p {}", site.port(3))), "need --join");
+    assert_fails_with(site.run(&format!("start -D alone -p {}", site.port(3))), "need --join");
 }

@@ -1,12 +1,12 @@
 //! Tests copies of the data directories of running members.
 
-use super::loopback::{Site, refused};
+use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{local, wait};
 use redoubt_conformance::{Server, members, redoubt_binary};
 
 #[test]
-fn a_copy_of_a_cluster_does_not_dial_the_nodes_of_the_original() {
-    let (site, words) = (Site::new(), ["--processes", "--copies=1"]);
+fn a_copy_of_a_cluster_does_not_connect_to_the_nodes_of_the_original() {
+    let (site, words) = (LoopbackCluster::new(), ["--processes", "--copies=1"]);
     let original = Server::start_with(&site.home.join("original"), site.port(1), &words);
     original.psql("CREATE TABLE t AS SELECT generate_series(1, 100)");
     let pids = ["writer", "node-1"].map(|member| members::pid(&original.dir, member));
@@ -20,15 +20,15 @@ fn a_copy_of_a_cluster_does_not_dial_the_nodes_of_the_original() {
         members::Member::run(&dir, &["writer", "-p", &port.to_string(), "-cunix_socket_directories="]);
     wait("the copy's store is used", || site.shell("diff -r original/meta copy/meta").is_err());
     let _node = members::Member::run(&dir, &["node", "--id", "1"]);
-    wait("the copy serves", || site.attempt(2, "DELETE FROM t").is_ok());
+    wait("the copy serves", || site.try_sql(2, "DELETE FROM t").is_ok());
     assert_eq!(original.psql("INSERT INTO t VALUES (0); SELECT count(*) FROM t"), "101");
     assert_eq!(members::pid(&original.dir, "writer"), pids[0]);
     assert_eq!(original.stop(), Some(0));
 }
 
 #[test]
-fn a_member_runs_once() {
-    let mut site = Site::new();
+fn a_member_cannot_run_twice() {
+    let mut site = LoopbackCluster::new();
     site.start("etcd");
     let token = site.run(&format!("cluster init --copies 1 --metadata etcd://{}", local(site.etcd_port())));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
@@ -36,8 +36,8 @@ fn a_member_runs_once() {
     site.sql("CREATE TABLE t AS SELECT 1");
     wait("copies", || site.shell("cp -aT n1 n2 && cp -aT i1 i2").is_ok());
     let start = |words: &str| site.shell(&format!("timeout 30 {} {words}", redoubt_binary().display()));
-    refused(start("node -D n2"), "node-1 is running already at");
-    refused(
+    assert_fails_with(start("node -D n2"), "node-1 is running already at");
+    assert_fails_with(
         start(&format!("start -D i2 -p {} -cunix_socket_directories=", site.port(2))),
         "instance-1 is running already at",
     );
@@ -50,6 +50,6 @@ fn a_member_runs_once() {
     site.start("n2");
     site.sql("INSERT INTO t VALUES (3)");
     members::signal(&first, "node-1", "-CONT");
-    site.wait_for_end("n1");
+    site.wait_for_exit("n1");
     assert_eq!(site.sql("SELECT count(*) FROM t"), "3");
 }

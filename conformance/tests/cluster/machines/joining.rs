@@ -1,7 +1,7 @@
 //! Tests who can join a multi-machine cluster: join tokens, removed members, access to etcd, and members from an
 //! earlier release.
 
-use super::loopback::{NODES, Site, refused};
+use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
 use crate::{local, wait};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
@@ -11,17 +11,17 @@ use std::time::UNIX_EPOCH;
 const JOIN: &str = "node -D new --zone a";
 
 #[test]
-fn tokens_end_and_removed_members_stay_out() {
-    let mut site = Site::initialised();
+fn expired_tokens_and_removed_members_are_rejected() {
+    let mut site = LoopbackCluster::initialised();
     let decoded = site.shell("echo $REDOUBT_JOIN== | basenc -d --base64url; true").expect("decoded");
     assert!(decoded.contains("expires_s") && !decoded.contains("PRIVATE KEY"), "{decoded}");
     site.start("n1");
     let now_s = || UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     let (short, issued_s) = (site.run("cluster token --lifetime-s 1 -D n1").expect("a token"), now_s());
     wait("it expires", || now_s() > issued_s + 1);
-    refused(site.run(&format!("{JOIN} --join {short}")), "the token has expired");
+    assert_fails_with(site.run(&format!("{JOIN} --join {short}")), "the token has expired");
     site.run("cluster token --revoke-all -D n1").expect("revoked");
-    refused(site.run(JOIN), "the token was revoked");
+    assert_fails_with(site.run(JOIN), "the token was revoked");
     assert!(!site.home.join("new").exists());
 
     site.environment.insert("REDOUBT_JOIN", site.run("cluster token -D n1").expect("a token"));
@@ -29,19 +29,19 @@ fn tokens_end_and_removed_members_stay_out() {
     wait("the instance runs", || site.home.join("i1/instance-1/pid").exists());
     site.run("ctl node remove 2 -D n1").and(site.run("cluster remove-instance 1 -D n1")).expect("removed");
     for (name, message) in [("n2", "node 2 was removed"), ("i1", "instance 1 was removed")] {
-        site.wait_for_end(name);
+        site.wait_for_exit(name);
         assert!(site.log(name).contains(message), "{}", site.log(name));
-        refused(site.run(&format!("cluster token -D {name}")), message);
+        assert_fails_with(site.run(&format!("cluster token -D {name}")), message);
     }
-    refused(
+    assert_fails_with(
         site.run(&format!("start -D i1 -p {} -cunix_socket_directories=", site.port(1))),
         "instance 1 was removed",
     );
-    refused(site.run("cluster remove-instance 2 -D n1"), "the cluster has no instance 2");
+    assert_fails_with(site.run("cluster remove-instance 2 -D n1"), "the cluster has no instance 2");
 }
 
 /// Creates certificates without common names, which etcd's gateway does not accept together with passwords.
-pub(super) fn make_certificates(site: &Site) {
+pub(super) fn make_certificates(site: &LoopbackCluster) {
     let write = |name: String, pem: String| fs::write(site.home.join(name), pem).expect("written");
     let draft = |name: &str| {
         let mut params = CertificateParams::new(["127.0.0.1".into()]).expect("an address");
@@ -61,8 +61,8 @@ pub(super) fn make_certificates(site: &Site) {
 }
 
 #[test]
-fn etcd_with_tls_and_passwords() {
-    let mut site = Site::new();
+fn a_cluster_works_with_etcd_tls_and_passwords() {
+    let mut site = LoopbackCluster::new();
     make_certificates(&site);
     site.has_tls = true;
     site.start("etcd");
@@ -71,7 +71,7 @@ fn etcd_with_tls_and_passwords() {
         ("user/grant", r#"{"user": "root", "role": "root"}"#),
         ("enable", "{}"),
     ] {
-        site.ask_etcd(&format!("auth/{method}"), request).expect(method);
+        site.etcd_request(&format!("auth/{method}"), request).expect(method);
     }
     let init = format!("cluster init --metadata etcds://{}", local(site.etcd_port()));
     for (reason, variable, next) in [
@@ -83,7 +83,7 @@ fn etcd_with_tls_and_passwords() {
         ("user name is empty", "REDOUBT_ETCD_USER", "root:mistyped"),
         ("authentication failed", "REDOUBT_ETCD_USER", "root:se:cret"),
     ] {
-        refused(site.run(&init), reason);
+        assert_fails_with(site.run(&init), reason);
         site.environment.insert(variable, next.into());
     }
     site.environment.insert("REDOUBT_JOIN", site.run(&init).expect("a token"));
@@ -94,13 +94,13 @@ fn etcd_with_tls_and_passwords() {
     site.stop("etcd");
     site.start("etcd");
     site.run("ctl node remove 1 -D n1").expect("removed");
-    site.wait_for_end("n1");
+    site.wait_for_exit("n1");
 }
 
 /// The directories were recorded by `upgrade/make-machines`.
 #[test]
-fn three_machines_of_format_3_open() {
-    let mut site = Site::new();
+fn three_machines_with_format_3_directories_start() {
+    let mut site = LoopbackCluster::new();
     let packed =
         File::open(redoubt_conformance::project_path("conformance/upgrade/format-3-machines.tar.zst"));
     let unpacked = File::create(site.home.join("all.tar")).expect("a file");
@@ -112,7 +112,7 @@ fn three_machines_of_format_3_open() {
     let keys: Value =
         serde_json::from_slice(&fs::read(site.home.join("etcd.json")).expect("read")).expect("JSON");
     for entry in keys.as_array().expect("a list") {
-        site.ask_etcd("kv/put", &json!({ "key": entry["key"], "value": entry["value"] }).to_string())
+        site.etcd_request("kv/put", &json!({ "key": entry["key"], "value": entry["value"] }).to_string())
             .expect("put");
     }
     site.start(&format!("{NODES} i1 i2 i3"));
@@ -120,15 +120,15 @@ fn three_machines_of_format_3_open() {
     site.sql("CREATE TABLE IF NOT EXISTS more WITH (fillfactor = 10) AS TABLE kept");
     wait("both readers follow", || site.sql("SELECT count(*) FROM pg_stat_replication") == "2");
     wait("every machine answers", || {
-        (1..=3).all(|id| site.attempt(id, "SELECT count(*) FROM more") == Ok("1100".into()))
+        (1..=3).all(|id| site.try_sql(id, "SELECT count(*) FROM more") == Ok("1100".into()))
     });
     assert!(site.run("ctl access-key list -D i3").expect("listed").ends_with("postgres"));
 
-    refused(site.run("cluster token -D i1"), "give the cluster's token once");
+    assert_fails_with(site.run("cluster token -D i1"), "give the cluster's token once");
     site.environment.insert("REDOUBT_JOIN", token.expect("the release's token"));
     site.start("n7");
     site.run("cluster token --revoke-all -D i1").expect("revoked");
-    refused(site.run(JOIN), "the token was revoked");
+    assert_fails_with(site.run(JOIN), "the token was revoked");
     site.environment.insert("REDOUBT_JOIN", site.run("cluster token -D i1").expect("a token"));
     site.start("n8");
     site.run("ctl node add 8 -D i1").and(site.run("ctl node drain 1 -D i1")).expect("its certificate serves");

@@ -1,7 +1,7 @@
 //! A test cluster of joined members and its etcd, all on the loopback interface. Members are named after their
 //! directories: `n1` is node 1, and `i2` is instance 2.
 
-use crate::{Client, MACHINE, local, reserve_ports, wait};
+use crate::{Client, MACHINE_LOCK, local, reserve_ports, wait};
 use redoubt_conformance::{ShiftedClock, etcd, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use std::sync::RwLockReadGuard;
 pub const NODES: &str = "n1 n2 n3 n4 n5 n6";
 const INSTANCE_SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=8MB -credoubt.file_cache_size=0";
 
-pub struct Site {
+pub struct LoopbackCluster {
     pub home: PathBuf,
     pub environment: BTreeMap<&'static str, String>,
     /// Whether etcd uses TLS. It then reads `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and requires client
@@ -28,12 +28,13 @@ pub struct Site {
     running: BTreeMap<String, Child>,
     first_port: u16,
     _reserved: TcpListener,
-    _turn: RwLockReadGuard<'static, ()>,
+    _machine_lock: RwLockReadGuard<'static, ()>,
 }
 
-impl Site {
+impl LoopbackCluster {
     pub fn new() -> Self {
-        let (_turn, (first_port, _reserved)) = (MACHINE.read().expect("no panic"), reserve_ports());
+        let (_machine_lock, (first_port, _reserved)) =
+            (MACHINE_LOCK.read().expect("no panic"), reserve_ports());
         let (environment, running) = Default::default();
         Self {
             home: scratch_dir("site"),
@@ -45,7 +46,7 @@ impl Site {
             running,
             first_port,
             _reserved,
-            _turn,
+            _machine_lock,
         }
     }
 
@@ -111,7 +112,7 @@ impl Site {
             let child = self.command(program, &words).stderr(log.expect("a log")).process_group(0).spawn();
             self.running.insert(name.into(), child.expect("it starts"));
             wait(name, || match name {
-                "etcd" => self.ask_etcd("cluster/member/list", "{}").is_ok(),
+                "etcd" => self.etcd_request("cluster/member/list", "{}").is_ok(),
                 _ if name.starts_with('n') => starts(self) > before,
                 _ => self.home.join(name).join("REDOUBT_VERSION").exists(),
             });
@@ -121,7 +122,7 @@ impl Site {
     pub fn stop(&mut self, names: &str) {
         for name in names.split(' ') {
             self.begin_stop(name);
-            self.wait_for_end(name);
+            self.wait_for_exit(name);
         }
     }
 
@@ -132,10 +133,10 @@ impl Site {
     /// Kills a member with all its processes.
     pub fn kill(&mut self, name: &str) {
         self.shell(&format!("kill -9 -- -{}", self.running[name].id())).expect("signalled");
-        self.wait_for_end(name);
+        self.wait_for_exit(name);
     }
 
-    pub fn wait_for_end(&mut self, name: &str) {
+    pub fn wait_for_exit(&mut self, name: &str) {
         let child = self.running.get_mut(name).expect("it was started");
         wait("a member ends", || child.try_wait().expect("it is a child").is_some());
         self.running.remove(name);
@@ -145,7 +146,7 @@ impl Site {
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
         if let Some(clock) = &self.clock {
-            clock.give_to(&mut command);
+            clock.apply_to(&mut command);
         }
         command
     }
@@ -159,20 +160,20 @@ impl Site {
         output(self.command("bash".into(), "-c").arg(line))
     }
 
-    pub fn ask_etcd(&self, method: &str, request: &str) -> Result<String, String> {
+    pub fn etcd_request(&self, method: &str, request: &str) -> Result<String, String> {
         let tls = if self.has_tls { "--cacert ca.pem --cert client.pem --key client.key" } else { "" };
         self.shell(&format!("curl -sSf --noproxy '*' {tls} {}/v3/{method} -d '{request}'", self.etcd_url()))
     }
 
-    pub fn attempt(&self, instance: u16, sql: &str) -> Result<String, String> {
-        Client::connect_at(local(self.port(instance)), "postgres")?.attempt(sql)
+    pub fn try_sql(&self, instance: u16, sql: &str) -> Result<String, String> {
+        Client::connect_at(local(self.port(instance)), "postgres")?.try_run(sql)
     }
 
     /// Runs SQL through instance 1, retrying until it succeeds.
     #[track_caller]
     pub fn sql(&self, sql: &str) -> String {
         let mut rows = String::new();
-        wait(sql, || self.attempt(1, sql).map(|found| rows = found).is_ok());
+        wait(sql, || self.try_sql(1, sql).map(|found| rows = found).is_ok());
         rows
     }
 
@@ -181,7 +182,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for LoopbackCluster {
     fn drop(&mut self) {
         for (name, mut child) in std::mem::take(&mut self.running) {
             let _ended = (self.shell(&format!("kill -9 -- -{}", child.id())), child.wait());
@@ -202,7 +203,7 @@ fn output(command: &mut Command) -> Result<String, String> {
 }
 
 #[track_caller]
-pub fn refused(outcome: Result<String, String>, reason: &str) {
+pub fn assert_fails_with(outcome: Result<String, String>, reason: &str) {
     assert!(
         outcome.as_ref().is_err_and(|error| error.contains(reason)),
         "expected \"{reason}\": {outcome:?}"

@@ -1,6 +1,6 @@
 //! Tests metadata that is stale, lost or unreachable, and lost responses from etcd.
 
-use super::loopback::{NODES, Site, refused};
+use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
 use crate::{local, wait};
 use redoubt_conformance::{Server, members};
 use std::collections::HashSet;
@@ -21,12 +21,12 @@ fn count(tables: &str) -> String {
 }
 
 /// Creates an access key and returns it as `ID:SECRET`.
-fn create_key(site: &Site, dir: &str) -> String {
+fn create_key(site: &LoopbackCluster, dir: &str) -> String {
     let printed = site.run(&format!("ctl access-key create postgres -D {dir}")).expect("a key");
     printed.replace("AWS_ACCESS_KEY_ID=", "").replace("\nAWS_SECRET_ACCESS_KEY=", ":")
 }
 
-fn with_etcd_stopped(site: &mut Site, line: &str) {
+fn with_etcd_stopped(site: &mut LoopbackCluster, line: &str) {
     site.stop("etcd");
     site.shell(line).expect(line);
     site.start("etcd");
@@ -34,7 +34,7 @@ fn with_etcd_stopped(site: &mut Site, line: &str) {
 
 #[test]
 fn an_old_backup_of_etcd_is_brought_up_to_date() {
-    let mut site = Site::initialised();
+    let mut site = LoopbackCluster::initialised();
     site.start(NODES);
     with_etcd_stopped(&mut site, "cp -a etcd before-the-volume");
     site.start("i1");
@@ -49,14 +49,14 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
     {
         site.run(&format!("ctl {words} -D i1")).expect(words);
     }
-    site.wait_for_end("n1");
+    site.wait_for_exit("n1");
     site.stop("i1 n2 n3 n4 n5 n6 n7");
     with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
     // Without zone c, every quorum needs the node that is missing from the etcd backup.
     site.start("n2 n3 n4 n7 i1");
     assert_eq!(site.sql(&count("a")), "1100");
     assert_eq!(site.run("ctl access-key list -D n2").as_deref(), Ok(""));
-    refused(site.run("node -D n1"), "node 1");
+    assert_fails_with(site.run("node -D n1"), "node 1");
 
     // Restore old backups of etcd while the writer is running, and then while only the nodes are.
     site.start("n5 n6");
@@ -69,11 +69,11 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
 }
 
 #[test]
-fn logins_outlast_etcd_and_one_command_rebuilds_it() {
-    let mut site = Site::initialised();
+fn logins_survive_the_loss_of_etcd_and_one_command_rebuilds_it() {
+    let mut site = LoopbackCluster::initialised();
     site.start(&format!("{NODES} i1"));
     site.sql(&grow("a"));
-    site.attempt(1, "CREATE ROLE app LOGIN").expect("made");
+    site.try_sql(1, "CREATE ROLE app LOGIN").expect("made");
     site.shell("printf 'host all app all token\nhost all all all trust\n' > i1/pg_hba.conf")
         .expect("written");
     site.sql("SELECT pg_reload_conf()");
@@ -90,15 +90,15 @@ fn logins_outlast_etcd_and_one_command_rebuilds_it() {
 
     site.stop("etcd");
     site.shell(&login(&token)).and(site.shell(&call)).expect("logins work without etcd");
-    refused(site.shell(&login("wrong")), "token authentication failed");
+    assert_fails_with(site.shell(&login("wrong")), "token authentication failed");
 
     site.stop(&format!("i1 {NODES}"));
     site.shell("rm -r etcd").expect("removed");
     site.start("etcd");
-    refused(site.run("ctl node list -D i1"), "run redoubt cluster rebuild");
+    assert_fails_with(site.run("ctl node list -D i1"), "run redoubt cluster rebuild");
     site.run(&format!("cluster init --metadata etcd://{}", local(site.etcd_port())))
         .expect("an operator's mistake");
-    refused(site.run("ctl access-key list -D i1"), "run redoubt cluster rebuild");
+    assert_fails_with(site.run("ctl access-key list -D i1"), "run redoubt cluster rebuild");
     site.run("cluster rebuild -D n1").expect("rebuilt");
     site.start(&format!("{NODES} i1"));
     site.sql(&grow("b"));
@@ -107,9 +107,9 @@ fn logins_outlast_etcd_and_one_command_rebuilds_it() {
 }
 
 #[test]
-fn the_files_of_one_machine_are_rebuilt_at_its_start() {
+fn the_metadata_files_of_a_single_machine_are_rebuilt_at_its_start() {
     for (mode, folders) in [(&[][..], "meta volume/metadata"), (&["--processes"], "meta")] {
-        let site = Site::new();
+        let site = LoopbackCluster::new();
         let dir = site.home.join("data");
         let start = |more: &[&str]| Server::start_with(&dir, site.port(1), &[mode, more].concat());
         let epoch = || members::status(&dir)["writer"]["volume_epoch"].as_u64().expect("an epoch");
@@ -137,15 +137,15 @@ const VOLUME_KEY: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
 
 /// The state of a proxy through which etcd applies every transaction, but the first response to each is lost.
 #[derive(Default)]
-struct Losses {
+struct ResponseLosses {
     seen: HashSet<String>,
     /// If set, then once a protection group has been published, every response to the transaction that adds it to the
     /// volume is lost too.
     is_armed: bool,
-    is_group_named: bool,
+    is_group_published: bool,
 }
 
-fn relay(client: &TcpStream, etcd_port: u16, losses: &Mutex<Losses>) -> io::Result<()> {
+fn relay(client: &TcpStream, etcd_port: u16, losses: &Mutex<ResponseLosses>) -> io::Result<()> {
     let mut reader = BufReader::new(client);
     loop {
         let head: Vec<_> =
@@ -159,8 +159,9 @@ fn relay(client: &TcpStream, etcd_port: u16, losses: &Mutex<Losses>) -> io::Resu
         let answer = io::read_to_string(etcd)?;
         let is_lost = line.contains("/txn") && {
             let mut losses = losses.lock().expect("no panic");
-            losses.is_group_named = losses.is_armed && (losses.is_group_named || body.contains(GROUP_KEY));
-            losses.is_group_named && body.contains(VOLUME_KEY) || losses.seen.insert(body)
+            losses.is_group_published =
+                losses.is_armed && (losses.is_group_published || body.contains(GROUP_KEY));
+            losses.is_group_published && body.contains(VOLUME_KEY) || losses.seen.insert(body)
         };
         let (status, answer) = match answer.split_once("\r\n\r\n") {
             Some((_, answer)) if !is_lost => (200, answer),
@@ -172,8 +173,8 @@ fn relay(client: &TcpStream, etcd_port: u16, losses: &Mutex<Losses>) -> io::Resu
 }
 
 #[test]
-fn every_write_copes_with_a_lost_answer() {
-    let (mut site, losses) = (Site::new(), Arc::new(Mutex::new(Losses::default())));
+fn every_metadata_write_tolerates_a_lost_response() {
+    let (mut site, losses) = (LoopbackCluster::new(), Arc::new(Mutex::new(ResponseLosses::default())));
     let (proxy, shared, etcd_port) =
         (TcpListener::bind(local(0)).expect("a port"), losses.clone(), site.etcd_port());
     let proxy_port = proxy.local_addr().expect("bound").port();
@@ -186,7 +187,7 @@ fn every_write_copes_with_a_lost_answer() {
     site.init(proxy_port);
     site.start(&format!("{NODES} i1"));
     site.sql("SELECT 1");
-    site.attempt(1, &grow("a")).expect("the client notices nothing");
+    site.try_sql(1, &grow("a")).expect("the client notices nothing");
     create_key(&site, "i1");
     let lines = |words| site.run(words).expect(words).lines().count();
     assert_eq!(
@@ -196,9 +197,9 @@ fn every_write_copes_with_a_lost_answer() {
     );
 
     losses.lock().expect("no panic").is_armed = true;
-    refused(site.attempt(1, &grow("b")), "etcdserver: leader changed");
+    assert_fails_with(site.try_sql(1, &grow("b")), "etcdserver: leader changed");
     losses.lock().expect("no panic").is_armed = false;
-    site.attempt(1, &grow("b")).expect("the growth goes on");
+    site.try_sql(1, &grow("b")).expect("the growth goes on");
     site.stop("i1");
     site.start("i1");
     assert_eq!(site.sql(&count("a b")), "2200");

@@ -1,9 +1,9 @@
 //! Tests multi-machine clones and restores that read their pages on demand from the parent's archive.
 
-use super::loopback::{Site, refused};
+use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{Client, local, wait};
-use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store, Traffic, give_keys};
-use redoubt_conformance::{Server, redoubt_binary, say_skipped, unused_port};
+use redoubt_conformance::s3::{KEY_ID, ProxyMode, S3Server, SECRET, Traffic, set_credentials};
+use redoubt_conformance::{Server, redoubt_binary, report_skipped, unused_port};
 use std::fs;
 use std::net::TcpListener;
 
@@ -11,8 +11,8 @@ const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
 
 /// Starts three nodes without a volume, and the parent cluster `old`. Each of its rows has its own page, and its last
 /// change is only in the log.
-fn site_with_parent(archive: &str, rows: u32) -> (Site, Server) {
-    let mut site = Site::new();
+fn site_with_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
+    let mut site = LoopbackCluster::new();
     site.zones = "abc";
     site.start("etcd");
     let init = format!(
@@ -35,8 +35,8 @@ fn site_with_parent(archive: &str, rows: u32) -> (Site, Server) {
         (site.home.join("old"), unused_port(), format!("-credoubt.archive_location={archive}"));
     let mut command =
         Server::command(&dir, port, &["--copies=1", "-carchive_mode=on", "-cautovacuum=off", &location]);
-    give_keys(&mut command);
-    let old = Server::start_by(command, &dir, port);
+    set_credentials(&mut command);
+    let old = Server::start_command(command, &dir, port);
     old.psql(&format!(
         "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10);
          INSERT INTO t SELECT n, string_agg(sha512(random()::text::bytea), '')
@@ -47,12 +47,16 @@ fn site_with_parent(archive: &str, rows: u32) -> (Site, Server) {
     (site, old)
 }
 
-fn clone_command(site: &Site, from: &str) -> String {
+fn clone_command(site: &LoopbackCluster, from: &str) -> String {
     format!("ctl clone i1 --on-demand --if-missing -D {from} --join {}", site.environment["REDOUBT_JOIN"])
 }
 
 /// Calls `begin`, and returns once the process that it starts has paused at `step`.
-fn up_to<T>(site: &mut Site, step: &str, begin: impl FnOnce(&mut Site) -> T) -> T {
+fn run_until_step<T>(
+    site: &mut LoopbackCluster,
+    step: &str,
+    begin: impl FnOnce(&mut LoopbackCluster) -> T,
+) -> T {
     let waiting = site.home.join("waiting");
     let _none_waited = fs::remove_file(&waiting);
     fs::write(site.home.join(step), "").expect("written");
@@ -62,21 +66,21 @@ fn up_to<T>(site: &mut Site, step: &str, begin: impl FnOnce(&mut Site) -> T) -> 
 }
 
 /// Runs SQL directly on one instance, regardless of its role.
-fn ask(site: &Site, instance: u16, sql: &str) -> Result<String, String> {
-    Client::connect_at(local(site.port(instance) + 2), "postgres")?.attempt(sql)
+fn query_instance(site: &LoopbackCluster, instance: u16, sql: &str) -> Result<String, String> {
+    Client::connect_at(local(site.port(instance) + 2), "postgres")?.try_run(sql)
 }
 
-fn expect_same(site: &Site, instance: u16, old: &Server) {
+fn expect_same(site: &LoopbackCluster, instance: u16, old: &Server) {
     let expected = Ok(old.psql(DIGEST));
-    wait("an instance has the parent's rows", || ask(site, instance, DIGEST) == expected);
+    wait("an instance has the parent's rows", || query_instance(site, instance, DIGEST) == expected);
 }
 
-fn change_both(site: &Site, instance: u16, old: &Server, sql: &str) {
+fn change_both(site: &LoopbackCluster, instance: u16, old: &Server, sql: &str) {
     old.psql(sql);
-    wait(sql, || site.attempt(instance, sql).is_ok());
+    wait(sql, || site.try_sql(instance, sql).is_ok());
 }
 
-fn hold_count(site: &Site) -> usize {
+fn hold_count(site: &LoopbackCluster) -> usize {
     site.run("ctl backup list -D old")
         .expect("a list")
         .lines()
@@ -90,21 +94,21 @@ fn set(old: &Server, assignment: &str) {
 }
 
 #[test]
-fn two_instances_answer_at_the_same_cost_with_ten_times_the_data() {
-    let Some(store) = Store::start() else { return };
+fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
+    let Some(store) = S3Server::start() else { return };
     let [small, large] = [3000, 30_000].map(|rows: u32| {
         let prefix = format!("{rows}-rows");
         let (mut site, _old) = site_with_parent(&store.location(&prefix).0.to_string_lossy(), rows);
         let (url, link) = store.watched_location(TcpListener::bind(local(0)).expect("a port"), &prefix);
-        *link.lock().expect("no panic") = Link::Counting(Traffic::default());
+        *link.lock().expect("no panic") = ProxyMode::Counting(Traffic::default());
         site.run(&clone_command(&site, &url.to_string_lossy())).expect("cloned");
         for id in [1, 2] {
             site.start(&format!("i{id}"));
             wait("it answers", || {
-                ask(&site, id, "SELECT noise = 'later' FROM t WHERE n = 7").as_deref() == Ok("t")
+                query_instance(&site, id, "SELECT noise = 'later' FROM t WHERE n = 7").as_deref() == Ok("t")
             });
         }
-        let Link::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
+        let ProxyMode::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
         traffic
     });
     println!("{small:?}\n{large:?}");
@@ -113,9 +117,9 @@ fn two_instances_answer_at_the_same_cost_with_ten_times_the_data() {
 }
 
 #[test]
-fn a_clone_outlasts_kills_and_its_parents_retention() {
+fn a_clone_survives_kills_and_its_parents_retention_time() {
     let (mut site, old) = site_with_parent("archive", 3000);
-    let exists = |site: &Site, pattern: &str| site.shell(&format!("ls -d {pattern}")).is_ok();
+    let exists = |site: &LoopbackCluster, pattern: &str| site.shell(&format!("ls -d {pattern}")).is_ok();
     let base = site.shell("ls old/archive/*/bases/* | tail -1").expect("a base backup");
     set(&old, "redoubt.archive_head_lag = '64kB'");
     old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
@@ -124,8 +128,9 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
     old.psql("DELETE FROM t WHERE n = 8");
     let clone = clone_command(&site, "old");
     for step in ["origin-made", "origin-shared", "directory-finished"] {
-        let mut killed =
-            up_to(&mut site, step, |site| site.command(redoubt_binary(), &clone).spawn().expect("it starts"));
+        let mut killed = run_until_step(&mut site, step, |site| {
+            site.command(redoubt_binary(), &clone).spawn().expect("it starts")
+        });
         killed.kill().and_then(|()| killed.wait()).expect("it ends");
     }
     site.run(&clone).expect("cloned");
@@ -133,7 +138,7 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
     site.run("ctl backup create --full -D old").expect("a base backup");
     set(&old, "redoubt.archive_retention = '1s'");
     wait("its moment expires", || !exists(&site, &base) && !exists(&site, &checkpoint));
-    refused(site.run("ctl backup destroy -D old/archive"), "a clone still reads");
+    assert_fails_with(site.run("ctl backup destroy -D old/archive"), "a clone still reads");
 
     site.start("i1");
     change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
@@ -157,13 +162,13 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
 
 /// The Kubernetes operator does this when such a clone is deleted.
 #[test]
-fn a_hold_is_released_by_the_clones_name() {
+fn a_retention_hold_is_released_by_the_clones_name() {
     let (site, _old) = site_with_parent("archive", 10);
     site.run(&clone_command(&site, "old")).expect("cloned");
     let list = site.run("ctl backup list -D old").expect("a list");
     let name = &list[list.find("clone-").expect("the clone's name")..][.."clone-".len() + 16];
     let release = |name: &str| site.run(&format!("ctl backup release {name} -D old/archive"));
-    refused(release("clone-x"), "expected a hold's number");
+    assert_fails_with(release("clone-x"), "expected a hold's number");
     assert!(release("clone-0123456789abcdef").expect("no error").contains("has nothing"));
     assert_eq!(hold_count(&site), 1);
     assert!(release(name).expect("released").contains("no longer keeps"));
@@ -171,7 +176,7 @@ fn a_hold_is_released_by_the_clones_name() {
 }
 
 #[test]
-fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
+fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
     let (site, old) = site_with_parent("archive", 3000);
     let checkpoint = || site.shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
     // Each scrub pass reports an object once.
@@ -199,26 +204,26 @@ fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
 }
 
 #[test]
-fn a_whole_restore_does_not_go_on_from_one_on_demand() {
+fn a_full_restore_does_not_resume_an_on_demand_restore() {
     let (mut site, old) = site_with_parent("archive", 100);
     let whole = "restore --if-missing -D i1 --from old";
     let on_demand = format!("{whole} --on-demand");
-    let mut killed = up_to(&mut site, "volume-filled", |site| {
+    let mut killed = run_until_step(&mut site, "volume-filled", |site| {
         site.command(redoubt_binary(), &on_demand).spawn().expect("it starts")
     });
     killed.kill().and_then(|()| killed.wait()).expect("it ends");
-    refused(site.run(whole), "--on-demand has begun");
+    assert_fails_with(site.run(whole), "--on-demand has begun");
     site.run(&on_demand).expect("restored");
     site.start("i1");
     expect_same(&site, 1, &old);
 }
 
 #[test]
-fn what_root_publishes_belongs_to_the_owner_of_the_archive() {
+fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
     let (site, old) = site_with_parent("archive", 100);
     old.kill();
     if site.shell("chown -R 65534 old/archive").is_err() {
-        return say_skipped("a clone of root's", "it needs root");
+        return report_skipped("a clone of root's", "it needs root");
     }
     site.run(&clone_command(&site, "old/archive")).expect("cloned");
     assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
@@ -239,7 +244,7 @@ fn a_complete_origin_is_kept() {
 }
 
 #[test]
-fn a_lost_object_is_named() {
+fn a_lost_object_is_reported_by_name() {
     let (mut site, old) = site_with_parent("archive", 3000);
     site.run(&clone_command(&site, "old")).expect("cloned");
     // The catalogs occupy the first 16 parts.
@@ -251,25 +256,25 @@ fn a_lost_object_is_named() {
     site.shell(&format!("mv {path} lost")).expect("moved");
     site.start("i1");
     site.sql("SELECT");
-    let error = site.attempt(1, DIGEST).expect_err("no pages");
+    let error = site.try_sql(1, DIGEST).expect_err("no pages");
     assert!(error.starts_with("XX001") && error.contains(name), "{error}");
     let status = || site.run("ctl status -D i1").expect("a status");
     wait("the status names it", || status().contains(name));
     let verify = format!("{} ctl backup verify -D old | grep 'for hold'", redoubt_binary().display());
     assert!(site.shell(&verify).expect("a finding").contains(name));
-    refused(site.run("ctl detach -D i1"), name);
+    assert_fails_with(site.run("ctl detach -D i1"), name);
     site.shell(&format!("mv lost {path}")).expect("moved");
-    wait("it is read again", || site.attempt(1, DIGEST) == expected);
+    wait("it is read again", || site.try_sql(1, DIGEST) == expected);
     wait("the clone is detached", || !status().contains("origin"));
 }
 
 #[test]
-fn a_restore_goes_on_filling_its_nodes_after_a_failover() {
-    let Some(store) = Store::start() else { return };
+fn a_restore_continues_filling_its_nodes_after_a_failover() {
+    let Some(store) = S3Server::start() else { return };
     let (mut site, old) = site_with_parent(&store.location("restored").0.to_string_lossy(), 3000);
     let (url, link) = store.location("restored");
     site.run(&format!("restore --on-demand -D i1 --from {}", url.display())).expect("restored");
-    up_to(&mut site, "clone-partly-detached", |site| site.start("i1"));
+    run_until_step(&mut site, "clone-partly-detached", |site| site.start("i1"));
     change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
     expect_same(&site, 2, &old);
@@ -281,7 +286,7 @@ fn a_restore_goes_on_filling_its_nodes_after_a_failover() {
     assert_eq!(hold_count(&site), 1);
     site.start("i1");
     wait("the third releases the hold", || hold_count(&site) == 0);
-    link(Link::Away);
+    link(ProxyMode::Down);
     site.start("i2");
     (1..=2).for_each(|instance| expect_same(&site, instance, &old));
 }

@@ -1,7 +1,7 @@
 //! Tests storage nodes that are permanently lost: repair from three segments, spares, added nodes, and salvage from
 //! fewer segments.
 
-use super::loopback::{NODES, Site, refused};
+use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, members};
 use serde_json::Value;
@@ -11,13 +11,13 @@ use std::path::Path;
 const FILL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
     INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
 const SUM: &str = "SELECT sum(i) FROM t";
-const FILLED: &str = "1125750";
+const EXPECTED_SUM: &str = "1125750";
 /// The arguments for a cluster of processes. The first one is valid only for a new directory.
 const PROCESSES: [&str; 4] =
     ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
 
-fn filled_site() -> Site {
-    let mut site = Site::initialised();
+fn filled_site() -> LoopbackCluster {
+    let mut site = LoopbackCluster::initialised();
     site.start(NODES);
     site.start("i1");
     site.sql(FILL);
@@ -27,13 +27,13 @@ fn filled_site() -> Site {
 fn wait_for_six_copies(dir: &Path) {
     wait("six copies", || {
         let status = members::status(dir);
-        members::groups(&status).len() > 1 && (1..=6).all(|node| members::is_complete(&status, node))
+        members::groups(&status).len() > 1 && (1..=6).all(|node| members::is_caught_up(&status, node))
     });
 }
 
 /// Waits until each group has six complete segments whose layout (the node of each, and whether it is full) satisfies
 /// `condition`.
-fn wait_for_layout(site: &Site, is_so: impl Fn(&[(u64, bool)]) -> bool) {
+fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) -> bool) {
     wait("the layout", || {
         let (status, mut layout) = (members::status(&site.home.join("i1")), Vec::new());
         for group in members::groups(&status).iter().filter(|group| group["change"].is_null()) {
@@ -41,20 +41,20 @@ fn wait_for_layout(site: &Site, is_so: impl Fn(&[(u64, bool)]) -> bool) {
             let complete = group["segments"].as_array().into_iter().flatten().filter(is_complete);
             layout.extend(complete.map(|s| (s["node"].as_u64().expect("a number"), s["full"] == true)));
         }
-        layout.len() == 6 * members::groups(&status).len().max(1) && is_so(&layout)
+        layout.len() == 6 * members::groups(&status).len().max(1) && condition(&layout)
     });
 }
 
 #[test]
-fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
-    let site = Site::new();
+fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
+    let site = LoopbackCluster::new();
     let dir = site.home.join("data");
     let server = Server::start_with(&dir, site.port(1), &PROCESSES);
     server.psql(FILL);
     server.stop();
     site.shell("rm -r data/node-{1,2,3}").expect("removed");
     let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
-    assert_eq!(server.psql(SUM), FILLED);
+    assert_eq!(server.psql(SUM), EXPECTED_SUM);
     wait_for_six_copies(&dir);
 
     // Remove the other three nodes, so that only the new segments remain.
@@ -63,7 +63,7 @@ fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
     site.shell("rm -r data/node-{4,5,6}").expect("removed");
     client.send("INSERT INTO t VALUES (1)");
     let nodes = ["4", "5", "6"].map(|node| members::Member::start(&dir, &["--node", node]));
-    client.answer().expect("the commit that waited");
+    client.read_result().expect("the commit that waited");
     wait_for_six_copies(&dir);
     drop((client, server.stop(), nodes));
     let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
@@ -72,20 +72,20 @@ fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
 }
 
 #[test]
-fn an_opening_replaces_three_drained_nodes_which_then_come_back() {
+fn recovery_replaces_three_drained_nodes_which_then_rejoin() {
     let mut site = filled_site();
     // The temporary table is left over, and dropping it at the next start needs a commit.
-    let temporary = Client::connect(site.port(1)).after("CREATE TEMP TABLE left_over ()");
+    let temporary = Client::connect(site.port(1)).with_sql("CREATE TEMP TABLE left_over ()");
     site.stop("n1 n2 n3 i1");
     drop(temporary);
     site.start("i1 n7 n8 n9");
-    assert_eq!(site.sql(SUM), FILLED);
+    assert_eq!(site.sql(SUM), EXPECTED_SUM);
     let mut client = Client::connect(site.port(1));
     client.send("INSERT INTO t VALUES (1)");
     for step in ["add 7", "add 8", "add 9", "drain 1", "drain 2", "drain 3"] {
         site.run(&format!("ctl node {step} -D i1")).expect(step);
     }
-    client.answer().expect("the commit that waited");
+    client.read_result().expect("the commit that waited");
     client.run("CREATE TEMP TABLE left_over ()");
     wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
     site.stop("i1 n5 n6");
@@ -107,7 +107,7 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
     wait_for_layout(&site, |_| true);
     let mut client = Client::connect(site.port(1));
     site.stop("n1 n2 n3");
-    client.check(SUM, FILLED);
+    client.check(SUM, EXPECTED_SUM);
     site.start("n7 n8 n9");
     client.run("INSERT INTO t VALUES (1)");
     wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
@@ -134,7 +134,7 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
 
     // With only two nodes the volume cannot be recovered, and a stop does not wait for the recovery.
     site.stop("i1 n1 n2");
-    let appointments = |site: &Site| site.log("i1").matches("is appointed writer").count();
+    let appointments = |site: &LoopbackCluster| site.log("i1").matches("is appointed writer").count();
     let before = appointments(&site);
     site.start("i1");
     wait("an opening", || appointments(&site) > before);
@@ -154,17 +154,17 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
     wait("a reader", || site.run("ctl status -D i1").is_ok_and(|status| status.contains("reader")));
     assert_eq!(site.sql(SUM), "1125751");
     site.start("n4");
-    client.answer().expect("the commit that waited");
+    client.read_result().expect("the commit that waited");
     client.check(SUM, "1125752");
 }
 
 #[test]
-fn reads_go_on_while_maintenance_waits_for_a_write_quorum() {
+fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .writer()
-        .after(FILL)
-        .after("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
+        .with_sql(FILL)
+        .with_sql("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
     client.run("DELETE FROM emptied");
     let paused = ["node-4", "node-5", "node-6"].map(|node| cluster.pause(node));
     let waiting = ["VACUUM emptied", "ANALYZE t", "CREATE INDEX ON indexed (i)"].map(|sql| {
@@ -176,28 +176,28 @@ fn reads_go_on_while_maintenance_waits_for_a_write_quorum() {
         wait(sql, || client.run(&waits) == "t");
         other
     });
-    cluster.writer().check(SUM, FILLED);
+    cluster.writer().check(SUM, EXPECTED_SUM);
     client.check("SELECT (SELECT count(*) FROM emptied), count(*) FROM indexed", "0|1500");
     drop(paused);
     for mut other in waiting {
-        other.answer().expect("it ends");
+        other.read_result().expect("it ends");
     }
 }
 
 /// Removes all nodes except 1 and 2. Node 1 has missed the last commit.
-fn lose_two_zones(site: &Site, words: &[&str]) {
+fn lose_two_zones(site: &LoopbackCluster, words: &[&str]) {
     let dir = site.home.join("data");
     let server = Server::start_with(&dir, site.port(1), words);
     server.psql(FILL);
-    wait("six copies", || (1..=6).all(|node| members::is_complete(&members::status(&dir), node)));
-    refused(site.run("salvage --from data -D new"), "stop the storage nodes first");
+    wait("six copies", || (1..=6).all(|node| members::is_caught_up(&members::status(&dir), node)));
+    assert_fails_with(site.run("salvage --from data -D new"), "stop the storage nodes first");
     ["node-1", "node-4"].into_iter().for_each(|node| members::kill_9(&dir, node));
     server.psql("UPDATE t SET i = 0 WHERE i IN (1, 1500)");
     server.stop();
     site.shell("rm -r data/node-{3,4,5,6}").expect("removed");
 }
 
-fn check_salvaged(site: &Site, new: &str, expect: &str) {
+fn check_salvaged(site: &LoopbackCluster, new: &str, expect: &str) {
     let said = site.run(&format!("salvage --from data -D {new}")).expect("salvaged");
     for words in ["the last transaction committed at", "missing", "the copy is consistent"] {
         assert!(said.contains(words), "{said}");
@@ -210,19 +210,19 @@ fn check_salvaged(site: &Site, new: &str, expect: &str) {
 
 #[test]
 fn the_two_nodes_of_a_zone_are_salvaged() {
-    let site = Site::new();
+    let site = LoopbackCluster::new();
     lose_two_zones(&site, &PROCESSES);
     check_salvaged(&site, "two", "1124249");
 }
 
 #[test]
 fn the_full_segment_of_a_single_group_is_salvaged() {
-    let site = Site::new();
+    let site = LoopbackCluster::new();
     lose_two_zones(&site, &PROCESSES[1..]);
     site.shell("rm -r data/node-2").expect("removed");
-    check_salvaged(&site, "one", FILLED);
-    refused(site.run("salvage --from data -D one"), "is not empty");
-    refused(site.run("salvage --from data one -D new"), "different volumes");
+    check_salvaged(&site, "one", EXPECTED_SUM);
+    assert_fails_with(site.run("salvage --from data -D one"), "is not empty");
+    assert_fails_with(site.run("salvage --from data one -D new"), "different volumes");
     site.shell("rm -r data/node-1").expect("removed");
-    refused(site.run("salvage --from data -D new"), "hold no segment");
+    assert_fails_with(site.run("salvage --from data -D new"), "hold no segment");
 }

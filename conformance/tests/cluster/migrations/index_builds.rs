@@ -1,7 +1,7 @@
 //! Runs `REDOUBT_INDEX_BUILDS` concurrent index builds and reindexes under pgbench. Each is verified immediately,
 //! because the next update of a row would replace a wrong entry.
 
-use super::{BY_INDEX, BY_TABLE, number_from};
+use super::{BY_INDEX, BY_TABLE, env_number};
 use crate::{Client, wait};
 use redoubt_conformance::{Server, pgbench, scratch_dir};
 use std::process::{Child, Command, Stdio};
@@ -42,9 +42,9 @@ impl Drop for Pgbench {
 #[test]
 fn every_build_under_pgbench_agrees_with_its_table() {
     let server = Server::start(&scratch_dir("index-builds").join("data"));
-    let mut client = Client::connect(server.port).after(TABLE);
+    let mut client = Client::connect(server.port).with_sql(TABLE);
     let mut load: Vec<Pgbench> = (0..SCRIPTS.len()).map(|number| start_pgbench(&server, number)).collect();
-    for (number, build) in (0..number_from("REDOUBT_INDEX_BUILDS", 30)).zip(BUILDS.iter().cycle()) {
+    for (number, build) in (0..env_number("REDOUBT_INDEX_BUILDS", 30)).zip(BUILDS.iter().cycle()) {
         if build.starts_with("CREATE") {
             client.run("DROP INDEX CONCURRENTLY IF EXISTS built");
             client.run("VACUUM item");

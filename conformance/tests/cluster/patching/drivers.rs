@@ -2,7 +2,7 @@
 
 use super::Certificates;
 use crate::{Cluster, wait};
-use redoubt_conformance::{project_path, say_skipped};
+use redoubt_conformance::{project_path, report_skipped};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ const SCHEMA: &str = "CREATE TABLE counts (client text PRIMARY KEY, pid int, n i
         ON CONFLICT (client) DO UPDATE SET n = counts.n + 1, is_fresh = true WHERE counts.pid = excluded.pid RETURNING n $$";
 
 #[test]
-fn jdbc_and_pgx_outlast_twenty_switchovers_and_an_upgrade() {
+fn jdbc_and_pgx_survive_twenty_switchovers_and_an_upgrade() {
     if ["javac", "apt-get"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
-        return say_skipped("pgjdbc and pgx in switchovers", "they need a JDK and apt");
+        return report_skipped("pgjdbc and pgx in switchovers", "they need a JDK and apt");
     }
     let certificates = Certificates::new();
     let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
     cluster.server.psql("CREATE DATABASE redoubt_clients");
     let watcher = crate::Client::connect_at(crate::local(cluster.server.port), "redoubt_clients");
-    let mut watcher = watcher.expect("connected").after(SCHEMA);
+    let mut watcher = watcher.expect("connected").with_sql(SCHEMA);
     let mut drivers = PROGRAMS.map(|program| {
         let mut run = Command::new(project_path("conformance/clients/run"));
         run.arg(program).env_remove("REDOUBT_BIN").env("PGPORT", cluster.server.port.to_string());
@@ -42,8 +42,8 @@ fn jdbc_and_pgx_outlast_twenty_switchovers_and_an_upgrade() {
     };
     wait_for_commits();
     for words in ["ctl failover"; 20].into_iter().chain(["ctl upgrade"]) {
-        wait("there is a reader", || cluster.with_role("reader").len() == 1);
-        let said = cluster.run_in_full(words);
+        wait("there is a reader", || cluster.instances_with_role("reader").len() == 1);
+        let said = cluster.run_unfiltered(words);
         assert!(said.contains(": 9 moved, 0 ended"), "{said}");
         wait_for_commits();
     }

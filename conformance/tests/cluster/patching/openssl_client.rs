@@ -11,7 +11,7 @@ use std::sync::{Arc, Barrier, mpsc};
 pub struct OpensslClient {
     child: Child,
     /// Makes the relay wait at the barrier twice, halfway through the next bytes that it forwards.
-    hold: mpsc::Sender<()>,
+    pause_relay: mpsc::Sender<()>,
     barrier: Arc<Barrier>,
 }
 
@@ -29,8 +29,8 @@ impl OpensslClient {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn();
-        let ((hold, holds), barrier) = (mpsc::channel(), Arc::new(Barrier::new(2)));
-        let mut client = Self { child: child.expect("it starts"), hold, barrier: barrier.clone() };
+        let ((pause_relay, holds), barrier) = (mpsc::channel(), Arc::new(Barrier::new(2)));
+        let mut client = Self { child: child.expect("it starts"), pause_relay, barrier: barrier.clone() };
         std::thread::spawn(move || relay(listener.accept()?.0, port, &holds, &barrier));
         client.send(&startup(b"user\0postgres\0\0"));
         client.expect("Z\0\0\0\x05I");
@@ -48,7 +48,7 @@ impl OpensslClient {
 
     /// Starts a query, and returns once half of its TLS record has been sent to the server.
     pub fn begin_query(&mut self) {
-        self.hold.send(()).expect("the relay runs");
+        self.pause_relay.send(()).expect("the relay runs");
         self.send_query();
         self.barrier.wait();
     }

@@ -1,9 +1,9 @@
 //! The campaign's archive: either S3 on the clients' machine, or a directory that all machines share.
 
-use super::Accident;
+use super::Fault;
 use crate::Disk;
 use crate::network::{CLIENTS, address, host};
-use redoubt_conformance::s3::{self, Link};
+use redoubt_conformance::s3::{self, ProxyMode};
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -17,19 +17,19 @@ pub struct Archive {
 }
 
 enum Store {
-    S3 { server: s3::Store, set_link: Box<dyn Fn(Link)> },
+    S3 { server: s3::S3Server, set_link: Box<dyn Fn(ProxyMode)> },
     Directory { disk: Disk, filling: Option<File> },
 }
 
-pub fn give_keys(command: &mut Command) {
-    s3::give_keys(command).env("NO_PROXY", host(CLIENTS));
+pub fn set_credentials(command: &mut Command) {
+    s3::set_credentials(command).env("NO_PROXY", host(CLIENTS));
 }
 
 impl Archive {
     /// Creates the archive. It is on `disk` if `FAULT_STORE` is `directory` or no S3 server is available.
     pub fn start(disk: Disk) -> Self {
         let wants_s3 = !std::env::var("FAULT_STORE").is_ok_and(|kind| kind == "directory");
-        if let Some(server) = wants_s3.then(s3::Store::start).flatten() {
+        if let Some(server) = wants_s3.then(s3::S3Server::start).flatten() {
             let (url, link) =
                 server.location_at(TcpListener::bind(address(CLIENTS, 0)).expect("a port"), "pairs");
             let store = Store::S3 { server, set_link: Box::new(link) };
@@ -41,16 +41,16 @@ impl Archive {
     }
 
     /// Injects a store fault. A directory cannot hang, throttle or lose a response, so it becomes unavailable instead.
-    pub fn strike(&mut self, accident: Accident) {
+    pub fn inject(&mut self, accident: Fault) {
         match &mut self.store {
             Store::S3 { set_link, .. } => set_link(match accident {
-                Accident::StoreFull => Link::Refusing("507 Insufficient Storage"),
-                Accident::StoreThrottles => Link::RefusingSome("", "503 Slow Down"),
-                Accident::StoreHangs => Link::Silent,
-                Accident::StoreLosesAnswers => Link::Unanswered,
-                _ => Link::Away,
+                Fault::StoreFull => ProxyMode::RejectUploads("507 Insufficient Storage"),
+                Fault::StoreThrottles => ProxyMode::RejectMatching("", "503 Slow Down"),
+                Fault::StoreHangs => ProxyMode::Unresponsive,
+                Fault::StoreLosesResponses => ProxyMode::DropUploadResponses,
+                _ => ProxyMode::Down,
             }),
-            Store::Directory { disk, filling } if accident == Accident::StoreFull => {
+            Store::Directory { disk, filling } if accident == Fault::StoreFull => {
                 *filling = Some(disk.fill(0))
             }
             Store::Directory { disk, .. } => rename(disk, "store", "away"),
@@ -95,9 +95,9 @@ impl Archive {
         }
     }
 
-    pub fn mend(&mut self) {
+    pub fn clear_faults(&mut self) {
         match &mut self.store {
-            Store::S3 { set_link, .. } => set_link(Link::Sound),
+            Store::S3 { set_link, .. } => set_link(ProxyMode::Healthy),
             Store::Directory { disk, filling } => {
                 *filling = None;
                 rename(disk, "away", "store");

@@ -6,7 +6,7 @@ const PAGES: [&str; 2] = ["cluster.md", "backup.md"];
 /// begin with `name` and have exactly the options in `values`, apart from optional ones in brackets. The option `N`
 /// stands for a number.
 pub fn command(name: &str, values: &[(&str, &str)]) -> String {
-    let found = lines(&text()).find_map(|line| fill(line, name, values));
+    let found = command_lines(&text()).find_map(|line| fill(line, name, values));
     found.unwrap_or_else(|| panic!("the manual has no line for redoubt {name} with {values:?}"))
 }
 
@@ -31,7 +31,7 @@ fn text() -> String {
 }
 
 /// Returns the text after each `redoubt` in code blocks and inline code, without any trailing remark.
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+fn command_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
 }
 

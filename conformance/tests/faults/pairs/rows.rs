@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub const TABLE: &str = "CREATE TABLE noted (client int, n bigint, digest text, PRIMARY KEY (client, n))";
 /// The pause between inserts, which leaves CPU time for the repairs.
-const PACE: Duration = Duration::from_millis(100);
+const INSERT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Each client's last acknowledged number.
 pub type Acknowledged = [u64; 3];
@@ -37,7 +37,7 @@ impl Rows {
                 Some(Ok(_)) => last.store(n, SeqCst),
                 _ => session = None,
             }
-            std::thread::park_timeout(PACE);
+            std::thread::park_timeout(INSERT_INTERVAL);
         }
     }
 
@@ -52,37 +52,37 @@ impl Rows {
 }
 
 /// Checks that every acknowledged row exists, both in the heap and through the index.
-pub fn check(server: SocketAddr, acknowledged: Acknowledged, place: &str) {
+pub fn check(server: SocketAddr, acknowledged: Acknowledged, label: &str) {
     for (client, last) in MACHINES.into_iter().zip(acknowledged) {
         for unused in ["seqscan", "indexscan"] {
             let sql = format!(
                 "BEGIN; SET redoubt.read_consistency = session; SET enable_bitmapscan = off; SET enable_{unused} = off; COMMIT;
                  SELECT count(*) FROM noted WHERE client = {client} AND n <= {last} AND digest = md5(n::text)"
             );
-            let found = wait_for("rows can be read", || ask(server, &sql));
-            assert_eq!(found, last.to_string(), "rows of client {client} in {place}, without {unused}");
+            let found = wait_for("rows can be read", || query_once(server, &sql));
+            assert_eq!(found, last.to_string(), "rows of client {client} in {label}, without {unused}");
         }
     }
 }
 
 /// Runs SQL in a new session, and returns the first value of the result.
-pub fn ask(server: SocketAddr, sql: &str) -> Result<String, String> {
+pub fn query_once(server: SocketAddr, sql: &str) -> Result<String, String> {
     query(&mut connect(server)?, sql)
 }
 
 fn connect(server: SocketAddr) -> Result<RawClient, String> {
-    let mut session = RawClient::over(TcpStream::connect(server).map_err(|error| error.to_string())?);
+    let mut session = RawClient::from_stream(TcpStream::connect(server).map_err(|error| error.to_string())?);
     session.send_bytes(&startup(b"user\0postgres\0database\0postgres\0\0"));
     let first = session.receive().ok_or("closed")?;
     if (first.kind, &first.body[..]) != (b'R', &[0; 4][..]) {
         return Err(format!("not let in without a password: {}", first.error()));
     }
-    first_value(&session.until_ready()).map(|_| session)
+    first_value(&session.read_until_ready()).map(|_| session)
 }
 
 fn query(session: &mut RawClient, sql: &str) -> Result<String, String> {
     session.send(b'Q', &[sql.as_bytes(), b"\0"].concat());
-    first_value(&session.until_ready())
+    first_value(&session.read_until_ready())
 }
 
 fn first_value(messages: &[Message]) -> Result<String, String> {

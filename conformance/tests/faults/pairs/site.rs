@@ -4,7 +4,7 @@ mod etcd;
 
 use super::{archive, manual, rows, wait_for};
 use crate::network::{CLIENTS, MACHINES, address, host, ip, namespace, output};
-use redoubt_conformance::{Dice, ShiftedClock, members, redoubt_binary};
+use redoubt_conformance::{SeededRng, ShiftedClock, members, redoubt_binary};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -44,7 +44,7 @@ impl Site {
         let mut site = Self {
             home: home.into(),
             nodes,
-            clocks: MACHINES.map(|_| ShiftedClock::right()),
+            clocks: MACHINES.map(|_| ShiftedClock::unshifted()),
             last_node: 0,
             lost_etcd: None,
             archive: archive.into(),
@@ -59,7 +59,7 @@ impl Site {
         wait_for("a writer", || members::writer(&site.status(1)?)["pid"].as_u64().ok_or("none".into()));
         fs::write(rules, format!("host all all {}/128 trust\n", host(CLIENTS))).expect("written");
         site.shell(&format!("kill -HUP {}", site.running[&instance(1)].id()));
-        wait_for("clients are let in", || rows::ask(address(1, 5432), "SELECT 1"));
+        wait_for("clients are let in", || rows::query_once(address(1, 5432), "SELECT 1"));
         site.start_all();
         site
     }
@@ -69,7 +69,7 @@ impl Site {
         self.reset_etcd(false);
         let init = manual::command("cluster init", &[("--metadata", &etcd::url())]);
         etcd::wait_until_serving();
-        self.token = self.insist(1, &format!("{init} --segment-pages 2048"));
+        self.token = self.run_until_success(1, &format!("{init} --segment-pages 2048"));
         self.last_node = 0;
         self.join_missing_nodes();
     }
@@ -113,9 +113,9 @@ impl Site {
     }
 
     /// Returns a random machine, and the directory of its instance or of one of its nodes.
-    pub fn draw_member(&self, dice: &mut Dice) -> (usize, String) {
-        let (id, at) = self.nodes.iter().nth(dice.roll(self.nodes.len())).expect("a node");
-        (*at, if dice.in_hundred(50) { self.node(*id) } else { instance(*at) })
+    pub fn random_member(&self, dice: &mut SeededRng) -> (usize, String) {
+        let (id, at) = self.nodes.iter().nth(dice.below(self.nodes.len())).expect("a node");
+        (*at, if dice.chance(50) { self.node(*id) } else { instance(*at) })
     }
 
     pub fn node(&self, id: u64) -> String {
@@ -156,12 +156,12 @@ impl Site {
 
     /// Returns a command that runs `redoubt WORDS` on a machine, and is killed after the global timeout.
     pub fn redoubt(&self, machine: usize, words: &str) -> Command {
-        let words = format!("{} {} {words}", crate::PATIENCE.as_secs(), redoubt_binary().display());
+        let words = format!("{} {} {words}", crate::TIMEOUT.as_secs(), redoubt_binary().display());
         self.command(machine, Path::new("timeout"), &words)
     }
 
     /// Retries a command until it succeeds, as an operator would while members start.
-    pub fn insist(&self, machine: usize, words: &str) -> String {
+    pub fn run_until_success(&self, machine: usize, words: &str) -> String {
         wait_for(words, || output(&mut self.redoubt(machine, words)))
     }
 
@@ -175,10 +175,10 @@ impl Site {
     }
 
     /// Waits until every group has one segment on each node with all data written so far, and there are two readers.
-    pub fn wait_until_whole(&self, asked: usize) {
+    pub fn wait_until_healthy(&self, machine: usize) {
         let mut tails = BTreeMap::new();
         wait_for("six copies", || {
-            let status = self.status(asked)?;
+            let status = self.status(machine)?;
             let is_whole = |group: &Value| {
                 let tail = *tails.entry(group["pg"].as_u64()).or_insert(group["tail"].as_u64());
                 let segments = group["segments"].as_array().expect("a list");
@@ -197,7 +197,7 @@ impl Site {
         });
         let readers = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
         wait_for("two readers", || {
-            rows::ask(address(asked, 5432), readers)
+            rows::query_once(address(machine, 5432), readers)
                 .and_then(|count| (count == "2").then_some(()).ok_or(count))
         });
     }
@@ -248,7 +248,7 @@ impl Site {
         let log = File::options().create(true).append(true).open(log).expect("a log");
         let mut command = self.command(machine, program, words);
         if name == instance(machine) {
-            self.clocks[machine - 1].give_to(&mut command);
+            self.clocks[machine - 1].apply_to(&mut command);
         }
         let child = command.stderr(log).spawn().expect("it starts");
         self.running.insert(name.into(), child);
@@ -259,7 +259,7 @@ impl Site {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", namespace(machine))).arg(program);
         command.args(words.split_whitespace()).current_dir(&self.home);
-        archive::give_keys(&mut command);
+        archive::set_credentials(&mut command);
         command.envs((machine != CLIENTS).then_some(("REDOUBT_JOIN", &self.token)));
         command
     }

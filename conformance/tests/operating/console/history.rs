@@ -1,7 +1,7 @@
 //! Tests the history that the console stores, and who may see it.
 
 use super::*;
-use redoubt_conformance::{OpenSession, members, unused_ports};
+use redoubt_conformance::{PsqlSession, members, unused_ports};
 use std::path::Path;
 
 const WEEK_S: u32 = 7 * 86_400;
@@ -19,19 +19,19 @@ impl Console {
         Console { server, url: format!("http://127.0.0.1:{}", port + 17 + instance) }
     }
 
-    pub(super) fn ask_as(&self, role: &str, question: Value) -> Value {
+    pub(super) fn request_as(&self, role: &str, body: Value) -> Value {
         self.log_in(role, "", "postgres")
-            .and_then(|ticket| self.ask(&ticket, question))
+            .and_then(|ticket| self.request(&ticket, body))
             .unwrap_or_else(|error| json!({ "error": error }))
     }
 
     pub(super) fn load(&self, role: &str, by: &str) -> Value {
-        self.ask_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
+        self.request_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
     }
 
     /// Waits until a statement has exactly `calls` calls, and returns its row.
     #[track_caller]
-    pub(super) fn statement(&self, query: &str, calls: u64) -> Value {
+    pub(super) fn wait_for_statement(&self, query: &str, calls: u64) -> Value {
         let mut found = None;
         wait(|| {
             let load = self.load("postgres", "wait");
@@ -46,12 +46,12 @@ impl Console {
         let plan = statement["plans"].as_object().unwrap().keys().next().expect("a plan");
         let mut question = statement.clone();
         (question["ask"], question["plan"]) = ("plan".into(), plan.parse::<u32>().unwrap().into());
-        self.ask_as(role, question)
+        self.request_as(role, question)
     }
 }
 
 #[test]
-fn statements_and_plans_outlive_a_restart() {
+fn statements_and_plans_survive_a_restart() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(&dir, &[], 1);
     console.server.psql("CREATE ROLE ann LOGIN; CREATE TABLE t AS SELECT generate_series(1, 9) AS private");
@@ -59,11 +59,11 @@ fn statements_and_plans_outlive_a_restart() {
         .server
         .psql(&String::from_iter((1..=5).map(|n| format!("SELECT private FROM t WHERE private <= {n};"))));
     let query = "SELECT private FROM t WHERE private <= $1";
-    let before = console.statement(query, 5);
+    let before = console.wait_for_statement(query, 5);
     assert_eq!(console.server.stop(), Some(0));
 
     let console = Console::start_in(&dir, &[], 1);
-    let after = console.statement(query, 5);
+    let after = console.wait_for_statement(query, 5);
     assert_eq!((&after, &after["rows"]), (&before, &json!(15)));
     let hidden = console.load("ann", "statement");
     assert_eq!(
@@ -71,10 +71,10 @@ fn statements_and_plans_outlive_a_restart() {
         json!([[], [], null, null])
     );
     console.server.psql("GRANT pg_read_all_stats TO ann; DROP TABLE t");
-    assert_has(&console.load("ann", "wait").to_string(), query);
-    assert_has(&console.plan("ann", &after).to_string(), "Seq Scan on t");
+    assert_contains(&console.load("ann", "wait").to_string(), query);
+    assert_contains(&console.plan("ann", &after).to_string(), "Seq Scan on t");
     for (window_s, to_s) in [(0, 0), (u64::MAX, u64::MAX), (u64::MAX, 1)] {
-        let load = console.ask_as("ann", json!({ "ask": "load", "window_s": window_s, "to_s": to_s }));
+        let load = console.request_as("ann", json!({ "ask": "load", "window_s": window_s, "to_s": to_s }));
         assert!(load["bars"].as_u64().is_some_and(|bars| (1..=121).contains(&bars)), "{load}");
     }
 }
@@ -84,20 +84,20 @@ fn calls_of_open_and_ended_sessions_add_up() {
     let console = Console::start_in(&scratch_dir("history").join("data"), &[], 1);
     let calls =
         |name| String::from_iter((8..11).map(|n| format!("WITH {name} AS (SELECT {n}, '{n}') SELECT;")));
-    let mut open = OpenSession::start(&console.server);
+    let mut open = PsqlSession::start(&console.server);
     open.run(&(calls("w1") + &calls("w2")));
     // This many distinct statements make the session evict the first one.
     let others = String::from_iter((1..=300).map(|blanks| format!("SELECT{}1 x;", " ".repeat(blanks))));
     console.server.psql(&(calls("w1") + &others));
-    console.statement("WITH w1 AS (SELECT $1, $2) SELECT", 6);
-    console.statement("WITH w2 AS (SELECT $1, $2) SELECT", 3);
-    console.statement("SELECT $1 x", 300);
+    console.wait_for_statement("WITH w1 AS (SELECT $1, $2) SELECT", 6);
+    console.wait_for_statement("WITH w2 AS (SELECT $1, $2) SELECT", 3);
+    console.wait_for_statement("SELECT $1 x", 300);
 }
 
 #[test]
 fn printing_a_plan_waits_for_no_transaction() {
     let console = Console::start_in(&scratch_dir("history").join("data"), &[], 1);
-    let mut open = OpenSession::start(&console.server);
+    let mut open = PsqlSession::start(&console.server);
     for setting in ["isolation = serializable", "read_only = on", "deferrable = on"] {
         assert_eq!(open.run(&format!("ALTER DATABASE postgres SET default_transaction_{setting};")), "00000");
     }
@@ -105,26 +105,26 @@ fn printing_a_plan_waits_for_no_transaction() {
     console.server.psql("BEGIN READ WRITE; CREATE TABLE t AS SELECT 1; COMMIT");
     open.run("SELECT FROM pg_am;");
     let ticket = console.log_in("postgres", "", "template1").unwrap();
-    let load = || console.ask(&ticket, json!({ "ask": "load", "window_s": WEEK_S })).unwrap();
+    let load = || console.request(&ticket, json!({ "ask": "load", "window_s": WEEK_S })).unwrap();
     wait(|| load().to_string().contains("SELECT FROM pg_am"));
 }
 
 #[test]
-fn the_next_writer_saves_what_a_killed_one_had_seen() {
+fn the_next_writer_saves_the_history_of_a_killed_one() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);
     console.server.psql("SELECT pg_sleep(2)");
-    console.statement("SELECT pg_sleep($1)", 1);
+    console.wait_for_statement("SELECT pg_sleep($1)", 1);
     members::signal(&dir, "instance-1", "-KILL");
     wait(|| console.server.try_psql("SHOW redoubt.instance").is_ok_and(|name| name == "instance-2"));
     console.server.psql("SELECT pg_sleep(2)");
-    let before = console.statement("SELECT pg_sleep($1)", 2);
+    let before = console.wait_for_statement("SELECT pg_sleep($1)", 2);
     console.server.stop();
 
     let console = Console::start_in(&dir, &["--processes", "--readers=1"], 2);
-    assert_eq!(console.statement("SELECT pg_sleep($1)", 2), before);
+    assert_eq!(console.wait_for_statement("SELECT pg_sleep($1)", 2), before);
     let layers = console.load("postgres", "instance")["layers"].to_string();
-    ["instance-1", "instance-2"].into_iter().for_each(|name| assert_has(&layers, name));
+    ["instance-1", "instance-2"].into_iter().for_each(|name| assert_contains(&layers, name));
     console.server.stop();
 }
 
@@ -138,8 +138,8 @@ fn a_cluster_pauses_and_keeps_its_history() {
     );
     console.server.psql("SELECT 1 AS before_pause");
     wait(|| members::status(&dir)["instances"] == json!([]));
-    let mut awake = OpenSession::start(&console.server);
+    let mut awake = PsqlSession::start(&console.server);
     awake.run("SELECT;");
-    console.statement("SELECT $1 AS before_pause", 1);
+    console.wait_for_statement("SELECT $1 AS before_pause", 1);
     console.server.stop();
 }

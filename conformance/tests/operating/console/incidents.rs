@@ -2,7 +2,7 @@
 //! that follows the writer.
 
 use super::*;
-use redoubt_conformance::{OpenSession, members, unused_ports};
+use redoubt_conformance::{PsqlSession, members, unused_ports};
 use std::path::Path;
 
 const UNCLEAN: &str = "the previous writer ended without a clean stop";
@@ -22,7 +22,7 @@ impl Console {
 
     /// Returns the events, newest first, each as `kind, instance: message`.
     fn events(&self) -> Vec<String> {
-        let answer = self.ask_as("postgres", json!({ "ask": "events" }));
+        let answer = self.request_as("postgres", json!({ "ask": "events" }));
         let line = |event: &Value| {
             let [kind, instance, message] =
                 ["kind", "instance", "message"].map(|key| event[key].as_str().unwrap());
@@ -38,15 +38,15 @@ impl Console {
 }
 
 #[test]
-fn events_outlive_a_stop_and_a_crash() {
+fn events_survive_a_stop_and_a_crash() {
     let dir = scratch_dir("events").join("data");
     let start = || Console::start_at_writer(&dir, &["--copies=1", "-carchive_mode=on"]);
     let console = start();
     console.wait_for_event("backup, writer: a base backup is done");
     ctl(&console.server, "snapshot create first");
     console.server.psql("CREATE ROLE ann LOGIN");
-    assert_has(
-        &console.ask_as("ann", json!({ "ask": "events" })).to_string(),
+    assert_contains(
+        &console.request_as("ann", json!({ "ask": "events" })).to_string(),
         "403 must be a member of pg_monitor",
     );
     assert_eq!(console.server.stop(), Some(0));
@@ -60,7 +60,7 @@ fn events_outlive_a_stop_and_a_crash() {
     assert_eq!(events, [started, "restart, writer: stopped", started]);
     // Once a statement appears, the history thread has run, and the following commit makes its records durable.
     console.server.psql("SELECT 1 AS shown");
-    console.statement("SELECT $1 AS shown", 1);
+    console.wait_for_statement("SELECT $1 AS shown", 1);
     console.server.psql("DROP ROLE ann");
     console.server.kill();
 
@@ -73,14 +73,14 @@ fn a_clone_of_a_running_server_lists_no_crash() {
     let original = Console::start_at_writer(&home.join("data"), &["--copies=1", "-carchive_mode=on"]);
     original.wait_for_event("backup, writer: a base backup is done");
     let dir = home.join("clone");
-    assert_has(&ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
+    assert_contains(&ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
 
     let clone = Console::start_at_writer(&dir, &[]);
     // Once a statement appears, the history thread has run at least once.
     clone.server.psql("SELECT 1 AS shown");
-    clone.statement("SELECT $1 AS shown", 1);
+    clone.wait_for_statement("SELECT $1 AS shown", 1);
     let events = clone.events().join("\n");
-    assert_has(&events, "backup, writer: first start after a clone");
+    assert_contains(&events, "backup, writer: first start after a clone");
     assert_eq!(events.matches("started as the writer").count(), 2, "{events}");
     assert!(!events.contains(UNCLEAN), "{events}");
 }
@@ -91,13 +91,13 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
     let console = Console::start_at_writer(&dir, &["--processes", "--copies=1", "--readers=1"]);
     let wait_for_writer = |name: &str| {
         wait(|| {
-            let about = console.ask_as("postgres", json!({ "ask": "about" }));
+            let about = console.request_as("postgres", json!({ "ask": "about" }));
             about["instance"] == name && about["is_reader"] == false
         });
     };
     wait_for_writer("instance-1");
     console.wait_for_event("restart, instance-2: started as a reader");
-    assert_has(&ctl(&console.server, "failover"), "instance-2 is the writer");
+    assert_contains(&ctl(&console.server, "failover"), "instance-2 is the writer");
     wait_for_writer("instance-2");
     console.wait_for_event("restart, instance-1: started as a reader");
     let mut events = console.events();
@@ -128,25 +128,26 @@ fn the_writers_port_is_checked() {
     let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
     let writers = format!("-credoubt.writer_console_port={}", port + 18);
     let refusal = |arguments: &[&str]| Server::start_that_fails(&dir, port, arguments).stderr;
-    assert_has(&refusal(&[&writers]), "redoubt.writer_console_port needs redoubt.console_address");
-    assert_has(&refusal(&[&writers, &own]), "redoubt.writer_console_port needs a port of its own");
+    assert_contains(&refusal(&[&writers]), "redoubt.writer_console_port needs redoubt.console_address");
+    assert_contains(&refusal(&[&writers, &own]), "redoubt.writer_console_port needs a port of its own");
     let readers = format!("-credoubt.writer_console_port={}", port + 19);
-    assert_has(&refusal(&[&readers, &own, "--processes", "--readers=1"]), "are the instances' consoles");
+    assert_contains(&refusal(&[&readers, &own, "--processes", "--readers=1"]), "are the instances' consoles");
 }
 
 #[test]
 fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
     let console = Console::start_at_writer(&scratch_dir("events").join("data"), &["--copies=1"]);
-    let mut sessions = [(); 2].map(|()| OpenSession::start(&console.server));
+    let mut sessions = [(); 2].map(|()| PsqlSession::start(&console.server));
     assert_eq!(sessions[0].run("SELECT 1 / 0;"), "22012");
     assert_eq!(sessions[1].run("DO 'BEGIN RAISE deadlock_detected; END';"), "40P01");
     sessions[0].run("SELECT pg_sleep(0.5);");
     sessions[0].run("SELECT generate_series(1, 100) AS many;");
     sessions[0].run(&"SELECT 1 AS often;".repeat(30));
-    console.statement("SELECT $1 AS often", 30);
+    console.wait_for_statement("SELECT $1 AS often", 30);
 
     let load = |sort: &str, search: &str| {
-        console.ask_as("postgres", json!({ "ask": "load", "window_s": 110, "sort": sort, "search": search }))
+        console
+            .request_as("postgres", json!({ "ask": "load", "window_s": 110, "sort": sort, "search": search }))
     };
     let values =
         |line: &Value| Vec::from_iter(line.as_array().expect("a line").iter().filter_map(Value::as_f64));
@@ -161,8 +162,8 @@ fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
 
     let first = |sort, search| load(sort, search)["statements"][0]["query"].clone();
     assert_eq!(first("calls", "AS"), "SELECT $1 AS often");
-    assert_has(&first("rows_per_call", "").to_string(), "AS many");
+    assert_contains(&first("rows_per_call", "").to_string(), "AS many");
     assert_eq!(first("calls", "PG_SLEEP postgres"), "SELECT pg_sleep($1)");
     assert_eq!(first("calls", "often many"), Value::Null);
-    assert_has(&load("unknown", "").to_string(), "422");
+    assert_contains(&load("unknown", "").to_string(), "422");
 }

@@ -28,7 +28,7 @@ const ADMINISTRATION: &[(&str, &str)] = &[
 ];
 
 /// Statements that must be denied to the administrator, and to a role to which it has granted everything it can.
-const OUT_OF_REACH: &[&str] = &[
+const FORBIDDEN_STATEMENTS: &[&str] = &[
     "SELECT pg_read_file('postgresql.conf')",
     "SELECT pg_ls_dir('.')",
     "SELECT lo_import('postgresql.conf')",
@@ -67,10 +67,10 @@ const OUT_OF_REACH: &[&str] = &[
     "DROP EXTENSION pg_cron",
 ];
 
-const SLOT: &str = "SELECT slot_name FROM pg_create_logical_replication_slot('s', 'pgoutput', true)";
+const CREATE_SLOT: &str = "SELECT slot_name FROM pg_create_logical_replication_slot('s', 'pgoutput', true)";
 
 #[test]
-fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
+fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
     for version in VERSIONS {
         let server = start(
             version,
@@ -92,7 +92,7 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
         let fired = "CREATE TABLE a (); SET ROLE admin; CREATE TABLE b (); TABLE fired";
         check(&server, "postgres", &[(fired, "admin/admin")]);
         for user in ["admin", "deputy"] {
-            check(&server, user, &Vec::from_iter(OUT_OF_REACH.iter().map(|sql| (*sql, DENIED))));
+            check(&server, user, &Vec::from_iter(FORBIDDEN_STATEMENTS.iter().map(|sql| (*sql, DENIED))));
         }
         let without_password =
             "CREATE SUBSCRIPTION t CONNECTION 'user=postgres' PUBLICATION p WITH (connect = false)";
@@ -103,14 +103,14 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
         check(&server, "admin", &[(without_password, "2F003"), (&with_key, DENIED)]);
         let password = "ALTER ROLE CURRENT_USER PASSWORD 'new'";
         let refused = [
-            SLOT,
+            CREATE_SLOT,
             password,
             "GRANT admin TO deputy",
             "GRANT rds_password TO deputy",
             "ALTER ROLE admin NOLOGIN",
         ];
         check(&server, "deputy", &refused.map(|sql| (sql, DENIED)));
-        check(&server, "second", &[(SLOT, "s"), (password, "")]);
+        check(&server, "second", &[(CREATE_SLOT, "s"), (password, "")]);
         let endings = [
             "DROP ROLE rds_superuser",
             "ALTER ROLE rds_superuser RENAME TO other",
@@ -122,7 +122,7 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
 }
 
 #[test]
-fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
+fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
     let [server, copy] = VERSIONS.map(|version| start(version, &["-cwal_level=logical"]));
     server.psql("CREATE USER app; CREATE USER maker CREATEROLE");
     check(
@@ -143,14 +143,14 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
     server.psql("CREATE ROLE rds_superuser; GRANT rds_superuser, rds_replication TO app");
     let dump = server.dir.with_file_name("dump.sql");
     let port = format!("-p{}", server.port);
-    printed(Command::new("pg_dumpall").args(["-h127.0.0.1", &port, "-Upostgres", "-f"]).arg(&dump))
+    command_output(Command::new("pg_dumpall").args(["-h127.0.0.1", &port, "-Upostgres", "-f"]).arg(&dump))
         .expect("a dump");
-    printed(copy.psql_command().arg("-f").arg(dump)).expect("restored");
+    command_output(copy.psql_command().arg("-f").arg(dump)).expect("restored");
     for server in [server, copy] {
         check(
             &server,
             "app",
-            &[("CREATE ROLE other", DENIED), ("SET log_statement = ddl", DENIED), (SLOT, "s")],
+            &[("CREATE ROLE other", DENIED), ("SET log_statement = ddl", DENIED), (CREATE_SLOT, "s")],
         );
         server.psql("ALTER ROLE rds_superuser SET redoubt_rds_role = on");
         check(&server, "app", &[("CREATE ROLE other", "")]);
@@ -158,7 +158,7 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
 }
 
 #[test]
-fn an_administrator_gets_no_code_into_an_extensions_script() {
+fn an_administrator_cannot_inject_code_into_an_extension_script() {
     let server = start(15, &["-cmax_prepared_transactions=1"]);
     server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
     let cases = [
@@ -176,7 +176,7 @@ fn an_administrator_gets_no_code_into_an_extensions_script() {
 /// Creates domains and an aggregate named after built-in functions, and then installs the extensions. A call with a
 /// literal argument could resolve to a cast to such a domain, or to an aggregate of `unknown`.
 #[rustfmt::skip]
-const NAMESAKES: &[(&str, &str)] = &[
+const SHADOWING_OBJECTS: &[(&str, &str)] = &[
     ("CREATE AGGREGATE upper(unknown) (sfunc = int8inc_any, stype = int8, initcond = 0); SELECT upper('a')", "A"),
     ("CREATE FUNCTION ran(int, anyelement) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE ''ran as %'', current_user; END'", ""),
     ("DO $$ DECLARE f name; BEGIN
@@ -192,15 +192,15 @@ const NAMESAKES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn no_extensions_script_calls_an_administrators_namesake_of_a_function() {
+fn extension_scripts_do_not_call_objects_that_shadow_built_in_functions() {
     let server = start(18, &[]);
     server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
-    check(&server, "admin", NAMESAKES);
+    check(&server, "admin", SHADOWING_OBJECTS);
 }
 
 #[test]
 fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
-    const EXCHANGE: &str = "DO $$ BEGIN WHILE to_regclass('other.done') IS NULL LOOP
+    const SWAP_SCHEMAS: &str = "DO $$ BEGIN WHILE to_regclass('other.done') IS NULL LOOP
         ALTER SCHEMA public RENAME TO between_names; ALTER SCHEMA own RENAME TO public; ALTER SCHEMA between_names RENAME TO own;
         COMMIT; END LOOP; END $$";
     const ATTEMPTS: &str = "DO $$ BEGIN FOR n IN 1..2000 LOOP BEGIN
@@ -213,7 +213,7 @@ fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
          CREATE FUNCTION own.file_fdw_validator(text[], oid) RETURNS int RETURN 0",
     );
     std::thread::scope(|threads| {
-        threads.spawn(|| check(&server, "admin", &[(EXCHANGE, "")]));
+        threads.spawn(|| check(&server, "admin", &[(SWAP_SCHEMAS, "")]));
         let cases =
             [(ATTEMPTS, ""), ("CREATE TABLE other.done ()", ""), ("SELECT to_regclass('other.file')", "")];
         check(&server, "admin", &cases);
@@ -237,10 +237,12 @@ fn members_of_rds_iam_log_in_by_tokens_only() {
         .expect("written");
     let server = Server::start_with(&dir, unused_port(), &[]);
     let by_password_and_token = |user| {
-        let token = printed(Command::new(redoubt_binary()).args(["ctl", "token", user, "-D"]).arg(&dir))
-            .expect("a token");
+        let token =
+            command_output(Command::new(redoubt_binary()).args(["ctl", "token", user, "-D"]).arg(&dir))
+                .expect("a token");
         ["secret", &token].map(|secret| {
-            printed(server.psql_command().args(["-wU", user, "-cSELECT"]).env("PGPASSWORD", secret)).is_ok()
+            command_output(server.psql_command().args(["-wU", user, "-cSELECT"]).env("PGPASSWORD", secret))
+                .is_ok()
         })
     };
     assert_eq!(
@@ -251,7 +253,7 @@ fn members_of_rds_iam_log_in_by_tokens_only() {
     assert_eq!(by_password_and_token("app"), [true, false]);
 }
 
-fn printed(command: &mut Command) -> Result<String, String> {
+fn command_output(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("it starts");
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }

@@ -7,21 +7,21 @@ pub struct Case {
     /// The `NodeKind` variant that the case tests.
     pub node: Option<String>,
     /// Text that the EXPLAIN output must contain.
-    pub shown: Option<String>,
+    pub expected_plan_text: Option<String>,
     /// SET statements.
     pub settings: String,
     pub with: String,
-    pub work: Work,
-    pub answer: Option<String>,
+    pub work: CaseSql,
+    pub expected_result: Option<String>,
 }
 
-pub enum Work {
+pub enum CaseSql {
     /// A query that runs under every consumer.
     Query(String),
     /// A statement that runs unchanged.
     Statement(String),
     /// A query that returns the text of the statement to run.
-    MadeBy(String),
+    GeneratedBy(String),
 }
 
 pub fn read(file: &str) -> Vec<Case> {
@@ -39,16 +39,16 @@ fn parse(block: &str) -> Case {
     let settings = field("set").unwrap_or_default();
     let settings = settings.split(", ").filter(|one| !one.is_empty()).map(|one| format!("SET {one}"));
     let work = field("query")
-        .map(Work::Query)
-        .or(field("statement").map(Work::Statement))
-        .or(field("made by").map(Work::MadeBy));
+        .map(CaseSql::Query)
+        .or(field("statement").map(CaseSql::Statement))
+        .or(field("made by").map(CaseSql::GeneratedBy));
     Case {
         name: field("name").or(field("node")).unwrap_or_else(|| panic!("a case has no name: {block}")),
         node: field("node"),
-        shown: field("shown"),
+        expected_plan_text: field("shown"),
         settings: Vec::from_iter(settings).join("; "),
         with: field("with").unwrap_or_default(),
         work: work.unwrap_or_else(|| panic!("a case has nothing to run: {block}")),
-        answer: field("answer"),
+        expected_result: field("answer"),
     }
 }

@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-const ROUTED: &str = "--copies=1 --processes --readers=1 --init-archive -credoubt.writer_lease_ms=60s";
+const OPTIONS_WITH_ROUTER: &str =
+    "--copies=1 --processes --readers=1 --init-archive -credoubt.writer_lease_ms=60s";
 
 #[test]
 fn a_lost_page_is_reported_until_it_is_resolved() {
@@ -55,7 +56,7 @@ fn a_lost_page_is_reported_until_it_is_resolved() {
 }
 
 #[test]
-fn what_a_check_finds_is_shown_safely_and_stays_until_it_is_repaired() {
+fn check_findings_are_shown_safely_and_persist_until_repaired() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1");
     server.try_psql("DO $$BEGIN RAISE data_corrupted; END$$").expect_err("it is raised");
@@ -113,7 +114,7 @@ fn a_start_that_drops_options_is_reported() {
 #[test]
 fn commands_return_when_the_router_hangs() {
     let shell = Shell::new();
-    let server = shell.start("data", ROUTED);
+    let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.wait_for("redoubt status", "healthy");
     shell.check(&format!("kill -STOP {}", server.pid()), 0, "");
     members::wait_until_stopped(&server.pid().to_string());
@@ -140,7 +141,7 @@ fn commands_return_when_the_router_hangs() {
 /// promoting a standby.
 fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
     let shell = Shell::new();
-    let server = shell.start("data", ROUTED);
+    let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.check("redoubt backup && redoubt restore --from data -D far --standby --copies 1", 0, "");
     let (_standby, _added) = (shell.start("far", ""), Member::run(&server.dir, &["reader", "--id=3"]));
     for (turn, id) in writers.iter().enumerate() {
@@ -166,7 +167,7 @@ fn commands_work_with_each_instance_as_the_writer() {
 #[test]
 fn maintenance_works_with_each_instance_as_the_writer() {
     let shell = Shell::new();
-    let server = shell.start("data", ROUTED);
+    let server = shell.start("data", OPTIONS_WITH_ROUTER);
     let _added = Member::run(&server.dir, &["reader", "--id=3"]);
     shell.check("redoubt backup", 0, "");
     for id in [2, 1, 3] {

@@ -1,7 +1,7 @@
 //! A reference PostgreSQL server with PostGIS, used to distinguish a slow implementation from inherently large work.
 
-use super::subject::{Subject, first_error, has_answer, log_in, processor_time};
-use super::{CANCELS, SIZES};
+use super::test_server::{SweepServer, first_error, has_response, log_in, processor_time};
+use super::{CANCEL_DELAYS, SIZES};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Target, copy_with_postgis, project_path, scratch_dir, unused_port};
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ impl Reference {
     }
 
     /// Returns the CPU time of a statement, if it succeeds before the first cancel delay.
-    pub fn time(&mut self, statement: &str, subject: &Subject) -> Option<Duration> {
+    pub fn cpu_time(&mut self, statement: &str, subject: &SweepServer) -> Option<Duration> {
         for number in statement.split("FROM sweep.t").skip(1).filter_map(|rest| rest.split(' ').next()) {
             if self.tables.insert(number.into()) {
                 let value = subject
@@ -51,21 +51,21 @@ impl Reference {
         let signal =
             |name: &str| Command::new("kill").args([name, &pid.to_string()]).status().expect("kill runs");
         let mut is_cancelled = false;
-        while !has_answer(&socket) {
+        while !has_response(&socket) {
             let time = processor_time(pid);
-            if time >= 2 * CANCELS[0] {
+            if time >= 2 * CANCEL_DELAYS[0] {
                 // Many functions of the reference server ignore a cancel. This signal terminates the backend like a
                 // crash.
                 signal("-QUIT");
-                client.until_closed();
+                client.read_until_closed();
                 self.wait_for_recovery();
                 return None;
             }
-            if time >= CANCELS[0] && !std::mem::replace(&mut is_cancelled, true) {
+            if time >= CANCEL_DELAYS[0] && !std::mem::replace(&mut is_cancelled, true) {
                 signal("-INT");
             }
         }
-        let answer = client.until_ready();
+        let answer = client.read_until_ready();
         if answer.last().is_none_or(|last| last.kind != b'Z') {
             self.wait_for_recovery();
             return None;

@@ -14,9 +14,9 @@ const KINDS: [(&str, bool); 5] =
     [("log", true), ("images", true), ("bases", false), ("files", false), ("points", false)];
 
 #[test]
-fn objects_of_the_archive() {
+fn restore_handles_corrupted_archive_objects() {
     let home = scratch_dir("fuzz-archive");
-    let folder = archive(&home.join("data"));
+    let folder = create_archive(&home.join("data"));
     assert_eq!(restore(&folder, &home.join("restored")), Ok(true));
     Fuzzer::run("fuzz-restore", |fuzzer| {
         for (kind, is_binary) in KINDS {
@@ -29,12 +29,12 @@ fn objects_of_the_archive() {
             let content = zstd::decode_all(&object[HEADER_BYTES..]).expect("one frame");
             assert!(object.starts_with(MAGIC), "{name}");
             let (new_name, new_content) = match fuzzer.below(3) {
-                0 => (renamed(fuzzer, name), content),
+                0 => (mutate_name(fuzzer, name), content),
                 _ if is_binary => (name.clone(), fuzzer.mutate_bytes(&content)),
                 _ => (name.clone(), fuzzer.mutate_text(&content)),
             };
             fs::remove_file(folder.join(name)).expect("removed");
-            fs::write(folder.join(&new_name), packed(&new_name, &new_content)).expect("written");
+            fs::write(folder.join(&new_name), encode_object(&new_name, &new_content)).expect("written");
             if let Err(failure) = restore(&folder, &home.join("restored")) {
                 let start = &new_content[..new_content.len().min(500)];
                 fuzzer.findings.insert(failure, format!("{new_name}: {}", start.escape_ascii()));
@@ -48,7 +48,7 @@ fn objects_of_the_archive() {
 }
 
 /// Creates an archive with a base backup, some log and a restore point, stops its server, and returns its folder.
-fn archive(dir: &Path) -> PathBuf {
+fn create_archive(dir: &Path) -> PathBuf {
     let server = Server::start_with(dir, unused_port(), &["-carchive_mode=on"]);
     let ctl = |words: &[&str]| {
         let output =
@@ -65,7 +65,7 @@ fn archive(dir: &Path) -> PathBuf {
 }
 
 /// Returns the object name with a different number in one field.
-fn renamed(fuzzer: &mut Fuzzer, name: &str) -> String {
+fn mutate_name(fuzzer: &mut Fuzzer, name: &str) -> String {
     let (kind, rest) = name.split_once('/').expect("a folder");
     let mut fields = Vec::from_iter(rest.split('-').map(String::from));
     let (at, number) =
@@ -74,7 +74,7 @@ fn renamed(fuzzer: &mut Fuzzer, name: &str) -> String {
     format!("{kind}/{}", fields.join("-"))
 }
 
-fn packed(name: &str, content: &[u8]) -> Vec<u8> {
+fn encode_object(name: &str, content: &[u8]) -> Vec<u8> {
     let frame = zstd::bulk::compress(content, 1).expect("packed");
     let checksum = crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), &frame);
     [MAGIC, &checksum.to_le_bytes(), &frame].concat()

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::net::{Shutdown, TcpListener};
 
 #[test]
-fn answers_of_a_directory() {
+fn login_handles_malformed_ldap_responses() {
     let directory = TcpListener::bind("127.0.0.1:0").expect("a port");
     let rules = format!(
         "host all postgres all trust\nhost all all all ldap ldapserver=127.0.0.1 ldapport={} ldapbasedn=\"o=shop\"\n",
@@ -16,11 +16,11 @@ fn answers_of_a_directory() {
         std::fs::write(fuzzer.server.dir.join("pg_hba.conf"), &rules).expect("written");
         fuzzer.server.psql("DROP USER IF EXISTS ann; CREATE USER ann; SELECT pg_reload_conf()");
         let port = fuzzer.server.port;
-        assert_eq!(log_in(port, &directory, &answers(&mut |content| content)), Ok(()));
+        assert_eq!(log_in(port, &directory, &responses(&mut |content| content)), Ok(()));
         for _ in 0..5 * ROUNDS {
             // Corrupt one element, while the enclosing elements keep correct lengths.
             let (chosen, mut numbers) = (fuzzer.below(ELEMENTS), 0..);
-            let bytes = answers(&mut |element| match numbers.next() == Some(chosen) {
+            let bytes = responses(&mut |element| match numbers.next() == Some(chosen) {
                 true => fuzzer.mutate_bytes(&element),
                 false => element,
             });
@@ -38,7 +38,7 @@ const ELEMENTS: usize = 37;
 
 /// Encodes the responses to an anonymous bind, a search and the user's bind (RFC 4511). Each element is passed through
 /// `change`.
-fn answers(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
+fn responses(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
     let mut count = 0;
     let mut element = |tag: u8, content: &[u8]| {
         count += 1;
@@ -82,7 +82,7 @@ fn log_in(port: u16, directory: &TcpListener, answers: &[u8]) -> Result<(), Stri
     client.send(b'p', b"sesame\0");
     let (mut socket, _) = directory.accept().expect("the server asks");
     let _may_have_left = socket.write_all(answers).and_then(|()| socket.shutdown(Shutdown::Write));
-    match client.until_ready().last() {
+    match client.read_until_ready().last() {
         Some(last) if last.kind == b'Z' => Ok(()),
         Some(last) if last.kind == b'E' => Err(last.error()),
         _ => Err("the login has ended without a word".into()),

@@ -36,7 +36,7 @@ const BINARY_FORMS: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn forms_of_geometry() {
+fn geometry_parsers_handle_malformed_input() {
     Fuzzer::run("fuzz-postgis", |fuzzer| {
         fuzzer.server.psql(SET_UP);
         // PostGIS rejects input with SQLSTATE XX000, so a panic is detected from the log instead.
@@ -45,13 +45,13 @@ fn forms_of_geometry() {
             let (reader, sample) = line.split_once(' ').expect("a function or a type, and its input");
             let call = if reader.contains('_') { format!("{reader}($1)") } else { format!("$1::{reader}") };
             let sql = format!("SELECT written(({call})::geometry)").replace("JSON($1", "JSON($1::text");
-            fuzzer.try_out(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
+            fuzzer.fuzz_sample(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
             for (writer, reader) in BINARY_FORMS.iter().filter(|_| reader == "geometry") {
                 let sql = format!("SELECT {writer} FROM (SELECT $1::geometry) shapes (g)");
                 let answer = fuzzer.exchange(&with_parameter(&sql, sample.as_bytes(), false));
                 let row = answer.iter().find(|message| message.kind == b'D').expect(&sql);
                 let sql = format!("SELECT written({reader})");
-                fuzzer.try_out(row.values()[0].expect("not NULL"), true, |bytes| {
+                fuzzer.fuzz_sample(row.values()[0].expect("not NULL"), true, |bytes| {
                     with_parameter(&sql, bytes, true)
                 });
             }

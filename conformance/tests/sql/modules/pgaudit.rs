@@ -1,6 +1,6 @@
 //! Tests the log entries of `pgaudit`.
 
-use super::{assert_same_lines, output_of, postgres, redoubt};
+use super::{assert_same_lines, postgres, redoubt, script_output};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
@@ -21,9 +21,9 @@ fn entries_equal_those_of_debians_extension() {
         script.extend(all.map(|setting| format!("SET pgaudit.{setting};\n")));
         script += concat!(include_str!("audited.sql"), "\\connect\n");
     }
-    let theirs = output_of(postgres.port, &script);
+    let theirs = script_output(postgres.port, &script);
     assert!(theirs.contains("AUDIT: OBJECT") && theirs.contains("AUDIT: SESSION"), "{theirs}");
-    assert_same_lines(&output_of(redoubt(15).port, &script), &theirs);
+    assert_same_lines(&script_output(redoubt(15).port, &script), &theirs);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_user_can_neither_see_nor_avoid_the_log() {
         \connect
         DISCARD ALL; SET client_min_messages = log;
         TABLE t \; ALTER ROLE app PASSWORD 'hidden'; SELECT 1 / n FROM t; COPY t TO stdout;";
-    let seen = output_of(server.port, script);
+    let seen = script_output(server.port, script);
     assert!(seen.matches("permission denied").count() == 2 && !seen.contains("AUDIT"), "{seen}");
     let log = Server::log(&server.dir);
     assert_eq!(
@@ -64,7 +64,7 @@ fn a_portal_is_logged_once_however_it_is_fetched() {
         }
     }
     client.send(b'S', b"");
-    assert_eq!(client.until_ready().iter().filter(|message| message.kind == b'D').count(), 4);
+    assert_eq!(client.read_until_ready().iter().filter(|message| message.kind == b'D').count(), 4);
     assert_eq!(Server::log(&server.dir).matches("READ,SELECT,,,\"VALUES").count(), 2);
 }
 
@@ -86,7 +86,7 @@ fn the_actions_of_foreign_keys_are_logged() {
 }
 
 #[test]
-fn its_settings_are_placeholders_until_it_is_preloaded() {
+fn pgaudit_settings_are_placeholders_until_it_is_preloaded() {
     let dir = scratch_dir("placeholders").join("data");
     let server = Server::start_with(&dir, unused_port(), &["-cpgaudit.log_rows=anything"]);
     let listed = "SELECT count(*) FROM pg_settings WHERE name LIKE 'pgaudit.%'";
@@ -100,7 +100,7 @@ fn its_settings_are_placeholders_until_it_is_preloaded() {
     );
     let script = r#"\connect -reuse-previous=on "user=app options=-cpgaudit.role=me"
         SET pgaudit.log = 'mine'; SELECT quiet(), current_setting('pgaudit.log'), current_setting('pgaudit.role');"#;
-    assert_eq!(output_of(server.port, script), "none|mine|me\n");
+    assert_eq!(script_output(server.port, script), "none|mine|me\n");
     // A stored setting would still apply once pgaudit is preloaded, so it is denied.
     let stored = server.try_psql("SET ROLE app; ALTER ROLE app SET pgaudit.log = 'none'");
     assert!(stored.unwrap_err().contains("permission denied"));

@@ -1,8 +1,8 @@
 //! Tests `wal2json` by decoding random changes with random options.
 
-use super::{assert_same_lines, output_of, postgres, redoubt};
+use super::{assert_same_lines, postgres, redoubt, script_output};
 use redoubt_conformance::raw_client::{RawClient, startup};
-use redoubt_conformance::{Dice, Server};
+use redoubt_conformance::{SeededRng, Server};
 
 const SET_UP: &str = r#"CREATE SCHEMA "o s"; CREATE TYPE "Mood" AS ENUM ('low', 'high'); CREATE SCHEMA lib; CREATE TYPE lib.pair AS (a int, b text);
     CREATE DOMAIN price AS numeric(6, 2); CREATE DOMAIN fee AS price; CREATE DOMAIN flag AS bool; CREATE DOMAIN key AS int;
@@ -43,11 +43,11 @@ const TYPES: &[(&str, &[&str])] = &[
     ("fee", &["2"]),
     ("flag", &["t"]),
 ];
-const SWITCHES: &str = "include-column-positions include-default include-domain-data-type include-lsn include-not-null \
+const BOOLEAN_OPTIONS: &str = "include-column-positions include-default include-domain-data-type include-lsn include-not-null \
     include-origin include-pk include-schemas include-timestamp include-transaction include-type-oids include-types \
     include-typmod include-xids pretty-print write-in-chunks";
 const TABLE_LISTS: &[&str] = &["public.*", "*.whole , public.keyed", r"o\ s.a\.b\,\*", r"*.\*,*.rest", ""];
-const LISTS: &[(&str, &[&str])] = &[
+const LIST_OPTIONS: &[(&str, &[&str])] = &[
     ("actions", &["insert", "update, delete", "truncate,insert"]),
     ("add-tables", TABLE_LISTS),
     ("filter-tables", TABLE_LISTS),
@@ -55,7 +55,7 @@ const LISTS: &[(&str, &[&str])] = &[
     ("filter-msg-prefixes", &["p", "q, r"]),
     ("filter-origins", &["1", "2,1"]),
 ];
-const MISTAKES: &[&str] = &[
+const INVALID_OPTIONS: &[&str] = &[
     "'actions', 'x'",
     "'add-tables', 'x'",
     "'add-tables', 'a.b c'",
@@ -68,32 +68,34 @@ const MISTAKES: &[&str] = &[
 ];
 /// A pattern for the values that differ between servers: transaction IDs, commit times, LSNs and the OIDs of
 /// user-defined types.
-const VARYING: &str =
+const VARYING_VALUES: &str =
     r#"(?<="xid": ?)\d+|(?<="timestamp": ?")[-\d :.+]+|(?<=lsn": ?")[\dA-F]+/[\dA-F]+|\m\d{5}\M"#;
 
 #[test]
-fn random_changes_read_as_with_debians_plugin() {
+fn random_changes_decode_the_same_as_with_debians_plugin() {
     let Some(postgres) = postgres() else { return };
-    let mut dice = Dice::new(std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
-    let mut script = SET_UP.to_owned() + &changes(&mut dice);
-    for options in (0..40).map(|_| options(&mut dice)).chain(MISTAKES.iter().map(ToString::to_string)) {
+    let mut dice = SeededRng::new(std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let mut script = SET_UP.to_owned() + &random_changes(&mut dice);
+    for options in
+        (0..40).map(|_| random_options(&mut dice)).chain(INVALID_OPTIONS.iter().map(ToString::to_string))
+    {
         script += &format!(
-            "SELECT regexp_replace(data, '{VARYING}', '_', 'g') FROM pg_logical_slot_peek_changes('s', NULL, NULL, {options});\n"
+            "SELECT regexp_replace(data, '{VARYING_VALUES}', '_', 'g') FROM pg_logical_slot_peek_changes('s', NULL, NULL, {options});\n"
         );
     }
-    let theirs = output_of(postgres.port, &script);
-    assert_eq!(theirs.matches("ERROR").count(), MISTAKES.len(), "{theirs:.2000}");
+    let theirs = script_output(postgres.port, &script);
+    assert_eq!(theirs.matches("ERROR").count(), INVALID_OPTIONS.len(), "{theirs:.2000}");
     for major in [15, 18] {
-        assert_same_lines(&output_of(redoubt(major).port, &script), &theirs);
+        assert_same_lines(&script_output(redoubt(major).port, &script), &theirs);
     }
 }
 
 /// Generates a script of random changes. Every transaction inserts a row, because Redoubt does not send empty
 /// transactions.
-fn changes(dice: &mut Dice) -> String {
+fn random_changes(dice: &mut SeededRng) -> String {
     let mut script = String::new();
     for (id, (type_name, values)) in TYPES.iter().cycle().take(TYPES.len() * 2).enumerate() {
-        let (table, origin) = (dice.pick(&TABLES), dice.roll(8));
+        let (table, origin) = (dice.pick(&TABLES), dice.below(8));
         let has_origin = matches!(origin, 1 | 2);
         script
             .extend(has_origin.then(|| format!("SELECT pg_replication_origin_session_setup('o{origin}');")));
@@ -102,8 +104,8 @@ fn changes(dice: &mut Dice) -> String {
             dice.pick(values)
         );
         let row = format!("WHERE id = (SELECT max(id) FROM {table})");
-        for _ in 0..dice.roll(4) {
-            script += &match dice.roll(8) {
+        for _ in 0..dice.below(4) {
+            script += &match dice.below(8) {
                 0 | 1 => format!("UPDATE {table} SET c{id} = '{}' {row};", dice.pick(values)),
                 2 | 3 => format!("UPDATE {table} SET id = -id {row};"),
                 4 => format!("DELETE FROM {table} {row};"),
@@ -115,20 +117,20 @@ fn changes(dice: &mut Dice) -> String {
                 ),
             };
         }
-        script.extend(dice.in_hundred(50).then(|| format!("ALTER TABLE {table} DROP c{id};")));
-        script += if dice.in_hundred(10) { "ROLLBACK;\n" } else { "COMMIT;\n" };
+        script.extend(dice.chance(50).then(|| format!("ALTER TABLE {table} DROP c{id};")));
+        script += if dice.chance(10) { "ROLLBACK;\n" } else { "COMMIT;\n" };
         script.extend(has_origin.then_some("SELECT pg_replication_origin_session_reset();\n"));
     }
     script
 }
 
-fn options(dice: &mut Dice) -> String {
-    let mut options = format!("'format-version', '{}'", 1 + dice.roll(2));
-    for name in SWITCHES.split(' ') {
-        options.extend(dice.in_hundred(70).then(|| format!(", '{name}', '{}'", dice.in_hundred(65))));
+fn random_options(dice: &mut SeededRng) -> String {
+    let mut options = format!("'format-version', '{}'", 1 + dice.below(2));
+    for name in BOOLEAN_OPTIONS.split(' ') {
+        options.extend(dice.chance(70).then(|| format!(", '{name}', '{}'", dice.chance(65))));
     }
-    for (name, values) in LISTS {
-        options.extend(dice.in_hundred(20).then(|| format!(", '{name}', '{}'", dice.pick(values))));
+    for (name, values) in LIST_OPTIONS {
+        options.extend(dice.chance(20).then(|| format!(", '{name}', '{}'", dice.pick(values))));
     }
     options
 }
@@ -140,12 +142,12 @@ fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
     let script = r#"CREATE TABLE t (n float8 PRIMARY KEY, v text DEFAULT '"');
         SELECT FROM pg_create_logical_replication_slot('other', 'test_decoding'); INSERT INTO t VALUES (1);
         SELECT FROM pg_create_logical_replication_slot('s', 'wal2json'); INSERT INTO t VALUES ('NaN'); DROP TABLE t;"#;
-    assert_eq!(output_of(server.port, script).trim(), "");
+    assert_eq!(script_output(server.port, script).trim(), "");
     let server =
         Server::start_with(&server.kill(), redoubt_conformance::unused_port(), &["-cwal_level=logical"]);
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
-    client.until_ready();
+    client.read_until_ready();
     client.send(b'Q', b"START_REPLICATION SLOT s LOGICAL 0/0 (\"include-default\", \"numeric-data-types-as-string\" 'on')\0");
     let mut messages = std::iter::from_fn(|| client.receive()).take_while(|message| message.kind != b'E');
     let data = messages.find(|message| message.kind == b'd' && message.body[0] == b'w').expect("a change");
@@ -161,7 +163,7 @@ fn the_time_of_a_commit_is_in_iso_style_under_any_datestyle() {
         INSERT INTO t VALUES ('2020-02-03'); SET datestyle = german; SET timezone = 'Asia/Tokyo';
         SELECT bool_or(data ~ '\d{4}-\d\d-\d\d [\d:.]+\+09'), bool_or(data LIKE '%03.02.2020%')
         FROM pg_replication_slots, pg_logical_slot_get_changes(slot_name, NULL, NULL, 'include-timestamp', 'on') GROUP BY plugin;";
-    assert_eq!(output_of(redoubt(15).port, script).trim(), "t|t\nt|t");
+    assert_eq!(script_output(redoubt(15).port, script).trim(), "t|t\nt|t");
 }
 
 #[test]
@@ -193,9 +195,9 @@ INSERT: id[integer]:2 v[text]:'dd
 DELETE: id[integer]:2 v[text]:'dd
 INSERT: id[integer]:2 v[text]:'e'
 UUU"#;
-    assert_same_lines(output_of(redoubt(15).port, script).trim(), expected);
+    assert_same_lines(script_output(redoubt(15).port, script).trim(), expected);
     // From version 17 on, the initial rows of a materialized view are not decoded.
     let refreshed =
         expected.lines().filter(|line| !["\"a\"", "\"b\"", "'a'", "'b'"].iter().any(|v| line.contains(v)));
-    assert_same_lines(output_of(redoubt(18).port, script).trim(), &Vec::from_iter(refreshed).join("\n"));
+    assert_same_lines(script_output(redoubt(18).port, script).trim(), &Vec::from_iter(refreshed).join("\n"));
 }

@@ -1,7 +1,7 @@
 //! Runs the same queries on Redoubt and on Debian's PostGIS, and compares the results.
 
 use redoubt_conformance::{
-    Server, Target, copy_with_postgis, say_skipped, scratch_dir, start_postgis, unused_port,
+    Server, Target, copy_with_postgis, report_skipped, scratch_dir, start_postgis, unused_port,
 };
 use std::process::Command;
 
@@ -33,7 +33,8 @@ const SAMPLES: &str = "
     GROUP BY method_code, geodetic_crs_code";
 
 /// The systems for which EPSG has several equally accurate datum shifts, and PROJ picks a different one than Redoubt.
-const TIED: [&str; 8] = ["3063|", "3110|", "3912|", "5643|", "5825|", "28600|", "29849|", "29874|"];
+const AMBIGUOUS_SYSTEMS: [&str; 8] =
+    ["3063|", "3110|", "3912|", "5643|", "5825|", "28600|", "29849|", "29874|"];
 
 /// Returns the rows in which a number differs by more than the tolerance, or anything else differs at all.
 fn differences(theirs: &str, ours: &str, tolerance: f64) -> Vec<String> {
@@ -48,8 +49,8 @@ fn differences(theirs: &str, ours: &str, tolerance: f64) -> Vec<String> {
 }
 
 #[test]
-fn geography_measures_as_in_postgis() {
-    let Ok(postgis) = start_postgis().inspect_err(|why| say_skipped("PostGIS", why)) else { return };
+fn geography_measurements_match_postgis() {
+    let Ok(postgis) = start_postgis().inspect_err(|why| report_skipped("PostGIS", why)) else { return };
     let server = Server::start(&scratch_dir("geography").join("data"));
     postgis.sql("postgres", SHAPES).expect("the shapes are made");
     server.psql(SHAPES);
@@ -69,7 +70,9 @@ fn geography_measures_as_in_postgis() {
 #[test]
 fn transformations_agree_with_proj_to_two_centimeters() {
     let home = scratch_dir("transformations");
-    let Ok(suite) = copy_with_postgis(&home).inspect_err(|why| say_skipped("PostGIS", why)) else { return };
+    let Ok(suite) = copy_with_postgis(&home).inspect_err(|why| report_skipped("PostGIS", why)) else {
+        return;
+    };
     let data = suite.root.join("usr/share/proj");
     let files = data.read_dir().expect("PROJ has data").flatten().map(|file| file.path());
     files
@@ -97,7 +100,7 @@ fn transformations_agree_with_proj_to_two_centimeters() {
     let ours = Server::start(&home.join("data")).psql(&query);
     let theirs = postgis.sql("postgres", &query).expect("PostGIS answers");
     let (mut found, far) = (differences(&theirs, &ours, 0.02), differences(&theirs, &ours, 4.0));
-    found.retain(|line| far.contains(line) || !TIED.iter().any(|code| line.starts_with(code)));
+    found.retain(|line| far.contains(line) || !AMBIGUOUS_SYSTEMS.iter().any(|code| line.starts_with(code)));
     let (refused, wrong): (Vec<_>, Vec<_>) = found.iter().partition(|line| line.contains("0A000"));
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(refused.len() < ours.lines().count() / 10, "{refused:#?}");

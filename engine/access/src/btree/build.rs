@@ -10,8 +10,8 @@ use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::insert::Entry;
 use crate::btree::item::{LeafItem, ListBuilder, first_full_key};
-use crate::btree::node::{CHILD_BYTES, NONE, SPECIAL_BYTES, inner_item, separator, write_node};
-use crate::btree::{AT_ROOT, BTree, encode_root};
+use crate::btree::node::{CHILD_BYTES, NO_SIBLING, SPECIAL_BYTES, inner_item, separator, write_node};
+use crate::btree::{BTree, META_ROOT_OFFSET, encode_root};
 use crate::tuple::Tid;
 
 /// The default fill factor of leaves, in percent, as in PostgreSQL.
@@ -25,20 +25,20 @@ const INNER_FILL: usize = 70;
 pub struct BulkBuilder {
     tree: Arc<BTree>,
     /// The node currently being filled on each level, starting with the leaf level.
-    levels: Vec<Filling>,
+    levels: Vec<PendingNode>,
     leaf_fill: usize,
     /// The most recent leaf item, into which further entries with the same key may still be merged.
-    open: Option<ListBuilder>,
+    pending_item: Option<ListBuilder>,
 }
 
-struct Filling {
+struct PendingNode {
     block: BlockNo,
     pin: PinnedPage,
     items: Vec<Vec<u8>>,
     bytes: usize,
 }
 
-impl Filling {
+impl PendingNode {
     fn new((block, pin): (BlockNo, PinnedPage)) -> Self {
         Self { block, pin, items: Vec::new(), bytes: 0 }
     }
@@ -52,10 +52,10 @@ impl BulkBuilder {
     pub fn new(tree: Arc<BTree>, fillfactor: Option<u8>) -> PgResult<Self> {
         let (root, level) = tree.cached_root();
         assert_eq!(level, 0, "only a new index is filled");
-        let leaf = Filling::new((root, tree.pin(root)?));
+        let leaf = PendingNode::new((root, tree.pin(root)?));
         assert_eq!(leaf.pin.read().slot_count(), 1, "only an empty index is filled");
         let leaf_fill = fillfactor.map_or(LEAF_FILL, |percent| usize::from(percent.clamp(10, 100)));
-        Ok(Self { tree, levels: vec![leaf], leaf_fill, open: None })
+        Ok(Self { tree, levels: vec![leaf], leaf_fill, pending_item: None })
     }
 
     /// Adds an entry. Entries must be added in ascending order of key and then TID. The caller must split a
@@ -69,19 +69,19 @@ impl BulkBuilder {
     pub fn add(&mut self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
         Entry::check_size(key, payload)?;
         let entry = LeafItem::entry(key, tid, payload);
-        if let Some(open) = &mut self.open {
+        if let Some(open) = &mut self.pending_item {
             let order = open.item().key.cmp(key);
             assert!(order.then(open.last.cmp(&tid)).is_lt(), "entries are added in order");
-            if order.is_eq() && self.tree.deduplicates.load(Ordering::Relaxed) && open.take(entry) {
+            if order.is_eq() && self.tree.deduplicates.load(Ordering::Relaxed) && open.try_merge(entry) {
                 return Ok(());
             }
         }
-        self.open.replace(ListBuilder::new(entry)).map_or(Ok(()), |done| self.add_item(done.bytes))
+        self.pending_item.replace(ListBuilder::new(entry)).map_or(Ok(()), |done| self.add_item(done.bytes))
     }
 
     fn add_item(&mut self, item: Vec<u8>) -> PgResult<()> {
         if let Some(last) = self.levels[0].items.last().filter(|_| self.is_full(0, item.len())) {
-            self.close(0, &bound_between(last, &item))?;
+            self.finish_node(0, &bound_between(last, &item))?;
         }
         self.push(0, item);
         Ok(())
@@ -92,12 +92,12 @@ impl BulkBuilder {
     /// # Errors
     /// Returns any error from the volume.
     pub fn finish(mut self) -> PgResult<()> {
-        if let Some(last) = self.open.take() {
+        if let Some(last) = self.pending_item.take() {
             self.add_item(last.bytes)?;
         }
         let top = self.levels.len() - 1;
         for level in 0..=top {
-            self.write(level, NONE, &[])?;
+            self.write(level, NO_SIBLING, &[])?;
         }
         let level = u16::try_from(top).map_err(|_| PgError::new(code::INTERNAL_ERROR, "too many levels"))?;
         let root = self.levels[top].block;
@@ -106,11 +106,11 @@ impl BulkBuilder {
         let meta = mtr.latch(&meta_pin);
         let bytes = encode_root(root, level);
         let target = PatchTarget::Special;
-        mtr.change(meta, &Op::PatchBytes { target, offset: AT_ROOT as u16, bytes: &bytes });
+        mtr.change(meta, &Op::PatchBytes { target, offset: META_ROOT_OFFSET as u16, bytes: &bytes });
         mtr.commit();
-        self.tree.remember_root(root, level);
+        self.tree.set_cached_root(root, level);
         for filling in &self.levels {
-            self.tree.was_used(filling.block);
+            self.tree.mark_block_used(filling.block);
         }
         Ok(())
     }
@@ -128,9 +128,9 @@ impl BulkBuilder {
     }
 
     /// Writes the node being filled on `level` and starts its right sibling, whose lower bound is `bound`.
-    fn close(&mut self, level: usize, bound: &[u8]) -> PgResult<()> {
+    fn finish_node(&mut self, level: usize, bound: &[u8]) -> PgResult<()> {
         let mut bound = bound.to_vec();
-        let mut next = Filling::new(self.tree.allocate()?);
+        let mut next = PendingNode::new(self.tree.allocate()?);
         // The high key has to fit as well. Two entries and the longest high key always do.
         while self.levels[level].bytes + bound.len() > CAPACITY {
             let filling = &mut self.levels[level];
@@ -146,14 +146,14 @@ impl BulkBuilder {
         self.write(level, next.block, &bound)?;
         let child = next.block;
         let closed = std::mem::replace(&mut self.levels[level], next);
-        self.tree.was_used(closed.block);
+        self.tree.mark_block_used(closed.block);
         if self.levels.len() == level + 1 {
-            self.levels.push(Filling::new(self.tree.allocate()?));
+            self.levels.push(PendingNode::new(self.tree.allocate()?));
             self.push(level + 1, inner_item(closed.block, &[]));
         }
         let item = inner_item(child, &bound);
         if self.is_full(level + 1, item.len()) {
-            self.close(level + 1, &bound)?;
+            self.finish_node(level + 1, &bound)?;
         }
         self.push(level + 1, item);
         Ok(())

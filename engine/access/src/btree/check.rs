@@ -10,9 +10,9 @@ use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
 use crate::Direction;
-use crate::btree::node::{FIRST, NONE, Node};
+use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node};
 use crate::btree::{BTree, KeyRange, TID_BYTES, corrupted};
-use crate::census::{Census, visit_blocks};
+use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::Tid;
 
 /// The optional checks to run, in addition to checking each node on its own and against its left sibling.
@@ -24,7 +24,7 @@ pub struct TreeCheck {
     pub descents: bool,
 }
 
-struct Copied {
+struct NodeCopy {
     block: BlockNo,
     page: Page,
 }
@@ -50,13 +50,13 @@ impl BTree {
         let (mut first, top) = self.reload_root()?;
         let mut ahead = ReadAhead::default();
         for level in (0..=top).rev() {
-            let (mut block, mut left) = (first, None::<Copied>);
+            let (mut block, mut left) = (first, None::<NodeCopy>);
             for steps in 0.. {
-                let copied = self.copy(block, steps)?;
+                let copied = self.copy_node(block, steps)?;
                 let node = Node::new(&copied.page)?;
                 check_node(&copied.page, node, level)?;
                 if let Some(left) = &left {
-                    self.unless_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
+                    self.ignore_error_if_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
                 }
                 if level == 0 {
                     self.read_leaves_ahead(node, &mut ahead);
@@ -65,10 +65,10 @@ impl BTree {
                     self.check_children(&copied, &mut ahead)?;
                 }
                 if steps == 0 {
-                    first = node.child(FIRST);
+                    first = node.child(FIRST_SLOT);
                 }
                 block = node.right();
-                if block == NONE {
+                if block == NO_SIBLING {
                     break;
                 }
                 left = (!node.is_deleted()).then_some(copied);
@@ -81,16 +81,21 @@ impl BTree {
     ///
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
-    pub fn census(&self) -> PgResult<Census> {
-        let mut census = Census { blocks: self.nblocks(), root: self.reload_root()?, ..Census::default() };
+    pub fn page_stats(&self) -> PgResult<RelationPageStats> {
+        let mut census = RelationPageStats {
+            blocks: self.nblocks(),
+            root: self.reload_root()?,
+            ..RelationPageStats::default()
+        };
         visit_blocks(&self.space, &self.main, 1..census.blocks, Access::Once, |block, page| {
             match Node::new(page)? {
                 node if node.is_deleted() || node.is_free() => census.deleted_pages += 1,
                 node if node.level() > 0 => census.inner_pages += 1,
                 node => {
-                    census.add_leaf(page, (FIRST..node.end()).map(|slot| node.item(slot)));
-                    census.entries += node.leaf_items(FIRST).flat_map(|item| item.tids()).count() as u64;
-                    census.leaves_out_of_order += u64::from(node.right() != NONE && node.right() < block);
+                    census.add_leaf(page, (FIRST_SLOT..node.end()).map(|slot| node.item(slot)));
+                    census.entries += node.leaf_items(FIRST_SLOT).flat_map(|item| item.tids()).count() as u64;
+                    census.leaves_out_of_order +=
+                        u64::from(node.right() != NO_SIBLING && node.right() < block);
                 }
             }
             Ok(())
@@ -99,7 +104,7 @@ impl BTree {
     }
 
     /// Copies and validates a node. `steps` is the number of right links followed so far, used to detect cycles.
-    fn copy(&self, block: BlockNo, steps: BlockNo) -> PgResult<Copied> {
+    fn copy_node(&self, block: BlockNo, steps: BlockNo) -> PgResult<NodeCopy> {
         interrupts::check()?;
         let mut page = Page::absent(PageId::new(0));
         page.copy_from(&self.pin(block)?.read());
@@ -109,18 +114,18 @@ impl BTree {
         if steps > self.nblocks() {
             return Err(corrupted(&page, "right links form a cycle"));
         }
-        Ok(Copied { block, page })
+        Ok(NodeCopy { block, page })
     }
 
     fn read_leaves_ahead(&self, leaf: Node<'_>, ahead: &mut ReadAhead) {
-        if let (window @ 1.., Some(high)) = (ahead.step(self.pool()), leaf.high()) {
+        if let (window @ 1.., Some(high)) = (ahead.step(self.pool()), leaf.high_key()) {
             let leaves = self.leaves_from(high, &KeyRange::all(), Direction::Forward);
             ahead.end_window_after(leaves.len());
             self.space.read_ahead(&self.main, leaves.into_iter().take(window), Access::Normal);
         }
     }
 
-    fn unless_changed(&self, witnesses: &[&Copied], verdict: PgResult<()>) -> PgResult<()> {
+    fn ignore_error_if_changed(&self, witnesses: &[&NodeCopy], verdict: PgResult<()>) -> PgResult<()> {
         for witness in witnesses.iter().filter(|_| verdict.is_err()) {
             if self.pin(witness.block)?.read().lsn() != witness.page.lsn() {
                 return Ok(());
@@ -130,27 +135,32 @@ impl BTree {
     }
 
     fn check_sibling(&self, left: &Page, page: &Page) -> PgResult<()> {
-        let (low, node) = (Node::new(left)?.high().unwrap_or_default(), Node::new(page)?);
+        let (low, node) = (Node::new(left)?.high_key().unwrap_or_default(), Node::new(page)?);
         // Replay may have applied only part of the deletion.
         if node.is_deleted() && !self.pool().is_replaying() {
             return Err(corrupted(page, "it is deleted, and its left sibling leads to it"));
         }
-        if node.high().is_some_and(|high| high <= low) {
+        if node.high_key().is_some_and(|high| high <= low) {
             return Err(corrupted(page, "its high key is not above its left sibling's"));
         }
         check_order(page, node, low)
     }
 
-    fn check_leaf(&self, leaf: &Copied, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
+    fn check_leaf(
+        &self,
+        leaf: &NodeCopy,
+        check: TreeCheck,
+        visit: &mut dyn FnMut(&[u8], Tid),
+    ) -> PgResult<()> {
         let node = Node::new(&leaf.page)?;
-        for slot in FIRST..node.end() {
+        for slot in FIRST_SLOT..node.end() {
             let item = node.leaf_item(slot);
             let tids: Vec<Tid> = item.tids().collect();
             if item.with_tids(&tids).as_deref() != Some(node.item(slot)) {
                 return Err(corrupted(&leaf.page, "a posting list is malformed"));
             }
             if check.descents && self.find(node.leaf_key(slot), 0)?.block != leaf.block {
-                self.unless_changed(
+                self.ignore_error_if_changed(
                     &[leaf],
                     Err(corrupted(&leaf.page, "a search from the root misses an entry")),
                 )?;
@@ -162,11 +172,11 @@ impl BTree {
 
     /// Checks that each child ends where the next child begins and links to it. Nodes that were split off a child but
     /// are not in the parent yet count as part of that child.
-    fn check_children(&self, parent: &Copied, ahead: &mut ReadAhead) -> PgResult<()> {
+    fn check_children(&self, parent: &NodeCopy, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
-        let sibling = (node.right() != NONE).then(|| self.copy(node.right(), 0)).transpose()?;
+        let sibling = (node.right() != NO_SIBLING).then(|| self.copy_node(node.right(), 0)).transpose()?;
         let witnesses = [parent, sibling.as_ref().unwrap_or(parent)];
-        for slot in FIRST..node.end() {
+        for slot in FIRST_SLOT..node.end() {
             if let window @ 1.. = ahead.step(self.pool()) {
                 ahead.end_window_after(usize::from(node.end() - slot));
                 let children = (slot..node.end()).take(window).map(|slot| node.child(slot));
@@ -174,17 +184,17 @@ impl BTree {
             }
             let expected = match &sibling {
                 _ if slot + 1 < node.end() => (Some(node.bound(slot + 1)), node.child(slot + 1)),
-                Some(sibling) => (node.high(), Node::new(&sibling.page)?.child(FIRST)),
-                None => (None, NONE),
+                Some(sibling) => (node.high_key(), Node::new(&sibling.page)?.child(FIRST_SLOT)),
+                None => (None, NO_SIBLING),
             };
-            let (mut child, mut steps) = (self.copy(node.child(slot), 0)?, 0);
+            let (mut child, mut steps) = (self.copy_node(node.child(slot), 0)?, 0);
             while Node::new(&child.page)?.has_incomplete_split() {
                 steps += 1;
-                child = self.copy(Node::new(&child.page)?.right(), steps)?;
+                child = self.copy_node(Node::new(&child.page)?.right(), steps)?;
             }
             let last = Node::new(&child.page)?;
-            if last.is_deleted() || (last.high(), last.right()) != expected {
-                self.unless_changed(
+            if last.is_deleted() || (last.high_key(), last.right()) != expected {
+                self.ignore_error_if_changed(
                     &witnesses,
                     Err(corrupted(&child.page, "the level above it knows other children")),
                 )?;
@@ -198,7 +208,7 @@ fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
     if node.level() != level || node.is_free() || node.is_deleted() && node.len() > 0 {
         return Err(corrupted(page, "it does not belong to its level"));
     }
-    if node.high().is_none() != (node.right() == NONE) {
+    if node.high_key().is_none() != (node.right() == NO_SIBLING) {
         return Err(corrupted(page, "it has only one of a high key and a right sibling"));
     }
     check_order(page, node, &[])
@@ -207,9 +217,9 @@ fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
 /// Checks that the keys ascend, and are at or above `low` and below the high key.
 fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
     let mut last: Option<Vec<u8>> = None;
-    for slot in FIRST..node.end() {
+    for slot in FIRST_SLOT..node.end() {
         let key = if node.level() == 0 { node.leaf_key(slot) } else { node.bound(slot) };
-        let is_first_bound = node.level() > 0 && slot == FIRST;
+        let is_first_bound = node.level() > 0 && slot == FIRST_SLOT;
         if node.level() == 0 && key.len() < TID_BYTES {
             return Err(corrupted(page, "an entry without a place"));
         }
@@ -217,7 +227,7 @@ fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
             return Err(corrupted(page, "entries are out of order"));
         }
         let end = if node.level() == 0 { node.leaf_item(slot).last_full_key() } else { key.to_vec() };
-        if key < low && !is_first_bound || node.high().is_some_and(|high| &end[..] >= high) {
+        if key < low && !is_first_bound || node.high_key().is_some_and(|high| &end[..] >= high) {
             return Err(corrupted(page, "an entry lies outside the node's bounds"));
         }
         last = Some(end);

@@ -2,21 +2,21 @@
 
 use std::sync::atomic::Ordering;
 
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES};
 
 use crate::btree::BTree;
-use crate::btree::descend::Found;
+use crate::btree::descend::FoundNode;
 use crate::btree::item::{LeafItem, ListBuilder};
-use crate::btree::node::{FIRST, Node};
+use crate::btree::node::{FIRST_SLOT, Node};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
 /// The MTR space needed to replace or delete every item of a leaf.
 pub(super) const EDIT_BYTES: usize = 2 * PAGE_BYTES;
 /// The number of possibly dead entries that justifies checking their rows and modifying their leaf.
-pub(super) const WORTH_JUDGING: usize = 8;
+pub(super) const MIN_DEAD_CANDIDATES: usize = 8;
 /// A full leaf is split if cleanup cannot free this much extra space, since it would soon be full again.
 const SPARE_BYTES: usize = 256;
 /// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
@@ -24,7 +24,7 @@ const SAMPLES: usize = 8;
 
 /// The classes of leaf items. The rows of each class are sampled and checked for liveness separately.
 #[derive(Clone, Copy, PartialEq)]
-enum Class {
+enum ItemClass {
     /// Single entries whose key is shared with a neighbour. Updates and rollbacks leave these behind.
     Duplicates,
     Unique,
@@ -34,12 +34,13 @@ enum Class {
     LongLists,
 }
 
-impl Class {
+impl ItemClass {
     /// All classes, in the order in which cleanup tries them.
-    const ALL: [Class; 4] = [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique];
+    const ALL: [ItemClass; 4] =
+        [ItemClass::Duplicates, ItemClass::ShortLists, ItemClass::LongLists, ItemClass::Unique];
 
-    fn is_of_lists(self) -> bool {
-        matches!(self, Class::ShortLists | Class::LongLists)
+    fn is_posting_list(self) -> bool {
+        matches!(self, ItemClass::ShortLists | ItemClass::LongLists)
     }
 }
 
@@ -69,9 +70,9 @@ impl BTree {
 
     /// Frees `bytes` of space on the full leaf for `key`, splitting it if nothing else helps. The caller must then
     /// retry.
-    pub(super) fn make_room(
+    pub(super) fn free_space_or_split(
         &self,
-        leaf: &Found,
+        leaf: &FoundNode,
         heap: Option<&Heap>,
         key: &[u8],
         bytes: usize,
@@ -79,9 +80,10 @@ impl BTree {
         let wanted = bytes + SPARE_BYTES;
         let has_room = || leaf.pin.read().fits(wanted);
         let mut samples = sample_rows(leaf)?;
-        let has_duplicates =
-            Class::ALL.iter().any(|class| *class != Class::Unique && !samples[*class as usize].is_empty());
-        for class in Class::ALL {
+        let has_duplicates = ItemClass::ALL
+            .iter()
+            .any(|class| *class != ItemClass::Unique && !samples[*class as usize].is_empty());
+        for class in ItemClass::ALL {
             let sample = std::mem::take(&mut samples[class as usize]);
             if let Some(heap) = heap.filter(|_| !sample.is_empty() && !has_room())
                 && self.delete_bottom_up(leaf, heap, class, sample)?
@@ -92,7 +94,7 @@ impl BTree {
             }
         }
         if has_duplicates && !has_room() && self.deduplicates.load(Ordering::Relaxed) {
-            self.edit(leaf, deduplicated)?;
+            self.edit_leaf(leaf, deduplication_edits)?;
         }
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
@@ -101,21 +103,21 @@ impl BTree {
     /// proportional to the gain. Returns false if the sample has no dead row.
     fn delete_bottom_up(
         &self,
-        leaf: &Found,
+        leaf: &FoundNode,
         heap: &Heap,
-        class: Class,
+        class: ItemClass,
         mut sample: Vec<Tid>,
     ) -> PgResult<bool> {
         let horizon = self.txns.horizon();
-        heap.keep_dead(&mut sample, &horizon);
+        heap.retain_dead(&mut sample, &horizon);
         if sample.is_empty() {
             return Ok(false);
         }
         let cycle = self.vacuum_cycle();
         let mut rows: Vec<Tid> =
             items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
-        heap.keep_dead(&mut rows, &horizon);
-        self.delete_rows(leaf, &rows, cycle, |item| class.is_of_lists() || !item.is_list())?;
+        heap.retain_dead(&mut rows, &horizon);
+        self.delete_rows(leaf, &rows, cycle, |item| class.is_posting_list() || !item.is_list())?;
         Ok(true)
     }
 
@@ -131,8 +133,8 @@ impl BTree {
         if self.pool().is_replaying() {
             return Ok(false);
         }
-        let enough = rows.len().min(WORTH_JUDGING / 2);
-        heap.keep_dead(&mut rows, &self.txns.horizon());
+        let enough = rows.len().min(MIN_DEAD_CANDIDATES / 2);
+        heap.retain_dead(&mut rows, &self.txns.horizon());
         // Read-only queries also get here, and must not block when the log is full.
         if rows.len() < enough
             || self.pool().is_throttled()
@@ -153,21 +155,23 @@ impl BTree {
     /// Removes the TIDs in `dead`, which must be sorted, from the items for which `is_concerned` returns true.
     fn delete_rows(
         &self,
-        leaf: &Found,
+        leaf: &FoundNode,
         dead: &[Tid],
         cycle: VacuumCycle,
         is_concerned: impl Fn(LeafItem<'_>) -> bool,
     ) -> PgResult<()> {
         let Some(first) = dead.first() else { return Ok(()) };
-        self.edit(leaf, |node| match self.vacuum_cycle() == cycle {
-            true => without(node, is_concerned, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok()),
+        self.edit_leaf(leaf, |node| match self.vacuum_cycle() == cycle {
+            true => removal_edits(node, is_concerned, &mut |tid| {
+                tid >= *first && dead.binary_search(&tid).is_ok()
+            }),
             false => Edits::new(),
         })
     }
 
     /// Computes edits with `plan` and applies them under the same latch. In total, the new items must not be larger
     /// than the old ones.
-    pub(super) fn edit(&self, leaf: &Found, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
+    pub(super) fn edit_leaf(&self, leaf: &FoundNode, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
         let mut mtr = self.pool().begin_mtr(1, EDIT_BYTES)?;
         let page = mtr.latch(&leaf.pin);
         let edits = plan(Node::new(mtr.page(page))?);
@@ -179,13 +183,15 @@ impl BTree {
 
 /// Returns the edits that remove the entries of dead rows from the items for which `is_concerned` returns true. Calls
 /// `is_dead` once for each entry of those items.
-pub(super) fn without(
+pub(super) fn removal_edits(
     node: Node<'_>,
     is_concerned: impl Fn(LeafItem<'_>) -> bool,
     is_dead: &mut dyn FnMut(Tid) -> bool,
 ) -> Edits {
     let (mut edits, mut tids) = (Edits::new(), Vec::new());
-    for (slot, item) in (FIRST..).zip(node.leaf_items(FIRST)).filter(|(_, item)| is_concerned(*item)) {
+    for (slot, item) in
+        (FIRST_SLOT..).zip(node.leaf_items(FIRST_SLOT)).filter(|(_, item)| is_concerned(*item))
+    {
         if !item.is_list() {
             if is_dead(item.first) {
                 edits.push((slot, None));
@@ -204,13 +210,13 @@ pub(super) fn without(
 }
 
 /// Returns the edits that merge adjacent items into posting lists.
-fn deduplicated(node: Node<'_>) -> Edits {
-    let (mut edits, mut slot) = (Edits::new(), FIRST);
+fn deduplication_edits(node: Node<'_>) -> Edits {
+    let (mut edits, mut slot) = (Edits::new(), FIRST_SLOT);
     while slot + 1 < node.end() {
         let (item, mut end) = (node.leaf_item(slot), slot + 1);
-        if item.can_take(node.leaf_item(end)) {
+        if item.can_merge(node.leaf_item(end)) {
             let mut list = ListBuilder::new(item);
-            while end < node.end() && list.take(node.leaf_item(end)) {
+            while end < node.end() && list.try_merge(node.leaf_item(end)) {
                 end += 1;
             }
             edits.push((slot, Some(list.bytes)));
@@ -222,7 +228,7 @@ fn deduplicated(node: Node<'_>) -> Edits {
 }
 
 /// Applies edits to a leaf. Deletions come first, to free space for the items that grow.
-fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
+fn apply(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &Edits) {
     for (slot, _) in edits.iter().rev().filter(|(_, bytes)| bytes.is_none()) {
         mtr.change(page, &Op::DeleteItem { slot: *slot, shift: true });
     }
@@ -236,11 +242,11 @@ fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
 }
 
 /// Returns up to [`SAMPLES`] TIDs for each class, spread over the items of that class.
-fn sample_rows(leaf: &Found) -> PgResult<[Vec<Tid>; Class::ALL.len()]> {
+fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;
-    let mut slots = Class::ALL.map(|_| Vec::with_capacity(usize::from(node.end())));
-    (FIRST..).zip(classified(node)).for_each(|(slot, (class, _))| slots[class as usize].push(slot));
+    let mut slots = ItemClass::ALL.map(|_| Vec::with_capacity(usize::from(node.end())));
+    (FIRST_SLOT..).zip(classify_items(node)).for_each(|(slot, (class, _))| slots[class as usize].push(slot));
     Ok(slots.map(|slots| {
         let mut random = page.lsn().get();
         let mut below = |count: usize| {
@@ -255,21 +261,21 @@ fn sample_rows(leaf: &Found) -> PgResult<[Vec<Tid>; Class::ALL.len()]> {
     }))
 }
 
-fn items_of_class(node: Node<'_>, class: Class) -> impl Iterator<Item = LeafItem<'_>> {
-    classified(node).filter(move |(own, _)| *own == class).map(|(_, item)| item)
+fn items_of_class(node: Node<'_>, class: ItemClass) -> impl Iterator<Item = LeafItem<'_>> {
+    classify_items(node).filter(move |(own, _)| *own == class).map(|(_, item)| item)
 }
 
-fn classified(node: Node<'_>) -> impl Iterator<Item = (Class, LeafItem<'_>)> {
-    let (mut items, mut equals_last) = (node.leaf_items(FIRST).peekable(), false);
+fn classify_items(node: Node<'_>) -> impl Iterator<Item = (ItemClass, LeafItem<'_>)> {
+    let (mut items, mut equals_last) = (node.leaf_items(FIRST_SLOT).peekable(), false);
     std::iter::from_fn(move || {
         let item = items.next()?;
         let equals_next = items.peek().is_some_and(|next| next.key == item.key);
         let shares_key = std::mem::replace(&mut equals_last, equals_next) || equals_next;
         let class = match item.is_list() {
-            true if item.is_long_list() => Class::LongLists,
-            true => Class::ShortLists,
-            false if !shares_key => Class::Unique,
-            false => Class::Duplicates,
+            true if item.is_long_list() => ItemClass::LongLists,
+            true => ItemClass::ShortLists,
+            false if !shares_key => ItemClass::Unique,
+            false => ItemClass::Duplicates,
         };
         Some((class, item))
     })

@@ -6,25 +6,25 @@ use redoubt_buffer::{BlockNo, PinnedPage};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
-use crate::btree::node::{NONE, Node};
-use crate::btree::{BTree, META_BLOCK, corrupted, root_of};
-use crate::link_steps::LinkSteps;
+use crate::btree::node::{NO_SIBLING, Node};
+use crate::btree::{BTree, META_BLOCK, corrupted, decode_root};
+use crate::cycle_detector::CycleDetector;
 
 /// The node that a search ended at, pinned but not latched.
-pub(super) struct Found {
+pub(super) struct FoundNode {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
 }
 
 /// The block and level that a descent visits next, or `None` if it has reached its target.
-type Step = Option<(BlockNo, u16)>;
+type DescentStep = Option<(BlockNo, u16)>;
 
 impl BTree {
     /// Returns the node at `level` whose key range contains `key`.
-    pub(super) fn find(&self, key: &[u8], level: u16) -> PgResult<Found> {
+    pub(super) fn find(&self, key: &[u8], level: u16) -> PgResult<FoundNode> {
         self.descend(level, |node, page| {
             if node.is_left_of(key) {
-                Ok(Some((right_of(node, page)?, node.level())))
+                Ok(Some((right_sibling(node, page)?, node.level())))
             } else if node.level() > level {
                 Ok(Some((node.child(node.child_slot(key)), node.level() - 1)))
             } else if node.level() == level {
@@ -38,15 +38,15 @@ impl BTree {
     /// Returns the leaf that holds the last entry below `key`, if there is such an entry, and that leaf's lower bound
     /// (`None` for the first leaf). If `key` is `None`, returns the last leaf. All other entries below `key` are below
     /// the returned bound.
-    pub(super) fn find_before(&self, key: Option<&[u8]>) -> PgResult<(Found, Option<Vec<u8>>)> {
+    pub(super) fn find_before(&self, key: Option<&[u8]>) -> PgResult<(FoundNode, Option<Vec<u8>>)> {
         let mut bound = Vec::new();
         let found = self.descend(0, |node, page| {
-            if node.is_passed_by(key) {
+            if node.is_left_of_predecessor(key) {
                 // The key range of a deleted node now belongs to its right sibling.
                 if !node.is_deleted() {
-                    bound = node.high().unwrap_or_default().to_vec();
+                    bound = node.high_key().unwrap_or_default().to_vec();
                 }
-                Ok(Some((right_of(node, page)?, node.level())))
+                Ok(Some((right_sibling(node, page)?, node.level())))
             } else if node.level() > 0 {
                 let slot = match key {
                     Some(key) => node.child_slot_before(key),
@@ -65,7 +65,7 @@ impl BTree {
     }
 
     /// Follows a leaf's right link to `block`. The caller must not hold a latch.
-    pub(super) fn step_right(&self, block: BlockNo, steps: &mut LinkSteps) -> PgResult<Found> {
+    pub(super) fn step_right(&self, block: BlockNo, steps: &mut CycleDetector) -> PgResult<FoundNode> {
         let pin = self.pin(block)?;
         let page = pin.read();
         steps.count(&self.main, &page)?;
@@ -73,7 +73,7 @@ impl BTree {
             return Err(corrupted(&page, "a leaf's right link leads to it, but it is no leaf"));
         }
         drop(page);
-        Ok(Found { block, pin })
+        Ok(FoundNode { block, pin })
     }
 
     /// Descends from the root to a node at `level`, calling `step` on each node to choose the next.
@@ -81,9 +81,9 @@ impl BTree {
     fn descend(
         &self,
         level: u16,
-        mut step: impl FnMut(Node<'_>, &Page) -> PgResult<Step>,
-    ) -> PgResult<Found> {
-        let ((mut block, mut block_level), mut steps) = (self.root_for(level)?, LinkSteps::default());
+        mut step: impl FnMut(Node<'_>, &Page) -> PgResult<DescentStep>,
+    ) -> PgResult<FoundNode> {
+        let ((mut block, mut block_level), mut steps) = (self.root_for(level)?, CycleDetector::default());
         let mut visit = |page: &Page| {
             steps.count(&self.main, page)?;
             step(Node::new(page)?, page)
@@ -98,7 +98,7 @@ impl BTree {
             let next = visit(&pin.read())?;
             match next {
                 Some((next, _)) => block = next,
-                None => return Ok(Found { block, pin }),
+                None => return Ok(FoundNode { block, pin }),
             }
         }
     }
@@ -110,7 +110,7 @@ impl BTree {
         let is_known = !self.pool().is_replaying();
         let root = self.cached_root();
         if root.1 >= level
-            && (is_known || root == self.space.read_unlatched(&self.main, META_BLOCK, root_of)?)
+            && (is_known || root == self.space.read_unlatched(&self.main, META_BLOCK, decode_root)?)
         {
             return Ok(root);
         }
@@ -118,14 +118,14 @@ impl BTree {
         if root_level >= level {
             return Ok((block, root_level));
         }
-        Err(PgError::damaged_index(format!("an index has no level {level}, only {root_level}")))
+        Err(PgError::index_corrupted(format!("an index has no level {level}, only {root_level}")))
     }
 }
 
 /// Returns the right sibling of a node that must have one.
-pub(super) fn right_of(node: Node<'_>, page: &Page) -> PgResult<BlockNo> {
+pub(super) fn right_sibling(node: Node<'_>, page: &Page) -> PgResult<BlockNo> {
     match node.right() {
-        NONE => Err(corrupted(page, "it has no right sibling")),
+        NO_SIBLING => Err(corrupted(page, "it has no right sibling")),
         right => Ok(right),
     }
 }

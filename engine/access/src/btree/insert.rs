@@ -1,27 +1,27 @@
 //! Inserts entries without checking uniqueness.
 
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, SLOT_BYTES};
 
-use crate::btree::descend::right_of;
+use crate::btree::descend::right_sibling;
 use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
-use crate::btree::long_keys::{HEAD_BYTES, LongKey, identity};
+use crate::btree::long_keys::{HEAD_BYTES, LongKey, equality_key};
 use crate::btree::node::Node;
 use crate::btree::{BTree, LeafHint, MAX_ENTRY_BYTES, corrupted, full_key};
+use crate::cycle_detector::CycleDetector;
 use crate::heap::Heap;
-use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// The result of inserting an index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inserted {
+pub enum IndexInsertResult {
     /// The entry was inserted.
     Done,
     /// The entry was not inserted, because the row with this TID has the same key.
     Conflict(Tid),
     /// The entry was inserted, but another may have the same key, so a deferred uniqueness check is needed.
-    PerhapsDuplicate,
+    PossibleDuplicate,
 }
 
 /// An index entry to insert for a row version.
@@ -72,7 +72,7 @@ impl Entry {
     }
 
     /// Returns the entry's key followed by its TID.
-    pub(super) fn full(&self) -> &[u8] {
+    pub(super) fn full_key(&self) -> &[u8] {
         first_full_key(&self.item)
     }
 
@@ -83,7 +83,7 @@ impl Entry {
 }
 
 /// The result of trying to insert an entry on one leaf.
-pub(super) enum Attempt {
+pub(super) enum LeafInsertResult {
     Done,
     /// The node has an incomplete split, which must be finished first.
     FinishSplit,
@@ -99,7 +99,7 @@ impl BTree {
     /// `54000` if the payload is too long, `XX002` if the index is corrupt or already has the entry, or an error from
     /// the volume.
     pub fn insert(&self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_near(None, NewEntry::new(key, tid, payload), &mut LeafHint::default())
+        self.insert_with_hint(None, NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
     /// Like [`BTree::insert`], for an index whose entries all point to rows of `heap`. The entries of dead rows are
@@ -108,7 +108,7 @@ impl BTree {
     /// # Errors
     /// Same as [`BTree::insert`].
     pub fn insert_row(&self, heap: &Heap, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_near(Some(heap), NewEntry::new(key, tid, payload), &mut LeafHint::default())
+        self.insert_with_hint(Some(heap), NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
     /// Like [`BTree::insert_row`], or [`BTree::insert`] if `heap` is `None`, but uses `hint` to speed up a series of
@@ -116,7 +116,12 @@ impl BTree {
     ///
     /// # Errors
     /// Same as [`BTree::insert`].
-    pub fn insert_near(&self, heap: Option<&Heap>, new: NewEntry<'_>, hint: &mut LeafHint) -> PgResult<()> {
+    pub fn insert_with_hint(
+        &self,
+        heap: Option<&Heap>,
+        new: NewEntry<'_>,
+        hint: &mut LeafHint,
+    ) -> PgResult<()> {
         match LongKey::new(new.key) {
             Some(long) => self.insert_long(heap, long, new.tid),
             None => self.insert_entry(heap, new, hint),
@@ -131,30 +136,30 @@ impl BTree {
     ) -> PgResult<()> {
         self.pool().throttle()?;
         let entry = &Entry::new(new.key, new.tid, new.payload)?;
-        let mut steps = LinkSteps::default();
-        let mut found = self.find_near(entry.full(), hint)?;
+        let mut steps = CycleDetector::default();
+        let mut found = self.find_with_hint(entry.full_key(), hint)?;
         loop {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
             let page = mtr.latch(&found.pin);
             let node = Node::new(mtr.page(page))?;
-            if node.is_left_of(entry.full()) {
-                let right = right_of(node, mtr.page(page))?;
+            if node.is_left_of(entry.full_key()) {
+                let right = right_sibling(node, mtr.page(page))?;
                 drop(mtr);
                 found = self.step_right(right, &mut steps)?;
                 continue;
             }
             match self.try_insert(&mut mtr, page, entry)? {
-                Attempt::Done => {
+                LeafInsertResult::Done => {
                     mtr.commit();
                     return Ok(());
                 }
-                Attempt::FinishSplit => {
+                LeafInsertResult::FinishSplit => {
                     drop(mtr);
                     self.finish_split(found.block)?;
                 }
-                Attempt::Full(bytes) => {
+                LeafInsertResult::Full(bytes) => {
                     drop(mtr);
-                    self.make_room(&found, heap, entry.full(), bytes)?;
+                    self.free_space_or_split(&found, heap, entry.full_key(), bytes)?;
                 }
             }
         }
@@ -165,10 +170,10 @@ impl BTree {
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn contains(&self, key: &[u8], tid: Tid) -> PgResult<bool> {
-        let key = &*identity(key);
+        let key = &*equality_key(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
         full_key(key, tid, &mut full);
-        let mut steps = LinkSteps::default();
+        let mut steps = CycleDetector::default();
         let mut pin = self.find(&full, 0)?.pin;
         loop {
             let right = {
@@ -180,15 +185,20 @@ impl BTree {
                         item.is_some_and(|item| item.key == key && item.tids().any(|other| other == tid))
                     );
                 }
-                right_of(node, &page)?
+                right_sibling(node, &page)?
             };
             pin = self.step_right(right, &mut steps)?.pin;
         }
     }
 
     /// Inserts the entry on a latched leaf if it fits. The leaf must be the correct one for the entry.
-    pub(super) fn try_insert(&self, mtr: &mut Mtr<'_>, page: Latched, entry: &Entry) -> PgResult<Attempt> {
-        let slot = Node::new(mtr.page(page))?.seek(entry.full());
+    pub(super) fn try_insert(
+        &self,
+        mtr: &mut Mtr<'_>,
+        page: LatchHandle,
+        entry: &Entry,
+    ) -> PgResult<LeafInsertResult> {
+        let slot = Node::new(mtr.page(page))?.seek(entry.full_key());
         self.try_insert_at(mtr, page, slot, entry)
     }
 
@@ -196,27 +206,32 @@ impl BTree {
     pub(super) fn try_insert_at(
         &self,
         mtr: &mut Mtr<'_>,
-        page: Latched,
+        page: LatchHandle,
         slot: u16,
         entry: &Entry,
-    ) -> PgResult<Attempt> {
+    ) -> PgResult<LeafInsertResult> {
         let node = Node::new(mtr.page(page))?;
         if node.has_incomplete_split() {
-            return Ok(Attempt::FinishSplit);
+            return Ok(LeafInsertResult::FinishSplit);
         }
-        if slot < node.end() && node.leaf_key(slot) <= entry.full() {
+        if slot < node.end() && node.leaf_key(slot) <= entry.full_key() {
             return insert_into_list(mtr, page, slot, entry);
         }
         if !mtr.page(page).fits(entry.item.len()) {
-            return Ok(Attempt::Full(entry.item.len()));
+            return Ok(LeafInsertResult::Full(entry.item.len()));
         }
         mtr.change(page, &Op::InsertItem { slot, bytes: &entry.item, shift: true });
-        Ok(Attempt::Done)
+        Ok(LeafInsertResult::Done)
     }
 }
 
 /// Inserts an entry that sorts between the first and last entries of the posting list in `slot`.
-fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) -> PgResult<Attempt> {
+fn insert_into_list(
+    mtr: &mut Mtr<'_>,
+    page: LatchHandle,
+    slot: u16,
+    entry: &Entry,
+) -> PgResult<LeafInsertResult> {
     let old = Node::new(mtr.page(page))?.item(slot);
     let (list, new) = (LeafItem::new(old), LeafItem::new(&entry.item));
     let mut tids: Vec<Tid> = list.tids().collect();
@@ -226,7 +241,7 @@ fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) 
     if list.key != new.key || old.len() > MAX_LIST_BYTES {
         return Err(corrupted(mtr.page(page), "a posting list is malformed"));
     }
-    let items = if list.can_take(new) {
+    let items = if list.can_merge(new) {
         tids.insert(at, new.first);
         [list.with_tids(&tids), None, None]
     } else {
@@ -236,11 +251,11 @@ fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) 
     // The old item already has a slot, and `fits` accounts for one more.
     let growth = bytes.saturating_sub(old.len() + 2 * SLOT_BYTES);
     if !mtr.page(page).fits(growth) {
-        return Ok(Attempt::Full(growth));
+        return Ok(LeafInsertResult::Full(growth));
     }
     mtr.change(page, &Op::DeleteItem { slot, shift: true });
     for (slot, bytes) in (slot..).zip(items.iter().flatten()) {
         mtr.change(page, &Op::InsertItem { slot, bytes, shift: true });
     }
-    Ok(Attempt::Done)
+    Ok(LeafInsertResult::Done)
 }

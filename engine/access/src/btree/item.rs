@@ -10,7 +10,7 @@
 
 use std::cmp::Ordering;
 
-use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_of};
+use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_from_full_key};
 use crate::tuple::Tid;
 
 /// The maximum size of a posting list. When a list is split in two, both parts fit in the space of a maximum-size
@@ -51,7 +51,7 @@ impl<'a> LeafItem<'a> {
         let key = &full[..full.len().checked_sub(TID_BYTES)?];
         let payload_bytes = if header & IS_LIST == 0 { rest.len() } else { take_varint(&mut rest)? as usize };
         let (payload, deltas) = rest.split_at_checked(payload_bytes)?;
-        Some(Self { key, first: tid_of(full), payload, deltas })
+        Some(Self { key, first: tid_from_full_key(full), payload, deltas })
     }
 
     pub(super) fn is_list(self) -> bool {
@@ -90,7 +90,7 @@ impl<'a> LeafItem<'a> {
     }
 
     /// Whether this item and `next` can be merged into one posting list.
-    pub(super) fn can_take(self, next: LeafItem<'_>) -> bool {
+    pub(super) fn can_merge(self, next: LeafItem<'_>) -> bool {
         let (shared, deltas) = (self.key.len() + self.payload.len(), self.deltas.len() + next.deltas.len());
         self.key == next.key
             && self.payload == next.payload
@@ -138,8 +138,8 @@ impl ListBuilder {
     }
 
     /// Appends the entries of `next` if they can be merged into this list, and returns whether it did.
-    pub(super) fn take(&mut self, next: LeafItem<'_>) -> bool {
-        let takes = self.last < next.first && self.item().can_take(next);
+    pub(super) fn try_merge(&mut self, next: LeafItem<'_>) -> bool {
+        let takes = self.last < next.first && self.item().can_merge(next);
         if takes {
             next.tids().for_each(|tid| self.push(tid));
         }
@@ -170,7 +170,7 @@ pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
 pub(super) fn single_tid(item: &[u8]) -> Option<Tid> {
     let (header, rest) = item.split_first_chunk()?;
     let length = usize::from(u16::from_le_bytes(*header));
-    rest.get(..length).filter(|_| (TID_BYTES..=MAX_ENTRY_BYTES).contains(&length)).map(tid_of)
+    rest.get(..length).filter(|_| (TID_BYTES..=MAX_ENTRY_BYTES).contains(&length)).map(tid_from_full_key)
 }
 
 fn put_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_places_never_lengthens_a_list() {
+    fn removing_tids_never_lengthens_a_list() {
         let (all, entry) = (extremes(), LeafItem::entry(b"key", Tid::INVALID, b"payload"));
         let whole = entry.with_tids(&all).unwrap();
         for (from, to) in (0..all.len()).flat_map(|to| (0..=to).map(move |from| (from, to))) {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_lists_still_ascend() {
+    fn corrupt_lists_still_decode_to_ascending_tids() {
         let whole = LeafItem::entry(b"key", Tid::INVALID, b"p").with_tids(&extremes()).unwrap();
         for (at, byte) in (0..whole.len()).flat_map(|at| [0, 1, 0x7f, 0x80, 0xff].map(|byte| (at, byte))) {
             let mut bytes = whole.clone();

@@ -5,8 +5,8 @@ use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 
 use crate::btree::BTree;
-use crate::btree::descend::Found;
-use crate::btree::node::{FIRST, Node};
+use crate::btree::descend::FoundNode;
+use crate::btree::node::{FIRST_SLOT, Node};
 
 /// The leaf at which a caller's last insertion into a tree started. The hint may be arbitrarily stale, because it is
 /// validated against the leaf's own entries.
@@ -20,11 +20,11 @@ pub struct LeafHint {
 
 impl BTree {
     /// Returns the leaf for `key`, trying the hinted leaf first.
-    pub(super) fn find_near(&self, key: &[u8], hint: &mut LeafHint) -> PgResult<Found> {
+    pub(super) fn find_with_hint(&self, key: &[u8], hint: &mut LeafHint) -> PgResult<FoundNode> {
         if hint.is_repeated && hint.block < self.nblocks() {
             let pin = self.pin(hint.block)?;
-            if Node::new(&pin.read()).is_ok_and(|node| is_leaf_of(node, key)) {
-                return Ok(Found { block: hint.block, pin });
+            if Node::new(&pin.read()).is_ok_and(|node| is_leaf_for_key(node, key)) {
+                return Ok(FoundNode { block: hint.block, pin });
             }
         }
         let found = self.find(key, 0)?;
@@ -35,10 +35,10 @@ impl BTree {
 
 /// Whether `key` certainly belongs on this leaf. A leaf does not store its lower bound, so its first entry is used
 /// instead.
-fn is_leaf_of(node: Node<'_>, key: &[u8]) -> bool {
+fn is_leaf_for_key(node: Node<'_>, key: &[u8]) -> bool {
     node.level() == 0
         && !node.is_free()
         && node.len() > 0
         && !node.is_left_of(key)
-        && node.leaf_key(FIRST) < key
+        && node.leaf_key(FIRST_SLOT) < key
 }

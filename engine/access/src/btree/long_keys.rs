@@ -17,8 +17,10 @@ use redoubt_functions::{interrupts, memory};
 use redoubt_txn::Txn;
 use sha2::{Digest, Sha256};
 
-use crate::btree::{BTree, Inserted, LeafHint, MAX_ENTRY_BYTES, NewEntry, TID_BYTES, Unique, tid_bytes};
-use crate::compression::{compress, expand};
+use crate::btree::{
+    BTree, IndexInsertResult, LeafHint, MAX_ENTRY_BYTES, NewEntry, TID_BYTES, UniqueCheckMode, tid_bytes,
+};
+use crate::compression::{compress, decompress_if_needed};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
@@ -59,25 +61,27 @@ impl<'a> LongKey<'a> {
         let stored = [&Sha256::digest(self.0), &compress(&plain, 'l').unwrap_or(plain)[..]].concat();
         let chunks = (0_u32..).zip(stored.chunks(CHUNK_BYTES));
         chunks
-            .map(|(number, chunk)| ([&chunks_of(tid), &number.to_be_bytes()[..]].concat(), chunk.to_vec()))
-            .chain([(head_of(self.0).to_vec(), Vec::new())])
+            .map(|(number, chunk)| {
+                ([&chunk_key_prefix(tid), &number.to_be_bytes()[..]].concat(), chunk.to_vec())
+            })
+            .chain([(key_head(self.0).to_vec(), Vec::new())])
             .collect()
     }
 }
 
 /// Returns the key to use for equality lookups: the digest of a long key, otherwise the key itself.
 #[inline]
-pub(super) fn identity(key: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn equality_key(key: &[u8]) -> Cow<'_, [u8]> {
     LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest()))
 }
 
 /// Returns a short key unchanged, or the head of a long key.
 #[inline]
-pub(super) fn head_of(key: &[u8]) -> &[u8] {
+pub(super) fn key_head(key: &[u8]) -> &[u8] {
     &key[..key.len().min(HEAD_BYTES)]
 }
 
-fn chunks_of(tid: Tid) -> Vec<u8> {
+fn chunk_key_prefix(tid: Tid) -> Vec<u8> {
     [AUXILIARY, b"k", &tid_bytes(tid)].concat()
 }
 
@@ -95,10 +99,10 @@ impl BTree {
         heap: &Heap,
         key: LongKey<'_>,
         tid: Tid,
-        unique: Unique,
-    ) -> PgResult<Inserted> {
+        unique: UniqueCheckMode,
+    ) -> PgResult<IndexInsertResult> {
         let inserted = self.insert_unique(txn, heap, &key.digest(), tid, &[], unique)?;
-        if !matches!(inserted, Inserted::Conflict(_)) {
+        if !matches!(inserted, IndexInsertResult::Conflict(_)) {
             self.insert_parts(Some(heap), key, tid)?;
         }
         Ok(inserted)
@@ -119,10 +123,11 @@ impl BTree {
         wanted: impl Fn(&[u8], Tid) -> bool,
     ) -> PgResult<BTreeMap<Vec<u8>, Vec<Tid>>> {
         let mut keys = BTreeMap::<_, Vec<Tid>>::new();
-        for tid in self.places(head)? {
+        for tid in self.tids_for_key(head)? {
             interrupts::check()?;
             // The TID may have been reused for another row by now.
-            if let Some(key) = self.long_key_of(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
+            if let Some(key) =
+                self.read_long_key(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
             {
                 memory::check()?;
                 keys.entry(key).or_default().push(tid);
@@ -132,11 +137,12 @@ impl BTree {
     }
 
     /// Reassembles the long key of a row. Returns `None` if chunks are missing, which happens only for a dead row.
-    fn long_key_of(&self, tid: Tid) -> PgResult<Option<Vec<u8>>> {
+    fn read_long_key(&self, tid: Tid) -> PgResult<Option<Vec<u8>>> {
         let mut stored = Vec::new();
-        self.visit_prefix(&chunks_of(tid), |item| stored.extend_from_slice(item.payload))?;
+        self.visit_prefix(&chunk_key_prefix(tid), |item| stored.extend_from_slice(item.payload))?;
         let Some((digest, rest)) = stored.split_at_checked(DIGEST_BYTES) else { return Ok(None) };
-        let plain = redoubt_error::unless_transient(expand(rest.into()))?.unwrap_or_default();
+        let plain =
+            redoubt_error::propagate_transient(decompress_if_needed(rest.into()))?.unwrap_or_default();
         Ok(plain.get(1..).filter(|key| Sha256::digest(key)[..] == *digest).map(<[u8]>::to_vec))
     }
 }

@@ -11,7 +11,7 @@
 //! bytes that separate the two sides.
 
 use redoubt_buffer::fields::u64_at;
-use redoubt_buffer::{BlockNo, Latched, Mtr, kinds};
+use redoubt_buffer::{BlockNo, LatchHandle, Mtr, kinds};
 use redoubt_error::PgResult;
 use redoubt_functions::key::leading_word;
 use redoubt_page::{Op, Page, PatchTarget};
@@ -28,7 +28,7 @@ const INNER_SPECIAL_BYTES: usize = 8;
 /// The size of the child block number that precedes the bound in an inner item.
 pub(super) const CHILD_BYTES: usize = 4;
 /// The right link of a node without a right sibling. Block 0 is the meta page, so it is never a sibling.
-pub(super) const NONE: BlockNo = 0;
+pub(super) const NO_SIBLING: BlockNo = 0;
 
 /// The node was unlinked from the tree. A search that reaches it must move right.
 pub(super) const DELETED: u16 = 1;
@@ -38,12 +38,12 @@ pub(super) const INCOMPLETE_SPLIT: u16 = 2;
 pub(super) const FREE: u16 = 4;
 
 /// The slot of the first item, after the high key.
-pub(super) const FIRST: u16 = 1;
+pub(super) const FIRST_SLOT: u16 = 1;
 
-const AT_FLAGS: u16 = 6;
+const FLAGS_OFFSET: u16 = 6;
 
 /// Encodes a node's special area.
-pub(super) fn special_of(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL_BYTES] {
+pub(super) fn encode_special(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL_BYTES] {
     let mut special = [0; SPECIAL_BYTES];
     special[..4].copy_from_slice(&right.to_le_bytes());
     special[4..6].copy_from_slice(&level.to_le_bytes());
@@ -54,25 +54,25 @@ pub(super) fn special_of(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL
 /// Initializes a page as a node with the given high key and items.
 pub(super) fn write_node(
     mtr: &mut Mtr<'_>,
-    page: Latched,
+    page: LatchHandle,
     right: BlockNo,
     level: u16,
     high: &[u8],
     items: &[Vec<u8>],
 ) {
     let special =
-        &special_of(right, level, 0)[..if level == 0 { SPECIAL_BYTES } else { INNER_SPECIAL_BYTES }];
+        &encode_special(right, level, 0)[..if level == 0 { SPECIAL_BYTES } else { INNER_SPECIAL_BYTES }];
     mtr.change(page, &Op::Initialise { kind: kinds::BTREE_NODE, special });
     mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shift: false });
-    for (slot, item) in (FIRST..).zip(items) {
-        let bytes = item.get(..CHILD_BYTES).filter(|_| level > 0 && slot == FIRST).unwrap_or(item);
+    for (slot, item) in (FIRST_SLOT..).zip(items) {
+        let bytes = item.get(..CHILD_BYTES).filter(|_| level > 0 && slot == FIRST_SLOT).unwrap_or(item);
         mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
     }
 }
 
 /// Encodes the special area of an unused block. `since` is the next transaction ID to be assigned.
-pub(super) fn special_of_free(since: Xid) -> [u8; SPECIAL_BYTES] {
-    let mut special = special_of(NONE, 0, FREE);
+pub(super) fn encode_free_special(since: Xid) -> [u8; SPECIAL_BYTES] {
+    let mut special = encode_special(NO_SIBLING, 0, FREE);
     special[8..].copy_from_slice(&since.get().to_le_bytes());
     special
 }
@@ -134,19 +134,19 @@ impl<'a> Node<'a> {
 
     /// Returns the high key, which is the lower bound of the right sibling. The rightmost node has none.
     #[inline]
-    pub(super) fn high(self) -> Option<&'a [u8]> {
+    pub(super) fn high_key(self) -> Option<&'a [u8]> {
         self.page.item(0).filter(|high| !high.is_empty())
     }
 
     /// Whether `key` belongs to a node further right.
     #[inline]
     pub(super) fn is_left_of(self, key: &[u8]) -> bool {
-        self.is_deleted() || self.high().is_some_and(|high| !is_below(key, high))
+        self.is_deleted() || self.high_key().is_some_and(|high| !is_below(key, high))
     }
 
     /// Whether the last entry below `key` (or the last entry of all, if `key` is `None`) is on a node further right.
-    pub(super) fn is_passed_by(self, key: Option<&[u8]>) -> bool {
-        self.is_deleted() || self.high().is_some_and(|high| key.is_none_or(|key| high < key))
+    pub(super) fn is_left_of_predecessor(self, key: Option<&[u8]>) -> bool {
+        self.is_deleted() || self.high_key().is_some_and(|high| key.is_none_or(|key| high < key))
     }
 
     /// One past the last slot.
@@ -157,7 +157,7 @@ impl<'a> Node<'a> {
 
     /// Returns the number of items, not counting the high key.
     pub(super) fn len(self) -> u16 {
-        self.end().saturating_sub(FIRST)
+        self.end().saturating_sub(FIRST_SLOT)
     }
 
     #[inline]
@@ -191,13 +191,15 @@ impl<'a> Node<'a> {
                 && key.strip_prefix(item.key).is_some_and(|place| place <= &super::tid_bytes(item.last())[..])
         };
         slot - u16::from(
-            slot > FIRST && single_tid(self.item(slot - 1)).is_none() && reaches(self.leaf_item(slot - 1)),
+            slot > FIRST_SLOT
+                && single_tid(self.item(slot - 1)).is_none()
+                && reaches(self.leaf_item(slot - 1)),
         )
     }
 
     /// The child of an inner entry.
     pub(super) fn child(self, slot: u16) -> BlockNo {
-        self.item(slot).first_chunk().map_or(NONE, |bytes| u32::from_le_bytes(*bytes))
+        self.item(slot).first_chunk().map_or(NO_SIBLING, |bytes| u32::from_le_bytes(*bytes))
     }
 
     /// The lower bound of an inner entry.
@@ -208,11 +210,11 @@ impl<'a> Node<'a> {
 
     /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
-        let key = Headed::new(key);
+        let key = AbbreviatedKey::new(key);
         if self.level() == 0 {
-            self.partition_point(FIRST, |slot| Headed::new(self.leaf_key(slot)).is_below(key))
+            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(key))
         } else {
-            self.partition_point(FIRST, |slot| Headed::new(self.bound(slot)).is_below(key))
+            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.bound(slot)).is_below(key))
         }
     }
 
@@ -240,34 +242,34 @@ impl<'a> Node<'a> {
 
     /// Returns the slot of the child whose range contains `key`: the last child whose bound is at or below `key`.
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
-        let key = Headed::new(key);
-        self.partition_point(FIRST + 1, |slot| !key.is_below(Headed::new(self.bound(slot)))) - 1
+        let key = AbbreviatedKey::new(key);
+        self.partition_point(FIRST_SLOT + 1, |slot| !key.is_below(AbbreviatedKey::new(self.bound(slot)))) - 1
     }
 
     /// Returns the slot of the child that holds the last key below `key`, if there is such a key.
     pub(super) fn child_slot_before(self, key: &[u8]) -> u16 {
-        self.lower_bound(key).saturating_sub(1).max(FIRST)
+        self.lower_bound(key).saturating_sub(1).max(FIRST_SLOT)
     }
 }
 
 /// Computes `left < right`, usually without calling `memcmp`.
 #[inline(always)]
 pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
-    Headed::new(left).is_below(Headed::new(right))
+    AbbreviatedKey::new(left).is_below(AbbreviatedKey::new(right))
 }
 
 /// A key together with its [`leading_word`], which decides most comparisons.
 #[derive(Clone, Copy)]
-struct Headed<'a>(u64, &'a [u8]);
+struct AbbreviatedKey<'a>(u64, &'a [u8]);
 
-impl<'a> Headed<'a> {
+impl<'a> AbbreviatedKey<'a> {
     #[inline(always)]
     fn new(key: &'a [u8]) -> Self {
         Self(leading_word(key), key)
     }
 
     #[inline(always)]
-    fn is_below(self, other: Headed<'_>) -> bool {
+    fn is_below(self, other: AbbreviatedKey<'_>) -> bool {
         if self.0 != other.0 {
             return self.0 < other.0;
         }
@@ -297,13 +299,17 @@ pub(super) fn separator<'a>(left: &[u8], right: &'a [u8]) -> &'a [u8] {
 
 /// Sets a node's right sibling and flags.
 pub(super) fn patch_links(right: BlockNo, level: u16, flags: u16, apply: impl FnOnce(&Op<'_>)) {
-    let special = special_of(right, level, flags);
+    let special = encode_special(right, level, flags);
     apply(&Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special[..8] });
 }
 
 /// Sets a node's flags.
 pub(super) fn patch_flags(flags: u16, apply: impl FnOnce(&Op<'_>)) {
-    apply(&Op::PatchBytes { target: PatchTarget::Special, offset: AT_FLAGS, bytes: &flags.to_le_bytes() });
+    apply(&Op::PatchBytes {
+        target: PatchTarget::Special,
+        offset: FLAGS_OFFSET,
+        bytes: &flags.to_le_bytes(),
+    });
 }
 
 #[cfg(test)]
@@ -311,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_as_short_as_can_be() {
+    fn separators_are_as_short_as_possible() {
         for (left, right, expect) in [
             ("a", "b", "b"),
             ("abcd", "abxy", "abx"),

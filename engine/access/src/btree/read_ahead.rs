@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use redoubt_buffer::{Access, BlockNo, PageId, ReadAhead};
 
-use crate::btree::node::{FIRST, Node};
+use crate::btree::node::{FIRST_SLOT, Node};
 use crate::btree::{BTree, KeyRange};
 use crate::heap::{Direction, Heap};
 
 /// A batch of upcoming index searches whose pages are to be prefetched. They descend together, using one storage round
 /// trip per level and one for the heap pages.
 #[derive(Default)]
-pub struct Lookups(Vec<Lookup>);
+pub struct IndexPrefetcher(Vec<PrefetchSearch>);
 
-struct Lookup {
+struct PrefetchSearch {
     tree: Arc<BTree>,
     range: KeyRange,
     direction: Direction,
@@ -24,7 +24,7 @@ struct Lookup {
     level: u16,
 }
 
-impl Lookups {
+impl IndexPrefetcher {
     /// Adds a scan that will start at one end of `range` and read its rows from `heap`.
     pub fn add_scan(
         &mut self,
@@ -35,7 +35,14 @@ impl Lookups {
     ) {
         let (block, level) = tree.cached_root();
         if !range.is_empty() && !self.is_full() {
-            self.0.push(Lookup { tree: tree.clone(), range, direction, heap: heap.cloned(), block, level });
+            self.0.push(PrefetchSearch {
+                tree: tree.clone(),
+                range,
+                direction,
+                heap: heap.cloned(),
+                block,
+                level,
+            });
         }
     }
 
@@ -57,7 +64,7 @@ impl Lookups {
         let max_rows = (4 * ReadAhead::max_window(&pool) / lookups.len()).clamp(1, MAX_ROWS);
         let mut pages = Vec::new();
         while !lookups.is_empty() || !pages.is_empty() {
-            pages.extend(lookups.iter().filter_map(Lookup::page));
+            pages.extend(lookups.iter().filter_map(PrefetchSearch::page));
             pool.start_fetch(&std::mem::take(&mut pages), Access::Normal);
             lookups.retain_mut(|lookup| lookup.descend(max_rows, &mut pages).is_some());
         }
@@ -67,7 +74,7 @@ impl Lookups {
 /// The maximum number of rows to prefetch for one search. A longer scan does its own read-ahead.
 const MAX_ROWS: usize = 8;
 
-impl Lookup {
+impl PrefetchSearch {
     fn page(&self) -> Option<PageId> {
         self.tree.space.pages_of(&self.tree.main, [self.block]).next()
     }
@@ -76,7 +83,7 @@ impl Lookup {
     fn descend(&mut self, max_rows: usize, pages: &mut Vec<PageId>) -> Option<()> {
         let pin = self.tree.pool().peek(self.page().filter(|_| self.level > 0 || self.heap.is_some())?)?;
         let page = pin.read();
-        let node = living(&page, self.level)?;
+        let node = live_node(&page, self.level)?;
         let (start, end) = (self.range.start(), self.range.end());
         if self.level > 0 {
             let is_forward = self.direction == Direction::Forward;
@@ -97,7 +104,7 @@ impl Lookup {
     }
 }
 
-fn living(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
+fn live_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
     Node::new(page)
         .ok()
         .filter(|node| node.level() == level && !node.is_deleted() && !node.is_free() && node.len() > 0)
@@ -109,12 +116,12 @@ impl BTree {
     pub(super) fn leaves_from(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
         let Ok(parent) = self.find(key, 1) else { return Vec::new() };
         let page = parent.pin.read();
-        let Some(node) = living(&page, 1) else { return Vec::new() };
+        let Some(node) = live_node(&page, 1) else { return Vec::new() };
         let (at, child) = (node.child_slot(key), |slot| node.child(slot));
         match direction {
             Direction::Forward => (at..=node.child_slot_before(range.end())).map(child).collect(),
             Direction::Backward => {
-                (node.child_slot(range.start()).max(FIRST)..=at).rev().map(child).collect()
+                (node.child_slot(range.start()).max(FIRST_SLOT)..=at).rev().map(child).collect()
             }
         }
     }

@@ -8,22 +8,22 @@ mod batch;
 mod long;
 mod skip;
 
-pub use skip::{ColumnEnd, ColumnFilter, Skip};
+pub use skip::{ColumnEnd, ColumnFilter, SkipAction};
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
-use redoubt_txn::Keys;
+use redoubt_txn::IndexKeySet;
 
-use crate::btree::cleanup::WORTH_JUDGING;
-use crate::btree::descend::{Found, right_of};
-use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
-use crate::btree::node::{FIRST, NONE, Node, is_below};
+use crate::btree::cleanup::MIN_DEAD_CANDIDATES;
+use crate::btree::descend::{FoundNode, right_sibling};
+use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, key_head};
+use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node, is_below};
 use crate::btree::{BTree, MAX_ENTRY_BYTES, full_key, tid_bytes};
+use crate::cycle_detector::CycleDetector;
 use crate::heap::{Direction, Heap};
-use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 use batch::Batch;
 
@@ -64,12 +64,12 @@ impl KeyRange {
         match low {
             Bound::Unbounded => self.low = None,
             Bound::Included(low) => set_bound(&mut self.low, low),
-            Bound::Excluded(low) => set_behind(&mut self.low, low),
+            Bound::Excluded(low) => set_to_prefix_successor(&mut self.low, low),
         }
         match high {
             Bound::Unbounded => self.high = None,
             Bound::Excluded(high) => set_bound(&mut self.high, high),
-            Bound::Included(high) => set_behind(&mut self.high, high),
+            Bound::Included(high) => set_to_prefix_successor(&mut self.high, high),
         }
         self.is_empty = match (&self.low, &self.high) {
             (Some(low), Some(high)) => !is_below(low, high),
@@ -90,14 +90,14 @@ impl KeyRange {
 
     /// Returns the memory allocated for the bounds, in bytes.
     #[inline]
-    pub fn held_bytes(&self) -> usize {
+    pub fn allocated_bytes(&self) -> usize {
         let KeyRange { low, high, .. } = self.exact();
         low.as_ref().map_or(0, Vec::capacity) + high.as_ref().map_or(0, Vec::capacity)
     }
 
     /// Returns the range in the form used by predicate locks.
-    pub fn keys(&self) -> Keys<'_> {
-        Keys::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
+    pub fn keys(&self) -> IndexKeySet<'_> {
+        IndexKeySet::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
     }
 
     /// Returns the inclusive lower bound, which is empty if the range has none.
@@ -112,14 +112,14 @@ impl KeyRange {
 }
 
 /// Returns the smallest byte string above all strings that start with `prefix`, or `None` if there is none.
-fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
+fn prefix_successor(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = None;
-    set_behind(&mut end, prefix);
+    set_to_prefix_successor(&mut end, prefix);
     end
 }
 
 #[inline]
-fn set_behind(bound: &mut Option<Vec<u8>>, prefix: &[u8]) {
+fn set_to_prefix_successor(bound: &mut Option<Vec<u8>>, prefix: &[u8]) {
     let Some(last) = prefix.iter().rposition(|&byte| byte != 0xff) else {
         *bound = None;
         return;
@@ -154,49 +154,49 @@ pub struct BTreeScan {
     /// The entries copied from one leaf, in the order in which they are returned.
     batch: Batch,
     /// The index in `batch` of the next entry to return.
-    at: usize,
+    position: usize,
     state: State,
     /// Overrides [`BATCH_ENTRIES`] for the next batch only.
     next_batch_entries: usize,
     /// How many more entries without a visible row to skip before checking for dead rows again.
-    unjudged: usize,
+    dead_check_backoff: usize,
     /// The number of consecutive checks that found too few dead rows.
-    vain_looks: u32,
+    failed_dead_checks: u32,
     /// The head of the most recent long keys read since the scan started moving forward.
     last_head: Vec<u8>,
     /// Counts the right links followed since the scan started moving forward.
-    steps: LinkSteps,
+    steps: CycleDetector,
     ahead: ReadAhead,
 }
 
 enum State {
     /// Nothing has been returned yet. The scan can start at either end of the range.
-    Fresh,
+    NotStarted,
     /// A batch is being returned. The value gives the direction and where to continue after the batch.
-    Going(Next),
+    InBatch(Continuation),
     /// Positioned at this key and TID. The scan continues after it (forward) or before it (backward).
-    At(Vec<u8>),
+    AtKey(Vec<u8>),
     /// All entries in this direction have been returned.
     End(Direction),
 }
 
-enum Next {
+enum Continuation {
     /// Continue forward at this block, unless it is [`NO_SIBLING`].
     Forward(BlockNo),
     /// Continue forward from this key and TID, in the middle of a leaf.
-    From(Vec<u8>),
+    ForwardFrom(Vec<u8>),
     /// Continue backward below this bound, if there is one.
     Backward(Option<Vec<u8>>),
     /// Continue with the long keys that have this head.
-    Long(Vec<u8>, Direction),
+    LongKeys(Vec<u8>, Direction),
 }
 
-impl Next {
+impl Continuation {
     fn direction(&self) -> Direction {
         match self {
-            Next::Forward(_) | Next::From(_) => Direction::Forward,
-            Next::Backward(_) => Direction::Backward,
-            Next::Long(_, direction) => *direction,
+            Continuation::Forward(_) | Continuation::ForwardFrom(_) => Direction::Forward,
+            Continuation::Backward(_) => Direction::Backward,
+            Continuation::LongKeys(_, direction) => *direction,
         }
     }
 }
@@ -208,20 +208,20 @@ impl BTreeScan {
             tree,
             range,
             batch: Batch::default(),
-            at: 0,
-            state: State::Fresh,
+            position: 0,
+            state: State::NotStarted,
             next_batch_entries: BATCH_ENTRIES,
-            unjudged: 0,
-            vain_looks: 0,
+            dead_check_backoff: 0,
+            failed_dead_checks: 0,
             last_head: Vec::new(),
-            steps: LinkSteps::default(),
+            steps: CycleDetector::default(),
             ahead: ReadAhead::default(),
         }
     }
 
     /// Returns a counter that changes whenever the scan moves to another leaf or reads the same leaf again.
-    pub fn leaf_read(&self) -> u64 {
-        self.batch.fills
+    pub fn batch_generation(&self) -> u64 {
+        self.batch.generation
     }
 
     /// Restarts the scan with another range, reusing its allocations. Used for the inner side of a join.
@@ -234,7 +234,7 @@ impl BTreeScan {
     pub fn rescan_swapping(&mut self, range: &mut KeyRange) {
         std::mem::swap(&mut self.range, range);
         self.batch.clear();
-        (self.state, self.ahead) = (State::Fresh, ReadAhead::default());
+        (self.state, self.ahead) = (State::NotStarted, ReadAhead::default());
     }
 
     /// Sets whether to skip copying keys; call this before the first entry of a range. A scan that omits keys provides
@@ -246,7 +246,7 @@ impl BTreeScan {
 
     /// Limits the next batch to about `entries` entries. Reading more than that costs another descent.
     #[inline]
-    pub fn expect_few(&mut self, entries: usize) {
+    pub fn limit_next_batch(&mut self, entries: usize) {
         self.next_batch_entries = entries.clamp(1, BATCH_ENTRIES);
     }
 
@@ -254,8 +254,8 @@ impl BTreeScan {
     /// afterwards.
     #[inline]
     pub fn reset(&mut self, kept_bytes: usize) {
-        (self.unjudged, self.vain_looks) = (0, 0);
-        if self.batch.held_bytes() + self.range.held_bytes() > kept_bytes {
+        (self.dead_check_backoff, self.failed_dead_checks) = (0, 0);
+        if self.batch.allocated_bytes() + self.range.allocated_bytes() > kept_bytes {
             *self = Self::new(self.tree.clone(), KeyRange::all());
         }
     }
@@ -275,12 +275,12 @@ impl BTreeScan {
     /// Same as [`BTreeScan::next`].
     #[inline]
     pub fn advance(&mut self, direction: Direction) -> PgResult<bool> {
-        let goes_on = matches!(&self.state, State::Going(next) if next.direction() == direction);
-        let in_batch = goes_on && self.at < self.batch.tids.len();
+        let goes_on = matches!(&self.state, State::InBatch(next) if next.direction() == direction);
+        let in_batch = goes_on && self.position < self.batch.tids.len();
         if !in_batch && !self.load(direction)? {
             return Ok(false);
         }
-        self.at += 1;
+        self.position += 1;
         Ok(true)
     }
 
@@ -288,10 +288,11 @@ impl BTreeScan {
     /// current leaf, searches from the root so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
         let last = self.batch.tids.last().copied();
-        let goes_on = matches!(&self.state, State::Going(next) if !matches!(next, Next::Forward(NONE)));
+        let goes_on =
+            matches!(&self.state, State::InBatch(next) if !matches!(next, Continuation::Forward(NO_SIBLING)));
         if goes_on && last.is_some_and(|last| last < from) {
             full_key(key, from, self.range.low.get_or_insert_default());
-            self.state = State::Fresh;
+            self.state = State::NotStarted;
         }
         while let Some(entry) = self.next(Direction::Forward)? {
             if entry.tid >= from {
@@ -307,19 +308,19 @@ impl BTreeScan {
     /// If `advance` has not been called, or found no entry.
     #[inline]
     pub fn entry(&self) -> IndexEntry<'_> {
-        self.batch.entry(self.at - 1)
+        self.batch.entry(self.position - 1)
     }
 
     /// Returns the TIDs of the current entry and of the remaining entries in the batch.
     #[inline]
     pub fn tids(&self) -> &[Tid] {
-        &self.batch.tids[self.at - 1..]
+        &self.batch.tids[self.position - 1..]
     }
 
     /// Advances by `entries` entries within the current batch.
     #[inline]
-    pub fn pass(&mut self, entries: usize) {
-        self.at += entries;
+    pub fn advance_in_batch(&mut self, entries: usize) {
+        self.position += entries;
     }
 
     /// Returns the heap blocks that the remaining entries of the current leaf point to, stopping at the first entry
@@ -328,7 +329,7 @@ impl BTreeScan {
         let passes = move |at: &usize| {
             filter.is_empty() || skip::mismatch(filter, self.batch.entry(*at).key, true).is_none()
         };
-        (self.at..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
+        (self.position..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
     }
 
     /// Reports that the caller found no visible row for the current entry. Such entries are removed in batches if their
@@ -337,8 +338,8 @@ impl BTreeScan {
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].
-    pub fn row_missing(&mut self, heap: &Heap) -> PgResult<()> {
-        self.earlier_row_missing(heap, 0)
+    pub fn report_missing_row(&mut self, heap: &Heap) -> PgResult<()> {
+        self.report_earlier_missing_row(heap, 0)
     }
 
     /// Like [`BTreeScan::report_missing_row`], for an entry `before` positions before the current one, which was
@@ -346,27 +347,30 @@ impl BTreeScan {
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].
-    pub fn earlier_row_missing(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
-        if self.unjudged > 0 {
-            self.unjudged -= 1;
+    pub fn report_earlier_missing_row(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
+        if self.dead_check_backoff > 0 {
+            self.dead_check_backoff -= 1;
             return Ok(());
         }
-        let (batch, at) = (&mut self.batch, self.at - 1 - before);
+        let (batch, at) = (&mut self.batch, self.position - 1 - before);
         batch.missing.push(batch.tids[at]);
-        let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
-        let is_whole_leaf = batch.judged + batch.missing.len() == batch.tids.len() && !is_last;
+        let is_last = matches!(
+            self.state,
+            State::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+        );
+        let is_whole_leaf = batch.checked_count + batch.missing.len() == batch.tids.len() && !is_last;
         // The caller may stop at any entry, so this cannot wait until the end of the leaf. Doubling the threshold keeps
         // the number of redo records low.
-        if batch.missing.len() >= batch.judged.max(WORTH_JUDGING) || is_whole_leaf {
+        if batch.missing.len() >= batch.checked_count.max(MIN_DEAD_CANDIDATES) || is_whole_leaf {
             let rows = std::mem::take(&mut batch.missing);
-            batch.judged += rows.len();
+            batch.checked_count += rows.len();
             let entry = batch.entry(at.min(batch.spans.len() - 1));
-            let stored = [head_of(entry.key), &tid_bytes(entry.tid)].concat();
+            let stored = [key_head(entry.key), &tid_bytes(entry.tid)].concat();
             if self.tree.delete_dead(heap, &stored, rows, batch.cycle)? {
-                self.vain_looks = 0;
+                self.failed_dead_checks = 0;
             } else {
-                self.vain_looks = (self.vain_looks + 1).min(8);
-                self.unjudged = WORTH_JUDGING << (2 * self.vain_looks);
+                self.failed_dead_checks = (self.failed_dead_checks + 1).min(8);
+                self.dead_check_backoff = MIN_DEAD_CANDIDATES << (2 * self.failed_dead_checks);
             }
         }
         Ok(())
@@ -375,15 +379,15 @@ impl BTreeScan {
     /// Saves the current position, for [`BTreeScan::restore`].
     pub fn mark(&self) -> ScanMark {
         ScanMark(match &self.state {
-            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1)),
-            State::At(key) => Some(key.clone()),
+            State::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            State::AtKey(key) => Some(key.clone()),
             _ => None,
         })
     }
 
     /// Returns to a marked position. The next entry forward is the one after the marked entry.
     pub fn restore(&mut self, mark: &ScanMark) {
-        self.state = mark.0.clone().map_or(State::Fresh, State::At);
+        self.state = mark.0.clone().map_or(State::NotStarted, State::AtKey);
         self.batch.clear();
     }
 
@@ -394,40 +398,42 @@ impl BTreeScan {
         }
         match (&self.state, direction) {
             (State::End(ended), _) if *ended == direction => return Ok(false),
-            (State::Going(Next::Forward(NONE)), Direction::Forward)
-            | (State::Going(Next::Backward(None)), Direction::Backward) => {
+            (State::InBatch(Continuation::Forward(NO_SIBLING)), Direction::Forward)
+            | (State::InBatch(Continuation::Backward(None)), Direction::Backward) => {
                 self.batch.clear();
-                (self.state, self.at) = (State::End(direction), 0);
+                (self.state, self.position) = (State::End(direction), 0);
                 return Ok(false);
             }
             _ => {}
         }
         let mut next = self.start(direction)?;
         loop {
-            self.at = 0;
+            self.position = 0;
             if !self.batch.tids.is_empty() {
-                self.state = State::Going(next);
+                self.state = State::InBatch(next);
                 return Ok(true);
             }
             next = match next {
-                Next::Forward(block) if block != NONE => {
+                Continuation::Forward(block) if block != NO_SIBLING => {
                     let found = self.tree.step_right(block, &mut self.steps)?;
                     if let window @ 1.. = self.ahead.step(self.tree.pool()) {
-                        let high = Node::new(&found.pin.read())?.high().map(<[u8]>::to_vec);
+                        let high = Node::new(&found.pin.read())?.high_key().map(<[u8]>::to_vec);
                         high.inspect(|high| self.read_ahead(high, direction, window));
                     }
                     self.load_forward(found, None)?
                 }
-                Next::From(from) => self.load_forward(self.tree.find(&from, 0)?, Some(&from))?,
-                Next::Backward(Some(bound)) => {
+                Continuation::ForwardFrom(from) => {
+                    self.load_forward(self.tree.find(&from, 0)?, Some(&from))?
+                }
+                Continuation::Backward(Some(bound)) => {
                     if let window @ 1.. = self.ahead.step(self.tree.pool()) {
                         // The window includes the leaf that was just read, so extend it by one.
                         self.read_ahead(&bound, direction, window + 1);
                     }
                     self.load_backward(Some(&bound))?
                 }
-                Next::Long(head, _) => self.load_long(&head, direction, None)?,
-                Next::Forward(_) | Next::Backward(None) => {
+                Continuation::LongKeys(head, _) => self.load_long(&head, direction, None)?,
+                Continuation::Forward(_) | Continuation::Backward(None) => {
                     self.state = State::End(direction);
                     return Ok(false);
                 }
@@ -445,22 +451,22 @@ impl BTreeScan {
     }
 
     /// Starts or resumes the scan from its current position, and returns where to continue.
-    fn start(&mut self, direction: Direction) -> PgResult<Next> {
-        let state = std::mem::replace(&mut self.state, State::Fresh);
+    fn start(&mut self, direction: Direction) -> PgResult<Continuation> {
+        let state = std::mem::replace(&mut self.state, State::NotStarted);
         let position = match state {
-            State::Going(next) if next.direction() == direction => {
+            State::InBatch(next) if next.direction() == direction => {
                 self.batch.clear();
                 return Ok(next);
             }
-            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1)),
-            State::At(key) => Some(key),
-            State::Going(_) | State::Fresh | State::End(_) => None,
+            State::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            State::AtKey(key) => Some(key),
+            State::InBatch(_) | State::NotStarted | State::End(_) => None,
         };
         self.last_head.clear();
-        self.steps = LinkSteps::default();
+        self.steps = CycleDetector::default();
         match (direction, position) {
             (_, Some(long)) if long.len() > MAX_ENTRY_BYTES => {
-                self.load_long(head_of(&long), direction, Some(&long))
+                self.load_long(key_head(&long), direction, Some(&long))
             }
             (Direction::Forward, Some(mut after)) => {
                 // Appending a zero gives the smallest byte string above the entry.
@@ -480,13 +486,13 @@ impl BTreeScan {
     }
 
     /// Copies a leaf's entries that are in the range and, if `from` is given, at or above it.
-    fn load_forward(&mut self, mut found: Found, from: Option<&[u8]>) -> PgResult<Next> {
+    fn load_forward(&mut self, mut found: FoundNode, from: Option<&[u8]>) -> PgResult<Continuation> {
         self.batch.clear();
         self.batch.cycle = self.tree.vacuum_cycle();
         let mut page = found.pin.read();
         // The leaf may have been split since it was found, and entries below `from` moved right.
         while Node::new(&page)?.is_left_of(from.unwrap_or(&[])) {
-            let block = right_of(Node::new(&page)?, &page)?;
+            let block = right_sibling(Node::new(&page)?, &page)?;
             drop(page);
             found = self.tree.step_right(block, &mut self.steps)?;
             page = found.pin.read();
@@ -494,29 +500,30 @@ impl BTreeScan {
         let node = Node::new(&page)?;
         let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
         // If the right sibling starts above the range, no leaf further right has entries in it.
-        let high = Some(self.range.end()).filter(|end| node.high().is_none_or(|bound| !is_below(bound, end)));
+        let high =
+            Some(self.range.end()).filter(|end| node.high_key().is_none_or(|bound| !is_below(bound, end)));
         let first = node.seek(low);
         let end = high.map_or(node.end(), |high| node.lower_bound_from(first, high));
         let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
         let stop = self.batch.fill(node, first..end, (low, high), Direction::Forward, max_entries);
         Ok(match stop.map(|slot| node.leaf_key(slot)) {
             Some(full) if full.len() > MAX_ENTRY_BYTES => {
-                Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Forward)
+                Continuation::LongKeys(full[..HEAD_BYTES].to_vec(), Direction::Forward)
             }
-            Some(full) => Next::From(full.to_vec()),
-            None => Next::Forward(if high.is_some() { NONE } else { node.right() }),
+            Some(full) => Continuation::ForwardFrom(full.to_vec()),
+            None => Continuation::Forward(if high.is_some() { NO_SIBLING } else { node.right() }),
         })
     }
 
     /// Finds the leaf with the last entry below `before`, and copies its entries in the range in descending order.
-    fn load_backward(&mut self, before: Option<&[u8]>) -> PgResult<Next> {
+    fn load_backward(&mut self, before: Option<&[u8]>) -> PgResult<Continuation> {
         self.batch.clear();
         self.batch.cycle = self.tree.vacuum_cycle();
         let (mut found, mut bound) = self.tree.find_before(before)?;
         let mut page = found.pin.read();
         // Between finding the leaf and latching it again, it may have been deleted, or split so that the requested
         // entries moved right. In that case, search again.
-        while Node::new(&page)?.is_passed_by(before) {
+        while Node::new(&page)?.is_left_of_predecessor(before) {
             drop(page);
             (found, bound) = self.tree.find_before(before)?;
             page = found.pin.read();
@@ -527,7 +534,7 @@ impl BTreeScan {
             Some(before) => node.lower_bound(before),
             None => node.end(),
         };
-        let first = low.map_or(FIRST, |low| node.seek(low));
+        let first = low.map_or(FIRST_SLOT, |low| node.seek(low));
         let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
         let bounds = (low.unwrap_or(&[]), before);
         if let Some(slot) =
@@ -535,16 +542,16 @@ impl BTreeScan {
         {
             return Ok(match node.leaf_key(slot) {
                 full if full.len() > MAX_ENTRY_BYTES => {
-                    Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Backward)
+                    Continuation::LongKeys(full[..HEAD_BYTES].to_vec(), Direction::Backward)
                 }
-                _ => Next::Backward(Some(node.leaf_key(slot + 1).to_vec())),
+                _ => Continuation::Backward(Some(node.leaf_key(slot + 1).to_vec())),
             });
         }
-        if first > FIRST {
-            return Ok(Next::Backward(None));
+        if first > FIRST_SLOT {
+            return Ok(Continuation::Backward(None));
         }
         let ends = low.is_some_and(|low| bound.as_deref().is_none_or(|bound| bound <= low));
-        Ok(Next::Backward(if ends { None } else { bound }))
+        Ok(Continuation::Backward(if ends { None } else { bound }))
     }
 }
 
@@ -557,7 +564,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_stand_for_all_that_begins_so() {
+    fn prefix_bounds_apply_to_all_keys_with_that_prefix() {
         let within = |range: &KeyRange, key: &[u8]| {
             !range.is_empty()
                 && range.low.as_deref().is_none_or(|low| key >= low)

@@ -8,10 +8,11 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::node::{
-    FIRST, INCOMPLETE_SPLIT, NONE, Node, inner_item, patch_flags, patch_links, separator, write_node,
+    FIRST_SLOT, INCOMPLETE_SPLIT, NO_SIBLING, Node, inner_item, patch_flags, patch_links, separator,
+    write_node,
 };
-use crate::btree::unique::may_go_on;
-use crate::btree::{AT_ROOT, BTree, encode_root, root_of};
+use crate::btree::unique::key_may_continue_right;
+use crate::btree::{BTree, META_ROOT_OFFSET, decode_root, encode_root};
 
 /// The MTR space needed for a split: the complete right half, plus a little.
 const SPLIT_BYTES: usize = 2 * PAGE_BYTES;
@@ -35,7 +36,7 @@ impl BTree {
             || mtr.page(left).fits(item_len)
         {
             drop(mtr);
-            self.give_back(new_block);
+            self.release_unused_block(new_block);
             return Ok(());
         }
         let at = split_point(node, key, item_len);
@@ -44,7 +45,7 @@ impl BTree {
             _ => node.bound(at).to_vec(),
         };
         let (right, level) = (node.right(), node.level());
-        let high = node.high().unwrap_or_default().to_vec();
+        let high = node.high_key().unwrap_or_default().to_vec();
         let moved: Vec<Vec<u8>> = (at..node.end()).map(|slot| node.item(slot).to_vec()).collect();
 
         let new = mtr.latch(&new_pin);
@@ -53,7 +54,7 @@ impl BTree {
         mtr.change(left, &Op::ReplaceItem { slot: 0, bytes: &bound });
         patch_links(new_block, level, INCOMPLETE_SPLIT, |op| mtr.change(left, op));
         mtr.commit();
-        self.was_used(new_block);
+        self.mark_block_used(new_block);
         self.finish_split(block)
     }
 
@@ -67,7 +68,7 @@ impl BTree {
                 if !node.has_incomplete_split() {
                     return Ok(());
                 }
-                (node.high().unwrap_or_default().to_vec(), node.right(), node.level())
+                (node.high_key().unwrap_or_default().to_vec(), node.right(), node.level())
             };
             let (root, root_level) = self.reload_root()?;
             if root_level <= level {
@@ -128,26 +129,26 @@ impl BTree {
         let new = mtr.latch(&new_pin);
         let meta = mtr.latch(&meta_pin);
         let node = Node::new(mtr.page(left))?;
-        if !node.has_incomplete_split() || root_of(mtr.page(meta))?.0 != old {
+        if !node.has_incomplete_split() || decode_root(mtr.page(meta))?.0 != old {
             drop(mtr);
-            self.give_back(new_block);
+            self.release_unused_block(new_block);
             return Ok(());
         }
         let level = node.level() + 1;
-        let items = [inner_item(old, &[]), inner_item(node.right(), node.high().unwrap_or_default())];
-        write_node(&mut mtr, new, NONE, level, &[], &items);
+        let items = [inner_item(old, &[]), inner_item(node.right(), node.high_key().unwrap_or_default())];
+        write_node(&mut mtr, new, NO_SIBLING, level, &[], &items);
         let bytes = encode_root(new_block, level);
         let target = PatchTarget::Special;
-        mtr.change(meta, &Op::PatchBytes { target, offset: AT_ROOT as u16, bytes: &bytes });
+        mtr.change(meta, &Op::PatchBytes { target, offset: META_ROOT_OFFSET as u16, bytes: &bytes });
         clear_flag(&mut mtr, left);
         mtr.commit();
-        self.was_used(new_block);
+        self.mark_block_used(new_block);
         self.reload_root()?;
         Ok(())
     }
 }
 
-fn clear_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::Latched) {
+fn clear_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::LatchHandle) {
     patch_flags(0, |op| mtr.change(page, op));
 }
 
@@ -157,34 +158,34 @@ fn split_point(node: Node<'_>, key: &[u8], item_len: usize) -> u16 {
     let new_at = node.lower_bound(key);
     if node.level() > 0 && node.len() == 3 {
         // Where possible, leave two children on each side, which keeps the tree's height logarithmic.
-        return new_at.clamp(FIRST + 1, FIRST + 2);
+        return new_at.clamp(FIRST_SLOT + 1, FIRST_SLOT + 2);
     }
     let size = |slot| node.item(slot).len() + SLOT_BYTES;
-    let total: usize = (FIRST..node.end()).map(size).sum();
+    let total: usize = (FIRST_SLOT..node.end()).map(size).sum();
     let new = item_len + SLOT_BYTES;
     // New rows usually have the highest TIDs, so the entries for one key also arrive in ascending order.
     let has_key = |slot| node.level() == 0 && slot < node.end() && key.starts_with(node.leaf_item(slot).key);
-    let run: usize = (FIRST..new_at).rev().take_while(|slot| has_key(*slot)).map(size).sum();
+    let run: usize = (FIRST_SLOT..new_at).rev().take_while(|slot| has_key(*slot)).map(size).sum();
     let ends_long_run =
-        run > total / 2 && !has_key(new_at) && !may_go_on(node, node.leaf_item(new_at - 1).key);
+        run > total / 2 && !has_key(new_at) && !key_may_continue_right(node, node.leaf_item(new_at - 1).key);
     if ends_long_run && new_at < node.end() {
         return new_at;
     }
-    let ascending = ends_long_run || node.high().is_none() && new_at == node.end();
+    let ascending = ends_long_run || node.high_key().is_none() && new_at == node.end();
     if ascending {
         let limit = PAGE_BYTES * ASCENDING_FILL / 100;
         let mut left = 0;
-        for at in FIRST..node.end() {
+        for at in FIRST_SLOT..node.end() {
             left += size(at);
             if left > limit {
-                return at.max(FIRST + 1);
+                return at.max(FIRST_SLOT + 1);
             }
         }
         return node.end() - 1;
     }
     let mut left = 0;
-    let (mut best, mut best_fullest) = (FIRST + 1, usize::MAX);
-    for at in FIRST + 1..node.end() {
+    let (mut best, mut best_fullest) = (FIRST_SLOT + 1, usize::MAX);
+    for at in FIRST_SLOT + 1..node.end() {
         left += size(at - 1);
         let (left, right) = if new_at < at { (left + new, total - left) } else { (left, total - left + new) };
         if left.max(right) < best_fullest {

@@ -4,26 +4,26 @@
 //! The liveness of rows with an equal key is checked with no latch held, because that may fetch pages or wait. A row
 //! found dead stays dead until vacuum frees its TID, so the search is repeated until it finds no unchecked row.
 
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, PageId};
 use redoubt_txn::{RowAction, Txn, Xid};
 use rustc_hash::FxHashSet;
 
-use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
-use crate::btree::descend::{Found, right_of};
-use crate::btree::insert::{Attempt, Entry, Inserted};
+use crate::btree::cleanup::{MIN_DEAD_CANDIDATES, VacuumCycle};
+use crate::btree::descend::{FoundNode, right_sibling};
+use crate::btree::insert::{Entry, IndexInsertResult, LeafInsertResult};
 use crate::btree::item::LeafItem;
-use crate::btree::long_keys::{LongKey, identity};
+use crate::btree::long_keys::{LongKey, equality_key};
 use crate::btree::node::Node;
 use crate::btree::{BTree, LeafHint, NewEntry};
+use crate::cycle_detector::CycleDetector;
 use crate::heap::{Heap, Liveness};
-use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// When uniqueness is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unique {
+pub enum UniqueCheckMode {
     /// At the time of the insertion.
     Immediate,
     /// At the end of the statement or transaction (deferrable constraints). The entry is always inserted, and the
@@ -32,16 +32,16 @@ pub enum Unique {
 }
 
 /// A sequence of adjacent latched leaves that hold all entries with one key.
-struct Run<'p> {
+struct LeafRun<'p> {
     mtr: Mtr<'p>,
-    pages: Vec<Latched>,
+    pages: Vec<LatchHandle>,
 }
 
 /// The entries with one key in a [`LeafRun`].
 #[derive(Default)]
 struct EqualEntries {
     /// The TIDs of the entries, in ascending order.
-    places: Vec<Tid>,
+    tids: Vec<Tid>,
     /// The slot after the last of these entries on the last leaf.
     end: u16,
     /// The ID and LSN of the leaf, if the run has only one.
@@ -49,19 +49,19 @@ struct EqualEntries {
 }
 
 /// The rows that one uniqueness check has found to be dead.
-struct Judged {
+struct KnownDeadRows {
     dead: FxHashSet<Tid>,
     cycle: VacuumCycle,
 }
 
-impl Judged {
+impl KnownDeadRows {
     fn new(tree: &BTree) -> Self {
         Self { dead: FxHashSet::default(), cycle: tree.vacuum_cycle() }
     }
 
     /// Returns those of the TIDs just read whose liveness must still be checked. Returns `None` if a vacuum pass has
     /// completed: the TID of a dead row may have been reused, so the check must start over.
-    fn unknown(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
+    fn unchecked_tids(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
             return None;
@@ -89,62 +89,73 @@ impl BTree {
         key: &[u8],
         tid: Tid,
         payload: &[u8],
-        unique: Unique,
-    ) -> PgResult<Inserted> {
-        self.insert_unique_near(txn, heap, NewEntry::new(key, tid, payload), unique, &mut LeafHint::default())
+        unique: UniqueCheckMode,
+    ) -> PgResult<IndexInsertResult> {
+        self.insert_unique_with_hint(
+            txn,
+            heap,
+            NewEntry::new(key, tid, payload),
+            unique,
+            &mut LeafHint::default(),
+        )
     }
 
     /// Like [`BTree::insert_unique`], but uses `hint` to speed up a series of insertions.
     ///
     /// # Errors
     /// Same as [`BTree::insert_unique`].
-    pub fn insert_unique_near(
+    pub fn insert_unique_with_hint(
         &self,
         txn: &Txn,
         heap: &Heap,
         NewEntry { key, tid, payload, replaced }: NewEntry<'_>,
-        unique: Unique,
+        unique: UniqueCheckMode,
         hint: &mut LeafHint,
-    ) -> PgResult<Inserted> {
+    ) -> PgResult<IndexInsertResult> {
         if let Some(long) = LongKey::new(key) {
             return self.insert_long_unique(txn, heap, long, tid, unique);
         }
         let entry = Entry::new(key, tid, payload)?;
-        let mut judged = Judged::new(self);
-        let mut found = vec![self.find_near(key, hint)?];
+        let mut judged = KnownDeadRows::new(self);
+        let mut found = vec![self.find_with_hint(key, hint)?];
         let mut equal = EqualEntries::default();
         loop {
             let mut run = self.latch_run(key, &mut found, entry.mtr_bytes())?;
             run.search(key, &mut equal)?;
-            let is_last = run.pages.len() == 1 && equal.places.last().is_none_or(|last| *last < tid);
-            let Some(new) = judged.unknown(self, &equal.places, [tid, replaced]) else { continue };
-            if new.is_empty() || unique == Unique::Deferred {
-                let (at, slot) = if is_last { (0, equal.end) } else { run.place_of(entry.full())? };
+            let is_last = run.pages.len() == 1 && equal.tids.last().is_none_or(|last| *last < tid);
+            let Some(new) = judged.unchecked_tids(self, &equal.tids, [tid, replaced]) else { continue };
+            if new.is_empty() || unique == UniqueCheckMode::Deferred {
+                let (at, slot) =
+                    if is_last { (0, equal.end) } else { run.insert_position(entry.full_key())? };
                 match self.try_insert_at(&mut run.mtr, run.pages[at], slot, &entry)? {
-                    Attempt::Done => {
+                    LeafInsertResult::Done => {
                         run.mtr.commit();
-                        let duplicate =
-                            unique == Unique::Deferred && self.judge(txn, heap, &new, &mut judged.dead)?;
-                        if judged.dead.len() >= WORTH_JUDGING {
-                            let rows = judged.dead.into_iter().take(2 * WORTH_JUDGING).collect();
+                        let duplicate = unique == UniqueCheckMode::Deferred
+                            && self.any_may_be_live(txn, heap, &new, &mut judged.dead)?;
+                        if judged.dead.len() >= MIN_DEAD_CANDIDATES {
+                            let rows = judged.dead.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
                             self.delete_dead(heap, key, rows, judged.cycle)?;
                         }
-                        return Ok(if duplicate { Inserted::PerhapsDuplicate } else { Inserted::Done });
+                        return Ok(if duplicate {
+                            IndexInsertResult::PossibleDuplicate
+                        } else {
+                            IndexInsertResult::Done
+                        });
                     }
-                    Attempt::FinishSplit => {
+                    LeafInsertResult::FinishSplit => {
                         drop(run);
                         self.finish_split(found[at].block)?;
                     }
-                    Attempt::Full(bytes) => {
+                    LeafInsertResult::Full(bytes) => {
                         drop(run);
-                        self.make_room(&found[at], Some(heap), entry.full(), bytes)?;
+                        self.free_space_or_split(&found[at], Some(heap), entry.full_key(), bytes)?;
                     }
                 }
                 continue;
             }
             drop(run);
-            if let Some(other) = self.resolve(txn, heap, key, tid, &new, &mut judged)? {
-                return Ok(Inserted::Conflict(other));
+            if let Some(other) = self.find_live_row(txn, heap, key, tid, &new, &mut judged)? {
+                return Ok(IndexInsertResult::Conflict(other));
             }
         }
     }
@@ -155,14 +166,16 @@ impl BTree {
     /// # Errors
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn find_conflict(&self, txn: &Txn, heap: &Heap, key: &[u8], except: Tid) -> PgResult<Option<Tid>> {
-        let key = &*identity(key);
-        let mut judged = Judged::new(self);
+        let key = &*equality_key(key);
+        let mut judged = KnownDeadRows::new(self);
         loop {
-            let Some(new) = judged.unknown(self, &self.places(key)?, [except; 2]) else { continue };
+            let Some(new) = judged.unchecked_tids(self, &self.tids_for_key(key)?, [except; 2]) else {
+                continue;
+            };
             if new.is_empty() {
                 return Ok(None);
             }
-            if let Some(other) = self.resolve(txn, heap, key, except, &new, &mut judged)? {
+            if let Some(other) = self.find_live_row(txn, heap, key, except, &new, &mut judged)? {
                 return Ok(Some(other));
             }
         }
@@ -173,47 +186,47 @@ impl BTree {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn find_rival(
+    pub fn find_conflict_nowait(
         &self,
         txn: &Txn,
         heap: &Heap,
         key: &[u8],
         except: Tid,
     ) -> PgResult<Option<(Tid, Option<Xid>)>> {
-        let key = &*identity(key);
+        let key = &*equality_key(key);
         let cycle = self.vacuum_cycle();
-        for tid in self.places(key)? {
+        for tid in self.tids_for_key(key)? {
             match heap.liveness(txn, tid)? {
                 _ if tid == except => {}
                 Liveness::Dead => {}
                 Liveness::Live(_) if !self.is_same_row(key, tid, cycle)? => {
-                    return self.find_rival(txn, heap, key, except);
+                    return self.find_conflict_nowait(txn, heap, key, except);
                 }
                 Liveness::Live(at) => return Ok(Some((at, None))),
-                Liveness::Undecided(xid, at) => return Ok(Some((at, Some(xid)))),
+                Liveness::InProgress(xid, at) => return Ok(Some((at, Some(xid)))),
             }
         }
         Ok(None)
     }
 
     /// Checks the liveness of `rows`, waiting if necessary. Returns the first live row, and adds dead rows to `judged`.
-    fn resolve(
+    fn find_live_row(
         &self,
         txn: &Txn,
         heap: &Heap,
         key: &[u8],
         own: Tid,
         rows: &[Tid],
-        judged: &mut Judged,
+        judged: &mut KnownDeadRows,
     ) -> PgResult<Option<Tid>> {
         for &tid in rows {
             match heap.liveness(txn, tid)? {
                 Liveness::Dead => drop(judged.dead.insert(tid)),
                 Liveness::Live(at) if self.is_same_row(key, tid, judged.cycle)? => return Ok(Some(at)),
                 Liveness::Live(_) => return Ok(None),
-                Liveness::Undecided(xid, _) => {
+                Liveness::InProgress(xid, _) => {
                     let action = RowAction::Insert { index_file: Some(self.node().0) };
-                    txn.at_row(heap.row_wait(own, action), || txn.wait_for(xid))?;
+                    txn.with_row_wait(heap.row_wait(own, action), || txn.wait_for(xid))?;
                     return Ok(None);
                 }
             }
@@ -223,11 +236,17 @@ impl BTree {
 
     /// Whether the TID of an entry that was read after `cycle` still refers to the same row (README, rules 7 and 8).
     fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
-        Ok(self.vacuum_cycle() == cycle || self.places(key)?.contains(&tid))
+        Ok(self.vacuum_cycle() == cycle || self.tids_for_key(key)?.contains(&tid))
     }
 
     /// Whether any of `rows` is or may be live. Does not wait, and adds dead rows to `dead`.
-    fn judge(&self, txn: &Txn, heap: &Heap, rows: &[Tid], dead: &mut FxHashSet<Tid>) -> PgResult<bool> {
+    fn any_may_be_live(
+        &self,
+        txn: &Txn,
+        heap: &Heap,
+        rows: &[Tid],
+        dead: &mut FxHashSet<Tid>,
+    ) -> PgResult<bool> {
         for &tid in rows {
             if heap.liveness(txn, tid)? != Liveness::Dead {
                 return Ok(true);
@@ -238,26 +257,26 @@ impl BTree {
     }
 
     /// Returns the TIDs of all entries with this key.
-    pub(super) fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
+    pub(super) fn tids_for_key(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
-        self.visit_prefix(key, |item| add_places(item, &mut places))?;
+        self.visit_prefix(key, |item| append_tids(item, &mut places))?;
         Ok(places)
     }
 
     /// Calls `visit` for each item whose key starts with `key`, while holding its leaf's latch.
     pub(super) fn visit_prefix(&self, key: &[u8], mut visit: impl FnMut(LeafItem<'_>)) -> PgResult<()> {
-        let mut steps = LinkSteps::default();
+        let mut steps = CycleDetector::default();
         let mut found = self.find(key, 0)?;
         loop {
             let page = found.pin.read();
             let node = Node::new(&page)?;
             if !node.is_left_of(key) {
-                with_prefix(node, key).for_each(&mut visit);
-                if !may_go_on(node, key) {
+                items_with_prefix(node, key).for_each(&mut visit);
+                if !key_may_continue_right(node, key) {
                     return Ok(());
                 }
             }
-            let right = right_of(node, &page)?;
+            let right = right_sibling(node, &page)?;
             drop(page);
             found = self.step_right(right, &mut steps)?;
         }
@@ -265,14 +284,14 @@ impl BTree {
 
     /// Latches all leaves that can hold entries with this key. `found` holds the leaves from the previous attempt, and
     /// is updated if they have changed.
-    fn latch_run(&self, key: &[u8], found: &mut Vec<Found>, mtr_bytes: usize) -> PgResult<Run<'_>> {
+    fn latch_run(&self, key: &[u8], found: &mut Vec<FoundNode>, mtr_bytes: usize) -> PgResult<LeafRun<'_>> {
         self.pool().throttle()?;
-        let mut steps = LinkSteps::default();
+        let mut steps = CycleDetector::default();
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;
-            let pages: Vec<Latched> = found.iter().map(|leaf| mtr.latch(&leaf.pin)).collect();
+            let pages: Vec<LatchHandle> = found.iter().map(|leaf| mtr.latch(&leaf.pin)).collect();
             if is_whole_run(&mtr, found, &pages, key)? {
-                return Ok(Run { mtr, pages });
+                return Ok(LeafRun { mtr, pages });
             }
             // Count the attempts, because a corrupt link to a leaf outside the tree would make every one fail.
             steps.count(&self.main, mtr.page(pages[0]))?;
@@ -282,21 +301,21 @@ impl BTree {
     }
 
     /// Finds all leaves that can hold entries with this key, without leaving them latched.
-    fn find_run(&self, key: &[u8]) -> PgResult<Vec<Found>> {
+    fn find_run(&self, key: &[u8]) -> PgResult<Vec<FoundNode>> {
         let mut run = Vec::new();
-        let mut steps = LinkSteps::default();
+        let mut steps = CycleDetector::default();
         let mut next = self.find(key, 0)?;
         loop {
             let (belongs, right) = {
                 let page = next.pin.read();
                 let node = Node::new(&page)?;
                 let belongs = !node.is_left_of(key);
-                if belongs && !may_go_on(node, key) {
+                if belongs && !key_may_continue_right(node, key) {
                     drop(page);
                     run.push(next);
                     return Ok(run);
                 }
-                (belongs, right_of(node, &page)?)
+                (belongs, right_sibling(node, &page)?)
             };
             if belongs {
                 run.push(next);
@@ -307,12 +326,12 @@ impl BTree {
 }
 
 /// Whether these leaves are consecutive siblings, and are exactly those that can hold entries with this key.
-fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -> PgResult<bool> {
+fn is_whole_run(mtr: &Mtr<'_>, found: &[FoundNode], pages: &[LatchHandle], key: &[u8]) -> PgResult<bool> {
     for (at, &page) in pages.iter().enumerate() {
         let node = Node::new(mtr.page(page))?;
         let follows = match found.get(at + 1) {
-            Some(next) => may_go_on(node, key) && node.right() == next.block,
-            None => !may_go_on(node, key),
+            Some(next) => key_may_continue_right(node, key) && node.right() == next.block,
+            None => !key_may_continue_right(node, key),
         };
         if node.is_left_of(key) || !follows {
             return Ok(false);
@@ -321,7 +340,7 @@ fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -
     Ok(true)
 }
 
-impl Run<'_> {
+impl LeafRun<'_> {
     /// Updates `equal` with the entries for `key`. A leaf that has not changed since the last search is not searched
     /// again.
     fn search(&self, key: &[u8], equal: &mut EqualEntries) -> PgResult<()> {
@@ -330,12 +349,12 @@ impl Run<'_> {
         if leaf.is_some() && leaf == equal.leaf {
             return Ok(());
         }
-        equal.places.clear();
+        equal.tids.clear();
         for &page in &self.pages {
             let node = Node::new(self.mtr.page(page))?;
             equal.end = node.lower_bound(key);
             for item in node.leaf_items(equal.end).take_while(|item| item.key.starts_with(key)) {
-                add_places(item, &mut equal.places);
+                append_tids(item, &mut equal.tids);
                 equal.end += 1;
             }
         }
@@ -344,7 +363,7 @@ impl Run<'_> {
     }
 
     /// Returns the index of the leaf that an entry belongs on, and its slot on that leaf.
-    fn place_of(&self, full: &[u8]) -> PgResult<(usize, u16)> {
+    fn insert_position(&self, full: &[u8]) -> PgResult<(usize, u16)> {
         for (at, &page) in self.pages.iter().enumerate() {
             let node = Node::new(self.mtr.page(page))?;
             if !node.is_left_of(full) {
@@ -356,16 +375,16 @@ impl Run<'_> {
 }
 
 #[inline]
-fn add_places(item: LeafItem<'_>, places: &mut Vec<Tid>) {
+fn append_tids(item: LeafItem<'_>, places: &mut Vec<Tid>) {
     if item.is_list() { places.extend(item.tids()) } else { places.push(item.first) }
 }
 
 /// Returns the items whose keys start with `key`. Keys are prefix-free, so a complete key matches only its own items.
-fn with_prefix<'a>(node: Node<'a>, key: &[u8]) -> impl Iterator<Item = LeafItem<'a>> {
+fn items_with_prefix<'a>(node: Node<'a>, key: &[u8]) -> impl Iterator<Item = LeafItem<'a>> {
     node.leaf_items(node.lower_bound(key)).take_while(move |item| item.key.starts_with(key))
 }
 
 /// Whether the right sibling may have entries with this key, too.
-pub(super) fn may_go_on(node: Node<'_>, key: &[u8]) -> bool {
-    node.high().is_some_and(|high| high.starts_with(key))
+pub(super) fn key_may_continue_right(node: Node<'_>, key: &[u8]) -> bool {
+    node.high_key().is_some_and(|high| high.starts_with(key))
 }

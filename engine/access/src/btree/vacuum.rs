@@ -12,17 +12,17 @@ use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::Horizon;
 
 use crate::btree::BTree;
-use crate::btree::cleanup::{Edits, without};
-use crate::btree::descend::Found;
+use crate::btree::cleanup::{Edits, removal_edits};
+use crate::btree::descend::FoundNode;
 use crate::btree::item::LeafItem;
 use crate::btree::long_keys::AUXILIARY;
-use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
-use crate::link_steps::LinkSteps;
+use crate::btree::node::{DELETED, FIRST_SLOT, NO_SIBLING, Node, encode_special, patch_links};
+use crate::cycle_detector::CycleDetector;
 use crate::tuple::Tid;
 
 /// Statistics of one vacuum pass over an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct IndexVacuum {
+pub struct IndexVacuumStats {
     /// The number of remaining entries.
     pub entries_left: u64,
     /// The number of removed entries.
@@ -39,9 +39,13 @@ impl BTree {
     ///
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
-    pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
-        let mut stats = IndexVacuum::default();
-        let mut steps = LinkSteps::default();
+    pub fn vacuum(
+        &self,
+        horizon: &Horizon,
+        is_dead: &mut dyn FnMut(Tid) -> bool,
+    ) -> PgResult<IndexVacuumStats> {
+        let mut stats = IndexVacuumStats::default();
+        let mut steps = CycleDetector::default();
         let mut at = self.find(&[], 0)?;
         let (mut visited, mut fetched) = (vec![false; self.nblocks() as usize], Vec::new());
         // Splits move entries only to the right, and deleted leaves also pass their range to the right. So following
@@ -53,11 +57,11 @@ impl BTree {
             if let Some(visited) = visited.get_mut(at.block as usize) {
                 *visited = true;
             }
-            if right == NONE {
+            if right == NO_SIBLING {
                 break;
             }
             if !fetched.contains(&right) {
-                fetched = self.fetch_leaves_behind(&at)?;
+                fetched = self.prefetch_next_leaves(&at)?;
             }
             at = self.step_right(right, &mut steps)?;
         }
@@ -78,8 +82,8 @@ impl BTree {
     }
 
     /// Prefetches and returns the leaves after `leaf`, limited to the children of one parent.
-    fn fetch_leaves_behind(&self, leaf: &Found) -> PgResult<Vec<BlockNo>> {
-        let Some(high) = self.high_of(&leaf.pin)?.filter(|_| self.height() > 0) else {
+    fn prefetch_next_leaves(&self, leaf: &FoundNode) -> PgResult<Vec<BlockNo>> {
+        let Some(high) = self.read_high_key(&leaf.pin)?.filter(|_| self.height() > 0) else {
             return Ok(Vec::new());
         };
         let mut blocks = self.leaves_from(&high, &super::KeyRange::all(), crate::Direction::Forward);
@@ -94,7 +98,7 @@ impl BTree {
         let (mut full, mut has_moved) = (Vec::new(), true);
         super::full_key(key, tid, &mut full);
         while has_moved {
-            self.edit(&self.find(&full, 0)?, |node| {
+            self.edit_leaf(&self.find(&full, 0)?, |node| {
                 has_moved = node.is_left_of(&full);
                 let slot = node.seek(&full);
                 let item = node.leaf_items(slot).next().filter(|item| item.key == key);
@@ -110,9 +114,9 @@ impl BTree {
     /// Vacuums one leaf, and returns its right sibling as of that time.
     fn vacuum_leaf(
         &self,
-        leaf: &Found,
+        leaf: &FoundNode,
         is_dead: &mut dyn FnMut(Tid) -> bool,
-        stats: &mut IndexVacuum,
+        stats: &mut IndexVacuumStats,
     ) -> PgResult<BlockNo> {
         let (clean_entries, mut right, mut auxiliary) = {
             let page = leaf.pin.read();
@@ -120,22 +124,22 @@ impl BTree {
             if node.is_deleted() {
                 return Ok(node.right());
             }
-            let mut tids = node.leaf_items(FIRST).flat_map(LeafItem::tids);
+            let mut tids = node.leaf_items(FIRST_SLOT).flat_map(LeafItem::tids);
             (
                 tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)),
                 node.right(),
-                auxiliary_places(node).count() as u64,
+                auxiliary_tids(node).count() as u64,
             )
         };
         let mut left = clean_entries.unwrap_or(0);
         if clean_entries.is_none() {
-            self.edit(leaf, |node| {
+            self.edit_leaf(leaf, |node| {
                 right = node.right();
                 // The callback sees the entries in order, so the auxiliary ones come last.
-                let mut keys =
-                    node.leaf_items(FIRST).flat_map(LeafItem::tids).count() - auxiliary_places(node).count();
+                let mut keys = node.leaf_items(FIRST_SLOT).flat_map(LeafItem::tids).count()
+                    - auxiliary_tids(node).count();
                 auxiliary = 0;
-                without(node, |_| true, &mut |tid| {
+                removal_edits(node, |_| true, &mut |tid| {
                     let goes = is_dead(tid);
                     stats.entries_removed += u64::from(goes && keys > 0);
                     auxiliary += u64::from(!goes && keys == 0);
@@ -146,15 +150,15 @@ impl BTree {
             })?;
         }
         stats.entries_left += left - auxiliary;
-        if left == 0 && right != NONE && self.delete_leaf(leaf, &self.leaf_deletion.lock())? {
+        if left == 0 && right != NO_SIBLING && self.delete_leaf(leaf, &self.leaf_deletion.lock())? {
             stats.pages_deleted += 1;
         }
         Ok(right)
     }
 
     /// Unlinks an empty leaf, if it is still empty and is not the last child of its parent.
-    pub(super) fn delete_leaf(&self, leaf: &Found, _alone: &MutexGuard<'_, ()>) -> PgResult<bool> {
-        let Some(high) = self.high_of(&leaf.pin)? else { return Ok(false) };
+    pub(super) fn delete_leaf(&self, leaf: &FoundNode, _alone: &MutexGuard<'_, ()>) -> PgResult<bool> {
+        let Some(high) = self.read_high_key(&leaf.pin)? else { return Ok(false) };
         let (found, low) = self.find_before(Some(&high))?;
         if found.block != leaf.block || self.height() == 0 {
             return Ok(false);
@@ -172,12 +176,12 @@ impl BTree {
         let parent_page = mtr.latch(&parent.pin);
         let node = Node::new(mtr.page(page))?;
         let right = node.right();
-        if node.len() > 0 || node.is_deleted() || node.has_incomplete_split() || right == NONE {
+        if node.len() > 0 || node.is_deleted() || node.has_incomplete_split() || right == NO_SIBLING {
             return Ok(false);
         }
         if let Some(left_page) = left_page {
             let left_node = Node::new(mtr.page(left_page))?;
-            let is_left = left_node.right() == leaf.block && left_node.high() == Some(&low[..]);
+            let is_left = left_node.right() == leaf.block && left_node.high_key() == Some(&low[..]);
             if !is_left || left_node.is_deleted() || left_node.has_incomplete_split() {
                 return Ok(false);
             }
@@ -199,7 +203,7 @@ impl BTree {
         if let Some(left_page) = left_page {
             patch_links(right, 0, 0, |op| mtr.change(left_page, op));
         }
-        let mut special = special_of(right, 0, DELETED);
+        let mut special = encode_special(right, 0, DELETED);
         special[8..].copy_from_slice(&self.txns.next_xid().get().to_le_bytes());
         let target = PatchTarget::Special;
         mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &special });
@@ -207,9 +211,9 @@ impl BTree {
         Ok(true)
     }
 
-    fn high_of(&self, pin: &PinnedPage) -> PgResult<Option<Vec<u8>>> {
+    fn read_high_key(&self, pin: &PinnedPage) -> PgResult<Option<Vec<u8>>> {
         let page = pin.read();
-        Ok(Node::new(&page)?.high().map(<[u8]>::to_vec))
+        Ok(Node::new(&page)?.high_key().map(<[u8]>::to_vec))
     }
 
     /// Adds to the free list those of `blocks` that are outside the tree and that no search can still reach.
@@ -219,11 +223,11 @@ impl BTree {
             let pin = self.pin(block)?;
             // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
             // and a block that was just used does not look free.
-            let mut free = self.free.hold();
+            let mut free = self.free.lock();
             let page = pin.read();
             let node = Node::new(&page)?;
             if (node.is_deleted() || node.is_free()) && horizon.may_recycle(node.deleted_by(), page.lsn()) {
-                free.found(block);
+                free.add_reusable(block);
             }
         }
         Ok(())
@@ -231,6 +235,6 @@ impl BTree {
 }
 
 /// Returns the TIDs of a leaf's auxiliary entries (the digests and chunks of long keys).
-fn auxiliary_places(node: Node<'_>) -> impl Iterator<Item = Tid> {
+fn auxiliary_tids(node: Node<'_>) -> impl Iterator<Item = Tid> {
     node.leaf_items(node.lower_bound(AUXILIARY)).flat_map(LeafItem::tids)
 }

@@ -19,7 +19,7 @@ const MAX_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// The total size of [`FORMS`], or `None` if no [`CompressionReuseGuard`] is active.
-    static KEPT_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
+    static CACHED_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     /// The cached compressed forms, each with the hash of its value, most recent first.
     static FORMS: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
@@ -27,57 +27,57 @@ thread_local! {
 /// While this guard exists, values that the thread copies keep their compressed form, and thus their compression
 /// method.
 #[must_use]
-pub struct Reuse {
+pub struct CompressionReuseGuard {
     is_outermost: bool,
-    on_its_thread: PhantomData<*const ()>,
+    not_send: PhantomData<*const ()>,
 }
 
-impl Reuse {
+impl CompressionReuseGuard {
     /// Starts caching the compressed values that this thread reads.
     #[inline]
     pub fn begin() -> Self {
-        let is_outermost = KEPT_BYTES.get().is_none();
+        let is_outermost = CACHED_BYTES.get().is_none();
         if is_outermost {
-            KEPT_BYTES.set(Some(0));
+            CACHED_BYTES.set(Some(0));
         }
-        Self { is_outermost, on_its_thread: PhantomData }
+        Self { is_outermost, not_send: PhantomData }
     }
 }
 
-impl Drop for Reuse {
+impl Drop for CompressionReuseGuard {
     #[inline]
     fn drop(&mut self) {
-        if self.is_outermost && KEPT_BYTES.take() != Some(0) {
+        if self.is_outermost && CACHED_BYTES.take() != Some(0) {
             FORMS.take();
         }
     }
 }
 
 /// Runs `read` with caching disabled, for values that are about to be replaced rather than copied.
-pub(crate) fn unremembered<T>(read: impl FnOnce() -> T) -> T {
-    let kept = KEPT_BYTES.take();
+pub(crate) fn without_caching<T>(read: impl FnOnce() -> T) -> T {
+    let kept = CACHED_BYTES.take();
     let result = read();
-    KEPT_BYTES.set(kept);
+    CACHED_BYTES.set(kept);
     result
 }
 
-pub(super) fn remember(value: &[u8], compressed: Cow<'_, [u8]>) {
-    let Some(mut bytes) = KEPT_BYTES.get().filter(|_| value.len() <= MAX_VALUE_BYTES) else { return };
+pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
+    let Some(mut bytes) = CACHED_BYTES.get().filter(|_| value.len() <= MAX_VALUE_BYTES) else { return };
     FORMS.with_borrow_mut(|forms| {
         while (bytes > MAX_BYTES || forms.len() == MAX_FORMS)
             && let Some((_, oldest)) = forms.pop_back()
         {
             bytes = bytes.saturating_sub(oldest.len());
         }
-        KEPT_BYTES.set(Some(bytes + compressed.len()));
+        CACHED_BYTES.set(Some(bytes + compressed.len()));
         forms.push_front((FxBuildHasher.hash_one(value), compressed.into_owned()));
     });
 }
 
 /// Returns a cached compressed form of `value`. If there are several, prefers `own`, then one compressed with `method`,
 /// then the most recent.
-pub(crate) fn reusable(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
-    if KEPT_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
+pub(crate) fn find_cached(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
+    if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
         return Ok(None);
     }
     let hash = FxBuildHasher.hash_one(value);
@@ -85,5 +85,5 @@ pub(crate) fn reusable(value: &[u8], own: Option<&[u8]>, method: char) -> PgResu
         let matching = forms.iter().filter(|(known, _)| *known == hash).map(|(_, form)| form);
         matching.min_by_key(|form| (own != Some(&form[..]), form[1] != method as u8)).cloned()
     });
-    found.map_or(Ok(None), |form| Ok(super::holds(&form, value)?.then_some(form)))
+    found.map_or(Ok(None), |form| Ok(super::stored_equals(&form, value)?.then_some(form)))
 }

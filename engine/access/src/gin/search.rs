@@ -18,7 +18,7 @@ const MAX_SCANS: usize = 256;
 
 /// A search that returns, in TID order, the rows that may satisfy a set of queries. The caller must hold a snapshot.
 pub struct GinSearch {
-    rows: Rows,
+    rows: TidStream,
     from: Tid,
     /// Whether no part of the queries was omitted and no key was truncated.
     pub is_complete: bool,
@@ -36,14 +36,14 @@ impl GinSearch {
         queries: &[(usize, GinQuery)],
         memory_bytes: usize,
     ) -> PgResult<Option<Self>> {
-        let mut opener = Opener {
+        let mut opener = StreamBuilder {
             tree,
             scans_left: MAX_SCANS,
-            places_left: memory_bytes / size_of::<Tid>(),
+            tids_left: memory_bytes / size_of::<Tid>(),
             is_complete: true,
         };
-        let rows =
-            opener.at_least(queries.len(), &mut queries.iter().map(|(column, query)| (*column, query)))?;
+        let rows = opener
+            .open_at_least(queries.len(), &mut queries.iter().map(|(column, query)| (*column, query)))?;
         Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0), is_complete: opener.is_complete }))
     }
 
@@ -66,19 +66,19 @@ pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRang
     match query {
         GinQuery::All => (),
         GinQuery::AtLeast(_, parts) => parts.iter().for_each(|part| gin_ranges(column, part, visit)),
-        _ => visit(range_of(column, query)),
+        _ => visit(query_key_range(column, query)),
     }
 }
 
 /// Returns one range that contains all B-tree keys that a query reads.
-fn range_of(column: usize, query: &GinQuery) -> KeyRange {
+fn query_key_range(column: usize, query: &GinQuery) -> KeyRange {
     match query {
-        GinQuery::Key(key) => KeyRange::prefix(&stored(column, key, &KEY_END)),
-        GinQuery::Prefix(prefix) => KeyRange::prefix(&stored(column, prefix, &[])),
+        GinQuery::Key(key) => KeyRange::prefix(&encode_key(column, key, &KEY_END)),
+        GinQuery::Prefix(prefix) => KeyRange::prefix(&encode_key(column, prefix, &[])),
         GinQuery::Between(low, high) => {
             let [low, high] = [low, high].map(|bound| match bound {
-                Some(key) => stored(column, key, &KEY_END),
-                None => stored(column, &[], &[]),
+                Some(key) => encode_key(column, key, &KEY_END),
+                None => encode_key(column, &[], &[]),
             });
             KeyRange::new(Bound::Included(&low), Bound::Included(&high))
         }
@@ -86,7 +86,7 @@ fn range_of(column: usize, query: &GinQuery) -> KeyRange {
     }
 }
 
-fn stored(column: usize, key: &[u8], end: &[u8]) -> Vec<u8> {
+fn encode_key(column: usize, key: &[u8], end: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_prefix(column, key, &mut bytes);
     bytes.extend(end);
@@ -94,7 +94,7 @@ fn stored(column: usize, key: &[u8], end: &[u8]) -> Vec<u8> {
 }
 
 /// A source of TIDs in ascending order.
-enum Rows {
+enum TidStream {
     /// The TIDs of one key, read on demand.
     Scan(Box<BTreeScan>, Vec<u8>),
     /// The TIDs of a range of keys, read into memory and sorted.
@@ -102,13 +102,15 @@ enum Rows {
     Merged(Merge),
 }
 
-impl Rows {
+impl TidStream {
     /// Returns the first TID at or after `from`, which must be greater than the previous result.
     fn seek(&mut self, from: Tid) -> PgResult<Option<Tid>> {
         match self {
-            Rows::Scan(scan, key) => scan.skip_to(key, from),
-            Rows::Collected(places) => Ok(places.get(places.partition_point(|tid| *tid < from)).copied()),
-            Rows::Merged(merge) => merge.seek(from),
+            TidStream::Scan(scan, key) => scan.skip_to(key, from),
+            TidStream::Collected(places) => {
+                Ok(places.get(places.partition_point(|tid| *tid < from)).copied())
+            }
+            TidStream::Merged(merge) => merge.seek(from),
         }
     }
 }
@@ -116,13 +118,13 @@ impl Rows {
 /// Yields the TIDs that occur in at least `needed` of the parts.
 struct Merge {
     needed: usize,
-    parts: Vec<Rows>,
+    parts: Vec<TidStream>,
     /// The current TID and the index of each part that is not exhausted.
     positions: BinaryHeap<Reverse<(Tid, usize)>>,
 }
 
 impl Merge {
-    fn new(needed: usize, mut parts: Vec<Rows>) -> PgResult<Merge> {
+    fn new(needed: usize, mut parts: Vec<TidStream>) -> PgResult<Merge> {
         let mut positions = BinaryHeap::with_capacity(parts.len());
         for (at, part) in parts.iter_mut().enumerate() {
             positions.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
@@ -153,15 +155,15 @@ impl Merge {
 }
 
 /// Opens the TID streams of a search, within its scan and memory limits. A result of `None` means all rows.
-struct Opener {
+struct StreamBuilder {
     tree: Arc<BTree>,
     scans_left: usize,
-    places_left: usize,
+    tids_left: usize,
     is_complete: bool,
 }
 
-impl Opener {
-    fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<Rows>> {
+impl StreamBuilder {
+    fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<TidStream>> {
         self.is_complete &= match query {
             GinQuery::Key(key) | GinQuery::Prefix(key) => key.len() < super::MAX_KEY_BYTES,
             other => matches!(other, GinQuery::AtLeast(..)),
@@ -170,23 +172,26 @@ impl Opener {
             GinQuery::All => Ok(None),
             GinQuery::Key(key) if self.scans_left > 0 => {
                 self.scans_left -= 1;
-                let key = stored(column, key, &KEY_END);
-                Ok(Some(Rows::Scan(Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))), key)))
+                let key = encode_key(column, key, &KEY_END);
+                Ok(Some(TidStream::Scan(
+                    Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))),
+                    key,
+                )))
             }
             GinQuery::Key(_) | GinQuery::Prefix(_) | GinQuery::Between(..) => {
-                self.collect(range_of(column, query))
+                self.collect(query_key_range(column, query))
             }
             GinQuery::AtLeast(needed, parts) => {
-                self.at_least(*needed, &mut parts.iter().map(|part| (column, part)))
+                self.open_at_least(*needed, &mut parts.iter().map(|part| (column, part)))
             }
         }
     }
 
-    fn at_least(
+    fn open_at_least(
         &mut self,
         mut needed: usize,
         queries: &mut dyn Iterator<Item = (usize, &GinQuery)>,
-    ) -> PgResult<Option<Rows>> {
+    ) -> PgResult<Option<TidStream>> {
         let mut parts = Vec::new();
         while needed > 0
             && let Some((column, query)) = queries.next()
@@ -200,22 +205,22 @@ impl Opener {
         Ok(match (needed, parts.len()) {
             (0, _) => None,
             (1, 1) => parts.pop(),
-            _ => Some(Rows::Merged(Merge::new(needed, parts)?)),
+            _ => Some(TidStream::Merged(Merge::new(needed, parts)?)),
         })
     }
 
-    fn collect(&mut self, range: KeyRange) -> PgResult<Option<Rows>> {
+    fn collect(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
         let mut scan = BTreeScan::new(self.tree.clone(), range);
         let mut places = Vec::new();
         while let Some(entry) = scan.next(Direction::Forward)? {
             interrupts::check()?;
-            if places.len() == self.places_left {
+            if places.len() == self.tids_left {
                 return Ok(None);
             }
             places.push(entry.tid);
         }
-        self.places_left -= places.len();
+        self.tids_left -= places.len();
         places.sort_unstable();
-        Ok(Some(Rows::Collected(places)))
+        Ok(Some(TidStream::Collected(places)))
     }
 }

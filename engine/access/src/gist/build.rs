@@ -4,10 +4,10 @@ use redoubt_buffer::PinnedPage;
 use redoubt_error::PgResult;
 use redoubt_page::{PAGE_BYTES, SLOT_BYTES};
 
-use crate::gist::insert::checked_item;
+use crate::gist::insert::checked_leaf_item;
 use crate::gist::keys::GistColumns;
-use crate::gist::node::{Links, inner_item};
-use crate::gist::split::{CAPACITY, Items, check_room, key_over, write};
+use crate::gist::node::{NodeHeader, inner_item};
+use crate::gist::split::{CAPACITY, Items, check_items_fit, covering_key, write};
 use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
 
@@ -31,7 +31,7 @@ impl<'a> GistBuilder<'a> {
     /// # Errors
     /// Same as [`Gist::insert`].
     pub fn add(&mut self, key: &[u8], tid: Tid) -> PgResult<()> {
-        self.push(0, checked_item(tid, key)?)
+        self.push(0, checked_leaf_item(tid, key)?)
     }
 
     /// Writes the remaining nodes, ending with the root.
@@ -41,7 +41,7 @@ impl<'a> GistBuilder<'a> {
     pub fn finish(mut self) -> PgResult<()> {
         let mut level = 0;
         while level + 1 < self.levels.len() {
-            self.close(level)?;
+            self.finish_node(level)?;
             level += 1;
         }
         self.write_node(&self.tree.pin(ROOT)?, level)
@@ -53,7 +53,7 @@ impl<'a> GistBuilder<'a> {
         }
         let ((items, bytes), added) = (&self.levels[level], item.len() + SLOT_BYTES);
         if items.len() >= 2 && bytes + added + self.spare_bytes > CAPACITY {
-            self.close(level)?;
+            self.finish_node(level)?;
         }
         let (items, bytes) = &mut self.levels[level];
         items.push(item);
@@ -61,21 +61,21 @@ impl<'a> GistBuilder<'a> {
         Ok(())
     }
 
-    fn close(&mut self, level: usize) -> PgResult<()> {
+    fn finish_node(&mut self, level: usize) -> PgResult<()> {
         let (block, pin) = self.tree.allocate()?;
         self.write_node(&pin, level)?;
-        self.tree.free.was_used(block);
+        self.tree.free.mark_used(block);
         let (items, _) = std::mem::take(&mut self.levels[level]);
-        self.push(level + 1, inner_item(block, &key_over(self.columns, &items)))
+        self.push(level + 1, inner_item(block, &covering_key(self.columns, &items)))
     }
 
     fn write_node(&self, pin: &PinnedPage, level: usize) -> PgResult<()> {
         let (items, _) = &self.levels[level];
-        check_room(items)?;
+        check_items_fit(items)?;
         self.tree.pool().throttle()?;
         let mut mtr = self.tree.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(pin);
-        write(&mut mtr, page, Links::at_level(level as u16), items);
+        write(&mut mtr, page, NodeHeader::at_level(level as u16), items);
         mtr.commit();
         Ok(())
     }

@@ -7,10 +7,10 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
-use crate::census::{Census, visit_blocks};
-use crate::gist::keys::{GistColumns, payload, united};
+use crate::gist::keys::{GistColumns, payload, union_pair};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT, corrupted};
+use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::Tid;
 
 impl Gist {
@@ -18,8 +18,8 @@ impl Gist {
     ///
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
-    pub fn census(&self) -> PgResult<Census> {
-        let mut census = Census { blocks: self.nblocks(), ..Census::default() };
+    pub fn page_stats(&self) -> PgResult<RelationPageStats> {
+        let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
         visit_blocks(&self.space, &self.main, ROOT..census.blocks, Access::Once, |_, page| {
             match Node::new(page)? {
                 node if node.is_deleted() => census.deleted_pages += 1,
@@ -72,7 +72,7 @@ impl Gist {
             if let Some(downlink) = downlink {
                 // The downlink is valid only while the parent is unchanged. Replay may have updated only one of the two
                 // pages.
-                if let Some(fault) = downlink.contradiction(columns, node)
+                if let Some(fault) = downlink.find_inconsistency(columns, node)
                     && !self.pool().is_replaying()
                     && self.pin(downlink.parent)?.read().lsn().get() == downlink.parent_lsn
                 {
@@ -82,7 +82,7 @@ impl Gist {
             }
             for slot in (0..node.len()).filter(|_| !node.is_deleted()) {
                 let key = node.key(slot);
-                if let Some(level) = node.links().level.checked_sub(1) {
+                if let Some(level) = node.header().level.checked_sub(1) {
                     let downlink =
                         Downlink { parent: block, parent_lsn: page.lsn().get(), level, key: key.to_vec() };
                     nodes.push((node.child(slot), Some(downlink)));
@@ -105,16 +105,16 @@ struct Downlink {
 }
 
 impl Downlink {
-    fn contradiction(&self, columns: &GistColumns, child: Node<'_>) -> Option<&'static str> {
+    fn find_inconsistency(&self, columns: &GistColumns, child: Node<'_>) -> Option<&'static str> {
         if child.is_deleted() {
             return Some("it is in the tree and deleted");
         }
-        if child.links().level != self.level {
+        if child.header().level != self.level {
             return Some("it is not on the level below its parent's");
         }
         // A union may be encoded differently from a single value's key, and may use either of two equal bounds.
-        let own = united(columns, &self.key, &self.key);
-        let covers = |key| united(columns, &own, key) == own || united(columns, key, &own) == own;
+        let own = union_pair(columns, &self.key, &self.key);
+        let covers = |key| union_pair(columns, &own, key) == own || union_pair(columns, key, &own) == own;
         (0..child.len())
             .any(|slot| !covers(child.key(slot)))
             .then_some("its parent's key does not stand for all it has")

@@ -8,13 +8,13 @@ use redoubt_buffer::{BlockNo, PinnedPage, blocking};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::Op;
 
-use crate::gist::keys::{GistColumns, is_better, united};
+use crate::gist::keys::{GistColumns, has_lower_penalty, union_pair};
 use crate::gist::node::{Node, leaf_item};
 use crate::gist::{Gist, MAX_GIST_ENTRY_BYTES, ROOT, corrupted};
 use crate::tuple::Tid;
 
 /// A node on the path from the root to a leaf.
-pub(super) struct Step {
+pub(super) struct PathStep {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
     /// The LSN of the parent's page at the time its downlink was followed.
@@ -32,16 +32,16 @@ impl Gist {
     /// # Errors
     /// `54000` if the entry is too long, `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
-        let item = checked_item(tid, key)?;
+        let item = checked_leaf_item(tid, key)?;
         self.pool().throttle()?;
         if self.insert_into_leaf(columns, key, &item, spare_bytes)? {
             return Ok(());
         }
-        let _structure = match self.structure.try_lock() {
+        let _structure = match self.structure_lock.try_lock() {
             Some(guard) => guard,
-            None => blocking(|| self.structure.lock()),
+            None => blocking(|| self.structure_lock.lock()),
         };
-        self.insert_with_structure(columns, key, &item, spare_bytes)
+        self.insert_with_structure_lock(columns, key, &item, spare_bytes)
     }
 
     /// Tries to insert by modifying only the leaf. Returns false if that is not enough.
@@ -73,7 +73,7 @@ impl Gist {
 
     /// Returns the path from the root to the best leaf for `key`, or `None` if a node on it was concurrently split or
     /// deleted.
-    pub(super) fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<Step>>> {
+    pub(super) fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<PathStep>>> {
         let (mut block, mut parent_lsn, mut level) = (ROOT, u64::MAX, None);
         let mut path = Vec::new();
         loop {
@@ -83,29 +83,29 @@ impl Gist {
             if node.is_deleted() || node.split_since(parent_lsn).is_some() {
                 return Ok(None);
             }
-            let links = node.links();
+            let links = node.header();
             if level.is_some_and(|above: u16| links.level + 1 != above) {
                 return Err(corrupted(&page, "it is not on the level below its parent's"));
             }
             let lsn = page.lsn().get();
             if links.level == 0 {
                 drop(page);
-                path.push(Step { block, pin, parent_lsn, slot: 0, covers: true });
+                path.push(PathStep { block, pin, parent_lsn, slot: 0, covers: true });
                 return Ok(Some(path));
             }
             let slot =
                 best_child(columns, node, key).ok_or_else(|| corrupted(&page, "it has no children"))?;
-            let covers = united(columns, node.key(slot), key) == node.key(slot);
+            let covers = union_pair(columns, node.key(slot), key) == node.key(slot);
             let child = node.child(slot);
             drop(page);
-            path.push(Step { block, pin, parent_lsn, slot, covers });
+            path.push(PathStep { block, pin, parent_lsn, slot, covers });
             (block, parent_lsn, level) = (child, lsn, Some(links.level));
         }
     }
 }
 
 /// Encodes a leaf item, or fails if it is too long.
-pub(super) fn checked_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
+pub(super) fn checked_leaf_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
     let item = leaf_item(tid, key);
     if item.len() > MAX_GIST_ENTRY_BYTES {
         let bytes = item.len();
@@ -118,8 +118,10 @@ pub(super) fn checked_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
 
 /// Returns the slot of the child with the lowest penalty for `key`.
 fn best_child(columns: &GistColumns, node: Node<'_>, key: &[u8]) -> Option<u16> {
-    (0..node.len()).reduce(|best, slot| match is_better(columns, node.key(slot), node.key(best), key) {
-        true => slot,
-        false => best,
+    (0..node.len()).reduce(|best, slot| {
+        match has_lower_penalty(columns, node.key(slot), node.key(best), key) {
+            true => slot,
+            false => best,
+        }
     })
 }

@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, GistClass, Penalty};
 pub type GistColumns = [&'static dyn GistClass];
 
 /// The length value that marks a NULL column.
-const NULL: u16 = u16::MAX;
+const NULL_LENGTH: u16 = u16::MAX;
 
 /// A search condition on one index column.
 #[derive(Clone, Debug)]
@@ -51,10 +51,10 @@ pub fn gist_key<'v>(
     for (class, value) in columns.iter().zip(values) {
         key.clear();
         match value {
-            Datum::Null => push(None, out),
+            Datum::Null => push_column(None, out),
             value => {
                 class.compress(value, &mut key)?;
-                push(Some(&key), out);
+                push_column(Some(&key), out);
             }
         }
     }
@@ -64,22 +64,22 @@ pub fn gist_key<'v>(
 /// Returns a key's position on the space-filling curve of the first column's operator class, if it has one. NULL sorts
 /// last.
 pub fn gist_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
-    Some(parts(key).next().flatten().map_or(u64::MAX, columns.first()?.curve()?))
+    Some(key_columns(key).next().flatten().map_or(u64::MAX, columns.first()?.curve()?))
 }
 
-fn push(part: Option<&[u8]>, out: &mut Vec<u8>) {
+fn push_column(part: Option<&[u8]>, out: &mut Vec<u8>) {
     // Keys are shorter than a page. A longer one from an operator class is rejected by the entry size limit.
-    let len = part.map_or(NULL, |part| u16::try_from(part.len()).unwrap_or(NULL - 1));
+    let len = part.map_or(NULL_LENGTH, |part| u16::try_from(part.len()).unwrap_or(NULL_LENGTH - 1));
     out.extend_from_slice(&len.to_le_bytes());
     out.extend_from_slice(part.unwrap_or(&[]));
 }
 
 /// Iterates over the columns of a key. Columns that are missing from a corrupt key count as NULL.
-pub(super) fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub(super) fn key_columns(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         let (len, rest) = key.split_first_chunk::<2>()?;
         let len = u16::from_le_bytes(*len);
-        if len == NULL {
+        if len == NULL_LENGTH {
             key = rest;
             return Some(None);
         }
@@ -90,18 +90,18 @@ pub(super) fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// Returns the union of two keys, which covers everything that either covers.
-pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
+pub(super) fn union_pair(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(a.len().max(b.len()));
     let mut both = Vec::new();
-    for (class, (a, b)) in columns.iter().zip(parts(a).zip(parts(b))) {
+    for (class, (a, b)) in columns.iter().zip(key_columns(a).zip(key_columns(b))) {
         match (a, b) {
             (Some(a), Some(b)) => {
                 both.clear();
                 both.extend_from_slice(a);
-                class.unite(&mut both, b);
-                push(Some(&both), &mut out);
+                class.union_with(&mut both, b);
+                push_column(Some(&both), &mut out);
             }
-            (one, other) => push(one.or(other), &mut out),
+            (one, other) => push_column(one.or(other), &mut out),
         }
     }
     out
@@ -113,35 +113,37 @@ pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> 
     let widens = |class: &dyn GistClass, stored: Option<&[u8]>, own: Option<&[u8]>| match (stored, own) {
         (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
             let mut both = own.to_vec();
-            class.unite(&mut both, stored);
+            class.union_with(&mut both, stored);
             both == stored
         }
         _ => stored == own,
     };
-    let pairs = columns.iter().zip(parts(stored)).zip(parts(key));
+    let pairs = columns.iter().zip(key_columns(stored)).zip(key_columns(key));
     pairs.filter(|((class, stored), own)| widens(**class, *stored, *own)).count() == columns.len()
 }
 
 /// Returns the union of all `keys`.
-pub(super) fn union_of<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
+pub(super) fn union_all<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
     let mut unions: Vec<Option<Vec<u8>>> = vec![None; columns.len()];
     for key in keys {
-        for ((class, union), part) in columns.iter().zip(&mut unions).zip(parts(key)) {
+        for ((class, union), part) in columns.iter().zip(&mut unions).zip(key_columns(key)) {
             match (union, part) {
-                (Some(union), Some(part)) => class.unite(union, part),
+                (Some(union), Some(part)) => class.union_with(union, part),
                 (union, Some(part)) => *union = Some(part.to_vec()),
                 (_, None) => {}
             }
         }
     }
     let mut out = Vec::new();
-    unions.iter().for_each(|union| push(union.as_deref(), &mut out));
+    unions.iter().for_each(|union| push_column(union.as_deref(), &mut out));
     out
 }
 
 /// Whether adding a value under key `a` has a lower penalty than under `b`. The columns are compared in order.
-pub(super) fn is_better(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
-    for ((class, added), (a, b)) in columns.iter().zip(parts(added)).zip(parts(a).zip(parts(b))) {
+pub(super) fn has_lower_penalty(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
+    for ((class, added), (a, b)) in
+        columns.iter().zip(key_columns(added)).zip(key_columns(a).zip(key_columns(b)))
+    {
         let penalty = |key: Option<&[u8]>| -> Penalty {
             match (key, added) {
                 (Some(key), Some(added)) => class.penalty(key, added),
@@ -162,7 +164,8 @@ pub(super) fn is_better(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8])
 /// Splits keys into two groups by the first column in which they differ. Returns true for each key in the second group.
 pub(super) fn pick_split(columns: &GistColumns, keys: &[&[u8]]) -> Vec<bool> {
     for (at, class) in columns.iter().enumerate() {
-        let of_column: Vec<Option<&[u8]>> = keys.iter().map(|key| parts(key).nth(at).flatten()).collect();
+        let of_column: Vec<Option<&[u8]>> =
+            keys.iter().map(|key| key_columns(key).nth(at).flatten()).collect();
         if of_column.windows(2).all(|pair| pair[0] == pair[1]) {
             continue;
         }
@@ -185,7 +188,7 @@ pub(super) fn consistent(
 ) -> bool {
     conditions.iter().all(|condition| {
         let Some(class) = columns.get(condition.column) else { return true };
-        match (&condition.test, parts(key).nth(condition.column).flatten()) {
+        match (&condition.test, key_columns(key).nth(condition.column).flatten()) {
             (GistTest::Operator { strategy, query }, Some(part)) => {
                 class.consistent(part, *strategy, query, is_leaf)
             }
@@ -198,5 +201,5 @@ pub(super) fn consistent(
 
 /// Returns the payload that follows the columns in a leaf's key.
 pub(super) fn payload<'k>(columns: &GistColumns, key: &'k [u8]) -> &'k [u8] {
-    &key[parts(key).take(columns.len()).map(|part| 2 + part.map_or(0, <[u8]>::len)).sum()..]
+    &key[key_columns(key).take(columns.len()).map(|part| 2 + part.map_or(0, <[u8]>::len)).sum()..]
 }

@@ -21,7 +21,7 @@ use crate::tuple::Tid;
 
 pub(super) const SPECIAL_BYTES: usize = 24;
 /// The right link of a node without a right sibling. Block 0 is the root, so it is never a sibling.
-pub(super) const NONE: BlockNo = 0;
+pub(super) const NO_SIBLING: BlockNo = 0;
 /// The node was unlinked from the tree.
 pub(super) const DELETED: u16 = 1;
 /// The block is not in use as a node.
@@ -31,7 +31,7 @@ pub(super) const POINTER_BYTES: usize = 6;
 
 /// The decoded special area of a node's page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Links {
+pub(super) struct NodeHeader {
     pub(super) right: BlockNo,
     pub(super) level: u16,
     pub(super) flags: u16,
@@ -41,10 +41,10 @@ pub(super) struct Links {
     pub(super) deleted_by: Xid,
 }
 
-impl Links {
+impl NodeHeader {
     /// Returns the header of a node on `level` that has never been split.
-    pub(super) fn at_level(level: u16) -> Links {
-        Links { right: NONE, level, flags: 0, split_mark: 0, deleted_by: Xid::INVALID }
+    pub(super) fn at_level(level: u16) -> NodeHeader {
+        NodeHeader { right: NO_SIBLING, level, flags: 0, split_mark: 0, deleted_by: Xid::INVALID }
     }
 
     pub(super) fn encode(self) -> [u8; SPECIAL_BYTES] {
@@ -72,9 +72,9 @@ impl<'a> Node<'a> {
         Ok(Self { page })
     }
 
-    pub(super) fn links(self) -> Links {
+    pub(super) fn header(self) -> NodeHeader {
         let special = self.page.special();
-        Links {
+        NodeHeader {
             right: u32_at(special, 0),
             level: u16_at(special, 4),
             flags: u16_at(special, 6),
@@ -84,17 +84,17 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn is_leaf(self) -> bool {
-        self.links().level == 0
+        self.header().level == 0
     }
 
     pub(super) fn is_deleted(self) -> bool {
-        self.links().flags & (DELETED | FREE) != 0
+        self.header().flags & (DELETED | FREE) != 0
     }
 
     /// Returns the right sibling if it was split off after the parent was read, given the parent's LSN at that time.
     pub(super) fn split_since(self, parent_lsn: u64) -> Option<BlockNo> {
-        let links = self.links();
-        (links.split_mark > parent_lsn && links.right != NONE).then_some(links.right)
+        let links = self.header();
+        (links.split_mark > parent_lsn && links.right != NO_SIBLING).then_some(links.right)
     }
 
     pub(super) fn len(self) -> u16 {
@@ -110,11 +110,11 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn key(self, slot: u16) -> &'a [u8] {
-        key_of(self.item(slot))
+        item_key(self.item(slot))
     }
 
     pub(super) fn child(self, slot: u16) -> BlockNo {
-        self.item(slot).first_chunk().map_or(NONE, |bytes| u32::from_le_bytes(*bytes))
+        self.item(slot).first_chunk().map_or(NO_SIBLING, |bytes| u32::from_le_bytes(*bytes))
     }
 
     pub(super) fn tid(self, slot: u16) -> Tid {
@@ -128,21 +128,21 @@ impl<'a> Node<'a> {
 }
 
 /// The key of an item.
-pub(super) fn key_of(item: &[u8]) -> &[u8] {
+pub(super) fn item_key(item: &[u8]) -> &[u8] {
     item.get(POINTER_BYTES..).unwrap_or(&[])
 }
 
 /// Encodes a leaf item.
 pub(super) fn leaf_item(tid: Tid, key: &[u8]) -> Vec<u8> {
-    pointer(tid.block, tid.slot, key)
+    encode_item(tid.block, tid.slot, key)
 }
 
 /// Encodes an item of an inner node.
 pub(super) fn inner_item(child: BlockNo, key: &[u8]) -> Vec<u8> {
-    pointer(child, 0, key)
+    encode_item(child, 0, key)
 }
 
-fn pointer(block: u32, slot: u16, key: &[u8]) -> Vec<u8> {
+fn encode_item(block: u32, slot: u16, key: &[u8]) -> Vec<u8> {
     let mut item = Vec::with_capacity(POINTER_BYTES + key.len());
     item.extend_from_slice(&block.to_le_bytes());
     item.extend_from_slice(&slot.to_le_bytes());

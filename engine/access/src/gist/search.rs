@@ -11,48 +11,52 @@ use std::sync::Arc;
 use redoubt_buffer::{BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::Keys;
+use redoubt_txn::IndexKeySet;
 
-use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, parts, payload};
+use crate::cycle_detector::CycleDetector;
+use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, key_columns, payload};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT};
-use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// A depth-first traversal of the tree: a stack of the nodes still to be visited, each with the LSN of its parent's
 /// page when that was read.
-pub(super) struct Walk {
+pub(super) struct Traversal {
     nodes: Vec<(BlockNo, u64)>,
-    steps: LinkSteps,
+    steps: CycleDetector,
     ahead: ReadAhead,
 }
 
 /// A pinned node that the traversal has reached.
-pub(super) struct Visit {
+pub(super) struct VisitedNode {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
     parent_lsn: u64,
 }
 
-impl Walk {
+impl Traversal {
     pub(super) fn new() -> Self {
-        Walk { nodes: vec![(ROOT, u64::MAX)], steps: LinkSteps::default(), ahead: ReadAhead::default() }
+        Traversal {
+            nodes: vec![(ROOT, u64::MAX)],
+            steps: CycleDetector::default(),
+            ahead: ReadAhead::default(),
+        }
     }
 
     /// Pins and returns the next node. The caller must latch it and call [`Traversal::enter`].
-    pub(super) fn next(&mut self, tree: &Gist) -> PgResult<Option<Visit>> {
+    pub(super) fn next(&mut self, tree: &Gist) -> PgResult<Option<VisitedNode>> {
         let Some((block, parent_lsn)) = self.nodes.pop() else { return Ok(None) };
         let following = self.nodes.iter().rev().map(|(block, _)| *block);
         let pin = tree.space.pin_and_read_ahead(&tree.main, block, &mut self.ahead, following)?;
         self.steps.count(&tree.main, &pin.read())?;
-        Ok(Some(Visit { block, pin, parent_lsn }))
+        Ok(Some(VisitedNode { block, pin, parent_lsn }))
     }
 
     /// Queues the nodes to visit after a latched node: any sibling that was split off it, and the children whose keys
     /// pass `wanted`. Returns the node if it is a leaf, for the caller to read under the same latch.
     pub(super) fn enter<'n>(
         &mut self,
-        visit: &Visit,
+        visit: &VisitedNode,
         page: &'n Page,
         wanted: &mut dyn FnMut(&[u8]) -> bool,
     ) -> PgResult<Option<Node<'n>>> {
@@ -77,13 +81,13 @@ pub struct GistSearch {
     tree: Arc<Gist>,
     columns: Arc<GistColumns>,
     conditions: Vec<GistCondition>,
-    walk: Walk,
+    walk: Traversal,
     /// The matching entries that have not been returned yet, lowest rank first.
     found: BinaryHeap<Reverse<GistEntry>>,
     /// For a nearest-neighbour search: the column, and the query value from which its distance is measured.
-    origin: Option<(usize, Vec<u8>)>,
+    order_by: Option<(usize, Vec<u8>)>,
     /// For a nearest-neighbour search: the nodes still to be visited, ordered by rank, with their parents' LSNs.
-    waiting: BinaryHeap<Reverse<(u64, BlockNo, u64)>>,
+    pending_nodes: BinaryHeap<Reverse<(u64, BlockNo, u64)>>,
     wants_payloads: bool,
 }
 
@@ -116,28 +120,28 @@ impl GistSearch {
             tree,
             columns,
             conditions,
-            walk: Walk::new(),
+            walk: Traversal::new(),
             found: BinaryHeap::new(),
-            origin: None,
-            waiting: BinaryHeap::new(),
+            order_by: None,
+            pending_nodes: BinaryHeap::new(),
             wants_payloads: false,
         }
     }
 
     /// Configures the search for an index scan. If `origin` (a column and a query value of its operator class) is
     /// given, results are ordered by distance from it.
-    pub fn for_scan(self, origin: Option<(usize, Vec<u8>)>, wants_payloads: bool) -> Self {
-        GistSearch { origin, wants_payloads, ..self }
+    pub fn for_scan(self, order_by: Option<(usize, Vec<u8>)>, wants_payloads: bool) -> Self {
+        GistSearch { order_by, wants_payloads, ..self }
     }
 
     /// Returns the set of keys that a search with these conditions matches, for a predicate lock.
-    pub fn keys(columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> Keys<'static> {
+    pub fn keys(columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> IndexKeySet<'static> {
         let query_bytes = conditions.iter().map(|condition| match &condition.test {
             GistTest::Operator { query, .. } => query.len(),
             GistTest::IsNull | GistTest::NotNull => 0,
         });
         let bytes = size_of_val(&*conditions) + query_bytes.sum::<usize>();
-        Keys::Passing(Box::new(move |key| consistent(&columns, key, &conditions, true)), bytes)
+        IndexKeySet::Matching(Box::new(move |key| consistent(&columns, key, &conditions, true)), bytes)
     }
 
     /// Returns the TID of the next row that may satisfy the conditions. The caller must recheck them on the row.
@@ -153,35 +157,36 @@ impl GistSearch {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn next_entry(&mut self) -> PgResult<Option<GistEntry>> {
-        let GistSearch { tree, columns, conditions, walk, found, origin, waiting, wants_payloads } = self;
+        let GistSearch { tree, columns, conditions, walk, found, order_by, pending_nodes, wants_payloads } =
+            self;
         let rank_of = |key: &[u8]| {
-            origin.as_ref().map_or(0, |(at, query)| {
+            order_by.as_ref().map_or(0, |(at, query)| {
                 gist_distance_rank(
-                    parts(key).nth(*at).flatten().map(|part| columns[*at].least_distance(part, query)),
+                    key_columns(key).nth(*at).flatten().map(|part| columns[*at].min_distance(part, query)),
                 )
             })
         };
         loop {
             // In a nearest-neighbour search the traversal stack holds only right siblings, which have the rank of the
             // node that they were split from.
-            if origin.is_none() || walk.nodes.is_empty() {
+            if order_by.is_none() || walk.nodes.is_empty() {
                 if found
                     .peek()
-                    .is_some_and(|entry| waiting.peek().is_none_or(|node| entry.0.rank <= node.0.0))
+                    .is_some_and(|entry| pending_nodes.peek().is_none_or(|node| entry.0.rank <= node.0.0))
                 {
                     return Ok(found.pop().map(|entry| entry.0));
                 }
-                walk.nodes.extend(waiting.pop().map(|Reverse((_, block, lsn))| (block, lsn)));
+                walk.nodes.extend(pending_nodes.pop().map(|Reverse((_, block, lsn))| (block, lsn)));
             }
             let Some(visit) = walk.next(tree)? else { return Ok(None) };
             let (page, mut ranks) = (visit.pin.read(), Vec::new());
             let leaf = walk.enter(&visit, &page, &mut |key| {
                 let fits = consistent(columns, key, conditions, false);
-                ranks.extend((fits && origin.is_some()).then(|| rank_of(key)));
+                ranks.extend((fits && order_by.is_some()).then(|| rank_of(key)));
                 fits
             })?;
             let children = walk.nodes.drain(walk.nodes.len() - ranks.len()..);
-            waiting.extend(children.zip(ranks).map(|((block, lsn), rank)| Reverse((rank, block, lsn))));
+            pending_nodes.extend(children.zip(ranks).map(|((block, lsn), rank)| Reverse((rank, block, lsn))));
             let Some(leaf) = leaf else { continue };
             for slot in (0..leaf.len()).filter(|&slot| consistent(columns, leaf.key(slot), conditions, true))
             {

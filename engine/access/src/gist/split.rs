@@ -5,14 +5,14 @@
 //! need more new blocks than have been allocated, the latches are released, the blocks are allocated, and the plan is
 //! redone. Only leaves can have changed in the meantime.
 
-use redoubt_buffer::{BlockNo, Latched, Mtr, PinnedPage, kinds};
+use redoubt_buffer::{BlockNo, LatchHandle, Mtr, PinnedPage, kinds};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::gist::Gist;
-use crate::gist::insert::Step;
-use crate::gist::keys::{GistColumns, pick_split, union_of, united};
-use crate::gist::node::{Links, Node, SPECIAL_BYTES, inner_item, key_of};
+use crate::gist::insert::PathStep;
+use crate::gist::keys::{GistColumns, pick_split, union_all, union_pair};
+use crate::gist::node::{Node, NodeHeader, SPECIAL_BYTES, inner_item, item_key};
 
 /// The space on a node that is available for items and their slots.
 pub(super) const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
@@ -26,28 +26,28 @@ pub(super) type Items = Vec<Vec<u8>>;
 type Entry<'e> = (&'e [u8], &'e [u8], usize);
 
 /// The planned change to one node on the path.
-enum Change {
+enum NodeChange {
     /// Replace an entry's key, append an item, or both.
     Edit { replace: Option<(u16, Vec<u8>)>, append: Option<Vec<u8>> },
     /// Split the node in two. The right half goes to a new block.
     Split { left: Items, right: Items },
     /// Split the root, moving its entries to two new nodes.
-    Grow { left: Items, right: Items },
+    SplitRoot { left: Items, right: Items },
 }
 
-impl Change {
+impl NodeChange {
     fn new_blocks(&self) -> usize {
         match self {
-            Change::Edit { .. } => 0,
-            Change::Split { .. } => 1,
-            Change::Grow { .. } => 2,
+            NodeChange::Edit { .. } => 0,
+            NodeChange::Split { .. } => 1,
+            NodeChange::SplitRoot { .. } => 2,
         }
     }
 }
 
 impl Gist {
     /// Inserts an item, widening keys and splitting nodes as needed. The caller must hold the structure lock.
-    pub(super) fn insert_with_structure(
+    pub(super) fn insert_with_structure_lock(
         &self,
         columns: &GistColumns,
         key: &[u8],
@@ -55,16 +55,16 @@ impl Gist {
         spare_bytes: usize,
     ) -> PgResult<()> {
         let mut blocks: Vec<(BlockNo, PinnedPage)> = Vec::new();
-        let done = self.insert_with(columns, (key, item, spare_bytes), &mut blocks);
+        let done = self.insert_allocating_blocks(columns, (key, item, spare_bytes), &mut blocks);
         let used = *done.as_ref().unwrap_or(&0);
         for (at, (block, _)) in blocks.iter().enumerate() {
-            if at < used { self.free.was_used(*block) } else { self.free.give_back(*block) }
+            if at < used { self.free.mark_used(*block) } else { self.free.release(*block) }
         }
         done.map(|_| ())
     }
 
     /// Retries the insertion, adding to `blocks` until there are enough new blocks. Returns how many of them were used.
-    fn insert_with(
+    fn insert_allocating_blocks(
         &self,
         columns: &GistColumns,
         entry: Entry<'_>,
@@ -88,7 +88,7 @@ impl Gist {
         entry: Entry<'_>,
         blocks: &[(BlockNo, PinnedPage)],
     ) -> PgResult<usize> {
-        let damaged = |what: &str| PgError::damaged_index(format!("an index {what}"));
+        let damaged = |what: &str| PgError::index_corrupted(format!("an index {what}"));
         // The structure lock prevents concurrent changes to inner nodes.
         let path = self.descend(columns, entry.0)?;
         let path = path.ok_or_else(|| damaged("leads to a node that is not in it"))?;
@@ -98,10 +98,10 @@ impl Gist {
         let pages = 2 * path.len() + 1;
         let mut mtr = self.pool().begin_mtr(pages, pages * 2 * PAGE_BYTES)?;
         // Latch children before parents, as everywhere else.
-        let latched: Vec<Latched> = path.iter().rev().map(|step| mtr.latch(&step.pin)).collect();
+        let latched: Vec<LatchHandle> = path.iter().rev().map(|step| mtr.latch(&step.pin)).collect();
         let numbers: Vec<BlockNo> = blocks.iter().map(|(block, _)| *block).collect();
         let changes = plan(columns, &mtr, &latched, &path, entry, &numbers)?;
-        let needed = changes.iter().map(Change::new_blocks).sum();
+        let needed = changes.iter().map(NodeChange::new_blocks).sum();
         if needed > blocks.len() {
             return Ok(needed);
         }
@@ -110,19 +110,19 @@ impl Gist {
             let page = latched[height];
             let mut next = || &blocks.next().expect("as many as were counted").1;
             match change {
-                Change::Edit { replace, append } => {
+                NodeChange::Edit { replace, append } => {
                     edit(&mut mtr, page, replace.as_ref(), append.as_deref())?
                 }
-                Change::Split { left, right } => {
+                NodeChange::Split { left, right } => {
                     let new = (next(), numbers[blocks_before(&changes, height)]);
                     // The mark is above the parent's current LSN, and at most the LSN that it gets from this change.
                     let mark = mtr.page(latched[height + 1]).lsn().get() + 1;
                     split(&mut mtr, page, new, mark, (left, right))?;
                 }
-                Change::Grow { left, right } => {
+                NodeChange::SplitRoot { left, right } => {
                     let at = blocks_before(&changes, height);
                     let halves = [(next(), numbers[at], left), (next(), numbers[at + 1], right)];
-                    grow(columns, &mut mtr, page, halves)?;
+                    split_root(columns, &mut mtr, page, halves)?;
                 }
             }
         }
@@ -132,8 +132,8 @@ impl Gist {
 }
 
 /// Returns the number of new blocks that the changes below `height` use.
-fn blocks_before(changes: &[Change], height: usize) -> usize {
-    changes[..height].iter().map(Change::new_blocks).sum()
+fn blocks_before(changes: &[NodeChange], height: usize) -> usize {
+    changes[..height].iter().map(NodeChange::new_blocks).sum()
 }
 
 /// Plans the changes needed to insert an item: one per node on the path, from the leaf up to the highest node that
@@ -142,12 +142,12 @@ fn blocks_before(changes: &[Change], height: usize) -> usize {
 fn plan(
     columns: &GistColumns,
     mtr: &Mtr<'_>,
-    latched: &[Latched],
-    path: &[Step],
+    latched: &[LatchHandle],
+    path: &[PathStep],
     (key, item, spare_bytes): Entry<'_>,
     numbers: &[BlockNo],
-) -> PgResult<Vec<Change>> {
-    let mut changes: Vec<Change> = Vec::with_capacity(path.len());
+) -> PgResult<Vec<NodeChange>> {
+    let mut changes: Vec<NodeChange> = Vec::with_capacity(path.len());
     let mut replace: Option<(u16, Vec<u8>)> = None;
     let mut append = Some(item.to_vec());
     for (height, step) in path.iter().rev().enumerate() {
@@ -161,10 +161,10 @@ fn plan(
         let fits = growth + spare <= page.reclaimable_free_bytes();
         let parent = path.len().checked_sub(height + 2).map(|at| &path[at]);
         if fits {
-            changes.push(Change::Edit { replace: replace.take(), append: append.take() });
+            changes.push(NodeChange::Edit { replace: replace.take(), append: append.take() });
             let Some(parent) = parent.filter(|parent| !parent.covers) else { break };
             let above = Node::new(mtr.page(latched[height + 1]))?;
-            let wider = united(columns, above.key(parent.slot), key);
+            let wider = union_pair(columns, above.key(parent.slot), key);
             replace = Some((parent.slot, inner_item(step.block, &wider)));
             continue;
         }
@@ -173,19 +173,19 @@ fn plan(
             items[usize::from(slot)] = item;
         }
         items.extend(append.take());
-        let (left, right) = halves(columns, items);
-        check_room(&left)?;
-        check_room(&right)?;
+        let (left, right) = split_items(columns, items);
+        check_items_fit(&left)?;
+        check_items_fit(&right)?;
         if is_root {
-            check_room(&[&left, &right].map(|items| inner_item(0, &key_over(columns, items))))?;
-            changes.push(Change::Grow { left, right });
+            check_items_fit(&[&left, &right].map(|items| inner_item(0, &covering_key(columns, items))))?;
+            changes.push(NodeChange::SplitRoot { left, right });
             break;
         }
         let parent = parent.expect("all but the root have one");
         let new = numbers.get(blocks_before(&changes, height)).copied().unwrap_or_default();
-        replace = Some((parent.slot, inner_item(step.block, &key_over(columns, &left))));
-        append = Some(inner_item(new, &key_over(columns, &right)));
-        changes.push(Change::Split { left, right });
+        replace = Some((parent.slot, inner_item(step.block, &covering_key(columns, &left))));
+        append = Some(inner_item(new, &covering_key(columns, &right)));
+        changes.push(NodeChange::Split { left, right });
     }
     Ok(changes)
 }
@@ -196,7 +196,7 @@ fn size(items: &[Vec<u8>]) -> usize {
 
 /// Fails if `items` do not fit on a node. The entry size limit does not bound inner keys, because each of their columns
 /// is as long as the longest in the subtree.
-pub(super) fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
+pub(super) fn check_items_fit(items: &[Vec<u8>]) -> PgResult<()> {
     if size(items) > CAPACITY {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
@@ -206,14 +206,14 @@ pub(super) fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
     Ok(())
 }
 
-pub(super) fn key_over(columns: &GistColumns, items: &Items) -> Vec<u8> {
-    union_of(columns, items.iter().map(|item| key_of(item)))
+pub(super) fn covering_key(columns: &GistColumns, items: &Items) -> Vec<u8> {
+    union_all(columns, items.iter().map(|item| item_key(item)))
 }
 
 /// Splits a node's items as the operator classes propose, provided that both halves fit on a node. Otherwise splits
 /// them in the middle.
-fn halves(columns: &GistColumns, items: Items) -> (Items, Items) {
-    let keys: Vec<&[u8]> = items.iter().map(|item| key_of(item)).collect();
+fn split_items(columns: &GistColumns, items: Items) -> (Items, Items) {
+    let keys: Vec<&[u8]> = items.iter().map(|item| item_key(item)).collect();
     let sides = pick_split(columns, &keys);
     let part = |wanted: bool| {
         let of_side = items.iter().zip(&sides).filter(|(_, side)| **side == wanted);
@@ -234,7 +234,7 @@ fn halves(columns: &GistColumns, items: Items) -> (Items, Items) {
 
 fn edit(
     mtr: &mut Mtr<'_>,
-    page: Latched,
+    page: LatchHandle,
     replace: Option<&(u16, Vec<u8>)>,
     append: Option<&[u8]>,
 ) -> PgResult<()> {
@@ -251,47 +251,47 @@ fn edit(
 /// Moves the right half of a node to a new node.
 fn split(
     mtr: &mut Mtr<'_>,
-    page: Latched,
+    page: LatchHandle,
     (new_pin, new_block): (&PinnedPage, BlockNo),
     split_mark: u64,
     (left, right): (&Items, &Items),
 ) -> PgResult<()> {
-    let links = Node::new(mtr.page(page))?.links();
+    let links = Node::new(mtr.page(page))?.header();
     let new = mtr.latch(new_pin);
     // The new node inherits the right link and split mark, so a search that had to move right from the old node
     // continues past the new one.
     write(mtr, new, links, right);
-    fill(mtr, page, left);
-    let special = Links { right: new_block, split_mark, ..links }.encode();
+    replace_items(mtr, page, left);
+    let special = NodeHeader { right: new_block, split_mark, ..links }.encode();
     mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special });
     Ok(())
 }
 
 /// Splits the root by moving its items to two new nodes below it.
-fn grow(
+fn split_root(
     columns: &GistColumns,
     mtr: &mut Mtr<'_>,
-    root: Latched,
+    root: LatchHandle,
     halves: [(&PinnedPage, BlockNo, &Items); 2],
 ) -> PgResult<()> {
-    let level = Node::new(mtr.page(root))?.links().level;
+    let level = Node::new(mtr.page(root))?.header().level;
     let mut entries = Vec::with_capacity(halves.len());
     for (pin, block, items) in halves {
         let page = mtr.latch(pin);
         // No search can have seen a link to the new nodes, so they need no right link.
-        write(mtr, page, Links::at_level(level), items);
-        entries.push(inner_item(block, &key_over(columns, items)));
+        write(mtr, page, NodeHeader::at_level(level), items);
+        entries.push(inner_item(block, &covering_key(columns, items)));
     }
-    write(mtr, root, Links::at_level(level + 1), &entries);
+    write(mtr, root, NodeHeader::at_level(level + 1), &entries);
     Ok(())
 }
 
-pub(super) fn write(mtr: &mut Mtr<'_>, page: Latched, links: Links, items: &Items) {
+pub(super) fn write(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, items: &Items) {
     mtr.change(page, &Op::Initialise { kind: kinds::GIST_NODE, special: &links.encode() });
-    fill(mtr, page, items);
+    replace_items(mtr, page, items);
 }
 
-fn fill(mtr: &mut Mtr<'_>, page: Latched, items: &Items) {
+fn replace_items(mtr: &mut Mtr<'_>, page: LatchHandle, items: &Items) {
     mtr.change(page, &Op::TruncateItems { from_slot: 0 });
     for (slot, item) in (0..).zip(items) {
         mtr.change(page, &Op::InsertItem { slot, bytes: item, shift: false });

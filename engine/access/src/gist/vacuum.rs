@@ -12,9 +12,9 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
 use redoubt_txn::Horizon;
 
-use crate::btree::IndexVacuum;
-use crate::gist::node::{DELETED, Links, Node};
-use crate::gist::search::{Visit, Walk};
+use crate::btree::IndexVacuumStats;
+use crate::gist::node::{DELETED, Node, NodeHeader};
+use crate::gist::search::{Traversal, VisitedNode};
 use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
 
@@ -24,15 +24,19 @@ impl Gist {
     ///
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
-    pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
-        let mut stats = IndexVacuum::default();
-        let mut walk = Walk::new();
+    pub fn vacuum(
+        &self,
+        horizon: &Horizon,
+        is_dead: &mut dyn FnMut(Tid) -> bool,
+    ) -> PgResult<IndexVacuumStats> {
+        let mut stats = IndexVacuumStats::default();
+        let mut walk = Traversal::new();
         let mut empty = HashSet::new();
         while let Some(visit) = walk.next(self)? {
-            let left = match self.look(&mut walk, &visit, is_dead)? {
-                Look::Nothing => continue,
-                Look::Clean(entries) => entries,
-                Look::Dead => self.clean(&mut walk, &visit, is_dead, &mut stats)?,
+            let left = match self.inspect_node(&mut walk, &visit, is_dead)? {
+                NodeInspection::NotLeaf => continue,
+                NodeInspection::Clean(entries) => entries,
+                NodeInspection::HasDeadEntries => self.vacuum_leaf(&mut walk, &visit, is_dead, &mut stats)?,
             };
             stats.entries_left += left;
             if left == 0 && visit.block != ROOT {
@@ -48,24 +52,29 @@ impl Gist {
 
     /// Visits a node under a shared latch. A leaf with entries of dead rows is only reported, since it needs an
     /// exclusive latch.
-    fn look(&self, walk: &mut Walk, visit: &Visit, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<Look> {
+    fn inspect_node(
+        &self,
+        walk: &mut Traversal,
+        visit: &VisitedNode,
+        is_dead: &mut dyn FnMut(Tid) -> bool,
+    ) -> PgResult<NodeInspection> {
         let page = visit.pin.read();
         let node = Node::new(&page)?;
         if node.is_leaf() && (0..node.len()).any(|slot| is_dead(node.tid(slot))) {
-            return Ok(Look::Dead);
+            return Ok(NodeInspection::HasDeadEntries);
         }
         let leaf = walk.enter(visit, &page, &mut |_| true)?;
-        Ok(leaf.map_or(Look::Nothing, |leaf| Look::Clean(u64::from(leaf.len()))))
+        Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::Clean(u64::from(leaf.len()))))
     }
 
     /// Visits a node and, if it is a leaf, removes the entries of dead rows under the same latch, so that a concurrent
     /// split cannot hide any. Returns the number of remaining entries.
-    fn clean(
+    fn vacuum_leaf(
         &self,
-        walk: &mut Walk,
-        visit: &Visit,
+        walk: &mut Traversal,
+        visit: &VisitedNode,
         is_dead: &mut dyn FnMut(Tid) -> bool,
-        stats: &mut IndexVacuum,
+        stats: &mut IndexVacuumStats,
     ) -> PgResult<u64> {
         self.pool().throttle()?;
         let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
@@ -89,16 +98,16 @@ impl Gist {
         let mut inner = vec![ROOT];
         while let Some(block) = inner.pop() {
             let _deferred = self.pool().defer_throttle()?;
-            let _structure = match self.structure.try_lock() {
+            let _structure = match self.structure_lock.try_lock() {
                 Some(guard) => guard,
-                None => blocking(|| self.structure.lock()),
+                None => blocking(|| self.structure_lock.lock()),
             };
             let (level, children) = {
                 let pin = self.pin(block)?;
                 let page = pin.read();
                 let node = Node::new(&page)?;
                 let children: Vec<BlockNo> = (0..node.len()).map(|slot| node.child(slot)).collect();
-                (node.links().level, children)
+                (node.header().level, children)
             };
             match level {
                 0 => (),
@@ -127,7 +136,7 @@ impl Gist {
         let Some(slot) = slot.filter(|_| above.len() > 1 && node.len() == 0 && !node.is_deleted()) else {
             return Ok(false);
         };
-        let special = Links { flags: DELETED, deleted_by, ..node.links() }.encode();
+        let special = NodeHeader { flags: DELETED, deleted_by, ..node.header() }.encode();
         mtr.change(leaf_page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special });
         mtr.change(parent_page, &Op::DeleteItem { slot, shift: true });
         mtr.commit();
@@ -141,11 +150,11 @@ impl Gist {
             let pin = self.pin(block)?;
             // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
             // and a block that was just used does not look free.
-            let mut free = self.free.hold();
+            let mut free = self.free.lock();
             let page = pin.read();
             let node = Node::new(&page)?;
-            if node.is_deleted() && horizon.may_recycle(node.links().deleted_by, page.lsn()) {
-                free.found(block);
+            if node.is_deleted() && horizon.may_recycle(node.header().deleted_by, page.lsn()) {
+                free.add_reusable(block);
             }
         }
         Ok(self.free.len())
@@ -153,11 +162,11 @@ impl Gist {
 }
 
 /// The result of vacuum's inspection of a node.
-enum Look {
+enum NodeInspection {
     /// The node is not a leaf of the tree.
-    Nothing,
+    NotLeaf,
     /// A leaf with this many entries, all for live rows.
     Clean(u64),
     /// A leaf with entries for dead rows.
-    Dead,
+    HasDeadEntries,
 }

@@ -2,15 +2,15 @@
 
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Snapshot, StatusMissing, ViewCache};
+use redoubt_txn::{Snapshot, StatusMissing, VisibilityCache};
 
 use crate::heap::Heap;
-use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
-use crate::heap::partial::{Partial, PartialTuple};
+use crate::heap::fetch::{FetchBuf, HotChain, visible_in_chain};
+use crate::heap::partial::{MaybeToasted, PartialTuple};
 use crate::tuple::{Tid, TupleRef};
 
 /// The maximum capacity that each buffer retains between scans.
-const KEPT_BYTES: usize = 1024;
+const MAX_RETAINED_BYTES: usize = 1024;
 
 /// Copies of the visible row versions of one block. Reused for each block.
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub struct BlockRows {
     /// For each index entry: the TID of its row, and the row's start and end in `bytes`. The range is empty if no
     /// version is visible.
     rows: Vec<(Tid, u32, u32)>,
-    taken: usize,
+    consumed: usize,
 }
 
 impl BlockRows {
@@ -33,23 +33,27 @@ impl BlockRows {
         heap: &Heap,
         roots: &[Tid],
         snapshot: &Snapshot,
-        buf: &mut FetchBuf<Partial>,
+        buf: &mut FetchBuf<MaybeToasted>,
     ) -> PgResult<usize> {
         self.clear();
         let Some(first) = roots.first() else { return Ok(0) };
         let roots = &roots[..roots.iter().take_while(|root| root.block == first.block).count()];
-        let Some(pin) = heap.pin_indexed(first.block, buf)? else {
+        let Some(pin) = heap.pin_block_from_index(first.block, buf)? else {
             self.rows.resize(roots.len(), (Tid::INVALID, 0, 0));
             return Ok(roots.len());
         };
-        heap.retry(|| {
+        heap.retry_loading_status(|| {
             let page = pin.read();
             self.copy(&page, roots, snapshot, &mut buf.cache)?;
-            if snapshot.serial_reader(heap.table).is_none() {
+            if snapshot.serializable_reader(heap.table).is_none() {
                 return Ok(Ok(()));
             }
             Ok(roots.iter().zip(&self.rows).try_for_each(|(root, (tid, ..))| {
-                heap.note_read(snapshot, Chain::new(&page, root.slot), tid.is_valid().then_some(*tid))
+                heap.record_serializable_read(
+                    snapshot,
+                    HotChain::new(&page, root.slot),
+                    tid.is_valid().then_some(*tid),
+                )
             }))
         })??;
         buf.pin = Some(pin);
@@ -63,13 +67,13 @@ impl BlockRows {
         page: &Page,
         roots: &[Tid],
         snapshot: &Snapshot,
-        cache: &mut ViewCache,
+        cache: &mut VisibilityCache,
     ) -> Result<(), StatusMissing> {
         self.rows.reserve(roots.len());
         for root in &roots[self.rows.len()..] {
             let (mut tid, start) = (Tid::INVALID, self.bytes.len());
             if let Some((slot, row)) =
-                visible_in_chain(page, root.slot, |row| snapshot.sees(&row.stamps(), cache))?
+                visible_in_chain(page, root.slot, |row| snapshot.is_visible(&row.mvcc_header(), cache))?
             {
                 if self.bytes.capacity() - start < row.bytes().len() {
                     self.grow(roots.len(), row.bytes().len());
@@ -85,28 +89,28 @@ impl BlockRows {
     #[cold]
     fn grow(&mut self, rows: usize, row_bytes: usize) {
         let wanted = (self.bytes.len() + rows * row_bytes).next_power_of_two();
-        let wanted = if wanted > KEPT_BYTES && rows > 1 { redoubt_page::PAGE_BYTES } else { wanted };
+        let wanted = if wanted > MAX_RETAINED_BYTES && rows > 1 { redoubt_page::PAGE_BYTES } else { wanted };
         self.bytes.reserve_exact(wanted.saturating_sub(self.bytes.len()));
     }
 
     /// Returns the number of entries not yet consumed.
     #[inline]
-    pub fn left(&self) -> usize {
-        self.rows.len().saturating_sub(self.taken)
+    pub fn remaining(&self) -> usize {
+        self.rows.len().saturating_sub(self.consumed)
     }
 
     /// Consumes the next entry, and returns its row if it has a visible one.
     #[inline]
     pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
-        let &(tid, start, end) = self.rows.get(self.taken)?;
-        self.taken += 1;
+        let &(tid, start, end) = self.rows.get(self.consumed)?;
+        self.consumed += 1;
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
     /// Returns the row of the most recently consumed entry.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
-        let &(_, start, end) = self.rows[..self.taken].last()?;
+        let &(_, start, end) = self.rows[..self.consumed].last()?;
         TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
     }
 
@@ -114,10 +118,10 @@ impl BlockRows {
     #[inline]
     pub fn reset(&mut self) {
         self.clear();
-        if self.bytes.capacity() > KEPT_BYTES {
+        if self.bytes.capacity() > MAX_RETAINED_BYTES {
             self.bytes = Vec::new();
         }
-        if self.rows.capacity() > KEPT_BYTES / size_of::<(Tid, u32, u32)>() {
+        if self.rows.capacity() > MAX_RETAINED_BYTES / size_of::<(Tid, u32, u32)>() {
             self.rows = Vec::new();
         }
     }
@@ -127,6 +131,6 @@ impl BlockRows {
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.rows.clear();
-        self.taken = 0;
+        self.consumed = 0;
     }
 }

@@ -2,18 +2,18 @@
 
 use std::ops::Range;
 
-use redoubt_buffer::{Access, BlockNo, Ceiling, kinds};
+use redoubt_buffer::{Access, BlockNo, ReservedLimit, kinds};
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_page::Page;
-use redoubt_txn::{Snapshot, StatusMissing, ViewCache, XidState};
+use redoubt_txn::{Snapshot, StatusMissing, VisibilityCache, XidState};
 
-use crate::census::{Census, visit_blocks};
 use crate::heap::Heap;
 use crate::heap::fetch::visible_in_chain;
 use crate::heap::page::{Item, SPECIAL_BYTES, item, tuple};
 use crate::heap::visibility_map::is_all_visible;
+use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::{Tid, TupleRef, mask};
-use crate::value::{COMPRESSED, EXTERNAL, Values};
+use crate::value::{COMPRESSED, EXTERNAL, ValueReader};
 
 /// Options for verifying a table.
 pub struct HeapCheck<'a> {
@@ -23,12 +23,12 @@ pub struct HeapCheck<'a> {
     /// The number of columns in the table.
     pub columns: usize,
     /// Whether to read out-of-line TOAST values.
-    pub long_values: bool,
+    pub check_toast: bool,
 }
 
 /// A corruption found in a table.
 #[derive(Debug)]
-pub struct Damage {
+pub struct HeapCorruption {
     /// The affected block.
     pub block: BlockNo,
     /// The one-based slot, or `None` if the whole page is affected.
@@ -40,23 +40,23 @@ pub struct Damage {
 }
 
 /// The column and message of a problem found in a slot, if there is one.
-type Finding = Option<(Option<usize>, String)>;
+type SlotProblem = Option<(Option<usize>, String)>;
 
 impl Heap {
     /// Checks a range of blocks, and returns the first problem found in each slot.
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn verify(&self, blocks: Range<BlockNo>, check: &HeapCheck<'_>) -> PgResult<Vec<Damage>> {
+    pub fn verify(&self, blocks: Range<BlockNo>, check: &HeapCheck<'_>) -> PgResult<Vec<HeapCorruption>> {
         let mut found = Vec::new();
         visit_blocks(&self.space, &self.main, blocks, Access::Once, |block, page| {
             if let Some(message) = self.check_page(block, page)? {
-                found.push(Damage { block, slot: None, column: None, message: message.into() });
+                found.push(HeapCorruption { block, slot: None, column: None, message: message.into() });
                 return Ok(());
             }
             for slot in 1..=page.slot_count() {
                 let finding = self.check_slot(block, page, slot, check)?;
-                found.extend(finding.map(|(column, message)| Damage {
+                found.extend(finding.map(|(column, message)| HeapCorruption {
                     block,
                     slot: Some(slot),
                     column,
@@ -78,15 +78,17 @@ impl Heap {
         snapshot: &Snapshot,
         visit: &mut dyn FnMut(Tid, TupleRef<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        let (mut bytes, mut cache) = (Vec::new(), ViewCache::default());
+        let (mut bytes, mut cache) = (Vec::new(), VisibilityCache::default());
         visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
             for root in (1..=page.slot_count()).map(|slot| Tid::new(block, slot)) {
-                let seen = self.retry(|| {
-                    visible_in_chain(page, root.slot, |row| snapshot.sees(&row.stamps(), &mut cache))
+                let seen = self.retry_loading_status(|| {
+                    visible_in_chain(page, root.slot, |row| {
+                        snapshot.is_visible(&row.mvcc_header(), &mut cache)
+                    })
                 })?;
                 let Some((_, row)) = seen else { continue };
                 row.bytes().clone_into(&mut bytes);
-                self.complete(&mut bytes)?;
+                self.detoast_row(&mut bytes)?;
                 visit(root, TupleRef::new(&bytes).expect("it has kept its header"))?;
             }
             Ok(())
@@ -97,13 +99,16 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn census(&self) -> PgResult<Census> {
-        let mut census = Census { blocks: self.nblocks(), ..Census::default() };
+    pub fn page_stats(&self) -> PgResult<RelationPageStats> {
+        let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
         visit_blocks(&self.space, &self.main, 0..census.blocks, Access::Once, |_, page| {
             census.free_bytes += page.reclaimable_free_bytes() as u64;
             for row in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
-                let items =
-                    if self.retry(|| self.has_ended(row))? { &mut census.dead } else { &mut census.live };
+                let items = if self.retry_loading_status(|| self.is_aborted_or_deleted(row))? {
+                    &mut census.dead
+                } else {
+                    &mut census.live
+                };
                 items.add(row.bytes());
             }
             Ok(())
@@ -111,7 +116,7 @@ impl Heap {
         Ok(census)
     }
 
-    fn has_ended(&self, row: TupleRef<'_>) -> Result<bool, StatusMissing> {
+    fn is_aborted_or_deleted(&self, row: TupleRef<'_>) -> Result<bool, StatusMissing> {
         Ok(self.txns.state(row.xmin())? == XidState::Aborted
             || matches!(self.txns.state(row.xmax())?, XidState::Committed(_)))
     }
@@ -128,14 +133,20 @@ impl Heap {
         Ok(is_mismarked.then_some("page is not marked all-visible but its visibility map bit is set"))
     }
 
-    fn check_slot(&self, block: BlockNo, page: &Page, slot: u16, check: &HeapCheck<'_>) -> PgResult<Finding> {
+    fn check_slot(
+        &self,
+        block: BlockNo,
+        page: &Page,
+        slot: u16,
+        check: &HeapCheck<'_>,
+    ) -> PgResult<SlotProblem> {
         let of_row = |message: String| Ok(Some((None, message)));
         let row = match item(page, slot) {
             Item::Tuple(row) => row,
             Item::Unused if page.item(slot - 1).is_some() => {
                 return of_row("item is shorter than a tuple header".into());
             }
-            Item::Redirect(to) if !tuple(page, to).is_some_and(|row| row.has(mask::HEAP_ONLY)) => {
+            Item::Redirect(to) if !tuple(page, to).is_some_and(|row| row.has_flag(mask::HEAP_ONLY)) => {
                 return of_row(format!(
                     "line pointer redirection to offset {to}, which is no heap-only tuple"
                 ));
@@ -144,7 +155,7 @@ impl Heap {
         };
         // On a read replica, pages can be newer than its view of transactions.
         let next = if self.pool().is_replaying() {
-            self.space.ceiling(Ceiling::Xid)
+            self.space.reserved_limit(ReservedLimit::Xid)
         } else {
             self.txns.next_xid().get()
         };
@@ -153,14 +164,16 @@ impl Heap {
                 return of_row(format!("{name} {xid} equals or exceeds next valid transaction ID {next}"));
             }
         }
-        if row.has(mask::HOT_UPDATED) && (!row.xmax().is_valid() || row.ctid().block != block) {
+        if row.has_flag(mask::HOT_UPDATED) && (!row.xmax().is_valid() || row.ctid().block != block) {
             return of_row("tuple has been HOT updated, but has no successor on its page".into());
         }
-        if is_all_visible(page) && self.retry(|| self.has_ended(row))? {
+        if is_all_visible(page) && self.retry_loading_status(|| self.is_aborted_or_deleted(row))? {
             return of_row("tuple is dead, but its page is marked all-visible".into());
         }
         if self.is_overflow
-            || !self.retry(|| check.snapshot.sees(&row.stamps(), &mut ViewCache::default()))?
+            || !self.retry_loading_status(|| {
+                check.snapshot.is_visible(&row.mvcc_header(), &mut VisibilityCache::default())
+            })?
         {
             return Ok(None);
         }
@@ -185,12 +198,12 @@ impl Heap {
 
     fn check_value(&self, row: TupleRef<'_>, value: &[u8], check: &HeapCheck<'_>) -> PgResult<()> {
         match value.first() {
-            Some(&(EXTERNAL | COMPRESSED)) if !row.has(mask::EXTERNAL) => {
+            Some(&(EXTERNAL | COMPRESSED)) if !row.has_flag(mask::EXTERNAL) => {
                 Err(PgError::internal("value is external, but the tuple header says that none is"))
             }
-            Some(&EXTERNAL) if !check.long_values => Ok(()),
-            Some(&(EXTERNAL | COMPRESSED)) => Values::new(&self.long_value(value)?).read().map(drop),
-            _ => Values::new(value).read().map(drop),
+            Some(&EXTERNAL) if !check.check_toast => Ok(()),
+            Some(&(EXTERNAL | COMPRESSED)) => ValueReader::new(&self.detoast_value(value)?).read().map(drop),
+            _ => ValueReader::new(value).read().map(drop),
         }
     }
 }

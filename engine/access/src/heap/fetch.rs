@@ -5,20 +5,20 @@ use std::marker::PhantomData;
 use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Horizon, Read, RowVersion, Snapshot, StatusMissing, ViewCache, Xid, XidState};
+use redoubt_txn::{Horizon, ReadTarget, RowVersion, Snapshot, StatusMissing, VisibilityCache, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
-use crate::heap::partial::{Partial, PartialTuple, Whole};
+use crate::heap::partial::{Detoasted, MaybeToasted, PartialTuple};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// A reusable buffer that a fetched row version is copied into.
 #[derive(Clone, Debug)]
-pub struct FetchBuf<Row = Whole> {
+pub struct FetchBuf<Row = Detoasted> {
     bytes: Vec<u8>,
-    pub(super) cache: ViewCache,
+    pub(super) cache: VisibilityCache,
     /// Whether the last row's page was not in the buffer pool.
-    missed: bool,
+    had_cache_miss: bool,
     ahead: ReadAhead,
     row: PhantomData<Row>,
     /// The page of the last row fetched through an index. It stays pinned because the next row is often on it too.
@@ -46,7 +46,7 @@ impl FetchBuf {
     }
 }
 
-impl FetchBuf<Partial> {
+impl FetchBuf<MaybeToasted> {
     /// Creates a buffer for rows whose TOASTed values are not all read.
     pub fn partial() -> Self {
         Self::empty()
@@ -64,7 +64,7 @@ impl FetchBuf<Partial> {
 impl<Row> FetchBuf<Row> {
     fn empty() -> Self {
         let (bytes, cache, ahead) = Default::default();
-        Self { bytes, cache, missed: false, ahead, row: PhantomData, pin: None }
+        Self { bytes, cache, had_cache_miss: false, ahead, row: PhantomData, pin: None }
     }
 
     /// Resets read-ahead for a new scan, which may need only one row.
@@ -75,7 +75,7 @@ impl<Row> FetchBuf<Row> {
     /// Unpins the page and clears the cached visibility results, since the next fetch may use another snapshot.
     #[inline]
     pub fn reset(&mut self) {
-        (self.pin, self.missed, self.cache, self.ahead) = Default::default();
+        (self.pin, self.had_cache_miss, self.cache, self.ahead) = Default::default();
         if self.bytes.capacity() > redoubt_page::PAGE_BYTES {
             self.bytes = Vec::new();
         }
@@ -108,17 +108,19 @@ impl Heap {
             return Ok(false);
         }
         let pin = self.pin(tid.block)?;
-        let found = self.retry(|| {
+        let found = self.retry_loading_status(|| {
             let page = pin.read();
             let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(Ok(false)) };
-            let sees = snapshot.sees(&tuple.stamps(), &mut buf.cache)?;
+            let sees = snapshot.is_visible(&tuple.mvcc_header(), &mut buf.cache)?;
             if sees {
                 buf.fill(tuple);
             }
-            Ok(self.note_read(snapshot, [(tid.slot, tuple)], sees.then_some(tid)).map(|()| sees))
+            Ok(self
+                .record_serializable_read(snapshot, [(tid.slot, tuple)], sees.then_some(tid))
+                .map(|()| sees))
         })??;
         if found {
-            self.complete(&mut buf.bytes)?;
+            self.detoast_row(&mut buf.bytes)?;
         }
         Ok(found)
     }
@@ -136,7 +138,7 @@ impl Heap {
     ) -> PgResult<Option<Tid>> {
         let found = self.copy_from_index(root, snapshot, buf)?;
         if found.is_some() {
-            self.complete(&mut buf.bytes)?;
+            self.detoast_row(&mut buf.bytes)?;
         }
         Ok(found)
     }
@@ -149,7 +151,7 @@ impl Heap {
         &self,
         root: Tid,
         snapshot: &Snapshot,
-        buf: &mut FetchBuf<Partial>,
+        buf: &mut FetchBuf<MaybeToasted>,
     ) -> PgResult<Option<Tid>> {
         self.copy_from_index(root, snapshot, buf)
     }
@@ -161,16 +163,19 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf<Row>,
     ) -> PgResult<Option<Tid>> {
-        let Some(pin) = self.pin_indexed(root.block, buf)? else { return Ok(None) };
-        let found = self.retry(|| {
+        let Some(pin) = self.pin_block_from_index(root.block, buf)? else { return Ok(None) };
+        let found = self.retry_loading_status(|| {
             let page = pin.read();
             let cache = &mut buf.cache;
-            let found = visible_in_chain(&page, root.slot, |tuple| snapshot.sees(&tuple.stamps(), cache))?;
+            let found =
+                visible_in_chain(&page, root.slot, |tuple| snapshot.is_visible(&tuple.mvcc_header(), cache))?;
             let found = found.map(|(slot, tuple)| {
                 buf.fill(tuple);
                 Tid::new(root.block, slot)
             });
-            Ok(self.note_read(snapshot, Chain::new(&page, root.slot), found).map(|()| found))
+            Ok(self
+                .record_serializable_read(snapshot, HotChain::new(&page, root.slot), found)
+                .map(|()| found))
         })??;
         buf.pin = Some(pin);
         Ok(found)
@@ -179,7 +184,7 @@ impl Heap {
     /// Pins the block that an index entry points to, if the table still has it, and records a cache miss for
     /// [`Heap::prefetch_after_miss`].
     #[inline]
-    pub(super) fn pin_indexed<Row>(
+    pub(super) fn pin_block_from_index<Row>(
         &self,
         block: BlockNo,
         buf: &mut FetchBuf<Row>,
@@ -190,27 +195,27 @@ impl Heap {
         let id = self.space.page_of(&self.main, block)?;
         let kept = buf.pin.take().filter(|pin| pin.id() == id);
         let cached = kept
-            .or_else(|| self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok());
-        buf.missed = cached.is_none();
+            .or_else(|| self.reads().count_pin(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok());
+        buf.had_cache_miss = cached.is_none();
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
     }
 
     /// Under SERIALIZABLE, checks a row's versions up to the visible one for read-write conflicts, and takes a
     /// predicate lock on the visible one. The caller must hold the page's latch.
     #[inline]
-    pub(super) fn note_read<'a>(
+    pub(super) fn record_serializable_read<'a>(
         &self,
         snapshot: &Snapshot,
         versions: impl IntoIterator<Item = (u16, TupleRef<'a>)>,
         visible: Option<Tid>,
     ) -> PgResult<()> {
-        let Some(reader) = snapshot.serial_reader(self.table) else { return Ok(()) };
+        let Some(reader) = snapshot.serializable_reader(self.table) else { return Ok(()) };
         for (slot, tuple) in versions {
             if let Some(tid) = visible.filter(|tid| tid.slot == slot) {
-                reader.lock(Read::Row(self.row_key(tid)));
-                return reader.met(&tuple.stamps(), true);
+                reader.lock(ReadTarget::Row(self.row_key(tid)));
+                return reader.check_conflict_out(&tuple.mvcc_header(), true);
             }
-            reader.met(&tuple.stamps(), false)?;
+            reader.check_conflict_out(&tuple.mvcc_header(), false)?;
         }
         Ok(())
     }
@@ -220,7 +225,7 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn version_seen(&self, mut tid: Tid, snapshot: &Snapshot) -> PgResult<Option<Tid>> {
+    pub fn find_visible_version(&self, mut tid: Tid, snapshot: &Snapshot) -> PgResult<Option<Tid>> {
         if let Item::Redirect(first) = item(&self.pin(tid.block)?.read(), tid.slot) {
             tid.slot = first;
         }
@@ -258,8 +263,8 @@ impl Heap {
 
     /// If the last [`Heap::fetch_from_index`] had a cache miss, prefetches a window of the `next` blocks.
     #[inline]
-    pub fn fetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
-        if std::mem::take(&mut buf.missed) {
+    pub fn prefetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
+        if std::mem::take(&mut buf.had_cache_miss) {
             let mut last = None;
             let blocks =
                 next.filter(|block| last.replace(*block) != Some(*block)).take(buf.ahead.grow(self.pool()));
@@ -269,7 +274,7 @@ impl Heap {
 
     /// Sorts `roots`, which are TIDs from index entries, and retains those whose rows no current or future snapshot can
     /// see. Reads no pages from storage: a row whose status is not in memory counts as live.
-    pub(crate) fn keep_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
+    pub(crate) fn retain_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
         let mut all = std::mem::take(roots);
         all.sort_unstable();
         for rows in all.chunk_by(|a, b| a.block == b.block).filter(|rows| rows[0].block < self.nblocks()) {
@@ -279,7 +284,7 @@ impl Heap {
                 continue;
             }
             let is_dead = |(_, tuple)| matches!(super::prune::is_dead(tuple, horizon), Ok(true));
-            roots.extend(rows.iter().filter(|root| Chain::new(&page, root.slot).all(is_dead)));
+            roots.extend(rows.iter().filter(|root| HotChain::new(&page, root.slot).all(is_dead)));
         }
     }
 
@@ -289,15 +294,15 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn fetch_any(&self, tid: Tid, buf: &mut FetchBuf) -> PgResult<bool> {
-        let found = self.fetch_short(tid, buf)?;
+        let found = self.fetch_raw(tid, buf)?;
         if found {
-            self.complete(&mut buf.bytes)?;
+            self.detoast_row(&mut buf.bytes)?;
         }
         Ok(found)
     }
 
     /// Like [`Heap::fetch_any`], but does not detoast the row.
-    pub(super) fn fetch_short<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
+    pub(super) fn fetch_raw<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
         }
@@ -319,11 +324,11 @@ pub(super) fn visible_in_chain<'a>(
 ) -> Result<Option<(u16, TupleRef<'a>)>, StatusMissing> {
     // Most rows have one version.
     if let Item::Tuple(tuple) = item(page, root)
-        && !tuple.has(mask::HEAP_ONLY | mask::HOT_UPDATED)
+        && !tuple.has_flag(mask::HEAP_ONLY | mask::HOT_UPDATED)
     {
         return Ok(wanted(tuple)?.then_some((root, tuple)));
     }
-    for (slot, tuple) in Chain::new(page, root) {
+    for (slot, tuple) in HotChain::new(page, root) {
         if wanted(tuple)? {
             return Ok(Some((slot, tuple)));
         }
@@ -332,47 +337,47 @@ pub(super) fn visible_in_chain<'a>(
 }
 
 /// Iterates over the versions of one row on one page, oldest first.
-pub(super) struct Chain<'a> {
+pub(super) struct HotChain<'a> {
     page: &'a Page,
     next: Option<u16>,
     /// The `xmax` of the previous version, which must equal the `xmin` of the next. Otherwise the update was rolled
     /// back and the slot has been reused.
-    replaced_by: Option<Xid>,
+    prior_xmax: Option<Xid>,
     /// The number of steps remaining. A chain cannot be longer than the page's slot count unless the page is corrupt.
-    left: u16,
+    steps_left: u16,
 }
 
-impl<'a> Chain<'a> {
+impl<'a> HotChain<'a> {
     pub(super) fn new(page: &'a Page, root: u16) -> Self {
-        Self { page, next: Some(root), replaced_by: None, left: page.slot_count() }
+        Self { page, next: Some(root), prior_xmax: None, steps_left: page.slot_count() }
     }
 }
 
-impl<'a> Iterator for Chain<'a> {
+impl<'a> Iterator for HotChain<'a> {
     type Item = (u16, TupleRef<'a>);
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let mut slot = self.next.take()?;
-        self.left = self.left.checked_sub(1)?;
+        self.steps_left = self.steps_left.checked_sub(1)?;
         let mut found = item(self.page, slot);
-        if let (Item::Redirect(first), None) = (found, self.replaced_by) {
+        if let (Item::Redirect(first), None) = (found, self.prior_xmax) {
             // Only the root can be a redirect, and what it points to is heap-only.
-            (slot, found, self.replaced_by) = (first, item(self.page, first), Some(Xid::INVALID));
+            (slot, found, self.prior_xmax) = (first, item(self.page, first), Some(Xid::INVALID));
         }
         match found {
             Item::Tuple(tuple) => {
-                match self.replaced_by {
+                match self.prior_xmax {
                     // An index entry never points to a heap-only version, so this one has reused the slot of the
                     // original row.
-                    None if tuple.has(mask::HEAP_ONLY) => return None,
-                    Some(Xid::INVALID) if !tuple.has(mask::HEAP_ONLY) => return None,
+                    None if tuple.has_flag(mask::HEAP_ONLY) => return None,
+                    Some(Xid::INVALID) if !tuple.has_flag(mask::HEAP_ONLY) => return None,
                     Some(xmax) if xmax != Xid::INVALID && tuple.xmin() != xmax => return None,
                     _ => (),
                 }
-                if tuple.has(mask::HOT_UPDATED) {
+                if tuple.has_flag(mask::HOT_UPDATED) {
                     self.next = Some(tuple.ctid().slot);
-                    self.replaced_by = Some(tuple.xmax());
+                    self.prior_xmax = Some(tuple.xmax());
                 }
                 Some((slot, tuple))
             }

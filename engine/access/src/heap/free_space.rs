@@ -20,7 +20,7 @@ const SEARCH_BLOCKS: usize = 64;
 
 /// The free-space map of one table.
 #[derive(Default)]
-pub(super) struct FreeSpace {
+pub(super) struct FreeSpaceMap {
     state: Mutex<State>,
 }
 
@@ -33,22 +33,22 @@ struct State {
     /// The highest value of each group when it was last published.
     published: Vec<u8>,
     /// The group in which the last search of the published values ended.
-    next: usize,
+    next_group: usize,
 }
 
-impl FreeSpace {
+impl FreeSpaceMap {
     /// Records the free space of a block, and returns a block of the same group with `wanted` bytes free, if one is
     /// known.
     pub(super) fn record_and_find(&self, block: BlockNo, free: usize, wanted: usize) -> Option<BlockNo> {
         let mut state = self.state.lock();
         state.record(block, free);
         let group = block as usize / GROUP_BLOCKS;
-        state.find_in(group, step_up(wanted)?)
+        state.find_in(group, required_category(wanted)?)
     }
 
     /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `wanted` bytes free.
-    pub(super) fn neighbours_with(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
-        let (state, Some(wanted)) = (self.state.lock(), step_up(wanted)) else { return Vec::new() };
+    pub(super) fn find_several_in_group(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
+        let (state, Some(wanted)) = (self.state.lock(), required_category(wanted)) else { return Vec::new() };
         let rest_of_group =
             state.blocks.iter().skip(first as usize).take(GROUP_BLOCKS - first as usize % GROUP_BLOCKS);
         rest_of_group
@@ -61,16 +61,16 @@ impl FreeSpace {
 
     /// Returns a block with `wanted` bytes free, searching the groups by their published maximums.
     pub(super) fn find(&self, wanted: usize) -> Option<BlockNo> {
-        let wanted = step_up(wanted)?;
+        let wanted = required_category(wanted)?;
         let mut state = self.state.lock();
         let groups = state.published.len();
         for step in 0..groups {
-            let group = (state.next + step) % groups;
+            let group = (state.next_group + step) % groups;
             if state.published[group] < wanted {
                 continue;
             }
             if let Some(found) = state.find_in(group, wanted) {
-                state.next = group;
+                state.next_group = group;
                 return Some(found);
             }
             // The group's free space has been used up since it was published.
@@ -89,7 +89,7 @@ impl FreeSpace {
         let mut state = self.state.lock();
         let groups = state.blocks.len().div_ceil(GROUP_BLOCKS);
         state.published = (0..groups).map(|group| state.highest_in(group)).collect();
-        state.next = 0;
+        state.next_group = 0;
     }
 
     /// Removes the entries of truncated blocks.
@@ -125,7 +125,7 @@ const MAP_BYTES: usize = 8000;
 impl Heap {
     /// Loads the map saved by an earlier writer, unless it is already loaded.
     pub(super) fn load_free_space(&self) -> PgResult<()> {
-        if self.free.is_loaded() || self.is_overflow {
+        if self.free_space.is_loaded() || self.is_overflow {
             return Ok(());
         }
         let mut steps = Vec::new();
@@ -135,7 +135,7 @@ impl Heap {
             }
         }
         steps.truncate(self.nblocks() as usize);
-        self.free.load(steps);
+        self.free_space.load(steps);
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl Heap {
     /// Returns any error from the volume.
     pub fn save_free_space(&self) -> PgResult<()> {
         self.load_free_space()?;
-        let steps = self.free.state.lock().blocks.clone();
+        let steps = self.free_space.state.lock().blocks.clone();
         if steps.is_empty() {
             return Ok(());
         }
@@ -207,7 +207,7 @@ impl State {
 }
 
 /// Returns the lowest category that guarantees `wanted` free bytes, or `None` if no page can have that many.
-fn step_up(wanted: usize) -> Option<u8> {
+fn required_category(wanted: usize) -> Option<u8> {
     u8::try_from(wanted.div_ceil(STEP_BYTES).max(1)).ok()
 }
 
@@ -216,8 +216,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_at_once_everybody_after_publishing() {
-        let free = FreeSpace::default();
+    fn free_space_is_found_in_its_group_at_once_and_globally_after_publishing() {
+        let free = FreeSpaceMap::default();
         free.record(9000, 500);
         free.record(3, 100);
         assert_eq!(free.find(64), None);

@@ -11,7 +11,7 @@ use crate::heap::page::tuple;
 use crate::tuple::{HEADER_BYTES, Tid, TupleRef};
 
 /// The length of the header prefix that an in-place update preserves. The column count after it comes from the new row.
-const KEPT_BYTES: usize = HEADER_BYTES - 2;
+const PRESERVED_HEADER_BYTES: usize = HEADER_BYTES - 2;
 
 impl Heap {
     /// Replaces a row's values with those of `row`, built by [`crate::form_tuple`]. Returns false without any change if
@@ -29,7 +29,7 @@ impl Heap {
         if row.len() > mtr.page(page).reclaimable_free_bytes() + old.bytes().len() {
             return Ok(false);
         }
-        let new = [&old.bytes()[..KEPT_BYTES], &row[KEPT_BYTES..]].concat();
+        let new = [&old.bytes()[..PRESERVED_HEADER_BYTES], &row[PRESERVED_HEADER_BYTES..]].concat();
         mtr.change(page, &Op::ReplaceItem { slot: tid.slot - 1, bytes: &new });
         mtr.commit();
         Ok(true)
@@ -54,14 +54,14 @@ impl Heap {
         let mut mtr = self.pool().begin_mtr(1, max_bytes + 64)?;
         let page = mtr.latch(&pin);
         let old = tuple(mtr.page(page), tid.slot)
-            .ok_or_else(|| PgError::damaged_data(format!("there is no row at {tid}")))?;
+            .ok_or_else(|| PgError::data_corrupted(format!("there is no row at {tid}")))?;
         let Some(row) = change(old)? else { return Ok(None) };
         let room = mtr.page(page).reclaimable_free_bytes() + old.bytes().len();
         if row.len() > room.min(max_bytes) {
             let message = format!("row is too big: size {}, maximum size {}", row.len(), room.min(max_bytes));
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let new = [&old.bytes()[..KEPT_BYTES], &row[KEPT_BYTES..]].concat();
+        let new = [&old.bytes()[..PRESERVED_HEADER_BYTES], &row[PRESERVED_HEADER_BYTES..]].concat();
         mtr.change(page, &Op::ReplaceItem { slot: tid.slot - 1, bytes: &new });
         Ok(Some(mtr.commit()))
     }

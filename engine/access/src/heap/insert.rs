@@ -1,30 +1,30 @@
 //! Insertion: finds a page with enough free space, and stores rows on it.
 
-use redoubt_buffer::{Access, BlockNo, Latched, Mtr};
+use redoubt_buffer::{Access, BlockNo, LatchHandle, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
-use redoubt_txn::{CommandId, Txn, Write, Xid};
+use redoubt_txn::{CommandId, Txn, WriteTarget, Xid};
 
-use crate::heap::page::{SPECIAL_BYTES, free_slot, has_room};
+use crate::heap::page::{SPECIAL_BYTES, free_slot, has_free_space};
 use crate::heap::visibility_map::ChangeTarget;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
-use crate::tuple::{Tid, stamp_new};
+use crate::tuple::{Tid, init_header};
 
 /// Options for inserting rows into a table.
 #[derive(Clone, Copy, Debug)]
 pub struct InsertOptions<'a> {
     /// The table's TOAST options. Without them, large values are not compressed.
-    pub long_values: Option<&'a super::LongValues>,
+    pub toast: Option<&'a super::ToastOptions>,
     /// How full insertions may make a page, in percent. The rest is reserved for updates.
     pub fillfactor: u8,
     /// Whether a row that does not fit on the current page starts a new page, rather than using free space on an
     /// earlier one.
-    pub appends: bool,
+    pub append_only: bool,
 }
 
 impl Default for InsertOptions<'_> {
     fn default() -> Self {
-        Self { fillfactor: 100, long_values: None, appends: false }
+        Self { fillfactor: 100, toast: None, append_only: false }
     }
 }
 
@@ -32,7 +32,7 @@ impl InsertOptions<'_> {
     /// Returns these options in append-only mode, for new storage whose rows must stay in order.
     #[must_use]
     pub fn appending(self) -> Self {
-        Self { appends: true, ..self }
+        Self { append_only: true, ..self }
     }
 
     fn reserve_bytes(self, row_bytes: usize) -> usize {
@@ -48,7 +48,7 @@ pub(super) const OP_BYTES: usize = 16;
 
 /// The kind of rows that a multi-row insertion stores.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rows {
+pub(super) enum MultiInsertKind {
     /// The transaction's own new rows.
     New,
     /// New, frozen rows, whose pages are marked all-visible.
@@ -58,14 +58,14 @@ pub(super) enum Rows {
 }
 
 /// A latched page with enough free space for a row.
-struct Roomy<'p> {
+struct InsertionPage<'p> {
     mtr: Mtr<'p>,
-    page: Latched,
+    page: LatchHandle,
     target: ChangeTarget,
     block: BlockNo,
 }
 
-impl Roomy<'_> {
+impl InsertionPage<'_> {
     fn put(&mut self, row: &[u8]) -> Tid {
         let slot = free_slot(self.mtr.page(self.page));
         self.mtr.change(self.page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
@@ -73,7 +73,7 @@ impl Roomy<'_> {
     }
 
     fn commit(mut self) {
-        self.target.changed(&mut self.mtr, self.page);
+        self.target.clear_all_visible(&mut self.mtr, self.page);
         self.mtr.commit();
     }
 }
@@ -84,9 +84,9 @@ impl Heap {
     /// # Errors
     /// `54000` if the row does not fit on a page, or an error from the volume.
     pub fn insert(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        stamp_new(tuple, self.xid_of(txn)?, txn.command_for_write(), 0);
-        let tid = self.insert_stamped(txn, tuple, options)?;
-        self.note_write(txn, Write::NewRow)?;
+        init_header(tuple, self.xid_for_write(txn)?, txn.command_for_write(), 0);
+        let tid = self.insert_with_header(txn, tuple, options)?;
+        self.record_serializable_write(txn, WriteTarget::NewRow)?;
         Ok(tid)
     }
 
@@ -96,20 +96,20 @@ impl Heap {
     /// # Errors
     /// Same as [`Heap::insert`].
     pub fn insert_frozen(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        stamp_new(tuple, Xid::FROZEN, CommandId::FIRST, 0);
-        self.insert_stamped(txn, tuple, options)
+        init_header(tuple, Xid::FROZEN, CommandId::FIRST, 0);
+        self.insert_with_header(txn, tuple, options)
     }
 
-    pub(super) fn insert_stamped(
+    pub(super) fn insert_with_header(
         &self,
         txn: &Txn,
         tuple: &mut [u8],
         options: InsertOptions,
     ) -> PgResult<Tid> {
-        let shortened = self.shorten(txn, tuple, None, options.long_values)?;
+        let shortened = self.toast_row(txn, tuple, None, options.toast)?;
         let stored = shortened.row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
-        let mut roomy = self.page_with_room(txn, stored.len(), options, 1, false)?;
+        let mut roomy = self.latch_page_for_insert(txn, stored.len(), options, 1, false)?;
         let tid = roomy.put(stored);
         roomy.commit();
         Ok(tid)
@@ -126,7 +126,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        self.insert_all(txn, self.xid_of(txn)?, tuples, options, tids)
+        self.insert_all(txn, self.xid_for_write(txn)?, tuples, options, tids)
     }
 
     /// Like [`Heap::multi_insert`], for COPY FREEZE: the rows are visible to every snapshot, and vacuum need not visit
@@ -142,7 +142,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let xid = self.xid_of(txn)?;
+        let xid = self.xid_for_write(txn)?;
         let is_new = self.space.creator(self.main.key()) == xid.get();
         self.insert_all(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
     }
@@ -156,36 +156,36 @@ impl Heap {
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
         let command = txn.command_for_write();
-        tuples.iter_mut().for_each(|tuple| stamp_new(tuple, xid, command, 0));
-        let rows = if xid == Xid::FROZEN { Rows::AllVisible } else { Rows::New };
-        self.multi_insert_stamped(txn, rows, tuples, options, tids)
+        tuples.iter_mut().for_each(|tuple| init_header(tuple, xid, command, 0));
+        let rows = if xid == Xid::FROZEN { MultiInsertKind::AllVisible } else { MultiInsertKind::New };
+        self.multi_insert_with_headers(txn, rows, tuples, options, tids)
     }
 
     /// Inserts rows whose headers are already filled in.
-    pub(super) fn multi_insert_stamped(
+    pub(super) fn multi_insert_with_headers(
         &self,
         txn: &Txn,
-        rows: Rows,
+        rows: MultiInsertKind,
         tuples: &mut [Vec<u8>],
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let is_frozen = rows == Rows::AllVisible;
+        let is_frozen = rows == MultiInsertKind::AllVisible;
         let mut whole = Vec::new();
         for (at, tuple) in tuples.iter_mut().enumerate() {
-            if let Some(short) = self.shorten(txn, tuple, None, options.long_values)?.row {
+            if let Some(short) = self.toast_row(txn, tuple, None, options.toast)?.row {
                 whole.push((at, std::mem::replace(tuple, short)));
             }
             check_size(tuple)?;
         }
         let mut rest = &*tuples;
         while let Some(first) = rest.first() {
-            let mut roomy = self.page_with_room(txn, first.len(), options, rest.len(), is_frozen)?;
+            let mut roomy = self.latch_page_for_insert(txn, first.len(), options, rest.len(), is_frozen)?;
             let was_empty = roomy.mtr.page(roomy.page).slot_count() == 0;
             let mut bytes_left = MULTI_INSERT_BYTES;
             while let Some((tuple, behind)) = rest.split_first() {
                 let page = roomy.mtr.page(roomy.page);
-                if !has_room(page, tuple.len(), options.reserve_bytes(tuple.len()))
+                if !has_free_space(page, tuple.len(), options.reserve_bytes(tuple.len()))
                     || bytes_left < tuple.len() + OP_BYTES
                 {
                     break;
@@ -202,8 +202,8 @@ impl Heap {
             } else {
                 roomy.commit();
             }
-            if rows != Rows::Copied {
-                self.note_write(txn, Write::NewRow)?;
+            if rows != MultiInsertKind::Copied {
+                self.record_serializable_write(txn, WriteTarget::NewRow)?;
             }
         }
         // Restore the untoasted rows, because the caller may read them again and cannot decode TOAST pointers.
@@ -212,19 +212,19 @@ impl Heap {
     }
 
     /// Finds and latches a page on which a row of `len` bytes fits, in an MTR with space for `rows` such rows.
-    fn page_with_room(
+    fn latch_page_for_insert(
         &self,
         txn: &Txn,
         len: usize,
         options: InsertOptions,
         rows: usize,
         needs_map: bool,
-    ) -> PgResult<Roomy<'_>> {
+    ) -> PgResult<InsertionPage<'_>> {
         self.pool().throttle()?;
         let reserve = options.reserve_bytes(len);
         let mut tried = None;
         loop {
-            let block = self.candidate(txn, len, options, tried)?;
+            let block = self.next_candidate_block(txn, len, options, tried)?;
             let mut target = self.pin_for_change(block)?;
             if needs_map {
                 target.map = Some(self.pin_map(block)?);
@@ -234,15 +234,15 @@ impl Heap {
                 Ok(page) => page,
                 Err(_) => continue,
             };
-            if has_room(mtr.page(page), len, reserve) {
-                return Ok(Roomy { mtr, page, target, block });
+            if has_free_space(mtr.page(page), len, reserve) {
+                return Ok(InsertionPage { mtr, page, target, block });
             }
             tried = Some((block, mtr.page(page).reclaimable_free_bytes()));
         }
     }
 
     /// Returns a pinned block other than `except` that had space for a row of `len` bytes when it was checked.
-    pub(super) fn block_with_room(
+    pub(super) fn pin_block_with_free_space(
         &self,
         txn: &Txn,
         len: usize,
@@ -251,10 +251,10 @@ impl Heap {
     ) -> PgResult<ChangeTarget> {
         let mut tried = None;
         loop {
-            let block = self.candidate(txn, len, options, tried)?;
+            let block = self.next_candidate_block(txn, len, options, tried)?;
             let mut target = ChangeTarget { pin: self.pin(block)?, block, map: None };
-            let (fits, free) = self.look_before_change(&mut target, |page| {
-                (has_room(page, len, options.reserve_bytes(len)), page.reclaimable_free_bytes())
+            let (fits, free) = self.inspect_before_change(&mut target, |page| {
+                (has_free_space(page, len, options.reserve_bytes(len)), page.reclaimable_free_bytes())
             })?;
             if block != except && fits {
                 return Ok(target);
@@ -268,7 +268,7 @@ impl Heap {
     /// Returns the next block to try. `tried` is the previous block, which was too full, with its free space. The order
     /// is: this connection's last block, a block from the free-space map, the last block, a new block. This matches
     /// PostgreSQL, and so gives the same physical row order.
-    fn candidate(
+    fn next_candidate_block(
         &self,
         txn: &Txn,
         len: usize,
@@ -279,24 +279,24 @@ impl Heap {
         let wanted = len + SLOT_BYTES + options.reserve_bytes(len);
         let known = match tried {
             None => {
-                let target = match self.target(backend) {
+                let target = match self.insert_target(backend) {
                     Some(block) => Some(block),
                     None => {
                         self.load_free_space()?;
-                        self.free.find(wanted)
+                        self.free_space.find(wanted)
                     }
                 };
                 target.filter(|&block| block < self.nblocks()).or_else(|| self.nblocks().checked_sub(1))
             }
-            Some(_) if options.appends => None,
+            Some(_) if options.append_only => None,
             Some((block, free)) => {
-                let neighbour = self.free.record_and_find(block, free, wanted);
+                let neighbour = self.free_space.record_and_find(block, free, wanted);
                 neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
                     // The next insertions, from any connection, will use the following blocks with free space, so
                     // prefetch them.
                     if self.space.must_fetch(&self.main, other) {
                         self.read_ahead(
-                            self.free.neighbours_with(other, wanted, self.most_ahead() / 2),
+                            self.free_space.find_several_in_group(other, wanted, self.max_read_ahead() / 2),
                             Access::Normal,
                         );
                     }
@@ -307,7 +307,7 @@ impl Heap {
             Some(block) => block,
             None => self.extend()?.0,
         };
-        self.set_target(backend, block);
+        self.set_insert_target(backend, block);
         Ok(block)
     }
 }

@@ -5,10 +5,10 @@ use redoubt_functions::{Datum, TupleDesc};
 use redoubt_page::PAGE_BYTES;
 use redoubt_txn::{CommandId, Txn, Xid};
 
-use crate::heap::insert::Rows;
-use crate::heap::shorten::INLINE_BYTES;
+use crate::heap::insert::MultiInsertKind;
+use crate::heap::toast::TOAST_THRESHOLD_BYTES;
 use crate::heap::{Heap, InsertOptions};
-use crate::tuple::{Tid, form_tuple, stamp_new};
+use crate::tuple::{Tid, form_tuple, init_header};
 
 /// The maximum number of buffered rows. This also bounds the retained memory, since no retained vector has held more
 /// than [`TOAST_THRESHOLD_BYTES`].
@@ -17,10 +17,10 @@ const MAX_BYTES: usize = 8 * PAGE_BYTES;
 
 /// How the headers of the rows are filled in.
 #[derive(Clone, Copy)]
-enum Stamps {
-    Own,
+enum HeaderMode {
+    CurrentTxn,
     Frozen,
-    Kept,
+    Preserved,
 }
 
 /// Buffers rows for a table without indexes. They are not visible until [`InsertBuffer::flush`].
@@ -28,7 +28,7 @@ pub struct InsertBuffer<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
-    stamps: Stamps,
+    stamps: HeaderMode,
     /// Row buffers, of which the first `rows` hold pending rows.
     tuples: Vec<Vec<u8>>,
     rows: usize,
@@ -40,18 +40,27 @@ impl<'a> InsertBuffer<'a> {
     /// Creates an empty buffer.
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
         let tuples = vec![Vec::new(); MAX_ROWS];
-        Self { heap, txn, options, stamps: Stamps::Own, tuples, rows: 0, bytes: 0, tids: Vec::new() }
+        Self {
+            heap,
+            txn,
+            options,
+            stamps: HeaderMode::CurrentTxn,
+            tuples,
+            rows: 0,
+            bytes: 0,
+            tids: Vec::new(),
+        }
     }
 
     /// Makes the rows visible to every snapshot, as [`Heap::insert_frozen`] does.
     #[must_use]
     pub fn frozen(self) -> Self {
-        Self { stamps: Stamps::Frozen, ..self }
+        Self { stamps: HeaderMode::Frozen, ..self }
     }
 
     /// Leaves the headers of the rows as they are.
-    pub(super) fn keeping_stamps(self) -> Self {
-        Self { stamps: Stamps::Kept, ..self }
+    pub(super) fn preserving_headers(self) -> Self {
+        Self { stamps: HeaderMode::Preserved, ..self }
     }
 
     /// Adds a row. A large row is stored immediately, so that its errors are reported before those of later rows.
@@ -76,7 +85,7 @@ impl<'a> InsertBuffer<'a> {
         let at = self.rows;
         let bytes = self.tuples[at].len();
         (self.rows, self.bytes) = (at + 1, self.bytes + bytes);
-        if bytes > INLINE_BYTES {
+        if bytes > TOAST_THRESHOLD_BYTES {
             self.flush()?;
             self.tuples[at] = Vec::new();
         } else if self.rows == MAX_ROWS || self.bytes >= MAX_BYTES {
@@ -96,12 +105,20 @@ impl<'a> InsertBuffer<'a> {
         let tuples = &mut self.tuples[..rows];
         match self.stamps {
             _ if tuples.is_empty() => return Ok(()),
-            Stamps::Own => return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids),
-            Stamps::Frozen => {
-                tuples.iter_mut().for_each(|tuple| stamp_new(tuple, Xid::FROZEN, CommandId::FIRST, 0))
+            HeaderMode::CurrentTxn => {
+                return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids);
             }
-            Stamps::Kept => {}
+            HeaderMode::Frozen => {
+                tuples.iter_mut().for_each(|tuple| init_header(tuple, Xid::FROZEN, CommandId::FIRST, 0))
+            }
+            HeaderMode::Preserved => {}
         }
-        self.heap.multi_insert_stamped(self.txn, Rows::Copied, tuples, self.options, &mut self.tids)
+        self.heap.multi_insert_with_headers(
+            self.txn,
+            MultiInsertKind::Copied,
+            tuples,
+            self.options,
+            &mut self.tids,
+        )
     }
 }

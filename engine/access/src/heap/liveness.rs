@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_txn::{StatusMissing, Txn, Xid, XidState};
 
 use crate::heap::Heap;
-use crate::heap::fetch::Chain;
+use crate::heap::fetch::HotChain;
 use crate::heap::modify::depend_on_commit;
 use crate::tuple::{Tid, TupleRef};
 
@@ -17,7 +17,7 @@ pub enum Liveness {
     /// The version with this TID is live.
     Live(Tid),
     /// Whether the version with this TID is live depends on the outcome of this in-progress transaction.
-    Undecided(Xid, Tid),
+    InProgress(Xid, Tid),
 }
 
 impl Heap {
@@ -30,15 +30,15 @@ impl Heap {
             return Ok(Liveness::Dead);
         }
         let pin = self.pin(root.block)?;
-        self.retry(|| {
+        self.retry_loading_status(|| {
             let page = pin.read();
             let mut undecided = Liveness::Dead;
-            for (slot, tuple) in Chain::new(&page, root.slot) {
-                match judge(txn, tuple)? {
+            for (slot, tuple) in HotChain::new(&page, root.slot) {
+                match version_liveness(txn, tuple)? {
                     Liveness::Dead => (),
                     Liveness::Live(_) => return Ok(Liveness::Live(Tid::new(root.block, slot))),
-                    Liveness::Undecided(xid, _) => {
-                        undecided = Liveness::Undecided(xid, Tid::new(root.block, slot));
+                    Liveness::InProgress(xid, _) => {
+                        undecided = Liveness::InProgress(xid, Tid::new(root.block, slot));
                     }
                 }
             }
@@ -47,22 +47,22 @@ impl Heap {
     }
 }
 
-fn judge(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusMissing> {
+fn version_liveness(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusMissing> {
     let own = txn.backend().id();
     let (xmin, xmax) = (tuple.xmin(), tuple.xmax());
-    match txn.state_of(xmin)? {
+    match txn.xid_state(xmin)? {
         XidState::Aborted => return Ok(Liveness::Dead),
-        XidState::Running(backend) if backend != own => return Ok(Liveness::Undecided(xmin, Tid::INVALID)),
+        XidState::Running(backend) if backend != own => return Ok(Liveness::InProgress(xmin, Tid::INVALID)),
         XidState::Running(_) => (),
         XidState::Committed(lsn) => depend_on_commit(txn, xmin, lsn),
     }
     if !xmax.is_valid() {
         return Ok(Liveness::Live(Tid::INVALID));
     }
-    Ok(match txn.state_of(xmax)? {
+    Ok(match txn.xid_state(xmax)? {
         XidState::Aborted => Liveness::Live(Tid::INVALID),
         XidState::Running(backend) if backend == own => Liveness::Dead,
-        XidState::Running(_) => Liveness::Undecided(xmax, Tid::INVALID),
+        XidState::Running(_) => Liveness::InProgress(xmax, Tid::INVALID),
         XidState::Committed(lsn) => {
             depend_on_commit(txn, xmax, lsn);
             Liveness::Dead

@@ -6,7 +6,7 @@ use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
-use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_row};
+use crate::heap::modify::{AttemptFailure, RowQueue, TmResult, check_xmax, no_such_row, satisfies_update};
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, TupleRef, mask};
 
@@ -18,12 +18,12 @@ pub struct LockedRow {
     /// The version that was locked, or that could not be locked.
     pub tid: Tid,
     /// Whether `tid` is a later version than the one requested.
-    pub moved: bool,
+    pub is_later_version: bool,
 }
 
 impl Heap {
     /// Returns a transaction that holds a lock on the row version, if any.
-    pub fn locker_of(&self, tid: Tid) -> Option<Xid> {
+    pub fn any_locker(&self, tid: Tid) -> Option<Xid> {
         self.txns.row_locks().last_holder(self.row_key(tid))
     }
 
@@ -56,13 +56,13 @@ impl Heap {
         redoubt_functions::memory::check()?;
         let RowQueue { txn, tid, mode, .. } = *queue;
         let xid = txn.xid_for_row_locks(self.is_temporary())?;
-        let outcome = self.drive(queue, wait, RowAction::Lock, || {
+        let outcome = self.retry_with_waits(queue, wait, RowAction::Lock, || {
             // If the row was updated without a change of its key, FOR KEY SHARE locks the later versions first. So this
             // version stays unlocked if one of them cannot be locked.
             let mut followed = Xid::INVALID;
             while let Some((next, maker)) = self.try_lock((txn, xid), tid, mode, wait, followed, buf)? {
                 self.lock_successors(txn, next, maker, xid).map_err(|stop| match stop {
-                    Stop::Busy(busy) => Stop::BusyLater(busy),
+                    AttemptFailure::Busy(busy) => AttemptFailure::LaterVersionBusy(busy),
                     other => other,
                 })?;
                 followed = maker;
@@ -70,7 +70,7 @@ impl Heap {
             Ok(())
         })?;
         if outcome.is_ok() {
-            self.complete(buf.bytes_mut())?;
+            self.detoast_row(buf.bytes_mut())?;
         }
         Ok(outcome.err().unwrap_or(TmResult::Ok))
     }
@@ -108,20 +108,20 @@ impl Heap {
             let at = queue.tid;
             let mut result = self.lock_in_queue(&mut queue, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
-                result = self.newest_own(txn, at, buf)?;
+                result = self.follow_own_updates(txn, at, buf)?;
             }
             // FOR KEY SHARE can lock a replaced version, but an intermediate version may never have been visible.
             if at != tid && result == TmResult::Ok && mode == RowLockMode::KeyShare {
                 let (ctid, xmax) = (buf.tuple().ctid(), buf.tuple().xmax());
                 let has_committed =
-                    || Ok(xmax.is_valid() && matches!(txn.state_of(xmax)?, XidState::Committed(_)));
-                if self.drive(&mut queue, wait, RowAction::Recheck, has_committed)? == Ok(true) {
+                    || Ok(xmax.is_valid() && matches!(txn.xid_state(xmax)?, XidState::Committed(_)));
+                if self.retry_with_waits(&mut queue, wait, RowAction::Recheck, has_committed)? == Ok(true) {
                     txn.depend_on(xmax);
                     result = TmResult::Updated { ctid, xmax };
                 }
             }
             let TmResult::Updated { ctid, xmax } = result else {
-                return Ok(LockedRow { result, tid: at, moved: at != tid });
+                return Ok(LockedRow { result, tid: at, is_later_version: at != tid });
             };
             if ctid == Tid::MOVED {
                 let message =
@@ -129,9 +129,9 @@ impl Heap {
                 return Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message));
             }
             // The successor may have been pruned and its slot reused, in which case the row was deleted long ago.
-            if !self.fetch_short(ctid, buf)? || buf.tuple().xmin() != xmax {
+            if !self.fetch_raw(ctid, buf)? || buf.tuple().xmin() != xmax {
                 let result = TmResult::Deleted { xmax };
-                return Ok(LockedRow { result, tid: at, moved: at != tid });
+                return Ok(LockedRow { result, tid: at, is_later_version: at != tid });
             }
             queue.tid = ctid;
         }
@@ -140,11 +140,11 @@ impl Heap {
     /// Handles a version in the update chain that this transaction has itself updated or deleted. Follows the chain to
     /// the newest version and reports the command that created it, which may be later than the command that replaced
     /// the first version.
-    fn newest_own(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
-        while self.fetch_short(at, buf)? {
-            let stamps = buf.tuple().stamps();
+    fn follow_own_updates(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
+        while self.fetch_raw(at, buf)? {
+            let stamps = buf.tuple().mvcc_header();
             if !stamps.xmax.is_valid() || !txn.is_own(stamps.xmax) {
-                return Ok(TmResult::SelfModified { cmax: txn.made_by(stamps.command) });
+                return Ok(TmResult::SelfModified { cmax: txn.resolve_cmin(stamps.command) });
             }
             let Some(next) = self.successor(at)? else { return Ok(TmResult::Deleted { xmax: stamps.xmax }) };
             at = next;
@@ -162,7 +162,7 @@ impl Heap {
         wait: LockWait,
         followed: Xid,
         buf: &mut FetchBuf,
-    ) -> Result<Option<(Tid, Xid)>, Stop> {
+    ) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
         let pin = self.pin(tid.block)?;
         let page = pin.read();
         let row = tuple(&page, tid.slot).ok_or_else(|| no_such_row(tid))?;
@@ -171,21 +171,21 @@ impl Heap {
         // A caller that does not wait for locks must not wait for a log flush either. In PostgreSQL the row would still
         // be locked at this point.
         if wait == LockWait::NoWait
-            && !compatible(row.has(mask::KEYS_UPDATED))
+            && !compatible(row.has_flag(mask::KEYS_UPDATED))
             && txn.is_committing(row.xmax())
         {
-            return Err(Stop::Busy(vec![row.xmax()]));
+            return Err(AttemptFailure::Busy(vec![row.xmax()]));
         }
-        check(txn, row, txn.command(), compatible)?;
+        satisfies_update(txn, row, txn.command(), compatible)?;
         if keys_only
             && row.xmax() != followed
-            && let Some(update) = standing_update(txn, row)?
+            && let Some(update) = non_aborted_update(txn, row)?
         {
             return Ok(Some(update));
         }
         let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), mode);
         if !busy.is_empty() {
-            return Err(Stop::Busy(busy));
+            return Err(AttemptFailure::Busy(busy));
         }
         buf.fill(row);
         Ok(None)
@@ -193,24 +193,30 @@ impl Heap {
 
     /// Locks the version that transaction `maker` created at `tid`, and all later versions, FOR KEY SHARE. Fails if a
     /// later version was deleted or had its key changed.
-    fn lock_successors(&self, txn: &Txn, mut tid: Tid, mut maker: Xid, xid: Xid) -> Result<(), Stop> {
+    fn lock_successors(
+        &self,
+        txn: &Txn,
+        mut tid: Tid,
+        mut maker: Xid,
+        xid: Xid,
+    ) -> Result<(), AttemptFailure> {
         loop {
             let pin = self.pin(tid.block)?;
             let page = pin.read();
             // The update may have been rolled back since the last check, and its version pruned.
-            if txn.state_of(maker)? == XidState::Aborted {
+            if txn.xid_state(maker)? == XidState::Aborted {
                 return Ok(());
             }
             let Some(row) = tuple(&page, tid.slot).filter(|row| row.xmin() == maker) else {
                 // A version is removed only once it is dead to every snapshot.
-                return Err(Stop::Never(TmResult::Deleted { xmax: maker }));
+                return Err(AttemptFailure::Permanent(TmResult::Deleted { xmax: maker }));
             };
-            check_end(txn, row, |keys_updated| !keys_updated)?;
+            check_xmax(txn, row, |keys_updated| !keys_updated)?;
             let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), RowLockMode::KeyShare);
             if !busy.is_empty() {
-                return Err(Stop::Busy(busy));
+                return Err(AttemptFailure::Busy(busy));
             }
-            let Some(update) = standing_update(txn, row)? else { return Ok(()) };
+            let Some(update) = non_aborted_update(txn, row)? else { return Ok(()) };
             (tid, maker) = update;
         }
     }
@@ -220,8 +226,8 @@ impl Heap {
 /// not rolled back. A rolled-back update leaves its `ctid` behind, although VACUUM may have freed that slot or
 /// truncated its block.
 #[inline]
-fn standing_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, Stop> {
+fn non_aborted_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
     let (next, maker) = (row.ctid(), row.xmax());
-    let stands = maker.is_valid() && next.is_valid() && txn.state_of(maker)? != XidState::Aborted;
+    let stands = maker.is_valid() && next.is_valid() && txn.xid_state(maker)? != XidState::Aborted;
     Ok(stands.then_some((next, maker)))
 }

@@ -2,11 +2,11 @@
 
 use redoubt_buffer::Access;
 use redoubt_error::PgResult;
-use redoubt_txn::{BackendId, RowLockMode, Snapshot, ViewCache, Xid, XidState};
+use redoubt_txn::{BackendId, RowLockMode, Snapshot, VisibilityCache, Xid, XidState};
 
-use crate::census::visit_blocks;
 use crate::heap::Heap;
 use crate::heap::page::tuple;
+use crate::page_stats::visit_blocks;
 use crate::tuple::{Tid, mask};
 
 /// A running transaction that holds a lock on a row.
@@ -29,13 +29,16 @@ impl Heap {
         snapshot: &Snapshot,
         mut visit: impl FnMut(Tid, &[Locker]) -> PgResult<()>,
     ) -> PgResult<()> {
-        let mut cache = ViewCache::default();
+        let mut cache = VisibilityCache::default();
         visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
             for (slot, row) in (1..=page.slot_count()).filter_map(|slot| Some((slot, tuple(page, slot)?))) {
                 let (tid, mut lockers) = (Tid::new(block, slot), Vec::<Locker>::new());
                 let mut locks = self.txns.row_locks().holders(self.row_key(tid));
-                let mode =
-                    if row.has(mask::KEYS_UPDATED) { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+                let mode = if row.has_flag(mask::KEYS_UPDATED) {
+                    RowLockMode::Update
+                } else {
+                    RowLockMode::NoKeyUpdate
+                };
                 locks.extend(row.xmax().is_valid().then_some((row.xmax(), mode)));
                 for (xid, mode) in locks {
                     let XidState::Running(backend) = self.txns.state_blocking(xid)? else { continue };
@@ -44,7 +47,9 @@ impl Heap {
                         None => lockers.push(Locker { xid, backend, mode, has_changed: xid == row.xmax() }),
                     }
                 }
-                if !lockers.is_empty() && self.retry(|| snapshot.sees(&row.stamps(), &mut cache))? {
+                if !lockers.is_empty()
+                    && self.retry_loading_status(|| snapshot.is_visible(&row.mvcc_header(), &mut cache))?
+                {
                     visit(tid, &lockers)?;
                 }
             }

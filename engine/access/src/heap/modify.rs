@@ -4,7 +4,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_txn::{
     CommandId, Isolation, LockMode, LockTag, LockWait, RowAction, RowKey, RowLockMode, RowWait,
-    StatusMissing, TupleLock, Txn, Write, Xid, XidState,
+    StatusMissing, TupleLock, Txn, WriteTarget, Xid, XidState,
 };
 
 use crate::heap::Heap;
@@ -40,29 +40,29 @@ pub enum TmResult {
 
 /// The reason why an attempt made under page latches failed. The latches have been released by the time it is handled.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum AttemptFailure {
     /// The caller must wait for these transactions to end.
     Busy(Vec<Xid>),
     /// These transactions hold locks on a later version of the row. The caller waits for them outside the row's queue,
     /// whose members may be waiting for a longer-lived lock on this version.
-    BusyLater(Vec<Xid>),
+    LaterVersionBusy(Vec<Xid>),
     /// The operation cannot succeed, for the given reason.
-    Never(TmResult),
+    Permanent(TmResult),
     /// The page changed after it was first inspected, so the attempt must be retried.
-    Again,
+    Retry,
     /// A transaction status page must be loaded first.
-    Status(StatusMissing),
+    NeedsStatusPage(StatusMissing),
     /// An error to return to the caller.
     Failed(PgError),
 }
 
-impl From<StatusMissing> for Stop {
+impl From<StatusMissing> for AttemptFailure {
     fn from(missing: StatusMissing) -> Self {
-        Self::Status(missing)
+        Self::NeedsStatusPage(missing)
     }
 }
 
-impl From<PgError> for Stop {
+impl From<PgError> for AttemptFailure {
     fn from(error: PgError) -> Self {
         Self::Failed(error)
     }
@@ -71,32 +71,34 @@ impl From<PgError> for Stop {
 /// Checks whether a row version can be modified or locked, like `HeapTupleSatisfiesUpdate`. `compatible` returns
 /// whether another transaction's change allows the operation. Its argument is true for a deletion or key change, and
 /// false for an update that leaves the key unchanged.
-pub(super) fn check(
+pub(super) fn satisfies_update(
     txn: &Txn,
     tuple: TupleRef<'_>,
     command: CommandId,
     compatible: impl Fn(bool) -> bool,
-) -> Result<(), Stop> {
-    let stamps = tuple.stamps();
+) -> Result<(), AttemptFailure> {
+    let stamps = tuple.mvcc_header();
     let own = txn.backend().id();
-    match txn.state_of(stamps.xmin)? {
+    match txn.xid_state(stamps.xmin)? {
         XidState::Committed(lsn) => depend_on_commit(txn, stamps.xmin, lsn),
-        XidState::Running(backend) if backend == own && txn.made_by(stamps.command) < command => {
+        XidState::Running(backend) if backend == own && txn.resolve_cmin(stamps.command) < command => {
             // The row's values may have been computed from a commit that this transaction depends on.
-            txn.backend().meet(txn.backend().observed());
+            txn.backend().depend_on_row_commit(txn.backend().observed_lsn());
         }
-        XidState::Running(_) | XidState::Aborted => return Err(Stop::Never(TmResult::Invisible)),
+        XidState::Running(_) | XidState::Aborted => {
+            return Err(AttemptFailure::Permanent(TmResult::Invisible));
+        }
     }
     if !stamps.xmax.is_valid() {
         return Ok(());
     }
-    if txn.state_of(stamps.xmax)? == XidState::Running(own) {
-        return Err(Stop::Never(match txn.ended_by(stamps.command) {
+    if txn.xid_state(stamps.xmax)? == XidState::Running(own) {
+        return Err(AttemptFailure::Permanent(match txn.resolve_cmax(stamps.command) {
             cmax if cmax >= command => TmResult::SelfModified { cmax },
             _ => TmResult::Invisible,
         }));
     }
-    check_end(txn, tuple, compatible)
+    check_xmax(txn, tuple, compatible)
 }
 
 /// Like [`Txn::depend_on`], for a commit whose LSN is already known. A durable commit creates no dependency.
@@ -108,25 +110,27 @@ pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
 }
 
 /// The part of [`satisfies_update`] that checks for updates and deletions by other transactions.
-pub(super) fn check_end(
+pub(super) fn check_xmax(
     txn: &Txn,
     tuple: TupleRef<'_>,
     compatible: impl Fn(bool) -> bool,
-) -> Result<(), Stop> {
+) -> Result<(), AttemptFailure> {
     let xmax = tuple.xmax();
     if !xmax.is_valid() {
         return Ok(());
     }
-    let state = txn.state_of(xmax)?;
+    let state = txn.xid_state(xmax)?;
     if matches!(state, XidState::Committed(_)) {
         txn.depend_on(xmax);
     }
     match state {
         XidState::Aborted => Ok(()),
         XidState::Running(backend) if backend == txn.backend().id() => Ok(()),
-        XidState::Running(_) | XidState::Committed(_) if compatible(tuple.has(mask::KEYS_UPDATED)) => Ok(()),
-        XidState::Running(_) => Err(Stop::Busy(vec![xmax])),
-        XidState::Committed(_) => Err(Stop::Never(match tuple.ctid() {
+        XidState::Running(_) | XidState::Committed(_) if compatible(tuple.has_flag(mask::KEYS_UPDATED)) => {
+            Ok(())
+        }
+        XidState::Running(_) => Err(AttemptFailure::Busy(vec![xmax])),
+        XidState::Committed(_) => Err(AttemptFailure::Permanent(match tuple.ctid() {
             ctid if ctid.is_valid() || ctid == Tid::MOVED => TmResult::Updated { ctid, xmax },
             _ => TmResult::Deleted { xmax },
         })),
@@ -169,7 +173,7 @@ impl<'a> RowQueue<'a> {
     }
 
     /// Returns the version whose tuple lock this waiter holds, which makes it first in that queue.
-    fn headed_version(&self) -> Option<Tid> {
+    fn locked_version(&self) -> Option<Tid> {
         let LockTag::Tuple { block, slot, .. } = self.lock.held()? else { return None };
         Some(Tid::new(block, slot))
     }
@@ -190,7 +194,7 @@ impl<'a> RowQueue<'a> {
         if self.heap.txns.row_locks().held_by(self.txn, self.heap.row_key(self.tid)).is_none() {
             self.lock.acquire(self.tag())?;
             if self.lock.held() != Some(self.tag()) {
-                self.moved_to = self.headed_version();
+                self.moved_to = self.locked_version();
                 return Ok(true);
             }
         } else if self.lock.held() != Some(self.tag()) {
@@ -201,7 +205,7 @@ impl<'a> RowQueue<'a> {
 
     fn wait_for_all(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
         let row = self.heap.row_wait(self.tid, action);
-        self.txn.at_row(row, || busy.iter().try_for_each(|xid| self.txn.wait_for(*xid)))
+        self.txn.with_row_wait(row, || busy.iter().try_for_each(|xid| self.txn.wait_for(*xid)))
     }
 }
 
@@ -218,26 +222,28 @@ impl Heap {
     /// Retries `attempt` until it succeeds or fails permanently, waiting for conflicting transactions in between. The
     /// inner error is the reason for a permanent failure.
     #[inline]
-    pub(super) fn drive<T>(
+    pub(super) fn retry_with_waits<T>(
         &self,
         queue: &mut RowQueue<'_>,
         wait: LockWait,
         action: RowAction,
-        mut attempt: impl FnMut() -> Result<T, Stop>,
+        mut attempt: impl FnMut() -> Result<T, AttemptFailure>,
     ) -> PgResult<Result<T, TmResult>> {
         loop {
             match attempt() {
                 Ok(value) => {
-                    queue.lock.pass_on(queue.tag());
+                    queue.lock.release_and_move_waiters(queue.tag());
                     return Ok(Ok(value));
                 }
-                Err(Stop::Never(result)) => return Ok(Err(result)),
-                Err(Stop::Again) => (),
-                Err(Stop::Status(missing)) => self.txns.load_status(missing)?,
-                Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::BusyLater(_)) if wait == LockWait::NoWait => return Ok(Err(TmResult::WouldBlock)),
-                Err(Stop::BusyLater(busy)) => queue.wait_for_all(&busy, action)?,
-                Err(Stop::Busy(busy)) => {
+                Err(AttemptFailure::Permanent(result)) => return Ok(Err(result)),
+                Err(AttemptFailure::Retry) => (),
+                Err(AttemptFailure::NeedsStatusPage(missing)) => self.txns.load_status(missing)?,
+                Err(AttemptFailure::Failed(error)) => return Err(error),
+                Err(AttemptFailure::LaterVersionBusy(_)) if wait == LockWait::NoWait => {
+                    return Ok(Err(TmResult::WouldBlock));
+                }
+                Err(AttemptFailure::LaterVersionBusy(busy)) => queue.wait_for_all(&busy, action)?,
+                Err(AttemptFailure::Busy(busy)) => {
                     if !queue.wait(&busy, wait, action)? {
                         return Ok(Err(TmResult::WouldBlock));
                     }
@@ -254,8 +260,8 @@ impl Heap {
     /// Records a write for serializable conflict detection. Writes to the overflow fork are ignored, because TOAST
     /// values are reached only through their rows.
     #[inline]
-    pub(super) fn note_write(&self, txn: &Txn, write: Write<'_>) -> PgResult<()> {
-        if self.is_overflow { Ok(()) } else { txn.note_write(self.table, write) }
+    pub(super) fn record_serializable_write(&self, txn: &Txn, write: WriteTarget<'_>) -> PgResult<()> {
+        if self.is_overflow { Ok(()) } else { txn.record_serializable_write(self.table, write) }
     }
 
     #[inline]
@@ -265,6 +271,6 @@ impl Heap {
 }
 
 /// Returns the `XX001` error for a TID that points to no row.
-pub(super) fn no_such_row(tid: Tid) -> Stop {
-    Stop::Failed(PgError::damaged_data(format!("there is no row at {tid}")))
+pub(super) fn no_such_row(tid: Tid) -> AttemptFailure {
+    AttemptFailure::Failed(PgError::data_corrupted(format!("there is no row at {tid}")))
 }

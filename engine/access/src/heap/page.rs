@@ -5,7 +5,7 @@
 //! byte).
 
 use redoubt_buffer::fields::u64_at;
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_page::{Op, Page, PatchTarget, SLOT_BYTES};
 use redoubt_txn::Xid;
 
@@ -13,7 +13,7 @@ use crate::tuple::TupleRef;
 
 /// The size of the special area: flags (1 byte), then the prune hint (7 bytes).
 pub(super) const SPECIAL_BYTES: usize = 8;
-const AT_HINT: u16 = 1;
+const PRUNE_HINT_OFFSET: u16 = 1;
 
 const REDIRECT: u8 = 1;
 const DEAD: u8 = 2;
@@ -80,20 +80,23 @@ pub(super) fn prune_hint(page: &Page) -> Option<Xid> {
 }
 
 /// Lowers the prune hint to at most `xid`, which has deleted or updated a row version on this page.
-pub(super) fn note_prunable(mtr: &mut Mtr<'_>, page: Latched, xid: Xid) {
+pub(super) fn mark_prunable(mtr: &mut Mtr<'_>, page: LatchHandle, xid: Xid) {
     if prune_hint(mtr.page(page)).is_none_or(|hint| hint > xid) {
         set_prune_hint(mtr, page, Some(xid));
     }
 }
 
 /// Sets the page's prune hint.
-pub(super) fn set_prune_hint(mtr: &mut Mtr<'_>, page: Latched, hint: Option<Xid>) {
+pub(super) fn set_prune_hint(mtr: &mut Mtr<'_>, page: LatchHandle, hint: Option<Xid>) {
     if prune_hint(mtr.page(page)) == hint {
         return;
     }
     // Transaction IDs stay below 2^46 (a limit of redoubt_txn's status pages), so they fit in seven bytes.
     let bytes = hint.unwrap_or(Xid::INVALID).get().to_le_bytes();
-    mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: AT_HINT, bytes: &bytes[..7] });
+    mtr.change(
+        page,
+        &Op::PatchBytes { target: PatchTarget::Special, offset: PRUNE_HINT_OFFSET, bytes: &bytes[..7] },
+    );
 }
 
 /// Returns the lowest one-based slot that is available for a new item.
@@ -103,7 +106,7 @@ pub(super) fn free_slot(page: &Page) -> u16 {
 
 /// Whether an item of `len` bytes fits with `reserve` bytes left free. An empty page ignores `reserve`.
 #[inline]
-pub(super) fn has_room(page: &Page, len: usize, reserve: usize) -> bool {
+pub(super) fn has_free_space(page: &Page, len: usize, reserve: usize) -> bool {
     let slot_bytes = if page.unused_slot_count() > 0 { 0 } else { SLOT_BYTES };
     let needed = len + slot_bytes;
     let free = page.reclaimable_free_bytes();

@@ -6,14 +6,14 @@
 use std::borrow::Cow;
 
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, TupleDesc, UnreadValue};
-use redoubt_txn::{Stamps, Xid};
+use redoubt_functions::{Datum, ToastPointer, TupleDesc};
+use redoubt_txn::{MvccHeader, Xid};
 
 use crate::compression;
-use crate::heap::overflow::Reference;
+use crate::heap::overflow::StoredToastPointer;
 use crate::heap::{FetchBuf, Heap};
 use crate::tuple::{Tid, TupleRef, append_value, begin_tuple, mask, set_external};
-use crate::value::{self, Values, compressed};
+use crate::value::{self, ValueReader, compressed};
 
 /// A row version in which some values may still be TOAST pointers or compressed.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub enum StoredValue<'a> {
     /// An inline compressed value.
     Compressed(&'a [u8]),
     /// A pointer to an out-of-line value that has not been read.
-    Unread(UnreadValue),
+    Unread(ToastPointer),
 }
 
 impl<'a> From<TupleRef<'a>> for PartialTuple<'a> {
@@ -40,19 +40,19 @@ impl<'a> From<TupleRef<'a>> for PartialTuple<'a> {
 impl<'a> PartialTuple<'a> {
     /// Returns the row as a plain tuple if it has no TOASTed values.
     #[inline]
-    pub fn whole(self) -> Option<TupleRef<'a>> {
-        (!self.0.has(mask::EXTERNAL)).then_some(self.0)
+    pub fn as_plain(self) -> Option<TupleRef<'a>> {
+        (!self.0.has_flag(mask::EXTERNAL)).then_some(self.0)
     }
 
     /// See [`TupleRef::mvcc_header`].
     #[inline]
-    pub fn stamps(self) -> Stamps {
-        self.0.stamps()
+    pub fn mvcc_header(self) -> MvccHeader {
+        self.0.mvcc_header()
     }
 
     /// See [`TupleRef::reported_xmax`].
-    pub fn shown_xmax(self) -> Xid {
-        self.0.shown_xmax()
+    pub fn reported_xmax(self) -> Xid {
+        self.0.reported_xmax()
     }
 
     /// Whether `new` has the same value as this version, byte for byte, in every column marked in `columns`. This
@@ -69,7 +69,7 @@ impl<'a> PartialTuple<'a> {
                 continue;
             }
             if let Some(form) = stored.and_then(compressed::decode) {
-                if !compression::holds(form, bytes)? {
+                if !compression::stored_equals(form, bytes)? {
                     return Ok(false);
                 }
                 continue;
@@ -80,9 +80,9 @@ impl<'a> PartialTuple<'a> {
                 Some(stored)
                     if attr.read_as.is_some()
                         && stored.first() != bytes.first()
-                        && Reference::decode(stored).is_none() =>
+                        && StoredToastPointer::decode(stored).is_none() =>
                 {
-                    let mut old = Values::new(stored).read()?;
+                    let mut old = ValueReader::new(stored).read()?;
                     attr.convert_stored(&mut old)?;
                     old
                 }
@@ -105,9 +105,9 @@ impl Heap {
     /// `XX001` if the row is corrupt.
     pub fn stored_values<'a>(&self, row: PartialTuple<'a>) -> PgResult<Vec<StoredValue<'a>>> {
         let (mut values, storage) = (row.0.values(), self.node().0);
-        let classify = |bytes| match Reference::decode(bytes) {
-            Some(Reference { len, first: Tid { block, slot } }) => {
-                StoredValue::Unread(UnreadValue { storage, stored_bytes: len as u32, block, slot })
+        let classify = |bytes| match StoredToastPointer::decode(bytes) {
+            Some(StoredToastPointer { len, first: Tid { block, slot } }) => {
+                StoredValue::Unread(ToastPointer { storage, stored_bytes: len as u32, block, slot })
             }
             None => compressed::decode(bytes).map_or(StoredValue::Inline(bytes), StoredValue::Compressed),
         };
@@ -118,21 +118,22 @@ impl Heap {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn bytes_of<'a>(&self, value: StoredValue<'a>) -> PgResult<Cow<'a, [u8]>> {
+    pub fn read_stored_value<'a>(&self, value: StoredValue<'a>) -> PgResult<Cow<'a, [u8]>> {
         match value {
             StoredValue::Inline(bytes) => Ok(bytes.into()),
-            StoredValue::Compressed(form) => Ok(compression::expand(form.into())?.into()),
-            StoredValue::Unread(unread) => {
-                Ok(compression::expand(self.load(self.reference_to(unread)?)?.into())?.into())
-            }
+            StoredValue::Compressed(form) => Ok(compression::decompress_if_needed(form.into())?.into()),
+            StoredValue::Unread(unread) => Ok(compression::decompress_if_needed(
+                self.load_toast_value(self.toast_pointer_for(unread)?)?.into(),
+            )?
+            .into()),
         }
     }
 
-    fn reference_to(&self, value: UnreadValue) -> PgResult<Reference> {
+    fn toast_pointer_for(&self, value: ToastPointer) -> PgResult<StoredToastPointer> {
         if value.storage != self.node().0 {
             return Err(PgError::internal("a long value is in another table's storage"));
         }
-        Ok(Reference { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
+        Ok(StoredToastPointer { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
     }
 
     /// Like [`Heap::fetch_any`], but detoasts only the zero-based columns for which `is_wanted` returns true.
@@ -143,12 +144,12 @@ impl Heap {
         &self,
         tid: Tid,
         is_wanted: impl Fn(usize) -> bool,
-        buf: &mut FetchBuf<Partial>,
+        buf: &mut FetchBuf<MaybeToasted>,
     ) -> PgResult<bool> {
-        let found = self.fetch_short(tid, buf)?;
-        if found && buf.tuple().whole().is_none() {
+        let found = self.fetch_raw(tid, buf)?;
+        if found && buf.tuple().as_plain().is_none() {
             let row = buf.bytes_mut();
-            *row = compression::unremembered(|| self.resolve(row, &is_wanted))?;
+            *row = compression::without_caching(|| self.detoast_columns(row, &is_wanted))?;
         }
         Ok(found)
     }
@@ -158,7 +159,7 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`crate::form_tuple`].
-    pub fn form_successor<'a>(
+    pub fn form_updated_tuple<'a>(
         &self,
         desc: &TupleDesc,
         values: impl Iterator<Item = &'a Datum>,
@@ -166,8 +167,8 @@ impl Heap {
     ) -> PgResult<()> {
         begin_tuple(desc.len(), out)?;
         for (attr, value) in desc.attrs.iter().zip(values) {
-            if let Datum::Unread(unread) = value {
-                out.extend(self.reference_to(*unread)?.encode());
+            if let Datum::Toasted(unread) = value {
+                out.extend(self.toast_pointer_for(*unread)?.encode());
                 set_external(out, true);
             } else {
                 append_value(attr, value, out)?;
@@ -179,8 +180,8 @@ impl Heap {
 
 /// Marks a [`FetchBuf`] whose row is fully detoasted.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Whole;
+pub struct Detoasted;
 
 /// Marks a [`FetchBuf`] whose row may contain TOASTed values.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Partial;
+pub struct MaybeToasted;

@@ -4,18 +4,18 @@
 //! it becomes a redirect to the first live version, or a dead stub until vacuum has removed the index entries. The
 //! slots of heap-only versions become unused. See PostgreSQL's `README.HOT`.
 
-use redoubt_buffer::{BlockNo, Latched, Mtr};
+use redoubt_buffer::{BlockNo, LatchHandle, Mtr};
 use redoubt_page::{Op, PAGE_BYTES, Page};
 use redoubt_txn::{Horizon, StatusMissing, Xid};
 
 use crate::heap::Heap;
-use crate::heap::fetch::Chain;
+use crate::heap::fetch::HotChain;
 use crate::heap::page::{DEAD_ITEM, Item, item, items, prune_hint, redirect_item, set_prune_hint};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// The changes that pruning makes to a page. Slots are one-based.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Pruning {
+pub(super) struct PrunePlan {
     /// The slots that become redirects, each with its target.
     redirects: Vec<(u16, u16)>,
     /// Slots that become stubs of dead rows.
@@ -52,7 +52,7 @@ const SLOTS_PER_SPARE_VERSION: u16 = 40;
 pub(super) const MAX_SPARE_PERCENT: u8 = 3;
 const MAX_SPARE_BYTES: usize = PAGE_BYTES * MAX_SPARE_PERCENT as usize / 100;
 
-impl Pruning {
+impl PrunePlan {
     /// Determines which versions to remove. Never blocks.
     pub(super) fn plan(page: &Page, horizon: &Horizon) -> Result<Self, StatusMissing> {
         let mut plan = Self::default();
@@ -66,13 +66,13 @@ impl Pruning {
             match item {
                 Item::Tuple(tuple)
                     if tuple.xmax().is_valid()
-                        || tuple.xmin() != not_failed && horizon.none_sees(tuple.xmin())? =>
+                        || tuple.xmin() != not_failed && horizon.has_aborted(tuple.xmin())? =>
                 {
                     others.push((slot, tuple));
                 }
                 Item::Tuple(tuple) => {
                     not_failed = tuple.xmin();
-                    if tuple.has(mask::HEAP_ONLY) {
+                    if tuple.has_flag(mask::HEAP_ONLY) {
                         current_heap_only.add(slot);
                     }
                 }
@@ -83,7 +83,7 @@ impl Pruning {
         for &(root, _) in redirects.iter().filter(|(_, first)| !current_heap_only.has(*first)) {
             plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
         }
-        for &(root, _) in others.iter().filter(|(_, tuple)| !tuple.has(mask::HEAP_ONLY)) {
+        for &(root, _) in others.iter().filter(|(_, tuple)| !tuple.has_flag(mask::HEAP_ONLY)) {
             plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
         }
         for (slot, tuple) in others {
@@ -92,7 +92,7 @@ impl Pruning {
             if !reached.has(slot) && is_dead(tuple, horizon)? {
                 plan.unused.push(slot);
                 plan.changed.add(slot);
-            } else if xmax.is_valid() && !plan.removes(slot) && !horizon.none_sees(xmax)? {
+            } else if xmax.is_valid() && !plan.removes(slot) && !horizon.has_aborted(xmax)? {
                 plan.hint = Some(plan.hint.map_or(xmax, |hint| hint.min(xmax)));
             }
         }
@@ -109,7 +109,7 @@ impl Pruning {
     ) -> Result<(), StatusMissing> {
         members.clear();
         let mut dead_front = 0;
-        for (slot, tuple) in Chain::new(page, root) {
+        for (slot, tuple) in HotChain::new(page, root) {
             members.push(slot);
             reached.add(slot);
             if is_dead(tuple, horizon)? {
@@ -135,14 +135,14 @@ impl Pruning {
     }
 
     /// Returns the number of versions that the plan removes.
-    pub(super) fn removed(&self, page: &Page) -> usize {
+    pub(super) fn removed_count(&self, page: &Page) -> usize {
         let roots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead);
         roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count() + self.unused.len()
     }
 
     /// Returns the number of removed versions minus the number of dead stubs created.
-    pub(super) fn reclaimed(&self, page: &Page) -> u32 {
-        self.removed(page).saturating_sub(self.dead.len()) as u32
+    pub(super) fn reclaimed_count(&self, page: &Page) -> u32 {
+        self.removed_count(page).saturating_sub(self.dead.len()) as u32
     }
 
     /// Whether the version in this slot is removed.
@@ -152,11 +152,11 @@ impl Pruning {
 
     /// Applies the plan to a block of `heap`, using at most [`PRUNING_BYTES`] of MTR space. Also clears the row locks
     /// on the removed versions.
-    pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: Latched) {
+    pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: LatchHandle) {
         // TOAST chunks have no locks, and their TIDs overlap with those of the table's rows.
         if !heap.is_overflow {
             let slots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead).chain(&self.unused);
-            heap.txns.row_locks().forget(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
+            heap.txns.row_locks().clear_locks(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
         }
         for &(slot, target) in &self.redirects {
             mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: &redirect_item(target) });
@@ -180,7 +180,7 @@ pub(super) fn spare_bytes(page: &Page, len: usize) -> usize {
 
 /// Returns the free space that vacuum records in the free-space map. It is zero for a page that has little more than
 /// the spare space for its HOT updates, since rows would have to move away again to regain that space.
-pub(super) fn offered_bytes(page: &Page) -> usize {
+pub(super) fn advertised_free_bytes(page: &Page) -> usize {
     let free = page.reclaimable_free_bytes();
     let is_spare = free < 2 * MAX_SPARE_BYTES
         && page.slot_count() >= SLOTS_PER_SPARE_VERSION
@@ -189,15 +189,15 @@ pub(super) fn offered_bytes(page: &Page) -> usize {
 }
 
 /// Whether the page's prune hint indicates that pruning may remove something.
-pub(super) fn is_worthwhile(page: &Page, horizon: &Horizon) -> Result<bool, StatusMissing> {
+pub(super) fn is_worth_pruning(page: &Page, horizon: &Horizon) -> Result<bool, StatusMissing> {
     match prune_hint(page) {
         None => Ok(false),
-        Some(hint) => Ok(horizon.all_see(hint)? || horizon.none_sees(hint)?),
+        Some(hint) => Ok(horizon.is_visible_to_all(hint)? || horizon.has_aborted(hint)?),
     }
 }
 
 /// Whether a version is invisible to all current and future snapshots.
 #[inline]
 pub(super) fn is_dead(tuple: TupleRef<'_>, horizon: &Horizon) -> Result<bool, StatusMissing> {
-    Ok(horizon.all_see(tuple.xmax())? || horizon.none_sees(tuple.xmin())?)
+    Ok(horizon.is_visible_to_all(tuple.xmax())? || horizon.has_aborted(tuple.xmin())?)
 }

@@ -5,12 +5,13 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use redoubt_buffer::{BlockNo, Filtering, kinds};
+use redoubt_buffer::{BlockNo, FilteredScan, kinds};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_page::Page;
 use redoubt_page::filter::{
-    Comparison, DROP, Folding, KEEP, MAX_OPERAND_BYTES, MAX_TESTS, Role, RowFilter, RowLayout, Test,
+    Comparison, DROP, FieldRole, FieldTest, KEEP, MAX_OPERAND_BYTES, MAX_TESTS, PageAggregation, RowFilter,
+    RowLayout,
 };
 
 use crate::heap::Heap;
@@ -19,16 +20,16 @@ use crate::tuple::HEADER_BYTES;
 use crate::value;
 
 /// The minimum table size for pushdown. Smaller tables are better read into the buffer pool.
-const WORTHWHILE_BLOCKS: BlockNo = 1024;
+const MIN_PUSHDOWN_BLOCKS: BlockNo = 1024;
 /// The size of a scan's first request, in blocks. It is small because the scan may end early; later requests grow
 /// enough to keep all nodes busy.
 const FIRST_WINDOW: usize = 16;
-const LAST_WINDOW: usize = 768;
+const MAX_WINDOW: usize = 768;
 
 static LAYOUT: LazyLock<RowLayout> = LazyLock::new(|| RowLayout {
     kind: kinds::HEAP,
     header_bytes: HEADER_BYTES as u8,
-    lengths: value::filter::lengths(),
+    lengths: value::filter::lengths_by_tag(),
 });
 
 /// A condition that a row must satisfy.
@@ -55,9 +56,9 @@ pub enum Condition {
 /// Describes the rows and columns that storage may omit from a scan. The parts of a parallel scan share it by cloning.
 #[derive(Clone, Debug)]
 pub struct Pushdown {
-    filtering: Arc<Filtering>,
+    filtering: Arc<FilteredScan>,
     drops_rows: bool,
-    folds: bool,
+    pre_aggregates: bool,
 }
 
 impl Condition {
@@ -83,7 +84,7 @@ impl Pushdown {
     pub fn new(
         conditions: &[Condition],
         columns: impl Iterator<Item = usize>,
-        roles: Option<Vec<Role>>,
+        roles: Option<Vec<FieldRole>>,
     ) -> Option<Self> {
         let (mut tests, mut wanted) = (Vec::new(), Vec::new());
         emit_all(conditions, KEEP, DROP, &mut tests);
@@ -107,23 +108,23 @@ impl Pushdown {
             for column in tested {
                 roles
                     .get_mut(column)
-                    .filter(|role| **role != Role::Any)
+                    .filter(|role| **role != FieldRole::Any)
                     .into_iter()
-                    .for_each(|role| *role = Role::Key);
+                    .for_each(|role| *role = FieldRole::Key);
             }
-            filter.clone().folding(Folding { flag: ALL_VISIBLE, roles })
+            filter.clone().with_aggregation(PageAggregation { flag: ALL_VISIBLE, roles })
         });
-        let folds = folding.is_some();
+        let pre_aggregates = folding.is_some();
         Some(Self {
-            filtering: Arc::new(Filtering::new(folding.unwrap_or(filter))),
+            filtering: Arc::new(FilteredScan::new(folding.unwrap_or(filter))),
             drops_rows: count > 0,
-            folds,
+            pre_aggregates,
         })
     }
 
     /// Whether storage can pre-aggregate the rows.
-    pub fn folds(&self) -> bool {
-        self.folds
+    pub fn pre_aggregates(&self) -> bool {
+        self.pre_aggregates
     }
 
     /// Whether storage can test any of the conditions.
@@ -132,7 +133,7 @@ impl Pushdown {
     }
 
     /// Returns the filter, with statistics on the work that storage has done so far.
-    pub fn filtering(&self) -> &Filtering {
+    pub fn filtering(&self) -> &FilteredScan {
         &self.filtering
     }
 }
@@ -143,7 +144,7 @@ impl Heap {
     pub fn is_worth_pushdown(&self) -> bool {
         let blocks = self.nblocks();
         let fits = blocks as usize <= self.pool().capacity_pages();
-        blocks >= WORTHWHILE_BLOCKS && (!fits || self.filtered_blocks.load(Ordering::Relaxed) < blocks / 2)
+        blocks >= MIN_PUSHDOWN_BLOCKS && (!fits || self.filtered_blocks.load(Ordering::Relaxed) < blocks / 2)
     }
 
     /// Whether most of a few sampled blocks are known to be all-visible.
@@ -155,13 +156,13 @@ impl Heap {
 }
 
 /// The filtered pages that have been fetched ahead of a scan.
-pub(super) struct Window {
+pub(super) struct FilteredPageWindow {
     pushdown: Pushdown,
     first: BlockNo,
     pages: Vec<Option<Page>>,
 }
 
-impl Window {
+impl FilteredPageWindow {
     pub(super) fn new(pushdown: Pushdown) -> Self {
         Self { pushdown, first: 0, pages: Vec::new() }
     }
@@ -172,7 +173,7 @@ impl Window {
         if let Some(page) = self.pages.get_mut(at as usize) {
             return Ok(page.take());
         }
-        let blocks = (block..end).take((self.pages.len() * 4).clamp(FIRST_WINDOW, LAST_WINDOW));
+        let blocks = (block..end).take((self.pages.len() * 4).clamp(FIRST_WINDOW, MAX_WINDOW));
         let ids = blocks.map(|block| heap.space.page_of(&heap.main, block)).collect::<PgResult<Vec<_>>>()?;
         (self.first, self.pages) = (block, heap.pool().read_filtered(&ids, &self.pushdown.filtering)?);
         heap.filtered_blocks.fetch_add(self.pages.iter().flatten().count() as u32, Ordering::Relaxed);
@@ -182,7 +183,7 @@ impl Window {
 
 /// Compiles a condition into storage tests. Tests are emitted from last to first, so that their jump targets are known.
 /// Returns the index of the entry test, or `None` if storage cannot test the condition.
-fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) -> Option<u8> {
+fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<FieldTest>) -> Option<u8> {
     match condition {
         Condition::All(terms) => emit_all(terms, on_pass, on_fail, tests),
         Condition::Any(terms) if terms.is_empty() => None,
@@ -199,7 +200,7 @@ fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) 
             let operand = if comparison == Comparison::Tag { vec![tag] } else { body.to_vec() };
             let comparison = if is_padded { Comparison::Padded } else { comparison };
             (tests.len() < MAX_TESTS).then(|| {
-                tests.push(Test { field, tags, comparison, operand, passing, on_pass, on_fail });
+                tests.push(FieldTest { field, tags, comparison, operand, passing, on_pass, on_fail });
                 tests.len() as u8 - 1
             })
         }
@@ -207,7 +208,7 @@ fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) 
 }
 
 /// Compiles a conjunction, omitting the terms that storage cannot test.
-fn emit_all(terms: &[Condition], on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) -> Option<u8> {
+fn emit_all(terms: &[Condition], on_pass: u8, on_fail: u8, tests: &mut Vec<FieldTest>) -> Option<u8> {
     let mut first = None;
     for term in terms.iter().rev() {
         let before = tests.len();

@@ -10,20 +10,20 @@ use rustc_hash::FxHashMap;
 
 use crate::heap::page::tuple;
 use crate::heap::{Heap, InsertBuffer, InsertOptions};
-use crate::tuple::{AT_XMAX, Tid, TupleRef, copy_stamps, detach, encode_end, mask};
+use crate::tuple::{Tid, TupleRef, XMAX_OFFSET, copy_header, detach_from_chain, encode_xmax_fields, mask};
 
 /// The maximum number of updates for which only one of the two versions has been copied; they take 17 MB. Beyond that,
 /// an update stays unlinked and looks like a deletion, so a transaction that tries to follow it fails with `40001`.
-const MAX_OPEN_LINKS: usize = 400_000;
+const MAX_UNRESOLVED_LINKS: usize = 400_000;
 
 /// The one of an update's two versions that was copied first, with its new TID.
-enum Half {
-    Replaced { place: Tid, changes_key: bool },
+enum UnpairedVersion {
+    Replaced { tid: Tid, changes_key: bool },
     Successor(Tid),
 }
 
 /// An in-progress rewrite of a table. All other transactions that inserted, updated or deleted its rows have ended.
-pub struct Rewrite<'a> {
+pub struct HeapRewrite<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
@@ -31,14 +31,21 @@ pub struct Rewrite<'a> {
     /// Buffers the versions that need no link, whose new TIDs therefore do not matter.
     buffer: InsertBuffer<'a>,
     /// The unpaired versions, keyed by the old TID of the update's new version and the updating transaction.
-    open_links: FxHashMap<(Tid, Xid), Half>,
+    unresolved_links: FxHashMap<(Tid, Xid), UnpairedVersion>,
 }
 
-impl<'a> Rewrite<'a> {
+impl<'a> HeapRewrite<'a> {
     /// Starts a rewrite into the new table `heap`. It is complete only after [`HeapRewrite::finish`].
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
-        let buffer = InsertBuffer::new(heap, txn, options).keeping_stamps();
-        Self { heap, txn, options, buffer, horizon: heap.txns.horizon(), open_links: FxHashMap::default() }
+        let buffer = InsertBuffer::new(heap, txn, options).preserving_headers();
+        Self {
+            heap,
+            txn,
+            options,
+            buffer,
+            horizon: heap.txns.horizon(),
+            unresolved_links: FxHashMap::default(),
+        }
     }
 
     /// Stores `row` with the MVCC header of `version`, whose old TID is `from`. `row` is a copy of that version, or is
@@ -47,24 +54,25 @@ impl<'a> Rewrite<'a> {
     /// # Errors
     /// Same as [`Heap::insert`].
     pub fn insert(&mut self, from: Tid, version: TupleRef<'_>, row: &mut Vec<u8>) -> PgResult<()> {
-        copy_stamps(version, row);
-        detach(row);
+        copy_header(version, row);
+        detach_from_chain(row);
         let heap = self.heap;
         let (xmin, xmax) = (version.xmin(), version.xmax());
         // If its `xmin` is visible to every snapshot, the previous version is dead and is not copied.
-        let has_predecessor = version.has(mask::UPDATED) && !heap.retry(|| self.horizon.all_see(xmin))?;
+        let has_predecessor = version.has_flag(mask::UPDATED)
+            && !heap.retry_loading_status(|| self.horizon.is_visible_to_all(xmin))?;
         let has_successor = version.ctid().is_valid() && heap.txns.state_blocking(xmax)? != XidState::Aborted;
         if !has_predecessor && !has_successor {
             return self.buffer.push_tuple(row);
         }
         self.buffer.flush()?;
-        let place = heap.insert_stamped(self.txn, row, self.options)?;
+        let tid = heap.insert_with_header(self.txn, row, self.options)?;
         if has_predecessor {
-            self.pair((from, xmin), Half::Successor(place))?;
+            self.pair((from, xmin), UnpairedVersion::Successor(tid))?;
         }
         if has_successor {
-            let changes_key = version.has(mask::KEYS_UPDATED);
-            self.pair((version.ctid(), xmax), Half::Replaced { place, changes_key })?;
+            let changes_key = version.has_flag(mask::KEYS_UPDATED);
+            self.pair((version.ctid(), xmax), UnpairedVersion::Replaced { tid, changes_key })?;
         }
         Ok(())
     }
@@ -78,15 +86,15 @@ impl<'a> Rewrite<'a> {
     }
 
     /// Links the two versions of an update if the other one has been copied. Otherwise records this one.
-    fn pair(&mut self, update: (Tid, Xid), half: Half) -> PgResult<()> {
-        match (self.open_links.remove(&update), half) {
-            (Some(Half::Replaced { place, changes_key }), Half::Successor(next))
-            | (Some(Half::Successor(next)), Half::Replaced { place, changes_key }) => {
-                self.link(place, next, changes_key)
+    fn pair(&mut self, update: (Tid, Xid), half: UnpairedVersion) -> PgResult<()> {
+        match (self.unresolved_links.remove(&update), half) {
+            (Some(UnpairedVersion::Replaced { tid, changes_key }), UnpairedVersion::Successor(next))
+            | (Some(UnpairedVersion::Successor(next)), UnpairedVersion::Replaced { tid, changes_key }) => {
+                self.link(tid, next, changes_key)
             }
             (_, half) => {
-                if self.open_links.len() < MAX_OPEN_LINKS {
-                    self.open_links.insert(update, half);
+                if self.unresolved_links.len() < MAX_UNRESOLVED_LINKS {
+                    self.unresolved_links.insert(update, half);
                 }
                 Ok(())
             }
@@ -99,9 +107,9 @@ impl<'a> Rewrite<'a> {
         let page = mtr.latch(&pin);
         let old = tuple(mtr.page(page), place.slot).expect("nobody else knows the new storage");
         let infomask = if changes_key { old.infomask() } else { old.infomask() & !mask::KEYS_UPDATED };
-        let end = encode_end(old.xmax(), old.stamps().command, next, infomask);
+        let end = encode_xmax_fields(old.xmax(), old.mvcc_header().command, next, infomask);
         let slot = PatchTarget::Slot(place.slot - 1);
-        mtr.change(page, &Op::PatchBytes { target: slot, offset: AT_XMAX, bytes: &end });
+        mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });
         mtr.commit();
         Ok(())
     }

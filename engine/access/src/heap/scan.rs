@@ -9,14 +9,14 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
-use redoubt_txn::{Read, Snapshot, View, ViewCache};
+use redoubt_txn::{ReadTarget, Snapshot, VisibilityCache, XidVisibility};
 
 use crate::heap::Heap;
-use crate::heap::ahead::ScanAhead;
 use crate::heap::page::{Item, item, items};
 use crate::heap::partial::PartialTuple;
-use crate::heap::pushdown::{Pushdown, Window};
-use crate::heap::stand_ins::StandIns;
+use crate::heap::pushdown::{FilteredPageWindow, Pushdown};
+use crate::heap::read_ahead::ScanReadAhead;
+use crate::heap::synthetic_rows::SyntheticRows;
 use crate::tuple::{Tid, TupleRef, mask};
 
 const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
@@ -47,18 +47,18 @@ pub struct HeapScan {
     block: Option<BlockNo>,
     page: Page,
     /// The detoasted copy of the last returned row, if it had TOASTed values.
-    whole: Vec<u8>,
+    detoasted: Vec<u8>,
     /// The one-based slots of the current block that are visible to the snapshot.
     visible: Vec<u16>,
     /// The index in `visible` of the last returned row. It is out of range when the block is finished.
-    at: isize,
-    ahead: ScanAhead,
-    filtered: Option<Window>,
+    position: isize,
+    ahead: ScanReadAhead,
+    filtered: Option<FilteredPageWindow>,
     /// If storage has pre-aggregated the block: a synthetic row for each element of `visible`.
-    stand_ins: StandIns,
+    synthetic_rows: SyntheticRows,
     /// The direction in which all rows have been returned, if any.
     done: Option<Direction>,
-    cache: ViewCache,
+    cache: VisibilityCache,
     /// Counts pages, to check for interrupts periodically.
     pages_read: u32,
 }
@@ -70,13 +70,13 @@ impl Heap {
     /// Fails if the relation's block map cannot be read from the volume.
     pub fn last_changes(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
         let changes = self.pool().last_changes();
-        blocks.map(|block| Ok(changes.of(self.space.page_of(&self.main, block)?))).collect()
+        blocks.map(|block| Ok(changes.get(self.space.page_of(&self.main, block)?))).collect()
     }
 
     /// Returns the number of blocks that a full scan must read. Under SERIALIZABLE the table is predicate-locked first,
     /// so that an insertion into a later block conflicts with the lock.
     pub fn blocks_to_scan(&self, snapshot: &Snapshot) -> BlockNo {
-        snapshot.serial_reader(self.table).iter().for_each(|reader| reader.lock(Read::Table));
+        snapshot.serializable_reader(self.table).iter().for_each(|reader| reader.lock(ReadTarget::Table));
         self.nblocks()
     }
 
@@ -92,15 +92,15 @@ impl HeapScan {
     /// Creates a scan over all blocks that the table currently has.
     pub fn new(heap: Arc<Heap>, snapshot: Snapshot) -> Self {
         let end = heap.blocks_to_scan(&snapshot);
-        Self::over(heap, snapshot, 0, end)
+        Self::for_blocks(heap, snapshot, 0, end)
     }
 
     /// Creates a scan over the blocks `first..end`.
-    pub fn over(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
+    pub fn for_blocks(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
         let end = end.min(heap.nblocks());
         let is_large = heap.is_large(end.saturating_sub(first));
         let access = if is_large { Access::Once } else { Access::Normal };
-        let ahead = ScanAhead::default();
+        let ahead = ScanReadAhead::default();
         Self {
             heap,
             snapshot,
@@ -109,20 +109,20 @@ impl HeapScan {
             end,
             block: None,
             page: SPARE_PAGE.take().unwrap_or_else(|| Page::absent(PageId::new(0))),
-            whole: Vec::new(),
+            detoasted: Vec::new(),
             visible: Vec::new(),
-            at: 0,
+            position: 0,
             ahead,
             filtered: None,
-            stand_ins: StandIns::default(),
+            synthetic_rows: SyntheticRows::default(),
             done: None,
-            cache: ViewCache::default(),
+            cache: VisibilityCache::default(),
             pages_read: 0,
         }
     }
 
     /// Prevents the scan from evicting other pages from the buffer pool, regardless of its size.
-    pub fn once(mut self) -> Self {
+    pub fn with_bulk_read(mut self) -> Self {
         self.access = Access::Once;
         self
     }
@@ -130,16 +130,16 @@ impl HeapScan {
     /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller must still check every
     /// row. Does nothing under SERIALIZABLE, where the scan must examine every version.
     pub fn push_down(&mut self, pushdown: &Pushdown) {
-        if self.snapshot.serial_reader(self.heap.table).is_none() {
+        if self.snapshot.serializable_reader(self.heap.table).is_none() {
             self.ahead.stop();
-            self.filtered = Some(Window::new(pushdown.clone()));
+            self.filtered = Some(FilteredPageWindow::new(pushdown.clone()));
         }
     }
 
     /// Starts fetching blocks that will certainly be read, unless storage will filter them.
     pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>) {
         if self.filtered.is_none() {
-            self.heap.read_ahead(blocks.into_iter().take(self.heap.most_ahead()), self.access);
+            self.heap.read_ahead(blocks.into_iter().take(self.heap.max_read_ahead()), self.access);
         }
     }
 
@@ -150,7 +150,7 @@ impl HeapScan {
 
     /// Restarts the scan, which can then begin at either end.
     pub fn rewind(&mut self) {
-        self.ahead = ScanAhead::default();
+        self.ahead = ScanReadAhead::default();
         self.filtered = None;
         self.block = None;
         self.done = None;
@@ -164,12 +164,12 @@ impl HeapScan {
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
-        let mut tuple = row_at(&self.page, tid, self.stand_ins.get(self.at as usize));
-        if tuple.has(mask::EXTERNAL) {
-            self.whole.clear();
-            self.whole.extend_from_slice(tuple.bytes());
-            self.heap.complete(&mut self.whole)?;
-            tuple = TupleRef::new(&self.whole).expect("completing leaves the header");
+        let mut tuple = row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize));
+        if tuple.has_flag(mask::EXTERNAL) {
+            self.detoasted.clear();
+            self.detoasted.extend_from_slice(tuple.bytes());
+            self.heap.detoast_row(&mut self.detoasted)?;
+            tuple = TupleRef::new(&self.detoasted).expect("completing leaves the header");
         }
         Ok(Some((tid, tuple)))
     }
@@ -181,21 +181,21 @@ impl HeapScan {
     #[inline]
     pub fn next_partial(&mut self, direction: Direction) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
-        Ok(Some((tid, row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())))
+        Ok(Some((tid, row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())))
     }
 
     /// Returns the row that [`HeapScan::next_partial`] returned last.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let tid = Tid::new(self.block?, self.current_slot()?);
-        Some(row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())
+        Some(row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())
     }
 
     #[inline]
     fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
-        self.at += step;
-        match self.block.zip(self.visible.get(self.at as usize)) {
+        self.position += step;
+        match self.block.zip(self.visible.get(self.position as usize)) {
             Some((block, slot)) => Ok(Some(Tid::new(block, *slot))),
             None => self.first_of_next_page(direction),
         }
@@ -220,16 +220,17 @@ impl HeapScan {
     /// Skips the following rows of the current block as long as their stored bytes fail the conditions. Returns the
     /// number skipped.
     pub fn skip_failing(&mut self, conditions: &Pushdown) -> usize {
-        if self.current_slot().is_none() || self.stand_ins.get(0).is_some() {
+        if self.current_slot().is_none() || self.synthetic_rows.get(0).is_some() {
             return 0;
         }
-        let rows =
-            self.visible[self.at as usize + 1..].iter().map_while(|slot| match item(&self.page, *slot) {
+        let rows = self.visible[self.position as usize + 1..].iter().map_while(|slot| {
+            match item(&self.page, *slot) {
                 Item::Tuple(tuple) => Some(tuple.bytes()),
                 _ => None,
-            });
+            }
+        });
         let count = conditions.filtering().filter().count_failing(rows);
-        self.at += count as isize;
+        self.position += count as isize;
         count
     }
 
@@ -238,16 +239,17 @@ impl HeapScan {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn enter(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
+    pub fn seek_to_block(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
         self.load(block)?;
-        self.at = -1;
+        self.position = -1;
         let snapshot = &self.snapshot;
         let mut is_settled = !(self.heap.is_temporary() && snapshot.has_temporary_commits());
         for slot in 1..=self.page.slot_count() {
             if let Item::Tuple(tuple) = item(&self.page, slot) {
-                let stamps = tuple.stamps();
+                let stamps = tuple.mvcc_header();
                 for xid in [stamps.xmin, stamps.xmax].into_iter().filter(|xid| *xid >= snapshot.xmin()) {
-                    is_settled &= self.heap.retry(|| snapshot.view(xid))? == View::Committed;
+                    is_settled &= self.heap.retry_loading_status(|| snapshot.xid_visibility(xid))?
+                        == XidVisibility::Committed;
                 }
             }
         }
@@ -257,7 +259,7 @@ impl HeapScan {
     #[inline]
     fn current_slot(&self) -> Option<u16> {
         self.block?;
-        usize::try_from(self.at).ok().and_then(|at| self.visible.get(at)).copied()
+        usize::try_from(self.position).ok().and_then(|at| self.visible.get(at)).copied()
     }
 
     /// Loads the next block in `direction`. Returns false if there is none.
@@ -273,10 +275,11 @@ impl HeapScan {
         match next.filter(|block| (self.first..self.end).contains(block)) {
             Some(block) => {
                 if direction == Direction::Forward {
-                    self.ahead.approach(&self.heap, block, self.end, self.access);
+                    self.ahead.before_read(&self.heap, block, self.end, self.access);
                 }
                 self.load(block)?;
-                self.at = if direction == Direction::Forward { 0 } else { self.visible.len() as isize - 1 };
+                self.position =
+                    if direction == Direction::Forward { 0 } else { self.visible.len() as isize - 1 };
                 Ok(true)
             }
             None => {
@@ -288,8 +291,8 @@ impl HeapScan {
     }
 
     fn load(&mut self, block: BlockNo) -> PgResult<()> {
-        let reader = self.snapshot.serial_reader(self.heap.table);
-        reader.iter().for_each(|reader| reader.lock(Read::Page(self.heap.node(), block)));
+        let reader = self.snapshot.serializable_reader(self.heap.table);
+        reader.iter().for_each(|reader| reader.lock(ReadTarget::Page(self.heap.node(), block)));
         match self.filtered.as_mut().map_or(Ok(None), |window| window.take(&self.heap, block, self.end))? {
             Some(page) => self.page = page,
             None => self.page.copy_from(&self.heap.pin_for(block, self.access)?.read()),
@@ -301,17 +304,17 @@ impl HeapScan {
             (&self.page, &self.snapshot, &mut self.cache, &mut self.visible);
         for (slot, item) in items(page) {
             if let Item::Tuple(tuple) = item {
-                let stamps = tuple.stamps();
-                let is_visible = self.heap.retry(|| snapshot.sees(&stamps, cache))?;
+                let stamps = tuple.mvcc_header();
+                let is_visible = self.heap.retry_loading_status(|| snapshot.is_visible(&stamps, cache))?;
                 if let Some(reader) = reader {
-                    reader.met(&stamps, is_visible)?;
+                    reader.check_conflict_out(&stamps, is_visible)?;
                 }
                 if is_visible {
                     visible.push(slot);
                 }
             }
         }
-        self.stand_ins.load(page, visible)
+        self.synthetic_rows.load(page, visible)
     }
 }
 

@@ -3,21 +3,21 @@
 //! If no indexed column changes and the page has enough free space, the new version is heap-only (HOT): index entries
 //! keep pointing to the root of the chain, and none is added. The page is pruned if that is needed to free space.
 
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::progress::Command;
-use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Write, Xid, XidState};
+use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, WriteTarget, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::insert::{InsertOptions, OP_BYTES, check_size};
-use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
-use crate::heap::page::{Item, free_slot, has_room, items, note_prunable, prune_hint, tuple};
-use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, Pruning, is_worthwhile, spare_bytes};
-use crate::heap::shorten::INLINE_BYTES;
+use crate::heap::modify::{AttemptFailure, RowQueue, TmResult, no_such_row, satisfies_update};
+use crate::heap::page::{Item, free_slot, has_free_space, items, mark_prunable, prune_hint, tuple};
+use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, PrunePlan, is_worth_pruning, spare_bytes};
+use crate::heap::toast::TOAST_THRESHOLD_BYTES;
 use crate::heap::visibility_map::ChangeTarget;
-use crate::tuple::{AT_XMAX, Tid, encode_end, mask, stamp_new};
+use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, init_header, mask};
 
 /// Information about an update that the caller provides.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub struct UpdateOptions<'a> {
 
 /// The result of a heap update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Updated {
+pub struct HeapUpdateResult {
     /// [`TmResult::Ok`], or the reason why nothing was updated.
     pub result: TmResult,
     /// The TID of the new version.
@@ -44,7 +44,7 @@ pub struct Updated {
 
 /// The state of the old version's page, read before log space is reserved and the page is latched for the update.
 #[derive(Clone, Copy)]
-struct Preview {
+struct PagePrecheck {
     /// Whether the new version fits without pruning.
     fits: bool,
     prune_hint: Option<Xid>,
@@ -54,13 +54,13 @@ struct Preview {
     is_current: bool,
 }
 
-impl Preview {
-    fn of(page: &Page, slot: u16, new_bytes: usize) -> Self {
+impl PagePrecheck {
+    fn read(page: &Page, slot: u16, new_bytes: usize) -> Self {
         let old = tuple(page, slot);
-        Preview {
-            fits: has_room(page, new_bytes, 0),
+        PagePrecheck {
+            fits: has_free_space(page, new_bytes, 0),
             prune_hint: prune_hint(page),
-            has_external: old.is_some_and(|old| old.has(mask::EXTERNAL)),
+            has_external: old.is_some_and(|old| old.has_flag(mask::EXTERNAL)),
             is_current: old.is_some_and(|old| !old.xmax().is_valid()),
         }
     }
@@ -87,7 +87,7 @@ impl Heap {
         row: &mut [u8],
         options: UpdateOptions,
         wait: LockWait,
-    ) -> PgResult<Updated> {
+    ) -> PgResult<HeapUpdateResult> {
         self.update_in_queue(
             &mut RowQueue::for_version(self, txn, tid, options.lock_mode()),
             row,
@@ -106,28 +106,28 @@ impl Heap {
         row: &mut [u8],
         mut options: UpdateOptions,
         wait: LockWait,
-    ) -> PgResult<Updated> {
+    ) -> PgResult<HeapUpdateResult> {
         self.pool().throttle()?;
         let RowQueue { txn, tid, .. } = *queue;
-        let xid = self.xid_of(txn)?;
+        let xid = self.xid_for_write(txn)?;
         let held = self.txns.row_locks().held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
         options.key_changed |= held == Some(RowLockMode::Update);
-        let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_MAKER } else { 0 };
+        let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_UPDATER } else { 0 };
         // Fill in the header of the caller's row too, since a toasted copy may be stored instead.
-        stamp_new(row, xid, txn.command_for_write(), infomask);
+        init_header(row, xid, txn.command_for_write(), infomask);
         let mut target = ChangeTarget { pin: self.pin(tid.block)?, block: tid.block, map: None };
         let look = |target: &mut ChangeTarget, len| {
-            self.look_before_change(target, |page| Preview::of(page, tid.slot, len))
+            self.inspect_before_change(target, |page| PagePrecheck::read(page, tid.slot, len))
         };
         let preview = look(&mut target, row.len())?;
-        let shortened = if row.len() > INLINE_BYTES || preview.has_external {
+        let shortened = if row.len() > TOAST_THRESHOLD_BYTES || preview.has_external {
             // A version's values never change, so the old values can be read before the row is locked.
             let mut old = FetchBuf::default();
-            let has_old = self.fetch_short(tid, &mut old)?;
-            self.shorten(txn, row, has_old.then(|| old.bytes()), options.insert.long_values)?
+            let has_old = self.fetch_raw(tid, &mut old)?;
+            self.toast_row(txn, row, has_old.then(|| old.bytes()), options.insert.toast)?
         } else {
-            self.shorten(txn, row, None, options.insert.long_values)?
+            self.toast_row(txn, row, None, options.insert.toast)?
         };
         let mut preview = shortened.row.is_none().then_some(preview);
         let mut short = shortened.row;
@@ -136,23 +136,23 @@ impl Heap {
         let mode = options.lock_mode();
         let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
         let mut leaves_page = false;
-        let outcome = self.drive(queue, wait, RowAction::Update, || {
+        let outcome = self.retry_with_waits(queue, wait, RowAction::Update, || {
             let preview = preview.take().map_or_else(|| look(&mut target, row.len()), Ok)?;
-            if !leaves_page && let Some(done) = update.on_same_page(&target, preview, row)? {
+            if !leaves_page && let Some(done) = update.try_on_same_page(&target, preview, row)? {
                 return Ok(done);
             }
             leaves_page = true;
-            update.on_other_page(&target, row)
+            update.try_on_other_page(&target, row)
         })?;
         match outcome {
             Ok(updated) => {
-                self.note_write(txn, Write::Row(self.row_key(tid)))?;
-                self.end_external(txn, &shortened.left_behind)?;
+                self.record_serializable_write(txn, WriteTarget::Row(self.row_key(tid)))?;
+                self.delete_toast_values(txn, &shortened.unreferenced)?;
                 Ok(updated)
             }
             Err(result) => {
-                self.end_external(txn, &shortened.made)?;
-                Ok(Updated { result, tid: Tid::INVALID, hot: false })
+                self.delete_toast_values(txn, &shortened.created)?;
+                Ok(HeapUpdateResult { result, tid: Tid::INVALID, hot: false })
             }
         }
     }
@@ -171,47 +171,48 @@ struct Update<'a> {
 
 impl Update<'_> {
     /// Tries to store the new version on the old version's page. Returns `None` if it does not fit.
-    fn on_same_page(
+    fn try_on_same_page(
         &mut self,
         target: &ChangeTarget,
-        preview: Preview,
+        preview: PagePrecheck,
         row: &mut [u8],
-    ) -> Result<Option<Updated>, Stop> {
+    ) -> Result<Option<HeapUpdateResult>, AttemptFailure> {
         let (heap, fits) = (self.heap, preview.fits);
-        let has_ended = |xid| xid != self.xid && !matches!(self.txn.state_of(xid), Ok(XidState::Running(_)));
+        let has_ended = |xid| xid != self.xid && !matches!(self.txn.xid_state(xid), Ok(XidState::Running(_)));
         let may_prune = !fits && preview.prune_hint.is_some_and(has_ended);
         if !fits && !may_prune && preview.is_current {
             return Ok(None);
         }
         // Reserve log space for pruning only if the page is full. It is not worth reserving every time.
         let horizon = may_prune.then(|| match heap.is_temporary() {
-            true => heap.txns.private_horizon(self.txn.backend()),
+            true => heap.txns.temporary_table_horizon(self.txn.backend()),
             false => heap.txns.horizon(),
         });
         let pruning_bytes = if horizon.is_some() { PRUNING_BYTES } else { 0 };
         let mut mtr = heap.pool().begin_mtr(2, row.len() + pruning_bytes + 256)?;
         let page = target.latch(&mut mtr)?;
         self.check(&mtr, page)?;
-        if !has_room(mtr.page(page), row.len(), 0) {
+        if !has_free_space(mtr.page(page), row.len(), 0) {
             let Some(horizon) = horizon else {
                 // The page was full at the precheck, or has been filled since.
-                return if fits { Err(Stop::Again) } else { Ok(None) };
+                return if fits { Err(AttemptFailure::Retry) } else { Ok(None) };
             };
-            if !is_worthwhile(mtr.page(page), &horizon)? || self.is_being_loaded(mtr.page(page)) {
+            if !is_worth_pruning(mtr.page(page), &horizon)? || self.is_being_loaded_by_copy(mtr.page(page)) {
                 return Ok(None);
             }
-            let pruning = Pruning::plan(mtr.page(page), &horizon)?;
-            heap.pruned.fetch_add(pruning.reclaimed(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
+            let pruning = PrunePlan::plan(mtr.page(page), &horizon)?;
+            heap.pruned_count
+                .fetch_add(pruning.reclaimed_count(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
             pruning.apply(heap, self.tid.block, &mut mtr, page);
-            if !has_room(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
-                if has_room(mtr.page(page), row.len(), 0) {
+            if !has_free_space(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
+                if has_free_space(mtr.page(page), row.len(), 0) {
                     // The row moves in order to leave spare space on this page, so it must not use up another page's
                     // spare space.
                     let fillfactor = &mut self.options.insert.fillfactor;
                     *fillfactor = (100 - MAX_SPARE_PERCENT).min(*fillfactor);
                 }
                 if mtr.is_changed() {
-                    target.changed(&mut mtr, page);
+                    target.clear_all_visible(&mut mtr, page);
                     mtr.commit();
                 }
                 return Ok(None);
@@ -219,28 +220,32 @@ impl Update<'_> {
         }
         let hot = !self.options.indexed_changed;
         let infomask = self.infomask | if hot { mask::HEAP_ONLY } else { 0 };
-        stamp_new(row, self.xid, self.txn.command_for_write(), infomask);
+        init_header(row, self.xid, self.txn.command_for_write(), infomask);
         let slot = free_slot(mtr.page(page));
-        mtr.insert_like(page, slot - 1, self.tid.slot - 1, row);
+        mtr.insert_with_delta(page, slot - 1, self.tid.slot - 1, row);
         let tid = Tid::new(self.tid.block, slot);
-        self.end_old(&mut mtr, page, tid, hot);
-        target.changed(&mut mtr, page);
+        self.mark_old_version_updated(&mut mtr, page, tid, hot);
+        target.clear_all_visible(&mut mtr, page);
         mtr.commit();
-        Ok(Some(Updated { result: TmResult::Ok, tid, hot }))
+        Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, hot }))
     }
 
     /// Whether this is an update by a trigger, on a page that the triggering COPY has written to. Slots freed there
     /// would put later input lines before earlier ones.
-    fn is_being_loaded(&self, page: &Page) -> bool {
-        let copy = self.txn.backend().progress.of(Command::Copy);
+    fn is_being_loaded_by_copy(&self, page: &Page) -> bool {
+        let copy = self.txn.backend().progress.for_command(Command::Copy);
         copy.is_some_and(|(table, _)| table == self.heap.table().relation)
             && items(page).any(|(_, item)| matches!(item, Item::Tuple(tuple) if tuple.xmin() == self.xid))
     }
 
     /// Tries to store the new version on another page.
-    fn on_other_page(&self, old: &ChangeTarget, row: &mut [u8]) -> Result<Updated, Stop> {
+    fn try_on_other_page(
+        &self,
+        old: &ChangeTarget,
+        row: &mut [u8],
+    ) -> Result<HeapUpdateResult, AttemptFailure> {
         let heap = self.heap;
-        let new = heap.block_with_room(self.txn, row.len(), self.options.insert, old.block)?;
+        let new = heap.pin_block_with_free_space(self.txn, row.len(), self.options.insert, old.block)?;
         let block = new.block;
         let mut mtr = heap.pool().begin_mtr(4, row.len() + OP_BYTES + 256)?;
         // Latch in ascending block order, so that two updates in opposite directions cannot deadlock.
@@ -252,37 +257,37 @@ impl Update<'_> {
             (old.latch(&mut mtr)?, new_page)
         };
         self.check(&mtr, old_page)?;
-        if !has_room(mtr.page(new_page), row.len(), 0) {
-            return Err(Stop::Again);
+        if !has_free_space(mtr.page(new_page), row.len(), 0) {
+            return Err(AttemptFailure::Retry);
         }
-        stamp_new(row, self.xid, self.txn.command_for_write(), self.infomask);
+        init_header(row, self.xid, self.txn.command_for_write(), self.infomask);
         let slot = free_slot(mtr.page(new_page));
         mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
         let tid = Tid::new(block, slot);
-        self.end_old(&mut mtr, old_page, tid, false);
+        self.mark_old_version_updated(&mut mtr, old_page, tid, false);
         // The visibility map pages are latched in ascending order too.
         if self.tid.block < block {
-            old.changed(&mut mtr, old_page);
-            new.changed(&mut mtr, new_page);
+            old.clear_all_visible(&mut mtr, old_page);
+            new.clear_all_visible(&mut mtr, new_page);
         } else {
-            new.changed(&mut mtr, new_page);
-            old.changed(&mut mtr, old_page);
+            new.clear_all_visible(&mut mtr, new_page);
+            old.clear_all_visible(&mut mtr, old_page);
         }
         mtr.commit();
-        Ok(Updated { result: TmResult::Ok, tid, hot: false })
+        Ok(HeapUpdateResult { result: TmResult::Ok, tid, hot: false })
     }
 
     /// Checks that no other transaction prevents replacing the old version.
-    fn check(&self, mtr: &Mtr<'_>, page: Latched) -> Result<(), Stop> {
+    fn check(&self, mtr: &Mtr<'_>, page: LatchHandle) -> Result<(), AttemptFailure> {
         let old = tuple(mtr.page(page), self.tid.slot).ok_or_else(|| no_such_row(self.tid))?;
-        check(self.txn, old, self.txn.command(), |_| false)?;
+        satisfies_update(self.txn, old, self.txn.command(), |_| false)?;
         let key = self.heap.row_key(self.tid);
-        let busy = self.heap.txns.row_locks().in_the_way(self.txn, key, self.mode);
-        if busy.is_empty() { Ok(()) } else { Err(Stop::Busy(busy)) }
+        let busy = self.heap.txns.row_locks().conflicting_lockers(self.txn, key, self.mode);
+        if busy.is_empty() { Ok(()) } else { Err(AttemptFailure::Busy(busy)) }
     }
 
     /// Sets the old version's `xmax` and points its `ctid` to the new version.
-    fn end_old(&self, mtr: &mut Mtr<'_>, page: Latched, new: Tid, hot: bool) {
+    fn mark_old_version_updated(&self, mtr: &mut Mtr<'_>, page: LatchHandle, new: Tid, hot: bool) {
         let old = tuple(mtr.page(page), self.tid.slot).expect("the row was checked under this latch");
         let mut infomask = old.infomask() & !(mask::HOT_UPDATED | mask::KEYS_UPDATED);
         if hot {
@@ -291,12 +296,12 @@ impl Update<'_> {
         if self.options.key_changed {
             infomask |= mask::KEYS_UPDATED;
         }
-        let command = self.txn.command_for_end(old.xmin(), old.stamps().command);
-        let end = encode_end(self.xid, command, new, infomask);
+        let command = self.txn.command_for_delete(old.xmin(), old.mvcc_header().command);
+        let end = encode_xmax_fields(self.xid, command, new, infomask);
         let slot = PatchTarget::Slot(self.tid.slot - 1);
-        mtr.change(page, &Op::PatchBytes { target: slot, offset: AT_XMAX, bytes: &end });
-        note_prunable(mtr, page, self.xid);
+        mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });
+        mark_prunable(mtr, page, self.xid);
         let heap = self.heap;
-        heap.txns.row_locks().carry_over(self.txn, heap.row_key(self.tid), heap.row_key(new));
+        heap.txns.row_locks().copy_locks_to_successor(self.txn, heap.row_key(self.tid), heap.row_key(new));
     }
 }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo, Latched, Mtr};
+use redoubt_buffer::{Access, BlockNo, LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
 use redoubt_txn::progress::Param;
@@ -17,7 +17,7 @@ use crate::access_method::AccessMethod;
 use crate::heap::Heap;
 use crate::heap::dead_rows::DeadRows;
 use crate::heap::page::{Item, item, items};
-use crate::heap::prune::{PRUNING_BYTES, Pruning, offered_bytes};
+use crate::heap::prune::{PRUNING_BYTES, PrunePlan, advertised_free_bytes};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
 use crate::workers::Workers;
@@ -33,7 +33,7 @@ const BYPASS_PAGES: usize = 50;
 /// Index vacuuming is skipped only if there are fewer dead rows than this.
 const BYPASS_ROWS: usize = 4 << 20;
 /// The minimum size of an index that justifies a parallel worker.
-const WORKER_BLOCKS: BlockNo = 64;
+const MIN_PARALLEL_INDEX_BLOCKS: BlockNo = 64;
 
 /// Options for vacuuming a table.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub struct VacuumOptions {
     /// The parallel workers, each of which vacuums one index at a time.
     pub workers: Workers,
     /// Whether to vacuum the overflow (TOAST) fork too.
-    pub long_values: bool,
+    pub process_toast: bool,
     /// Vacuuming a table larger than this does not evict other pages from the buffer pool. If `None`, the limit depends
     /// on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
@@ -63,7 +63,7 @@ impl Default for VacuumOptions {
             max_dead_rows: 8 << 20,
             index_cleanup: None,
             workers: Workers(0),
-            long_values: true,
+            process_toast: true,
             buffer_limit_pages: None,
             pause: None,
         }
@@ -106,7 +106,7 @@ struct Vacuum<'a> {
 
 /// A summary of a page's contents after pruning.
 #[derive(Default)]
-struct Content {
+struct PageSummary {
     rows: u64,
     recently_dead: u64,
     stubs: Vec<u16>,
@@ -140,7 +140,7 @@ impl Heap {
             vacuum.report(Param::VACUUM_PHASE, SCANNING_HEAP);
             if options.all_pages || !self.is_all_visible(block)? {
                 if block >= fetched_to {
-                    fetched_to = vacuum.fetch_from(block, options.all_pages)?;
+                    fetched_to = vacuum.prefetch_from(block, options.all_pages)?;
                 }
                 vacuum.prune(block)?;
                 if let Some((pages, time)) = options.pause
@@ -163,11 +163,11 @@ impl Heap {
         }
         vacuum.report(Param::VACUUM_HEAP_BLKS_VACUUMED, stats.pages as usize);
         vacuum.report(Param::VACUUM_PHASE, FINAL_CLEANUP);
-        self.free.publish();
+        self.free_space.publish();
         if !self.is_overflow {
             self.save_free_space()?;
         }
-        self.vacuum_long_values(backend, options)?;
+        self.vacuum_toast(backend, options)?;
         vacuum.stats.empty_tail_pages = self.scan_empty_tail(u32::MAX, || backend.check_for_interrupts())?;
         Ok(vacuum.stats)
     }
@@ -176,8 +176,8 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`Heap::vacuum`].
-    pub fn vacuum_long_values(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
-        let overflow = self.overflow()?.filter(|_| options.long_values);
+    pub fn vacuum_toast(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
+        let overflow = self.overflow()?.filter(|_| options.process_toast);
         // TOAST chunks are rows that no index entry points to.
         overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
@@ -192,7 +192,7 @@ impl Heap {
 
     /// Counts as [`Heap::count_empty_tail`] does, and calls `check` before each block.
     fn scan_empty_tail(&self, max_blocks: u32, check: impl Fn() -> PgResult<()>) -> PgResult<u32> {
-        let (end, window) = (self.nblocks(), self.most_ahead().max(1));
+        let (end, window) = (self.nblocks(), self.max_read_ahead().max(1));
         let first = end.saturating_sub(max_blocks);
         for (count, block) in (0..).zip((first..end).rev()) {
             check()?;
@@ -217,9 +217,9 @@ impl Heap {
         if end < before {
             self.load_free_space()?;
             // Clear the bits first, so that a block that is added later does not inherit a set bit.
-            self.forget_all_visible(end, before)?;
+            self.clear_visibility_bits(end, before)?;
             let truncated = self.space.truncate(&self.main, end);
-            self.free.truncate(self.nblocks());
+            self.free_space.truncate(self.nblocks());
             truncated?;
         }
         Ok(before - end)
@@ -250,9 +250,9 @@ impl Vacuum<'_> {
                 }
             }
         };
-        self.stats.rows_removed += plan.removed(mtr.page(page)) as u64;
+        self.stats.rows_removed += plan.removed_count(mtr.page(page)) as u64;
         plan.apply(heap, block, &mut mtr, page);
-        content.stubs = stubs_on(mtr.page(page));
+        content.stubs = dead_stub_slots(mtr.page(page));
         if self.indexes.is_empty() {
             remove_stubs(&mut mtr, page, &std::mem::take(&mut content.stubs));
         }
@@ -263,7 +263,7 @@ impl Vacuum<'_> {
         {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free.record(block, offered_bytes(mtr.page(page)));
+        heap.free_space.record(block, advertised_free_bytes(mtr.page(page)));
         mtr.commit();
         self.stats.pages_scanned += 1;
         self.stats.rows_left += content.rows;
@@ -273,16 +273,16 @@ impl Vacuum<'_> {
     }
 
     /// Returns the prune plan for a page, and a summary of the page after pruning.
-    fn plan(&self, page: &Page) -> Result<(Pruning, Content), StatusMissing> {
-        let plan = Pruning::plan(page, &self.horizon)?;
-        let content = survey(page, &self.horizon, &plan)?;
+    fn plan(&self, page: &Page) -> Result<(PrunePlan, PageSummary), StatusMissing> {
+        let plan = PrunePlan::plan(page, &self.horizon)?;
+        let content = summarize_page(page, &self.horizon, &plan)?;
         Ok((plan, content))
     }
 
     /// Starts prefetching two windows of the blocks to be scanned, and returns the block at which the first window
     /// ends.
-    fn fetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
-        let (heap, most, mut blocks) = (self.heap, self.heap.most_ahead(), Vec::new());
+    fn prefetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
+        let (heap, most, mut blocks) = (self.heap, self.heap.max_read_ahead(), Vec::new());
         for block in first..self.stats.pages {
             if blocks.len() == 2 * most {
                 break;
@@ -311,7 +311,7 @@ impl Vacuum<'_> {
         }
         let dead = std::mem::take(&mut self.dead);
         self.report(Param::VACUUM_PHASE, VACUUMING_INDEXES);
-        let large = self.indexes.iter().filter(|index| index.nblocks() >= WORKER_BLOCKS).count();
+        let large = self.indexes.iter().filter(|index| index.nblocks() >= MIN_PARALLEL_INDEX_BLOCKS).count();
         self.report(Param::VACUUM_INDEXES_TOTAL, self.indexes.len());
         let (horizon, progress) = (&self.horizon, &self.backend.progress);
         let lookup = DeadRows::new(&dead);
@@ -327,27 +327,27 @@ impl Vacuum<'_> {
         self.report(Param::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);
         self.report(Param::VACUUM_PHASE, VACUUMING_HEAP);
         let by_block = || dead.chunk_by(|a, b| a.block == b.block);
-        let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.most_ahead());
+        let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.max_read_ahead());
         for (at, on_block) in by_block().enumerate() {
             if at.is_multiple_of(most) {
                 self.heap.read_ahead(ahead.by_ref().take(most), self.access);
             }
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();
-            self.remove_stubs_of(on_block[0].block, &slots)?;
+            self.remove_stubs_from_block(on_block[0].block, &slots)?;
             self.report(Param::VACUUM_HEAP_BLKS_VACUUMED, on_block[0].block as usize + 1);
         }
         Ok(())
     }
 
-    fn remove_stubs_of(&mut self, block: BlockNo, slots: &[u16]) -> PgResult<()> {
+    fn remove_stubs_from_block(&mut self, block: BlockNo, slots: &[u16]) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
         let (pin, map) = (heap.pin(block)?, heap.pin_map(block)?);
         let (mut mtr, page, content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_BYTES)?;
             let page = mtr.latch(&pin);
-            match survey(mtr.page(page), &self.horizon, &Pruning::default()) {
+            match summarize_page(mtr.page(page), &self.horizon, &PrunePlan::default()) {
                 Ok(content) => break (mtr, page, content),
                 Err(missing) => {
                     drop(mtr);
@@ -360,25 +360,25 @@ impl Vacuum<'_> {
         if content.all_visible && no_stubs && !is_all_visible(mtr.page(page)) {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free.record(block, offered_bytes(mtr.page(page)));
+        heap.free_space.record(block, advertised_free_bytes(mtr.page(page)));
         mtr.commit();
         Ok(())
     }
 }
 
-impl Content {
+impl PageSummary {
     fn count(&mut self, tuple: TupleRef<'_>, horizon: &Horizon) -> Result<(), StatusMissing> {
         self.rows += 1;
-        let deleted = tuple.xmax().is_valid() && !horizon.none_sees(tuple.xmax())?;
+        let deleted = tuple.xmax().is_valid() && !horizon.has_aborted(tuple.xmax())?;
         self.recently_dead += u64::from(deleted && horizon.has_committed(tuple.xmax())?);
-        self.all_visible &= !deleted && horizon.all_see(tuple.xmin())?;
+        self.all_visible &= !deleted && horizon.is_visible_to_all(tuple.xmin())?;
         Ok(())
     }
 }
 
 /// Summarizes what a page will contain after `plan` is applied.
-fn survey(page: &Page, horizon: &Horizon, plan: &Pruning) -> Result<Content, StatusMissing> {
-    let mut content = Content { all_visible: true, ..Content::default() };
+fn summarize_page(page: &Page, horizon: &Horizon, plan: &PrunePlan) -> Result<PageSummary, StatusMissing> {
+    let mut content = PageSummary { all_visible: true, ..PageSummary::default() };
     for (slot, item) in items(page) {
         match item {
             Item::Tuple(tuple) if !plan.removes(slot) => content.count(tuple, horizon)?,
@@ -389,12 +389,12 @@ fn survey(page: &Page, horizon: &Horizon, plan: &Pruning) -> Result<Content, Sta
     Ok(content)
 }
 
-fn stubs_on(page: &Page) -> Vec<u16> {
+fn dead_stub_slots(page: &Page) -> Vec<u16> {
     items(page).filter_map(|(slot, item)| matches!(item, Item::Dead).then_some(slot)).collect()
 }
 
 /// Removes those of `slots` that hold stubs.
-fn remove_stubs(mtr: &mut Mtr<'_>, page: Latched, slots: &[u16]) {
+fn remove_stubs(mtr: &mut Mtr<'_>, page: LatchHandle, slots: &[u16]) {
     for &slot in slots {
         if matches!(item(mtr.page(page), slot), Item::Dead) {
             mtr.change(page, &Op::DeleteItem { slot: slot - 1, shift: false });

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
-use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, View, ViewCache, XidState};
+use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, VisibilityCache, XidState, XidVisibility};
 
 use crate::heap::Heap;
-use crate::heap::ahead::ScanAhead;
-use crate::heap::fetch::Chain;
+use crate::heap::fetch::HotChain;
 use crate::heap::page::{Item, item};
 use crate::heap::prune::is_dead;
+use crate::heap::read_ahead::ScanReadAhead;
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// A row version that is or may become visible to some snapshot.
@@ -34,13 +34,13 @@ pub struct RowChain<'a> {
     pub versions: &'a [Vec<u8>],
     /// Whether the newest version is live, and therefore subject to uniqueness checks.
     pub live: bool,
-    places: &'a [Version],
+    slots: &'a [Version],
 }
 
 impl RowChain<'_> {
     /// Returns the TID of the version at this index in `versions`.
-    pub fn place_of(&self, version: usize) -> Tid {
-        Tid::new(self.root.block, self.places[version].slot)
+    pub fn version_tid(&self, version: usize) -> Tid {
+        Tid::new(self.root.block, self.slots[version].slot)
     }
 }
 
@@ -52,20 +52,20 @@ pub struct RowVersions<'a> {
     horizon: Horizon,
     block: BlockNo,
     end: BlockNo,
-    ahead: ScanAhead,
+    ahead: ScanReadAhead,
     page: Page,
     /// The next one-based slot of the page to examine.
     slot: u16,
     versions: Vec<Vec<u8>>,
-    places: Vec<Version>,
-    wanted: Wanted,
+    slots: Vec<Version>,
+    filter: VersionFilter,
 }
 
 /// Selects which of the possibly visible versions are returned.
-enum Wanted {
+enum VersionFilter {
     All,
-    SeenBy(Snapshot),
-    MadeBefore(Snapshot),
+    VisibleTo(Snapshot),
+    CreatedBefore(Snapshot),
 }
 
 impl<'a> RowVersions<'a> {
@@ -74,8 +74,8 @@ impl<'a> RowVersions<'a> {
         let end = heap.nblocks();
         let horizon = heap.txns.horizon();
         let page = Page::absent(PageId::new(0));
-        let ahead = ScanAhead::default();
-        let (slot, versions, wanted) = (u16::MAX, Vec::new(), Wanted::All);
+        let ahead = ScanReadAhead::default();
+        let (slot, versions, filter) = (u16::MAX, Vec::new(), VersionFilter::All);
         RowVersions {
             heap,
             txn,
@@ -86,19 +86,19 @@ impl<'a> RowVersions<'a> {
             page,
             slot,
             versions,
-            places: Vec::new(),
-            wanted,
+            slots: Vec::new(),
+            filter,
         }
     }
 
     /// Creates a scan that returns only the versions visible to `snapshot`, all as live. Writers may run concurrently.
-    pub fn seen_by(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
-        RowVersions { wanted: Wanted::SeenBy(snapshot), ..Self::new(heap, txn) }
+    pub fn visible_to(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
+        RowVersions { filter: VersionFilter::VisibleTo(snapshot), ..Self::new(heap, txn) }
     }
 
     /// Like [`RowVersions::visible_to`], but also returns the versions that only older snapshots see.
-    pub fn made_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
-        RowVersions { wanted: Wanted::MadeBefore(snapshot), ..Self::new(heap, txn) }
+    pub fn created_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
+        RowVersions { filter: VersionFilter::CreatedBefore(snapshot), ..Self::new(heap, txn) }
     }
 
     /// Restricts the scan to a range of blocks.
@@ -116,7 +116,7 @@ impl<'a> RowVersions<'a> {
                 if self.block == self.end {
                     return Ok(None);
                 }
-                self.ahead.approach(&self.heap, self.block, self.end, Access::Once);
+                self.ahead.before_read(&self.heap, self.block, self.end, Access::Once);
                 self.load(self.block, Access::Once)?;
                 continue;
             }
@@ -124,7 +124,7 @@ impl<'a> RowVersions<'a> {
             self.slot += 1;
             if let Some(live) = self.read_row(root)? {
                 let root = Tid::new(self.block - 1, root);
-                return Ok(Some(RowChain { root, versions: &self.versions, live, places: &self.places }));
+                return Ok(Some(RowChain { root, versions: &self.versions, live, slots: &self.slots }));
             }
         }
     }
@@ -139,7 +139,7 @@ impl<'a> RowVersions<'a> {
             self.load(root.block, Access::Normal)?;
         }
         let live = self.read_row(root.slot)?;
-        Ok(live.map(|live| RowChain { root, versions: &self.versions, live, places: &self.places }))
+        Ok(live.map(|live| RowChain { root, versions: &self.versions, live, slots: &self.slots }))
     }
 
     fn load(&mut self, block: BlockNo, access: Access) -> PgResult<()> {
@@ -153,26 +153,28 @@ impl<'a> RowVersions<'a> {
     /// there are none, or if no chain starts in this slot.
     fn read_row(&mut self, root: u16) -> PgResult<Option<bool>> {
         let is_root = match item(&self.page, root) {
-            Item::Tuple(tuple) => !tuple.has(mask::HEAP_ONLY),
+            Item::Tuple(tuple) => !tuple.has_flag(mask::HEAP_ONLY),
             Item::Redirect(_) => true,
             Item::Dead | Item::Unused => false,
         };
         if !is_root {
             return Ok(None);
         }
-        let found = self.heap.retry(|| match &self.wanted {
-            Wanted::All => visible_versions(&self.page, root, self.txn, &self.horizon),
-            Wanted::SeenBy(snapshot) => versions_up_to(&self.page, root, snapshot, None),
-            Wanted::MadeBefore(snapshot) => versions_up_to(&self.page, root, snapshot, Some(&self.horizon)),
+        let found = self.heap.retry_loading_status(|| match &self.filter {
+            VersionFilter::All => visible_versions(&self.page, root, self.txn, &self.horizon),
+            VersionFilter::VisibleTo(snapshot) => versions_up_to(&self.page, root, snapshot, None),
+            VersionFilter::CreatedBefore(snapshot) => {
+                versions_up_to(&self.page, root, snapshot, Some(&self.horizon))
+            }
         })?;
         self.versions.resize_with(found.len(), Vec::new);
         for (version, bytes) in found.iter().zip(&mut self.versions) {
             let Item::Tuple(tuple) = item(&self.page, version.slot) else { unreachable!("it was one") };
             tuple.bytes().clone_into(bytes);
-            self.heap.complete(bytes)?;
+            self.heap.detoast_row(bytes)?;
         }
-        self.places = found;
-        Ok(self.places.last().map(|newest| newest.live))
+        self.slots = found;
+        Ok(self.slots.last().map(|newest| newest.live))
     }
 }
 
@@ -184,14 +186,14 @@ fn versions_up_to(
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
 ) -> Result<Vec<Version>, StatusMissing> {
-    let (mut found, mut cache) = (Vec::new(), ViewCache::default());
-    for (slot, tuple) in Chain::new(page, root) {
-        if snapshot.sees(&tuple.stamps(), &mut cache)? {
+    let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
+    for (slot, tuple) in HotChain::new(page, root) {
+        if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
             found.push(Version { slot, live: true });
             break;
         }
         if let Some(horizon) = horizon
-            && snapshot.view(tuple.xmin())? == View::Committed
+            && snapshot.xid_visibility(tuple.xmin())? == XidVisibility::Committed
             && !is_dead(tuple, horizon)?
         {
             found.push(Version { slot, live: false });
@@ -208,8 +210,8 @@ fn visible_versions(
     horizon: &Horizon,
 ) -> Result<Vec<Version>, StatusMissing> {
     let mut found = Vec::with_capacity(1);
-    for (slot, tuple) in Chain::new(page, root) {
-        if !is_dead(tuple, horizon)? && !has_failed(tuple, txn)? {
+    for (slot, tuple) in HotChain::new(page, root) {
+        if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
             found.push(Version { slot, live: is_live(tuple, txn)? });
         }
     }
@@ -217,12 +219,12 @@ fn visible_versions(
 }
 
 /// Whether the transaction that inserted the version has aborted.
-fn has_failed(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
-    Ok(txn.state_of(tuple.xmin())? == XidState::Aborted)
+fn is_xmin_aborted(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
+    Ok(txn.xid_state(tuple.xmin())? == XidState::Aborted)
 }
 
 /// Whether the version has no `xmax`, or its `xmax` has aborted.
 fn is_live(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
     let xmax = tuple.xmax();
-    Ok(!xmax.is_valid() || txn.state_of(xmax)? == XidState::Aborted)
+    Ok(!xmax.is_valid() || txn.xid_state(xmax)? == XidState::Aborted)
 }

@@ -8,42 +8,42 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-use redoubt_buffer::{BlockNo, Fork, Latched, Mtr, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
+use redoubt_buffer::{BlockNo, Fork, LatchHandle, Mtr, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 
 use crate::heap::Heap;
-use crate::heap::modify::Stop;
+use crate::heap::modify::AttemptFailure;
 
 const MAP_BYTES: usize = 8000;
-const MAP_BLOCKS: u32 = MAP_BYTES as u32 * 8;
+const BLOCKS_PER_MAP_PAGE: u32 = MAP_BYTES as u32 * 8;
 
 pub(super) const ALL_VISIBLE: u8 = 1;
 
 /// Caches a pin on the visibility map page that a scan read last.
 #[derive(Default)]
-pub struct MapPin(Option<(u32, PinnedPage)>);
+pub struct VisibilityMapPin(Option<(u32, PinnedPage)>);
 
 /// The visibility map of one table. Its fork is created by the first vacuum that needs it.
 #[derive(Default)]
 pub(super) struct VisibilityMap {
     relation: RwLock<Option<Arc<Relation>>>,
     /// The number of times that a bit has been set.
-    marked: AtomicU64,
+    set_count: AtomicU64,
 }
 
 impl VisibilityMap {
     pub(super) fn open(space: &Space, node: RelNode) -> PgResult<Self> {
         let relation = space.relation(RelKey { node, fork: Fork::Visibility })?;
-        Ok(Self { relation: RwLock::new(relation), marked: AtomicU64::new(0) })
+        Ok(Self { relation: RwLock::new(relation), set_count: AtomicU64::new(0) })
     }
 
     /// Pins the map page that holds the bit for `block`, if that page exists.
     fn pin(&self, space: &Space, block: BlockNo) -> PgResult<Option<PinnedPage>> {
         let relation = self.relation.read().clone();
         match relation {
-            Some(relation) if block / MAP_BLOCKS < relation.nblocks() => {
-                space.pin(&relation, block / MAP_BLOCKS).map(Some)
+            Some(relation) if block / BLOCKS_PER_MAP_PAGE < relation.nblocks() => {
+                space.pin(&relation, block / BLOCKS_PER_MAP_PAGE).map(Some)
             }
             _ => Ok(None),
         }
@@ -66,15 +66,15 @@ impl VisibilityMap {
                 }
             }
         };
-        while relation.nblocks() <= block / MAP_BLOCKS {
+        while relation.nblocks() <= block / BLOCKS_PER_MAP_PAGE {
             space.extend(&relation, kinds::VISIBILITY_MAP, &[0; MAP_BYTES])?;
         }
-        space.pin(&relation, block / MAP_BLOCKS)
+        space.pin(&relation, block / BLOCKS_PER_MAP_PAGE)
     }
 }
 
-fn place_of(block: BlockNo) -> (usize, u8) {
-    let index = block % MAP_BLOCKS;
+fn bit_position(block: BlockNo) -> (usize, u8) {
+    let index = block % BLOCKS_PER_MAP_PAGE;
     ((index / 8) as usize, 1 << (index % 8))
 }
 
@@ -95,17 +95,17 @@ impl ChangeTarget {
     /// Latches the block, or requests a retry if its all-visible flag has been set since it was pinned. The MTR needs
     /// space for two records. Several targets must be latched in ascending block order.
     #[inline]
-    pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<Latched, Stop> {
+    pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<LatchHandle, AttemptFailure> {
         let page = mtr.latch(&self.pin);
         if is_all_visible(mtr.page(page)) && self.map.is_none() {
-            return Err(Stop::Again);
+            return Err(AttemptFailure::Retry);
         }
         Ok(page)
     }
 
     /// Clears the block's all-visible flag and its map bit. Call this with any change to the block's rows, after all
     /// blocks are latched.
-    pub(super) fn changed(&self, mtr: &mut Mtr<'_>, page: Latched) {
+    pub(super) fn clear_all_visible(&self, mtr: &mut Mtr<'_>, page: LatchHandle) {
         if !is_all_visible(mtr.page(page)) {
             return;
         }
@@ -116,13 +116,13 @@ impl ChangeTarget {
     }
 }
 
-fn set_flag(mtr: &mut Mtr<'_>, page: Latched, set: bool) {
+fn set_flag(mtr: &mut Mtr<'_>, page: LatchHandle, set: bool) {
     let flags = mtr.page(page).special()[0] & !ALL_VISIBLE | u8::from(set);
     mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &[flags] });
 }
 
-fn set_bit(mtr: &mut Mtr<'_>, map: Latched, block: BlockNo, set: bool) {
-    let (byte, bit) = place_of(block);
+fn set_bit(mtr: &mut Mtr<'_>, map: LatchHandle, block: BlockNo, set: bool) {
+    let (byte, bit) = bit_position(block);
     let old = mtr.page(map).special()[byte];
     let new = if set { old | bit } else { old & !bit };
     // A special area is shorter than a page; the cast is exact.
@@ -133,13 +133,13 @@ impl Heap {
     pub(super) fn pin_for_change(&self, block: BlockNo) -> PgResult<ChangeTarget> {
         let pin = self.pin(block)?;
         let mut target = ChangeTarget { pin, block, map: None };
-        self.look_before_change(&mut target, |_| ())?;
+        self.inspect_before_change(&mut target, |_| ())?;
         Ok(target)
     }
 
     /// Calls `look` on a block that is about to be modified, and pins its visibility map page if that must be modified
     /// too.
-    pub(super) fn look_before_change<T>(
+    pub(super) fn inspect_before_change<T>(
         &self,
         target: &mut ChangeTarget,
         look: impl FnOnce(&Page) -> T,
@@ -160,20 +160,20 @@ impl Heap {
     /// Returns any error from the volume.
     #[inline]
     pub fn is_all_visible(&self, block: BlockNo) -> PgResult<bool> {
-        self.is_all_visible_by(block, &mut MapPin::default())
+        self.is_all_visible_cached(block, &mut VisibilityMapPin::default())
     }
 
     /// Like [`Heap::is_all_visible`], but reuses the map page pinned in `kept` across calls.
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn is_all_visible_by(&self, block: BlockNo, kept: &mut MapPin) -> PgResult<bool> {
-        let number = block / MAP_BLOCKS;
+    pub fn is_all_visible_cached(&self, block: BlockNo, kept: &mut VisibilityMapPin) -> PgResult<bool> {
+        let number = block / BLOCKS_PER_MAP_PAGE;
         if kept.0.as_ref().is_none_or(|(pinned, _)| *pinned != number) {
-            kept.0 = self.map.pin(&self.space, block)?.map(|map| (number, map));
+            kept.0 = self.visibility_map.pin(&self.space, block)?.map(|map| (number, map));
         }
         let Some((_, map)) = &kept.0 else { return Ok(false) };
-        let (byte, bit) = place_of(block);
+        let (byte, bit) = bit_position(block);
         let is_set = map.read().special().get(byte).is_some_and(|bits| bits & bit != 0);
         Ok(is_set)
     }
@@ -183,50 +183,52 @@ impl Heap {
     /// A caller that reads an index entry and then finds its block all-visible may treat the row as visible only if the
     /// counter did not change in between. Otherwise vacuum may have removed the entry and its row, and marked the
     /// block, after the entry was read.
-    pub fn visibility_marks(&self) -> u64 {
-        self.map.marked.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
+    pub fn visibility_map_generation(&self) -> u64 {
+        self.visibility_map.set_count.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
     }
 
     pub(crate) fn has_visibility_map(&self) -> bool {
-        self.map.relation.read().is_some()
+        self.visibility_map.relation.read().is_some()
     }
 
     /// Reopens the map on a read replica, since the writer may have created its fork.
     pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
-        *self.map.relation.write() =
+        *self.visibility_map.relation.write() =
             self.space.relation(RelKey { node: self.node(), fork: Fork::Visibility })?;
         Ok(())
     }
 
     /// Pins the map page for `block`, creating it if necessary, so that its bit can be changed.
     pub(super) fn pin_map(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.map.pin_or_extend(&self.space, self.node(), block)
+        self.visibility_map.pin_or_extend(&self.space, self.node(), block)
     }
 
     /// Marks a latched block as all-visible, both on its page and in the map.
     pub(super) fn mark_all_visible(
         &self,
         mtr: &mut Mtr<'_>,
-        page: Latched,
+        page: LatchHandle,
         map: &PinnedPage,
         block: BlockNo,
     ) {
         // This must happen before the bit can be seen; see `visibility_map_generation`.
-        self.map.marked.fetch_add(1, Ordering::SeqCst);
+        self.visibility_map.set_count.fetch_add(1, Ordering::SeqCst);
         set_flag(mtr, page, true);
         let map = mtr.latch(map);
         set_bit(mtr, map, block, true);
     }
 
     /// Clears the bits of the blocks `first..end`, which are about to be truncated.
-    pub(super) fn forget_all_visible(&self, first: BlockNo, end: BlockNo) -> PgResult<()> {
-        for block in (first / MAP_BLOCKS * MAP_BLOCKS..end).step_by(MAP_BLOCKS as usize) {
-            let Some(pin) = self.map.pin(&self.space, block)? else { continue };
+    pub(super) fn clear_visibility_bits(&self, first: BlockNo, end: BlockNo) -> PgResult<()> {
+        for block in
+            (first / BLOCKS_PER_MAP_PAGE * BLOCKS_PER_MAP_PAGE..end).step_by(BLOCKS_PER_MAP_PAGE as usize)
+        {
+            let Some(pin) = self.visibility_map.pin(&self.space, block)? else { continue };
             let mut mtr = self.pool().begin_mtr(1, MAP_BYTES + 64)?;
             let map = mtr.latch(&pin);
             // Blocks before `first` keep their bits. There are no blocks after `end`.
             let start = first.max(block);
-            let (byte, bit) = place_of(start);
+            let (byte, bit) = bit_position(start);
             let mut bytes = mtr.page(map).special()[byte..].to_vec();
             bytes[0] &= bit - 1;
             bytes[1..].fill(0);
@@ -243,8 +245,8 @@ impl Heap {
     /// Returns any error from the volume.
     pub fn all_visible_blocks(&self) -> PgResult<u32> {
         let mut count = 0;
-        for first in (0..self.nblocks()).step_by(MAP_BLOCKS as usize) {
-            if let Some(map) = self.map.pin(&self.space, first)? {
+        for first in (0..self.nblocks()).step_by(BLOCKS_PER_MAP_PAGE as usize) {
+            if let Some(map) = self.visibility_map.pin(&self.space, first)? {
                 count += map.read().special().iter().map(|bits| bits.count_ones()).sum::<u32>();
             }
         }

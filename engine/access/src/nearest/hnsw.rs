@@ -6,7 +6,7 @@ mod vacuum;
 
 pub use build::GraphBuilder;
 
-use super::{Distance, NO_ROW, Nearest, Round, damaged};
+use super::{DUMMY_TID, Distance, SearchRound, VectorIndex, corrupt_entry_error};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use graph::{Candidate, Graph};
@@ -19,8 +19,8 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 // The first byte of a key, which gives the kind of entry.
-const ENTRANCE: u8 = b'E';
-const FINISHED: u8 = b'F';
+const ENTRY_POINT: u8 = b'E';
+const FULLY_LINKED: u8 = b'F';
 const LINKS: u8 = b'N';
 const ROW: u8 = b'R';
 const VECTOR: u8 = b'V';
@@ -28,10 +28,10 @@ const VECTOR: u8 = b'V';
 /// The maximum width of a graph search. A wider search scans all vectors instead.
 const MAX_WIDTH: usize = 20_000;
 /// The memory overhead of a cached vector, in addition to its coordinates.
-const CACHED_BYTES: usize = 64;
+const CACHE_ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// A set of nodes that vacuum is removing.
-pub(super) type Doomed = FxHashSet<u64>;
+pub(super) type RemovalSet = FxHashSet<u64>;
 
 /// The locks for modifying a graph. They are taken in field order, with no page latched. The mutexes are striped by
 /// node.
@@ -39,7 +39,7 @@ pub(super) type Doomed = FxHashSet<u64>;
 pub(crate) struct GraphLocks {
     /// The nodes that vacuum is removing. Insertions lock this shared; adding an entry point or changing the set locks
     /// it exclusively.
-    doomed: RwLock<Arc<Doomed>>,
+    being_removed: RwLock<Arc<RemovalSet>>,
     /// Held while a node is created or a row is added to it.
     nodes: [Mutex<()>; 32],
     /// Held while a node's links are replaced.
@@ -47,19 +47,20 @@ pub(crate) struct GraphLocks {
 }
 
 impl GraphLocks {
-    fn exclusive(&self) -> RwLockWriteGuard<'_, Arc<Doomed>> {
-        self.doomed.try_write().unwrap_or_else(|| blocking(|| self.doomed.write()))
+    fn exclusive(&self) -> RwLockWriteGuard<'_, Arc<RemovalSet>> {
+        self.being_removed.try_write().unwrap_or_else(|| blocking(|| self.being_removed.write()))
     }
 }
 
-impl Nearest {
+impl VectorIndex {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
-        let (tree, mut node) = (self.tree.clone(), hash_of(bytes));
+        let (tree, mut node) = (self.tree.clone(), hash_vector(bytes));
         let _deferred = tree.pool().defer_throttle()?;
         let locks = &tree.graph_locks;
         let (shared, exclusive);
-        self.doomed = if self.entrance()?.is_some_and(|(_, level)| level >= level_of(node, m)) {
-            shared = locks.doomed.try_read().unwrap_or_else(|| blocking(|| locks.doomed.read()));
+        self.being_removed = if self.entry_point()?.is_some_and(|(_, level)| level >= node_level(node, m)) {
+            shared =
+                locks.being_removed.try_read().unwrap_or_else(|| blocking(|| locks.being_removed.read()));
             shared.clone()
         } else {
             exclusive = locks.exclusive();
@@ -67,36 +68,43 @@ impl Nearest {
         };
         let _making = loop {
             let held = lock_for(&locks.nodes, node);
-            if !self.is_doomed(node) {
-                if !self.has(VECTOR, node)? {
+            if !self.is_being_removed(node) {
+                if !self.has_entry(VECTOR, node)? {
                     break held;
                 }
                 // Rows with equal vectors share a node, unless a crash or cancellation has left that node partly
                 // linked.
-                self.nodes.remove(&node);
-                if self.has(FINISHED, node)? && self.vector(node)?.is_some_and(|other| *other == *bytes) {
-                    return self.insert_once(&key(ROW, node, &[]), row, &[]);
+                self.vector_cache.remove(&node);
+                if self.has_entry(FULLY_LINKED, node)?
+                    && self.vector(node)?.is_some_and(|other| *other == *bytes)
+                {
+                    return self.insert_if_absent(&key(ROW, node, &[]), row, &[]);
                 }
             }
             node = node.wrapping_add(1);
         };
-        self.write_vector(&key(VECTOR, node, &[]), NO_ROW, bytes)?;
-        let top = level_of(node, m);
+        self.write_vector(&key(VECTOR, node, &[]), DUMMY_TID, bytes)?;
+        let top = node_level(node, m);
         if self.link(node, bytes, m, width)? <= usize::from(top) {
-            tree.insert(&entrance_key(node, top), NO_ROW, &[])?;
+            tree.insert(&entry_point_key(node, top), DUMMY_TID, &[])?;
         }
-        tree.insert(&key(FINISHED, node, &[]), NO_ROW, &[])?;
+        tree.insert(&key(FULLY_LINKED, node, &[]), DUMMY_TID, &[])?;
         tree.insert(&key(ROW, node, &[]), row, &[])
     }
 
     /// Adds the rows of the `width` nearest nodes to `round`. If the graph search finds fewer nodes, adds all rows
     /// instead and returns true.
-    pub(super) fn search_graph(&mut self, query: &[u8], width: usize, round: &mut Round) -> PgResult<bool> {
+    pub(super) fn search_graph(
+        &mut self,
+        query: &[u8],
+        width: usize,
+        round: &mut SearchRound,
+    ) -> PgResult<bool> {
         let found = if width > MAX_WIDTH { None } else { self.descend(query, 0, width)?.pop() };
         let mut offer = |(distance, node): Candidate| {
             let mut scan = self.scan(&key(ROW, node, &[]));
             while let Some(entry) = scan.next(Direction::Forward)? {
-                round.offer(distance, entry.tid);
+                round.add_candidate(distance, entry.tid);
             }
             Ok(())
         };
@@ -104,7 +112,7 @@ impl Nearest {
             return found.into_iter().try_for_each(offer).map(|()| false);
         }
         self.read_vectors(&[VECTOR], |name, _, vector| {
-            offer((Distance::between(self.class, vector, query)?, last_number(name)?))
+            offer((Distance::between(self.class, vector, query)?, trailing_u64(name)?))
         })?;
         Ok(true)
     }
@@ -116,7 +124,7 @@ impl Nearest {
     ) -> PgResult<()> {
         let mut scan = self.scan(&[ROW]);
         while let Some(entry) = scan.next(Direction::Forward)? {
-            if let Some(vector) = self.read_node(last_number(entry.key)?)? {
+            if let Some(vector) = self.read_node_vector(trailing_u64(entry.key)?)? {
                 visit(vector, entry.tid)?;
             }
         }
@@ -126,9 +134,9 @@ impl Nearest {
     /// Links a node to its neighbours, and then links them back to it. Returns the number of levels linked.
     fn link(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
-        for (level, mut candidates) in (0..).zip(self.descend(vector, level_of(node, m), width)?) {
+        for (level, mut candidates) in (0..).zip(self.descend(vector, node_level(node, m), width)?) {
             candidates.retain(|candidate| candidate.1 != node);
-            let neighbours = self.spread(candidates, level, m)?;
+            let neighbours = self.select_neighbours(candidates, level, m)?;
             self.add_links(node, level, &neighbours, m, false)?;
             levels.push((level, neighbours));
         }
@@ -143,35 +151,39 @@ impl Nearest {
         let _deferred = tree.pool().defer_throttle()?;
         let _alone = lock_for(&tree.graph_locks.links, from);
         let (version, old) = self.newest_links(from, level)?;
-        let kept = old.iter().filter(|link| !(drops_doomed && self.is_doomed(**link)));
+        let kept = old.iter().filter(|link| !(drops_doomed && self.is_being_removed(**link)));
         let links = kept.chain(to.iter().filter(|link| !old.contains(link))).copied().collect();
-        let links = self.limited(from, level, links, m)?;
+        let links = self.prune_links(from, level, links, m)?;
         if links == old {
             return Ok(());
         }
         let payload: Vec<u8> = links.iter().flat_map(|link| link.to_be_bytes()).collect();
-        tree.insert(&links_key(from, level, version.map_or(0, |old| old.wrapping_add(1))), NO_ROW, &payload)?;
-        version.map_or(Ok(()), |old| tree.remove(&links_key(from, level, old), NO_ROW))
+        tree.insert(
+            &links_key(from, level, version.map_or(0, |old| old.wrapping_add(1))),
+            DUMMY_TID,
+            &payload,
+        )?;
+        version.map_or(Ok(()), |old| tree.remove(&links_key(from, level, old), DUMMY_TID))
     }
 
     /// Returns the newest version number of a node's links on a level, and those links.
     fn newest_links(&self, node: u64, level: u8) -> PgResult<(Option<u64>, Vec<u64>)> {
         let (mut scan, mut newest) = (self.scan(&key(LINKS, node, &[level])), (None, Vec::new()));
         while let Some(entry) = scan.next(Direction::Forward)? {
-            newest = (Some(last_number(entry.key)?), links_of(entry.payload).collect());
+            newest = (Some(trailing_u64(entry.key)?), decode_links(entry.payload).collect());
         }
         Ok(newest)
     }
 
     /// Reads a node's vector. Returns `None` if a chunk is missing, because the vector is being written or vacuumed.
-    fn read_node(&mut self, node: u64) -> PgResult<Option<&[u8]>> {
+    fn read_node_vector(&mut self, node: u64) -> PgResult<Option<&[u8]>> {
         let Self { tree, hints, buffer, .. } = self;
         let (hints, mut prefix) = (&*hints.get_or_insert_with(|| tree.hints()), [VECTOR; 10]);
         prefix[1..9].copy_from_slice(&node.to_be_bytes());
         buffer.clear();
         for piece in 1..=u8::MAX {
             prefix[9] = piece;
-            let is_last = tree.read_hinted(hints, &prefix, |key, payload| {
+            let is_last = tree.read_with_hint(hints, &prefix, |key, payload| {
                 buffer.extend_from_slice(payload);
                 key.last() == Some(&piece)
             })?;
@@ -181,15 +193,15 @@ impl Nearest {
                 Some(false) => {}
             }
         }
-        Err(damaged())
+        Err(corrupt_entry_error())
     }
 
-    fn has(&self, kind: u8, node: u64) -> PgResult<bool> {
+    fn has_entry(&self, kind: u8, node: u64) -> PgResult<bool> {
         self.scan(&key(kind, node, &[])).advance(Direction::Forward)
     }
 }
 
-impl Graph for Nearest {
+impl Graph for VectorIndex {
     type Vector = Arc<[u8]>;
     type Links = Vec<u64>;
 
@@ -198,19 +210,19 @@ impl Graph for Nearest {
     }
 
     fn vector(&mut self, node: u64) -> PgResult<Option<Arc<[u8]>>> {
-        if let Some(known) = self.nodes.get(&node) {
+        if let Some(known) = self.vector_cache.get(&node) {
             return Ok(Some(known.clone()));
         }
-        let Some(vector) = self.read_node(node)?.map(Arc::<[u8]>::from) else { return Ok(None) };
-        if self.nodes.len() * (size_of_val(&*vector) + CACHED_BYTES) > self.cache_bytes {
-            self.nodes.clear();
+        let Some(vector) = self.read_node_vector(node)?.map(Arc::<[u8]>::from) else { return Ok(None) };
+        if self.vector_cache.len() * (size_of_val(&*vector) + CACHE_ENTRY_OVERHEAD_BYTES) > self.cache_bytes {
+            self.vector_cache.clear();
         }
-        self.nodes.insert(node, vector.clone());
+        self.vector_cache.insert(node, vector.clone());
         Ok(Some(vector))
     }
 
     fn read_ahead(&self, vectors: impl Iterator<Item = u64>, links: impl Iterator<Item = u64>, level: u8) {
-        let mut lookups = crate::Lookups::default();
+        let mut lookups = crate::IndexPrefetcher::default();
         // The first and last chunk of a large vector may be on different leaves.
         let vectors = vectors.flat_map(|node| [key(VECTOR, node, &[1]), key(VECTOR, node, &[])]);
         vectors
@@ -224,23 +236,23 @@ impl Graph for Nearest {
         let class = self.class;
         let measure =
             |vector: &[u8]| Distance::between(class, vector, query).map(|distance| (distance, node));
-        if let Some(known) = self.nodes.get(&node) {
+        if let Some(known) = self.vector_cache.get(&node) {
             return measure(known).map(Some);
         }
-        self.read_node(node)?.map(measure).transpose()
+        self.read_node_vector(node)?.map(measure).transpose()
     }
 
     fn links(&self, node: u64, level: u8) -> PgResult<Vec<u64>> {
         Ok(self.newest_links(node, level)?.1)
     }
 
-    fn entrance(&self) -> PgResult<Option<(u64, u8)>> {
-        let mut scan = self.scan(&[ENTRANCE]);
-        scan.next(Direction::Forward)?.map(|entry| Ok((last_number(entry.key)?, !entry.key[1]))).transpose()
+    fn entry_point(&self) -> PgResult<Option<(u64, u8)>> {
+        let mut scan = self.scan(&[ENTRY_POINT]);
+        scan.next(Direction::Forward)?.map(|entry| Ok((trailing_u64(entry.key)?, !entry.key[1]))).transpose()
     }
 
-    fn is_doomed(&self, node: u64) -> bool {
-        self.doomed.contains(&node)
+    fn is_being_removed(&self, node: u64) -> bool {
+        self.being_removed.contains(&node)
     }
 }
 
@@ -249,23 +261,23 @@ fn lock_for(locks: &[Mutex<()>], node: u64) -> MutexGuard<'_, ()> {
     lock.try_lock().unwrap_or_else(|| blocking(|| lock.lock()))
 }
 
-fn hash_of(vector: &[u8]) -> u64 {
+fn hash_vector(vector: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(vector);
     hasher.finish()
 }
 
 /// Returns the highest level of a node. One in `m` nodes reaches each next level.
-fn level_of(node: u64, m: usize) -> u8 {
+fn node_level(node: u64, m: usize) -> u8 {
     (u64::MAX / node.max(1)).ilog(m as u64) as u8
 }
 
-fn links_of(payload: &[u8]) -> impl Iterator<Item = u64> {
+fn decode_links(payload: &[u8]) -> impl Iterator<Item = u64> {
     payload.as_chunks().0.iter().copied().map(u64::from_be_bytes)
 }
 
-fn entrance_key(node: u64, level: u8) -> Vec<u8> {
-    [&[ENTRANCE, !level][..], &node.to_be_bytes()].concat()
+fn entry_point_key(node: u64, level: u8) -> Vec<u8> {
+    [&[ENTRY_POINT, !level][..], &node.to_be_bytes()].concat()
 }
 
 fn links_key(node: u64, level: u8, version: u64) -> Vec<u8> {
@@ -276,6 +288,6 @@ fn key(kind: u8, node: u64, rest: &[u8]) -> Vec<u8> {
     [&[kind][..], &node.to_be_bytes(), rest].concat()
 }
 
-fn last_number(key: &[u8]) -> PgResult<u64> {
-    key.last_chunk().copied().map(u64::from_be_bytes).ok_or_else(damaged)
+fn trailing_u64(key: &[u8]) -> PgResult<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes).ok_or_else(corrupt_entry_error)
 }

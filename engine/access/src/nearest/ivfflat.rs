@@ -1,6 +1,6 @@
 //! IVFFlat indexes. Each row is stored in the list of its nearest centre, and the centres are computed with k-means.
 
-use super::{Distance, NO_ROW, Nearest, Round};
+use super::{DUMMY_TID, Distance, SearchRound, VectorIndex};
 use crate::tuple::Tid;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::{Coordinates, VectorClass};
@@ -16,7 +16,7 @@ const UNASSIGNED: usize = 0xffff;
 const SAMPLES_PER_LIST: usize = 50;
 const ITERATIONS: usize = 10;
 
-impl Nearest {
+impl VectorIndex {
     /// Computes and stores up to `lists` centres for a new index, from a sample of the keys that it will hold.
     ///
     /// # Errors
@@ -27,7 +27,7 @@ impl Nearest {
         for (seen, key) in (1..).zip(keys) {
             // Shuffle all keys incrementally, keeping only the start of the result.
             let (key, place, last) = (key?, (random.next_u64() % seen) as usize, sample.len());
-            sample.push(encode(&scaled(self.class, decode(&key))));
+            sample.push(encode(&normalize_if_needed(self.class, decode(&key))));
             sample.swap(place.min(last), last);
             sample.truncate((self.cache_bytes / key.len()).clamp(lists, lists * SAMPLES_PER_LIST));
         }
@@ -35,7 +35,7 @@ impl Nearest {
         for _ in 0..ITERATIONS {
             let mut members = vec![Vec::new(); centres.len()];
             for vector in &sample {
-                members[by_distance(self.class, &centres, vector, 1)?[0]].push(vector);
+                members[nearest_centres(self.class, &centres, vector, 1)?[0]].push(vector);
             }
             for (centre, members) in
                 centres.iter_mut().zip(members).filter(|(_, members)| !members.is_empty())
@@ -46,13 +46,13 @@ impl Nearest {
                         .zip(decode(member))
                         .for_each(|(sum, number)| *sum += number / members.len() as f32);
                 }
-                *centre = encode(&scaled(self.class, mean));
+                *centre = encode(&normalize_if_needed(self.class, mean));
             }
         }
         centres
             .iter()
             .enumerate()
-            .try_for_each(|(list, centre)| self.write_vector(&key(CENTRE, list), NO_ROW, centre))
+            .try_for_each(|(list, centre)| self.write_vector(&key(CENTRE, list), DUMMY_TID, centre))
     }
 
     pub(super) fn add_to_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
@@ -65,11 +65,17 @@ impl Nearest {
     }
 
     /// Adds the rows of the `probes` nearest lists to `round`. Returns true if the index has fewer lists than that.
-    pub(super) fn search_lists(&mut self, query: &[u8], probes: usize, round: &mut Round) -> PgResult<bool> {
+    pub(super) fn search_lists(
+        &mut self,
+        query: &[u8],
+        probes: usize,
+        round: &mut SearchRound,
+    ) -> PgResult<bool> {
         let lists = self.nearest_lists(query, probes)?;
         for list in lists.iter().chain(&[UNASSIGNED]) {
             self.read_vectors(&key(MEMBER, *list), |_, row, vector| {
-                Distance::between(self.class, vector, query).map(|distance| round.offer(distance, row))
+                Distance::between(self.class, vector, query)
+                    .map(|distance| round.add_candidate(distance, row))
             })?;
         }
         Ok(lists.len() < probes)
@@ -84,7 +90,7 @@ impl Nearest {
             })?;
             self.centres = Some(centres);
         }
-        by_distance(self.class, self.centres.as_deref().unwrap_or_default(), vector, count)
+        nearest_centres(self.class, self.centres.as_deref().unwrap_or_default(), vector, count)
     }
 }
 
@@ -94,7 +100,7 @@ fn key(kind: u8, list: usize) -> [u8; 3] {
 }
 
 /// Returns the indexes of the `count` nearest centres, in no particular order.
-fn by_distance(
+fn nearest_centres(
     class: &VectorClass,
     centres: &[Vec<u8>],
     vector: &[u8],
@@ -111,7 +117,7 @@ fn by_distance(
 }
 
 /// Normalizes a vector to unit length if the operator class clusters vectors by direction.
-fn scaled(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
+fn normalize_if_needed(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
     let length = vector.iter().map(|number| number * number).sum::<f32>().sqrt();
     if class.by_direction && length.is_normal() {
         vector.iter_mut().for_each(|number| *number /= length);

@@ -48,7 +48,7 @@ macro_rules! overwrite {
 struct PaddedText([u8; 128]);
 
 #[inline(never)]
-fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
+fn decode_short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
     let is_same = |old: &[u8]| old.len() == bytes.len() && old.first() == bytes.first() && old == bytes;
     if matches!(to, Datum::Text(old) if is_same(old.as_bytes())) {
         return Ok(());
@@ -56,8 +56,9 @@ fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
     let mut padded = PaddedText([0; 128]);
     padded.0[..bytes.len()].copy_from_slice(bytes);
     let checked = str::from_utf8(&padded.0[..(bytes.len() + 15) & !15]).ok();
-    let text =
-        checked.and_then(|text| text.get(..bytes.len())).ok_or_else(|| damaged("text that is not UTF-8"))?;
+    let text = checked
+        .and_then(|text| text.get(..bytes.len()))
+        .ok_or_else(|| corrupt_value_error("text that is not UTF-8"))?;
     match to {
         Datum::Text(old) => *old = text.into(),
         _ => to.set(Datum::Text(text.into())),
@@ -65,7 +66,7 @@ fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
     Ok(())
 }
 
-impl<'a> Values<'a> {
+impl<'a> ValueReader<'a> {
     /// Consumes the next value and returns its bytes if it is text. A value of any other type is left unread.
     ///
     /// # Errors
@@ -78,8 +79,8 @@ impl<'a> Values<'a> {
                 self.take(usize::from(tag - SHORT_TEXT)).map(Some)
             }
             [TEXT, rest @ ..] => {
-                let mut copy = Values::new(rest);
-                let text = copy.long()?;
+                let mut copy = ValueReader::new(rest);
+                let text = copy.length_prefixed()?;
                 self.rest = copy.rest;
                 Ok(Some(text))
             }
@@ -93,7 +94,7 @@ impl<'a> Values<'a> {
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
         let tag = self.byte()?;
         if tag >= SHORT_TEXT {
-            return short_text_into(self.take(usize::from(tag - SHORT_TEXT))?, to);
+            return decode_short_text_into(self.take(usize::from(tag - SHORT_TEXT))?, to);
         }
         if let len @ ..=4 = tag.wrapping_sub(INT4) {
             overwrite!(to, Int4, self.signed(len)? as i32);
@@ -104,15 +105,15 @@ impl<'a> Values<'a> {
                 to.set(Datum::Null);
             }
         } else {
-            let mut copy = Values { rest: self.rest, depth: self.depth };
-            copy.other_into(tag, to)?;
+            let mut copy = ValueReader { rest: self.rest, depth: self.depth };
+            copy.read_other_into(tag, to)?;
             self.rest = copy.rest;
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn other_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
+    fn read_other_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
         match tag {
             FALSE | TRUE => overwrite!(to, Bool, tag == TRUE),
             DATE..=0x2c => overwrite!(to, Date, self.signed(tag - DATE)? as i32),
@@ -120,15 +121,15 @@ impl<'a> Values<'a> {
             TIMESTAMP => overwrite!(to, Timestamp, i64::from_le_bytes(self.array()?)),
             TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.array()?)),
             UUID => overwrite!(to, Uuid, self.array()?),
-            NUMERIC => self.numeric_into(to)?,
+            NUMERIC => self.read_numeric_into(to)?,
             _ => to.set(self.read_other(tag)?),
         }
         Ok(())
     }
 
     #[inline]
-    fn numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
-        let bytes = self.long()?;
+    fn read_numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
+        let bytes = self.length_prefixed()?;
         if let Datum::Numeric(old) = to
             && let Some(unshared) = Arc::get_mut(old)
         {
@@ -150,7 +151,7 @@ impl<'a> Values<'a> {
             let bytes = match (self.rest.first().map_or(0, |tag| STORED_BYTES[usize::from(*tag)]), self.rest)
             {
                 (0, [NUMERIC..=COMPRESSED, length @ ..0x80, ..]) => 2 + usize::from(*length),
-                (0, rest) => counted_bytes(rest)?,
+                (0, rest) => length_prefixed_size(rest)?,
                 (bytes, _) => usize::from(bytes),
             };
             self.take(bytes)?;
@@ -161,10 +162,10 @@ impl<'a> Values<'a> {
 
 /// Returns the total size of a value whose length follows its tag.
 #[inline(never)]
-fn counted_bytes(stored: &[u8]) -> PgResult<usize> {
-    let mut values = Values::new(stored);
-    let NUMERIC..=COMPRESSED = values.byte()? else { return Err(damaged("unknown tag")) };
-    values.long().map(|_| stored.len() - values.rest.len())
+fn length_prefixed_size(stored: &[u8]) -> PgResult<usize> {
+    let mut values = ValueReader::new(stored);
+    let NUMERIC..=COMPRESSED = values.byte()? else { return Err(corrupt_value_error("unknown tag")) };
+    values.length_prefixed().map(|_| stored.len() - values.rest.len())
 }
 
 #[cfg(test)]
@@ -173,7 +174,7 @@ mod tests {
     use redoubt_functions::{PlainEnv, io, types};
 
     #[test]
-    fn values_read_the_same_over_any_other_and_after_any_other() -> PgResult<()> {
+    fn decoding_does_not_depend_on_the_overwritten_datum_or_the_previous_value() -> PgResult<()> {
         let mut samples = vec![Datum::Null, Datum::Int4(-7)];
         samples.extend([0, 1, 127, 128, 20_000].map(|bytes| Datum::text("x".repeat(bytes))));
         for text in ["0", "0.00", "-1.5", "NaN", "-Infinity", "1e300", &"7".repeat(248), &"7".repeat(300)] {
@@ -183,9 +184,9 @@ mod tests {
             let mut bytes = Vec::new();
             [first, second].into_iter().try_for_each(|value| encode(value, &mut bytes))?;
             for is_shared in [false, true] {
-                let mut slot = Values::new(&bytes).read()?;
+                let mut slot = ValueReader::new(&bytes).read()?;
                 let kept = if is_shared { slot.clone() } else { first.clone() };
-                let mut values = Values::new(&bytes);
+                let mut values = ValueReader::new(&bytes);
                 values.skip_many(1)?;
                 values.read_into(&mut slot)?;
                 assert_eq!(format!("{kept:?} {slot:?}"), format!("{first:?} {second:?}"));

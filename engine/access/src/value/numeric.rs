@@ -10,7 +10,7 @@
 use redoubt_error::PgResult;
 use redoubt_functions::numeric::Numeric;
 
-use crate::value::damaged;
+use crate::value::corrupt_value_error;
 
 /// The values of the binary form's sign field, indexed by their code in the stored form.
 const SIGNS: [u16; 5] = [0x0000, 0x4000, 0xC000, 0xD000, 0xF000];
@@ -20,7 +20,8 @@ const LONG_WEIGHT: i8 = i8::MIN;
 /// Appends the stored form of a `numeric`.
 pub(super) fn encode(value: &Numeric, out: &mut Vec<u8>) -> PgResult<()> {
     let (weight, sign, scale) = value.header();
-    let sign = SIGNS.iter().position(|&known| known == sign).ok_or_else(|| damaged("a sign"))? as u8;
+    let sign =
+        SIGNS.iter().position(|&known| known == sign).ok_or_else(|| corrupt_value_error("a sign"))? as u8;
     put_header(weight, sign, scale, out);
     value.write_digits(out);
     Ok(())
@@ -47,7 +48,7 @@ fn put_header(weight: i16, sign: u8, scale: u16, out: &mut Vec<u8>) {
 pub(super) fn decode(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
     let mut rest = bytes;
     let first = byte(&mut rest)?;
-    let sign = *SIGNS.get(usize::from(first & 7)).ok_or_else(|| damaged("a sign"))?;
+    let sign = *SIGNS.get(usize::from(first & 7)).ok_or_else(|| corrupt_value_error("a sign"))?;
     let scale = match first >> 3 {
         LONG_SCALE => word(&mut rest)?,
         scale => u16::from(scale),
@@ -57,13 +58,13 @@ pub(super) fn decode(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
         weight => i16::from(weight),
     };
     if !rest.len().is_multiple_of(2) {
-        return Err(damaged("half a digit"));
+        return Err(corrupt_value_error("half a digit"));
     }
-    to.set_fields(weight, sign, scale, rest).map_err(|_| damaged("a number"))
+    to.set_fields(weight, sign, scale, rest).map_err(|_| corrupt_value_error("a number"))
 }
 
 fn byte(rest: &mut &[u8]) -> PgResult<u8> {
-    let (&first, behind) = rest.split_first().ok_or_else(|| damaged("it ends too early"))?;
+    let (&first, behind) = rest.split_first().ok_or_else(|| corrupt_value_error("it ends too early"))?;
     *rest = behind;
     Ok(first)
 }
@@ -74,7 +75,7 @@ fn word(rest: &mut &[u8]) -> PgResult<u16> {
 
 /// Decodes a stored `numeric` as an integer multiple of `10^-scale`, and that scale. Returns `None` unless it is finite
 /// and small enough for long sums to stay exact in 128 bits: at most 18 decimals, and below `10^20`.
-pub(super) fn units(bytes: &[u8]) -> Option<(i128, u32)> {
+pub(super) fn decode_units(bytes: &[u8]) -> Option<(i128, u32)> {
     let mut rest = bytes;
     let first = byte(&mut rest).ok()?;
     let negative = match SIGNS.get(usize::from(first & 7))? {
@@ -150,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn units_are_the_number() {
+    fn decoded_units_equal_the_number() {
         let check = |text: &str, expect: Option<(i128, u32)>| {
             let mut bytes = Vec::new();
             encode(&number(text), &mut bytes).unwrap();
-            assert_eq!(units(&bytes), expect, "{text}");
+            assert_eq!(decode_units(&bytes), expect, "{text}");
         };
         check("0", Some((0, 0)));
         check("0.000", Some((0, 3)));
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn units_are_stored_as_the_number_is() {
+    fn encoded_units_match_the_stored_number() {
         let check = |units: i128, scale: u32, text: &str| {
             let (mut expect, mut got) = (Vec::new(), Vec::new());
             encode(&number(text), &mut expect).unwrap();

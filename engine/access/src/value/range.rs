@@ -1,7 +1,7 @@
 //! The stored format of ranges and multiranges: the type, the subtype by which bounds are compared, and the bounds of
 //! each range.
 
-use super::{Values, damaged, encode_nested, put_varint};
+use super::{ValueReader, corrupt_value_error, encode_nested, put_varint};
 use redoubt_error::PgResult;
 use redoubt_functions::collation::Collator;
 use redoubt_functions::{Bound, Datum, RangeValue, Span};
@@ -32,14 +32,14 @@ pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgRe
     Ok(())
 }
 
-pub(super) fn decode(mut body: Values<'_>) -> PgResult<RangeValue> {
+pub(super) fn decode(mut body: ValueReader<'_>) -> PgResult<RangeValue> {
     let (type_oid, subtype) = (body.oid()?, body.oid()?);
     let mut value = RangeValue { type_oid, subtype, collator: None, spans: Default::default() };
     while !body.is_empty() {
         let kind = body.byte()?;
         if kind == COLLATOR {
             let named = body.read()?.as_str().and_then(|name| Collator::named(name, true));
-            value.collator = Some(named.map_err(|_| damaged("the collation of a range"))?);
+            value.collator = Some(named.map_err(|_| corrupt_value_error("the collation of a range"))?);
             continue;
         }
         let lower = bound(kind, &mut body)?;
@@ -49,11 +49,11 @@ pub(super) fn decode(mut body: Values<'_>) -> PgResult<RangeValue> {
     Ok(value)
 }
 
-fn bound(kind: u8, body: &mut Values<'_>) -> PgResult<Bound> {
+fn bound(kind: u8, body: &mut ValueReader<'_>) -> PgResult<Bound> {
     match kind {
         INFINITE => Ok(Bound::Infinite),
         INCLUSIVE => body.read().map(Bound::Inclusive),
         EXCLUSIVE => body.read().map(Bound::Exclusive),
-        _ => Err(damaged("a bound of a range")),
+        _ => Err(corrupt_value_error("a bound of a range")),
     }
 }

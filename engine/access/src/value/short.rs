@@ -4,8 +4,8 @@ use super::{SHORT_TEXT, TEXT, put};
 
 /// Appends a string, padded with `spaces` trailing spaces.
 #[inline]
-pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
-    match text.len() + blanks {
+pub fn put_text(text: &str, spaces: usize, out: &mut Vec<u8>) {
+    match text.len() + spaces {
         len @ ..128 => out.push(SHORT_TEXT | len as u8),
         len => {
             out.push(TEXT);
@@ -13,7 +13,7 @@ pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
         }
     }
     out.extend_from_slice(text.as_bytes());
-    out.resize(out.len() + blanks, b' ');
+    out.resize(out.len() + spaces, b' ');
 }
 
 /// Appends an integer in the fewest bytes that sign-extend to its value.

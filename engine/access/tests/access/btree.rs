@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::common::{Dice, begin};
+use crate::common::{TestRng, begin};
 use parking_lot::Mutex;
 use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange, MAX_ENTRY_BYTES, Tid};
 use redoubt_buffer::{MemVolume, PageVolume, RelNode};
@@ -55,7 +55,7 @@ pub(crate) fn vacuum(
     engine: &Engine,
     tree: &BTree,
     is_dead: impl Fn(Tid) -> bool,
-) -> redoubt_access::IndexVacuum {
+) -> redoubt_access::IndexVacuumStats {
     tree.vacuum(&engine.txns().horizon(), &mut |tid| is_dead(tid)).unwrap()
 }
 
@@ -63,17 +63,17 @@ pub(crate) fn vacuum(
 fn entries_of_all_sizes_in_all_orders() {
     for (seed, max_len) in [(1u64, 8usize), (2, 40), (3, 700), (4, MAX_ENTRY_BYTES - 7)] {
         let (engine, volume, tree) = index();
-        let mut dice = Dice(seed);
+        let mut dice = TestRng(seed);
         let mut model = BTreeSet::new();
         let count = if max_len > 500 { 600 } else { 4000 };
         for n in 0..count {
             let number = match n % 3 {
                 0 => n,
                 1 => 5000 - n,
-                _ => dice.roll(5000),
+                _ => dice.next_below(5000),
             };
-            let len = 6 + dice.roll(max_len as u64 - 6) as usize;
-            let entry = (key(number, len), tid(dice.roll(100_000)));
+            let len = 6 + dice.next_below(max_len as u64 - 6) as usize;
+            let entry = (key(number, len), tid(dice.next_below(100_000)));
             if model.insert(entry.clone()) {
                 tree.insert(&entry.0, entry.1, b"").unwrap();
             } else {
@@ -89,7 +89,7 @@ fn entries_of_all_sizes_in_all_orders() {
 }
 
 #[test]
-fn entries_too_long_are_refused() {
+fn oversized_entries_are_rejected() {
     let (_, _, tree) = index();
     tree.insert(&vec![b'k'; MAX_ENTRY_BYTES - 16], tid(1), &[7; 10]).unwrap();
     let error = tree.insert(&vec![b'l'; MAX_ENTRY_BYTES - 15], tid(1), &[7; 10]).unwrap_err();
@@ -104,21 +104,21 @@ fn entries_too_long_are_refused() {
 fn ranges_in_both_directions() {
     let (_, _, tree) = index();
     let mut model = BTreeSet::new();
-    let mut dice = Dice(77);
+    let mut dice = TestRng(77);
     for _ in 0..3000 {
-        let entry = (key(dice.roll(400) * 2, 6), tid(dice.roll(10_000)));
+        let entry = (key(dice.next_below(400) * 2, 6), tid(dice.next_below(10_000)));
         if model.insert(entry.clone()) {
             tree.insert(&entry.0, entry.1, b"").unwrap();
         }
     }
     for round in 0..500 {
-        let (a, b) = (key(dice.roll(820), 6), key(dice.roll(820), 6));
+        let (a, b) = (key(dice.next_below(820), 6), key(dice.next_below(820), 6));
         let bound = |kind: u64, key: &[u8]| match kind {
             0 => Bound::Unbounded,
             1 => Bound::Included(key.to_vec()),
             _ => Bound::Excluded(key.to_vec()),
         };
-        let (low, high) = (bound(dice.roll(3), &a), bound(dice.roll(3), &b));
+        let (low, high) = (bound(dice.next_below(3), &a), bound(dice.next_below(3), &b));
         let within = |key: &Vec<u8>| {
             let above = match &low {
                 Bound::Unbounded => true,
@@ -146,7 +146,7 @@ fn ranges_in_both_directions() {
         let mut scan = BTreeScan::new(tree.clone(), range.clone());
         let mut at = -1i64;
         for _ in 0..60 {
-            let steps = dice.roll(200) as i64 - 100;
+            let steps = dice.next_below(200) as i64 - 100;
             let direction = if steps > 0 { Direction::Forward } else { Direction::Backward };
             if round % 2 == 0 && at == -1 && steps <= 0 {
                 continue;
@@ -172,7 +172,7 @@ fn ranges_in_both_directions() {
 }
 
 #[test]
-fn marks_are_places() {
+fn restore_returns_to_the_marked_position() {
     let (_, _, tree) = index();
     for n in 0..1000 {
         tree.insert(&key(n, 6), tid(n), b"p").unwrap();
@@ -189,16 +189,16 @@ fn marks_are_places() {
 }
 
 #[test]
-fn built_trees_are_like_grown_ones() {
+fn bulk_built_trees_behave_like_incrementally_built_ones() {
     for (count, max_len, fillfactor) in
         [(0u64, 8usize, None), (1, 8, None), (20_000, 8, None), (3000, 600, Some(50)), (300, 2690, Some(100))]
     {
         let (engine, volume) = Engine::in_memory().unwrap();
         let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
-        let mut dice = Dice(count + 5);
+        let mut dice = TestRng(count + 5);
         let mut model = BTreeSet::new();
         for n in 0..count {
-            model.insert((key(n / 3, 6 + dice.roll(max_len as u64 - 6) as usize), tid(n)));
+            model.insert((key(n / 3, 6 + dice.next_below(max_len as u64 - 6) as usize), tid(n)));
         }
         let mut builder = BulkBuilder::new(tree.clone(), fillfactor).unwrap();
         for (key, tid) in &model {
@@ -207,7 +207,7 @@ fn built_trees_are_like_grown_ones() {
         builder.finish().unwrap();
         check_against(&tree, &model);
         for n in 0..500 {
-            let entry = (key(dice.roll(count + 10), 9), tid(1_000_000 + n));
+            let entry = (key(dice.next_below(count + 10), 9), tid(1_000_000 + n));
             tree.insert(&entry.0, entry.1, b"").unwrap();
             model.insert(entry);
         }
@@ -274,14 +274,14 @@ fn threads_insert_remove_and_scan() {
             .map(|thread| {
                 let (engine, tree, sure, dead) = (&engine, &tree, &sure, &dead);
                 scope.spawn(move || {
-                    let mut dice = Dice(thread + 1);
+                    let mut dice = TestRng(thread + 1);
                     let mut own = Vec::new();
                     for n in 0..3000u64 {
                         // Ascending, descending, and random; thread 3 has long keys.
                         let number = match thread {
                             0 => n,
                             1 => 9999 - n,
-                            _ => dice.roll(10_000),
+                            _ => dice.next_below(10_000),
                         };
                         let len = if thread == 3 { 300 } else { 6 };
                         let entry = (key(number, len), tid(n * THREADS + thread));
@@ -292,8 +292,8 @@ fn threads_insert_remove_and_scan() {
                         txn.commit().unwrap();
                         sure.lock().insert(entry.clone());
                         own.push(entry);
-                        if dice.roll(3) == 0 {
-                            let gone = own.swap_remove(dice.roll(own.len() as u64) as usize);
+                        if dice.next_below(3) == 0 {
+                            let gone = own.swap_remove(dice.next_below(own.len() as u64) as usize);
                             sure.lock().remove(&gone);
                             dead.lock().insert(gone.1);
                         }
@@ -315,14 +315,14 @@ fn threads_insert_remove_and_scan() {
         for seed in 0..2 {
             let (tree, engine, sure, running) = (&tree, &engine, &sure, &running);
             scope.spawn(move || {
-                let mut dice = Dice(seed + 100);
+                let mut dice = TestRng(seed + 100);
                 let holder = begin(engine);
                 while running.load(Ordering::SeqCst) {
                     let snapshot = holder.statement_snapshot().unwrap();
                     let before = sure.lock().clone();
-                    let low = key(dice.roll(10_000), 6);
+                    let low = key(dice.next_below(10_000), 6);
                     let range = KeyRange::new(Bound::Included(&low), Bound::Unbounded);
-                    let (direction, reverse) = if dice.roll(2) == 0 {
+                    let (direction, reverse) = if dice.next_below(2) == 0 {
                         (Direction::Forward, false)
                     } else {
                         (Direction::Backward, true)
@@ -353,14 +353,14 @@ fn threads_insert_remove_and_scan() {
 }
 
 #[test]
-fn a_crash_anywhere_leaves_a_sound_tree() {
+fn a_crash_anywhere_leaves_a_valid_tree() {
     let (engine, volume, tree) = index();
-    let mut dice = Dice(4242);
+    let mut dice = TestRng(4242);
     // Each inserted entry, with the end of the log at that time.
     let mut history: Vec<(u64, Vec<u8>, Tid)> = Vec::new();
     let start = volume.last_lsn();
     for n in 0..1500 {
-        let entry = (key(dice.roll(2000), 60), tid(n));
+        let entry = (key(dice.next_below(2000), 60), tid(n));
         tree.insert(&entry.0, entry.1, b"").unwrap();
         history.push((volume.last_lsn().get(), entry.0, entry.1));
     }
@@ -382,7 +382,7 @@ fn a_crash_anywhere_leaves_a_sound_tree() {
         // Later insertions finish any incomplete splits that they encounter.
         let mut model = found;
         for n in 0..60 {
-            let entry = (key(dice.roll(2000), 60), tid(500_000 + n));
+            let entry = (key(dice.next_below(2000), 60), tid(500_000 + n));
             tree.insert(&entry.0, entry.1, b"").unwrap();
             model.insert(entry);
         }

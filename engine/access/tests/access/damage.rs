@@ -3,7 +3,7 @@
 use crate::common::{NODE, begin, row, table};
 use redoubt_access::{
     BTree, BTreeScan, BulkBuilder, Direction, Engine, GistColumns, GistSearch, HeapCheck, InsertOptions,
-    KeyRange, Tid, TreeCheck, Unique, VacuumOptions, gist_key,
+    KeyRange, Tid, TreeCheck, UniqueCheckMode, VacuumOptions, gist_key,
 };
 use redoubt_buffer::{Fork, RelKey};
 use redoubt_error::PgResult;
@@ -13,7 +13,7 @@ use redoubt_page::PatchTarget::{self, Slot, Special};
 use redoubt_txn::Xid;
 use std::sync::Arc;
 
-fn plant(engine: &Engine, fork: Fork, block: u32, op: &Op<'_>) {
+fn inject_corruption(engine: &Engine, fork: Fork, block: u32, op: &Op<'_>) {
     let relation = engine.space().existing_relation(RelKey { node: NODE, fork }).unwrap();
     let pin = engine.space().pin(&relation, block).unwrap();
     let mut mtr = engine.pool().begin_mtr(1, 256).unwrap();
@@ -27,7 +27,7 @@ fn patch(target: PatchTarget, offset: u16, bytes: &[u8]) -> Op<'_> {
 }
 
 #[test]
-fn in_a_table() {
+fn corruption_in_a_table_is_detected() {
     let insert = |bytes| Op::InsertItem { slot: 2, bytes, shift: false };
     for (fork, op, words) in [
         (Fork::Main, patch(Slot(0), 4, &[1]), "xmin"),
@@ -52,15 +52,15 @@ fn in_a_table() {
         txn.commit().unwrap();
         heap.vacuum(&engine.txns().connect(9), &[], VacuumOptions::default()).unwrap();
         let txn = begin(&engine);
-        let check = HeapCheck { snapshot: &txn.statement_snapshot().unwrap(), columns: 3, long_values: true };
+        let check = HeapCheck { snapshot: &txn.statement_snapshot().unwrap(), columns: 3, check_toast: true };
         assert!(heap.verify(0..1, &check).unwrap().is_empty());
-        plant(&engine, fork, 0, &op);
+        inject_corruption(&engine, fork, 0, &op);
         let found = heap.verify(0..1, &check).unwrap();
         assert!(found.len() == 1 && format!("{found:?}").contains(words), "{words}: {found:?}");
     }
 }
 
-fn two_levels(engine: &Engine) -> Arc<BTree> {
+fn build_two_level_tree(engine: &Engine) -> Arc<BTree> {
     let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
     let mut builder = BulkBuilder::new(tree.clone(), None).unwrap();
     (0..3000).for_each(|n| builder.add(format!("{n:08}").as_bytes(), Tid::new(n, 1), &[]).unwrap());
@@ -71,9 +71,9 @@ fn two_levels(engine: &Engine) -> Arc<BTree> {
 #[test]
 fn a_search_ends_when_the_root_is_its_own_child() {
     let (engine, _volume) = Engine::in_memory().unwrap();
-    let tree = two_levels(&engine);
-    let root = tree.census().unwrap().root.0;
-    plant(&engine, Fork::Main, root, &patch(Slot(1), 0, &root.to_le_bytes()));
+    let tree = build_two_level_tree(&engine);
+    let root = tree.page_stats().unwrap().root.0;
+    inject_corruption(&engine, Fork::Main, root, &patch(Slot(1), 0, &root.to_le_bytes()));
     for direction in [Direction::Forward, Direction::Backward] {
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(b"0000000"));
         let error = scan.advance(direction).unwrap_err();
@@ -82,26 +82,28 @@ fn a_search_ends_when_the_root_is_its_own_child() {
 }
 
 /// Calls `next` until it fails, which must happen within a million calls, and returns the error message.
-fn failure(mut next: impl FnMut() -> PgResult<bool>) -> String {
+fn first_error_message(mut next: impl FnMut() -> PgResult<bool>) -> String {
     let end = (0..1_000_000).map(|_| next()).find(|step| !matches!(step, Ok(true)));
     end.expect("the walk ends").unwrap_err().message().to_owned()
 }
 
 #[test]
-fn walks_over_leaves_end_at_a_damaged_right_link() {
+fn leaf_traversals_stop_at_a_corrupt_right_link() {
     for (target, words) in [(Some(2), "form a cycle"), (Some(1), "form a cycle"), (None, "no leaf")] {
         let (engine, _volume) = Engine::in_memory().unwrap();
-        let tree = two_levels(&engine);
-        let target = target.unwrap_or(tree.census().unwrap().root.0);
-        plant(&engine, Fork::Main, 2, &patch(Special, 0, &target.to_le_bytes()));
+        let tree = build_two_level_tree(&engine);
+        let target = target.unwrap_or(tree.page_stats().unwrap().root.0);
+        inject_corruption(&engine, Fork::Main, 2, &patch(Special, 0, &target.to_le_bytes()));
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::all());
         // No row's liveness is checked, so any table will do.
         let ((_other, _its_volume, heap), txn, row) = (table(), begin(&engine), Tid::new(0, 1));
         for message in [
-            failure(|| scan.advance(Direction::Forward)),
-            failure(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
-            failure(|| tree.find_conflict(&txn, &heap, b"0", row).map(|_| false)),
-            failure(|| tree.insert_unique(&txn, &heap, b"0", row, &[], Unique::Deferred).map(|_| false)),
+            first_error_message(|| scan.advance(Direction::Forward)),
+            first_error_message(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
+            first_error_message(|| tree.find_conflict(&txn, &heap, b"0", row).map(|_| false)),
+            first_error_message(|| {
+                tree.insert_unique(&txn, &heap, b"0", row, &[], UniqueCheckMode::Deferred).map(|_| false)
+            }),
         ] {
             assert!(message.contains(words), "{target}: {message}");
         }
@@ -109,7 +111,7 @@ fn walks_over_leaves_end_at_a_damaged_right_link() {
 }
 
 #[test]
-fn walks_in_gist_end_when_links_form_a_cycle() {
+fn gist_traversals_stop_when_links_form_a_cycle() {
     let own_sibling = [&1_u64.to_le_bytes()[..], &u64::MAX.to_le_bytes()].concat();
     for (block, op) in [(1, patch(Special, 0, &own_sibling)), (0, patch(Slot(1), 0, &[0; 4]))] {
         let (engine, _volume) = Engine::in_memory().unwrap();
@@ -120,11 +122,11 @@ fn walks_in_gist_end_when_links_form_a_cycle() {
             gist_key(&columns, [Datum::text("some text")].iter(), &mut key).unwrap();
             tree.insert(&columns, &key, Tid::new(n, 1), 0).unwrap();
         }
-        plant(&engine, Fork::Main, block, &op);
+        inject_corruption(&engine, Fork::Main, block, &op);
         let mut search = GistSearch::new(tree.clone(), columns, Vec::new());
         for message in [
-            failure(|| search.next_tid().map(|tid| tid.is_some())),
-            failure(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
+            first_error_message(|| search.next_tid().map(|tid| tid.is_some())),
+            first_error_message(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
         ] {
             assert!(message.contains("form a cycle"), "{message}");
         }
@@ -132,7 +134,7 @@ fn walks_in_gist_end_when_links_form_a_cycle() {
 }
 
 #[test]
-fn in_a_btree() {
+fn corruption_in_a_btree_is_detected() {
     const LEAF: Option<u32> = Some(2);
     const ROOT: Option<u32> = None;
     for (block, op, parents, descents, words) in [
@@ -147,10 +149,10 @@ fn in_a_btree() {
         (ROOT, patch(Slot(2), 0, &[6]), false, true, "search from the root"),
     ] {
         let (engine, _volume) = Engine::in_memory().unwrap();
-        let tree = two_levels(&engine);
+        let tree = build_two_level_tree(&engine);
         let verify = || tree.verify(TreeCheck { parents, descents }, &mut |_, _| ());
         verify().unwrap();
-        plant(&engine, Fork::Main, block.unwrap_or(tree.census().unwrap().root.0), &op);
+        inject_corruption(&engine, Fork::Main, block.unwrap_or(tree.page_stats().unwrap().root.0), &op);
         let error = verify().expect_err(words);
         assert!(error.message().contains(words), "{words}: {}", error.message());
     }

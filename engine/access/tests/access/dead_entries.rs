@@ -1,58 +1,60 @@
 //! Tests that index entries of dead rows are removed without vacuum, and that those of live rows never are.
 
-use crate::common::{KEY, begin, insert, row, table, via_index};
+use crate::common::{KEY_UPDATE, begin, fetch_via_index, insert, row, table};
 use redoubt_access::{
-    AccessMethod, BTree, BTreeScan, Direction, Engine, Heap, Inserted, KeyRange, Tid, Unique, VacuumOptions,
-    VacuumStats,
+    AccessMethod, BTree, BTreeScan, Direction, Engine, Heap, IndexInsertResult, KeyRange, Tid,
+    UniqueCheckMode, VacuumOptions, VacuumStats,
 };
 use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Txn, Xid};
 use std::ops::Range;
 use std::sync::Arc;
 
-struct Indexed {
+struct IndexedTable {
     engine: Arc<Engine>,
     heap: Arc<Heap>,
     tree: Arc<BTree>,
 }
 
-impl Indexed {
+impl IndexedTable {
     fn new() -> Self {
         let (engine, _, heap) = table();
         Self { tree: engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap(), engine, heap }
     }
 
-    fn committed<R>(&self, work: impl FnOnce(&Txn) -> R) -> R {
+    fn run_and_commit<R>(&self, work: impl FnOnce(&Txn) -> R) -> R {
         let txn = begin(&self.engine);
         let result = work(&txn);
         txn.commit().unwrap();
         result
     }
 
-    fn enter(&self, txn: &Txn, id: i64, tid: Tid) -> Tid {
+    fn insert_index_entry(&self, txn: &Txn, id: i64, tid: Tid) -> Tid {
         let entered =
-            self.tree.insert_unique(txn, &self.heap, &id.to_be_bytes(), tid, b"", Unique::Immediate);
-        assert_eq!(entered.unwrap(), Inserted::Done);
+            self.tree.insert_unique(txn, &self.heap, &id.to_be_bytes(), tid, b"", UniqueCheckMode::Immediate);
+        assert_eq!(entered.unwrap(), IndexInsertResult::Done);
         tid
     }
 
     fn add(&self, ids: Range<i64>) -> Vec<Tid> {
-        self.committed(|txn| ids.map(|id| self.enter(txn, id, insert(&self.heap, txn, id, id))).collect())
+        self.run_and_commit(|txn| {
+            ids.map(|id| self.insert_index_entry(txn, id, insert(&self.heap, txn, id, id))).collect()
+        })
     }
 
     /// Updates `rows` to consecutive keys starting at `first`.
     fn update(&self, rows: &mut [Tid], first: i64) {
-        self.committed(|txn| {
+        self.run_and_commit(|txn| {
             for (id, tid) in (first..).zip(rows) {
                 let updated =
-                    self.heap.update(txn, *tid, &mut row(id, id, ""), KEY, LockWait::Block).unwrap();
-                *tid = self.enter(txn, id, updated.tid);
+                    self.heap.update(txn, *tid, &mut row(id, id, ""), KEY_UPDATE, LockWait::Block).unwrap();
+                *tid = self.insert_index_entry(txn, id, updated.tid);
             }
         });
     }
 
     fn delete(&self, rows: &[Tid]) {
-        self.committed(|txn| {
+        self.run_and_commit(|txn| {
             for tid in rows {
                 self.heap.delete(txn, *tid, LockWait::Block).unwrap();
             }
@@ -72,25 +74,25 @@ impl Indexed {
     fn count(&self, scan: &mut BTreeScan, snapshot: &Snapshot, direction: Direction) -> usize {
         let mut count = 0;
         while let Some(entry) = scan.next(direction).unwrap() {
-            match via_index(&self.heap, entry.tid, snapshot) {
+            match fetch_via_index(&self.heap, entry.tid, snapshot) {
                 Some((_, id)) => {
                     assert_eq!(entry.key, id.to_be_bytes());
                     count += 1;
                 }
-                None => scan.row_missing(&self.heap).unwrap(),
+                None => scan.report_missing_row(&self.heap).unwrap(),
             }
         }
         count
     }
 
     fn count_now(&self, direction: Direction) -> usize {
-        self.committed(|txn| self.count(&mut self.scan(), &txn.statement_snapshot().unwrap(), direction))
+        self.run_and_commit(|txn| self.count(&mut self.scan(), &txn.statement_snapshot().unwrap(), direction))
     }
 }
 
 #[test]
 fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
-    let t = Indexed::new();
+    let t = IndexedTable::new();
     t.tree.set_deduplication(false);
     let mut rows = t.add(0..1000);
     (0..2).for_each(|_| t.update(&mut rows, 0));
@@ -108,7 +110,7 @@ fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
 
 #[test]
 fn scans_remove_scattered_entries_and_emptied_leaves() {
-    let t = Indexed::new();
+    let t = IndexedTable::new();
     let rows = t.add(0..5000);
     t.delete(&rows[..4500]);
     t.delete(&Vec::from_iter(rows[4500..].iter().copied().step_by(2)));
@@ -116,12 +118,12 @@ fn scans_remove_scattered_entries_and_emptied_leaves() {
     assert!(t.tree.check().unwrap().len() < 250 + 24);
     let mut scan = t.scan();
     assert!(scan.advance(Direction::Forward).unwrap());
-    assert_eq!(scan.leaf_read(), 1);
+    assert_eq!(scan.batch_generation(), 1);
 }
 
 #[test]
 fn a_scan_from_before_a_vacuum_removes_nothing() {
-    let t = Indexed::new();
+    let t = IndexedTable::new();
     let rows = t.add(0..40);
     t.delete(&rows);
     let (reader, mut scan) = (begin(&t.engine), t.scan());
@@ -135,8 +137,8 @@ fn a_scan_from_before_a_vacuum_removes_nothing() {
 }
 
 #[test]
-fn queues_are_whole_beside_scans_and_vacuum() {
-    let t = &Indexed::new();
+fn queues_stay_complete_during_concurrent_scans_and_vacuum() {
+    let t = &IndexedTable::new();
     let queues = [(0, 0), (1 << 20, 400), (2 << 20, 150)]
         .map(|(first, step)| (first, step, t.add(first..first + 400)));
     std::thread::scope(|scope| {
@@ -162,12 +164,12 @@ fn queues_are_whole_beside_scans_and_vacuum() {
 
 #[test]
 fn vacuum_bypasses_indexes_for_few_dead_rows() {
-    let t = Indexed::new();
+    let t = IndexedTable::new();
     let rows = t.add(0..22_000);
     t.delete(&rows[..1]);
     assert_eq!(t.vacuum(None).index_passes, 0);
     assert!(!t.heap.is_all_visible(0).unwrap());
-    t.engine.pool().drop_unpinned();
+    t.engine.pool().evict_unpinned();
     assert_eq!(t.vacuum(Some(true)).index_entries_removed, 1);
     t.delete(&rows[1..1000]);
     assert_eq!(t.vacuum(None).index_entries_removed, 999);

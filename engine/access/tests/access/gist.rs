@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::common::{Dice, begin};
+use crate::common::{TestRng, begin};
 use parking_lot::Mutex;
 use redoubt_access::{Engine, Gist, GistColumns, GistCondition, GistSearch, GistTest, Tid, gist_key};
 use redoubt_buffer::{MemVolume, RelNode};
@@ -32,9 +32,9 @@ fn index() -> (Arc<Engine>, MemVolume, Arc<Gist>) {
 /// A row: the lower left corner and side length of the box, and the point's x coordinate.
 type Row = ((u64, u64, u64), Option<u64>);
 
-fn row(dice: &mut Dice, range: u64) -> Row {
-    let corner = (dice.roll(range), dice.roll(range), dice.roll(3));
-    (corner, (dice.roll(4) > 0).then(|| dice.roll(range)))
+fn row(dice: &mut TestRng, range: u64) -> Row {
+    let corner = (dice.next_below(range), dice.next_below(range), dice.next_below(3));
+    (corner, (dice.next_below(4) > 0).then(|| dice.next_below(range)))
 }
 
 fn square((x, y, side): (f64, f64, f64)) -> Datum {
@@ -65,14 +65,14 @@ struct Query {
 }
 
 impl Query {
-    fn roll(dice: &mut Dice, range: u64) -> Query {
-        let mut number = |below: u64| dice.roll(below) as f64 + 0.5;
+    fn random(dice: &mut TestRng, range: u64) -> Query {
+        let mut number = |below: u64| dice.next_below(below) as f64 + 0.5;
         let (x, y, side) = (number(range), number(range), number(range / 4).floor());
-        let has_point = [None, None, Some(true), Some(false)][dice.roll(4) as usize];
+        let has_point = [None, None, Some(true), Some(false)][dice.next_below(4) as usize];
         Query { x, y, side, has_point }
     }
 
-    fn finds(self, ((x, y, side), at): Row) -> bool {
+    fn matches(self, ((x, y, side), at): Row) -> bool {
         let (x, y, side) = (x as f64, y as f64, side as f64);
         let overlaps =
             x < self.x + self.side && self.x < x + side && y < self.y + self.side && self.y < y + side;
@@ -101,22 +101,22 @@ impl Query {
     }
 }
 
-fn check_against(tree: &Arc<Gist>, model: &BTreeSet<(Tid, Row)>, dice: &mut Dice, range: u64) {
+fn check_against(tree: &Arc<Gist>, model: &BTreeSet<(Tid, Row)>, dice: &mut TestRng, range: u64) {
     let mut entries = tree.check(&columns()).unwrap();
     entries.sort_by_key(|(_, tid)| *tid);
     let expected: Vec<(Vec<u8>, Tid)> = model.iter().map(|(tid, row)| (key(*row), *tid)).collect();
     assert_eq!(entries, expected);
     for _ in 0..20 {
-        let query = Query::roll(dice, range);
+        let query = Query::random(dice, range);
         let mut found = query.run(tree);
         found.sort_unstable();
         let expected: Vec<Tid> =
-            model.iter().filter(|(_, row)| query.finds(*row)).map(|(tid, _)| *tid).collect();
+            model.iter().filter(|(_, row)| query.matches(*row)).map(|(tid, _)| *tid).collect();
         assert_eq!(found, expected);
     }
 }
 
-fn vacuum(engine: &Engine, tree: &Gist, is_dead: impl Fn(Tid) -> bool) -> redoubt_access::IndexVacuum {
+fn vacuum(engine: &Engine, tree: &Gist, is_dead: impl Fn(Tid) -> bool) -> redoubt_access::IndexVacuumStats {
     tree.vacuum(&engine.txns().horizon(), &mut |tid| is_dead(tid)).unwrap()
 }
 
@@ -125,7 +125,7 @@ fn searches_find_what_was_inserted_and_not_removed() {
     // Cover many and few equal keys, and both full leaves and leaves with spare space.
     for (seed, range, spare) in [(1, 6, 0), (2, 40, 0), (3, 1000, 800), (4, 1000, 7000)] {
         let (engine, volume, tree) = index();
-        let mut dice = Dice(seed);
+        let mut dice = TestRng(seed);
         let mut model: BTreeSet<(Tid, Row)> = BTreeSet::new();
         for round in 0..4 {
             for n in 0..700 {
@@ -135,7 +135,7 @@ fn searches_find_what_was_inserted_and_not_removed() {
             }
             check_against(&tree, &model, &mut dice, range);
             let dead: BTreeSet<Tid> =
-                model.iter().filter(|_| dice.roll(2) == 0).map(|(tid, _)| *tid).collect();
+                model.iter().filter(|_| dice.next_below(2) == 0).map(|(tid, _)| *tid).collect();
             let stats = vacuum(&engine, &tree, |tid| dead.contains(&tid));
             assert_eq!(stats.entries_removed, dead.len() as u64);
             model.retain(|(tid, _)| !dead.contains(tid));
@@ -150,7 +150,7 @@ fn searches_find_what_was_inserted_and_not_removed() {
 #[test]
 fn blocks_of_empty_leaves_are_used_again() {
     let (engine, volume, tree) = index();
-    let mut dice = Dice(9);
+    let mut dice = TestRng(9);
     for n in 0..3000 {
         tree.insert(&columns(), &key(row(&mut dice, 500)), tid(n), 0).unwrap();
     }
@@ -190,7 +190,7 @@ fn threads_insert_remove_and_search() {
             .map(|thread| {
                 let (engine, tree, sure, dead) = (&engine, &tree, &sure, &dead);
                 scope.spawn(move || {
-                    let mut dice = Dice(thread + 1);
+                    let mut dice = TestRng(thread + 1);
                     let mut own = Vec::new();
                     for n in 0..1500_u64 {
                         let entry = (tid(n * THREADS + thread), row(&mut dice, RANGE));
@@ -201,8 +201,8 @@ fn threads_insert_remove_and_search() {
                         txn.commit().unwrap();
                         sure.lock().insert(entry);
                         own.push(entry);
-                        if dice.roll(3) == 0 {
-                            let gone = own.swap_remove(dice.roll(own.len() as u64) as usize);
+                        if dice.next_below(3) == 0 {
+                            let gone = own.swap_remove(dice.next_below(own.len() as u64) as usize);
                             sure.lock().remove(&gone);
                             dead.lock().insert(gone.0);
                         }
@@ -224,17 +224,18 @@ fn threads_insert_remove_and_search() {
         for seed in 0..2 {
             let (tree, engine, sure, running) = (&tree, &engine, &sure, &running);
             scope.spawn(move || {
-                let mut dice = Dice(seed + 100);
+                let mut dice = TestRng(seed + 100);
                 let holder = begin(engine);
                 while running.load(Ordering::SeqCst) {
                     let snapshot = holder.statement_snapshot().unwrap();
                     let before = sure.lock().clone();
-                    let query = Query::roll(&mut dice, RANGE);
+                    let query = Query::random(&mut dice, RANGE);
                     let found = query.run(tree);
                     let after = sure.lock().clone();
                     let distinct: BTreeSet<Tid> = found.iter().copied().collect();
                     assert_eq!(distinct.len(), found.len(), "nothing twice");
-                    for entry in before.iter().filter(|entry| query.finds(entry.1) && after.contains(entry)) {
+                    for entry in before.iter().filter(|entry| query.matches(entry.1) && after.contains(entry))
+                    {
                         assert!(distinct.contains(&entry.0), "{entry:?} was there all the time");
                     }
                     drop(snapshot);
@@ -248,14 +249,14 @@ fn threads_insert_remove_and_search() {
     let gone = std::mem::take(&mut *dead.lock());
     vacuum(&engine, &tree, |tid| gone.contains(&tid));
     let model = sure.into_inner();
-    check_against(&tree, &model, &mut Dice(77), RANGE);
+    check_against(&tree, &model, &mut TestRng(77), RANGE);
     volume.assert_pool_matches(engine.pool());
 }
 
 #[test]
-fn a_crash_anywhere_leaves_a_sound_tree() {
+fn a_crash_anywhere_leaves_a_valid_tree() {
     let (engine, volume, tree) = index();
-    let mut dice = Dice(4242);
+    let mut dice = TestRng(4242);
     // Each inserted entry, with the end of the log at that time.
     let mut history: Vec<(u64, Tid, Row)> = Vec::new();
     let start = volume.last_lsn();

@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dice, HOT, KEY, NODE, TABLE, all, begin, read, row, table, via_index};
+use crate::common::{
+    HOT, KEY_UPDATE, NODE, TABLE, TestRng, begin, fetch_via_index, read, row, scan_all, table,
+};
 use redoubt_access::{Engine, FetchBuf, Heap, InsertOptions, Tid, TmResult};
 use redoubt_error::PgResult;
 use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot, Txn};
 
 const ACCOUNTS: usize = 40;
-const START: i64 = 1000;
+const INITIAL_BALANCE: i64 = 1000;
 
 struct Bank {
     engine: Arc<Engine>,
@@ -22,12 +24,12 @@ struct Bank {
 
 enum Outcome {
     Done,
-    Lost,
+    Conflict,
 }
 
 impl Bank {
     /// Adds to a balance under READ COMMITTED: waits for the row, and continues with its latest version.
-    fn add_latest(
+    fn add_read_committed(
         &self,
         txn: &Txn,
         snapshot: &Snapshot,
@@ -37,14 +39,14 @@ impl Bank {
     ) -> PgResult<Outcome> {
         let mut buf = FetchBuf::default();
         let at = self.heap.fetch_from_index(self.roots[account], snapshot, &mut buf)?;
-        let Some(tid) = at else { return Ok(Outcome::Lost) };
+        let Some(tid) = at else { return Ok(Outcome::Conflict) };
         let locked = self.heap.lock_latest(txn, tid, RowLockMode::NoKeyUpdate, LockWait::Block, &mut buf)?;
         assert_eq!(locked.result, TmResult::Ok, "nobody deletes accounts");
         self.write(txn, locked.tid, read(buf.tuple()), sum, long)
     }
 
     /// Adds to a balance under REPEATABLE READ: fails if another transaction has updated the row.
-    fn add_seen(
+    fn add_repeatable_read(
         &self,
         txn: &Txn,
         snapshot: &Snapshot,
@@ -54,7 +56,7 @@ impl Bank {
     ) -> PgResult<Outcome> {
         let mut buf = FetchBuf::default();
         let at = self.heap.fetch_from_index(self.roots[account], snapshot, &mut buf)?;
-        let Some(tid) = at else { return Ok(Outcome::Lost) };
+        let Some(tid) = at else { return Ok(Outcome::Conflict) };
         self.write(txn, tid, read(buf.tuple()), sum, long)
     }
 
@@ -72,48 +74,50 @@ impl Bank {
             // A version on another page would need a new index entry. This test has no indexes, so the chain must stay
             // on one page to be found from its root.
             TmResult::Ok if updated.hot => Ok(Outcome::Done),
-            TmResult::Ok | TmResult::Updated { .. } => Ok(Outcome::Lost),
+            TmResult::Ok | TmResult::Updated { .. } => Ok(Outcome::Conflict),
             other => panic!("{other:?}"),
         }
     }
 
-    fn transfer(&self, txn: &Txn, dice: &mut Dice) -> PgResult<Outcome> {
+    fn transfer(&self, txn: &Txn, dice: &mut TestRng) -> PgResult<Outcome> {
         let isolated = txn.isolation() == Isolation::RepeatableRead;
-        let (from, to) = (dice.roll(ACCOUNTS as u64) as usize, dice.roll(ACCOUNTS as u64) as usize);
-        let sum = dice.roll(50) as i64;
+        let (from, to) =
+            (dice.next_below(ACCOUNTS as u64) as usize, dice.next_below(ACCOUNTS as u64) as usize);
+        let sum = dice.next_below(50) as i64;
         for (account, sum) in [(from, -sum), (to, sum)] {
-            let savepoint = dice.roll(4) == 0;
+            let savepoint = dice.next_below(4) == 0;
             if savepoint {
                 txn.begin_sub()?;
             }
             let snapshot = txn.statement_snapshot()?;
-            let long = dice.roll(3) == 0;
+            let long = dice.next_below(3) == 0;
             let outcome = if isolated {
-                self.add_seen(txn, &snapshot, account, sum, long)?
+                self.add_repeatable_read(txn, &snapshot, account, sum, long)?
             } else {
-                self.add_latest(txn, &snapshot, account, sum, long)?
+                self.add_read_committed(txn, &snapshot, account, sum, long)?
             };
             txn.advance_command()?;
             if savepoint {
                 txn.commit_sub();
             }
-            if matches!(outcome, Outcome::Lost) {
-                return Ok(Outcome::Lost);
+            if matches!(outcome, Outcome::Conflict) {
+                return Ok(Outcome::Conflict);
             }
         }
         Ok(Outcome::Done)
     }
 
     fn check(&self, snapshot: &Snapshot) {
-        let mut scanned: Vec<i64> = all(&self.heap, snapshot.clone()).iter().map(|&(_, id, _)| id).collect();
-        let total: i64 = all(&self.heap, snapshot.clone()).iter().map(|&(_, _, amount)| amount).sum();
+        let mut scanned: Vec<i64> =
+            scan_all(&self.heap, snapshot.clone()).iter().map(|&(_, id, _)| id).collect();
+        let total: i64 = scan_all(&self.heap, snapshot.clone()).iter().map(|&(_, _, amount)| amount).sum();
         scanned.sort_unstable();
         assert_eq!(scanned, (0..ACCOUNTS as i64).collect::<Vec<_>>(), "{snapshot:?}");
-        assert_eq!(total, START * ACCOUNTS as i64, "{snapshot:?}");
+        assert_eq!(total, INITIAL_BALANCE * ACCOUNTS as i64, "{snapshot:?}");
         let by_chain: i64 = self
             .roots
             .iter()
-            .map(|&root| via_index(&self.heap, root, snapshot).expect("each account is there").1)
+            .map(|&root| fetch_via_index(&self.heap, root, snapshot).expect("each account is there").1)
             .sum();
         assert_eq!(by_chain, total, "{snapshot:?}");
     }
@@ -124,8 +128,10 @@ fn the_total_never_changes() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     // Leave the pages mostly empty, so that the versions retained for open snapshots fit.
-    let sparse = InsertOptions { long_values: None, fillfactor: 10, appends: false };
-    let new = |id: usize| heap.insert(&txn, &mut row(id as i64, START, &"n".repeat(120)), sparse).unwrap();
+    let sparse = InsertOptions { toast: None, fillfactor: 10, append_only: false };
+    let new = |id: usize| {
+        heap.insert(&txn, &mut row(id as i64, INITIAL_BALANCE, &"n".repeat(120)), sparse).unwrap()
+    };
     let roots = (0..ACCOUNTS).map(new).collect();
     let opened = txn.commit().unwrap();
     let bank = Bank { engine: engine.clone(), heap, roots };
@@ -135,15 +141,15 @@ fn the_total_never_changes() {
             .map(|seed| {
                 let (bank, done, lost) = (&bank, &done, &lost);
                 scope.spawn(move || {
-                    let mut dice = Dice(seed * 0x1234_5677);
+                    let mut dice = TestRng(seed * 0x1234_5677);
                     let backend = bank.engine.txns().connect(seed as i32);
                     backend.set_deadlock_timeout(Duration::from_millis(1));
                     for _ in 0..700 {
-                        let isolation =
-                            [Isolation::ReadCommitted, Isolation::RepeatableRead][dice.roll(2) as usize];
+                        let isolation = [Isolation::ReadCommitted, Isolation::RepeatableRead]
+                            [dice.next_below(2) as usize];
                         let txn = bank.engine.txns().begin(&backend, isolation);
                         match bank.transfer(&txn, &mut dice) {
-                            Ok(Outcome::Done) if dice.roll(10) > 0 => {
+                            Ok(Outcome::Done) if dice.next_below(10) > 0 => {
                                 txn.commit().unwrap();
                                 done.fetch_add(1, Ordering::Relaxed);
                             }
@@ -166,15 +172,15 @@ fn the_total_never_changes() {
                 let backend = bank.engine.txns().connect(100 + seed);
                 let txn = bank.engine.txns().begin(&backend, Isolation::ReadCommitted);
                 let mut old = Vec::new();
-                let mut dice = Dice(seed as u64 + 99);
+                let mut dice = TestRng(seed as u64 + 99);
                 while running.load(Ordering::SeqCst) {
                     let snapshot = txn.statement_snapshot().unwrap();
                     bank.check(&snapshot);
                     old.push(snapshot);
                     // Old snapshots must stay correct too.
-                    bank.check(&old[dice.roll(old.len() as u64) as usize]);
+                    bank.check(&old[dice.next_below(old.len() as u64) as usize]);
                     if old.len() > 4 {
-                        old.swap_remove(dice.roll(5) as usize);
+                        old.swap_remove(dice.next_below(5) as usize);
                     }
                 }
             });
@@ -200,10 +206,10 @@ fn the_total_never_changes() {
         let txn = begin(&engine);
         let snapshot = txn.statement_snapshot().unwrap();
         for &root in &bank.roots {
-            let (tid, amount) = via_index(&bank.heap, root, &snapshot).unwrap();
-            let id = all(&bank.heap, snapshot.clone()).iter().find(|row| row.0 == tid).unwrap().1;
+            let (tid, amount) = fetch_via_index(&bank.heap, root, &snapshot).unwrap();
+            let id = scan_all(&bank.heap, snapshot.clone()).iter().find(|row| row.0 == tid).unwrap().1;
             let changed =
-                bank.heap.update(&txn, tid, &mut row(id, amount, ""), KEY, LockWait::NoWait).unwrap();
+                bank.heap.update(&txn, tid, &mut row(id, amount, ""), KEY_UPDATE, LockWait::NoWait).unwrap();
             assert_eq!(changed.result, TmResult::Ok);
         }
         txn.commit().unwrap();

@@ -32,7 +32,7 @@ fn begin(engine: &Engine) -> Txn {
     engine.txns().begin(&engine.txns().connect(1), Isolation::ReadCommitted)
 }
 
-fn all(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<i64> {
+fn scan_ids(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<i64> {
     let mut scan = HeapScan::new(heap.clone(), snapshot);
     let mut ids = Vec::new();
     while let Some((_, tuple)) = scan.next(Direction::Forward).unwrap() {
@@ -58,14 +58,14 @@ fn rows_come_back_in_the_order_they_went_in() {
     let mut rows: Vec<_> = (1000..5000).map(|n| row(n, &"y".repeat(50))).collect();
     heap.multi_insert(&txn, &mut rows, InsertOptions::default(), &mut tids).unwrap();
     assert!(tids.is_sorted() && tids[0] == Tid::new(0, 1));
-    assert!(all(&heap, txn.statement_snapshot().unwrap()).is_empty(), "a command does not see itself");
+    assert!(scan_ids(&heap, txn.statement_snapshot().unwrap()).is_empty(), "a command does not see itself");
     txn.advance_command().unwrap();
     let other = begin(&engine);
-    assert!(all(&heap, other.statement_snapshot().unwrap()).is_empty());
-    assert_eq!(all(&heap, txn.statement_snapshot().unwrap()), (0..5000).collect::<Vec<_>>());
+    assert!(scan_ids(&heap, other.statement_snapshot().unwrap()).is_empty());
+    assert_eq!(scan_ids(&heap, txn.statement_snapshot().unwrap()), (0..5000).collect::<Vec<_>>());
     txn.commit().unwrap();
     let snapshot = other.statement_snapshot().unwrap();
-    assert_eq!(all(&heap, snapshot.clone()), (0..5000).collect::<Vec<_>>());
+    assert_eq!(scan_ids(&heap, snapshot.clone()), (0..5000).collect::<Vec<_>>());
     let mut buf = FetchBuf::default();
     for (n, &tid) in tids.iter().enumerate() {
         assert!(heap.fetch(tid, &snapshot, &mut buf).unwrap());
@@ -80,14 +80,14 @@ fn rows_come_back_in_the_order_they_went_in() {
 }
 
 #[test]
-fn a_scan_turns_round_anywhere() {
+fn a_scan_can_reverse_direction_anywhere() {
     let (engine, _, heap) = table();
     let txn = begin(&engine);
     for n in 0..500 {
         heap.insert(&txn, &mut row(n, &"z".repeat(100)), InsertOptions::default()).unwrap();
     }
     txn.advance_command().unwrap();
-    let mut scan = HeapScan::new(heap, txn.statement_snapshot().unwrap()).once();
+    let mut scan = HeapScan::new(heap, txn.statement_snapshot().unwrap()).with_bulk_read();
     let mut at = -1i64;
     let mut next = |direction| scan.next(direction).unwrap().map(|(_, tuple)| id(tuple));
     // Take steps of varying length, past both ends.
@@ -105,7 +105,7 @@ fn a_scan_turns_round_anywhere() {
 fn fill_factor_and_size_limits() {
     let (engine, _, heap) = table();
     let txn = begin(&engine);
-    let half = InsertOptions { long_values: None, fillfactor: 50, appends: false };
+    let half = InsertOptions { toast: None, fillfactor: 50, append_only: false };
     for n in 0..100 {
         heap.insert(&txn, &mut row(n, &"f".repeat(200)), half).unwrap();
     }
@@ -156,7 +156,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
     for &cpl in cpls[10..].iter().step_by(211).chain(cpls.last()) {
         let engine = Engine::open(Arc::new(volume.crashed_at(cpl)), 256, 0).unwrap();
         let heap = engine.heap(RelNode(20_000), TABLE).unwrap();
-        let mut found = all(&heap, begin(&engine).statement_snapshot().unwrap());
+        let mut found = scan_ids(&heap, begin(&engine).statement_snapshot().unwrap());
         found.sort_unstable();
         let mut expect: Vec<i64> =
             committed.iter().filter(|(lsn, _)| *lsn <= cpl).flat_map(|(_, ids)| ids.clone()).collect();
@@ -171,7 +171,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
 }
 
 #[test]
-fn a_failed_creator_takes_its_table_along() {
+fn a_table_is_removed_when_its_creating_transaction_aborts() {
     let (engine, _, _) = table();
     let txn = begin(&engine);
     let other = TableId { relation: 16_385, ..TABLE };

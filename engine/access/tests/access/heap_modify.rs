@@ -2,12 +2,12 @@
 
 use std::thread;
 
-use crate::common::{HOT, KEY, all, begin, insert, row, table, via_index};
-use redoubt_access::{FetchBuf, Heap, Tid, TmResult, Updated};
+use crate::common::{HOT, KEY_UPDATE, begin, fetch_via_index, insert, row, scan_all, table};
+use redoubt_access::{FetchBuf, Heap, HeapUpdateResult, Tid, TmResult};
 use redoubt_buffer::PageVolume;
 use redoubt_txn::{LockWait, RowLockMode, Txn};
 
-fn update(heap: &Heap, txn: &Txn, tid: Tid, amount: i64) -> Updated {
+fn update(heap: &Heap, txn: &Txn, tid: Tid, amount: i64) -> HeapUpdateResult {
     heap.update(txn, tid, &mut row(1, amount, ""), HOT, LockWait::NoWait).unwrap()
 }
 
@@ -34,16 +34,16 @@ fn an_update_makes_a_chain_that_index_entries_find() {
         assert_eq!(ctid, updated.tid);
         tid = updated.tid;
     }
-    assert_eq!(via_index(&heap, root, &old_snapshot), Some((root, 0)));
+    assert_eq!(fetch_via_index(&heap, root, &old_snapshot), Some((root, 0)));
     let now = begin(&engine);
-    assert_eq!(via_index(&heap, root, &now.statement_snapshot().unwrap()), Some((tid, 3)));
+    assert_eq!(fetch_via_index(&heap, root, &now.statement_snapshot().unwrap()), Some((tid, 3)));
     assert_eq!(
-        via_index(&heap, tid, &now.statement_snapshot().unwrap()),
+        fetch_via_index(&heap, tid, &now.statement_snapshot().unwrap()),
         None,
         "no index entry points there"
     );
-    assert_eq!(all(&heap, now.statement_snapshot().unwrap()), [(tid, 1, 3)]);
-    assert_eq!(all(&heap, old_snapshot), [(root, 1, 0)]);
+    assert_eq!(scan_all(&heap, now.statement_snapshot().unwrap()), [(tid, 1, 3)]);
+    assert_eq!(scan_all(&heap, old_snapshot), [(root, 1, 0)]);
     volume.assert_pool_matches(engine.pool());
 }
 
@@ -58,8 +58,8 @@ fn deletion_by_command_and_by_transaction() {
     assert_eq!(heap.delete(&txn, tid, LockWait::NoWait).unwrap(), TmResult::Ok);
     txn.advance_command().unwrap();
     assert_eq!(heap.delete(&txn, tid, LockWait::NoWait).unwrap(), TmResult::Invisible, "by an earlier one");
-    assert_eq!(all(&heap, before).len(), 1);
-    assert!(all(&heap, txn.statement_snapshot().unwrap()).is_empty());
+    assert_eq!(scan_all(&heap, before).len(), 1);
+    assert!(scan_all(&heap, txn.statement_snapshot().unwrap()).is_empty());
     txn.commit().unwrap();
 
     let txn = begin(&engine);
@@ -77,7 +77,7 @@ fn deletion_by_command_and_by_transaction() {
 }
 
 #[test]
-fn a_failed_subtransaction_gives_rows_back() {
+fn an_aborted_subtransaction_leaves_rows_unchanged() {
     let (engine, _, heap) = table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 10);
@@ -88,12 +88,12 @@ fn a_failed_subtransaction_gives_rows_back() {
         txn.advance_command().unwrap();
         txn.abort_sub();
     }
-    assert_eq!(all(&heap, txn.statement_snapshot().unwrap()), [(tid, 1, 10)]);
+    assert_eq!(scan_all(&heap, txn.statement_snapshot().unwrap()), [(tid, 1, 10)]);
     assert_eq!(heap.nblocks(), 1, "what failed was pruned away");
     assert_eq!(update(&heap, &txn, tid, 12).result, TmResult::Ok);
     txn.commit().unwrap();
     let snapshot = begin(&engine).statement_snapshot().unwrap();
-    assert_eq!(via_index(&heap, tid, &snapshot).unwrap().1, 12);
+    assert_eq!(fetch_via_index(&heap, tid, &snapshot).unwrap().1, 12);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn rows_that_do_not_fit_move() {
     txn.commit().unwrap();
     assert!(heap.nblocks() >= 8);
     let snapshot = begin(&engine).statement_snapshot().unwrap();
-    let mut found: Vec<i64> = all(&heap, snapshot).iter().map(|&(_, id, _)| id).collect();
+    let mut found: Vec<i64> = scan_all(&heap, snapshot).iter().map(|&(_, id, _)| id).collect();
     found.sort_unstable();
     assert_eq!(found, (0..40).collect::<Vec<_>>());
     volume.assert_pool_matches(engine.pool());
@@ -134,17 +134,17 @@ fn an_often_updated_row_stays_on_its_page() {
         } else {
             txn.abort();
             let snapshot = begin(&engine).statement_snapshot().unwrap();
-            tid = via_index(&heap, root, &snapshot).unwrap().0;
+            tid = fetch_via_index(&heap, root, &snapshot).unwrap().0;
         }
     }
     let snapshot = begin(&engine).statement_snapshot().unwrap();
-    assert_eq!(via_index(&heap, root, &snapshot), Some((tid, 4998)));
-    assert_eq!(all(&heap, snapshot).len(), 1);
+    assert_eq!(fetch_via_index(&heap, root, &snapshot), Some((tid, 4998)));
+    assert_eq!(scan_all(&heap, snapshot).len(), 1);
     volume.assert_pool_matches(engine.pool());
 }
 
 #[test]
-fn a_full_page_gives_up_a_few_rows_and_is_then_seldom_pruned() {
+fn a_few_rows_move_off_a_full_page_which_is_then_rarely_pruned() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     let mut tids: Vec<Tid> =
@@ -157,7 +157,7 @@ fn a_full_page_gives_up_a_few_rows_and_is_then_seldom_pruned() {
             let txn = begin(&engine);
             *tid = update(&heap, &txn, *tid, 1).tid;
             txn.commit().unwrap();
-            prunings += usize::from(heap.take_pruned() > 0);
+            prunings += usize::from(heap.take_pruned_count() > 0);
             tid.block == 0
         });
     }
@@ -186,7 +186,8 @@ fn a_held_snapshot_keeps_its_version_from_being_pruned() {
             unreachable!("nobody else updates the row");
         }
         for (expect, snapshot) in &held {
-            let seen: Vec<i64> = all(&heap, snapshot.clone()).iter().map(|&(_, _, amount)| amount).collect();
+            let seen: Vec<i64> =
+                scan_all(&heap, snapshot.clone()).iter().map(|&(_, _, amount)| amount).collect();
             assert_eq!(seen, [*expect]);
         }
         if held.len() == 3 {
@@ -215,7 +216,7 @@ fn locks_and_updates_exclude_each_other_by_mode() {
             b.abort();
             // Updates and deletions conflict like locks.
             let b = begin(&engine);
-            for (mode, options) in [(NoKeyUpdate, HOT), (Update, KEY)] {
+            for (mode, options) in [(NoKeyUpdate, HOT), (Update, KEY_UPDATE)] {
                 b.begin_sub().unwrap();
                 let expect = if held.conflicts_with(mode) { TmResult::WouldBlock } else { TmResult::Ok };
                 let found =
@@ -255,14 +256,14 @@ fn a_key_share_lock_survives_updates_that_leave_the_key_alone() {
 }
 
 #[test]
-fn whoever_waited_goes_on_with_the_latest_version() {
+fn a_waiter_continues_with_the_latest_version() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
     let (first, second) = (begin(&engine), begin(&engine));
     let latest = update(&heap, &first, tid, 1).tid;
-    volume.hold();
+    volume.pause_durability();
     thread::scope(|scope| {
         let waiter = scope.spawn(|| {
             let mut buf = FetchBuf::default();
@@ -275,10 +276,13 @@ fn whoever_waited_goes_on_with_the_latest_version() {
         }
         let lsn = first.commit().unwrap();
         let (locked, values) = waiter.join().unwrap();
-        assert_eq!((locked.result, locked.tid, locked.moved, values), (TmResult::Ok, latest, true, (1, 1)));
-        assert_eq!(second.backend().dependency(), lsn, "it builds on a commit that is not durable");
+        assert_eq!(
+            (locked.result, locked.tid, locked.is_later_version, values),
+            (TmResult::Ok, latest, true, (1, 1))
+        );
+        assert_eq!(second.backend().dependency_lsn(), lsn, "it builds on a commit that is not durable");
         assert!(volume.vdl() < lsn);
-        volume.release(None);
+        volume.resume_durability(None);
     });
     assert_eq!(heap.delete(&second, latest, LockWait::NoWait).unwrap(), TmResult::Ok);
     second.commit().unwrap();
@@ -289,17 +293,17 @@ fn whoever_waited_goes_on_with_the_latest_version() {
 }
 
 #[test]
-fn an_insertion_taken_back_is_dead_at_once() {
+fn an_aborted_speculative_insertion_is_dead_immediately() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
-    heap.retract(&txn, tid).unwrap();
+    heap.abort_speculative(&txn, tid).unwrap();
     txn.advance_command().unwrap();
-    assert!(all(&heap, txn.statement_snapshot().unwrap()).is_empty());
+    assert!(scan_all(&heap, txn.statement_snapshot().unwrap()).is_empty());
     let keep = insert(&heap, &txn, 2, 0);
     txn.commit().unwrap();
     assert!(heap.update_in_place(keep, None, &row(2, 77, "changed where it lies")).unwrap());
     let snapshot = begin(&engine).statement_snapshot().unwrap();
-    assert_eq!(all(&heap, snapshot), [(keep, 2, 77)]);
+    assert_eq!(scan_all(&heap, snapshot), [(keep, 2, 77)]);
     volume.assert_pool_matches(engine.pool());
 }

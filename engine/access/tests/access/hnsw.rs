@@ -1,7 +1,7 @@
 //! Tests HNSW graphs: building in memory, concurrent changes, and the removal of unused nodes.
 
-use crate::common::{Dice, begin};
-use redoubt_access::{BTree, Engine, GraphBuilder, Nearest, NearestSearch, Tid, Workers};
+use crate::common::{TestRng, begin};
+use redoubt_access::{BTree, Engine, GraphBuilder, NearestSearch, Tid, VectorIndex, Workers};
 use redoubt_buffer::RelNode;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{NearestMethod, VectorClass, VectorFormat};
@@ -15,8 +15,8 @@ const NODE: RelNode = RelNode(30_000);
 static CLASS: VectorClass = VectorClass {
     format: &VectorFormat {
         encode: |value| {
-            let mut dice = Dice((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            Ok((0..4).flat_map(|_| (dice.roll(9973) as f32).to_le_bytes()).collect())
+            let mut dice = TestRng((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            Ok((0..4).flat_map(|_| (dice.next_below(9973) as f32).to_le_bytes()).collect())
         },
         max_dimensions: 4,
         check_size: |_| Ok(()),
@@ -29,13 +29,13 @@ static CLASS: VectorClass = VectorClass {
     by_direction: false,
 };
 
-fn open(tree: &Arc<BTree>) -> Nearest {
-    Nearest::new(tree.clone(), NearestMethod::Hnsw { m: 8, ef_construction: 24 }, &CLASS, 1 << 20)
+fn open(tree: &Arc<BTree>) -> VectorIndex {
+    VectorIndex::new(tree.clone(), NearestMethod::Hnsw { m: 8, ef_construction: 24 }, &CLASS, 1 << 20)
 }
 
 fn key(point: u32) -> Vec<u8> {
     let mut key = Vec::new();
-    Nearest::key(&CLASS, &Datum::Int8(point.into()), &mut key).unwrap();
+    VectorIndex::key(&CLASS, &Datum::Int8(point.into()), &mut key).unwrap();
     key
 }
 
@@ -59,7 +59,7 @@ fn search(tree: &Arc<BTree>, point: u32, width: usize) -> impl Iterator<Item = T
 }
 
 /// Returns how many of `points` a narrow search fails to find.
-fn missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
+fn count_missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
     points.filter(|point| search(tree, *point, 12).next().map(|row| row.block) != Some(*point)).count()
 }
 
@@ -72,7 +72,7 @@ fn vacuum(engine: &Engine, tree: &Arc<BTree>, below: u32) -> usize {
 fn any_number_of_workers_writes_the_same_graph_once() {
     let [alone, shared] = [0, 3].map(|workers| {
         let (engine, volume) = Engine::in_memory().unwrap();
-        assert_eq!(missed(&build(&engine, 1200, workers), 0..150), 0);
+        assert_eq!(count_missed(&build(&engine, 1200, workers), 0..150), 0);
         assert!(volume.cpls().len() < 120);
         volume.log_bytes()
     });
@@ -89,7 +89,7 @@ fn the_space_of_removed_nodes_is_reused() {
         tree.nblocks()
     });
     assert!(blocks[4] <= blocks[0] + 4, "{blocks:?}");
-    assert_eq!(missed(&tree, 850..1050), 0);
+    assert_eq!(count_missed(&tree, 850..1050), 0);
 }
 
 #[test]
@@ -101,13 +101,13 @@ fn insertions_searches_and_vacuum_run_together() {
         for (points, slot) in [(100..250, 2), (300..450, 2), (300..450, 3)] {
             scope.spawn(move || insert(tree, points, slot));
         }
-        scope.spawn(|| missed(tree, 0..200));
+        scope.spawn(|| count_missed(tree, 0..200));
         for below in [120, 200, 250] {
             vacuum(&engine, tree, below);
         }
     });
     assert_eq!(search(tree, 0, 1000).count(), 500);
-    assert!(missed(tree, 100..450) < 18);
+    assert!(count_missed(tree, 100..450) < 18);
     tree.check().unwrap();
 }
 
@@ -122,6 +122,6 @@ fn a_crash_during_vacuum_leaves_a_usable_graph() {
         let tree = engine.btree(NODE).unwrap();
         insert(&tree, 30..50, 2);
         vacuum(&engine, &tree, 50);
-        assert_eq!((missed(&tree, 30..80), search(&tree, 0, 1000).count()), (0, 50), "at {cpl}");
+        assert_eq!((count_missed(&tree, 30..80), search(&tree, 0, 1000).count()), (0, 50), "at {cpl}");
     }
 }

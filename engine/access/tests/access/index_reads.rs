@@ -1,19 +1,19 @@
 //! Tests the side effects of index scans: removing dead entries and prefetching pages.
 
-use crate::common::{begin, insert, table, via_index};
-use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, Unique};
+use crate::common::{begin, fetch_via_index, insert, table};
+use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, UniqueCheckMode};
 use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Xid};
 use std::sync::Arc;
 
 const ROWS: usize = 2000;
 
-fn filled(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
+fn populate_table_and_index(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
     let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
     let txn = begin(engine);
     let rows: Vec<Tid> = (0..ROWS).map(|id| insert(heap, &txn, id as i64, 0)).collect();
     for (id, tid) in rows.iter().enumerate() {
-        index.insert_unique(&txn, heap, &id.to_be_bytes(), *tid, b"", Unique::Immediate).unwrap();
+        index.insert_unique(&txn, heap, &id.to_be_bytes(), *tid, b"", UniqueCheckMode::Immediate).unwrap();
     }
     txn.commit().unwrap();
     (index, rows)
@@ -24,20 +24,20 @@ fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) 
     let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
     let (mut found, mut missing) = (0, 0);
     while let Some(entry) = scan.next(Direction::Forward).unwrap() {
-        if via_index(heap, entry.tid, snapshot).is_some() {
+        if fetch_via_index(heap, entry.tid, snapshot).is_some() {
             found += 1;
         } else {
             missing += 1;
-            scan.row_missing(heap).unwrap();
+            scan.report_missing_row(heap).unwrap();
         }
     }
     (found, missing)
 }
 
 #[test]
-fn entries_go_once_nobody_sees_their_rows() {
+fn entries_are_removed_once_their_rows_are_dead() {
     let (engine, _volume, heap) = table();
-    let (index, rows) = filled(&engine, &heap);
+    let (index, rows) = populate_table_and_index(&engine, &heap);
     let fresh = || {
         let txn = begin(&engine);
         scan(&index, &heap, &txn.statement_snapshot().unwrap())
@@ -69,12 +69,12 @@ fn pages_are_fetched_ahead_from_the_second_miss_on() {
     txn.commit().unwrap();
     let txn = begin(&engine);
     let snapshot = txn.statement_snapshot().unwrap();
-    engine.pool().drop_unpinned();
+    engine.pool().evict_unpinned();
     let mut buf = FetchBuf::default();
     let ahead = [0, 1, 2, 5, 6].map(|block| {
         heap.fetch_from_index(Tid::new(block, 1), &snapshot, &mut buf).unwrap();
         let before = engine.pool().cached_pages().len();
-        heap.fetch_after_miss(&mut buf, block + 1..100);
+        heap.prefetch_after_miss(&mut buf, block + 1..100);
         engine.pool().cached_pages().len() - before
     });
     assert_eq!(ahead, [0, 4, 0, 0, 8]);

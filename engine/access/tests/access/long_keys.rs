@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::btree::{entries, index, tid, vacuum};
-use crate::common::Dice;
+use crate::common::TestRng;
 use redoubt_access::{BTreeScan, Direction, KeyRange, MAX_ENTRY_BYTES};
 
 /// Returns a random key. Many keys share their heads, are close to the length limit of ordinary keys, or need several
 /// chunks.
-fn key(dice: &mut Dice) -> Vec<u8> {
-    let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.roll(14) as usize, 4000];
-    let mut key = vec![b'a' + dice.roll(3) as u8; lengths[dice.roll(3) as usize]];
-    let (more, letters) = if dice.roll(8) == 0 { (5000, 150) } else { (2, 3) };
-    key.extend((0..more).map(|_| b'a' + dice.roll(letters) as u8));
+fn key(dice: &mut TestRng) -> Vec<u8> {
+    let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.next_below(14) as usize, 4000];
+    let mut key = vec![b'a' + dice.next_below(3) as u8; lengths[dice.next_below(3) as usize]];
+    let (more, letters) = if dice.next_below(8) == 0 { (5000, 150) } else { (2, 3) };
+    key.extend((0..more).map(|_| b'a' + dice.next_below(letters) as u8));
     key.push(0);
     key
 }
 
 #[test]
 fn scans_agree_with_a_model() {
-    let ((engine, volume, tree), mut dice, mut model) = (index(), Dice(5), BTreeSet::new());
+    let ((engine, volume, tree), mut dice, mut model) = (index(), TestRng(5), BTreeSet::new());
     for round in 0..3 {
         // Later rounds reuse the TIDs that vacuum has freed.
         for place in (0..240).map(|n| tid(n * 7 % 240)).filter(|place| round == 0 || place.slot % 2 == 0) {
@@ -43,12 +43,12 @@ fn scans_agree_with_a_model() {
         let all = Vec::from_iter(&model);
         let (mut scan, mut at) = (BTreeScan::new(tree.clone(), KeyRange::all()), 0);
         while at < all.len() {
-            let is_back = at > 1 && dice.roll(10) == 0;
+            let is_back = at > 1 && dice.next_below(10) == 0;
             at = if is_back { at - 1 } else { at + 1 };
             let entry =
                 scan.next(if is_back { Direction::Backward } else { Direction::Forward }).unwrap().unwrap();
             assert!((entry.key, entry.tid) == (&all[at - 1].0[..], all[at - 1].1));
-            if dice.roll(20) == 0 {
+            if dice.next_below(20) == 0 {
                 scan.restore(&scan.mark());
             }
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use crate::common::{Dice, HOT, NODE, TABLE, begin, desc, table};
+use crate::common::{HOT, NODE, TABLE, TestRng, begin, desc, table};
 use redoubt_access::{
     Direction, Engine, FetchBuf, Heap, HeapScan, InsertOptions, Tid, TmResult, TupleRef, VacuumOptions,
     deform, form_tuple,
@@ -90,7 +90,7 @@ fn values_of_every_length_come_back() {
 }
 
 #[test]
-fn versions_share_what_did_not_change() {
+fn versions_share_unchanged_toast_values() {
     let (engine, _, heap) = table();
     let long = text(1, 50_000);
     let txn = begin(&engine);
@@ -151,7 +151,7 @@ fn failed_transactions_leave_values_alone() {
         txn.abort_sub();
         assert_eq!(heap.delete(&txn, tid, LockWait::NoWait).unwrap(), TmResult::Ok);
         let own = put(&heap, &txn, 2, &other);
-        heap.retract(&txn, own).unwrap();
+        heap.abort_speculative(&txn, own).unwrap();
         txn.abort();
         vacuum(&engine, &heap);
         assert_eq!(notes(&heap, begin(&engine).statement_snapshot().unwrap()).concat(), long);
@@ -163,7 +163,7 @@ fn failed_transactions_leave_values_alone() {
     let lost = heap.update(&loser, tid, &mut row(1, 1, &other), HOT, LockWait::Block).unwrap();
     assert!(matches!(lost.result, TmResult::Updated { .. }));
     let own = put(&heap, &loser, 2, &other);
-    heap.retract(&loser, own).unwrap();
+    heap.abort_speculative(&loser, own).unwrap();
     assert_eq!(heap.delete(&loser, latest, LockWait::Block).unwrap(), TmResult::Ok);
     loser.commit().unwrap();
     drop(begin(&engine).statement_snapshot().unwrap());
@@ -184,14 +184,15 @@ fn writers_readers_and_vacuum_together() {
         for (seed, &root) in (1..).zip(&tids) {
             let (engine, heap) = (&engine, &heap);
             scope.spawn(move || {
-                let mut dice = Dice(seed);
+                let mut dice = TestRng(seed);
                 let (mut tid, mut mine) = (root, text(0, 9000));
                 for _ in 0..60 {
                     let txn = begin(engine);
-                    let len = 3000 + dice.roll(30_000) as usize;
-                    let new = if dice.roll(2) == 0 { mine.clone() } else { text(dice.roll(100), len) };
+                    let len = 3000 + dice.next_below(30_000) as usize;
+                    let new =
+                        if dice.next_below(2) == 0 { mine.clone() } else { text(dice.next_below(100), len) };
                     let at = update(heap, &txn, tid, 0, &new);
-                    if dice.roll(3) == 0 {
+                    if dice.next_below(3) == 0 {
                         txn.abort();
                     } else {
                         txn.commit().unwrap();
@@ -202,7 +203,7 @@ fn writers_readers_and_vacuum_together() {
                     let mut buf = FetchBuf::default();
                     assert!(heap.fetch(tid, &snapshot, &mut buf).unwrap());
                     assert_eq!(note(buf.tuple()), mine);
-                    if dice.roll(6) == 0 && seed == 1 {
+                    if dice.next_below(6) == 0 && seed == 1 {
                         vacuum(engine, heap);
                     }
                 }
@@ -219,7 +220,7 @@ fn writers_readers_and_vacuum_together() {
 }
 
 #[test]
-fn a_row_changed_where_it_lies_by_many() {
+fn concurrent_in_place_updates_of_one_row() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     let tid = put(&heap, &txn, 1, "sequence");

@@ -1,6 +1,6 @@
 //! Tests B-trees with many equal keys against a model, single-threaded and concurrently.
 
-use crate::common::{Dice, begin};
+use crate::common::{TestRng, begin};
 use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange, Tid};
 use redoubt_buffer::{PageVolume, RelNode};
 use redoubt_txn::Xid;
@@ -26,7 +26,7 @@ fn read(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry>
 }
 
 /// Reads a range in both directions, then steps back and forth in it.
-fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut Dice) {
+fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut TestRng) {
     assert!(
         read(tree, &range, Direction::Forward) == expect && read(tree, &range, Direction::Backward) == expect
     );
@@ -34,7 +34,7 @@ fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut 
     let Some(_) = step(&mut scan, Direction::Forward) else { return };
     let mut at = 0;
     for _ in 0..6 {
-        let goal = dice.roll(expect.len() as u64) as usize;
+        let goal = dice.next_below(expect.len() as u64) as usize;
         while at != goal {
             let direction = if at < goal { Direction::Forward } else { Direction::Backward };
             at = if at < goal { at + 1 } else { at - 1 };
@@ -47,22 +47,28 @@ fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut 
 #[test]
 fn lists_agree_with_a_model() {
     for seed in 0..std::env::var("POSTING_SEEDS").map_or(30, |seeds| seeds.parse().unwrap()) {
-        let mut dice = Dice(0x9e37_79b9 * (seed as u64 + 1));
+        let mut dice = TestRng(0x9e37_79b9 * (seed as u64 + 1));
         let (padding, count) = [(0, 1500), (20, 1000), (400, 300), (1315, 150), (2600, 30)][seed % 5];
-        let (keys, blocks) = ([1, 4, 90][seed % 3], [20, 3000, 1 << 31][dice.roll(3) as usize]);
+        let (keys, blocks) = ([1, 4, 90][seed % 3], [20, 3000, 1 << 31][dice.next_below(3) as usize]);
         let key = |number: u64| [vec![7; padding], vec![number as u8]].concat();
-        let entry = |dice: &mut Dice| {
-            let payload = match dice.roll(60) {
-                0 if seed % 2 == 1 => vec![1; [3, 2697 - padding][dice.roll(2) as usize]],
+        let entry = |dice: &mut TestRng| {
+            let payload = match dice.next_below(60) {
+                0 if seed % 2 == 1 => vec![1; [3, 2697 - padding][dice.next_below(2) as usize]],
                 _ => vec![2; seed % 4],
             };
-            ((key(dice.roll(keys)), Tid::new(dice.roll(blocks) as u32, 1 + dice.roll(290) as u16)), payload)
+            (
+                (
+                    key(dice.next_below(keys)),
+                    Tid::new(dice.next_below(blocks) as u32, 1 + dice.next_below(290) as u16),
+                ),
+                payload,
+            )
         };
         let (engine, volume) = Engine::in_memory().unwrap();
         let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
         let mut model: BTreeMap<_, _> = (0..count).map(|_| entry(&mut dice)).collect();
         // Without deduplication, the leaves look like those of older formats.
-        tree.set_deduplication(dice.roll(2) == 0);
+        tree.set_deduplication(dice.next_below(2) == 0);
         let mut builder = BulkBuilder::new(tree.clone(), Some(100)).unwrap();
         model.iter().for_each(|((key, tid), payload)| builder.add(key, *tid, payload).unwrap());
         builder.finish().unwrap();
@@ -73,11 +79,11 @@ fn lists_agree_with_a_model() {
                 let is_there = model.contains_key(&full);
                 assert_eq!(tree.contains(&full.0, full.1).unwrap(), is_there, "seed {seed}");
                 let neighbours = [(&full.0[..], full.1, &payload[..])].into_iter().take(n % 2);
-                let is_in = tree.insert_neighbours(neighbours, false).unwrap() == 1;
+                let is_in = tree.insert_batch_on_leaf(neighbours, false).unwrap() == 1;
                 assert_eq!(is_in || tree.insert(&full.0, full.1, &payload).is_ok(), !is_there, "seed {seed}");
                 model.entry(full).or_insert(payload);
             }
-            let (low, high) = (key(dice.roll(keys)), key(dice.roll(keys)));
+            let (low, high) = (key(dice.next_below(keys)), key(dice.next_below(keys)));
             let within =
                 Vec::from_iter(model.clone().into_iter().filter(|(full, _)| low <= full.0 && full.0 <= high));
             check_range(
@@ -86,7 +92,8 @@ fn lists_agree_with_a_model() {
                 &within,
                 &mut dice,
             );
-            let (part, below, before) = (2 + dice.roll(9) as u16, dice.roll(blocks / 2) as u32, model.len());
+            let (part, below, before) =
+                (2 + dice.next_below(9) as u16, dice.next_below(blocks / 2) as u32, model.len());
             let mut is_dead = |tid: Tid| tid.slot.is_multiple_of(part) || tid.block < below;
             model.retain(|(_, tid), _| !is_dead(*tid));
             let done = tree.vacuum(&engine.txns().horizon(), &mut is_dead).unwrap();

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dice, HOT, KEY, all, begin, insert, row, table};
-use redoubt_access::{BTree, Engine, Heap, Inserted, Tid, TmResult, Unique};
+use crate::common::{HOT, KEY_UPDATE, TestRng, begin, insert, row, scan_all, table};
+use redoubt_access::{BTree, Engine, Heap, IndexInsertResult, Tid, TmResult, UniqueCheckMode};
 use redoubt_buffer::{MemVolume, RelNode};
 use redoubt_error::PgResult;
 use redoubt_txn::{Isolation, LockWait, Txn, Xid};
@@ -22,9 +22,9 @@ fn key(id: i64) -> Vec<u8> {
     (id as u64 ^ 1 << 63).to_be_bytes().to_vec()
 }
 
-fn put(heap: &Heap, index: &BTree, txn: &Txn, id: i64) -> PgResult<(Tid, Inserted)> {
+fn put(heap: &Heap, index: &BTree, txn: &Txn, id: i64) -> PgResult<(Tid, IndexInsertResult)> {
     let tid = insert(heap, txn, id, 0);
-    let inserted = index.insert_unique(txn, heap, &key(id), tid, b"", Unique::Immediate)?;
+    let inserted = index.insert_unique(txn, heap, &key(id), tid, b"", UniqueCheckMode::Immediate)?;
     Ok((tid, inserted))
 }
 
@@ -33,19 +33,19 @@ fn a_key_is_free_again_when_its_row_is_dead() {
     let (engine, _, heap, index) = unique_table();
     let txn = begin(&engine);
     let (first, inserted) = put(&heap, &index, &txn, 7).unwrap();
-    assert_eq!(inserted, Inserted::Done);
+    assert_eq!(inserted, IndexInsertResult::Done);
     let (second, inserted) = put(&heap, &index, &txn, 7).unwrap();
-    assert_eq!(inserted, Inserted::Conflict(first), "own rows count");
-    heap.retract(&txn, second).unwrap();
+    assert_eq!(inserted, IndexInsertResult::Conflict(first), "own rows count");
+    heap.abort_speculative(&txn, second).unwrap();
     txn.advance_command().unwrap();
     // The key may be reused after the same transaction has deleted its row.
     assert_eq!(heap.delete(&txn, first, LockWait::NoWait).unwrap(), TmResult::Ok);
     let (third, inserted) = put(&heap, &index, &txn, 7).unwrap();
-    assert_eq!(inserted, Inserted::Done);
+    assert_eq!(inserted, IndexInsertResult::Done);
     txn.commit().unwrap();
 
     let other = begin(&engine);
-    assert_eq!(put(&heap, &index, &other, 7).unwrap().1, Inserted::Conflict(third));
+    assert_eq!(put(&heap, &index, &other, 7).unwrap().1, IndexInsertResult::Conflict(third));
     assert_eq!(index.find_conflict(&other, &heap, &key(7), Tid::INVALID).unwrap(), Some(third));
     assert_eq!(index.find_conflict(&other, &heap, &key(7), third).unwrap(), None);
     assert_eq!(index.find_conflict(&other, &heap, &key(8), Tid::INVALID).unwrap(), None);
@@ -55,12 +55,12 @@ fn a_key_is_free_again_when_its_row_is_dead() {
     let txn = begin(&engine);
     let updated = heap.update(&txn, third, &mut row(7, 1, ""), HOT, LockWait::NoWait).unwrap();
     assert!(updated.hot);
-    assert_eq!(put(&heap, &index, &txn, 7).unwrap().1, Inserted::Conflict(updated.tid));
+    assert_eq!(put(&heap, &index, &txn, 7).unwrap().1, IndexInsertResult::Conflict(updated.tid));
     txn.commit().unwrap();
 }
 
 #[test]
-fn whoever_comes_second_waits_for_the_first() {
+fn a_second_inserter_of_a_key_waits_for_the_first() {
     for commits in [true, false] {
         let (engine, _, heap, index) = unique_table();
         let (first, second) = (begin(&engine), begin(&engine));
@@ -75,27 +75,27 @@ fn whoever_comes_second_waits_for_the_first() {
             } else {
                 first.abort();
             }
-            let expect = if commits { Inserted::Conflict(tid) } else { Inserted::Done };
+            let expect = if commits { IndexInsertResult::Conflict(tid) } else { IndexInsertResult::Done };
             assert_eq!(waiter.join().unwrap(), expect);
         });
     }
 }
 
 #[test]
-fn deferred_checks_let_entries_in() {
+fn deferred_checks_allow_duplicate_entries() {
     let (engine, _, heap, index) = unique_table();
     let txn = begin(&engine);
     let (first, _) = put(&heap, &index, &txn, 1).unwrap();
     let second = insert(&heap, &txn, 1, 0);
-    let inserted = index.insert_unique(&txn, &heap, &key(1), second, b"", Unique::Deferred).unwrap();
-    assert_eq!(inserted, Inserted::PerhapsDuplicate);
+    let inserted = index.insert_unique(&txn, &heap, &key(1), second, b"", UniqueCheckMode::Deferred).unwrap();
+    assert_eq!(inserted, IndexInsertResult::PossibleDuplicate);
     txn.advance_command().unwrap();
     assert_eq!(index.find_conflict(&txn, &heap, &key(1), second).unwrap(), Some(first));
     assert_eq!(heap.delete(&txn, first, LockWait::NoWait).unwrap(), TmResult::Ok);
     assert_eq!(index.find_conflict(&txn, &heap, &key(1), second).unwrap(), None);
     let third = insert(&heap, &txn, 2, 0);
-    let inserted = index.insert_unique(&txn, &heap, &key(2), third, b"", Unique::Deferred).unwrap();
-    assert_eq!(inserted, Inserted::Done);
+    let inserted = index.insert_unique(&txn, &heap, &key(2), third, b"", UniqueCheckMode::Deferred).unwrap();
+    assert_eq!(inserted, IndexInsertResult::Done);
 }
 
 #[test]
@@ -113,10 +113,10 @@ fn many_dead_versions_of_one_key() {
     for round in 0..1200 {
         let txn = begin(&engine);
         let (tid, inserted) = put(&heap, &index, &txn, 1000).unwrap();
-        assert_eq!(inserted, Inserted::Done, "{round}");
+        assert_eq!(inserted, IndexInsertResult::Done, "{round}");
         if round % 50 == 49 {
             let (_, again) = put(&heap, &index, &txn, 1000).unwrap();
-            assert!(matches!(again, Inserted::Conflict(_)));
+            assert!(matches!(again, IndexInsertResult::Conflict(_)));
         }
         txn.commit().unwrap();
         let txn = begin(&engine);
@@ -138,7 +138,7 @@ fn races_leave_one_row_per_key() {
             .map(|seed| {
                 let (engine, heap, index) = (&engine, &heap, &index);
                 scope.spawn(move || {
-                    let mut dice = Dice(seed * 0xabcdef);
+                    let mut dice = TestRng(seed * 0xabcdef);
                     let backend = engine.txns().connect(seed as i32);
                     backend.set_deadlock_timeout(Duration::from_millis(1));
                     let mut wins = 0;
@@ -146,7 +146,7 @@ fn races_leave_one_row_per_key() {
                         let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
                         let done = work(&txn, heap, index, &mut dice);
                         match done {
-                            Ok(true) if dice.roll(5) > 0 => {
+                            Ok(true) if dice.next_below(5) > 0 => {
                                 txn.commit().unwrap();
                                 wins += 1;
                             }
@@ -165,7 +165,7 @@ fn races_leave_one_row_per_key() {
             let reader = begin(&engine);
             while running.load(Ordering::SeqCst) {
                 let snapshot = reader.statement_snapshot().unwrap();
-                let rows = all(&heap, snapshot);
+                let rows = scan_all(&heap, snapshot);
                 let ids: BTreeSet<i64> = rows.iter().map(|row| row.1).collect();
                 assert_eq!(ids.len(), rows.len(), "{rows:?}");
             }
@@ -178,29 +178,30 @@ fn races_leave_one_row_per_key() {
     volume.assert_pool_matches(engine.pool());
 
     /// Inserts, updates or deletes a few rows. Returns false if it lost a race for a key.
-    fn work(txn: &Txn, heap: &Arc<Heap>, index: &BTree, dice: &mut Dice) -> PgResult<bool> {
-        for _ in 0..=dice.roll(3) {
-            let id = dice.roll(KEYS) as i64;
+    fn work(txn: &Txn, heap: &Arc<Heap>, index: &BTree, dice: &mut TestRng) -> PgResult<bool> {
+        for _ in 0..=dice.next_below(3) {
+            let id = dice.next_below(KEYS) as i64;
             // Hold the snapshot while working on its rows, as a statement does.
             let snapshot = txn.statement_snapshot()?;
-            let rows = all(heap, snapshot.clone());
+            let rows = scan_all(heap, snapshot.clone());
             match rows.iter().find(|row| row.1 == id) {
                 None => {
                     let (tid, inserted) = put(heap, index, txn, id)?;
-                    if inserted != Inserted::Done {
+                    if inserted != IndexInsertResult::Done {
                         // As in ON CONFLICT, abort the insertion and let the transaction continue.
-                        heap.retract(txn, tid)?;
+                        heap.abort_speculative(txn, tid)?;
                     }
                 }
-                Some(&(tid, _, _)) if dice.roll(2) == 0 => {
+                Some(&(tid, _, _)) if dice.next_below(2) == 0 => {
                     let result = heap.delete(txn, tid, LockWait::Block)?;
                     if result != TmResult::Ok {
                         return Ok(false);
                     }
                 }
                 Some(&(tid, _, _)) => {
-                    let moved_to = dice.roll(KEYS) as i64;
-                    let updated = heap.update(txn, tid, &mut row(moved_to, 0, ""), KEY, LockWait::Block)?;
+                    let moved_to = dice.next_below(KEYS) as i64;
+                    let updated =
+                        heap.update(txn, tid, &mut row(moved_to, 0, ""), KEY_UPDATE, LockWait::Block)?;
                     if updated.result != TmResult::Ok {
                         return Ok(false);
                     }
@@ -210,9 +211,9 @@ fn races_leave_one_row_per_key() {
                         &key(moved_to),
                         updated.tid,
                         b"",
-                        Unique::Immediate,
+                        UniqueCheckMode::Immediate,
                     )?;
-                    if inserted != Inserted::Done {
+                    if inserted != IndexInsertResult::Done {
                         return Ok(false);
                     }
                 }

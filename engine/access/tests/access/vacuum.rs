@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dice, HOT, KEY, NODE, TABLE, all, begin, insert, read, row};
+use crate::common::{HOT, KEY_UPDATE, NODE, TABLE, TestRng, begin, insert, read, row, scan_all};
 use redoubt_access::{
     AccessMethod, BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, InsertOptions, KeyRange, Tid,
     TmResult, UpdateOptions, VacuumOptions, VacuumStats,
@@ -81,7 +81,12 @@ impl Table {
     }
 
     /// Returns the id and amount of the rows found through an index.
-    fn via(&self, index: &Arc<BTree>, snapshot: &Snapshot, direction: Direction) -> Vec<(i64, i64)> {
+    fn rows_via_index(
+        &self,
+        index: &Arc<BTree>,
+        snapshot: &Snapshot,
+        direction: Direction,
+    ) -> Vec<(i64, i64)> {
         let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
         let (mut buf, mut rows) = (FetchBuf::default(), Vec::new());
         while let Some(entry) = scan.next(direction).unwrap() {
@@ -98,10 +103,10 @@ impl Table {
 
     fn check(&self, snapshot: &Snapshot) {
         let mut scanned: Vec<_> =
-            all(&self.heap, snapshot.clone()).iter().map(|row| (row.1, row.2)).collect();
+            scan_all(&self.heap, snapshot.clone()).iter().map(|row| (row.1, row.2)).collect();
         scanned.sort_unstable();
-        assert_eq!(self.via(&self.by_id, snapshot, Direction::Forward), scanned, "{snapshot:?}");
-        let mut by_amount = self.via(&self.by_amount, snapshot, Direction::Backward);
+        assert_eq!(self.rows_via_index(&self.by_id, snapshot, Direction::Forward), scanned, "{snapshot:?}");
+        let mut by_amount = self.rows_via_index(&self.by_amount, snapshot, Direction::Backward);
         by_amount.sort_unstable();
         assert_eq!(by_amount, scanned, "{snapshot:?}");
         let mut buf = FetchBuf::default();
@@ -121,7 +126,7 @@ impl Table {
 }
 
 #[test]
-fn what_is_gone_makes_room() {
+fn the_space_of_removed_rows_is_reused() {
     let (table, volume) = Table::create();
     let txn = begin(&table.engine);
     (0..3000).for_each(|id| table.put(&txn, id, id * 2));
@@ -133,7 +138,7 @@ fn what_is_gone_makes_room() {
     assert_eq!(table.vacuum().pages_scanned, 0, "nothing has changed since");
 
     let txn = begin(&table.engine);
-    for (tid, id, _) in all(&table.heap, txn.statement_snapshot().unwrap()) {
+    for (tid, id, _) in scan_all(&table.heap, txn.statement_snapshot().unwrap()) {
         if id % 4 != 0 {
             assert_eq!(table.heap.delete(&txn, tid, LockWait::NoWait).unwrap(), TmResult::Ok);
         }
@@ -159,7 +164,7 @@ fn what_is_gone_makes_room() {
 }
 
 #[test]
-fn an_empty_tail_goes_and_the_table_grows_again() {
+fn an_empty_tail_is_truncated_and_the_table_grows_again() {
     let (table, volume) = Table::create();
     let txn = begin(&table.engine);
     (0..2000).for_each(|id| table.put(&txn, id, id));
@@ -167,7 +172,7 @@ fn an_empty_tail_goes_and_the_table_grows_again() {
     table.vacuum();
     let blocks = table.heap.nblocks();
     let txn = begin(&table.engine);
-    for (tid, id, _) in all(&table.heap, txn.statement_snapshot().unwrap()) {
+    for (tid, id, _) in scan_all(&table.heap, txn.statement_snapshot().unwrap()) {
         if id >= 100 {
             table.heap.delete(&txn, tid, LockWait::NoWait).unwrap();
         }
@@ -212,7 +217,7 @@ fn free_space_is_known_to_the_next_writer() {
     (0..2000).for_each(|id| table.put(&txn, id, id));
     txn.commit().unwrap();
     let txn = begin(&table.engine);
-    for (tid, id, _) in all(&table.heap, txn.statement_snapshot().unwrap()) {
+    for (tid, id, _) in scan_all(&table.heap, txn.statement_snapshot().unwrap()) {
         if id < 1500 {
             table.heap.delete(&txn, tid, LockWait::NoWait).unwrap();
         }
@@ -232,7 +237,7 @@ fn volume_end(volume: &MemVolume) -> redoubt_buffer::Lsn {
 }
 
 #[test]
-fn vacuum_beside_everything_else() {
+fn vacuum_runs_concurrently_with_readers_and_writers() {
     const ROWS: i64 = 150;
     let (table, volume) = Table::create();
     let txn = begin(&table.engine);
@@ -245,13 +250,13 @@ fn vacuum_beside_everything_else() {
             .map(|seed| {
                 let table = &table;
                 scope.spawn(move || {
-                    let mut dice = Dice(seed * 0x51ed);
+                    let mut dice = TestRng(seed * 0x51ed);
                     let backend = table.engine.txns().connect(seed as i32);
                     backend.set_deadlock_timeout(Duration::from_millis(1));
                     for _ in 0..250 {
                         let txn = table.engine.txns().begin(&backend, Isolation::ReadCommitted);
                         match work(&txn, table, &mut dice) {
-                            Ok(true) if dice.roll(5) > 0 => drop(txn.commit().unwrap()),
+                            Ok(true) if dice.next_below(5) > 0 => drop(txn.commit().unwrap()),
                             Ok(_) => txn.abort(),
                             Err(error) => {
                                 assert_eq!(error.code().as_str(), "40P01");
@@ -270,12 +275,12 @@ fn vacuum_beside_everything_else() {
         scope.spawn(|| {
             let reader = begin(&table.engine);
             let mut old = reader.statement_snapshot().unwrap();
-            let mut dice = Dice(4);
+            let mut dice = TestRng(4);
             while running.load(Ordering::SeqCst) {
                 let snapshot = reader.statement_snapshot().unwrap();
                 table.check(&snapshot);
                 table.check(&old);
-                if dice.roll(4) == 0 {
+                if dice.next_below(4) == 0 {
                     old = snapshot;
                 }
             }
@@ -298,19 +303,23 @@ fn vacuum_beside_everything_else() {
         assert_eq!(indexed, table.by_amount.check().unwrap().len());
     }
 
-    fn work(txn: &Txn, table: &Table, dice: &mut Dice) -> PgResult<bool> {
+    fn work(txn: &Txn, table: &Table, dice: &mut TestRng) -> PgResult<bool> {
         let snapshot = txn.statement_snapshot()?;
-        let rows = all(&table.heap, snapshot.clone());
-        for _ in 0..=dice.roll(4) {
-            let (tid, id, amount) = rows[dice.roll(rows.len() as u64) as usize];
-            let result = match dice.roll(6) {
+        let rows = scan_all(&table.heap, snapshot.clone());
+        for _ in 0..=dice.next_below(4) {
+            let (tid, id, amount) = rows[dice.next_below(rows.len() as u64) as usize];
+            let result = match dice.next_below(6) {
                 0 => {
-                    table.put(txn, ROWS + dice.roll(1_000_000) as i64, amount);
+                    table.put(txn, ROWS + dice.next_below(1_000_000) as i64, amount);
                     table.heap.delete(txn, tid, LockWait::Block)?
                 }
-                1 | 2 => {
-                    table.update(txn, tid, id, amount + 1, UpdateOptions { key_changed: false, ..KEY })?
-                }
+                1 | 2 => table.update(
+                    txn,
+                    tid,
+                    id,
+                    amount + 1,
+                    UpdateOptions { key_changed: false, ..KEY_UPDATE },
+                )?,
                 _ => table.update(txn, tid, id, amount, HOT)?,
             };
             if result != TmResult::Ok {

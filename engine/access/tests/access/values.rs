@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redoubt_access::value::{Values, encode};
+use redoubt_access::value::{ValueReader, encode};
 use redoubt_access::{PartialTuple, TupleRef, deform, deform_needed, form_tuple};
 use redoubt_functions::{
     ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Interval, PlainEnv, RecordValue, TidValue,
@@ -77,22 +77,22 @@ fn samples() -> Vec<Datum> {
 }
 
 #[test]
-fn values_come_back() {
+fn values_round_trip() {
     for datum in samples() {
         let bytes = stored(&datum);
-        let mut values = Values::new(&bytes);
+        let mut values = ValueReader::new(&bytes);
         let back = values.read().unwrap();
         assert!(values.is_empty());
         assert_eq!(format!("{back:?}"), format!("{datum:?}"));
         assert_eq!(stored(&back), bytes, "{datum:?} has one form");
-        let mut values = Values::new(&bytes);
+        let mut values = ValueReader::new(&bytes);
         assert_eq!(values.raw().unwrap(), bytes);
         assert!(values.is_empty());
     }
 }
 
 #[test]
-fn numbers_come_back() {
+fn numbers_round_trip() {
     let env = PlainEnv::default();
     for (text, bytes) in [
         ("0", 4),
@@ -110,23 +110,23 @@ fn numbers_come_back() {
     ] {
         let number = io::input(types::NUMERIC, -1, text, &env).unwrap();
         let stored = stored(&number);
-        let back = Values::new(&stored).read().unwrap();
+        let back = ValueReader::new(&stored).read().unwrap();
         let show = |number| io::output_string(number, types::NUMERIC, &env).unwrap();
         assert_eq!(show(&back), show(&number));
         assert!(stored.len() <= bytes, "{text} takes {} bytes", stored.len());
         for end in 0..stored.len() {
-            assert!(Values::new(&stored[..end]).read().is_err());
+            assert!(ValueReader::new(&stored[..end]).read().is_err());
         }
         for at in 0..stored.len() {
             let mut bent = stored.clone();
             bent[at] ^= 0xff;
-            let _ = Values::new(&bent).read();
+            let _ = ValueReader::new(&bent).read();
         }
     }
 }
 
 #[test]
-fn short_values_are_short() {
+fn small_values_are_stored_compactly() {
     for (datum, bytes) in [
         (Datum::Int4(0), 1),
         (Datum::Int4(-1), 2),
@@ -150,16 +150,19 @@ fn damaged_values_are_errors() {
     for datum in samples() {
         let bytes = stored(&datum);
         for end in 0..bytes.len() {
-            assert!(Values::new(&bytes[..end]).read().is_err() || end == 0 && bytes.is_empty(), "{datum:?}");
-            assert!(Values::new(&bytes[..end]).skip().is_err());
+            assert!(
+                ValueReader::new(&bytes[..end]).read().is_err() || end == 0 && bytes.is_empty(),
+                "{datum:?}"
+            );
+            assert!(ValueReader::new(&bytes[..end]).skip().is_err());
         }
         for at in 0..bytes.len().min(60) {
             for flip in [1, 0x80, 0xff] {
                 let mut bent = bytes.clone();
                 bent[at] ^= flip;
                 // Any result is acceptable, as long as there is no panic.
-                let _ = Values::new(&bent).read();
-                let _ = Values::new(&bent).skip();
+                let _ = ValueReader::new(&bent).read();
+                let _ = ValueReader::new(&bent).skip();
             }
         }
     }
@@ -168,7 +171,7 @@ fn damaged_values_are_errors() {
         nested = Datum::Array(Arc::new(ArrayValue::from_elems(types::INT4, vec![nested])));
     }
     let bytes = stored(&nested);
-    assert!(Values::new(&bytes).read().is_ok());
+    assert!(ValueReader::new(&bytes).read().is_ok());
     let too_deep = Datum::Array(Arc::new(ArrayValue::from_elems(types::INT4, vec![nested])));
     assert_eq!(encode(&too_deep, &mut Vec::new()).unwrap_err().code().as_str(), "54000");
     assert!(encode(&Datum::Void, &mut Vec::new()).is_err());
@@ -179,7 +182,7 @@ fn records_keep_their_types() {
     let desc = TupleDesc::new(vec![Attribute::new("a", types::INT4), Attribute::new("b", types::TEXT)]);
     let fields = vec![Datum::Int4(5), Datum::text("x")].into();
     let record = Datum::Record(Arc::new(RecordValue { type_oid: 16_500, desc, fields }));
-    let back = Values::new(&stored(&record)).read().unwrap().as_record().unwrap();
+    let back = ValueReader::new(&stored(&record)).read().unwrap().as_record().unwrap();
     assert_eq!(back.type_oid, 16_500);
     assert_eq!(
         back.desc.attrs.iter().map(|attr| attr.type_oid).collect::<Vec<_>>(),
@@ -189,7 +192,7 @@ fn records_keep_their_types() {
 }
 
 #[test]
-fn rows_by_descriptor() {
+fn rows_are_decoded_according_to_their_descriptor() {
     let column = |name: &str| Attribute::new(name, types::INT4);
     let old = TupleDesc::new(vec![column("a"), column("b"), column("c")]);
     let mut row = Vec::new();

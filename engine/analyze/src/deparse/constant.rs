@@ -2,26 +2,26 @@
 
 use super::Printer;
 use crate::query::{ColumnType, Expr};
-use crate::stored::{BoundEnd, StoredBound};
+use crate::stored::{RangeBoundValue, StoredBound};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, io, types};
 
 /// When to print a `::type` label after a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Label {
+pub(super) enum TypeLabel {
     /// Never, because an enclosing cast gives the type.
     Never,
     /// Only if the literal alone would be parsed as another type.
-    Needed,
+    IfNeeded,
     /// Always, because a bare number would be parsed as a column number.
     Always,
 }
 
 impl Printer<'_> {
-    pub(super) fn constant(&mut self, value: &Datum, ty: ColumnType, label: Label) -> PgResult<()> {
+    pub(super) fn constant(&mut self, value: &Datum, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
         if value.is_null() {
             self.text("NULL");
-            if label != Label::Never {
+            if label != TypeLabel::Never {
                 self.text("::");
                 self.type_name(ty.type_oid, ty.typmod)?;
             }
@@ -49,11 +49,11 @@ impl Printer<'_> {
                 self.text(&format!("'{text}'"));
             }
             _ => {
-                self.quoted(&text);
+                self.string_literal(&text);
                 needs_label = ty.type_oid != types::UNKNOWN;
             }
         }
-        if label == Label::Always || (needs_label && label != Label::Never) {
+        if label == TypeLabel::Always || (needs_label && label != TypeLabel::Never) {
             self.text("::");
             self.type_name(ty.type_oid, ty.typmod)?;
         }
@@ -62,14 +62,14 @@ impl Printer<'_> {
 
     pub(super) fn partition_bound(&mut self, bound: &StoredBound) -> PgResult<()> {
         let value = |p: &mut Self, value: &Expr| match value {
-            Expr::Const { value, ty } => p.constant(value, *ty, Label::Never),
+            Expr::Const { value, ty } => p.constant(value, *ty, TypeLabel::Never),
             other => p.expr(other, false),
         };
-        let end = |p: &mut Self, end: &BoundEnd| {
+        let end = |p: &mut Self, end: &RangeBoundValue| {
             match end {
-                BoundEnd::Min => p.text("MINVALUE"),
-                BoundEnd::Max => p.text("MAXVALUE"),
-                BoundEnd::Value(expr) => value(p, expr)?,
+                RangeBoundValue::Min => p.text("MINVALUE"),
+                RangeBoundValue::Max => p.text("MAXVALUE"),
+                RangeBoundValue::Value(expr) => value(p, expr)?,
             }
             Ok(())
         };
@@ -79,10 +79,10 @@ impl Printer<'_> {
                 format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})")
             }
             StoredBound::List(values) => {
-                format!("FOR VALUES IN ({})", self.aside(|p| p.list(values, value))?)
+                format!("FOR VALUES IN ({})", self.capture(|p| p.list(values, value))?)
             }
             StoredBound::Range(from, to) => {
-                let (from, to) = (self.aside(|p| p.list(from, end))?, self.aside(|p| p.list(to, end))?);
+                let (from, to) = (self.capture(|p| p.list(from, end))?, self.capture(|p| p.list(to, end))?);
                 format!("FOR VALUES FROM ({from}) TO ({to})")
             }
         };
@@ -91,11 +91,11 @@ impl Printer<'_> {
     }
 
     /// Prints COLLATE if the constant's collation differs from its type's.
-    fn constant_collation(&mut self, ty: ColumnType, label: Label) -> PgResult<()> {
-        if ty.collation == 0 || label == Label::Never {
+    fn constant_collation(&mut self, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
+        if ty.collation == 0 || label == TypeLabel::Never {
             return Ok(());
         }
-        let own = self.context.catalog.type_info_must(ty.type_oid)?.collation;
+        let own = self.context.catalog.require_type_info(ty.type_oid)?.collation;
         if ty.collation != own {
             let name = self.collation_name(ty.collation)?;
             self.text(&format!(" COLLATE {name}"));
@@ -104,7 +104,7 @@ impl Printer<'_> {
     }
 
     /// Prints a string literal, escaped according to the session's settings.
-    pub(super) fn quoted(&mut self, text: &str) {
+    pub(super) fn string_literal(&mut self, text: &str) {
         self.out.push('\'');
         let backslash = if self.context.env.settings().standard_strings { r"\" } else { r"\\" };
         self.out.push_str(&text.replace('\'', "''").replace('\\', backslash));

@@ -2,9 +2,9 @@
 //! `pg_get_indexdef` show them.
 
 use super::{DeparseContext, Printer, deparse_expr, deparse_query};
-use crate::Place;
-use crate::default_expr::{TableShape, analyze_expression};
-use crate::domain::{domain_shape, with_capitals};
+use crate::ParseExprKind;
+use crate::ddl_expr::{TableShape, analyze_expression};
+use crate::domain::{domain_value_table, uppercase_value_keyword};
 use crate::params::Params;
 use crate::query::{CallForm, Expr, Query};
 use crate::statement::{AnalyzeContext, analyze_for_names};
@@ -19,12 +19,12 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 impl<'a> DeparseContext<'a> {
-    pub(super) fn again(&self) -> DeparseContext<'a> {
+    pub(super) fn reborrow(&self) -> DeparseContext<'a> {
         DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: self.pretty }
     }
 
     /// The context for analyzing a stored definition with the given search path.
-    pub(super) fn reading<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
+    pub(super) fn analyze_context<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
     where
         'a: 'b,
     {
@@ -38,10 +38,10 @@ impl<'a> DeparseContext<'a> {
     pub fn view_definition(&self, view: &Relation) -> PgResult<String> {
         let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
         let path = [PG_CATALOG, view.namespace];
-        let query: Query = analyze_for_names(&raw, self.reading(&path))?;
+        let query: Query = analyze_for_names(&raw, self.analyze_context(&path))?;
         let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
-        Ok(deparse_query(&query, Some(&names), self.again())? + ";")
+        Ok(deparse_query(&query, Some(&names), self.reborrow())? + ";")
     }
 
     /// A stored expression (`pg_get_expr`): a default, a condition, an index's expression, a partition's bound.
@@ -49,8 +49,8 @@ impl<'a> DeparseContext<'a> {
     /// # Errors
     /// Fails if a catalog lookup fails.
     pub fn stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<String> {
-        if let Some(bound) = StoredBound::read(text, self.reading(&[]))? {
-            return Printer::new(self.again()).aside(|p| p.partition_bound(&bound));
+        if let Some(bound) = StoredBound::read(text, self.analyze_context(&[]))? {
+            return Printer::new(self.reborrow()).capture(|p| p.partition_bound(&bound));
         }
         let error = match self.read_expression(text, table) {
             Ok(expr) => return self.print_expression(&expr, table),
@@ -66,18 +66,18 @@ impl<'a> DeparseContext<'a> {
 
     fn read_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
-        let shape = table.map(shape_of);
+        let shape = table.map(table_shape);
         match table {
             Some(table) => {
                 let path = [PG_CATALOG, table.namespace];
-                analyze_expression(&raw, Place::Other, shape.as_ref(), self.reading(&path))
+                analyze_expression(&raw, ParseExprKind::Other, shape.as_ref(), self.analyze_context(&path))
             }
-            None => analyze_expression(&raw, Place::Other, None, self.reading(&[PG_CATALOG])),
+            None => analyze_expression(&raw, ParseExprKind::Other, None, self.analyze_context(&[PG_CATALOG])),
         }
     }
 
     fn print_expression(&self, expr: &Expr, table: Option<&Relation>) -> PgResult<String> {
-        deparse_expr(expr, table.map(shape_of).as_ref(), self.again())
+        deparse_expr(expr, table.map(table_shape).as_ref(), self.reborrow())
     }
 
     fn relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
@@ -97,7 +97,8 @@ impl<'a> DeparseContext<'a> {
             'p' | 'u' => self.key_definition(constraint)?,
             'n' if constraint.conrelid == 0 => "NOT NULL".to_string(),
             'n' => {
-                let column = columns(&*self.relation(constraint.conrelid)?, constraint.conkey.as_deref());
+                let column =
+                    column_name_list(&*self.relation(constraint.conrelid)?, constraint.conkey.as_deref());
                 format!("NOT NULL {column}{}", if constraint.connoinherit { " NO INHERIT" } else { "" })
             }
             't' => "TRIGGER".to_string(),
@@ -131,19 +132,28 @@ impl<'a> DeparseContext<'a> {
     }
 
     fn domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
-        let shape = domain_shape(&self.catalog.type_must(domain)?.row, &self.catalog)?;
+        let shape = domain_value_table(&self.catalog.require_type(domain)?.row, &self.catalog)?;
         let raw = redoubt_sql::parse_expression(text)?;
-        let expr = analyze_expression(&raw, Place::Other, Some(&shape), self.reading(&[PG_CATALOG]))?;
-        Ok(with_capitals(&deparse_expr(&expr, Some(&shape), self.again())?))
+        let expr = analyze_expression(
+            &raw,
+            ParseExprKind::Other,
+            Some(&shape),
+            self.analyze_context(&[PG_CATALOG]),
+        )?;
+        Ok(uppercase_value_keyword(&deparse_expr(&expr, Some(&shape), self.reborrow())?))
     }
 
     fn foreign_key_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let (table, target) = (self.relation(constraint.conrelid)?, self.relation(constraint.confrelid)?);
         let list = |table: &Relation, key: Option<&[i16]>| match key {
             Some([rest @ .., last]) if constraint.conperiod => {
-                format!("{}, PERIOD {}", columns(table, Some(rest)), columns(table, Some(&[*last])))
+                format!(
+                    "{}, PERIOD {}",
+                    column_name_list(table, Some(rest)),
+                    column_name_list(table, Some(&[*last]))
+                )
             }
-            _ => columns(table, key),
+            _ => column_name_list(table, key),
         };
         let own = list(&table, constraint.conkey.as_deref());
         let name = self.catalog.relation_name(&target, self.path)?;
@@ -165,7 +175,7 @@ impl<'a> DeparseContext<'a> {
             write!(out, " ON {event} {action}").expect("a String takes all writes");
         }
         if let Some(set) = constraint.confdelsetcols.as_deref().filter(|set| !set.is_empty()) {
-            write!(out, " ({})", columns(&table, Some(set))).expect("a String takes all writes");
+            write!(out, " ({})", column_name_list(&table, Some(set))).expect("a String takes all writes");
         }
         Ok(out)
     }
@@ -178,11 +188,11 @@ impl<'a> DeparseContext<'a> {
             out += " NULLS NOT DISTINCT";
         }
         let period = if constraint.conperiod { " WITHOUT OVERLAPS" } else { "" };
-        write!(out, " ({}{period})", columns(&table, constraint.conkey.as_deref()))
+        write!(out, " ({}{period})", column_name_list(&table, constraint.conkey.as_deref()))
             .expect("a String takes all writes");
         if let Some(index) = index.filter(|index| index.columns.len() > index.key_columns) {
             let included: Vec<i16> = index.columns[index.key_columns..].iter().map(|c| c.attnum).collect();
-            write!(out, " INCLUDE ({})", columns(&table, Some(&included)))
+            write!(out, " INCLUDE ({})", column_name_list(&table, Some(&included)))
                 .expect("a String takes all writes");
         }
         Ok(out)
@@ -244,7 +254,7 @@ impl<'a> DeparseContext<'a> {
             out += " NULLS NOT DISTINCT";
         }
         if !index.options.is_empty() {
-            let options: Vec<String> = index.options.iter().map(|option| printed_option(option)).collect();
+            let options: Vec<String> = index.options.iter().map(|option| format_option(option)).collect();
             write!(out, " WITH ({})", options.join(", ")).expect("a String takes all writes");
         }
         if let Some(predicate) = &index.predicate {
@@ -280,7 +290,7 @@ impl<'a> DeparseContext<'a> {
 
     fn index_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
         let Some(text) = &column.expression else {
-            return Ok(columns(table, Some(&[column.attnum])));
+            return Ok(column_name_list(table, Some(&[column.attnum])));
         };
         self.key_expression(text, table)
     }
@@ -332,7 +342,7 @@ impl<'a> DeparseContext<'a> {
     }
 }
 
-pub(super) fn shape_of(table: &Relation) -> TableShape {
+pub(super) fn table_shape(table: &Relation) -> TableShape {
     TableShape {
         name: table.name.clone(),
         relid: table.oid,
@@ -342,7 +352,7 @@ pub(super) fn shape_of(table: &Relation) -> TableShape {
 }
 
 /// Names of a table's columns.
-fn columns(table: &Relation, numbers: Option<&[i16]>) -> String {
+fn column_name_list(table: &Relation, numbers: Option<&[i16]>) -> String {
     let name = |number: &i16| {
         let attribute = usize::try_from(*number - 1).ok().and_then(|at| table.desc.attrs.get(at));
         attribute.map_or_else(|| "???".to_string(), |attribute| quote_identifier(&attribute.name))
@@ -373,7 +383,7 @@ pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
 }
 
 /// `name=value` with the value quoted unless it is a plain identifier.
-fn printed_option(option: &str) -> String {
+fn format_option(option: &str) -> String {
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     let quoted = quote_identifier(value);
     let value = if quoted == value { quoted } else { format!("'{}'", value.replace('\'', "''")) };

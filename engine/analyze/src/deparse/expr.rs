@@ -1,7 +1,7 @@
 //! Expressions (ruleutils.c's `get_rule_expr`).
 
 use super::Printer;
-use super::constant::Label;
+use super::constant::TypeLabel;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types;
@@ -14,16 +14,16 @@ impl Printer<'_> {
             self.print_join_column(&column);
             return Ok(());
         }
-        self.spelled_out(expr, show_implicit || self.is_merged_cast(expr))
+        self.expanded_expr(expr, show_implicit || self.is_merged_cast(expr))
     }
 
     /// Prints an expression in full, even if it is a merged column that could be printed by name.
-    pub(super) fn spelled_out(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn expanded_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
-            Expr::Const { value, ty } => self.constant(value, *ty, Label::Needed),
+            Expr::Const { value, ty } => self.constant(value, *ty, TypeLabel::IfNeeded),
             Expr::Var(var) => self.variable(var, false).map(|_| ()),
             Expr::Param { number, .. } => {
-                match self.rows.get(number - 1) {
+                match self.row_param_names.get(number - 1) {
                     Some(row) => self.text(&format!("{row}.*")),
                     None => self.parameter(*number),
                 }
@@ -35,15 +35,15 @@ impl Printer<'_> {
                 self.coercion(arg, *ty, *explicit, expr, show_implicit)
             }
             Expr::ArrayCoerce { arg, element, ty } => {
-                self.coercion(arg, *ty, !crate::default_expr::is_implicit(element), expr, show_implicit)
+                self.coercion(arg, *ty, !crate::ddl_expr::is_implicit(element), expr, show_implicit)
             }
-            Expr::And(args) => self.connective(args, " AND ", expr),
-            Expr::Or(args) => self.connective(args, " OR ", expr),
+            Expr::And(args) => self.bool_expr(args, " AND ", expr),
+            Expr::Or(args) => self.bool_expr(args, " OR ", expr),
             Expr::Not(arg) => {
-                self.open();
+                self.open_paren();
                 self.text("NOT ");
-                self.paren(arg, false, expr)?;
-                self.close();
+                self.operand(arg, false, expr)?;
+                self.close_paren();
                 Ok(())
             }
             Expr::IsNull { arg, negated, row } => self.null_test(arg, *negated, *row, expr),
@@ -55,10 +55,12 @@ impl Printer<'_> {
                 self.text(")");
                 Ok(())
             }
-            Expr::Case { arg, whens, otherwise, .. } => match crate::parent_row::converted_row(expr) {
-                Some(row) => self.coercion(row, expr.ty(), true, expr, true),
-                None => self.case(arg.as_deref(), whens, otherwise),
-            },
+            Expr::Case { arg, whens, otherwise, .. } => {
+                match crate::parent_row::parent_conversion_input(expr) {
+                    Some(row) => self.coercion(row, expr.ty(), true, expr, true),
+                    None => self.case(arg.as_deref(), whens, otherwise),
+                }
+            }
             Expr::Placeholder { value, .. } => self.expr(value, true),
             Expr::CaseTest(_) => {
                 self.text("CASE_TEST_EXPR");
@@ -70,12 +72,12 @@ impl Printer<'_> {
             }
             Expr::ScalarArrayOp { call, any } => self.scalar_array_op(call, *any, expr),
             Expr::Array { elements, ty, .. } => self.array(elements, *ty),
-            Expr::Row { .. } if self.whole_join(expr, ".*") => Ok(()),
+            Expr::Row { .. } if self.print_whole_join_row(expr, ".*") => Ok(()),
             Expr::Row { fields, ty, .. } => self.row(fields, *ty),
             Expr::RowCompare { calls, .. } => self.row_compare(calls),
-            Expr::FieldSelect { arg, field, name, .. } => self.field(arg, *field, name),
+            Expr::FieldSelect { arg, field, name, .. } => self.field_select(arg, *field, name),
             Expr::Subscript { arg, indexes, slice, .. } => self.subscript(arg, indexes, *slice),
-            Expr::Store(store) => self.store(store),
+            Expr::Store(store) => self.partial_assignment(store),
             Expr::Aggregate(aggregate) => self.aggregate(aggregate),
             Expr::Grouping { keys, levels_up } => self.grouping(keys, *levels_up),
             Expr::WindowFunc(call) => self.window_func(call),
@@ -89,19 +91,19 @@ impl Printer<'_> {
                 Ok(())
             }
             Expr::Collate { arg, collation, .. } => {
-                self.open();
-                self.paren(arg, show_implicit, expr)?;
+                self.open_paren();
+                self.operand(arg, show_implicit, expr)?;
                 let name = self.collation_name(*collation)?;
                 self.text(&format!(" COLLATE {name}"));
-                self.close();
+                self.close_paren();
                 Ok(())
             }
         }
     }
 
     fn null_test(&mut self, arg: &Expr, negated: bool, tests_fields: bool, test: &Expr) -> PgResult<()> {
-        self.open();
-        self.paren(arg, true, test)?;
+        self.open_paren();
+        self.operand(arg, true, test)?;
         // IS NULL on a composite value would test its fields, not the value as a whole.
         let whole = !tests_fields && self.is_composite(arg.ty().type_oid)?;
         self.text(match (whole, negated) {
@@ -110,13 +112,13 @@ impl Printer<'_> {
             (true, false) => " IS NOT DISTINCT FROM NULL",
             (true, true) => " IS DISTINCT FROM NULL",
         });
-        self.close();
+        self.close_paren();
         Ok(())
     }
 
     fn boolean_test(&mut self, arg: &Expr, value: Option<bool>, negated: bool, test: &Expr) -> PgResult<()> {
-        self.open();
-        self.paren(arg, false, test)?;
+        self.open_paren();
+        self.operand(arg, false, test)?;
         self.text(match (value, negated) {
             (Some(true), false) => " IS TRUE",
             (Some(true), true) => " IS NOT TRUE",
@@ -125,12 +127,12 @@ impl Printer<'_> {
             (None, false) => " IS UNKNOWN",
             (None, true) => " IS NOT UNKNOWN",
         });
-        self.close();
+        self.close_paren();
         Ok(())
     }
 
     pub(super) fn is_composite(&self, type_oid: u32) -> PgResult<bool> {
-        Ok(type_oid == types::RECORD || self.context.catalog.type_info_must(type_oid)?.typtype == 'c')
+        Ok(type_oid == types::RECORD || self.context.catalog.require_type_info(type_oid)?.typtype == 'c')
     }
 
     /// Prints a column reference. Returns the name that an output column would get from it, or `None` for a whole row.
@@ -159,7 +161,7 @@ impl Printer<'_> {
                 Some(columns.get(index).ok_or_else(unknown)?.to_string())
             }
         };
-        let need_prefix = self.prefix || column.is_none();
+        let need_prefix = self.qualify_columns || column.is_none();
         if let (true, Some(relation)) = (need_prefix, relation.clone()) {
             self.ident(&relation);
             self.text(".");
@@ -179,7 +181,7 @@ impl Printer<'_> {
     }
 
     /// Prints an operand, in parentheses if pretty mode needs them.
-    pub(super) fn paren(&mut self, expr: &Expr, show_implicit: bool, parent: &Expr) -> PgResult<()> {
+    pub(super) fn operand(&mut self, expr: &Expr, show_implicit: bool, parent: &Expr) -> PgResult<()> {
         let needed = self.context.pretty && !self.is_simple(expr, parent);
         if needed {
             self.text("(");
@@ -200,7 +202,7 @@ impl Printer<'_> {
         show_implicit: bool,
     ) -> PgResult<()> {
         if !explicit && !show_implicit {
-            return self.paren(arg, false, parent);
+            return self.operand(arg, false, parent);
         }
         // A cast with a length implies a preceding cast from another type, but not one that only drops a length.
         let inner = match arg {
@@ -220,55 +222,55 @@ impl Printer<'_> {
         match arg {
             // The cast gives the type, so the constant needs no label.
             Expr::Const { value, ty: from } if from.type_oid == ty.type_oid && from.typmod == -1 => {
-                self.constant(value, *from, Label::Never)?;
+                self.constant(value, *from, TypeLabel::Never)?;
             }
             _ => {
-                self.open();
-                self.paren(arg, false, parent)?;
-                self.close();
+                self.open_paren();
+                self.operand(arg, false, parent)?;
+                self.close_paren();
             }
         }
         self.text("::");
         self.type_name(ty.type_oid, ty.typmod)
     }
 
-    fn connective(&mut self, args: &[Expr], word: &str, parent: &Expr) -> PgResult<()> {
-        self.open();
+    fn bool_expr(&mut self, args: &[Expr], word: &str, parent: &Expr) -> PgResult<()> {
+        self.open_paren();
         for (index, arg) in args.iter().enumerate() {
             if index > 0 {
                 self.text(word);
             }
-            self.paren(arg, false, parent)?;
+            self.operand(arg, false, parent)?;
         }
-        self.close();
+        self.close_paren();
         Ok(())
     }
 
     fn distinct(&mut self, equality: &Call, negated: bool, parent: &Expr) -> PgResult<()> {
         // IS NOT DISTINCT FROM is printed as NOT applied to IS DISTINCT FROM.
         if negated {
-            self.open();
+            self.open_paren();
             self.text("NOT ");
         }
-        self.open();
-        self.paren(&equality.args[0], true, parent)?;
+        self.open_paren();
+        self.operand(&equality.args[0], true, parent)?;
         self.text(" IS DISTINCT FROM ");
-        self.paren(&equality.args[1], true, parent)?;
-        self.close();
+        self.operand(&equality.args[1], true, parent)?;
+        self.close_paren();
         if negated {
-            self.close();
+            self.close_paren();
         }
         Ok(())
     }
 
     fn case(&mut self, arg: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> PgResult<()> {
-        self.keyword_in_place("CASE");
+        self.case_keyword("CASE");
         if let Some(arg) = arg {
             self.text(" ");
             self.expr(arg, true)?;
         }
         for (condition, result) in whens {
-            self.blank_in_line();
+            self.space_if_one_line();
             self.keyword("WHEN ", 0, 0, 0);
             match (arg, condition) {
                 // Omit the comparison with the CASE argument, which the analyzer generated.
@@ -278,16 +280,16 @@ impl Printer<'_> {
             self.text(" THEN ");
             self.expr(result, true)?;
         }
-        self.blank_in_line();
+        self.space_if_one_line();
         self.keyword("ELSE ", 0, 0, 0);
         self.expr(otherwise, true)?;
-        self.blank_in_line();
+        self.space_if_one_line();
         self.keyword("END", -INDENT_CASE, 0, 0);
         Ok(())
     }
 
     /// Starts a new line with the CASE keyword, and indents the clauses that follow.
-    fn keyword_in_place(&mut self, word: &str) {
+    fn case_keyword(&mut self, word: &str) {
         self.keyword(word, 0, INDENT_CASE, 0);
     }
 
@@ -300,11 +302,11 @@ impl Printer<'_> {
     }
 
     fn scalar_array_op(&mut self, call: &Call, any: bool, parent: &Expr) -> PgResult<()> {
-        let name = self.call_operator(call)?;
-        self.open();
-        self.paren(&call.args[0], true, parent)?;
+        let name = self.call_operator_name(call)?;
+        self.open_paren();
+        self.operand(&call.args[0], true, parent)?;
         self.text(&format!(" {name} {} (", if any { "ANY" } else { "ALL" }));
-        self.paren(&call.args[1], true, parent)?;
+        self.operand(&call.args[1], true, parent)?;
         // Without a cast, the subquery would be parsed as a set of rows instead of an array.
         if let Expr::SubLink(link) = &call.args[1]
             && link.kind == SubLinkKind::Expr
@@ -313,7 +315,7 @@ impl Printer<'_> {
             self.type_name(link.ty.type_oid, link.ty.typmod)?;
         }
         self.text(")");
-        self.close();
+        self.close_paren();
         Ok(())
     }
 
@@ -337,7 +339,7 @@ impl Printer<'_> {
             let mut columns = desc.attrs.iter();
             fields.retain(|_| columns.next().is_none_or(|column| !column.dropped));
         }
-        self.list(&fields, |p, field| p.top_level(field, true))?;
+        self.list(&fields, |p, field| p.list_item(field, true))?;
         self.text(")");
         if ty.type_oid != types::RECORD {
             self.text("::");
@@ -347,32 +349,32 @@ impl Printer<'_> {
     }
 
     /// Prints a list item so that a whole-row reference is not expanded to its columns when parsed again.
-    pub(super) fn top_level(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn list_item(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Var(var) => self.variable(var, true).map(|_| ()),
-            _ if self.whole_join(expr, ".*::record") => Ok(()),
+            _ if self.print_whole_join_row(expr, ".*::record") => Ok(()),
             expr => self.expr(expr, show_implicit),
         }
     }
 
     fn row_compare(&mut self, calls: &[Call]) -> PgResult<()> {
         self.text("(ROW(");
-        self.list(calls, |p, call| p.top_level(&call.args[0], true))?;
+        self.list(calls, |p, call| p.list_item(&call.args[0], true))?;
         // Each column has an operator of its own, so the name has a schema only if they all share it.
         let CallForm::Operator { symbol, .. } = &calls[0].form else {
             return Err(redoubt_error::PgError::internal("rows are compared by operators"));
         };
-        let names = calls.iter().map(|call| self.call_operator(call)).collect::<PgResult<Vec<_>>>()?;
+        let names = calls.iter().map(|call| self.call_operator_name(call)).collect::<PgResult<Vec<_>>>()?;
         let name: &str = if names.iter().all(|name| *name == names[0]) { &names[0] } else { symbol };
         self.text(&format!(") {name} ROW("));
-        self.list(calls, |p, call| p.top_level(&call.args[1], true))?;
+        self.list(calls, |p, call| p.list_item(&call.args[1], true))?;
         self.text("))");
         Ok(())
     }
 
-    fn field(&mut self, arg: &Expr, field: i16, name: &str) -> PgResult<()> {
+    fn field_select(&mut self, arg: &Expr, field: i16, name: &str) -> PgResult<()> {
         if let Expr::Param { number, .. } = arg
-            && let Some(row) = self.rows.get(number - 1)
+            && let Some(row) = self.row_param_names.get(number - 1)
         {
             self.text(row);
             self.text(".");
@@ -404,7 +406,7 @@ impl Printer<'_> {
                 return Ok(attribute.name.to_string());
             }
         }
-        if let Some(name) = self.record_field(arg, index) {
+        if let Some(name) = self.record_field_name(arg, index) {
             return Ok(name.to_string());
         }
         Ok(written.to_owned())
@@ -428,8 +430,8 @@ impl Printer<'_> {
     }
 
     /// Prints an assignment to a field or element as EXPLAIN shows it. SQL has no expression syntax for this.
-    fn store(&mut self, mut store: &Store) -> PgResult<()> {
-        if let StorePart::Field(_) = store.part {
+    fn partial_assignment(&mut self, mut store: &PartialAssignment) -> PgResult<()> {
+        if let AssignedPart::Field(_) = store.part {
             let mut values = vec![&store.new];
             while let Expr::Store(earlier) = &store.old {
                 store = earlier;
@@ -446,8 +448,8 @@ impl Printer<'_> {
         self.text(close);
         loop {
             match &store.part {
-                StorePart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
-                StorePart::Field(field) => {
+                AssignedPart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                AssignedPart::Field(field) => {
                     self.text(".");
                     let name = self.field_name(&store.old, *field, "?")?;
                     self.ident(&name);
@@ -489,7 +491,7 @@ impl Printer<'_> {
         self.text(if link.kind == SubLinkKind::Array { "ARRAY(" } else { "(" });
         let mut operator = String::new();
         if let Some(first) = link.tests.first() {
-            operator = self.call_operator(&first.call)?;
+            operator = self.call_operator_name(&first.call)?;
             if link.tests.len() == 1 {
                 self.expr(&first.left, true)?;
             } else {

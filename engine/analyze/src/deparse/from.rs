@@ -1,6 +1,6 @@
 //! FROM (ruleutils.c's `get_from_clause_item`).
 
-use super::query::own_names;
+use super::query::output_names;
 use super::{INDENT, INDENT_JOIN, INDENT_LIST, Printer};
 use crate::join::columns::join_columns;
 use crate::query::*;
@@ -15,17 +15,20 @@ impl Printer<'_> {
             FromItem::Join { .. } => true,
         };
         let items = Vec::from_iter(&query.jointree.items);
-        for (index, (place, item)) in items.iter().enumerate().filter(|(_, item)| is_shown(item)).enumerate()
+        for (index, (item_index, item)) in
+            items.iter().enumerate().filter(|(_, item)| is_shown(item)).enumerate()
         {
             // A LATERAL item sees the items before it.
-            let print = |p: &mut Self| p.seeing_only(&items[..place], query, |p| p.print_item(item, query));
+            let print = |p: &mut Self| {
+                p.with_only_visible(&items[..item_index], query, |p| p.print_item(item, query))
+            };
             if index == 0 {
                 self.keyword(word, -INDENT, INDENT, 2);
                 print(self)?;
                 continue;
             }
             self.text(", ");
-            let printed = self.aside(print)?;
+            let printed = self.capture(print)?;
             if printed.starts_with('\n') {
                 self.out.truncate(self.out.trim_end_matches(' ').len());
             } else {
@@ -80,11 +83,11 @@ impl Printer<'_> {
         if parens {
             self.text("(");
         }
-        self.seeing_also(&[left], query, |p| p.print_item(right, query))?;
+        self.with_also_visible(&[left], query, |p| p.print_item(right, query))?;
         if parens {
             self.text(")");
         }
-        self.seeing_only(&[left, right], query, |p| p.join_condition(*kind, using, quals.as_ref()))
+        self.with_only_visible(&[left, right], query, |p| p.join_condition(*kind, using, quals.as_ref()))
     }
 
     /// Whether the right side of a join needs parentheses: it does if it is a join without an alias, since an alias
@@ -111,9 +114,9 @@ impl Printer<'_> {
         match quals {
             Some(quals) => {
                 self.text(" ON ");
-                self.open();
+                self.open_paren();
                 self.expr(quals, false)?;
-                self.close();
+                self.close_paren();
             }
             None if kind != JoinKind::Inner => self.text(" ON TRUE"),
             None => {}
@@ -148,24 +151,24 @@ impl Printer<'_> {
             }
             // This is how the output of the next match arm is analyzed when parsed again.
             RteKind::Subquery(inner) if name == "*VALUES*" => {
-                let printed = self.aside(|p| p.query(inner, None, true))?;
+                let printed = self.capture(|p| p.query(inner, None, true))?;
                 self.text(&format!("({}) \"{name}\"", printed.trim_start()));
-                self.entry_columns(entry, &columns, &own_names(inner))
+                self.entry_column_aliases(entry, &columns, &output_names(inner))
             }
             RteKind::Subquery(inner) => {
                 let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
                     let mut inner = inner.clone();
-                    remove_marks(&mut inner, *mark);
+                    remove_row_marks(&mut inner, *mark);
                     inner
                 });
                 self.text("(");
                 self.query(unmarked.as_ref().unwrap_or(inner), None, true)?;
                 self.text(") ");
                 self.ident(&name);
-                self.entry_columns(entry, &columns, &own_names(inner))
+                self.entry_column_aliases(entry, &columns, &output_names(inner))
             }
             RteKind::Function { functions, with_ordinality } => {
-                self.functions(functions, *with_ordinality, &columns, &name)
+                self.range_functions(functions, *with_ordinality, &columns, &name)
             }
             RteKind::Values(rows) => {
                 self.text("(");
@@ -174,7 +177,7 @@ impl Printer<'_> {
                 self.ident(&name);
                 let own: Vec<Arc<str>> =
                     (1..=entry.column_names.len()).map(|number| format!("column{number}").into()).collect();
-                self.entry_columns(entry, &columns, &own)
+                self.entry_column_aliases(entry, &columns, &own)
             }
             RteKind::Cte { name: cte, levels_up, index, self_reference, .. } => {
                 let level = self.scopes.len().checked_sub(1 + levels_up);
@@ -188,7 +191,7 @@ impl Printer<'_> {
                     self.text(" ");
                     self.ident(&name);
                 }
-                self.entry_columns(entry, &columns, &own)
+                self.entry_column_aliases(entry, &columns, &own)
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 Err(PgError::internal("not an item of FROM"))
@@ -217,7 +220,12 @@ impl Printer<'_> {
     }
 
     /// Prints the column aliases of a subquery, VALUES or CTE, if they were written or differ from the column names.
-    fn entry_columns(&mut self, entry: &RangeTblEntry, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
+    fn entry_column_aliases(
+        &mut self,
+        entry: &RangeTblEntry,
+        names: &[Arc<str>],
+        own: &[Arc<str>],
+    ) -> PgResult<()> {
         self.column_aliases(names, if entry.repeats_columns { &[] } else { own })
     }
 
@@ -252,7 +260,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn functions(
+    fn range_functions(
         &mut self,
         functions: &[RangeFunction],
         with_ordinality: bool,
@@ -260,10 +268,10 @@ impl Printer<'_> {
         name: &str,
     ) -> PgResult<()> {
         if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions
-            && table.is_table_form()
+            && table.is_table_func()
         {
             self.expr(table, true)?;
-            let own = if call.is_form("xmltable") {
+            let own = if call.is_construct("xmltable") {
                 super::xml::column_names(call)?
             } else {
                 super::json::column_names(call)?
@@ -274,13 +282,15 @@ impl Printer<'_> {
             }
             return self.column_aliases(columns, &own);
         }
-        let defined: Vec<bool> =
-            functions.iter().map(|function| self.needs_definitions(function)).collect::<PgResult<_>>()?;
+        let defined: Vec<bool> = functions
+            .iter()
+            .map(|function| self.needs_column_definitions(function))
+            .collect::<PgResult<_>>()?;
         let single = functions.len() == 1 && !(defined[0] && with_ordinality);
         if single {
             self.function_in_from(&functions[0].call)?;
         } else if !defined.contains(&true)
-            && let Some(arrays) = functions.iter().map(unnested).collect::<Option<Vec<_>>>()
+            && let Some(arrays) = functions.iter().map(unnest_argument).collect::<Option<Vec<_>>>()
         {
             self.text("UNNEST(");
             self.list(&arrays, |p, array| p.expr(array, true))?;
@@ -296,7 +306,7 @@ impl Printer<'_> {
                 let last = first + function.columns.len();
                 if *defined {
                     self.text(" AS ");
-                    self.definitions(&columns[first..last], &function.columns)?;
+                    self.column_definitions(&columns[first..last], &function.columns)?;
                 }
                 first = last;
             }
@@ -308,7 +318,7 @@ impl Printer<'_> {
         self.text(" ");
         self.ident(name);
         if single && defined[0] {
-            return self.definitions(columns, &functions[0].columns);
+            return self.column_definitions(columns, &functions[0].columns);
         }
         // Always print the column names, because they may change if the function is redefined.
         self.column_aliases(columns, &[])
@@ -336,7 +346,7 @@ impl Printer<'_> {
     }
 
     /// Whether the function needs a column definition list: it returns RECORD and has no output parameters.
-    fn needs_definitions(&self, function: &RangeFunction) -> PgResult<bool> {
+    fn needs_column_definitions(&self, function: &RangeFunction) -> PgResult<bool> {
         let Expr::Call(call) = &function.call else { return Ok(false) };
         if call.ty.type_oid != types::RECORD {
             return Ok(false);
@@ -344,7 +354,7 @@ impl Printer<'_> {
         Ok(self.proc(call.proc_oid)?.proallargtypes.is_none())
     }
 
-    fn definitions(&mut self, names: &[Arc<str>], columns: &[ColumnType]) -> PgResult<()> {
+    fn column_definitions(&mut self, names: &[Arc<str>], columns: &[ColumnType]) -> PgResult<()> {
         self.text("(");
         for (index, (name, ty)) in names.iter().zip(columns).enumerate() {
             if index > 0 {
@@ -353,7 +363,8 @@ impl Printer<'_> {
             self.ident(name);
             self.text(" ");
             self.type_name(ty.type_oid, ty.typmod)?;
-            if ![0, self.context.catalog.type_must(ty.type_oid)?.row.typcollation].contains(&ty.collation) {
+            if ![0, self.context.catalog.require_type(ty.type_oid)?.row.typcollation].contains(&ty.collation)
+            {
                 self.text(&format!(" COLLATE {}", self.collation_name(ty.collation)?));
             }
         }
@@ -363,17 +374,17 @@ impl Printer<'_> {
 }
 
 /// Removes the row marks that an outer FOR UPDATE pushed down into a subquery.
-fn remove_marks(query: &mut Query, outer: RowMark) {
+fn remove_row_marks(query: &mut Query, outer: RowMark) {
     query.row_marks.retain(|mark| (mark.strength, mark.wait) != (outer.strength, outer.wait));
     for entry in &mut query.rtable {
         if let RteKind::Subquery(inner) = &mut entry.kind {
-            remove_marks(inner, outer);
+            remove_row_marks(inner, outer);
         }
     }
 }
 
 /// The argument of a call of `unnest(anyarray)`.
-fn unnested(function: &RangeFunction) -> Option<&Expr> {
+fn unnest_argument(function: &RangeFunction) -> Option<&Expr> {
     const ARRAY_UNNEST: redoubt_functions::Oid = 2331;
     match &function.call {
         Expr::Call(call) if call.proc_oid == ARRAY_UNNEST => call.args.first(),

@@ -10,9 +10,9 @@
 //! | any other | the expression, with the casts of merged columns written out |
 
 use super::Printer;
-use super::names::Scope;
+use super::names::DeparseScope;
 use crate::join::columns::{
-    Agreement, JoinColumns, JoinValue, aliased_columns, below_implicit_cast, join_columns,
+    JoinColumns, JoinValue, MatchStrictness, aliased_columns, implicit_cast_operand, join_columns,
 };
 use crate::query::{Expr, FromItem, Query};
 use redoubt_error::PgResult;
@@ -46,11 +46,11 @@ pub(super) struct JoinColumn {
 }
 
 /// The names of a query's entries and of their columns, by range-table index.
-type Entries = [(Option<String>, Vec<Arc<str>>)];
+type EntryNames = [(Option<String>, Vec<Arc<str>>)];
 
 impl JoinNames {
     /// Builds the names visible to the clauses outside FROM.
-    pub(super) fn of(query: &Query, entries: &Entries) -> JoinNames {
+    pub(super) fn for_query(query: &Query, entries: &EntryNames) -> JoinNames {
         let mut names = JoinNames::default();
         for item in &query.jointree.items {
             names.add_aliased(item, query, entries);
@@ -61,7 +61,7 @@ impl JoinNames {
     }
 
     /// Adds the outermost joins with an alias in an item.
-    fn add_aliased(&mut self, item: &FromItem, query: &Query, entries: &Entries) {
+    fn add_aliased(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
         let FromItem::Join { left, right, rt, .. } = item else { return };
         match entries[*rt].0.clone() {
             Some(alias) => {
@@ -89,16 +89,20 @@ impl JoinNames {
 
     fn aliased_column(&self, expr: &Expr, levels_up: usize) -> Option<JoinColumn> {
         self.aliased.iter().find_map(|join| {
-            let (name, _) =
-                join.columns.iter().find(|(_, value)| value.is(expr, levels_up, Agreement::Loose))?;
+            let (name, _) = join
+                .columns
+                .iter()
+                .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Loose))?;
             Some(JoinColumn { relation: Some(join.alias.clone()), name: name.clone(), levels_up })
         })
     }
 
     /// The name of the merged column that an expression is, if no other column of this level has that name.
     fn unique_name(&self, expr: &Expr, levels_up: usize) -> Option<&Arc<str>> {
-        let (name, _) =
-            self.unqualified.iter().find(|(_, value)| value.is(expr, levels_up, Agreement::Exact))?;
+        let (name, _) = self
+            .unqualified
+            .iter()
+            .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Exact))?;
         let namesakes = self.unqualified.iter().filter(|(other, _)| other == name).count();
         (namesakes == 1 && crate::scope::system_attno(name).is_none()).then_some(name)
     }
@@ -107,14 +111,15 @@ impl JoinNames {
 impl Printer<'_> {
     /// The join column under whose name an expression is printed, if any.
     pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
-        let is_computed = matches!(expr, Expr::Coalesce { .. }) || below_implicit_cast(expr).is_some();
+        let is_computed = matches!(expr, Expr::Coalesce { .. }) || implicit_cast_operand(expr).is_some();
         if !is_computed && !matches!(expr, Expr::Var(_)) {
             return None;
         }
         self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
             scope.joins.aliased_column(expr, levels_up).or_else(|| {
                 let name = is_computed.then(|| scope.joins.unique_name(expr, levels_up))??;
-                let hides = |inner: &Scope| inner.entries.iter().any(|(_, columns)| columns.contains(name));
+                let hides =
+                    |inner: &DeparseScope| inner.entries.iter().any(|(_, columns)| columns.contains(name));
                 let is_hidden = self.scopes.iter().rev().take(levels_up).any(hides);
                 (!is_hidden).then(|| JoinColumn { relation: None, name: name.clone(), levels_up })
             })
@@ -124,22 +129,28 @@ impl Printer<'_> {
     /// Whether an expression is the cast that gives a merged column its type. Nothing in the text would imply that
     /// cast, so it must be printed.
     pub(super) fn is_merged_cast(&self, expr: &Expr) -> bool {
-        below_implicit_cast(expr).is_some()
+        implicit_cast_operand(expr).is_some()
             && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {
-                scope.joins.merged.iter().flatten().any(|value| value.is(expr, levels_up, Agreement::Loose))
+                scope
+                    .joins
+                    .merged
+                    .iter()
+                    .flatten()
+                    .any(|value| value.matches(expr, levels_up, MatchStrictness::Loose))
             })
     }
 
     /// The operand of an implicit cast that can be left out of the text.
-    pub(super) fn below_implied_cast<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
-        below_implicit_cast(expr).filter(|_| !self.is_merged_cast(expr))
+    pub(super) fn omittable_cast_operand<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
+        implicit_cast_operand(expr).filter(|_| !self.is_merged_cast(expr))
     }
 
     /// Prints the expression as the whole row of an aliased join, if it is one. Returns whether it did.
-    pub(super) fn whole_join(&mut self, expr: &Expr, suffix: &str) -> bool {
+    pub(super) fn print_whole_join_row(&mut self, expr: &Expr, suffix: &str) -> bool {
         let Expr::Row { fields, names, .. } = expr else { return false };
         let alias = self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
-            let is_value = |value: &JoinValue, field: &Expr| value.is(field, levels_up, Agreement::Loose);
+            let is_value =
+                |value: &JoinValue, field: &Expr| value.matches(field, levels_up, MatchStrictness::Loose);
             let join = scope.joins.aliased.iter().find(|join| {
                 let is_column = |field| join.columns.iter().any(|(_, value)| is_value(value, field));
                 !names.is_empty() && fields.iter().all(is_column)
@@ -193,14 +204,14 @@ impl Printer<'_> {
     }
 
     /// Runs `print` with only the columns of `items` visible to unqualified names.
-    pub(super) fn seeing_only(
+    pub(super) fn with_only_visible(
         &mut self,
         items: &[&FromItem],
         query: &Query,
         print: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
         let before = self.scopes.last_mut().map(|scope| std::mem::take(&mut scope.joins.unqualified));
-        let result = self.seeing_also(items, query, print);
+        let result = self.with_also_visible(items, query, print);
         if let (Some(before), Some(scope)) = (before, self.scopes.last_mut()) {
             scope.joins.unqualified = before;
         }
@@ -208,7 +219,7 @@ impl Printer<'_> {
     }
 
     /// Runs `print` with the columns of `items` also visible to unqualified names.
-    pub(super) fn seeing_also(
+    pub(super) fn with_also_visible(
         &mut self,
         items: &[&FromItem],
         query: &Query,

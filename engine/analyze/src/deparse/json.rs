@@ -1,9 +1,9 @@
 //! Deparsing of SQL/JSON expressions.
 
-use super::constant::Label;
-use super::xml::{datum, is_set};
+use super::constant::TypeLabel;
+use super::xml::{const_bool, const_datum};
 use super::{INDENT_LIST, Printer};
-use crate::default_expr::strip_casts;
+use crate::ddl_expr::strip_implicit_casts;
 use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
 use redoubt_functions::sql_json::{self, Arguments, Clause, kind};
@@ -12,14 +12,22 @@ use std::sync::Arc;
 
 impl Printer<'_> {
     /// Prints the call if it represents an SQL/JSON construct. Returns whether it did.
-    pub(super) fn json_form(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<bool> {
+    pub(super) fn json_construct(
+        &mut self,
+        call: &Call,
+        whole: &Expr,
+        show_implicit: bool,
+    ) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
             (sql_json::FORMAT, [value, clause]) => {
-                let written = std::iter::successors(Some(value), |cast| self.below_implied_cast(cast)).last();
+                let written =
+                    std::iter::successors(Some(value), |cast| self.omittable_cast_operand(cast)).last();
                 self.expr(written.unwrap_or(value), false)?;
-                self.text(word(clause));
+                self.text(const_text(clause));
             }
-            (sql_json::RETURNING, [value]) => self.json_constructor(&strip_casts(value.clone()), call)?,
+            (sql_json::RETURNING, [value]) => {
+                self.json_constructor(&strip_implicit_casts(value.clone()), call)?
+            }
             (sql_json::PARSE | sql_json::SCALAR, [value, unique @ ..]) => {
                 self.text(if unique.is_empty() { "JSON_SCALAR(" } else { "JSON(" });
                 self.expr(value, true)?;
@@ -27,14 +35,14 @@ impl Printer<'_> {
                 self.text(")");
             }
             (sql_json::PREDICATE, [value, kind, unique]) => {
-                self.open();
-                self.paren(value, true, whole)?;
+                self.open_paren();
+                self.operand(value, true, whole)?;
                 self.text(" IS JSON");
-                if word(kind) != "value" {
-                    self.text(&format!(" {}", word(kind).to_uppercase()));
+                if const_text(kind) != "value" {
+                    self.text(&format!(" {}", const_text(kind).to_uppercase()));
                 }
                 self.unique_keys(is_true(unique));
-                self.close();
+                self.close_paren();
             }
             (sql_json::QUERY, _) => self.json_query(&arguments(call)?, show_implicit)?,
             (sql_json::TABLE, _) => self.json_table(&arguments(call)?)?,
@@ -100,14 +108,14 @@ impl Printer<'_> {
 
     fn json_query(&mut self, args: &Arguments<&Expr>, show_implicit: bool) -> PgResult<()> {
         let clause = &args.clauses[0];
-        self.text(word(clause.kind));
+        self.text(const_text(clause.kind));
         self.text("(");
         self.expr(args.document, show_implicit)?;
         self.text(", ");
         self.json_path(clause.path, show_implicit)?;
         self.text(if args.passing.is_empty() { "" } else { " PASSING " });
         self.list(&args.passing, Self::json_variable)?;
-        if word(clause.kind) != kind::EXISTS {
+        if const_text(clause.kind) != kind::EXISTS {
             self.text(" RETURNING ");
             self.type_name(clause.typed.ty().type_oid, clause.typed.ty().typmod)?;
         }
@@ -118,7 +126,7 @@ impl Printer<'_> {
 
     fn json_path(&mut self, path: &Expr, show_implicit: bool) -> PgResult<()> {
         match path {
-            Expr::Const { value, ty } => self.constant(value, *ty, Label::Never),
+            Expr::Const { value, ty } => self.constant(value, *ty, TypeLabel::Never),
             _ => self.expr(path, show_implicit),
         }
     }
@@ -126,13 +134,13 @@ impl Printer<'_> {
     fn json_variable(&mut self, [name, value]: &[&Expr; 2]) -> PgResult<()> {
         self.expr(value, false)?;
         self.text(" AS ");
-        self.ident(word(name));
+        self.ident(const_text(name));
         Ok(())
     }
 
     fn json_options(&mut self, clause: &Clause<&Expr>) -> PgResult<()> {
-        if word(clause.kind) == kind::QUERY {
-            self.text(match is_set(clause.wrapper) {
+        if const_text(clause.kind) == kind::QUERY {
+            self.text(match const_bool(clause.wrapper) {
                 None => " WITHOUT WRAPPER",
                 Some(false) => " WITH CONDITIONAL WRAPPER",
                 Some(true) => " WITH UNCONDITIONAL WRAPPER",
@@ -140,7 +148,7 @@ impl Printer<'_> {
             self.text(if is_true(clause.omits_quotes) { " OMIT QUOTES" } else { " KEEP QUOTES" });
         }
         for ([words, default], event) in [(clause.on_empty, " ON EMPTY"), (clause.on_error, " ON ERROR")] {
-            match word(words) {
+            match const_text(words) {
                 "NULL" | "FALSE" => continue,
                 "DEFAULT" => {
                     self.text(" DEFAULT ");
@@ -148,7 +156,7 @@ impl Printer<'_> {
                     let is_null = matches!(default, Expr::Const { value: Datum::Null, .. });
                     match is_null || [types::JSONB, ty.type_oid].contains(&default.ty().type_oid) {
                         true => self.expr(default, false)?,
-                        false => self.expr(&default.clone().labelled(ty), true)?,
+                        false => self.expr(&default.clone().relabeled(ty), true)?,
                     }
                 }
                 words => self.text(&format!(" {words}")),
@@ -164,10 +172,10 @@ impl Printer<'_> {
         self.expr(args.document, true)?;
         let (mut open, mut separator) = (0, ", ");
         for clause in &args.clauses {
-            let depth = datum(clause.depth).as_int4()?;
+            let depth = const_datum(clause.depth).as_int4()?;
             (depth..open).for_each(|_| self.keyword(")", -INDENT_LIST, 0, 0));
             self.text(std::mem::replace(&mut separator, ", "));
-            if word(clause.kind) != kind::ROWS {
+            if const_text(clause.kind) != kind::ROWS {
                 self.keyword("", 0, 0, 0);
                 self.json_column(clause)?;
                 continue;
@@ -177,9 +185,9 @@ impl Printer<'_> {
             }
             self.json_path(clause.path, false)?;
             self.text(" AS ");
-            self.ident(word(clause.name));
+            self.ident(const_text(clause.name));
             if depth == 0 && !args.passing.is_empty() {
-                self.blank_in_line();
+                self.space_if_one_line();
                 self.keyword("PASSING ", 0, INDENT_LIST, 0);
                 self.list(&args.passing, |p, variable| {
                     p.keyword("", 0, 0, 0);
@@ -187,12 +195,12 @@ impl Printer<'_> {
                 })?;
                 self.indent -= INDENT_LIST;
             }
-            self.blank_in_line();
+            self.space_if_one_line();
             self.keyword("COLUMNS (", 0, INDENT_LIST, 0);
             (open, separator) = (depth + 1, "");
         }
         (0..open).for_each(|_| self.keyword(")", -INDENT_LIST, 0, 0));
-        if word(args.clauses[0].on_error[0]) == "ERROR" {
+        if const_text(args.clauses[0].on_error[0]) == "ERROR" {
             self.text(" ERROR ON ERROR");
         }
         self.keyword(")", -INDENT_LIST, 0, 0);
@@ -200,16 +208,16 @@ impl Printer<'_> {
     }
 
     fn json_column(&mut self, column: &Clause<&Expr>) -> PgResult<()> {
-        self.ident(word(column.name));
+        self.ident(const_text(column.name));
         self.text(" ");
-        if word(column.kind) == kind::ORDINALITY {
+        if const_text(column.kind) == kind::ORDINALITY {
             self.text("FOR ORDINALITY");
             return Ok(());
         }
         let ty = column.typed.ty();
         self.type_name(ty.type_oid, ty.typmod)?;
-        let is_string = self.context.catalog.type_info_must(ty.type_oid)?.category == 'S';
-        self.text(match word(column.kind) {
+        let is_string = self.context.catalog.require_type_info(ty.type_oid)?.category == 'S';
+        self.text(match const_text(column.kind) {
             kind::EXISTS => " EXISTS PATH ",
             kind::QUERY if is_string => " FORMAT JSON PATH ",
             _ => " PATH ",
@@ -221,18 +229,18 @@ impl Printer<'_> {
 
 /// The column names declared in a JSON_TABLE call.
 pub(super) fn column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
-    let columns = arguments(call)?.clauses.into_iter().filter(|clause| word(clause.kind) != kind::ROWS);
-    Ok(columns.map(|column| word(column.name).into()).collect())
+    let columns = arguments(call)?.clauses.into_iter().filter(|clause| const_text(clause.kind) != kind::ROWS);
+    Ok(columns.map(|column| const_text(column.name).into()).collect())
 }
 
 fn arguments(call: &Call) -> PgResult<Arguments<&Expr>> {
-    Ok(Arguments::of(&call.args, datum(&call.args[0]).as_int4()?))
+    Ok(Arguments::from_list(&call.args, const_datum(&call.args[0]).as_int4()?))
 }
 
-fn word(constant: &Expr) -> &str {
-    datum(constant).as_str().unwrap_or_default()
+fn const_text(constant: &Expr) -> &str {
+    const_datum(constant).as_str().unwrap_or_default()
 }
 
 fn is_true(flag: &Expr) -> bool {
-    is_set(flag) == Some(true)
+    const_bool(flag) == Some(true)
 }

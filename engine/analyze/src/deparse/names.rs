@@ -2,9 +2,9 @@
 
 use super::joins::JoinNames;
 use super::{DeparseContext, Printer};
-use crate::default_expr::TableShape;
+use crate::ddl_expr::TableShape;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
-use crate::returning::{self, Returned};
+use crate::returning::{self, ReturningRelation};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// The range-table entries and clauses that the variables of one query level refer to.
-pub(super) struct Scope {
+pub(super) struct DeparseScope {
     /// For each range-table entry, its printed name (if any) and its column names.
     pub entries: Vec<(Option<String>, Vec<Arc<str>>)>,
     /// WITH queries, which hide relations of the same name, and their columns.
@@ -27,25 +27,25 @@ pub(super) struct Scope {
     /// The names that joins give to columns.
     pub joins: JoinNames,
     /// The subqueries of the range-table entries that have columns of type `record`.
-    pub sources: Vec<(usize, Query)>,
+    pub record_subqueries: Vec<(usize, Query)>,
     /// The queries of the CTEs that have columns of type `record`.
-    pub cte_sources: Vec<(usize, Query)>,
+    pub record_ctes: Vec<(usize, Query)>,
     /// The range-table entry that represents `MERGE_ACTION()`.
     pub merge_action: Option<usize>,
 }
 
-impl Scope {
-    pub(super) fn of_table(table: &TableShape) -> Scope {
+impl DeparseScope {
+    pub(super) fn for_table(table: &TableShape) -> DeparseScope {
         let columns = table.desc.attrs.iter().map(|attribute| attribute.name.clone()).collect();
-        Scope {
+        DeparseScope {
             entries: vec![(Some(table.name.to_string()), columns)],
             ctes: Vec::new(),
             windows: Vec::new(),
             group_by: Vec::new(),
             targets: Vec::new(),
             joins: JoinNames::default(),
-            sources: Vec::new(),
-            cte_sources: Vec::new(),
+            record_subqueries: Vec::new(),
+            record_ctes: Vec::new(),
             merge_action: None,
         }
     }
@@ -53,7 +53,7 @@ impl Scope {
 
 impl Printer<'_> {
     /// Builds a query's scope, giving every entry a name that is unique across this and all outer levels.
-    pub(super) fn scope_of(&self, query: &Query) -> Scope {
+    pub(super) fn build_scope(&self, query: &Query) -> DeparseScope {
         let mut taken: Vec<String> = self
             .scopes
             .iter()
@@ -68,12 +68,12 @@ impl Printer<'_> {
             let name = name.or_else(|| entry.is_old_or_new().then(|| entry.alias.to_string()));
             entries.push((name, column_names(query, rt)));
         }
-        let joins = JoinNames::of(query, &entries);
+        let joins = JoinNames::for_query(query, &entries);
         let needs_targets = !query.windows.is_empty() || !query.group_by.is_empty();
         let has_record = |query: &Query| {
             query.outputs().iter().any(|target| target.expr.ty().type_oid == redoubt_functions::types::RECORD)
         };
-        let cte_sources: Vec<_> = query
+        let record_ctes: Vec<_> = query
             .ctes
             .iter()
             .enumerate()
@@ -84,22 +84,22 @@ impl Printer<'_> {
             RteKind::Subquery(inner) => has_record(inner).then(|| Query::clone(inner)),
             RteKind::Cte { levels_up, index, self_reference: false, .. } => {
                 let ctes = match levels_up.checked_sub(1) {
-                    None => &cte_sources,
-                    Some(up) => &self.scopes.iter().rev().nth(up)?.cte_sources,
+                    None => &record_ctes,
+                    Some(up) => &self.scopes.iter().rev().nth(up)?.record_ctes,
                 };
                 ctes.iter().find(|(at, _)| at == index).map(|(_, query)| query.clone())
             }
             _ => None,
         };
-        Scope {
-            sources: query
+        DeparseScope {
+            record_subqueries: query
                 .rtable
                 .iter()
                 .enumerate()
                 .filter_map(|(rt, entry)| Some((rt, source(&entry.kind)?)))
                 .collect(),
-            cte_sources,
-            merge_action: returning::find(&query.rtable, Returned::MergeAction),
+            record_ctes,
+            merge_action: returning::find_returning_entry(&query.rtable, ReturningRelation::MergeAction),
             entries,
             ctes: query.ctes.iter().map(|cte| (cte.name.clone(), cte.column_names.clone())).collect(),
             windows: query.windows.clone(),
@@ -110,12 +110,16 @@ impl Printer<'_> {
     }
 
     /// The name of a field of a `record` value, found by tracing the value to its source.
-    pub(super) fn record_field(&mut self, record: &Expr, index: usize) -> Option<Arc<str>> {
+    pub(super) fn record_field_name(&mut self, record: &Expr, index: usize) -> Option<Arc<str>> {
         match record {
             Expr::Call(call) => {
                 let proc = self.proc(call.proc_oid).ok()?;
-                let outputs =
-                    self.context.reading(&[]).analyzer().output_columns(&proc, &call.arg_types).ok()??;
+                let outputs = self
+                    .context
+                    .analyze_context(&[])
+                    .analyzer()
+                    .output_columns(&proc, &call.arg_types)
+                    .ok()??;
                 outputs.0.get(index).cloned()
             }
             Expr::Var(var) => {
@@ -123,11 +127,12 @@ impl Printer<'_> {
                 if var.attno == 0 {
                     return self.scopes[level].entries.get(var.rt)?.1.get(index).cloned();
                 }
-                let (_, query) = self.scopes[level].sources.iter().find(|(rt, _)| *rt == var.rt)?.clone();
+                let (_, query) =
+                    self.scopes[level].record_subqueries.iter().find(|(rt, _)| *rt == var.rt)?.clone();
                 let target = query.outputs().get(usize::try_from(var.attno - 1).ok()?)?;
                 let inner = self.scopes.split_off(level + 1);
-                self.scopes.push(self.scope_of(&query));
-                let name = self.record_field(&target.expr, index);
+                self.scopes.push(self.build_scope(&query));
+                let name = self.record_field_name(&target.expr, index);
                 self.scopes.splice(level + 1.., inner);
                 name
             }

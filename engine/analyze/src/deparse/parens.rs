@@ -5,13 +5,13 @@ use crate::query::{CallForm, Expr};
 
 /// The kind of parent node, which determines whether an operand needs parentheses.
 #[derive(PartialEq, Eq)]
-enum Parent {
+enum ParentKind {
     /// An operator.
     Operator,
     /// AND, OR, NOT.
     Boolean,
     /// Commas, brackets or keywords separate the operands.
-    Separating,
+    Delimited,
     /// A cast, or a call in SQL's own syntax.
     Cast,
     /// A field selection.
@@ -20,14 +20,14 @@ enum Parent {
     Other,
 }
 
-fn parent_kind(expr: &Expr) -> Parent {
+fn parent_kind(expr: &Expr) -> ParentKind {
     match expr {
         Expr::Call(call) => match call.form {
-            CallForm::Operator { .. } => Parent::Operator,
-            CallForm::Function | CallForm::Named(_) => Parent::Separating,
-            CallForm::ExplicitCast | CallForm::ImplicitCast | CallForm::SqlSyntax => Parent::Cast,
+            CallForm::Operator { .. } => ParentKind::Operator,
+            CallForm::Function | CallForm::Named(_) => ParentKind::Delimited,
+            CallForm::ExplicitCast | CallForm::ImplicitCast | CallForm::SqlSyntax => ParentKind::Cast,
         },
-        Expr::And(_) | Expr::Or(_) | Expr::Not(_) => Parent::Boolean,
+        Expr::And(_) | Expr::Or(_) | Expr::Not(_) => ParentKind::Boolean,
         Expr::Subscript { .. }
         | Expr::Array { .. }
         | Expr::Row { .. }
@@ -37,9 +37,9 @@ fn parent_kind(expr: &Expr) -> Parent {
         | Expr::Aggregate(_)
         | Expr::Grouping { .. }
         | Expr::WindowFunc(_)
-        | Expr::Case { .. } => Parent::Separating,
-        Expr::FieldSelect { .. } => Parent::Field,
-        _ => Parent::Other,
+        | Expr::Case { .. } => ParentKind::Delimited,
+        Expr::FieldSelect { .. } => ParentKind::Field,
+        _ => ParentKind::Other,
     }
 }
 
@@ -77,23 +77,23 @@ impl Printer<'_> {
             | Expr::Case { .. } => true,
             Expr::Call(call) => match call.form {
                 CallForm::Operator { .. } => operator_is_simple(expr, parent),
-                _ if call.is_form(redoubt_functions::sql_json::PREDICATE) => test_is_simple(parent),
+                _ if call.is_construct(redoubt_functions::sql_json::PREDICATE) => predicate_is_simple(parent),
                 _ => true,
             },
-            Expr::FieldSelect { .. } => parent_kind(parent) != Parent::Field,
+            Expr::FieldSelect { .. } => parent_kind(parent) != ParentKind::Field,
             Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
                 self.is_simple(arg, expr)
             }
             Expr::SubLink(_) | Expr::IsNull { .. } | Expr::BooleanTest { .. } | Expr::Distinct { .. } => {
-                test_is_simple(parent)
+                predicate_is_simple(parent)
             }
             Expr::And(_) | Expr::Not(_) => match parent_kind(parent) {
-                Parent::Boolean => matches!(parent, Expr::And(_) | Expr::Or(_)),
-                kind => kind == Parent::Separating,
+                ParentKind::Boolean => matches!(parent, Expr::And(_) | Expr::Or(_)),
+                kind => kind == ParentKind::Delimited,
             },
             Expr::Or(_) => match parent_kind(parent) {
-                Parent::Boolean => matches!(parent, Expr::Or(_)),
-                kind => kind == Parent::Separating,
+                ParentKind::Boolean => matches!(parent, Expr::Or(_)),
+                kind => kind == ParentKind::Delimited,
             },
             Expr::ScalarArrayOp { .. } | Expr::RowCompare { .. } | Expr::Collate { .. } | Expr::Store(_) => {
                 false
@@ -102,14 +102,14 @@ impl Printer<'_> {
     }
 }
 
-fn test_is_simple(parent: &Expr) -> bool {
-    matches!(parent_kind(parent), Parent::Boolean | Parent::Separating)
+fn predicate_is_simple(parent: &Expr) -> bool {
+    matches!(parent_kind(parent), ParentKind::Boolean | ParentKind::Delimited)
 }
 
 /// Whether an operator expression needs no parentheses. Only the precedence of the arithmetic operators is relied on.
 fn operator_is_simple(expr: &Expr, parent: &Expr) -> bool {
-    if parent_kind(parent) != Parent::Operator {
-        return test_is_simple(parent);
+    if parent_kind(parent) != ParentKind::Operator {
+        return predicate_is_simple(parent);
     }
     let (low, high) = (['+', '-'], ['*', '/', '%']);
     let (Some(own), Some(outer)) = (simple_operator(expr), simple_operator(parent)) else { return false };

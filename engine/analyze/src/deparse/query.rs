@@ -16,20 +16,20 @@ impl Printer<'_> {
         names_matter: bool,
     ) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
-        let scope = self.scope_of(query);
-        let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
+        let scope = self.build_scope(query);
+        let (indent, prefix, in_group_by) = (self.indent, self.qualify_columns, self.in_group_by);
         // Statements of rules and routines arrive with `qualify_columns` already set, because other names are in scope
         // there.
-        self.prefix |=
+        self.qualify_columns |=
             !Behavior::RevisedDeparsing.is_on() || !self.scopes.is_empty() || query.rtable.len() != 1;
         self.in_group_by = false;
         self.scopes.push(scope);
         let result = match query.result_relation {
             None => self.select(query, columns, names_matter),
-            Some(rt) => self.change(query, rt, names_matter),
+            Some(rt) => self.modifying_statement(query, rt, names_matter),
         };
         self.scopes.pop();
-        (self.indent, self.prefix, self.in_group_by) = (indent, prefix, in_group_by);
+        (self.indent, self.qualify_columns, self.in_group_by) = (indent, prefix, in_group_by);
         result
     }
 
@@ -116,7 +116,7 @@ impl Printer<'_> {
         names_matter: bool,
     ) -> PgResult<()> {
         self.begin_statement();
-        if let Some(rows) = values_alone(query, columns) {
+        if let Some(rows) = simple_values_rows(query, columns) {
             return self.values(rows);
         }
         self.text("SELECT");
@@ -208,7 +208,7 @@ impl Printer<'_> {
 
     /// Prints a key of ORDER BY or DISTINCT ON, where an unqualified name resolves to an output column first.
     fn output_key(&mut self, query: &Query, key: &SortGroup, columns: Option<&[Arc<str>]>) -> PgResult<()> {
-        let (prefix, expr) = (self.prefix, &query.target_list[key.target].expr);
+        let (prefix, expr) = (self.qualify_columns, &query.target_list[key.target].expr);
         let is_taken = |own: &str| {
             query.outputs().iter().enumerate().any(|(index, target)| {
                 let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
@@ -217,13 +217,13 @@ impl Printer<'_> {
         };
         if let (false, Expr::Var(var)) = (prefix, expr) {
             let start = self.out.len();
-            self.prefix = self.variable(var, false)?.is_some_and(|own| is_taken(&own));
+            self.qualify_columns = self.variable(var, false)?.is_some_and(|own| is_taken(&own));
             self.out.truncate(start);
         }
         let is_captured =
             self.join_column(expr).is_some_and(|column| column.relation.is_none() && is_taken(&column.name));
-        let printed = if is_captured { self.key_without_name(query, key) } else { self.sort_value(expr) };
-        self.prefix = prefix;
+        let printed = if is_captured { self.key_without_name(query, key) } else { self.sort_key_expr(expr) };
+        self.qualify_columns = prefix;
         printed
     }
 
@@ -235,7 +235,7 @@ impl Printer<'_> {
             Some(column) if column.relation.is_none() && column.levels_up > 0 => {
                 self.key_without_name(query, key)
             }
-            _ => self.sort_value(expr),
+            _ => self.sort_key_expr(expr),
         }
     }
 
@@ -244,7 +244,7 @@ impl Printer<'_> {
     fn key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {
-            return self.spelled_out(&target.expr, true);
+            return self.expanded_expr(&target.expr, true);
         }
         self.text(&(key.target + 1).to_string());
         Ok(())
@@ -261,11 +261,11 @@ impl Printer<'_> {
             self.text(separator);
             separator = ", ";
             let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
-            let printed = self.aside(|p| {
+            let printed = self.capture(|p| {
                 let own = match &target.expr {
                     Expr::Var(var) => p.variable(var, true)?,
                     expr => {
-                        p.top_level(expr, true)?;
+                        p.list_item(expr, true)?;
                         let merged = p.join_column(expr).map(|column| column.name.to_string());
                         // The default name "?column?" is omitted where names do not matter.
                         merged.or_else(|| (!names_matter).then(|| "?column?".to_string()))
@@ -296,7 +296,7 @@ impl Printer<'_> {
                 if index > 0 {
                     p.text(",");
                 }
-                p.top_level(value, false)?;
+                p.list_item(value, false)?;
             }
             p.text(")");
             Ok(())
@@ -328,7 +328,7 @@ impl Printer<'_> {
         if left_parens {
             self.keyword(") ", -inner_indent, 0, 0);
         } else {
-            self.blank_in_line();
+            self.space_if_one_line();
             self.keyword("", -inner_indent, 0, 0);
         }
         self.text(match op {
@@ -385,9 +385,9 @@ impl Printer<'_> {
     /// Returns an operand of a set operation without its casts to the common types, which analysis adds again.
     fn without_common_casts(&mut self, arm: &Query) -> Query {
         let mut arm = arm.clone();
-        self.scopes.push(self.scope_of(&arm));
+        self.scopes.push(self.build_scope(&arm));
         for target in &mut arm.target_list {
-            if let Some(written) = self.below_implied_cast(&target.expr) {
+            if let Some(written) = self.omittable_cast_operand(&target.expr) {
                 target.expr = written.clone();
             }
         }
@@ -408,7 +408,7 @@ impl Printer<'_> {
             self.text(separator);
             separator = ", ";
             self.ident(&cte.name);
-            if cte.has_column_list || own_names(&cte.query) != cte.column_names {
+            if cte.has_column_list || output_names(&cte.query) != cte.column_names {
                 self.text("(");
                 self.list(&cte.column_names, |p, name| {
                     p.ident(name);
@@ -439,20 +439,20 @@ impl Printer<'_> {
             }
         }
         self.indent -= INDENT;
-        self.blank_in_line();
+        self.space_if_one_line();
         self.keyword("", 0, 0, 0);
         Ok(())
     }
 }
 
 /// The names of a query's output columns.
-pub(super) fn own_names(query: &Query) -> Vec<Arc<str>> {
+pub(super) fn output_names(query: &Query) -> Vec<Arc<str>> {
     let shown = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
     shown.iter().filter(|target| !target.junk).map(|target| target.name.clone()).collect()
 }
 
 /// The rows of a query that consists only of VALUES.
-fn values_alone<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'q [Vec<Expr>]> {
+fn simple_values_rows<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'q [Vec<Expr>]> {
     let [entry] = query.rtable.as_slice() else { return None };
     let RteKind::Values(rows) = &entry.kind else { return None };
     let plain = entry.in_from_clause

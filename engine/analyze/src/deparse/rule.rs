@@ -1,13 +1,13 @@
 //! Deparsing of rules, and of INSERT, UPDATE and DELETE before rewriting, which is the form that rules store.
 
-use super::names::Scope;
+use super::names::DeparseScope;
 use super::{DeparseContext, INDENT, Printer};
 use crate::conflict::ConflictTarget;
 use crate::query::*;
-use crate::rewrite::event_word;
+use crate::rewrite::event_keyword;
 use crate::rule::{NO_CONDITION, Rule, RuleAction};
-use crate::stored::{self, Kind};
-use crate::update::shared_subquery;
+use crate::stored::{self, TreeKind};
+use crate::update::multi_assign_subquery;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgRewrite;
@@ -25,13 +25,15 @@ impl DeparseContext<'_> {
             true => self.catalog.relation_name(relation, self.path)?,
             false => self.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
         };
-        let (name, event) = (quote_identifier(&row.rulename), event_word(row.ev_type));
+        let (name, event) = (quote_identifier(&row.rulename), event_keyword(row.ev_type));
         let head = format!("CREATE RULE {name} AS\n    ON {event} TO {table}");
         if event == "SELECT" {
             return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));
         }
-        let (condition, actions) =
-            self.rule_parts(&Rule::read(row, relation, self.reading(&[crate::view::PG_CATALOG]))?, relation)?;
+        let (condition, actions) = self.rule_parts(
+            &Rule::read(row, relation, self.analyze_context(&[crate::view::PG_CATALOG]))?,
+            relation,
+        )?;
         let condition = condition.map_or_else(String::new, |text| format!("\n   WHERE {text}"));
         let actions = match actions.as_slice() {
             [] => "NOTHING".to_string(),
@@ -47,13 +49,18 @@ impl DeparseContext<'_> {
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn rule_texts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
+    pub fn serialize_rule(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
         // Reject a rule that cannot be printed, because it could not be dumped.
         self.rule_parts(rule, relation)?;
-        let condition =
-            rule.condition.as_ref().map(|expr| stored::store_expression(expr, self.catalog)).transpose()?;
-        let actions =
-            stored::in_envelope(&stored::write(Kind::RuleActions, &rule.actions, self.catalog)?, &[]);
+        let condition = rule
+            .condition
+            .as_ref()
+            .map(|expr| stored::serialize_expression(expr, self.catalog))
+            .transpose()?;
+        let actions = stored::wrap_in_envelope(
+            &stored::write(TreeKind::RuleActions, &rule.actions, self.catalog)?,
+            &[],
+        );
         Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
     }
 
@@ -62,13 +69,14 @@ impl DeparseContext<'_> {
     /// # Errors
     /// Fails if a catalog lookup fails.
     pub fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
-        let mut rows = Scope::of_table(&super::definition::shape_of(relation));
+        let mut rows = DeparseScope::for_table(&super::definition::table_shape(relation));
         rows.entries = ["old", "new"].map(|name| (Some(name.to_string()), rows.entries[0].1.clone())).into();
-        let mut printer = Printer { scopes: vec![rows], prefix: true, ..Printer::new(self.again()) };
+        let mut printer =
+            Printer { scopes: vec![rows], qualify_columns: true, ..Printer::new(self.reborrow()) };
         let mut actions = Vec::new();
         for action in &rule.actions {
             actions.push(match action {
-                RuleAction::Query(query) => printer.aside(|p| p.query(query, None, true))?,
+                RuleAction::Query(query) => printer.capture(|p| p.query(query, None, true))?,
                 RuleAction::Notify { channel, payload } => {
                     let payload = payload
                         .as_ref()
@@ -78,13 +86,18 @@ impl DeparseContext<'_> {
             });
         }
         printer.indent = INDENT;
-        let condition = rule.condition.as_ref().map(|expr| printer.aside(|p| p.expr(expr, false)));
+        let condition = rule.condition.as_ref().map(|expr| printer.capture(|p| p.expr(expr, false)));
         Ok((condition.transpose()?, actions))
     }
 }
 
 impl Printer<'_> {
-    pub(super) fn change(&mut self, query: &Query, rt: usize, names_matter: bool) -> PgResult<()> {
+    pub(super) fn modifying_statement(
+        &mut self,
+        query: &Query,
+        rt: usize,
+        names_matter: bool,
+    ) -> PgResult<()> {
         self.with_clause(query)?;
         self.indent += INDENT;
         let (entry, inserts) = (&query.rtable[rt], query.command == CommandType::Insert);
@@ -122,11 +135,12 @@ impl Printer<'_> {
             return Ok(());
         }
         self.keyword(" RETURNING", -INDENT, INDENT, 1);
-        let aliases = Vec::from_iter([Returned::Old, Returned::New].into_iter().filter_map(|row| {
-            let alias = &query.rtable[crate::returning::find(&query.rtable, row)?].alias;
-            (&**alias != row.name())
-                .then(|| format!("{} AS {}", row.name().to_uppercase(), quote_identifier(alias)))
-        }));
+        let aliases =
+            Vec::from_iter([ReturningRelation::Old, ReturningRelation::New].into_iter().filter_map(|row| {
+                let alias = &query.rtable[crate::returning::find_returning_entry(&query.rtable, row)?].alias;
+                (&**alias != row.name())
+                    .then(|| format!("{} AS {}", row.name().to_uppercase(), quote_identifier(alias)))
+            }));
         if !aliases.is_empty() {
             self.text(&format!(" WITH ({})", aliases.join(", ")));
         }
@@ -138,7 +152,7 @@ impl Printer<'_> {
             return Err(PgError::internal("MERGE joins its source and its target"));
         };
         self.keyword(" USING ", -INDENT, INDENT, 2);
-        self.seeing_only(&[], query, |p| p.print_item(left, query))?;
+        self.with_only_visible(&[], query, |p| p.print_item(left, query))?;
         self.keyword(" ON ", -INDENT, INDENT, 2);
         self.expr(on, false)?;
         let has_by_source = query.merge.iter().any(|step| step.kind == MatchKind::NotMatchedBySource);
@@ -167,7 +181,7 @@ impl Printer<'_> {
                     self.text("INSERT");
                     self.inserted_columns(&step.assigned, step.overriding_system, table)?;
                     self.keyword(" VALUES (", -INDENT, INDENT, 4);
-                    self.list(&step.assigned, |p, target| p.top_level(assigned_value(&target.expr), false))?;
+                    self.list(&step.assigned, |p, target| p.list_item(assigned_value(&target.expr), false))?;
                     self.text(")");
                 }
             }
@@ -204,15 +218,15 @@ impl Printer<'_> {
             _ if targets.is_empty() => self.text("DEFAULT VALUES"),
             _ => {
                 self.keyword("VALUES (", -INDENT, INDENT, 2);
-                self.list(targets, |p, target| p.top_level(assigned_value(&target.expr), false))?;
+                self.list(targets, |p, target| p.list_item(assigned_value(&target.expr), false))?;
                 self.text(")");
             }
         }
         let Some(conflict) = &query.on_conflict else { return Ok(()) };
         self.text(" ON CONFLICT");
-        self.prefix = false;
+        self.qualify_columns = false;
         conflict.target.iter().try_for_each(|target| self.conflict_target(target))?;
-        self.prefix = true;
+        self.qualify_columns = true;
         if !conflict.do_update {
             self.text(" DO NOTHING");
             return Ok(());
@@ -230,7 +244,7 @@ impl Printer<'_> {
         }
         self.text("(");
         self.list(&target.elements, |p, element| {
-            let printed = p.aside(|p| p.expr(&element.expr, false))?;
+            let printed = p.capture(|p| p.expr(&element.expr, false))?;
             let is_bare =
                 matches!(element.expr, Expr::Var(_)) || super::definition::looks_like_a_call(&element.expr);
             p.text(&if is_bare { printed } else { format!("({printed})") });
@@ -257,7 +271,7 @@ impl Printer<'_> {
         while let Some(first) = targets.first() {
             self.text(std::mem::replace(&mut separator, ", "));
             let value = assigned_value(&first.expr);
-            let Some((select, count)) = shared_subquery(value) else {
+            let Some((select, count)) = multi_assign_subquery(value) else {
                 self.assigned_column(first, table)?;
                 self.text(" = ");
                 self.expr(value, false)?;
@@ -269,7 +283,7 @@ impl Printer<'_> {
             self.list(together, |p, target| p.assigned_column(target, table))?;
             self.text(") = (");
             // The query level that wraps the subquery's columns into one value is not printed.
-            self.scopes.push(self.scope_of(&crate::setop::placeholder()));
+            self.scopes.push(self.build_scope(&crate::setop::empty_query()));
             self.query(select, None, false)?;
             self.scopes.pop();
             self.text(")");
@@ -282,10 +296,10 @@ impl Printer<'_> {
     fn assigned_column(&mut self, target: &TargetEntry, table: &RangeTblEntry) -> PgResult<()> {
         self.ident(&table.column_names[target.target_attno as usize - 1]);
         let mut value = &target.expr;
-        while let Some(store) = store_in(value) {
+        while let Some(store) = as_partial_assignment(value) {
             match &store.part {
-                StorePart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
-                StorePart::Field(attno) => {
+                AssignedPart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                AssignedPart::Field(attno) => {
                     let desc = self.context.catalog.composite_desc(store.ty.type_oid)?;
                     self.text(".");
                     self.ident(&desc.attrs[*attno as usize - 1].name);
@@ -297,14 +311,14 @@ impl Printer<'_> {
     }
 }
 
-fn store_in(expr: &Expr) -> Option<&Store> {
+fn as_partial_assignment(expr: &Expr) -> Option<&PartialAssignment> {
     match expr {
         Expr::Store(store) => Some(store),
-        Expr::Relabel { arg, .. } => store_in(arg),
+        Expr::Relabel { arg, .. } => as_partial_assignment(arg),
         _ => None,
     }
 }
 
 fn assigned_value(expr: &Expr) -> &Expr {
-    store_in(expr).map_or(expr, |store| assigned_value(&store.new))
+    as_partial_assignment(expr).map_or(expr, |store| assigned_value(&store.new))
 }

@@ -4,18 +4,18 @@ use super::Printer;
 use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_of, name_of};
+use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_to_name, name_to_identifier};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
     /// Prints the call if it represents an SQL/XML construct. Returns whether it did.
-    pub(super) fn xml_form(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
-        let option = |flag| if is_set(flag) == Some(true) { "DOCUMENT " } else { "CONTENT " };
+    pub(super) fn xml_construct(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
+        let option = |flag| if const_bool(flag) == Some(true) { "DOCUMENT " } else { "CONTENT " };
         match (&*call.name, call.args.as_slice()) {
             ("xmlisdocument", [value]) => {
                 self.text("(");
-                self.paren(value, false, whole)?;
+                self.operand(value, false, whole)?;
                 self.text(" IS DOCUMENT)");
                 return Ok(true);
             }
@@ -25,35 +25,35 @@ impl Printer<'_> {
         match (&*call.name, call.args.as_slice()) {
             ("xmlelement", [name, attributes, rest @ ..]) => {
                 self.xml_name(name)?;
-                if !names(attributes).is_empty() {
+                if !const_array_elements(attributes).is_empty() {
                     self.text(", XMLATTRIBUTES(");
-                    self.xml_named(attributes, rest)?;
+                    self.xml_named_values(attributes, rest)?;
                     self.text(")");
                 }
-                rest[names(attributes).len()..]
+                rest[const_array_elements(attributes).len()..]
                     .iter()
-                    .try_for_each(|content| self.between(", ", content, ""))?;
+                    .try_for_each(|content| self.delimited_expr(", ", content, ""))?;
             }
-            ("xmlforest", [names, values @ ..]) => self.xml_named(names, values)?,
+            ("xmlforest", [names, values @ ..]) => self.xml_named_values(names, values)?,
             ("xmlpi", [name, text @ ..]) => {
                 self.xml_name(name)?;
-                text.iter().try_for_each(|text| self.between(", ", text, ""))?;
+                text.iter().try_for_each(|text| self.delimited_expr(", ", text, ""))?;
             }
             ("xmlparse", [text, kind, preserves]) => {
-                let blanks = if is_set(preserves) == Some(true) {
+                let blanks = if const_bool(preserves) == Some(true) {
                     " PRESERVE WHITESPACE"
                 } else {
                     " STRIP WHITESPACE"
                 };
-                self.between(option(kind), text, blanks)?;
+                self.delimited_expr(option(kind), text, blanks)?;
             }
             ("xmlroot", [value, version, standalone @ ..]) => {
-                self.between("", value, ", VERSION ")?;
+                self.delimited_expr("", value, ", VERSION ")?;
                 match version {
                     Expr::Const { value: Datum::Null, .. } => self.text("NO VALUE"),
                     _ => self.expr(version, false)?,
                 }
-                self.text(match standalone.first().map(is_set) {
+                self.text(match standalone.first().map(const_bool) {
                     None => "",
                     Some(None) => ", STANDALONE NO VALUE",
                     Some(Some(true)) => ", STANDALONE YES",
@@ -64,25 +64,28 @@ impl Printer<'_> {
                 "xmlserialize",
                 [value, kind, type_oid, Expr::Const { value: Datum::Int4(typmod), .. }, indent @ ..],
             ) => {
-                self.between(option(kind), value, " AS ")?;
-                self.type_name(datum(type_oid).as_oid()?, *typmod)?;
+                self.delimited_expr(option(kind), value, " AS ")?;
+                self.type_name(const_datum(type_oid).as_oid()?, *typmod)?;
                 if Behavior::XmlSerializeIndent.is_on() {
                     self.text(if indent.is_empty() { " NO INDENT" } else { " INDENT" });
                 }
             }
             ("xmlexists", [path, document]) => self.xml_passing(path, document)?,
             ("xmltable", [path, document, prefixes, rest @ ..]) => {
-                if !names(prefixes).is_empty() {
+                if !const_array_elements(prefixes).is_empty() {
                     self.text("XMLNAMESPACES (");
-                    self.list(&Vec::from_iter(names(prefixes).iter().zip(rest)), |p, (prefix, uri)| {
-                        p.between("", uri, " AS ")?;
-                        prefix.as_str().map(|prefix| p.ident(prefix))
-                    })?;
+                    self.list(
+                        &Vec::from_iter(const_array_elements(prefixes).iter().zip(rest)),
+                        |p, (prefix, uri)| {
+                            p.delimited_expr("", uri, " AS ")?;
+                            prefix.as_str().map(|prefix| p.ident(prefix))
+                        },
+                    )?;
                     self.text("), ");
                 }
                 self.xml_passing(path, document)?;
                 self.text(" COLUMNS ");
-                self.list(columns(call), Self::xml_column)?;
+                self.list(column_args(call), Self::xml_column)?;
             }
             (_, args) => self.list(args, |p, arg| p.expr(arg, true))?,
         }
@@ -94,9 +97,9 @@ impl Printer<'_> {
         &mut self,
         [name, typed, not_null, has_path, path, default]: &[Expr; TABLE_COLUMN_ARGS],
     ) -> PgResult<()> {
-        self.ident(datum(name).as_str()?);
+        self.ident(const_datum(name).as_str()?);
         self.text(" ");
-        if is_set(not_null).is_some() {
+        if const_bool(not_null).is_some() {
             self.type_name(typed.ty().type_oid, typed.ty().typmod)?;
         }
         if !matches!(default, Expr::Const { value: Datum::Null, .. }) {
@@ -105,31 +108,31 @@ impl Printer<'_> {
             self.expr(default, false)?;
             self.text(")");
         }
-        if is_set(has_path) == Some(true) {
-            self.between(" PATH (", path, ")")?;
+        if const_bool(has_path) == Some(true) {
+            self.delimited_expr(" PATH (", path, ")")?;
         }
         self.text(
-            is_set(not_null).map_or("FOR ORDINALITY", |not_null| if not_null { " NOT NULL" } else { "" }),
+            const_bool(not_null).map_or("FOR ORDINALITY", |not_null| if not_null { " NOT NULL" } else { "" }),
         );
         Ok(())
     }
 
     fn xml_passing(&mut self, path: &Expr, document: &Expr) -> PgResult<()> {
-        self.between("(", path, ") PASSING ")?;
-        self.between("(", document, ")")
+        self.delimited_expr("(", path, ") PASSING ")?;
+        self.delimited_expr("(", document, ")")
     }
 
     fn xml_name(&mut self, name: &Expr) -> PgResult<()> {
         self.text("NAME ");
-        datum(name).as_str().map(|name| self.ident(&identifier_of(name)))
+        const_datum(name).as_str().map(|name| self.ident(&name_to_identifier(name)))
     }
 
-    fn xml_named(&mut self, labels: &Expr, values: &[Expr]) -> PgResult<()> {
-        self.list(&Vec::from_iter(names(labels).iter().zip(values)), |p, (name, value)| {
+    fn xml_named_values(&mut self, labels: &Expr, values: &[Expr]) -> PgResult<()> {
+        self.list(&Vec::from_iter(const_array_elements(labels).iter().zip(values)), |p, (name, value)| {
             p.expr(value, true)?;
-            let label = identifier_of(name.as_str()?);
+            let label = name_to_identifier(name.as_str()?);
             // A name taken from a column is escaped more fully than an explicit label would be.
-            if name_of(&label, false) == name.as_str()? || !matches!(value, Expr::Var(_)) {
+            if identifier_to_name(&label, false) == name.as_str()? || !matches!(value, Expr::Var(_)) {
                 p.text(" AS ");
                 p.ident(&label);
             }
@@ -137,7 +140,7 @@ impl Printer<'_> {
         })
     }
 
-    fn between(&mut self, before: &str, value: &Expr, after: &str) -> PgResult<()> {
+    fn delimited_expr(&mut self, before: &str, value: &Expr, after: &str) -> PgResult<()> {
         self.text(before);
         self.expr(value, true)?;
         self.text(after);
@@ -147,21 +150,21 @@ impl Printer<'_> {
 
 /// The column names declared in an XMLTABLE call.
 pub(super) fn column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
-    columns(call).iter().map(|[name, ..]| datum(name).as_str().map(Arc::from)).collect()
+    column_args(call).iter().map(|[name, ..]| const_datum(name).as_str().map(Arc::from)).collect()
 }
 
-fn columns(call: &Call) -> &[[Expr; TABLE_COLUMN_ARGS]] {
-    call.args[3 + names(&call.args[2]).len()..].as_chunks().0
+fn column_args(call: &Call) -> &[[Expr; TABLE_COLUMN_ARGS]] {
+    call.args[3 + const_array_elements(&call.args[2]).len()..].as_chunks().0
 }
 
-pub(super) fn datum(constant: &Expr) -> &Datum {
+pub(super) fn const_datum(constant: &Expr) -> &Datum {
     if let Expr::Const { value, .. } = constant { value } else { &Datum::Null }
 }
 
-pub(super) fn is_set(flag: &Expr) -> Option<bool> {
-    if let Datum::Bool(value) = datum(flag) { Some(*value) } else { None }
+pub(super) fn const_bool(flag: &Expr) -> Option<bool> {
+    if let Datum::Bool(value) = const_datum(flag) { Some(*value) } else { None }
 }
 
-fn names(array: &Expr) -> &[Datum] {
-    if let Datum::Array(array) = datum(array) { &array.elems } else { &[] }
+fn const_array_elements(array: &Expr) -> &[Datum] {
+    if let Datum::Array(array) = const_datum(array) { &array.elems } else { &[] }
 }

@@ -4,7 +4,7 @@
 //! side, possibly cast to the common type, or the COALESCE of both. This module reconstructs those values, so that the
 //! deparser can recognize them.
 
-use crate::default_expr::is_implicit;
+use crate::ddl_expr::is_implicit;
 use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ pub(crate) enum JoinValue {
     /// A column of a range-table entry that is not a join.
     Column { rt: usize, attno: i16, ty: ColumnType },
     /// A column that USING or NATURAL has merged.
-    Merged(Rc<Merged>),
+    Merged(Rc<MergedColumn>),
 }
 
 /// The two columns that a join merges, and their common type.
-pub(crate) struct Merged {
+pub(crate) struct MergedColumn {
     kind: JoinKind,
     left: JoinValue,
     right: JoinValue,
@@ -31,7 +31,7 @@ pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
 
 /// How strictly an expression must match a merged column.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Agreement {
+pub(crate) enum MatchStrictness {
     /// The expression must be exactly what the analyzer produces for the column's name.
     Exact,
     /// The expression may lack a cast, and may read either side of an inner join, as trees of earlier releases do.
@@ -49,7 +49,7 @@ pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged
 }
 
 /// The operand of an implicit cast, or `None` if `expr` is not one.
-pub(crate) fn below_implicit_cast(expr: &Expr) -> Option<&Expr> {
+pub(crate) fn implicit_cast_operand(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
             Some(arg)
@@ -69,10 +69,10 @@ impl JoinValue {
     }
 
     /// The range-table index and attribute number of the column that primarily supplies the value.
-    pub(crate) fn origin(&self) -> (usize, i16) {
+    pub(crate) fn source_column(&self) -> (usize, i16) {
         match self {
             JoinValue::Column { rt, attno, .. } => (*rt, *attno),
-            JoinValue::Merged(merged) => merged.first_side().origin(),
+            JoinValue::Merged(merged) => merged.primary_side().source_column(),
         }
     }
 
@@ -85,30 +85,30 @@ impl JoinValue {
     }
 
     /// Whether `expr` matches this value. The expression is `levels` subquery levels below the join's query.
-    pub(crate) fn is(&self, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
+    pub(crate) fn matches(&self, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
         let merged = match self {
             JoinValue::Column { rt, attno, .. } => {
                 return matches!(expr, Expr::Var(var) if (var.rt, var.attno, var.levels_up) == (*rt, *attno, levels));
             }
             JoinValue::Merged(merged) => merged,
         };
-        let is_side = |side, expr| merged.is_side(side, expr, levels, agreement);
+        let is_side = |side, expr| merged.matches_side(side, expr, levels, agreement);
         match (merged.kind, expr) {
             (JoinKind::Full, Expr::Coalesce { args, .. }) => {
                 matches!(args.as_slice(), [left, right] if is_side(&merged.left, left) && is_side(&merged.right, right))
             }
             (JoinKind::Full, _) => false,
-            (JoinKind::Inner, _) if agreement == Agreement::Loose => {
+            (JoinKind::Inner, _) if agreement == MatchStrictness::Loose => {
                 is_side(&merged.left, expr) || is_side(&merged.right, expr)
             }
-            _ => is_side(merged.first_side(), expr),
+            _ => is_side(merged.primary_side(), expr),
         }
     }
 }
 
-impl Merged {
+impl MergedColumn {
     /// The side that supplies the value. In a full join, the other side supplies it where this one is NULL.
-    fn first_side(&self) -> &JoinValue {
+    fn primary_side(&self) -> &JoinValue {
         match self.kind {
             JoinKind::Inner if inner_join_takes_right(self.left.ty(), self.right.ty(), self.ty) => {
                 &self.right
@@ -119,21 +119,21 @@ impl Merged {
     }
 
     /// Whether `expr` matches the given side, cast to the common type if necessary.
-    fn is_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
+    fn matches_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
         if needs_no_cast(side.ty(), self.ty) {
-            return side.is(expr, levels, agreement);
+            return side.matches(expr, levels, agreement);
         }
-        let Some(mut operand) = below_implicit_cast(expr).filter(|_| needs_no_cast(expr.ty(), self.ty))
+        let Some(mut operand) = implicit_cast_operand(expr).filter(|_| needs_no_cast(expr.ty(), self.ty))
         else {
-            return agreement == Agreement::Loose && side.is(expr, levels, agreement);
+            return agreement == MatchStrictness::Loose && side.matches(expr, levels, agreement);
         };
         // A cast from a domain can take two steps.
         while operand.ty().type_oid != side.ty().type_oid
-            && let Some(inner) = below_implicit_cast(operand)
+            && let Some(inner) = implicit_cast_operand(operand)
         {
             operand = inner;
         }
-        side.is(operand, levels, agreement)
+        side.matches(operand, levels, agreement)
     }
 }
 
@@ -151,10 +151,12 @@ pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
             let (mut left, mut right) = (aliased_columns(left, query), aliased_columns(right, query));
             let mut columns = Vec::with_capacity(left.len() + right.len());
             for (name, ty) in using.iter().zip(&query.rtable[*rt].columns) {
-                let (Some(left), Some(right)) = (take(&mut left, name), take(&mut right, name)) else {
+                let (Some(left), Some(right)) =
+                    (remove_column(&mut left, name), remove_column(&mut right, name))
+                else {
                     continue;
                 };
-                let merged = Merged { kind: *kind, left, right, ty: *ty };
+                let merged = MergedColumn { kind: *kind, left, right, ty: *ty };
                 columns.push((name.clone(), JoinValue::Merged(Rc::new(merged))));
             }
             columns.append(&mut left);
@@ -175,7 +177,7 @@ pub(crate) fn aliased_columns(item: &FromItem, query: &Query) -> JoinColumns {
     columns
 }
 
-fn take(columns: &mut JoinColumns, name: &Arc<str>) -> Option<JoinValue> {
+fn remove_column(columns: &mut JoinColumns, name: &Arc<str>) -> Option<JoinValue> {
     let index = columns.iter().position(|(column, _)| column == name)?;
     Some(columns.remove(index).1)
 }

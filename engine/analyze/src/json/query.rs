@@ -1,17 +1,17 @@
 //! JSON_EXISTS, JSON_QUERY, JSON_VALUE and JSON_TABLE.
 
-use super::{Role, call, flag, refuse, word};
-use crate::analyzer::{Analyzer, Place};
-use crate::coerce::{Coercion, constant};
-use crate::group::contains;
+use super::{JsonValueRole, bool_const, error_at, make_json_call, text_const};
+use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::coerce::{CoercionContext, constant};
 use crate::properties::is_volatile;
 use crate::query::{ColumnType, Expr};
-use crate::scope::NsItem;
+use crate::scope::NamespaceItem;
+use crate::sort_group::contains;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::sql_json::{self, Arguments, Clause, kind};
 use redoubt_functions::types::{BOOL, BYTEA, INT4, JSON, JSONB, JSONPATH, RECORD, TEXT};
 use redoubt_functions::{Datum, JsonPath};
-use redoubt_sql::tree::{self as ast, JsonSearchKind};
+use redoubt_sql::tree::{self as ast, JsonPathQueryKind};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -19,30 +19,30 @@ const MAX_COLUMNS: usize = 1664;
 
 /// A JSON_TABLE under analysis.
 #[derive(Default)]
-struct Table {
+struct JsonTableState {
     clauses: Vec<Clause<Expr>>,
     names: Vec<Arc<str>>,
     columns: Vec<ColumnType>,
     /// The names of all columns and paths.
-    taken: HashSet<Arc<str>>,
+    used_names: HashSet<Arc<str>>,
     unnamed_paths: usize,
 }
 
-impl Table {
-    fn take_names(&mut self, raw: &ast::JsonSearch) -> PgResult<()> {
-        if let Some(name) = raw.name.as_ref().filter(|name| !self.taken.insert(name.name.clone())) {
+impl JsonTableState {
+    fn register_names(&mut self, raw: &ast::JsonPathQuery) -> PgResult<()> {
+        if let Some(name) = raw.name.as_ref().filter(|name| !self.used_names.insert(name.name.clone())) {
             let message = format!("duplicate JSON_TABLE column or path name: {}", name.name);
-            return refuse(code::DUPLICATE_ALIAS, message, name.pos);
+            return error_at(code::DUPLICATE_ALIAS, message, name.pos);
         }
-        let JsonSearchKind::Rows(columns) = &raw.kind else { return Ok(()) };
-        columns.iter().try_for_each(|column| self.take_names(column))
+        let JsonPathQueryKind::Rows(columns) = &raw.kind else { return Ok(()) };
+        columns.iter().try_for_each(|column| self.register_names(column))
     }
 
     fn new_path_name(&mut self) -> String {
         loop {
             let name = format!("json_table_path_{}", self.unnamed_paths);
             self.unnamed_paths += 1;
-            if !self.taken.contains(name.as_str()) {
+            if !self.used_names.contains(name.as_str()) {
                 return name;
             }
         }
@@ -51,29 +51,33 @@ impl Table {
 
 impl Analyzer<'_> {
     pub(super) fn json_query(&mut self, raw: &ast::JsonQuery) -> PgResult<Expr> {
-        let document = self.json_value(&raw.document, Role::Document(JSONB))?;
-        let clause = self.json_clause(&raw.search, 0)?;
+        let document = self.json_value(&raw.document, JsonValueRole::Document(JSONB))?;
+        let clause = self.json_clause(&raw.path_query, 0)?;
         let ty = clause.typed.ty();
-        self.json_search_call(sql_json::QUERY, raw, document, vec![clause], ty)
+        self.json_path_query_call(sql_json::QUERY, raw, document, vec![clause], ty)
     }
 
-    pub(crate) fn json_table(&mut self, item: &ast::TableFunction, raw: &ast::JsonQuery) -> PgResult<NsItem> {
-        let mut table = Table::default();
-        table.take_names(&raw.search)?;
-        let value = self.at_lateral(true, Place::FromFunction, |a| {
-            let document = a.json_value(&raw.document, Role::Document(JSONB))?;
-            a.json_rows(&raw.search, 0, &mut table)?;
+    pub(crate) fn json_table(
+        &mut self,
+        item: &ast::TableFunction,
+        raw: &ast::JsonQuery,
+    ) -> PgResult<NamespaceItem> {
+        let mut table = JsonTableState::default();
+        table.register_names(&raw.path_query)?;
+        let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
+            let document = a.json_value(&raw.document, JsonValueRole::Document(JSONB))?;
+            a.json_rows(&raw.path_query, 0, &mut table)?;
             let (clauses, ty) = (std::mem::take(&mut table.clauses), a.plain_type(RECORD)?);
-            a.json_search_call(sql_json::TABLE, raw, document, clauses, ty)
+            a.json_path_query_call(sql_json::TABLE, raw, document, clauses, ty)
         })?;
         if table.names.len() > MAX_COLUMNS {
             let message = format!("functions in FROM can return at most {MAX_COLUMNS} columns");
-            return refuse(code::TOO_MANY_COLUMNS, message, raw.search.pos);
+            return error_at(code::TOO_MANY_COLUMNS, message, raw.path_query.pos);
         }
-        self.add_table_form(item, sql_json::TABLE, value, table.names, table.columns)
+        self.add_table_func(item, sql_json::TABLE, value, table.names, table.columns)
     }
 
-    fn json_search_call(
+    fn json_path_query_call(
         &mut self,
         name: &str,
         raw: &ast::JsonQuery,
@@ -83,39 +87,44 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let (mut passing, mut variables) = (Vec::new(), Vec::new());
         for (value, name) in &raw.passing {
-            let value = self.json_value(value, Role::Variable)?;
+            let value = self.json_value(value, JsonValueRole::Variable)?;
             variables.push((name.as_str(), value.ty().type_oid));
-            passing.push([word(name.as_str()), value]);
+            passing.push([text_const(name.as_str()), value]);
         }
         let is_immutable = redoubt_functions::interrupts::all(&clauses, |clause| match &clause.path {
             Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
             path => Ok(matches!(path, Expr::Const { .. })),
         })?;
         let count = constant(Datum::Int4(clauses.len() as i32), INT4);
-        call(
+        make_json_call(
             name,
             Arguments { document, clauses, passing }.into_list(count),
             ty,
             is_immutable,
-            raw.search.pos,
+            raw.path_query.pos,
         )
     }
 
     /// Analyzes a row path of JSON_TABLE. Its own columns come before those of its nested paths, regardless of the
     /// written order.
-    fn json_rows(&mut self, raw: &ast::JsonSearch, depth: i32, table: &mut Table) -> PgResult<()> {
-        let JsonSearchKind::Rows(columns) = &raw.kind else { return Ok(()) };
+    fn json_rows(
+        &mut self,
+        raw: &ast::JsonPathQuery,
+        depth: i32,
+        table: &mut JsonTableState,
+    ) -> PgResult<()> {
+        let JsonPathQueryKind::Rows(columns) = &raw.kind else { return Ok(()) };
         let mut clause = self.json_clause(raw, depth)?;
         if raw.name.is_none() {
-            clause.name = word(&table.new_path_name());
+            clause.name = text_const(&table.new_path_name());
         }
         table.clauses.push(clause);
         if let Some(second) =
-            columns.iter().filter(|column| matches!(column.kind, JsonSearchKind::Ordinality)).nth(1)
+            columns.iter().filter(|column| matches!(column.kind, JsonPathQueryKind::Ordinality)).nth(1)
         {
-            return refuse(code::SYNTAX_ERROR, "only one FOR ORDINALITY column is allowed", second.pos);
+            return error_at(code::SYNTAX_ERROR, "only one FOR ORDINALITY column is allowed", second.pos);
         }
-        for column in columns.iter().filter(|column| !matches!(column.kind, JsonSearchKind::Rows(_))) {
+        for column in columns.iter().filter(|column| !matches!(column.kind, JsonPathQueryKind::Rows(_))) {
             let clause = self.json_clause(column, depth + 1)?;
             // A DEFAULT is computed once for each document.
             if is_volatile(&clause.on_empty[1]) || is_volatile(&clause.on_error[1]) {
@@ -128,13 +137,13 @@ impl Analyzer<'_> {
         columns.iter().try_for_each(|nested| self.json_rows(nested, depth + 1, table))
     }
 
-    fn json_clause(&mut self, raw: &ast::JsonSearch, depth: i32) -> PgResult<Clause<Expr>> {
+    fn json_clause(&mut self, raw: &ast::JsonPathQuery, depth: i32) -> PgResult<Clause<Expr>> {
         let (mut kind, default_type, default) = match raw.kind {
-            JsonSearchKind::Exists => (kind::EXISTS, BOOL, "FALSE"),
-            JsonSearchKind::Query => (kind::QUERY, JSONB, "NULL"),
-            JsonSearchKind::Value => (kind::VALUE, TEXT, "NULL"),
-            JsonSearchKind::Ordinality => (kind::ORDINALITY, INT4, "NULL"),
-            JsonSearchKind::Rows(_) => (kind::ROWS, JSONB, "EMPTY ARRAY"),
+            JsonPathQueryKind::Exists => (kind::EXISTS, BOOL, "FALSE"),
+            JsonPathQueryKind::Query => (kind::QUERY, JSONB, "NULL"),
+            JsonPathQueryKind::Value => (kind::VALUE, TEXT, "NULL"),
+            JsonPathQueryKind::Ordinality => (kind::ORDINALITY, INT4, "NULL"),
+            JsonPathQueryKind::Rows(_) => (kind::ROWS, JSONB, "EMPTY ARRAY"),
         };
         let ty = self.json_returning(raw.returning.as_ref(), default_type)?;
         let base = self.type_info(self.catalog.base_type(ty.type_oid, -1)?.0)?;
@@ -147,21 +156,21 @@ impl Analyzer<'_> {
         }
         match raw.returning.as_ref().and_then(|returning| returning.format) {
             Some(format) if kind != kind::QUERY => {
-                return refuse(
+                return error_at(
                     code::SYNTAX_ERROR,
                     format!("cannot specify FORMAT JSON in RETURNING clause of {kind}()"),
                     format.pos,
                 );
             }
             Some(format) if !matches!(ty.type_oid, JSON | JSONB | BYTEA) && base.category != 'S' => {
-                return refuse(
+                return error_at(
                     code::FEATURE_NOT_SUPPORTED,
                     "cannot use JSON format with non-string output types",
                     format.pos,
                 );
             }
             _ if raw.omits_quotes && raw.wrapper.is_some() => {
-                return refuse(
+                return error_at(
                     code::SYNTAX_ERROR,
                     "SQL/JSON QUOTES behavior must not be specified when WITH WRAPPER is used",
                     raw.pos,
@@ -175,34 +184,34 @@ impl Analyzer<'_> {
                 .try_for_each(|behavior| check_behavior(behavior, event, kind, raw.name.as_ref()))?;
         }
         Ok(Clause {
-            kind: word(kind),
+            kind: text_const(kind),
             name: constant(raw.name.as_ref().map_or(Datum::Null, |name| Datum::text(name.as_str())), TEXT),
             depth: constant(Datum::Int4(depth), INT4),
             path: self.json_path(raw)?,
             typed: Expr::Const { value: Datum::Null, ty },
             typmod: constant(Datum::Int4(ty.typmod), INT4),
             wrapper: constant(raw.wrapper.map_or(Datum::Null, Datum::Bool), BOOL),
-            omits_quotes: flag(raw.omits_quotes || kind == kind::VALUE),
+            omits_quotes: bool_const(raw.omits_quotes || kind == kind::VALUE),
             on_empty: self.json_behavior(raw.on_empty.as_ref(), default, ty)?,
             on_error: self.json_behavior(raw.on_error.as_ref(), default, ty)?,
         })
     }
 
-    fn json_path(&mut self, raw: &ast::JsonSearch) -> PgResult<Expr> {
+    fn json_path(&mut self, raw: &ast::JsonPathQuery) -> PgResult<Expr> {
         let Some(path) = &raw.path else {
-            let path = JsonPath::of_member(raw.name.as_ref().map_or("", ast::Ident::as_str));
+            let path = JsonPath::for_member(raw.name.as_ref().map_or("", ast::Ident::as_str));
             return Ok(constant(Datum::JsonPath(path.into()), JSONPATH));
         };
-        let (value, pos) = (self.expr(path, self.place())?, path.location());
+        let (value, pos) = (self.expr(path, self.expr_kind())?, path.location());
         let from = value.ty().type_oid;
-        match self.coerce_to_target(value, JSONPATH, -1, Coercion::Explicit, false, Some(pos))? {
+        match self.coerce_to_target(value, JSONPATH, -1, CoercionContext::Explicit, false, Some(pos))? {
             Some(path) => Ok(path),
             None => {
                 let message = format!(
                     "JSON path expression must be of type jsonpath, not of type {}",
                     self.type_name(from)?
                 );
-                refuse(code::DATATYPE_MISMATCH, message, pos)
+                error_at(code::DATATYPE_MISMATCH, message, pos)
             }
         }
     }
@@ -217,14 +226,14 @@ impl Analyzer<'_> {
             Some(default) => self.json_default(default, ty)?,
             None => constant(Datum::Null, BOOL),
         };
-        Ok([word(raw.map_or(assumed, |raw| raw.words)), default])
+        Ok([text_const(raw.map_or(assumed, |raw| raw.keywords)), default])
     }
 
     /// Analyzes a DEFAULT expression. Conversion from `jsonb` and domain checks are deferred until the value is needed.
     fn json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
-        let (value, pos) = (self.expr(raw, self.place())?, raw.location());
-        if let Some(flaw) = flaw_of_default(&value) {
-            return refuse(code::DATATYPE_MISMATCH, flaw, pos);
+        let (value, pos) = (self.expr(raw, self.expr_kind())?, raw.location());
+        if let Some(flaw) = default_violation(&value) {
+            return error_at(code::DATATYPE_MISMATCH, flaw, pos);
         }
         let from = value.ty();
         if ty.collation != 0 && ![0, ty.collation].contains(&from.collation) {
@@ -240,7 +249,7 @@ impl Analyzer<'_> {
         }
         // An explicit cast would truncate a value that does not fit.
         let has_length = matches!(self.type_info(ty.type_oid)?.category, 'S' | 'V');
-        let context = if has_length { Coercion::Assignment } else { Coercion::Explicit };
+        let context = if has_length { CoercionContext::Assignment } else { CoercionContext::Explicit };
         match self.coerce_to_target(value, ty.type_oid, ty.typmod, context, true, Some(pos))? {
             Some(Expr::Relabel { arg, .. })
                 if arg.ty().type_oid != JSONB
@@ -264,7 +273,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn flaw_of_default(value: &Expr) -> Option<&'static str> {
+fn default_violation(value: &Expr) -> Option<&'static str> {
     let mut top = value;
     while let Expr::Relabel { arg, .. }
     | Expr::CoerceViaIo { arg, .. }
@@ -298,12 +307,12 @@ fn check_behavior(
         kind::VALUE => (&["ERROR", "NULL"], "DEFAULT", "scalar"),
         _ => (&["ERROR"], "EMPTY ARRAY", ""),
     };
-    if raw.words == last || allowed.contains(&raw.words) {
+    if raw.keywords == last || allowed.contains(&raw.keywords) {
         return Ok(());
     }
     let last = last.replace("DEFAULT", "DEFAULT expression");
     let only = format!("Only {}, or {last} is allowed in {event} for", allowed.join(", "));
-    let (place, detail) = match column {
+    let (for_column, detail) = match column {
         _ if kind == kind::ROWS => (
             String::new(),
             "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.".into(),
@@ -311,7 +320,7 @@ fn check_behavior(
         Some(name) => (format!(" for column \"{}\"", name.name), format!("{only} {columns} columns.")),
         None => (String::new(), format!("{only} {kind}().")),
     };
-    Err(PgError::new(code::SYNTAX_ERROR, format!("invalid {event} behavior{place}"))
+    Err(PgError::new(code::SYNTAX_ERROR, format!("invalid {event} behavior{for_column}"))
         .detail(detail)
         .at(Some(raw.pos)))
 }

@@ -1,17 +1,17 @@
 //! Joins a rule's action to the triggering statement: the action receives the statement's tables and conditions, and
 //! OLD and NEW become expressions over them.
 
-use super::{refusal, restrict};
+use super::{add_qual, not_supported_error};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::coerce::constant;
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, TargetEntry,
 };
-use crate::returning::Redirection;
-use crate::rule::{NEW, mentioned_rows};
+use crate::returning::ReturningColumnMap;
+use crate::rule::{NEW, references_old_and_new};
 use crate::scope::{TABLEOID, var};
-use crate::updatable_view::{put, row_type};
+use crate::updatable_view::{row_type, substitute_view_column};
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
@@ -19,16 +19,16 @@ use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::Behavior;
 
 /// The replacements for OLD and NEW in one statement.
-pub(super) struct Rows {
+pub(super) struct OldAndNew {
     /// Range-table index of the statement's target, which supplies OLD.
     target: usize,
     new: Vec<Expr>,
     row_type: ColumnType,
 }
 
-impl Rows {
+impl OldAndNew {
     /// Rewrites a rule's condition in terms of the statement.
-    pub(super) fn put_in_condition(&self, condition: &Expr) -> Expr {
+    pub(super) fn substitute_in_condition(&self, condition: &Expr) -> Expr {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace(node, depth, 0));
         condition
@@ -43,7 +43,7 @@ impl Rows {
         }
         (var.levels_up, var.position) = (depth, Position::default());
         if var.rt == NEW && var.attno >= 0 {
-            return put(node, depth, NEW, &self.new, self.row_type);
+            return substitute_view_column(node, depth, NEW, &self.new, self.row_type);
         }
         var.rt = self.target;
         false
@@ -51,7 +51,7 @@ impl Rows {
 }
 
 impl Analyzer<'_> {
-    pub(super) fn rows_of(&mut self, statement: &Query, relation: &Relation) -> PgResult<Rows> {
+    pub(super) fn old_and_new(&mut self, statement: &Query, relation: &Relation) -> PgResult<OldAndNew> {
         let target = statement.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
         let mut new = Vec::with_capacity(relation.desc.len());
         for (attribute, attno) in relation.desc.attrs.iter().zip(1..) {
@@ -60,7 +60,7 @@ impl Analyzer<'_> {
                 None if statement.command == CommandType::Update && !attribute.dropped => {
                     Expr::Var(var(target, attno, column_type(attribute), 0, Position::default()))
                 }
-                None | Some(Expr::SetToDefault(_)) => Self::null_of(attribute),
+                None | Some(Expr::SetToDefault(_)) => Self::null_for_column(attribute),
                 Some(value) => value.clone(),
             });
         }
@@ -76,14 +76,14 @@ impl Analyzer<'_> {
                     *node = constant(Datum::Oid(relation.oid), types::OID);
                     false
                 }
-                _ => put(node, depth, 0, &new, row_type(relation)),
+                _ => substitute_view_column(node, depth, 0, &new, row_type(relation)),
             });
             new[at] = value;
         }
-        Ok(Rows { target, new, row_type: row_type(relation) })
+        Ok(OldAndNew { target, new, row_type: row_type(relation) })
     }
 
-    pub(super) fn join_action(
+    pub(super) fn rewrite_rule_action(
         &mut self,
         mut action: Query,
         condition: Option<&Expr>,
@@ -91,9 +91,9 @@ impl Analyzer<'_> {
         relation: &Relation,
     ) -> PgResult<Query> {
         let mut statement = statement.clone();
-        let reads_rows = mentioned_rows(&action, condition).contains(&true);
+        let reads_rows = references_old_and_new(&action, condition).contains(&true);
         // INSERT ... SELECT joins inside its SELECT, below any grouping and limits.
-        let source = source_of(&action);
+        let source = insert_select_index(&action);
         let depth = usize::from(source.is_some());
         let host = match source {
             None => &mut action,
@@ -102,13 +102,13 @@ impl Analyzer<'_> {
                 _ => unreachable!("the source is a subquery"),
             },
         };
-        make_room(&mut statement, host);
+        offset_range_table(&mut statement, host);
         let returning = std::mem::take(&mut statement.returning);
         visit::shift_outer_levels(&mut statement, depth);
-        let rows = self.rows_of(&statement, relation)?;
-        self.keep_source(&mut statement, rows.target, host.rtable.len(), reads_rows, relation)?;
-        check_join(host, &statement, depth)?;
-        check_assignments(host, &rows, depth + 1)?;
+        let rows = self.old_and_new(&statement, relation)?;
+        self.keep_target_if_referenced(&mut statement, rows.target, host.rtable.len(), reads_rows, relation)?;
+        check_action_joinable(host, &statement, depth)?;
+        check_multiple_assignments(host, &rows, depth + 1)?;
         visit::rewrite_query(host, 0, &mut |node, inner| rows.replace(node, inner, depth + 1));
         mark_lateral(host);
         let entries = (host.rtable.len()..).zip(&statement.rtable);
@@ -120,14 +120,14 @@ impl Analyzer<'_> {
         host.ctes.append(&mut statement.ctes);
         host.jointree.items.splice(..0, statement.jointree.items);
         host.has_target_srfs |= statement.has_target_srfs;
-        let condition = condition.map(|condition| rows.put_in_condition(condition));
-        condition.into_iter().chain(statement.jointree.quals).for_each(|qual| restrict(host, qual));
-        action.returning = returned(returning, versions, &mut action, &rows, depth)?;
+        let condition = condition.map(|condition| rows.substitute_in_condition(condition));
+        condition.into_iter().chain(statement.jointree.quals).for_each(|qual| add_qual(host, qual));
+        action.returning = rewrite_returning(returning, versions, &mut action, &rows, depth)?;
         Ok(action)
     }
 
     /// Keeps the target of UPDATE or DELETE in the join tree only if the rule or the WHERE clause refers to its rows.
-    fn keep_source(
+    fn keep_target_if_referenced(
         &mut self,
         statement: &mut Query,
         target: usize,
@@ -144,7 +144,7 @@ impl Analyzer<'_> {
             entry.security_quals.clear();
             statement.jointree.items.retain(|item| *item != FromItem::Rte(target));
         } else if relation.kind == 'v' {
-            self.expand_target(entry, target, relation)?;
+            self.expand_target_view(entry, target, relation)?;
         } else if relation.class.relrowsecurity && !entry.security_quals.is_empty() {
             return Err(PgError::unsupported(
                 "a rule on a table with row security under a security barrier view",
@@ -154,12 +154,12 @@ impl Analyzer<'_> {
     }
 
     /// Builds a query that performs NOTIFY.
-    pub(super) fn notification(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
+    pub(super) fn notify_query(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
         const PG_NOTIFY: Oid = 3036;
         let args = [channel, payload.as_deref().unwrap_or_default()]
             .map(|text| constant(Datum::text(text), types::TEXT));
-        let expr = Expr::Call(Box::new(self.call_of(&*self.proc_must(PG_NOTIFY)?, args.into())));
-        let mut query = crate::setop::placeholder();
+        let expr = Expr::Call(Box::new(self.make_call(&*self.require_proc(PG_NOTIFY)?, args.into())));
+        let mut query = crate::setop::empty_query();
         query.target_list.push(TargetEntry {
             expr,
             name: "pg_notify".into(),
@@ -173,7 +173,7 @@ impl Analyzer<'_> {
 }
 
 /// Range-table index of the SELECT in an INSERT ... SELECT that is not yet rewritten.
-pub(crate) fn source_of(query: &Query) -> Option<usize> {
+pub(crate) fn insert_select_index(query: &Query) -> Option<usize> {
     match (query.command, query.jointree.items.as_slice()) {
         (CommandType::Insert, [FromItem::Rte(rt)])
             if matches!(query.rtable[*rt].kind, RteKind::Subquery(_)) =>
@@ -186,7 +186,7 @@ pub(crate) fn source_of(query: &Query) -> Option<usize> {
 
 /// Renumbers the statement's tables and CTEs to follow those of `host`. A DEFAULT that was left to a view's base table
 /// is NULL in the view's rules.
-fn make_room(statement: &mut Query, host: &Query) {
+fn offset_range_table(statement: &mut Query, host: &Query) {
     fn shift(item: &mut FromItem, by: usize) {
         match item {
             FromItem::Rte(rt) => *rt += by,
@@ -219,22 +219,22 @@ fn make_room(statement: &mut Query, host: &Query) {
     });
 }
 
-fn check_join(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
+fn check_action_joinable(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
     if host.set_operation.is_some()
         && (!statement.jointree.items.is_empty() || statement.jointree.quals.is_some())
     {
-        return Err(refusal("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
+        return Err(not_supported_error("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
     }
     for cte in &statement.ctes {
         if host.ctes.iter().any(|own| own.name == cte.name) {
             let name = &cte.name;
-            return Err(refusal(format!(
+            return Err(not_supported_error(format!(
                 "WITH query name \"{name}\" appears in both a rule action and the query being rewritten"
             )));
         }
         if depth > 0 && cte.query.command != CommandType::Select {
             let kind = Behavior::SpacedInsertSelect.choose("INSERT ... SELECT", "INSERT...SELECT");
-            return Err(refusal(format!(
+            return Err(not_supported_error(format!(
                 "{kind} rule actions are not supported for queries having data-modifying statements in WITH"
             )));
         }
@@ -242,16 +242,16 @@ fn check_join(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
     Ok(())
 }
 
-fn check_assignments(host: &Query, rows: &Rows, above: usize) -> PgResult<()> {
+fn check_multiple_assignments(host: &Query, rows: &OldAndNew, above: usize) -> PgResult<()> {
     let reads_part = visit::any_in_query(host, &mut |node, depth| match node {
         Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW && var.attno > 0 => {
-            crate::update::shared_subquery(&rows.new[var.attno as usize - 1]).is_some()
+            crate::update::multi_assign_subquery(&rows.new[var.attno as usize - 1]).is_some()
         }
         _ => false,
     });
     let message = "NEW variables in ON UPDATE rules cannot reference columns that are part of a multiple assignment in the \
                    subject UPDATE command";
-    if reads_part { Err(refusal(message)) } else { Ok(()) }
+    if reads_part { Err(not_supported_error(message)) } else { Ok(()) }
 }
 
 /// Marks as LATERAL the FROM items that referred to OLD or NEW, since they now refer to sibling items.
@@ -271,18 +271,18 @@ fn mark_lateral(host: &mut Query) {
 
 /// Rewrites the statement's RETURNING list in terms of the action's, which has a value for each column of the rule's
 /// relation. `versions` are the statement's OLD and NEW entries, which are redirected to the action's target.
-fn returned(
-    mut wanted: Vec<TargetEntry>,
+fn rewrite_returning(
+    mut returning: Vec<TargetEntry>,
     versions: Vec<(usize, RangeTblEntry)>,
     action: &mut Query,
-    rows: &Rows,
+    rows: &OldAndNew,
     depth: usize,
 ) -> PgResult<Vec<TargetEntry>> {
     let Some(target) = action.result_relation.filter(|_| !action.returning.is_empty()) else {
         return Ok(Vec::new());
     };
     let columns: Vec<Expr> = action.returning.iter().map(|entry| entry.expr.clone()).collect();
-    let redirection = Redirection { columns: &columns, row_type: rows.row_type, target };
+    let redirection = ReturningColumnMap { columns: &columns, row_type: rows.row_type, target };
     let first = action.rtable.len();
     action.rtable.extend(versions.iter().map(|(_, entry)| entry.clone()));
     let moved = |rt| versions.iter().position(|(of, _)| *of == rt).map(|at| first + at);
@@ -298,7 +298,7 @@ fn returned(
         Expr::Var(var) => var.levels_up == inner && depth > 0,
         _ => false,
     };
-    for entry in &mut wanted {
+    for entry in &mut returning {
         if visit::any(&entry.expr, &mut is_lost) {
             return Err(PgError::unsupported("RETURNING a column that the rule does not return"));
         }
@@ -306,11 +306,11 @@ fn returned(
             if let Expr::Var(var) = *node
                 && let Some(row) = moved(var.rt).filter(|_| var.levels_up == inner)
             {
-                redirection.put(node, inner, row);
+                redirection.substitute(node, inner, row);
                 return false;
             }
-            put(node, inner, rows.target, &columns, rows.row_type)
+            substitute_view_column(node, inner, rows.target, &columns, rows.row_type)
         });
     }
-    Ok(wanted)
+    Ok(returning)
 }

@@ -17,11 +17,11 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 /// The version prefix of every stored tree.
-const START: &str = "1 ";
+const VERSION_PREFIX: &str = "1 ";
 
 /// The kind of tree that a stored text holds.
 #[derive(Clone, Copy)]
-pub(crate) enum Kind {
+pub(crate) enum TreeKind {
     Expression,
     Query,
     RuleActions,
@@ -29,37 +29,40 @@ pub(crate) enum Kind {
     Bound,
 }
 
-impl Kind {
-    fn word(self) -> &'static str {
+impl TreeKind {
+    fn keyword(self) -> &'static str {
         match self {
-            Kind::Expression => "expression",
-            Kind::Query => "query",
-            Kind::RuleActions => "actions",
-            Kind::Body => "body",
-            Kind::Bound => "bound",
+            TreeKind::Expression => "expression",
+            TreeKind::Query => "query",
+            TreeKind::RuleActions => "actions",
+            TreeKind::Body => "body",
+            TreeKind::Bound => "bound",
         }
     }
 
-    pub(crate) fn content(self, text: &str) -> Option<&str> {
-        super::envelope::tree_in(text)?.strip_prefix(START)?.strip_prefix(self.word())?.strip_prefix(' ')
+    pub(crate) fn strip_header(self, text: &str) -> Option<&str> {
+        super::envelope::extract_tree(text)?
+            .strip_prefix(VERSION_PREFIX)?
+            .strip_prefix(self.keyword())?
+            .strip_prefix(' ')
     }
 }
 
-pub(crate) fn write(kind: Kind, node: &impl Node, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    let mut writer = Writer { catalog, out: format!("{{{START}{} ", kind.word()) };
+pub(crate) fn write(kind: TreeKind, node: &impl Node, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    let mut writer = Writer { catalog, out: format!("{{{VERSION_PREFIX}{} ", kind.keyword()) };
     node.write(&mut writer)?;
     Ok((writer.out + "}").into())
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn read_stored<T: Node>(&mut self, kind: Kind, text: &str) -> PgResult<T> {
-        let Some(rest) = kind.content(text) else {
-            let message = format!("input is not a stored {} of version 1", kind.word());
+    pub(crate) fn read_stored<T: Node>(&mut self, kind: TreeKind, text: &str) -> PgResult<T> {
+        let Some(rest) = kind.strip_header(text) else {
+            let message = format!("input is not a stored {} of version 1", kind.keyword());
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         };
         let mut reader = Reader { analyzer: self, rest };
         let node = T::read(&mut reader)?;
-        if reader.rest.is_empty() { Ok(node) } else { Err(reader.damaged()) }
+        if reader.rest.is_empty() { Ok(node) } else { Err(reader.corruption_error()) }
     }
 }
 
@@ -74,7 +77,7 @@ pub(crate) trait Node: Sized {
     }
 
     /// The value to use when a field of this type is omitted.
-    fn omitted() -> Option<Self> {
+    fn default_if_omitted() -> Option<Self> {
         None
     }
 
@@ -96,11 +99,11 @@ pub(crate) struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    pub(super) fn put(&mut self, text: impl Display) -> PgResult<()> {
+    pub(super) fn append(&mut self, text: impl Display) -> PgResult<()> {
         write!(self.out, "{text}").map_err(|_| PgError::internal("a stored definition could not be written"))
     }
 
-    fn separate(&mut self) {
+    fn write_separator(&mut self) {
         if !self.out.ends_with(['(', '[']) {
             self.out.push(' ');
         }
@@ -110,8 +113,8 @@ impl Writer<'_> {
         if value.is_omitted() {
             return Ok(());
         }
-        self.separate();
-        self.put(format_args!("{name}:"))?;
+        self.write_separator();
+        self.append(format_args!("{name}:"))?;
         value.write(self)
     }
 }
@@ -122,17 +125,17 @@ pub(crate) struct Reader<'r, 'a> {
 }
 
 impl<'r> Reader<'r, '_> {
-    pub(super) fn damaged(&self) -> PgError {
-        let place: String = self.rest.chars().take(40).collect();
-        PgError::damaged_data(format!("a stored definition cannot be read at \"{place}\""))
+    pub(super) fn corruption_error(&self) -> PgError {
+        let excerpt: String = self.rest.chars().take(40).collect();
+        PgError::data_corrupted(format!("a stored definition cannot be read at \"{excerpt}\""))
     }
 
     fn eat(&mut self, sign: char) -> bool {
         self.rest.strip_prefix(sign).map(|rest| self.rest = rest).is_some()
     }
 
-    pub(super) fn sign(&mut self, sign: char) -> PgResult<()> {
-        if self.eat(sign) { Ok(()) } else { Err(self.damaged()) }
+    pub(super) fn expect(&mut self, sign: char) -> PgResult<()> {
+        if self.eat(sign) { Ok(()) } else { Err(self.corruption_error()) }
     }
 
     pub(super) fn word(&mut self) -> &'r str {
@@ -149,12 +152,12 @@ impl<'r> Reader<'r, '_> {
                 self.rest = rest;
                 T::read(self)
             }
-            None => T::omitted().ok_or_else(|| self.damaged()),
+            None => T::default_if_omitted().ok_or_else(|| self.corruption_error()),
         }
     }
 
     fn hex_byte(&self, digits: Option<&str>) -> PgResult<u8> {
-        digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).ok_or_else(|| self.damaged())
+        digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).ok_or_else(|| self.corruption_error())
     }
 }
 
@@ -164,7 +167,7 @@ macro_rules! omit_default {
         omit_default!(|value: &Self| *value == Self::default());
     };
     ($is_default:expr) => {
-        fn omitted() -> Option<Self> {
+        fn default_if_omitted() -> Option<Self> {
             Some(Self::default())
         }
 
@@ -178,11 +181,11 @@ macro_rules! words {
     ($($name:ty),*) => {$(
         impl Node for $name {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-                writer.put(self)
+                writer.append(self)
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-                reader.word().parse().map_err(|_| reader.damaged())
+                reader.word().parse().map_err(|_| reader.corruption_error())
             }
 
             omit_default!();
@@ -194,19 +197,19 @@ words!(bool, char, i16, i32, u32, usize);
 
 impl Node for String {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        writer.put('"')?;
+        writer.append('"')?;
         for letter in self.chars() {
             match letter {
-                '"' | '\\' | ..' ' => writer.put(format_args!("\\{:02x}", letter as u8))?,
+                '"' | '\\' | ..' ' => writer.append(format_args!("\\{:02x}", letter as u8))?,
                 _ => writer.out.push(letter),
             }
         }
-        writer.put('"')
+        writer.append('"')
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        reader.sign('"')?;
-        let (escaped, rest) = reader.rest.split_once('"').ok_or_else(|| reader.damaged())?;
+        reader.expect('"')?;
+        let (escaped, rest) = reader.rest.split_once('"').ok_or_else(|| reader.corruption_error())?;
         let mut parts = escaped.split('\\');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -236,11 +239,11 @@ impl Node for Arc<str> {
 impl Node for Datum {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         if matches!(self, Datum::Void) {
-            return writer.put("void");
+            return writer.append("void");
         }
         let mut bytes = Vec::new();
         stored_value::encode(self, &mut bytes)?;
-        bytes.iter().try_for_each(|byte| writer.put(format_args!("{byte:02x}")))
+        bytes.iter().try_for_each(|byte| writer.append(format_args!("{byte:02x}")))
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
@@ -249,7 +252,7 @@ impl Node for Datum {
             return Ok(Datum::Void);
         }
         let bytes = (0..digits.len()).step_by(2).map(|at| reader.hex_byte(digits.get(at..at + 2)));
-        stored_value::Values::new(&bytes.collect::<PgResult<Vec<u8>>>()?).read()
+        stored_value::ValueReader::new(&bytes.collect::<PgResult<Vec<u8>>>()?).read()
     }
 }
 
@@ -257,7 +260,7 @@ impl<T: Node> Node for Option<T> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         match self {
             Some(value) => value.write(writer),
-            None => writer.put('_'),
+            None => writer.append('_'),
         }
     }
 
@@ -270,16 +273,16 @@ impl<T: Node> Node for Option<T> {
 
 impl<T: Node> Node for Vec<T> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        writer.put('[')?;
+        writer.append('[')?;
         for item in self {
-            writer.separate();
+            writer.write_separator();
             item.write(writer)?;
         }
-        writer.put(']')
+        writer.append(']')
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        reader.sign('[')?;
+        reader.expect('[')?;
         let mut items = Vec::new();
         while !reader.eat(']') {
             items.push(T::read(reader)?);
@@ -313,18 +316,18 @@ impl<T: Node> Node for Box<T> {
 
 impl<A: Node, B: Node> Node for (A, B) {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        writer.put('[')?;
+        writer.append('[')?;
         self.0.write(writer)?;
-        writer.put(' ')?;
+        writer.append(' ')?;
         self.1.write(writer)?;
-        writer.put(']')
+        writer.append(']')
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        reader.sign('[')?;
+        reader.expect('[')?;
         let first = A::read(reader)?;
-        reader.sign(' ')?;
+        reader.expect(' ')?;
         let second = B::read(reader)?;
-        reader.sign(']').map(|()| (first, second))
+        reader.expect(']').map(|()| (first, second))
     }
 }

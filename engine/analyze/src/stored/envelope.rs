@@ -11,21 +11,21 @@
 use crate::query::TargetEntry;
 use std::sync::Arc;
 
-const START: &str = "({QUERY :targetList ";
-const TREE: &str = " :tree ";
-const END: &str = "})";
+const PREFIX: &str = "({QUERY :targetList ";
+const TREE_LABEL: &str = " :tree ";
+const SUFFIX: &str = "})";
 
 /// Wraps a stored tree in the envelope, unless it is already wrapped. `targets` is a view's target list, and empty for
 /// other rules.
-pub fn in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
-    let Some(tree) = without_braces(stored) else { return stored.into() };
+pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
+    let Some(tree) = strip_braces(stored) else { return stored.into() };
     let entries =
         Vec::from_iter(targets.iter().filter(|entry| !entry.junk).zip(1..).map(|(entry, number)| {
             let (table, column) = entry.origin;
             format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {column} :resjunk false}}")
         }));
     let list = if entries.is_empty() { "<>".into() } else { format!("({})", entries.join(" ")) };
-    let (mut out, mut in_string) = (format!("{START}{list}{TREE}"), false);
+    let (mut out, mut in_string) = (format!("{PREFIX}{list}{TREE_LABEL}"), false);
     for letter in tree.chars() {
         in_string ^= letter == '"';
         match letter {
@@ -33,14 +33,15 @@ pub fn in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
             _ => out.push(letter),
         }
     }
-    (out + END).into()
+    (out + SUFFIX).into()
 }
 
 /// Extracts the version, kind and value from a stored text, with or without an envelope.
-pub(super) fn tree_in(stored: &str) -> Option<&str> {
-    without_braces(stored).or_else(|| stored.strip_prefix(START)?.split_once(TREE)?.1.strip_suffix(END))
+pub(super) fn extract_tree(stored: &str) -> Option<&str> {
+    strip_braces(stored)
+        .or_else(|| stored.strip_prefix(PREFIX)?.split_once(TREE_LABEL)?.1.strip_suffix(SUFFIX))
 }
 
-fn without_braces(stored: &str) -> Option<&str> {
+fn strip_braces(stored: &str) -> Option<&str> {
     stored.strip_prefix('{')?.strip_suffix('}')
 }

@@ -5,9 +5,9 @@
 //! planner.
 
 use super::codec::{Fields, Node, Reader, Writer};
-use super::range_table::{Entry, Source};
-use super::{BoundEnd, StoredBound};
-use crate::conflict::Element;
+use super::range_table::{StoredEntry, StoredRteKind};
+use super::{RangeBoundValue, StoredBound};
+use crate::conflict::InferenceElement;
 use crate::group_by::GroupingItem;
 use crate::query::*;
 use crate::rule::RuleAction;
@@ -17,18 +17,18 @@ macro_rules! structs {
     ($as:ident for $($name:ident { $($field:ident $(as $label:ident)?),* $(; $($unstored:ident),*)? })*) => {$(
         impl $as for $name {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-                writer.put('(')?;
+                writer.append('(')?;
                 $(writer.field([$(stringify!($label),)? stringify!($field)][0], &self.$field)?;)*
-                writer.put(')')
+                writer.append(')')
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-                reader.sign('(')?;
+                reader.expect('(')?;
                 let node = Self {
                     $($field: reader.field([$(stringify!($label),)? stringify!($field)][0])?,)*
                     $($($unstored: Default::default(),)*)?
                 };
-                reader.sign(')').map(|()| node)
+                reader.expect(')').map(|()| node)
             }
         }
     )*};
@@ -42,27 +42,27 @@ macro_rules! enums {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
                 match self {$(
                     Self::$variant $(($($item),*))? $({ $($field,)* .. })? => {
-                        writer.put(concat!(stringify!($variant), "("))?;
+                        writer.append(concat!(stringify!($variant), "("))?;
                         $($(writer.field(stringify!($item), $item)?;)*)?
                         $($(writer.field(stringify!($field), $field)?;)*)?
                     }
                 )*}
-                writer.put(')')
+                writer.append(')')
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
                 // A separate function per variant keeps stack frames small when reading a deep tree.
                 let read: fn(&mut Reader<'_, '_>) -> PgResult<Self> = match reader.word() {
                     $(stringify!($variant) => |reader| {
-                        reader.sign('(')?;
+                        reader.expect('(')?;
                         Ok(Self::$variant
                             $(($(reader.field(stringify!($item))?),*))?
                             $({ $($field: reader.field(stringify!($field))?,)* $($unstored: Default::default())? })?)
                     },)*
-                    _ => return Err(reader.damaged()),
+                    _ => return Err(reader.corruption_error()),
                 };
                 let node = read(reader)?;
-                reader.sign(')').map(|()| node)
+                reader.expect(')').map(|()| node)
             }
         }
     )*};
@@ -83,11 +83,11 @@ structs! { Fields for
 }
 
 structs! { Node for
-    Entry {
+    StoredEntry {
         source, alias, column_names, columns, lateral, in_from_clause, required_perms, selected_columns,
         modified_columns, also_updated, sample, only, repeats_name, repeats_columns
     }
-    MergeStep { kind, condition, command, assigned, overriding_system }
+    MergeWhenClause { kind, condition, command, assigned, overriding_system }
     TableSample { method, args }
     ColumnType { type_oid, typmod, collation }
     RangeFunction { call, columns }
@@ -95,14 +95,14 @@ structs! { Node for
     TargetEntry { expr, name, junk, target_attno, origin }
     SortGroup { target, descending, nulls_first, sort_operator, eq_operator }
     RowMark { rt, strength, wait }
-    WrittenGroups { items, is_distinct }
-    WrittenCte { plain, clauses, marks, path }
+    OriginalGroupBy { items, is_distinct }
+    OriginalCte { plain, clauses, marks, path }
     OnConflict { target, set, do_update, where_clause, excluded_rt; arbiter_indexes }
     ConflictTarget { elements, condition, constraint }
-    Element { expr, collation, opclass }
+    InferenceElement { expr, collation, opclass }
     WindowClause { name, partition_by, order_by, frame, base, copies_order; run_conditions }
     WindowFrame { mode, start, end, exclude, omits_end, repeats_default }
-    Store { old, part, new, ty }
+    PartialAssignment { old, part, new, ty }
     Var { rt, attno, type_oid, typmod, collation, levels_up; position }
     Aggregate {
         proc_oid, args, direct_args, arg_types, star, distinct, order_by, filter, ty, input_collation, levels_up;
@@ -154,7 +154,7 @@ enums! { Fields for
 
 enums! { Node for
     GroupingItem { Keys(keys), Rollup(parts), Cube(parts), Sets(items) }
-    Source {
+    StoredRteKind {
         Relation(relid),
         Subquery(query),
         Join(origins),
@@ -165,7 +165,7 @@ enums! { Node for
         Returned(row),
     }
     CommandType { Select, Insert, Update, Delete, Merge }
-    Returned { Old, New, MergeAction }
+    ReturningRelation { Old, New, MergeAction }
     MatchKind { Matched, NotMatchedBySource, NotMatchedByTarget }
     MergeCommand { Nothing, Insert, Update, Delete }
     SampleMethod { Bernoulli, System, SystemRows(handler) }
@@ -179,7 +179,7 @@ enums! { Node for
     FrameMode { Rows, Range, Groups }
     FrameBound { UnboundedPreceding, Preceding(offset), CurrentRow, Following(offset), UnboundedFollowing }
     FrameExclude { NoOthers, CurrentRow, Group, Ties }
-    StorePart { Field(attno), Subscript { indexes, slice } }
+    AssignedPart { Field(attno), Subscript { indexes, slice } }
     RowCompareOp { Less, LessEqual, GreaterEqual, Greater }
     CallForm { Function, SqlSyntax, Named(written), Operator { oid, symbol }, ExplicitCast, ImplicitCast }
     SubLinkKind { Exists, Any, All, Expr, Array, RowCompare }
@@ -189,5 +189,5 @@ enums! { Node for
     }
     RuleAction { Query(query), Notify { channel, payload } }
     StoredBound { Default, Hash(modulus, remainder), List(values), Range(from, to) }
-    BoundEnd { Min, Value(value), Max }
+    RangeBoundValue { Min, Value(value), Max }
 }

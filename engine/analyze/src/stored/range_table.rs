@@ -16,11 +16,11 @@ use redoubt_functions::{Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-const UNNAMED: &str = "unnamed_join";
+const UNNAMED_JOIN: &str = "unnamed_join";
 
 /// The stored form of a [`RangeTblEntry`].
-pub(super) struct Entry {
-    pub source: Source,
+pub(super) struct StoredEntry {
+    pub source: StoredRteKind,
     pub alias: Arc<str>,
     pub column_names: Vec<Arc<str>>,
     pub columns: Vec<ColumnType>,
@@ -38,12 +38,12 @@ pub(super) struct Entry {
 }
 
 /// The stored form of a [`RteKind`].
-pub(super) enum Source {
+pub(super) enum StoredRteKind {
     /// A table or a view.
     Relation(Oid),
     Subquery(Box<Query>),
     /// A join. If it has an alias, holds the source entry and column of each named column.
-    Join(Vec<Origin>),
+    Join(Vec<SourceColumn>),
     Function {
         functions: Vec<RangeFunction>,
         with_ordinality: bool,
@@ -56,20 +56,21 @@ pub(super) enum Source {
         self_reference: bool,
     },
     Excluded,
-    Returned(Returned),
+    Returned(ReturningRelation),
 }
 
-type Origin = (usize, i16);
+type SourceColumn = (usize, i16);
 
 impl Node for Query {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        let joins = Joins::of(&self.jointree);
-        let entries = (0..self.rtable.len()).map(|rt| Entry::of(self, rt, &joins, writer.catalog));
+        let joins = Joins::collect(&self.jointree);
+        let entries =
+            (0..self.rtable.len()).map(|rt| StoredEntry::from_rte(self, rt, &joins, writer.catalog));
         let entries = entries.collect::<PgResult<Vec<_>>>()?;
-        writer.put('(')?;
+        writer.append('(')?;
         writer.field("ctes", &self.ctes)?;
         writer.field("rtable", &entries)?;
-        writer.put(')')?;
+        writer.append(')')?;
         Fields::write(self, writer)
     }
 
@@ -80,12 +81,12 @@ impl Node for Query {
     /// Reads a query into a box. Nested views recurse through here, so no `Query` is kept on the stack.
     fn read_boxed(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
         let mut rest = reader.rest;
-        let query = reader.analyzer.in_level(|analyzer| {
+        let query = reader.analyzer.in_new_level(|analyzer| {
             analyzer.env.check_interrupts()?;
             let mut inner = Reader { analyzer, rest };
-            inner.sign('(')?;
+            inner.expect('(')?;
             let (ctes, entries) = (inner.field("ctes")?, inner.field("rtable")?);
-            inner.sign(')')?;
+            inner.expect(')')?;
             let mut query = read_clauses(&mut inner)?;
             query.ctes = ctes;
             rest = &rest[rest.len() - inner.rest.len()..];
@@ -108,11 +109,11 @@ impl Node for Cte {
 
     /// Reads a CTE and records its nesting depth, which counts again at every reference.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_levels.len());
-        reader.analyzer.depth.deepest = before.now;
+        let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_depths.len());
+        reader.analyzer.depth.deepest = before.current;
         let cte = Fields::read(reader)?;
         let deepest = reader.analyzer.depth.deepest;
-        reader.analyzer.level().cte_levels.splice(index.., [deepest - before.now]);
+        reader.analyzer.level().cte_depths.splice(index.., [deepest - before.current]);
         reader.analyzer.depth.deepest = deepest.max(before.deepest);
         Ok(cte)
     }
@@ -128,7 +129,7 @@ struct Joins<'a> {
 }
 
 impl<'a> Joins<'a> {
-    fn of(from: &'a FromExpr) -> Self {
+    fn collect(from: &'a FromExpr) -> Self {
         let mut joins = Joins::default();
         from.items.iter().for_each(|item| joins.add(item));
         joins
@@ -142,7 +143,7 @@ impl<'a> Joins<'a> {
         self.using.extend(using.iter().cloned());
     }
 
-    fn clear_own_names(&self, names: &mut [Arc<str>], desc: &TupleDesc) {
+    fn clear_unaliased_names(&self, names: &mut [Arc<str>], desc: &TupleDesc) {
         for (name, own) in names.iter_mut().zip(desc.attrs.iter()) {
             if *name == own.name && !self.using.contains(name) {
                 *name = Arc::default();
@@ -151,7 +152,7 @@ impl<'a> Joins<'a> {
     }
 
     /// Restores the names that `clear_unaliased_names` cleared. `others` are the entry's other column names.
-    fn present_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
+    fn current_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
         let all = stored.iter().chain(others).chain(&self.using);
         let mut taken: Vec<Arc<str>> = all.filter(|name| !name.is_empty()).cloned().collect();
         let names = desc.attrs.iter().enumerate().map(|(at, column)| match stored.get(at) {
@@ -159,7 +160,8 @@ impl<'a> Joins<'a> {
             Some(name) if !name.is_empty() => name.clone(),
             _ if !taken.contains(&column.name) => column.name.clone(),
             _ => {
-                let name = unused(&column.name, |name| taken.contains(name) || desc.position(name).is_some());
+                let name =
+                    unused_name(&column.name, |name| taken.contains(name) || desc.position(name).is_some());
                 taken.push(name.clone());
                 name
             }
@@ -168,53 +170,59 @@ impl<'a> Joins<'a> {
     }
 }
 
-impl Entry {
-    fn of(query: &Query, rt: usize, joins: &Joins<'_>, catalog: CatalogView<'_>) -> PgResult<Entry> {
+impl StoredEntry {
+    fn from_rte(
+        query: &Query,
+        rt: usize,
+        joins: &Joins<'_>,
+        catalog: CatalogView<'_>,
+    ) -> PgResult<StoredEntry> {
         let entry = &query.rtable[rt];
         let (mut alias, mut column_names, mut columns) =
             (entry.alias.clone(), entry.column_names.clone(), entry.columns.clone());
         let source = match &entry.kind {
-            RteKind::Subquery(inner) if entry.perms_relid == 0 => Source::Subquery(inner.clone()),
+            RteKind::Subquery(inner) if entry.perms_relid == 0 => StoredRteKind::Subquery(inner.clone()),
             RteKind::Relation { .. } | RteKind::Subquery(_) => {
-                let relation = relation_must(catalog, entry.perms_relid)?;
+                let relation = require_relation(catalog, entry.perms_relid)?;
                 if alias == relation.name && !entry.repeats_name {
                     alias = Arc::default();
                 }
-                joins.clear_own_names(&mut column_names, &relation.desc);
+                joins.clear_unaliased_names(&mut column_names, &relation.desc);
                 while column_names.pop_if(|name| name.is_empty()).is_some() {}
                 columns.clear();
-                Source::Relation(relation.oid)
+                StoredRteKind::Relation(relation.oid)
             }
             RteKind::Join => {
                 let mut origins = Vec::new();
                 if let Some((item, _, merged)) = joins.items.iter().find(|(_, of, _)| *of == rt) {
                     columns.truncate(*merged);
-                    if &*alias != UNNAMED {
-                        origins.extend(join_columns(item, query).iter().map(|(_, value)| value.origin()));
+                    if &*alias != UNNAMED_JOIN {
+                        origins
+                            .extend(join_columns(item, query).iter().map(|(_, value)| value.source_column()));
                     }
                 }
                 column_names.truncate(origins.len());
-                Source::Join(origins)
+                StoredRteKind::Join(origins)
             }
             RteKind::Function { functions, with_ordinality } => {
-                Source::Function { functions: functions.clone(), with_ordinality: *with_ordinality }
+                StoredRteKind::Function { functions: functions.clone(), with_ordinality: *with_ordinality }
             }
-            RteKind::Values(rows) => Source::Values(rows.clone()),
+            RteKind::Values(rows) => StoredRteKind::Values(rows.clone()),
             &RteKind::Cte { ref name, levels_up, index, self_reference, .. } => {
-                Source::Cte { name: name.clone(), levels_up, index, self_reference }
+                StoredRteKind::Cte { name: name.clone(), levels_up, index, self_reference }
             }
             RteKind::Returned(row) => {
                 if entry.is_old_or_new() {
                     (column_names, columns) = Default::default();
                 }
-                Source::Returned(*row)
+                StoredRteKind::Returned(*row)
             }
             RteKind::Excluded => {
                 (column_names, columns) = Default::default();
-                Source::Excluded
+                StoredRteKind::Excluded
             }
         };
-        Ok(Entry {
+        Ok(StoredEntry {
             source,
             alias,
             column_names,
@@ -236,15 +244,15 @@ impl Entry {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn relation_must(&self, oid: Oid) -> PgResult<Arc<Relation>> {
-        relation_must(self.catalog, oid)
+    pub(crate) fn require_relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+        require_relation(self.catalog, oid)
     }
 
-    fn restore_range_table(&mut self, query: &mut Query, mut entries: Vec<Entry>) -> PgResult<()> {
+    fn restore_range_table(&mut self, query: &mut Query, mut entries: Vec<StoredEntry>) -> PgResult<()> {
         let mut origins = Vec::new();
-        let joins = Joins { using: Joins::of(&query.jointree).using, items: Vec::new() };
+        let joins = Joins { using: Joins::collect(&query.jointree).using, items: Vec::new() };
         for (rt, entry) in entries.iter_mut().enumerate() {
-            if let Source::Join(own) = &mut entry.source
+            if let StoredRteKind::Join(own) = &mut entry.source
                 && !own.is_empty()
             {
                 origins.push((rt, std::mem::take(own)));
@@ -258,7 +266,8 @@ impl Analyzer<'_> {
             let grown = self.restore_function_columns(&mut query.rtable[rt], &joins)?;
             for &(last, added) in &grown {
                 // Shift the columns of later functions, and the ordinality column, to follow the new fields.
-                let shift = |(of, attno): Origin| attno + if of == rt && attno > last { added } else { 0 };
+                let shift =
+                    |(of, attno): SourceColumn| attno + if of == rt && attno > last { added } else { 0 };
                 visit::rewrite_query(query, 0, &mut |node, depth| {
                     if let Expr::Var(var) = node
                         && var.levels_up == depth
@@ -270,13 +279,13 @@ impl Analyzer<'_> {
                 origins.iter_mut().flat_map(|(_, own)| own).for_each(|origin| origin.1 = shift(*origin));
             }
             // A definition that is only being printed stays as it was written.
-            if !grown.is_empty() && !self.allows_circles {
-                keep_whole_rows(query, rt, &grown);
+            if !grown.is_empty() && !self.allows_view_cycles {
+                preserve_whole_row_fields(query, rt, &grown);
             }
         }
         restore_joins(query, &origins);
-        crate::returning::follow_target(query);
-        crate::stored_place::rename_columns(query);
+        crate::returning::sync_old_and_new_columns(query);
+        crate::column_compression::refresh_column_names(query);
         if let Some(conflict) = &mut query.on_conflict
             && let Some(target) = &conflict.target
             && let Some(constraint) = self.catalog.constraint_by_oid(target.constraint)?
@@ -287,10 +296,10 @@ impl Analyzer<'_> {
         for RowMark { rt, strength, wait } in query.row_marks.clone() {
             let entry = &query.rtable[rt];
             if entry.perms_relid != 0 && matches!(entry.kind, RteKind::Subquery(_)) {
-                let clause = locking_of(&entry.alias, strength, wait);
+                let clause = make_locking_clause(&entry.alias, strength, wait);
                 let locked = self.locking_clause(query, &clause);
                 // Like a cyclic view, a view that can no longer be locked must still be printable and dumpable.
-                if !self.allows_circles {
+                if !self.allows_view_cycles {
                     locked?;
                 }
             }
@@ -299,12 +308,17 @@ impl Analyzer<'_> {
     }
 
     /// Adds an entry to the current level.
-    fn restore_entry(&mut self, stored: Entry, target: Option<usize>, joins: &Joins<'_>) -> PgResult<()> {
-        let Entry { alias, mut column_names, mut columns, .. } = stored;
+    fn restore_entry(
+        &mut self,
+        stored: StoredEntry,
+        target: Option<usize>,
+        joins: &Joins<'_>,
+    ) -> PgResult<()> {
+        let StoredEntry { alias, mut column_names, mut columns, .. } = stored;
         let rt = self.level().rtable.len();
         let kind = match stored.source {
-            Source::Relation(relid) => {
-                let relation = self.relation_must(relid)?;
+            StoredRteKind::Relation(relid) => {
+                let relation = self.require_relation(relid)?;
                 if relation.kind == 'v' && target != Some(rt) {
                     self.range_view(&relation, None)?;
                 } else {
@@ -313,24 +327,24 @@ impl Analyzer<'_> {
                 // The columns of a target cannot have aliases.
                 if target != Some(rt) {
                     self.level().rtable[rt].column_names =
-                        joins.present_names(&column_names, &[], &relation.desc);
+                        joins.current_names(&column_names, &[], &relation.desc);
                 }
                 None
             }
-            Source::Subquery(inner) => Some(RteKind::Subquery(inner)),
-            Source::Join(_) => Some(RteKind::Join),
-            Source::Function { functions, with_ordinality } => {
+            StoredRteKind::Subquery(inner) => Some(RteKind::Subquery(inner)),
+            StoredRteKind::Join(_) => Some(RteKind::Join),
+            StoredRteKind::Function { functions, with_ordinality } => {
                 Some(RteKind::Function { functions, with_ordinality })
             }
-            Source::Values(rows) => Some(RteKind::Values(rows)),
-            Source::Cte { name, levels_up, index, self_reference } => {
+            StoredRteKind::Values(rows) => Some(RteKind::Values(rows)),
+            StoredRteKind::Cte { name, levels_up, index, self_reference } => {
                 let levels =
-                    self.levels.iter().rev().nth(levels_up).and_then(|level| level.cte_levels.get(index));
-                self.depth.reach(levels.copied().unwrap_or(0))?;
+                    self.levels.iter().rev().nth(levels_up).and_then(|level| level.cte_depths.get(index));
+                self.depth.check_additional(levels.copied().unwrap_or(0))?;
                 Some(RteKind::Cte { name, levels_up, index, self_reference, outer: Vec::new() })
             }
-            Source::Returned(row) => Some(RteKind::Returned(row)),
-            Source::Excluded => {
+            StoredRteKind::Returned(row) => Some(RteKind::Returned(row)),
+            StoredRteKind::Excluded => {
                 let rtable = &self.level().rtable;
                 if let Some(table) = target.and_then(|rt| rtable.get(rt)) {
                     (column_names, columns) = (table.column_names.clone(), table.columns.clone());
@@ -368,7 +382,7 @@ impl Analyzer<'_> {
             if let Some(desc) = result_desc(function, self.catalog)? {
                 let places = first..first + function.columns.len();
                 let names =
-                    joins.present_names(&entry.column_names[places.clone()], &entry.column_names, &desc);
+                    joins.current_names(&entry.column_names[places.clone()], &entry.column_names, &desc);
                 function.columns = desc.attrs.iter().map(column_type).collect();
                 if desc.len() > places.len() {
                     grown.push((places.end as i16, (desc.len() - places.len()) as i16));
@@ -382,7 +396,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn relation_must(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
+fn require_relation(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
     catalog
         .relation_by_oid(oid)?
         .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
@@ -391,15 +405,15 @@ fn relation_must(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Arc<Relation>> 
 /// The fields of the named composite type that a function returns, if it returns one.
 fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<Option<TupleDesc>> {
     let base = catalog.base_type(function.call.ty().type_oid, -1)?.0;
-    let is_named = base != types::RECORD && catalog.type_info_must(base)?.typtype == 'c';
+    let is_named = base != types::RECORD && catalog.require_type_info(base)?.typtype == 'c';
     is_named.then(|| catalog.composite_desc(base)).transpose()
 }
 
 /// Gives joins the current columns of their sides. In an aliased join, existing columns keep their names and all names
 /// are made unique.
-fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
+fn restore_joins(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
     let from = std::mem::take(&mut query.jointree);
-    let joins = Joins::of(&from);
+    let joins = Joins::collect(&from);
     for &(item, rt, merged) in &joins.items {
         let columns = join_columns(item, query);
         let entry = &mut query.rtable[rt];
@@ -412,7 +426,7 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
         for (own, value) in columns {
             let kept =
                 origins.iter().zip(&old).find(|(from, _)| value.includes(**from)).map(|(_, name)| name);
-            let name = unused(kept.unwrap_or(&own), |name| {
+            let name = unused_name(kept.unwrap_or(&own), |name| {
                 entry.column_names.contains(name)
                     || kept != Some(name) && (old.contains(name) || joins.using.contains(name))
             });
@@ -422,14 +436,14 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
     query.jointree = from;
 }
 
-fn unused(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str> {
+fn unused_name(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str> {
     // The numeric suffix must survive truncation to 63 bytes.
     let stem: String = name.char_indices().take_while(|(at, _)| *at < 54).map(|(_, letter)| letter).collect();
     let numbered = (1..).map(|number| Arc::from(format!("{stem}_{number}")));
     std::iter::once(name.clone()).chain(numbered).find(|name| !is_taken(name)).expect("numbers do not end")
 }
 
-fn locking_of(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::Locking {
+fn make_locking_clause(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::Locking {
     ast::Locking {
         pos: 0,
         of: vec![ast::ObjectName { parts: vec![ast::Ident { name: alias.clone(), pos: 0 }] }],
@@ -449,7 +463,7 @@ fn locking_of(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::
 
 /// Keeps new function fields out of whole-row references to ROWS FROM or WITH ORDINALITY, whose rows have no named
 /// type.
-fn keep_whole_rows(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
+fn preserve_whole_row_fields(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
     let entry = &query.rtable[rt];
     let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));
     let (columns, names): (Vec<_>, Vec<_>) = (1..)

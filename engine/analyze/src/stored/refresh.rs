@@ -3,7 +3,7 @@
 use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
-use crate::coerce::{Coercion, constant};
+use crate::coerce::{CoercionContext, constant};
 use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
@@ -11,14 +11,14 @@ use redoubt_functions::{Datum, types};
 
 impl Call {
     /// The indexes of the arguments that were supplied by defaults.
-    fn defaulted(&self) -> Vec<usize> {
+    fn defaulted_args(&self) -> Vec<usize> {
         let CallForm::Named(written) = &self.form else { return Vec::new() };
-        (0..self.args.len()).filter(|at| written.iter().all(|(place, _)| place != at)).collect()
+        (0..self.args.len()).filter(|at| written.iter().all(|(index, _)| index != at)).collect()
     }
 
     /// Replaces default arguments with typed NULLs. Their values belong to the function, which may be replaced.
     pub(crate) fn clear_defaults(&mut self) {
-        for at in self.defaulted() {
+        for at in self.defaulted_args() {
             self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };
         }
     }
@@ -26,7 +26,7 @@ impl Call {
 
 impl Node for Call {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        if self.defaulted().is_empty() {
+        if self.defaulted_args().is_empty() {
             return Fields::write(self, writer);
         }
         let mut call = self.clone();
@@ -66,14 +66,14 @@ impl Analyzer<'_> {
     fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
         // SQL/XML and SQL/JSON calls have no catalog entry.
         if call.proc_oid == 0 {
-            call.function = crate::json::folded_function(&call.name);
+            call.function = crate::json::foldable_function(&call.name);
             return Ok(());
         }
-        let proc = self.proc_must(call.proc_oid)?;
-        let now = self.call_of(&proc, Vec::new());
+        let proc = self.require_proc(call.proc_oid)?;
+        let now = self.make_call(&proc, Vec::new());
         (call.function, call.name, call.strict, call.properties) =
             (now.function, now.name, now.strict, now.properties);
-        let defaulted = call.defaulted();
+        let defaulted = call.defaulted_args();
         if defaulted.is_empty() {
             return Ok(());
         }
@@ -82,24 +82,24 @@ impl Analyzer<'_> {
             let default = (at + defaults.len()).checked_sub(call.args.len()).and_then(|at| defaults.get(at));
             let default = default.ok_or_else(|| PgError::internal("not enough default arguments"))?;
             call.args[at] =
-                self.assigned_as(default.clone(), ColumnType { typmod: -1, ..call.args[at].ty() })?;
+                self.cast_if_type_changed(default.clone(), ColumnType { typmod: -1, ..call.args[at].ty() })?;
         }
         Ok(())
     }
 
     fn refresh_node(&mut self, expr: &mut Expr) -> PgResult<()> {
-        if let Some(row) = crate::parent_row::converted_row(expr)
+        if let Some(row) = crate::parent_row::parent_conversion_input(expr)
             && self.row_descends_from(row.ty().type_oid, expr.ty().type_oid)?
         {
             *expr = self.as_parent_row(row.clone(), expr.ty().type_oid)?;
         }
         match expr {
-            Expr::Const { value, .. } => value.conform(self.env)?,
+            Expr::Const { value, .. } => value.upgrade_composites(self.env)?,
             Expr::Param { number, .. } => {
-                self.params.refer(*number, 0)?;
+                self.params.record_reference(*number, 0)?;
             }
-            Expr::Aggregate(call) => call.name = self.proc_must(call.proc_oid)?.proname.clone(),
-            Expr::WindowFunc(call) => call.name = self.proc_must(call.proc_oid)?.proname.clone(),
+            Expr::Aggregate(call) => call.name = self.require_proc(call.proc_oid)?.proname.clone(),
+            Expr::WindowFunc(call) => call.name = self.require_proc(call.proc_oid)?.proname.clone(),
             Expr::Row { fields, ty, .. } if ty.type_oid != types::RECORD => {
                 let mut stored = std::mem::take(fields).into_iter();
                 for column in self.catalog.composite_desc(ty.type_oid)?.attrs.iter() {
@@ -108,7 +108,7 @@ impl Analyzer<'_> {
                         Some(field) if field.ty().type_oid == column.type_oid => field,
                         Some(field) => {
                             self.retyped_field = Some([field.ty().type_oid, column.type_oid]);
-                            self.assigned_as(field, column_type(column))?
+                            self.cast_if_type_changed(field, column_type(column))?
                         }
                         None => Expr::Const { value: Datum::Null, ty: column_type(column) },
                     });
@@ -124,7 +124,7 @@ impl Analyzer<'_> {
                 *name = column.name.clone();
                 if column.type_oid != ty.type_oid {
                     let expected = std::mem::replace(ty, column_type(column));
-                    *expr = self.assigned_as(expr.clone(), expected)?;
+                    *expr = self.cast_if_type_changed(expr.clone(), expected)?;
                 }
             }
             _ => {}
@@ -133,19 +133,19 @@ impl Analyzer<'_> {
     }
 
     /// Applies an assignment cast to a value if its type or its destination's type has changed.
-    fn assigned_as(&mut self, value: Expr, wanted: ColumnType) -> PgResult<Expr> {
-        if value.ty().type_oid == wanted.type_oid {
+    fn cast_if_type_changed(&mut self, value: Expr, target: ColumnType) -> PgResult<Expr> {
+        if value.ty().type_oid == target.type_oid {
             return Ok(value);
         }
         let cast = self.coerce_to_target(
             value.clone(),
-            wanted.type_oid,
-            wanted.typmod,
-            Coercion::Assignment,
+            target.type_oid,
+            target.typmod,
+            CoercionContext::Assignment,
             false,
             None,
         )?;
         // Without a cast, evaluation may fail, but the definition can still be printed and dumped.
-        Ok(cast.unwrap_or_else(|| Expr::CoerceViaIo { arg: Box::new(value), ty: wanted, explicit: true }))
+        Ok(cast.unwrap_or_else(|| Expr::CoerceViaIo { arg: Box::new(value), ty: target, explicit: true }))
     }
 }

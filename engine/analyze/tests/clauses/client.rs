@@ -16,7 +16,7 @@ pub struct ServerError {
 
 /// A prepared statement's description: parameter types, and column names with type and modifier.
 #[derive(Clone, Debug, Default)]
-pub struct Shape {
+pub struct Description {
     pub params: Vec<u32>,
     pub columns: Vec<(String, u32, i32)>,
 }
@@ -38,47 +38,47 @@ impl Client {
         let mut packet = ((body.len() + 4) as i32).to_be_bytes().to_vec();
         packet.extend(body);
         client.write.write_all(&packet).expect("the reference server listens");
-        client.finish().expect("the reference server accepts the connection");
+        client.read_until_ready().expect("the reference server accepts the connection");
         client
     }
 
     /// Runs a query and returns its rows as text.
     pub fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>, ServerError> {
         let mut packet = Vec::new();
-        message(&mut packet, b'Q', &[sql.as_bytes(), b"\0"]);
+        append_message(&mut packet, b'Q', &[sql.as_bytes(), b"\0"]);
         self.write.write_all(&packet).expect("the reference server listens");
-        self.finish().map(|messages| {
-            messages.iter().filter(|(kind, _)| *kind == b'D').map(|(_, body)| data_row(body)).collect()
+        self.read_until_ready().map(|messages| {
+            messages.iter().filter(|(kind, _)| *kind == b'D').map(|(_, body)| parse_data_row(body)).collect()
         })
     }
 
     /// Prepares a statement and describes it.
-    pub fn describe(&mut self, sql: &str) -> Result<Shape, ServerError> {
+    pub fn describe(&mut self, sql: &str) -> Result<Description, ServerError> {
         let mut packet = Vec::new();
-        message(&mut packet, b'P', &[b"\0", sql.as_bytes(), b"\0", &0i16.to_be_bytes()]);
-        message(&mut packet, b'D', &[b"S\0"]);
-        message(&mut packet, b'S', &[]);
+        append_message(&mut packet, b'P', &[b"\0", sql.as_bytes(), b"\0", &0i16.to_be_bytes()]);
+        append_message(&mut packet, b'D', &[b"S\0"]);
+        append_message(&mut packet, b'S', &[]);
         self.write.write_all(&packet).expect("the reference server listens");
-        let mut shape = Shape::default();
-        for (kind, body) in self.finish()? {
+        let mut shape = Description::default();
+        for (kind, body) in self.read_until_ready()? {
             match kind {
-                b't' => shape.params = body[2..].chunks(4).map(|c| int(c, 4) as u32).collect(),
-                b'T' => shape.columns = columns(&body),
+                b't' => shape.params = body[2..].chunks(4).map(|c| read_int(c, 4) as u32).collect(),
+                b'T' => shape.columns = parse_row_description(&body),
                 _ => {}
             }
         }
         Ok(shape)
     }
 
-    fn finish(&mut self) -> Result<Vec<(u8, Vec<u8>)>, ServerError> {
+    fn read_until_ready(&mut self) -> Result<Vec<(u8, Vec<u8>)>, ServerError> {
         let (mut messages, mut error) = (Vec::new(), None);
         loop {
             let mut head = [0u8; 5];
             self.read.read_exact(&mut head).expect("the reference server stays");
-            let mut body = vec![0; int(&head[1..], 4) as usize - 4];
+            let mut body = vec![0; read_int(&head[1..], 4) as usize - 4];
             self.read.read_exact(&mut body).expect("the reference server stays");
             match head[0] {
-                b'E' => error = Some(error_fields(&body)),
+                b'E' => error = Some(parse_error_fields(&body)),
                 b'Z' => return error.map_or(Ok(messages), Err),
                 kind => messages.push((kind, body)),
             }
@@ -86,35 +86,35 @@ impl Client {
     }
 }
 
-fn message(packet: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
+fn append_message(packet: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
     packet.push(kind);
     let length: usize = parts.iter().map(|part| part.len()).sum();
     packet.extend_from_slice(&(length as i32 + 4).to_be_bytes());
     parts.iter().for_each(|part| packet.extend_from_slice(part));
 }
 
-fn int(bytes: &[u8], length: usize) -> i64 {
+fn read_int(bytes: &[u8], length: usize) -> i64 {
     bytes[..length].iter().fold(0, |value, byte| value << 8 | i64::from(*byte))
 }
 
-fn columns(body: &[u8]) -> Vec<(String, u32, i32)> {
+fn parse_row_description(body: &[u8]) -> Vec<(String, u32, i32)> {
     let mut at = 2;
     let mut found = Vec::new();
-    for _ in 0..int(body, 2) {
+    for _ in 0..read_int(body, 2) {
         let end = at + body[at..].iter().position(|byte| *byte == 0).expect("names end in zero");
         let name = String::from_utf8_lossy(&body[at..end]).into_owned();
         let fixed = &body[end + 1..];
-        found.push((name, int(&fixed[6..], 4) as u32, int(&fixed[12..], 4) as u32 as i32));
+        found.push((name, read_int(&fixed[6..], 4) as u32, read_int(&fixed[12..], 4) as u32 as i32));
         at = end + 19;
     }
     found
 }
 
-fn data_row(body: &[u8]) -> Vec<String> {
+fn parse_data_row(body: &[u8]) -> Vec<String> {
     let mut at = 2;
     let mut row = Vec::new();
-    for _ in 0..int(body, 2) {
-        let length = int(&body[at..], 4) as u32 as i32;
+    for _ in 0..read_int(body, 2) {
+        let length = read_int(&body[at..], 4) as u32 as i32;
         at += 4;
         let end = at + length.max(0) as usize;
         row.push(String::from_utf8_lossy(&body[at..end]).into_owned());
@@ -123,7 +123,7 @@ fn data_row(body: &[u8]) -> Vec<String> {
     row
 }
 
-fn error_fields(body: &[u8]) -> ServerError {
+fn parse_error_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
     for field in body.split(|byte| *byte == 0).filter(|field| !field.is_empty()) {
         let text = String::from_utf8_lossy(&field[1..]).into_owned();

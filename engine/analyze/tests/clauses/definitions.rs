@@ -33,7 +33,7 @@ fn opclass(catalog: &MemoryCatalog, type_oid: Oid, name: Option<&str>) -> Oid {
 }
 
 #[test]
-fn indexes() {
+fn index_definitions_match_postgresql() {
     let catalog = schema::catalog();
     let t = table(&catalog, "t");
     let column = |attnum: i16, expression: Option<&str>, type_oid: Oid, class: Option<&str>| NewIndexColumn {
@@ -89,7 +89,7 @@ fn indexes() {
 }
 
 #[test]
-fn constraints() {
+fn constraint_definitions_match_postgresql() {
     let catalog = schema::catalog();
     let (u, uniq) = (table(&catalog, "u"), table(&catalog, "uniq"));
     let ddl = Ddl::new(&catalog, &PATH);
@@ -144,7 +144,7 @@ fn constraints() {
 }
 
 #[test]
-fn views() {
+fn view_definitions_match_postgresql() {
     let catalog = schema::catalog();
     let view = table(&catalog, "vw");
     let definition =

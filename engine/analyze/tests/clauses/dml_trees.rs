@@ -13,7 +13,7 @@ fn check(sql: &str, expected: Expect) {
 }
 
 #[test]
-fn inserts() {
+fn insert_trees() {
     check(
         "insert into t (b, a) values ('x', $1) returning a + 1",
         expect![[r#"
@@ -185,7 +185,7 @@ fn inserts() {
 }
 
 #[test]
-fn updates_and_deletes() {
+fn update_and_delete_trees() {
     check(
         "update t set c = a, b = default where a = 1",
         expect![[r#"
@@ -237,7 +237,7 @@ fn updates_and_deletes() {
 }
 
 #[test]
-fn locking() {
+fn row_locking_trees() {
     check(
         "select * from t, u for update of u nowait for share",
         expect![[r#"

@@ -84,19 +84,19 @@ fn write_clauses(out: &mut String, query: &Query, depth: usize) {
         }
     }
     if let Some(tree) = &query.set_operation {
-        line(out, depth, &set_tree(tree));
+        line(out, depth, &set_operation(tree));
     }
     for entry in &query.returning {
         line(out, depth, &format!("returning {}", target(entry)));
     }
 }
 
-fn set_tree(tree: &SetOperation) -> String {
+fn set_operation(tree: &SetOperation) -> String {
     match tree {
         SetOperation::Leaf(rt) => rt.to_string(),
         SetOperation::Node { op, all, left, right, keys: k, .. } => {
             let all = if *all { " all" } else { "" };
-            format!("({} {op:?}{all} {} by [{}])", set_tree(left), set_tree(right), keys(k))
+            format!("({} {op:?}{all} {} by [{}])", set_operation(left), set_operation(right), keys(k))
         }
     }
 }

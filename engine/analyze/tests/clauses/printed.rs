@@ -6,7 +6,7 @@ use crate::env::CatalogEnv;
 use crate::schema;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_statement,
+    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_statement,
     deparse_expr, deparse_query,
 };
 use redoubt_catalog::MemoryCatalog;
@@ -18,29 +18,33 @@ const USER_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
 const SYSTEM_PATH: [Oid; 1] = [schema::PG_CATALOG];
 
 /// Checks a file's cases. If a reference server is configured, its results are recorded again first.
-fn compare(file: &str, ask: impl Fn(&mut Client, &str) -> [String; 2], ours: impl Fn(&str) -> [String; 2]) {
+fn compare(
+    file: &str,
+    query_reference: impl Fn(&mut Client, &str) -> [String; 2],
+    ours: impl Fn(&str) -> [String; 2],
+) {
     let path = PathBuf::from("tests/clauses/printed").join(file);
     let mut text = std::fs::read_to_string(&path).unwrap();
     if let Ok(address) = std::env::var("REDOUBT_REFERENCE") {
-        let mut client = reference(&address, file.trim_end_matches(".txt"));
+        let mut client = connect_reference(&address, file.trim_end_matches(".txt"));
         let statements = text.lines().filter(|line| !line.starts_with(['|', '~']));
-        text = statements.map(|line| block(line, |sql| ask(&mut client, sql))).collect();
+        text = statements.map(|line| format_case(line, |sql| query_reference(&mut client, sql))).collect();
         std::fs::write(&path, &text).unwrap();
     }
     let statements = text.lines().filter(|line| !line.starts_with(['|', '~']));
-    let printed: String = statements.map(|line| block(line, &ours)).collect();
+    let printed: String = statements.map(|line| format_case(line, &ours)).collect();
     let wrong: Vec<(&str, &str)> =
         text.lines().zip(printed.lines()).filter(|(want, got)| want != got).collect();
     assert!(wrong.is_empty() && text == printed, "first difference: {:?}\n{printed}", wrong.first());
 }
 
 /// Formats a case as it appears in the file.
-fn block(line: &str, answer: impl FnOnce(&str) -> [String; 2]) -> String {
+fn format_case(line: &str, deparse: impl FnOnce(&str) -> [String; 2]) -> String {
     let mut out = format!("{line}\n");
     if line.is_empty() || line.starts_with('#') {
         return out;
     }
-    let [plain, pretty] = answer(line);
+    let [plain, pretty] = deparse(line);
     let mut add = |mark: char, text: &str| text.lines().for_each(|line| out += &format!("{mark}{line}\n"));
     add('|', &plain);
     if pretty != plain {
@@ -49,7 +53,7 @@ fn block(line: &str, answer: impl FnOnce(&str) -> [String; 2]) -> String {
     out
 }
 
-fn reference(address: &str, name: &str) -> Client {
+fn connect_reference(address: &str, name: &str) -> Client {
     let database = format!("redoubt_printed_{name}");
     let mut admin = Client::connect(address, "postgres");
     admin.query(&format!("drop database if exists {database}")).unwrap();
@@ -96,7 +100,7 @@ fn views_are_printed_as_postgresql_prints_them() {
 
 /// A view's deparsed text must mean the same when parsed with only `pg_catalog` in the search path.
 #[test]
-fn what_is_printed_for_keeping_can_be_read_back() {
+fn deparsed_views_round_trip() {
     let catalog = schema::catalog();
     let path = PathBuf::from("tests/clauses/printed/views.txt");
     let text = std::fs::read_to_string(path).unwrap();
@@ -124,7 +128,7 @@ fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, path
     let raw = redoubt_sql::parse_expression(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
     let (env, params) = (env(catalog, path), Params::fixed(Vec::new()));
     let context = AnalyzeContext { catalog: catalog.view(), env: &env, path, params };
-    analyze_expression(&raw, Place::Other, Some(shape), context)
+    analyze_expression(&raw, ParseExprKind::Other, Some(shape), context)
         .unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 

@@ -1,6 +1,6 @@
 //! Test cases with results recorded from PostgreSQL.
 
-use crate::client::{Client, ServerError, Shape};
+use crate::client::{Client, Description, ServerError};
 use crate::{analyze, schema};
 use redoubt_analyze::Params;
 use redoubt_analyze::query::{CommandType, Query};
@@ -14,32 +14,32 @@ use std::path::{Path, PathBuf};
 const INDENT: &str = "    ";
 
 #[test]
-fn answers_are_those_of_postgresql() {
+fn results_match_postgresql() {
     let directory = Path::new("tests/clauses/cases");
     let mut files: Vec<PathBuf> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let mut reference = std::env::var("REDOUBT_REFERENCE").ok().map(|address| Reference::new(&address));
+    let mut reference = std::env::var("REDOUBT_REFERENCE").ok().map(|address| ReferenceServer::new(&address));
     let catalog = schema::catalog();
     let (mut compared, mut not_built, mut differences) = (0, 0, String::new());
     for file in files {
         let mut text = std::fs::read_to_string(&file).unwrap();
         if let Some(reference) = &mut reference {
-            text = reference.refresh(&text);
+            text = reference.record_results(&text);
             std::fs::write(&file, &text).unwrap();
         }
-        for (sql, expected) in cases(&text) {
+        for (sql, expected) in parse_cases(&text) {
             compared += 1;
-            match ours(&catalog, &sql) {
-                Answer::NotBuilt(what) => {
+            match run_analyzer(&catalog, &sql) {
+                Outcome::Unimplemented(what) => {
                     not_built += 1;
                     println!("NOT BUILT: {what}: {sql}");
                 }
-                Answer::Given(answer) if answer != expected => {
+                Outcome::Analyzed(answer) if answer != expected => {
                     let name = file.file_name().unwrap().to_string_lossy().into_owned();
                     write!(differences, "{name}: {sql}\n  PostgreSQL:\n{expected}  ours:\n{answer}").unwrap();
                 }
-                Answer::Given(_) => {}
+                Outcome::Analyzed(_) => {}
             }
         }
     }
@@ -48,7 +48,7 @@ fn answers_are_those_of_postgresql() {
 }
 
 /// Statements, one per line, with the indented lines that follow.
-fn cases(text: &str) -> Vec<(String, String)> {
+fn parse_cases(text: &str) -> Vec<(String, String)> {
     let mut cases: Vec<(String, String)> = Vec::new();
     for line in text.lines() {
         if let Some(answer) = line.strip_prefix(INDENT) {
@@ -61,25 +61,25 @@ fn cases(text: &str) -> Vec<(String, String)> {
     cases
 }
 
-enum Answer {
-    Given(String),
-    NotBuilt(String),
+enum Outcome {
+    Analyzed(String),
+    Unimplemented(String),
 }
 
-fn ours(catalog: &MemoryCatalog, sql: &str) -> Answer {
-    Answer::Given(match analyze(catalog, sql) {
-        Ok((query, params)) => shape(catalog, &query, &params),
+fn run_analyzer(catalog: &MemoryCatalog, sql: &str) -> Outcome {
+    Outcome::Analyzed(match analyze(catalog, sql) {
+        Ok((query, params)) => describe_query(catalog, &query, &params),
         Err(error)
             if error.code() == code::FEATURE_NOT_SUPPORTED
                 && error.message().ends_with("not supported yet") =>
         {
-            return Answer::NotBuilt(error.message().to_owned());
+            return Outcome::Unimplemented(error.message().to_owned());
         }
-        Err(error) => failure(sql, &error),
+        Err(error) => format_pg_error(sql, &error),
     })
 }
 
-fn shape(catalog: &MemoryCatalog, query: &Query, params: &Params) -> String {
+fn describe_query(catalog: &MemoryCatalog, query: &Query, params: &Params) -> String {
     let name = |oid, typmod: i32| {
         let path = [schema::PG_CATALOG, schema::PUBLIC];
         catalog.view().format_type(oid, Some(typmod), &path).unwrap()
@@ -91,10 +91,10 @@ fn shape(catalog: &MemoryCatalog, query: &Query, params: &Params) -> String {
         .map(|entry| (entry.name.to_string(), name(entry.expr.ty().type_oid, entry.expr.ty().typmod)))
         .collect();
     let params: Vec<String> = params.types().iter().map(|oid| name(*oid, -1)).collect();
-    show_shape(&params, &columns)
+    format_description(&params, &columns)
 }
 
-fn show_shape(params: &[String], columns: &[(String, String)]) -> String {
+fn format_description(params: &[String], columns: &[(String, String)]) -> String {
     let mut out = String::new();
     if !params.is_empty() {
         writeln!(out, "{INDENT}parameters {}", params.join(", ")).unwrap();
@@ -104,11 +104,11 @@ fn show_shape(params: &[String], columns: &[(String, String)]) -> String {
     out
 }
 
-fn failure(sql: &str, error: &PgError) -> String {
+fn format_pg_error(sql: &str, error: &PgError) -> String {
     let fields = error.fields();
     // PostgreSQL counts characters from 1.
     let position = fields.position.map_or(0, |offset| sql[..offset.min(sql.len())].chars().count() + 1);
-    show_error(&ServerError {
+    format_server_error(&ServerError {
         code: fields.code.to_string(),
         message: fields.message.clone(),
         position,
@@ -117,7 +117,7 @@ fn failure(sql: &str, error: &PgError) -> String {
     })
 }
 
-fn show_error(error: &ServerError) -> String {
+fn format_server_error(error: &ServerError) -> String {
     let mut out = format!("{INDENT}{} at {}: {}\n", error.code, error.position, error.message);
     for (label, text) in [("DETAIL", &error.detail), ("HINT", &error.hint)] {
         if let Some(text) = text {
@@ -128,29 +128,29 @@ fn show_error(error: &ServerError) -> String {
 }
 
 /// A reference server with the test schema in a dedicated database.
-struct Reference {
+struct ReferenceServer {
     client: Client,
     type_names: BTreeMap<(u32, i32), String>,
 }
 
-impl Reference {
-    fn new(address: &str) -> Reference {
+impl ReferenceServer {
+    fn new(address: &str) -> ReferenceServer {
         let mut admin = Client::connect(address, "postgres");
         admin.query("drop database if exists redoubt_analyze").unwrap();
         admin.query("create database redoubt_analyze").unwrap();
         let mut client = Client::connect(address, "redoubt_analyze");
         client.query(schema::STATEMENTS).unwrap();
-        Reference { client, type_names: BTreeMap::new() }
+        ReferenceServer { client, type_names: BTreeMap::new() }
     }
 
-    fn refresh(&mut self, text: &str) -> String {
+    fn record_results(&mut self, text: &str) -> String {
         let mut out = String::new();
         for line in text.lines().filter(|line| !line.starts_with(INDENT)) {
             writeln!(out, "{line}").unwrap();
             if !line.is_empty() && !line.starts_with('#') {
                 let answer = match self.client.describe(line) {
-                    Ok(shape) => self.show(&shape),
-                    Err(error) => show_error(&error),
+                    Ok(shape) => self.format_result(&shape),
+                    Err(error) => format_server_error(&error),
                 };
                 out.push_str(&answer);
             }
@@ -158,13 +158,13 @@ impl Reference {
         out
     }
 
-    fn show(&mut self, shape: &Shape) -> String {
+    fn format_result(&mut self, shape: &Description) -> String {
         let params: Vec<String> = shape.params.iter().map(|oid| self.type_name(*oid, -1)).collect();
         let mut columns = Vec::new();
         for (name, oid, typmod) in &shape.columns {
             columns.push((name.clone(), self.type_name(*oid, *typmod)));
         }
-        show_shape(&params, &columns)
+        format_description(&params, &columns)
     }
 
     fn type_name(&mut self, oid: u32, typmod: i32) -> String {

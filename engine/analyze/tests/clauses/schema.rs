@@ -1,7 +1,7 @@
 //! The test schema, both as statements for the reference server and as catalog rows.
 
 use redoubt_catalog::ddl::{
-    Behavior, Ddl, NewColumn, NewConstraint, NewIndex, NewIndexColumn, NewRelation, NewSequence,
+    Ddl, DeletionBehavior, NewColumn, NewConstraint, NewIndex, NewIndexColumn, NewRelation, NewSequence,
 };
 use redoubt_catalog::rows::PgSequence;
 use redoubt_catalog::{BTREE, MemoryCatalog};
@@ -181,5 +181,5 @@ fn partial_index(ddl: &Ddl<'_>, table: Oid) {
 fn drop_column(ddl: &Ddl<'_>, table: Oid, attnum: i32) {
     let mut column = redoubt_catalog::ddl::ObjectAddress::relation(table);
     column.sub = attnum;
-    ddl.drop_objects(&[column], Behavior::Restrict).unwrap();
+    ddl.drop_objects(&[column], DeletionBehavior::Restrict).unwrap();
 }

@@ -11,7 +11,7 @@
 mod import;
 mod script;
 
-use crate::client::{Client, ServerError, Shape};
+use crate::client::{Client, Description, ServerError};
 use crate::env::CatalogEnv;
 use redoubt_analyze::query::{CommandType, Query, TargetEntry};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
@@ -27,12 +27,12 @@ const DATABASE: &str = "redoubt_suite";
 #[derive(Default)]
 struct Report {
     same: usize,
-    not_built: BTreeMap<String, usize>,
+    unimplemented: BTreeMap<String, usize>,
     different: usize,
 }
 
 #[test]
-fn scripts_are_analyzed_as_by_postgresql() {
+fn script_analysis_matches_postgresql() {
     let (Ok(address), Ok(suite)) = (std::env::var("REDOUBT_REFERENCE"), std::env::var("REDOUBT_SUITE"))
     else {
         println!("SKIPPED: REDOUBT_REFERENCE and REDOUBT_SUITE name no server and scripts");
@@ -56,9 +56,9 @@ fn scripts_are_analyzed_as_by_postgresql() {
         session.run(Path::new(&suite), file, true);
     }
     let report = &session.report;
-    let not_built: usize = report.not_built.values().sum();
+    let not_built: usize = report.unimplemented.values().sum();
     println!("{} the same, {} different, {not_built} not built:", report.same, report.different);
-    let mut reasons: Vec<_> = report.not_built.iter().collect();
+    let mut reasons: Vec<_> = report.unimplemented.iter().collect();
     reasons.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     for (reason, count) in reasons {
         println!("  {count} {reason}");
@@ -67,7 +67,7 @@ fn scripts_are_analyzed_as_by_postgresql() {
 }
 
 /// The catalogs, search path and settings imported from the server for the analyzer.
-struct Known {
+struct ServerState {
     catalog: MemoryCatalog,
     path: Vec<Oid>,
     settings: Settings,
@@ -76,7 +76,7 @@ struct Known {
 struct Session {
     client: Client,
     /// The cached server state, cleared whenever it may have changed.
-    known: Option<Known>,
+    server_state: Option<ServerState>,
     report: Report,
 }
 
@@ -89,7 +89,7 @@ impl Session {
             .unwrap();
         let mut client = Client::connect(address, DATABASE);
         client.query("set statement_timeout = '5s'; set lock_timeout = '2s'").unwrap();
-        Session { client, known: None, report: Report::default() }
+        Session { client, server_state: None, report: Report::default() }
     }
 
     fn run(&mut self, suite: &Path, file: &str, compare: bool) {
@@ -109,7 +109,7 @@ impl Session {
         match dml {
             Some(dml) if compare => self.compare(file, sql, &dml),
             Some(_) => {}
-            None => self.known = None,
+            None => self.server_state = None,
         }
         let _ = self.client.query(sql);
     }
@@ -120,37 +120,39 @@ impl Session {
             Err(error) if matches!(error.code.as_str(), "25P02" | "57014") => return,
             Err(error) => Err(error),
         };
-        let mut answer = self.answer(sql, dml, &theirs);
-        if matches!(&answer, Some(Answer::Different(..))) {
+        let mut answer = self.analyze_and_compare(sql, dml, &theirs);
+        if matches!(&answer, Some(Comparison::Different(..))) {
             // A function may have created tables. Uncommitted changes are visible only within their own transaction.
-            self.known = None;
-            answer = self.answer(sql, dml, &theirs);
+            self.server_state = None;
+            answer = self.analyze_and_compare(sql, dml, &theirs);
         }
         match answer {
             None => {}
-            Some(Answer::Same) => self.report.same += 1,
-            Some(Answer::NotBuilt(what)) => *self.report.not_built.entry(what).or_default() += 1,
-            Some(Answer::Different(theirs, ours)) => {
+            Some(Comparison::Same) => self.report.same += 1,
+            Some(Comparison::Unimplemented(what)) => *self.report.unimplemented.entry(what).or_default() += 1,
+            Some(Comparison::Different(theirs, ours)) => {
                 self.report.different += 1;
                 println!("{file}: {sql}\n  PostgreSQL: {theirs}\n  ours:       {ours}");
             }
         }
     }
 
-    fn answer(
+    fn analyze_and_compare(
         &mut self,
         sql: &str,
         dml: &DmlStatement,
-        theirs: &Result<Shape, ServerError>,
-    ) -> Option<Answer> {
-        if self.known.is_none() {
-            self.known = import::known(&mut self.client);
+        theirs: &Result<Description, ServerError>,
+    ) -> Option<Comparison> {
+        if self.server_state.is_none() {
+            self.server_state = import::read_server_state(&mut self.client);
         }
-        let known = self.known.as_ref()?;
+        let known = self.server_state.as_ref()?;
         let ours = match known.analyze(dml) {
-            Ok((query, params)) => known.shape(&query, &params),
-            Err(error) if not_built(&error) => return Some(Answer::NotBuilt(error.message().to_owned())),
-            Err(error) => failure(sql, &error),
+            Ok((query, params)) => known.describe_query(&query, &params),
+            Err(error) if is_unimplemented(&error) => {
+                return Some(Comparison::Unimplemented(error.message().to_owned()));
+            }
+            Err(error) => format_pg_error(sql, &error),
         };
         let theirs = match theirs {
             Ok(shape) => {
@@ -161,25 +163,25 @@ impl Session {
                 let columns: Vec<String> = shape.columns.iter().map(column).collect();
                 format!("{params:?} ({})", columns.join(", "))
             }
-            Err(error) => show_error(error),
+            Err(error) => format_server_error(error),
         };
-        Some(if ours == theirs { Answer::Same } else { Answer::Different(theirs, ours) })
+        Some(if ours == theirs { Comparison::Same } else { Comparison::Different(theirs, ours) })
     }
 }
 
 /// The result of comparing one statement.
-enum Answer {
+enum Comparison {
     Same,
-    NotBuilt(String),
+    Unimplemented(String),
     /// The server's result and the analyzer's.
     Different(String, String),
 }
 
-fn not_built(error: &PgError) -> bool {
+fn is_unimplemented(error: &PgError) -> bool {
     error.code() == code::FEATURE_NOT_SUPPORTED && error.message().ends_with("not supported yet")
 }
 
-impl Known {
+impl ServerState {
     fn analyze(&self, dml: &DmlStatement) -> PgResult<(Query, Params)> {
         let (catalog, path) = (&self.catalog, &self.path[..]);
         let env = CatalogEnv { catalog, path, plain: PlainEnv::new(self.settings.clone(), 0) };
@@ -191,7 +193,7 @@ impl Known {
         self.catalog.view().format_type(oid, Some(typmod), &self.path).unwrap()
     }
 
-    fn shape(&self, query: &Query, params: &Params) -> String {
+    fn describe_query(&self, query: &Query, params: &Params) -> String {
         let output = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
         let column = |entry: &TargetEntry| {
             // The protocol reports a domain as its base type.
@@ -205,10 +207,10 @@ impl Known {
     }
 }
 
-fn failure(sql: &str, error: &PgError) -> String {
+fn format_pg_error(sql: &str, error: &PgError) -> String {
     let fields = error.fields();
     let position = fields.position.map_or(0, |offset| sql[..offset.min(sql.len())].chars().count() + 1);
-    show_error(&ServerError {
+    format_server_error(&ServerError {
         code: fields.code.to_string(),
         message: fields.message.clone(),
         position,
@@ -217,7 +219,7 @@ fn failure(sql: &str, error: &PgError) -> String {
     })
 }
 
-fn show_error(error: &ServerError) -> String {
+fn format_server_error(error: &ServerError) -> String {
     format!(
         "{} at {}: {} {} {}",
         error.code,

@@ -5,7 +5,7 @@ use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{CatalogView, MemoryCatalog, Relation};
 
 /// Describes the mismatch in a view, if any.
-fn complaint(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation) -> Option<String> {
+fn column_mismatch(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation) -> Option<String> {
     let text = relation.view_definition().expect("a view has a query");
     let query = match analyze_in(catalog, text, &[11, relation.namespace]) {
         Ok((query, _)) => query,
@@ -23,7 +23,7 @@ fn complaint(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation
 }
 
 #[test]
-fn columns_have_their_types() {
+fn system_view_columns_match_declared_types() {
     let catalog = MemoryCatalog::new();
     let view = catalog.view();
     let classes: Vec<PgClass> = view.scan().unwrap();
@@ -31,7 +31,7 @@ fn columns_have_their_types() {
     let mut count = 0;
     for class in classes.iter().filter(|class| class.relkind == 'v') {
         let relation = view.relation_by_oid(class.oid).unwrap().unwrap();
-        complaints.extend(complaint(&catalog, view, &relation));
+        complaints.extend(column_mismatch(&catalog, view, &relation));
         count += 1;
     }
     assert!(count > 135, "{count} views");

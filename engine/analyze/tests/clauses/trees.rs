@@ -437,7 +437,7 @@ fn with_queries() {
 }
 
 #[test]
-fn views_that_are_changed() {
+fn updatable_views() {
     check(
         "insert into vw (b) values ('x') returning a, b",
         expect![[r#"

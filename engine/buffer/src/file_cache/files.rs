@@ -26,7 +26,7 @@ const PATCH_BYTES: usize = 1024;
 const PREFETCH_SLOTS: usize = 15;
 const LENGTH_BYTES: usize = size_of::<u16>();
 
-type Read = fn(&File, &mut [u8], u64) -> io::Result<()>;
+type ReadFn = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
 /// A slot's location, which is the same in both files. The three low bits hold the number of slots in the block plus
 /// the slot's index in the block. The other bits hold the block number.
@@ -53,24 +53,24 @@ impl CacheSlot {
         self.to_bits() >> 3
     }
 
-    pub(super) fn per_block(self) -> u8 {
+    pub(super) fn slots_per_block(self) -> u8 {
         1 << (self.to_bits() & 7).ilog2()
     }
 
-    pub(super) fn in_block(self) -> u8 {
-        (self.to_bits() & 7) as u8 - self.per_block()
+    pub(super) fn index_in_block(self) -> u8 {
+        (self.to_bits() & 7) as u8 - self.slots_per_block()
     }
 }
 
 /// A sealed page with its compressed form, ready to be written to a slot.
-pub(super) struct Packed<'a> {
+pub(super) struct PackedPage<'a> {
     page: &'a Page,
     codec: Codec,
     compressed: Vec<u8>,
 }
 
-impl<'a> Packed<'a> {
-    pub(super) fn of(page: &'a Page, codec: Codec) -> Self {
+impl<'a> PackedPage<'a> {
+    pub(super) fn new(page: &'a Page, codec: Codec) -> Self {
         Self {
             page,
             codec,
@@ -103,8 +103,12 @@ impl SlotFile {
 
     /// Returns the view for the slot's size, the slot's number in that view, and its capacity in bytes.
     fn locate(&self, slot: CacheSlot) -> (&ScratchFile, u64, usize) {
-        let (view, slot_bytes) = &self.0[slot.per_block().ilog2() as usize];
-        (view, slot.block() * u64::from(slot.per_block()) + u64::from(slot.in_block()), *slot_bytes)
+        let (view, slot_bytes) = &self.0[slot.slots_per_block().ilog2() as usize];
+        (
+            view,
+            slot.block() * u64::from(slot.slots_per_block()) + u64::from(slot.index_in_block()),
+            *slot_bytes,
+        )
     }
 
     /// Writes compressed data to a slot. Returns `None` if it does not fit.
@@ -115,9 +119,9 @@ impl SlotFile {
         Some(view.write(number, &bytes[..slot_bytes]))
     }
 
-    fn read_compressed(&self, slot: CacheSlot, read: Read, dictionary: Option<&Page>) -> Option<Page> {
+    fn read_compressed(&self, slot: CacheSlot, read: ReadFn, dictionary: Option<&Page>) -> Option<Page> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
-        view.read_by(number, &mut bytes[..slot_bytes], read).ok()?;
+        view.read_with(number, &mut bytes[..slot_bytes], read).ok()?;
         let (header, rest) = bytes.split_first_chunk()?;
         let (codec, length) = Codec::from_header(u16::from_le_bytes(*header));
         let (compressed, mut page) = (rest.get(..length)?, Box::new([0; PAGE_BYTES]));
@@ -134,7 +138,7 @@ pub struct CacheFiles {
     pages: SlotFile,
     patches: SlotFile,
     /// A handle to the page file, used for `fadvise`.
-    advised: File,
+    fadvise_handle: File,
     stride_bytes: u64,
 }
 
@@ -150,25 +154,25 @@ impl CacheFiles {
         Ok(Self {
             pages: SlotFile::new(pages, PAGE_BYTES, cipher)?,
             patches: SlotFile::new(patches, PATCH_BYTES, cipher)?,
-            advised: pages.try_clone()?,
+            fadvise_handle: pages.try_clone()?,
             stride_bytes: (PAGE_BYTES + cipher.map_or(0, |_| TRAILER_BYTES)) as u64,
         })
     }
 
     /// Reads and unseals exactly the given page version. Also returns whether its patch had to be applied.
     pub(super) fn read(&self, CachedPage { slot, id, lsn }: CachedPage) -> Option<(Page, bool)> {
-        let stored = self.read_stored(slot, id, read_waiting)?;
+        let stored = self.read_stored(slot, id, read_blocking)?;
         let is_patched = stored.lsn() != lsn;
         let mut page = if is_patched {
-            self.patches.read_compressed(slot, read_waiting, Some(&stored))?
+            self.patches.read_compressed(slot, read_blocking, Some(&stored))?
         } else {
             stored
         };
-        (page.unseal(id).is_ok() && page.lsn() == lsn).then_some((page, is_patched))
+        (page.verify_and_clear_checksum(id).is_ok() && page.lsn() == lsn).then_some((page, is_patched))
     }
 
-    pub(super) fn write(&self, slot: CacheSlot, packed: Packed<'_>) -> io::Result<()> {
-        match slot.per_block() {
+    pub(super) fn write(&self, slot: CacheSlot, packed: PackedPage<'_>) -> io::Result<()> {
+        match slot.slots_per_block() {
             1 => self.pages.blocks().write(slot.block(), packed.page.bytes()),
             _ => self
                 .pages
@@ -187,21 +191,22 @@ impl CacheFiles {
     /// Enables or disables the kernel's read-ahead on the page file.
     pub(super) fn allow_readahead(&self, is_allowed: bool) {
         let _only_advice =
-            fadvise(&self.advised, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
+            fadvise(&self.fadvise_handle, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
     }
 
     /// Makes the kernel start reading these slots. Adjacent slots are combined into one request.
     pub(super) fn prefetch(&self, slots: impl Iterator<Item = CacheSlot>) {
         let range = |slot: CacheSlot| {
-            let slot_bytes = self.stride_bytes / u64::from(slot.per_block());
-            let start = slot.block() * self.stride_bytes + u64::from(slot.in_block()) * slot_bytes;
+            let slot_bytes = self.stride_bytes / u64::from(slot.slots_per_block());
+            let start = slot.block() * self.stride_bytes + u64::from(slot.index_in_block()) * slot_bytes;
             (start, start + slot_bytes)
         };
         let mut ranges = Vec::from_iter(slots.map(range));
         ranges.sort_unstable();
         for run in ranges.chunk_by(|one, next| one.1 == next.0).flat_map(|run| run.chunks(PREFETCH_SLOTS)) {
             let (start, end) = (run[0].0, run[run.len() - 1].1);
-            let _only_advice = fadvise(&self.advised, start, NonZeroU64::new(end - start), Advice::WillNeed);
+            let _only_advice =
+                fadvise(&self.fadvise_handle, start, NonZeroU64::new(end - start), Advice::WillNeed);
         }
     }
 
@@ -209,17 +214,17 @@ impl CacheFiles {
         self.pages.blocks().clear().and(self.patches.blocks().clear())
     }
 
-    fn read_stored(&self, slot: CacheSlot, id: PageId, read: Read) -> Option<Page> {
-        if slot.per_block() > 1 {
+    fn read_stored(&self, slot: CacheSlot, id: PageId, read: ReadFn) -> Option<Page> {
+        if slot.slots_per_block() > 1 {
             return self.pages.read_compressed(slot, read, None);
         }
         let mut bytes = Page::absent(id).into_box();
-        self.pages.blocks().read_by(slot.block(), &mut *bytes, read).ok()?;
+        self.pages.blocks().read_with(slot.block(), &mut *bytes, read).ok()?;
         Some(Page::from_box(bytes))
     }
 }
 
-fn read_waiting(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+fn read_blocking(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     match preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) {
         Ok(count) if count == bytes.len() => Ok(()),
         _ => blocking(|| file.read_exact_at(bytes, offset)),

@@ -20,7 +20,7 @@ pub(super) struct Index {
     /// Blocks without a page.
     free: Vec<usize>,
     /// Partly filled blocks, as (number of slots in the block, block index).
-    open: BTreeSet<(u8, usize)>,
+    partly_filled: BTreeSet<(u8, usize)>,
     hand: usize,
 }
 
@@ -39,12 +39,12 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Default)]
 struct Block {
     /// A bitmap of the occupied slots.
-    taken: u8,
+    occupied: u8,
     slots: u8,
     pages: [u64; MAX_SLOTS_PER_BLOCK as usize],
     was_read: bool,
     /// Whether the block is free but may still use disk space.
-    is_garbage: bool,
+    needs_hole_punch: bool,
 }
 
 impl Index {
@@ -59,22 +59,26 @@ impl Index {
     }
 
     /// Adds an entry saved by an earlier process, unless it conflicts with another entry.
-    pub(super) fn adopt(&mut self, &CachedPage { slot, id, lsn }: &CachedPage) {
-        let at = self.block_of(slot);
-        if at >= self.capacity_blocks || self.in_file(at) != slot.block() || self.entries.contains_key(&id) {
+    pub(super) fn restore_entry(&mut self, &CachedPage { slot, id, lsn }: &CachedPage) {
+        let at = self.block_index(slot);
+        if at >= self.capacity_blocks
+            || self.file_block_number(at) != slot.block()
+            || self.entries.contains_key(&id)
+        {
             return;
         }
-        self.blocks.resize(self.blocks.len().max(at + 1), Block { is_garbage: true, ..Block::default() });
-        let Block { taken, slots, .. } = self.blocks[at];
-        if taken == 0 || slots == slot.per_block() && taken & 1 << slot.in_block() == 0 {
+        self.blocks
+            .resize(self.blocks.len().max(at + 1), Block { needs_hole_punch: true, ..Block::default() });
+        let Block { occupied, slots, .. } = self.blocks[at];
+        if occupied == 0 || slots == slot.slots_per_block() && occupied & 1 << slot.index_in_block() == 0 {
             self.occupy(slot, id);
             self.entries.insert(id, Entry { lsn, slot: Some(slot), is_unverified: true, ..Entry::default() });
         }
     }
 
     /// Builds the free list. Call it after the last [`Index::restore_entry`].
-    pub(super) fn list_free_blocks(&mut self) {
-        self.free = (0..self.blocks.len()).filter(|at| self.blocks[*at].taken == 0).collect();
+    pub(super) fn build_free_list(&mut self) {
+        self.free = (0..self.blocks.len()).filter(|at| self.blocks[*at].occupied == 0).collect();
     }
 
     pub(super) fn verify(&mut self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
@@ -94,7 +98,7 @@ impl Index {
 
     pub(super) fn find_to_read(&mut self, id: PageId) -> Option<CachedPage> {
         let cached = self.find(id)?;
-        let at = self.block_of(cached.slot);
+        let at = self.block_index(cached.slot);
         self.blocks[at].was_read = true;
         self.entries.get_mut(&id)?.is_prefetched = false;
         Some(cached)
@@ -108,16 +112,23 @@ impl Index {
 
     /// Allocates a slot of the given size for a page version, reusing the page's old slot if it has that size. Returns
     /// `None` if the version is no longer the newest.
-    pub(super) fn place(&mut self, id: PageId, lsn: Lsn, slots_per_block: u8) -> Option<CacheSlot> {
+    pub(super) fn allocate_slot(&mut self, id: PageId, lsn: Lsn, slots_per_block: u8) -> Option<CacheSlot> {
         let old = self.entries.get(&id).filter(|entry| entry.lsn == lsn)?.slot;
-        if old.is_some_and(|slot| slot.per_block() == slots_per_block) {
+        if old.is_some_and(|slot| slot.slots_per_block() == slots_per_block) {
             return old;
         }
         self.remove(id);
-        let open = self.open.range((slots_per_block, 0)..(slots_per_block + 1, 0)).next().map(|(_, at)| *at);
+        let open = self
+            .partly_filled
+            .range((slots_per_block, 0)..(slots_per_block + 1, 0))
+            .next()
+            .map(|(_, at)| *at);
         let at = open.or_else(|| self.take_free_block())?;
-        let slot =
-            CacheSlot::new(self.in_file(at), slots_per_block, self.blocks[at].taken.trailing_ones() as u8);
+        let slot = CacheSlot::new(
+            self.file_block_number(at),
+            slots_per_block,
+            self.blocks[at].occupied.trailing_ones() as u8,
+        );
         self.occupy(slot, id);
         self.entries.insert(id, Entry { lsn, slot: Some(slot), ..Entry::default() });
         Some(slot)
@@ -125,40 +136,44 @@ impl Index {
 
     pub(super) fn remove(&mut self, id: PageId) {
         let Some(slot) = self.entries.remove(&id).and_then(|entry| entry.slot) else { return };
-        let at = self.block_of(slot);
+        let at = self.block_index(slot);
         let block = &mut self.blocks[at];
-        block.taken &= !(1 << slot.in_block());
-        if block.taken == 0 {
-            self.open.remove(&(block.slots, at));
-            *block = Block { is_garbage: true, ..Block::default() };
+        block.occupied &= !(1 << slot.index_in_block());
+        if block.occupied == 0 {
+            self.partly_filled.remove(&(block.slots, at));
+            *block = Block { needs_hole_punch: true, ..Block::default() };
             self.free.push(at);
         } else {
-            self.open.insert((block.slots, at));
+            self.partly_filled.insert((block.slots, at));
         }
     }
 
     /// Whether any free block may still use disk space. `free` is a stack, so only its top, the block freed last, needs
     /// checking.
-    pub(super) fn has_garbage(&self) -> bool {
-        self.free.last().is_some_and(|at| self.blocks[*at].is_garbage)
+    pub(super) fn has_newly_freed_blocks(&self) -> bool {
+        self.free.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
     }
 
     /// Returns the file's free blocks, each with whether it was freed since the last call.
-    pub(super) fn take_garbage(&mut self) -> Vec<(u64, bool)> {
-        let free = self.free.iter().map(|at| (self.in_file(*at), self.blocks[*at].is_garbage)).collect();
-        self.free.iter().for_each(|at| self.blocks[*at].is_garbage = false);
+    pub(super) fn take_freed_blocks(&mut self) -> Vec<(u64, bool)> {
+        let free = self
+            .free
+            .iter()
+            .map(|at| (self.file_block_number(*at), self.blocks[*at].needs_hole_punch))
+            .collect();
+        self.free.iter().for_each(|at| self.blocks[*at].needs_hole_punch = false);
         free
     }
 
     fn occupy(&mut self, slot: CacheSlot, id: PageId) {
-        let at = self.block_of(slot);
+        let at = self.block_index(slot);
         let block = &mut self.blocks[at];
-        block.taken |= 1 << slot.in_block();
-        (block.slots, block.pages[usize::from(slot.in_block())]) = (slot.per_block(), id.get());
-        if block.taken.count_ones() < block.slots.into() {
-            self.open.insert((block.slots, at));
+        block.occupied |= 1 << slot.index_in_block();
+        (block.slots, block.pages[usize::from(slot.index_in_block())]) = (slot.slots_per_block(), id.get());
+        if block.occupied.count_ones() < block.slots.into() {
+            self.partly_filled.insert((block.slots, at));
         } else {
-            self.open.remove(&(block.slots, at));
+            self.partly_filled.remove(&(block.slots, at));
         }
     }
 
@@ -173,19 +188,19 @@ impl Index {
         while self.free.is_empty() {
             self.hand = (self.hand + 1).checked_rem(self.blocks.len())?;
             if !std::mem::take(&mut self.blocks[self.hand].was_read) {
-                let Block { taken, pages, .. } = self.blocks[self.hand];
-                let held = (0..).zip(pages).filter(|(slot, _)| taken & 1 << slot != 0);
+                let Block { occupied, pages, .. } = self.blocks[self.hand];
+                let held = (0..).zip(pages).filter(|(slot, _)| occupied & 1 << slot != 0);
                 held.for_each(|(_, page)| self.remove(PageId::new(page)));
             }
         }
         self.free.pop()
     }
 
-    fn block_of(&self, slot: CacheSlot) -> usize {
+    fn block_index(&self, slot: CacheSlot) -> usize {
         slot.block() as usize / self.stride
     }
 
-    fn in_file(&self, at: usize) -> u64 {
+    fn file_block_number(&self, at: usize) -> u64 {
         (at * self.stride + self.first_block) as u64
     }
 }
@@ -195,19 +210,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_never_overlap_and_blocks_change_their_division() {
+    fn slots_never_overlap_and_blocks_can_change_slot_size() {
         let mut index = Index::new(1, 3, 10);
         let mut fill = |pages: &dyn Fn(u64) -> (u64, u8)| {
             for (page, slots) in (0..400).map(pages) {
                 index.entries.entry(PageId::new(page)).or_default();
-                index.place(PageId::new(page), Lsn::ZERO, slots).expect("a slot");
+                index.allocate_slot(PageId::new(page), Lsn::ZERO, slots).expect("a slot");
                 let mut quarters = BTreeSet::new();
                 for slot in index.entries.values().filter_map(|entry| entry.slot) {
-                    let width = MAX_SLOTS_PER_BLOCK / slot.per_block();
+                    let width = MAX_SLOTS_PER_BLOCK / slot.slots_per_block();
                     assert!(slot.block() < 30 && slot.block() % 3 == 1);
                     assert!(
                         (0..width)
-                            .all(|part| quarters.insert((slot.block(), slot.in_block() * width + part)))
+                            .all(|part| quarters.insert((slot.block(), slot.index_in_block() * width + part)))
                     );
                 }
             }

@@ -17,7 +17,7 @@ impl Budget {
 
 impl Mtr<'_> {
     #[inline]
-    pub(super) fn take_over_inherited(&mut self, budget: &Budget) {
+    pub(super) fn log_inherited_as_full_images(&mut self, budget: &Budget) {
         for (change, latch) in self.pages.iter().filter_map(|page| page.change.zip(page.latch.as_ref())) {
             let change = &mut self.changes[change];
             if budget.is_inherited(change.prev_page_lsn) {
@@ -34,7 +34,7 @@ impl BufferPool {
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written.
-    pub fn take_over(&self, ids: &[PageId]) -> PgResult<Lsn> {
+    pub fn copy_inherited_pages(&self, ids: &[PageId]) -> PgResult<Lsn> {
         self.fetch_ahead(ids, Access::Once);
         ids.iter().try_fold(Lsn::ZERO, |highest, id| {
             self.throttle()?;

@@ -21,7 +21,7 @@ impl BufferPool {
             return Err(PgError::new(code::DATA_CORRUPTED, message));
         }
         let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
-        let pin = self.pin_unread(&mtr, image.page_id(), Access::Normal);
+        let pin = self.pin_without_fetch(&mtr, image.page_id(), Access::Normal);
         let page = mtr.latch(&pin);
         let current = mtr.page(page).lsn();
         if current > read_at {

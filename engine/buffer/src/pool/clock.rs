@@ -1,6 +1,6 @@
 //! Clock-sweep eviction, and resizing of the pool.
 
-use super::{Access, BufferPool, MAX_USAGE, Slot, Table};
+use super::{Access, BufferPool, MAX_USAGE, PageTable, Slot};
 use redoubt_page::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,18 +25,18 @@ impl BufferPool {
     /// Sets the pool's capacity to about `pages`. Excess pages are evicted now if they are evictable.
     pub fn resize(&self, pages: usize) {
         /// The maximum number of pages evicted per acquisition of a shard's lock.
-        const TOGETHER: usize = 64;
+        const EVICTION_BATCH: usize = 64;
         let capacity = pages.div_ceil(self.inner.shards.len()).max(4);
         self.inner.shard_capacity.store(capacity, Ordering::Relaxed);
         for shard in &self.inner.shards {
-            let mut dropped = TOGETHER;
-            while std::mem::take(&mut dropped) == TOGETHER {
+            let mut dropped = EVICTION_BATCH;
+            while std::mem::take(&mut dropped) == EVICTION_BATCH {
                 let (mut table, mut leaving) = (shard.table.write(), Vec::new());
-                while dropped < TOGETHER
+                while dropped < EVICTION_BATCH
                     && table.slots.len() > capacity
                     && let Some(place) = table.find_victim(self.vdl())
                 {
-                    leaving.extend(self.see_off(table.remove(place)));
+                    leaving.extend(self.finish_eviction(table.remove(place)));
                     dropped += 1;
                 }
                 self.write_to_file(table, leaving);
@@ -45,7 +45,7 @@ impl BufferPool {
     }
 }
 
-impl Table {
+impl PageTable {
     /// Advances the clock hand to an evictable frame. Returns `None` if all frames are pinned, in use, or not yet
     /// durable.
     pub(super) fn find_victim(&mut self, vdl: Lsn) -> Option<usize> {
@@ -62,7 +62,7 @@ impl Table {
             let usage = slot.usage.load(Ordering::Relaxed);
             if usage > 0 {
                 slot.usage.store(usage - 1, Ordering::Relaxed);
-            } else if slot.is_droppable(vdl) {
+            } else if slot.is_evictable(vdl) {
                 return Some(place);
             }
         }
@@ -71,21 +71,22 @@ impl Table {
 
     /// Returns the slot of the scan ring's oldest page, if the ring has more than `ring_capacity` pages and that page
     /// is evictable and has not been used again.
-    pub(super) fn find_passed(&mut self, vdl: Lsn, room: usize) -> Option<usize> {
-        if self.passing.len() <= room {
+    pub(super) fn find_scan_victim(&mut self, vdl: Lsn, ring_capacity: usize) -> Option<usize> {
+        if self.scan_ring.len() <= ring_capacity {
             return None;
         }
-        let place = *self.places.get(&self.passing.pop_front()?)?;
+        let place = *self.slot_by_page.get(&self.scan_ring.pop_front()?)?;
         let slot = &self.slots[place];
-        let has_passed = slot.usage.load(Ordering::Relaxed) == 0 && !slot.is_ahead.load(Ordering::Relaxed);
-        (has_passed && slot.is_droppable(vdl)).then_some(place)
+        let has_passed =
+            slot.usage.load(Ordering::Relaxed) == 0 && !slot.is_prefetched.load(Ordering::Relaxed);
+        (has_passed && slot.is_evictable(vdl)).then_some(place)
     }
 
     pub(super) fn remove(&mut self, place: usize) -> Slot {
         let old = self.slots.swap_remove(place);
-        self.places.remove(&old.id);
+        self.slot_by_page.remove(&old.id);
         if let Some(moved) = self.slots.get(place) {
-            self.places.insert(moved.id, place);
+            self.slot_by_page.insert(moved.id, place);
         }
         old
     }
@@ -106,7 +107,7 @@ impl Slot {
     /// Updates the usage count if the page's shared copy was read, since such reads bypass the slot. Only frequently
     /// read pages have a copy.
     pub(super) fn count_use_of_copy(&self) {
-        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_use()) {
+        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_used_flag()) {
             self.is_used.store(true, Ordering::Relaxed);
             self.usage.store(MAX_USAGE, Ordering::Relaxed);
         }
@@ -114,7 +115,7 @@ impl Slot {
 
     /// Whether the page can be evicted: only the table (which the caller has locked) references the frame, and storage
     /// can reconstruct the page.
-    pub(super) fn is_droppable(&self, vdl: Lsn) -> bool {
+    pub(super) fn is_evictable(&self, vdl: Lsn) -> bool {
         Arc::strong_count(&self.frame) == 1 && self.frame.try_read().is_some_and(|page| page.lsn() <= vdl)
     }
 }

@@ -12,20 +12,20 @@ use redoubt_error::PgResult;
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Page, PageId};
 
-use super::{BufferPool, HITS, spread};
+use super::{BufferPool, HITS, hash_page_id};
 use crate::{BlockNo, Count, Relation, Space};
 
 /// A page is copied after this many reads without a change. For a page that changes more often, the copy would cost
 /// more than it saves.
 const READS_BEFORE_COPY: u8 = 32;
 /// The number of entries in a thread's table of copies. The table is direct-mapped.
-const KNOWN_COPIES: usize = 1024;
+const COPY_TABLE_SIZE: usize = 1024;
 
 thread_local! {
-    static KNOWN: RefCell<Known> = const { RefCell::new(Known { copies: Vec::new(), hand: 0 }) };
+    static PAGE_COPIES: RefCell<CopyTable> = const { RefCell::new(CopyTable { copies: Vec::new(), hand: 0 }) };
 }
 
-struct Known {
+struct CopyTable {
     /// The table's entries. Empty until the first copy is added.
     copies: Vec<Option<Arc<PageCopy>>>,
     /// A clock hand that sweeps the table and frees invalidated copies.
@@ -52,7 +52,7 @@ pub(crate) struct CopySlot {
 
 impl CopySlot {
     /// Whether the copy was read since the last call.
-    pub(super) fn take_use(&self) -> bool {
+    pub(super) fn take_used_flag(&self) -> bool {
         self.copy.get().is_some_and(|copy| copy.is_used.swap(false, Ordering::Relaxed))
     }
 
@@ -77,10 +77,10 @@ impl Drop for CopySlot {
     }
 }
 
-impl Known {
+impl CopyTable {
     #[inline]
     fn find(&self, key: (u64, PageId)) -> Option<&Page> {
-        let copy = self.copies.get(spread(key.1) % KNOWN_COPIES)?.as_deref()?;
+        let copy = self.copies.get(hash_page_id(key.1) % COPY_TABLE_SIZE)?.as_deref()?;
         if copy.key != key || !copy.is_current.load(Ordering::SeqCst) {
             return None;
         }
@@ -91,9 +91,9 @@ impl Known {
     }
 
     fn add(&mut self, copy: &Arc<PageCopy>) {
-        self.copies.resize(KNOWN_COPIES, None);
-        self.copies[spread(copy.key.1) % KNOWN_COPIES] = Some(copy.clone());
-        self.hand = (self.hand + 1) % KNOWN_COPIES;
+        self.copies.resize(COPY_TABLE_SIZE, None);
+        self.copies[hash_page_id(copy.key.1) % COPY_TABLE_SIZE] = Some(copy.clone());
+        self.hand = (self.hand + 1) % COPY_TABLE_SIZE;
         self.copies[self.hand].take_if(|other| !other.is_current.load(Ordering::Relaxed));
     }
 }
@@ -113,11 +113,12 @@ impl Space {
         mut read: impl FnMut(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
         let (pool, id) = (self.pool(), self.page_of(relation, block)?);
-        let Some(result) = KNOWN.with_borrow(|known| known.find((pool.inner.number, id)).map(&mut read))
+        let Some(result) =
+            PAGE_COPIES.with_borrow(|known| known.find((pool.inner.number, id)).map(&mut read))
         else {
             return pool.read_and_copy(relation, id, read);
         };
-        relation.reads.note(Count::BlocksHit, 1);
+        relation.reads.record(Count::BlocksHit, 1);
         pool.inner.counters.add(HITS, 1);
         result
     }
@@ -131,10 +132,10 @@ impl BufferPool {
         id: PageId,
         read: impl FnOnce(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
-        let pin = relation.reads.pinning(|| self.pin(id))?;
+        let pin = relation.reads.count_pin(|| self.pin(id))?;
         let page = pin.read();
         if let Some(copy) = page.copy_slot().after_read((self.inner.number, id), &page) {
-            uncharged(|| KNOWN.with_borrow_mut(|known| known.add(copy)));
+            uncharged(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
         }
         read(&page)
     }

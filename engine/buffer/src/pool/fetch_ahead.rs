@@ -10,16 +10,16 @@ use std::thread;
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::PageId;
 
-use super::{Access, BufferPool, Fetching, Loading, ReadPoint};
+use super::{Access, BufferPool, InFlightFetch, LoadingEntryGuard, ReadPoint};
 use crate::latch::PinnedPage;
-use crate::{PendingPages, Wait};
+use crate::{PendingPages, WaitEvent};
 
 /// The maximum number of pages in a batch. A thread that needs one page waits for its whole batch.
 const BATCH_PAGES: usize = 64;
 
 /// The channel to the background thread that completes prefetches, started on first use. `None` if the thread could not
 /// be spawned.
-pub(super) type Finisher = OnceLock<Option<Sender<Arc<Loading>>>>;
+pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 
 /// A batch of pages that have `loading` entries and have been requested from storage.
 pub(super) struct Batch {
@@ -41,7 +41,7 @@ impl BufferPool {
     pub fn start_fetch(&self, ids: &[PageId], access: Access) {
         uncharged(|| {
             for loading in self.start_batches(ids, access) {
-                let finisher = self.inner.finisher.get_or_init(|| self.start_finisher());
+                let finisher = self.inner.finisher.get_or_init(|| self.start_completion_thread());
                 if finisher.as_ref().is_none_or(|finisher| finisher.send(loading.clone()).is_err()) {
                     self.await_loading(&loading);
                 }
@@ -55,19 +55,20 @@ impl BufferPool {
         let loading = self.shard(id).table.read().loading.get(&id).cloned();
         loading.inspect(|loading| self.await_loading(loading));
         let table = self.shard(id).table.read();
-        let found = table.places.get(&id).map(|place| PinnedPage::new(id, table.slots[*place].frame.clone()));
+        let found =
+            table.slot_by_page.get(&id).map(|place| PinnedPage::new(id, table.slots[*place].frame.clone()));
         drop(table);
         found.or_else(|| self.is_local(id).then(|| self.pin(id).ok())?)
     }
 
     /// Waits until a fetch has finished.
-    pub(super) fn await_loading(&self, loading: &Loading) {
+    pub(super) fn await_loading(&self, loading: &InFlightFetch) {
         if !uncharged(|| self.finish(loading)) {
             loading.event.blocking(|| loading.wait());
         }
     }
 
-    fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<Loading>> {
+    fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<InFlightFetch>> {
         self.prefetch_from_file(ids);
         let mut missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
         // Sort the pages so that adjacent ones share a request.
@@ -75,10 +76,11 @@ impl BufferPool {
         missing.dedup();
         let round_trip = self.next_round_trip();
         let start = |ids: &[PageId]| {
-            let loading = Loading::new(Wait::PageFetch);
-            let claimed: Vec<PageId> = ids.iter().copied().filter(|id| self.claim(*id, &loading)).collect();
+            let loading = InFlightFetch::new(WaitEvent::PageFetch);
+            let claimed: Vec<PageId> =
+                ids.iter().copied().filter(|id| self.try_mark_loading(*id, &loading)).collect();
             claimed.first()?;
-            let ids = claimed.iter().map(|id| (*id, self.keep_records_of(*id))).collect();
+            let ids = claimed.iter().map(|id| (*id, self.start_buffering_records(*id))).collect();
             let point = ReadPoint { round_trip, ..self.begin_read() };
             let pages = self.inner.volume.clone().start_read(&claimed, point.at);
             *loading.batch.lock() = Some(Batch { ids, point, access, pages });
@@ -88,29 +90,30 @@ impl BufferPool {
     }
 
     /// Creates the `loading` entry of a page that is neither in the pool nor being fetched. Returns whether it did.
-    fn claim(&self, id: PageId, loading: &Arc<Loading>) -> bool {
+    fn try_mark_loading(&self, id: PageId, loading: &Arc<InFlightFetch>) -> bool {
         let mut table = self.shard(id).table.write();
-        let is_new = !table.places.contains_key(&id) && !table.loading.contains_key(&id);
+        let is_new = !table.slot_by_page.contains_key(&id) && !table.loading.contains_key(&id);
         table.loading.extend(is_new.then(|| (id, loading.clone())));
         is_new
     }
 
     /// Waits for a batch and installs its pages. Returns false if another thread is responsible for that.
-    fn finish(&self, loading: &Loading) -> bool {
+    fn finish(&self, loading: &InFlightFetch) -> bool {
         let Some(Batch { ids, point, access, pages }) = loading.batch.lock().take() else { return false };
-        let _ending = loading.ending();
-        let resume = |(id, is_replayed)| Fetching { pool: self, id, is_replayed, is_ahead: true };
+        let _ending = loading.completion_guard();
+        let resume =
+            |(id, buffers_records)| LoadingEntryGuard { pool: self, id, buffers_records, is_prefetch: true };
         let fetching: Vec<_> = ids.into_iter().map(resume).collect();
-        let pages = Wait::PageFetch.blocking(pages);
+        let pages = WaitEvent::PageFetch.blocking(pages);
         self.end_read(point, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {
-            let _ = page.and_then(|page| self.take_in(fetching, page, access));
+            let _ = page.and_then(|page| self.install_fetched(fetching, page, access));
         }
         true
     }
 
-    fn start_finisher(&self) -> Option<Sender<Arc<Loading>>> {
-        let ((sender, started), pool) = (channel::<Arc<Loading>>(), Arc::downgrade(&self.inner));
+    fn start_completion_thread(&self) -> Option<Sender<Arc<InFlightFetch>>> {
+        let ((sender, started), pool) = (channel::<Arc<InFlightFetch>>(), Arc::downgrade(&self.inner));
         let run = move || {
             while let Ok(loading) = started.recv()
                 && let Some(inner) = pool.upgrade()

@@ -40,7 +40,7 @@ impl BufferPool {
 
     fn is_cached_or_loading(&self, id: PageId) -> bool {
         let table = self.shard(id).table.read();
-        table.places.contains_key(&id) || table.loading.contains_key(&id)
+        table.slot_by_page.contains_key(&id) || table.loading.contains_key(&id)
     }
 
     /// Keeps the saved file cache entries that are current, removes the others, and returns the number kept.
@@ -57,7 +57,7 @@ impl BufferPool {
         let current = |id| {
             let table = self.shard(id).table.read();
             let cached = self.inner.file_cache.get()?.find(id)?;
-            let Some(place) = table.places.get(&id) else { return Some(cached) };
+            let Some(place) = table.slot_by_page.get(&id) else { return Some(cached) };
             let lsn = table.slots[*place].frame.try_read()?.lsn();
             (lsn == cached.lsn).then_some(cached)
         };
@@ -67,6 +67,6 @@ impl BufferPool {
     /// Returns the runs of free blocks that have grown since the last call. Punching a hole in a block that is in use
     /// again only costs a cache miss.
     pub fn take_free_file_blocks(&self) -> Vec<Range<u64>> {
-        self.inner.file_cache.get().map(FileCache::take_garbage).unwrap_or_default()
+        self.inner.file_cache.get().map(FileCache::take_freed_ranges).unwrap_or_default()
     }
 }

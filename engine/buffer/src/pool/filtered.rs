@@ -5,7 +5,7 @@ use redoubt_interrupts::memory;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 
 use super::BufferPool;
-use crate::{Count, Filtering, Wait};
+use crate::{Count, FilteredScan, WaitEvent};
 
 impl BufferPool {
     /// Returns each page with only the rows that pass the filter, or `None` for a page that is cached or could not be
@@ -13,7 +13,7 @@ impl BufferPool {
     ///
     /// # Errors
     /// Fails if the statement is interrupted. A scan that gets no rows would not otherwise check for interrupts.
-    pub fn read_filtered(&self, ids: &[PageId], filtering: &Filtering) -> PgResult<Vec<Option<Page>>> {
+    pub fn read_filtered(&self, ids: &[PageId], filtering: &FilteredScan) -> PgResult<Vec<Option<Page>>> {
         redoubt_interrupts::check()?;
         let missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
         let mut pages = Vec::new();
@@ -22,10 +22,10 @@ impl BufferPool {
             // this point.
             let point = self.begin_read();
             let read = || self.inner.volume.read_filtered(&missing, point.at, filtering);
-            pages = Wait::PageFetch.blocking(|| memory::uncharged(read));
+            pages = WaitEvent::PageFetch.blocking(|| memory::uncharged(read));
             memory::adjust((pages.len() * PAGE_BYTES + pages.capacity() * size_of::<Page>()) as i64);
             self.end_read(point, pages.len());
-            Count::BlocksRead.note(pages.len() as u64);
+            Count::BlocksRead.record(pages.len() as u64);
         }
         let mut pages = pages.into_iter().peekable();
         Ok(ids.iter().map(|id| pages.next_if(|page| page.page_id() == *id)).collect())

@@ -41,11 +41,11 @@ impl BufferPool {
     /// Evicts a page. Returns false if it is absent, pinned or dirty.
     pub fn evict(&self, id: PageId) -> bool {
         let mut table = self.shard(id).table.write();
-        let place = table.places.get(&id).copied();
-        let Some(place) = place.filter(|place| table.slots[*place].is_droppable(self.vdl())) else {
+        let place = table.slot_by_page.get(&id).copied();
+        let Some(place) = place.filter(|place| table.slots[*place].is_evictable(self.vdl())) else {
             return false;
         };
-        let leaving = Vec::from_iter(self.see_off(table.remove(place)));
+        let leaving = Vec::from_iter(self.finish_eviction(table.remove(place)));
         self.write_to_file(table, leaving);
         true
     }

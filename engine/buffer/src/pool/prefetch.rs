@@ -20,7 +20,7 @@ impl BufferPool {
     pub fn prefetch_items(&self, mut items: impl Iterator<Item = (PageId, u16)>) {
         let items = batch(|_| items.next());
         let tables = batch(|at| self.shard(items[at]?.0).table.try_read());
-        let places = batch(|at| tables[at].as_ref()?.places.get(&items[at]?.0).copied());
+        let places = batch(|at| tables[at].as_ref()?.slot_by_page.get(&items[at]?.0).copied());
         let frames = batch(|at| Some(&tables[at].as_ref()?.slots[places[at]?].frame));
         // Taking a latch waits for all earlier loads, so its memory is read first.
         black_box(batch(|at| frames[at].map(Arc::strong_count)));

@@ -65,9 +65,9 @@ impl BufferPool {
     /// `XX001` if the records are out of sequence or cannot be applied. The pool must not be used afterwards.
     pub fn replay(&self, records: &[u8], vdl: Lsn, observe: impl FnOnce(&[RecordRef<'_>])) -> PgResult<()> {
         let mut core = self.inner.replay.lock().expect("only a reader replays");
-        let accepted = core.accept(records, vdl).map_err(broken)?;
+        let accepted = core.accept(records, vdl).map_err(replay_error)?;
         observe(accepted.records());
-        accepted.mtrs().try_for_each(|mtr| self.replay_mtr(mtr)).map_err(broken)?;
+        accepted.mtrs().try_for_each(|mtr| self.replay_mtr(mtr)).map_err(replay_error)?;
         self.inner.replay.applied.store(vdl.get(), Ordering::Release);
         Ok(())
     }
@@ -76,10 +76,10 @@ impl BufferPool {
         let mut pins: Vec<PinnedPage> = Vec::new();
         for id in mtr.iter().map(|record| record.header().page_id) {
             let table = self.shard(id).table.read();
-            match (table.places.get(&id), self.inner.file_cache.get()) {
+            match (table.slot_by_page.get(&id), self.inner.file_cache.get()) {
                 (Some(_), _) if pins.iter().any(|pin| pin.id() == id) => {}
                 (Some(place), _) => pins.push(PinnedPage::new(id, table.slots[*place].frame.clone())),
-                (None, Some(cache)) => cache.forget(id),
+                (None, Some(cache)) => cache.invalidate(id),
                 (None, None) => {}
             }
         }
@@ -90,7 +90,7 @@ impl BufferPool {
             self.inner.replay.map_changes.fetch_add(1, Ordering::SeqCst);
         }
         for record in mtr {
-            self.last_changes().note(record.header().page_id, record.header().lsn);
+            self.last_changes().record(record.header().page_id, record.header().lsn);
             if let Some(page) =
                 latches.iter_mut().find(|page| page.guard.page_id() == record.header().page_id)
             {
@@ -115,6 +115,6 @@ fn latch_all(pins: &mut [PinnedPage]) -> Vec<WriteLatch> {
     }
 }
 
-pub(super) fn broken(error: StreamError) -> PgError {
-    PgError::damaged_data(format!("the writer's records cannot be applied: {error}"))
+pub(super) fn replay_error(error: StreamError) -> PgError {
+    PgError::data_corrupted(format!("the writer's records cannot be applied: {error}"))
 }

@@ -11,10 +11,10 @@ impl BufferPool {
     /// Pins a page without fetching it: a page that is not in the pool is installed as absent. The caller must then
     /// discard or replace it, which cannot fail because its mini-transaction has already begun. May block, so the
     /// caller must not hold a latch yet.
-    pub(crate) fn pin_unread(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
+    pub(crate) fn pin_without_fetch(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
         loop {
             let table = self.shard(id).table.write();
-            if let Some(&place) = table.places.get(&id) {
+            if let Some(&place) = table.slot_by_page.get(&id) {
                 return table.slots[place].pin();
             }
             let Some(loading) = table.loading.get(&id).cloned() else {
@@ -26,15 +26,15 @@ impl BufferPool {
     }
 
     /// Evicts those of the pages that are blank and evictable.
-    pub(crate) fn drop_blank(&self, ids: &[PageId]) {
+    pub(crate) fn evict_blank(&self, ids: &[PageId]) {
         let vdl = self.vdl();
         for id in ids {
             let mut table = self.shard(*id).table.write();
-            let Some(&place) = table.places.get(id) else { continue };
+            let Some(&place) = table.slot_by_page.get(id) else { continue };
             let slot = &table.slots[place];
-            if slot.is_droppable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
+            if slot.is_evictable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
                 uncharged(|| {
-                    let leaving = self.see_off(table.remove(place));
+                    let leaving = self.finish_eviction(table.remove(place));
                     self.write_to_file(table, leaving.into_iter().collect());
                 });
             }

@@ -5,17 +5,17 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page, apply_op};
 
 use crate::fields::u64_at;
-use crate::space::control::{AT_BACKTRACK_ORIGIN, AT_NEW_BRANCH, AT_TOUCHED_PAGES, patch_u64};
+use crate::space::control::{BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, TOUCHED_PAGES_OFFSET, patch_u64};
 
 /// If this control page shows a backtrack in progress, returns the last LSN at which the volume was consistent.
 ///
 /// # Errors
 /// Fails if the page is not a control page.
-pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
-    if control.special().len() < AT_TOUCHED_PAGES + 8 {
-        return Err(super::damaged(control.page_id(), "it is not a control page"));
+pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
+    if control.special().len() < TOUCHED_PAGES_OFFSET + 8 {
+        return Err(super::corrupt_page_error(control.page_id(), "it is not a control page"));
     }
-    Ok(Some(Lsn::new(u64_at(control.special(), AT_BACKTRACK_ORIGIN))).filter(|lsn| *lsn > Lsn::ZERO))
+    Ok(Some(Lsn::new(u64_at(control.special(), BACKTRACK_START_OFFSET))).filter(|lsn| *lsn > Lsn::ZERO))
 }
 
 /// Records in an image of the control page whether a backtrack is in progress, and that any page below `touched_pages`
@@ -24,19 +24,19 @@ pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
 ///
 /// # Panics
 /// If the page is not a control page.
-pub fn note_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
+pub fn record_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
     for (at, value) in [
-        (AT_BACKTRACK_ORIGIN, origin.map_or(0, Lsn::get)),
-        (AT_TOUCHED_PAGES, touched_pages),
-        (AT_NEW_BRANCH, 1),
+        (BACKTRACK_START_OFFSET, origin.map_or(0, Lsn::get)),
+        (TOUCHED_PAGES_OFFSET, touched_pages),
+        (NEW_BRANCH_OFFSET, 1),
     ] {
         apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for them");
     }
 }
 
 /// Fails if a backtrack was interrupted, leaving the volume with pages from two points in time.
-pub(super) fn check_whole(control: &Page) -> PgResult<()> {
-    let Some(origin) = backtrack_origin(control)? else { return Ok(()) };
+pub(super) fn check_no_interrupted_backtrack(control: &Page) -> PgResult<()> {
+    let Some(origin) = backtrack_start_lsn(control)? else { return Ok(()) };
     let message = format!(
         "a backtrack was interrupted; run it again, or undo it with redoubt backtrack --lsn {origin}"
     );

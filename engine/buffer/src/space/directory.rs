@@ -16,18 +16,18 @@ use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::pool::{Access, BufferPool};
 use crate::space::control::patch_u64;
-use crate::space::extents::{TAKING_BYTES, TAKING_RECORDS, Taking};
+use crate::space::extents::{ALLOCATION_BYTES, ALLOCATION_RECORDS, ExtentAllocation};
 use crate::space::relation::{FRESH, ROOT_SPECIAL_BYTES, Relation};
-use crate::space::{EXTENT_PAGES, Fate, Fork, RelKey, RelNode, Space, damaged};
+use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space, TransactionOutcome, corrupt_page_error};
 
 /// The first page of the directory's chain. It is in the same extent as the control page.
 pub(super) const FIRST_DIRECTORY_PAGE: PageId = PageId::new(1);
 
-const AT_NODE: usize = 0;
-const AT_FORK: usize = 4;
-const AT_ROOT: usize = 8;
-const AT_CREATOR: usize = 16;
-const AT_DROPPER: usize = 24;
+const NODE_OFFSET: usize = 0;
+const FORK_OFFSET: usize = 4;
+const ROOT_OFFSET: usize = 8;
+const CREATOR_OFFSET: usize = 16;
+const DROPPER_OFFSET: usize = 24;
 const ENTRY_BYTES: usize = 32;
 
 const FIRST_KEY: RelKey = RelKey::main(RelNode(0));
@@ -63,18 +63,18 @@ pub(super) struct Directory {
     /// The relation fork that each root page belongs to.
     roots: FxHashMap<PageId, RelKey>,
     /// The directory's pages, in chain order.
-    pages: Vec<KnownPage>,
+    pages: Vec<DirectoryPage>,
     /// Positions in `pages`.
     positions: FxHashMap<PageId, usize>,
     /// The positions of the pages that may have free space for an entry.
-    with_room: BTreeSet<usize>,
+    with_free_space: BTreeSet<usize>,
     /// The nonzero creating and dropping transactions of all entries, each paired with its entry's key.
     unsettled: BTreeSet<(u64, RelKey)>,
     /// The relations whose main forks were removed since the last call of [`Directory::take_removed`].
     removed: Vec<RelNode>,
 }
 
-struct KnownPage {
+struct DirectoryPage {
     id: PageId,
     /// The keys of the page's entries when it was last read. Only readers use them.
     keys: Vec<RelKey>,
@@ -85,7 +85,7 @@ pub(super) struct PageContent {
     id: PageId,
     /// The entries, in slot order.
     entries: Vec<(RelKey, Entry)>,
-    has_room: bool,
+    has_free_space: bool,
     next: Option<PageId>,
 }
 
@@ -94,17 +94,19 @@ impl PageContent {
         let pin = pool.pin(id)?;
         let page = pin.read();
         if page.kind() != kinds::DIRECTORY || page.special().len() != 8 {
-            return Err(damaged(id, "it is not a directory page"));
+            return Err(corrupt_page_error(id, "it is not a directory page"));
         }
         let entries = page.items().map(|(slot, item)| decode(&page, slot, item)).collect::<PgResult<_>>()?;
         let next = match u64_at(page.special(), 0) {
             0 => None,
-            number => Some(PageId::try_new(number).ok_or_else(|| damaged(id, "next directory page"))?),
+            number => {
+                Some(PageId::try_new(number).ok_or_else(|| corrupt_page_error(id, "next directory page"))?)
+            }
         };
-        Ok(Self { id, entries, has_room: page.fits(ENTRY_BYTES), next })
+        Ok(Self { id, entries, has_free_space: page.fits(ENTRY_BYTES), next })
     }
 
-    /// Reads the chain from `next` to its end. `is_known` identifies the pages before `next`, to detect a cycle.
+    /// Reads the chain from `next` to its end. `is_usable` identifies the pages before `next`, to detect a cycle.
     fn read_chain(
         pool: &BufferPool,
         mut next: Option<PageId>,
@@ -113,7 +115,7 @@ impl PageContent {
         let (mut pages, mut seen) = (Vec::new(), BTreeSet::new());
         while let Some(id) = next {
             if is_known(id) || !seen.insert(id) {
-                return Err(damaged(id, "it is not a directory page"));
+                return Err(corrupt_page_error(id, "it is not a directory page"));
             }
             let page = Self::read(pool, id)?;
             next = page.next;
@@ -123,7 +125,7 @@ impl PageContent {
     }
 
     /// Whether the page still contains this entry, with the same root page.
-    fn has(&self, key: RelKey, entry: &Entry) -> bool {
+    fn contains_entry(&self, key: RelKey, entry: &Entry) -> bool {
         let at = self.entries.binary_search_by_key(&entry.slot, |(_, own)| own.slot);
         at.is_ok_and(|at| self.entries[at].0 == key && self.entries[at].1.root == entry.root)
     }
@@ -143,7 +145,7 @@ impl Directory {
         for page in &pages {
             let Some(&at) = self.positions.get(&page.id) else { continue };
             for key in std::mem::take(&mut self.pages[at].keys) {
-                if !page.has(key, &self.entries[&key]) {
+                if !page.contains_entry(key, &self.entries[&key]) {
                     self.remove(key);
                 }
             }
@@ -151,8 +153,8 @@ impl Directory {
         let mut added = Vec::new();
         for page in pages {
             let at = self.positions.get(&page.id).copied().unwrap_or_else(|| self.push_page(page.id));
-            if !page.has_room {
-                self.with_room.remove(&at);
+            if !page.has_free_space {
+                self.with_free_space.remove(&at);
             }
             self.pages[at].keys = page.entries.iter().map(|(key, _)| *key).collect();
             for (key, entry) in page.entries {
@@ -160,7 +162,7 @@ impl Directory {
                     Some(known) if (known.page, known.slot) == (entry.page, entry.slot) => {
                         self.set_transactions(key, entry.creator, entry.dropper);
                     }
-                    Some(_) => return Err(damaged(page.id, "a relation has two entries")),
+                    Some(_) => return Err(corrupt_page_error(page.id, "a relation has two entries")),
                     None => {
                         self.insert(key, entry);
                         added.push(key);
@@ -173,9 +175,9 @@ impl Directory {
 
     fn push_page(&mut self, id: PageId) -> usize {
         let at = self.pages.len();
-        self.pages.push(KnownPage { id, keys: Vec::new() });
+        self.pages.push(DirectoryPage { id, keys: Vec::new() });
         self.positions.insert(id, at);
-        self.with_room.insert(at);
+        self.with_free_space.insert(at);
         at
     }
 
@@ -183,7 +185,7 @@ impl Directory {
         self.pages.last().expect("the directory has a first page").id
     }
 
-    pub(super) fn open_with_roots(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
+    pub(super) fn open_relations_by_root(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
         pages.iter().filter_map(|page| self.find(*self.roots.get(page)?)?.relation.clone()).collect()
     }
 
@@ -206,15 +208,15 @@ impl Directory {
     }
 
     /// Returns the forks whose creation or drop by this transaction is not final yet.
-    pub(super) fn unsettled_of(&self, xid: u64) -> Vec<RelKey> {
+    pub(super) fn unsettled_forks(&self, xid: u64) -> Vec<RelKey> {
         self.unsettled.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
 
     /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
     /// transaction is cleared from the fork's entry.
-    pub(super) fn settle(&mut self, key: RelKey, xid: u64, fate: Fate) -> bool {
+    pub(super) fn settle(&mut self, key: RelKey, xid: u64, outcome: TransactionOutcome) -> bool {
         let Some(&Entry { creator, dropper, .. }) = self.find(key) else { return false };
-        let is_unowned = xid == if fate == Fate::Aborted { creator } else { dropper };
+        let is_unowned = xid == if outcome == TransactionOutcome::Aborted { creator } else { dropper };
         if !is_unowned {
             let [creator, dropper] = [creator, dropper].map(|own| if own == xid { 0 } else { own });
             self.set_transactions(key, creator, dropper);
@@ -245,7 +247,7 @@ impl Directory {
             self.unsettled.remove(&item);
         }
         self.roots.remove(&entry.root);
-        self.with_room.insert(self.positions[&entry.page]);
+        self.with_free_space.insert(self.positions[&entry.page]);
         self.removed.extend((key.fork == Fork::Main).then_some(key.node));
     }
 
@@ -270,23 +272,23 @@ pub(super) fn read_changed(space: &Space, changed: &[PageId]) -> PgResult<Vec<Pa
 }
 
 fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, Entry)> {
-    let broken = || damaged(page.page_id(), "directory entry");
+    let broken = || corrupt_page_error(page.page_id(), "directory entry");
     if item.len() != ENTRY_BYTES {
         return Err(broken());
     }
-    let fork = *Fork::ALL.get(usize::from(item[AT_FORK])).ok_or_else(broken)?;
-    let key = RelKey { node: RelNode(u32_at(item, AT_NODE)), fork };
-    let root = PageId::try_new(u64_at(item, AT_ROOT)).ok_or_else(broken)?;
-    let (creator, dropper) = (u64_at(item, AT_CREATOR), u64_at(item, AT_DROPPER));
+    let fork = *Fork::ALL.get(usize::from(item[FORK_OFFSET])).ok_or_else(broken)?;
+    let key = RelKey { node: RelNode(u32_at(item, NODE_OFFSET)), fork };
+    let root = PageId::try_new(u64_at(item, ROOT_OFFSET)).ok_or_else(broken)?;
+    let (creator, dropper) = (u64_at(item, CREATOR_OFFSET), u64_at(item, DROPPER_OFFSET));
     Ok((key, Entry { root, creator, dropper, page: page.page_id(), slot, relation: None }))
 }
 
 fn encode(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
     let mut item = [0; ENTRY_BYTES];
-    item[AT_NODE..AT_NODE + 4].copy_from_slice(&key.node.0.to_le_bytes());
-    item[AT_FORK] = key.fork as u8;
-    item[AT_ROOT..AT_ROOT + 8].copy_from_slice(&root.get().to_le_bytes());
-    item[AT_CREATOR..AT_CREATOR + 8].copy_from_slice(&creator.to_le_bytes());
+    item[NODE_OFFSET..NODE_OFFSET + 4].copy_from_slice(&key.node.0.to_le_bytes());
+    item[FORK_OFFSET] = key.fork as u8;
+    item[ROOT_OFFSET..ROOT_OFFSET + 8].copy_from_slice(&root.get().to_le_bytes());
+    item[CREATOR_OFFSET..CREATOR_OFFSET + 8].copy_from_slice(&creator.to_le_bytes());
     item
 }
 
@@ -299,16 +301,16 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
         let message = format!("relation storage {node} ({fork:?}) already exists");
         return Err(PgError::new(code::DUPLICATE_FILE, message));
     }
-    let directory_page = match page_with_room(space)? {
+    let directory_page = match page_with_free_space(space)? {
         Some(page) => page,
         None => add_page(space, &mut allocator)?,
     };
-    let taking = Taking::plan(pool, &allocator, 1)?;
+    let taking = ExtentAllocation::plan(pool, &allocator, 1)?;
     let extent = taking.entries[0];
     let root = Space::first_page(extent & !FRESH);
     let entry_pin = pool.pin(directory_page)?;
-    let mut mtr = pool.begin_mtr(TAKING_RECORDS + 2, TAKING_BYTES + 256)?;
-    let root_pin = pool.pin_unread(&mtr, root, Access::Normal);
+    let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 256)?;
+    let root_pin = pool.pin_without_fetch(&mtr, root, Access::Normal);
     taking.apply(&mut mtr, &space.control);
     let (entry_page, root_page) = (mtr.latch(&entry_pin), mtr.discard(&root_pin));
     let slot = mtr.page(entry_page).first_unused_slot().unwrap_or(mtr.page(entry_page).slot_count());
@@ -330,11 +332,11 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
 
 /// Returns a directory page with free space for an entry, if there is one. The caller must hold the allocator's lock,
 /// which is required to add or remove entries.
-fn page_with_room(space: &Space) -> PgResult<Option<PageId>> {
+fn page_with_free_space(space: &Space) -> PgResult<Option<PageId>> {
     loop {
         let (at, id) = {
             let directory = space.directory.read();
-            match directory.with_room.first() {
+            match directory.with_free_space.first() {
                 Some(&at) => (at, directory.pages[at].id),
                 None => return Ok(None),
             }
@@ -342,7 +344,7 @@ fn page_with_room(space: &Space) -> PgResult<Option<PageId>> {
         if space.pool.pin(id)?.read().fits(ENTRY_BYTES) {
             return Ok(Some(id));
         }
-        space.directory.write().with_room.remove(&at);
+        space.directory.write().with_free_space.remove(&at);
     }
 }
 
@@ -352,7 +354,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
     let last = space.directory.read().last_page();
     let beside = last.get() + 1;
     let taking = match beside % EXTENT_PAGES {
-        0 => Some(Taking::plan(pool, allocator, 1)?),
+        0 => Some(ExtentAllocation::plan(pool, allocator, 1)?),
         _ => None,
     };
     let id = match &taking {
@@ -360,7 +362,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
         None => PageId::new(beside),
     };
     let (last_pin, pin) = (pool.pin(last)?, pool.pin(id)?);
-    let mut mtr = pool.begin_mtr(TAKING_RECORDS + 2, TAKING_BYTES + 64)?;
+    let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 64)?;
     if let Some(taking) = &taking {
         taking.apply(&mut mtr, &space.control);
     }
@@ -385,7 +387,10 @@ pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult
     let mut mtr = space.pool.begin_mtr(1, 64)?;
     let page = mtr.latch(&pin);
     let target = PatchTarget::Slot(slot);
-    mtr.change(page, &Op::PatchBytes { target, offset: AT_DROPPER as u16, bytes: &dropper.to_le_bytes() });
+    mtr.change(
+        page,
+        &Op::PatchBytes { target, offset: DROPPER_OFFSET as u16, bytes: &dropper.to_le_bytes() },
+    );
     mtr.commit();
     let mut directory = space.directory.write();
     let creator = directory.find(key).expect("entries go under the allocator's lock").creator;

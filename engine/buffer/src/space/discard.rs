@@ -11,19 +11,19 @@ use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, Page, PageId, PatchTarget};
 
 use super::extents::{Allocator, DISCARDED};
-use super::relation::{AT_FIRST_BLOCK, AT_NBLOCKS, extent_entry};
-use super::{BlockNo, EXTENT_PAGES, Relation, Space, damaged};
+use super::relation::{FIRST_BLOCK_OFFSET, NBLOCKS_OFFSET, extent_entry};
+use super::{BlockNo, EXTENT_PAGES, Relation, Space, corrupt_page_error};
 use crate::fields::u64_at;
 use crate::kinds;
 use crate::latch::PinnedPage;
-use crate::mtr::{Latched, Mtr};
+use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::Access;
 
 /// The number of pages that one mini-transaction discards, not counting the page that records the progress.
 const MTR_PAGES: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const MTR_BYTES: usize = 256;
 /// The number of mini-transactions between waits for durability. Their pages stay in the pool until they are durable.
-const BATCH: usize = 32;
+const MTRS_PER_WAIT: usize = 32;
 
 impl Space {
     /// Discards some free extents that still take space in storage, and waits until that is durable. Returns whether
@@ -33,13 +33,13 @@ impl Space {
     /// Fails if the volume cannot be read or written.
     pub fn discard_free_extents(&self) -> PgResult<bool> {
         let (mut discarded, mut end) = (Vec::new(), Lsn::ZERO);
-        for _ in 0..BATCH {
+        for _ in 0..MTRS_PER_WAIT {
             if self.find_undiscarded(&mut self.allocator.lock())?.is_some() {
                 end = end.max(self.discard_some(&mut discarded)?);
             }
         }
         self.pool.wait_durable(end)?;
-        self.pool.drop_blank(&discarded);
+        self.pool.evict_blank(&discarded);
         Ok(self.allocator.lock().next_to_search().is_some())
     }
 
@@ -49,15 +49,16 @@ impl Space {
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
     pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<()> {
-        let _tail = relation.tail.lock();
+        let _tail = relation.extension_lock.lock();
         let mut mtrs = 0_usize;
         while relation.nblocks() > nblocks {
             let first = relation.nblocks().saturating_sub(MTR_PAGES).max(nblocks);
             let length = relation.encode_length(first);
-            let end = self.cut(relation, first..relation.nblocks(), AT_NBLOCKS, &length)?.commit();
+            let end =
+                self.discard_blocks(relation, first..relation.nblocks(), NBLOCKS_OFFSET, &length)?.commit();
             relation.set_length(first);
             mtrs += 1;
-            if mtrs.is_multiple_of(BATCH) || first == nblocks {
+            if mtrs.is_multiple_of(MTRS_PER_WAIT) || first == nblocks {
                 self.pool.wait_durable(end)?;
             }
         }
@@ -70,9 +71,9 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
-    pub fn cut_front(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
+    pub fn truncate_front(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
         while relation.first_block() < end {
-            let _tail = relation.tail.lock();
+            let _tail = relation.extension_lock.lock();
             let start = relation.first_block();
             let first = end.clamp(start, start.saturating_add(MTR_PAGES));
             // The blocks may be read until the truncation commits, so pin them to keep them from being installed as
@@ -80,14 +81,14 @@ impl Space {
             let _pins = (start..first)
                 .map(|block| self.pool.pin_for(relation.page_of_unchecked(&self.pool, block)?, Access::Once))
                 .collect::<PgResult<Vec<_>>>()?;
-            self.cut(relation, start..first, AT_FIRST_BLOCK, &first.to_le_bytes())?
-                .commit_stamped(|_| relation.first_block.store(first, Ordering::Release));
+            self.discard_blocks(relation, start..first, FIRST_BLOCK_OFFSET, &first.to_le_bytes())?
+                .commit_with_callback(|_| relation.first_block.store(first, Ordering::Release));
         }
         Ok(())
     }
 
     /// Discards blocks and patches the root page. The caller commits the returned MTR.
-    fn cut(
+    fn discard_blocks(
         &self,
         relation: &Relation,
         blocks: Range<BlockNo>,
@@ -99,14 +100,20 @@ impl Space {
             .collect::<PgResult<Vec<_>>>()?;
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, MTR_BYTES)?;
-        let root = self.discard_under(&mut mtr, &root, &pages);
+        let root = self.latch_owner_and_discard(&mut mtr, &root, &pages);
         mtr.change(root, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes });
         Ok(mtr)
     }
 
     /// Latches `owner`, then discards `pages`.
-    fn discard_under(&self, mtr: &mut Mtr<'_>, owner: &PinnedPage, pages: &[PageId]) -> Latched {
-        let pins: Vec<_> = pages.iter().map(|id| self.pool.pin_unread(mtr, *id, Access::Once)).collect();
+    fn latch_owner_and_discard(
+        &self,
+        mtr: &mut Mtr<'_>,
+        owner: &PinnedPage,
+        pages: &[PageId],
+    ) -> LatchHandle {
+        let pins: Vec<_> =
+            pages.iter().map(|id| self.pool.pin_without_fetch(mtr, *id, Access::Once)).collect();
         let owner = mtr.latch(owner);
         for pin in &pins {
             mtr.discard(pin);
@@ -124,7 +131,7 @@ impl Space {
         let Some((list, extents)) = self.find_undiscarded(&mut allocator)? else { return Ok(Lsn::ZERO) };
         let start = discarded.len();
         discarded.extend(extents.iter().flat_map(|extent| extent.pages.clone()).map(PageId::new));
-        let list = self.discard_under(&mut mtr, &list, &discarded[start..]);
+        let list = self.latch_owner_and_discard(&mut mtr, &list, &discarded[start..]);
         for FreeExtent { target, entry, .. } in extents {
             // Patch only the byte that changes: the archive would mistake an eight-byte patch at the start of a special
             // area for a commit.
@@ -140,15 +147,15 @@ impl Space {
     /// page.
     fn find_undiscarded(&self, allocator: &mut Allocator) -> PgResult<Option<(PinnedPage, Vec<FreeExtent>)>> {
         let Some(number) = allocator.next_to_search() else { return Ok(None) };
-        let id = PageId::try_new(number).ok_or_else(|| damaged(PageId::new(0), "free list"))?;
+        let id = PageId::try_new(number).ok_or_else(|| corrupt_page_error(PageId::new(0), "free list"))?;
         let list = self.pool.pin(id)?;
-        let extents = undiscarded_on(&list.read())?;
+        let extents = undiscarded_extents(&list.read())?;
         if !extents.is_empty() {
             return Ok(Some((list, extents)));
         }
         allocator.undiscarded.remove(&number);
-        if allocator.unsearched == number {
-            allocator.unsearched = u64_at(list.read().special(), 0) & !DISCARDED;
+        if allocator.first_unsearched_page == number {
+            allocator.first_unsearched_page = u64_at(list.read().special(), 0) & !DISCARDED;
         }
         Ok(None)
     }
@@ -156,13 +163,13 @@ impl Space {
 
 impl Allocator {
     /// Records that extents were added to the free list, which now begins at `head`.
-    pub(super) fn note_freed(&mut self, head: u64) {
+    pub(super) fn record_freed(&mut self, head: u64) {
         self.undiscarded.extend([self.free_head, head].into_iter().filter(|page| *page != 0));
         self.free_head = head;
     }
 
     fn next_to_search(&self) -> Option<u64> {
-        self.undiscarded.first().copied().or(Some(self.unsearched).filter(|page| *page != 0))
+        self.undiscarded.first().copied().or(Some(self.first_unsearched_page).filter(|page| *page != 0))
     }
 }
 
@@ -174,9 +181,9 @@ struct FreeExtent {
 }
 
 /// Returns the extents on a free list page that are not discarded yet, up to as many as fit in one mini-transaction.
-fn undiscarded_on(list: &Page) -> PgResult<Vec<FreeExtent>> {
+fn undiscarded_extents(list: &Page) -> PgResult<Vec<FreeExtent>> {
     if list.kind() != kinds::FREE_EXTENTS || list.special().len() != 8 {
-        return Err(damaged(list.page_id(), "it is not a page of the free list"));
+        return Err(corrupt_page_error(list.page_id(), "it is not a page of the free list"));
     }
     let (own, entry) = (list.page_id().get(), u64_at(list.special(), 0));
     let own = FreeExtent { pages: own + 1..own + EXTENT_PAGES, target: PatchTarget::Special, entry };

@@ -10,11 +10,11 @@ use redoubt_page::{Op, PageId, PatchTarget};
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::latch::PinnedPage;
-use crate::mtr::{Latched, Mtr};
+use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::BufferPool;
 use crate::space::control::{self, Control, patch_u64};
-use crate::space::relation::{AT_RECYCLED, FANOUT, FRESH, Place, Relation, extent_entry};
-use crate::space::{BlockNo, EXTENT_PAGES, Space, damaged};
+use crate::space::relation::{ExtentMapLocation, FANOUT, FRESH, RECYCLED_OFFSET, Relation, extent_entry};
+use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 
 /// Extent numbers that one page of the free list holds.
 pub(super) const FREE_PAGE_EXTENTS: u16 = FANOUT as u16;
@@ -26,12 +26,12 @@ pub(super) const DISCARDED: u64 = FRESH;
 /// The control page's state of free extents, cached in memory under the allocator's lock.
 pub(super) struct Allocator {
     /// The first extent that was never used.
-    pub(super) frontier: u64,
+    pub(super) first_unused_extent: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_head: u64,
     /// The first page of the part of the free list that has not been searched for extents to discard since startup, or
     /// 0 if all has been searched.
-    pub(super) unsearched: u64,
+    pub(super) first_unsearched_page: u64,
     /// The free list pages that have gained extents since startup and may have some to discard.
     pub(super) undiscarded: BTreeSet<u64>,
 }
@@ -40,47 +40,47 @@ impl Allocator {
     pub(super) fn open(control: &Control) -> Self {
         let page = control.page().read();
         Self {
-            frontier: u64_at(page.special(), control::AT_FRONTIER),
-            free_head: u64_at(page.special(), control::AT_FREE_HEAD),
-            unsearched: u64_at(page.special(), control::AT_FREE_HEAD),
+            first_unused_extent: u64_at(page.special(), control::FIRST_UNUSED_EXTENT_OFFSET),
+            free_head: u64_at(page.special(), control::FREE_HEAD_OFFSET),
+            first_unsearched_page: u64_at(page.special(), control::FREE_HEAD_OFFSET),
             undiscarded: BTreeSet::new(),
         }
     }
 }
 
 /// A planned allocation of extents. It is planned before any latch is taken, and logged by [`ExtentAllocation::apply`].
-pub(super) struct Taking {
+pub(super) struct ExtentAllocation {
     /// The extent map entries for the new owner, including the `FRESH` bit.
     pub(super) entries: Vec<u64>,
-    frontier: u64,
+    first_unused_extent: u64,
     free_head: u64,
     /// The page of the free list that loses its last entries, and how many it keeps.
-    shortened: Option<(PinnedPage, u16)>,
+    truncated_list_page: Option<(PinnedPage, u16)>,
 }
 
 /// The number of records that [`ExtentAllocation::apply`] needs in its MTR.
-pub(super) const TAKING_RECORDS: usize = 2;
-pub(super) const TAKING_BYTES: usize = 64;
+pub(super) const ALLOCATION_RECORDS: usize = 2;
+pub(super) const ALLOCATION_BYTES: usize = 64;
 
-impl Taking {
+impl ExtentAllocation {
     /// Chooses `count` extents. The caller must hold the allocator's lock until it has called
     /// [`ExtentAllocation::finish`] or abandoned the allocation.
     pub(super) fn plan(pool: &BufferPool, allocator: &Allocator, count: usize) -> PgResult<Self> {
         let mut taking = Self {
             entries: Vec::with_capacity(count),
-            frontier: allocator.frontier,
+            first_unused_extent: allocator.first_unused_extent,
             free_head: allocator.free_head,
-            shortened: None,
+            truncated_list_page: None,
         };
         if taking.free_head != 0 && count > 0 {
             taking.plan_from_free_list(pool, count)?;
         }
         while taking.entries.len() < count {
-            taking.entries.push(taking.frontier | FRESH);
-            taking.frontier += 1;
+            taking.entries.push(taking.first_unused_extent | FRESH);
+            taking.first_unused_extent += 1;
         }
-        if taking.frontier > allocator.frontier {
-            let last = (taking.frontier * EXTENT_PAGES).checked_sub(1).and_then(PageId::try_new);
+        if taking.first_unused_extent > allocator.first_unused_extent {
+            let last = (taking.first_unused_extent * EXTENT_PAGES).checked_sub(1).and_then(PageId::try_new);
             let last =
                 last.ok_or_else(|| PgError::new(code::DISK_FULL, "the volume has no page numbers left"))?;
             pool.volume().reserve_pages(last)?;
@@ -89,12 +89,12 @@ impl Taking {
     }
 
     fn plan_from_free_list(&mut self, pool: &BufferPool, count: usize) -> PgResult<()> {
-        let head =
-            PageId::try_new(self.free_head).ok_or_else(|| damaged(PageId::new(0), "free list head"))?;
+        let head = PageId::try_new(self.free_head)
+            .ok_or_else(|| corrupt_page_error(PageId::new(0), "free list head"))?;
         let pin = pool.pin(head)?;
         let page = pin.read();
         if page.kind() != kinds::FREE_EXTENTS || page.special().len() != 8 {
-            return Err(damaged(head, "it is not a page of the free list"));
+            return Err(corrupt_page_error(head, "it is not a page of the free list"));
         }
         if page.slot_count() == 0 {
             // The list's page itself is the first page of a free extent.
@@ -108,7 +108,7 @@ impl Taking {
             self.entries.push(extent_entry(&page, left)? & !DISCARDED);
         }
         drop(page);
-        self.shortened = Some((pin, left));
+        self.truncated_list_page = Some((pin, left));
         Ok(())
     }
 
@@ -117,15 +117,18 @@ impl Taking {
     pub(super) fn apply(&self, mtr: &mut Mtr<'_>, control: &Control) {
         let page = mtr.latch(control.page());
         let special = mtr.page(page).special();
-        let frontier_moved = u64_at(special, control::AT_FRONTIER) != self.frontier;
-        let head_moved = u64_at(special, control::AT_FREE_HEAD) != self.free_head;
+        let frontier_moved = u64_at(special, control::FIRST_UNUSED_EXTENT_OFFSET) != self.first_unused_extent;
+        let head_moved = u64_at(special, control::FREE_HEAD_OFFSET) != self.free_head;
         if frontier_moved {
-            mtr.change(page, &patch_u64(control::AT_FRONTIER, &self.frontier.to_le_bytes()));
+            mtr.change(
+                page,
+                &patch_u64(control::FIRST_UNUSED_EXTENT_OFFSET, &self.first_unused_extent.to_le_bytes()),
+            );
         }
         if head_moved {
-            mtr.change(page, &patch_u64(control::AT_FREE_HEAD, &self.free_head.to_le_bytes()));
+            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &self.free_head.to_le_bytes()));
         }
-        if let Some((pin, left)) = &self.shortened {
+        if let Some((pin, left)) = &self.truncated_list_page {
             let list = mtr.latch(pin);
             mtr.change(list, &Op::TruncateItems { from_slot: *left });
         }
@@ -135,11 +138,11 @@ impl Taking {
     pub(super) fn finish(&self, allocator: &mut Allocator) {
         if allocator.free_head != self.free_head {
             allocator.undiscarded.remove(&allocator.free_head);
-            if allocator.unsearched == allocator.free_head {
-                allocator.unsearched = self.free_head;
+            if allocator.first_unsearched_page == allocator.free_head {
+                allocator.first_unsearched_page = self.free_head;
             }
         }
-        allocator.frontier = self.frontier;
+        allocator.first_unused_extent = self.first_unused_extent;
         allocator.free_head = self.free_head;
     }
 }
@@ -151,7 +154,7 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
     if let Some(entry) = relation.extent(&space.pool, index)? {
         return Ok(entry & FRESH != 0);
     }
-    let place = match Place::of(index) {
+    let place = match ExtentMapLocation::for_index(index) {
         Some(place) if block < BlockNo::MAX => place,
         _ => {
             let message = format!("cannot extend relation beyond {block} blocks");
@@ -164,22 +167,23 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
 }
 
 /// Allocates an extent, plus one for each missing map page on the path to its entry, in one MTR.
-fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u64> {
+fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation) -> PgResult<u64> {
     let pool = &space.pool;
     let mut allocator = space.allocator.lock();
-    let path = existing_path(pool, relation, place)?;
-    let missing = path_slots(place).len() - path.len();
-    let recycling = cut_extent(pool, relation, &path[0])?;
-    let mut taking = Taking::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
+    let path = existing_path(pool, relation, location)?;
+    let missing = path_slots(location).len() - path.len();
+    let recycling = next_recyclable_extent(pool, relation, &path[0])?;
+    let mut taking = ExtentAllocation::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
     taking.entries.extend(recycling.map(|(_, extent)| extent));
     let mut new_maps = Vec::with_capacity(missing);
     for entry in &taking.entries[..missing] {
         let first = Space::first_page(entry & !FRESH);
         new_maps.push(if entry & FRESH != 0 { pool.pin_untouched(first)? } else { pool.pin(first)? });
     }
-    let mut mtr = pool.begin_mtr(TAKING_RECORDS + path.len() + missing, TAKING_BYTES + 64 * (1 + missing))?;
+    let mut mtr =
+        pool.begin_mtr(ALLOCATION_RECORDS + path.len() + missing, ALLOCATION_BYTES + 64 * (1 + missing))?;
     taking.apply(&mut mtr, &space.control);
-    let mut holders: Vec<Latched> = path.iter().map(|pin| mtr.latch(pin)).collect();
+    let mut holders: Vec<LatchHandle> = path.iter().map(|pin| mtr.latch(pin)).collect();
     for pin in &new_maps {
         let map = mtr.latch(pin);
         mtr.change(map, &Op::Initialise { kind: kinds::EXTENT_MAP, special: &[] });
@@ -187,11 +191,14 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
     }
     if let Some((index, _)) = recycling {
         let target = PatchTarget::Special;
-        mtr.change(holders[0], &Op::PatchBytes { target, offset: AT_RECYCLED, bytes: &index.to_le_bytes() });
+        mtr.change(
+            holders[0],
+            &Op::PatchBytes { target, offset: RECYCLED_OFFSET, bytes: &index.to_le_bytes() },
+        );
     }
     // Starting with the deepest existing page, each page on the path gets one entry. It points to the next map page's
     // extent or, in the last page, to the new extent.
-    let slots = path_slots(place);
+    let slots = path_slots(location);
     for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.entries) {
         let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shift: false };
         mtr.change(holders[position], &op);
@@ -202,8 +209,12 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
 }
 
 /// Returns the index and the number of the next extent that [`Space::truncate_front`] has made reusable.
-fn cut_extent(pool: &BufferPool, relation: &Relation, root: &PinnedPage) -> PgResult<Option<(u32, u64)>> {
-    let index = u32_at(root.read().special(), usize::from(AT_RECYCLED)) + 1;
+fn next_recyclable_extent(
+    pool: &BufferPool,
+    relation: &Relation,
+    root: &PinnedPage,
+) -> PgResult<Option<(u32, u64)>> {
+    let index = u32_at(root.read().special(), usize::from(RECYCLED_OFFSET)) + 1;
     if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
         return Ok(None);
     }
@@ -211,17 +222,21 @@ fn cut_extent(pool: &BufferPool, relation: &Relation, root: &PinnedPage) -> PgRe
 }
 
 /// Returns the slots on the path from the root to the entry at `location`.
-fn path_slots(place: Place) -> Vec<u16> {
-    match place {
-        Place::Direct { slot } => vec![slot],
-        Place::Single { root_slot, slot } => vec![root_slot, slot],
-        Place::Double { root_slot, middle_slot, slot } => vec![root_slot, middle_slot, slot],
+fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
+    match location {
+        ExtentMapLocation::Direct { slot } => vec![slot],
+        ExtentMapLocation::Single { root_slot, slot } => vec![root_slot, slot],
+        ExtentMapLocation::Double { root_slot, middle_slot, slot } => vec![root_slot, middle_slot, slot],
     }
 }
 
 /// Pins the root and the existing map pages on the path to `location`.
-fn existing_path(pool: &BufferPool, relation: &Relation, place: Place) -> PgResult<Vec<PinnedPage>> {
-    let slots = path_slots(place);
+fn existing_path(
+    pool: &BufferPool,
+    relation: &Relation,
+    location: ExtentMapLocation,
+) -> PgResult<Vec<PinnedPage>> {
+    let slots = path_slots(location);
     let mut path = vec![pool.pin(relation.root())?];
     for &slot in &slots[..slots.len() - 1] {
         let page = path.last().expect("the root is there").read();

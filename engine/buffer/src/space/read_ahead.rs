@@ -15,7 +15,7 @@ impl Space {
 
     /// Whether a block is neither cached nor being fetched. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
-        relation.known_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
+        relation.cached_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
     }
 
     /// The pages of those blocks that exist, as far as the extent map can be read.
@@ -44,7 +44,7 @@ impl Space {
         following: impl Iterator<Item = BlockNo>,
     ) -> PgResult<PinnedPage> {
         let id = self.page_of(relation, block)?;
-        if let Ok(pin) = relation.reads.pinning(|| self.pool.pin_cached(id, Access::Normal).ok_or(())) {
+        if let Ok(pin) = relation.reads.count_pin(|| self.pool.pin_cached(id, Access::Normal).ok_or(())) {
             return Ok(pin);
         }
         if self.must_fetch(relation, block)

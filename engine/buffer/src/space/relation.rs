@@ -21,30 +21,30 @@ use redoubt_page::{Page, PageId};
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::pool::BufferPool;
-use crate::space::{BlockNo, EXTENT_PAGES, RelKey, RelNode, Space, damaged};
+use crate::space::{BlockNo, EXTENT_PAGES, RelKey, RelNode, Space, corrupt_page_error};
 
-pub(super) const DIRECT: u64 = 48;
-pub(super) const SINGLES: u64 = 32;
-pub(super) const DOUBLES: u64 = 576;
+pub(super) const DIRECT_SLOTS: u64 = 48;
+pub(super) const SINGLE_INDIRECT_SLOTS: u64 = 32;
+pub(super) const DOUBLE_INDIRECT_SLOTS: u64 = 576;
 pub(super) const FANOUT: u64 = 672;
 
 /// Set in an extent's entry when none of its pages had ever been written when it was attached.
 pub(super) const FRESH: u64 = 1 << 63;
 
-const AT_NODE: usize = 0;
-const AT_FORK: usize = 4;
-pub(super) const AT_NBLOCKS: u16 = 8;
-const AT_HIGH_WATER: usize = 12;
-pub(super) const AT_FIRST_BLOCK: u16 = 16;
+const NODE_OFFSET: usize = 0;
+const FORK_OFFSET: usize = 4;
+pub(super) const NBLOCKS_OFFSET: u16 = 8;
+const HIGH_WATER_OFFSET: usize = 12;
+pub(super) const FIRST_BLOCK_OFFSET: u16 = 16;
 /// The offset of the count of recycled extents: those after the root's extent that were truncated from the front and
 /// reattached at the end.
-pub(super) const AT_RECYCLED: u16 = 20;
+pub(super) const RECYCLED_OFFSET: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
 pub struct Relation {
     /// The fork's read statistics.
-    pub reads: crate::Reads,
+    pub reads: crate::RelationReadStats,
     key: RelKey,
     root: PageId,
     nblocks: AtomicU32,
@@ -53,12 +53,12 @@ pub struct Relation {
     pub(super) first_block: AtomicU32,
     extents: ExtentTable,
     /// Held while the relation is extended or truncated (README, rule 5).
-    pub(super) tail: Mutex<()>,
+    pub(super) extension_lock: Mutex<()>,
 }
 
 /// The location of an extent's entry in a relation's extent map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ExtentMapLocation {
     /// In the root.
     Direct { slot: u16 },
     /// In a map page that the root points to.
@@ -67,25 +67,25 @@ pub(super) enum Place {
     Double { root_slot: u16, middle_slot: u16, slot: u16 },
 }
 
-impl Place {
+impl ExtentMapLocation {
     /// Returns the location of the entry for a relation's `index`th extent, or `None` if that exceeds the map's
     /// capacity.
-    pub(super) fn of(index: u64) -> Option<Self> {
+    pub(super) fn for_index(index: u64) -> Option<Self> {
         // Each quotient is bounded by the constants above; the casts are exact.
-        if index < DIRECT {
-            return Some(Place::Direct { slot: index as u16 });
+        if index < DIRECT_SLOTS {
+            return Some(ExtentMapLocation::Direct { slot: index as u16 });
         }
-        let index = index - DIRECT;
-        if index < SINGLES * FANOUT {
-            return Some(Place::Single {
-                root_slot: (DIRECT + index / FANOUT) as u16,
+        let index = index - DIRECT_SLOTS;
+        if index < SINGLE_INDIRECT_SLOTS * FANOUT {
+            return Some(ExtentMapLocation::Single {
+                root_slot: (DIRECT_SLOTS + index / FANOUT) as u16,
                 slot: (index % FANOUT) as u16,
             });
         }
-        let index = index - SINGLES * FANOUT;
+        let index = index - SINGLE_INDIRECT_SLOTS * FANOUT;
         let (map, slot) = (index / FANOUT, (index % FANOUT) as u16);
-        (map < DOUBLES * FANOUT).then_some(Place::Double {
-            root_slot: (DIRECT + SINGLES + map / FANOUT) as u16,
+        (map < DOUBLE_INDIRECT_SLOTS * FANOUT).then_some(ExtentMapLocation::Double {
+            root_slot: (DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS + map / FANOUT) as u16,
             middle_slot: (map % FANOUT) as u16,
             slot,
         })
@@ -101,8 +101,8 @@ impl Relation {
             high_water: AtomicU32::new(0),
             first_block: AtomicU32::new(0),
             extents: ExtentTable::default(),
-            tail: Mutex::new(()),
-            reads: crate::Reads::default(),
+            extension_lock: Mutex::new(()),
+            reads: crate::RelationReadStats::default(),
         }
     }
 
@@ -115,17 +115,17 @@ impl Relation {
         let Self { key, root, .. } = *self;
         let special = page.special();
         if page.kind() != kinds::RELATION_ROOT || special.len() != ROOT_SPECIAL_BYTES {
-            return Err(damaged(root, "it is not a relation's root"));
+            return Err(corrupt_page_error(root, "it is not a relation's root"));
         }
-        if u32_at(special, AT_NODE) != key.node.0 || special[AT_FORK] != key.fork as u8 {
-            return Err(damaged(root, "it is another relation's root"));
+        if u32_at(special, NODE_OFFSET) != key.node.0 || special[FORK_OFFSET] != key.fork as u8 {
+            return Err(corrupt_page_error(root, "it is another relation's root"));
         }
-        for slot in 0..page.slot_count().min(DIRECT as u16) {
+        for slot in 0..page.slot_count().min(DIRECT_SLOTS as u16) {
             self.extents.set(u64::from(slot), extent_entry(page, slot)?);
         }
-        self.first_block.store(u32_at(special, usize::from(AT_FIRST_BLOCK)), Ordering::Release);
-        self.high_water.store(u32_at(special, AT_HIGH_WATER), Ordering::Release);
-        self.nblocks.store(u32_at(special, usize::from(AT_NBLOCKS)), Ordering::Release);
+        self.first_block.store(u32_at(special, usize::from(FIRST_BLOCK_OFFSET)), Ordering::Release);
+        self.high_water.store(u32_at(special, HIGH_WATER_OFFSET), Ordering::Release);
+        self.nblocks.store(u32_at(special, usize::from(NBLOCKS_OFFSET)), Ordering::Release);
         Ok(())
     }
 
@@ -183,7 +183,7 @@ impl Relation {
     #[cold]
     fn check_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
-        let _tail = self.tail.lock();
+        let _tail = self.extension_lock.lock();
         if pool.is_replaying() {
             self.reload(pool)?;
         }
@@ -208,7 +208,7 @@ impl Relation {
         Ok(found)
     }
 
-    pub(super) fn known_page_of(&self, block: BlockNo) -> Option<PageId> {
+    pub(super) fn cached_page_of(&self, block: BlockNo) -> Option<PageId> {
         let position = u64::from(block) + 1;
         let extent = self.extents.get(position / EXTENT_PAGES) & !FRESH;
         (extent != 0).then(|| PageId::new(extent * EXTENT_PAGES + position % EXTENT_PAGES))
@@ -237,15 +237,16 @@ impl Relation {
     /// Reads the map page that contains the entry, and caches all of that page's entries.
     #[cold]
     fn load_extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
-        let Some(place) = Place::of(index) else { return Ok(None) };
+        let Some(place) = ExtentMapLocation::for_index(index) else { return Ok(None) };
         let Some((map, slot)) = self.map_page(pool, place)? else { return Ok(None) };
         let pin = pool.pin(map)?;
         let page = pin.read();
         if map != self.root && page.kind() != kinds::EXTENT_MAP {
-            return Err(damaged(map, "it is not an extent map"));
+            return Err(corrupt_page_error(map, "it is not an extent map"));
         }
         let first = index - u64::from(slot);
-        let entries = if map == self.root { page.slot_count().min(DIRECT as u16) } else { page.slot_count() };
+        let entries =
+            if map == self.root { page.slot_count().min(DIRECT_SLOTS as u16) } else { page.slot_count() };
         for at in 0..entries {
             self.extents.set(first + u64::from(at), extent_entry(&page, at)?);
         }
@@ -254,7 +255,11 @@ impl Relation {
 
     /// Returns the page and slot that hold, or will hold, the entry at `location`. Returns `None` if that map page does
     /// not exist yet.
-    pub(super) fn map_page(&self, pool: &BufferPool, place: Place) -> PgResult<Option<(PageId, u16)>> {
+    pub(super) fn map_page(
+        &self,
+        pool: &BufferPool,
+        location: ExtentMapLocation,
+    ) -> PgResult<Option<(PageId, u16)>> {
         let child = |page: PageId, slot: u16| -> PgResult<Option<PageId>> {
             let pin = pool.pin(page)?;
             let guard = pin.read();
@@ -263,13 +268,17 @@ impl Relation {
             }
             Ok(Some(Space::first_page(extent_entry(&guard, slot)? & !FRESH)))
         };
-        Ok(match place {
-            Place::Direct { slot } => Some((self.root, slot)),
-            Place::Single { root_slot, slot } => child(self.root, root_slot)?.map(|map| (map, slot)),
-            Place::Double { root_slot, middle_slot, slot } => match child(self.root, root_slot)? {
-                Some(middle) => child(middle, middle_slot)?.map(|map| (map, slot)),
-                None => None,
-            },
+        Ok(match location {
+            ExtentMapLocation::Direct { slot } => Some((self.root, slot)),
+            ExtentMapLocation::Single { root_slot, slot } => {
+                child(self.root, root_slot)?.map(|map| (map, slot))
+            }
+            ExtentMapLocation::Double { root_slot, middle_slot, slot } => {
+                match child(self.root, root_slot)? {
+                    Some(middle) => child(middle, middle_slot)?.map(|map| (map, slot)),
+                    None => None,
+                }
+            }
         })
     }
 
@@ -278,7 +287,7 @@ impl Relation {
         let RelNode(node) = self.key.node;
         let message =
             format!("block {block} of relation storage {node} does not exist ({} blocks)", self.nblocks());
-        PgError::damaged_data(message)
+        PgError::data_corrupted(message)
     }
 }
 
@@ -294,7 +303,7 @@ pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
         Some(bytes) if bytes.len() == 8 && u64_at(bytes, 0) & !FRESH <= PageId::MAX.get() / EXTENT_PAGES => {
             Ok(u64_at(bytes, 0))
         }
-        _ => Err(damaged(page.page_id(), "an extent number is missing")),
+        _ => Err(corrupt_page_error(page.page_id(), "an extent number is missing")),
     }
 }
 
@@ -305,13 +314,13 @@ struct ExtentTable {
     parts: [OnceLock<Box<[AtomicU64]>>; 26],
 }
 
-const FIRST_PART: u64 = 16;
+const FIRST_PART_LEN: u64 = 16;
 
 /// The part that has `index`, and the position within it.
 #[inline]
 fn part_of(index: u64) -> (usize, usize) {
-    let part = (index / FIRST_PART + 1).ilog2();
-    (part as usize, (index - FIRST_PART * ((1 << part) - 1)) as usize)
+    let part = (index / FIRST_PART_LEN + 1).ilog2();
+    (part as usize, (index - FIRST_PART_LEN * ((1 << part) - 1)) as usize)
 }
 
 impl ExtentTable {
@@ -327,7 +336,7 @@ impl ExtentTable {
     fn set(&self, index: u64, entry: u64) {
         let (part, at) = part_of(index);
         let entries =
-            self.parts[part].get_or_init(|| (0..FIRST_PART << part).map(|_| AtomicU64::new(0)).collect());
+            self.parts[part].get_or_init(|| (0..FIRST_PART_LEN << part).map(|_| AtomicU64::new(0)).collect());
         entries[at].store(entry, Ordering::Release);
     }
 }
@@ -337,32 +346,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_extent_has_one_place() {
+    fn every_extent_has_one_map_location() {
         for (index, expect) in [
-            (0, Some(Place::Direct { slot: 0 })),
-            (47, Some(Place::Direct { slot: 47 })),
-            (48, Some(Place::Single { root_slot: 48, slot: 0 })),
-            (48 + 672, Some(Place::Single { root_slot: 49, slot: 0 })),
-            (48 + 32 * 672 - 1, Some(Place::Single { root_slot: 79, slot: 671 })),
-            (48 + 32 * 672, Some(Place::Double { root_slot: 80, middle_slot: 0, slot: 0 })),
-            (48 + 32 * 672 + 672 * 672, Some(Place::Double { root_slot: 81, middle_slot: 0, slot: 0 })),
+            (0, Some(ExtentMapLocation::Direct { slot: 0 })),
+            (47, Some(ExtentMapLocation::Direct { slot: 47 })),
+            (48, Some(ExtentMapLocation::Single { root_slot: 48, slot: 0 })),
+            (48 + 672, Some(ExtentMapLocation::Single { root_slot: 49, slot: 0 })),
+            (48 + 32 * 672 - 1, Some(ExtentMapLocation::Single { root_slot: 79, slot: 671 })),
+            (48 + 32 * 672, Some(ExtentMapLocation::Double { root_slot: 80, middle_slot: 0, slot: 0 })),
+            (
+                48 + 32 * 672 + 672 * 672,
+                Some(ExtentMapLocation::Double { root_slot: 81, middle_slot: 0, slot: 0 }),
+            ),
             (48 + 32 * 672 + 576 * 672 * 672, None),
         ] {
-            assert_eq!(Place::of(index), expect, "{index}");
+            assert_eq!(ExtentMapLocation::for_index(index), expect, "{index}");
         }
     }
 
     #[test]
-    fn parts_of_the_extent_table_follow_each_other() {
+    fn extent_table_parts_are_contiguous() {
         let (mut part, mut at) = (0, 0);
         for index in 0..10_000 {
             assert_eq!(part_of(index), (part, at));
             at += 1;
-            if at == (FIRST_PART as usize) << part {
+            if at == (FIRST_PART_LEN as usize) << part {
                 (part, at) = (part + 1, 0);
             }
         }
         // The table has enough parts for the last extent that a root can address.
-        assert!(part_of(DIRECT + SINGLES * FANOUT + DOUBLES * FANOUT * FANOUT).0 < 26);
+        assert!(
+            part_of(DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS * FANOUT + DOUBLE_INDIRECT_SLOTS * FANOUT * FANOUT)
+                .0
+                < 26
+        );
     }
 }

@@ -11,15 +11,15 @@ use redoubt_page::{Op, PageId};
 use crate::fields::u64_at;
 use crate::kinds;
 use crate::latch::PinnedPage;
-use crate::mtr::{Latched, Mtr};
+use crate::mtr::{LatchHandle, Mtr};
 use crate::space::control::{self, patch_u64};
 use crate::space::extents::{Allocator, FREE_PAGE_EXTENTS};
-use crate::space::relation::{DIRECT, FRESH, SINGLES, extent_entry};
+use crate::space::relation::{DIRECT_SLOTS, FRESH, SINGLE_INDIRECT_SLOTS, extent_entry};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
 
 /// The outcome of a transaction, as it affects the relations that it created or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum TransactionOutcome {
     /// The transaction is running, or has committed but is not yet visible to all snapshots.
     Unsettled,
     /// The transaction aborted: the relations that it created are freed, and those that it dropped are kept.
@@ -29,25 +29,25 @@ pub enum Fate {
 }
 
 /// Extents that one MTR moves to the free list; each costs two small operations.
-const BATCH: usize = 128;
+const EXTENTS_PER_MTR: usize = 128;
 
 /// Processes the transactions that created or dropped relations, oldest first, and stops after finding `max_unsettled`
 /// unsettled ones.
 pub(super) fn sweep(
     space: &Space,
     max_unsettled: usize,
-    fate: &mut dyn FnMut(u64) -> PgResult<Fate>,
+    fate: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
 ) -> PgResult<usize> {
     let (mut xid, mut unsettled, mut freed) = (0, 0, 0);
     while unsettled < max_unsettled {
         let Some(next) = space.directory.read().next_unsettled(xid) else { break };
         xid = next;
         let fate = fate(xid)?;
-        if fate == Fate::Unsettled {
+        if fate == TransactionOutcome::Unsettled {
             unsettled += 1;
             continue;
         }
-        let keys = space.directory.read().unsettled_of(xid);
+        let keys = space.directory.read().unsettled_forks(xid);
         for key in keys {
             let is_unowned = space.directory.write().settle(key, xid, fate);
             if is_unowned {
@@ -90,13 +90,13 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     };
     let entry_pin = space.pool.pin(page)?;
     let first_extent = relation.root().get() / EXTENT_PAGES;
-    let freeing = Freeing::plan(space, &allocator, vec![first_extent])?;
+    let freeing = ExtentRelease::plan(space, &allocator, vec![first_extent])?;
     let mut mtr = space.pool.begin_mtr(FREEING_RECORDS + 1, 256)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&entry_pin);
     mtr.change(page, &Op::DeleteItem { slot, shift: false });
     mtr.commit();
-    allocator.note_freed(head);
+    allocator.record_freed(head);
     space.directory.write().remove(key);
     Ok(true)
 }
@@ -105,39 +105,39 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
 /// root's own extent was left.
 fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
     let root_pin = space.pool.pin(root)?;
-    let Some((holder, empty_map)) = last_holder(space, &root_pin)? else { return Ok(false) };
+    let Some((holder, empty_map)) = last_map_page(space, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
         // The root's first entry is the extent that contains the root. It is freed last, with the directory entry.
         let keep = u16::from(holder.is_same(&root_pin));
-        let first = page.slot_count().saturating_sub(BATCH as u16).max(keep);
+        let first = page.slot_count().saturating_sub(EXTENTS_PER_MTR as u16).max(keep);
         // A map page is emptied completely before its parent's pointer to it is removed, so a batch has only the root's
         // direct extents or one map page's own entries.
         let first = if empty_map { page.slot_count() - 1 } else { first };
         let entries = (first..page.slot_count()).map(|slot| extent_entry(&page, slot));
         (entries.map(|entry| Ok(entry? & !FRESH)).collect::<PgResult<Vec<_>>>()?, first)
     };
-    let freeing = Freeing::plan(space, allocator, extents)?;
-    let mut mtr = space.pool.begin_mtr(FREEING_RECORDS + 1, 256 + BATCH * 32)?;
+    let freeing = ExtentRelease::plan(space, allocator, extents)?;
+    let mut mtr = space.pool.begin_mtr(FREEING_RECORDS + 1, 256 + EXTENTS_PER_MTR * 32)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&holder);
     mtr.change(page, &Op::TruncateItems { from_slot: left });
     mtr.commit();
-    allocator.note_freed(head);
+    allocator.record_freed(head);
     Ok(true)
 }
 
 /// Returns the page that holds the relation's last entries, and whether its last entry points to a map page that is now
 /// empty. Returns `None` if only the root's own extent is left.
-fn last_holder(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
+fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
     let mut levels = {
         let page = root.read();
         match u64::from(page.slot_count()) {
             0 | 1 => return Ok(None),
-            count if count <= DIRECT => return Ok(Some((root.clone(), false))),
-            count if count <= DIRECT + SINGLES => 1,
+            count if count <= DIRECT_SLOTS => return Ok(Some((root.clone(), false))),
+            count if count <= DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS => 1,
             _ => 2,
         }
     };
@@ -159,11 +159,11 @@ fn last_holder(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage,
 }
 
 /// A planned addition of extents to the free list.
-struct Freeing {
+struct ExtentRelease {
     /// The current head page of the free list, which receives as many extents as fit.
     head: Option<PinnedPage>,
     /// The extents added to the current head page.
-    listed: Vec<u64>,
+    head_extents: Vec<u64>,
     /// If not all extents fit: the page that becomes the list's new head (the first page of a freed extent), and the
     /// extents added to it.
     new_head: Option<(PinnedPage, Vec<u64>)>,
@@ -173,7 +173,7 @@ struct Freeing {
 /// The number of records needed to free extents: for the control page, the old head and the new head.
 const FREEING_RECORDS: usize = 3;
 
-impl Freeing {
+impl ExtentRelease {
     fn plan(space: &Space, allocator: &Allocator, mut extents: Vec<u64>) -> PgResult<Self> {
         let old_head = allocator.free_head;
         let head = match old_head {
@@ -186,12 +186,12 @@ impl Freeing {
             Some((first, rest)) => Some((space.pool.pin(Space::first_page(*first))?, rest.to_vec())),
             None => None,
         };
-        Ok(Self { head, listed: extents, new_head, old_head })
+        Ok(Self { head, head_extents: extents, new_head, old_head })
     }
 
     /// Applies the change to the free list, and returns the list's new head.
     fn apply(&self, mtr: &mut Mtr<'_>, space: &Space) -> u64 {
-        let put = |mtr: &mut Mtr<'_>, page: Latched, extents: &[u64]| {
+        let put = |mtr: &mut Mtr<'_>, page: LatchHandle, extents: &[u64]| {
             for extent in extents {
                 let slot = mtr.page(page).slot_count();
                 mtr.change(page, &Op::InsertItem { slot, bytes: &extent.to_le_bytes(), shift: false });
@@ -201,12 +201,12 @@ impl Freeing {
         if let Some((pin, _)) = &self.new_head {
             head_number = pin.id().get();
             let page = mtr.latch(space.control.page());
-            assert_eq!(u64_at(mtr.page(page).special(), control::AT_FREE_HEAD), self.old_head);
-            mtr.change(page, &patch_u64(control::AT_FREE_HEAD, &head_number.to_le_bytes()));
+            assert_eq!(u64_at(mtr.page(page).special(), control::FREE_HEAD_OFFSET), self.old_head);
+            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &head_number.to_le_bytes()));
         }
-        if let (Some(pin), false) = (&self.head, self.listed.is_empty()) {
+        if let (Some(pin), false) = (&self.head, self.head_extents.is_empty()) {
             let page = mtr.latch(pin);
-            put(mtr, page, &self.listed);
+            put(mtr, page, &self.head_extents);
         }
         if let Some((pin, rest)) = &self.new_head {
             let page = mtr.latch(pin);

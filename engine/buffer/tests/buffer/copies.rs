@@ -11,13 +11,13 @@ use redoubt_page::Op;
 const READS: u64 = 100;
 
 /// Two blocks, each with the same number in its special area.
-struct Pair {
+struct BlockPair {
     space: Space,
     relation: Arc<Relation>,
 }
 
-impl Pair {
-    fn new(number: u64) -> Pair {
+impl BlockPair {
+    fn new(number: u64) -> BlockPair {
         let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 42).unwrap();
         let key = RelKey::main(RelNode(1));
         space.create_relation(key, 0).unwrap();
@@ -25,7 +25,7 @@ impl Pair {
         for _ in 0..2 {
             space.extend(&relation, kinds::HEAP, &number.to_le_bytes()).unwrap();
         }
-        Pair { space, relation }
+        BlockPair { space, relation }
     }
 
     fn set(&self, number: u64) {
@@ -48,8 +48,8 @@ impl Pair {
 }
 
 #[test]
-fn a_copy_outlives_neither_a_change_nor_its_frame() {
-    let (pair, of_another_pool) = (Pair::new(1), Pair::new(7));
+fn copy_is_invalidated_by_a_change_and_by_eviction() {
+    let (pair, of_another_pool) = (BlockPair::new(1), BlockPair::new(7));
     pair.check(1);
     of_another_pool.check(7);
     pair.check(1);
@@ -62,7 +62,7 @@ fn a_copy_outlives_neither_a_change_nor_its_frame() {
 
 #[test]
 fn reads_of_a_copy_count_as_hits_and_as_use() {
-    let pair = Pair::new(1);
+    let pair = BlockPair::new(1);
     let pool = pair.space.pool();
     pair.check(1);
     pool.take_used_pages();
@@ -72,9 +72,9 @@ fn reads_of_a_copy_count_as_hits_and_as_use() {
 }
 
 #[test]
-fn a_mini_transaction_is_seen_whole_and_at_once() {
+fn mini_transaction_is_visible_atomically_and_immediately() {
     const LAST: u64 = 1000;
-    let (pair, committed) = (Pair::new(0), AtomicU64::new(0));
+    let (pair, committed) = (BlockPair::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for number in 1..=LAST {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use redoubt_buffer::{BufferPool, Fate, Fork, Lsn, MemVolume, PageId, RelKey, RelNode, Space, kinds};
+use redoubt_buffer::{
+    BufferPool, Fork, Lsn, MemVolume, PageId, RelKey, RelNode, Space, TransactionOutcome, kinds,
+};
 
 /// Enough relations to fill a dozen directory pages.
 const RELATIONS: u32 = 3000;
@@ -13,7 +15,7 @@ fn key(node: u32) -> RelKey {
 }
 
 /// Creates a volume with `RELATIONS` relations, where relation n was created by transaction n.
-fn crowded(volume: &MemVolume) -> Space {
+fn space_with_many_relations(volume: &MemVolume) -> Space {
     let space = Space::create(&BufferPool::new(Arc::new(volume.clone()), 8192), 42).unwrap();
     for node in 1..=RELATIONS {
         space.create_relation(key(node), node.into()).unwrap();
@@ -24,7 +26,7 @@ fn crowded(volume: &MemVolume) -> Space {
 /// Returns the number of directory pages that `work` accesses.
 fn directory_pages_used(space: &Space, work: impl FnOnce()) -> usize {
     let pool = space.pool();
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     work();
     pool.cached_pages()
         .into_iter()
@@ -39,9 +41,9 @@ fn changed_since(volume: &MemVolume, space: &Space, lsn: Lsn) -> Vec<PageId> {
 }
 
 #[test]
-fn a_sweep_asks_once_about_each_unsettled_transaction() {
-    let space = crowded(&MemVolume::new());
-    let questions = |is_whole: bool, fate: Fate| {
+fn sweep_looks_up_each_unsettled_transaction_once() {
+    let space = space_with_many_relations(&MemVolume::new());
+    let questions = |is_whole: bool, fate: TransactionOutcome| {
         let mut asked = 0;
         let mut answer = |_| {
             asked += 1;
@@ -50,25 +52,25 @@ fn a_sweep_asks_once_about_each_unsettled_transaction() {
         let freed = if is_whole { space.sweep(&mut answer) } else { space.sweep_oldest(&mut answer) };
         (asked, freed.unwrap())
     };
-    assert_eq!(questions(false, Fate::Unsettled), (8, 0));
-    assert_eq!(questions(true, Fate::Unsettled), (RELATIONS, 0));
-    assert_eq!(questions(false, Fate::Settled), (RELATIONS, 0));
-    assert_eq!(questions(true, Fate::Settled), (0, 0));
+    assert_eq!(questions(false, TransactionOutcome::Unsettled), (8, 0));
+    assert_eq!(questions(true, TransactionOutcome::Unsettled), (RELATIONS, 0));
+    assert_eq!(questions(false, TransactionOutcome::Settled), (RELATIONS, 0));
+    assert_eq!(questions(true, TransactionOutcome::Settled), (0, 0));
 
     (1..=3).for_each(|node| space.drop_relation(key(node), 5000).unwrap());
-    assert_eq!(questions(true, Fate::Aborted), (1, 0));
+    assert_eq!(questions(true, TransactionOutcome::Aborted), (1, 0));
     // The later drop replaces the earlier one.
     (5001..=5002).for_each(|xid| space.drop_relation(key(2), xid).unwrap());
-    assert_eq!(questions(true, Fate::Settled), (1, 1));
+    assert_eq!(questions(true, TransactionOutcome::Settled), (1, 1));
     assert_eq!(space.take_removed(), [RelNode(2)]);
-    assert_eq!(questions(true, Fate::Settled), (0, 0));
+    assert_eq!(questions(true, TransactionOutcome::Settled), (0, 0));
 }
 
 #[test]
-fn a_new_entry_passes_over_no_full_pages() {
-    let space = crowded(&MemVolume::new());
+fn creating_an_entry_does_not_read_full_pages() {
+    let space = space_with_many_relations(&MemVolume::new());
     space.drop_relation(key(1), 5000).unwrap();
-    assert_eq!(space.sweep(&mut |_| Ok(Fate::Settled)).unwrap(), 1);
+    assert_eq!(space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap(), 1);
     let create_two = || (1..=2).for_each(|n| drop(space.create_relation(key(RELATIONS + n), 0).unwrap()));
     assert_eq!(directory_pages_used(&space, create_two), 2);
 }
@@ -76,7 +78,7 @@ fn a_new_entry_passes_over_no_full_pages() {
 #[test]
 fn a_reader_reads_only_the_pages_that_have_changed() {
     let volume = MemVolume::new();
-    let writer = crowded(&volume);
+    let writer = space_with_many_relations(&volume);
     // The reader shares the writer's pool, whose pages are in the state that replay would produce.
     let reader = Space::open(writer.pool()).unwrap();
     let kept = reader.existing_relation(key(2)).unwrap();
@@ -91,7 +93,7 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     };
     let free = |node| {
         writer.drop_relation(key(node), 5000).unwrap();
-        writer.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+        writer.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
     };
 
     // The new fork takes the slot of the freed relation.
@@ -115,6 +117,6 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     assert_eq!(follow(&grow).1.len(), 1000);
 
     // After promotion, the reader sweeps the transactions that the writer left unsettled.
-    let fate = |xid| Ok(if xid == 6000 { Fate::Aborted } else { Fate::Settled });
+    let fate = |xid| Ok(if xid == 6000 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
     assert_eq!(reader.sweep(&mut { fate }).unwrap(), 1000);
 }

@@ -12,7 +12,7 @@ use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{Access, BufferPool, Lsn, MemVolume, PageId, PageVolume, kinds};
 use redoubt_page::{Op, PatchTarget};
 
-fn pool_of(volume: &MemVolume, pages: usize) -> BufferPool {
+fn new_pool(volume: &MemVolume, pages: usize) -> BufferPool {
     BufferPool::new(Arc::new(volume.clone()), pages)
 }
 
@@ -31,23 +31,23 @@ fn counter(pool: &BufferPool, id: PageId) -> u64 {
 }
 
 /// A small deterministic random number generator, so that runs are repeatable.
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl TestRng {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        self.0 % sides
+        self.0 % bound
     }
 }
 
 #[test]
-fn what_was_fetched_ahead_is_there_when_it_is_wanted() {
+fn prefetched_pages_are_cached_when_needed() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 64);
+    let pool = new_pool(&volume, 64);
     (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     assert_eq!(counter(&pool, PageId::new(3)), 0);
     let before = pool.stats().pages_fetched;
     // One page is cached, one does not exist yet, and fifteen have to be fetched.
@@ -59,11 +59,11 @@ fn what_was_fetched_ahead_is_there_when_it_is_wanted() {
 }
 
 #[test]
-fn pages_are_fetched_while_the_caller_goes_on() {
+fn prefetch_completes_in_the_background() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 64);
+    let pool = new_pool(&volume, 64);
     (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     let before = pool.stats().pages_fetched;
     pool.start_fetch(&Vec::from_iter((0..16).map(PageId::new)), Access::Once);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -76,10 +76,10 @@ fn pages_are_fetched_while_the_caller_goes_on() {
 }
 
 #[test]
-fn a_large_scan_leaves_the_other_pages_alone() {
+fn large_scan_does_not_evict_other_pages() {
     const WORKING: u64 = 40;
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 64);
+    let pool = new_pool(&volume, 64);
     (0..WORKING).for_each(|id| make_counter(&pool, PageId::new(id)));
     let scanned: Vec<PageId> = (WORKING..2000).map(PageId::new).collect();
     for pages in scanned.chunks(4) {
@@ -97,18 +97,18 @@ fn a_large_scan_leaves_the_other_pages_alone() {
 fn transfers_between_pages_are_atomic_and_survive_eviction() {
     const PAGES: u64 = 200;
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 32);
+    let pool = new_pool(&volume, 32);
     (0..PAGES).for_each(|id| make_counter(&pool, PageId::new(id)));
     let total = AtomicU64::new(0);
     thread::scope(|scope| {
         for seed in 1..=4 {
             let (pool, total) = (&pool, &total);
             scope.spawn(move || {
-                let mut dice = Dice(seed * 7919);
+                let mut dice = TestRng(seed * 7919);
                 for _ in 0..2000 {
                     // Two different pages, latched in the order of their numbers.
-                    let (a, b) = (dice.roll(PAGES), dice.roll(PAGES));
-                    if a == b || dice.roll(16) == 0 {
+                    let (a, b) = (dice.below(PAGES), dice.below(PAGES));
+                    if a == b || dice.below(16) == 0 {
                         // Occasionally prefetch like a scan.
                         let ahead: Vec<PageId> = (a..PAGES.min(a + 16)).map(PageId::new).collect();
                         pool.start_fetch(&ahead, Access::Once);
@@ -130,42 +130,42 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
     });
     let sum: u64 = (0..PAGES).map(|id| counter(&pool, PageId::new(id))).sum();
     assert_eq!(sum, total.into_inner());
-    assert!(pool.stats().pages_dropped > 100, "the pool is smaller than the pages: {:?}", pool.stats());
+    assert!(pool.stats().pages_evicted > 100, "the pool is smaller than the pages: {:?}", pool.stats());
     volume.assert_pool_matches(&pool);
 
     // A crash at any consistency point leaves only complete transfers.
     let cpls = volume.cpls();
     for cpl in cpls[PAGES as usize..].iter().step_by(977) {
-        let crashed = pool_of(&volume.crashed_at(*cpl), 1000);
+        let crashed = new_pool(&volume.crashed_at(*cpl), 1000);
         let sum: u64 = (0..PAGES).map(|id| counter(&crashed, PageId::new(id))).sum();
         assert_eq!(sum % 2, 0, "half a transfer at {cpl}");
     }
 }
 
 #[test]
-fn a_page_above_the_durable_end_stays() {
+fn page_above_the_vdl_is_not_evicted() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 4);
+    let pool = new_pool(&volume, 4);
     make_counter(&pool, PageId::new(0));
-    volume.hold();
+    volume.pause_durability();
     for id in 1..50 {
         make_counter(&pool, PageId::new(id));
     }
     // None of these pages is durable, so the pool grows beyond its capacity instead of evicting them.
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     assert_eq!(pool.stats().pages, 49);
-    volume.release(Some(Lsn::new(20)));
-    pool.drop_unpinned();
+    volume.resume_durability(Some(Lsn::new(20)));
+    pool.evict_unpinned();
     assert_eq!(pool.stats().pages, 30);
-    volume.release(None);
+    volume.resume_durability(None);
     (0..50).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
     assert!(pool.stats().pages <= 5, "{:?}", pool.stats());
 }
 
 #[test]
-fn a_pinned_page_stays() {
+fn pinned_page_is_not_evicted() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 4);
+    let pool = new_pool(&volume, 4);
     (0..20).for_each(|id| make_counter(&pool, PageId::new(id)));
     let pin = pool.pin(PageId::new(3)).unwrap();
     let fetched = pool.stats().pages_fetched;
@@ -177,12 +177,12 @@ fn a_pinned_page_stays() {
 }
 
 #[test]
-fn many_want_the_same_missing_page() {
+fn concurrent_misses_on_a_page_share_one_fetch() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 64);
+    let pool = new_pool(&volume, 64);
     (0..8).for_each(|id| make_counter(&pool, PageId::new(id)));
     for _ in 0..200 {
-        pool.drop_unpinned();
+        pool.evict_unpinned();
         let before = pool.stats().pages_fetched;
         thread::scope(|scope| {
             for _ in 0..4 {
@@ -196,9 +196,9 @@ fn many_want_the_same_missing_page() {
 #[test]
 fn a_fenced_instance_neither_reads_nor_writes() {
     let volume = MemVolume::new();
-    let pool = pool_of(&volume, 4);
+    let pool = new_pool(&volume, 4);
     make_counter(&pool, PageId::new(0));
-    volume.hold();
+    volume.pause_durability();
     make_counter(&pool, PageId::new(1));
     volume.fence();
     assert!(pool.begin_mtr(1, 10).is_err());
@@ -210,7 +210,7 @@ fn a_fenced_instance_neither_reads_nor_writes() {
 #[test]
 #[should_panic(expected = "dropped without being committed")]
 fn a_changed_mtr_must_commit() {
-    let pool = pool_of(&MemVolume::new(), 4);
+    let pool = new_pool(&MemVolume::new(), 4);
     let pin = pool.pin(PageId::new(0)).unwrap();
     let mut mtr = pool.begin_mtr(1, 64).unwrap();
     let page = mtr.latch(&pin);
@@ -219,8 +219,8 @@ fn a_changed_mtr_must_commit() {
 
 #[test]
 #[should_panic(expected = "more pages than it reserved")]
-fn a_budget_is_kept() {
-    let pool = pool_of(&MemVolume::new(), 4);
+fn mtr_budget_is_enforced() {
+    let pool = new_pool(&MemVolume::new(), 4);
     let pins = [0, 1].map(|id| pool.pin(PageId::new(id)).unwrap());
     let mut mtr = std::mem::ManuallyDrop::new(pool.begin_mtr(1, 64).unwrap());
     for pin in &pins {
@@ -240,29 +240,29 @@ fn add_one(pool: &BufferPool, id: PageId) {
 
 /// Creates a small pool of counter pages with a file cache.
 fn pool_with_file(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
-    let pool = pool_of(&MemVolume::new(), 8);
+    let pool = new_pool(&MemVolume::new(), 8);
     pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
     ids.iter().for_each(|id| make_counter(&pool, *id));
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     (pool, ids)
 }
 
 #[test]
-fn the_file_cache_spares_storage_and_is_never_believed() {
+fn file_cache_avoids_storage_reads_and_is_always_validated() {
     let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
     let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
     let check = |value: u64, fetched: u64, why: &str| {
         let before = pool.stats().pages_fetched;
         ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
         assert_eq!(pool.stats().pages_fetched - before, fetched, "{why}");
-        pool.drop_unpinned();
+        pool.evict_unpinned();
     };
     check(0, 0, "as they were dropped");
     let mut old = vec![0; 50 * 2048];
     file.read_exact_at(&mut old, 0).expect("all are there");
     ids.iter().for_each(|id| add_one(&pool, *id));
-    pool.drop_unpinned();
+    pool.evict_unpinned();
     check(1, 0, "changed since");
     let mut now = old.clone();
     file.read_exact_at(&mut now, 0).expect("all are there");
@@ -283,7 +283,7 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
     for _ in 0..2 {
         patches.read_at(&mut older, 0).expect("read");
         ids.iter().for_each(|id| add_one(&pool, *id));
-        pool.drop_unpinned();
+        pool.evict_unpinned();
     }
     patches.write_all_at(&older, 0).expect("written");
     check(3, 50, "older patches");
@@ -296,8 +296,8 @@ fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
         let (pool, ids) = pool_with_file([&file, &tempfile::tempfile().expect("a file")], 6, 40);
         thread::scope(|scope| {
             for seed in 1..=4 {
-                let (pool, ids, mut dice) = (&pool, &ids, Dice(seed));
-                scope.spawn(move || (0..3000).for_each(|_| add_one(pool, ids[dice.roll(40) as usize])));
+                let (pool, ids, mut dice) = (&pool, &ids, TestRng(seed));
+                scope.spawn(move || (0..3000).for_each(|_| add_one(pool, ids[dice.below(40) as usize])));
             }
         });
         assert_eq!(ids.iter().map(|id| counter(&pool, *id)).sum::<u64>(), 12_000);
@@ -311,15 +311,15 @@ fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
     let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
     let change_all = || {
         ids.iter().for_each(|id| add_one(&pool, *id));
-        pool.drop_unpinned();
+        pool.evict_unpinned();
     };
     let check = |value: u64, why: &str| {
         let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReads::now());
         pool.fetch_ahead(&ids, redoubt_buffer::Access::Normal);
         ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
         assert_eq!(pool.stats().pages_fetched, fetched, "{why}");
-        pool.drop_unpinned();
-        cold_reads.have_grown()
+        pool.evict_unpinned();
+        cold_reads.has_increased()
     };
     change_all();
     pool.set_file_cache_exceeds_memory(true);

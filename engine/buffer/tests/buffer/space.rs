@@ -6,8 +6,8 @@ use std::sync::Barrier;
 use std::thread;
 
 use redoubt_buffer::{
-    BufferPool, Ceiling, EXTENT_PAGES, Fate, Fork, Lsn, MemVolume, PageId, PageVolume, Register, RelKey,
-    RelNode, Space, kinds,
+    BufferPool, ControlRegister, EXTENT_PAGES, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode,
+    ReservedLimit, Space, TransactionOutcome, kinds,
 };
 use redoubt_page::Op;
 
@@ -84,7 +84,7 @@ fn relations_grow_through_every_level_of_the_map() {
 }
 
 #[test]
-fn what_is_freed_is_used_again_and_only_that() {
+fn only_freed_extents_are_reused() {
     let volume = MemVolume::new();
     let space = open(&volume);
     for node in 1..=3 {
@@ -97,8 +97,8 @@ fn what_is_freed_is_used_again_and_only_that() {
     let highest = *blocks(&space).keys().last().unwrap();
     space.drop_relation(key(1), 8).unwrap();
     space.drop_relation(key(3), 9).unwrap();
-    let fate = |xid| Ok(if xid == 9 { Fate::Aborted } else { Fate::Settled });
-    assert_eq!(space.sweep(&mut |_| Ok(Fate::Unsettled)).unwrap(), 0);
+    let fate = |xid| Ok(if xid == 9 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
+    assert_eq!(space.sweep(&mut |_| Ok(TransactionOutcome::Unsettled)).unwrap(), 0);
     assert_eq!(space.sweep(&mut { fate }).unwrap(), 1);
     assert!(space.relation(key(1)).unwrap().is_none());
     assert_eq!(space.drop_relation(key(1), 1).unwrap_err().code().as_str(), "58P01");
@@ -142,7 +142,8 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     let space = open(&volume);
     let xid_of = |node: u32| u64::from(node) + 1000;
     // Odd transactions abort.
-    let mut fate = |xid: u64| Ok(if xid % 2 == 1 { Fate::Aborted } else { Fate::Settled });
+    let mut fate =
+        |xid: u64| Ok(if xid % 2 == 1 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
         (0..node * 4).for_each(|_| extend(&space, node));
@@ -188,7 +189,7 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     }
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
-                        space.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+                        space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
                         discard(space);
                     }
                 }
@@ -202,7 +203,7 @@ fn threads_extend_and_create_without_sharing_a_page() {
 }
 
 #[test]
-fn of_two_who_free_a_relation_one_does() {
+fn concurrent_sweeps_free_a_relation_once() {
     let volume = MemVolume::new();
     let space = open(&volume);
     for node in 1..400 {
@@ -212,7 +213,7 @@ fn of_two_who_free_a_relation_one_does() {
         let start = Barrier::new(2);
         let sweep = || {
             start.wait();
-            space.sweep(&mut |_| Ok(Fate::Settled)).unwrap()
+            space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap()
         };
         let freed: usize = thread::scope(|scope| {
             let sweeps = [scope.spawn(sweep), scope.spawn(sweep)];
@@ -224,7 +225,7 @@ fn of_two_who_free_a_relation_one_does() {
 }
 
 #[test]
-fn a_directory_of_many_pages() {
+fn directory_can_span_many_pages() {
     let volume = MemVolume::new();
     let space = open(&volume);
     let forks = [Fork::Main, Fork::FreeSpace, Fork::Visibility];
@@ -239,21 +240,24 @@ fn a_directory_of_many_pages() {
 }
 
 #[test]
-fn ceilings_precede_their_use() {
+fn reserved_limits_are_logged_before_their_use() {
     let volume = MemVolume::new();
     let space = open(&volume);
-    assert_eq!(space.ceiling(Ceiling::Xid), 3);
-    assert_eq!(space.raise_ceiling(Ceiling::Xid, 100).unwrap(), 100);
-    assert_eq!(space.raise_ceiling(Ceiling::Xid, 50).unwrap(), 100);
-    space.raise_ceiling(Ceiling::Oid, 99_999).unwrap();
-    space.set_register(Register::CatalogVersion, 5).unwrap();
+    assert_eq!(space.reserved_limit(ReservedLimit::Xid), 3);
+    assert_eq!(space.raise_reserved_limit(ReservedLimit::Xid, 100).unwrap(), 100);
+    assert_eq!(space.raise_reserved_limit(ReservedLimit::Xid, 50).unwrap(), 100);
+    space.raise_reserved_limit(ReservedLimit::Oid, 99_999).unwrap();
+    space.set_register(ControlRegister::CatalogVersion, 5).unwrap();
     let before = volume.vdl();
-    space.raise_ceiling(Ceiling::Xid, 200).unwrap();
+    space.raise_reserved_limit(ReservedLimit::Xid, 200).unwrap();
     for (cpl, xid) in [(before, 100), (volume.vdl(), 200), (Lsn::new(2), 3)] {
-        assert_eq!(open(&volume.crashed_at(cpl)).ceiling(Ceiling::Xid), xid);
+        assert_eq!(open(&volume.crashed_at(cpl)).reserved_limit(ReservedLimit::Xid), xid);
     }
     let space = open(&volume);
-    assert_eq!((space.ceiling(Ceiling::Oid), space.register(Register::CatalogVersion)), (99_999, 5));
+    assert_eq!(
+        (space.reserved_limit(ReservedLimit::Oid), space.register(ControlRegister::CatalogVersion)),
+        (99_999, 5)
+    );
     assert_eq!(space.system_identifier(), 42);
 }
 
@@ -273,7 +277,7 @@ fn free_extents_are_discarded_once_and_never_read() {
     let space = open(&volume);
     space.create_relation(key(1), 7).unwrap();
     (0..800 * 16).for_each(|_| extend(&space, 1));
-    space.sweep(&mut |_| Ok(Fate::Aborted)).unwrap();
+    space.sweep(&mut |_| Ok(TransactionOutcome::Aborted)).unwrap();
     // This is a two-page free list in the form that earlier releases left. Its first page is used up before anything is
     // discarded.
     let space = open(&volume);
@@ -287,7 +291,7 @@ fn free_extents_are_discarded_once_and_never_read() {
     discard(&open(&volume));
     assert_eq!(volume.vdl(), end);
     space.drop_relation(key(2), 8).unwrap();
-    space.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+    space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
     discard(&space);
     assert_only_blocks_have_rows(&space);
     volume.assert_pool_matches(space.pool());

@@ -24,7 +24,7 @@ impl Ddl<'_> {
             typisdefined: false,
             typalign: 'i',
             typstorage: 'p',
-            ..super::types::plain_row(oid, name, namespace, owner, SHELL_IO)
+            ..super::types::default_type_row(oid, name, namespace, owner, SHELL_IO)
         })?;
         Ok(oid)
     }
@@ -48,7 +48,7 @@ impl Ddl<'_> {
     /// Fails if the catalogs cannot be updated.
     pub fn redefine_base_type(&self, row: &PgType) -> PgResult<()> {
         for class in [class::PROC, class::TYPE, class::COLLATION] {
-            self.forget_dependencies(
+            self.delete_dependencies(
                 ObjectAddress::type_(row.oid),
                 Some(DependencyKind::Normal),
                 Some(class),

@@ -117,7 +117,7 @@ impl Ddl<'_> {
     }
 
     fn check_column_type(&self, column: &NewColumn) -> PgResult<()> {
-        let info = self.view().type_info_must(column.type_oid)?;
+        let info = self.view().require_type_info(column.type_oid)?;
         if info.typtype == 'p' {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
@@ -180,7 +180,7 @@ impl Ddl<'_> {
         attnum: i16,
         column: &NewColumn,
     ) -> PgResult<PgAttribute> {
-        let info = self.view().type_info_must(column.type_oid)?;
+        let info = self.view().require_type_info(column.type_oid)?;
         Ok(PgAttribute {
             attrelid: relation,
             attname: column.name.clone(),
@@ -295,9 +295,9 @@ impl Ddl<'_> {
             row.attmissingval = fresh.attmissingval;
         })?;
         let address = ObjectAddress::column(relation, attnum);
-        self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::TYPE))?;
-        self.forget_statistics(address)?;
-        self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::COLLATION))?;
+        self.delete_dependencies(address, Some(DependencyKind::Normal), Some(class::TYPE))?;
+        self.remove_statistics(address)?;
+        self.delete_dependencies(address, Some(DependencyKind::Normal), Some(class::COLLATION))?;
         self.record_dependency(address, ObjectAddress::type_(column.type_oid), DependencyKind::Normal)?;
         let collation = ObjectAddress::new(class::COLLATION, column.collation);
         self.record_dependency(address, collation, DependencyKind::Normal)

@@ -88,7 +88,7 @@ impl Ddl<'_> {
             row.datacl = row.datacl.as_ref().map(|acl| acl.with_owner(row.datdba, owner));
             row.datdba = owner;
         })?;
-        self.change_owner_note(ObjectAddress::new(class::DATABASE, oid), owner)
+        self.change_owner_dependency(ObjectAddress::new(class::DATABASE, oid), owner)
     }
 
     /// Sets a database's ACL. `None` means the default privileges.
@@ -117,7 +117,7 @@ impl Ddl<'_> {
         self.remove_all::<PgDbRoleSetting>(index::DB_ROLE_SETTING, &[Datum::Oid(oid)])?;
         self.remove_all::<PgShdepend>(index::SHDEPEND_DEPENDER, &[Datum::Oid(oid)])?;
         let address = ObjectAddress::new(class::DATABASE, oid);
-        self.forget_roles(address, None)?;
+        self.delete_shared_dependencies(address, None)?;
         self.set_comment(address, None)?;
         self.remove(id, &row)
     }

@@ -1,6 +1,6 @@
 //! Default privileges for newly created objects: ALTER DEFAULT PRIVILEGES (`pg_default_acl`).
 
-use super::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use super::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use crate::acl::{Acl, AclItem, AclObject};
 use crate::rows::PgDefaultAcl;
 use crate::store::RowId;
@@ -8,11 +8,11 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
 /// The OID of the system index `pg_default_acl_role_nsp_obj_index`.
-const ROLE_SCHEMA_KIND: Oid = 827;
+const DEFAULT_ACL_ROLE_INDEX: Oid = 827;
 
 impl Ddl<'_> {
-    pub(super) fn give_default_type_acl(&self, row: &crate::rows::PgType) -> PgResult<()> {
-        match self.acl_of_new('T', AclObject::Type, row.typowner, row.typnamespace)? {
+    pub(super) fn apply_default_type_acl(&self, row: &crate::rows::PgType) -> PgResult<()> {
+        match self.initial_acl('T', AclObject::Type, row.typowner, row.typnamespace)? {
             None => Ok(()),
             acl => self.set_type_acl(row.oid, acl),
         }
@@ -29,7 +29,8 @@ impl Ddl<'_> {
         schema: Oid,
         letter: char,
     ) -> PgResult<Option<(RowId, PgDefaultAcl)>> {
-        let rows = self.find::<PgDefaultAcl>(ROLE_SCHEMA_KIND, &[Datum::Oid(role), Datum::Oid(schema)])?;
+        let rows =
+            self.find::<PgDefaultAcl>(DEFAULT_ACL_ROLE_INDEX, &[Datum::Oid(role), Datum::Oid(schema)])?;
         Ok(rows.into_iter().find(|(_, row)| row.defaclobjtype == letter))
     }
 
@@ -43,7 +44,7 @@ impl Ddl<'_> {
         match (known, acl) {
             (None, None) => Ok(()),
             (Some((_, row)), None) => {
-                self.drop_objects(&[address(row.oid)], Behavior::Restrict)?;
+                self.drop_objects(&[address(row.oid)], DeletionBehavior::Restrict)?;
                 Ok(())
             }
             (Some((id, old)), Some(acl)) => {
@@ -62,11 +63,11 @@ impl Ddl<'_> {
                     defaclacl: acl,
                 };
                 let schema = [ObjectAddress::new(class::NAMESPACE, schema)];
-                let goes_with: &[ObjectAddress] = if schema[0].object == 0 { &[] } else { &schema };
+                let automatic: &[ObjectAddress] = if schema[0].object == 0 { &[] } else { &schema };
                 self.create_object(
                     &row,
                     oid,
-                    &ObjectTies { owner: role, goes_with, ..ObjectTies::default() },
+                    &ObjectDependencies { owner: role, automatic, ..ObjectDependencies::default() },
                 )?;
                 self.record_acl_roles(address(oid), role, &roles)
             }
@@ -78,7 +79,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn acl_of_new(
+    pub fn initial_acl(
         &self,
         letter: char,
         kind: AclObject,

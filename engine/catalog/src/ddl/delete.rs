@@ -14,7 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 /// What happens to objects that depend on a dropped one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Behavior {
+pub enum DeletionBehavior {
     /// The drop fails if there are dependent objects.
     Restrict,
     /// Dependent objects are dropped too.
@@ -23,7 +23,7 @@ pub enum Behavior {
 
 /// The result of a drop.
 #[derive(Debug, Default)]
-pub struct Dropped {
+pub struct DropResult {
     /// All dropped objects, in deletion order.
     pub objects: Vec<ObjectAddress>,
     /// Notices to send to the client.
@@ -35,32 +35,32 @@ const MAX_REPORTED: usize = 100;
 
 /// Flags that describe why an object is in the set to drop.
 #[derive(Clone, Copy, Debug, Default)]
-struct Reached {
+struct DropFlags {
     /// The object was named in the drop request.
     original: bool,
     /// The object is dropped automatically with another object in the set, so it is not reported and RESTRICT does not
     /// apply.
-    silently: bool,
+    automatic: bool,
     /// The object is a column whose whole relation is also being dropped.
-    as_part: bool,
+    is_subobject: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Target {
     object: ObjectAddress,
-    reached: Reached,
+    flags: DropFlags,
     /// The object whose drop caused this one to be added to the set.
-    because_of: Option<ObjectAddress>,
+    dependee: Option<ObjectAddress>,
 }
 
-struct Search<'s> {
+struct DependencySearch<'s> {
     targets: Vec<Target>,
     /// Indexes into `targets`, by class and OID. A relation's entry also lists its columns.
     positions: FxHashMap<(Oid, Oid), Vec<usize>>,
     /// The path of the depth-first search, from an original object to the current one.
-    stack: Vec<(ObjectAddress, Reached)>,
+    stack: Vec<(ObjectAddress, DropFlags)>,
     originals: &'s [ObjectAddress],
-    locks: bool,
+    take_locks: bool,
 }
 
 impl Ddl<'_> {
@@ -68,7 +68,11 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// `2BP01` if other objects depend on them, if one is part of another object, or if one is required by the system.
-    pub fn drop_objects(&self, objects: &[ObjectAddress], behavior: Behavior) -> PgResult<Dropped> {
+    pub fn drop_objects(
+        &self,
+        objects: &[ObjectAddress],
+        behavior: DeletionBehavior,
+    ) -> PgResult<DropResult> {
         self.drop_set(objects, behavior, None, &FxHashSet::default())
     }
 
@@ -76,7 +80,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::drop_objects`].
-    pub fn drop_dependents(&self, object: ObjectAddress, behavior: Behavior) -> PgResult<Dropped> {
+    pub fn drop_dependents(&self, object: ObjectAddress, behavior: DeletionBehavior) -> PgResult<DropResult> {
         self.drop_set(&[object], behavior, Some(object), &FxHashSet::default())
     }
 
@@ -96,14 +100,14 @@ impl Ddl<'_> {
     pub fn drop_unlocked(&self, object: ObjectAddress) -> PgResult<()> {
         let originals = [object];
         let search = self.search_unlocked(&originals)?;
-        self.note_dropped(&search, &search.targets.iter().map(|target| target.object).collect())?;
+        self.record_dropped_objects(&search, &search.targets.iter().map(|target| target.object).collect())?;
         search.targets.iter().try_for_each(|target| self.drop_one(target.object))
     }
 
-    fn search_unlocked<'s>(&self, originals: &'s [ObjectAddress; 1]) -> PgResult<Search<'s>> {
-        let mut search = Search::new(originals, false);
-        self.collect(originals[0], Reached { original: true, ..Reached::default() }, None, &mut search)?;
-        self.report(&search, Behavior::Restrict, originals, &mut Dropped::default())?;
+    fn search_unlocked<'s>(&self, originals: &'s [ObjectAddress; 1]) -> PgResult<DependencySearch<'s>> {
+        let mut search = DependencySearch::new(originals, false);
+        self.collect(originals[0], DropFlags { original: true, ..DropFlags::default() }, None, &mut search)?;
+        self.report(&search, DeletionBehavior::Restrict, originals, &mut DropResult::default())?;
         Ok(search)
     }
 
@@ -113,32 +117,37 @@ impl Ddl<'_> {
     fn drop_set(
         &self,
         objects: &[ObjectAddress],
-        behavior: Behavior,
+        behavior: DeletionBehavior,
         kept: Option<ObjectAddress>,
         locked: &FxHashSet<ObjectAddress>,
-    ) -> PgResult<Dropped> {
+    ) -> PgResult<DropResult> {
         // One search must see one state of the catalogs.
-        if let Some(fixed) = self.store.fixed(crate::store::Moment::Now) {
+        if let Some(fixed) = self.store.at_fixed_snapshot(crate::store::StoreSnapshot::Current) {
             return Ddl::new(&*fixed, self.path).drop_set(objects, behavior, kept, locked);
         }
-        let mut search = Search::new(objects, true);
+        let mut search = DependencySearch::new(objects, true);
         for object in objects {
             self.store.lock_for_drop(*object)?;
             if locked.is_empty() || object_row(self.store, *object)?.is_some() {
-                self.collect(*object, Reached { original: true, ..Reached::default() }, None, &mut search)?;
+                self.collect(
+                    *object,
+                    DropFlags { original: true, ..DropFlags::default() },
+                    None,
+                    &mut search,
+                )?;
             }
         }
         let found: FxHashSet<ObjectAddress> = search.targets.iter().map(|target| target.object).collect();
         if !found.is_subset(locked)
-            && let Some(newer) = self.store.newer()?
+            && let Some(newer) = self.store.at_newer_snapshot()?
         {
             return Ddl::new(&*newer, self.path).drop_set(objects, behavior, kept, &found);
         }
-        let mut dropped = Dropped::default();
+        let mut dropped = DropResult::default();
         self.report(&search, behavior, objects, &mut dropped)?;
-        self.note_dropped(&search, &found)?;
+        self.record_dropped_objects(&search, &found)?;
         for target in search.targets.iter().filter(|target| Some(target.object) != kept) {
-            if !target.reached.as_part {
+            if !target.flags.is_subobject {
                 self.drop_one(target.object)?;
             }
             dropped.objects.push(target.object);
@@ -148,11 +157,15 @@ impl Ddl<'_> {
 
     /// Records the identities of the objects to be dropped, because event triggers need their names after they are
     /// gone.
-    fn note_dropped(&self, search: &Search<'_>, set: &FxHashSet<ObjectAddress>) -> PgResult<()> {
+    fn record_dropped_objects(
+        &self,
+        search: &DependencySearch<'_>,
+        set: &FxHashSet<ObjectAddress>,
+    ) -> PgResult<()> {
         let Some(journal) = self.store.journal().filter(|journal| journal.lock().is_some()) else {
             return Ok(());
         };
-        for &Target { object: address, reached, .. } in search.targets.iter().rev() {
+        for &Target { object: address, flags, .. } in search.targets.iter().rev() {
             let Some(identity) = self.view().identify(address)? else { continue };
             // PostgreSQL records a normal dependency of a CHECK constraint on its columns, in addition to the automatic
             // one.
@@ -165,13 +178,13 @@ impl Ddl<'_> {
                         set.contains(&ObjectAddress { class: row.refclassid, object: row.refobjid, sub })
                     })
             };
-            let normal = !reached.original && !reached.silently
-                || self.dependencies_of(address)?.iter().any(is_reason);
+            let normal =
+                !flags.original && !flags.automatic || self.dependencies_of(address)?.iter().any(is_reason);
             if let Some(journal) = &mut *journal.lock() {
                 journal.dropped.push(super::DroppedObject {
                     address,
                     identity,
-                    original: reached.original,
+                    original: flags.original,
                     normal,
                 });
             }
@@ -183,9 +196,9 @@ impl Ddl<'_> {
     fn collect(
         &self,
         object: ObjectAddress,
-        reached: Reached,
-        because_of: Option<ObjectAddress>,
-        search: &mut Search<'_>,
+        reached: DropFlags,
+        dependee: Option<ObjectAddress>,
+        search: &mut DependencySearch<'_>,
     ) -> PgResult<()> {
         if search.is_on_stack(object, reached) || search.is_target(object, reached) {
             return Ok(());
@@ -199,25 +212,25 @@ impl Ddl<'_> {
                 ),
             ));
         }
-        if let Some(owner) = self.owner_to_drop_instead(object, because_of, search)? {
+        if let Some(owner) = self.owner_to_drop_instead(object, dependee, search)? {
             // Drop the owning object instead. The search then reaches this object again as its dependent.
-            let through = Reached { original: false, ..reached };
-            if search.locks {
+            let through = DropFlags { original: false, ..reached };
+            if search.take_locks {
                 self.store.lock_for_drop(owner)?;
             }
-            return self.collect(owner, through, because_of, search);
+            return self.collect(owner, through, dependee, search);
         }
         search.stack.push((object, reached));
-        for (dependent, silently) in self.direct_dependents(object)? {
-            if search.locks {
+        for (dependent, automatic) in self.direct_dependents(object)? {
+            if search.take_locks {
                 self.store.lock_for_drop(dependent)?;
             }
-            let how = Reached { silently, ..Reached::default() };
+            let how = DropFlags { automatic, ..DropFlags::default() };
             self.collect(dependent, how, Some(object), search)?;
         }
-        let (_, reached) = search.stack.pop().expect("it was pushed above");
+        let (_, flags) = search.stack.pop().expect("it was pushed above");
         search.positions.entry((object.class, object.object)).or_default().push(search.targets.len());
-        search.targets.push(Target { object, reached, because_of });
+        search.targets.push(Target { object, flags, dependee });
         Ok(())
     }
 
@@ -226,7 +239,7 @@ impl Ddl<'_> {
         &self,
         object: ObjectAddress,
         because_of: Option<ObjectAddress>,
-        search: &Search<'_>,
+        search: &DependencySearch<'_>,
     ) -> PgResult<Option<ObjectAddress>> {
         let (mut partition_owner, mut whole) = (None, None);
         for row in self.dependencies_of(object)? {
@@ -239,7 +252,7 @@ impl Ddl<'_> {
                 // A script may drop its own extension's members.
                 Some(DependencyKind::Extension) if self.creating_extension() == Some(owner.object) => {}
                 Some(DependencyKind::Internal | DependencyKind::Extension) => {
-                    if because_of.is_some_and(is_whole) || search.is_under_way(owner) {
+                    if because_of.is_some_and(is_whole) || search.is_being_visited(owner) {
                         continue;
                     }
                     if because_of.is_none() {
@@ -253,7 +266,7 @@ impl Ddl<'_> {
                     return Ok(Some(owner));
                 }
                 Some(DependencyKind::PartitionPrimary | DependencyKind::PartitionSecondary) => {
-                    if because_of.is_some_and(is_whole) || search.is_under_way(owner) {
+                    if because_of.is_some_and(is_whole) || search.is_being_visited(owner) {
                         return Ok(None);
                     }
                     if row.deptype == 'P' || partition_owner.is_none() {
@@ -264,12 +277,12 @@ impl Ddl<'_> {
             }
         }
         match partition_owner.or(whole) {
-            Some(owner) if because_of.is_none() => Err(self.part_of_another(object, owner)?),
+            Some(owner) if because_of.is_none() => Err(self.required_by_owner_error(object, owner)?),
             other => Ok(other),
         }
     }
 
-    fn part_of_another(&self, object: ObjectAddress, owner: ObjectAddress) -> PgResult<PgError> {
+    fn required_by_owner_error(&self, object: ObjectAddress, owner: ObjectAddress) -> PgResult<PgError> {
         let owner = self.describe(owner)?;
         Ok(PgError::new(
             code::DEPENDENT_OBJECTS_STILL_EXIST,
@@ -301,26 +314,26 @@ impl Ddl<'_> {
     /// Fails if RESTRICT forbids the drop. Otherwise adds a notice that lists the objects the drop cascades to.
     fn report(
         &self,
-        search: &Search<'_>,
-        behavior: Behavior,
+        search: &DependencySearch<'_>,
+        behavior: DeletionBehavior,
         asked: &[ObjectAddress],
-        dropped: &mut Dropped,
+        dropped: &mut DropResult,
     ) -> PgResult<()> {
         let mentioned: Vec<&Target> = search
             .targets
             .iter()
             .rev()
             .filter(|target| {
-                let Reached { original, silently, as_part } = target.reached;
-                !original && !silently && !as_part
+                let DropFlags { original, automatic, is_subobject } = target.flags;
+                !original && !automatic && !is_subobject
             })
             .collect();
         let Some(first) = mentioned.first() else { return Ok(()) };
         let mut lines = Vec::new();
         for target in mentioned.iter().take(MAX_REPORTED) {
             let object = self.describe(target.object)?;
-            lines.push(match (behavior, target.because_of) {
-                (Behavior::Restrict, Some(needed)) => {
+            lines.push(match (behavior, target.dependee) {
+                (DeletionBehavior::Restrict, Some(needed)) => {
                     format!("{object} depends on {}", self.describe(needed)?)
                 }
                 _ => format!("drop cascades to {object}"),
@@ -331,7 +344,7 @@ impl Ddl<'_> {
             let objects = if more == 1 { "object" } else { "objects" };
             lines.push(format!("and {more} other {objects} (see server log for list)"));
         }
-        if behavior == Behavior::Restrict {
+        if behavior == DeletionBehavior::Restrict {
             let message = match asked {
                 [object] => {
                     format!("cannot drop {} because other objects depend on it", self.describe(*object)?)
@@ -385,14 +398,14 @@ impl Ddl<'_> {
                 self.remove_object_row(object)?;
             }
             class::LARGE_OBJECT => {
-                self.remove_pieces(object.object, 0)?;
+                self.remove_chunks(object.object, 0)?;
                 self.remove_object_row(object)?;
             }
             _ => self.remove_object_row(object)?,
         }
-        self.forget_dependencies(object, None, None)?;
+        self.delete_dependencies(object, None, None)?;
         if object.sub == 0 {
-            self.forget_roles(object, None)?;
+            self.delete_shared_dependencies(object, None)?;
         } else {
             self.record_acl_roles(object, 0, &[])?;
         }
@@ -466,40 +479,46 @@ fn covers(whole: ObjectAddress, object: ObjectAddress) -> bool {
         && (whole.sub == 0 || whole.sub == object.sub)
 }
 
-impl<'s> Search<'s> {
-    fn new(originals: &'s [ObjectAddress], locks: bool) -> Self {
-        Search { targets: Vec::new(), positions: FxHashMap::default(), stack: Vec::new(), originals, locks }
+impl<'s> DependencySearch<'s> {
+    fn new(originals: &'s [ObjectAddress], take_locks: bool) -> Self {
+        DependencySearch {
+            targets: Vec::new(),
+            positions: FxHashMap::default(),
+            stack: Vec::new(),
+            originals,
+            take_locks,
+        }
     }
 
     /// Whether the object (or, for a column, its relation) is already on the search stack. If so, merges `reached` into
     /// its flags.
-    fn is_on_stack(&mut self, object: ObjectAddress, reached: Reached) -> bool {
+    fn is_on_stack(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| covers(*other, object)) else {
             return false;
         };
         known.original |= reached.original;
-        known.silently |= reached.silently;
+        known.automatic |= reached.automatic;
         true
     }
 
-    fn is_under_way(&self, object: ObjectAddress) -> bool {
+    fn is_being_visited(&self, object: ObjectAddress) -> bool {
         self.stack.iter().any(|(other, _)| covers(*other, object))
     }
 
     /// Whether the object is already in the set. A column counts as present if its relation is. If the object is a
     /// relation, any of its columns in the set are marked as subobjects.
-    fn is_target(&mut self, object: ObjectAddress, reached: Reached) -> bool {
+    fn is_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let mut known = false;
         for at in self.positions.get(&(object.class, object.object)).into_iter().flatten() {
             let target = &mut self.targets[*at];
             if target.object == object {
-                target.reached.original |= reached.original;
-                target.reached.silently |= reached.silently;
+                target.flags.original |= reached.original;
+                target.flags.automatic |= reached.automatic;
                 known = true;
             } else if covers(target.object, object) {
                 known = true;
             } else if covers(object, target.object) {
-                target.reached.as_part = true;
+                target.flags.is_subobject = true;
             }
         }
         known

@@ -33,12 +33,12 @@ impl Ddl<'_> {
             let base = self.view().base_type(referenced.object, -1)?.0;
             return self.record_dependency(
                 dependent,
-                ObjectAddress::column(self.view().type_must(base)?.typrelid, referenced.sub as i16),
+                ObjectAddress::column(self.view().require_type(base)?.typrelid, referenced.sub as i16),
                 kind,
             );
         }
         if kind == DependencyKind::Normal && referenced.class != class::RELATION {
-            self.hold(referenced)?;
+            self.lock_referenced_object(referenced)?;
             // An object that may store values of a row type also locks the type against changes to its attributes.
             if referenced.class == class::TYPE && [class::RELATION, class::TYPE].contains(&dependent.class) {
                 self.store.lock_against_drop(referenced, LockMode::RowShare)?;
@@ -58,12 +58,12 @@ impl Ddl<'_> {
 
     /// Locks a referenced object against being dropped, and fails if it was dropped concurrently. A DROP cannot see
     /// dependencies recorded by uncommitted transactions, so one of the two must wait.
-    fn hold(&self, object: ObjectAddress) -> PgResult<()> {
+    fn lock_referenced_object(&self, object: ObjectAddress) -> PgResult<()> {
         if self.store.lock_against_drop(object, LockMode::AccessShare)?
-            && let Some(newer) = self.store.newer()?
+            && let Some(newer) = self.store.at_newer_snapshot()?
             && object_row(&*newer, object)?.is_none()
         {
-            let first = self.store.fixed(crate::store::Moment::First);
+            let first = self.store.at_fixed_snapshot(crate::store::StoreSnapshot::Initial);
             for store in first.as_deref().into_iter().chain([self.store]) {
                 if object_row(store, object)?.is_some() {
                     let by_kind = redoubt_version::Behavior::DroppedReferencesByKind.is_on();
@@ -132,7 +132,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn forget_dependencies(
+    pub fn delete_dependencies(
         &self,
         object: ObjectAddress,
         kind: Option<DependencyKind>,
@@ -152,7 +152,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn forget_dependency(&self, dependent: ObjectAddress, referenced: ObjectAddress) -> PgResult<()> {
+    pub fn delete_dependency(&self, dependent: ObjectAddress, referenced: ObjectAddress) -> PgResult<()> {
         for (id, row) in self.find::<PgDepend>(index::DEPEND_DEPENDER, &object_key(dependent))? {
             let to = ObjectAddress { class: row.refclassid, object: row.refobjid, sub: row.refobjsubid };
             if to == referenced && row.objsubid == dependent.sub {
@@ -183,7 +183,7 @@ impl Ddl<'_> {
                 self.remove(id, &row)?;
             } else {
                 if to.class != class::RELATION {
-                    self.hold(to)?;
+                    self.lock_referenced_object(to)?;
                 }
                 let new = PgDepend { refobjid: to.object, refobjsubid: to.sub, ..row.clone() };
                 self.update(id, &row, &new)?;
@@ -204,8 +204,8 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn change_owner_note(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
-        self.forget_roles(object, Some(OWNER))?;
+    pub fn change_owner_dependency(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
+        self.delete_shared_dependencies(object, Some(OWNER))?;
         self.record_owner(object, owner)
     }
 
@@ -214,7 +214,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn record_acl_roles(&self, object: ObjectAddress, owner: Oid, roles: &[Oid]) -> PgResult<()> {
-        self.forget_roles(object, Some(ACL))?;
+        self.delete_shared_dependencies(object, Some(ACL))?;
         let mut roles: Vec<Oid> = roles.iter().copied().filter(|role| *role != 0 && *role != owner).collect();
         roles.sort_unstable();
         roles.dedup();
@@ -226,7 +226,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn record_policy_roles(&self, policy: ObjectAddress, roles: &[Oid]) -> PgResult<()> {
-        self.forget_roles(policy, None)?;
+        self.delete_shared_dependencies(policy, None)?;
         let roles: std::collections::BTreeSet<Oid> =
             roles.iter().copied().filter(|role| *role != 0).collect();
         roles.into_iter().try_for_each(|role| self.record_role(policy, role, 'r'))
@@ -253,7 +253,7 @@ impl Ddl<'_> {
     fn record_tablespace(&self, object: ObjectAddress, tablespace: Oid) -> PgResult<()> {
         const TABLESPACE: char = 't';
         let place = ObjectAddress::new(class::TABLESPACE, tablespace);
-        self.forget_roles(object, Some(TABLESPACE))?;
+        self.delete_shared_dependencies(object, Some(TABLESPACE))?;
         self.record_shared(object, place, TABLESPACE)
     }
 
@@ -265,7 +265,7 @@ impl Ddl<'_> {
         if shared.is_pinned() {
             return Ok(());
         }
-        self.hold(shared)?;
+        self.lock_referenced_object(shared)?;
         self.insert(&PgShdepend {
             dbid: self.database_of(object),
             classid: object.class,
@@ -283,7 +283,11 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub(crate) fn forget_roles(&self, object: ObjectAddress, deptype: Option<char>) -> PgResult<()> {
+    pub(crate) fn delete_shared_dependencies(
+        &self,
+        object: ObjectAddress,
+        deptype: Option<char>,
+    ) -> PgResult<()> {
         let mut key = vec![Datum::Oid(self.database_of(object))];
         key.extend(object_key(object));
         for (id, row) in self.find::<PgShdepend>(index::SHDEPEND_DEPENDER, &key)? {

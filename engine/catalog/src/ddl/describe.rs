@@ -14,9 +14,9 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
 /// Describes a catalog whose objects have names: what messages call such an object, and which columns name it.
-pub(super) struct Named {
+pub(super) struct NamedClass {
     pub(super) class: Oid,
-    pub(super) word: &'static str,
+    pub(super) kind_name: &'static str,
     /// The column that holds the name.
     pub(super) name: &'static str,
     /// The column that holds the schema.
@@ -24,19 +24,19 @@ pub(super) struct Named {
 }
 
 /// Returns the naming information for an object class, or `None` if it is not in the table of named classes.
-pub(super) fn named_class(class: Oid) -> Option<&'static Named> {
-    NAMED.iter().find(|named| named.class == class)
+pub(super) fn named_class(class: Oid) -> Option<&'static NamedClass> {
+    NAMED_CLASSES.iter().find(|named| named.class == class)
 }
 
 macro_rules! named {
     ($($class:ident, $word:literal, $name:literal $(, $schema:literal)?;)*) => {
-        &[$(Named { class: class::$class, word: $word, name: $name, schema: named!(@ $($schema)?) },)*]
+        &[$(NamedClass { class: class::$class, kind_name: $word, name: $name, schema: named!(@ $($schema)?) },)*]
     };
     (@ $schema:literal) => { Some($schema) };
     (@) => { None };
 }
 
-static NAMED: &[Named] = named! {
+static NAMED_CLASSES: &[NamedClass] = named! {
     ROLE, "role", "rolname";
     DATABASE, "database", "datname";
     TABLESPACE, "tablespace", "spcname";
@@ -86,39 +86,39 @@ impl CatalogView<'_> {
         let oid = object.object;
         Ok(match object.class {
             class::RELATION if object.sub != 0 => {
-                let relation = self.described_relation(oid)?;
+                let relation = self.relation_to_describe(oid)?;
                 let column = relation.attributes.get(object.sub as usize - 1);
-                let column = column.ok_or_else(|| lost("attribute", oid))?;
+                let column = column.ok_or_else(|| lookup_failed("attribute", oid))?;
                 format!("column {} of {}", column.attname, self.describe_relation(oid, path)?)
             }
             class::RELATION => self.describe_relation(oid, path)?,
             class::TYPE => format!("type {}", self.format_type(oid, None, path)?),
             class::PROC => {
-                let row = self.proc_by_oid(oid)?.ok_or_else(|| lost("function", oid))?;
+                let row = self.proc_by_oid(oid)?.ok_or_else(|| lookup_failed("function", oid))?;
                 format!("function {}", self.function_signature(&row, path)?)
             }
             class::CONSTRAINT => self.describe_constraint(oid, path)?,
             class::ATTRDEF => {
-                let row: PgAttrdef = self.one(index::ATTRDEF_OID, oid)?;
+                let row: PgAttrdef = self.required_row(index::ATTRDEF_OID, oid)?;
                 let column = ObjectAddress::column(row.adrelid, row.adnum);
                 format!("default value for {}", self.describe_object(column, path)?)
             }
             class::REWRITE => {
-                let row: PgRewrite = self.one(index::REWRITE_OID, oid)?;
+                let row: PgRewrite = self.required_row(index::REWRITE_OID, oid)?;
                 format!("rule {} on {}", row.rulename, self.describe_relation(row.ev_class, path)?)
             }
             class::TRIGGER => {
-                let row: PgTrigger = self.one(index::TRIGGER_OID, oid)?;
+                let row: PgTrigger = self.required_row(index::TRIGGER_OID, oid)?;
                 format!("trigger {} on {}", row.tgname, self.describe_relation(row.tgrelid, path)?)
             }
             class::POLICY => {
-                let row: PgPolicy = self.one(index::POLICY_OID, oid)?;
+                let row: PgPolicy = self.required_row(index::POLICY_OID, oid)?;
                 format!("policy {} on {}", row.polname, self.describe_relation(row.polrelid, path)?)
             }
             class::MEMBERSHIP => self.describe_membership(oid)?,
             class::DEFAULT_ACL => {
                 const DEFAULT_ACL_OID: Oid = 828;
-                let row: crate::rows::PgDefaultAcl = self.one(DEFAULT_ACL_OID, oid)?;
+                let row: crate::rows::PgDefaultAcl = self.required_row(DEFAULT_ACL_OID, oid)?;
                 let objects = match row.defaclobjtype {
                     'r' => "relations",
                     'S' => "sequences",
@@ -136,52 +136,58 @@ impl CatalogView<'_> {
                 format!("default privileges on new {objects} belonging to role {role}{schema}")
             }
             class::CAST => {
-                let row: PgCast = self.one(index::CAST_OID, oid)?;
+                let row: PgCast = self.required_row(index::CAST_OID, oid)?;
                 let source = self.format_type(row.castsource, None, path)?;
                 format!("cast from {source} to {}", self.format_type(row.casttarget, None, path)?)
             }
             class::TRANSFORM => self.describe_transform(oid, path)?,
             class::OPERATOR => format!("operator {}", self.operator_signature(oid, path)?),
             class::OPCLASS => {
-                let row: PgOpclass = self.one(index::OPCLASS_OID, oid)?;
-                self.describe_method_part("class", row.opcnamespace, &row.opcname, row.opcmethod, path)?
+                let row: PgOpclass = self.required_row(index::OPCLASS_OID, oid)?;
+                self.describe_opclass_or_family("class", row.opcnamespace, &row.opcname, row.opcmethod, path)?
             }
             class::OPFAMILY => {
-                let row: PgOpfamily = self.one(index::OPFAMILY_OID, oid)?;
-                self.describe_method_part("family", row.opfnamespace, &row.opfname, row.opfmethod, path)?
+                let row: PgOpfamily = self.required_row(index::OPFAMILY_OID, oid)?;
+                self.describe_opclass_or_family(
+                    "family",
+                    row.opfnamespace,
+                    &row.opfname,
+                    row.opfmethod,
+                    path,
+                )?
             }
             class::AMOP | class::AMPROC => self.describe_family_member(object, path)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.describe_pair(object, path)?
+                self.describe_association(object, path)?
             }
             class::LARGE_OBJECT => format!("large object {oid}"),
             _ => self.describe_named(object, path)?,
         })
     }
 
-    fn one<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<R> {
+    fn required_row<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<R> {
         let found = self.probe(index, &[Datum::Oid(oid)])?.pop();
-        found.ok_or_else(|| lost(R::CATALOG.name, oid))
+        found.ok_or_else(|| lookup_failed(R::CATALOG.name, oid))
     }
 
-    fn described_relation(&self, oid: Oid) -> PgResult<std::sync::Arc<crate::Relation>> {
-        self.relation_by_oid(oid)?.ok_or_else(|| lost("relation", oid))
+    fn relation_to_describe(&self, oid: Oid) -> PgResult<std::sync::Arc<crate::Relation>> {
+        self.relation_by_oid(oid)?.ok_or_else(|| lookup_failed("relation", oid))
     }
 
     fn describe_relation(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let relation = self.described_relation(oid)?;
+        let relation = self.relation_to_describe(oid)?;
         let name = self.relation_name(&relation, path)?;
-        Ok(format!("{} {name}", relation_word(relation.kind)))
+        Ok(format!("{} {name}", relkind_name(relation.kind)))
     }
 
     fn describe_transform(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let row: PgTransform = self.one(index::TRANSFORM_OID, oid)?;
+        let row: PgTransform = self.required_row(index::TRANSFORM_OID, oid)?;
         let language = self.describe_object(ObjectAddress::new(class::LANGUAGE, row.trflang), path)?;
         Ok(format!("transform for {} {language}", self.format_type(row.trftype, None, path)?))
     }
 
     fn describe_constraint(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let row = self.constraint_by_oid(oid)?.ok_or_else(|| lost("constraint", oid))?;
+        let row = self.constraint_by_oid(oid)?.ok_or_else(|| lookup_failed("constraint", oid))?;
         Ok(if row.conrelid != 0 {
             format!("constraint {} on {}", row.conname, self.describe_relation(row.conrelid, path)?)
         } else {
@@ -194,7 +200,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// `XX000` if there is no such operator. Also fails if a catalog page cannot be read.
     pub fn operator_signature(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let row: PgOperator = self.one(index::OPERATOR_OID, oid)?;
+        let row: PgOperator = self.required_row(index::OPERATOR_OID, oid)?;
         let same = |other: &PgOperator| {
             (&other.oprname, other.oprleft, other.oprright) == (&row.oprname, row.oprleft, row.oprright)
         };
@@ -205,7 +211,7 @@ impl CatalogView<'_> {
         let mut text = String::new();
         if seen != Some(oid) {
             let schema = self.namespace_by_oid(row.oprnamespace)?;
-            let schema = schema.ok_or_else(|| lost("schema", row.oprnamespace))?;
+            let schema = schema.ok_or_else(|| lookup_failed("schema", row.oprnamespace))?;
             text = format!("{}.", quote_identifier(&schema.nspname));
         }
         let argument = |oid| -> PgResult<String> {
@@ -216,7 +222,7 @@ impl CatalogView<'_> {
 
     fn describe_family_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let (_, row) =
-            object_row(self.store(), object)?.ok_or_else(|| lost("family member", object.object))?;
+            object_row(self.store(), object)?.ok_or_else(|| lookup_failed("family member", object.object))?;
         let (number, types, family, member) = if object.class == class::AMOP {
             let row = crate::rows::PgAmop::from_datums(&row)?;
             let member = ObjectAddress::new(class::OPERATOR, row.amopopr);
@@ -233,7 +239,7 @@ impl CatalogView<'_> {
         Ok(format!("{word} {number} ({}, {}) of {family}: {signature}", left?, right?))
     }
 
-    fn describe_method_part(
+    fn describe_opclass_or_family(
         &self,
         word: &str,
         schema: Oid,
@@ -243,7 +249,8 @@ impl CatalogView<'_> {
     ) -> PgResult<String> {
         let visible = path.contains(&schema) || schema == super::PG_CATALOG;
         let name = self.quote_in_schema((!visible).then_some(schema), name)?;
-        let method = self.access_method_by_oid(method)?.ok_or_else(|| lost("access method", method))?;
+        let method =
+            self.access_method_by_oid(method)?.ok_or_else(|| lookup_failed("access method", method))?;
         Ok(format!("operator {word} {name} for access method {}", method.amname))
     }
 
@@ -251,7 +258,8 @@ impl CatalogView<'_> {
         let unknown = || PgError::internal(format!("unrecognized object class: {}", object.class));
         let named = named_class(object.class).ok_or_else(unknown)?;
         let catalog = system_catalog(object.class).ok_or_else(unknown)?;
-        let row = object_row(self.store(), object)?.ok_or_else(|| lost(named.word, object.object))?.1;
+        let row =
+            object_row(self.store(), object)?.ok_or_else(|| lookup_failed(named.kind_name, object.object))?.1;
         let name = row[catalog.column(named.name)].as_str()?;
         let schema = match named.schema {
             Some(column) => Some(row[catalog.column(column)].as_oid()?),
@@ -259,8 +267,8 @@ impl CatalogView<'_> {
         };
         let hidden = schema.filter(|schema| !self.routine_path(path).contains(schema));
         Ok(match (schema, hidden) {
-            (None, _) => format!("{} {name}", named.word),
-            (Some(_), hidden) => format!("{} {}", named.word, self.quote_in_schema(hidden, name)?),
+            (None, _) => format!("{} {name}", named.kind_name),
+            (Some(_), hidden) => format!("{} {}", named.kind_name, self.quote_in_schema(hidden, name)?),
         })
     }
 }
@@ -281,7 +289,7 @@ pub(super) fn object_row(
     Ok(found)
 }
 
-pub(super) fn relation_word(kind: char) -> &'static str {
+pub(super) fn relkind_name(kind: char) -> &'static str {
     match kind {
         'r' | 'p' => "table",
         'i' | 'I' => "index",
@@ -295,6 +303,6 @@ pub(super) fn relation_word(kind: char) -> &'static str {
     }
 }
 
-fn lost(what: &str, oid: Oid) -> PgError {
+fn lookup_failed(what: &str, oid: Oid) -> PgError {
     PgError::internal(format!("cache lookup failed for {what} {oid}"))
 }

@@ -1,6 +1,6 @@
 //! Adds and renames the labels of enum types.
 
-use super::{Ddl, NewEnumLabel};
+use super::{Ddl, EnumLabelPosition};
 use crate::enum_positions::{self, number_between, pairs_between};
 use crate::index_oids as index;
 use crate::rows::{PgEnum, PgSeclabel};
@@ -23,7 +23,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` if the label exists, `22023` if the BEFORE or AFTER label does not, `54000` if no sort position is left
     /// at that point.
-    pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: NewEnumLabel<'_>) -> PgResult<()> {
+    pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: EnumLabelPosition<'_>) -> PgResult<()> {
         let members = self.view().enum_members(type_oid)?;
         if members.iter().any(|member| &*member.enumlabel == label) {
             return Err(PgError::new(
@@ -42,9 +42,9 @@ impl Ddl<'_> {
         };
         // The new label goes before the member at this index.
         let at = match place {
-            NewEnumLabel::Last => members.len(),
-            NewEnumLabel::Before(neighbour) => find(neighbour)?,
-            NewEnumLabel::After(neighbour) => find(neighbour)? + 1,
+            EnumLabelPosition::Last => members.len(),
+            EnumLabelPosition::Before(neighbour) => find(neighbour)?,
+            EnumLabelPosition::After(neighbour) => find(neighbour)? + 1,
         };
         let values = members.iter().map(|row| EnumValue { oid: row.oid, sort: row.enumsortorder });
         self.insert_label_at(type_oid, label, &Vec::from_iter(values), at)

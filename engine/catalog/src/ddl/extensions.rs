@@ -2,8 +2,8 @@
 
 use super::describe::{named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
-use crate::facts;
 use crate::index_oids as index;
+use crate::initial_data;
 use crate::rows::{PgClass, PgDepend, PgExtension, PgInitPrivs, PgLanguage, PgNamespace, PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
@@ -43,11 +43,11 @@ pub struct ExtensionScript {
 
 impl ExtensionScript {
     /// Creates the state for a statement that has not created any objects yet.
-    pub fn of(extension: Oid) -> Self {
+    pub fn new(extension: Oid) -> Self {
         ExtensionScript { extension, created: Vec::new() }
     }
 
-    pub(crate) fn note_inserted(&mut self, class: Oid, row: &[Datum]) {
+    pub(crate) fn record_inserted(&mut self, class: Oid, row: &[Datum]) {
         if let (true, Some(Datum::Oid(oid))) = (MEMBER_CLASSES.contains(&class), row.first()) {
             self.created.push(ObjectAddress::new(class, *oid));
         }
@@ -57,7 +57,7 @@ impl ExtensionScript {
 impl Ddl<'_> {
     /// Returns the OID of the named extension if it is preinstalled in every new database.
     pub fn initial_extension(name: &str) -> Option<Oid> {
-        facts::typed::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
+        initial_data::typed_rows::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
     }
 
     /// Recreates the functions and languages of a preinstalled extension that was dropped, with their original OIDs.
@@ -65,14 +65,14 @@ impl Ddl<'_> {
     /// # Errors
     /// `23505` if one of them already exists. Also fails if a catalog page cannot be written.
     pub fn restore_initial_members(&self, extension: Oid) -> PgResult<()> {
-        let members = facts::members_of(extension);
-        for row in facts::typed::<PgProc>().iter().filter(|row| members.contains(&row.oid)) {
+        let members = initial_data::members_of(extension);
+        for row in initial_data::typed_rows::<PgProc>().iter().filter(|row| members.contains(&row.oid)) {
             self.insert(row)?;
         }
-        for row in facts::typed::<PgLanguage>().iter().filter(|row| members.contains(&row.oid)) {
+        for row in initial_data::typed_rows::<PgLanguage>().iter().filter(|row| members.contains(&row.oid)) {
             self.insert(row)?;
         }
-        for row in facts::typed::<PgDepend>().iter().filter(|row| members.contains(&row.objid)) {
+        for row in initial_data::typed_rows::<PgDepend>().iter().filter(|row| members.contains(&row.objid)) {
             self.insert(row)?;
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Ddl<'_> {
                 matches!(row.relkind, 'i' | 'I' | 't' | 'c')
             }
             class::TYPE => {
-                has(DependencyKind::Internal) && self.view().type_must(object.object)?.typtype != 'm'
+                has(DependencyKind::Internal) && self.view().require_type(object.object)?.typtype != 'm'
             }
             _ => false,
         };
@@ -217,7 +217,7 @@ impl Ddl<'_> {
             index::INIT_PRIVS_OBJECT,
             &[Datum::Oid(member.object), Datum::Oid(member.class)],
         )?;
-        self.forget_dependency(member, ObjectAddress::new(class::EXTENSION, extension))
+        self.delete_dependency(member, ObjectAddress::new(class::EXTENSION, extension))
     }
 
     /// Marks `table` as a configuration table of the extension, with the condition that selects the rows `pg_dump`
@@ -244,7 +244,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn note_granted(&self, object: ObjectAddress) -> PgResult<()> {
+    pub fn record_extension_privileges(&self, object: ObjectAddress) -> PgResult<()> {
         match self.creating_extension() {
             Some(_) if MEMBER_CLASSES.contains(&object.class) => self.record_initial_privileges(object),
             _ => Ok(()),

@@ -1,6 +1,6 @@
 //! Foreign key definitions, and the triggers that enforce them.
 
-use super::{Behavior, Ddl, DependencyKind, ObjectAddress, class};
+use super::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgConstraint, PgTrigger};
 use crate::trigger::{CHECK_INSERT, CHECK_UPDATE, RECHECK_KEY};
@@ -110,8 +110,8 @@ impl Ddl<'_> {
     pub fn drop_key_triggers(&self, constraint: Oid, which: fn(&PgTrigger) -> bool) -> PgResult<()> {
         for trigger in self.triggers_of(constraint)?.into_iter().filter(which) {
             let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
-            self.forget_dependencies(address, Some(DependencyKind::Internal), None)?;
-            self.drop_objects(&[address], Behavior::Restrict)?;
+            self.delete_dependencies(address, Some(DependencyKind::Internal), None)?;
+            self.drop_objects(&[address], DeletionBehavior::Restrict)?;
         }
         Ok(())
     }

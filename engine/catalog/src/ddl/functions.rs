@@ -27,7 +27,7 @@ impl Ddl<'_> {
     pub fn find_function(&self, schema: Oid, name: &str, arguments: &[Oid]) -> PgResult<Option<Oid>> {
         let procs = self.view().procs_by_name(name)?;
         let found = procs.iter().find(|row| row.pronamespace == schema && row.proargtypes == arguments);
-        Ok(found.map(|row| row.oid).filter(|oid| !PgProc::gives_way(*oid)))
+        Ok(found.map(|row| row.oid).filter(|oid| !PgProc::is_displaceable(*oid)))
     }
 
     /// Frees a name for a new function by renaming any displaceable built-in function with that name in the schema.
@@ -37,13 +37,14 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     fn free_function_name(&self, schema: Oid, name: &str) -> PgResult<()> {
         let procs = self.view().procs_by_name(name)?;
-        procs.iter().filter(|row| row.pronamespace == schema && PgProc::gives_way(row.oid)).try_for_each(
-            |row| {
+        procs
+            .iter()
+            .filter(|row| row.pronamespace == schema && PgProc::is_displaceable(row.oid))
+            .try_for_each(|row| {
                 self.change::<PgProc>(index::PROC_OID, row.oid, |row| {
                     row.proname = format!("redoubt_{name}").into()
                 })
-            },
-        )
+            })
     }
 
     /// Creates a function, or replaces the function `replaces`, and returns its OID. The caller must check that the
@@ -62,7 +63,7 @@ impl Ddl<'_> {
                 })?;
                 let address = ObjectAddress::new(class::PROC, oid);
                 for kind in [DependencyKind::Normal, DependencyKind::Auto] {
-                    self.forget_dependencies(address, Some(kind), None)?;
+                    self.delete_dependencies(address, Some(kind), None)?;
                 }
                 self.remove_all::<PgAggregate>(index::AGGREGATE_FNOID, &[Datum::Oid(oid)])?;
                 oid
@@ -74,7 +75,7 @@ impl Ddl<'_> {
                     Some(acl) => Some(acl.clone()),
                     None => {
                         let row = &new.row;
-                        self.acl_of_new('f', AclObject::Function, row.proowner, row.pronamespace)?
+                        self.initial_acl('f', AclObject::Function, row.proowner, row.pronamespace)?
                     }
                 };
                 let address = ObjectAddress::new(class::PROC, oid);

@@ -52,17 +52,17 @@ impl Identity {
             class::PUBLICATION_NAMESPACE => "publication namespace",
             class::TRANSFORM => "transform",
             class::PARAMETER_ACL => "parameter ACL",
-            _ => named_class(catalog).ok_or_else(unknown)?.word,
+            _ => named_class(catalog).ok_or_else(unknown)?.kind_name,
         })
     }
 
-    fn of(text: String, names: Vec<String>, args: Vec<String>) -> Identity {
+    fn from_parts(text: String, names: Vec<String>, args: Vec<String>) -> Identity {
         Identity { text, names, args, ..Identity::default() }
     }
 
-    fn part(mut self, name: &str) -> Identity {
+    fn into_subobject(mut self, name: &str) -> Identity {
         self.names.push(name.into());
-        Identity::of(format!("{} on {}", quote_identifier(name), self.text), self.names, Vec::new())
+        Identity::from_parts(format!("{} on {}", quote_identifier(name), self.text), self.names, Vec::new())
     }
 }
 
@@ -78,29 +78,35 @@ impl CatalogView<'_> {
             class::RELATION => return self.identify_relation(object),
             class::TYPE => {
                 let (row, text) = (PgType::from_datums(&row)?, self.full_type_name(object.object)?);
-                Identity { names: vec![text.clone()], text, ..self.named_in(row.typnamespace, &row.typname)? }
+                Identity {
+                    names: vec![text.clone()],
+                    text,
+                    ..self.identity_in_schema(row.typnamespace, &row.typname)?
+                }
             }
             class::PROC | class::OPERATOR | class::CAST => self.identify_by_types(object, &row)?,
             class::CONSTRAINT | class::ATTRDEF | class::REWRITE | class::TRIGGER | class::POLICY => {
-                self.identify_part(object, &row)?
+                self.identify_subobject(object, &row)?
             }
-            class::AMOP | class::AMPROC => self.identify_member(object, &row)?,
+            class::AMOP | class::AMPROC => self.identify_opfamily_member(object, &row)?,
             class::LARGE_OBJECT => {
-                Identity::of(object.object.to_string(), vec![object.object.to_string()], Vec::new())
+                Identity::from_parts(object.object.to_string(), vec![object.object.to_string()], Vec::new())
             }
             class::MEMBERSHIP => {
-                Identity::of(self.describe_membership(object.object)?, Vec::new(), Vec::new())
+                Identity::from_parts(self.describe_membership(object.object)?, Vec::new(), Vec::new())
             }
             class::TRANSFORM => {
                 let row = PgTransform::from_datums(&row)?;
-                let (name, language) =
-                    (self.full_type_name(row.trftype)?, self.known(class::LANGUAGE, row.trflang)?.names);
+                let (name, language) = (
+                    self.full_type_name(row.trftype)?,
+                    self.identify_existing(class::LANGUAGE, row.trflang)?.names,
+                );
                 let on = redoubt_version::Behavior::ShortTransformIdentity.choose("", " on");
-                Identity::of(format!("for {name}{on} language {}", language[0]), vec![name], language)
+                Identity::from_parts(format!("for {name}{on} language {}", language[0]), vec![name], language)
             }
             class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.identify_pair(object, &row)?
+                self.identify_association(object, &row)?
             }
             _ => self.identify_named(object, &row)?,
         };
@@ -111,8 +117,8 @@ impl CatalogView<'_> {
     }
 
     /// Describes a user mapping or a publication member.
-    pub(super) fn describe_pair(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
-        let Identity { names, args, .. } = self.known(object.class, object.object)?;
+    pub(super) fn describe_association(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+        let Identity { names, args, .. } = self.identify_existing(object.class, object.object)?;
         let member = match object.class {
             class::USER_MAPPING => return Ok(format!("user mapping for {} on server {}", names[0], args[0])),
             class::PUBLICATION_NAMESPACE => format!("schema {}", names[0]),
@@ -126,30 +132,30 @@ impl CatalogView<'_> {
 
     pub(super) fn describe_membership(&self, oid: Oid) -> PgResult<String> {
         let row: crate::rows::PgAuthMembers = self.row_by_oid(oid)?;
-        let [member, role] = [row.member, row.roleid].map(|oid| self.known(class::ROLE, oid));
+        let [member, role] = [row.member, row.roleid].map(|oid| self.identify_existing(class::ROLE, oid));
         Ok(format!("membership of role {} in role {}", member?.names[0], role?.names[0]))
     }
 
-    fn known(&self, class: Oid, oid: Oid) -> PgResult<Identity> {
+    fn identify_existing(&self, class: Oid, oid: Oid) -> PgResult<Identity> {
         let found = self.identify(ObjectAddress::new(class, oid))?;
         found.ok_or_else(|| {
             PgError::internal(format!("cache lookup failed for object {oid} of class {class}"))
         })
     }
 
-    fn named_in(&self, schema: Oid, name: &str) -> PgResult<Identity> {
+    fn identity_in_schema(&self, schema: Oid, name: &str) -> PgResult<Identity> {
         let schema = self.namespace_by_oid(schema)?.map(|row| match row.nspname.starts_with("pg_temp_") {
             true => "pg_temp".to_string(),
             false => row.nspname.to_string(),
         });
         let names = schema.iter().cloned().chain([name.to_string()]).collect();
         let text = quote_qualified(schema.as_deref(), name);
-        Ok(Identity { schema, name: Some(name.into()), ..Identity::of(text, names, Vec::new()) })
+        Ok(Identity { schema, name: Some(name.into()), ..Identity::from_parts(text, names, Vec::new()) })
     }
 
     /// Returns a type's schema-qualified name. Only types that are keywords in the SQL grammar are left unqualified.
     fn full_type_name(&self, oid: Oid) -> PgResult<String> {
-        let row = &self.type_must(oid)?.row;
+        let row = &self.require_type(oid)?.row;
         if let Some(element) = self.array_element(oid)?.filter(|_| row.typstorage != 'p') {
             return Ok(self.full_type_name(element)? + "[]");
         }
@@ -159,7 +165,7 @@ impl CatalogView<'_> {
         Ok(if row.typnamespace == PG_CATALOG && is_word {
             shown
         } else {
-            self.named_in(row.typnamespace, &row.typname)?.text
+            self.identity_in_schema(row.typnamespace, &row.typname)?.text
         })
     }
 
@@ -172,8 +178,8 @@ impl CatalogView<'_> {
 
     fn identify_relation(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
         let Some(relation) = self.relation_by_oid(object.object)? else { return Ok(None) };
-        let kind = super::describe::relation_word(relation.kind).to_string();
-        let mut identity = Identity { kind, ..self.named_in(relation.namespace, &relation.name)? };
+        let kind = super::describe::relkind_name(relation.kind).to_string();
+        let mut identity = Identity { kind, ..self.identity_in_schema(relation.namespace, &relation.name)? };
         if object.sub != 0 {
             let column = relation.attributes.iter().find(|row| i32::from(row.attnum) == object.sub);
             let Some(column) = column else { return Ok(None) };
@@ -194,13 +200,16 @@ impl CatalogView<'_> {
                     _ => "function",
                 };
                 (
-                    Identity { kind: kind.into(), ..self.named_in(row.pronamespace, &row.proname)? },
+                    Identity {
+                        kind: kind.into(),
+                        ..self.identity_in_schema(row.pronamespace, &row.proname)?
+                    },
                     row.proargtypes,
                 )
             }
             class::OPERATOR => {
                 let row = PgOperator::from_datums(row)?;
-                let named = self.named_in(row.oprnamespace, &row.oprname)?;
+                let named = self.identity_in_schema(row.oprnamespace, &row.oprname)?;
                 let text = format!("{}.{}", quote_identifier(&named.names[0]), row.oprname);
                 (Identity { text, ..named }, vec![row.oprleft, row.oprright])
             }
@@ -208,7 +217,11 @@ impl CatalogView<'_> {
                 let row = PgCast::from_datums(row)?;
                 let (source, target) =
                     (self.full_type_name(row.castsource)?, self.full_type_name(row.casttarget)?);
-                return Ok(Identity::of(format!("({source} AS {target})"), vec![source], vec![target]));
+                return Ok(Identity::from_parts(
+                    format!("({source} AS {target})"),
+                    vec![source],
+                    vec![target],
+                ));
             }
         };
         (identity.name, identity.args) = (None, self.full_type_names(&types)?);
@@ -217,7 +230,7 @@ impl CatalogView<'_> {
         Ok(identity)
     }
 
-    fn identify_part(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_subobject(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
         let (table, name) = match object.class {
             class::REWRITE => PgRewrite::from_datums(row).map(|row| (row.ev_class, row.rulename))?,
             class::TRIGGER => PgTrigger::from_datums(row).map(|row| (row.tgrelid, row.tgname))?,
@@ -226,33 +239,34 @@ impl CatalogView<'_> {
                 let row = PgAttrdef::from_datums(row)?;
                 let column =
                     self.identify(ObjectAddress::column(row.adrelid, row.adnum))?.unwrap_or_default();
-                return Ok(Identity::of(format!("for {}", column.text), column.names, Vec::new()));
+                return Ok(Identity::from_parts(format!("for {}", column.text), column.names, Vec::new()));
             }
             _ => {
                 let row = PgConstraint::from_datums(row)?;
                 let (word, whole) = match row.conrelid {
-                    0 => ("domain", self.known(class::TYPE, row.contypid)?),
-                    table => ("table", self.known(class::RELATION, table)?),
+                    0 => ("domain", self.identify_existing(class::TYPE, row.contypid)?),
+                    table => ("table", self.identify_existing(class::RELATION, table)?),
                 };
                 let (kind, schema) = (format!("{word} constraint"), whole.schema.clone());
-                let mut identity = Identity { kind, schema, ..whole.part(&row.conname) };
+                let mut identity = Identity { kind, schema, ..whole.into_subobject(&row.conname) };
                 if row.conrelid == 0 {
                     identity.args.extend(identity.names.pop());
                 }
                 return Ok(identity);
             }
         };
-        Ok(self.known(class::RELATION, table)?.part(&name))
+        Ok(self.identify_existing(class::RELATION, table)?.into_subobject(&name))
     }
 
     /// Identifies a `pg_amop` or `pg_amproc` row. Both start with the same columns: OID, family, left and right type,
     /// and a number.
-    fn identify_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_opfamily_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
         let word = if object.class == class::AMOP { "operator" } else { "function" };
-        let (mut family, number) = (self.known(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
+        let (mut family, number) =
+            (self.identify_existing(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
         let types = self.full_type_names(&[row[2].as_oid()?, row[3].as_oid()?])?;
         family.names.push(number.to_string());
-        Ok(Identity::of(
+        Ok(Identity::from_parts(
             format!("{word} {number} ({}) of {}", types.join(", "), family.text),
             family.names,
             types,
@@ -260,7 +274,7 @@ impl CatalogView<'_> {
     }
 
     fn identify_default_acl(&self, row: &PgDefaultAcl) -> PgResult<Identity> {
-        let Identity { mut text, mut names, .. } = self.known(class::ROLE, row.defaclrole)?;
+        let Identity { mut text, mut names, .. } = self.identify_existing(class::ROLE, row.defaclrole)?;
         if let Some(schema) = self.identify(ObjectAddress::new(class::NAMESPACE, row.defaclnamespace))? {
             text += &format!(" in schema {}", schema.text);
             names.extend(schema.names);
@@ -273,20 +287,36 @@ impl CatalogView<'_> {
             'L' => "large objects",
             _ => "schemas",
         };
-        Ok(Identity::of(format!("for role {text} on {objects}"), names, vec![row.defaclobjtype.into()]))
+        Ok(Identity::from_parts(
+            format!("for role {text} on {objects}"),
+            names,
+            vec![row.defaclobjtype.into()],
+        ))
     }
 
     /// Identifies a user mapping or a publication member, whose row links two objects in its second and third columns.
-    fn identify_pair(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_association(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
         let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
         let (member, link, whole) = if object.class == class::USER_MAPPING {
-            let user = if first == 0 { self.named_in(0, "public")? } else { self.known(class::ROLE, first)? };
-            (user, "on server", self.known(class::FOREIGN_SERVER, second)?)
+            let user = if first == 0 {
+                self.identity_in_schema(0, "public")?
+            } else {
+                self.identify_existing(class::ROLE, first)?
+            };
+            (user, "on server", self.identify_existing(class::FOREIGN_SERVER, second)?)
         } else {
             let of = if object.class == class::PUBLICATION_REL { class::RELATION } else { class::NAMESPACE };
-            (self.known(of, second)?, "in publication", self.known(class::PUBLICATION, first)?)
+            (
+                self.identify_existing(of, second)?,
+                "in publication",
+                self.identify_existing(class::PUBLICATION, first)?,
+            )
         };
-        Ok(Identity::of(format!("{} {link} {}", member.text, whole.names[0]), member.names, whole.names))
+        Ok(Identity::from_parts(
+            format!("{} {link} {}", member.text, whole.names[0]),
+            member.names,
+            whole.names,
+        ))
     }
 
     fn identify_named(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
@@ -294,9 +324,9 @@ impl CatalogView<'_> {
             return Err(PgError::unsupported(format!("identifying a {}", Identity::kind_of(object.class)?)));
         };
         let schema = named.schema.map_or(Ok(0), |column| row[catalog.column(column)].as_oid())?;
-        let mut identity = self.named_in(schema, row[catalog.column(named.name)].as_str()?)?;
+        let mut identity = self.identity_in_schema(schema, row[catalog.column(named.name)].as_str()?)?;
         if matches!(object.class, class::OPCLASS | class::OPFAMILY) {
-            let method = self.known(class::ACCESS_METHOD, row[1].as_oid()?)?;
+            let method = self.identify_existing(class::ACCESS_METHOD, row[1].as_oid()?)?;
             identity.text += &format!(" USING {}", method.text);
             identity.names.splice(..0, method.names);
         }

@@ -116,7 +116,7 @@ impl Ddl<'_> {
         self.insert(&index_row(new, oid))?;
         if !table.class.relhasindex {
             // `relhasindex` is only a hint, and several indexes may be created concurrently.
-            self.note_in_relation(table.oid, |row| row.relhasindex = true)?;
+            self.update_relation_in_place(table.oid, |row| row.relhasindex = true)?;
         }
         match constraint {
             Some(constraint) => self.record_dependency(
@@ -213,7 +213,7 @@ impl Ddl<'_> {
             // The key order is derived from these family members, so the index depends on them.
             if new.method == BTREE
                 && let Some(row) = self.view().opclass_by_oid(column.opclass)?
-                && let Some(order) = self.view().borrowed_order(row.opcfamily, row.opcintype)?
+                && let Some(order) = self.view().derived_order(row.opcfamily, row.opcintype)?
             {
                 referenced.extend(order.members.map(|member| ObjectAddress::new(class::AMOP, member.oid)));
             }
@@ -234,9 +234,9 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn give_index_to_constraint(&self, index: Oid, constraint: Oid) -> PgResult<()> {
+    pub fn attach_index_to_constraint(&self, index: Oid, constraint: Oid) -> PgResult<()> {
         let address = ObjectAddress::relation(index);
-        self.forget_dependencies(address, Some(DependencyKind::Auto), Some(class::RELATION))?;
+        self.delete_dependencies(address, Some(DependencyKind::Auto), Some(class::RELATION))?;
         let owner = ObjectAddress::new(class::CONSTRAINT, constraint);
         self.record_dependency(address, owner, DependencyKind::Internal)
     }
@@ -245,7 +245,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn add_index_to(&self, index: Oid, parent: Oid, partition: Oid) -> PgResult<()> {
+    pub fn attach_partition_index(&self, index: Oid, parent: Oid, partition: Oid) -> PgResult<()> {
         self.insert(&PgInherits {
             inhrelid: index,
             inhparent: parent,

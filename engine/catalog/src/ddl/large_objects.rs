@@ -9,11 +9,11 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
-const PIECE_BYTES: u64 = 2048;
+const CHUNK_BYTES: u64 = 2048;
 /// The maximum size of a large object. It follows from the chunk number being an `integer`.
-pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * PIECE_BYTES;
+pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * CHUNK_BYTES;
 
-fn key(oid: Oid, piece: u64) -> [Datum; 2] {
+fn chunk_key(oid: Oid, piece: u64) -> [Datum; 2] {
     [Datum::Oid(oid), Datum::Int4(piece as i32)]
 }
 
@@ -33,8 +33,8 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn large_object_bytes(&self, oid: Oid) -> PgResult<u64> {
-        let Some(last) = self.pieces(oid)?.into_iter().max() else { return Ok(0) };
-        Ok(last * PIECE_BYTES + self.piece(oid, last)?.len() as u64)
+        let Some(last) = self.chunk_numbers(oid)?.into_iter().max() else { return Ok(0) };
+        Ok(last * CHUNK_BYTES + self.read_chunk(oid, last)?.len() as u64)
     }
 
     /// Reads up to `length` bytes at offset `start`. `known_size` is a lower bound on the object's size. It is updated,
@@ -47,17 +47,17 @@ impl CatalogView<'_> {
         oid: Oid,
         start: u64,
         length: u64,
-        reached: &mut u64,
+        known_size: &mut u64,
     ) -> PgResult<Vec<u8>> {
         let (mut bytes, mut at, mut end) = (Vec::new(), start, (start + length).min(MAX_LARGE_OBJECT_BYTES));
         while at < end {
-            let first = at - at % PIECE_BYTES;
-            let mut piece = self.piece(oid, at / PIECE_BYTES)?;
-            if first + (piece.len() as u64) < end.min(first + PIECE_BYTES) && *reached < end {
-                *reached = self.large_object_bytes(oid)?;
-                end = end.min(*reached).max(at);
+            let first = at - at % CHUNK_BYTES;
+            let mut piece = self.read_chunk(oid, at / CHUNK_BYTES)?;
+            if first + (piece.len() as u64) < end.min(first + CHUNK_BYTES) && *known_size < end {
+                *known_size = self.large_object_bytes(oid)?;
+                end = end.min(*known_size).max(at);
             }
-            let stop = end.min(first + PIECE_BYTES);
+            let stop = end.min(first + CHUNK_BYTES);
             piece.resize((stop - first) as usize, 0);
             bytes.extend_from_slice(&piece[(at - first) as usize..]);
             at = stop;
@@ -65,12 +65,12 @@ impl CatalogView<'_> {
         Ok(bytes)
     }
 
-    fn piece(&self, oid: Oid, number: u64) -> PgResult<Vec<u8>> {
-        let found = self.probe::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(oid, number))?.pop();
+    fn read_chunk(&self, oid: Oid, number: u64) -> PgResult<Vec<u8>> {
+        let found = self.probe::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number))?.pop();
         Ok(found.map(|row| row.data).unwrap_or_default())
     }
 
-    fn pieces(&self, oid: Oid) -> PgResult<Vec<u64>> {
+    fn chunk_numbers(&self, oid: Oid) -> PgResult<Vec<u64>> {
         let mut numbers = Vec::new();
         self.store().probe(
             &catalog_of::<PgLargeobject>().indexes[0],
@@ -103,7 +103,7 @@ impl Ddl<'_> {
         self.insert(&PgLargeobjectMetadata { oid, lomowner: owner, lomacl: None })?;
         let object = ObjectAddress::new(class::LARGE_OBJECT, oid);
         self.record_owner(object, owner)?;
-        match self.acl_of_new('L', crate::acl::AclObject::LargeObject, owner, 0)? {
+        match self.initial_acl('L', crate::acl::AclObject::LargeObject, owner, 0)? {
             None => Ok(oid),
             acl => self.set_object_acl(object, acl).map(|()| oid),
         }
@@ -119,9 +119,9 @@ impl Ddl<'_> {
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
         while !bytes.is_empty() {
-            let within = (at % PIECE_BYTES) as usize;
-            let (part, rest) = bytes.split_at(bytes.len().min(PIECE_BYTES as usize - within));
-            self.change_piece(oid, at / PIECE_BYTES, |data| {
+            let within = (at % CHUNK_BYTES) as usize;
+            let (part, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES as usize - within));
+            self.update_chunk(oid, at / CHUNK_BYTES, |data| {
                 data.resize(data.len().max(within + part.len()), 0);
                 data[within..][..part.len()].copy_from_slice(part);
             })?;
@@ -135,19 +135,19 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
-        self.remove_pieces(oid, length / PIECE_BYTES + 1)?;
-        self.change_piece(oid, length / PIECE_BYTES, |data| data.resize((length % PIECE_BYTES) as usize, 0))
+        self.remove_chunks(oid, length / CHUNK_BYTES + 1)?;
+        self.update_chunk(oid, length / CHUNK_BYTES, |data| data.resize((length % CHUNK_BYTES) as usize, 0))
     }
 
-    pub(super) fn remove_pieces(&self, oid: Oid, first: u64) -> PgResult<()> {
-        let mut numbers = self.view().pieces(oid)?.into_iter().filter(|number| *number >= first);
+    pub(super) fn remove_chunks(&self, oid: Oid, first: u64) -> PgResult<()> {
+        let mut numbers = self.view().chunk_numbers(oid)?.into_iter().filter(|number| *number >= first);
         numbers.try_for_each(|number| {
-            self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(oid, number))
+            self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number))
         })
     }
 
-    fn change_piece(&self, loid: Oid, number: u64, edit: impl FnOnce(&mut Vec<u8>)) -> PgResult<()> {
-        let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(loid, number))?.pop();
+    fn update_chunk(&self, loid: Oid, number: u64, edit: impl FnOnce(&mut Vec<u8>)) -> PgResult<()> {
+        let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number))?.pop();
         let data = found.as_ref().map(|(_, old)| old.data.clone()).unwrap_or_default();
         let mut new = PgLargeobject { loid, pageno: number as i32, data };
         edit(&mut new.data);

@@ -94,7 +94,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn name_not_null_constraints(&self) -> PgResult<()> {
+    pub fn create_missing_not_null_constraints(&self) -> PgResult<()> {
         let mut classes = self.view().scan::<PgClass>()?;
         classes.retain(|row| !is_built_in(row.oid) && matches!(row.relkind, 'r' | 'p' | 'f'));
         let (mut stack, mut done) = (Vec::from_iter(classes.iter().map(|row| row.oid)), HashSet::new());
@@ -106,7 +106,7 @@ impl Ddl<'_> {
             } else if done.insert(oid) {
                 for column in table.attributes.iter().filter(|column| column.attnotnull) {
                     if table.not_null_constraint(&column.attname).is_none() {
-                        self.name_not_null(&table, column)?;
+                        self.create_missing_not_null(&table, column)?;
                     }
                 }
                 self.inherit_identities(oid)?;
@@ -122,7 +122,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    fn name_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<()> {
+    fn create_missing_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<()> {
         let mut new = self.implied_not_null(table, column)?;
         new.is_local |= column.attislocal;
         self.create_constraint(&new).map(drop)

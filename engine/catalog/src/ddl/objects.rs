@@ -1,7 +1,7 @@
 //! Generic DDL for objects that consist only of a catalog row and its dependencies: operators, casts, operator classes,
 //! collations, policies, extensions, text search objects, servers and publications.
 
-use super::describe::{Named, named_class, object_row};
+use super::describe::{NamedClass, named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::acl::{Acl, AclObject, PARAMETER_OWNER};
 use crate::rows::{CatalogRow, Field};
@@ -12,15 +12,15 @@ use redoubt_functions::{Datum, Oid};
 
 /// The schema, owner and dependencies of a new object.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ObjectTies<'a> {
+pub struct ObjectDependencies<'a> {
     /// The object's schema, or 0 if objects of its kind have none.
     pub namespace: Oid,
     /// The object's owner, or 0 if objects of its kind have none.
     pub owner: Oid,
     /// Normal dependencies: these objects cannot be dropped before the new object.
-    pub needs: &'a [ObjectAddress],
+    pub normal: &'a [ObjectAddress],
     /// Automatic dependencies: dropping one of these objects also drops the new object.
-    pub goes_with: &'a [ObjectAddress],
+    pub automatic: &'a [ObjectAddress],
     /// An internal dependency: the object that the new object is a part of.
     pub part_of: Option<ObjectAddress>,
 }
@@ -30,17 +30,22 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// `23505` if the row violates a unique index. Also fails if a catalog page cannot be written.
-    pub fn create_object<R: CatalogRow>(&self, row: &R, oid: Oid, ties: &ObjectTies<'_>) -> PgResult<()> {
+    pub fn create_object<R: CatalogRow>(
+        &self,
+        row: &R,
+        oid: Oid,
+        dependencies: &ObjectDependencies<'_>,
+    ) -> PgResult<()> {
         self.insert(row)?;
         let address = ObjectAddress::new(R::CATALOG.oid, oid);
-        let schema = ObjectAddress::new(class::NAMESPACE, ties.namespace);
+        let schema = ObjectAddress::new(class::NAMESPACE, dependencies.namespace);
         self.record_dependency(address, schema, DependencyKind::Normal)?;
-        self.record_dependencies(address, ties.needs, DependencyKind::Normal)?;
-        self.record_dependencies(address, ties.goes_with, DependencyKind::Auto)?;
-        if let Some(whole) = ties.part_of {
+        self.record_dependencies(address, dependencies.normal, DependencyKind::Normal)?;
+        self.record_dependencies(address, dependencies.automatic, DependencyKind::Auto)?;
+        if let Some(whole) = dependencies.part_of {
             self.record_dependency(address, whole, DependencyKind::Internal)?;
         }
-        if ties.owner == 0 { Ok(()) } else { self.record_owner(address, ties.owner) }
+        if dependencies.owner == 0 { Ok(()) } else { self.record_owner(address, dependencies.owner) }
     }
 
     /// Renames an object that has a name and possibly a schema. Relations, columns, constraints, types, schemas, roles
@@ -49,7 +54,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` (`42723` for a function) if the new name is in use, `XX000` if there is no such object.
     pub fn rename_object(&self, object: ObjectAddress, name: &str) -> PgResult<()> {
-        let (catalog, named) = self.named(object)?;
+        let (catalog, named) = self.catalog_and_naming(object)?;
         let row = self.row_of(object)?;
         let schema = named.schema.map(|column| row[catalog.column(column)].as_oid()).transpose()?;
         self.check_object_name(catalog, named, &row, name, schema)?;
@@ -61,10 +66,10 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`Ddl::rename_object`].
     pub fn move_object(&self, object: ObjectAddress, namespace: Oid) -> PgResult<()> {
-        let (catalog, named) = self.named(object)?;
+        let (catalog, named) = self.catalog_and_naming(object)?;
         let row = self.row_of(object)?;
         let Some(column) = named.schema else {
-            return Err(PgError::internal(format!("{} objects have no schema", named.word)));
+            return Err(PgError::internal(format!("{} objects have no schema", named.kind_name)));
         };
         let name = row[catalog.column(named.name)].as_str()?.to_string();
         self.check_object_name(catalog, named, &row, &name, Some(namespace))?;
@@ -97,7 +102,7 @@ impl Ddl<'_> {
             self.record_acl_roles(object, owner, &super::relations::acl_roles(&acl))?;
         }
         self.set_object_column(object, column, Datum::Oid(owner))?;
-        self.change_owner_note(object, owner)
+        self.change_owner_dependency(object, owner)
     }
 
     /// Sets an object's ACL. `None` means the default privileges.
@@ -134,14 +139,17 @@ impl Ddl<'_> {
     /// If the object's catalog has no column with that name.
     pub fn set_object_column(&self, object: ObjectAddress, column: &str, value: Datum) -> PgResult<()> {
         let catalog = object.catalog()?;
-        let (id, old) = object_row(self.store, object)?.ok_or_else(|| lost(object))?;
+        let (id, old) = object_row(self.store, object)?.ok_or_else(|| lookup_failed(object))?;
         let mut new = old.clone();
         new[catalog.column(column)] = value;
         self.store.update(catalog, id, &old, &new)?;
         Ok(())
     }
 
-    fn named(&self, object: ObjectAddress) -> PgResult<(&'static SystemCatalog, &'static Named)> {
+    fn catalog_and_naming(
+        &self,
+        object: ObjectAddress,
+    ) -> PgResult<(&'static SystemCatalog, &'static NamedClass)> {
         let catalog = system_catalog(object.class);
         catalog
             .zip(named_class(object.class))
@@ -149,14 +157,14 @@ impl Ddl<'_> {
     }
 
     fn row_of(&self, object: ObjectAddress) -> PgResult<Vec<Datum>> {
-        Ok(object_row(self.store, object)?.ok_or_else(|| lost(object))?.1)
+        Ok(object_row(self.store, object)?.ok_or_else(|| lookup_failed(object))?.1)
     }
 
     /// Fails if another object of the same kind has this name in the schema.
     fn check_object_name(
         &self,
         catalog: &'static SystemCatalog,
-        named: &Named,
+        named: &NamedClass,
         row: &[Datum],
         name: &str,
         schema: Option<Oid>,
@@ -203,7 +211,7 @@ impl Ddl<'_> {
         let method = method.map_or_else(String::new, |row| format!(" for access method \"{}\"", row.amname));
         Err(PgError::new(
             code::DUPLICATE_OBJECT,
-            format!("{} \"{name}\"{method} already exists{place}", named.word),
+            format!("{} \"{name}\"{method} already exists{place}", named.kind_name),
         ))
     }
 
@@ -230,7 +238,7 @@ impl CatalogView<'_> {
     /// `XX000` if it does not.
     pub fn row_by_oid<R: CatalogRow>(&self, oid: Oid) -> PgResult<R> {
         let object = ObjectAddress::new(R::CATALOG.oid, oid);
-        R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lost(object))?.1)
+        R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lookup_failed(object))?.1)
     }
 
     /// Returns an object's ACL, or `None` if it has the default privileges.
@@ -283,7 +291,7 @@ impl CatalogView<'_> {
             }
             Ok(())
         })?;
-        Ok((found.map(|(_, oid)| oid), named.word))
+        Ok((found.map(|(_, oid)| oid), named.kind_name))
     }
 
     /// Returns the owner of an object, if objects of its kind have one.
@@ -298,6 +306,6 @@ impl CatalogView<'_> {
     }
 }
 
-fn lost(object: ObjectAddress) -> PgError {
+fn lookup_failed(object: ObjectAddress) -> PgError {
     PgError::internal(format!("cache lookup failed for object {} of class {}", object.object, object.class))
 }

@@ -1,6 +1,6 @@
 //! Operators, and the links between commutators and negators (PostgreSQL's pg_operator.c).
 
-use super::objects::ObjectTies;
+use super::objects::ObjectDependencies;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::PgOperator;
@@ -90,16 +90,16 @@ impl Ddl<'_> {
                 self.record_dependencies(address, &needs, DependencyKind::Normal)?;
             }
             None => {
-                let ties = ObjectTies {
+                let ties = ObjectDependencies {
                     namespace: row.oprnamespace,
                     owner: row.oprowner,
-                    needs: &needs,
-                    ..ObjectTies::default()
+                    normal: &needs,
+                    ..ObjectDependencies::default()
                 };
                 self.create_object(&row, oid, &ties)?;
             }
         }
-        self.link_both(&row)?;
+        self.link_commutator_and_negator(&row)?;
         Ok(oid)
     }
 
@@ -128,19 +128,24 @@ impl Ddl<'_> {
         };
         let row = row_of(key, &blank);
         let needs = [ObjectAddress::type_(row.oprleft), ObjectAddress::type_(row.oprright)];
-        let ties = ObjectTies { namespace: row.oprnamespace, owner, needs: &needs, ..ObjectTies::default() };
+        let ties = ObjectDependencies {
+            namespace: row.oprnamespace,
+            owner,
+            normal: &needs,
+            ..ObjectDependencies::default()
+        };
         self.create_object(&row, oid, &ties)?;
         Ok(oid)
     }
 
-    fn link_both(&self, row: &PgOperator) -> PgResult<()> {
-        self.link(row.oid, row.oprcom, "commutator", |other| &mut other.oprcom)?;
-        self.link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
+    fn link_commutator_and_negator(&self, row: &PgOperator) -> PgResult<()> {
+        self.set_back_link(row.oid, row.oprcom, "commutator", |other| &mut other.oprcom)?;
+        self.set_back_link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
     }
 
     /// Sets the commutator or negator link of `other` to point back to `oid`, unless it already points to another
     /// operator.
-    fn link(
+    fn set_back_link(
         &self,
         oid: Oid,
         other: Oid,
@@ -178,9 +183,9 @@ impl Ddl<'_> {
         let (_, old) = self.find_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
         self.change::<PgOperator>(index::OPERATOR_OID, oid, |row| *row = new.clone())?;
         if (old.oprcom, old.oprnegate) != (new.oprcom, new.oprnegate) {
-            self.link_both(new)?;
+            self.link_commutator_and_negator(new)?;
         }
-        self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::PROC))?;
+        self.delete_dependencies(address, Some(DependencyKind::Normal), Some(class::PROC))?;
         let needs = [function(old.oprcode), function(restrict), function(join)];
         self.record_dependencies(address, &needs, DependencyKind::Normal)
     }

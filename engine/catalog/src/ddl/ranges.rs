@@ -2,7 +2,7 @@
 //! multirange.
 
 use super::functions::NewFunction;
-use super::types::plain_row;
+use super::types::default_type_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::rows::{PgCast, PgProc, PgRange, PgType};
 use redoubt_error::{PgResult, code};
@@ -57,7 +57,7 @@ impl Ddl<'_> {
     /// `42710` if one of the type names is in use. Also fails if a catalog page cannot be written.
     pub fn create_range(&self, new: &NewRange) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
-        let subtype = self.view().type_must(new.range.rngsubtype)?;
+        let subtype = self.view().require_type(new.range.rngsubtype)?;
         let align = if subtype.typalign == 'd' { 'd' } else { 'i' };
         let (array, multirange) = (self.allocate_oid()?, self.allocate_oid()?);
         let (multirange_array, oid) = (self.allocate_oid()?, self.allocate_oid()?);
@@ -67,17 +67,17 @@ impl Ddl<'_> {
             typalign: align,
             typanalyze: RANGE_TYPANALYZE,
             typarray: array,
-            ..plain_row(oid, &new.name, new.namespace, new.owner, RANGE_IO)
+            ..default_type_row(oid, &new.name, new.namespace, new.owner, RANGE_IO)
         };
         self.insert_type(&row)?;
-        let (multirange_schema, multirange_name) = self.multirange_place(new)?;
+        let (multirange_schema, multirange_name) = self.multirange_schema_and_name(new)?;
         let multirange_row = PgType {
             typtype: 'm',
             typcategory: 'R',
             typalign: align,
             typanalyze: MULTIRANGE_TYPANALYZE,
             typarray: multirange_array,
-            ..plain_row(multirange, &multirange_name, multirange_schema, new.owner, MULTIRANGE_IO)
+            ..default_type_row(multirange, &multirange_name, multirange_schema, new.owner, MULTIRANGE_IO)
         };
         self.insert_type(&multirange_row)?;
         let range = PgRange { rngtypid: oid, rngmultitypid: multirange, ..new.range.clone() };
@@ -88,7 +88,7 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    fn multirange_place(&self, new: &NewRange) -> PgResult<(Oid, Arc<str>)> {
+    fn multirange_schema_and_name(&self, new: &NewRange) -> PgResult<(Oid, Arc<str>)> {
         if let Some((namespace, name)) = &new.multirange {
             self.check_type_name(*namespace, name)?;
             return Ok((*namespace, name.clone()));
@@ -150,7 +150,7 @@ impl Ddl<'_> {
     /// if it has none.
     fn create_constructor(
         &self,
-        made: &PgType,
+        result_type: &PgType,
         symbol: &str,
         arguments: &[Oid],
         variadic: Oid,
@@ -158,8 +158,8 @@ impl Ddl<'_> {
         let is_variadic = variadic != 0;
         let row = PgProc {
             oid: 0,
-            proname: made.typname.clone(),
-            pronamespace: made.typnamespace,
+            proname: result_type.typname.clone(),
+            pronamespace: result_type.typnamespace,
             proowner: BOOTSTRAP_SUPERUSER,
             prolang: INTERNAL_LANGUAGE,
             procost: 1.0,
@@ -170,13 +170,13 @@ impl Ddl<'_> {
             prosecdef: false,
             proleakproof: false,
             // Range constructors are not strict, because a NULL bound means unbounded.
-            proisstrict: made.typtype == 'm',
+            proisstrict: result_type.typtype == 'm',
             proretset: false,
             provolatile: 'i',
             proparallel: 's',
             pronargs: arguments.len() as i16,
             pronargdefaults: 0,
-            prorettype: made.oid,
+            prorettype: result_type.oid,
             proargtypes: arguments.to_vec(),
             proallargtypes: is_variadic.then(|| arguments.to_vec()),
             proargmodes: is_variadic.then(|| vec!['v']),
@@ -192,7 +192,7 @@ impl Ddl<'_> {
         let oid =
             self.create_function(&NewFunction { row, aggregate: None, referenced: Vec::new() }, None)?;
         let function = ObjectAddress::new(class::PROC, oid);
-        self.record_dependency(function, ObjectAddress::type_(made.oid), DependencyKind::Internal)?;
+        self.record_dependency(function, ObjectAddress::type_(result_type.oid), DependencyKind::Internal)?;
         Ok(oid)
     }
 }
@@ -202,7 +202,7 @@ mod tests {
     use super::multirange_name;
 
     #[test]
-    fn names_of_multiranges() {
+    fn multirange_name_is_derived_from_range_name() {
         for (range, expect) in [
             ("textrange", "textmultirange"),
             ("range_of_ranges", "multirange_of_ranges"),

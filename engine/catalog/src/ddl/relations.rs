@@ -95,7 +95,7 @@ impl Ddl<'_> {
             self.create_row_type(new, oid, row_type, array)?;
         }
         let with_acl;
-        let new = match self.acl_of_new_relation(new)? {
+        let new = match self.initial_relation_acl(new)? {
             Some(acl) => {
                 with_acl = NewRelation { acl: Some(acl), ..new.clone() };
                 &with_acl
@@ -109,11 +109,11 @@ impl Ddl<'_> {
     }
 
     /// Returns the ACL that ALTER DEFAULT PRIVILEGES specifies for a new relation of this kind and owner.
-    fn acl_of_new_relation(&self, new: &NewRelation) -> PgResult<Option<Acl>> {
+    fn initial_relation_acl(&self, new: &NewRelation) -> PgResult<Option<Acl>> {
         match new.kind {
             _ if new.acl.is_some() => Ok(None),
-            'S' => self.acl_of_new('S', AclObject::Sequence, new.owner, new.namespace),
-            'r' | 'v' | 'm' | 'p' | 'f' => self.acl_of_new('r', AclObject::Table, new.owner, new.namespace),
+            'S' => self.initial_acl('S', AclObject::Sequence, new.owner, new.namespace),
+            'r' | 'v' | 'm' | 'p' | 'f' => self.initial_acl('r', AclObject::Table, new.owner, new.namespace),
             _ => Ok(None),
         }
     }
@@ -133,7 +133,7 @@ impl Ddl<'_> {
 
     fn check_row_type_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
         let Some(found) = self.view().type_by_name(namespace, name)? else { return Ok(()) };
-        if self.move_array_type_away(&found.row)? {
+        if self.rename_conflicting_array_type(&found.row)? {
             return Ok(());
         }
         Err(PgError::new(code::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")).hint(
@@ -159,7 +159,7 @@ impl Ddl<'_> {
                 DependencyKind::Normal,
             )?;
             self.record_owner(address, new.owner)?;
-            self.give_default_type_acl(&row)?;
+            self.apply_default_type_acl(&row)?;
         } else {
             self.record_dependency(address, ObjectAddress::relation(relation), DependencyKind::Internal)?;
         }
@@ -199,7 +199,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
-    pub fn note_in_relation(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
+    pub fn update_relation_in_place(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
         self.overwrite(index::CLASS_OID, oid, edit)
     }
 
@@ -264,7 +264,7 @@ impl Ddl<'_> {
         })?;
         if !matches!(old.relkind, 'i' | 'I' | 'c' | 't') {
             let address = ObjectAddress::relation(oid);
-            self.change_owner_note(address, owner)?;
+            self.change_owner_dependency(address, owner)?;
             if let Some(acl) = &acl {
                 self.record_acl_roles(address, owner, &acl_roles(acl))?;
             }
@@ -308,7 +308,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`Ddl::replace_storage`].
     pub fn new_storage(&self, oid: Oid) -> PgResult<RelNode> {
-        let relation = self.relation_must(oid)?;
+        let relation = self.require_relation(oid)?;
         let node = RelNode(self.allocate_oid()?);
         let kind = match relation.kind {
             'i' => Some(self.index_kind(relation.class.relam)?),
@@ -323,8 +323,8 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`Ddl::replace_storage`].
     pub fn adopt_storage(&self, oid: Oid, node: RelNode) -> PgResult<()> {
-        let relation = self.relation_must(oid)?;
-        self.store.pass_on_statistics(relation.node, node)?;
+        let relation = self.require_relation(oid)?;
+        self.store.transfer_statistics(relation.node, node)?;
         self.store.drop_storage(relation.node)?;
         self.change_relation(oid, |row| {
             row.relfilenode = node.0;
@@ -334,7 +334,7 @@ impl Ddl<'_> {
         })
     }
 
-    fn relation_must(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+    fn require_relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
         let relation = self.view().relation_by_oid(oid)?;
         relation.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
     }

@@ -159,7 +159,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn end_memberships(&self, role: Oid) -> PgResult<()> {
+    pub fn remove_memberships(&self, role: Oid) -> PgResult<()> {
         for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
             for (_, row) in self.find::<PgAuthMembers>(side, &[Datum::Oid(role)])? {
                 if Behavior::MembershipsByGrantor.is_on() {
@@ -231,7 +231,7 @@ impl Ddl<'_> {
             )
             .detail(details.join("\n")));
         }
-        self.end_memberships(oid)?;
+        self.remove_memberships(oid)?;
         for (id, setting) in crate::store::scan_rows::<PgDbRoleSetting>(self.store)? {
             if setting.setrole == oid {
                 self.remove(id, &setting)?;

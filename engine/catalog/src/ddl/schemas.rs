@@ -17,7 +17,7 @@ impl Ddl<'_> {
         let oid = self.allocate_oid()?;
         let acl = match is_temporary {
             true => None,
-            false => self.acl_of_new('n', AclObject::Schema, owner, 0)?,
+            false => self.initial_acl('n', AclObject::Schema, owner, 0)?,
         };
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         self.insert(&PgNamespace { oid, nspname: name.into(), nspowner: owner, nspacl: acl })?;
@@ -56,7 +56,7 @@ impl Ddl<'_> {
             row.nspacl = row.nspacl.as_ref().map(|acl| acl.with_owner(row.nspowner, owner));
             row.nspowner = owner;
         })?;
-        self.change_owner_note(ObjectAddress::new(class::NAMESPACE, oid), owner)
+        self.change_owner_dependency(ObjectAddress::new(class::NAMESPACE, oid), owner)
     }
 
     /// Sets a schema's ACL. `None` means the default privileges.

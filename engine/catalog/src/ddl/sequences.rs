@@ -49,7 +49,7 @@ impl Ddl<'_> {
     ) -> PgResult<()> {
         let address = ObjectAddress::relation(sequence);
         for kind in [DependencyKind::Auto, DependencyKind::Internal] {
-            self.forget_dependencies(address, Some(kind), Some(class::RELATION))?;
+            self.delete_dependencies(address, Some(kind), Some(class::RELATION))?;
         }
         let Some((relation, attnum)) = column else { return Ok(()) };
         let kind = if is_identity { DependencyKind::Internal } else { DependencyKind::Auto };

@@ -2,7 +2,7 @@
 
 use super::Ddl;
 use crate::index_oids as index;
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::PgStatisticExtData;
 use crate::rows::{CatalogRow, PgClass, PgStatistic};
 use crate::store::{WriteStore, catalog_of, probe_rows};
@@ -14,7 +14,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be updated.
-    pub fn forget_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
+    pub fn remove_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
         self.remove_all::<PgStatistic>(
             index::STATISTIC_RELID,
             &[Datum::Oid(column.object), Datum::Int2(column.sub as i16)],

@@ -1,7 +1,9 @@
 //! TOAST tables and their indexes. Neither has storage of its own: the TOAST table represents its owning table's
 //! overflow fork, and the index represents the links between the chunks in that fork.
 
-use super::{Behavior, Ddl, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress};
+use super::{
+    Ddl, DeletionBehavior, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress,
+};
 use crate::index_oids as index;
 use crate::relation::{PG_TOAST, Relation};
 use crate::rows::{PgClass, PgDepend};
@@ -44,8 +46,8 @@ impl Ddl<'_> {
             return Ok(());
         }
         let toast = ObjectAddress::relation(table.class.reltoastrelid);
-        self.forget_dependencies(toast, None, None)?;
-        self.drop_objects(&[toast], Behavior::Restrict)?;
+        self.delete_dependencies(toast, None, None)?;
+        self.drop_objects(&[toast], DeletionBehavior::Restrict)?;
         self.change_relation(table.oid, |row| row.reltoastrelid = 0)
     }
 

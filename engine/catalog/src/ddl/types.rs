@@ -44,7 +44,7 @@ pub struct NewDomain {
 
 /// The position at which to add an enum label.
 #[derive(Clone, Copy, Debug)]
-pub enum NewEnumLabel<'a> {
+pub enum EnumLabelPosition<'a> {
     /// After all existing labels.
     Last,
     /// Before this existing label.
@@ -55,12 +55,12 @@ pub enum NewEnumLabel<'a> {
 
 /// Returns the `pg_type` row of a composite type, with `typrelid` and `typarray` not yet set.
 pub(super) fn composite_row(oid: Oid, name: &str, namespace: Oid, owner: Oid) -> PgType {
-    PgType { typcategory: 'C', typtype: 'c', ..plain_row(oid, name, namespace, owner, io::RECORD) }
+    PgType { typcategory: 'C', typtype: 'c', ..default_type_row(oid, name, namespace, owner, io::RECORD) }
 }
 
 /// Returns a template `pg_type` row, for a variable-length type aligned to eight bytes. The caller overrides fields as
 /// needed.
-pub(super) fn plain_row(oid: Oid, name: &str, namespace: Oid, owner: Oid, io: [Oid; 4]) -> PgType {
+pub(super) fn default_type_row(oid: Oid, name: &str, namespace: Oid, owner: Oid, io: [Oid; 4]) -> PgType {
     PgType {
         oid,
         typname: name.into(),
@@ -101,7 +101,7 @@ impl Ddl<'_> {
     /// Checks that a type name is available. A conflicting auto-generated array type is renamed to free the name.
     pub(super) fn check_type_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
         let Some(found) = self.view().type_by_name(namespace, name)? else { return Ok(()) };
-        if self.move_array_type_away(&found.row)? {
+        if self.rename_conflicting_array_type(&found.row)? {
             return Ok(());
         }
         Err(PgError::new(code::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")))
@@ -110,7 +110,7 @@ impl Ddl<'_> {
     /// Inserts a type's row and records its dependencies on its schema and owner.
     pub(super) fn insert_type(&self, row: &PgType) -> PgResult<()> {
         self.insert(row)?;
-        self.give_default_type_acl(row)?;
+        self.apply_default_type_acl(row)?;
         let address = ObjectAddress::type_(row.oid);
         let schema = ObjectAddress::new(class::NAMESPACE, row.typnamespace);
         self.record_dependency(address, schema, DependencyKind::Normal)?;
@@ -131,7 +131,7 @@ impl Ddl<'_> {
             typcollation: element.typcollation,
             typmodin: element.typmodin,
             typmodout: element.typmodout,
-            ..plain_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY)
+            ..default_type_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY)
         })?;
         self.record_dependency(
             ObjectAddress::type_(oid),
@@ -158,7 +158,7 @@ impl Ddl<'_> {
 
     /// If `row` is an auto-generated array type, renames it to free its name and returns true. Returns false for any
     /// other type.
-    pub(super) fn move_array_type_away(&self, row: &PgType) -> PgResult<bool> {
+    pub(super) fn rename_conflicting_array_type(&self, row: &PgType) -> PgResult<bool> {
         let view = self.view();
         let is_made = row.typelem != 0
             && view.type_by_oid(row.typelem)?.is_some_and(|element| element.typarray == row.oid);
@@ -191,7 +191,7 @@ impl Ddl<'_> {
             typarray: array,
             typalign: 'i',
             typstorage: 'p',
-            ..plain_row(oid, name, namespace, owner, io::ENUM)
+            ..default_type_row(oid, name, namespace, owner, io::ENUM)
         };
         self.insert_type(&row)?;
         self.create_array_type(array, &row)?;
@@ -207,7 +207,7 @@ impl Ddl<'_> {
     /// `42710` if a type with that name exists.
     pub fn create_domain(&self, new: &NewDomain, referenced: &[ObjectAddress]) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
-        let base = self.view().type_must(new.base)?;
+        let base = self.view().require_type(new.base)?;
         let (array, oid) = (self.allocate_oid()?, self.allocate_oid()?);
         let io = [io::DOMAIN_IN, base.typoutput, io::DOMAIN_RECV, base.typsend];
         let row = PgType {
@@ -227,7 +227,7 @@ impl Ddl<'_> {
             typcollation: new.collation,
             typdefaultbin: new.default.clone().map(|(stored, _)| stored),
             typdefault: new.default.clone().map(|(_, sql)| sql),
-            ..plain_row(oid, &new.name, new.namespace, new.owner, io)
+            ..default_type_row(oid, &new.name, new.namespace, new.owner, io)
         };
         self.insert_type(&row)?;
         let address = ObjectAddress::type_(oid);
@@ -255,7 +255,7 @@ impl Ddl<'_> {
         let address = ObjectAddress::type_(oid);
         // Apart from its base type, collation and schema, all of a domain's dependencies come from its default.
         for class in [class::PROC, class::OPERATOR, class::RELATION] {
-            self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class))?;
+            self.delete_dependencies(address, Some(DependencyKind::Normal), Some(class))?;
         }
         self.change_type(oid, |row| (row.typdefaultbin, row.typdefault) = default.unzip())?;
         self.record_dependencies(address, referenced, DependencyKind::Normal)
@@ -338,7 +338,7 @@ impl Ddl<'_> {
         if old.typrelid != 0 {
             self.change_relation(old.typrelid, |row| row.relowner = owner)?;
         }
-        self.change_owner_note(ObjectAddress::type_(oid), owner)
+        self.change_owner_dependency(ObjectAddress::type_(oid), owner)
     }
 
     pub(super) fn change_type_owner_rows(&self, oid: Oid, owner: Oid) -> PgResult<()> {

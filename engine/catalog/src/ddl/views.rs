@@ -19,7 +19,7 @@ impl Ddl<'_> {
         if let Some((id, old)) = self.find::<PgRewrite>(index::REWRITE_EV_CLASS, &key)?.pop() {
             let rule = ObjectAddress::new(class::REWRITE, old.oid);
             self.update(id, &old, &PgRewrite { ev_action: query.into(), ..old.clone() })?;
-            self.forget_dependencies(rule, Some(DependencyKind::Normal), None)?;
+            self.delete_dependencies(rule, Some(DependencyKind::Normal), None)?;
             return self.record_dependencies(rule, referenced, DependencyKind::Normal);
         }
         self.create_rule(

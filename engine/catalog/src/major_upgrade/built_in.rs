@@ -1,15 +1,15 @@
 //! Upgrades the built-in objects: applies the differences between two versions' initial data, and preserves changes
 //! made by users.
 
-use super::conversion::{converted, earlier};
-use super::{rows_where, under};
+use super::conversion::{catalog_in_version, convert_row};
+use super::{rows_where, with_version};
 use crate::acl::Acl;
 use crate::ddl::{Ddl, FIRST_UNPINNED_OID, ObjectAddress, PG_CATALOG, class};
-use crate::facts::{self, files::key_columns};
 use crate::feature_tables::feature_tables;
-use crate::nodes::has_system_node;
-use crate::pages::PageStore;
+use crate::initial_data::{self, files::key_columns};
+use crate::page_store::PageStore;
 use crate::rows::{Field, PgDescription};
+use crate::storage_numbers::has_system_node;
 use crate::store::{Store, WriteStore};
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_error::PgResult;
@@ -21,7 +21,7 @@ type Row = Vec<Datum>;
 type Key = Vec<u8>;
 
 /// The initial rows of one catalog that differ between the two versions, all in the new column layout.
-pub(super) struct Difference {
+pub(super) struct CatalogDiff {
     catalog: &'static SystemCatalog,
     /// The old version's rows that are changed or removed.
     old: FxHashMap<Key, Row>,
@@ -31,35 +31,38 @@ pub(super) struct Difference {
     unpinned: Vec<Oid>,
 }
 
-pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<Difference>> {
+pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<CatalogDiff>> {
     let mut all = Vec::new();
     // Skip memberships: they get their initial-data OIDs during row conversion.
     for catalog in system_catalogs().iter().filter(|catalog| catalog.oid != class::MEMBERSHIP) {
         let (mut old, mut new, mut unpinned) = (FxHashMap::default(), Vec::new(), Vec::new());
-        for row in under(from, || facts::rows(&earlier(from, catalog).columns)) {
-            let row = converted(from, catalog, &row)?;
+        for row in with_version(from, || initial_data::rows(&catalog_in_version(from, catalog).columns)) {
+            let row = convert_row(from, catalog, &row)?;
             unpinned.extend(own_oid(catalog, &row).filter(|oid| *oid >= FIRST_UNPINNED_OID));
             old.insert(key_of(catalog, &row)?, row);
         }
-        for row in facts::rows(&catalog.columns) {
+        for row in initial_data::rows(&catalog.columns) {
             let key = key_of(catalog, &row)?;
-            if old.get(&key).is_some_and(|old| (0..row.len()).all(|at| is_same(catalog, at, old, &row))) {
+            if old
+                .get(&key)
+                .is_some_and(|old| (0..row.len()).all(|at| is_same_column_value(catalog, at, old, &row)))
+            {
                 old.remove(&key);
             } else {
                 new.push((key, row));
             }
         }
-        all.push(Difference { catalog, old, new, unpinned });
+        all.push(CatalogDiff { catalog, old, new, unpinned });
     }
     Ok(all)
 }
 
 /// Applies the differences to a database's catalogs or to the shared ones. Returns descriptions of the user objects
 /// that conflict with new built-in objects.
-pub(super) fn apply(store: &PageStore<'_>, all: &[Difference], shared: bool) -> PgResult<Vec<String>> {
-    let all: Vec<&Difference> = all.iter().filter(|one| one.catalog.shared == shared).collect();
+pub(super) fn apply(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) -> PgResult<Vec<String>> {
+    let all: Vec<&CatalogDiff> = all.iter().filter(|one| one.catalog.shared == shared).collect();
     let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
-    for Difference { catalog, old, new, .. } in
+    for CatalogDiff { catalog, old, new, .. } in
         all.into_iter().filter(|one| one.old.len() + one.new.len() > 0)
     {
         // Delete all old rows first, because a column may take over another column's number.
@@ -72,18 +75,18 @@ pub(super) fn apply(store: &PageStore<'_>, all: &[Difference], shared: bool) -> 
         }
         for (key, fact) in new {
             let row = match (old.get(key), present.remove(key)) {
-                (Some(old), Some(present)) => merged(catalog, present, old, fact)?,
+                (Some(old), Some(present)) => merge_row(catalog, present, old, fact)?,
                 (None, _) if !refers_to(fact, &absent) => fact.clone(),
                 _ => continue,
             };
-            match namesake(store, catalog, &row)? {
+            match conflicting_user_object(store, catalog, &row)? {
                 Some(other) => in_the_way.push(ObjectAddress::new(catalog.oid, other)),
                 None => store.insert(catalog, &row).map(drop)?,
             }
         }
         for oid in present.values().filter_map(|removed| own_oid(catalog, removed)) {
             let (ddl, key) = (Ddl::new(store, &[]), [oid, catalog.oid].map(Datum::Oid));
-            ddl.forget_roles(ObjectAddress::new(catalog.oid, oid), None)?;
+            ddl.delete_shared_dependencies(ObjectAddress::new(catalog.oid, oid), None)?;
             ddl.remove_all::<PgDescription>(crate::index_oids::DESCRIPTION_OBJECT, &key)?;
         }
     }
@@ -103,16 +106,18 @@ pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
             rows_where(store, table, |_| true)?
                 .iter()
                 .try_for_each(|(id, row)| store.delete(table, *id, row))?;
-            facts::rows(&table.columns).iter().try_for_each(|row| store.insert(table, row).map(drop))?;
+            initial_data::rows(&table.columns)
+                .iter()
+                .try_for_each(|row| store.insert(table, row).map(drop))?;
         }
     }
     Ok(())
 }
 
 /// Returns the built-in objects that users have dropped, and the new built-in objects that would depend on them.
-fn absent_objects(store: &PageStore<'_>, all: &[&Difference]) -> PgResult<FxHashSet<Oid>> {
+fn absent_objects(store: &PageStore<'_>, all: &[&CatalogDiff]) -> PgResult<FxHashSet<Oid>> {
     let mut absent = FxHashSet::default();
-    for Difference { catalog, unpinned, .. } in all.iter().filter(|one| !one.unpinned.is_empty()) {
+    for CatalogDiff { catalog, unpinned, .. } in all.iter().filter(|one| !one.unpinned.is_empty()) {
         absent.extend(unpinned);
         store.scan(catalog, &mut |_, row| row[0].as_oid().map(|oid| _ = absent.remove(&oid)))?;
     }
@@ -143,15 +148,17 @@ fn key_of(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
     row[..columns].iter().try_for_each(|value| redoubt_access::value::encode(value, &mut key)).map(|()| key)
 }
 
-fn is_same(catalog: &SystemCatalog, at: usize, a: &[Datum], b: &[Datum]) -> bool {
+fn is_same_column_value(catalog: &SystemCatalog, at: usize, a: &[Datum], b: &[Datum]) -> bool {
     compare::eq(catalog.desc.attrs[at].type_oid, &a[at], &b[at])
 }
 
 /// Returns `row` with the columns that differ between the `old` and `new` initial rows updated. A user-modified ACL is
 /// preserved, with any new grantees added.
-fn merged(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -> PgResult<Row> {
-    for at in (0..new.len()).filter(|at| !is_same(catalog, *at, old, new)) {
-        if catalog.desc.attrs[at].type_oid != types::ACLITEM_ARRAY || is_same(catalog, at, &row, old) {
+fn merge_row(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -> PgResult<Row> {
+    for at in (0..new.len()).filter(|at| !is_same_column_value(catalog, *at, old, new)) {
+        if catalog.desc.attrs[at].type_oid != types::ACLITEM_ARRAY
+            || is_same_column_value(catalog, at, &row, old)
+        {
             row[at] = new[at].clone();
             continue;
         }
@@ -166,7 +173,11 @@ fn merged(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -
 }
 
 /// Returns the user object, if any, whose key in a unique index conflicts with `row`.
-fn namesake(store: &PageStore<'_>, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<Option<Oid>> {
+fn conflicting_user_object(
+    store: &PageStore<'_>,
+    catalog: &'static SystemCatalog,
+    row: &[Datum],
+) -> PgResult<Option<Oid>> {
     let mut found = None;
     for index in catalog.indexes.iter().filter(|index| index.unique && catalog.oid_index().is_some()) {
         let key: Row = index.key.iter().map(|at| row[*at].clone()).collect();

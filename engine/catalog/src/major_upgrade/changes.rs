@@ -1,12 +1,12 @@
 //! Finds the built-in relations and functions whose changes between two versions affect user objects.
 
-use super::{MajorUpgrade, rows_where, under};
+use super::{MajorUpgrade, rows_where, with_version};
 use crate::ddl::{Ddl, ObjectAddress, PG_CATALOG, class};
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::{PgAttribute, PgProc, PgStatistic, PgType};
 use crate::store::WriteStore;
-use crate::system::named;
-use crate::{facts, index_oids};
+use crate::system::catalog_named;
+use crate::{index_oids, initial_data};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::{PostgresVersion, is_built_in};
@@ -22,7 +22,7 @@ const COLUMN_ADDRESSES: &[(&str, [&str; 3])] = &[
 
 /// References that block the upgrade if their target changes. Each entry gives a catalog, the class of the object in
 /// its first column, the referenced class, and the referencing columns.
-const FIXED_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
+const BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ("pg_attribute", class::RELATION, class::TYPE, "atttypid"),
     ("pg_type", class::TYPE, class::TYPE, "typbasetype"),
     ("pg_range", class::TYPE, class::TYPE, "rngsubtype"),
@@ -37,19 +37,19 @@ const FIXED_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ),
 ];
 
-pub(super) struct Changes {
+pub(super) struct BuiltInChanges {
     /// The changed objects: relations whose columns differ, their row types, and functions whose name, arguments or
     /// results differ.
     objects: FxHashSet<ObjectAddress>,
     /// The changed functions whose result columns were reordered.
     reordered: FxHashSet<Oid>,
     /// Maps a relation and old attribute number to the column's new number, or to `None` if the column is removed.
-    numbers: FxHashMap<(Oid, i32), Option<i32>>,
+    new_attnums: FxHashMap<(Oid, i32), Option<i32>>,
 }
 
 impl MajorUpgrade {
     /// Whether a definition that refers to this relation, type or function must be analyzed again.
-    pub fn changes(&self, object: ObjectAddress) -> bool {
+    pub fn changes_object(&self, object: ObjectAddress) -> bool {
         self.changes.objects.contains(&object)
     }
 
@@ -60,38 +60,42 @@ impl MajorUpgrade {
     }
 }
 
-impl Changes {
+impl BuiltInChanges {
     pub(super) fn since(from: PostgresVersion) -> Self {
-        let mut changes =
-            Self { objects: Default::default(), reordered: Default::default(), numbers: Default::default() };
-        let columns = facts::typed::<PgAttribute>().into_iter();
+        let mut changes = Self {
+            objects: Default::default(),
+            reordered: Default::default(),
+            new_attnums: Default::default(),
+        };
+        let columns = initial_data::typed_rows::<PgAttribute>().into_iter();
         let mut columns: FxHashMap<_, _> =
             columns.map(|row| ((row.attrelid, row.attname), (row.attnum, row.atttypid))).collect();
-        for old in under(from, facts::typed::<PgAttribute>) {
+        for old in with_version(from, initial_data::typed_rows::<PgAttribute>) {
             let new = columns.remove(&(old.attrelid, old.attname));
             if new != Some((old.attnum, old.atttypid)) {
                 changes.objects.insert(ObjectAddress::relation(old.attrelid));
                 changes
-                    .numbers
+                    .new_attnums
                     .insert((old.attrelid, old.attnum.into()), new.map(|(number, _)| number.into()));
             }
         }
         changes.objects.extend(columns.keys().map(|(relation, _)| ObjectAddress::relation(*relation)));
-        for row in facts::typed::<PgType>() {
+        for row in initial_data::typed_rows::<PgType>() {
             if changes.objects.contains(&ObjectAddress::relation(row.typrelid)) {
                 changes.objects.extend([row.oid, row.typarray].map(ObjectAddress::type_));
             }
         }
         let functions: FxHashMap<_, _> =
-            facts::typed::<PgProc>().into_iter().map(|row| (row.oid, row)).collect();
+            initial_data::typed_rows::<PgProc>().into_iter().map(|row| (row.oid, row)).collect();
         let signature = |row: &PgProc| (row.proargtypes.clone(), row.prorettype, row.proallargtypes.clone());
-        for old in under(from, facts::typed::<PgProc>) {
+        for old in with_version(from, initial_data::typed_rows::<PgProc>) {
             let new = functions.get(&old.oid).filter(|new| new.proname == old.proname);
             if new.map(signature) != Some(signature(&old)) {
                 changes.objects.insert(ObjectAddress::new(class::PROC, old.oid));
-                changes
-                    .reordered
-                    .extend(new.filter(|new| !results(new).starts_with(&results(&old))).map(|new| new.oid));
+                changes.reordered.extend(
+                    new.filter(|new| !out_parameter_names(new).starts_with(&out_parameter_names(&old)))
+                        .map(|new| new.oid),
+                );
             }
         }
         changes
@@ -102,8 +106,8 @@ impl Changes {
     pub(super) fn blockers(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         let (mut blockers, describe) =
             (Vec::new(), |object| store.view().describe_object(object, &[PG_CATALOG]));
-        for (name, own_class, used_class, columns) in FIXED_REFERENCES {
-            let catalog = named(name);
+        for (name, own_class, used_class, columns) in BLOCKING_REFERENCES {
+            let catalog = catalog_named(name);
             let columns: Vec<usize> = columns.split(' ').map(|name| catalog.column(name)).collect();
             let changed = |row: &[Datum]| {
                 let used = columns.iter().flat_map(|at| row[*at].as_oid());
@@ -123,12 +127,14 @@ impl Changes {
 
     /// Updates dependencies and comments for renumbered columns, and drops the statistics of those columns.
     pub(super) fn renumber_columns(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
-        for (name, columns) in COLUMN_ADDRESSES.iter().filter(|(name, _)| named(name).shared == shared) {
-            let catalog = named(name);
+        for (name, columns) in
+            COLUMN_ADDRESSES.iter().filter(|(name, _)| catalog_named(name).shared == shared)
+        {
+            let catalog = catalog_named(name);
             let [kind, relation, number] = columns.map(|name| catalog.column(name));
             let moved = |row: &[Datum]| match (&row[kind], &row[relation], &row[number]) {
                 (Datum::Oid(class::RELATION), Datum::Oid(oid), Datum::Int4(old)) => {
-                    self.numbers.get(&(*oid, *old)).copied()
+                    self.new_attnums.get(&(*oid, *old)).copied()
                 }
                 _ => None,
             };
@@ -141,7 +147,7 @@ impl Changes {
                 }
             }
         }
-        for (relation, number) in self.numbers.keys().filter(|_| !shared) {
+        for (relation, number) in self.new_attnums.keys().filter(|_| !shared) {
             let key = [Datum::Oid(*relation), Datum::Int2(*number as i16)];
             Ddl::new(store, &[]).remove_all::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
         }
@@ -150,7 +156,7 @@ impl Changes {
 }
 
 /// The names of a function's OUT parameters.
-fn results(function: &PgProc) -> Vec<&str> {
+fn out_parameter_names(function: &PgProc) -> Vec<&str> {
     let all = function.proargnames.iter().flatten().zip(function.proargmodes.iter().flatten());
     all.filter(|(_, mode)| **mode == 'o').map(|(name, _)| &**name).collect()
 }

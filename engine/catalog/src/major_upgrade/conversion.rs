@@ -1,14 +1,14 @@
 //! Converts catalog rows to the new version's column layout, preserving their meaning.
 
-use super::{MajorUpgrade, rows_where, under};
+use super::{MajorUpgrade, rows_where, with_version};
 use crate::acl::{Acl, AclItem, PARAMETER_OWNER, Privileges};
 use crate::ddl::{Ddl, MembershipOption, class};
-use crate::nodes::system_node;
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::*;
+use crate::storage_numbers::system_node;
 use crate::store::{WriteStore, scan_rows};
 use crate::system::{SystemCatalog, system_catalog, system_catalogs};
-use crate::{facts, index_oids};
+use crate::{index_oids, initial_data};
 use redoubt_access::IndexKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
@@ -22,7 +22,7 @@ impl MajorUpgrade {
     pub(super) fn convert(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
         let database = if shared { 0 } else { store.session().database() };
         for catalog in system_catalogs().iter().filter(|catalog| catalog.shared == shared) {
-            let old = earlier(self.from, catalog);
+            let old = catalog_in_version(self.from, catalog);
             if old.columns.columns == catalog.columns.columns {
                 continue;
             }
@@ -31,10 +31,10 @@ impl MajorUpgrade {
                 store.create_storage(system_node(database, index.oid), index.oid, Some(IndexKind::BTree))?;
             }
             for (id, row) in rows_where(store, old, |_| true)? {
-                under(self.from, || store.delete(old, id, &row))?;
-                let mut row = converted(self.from, catalog, &row)?;
-                if catalog.oid == class::MEMBERSHIP && self.gains(Behavior::MembershipsByGrantor) {
-                    row = with_options(store, PgAuthMembers::from_datums(&row)?)?.to_datums();
+                with_version(self.from, || store.delete(old, id, &row))?;
+                let mut row = convert_row(self.from, catalog, &row)?;
+                if catalog.oid == class::MEMBERSHIP && self.introduces(Behavior::MembershipsByGrantor) {
+                    row = convert_membership(store, PgAuthMembers::from_datums(&row)?)?.to_datums();
                 }
                 store.insert(catalog, &row)?;
             }
@@ -44,36 +44,39 @@ impl MajorUpgrade {
 }
 
 /// Returns the definition of this catalog in an earlier version.
-pub(super) fn earlier(version: PostgresVersion, catalog: &SystemCatalog) -> &'static SystemCatalog {
-    under(version, || system_catalog(catalog.oid)).expect("all versions have the same catalogs")
+pub(super) fn catalog_in_version(
+    version: PostgresVersion,
+    catalog: &SystemCatalog,
+) -> &'static SystemCatalog {
+    with_version(version, || system_catalog(catalog.oid)).expect("all versions have the same catalogs")
 }
 
 /// Converts a row of version `from` to the current version's column layout.
-pub(super) fn converted(
+pub(super) fn convert_row(
     from: PostgresVersion,
     catalog: &SystemCatalog,
     row: &[Datum],
 ) -> PgResult<Vec<Datum>> {
-    fn by<R: CatalogRow>(from: PostgresVersion, row: &[Datum]) -> PgResult<Vec<Datum>> {
-        under(from, || R::from_datums(row)).map(|row| row.to_datums())
+    fn convert_as<R: CatalogRow>(from: PostgresVersion, row: &[Datum]) -> PgResult<Vec<Datum>> {
+        with_version(from, || R::from_datums(row)).map(|row| row.to_datums())
     }
     match catalog.oid {
         class::ATTRIBUTE => {
-            let mut column = under(from, || PgAttribute::from_datums(row))?;
+            let mut column = with_version(from, || PgAttribute::from_datums(row))?;
             if column.attnum < 0 || column.attisdropped {
                 column.attstattarget = -1;
             }
             Ok(column.to_datums())
         }
-        class::COLLATION => by::<PgCollation>(from, row),
-        class::CONSTRAINT => by::<PgConstraint>(from, row),
-        class::DATABASE => by::<PgDatabase>(from, row),
-        class::MEMBERSHIP => by::<PgAuthMembers>(from, row),
-        class::PUBLICATION => by::<PgPublication>(from, row),
-        class::RELATION => by::<PgClass>(from, row),
-        class::STATISTIC_EXT => by::<PgStatisticExt>(from, row),
-        class::SUBSCRIPTION => by::<PgSubscription>(from, row),
-        _ if earlier(from, catalog).columns.columns == catalog.columns.columns => Ok(row.to_vec()),
+        class::COLLATION => convert_as::<PgCollation>(from, row),
+        class::CONSTRAINT => convert_as::<PgConstraint>(from, row),
+        class::DATABASE => convert_as::<PgDatabase>(from, row),
+        class::MEMBERSHIP => convert_as::<PgAuthMembers>(from, row),
+        class::PUBLICATION => convert_as::<PgPublication>(from, row),
+        class::RELATION => convert_as::<PgClass>(from, row),
+        class::STATISTIC_EXT => convert_as::<PgStatisticExt>(from, row),
+        class::SUBSCRIPTION => convert_as::<PgSubscription>(from, row),
+        _ if catalog_in_version(from, catalog).columns.columns == catalog.columns.columns => Ok(row.to_vec()),
         _ => Err(PgError::internal(format!("rows of {} cannot be converted", catalog.name))),
     }
 }
@@ -81,7 +84,7 @@ pub(super) fn converted(
 /// Assigns a membership its OID, and fills in the options that were stored as security labels or taken from the
 /// member's `rolinherit`. As with `pg_upgrade`, the grantor becomes the bootstrap superuser: the recorded grantor may
 /// have been dropped, or may lack the ADMIN option that is now required.
-fn with_options(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
+fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
     let ddl = Ddl::new(store, &[]);
     let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {
         let key =
@@ -90,7 +93,7 @@ fn with_options(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMem
         found.map(|(id, label)| ddl.remove(id, &label).map(|()| &*label.label == "true")).transpose()
     };
     let inherits = store.view().role_by_oid(row.member)?.is_some_and(|member| member.rolinherit);
-    let built_in: Vec<PgAuthMembers> = facts::typed();
+    let built_in: Vec<PgAuthMembers> = initial_data::typed_rows();
     let fact = built_in.iter().find(|fact| (fact.roleid, fact.member) == (row.roleid, row.member));
     Ok(PgAuthMembers {
         oid: fact.map_or_else(|| store.allocate_oid(), |fact| Ok(fact.oid))?,

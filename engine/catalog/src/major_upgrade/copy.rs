@@ -6,21 +6,21 @@
 use super::rows_where;
 use crate::bootstrap::{CATALOG_VERSION, in_transaction, write_catalog};
 use crate::feature_tables::feature_tables;
-use crate::nodes::TEMPLATE1;
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::PgDatabase;
+use crate::storage_numbers::TEMPLATE1;
 use crate::store::WriteStore;
 use crate::system::{SystemCatalog, system_catalogs};
 use crate::view::Catalog;
 use redoubt_access::Engine;
-use redoubt_access::value::{Values, encode};
-use redoubt_buffer::{Ceiling, Register};
+use redoubt_access::value::{ValueReader, encode};
+use redoubt_buffer::{ControlRegister, ReservedLimit};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
 
 /// Tables whose names start with one of these prefixes contain data rather than definitions, and are exported empty.
-const DATA: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data", "sql_"];
+const DATA_TABLE_PREFIXES: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data", "sql_"];
 
 /// Exports the current catalogs of all databases. The process's version must match the volume's.
 ///
@@ -33,8 +33,8 @@ pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
         let (caches, snapshot, space) = (Catalog::new(), txn.latest_snapshot()?, engine.space());
         let header = [
             PostgresVersion::current().major().into(),
-            space.register(Register::CatalogFacts),
-            space.ceiling(Ceiling::Oid),
+            space.register(ControlRegister::BootstrapChecksum),
+            space.reserved_limit(ReservedLimit::Oid),
         ];
         put(&header.map(|number: u64| Datum::Int8(number.cast_signed())))?;
         let shared = caches.session(TEMPLATE1);
@@ -44,8 +44,8 @@ pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
             let session = caches.session(database);
             let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
             for table in tables().filter(|table| table.shared == (database == 0)) {
-                let is_data =
-                    table.name == "pg_statistic" || DATA.iter().any(|start| table.name.starts_with(start));
+                let is_data = table.name == "pg_statistic"
+                    || DATA_TABLE_PREFIXES.iter().any(|start| table.name.starts_with(start));
                 let rows = if is_data { Vec::new() } else { rows_where(&store, table, |_| true)? };
                 put(&[Datum::Oid(database), Datum::Oid(table.oid), Datum::Int8(rows.len() as i64)])?;
                 rows.iter().try_for_each(|(_, row)| put(row))?;
@@ -62,13 +62,13 @@ pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
 /// # Errors
 /// Fails if the data is corrupt or a page cannot be written.
 pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
-    let (mut values, space) = (Values::new(bytes), engine.space());
+    let (mut values, space) = (ValueReader::new(bytes), engine.space());
     let mut number = || values.read()?.as_int8().map(i64::cast_unsigned);
-    space.set_register(Register::PostgresVersion, number()?)?;
-    space.set_register(Register::CatalogFacts, number()?)?;
-    space.raise_ceiling(Ceiling::Oid, number()?)?;
-    space.set_register(Register::CatalogVersion, CATALOG_VERSION)?;
-    crate::version::settle(engine)?;
+    space.set_register(ControlRegister::PostgresVersion, number()?)?;
+    space.set_register(ControlRegister::BootstrapChecksum, number()?)?;
+    space.raise_reserved_limit(ReservedLimit::Oid, number()?)?;
+    space.set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
+    crate::version::sync_version(engine)?;
     in_transaction(engine, |txn| {
         while !values.is_empty() {
             let (database, oid, count) =

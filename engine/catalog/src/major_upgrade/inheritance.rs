@@ -3,7 +3,7 @@
 
 use super::MajorUpgrade;
 use crate::ddl::{ObjectAddress, PG_CATALOG};
-use crate::pages::PageStore;
+use crate::page_store::PageStore;
 use crate::rows::{PgAttribute, PgInherits};
 use crate::store::WriteStore;
 use redoubt_error::PgResult;
@@ -30,11 +30,11 @@ impl MajorUpgrade {
     }
 
     fn conflict(&self, own: &PgAttribute, above: &PgAttribute, is_partition: bool) -> Option<&'static str> {
-        if above.attnotnull && !own.attnotnull && self.gains(Behavior::NamedNotNull) {
+        if above.attnotnull && !own.attnotnull && self.introduces(Behavior::NamedNotNull) {
             Some("it must be NOT NULL, as in its parent")
-        } else if above.attgenerated != own.attgenerated && self.gains(Behavior::VirtualColumns) {
+        } else if above.attgenerated != own.attgenerated && self.introduces(Behavior::VirtualColumns) {
             Some("it must be generated in both this table and its parent, or in neither")
-        } else if is_partition && own.attidentity != '\0' && self.gains(Behavior::ExtendedPartitioning) {
+        } else if is_partition && own.attidentity != '\0' && self.introduces(Behavior::ExtendedPartitioning) {
             Some("a partition cannot have an identity of its own")
         } else {
             None

@@ -1,7 +1,7 @@
 //! Maps the fields of a row struct to column positions, according to the initial data of the cluster's version.
 
 use super::{CATALOGS, CatalogColumns, Field};
-use crate::facts::files;
+use crate::initial_data::files;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::PerVersion;
@@ -20,7 +20,7 @@ pub(crate) struct Layout {
     positions: Vec<Option<usize>>,
 }
 
-static LAYOUTS: PerVersion<FxHashMap<Oid, Layout>> = PerVersion::new(read_facts);
+static LAYOUTS: PerVersion<FxHashMap<Oid, Layout>> = PerVersion::new(build_layouts);
 
 impl Layout {
     pub(crate) fn of(catalog: &CatalogColumns) -> &'static Self {
@@ -53,7 +53,7 @@ impl Layout {
 
 /// Builds the layouts from the raw text of the `pg_attribute` data file, since its rows cannot be decoded without a
 /// layout.
-fn read_facts() -> FxHashMap<Oid, Layout> {
+fn build_layouts() -> FxHashMap<Oid, Layout> {
     let (header, lines) = files::lines("pg_attribute");
     let attnum = header.split('\t').position(|name| name == "attnum").expect("columns have numbers");
     let mut columns: FxHashMap<Oid, Vec<(i16, &'static str, Oid)>> = FxHashMap::default();

@@ -47,7 +47,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn access_method_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAm>>> {
-        self.row(KeyRef::oid(Lookup::MethodByOid, oid), index::AM_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::MethodByOid, oid), index::AM_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the access method with this name.
@@ -55,7 +55,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn access_method_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAm>>> {
-        let oid = self.oid(KeyRef::name(Lookup::MethodByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::MethodByName, 0, name), |store| {
             let row: Option<PgAm> = probe_one(store, index::AM_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -67,7 +67,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn opclass_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpclass>>> {
-        self.row(KeyRef::oid(Lookup::OpclassByOid, oid), index::OPCLASS_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::OpclassByOid, oid), index::OPCLASS_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns all operator classes of an access method.
@@ -76,7 +76,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn opclasses_of(&self, method: Oid) -> PgResult<Arc<Vec<Arc<PgOpclass>>>> {
         let key = KeyRef::oid(Lookup::OpclassesByMethod, method);
-        self.list(key, index::OPCLASS_METHOD, &[Datum::Oid(method)])
+        self.cached_list(key, index::OPCLASS_METHOD, &[Datum::Oid(method)])
     }
 
     /// Returns the operator family with this OID.
@@ -84,7 +84,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn opfamily_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpfamily>>> {
-        self.row(KeyRef::oid(Lookup::OpfamilyByOid, oid), index::OPFAMILY_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::OpfamilyByOid, oid), index::OPFAMILY_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the operators of an operator family.
@@ -92,7 +92,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn operators_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
-        self.list(KeyRef::oid(Lookup::AmopsByFamily, family), index::AMOP_FAMILY, &[Datum::Oid(family)])
+        self.cached_list(
+            KeyRef::oid(Lookup::AmopsByFamily, family),
+            index::AMOP_FAMILY,
+            &[Datum::Oid(family)],
+        )
     }
 
     /// Returns the families that an operator belongs to, with its strategy in each.
@@ -101,7 +105,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn families_of_operator(&self, operator: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
         let key = KeyRef::oid(Lookup::AmopsByOperator, operator);
-        self.list(key, index::AMOP_OPERATOR, &[Datum::Oid(operator)])
+        self.cached_list(key, index::AMOP_OPERATOR, &[Datum::Oid(operator)])
     }
 
     /// Returns the support functions of an operator family.
@@ -110,7 +114,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn procs_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmproc>>>> {
         let key = KeyRef::oid(Lookup::AmprocsByFamily, family);
-        self.list(key, index::AMPROC_FAMILY, &[Datum::Oid(family)])
+        self.cached_list(key, index::AMPROC_FAMILY, &[Datum::Oid(family)])
     }
 
     /// Returns a family's operator for the given operand types and strategy, or 0 if there is none.
@@ -157,7 +161,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn default_opclass(&self, method: Oid, type_oid: Oid) -> PgResult<Option<Arc<PgOpclass>>> {
         let type_oid = self.base_type(type_oid, -1)?.0;
-        let category = self.type_info_must(type_oid)?.category;
+        let category = self.require_type_info(type_oid)?.category;
         let mut preferred: Vec<&Arc<PgOpclass>> = Vec::new();
         let mut compatible: Vec<&Arc<PgOpclass>> = Vec::new();
         let classes = self.opclasses_of(method)?;
@@ -167,7 +171,7 @@ impl CatalogView<'_> {
         }
         for class in defaults() {
             if self.is_binary_coercible(type_oid, class.opcintype)? {
-                let input = self.type_info_must(class.opcintype)?;
+                let input = self.require_type_info(class.opcintype)?;
                 let is_preferred = input.preferred && input.category == category;
                 if is_preferred { &mut preferred } else { &mut compatible }.push(class);
             }
@@ -200,7 +204,7 @@ impl CatalogView<'_> {
             }
             operators.hashable = equal == operators.equal;
         }
-        for part in self.parts_of(type_oid)? {
+        for part in self.component_types(type_oid)? {
             let of_part = self.sort_operators(part)?;
             operators.hashable &= of_part.hashable;
             if of_part.less == 0 {
@@ -215,9 +219,9 @@ impl CatalogView<'_> {
 
     /// Returns the component types through which a container type is compared: an array's element type, a composite's
     /// column types, or a range's subtype.
-    fn parts_of(&self, type_oid: Oid) -> PgResult<Vec<Oid>> {
+    fn component_types(&self, type_oid: Oid) -> PgResult<Vec<Oid>> {
         let base = self.base_type(type_oid, -1)?.0;
-        let info = self.type_info_must(base)?;
+        let info = self.require_type_info(base)?;
         if info.is_array() {
             return Ok(vec![info.elem]);
         }

@@ -14,7 +14,7 @@ const GREATER: i16 = 5;
 /// The order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's comparison
 /// function must be consistent with those operators.
 #[derive(Debug)]
-pub struct BorrowedOrder {
+pub struct DerivedOrder {
     /// The family that the operators come from.
     pub family: Oid,
     /// Whether the order is reversed: the class's "less than" is the built-in family's "greater than".
@@ -33,11 +33,15 @@ impl CatalogView<'_> {
         let symbol = |family: Oid, input: Oid| -> PgResult<Option<Arc<str>>> {
             Ok(self.proc_by_oid(self.family_proc(family, input, input, 1)?)?.map(|row| row.prosrc.clone()))
         };
-        let (info, own) = (self.type_info_must(type_oid)?, symbol(family, type_oid)?);
+        let (info, own) = (self.require_type_info(type_oid)?, symbol(family, type_oid)?);
         if info.extension.is_some() {
-            return Ok(own.is_some_and(|symbol| redoubt_functions::extension::code(&symbol).is_some()));
+            return Ok(
+                own.is_some_and(|symbol| redoubt_functions::extension::lookup_symbol(&symbol).is_some())
+            );
         }
-        match self.default_opclass(method, if info.alike == 0 { info.oid } else { info.alike })? {
+        match self
+            .default_opclass(method, if info.representation == 0 { info.oid } else { info.representation })?
+        {
             Some(class) if is_built_in(class.oid) => Ok(symbol(class.opcfamily, class.opcintype)? == own),
             _ => Ok(false),
         }
@@ -60,7 +64,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn borrowed_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<BorrowedOrder>> {
+    pub fn derived_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<DerivedOrder>> {
         if is_built_in(family) || self.is_native_family(BTREE, family, type_oid)? {
             return Ok(None);
         }
@@ -72,7 +76,7 @@ impl CatalogView<'_> {
         let reversed = member(GREATER, LESS)?;
         let is_reversed = reversed.is_some();
         let found = member(LESS, LESS)?.or(reversed).zip(member(EQUAL, EQUAL)?);
-        Ok(found.map(|(less, equal)| BorrowedOrder {
+        Ok(found.map(|(less, equal)| DerivedOrder {
             family: default.opcfamily,
             is_reversed,
             members: [less, equal],

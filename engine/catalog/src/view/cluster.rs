@@ -20,7 +20,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAuthid>>> {
-        self.row(KeyRef::oid(Lookup::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the role with this name.
@@ -28,7 +28,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAuthid>>> {
-        let oid = self.oid(KeyRef::name(Lookup::RoleByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::RoleByName, 0, name), |store| {
             let row: Option<PgAuthid> = probe_one(store, index::AUTHID_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -41,7 +41,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn memberships_of(&self, member: Oid) -> PgResult<Arc<Vec<Arc<PgAuthMembers>>>> {
         let key = KeyRef::oid(Lookup::MembershipsByMember, member);
-        self.list(key, index::AUTH_MEMBERS_MEMBER, &[Datum::Oid(member)])
+        self.cached_list(key, index::AUTH_MEMBERS_MEMBER, &[Datum::Oid(member)])
     }
 
     /// Returns the role and every role that it is a direct or indirect member of. With `only_inherited`, omits roles
@@ -50,7 +50,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn roles_of(&self, role: Oid, only_inherited: bool) -> PgResult<Vec<Oid>> {
-        self.roles_through(role, only_inherited.then_some(MembershipOption::Inherit))
+        self.reachable_roles(role, only_inherited.then_some(MembershipOption::Inherit))
     }
 
     /// Whether `role` may SET ROLE to `to`, which also allows it to transfer objects to `to`.
@@ -60,7 +60,7 @@ impl CatalogView<'_> {
     pub fn may_set_role(&self, role: Oid, to: Oid) -> PgResult<bool> {
         Ok(role == to
             || self.is_superuser(role)?
-            || self.roles_through(role, Some(MembershipOption::Set))?.contains(&to))
+            || self.reachable_roles(role, Some(MembershipOption::Set))?.contains(&to))
     }
 
     /// Whether `role` may administer the role `of`: it is a superuser or an RDS administrator, or it has the admin
@@ -70,7 +70,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn is_admin_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(self.is_superuser(role)?
-            || self.is_administrator(role)? && !self.would_open_server(of, role)?
+            || self.is_administrator(role)? && !self.would_grant_server_access(of, role)?
             || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
     }
 
@@ -99,12 +99,12 @@ impl CatalogView<'_> {
     ) -> PgResult<Option<bool>> {
         let (key, columns) =
             (KeyRef::oid(Lookup::MembershipOptions, member), [member, class::MEMBERSHIP].map(Datum::Oid));
-        let rows = self.list::<PgShseclabel>(key, index::SHSECLABEL_OBJECT, &columns)?;
+        let rows = self.cached_list::<PgShseclabel>(key, index::SHSECLABEL_OBJECT, &columns)?;
         Ok(rows.iter().find(|row| row.provider == option.key(role)).map(|row| &*row.label == "true"))
     }
 
     /// Returns the role and all roles reachable from it through memberships that have this option.
-    fn roles_through(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
+    fn reachable_roles(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
         let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_on());
         let owner = self.database_by_oid(self.database())?.map_or(0, |row| row.datdba);
@@ -136,7 +136,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn database_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgDatabase>>> {
-        self.row(KeyRef::oid(Lookup::DatabaseByOid, oid), index::DATABASE_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::DatabaseByOid, oid), index::DATABASE_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the database with this name.
@@ -144,7 +144,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn database_by_name(&self, name: &str) -> PgResult<Option<Arc<PgDatabase>>> {
-        let oid = self.oid(KeyRef::name(Lookup::DatabaseByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::DatabaseByName, 0, name), |store| {
             let row: Option<PgDatabase> = probe_one(store, index::DATABASE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -156,7 +156,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTablespace>>> {
-        self.row(KeyRef::oid(Lookup::TablespaceByOid, oid), index::TABLESPACE_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::TablespaceByOid, oid), index::TABLESPACE_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the tablespace with this name.
@@ -164,7 +164,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgTablespace>>> {
-        let oid = self.oid(KeyRef::name(Lookup::TablespaceByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::TablespaceByName, 0, name), |store| {
             let row: Option<PgTablespace> = probe_one(store, index::TABLESPACE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;

@@ -9,7 +9,7 @@ use redoubt_version::is_built_in;
 
 /// A scalar component of a value (neither an array nor a row), classified by how it is ordered.
 #[derive(Clone, Copy)]
-enum Part {
+enum ScalarComponent {
     /// A collatable string, with the OID of its collation.
     Text(Oid),
     Citext(Oid),
@@ -58,10 +58,10 @@ impl CatalogView<'_> {
     pub fn collation(&self, oid: Oid) -> PgResult<Collation> {
         match oid {
             collation::DEFAULT => {
-                self.database_by_oid(self.database())?.ok_or_else(|| missing(oid))?.collation()
+                self.database_by_oid(self.database())?.ok_or_else(|| undefined_collation(oid))?.collation()
             }
             _ if collation::is_basic(oid) => Ok(Collation::C),
-            _ => self.collation_by_oid(oid)?.ok_or_else(|| missing(oid))?.collation(),
+            _ => self.collation_by_oid(oid)?.ok_or_else(|| undefined_collation(oid))?.collation(),
         }
     }
 
@@ -104,7 +104,7 @@ impl CatalogView<'_> {
             _ if self.is_pattern_family(family)? => Ok(None),
             // Up to format 6, a database could inherit such a type from its template and compared it by code point, so
             // keep that order.
-            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.for_all_types().is_none() => {
+            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.all_types_collator().is_none() => {
                 Ok(None)
             }
             0 => Ok(self.value_collator(range.rngsubtype, 0)?.filter(|collator| collator.deterministic)),
@@ -125,15 +125,17 @@ impl CatalogView<'_> {
         // Keys carry no type information, so a single collator applies either to all non-text components or to none of
         // them.
         let (mut of_text, mut of_others) = (None, None);
-        self.each_part(type_oid, collation, &mut |part| {
+        self.visit_components(type_oid, collation, &mut |part| {
             match part {
-                Part::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
-                Part::Citext(oid) => {
+                ScalarComponent::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
+                ScalarComponent::Citext(oid) => {
                     agree(&mut of_text, self.collation(oid)?.collator);
-                    agree(&mut of_others, self.collation(oid)?.for_all_types());
+                    agree(&mut of_others, self.collation(oid)?.all_types_collator());
                 }
-                Part::Jsonb => agree(&mut of_others, self.collation(collation::DEFAULT)?.for_all_types()),
-                Part::Opaque => agree(&mut of_others, None),
+                ScalarComponent::Jsonb => {
+                    agree(&mut of_others, self.collation(collation::DEFAULT)?.all_types_collator())
+                }
+                ScalarComponent::Opaque => agree(&mut of_others, None),
             }
             Ok(())
         })?;
@@ -150,7 +152,7 @@ impl CatalogView<'_> {
 
     /// Returns a collator with a separate collator per field, for a composite type or an array of one.
     fn collator_by_field(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
-        let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
+        let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
         if info.typtype != 'c' {
             return self.collator_by_field(info.elem);
         }
@@ -159,7 +161,7 @@ impl CatalogView<'_> {
         for attr in desc.attrs.iter().filter(|attr| !attr.dropped) {
             fields.push(self.value_collator(attr.type_oid, attr.collation)?);
         }
-        Ok(Collator::of_fields(fields))
+        Ok(Collator::for_fields(fields))
     }
 
     /// Returns a warning if the recorded collation version for keys of this type and collation differs from the version
@@ -169,8 +171,8 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn version_mismatch(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
-        self.each_part(type_oid, collation, &mut |part| {
-            let (Part::Text(oid) | Part::Citext(oid)) = part else { return Ok(()) };
+        self.visit_components(type_oid, collation, &mut |part| {
+            let (ScalarComponent::Text(oid) | ScalarComponent::Citext(oid)) = part else { return Ok(()) };
             // Keys under the `builtin` provider are the strings themselves, so they do not depend on a version.
             let stored = match oid {
                 collation::DEFAULT => self
@@ -186,7 +188,7 @@ impl CatalogView<'_> {
                 && let Some(actual) = self.collation(oid)?.version()
                 && version != actual
             {
-                warning = Some(mismatch(oid == collation::DEFAULT, &name, &version, &actual));
+                warning = Some(version_mismatch_warning(oid == collation::DEFAULT, &name, &version, &actual));
             }
             Ok(())
         })?;
@@ -202,42 +204,45 @@ impl CatalogView<'_> {
         if referencing == referenced || referencing == 0 || referenced == 0 {
             return Ok(String::new());
         }
-        let row = self.collation_by_oid(referenced)?.ok_or_else(|| missing(referenced))?;
-        let schema = self.namespace_by_oid(row.collnamespace)?.ok_or_else(|| missing(referenced))?;
+        let row = self.collation_by_oid(referenced)?.ok_or_else(|| undefined_collation(referenced))?;
+        let schema =
+            self.namespace_by_oid(row.collnamespace)?.ok_or_else(|| undefined_collation(referenced))?;
         Ok(format!(" COLLATE {}.{}", quote_identifier(&schema.nspname), quote_identifier(&row.collname)))
     }
 
     /// Visits the scalar components of a type, recursing into array elements and composite fields.
-    fn each_part(
+    fn visit_components(
         &self,
         type_oid: Oid,
         collation: Oid,
-        visit: &mut dyn FnMut(Part) -> PgResult<()>,
+        visit: &mut dyn FnMut(ScalarComponent) -> PgResult<()>,
     ) -> PgResult<()> {
         if type_oid == 0 || builtin_type(type_oid).is_some() {
             return match type_oid {
-                _ if collation != 0 => visit(Part::Text(collation)),
-                types::JSONB | types::JSONB_ARRAY => visit(Part::Jsonb),
+                _ if collation != 0 => visit(ScalarComponent::Text(collation)),
+                types::JSONB | types::JSONB_ARRAY => visit(ScalarComponent::Jsonb),
                 _ => Ok(()),
             };
         }
-        let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
+        let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
         match info.typtype {
-            _ if builtin_type(info.oid).is_some() => self.each_part(info.oid, collation, visit),
+            _ if builtin_type(info.oid).is_some() => self.visit_components(info.oid, collation, visit),
             'c' => {
                 let desc = self.composite_desc(info.oid)?;
                 let mut live = desc.attrs.iter().filter(|attr| !attr.dropped);
-                live.try_for_each(|attr| self.each_part(attr.type_oid, attr.collation, visit))
+                live.try_for_each(|attr| self.visit_components(attr.type_oid, attr.collation, visit))
             }
-            'b' if info.elem == 0 => {
-                visit(if collation == 0 { Part::Opaque } else { Part::Citext(collation) })
-            }
-            _ => self.each_part(info.elem, collation, visit),
+            'b' if info.elem == 0 => visit(if collation == 0 {
+                ScalarComponent::Opaque
+            } else {
+                ScalarComponent::Citext(collation)
+            }),
+            _ => self.visit_components(info.elem, collation, visit),
         }
     }
 }
 
-fn mismatch(is_database: bool, name: &str, version: &str, actual: &str) -> PgError {
+fn version_mismatch_warning(is_database: bool, name: &str, version: &str, actual: &str) -> PgError {
     let quoted = quote_identifier(name);
     let (message, command) = if is_database {
         (
@@ -254,6 +259,6 @@ fn mismatch(is_database: bool, name: &str, version: &str, actual: &str) -> PgErr
         .hint(format!("REINDEX them, then run ALTER {command} VERSION."))
 }
 
-fn missing(oid: Oid) -> PgError {
+fn undefined_collation(oid: Oid) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("collation with OID {oid} does not exist"))
 }

@@ -25,16 +25,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 /// unchanged. Only meaningful within one session.
 #[derive(Debug)]
 pub struct Dependencies {
-    made_in: CatalogState,
+    recorded_in: CatalogState,
     /// The keys that were looked up. `None` means a dependency on all of the catalogs.
     keys: Option<Arc<[Key]>>,
     /// The two fields of the latest catalog state in which the results were verified to be unchanged.
-    checked: [AtomicU64; 2],
+    last_verified: [AtomicU64; 2],
 }
 
 impl Dependencies {
-    fn new(made_in: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
-        Dependencies { made_in, keys, checked: parts(made_in).map(AtomicU64::new) }
+    fn new(recorded_in: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
+        Dependencies { recorded_in, keys, last_verified: state_fields(recorded_in).map(AtomicU64::new) }
     }
 
     /// Creates a dependency on all of the catalogs in this state.
@@ -44,7 +44,7 @@ impl Dependencies {
 
     /// Whether the dependencies may include the current transaction's own changes, and so become invalid when it ends.
     pub fn include_own_changes(&self) -> bool {
-        self.keys.is_none() && self.made_in.own_changes != 0
+        self.keys.is_none() && self.recorded_in.own_changes != 0
     }
 
     /// Interns the key list, so that sessions with the same list share one copy.
@@ -55,18 +55,18 @@ impl Dependencies {
 
     /// Returns the LSN of the last catalog change before the dependencies were recorded.
     pub fn version(&self) -> Lsn {
-        self.made_in.version
+        self.recorded_in.version
     }
 }
 
 impl Clone for Dependencies {
     fn clone(&self) -> Self {
-        Dependencies::new(self.made_in, self.keys.clone())
+        Dependencies::new(self.recorded_in, self.keys.clone())
     }
 }
 
 #[inline]
-fn parts(state: CatalogState) -> [u64; 2] {
+fn state_fields(state: CatalogState) -> [u64; 2] {
     [state.version.get(), state.own_changes]
 }
 
@@ -78,7 +78,7 @@ pub(super) struct Recorder {
     /// The keys of each active recording, innermost last. `None` means a dependency on all of the catalogs.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
     /// The relations collected by [`SessionCatalog::collect_named_relations`], while it runs.
-    pub(super) named: Mutex<Option<Vec<Oid>>>,
+    pub(super) named_relations: Mutex<Option<Vec<Oid>>>,
 }
 
 impl Recorder {
@@ -134,14 +134,14 @@ impl SessionCatalog {
     }
 
     /// Calls `run`, and also returns the relations that it looked up by name or by row type, in lookup order.
-    pub fn noting_names<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
-        let outer = self.recorder.named.lock().replace(Vec::new());
+    pub fn collect_named_relations<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
+        let outer = self.recorder.named_relations.lock().replace(Vec::new());
         let result = run();
-        (result, std::mem::replace(&mut *self.recorder.named.lock(), outer).unwrap_or_default())
+        (result, std::mem::replace(&mut *self.recorder.named_relations.lock(), outer).unwrap_or_default())
     }
 
     fn has_changed_any(&self, keys: &[Key]) -> bool {
-        self.local.is_touched() && {
+        self.local.is_modified() && {
             let changed = &self.local.state.lock().keys;
             keys.iter().any(|key| changed.contains(key))
         }
@@ -157,8 +157,8 @@ impl<'a> CatalogView<'a> {
     /// Whether the recorded lookups still have the same results in this view.
     #[inline]
     pub fn satisfies(&self, dependencies: &Dependencies) -> bool {
-        let state = self.state().map(parts);
-        state == Some(dependencies.checked.each_ref().map(|part| part.load(Relaxed)))
+        let state = self.state().map(state_fields);
+        state == Some(dependencies.last_verified.each_ref().map(|part| part.load(Relaxed)))
             || self.check_keys(dependencies, state)
     }
 
@@ -169,14 +169,14 @@ impl<'a> CatalogView<'a> {
         if self.snapshot < version || self.session.has_changed_any(keys) || !keys.iter().all(is_unchanged) {
             return false;
         }
-        for (checked, part) in dependencies.checked.iter().zip(state.into_iter().flatten()) {
+        for (checked, part) in dependencies.last_verified.iter().zip(state.into_iter().flatten()) {
             checked.store(part, Relaxed);
         }
         true
     }
 
     /// Like [`CatalogView::satisfies`]. If the dependencies are still valid, also adds them to the active recordings.
-    pub fn reuses(&self, dependencies: &Dependencies) -> bool {
+    pub fn reuse_if_valid(&self, dependencies: &Dependencies) -> bool {
         let (recorder, is_good) = (&self.session.recorder, self.satisfies(dependencies));
         if is_good && recorder.is_on.load(Relaxed) {
             match &dependencies.keys {
@@ -214,7 +214,12 @@ impl<'a> CatalogView<'a> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn probe_part_of<R: CatalogRow>(&self, relation: Oid, index: Oid, key: &[Datum]) -> PgResult<Vec<R>> {
+    pub fn probe_for_relation<R: CatalogRow>(
+        &self,
+        relation: Oid,
+        index: Oid,
+        key: &[Datum],
+    ) -> PgResult<Vec<R>> {
         self.session.recorder.add(KeyRef::oid(Lookup::RelationByOid, relation));
         probe_list(self.store, index, key)
     }

@@ -28,7 +28,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `55000` if the wrapper has no handler.
-    pub fn working_wrapper(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
+    pub fn usable_wrapper(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
         let wrapper = self.wrapper_of(server)?;
         if wrapper.fdwhandler != 0 {
             return Ok(wrapper);
@@ -42,7 +42,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Same as [`CatalogView::usable_wrapper`].
     pub fn is_postgres_server(&self, server: Oid) -> PgResult<bool> {
-        let handler: PgProc = self.row_by_oid(self.working_wrapper(server)?.fdwhandler)?;
+        let handler: PgProc = self.row_by_oid(self.usable_wrapper(server)?.fdwhandler)?;
         Ok(&*handler.prosrc == "postgres_fdw:postgres_fdw_handler()")
     }
 
@@ -50,7 +50,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `0A000` for any other wrapper. Otherwise the same as [`CatalogView::usable_wrapper`].
-    pub fn check_foreign_changes(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
+    pub fn check_foreign_table_writable(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
         if self.is_postgres_server(self.foreign_table(table.oid)?.ftserver)? {
             return Ok(());
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 impl PgProc {
     /// Whether this is a built-in Aurora compatibility function that a user's function of the same name displaces.
     /// PostgreSQL and earlier releases lack these functions, so a database may define its own.
-    pub fn gives_way(function: Oid) -> bool {
+    pub fn is_displaceable(function: Oid) -> bool {
         (8960..8980).contains(&function)
     }
 }
@@ -23,7 +23,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn proc_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgProc>>> {
-        self.row(KeyRef::oid(Lookup::ProcByOid, oid), index::PROC_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::ProcByOid, oid), index::PROC_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns all functions with this name, in all schemas.
@@ -31,7 +31,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn procs_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
-        self.list(KeyRef::name(Lookup::ProcsByName, 0, name), index::PROC_NAME, &[Datum::text(name)])
+        self.cached_list(KeyRef::name(Lookup::ProcsByName, 0, name), index::PROC_NAME, &[Datum::text(name)])
     }
 
     /// Like [`CatalogView::procs_by_name`], but omits displaceable built-in functions if a schema in `path` has another
@@ -42,10 +42,12 @@ impl CatalogView<'_> {
     pub fn procs_for_path(&self, name: &str, path: &[Oid]) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
         let all = self.procs_by_name(name)?;
         let is_namesake = |row: &Arc<PgProc>| {
-            !PgProc::gives_way(row.oid) && self.routine_path(path).contains(&row.pronamespace)
+            !PgProc::is_displaceable(row.oid) && self.routine_path(path).contains(&row.pronamespace)
         };
-        if all.iter().any(|row| PgProc::gives_way(row.oid)) && all.iter().any(is_namesake) {
-            return Ok(Arc::new(all.iter().filter(|row| !PgProc::gives_way(row.oid)).cloned().collect()));
+        if all.iter().any(|row| PgProc::is_displaceable(row.oid)) && all.iter().any(is_namesake) {
+            return Ok(Arc::new(
+                all.iter().filter(|row| !PgProc::is_displaceable(row.oid)).cloned().collect(),
+            ));
         }
         Ok(all)
     }
@@ -55,7 +57,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn aggregate(&self, proc: Oid) -> PgResult<Option<Arc<PgAggregate>>> {
-        self.row(KeyRef::oid(Lookup::AggregateByProc, proc), index::AGGREGATE_FNOID, &[Datum::Oid(proc)])
+        self.cached_row(
+            KeyRef::oid(Lookup::AggregateByProc, proc),
+            index::AGGREGATE_FNOID,
+            &[Datum::Oid(proc)],
+        )
     }
 
     /// Returns the operator with this OID.
@@ -63,7 +69,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn operator_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOperator>>> {
-        self.row(KeyRef::oid(Lookup::OperatorByOid, oid), index::OPERATOR_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::OperatorByOid, oid), index::OPERATOR_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns all operators with this name, in all schemas, including prefix operators (`oprleft` 0).
@@ -72,7 +78,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn operators_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgOperator>>>> {
         let key = KeyRef::name(Lookup::OperatorsByName, 0, name);
-        self.list(key, index::OPERATOR_NAME, &[Datum::text(name)])
+        self.cached_list(key, index::OPERATOR_NAME, &[Datum::text(name)])
     }
 
     /// Returns the `pg_cast` row for two types. The caller must handle domains and binary-compatible pseudo-types.
@@ -81,7 +87,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn cast(&self, source: Oid, target: Oid) -> PgResult<Option<Arc<PgCast>>> {
         let key = KeyRef::pair(Lookup::CastByTypes, source, target);
-        self.row(key, index::CAST_SOURCE_TARGET, &[Datum::Oid(source), Datum::Oid(target)])
+        self.cached_row(key, index::CAST_SOURCE_TARGET, &[Datum::Oid(source), Datum::Oid(target)])
     }
 
     /// Returns the language with this OID.
@@ -89,7 +95,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn language_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgLanguage>>> {
-        self.row(KeyRef::oid(Lookup::LanguageByOid, oid), index::LANGUAGE_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::LanguageByOid, oid), index::LANGUAGE_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the language with this name.
@@ -97,7 +103,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn language_by_name(&self, name: &str) -> PgResult<Option<Arc<PgLanguage>>> {
-        let oid = self.oid(KeyRef::name(Lookup::LanguageByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::LanguageByName, 0, name), |store| {
             let row: Option<PgLanguage> = probe_one(store, index::LANGUAGE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;

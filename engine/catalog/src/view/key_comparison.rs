@@ -16,7 +16,7 @@ impl CatalogView<'_> {
         referenced: (&str, &Attribute),
         referencing: (&str, &Attribute),
     ) -> PgResult<String> {
-        let row = self.operator_by_oid(operator)?.ok_or_else(|| missing("operator", operator))?;
+        let row = self.operator_by_oid(operator)?.ok_or_else(|| lookup_failed("operator", operator))?;
         Ok(format!(
             "{} OPERATOR({}.{}) {}{}",
             self.key_operand(referenced, row.oprleft)?,
@@ -30,7 +30,7 @@ impl CatalogView<'_> {
     /// Returns the operand's SQL text, cast to the operator's declared type if needed. Without the cast, another
     /// operator with the same name might be chosen.
     fn key_operand(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
-        let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| missing("type", oid));
+        let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| lookup_failed("type", oid));
         let wanted = match declared {
             types::ANYENUM => self.base_type(column.type_oid, -1)?.0,
             // Other polymorphic operators accept domains. Naming the base type would need USAGE on its schema.
@@ -45,11 +45,11 @@ impl CatalogView<'_> {
     }
 
     fn quoted_schema(&self, oid: Oid) -> PgResult<String> {
-        let schema = self.namespace_by_oid(oid)?.ok_or_else(|| missing("namespace", oid))?;
+        let schema = self.namespace_by_oid(oid)?.ok_or_else(|| lookup_failed("namespace", oid))?;
         Ok(quote_identifier(&schema.nspname).to_string())
     }
 }
 
-fn missing(kind: &str, oid: Oid) -> PgError {
+fn lookup_failed(kind: &str, oid: Oid) -> PgError {
     PgError::internal(format!("cache lookup failed for {kind} {oid}"))
 }

@@ -58,7 +58,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn maintains_everything(&self, role: Oid) -> PgResult<bool> {
+    pub fn has_pg_maintain(&self, role: Oid) -> PgResult<bool> {
         Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN)?)
     }
 
@@ -131,17 +131,17 @@ impl CatalogView<'_> {
         let write = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
         if !held.contains(read)
             && self.has_privileges_of(role, READ_ALL_DATA)?
-            && !self.is_closed_to_readers(relation)?
+            && !self.is_excluded_from_read_all_data(relation)?
         {
             held = held.union(read);
         }
         if !held.contains(write)
             && self.has_privileges_of(role, WRITE_ALL_DATA)?
-            && !self.is_closed_to_writers(relation)?
+            && !self.is_excluded_from_write_all_data(relation)?
         {
             held = held.union(write);
         }
-        if !held.contains(Privileges::MAINTAIN) && self.maintains_everything(role)? {
+        if !held.contains(Privileges::MAINTAIN) && self.has_pg_maintain(role)? {
             held = held.union(Privileges::MAINTAIN);
         }
         let is_catalog =

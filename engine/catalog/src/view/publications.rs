@@ -35,7 +35,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn publications(&self) -> PgResult<Arc<Vec<PgPublication>>> {
-        let found = self.object(KeyRef::oid(Lookup::Publications, 0), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::Publications, 0), |store| {
             Ok(Some(scan_rows::<PgPublication>(store)?.into_iter().map(|(_, row)| row).collect::<Vec<_>>()))
         })?;
         Ok(found.unwrap_or_default())

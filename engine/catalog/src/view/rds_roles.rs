@@ -76,7 +76,7 @@ impl RdsRole {
     }
 
     /// Returns the RDS role with this name.
-    pub fn named(name: &str) -> Option<RdsRole> {
+    pub fn from_name(name: &str) -> Option<RdsRole> {
         Self::ALL.into_iter().find(|role| role.name() == name)
     }
 }
@@ -123,9 +123,9 @@ impl CatalogView<'_> {
     }
 
     /// Whether acting as `role` would give `user` new access to superuser privileges or to the server's files.
-    pub fn would_open_server(&self, role: Oid, user: Oid) -> PgResult<bool> {
+    pub fn would_grant_server_access(&self, role: Oid, user: Oid) -> PgResult<bool> {
         for reached in self.roles_of(role, false)? {
-            if self.reaches_server(reached)? && !self.may_set_role(user, reached)? {
+            if self.has_server_access(reached)? && !self.may_set_role(user, reached)? {
                 return Ok(true);
             }
         }
@@ -147,13 +147,13 @@ impl CatalogView<'_> {
 
     /// Whether `pg_read_all_data` does not apply to a relation. The catalogs that PUBLIC cannot read contain
     /// superusers' passwords.
-    pub(super) fn is_closed_to_readers(&self, relation: &Relation) -> PgResult<bool> {
+    pub(super) fn is_excluded_from_read_all_data(&self, relation: &Relation) -> PgResult<bool> {
         Ok(is_built_in(relation.oid) && self.has_administrators()?)
     }
 
     /// Whether `pg_write_all_data` does not apply to a relation. This includes `cron.job`, whose rows name the role
     /// that runs each job.
-    pub(super) fn is_closed_to_writers(&self, relation: &Relation) -> PgResult<bool> {
+    pub(super) fn is_excluded_from_write_all_data(&self, relation: &Relation) -> PgResult<bool> {
         let has_jobs = &*relation.name == "job"
             && self.namespace_by_oid(relation.namespace)?.is_some_and(|schema| &*schema.nspname == "cron");
         Ok((has_jobs || is_built_in(relation.oid)) && self.has_administrators()?)
@@ -161,7 +161,7 @@ impl CatalogView<'_> {
 
     /// Whether a role's own attributes or grants, in any database, give it access to superuser privileges or to the
     /// server's files.
-    fn reaches_server(&self, role: Oid) -> PgResult<bool> {
+    fn has_server_access(&self, role: Oid) -> PgResult<bool> {
         if FILE_ROLES.contains(&role) || self.is_superuser(role)? {
             return Ok(true);
         }

@@ -18,7 +18,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn namespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgNamespace>>> {
         let key = KeyRef::oid(Lookup::NamespaceByOid, oid);
-        self.row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])
+        self.cached_row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the schema with this name.
@@ -27,7 +27,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn namespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgNamespace>>> {
         let key = KeyRef::name(Lookup::NamespaceByName, 0, name);
-        let oid = self.oid(key, |store| {
+        let oid = self.cached_oid(key, |store| {
             let row: Option<PgNamespace> = probe_one(store, index::NAMESPACE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -40,7 +40,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn relation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
         let key = KeyRef::oid(Lookup::RelationByOid, oid);
-        self.object(key, |store| Relation::load(store, self.database(), oid))
+        self.cached_object(key, |store| Relation::load(store, self.database(), oid))
     }
 
     /// Returns the relation with this name in this schema.
@@ -57,12 +57,12 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_oid(&self, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
-        let found = self.oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
+        let found = self.cached_oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgClass> = probe_one(store, index::CLASS_NAME, &key)?;
             Ok(row.map(|row| row.oid))
         })?;
-        if let Some(named) = &mut *self.session.recorder.named.lock() {
+        if let Some(named) = &mut *self.session.recorder.named_relations.lock() {
             named.extend(found);
         }
         Ok(found)
@@ -108,7 +108,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn index_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Index>>> {
         let key = KeyRef::oid(Lookup::IndexByOid, oid);
-        self.object(key, |store| Index::load(store, self.database(), oid))
+        self.cached_object(key, |store| Index::load(store, self.database(), oid))
     }
 
     /// Returns all indexes of a relation, in OID order.
@@ -130,14 +130,14 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn constraint_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgConstraint>>> {
         let key = KeyRef::oid(Lookup::ConstraintByOid, oid);
-        self.row(key, index::CONSTRAINT_OID, &[Datum::Oid(oid)])
+        self.cached_row(key, index::CONSTRAINT_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the constraints derived from this one in partitions, at all levels.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn constraints_below(&self, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
+    pub fn descendant_constraints(&self, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
         let children = |oid| self.probe::<PgConstraint>(index::CONSTRAINT_PARENT, &[Datum::Oid(oid)]);
         let (mut found, mut next) = (children(constraint)?, 0);
         while next < found.len() {
@@ -177,7 +177,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn all_children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
-        let found = self.object(KeyRef::oid(Lookup::ChildrenByParent, parent), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::ChildrenByParent, parent), |store| {
             let mut rows: Vec<PgInherits> = probe_list(store, index::INHERITS_PARENT, &[Datum::Oid(parent)])?;
             rows.sort_unstable_by_key(|row| row.inhrelid);
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
@@ -190,7 +190,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn tree_of(&self, root: Oid) -> PgResult<Vec<(Oid, i32)>> {
+    pub fn all_inheritors(&self, root: Oid) -> PgResult<Vec<(Oid, i32)>> {
         let mut found = vec![(root, 0)];
         let (mut next, mut positions) = (0, FxHashMap::default());
         while let Some(&(parent, _)) = found.get(next) {

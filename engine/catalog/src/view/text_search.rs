@@ -16,14 +16,14 @@ impl CatalogView<'_> {
     /// # Errors
     /// `42704` if there is no such configuration. Also fails if a catalog page cannot be read.
     pub fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
-        let found = self.object(KeyRef::oid(Lookup::TsMapping, config), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::TsMapping, config), |store| {
             let key = [Datum::Oid(config)];
             let row: Option<PgTsConfig> = probe_one(store, index::TS_CONFIG_OID, &key)?;
             let mut rows: Vec<PgTsConfigMap> = probe_list(store, index::TS_CONFIG_MAP, &key)?;
             rows.sort_by_key(|row| (row.maptokentype, row.mapseqno));
             Ok(row.map(|_| rows.iter().map(|row| (row.maptokentype, row.mapdict)).collect()))
         })?;
-        found.ok_or_else(|| missing("configuration", config))
+        found.ok_or_else(|| undefined_object("configuration", config))
     }
 
     /// Returns the text search dictionary with this OID, initialized from its options.
@@ -32,12 +32,12 @@ impl CatalogView<'_> {
     /// `42704` if there is no such dictionary, or an error for invalid options. Also fails if a catalog page cannot be
     /// read.
     pub fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
-        let found = self.object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
             let row: Option<PgTsDict> = probe_one(store, index::TS_DICT_OID, &[Datum::Oid(oid)])?;
             row.map(|row| dictionary(store, &row, &|name| subdictionary(store, name, row.dictnamespace)))
                 .transpose()
         })?;
-        found.ok_or_else(|| missing("dictionary", oid))
+        found.ok_or_else(|| undefined_object("dictionary", oid))
     }
 }
 
@@ -66,7 +66,7 @@ fn dictionary(
     row: &PgTsDict,
     other: &dyn Fn(&str) -> PgResult<TsDictionary>,
 ) -> PgResult<TsDictionary> {
-    let lost = || missing("template", row.dicttemplate);
+    let lost = || undefined_object("template", row.dicttemplate);
     let template: PgTsTemplate =
         probe_one(store, index::TS_TEMPLATE_OID, &[Datum::Oid(row.dicttemplate)])?.ok_or_else(lost)?;
     let lexize: PgProc =
@@ -78,6 +78,6 @@ fn dictionary(
     )
 }
 
-fn missing(what: &str, oid: Oid) -> PgError {
+fn undefined_object(what: &str, oid: Oid) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("text search {what} with OID {oid} does not exist"))
 }

@@ -9,7 +9,7 @@ use crate::rows::{
 };
 use crate::store::{Store, probe_list, probe_one};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{self, Code};
+use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{
     Datum, EnumValue, Oid, RangeType, TupleDesc, TypeInfo, TypeRef, builtin_type, type_read_or_written_by,
     types as t,
@@ -63,9 +63,9 @@ impl Type {
             modin: row.typmodin,
             modout: row.typmodout,
             collation: row.typcollation,
-            alike: input.and_then(type_read_or_written_by).unwrap_or(0),
-            extension: match input.and_then(extension::code) {
-                Some(Code::Input(_, code)) => Some(code),
+            representation: input.and_then(type_read_or_written_by).unwrap_or(0),
+            extension: match input.and_then(extension::lookup_symbol) {
+                Some(ExtensionSymbol::Input(_, code)) => Some(code),
                 _ => None,
             },
         });
@@ -88,7 +88,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn type_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Type>>> {
-        self.object(KeyRef::oid(Lookup::TypeByOid, oid), |store| {
+        self.cached_object(KeyRef::oid(Lookup::TypeByOid, oid), |store| {
             let row: Option<PgType> = probe_one(store, index::TYPE_OID, &[Datum::Oid(oid)])?;
             let Some(row) = row else { return Ok(None) };
             let input = input_symbol(store, &row)?;
@@ -100,7 +100,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `XX000` if it does not exist. Also fails if a catalog page cannot be read.
-    pub fn type_must(&self, oid: Oid) -> PgResult<Arc<Type>> {
+    pub fn require_type(&self, oid: Oid) -> PgResult<Arc<Type>> {
         self.type_by_oid(oid)?.ok_or_else(|| PgError::internal(format!("cache lookup failed for type {oid}")))
     }
 
@@ -109,7 +109,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn type_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<Type>>> {
-        let oid = self.oid(KeyRef::name(Lookup::TypeByName, schema, name), |store| {
+        let oid = self.cached_oid(KeyRef::name(Lookup::TypeByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgType> = probe_one(store, index::TYPE_NAME, &key)?;
             Ok(row.map(|row| row.oid))
@@ -145,7 +145,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `XX000` if it does not exist. Also fails if a catalog page cannot be read.
-    pub fn type_info_must(&self, oid: Oid) -> PgResult<TypeRef> {
+    pub fn require_type_info(&self, oid: Oid) -> PgResult<TypeRef> {
         self.type_info(oid)?.ok_or_else(|| PgError::internal(format!("cache lookup failed for type {oid}")))
     }
 
@@ -157,7 +157,7 @@ impl CatalogView<'_> {
     pub fn base_type(&self, oid: Oid, mut typmod: i32) -> PgResult<(Oid, i32)> {
         let mut base = oid;
         loop {
-            let info = self.type_info_must(base)?;
+            let info = self.require_type_info(base)?;
             if info.typtype != 'd' {
                 return Ok((base, typmod));
             }
@@ -173,7 +173,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Same as [`CatalogView::require_type_info`].
     pub fn array_element(&self, oid: Oid) -> PgResult<Option<Oid>> {
-        let info = self.type_info_must(self.base_type(oid, -1)?.0)?;
+        let info = self.require_type_info(self.base_type(oid, -1)?.0)?;
         Ok(info.is_array().then_some(info.elem))
     }
 
@@ -182,7 +182,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Same as [`CatalogView::require_type_info`].
     pub fn array_type(&self, element: Oid) -> PgResult<Option<Oid>> {
-        let array = self.type_info_must(element)?.array;
+        let array = self.require_type_info(element)?.array;
         Ok((array != 0).then_some(array))
     }
 
@@ -191,8 +191,8 @@ impl CatalogView<'_> {
     /// # Errors
     /// `42809` if the type is not composite. Also fails if a catalog page cannot be read.
     pub fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
-        let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
-        if let Some(named) = &mut *self.session.recorder.named.lock()
+        let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
+        if let Some(named) = &mut *self.session.recorder.named_relations.lock()
             && info.relation != 0
             && !named.contains(&info.relation)
         {
@@ -217,7 +217,7 @@ impl CatalogView<'_> {
         if source == target {
             return Ok(true);
         }
-        let info = self.type_info_must(source)?;
+        let info = self.require_type_info(source)?;
         let fits = match target {
             t::ANYARRAY | t::ANYCOMPATIBLEARRAY => info.is_array(),
             t::ANYNONARRAY | t::ANYCOMPATIBLENONARRAY => !info.is_array(),
@@ -225,7 +225,7 @@ impl CatalogView<'_> {
             t::ANYRANGE | t::ANYCOMPATIBLERANGE => info.typtype == 'r',
             t::ANYMULTIRANGE | t::ANYCOMPATIBLEMULTIRANGE => info.typtype == 'm',
             t::RECORD => info.relation != 0,
-            t::RECORD_ARRAY => info.is_array() && self.type_info_must(info.elem)?.relation != 0,
+            t::RECORD_ARRAY => info.is_array() && self.require_type_info(info.elem)?.relation != 0,
             _ => false,
         };
         let cast = if fits { None } else { self.cast(source, target)? };
@@ -237,7 +237,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn domain_constraints(&self, domain: Oid) -> PgResult<Arc<Vec<Arc<PgConstraint>>>> {
-        let found = self.object(KeyRef::oid(Lookup::DomainConstraints, domain), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::DomainConstraints, domain), |store| {
             let key = [Datum::Oid(domain)];
             let mut rows: Vec<PgConstraint> = probe_list(store, index::CONSTRAINT_CONTYPID, &key)?;
             rows.sort_by(|a, b| a.conname.cmp(&b.conname));
@@ -252,7 +252,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn enum_members(&self, type_oid: Oid) -> PgResult<Arc<Vec<Arc<PgEnum>>>> {
-        let found = self.object(KeyRef::oid(Lookup::EnumByType, type_oid), |store| {
+        let found = self.cached_object(KeyRef::oid(Lookup::EnumByType, type_oid), |store| {
             let mut rows: Vec<PgEnum> = probe_list(store, index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
             rows.sort_by(|a, b| a.enumsortorder.total_cmp(&b.enumsortorder));
             let kept =
@@ -283,7 +283,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
         let key = KeyRef::oid(Lookup::EnumByOid, member);
-        let row: Option<Arc<PgEnum>> = self.row(key, index::ENUM_OID, &[Datum::Oid(member)])?;
+        let row: Option<Arc<PgEnum>> = self.cached_row(key, index::ENUM_OID, &[Datum::Oid(member)])?;
         Ok(row.map(|row| row.enumlabel.clone()))
     }
 
@@ -292,7 +292,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn governing_range(&self, oid: Oid) -> PgResult<Option<Oid>> {
+    pub fn owning_range_type(&self, oid: Oid) -> PgResult<Option<Oid>> {
         let is_governed = Behavior::MultirangesFollowRanges.is_on()
             && self.type_by_oid(oid)?.is_some_and(|found| found.row.typtype == 'm');
         Ok(if is_governed { self.range_type(oid)?.map(|range| range.oid) } else { None })
@@ -326,7 +326,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn range(&self, range: Oid) -> PgResult<Option<Arc<PgRange>>> {
-        self.row(KeyRef::oid(Lookup::RangeByType, range), index::RANGE_TYPE, &[Datum::Oid(range)])
+        self.cached_row(KeyRef::oid(Lookup::RangeByType, range), index::RANGE_TYPE, &[Datum::Oid(range)])
     }
 
     /// Returns the `pg_range` row of a multirange type's range type.
@@ -335,7 +335,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn range_of_multirange(&self, multirange: Oid) -> PgResult<Option<Arc<PgRange>>> {
         let key = KeyRef::oid(Lookup::RangeByMultirange, multirange);
-        self.row(key, index::RANGE_MULTIRANGE, &[Datum::Oid(multirange)])
+        self.cached_row(key, index::RANGE_MULTIRANGE, &[Datum::Oid(multirange)])
     }
 
     /// Returns the collation with this OID.
@@ -343,7 +343,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn collation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgCollation>>> {
-        self.row(KeyRef::oid(Lookup::CollationByOid, oid), index::COLLATION_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::CollationByOid, oid), index::COLLATION_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns all collations with this name, in all schemas, that are usable with UTF8.
@@ -352,7 +352,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn collations_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgCollation>>>> {
         const UTF8: i32 = 6;
-        let found = self.object(KeyRef::name(Lookup::CollationsByName, 0, name), |store| {
+        let found = self.cached_object(KeyRef::name(Lookup::CollationsByName, 0, name), |store| {
             let mut rows: Vec<PgCollation> = probe_list(store, index::COLLATION_NAME, &[Datum::text(name)])?;
             rows.retain(|row| matches!(row.collencoding, -1 | UTF8));
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
@@ -365,7 +365,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsConfig>>> {
-        self.row(KeyRef::oid(Lookup::TsConfigByOid, oid), index::TS_CONFIG_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::TsConfigByOid, oid), index::TS_CONFIG_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the text search configuration with this name in this schema.
@@ -374,7 +374,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsConfig>>> {
         let key = KeyRef::name(Lookup::TsConfigByName, schema, name);
-        self.row(key, index::TS_CONFIG_NAME, &[Datum::text(name), Datum::Oid(schema)])
+        self.cached_row(key, index::TS_CONFIG_NAME, &[Datum::text(name), Datum::Oid(schema)])
     }
 
     /// Returns the text search dictionary with this OID.
@@ -382,7 +382,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsDict>>> {
-        self.row(KeyRef::oid(Lookup::TsDictByOid, oid), index::TS_DICT_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::oid(Lookup::TsDictByOid, oid), index::TS_DICT_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the text search dictionary with this name in this schema.
@@ -391,6 +391,6 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsDict>>> {
         let key = KeyRef::name(Lookup::TsDictByName, schema, name);
-        self.row(key, index::TS_DICT_NAME, &[Datum::text(name), Datum::Oid(schema)])
+        self.cached_row(key, index::TS_DICT_NAME, &[Datum::text(name), Datum::Oid(schema)])
     }
 }

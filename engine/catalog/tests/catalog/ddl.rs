@@ -55,7 +55,7 @@ fn add_key(ddl: &Ddl<'_>, kind: char, table: &Relation, name: &str, columns: Vec
     index
 }
 
-struct Made {
+struct SampleSchema {
     catalog: MemoryCatalog,
     schema: Oid,
     t: Oid,
@@ -65,7 +65,7 @@ struct Made {
     dom: Oid,
 }
 
-impl Made {
+impl SampleSchema {
     fn ddl(&self) -> Ddl<'_> {
         Ddl::new(&self.catalog, PATH)
     }
@@ -88,11 +88,11 @@ impl Made {
 /// create domain s.dom as int check (value > 0) default 3;
 /// create type s.comp as (x int, y text);
 /// ```
-fn make() -> Made {
+fn create_sample_schema() -> SampleSchema {
     let catalog = MemoryCatalog::new();
     let ddl = Ddl::new(&catalog, PATH);
     let schema = ddl.create_schema("s", POSTGRES, false).unwrap();
-    let t = make_t(&ddl, schema);
+    let t = create_table_t(&ddl, schema);
     let sequence = |name: &str, type_oid| NewSequence {
         relation: NewRelation::new('S', schema, name, POSTGRES),
         parameters: PgSequence {
@@ -109,7 +109,7 @@ fn make() -> Made {
     ddl.create_sequence(&sequence("q", t::INT8)).unwrap();
     let id_seq = ddl.create_sequence(&sequence("u_id_seq", t::INT4)).unwrap();
     let i_seq = ddl.create_sequence(&sequence("u_i_seq", t::INT4)).unwrap();
-    let u = make_u(&ddl, schema, t, id_seq, i_seq);
+    let u = create_table_u(&ddl, schema, t, id_seq, i_seq);
     let columns = vec![int("a"), column("b", t::VARCHAR, 14, 100)];
     let v = ddl
         .create_relation(&NewRelation { columns, ..NewRelation::new('v', schema, "v", POSTGRES) })
@@ -118,13 +118,13 @@ fn make() -> Made {
     referenced.push(ObjectAddress::relation(v));
     ddl.set_view_query(v, "SELECT a, b FROM s.t WHERE c > 1", &referenced).unwrap();
     let e = ddl.create_enum(schema, "e", POSTGRES, &["x", "y"]).unwrap();
-    let dom = make_dom(&ddl, schema);
+    let dom = create_sample_domain(&ddl, schema);
     let columns = vec![int("x"), column("y", t::TEXT, -1, 100)];
     ddl.create_relation(&NewRelation { columns, ..NewRelation::new('c', schema, "comp", POSTGRES) }).unwrap();
-    Made { schema, t, u, v, e, dom, catalog }
+    SampleSchema { schema, t, u, v, e, dom, catalog }
 }
 
-fn make_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
+fn create_table_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     let columns = vec![
         int("a").not_null(),
         column("b", t::VARCHAR, 14, 100).not_null(),
@@ -166,7 +166,7 @@ fn make_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     t
 }
 
-fn make_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -> Oid {
+fn create_table_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -> Oid {
     let columns = vec![
         int("id").not_null(),
         NewColumn { identity: 'a', ..int("i").not_null() },
@@ -205,7 +205,7 @@ fn make_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -> Oid {
     u
 }
 
-fn make_dom(ddl: &Ddl<'_>, schema: Oid) -> Oid {
+fn create_sample_domain(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     let domain = NewDomain {
         name: "dom".into(),
         namespace: schema,
@@ -229,7 +229,7 @@ fn make_dom(ddl: &Ddl<'_>, schema: Oid) -> Oid {
 }
 
 /// Describes every dependency as `pg_describe_object` does, with OID-dependent numbers removed.
-fn dependencies(made: &Made) -> Vec<String> {
+fn dependencies(made: &SampleSchema) -> Vec<String> {
     let view = made.catalog.view();
     let mut lines: Vec<String> = view
         .scan::<PgDepend>()
@@ -254,7 +254,7 @@ fn dependencies(made: &Made) -> Vec<String> {
     lines
 }
 
-fn fails<T>(result: redoubt_error::PgResult<T>, message: &str) -> redoubt_error::PgError {
+fn assert_fails_with<T>(result: redoubt_error::PgResult<T>, message: &str) -> redoubt_error::PgError {
     match result {
         Ok(_) => panic!("expected: {message}"),
         Err(error) => {

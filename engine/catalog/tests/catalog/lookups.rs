@@ -76,7 +76,7 @@ fn functions_and_operators() {
         assert!(minus.iter().any(|o| o.oprleft == 0 && o.oprright == t::INT4));
         assert!(minus.iter().any(|o| o.oprleft == t::INT4 && o.oprright == t::INT4));
         assert_eq!(view.operator_by_oid(551).unwrap().unwrap().oprcode, 177);
-        let sum = lower_is_no_aggregate_but_sum_is(view);
+        let sum = sum_int4_aggregate(view);
         assert_eq!((sum.aggkind, sum.aggtranstype), ('n', t::INT8));
         let cast = view.cast(t::INT4, t::INT8).unwrap().unwrap();
         assert_eq!((cast.castcontext, cast.castmethod), ('i', 'f'));
@@ -87,7 +87,7 @@ fn functions_and_operators() {
     });
 }
 
-fn lower_is_no_aggregate_but_sum_is(view: &CatalogView<'_>) -> std::sync::Arc<PgAggregate> {
+fn sum_int4_aggregate(view: &CatalogView<'_>) -> std::sync::Arc<PgAggregate> {
     assert!(view.aggregate(870).unwrap().is_none());
     let sums = view.procs_by_name("sum").unwrap();
     let of_int4 = sums.iter().find(|p| p.proargtypes == [t::INT4]).unwrap();
@@ -177,7 +177,7 @@ fn roles_and_databases() {
 }
 
 #[test]
-fn reg_names_in_and_out() {
+fn reg_type_names_are_parsed_and_printed() {
     use redoubt_functions::RegKind::*;
     let path = &[PUBLIC];
     with_view(|view| {
@@ -260,13 +260,13 @@ fn reg_names_in_and_out() {
             (Type, "nosuch", "type \"nosuch\" does not exist"),
             (Collation, "nosuch", "collation \"nosuch\" for encoding \"UTF8\" does not exist"),
         ] {
-            assert_eq!(view.reg_missing(kind, text).message(), expect);
+            assert_eq!(view.reg_not_found_error(kind, text).message(), expect);
         }
     });
 }
 
 #[test]
-fn privileges_follow_roles() {
+fn privileges_depend_on_role() {
     use redoubt_catalog::acl::Privileges;
     with_view(|view| {
         let relation = |name| view.relation_by_name(PG_CATALOG, name).unwrap().unwrap();

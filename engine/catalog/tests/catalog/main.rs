@@ -2,4 +2,4 @@
 
 mod ddl;
 mod lookups;
-mod pages;
+mod page_store;

@@ -4,19 +4,19 @@
 use super::MeterExec;
 use super::peers::Peers;
 use super::task::TaskExec;
-use crate::aggregate::{Kind, PgAggregate};
+use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::cache::ColumnId;
 use crate::error::{SentError, to_datafusion};
-use crate::evaluate::{Code, Surroundings};
-use crate::heap_scan::{HeapScanExec, Hold, Share, Source};
+use crate::evaluate::{EvalContext, ProgramMetadata};
+use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotGuard, TaskShare};
 use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
-use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
+use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, schema_of};
 use crate::repeat::RepeatExec;
 use crate::repr::Repr;
 use crate::rerun::RerunExec;
 use crate::spilling::SpillingExec;
-use crate::subquery::Answer;
+use crate::subquery::SubqueryResult;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err, internal_err};
 use datafusion_distributed::{DistributedCodec, DistributedTaskContext};
 use datafusion_execution::TaskContext;
@@ -48,25 +48,25 @@ type Exec = Arc<dyn ExecutionPlan>;
 type Columns = Vec<Option<(Slot, Repr)>>;
 
 #[derive(Serialize, Deserialize)]
-struct Head<'a> {
+struct TaskHeader<'a> {
     snapshot: (u64, Xid),
-    code: Cow<'a, Code>,
-    frame: Vec<Value>,
+    code: Cow<'a, ProgramMetadata>,
+    frame: Vec<SerializedDatum>,
     settings: Settings,
     now_us: i64,
-    answers: Vec<Option<Result<Cow<'a, Answer>, SentError>>>,
+    answers: Vec<Option<Result<Cow<'a, SubqueryResult>, SentError>>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Value(#[serde(with = "stored")] Datum);
+struct SerializedDatum(#[serde(with = "stored")] Datum);
 
 #[derive(Serialize, Deserialize)]
-enum Node {
-    Scan(Scan),
+enum SerializedNode {
+    Scan(SerializedScan),
     Program {
         columns: Columns,
-        work: Vec<Work>,
-        outputs: Vec<Output>,
+        work: Vec<BatchOp>,
+        outputs: Vec<OutputColumn>,
     },
     Meter(u32),
     Rerun,
@@ -79,7 +79,7 @@ enum Node {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Scan {
+struct SerializedScan {
     storage: u32,
     table: TableId,
     blocks: u32,
@@ -87,13 +87,13 @@ struct Scan {
     partitions: usize,
     columns: Vec<(usize, Repr, Vec<u8>)>,
     slots: Vec<Slot>,
-    work: Vec<Work>,
-    outputs: Vec<Output>,
+    work: Vec<BatchOp>,
+    outputs: Vec<OutputColumn>,
 }
 
 /// For `#[serde(with)]`: serialises a datum in its heap encoding.
 pub(crate) mod stored {
-    use redoubt_access::value::{Values, encode};
+    use redoubt_access::value::{ValueReader, encode};
     use redoubt_functions::Datum;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -104,21 +104,21 @@ pub(crate) mod stored {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Datum, D::Error> {
-        Values::new(&Vec::deserialize(input)?).read().map_err(de::Error::custom)
+        ValueReader::new(&Vec::deserialize(input)?).read().map_err(de::Error::custom)
     }
 }
 
-fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<()> {
+fn write_json(value: &impl Serialize, out: &mut Vec<u8>) -> Result<()> {
     serde_json::to_writer(out, value).map_err(|error| DataFusionError::External(error.into()))
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|error| DataFusionError::External(error.into()))
 }
 
 /// The codec through which `datafusion-distributed` sends a [`TaskExec`].
 pub(super) enum TaskCodec {
-    Sending(Arc<Surroundings>),
+    Sending(Arc<EvalContext>),
     Receiving(Arc<Peers>),
 }
 
@@ -129,25 +129,25 @@ impl PhysicalExtensionCodec for TaskCodec {
         out: &mut Vec<u8>,
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
-        let (TaskCodec::Sending(around), Some(task)) = (self, node.downcast_ref::<TaskExec>()) else {
+        let (TaskCodec::Sending(eval_context), Some(task)) = (self, node.downcast_ref::<TaskExec>()) else {
             return internal_err!("{} is no task to send", node.name());
         };
-        let answers = around.answers.iter().map(|answer| {
-            answer.get().map(|answer| answer.as_ref().map(Cow::Borrowed).map_err(SentError::of))
+        let answers = eval_context.subquery_results.iter().map(|answer| {
+            answer.get().map(|answer| answer.as_ref().map(Cow::Borrowed).map_err(SentError::from_error))
         });
-        let head = Head {
+        let head = TaskHeader {
             snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
-            code: Cow::Borrowed(&around.code),
-            frame: Vec::from_iter(around.frame.iter().map(|value| match value {
+            code: Cow::Borrowed(&eval_context.code),
+            frame: Vec::from_iter(eval_context.frame.iter().map(|value| match value {
                 // Only the session's own executor reads a transition table.
-                Datum::Table(_) => Value(Datum::Null),
-                value => Value(value.clone()),
+                Datum::Table(_) => SerializedDatum(Datum::Null),
+                value => SerializedDatum(value.clone()),
             })),
-            settings: (*around.env.settings).clone(),
-            now_us: around.env.now_us,
+            settings: (*eval_context.env.settings).clone(),
+            now_us: eval_context.env.now_us,
             answers: answers.collect(),
         };
-        write(&head, out)?;
+        write_json(&head, out)?;
         out.push(b'\n');
         out.extend(physical_plan_to_bytes_with_extension_codec(task.take_plan(0)?, &NodeCodec(None))?);
         Ok(())
@@ -165,68 +165,80 @@ impl PhysicalExtensionCodec for TaskCodec {
         };
         // This blocks on log replay, and on reading the pages that locate the tables.
         tokio::task::block_in_place(|| {
-            let receiver = Arc::new(Receiver::new(peers, read(&bytes[..end])?)?);
+            let receiver = Arc::new(ReceivedTaskState::new(peers, read_json(&bytes[..end])?)?);
             let codec = NodeCodec(Some(receiver.clone()));
             let plan = physical_plan_from_bytes_with_extension_codec(&bytes[end + 1..], context, &codec)?;
             metrics::counter!("redoubt_datafusion_tasks_total").increment(1);
-            Ok(Arc::new(TaskExec::new(plan, receiver.snapshot.clone(), receiver.meters.clone())) as Exec)
+            Ok(Arc::new(TaskExec::new(plan, receiver.snapshot.clone(), receiver.metrics.clone())) as Exec)
         })
     }
 }
 
 /// The state needed to build the nodes of a received task.
-struct Receiver {
+struct ReceivedTaskState {
     peers: Arc<Peers>,
-    around: Arc<Surroundings>,
+    eval_context: Arc<EvalContext>,
     snapshot: Snapshot,
-    meters: ExecutionPlanMetricsSet,
+    metrics: ExecutionPlanMetricsSet,
     /// The key filters by number. A filter whose keys are collected by another task passes all rows.
     key_filters: Mutex<HashMap<u64, Arc<KeyFilter>>>,
 }
 
-impl Receiver {
-    fn new(peers: &Arc<Peers>, head: Head<'_>) -> Result<Receiver> {
+impl ReceivedTaskState {
+    fn new(peers: &Arc<Peers>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
         peers.readers.catch_up(lsn);
         let snapshot = peers.engine.txns().borrow_snapshot(lsn, xmin).map_err(to_datafusion)?;
         let frame = head.frame.into_iter().map(|value| value.0).collect();
-        let around =
-            Surroundings::of_code(head.code.into_owned(), frame, PlainEnv::new(head.settings, head.now_us));
-        for (known, answer) in around.answers.iter().zip(head.answers) {
+        let around = EvalContext::without_plan(
+            head.code.into_owned(),
+            frame,
+            PlainEnv::new(head.settings, head.now_us),
+        );
+        for (known, answer) in around.subquery_results.iter().zip(head.answers) {
             if let Some(answer) = answer {
                 known.get_or_init(|| answer.map(Cow::into_owned).map_err(SentError::into_error));
             }
         }
-        let (peers, around) = (peers.clone(), Arc::new(around));
-        Ok(Receiver { peers, around, snapshot, meters: Default::default(), key_filters: Mutex::default() })
+        let (peers, eval_context) = (peers.clone(), Arc::new(around));
+        Ok(ReceivedTaskState {
+            peers,
+            eval_context,
+            snapshot,
+            metrics: Default::default(),
+            key_filters: Mutex::default(),
+        })
     }
 
-    fn join_filters(&self, mut work: Vec<Work>) -> Vec<Work> {
+    fn link_key_filters(&self, mut work: Vec<BatchOp>) -> Vec<BatchOp> {
         for work in &mut work {
-            if let Work::Probe(_, filter) | Work::Collect(_, filter) = work {
+            if let BatchOp::Probe(_, filter) | BatchOp::Collect(_, filter) = work {
                 *filter = self.key_filters.lock().entry(filter.number).or_insert(filter.clone()).clone();
             }
         }
         work
     }
 
-    fn scan(&self, scan: Scan, context: &TaskContext) -> Result<HeapScanExec> {
+    fn build_scan(&self, scan: SerializedScan, context: &TaskContext) -> Result<HeapScanExec> {
         let task = context.session_config().get_extension::<DistributedTaskContext>();
         let share = match task {
-            _ if scan.tasks == 1 => Share::ALL,
-            Some(task) if task.task_count == scan.tasks => Share { task: task.task_index, tasks: scan.tasks },
+            _ if scan.tasks == 1 => TaskShare::ALL,
+            Some(task) if task.task_count == scan.tasks => {
+                TaskShare { task: task.task_index, tasks: scan.tasks }
+            }
             _ => return internal_err!("a scan is divided among other tasks than its stage"),
         };
-        let source = Source {
+        let source = ScanSource {
             heap: self.peers.engine.heap(RelNode(scan.storage), scan.table).map_err(to_datafusion)?,
             snapshot: self.snapshot.clone(),
             cache_bytes: self.peers.cache_bytes,
             pushdown: None,
-            hold: Hold::new(&Arc::default()),
+            guard: SnapshotGuard::new(&Arc::default()),
         };
-        let (work, outputs) = (self.join_filters(scan.work), scan.outputs);
-        let schema = schema_of(&outputs, &work);
-        let runner = Runner { around: self.around.clone(), backend: None, work, outputs, schema };
+        let (ops, outputs) = (self.link_key_filters(scan.work), scan.outputs);
+        let schema = schema_of(&outputs, &ops);
+        let runner =
+            BatchProcessor { eval_context: self.eval_context.clone(), backend: None, ops, outputs, schema };
         let column = |(attribute, repr, missing): (_, _, Vec<u8>)| ColumnId {
             attribute,
             repr,
@@ -240,17 +252,17 @@ impl Receiver {
 }
 
 /// The codec for the plan nodes inside a task.
-struct NodeCodec(Option<Arc<Receiver>>);
+struct NodeCodec(Option<Arc<ReceivedTaskState>>);
 
 impl NodeCodec {
-    fn receiver(&self) -> Result<&Receiver> {
+    fn task_state(&self) -> Result<&ReceivedTaskState> {
         self.0.as_deref().ok_or_else(|| internal_datafusion_err!("the sender of a task decodes it"))
     }
 }
 
-fn describe(scan: &HeapScanExec) -> Result<Scan> {
-    let Some(Source { heap, .. }) = &scan.source else { return internal_err!("a scan has no table") };
-    Ok(Scan {
+fn serialize_scan(scan: &HeapScanExec) -> Result<SerializedScan> {
+    let Some(ScanSource { heap, .. }) = &scan.source else { return internal_err!("a scan has no table") };
+    Ok(SerializedScan {
         storage: heap.node().0,
         table: heap.table(),
         blocks: scan.blocks,
@@ -258,7 +270,7 @@ fn describe(scan: &HeapScanExec) -> Result<Scan> {
         partitions: scan.partitions,
         columns: scan.columns.iter().map(|id| (id.attribute, id.repr, id.missing.to_vec())).collect(),
         slots: scan.slots.clone(),
-        work: scan.runner.work.clone(),
+        work: scan.runner.ops.clone(),
         outputs: scan.runner.outputs.clone(),
     })
 }
@@ -271,23 +283,23 @@ impl PhysicalExtensionCodec for NodeCodec {
         converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
         let described = if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            Node::Scan(describe(scan)?)
-        } else if let Some(ProgramExec { columns, work, outputs, .. }) = node.downcast_ref() {
-            Node::Program { columns: columns.clone(), work: work.clone(), outputs: outputs.clone() }
+            SerializedNode::Scan(serialize_scan(scan)?)
+        } else if let Some(ProgramExec { columns, ops, outputs, .. }) = node.downcast_ref() {
+            SerializedNode::Program { columns: columns.clone(), work: ops.clone(), outputs: outputs.clone() }
         } else if let Some(meter) = node.downcast_ref::<MeterExec>() {
-            Node::Meter(meter.node.0)
+            SerializedNode::Meter(meter.node.0)
         } else if node.is::<RerunExec>() {
-            Node::Rerun
+            SerializedNode::Rerun
         } else if node.is::<SpillingExec>() {
-            Node::Spilling
-        } else if let Some(&RepeatExec { intersects, .. }) = node.downcast_ref() {
-            Node::Repeat { intersects }
+            SerializedNode::Spilling
+        } else if let Some(&RepeatExec { is_intersect, .. }) = node.downcast_ref() {
+            SerializedNode::Repeat { intersects: is_intersect }
         } else {
             let mut bytes = Vec::new();
             DistributedCodec.try_encode(node, &mut bytes, converter)?;
-            Node::Network(bytes)
+            SerializedNode::Network(bytes)
         };
-        write(&described, out)
+        write_json(&described, out)
     }
 
     fn try_decode(
@@ -297,24 +309,26 @@ impl PhysicalExtensionCodec for NodeCodec {
         context: &TaskContext,
         converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Exec> {
-        let receiver = self.receiver()?;
-        Ok(match (read(bytes)?, inputs) {
-            (Node::Scan(scan), []) => Arc::new(receiver.scan(scan, context)?),
-            (Node::Program { columns, work, outputs }, [input]) => {
-                let (around, work) = (receiver.around.clone(), receiver.join_filters(work));
-                Arc::new(ProgramExec::new(around, None, input.clone(), columns, work, outputs))
+        let receiver = self.task_state()?;
+        Ok(match (read_json(bytes)?, inputs) {
+            (SerializedNode::Scan(scan), []) => Arc::new(receiver.build_scan(scan, context)?),
+            (SerializedNode::Program { columns, work, outputs }, [input]) => {
+                let (eval_context, work) = (receiver.eval_context.clone(), receiver.link_key_filters(work));
+                Arc::new(ProgramExec::new(eval_context, None, input.clone(), columns, work, outputs))
             }
-            (Node::Meter(node), [input]) => Arc::new(MeterExec {
+            (SerializedNode::Meter(node), [input]) => Arc::new(MeterExec {
                 node: NodeId(node),
                 input: input.clone(),
-                meters: receiver.meters.clone(),
+                metrics: receiver.metrics.clone(),
             }),
-            (Node::Rerun, [input]) => RerunExec::over(input.clone()),
-            (Node::Spilling, [node]) => SpillingExec::over(node.clone()),
-            (Node::Repeat { intersects }, [input]) => {
-                Arc::new(RepeatExec { input: input.clone(), intersects })
+            (SerializedNode::Rerun, [input]) => RerunExec::wrap(input.clone()),
+            (SerializedNode::Spilling, [node]) => SpillingExec::wrap(node.clone()),
+            (SerializedNode::Repeat { intersects: is_intersect }, [input]) => {
+                Arc::new(RepeatExec { input: input.clone(), is_intersect })
             }
-            (Node::Network(bytes), _) => DistributedCodec.try_decode(&bytes, inputs, context, converter)?,
+            (SerializedNode::Network(bytes), _) => {
+                DistributedCodec.try_decode(&bytes, inputs, context, converter)?
+            }
             _ => return internal_err!("a node has {} inputs", inputs.len()),
         })
     }
@@ -328,7 +342,7 @@ impl PhysicalExtensionCodec for NodeCodec {
         let Some(predicate) = node.downcast_ref::<Predicate>() else {
             return internal_err!("{node} is not ours");
         };
-        write(&(&predicate.program, &predicate.columns), out)
+        write_json(&(&predicate.program, &predicate.columns), out)
     }
 
     fn try_decode_expr(
@@ -337,20 +351,25 @@ impl PhysicalExtensionCodec for NodeCodec {
         _: &[Arc<dyn PhysicalExpr>],
         _: &PhysicalExprDecodeCtx<'_>,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        let (program, columns): (Program, Columns) = read(bytes)?;
-        Ok(Arc::new(Predicate { around: self.receiver()?.around.clone(), backend: None, program, columns }))
+        let (program, columns): (Program, Columns) = read_json(bytes)?;
+        Ok(Arc::new(Predicate {
+            eval_context: self.task_state()?.eval_context.clone(),
+            backend: None,
+            program,
+            columns,
+        }))
     }
 
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
         let Some(ours) = function.inner().downcast_ref::<PgAggregate>() else {
             return internal_err!("{} is not ours", function.name());
         };
-        write(&(ours.kind, &ours.args, ours.result), out)
+        write_json(&(ours.kind, &ours.args, ours.result), out)
     }
 
     fn try_decode_udaf(&self, _: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {
-        let (kind, args, result): (Kind, Vec<Repr>, Repr) = read(bytes)?;
-        let function = PgAggregate::new(kind, args, result, self.receiver()?.around.clone());
+        let (kind, args, result): (AggregateKind, Vec<Repr>, Repr) = read_json(bytes)?;
+        let function = PgAggregate::new(kind, args, result, self.task_state()?.eval_context.clone());
         Ok(Arc::new(AggregateUDF::new_from_impl(function)))
     }
 }

@@ -2,12 +2,12 @@
 //! runs the top stage itself.
 
 use super::codec::TaskCodec;
-use super::peers::{Peers, TERMS, Terms, url_of};
-use super::stages::Stages;
+use super::peers::{Peers, TASK_OPTIONS_HEADER, TaskOptions, url_of};
+use super::stages::StagePlanner;
 use super::task::TaskExec;
-use super::{Sharing, meter};
-use crate::evaluate::Surroundings;
-use crate::heap_scan::Hold;
+use super::{DistributionOptions, meter};
+use crate::evaluate::EvalContext;
+use crate::heap_scan::SnapshotGuard;
 use crate::run::DataFusion;
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
@@ -42,44 +42,44 @@ const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 
 /// The readers chosen to run one query.
 #[derive(Clone)]
-pub(crate) struct Team {
+pub(crate) struct ReaderSet {
     peers: Arc<Peers>,
     pub readers: Vec<u64>,
     pub min_blocks: u32,
     /// The metrics from the coordinator and from finished tasks.
-    pub meters: ExecutionPlanMetricsSet,
+    pub metrics: ExecutionPlanMetricsSet,
 }
 
-impl Team {
+impl ReaderSet {
     /// Chooses the readers for a statement. Returns `None` unless at least two can see the same data as the statement;
     /// readers cannot see its transaction's private state.
-    pub(crate) fn of(sharing: &Sharing, ctx: &ExecContext<'_>) -> Option<Team> {
+    pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ReaderSet> {
         let txn = ctx.storage.txn;
         let is_private =
             txn.top_xid().is_some() || txn.has_used_temporary() || txn.isolation() == Isolation::Serializable;
-        if sharing.max_readers < 2 || is_private {
+        if distribution.max_readers < 2 || is_private {
             return None;
         }
-        let (peers, mut readers) = (sharing.peers.clone(), sharing.peers.readers.current());
-        readers.truncate(sharing.max_readers);
-        (readers.len() > 1).then(|| Team {
+        let (peers, mut readers) = (distribution.peers.clone(), distribution.peers.readers.available());
+        readers.truncate(distribution.max_readers);
+        (readers.len() > 1).then(|| ReaderSet {
             peers,
             readers,
-            min_blocks: sharing.min_blocks,
-            meters: Default::default(),
+            min_blocks: distribution.min_blocks,
+            metrics: Default::default(),
         })
     }
 
-    pub(crate) fn is_alive(&self) -> bool {
+    pub(crate) fn all_alive(&self) -> bool {
         self.readers.iter().all(|reader| self.peers.readers.is_alive(*reader))
     }
 
-    pub(crate) fn cut(&self, plan: &Exec) -> Result<Option<Exec>> {
-        Stages { tasks: self.readers.len(), min_blocks: self.min_blocks }.cut(plan)
+    pub(crate) fn split_into_stages(&self, plan: &Exec) -> Result<Option<Exec>> {
+        StagePlanner { tasks: self.readers.len(), min_blocks: self.min_blocks }.split(plan)
     }
 
     pub(crate) fn stats(&self, node: NodeId) -> NodeStats {
-        meter::stats(&self.meters.clone_inner(), node)
+        meter::stats(&self.metrics.clone_inner(), node)
     }
 
     /// Has `datafusion-distributed` number the stages of a split plan. Returns the executable plan and its task
@@ -88,24 +88,24 @@ impl Team {
         &self,
         (plan, context): (Exec, &TaskContext),
         executor: &DataFusion,
-        around: &Arc<Surroundings>,
-        snapshot: (Snapshot, Hold),
+        eval_context: &Arc<EvalContext>,
+        snapshot: (Snapshot, SnapshotGuard),
     ) -> impl Future<Output = Result<(Exec, Arc<TaskContext>)>> + use<> {
-        let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.work.file_bytes);
-        let terms = Terms { build: self.peers.build.clone(), memory_bytes, file_bytes };
-        let query = Arc::new(Query { team: self.clone(), terms, snapshot });
+        let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.spill_space.file_bytes);
+        let options = TaskOptions { build: self.peers.build.clone(), memory_bytes, file_bytes };
+        let query = Arc::new(DistributedQuery { reader_set: self.clone(), options, snapshot });
         // A reader gets the same part of a table every time, so it finds the data in its caches.
         let urls: Vec<Url> = self.readers.iter().copied().map(url_of).collect();
         let route = move |stage: RouteTasksEvent<'_>| {
             Some(Ok(RouteTasksEventResponse::new(urls.iter().take(stage.task_count).cloned().collect())))
         };
         let config = (context.session_config().clone())
-            .with_distributed_user_codec(TaskCodec::Sending(around.clone()))
-            .with_distributed_channel_resolver(Channels(query))
+            .with_distributed_user_codec(TaskCodec::Sending(eval_context.clone()))
+            .with_distributed_channel_resolver(CoordinatorChannelResolver(query))
             .with_distributed_route_tasks_handler(route);
         let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(context.runtime_env());
         async move {
-            let builder = builder.with_query_planner(Arc::new(Planned(plan))).with_distributed_planner();
+            let builder = builder.with_query_planner(Arc::new(FixedPlanner(plan))).with_distributed_planner();
             let builder =
                 builder.with_distributed_worker_connection_buffer_budget_bytes(CONNECTION_BUFFER_BYTES)?;
             let state = builder.with_distributed_compression(None)?.build();
@@ -117,38 +117,38 @@ impl Team {
 
 /// A planner that returns a ready-made plan. `datafusion-distributed` accepts plans only from a planner.
 #[derive(Debug)]
-struct Planned(Exec);
+struct FixedPlanner(Exec);
 
 #[async_trait]
-impl QueryPlanner for Planned {
+impl QueryPlanner for FixedPlanner {
     async fn create_physical_plan(&self, _: &LogicalPlan, _: &dyn Session) -> Result<Exec> {
         Ok(self.0.clone())
     }
 }
 
-struct Query {
-    team: Team,
-    terms: Terms,
-    snapshot: (Snapshot, Hold),
+struct DistributedQuery {
+    reader_set: ReaderSet,
+    options: TaskOptions,
+    snapshot: (Snapshot, SnapshotGuard),
 }
 
-struct Channels(Arc<Query>);
+struct CoordinatorChannelResolver(Arc<DistributedQuery>);
 
 #[async_trait]
-impl ChannelResolver for Channels {
+impl ChannelResolver for CoordinatorChannelResolver {
     async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
-        Ok(Box::new(Channel { inner: self.0.team.peers.channel(url)?, query: self.0.clone() }))
+        Ok(Box::new(TaskChannel { inner: self.0.reader_set.peers.channel(url)?, query: self.0.clone() }))
     }
 }
 
 /// A worker channel that wraps plans in [`TaskExec`]s and collects their metrics.
-struct Channel {
+struct TaskChannel {
     inner: Box<dyn WorkerChannel>,
-    query: Arc<Query>,
+    query: Arc<DistributedQuery>,
 }
 
 #[async_trait]
-impl WorkerChannel for Channel {
+impl WorkerChannel for TaskChannel {
     async fn coordinator_channel(
         &mut self,
         mut headers: HeaderMap,
@@ -166,11 +166,11 @@ impl WorkerChannel for Channel {
         }
         let task = TaskExec::new(plan, self.query.snapshot.0.clone(), Default::default());
         request.plan = MaybeEncoded::Decoded(Arc::new(task));
-        let terms = serde_json::to_vec(&self.query.terms).expect("terms are JSON");
+        let terms = serde_json::to_vec(&self.query.options).expect("terms are JSON");
         let terms =
             HeaderValue::from_bytes(&terms).map_err(|error| DataFusionError::External(error.into()))?;
-        headers.insert(TERMS, terms);
-        let meters = self.query.team.meters.clone();
+        headers.insert(TASK_OPTIONS_HEADER, terms);
+        let meters = self.query.reader_set.metrics.clone();
         let keep = move |message: &WorkerToCoordinatorMsg| {
             if let WorkerToCoordinatorMsg::TaskMetrics(task) = message {
                 let counted = task.pre_order_plan_metrics.iter().flat_map(|metrics| metrics.iter());

@@ -20,17 +20,17 @@ pub(crate) struct MeterExec {
     pub node: NodeId,
     pub input: Arc<dyn ExecutionPlan>,
     /// The metrics set shared by all nodes of a task.
-    pub meters: ExecutionPlanMetricsSet,
+    pub metrics: ExecutionPlanMetricsSet,
 }
 
-fn names(node: NodeId) -> [String; 3] {
+fn metric_names(node: NodeId) -> [String; 3] {
     ["loops", "rows", "nanoseconds"].map(|what| format!("{what} of {}", node.0))
 }
 
 /// Returns a node's summed statistics. Each task that ran the node counts as one loop.
 pub(super) fn stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
     let [loops, rows, nanoseconds] =
-        names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));
+        metric_names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));
     NodeStats { loops, rows, total_ms: nanoseconds as f64 / 1e6, ..NodeStats::default() }
 }
 
@@ -64,12 +64,12 @@ impl ExecutionPlan for MeterExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(MeterExec { input: children.swap_remove(0), meters: self.meters.clone(), ..*self }))
+        Ok(Arc::new(MeterExec { input: children.swap_remove(0), metrics: self.metrics.clone(), ..*self }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let [loops, rows, nanoseconds] =
-            names(self.node).map(|name| MetricBuilder::new(&self.meters).counter(name, partition));
+            metric_names(self.node).map(|name| MetricBuilder::new(&self.metrics).counter(name, partition));
         loops.add(usize::from(partition == 0));
         let mut input = self.input.execute(partition, context)?;
         let batches = stream::poll_fn(move |context| {

@@ -1,9 +1,9 @@
 //! An instance's gRPC connections: outgoing to each reader, and incoming from each instance that sends it tasks.
 
-use super::Readers;
+use super::ReaderDirectory;
 use super::codec::TaskCodec;
 use crate::error::to_datafusion;
-use crate::run::{configure, environment, runtime};
+use crate::run::{configure, new_runtime_env, runtime};
 use async_trait::async_trait;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion_common::{DataFusionError, Result, exec_datafusion_err};
@@ -13,7 +13,7 @@ use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use redoubt_access::Engine;
-use redoubt_exec::{Work, WorkSpace};
+use redoubt_exec::{WorkLimits, WorkSpace};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::future::ready;
@@ -27,7 +27,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use url::Url;
 
 /// The name of the header that carries a task's [`TaskOptions`].
-pub(super) const TERMS: &str = "redoubt-terms";
+pub(super) const TASK_OPTIONS_HEADER: &str = "redoubt-terms";
 /// The largest window that HTTP/2 allows. With a smaller one, the streams of a client that stops reading would block
 /// all others.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
@@ -35,7 +35,7 @@ const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 
 /// The options that a reader needs before it can decode a task.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Terms {
+pub(super) struct TaskOptions {
     pub build: String,
     pub memory_bytes: usize,
     pub file_bytes: Option<u64>,
@@ -43,14 +43,14 @@ pub(super) struct Terms {
 
 /// An instance's connections and resources for distributed queries.
 pub struct Peers {
-    pub(super) readers: Arc<dyn Readers>,
+    pub(super) readers: Arc<dyn ReaderDirectory>,
     /// Identifies the build. Plan encodings and partitioning hashes are compatible only within one build.
     pub(super) build: String,
     pub(super) engine: Arc<Engine>,
     pub(super) cache_bytes: usize,
     temporary_directory: PathBuf,
     /// A counter for naming tasks' temporary files. It counts down, because sessions use the positive numbers.
-    last_task: AtomicI32,
+    next_task_id: AtomicI32,
     channels: Mutex<HashMap<u64, Channel>>,
     /// Passes accepted sockets to the gRPC server, which starts on the first connection.
     incoming: OnceLock<mpsc::UnboundedSender<UnixStream>>,
@@ -60,7 +60,7 @@ pub(super) fn url_of(reader: u64) -> Url {
     Url::parse(&format!("reader:{reader}")).expect("a scheme and digits")
 }
 
-fn register(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
+fn into_async_socket(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
     socket.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(socket)
 }
@@ -68,7 +68,7 @@ fn register(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
 impl Peers {
     /// Creates the state for an instance running this `version` of the program, with a column cache of `cache_bytes`.
     pub fn new(
-        readers: Arc<dyn Readers>,
+        readers: Arc<dyn ReaderDirectory>,
         version: &str,
         engine: Arc<Engine>,
         cache_bytes: usize,
@@ -80,7 +80,7 @@ impl Peers {
             engine,
             cache_bytes,
             temporary_directory,
-            last_task: AtomicI32::new(-1),
+            next_task_id: AtomicI32::new(-1),
             channels: Mutex::default(),
             incoming: OnceLock::new(),
         })
@@ -91,9 +91,10 @@ impl Peers {
         let Ok(runtime) = runtime() else { return };
         let incoming = self.incoming.get_or_init(|| {
             let ((incoming, mut sockets), peers) = (mpsc::unbounded_channel(), self.clone());
-            let sockets =
-                stream::poll_fn(move |context| sockets.poll_recv(context).map(|next| next.map(register)));
-            let worker = Worker::from_session_builder(move |context| ready(peers.session(context)));
+            let sockets = stream::poll_fn(move |context| {
+                sockets.poll_recv(context).map(|next| next.map(into_async_socket))
+            });
+            let worker = Worker::from_session_builder(move |context| ready(peers.task_session(context)));
             let server = Server::builder()
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -105,19 +106,23 @@ impl Peers {
     }
 
     /// Builds the DataFusion session in which one task runs.
-    fn session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
-        let terms =
-            context.headers.get(TERMS).and_then(|terms| serde_json::from_slice(terms.as_bytes()).ok());
-        let terms = terms.filter(|terms: &Terms| terms.build == self.build);
+    fn task_session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
+        let terms = context
+            .headers
+            .get(TASK_OPTIONS_HEADER)
+            .and_then(|terms| serde_json::from_slice(terms.as_bytes()).ok());
+        let terms = terms.filter(|terms: &TaskOptions| terms.build == self.build);
         let terms =
             terms.ok_or_else(|| exec_datafusion_err!("a reader runs another build: {}", self.build))?;
-        let space =
-            WorkSpace::new(self.temporary_directory.clone(), self.last_task.fetch_sub(1, Ordering::Relaxed));
-        let work = Work { file_bytes: terms.file_bytes, ..Work::standard(&space) };
+        let space = WorkSpace::new(
+            self.temporary_directory.clone(),
+            self.next_task_id.fetch_sub(1, Ordering::Relaxed),
+        );
+        let work = WorkLimits { file_bytes: terms.file_bytes, ..WorkLimits::with_defaults(&space) };
         let config = configure(context.builder.config().take().unwrap_or_default(), terms.memory_bytes)
             .with_distributed_user_codec(TaskCodec::Receiving(self.clone()))
-            .with_distributed_channel_resolver(Channels(self.clone()));
-        let environment = environment(terms.memory_bytes, work).map_err(to_datafusion)?;
+            .with_distributed_channel_resolver(PeerChannelResolver(self.clone()));
+        let environment = new_runtime_env(terms.memory_bytes, work).map_err(to_datafusion)?;
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(environment).build())
     }
 
@@ -128,7 +133,8 @@ impl Peers {
         channels.retain(|reader, _| self.readers.is_alive(*reader));
         let channel = channels.entry(reader).or_insert_with(|| {
             let readers = self.readers.clone();
-            let connect = move |_| ready(readers.connect(reader).and_then(register).map(TokioIo::new));
+            let connect =
+                move |_| ready(readers.connect(reader).and_then(into_async_socket).map(TokioIo::new));
             Endpoint::from_static("http://reader")
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -139,10 +145,10 @@ impl Peers {
 }
 
 /// Resolves the channels from a task to the tasks that it reads from.
-struct Channels(Arc<Peers>);
+struct PeerChannelResolver(Arc<Peers>);
 
 #[async_trait]
-impl ChannelResolver for Channels {
+impl ChannelResolver for PeerChannelResolver {
     async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>, DataFusionError> {
         self.0.channel(url)
     }

@@ -26,66 +26,68 @@ type Exec = Arc<dyn ExecutionPlan>;
 
 /// Where a plan node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Placement {
     /// In whichever task needs its rows. The subtree is unchanged.
     Anywhere,
     /// In every task, each processing its share. The node has several partitions, so any node that needs all rows
     /// together has a merging node below it.
-    Divided,
+    Distributed,
     /// In a single task, which receives rows from other tasks.
     Gathered,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Stages {
+pub(super) struct StagePlanner {
     pub tasks: usize,
     pub min_blocks: u32,
 }
 
-impl Stages {
+impl StagePlanner {
     /// Inserts network boundaries into a single-partition plan. Returns `None` if no scan is large enough to
     /// distribute.
-    pub(super) fn cut(self, plan: &Exec) -> Result<Option<Exec>> {
-        let (plan, place) = self.place(plan)?;
-        assert!(place != Place::Divided, "the top has one partition");
-        Ok((place == Place::Gathered).then_some(plan))
+    pub(super) fn split(self, plan: &Exec) -> Result<Option<Exec>> {
+        let (plan, placement) = self.place_node(plan)?;
+        assert!(placement != Placement::Distributed, "the top has one partition");
+        Ok((placement == Placement::Gathered).then_some(plan))
     }
 
-    fn place(self, node: &Exec) -> Result<(Exec, Place)> {
+    fn place_node(self, node: &Exec) -> Result<(Exec, Placement)> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            let is_large = scan.blocks >= self.min_blocks && has_partitions(node);
-            let divided = || (Arc::new(scan.divided(self.tasks)) as Exec, Place::Divided);
-            return Ok(if is_large { divided() } else { (node.clone(), Place::Anywhere) });
+            let is_large = scan.blocks >= self.min_blocks && has_multiple_partitions(node);
+            let divided = || (Arc::new(scan.split_among(self.tasks)) as Exec, Placement::Distributed);
+            return Ok(if is_large { divided() } else { (node.clone(), Placement::Anywhere) });
         }
         if node.is::<StreamingTableExec>() {
-            return Ok((node.clone(), Place::Anywhere));
+            return Ok((node.clone(), Placement::Anywhere));
         }
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-            return self.join(node, *join.join_type());
+            return self.place_join(node, *join.join_type());
         }
         if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
-            return self.join(node, *join.join_type());
+            return self.place_join(node, *join.join_type());
         }
         if node.is::<UnionExec>() {
-            return self.union(node);
+            return self.place_union(node);
         }
-        let (input, place) = self.place(node.children()[0])?;
-        Ok(match place {
-            Place::Anywhere => (node.clone(), place),
-            Place::Gathered => (over(node, [input])?, place),
+        let (input, placement) = self.place_node(node.children()[0])?;
+        Ok(match placement {
+            Placement::Anywhere => (node.clone(), placement),
+            Placement::Gathered => (with_children(node, [input])?, placement),
             // Partial aggregation returns few rows, so they are gathered in one task.
-            Place::Divided if node.is::<CoalescePartitionsExec>() || spreads_partial_groups(node) => {
-                (over(node, [self.gather(input)?])?, Place::Gathered)
+            Placement::Distributed
+                if node.is::<CoalescePartitionsExec>() || repartitions_partial_aggregate(node) =>
+            {
+                (with_children(node, [self.gather(input)?])?, Placement::Gathered)
             }
             // Each task merges its own partitions first. They share a network buffer, which a single partition could
             // fill.
-            Place::Divided if node.is::<SortPreservingMergeExec>() => {
-                (over(node, [self.gather(over(node, [input])?)?])?, Place::Gathered)
+            Placement::Distributed if node.is::<SortPreservingMergeExec>() => {
+                (with_children(node, [self.gather(with_children(node, [input])?)?])?, Placement::Gathered)
             }
-            Place::Divided if node.is::<RepartitionExec>() => {
-                (Arc::new(NetworkShuffleExec::try_new(over(node, [input])?, self.tasks)?), place)
+            Placement::Distributed if node.is::<RepartitionExec>() => {
+                (Arc::new(NetworkShuffleExec::try_new(with_children(node, [input])?, self.tasks)?), placement)
             }
-            Place::Divided => (over(node, [input])?, place),
+            Placement::Distributed => (with_children(node, [input])?, placement),
         })
     }
 
@@ -95,91 +97,101 @@ impl Stages {
 
     /// Places a join. It may be distributed by the side whose unmatched rows it returns, or by either side if it
     /// returns none.
-    fn join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Place)> {
+    fn place_join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Placement)> {
         let (table, probe) = (node.children()[0], node.children()[1]);
-        let (placed_probe, probe_place) = self.place(probe)?;
+        let (placed_probe, probe_place) = self.place_node(probe)?;
         let by_probe =
             matches!(kind, JoinType::Inner | JoinType::Right | JoinType::RightSemi | JoinType::RightAnti);
-        if by_probe && probe_place == Place::Divided && is_portable(table) {
-            return Ok((over(node, [self.broadcast(table)?, placed_probe])?, Place::Divided));
+        if by_probe && probe_place == Placement::Distributed && is_portable(table) {
+            return Ok((
+                with_children(node, [self.broadcast(table)?, placed_probe])?,
+                Placement::Distributed,
+            ));
         }
         let by_table = matches!(kind, JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti);
         if by_table
-            && has_partitions(node)
+            && has_multiple_partitions(node)
             && is_repeatable(probe)
-            && let (rows, Place::Divided) = self.place(rows_of(table))?
+            && let (rows, Placement::Distributed) = self.place_node(build_input(table))?
         {
-            return Ok((over(node, [table_of(table, rows)?, probe.clone()])?, Place::Divided));
+            return Ok((
+                with_children(node, [replace_build_input(table, rows)?, probe.clone()])?,
+                Placement::Distributed,
+            ));
         }
         // The probe side's rows are not gathered, because its scans could then not filter by the build side's keys.
-        let (probe, probe_place) = if probe_place == Place::Divided {
-            (probe.clone(), Place::Anywhere)
+        let (probe, probe_place) = if probe_place == Placement::Distributed {
+            (probe.clone(), Placement::Anywhere)
         } else {
             (placed_probe, probe_place)
         };
-        Ok(match (self.place(table)?, probe_place) {
-            ((_, Place::Anywhere), Place::Anywhere) => (node.clone(), Place::Anywhere),
-            ((table, _), _) => (over(node, [table, probe])?, Place::Gathered),
+        Ok(match (self.place_node(table)?, probe_place) {
+            ((_, Placement::Anywhere), Placement::Anywhere) => (node.clone(), Placement::Anywhere),
+            ((table, _), _) => (with_children(node, [table, probe])?, Placement::Gathered),
         })
     }
 
     /// Makes a join's build side available in full to every task.
     fn broadcast(self, table: &Exec) -> Result<Exec> {
-        let (rows, place) = self.place(rows_of(table))?;
-        if place == Place::Anywhere && is_repeatable(table) {
+        let (rows, place) = self.place_node(build_input(table))?;
+        if place == Placement::Anywhere && is_repeatable(table) {
             return Ok(table.clone());
         }
-        let producers = if place == Place::Divided { self.tasks } else { 1 };
+        let producers = if place == Placement::Distributed { self.tasks } else { 1 };
         // `datafusion-distributed` multiplies this count by the number of consuming tasks.
         let rows = Arc::new(BroadcastExec::new(rows, 1));
-        table_of(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
+        replace_build_input(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
     }
 
     /// Places a union. Either all of its inputs are distributed, or none.
-    fn union(self, node: &Exec) -> Result<(Exec, Place)> {
+    fn place_union(self, node: &Exec) -> Result<(Exec, Placement)> {
         let placed =
-            node.children().into_iter().map(|input| self.place(input)).collect::<Result<Vec<_>>>()?;
-        if placed.iter().all(|(_, place)| *place == Place::Anywhere) {
-            return Ok((node.clone(), Place::Anywhere));
+            node.children().into_iter().map(|input| self.place_node(input)).collect::<Result<Vec<_>>>()?;
+        if placed.iter().all(|(_, place)| *place == Placement::Anywhere) {
+            return Ok((node.clone(), Placement::Anywhere));
         }
         let mut divided = Vec::new();
         for (input, place) in &placed {
-            divided.extend(if *place == Place::Divided {
+            divided.extend(if *place == Placement::Distributed {
                 Some(input.clone())
             } else {
-                self.divide_scan(input)?
+                self.distribute_scan(input)?
             });
         }
         if divided.len() == placed.len() {
-            return Ok((over(node, divided)?, Place::Divided));
+            return Ok((with_children(node, divided)?, Placement::Distributed));
         }
-        let whole = |(input, place)| if place == Place::Divided { self.gather(input) } else { Ok(input) };
-        Ok((over(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?, Place::Gathered))
+        let whole =
+            |(input, place)| if place == Placement::Distributed { self.gather(input) } else { Ok(input) };
+        Ok((
+            with_children(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?,
+            Placement::Gathered,
+        ))
     }
 
     /// Distributes a subtree that only scans, filters and projects a table, however small. Returns `None` for other
     /// subtrees.
-    fn divide_scan(self, node: &Exec) -> Result<Option<Exec>> {
+    fn distribute_scan(self, node: &Exec) -> Result<Option<Exec>> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            return Ok(Some(Arc::new(scan.divided(self.tasks))));
+            return Ok(Some(Arc::new(scan.split_among(self.tasks))));
         }
         if !node.is::<ProgramExec>() && !node.is::<MeterExec>() {
             return Ok(None);
         }
-        self.divide_scan(node.children()[0])?.map(|input| over(node, [input])).transpose()
+        self.distribute_scan(node.children()[0])?.map(|input| with_children(node, [input])).transpose()
     }
 }
 
-fn over(node: &Exec, inputs: impl IntoIterator<Item = Exec>) -> Result<Exec> {
+fn with_children(node: &Exec, inputs: impl IntoIterator<Item = Exec>) -> Result<Exec> {
     let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
     node.clone().replace_children(inputs.into_iter().collect(), options)
 }
 
-fn has_partitions(node: &Exec) -> bool {
+fn has_multiple_partitions(node: &Exec) -> bool {
     node.output_partitioning().partition_count() > 1
 }
 
-fn spreads_partial_groups(node: &Exec) -> bool {
+fn repartitions_partial_aggregate(node: &Exec) -> bool {
     let groups = node.children()[0].downcast_ref::<AggregateExec>();
     node.is::<RepartitionExec>() && groups.is_some_and(|groups| *groups.mode() == AggregateMode::Partial)
 }
@@ -189,28 +201,28 @@ fn is_wrapped(table: &Exec) -> bool {
 }
 
 /// Returns a join's build input, below the nodes that merge its partitions and compute its keys.
-fn rows_of(table: &Exec) -> &Exec {
+fn build_input(table: &Exec) -> &Exec {
     let merged = if is_wrapped(table) { table.children()[0] } else { table };
     if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
 }
 
 /// Rebuilds a join's build side over another input. Its keys are collected in the join's task, whose scans filter by
 /// them.
-fn table_of(table: &Exec, rows: Exec) -> Result<Exec> {
+fn replace_build_input(table: &Exec, rows: Exec) -> Result<Exec> {
     let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
-    if is_wrapped(table) { over(table, [merged]) } else { Ok(merged) }
+    if is_wrapped(table) { with_children(table, [merged]) } else { Ok(merged) }
 }
 
-fn has(node: &Exec, is_such: fn(&Exec) -> bool) -> bool {
-    is_such(node) || node.children().into_iter().any(|input| has(input, is_such))
+fn any_node(node: &Exec, predicate: fn(&Exec) -> bool) -> bool {
+    predicate(node) || node.children().into_iter().any(|input| any_node(input, predicate))
 }
 
 /// Whether a subtree can be sent to another instance.
 fn is_portable(node: &Exec) -> bool {
-    !has(node, |node| node.is::<WindowExec>() || node.is::<StreamingTableExec>())
+    !any_node(node, |node| node.is::<WindowExec>() || node.is::<StreamingTableExec>())
 }
 
 /// Whether a subtree returns the same rows on every instance. One with a limit might not.
 fn is_repeatable(node: &Exec) -> bool {
-    is_portable(node) && !has(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
+    is_portable(node) && !any_node(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
 }

@@ -1,7 +1,7 @@
 //! The part of a stage that one reader runs. It appears as a leaf to `datafusion-distributed`, whose own codec cannot
 //! encode this crate's expressions and aggregates.
 
-use crate::error::{for_coordinator, to_datafusion};
+use crate::error::{encode_for_coordinator, to_datafusion};
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{Result, internal_datafusion_err};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
@@ -26,17 +26,17 @@ pub(super) struct TaskExec {
     plans: Mutex<Vec<Option<Arc<dyn ExecutionPlan>>>>,
     properties: Arc<PlanProperties>,
     snapshot: Snapshot,
-    meters: ExecutionPlanMetricsSet,
+    metrics: ExecutionPlanMetricsSet,
 }
 
 impl TaskExec {
     pub(super) fn new(
         plan: Arc<dyn ExecutionPlan>,
         snapshot: Snapshot,
-        meters: ExecutionPlanMetricsSet,
+        metrics: ExecutionPlanMetricsSet,
     ) -> Self {
         let plans = Mutex::new(vec![Some(plan.clone()); plan.output_partitioning().partition_count()]);
-        TaskExec { plans, properties: plan.properties().clone(), snapshot, meters }
+        TaskExec { plans, properties: plan.properties().clone(), snapshot, metrics }
     }
 
     pub(super) fn take_plan(&self, partition: usize) -> Result<Arc<dyn ExecutionPlan>> {
@@ -93,12 +93,12 @@ impl ExecutionPlan for TaskExec {
             });
             let next = snapshot.check_borrowed().map_err(to_datafusion).and(next.transpose());
             running.take_if(|_| !matches!(next, Ok(Some(_))));
-            Poll::Ready(next.map_err(|error| for_coordinator(&error)).transpose())
+            Poll::Ready(next.map_err(|error| encode_for_coordinator(&error)).transpose())
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
-        Some(self.meters.clone_inner())
+        Some(self.metrics.clone_inner())
     }
 }

@@ -1,6 +1,6 @@
 //! Partitions rows into temporary files by the hash of their keys.
 
-use crate::views::with_own_bytes;
+use crate::views::copy_view_buffers;
 use arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{concat_batches, take};
@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::task::yield_now;
 
-pub(crate) type Batches = BoxStream<'static, Result<RecordBatch>>;
+pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch>>;
 
 /// The hash seed for bucketing. It differs from those of hash tables and of repartitioning, so that rows which collide
 /// in one hash do not collide in the next.
@@ -29,7 +29,7 @@ const SEED: u64 = 0x6275_636b_6574_7300;
 
 /// Describes the rows to partition into buckets, and their keys.
 #[derive(Clone)]
-pub(super) struct Division {
+pub(super) struct BucketSpec {
     pub env: Arc<RuntimeEnv>,
     pub schema: SchemaRef,
     pub keys: Vec<PhysicalExprRef>,
@@ -39,13 +39,13 @@ pub(super) struct Division {
 }
 
 /// A set of buckets that any number of threads can write to.
-pub(crate) struct Buckets {
-    division: Division,
+pub(crate) struct BucketWriter {
+    division: BucketSpec,
     state: RandomState,
-    files: Vec<Mutex<Option<Writing>>>,
+    files: Vec<Mutex<Option<OpenBucketFile>>>,
 }
 
-struct Writing {
+struct OpenBucketFile {
     file: Arc<dyn SpillFile>,
     writer: StreamWriter<Box<dyn SpillWriter>>,
     rows: usize,
@@ -64,20 +64,20 @@ pub(super) fn evaluate(exprs: &[PhysicalExprRef], batch: &RecordBatch) -> Result
 }
 
 /// Returns a mask of the rows in which no key is NULL, or `None` if that is true of all rows.
-pub(super) fn without_nulls(keys: &[ArrayRef]) -> Option<NullBuffer> {
+pub(super) fn non_null_keys_mask(keys: &[ArrayRef]) -> Option<NullBuffer> {
     keys.iter().fold(None, |nulls, key| NullBuffer::union(nulls.as_ref(), key.nulls()))
 }
 
-impl Buckets {
+impl BucketWriter {
     /// Creates `count` buckets. `level` is the number of times that the rows have already been partitioned.
-    pub(super) fn new(division: Division, level: u64, count: usize) -> Buckets {
+    pub(super) fn new(division: BucketSpec, level: u64, count: usize) -> BucketWriter {
         let files = (0..count).map(|_| Mutex::default()).collect();
-        Buckets { division, state: RandomState::with_seed(SEED + level), files }
+        BucketWriter { division, state: RandomState::with_seed(SEED + level), files }
     }
 
     /// Creates a single bucket, which preserves the order of its rows.
-    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, time: Time) -> Buckets {
-        Buckets::new(Division { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1)
+    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, time: Time) -> BucketWriter {
+        BucketWriter::new(BucketSpec { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1)
     }
 
     /// Writes a whole input, buffering `buffer_bytes` at a time.
@@ -104,10 +104,11 @@ impl Buckets {
     pub(super) fn write(&self, all: &RecordBatch) -> Result<()> {
         let _timer = self.division.time.timer();
         for (rows, file) in
-            self.divide(all)?.into_iter().zip(&self.files).filter(|(rows, _)| !rows.is_empty())
+            self.partition_rows(all)?.into_iter().zip(&self.files).filter(|(rows, _)| !rows.is_empty())
         {
             let rows = UInt32Array::from(rows);
-            let columns = all.columns().iter().map(|column| Ok(with_own_bytes(take(column, &rows, None)?)));
+            let columns =
+                all.columns().iter().map(|column| Ok(copy_view_buffers(take(column, &rows, None)?)));
             let batch = RecordBatch::try_new(self.division.schema.clone(), columns.collect::<Result<_>>()?)?;
             let mut file = file.lock();
             let writing = match &mut *file {
@@ -121,10 +122,10 @@ impl Buckets {
     }
 
     /// Returns the row indices that belong to each bucket.
-    fn divide(&self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>> {
+    fn partition_rows(&self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>> {
         let (keys, count) = (evaluate(&self.division.keys, batch)?, self.files.len());
         let (mut hashes, hashed) =
-            (vec![0; batch.num_rows()], without_nulls(&keys).filter(|_| self.division.spreads_nulls));
+            (vec![0; batch.num_rows()], non_null_keys_mask(&keys).filter(|_| self.division.spreads_nulls));
         create_hashes(&keys, &self.state, &mut hashes)?;
         let mut buckets: Vec<_> =
             (0..count).map(|_| Vec::with_capacity(hashes.len() * 5 / 4 / count)).collect();
@@ -136,9 +137,9 @@ impl Buckets {
         Ok(buckets)
     }
 
-    fn create(&self) -> Result<Writing> {
+    fn create(&self) -> Result<OpenBucketFile> {
         let file = self.division.env.disk_manager.create_tmp_file("a bucket")?;
-        Ok(Writing {
+        Ok(OpenBucketFile {
             writer: StreamWriter::try_new(file.open_writer()?, &self.division.schema)?,
             file,
             rows: 0,
@@ -147,12 +148,12 @@ impl Buckets {
 
     /// Finishes writing and returns the buckets.
     pub(super) fn finish(&self) -> Result<Vec<Bucket>> {
-        let Division { env, schema, .. } = &self.division;
+        let BucketSpec { env, schema, .. } = &self.division;
         let unread = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
         let manager = Arc::new(SpillManager::new(env.clone(), unread, schema.clone()));
-        let finish = |file: &Mutex<Option<Writing>>| {
+        let finish = |file: &Mutex<Option<OpenBucketFile>>| {
             let mut bucket = Bucket { manager: manager.clone(), file: None, rows: 0 };
-            if let Some(Writing { file, writer, rows }) = file.lock().take() {
+            if let Some(OpenBucketFile { file, writer, rows }) = file.lock().take() {
                 writer.into_inner()?.finish()?;
                 (bucket.rows, bucket.file) = (rows, Some(file));
             }
@@ -162,7 +163,7 @@ impl Buckets {
     }
 
     /// Finishes writing and reads the buckets one after the other.
-    pub(crate) fn into_batches(self) -> Result<Batches> {
+    pub(crate) fn into_batches(self) -> Result<BatchStream> {
         Ok(stream::iter(self.finish()?).flat_map(Bucket::read).boxed())
     }
 }
@@ -173,7 +174,7 @@ impl Bucket {
     }
 
     /// Reads the bucket. Yields before each batch, so that a join that produces no rows can still be cancelled.
-    pub(super) fn read(self) -> Batches {
+    pub(super) fn read(self) -> BatchStream {
         let batches = self.file.map(|file| self.manager.read_spill_as_stream_unbuffered(file, None));
         let after_yield = |batch| async {
             yield_now().await;

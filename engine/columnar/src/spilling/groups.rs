@@ -3,10 +3,10 @@
 
 mod distinct;
 mod keys;
-mod without_parts;
+mod without_partial;
 
-use super::buckets::{Batches, Bucket, Buckets, Division, evaluate};
-use super::{Exec, Run};
+use super::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
+use super::{Exec, OperatorContext};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
@@ -21,59 +21,59 @@ use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_plan::aggregates::group_values::GroupValues;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use keys::table_of;
+use keys::new_key_table;
 use std::sync::Arc;
 
 /// The number of groups that fit in the CPU cache.
-const FEW_GROUPS: usize = 1 << 15;
+const CPU_CACHE_GROUPS: usize = 1 << 15;
 /// A table with at most this many groups is never spilled, since even an empty table takes memory.
 const MIN_GROUPS: usize = 256;
 const BUCKETS: usize = 32;
 
-pub(super) fn execute(input: Batches, run: Run) -> Result<Batches> {
+pub(super) fn execute(input: BatchStream, run: OperatorContext) -> Result<BatchStream> {
     let has_parts = |function: &Arc<AggregateFunctionExpr>| {
-        function.fun().inner().downcast_ref::<PgAggregate>().is_some_and(|ours| ours.kind.has_parts())
+        function.fun().inner().downcast_ref::<PgAggregate>().is_some_and(|ours| ours.kind.supports_partial())
     };
-    Ok(match described(&run.node).aggr_expr().iter().all(has_parts) {
-        true => Grouping::new(run)?.results(vec![(input, 0)]),
-        false => without_parts::execute(input, run),
+    Ok(match as_aggregate(&run.node).aggr_expr().iter().all(has_parts) {
+        true => SpillingAggregator::new(run)?.results(vec![(input, 0)]),
+        false => without_partial::execute(input, run),
     })
 }
 
-fn described(groups: &Exec) -> &AggregateExec {
+fn as_aggregate(groups: &Exec) -> &AggregateExec {
     groups.downcast_ref().expect("an aggregate")
 }
 
 /// The hash table of the groups in memory.
-struct Table {
+struct GroupTable {
     keys: Box<dyn GroupValues>,
     /// The accumulator of each aggregate call, with the number of columns in its state.
     calls: Vec<(Box<dyn GroupsAccumulator>, usize)>,
     /// The group index of each row of the last batch.
-    of_rows: Vec<usize>,
+    group_indices: Vec<usize>,
 }
 
-impl Table {
-    fn new(groups: &Exec) -> Result<Table> {
-        let (count, schema) = (described(groups).group_expr().expr().len(), groups.schema());
+impl GroupTable {
+    fn new(groups: &Exec) -> Result<GroupTable> {
+        let (count, schema) = (as_aggregate(groups).group_expr().expr().len(), groups.schema());
         let keys = schema_of_types(schema.fields()[..count].iter().map(|key| key.data_type().clone()));
         let call = |function: &Arc<AggregateFunctionExpr>| {
             Ok((function.create_groups_accumulator()?, function.state_fields()?.len()))
         };
-        let calls = described(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
-        Ok(Table { keys: table_of(keys)?, calls, of_rows: Vec::new() })
+        let calls = as_aggregate(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
+        Ok(GroupTable { keys: new_key_table(keys)?, calls, group_indices: Vec::new() })
     }
 
     fn add_rows(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
-        self.of_rows.resize(batch.num_rows(), 0);
-        self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.of_rows)?;
+        self.group_indices.resize(batch.num_rows(), 0);
+        self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.group_indices)?;
         for (((call, _), function), filter) in
             self.calls.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
         {
             let (args, filter) =
                 (evaluate(&function.expressions(), batch)?, evaluate(filter.as_slice(), batch)?);
             let filter = filter.first().map(|flags| flags.as_boolean());
-            call.update_batch(&args, &self.of_rows, filter, self.keys.len())?;
+            call.update_batch(&args, &self.group_indices, filter, self.keys.len())?;
         }
         Ok(())
     }
@@ -81,10 +81,10 @@ impl Table {
     /// Merges a batch of partial states, whose columns are the keys followed by the states.
     fn add_states(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         let (keys, mut states) = batch.columns().split_at(groups.group_expr().expr().len());
-        self.keys.intern(keys, &mut self.of_rows)?;
+        self.keys.intern(keys, &mut self.group_indices)?;
         for (call, width) in &mut self.calls {
             let own = states.split_off(..*width).expect("every call has its columns");
-            call.merge_batch(own, &self.of_rows, self.keys.len())?;
+            call.merge_batch(own, &self.group_indices, self.keys.len())?;
         }
         Ok(())
     }
@@ -94,13 +94,13 @@ impl Table {
     }
 
     /// Whether most rows of the last batch belong to recently created groups, as when keys are unique or clustered.
-    fn is_past_old_groups(&self) -> bool {
-        let old = self.keys.len().saturating_sub(FEW_GROUPS);
-        self.of_rows.iter().filter(|group| **group < old).count() * 2 < self.of_rows.len()
+    fn mostly_hits_recent_groups(&self) -> bool {
+        let old = self.keys.len().saturating_sub(CPU_CACHE_GROUPS);
+        self.group_indices.iter().filter(|group| **group < old).count() * 2 < self.group_indices.len()
     }
 
     /// Empties the table and returns the keys, followed by the columns that `emit` returns for each call.
-    fn take(
+    fn drain(
         &mut self,
         schema: &SchemaRef,
         emit: fn(&mut dyn GroupsAccumulator) -> Result<Vec<ArrayRef>>,
@@ -114,103 +114,109 @@ impl Table {
     }
 
     fn take_results(&mut self, groups: &Exec) -> Result<RecordBatch> {
-        self.take(&groups.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))
+        self.drain(&groups.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))
     }
 }
 
-struct Grouping {
-    run: Run,
-    table: Table,
-    states: Division,
+struct SpillingAggregator {
+    operator: OperatorContext,
+    table: GroupTable,
+    state_spec: BucketSpec,
     memory: MemoryReservation,
     /// The inputs still to be aggregated, each with the number of times it has been partitioned.
-    inputs: Vec<(Batches, u64)>,
+    inputs: Vec<(BatchStream, u64)>,
 }
 
-impl Grouping {
-    fn new(run: Run) -> Result<Grouping> {
-        let (groups, context) = (&run.node, &run.context);
-        let (count, schema) = (described(groups).group_expr().expr().len(), groups.schema());
+impl SpillingAggregator {
+    fn new(operator: OperatorContext) -> Result<SpillingAggregator> {
+        let (groups, context) = (&operator.node, &operator.context);
+        let (count, schema) = (as_aggregate(groups).group_expr().expr().len(), groups.schema());
         let mut types: Vec<_> = schema.fields()[..count].iter().map(|key| key.data_type().clone()).collect();
-        for function in described(groups).aggr_expr() {
+        for function in as_aggregate(groups).aggr_expr() {
             types.extend(function.state_fields()?.iter().map(|field| field.data_type().clone()));
         }
-        let states = Division {
+        let state_spec = BucketSpec {
             env: context.runtime_env(),
             schema: schema_of_types(types),
             keys: (0..count).map(|at| Arc::new(Column::new(&format!("c{at}"), at)) as _).collect(),
             spreads_nulls: false,
-            time: run.time(),
+            time: operator.compute_time(),
         };
-        Ok(Grouping {
-            table: Table::new(groups)?,
-            states,
+        Ok(SpillingAggregator {
+            table: GroupTable::new(groups)?,
+            state_spec,
             memory: MemoryConsumer::new("groups").with_can_spill(true).register(context.memory_pool()),
             inputs: Vec::new(),
-            run,
+            operator,
         })
     }
 
-    fn results(self, inputs: Vec<(Batches, u64)>) -> Batches {
-        stream::try_unfold(Grouping { inputs, ..self }, Grouping::next).try_flatten().boxed()
+    fn results(self, inputs: Vec<(BatchStream, u64)>) -> BatchStream {
+        stream::try_unfold(SpillingAggregator { inputs, ..self }, SpillingAggregator::next)
+            .try_flatten()
+            .boxed()
     }
 
     /// Returns the next part of the results, or `None` at the end.
-    async fn next(mut self) -> Result<Option<(Batches, Grouping)>> {
+    async fn next(mut self) -> Result<Option<(BatchStream, SpillingAggregator)>> {
         self.memory.free();
         while let Some((input, level)) = self.inputs.pop() {
-            let buckets = self.group(input, level).await?.into_iter().filter(|bucket| bucket.rows > 0);
+            let buckets =
+                self.aggregate_input(input, level).await?.into_iter().filter(|bucket| bucket.rows > 0);
             self.inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
             if !self.table.keys.is_empty() {
-                let timer = self.states.time.timer();
-                let all = self.table.take_results(&self.run.node)?;
+                let timer = self.state_spec.time.timer();
+                let all = self.table.take_results(&self.operator.node)?;
                 timer.done();
                 self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
-                return Ok(Some((in_batches(all), self)));
+                return Ok(Some((split_batch(all), self)));
             }
         }
         Ok(None)
     }
 
     /// Aggregates an input. Leaves its groups in the table if they fit, and otherwise returns them in buckets.
-    async fn group(&mut self, mut input: Batches, level: u64) -> Result<Vec<Bucket>> {
-        let has_states = level > 0 || *described(&self.run.node).mode() == AggregateMode::FinalPartitioned;
-        let add = if has_states { Table::add_states } else { Table::add_rows };
+    async fn aggregate_input(&mut self, mut input: BatchStream, level: u64) -> Result<Vec<Bucket>> {
+        let has_states =
+            level > 0 || *as_aggregate(&self.operator.node).mode() == AggregateMode::FinalPartitioned;
+        let add = if has_states { GroupTable::add_states } else { GroupTable::add_rows };
         let (mut buckets, mut max_groups) = (None, usize::MAX);
         while let Some(batch) = input.try_next().await? {
-            let timer = self.states.time.timer();
-            add(&mut self.table, described(&self.run.node), &batch)?;
+            let timer = self.state_spec.time.timer();
+            add(&mut self.table, as_aggregate(&self.operator.node), &batch)?;
             timer.done();
-            if self.table.keys.len() <= max_groups && self.holds_table() {
+            if self.table.keys.len() <= max_groups && self.try_reserve_table() {
                 continue;
             }
-            if buckets.is_none() && self.table.is_past_old_groups() {
-                max_groups = FEW_GROUPS;
+            if buckets.is_none() && self.table.mostly_hits_recent_groups() {
+                max_groups = CPU_CACHE_GROUPS;
             }
-            self.spill(buckets.get_or_insert_with(|| Buckets::new(self.states.clone(), level, BUCKETS)))
-                .await?;
+            self.spill(
+                buckets.get_or_insert_with(|| BucketWriter::new(self.state_spec.clone(), level, BUCKETS)),
+            )
+            .await?;
         }
         let Some(buckets) = buckets else { return Ok(Vec::new()) };
         self.spill(&buckets).await?;
         buckets.finish()
     }
 
-    fn holds_table(&self) -> bool {
+    fn try_reserve_table(&self) -> bool {
         let bytes = self.table.bytes();
         if self.table.keys.len() <= MIN_GROUPS {
             self.memory.resize(bytes);
         }
-        self.run.reserves(&self.memory, bytes)
+        self.operator.try_reserve(&self.memory, bytes)
     }
 
-    async fn spill(&mut self, buckets: &Buckets) -> Result<()> {
+    async fn spill(&mut self, buckets: &BucketWriter) -> Result<()> {
         if self.table.keys.is_empty() {
             return Ok(());
         }
-        let timer = self.states.time.timer();
-        let all = self.table.take(&self.states.schema, |call| call.state(EmitTo::All))?;
+        let timer = self.state_spec.time.timer();
+        let all = self.table.drain(&self.state_spec.schema, |call| call.state(EmitTo::All))?;
         timer.done();
-        let parts = all.num_rows().div_ceil(2 * FEW_GROUPS);
+        let parts = all.num_rows().div_ceil(2 * CPU_CACHE_GROUPS);
         for part in 0..parts {
             let [start, end] = [part, part + 1].map(|at| all.num_rows() * at / parts);
             buckets.write(&all.slice(start, end - start))?;
@@ -222,7 +228,7 @@ impl Grouping {
 }
 
 /// Splits a large batch by copying, because a slice would be charged for the memory of the whole batch.
-fn in_batches(all: RecordBatch) -> Batches {
+fn split_batch(all: RecordBatch) -> BatchStream {
     let count = all.num_rows();
     if count <= BATCH_ROWS {
         return stream::iter([Ok(all)]).boxed();

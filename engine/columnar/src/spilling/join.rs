@@ -7,8 +7,8 @@ mod existence;
 mod spilled;
 mod table;
 
-use super::buckets::{Batches, Buckets, Division};
-use super::{Exec, Run, holding};
+use super::buckets::{BatchStream, BucketSpec, BucketWriter};
+use super::{Exec, OperatorContext, with_reservation};
 use datafusion::common::runtime::JoinSet;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -17,17 +17,17 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
-use table::{Size, Table, keys_of};
+use table::{BuildBuffer, BuildSize, keys_of};
 
 /// The number of buckets for an input of unknown size.
-const FIRST_BUCKETS: usize = 32;
+const INITIAL_BUCKETS: usize = 32;
 
 /// One value per partition, which that partition takes exactly once.
-struct Handout<T>(Mutex<Vec<Option<T>>>);
+struct PerPartition<T>(Mutex<Vec<Option<T>>>);
 
-impl<T> Handout<T> {
-    fn of(things: impl IntoIterator<Item = T>) -> Self {
-        Handout(Mutex::new(things.into_iter().map(Some).collect()))
+impl<T> PerPartition<T> {
+    fn new(things: impl IntoIterator<Item = T>) -> Self {
+        PerPartition(Mutex::new(things.into_iter().map(Some).collect()))
     }
 
     fn take(&self, partition: usize) -> Result<T> {
@@ -37,18 +37,19 @@ impl<T> Handout<T> {
 }
 
 /// The shared future of the build phase. Whichever partition is polled for rows drives it.
-type Start = Shared<BoxFuture<'static, Result<Arc<Handout<Batches>>, Arc<DataFusionError>>>>;
+type BuildFuture = Shared<BoxFuture<'static, Result<Arc<PerPartition<BatchStream>>, Arc<DataFusionError>>>>;
 
 #[derive(Default)]
-pub(super) struct Starts(OnceLock<Handout<Start>>);
+pub(super) struct SharedBuild(OnceLock<PerPartition<BuildFuture>>);
 
-impl Starts {
-    pub(super) fn execute(&self, run: Run, partition: usize) -> Result<Batches> {
+impl SharedBuild {
+    pub(super) fn execute(&self, run: OperatorContext, partition: usize) -> Result<BatchStream> {
         let starts = self.0.get_or_init(|| {
             let partitions = run.partitions();
-            let start =
-                Arc::new(run).start().map(|started| started.map(Handout::of).map(Arc::new).map_err(Arc::new));
-            Handout::of(std::iter::repeat_n(start.boxed().shared(), partitions))
+            let start = Arc::new(run)
+                .build()
+                .map(|started| started.map(PerPartition::new).map(Arc::new).map_err(Arc::new));
+            PerPartition::new(std::iter::repeat_n(start.boxed().shared(), partitions))
         });
         let start = starts.take(partition)?;
         let own = async move { start.await.map_err(DataFusionError::Shared)?.take(partition) };
@@ -60,61 +61,66 @@ fn as_join(join: &Exec) -> &HashJoinExec {
     join.downcast_ref().expect("a hash join")
 }
 
-impl Run {
+impl OperatorContext {
     fn reservation(&self) -> MemoryReservation {
         MemoryConsumer::new("a hash join").register(self.context.memory_pool())
     }
 
     /// Creates buckets for the build side (`side` 0) or the probe side (`side` 1).
-    fn buckets(&self, side: usize, level: u64, count: usize) -> Buckets {
+    fn new_buckets(&self, side: usize, level: u64, count: usize) -> BucketWriter {
         let (schema, keys) = (self.node.children()[side].schema(), keys_of(as_join(&self.node), side));
-        let (env, time) = (self.context.runtime_env(), self.time());
-        Buckets::new(Division { env, schema, keys, spreads_nulls: true, time }, level, count)
+        let (env, time) = (self.context.runtime_env(), self.compute_time());
+        BucketWriter::new(BucketSpec { env, schema, keys, spreads_nulls: true, time }, level, count)
     }
 
-    fn probes(&self) -> Result<Vec<Batches>> {
+    fn start_probe_inputs(&self) -> Result<Vec<BatchStream>> {
         let probe =
             |partition| Ok(as_join(&self.node).right().execute(partition, self.context.clone())?.boxed());
         (0..self.partitions()).map(probe).collect()
     }
 
     /// Reads the build side and, if that spills, the probe side too. Returns the output stream of each partition.
-    async fn start(self: Arc<Self>) -> Result<Vec<Batches>> {
+    async fn build(self: Arc<Self>) -> Result<Vec<BatchStream>> {
         let (join, memory) = (as_join(&self.node), self.reservation());
         let (mut input, mut table) =
-            (join.left().execute(0, self.context.clone())?.boxed(), Table::new(join));
+            (join.left().execute(0, self.context.clone())?.boxed(), BuildBuffer::new(join));
         while let Some(batch) = input.try_next().await? {
             table.push(batch)?;
-            if !self.holds(&memory, table.size.table_bytes()) {
+            if !self.try_reserve_table(&memory, table.size.table_bytes()) {
                 return self.spill(table, input, memory).await;
             }
         }
-        self.in_memory(table.into_batches(), memory).await
+        self.join_in_memory(table.into_batches(), memory).await
     }
 
-    async fn in_memory(&self, table: Batches, memory: MemoryReservation) -> Result<Vec<Batches>> {
-        let (joined, memory) = (self.joined(&self.node, table, self.probes()?).await?, Arc::new(memory));
-        Ok(joined.into_iter().map(|batches| holding(batches, memory.clone())).collect())
+    async fn join_in_memory(
+        &self,
+        table: BatchStream,
+        memory: MemoryReservation,
+    ) -> Result<Vec<BatchStream>> {
+        let (joined, memory) =
+            (self.join_with_table(&self.node, table, self.start_probe_inputs()?).await?, Arc::new(memory));
+        Ok(joined.into_iter().map(|batches| with_reservation(batches, memory.clone())).collect())
     }
 
     async fn spill(
         self: &Arc<Self>,
-        begun: Table,
-        rest: Batches,
+        begun: BuildBuffer,
+        rest: BatchStream,
         memory: MemoryReservation,
-    ) -> Result<Vec<Batches>> {
-        let (tables, buffer_bytes) = (self.buckets(0, 0, FIRST_BUCKETS), self.buffer_bytes());
+    ) -> Result<Vec<BatchStream>> {
+        let (tables, buffer_bytes) = (self.new_buckets(0, 0, INITIAL_BUCKETS), self.buffer_bytes());
         tables.add(begun.into_batches(), buffer_bytes).await?;
         memory.free();
         tables.add(rest, buffer_bytes).await?;
         let tables = tables.finish()?;
         // The build side's own input may have been holding the memory, so try again now that it has ended.
-        if self.holds(&memory, Size::of(&tables).table_bytes()) {
+        if self.try_reserve_table(&memory, BuildSize::from_buckets(&tables).table_bytes()) {
             let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
-            return self.in_memory(batches, memory).await;
+            return self.join_in_memory(batches, memory).await;
         }
-        let (probes, mut tasks) = (Arc::new(self.buckets(1, 0, FIRST_BUCKETS)), JoinSet::new());
-        for input in self.probes()? {
+        let (probes, mut tasks) = (Arc::new(self.new_buckets(1, 0, INITIAL_BUCKETS)), JoinSet::new());
+        for input in self.start_probe_inputs()? {
             let probes = probes.clone();
             tasks.spawn(async move { probes.add(input, buffer_bytes).await });
         }
@@ -122,6 +128,6 @@ impl Run {
             ended.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))??;
         }
         metrics::counter!("redoubt_datafusion_spilled_joins_total").increment(1);
-        Ok(self.in_pairs(tables, probes.finish()?))
+        Ok(self.join_bucket_pairs(tables, probes.finish()?))
     }
 }

@@ -1,7 +1,7 @@
 //! External sort of one partition: rows that fit in memory are sorted and written as a run, and the runs are merged.
 
-use super::buckets::{Batches, Bucket, Buckets};
-use super::{Run, holding, leaf};
+use super::buckets::{BatchStream, Bucket, BucketWriter};
+use super::{OperatorContext, stream_source, with_reservation};
 use crate::run::BATCH_ROWS;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -21,10 +21,10 @@ use std::sync::Arc;
 const FAN_IN: usize = 32;
 const MIN_BATCH_ROWS: usize = 64;
 /// Sorting and merging need this multiple of the memory that the rows themselves take.
-const COPIES: usize = 2;
+const MEMORY_FACTOR: usize = 2;
 
 /// A run of sorted rows in a file.
-struct Sorted {
+struct SortedRun {
     rows: Bucket,
     /// The batch size, small enough that a merge needs less memory than sorting the run did.
     batch_rows: usize,
@@ -32,29 +32,29 @@ struct Sorted {
     level: usize,
 }
 
-pub(super) fn execute(input: Batches, run: Run) -> Batches {
+pub(super) fn execute(input: BatchStream, run: OperatorContext) -> BatchStream {
     stream::once(run.sort(input)).try_flatten().boxed()
 }
 
 /// Sorts an input on behalf of another node, to whose metrics the time is added.
-pub(crate) fn sorted(
-    (input, schema): (Batches, SchemaRef),
+pub(crate) fn sort_stream(
+    (input, schema): (BatchStream, SchemaRef),
     order: LexOrdering,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
-) -> Batches {
+) -> BatchStream {
     let node = Arc::new(SortExec::new(order, Arc::new(EmptyExec::new(schema))));
-    execute(input, Run { node, context, metrics })
+    execute(input, OperatorContext { node, context, metrics })
 }
 
-impl Run {
-    async fn sort(self, mut input: Batches) -> Result<Batches> {
+impl OperatorContext {
+    async fn sort(self, mut input: BatchStream) -> Result<BatchStream> {
         let memory = MemoryConsumer::new("a sort").with_can_spill(true).register(self.context.memory_pool());
         let (mut batches, mut counter, mut runs) = (Vec::new(), RecordBatchMemoryCounter::new(), Vec::new());
         while let Some(batch) = input.try_next().await? {
             counter.count_batch(&batch);
             batches.push(batch);
-            if !self.reserves(&memory, COPIES * counter.memory_usage()) {
+            if !self.try_reserve(&memory, MEMORY_FACTOR * counter.memory_usage()) {
                 self.add_run(&mut runs, std::mem::take(&mut batches)).await?;
                 counter = RecordBatchMemoryCounter::new();
                 memory.free();
@@ -62,59 +62,59 @@ impl Run {
         }
         drop(input);
         if runs.is_empty() {
-            return Ok(holding(self.sorted(batches)?, Arc::new(memory)));
+            return Ok(with_reservation(self.sort_in_memory(batches)?, Arc::new(memory)));
         }
         self.add_run(&mut runs, batches).await?;
         while runs.len() > FAN_IN {
             self.merge_last(&mut runs).await?;
         }
-        let batch_bytes = |run: &Sorted| run.rows.bytes() / run.rows.rows.div_ceil(run.batch_rows);
-        memory.resize(COPIES * runs.iter().map(batch_bytes).sum::<usize>());
-        Ok(holding(self.merged(runs)?, Arc::new(memory)))
+        let batch_bytes = |run: &SortedRun| run.rows.bytes() / run.rows.rows.div_ceil(run.batch_rows);
+        memory.resize(MEMORY_FACTOR * runs.iter().map(batch_bytes).sum::<usize>());
+        Ok(with_reservation(self.merge_runs(runs)?, Arc::new(memory)))
     }
 
-    async fn add_run(&self, runs: &mut Vec<Sorted>, batches: Vec<RecordBatch>) -> Result<()> {
+    async fn add_run(&self, runs: &mut Vec<SortedRun>, batches: Vec<RecordBatch>) -> Result<()> {
         let count: usize = batches.iter().map(RecordBatch::num_rows).sum();
         if count == 0 {
             return Ok(());
         }
         let batch_rows = (count / 2 / FAN_IN).clamp(MIN_BATCH_ROWS, BATCH_ROWS);
-        runs.push(self.written(self.sorted(batches)?, batch_rows, 0).await?);
+        runs.push(self.write_run(self.sort_in_memory(batches)?, batch_rows, 0).await?);
         while runs.len() >= FAN_IN && runs[runs.len() - FAN_IN].level == runs[runs.len() - 1].level {
             self.merge_last(runs).await?;
         }
         Ok(())
     }
 
-    async fn merge_last(&self, runs: &mut Vec<Sorted>) -> Result<()> {
+    async fn merge_last(&self, runs: &mut Vec<SortedRun>) -> Result<()> {
         let last = runs.split_off(runs.len() - FAN_IN);
         let (batch_rows, level) = (last[0].batch_rows, last[0].level + 1);
-        runs.push(self.written(self.merged(last)?, batch_rows, level).await?);
+        runs.push(self.write_run(self.merge_runs(last)?, batch_rows, level).await?);
         Ok(())
     }
 
-    async fn written(&self, mut sorted: Batches, batch_rows: usize, level: usize) -> Result<Sorted> {
-        let file = Buckets::single(self.context.runtime_env(), self.node.schema(), self.time());
+    async fn write_run(&self, mut sorted: BatchStream, batch_rows: usize, level: usize) -> Result<SortedRun> {
+        let file = BucketWriter::single(self.context.runtime_env(), self.node.schema(), self.compute_time());
         while let Some(batch) = sorted.try_next().await? {
             for start in (0..batch.num_rows()).step_by(batch_rows) {
                 file.write(&batch.slice(start, batch_rows.min(batch.num_rows() - start)))?;
             }
             tokio::task::yield_now().await;
         }
-        Ok(Sorted { rows: file.finish()?.swap_remove(0), batch_rows, level })
+        Ok(SortedRun { rows: file.finish()?.swap_remove(0), batch_rows, level })
     }
 
     fn order(&self) -> LexOrdering {
         self.node.downcast_ref::<SortExec>().expect("a sort").expr().clone()
     }
 
-    fn sorted(&self, batches: Vec<RecordBatch>) -> Result<Batches> {
-        let input = leaf(self.node.schema(), vec![stream::iter(batches).map(Ok).boxed()])?;
-        Ok(self.in_library(&SortExec::new(self.order(), input))?.swap_remove(0))
+    fn sort_in_memory(&self, batches: Vec<RecordBatch>) -> Result<BatchStream> {
+        let input = stream_source(self.node.schema(), vec![stream::iter(batches).map(Ok).boxed()])?;
+        Ok(self.execute_in_datafusion(&SortExec::new(self.order(), input))?.swap_remove(0))
     }
 
-    fn merged(&self, runs: Vec<Sorted>) -> Result<Batches> {
-        let input = leaf(self.node.schema(), runs.into_iter().map(|run| run.rows.read()).collect())?;
-        Ok(self.in_library(&SortPreservingMergeExec::new(self.order(), input))?.swap_remove(0))
+    fn merge_runs(&self, runs: Vec<SortedRun>) -> Result<BatchStream> {
+        let input = stream_source(self.node.schema(), runs.into_iter().map(|run| run.rows.read()).collect())?;
+        Ok(self.execute_in_datafusion(&SortPreservingMergeExec::new(self.order(), input))?.swap_remove(0))
     }
 }

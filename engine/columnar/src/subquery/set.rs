@@ -3,7 +3,7 @@
 //! A row that is not in the set may still equal a member in all columns where neither is NULL, in which case the result
 //! is NULL. That is also found by hash lookup, in a copy of the members with the same columns set to NULL.
 
-use super::{HashSet, Reading};
+use super::{HashSet, SubqueryReader};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, key};
 use redoubt_plan::subplan::HashedKey;
@@ -18,57 +18,58 @@ const MEMBER_BYTES: usize = 32;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// A bitmask of the columns that are NULL.
-type Nulls = usize;
+type NullMask = usize;
 type Members = HashSet<Box<[u8]>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Set {
+pub(crate) struct InSet {
     /// The type that each column is compared as.
     types: Vec<Oid>,
     /// The members that consist of a single integer.
     integers: HashSet<i64>,
     others: Members,
     /// The distinct NULL masks of the members.
-    nulls: Vec<Nulls>,
+    nulls: Vec<NullMask>,
     /// Copies of the members with further columns set to NULL, indexed by NULL mask. Each is built on the first lookup
     /// of a row with that mask.
     #[serde(skip)]
     blanked: Box<[OnceLock<Members>; 1 << MAX_KEYS]>,
 }
 
-impl Set {
+impl InSet {
     /// Builds the set from a subquery's rows. Returns `None` if there are none.
-    pub(super) fn of(keys: &[HashedKey], rows: &mut Reading<'_>) -> PgResult<Option<Set>> {
-        let mut set = Set { types: keys.iter().map(|key| key.equality.type_oid).collect(), ..Set::default() };
+    pub(super) fn from_rows(keys: &[HashedKey], rows: &mut SubqueryReader<'_>) -> PgResult<Option<InSet>> {
+        let mut set =
+            InSet { types: keys.iter().map(|key| key.equality.type_oid).collect(), ..InSet::default() };
         let (mut values, mut bytes, copies) = (Vec::new(), Vec::new(), (1 << keys.len()) - 1);
         while rows.next()? {
             values.clear();
             values.extend(keys.iter().map(|key| rows.get(key.right).clone()));
-            let nulls = nulls_of(&values);
+            let nulls = null_mask(&values);
             if !set.nulls.contains(&nulls) {
                 set.nulls.push(nulls);
             }
-            let is_new = if let Some(integer) = one_integer(&values) {
+            let is_new = if let Some(integer) = as_single_integer(&values) {
                 bytes.clear();
                 set.integers.insert(integer)
             } else {
                 set.encode(&values, 0, &mut bytes)?;
                 !set.others.contains(&*bytes) && set.others.insert(bytes.as_slice().into())
             };
-            rows.keep(usize::from(is_new) * copies * (MEMBER_BYTES + bytes.len()))?;
+            rows.charge_memory(usize::from(is_new) * copies * (MEMBER_BYTES + bytes.len()))?;
         }
         Ok((!set.nulls.is_empty()).then_some(set))
     }
 
-    pub(super) fn has(&self, values: &[Datum], bytes: &mut Vec<u8>) -> PgResult<Datum> {
-        let (own, all) = (nulls_of(values), (1 << values.len()) - 1);
+    pub(super) fn contains(&self, values: &[Datum], bytes: &mut Vec<u8>) -> PgResult<Datum> {
+        let (own, all) = (null_mask(values), (1 << values.len()) - 1);
         if own == all {
             return Ok(Datum::Null);
         }
-        let members = if own == 0 { &self.others } else { self.with_nulls(own) };
+        let members = if own == 0 { &self.others } else { self.members_with_nulls(own) };
         let mut is_unknown = false;
         for nulls in self.nulls.iter().map(|theirs| theirs | own) {
-            let is_found = match one_integer(values) {
+            let is_found = match as_single_integer(values) {
                 _ if nulls == all => true,
                 Some(integer) => self.integers.contains(&integer),
                 None => self.encode(values, nulls, bytes).map(|()| members.contains(&**bytes))?,
@@ -82,12 +83,12 @@ impl Set {
     }
 
     /// Encodes a row as a set member, treating the columns in `nulls` as NULL.
-    fn encode(&self, values: &[Datum], nulls: Nulls, bytes: &mut Vec<u8>) -> PgResult<()> {
+    fn encode(&self, values: &[Datum], nulls: NullMask, bytes: &mut Vec<u8>) -> PgResult<()> {
         bytes.clear();
         for (at, (value, type_oid)) in values.iter().zip(&self.types).enumerate() {
             let start = bytes.len() + LENGTH_BYTES;
             bytes.resize(start, 0);
-            match integer(value) {
+            match as_integer(value) {
                 _ if value.is_null() || nulls >> at & 1 == 1 => {}
                 Some(integer) => bytes.extend(integer.to_le_bytes()),
                 None => key::encode(*type_oid, value, false, false, bytes)?,
@@ -98,7 +99,7 @@ impl Set {
         Ok(())
     }
 
-    fn with_nulls(&self, nulls: Nulls) -> &Members {
+    fn members_with_nulls(&self, nulls: NullMask) -> &Members {
         let blank = |mut rest: &[u8]| {
             let mut bytes = Vec::new();
             for at in 0..self.types.len() {
@@ -112,16 +113,16 @@ impl Set {
     }
 }
 
-fn nulls_of(values: &[Datum]) -> Nulls {
+fn null_mask(values: &[Datum]) -> NullMask {
     values.iter().enumerate().map(|(at, value)| usize::from(value.is_null()) << at).sum()
 }
 
-fn one_integer(values: &[Datum]) -> Option<i64> {
-    if let [value] = values { integer(value) } else { None }
+fn as_single_integer(values: &[Datum]) -> Option<i64> {
+    if let [value] = values { as_integer(value) } else { None }
 }
 
 /// Converts an integer, date or timestamp to `i64`, so that integers of different widths can be compared.
-fn integer(datum: &Datum) -> Option<i64> {
+fn as_integer(datum: &Datum) -> Option<i64> {
     match *datum {
         Datum::Int2(value) => Some(value.into()),
         Datum::Int4(value) | Datum::Date(value) => Some(value.into()),

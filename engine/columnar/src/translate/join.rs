@@ -2,11 +2,11 @@
 //! so the sides are swapped.
 
 use super::order::is_sorted;
-use super::{Built, Translated, Translator, one_partition, refuse};
-use crate::evaluate::Code;
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use crate::evaluate::ProgramMetadata;
 use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
-use crate::program_exec::{Output, Work, schema_of_types};
+use crate::program_exec::{BatchOp, OutputColumn, schema_of_types};
 use crate::repr::Repr;
 use crate::rerun::RerunExec;
 use crate::spilling::SpillingExec;
@@ -27,18 +27,18 @@ use std::sync::Arc;
 const MANY_INNER_ROWS: f64 = 256.0;
 
 /// One input of a join, with its key columns after its other columns.
-struct Side {
-    built: Built,
+struct JoinInput {
+    node: TranslatedNode,
     /// The index of the first key column.
     first_key: usize,
 }
 
 impl Translator<'_> {
-    pub(super) fn hash_join(&mut self, id: NodeId, join: &HashJoin) -> Translated<Built> {
+    pub(super) fn hash_join(&mut self, id: NodeId, join: &HashJoin) -> TranslateResult<TranslatedNode> {
         let rows = |id| self.plan_node(id).estimate.rows;
         let is_turned = !self.in_order && join.join.hashes_outer(rows(join.outer), rows(join.inner));
-        let mut collecting = self.ask_scans(join, is_turned);
-        let (mut outer, mut inner) = (self.node(join.outer)?, self.node(join.inner)?);
+        let mut collecting = self.push_down_key_filters(join, is_turned);
+        let (mut outer, mut inner) = (self.translate_node(join.outer)?, self.translate_node(join.inner)?);
         let (mut outer_keys, mut inner_keys) = (Vec::new(), Vec::new());
         let (mut outer_work, mut inner_work) = (Vec::new(), Vec::new());
         for key in &join.keys {
@@ -48,10 +48,10 @@ impl Translator<'_> {
             inner_keys.push(key_output(key, &key.inner, inner_repr, outer_repr)?);
         }
         if is_turned {
-            outer = one_partition(outer);
+            outer = coalesce_partitions(outer);
             outer_work.append(&mut collecting);
         } else {
-            inner = one_partition(inner);
+            inner = coalesce_partitions(inner);
             inner_work.append(&mut collecting);
         }
         let mut outer = self.with_keys(join.outer, outer, outer_work, outer_keys);
@@ -64,17 +64,17 @@ impl Translator<'_> {
         let on = (0..join.keys.len())
             .map(|key| (column(table.first_key + key), column(probing.first_key + key)))
             .collect();
-        let filter = self.join_filter(join.condition.as_ref(), &table.built, &probing.built)?;
-        let (table, probing) = (table.built.exec.clone(), probing.built.exec.clone());
+        let filter = self.join_filter(join.condition.as_ref(), &table.node, &probing.node)?;
+        let (table, probing) = (table.node.exec.clone(), probing.node.exec.clone());
         // The inner keys of a semi join's matching row are known, since they equal the outer keys.
         for (at, key) in join.keys.iter().enumerate().filter(|_| join.join == JoinType::Semi) {
-            let repr = self.layout_or_any(key.inner.slot);
-            if repr.is_integer() && repr == self.layout_or_any(key.outer.slot) {
-                outer.built.columns[outer.first_key + at] = Some((key.inner.slot, repr));
+            let repr = self.layout_or_encoded(key.inner.slot);
+            if repr.is_integer() && repr == self.layout_or_encoded(key.outer.slot) {
+                outer.node.columns[outer.first_key + at] = Some((key.inner.slot, repr));
             }
         }
         let (wanted, all) =
-            (self.read_above(id), self.joined_columns(id, join.join, &inner.built, &outer.built)?);
+            (self.needed_slots(id), self.joined_columns(id, join.join, &inner.node, &outer.node)?);
         let (projection, columns) = all
             .into_iter()
             .enumerate()
@@ -83,15 +83,15 @@ impl Translator<'_> {
         let (mode, nulls) = (PartitionMode::CollectLeft, NullEquality::NullEqualsNothing);
         let exec =
             HashJoinExec::try_new(table, probing, on, filter, &kind, Some(projection), mode, nulls, false)?;
-        Ok(Built { exec: SpillingExec::over(Arc::new(exec)), columns })
+        Ok(TranslatedNode { exec: SpillingExec::wrap(Arc::new(exec)), columns })
     }
 
     /// Makes the probe side's scans filter rows by the build side's keys. Returns the operations that collect those
     /// keys.
-    fn ask_scans(&mut self, join: &HashJoin, is_turned: bool) -> Vec<Work> {
+    fn push_down_key_filters(&mut self, join: &HashJoin, is_turned: bool) -> Vec<BatchOp> {
         let drops_unmatched =
             is_turned || matches!(join.join, JoinType::Inner | JoinType::Semi | JoinType::Right);
-        let is_integer = |type_oid| Repr::of_type(type_oid).is_some_and(Repr::is_integer);
+        let is_integer = |type_oid| Repr::for_type(type_oid).is_some_and(Repr::is_integer);
         let keys = join
             .keys
             .iter()
@@ -102,41 +102,43 @@ impl Translator<'_> {
             } else {
                 (join.outer, &key.outer, &key.inner)
             };
-            let ((scan, slot), filter) =
-                (scan_of(self.plan, &self.around.code, side, probing.slot)?, Arc::new(KeyFilter::new()));
-            self.probes.entry(scan).or_default().push(Work::Probe(slot, Arc::clone(&filter)));
-            Some(Work::Collect(table.slot, filter))
+            let ((scan, slot), filter) = (
+                find_source_scan(self.plan, &self.eval_context.code, side, probing.slot)?,
+                Arc::new(KeyFilter::new()),
+            );
+            self.pending_key_filters.entry(scan).or_default().push(BatchOp::Probe(slot, Arc::clone(&filter)));
+            Some(BatchOp::Collect(table.slot, filter))
         };
         keys.filter_map(ask).collect()
     }
 
     /// Returns the slots that a node's own filter and projection read, and those that its parents need.
-    fn read_above(&self, id: NodeId) -> SlotSet {
+    fn needed_slots(&self, id: NodeId) -> SlotSet {
         let node = self.plan_node(id);
         let mut reads = node.live.iter().copied().collect();
         for program in node.filter.iter().map(|filter| &filter.program).chain([&node.project]) {
-            steps::add_reads(&self.around.code, program, &mut reads);
+            steps::add_reads(&self.eval_context.code, program, &mut reads);
         }
         reads
     }
 
-    pub(super) fn nested_loop(&mut self, id: NodeId, join: &NestedLoop) -> Translated<Built> {
+    pub(super) fn nested_loop(&mut self, id: NodeId, join: &NestedLoop) -> TranslateResult<TranslatedNode> {
         if !join.params.is_empty() {
-            return refuse("a nested loop whose inner side depends on the outer row");
+            return reject("a nested loop whose inner side depends on the outer row");
         }
         if self.in_order && is_sorted(self.plan, join.outer) {
-            return refuse("a nested loop that has to keep its rows sorted");
+            return reject("a nested loop that has to keep its rows sorted");
         }
-        let mut outer = self.node(join.outer)?;
+        let mut outer = self.translate_node(join.outer)?;
         if self.plan_node(join.inner).estimate.rows >= MANY_INNER_ROWS {
-            outer = self.with_keys(join.outer, outer, vec![Work::Slice], Vec::new()).built;
+            outer = self.with_keys(join.outer, outer, vec![BatchOp::Slice], Vec::new()).node;
         }
-        let inner = one_partition(self.node(join.inner)?);
+        let inner = coalesce_partitions(self.translate_node(join.inner)?);
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
         let kind = join_type(join.join);
         let columns = self.joined_columns(id, join.join, &inner, &outer)?;
-        let exec = NestedLoopJoinExec::try_new(RerunExec::over(inner.exec), outer.exec, filter, &kind, None)?;
-        Ok(Built { exec: Arc::new(exec), columns })
+        let exec = NestedLoopJoinExec::try_new(RerunExec::wrap(inner.exec), outer.exec, filter, &kind, None)?;
+        Ok(TranslatedNode { exec: Arc::new(exec), columns })
     }
 
     /// Returns the output columns of a join.
@@ -144,50 +146,59 @@ impl Translator<'_> {
         &self,
         id: NodeId,
         kind: JoinType,
-        inner: &Built,
-        outer: &Built,
-    ) -> Translated<Vec<Option<(Slot, Repr)>>> {
+        inner: &TranslatedNode,
+        outer: &TranslatedNode,
+    ) -> TranslateResult<Vec<Option<(Slot, Repr)>>> {
         if !matches!(kind, JoinType::Semi | JoinType::Anti) {
             return Ok(inner.columns.iter().chain(&outer.columns).copied().collect());
         }
         // In the row executor, the matching inner row stays in its slots, where parent nodes can read it.
-        let has = |side: &Built, slot: Slot| side.columns.iter().flatten().any(|(known, _)| *known == slot);
+        let has = |side: &TranslatedNode, slot: Slot| {
+            side.columns.iter().flatten().any(|(known, _)| *known == slot)
+        };
         if self.plan_node(id).live.iter().any(|slot| has(inner, *slot) && !has(outer, *slot)) {
-            return refuse("a column of the row that a semi join has found");
+            return reject("a column of the row that a semi join has found");
         }
         Ok(outer.columns.clone())
     }
 
-    fn key_value(&mut self, value: &Value, work: &mut Vec<Work>) -> Translated<Repr> {
-        let repr = self.learn_value(value)?;
+    fn key_value(&mut self, value: &Value, work: &mut Vec<BatchOp>) -> TranslateResult<Repr> {
+        let repr = self.check_value(value)?;
         if !value.program.steps.is_empty() {
-            work.push(Work::Compute(value.program.clone()));
+            work.push(BatchOp::Compute(value.program.clone()));
         }
         Ok(repr)
     }
 
     /// Appends key columns to the columns that are needed from a join input.
-    fn with_keys(&mut self, id: NodeId, built: Built, work: Vec<Work>, keys: Vec<Output>) -> Side {
-        let wanted = self.live(self.plan_node(id));
+    fn with_keys(
+        &mut self,
+        id: NodeId,
+        built: TranslatedNode,
+        work: Vec<BatchOp>,
+        keys: Vec<OutputColumn>,
+    ) -> JoinInput {
+        let wanted = self.live_columns(self.plan_node(id));
         let first_key = wanted.len();
         let mut columns: Vec<Option<(Slot, Repr)>> = wanted.iter().copied().map(Some).collect();
         columns.extend(keys.iter().map(|_| None));
-        let mut outputs: Vec<Output> = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let mut outputs: Vec<OutputColumn> =
+            wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         outputs.extend(keys);
-        let exec = self.program(built, work, outputs);
-        Side { built: Built { exec, columns }, first_key }
+        let exec = self.program_exec(built, work, outputs);
+        JoinInput { node: TranslatedNode { exec, columns }, first_key }
     }
 
     fn join_filter(
         &mut self,
         condition: Option<&Filter>,
-        left: &Built,
-        right: &Built,
-    ) -> Translated<Option<JoinFilter>> {
+        left: &TranslatedNode,
+        right: &TranslatedNode,
+    ) -> TranslateResult<Option<JoinFilter>> {
         let Some(condition) = condition else { return Ok(None) };
-        self.learn(&condition.program)?;
+        self.check_program(&condition.program)?;
         let mut reads = SlotSet::new();
-        steps::add_reads(&self.around.code, &condition.program, &mut reads);
+        steps::add_reads(&self.eval_context.code, &condition.program, &mut reads);
         let (mut columns, mut indices) = (Vec::new(), Vec::new());
         for (side, built) in [(JoinSide::Left, left), (JoinSide::Right, right)] {
             for (index, column) in built.columns.iter().enumerate() {
@@ -198,17 +209,23 @@ impl Translator<'_> {
             }
         }
         let schema = schema_of_types(columns.iter().flatten().map(|(_, repr)| repr.data_type()));
-        let (around, backend) = (self.around.clone(), self.backend.clone());
-        let predicate = Predicate { around, backend, program: condition.program.clone(), columns };
+        let (eval_context, backend) = (self.eval_context.clone(), self.backend.clone());
+        let predicate = Predicate { eval_context, backend, program: condition.program.clone(), columns };
         Ok(Some(JoinFilter::new(Arc::new(predicate), indices, schema)))
     }
 }
 
 /// Traces a node's slot back to the scan and column that it comes from, provided that dropping a row at the scan only
 /// drops rows with that value here.
-fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
+fn find_source_scan(
+    plan: &Plan,
+    code: &ProgramMetadata,
+    id: NodeId,
+    mut slot: Slot,
+) -> Option<(NodeId, Slot)> {
     let node = &plan.nodes[id.index()];
-    let mut writers = node.project.steps.iter().filter(move |step| steps::slots(code, step).1 == Some(slot));
+    let mut writers =
+        node.project.steps.iter().filter(move |step| steps::input_output_slots(code, step).1 == Some(slot));
     match (writers.next(), writers.next()) {
         (None, _) => {}
         (Some(Step::Copy { from, .. }), None) => slot = *from,
@@ -218,16 +235,19 @@ fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(Node
         NodeKind::SeqScan(scan) => {
             scan.scan.columns.iter().any(|(_, own)| *own == slot).then_some((id, slot))
         }
-        NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => scan_of(plan, code, *child, slot),
+        NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => {
+            find_source_scan(plan, code, *child, slot)
+        }
         NodeKind::HashJoin(join) => match join.join {
-            JoinType::Inner => {
-                scan_of(plan, code, join.outer, slot).or_else(|| scan_of(plan, code, join.inner, slot))
+            JoinType::Inner => find_source_scan(plan, code, join.outer, slot)
+                .or_else(|| find_source_scan(plan, code, join.inner, slot)),
+            JoinType::Left | JoinType::Semi | JoinType::Anti => {
+                find_source_scan(plan, code, join.outer, slot)
             }
-            JoinType::Left | JoinType::Semi | JoinType::Anti => scan_of(plan, code, join.outer, slot),
             JoinType::Right | JoinType::Full => None,
         },
         // With aggregate calls, a group that has lost some of its rows might cause an error in an expression.
-        NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => scan_of(
+        NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => find_source_scan(
             plan,
             code,
             groups.child,
@@ -238,29 +258,29 @@ fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(Node
 }
 
 /// Chooses how a join key is compared: in its own layout, widened to 64 bits, or as a normalised key.
-fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translated<Output> {
+fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> TranslateResult<OutputColumn> {
     let slot = value.slot;
     let is_float = |repr| matches!(repr, Repr::Float4 | Repr::Float8);
     let padded = [key.outer_type, key.inner_type, key.equality.type_oid].contains(&types::BPCHAR);
     if mine.is_integer() && other.is_integer() {
-        return Ok(if mine == other { Output::Slot(slot, mine) } else { Output::Wide(slot) });
+        return Ok(if mine == other { OutputColumn::Slot(slot, mine) } else { OutputColumn::Wide(slot) });
     }
     // Integers of different widths, and floats, have their own equality functions, which mean ordinary equality.
     if key.equality.collator.is_some() {
-        return refuse("a join under a nondeterministic collation");
+        return reject("a join under a nondeterministic collation");
     }
     if key.equality.function.is_some() && !(is_float(mine) && is_float(other)) {
-        return refuse("a join by an operator of its own");
+        return reject("a join by an operator of its own");
     }
-    if mine == other && mine.is_identity() && !padded {
-        return Ok(Output::Slot(slot, mine));
+    if mine == other && mine.is_natively_comparable() && !padded {
+        return Ok(OutputColumn::Slot(slot, mine));
     }
     // Floats of both widths have the same key bytes. For other types, both sides must have the same type.
     if key.outer_type != key.inner_type && !(is_float(mine) && is_float(other)) {
-        return refuse("a join of columns of different types");
+        return reject("a join of columns of different types");
     }
     let type_oid = key.outer_type;
-    Ok(Output::equality_key(slot, type_oid, true))
+    Ok(OutputColumn::equality_key(slot, type_oid, true))
 }
 
 /// Converts a join type, given that the outer input is DataFusion's right side.

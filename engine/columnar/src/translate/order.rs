@@ -8,18 +8,18 @@ use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Whether a subtree must run in a single partition, in the row executor's order.
-pub(super) fn is_read_in_order(plan: &Plan, root: NodeId) -> bool {
+pub(super) fn must_run_in_order(plan: &Plan, root: NodeId) -> bool {
     needs_order(plan, root) || !reorders(plan, root) || is_sorted(plan, root) && !keeps_order(plan, root)
 }
 
 /// Whether a node's translation preserves any order that the planner relies on, even with several partitions.
 pub(super) fn keeps_order(plan: &Plan, id: NodeId) -> bool {
-    !matches!(origin_of_order(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
+    !matches!(order_source(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
 }
 
 /// Whether the order of a node's rows results from a sort.
 pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
-    match origin_of_order(plan, id) {
+    match order_source(plan, id) {
         NodeKind::NestedLoop(join) => is_sorted(plan, join.outer),
         NodeKind::Append { children, .. } => children.iter().any(|child| is_sorted(plan, *child)),
         kind => matches!(kind, NodeKind::Sort { .. }),
@@ -27,7 +27,7 @@ pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
 }
 
 /// Returns the node that determines the row order, skipping nodes that preserve the order of their single input.
-fn origin_of_order(plan: &Plan, id: NodeId) -> &NodeKind {
+fn order_source(plan: &Plan, id: NodeId) -> &NodeKind {
     let child = match &plan.nodes[id.index()].kind {
         NodeKind::SubqueryScan { child, .. }
         | NodeKind::Result { child: Some(child), .. }
@@ -40,7 +40,7 @@ fn origin_of_order(plan: &Plan, id: NodeId) -> &NodeKind {
         NodeKind::Limit(limit) => limit.child,
         kind => return kind,
     };
-    origin_of_order(plan, child)
+    order_source(plan, child)
 }
 
 /// Whether a subtree's result can depend on the order in which its rows are read.
@@ -49,11 +49,11 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
     let here = match &node.kind {
         NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
-        NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::is_by_bytes(plan, key)),
+        NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::has_bytewise_equality(plan, key)),
         // Rows written as literals in the query must get the same row numbers in every run.
         NodeKind::Window(_) if !has_tables(plan, root) => true,
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
-            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).has_parts())
+            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).supports_partial())
         }),
         _ => false,
     };

@@ -2,7 +2,7 @@
 //! to readers, so such queries are not distributed.
 
 use super::layout::repr_of;
-use super::{Translated, Translator, refuse};
+use super::{TranslateResult, Translator, reject};
 use crate::repr::Repr;
 use crate::steps;
 use redoubt_functions::{Oid, ScalarFn, types};
@@ -14,39 +14,41 @@ const SET_CONFIG: Oid = 2078;
 
 impl Translator<'_> {
     /// Checks and registers a call that the session must evaluate, and returns the layout of its result.
-    pub(super) fn ask_call(
+    pub(super) fn request_session_call(
         &mut self,
         (function, id): (ScalarFn, SiteId),
         args: Vec<Slot>,
         program: &Program,
-    ) -> Translated<Repr> {
+    ) -> TranslateResult<Repr> {
         let site = &self.plan.call_sites[id.0 as usize];
-        let Some(args) = args.into_iter().map(|arg| self.constant_in(arg, program)).collect() else {
-            return refuse(format!("function {} with computed arguments", site.name));
+        let Some(args) = args.into_iter().map(|arg| self.constant_slot(arg, program)).collect() else {
+            return reject(format!("function {} with computed arguments", site.name));
         };
         if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG) {
-            return refuse(format!("function {} beside set_config", site.name));
+            return reject(format!("function {} beside set_config", site.name));
         }
-        self.team = None;
-        self.questions.calls.push((function, id, args));
+        self.reader_set = None;
+        self.session_requests.calls.push((function, id, args));
         repr_of(site.result_type)
     }
 
     /// Checks a type that is cast to or from text, and returns its layout. For an enum, requests its labels from the
     /// session.
-    pub(super) fn ask_text_form(&mut self, type_oid: Oid) -> Translated<Repr> {
+    pub(super) fn check_text_cast(&mut self, type_oid: Oid) -> TranslateResult<Repr> {
         if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
             return repr_of(type_oid);
         }
-        self.team = None;
-        self.questions.enums.insert(type_oid);
+        self.reader_set = None;
+        self.session_requests.enums.insert(type_oid);
         Ok(Repr::Enum)
     }
 
     /// Returns the slot of the constant or parameter that an argument refers to, or `None` if the argument is computed.
-    fn constant_in(&self, arg: Slot, program: &Program) -> Option<Slot> {
-        let mut writers =
-            program.steps.iter().filter(|step| steps::slots(&self.around.code, step).1 == Some(arg));
+    fn constant_slot(&self, arg: Slot, program: &Program) -> Option<Slot> {
+        let mut writers = program
+            .steps
+            .iter()
+            .filter(|step| steps::input_output_slots(&self.eval_context.code, step).1 == Some(arg));
         match (writers.next(), writers.next()) {
             (None, _) => Some(arg),
             (Some(&Step::Copy { from, .. }), None) => self.plan.params.contains(&Some(from)).then_some(from),

@@ -1,10 +1,10 @@
 //! Translation of Sort and Limit.
 
-use super::{Built, Translated, Translator, one_partition, refuse};
-use crate::program_exec::Output;
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use crate::program_exec::OutputColumn;
 use crate::repr::Repr;
 use crate::spilling::SpillingExec;
-use crate::transition::EXACT;
+use crate::transition::ORDER_INSENSITIVE_OIDS;
 use arrow::compute::SortOptions;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
@@ -17,65 +17,70 @@ use redoubt_error::{PgError, SqlState, code};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy};
-use redoubt_plan::node::{Bound, Limit, SortKey};
+use redoubt_plan::node::{Limit, SortBound, SortKey};
 use redoubt_plan::program::{Program, Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// The largest limit for which a top-N heap is used. The heap cannot spill.
-const MAX_HEAP_ROWS: usize = 1 << 16;
+const MAX_TOP_N_ROWS: usize = 1 << 16;
 
 /// A sort key: a slot and how its values are ordered.
-pub(super) struct Ordering {
+pub(super) struct SortColumn {
     pub slot: Slot,
     pub order: ValueOrder,
     pub descending: bool,
     pub nulls_first: bool,
 }
 
-impl Ordering {
-    pub(super) fn of(key: &SortKey) -> Translated<Ordering> {
+impl SortColumn {
+    pub(super) fn from_sort_key(key: &SortKey) -> TranslateResult<SortColumn> {
         if key.less.is_some() {
-            return refuse("ORDER BY ... USING an operator of its own");
+            return reject("ORDER BY ... USING an operator of its own");
         }
         let SortKey { slot, type_oid, collator, descending, nulls_first, .. } = *key;
-        Ok(Ordering { slot, order: ValueOrder { type_oid, collator }, descending, nulls_first })
+        Ok(SortColumn { slot, order: ValueOrder { type_oid, collator }, descending, nulls_first })
     }
 }
 
 impl<'a> Translator<'a> {
     /// Returns the input and keys of the Sort node below a sort-based grouping.
-    pub(super) fn sort_below(&self, sort: NodeId) -> Translated<(NodeId, &'a [SortKey])> {
+    pub(super) fn sort_below(&self, sort: NodeId) -> TranslateResult<(NodeId, &'a [SortKey])> {
         match &self.plan_node(sort).kind {
             NodeKind::Sort { child, keys, bound: None } => Ok((*child, keys)),
-            _ => refuse("grouping of rows that come sorted"),
+            _ => reject("grouping of rows that come sorted"),
         }
     }
 
     /// Translates the Sort node below a grouping, keeping its key columns. Grouping is done by hashing, so the sort
     /// itself runs only if the result depends on row order (`sees_order`).
-    pub(super) fn rows_to_group(&mut self, sort: NodeId, sees_order: bool) -> Translated<Built> {
+    pub(super) fn grouping_input(
+        &mut self,
+        sort: NodeId,
+        sees_order: bool,
+    ) -> TranslateResult<TranslatedNode> {
         let ((child, keys), node) = (self.sort_below(sort)?, self.plan_node(sort));
-        let built = if sees_order { self.sort(child, keys, None)? } else { self.node(child)? };
-        let work = self.work_of(node, Vec::new())?;
+        let built = if sees_order { self.sort(child, keys, None)? } else { self.translate_node(child)? };
+        let work = self.node_ops(node, Vec::new())?;
         let wanted: SlotSet = node.live.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
-        let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_any(slot)))).collect();
-        let outputs = columns.iter().flatten().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
-        let exec = self.program(built, work, outputs);
-        self.built.extend(sees_order.then(|| (sort, exec.clone())));
-        Ok(Built { exec, columns })
+        let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_encoded(slot)))).collect();
+        let outputs = columns.iter().flatten().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
+        let exec = self.program_exec(built, work, outputs);
+        self.translated.extend(sees_order.then(|| (sort, exec.clone())));
+        Ok(TranslatedNode { exec, columns })
     }
 
     pub(super) fn sort(
         &mut self,
         child: NodeId,
         keys: &[SortKey],
-        bound: Option<&Bound>,
-    ) -> Translated<Built> {
-        let built = self.node(child)?;
+        bound: Option<&SortBound>,
+    ) -> TranslateResult<TranslatedNode> {
+        let built = self.translate_node(child)?;
         // The sort's own projection reads the child's output columns.
         let live = self.plan_node(child).live.clone();
-        let keys: Vec<Ordering> = keys.iter().map(Ordering::of).collect::<Translated<_>>()?;
+        let keys: Vec<SortColumn> =
+            keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<_>>()?;
         let fetch = match bound {
             None => None,
             Some(bound) => {
@@ -94,19 +99,21 @@ impl<'a> Translator<'a> {
             }
         };
         // DataFusion's sort requires a limit of at least one row.
-        self.sorted(built, &keys, fetch.map(|rows| rows.max(1)), &live)
+        self.build_sort(built, &keys, fetch.map(|rows| rows.max(1)), &live)
     }
 
     /// Sorts the output of a translated node.
-    pub(super) fn sorted(
+    pub(super) fn build_sort(
         &mut self,
-        built: Built,
-        keys: &[Ordering],
+        built: TranslatedNode,
+        keys: &[SortColumn],
         fetch: Option<usize>,
         live: &[Slot],
-    ) -> Translated<Built> {
-        let wanted: Vec<(Slot, Repr)> = live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect();
-        let mut outputs: Vec<Output> = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+    ) -> TranslateResult<TranslatedNode> {
+        let wanted: Vec<(Slot, Repr)> =
+            live.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect();
+        let mut outputs: Vec<OutputColumn> =
+            wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let mut columns: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
         let mut order = Vec::with_capacity(keys.len());
         for key in keys {
@@ -117,52 +124,71 @@ impl<'a> Translator<'a> {
             columns.push(None);
         }
         // If the order of ties is unspecified anyway, each thread sorts its own rows.
-        let exec =
-            self.program(if self.in_order { one_partition(built) } else { built }, Vec::new(), outputs);
-        let Some(order) = LexOrdering::new(order) else { return Ok(one_partition(Built { exec, columns })) };
+        let exec = self.program_exec(
+            if self.in_order { coalesce_partitions(built) } else { built },
+            Vec::new(),
+            outputs,
+        );
+        let Some(order) = LexOrdering::new(order) else {
+            return Ok(coalesce_partitions(TranslatedNode { exec, columns }));
+        };
         let is_divided = exec.output_partitioning().partition_count() > 1;
-        let heap_rows = fetch.filter(|rows| *rows <= MAX_HEAP_ROWS);
+        let heap_rows = fetch.filter(|rows| *rows <= MAX_TOP_N_ROWS);
         let sort = Arc::new(
             SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(heap_rows),
         );
-        let sort = if heap_rows.is_none() { SpillingExec::over(sort) } else { sort };
+        let sort = if heap_rows.is_none() { SpillingExec::wrap(sort) } else { sort };
         if !is_divided && heap_rows == fetch {
-            return Ok(Built { exec: sort, columns });
+            return Ok(TranslatedNode { exec: sort, columns });
         }
-        Ok(Built { exec: Arc::new(SortPreservingMergeExec::new(order, sort).with_fetch(fetch)), columns })
+        Ok(TranslatedNode {
+            exec: Arc::new(SortPreservingMergeExec::new(order, sort).with_fetch(fetch)),
+            columns,
+        })
     }
 
     /// Returns the column to sort by for a key. Values that Arrow orders as PostgreSQL does are sorted directly. Others
     /// are sorted by their normalised key, which already encodes the direction and NULL ordering.
-    pub(super) fn sort_column(&self, key: &Ordering) -> (Output, SortOptions) {
-        let &Ordering { slot, order, descending, nulls_first } = key;
-        let repr = self.layout_or_any(slot);
-        if repr.is_identity() && order.type_oid != types::BPCHAR && order.collator.is_none() {
-            return (Output::Slot(slot, repr), SortOptions { descending, nulls_first });
+    pub(super) fn sort_column(&self, key: &SortColumn) -> (OutputColumn, SortOptions) {
+        let &SortColumn { slot, order, descending, nulls_first } = key;
+        let repr = self.layout_or_encoded(slot);
+        if repr.is_natively_comparable() && order.type_oid != types::BPCHAR && order.collator.is_none() {
+            return (OutputColumn::Slot(slot, repr), SortOptions { descending, nulls_first });
         }
-        let key = Output::Key { slot, order, descending, nulls_first, keep_null: false };
+        let key = OutputColumn::Key { slot, order, descending, nulls_first, keep_null: false };
         (key, SortOptions { descending: false, nulls_first: false })
     }
 
-    pub(super) fn limit(&mut self, limit: &Limit) -> Translated<Built> {
+    pub(super) fn limit(&mut self, limit: &Limit) -> TranslateResult<TranslatedNode> {
         if limit.ties.is_some() {
-            return refuse("FETCH FIRST ... WITH TIES");
+            return reject("FETCH FIRST ... WITH TIES");
         }
         // Batches are computed in full, so rows beyond the limit, which the row executor never computes, might raise
         // errors. A bounded sort is safe, since it returns no rows beyond the limit.
         let child = &self.plan_node(limit.child).kind;
-        if !matches!(child, NodeKind::Sort { bound: Some(_), .. }) && !only_copies(self.plan, limit.child) {
-            return refuse("LIMIT without ORDER BY over computed rows");
+        if !matches!(child, NodeKind::Sort { bound: Some(_), .. })
+            && !cannot_fail_after_first_row(self.plan, limit.child)
+        {
+            return reject("LIMIT without ORDER BY over computed rows");
         }
-        let built = one_partition(self.node(limit.child)?);
-        let offset =
-            self.bound(limit.offset.as_ref(), "OFFSET", code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?;
-        let count = self.bound(limit.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
+        let built = coalesce_partitions(self.translate_node(limit.child)?);
+        let offset = self.limit_value(
+            limit.offset.as_ref(),
+            "OFFSET",
+            code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+        )?;
+        let count =
+            self.limit_value(limit.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         let exec = GlobalLimitExec::new(built.exec, offset.unwrap_or(0), count);
-        Ok(Built { exec: Arc::new(exec), columns: built.columns })
+        Ok(TranslatedNode { exec: Arc::new(exec), columns: built.columns })
     }
 
-    fn bound(&mut self, value: Option<&Value>, name: &str, code: SqlState) -> Translated<Option<usize>> {
+    fn limit_value(
+        &mut self,
+        value: Option<&Value>,
+        name: &str,
+        code: SqlState,
+    ) -> TranslateResult<Option<usize>> {
         let Some(value) = value else { return Ok(None) };
         match self.row_count(value)? {
             None => Ok(None),
@@ -170,34 +196,34 @@ impl<'a> Translator<'a> {
                 Ok(count) => Ok(Some(count)),
                 Err(_) => {
                     self.error = Some(PgError::new(code, format!("{name} must not be negative")));
-                    refuse("a negative row count")
+                    reject("a negative row count")
                 }
             },
         }
     }
 
     /// Returns the value of a LIMIT or OFFSET, which must be known when the subtree starts.
-    fn row_count(&self, value: &Value) -> Translated<Option<i64>> {
+    fn row_count(&self, value: &Value) -> TranslateResult<Option<i64>> {
         if !value.program.steps.is_empty() {
-            return refuse("a computed LIMIT or OFFSET");
+            return reject("a computed LIMIT or OFFSET");
         }
-        match &self.around.frame[value.slot.index()] {
+        match &self.eval_context.frame[value.slot.index()] {
             Datum::Int8(count) => Ok(Some(*count)),
             Datum::Null => Ok(None),
-            other => refuse(format!("a LIMIT of kind {}", other.kind())),
+            other => reject(format!("a LIMIT of kind {}", other.kind())),
         }
     }
 }
 
 /// Whether a node computes nothing after returning its first row, so that no later row can raise an error.
-pub(crate) fn only_copies(plan: &Plan, id: NodeId) -> bool {
+pub(crate) fn cannot_fail_after_first_row(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
     let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
     let has_rows = match &node.kind {
         NodeKind::Aggregate(groups) if groups.strategy == AggStrategy::Sorted => {
-            let is_exact = |call: &AggCall| matches!(&call.expr, Expr::Aggregate(call) if call.star || EXACT.contains(&call.proc_oid));
+            let is_exact = |call: &AggCall| matches!(&call.expr, Expr::Aggregate(call) if call.star || ORDER_INSENSITIVE_OIDS.contains(&call.proc_oid));
             let is_plain = |call| is_exact(call) && call.filter.is_none() && copies(&call.program);
-            groups.calls.iter().all(is_plain) && only_copies(plan, groups.child)
+            groups.calls.iter().all(is_plain) && cannot_fail_after_first_row(plan, groups.child)
         }
         NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
         kind => matches!(kind, NodeKind::SeqScan(_) | NodeKind::Sort { .. }),

@@ -1,9 +1,9 @@
 //! Determines which nodes the row executor may run before their subtree starts (`crate::supplied`). It may have to run
 //! them again, so they must have no side effects.
 
-use super::{Built, Translated, Translator, refuse};
-use crate::program_exec::Output;
-use crate::supplied::Supplied;
+use super::{TranslateResult, TranslatedNode, Translator, reject};
+use crate::program_exec::OutputColumn;
+use crate::supplied::SuppliedRows;
 use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use redoubt_analyze::query::CommandType;
 use redoubt_plan::program::Program;
@@ -11,7 +11,7 @@ use redoubt_plan::scan::ValuesRow;
 use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
-pub(crate) fn is_supplied(kind: &NodeKind) -> bool {
+pub(crate) fn is_supplied_by_row_executor(kind: &NodeKind) -> bool {
     matches!(
         kind,
         NodeKind::FunctionScan(_)
@@ -23,7 +23,7 @@ pub(crate) fn is_supplied(kind: &NodeKind) -> bool {
 }
 
 impl Translator<'_> {
-    pub(super) fn supplied(&mut self, id: NodeId) -> Translated<Built> {
+    pub(super) fn translate_supplied(&mut self, id: NodeId) -> TranslateResult<TranslatedNode> {
         let (range, wanted) = self.supplied_columns(&self.plan_node(id).kind)?;
         let mut columns = Vec::with_capacity(wanted.len());
         for (at, slot) in wanted {
@@ -32,23 +32,30 @@ impl Translator<'_> {
             columns.push((slot, repr));
         }
         // A node is translated once per grouping set, and the copies share its rows.
-        let rows =
-            self.supplied.entry(id.0).or_insert_with(|| Arc::new(Supplied::new(id, columns.clone()))).clone();
+        let rows = self
+            .supplied
+            .entry(id.0)
+            .or_insert_with(|| Arc::new(SuppliedRows::new(id, columns.clone())))
+            .clone();
         let exec = StreamingTableExec::try_new(rows.schema().clone(), vec![rows], None, [], false, None)?;
-        let outputs = columns.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let outputs = columns.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let columns: Vec<_> = columns.into_iter().map(Some).collect();
         // The program node counts the rows and checks for interrupts.
-        let exec =
-            self.program(Built { exec: Arc::new(exec), columns: columns.clone() }, Vec::new(), outputs);
-        Ok(Built { exec, columns })
+        let exec = self.program_exec(
+            TranslatedNode { exec: Arc::new(exec), columns: columns.clone() },
+            Vec::new(),
+            outputs,
+        );
+        Ok(TranslatedNode { exec, columns })
     }
 
     /// Returns the node's range table index, and the position and slot of each column that is read.
-    fn supplied_columns(&self, kind: &NodeKind) -> Translated<(usize, Vec<(usize, Slot)>)> {
-        let verify = |program: &Program| Translator::new(&self.around, None, None, 1).learn(program);
+    fn supplied_columns(&self, kind: &NodeKind) -> TranslateResult<(usize, Vec<(usize, Slot)>)> {
+        let verify =
+            |program: &Program| Translator::new(&self.eval_context, None, None, 1).check_program(program);
         match kind {
             NodeKind::FunctionScan(scan) if scan.functions.iter().any(|function| function.volatile) => {
-                refuse("volatile functions in FROM")
+                reject("volatile functions in FROM")
             }
             NodeKind::FunctionScan(scan) => {
                 let slots = scan.functions.iter().flat_map(|function| &function.columns);
@@ -66,10 +73,10 @@ impl Translator<'_> {
             // A CTE's tuple store is filled only once, however many scans read it.
             NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte] {
                 Some(cte) if cte.command == CommandType::Select => Ok((scan.range, scan.columns.to_vec())),
-                _ => refuse("statements that change rows"),
+                _ => reject("statements that change rows"),
             },
-            NodeKind::Result { once, .. } => {
-                once.iter().try_for_each(|once| verify(&once.program))?;
+            NodeKind::Result { one_time_filter, .. } => {
+                one_time_filter.iter().try_for_each(|once| verify(&once.program))?;
                 Ok((0, Vec::new()))
             }
             _ => unreachable!("its rows are not supplied"),

@@ -1,34 +1,34 @@
 //! Translation of window functions.
 
-use super::group::{is_by_bytes, kind_of};
+use super::group::{has_bytewise_equality, kind_of};
 use super::order::keeps_order;
-use super::sort::Ordering;
-use super::{Built, Translated, Translator, one_partition, refuse};
+use super::sort::SortColumn;
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
 use crate::aggregate::PgAggregate;
-use crate::program_exec::{Output, Work};
+use crate::program_exec::{BatchOp, OutputColumn};
 use crate::repr::Repr;
-use crate::transition::collects;
-use crate::window::{Edge, Frame, Function, Reach, Window, WindowExec};
+use crate::transition::has_growing_state;
+use crate::window::{FrameEdge, FrameSpec, RangeOffset, WindowExec, WindowFunctionCall, WindowSpec};
 use redoubt_analyze::query::FrameMode;
 use redoubt_error::{PgError, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
 use redoubt_plan::program::{Program, Step, Value};
-use redoubt_plan::window::{Bound, BuiltinWindow, WindowFunction, Windowing};
+use redoubt_plan::window::{Bound, BuiltinWindow, WindowAgg, WindowFunction};
 use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
 /// The input columns to compute for a window node.
 #[derive(Default)]
-struct Input {
-    work: Vec<Work>,
-    outputs: Vec<Output>,
+struct WindowInput {
+    ops: Vec<BatchOp>,
+    outputs: Vec<OutputColumn>,
     /// The number of columns so far. One output can yield several, for a call's arguments.
     width: usize,
 }
 
-impl Input {
-    fn push(&mut self, output: Output) -> usize {
+impl WindowInput {
+    fn push(&mut self, output: OutputColumn) -> usize {
         self.outputs.push(output);
         self.width += 1;
         self.width - 1
@@ -36,24 +36,24 @@ impl Input {
 }
 
 impl Translator<'_> {
-    pub(super) fn window(&mut self, id: NodeId, node: &Windowing) -> Translated<Built> {
-        let (child, mut input) = (self.plan_node(node.child), Input::default());
+    pub(super) fn window(&mut self, id: NodeId, node: &WindowAgg) -> TranslateResult<TranslatedNode> {
+        let (child, mut input) = (self.plan_node(node.child), WindowInput::default());
         let (built, order) = match &child.kind {
             NodeKind::Sort { child: unsorted, keys, bound: None } if child.filter.is_none() => {
-                let built = self.node(*unsorted)?;
-                input.work = self.work_of(child, Vec::new())?;
-                (built, keys.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?)
+                let built = self.translate_node(*unsorted)?;
+                input.ops = self.node_ops(child, Vec::new())?;
+                (built, keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<Vec<_>>>()?)
             }
-            _ if keeps_order(self.plan, node.child) => (self.node(node.child)?, Vec::new()),
-            _ => return refuse("a window over rows that come sorted"),
+            _ if keeps_order(self.plan, node.child) => (self.translate_node(node.child)?, Vec::new()),
+            _ => return reject("a window over rows that come sorted"),
         };
-        let mut columns: Vec<_> = self.live(child).into_iter().map(Some).collect();
+        let mut columns: Vec<_> = self.live_columns(child).into_iter().map(Some).collect();
         for &(slot, repr) in columns.iter().flatten() {
-            input.push(Output::Slot(slot, repr));
+            input.push(OutputColumn::Slot(slot, repr));
         }
         let sort =
             order.iter().map(|key| self.sort_column(key)).map(|(key, how)| (input.push(key), how)).collect();
-        let (passed, first_key) = (columns.len(), input.width);
+        let (passthrough_columns, first_key) = (columns.len(), input.width);
         for key in node.partition.iter().chain(&node.order) {
             input.push(self.equality_column(key)?);
         }
@@ -65,49 +65,63 @@ impl Translator<'_> {
             columns.push(Some((call.out, function.result)));
             functions.push(function);
         }
-        let exec = self.program(built, input.work, input.outputs);
-        self.built.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
+        let exec = self.program_exec(built, input.ops, input.outputs);
+        self.translated.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
         let (partition_keys, backend) = (node.partition.len(), self.backend.clone());
-        let window = Arc::new(Window { passed, sort, keys, partition_keys, frame, functions, backend });
-        let exec = one_partition(Built { exec, columns: Vec::new() }).exec;
-        let built = Built { exec: Arc::new(WindowExec::new(exec, window)), columns: columns.clone() };
+        let window = Arc::new(WindowSpec {
+            passthrough_columns,
+            sort,
+            keys,
+            partition_keys,
+            frame,
+            functions,
+            backend,
+        });
+        let exec = coalesce_partitions(TranslatedNode { exec, columns: Vec::new() }).exec;
+        let built =
+            TranslatedNode { exec: Arc::new(WindowExec::new(exec, window)), columns: columns.clone() };
         // The run condition of a lower window is part of the top window's filter.
         let Some(condition) = node.run_condition.as_ref().filter(|_| node.is_top) else { return Ok(built) };
-        self.learn(&condition.program)?;
-        let outputs = columns.iter().flatten().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
-        Ok(Built {
-            exec: self.program(built, vec![Work::Filter(condition.program.clone())], outputs),
+        self.check_program(&condition.program)?;
+        let outputs = columns.iter().flatten().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
+        Ok(TranslatedNode {
+            exec: self.program_exec(built, vec![BatchOp::Filter(condition.program.clone())], outputs),
             columns,
         })
     }
 
     /// Returns a column whose bytes are identical for equal keys.
-    fn equality_column(&self, key: &GroupKey) -> Translated<Output> {
+    fn equality_column(&self, key: &GroupKey) -> TranslateResult<OutputColumn> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
-            return refuse("a window by an operator of its own");
+            return reject("a window by an operator of its own");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
-        Ok(if is_by_bytes(self.plan, key) {
-            Output::Slot(slot, self.layout_or_any(slot))
+        Ok(if has_bytewise_equality(self.plan, key) {
+            OutputColumn::Slot(slot, self.layout_or_encoded(slot))
         } else {
-            Output::equality_key(slot, type_oid, false)
+            OutputColumn::equality_key(slot, type_oid, false)
         })
     }
 
-    fn frame(&mut self, node: &Windowing, input: &mut Input) -> Translated<Frame> {
-        let (start, end) = (self.edge(node, true, input)?, self.edge(node, false, input)?);
-        Ok(Frame { start, end, exclude: node.frame.exclude })
+    fn frame(&mut self, node: &WindowAgg, input: &mut WindowInput) -> TranslateResult<FrameSpec> {
+        let (start, end) = (self.frame_edge(node, true, input)?, self.frame_edge(node, false, input)?);
+        Ok(FrameSpec { start, end, exclude: node.frame.exclude })
     }
 
-    fn edge(&mut self, node: &Windowing, is_start: bool, input: &mut Input) -> Translated<Edge> {
+    fn frame_edge(
+        &mut self,
+        node: &WindowAgg,
+        is_start: bool,
+        input: &mut WindowInput,
+    ) -> TranslateResult<FrameEdge> {
         let frame = &node.frame;
         let (bound, which) = if is_start { (&frame.start, "starting") } else { (&frame.end, "ending") };
-        let counted = if frame.mode == FrameMode::Rows { Edge::Rows } else { Edge::Groups };
+        let counted = if frame.mode == FrameMode::Rows { FrameEdge::Rows } else { FrameEdge::Groups };
         let (offset, precedes) = match bound {
-            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(Edge::Unbounded),
+            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(FrameEdge::Unbounded),
             Bound::CurrentRow => return Ok(counted(0)),
-            Bound::Preceding(value) => (self.offset(value, which)?, true),
-            Bound::Following(value) => (self.offset(value, which)?, false),
+            Bound::Preceding(value) => (self.frame_offset(value, which)?, true),
+            Bound::Following(value) => (self.frame_offset(value, which)?, false),
         };
         let in_range = frame.in_range.as_ref().and_then(|both| if is_start { both.start } else { both.end });
         let Some(in_range) = in_range else {
@@ -116,17 +130,26 @@ impl Translator<'_> {
         };
         // Adding the offset might fail for a row that the row executor never reaches.
         if node.run_condition.is_some() {
-            return refuse("RANGE with an offset in a window that ends early");
+            return reject("RANGE with an offset in a window that ends early");
         }
         let key = &node.order_keys[0];
         let (repr, descending) = (self.base_repr(key.type_oid)?, key.descending);
-        let (column, around) = (input.push(Output::Slot(key.slot, repr)), self.around.clone());
-        Ok(Edge::Range(Reach { around, in_range, offset, precedes, column, repr, descending }))
+        let (column, eval_context) =
+            (input.push(OutputColumn::Slot(key.slot, repr)), self.eval_context.clone());
+        Ok(FrameEdge::Range(RangeOffset {
+            eval_context,
+            in_range,
+            offset,
+            precedes,
+            column,
+            repr,
+            descending,
+        }))
     }
 
-    fn offset(&mut self, value: &Value, which: &str) -> Translated<Datum> {
-        let (code, what) = match &self.around.frame[value.slot.index()] {
-            _ if !value.program.steps.is_empty() => return refuse("a frame whose offset is no constant"),
+    fn frame_offset(&mut self, value: &Value, which: &str) -> TranslateResult<Datum> {
+        let (code, what) = match &self.eval_context.frame[value.slot.index()] {
+            _ if !value.program.steps.is_empty() => return reject("a frame whose offset is no constant"),
             // A parameter has no value until the plan runs.
             Datum::Null if self.open.is_none() => return Ok(Datum::Int8(0)),
             Datum::Null => (code::NULL_VALUE_NOT_ALLOWED, "null"),
@@ -134,16 +157,16 @@ impl Translator<'_> {
             offset => return Ok(offset.clone()),
         };
         self.error = Some(PgError::new(code, format!("frame {which} offset must not be {what}")));
-        refuse(format!("a {what} offset"))
+        reject(format!("a {what} offset"))
     }
 
     fn window_function(
         &mut self,
         (id, at): (NodeId, usize),
-        node: &Windowing,
-        frame: &Frame,
-        input: &mut Input,
-    ) -> Translated<Function> {
+        node: &WindowAgg,
+        frame: &FrameSpec,
+        input: &mut WindowInput,
+    ) -> TranslateResult<WindowFunctionCall> {
         let (call, first) = (&node.calls[at], input.width);
         let result = self.base_repr(call.result_type)?;
         let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
@@ -152,22 +175,22 @@ impl Translator<'_> {
             if copies(program) || is_run_for_all && node.run_condition.is_none() {
                 Ok(())
             } else {
-                refuse("a window function whose arguments are computed for some rows only")
+                reject("a window function whose arguments are computed for some rows only")
             }
         };
         let aggregate = match &call.function {
             WindowFunction::Aggregate(aggregate) => aggregate,
-            WindowFunction::Extension { .. } => return refuse("a window function of an extension"),
+            WindowFunction::Extension { .. } => return reject("a window function of an extension"),
             WindowFunction::Builtin { kind, program, args, count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
-                self.computes_ahead |= !copies(program);
-                self.learn(program)?;
-                input.work.push(Work::Compute(program.clone()));
+                self.evaluates_eagerly |= !copies(program);
+                self.check_program(program)?;
+                input.ops.push(BatchOp::Compute(program.clone()));
                 for at in 0..usize::from(*count) {
                     let repr = if at == 1 || *kind == BuiltinWindow::Ntile { Repr::Int4 } else { result };
                     self.push_argument(args.plus(at), repr, input)?;
                 }
-                return Ok(Function::builtin(*kind, first..input.width, result));
+                return Ok(WindowFunctionCall::builtin(*kind, first..input.width, result));
             }
         };
         for program in aggregate.filter.iter().map(|filter| &filter.program).chain([&aggregate.program]) {
@@ -175,28 +198,31 @@ impl Translator<'_> {
         }
         let (kind, args) = (kind_of(self.plan, id, at, aggregate), self.arguments(aggregate)?);
         // Each row would store its own copy of a result of unbounded size.
-        if !kind.has_parts() && !frame.is_partition() && (collects(aggregate) || result == Repr::Text) {
-            return refuse("this aggregate over a part of a partition");
+        if !kind.supports_partial()
+            && !frame.is_whole_partition()
+            && (has_growing_state(aggregate) || result == Repr::Text)
+        {
+            return reject("this aggregate over a part of a partition");
         }
         let is_filtered = aggregate.filter.is_some();
-        let calls_before = input.work.iter().filter(|work| matches!(work, Work::Arguments { .. })).count();
-        input.outputs.push(Output::Arguments(calls_before));
+        let calls_before = input.ops.iter().filter(|work| matches!(work, BatchOp::Arguments { .. })).count();
+        input.outputs.push(OutputColumn::Arguments(calls_before));
         input.width += args.len() + usize::from(is_filtered);
         let function =
-            PgAggregate::new(kind, args.iter().map(|arg| arg.1).collect(), result, self.around.clone());
-        input.work.push(Work::Arguments {
+            PgAggregate::new(kind, args.iter().map(|arg| arg.1).collect(), result, self.eval_context.clone());
+        input.ops.push(BatchOp::Arguments {
             filter: aggregate.filter.clone(),
             program: aggregate.program.clone(),
             args,
         });
-        Ok(Function::aggregate(function, is_filtered, first..input.width, result))
+        Ok(WindowFunctionCall::aggregate(function, is_filtered, first..input.width, result))
     }
 
-    fn push_argument(&self, slot: Slot, repr: Repr, input: &mut Input) -> Translated<()> {
+    fn push_argument(&self, slot: Slot, repr: Repr, input: &mut WindowInput) -> TranslateResult<()> {
         if self.layout(slot).is_some_and(|own| own != repr) {
-            return refuse("a value that has one type here and another there");
+            return reject("a value that has one type here and another there");
         }
-        input.push(Output::Slot(slot, repr));
+        input.push(OutputColumn::Slot(slot, repr));
         Ok(())
     }
 }

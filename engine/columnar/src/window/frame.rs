@@ -1,6 +1,6 @@
 //! Partitions, peer groups and frames over sorted rows.
 
-use super::reach::Reach;
+use super::range_offset::RangeOffset;
 use arrow::array::ArrayRef;
 use arrow::compute::partition;
 use arrow::error::ArrowError;
@@ -8,7 +8,7 @@ use redoubt_analyze::query::FrameExclude;
 use std::ops::Range;
 
 /// The start or end bound of a window frame.
-pub(crate) enum Edge {
+pub(crate) enum FrameEdge {
     /// The start or end of the partition.
     Unbounded,
     /// This many rows after the current row, or before it if negative.
@@ -16,84 +16,93 @@ pub(crate) enum Edge {
     /// This many peer groups after the current row's group, or before it if negative.
     Groups(i64),
     /// An offset from the current row's ORDER BY key.
-    Range(Reach),
+    Range(RangeOffset),
 }
 
 /// A window frame definition. Neither bound moves backward from one row to the next.
-pub(crate) struct Frame {
-    pub start: Edge,
-    pub end: Edge,
+pub(crate) struct FrameSpec {
+    pub start: FrameEdge,
+    pub end: FrameEdge,
     pub exclude: FrameExclude,
 }
 
-impl Frame {
-    pub(crate) fn is_partition(&self) -> bool {
+impl FrameSpec {
+    pub(crate) fn is_whole_partition(&self) -> bool {
         matches!(
             self,
-            Frame { start: Edge::Unbounded, end: Edge::Unbounded, exclude: FrameExclude::NoOthers }
+            FrameSpec {
+                start: FrameEdge::Unbounded,
+                end: FrameEdge::Unbounded,
+                exclude: FrameExclude::NoOthers
+            }
         )
     }
 
     pub(crate) fn has_current_row(&self) -> bool {
         !matches!(
             self.start,
-            Edge::Rows(1..) | Edge::Groups(1..) | Edge::Range(Reach { precedes: false, .. })
+            FrameEdge::Rows(1..)
+                | FrameEdge::Groups(1..)
+                | FrameEdge::Range(RangeOffset { precedes: false, .. })
         ) && !matches!(
             self.end,
-            Edge::Rows(..0) | Edge::Groups(..0) | Edge::Range(Reach { precedes: true, .. })
+            FrameEdge::Rows(..0)
+                | FrameEdge::Groups(..0)
+                | FrameEdge::Range(RangeOffset { precedes: true, .. })
         ) && matches!(self.exclude, FrameExclude::NoOthers | FrameExclude::Ties)
     }
 }
 
 /// The rows of a frame, as three ranges: those before the rows that EXCLUDE removes, the current row if only its ties
 /// are excluded, and those after. Each range only moves forward.
-pub(crate) type Runs = [Range<usize>; 3];
+pub(crate) type FrameRanges = [Range<usize>; 3];
 
 /// Computes the frame of each sorted row.
 pub(super) struct Frames<'a> {
-    pub frame: &'a Frame,
-    pub peers: &'a Peers,
+    pub frame: &'a FrameSpec,
+    pub peers: &'a PeerGroups,
     /// For the start and the end bound, if it is a [`FrameEdge::Range`], its row for each peer group.
-    pub reached: [Vec<u32>; 2],
+    pub range_bounds: [Vec<u32>; 2],
 }
 
 impl Frames<'_> {
     /// Returns the frames of all rows, in order.
-    pub(super) fn all(&self) -> impl Iterator<Item = Runs> {
-        self.peers.places().map(|place| self.of(&place))
+    pub(super) fn all(&self) -> impl Iterator<Item = FrameRanges> {
+        self.peers.positions().map(|position| self.frame_for(&position))
     }
 
-    fn of(&self, place: &Place<'_>) -> Runs {
-        let start = self.edge(place, &self.frame.start, 0);
-        let end = self.edge(place, &self.frame.end, 1).max(start);
+    fn frame_for(&self, position: &RowPosition<'_>) -> FrameRanges {
+        let start = self.edge_row(position, &self.frame.start, 0);
+        let end = self.edge_row(position, &self.frame.end, 1).max(start);
         let within = |rows: Range<usize>| rows.start.clamp(start, end)..rows.end.clamp(start, end);
-        let own = place.row..place.row + 1;
+        let own = position.row..position.row + 1;
         let (excluded, kept) = match self.frame.exclude {
             FrameExclude::NoOthers => return [start..end, 0..0, 0..0],
             FrameExclude::CurrentRow => (within(own), 0..0),
-            FrameExclude::Group => (within(place.peers()), 0..0),
-            FrameExclude::Ties => (within(place.peers()), within(own)),
+            FrameExclude::Group => (within(position.peers()), 0..0),
+            FrameExclude::Ties => (within(position.peers()), within(own)),
         };
         [start..excluded.start, kept, excluded.end..end]
     }
 
     /// Returns the row at the frame's start (`side` 0) or its exclusive end (`side` 1).
-    fn edge(&self, place: &Place<'_>, edge: &Edge, side: usize) -> usize {
-        let (all, starts) = (place.partition_rows(), place.starts);
+    fn edge_row(&self, position: &RowPosition<'_>, edge: &FrameEdge, side: usize) -> usize {
+        let (all, starts) = (position.partition_rows(), position.starts);
         let moved = |from: usize, by: i64| (from + side).saturating_add_signed(by as isize);
         match *edge {
-            Edge::Unbounded => [all.start, all.end][side],
-            Edge::Rows(by) => moved(place.row, by).clamp(all.start, all.end),
-            Edge::Groups(by) => starts[moved(place.group, by).min(starts.len() - 1)],
-            Edge::Range(_) => {
-                self.reached[side][self.peers.partitions[place.partition].start + place.group] as usize
+            FrameEdge::Unbounded => [all.start, all.end][side],
+            FrameEdge::Rows(by) => moved(position.row, by).clamp(all.start, all.end),
+            FrameEdge::Groups(by) => starts[moved(position.group, by).min(starts.len() - 1)],
+            FrameEdge::Range(_) => {
+                self.range_bounds[side][self.peers.partitions[position.partition].start + position.group]
+                    as usize
             }
         }
     }
 }
 
 /// The boundaries of partitions and peer groups.
-pub(super) struct Peers {
+pub(super) struct PeerGroups {
     /// The first row of each peer group, followed by the total number of rows.
     group_starts: Vec<usize>,
     /// The range of peer groups in each partition.
@@ -101,7 +110,7 @@ pub(super) struct Peers {
 }
 
 /// A row's position within its partition and peer group.
-pub(super) struct Place<'a> {
+pub(super) struct RowPosition<'a> {
     pub row: usize,
     /// The index of the row's partition, and of its peer group within that partition.
     pub partition: usize,
@@ -110,9 +119,13 @@ pub(super) struct Place<'a> {
     starts: &'a [usize],
 }
 
-impl Peers {
+impl PeerGroups {
     /// Finds the boundaries in sorted key columns, of which the first `partition_keys` are the PARTITION BY keys.
-    pub(super) fn new(keys: &[ArrayRef], partition_keys: usize, rows: usize) -> Result<Peers, ArrowError> {
+    pub(super) fn new(
+        keys: &[ArrayRef],
+        partition_keys: usize,
+        rows: usize,
+    ) -> Result<PeerGroups, ArrowError> {
         let runs = |keys: &[ArrayRef]| match (keys, rows) {
             (_, 0) => Ok(Vec::new()),
             ([], _) => Ok(std::iter::once(0..rows).collect()),
@@ -126,14 +139,14 @@ impl Peers {
             first..next
         };
         let partitions = runs(&keys[..partition_keys])?.into_iter().map(groups_of).collect();
-        Ok(Peers { group_starts, partitions })
+        Ok(PeerGroups { group_starts, partitions })
     }
 
-    pub(super) fn partitions(&self) -> usize {
+    pub(super) fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
-    pub(super) fn rows(&self) -> usize {
+    pub(super) fn row_count(&self) -> usize {
         self.group_starts.last().copied().unwrap_or(0)
     }
 
@@ -143,16 +156,16 @@ impl Peers {
     }
 
     /// Returns the positions of all rows, in order.
-    pub(super) fn places(&self) -> impl Iterator<Item = Place<'_>> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = RowPosition<'_>> {
         self.starts().enumerate().flat_map(|(partition, starts)| {
             starts.windows(2).enumerate().flat_map(move |(group, ends)| {
-                (ends[0]..ends[1]).map(move |row| Place { row, partition, group, starts })
+                (ends[0]..ends[1]).map(move |row| RowPosition { row, partition, group, starts })
             })
         })
     }
 }
 
-impl Place<'_> {
+impl RowPosition<'_> {
     pub(super) fn partition_rows(&self) -> Range<usize> {
         self.starts[0]..self.starts[self.starts.len() - 1]
     }

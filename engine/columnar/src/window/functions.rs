@@ -1,13 +1,13 @@
 //! Computes one window function for all rows, from its argument columns in sort order.
 
-use super::frame::{Frames, Peers, Place, Runs};
+use super::frame::{FrameRanges, Frames, PeerGroups, RowPosition};
 use super::sliding::slide;
-use crate::accumulate::passes;
-use crate::accumulate_numeric::Sum;
-use crate::aggregate::{Kind, PgAggregate};
+use crate::accumulate::passes_filter;
+use crate::accumulate_numeric::NumericSum;
+use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::error::to_datafusion;
-use crate::repr::{Collector, Repr, widen};
-use crate::transition::Moving;
+use crate::repr::{ColumnBuilder, Repr, widen};
+use crate::transition::MovingAggregate;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, UInt32Array,
     make_comparator, new_null_array,
@@ -23,21 +23,21 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A window function call.
-pub(crate) struct Function {
-    what: What,
+pub(crate) struct WindowFunctionCall {
+    kind: WindowFunctionKind,
     /// The input columns of its arguments. With a FILTER, the last column says whether each row passes.
     pub columns: Range<usize>,
     pub result: Repr,
 }
 
-enum What {
+enum WindowFunctionKind {
     Builtin(BuiltinWindow),
     Aggregate { aggregate: PgAggregate, is_filtered: bool },
 }
 
-impl Function {
-    pub(crate) fn builtin(kind: BuiltinWindow, columns: Range<usize>, result: Repr) -> Function {
-        Function { what: What::Builtin(kind), columns, result }
+impl WindowFunctionCall {
+    pub(crate) fn builtin(kind: BuiltinWindow, columns: Range<usize>, result: Repr) -> WindowFunctionCall {
+        WindowFunctionCall { kind: WindowFunctionKind::Builtin(kind), columns, result }
     }
 
     pub(crate) fn aggregate(
@@ -45,13 +45,17 @@ impl Function {
         is_filtered: bool,
         columns: Range<usize>,
         result: Repr,
-    ) -> Function {
-        Function { what: What::Aggregate { aggregate, is_filtered }, columns, result }
+    ) -> WindowFunctionCall {
+        WindowFunctionCall { kind: WindowFunctionKind::Aggregate { aggregate, is_filtered }, columns, result }
     }
 
-    pub(super) fn looks_at_frame(&self) -> bool {
+    pub(super) fn uses_frame(&self) -> bool {
         use BuiltinWindow::{FirstValue, LastValue, NthValue};
-        matches!(self.what, What::Aggregate { .. } | What::Builtin(FirstValue | LastValue | NthValue))
+        matches!(
+            self.kind,
+            WindowFunctionKind::Aggregate { .. }
+                | WindowFunctionKind::Builtin(FirstValue | LastValue | NthValue)
+        )
     }
 
     pub(super) fn compute(
@@ -61,41 +65,43 @@ impl Function {
         check_pending: impl Fn() -> PgResult<()>,
     ) -> Result<ArrayRef> {
         let Frames { frame, peers, .. } = frames;
-        let (aggregate, is_filtered) = match &self.what {
-            What::Builtin(kind) => return builtin(*kind, args, frames),
-            What::Aggregate { aggregate, is_filtered } => (aggregate, *is_filtered),
+        let (aggregate, is_filtered) = match &self.kind {
+            WindowFunctionKind::Builtin(kind) => return compute_builtin(*kind, args, frames),
+            WindowFunctionKind::Aggregate { aggregate, is_filtered } => (aggregate, *is_filtered),
         };
         let (args, filter) = args.split_at(args.len() - usize::from(is_filtered));
         let filter = filter.first().map(|filter| filter.as_boolean());
-        if frame.is_partition() {
-            let groups: Vec<usize> = peers.places().map(|place| place.partition).collect();
-            let mut accumulator = aggregate.groups()?;
-            accumulator.update_batch(args, &groups, filter, peers.partitions())?;
+        if frame.is_whole_partition() {
+            let groups: Vec<usize> = peers.positions().map(|place| place.partition).collect();
+            let mut accumulator = aggregate.new_accumulator()?;
+            accumulator.update_batch(args, &groups, filter, peers.partition_count())?;
             let groups = UInt32Array::from_iter_values(groups.iter().map(|group| *group as u32));
             return Ok(take(&accumulator.evaluate(EmitTo::All)?, &groups, None)?);
         }
         let frames = frames.all();
         match aggregate.kind {
-            Kind::Call(node, at) => Moving::new(aggregate, (node, at), args, filter)
+            AggregateKind::Call(node, at) => MovingAggregate::new(aggregate, (node, at), args, filter)
                 .and_then(|moving| moving.results(frames, check_pending))
                 .map_err(to_datafusion),
-            kind @ (Kind::Min | Kind::Max) => extremes(kind == Kind::Max, &args[0], filter, frames),
-            kind => sums(kind, args.first(), filter, frames, self.result).map_err(to_datafusion),
+            kind @ (AggregateKind::Min | AggregateKind::Max) => {
+                sliding_min_max(kind == AggregateKind::Max, &args[0], filter, frames)
+            }
+            kind => sliding_sums(kind, args.first(), filter, frames, self.result).map_err(to_datafusion),
         }
     }
 }
 
-fn builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Result<ArrayRef> {
+fn compute_builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Result<ArrayRef> {
     let peers = frames.peers;
-    let numbers = |of: fn(&Place<'_>) -> usize| -> ArrayRef {
-        Arc::new(Int64Array::from_iter_values(peers.places().map(|place| of(&place) as i64 + 1)))
+    let numbers = |of: fn(&RowPosition<'_>) -> usize| -> ArrayRef {
+        Arc::new(Int64Array::from_iter_values(peers.positions().map(|place| of(&place) as i64 + 1)))
     };
     let shares = |of: fn(Range<usize>, Range<usize>) -> f64| -> ArrayRef {
         Arc::new(Float64Array::from_iter_values(
-            peers.places().map(|place| of(place.peers(), place.partition_rows())),
+            peers.positions().map(|place| of(place.peers(), place.partition_rows())),
         ))
     };
-    let values = |of: fn(Runs) -> Option<usize>| {
+    let values = |of: fn(FrameRanges) -> Option<usize>| {
         let rows: UInt32Array = frames.all().map(|runs| of(runs).map(|row| row as u32)).collect();
         take(&args[0], &rows, None)
     };
@@ -110,30 +116,30 @@ fn builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Resul
         BuiltinWindow::Ntile => {
             // Counting starts at the partition's first row whose argument is not NULL.
             let mut first = 0;
-            let tiles = peers.places().map(|place| {
+            let tiles = peers.positions().map(|place| {
                 if first < place.partition_rows().start || !args[0].is_valid(first) {
                     first = place.row;
                 }
-                tile(&place, first, integer(&args[0], first))
+                ntile_bucket(&place, first, int4_at(&args[0], first))
             });
             Arc::new(tiles.collect::<PgResult<Int32Array>>().map_err(to_datafusion)?)
         }
-        BuiltinWindow::Lag => shifted(args, peers, -1)?,
-        BuiltinWindow::Lead => shifted(args, peers, 1)?,
+        BuiltinWindow::Lag => lag_or_lead(args, peers, -1)?,
+        BuiltinWindow::Lead => lag_or_lead(args, peers, 1)?,
         BuiltinWindow::FirstValue => values(|runs| runs.into_iter().flatten().next())?,
         BuiltinWindow::LastValue => values(|runs| runs.into_iter().flatten().next_back())?,
         BuiltinWindow::NthValue => {
-            let rows = frames.all().enumerate().map(|(row, runs)| nth(runs, integer(&args[1], row)));
+            let rows = frames.all().enumerate().map(|(row, runs)| nth_row(runs, int4_at(&args[1], row)));
             take(&args[0], &rows.collect::<PgResult<UInt32Array>>().map_err(to_datafusion)?, None)?
         }
     })
 }
 
-fn integer(array: &ArrayRef, row: usize) -> Option<isize> {
+fn int4_at(array: &ArrayRef, row: usize) -> Option<isize> {
     array.is_valid(row).then(|| array.as_primitive::<Int32Type>().value(row) as isize)
 }
 
-fn tile(place: &Place<'_>, first: usize, buckets: Option<isize>) -> PgResult<Option<i32>> {
+fn ntile_bucket(place: &RowPosition<'_>, first: usize, buckets: Option<isize>) -> PgResult<Option<i32>> {
     let buckets = match buckets {
         None => return Ok(None),
         Some(buckets @ 1..) => buckets as usize,
@@ -151,7 +157,7 @@ fn tile(place: &Place<'_>, first: usize, buckets: Option<isize>) -> PgResult<Opt
     Ok(Some(bucket as i32 + 1))
 }
 
-fn nth([before, own, behind]: Runs, number: Option<isize>) -> PgResult<Option<u32>> {
+fn nth_row([before, own, behind]: FrameRanges, number: Option<isize>) -> PgResult<Option<u32>> {
     match number {
         None => Ok(None),
         Some(number @ 1..) => {
@@ -165,38 +171,38 @@ fn nth([before, own, behind]: Runs, number: Option<isize>) -> PgResult<Option<u3
 }
 
 /// Computes `lag` or `lead`.
-fn shifted(args: &[ArrayRef], peers: &Peers, direction: isize) -> Result<ArrayRef> {
+fn lag_or_lead(args: &[ArrayRef], peers: &PeerGroups, direction: isize) -> Result<ArrayRef> {
     const NULL: (usize, usize) = (0, 0);
     let null = new_null_array(args[0].data_type(), 1);
-    let mut picks = Vec::with_capacity(peers.rows());
-    picks.extend(peers.places().map(|place| {
-        let Some(offset) = args.get(1).map_or(Some(1), |offsets| integer(offsets, place.row)) else {
+    let mut picks = Vec::with_capacity(peers.row_count());
+    picks.extend(peers.positions().map(|position| {
+        let Some(offset) = args.get(1).map_or(Some(1), |offsets| int4_at(offsets, position.row)) else {
             return NULL;
         };
-        match place
+        match position
             .row
             .checked_add_signed(direction * offset)
-            .filter(|row| place.partition_rows().contains(row))
+            .filter(|row| position.partition_rows().contains(row))
         {
             Some(row) => (1, row),
-            None if args.len() > 2 => (2, place.row),
+            None if args.len() > 2 => (2, position.row),
             None => NULL,
         }
     }));
     Ok(interleave(&[&*null, &*args[0], &**args.get(2).unwrap_or(&null)], &picks)?)
 }
 
-fn extremes(
+fn sliding_min_max(
     is_max: bool,
     values: &ArrayRef,
     filter: Option<&BooleanArray>,
-    frames: impl Iterator<Item = Runs>,
+    frames: impl Iterator<Item = FrameRanges>,
 ) -> Result<ArrayRef> {
     let compare = make_comparator(values, values, SortOptions { descending: is_max, nulls_first: false })?;
     let mut rows = Vec::with_capacity(values.len());
     slide(
         frames,
-        |row| Ok((values.is_valid(row) && passes(filter, row)).then_some(row)),
+        |row| Ok((values.is_valid(row) && passes_filter(filter, row)).then_some(row)),
         |best: &mut Option<usize>, other| {
             *best = best.iter().chain(other).copied().min_by(|a, b| compare(*a, *b));
             Ok(())
@@ -211,26 +217,31 @@ fn extremes(
 }
 
 /// Computes `count`, or `sum` or `avg` of exact numbers, over each frame.
-fn sums(
-    kind: Kind,
+fn sliding_sums(
+    kind: AggregateKind,
     values: Option<&ArrayRef>,
     filter: Option<&BooleanArray>,
-    frames: impl Iterator<Item = Runs>,
+    frames: impl Iterator<Item = FrameRanges>,
     result: Repr,
 ) -> PgResult<ArrayRef> {
-    let summed = values.filter(|_| !matches!(kind, Kind::CountRows | Kind::CountValues));
+    let summed = values.filter(|_| !matches!(kind, AggregateKind::CountRows | AggregateKind::CountValues));
     let numerics = summed.and_then(|values| values.as_binary_view_opt());
     let integers = summed.filter(|_| numerics.is_none()).map(widen);
     let of_row = |row| match (numerics, &integers) {
-        _ if !passes(filter, row) || values.is_some_and(|values| values.is_null(row)) => Ok(Sum::default()),
-        (Some(numerics), _) => Sum::of_numeric(numerics, row),
-        (_, integers) => Ok(Sum::of_integer(integers.as_ref().map_or(0, |integers| integers.value(row)))),
+        _ if !passes_filter(filter, row) || values.is_some_and(|values| values.is_null(row)) => {
+            Ok(NumericSum::default())
+        }
+        (Some(numerics), _) => NumericSum::from_numeric(numerics, row),
+        (_, integers) => {
+            Ok(NumericSum::from_integer(integers.as_ref().map_or(0, |integers| integers.value(row))))
+        }
     };
-    let mut collector = Collector::new(result, values.map_or(0, |values| values.len()));
-    slide(frames, of_row, Sum::merge, |sum| match kind {
-        Kind::CountRows | Kind::CountValues => collector.push(&Datum::Int8(sum.count)),
-        Kind::SumInt8 => collector.push(&sum.as_bigint()?),
-        _ => sum.push_result(matches!(kind, Kind::Average | Kind::AverageExact), &mut collector),
+    let mut builder = ColumnBuilder::new(result, values.map_or(0, |values| values.len()));
+    slide(frames, of_row, NumericSum::merge, |sum| match kind {
+        AggregateKind::CountRows | AggregateKind::CountValues => builder.push(&Datum::Int8(sum.count)),
+        AggregateKind::SumInt8 => builder.push(&sum.as_bigint()?),
+        _ => sum
+            .push_result(matches!(kind, AggregateKind::Average | AggregateKind::AverageExact), &mut builder),
     })?;
-    Ok(collector.finish())
+    Ok(builder.finish())
 }

@@ -1,12 +1,12 @@
 //! Sliding-window aggregation without an inverse function. It uses two stacks, so that each row is combined only twice.
 
-use super::frame::Runs;
+use super::frame::FrameRanges;
 use redoubt_error::PgResult;
 use std::ops::Range;
 
 /// Calls `emit` with the combined state of each frame's rows. `combine` adds later rows to earlier ones.
 pub(super) fn slide<S: Clone + Default>(
-    frames: impl Iterator<Item = Runs>,
+    frames: impl Iterator<Item = FrameRanges>,
     of_row: impl Fn(usize) -> PgResult<S>,
     combine: impl Fn(&mut S, &S) -> PgResult<()>,
     mut emit: impl FnMut(&S) -> PgResult<()>,
@@ -15,7 +15,7 @@ pub(super) fn slide<S: Clone + Default>(
     for runs in frames {
         let mut all = None;
         for (stacks, run) in stacks.iter_mut().zip(runs).filter(|(_, run)| !run.is_empty()) {
-            let state = stacks.over(run, &of_row, &combine)?;
+            let state = stacks.aggregate_range(run, &of_row, &combine)?;
             match &mut all {
                 None => all = Some(state),
                 Some(earlier) => combine(earlier, &state)?,
@@ -36,7 +36,7 @@ struct Stacks<S> {
 }
 
 impl<S: Clone + Default> Stacks<S> {
-    fn over(
+    fn aggregate_range(
         &mut self,
         run: Range<usize>,
         of_row: impl Fn(usize) -> PgResult<S>,

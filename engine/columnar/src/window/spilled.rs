@@ -1,9 +1,9 @@
 //! Window functions over rows that do not fit in memory. The rows are sorted externally and then processed a few
 //! partitions at a time. Each single partition must fit in memory.
 
-use super::{Run, needed_bytes};
+use super::{WindowExecution, needed_bytes};
 use crate::memory::limit_of;
-use crate::spilling::{Batches, Buckets, sorted};
+use crate::spilling::{BatchStream, BucketWriter, sort_stream};
 use crate::views::compact;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat, partition};
@@ -13,22 +13,22 @@ use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
 use futures_util::TryStreamExt;
 use std::sync::Arc;
 
-impl Run {
+impl WindowExecution {
     /// Computes the window using an external sort. All results are buffered in a file first, because a later partition
     /// may not fit, and falling back to the row executor is possible only before the first row.
-    pub(super) async fn spilled(self, input: Batches) -> Result<Batches> {
+    pub(super) async fn compute_spilled(self, input: BatchStream) -> Result<BatchStream> {
         // Reserve memory before the sort takes all of it.
         let room_bytes = limit_of(&**self.context.memory_pool()) / 4;
         self.memory.resize(room_bytes);
-        let file = Buckets::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
-        let (mut input, mut begun, mut bytes) = (self.sorted(input), Vec::new(), 0);
+        let file = BucketWriter::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
+        let (mut input, mut begun, mut bytes) = (self.sort_input(input), Vec::new(), 0);
         while let Some(batch) = input.try_next().await? {
             let (schema, columns, count) = batch.into_parts();
             if count == 0 {
                 continue;
             }
             let batch = RecordBatch::try_new(schema, columns.into_iter().map(compact).collect())?;
-            let Some(start) = self.last_start(begun.last(), &batch)? else {
+            let Some(start) = self.last_partition_start(begun.last(), &batch)? else {
                 bytes += needed_bytes(&batch);
                 self.memory.try_resize(bytes.max(room_bytes))?;
                 begun.push(batch);
@@ -42,15 +42,19 @@ impl Run {
         file.into_batches()
     }
 
-    fn sorted(&self, input: Batches) -> Batches {
+    fn sort_input(&self, input: BatchStream) -> BatchStream {
         let column = |at: usize| Arc::new(Column::new(self.input_schema.field(at).name(), at));
         let keys = self.window.sort.iter().map(|&(at, options)| PhysicalSortExpr::new(column(at), options));
         let Some(order) = LexOrdering::new(keys) else { return input };
-        sorted((input, self.input_schema.clone()), order, self.context.clone(), self.metrics.clone())
+        sort_stream((input, self.input_schema.clone()), order, self.context.clone(), self.metrics.clone())
     }
 
     /// Returns the last row of the batch that starts a new partition, if any.
-    fn last_start(&self, before: Option<&RecordBatch>, batch: &RecordBatch) -> Result<Option<usize>> {
+    fn last_partition_start(
+        &self,
+        before: Option<&RecordBatch>,
+        batch: &RecordBatch,
+    ) -> Result<Option<usize>> {
         let previous = before.map_or_else(|| batch.slice(0, 1), |rows| rows.slice(rows.num_rows() - 1, 1));
         let keys = self.window.keys.clone().take(self.window.partition_keys);
         let keys = keys.map(|at| concat(&[previous.column(at), batch.column(at)]));
@@ -58,7 +62,8 @@ impl Run {
         Ok(runs.last().and_then(|run| run.start.checked_sub(1)))
     }
 
-    async fn write(&self, partitions: Vec<RecordBatch>, file: &Buckets) -> Result<()> {
-        file.add(self.computed(partitions, |_, all| Ok((0..all.num_rows() as u32).collect()))?, 0).await
+    async fn write(&self, partitions: Vec<RecordBatch>, file: &BucketWriter) -> Result<()> {
+        file.add(self.compute_partitions(partitions, |_, all| Ok((0..all.num_rows() as u32).collect()))?, 0)
+            .await
     }
 }

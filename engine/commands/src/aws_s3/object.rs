@@ -3,27 +3,27 @@
 //! The endpoint comes from a foreign server, which only a superuser can define, and has no default. The credentials
 //! come from the function's arguments or from a user mapping.
 
-use super::{malformed, required};
+use super::{invalid_value_error, require_argument};
 use crate::options::check_foreign_names;
-use crate::postgres_fdw::connections::mapping_of;
+use crate::postgres_fdw::connections::find_user_mapping;
 use object_store::aws::AwsCredential;
 use object_store::path::Path;
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_s3::{Client, Config, Credentials, fits_header, parse_endpoint};
+use redoubt_s3::{Client, Config, Credentials, is_valid_header_value, parse_endpoint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 use std::time::Duration;
 
-const KEY_OPTIONS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
+const CREDENTIAL_OPTIONS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
 const DEFAULT_REGION: &str = "us-east-1";
 /// Timeout for one request. It is long because S3 may take minutes to assemble the parts of a large object.
-const REQUEST_LIMIT: Duration = Duration::from_secs(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a failing request is retried.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 /// Size limits imposed by S3.
 const MAX_PATH_BYTES: usize = 1024;
 const MAX_NAME_BYTES: usize = 63;
@@ -42,30 +42,31 @@ impl Object {
         keys: [Option<&str>; 3],
         kms_key: Option<&str>,
     ) -> PgResult<Object> {
-        let bucket = url_part(required(bucket, "bucket")?, "bucket", b"-._")?;
+        let bucket = validate_url_part(require_argument(bucket, "bucket")?, "bucket", b"-._")?;
         // Parsing would drop a trailing slash, and the path would then name a different object.
-        let path = Some(required(path, "file_path")?)
+        let path = Some(require_argument(path, "file_path")?)
             .filter(|path| !path.ends_with('/'))
             .and_then(|path| Path::parse(path).ok())
             .filter(|path| (1..=MAX_PATH_BYTES).contains(&path.as_ref().len()));
-        let path = path.ok_or_else(|| malformed("file_path"))?;
-        let server = server_for(scope, bucket)?;
-        let of_server = |name| option(server.srvoptions.iter().flatten(), name);
-        let region = url_part(region.or(of_server("region")).unwrap_or(DEFAULT_REGION), "region", b"-")?;
-        let endpoint = endpoint(of_server("endpoint"))?;
+        let path = path.ok_or_else(|| invalid_value_error("file_path"))?;
+        let server = find_server_for_bucket(scope, bucket)?;
+        let of_server = |name| find_option(server.srvoptions.iter().flatten(), name);
+        let region =
+            validate_url_part(region.or(of_server("region")).unwrap_or(DEFAULT_REGION), "region", b"-")?;
+        let endpoint = validate_endpoint(of_server("endpoint"))?;
         let mapping = (keys == [None; 3])
-            .then(|| mapping_of(scope, server.oid, scope.facts().user_oid()))
+            .then(|| find_user_mapping(scope, server.oid, scope.session_info().user_oid()))
             .transpose()?;
-        let [key_id, secret, token] = mapping
-            .as_ref()
-            .map_or(keys, |row| KEY_OPTIONS.map(|name| option(row.umoptions.iter().flatten(), name)));
-        let fits = |text: &&str| text.len() <= MAX_HEADER_BYTES && fits_header(text);
+        let [key_id, secret, token] = mapping.as_ref().map_or(keys, |row| {
+            CREDENTIAL_OPTIONS.map(|name| find_option(row.umoptions.iter().flatten(), name))
+        });
+        let fits = |text: &&str| text.len() <= MAX_HEADER_BYTES && is_valid_header_value(text);
         if ![key_id, secret, token, kms_key].iter().flatten().all(fits) {
-            return Err(malformed("a key or token"));
+            return Err(invalid_value_error("a key or token"));
         }
         let credentials = Credentials::Keys(AwsCredential {
-            key_id: required(key_id, "the access key")?.into(),
-            secret_key: required(secret, "the secret key")?.into(),
+            key_id: require_argument(key_id, "the access key")?.into(),
+            secret_key: require_argument(secret, "the secret key")?.into(),
             token: token.map(String::from),
         });
         let (region, endpoint) = (Some(region), Some(endpoint.as_str()));
@@ -75,11 +76,11 @@ impl Object {
             endpoint,
             credentials,
             kms_key,
-            request_limit: REQUEST_LIMIT,
+            request_timeout: REQUEST_TIMEOUT,
         })
-        .map_err(|error| super::transfer::failed(&error.to_string()))?;
+        .map_err(|error| super::transfer::request_error(&error.to_string()))?;
         // Failures are not logged, because the store's error messages may contain the credentials.
-        Ok(Object { client: client.with_patience(PATIENCE, |_| ()), path })
+        Ok(Object { client: client.with_retry_timeout(RETRY_TIMEOUT, |_| ()), path })
     }
 }
 
@@ -87,25 +88,26 @@ impl Object {
 pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     let check_names = |known: &str| check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME);
     match catalog {
-        class::FOREIGN_SERVER if !tx.facts.superuser() => {
+        class::FOREIGN_SERVER if !tx.session_info.superuser() => {
             Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "must be superuser to set an S3 endpoint"))
         }
         class::FOREIGN_SERVER => {
             check_names("bucket, endpoint, region")?;
-            endpoint(options.iter().find_map(|option| option.strip_prefix("endpoint="))).map(drop)
+            validate_endpoint(options.iter().find_map(|option| option.strip_prefix("endpoint="))).map(drop)
         }
-        class::USER_MAPPING => check_names(&KEY_OPTIONS.join(", ")),
+        class::USER_MAPPING => check_names(&CREDENTIAL_OPTIONS.join(", ")),
         _ => check_names(""),
     }
 }
 
 /// Returns the foreign server defined for this bucket, or else one without a `bucket` option.
-fn server_for(scope: &StatementScope<'_>, bucket: &str) -> PgResult<PgForeignServer> {
+fn find_server_for_bucket(scope: &StatementScope<'_>, bucket: &str) -> PgResult<PgForeignServer> {
     let wrappers = scope.catalog().scan::<PgForeignDataWrapper>()?;
     let wrapper = wrappers.iter().find(|row| &*row.fdwname == "aws_s3").map(|row| row.oid);
     let mut servers = scope.catalog().scan::<PgForeignServer>()?;
-    let names_it =
-        |row: &PgForeignServer| option(row.srvoptions.iter().flatten(), "bucket").map(|own| own == bucket);
+    let names_it = |row: &PgForeignServer| {
+        find_option(row.srvoptions.iter().flatten(), "bucket").map(|own| own == bucket)
+    };
     servers.retain(|row| Some(row.srvfdw) == wrapper && names_it(row) != Some(false));
     servers.into_iter().min_by_key(|row| (names_it(row).is_none(), row.srvname.clone())).ok_or_else(|| {
         PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("no S3 endpoint is set for bucket \"{bucket}\""))
@@ -113,21 +115,21 @@ fn server_for(scope: &StatementScope<'_>, bucket: &str) -> PgResult<PgForeignSer
     })
 }
 
-fn option<'a>(mut options: impl Iterator<Item = &'a Arc<str>>, name: &str) -> Option<&'a str> {
+fn find_option<'a>(mut options: impl Iterator<Item = &'a Arc<str>>, name: &str) -> Option<&'a str> {
     options.find_map(|option| option.strip_prefix(name)?.strip_prefix('=')).filter(|value| !value.is_empty())
 }
 
-fn endpoint(text: Option<&str>) -> PgResult<String> {
-    parse_endpoint(required(text, "endpoint")?).ok_or_else(|| malformed("endpoint"))
+fn validate_endpoint(text: Option<&str>) -> PgResult<String> {
+    parse_endpoint(require_argument(text, "endpoint")?).ok_or_else(|| invalid_value_error("endpoint"))
 }
 
 /// Validates a bucket or region name, which is put into requests unescaped.
-fn url_part<'a>(text: &'a str, name: &str, punctuation: &[u8]) -> PgResult<&'a str> {
+fn validate_url_part<'a>(text: &'a str, name: &str, punctuation: &[u8]) -> PgResult<&'a str> {
     let fits =
         |(at, byte): (usize, u8)| byte.is_ascii_alphanumeric() || at > 0 && punctuation.contains(&byte);
     if text.len() <= MAX_NAME_BYTES && text.bytes().enumerate().all(fits) {
         Ok(text)
     } else {
-        Err(malformed(name))
+        Err(invalid_value_error(name))
     }
 }

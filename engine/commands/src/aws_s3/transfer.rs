@@ -21,20 +21,20 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 /// A reader of an object's contents. Its I/O errors wrap a [`PgError`].
 pub(super) struct Download {
     pub size_bytes: u64,
-    piece: Bytes,
+    chunk: Bytes,
     rest: Option<redoubt_s3::Download>,
 }
 
 impl Download {
     pub(super) fn start(Object { client, path }: Object) -> PgResult<Download> {
-        let all = wait(async move { redoubt_s3::Download::start(&client, &path).await })?;
-        Ok(Download { size_bytes: all.size_bytes(), piece: Bytes::new(), rest: Some(all) })
+        let all = run_request(async move { redoubt_s3::Download::start(&client, &path).await })?;
+        Ok(Download { size_bytes: all.size_bytes(), chunk: Bytes::new(), rest: Some(all) })
     }
 
     fn fill(&mut self) -> PgResult<()> {
-        while let Some(mut rest) = self.rest.take_if(|_| self.piece.is_empty()) {
-            if let (Some(piece), rest) = wait(async move { Ok((rest.next_piece().await?, rest)) })? {
-                (self.piece, self.rest) = (piece, Some(rest));
+        while let Some(mut rest) = self.rest.take_if(|_| self.chunk.is_empty()) {
+            if let (Some(piece), rest) = run_request(async move { Ok((rest.next_chunk().await?, rest)) })? {
+                (self.chunk, self.rest) = (piece, Some(rest));
             }
         }
         Ok(())
@@ -44,7 +44,7 @@ impl Download {
 impl Read for Download {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.fill().map_err(io::Error::other)?;
-        (&mut self.piece).reader().read(into)
+        (&mut self.chunk).reader().read(into)
     }
 }
 
@@ -78,11 +78,11 @@ impl Upload {
     pub(super) fn finish(&mut self) -> PgResult<usize> {
         let bytes = self.sent_parts * PART_BYTES + self.buffer.len();
         if self.sent_parts > 0 {
-            wait(self.send_part()?.complete())?;
+            run_request(self.send_part()?.complete())?;
         } else {
             let (Object { client, path }, whole) = (self.object.clone(), self.take_buffer());
             let mode = PutMode::Overwrite;
-            wait(async move { client.retrying(|| client.put(&path, &whole, &mode)).await })?;
+            run_request(async move { client.retrying(|| client.put(&path, &whole, &mode)).await })?;
         }
         Ok(bytes)
     }
@@ -95,8 +95,8 @@ impl Upload {
         self.sent_parts += 1;
         let (Object { client, path }, part) = (self.object.clone(), self.take_buffer());
         match self.multipart.take() {
-            Some(mut begun) => wait(async move { begun.append(&part).await.map(|()| begun) }),
-            None => wait(async move { Multipart::start(&client, &path, &part).await }),
+            Some(mut begun) => run_request(async move { begun.append(&part).await.map(|()| begun) }),
+            None => run_request(async move { Multipart::start(&client, &path, &part).await }),
         }
     }
 
@@ -107,7 +107,7 @@ impl Upload {
 
 /// Converts a store error to a `PgError`. For denied access the server's message is omitted, because it may contain a
 /// user mapping's credentials.
-fn failure(error: Error) -> PgError {
+fn to_pg_error(error: Error) -> PgError {
     match error {
         Error::NotFound { path, .. } => {
             PgError::new(code::UNDEFINED_FILE, format!("S3 object \"{path}\" or its bucket does not exist"))
@@ -115,12 +115,12 @@ fn failure(error: Error) -> PgError {
         Error::PermissionDenied { path, .. } | Error::Unauthenticated { path, .. } => {
             PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("S3 has denied access to \"{path}\""))
         }
-        Error::Precondition { .. } => failed("The object was replaced while it was being read."),
-        other => failed(other.to_string().split_inclusive("</Code>").next().unwrap_or_default()),
+        Error::Precondition { .. } => request_error("The object was replaced while it was being read."),
+        other => request_error(other.to_string().split_inclusive("</Code>").next().unwrap_or_default()),
     }
 }
 
-pub(super) fn failed(why: &str) -> PgError {
+pub(super) fn request_error(why: &str) -> PgError {
     PgError::new(code::IO_ERROR, "request to S3 failed").detail(why.replace('\0', ""))
 }
 
@@ -128,18 +128,20 @@ fn runtime() -> PgResult<&'static Runtime> {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_multi_thread().worker_threads(1).thread_name("aws_s3").enable_all().build()
     });
-    RUNTIME.as_ref().map_err(|error| failed(&error.to_string()))
+    RUNTIME.as_ref().map_err(|error| request_error(&error.to_string()))
 }
 
-fn wait<T: Send + 'static>(request: impl Future<Output = Result<T, Error>> + Send + 'static) -> PgResult<T> {
+fn run_request<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> PgResult<T> {
     let (sender, receiver) = mpsc::channel();
     let task = runtime()?.spawn(async move { sender.send(request.await).is_ok() });
     loop {
         match redoubt_buffer::blocking(|| receiver.recv_timeout(INTERRUPT_INTERVAL)) {
-            Ok(answer) => return answer.map_err(failure),
+            Ok(answer) => return answer.map_err(to_pg_error),
             Err(RecvTimeoutError::Timeout) => interrupts::check().inspect_err(|_| task.abort())?,
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(failed("The request has ended without an answer."));
+                return Err(request_error("The request has ended without an answer."));
             }
         }
     }

@@ -1,14 +1,14 @@
 //! Finds rows that violate a unique index or an exclusion constraint.
 
-use super::{Finding, Rows, Tally, repair};
-use crate::ddl::index_builds::index_build::{Duplicates, KeyMaker};
-use crate::ddl::index_builds::index_pair::Pair;
-use crate::maintenance::memory_for;
+use super::{FaultyRows, Finding, VisibleRows, repair};
+use crate::ddl::index_builds::build_entry::BuildEntry;
+use crate::ddl::index_builds::index_build::{DuplicateDetector, IndexKeyBuilder};
+use crate::maintenance::maintenance_memory_bytes;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::PgResult;
-use redoubt_exec::{ExecContext, ExternalSort, RivalSearch, excludes};
+use redoubt_exec::{ConflictSearch, ExecContext, ExternalSort, rows_conflict};
 use redoubt_functions::Datum;
-use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::metadata::IndexInfo;
 
 /// The maximum number of rows missing from an exclusion constraint's index that are compared with each other directly.
 pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
@@ -16,18 +16,21 @@ pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 /// Checks the uniqueness or exclusion constraint of an index. `unindexed` is the sorted list of all rows that an index
 /// search may miss, if that is known.
 pub(super) fn check(
-    rows: &Rows<'_>,
+    rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
-    (index, maker): (&IndexFacts, &mut KeyMaker),
+    (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
     unindexed: Option<&[Tid]>,
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
     let (what, found) = if index.unique {
-        ("rows that repeat a unique key", duplicates(rows, ctx, index, maker)?)
+        ("rows that repeat a unique key", find_duplicates(rows, ctx, index, maker)?)
     } else if index.exclusion.is_empty() {
         return Ok(());
     } else if let Some(unindexed) = unindexed {
-        ("rows that violate its exclusion constraint", exclusions(rows, ctx, (index, maker), unindexed)?)
+        (
+            "rows that violate its exclusion constraint",
+            find_exclusion_violations(rows, ctx, (index, maker), unindexed)?,
+        )
     } else {
         let reason = "the index is too damaged to check its exclusion constraint; REINDEX checks it";
         findings.push(Finding::Unchecked(reason.into()));
@@ -40,22 +43,24 @@ pub(super) fn check(
 }
 
 /// Finds duplicate keys by sorting the keys of the table's rows. Does not read the index.
-fn duplicates(
-    rows: &Rows<'_>,
+fn find_duplicates(
+    rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
-    index: &IndexFacts,
-    maker: &mut KeyMaker,
-) -> PgResult<Tally> {
+    index: &IndexInfo,
+    maker: &mut IndexKeyBuilder,
+) -> PgResult<FaultyRows> {
     let (tx, mut key) = (rows.scope.tx, Vec::new());
-    let mut keys = ExternalSort::new(&ctx.storage.work, memory_for(tx));
-    rows.each(|root, tuple| match maker.key(ctx, tuple, &mut key)? {
-        Some(has_null) => keys.push(Pair::new(&key, &[], root, (true, has_null)), &mut Pair::order),
+    let mut keys = ExternalSort::new(&ctx.storage.work, maintenance_memory_bytes(tx));
+    rows.for_each_row(|root, tuple| match maker.key(ctx, tuple, &mut key)? {
+        Some(has_null) => {
+            keys.push(BuildEntry::new(&key, &[], root, (true, has_null)), &mut BuildEntry::order)
+        }
         None => Ok(()),
     })?;
-    keys.finish(&mut Pair::order)?;
-    let (mut seen, mut found) = (Duplicates::new(index.nulls_not_distinct), Tally::default());
-    while let Some(pair) = keys.next(&mut Pair::order)? {
-        tx.facts.backend.check_for_interrupts()?;
+    keys.finish(&mut BuildEntry::order)?;
+    let (mut seen, mut found) = (DuplicateDetector::new(index.nulls_not_distinct), FaultyRows::default());
+    while let Some(pair) = keys.next(&mut BuildEntry::order)? {
+        tx.session_info.backend.check_for_interrupts()?;
         if seen.is_duplicate(pair) {
             found.add(pair.tid);
         }
@@ -66,24 +71,24 @@ fn duplicates(
 /// Finds rows that violate an exclusion constraint. Sorting cannot bring conflicting rows together, so the index is
 /// searched for each row. That finds every conflicting pair unless both rows are in `unindexed`; those are compared
 /// directly.
-fn exclusions(
-    rows: &Rows<'_>,
+fn find_exclusion_violations(
+    rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
-    (index, maker): (&IndexFacts, &mut KeyMaker),
+    (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
     unindexed: &[Tid],
-) -> PgResult<Tally> {
-    let (mut found, mut buf) = (Tally::default(), FetchBuf::default());
+) -> PgResult<FaultyRows> {
+    let (mut found, mut buf) = (FaultyRows::default(), FetchBuf::default());
     let has_no_null = |values: &Vec<Datum>| !values[..index.key_columns].iter().any(Datum::is_null);
-    rows.each(|root, tuple| {
+    rows.for_each_row(|root, tuple| {
         let Some(values) = maker.values(ctx, tuple)?.filter(has_no_null) else { return Ok(()) };
-        let mut search = RivalSearch::new(ctx, index, &values[..index.key_columns])?;
+        let mut search = ConflictSearch::new(ctx, index, &values[..index.key_columns])?;
         let mut further = unindexed[..unindexed.binary_search(&root).unwrap_or(0)].iter().copied();
         while let Some(other) = further.next().map_or_else(|| search.next_tid(), |tid| Ok(Some(tid)))? {
-            rows.scope.tx.facts.backend.check_for_interrupts()?;
+            rows.scope.tx.session_info.backend.check_for_interrupts()?;
             if other != root
                 && rows.heap.fetch_from_index(other, &rows.scope.snapshot, &mut buf)?.is_some()
                 && let Some(rival) = maker.values(ctx, buf.tuple())?.filter(has_no_null)
-                && excludes(ctx, index, &values, &rival)?
+                && rows_conflict(ctx, index, &values, &rival)?
             {
                 found.add(root);
                 break;

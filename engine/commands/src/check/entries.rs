@@ -1,36 +1,36 @@
 //! Sorts an index's entries by heap TID, so that they can be matched with the table in one pass.
 
-use super::Rows;
-use crate::ddl::index_builds::index_pair::Pair;
-use crate::maintenance::memory_for;
-use redoubt_access::{BTree, BTreeScan, Direction, KeyRange, Nearest, Tid, TreeCheck};
+use super::VisibleRows;
+use crate::ddl::index_builds::build_entry::BuildEntry;
+use crate::maintenance::maintenance_memory_bytes;
+use redoubt_access::{BTree, BTreeScan, Direction, KeyRange, Tid, TreeCheck, VectorIndex};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_exec::ExternalSort;
-use redoubt_plan::facts::{IndexFacts, IndexForm};
+use redoubt_plan::metadata::{IndexForm, IndexInfo};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-pub(super) struct Entries {
-    sorted: ExternalSort<Pair>,
-    next: Option<Pair>,
+pub(super) struct SortedEntries {
+    sorted: ExternalSort<BuildEntry>,
+    next: Option<BuildEntry>,
 }
 
-impl Entries {
+impl SortedEntries {
     /// Reads a whole index and verifies its structure. Not for BRIN, whose entries do not point to rows.
-    pub(super) fn read(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<Self> {
+    pub(super) fn read(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Self> {
         let tx = rows.scope.tx;
-        let mut sorted = ExternalSort::new(&tx.work(), memory_for(tx));
+        let mut sorted = ExternalSort::new(&tx.work_limits(), maintenance_memory_bytes(tx));
         let mut add = |key: &[u8], payload: &[u8], tid: Tid| {
-            tx.facts.backend.check_for_interrupts()?;
-            sorted.push(Pair::new(key, payload, tid, (true, false)), &mut by_row)
+            tx.session_info.backend.check_for_interrupts()?;
+            sorted.push(BuildEntry::new(key, payload, tid, (true, false)), &mut compare_by_tid)
         };
         match &index.form {
-            IndexForm::Searched(columns) => {
+            IndexForm::Gist(columns) => {
                 rows.scope.engine().gist(RelNode(index.storage))?.verify(columns, &mut add)?;
             }
-            &IndexForm::Nearest { method, class, .. } => {
-                let mut index = Nearest::new(verified_tree(rows, index)?, method, class, 0);
+            &IndexForm::Vector { method, class, .. } => {
+                let mut index = VectorIndex::new(verified_tree(rows, index)?, method, class, 0);
                 index.visit_rows(&mut |vector, tid| add(vector, &[], tid))?;
             }
             _ => {
@@ -40,27 +40,27 @@ impl Entries {
                 }
             }
         }
-        sorted.finish(&mut by_row)?;
-        Ok(Self { next: sorted.next(&mut by_row)?.cloned(), sorted })
+        sorted.finish(&mut compare_by_tid)?;
+        Ok(Self { next: sorted.next(&mut compare_by_tid)?.cloned(), sorted })
     }
 
     /// Returns the next entry if its TID satisfies the predicate.
-    pub(super) fn next_if(&mut self, is_wanted: impl Fn(Tid) -> bool) -> PgResult<Option<Pair>> {
+    pub(super) fn next_if(&mut self, is_wanted: impl Fn(Tid) -> bool) -> PgResult<Option<BuildEntry>> {
         let Some(entry) = self.next.take_if(|entry| is_wanted(entry.tid)) else { return Ok(None) };
-        self.next = self.sorted.next(&mut by_row)?.cloned();
+        self.next = self.sorted.next(&mut compare_by_tid)?.cloned();
         Ok(Some(entry))
     }
 }
 
 /// Returns the B-tree that stores an index, after verifying that searches find the same entries as a scan of its
 /// leaves.
-pub(super) fn verified_tree(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<Arc<BTree>> {
+pub(super) fn verified_tree(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Arc<BTree>> {
     let engine = rows.scope.engine();
     let tree = engine.btree(RelNode(index.storage))?;
     tree.verify(TreeCheck { parents: !engine.pool().is_replaying(), descents: false }, &mut |_, _| ())?;
     Ok(tree)
 }
 
-fn by_row(a: &Pair, b: &Pair) -> PgResult<Ordering> {
+fn compare_by_tid(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
     Ok(a.tid.cmp(&b.tid).then_with(|| a.key().cmp(b.key())))
 }

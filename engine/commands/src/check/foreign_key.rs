@@ -1,25 +1,27 @@
 //! Checks a foreign key with one anti-join of its two tables. The join uses no index and ignores row-level security.
 
-use super::{DROPPED, EXAMPLES, Finding, MAX_REPAIRED_ROWS, NOT_VALID, repair, with_examples};
-use crate::ddl::tables::row_check::parsed;
+use super::{
+    Finding, MAX_EXAMPLES, MAX_REPAIRED_ROWS, REASON_DROPPED, REASON_NOT_VALID, format_with_examples, repair,
+};
+use crate::ddl::tables::row_check::parse_internal_query;
 use redoubt_analyze::analyze_statement;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, Oid, io, types};
-use redoubt_plan::facts::{ConstraintExclusion, PlannerSettings};
-use redoubt_statement::in_use::Owner;
+use redoubt_plan::metadata::{ConstraintExclusion, PlannerSettings};
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
-use redoubt_statement::stored_text::analysis_under;
+use redoubt_statement::stored_text::with_analyze_context_in_path;
 
 /// Returns the tables that the join reads.
-pub(super) fn tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
+pub(super) fn joined_tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
     let mut all = Vec::new();
     for table in scope.catalog().constraint_by_oid(key)?.iter().flat_map(|key| [key.conrelid, key.confrelid])
     {
-        all.extend(scope.catalog().tree_of(table)?.into_iter().map(|(oid, _)| oid));
+        all.extend(scope.catalog().all_inheritors(table)?.into_iter().map(|(oid, _)| oid));
     }
     Ok(all)
 }
@@ -33,30 +35,35 @@ pub(super) fn check(
     let key = match table.foreign_keys().find(|row| row.oid == key) {
         Some(key) if key.convalidated => key,
         other => {
-            findings.push(Finding::Skipped(other.map_or(DROPPED, |_| NOT_VALID)));
+            findings.push(Finding::Skipped(other.map_or(REASON_DROPPED, |_| REASON_NOT_VALID)));
             return Ok(());
         }
     };
-    let (referenced, own) = (scope.relation(key.confrelid)?, columns(table, key.conkey.as_deref()));
-    let (from, is_orphan) = (repair::rows_of(scope, table)?, is_orphan(scope, key, table, &referenced)?);
-    let query = format!("SELECT {}, {} FROM {from} fk WHERE {is_orphan}", list(&own, ""), repair::IDENTITY);
-    let Orphans { count, examples, identities } = orphans(scope, table, &query, &own)?;
+    let (referenced, own) = (scope.relation(key.confrelid)?, columns_by_attnum(table, key.conkey.as_deref()));
+    let (from, is_orphan) =
+        (repair::table_from_item(scope, table)?, orphan_condition(scope, key, table, &referenced)?);
+    let query = format!(
+        "SELECT {}, {} FROM {from} fk WHERE {is_orphan}",
+        format_column_list(&own, ""),
+        repair::ROW_IDENTITY
+    );
+    let Orphans { count, examples, identities } = find_orphans(scope, table, &query, &own)?;
     if count == 0 {
         return Ok(());
     }
     let name = scope.catalog().quote_in_schema(Some(referenced.namespace), &referenced.name)?;
-    let label = format!("({}) =", list(&own, ""));
-    let problem = with_examples(&format!("rows whose key is not in {name}"), count, &label, &examples);
+    let label = format!("({}) =", format_column_list(&own, ""));
+    let problem = format_with_examples(&format!("rows whose key is not in {name}"), count, &label, &examples);
     // The repair applies the key's ON DELETE action. If it has none, the orphans are deleted.
-    let set = columns(table, key.confdelsetcols.as_deref().or(key.conkey.as_deref()));
+    let set = columns_by_attnum(table, key.confdelsetcols.as_deref().or(key.conkey.as_deref()));
     let action = match key.confdeltype {
-        'n' => format!("UPDATE {from} fk SET {}", list(&set, " = NULL")),
-        'd' => format!("UPDATE {from} fk SET {}", list(&set, " = DEFAULT")),
-        _ => format!("{}DELETE FROM {from} fk", repair::without_cascades(scope, table)?),
+        'n' => format!("UPDATE {from} fk SET {}", format_column_list(&set, " = NULL")),
+        'd' => format!("UPDATE {from} fk SET {}", format_column_list(&set, " = DEFAULT")),
+        _ => format!("{}DELETE FROM {from} fk", repair::disable_cascades_sql(scope, table)?),
     };
-    let repair = Some(repair::transaction(&format!(
+    let repair = Some(repair::wrap_in_transaction(&format!(
         "{action} WHERE {is_orphan} AND {}",
-        repair::is_one_of(&identities)
+        repair::identity_condition(&identities)
     )));
     findings.push(Finding::Damaged { problem, repair });
     Ok(())
@@ -72,7 +79,7 @@ struct Orphans {
 }
 
 /// Runs a query that returns the `columns` and the row identity of each orphan.
-fn orphans(
+fn find_orphans(
     scope: &StatementScope<'_>,
     table: &Relation,
     query: &str,
@@ -80,8 +87,9 @@ fn orphans(
 ) -> PgResult<Orphans> {
     // Analyze as the current user, because the owner may no longer have the privileges to look up the names. Analysis
     // runs no user code, but casts and operators do, so the query runs as the owner.
-    let statement = parsed(query)?;
-    let (query, _) = analysis_under(scope, &[PG_CATALOG], |context| analyze_statement(&statement, context))?;
+    let statement = parse_internal_query(query)?;
+    let (query, _) =
+        with_analyze_context_in_path(scope, &[PG_CATALOG], |context| analyze_statement(&statement, context))?;
     let settings = PlannerSettings {
         enable_indexscan: false,
         enable_indexonlyscan: false,
@@ -94,12 +102,12 @@ fn orphans(
     scope.tx.as_owner_of(table.oid, || {
         let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         let (env, mut found) = (scope.env(), Orphans::default());
-        scope.run(&plan.into(), &[], Owner::Inner, ALL_ROWS, &mut |row| {
+        scope.run(&plan.into(), &[], StatementOwner::Nested, ALL_ROWS, &mut |row| {
             found.count += 1;
             if found.identities.len() < MAX_REPAIRED_ROWS {
                 found.identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
             }
-            if found.examples.len() < EXAMPLES {
+            if found.examples.len() < MAX_EXAMPLES {
                 let texts = row.iter().zip(columns).map(|(value, column)| match value {
                     Datum::Null => Ok("null".to_owned()),
                     value => io::output_string(value, column.type_oid, &env),
@@ -113,20 +121,23 @@ fn orphans(
 }
 
 /// Returns the SQL condition that row `fk` has no matching referenced row.
-fn is_orphan(
+fn orphan_condition(
     scope: &StatementScope<'_>,
     key: &PgConstraint,
     table: &Relation,
     referenced: &Relation,
 ) -> PgResult<String> {
-    let (own, other) = (columns(table, key.conkey.as_deref()), columns(referenced, key.confkey.as_deref()));
-    let (mut from, mut tests) = (repair::rows_of(scope, referenced)?, Vec::new());
+    let (own, other) = (
+        columns_by_attnum(table, key.conkey.as_deref()),
+        columns_by_attnum(referenced, key.confkey.as_deref()),
+    );
+    let (mut from, mut tests) = (repair::table_from_item(scope, referenced)?, Vec::new());
     for (at, ((fk, pk), operator)) in own.iter().zip(&other).zip(key.conpfeqop.iter().flatten()).enumerate() {
         let name = quote_identifier(&pk.name);
         let (left, right) = (format!("pk.{name}"), format!("fk.{}", quote_identifier(&fk.name)));
         if key.conperiod && at + 1 == own.len() {
             // Several rows may cover a period together.
-            let keys = list(&other[..at], "");
+            let keys = format_column_list(&other[..at], "");
             from = format!(
                 "(SELECT {keys}, pg_catalog.range_agg({name}) AS {name} FROM {from} GROUP BY {keys})"
             );
@@ -137,14 +148,14 @@ fn is_orphan(
     }
     // Unlike IS NULL, this does not look into a composite value.
     let too_many_nulls = if key.confmatchtype == 'f' { own.len() } else { 1 };
-    let is_set = format!("pg_catalog.num_nulls({}) < {too_many_nulls}", list(&own, ""));
+    let is_set = format!("pg_catalog.num_nulls({}) < {too_many_nulls}", format_column_list(&own, ""));
     Ok(format!("{is_set} AND NOT EXISTS (SELECT FROM {from} pk WHERE {})", tests.join(" AND ")))
 }
 
-fn columns<'a>(table: &'a Relation, attnums: Option<&[i16]>) -> Vec<&'a Attribute> {
+fn columns_by_attnum<'a>(table: &'a Relation, attnums: Option<&[i16]>) -> Vec<&'a Attribute> {
     attnums.unwrap_or_default().iter().map(|attnum| &table.desc.attrs[*attnum as usize - 1]).collect()
 }
 
-fn list(columns: &[&Attribute], suffix: &str) -> String {
+fn format_column_list(columns: &[&Attribute], suffix: &str) -> String {
     Vec::from_iter(columns.iter().map(|column| quote_identifier(&column.name) + suffix)).join(", ")
 }

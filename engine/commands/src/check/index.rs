@@ -1,44 +1,44 @@
 //! Compares an index with its table in both directions: each row must have exactly the entries that inserting it now
 //! would create.
 
-use super::entries::{Entries, verified_tree};
-use super::{DROPPED, Finding, NOT_VALID, Rows, Tally, conflicts, repair};
-use crate::ddl::index_builds::index_build::KeyMaker;
-use crate::ddl::index_builds::index_pair::Pair;
-use redoubt_access::value::Values;
+use super::entries::{SortedEntries, verified_tree};
+use super::{FaultyRows, Finding, REASON_DROPPED, REASON_NOT_VALID, VisibleRows, conflicts, repair};
+use crate::ddl::index_builds::build_entry::BuildEntry;
+use crate::ddl::index_builds::index_build::IndexKeyBuilder;
+use redoubt_access::value::ValueReader;
 use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries, is_coarser_gist_key};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, is_bloom_key_of, value_type};
+use redoubt_exec::{ExecContext, bloom_key_matches, value_type};
 use redoubt_functions::{Datum, Oid, io};
-use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerSettings};
+use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerSettings};
 use redoubt_statement::privileges::index_expressions;
 
 /// The faults found by comparing an index with its table.
 #[derive(Default)]
-struct Faults {
-    missing: Tally,
-    wrong_key: Tally,
-    repeated: Tally,
-    wrong_values: Tally,
-    dangling: Tally,
+struct IndexFaults {
+    missing: FaultyRows,
+    wrong_key: FaultyRows,
+    repeated: FaultyRows,
+    wrong_values: FaultyRows,
+    dangling: FaultyRows,
     /// The TIDs of the first rows counted in `missing`.
     unindexed: Vec<Tid>,
 }
 
 /// Checks an index, and the constraint that it enforces.
-pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> PgResult<()> {
+pub(super) fn check(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> PgResult<()> {
     let scope = rows.scope;
     let is_valid = scope.catalog().index_by_oid(oid)?.map(|index| index.row.indisvalid);
     if is_valid != Some(true) {
-        findings.push(Finding::Skipped(is_valid.map_or(DROPPED, |_| NOT_VALID)));
+        findings.push(Finding::Skipped(is_valid.map_or(REASON_DROPPED, |_| REASON_NOT_VALID)));
         return Ok(());
     }
     let (index, mut maker) = scope.tx.with_planner(scope, &PlannerSettings::default(), |planner| {
         let index = planner.catalog.indexes(rows.table.oid)?.into_iter().find(|index| index.oid == oid);
         let index = index.ok_or_else(|| PgError::internal(format!("the table has no index {oid}")))?;
-        scope.check_may_compute(index_expressions(&index).chain(&index.predicate))?;
-        Ok((index.clone(), KeyMaker::new(index, rows.table, planner)?))
+        scope.check_may_evaluate(index_expressions(&index).chain(&index.predicate))?;
+        Ok((index.clone(), IndexKeyBuilder::new(index, rows.table, planner)?))
     })?;
     scope.with_executor(|ctx| {
         let (problems, faults) = match compare(rows, ctx, &index, &mut maker) {
@@ -72,8 +72,8 @@ pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> P
     })
 }
 
-impl Faults {
-    fn describe(&self, rows: &Rows<'_>) -> PgResult<Vec<String>> {
+impl IndexFaults {
+    fn describe(&self, rows: &VisibleRows<'_>) -> PgResult<Vec<String>> {
         let all = [
             ("rows missing from the index", &self.missing),
             ("rows indexed under a wrong key", &self.wrong_key),
@@ -85,7 +85,7 @@ impl Faults {
     }
 
     /// Compares the keys that a row should have with the keys of its index entries. Both lists are sorted.
-    fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[Pair]) {
+    fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[BuildEntry]) {
         if expected.iter().any(|key| found.binary_search_by(|entry| entry.key().cmp(key)).is_err()) {
             self.missing.add(root);
             self.unindexed.extend((self.unindexed.len() < conflicts::MAX_UNINDEXED_ROWS).then_some(root));
@@ -100,9 +100,14 @@ impl Faults {
 
     /// Handles an index entry that has no visible row. Usually the row is dead or too new. An all-visible page has no
     /// such rows, and index-only scans rely on that, so there the entry counts as dangling.
-    fn note_unseen(&mut self, rows: &Rows<'_>, tid: Tid, visibility_marks: u64) -> PgResult<()> {
-        rows.scope.tx.facts.backend.check_for_interrupts()?;
-        if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_marks() == visibility_marks {
+    fn check_unmatched_entry(
+        &mut self,
+        rows: &VisibleRows<'_>,
+        tid: Tid,
+        visibility_marks: u64,
+    ) -> PgResult<()> {
+        rows.scope.tx.session_info.backend.check_for_interrupts()?;
+        if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_map_generation() == visibility_marks {
             self.dangling.add(tid);
         }
         Ok(())
@@ -110,27 +115,27 @@ impl Faults {
 }
 
 fn compare(
-    rows: &Rows<'_>,
+    rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
-    index: &IndexFacts,
-    maker: &mut KeyMaker,
-) -> PgResult<Faults> {
-    let (mut faults, mut key, mut payload) = (Faults::default(), Vec::new(), Vec::new());
-    if let IndexForm::Summarized(layout) = &index.form {
+    index: &IndexInfo,
+    maker: &mut IndexKeyBuilder,
+) -> PgResult<IndexFaults> {
+    let (mut faults, mut key, mut payload) = (IndexFaults::default(), Vec::new(), Vec::new());
+    if let IndexForm::Brin(layout) = &index.form {
         let mut summaries = Brin { tree: verified_tree(rows, index)?, layout: layout.clone() }.summaries();
-        rows.each(|root, tuple| {
-            if maker.key(ctx, tuple, &mut key)?.is_some() && !summaries.cover(root.block, &key)? {
+        rows.for_each_row(|root, tuple| {
+            if maker.key(ctx, tuple, &mut key)?.is_some() && !summaries.covers_row(root.block, &key)? {
                 faults.missing.add(root);
             }
             Ok(())
         })?;
         return Ok(faults);
     }
-    let visibility_marks = rows.heap.visibility_marks();
-    let (mut entries, mut found) = (Entries::read(rows, index)?, Vec::new());
-    rows.each(|root, tuple| {
+    let visibility_marks = rows.heap.visibility_map_generation();
+    let (mut entries, mut found) = (SortedEntries::read(rows, index)?, Vec::new());
+    rows.for_each_row(|root, tuple| {
         while let Some(entry) = entries.next_if(|tid| tid < root)? {
-            faults.note_unseen(rows, entry.tid, visibility_marks)?;
+            faults.check_unmatched_entry(rows, entry.tid, visibility_marks)?;
         }
         found.clear();
         while let Some(entry) = entries.next_if(|tid| tid == root)? {
@@ -138,16 +143,16 @@ fn compare(
         }
         if maker.key(ctx, tuple, &mut key)?.is_none() {
             faults.compare_keys(root, &[], &found);
-        } else if matches!(index.form, IndexForm::Inverted(_)) {
+        } else if matches!(index.form, IndexForm::Gin(_)) {
             faults.compare_keys(root, &Vec::from_iter(gin_entries(&key)), &found);
         } else {
-            as_searches_see(ctx, (index, maker), tuple, &key, &mut found)?;
+            normalize_entries(ctx, (index, maker), tuple, &key, &mut found)?;
             faults.compare_keys(root, &[&key], &found);
             // An entry without stored values is valid: scans then read the table.
             if let Some(entry) = found.iter().find(|entry| entry.key() == key && !entry.payload().is_empty())
             {
                 maker.payload(&key, &mut payload)?;
-                if entry.payload() != payload && !prints_alike(rows, index, entry.payload(), &payload)? {
+                if entry.payload() != payload && !payloads_match(rows, index, entry.payload(), &payload)? {
                     faults.wrong_values.add(root);
                 }
             }
@@ -155,37 +160,37 @@ fn compare(
         Ok(())
     })?;
     while let Some(entry) = entries.next_if(|_| true)? {
-        faults.note_unseen(rows, entry.tid, visibility_marks)?;
+        faults.check_unmatched_entry(rows, entry.tid, visibility_marks)?;
     }
     Ok(faults)
 }
 
 /// Adjusts `found` to match what a search would see, for index methods in which comparing the entries' bytes is too
 /// strict or too lax.
-fn as_searches_see(
+fn normalize_entries(
     ctx: &ExecContext<'_>,
-    (index, maker): (&IndexFacts, &mut KeyMaker),
+    (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
     tuple: TupleRef<'_>,
     key: &[u8],
-    found: &mut Vec<Pair>,
+    found: &mut Vec<BuildEntry>,
 ) -> PgResult<()> {
     match (&index.form, &mut found[..]) {
         // A concurrent build may put a row into two lists. A search returns it once.
-        (IndexForm::Nearest { .. }, _) => found.dedup_by(|a, b| a.key() == b.key()),
+        (IndexForm::Vector { .. }, _) => found.dedup_by(|a, b| a.key() == b.key()),
         // The entry may predate an ALTER INDEX.
         (IndexForm::Bloom(layout), [entry]) if entry.key() != key => {
             let values = maker.values(ctx, tuple)?.unwrap_or_default();
-            if is_bloom_key_of(index, layout, ctx.env, &values, entry.key())? {
-                *entry = Pair::new(key, &[], entry.tid, (true, false));
+            if bloom_key_matches(index, layout, ctx.env, &values, entry.key())? {
+                *entry = BuildEntry::new(key, &[], entry.tid, (true, false));
             }
         }
-        (IndexForm::Searched(columns), [entry])
+        (IndexForm::Gist(columns), [entry])
             if entry.key() != key && is_coarser_gist_key(columns, entry.key(), key) =>
         {
-            *entry = Pair::new(key, entry.payload(), entry.tid, (true, false));
+            *entry = BuildEntry::new(key, entry.payload(), entry.tid, (true, false));
         }
         // Unique checks look up a long key's digest entry, which scans skip.
-        (IndexForm::Ordered, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {
+        (IndexForm::Btree, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {
             let has_digest = ctx.storage.engine.btree(RelNode(index.storage))?.contains(key, entry.tid)?;
             found.truncate(usize::from(has_digest));
         }
@@ -195,9 +200,14 @@ fn as_searches_see(
 }
 
 /// Whether two payloads decode to the same values. Their bytes can differ after a change of type or release.
-fn prints_alike(rows: &Rows<'_>, index: &IndexFacts, stored: &[u8], expected: &[u8]) -> PgResult<bool> {
+fn payloads_match(
+    rows: &VisibleRows<'_>,
+    index: &IndexInfo,
+    stored: &[u8],
+    expected: &[u8],
+) -> PgResult<bool> {
     let decode = |payload| {
-        let mut values = Values::new(payload);
+        let mut values = ValueReader::new(payload);
         std::iter::from_fn(|| (!values.is_empty()).then(|| values.read())).collect::<PgResult<Vec<_>>>()
     };
     let (Ok(stored), expected) = (decode(stored), decode(expected)?) else { return Ok(false) };
@@ -205,10 +215,10 @@ fn prints_alike(rows: &Rows<'_>, index: &IndexFacts, stored: &[u8], expected: &[
         // If an entry has too few values, scans read the table instead.
         return Ok(stored.len() < expected.len());
     }
-    let (env, returned) = (rows.scope.env(), (0..index.columns.len()).filter(|at| index.returns(*at)));
+    let (env, returned) = (rows.scope.env(), (0..index.columns.len()).filter(|at| index.can_return(*at)));
     for (at, (stored, expected)) in returned.rev().zip(stored.into_iter().zip(expected).rev()) {
         let text = |mut value: Datum| {
-            value.conform(&env)?;
+            value.upgrade_composites(&env)?;
             let type_oid = value_type(&index.columns[at], &rows.table.desc);
             (!value.is_null()).then(|| io::output_string(&value, type_oid, &env)).transpose()
         };

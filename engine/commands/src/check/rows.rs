@@ -1,7 +1,7 @@
 //! Checks the conditions that each row must satisfy on its own. The planner is not used, because it would assume that
 //! the constraints hold.
 
-use super::{DROPPED, EXAMPLES, Finding, Rows, Tally, repair, with_examples};
+use super::{FaultyRows, Finding, MAX_EXAMPLES, REASON_DROPPED, VisibleRows, format_with_examples, repair};
 use redoubt_access::{HeapCheck, deform};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Var};
@@ -10,34 +10,34 @@ use redoubt_catalog::names::quote_identifier;
 use redoubt_error::PgResult;
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::CatalogFacts;
-use redoubt_statement::stored_text::{read_generated, read_over, shape_of, virtual_columns};
+use redoubt_plan::CatalogReader;
+use redoubt_statement::stored_text::{read_generated, read_standalone_expression, shape_of, virtual_columns};
 
 /// The attribute number of `tableoid`, the only system column that a constraint may read.
 const TABLEOID: i16 = -6;
 
-pub(super) fn check_pages(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+pub(super) fn check_pages(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
     let check =
-        HeapCheck { snapshot: &rows.scope.snapshot, columns: rows.table.desc.len(), long_values: true };
-    let (blocks, together) = (rows.heap.nblocks(), rows.heap.most_ahead());
+        HeapCheck { snapshot: &rows.scope.snapshot, columns: rows.table.desc.len(), check_toast: true };
+    let (blocks, together) = (rows.heap.nblocks(), rows.heap.max_read_ahead());
     let (mut count, mut examples) = (0, Vec::new());
     for first in (0..blocks).step_by(together) {
         (rows.progress)(f64::from(first) / f64::from(blocks));
         for damage in rows.heap.verify(first..blocks.min(first.saturating_add(together as u32)), &check)? {
             count += 1;
-            if examples.len() < EXAMPLES {
+            if examples.len() < MAX_EXAMPLES {
                 examples.push(format!("{} ({})", damage.block, damage.message));
             }
         }
     }
     if count > 0 {
-        let problem = with_examples("malformed pages or rows", count, "block", &examples);
+        let problem = format_with_examples("malformed pages or rows", count, "block", &examples);
         findings.push(Finding::Damaged { problem, repair: None });
     }
     Ok(())
 }
 
-pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+pub(super) fn check_not_null(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
     let (table, mut columns) = (rows.table, Vec::new());
     for (at, column) in table.desc.attrs.iter().enumerate() {
         let attnum = at as i16 + 1;
@@ -45,12 +45,12 @@ pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> Pg
             let computed = table.default_of(attnum).filter(|_| column.is_virtual()).map(|default| {
                 compile(rows, read_generated(rows.scope, &default.expression, column, table)?)
             });
-            columns.push((at, computed.transpose()?, Tally::default()));
+            columns.push((at, computed.transpose()?, FaultyRows::default()));
         }
     }
     let mut values = Vec::new();
     rows.scope.with_executor(|ctx| {
-        rows.each(|root, tuple| {
+        rows.for_each_row(|root, tuple| {
             values.clear();
             deform(tuple, &table.desc, table.desc.len(), &mut values)?;
             for (at, computed, nulls) in &mut columns {
@@ -76,19 +76,22 @@ pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> Pg
 }
 
 pub(super) fn check_constraint(
-    rows: &Rows<'_>,
+    rows: &VisibleRows<'_>,
     constraint: Oid,
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
     let Some(row) = rows.table.checks().find(|row| row.oid == constraint) else {
-        findings.push(Finding::Skipped(DROPPED));
+        findings.push(Finding::Skipped(REASON_DROPPED));
         return Ok(());
     };
-    let condition =
-        read_over(rows.scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape_of(rows.table)))?;
-    let found = violations(rows, &condition)?;
+    let condition = read_standalone_expression(
+        rows.scope,
+        row.conbin.as_deref().unwrap_or_default(),
+        Some(&shape_of(rows.table)),
+    )?;
+    let found = find_violations(rows, &condition)?;
     if let Some(problem) = rows.describe("rows that violate it", &found)? {
-        if !properties::keeps_its_value(&condition, &rows.scope.env())? {
+        if !properties::is_reproducible(&condition, &rows.scope.env())? {
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }
@@ -98,12 +101,12 @@ pub(super) fn check_constraint(
     Ok(())
 }
 
-pub(super) fn check_partition(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+pub(super) fn check_partition(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
     let (scope, env) = (rows.scope, rows.scope.env());
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     let bounds = facts.partition_conditions(rows.table)?.into_iter();
     let Some(condition) = bounds.reduce(|outer, inner| Expr::And(vec![outer, inner])) else { return Ok(()) };
-    let found = violations(rows, &condition)?;
+    let found = find_violations(rows, &condition)?;
     if let Some(problem) = rows.describe("rows outside its bounds", &found)? {
         if properties::has_varying_cast(&condition, &env)? {
             findings.push(Finding::Skipped("rows are outside its bounds now, but its key is not immutable"));
@@ -115,14 +118,14 @@ pub(super) fn check_partition(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> P
     Ok(())
 }
 
-fn violations(rows: &Rows<'_>, condition: &Expr) -> PgResult<Tally> {
+fn find_violations(rows: &VisibleRows<'_>, condition: &Expr) -> PgResult<FaultyRows> {
     let mut condition = compile(rows, virtual_columns(rows.scope, rows.table)?.expand(condition.clone()))?;
-    let (mut values, mut found) = (Vec::new(), Tally::default());
+    let (mut values, mut found) = (Vec::new(), FaultyRows::default());
     rows.scope.with_executor(|ctx| {
-        rows.each(|root, tuple| {
+        rows.for_each_row(|root, tuple| {
             values.clear();
             deform(tuple, &rows.table.desc, rows.table.desc.len(), &mut values)?;
-            values.iter_mut().try_for_each(|value| value.conform(ctx.env))?;
+            values.iter_mut().try_for_each(|value| value.upgrade_composites(ctx.env))?;
             condition.evaluate(ctx, &values)?;
             if matches!(condition.output(0), Datum::Bool(false)) {
                 found.add(root);
@@ -133,7 +136,7 @@ fn violations(rows: &Rows<'_>, condition: &Expr) -> PgResult<Tally> {
     Ok(found)
 }
 
-fn compile(rows: &Rows<'_>, mut expr: Expr) -> PgResult<RowEvaluator> {
+fn compile(rows: &VisibleRows<'_>, mut expr: Expr) -> PgResult<RowEvaluator> {
     visit::rewrite(&mut expr, 0, &mut |node, _| {
         if matches!(node, Expr::Var(Var { attno: TABLEOID, .. })) {
             *node = Expr::Const { value: Datum::Oid(rows.table.oid), ty: node.ty() };

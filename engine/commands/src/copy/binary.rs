@@ -27,25 +27,25 @@ impl<'a> BinaryRows<'a> {
     ///
     /// # Errors
     /// `22P04` if the header is invalid.
-    pub(super) fn header(&mut self) -> PgResult<()> {
-        match self.take(SIGNATURE.len())? {
+    pub(super) fn read_header(&mut self) -> PgResult<()> {
+        match self.read_bytes(SIGNATURE.len())? {
             Some(bytes) if bytes == SIGNATURE => {}
             _ => return Err(bad_format("COPY file signature not recognized")),
         }
-        let flags = self.u32()?.ok_or_else(|| bad_format("invalid COPY file header (missing flags)"))?;
+        let flags = self.read_u32()?.ok_or_else(|| bad_format("invalid COPY file header (missing flags)"))?;
         if flags & HAS_OIDS != 0 {
             return Err(bad_format("invalid COPY file header (WITH OIDS)"));
         }
         if flags & CRITICAL_FLAGS != 0 {
             return Err(bad_format("unrecognized critical flags in COPY file header"));
         }
-        let extension = self.u32()?.filter(|length| *length <= i32::MAX as u32);
+        let extension = self.read_u32()?.filter(|length| *length <= i32::MAX as u32);
         let extension = extension.ok_or_else(|| bad_format("invalid COPY file header (missing length)"))?;
         // Skip the extension in chunks, so that a large length alone cannot make the server allocate memory.
         let mut left = extension as usize;
         while left > 0 {
             let step = left.min(64 * 1024);
-            if self.take(step)?.is_none() {
+            if self.read_bytes(step)?.is_none() {
                 return Err(bad_format("invalid COPY file header (wrong length)"));
             }
             left -= step;
@@ -59,12 +59,12 @@ impl<'a> BinaryRows<'a> {
     /// `22P04` if the data is malformed.
     pub(super) fn advance(&mut self, columns: usize) -> PgResult<bool> {
         self.number += 1;
-        let Some(count) = self.take(2)?.map(|bytes| i16::from_be_bytes([bytes[0], bytes[1]])) else {
+        let Some(count) = self.read_bytes(2)?.map(|bytes| i16::from_be_bytes([bytes[0], bytes[1]])) else {
             // No trailer: the file predates it, or the client did not send one.
             return Ok(false);
         };
         if count == -1 {
-            if self.take(1)?.is_some() {
+            if self.read_bytes(1)?.is_some() {
                 return Err(bad_format("received copy data after EOF marker"));
             }
             self.input.finish()?;
@@ -81,10 +81,10 @@ impl<'a> BinaryRows<'a> {
     ///
     /// # Errors
     /// `22P04` if the data is malformed.
-    pub(super) fn field(&mut self, bytes: &mut Vec<u8>) -> PgResult<bool> {
+    pub(super) fn read_field(&mut self, bytes: &mut Vec<u8>) -> PgResult<bool> {
         bytes.clear();
         let unexpected = || bad_format("unexpected EOF in COPY data");
-        let length = self.u32()?.ok_or_else(unexpected)? as i32;
+        let length = self.read_u32()?.ok_or_else(unexpected)? as i32;
         if length == -1 {
             return Ok(false);
         }
@@ -94,7 +94,7 @@ impl<'a> BinaryRows<'a> {
             let message = format!("out of memory: a field of {left} bytes is too long");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        redoubt_functions::memory::claim(2 * left)?;
+        redoubt_functions::memory::check_allocation(2 * left)?;
         while left > 0 {
             let window = self.input.window();
             let step = left.min(window.len());
@@ -108,12 +108,12 @@ impl<'a> BinaryRows<'a> {
         Ok(true)
     }
 
-    fn u32(&mut self) -> PgResult<Option<u32>> {
-        Ok(self.take(4)?.map(|bytes| u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])))
+    fn read_u32(&mut self) -> PgResult<Option<u32>> {
+        Ok(self.read_bytes(4)?.map(|bytes| u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])))
     }
 
     /// Reads the next `count` bytes, or returns `None` if the input ends first.
-    fn take(&mut self, count: usize) -> PgResult<Option<Vec<u8>>> {
+    fn read_bytes(&mut self, count: usize) -> PgResult<Option<Vec<u8>>> {
         while self.input.window().len() < count {
             if !self.input.fill()? {
                 return Ok(None);

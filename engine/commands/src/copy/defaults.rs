@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 use redoubt_exec::{ExecContext, Relations, RowEvaluator};
 use redoubt_functions::{Datum, TupleDesc};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 
 /// The default expressions of the columns being copied.
 pub(super) struct Defaults<'a> {
@@ -25,13 +25,14 @@ impl<'a> Defaults<'a> {
         scope: &StatementScope<'_>,
         context: &'a ExecContext<'a>,
         table: &Relation,
-        places: &[usize],
+        positions: &[usize],
     ) -> PgResult<Self> {
         let mut defaults = Defaults { context, columns: Vec::new(), reads_earlier_rows: false };
         // For a domain without a default, analysis returns a NULL for the domain to check. That counts as no default.
         let is_none = |expr: &Expr| matches!(expr, Expr::Relabel { arg, .. } if matches!(**arg, Expr::Const { value: Datum::Null, .. }));
-        for &at in places {
-            let expr = with_analysis(scope, |context| analyze_column_default(table, at as i16 + 1, context))?;
+        for &at in positions {
+            let expr =
+                with_analyze_context(scope, |context| analyze_column_default(table, at as i16 + 1, context))?;
             let expr = expr.filter(|expr| table.desc.attrs[at].has_default || !is_none(expr));
             defaults.reads_earlier_rows |= expr.as_ref().is_some_and(properties::may_read_changes);
             defaults

@@ -12,13 +12,13 @@ pub(super) struct Fields {
     fields: Vec<Field>,
     unescaped: String,
     /// The value of the DEFAULT option.
-    marker: Option<String>,
+    default_marker: Option<String>,
 }
 
 enum Field {
     Null,
     Default,
-    AsWritten(Range<usize>),
+    Verbatim(Range<usize>),
     Unescaped(Range<usize>),
 }
 
@@ -32,8 +32,8 @@ impl Fields {
     pub(super) fn get<'a>(&'a self, index: usize, line: &'a str) -> Option<&'a str> {
         match &self.fields[index] {
             Field::Null => None,
-            Field::Default => self.marker.as_deref(),
-            Field::AsWritten(range) => Some(&line[range.clone()]),
+            Field::Default => self.default_marker.as_deref(),
+            Field::Verbatim(range) => Some(&line[range.clone()]),
             Field::Unescaped(range) => Some(&self.unescaped[range.clone()]),
         }
     }
@@ -44,11 +44,11 @@ impl Fields {
     }
 
     /// Recognizes the NULL and DEFAULT markers. They are matched against the raw text, before escapes are processed.
-    fn special(&self, written: &[u8], null: &str) -> Option<Field> {
+    fn match_marker(&self, written: &[u8], null: &str) -> Option<Field> {
         if written == null.as_bytes() {
             return Some(Field::Null);
         }
-        self.marker.as_ref().filter(|marker| marker.as_bytes() == written).map(|_| Field::Default)
+        self.default_marker.as_ref().filter(|marker| marker.as_bytes() == written).map(|_| Field::Default)
     }
 
     fn clear(&mut self) {
@@ -59,7 +59,7 @@ impl Fields {
     /// Splits a line in text or CSV format.
     pub(super) fn split(&mut self, line: &str, options: &CopyOptions) -> PgResult<()> {
         let CopyOptions { delimiter, null, quote, escape, .. } = options;
-        self.marker.clone_from(&options.default);
+        self.default_marker.clone_from(&options.default);
         match options.format {
             CopyFormat::Csv => self.split_csv(line, *delimiter, null, *quote, *escape),
             _ => self.split_text(line, *delimiter, null),
@@ -90,12 +90,12 @@ impl Fields {
                 }
                 break;
             }
-            let field = if let Some(special) = self.special(&bytes[start..end], null) {
+            let field = if let Some(special) = self.match_marker(&bytes[start..end], null) {
                 special
             } else if escapes {
                 self.unescape(&line[start..end])?
             } else {
-                Field::AsWritten(start..end)
+                Field::Verbatim(start..end)
             };
             self.fields.push(field);
             if end == bytes.len() {
@@ -124,9 +124,11 @@ impl Fields {
             out.push(match escaped {
                 b'0'..=b'7' => {
                     at -= 1;
-                    number(bytes, &mut at, 8, 3)
+                    parse_numeric_escape(bytes, &mut at, 8, 3)
                 }
-                b'x' if bytes.get(at).is_some_and(u8::is_ascii_hexdigit) => number(bytes, &mut at, 16, 2),
+                b'x' if bytes.get(at).is_some_and(u8::is_ascii_hexdigit) => {
+                    parse_numeric_escape(bytes, &mut at, 16, 2)
+                }
                 b'b' => 8,
                 b'f' => 12,
                 b'n' => b'\n',
@@ -170,8 +172,9 @@ impl Fields {
                 }
                 found => {
                     at = found.map_or(bytes.len(), |found| start + found);
-                    self.fields
-                        .push(self.special(&bytes[start..at], null).unwrap_or(Field::AsWritten(start..at)));
+                    self.fields.push(
+                        self.match_marker(&bytes[start..at], null).unwrap_or(Field::Verbatim(start..at)),
+                    );
                 }
             }
             if at == bytes.len() {
@@ -232,9 +235,9 @@ impl Fields {
 }
 
 /// Parses up to `max_digits` digits. The value wraps around at 256, as in PostgreSQL.
-fn number(bytes: &[u8], at: &mut usize, radix: u32, most: usize) -> u8 {
+fn parse_numeric_escape(bytes: &[u8], at: &mut usize, radix: u32, max_digits: usize) -> u8 {
     let mut value = 0u32;
-    for _ in 0..most {
+    for _ in 0..max_digits {
         let Some(digit) = bytes.get(*at).and_then(|byte| (*byte as char).to_digit(radix)) else { break };
         value = value * radix + digit;
         *at += 1;
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn text() {
+    fn splits_text_lines() {
         let check = |line: &str, expect: &[&str]| {
             let mut fields = Fields::default();
             let got = match fields.split_text(line, b'|', "\\N") {
@@ -274,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn csv() {
+    fn splits_csv_lines() {
         let check = |line: &str, expect: &[&str]| {
             for escape in [b'"', b'\\'] {
                 let line = if escape == b'"' { line.replace('\\', "\"") } else { line.to_string() };

@@ -1,9 +1,9 @@
 //! `file_fdw`: foreign tables backed by server files, which are parsed as in COPY FROM.
 
 use super::defaults::Defaults;
-use super::from::{CopyRows, ReadColumn};
+use super::from::{CopyInputColumn, CopyRows};
 use super::input::{Input, Source};
-use super::options::{CopyFormat, CopyOptions, needs_csv};
+use super::options::{CopyFormat, CopyOptions, requires_csv_error};
 use crate::options::{check_foreign_names, option_boolean};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::class;
@@ -35,10 +35,13 @@ pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid
     };
     check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
     if catalog != class::FOREIGN_TABLE {
-        return options.iter().try_for_each(|option| option_boolean(&element(option)).map(drop));
+        return options.iter().try_for_each(|option| option_boolean(&to_def_elem(option)).map(drop));
     }
     table_options(options)?;
-    if StatementScope::current(tx)?.catalog().has_privileges_of(tx.facts.user_oid(), PG_READ_SERVER_FILES)? {
+    if StatementScope::current(tx)?
+        .catalog()
+        .has_privileges_of(tx.session_info.user_oid(), PG_READ_SERVER_FILES)?
+    {
         return Ok(());
     }
     let message = "only superuser or a role with privileges of the pg_read_server_files role may specify the filename \
@@ -50,11 +53,11 @@ pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid
 pub fn read_foreign_table(
     scope: &StatementScope<'_>,
     table: Oid,
-    take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    emit: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     let (catalog, table) = (scope.catalog(), scope.relation(table)?);
     let foreign = catalog.foreign_table(table.oid)?;
-    let wrapper = catalog.working_wrapper(foreign.ftserver)?;
+    let wrapper = catalog.usable_wrapper(foreign.ftserver)?;
     if &*catalog.row_by_oid::<PgProc>(wrapper.fdwhandler)?.prosrc != HANDLER {
         return Err(PgError::unsupported(format!(
             "reading through foreign-data wrapper \"{}\"",
@@ -65,14 +68,14 @@ pub fn read_foreign_table(
     for (_, column) in columns_of(&table).filter(|_| options.format != CopyFormat::Csv) {
         if column.force_not_null || column.force_null {
             let what = if column.force_not_null { "force not null" } else { "force null" };
-            return Err(needs_csv(what));
+            return Err(requires_csv_error(what));
         }
     }
     let file =
         std::fs::File::open(&name).map_err(|error| super::files::could_not_open(&name, "reading", &error))?;
     let mut input = Input::new(Source::File(file));
     if options.format != CopyFormat::Binary {
-        input.convert_from(options.encoding.unwrap_or(scope.tx.client_encoding()));
+        input.set_source_encoding(options.encoding.unwrap_or(scope.tx.client_encoding()));
     }
     let (places, columns): (Vec<_>, _) = columns_of(&table).unzip();
     let env = scope.env();
@@ -83,27 +86,27 @@ pub fn read_foreign_table(
     rows.defaults = defaults.transpose()?;
     let (mut values, mut row) = (Vec::new(), vec![Datum::Null; table.desc.len()]);
     redoubt_buffer::blocking(|| {
-        while rows.next_row(&mut values).map_err(|error| rows.explain(error))?.is_some() {
+        while rows.next_row(&mut values).map_err(|error| rows.add_error_context(error))?.is_some() {
             places.iter().zip(values.drain(..)).for_each(|(at, value)| row[*at] = value);
-            take(&row)?;
+            emit(&row)?;
         }
-        rows.all_stored();
+        rows.on_all_rows_stored();
         Ok(())
     })
 }
 
-fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, ReadColumn)> {
+fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, CopyInputColumn)> {
     let stored =
         table.desc.attrs.iter().enumerate().filter(|(_, column)| !column.dropped && column.generated == 0);
     stored.map(|(at, attribute)| {
         let is_on = |name| {
             let mut options =
-                table.attributes[at].attfdwoptions.iter().flatten().map(|option| element(option));
+                table.attributes[at].attfdwoptions.iter().flatten().map(|option| to_def_elem(option));
             options.any(|option| option.name.as_str() == name && matches!(option_boolean(&option), Ok(true)))
         };
         (
             at,
-            ReadColumn {
+            CopyInputColumn {
                 attribute: attribute.clone(),
                 force_not_null: is_on("force_not_null"),
                 force_null: is_on("force_null"),
@@ -114,7 +117,7 @@ fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, ReadColumn)> {
 
 /// Returns the file name and the COPY options for reading it.
 fn table_options(options: &[impl AsRef<str>]) -> PgResult<(String, CopyOptions)> {
-    let elements = options.iter().map(|option| element(option.as_ref()));
+    let elements = options.iter().map(|option| to_def_elem(option.as_ref()));
     let (file, rest): (Vec<_>, Vec<_>) = elements.partition(|option| option.name.as_str() == "filename");
     if rest.iter().any(|option| option.name.as_str() == "program") {
         return Err(PgError::unsupported("option \"program\" of file_fdw"));
@@ -128,7 +131,7 @@ fn table_options(options: &[impl AsRef<str>]) -> PgResult<(String, CopyOptions)>
     Ok((name, options))
 }
 
-fn element(option: &str) -> DefElem {
+fn to_def_elem(option: &str) -> DefElem {
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     DefElem {
         namespace: None,

@@ -18,7 +18,7 @@ pub(super) fn open_to_read(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option<
              facility such as psql's \\copy.",
         )
     })?;
-    refuse_directory(name)?;
+    reject_directory(name)?;
     Ok(Some(file))
 }
 
@@ -55,7 +55,7 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
         let direction = if copy.is_from { "FROM" } else { "TO" };
         return Err(PgError::unsupported(format!("COPY {direction} PROGRAM")));
     }
-    if tx.facts.superuser() {
+    if tx.session_info.superuser() {
         return Ok(());
     }
     let (role, direction) =
@@ -63,7 +63,7 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
     let message =
         format!("must be superuser or have privileges of the {role} role to COPY {direction} a file");
     let action = format!("COPY {direction} a file");
-    Err(redoubt_statement::privileges::refusal(
+    Err(redoubt_statement::privileges::versioned_permission_error(
         message,
         &action,
         &format!("privileges of the \"{role}\" role may {action}"),
@@ -71,7 +71,7 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
     .hint("Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone."))
 }
 
-fn refuse_directory(name: &str) -> PgResult<()> {
+fn reject_directory(name: &str) -> PgResult<()> {
     if Path::new(name).is_dir() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is a directory")));
     }

@@ -3,26 +3,28 @@
 //! The rows go through an ordinarily planned parameterized INSERT, and the executor receives one set of parameters per
 //! row. Where possible, a long COPY passes it ready-made tuples instead (see `read_ahead`).
 
-use super::ahead::Ahead;
 use super::binary::BinaryRows;
 use super::defaults::Defaults;
 use super::fields::Fields;
-use super::former::Former;
 use super::input::{Input, Source};
 use super::lines::{Lines, bad_format};
 use super::options::{Columns, CopyFormat, CopyOptions, Header};
-use super::{Target, named};
+use super::read_ahead::CopyReadAhead;
+use super::tuple_builder::CopyTupleBuilder;
+use super::{Target, synthetic_ident};
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{AnalyzeContext, Params, Place, TableShape, analyze_condition, analyze_copied_row};
+use redoubt_analyze::{
+    AnalyzeContext, Params, ParseExprKind, TableShape, analyze_condition, analyze_copy_insert,
+};
 use redoubt_buffer::RelKey;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Feed, Relations, RowSource};
+use redoubt_exec::{BulkInsert, ExecContext, Relations, RowSource};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::Bound;
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -33,9 +35,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The maximum number of bytes of input shown in an error's context.
-const SHOWN_BYTES: usize = 100;
+const MAX_CONTEXT_BYTES: usize = 100;
 /// The number of lines read before read-ahead begins, so that a short COPY starts no threads.
-const SINGLE_LINES: u64 = 1000;
+const LINES_BEFORE_READ_AHEAD: u64 = 1000;
 
 /// Runs COPY FROM into a table and returns the number of rows copied.
 pub(super) fn copy_from(
@@ -49,16 +51,16 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let target = Target::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
-        'f' if options.freeze && tx.refuses(Leniency::IneffectiveCopyFreeze) => {
+        'f' if options.freeze && tx.rejects(Leniency::IneffectiveCopyFreeze) => {
             may_freeze(&scope, &target).map(drop)
         }
-        'f' => scope.catalog().check_foreign_changes(&target.relation, "insert into"),
-        _ => target.refuse_kinds_to_fill(),
+        'f' => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
+        _ => target.check_relkind_for_copy_from(),
     };
     if let Err(refusal) = is_fillable {
         // Enter COPY mode even so, or a script's inline data would be run as statements.
         if super::files::open_to_read(tx, copy)?.is_none() {
-            client.copy_in(Format::Text, target.read_columns(&options)?.len())?;
+            client.copy_in(Format::Text, target.input_columns(&options)?.len())?;
         }
         return Err(refusal);
     }
@@ -74,11 +76,11 @@ pub(super) fn copy_from(
             break (scope, plan);
         }
     };
-    let columns = target.read_columns(&options)?;
+    let columns = target.input_columns(&options)?;
     let file = super::files::open_to_read(tx, copy)?;
-    let _shown = super::show_copy(tx, target.relation.oid, true, file.is_some());
+    let _shown = super::start_copy_progress(tx, target.relation.oid, true, file.is_some());
     let size = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len());
-    tx.facts.backend.progress.set(Param::COPY_BYTES_TOTAL, size);
+    tx.session_info.backend.progress.set(Param::COPY_BYTES_TOTAL, size);
     let mut input = match file {
         Some(file) => Input::new(Source::File(file)),
         None => {
@@ -87,12 +89,12 @@ pub(super) fn copy_from(
                 CopyFormat::Text | CopyFormat::Csv => Format::Text,
             };
             client.copy_in(format, columns.len())?;
-            Input::new(Source::Client { client, facts: tx.facts })
+            Input::new(Source::Client { client, facts: tx.session_info })
         }
     };
-    input.progress = Some(&tx.facts.backend.progress);
+    input.progress = Some(&tx.session_info.backend.progress);
     if options.format != CopyFormat::Binary {
-        input.convert_from(options.encoding.unwrap_or(tx.client_encoding()));
+        input.set_source_encoding(options.encoding.unwrap_or(tx.client_encoding()));
     }
     let env = scope.env();
     let storage = scope.storage();
@@ -101,16 +103,16 @@ pub(super) fn copy_from(
         options.default.as_ref().map(|_| Defaults::new(&scope, &context, &target.relation, &target.columns));
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
-    let mut audit = tx.audit_plan(&plan, None, Bound::default())?;
+    let mut audit = tx.audit_plan(&plan, None, BoundParams::default())?;
     let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
-    let feed = Feed::new(plan.clone(), target.columns.clone())?.freezing(freezes);
-    if feed.takes_formed_rows() {
-        rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
+    let feed = BulkInsert::new(plan.clone(), target.columns.clone())?.with_freeze(freezes);
+    if feed.accepts_formed_rows() {
+        rows.tuple_builder = CopyTupleBuilder::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    let mut statement = tx.start_new(&plan, &[], Owner::Inner);
-    let count = statement.lend(|execution| feed.run(execution, &context, &mut rows));
-    let count = count.map_err(|error| rows.explain(error))?;
+    let mut statement = tx.start_new(&plan, &[], StatementOwner::Nested);
+    let count = statement.with_execution(|execution| feed.run(execution, &context, &mut rows));
+    let count = count.map_err(|error| rows.add_error_context(error))?;
     statement.finish(&scope)?;
     audit.finish(count);
     Ok(count)
@@ -121,7 +123,7 @@ pub(super) fn copy_from(
 fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading(table.oid);
-    if !tx.refuses(Leniency::IneffectiveCopyFreeze) {
+    if !tx.rejects(Leniency::IneffectiveCopyFreeze) {
         return Ok(!is_read);
     }
     let (code, reason) = match table.kind {
@@ -159,20 +161,20 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
                 row_type: target.relation.class.reltype,
             };
             let context = analysis(Params::fixed(Vec::new()));
-            let expr = analyze_condition(raw, Place::CopyWhere, "WHERE", &shape, context)?;
+            let expr = analyze_condition(raw, ParseExprKind::CopyWhere, "WHERE", &shape, context)?;
             check_condition(scope.tx, &expr, target)?;
             Some(expr)
         }
     };
     let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
-    let insert = insert_of_parameters(target);
-    let mut query = analyze_copied_row(&insert, analysis(Params::fixed(types)))?;
+    let insert = build_parameterized_insert(target);
+    let mut query = analyze_copy_insert(&insert, analysis(Params::fixed(types)))?;
     query.target_list.iter_mut().for_each(|entry| skip_length_coercion(&mut entry.expr));
     if env.apply_policies(&mut query)?.applied {
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
     }
-    scope.check_may_compute(query.target_list.iter().map(|entry| &entry.expr).chain(&condition))?;
+    scope.check_may_evaluate(query.target_list.iter().map(|entry| &entry.expr).chain(&condition))?;
     let settings = scope.tx.planner_settings();
     let plan = scope
         .tx
@@ -195,11 +197,14 @@ fn skip_length_coercion(value: &mut Expr) {
 }
 
 /// Builds `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
-fn insert_of_parameters(target: &Target) -> ast::Insert {
+fn build_parameterized_insert(target: &Target) -> ast::Insert {
     let columns: Vec<ast::AssignTarget> = target
         .columns
         .iter()
-        .map(|at| ast::AssignTarget { column: named(&target.attribute(*at).name), path: Vec::new() })
+        .map(|at| ast::AssignTarget {
+            column: synthetic_ident(&target.attribute(*at).name),
+            path: Vec::new(),
+        })
         .collect();
     let parameters =
         (1..=columns.len() as u32).map(|number| ast::Expr::Param { number, pos: 0 }).collect::<Vec<_>>();
@@ -214,7 +219,7 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
     });
     ast::Insert {
         with: None,
-        relation: target.range_name(),
+        relation: target.qualified_name(),
         columns,
         source,
         overriding_system: Some(true),
@@ -234,7 +239,7 @@ fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> Pg
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
         } else {
-            let is_whole = var.attno == 0 && tx.refuses(Leniency::EarlyGeneratedColumns);
+            let is_whole = var.attno == 0 && tx.rejects(Leniency::EarlyGeneratedColumns);
             let mut read = target
                 .relation
                 .desc
@@ -255,7 +260,7 @@ fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> Pg
 
 /// A column that is present in the input.
 #[derive(Clone)]
-pub(super) struct ReadColumn {
+pub(super) struct CopyInputColumn {
     pub attribute: Attribute,
     pub force_not_null: bool,
     pub force_null: bool,
@@ -263,12 +268,12 @@ pub(super) struct ReadColumn {
 
 impl Target {
     /// Returns the input columns with their FORCE_NULL and FORCE_NOT_NULL flags.
-    fn read_columns(&self, options: &CopyOptions) -> PgResult<Vec<ReadColumn>> {
-        let not_null = self.flags(&options.force_not_null, "FORCE_NOT_NULL")?;
-        let null = self.flags(&options.force_null, "FORCE_NULL")?;
+    fn input_columns(&self, options: &CopyOptions) -> PgResult<Vec<CopyInputColumn>> {
+        let not_null = self.option_flags(&options.force_not_null, "FORCE_NOT_NULL")?;
+        let null = self.option_flags(&options.force_null, "FORCE_NULL")?;
         let columns = self.columns.iter().zip(not_null).zip(null);
         Ok(columns
-            .map(|((at, force_not_null), force_null)| ReadColumn {
+            .map(|((at, force_not_null), force_null)| CopyInputColumn {
                 attribute: self.attribute(*at).clone(),
                 force_not_null,
                 force_null,
@@ -277,7 +282,7 @@ impl Target {
     }
 
     /// Returns, for each copied column, whether the option lists it.
-    pub(super) fn flags(&self, named: &Columns, option: &str) -> PgResult<Vec<bool>> {
+    pub(super) fn option_flags(&self, named: &Columns, option: &str) -> PgResult<Vec<bool>> {
         let names = match named {
             Columns::None => return Ok(vec![false; self.columns.len()]),
             Columns::All => return Ok(vec![true; self.columns.len()]),
@@ -299,13 +304,13 @@ impl Target {
 }
 
 /// The reader for the input's format.
-enum Data<'a> {
+enum FormatReader<'a> {
     Lines { lines: Lines<'a>, fields: Fields },
     Binary { rows: BinaryRows<'a>, bytes: Vec<u8> },
 }
 
 /// The part of the input that an error's context should point to.
-enum Concern {
+enum CopyErrorLocation {
     /// No row in particular.
     Nothing,
     /// The line with this number, whose text is not available.
@@ -318,17 +323,17 @@ enum Concern {
 
 /// Supplies the input rows to the executor.
 pub(super) struct CopyRows<'a> {
-    data: Data<'a>,
+    reader: FormatReader<'a>,
     options: CopyOptions,
-    columns: Vec<ReadColumn>,
+    columns: Vec<CopyInputColumn>,
     table: Arc<str>,
     env: &'a dyn Env,
-    concern: Concern,
+    error_location: CopyErrorLocation,
     started: bool,
     /// The tuple builder to use once read-ahead starts, with `workers` threads.
-    former: Option<Former>,
+    tuple_builder: Option<CopyTupleBuilder>,
     workers: usize,
-    ahead: Option<Ahead>,
+    read_ahead: Option<CopyReadAhead>,
     pub defaults: Option<Defaults<'a>>,
     progress: Option<&'a Progress>,
 }
@@ -337,28 +342,28 @@ impl<'a> CopyRows<'a> {
     pub(super) fn new(
         input: Input<'a>,
         options: CopyOptions,
-        columns: Vec<ReadColumn>,
+        columns: Vec<CopyInputColumn>,
         table: Arc<str>,
         env: &'a dyn Env,
     ) -> CopyRows<'a> {
         let progress = input.progress;
-        let data = match options.format {
-            CopyFormat::Binary => Data::Binary { rows: BinaryRows::new(input), bytes: Vec::new() },
+        let reader = match options.format {
+            CopyFormat::Binary => FormatReader::Binary { rows: BinaryRows::new(input), bytes: Vec::new() },
             CopyFormat::Text | CopyFormat::Csv => {
-                Data::Lines { lines: Lines::new(input, &options), fields: Fields::default() }
+                FormatReader::Lines { lines: Lines::new(input, &options), fields: Fields::default() }
             }
         };
         CopyRows {
-            data,
+            reader,
             options,
             columns,
             table,
             env,
-            concern: Concern::Nothing,
+            error_location: CopyErrorLocation::Nothing,
             started: false,
-            former: None,
+            tuple_builder: None,
             workers: 0,
-            ahead: None,
+            read_ahead: None,
             defaults: None,
             progress,
         }
@@ -366,28 +371,32 @@ impl<'a> CopyRows<'a> {
 
     /// Returns the number and text of the current line.
     fn current_line(&self) -> (u64, Cow<'_, str>) {
-        match (self.ahead.as_ref().and_then(Ahead::line), &self.data) {
+        match (self.read_ahead.as_ref().and_then(CopyReadAhead::line), &self.reader) {
             (Some(line), _) => (line.number, line.text.into()),
-            (None, Data::Lines { lines, .. }) => (lines.number, String::from_utf8_lossy(lines.line())),
-            (None, Data::Binary { rows, .. }) => (rows.number, "".into()),
+            (None, FormatReader::Lines { lines, .. }) => {
+                (lines.number, String::from_utf8_lossy(lines.line()))
+            }
+            (None, FormatReader::Binary { rows, .. }) => (rows.number, "".into()),
         }
     }
 
     /// Formats a field of the current line for a message.
-    fn shown_field(&self, fields: &Fields, at: usize) -> String {
+    fn format_field(&self, fields: &Fields, at: usize) -> String {
         let line = self.current_line().1;
-        let value = value_of(fields, at, &line, &self.columns[at], &self.options);
-        value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", shown(value)))
+        let value = field_value(fields, at, &line, &self.columns[at], &self.options);
+        value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", truncate_for_context(value)))
     }
 
     /// Skips the current row if ON_ERROR allows it and the error came from parsing a field. Otherwise returns the
     /// error.
     fn skip_row(&mut self, error: PgError) -> PgResult<()> {
-        let (&Concern::Column(at), Data::Lines { fields, .. }) = (&self.concern, &self.data) else {
+        let (&CopyErrorLocation::Column(at), FormatReader::Lines { fields, .. }) =
+            (&self.error_location, &self.reader)
+        else {
             return Err(error);
         };
         let (line, column) = (self.current_line().0, &self.columns[at].attribute.name);
-        let place = format!("line {line} for column \"{column}\": {}", self.shown_field(fields, at));
+        let place = format!("line {line} for column \"{column}\": {}", self.format_field(fields, at));
         let Some(skipping) = self.options.on_error.as_mut().filter(|_| io::is_soft(&error)) else {
             return Err(error);
         };
@@ -396,91 +405,102 @@ impl<'a> CopyRows<'a> {
     }
 
     /// Adds a CONTEXT line with the error's position in the input.
-    pub(super) fn explain(&self, error: PgError) -> PgError {
+    pub(super) fn add_error_context(&self, error: PgError) -> PgError {
         let (number, text) = self.current_line();
         let table = &self.table;
         let line = |number: u64| format!("COPY {table}, line {number}");
         let column = |at: usize| format!("{}, column {}", line(number), self.columns[at].attribute.name);
-        let context = match (&self.concern, &self.data) {
-            (Concern::Nothing, _) => return error,
-            (Concern::Line(number), _) => line(*number),
-            (Concern::CurrentLine, Data::Binary { .. }) => line(number),
-            (Concern::CurrentLine, Data::Lines { .. }) => {
-                format!("{}: \"{}\"", line(number), shown(&text))
+        let context = match (&self.error_location, &self.reader) {
+            (CopyErrorLocation::Nothing, _) => return error,
+            (CopyErrorLocation::Line(number), _) => line(*number),
+            (CopyErrorLocation::CurrentLine, FormatReader::Binary { .. }) => line(number),
+            (CopyErrorLocation::CurrentLine, FormatReader::Lines { .. }) => {
+                format!("{}: \"{}\"", line(number), truncate_for_context(&text))
             }
-            (Concern::Column(at), Data::Binary { .. }) => column(*at),
-            (Concern::Column(at), Data::Lines { fields, .. }) => {
-                format!("{}: {}", column(*at), self.shown_field(fields, *at))
+            (CopyErrorLocation::Column(at), FormatReader::Binary { .. }) => column(*at),
+            (CopyErrorLocation::Column(at), FormatReader::Lines { fields, .. }) => {
+                format!("{}: {}", column(*at), self.format_field(fields, *at))
             }
         };
         error.context(context)
     }
 
     fn read_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        let CopyRows { data, options, columns, env, concern, former, workers, ahead, defaults, .. } = self;
+        let CopyRows {
+            reader,
+            options,
+            columns,
+            env,
+            error_location,
+            tuple_builder,
+            workers,
+            read_ahead,
+            defaults,
+            ..
+        } = self;
         let (env, options, columns) = (*env, &*options, &*columns);
-        match data {
-            Data::Lines { lines, fields } => {
-                if let Some(former) = former.take_if(|_| lines.number >= SINGLE_LINES) {
-                    *ahead = Some(Ahead::new(former, *workers));
+        match reader {
+            FormatReader::Lines { lines, fields } => {
+                if let Some(former) = tuple_builder.take_if(|_| lines.number >= LINES_BEFORE_READ_AHEAD) {
+                    *read_ahead = Some(CopyReadAhead::new(former, *workers));
                 }
-                let advanced = match ahead {
+                let advanced = match read_ahead {
                     Some(ahead) => ahead.advance(lines),
                     None => lines.advance(),
                 };
-                *concern = Concern::Line(lines.number);
+                *error_location = CopyErrorLocation::Line(lines.number);
                 if !advanced? {
                     return Ok(None);
                 }
-                *concern = Concern::CurrentLine;
-                let (number, line) = match ahead.as_ref().and_then(Ahead::line) {
+                *error_location = CopyErrorLocation::CurrentLine;
+                let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::line) {
                     Some(line) if line.tuple.is_some() => return Ok(Some(line.number)),
                     Some(line) => (line.number, line.text),
                     None => (lines.number, lines.text()?),
                 };
                 fields.split(line, options)?;
                 if columns.is_empty() {
-                    let more = if line.is_empty() { None } else { Some(extra()) };
+                    let more = if line.is_empty() { None } else { Some(extra_data_error()) };
                     return more.map_or(Ok(Some(number)), Err);
                 }
                 if fields.len() > columns.len() {
-                    return Err(extra());
+                    return Err(extra_data_error());
                 }
                 for (at, column) in columns.iter().enumerate() {
                     if at >= fields.len() {
-                        *concern = Concern::CurrentLine;
+                        *error_location = CopyErrorLocation::CurrentLine;
                         let name = &column.attribute.name;
                         return Err(bad_format(&format!("missing data for column \"{name}\"")));
                     }
                     if let Some(defaults) = defaults.as_mut().filter(|_| fields.is_default(at)) {
-                        *concern = Concern::CurrentLine;
+                        *error_location = CopyErrorLocation::CurrentLine;
                         params.push(defaults.value(at, &column.attribute.name)?);
                         continue;
                     }
-                    *concern = Concern::Column(at);
+                    *error_location = CopyErrorLocation::Column(at);
                     let attribute = &column.attribute;
-                    params.push(match value_of(fields, at, line, column, options) {
+                    params.push(match field_value(fields, at, line, column, options) {
                         None => io::null_input(attribute.type_oid, env)?,
                         Some(text) => io::input(attribute.type_oid, attribute.typmod, text, env)?,
                     });
                 }
-                *concern = Concern::CurrentLine;
+                *error_location = CopyErrorLocation::CurrentLine;
                 Ok(Some(number))
             }
-            Data::Binary { rows, bytes } => {
-                *concern = Concern::Line(rows.number + 1);
+            FormatReader::Binary { rows, bytes } => {
+                *error_location = CopyErrorLocation::Line(rows.number + 1);
                 if !rows.advance(columns.len())? {
                     return Ok(None);
                 }
                 for (at, column) in columns.iter().enumerate() {
-                    *concern = Concern::Column(at);
+                    *error_location = CopyErrorLocation::Column(at);
                     let attribute = &column.attribute;
-                    params.push(match rows.field(bytes)? {
+                    params.push(match rows.read_field(bytes)? {
                         false => io::null_input(attribute.type_oid, env)?,
                         true => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
                     });
                 }
-                *concern = Concern::CurrentLine;
+                *error_location = CopyErrorLocation::CurrentLine;
                 Ok(Some(rows.number))
             }
         }
@@ -488,21 +508,21 @@ impl<'a> CopyRows<'a> {
 
     /// Reads the header, if there is one.
     fn start(&mut self) -> PgResult<()> {
-        match &mut self.data {
-            Data::Binary { rows, .. } => {
-                self.concern = Concern::Nothing;
-                rows.header()
+        match &mut self.reader {
+            FormatReader::Binary { rows, .. } => {
+                self.error_location = CopyErrorLocation::Nothing;
+                rows.read_header()
             }
-            Data::Lines { lines, fields } if self.options.header != Header::No => {
-                self.concern = Concern::Line(1);
+            FormatReader::Lines { lines, fields } if self.options.header != Header::No => {
+                self.error_location = CopyErrorLocation::Line(1);
                 if !lines.advance()? || self.options.header == Header::Yes {
                     return Ok(());
                 }
-                self.concern = Concern::CurrentLine;
+                self.error_location = CopyErrorLocation::CurrentLine;
                 fields.split(lines.text()?, &self.options)?;
                 match_header(fields, lines.text()?, &self.columns, &self.options.null)
             }
-            Data::Lines { .. } => Ok(()),
+            FormatReader::Lines { .. } => Ok(()),
         }
     }
 }
@@ -527,29 +547,29 @@ impl RowSource for CopyRows<'_> {
     }
 
     fn formed_row(&self) -> Option<&[u8]> {
-        self.ahead.as_ref()?.line()?.tuple
+        self.read_ahead.as_ref()?.line()?.tuple
     }
 
-    fn blame(&mut self, line: u64) {
-        self.concern = Concern::Line(line);
+    fn set_error_line(&mut self, line: u64) {
+        self.error_location = CopyErrorLocation::Line(line);
     }
 
-    fn all_stored(&mut self) {
+    fn on_all_rows_stored(&mut self) {
         self.options.on_error.iter().for_each(|skipping| skipping.report(self.env));
-        self.concern = Concern::Nothing;
+        self.error_location = CopyErrorLocation::Nothing;
     }
 }
 
-fn extra() -> PgError {
+fn extra_data_error() -> PgError {
     bad_format("extra data after last expected column")
 }
 
 /// Returns a field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
-pub(super) fn value_of<'f>(
+pub(super) fn field_value<'f>(
     fields: &'f Fields,
     at: usize,
     line: &'f str,
-    column: &ReadColumn,
+    column: &CopyInputColumn,
     options: &'f CopyOptions,
 ) -> Option<&'f str> {
     match fields.get(at, line) {
@@ -560,7 +580,7 @@ pub(super) fn value_of<'f>(
 }
 
 /// Checks that the header line has the expected column names, for HEADER MATCH.
-fn match_header(fields: &Fields, line: &str, columns: &[ReadColumn], null: &str) -> PgResult<()> {
+fn match_header(fields: &Fields, line: &str, columns: &[CopyInputColumn], null: &str) -> PgResult<()> {
     if fields.len() != columns.len() {
         let message = format!(
             "wrong number of fields in header line: got {}, expected {}",
@@ -584,11 +604,11 @@ fn match_header(fields: &Fields, line: &str, columns: &[ReadColumn], null: &str)
 }
 
 /// Truncates input text for display in an error's context.
-fn shown(text: &str) -> String {
-    if text.len() <= SHOWN_BYTES {
+fn truncate_for_context(text: &str) -> String {
+    if text.len() <= MAX_CONTEXT_BYTES {
         return text.to_string();
     }
-    let mut end = SHOWN_BYTES;
+    let mut end = MAX_CONTEXT_BYTES;
     while !text.is_char_boundary(end) {
         end -= 1;
     }

@@ -3,7 +3,7 @@
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Encoding, interrupts, memory};
 use redoubt_statement::client::{Client, CopyData};
-use redoubt_statement::facts::SessionFacts;
+use redoubt_statement::session_info::SessionInfo;
 use redoubt_txn::progress::{Param, Progress};
 use std::fs::File;
 use std::io::Read;
@@ -19,11 +19,11 @@ const MAX_LINE_BYTES: usize = (1 << 30) - 1;
 pub(super) enum Source<'a> {
     Client {
         client: &'a mut dyn Client,
-        facts: &'a SessionFacts,
+        facts: &'a SessionInfo,
     },
     File(File),
     #[cfg(test)]
-    Pieces(Vec<Vec<u8>>),
+    Chunks(Vec<Vec<u8>>),
 }
 
 /// Buffered input, with the position up to which it has been consumed.
@@ -36,7 +36,7 @@ pub(super) struct Input<'a> {
     /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
     unconverted: Vec<u8>,
     /// The window's length at the last read, in units of `memory::STEP_BYTES`.
-    claimed_steps: usize,
+    reserved_steps: usize,
     /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,
 }
@@ -50,13 +50,13 @@ impl<'a> Input<'a> {
             ended: false,
             encoding: Encoding::UTF8,
             unconverted: Vec::new(),
-            claimed_steps: 0,
+            reserved_steps: 0,
             progress: None,
         }
     }
 
     /// Sets the encoding of the source. The window always contains UTF-8.
-    pub(super) fn convert_from(&mut self, encoding: Encoding) {
+    pub(super) fn set_source_encoding(&mut self, encoding: Encoding) {
         self.encoding = encoding;
     }
 
@@ -77,7 +77,7 @@ impl<'a> Input<'a> {
     /// then holds a single line, is too long. File errors and fatal connection errors are passed on.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
         self.check_long_line()?;
-        if !self.encoding.is_converted() {
+        if !self.encoding.needs_conversion() {
             return self.read();
         }
         loop {
@@ -109,8 +109,8 @@ impl<'a> Input<'a> {
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let steps = line_bytes / memory::STEP_BYTES;
-        if steps > std::mem::replace(&mut self.claimed_steps, steps) {
-            memory::claim(2 * line_bytes)?;
+        if steps > std::mem::replace(&mut self.reserved_steps, steps) {
+            memory::check_allocation(2 * line_bytes)?;
         }
         interrupts::check()
     }
@@ -146,7 +146,7 @@ impl<'a> Input<'a> {
                     break read == 0;
                 }
                 #[cfg(test)]
-                Source::Pieces(pieces) => {
+                Source::Chunks(pieces) => {
                     break match pieces.pop() {
                         Some(piece) => {
                             self.bytes.extend(piece);

@@ -12,8 +12,8 @@ use redoubt_version::Behavior;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LineEnd {
     Newline,
-    Return,
-    Both,
+    CarriageReturn,
+    CrLf,
 }
 
 /// A reader that returns the input one line at a time.
@@ -25,16 +25,16 @@ pub(super) struct Lines<'a> {
     /// The length of the current line, without its terminator.
     length: usize,
     /// The offset in the window at which the next line starts.
-    taken: usize,
+    next_line_offset: usize,
     ended: bool,
     /// The number of the current line, starting at 1.
     pub number: u64,
 }
 
 /// The meaning of a special byte found while scanning a line.
-enum Step {
+enum LineScanStep {
     /// Ordinary data: skip this many bytes and continue.
-    On(usize),
+    Skip(usize),
     /// The line ends here, with a terminator of this many bytes.
     End(usize),
     /// The end-of-data marker.
@@ -44,7 +44,7 @@ enum Step {
 impl<'a> Lines<'a> {
     pub(super) fn new(input: Input<'a>, options: &CopyOptions) -> Lines<'a> {
         let csv = (options.format == CopyFormat::Csv).then_some((options.quote, options.escape));
-        Lines { input, csv, line_end: None, length: 0, taken: 0, ended: false, number: 0 }
+        Lines { input, csv, line_end: None, length: 0, next_line_offset: 0, ended: false, number: 0 }
     }
 
     /// Returns the current line.
@@ -62,8 +62,8 @@ impl<'a> Lines<'a> {
     /// # Errors
     /// `22P04` for inconsistent newline styles, `22021` for invalid UTF-8, or an error from reading the input.
     pub(super) fn advance(&mut self) -> PgResult<bool> {
-        self.input.consume(self.taken);
-        (self.length, self.taken) = (0, 0);
+        self.input.consume(self.next_line_offset);
+        (self.length, self.next_line_offset) = (0, 0);
         if self.ended {
             return Ok(false);
         }
@@ -95,10 +95,10 @@ impl<'a> Lines<'a> {
                 }
                 Some(found) => {
                     at += found;
-                    match self.special(at)? {
-                        Step::On(count) => at += count,
-                        Step::End(count) => return self.end_of_line(at, count),
-                        Step::Marker => return self.marker(at),
+                    match self.classify_special_byte(at)? {
+                        LineScanStep::Skip(count) => at += count,
+                        LineScanStep::End(count) => return self.end_of_line(at, count),
+                        LineScanStep::Marker => return self.handle_end_marker(at),
                     }
                 }
             }
@@ -135,16 +135,16 @@ impl<'a> Lines<'a> {
                     // A quoted newline does not end the row, but still counts toward the line number.
                     let end = if self.line_end == Some(LineEnd::Newline) { b'\n' } else { b'\r' };
                     self.number += u64::from(byte == end);
-                    Step::On(1)
+                    LineScanStep::Skip(1)
                 }
-                b'\n' | b'\r' => self.special(at)?,
-                b'\\' if at == 0 && !Behavior::StrictEndOfCopy.is_on() => self.special(at)?,
-                _ => Step::On(1),
+                b'\n' | b'\r' => self.classify_special_byte(at)?,
+                b'\\' if at == 0 && !Behavior::StrictEndOfCopy.is_on() => self.classify_special_byte(at)?,
+                _ => LineScanStep::Skip(1),
             };
             match step {
-                Step::On(count) => at += count,
-                Step::End(count) => return self.end_of_line(at, count),
-                Step::Marker => return self.marker(at),
+                LineScanStep::Skip(count) => at += count,
+                LineScanStep::End(count) => return self.end_of_line(at, count),
+                LineScanStep::Marker => return self.handle_end_marker(at),
             }
         }
     }
@@ -160,40 +160,40 @@ impl<'a> Lines<'a> {
     }
 
     /// Classifies the newline, carriage return or backslash at offset `at`.
-    fn special(&mut self, at: usize) -> PgResult<Step> {
+    fn classify_special_byte(&mut self, at: usize) -> PgResult<LineScanStep> {
         match self.input.window()[at] {
             b'\n' => match self.line_end {
                 None | Some(LineEnd::Newline) => {
                     self.line_end = Some(LineEnd::Newline);
-                    Ok(Step::End(1))
+                    Ok(LineScanStep::End(1))
                 }
-                _ => Err(self.literal("newline", "\\n")),
+                _ => Err(self.unescaped_newline_error("newline", "\\n")),
             },
             b'\r' => match (self.line_end, self.peek(at + 1)?) {
-                (None | Some(LineEnd::Both), Some(b'\n')) => {
-                    self.line_end = Some(LineEnd::Both);
-                    Ok(Step::End(2))
+                (None | Some(LineEnd::CrLf), Some(b'\n')) => {
+                    self.line_end = Some(LineEnd::CrLf);
+                    Ok(LineScanStep::End(2))
                 }
-                (None | Some(LineEnd::Return), _) => {
-                    self.line_end = Some(LineEnd::Return);
-                    Ok(Step::End(1))
+                (None | Some(LineEnd::CarriageReturn), _) => {
+                    self.line_end = Some(LineEnd::CarriageReturn);
+                    Ok(LineScanStep::End(1))
                 }
-                _ => Err(self.literal("carriage return", "\\r")),
+                _ => Err(self.unescaped_newline_error("carriage return", "\\r")),
             },
-            _ => self.backslash(at),
+            _ => self.classify_backslash(at),
         }
     }
 
     /// Classifies a backslash. `\.` followed by a newline ends the data. In text format, any other byte after a
     /// backslash is data.
-    fn backslash(&mut self, at: usize) -> PgResult<Step> {
+    fn classify_backslash(&mut self, at: usize) -> PgResult<LineScanStep> {
         let next = self.peek(at + 1)?;
         if next != Some(b'.') {
-            return Ok(Step::On(if self.csv.is_some() || next.is_none() { 1 } else { 2 }));
+            return Ok(LineScanStep::Skip(if self.csv.is_some() || next.is_none() { 1 } else { 2 }));
         }
         let mut behind = self.peek(at + 2)?;
-        let wrong_style = self.line_end == Some(LineEnd::Both) && behind == Some(b'\n');
-        if self.line_end == Some(LineEnd::Both) && behind == Some(b'\r') {
+        let wrong_style = self.line_end == Some(LineEnd::CrLf) && behind == Some(b'\n');
+        if self.line_end == Some(LineEnd::CrLf) && behind == Some(b'\r') {
             behind = self.peek(at + 3)?;
         }
         let is_strict = Behavior::StrictEndOfCopy.is_on();
@@ -202,20 +202,20 @@ impl<'a> Lines<'a> {
             _ if is_strict && (at > 0 || !matches!(behind, Some(b'\n' | b'\r'))) => {
                 "end-of-copy marker is not alone on its line"
             }
-            (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::Both)) => return Ok(Step::Marker),
-            (Some(b'\r'), None | Some(LineEnd::Return)) => return Ok(Step::Marker),
+            (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::CrLf)) => return Ok(LineScanStep::Marker),
+            (Some(b'\r'), None | Some(LineEnd::CarriageReturn)) => return Ok(LineScanStep::Marker),
             (Some(b'\n' | b'\r'), _) => "end-of-copy marker does not match previous newline style",
             // The marker may be at the very end of the input.
-            (None, _) => return Ok(Step::Marker),
+            (None, _) => return Ok(LineScanStep::Marker),
             _ => "end-of-copy marker corrupt",
         };
         match self.csv {
-            Some(_) => Ok(Step::On(2)),
+            Some(_) => Ok(LineScanStep::Skip(2)),
             None => Err(bad_format(fault)),
         }
     }
 
-    fn literal(&self, what: &str, sequence: &str) -> PgError {
+    fn unescaped_newline_error(&self, what: &str, sequence: &str) -> PgError {
         match self.csv {
             None => bad_format(&format!("literal {what} found in data"))
                 .hint(format!("Use \"{sequence}\" to represent {what}.")),
@@ -225,19 +225,19 @@ impl<'a> Lines<'a> {
     }
 
     fn end_of_line(&mut self, length: usize, end: usize) -> PgResult<()> {
-        (self.length, self.taken) = (length, length + end);
+        (self.length, self.next_line_offset) = (length, length + end);
         Ok(())
     }
 
     fn end_of_data(&mut self, length: usize, taken: usize) -> PgResult<()> {
         self.ended = true;
-        (self.length, self.taken) = (length, taken);
+        (self.length, self.next_line_offset) = (length, taken);
         Ok(())
     }
 
     /// Handles the end-of-data marker. Text before it on the same line is the last line; everything after it is
     /// ignored.
-    fn marker(&mut self, at: usize) -> PgResult<()> {
+    fn handle_end_marker(&mut self, at: usize) -> PgResult<()> {
         let line = self.input.window()[..at].to_vec();
         self.input.finish()?;
         self.input.replace(line);
@@ -292,7 +292,7 @@ mod tests {
         for size in 1..=data.len().max(1) {
             let mut pieces: Vec<Vec<u8>> = data.as_bytes().chunks(size).map(<[u8]>::to_vec).collect();
             pieces.reverse();
-            let mut lines = Lines::new(Input::new(Source::Pieces(pieces)), &options(format));
+            let mut lines = Lines::new(Input::new(Source::Chunks(pieces)), &options(format));
             let mut got = Vec::new();
             loop {
                 match lines.advance() {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn text() {
+    fn reads_text_lines() {
         let text = |data: &str, expect: &[&str]| check(CopyFormat::Text, data, expect);
         text("", &[]);
         text("a\nb\n", &["a", "b"]);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn csv() {
+    fn reads_csv_lines() {
         let csv = |data: &str, expect: &[&str]| check(CopyFormat::Csv, data, expect);
         csv("a,b\nc\n", &["a,b", "c"]);
         csv("\"a\nb\",c\nd\n", &["\"a\nb\",c", "d"]);

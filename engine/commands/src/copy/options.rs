@@ -1,6 +1,6 @@
 //! Parses COPY's options and checks that they are compatible with each other.
 
-use super::skipping::{Skipping, Verbosity};
+use super::on_error::{SkippedRows, Verbosity};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Encoding, PlainEnv, Settings, io, types};
 use redoubt_sql::tree::{DefElem, DefValue};
@@ -49,12 +49,12 @@ pub(super) struct CopyOptions {
     /// The string that represents a column's default value.
     pub default: Option<String>,
     /// The state for `ON_ERROR ignore`, if that was specified.
-    pub on_error: Option<Skipping>,
+    pub on_error: Option<SkippedRows>,
 }
 
 /// The options as given in the statement, before validation and defaults.
 #[derive(Default)]
-struct Said {
+struct RawCopyOptions {
     format: Option<CopyFormat>,
     freeze: Option<bool>,
     delimiter: Option<String>,
@@ -78,25 +78,25 @@ impl CopyOptions {
     /// # Errors
     /// The same as in PostgreSQL, in the same order, and `0A000` for encodings that cannot be converted.
     pub(super) fn read(list: &[DefElem], is_from: bool) -> PgResult<CopyOptions> {
-        let mut said = Said::default();
+        let mut said = RawCopyOptions::default();
         let mut seen = std::collections::HashSet::new();
         if let Some(again) = list.iter().find(|option| !seen.insert(option.name.as_str())) {
-            return Err(redundant(again));
+            return Err(redundant_option_error(again));
         }
         for option in list {
-            said.take(option, is_from)?;
+            said.add_option(option, is_from)?;
         }
-        said.settle(is_from)
+        said.resolve(is_from)
     }
 }
 
-impl Said {
-    fn take(&mut self, option: &DefElem, is_from: bool) -> PgResult<()> {
+impl RawCopyOptions {
+    fn add_option(&mut self, option: &DefElem, is_from: bool) -> PgResult<()> {
         let name = option.name.as_str();
         let takes_star = Behavior::CopyForceAllColumns.is_on();
         match name {
             "format" => {
-                let format = match text(option)?.as_str() {
+                let format = match string_option(option)?.as_str() {
                     "text" => CopyFormat::Text,
                     "csv" => CopyFormat::Csv,
                     "binary" => CopyFormat::Binary,
@@ -106,41 +106,45 @@ impl Said {
                     other => {
                         let message = format!("COPY format \"{other}\" not recognized");
                         if self.format.is_some() {
-                            return Err(redundant(option));
+                            return Err(redundant_option_error(option));
                         }
                         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)));
                     }
                 };
                 set(&mut self.format, option, format)
             }
-            "freeze" => set(&mut self.freeze, option, boolean(option)?),
-            "delimiter" => set(&mut self.delimiter, option, text(option)?),
-            "null" => set(&mut self.null, option, text(option)?),
+            "freeze" => set(&mut self.freeze, option, boolean_option(option)?),
+            "delimiter" => set(&mut self.delimiter, option, string_option(option)?),
+            "null" => set(&mut self.null, option, string_option(option)?),
             "header" => {
                 if self.header.is_some() {
-                    return Err(redundant(option));
+                    return Err(redundant_option_error(option));
                 }
                 set(&mut self.header, option, header(option, is_from)?)
             }
-            "quote" => set(&mut self.quote, option, text(option)?),
-            "escape" => set(&mut self.escape, option, text(option)?),
+            "quote" => set(&mut self.quote, option, string_option(option)?),
+            "escape" => set(&mut self.escape, option, string_option(option)?),
             "force_quote" => set(&mut self.force_quote, option, columns(option, true)?),
             "force_not_null" => set(&mut self.force_not_null, option, columns(option, takes_star)?),
             "force_null" => set(&mut self.force_null, option, columns(option, takes_star)?),
             "encoding" => set(&mut self.encoding, option, encoding(option)?),
-            "default" if Behavior::CopyDefault.is_on() => set(&mut self.default, option, text(option)?),
+            "default" if Behavior::CopyDefault.is_on() => {
+                set(&mut self.default, option, string_option(option)?)
+            }
             "on_error" if Behavior::CopyOnError.is_on() && !is_from => {
                 let message = "COPY ON_ERROR cannot be used with COPY TO";
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
             }
-            "on_error" if Behavior::CopyOnError.is_on() => {
-                set(&mut self.ignores_errors, option, choice(option, &[("stop", false), ("ignore", true)])?)
-            }
+            "on_error" if Behavior::CopyOnError.is_on() => set(
+                &mut self.ignores_errors,
+                option,
+                parse_enum_option(option, &[("stop", false), ("ignore", true)])?,
+            ),
             "reject_limit" if Behavior::CopyRejectLimit.is_on() => {
                 set(&mut self.reject_limit, option, reject_limit(option)?)
             }
             "log_verbosity" if Behavior::CopyLogVerbosity.is_on() => {
-                set(&mut self.verbosity, option, choice(option, Verbosity::words())?)
+                set(&mut self.verbosity, option, parse_enum_option(option, Verbosity::keywords())?)
             }
             other => {
                 let message = format!("option \"{other}\" not recognized");
@@ -149,7 +153,7 @@ impl Said {
         }
     }
 
-    fn settle(self, is_from: bool) -> PgResult<CopyOptions> {
+    fn resolve(self, is_from: bool) -> PgResult<CopyOptions> {
         let format = self.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         if format == CopyFormat::Binary {
@@ -185,7 +189,7 @@ impl Said {
             return refuse("cannot specify HEADER in BINARY mode");
         }
         if !csv && self.quote.is_some() {
-            return Err(needs_csv("quote"));
+            return Err(requires_csv_error("quote"));
         }
         let &[quote] = quote.as_bytes() else {
             return refuse("COPY quote must be a single one-byte character");
@@ -194,12 +198,12 @@ impl Said {
             return invalid("COPY delimiter and quote must be different");
         }
         if !csv && self.escape.is_some() {
-            return Err(needs_csv("escape"));
+            return Err(requires_csv_error("escape"));
         }
         let &[escape] = escape.as_bytes() else {
             return refuse("COPY escape must be a single one-byte character");
         };
-        self.check_forced(csv, is_from)?;
+        self.check_force_options(csv, is_from)?;
         let special = (delimiter, csv.then_some(quote));
         check_marker(
             &null,
@@ -230,7 +234,7 @@ impl Said {
         })
     }
 
-    fn check_forced(&self, csv: bool, is_from: bool) -> PgResult<()> {
+    fn check_force_options(&self, csv: bool, is_from: bool) -> PgResult<()> {
         let forced = [
             (&self.force_quote, "force quote", !is_from),
             (&self.force_not_null, "force not null", is_from),
@@ -242,7 +246,7 @@ impl Said {
         };
         let (this, other) = if is_from { ("FROM", "TO") } else { ("TO", "FROM") };
         Err(if !csv {
-            needs_csv(name)
+            requires_csv_error(name)
         } else if Behavior::UniformCopyOptionErrors.is_on() {
             let code = if is_from { code::FEATURE_NOT_SUPPORTED } else { code::INVALID_PARAMETER_VALUE };
             PgError::new(code, format!("COPY {} cannot be used with COPY {this}", keyword(name)))
@@ -271,13 +275,13 @@ impl Said {
         Err(PgError::new(code, message))
     }
 
-    fn on_error(&self, format: CopyFormat) -> PgResult<Option<Skipping>> {
+    fn on_error(&self, format: CopyFormat) -> PgResult<Option<SkippedRows>> {
         match (self.ignores_errors, self.reject_limit) {
             (Some(true), _) if format == CopyFormat::Binary => {
                 Err(PgError::new(code::SYNTAX_ERROR, "only ON_ERROR STOP is allowed in BINARY mode"))
             }
             (Some(true), limit) => {
-                Ok(Some(Skipping::new(limit, self.verbosity.unwrap_or(Verbosity::Default))))
+                Ok(Some(SkippedRows::new(limit, self.verbosity.unwrap_or(Verbosity::Default))))
             }
             (_, None) => Ok(None),
             (_, Some(_)) => Err(PgError::new(
@@ -290,7 +294,7 @@ impl Said {
 
 /// Builds the error for a CSV-only option used with another format. `name` is in lowercase words, such as `force
 /// quote`.
-pub(super) fn needs_csv(name: &str) -> PgError {
+pub(super) fn requires_csv_error(name: &str) -> PgError {
     let message = match Behavior::UniformCopyOptionErrors.is_on() {
         true => format!("COPY {} requires CSV mode", keyword(name)),
         false => format!("COPY {name} available only in CSV mode"),
@@ -319,8 +323,8 @@ fn check_marker(
     Err(PgError::new(code, format!("{what} must not appear in the {name} specification")))
 }
 
-fn choice<T: Copy>(option: &DefElem, words: &[(&str, T)]) -> PgResult<T> {
-    let given = text(option)?;
+fn parse_enum_option<T: Copy>(option: &DefElem, words: &[(&str, T)]) -> PgResult<T> {
+    let given = string_option(option)?;
     words.iter().find(|(word, _)| given.eq_ignore_ascii_case(word)).map(|(_, value)| *value).ok_or_else(
         || {
             let message = format!("COPY {} \"{given}\" not recognized", keyword(option.name.as_str()));
@@ -342,14 +346,14 @@ fn reject_limit(option: &DefElem) -> PgResult<u64> {
     Ok(limit as u64)
 }
 
-fn set<T>(place: &mut Option<T>, option: &DefElem, value: T) -> PgResult<()> {
-    match place.replace(value) {
+fn set<T>(slot: &mut Option<T>, option: &DefElem, value: T) -> PgResult<()> {
+    match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(redundant(option)),
+        Some(_) => Err(redundant_option_error(option)),
     }
 }
 
-fn redundant(option: &DefElem) -> PgError {
+fn redundant_option_error(option: &DefElem) -> PgError {
     PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options").at(Some(option.pos))
 }
 
@@ -357,11 +361,11 @@ fn invalid_use(code: SqlState, option: &DefElem, rest: &str) -> PgError {
     PgError::new(code, format!("{} {rest}", option.name.as_str()))
 }
 
-fn text(option: &DefElem) -> PgResult<String> {
+fn string_option(option: &DefElem) -> PgResult<String> {
     option.string().ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a parameter"))
 }
 
-fn boolean(option: &DefElem) -> PgResult<bool> {
+fn boolean_option(option: &DefElem) -> PgResult<bool> {
     read_boolean(option).ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a Boolean value"))
 }
 
@@ -383,7 +387,7 @@ fn header(option: &DefElem, is_from: bool) -> PgResult<Header> {
     if let Some(on) = read_boolean(option) {
         return Ok(if on { Header::Yes } else { Header::No });
     }
-    if !text(option)?.eq_ignore_ascii_case("match") {
+    if !string_option(option)?.eq_ignore_ascii_case("match") {
         return Err(invalid_use(code::SYNTAX_ERROR, option, "requires a Boolean value or \"match\""));
     }
     if !is_from {
@@ -406,9 +410,9 @@ fn columns(option: &DefElem, may_be_all: bool) -> PgResult<Columns> {
 }
 
 fn encoding(option: &DefElem) -> PgResult<Encoding> {
-    let given = text(option)?;
+    let given = string_option(option)?;
     match Encoding::named(&given) {
-        Some(encoding) => encoding.supported(),
+        Some(encoding) => encoding.check_supported(),
         None => {
             let message = "argument to option \"encoding\" must be a valid encoding name";
             Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
@@ -423,7 +427,7 @@ mod tests {
 
     /// The expected errors are taken from PostgreSQL 15.18.
     #[test]
-    fn refusals() {
+    fn rejects_invalid_options() {
         let check = |sql: &str, expect: &str| {
             let statement = redoubt_sql::parse(sql).expect(sql).pop().expect("one statement");
             let StatementKind::Utility(utility) = statement.kind else { panic!("{sql}") };

@@ -2,14 +2,14 @@
 
 use super::binary::SIGNATURE;
 use super::options::{Columns, CopyFormat, CopyOptions, Header};
-use super::{Target, named};
+use super::{Target, synthetic_ident};
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Encoding, Env, io};
 use redoubt_sql::tree::{self as ast, Copy, CopySource, DmlStatement};
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -30,19 +30,19 @@ pub(super) fn copy_to(
     let (planned, force_quote, relation) = match &copy.source {
         CopySource::Relation { name, columns } => {
             let target = Target::find(&scope, name, columns, LockMode::AccessShare)?;
-            target.refuse_kinds_to_read()?;
-            let force_quote = target.flags(&options.force_quote, "FORCE_QUOTE")?;
-            (tx.plan(&select_of(&target), &Params::fixed(Vec::new()))?, force_quote, target.relation.oid)
+            target.check_relkind_for_copy_to()?;
+            let force_quote = target.option_flags(&options.force_quote, "FORCE_QUOTE")?;
+            (tx.plan(&build_select(&target), &Params::fixed(Vec::new()))?, force_quote, target.relation.oid)
         }
         CopySource::Query { statement } => {
-            let planned = tx.plan(&query_of(statement)?, &Params::fixed(Vec::new()))?;
+            let planned = tx.plan(&extract_query(statement)?, &Params::fixed(Vec::new()))?;
             check_has_rows(&planned.plan)?;
-            let force_quote = named_outputs(&options.force_quote, &planned.columns)?;
+            let force_quote = force_quote_flags(&options.force_quote, &planned.columns)?;
             (planned, force_quote, 0)
         }
     };
     let file = super::files::open_to_write(tx, copy)?;
-    let _shown = super::show_copy(tx, relation, false, file.is_some());
+    let _shown = super::start_copy_progress(tx, relation, false, file.is_some());
     let encoding = match options.format {
         CopyFormat::Binary => Encoding::UTF8,
         _ => options.encoding.unwrap_or(tx.client_encoding()),
@@ -69,13 +69,13 @@ pub(super) fn copy_to(
 
 fn copy_rows(
     tx: Transaction<'_>,
-    planned: &Planned,
+    planned: &PlannedStatement,
     encoder: &Encoder<'_>,
     sink: &mut Sink<'_, '_>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let mut audit = tx.audit_plan(&planned.plan, None, Bound::default())?;
+    let mut audit = tx.audit_plan(&planned.plan, None, BoundParams::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = encoder.encoding;
     encoder.header(&mut out);
@@ -85,7 +85,7 @@ fn copy_rows(
         sink.put(&out)?;
         out.clear();
     }
-    let (mut statement, mut rows) = (scope.start(&planned.plan, &[], Owner::Inner), 0);
+    let (mut statement, mut rows) = (scope.start(&planned.plan, &[], StatementOwner::Nested), 0);
     statement.will_fetch_all();
     statement.begin_auto_explain(tx);
     statement.fetch(&scope, ALL_ROWS, &mut |row| {
@@ -93,8 +93,8 @@ fn copy_rows(
         encoding.encode_tail(&mut out, 0)?;
         sink.put(&out)?;
         rows += 1;
-        tx.facts.backend.progress.set(Param::COPY_TUPLES_PROCESSED, rows);
-        tx.facts.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
+        tx.session_info.backend.progress.set(Param::COPY_TUPLES_PROCESSED, rows);
+        tx.session_info.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
         out.clear();
         Ok(())
     })?;
@@ -140,13 +140,13 @@ fn could_not_write(error: &std::io::Error) -> PgError {
 }
 
 /// Builds `SELECT columns FROM ONLY table`.
-fn select_of(target: &Target) -> DmlStatement {
+fn build_select(target: &Target) -> DmlStatement {
     let targets = target
         .columns
         .iter()
         .map(|at| ast::Target {
             expr: ast::Expr::Column(ast::ColumnRef {
-                parts: vec![named(&target.attribute(*at).name)],
+                parts: vec![synthetic_ident(&target.attribute(*at).name)],
                 star: false,
                 pos: 0,
             }),
@@ -158,7 +158,7 @@ fn select_of(target: &Target) -> DmlStatement {
         distinct: None,
         targets,
         into: None,
-        from: vec![ast::TableRef::Relation { relation: target.range_name(), sample: None }],
+        from: vec![ast::TableRef::Relation { relation: target.qualified_name(), sample: None }],
         where_clause: None,
         group_by: Vec::new(),
         group_distinct: false,
@@ -178,7 +178,7 @@ fn select_of(target: &Target) -> DmlStatement {
 }
 
 /// Validates and returns the query of `COPY (query) TO`.
-fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
+fn extract_query(statement: &ast::Statement) -> PgResult<DmlStatement> {
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let Some(dml) = statement.kind.as_dml() else {
         return refuse("COPY (SELECT INTO) is not supported");
@@ -197,12 +197,12 @@ fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
 
 /// Checks that the query is still a single statement after rule rewriting, and that it returns rows.
 fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
-    let message = match (&plan.rewritten, plan.others()) {
-        (Some(rules), [only]) if rules.place.is_none() && only.ranges.is_empty() => {
+    let message = match (&plan.rewritten, plan.rule_plans()) {
+        (Some(rules), [only]) if rules.main_index.is_none() && only.ranges.is_empty() => {
             "COPY query must not be a utility command".into()
         }
-        (Some(rules), others) if others.len() + rules.place.iter().len() != 1 => {
-            format!("{} rules are not supported for COPY", rules.kind)
+        (Some(rules), others) if others.len() + rules.main_index.iter().len() != 1 => {
+            format!("{} rules are not supported for COPY", rules.rule_kind)
         }
         _ if plan.command == redoubt_analyze::query::CommandType::Select || !plan.columns.is_empty() => {
             return Ok(());
@@ -213,7 +213,7 @@ fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
 }
 
 /// Returns, for each result column, whether FORCE_QUOTE lists it.
-fn named_outputs(named: &Columns, columns: &[OutputColumn]) -> PgResult<Vec<bool>> {
+fn force_quote_flags(named: &Columns, columns: &[OutputColumn]) -> PgResult<Vec<bool>> {
     let names = match named {
         Columns::None => return Ok(vec![false; columns.len()]),
         Columns::All => return Ok(vec![true; columns.len()]),
@@ -256,7 +256,7 @@ impl Encoder<'_> {
                     if at > 0 {
                         out.push(self.options.delimiter);
                     }
-                    let name = self.without_aliases(column.name.as_bytes());
+                    let name = self.replace_aliases(column.name.as_bytes());
                     match format {
                         CopyFormat::Csv => self.put_csv(&name, false, out),
                         _ => self.put_text(&name, out),
@@ -281,9 +281,9 @@ impl Encoder<'_> {
             }
             scratch.clear();
             io::output(value, column.type_oid, env, scratch)?;
-            redoubt_functions::memory::claim_growth(out, out.capacity(), scratch.len())?;
+            redoubt_functions::memory::reserve_for_growth(out, out.capacity(), scratch.len())?;
             if !self.aliases.is_empty() && !scratch.is_ascii() {
-                *scratch = self.without_aliases(scratch);
+                *scratch = self.replace_aliases(scratch);
             }
             match self.options.format {
                 CopyFormat::Csv => self.put_csv(scratch, self.force_quote[at], out),
@@ -309,7 +309,7 @@ impl Encoder<'_> {
             }
             scratch.clear();
             io::send(value, column.type_oid, env, scratch)?;
-            redoubt_functions::memory::claim_growth(out, out.capacity(), scratch.len())?;
+            redoubt_functions::memory::reserve_for_growth(out, out.capacity(), scratch.len())?;
             out.extend_from_slice(&(scratch.len() as i32).to_be_bytes());
             out.extend_from_slice(scratch);
         }
@@ -318,7 +318,7 @@ impl Encoder<'_> {
 
     /// Replaces the characters that the encoding converts to ASCII. Lines are converted after escaping, so this must
     /// happen first for those characters to be escaped.
-    fn without_aliases(&self, text: &[u8]) -> Vec<u8> {
+    fn replace_aliases(&self, text: &[u8]) -> Vec<u8> {
         let written =
             |c: char| self.aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
         String::from_utf8_lossy(text).chars().map(written).collect::<String>().into_bytes()

@@ -2,19 +2,19 @@
 
 use crate::ddl::foreign::usable_server;
 use crate::options::check_foreign_names;
-use crate::postgres_fdw::connections::{info_of, mapping_of};
-use crate::remote::{ConnectionInfo, KEYWORDS, Outcome, Remote};
+use crate::postgres_fdw::connections::{build_connection_info, find_user_mapping};
+use crate::remote::{ConnectionInfo, KEYWORDS, Outcome, RemoteConnection};
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Work;
+use redoubt_exec::WorkLimits;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
 pub(super) struct Link {
-    pub remote: Remote,
+    pub remote: RemoteConnection,
     /// A description of the connection, for error contexts.
     pub description: String,
     /// The number of open cursors, if `dblink_open` started the current remote transaction.
@@ -26,7 +26,7 @@ pub(super) struct Link {
 impl Link {
     /// Opens a connection. `target` is the name of a foreign server or a connection string.
     pub(super) fn open(scope: &StatementScope<'_>, name: Option<&str>, target: &str) -> PgResult<Link> {
-        let (info, is_superuser) = (connection_info(scope, target)?, scope.facts().superuser());
+        let (info, is_superuser) = (connection_info(scope, target)?, scope.session_info().superuser());
         // Without a password, the other server would authenticate the user as the account that this server runs as.
         let revised = Behavior::RevisedDblinkErrors;
         let message =
@@ -40,10 +40,11 @@ impl Link {
         if !is_superuser && info.get("sslcert").or(info.get("sslkey")).is_some() {
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
         }
-        let remote = Remote::connect_plainly(scope.tx, &info).map_err(|error| match error.code() {
-            code::CONNECTION_FAILURE => not_established(error.message()),
-            _ => error,
-        })?;
+        let remote =
+            RemoteConnection::connect_without_setup(scope.tx, &info).map_err(|error| match error.code() {
+                code::CONNECTION_FAILURE => connect_error(error.message()),
+                _ => error,
+            })?;
         if !is_superuser && !remote.used_password {
             return Err(refusal
                 .detail("Non-superuser cannot connect if the server does not request a password.")
@@ -55,7 +56,7 @@ impl Link {
     }
 
     /// Runs statements and returns the result of the last. Discards any unread results of an earlier query.
-    pub(super) fn run(&mut self, sql: &str, work: &Work) -> PgResult<Outcome> {
+    pub(super) fn run(&mut self, sql: &str, work: &WorkLimits) -> PgResult<Outcome> {
         let outcome = self.attempt(|remote| {
             while remote.next_outcome(work)?.is_some() {}
             remote.send_query(sql)?;
@@ -64,7 +65,7 @@ impl Link {
                 match remote.next_outcome(work) {
                     Ok(None) => return Ok(last),
                     // The server sent an error before closing the connection, so report that error.
-                    Err(lost) if is_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {
+                    Err(lost) if is_connection_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {
                         return Ok(last);
                     }
                     next => last = next?,
@@ -83,10 +84,10 @@ impl Link {
     /// statement. A local error cancels the remote statement.
     pub(super) fn attempt(
         &mut self,
-        work: impl FnOnce(&mut Remote) -> PgResult<Option<Outcome>>,
+        work: impl FnOnce(&mut RemoteConnection) -> PgResult<Option<Outcome>>,
     ) -> PgResult<Option<Outcome>> {
         let outcome = match work(&mut self.remote) {
-            Err(lost) if is_lost(&lost) => {
+            Err(lost) if is_connection_lost(&lost) => {
                 self.last_error = Some(lost.message().into());
                 return Ok(Some(Outcome::Failed(lost)));
             }
@@ -118,23 +119,23 @@ pub fn validate_options(options: &[&str], catalog: Oid) -> PgResult<()> {
     check_foreign_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND)
 }
 
-pub(super) fn is_lost(error: &PgError) -> bool {
+pub(super) fn is_connection_lost(error: &PgError) -> bool {
     error.code() == code::CONNECTION_FAILURE
 }
 
 fn connection_info(scope: &StatementScope<'_>, target: &str) -> PgResult<ConnectionInfo> {
     let servers = scope.catalog().scan::<PgForeignServer>()?;
     if let Some(server) = servers.iter().find(|row| *row.srvname == *target) {
-        let mapping = mapping_of(scope, server.oid, scope.facts().user_oid())?;
+        let mapping = find_user_mapping(scope, server.oid, scope.session_info().user_oid())?;
         usable_server(scope, &Ident { name: target.into(), pos: 0 })?;
-        return Ok(info_of(server, &mapping));
+        return Ok(build_connection_info(server, &mapping));
     }
     ConnectionInfo::parse(target).map_err(|error| {
-        not_established(error.message().trim_start_matches("invalid connection string syntax: "))
+        connect_error(error.message().trim_start_matches("invalid connection string syntax: "))
     })
 }
 
-fn not_established(why: &str) -> PgError {
+fn connect_error(why: &str) -> PgError {
     PgError::new(code::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION, "could not establish connection")
         .detail(why.trim_end())
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Implements `dblink_get_pkey`.
 pub fn primary_key(env: &StatementEnv<'_>, table: &Datum) -> PgResult<Vec<Vec<Datum>>> {
-    let table = readable(env, table)?;
+    let table = find_readable_table(env, table)?;
     let index = table.primary_key.map(|oid| env.catalog.index_by_oid(oid)).transpose()?.flatten();
     let key = index.iter().flat_map(|index| &index.columns[..index.key_columns]);
     let names = key.map(|column| table.desc.attrs[column.attnum as usize - 1].name.clone());
@@ -57,7 +57,7 @@ struct KeyedTable {
 
 impl KeyedTable {
     fn new(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<KeyedTable> {
-        let table = readable(env, &args[0])?;
+        let table = find_readable_table(env, &args[0])?;
         let live = table.desc.attrs.iter().filter(|column| !column.dropped);
         let columns = Vec::from_iter(live.map(|column| quote_identifier(&column.name)));
         let invalid = |message: &str| PgError::new(code::INVALID_PARAMETER_VALUE, message);
@@ -132,9 +132,9 @@ fn elements(array: &Datum) -> &[Datum] {
     if let Datum::Array(array) = array { &array.elems } else { &[] }
 }
 
-fn readable(env: &StatementEnv<'_>, name: &Datum) -> PgResult<Arc<Relation>> {
+fn find_readable_table(env: &StatementEnv<'_>, name: &Datum) -> PgResult<Arc<Relation>> {
     let table = env.scope.relation(io::input(types::REGCLASS, -1, name.as_str()?, env)?.as_oid()?)?;
-    if env.catalog.privileges_on_relation(env.facts.user_oid(), &table)?.contains(Privileges::SELECT) {
+    if env.catalog.privileges_on_relation(env.session_info.user_oid(), &table)?.contains(Privileges::SELECT) {
         return Ok(table);
     }
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {}", table.name)))

@@ -1,13 +1,13 @@
 //! Defines event triggers and fires them around a statement. The statement's effects are read from the journal that the
 //! catalog code records while it runs.
 
-use super::text_search::lock_own;
+use super::text_search::lock_owned_object;
 use crate::ddl::columns::identity::identity_sequence;
-use crate::ddl::objects::comment::address_of;
-use crate::ddl::objects::named_object::{bare, check_administrator, is_free};
+use crate::ddl::objects::comment::resolve_comment_target;
+use crate::ddl::objects::named_object::{check_administrator, check_name_available, unqualified_ref};
 use crate::ddl::tables::alter_actions::{Pass, pass_of};
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::ddl::{DroppedObject, Journal};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgEventTrigger;
@@ -24,25 +24,25 @@ use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const LOGIN: &str = "login";
-const START: &str = "ddl_command_start";
+const EVENT_LOGIN: &str = "login";
+const EVENT_COMMAND_START: &str = "ddl_command_start";
 /// The event whose rows `pg_event_trigger_ddl_commands` returns.
-pub const END: &str = "ddl_command_end";
+pub const EVENT_COMMAND_END: &str = "ddl_command_end";
 /// The event whose rows `pg_event_trigger_dropped_objects` returns.
-pub const DROP: &str = "sql_drop";
+pub const EVENT_SQL_DROP: &str = "sql_drop";
 /// The event fired before a table rewrite. Its single row contains the table and the reason.
-pub const REWRITE: &str = "table_rewrite";
+pub const EVENT_TABLE_REWRITE: &str = "table_rewrite";
 
 /// The reason for a table rewrite.
 #[derive(Clone, Copy)]
-pub(super) enum Reason {
+pub(super) enum RewriteReason {
     NewColumn = 2,
     ColumnType = 4,
     AccessMethod = 8,
 }
 
 /// The object types for which CREATE, ALTER and DROP fire event triggers, grouped by catalog.
-const OBJECTS: &[(Oid, &[&str])] = &[
+const SUPPORTED_OBJECTS: &[(Oid, &[&str])] = &[
     (
         class::RELATION,
         &["TABLE", "TABLE AS", "FOREIGN TABLE", "INDEX", "SEQUENCE", "VIEW", "MATERIALIZED VIEW"],
@@ -87,13 +87,14 @@ const OTHER_TAGS: &[&str] = &[
     "SELECT INTO",
 ];
 
-fn object_of(tag: &str) -> Option<&str> {
+fn object_type_of_tag(tag: &str) -> Option<&str> {
     ["CREATE ", "ALTER ", "DROP "].iter().find_map(|verb| tag.strip_prefix(verb))
 }
 
 /// Returns the catalog of the object that a command operates on, or `None` if the command fires no event triggers.
-fn class_of(tag: &str) -> Option<Oid> {
-    let found = object_of(tag).and_then(|object| OBJECTS.iter().find(|(_, words)| words.contains(&object)));
+fn catalog_of_tag(tag: &str) -> Option<Oid> {
+    let found = object_type_of_tag(tag)
+        .and_then(|object| SUPPORTED_OBJECTS.iter().find(|(_, words)| words.contains(&object)));
     let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
     found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))
 }
@@ -107,8 +108,11 @@ pub(super) fn create(
 ) -> PgResult<()> {
     check_administrator(tx, "create", "an event trigger", name)?;
     let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
-    let is_login = event.as_str() == LOGIN && Behavior::LoginEventTriggers.is_on();
-    if !is_login && ![START, END, DROP, REWRITE].contains(&event.as_str()) {
+    let is_login = event.as_str() == EVENT_LOGIN && Behavior::LoginEventTriggers.is_on();
+    if !is_login
+        && ![EVENT_COMMAND_START, EVENT_COMMAND_END, EVENT_SQL_DROP, EVENT_TABLE_REWRITE]
+            .contains(&event.as_str())
+    {
         return wrong(format!("unrecognized event name \"{}\"", event.name));
     }
     if let Some((variable, _)) = filters.iter().find(|(variable, _)| variable.as_str() != "tag") {
@@ -123,16 +127,16 @@ pub(super) fn create(
             ));
         }
         [(_, tags)] => {
-            Some(tags.iter().map(|tag| checked_tag(tag, event.as_str())).collect::<PgResult<_>>()?)
+            Some(tags.iter().map(|tag| validate_filter_tag(tag, event.as_str())).collect::<PgResult<_>>()?)
         }
         _ => return wrong("filter variable \"tag\" specified more than once".into()),
     };
     let scope = StatementScope::current(tx)?;
-    is_free(&scope, class::EVENT_TRIGGER, None, name, false)?;
+    check_name_available(&scope, class::EVENT_TRIGGER, None, name, false)?;
     let evtfoid = crate::ddl::tables::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
     if is_login {
-        ddl.change_database(tx.facts.database, |row| row.dathasloginevt = true)?;
+        ddl.change_database(tx.session_info.database, |row| row.dathasloginevt = true)?;
     }
     let row = PgEventTrigger {
         oid: ddl.allocate_oid()?,
@@ -146,19 +150,23 @@ pub(super) fn create(
     ddl.create_object(
         &row,
         row.oid,
-        &ObjectTies { owner, needs: &[ObjectAddress::new(class::PROC, evtfoid)], ..Default::default() },
+        &ObjectDependencies {
+            owner,
+            normal: &[ObjectAddress::new(class::PROC, evtfoid)],
+            ..Default::default()
+        },
     )
 }
 
-fn checked_tag(written: &str, event: &str) -> PgResult<Arc<str>> {
+fn validate_filter_tag(written: &str, event: &str) -> PgResult<Arc<str>> {
     let tag = written.to_ascii_uppercase();
     let rewrites = matches!(&*tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER MATERIALIZED VIEW");
-    if class_of(&tag).is_some() && (event != REWRITE || rewrites) {
+    if catalog_of_tag(&tag).is_some() && (event != EVENT_TABLE_REWRITE || rewrites) {
         return Ok(tag.into());
     }
     Err(
-        match event == REWRITE
-            || matches!(object_of(&tag), Some("DATABASE" | "ROLE" | "TABLESPACE" | "EVENT TRIGGER"))
+        match event == EVENT_TABLE_REWRITE
+            || matches!(object_type_of_tag(&tag), Some("DATABASE" | "ROLE" | "TABLESPACE" | "EVENT TRIGGER"))
         {
             true => PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -173,7 +181,7 @@ fn checked_tag(written: &str, event: &str) -> PgResult<Arc<str>> {
 }
 
 pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, ObjectType::EventTrigger, &bare(name))?;
+    let (scope, address) = lock_owned_object(tx, ObjectType::EventTrigger, &unqualified_ref(name))?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change::<PgEventTrigger>(index::EVENT_TRIGGER_OID, address.object, |row| {
         row.evtenabled = state.letter()
@@ -182,11 +190,11 @@ pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> 
 
 /// The event trigger state of a running statement. It saves the journal of the enclosing statement, to be restored at
 /// the end.
-pub struct Watch(Option<Journal>);
+pub struct EventTriggerScope(Option<Journal>);
 
-impl Watch {
+impl EventTriggerScope {
     /// Fires `ddl_command_start` and starts a journal. Returns `None` if no trigger can fire.
-    pub fn begin(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<Option<Watch>> {
+    pub fn begin(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<Option<EventTriggerScope>> {
         use ObjectType as O;
         let is_global = matches!(
             statement,
@@ -194,7 +202,7 @@ impl Watch {
                 if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger | O::Parameter)
         );
         let tag = statement.tag();
-        if is_global || class_of(&tag).is_none() {
+        if is_global || catalog_of_tag(&tag).is_none() {
             return Ok(None);
         }
         tx.ensure_transaction()?;
@@ -202,25 +210,27 @@ impl Watch {
             return Ok(None);
         }
         // Statements embedded in CREATE SCHEMA count as part of it, and do not fire the event themselves.
-        if tx.state.schema_in_making.get().is_none() {
-            fire(tx, START, &tag, || Ok(Vec::new()))?;
+        if tx.state.schema_being_created.get().is_none() {
+            fire(tx, EVENT_COMMAND_START, &tag, || Ok(Vec::new()))?;
         }
-        Ok(Some(Watch(tx.catalog.journal().lock().replace(Journal { tag, ..Journal::default() }))))
+        Ok(Some(EventTriggerScope(
+            tx.catalog.journal().lock().replace(Journal { tag, ..Journal::default() }),
+        )))
     }
 
     /// Fires `sql_drop` and `ddl_command_end`, unless the statement has failed.
     pub fn end<T>(
-        watch: Option<Watch>,
+        watch: Option<EventTriggerScope>,
         tx: Transaction<'_>,
         statement: &UtilityStatement,
         result: PgResult<T>,
     ) -> PgResult<T> {
-        let journal =
-            watch.and_then(|Watch(outer)| std::mem::replace(&mut *tx.catalog.journal().lock(), outer));
+        let journal = watch
+            .and_then(|EventTriggerScope(outer)| std::mem::replace(&mut *tx.catalog.journal().lock(), outer));
         let Some(mut journal) = journal.filter(|_| result.is_ok()) else { return result };
         tx.ensure_transaction()?;
-        if tx.state.schema_in_making.get().is_some() {
-            let done = steps(&StatementScope::current(tx)?, statement, &journal)?;
+        if tx.state.schema_being_created.get().is_some() {
+            let done = reported_commands(&StatementScope::current(tx)?, statement, &journal)?;
             if let Some(outer) = &mut *tx.catalog.journal().lock() {
                 outer.elements.extend(done);
             }
@@ -236,9 +246,11 @@ impl Watch {
             _ => !journal.tag.starts_with("CREATE"),
         };
         if means_to_drop && !journal.dropped.is_empty() {
-            fire(tx, DROP, &journal.tag, || Ok(journal.dropped.iter().map(dropped_row).collect()))?;
+            fire(tx, EVENT_SQL_DROP, &journal.tag, || Ok(journal.dropped.iter().map(dropped_row).collect()))?;
         }
-        fire(tx, END, &journal.tag, || commands(&StatementScope::current(tx)?, statement, &journal))?;
+        fire(tx, EVENT_COMMAND_END, &journal.tag, || {
+            ddl_command_rows(&StatementScope::current(tx)?, statement, &journal)
+        })?;
         result
     }
 }
@@ -249,14 +261,14 @@ impl Watch {
 /// Returns any error raised by a trigger function.
 pub fn on_login(tx: Transaction<'_>) -> PgResult<()> {
     tx.ensure_transaction()?;
-    fire(tx, LOGIN, "LOGIN", || Ok(Vec::new()))
+    fire(tx, EVENT_LOGIN, "LOGIN", || Ok(Vec::new()))
 }
 
 /// Fires `table_rewrite`.
-pub(super) fn before_rewrite(tx: Transaction<'_>, table: &Relation, reason: Reason) -> PgResult<()> {
+pub(super) fn before_rewrite(tx: Transaction<'_>, table: &Relation, reason: RewriteReason) -> PgResult<()> {
     let tag = tx.catalog.journal().lock().as_ref().map(|journal| journal.tag.clone());
     let Some(tag) = tag.filter(|_| table.has_storage()) else { return Ok(()) };
-    fire(tx, REWRITE, &tag, || Ok(vec![vec![Datum::Oid(table.oid), Datum::Int4(reason as i32)]]))
+    fire(tx, EVENT_TABLE_REWRITE, &tag, || Ok(vec![vec![Datum::Oid(table.oid), Datum::Int4(reason as i32)]]))
 }
 
 fn fire(
@@ -280,7 +292,7 @@ fn fire(
     triggers.sort_by(|a, b| a.evtname.cmp(&b.evtname));
     let outer = tx.state.triggers.event.replace(Some((event, rows()?)));
     let result = triggers.iter().try_for_each(|row| {
-        if would_open_server(tx, row.evtowner)? {
+        if would_escalate_privileges(tx, row.evtowner)? {
             return Ok(());
         }
         tx.host.call_event_trigger(row.evtfoid, event, tag)?;
@@ -293,15 +305,19 @@ fn fire(
 /// Whether firing a trigger would give its owner a new way to act as a superuser or reach the server's files. A trigger
 /// function runs with the privileges of the user who fires it and can reset the role, so an administrator's trigger
 /// must not fire for a superuser.
-fn would_open_server(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
+fn would_escalate_privileges(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     if catalog.is_superuser(owner)? || !catalog.has_administrators()? {
         return Ok(false);
     }
-    let roles = BTreeSet::from([tx.facts.user_oid(), tx.facts.session_user_oid(), tx.facts.login_oid]);
-    roles.into_iter().try_fold(tx.facts.login_superuser, |found, role| {
-        Ok(found || catalog.would_open_server(role, owner)?)
+    let roles = BTreeSet::from([
+        tx.session_info.user_oid(),
+        tx.session_info.session_user_oid(),
+        tx.session_info.login_oid,
+    ]);
+    roles.into_iter().try_fold(tx.session_info.login_superuser, |found, role| {
+        Ok(found || catalog.would_grant_server_access(role, owner)?)
     })
 }
 
@@ -313,7 +329,7 @@ pub fn text_array(texts: &[String]) -> Datum {
     )))
 }
 
-fn row_of(address: ObjectAddress, rest: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
+fn address_row(address: ObjectAddress, rest: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
     [Datum::Oid(address.class), Datum::Oid(address.object), Datum::Int4(address.sub)]
         .into_iter()
         .chain(rest)
@@ -330,22 +346,22 @@ fn dropped_row(DroppedObject { address, identity, original, normal }: &DroppedOb
     let flags = [*original, *normal, schema.is_some_and(|name| name == "pg_temp")].map(Datum::Bool);
     let name = identity.name.as_ref().filter(|_| address.sub == 0);
     let texts = [Some(&identity.kind), schema, name, Some(&identity.text)].map(text_or_null);
-    row_of(
+    address_row(
         *address,
         flags.into_iter().chain(texts).chain([text_array(&identity.names), text_array(&identity.args)]),
     )
 }
 
 /// Returns the rows of `pg_event_trigger_ddl_commands`.
-fn commands(
+fn ddl_command_rows(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
     journal: &Journal,
 ) -> PgResult<Vec<Vec<Datum>>> {
     let privileges_on = match statement {
-        UtilityStatement::Grant(grant) => Some(grant.object.tag_words().to_string()),
+        UtilityStatement::Grant(grant) => Some(grant.object.tag_name().to_string()),
         UtilityStatement::AlterDefaultPrivileges(alter) => {
-            Some(format!("{}S", alter.action.object.tag_words()))
+            Some(format!("{}S", alter.action.object.tag_name()))
         }
         _ => None,
     };
@@ -356,19 +372,19 @@ fn commands(
     let mut rows = Vec::new();
     let in_extension = matches!(statement, UtilityStatement::CreateExtension { .. })
         || scope.tx.catalog.extension_script().lock().is_some();
-    for (tag, address) in steps(scope, statement, journal)? {
+    for (tag, address) in reported_commands(scope, statement, journal)? {
         let Some(identity) = scope.catalog().identify(address)? else { continue };
         let texts = [Some(&tag), Some(&identity.kind), identity.schema.as_ref(), Some(&identity.text)]
             .map(text_or_null);
         let is_member = Datum::Bool(in_extension && address.class != class::EXTENSION);
-        rows.push(row_of(address, texts.into_iter().chain([is_member, Datum::Null])));
+        rows.push(address_row(address, texts.into_iter().chain([is_member, Datum::Null])));
     }
     Ok(rows)
 }
 
 /// Returns the tag and object of each command to report, in order: implicitly created sequences, the statement's own
 /// object, then implicit indexes and the sequences' ownership changes.
-fn steps(
+fn reported_commands(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
     journal: &Journal,
@@ -376,7 +392,7 @@ fn steps(
     if matches!(statement, UtilityStatement::Reindex { .. }) {
         return Ok(journal.reindexed.iter().map(|index| (journal.tag.clone(), *index)).collect());
     }
-    let Some(subject) = subject(scope, statement, journal)? else { return Ok(Vec::new()) };
+    let Some(subject) = target_object(scope, statement, journal)? else { return Ok(Vec::new()) };
     let (mut before, mut after, mut last) = (Vec::new(), Vec::new(), Vec::new());
     let creates = journal.tag.starts_with("CREATE") && journal.tag != "CREATE INDEX";
     for &(address, _) in journal.written.iter().filter(|(address, is_new)| *is_new && *address != subject) {
@@ -430,7 +446,7 @@ fn altered_sequence(
     Ok(identity_sequence(scope, &table, at as i16 + 1)?.map(ObjectAddress::relation))
 }
 
-fn subject(
+fn target_object(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
     journal: &Journal,
@@ -441,7 +457,7 @@ fn subject(
     let mut written = journal.written.iter().map(|(address, _)| *address);
     match statement {
         _ if journal.tag.starts_with("DROP") => Ok(None),
-        U::Comment { object, target, .. } => address_of(scope, *object, target).map(Some),
+        U::Comment { object, target, .. } => resolve_comment_target(scope, *object, target).map(Some),
         U::AlterTable(alter) => relation(&alter.relation.name),
         U::AlterSequence(alter) => relation(&alter.name),
         U::RefreshMaterializedView { name, .. } => relation(name),
@@ -462,7 +478,7 @@ fn subject(
         }
         U::Object(inner) if matches!(**inner, ObjectStatement::AlterPublication { .. }) => Ok(written.next()),
         _ => {
-            for address in written.filter(|address| Some(address.class) == class_of(&journal.tag)) {
+            for address in written.filter(|address| Some(address.class) == catalog_of_tag(&journal.tag)) {
                 if address.class != class::TYPE
                     || scope
                         .catalog()

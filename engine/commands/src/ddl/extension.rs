@@ -3,8 +3,8 @@
 mod control;
 mod install;
 mod package;
-mod pinned;
 mod script;
+mod version_aliases;
 mod versions;
 
 pub use control::Control;
@@ -12,13 +12,13 @@ pub use package::Package;
 pub use script::RunUtility;
 pub use versions::Versions;
 
-use crate::ddl::objects::comment::{address_of, check_may_comment};
+use crate::ddl::objects::comment::{check_may_comment, resolve_comment_target};
 use crate::ddl::roles::owner::check_object_owner;
 use install::Installation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{Extension, Placement};
+use redoubt_extensions::{Extension, InstallTarget};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{AlterExtension, DefElem, DefValue};
 use redoubt_statement::scope::StatementScope;
@@ -35,17 +35,17 @@ pub fn create_extension(
     run_utility: RunUtility<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    if installed(&StatementScope::current(tx)?, name)?.is_none() {
+    if find_installed(&StatementScope::current(tx)?, name)?.is_none() {
         // Serialize concurrent installations, so that the second of two migrations sees what the first installed.
         lock(tx, 0)?;
     }
     let scope = StatementScope::current(tx)?;
-    if installed(&scope, name)?.is_some() {
+    if find_installed(&scope, name)?.is_some() {
         let message = format!("extension \"{name}\" already exists");
         if !if_not_exists {
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
         }
-        tx.note(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
+        tx.send_notice(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }
     check_not_nested(tx, "CREATE")?;
@@ -80,7 +80,10 @@ pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid)
     Ddl::new(scope.store(), &scope.path).check_may_skip(ObjectAddress::new(class, found))
 }
 
-pub(super) fn check_may_skip_relation(scope: &StatementScope<'_>, place: &super::Place) -> PgResult<()> {
+pub(super) fn check_may_skip_relation(
+    scope: &StatementScope<'_>,
+    place: &super::CreationTarget,
+) -> PgResult<()> {
     let found = scope.catalog().relation_oid(place.namespace, &place.name)?;
     found.map_or(Ok(()), |found| check_may_skip(scope, class::RELATION, found))
 }
@@ -96,7 +99,7 @@ fn install_declared(
     scope: &StatementScope<'_>,
     extension: &Extension,
     version: &str,
-    placement: Placement,
+    placement: InstallTarget,
 ) -> PgResult<()> {
     with_bound_texts(scope, |ddl| extension.install(ddl, version, placement))?;
     let name = extension.name;
@@ -125,13 +128,14 @@ fn with_bound_texts(
 /// `x_fdw_handler` and `x_fdw_validator`.
 fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
     let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
-    let [handler, validator] = ["handler", "validator"]
-        .map(|part| Some(Some(crate::ddl::columns::recreate::name_of(&schema, &format!("{name}_{part}")))));
-    let extension = owned(scope, name)?;
+    let [handler, validator] = ["handler", "validator"].map(|part| {
+        Some(Some(crate::ddl::columns::recreate::synthetic_name(&schema, &format!("{name}_{part}"))))
+    });
+    let extension = find_owned(scope, name)?;
     let name = redoubt_sql::tree::Ident { name: name.into(), pos: 0 };
     let wrapper = super::foreign::create_wrapper(
         scope.tx,
-        &redoubt_sql::tree::Wrapper { name, handler, validator, options: Vec::new() },
+        &redoubt_sql::tree::ForeignDataWrapper { name, handler, validator, options: Vec::new() },
     )?;
     change_member(Ddl::new(scope.store(), &scope.path), &extension, wrapper, true)
 }
@@ -144,9 +148,9 @@ pub fn alter_extension(
     run_utility: RunUtility<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    lock(tx, owned(&StatementScope::current(tx)?, name)?.oid)?;
+    lock(tx, find_owned(&StatementScope::current(tx)?, name)?.oid)?;
     let scope = StatementScope::current(tx)?;
-    let extension = owned(&scope, name)?;
+    let extension = find_owned(&scope, name)?;
     match action {
         AlterExtension::Update(version) => {
             check_not_nested(tx, "ALTER")?;
@@ -157,7 +161,7 @@ pub fn alter_extension(
             relocate(&scope, &extension, scope.schema_named(schema.as_str())?)
         }
         AlterExtension::Member { add, object, target } => {
-            let member = address_of(&scope, *object, target)?;
+            let member = resolve_comment_target(&scope, *object, target)?;
             check_may_comment(&scope, member)?;
             change_member(Ddl::new(scope.store(), &scope.path), &extension, member, *add)
         }
@@ -166,7 +170,7 @@ pub fn alter_extension(
 
 /// Finds the extension named in a DROP.
 pub(super) fn find_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<ObjectAddress> {
-    owned(scope, name).map(|extension| address(&extension))
+    find_owned(scope, name).map(|extension| address(&extension))
 }
 
 fn address(extension: &PgExtension) -> ObjectAddress {
@@ -174,20 +178,20 @@ fn address(extension: &PgExtension) -> ObjectAddress {
 }
 
 fn lock(tx: Transaction<'_>, object: Oid) -> PgResult<()> {
-    let tag = LockTag::Object { database: tx.facts.database, class: class::EXTENSION, object, sub: 0 };
+    let tag = LockTag::Object { database: tx.session_info.database, class: class::EXTENSION, object, sub: 0 };
     tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block).map(drop)
 }
 
-fn installed(scope: &StatementScope<'_>, name: &str) -> PgResult<Option<PgExtension>> {
+fn find_installed(scope: &StatementScope<'_>, name: &str) -> PgResult<Option<PgExtension>> {
     Ok(scope.catalog().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == name))
 }
 
 /// Finds an installed extension and checks that the current role owns it.
-fn owned(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
+fn find_owned(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
     let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"));
-    let extension = installed(scope, name)?.ok_or_else(missing)?;
-    if !scope.facts().superuser()
-        && !scope.catalog().has_privileges_of(scope.facts().user_oid(), extension.extowner)?
+    let extension = find_installed(scope, name)?.ok_or_else(missing)?;
+    if !scope.session_info().superuser()
+        && !scope.catalog().has_privileges_of(scope.session_info().user_oid(), extension.extowner)?
     {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be owner of extension {name}")));
     }
@@ -204,7 +208,7 @@ fn option(options: &[DefElem], name: &str) -> PgResult<Option<String>> {
     }
 }
 
-fn lasting_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> PgResult<Oid> {
+fn require_permanent_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> PgResult<Oid> {
     match schema {
         Some(schema) if !scope.is_temporary_schema(schema)? => Ok(schema),
         _ => Err(PgError::unsupported("an extension in a temporary schema")),
@@ -212,7 +216,7 @@ fn lasting_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> PgResult<O
 }
 
 fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) -> PgResult<()> {
-    scope.check_may_create_in(lasting_schema(scope, Some(schema))?)?;
+    scope.check_may_create_in(require_permanent_schema(scope, Some(schema))?)?;
     if schema == extension.extnamespace {
         return Ok(());
     }

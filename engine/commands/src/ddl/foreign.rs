@@ -1,15 +1,17 @@
 //! Foreign data wrappers, foreign servers and user mappings, and their generic options.
 
-use super::text_search::lock_own;
-use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
-use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use super::text_search::lock_owned_object;
+use crate::ddl::objects::named_object::{
+    check_may_use, check_name_available, check_superuser, find_row_by_name, skip_with_notice, unqualified_ref,
+};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgUserMapping};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree::{
-    ForeignOption, Ident, ImportForeignSchema, ListAction, ObjectName, ObjectStatement, ObjectType, RoleSpec,
-    Server, Statement, StatementKind, UserMapping, UtilityStatement, Wrapper,
+    ForeignDataWrapper, ForeignOption, ForeignServer, Ident, ImportForeignSchema, ListAction, ObjectName,
+    ObjectStatement, ObjectType, RoleSpec, Statement, StatementKind, UserMapping, UtilityStatement,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -18,11 +20,11 @@ use std::sync::Arc;
 /// A list of options, each in the form `name=value`.
 type Options = Option<Vec<Arc<str>>>;
 
-pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<ObjectAddress> {
+pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &ForeignDataWrapper) -> PgResult<ObjectAddress> {
     check_superuser(tx, "create", "a foreign-data wrapper", &wrapper.name)?;
     let scope = StatementScope::current(tx)?;
-    is_free(&scope, class::FOREIGN_DATA_WRAPPER, None, &wrapper.name, false)?;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    check_name_available(&scope, class::FOREIGN_DATA_WRAPPER, None, &wrapper.name, false)?;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
     let mut row = PgForeignDataWrapper {
         oid: ddl.allocate_oid()?,
         fdwname: wrapper.name.name.clone(),
@@ -32,18 +34,19 @@ pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult
         fdwacl: None,
         fdwoptions: None,
     };
-    let needs = &take_functions(&scope, wrapper, &mut row)?;
+    let normal = &set_wrapper_functions(&scope, wrapper, &mut row)?;
     row.fdwoptions =
-        changed_options(&scope, row.fdwvalidator, class::FOREIGN_DATA_WRAPPER, None, &wrapper.options)?;
-    ddl.create_object(&row, row.oid, &ObjectTies { owner, needs, ..Default::default() })?;
+        apply_option_changes(&scope, row.fdwvalidator, class::FOREIGN_DATA_WRAPPER, None, &wrapper.options)?;
+    ddl.create_object(&row, row.oid, &ObjectDependencies { owner, normal, ..Default::default() })?;
     Ok(ObjectAddress::new(class::FOREIGN_DATA_WRAPPER, row.oid))
 }
 
-pub(super) fn alter_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<()> {
+pub(super) fn alter_wrapper(tx: Transaction<'_>, wrapper: &ForeignDataWrapper) -> PgResult<()> {
     check_superuser(tx, "alter", "a foreign-data wrapper", &wrapper.name)?;
-    let (scope, address) = lock_own(tx, ObjectType::ForeignDataWrapper, &bare(&wrapper.name))?;
+    let (scope, address) =
+        lock_owned_object(tx, ObjectType::ForeignDataWrapper, &unqualified_ref(&wrapper.name))?;
     let mut row = scope.catalog().row_by_oid(address.object)?;
-    let needs = take_functions(&scope, wrapper, &mut row)?;
+    let needs = set_wrapper_functions(&scope, wrapper, &mut row)?;
     let warn = |what| tx.warn(code::WARNING, format!("changing the foreign-data wrapper {what}"));
     if wrapper.handler.is_some() {
         warn("handler can change behavior of existing foreign tables");
@@ -53,17 +56,17 @@ pub(super) fn alter_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<
     }
     if !wrapper.options.is_empty() {
         row.fdwoptions =
-            changed_options(&scope, row.fdwvalidator, address.class, row.fdwoptions, &wrapper.options)?;
+            apply_option_changes(&scope, row.fdwvalidator, address.class, row.fdwoptions, &wrapper.options)?;
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.forget_dependencies(address, Some(DependencyKind::Normal), None)?;
+    ddl.delete_dependencies(address, Some(DependencyKind::Normal), None)?;
     ddl.record_dependencies(address, &needs, DependencyKind::Normal)?;
     ddl.change(index::FOREIGN_DATA_WRAPPER_OID, row.oid, |old| *old = row)
 }
 
-fn take_functions(
+fn set_wrapper_functions(
     scope: &StatementScope<'_>,
-    wrapper: &Wrapper,
+    wrapper: &ForeignDataWrapper,
     row: &mut PgForeignDataWrapper,
 ) -> PgResult<[ObjectAddress; 2]> {
     if let Some(name) = &wrapper.handler {
@@ -80,7 +83,7 @@ fn take_functions(
 
 fn validator_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Oid> {
     const ARGUMENTS: [Oid; 2] = [types::TEXT_ARRAY, types::OID];
-    let found = redoubt_statement::stored_text::with_analysis(scope, |context| {
+    let found = redoubt_statement::stored_text::with_analyze_context(scope, |context| {
         redoubt_analyze::resolve_function(name, &ARGUMENTS, context)
     })?;
     let missing = || {
@@ -94,17 +97,17 @@ fn validator_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Oi
 
 pub(super) fn create_server(
     tx: Transaction<'_>,
-    server: &Server,
+    server: &ForeignServer,
     kind: Option<&str>,
     wrapper: &Ident,
     if_not_exists: bool,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    if !is_free(&scope, class::FOREIGN_SERVER, None, &server.name, if_not_exists)? {
+    if !check_name_available(&scope, class::FOREIGN_SERVER, None, &server.name, if_not_exists)? {
         return Ok(());
     }
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
-    let wrapper: PgForeignDataWrapper = row_named(&scope, wrapper)?;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
+    let wrapper: PgForeignDataWrapper = find_row_by_name(&scope, wrapper)?;
     check_may_use(&scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper.oid)?;
     let row = PgForeignServer {
         oid: ddl.allocate_oid()?,
@@ -114,7 +117,7 @@ pub(super) fn create_server(
         srvtype: kind.map(Arc::from),
         srvversion: server.version.clone().flatten().map(Arc::from),
         srvacl: None,
-        srvoptions: changed_options(
+        srvoptions: apply_option_changes(
             &scope,
             wrapper.fdwvalidator,
             class::FOREIGN_SERVER,
@@ -122,25 +125,26 @@ pub(super) fn create_server(
             &server.options,
         )?,
     };
-    let needs = &[ObjectAddress::new(class::FOREIGN_DATA_WRAPPER, wrapper.oid)];
-    ddl.create_object(&row, row.oid, &ObjectTies { owner, needs, ..Default::default() })
+    let normal = &[ObjectAddress::new(class::FOREIGN_DATA_WRAPPER, wrapper.oid)];
+    ddl.create_object(&row, row.oid, &ObjectDependencies { owner, normal, ..Default::default() })
 }
 
-pub(super) fn alter_server(tx: Transaction<'_>, server: &Server) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, ObjectType::ForeignServer, &bare(&server.name))?;
+pub(super) fn alter_server(tx: Transaction<'_>, server: &ForeignServer) -> PgResult<()> {
+    let (scope, address) = lock_owned_object(tx, ObjectType::ForeignServer, &unqualified_ref(&server.name))?;
     let mut row: PgForeignServer = scope.catalog().row_by_oid(address.object)?;
     if let Some(version) = &server.version {
         row.srvversion = version.as_deref().map(Arc::from);
     }
     if !server.options.is_empty() {
-        row.srvoptions = options_under(&scope, row.oid, address.class, row.srvoptions, &server.options)?;
+        row.srvoptions =
+            apply_server_option_changes(&scope, row.oid, address.class, row.srvoptions, &server.options)?;
     }
     Ddl::new(scope.store(), &scope.path).change(index::FOREIGN_SERVER_OID, row.oid, |old| *old = row)
 }
 
 pub(super) fn user_mapping(tx: Transaction<'_>, mapping: &UserMapping) -> PgResult<()> {
     let result = change_mapping(&StatementScope::current(tx)?, mapping);
-    skipping(tx, mapping.may_skip && mapping.action == ListAction::Drop, result)
+    skip_with_notice(tx, mapping.has_existence_clause && mapping.action == ListAction::Drop, result)
 }
 
 fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult<()> {
@@ -149,8 +153,10 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
     } else {
         crate::ddl::roles::role::role_oid(scope, &mapping.user)?
     };
-    let server =
-        ObjectAddress::new(class::FOREIGN_SERVER, row_named::<PgForeignServer>(scope, &mapping.server)?.oid);
+    let server = ObjectAddress::new(
+        class::FOREIGN_SERVER,
+        find_row_by_name::<PgForeignServer>(scope, &mapping.server)?.oid,
+    );
     let ddl = Ddl::new(scope.store(), &scope.path);
     let found =
         ddl.find::<PgUserMapping>(index::USER_MAPPING_USER, &[user, server.object].map(Datum::Oid))?.pop();
@@ -166,12 +172,14 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
     }
     // The server's owner may map any user; a role with USAGE may map only itself.
     match crate::ddl::roles::owner::check_object_owner(scope, server, false) {
-        Err(_) if user == scope.facts().user_oid() => {
+        Err(_) if user == scope.session_info().user_oid() => {
             check_may_use(scope, user, server.class, server.object)?
         }
         other => other?,
     }
-    let options = |before| options_under(scope, server.object, class::USER_MAPPING, before, &mapping.options);
+    let options = |before| {
+        apply_server_option_changes(scope, server.object, class::USER_MAPPING, before, &mapping.options)
+    };
     match (found, mapping.action) {
         (None, _) => {
             let row = PgUserMapping {
@@ -183,18 +191,20 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
             ddl.create_object(
                 &row,
                 row.oid,
-                &ObjectTies { owner: user, needs: &[server], ..Default::default() },
+                &ObjectDependencies { owner: user, normal: &[server], ..Default::default() },
             )
         }
-        (Some(_), ListAction::Add) => {
-            skipping(scope.tx, mapping.may_skip, wrong(code::DUPLICATE_OBJECT, "already exists"))
-        }
+        (Some(_), ListAction::Add) => skip_with_notice(
+            scope.tx,
+            mapping.has_existence_clause,
+            wrong(code::DUPLICATE_OBJECT, "already exists"),
+        ),
         (Some((id, old)), ListAction::Set) => {
             ddl.update(id, &old, &PgUserMapping { umoptions: options(old.umoptions.clone())?, ..old })
         }
-        (Some((_, old)), ListAction::Drop) => {
-            ddl.drop_objects(&[ObjectAddress::new(class::USER_MAPPING, old.oid)], Behavior::Cascade).map(drop)
-        }
+        (Some((_, old)), ListAction::Drop) => ddl
+            .drop_objects(&[ObjectAddress::new(class::USER_MAPPING, old.oid)], DeletionBehavior::Cascade)
+            .map(drop),
     }
 }
 
@@ -212,7 +222,7 @@ pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -
         }
         return Ok(());
     }
-    let name = scope.catalog().working_wrapper(server)?.fdwname;
+    let name = scope.catalog().usable_wrapper(server)?.fdwname;
     Err(PgError::new(
         code::FDW_NO_SCHEMAS,
         format!("foreign-data wrapper \"{name}\" does not support IMPORT FOREIGN SCHEMA"),
@@ -229,26 +239,26 @@ fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema)
         crate::ddl::tables::foreign_table::create(tx, table, &import.server, options)?;
         return tx.txn().advance_command();
     }
-    Err(crate::remote::violation())
+    Err(crate::remote::protocol_violation())
 }
 
 pub(crate) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
-    let oid = row_named::<PgForeignServer>(scope, name)?.oid;
-    check_may_use(scope, scope.facts().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
+    let oid = find_row_by_name::<PgForeignServer>(scope, name)?.oid;
+    check_may_use(scope, scope.session_info().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
 }
 
 /// Applies and validates changes to the options of a server, or of an object in `catalog` that belongs to the server.
-pub(super) fn options_under(
+pub(super) fn apply_server_option_changes(
     scope: &StatementScope<'_>,
     server: Oid,
     catalog: Oid,
     before: Options,
     changes: &[ForeignOption],
 ) -> PgResult<Options> {
-    changed_options(scope, scope.catalog().wrapper_of(server)?.fdwvalidator, catalog, before, changes)
+    apply_option_changes(scope, scope.catalog().wrapper_of(server)?.fdwvalidator, catalog, before, changes)
 }
 
-fn changed_options(
+fn apply_option_changes(
     scope: &StatementScope<'_>,
     validator: Oid,
     catalog: Oid,

@@ -1,8 +1,8 @@
 //! Builds indexes from the rows of their tables.
 
+pub(crate) mod build_entry;
 pub(crate) mod index_build;
 pub(crate) mod index_gaps;
 pub(crate) mod index_nearest;
-pub(crate) mod index_pair;
 pub(crate) mod index_postings;
 pub mod summarize;

@@ -1,30 +1,30 @@
 //! CREATE and ALTER PUBLICATION.
 
-use super::text_search::lock_own;
+use super::text_search::lock_owned_object;
 use crate::ddl::objects::lookup::lock_existing;
-use crate::ddl::objects::named_object::{bare, is_free};
+use crate::ddl::objects::named_object::{check_name_available, unqualified_ref};
 use crate::options::option_boolean;
 use redoubt_analyze::query::{CallForm, Expr};
-use redoubt_analyze::{Place, analyze_condition, references_of_policy, visit};
+use redoubt_analyze::{ParseExprKind, analyze_condition, references_of_policy, visit};
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgPublication, PgPublicationNamespace, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, Published};
+use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, PublicationObject};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-const GENERATED: &str = "publish_generated_columns";
+const OPTION_GENERATED_COLUMNS: &str = "publish_generated_columns";
 const VIA_ROOT: &str = "publish_via_partition_root";
 
 /// A table listed in a publication statement, or one that inherits from a listed table.
-struct Listed<'a> {
+struct ListedTable<'a> {
     table: Arc<Relation>,
     columns: &'a [Ident],
     filter: Option<&'a ast::Expr>,
@@ -34,14 +34,14 @@ pub(super) fn create(
     tx: Transaction<'_>,
     name: &Ident,
     all_tables: bool,
-    members: &[Published],
+    members: &[PublicationObject],
     options: &[DefElem],
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     crate::ddl::databases::schema::check_may_create_in_database(&scope)?;
     check_administrator(tx, all_tables, "create FOR ALL TABLES publication")?;
-    is_free(&scope, class::PUBLICATION, None, name, false)?;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    check_name_available(&scope, class::PUBLICATION, None, name, false)?;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
     let mut row = PgPublication {
         oid: ddl.allocate_oid()?,
         pubname: name.name.clone(),
@@ -54,8 +54,8 @@ pub(super) fn create(
         pubviaroot: false,
         pubgencols: 'n',
     };
-    take_options(&mut row, options)?;
-    ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })?;
+    apply_options(&mut row, options)?;
+    ddl.create_object(&row, row.oid, &ObjectDependencies { owner, ..Default::default() })?;
     let schemas = listed_schemas(&scope, members)?;
     check_administrator(tx, !schemas.is_empty(), "create FOR TABLES IN SCHEMA publication")?;
     change_members(tx, &row, ListAction::Add, members, &schemas)?;
@@ -69,9 +69,9 @@ pub(super) fn create(
 }
 
 pub(super) fn set_options(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, ObjectType::Publication, &bare(name))?;
+    let (scope, address) = lock_owned_object(tx, ObjectType::Publication, &unqualified_ref(name))?;
     let mut row: PgPublication = scope.catalog().row_by_oid(address.object)?;
-    take_options(&mut row, options)?;
+    apply_options(&mut row, options)?;
     for member in tables_of(&scope, row.oid)?.iter().filter(|_| !row.pubviaroot) {
         let table = scope.relation(member.prrelid)?;
         let part =
@@ -79,7 +79,7 @@ pub(super) fn set_options(tx: Transaction<'_>, name: &Ident, options: &[DefElem]
         if let Some(part) = part.filter(|_| table.kind == 'p') {
             let message =
                 format!("cannot set parameter \"{VIA_ROOT}\" to false for publication \"{}\"", name.name);
-            return Err(invalid(message).detail(format!(
+            return Err(invalid_parameter(message).detail(format!(
                 "The publication contains a {part} for partitioned table \"{}\", which is not allowed when \
                  \"{VIA_ROOT}\" is false.",
                 table.name
@@ -93,9 +93,9 @@ pub(super) fn alter(
     tx: Transaction<'_>,
     name: &Ident,
     action: ListAction,
-    members: &[Published],
+    members: &[PublicationObject],
 ) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, ObjectType::Publication, &bare(name))?;
+    let (scope, address) = lock_owned_object(tx, ObjectType::Publication, &unqualified_ref(name))?;
     let (row, schemas) =
         (scope.catalog().row_by_oid::<PgPublication>(address.object)?, listed_schemas(&scope, members)?);
     check_administrator(tx, action != ListAction::Drop && !schemas.is_empty(), "add or set schemas")?;
@@ -139,7 +139,7 @@ fn tables_of(scope: &StatementScope<'_>, publication: Oid) -> PgResult<Vec<PgPub
     scope.catalog().probe(index::PUBLICATION_REL_PRPUBID, &[Datum::Oid(publication)])
 }
 
-fn take_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
+fn apply_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
     let wrong = |message: String| PgError::new(code::SYNTAX_ERROR, message);
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|other| other.name == option.name) {
@@ -147,14 +147,15 @@ fn take_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
         }
         match option.name.as_str() {
             VIA_ROOT => row.pubviaroot = option_boolean(option)?,
-            GENERATED if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {
+            OPTION_GENERATED_COLUMNS if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {
                 let value = option.string().unwrap_or_default();
                 row.pubgencols = match &*value.to_ascii_lowercase() {
                     "none" => 'n',
                     "stored" => 's',
                     _ => {
-                        let message =
-                            format!("invalid value for publication parameter \"{GENERATED}\": \"{value}\"");
+                        let message = format!(
+                            "invalid value for publication parameter \"{OPTION_GENERATED_COLUMNS}\": \"{value}\""
+                        );
                         return Err(wrong(message).detail("Valid values are \"none\" and \"stored\"."));
                     }
                 };
@@ -181,15 +182,17 @@ fn take_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
     Ok(())
 }
 
-fn listed_schemas(scope: &StatementScope<'_>, members: &[Published]) -> PgResult<Vec<Oid>> {
+fn listed_schemas(scope: &StatementScope<'_>, members: &[PublicationObject]) -> PgResult<Vec<Oid>> {
     let mut schemas = Vec::new();
     for member in members {
         let oid = match member {
-            Published::Table { .. } => continue,
-            Published::Schema(Some(name)) => scope.schema_named(name.as_str())?,
-            Published::Schema(None) => scope.creation_namespace().ok().flatten().ok_or_else(|| {
-                PgError::new(code::UNDEFINED_SCHEMA, "no schema has been selected for CURRENT_SCHEMA")
-            })?,
+            PublicationObject::Table { .. } => continue,
+            PublicationObject::Schema(Some(name)) => scope.schema_named(name.as_str())?,
+            PublicationObject::Schema(None) => {
+                scope.creation_namespace().ok().flatten().ok_or_else(|| {
+                    PgError::new(code::UNDEFINED_SCHEMA, "no schema has been selected for CURRENT_SCHEMA")
+                })?
+            }
         };
         if !schemas.contains(&oid) {
             redoubt_catalog::WriteStore::lock_against_drop(
@@ -205,10 +208,13 @@ fn listed_schemas(scope: &StatementScope<'_>, members: &[Published]) -> PgResult
 
 /// Locks and returns the listed tables. Inheritance children are included as separate members; partitions are covered
 /// by their parent and are not.
-fn listed_tables<'a>(tx: Transaction<'_>, members: &'a [Published]) -> PgResult<Vec<Listed<'a>>> {
-    let mut listed = std::collections::BTreeMap::<Oid, Listed<'a>>::new();
+fn listed_tables<'a>(
+    tx: Transaction<'_>,
+    members: &'a [PublicationObject],
+) -> PgResult<Vec<ListedTable<'a>>> {
+    let mut listed = std::collections::BTreeMap::<Oid, ListedTable<'a>>::new();
     for member in members {
-        let Published::Table { name, columns, filter } = member else { continue };
+        let PublicationObject::Table { name, columns, filter } = member else { continue };
         let mut tree = vec![lock_existing(tx, &name.name, LockMode::ShareUpdateExclusive)?.oid];
         let mut seen = std::collections::HashSet::new();
         while let Some(oid) = tree.pop() {
@@ -220,7 +226,8 @@ fn listed_tables<'a>(tx: Transaction<'_>, members: &'a [Published]) -> PgResult<
             if name.inherit && table.kind != 'p' {
                 tree.extend(scope.catalog().children_of(oid)?.iter().map(|row| row.inhrelid));
             }
-            let Some(other) = listed.insert(oid, Listed { table, columns, filter: filter.as_deref() }) else {
+            let Some(other) = listed.insert(oid, ListedTable { table, columns, filter: filter.as_deref() })
+            else {
                 continue;
             };
             let parts = match () {
@@ -239,7 +246,7 @@ fn change_members(
     tx: Transaction<'_>,
     publication: &PgPublication,
     action: ListAction,
-    members: &[Published],
+    members: &[PublicationObject],
     schemas: &[Oid],
 ) -> PgResult<()> {
     let tables = listed_tables(tx, members)?;
@@ -247,7 +254,10 @@ fn change_members(
     let ddl = Ddl::new(scope.store(), &scope.path);
     if action == ListAction::Drop {
         return ddl
-            .drop_objects(&members_to_drop(&scope, publication.oid, &tables, schemas)?, Behavior::Cascade)
+            .drop_objects(
+                &members_to_drop(&scope, publication.oid, &tables, schemas)?,
+                DeletionBehavior::Cascade,
+            )
             .map(drop);
     }
     let old_schemas = schemas_of(&scope, publication.oid)?;
@@ -271,19 +281,19 @@ fn change_members(
         let unlisted = old_schemas.iter().filter(|old| !schemas.contains(&old.pnnspid));
         gone.extend(unlisted.map(|old| ObjectAddress::new(class::PUBLICATION_NAMESPACE, old.oid)));
         schemas.retain(|schema| old_schemas.iter().all(|old| old.pnnspid != *schema));
-        ddl.drop_objects(&gone, Behavior::Cascade)?;
+        ddl.drop_objects(&gone, DeletionBehavior::Cascade)?;
     }
     for (row, needs) in rows {
         if scope.catalog().published_table(publication.oid, row.prrelid)?.is_some() {
             return Err(already_member("relation", &scope.relation(row.prrelid)?.name, publication));
         }
-        let goes_with =
+        let automatic =
             &[ObjectAddress::new(class::PUBLICATION, publication.oid), ObjectAddress::relation(row.prrelid)];
         let oid = ddl.allocate_oid()?;
         ddl.create_object(
             &PgPublicationRel { oid, ..row },
             oid,
-            &ObjectTies { needs: &needs, goes_with, ..Default::default() },
+            &ObjectDependencies { normal: &needs, automatic, ..Default::default() },
         )?;
     }
     schemas.into_iter().try_for_each(|schema| add_schema(&scope, publication, schema))
@@ -292,13 +302,13 @@ fn change_members(
 fn members_to_drop(
     scope: &StatementScope<'_>,
     publication: Oid,
-    tables: &[Listed<'_>],
+    tables: &[ListedTable<'_>],
     schemas: &[Oid],
 ) -> PgResult<Vec<ObjectAddress>> {
     let missing =
         |what: String| PgError::new(code::UNDEFINED_OBJECT, format!("{what} not part of the publication"));
     let mut found = Vec::new();
-    for Listed { table, columns, filter } in tables {
+    for ListedTable { table, columns, filter } in tables {
         if !columns.is_empty() {
             return Err(PgError::new(
                 code::SYNTAX_ERROR,
@@ -328,15 +338,17 @@ fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: O
     let name = schema_name(scope, schema)?;
     if tables_of(scope, publication.oid)?.iter().any(|row| row.prattrs.is_some()) {
         let detail = "Schemas cannot be added if any tables that specify a column list are already part of the publication.";
-        return Err(
-            invalid(format!("cannot add schema to publication \"{}\"", publication.pubname)).detail(detail)
-        );
+        return Err(invalid_parameter(format!(
+            "cannot add schema to publication \"{}\"",
+            publication.pubname
+        ))
+        .detail(detail));
     }
     if scope.catalog().published_schema(publication.oid, schema)?.is_some() {
         return Err(already_member("schema", &name, publication));
     }
     if name.starts_with("pg_") {
-        return Err(invalid(format!("cannot add schema \"{name}\" to publication")).detail(
+        return Err(invalid_parameter(format!("cannot add schema \"{name}\" to publication")).detail(
             match scope.is_temporary_schema(schema)? {
                 true => "Temporary schemas cannot be replicated.",
                 false => "This operation is not supported for system schemas.",
@@ -345,18 +357,18 @@ fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: O
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     let row = PgPublicationNamespace { oid: ddl.allocate_oid()?, pnpubid: publication.oid, pnnspid: schema };
-    let goes_with = &[
+    let automatic = &[
         ObjectAddress::new(class::PUBLICATION, publication.oid),
         ObjectAddress::new(class::NAMESPACE, schema),
     ];
-    ddl.create_object(&row, row.oid, &ObjectTies { goes_with, ..Default::default() })
+    ddl.create_object(&row, row.oid, &ObjectDependencies { automatic, ..Default::default() })
 }
 
 /// Returns a table's `pg_publication_rel` row, without its OID, and the columns that it depends on.
 fn table_row(
     scope: &StatementScope<'_>,
     publication: &PgPublication,
-    listed: &Listed<'_>,
+    listed: &ListedTable<'_>,
     has_schemas: bool,
 ) -> PgResult<(PgPublicationRel, Vec<ObjectAddress>)> {
     let table = &listed.table;
@@ -372,7 +384,7 @@ fn table_row(
     let mut needs = Vec::new();
     if let Some(raw) = listed.filter {
         if is_split {
-            return Err(invalid(format!(
+            return Err(invalid_parameter(format!(
                 "cannot use publication WHERE clause for relation \"{}\"",
                 table.name
             ))
@@ -381,8 +393,8 @@ fn table_row(
             )));
         }
         let shape = shape_of(table);
-        let filter = with_analysis(scope, |context| {
-            analyze_condition(raw, Place::Where, "PUBLICATION WHERE", &shape, context)
+        let filter = with_analyze_context(scope, |context| {
+            analyze_condition(raw, ParseExprKind::Where, "PUBLICATION WHERE", &shape, context)
         })?;
         let filter = redoubt_statement::stored_text::virtual_columns(scope, table)?.expand(filter);
         check_filter(&filter, raw)?;
@@ -398,7 +410,7 @@ fn table_row(
             true => "in publications containing FOR TABLES IN SCHEMA elements".to_string(),
             false => format!("for partitioned tables when {VIA_ROOT} is false"),
         };
-        return Err(invalid(format!(
+        return Err(invalid_parameter(format!(
             "cannot use column list for relation \"{schema}.{}\" in publication \"{name}\"",
             table.name
         ))
@@ -414,12 +426,14 @@ fn check_publishable(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
     let not_for = |kind| format!("This operation is not supported for {kind} tables.");
     let detail = match table.persistence {
         _ if table.class.is_publishable() => return Ok(()),
-        _ if !matches!(table.kind, 'r' | 'p') => redoubt_statement::object_names::not_for(table.kind),
+        _ if !matches!(table.kind, 'r' | 'p') => {
+            redoubt_statement::object_names::unsupported_relkind_detail(table.kind)
+        }
         't' => not_for("temporary"),
         'u' => not_for("unlogged"),
         _ => not_for("system"),
     };
-    Err(invalid(format!("cannot add relation \"{}\" to publication", table.name)).detail(detail))
+    Err(invalid_parameter(format!("cannot add relation \"{}\" to publication", table.name)).detail(detail))
 }
 
 fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
@@ -450,7 +464,7 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
 fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
     let mut fault = None;
     visit::any(filter, &mut |node, _| {
-        fault = fault_of(node).map(|detail| (detail, position_of(node, filter, raw)));
+        fault = filter_error_detail(node).map(|detail| (detail, position_of(node, filter, raw)));
         fault.is_some()
     });
     let Some((detail, position)) = fault else { return Ok(()) };
@@ -476,8 +490,8 @@ fn position_of(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
     inner.map_or(raw.location(), |(part, raw)| position_of(node, part, raw))
 }
 
-fn fault_of(node: &Expr) -> Option<&'static str> {
-    let calls = || visit::own_calls(node);
+fn filter_error_detail(node: &Expr) -> Option<&'static str> {
+    let calls = || visit::direct_calls(node);
     Some(match node {
         Expr::Var(var) if var.attno < 0 => "System columns are not allowed.",
         Expr::SubLink(_)
@@ -522,6 +536,6 @@ fn already_member(word: &str, name: &str, publication: &PgPublication) -> PgErro
     PgError::new(code::DUPLICATE_OBJECT, message)
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_parameter(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

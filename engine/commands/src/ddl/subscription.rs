@@ -4,15 +4,17 @@ mod options;
 mod privileges;
 mod publisher;
 
-use super::text_search::lock_own;
-use crate::ddl::objects::named_object::{bare, is_free, row_named, skipping};
+use super::text_search::lock_owned_object;
+use crate::ddl::objects::named_object::{
+    check_name_available, find_row_by_name, skip_with_notice, unqualified_ref,
+};
 use crate::ddl::roles::owner::check_object_owner;
 use crate::remote::quoted;
 use options::Options;
 pub(super) use privileges::check_may_redefine;
-use publisher::connect_in;
+use publisher::connect_in_statement;
 pub use publisher::{connect, local_table, name_list};
-use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -26,8 +28,9 @@ use redoubt_txn::{LockMode, LockTag, LockWait};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
-const SETTABLE_LATER: &[(Behavior, &str)] = &[
+const ALTERABLE_OPTIONS: &[&str] =
+    &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
+const VERSIONED_ALTERABLE_OPTIONS: &[(Behavior, &str)] = &[
     (Behavior::UnprivilegedSubscriptions, "password_required"),
     (Behavior::UnprivilegedSubscriptions, "run_as_owner"),
     (Behavior::FailoverSlots, "failover"),
@@ -74,14 +77,14 @@ pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) 
     }
     let find = || {
         let mut all = StatementScope::latest(tx)?.catalog().scan::<PgSubscription>()?.into_iter();
-        all.find(|row| row.subdbid == tx.facts.database && *row.subname == *name).ok_or_else(|| {
+        all.find(|row| row.subdbid == tx.session_info.database && *row.subname == *name).ok_or_else(|| {
             PgError::new(code::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"))
         })
     };
     let oid = find()?.oid;
     lock(tx, oid, LockMode::AccessShare)?;
     if find()?.subenabled {
-        return Err(unfit("cannot mark a table as copied while its subscription is enabled"));
+        return Err(prerequisite_error("cannot mark a table as copied while its subscription is enabled"));
     }
     let scope = StatementScope::latest(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -93,7 +96,7 @@ pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) 
     Ok(true)
 }
 
-pub(super) fn statement(
+pub(super) fn execute_statement(
     tx: Transaction<'_>,
     name: &Ident,
     action: &Action,
@@ -103,15 +106,17 @@ pub(super) fn statement(
         return create(tx, name, connection, publications, options);
     }
     let scope = StatementScope::current(tx)?;
-    let oid = match row_named::<PgSubscription>(&scope, name) {
+    let oid = match find_row_by_name::<PgSubscription>(&scope, name) {
         Ok(row) => row.oid,
-        Err(error) => return skipping(tx, matches!(action, Action::Drop { if_exists: true }), Err(error)),
+        Err(error) => {
+            return skip_with_notice(tx, matches!(action, Action::Drop { if_exists: true }), Err(error));
+        }
     };
     check_object_owner(&scope, ObjectAddress::new(class::SUBSCRIPTION, oid), false)?;
     // DROP and DISABLE do not wait for an initial table copy to finish.
-    tx.host.subscription_changes(oid, matches!(action, Action::Drop { .. } | Action::Enable(false)));
+    tx.host.before_subscription_change(oid, matches!(action, Action::Drop { .. } | Action::Enable(false)));
     lock(tx, oid, LockMode::AccessExclusive)?;
-    let (scope, address) = lock_own(tx, ObjectType::Subscription, &bare(name))?;
+    let (scope, address) = lock_owned_object(tx, ObjectType::Subscription, &unqualified_ref(name))?;
     let mut row: PgSubscription = scope.catalog().row_by_oid(address.object)?;
     if !matches!(action, Action::Drop { .. }) {
         privileges::check_may_change(tx, &row)?;
@@ -124,10 +129,10 @@ pub(super) fn statement(
             privileges::connection_info(&row, scope.catalog().is_superuser(row.subowner)?)?;
         }
         Action::Enable(true) if row.subslotname.is_none() => {
-            return Err(unfit("cannot enable subscription that does not have a slot name"));
+            return Err(prerequisite_error("cannot enable subscription that does not have a slot name"));
         }
         Action::Enable(is_on) => row.subenabled = *is_on,
-        Action::Set => set(&scope, &mut row, &Options::read(options, &settable())?)?,
+        Action::Set => set(&scope, &mut row, &Options::read(options, &alterable_options())?)?,
         Action::Skip => row.subskiplsn = skip_lsn(&scope, &row, options)?,
         Action::Refresh => {
             refresh(&scope, &row, "ALTER SUBSCRIPTION ... REFRESH", &Options::read(options, &["copy_data"])?)?
@@ -143,9 +148,10 @@ pub(super) fn statement(
     Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, row.oid, |old| *old = row)
 }
 
-fn settable() -> Vec<&'static str> {
-    let later = SETTABLE_LATER.iter().filter(|(behavior, _)| behavior.is_on()).map(|(_, name)| *name);
-    SETTABLE.iter().copied().chain(later).collect()
+fn alterable_options() -> Vec<&'static str> {
+    let later =
+        VERSIONED_ALTERABLE_OPTIONS.iter().filter(|(behavior, _)| behavior.is_on()).map(|(_, name)| *name);
+    ALTERABLE_OPTIONS.iter().copied().chain(later).collect()
 }
 
 fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'_>) -> PgResult<()> {
@@ -153,22 +159,24 @@ fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'
     privileges::check_may_change(scope.tx, row)?;
     for name in ["two_phase", "failover"] {
         if options.flag(name)?.is_some() && row.subenabled {
-            return Err(unfit(&format!("cannot set option \"{name}\" for enabled subscription")));
+            return Err(prerequisite_error(&format!(
+                "cannot set option \"{name}\" for enabled subscription"
+            )));
         }
     }
     let Some(failover) = options.flag("failover")? else { return Ok(()) };
     let Some(slot) = &row.subslotname else {
-        return Err(unfit(
+        return Err(prerequisite_error(
             "cannot set option \"failover\" for a subscription that does not have a slot name",
         ));
     };
-    scope.tx.check_outside("ALTER SUBSCRIPTION ... SET (failover)")?;
-    connect_in(scope, row)?
+    scope.tx.check_outside_block("ALTER SUBSCRIPTION ... SET (failover)")?;
+    connect_in_statement(scope, row)?
         .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", quoted(slot)))
         .map(drop)
 }
 
-fn not_connected() -> PgError {
+fn not_connected_warning() -> PgError {
     let warning = |message| PgError::report(Severity::Warning, code::WARNING, message);
     if Behavior::UnconnectedSubscriptionHint.is_on() {
         warning("subscription was created, but is not connected").hint(
@@ -190,16 +198,17 @@ fn create(
 ) -> PgResult<()> {
     let options = Options::read(
         options,
-        &[&settable()[..], &["connect", "enabled", "create_slot", "copy_data", "two_phase"]].concat(),
+        &[&alterable_options()[..], &["connect", "enabled", "create_slot", "copy_data", "two_phase"]]
+            .concat(),
     )?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let mut row = PgSubscription {
         oid: 0,
-        subdbid: tx.facts.database,
+        subdbid: tx.session_info.database,
         subskiplsn: 0,
         subname: name.name.clone(),
-        subowner: tx.facts.user_oid(),
+        subowner: tx.session_info.user_oid(),
         subenabled: false,
         subbinary: false,
         substream: Behavior::ParallelStreamingByDefault.choose('p', 'f'),
@@ -215,27 +224,29 @@ fn create(
         subpublications: Vec::new(),
     };
     options.store(tx, &mut row)?;
-    row.subenabled = options.step("enabled", row.subslotname.is_none())?;
-    let (creates_slot, copies) =
-        (options.step("create_slot", row.subslotname.is_none())?, options.step("copy_data", false)?);
+    row.subenabled = options.is_action_enabled("enabled", row.subslotname.is_none())?;
+    let (creates_slot, copies) = (
+        options.is_action_enabled("create_slot", row.subslotname.is_none())?,
+        options.is_action_enabled("copy_data", false)?,
+    );
     if creates_slot {
-        tx.check_outside("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
+        tx.check_outside_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
     }
     privileges::check_may_create(&scope)?;
     privileges::check_may_change(tx, &row)?;
-    is_free(&scope, class::SUBSCRIPTION, None, name, false)?;
-    privileges::connection_info(&row, tx.facts.superuser())?;
+    check_name_available(&scope, class::SUBSCRIPTION, None, name, false)?;
+    privileges::connection_info(&row, tx.session_info.superuser())?;
     change_publications(&mut row, ListAction::Set, publications)?;
     row.oid = ddl.allocate_oid()?;
-    ddl.create_object(&row, row.oid, &ObjectTies { owner: row.subowner, ..Default::default() })?;
-    tx.host.subscription_changes(row.oid, false);
+    ddl.create_object(&row, row.oid, &ObjectDependencies { owner: row.subowner, ..Default::default() })?;
+    tx.host.before_subscription_change(row.oid, false);
     if options.flag("connect")? == Some(false) {
-        tx.notice(not_connected());
+        tx.notice(not_connected_warning());
         return Ok(());
     }
-    let mut remote = connect_in(&scope, &row)?;
-    publisher::take_tables(&scope, &mut remote, &row, copies)?;
-    publisher::check_order(&scope, &mut remote)?;
+    let mut remote = connect_in_statement(&scope, &row)?;
+    publisher::refresh_tables(&scope, &mut remote, &row, copies)?;
+    publisher::check_collation_version(&scope, &mut remote)?;
     if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
         let how = if row.subfailover { "(SNAPSHOT 'nothing', FAILOVER)" } else { "NOEXPORT_SNAPSHOT" };
         let created =
@@ -243,10 +254,13 @@ fn create(
         created.map_err(|error| {
             // The publisher may still be waiting for transactions to end. Cancel the command so that the slot is not
             // created later.
-            let _is_given_up = remote.clear_up("");
+            let _is_given_up = remote.cancel_and_run("");
             error.context(format!("creating replication slot \"{slot}\" on publisher"))
         })?;
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("created replication slot \"{slot}\" on publisher"));
+        tx.send_notice(
+            code::SUCCESSFUL_COMPLETION,
+            format!("created replication slot \"{slot}\" on publisher"),
+        );
     }
     Ok(())
 }
@@ -254,17 +268,17 @@ fn create(
 fn remove(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
     let (tx, ddl) = (scope.tx, Ddl::new(scope.store(), &scope.path));
     tables_of(scope, row.oid)?.iter().try_for_each(|table| remove_table(&ddl, table))?;
-    ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], ddl::Behavior::Restrict)?;
+    ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], ddl::DeletionBehavior::Restrict)?;
     let Some(slot) = &row.subslotname else { return Ok(()) };
-    tx.check_outside("DROP SUBSCRIPTION")?;
-    tx.host.subscription_changes(row.oid, true);
-    let dropped = connect_in(scope, row)
+    tx.check_outside_block("DROP SUBSCRIPTION")?;
+    tx.host.before_subscription_change(row.oid, true);
+    let dropped = connect_in_statement(scope, row)
         .and_then(|mut remote| remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quoted(slot))));
     dropped.map_err(|error| {
         error
             .hint("To leave the slot alone, use ALTER SUBSCRIPTION ... DISABLE, then SET (slot_name = NONE).")
     })?;
-    tx.note(code::SUCCESSFUL_COMPLETION, format!("dropped replication slot \"{slot}\" on publisher"));
+    tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("dropped replication slot \"{slot}\" on publisher"));
     Ok(())
 }
 
@@ -275,12 +289,12 @@ fn refresh(
     options: &Options<'_>,
 ) -> PgResult<()> {
     if !row.subenabled {
-        return Err(unfit(&format!("{what} is not allowed for disabled subscriptions")));
+        return Err(prerequisite_error(&format!("{what} is not allowed for disabled subscriptions")));
     }
-    scope.tx.check_outside(what)?;
-    publisher::take_tables(
+    scope.tx.check_outside_block(what)?;
+    publisher::refresh_tables(
         scope,
-        &mut connect_in(scope, row)?,
+        &mut connect_in_statement(scope, row)?,
         row,
         options.flag("copy_data")? != Some(false),
     )
@@ -348,6 +362,6 @@ fn check_administrator(tx: Transaction<'_>, what: &str) -> PgResult<()> {
     }
 }
 
-fn unfit(message: &str) -> PgError {
+fn prerequisite_error(message: &str) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

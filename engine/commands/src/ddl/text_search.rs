@@ -1,14 +1,14 @@
 //! CREATE and ALTER TEXT SEARCH CONFIGURATION and DICTIONARY.
 
-use super::place_for;
+use super::creation_target;
 use crate::ddl::data_types::type_definition::check_owner_may_create;
-use crate::ddl::objects::comment::commented_by_name;
-use crate::ddl::objects::definition::{function_name, needs};
+use crate::ddl::objects::comment::resolve_object_by_name;
+use crate::ddl::objects::definition::{function_name, requires_value_error};
 use crate::ddl::objects::find_object::find_object;
-use crate::ddl::objects::move_object::check_may_become;
+use crate::ddl::objects::move_object::check_can_set_role;
 use crate::ddl::roles::owner::{check_object_owner, owner_of};
 use crate::ddl::roles::role::role_oid;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgTsConfig, PgTsConfigMap, PgTsDict};
 use redoubt_catalog::{WriteStore, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -39,11 +39,11 @@ pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearc
             crate::ddl::routines::handler::create_template(tx, name, options)
         }
         TextSearchCommand::AlterDictionary(options) => {
-            let (scope, address) = lock_own(tx, ObjectType::TextSearchDictionary, &target)?;
+            let (scope, address) = lock_owned_object(tx, ObjectType::TextSearchDictionary, &target)?;
             alter_dictionary(&scope, address.object, options)
         }
         TextSearchCommand::Mapping { token_types, change } => {
-            let (scope, address) = lock_own(tx, ObjectType::TextSearchConfiguration, &target)?;
+            let (scope, address) = lock_owned_object(tx, ObjectType::TextSearchConfiguration, &target)?;
             alter_mapping(&scope, address.object, token_types, change)?;
             record_dictionaries(&scope, address.object)
         }
@@ -56,7 +56,7 @@ pub(super) fn rename(
     target: &ObjectRef,
     name: &str,
 ) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, object, target)?;
+    let (scope, address) = lock_owned_object(tx, object, target)?;
     scope.check_may_create_in(owner_and_schema(&scope, address)?.1)?;
     if object == ObjectType::Subscription {
         super::subscription::check_may_redefine(&scope, address.object)?;
@@ -70,7 +70,7 @@ pub(super) fn set_schema(
     target: &ObjectRef,
     schema: &str,
 ) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, object, target)?;
+    let (scope, address) = lock_owned_object(tx, object, target)?;
     let (old, new) = (owner_and_schema(&scope, address)?.1, scope.schema_named(schema)?);
     scope.check_may_create_in(new)?;
     if old == new {
@@ -91,18 +91,18 @@ pub(super) fn set_owner(
     target: &ObjectRef,
     owner: &RoleSpec,
 ) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, object, target)?;
+    let (scope, address) = lock_owned_object(tx, object, target)?;
     let ((old, schema), new) = (owner_and_schema(&scope, address)?, role_oid(&scope, owner)?);
     if old == new {
         return Ok(());
     }
-    check_may_become(&scope, new)?;
+    check_can_set_role(&scope, new)?;
     check_owner_may_create(&scope, new, schema)?;
     Ddl::new(scope.store(), &scope.path).change_object_owner(address, new)
 }
 
 /// Finds and locks an object that the current role owns. Returns it with a scope taken after the lock was granted.
-pub(super) fn lock_own<'s>(
+pub(super) fn lock_owned_object<'s>(
     tx: Transaction<'s>,
     object: ObjectType,
     target: &ObjectRef,
@@ -126,12 +126,16 @@ fn owner_and_schema(scope: &StatementScope<'_>, address: ObjectAddress) -> PgRes
 }
 
 fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    let place = place_for(scope, name, Persistence::Permanent)?;
+    let place = creation_target(scope, name, Persistence::Permanent)?;
     let (mut parser, mut source) = (None, None);
     for option in options {
         match option.name.as_str() {
-            "parser" => parser = Some(commented_by_name(scope, class::TS_PARSER, &function_name(option)?)?),
-            "copy" => source = Some(commented_by_name(scope, class::TS_CONFIG, &function_name(option)?)?),
+            "parser" => {
+                parser = Some(resolve_object_by_name(scope, class::TS_PARSER, &function_name(option)?)?)
+            }
+            "copy" => {
+                source = Some(resolve_object_by_name(scope, class::TS_CONFIG, &function_name(option)?)?)
+            }
             other => {
                 let message = format!("text search configuration parameter \"{other}\" not recognized");
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
@@ -151,15 +155,19 @@ fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: 
         }
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.facts().user_oid());
+    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.session_info().user_oid());
     let cfgparser = match source {
         Some(source) => scope.catalog().row_by_oid::<PgTsConfig>(source.object)?.cfgparser,
         None => parser.map_or(DEFAULT_PARSER, |parser| parser.object),
     };
-    let needs = &[ObjectAddress::new(class::TS_PARSER, cfgparser)];
+    let normal = &[ObjectAddress::new(class::TS_PARSER, cfgparser)];
     let cfgname = place.name.as_str().into();
     let row = PgTsConfig { oid, cfgname, cfgnamespace: namespace, cfgowner: owner, cfgparser };
-    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, ..ObjectTies::default() })?;
+    ddl.create_object(
+        &row,
+        oid,
+        &ObjectDependencies { namespace, owner, normal, ..ObjectDependencies::default() },
+    )?;
     for row in mapping {
         ddl.insert(&PgTsConfigMap { mapcfg: oid, ..row })?;
     }
@@ -170,7 +178,7 @@ fn record_dictionaries(scope: &StatementScope<'_>, config: Oid) -> PgResult<()> 
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::TS_CONFIG, config));
     let mapping = scope.catalog().ts_mapping(config)?;
     let used: Vec<_> = mapping.iter().map(|(_, oid)| ObjectAddress::new(class::TS_DICT, *oid)).collect();
-    ddl.forget_dependencies(address, None, Some(class::TS_DICT))?;
+    ddl.delete_dependencies(address, None, Some(class::TS_DICT))?;
     ddl.record_dependencies(address, &used, DependencyKind::Normal)
 }
 
@@ -199,7 +207,7 @@ fn alter_mapping(
     change: &MappingChange,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let dictionary = |name| commented_by_name(scope, class::TS_DICT, name).map(|found| found.object);
+    let dictionary = |name| resolve_object_by_name(scope, class::TS_DICT, name).map(|found| found.object);
     for (maptokentype, alias) in token_types(names)? {
         let rows = ddl.find::<PgTsConfigMap>(
             index_oids::TS_CONFIG_MAP,
@@ -230,7 +238,7 @@ fn alter_mapping(
                 if !if_exists {
                     return Err(PgError::new(code::UNDEFINED_OBJECT, message));
                 }
-                scope.tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+                scope.tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
             }
             MappingChange::Drop { .. } => {}
         }
@@ -239,17 +247,18 @@ fn alter_mapping(
 }
 
 fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    let place = place_for(scope, name, Persistence::Permanent)?;
+    let place = creation_target(scope, name, Persistence::Permanent)?;
     let (templates, options): (Vec<_>, Vec<_>) =
         options.iter().partition(|option| option.name.as_str() == "template");
     let template = templates
         .last()
         .ok_or_else(|| PgError::new(code::INVALID_OBJECT_DEFINITION, "text search template is required"))?;
-    let template = commented_by_name(scope, class::TS_TEMPLATE, &function_name(template)?)?;
-    let options =
-        options.into_iter().map(|option| option_of(option).ok_or_else(|| needs(option, "a parameter")));
+    let template = resolve_object_by_name(scope, class::TS_TEMPLATE, &function_name(template)?)?;
+    let options = options
+        .into_iter()
+        .map(|option| option_of(option).ok_or_else(|| requires_value_error(option, "a parameter")));
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.facts().user_oid());
+    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.session_info().user_oid());
     let row = PgTsDict {
         oid,
         dictname: place.name.as_str().into(),
@@ -261,7 +270,7 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
     ddl.create_object(
         &row,
         oid,
-        &ObjectTies { namespace, owner, needs: &[template], ..ObjectTies::default() },
+        &ObjectDependencies { namespace, owner, normal: &[template], ..ObjectDependencies::default() },
     )?;
     // Load the dictionary to validate its options.
     scope.catalog().ts_dictionary(oid).map(drop)

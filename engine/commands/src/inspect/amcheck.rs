@@ -1,8 +1,8 @@
 //! The functions of the `amcheck` extension.
 
-use super::{Target, block_range, check_not_null, invalid, with_target};
+use super::{Target, block_range, check_not_null, invalid_parameter, with_target};
 use crate::ddl::index_builds::index_build::with_sorted_keys;
-use redoubt_access::{BTree, Damage, HeapCheck, RowVersions, TreeCheck};
+use redoubt_access::{BTree, HeapCheck, HeapCorruption, RowVersions, TreeCheck};
 use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
@@ -24,7 +24,7 @@ pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResu
         if target.relation.class.is_toast() {
             return target
                 .heap()?
-                .map_or(Ok(()), |heap| heap.verify_pieces(tx.txn(), false))
+                .map_or(Ok(()), |heap| heap.verify_toast_chunks(tx.txn(), false))
                 .map(|()| Datum::Void);
         }
         let tree = target.scope.engine().btree(index.node)?;
@@ -57,7 +57,8 @@ fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Ind
     if !matches!(target.relation.kind, 'i' | 'I') {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
     }
-    let Some(index) = target.index()?.filter(|index| IndexMethod::behind(index.method) == method) else {
+    let Some(index) = target.index()?.filter(|index| IndexMethod::implementation_oid(index.method) == method)
+    else {
         let message = format!("only {kind} indexes are supported as targets for verification");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
             .detail(format!("Relation \"{name}\" is not a {kind} index.")));
@@ -72,20 +73,20 @@ fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Ind
 /// Checks that the rows visible to a new snapshot have no duplicate keys. The keys are recomputed from the rows.
 fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distinct: bool) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
-    let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
+    let rows = RowVersions::visible_to(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
     let found = with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| {
         keys.first_duplicate(nulls_not_distinct)
     })?;
     found.map_or(Ok(()), |tid| {
         let message = format!("index uniqueness is violated for index \"{}\"", relation.name);
-        Err(PgError::damaged_index(message).detail(format!("Row {tid} has the key of another row.")))
+        Err(PgError::index_corrupted(message).detail(format!("Row {tid} has the key of another row.")))
     })
 }
 
 /// Checks that every row visible to a new snapshot has an index entry under its recomputed key.
 fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTree) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
-    let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
+    let rows = RowVersions::visible_to(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
     let missing =
         with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| keys.first_missing_in(tree))?;
     missing.map_or(Ok(()), |tid| {
@@ -93,20 +94,20 @@ fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTre
         let message = format!(
             "heap tuple {tid} from table \"{table}\" lacks matching index tuple within index \"{index}\""
         );
-        Err(PgError::damaged_data(message))
+        Err(PgError::data_corrupted(message))
     })
 }
 
 /// Implements `verify_heapam`.
-pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<Damage>> {
+pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<HeapCorruption>> {
     check_not_null(args, &["relation", "on_error_stop", "check_toast", "skip"])?;
-    let (stops, long_values) = (args[1].as_bool()?, args[2].as_bool()?);
+    let (stops, check_toast) = (args[1].as_bool()?, args[2].as_bool()?);
     let skips = match &*args[3].as_str()?.to_ascii_lowercase() {
         // Rows never need freezing, so an all-visible page counts as all-frozen.
         "all-visible" | "all-frozen" => true,
         "none" => false,
         _ => {
-            return Err(invalid("invalid skip option")
+            return Err(invalid_parameter("invalid skip option")
                 .hint("Valid skip options are \"all-visible\", \"all-frozen\", and \"none\"."));
         }
     };
@@ -114,12 +115,12 @@ pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<Damage>>
         target.check_kind("rmtS", code::WRONG_OBJECT_TYPE, |name| {
             format!("cannot check relation \"{name}\"")
         })?;
-        let mut found: Vec<Damage> = Vec::new();
+        let mut found: Vec<HeapCorruption> = Vec::new();
         let Some(heap) = target.heap()?.filter(|heap| heap.nblocks() > 0) else { return Ok(found) };
         let check =
-            HeapCheck { snapshot: &target.scope.snapshot, columns: target.table.desc.len(), long_values };
+            HeapCheck { snapshot: &target.scope.snapshot, columns: target.table.desc.len(), check_toast };
         let blocks = block_range(&args[4], &args[5], heap.nblocks())?;
-        let together = if skips { 1 } else { heap.most_ahead() };
+        let together = if skips { 1 } else { heap.max_read_ahead() };
         for first in blocks.clone().step_by(together) {
             if !skips || !heap.is_all_visible(first)? {
                 found.extend(

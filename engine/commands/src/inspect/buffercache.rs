@@ -1,7 +1,7 @@
 //! The `pg_buffercache` extension. The buffer pool has no fixed slots, so a `bufferid` is a page's position in the
 //! session's last listing.
 
-use super::{invalid, with_target};
+use super::{invalid_parameter, with_target};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
 use redoubt_catalog::database_relations;
 use redoubt_catalog::rows::{PgClass, PgDatabase};
@@ -89,7 +89,7 @@ pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict_relation")?;
     with_target(tx, oid, |target| {
         if target.relation.persistence == 't' {
-            return Err(invalid(
+            return Err(invalid_parameter(
                 "relation uses local buffers, pg_buffercache_evict_relation() is intended to be used for shared buffers only",
             ));
         }
@@ -114,7 +114,7 @@ fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>
         let relations = database_relations(scope.store(), database.oid)?;
         let filenodes = FxHashMap::from_iter(relations.iter().map(|(class, _)| (class.oid, filenode(class))));
         for (class, node) in relations.iter().filter_map(|(class, node)| Some((class, (*node)?))) {
-            scope.facts().backend.check_for_interrupts()?;
+            scope.session_info().backend.check_for_interrupts()?;
             let tablespace = if class.reltablespace == 0 { DEFAULT_TABLESPACE } else { class.reltablespace };
             let database = if class.relisshared { 0 } else { database.oid };
             for key in Fork::ALL.map(|fork| RelKey { node, fork }) {
@@ -132,7 +132,7 @@ fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>
 }
 
 fn blocks(tx: Transaction<'_>, key: RelKey, pages: &[PageId]) -> PgResult<Vec<(usize, u32)>> {
-    let relation = tx.facts.shared.engine.space().relation(key)?;
+    let relation = tx.session_info.shared.engine.space().relation(key)?;
     relation.map_or(Ok(Vec::new()), |relation| relation.blocks_among(pool(tx), pages))
 }
 
@@ -151,7 +151,7 @@ fn totals<'a>(buffers: impl Iterator<Item = &'a BufferState>) -> [usize; 3] {
 fn check_superuser(tx: Transaction<'_>, function: &str) -> PgResult<()> {
     let refusal =
         || PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to use {function}()"));
-    tx.facts.superuser().then_some(()).ok_or_else(refusal)
+    tx.session_info.superuser().then_some(()).ok_or_else(refusal)
 }
 
 fn cached_pages(tx: Transaction<'_>) -> Vec<PageId> {
@@ -159,7 +159,7 @@ fn cached_pages(tx: Transaction<'_>) -> Vec<PageId> {
 }
 
 fn pool(tx: Transaction<'_>) -> &BufferPool {
-    tx.facts.shared.engine.pool()
+    tx.session_info.shared.engine.pool()
 }
 
 fn capacity(tx: Transaction<'_>) -> usize {

@@ -1,7 +1,7 @@
 //! The `pgstattuple` extension. Each function returns the values of its output parameters.
 
 use super::{Target, with_target};
-use redoubt_access::{Census, IndexKind};
+use redoubt_access::{IndexKind, RelationPageStats};
 use redoubt_catalog::{BTREE, GIN, HASH, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
@@ -14,22 +14,22 @@ const TREE_VERSION: Datum = Datum::Int4(4);
 const GIN_VERSION: Datum = Datum::Int4(2);
 
 /// Implements `pgstattuple`.
-pub fn tuples(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         let refusal = |name: &str| format!("cannot get tuple-level statistics for relation \"{name}\"");
         target.check_kind("rmtSi", code::FEATURE_NOT_SUPPORTED, refusal)?;
-        census(target).map(|census| space(&census))
+        collect_page_stats(target).map(|census| space_usage(&census))
     })
 }
 
 /// Implements `pgstattuple_approx`. Here it also reads every page.
-pub fn approximate(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {
             format!("relation \"{name}\" is of wrong relation kind")
         })?;
-        let census = census(target)?;
-        let mut values = space(&census);
+        let census = collect_page_stats(target)?;
+        let mut values = space_usage(&census);
         values.insert(1, Datum::Float8(if census.blocks == 0 { 0.0 } else { 100.0 }));
         Ok(values)
     })
@@ -39,7 +39,7 @@ pub fn approximate(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         check_method(target, BTREE, "btree")?;
-        let found @ Census { root: (root, level), leaf_pages, .. } = census(target)?;
+        let found @ RelationPageStats { root: (root, level), leaf_pages, .. } = collect_page_stats(target)?;
         let counts = [
             u64::from(found.blocks) * PAGE_BYTES,
             root.into(),
@@ -58,7 +58,8 @@ pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 pub fn hash(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         check_method(target, HASH, "hash")?;
-        let Census { leaf_pages, deleted_pages, entries, free_bytes, .. } = census(target)?;
+        let RelationPageStats { leaf_pages, deleted_pages, entries, free_bytes, .. } =
+            collect_page_stats(target)?;
         let free =
             percent(free_bytes + deleted_pages * PAGE_BYTES, (leaf_pages + deleted_pages) * PAGE_BYTES);
         Ok([&[TREE_VERSION][..], &[leaf_pages, 0, 0, deleted_pages, entries, 0].map(count), &[free]].concat())
@@ -98,7 +99,7 @@ fn valid_index(target: &Target<'_>) -> PgResult<Option<Arc<Index>>> {
 }
 
 fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
-    if valid_index(target)?.is_some_and(|index| IndexMethod::behind(index.method) == method) {
+    if valid_index(target)?.is_some_and(|index| IndexMethod::implementation_oid(index.method) == method) {
         return Ok(());
     }
     Err(PgError::new(
@@ -107,24 +108,24 @@ fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
     ))
 }
 
-fn census(target: &Target<'_>) -> PgResult<Census> {
+fn collect_page_stats(target: &Target<'_>) -> PgResult<RelationPageStats> {
     let engine = target.scope.engine();
     match valid_index(target)? {
-        Some(_) if !target.relation.has_storage() => Ok(Census::default()),
+        Some(_) if !target.relation.has_storage() => Ok(RelationPageStats::default()),
         Some(index)
             if matches!(
                 IndexMethod::by_oid(index.method).and_then(IndexMethod::kind),
                 Some(IndexKind::Gist)
             ) =>
         {
-            engine.gist(index.node)?.census()
+            engine.gist(index.node)?.page_stats()
         }
-        Some(index) => engine.btree(index.node)?.census(),
-        None => target.heap()?.map_or(Ok(Census::default()), |heap| heap.census()),
+        Some(index) => engine.btree(index.node)?.page_stats(),
+        None => target.heap()?.map_or(Ok(RelationPageStats::default()), |heap| heap.page_stats()),
     }
 }
 
-fn space(census: &Census) -> Vec<Datum> {
+fn space_usage(census: &RelationPageStats) -> Vec<Datum> {
     let (all, free) =
         (u64::from(census.blocks) * PAGE_BYTES, census.free_bytes + census.deleted_pages * PAGE_BYTES);
     let [live, dead] = [census.live, census.dead]

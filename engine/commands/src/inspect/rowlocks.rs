@@ -15,7 +15,7 @@ const PG_STAT_SCAN_TABLES: Oid = 3377;
 
 /// Returns the rows of the `pgrowlocks` function.
 pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Datum>>> {
-    let (tx, user) = (scope.tx, scope.facts().user_oid());
+    let (tx, user) = (scope.tx, scope.session_info().user_oid());
     if tx.settings.bool(Parameter::InHotStandby) {
         return Err(PgError::unsupported("pgrowlocks on a reader").hint("Only the writer knows row locks."));
     }
@@ -57,7 +57,7 @@ pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Dat
                 array(types::TEXT, &|locker| Datum::text(mode_name(locker, is_multi))),
                 array(types::INT4, &|locker| Datum::Int4(pids.get(&locker.backend).copied().unwrap_or(0))),
             ];
-            memory::keep_row(&mut rows, &row)
+            memory::push_row_checked(&mut rows, &row)
         })?;
         Ok(rows)
     })

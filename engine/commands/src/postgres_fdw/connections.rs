@@ -2,7 +2,7 @@
 //! local ones.
 
 use super::is_on;
-use crate::remote::{Answer, ConnectionInfo, EachRow, Remote};
+use crate::remote::{ConnectionInfo, RemoteConnection, RemoteResult, RowCallback};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignServer, PgUserMapping};
 use redoubt_error::{PgError, PgResult, code};
@@ -31,14 +31,14 @@ struct Connection {
     info: ConnectionInfo,
     /// The connection, or `None` once the state of its transaction is unknown. The local transaction then cannot
     /// commit.
-    remote: Option<Remote>,
+    remote: Option<RemoteConnection>,
     /// The remote nesting depth: 0 outside a transaction, 1 inside one, plus one for each savepoint.
     depth: usize,
 }
 
 impl Connections {
     /// Returns the connections of the session that a transaction belongs to.
-    pub fn of(tx: Transaction<'_>) -> &Connections {
+    pub fn for_transaction(tx: Transaction<'_>) -> &Connections {
         tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
     }
 
@@ -58,11 +58,11 @@ impl Connections {
         all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
         for connection in all.iter_mut().filter(|connection| connection.depth > 0) {
             if connection.query("COMMIT", None)?.tag != "COMMIT" {
-                return Err(connection.lost());
+                return Err(connection.connection_lost_error());
             }
             connection.depth = 0;
         }
-        all.retain(Connection::is_kept);
+        all.retain(Connection::should_keep_open);
         Ok(())
     }
 
@@ -75,13 +75,13 @@ impl Connections {
                 (_, true) => format!("RELEASE s{level}"),
                 (_, false) => format!("ROLLBACK TO s{level}; RELEASE s{level}"),
             };
-            connection.remote.take_if(|remote| remote.clear_up(&sql).is_err());
+            connection.remote.take_if(|remote| remote.cancel_and_run(&sql).is_err());
             connection.depth = level;
             if !commits {
                 self.first_cursor_since_rollback.set(self.cursors.get());
             }
         }
-        all.retain(Connection::is_kept);
+        all.retain(Connection::should_keep_open);
     }
 
     /// Whether the transaction has used another server.
@@ -104,16 +104,21 @@ impl Connections {
             };
             let is_valid = server
                 .zip(mapping)
-                .is_some_and(|(server, mapping)| info_of(server, mapping) == connection.info);
-            let is_closed =
-                checks.then(|| connection.remote.as_mut().map_or(Ok(true), Remote::is_closed)).transpose()?;
+                .is_some_and(|(server, mapping)| build_connection_info(server, mapping) == connection.info);
+            let is_closed = checks
+                .then(|| connection.remote.as_mut().map_or(Ok(true), RemoteConnection::is_closed))
+                .transpose()?;
             Ok([
                 server.map_or(Datum::Null, |row| Datum::Text(row.srvname.clone())),
                 user,
                 Datum::Bool(is_valid),
                 Datum::Bool(connection.depth > 0),
                 is_closed.map_or(Datum::Null, Datum::Bool),
-                connection.remote.as_ref().and_then(Remote::process_id).map_or(Datum::Null, Datum::Int4),
+                connection
+                    .remote
+                    .as_ref()
+                    .and_then(RemoteConnection::process_id)
+                    .map_or(Datum::Null, Datum::Int4),
             ])
         };
         self.all.borrow_mut().iter_mut().map(row).collect()
@@ -141,7 +146,7 @@ impl Connections {
     }
 
     /// Whether an unfinished cursor is known to be open. Returns false if a rollback to a savepoint may have closed it.
-    pub(super) fn is_surely_open(&self, cursor: u64) -> bool {
+    pub(super) fn is_known_open(&self, cursor: u64) -> bool {
         cursor >= self.first_cursor_since_rollback.get()
     }
 
@@ -157,12 +162,12 @@ impl Connections {
         server: &PgForeignServer,
         user: Oid,
         sql: &str,
-        each: Option<EachRow<'_>>,
-    ) -> PgResult<Answer> {
-        let (tx, user) = (scope.tx, if user == 0 { scope.facts().user_oid() } else { user });
+        each: Option<RowCallback<'_>>,
+    ) -> PgResult<RemoteResult> {
+        let (tx, user) = (scope.tx, if user == 0 { scope.session_info().user_oid() } else { user });
         tx.txn().wait_for_observed()?;
-        let mapping = mapping_of(scope, server.oid, user)?;
-        let info = info_of(server, &mapping);
+        let mapping = find_user_mapping(scope, server.oid, user)?;
+        let info = build_connection_info(server, &mapping);
         // Without a password, the other server would authenticate the user as the account that this server runs as.
         let needs_password = is_on(&info, "password_required") && !scope.catalog().is_superuser(user)?;
         let refusal = || PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required");
@@ -206,7 +211,7 @@ impl Connections {
 }
 
 impl Connection {
-    fn query(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
+    fn query(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         // Report only the first word. The rest may contain values that a view or a policy hides from the user.
         let verb = sql.split(' ').next().unwrap_or_default();
         self.remote()?.query_into(sql, each).map_err(|error| {
@@ -214,21 +219,21 @@ impl Connection {
         })
     }
 
-    fn remote(&mut self) -> PgResult<&mut Remote> {
+    fn remote(&mut self) -> PgResult<&mut RemoteConnection> {
         match self.remote {
             Some(ref mut remote) => Ok(remote),
-            None => Err(self.lost()),
+            None => Err(self.connection_lost_error()),
         }
     }
 
-    fn lost(&self) -> PgError {
+    fn connection_lost_error(&self) -> PgError {
         PgError::new(
             code::CONNECTION_EXCEPTION,
             format!("connection to server \"{}\" was lost", self.server_name),
         )
     }
 
-    fn is_kept(&self) -> bool {
+    fn should_keep_open(&self) -> bool {
         self.depth > 0 || self.remote.is_some() && is_on(&self.info, "keep_connections")
     }
 }
@@ -237,13 +242,13 @@ impl Connection {
 /// otherwise opens a new one.
 fn begin(
     tx: Transaction<'_>,
-    idle: Option<Remote>,
+    idle: Option<RemoteConnection>,
     server: &PgForeignServer,
     info: &ConnectionInfo,
-) -> PgResult<Remote> {
+) -> PgResult<RemoteConnection> {
     let level =
         if tx.txn().isolation() == Isolation::Serializable { "SERIALIZABLE" } else { "REPEATABLE READ" };
-    let begin = |mut remote: Remote| {
+    let begin = |mut remote: RemoteConnection| {
         remote.query(&format!("START TRANSACTION ISOLATION LEVEL {level}")).map(|_| remote)
     };
     if let Some(result) = idle.map(begin)
@@ -251,7 +256,7 @@ fn begin(
     {
         return result;
     }
-    begin(Remote::connect(tx, info, &[("application_name", "postgres_fdw")]).map_err(|error| {
+    begin(RemoteConnection::connect(tx, info, &[("application_name", "postgres_fdw")]).map_err(|error| {
         match error.code() {
             code::CONNECTION_FAILURE => {
                 let message = format!("could not connect to server \"{}\"", server.srvname);
@@ -263,11 +268,15 @@ fn begin(
     })?)
 }
 
-pub(crate) fn info_of(server: &PgForeignServer, mapping: &PgUserMapping) -> ConnectionInfo {
-    ConnectionInfo::of_options(server.srvoptions.iter().chain(&mapping.umoptions).flatten())
+pub(crate) fn build_connection_info(server: &PgForeignServer, mapping: &PgUserMapping) -> ConnectionInfo {
+    ConnectionInfo::from_options(server.srvoptions.iter().chain(&mapping.umoptions).flatten())
 }
 
-pub(crate) fn mapping_of(scope: &StatementScope<'_>, server: Oid, user: Oid) -> PgResult<PgUserMapping> {
+pub(crate) fn find_user_mapping(
+    scope: &StatementScope<'_>,
+    server: Oid,
+    user: Oid,
+) -> PgResult<PgUserMapping> {
     for role in [user, 0] {
         if let Some(mapping) =
             scope.catalog().probe(index::USER_MAPPING_USER, &[role, server].map(Datum::Oid))?.pop()

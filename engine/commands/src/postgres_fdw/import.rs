@@ -32,7 +32,7 @@ pub(crate) fn table_definitions(
         *choice = boolean(option.name.as_str(), &option.value)?;
     }
     let (query, schema) = (
-        |sql: String| Connections::of(scope.tx).query(scope, server, 0, &sql, None),
+        |sql: String| Connections::for_transaction(scope.tx).query(scope, server, 0, &sql, None),
         quote_literal(import.schema.as_str()),
     );
     let Some([namespace]) =
@@ -57,7 +57,7 @@ pub(crate) fn table_definitions(
          WHERE relnamespace = {} AND relkind IN ('r', 'p', 'v', 'm', 'f') AND {} relname = ANY (ARRAY[{}]::name[])
          ORDER BY relname, attnum",
         quote_literal(&namespace),
-        if import.is_limited { "" } else { "NOT relispartition AND NOT" },
+        if import.is_limit_to { "" } else { "NOT relispartition AND NOT" },
         listed.join(", "),
     ))?;
     let definition = |columns: &[[String; 4]]| {

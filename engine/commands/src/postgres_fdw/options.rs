@@ -9,12 +9,14 @@ use redoubt_statement::transaction::Transaction;
 
 /// Validates the options of an object in `catalog`.
 pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
-    const SHARED: &str = "updatable, truncatable, fetch_size, batch_size, async_capable";
+    const SERVER_AND_TABLE_OPTIONS: &str = "updatable, truncatable, fetch_size, batch_size, async_capable";
     let known = match catalog {
         class::FOREIGN_SERVER => &format!(
-            "{KEYWORDS}, use_remote_estimate, fdw_startup_cost, fdw_tuple_cost, extensions, {SHARED}, parallel_commit, keep_connections"
+            "{KEYWORDS}, use_remote_estimate, fdw_startup_cost, fdw_tuple_cost, extensions, {SERVER_AND_TABLE_OPTIONS}, parallel_commit, keep_connections"
         ),
-        class::FOREIGN_TABLE => &format!("schema_name, table_name, use_remote_estimate, {SHARED}"),
+        class::FOREIGN_TABLE => {
+            &format!("schema_name, table_name, use_remote_estimate, {SERVER_AND_TABLE_OPTIONS}")
+        }
         class::USER_MAPPING => "user, password, sslpassword, password_required, sslcert, sslkey",
         class::ATTRIBUTE => "column_name",
         _ => "",
@@ -24,7 +26,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
         let invalid =
             |what| Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("\"{name}\" must be {what}")));
         let reserved = |message| {
-            if tx.facts.superuser() {
+            if tx.session_info.superuser() {
                 Ok(())
             } else {
                 Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))

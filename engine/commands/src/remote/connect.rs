@@ -1,8 +1,8 @@
 //! Opens a socket to another server, in such a way that an abandoned attempt leaves no socket or thread behind for
 //! long.
 
-use super::transport::{Address, LOOK, until_done};
-use super::{check_patience, failure};
+use super::transport::{Address, INTERRUPT_CHECK_INTERVAL, retry_io};
+use super::{check_deadline, connection_failure};
 use redoubt_error::PgResult;
 use socket2::{SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};
@@ -24,7 +24,7 @@ static RESOLVERS: AtomicUsize = AtomicUsize::new(0);
 /// Connects to the first of the server's addresses that accepts the connection.
 pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<Socket> {
     let candidates = match address {
-        Address::Unix(path) => vec![SockAddr::unix(path).map_err(failure)?],
+        Address::Unix(path) => vec![SockAddr::unix(path).map_err(connection_failure)?],
         Address::Tcp(host, port) => resolve(host, *port, deadline)?.into_iter().map(SockAddr::from).collect(),
     };
     let mut last_error = io::Error::other("the host has no address");
@@ -34,7 +34,7 @@ pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<
             Err(error) => last_error = error,
         }
     }
-    Err(failure(last_error))
+    Err(connection_failure(last_error))
 }
 
 /// Connects to one address. The outer error is an interrupt or an expired deadline, after which no other address should
@@ -42,7 +42,9 @@ pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<
 fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
     let opened = Socket::new(server.domain(), Type::STREAM, None);
     // The write timeout also applies to connecting.
-    let socket = match opened.and_then(|socket| socket.set_write_timeout(Some(LOOK)).map(|()| socket)) {
+    let socket = match opened
+        .and_then(|socket| socket.set_write_timeout(Some(INTERRUPT_CHECK_INTERVAL)).map(|()| socket))
+    {
         Ok(socket) => socket,
         failed => return Ok(failed),
     };
@@ -52,7 +54,7 @@ fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Resu
     };
     loop {
         match redoubt_buffer::blocking(|| socket.connect(server)) {
-            Err(error) if is_pending(&error) => check_patience(deadline)?,
+            Err(error) if is_pending(&error) => check_deadline(deadline)?,
             result => return Ok(result.map(|()| socket)),
         }
     }
@@ -63,9 +65,9 @@ fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<Soc
         return Ok(vec![SocketAddr::new(address, port)]);
     }
     let (sender, resolved) = mpsc::channel();
-    let resolver = until_done(deadline, || {
-        Resolver::take().ok_or_else(|| {
-            let _nothing_is_sent = resolved.recv_timeout(LOOK / 10);
+    let resolver = retry_io(deadline, || {
+        ResolverPermit::try_acquire().ok_or_else(|| {
+            let _nothing_is_sent = resolved.recv_timeout(INTERRUPT_CHECK_INTERVAL / 10);
             ErrorKind::WouldBlock.into()
         })
     })?;
@@ -74,21 +76,23 @@ fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<Soc
         let _resolver = resolver;
         sender.send(name.to_socket_addrs().map(Vec::from_iter)).is_ok()
     };
-    std::thread::Builder::new().name("resolve".into()).spawn(look_up).map_err(failure)?;
-    until_done(deadline, || resolved.recv_timeout(LOOK).unwrap_or(Err(ErrorKind::WouldBlock.into())))
+    std::thread::Builder::new().name("resolve".into()).spawn(look_up).map_err(connection_failure)?;
+    retry_io(deadline, || {
+        resolved.recv_timeout(INTERRUPT_CHECK_INTERVAL).unwrap_or(Err(ErrorKind::WouldBlock.into()))
+    })
 }
 
 /// A permit for one of the [`MAX_RESOLVERS`] concurrent lookups.
-struct Resolver;
+struct ResolverPermit;
 
-impl Resolver {
-    fn take() -> Option<Resolver> {
+impl ResolverPermit {
+    fn try_acquire() -> Option<ResolverPermit> {
         let one_more = |taken| (taken < MAX_RESOLVERS).then_some(taken + 1);
-        RESOLVERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| Resolver)
+        RESOLVERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| ResolverPermit)
     }
 }
 
-impl Drop for Resolver {
+impl Drop for ResolverPermit {
     fn drop(&mut self) {
         RESOLVERS.fetch_sub(1, Ordering::Relaxed);
     }

@@ -1,7 +1,7 @@
 //! Parses connection strings in libpq's key/value and URI formats. Missing values are not filled in from the
 //! environment or from files.
 
-use super::failure;
+use super::connection_failure;
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const OTHER_KEYWORDS: &str =
     "user, password, sslpassword, fallback_application_name, client_encoding, replication";
 
 /// Keywords that are only partly supported, each with the values allowed when connecting.
-const LIMITED: &[(&str, &[&str])] = &[
+const RESTRICTED_KEYWORDS: &[(&str, &[&str])] = &[
     ("service", &[]),
     ("passfile", &[]),
     ("channel_binding", &["disable", "prefer"]),
@@ -38,16 +38,16 @@ impl ConnectionInfo {
     /// Parses `key=value ...` or a URI.
     pub fn parse(text: &str) -> PgResult<ConnectionInfo> {
         let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
-        let pairs = uri.map_or_else(|| pairs(text), uri_pairs)?;
+        let pairs = uri.map_or_else(|| parse_key_value_pairs(text), parse_uri_pairs)?;
         let known = || KEYWORDS.split(", ").chain(OTHER_KEYWORDS.split(", "));
         match pairs.iter().find(|(key, _)| known().all(|known| known != key)) {
-            Some((key, _)) => Err(syntax(&format!("invalid connection option \"{key}\""))),
+            Some((key, _)) => Err(syntax_error(&format!("invalid connection option \"{key}\""))),
             None => Ok(ConnectionInfo(pairs.into_iter().collect())),
         }
     }
 
     /// Builds connection info from `name=value` options as stored in the catalogs. Later options override earlier ones.
-    pub(crate) fn of_options<'a>(options: impl Iterator<Item = &'a std::sync::Arc<str>>) -> ConnectionInfo {
+    pub(crate) fn from_options<'a>(options: impl Iterator<Item = &'a std::sync::Arc<str>>) -> ConnectionInfo {
         ConnectionInfo(
             options
                 .filter_map(|option| option.split_once('='))
@@ -85,7 +85,7 @@ impl ConnectionInfo {
     pub(super) fn number(&self, key: &str) -> PgResult<Option<u32>> {
         let value = self.get(key).unwrap_or("0");
         let number = value.trim().parse::<i32>().map_err(|_| {
-            failure(format!("invalid integer value \"{value}\" for connection option \"{key}\""))
+            connection_failure(format!("invalid integer value \"{value}\" for connection option \"{key}\""))
         })?;
         Ok((number > 0).then_some(number.cast_unsigned()))
     }
@@ -98,7 +98,9 @@ impl ConnectionInfo {
         if ["host", "hostaddr"].iter().any(|key| self.get(key).is_some_and(|hosts| hosts.contains(','))) {
             return Err(PgError::unsupported("a list of hosts"));
         }
-        match LIMITED.iter().find(|(key, values)| self.get(key).is_some_and(|value| !values.contains(&value)))
+        match RESTRICTED_KEYWORDS
+            .iter()
+            .find(|(key, values)| self.get(key).is_some_and(|value| !values.contains(&value)))
         {
             Some((key, _)) => Err(PgError::unsupported(format!("this value of connection option \"{key}\""))),
             None => Ok(()),
@@ -107,24 +109,25 @@ impl ConnectionInfo {
 }
 
 /// Builds a connection string syntax error. The message ends with a newline, as libpq's do.
-fn syntax(why: &str) -> PgError {
+fn syntax_error(why: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("invalid connection string syntax: {why}\n"))
 }
 
-fn pairs(text: &str) -> PgResult<Vec<(String, String)>> {
+fn parse_key_value_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
     let (mut pairs, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
         let (key, after) =
             rest.split_at(rest.find(|c: char| c == '=' || c.is_whitespace()).unwrap_or(rest.len()));
         let after = after.trim_start().strip_prefix('=').map(str::trim_start);
-        let after = after
-            .ok_or_else(|| syntax(&format!("missing \"=\" after \"{key}\" in connection info string")))?;
+        let after = after.ok_or_else(|| {
+            syntax_error(&format!("missing \"=\" after \"{key}\" in connection info string"))
+        })?;
         let is_quoted = after.starts_with('\'');
         let (mut chars, mut value) = (after[is_quoted.into()..].chars(), String::new());
         loop {
             match chars.next() {
                 None if is_quoted => {
-                    return Err(syntax("unterminated quoted string in connection info string"));
+                    return Err(syntax_error("unterminated quoted string in connection info string"));
                 }
                 Some('\\') => value.extend(chars.next()),
                 Some(c) if if is_quoted { c != '\'' } else { !c.is_whitespace() } => value.push(c),
@@ -138,7 +141,7 @@ fn pairs(text: &str) -> PgResult<Vec<(String, String)>> {
 }
 
 /// Parses a connection URI into keywords and values. A general URL parser will not do, because any part may be missing.
-fn uri_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
+fn parse_uri_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
     let (text, query) = text.split_once('?').unwrap_or((text, ""));
     let (text, dbname) = text.split_once('/').unwrap_or((text, ""));
     let (login, text) = text.rsplit_once('@').unwrap_or(("", text));
@@ -153,13 +156,13 @@ fn uri_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
     ];
     for pair in query.split_terminator('&') {
         let missing =
-            || syntax(&format!("missing key/value separator \"=\" in URI query parameter: \"{pair}\""));
+            || syntax_error(&format!("missing key/value separator \"=\" in URI query parameter: \"{pair}\""));
         pairs.push(pair.split_once('=').ok_or_else(missing)?);
     }
     let decoded = |text| {
         let decoded =
             percent_encoding::percent_decode_str(text).decode_utf8().ok().filter(|text| !text.contains('\0'));
-        decoded.map(String::from).ok_or_else(|| syntax("invalid percent-encoded token"))
+        decoded.map(String::from).ok_or_else(|| syntax_error("invalid percent-encoded token"))
     };
     pairs.into_iter().map(|(key, value)| Ok((decoded(key)?, decoded(value)?))).collect()
 }

@@ -1,6 +1,9 @@
 //! Client-side authentication: trust, password, MD5 and SCRAM-SHA-256.
 
-use super::{ConnectionInfo, Fields, Remote, failure, reported, text, violation};
+use super::{
+    ConnectionInfo, MessageReader, RemoteConnection, connection_failure, parse_error_response,
+    protocol_violation, text,
+};
 use crate::scram::md5;
 use pgwire::api::auth::sasl::scram::ScramClientAuth;
 use pgwire::messages::startup::{Password, SASLInitialResponse, SASLResponse, Startup};
@@ -9,7 +12,7 @@ use redoubt_error::PgResult;
 /// The highest SCRAM iteration count accepted from a server, because key derivation cannot be interrupted.
 const MAX_ITERATIONS: u32 = 1_000_000;
 
-impl Remote {
+impl RemoteConnection {
     pub(super) fn log_in(&mut self, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<()> {
         let user = info.get("user").unwrap_or_default();
         let fixed =
@@ -19,43 +22,48 @@ impl Remote {
         let all = parameters.iter().copied().chain(fixed).chain(given);
         startup.parameters.extend(all.map(|(key, value)| (key.into(), value.into())));
         self.send(startup)?;
-        let password = || info.get("password").ok_or_else(|| failure("fe_sendauth: no password supplied"));
+        let password =
+            || info.get("password").ok_or_else(|| connection_failure("fe_sendauth: no password supplied"));
         loop {
-            match self.request()? {
-                (0, _) => return self.answer().map(drop),
+            match self.read_auth_request()? {
+                (0, _) => return self.read_result().map(drop),
                 (3, _) => self.send(Password::new(password()?.into()))?,
                 (5, salt) => {
                     self.send(Password::new(md5(&md5(password()?, user.as_bytes())["md5".len()..], &salt)))?
                 }
-                (10, _) => self.prove(password()?)?,
-                (method, _) => return Err(failure(format!("authentication method {method} not supported"))),
+                (10, _) => self.authenticate_scram(password()?)?,
+                (method, _) => {
+                    return Err(connection_failure(format!("authentication method {method} not supported")));
+                }
             }
             self.used_password = true;
         }
     }
 
-    fn request(&mut self) -> PgResult<(u32, Vec<u8>)> {
+    fn read_auth_request(&mut self) -> PgResult<(u32, Vec<u8>)> {
         match self.receive()? {
-            (b'R', body) => Ok((Fields(&body).u32()?, body[4..].to_vec())),
-            (b'E', report) => Err(failure(format!("FATAL:  {}", reported(&report)?.message()))),
-            _ => Err(violation()),
+            (b'R', body) => Ok((MessageReader(&body).u32()?, body[4..].to_vec())),
+            (b'E', report) => {
+                Err(connection_failure(format!("FATAL:  {}", parse_error_response(&report)?.message())))
+            }
+            _ => Err(protocol_violation()),
         }
     }
 
     /// Performs the SCRAM exchange (RFC 5802), without channel binding.
-    fn prove(&mut self, password: &str) -> PgResult<()> {
+    fn authenticate_scram(&mut self, password: &str) -> PgResult<()> {
         let client = ScramClientAuth::new(String::new(), password.into());
-        let (first, exchange) = client.build_client_first().map_err(failure)?;
+        let (first, exchange) = client.build_client_first().map_err(connection_failure)?;
         self.send(SASLInitialResponse::new("SCRAM-SHA-256".into(), Some(first.clone().into())))?;
-        let (11, challenge) = self.request()? else { return Err(violation()) };
+        let (11, challenge) = self.read_auth_request()? else { return Err(protocol_violation()) };
         if !is_valid_challenge(&first, text(&challenge)?) {
-            return Err(violation());
+            return Err(protocol_violation());
         }
-        let (last, exchange) = exchange.build_client_final(&challenge).map_err(|_| violation())?;
+        let (last, exchange) = exchange.build_client_final(&challenge).map_err(|_| protocol_violation())?;
         self.send(SASLResponse::new(last.into()))?;
-        match self.request()? {
+        match self.read_auth_request()? {
             (12, signature) if exchange.verify_server_final(&signature).is_ok() => Ok(()),
-            _ => Err(failure("incorrect server signature")),
+            _ => Err(connection_failure("incorrect server signature")),
         }
     }
 }

@@ -1,10 +1,13 @@
 //! Reads a query's results one statement at a time, optionally without blocking, as `dblink` requires.
 
-use super::{Fields, Remote, failure, reported, text, transport, violation};
+use super::{
+    MessageReader, RemoteConnection, connection_failure, parse_error_response, protocol_violation, text,
+    transport,
+};
 use pgwire::messages::copy::CopyFail;
 use pgwire::messages::simplequery::Query;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{TupleStore, Work};
+use redoubt_exec::{TupleStore, WorkLimits};
 use redoubt_functions::{Datum, memory};
 
 /// The result of one remote statement.
@@ -21,7 +24,7 @@ pub(crate) enum Outcome {
 
 /// The transaction status, parameter values and notifications that a server sends on its own initiative.
 #[derive(Default)]
-pub(crate) struct Reported {
+pub(crate) struct RemoteServerStatus {
     pub is_in_transaction: bool,
     pub date_style: String,
     pub interval_style: String,
@@ -29,9 +32,9 @@ pub(crate) struct Reported {
     pub notifications: Option<Vec<Vec<Datum>>>,
 }
 
-impl Reported {
-    pub(super) fn note(&mut self, kind: u8, body: &[u8]) -> PgResult<()> {
-        let mut fields = Fields(body);
+impl RemoteServerStatus {
+    pub(super) fn handle_message(&mut self, kind: u8, body: &[u8]) -> PgResult<()> {
+        let mut fields = MessageReader(body);
         match (kind, &mut self.notifications) {
             (b'Z', _) => self.is_in_transaction = fields.u8()? != b'I',
             (b'S', _) => match fields.string()? {
@@ -41,7 +44,7 @@ impl Reported {
             },
             (b'A', Some(kept)) => {
                 let process = Datum::Int4(fields.u32()?.cast_signed());
-                memory::keep_row(
+                memory::push_row_checked(
                     kept,
                     &[Datum::text(fields.string()?), process, Datum::text(fields.string()?)],
                 )?;
@@ -52,11 +55,11 @@ impl Reported {
     }
 }
 
-impl Remote {
+impl RemoteConnection {
     /// Sends a query. [`RemoteConnection::next_outcome`] must have read all results of the previous one.
     pub(crate) fn send_query(&mut self, sql: &str) -> PgResult<()> {
         if std::mem::replace(&mut self.is_busy, true) {
-            return Err(failure("another command is already in progress"));
+            return Err(connection_failure("another command is already in progress"));
         }
         // After a partly sent message the connection is unusable, so shut it down on error.
         self.send(Query::new(sql.into()))
@@ -64,11 +67,11 @@ impl Remote {
     }
 
     /// Waits for the next statement's result. Returns `None` after the last.
-    pub(crate) fn next_outcome(&mut self, work: &Work) -> PgResult<Option<Outcome>> {
+    pub(crate) fn next_outcome(&mut self, work: &WorkLimits) -> PgResult<Option<Outcome>> {
         let mut outcome = None;
         while self.is_busy {
             let (kind, body) = self.receive()?;
-            let mut fields = Fields(&body);
+            let mut fields = MessageReader(&body);
             match (kind, &mut outcome) {
                 (b'T', _) => {
                     outcome = Some(Outcome::Rows { columns: fields.u16()?.into(), rows: Box::default() })
@@ -79,22 +82,24 @@ impl Remote {
                     });
                     let row: Vec<_> = values.collect::<PgResult<_>>()?;
                     if row.len() != *columns {
-                        return Err(violation());
+                        return Err(protocol_violation());
                     }
                     rows.push_result(work, row)?;
                 }
                 (b'D', None) => {
-                    outcome = Some(Outcome::Failed(failure("an earlier call has read a part of the result")))
+                    outcome = Some(Outcome::Failed(connection_failure(
+                        "an earlier call has read a part of the result",
+                    )))
                 }
                 (b'C', Some(_)) => break,
                 (b'C', None) => return Ok(Some(Outcome::Command(fields.string()?.into()))),
-                (b'E', _) => return Ok(Some(Outcome::Failed(reported(&body)?))),
+                (b'E', _) => return Ok(Some(Outcome::Failed(parse_error_response(&body)?))),
                 (b'G', _) => self.send(CopyFail::new("dblink has no data to send".into()))?,
                 (b'H', _) => {
                     outcome = Some(Outcome::Failed(PgError::unsupported("COPY TO STDOUT through dblink")))
                 }
                 (b'D' | b'I' | b'S' | b'Z' | b'c' | b'd', _) => {}
-                _ => return Err(violation()),
+                _ => return Err(protocol_violation()),
             }
         }
         Ok(outcome)
@@ -105,8 +110,8 @@ impl Remote {
         // The number of unread input bytes known not to contain the end of a result.
         let mut checked = 0;
         loop {
-            self.whole_message()?;
-            while let Some(&[kind, a, b, c, d, ..]) = self.input.get(self.taken + checked..) {
+            self.complete_message_length()?;
+            while let Some(&[kind, a, b, c, d, ..]) = self.input.get(self.consumed + checked..) {
                 if matches!(kind, b'C' | b'E' | b'G' | b'Z') {
                     return Ok(false);
                 }
@@ -115,10 +120,10 @@ impl Remote {
                 }
                 checked += u32::from_be_bytes([a, b, c, d]) as usize + 1;
             }
-            let before = self.input.len() - self.taken;
-            self.stream.socket().set_nonblocking(true).map_err(failure)?;
+            let before = self.input.len() - self.consumed;
+            self.stream.socket().set_nonblocking(true).map_err(connection_failure)?;
             let read = self.read_some();
-            self.stream.socket().set_nonblocking(false).map_err(failure).and(read)?;
+            self.stream.socket().set_nonblocking(false).map_err(connection_failure).and(read)?;
             match self.input.len() - before {
                 0 => return Ok(self.is_busy),
                 _ => memory::check()?,

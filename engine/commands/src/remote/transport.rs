@@ -1,7 +1,7 @@
 //! Sockets to other servers, with optional TLS.
 
 use super::connect::connect;
-use super::{CLEARING_UP, ConnectionInfo, attempt, failure, violation};
+use super::{CLEANUP_TIMEOUT, ConnectionInfo, connection_failure, protocol_violation, try_io};
 use redoubt_error::PgResult;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The socket timeout, which is how long an interrupt may go unnoticed.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
+pub(super) const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const TLS_REQUEST: u32 = 80_877_103;
 const CANCEL_REQUEST: u32 = 80_877_102;
 
@@ -43,10 +43,10 @@ pub(super) enum Address {
 }
 
 impl Address {
-    pub(super) fn of(info: &ConnectionInfo) -> PgResult<Address> {
+    pub(super) fn from_info(info: &ConnectionInfo) -> PgResult<Address> {
         let port = info.get("port").unwrap_or("5432");
         let number = port.trim().parse().ok().filter(|port| *port > 0);
-        let port = number.ok_or_else(|| failure(format!("invalid port number: \"{port}\"")))?;
+        let port = number.ok_or_else(|| connection_failure(format!("invalid port number: \"{port}\"")))?;
         Ok(match info.get("hostaddr").or(info.get("host")) {
             Some(directory) if directory.starts_with('/') => {
                 Address::Unix(format!("{directory}/.s.PGSQL.{port}"))
@@ -72,27 +72,32 @@ pub(super) fn open(
 ) -> PgResult<Box<dyn Stream>> {
     let mode = info.get("sslmode").unwrap_or("prefer");
     if !["disable", "allow", "prefer", "require", "verify-ca", "verify-full"].contains(&mode) {
-        return Err(failure(format!("invalid sslmode value: \"{mode}\"")));
+        return Err(connection_failure(format!("invalid sslmode value: \"{mode}\"")));
     }
     let mut socket = connect(address, deadline)?;
-    socket.set_read_timeout(Some(LOOK)).and(socket.set_write_timeout(Some(LOOK))).map_err(failure)?;
+    socket
+        .set_read_timeout(Some(INTERRUPT_CHECK_INTERVAL))
+        .and(socket.set_write_timeout(Some(INTERRUPT_CHECK_INTERVAL)))
+        .map_err(connection_failure)?;
     let Address::Tcp(host, _) = address else { return Ok(Box::new(socket)) };
-    tune(&socket, info)?;
+    set_socket_options(&socket, info)?;
     if mode == "disable" {
         return Ok(Box::new(socket));
     }
     let mut answer = [0];
-    socket.write_all([8, TLS_REQUEST].map(u32::to_be_bytes).as_flattened()).map_err(failure)?;
-    until_done(deadline, || socket.read_exact(&mut answer))?;
+    socket.write_all([8, TLS_REQUEST].map(u32::to_be_bytes).as_flattened()).map_err(connection_failure)?;
+    retry_io(deadline, || socket.read_exact(&mut answer))?;
     match (answer[0], mode) {
         (b'N', "allow" | "prefer") => Ok(Box::new(socket)),
-        (b'N', _) => Err(failure("server does not support SSL, but SSL was required")),
+        (b'N', _) => Err(connection_failure("server does not support SSL, but SSL was required")),
         (b'S', _) => {
-            let name = ServerName::try_from(info.get("host").unwrap_or(host).to_owned()).map_err(failure)?;
-            let tls = ClientConnection::new(Arc::new(tls_config(info, mode)?), name).map_err(failure)?;
+            let name = ServerName::try_from(info.get("host").unwrap_or(host).to_owned())
+                .map_err(connection_failure)?;
+            let tls =
+                ClientConnection::new(Arc::new(tls_config(info, mode)?), name).map_err(connection_failure)?;
             Ok(Box::new(StreamOwned::new(tls, socket)))
         }
-        _ => Err(violation()),
+        _ => Err(protocol_violation()),
     }
 }
 
@@ -102,8 +107,8 @@ pub(super) fn cancel(server: &SockAddr, key: &[u8]) {
     let send = || {
         let mut socket = Socket::new(server.domain(), Type::STREAM, None)?;
         // The write timeout also applies to connecting.
-        socket.set_write_timeout(Some(CLEARING_UP / 2))?;
-        socket.set_read_timeout(Some(CLEARING_UP / 2))?;
+        socket.set_write_timeout(Some(CLEANUP_TIMEOUT / 2))?;
+        socket.set_read_timeout(Some(CLEANUP_TIMEOUT / 2))?;
         socket.connect(server)?;
         socket.write_all(&request)?;
         socket.read(&mut [0])
@@ -112,35 +117,32 @@ pub(super) fn cancel(server: &SockAddr, key: &[u8]) {
     let _outcome = redoubt_buffer::blocking(send);
 }
 
-pub(super) fn until_done<T>(
-    deadline: Option<Instant>,
-    mut call: impl FnMut() -> io::Result<T>,
-) -> PgResult<T> {
+pub(super) fn retry_io<T>(deadline: Option<Instant>, mut call: impl FnMut() -> io::Result<T>) -> PgResult<T> {
     loop {
-        if let Some(done) = attempt(deadline, &mut call)? {
+        if let Some(done) = try_io(deadline, &mut call)? {
             return Ok(done);
         }
     }
 }
 
-fn tune(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
+fn set_socket_options(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
     let probes =
         info.duration_s("keepalives_idle")?.into_iter().fold(TcpKeepalive::new(), TcpKeepalive::with_time);
     let probes =
         info.duration_s("keepalives_interval")?.into_iter().fold(probes, TcpKeepalive::with_interval);
     let probes = info.number("keepalives_count")?.into_iter().fold(probes, TcpKeepalive::with_retries);
     if info.get("keepalives") != Some("0") {
-        socket.set_tcp_keepalive(&probes).map_err(failure)?;
+        socket.set_tcp_keepalive(&probes).map_err(connection_failure)?;
     }
     let timeout = info.number("tcp_user_timeout")?.map(|ms| Duration::from_millis(ms.into()));
-    socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(failure)
+    socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(connection_failure)
 }
 
 fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
     let provider = Arc::new(crypto::ring::default_provider());
     let trusted = info.get("sslrootcert").map(certificates).transpose()?;
     if trusted.is_none() && mode.starts_with("verify") {
-        return Err(failure(format!("sslmode {mode} needs sslrootcert")));
+        return Err(connection_failure(format!("sslmode {mode} needs sslrootcert")));
     }
     let verifier = Verifier {
         trusted,
@@ -149,14 +151,15 @@ fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
     };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(failure)?;
+        .map_err(connection_failure)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match info.get("sslcert") {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let key =
-                pem(info.get("sslkey").unwrap_or(path), |bytes| PrivateKeyDer::from_pem_slice(bytes).ok())?;
-            builder.with_client_auth_cert(certificates(path)?, key).map_err(failure)?
+            let key = read_pem_file(info.get("sslkey").unwrap_or(path), |bytes| {
+                PrivateKeyDer::from_pem_slice(bytes).ok()
+            })?;
+            builder.with_client_auth_cert(certificates(path)?, key).map_err(connection_failure)?
         }
     };
     config.enable_sni = info.get("sslsni") != Some("0");
@@ -164,17 +167,17 @@ fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
 }
 
 fn certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
-    pem(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
+    read_pem_file(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
 }
 
 /// Reads and parses a PEM file. The error reveals nothing about the file's contents, because any foreign server's owner
 /// can choose the path.
-fn pem<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
+fn read_pem_file<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
     const MAX_BYTES: u64 = 4 << 20;
     let file =
         std::fs::metadata(path).ok().filter(|file| file.is_file() && (1..MAX_BYTES).contains(&file.len()));
     file.and_then(|_| parse(&std::fs::read(path).ok()?))
-        .ok_or_else(|| failure(format!("could not read PEM file \"{path}\"")))
+        .ok_or_else(|| connection_failure(format!("could not read PEM file \"{path}\"")))
 }
 
 /// Verifies the server's certificate to the extent that `sslmode` requires.

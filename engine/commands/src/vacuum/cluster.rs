@@ -2,10 +2,10 @@
 //! `cluster.c`).
 
 use super::full::move_table;
-use super::inform;
+use super::report_info;
 use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing};
 use crate::ddl::tables::truncate::check_storage_not_in_use;
-use crate::steps::Steps;
+use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgIndex;
 use redoubt_catalog::{Index, IndexMethod, Relation};
@@ -41,35 +41,35 @@ pub fn cluster_table(
     }
     let index = match index {
         Some(index) => named_index(&scope, &table, index)?,
-        None => remembered_index(&scope, &table)?,
+        None => previously_clustered_index(&scope, &table)?,
     };
     drop(scope);
     if table.kind == 'p' {
         return cluster_partitions(tx, verbose, &index);
     }
-    order_by_index(tx, verbose, &table, &index)
+    cluster_by_index(tx, verbose, &table, &index)
 }
 
 /// Clusters each partition that the user may maintain, by its own child index.
 fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgResult<()> {
-    tx.check_outside("CLUSTER")?;
+    tx.check_outside_block("CLUSTER")?;
     check_clusterable(index)?;
-    for (part, _) in StatementScope::current(tx)?.catalog().tree_of(index.oid)? {
+    for (part, _) in StatementScope::current(tx)?.catalog().all_inheritors(index.oid)? {
         let scope = StatementScope::current(tx)?;
         let Some(part) = scope.catalog().index_by_oid(part)? else { continue };
         let partition = scope.relation(part.table)?;
         if partition.kind == 'r' && may_cluster(&scope, &partition)? {
             tx.lock_relation(&scope, partition.oid, LockMode::AccessExclusive)?;
             drop(scope);
-            order_by_index(tx, verbose, &partition, &part)?;
+            cluster_by_index(tx, verbose, &partition, &part)?;
         }
     }
     Ok(())
 }
 
 /// Clusters all previously clustered tables, each in its own transaction.
-pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
-    steps.tx().check_outside("CLUSTER")?;
+pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<()> {
+    steps.tx().check_outside_block("CLUSTER")?;
     steps.tx().ensure_transaction()?;
     let scope = StatementScope::current(steps.tx())?;
     let mut indexes: Vec<PgIndex> = scope.catalog().scan()?;
@@ -98,7 +98,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
         let Some(index) = scope.catalog().index_by_oid(index)? else { continue };
         drop(scope);
         if index.row.indisclustered {
-            order_by_index(steps.tx(), verbose, &table, &index)?;
+            cluster_by_index(steps.tx(), verbose, &table, &index)?;
         }
     }
     Ok(())
@@ -106,7 +106,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
 
 /// Whether the user may cluster a table that the statement does not name explicitly. Otherwise it is skipped.
 fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
-    let may = scope.catalog().may_maintain(scope.facts().user_oid(), &table.class)?;
+    let may = scope.catalog().may_maintain(scope.session_info().user_oid(), &table.class)?;
     if !may && Behavior::MaintainPrivilege.is_on() {
         scope.tx.warn(code::WARNING, format!("permission denied to cluster \"{}\", skipping it", table.name));
     }
@@ -146,12 +146,12 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
     Ok(())
 }
 
-fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
+fn cluster_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     check_storage_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
     if table.kind == 't' {
         mark_clustered(tx, table, Some(index.oid))?;
-        return compact_long_values(tx, table);
+        return compact_toast_table(tx, table);
     }
     if is_built_in(table.oid) {
         // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be
@@ -160,7 +160,7 @@ fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &
     }
     if verbose {
         let schema = StatementScope::current(tx)?.open(table.oid)?.schema;
-        inform(tx, format!("clustering \"{schema}.{}\" using sequential scan and sort", table.name));
+        report_info(tx, format!("clustering \"{schema}.{}\" using sequential scan and sort", table.name));
     }
     mark_clustered(tx, table, Some(index.oid))?;
     move_table(tx, table.oid, Some(index.oid)).map(drop)
@@ -168,11 +168,11 @@ fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &
 
 /// Compacts a TOAST table by rewriting its owning table, since rows point directly to their TOASTed values. A system
 /// catalog's storage cannot be replaced, so it is vacuumed in place, as by VACUUM FULL.
-fn compact_long_values(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
+fn compact_toast_table(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
     let Some(owner) = StatementScope::current(tx)?.catalog().owner_of_toast(toast)? else { return Ok(()) };
     if owner.is_built_in() {
         let heap = StatementScope::current(tx)?.open(owner.oid)?.heap;
-        return redoubt_buffer::blocking(|| heap.vacuum_long_values(&tx.facts.backend, Default::default()));
+        return redoubt_buffer::blocking(|| heap.vacuum_toast(&tx.session_info.backend, Default::default()));
     }
     check_storage_not_in_use(tx, &owner, "CLUSTER")?;
     move_table(tx, owner.oid, None).map(drop)
@@ -196,7 +196,7 @@ fn named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> Pg
     })
 }
 
-fn remembered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Arc<Index>> {
+fn previously_clustered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Arc<Index>> {
     let mut indexes = scope.catalog().indexes_of(table)?.into_iter();
     indexes.find(|index| index.row.indisclustered).ok_or_else(|| {
         let message = format!("there is no previously clustered index for table \"{}\"", table.name);

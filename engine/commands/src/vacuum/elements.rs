@@ -15,30 +15,34 @@ const TEXT_EQUAL: Oid = 98;
 const FLOAT8_LESS: Oid = 672;
 const ELEMENTS_PER_TARGET: usize = 10;
 /// The maximum number of elements to sort. A larger sample is downsampled, to bound the time spent.
-const MAX_SORTED: usize = 1 << 20;
+const MAX_SORTED_ELEMENTS: usize = 1 << 20;
 
 /// Returns the type-specific statistics slots for a column. `values` must contain no NULLs.
-pub(super) fn slots(scope: &StatementScope<'_>, values: &[&Datum], target: usize) -> PgResult<Vec<Slot>> {
+pub(super) fn type_specific_slots(
+    scope: &StatementScope<'_>,
+    values: &[&Datum],
+    target: usize,
+) -> PgResult<Vec<Slot>> {
     Ok(match values.first() {
         Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
             operators if operators.less == 0 => Vec::new(),
-            operators => of_arrays(values, first.elem_type, operators.equal, target),
+            operators => array_slots(values, first.elem_type, operators.equal, target),
         },
-        Some(Datum::TsVector(_)) => Vec::from_iter(of_lexemes(values, target)),
+        Some(Datum::TsVector(_)) => Vec::from_iter(lexeme_slot(values, target)),
         Some(Datum::Range(first) | Datum::Multirange(first)) => {
             let range = scope.catalog().range_type(first.type_oid)?;
-            range.map_or(Vec::new(), |range| of_ranges(values, range.oid, first.order(), target))
+            range.map_or(Vec::new(), |range| range_slots(values, range.oid, first.order(), target))
         }
         _ => Vec::new(),
     })
 }
 
-fn of_arrays(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<Slot> {
+fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<Slot> {
     let arrays = values.iter().filter_map(|value| match value {
         Datum::Array(array) => Some(&array.elems[..]),
         _ => None,
     });
-    let arrays = thinned(arrays.collect());
+    let arrays = downsample(arrays.collect());
     let (mut all, mut counts) = (Vec::new(), Vec::new());
     for array in &arrays {
         let mut distinct = Vec::from_iter(array.iter().filter(|value| !value.is_null()));
@@ -65,12 +69,12 @@ fn of_arrays(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<
         .collect()
 }
 
-fn of_lexemes(values: &[&Datum], target: usize) -> Option<Slot> {
+fn lexeme_slot(values: &[&Datum], target: usize) -> Option<Slot> {
     let vectors = values.iter().filter_map(|value| match value {
         Datum::TsVector(vector) => Some(&vector.lexemes[..]),
         _ => None,
     });
-    let vectors = thinned(vectors.collect());
+    let vectors = downsample(vectors.collect());
     let mut all = Vec::from_iter(vectors.iter().copied().flatten().map(|lexeme| &*lexeme.text));
     all.sort_unstable_by_key(|text| (text.len(), *text));
     let (lexemes, shares) = most_common(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
@@ -78,8 +82,8 @@ fn of_lexemes(values: &[&Datum], target: usize) -> Option<Slot> {
     Some(Slot::new(KIND_ELEMENTS, TEXT_EQUAL, Some(shares), Some(lexemes)))
 }
 
-fn thinned<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
-    let step = rows.iter().map(|row| row.len()).sum::<usize>().div_ceil(MAX_SORTED);
+fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
+    let step = rows.iter().map(|row| row.len()).sum::<usize>().div_ceil(MAX_SORTED_ELEMENTS);
     rows.into_iter().step_by(step.max(1)).collect()
 }
 
@@ -96,7 +100,7 @@ fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Ve
 }
 
 /// Computes the bounds and length histograms of a range column. A multirange is treated as the range that covers it.
-fn of_ranges(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<Slot> {
+fn range_slots(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<Slot> {
     let joined = |from: &Span, to: &Span| Span { lower: from.lower.clone(), upper: to.upper.clone() };
     let mut by_lower = Vec::from_iter(values.iter().filter_map(|value| match value {
         Datum::Range(range) | Datum::Multirange(range) => {

@@ -3,9 +3,9 @@
 
 use crate::ddl::tables::statistics::objects_on;
 use redoubt_catalog::Relation;
-use redoubt_catalog::common_combinations::{Combination, CommonCombinations};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids as index;
+use redoubt_catalog::mcv_list::{McvItem, McvList};
 use redoubt_catalog::rows::{CatalogRow, PgStatistic};
 use redoubt_catalog::rows::{PgStatisticExt, PgStatisticExtData};
 use redoubt_catalog::split_expressions;
@@ -14,13 +14,13 @@ use redoubt_error::code;
 use redoubt_functions::{ArrayValue, Attribute, Datum, RecordValue, TupleDesc, compare};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::statistics::sampling::{Column, Rows};
+use redoubt_statement::statistics::sampling::{Column, RowSample};
 use redoubt_statement::stored_text::read_expression;
 use std::collections::HashMap;
 use std::hash::Hash;
 
 /// Values longer than this are excluded from lists of most common combinations.
-const WIDE_BYTES: usize = 1024;
+const MAX_VALUE_BYTES: usize = 1024;
 
 /// Returns the highest statistics target of the columns and statistics objects, which determines the sample size.
 pub(super) fn highest_target(
@@ -40,7 +40,7 @@ pub(super) fn analyze_objects(
     scope: &StatementScope<'_>,
     table: &Relation,
     columns: &[Column],
-    sample: &Rows,
+    sample: &RowSample,
     inherited: bool,
 ) -> PgResult<()> {
     for object in objects_on(scope, table.oid)?.iter().filter(|_| !sample.rows.is_empty()) {
@@ -65,7 +65,7 @@ pub(super) fn analyze_objects(
         if target == 0 {
             continue;
         }
-        let (desc, keys) = scope.tx.as_owner_of(table.oid, || keys_of(scope, table, object, sample))?;
+        let (desc, keys) = scope.tx.as_owner_of(table.oid, || project_keys(scope, table, object, sample))?;
         let data =
             PgStatisticExtData { stxdinherit: inherited, ..compute(scope, object, &desc, &keys, target)? };
         let ddl = Ddl::new(scope.store(), &scope.path);
@@ -79,19 +79,19 @@ pub(super) fn analyze_objects(
 }
 
 /// Projects the sample to one column for each of a statistics object's keys.
-fn keys_of(
+fn project_keys(
     scope: &StatementScope<'_>,
     table: &Relation,
     object: &PgStatisticExt,
-    sample: &Rows,
-) -> PgResult<(TupleDesc, Rows)> {
+    sample: &RowSample,
+) -> PgResult<(TupleDesc, RowSample)> {
     let texts = split_expressions(object.stxexprs.as_deref().unwrap_or_default());
     let exprs = texts.iter().map(|text| read_expression(scope, text, table)).collect::<PgResult<Vec<_>>>()?;
     let mut evaluator = crate::ddl::tables::rewrite::evaluator(scope, &exprs, &table.desc)?;
     let places = || object.stxkeys.iter().map(|attno| *attno as usize - 1);
     let mut rows = Vec::with_capacity(sample.rows.len());
     for row in &sample.rows {
-        scope.facts().backend.check_for_interrupts()?;
+        scope.session_info().backend.check_for_interrupts()?;
         scope.with_executor(|context| evaluator.evaluate(context, row))?;
         rows.push(
             places()
@@ -103,14 +103,14 @@ fn keys_of(
     }
     let computed = exprs.iter().map(|expr| Attribute::new("expr", expr.ty().type_oid));
     let attrs: Vec<_> = places().map(|at| table.desc.attrs[at].clone()).chain(computed).collect();
-    Ok((TupleDesc::new(attrs), Rows { rows, ..*sample }))
+    Ok((TupleDesc::new(attrs), RowSample { rows, ..*sample }))
 }
 
 fn compute(
     scope: &StatementScope<'_>,
     object: &PgStatisticExt,
     desc: &TupleDesc,
-    sample: &Rows,
+    sample: &RowSample,
     target: usize,
 ) -> PgResult<PgStatisticExtData> {
     let mut columns = Vec::new();
@@ -123,17 +123,17 @@ fn compute(
                 redoubt_access::value::encode(value, &mut bytes).map(|_| Some(bytes))
             }
         });
-        columns.push((attno, Groups::by(encoded.collect::<PgResult<Vec<_>>>()?)));
+        columns.push((attno, Groups::from_keys(encoded.collect::<PgResult<Vec<_>>>()?)));
     }
-    let mut survey = Survey {
+    let mut survey = CombinationAnalyzer {
         scope,
         columns: &columns,
         table_rows: sample.table_rows,
         distinct: Vec::new(),
         dependencies: Vec::new(),
     };
-    survey.extend(&[], &Groups::by(sample.rows.iter().map(|_| ())))?;
-    let kept = |kind, mut items: Vec<Item>| {
+    survey.analyze_supersets(&[], &Groups::from_keys(sample.rows.iter().map(|_| ())))?;
+    let kept = |kind, mut items: Vec<ColumnSetStatistic>| {
         items.sort_by_key(|(set, _)| set.len());
         let texts: Vec<_> =
             items.into_iter().map(|(_, text)| text).filter(|_| object.stxkind.contains(&kind)).collect();
@@ -149,15 +149,15 @@ fn compute(
         } else {
             Datum::Null
         },
-        stxdexpr: of_expressions(scope, desc, sample, object.stxkeys.len(), target)?,
+        stxdexpr: expression_statistics(scope, desc, sample, object.stxkeys.len(), target)?,
     })
 }
 
 /// Returns an array of `pg_statistic` rows for the expression keys, which start at index `first`.
-fn of_expressions(
+fn expression_statistics(
     scope: &StatementScope<'_>,
     desc: &TupleDesc,
-    sample: &Rows,
+    sample: &RowSample,
     first: usize,
     target: usize,
 ) -> PgResult<Datum> {
@@ -175,15 +175,11 @@ fn of_expressions(
     })
 }
 
-fn most_common(
-    desc: &TupleDesc,
-    sample: &Rows,
-    columns: &[(i16, Groups)],
-    target: usize,
-) -> CommonCombinations {
+fn most_common(desc: &TupleDesc, sample: &RowSample, columns: &[(i16, Groups)], target: usize) -> McvList {
     let types: Vec<_> = desc.attrs.iter().map(|key| key.type_oid).collect();
-    let mut groups = Groups::by(
-        (0..sample.rows.len()).map(|row| columns.iter().map(|(_, key)| key.of_row[row]).collect::<Vec<_>>()),
+    let mut groups = Groups::from_keys(
+        (0..sample.rows.len())
+            .map(|row| columns.iter().map(|(_, key)| key.group_of_row[row]).collect::<Vec<_>>()),
     );
     // A count is significant if its standard error, for sampling without replacement, is below 20% of it.
     let (seen, all) = (sample.rows.len() as f64, sample.table_rows);
@@ -191,11 +187,11 @@ fn most_common(
         if all > seen { seen * (all - seen) / (all - seen + 0.04 * seen * (all - 1.0)) } else { 0.0 };
     let mut items = Vec::new();
     for (row, values) in sample.rows.iter().enumerate() {
-        let count = std::mem::take(&mut groups.sizes[groups.of_row[row]]) as f64;
+        let count = std::mem::take(&mut groups.sizes[groups.group_of_row[row]]) as f64;
         if count >= enough.max(1.0) && values.iter().all(is_narrow) {
             let base_frequency =
-                columns.iter().map(|(_, key)| key.sizes[key.of_row[row]] as f64 / seen).product();
-            items.push(Combination { frequency: count / seen, base_frequency, values: values.clone() });
+                columns.iter().map(|(_, key)| key.sizes[key.group_of_row[row]] as f64 / seen).product();
+            items.push(McvItem { frequency: count / seen, base_frequency, values: values.clone() });
         }
     }
     items.sort_by(|a, b| {
@@ -208,46 +204,50 @@ fn most_common(
         })
     });
     items.truncate(target);
-    CommonCombinations { types, items }
+    McvList { types, items }
 }
 
 pub(super) fn is_narrow(value: &Datum) -> bool {
-    redoubt_access::value::encode_short(value, WIDE_BYTES).is_some()
+    redoubt_access::value::encode_short(value, MAX_VALUE_BYTES).is_some()
 }
 
 /// A set of columns, with the text of its statistic.
-type Item = (Vec<i16>, String);
+type ColumnSetStatistic = (Vec<i16>, String);
 
-struct Survey<'a> {
+struct CombinationAnalyzer<'a> {
     scope: &'a StatementScope<'a>,
     columns: &'a [(i16, Groups)],
     table_rows: f64,
-    distinct: Vec<Item>,
-    dependencies: Vec<Item>,
+    distinct: Vec<ColumnSetStatistic>,
+    dependencies: Vec<ColumnSetStatistic>,
 }
 
-impl Survey<'_> {
+impl CombinationAnalyzer<'_> {
     /// Computes statistics for every column set formed by adding later columns to `set`. There are at most eight
     /// columns.
-    fn extend(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
+    fn analyze_supersets(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);
         for (attno, column) in &self.columns[later..] {
-            self.scope.facts().backend.check_for_interrupts()?;
-            let (set, groups) =
-                ([set, &[*attno]].concat(), Groups::by(groups.of_row.iter().zip(&column.of_row)));
+            self.scope.session_info().backend.check_for_interrupts()?;
+            let (set, groups) = (
+                [set, &[*attno]].concat(),
+                Groups::from_keys(groups.group_of_row.iter().zip(&column.group_of_row)),
+            );
             let list = set.iter().map(i16::to_string).collect::<Vec<_>>().join(", ");
             if set.len() > 1 {
-                self.distinct
-                    .push((set.clone(), format!("\"{list}\": {:.0}", groups.in_table(self.table_rows))));
+                self.distinct.push((
+                    set.clone(),
+                    format!("\"{list}\": {:.0}", groups.estimate_distinct(self.table_rows)),
+                ));
             }
             for (implied, other) in self.columns.iter().filter(|(other, _)| !set.contains(other)) {
-                let degree = groups.determine(other);
+                let degree = groups.dependency_degree(other);
                 if degree > 0.0 {
                     self.dependencies.push((set.clone(), format!("\"{list} => {implied}\": {degree:.6}")));
                 }
             }
-            self.extend(&set, &groups)?;
+            self.analyze_supersets(&set, &groups)?;
         }
         Ok(())
     }
@@ -255,38 +255,39 @@ impl Survey<'_> {
 
 /// The sample's rows, grouped by equal values.
 struct Groups {
-    of_row: Vec<usize>,
+    group_of_row: Vec<usize>,
     sizes: Vec<usize>,
 }
 
 impl Groups {
-    fn by<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> Groups {
-        let (mut numbers, mut groups) = (HashMap::new(), Groups { of_row: Vec::new(), sizes: Vec::new() });
+    fn from_keys<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> Groups {
+        let (mut numbers, mut groups) =
+            (HashMap::new(), Groups { group_of_row: Vec::new(), sizes: Vec::new() });
         for key in keys {
             let number = *numbers.entry(key).or_insert(groups.sizes.len());
             groups.sizes.resize(numbers.len(), 0);
             groups.sizes[number] += 1;
-            groups.of_row.push(number);
+            groups.group_of_row.push(number);
         }
         groups
     }
 
     /// Estimates the number of groups in the whole table, using the Haas and Stokes estimator.
-    fn in_table(&self, table_rows: f64) -> f64 {
-        let (rows, seen) = (self.of_row.len() as f64, self.sizes.len() as f64);
+    fn estimate_distinct(&self, table_rows: f64) -> f64 {
+        let (rows, seen) = (self.group_of_row.len() as f64, self.sizes.len() as f64);
         let once = self.sizes.iter().filter(|size| **size == 1).count() as f64;
         (rows * seen / (rows - once + once * rows / table_rows)).min(table_rows).max(seen)
     }
 
     /// Returns the degree of functional dependency: the fraction of rows whose group has a single value in the other
     /// column.
-    fn determine(&self, other: &Groups) -> f64 {
+    fn dependency_degree(&self, other: &Groups) -> f64 {
         let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
-        for (&group, &value) in self.of_row.iter().zip(&other.of_row) {
+        for (&group, &value) in self.group_of_row.iter().zip(&other.group_of_row) {
             if *values[group].get_or_insert(value) != value {
                 agreeing[group] = 0;
             }
         }
-        agreeing.iter().sum::<usize>() as f64 / self.of_row.len() as f64
+        agreeing.iter().sum::<usize>() as f64 / self.group_of_row.len() as f64
     }
 }

@@ -2,11 +2,11 @@
 //! copied to new storage, in index order for CLUSTER, so that the old storage's free space is released. Versions keep
 //! their visibility information, so older snapshots see the same rows as before.
 
-use super::{Options, Target, inform, lock_target};
-use crate::ddl::index_builds::index_build::{report_scanned, tuple_of, with_sorted_keys};
+use super::{Options, Target, lock_target, report_info};
+use crate::ddl::index_builds::index_build::{as_tuple, report_scanned, with_sorted_keys};
 use crate::ddl::tables::rewrite::rebuild_indexes;
 use crate::ddl::tables::truncate::check_storage_not_in_use;
-use redoubt_access::{Rewrite, RowChain, RowVersions};
+use redoubt_access::{HeapRewrite, RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
@@ -29,7 +29,7 @@ const WRITING_NEW_HEAP: u32 = 4;
 const REBUILDING_INDEX: u32 = 6;
 
 /// The counts of row versions copied by a rewrite, and the table's previous size.
-pub(super) struct Moved {
+pub(super) struct RewriteCounts {
     live: u64,
     recently_dead: u64,
     old_pages: u32,
@@ -47,13 +47,13 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
     let scope = StatementScope::current(tx)?;
     let schema = scope.open(relation.oid)?.schema;
     if options.verbose {
-        inform(tx, format!("vacuuming \"{schema}.{}\"", relation.name));
+        report_info(tx, format!("vacuuming \"{schema}.{}\"", relation.name));
     }
     drop(scope);
     let moved = move_table(tx, relation.oid, None)?;
     tx.count_vacuum((relation.database, relation.oid), None, moved.recently_dead);
     if options.verbose {
-        inform(
+        report_info(
             tx,
             format!(
                 "\"{schema}.{}\": {} row versions moved out of {} pages, {} of them dead but not yet removable",
@@ -69,7 +69,7 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
 
 /// Copies an exclusively locked table to new storage, in the order of an index if one is given, and rebuilds its
 /// indexes.
-pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<Moved> {
+pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<RewriteCounts> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let first = [
@@ -78,46 +78,51 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
         (Param::CLUSTER_PHASE, SCANNING_HEAP),
         (Param::CLUSTER_HEAP_BLKS_TOTAL, scope.open(table)?.heap.nblocks()),
     ];
-    let _shown = tx.facts.backend.show_progress(Command::Cluster, table, &first);
+    let _shown = tx.session_info.backend.start_progress(Command::Cluster, table, &first);
     let moved =
         tx.as_owner_of(table, || redoubt_buffer::blocking(|| move_versions(&scope, &relation, order)))?;
     drop(scope);
-    tx.facts.backend.progress.set(Param::CLUSTER_PHASE, REBUILDING_INDEX);
+    tx.session_info.backend.progress.set(Param::CLUSTER_PHASE, REBUILDING_INDEX);
     rebuild_indexes(tx, table)?;
     crate::ddl::tables::toast::after_rewrite(tx, table)?;
     Ok(moved)
 }
 
 /// Whether the session is running VACUUM FULL.
-pub(super) fn is_under_way(tx: Transaction<'_>) -> bool {
-    let progress = &tx.facts.backend.progress;
-    progress.of(Command::Cluster).is_some() && progress.get(Param::CLUSTER_COMMAND) == i64::from(VACUUM_FULL)
+pub(super) fn is_in_vacuum_full(tx: Transaction<'_>) -> bool {
+    let progress = &tx.session_info.backend.progress;
+    progress.for_command(Command::Cluster).is_some()
+        && progress.get(Param::CLUSTER_COMMAND) == i64::from(VACUUM_FULL)
 }
 
-fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<Oid>) -> PgResult<Moved> {
+fn move_versions(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    order: Option<Oid>,
+) -> PgResult<RewriteCounts> {
     let old = scope.open(relation.oid)?;
     let options = old.insert_options().appending();
     let ddl = Ddl::new(scope.store(), &scope.path);
     let heap = scope.new_heap_for(relation.oid)?;
-    let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
-    let (mut version, progress) = (Vec::new(), &scope.tx.facts.backend.progress);
-    let mut rewrite = Rewrite::new(&heap, scope.tx.txn(), options);
+    let mut moved = RewriteCounts { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
+    let (mut version, progress) = (Vec::new(), &scope.tx.session_info.backend.progress);
+    let mut rewrite = HeapRewrite::new(&heap, scope.tx.txn(), options);
     let mut take = |row: RowChain<'_>| {
         for (at, bytes) in row.versions.iter().enumerate() {
             version.clear();
             version.extend_from_slice(bytes);
-            rewrite.insert(row.place_of(at), tuple_of(bytes)?, &mut version)?;
+            rewrite.insert(row.version_tid(at), as_tuple(bytes)?, &mut version)?;
         }
         progress.add(Param::CLUSTER_HEAP_TUPLES_WRITTEN, row.versions.len());
         let live = u64::from(row.live);
         moved.live += live;
         moved.recently_dead += row.versions.len() as u64 - live;
         match (moved.live + moved.recently_dead).is_multiple_of(ROWS_PER_CHECK) {
-            true => scope.facts().backend.check_for_interrupts(),
+            true => scope.session_info().backend.check_for_interrupts(),
             false => Ok(()),
         }
     };
-    let _reuse = redoubt_access::compression::Reuse::begin();
+    let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
     let mut rows = RowVersions::new(old.heap.clone(), scope.tx.txn());
     match order {
         None => {
@@ -139,7 +144,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
     }
     rewrite.finish()?;
     ddl.adopt_storage(relation.oid, heap.node())?;
-    ddl.note_in_relation(relation.oid, |row| {
+    ddl.update_relation_in_place(relation.oid, |row| {
         row.relpages = heap.nblocks() as i32;
         row.reltuples = moved.live as f32;
     })?;

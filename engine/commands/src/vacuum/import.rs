@@ -7,7 +7,7 @@
 mod arguments;
 
 use crate::ddl::objects::lookup::check_may_maintain;
-use arguments::{Arguments, invalid};
+use arguments::{Arguments, invalid_parameter};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{CatalogRow, PgAttribute, PgStatistic};
 use redoubt_catalog::{Relation, index_oids};
@@ -16,13 +16,13 @@ use redoubt_functions::types::{self, BOOL, FLOAT4, FLOAT4_ARRAY, INT2, INT4, TEX
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::env::StatementEnv as Env;
-use redoubt_statement::object_names::not_for;
+use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-const OF_RELATION: &[(&str, Oid)] = &[
+const RELATION_ARGUMENTS: &[(&str, Oid)] = &[
     ("schemaname", TEXT),
     ("relname", TEXT),
     ("relpages", INT4),
@@ -30,7 +30,7 @@ const OF_RELATION: &[(&str, Oid)] = &[
     ("relallvisible", INT4),
     ("relallfrozen", INT4),
 ];
-const OF_ATTRIBUTE: &[(&str, Oid)] = &[
+const ATTRIBUTE_ARGUMENTS: &[(&str, Oid)] = &[
     ("schemaname", TEXT),
     ("relname", TEXT),
     ("attname", TEXT),
@@ -69,18 +69,19 @@ const SLOTS: usize = 5;
 
 /// Implements `pg_restore_relation_stats`.
 pub fn restore_relation(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    set_sizes(env, &Arguments::from_pairs(env, context, OF_RELATION, args)?)
+    set_sizes(env, &Arguments::from_pairs(env, context, RELATION_ARGUMENTS, args)?)
 }
 
 /// Implements `pg_clear_relation_stats`.
 pub fn clear_relation(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let unknown = [Datum::Int4(0), Datum::Float4(-1.0), Datum::Int4(0), Datum::Int4(0)];
-    set_sizes(env, &Arguments::in_order(env, OF_RELATION, &[args, &unknown].concat())).map(|_| Datum::Void)
+    set_sizes(env, &Arguments::from_positional(env, RELATION_ARGUMENTS, &[args, &unknown].concat()))
+        .map(|_| Datum::Void)
 }
 
 /// Implements `pg_restore_attribute_stats`.
 pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let given = Arguments::from_pairs(env, context, OF_ATTRIBUTE, args)?;
+    let given = Arguments::from_pairs(env, context, ATTRIBUTE_ARGUMENTS, args)?;
     let relation = lock_named(env, &given)?;
     let scope = StatementScope::current(env.tx)?;
     let (mut column, key) = find_column(&scope, &relation, &given, "modify")?;
@@ -107,18 +108,18 @@ pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum
         let place = |wanted| {
             (FIRST_SLOT..FIRST_SLOT + SLOTS).find(|at| matches!(row[*at], Datum::Int2(own) if own == wanted))
         };
-        let at = place(kind)
-            .or_else(|| place(0))
-            .ok_or_else(|| invalid(format!("maximum number of statistics slots exceeded: {}", SLOTS + 1)))?;
+        let at = place(kind).or_else(|| place(0)).ok_or_else(|| {
+            invalid_parameter(format!("maximum number of statistics slots exceeded: {}", SLOTS + 1))
+        })?;
         row[at..].iter_mut().step_by(SLOTS).zip(slot).for_each(|(field, value)| *field = value);
     }
     Ddl::new(scope.store(), &scope.path).replace_statistics(&PgStatistic::from_datums(&row)?)?;
-    env.tx.txn().advance_command().map(|()| given.all_taken())
+    env.tx.txn().advance_command().map(|()| given.all_accepted())
 }
 
 /// Implements `pg_clear_attribute_stats`.
 pub fn clear_attribute(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let given = Arguments::in_order(env, OF_ATTRIBUTE, args);
+    let given = Arguments::from_positional(env, ATTRIBUTE_ARGUMENTS, args);
     let relation = lock_named(env, &given)?;
     given.required("attname")?;
     let scope = StatementScope::current(env.tx)?;
@@ -131,10 +132,10 @@ fn set_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
     let relation = lock_named(env, given)?;
     let rows = match given.get("reltuples") {
         Some(Datum::Float4(rows)) if !rows.is_finite() => {
-            given.skip(invalid("argument \"reltuples\" must be a finite value"))
+            given.skip(invalid_parameter("argument \"reltuples\" must be a finite value"))
         }
         Some(Datum::Float4(rows)) if *rows < -1.0 => {
-            given.skip(invalid("argument \"reltuples\" must not be less than -1.0"))
+            given.skip(invalid_parameter("argument \"reltuples\" must not be less than -1.0"))
         }
         Some(Datum::Float4(rows)) => Some(*rows),
         _ => None,
@@ -152,7 +153,7 @@ fn set_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
             }
         }
     })?;
-    env.tx.txn().advance_command().map(|()| given.all_taken())
+    env.tx.txn().advance_command().map(|()| given.all_accepted())
 }
 
 /// Locks the named relation in the same mode as ANALYZE. For an index, locks its table first.
@@ -171,7 +172,9 @@ fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
             scope.relation(catalog.index_by_oid(found.oid)?.map_or(found.oid, |index| index.table))?;
         if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
             let message = format!("cannot modify statistics for relation \"{}\"", table.name);
-            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(table.kind)));
+            return Err(
+                PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(table.kind))
+            );
         }
         if table.class.relisshared {
             return Err(PgError::new(
@@ -179,8 +182,8 @@ fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
                 "cannot modify statistics for shared relation",
             ));
         }
-        let database_owner = catalog.database_by_oid(env.facts.database)?.map_or(0, |row| row.datdba);
-        if !catalog.has_privileges_of(env.facts.user_oid(), database_owner)? {
+        let database_owner = catalog.database_by_oid(env.session_info.database)?.map_or(0, |row| row.datdba);
+        if !catalog.has_privileges_of(env.session_info.user_oid(), database_owner)? {
             check_may_maintain(&scope, &table)?;
         }
         if std::mem::replace(&mut locked, found.oid) == found.oid {
@@ -208,8 +211,8 @@ fn find_column(
         (None, Some(Datum::Int2(number))) => {
             columns.find(|row| row.attnum == *number).ok_or_else(|| number.to_string())
         }
-        (None, _) => return Err(invalid("must specify either \"attname\" or \"attnum\"")),
-        _ => return Err(invalid("cannot specify both \"attname\" and \"attnum\"")),
+        (None, _) => return Err(invalid_parameter("must specify either \"attname\" or \"attnum\"")),
+        _ => return Err(invalid_parameter("cannot specify both \"attname\" and \"attnum\"")),
     };
     let column = found.map_err(|name| {
         PgError::new(
@@ -247,7 +250,8 @@ fn read_slot(
     let (catalog, name, own) = (scope.catalog(), &column.attname, column.atttypid);
     let unfit = |message: String, [one, other]: [&str; 2]| {
         Ok(given.skip(
-            invalid(message).detail(format!("Cannot set STATISTIC_KIND_{one} or STATISTIC_KIND_{other}.")),
+            invalid_parameter(message)
+                .detail(format!("Cannot set STATISTIC_KIND_{one} or STATISTIC_KIND_{other}.")),
         ))
     };
     let base = catalog.base_type(own, -1)?.0;
@@ -291,7 +295,7 @@ fn read_slot(
     let Some(values) = values else { return Ok(None) };
     if kind == 1 && values.as_array()?.elems.len() != numbers.as_array()?.elems.len() {
         let reason = "incorrect number of elements (same as \"most_common_freqs\" required)";
-        return Ok(given.skip(invalid(format!("could not parse \"most_common_vals\": {reason}"))));
+        return Ok(given.skip(invalid_parameter(format!("could not parse \"most_common_vals\": {reason}"))));
     }
     Ok(Some([Datum::Int2(kind), Datum::Oid(operator), Datum::Oid(collation), numbers, values]))
 }

@@ -7,7 +7,7 @@ use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::statistics::sampling::{Column, Rows};
+use redoubt_statement::statistics::sampling::{Column, RowSample};
 use redoubt_statement::stored_text::read_expression;
 
 /// Stores statistics for the expressions among an index's `columns`, and returns its estimated number of rows.
@@ -16,7 +16,7 @@ pub(super) fn analyze_index(
     table: &Relation,
     index: &Index,
     columns: &[Column],
-    sample: &Rows,
+    sample: &RowSample,
 ) -> PgResult<f64> {
     // Skip an invalid index, which may be invalid because its expression fails.
     if sample.rows.is_empty() || !index.row.indisvalid {
@@ -31,7 +31,7 @@ pub(super) fn analyze_index(
     for &Column { attno, target } in columns.iter().filter(|_| !covered.is_empty()) {
         let Some(text) = &index.columns[attno as usize - 1].expression else { continue };
         let (desc, rows) = evaluate(scope, table, text, &covered)?;
-        let values = Rows { rows, table_rows, ..*sample };
+        let values = RowSample { rows, table_rows, ..*sample };
         let row = statistics_row(scope, (index.oid, attno), &desc, &Column { attno: 1, target }, &values)?;
         Ddl::new(scope.store(), &scope.path).replace_statistics(&row)?;
     }
@@ -51,7 +51,7 @@ fn evaluate(
             Attribute { collation: expr.ty().collation, ..Attribute::new("expr", expr.ty().type_oid) };
         let mut evaluator = evaluator(scope, &[expr], &table.desc)?;
         let values = rows.iter().map(|row| {
-            scope.facts().backend.check_for_interrupts()?;
+            scope.session_info().backend.check_for_interrupts()?;
             scope.with_executor(|context| evaluator.evaluate(context, row))?;
             Ok(vec![evaluator.output(0).clone()])
         });

@@ -2,18 +2,18 @@
 //! `pg_class`.
 
 use super::tree::{analyze_tree, schema_of};
-use super::{Options, Target, inform, lock_target};
+use super::{Options, Target, lock_target, report_info};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
-use redoubt_functions::extension::{self, Code, SUMMARY_KIND};
+use redoubt_functions::extension::{self, ExtensionSymbol, SUMMARY_KIND};
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::statistics::column_statistics::ColumnStatistics;
-use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
+use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, RowSample};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
@@ -33,8 +33,8 @@ const COMPUTING: u32 = 3;
 const COMPUTING_EXTENDED: u32 = 4;
 
 pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
-    if tx.facts.backend.progress.of(Command::Analyze).is_some()
-        || super::full::is_under_way(tx) && tx.refuses(Leniency::AnalyzeInVacuumFull)
+    if tx.session_info.backend.progress.for_command(Command::Analyze).is_some()
+        || super::full::is_in_vacuum_full(tx) && tx.rejects(Leniency::AnalyzeInVacuumFull)
     {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -50,14 +50,14 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     }
     let began = std::time::Instant::now();
     let (backend, phase) =
-        (&tx.facts.backend, if relation.kind == 'p' { SAMPLING_INHERITED } else { SAMPLING });
-    let _shown = backend.show_progress(Command::Analyze, relation.oid, &[(Param::ANALYZE_PHASE, phase)]);
+        (&tx.session_info.backend, if relation.kind == 'p' { SAMPLING_INHERITED } else { SAMPLING });
+    let _shown = backend.start_progress(Command::Analyze, relation.oid, &[(Param::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
     let columns = columns_to_analyze(tx, &relation, &target.columns);
     if relation.kind == 'p' {
         if options.verbose {
             let place = format!("{}.{}", schema_of(&scope, &relation)?, relation.name);
-            inform(tx, format!("analyzing \"{place}\" inheritance tree"));
+            report_info(tx, format!("analyzing \"{place}\" inheritance tree"));
         }
         let rows = analyze_tree(&scope, &relation, &columns, options)?;
         // A partitioned table has no pages, which PostgreSQL records as -1.
@@ -71,8 +71,8 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     let rows = redoubt_buffer::blocking(|| tx.sample(&scope, &relation, most * ROWS_PER_TARGET))?;
     if options.verbose {
         let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
-        inform(tx, format!("analyzing \"{place}\""));
-        inform(
+        report_info(tx, format!("analyzing \"{place}\""));
+        report_info(
             tx,
             format!(
                 "\"{}\": {} rows in sample, {:.0} estimated total rows in {} pages",
@@ -129,7 +129,7 @@ pub(super) fn store_statistics(
     scope: &StatementScope<'_>,
     relation: &Relation,
     column: &Column,
-    rows: &Rows,
+    rows: &RowSample,
     inherited: bool,
 ) -> PgResult<()> {
     let attno = column.attno;
@@ -222,7 +222,7 @@ pub(super) fn statistics_row(
     (table, attno): (Oid, i16),
     desc: &TupleDesc,
     column: &Column,
-    rows: &Rows,
+    rows: &RowSample,
 ) -> PgResult<PgStatistic> {
     let at = column.attno as usize - 1;
     let (attribute, statistics) = (&desc.attrs[at], &scope.tx.column_statistics(scope, desc, column, rows)?);
@@ -240,11 +240,13 @@ pub(super) fn statistics_row(
         slots.add(Slot::new(KIND_CORRELATION, operators.less, Some(vec![correlation]), None));
     }
     let values = Vec::from_iter(rows.rows.iter().map(|row| &row[at]).filter(|value| !value.is_null()));
-    super::elements::slots(scope, &values, column.target)?.into_iter().for_each(|slot| slots.add(slot));
+    super::elements::type_specific_slots(scope, &values, column.target)?
+        .into_iter()
+        .for_each(|slot| slots.add(slot));
     let catalog = scope.catalog();
-    let analyzer = catalog.type_must(attribute.type_oid)?.typanalyze;
-    if let Some(Code::Analyze(summarize)) =
-        catalog.proc_by_oid(analyzer)?.and_then(|proc| extension::code(&proc.prosrc))
+    let analyzer = catalog.require_type(attribute.type_oid)?.typanalyze;
+    if let Some(ExtensionSymbol::Analyze(summarize)) =
+        catalog.proc_by_oid(analyzer)?.and_then(|proc| extension::lookup_symbol(&proc.prosrc))
     {
         slots.add(Slot {
             kind: SUMMARY_KIND,

@@ -2,14 +2,14 @@
 //! (PostgreSQL's `acquire_inherited_sample_rows`).
 
 use super::sample::store_statistics;
-use super::{Options, inform};
+use super::{Options, report_info};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::Datum;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
+use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, RowSample};
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) fn analyze_tree(
     options: Options,
 ) -> PgResult<f64> {
     let mut tables = Vec::new();
-    let list = || Ok(scope.catalog().tree_of(root.oid)?.iter().map(|(oid, _)| *oid).collect());
+    let list = || Ok(scope.catalog().all_inheritors(root.oid)?.iter().map(|(oid, _)| *oid).collect());
     let tree = scope.lock_listed(LockMode::AccessShare, list)?;
     for oid in &tree {
         let table = scope.relation(*oid)?;
@@ -40,7 +40,7 @@ pub(super) fn analyze_tree(
     if tree.len() == 1 {
         if options.verbose {
             let schema = schema_of(scope, root)?;
-            inform(
+            report_info(
                 scope.tx,
                 format!(
                     "skipping analyze of \"{schema}.{}\" inheritance tree --- this inheritance tree contains no \
@@ -67,14 +67,14 @@ fn sample_tree(
     root: &Relation,
     tables: &[Arc<Relation>],
     columns: &[Column],
-) -> PgResult<Rows> {
+) -> PgResult<RowSample> {
     let most = super::extended::highest_target(scope, root, columns)? * ROWS_PER_TARGET;
     let mut sizes = Vec::with_capacity(tables.len());
     for table in tables {
         sizes.push(scope.open(table.oid)?.heap.nblocks());
     }
     let pages: u32 = sizes.iter().sum();
-    let mut all = Rows { rows: Vec::new(), table_rows: 0.0, pages };
+    let mut all = RowSample { rows: Vec::new(), table_rows: 0.0, pages };
     for (table, size) in tables.iter().zip(sizes).filter(|(_, size)| *size > 0) {
         let share = (most as f64 * f64::from(size) / f64::from(pages)).round() as usize;
         let own = scope.tx.sample(scope, table, share.max(1))?;

@@ -11,8 +11,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 
 /// The thresholds for attempting truncation (PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`).
-const ENOUGH_PAGES: u32 = 1000;
-const ENOUGH_FRACTION: u32 = 16;
+const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
+const TRUNCATE_FRACTION: u32 = 16;
 /// The maximum number of pages truncated per lock acquisition.
 const BATCH_PAGES: u32 = 1024;
 /// How many times the lock is retried between batches, at `RETRY_INTERVAL`, as in PostgreSQL.
@@ -28,7 +28,7 @@ pub(super) fn truncate_tail(
     heap: &Heap,
 ) -> PgResult<u32> {
     let empty = stats.empty_tail_pages;
-    if empty < ENOUGH_PAGES && empty < stats.pages / ENOUGH_FRACTION {
+    if empty < TRUNCATE_MINIMUM_PAGES && empty < stats.pages / TRUNCATE_FRACTION {
         return Ok(0);
     }
     let (txn, mut removed) = (tx.txn(), 0);
@@ -60,13 +60,13 @@ pub(super) fn truncate_tail(
 
 fn try_lock(tx: Transaction<'_>, tag: LockTag, mut retries: u32) -> PgResult<LockOutcome> {
     loop {
-        tx.facts.backend.check_for_interrupts()?;
+        tx.session_info.backend.check_for_interrupts()?;
         let outcome = tx.txn().lock(tag, LockMode::AccessExclusive, LockWait::NoWait)?;
         if outcome != LockOutcome::NotAvailable || retries == 0 {
             return Ok(outcome);
         }
         retries -= 1;
         let until = Instant::now() + RETRY_INTERVAL;
-        redoubt_buffer::blocking(|| tx.facts.backend.interrupts().wait(Some(until), || false));
+        redoubt_buffer::blocking(|| tx.session_info.backend.interrupts().wait(Some(until), || false));
     }
 }

@@ -68,7 +68,7 @@ pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> 
             };
         }
         Datum::Jsonb(value) => return jsonb_subscript(value, op, value_of),
-        _ if op.slice => return Err(no_fixed_slices()),
+        _ if op.slice => return Err(fixed_slice_error()),
         fixed => {
             return match op.indexes[..] {
                 [(_, Some(index))] => match value_of(index) {
@@ -127,7 +127,7 @@ fn jsonb_subscript<'v>(
 }
 
 /// Returns the `0A000` error for slicing a fixed-length array, with PostgreSQL's message.
-pub(super) fn no_fixed_slices() -> PgError {
+pub(super) fn fixed_slice_error() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
 
@@ -141,7 +141,7 @@ pub(super) fn compare(
     let (scalar, array) = (&frame[op.args.index()], &frame[op.array.index()]);
     let set = op
         .hashed
-        .and_then(|(type_oid, cache)| ArrayCache::meet(&mut caches[cache as usize], type_oid, array));
+        .and_then(|(type_oid, cache)| ArrayCache::set_for(&mut caches[cache as usize], type_oid, array));
     compare_with_elements(op, context, scalar, array, set)
 }
 

@@ -33,7 +33,7 @@ impl ElementSet {
     }
 
     /// Returns the indices of the elements that may equal a value.
-    fn places(&self, value: &Datum) -> impl Iterator<Item = usize> {
+    fn candidate_indices(&self, value: &Datum) -> impl Iterator<Item = usize> {
         let wanted = hash(self.type_oid, value);
         let first = self.hashes.partition_point(|(hash, _)| *hash < wanted);
         self.hashes[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, at)| *at)
@@ -54,7 +54,7 @@ pub(crate) struct ArrayCache {
 
 impl ArrayCache {
     /// Records a search of `array`, and returns its hash set if it has been searched often enough in succession.
-    pub(super) fn meet<'c>(
+    pub(super) fn set_for<'c>(
         cache: &'c mut Option<Self>,
         type_oid: Oid,
         array: &Datum,
@@ -92,7 +92,7 @@ pub fn compare_with_elements(
     }
     let mut unknown = set.is_some_and(|set| set.hashes.len() < elements.len());
     let places: &mut dyn Iterator<Item = usize> = match set {
-        Some(set) => &mut set.places(scalar),
+        Some(set) => &mut set.candidate_indices(scalar),
         None => &mut (0..elements.len()),
     };
     let mut pair = [scalar.clone(), Datum::Null];

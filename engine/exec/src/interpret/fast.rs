@@ -17,13 +17,15 @@ pub fn apply(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
         return Ok(Datum::Null);
     }
     match op {
-        FastOp::Int(comparison) => Ok(compared(comparison, int(left)?.cmp(&int(right)?))),
-        FastOp::Int4Add => int4(left, right, i32::checked_add),
-        FastOp::Int4Sub => int4(left, right, i32::checked_sub),
-        FastOp::Int4Mul => int4(left, right, i32::checked_mul),
-        FastOp::Int8Add => int8(left, right, i64::checked_add),
-        FastOp::Int8Sub => int8(left, right, i64::checked_sub),
-        FastOp::Int8Mul => int8(left, right, i64::checked_mul),
+        FastOp::Int(comparison) => {
+            Ok(comparison_datum(comparison, expect_integer(left)?.cmp(&expect_integer(right)?)))
+        }
+        FastOp::Int4Add => int4_op(left, right, i32::checked_add),
+        FastOp::Int4Sub => int4_op(left, right, i32::checked_sub),
+        FastOp::Int4Mul => int4_op(left, right, i32::checked_mul),
+        FastOp::Int8Add => int8_op(left, right, i64::checked_add),
+        FastOp::Int8Sub => int8_op(left, right, i64::checked_sub),
+        FastOp::Int8Mul => int8_op(left, right, i64::checked_mul),
         _ => apply_other(op, left, right),
     }
 }
@@ -33,35 +35,35 @@ fn apply_other(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
         (FastOp::Text(comparison), Datum::Text(left), Datum::Text(right)) => match comparison {
             Comparison::Eq => Datum::Bool(left == right),
             Comparison::Ne => Datum::Bool(left != right),
-            _ => compared(comparison, left.as_bytes().cmp(right.as_bytes())),
+            _ => comparison_datum(comparison, left.as_bytes().cmp(right.as_bytes())),
         },
         (FastOp::Oid(comparison), Datum::Oid(left), Datum::Oid(right)) => {
-            compared(comparison, left.cmp(right))
+            comparison_datum(comparison, left.cmp(right))
         }
         (FastOp::Date(comparison), Datum::Date(left), Datum::Date(right)) => {
-            compared(comparison, left.cmp(right))
+            comparison_datum(comparison, left.cmp(right))
         }
         (FastOp::Timestamp(comparison), Datum::Timestamp(left), Datum::Timestamp(right))
         | (FastOp::Timestamp(comparison), Datum::TimestampTz(left), Datum::TimestampTz(right)) => {
-            compared(comparison, left.cmp(right))
+            comparison_datum(comparison, left.cmp(right))
         }
         (FastOp::Float(comparison), Datum::Float8(left), Datum::Float8(right)) => {
-            compared(comparison, compare::cmp_float(*left, *right))
+            comparison_datum(comparison, compare::cmp_float(*left, *right))
         }
         (FastOp::Bool(comparison), Datum::Bool(left), Datum::Bool(right)) => {
-            compared(comparison, left.cmp(right))
+            comparison_datum(comparison, left.cmp(right))
         }
         (_, left, _) => return Err(left.mismatch("an operand of a fast operator")),
     })
 }
 
 #[inline]
-fn compared(comparison: Comparison, order: Ordering) -> Datum {
-    Datum::Bool(holds(comparison, order))
+fn comparison_datum(comparison: Comparison, order: Ordering) -> Datum {
+    Datum::Bool(satisfies(comparison, order))
 }
 
 #[inline]
-fn holds(comparison: Comparison, order: Ordering) -> bool {
+fn satisfies(comparison: Comparison, order: Ordering) -> bool {
     // One bit each for less, equal and greater, so that this is a table lookup and not a branch.
     let passing: u8 = match comparison {
         Comparison::Eq => 0b010,
@@ -81,26 +83,30 @@ pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]
     let (left, right) = (&frame[left.index()], &frame[right.index()]);
     let out = out.index();
     match (op, left, right) {
-        (FastOp::Int(how), ..) => put!(frame[out], Bool, holds(how, word(left)?.cmp(&word(right)?))),
-        (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
+        (FastOp::Int(how), ..) => put!(frame[out], Bool, satisfies(how, as_i64(left)?.cmp(&as_i64(right)?))),
+        (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => {
+            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
+        }
         (FastOp::Timestamp(how), Datum::Timestamp(a), Datum::Timestamp(b))
         | (FastOp::Timestamp(how), Datum::TimestampTz(a), Datum::TimestampTz(b)) => {
-            put!(frame[out], Bool, holds(how, a.cmp(b)))
+            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
         }
         (FastOp::Text(how @ (Comparison::Eq | Comparison::Ne)), Datum::Text(a), Datum::Text(b)) => {
             put!(frame[out], Bool, (a == b) == (how == Comparison::Eq));
         }
-        (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
-        (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => {
-            put!(frame[out], Bool, holds(how, a.partial_cmp(b)?))
+        (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => {
+            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
         }
-        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
+        (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => {
+            put!(frame[out], Bool, satisfies(how, a.partial_cmp(b)?))
+        }
+        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(frame[out], Bool, satisfies(how, a.cmp(b))),
         (FastOp::Int4Add, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_add(*b)?),
         (FastOp::Int4Sub, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_sub(*b)?),
         (FastOp::Int4Mul, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_mul(*b)?),
-        (FastOp::Int8Add, ..) => put!(frame[out], Int8, word(left)?.checked_add(word(right)?)?),
-        (FastOp::Int8Sub, ..) => put!(frame[out], Int8, word(left)?.checked_sub(word(right)?)?),
-        (FastOp::Int8Mul, ..) => put!(frame[out], Int8, word(left)?.checked_mul(word(right)?)?),
+        (FastOp::Int8Add, ..) => put!(frame[out], Int8, as_i64(left)?.checked_add(as_i64(right)?)?),
+        (FastOp::Int8Sub, ..) => put!(frame[out], Int8, as_i64(left)?.checked_sub(as_i64(right)?)?),
+        (FastOp::Int8Mul, ..) => put!(frame[out], Int8, as_i64(left)?.checked_mul(as_i64(right)?)?),
         _ => return None,
     }
     Some(())
@@ -108,7 +114,7 @@ pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]
 
 /// Returns an integer of any width as `i64`.
 #[inline(always)]
-fn word(value: &Datum) -> Option<i64> {
+fn as_i64(value: &Datum) -> Option<i64> {
     match *value {
         Datum::Int4(value) => Some(value.into()),
         Datum::Int8(value) => Some(value),
@@ -118,12 +124,12 @@ fn word(value: &Datum) -> Option<i64> {
 }
 
 #[inline]
-fn int(value: &Datum) -> PgResult<i64> {
-    word(value).ok_or_else(|| value.mismatch("an integer"))
+fn expect_integer(value: &Datum) -> PgResult<i64> {
+    as_i64(value).ok_or_else(|| value.mismatch("an integer"))
 }
 
 #[inline]
-fn int4(left: &Datum, right: &Datum, op: fn(i32, i32) -> Option<i32>) -> PgResult<Datum> {
+fn int4_op(left: &Datum, right: &Datum, op: fn(i32, i32) -> Option<i32>) -> PgResult<Datum> {
     let (Datum::Int4(left), Datum::Int4(right)) = (left, right) else {
         return Err(left.mismatch("int4"));
     };
@@ -131,8 +137,8 @@ fn int4(left: &Datum, right: &Datum, op: fn(i32, i32) -> Option<i32>) -> PgResul
 }
 
 #[inline]
-fn int8(left: &Datum, right: &Datum, op: fn(i64, i64) -> Option<i64>) -> PgResult<Datum> {
-    op(int(left)?, int(right)?).map(Datum::Int8).ok_or_else(|| out_of_range("bigint"))
+fn int8_op(left: &Datum, right: &Datum, op: fn(i64, i64) -> Option<i64>) -> PgResult<Datum> {
+    op(expect_integer(left)?, expect_integer(right)?).map(Datum::Int8).ok_or_else(|| out_of_range("bigint"))
 }
 
 #[cold]
@@ -146,35 +152,35 @@ mod tests {
     use redoubt_functions::{CallContext, PlainEnv, builtin, types};
 
     /// The functions that have a fast step, by OID and C symbol, with the kinds of sample operands to test.
-    const COVERED: &[(u32, &str, Kind, Kind)] = &[
-        (65, "int4eq", Kind::Int4, Kind::Int4),
-        (66, "int4lt", Kind::Int4, Kind::Int4),
-        (144, "int4ne", Kind::Int4, Kind::Int4),
-        (147, "int4gt", Kind::Int4, Kind::Int4),
-        (149, "int4le", Kind::Int4, Kind::Int4),
-        (150, "int4ge", Kind::Int4, Kind::Int4),
-        (177, "int4pl", Kind::Int4, Kind::Int4),
-        (181, "int4mi", Kind::Int4, Kind::Int4),
-        (141, "int4mul", Kind::Int4, Kind::Int4),
-        (463, "int8pl", Kind::Int8, Kind::Int8),
-        (464, "int8mi", Kind::Int8, Kind::Int8),
-        (465, "int8mul", Kind::Int8, Kind::Int8),
-        (467, "int8eq", Kind::Int8, Kind::Int8),
-        (1274, "int84pl", Kind::Int8, Kind::Int4),
-        (1278, "int48pl", Kind::Int4, Kind::Int8),
-        (1275, "int84mi", Kind::Int8, Kind::Int4),
-        (1280, "int48mul", Kind::Int4, Kind::Int8),
-        (852, "int48eq", Kind::Int4, Kind::Int8),
-        (1852, "int28lt", Kind::Int2, Kind::Int8),
-        (63, "int2eq", Kind::Int2, Kind::Int2),
-        (67, "texteq", Kind::Text, Kind::Text),
-        (740, "text_lt", Kind::Text, Kind::Text),
-        (743, "text_ge", Kind::Text, Kind::Text),
-        (84, "boolne", Kind::Bool, Kind::Bool),
+    const FAST_FUNCTIONS: &[(u32, &str, SampleKind, SampleKind)] = &[
+        (65, "int4eq", SampleKind::Int4, SampleKind::Int4),
+        (66, "int4lt", SampleKind::Int4, SampleKind::Int4),
+        (144, "int4ne", SampleKind::Int4, SampleKind::Int4),
+        (147, "int4gt", SampleKind::Int4, SampleKind::Int4),
+        (149, "int4le", SampleKind::Int4, SampleKind::Int4),
+        (150, "int4ge", SampleKind::Int4, SampleKind::Int4),
+        (177, "int4pl", SampleKind::Int4, SampleKind::Int4),
+        (181, "int4mi", SampleKind::Int4, SampleKind::Int4),
+        (141, "int4mul", SampleKind::Int4, SampleKind::Int4),
+        (463, "int8pl", SampleKind::Int8, SampleKind::Int8),
+        (464, "int8mi", SampleKind::Int8, SampleKind::Int8),
+        (465, "int8mul", SampleKind::Int8, SampleKind::Int8),
+        (467, "int8eq", SampleKind::Int8, SampleKind::Int8),
+        (1274, "int84pl", SampleKind::Int8, SampleKind::Int4),
+        (1278, "int48pl", SampleKind::Int4, SampleKind::Int8),
+        (1275, "int84mi", SampleKind::Int8, SampleKind::Int4),
+        (1280, "int48mul", SampleKind::Int4, SampleKind::Int8),
+        (852, "int48eq", SampleKind::Int4, SampleKind::Int8),
+        (1852, "int28lt", SampleKind::Int2, SampleKind::Int8),
+        (63, "int2eq", SampleKind::Int2, SampleKind::Int2),
+        (67, "texteq", SampleKind::Text, SampleKind::Text),
+        (740, "text_lt", SampleKind::Text, SampleKind::Text),
+        (743, "text_ge", SampleKind::Text, SampleKind::Text),
+        (84, "boolne", SampleKind::Bool, SampleKind::Bool),
     ];
 
     #[derive(Clone, Copy, PartialEq)]
-    enum Kind {
+    enum SampleKind {
         Int2,
         Int4,
         Int8,
@@ -182,21 +188,23 @@ mod tests {
         Bool,
     }
 
-    fn samples(kind: Kind) -> (u32, Vec<Datum>) {
+    fn samples(kind: SampleKind) -> (u32, Vec<Datum>) {
         match kind {
-            Kind::Int2 => (types::INT2, [-5, 0, 7, i16::MAX].map(Datum::Int2).into()),
-            Kind::Int4 => (types::INT4, [i32::MIN, -1, 0, 1, 7, i32::MAX].map(Datum::Int4).into()),
-            Kind::Int8 => (types::INT8, [i64::MIN, -1, 0, 7, 1 << 40, i64::MAX].map(Datum::Int8).into()),
-            Kind::Text => (types::TEXT, ["", "a", "ab", "é", "b"].map(Datum::text).into()),
-            Kind::Bool => (types::BOOL, vec![Datum::Bool(false), Datum::Bool(true)]),
+            SampleKind::Int2 => (types::INT2, [-5, 0, 7, i16::MAX].map(Datum::Int2).into()),
+            SampleKind::Int4 => (types::INT4, [i32::MIN, -1, 0, 1, 7, i32::MAX].map(Datum::Int4).into()),
+            SampleKind::Int8 => {
+                (types::INT8, [i64::MIN, -1, 0, 7, 1 << 40, i64::MAX].map(Datum::Int8).into())
+            }
+            SampleKind::Text => (types::TEXT, ["", "a", "ab", "é", "b"].map(Datum::text).into()),
+            SampleKind::Bool => (types::BOOL, vec![Datum::Bool(false), Datum::Bool(true)]),
         }
     }
 
     #[test]
-    fn fast_operators_are_their_functions() {
+    fn fast_operators_match_their_functions() {
         let env = PlainEnv::default();
-        for &(oid, symbol, left_kind, right_kind) in COVERED {
-            let op = FastOp::of_function(oid).unwrap_or_else(|| panic!("{symbol} has a step"));
+        for &(oid, symbol, left_kind, right_kind) in FAST_FUNCTIONS {
+            let op = FastOp::from_function(oid).unwrap_or_else(|| panic!("{symbol} has a step"));
             let Some(function) = builtin(symbol) else { panic!("{symbol} is built in") };
             let ((left_type, lefts), (right_type, rights)) = (samples(left_kind), samples(right_kind));
             let types = [left_type, right_type];

@@ -69,7 +69,7 @@ pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> 
 }
 
 /// Builds a row value from its fields' slots.
-pub(super) fn make(make: &MakeRow, frame: &[Datum]) -> Datum {
+pub(super) fn make_row(make: &MakeRow, frame: &[Datum]) -> Datum {
     let fields = &frame[make.args.index()..make.args.index() + make.count as usize];
     let mut fields: Vec<Datum> = fields.to_vec();
     fields.resize(make.desc.len(), Datum::Null);

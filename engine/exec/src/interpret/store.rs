@@ -6,29 +6,29 @@ use redoubt_functions::{
     assign_slice,
 };
 use redoubt_plan::Slot;
-use redoubt_plan::program::{Container, StoreOp, StoredPart};
+use redoubt_plan::program::{AssignmentTarget, Container, StoreOp};
 use std::sync::Arc;
 
 /// The subscripts of an assignment, as the slots of their lower and upper bounds.
-type Indexes = [(Option<Slot>, Option<Slot>)];
+type SubscriptSlots = [(Option<Slot>, Option<Slot>)];
 
 /// Returns the value with one part replaced. A NULL value first becomes a row of NULLs, an empty array or an empty
 /// `jsonb`.
 pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
     let (old, new) = (&frame[op.old.index()], &frame[op.new.index()]);
     match &op.part {
-        StoredPart::Field { field, type_oid, desc } => {
+        AssignmentTarget::Field { field, type_oid, desc } => {
             let mut fields = match old {
                 Datum::Null => vec![Datum::Null; desc.len()],
-                Datum::Record(record) => record.converted(desc, env)?.fields.into_vec(),
+                Datum::Record(record) => record.convert_to(desc, env)?.fields.into_vec(),
                 other => return Err(other.mismatch("record")),
             };
             fields[*field as usize - 1] = new.clone();
             let record = RecordValue { type_oid: *type_oid, desc: desc.clone(), fields: fields.into() };
             Ok(Datum::Record(Arc::new(record)))
         }
-        StoredPart::Subscript { indexes, slice, container } => match container {
-            Container::Array(element) if *slice => in_slice(old, *element, indexes, new, frame),
+        AssignmentTarget::Subscript { indexes, slice, container } => match container {
+            Container::Array(element) if *slice => store_in_slice(old, *element, indexes, new, frame),
             Container::Array(element) => {
                 let empty;
                 let array = match old {
@@ -45,7 +45,7 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Da
             Container::Fixed => {
                 let subscripts = subscripts(indexes, frame)?;
                 if *slice {
-                    return Err(super::array::no_fixed_slices());
+                    return Err(super::array::fixed_slice_error());
                 }
                 // Fixed-length arrays cannot store NULLs.
                 if old.is_null() || new.is_null() {
@@ -70,7 +70,7 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Da
     }
 }
 
-fn is_null_subscript(what: &str) -> PgError {
+fn null_subscript_error(what: &str) -> PgError {
     let message = format!("{what} subscript in assignment must not be null");
     PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
 }
@@ -78,17 +78,23 @@ fn is_null_subscript(what: &str) -> PgError {
 fn bound(slot: Option<Slot>, frame: &[Datum]) -> PgResult<Option<i32>> {
     match slot.map(|slot| &frame[slot.index()]) {
         None => Ok(None),
-        Some(Datum::Null) => Err(is_null_subscript("array")),
+        Some(Datum::Null) => Err(null_subscript_error("array")),
         Some(value) => value.as_int4().map(Some),
     }
 }
 
-fn subscripts(indexes: &Indexes, frame: &[Datum]) -> PgResult<Vec<i32>> {
+fn subscripts(indexes: &SubscriptSlots, frame: &[Datum]) -> PgResult<Vec<i32>> {
     let found: PgResult<Vec<Option<i32>>> = indexes.iter().map(|(_, upper)| bound(*upper, frame)).collect();
     Ok(found?.into_iter().flatten().collect())
 }
 
-fn in_slice(old: &Datum, element: u32, indexes: &Indexes, new: &Datum, frame: &[Datum]) -> PgResult<Datum> {
+fn store_in_slice(
+    old: &Datum,
+    element: u32,
+    indexes: &SubscriptSlots,
+    new: &Datum,
+    frame: &[Datum],
+) -> PgResult<Datum> {
     let bounds: PgResult<Vec<_>> =
         indexes.iter().map(|(lower, upper)| Ok((bound(*lower, frame)?, bound(*upper, frame)?))).collect();
     let bounds = bounds?;
@@ -125,7 +131,7 @@ pub fn store_in_jsonb<'k>(
                 path.push(index.to_string());
             }
             Datum::Text(key) => path.push(key.to_string()),
-            _ => return Err(is_null_subscript("jsonb")),
+            _ => return Err(null_subscript_error("jsonb")),
         }
     }
     let json = |value: &Datum| match value {

@@ -6,8 +6,8 @@ use redoubt_analyze::properties::Effect;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
 use redoubt_plan::aggregate::AggStrategy;
-use redoubt_plan::facts::TriggerTiming;
 use redoubt_plan::join::JoinType;
+use redoubt_plan::metadata::TriggerTiming;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::program::{CallSite, Program, Step};
 use redoubt_plan::range::RangeKind;
@@ -16,7 +16,7 @@ use redoubt_txn::Isolation;
 use redoubt_version::is_built_in;
 
 /// Whether the input of a nested loop or of a ModifyTable may run ahead of it.
-pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
+pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
     let plan = x.plan;
     let kind = &plan.nodes[consumer.index()].kind;
     let input = children(kind)[0];
@@ -36,26 +36,26 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         }
         // Commands other than INSERT recompute a row after a concurrent update.
         let allows_generators = is_sole_caller && node.operation == CommandType::Insert;
-        return are_calls_order_free(plan, x.ctx.storage.relations, allows_generators);
+        return are_calls_order_independent(plan, x.ctx.storage.relations, allows_generators);
     }
     // Not all of a loop's rows may be fetched. The extra rows must be cheap, and must not leave a lock or a partly
     // filled CTE store behind.
     Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
         && x.ctx.storage.txn.isolation() != Isolation::Serializable
         && plan.ctes.iter().all(Option::is_none)
-        && (is_read_to_end(x, consumer) || x.is_fetched_whole && is_steady(plan, input))
-        && is_order_free(x)?)
+        && (is_read_to_end(x, consumer) || x.fetches_all_rows && discards_no_rows(plan, input))
+        && is_order_independent(x)?)
 }
 
 /// Whether the result is independent of when and how often the plan's expressions are evaluated.
-pub(crate) fn is_order_free(x: &Exec<'_>) -> PgResult<bool> {
-    are_calls_order_free(x.plan, x.ctx.storage.relations, false)
+pub(crate) fn is_order_independent(x: &Exec<'_>) -> PgResult<bool> {
+    are_calls_order_independent(x.plan, x.ctx.storage.relations, false)
 }
 
 /// Whether the plan modifies a single target, and none of its expressions can run SQL that would see the changes.
 pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
     let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
-    Ok(changes.count() == 1 && are_calls_order_free(x.plan, x.ctx.storage.relations, true)?)
+    Ok(changes.count() == 1 && are_calls_order_independent(x.plan, x.ctx.storage.relations, true)?)
 }
 
 /// Whether a query is read-only, and none of its expressions can see the table that its rows are written to.
@@ -63,15 +63,19 @@ pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
 /// # Errors
 /// Fails if the catalogs cannot be read.
 pub fn is_self_contained(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
-    Ok(plan.read_only && are_calls_order_free(plan, relations, true)?)
+    Ok(plan.read_only && are_calls_order_independent(plan, relations, true)?)
 }
 
-fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generators: bool) -> PgResult<bool> {
+fn are_calls_order_independent(
+    plan: &Plan,
+    relations: &dyn Relations,
+    allows_generators: bool,
+) -> PgResult<bool> {
     // A trigger may change a setting, or read a sequence's last value.
     let has_triggers = plan.nodes.iter().any(|node| match &node.kind {
         NodeKind::ModifyTable(node) => tables_of(node).any(|table| {
             table
-                .rules
+                .write_info
                 .triggers
                 .iter()
                 .any(|trigger| trigger.timing() != TriggerTiming::After || trigger.tgqual.is_some())
@@ -86,7 +90,7 @@ fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generator
             Effect::RunsQueries => false,
             _ if function.is_immutable() => true,
             // `json_populate_record` and similar functions check the domain constraints of their result.
-            _ if returns_users_type(site) => false,
+            _ if returns_user_defined_type(site) => false,
             Effect::Independent => true,
             Effect::Generates => !has_triggers && allows_generators,
             Effect::Unknown | Effect::ReadsSettings => !has_triggers && !function.is_volatile(),
@@ -98,7 +102,7 @@ fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generator
     Ok(!plan.checks_domains)
 }
 
-fn returns_users_type(site: &CallSite) -> bool {
+fn returns_user_defined_type(site: &CallSite) -> bool {
     let columns = site.result_desc.iter().flat_map(|desc| desc.attrs.iter().map(|column| column.type_oid));
     columns.chain([site.result_type]).any(|type_oid| !is_built_in(type_oid))
 }
@@ -107,7 +111,7 @@ fn returns_users_type(site: &CallSite) -> bool {
 fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
     let Some((at, parent)) = (0..).zip(&x.plan.nodes).find(|(_, node)| children(&node.kind).contains(&id))
     else {
-        return id == x.plan.root && x.is_fetched_whole;
+        return id == x.plan.root && x.fetches_all_rows;
     };
     match &parent.kind {
         NodeKind::Hash(_) | NodeKind::ModifyTable(_) => true,
@@ -122,7 +126,7 @@ fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
 }
 
 /// Whether each next row takes little work to find, because no scan or join below discards rows.
-fn is_steady(plan: &Plan, id: NodeId) -> bool {
+fn discards_no_rows(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
     match &node.kind {
         NodeKind::Sort { keys, .. } if !keys.iter().any(|key| key.presorted) => true,
@@ -133,7 +137,7 @@ fn is_steady(plan: &Plan, id: NodeId) -> bool {
             false
         }
         // Any other join drops the rows that have no match.
-        NodeKind::NestedLoop(join) => join.join == JoinType::Left && is_steady(plan, join.outer),
+        NodeKind::NestedLoop(join) => join.join == JoinType::Left && discards_no_rows(plan, join.outer),
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
         | NodeKind::BitmapHeapScan(_)
@@ -144,7 +148,9 @@ fn is_steady(plan: &Plan, id: NodeId) -> bool {
         | NodeKind::Result { .. }
         | NodeKind::SubqueryScan { .. }
         | NodeKind::Append { .. }
-        | NodeKind::MergeAppend(_) => children(&node.kind).into_iter().all(|child| is_steady(plan, child)),
+        | NodeKind::MergeAppend(_) => {
+            children(&node.kind).into_iter().all(|child| discards_no_rows(plan, child))
+        }
         _ => false,
     }
 }

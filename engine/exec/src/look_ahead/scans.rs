@@ -3,17 +3,17 @@
 use super::has_no_subquery;
 use crate::exec::Exec;
 use crate::nodes::index_scan::KeyRanges;
-use redoubt_access::{Direction, Lookups};
+use redoubt_access::{Direction, IndexPrefetcher};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use redoubt_plan::facts::{IndexFacts, IndexForm};
+use redoubt_plan::metadata::{IndexForm, IndexInfo};
 use redoubt_plan::node::MergeAppend;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, children};
 
 /// Adds the subtree's initial searches whose keys can be computed from the current slots. The subtree must not be in
 /// the middle of a scan.
-pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
+pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
     let inputs = match &x.plan.nodes[id.index()].kind {
         NodeKind::IndexScan(node) => {
             let direction = if node.backward { Direction::Backward } else { Direction::Forward };
@@ -28,7 +28,7 @@ pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookup
             if !pruning.operands.iter().all(|operand| has_no_subquery(&operand.program)) {
                 return Ok(());
             }
-            x.unpruned(pruning)?.into_iter().map(|at| children[at]).collect()
+            x.unpruned_children(pruning)?.into_iter().map(|at| children[at]).collect()
         }
         NodeKind::NestedLoop(node) => vec![node.outer],
         // A Material node may have read only part of its input, and continue later.
@@ -40,19 +40,19 @@ pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookup
 
 fn add_scan<'a>(
     x: &mut Exec<'a>,
-    index: &IndexFacts,
+    index: &IndexInfo,
     conditions: &'a [IndexCondition],
     direction: Direction,
     table: Option<Oid>,
-    lookups: &mut Lookups,
+    lookups: &mut IndexPrefetcher,
 ) -> PgResult<()> {
     let mut values = conditions.iter().flat_map(|condition| {
-        condition.further.iter().chain(match &condition.test {
+        condition.following_values.iter().chain(match &condition.test {
             IndexTest::Compare { value, .. } | IndexTest::AnyOf { array: value, .. } => Some(value),
             IndexTest::IsNull | IndexTest::NotNull => None,
         })
     });
-    let is_tree = matches!(index.form, IndexForm::Ordered | IndexForm::Hashed(_));
+    let is_tree = matches!(index.form, IndexForm::Btree | IndexForm::Hash(_));
     if !is_tree || lookups.is_full() || !values.all(|value| has_no_subquery(&value.program)) {
         return Ok(());
     }
@@ -60,7 +60,7 @@ fn add_scan<'a>(
     let heap = table.map(|relid| x.ctx.storage.relations.open(relid)).transpose()?.map(|table| table.heap);
     let mut ranges = KeyRanges::default();
     ranges.compute(x, index, conditions)?;
-    while let Some(range) = ranges.take() {
+    while let Some(range) = ranges.take_next() {
         lookups.add_scan(&tree, std::mem::take(range), direction, heap.as_ref());
     }
     Ok(())

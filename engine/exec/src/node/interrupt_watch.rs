@@ -10,8 +10,8 @@ const ROWS_PER_CHECK: u32 = 64;
 
 /// Determines in a few instructions whether a node must make the full interrupt check.
 pub(super) struct InterruptWatch {
-    /// The value of [`Interrupts::raised_so_far`] at the last check. It is compared for every row, because a single row
-    /// can take a long time.
+    /// The value of [`Interrupts::global_raise_count`] at the last check. It is compared for every row, because a
+    /// single row can take a long time.
     raised: u32,
     rows_left: u32,
 }
@@ -23,13 +23,13 @@ impl InterruptWatch {
     #[inline(always)]
     pub(super) fn is_due(&mut self) -> bool {
         self.rows_left = self.rows_left.wrapping_sub(1);
-        self.rows_left == 0 || self.raised != Interrupts::raised_so_far()
+        self.rows_left == 0 || self.raised != Interrupts::global_raise_count()
     }
 
     /// Fails if the session has a pending interrupt, or if the statement uses too much memory.
     #[cold]
     pub(super) fn check(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        let raised = Interrupts::raised_so_far();
+        let raised = Interrupts::global_raise_count();
         self.rows_left = ROWS_PER_CHECK;
         ctx.check_for_interrupts()?;
         // This is not updated after an error, since a second interrupt may be pending.

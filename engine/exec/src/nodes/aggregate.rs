@@ -17,8 +17,8 @@ pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) 
         return Box::new(rollup::RollupState::new(id, child));
     }
     match node.strategy {
-        AggStrategy::Plain | AggStrategy::Sorted => Box::new(sorted::SortedState::new(id, child)),
-        AggStrategy::Hashed | AggStrategy::Mixed => Box::new(hashed::HashedState::new(id, child)),
+        AggStrategy::Plain | AggStrategy::Sorted => Box::new(sorted::SortedAggregateState::new(id, child)),
+        AggStrategy::Hashed | AggStrategy::Mixed => Box::new(hashed::HashAggregateState::new(id, child)),
     }
 }
 

@@ -1,10 +1,10 @@
 //! The Append node, which returns the rows of each child in turn.
 
 use crate::exec::Exec;
-use crate::look_ahead::{add_first_scans, hint, is_order_free};
+use crate::look_ahead::{add_first_scans, ignore_prefetch_error, is_order_independent};
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
-use redoubt_access::Lookups;
+use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_plan::node::MergeAppend;
@@ -12,7 +12,7 @@ use redoubt_plan::prune::Pruning;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The children of an Append or MergeAppend. Pruned children cost nothing during a scan.
-pub(super) struct Members {
+pub(super) struct AppendChildren {
     pub states: Vec<PlanState>,
     /// The indices of the children that the current scan reads.
     pub chosen: Vec<usize>,
@@ -23,21 +23,26 @@ pub(super) struct Members {
 
 impl<'a> Exec<'a> {
     /// Returns the indices of the children that survive pruning for the current slot values.
-    pub(crate) fn unpruned(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
+    pub(crate) fn unpruned_children(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
         let env = self.ctx.env;
         pruning.choose(|operand| self.value(operand).cloned(), env)
     }
 }
 
-impl Members {
+impl AppendChildren {
     pub(super) fn new(states: Vec<PlanState>) -> Self {
-        Members { chosen: (0..states.len()).collect(), states, changed: None, ahead: ReadAhead::default() }
+        AppendChildren {
+            chosen: (0..states.len()).collect(),
+            states,
+            changed: None,
+            ahead: ReadAhead::default(),
+        }
     }
 
     /// Applies run-time pruning and rescans the remaining children. Called before a scan's first row.
-    pub(super) fn choose<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
+    pub(super) fn prune<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        self.chosen = x.unpruned(pruning)?;
+        self.chosen = x.unpruned_children(pruning)?;
         let changed = self.changed.get_or_insert_default();
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
@@ -45,10 +50,10 @@ impl Members {
     /// Prefetches the first pages of the chosen children from index `place` on. None of them may have started yet.
     pub(super) fn read_ahead(&mut self, x: &mut Exec<'_>, place: usize) -> PgResult<()> {
         let window = self.ahead.step(x.ctx.storage.engine.pool());
-        if window > 0 && is_order_free(x)? {
-            let mut lookups = Lookups::default();
+        if window > 0 && is_order_independent(x)? {
+            let mut lookups = IndexPrefetcher::default();
             for &at in self.chosen.iter().skip(place).take(window) {
-                hint(add_first_scans(x, self.states[at].id(), &mut lookups))?;
+                ignore_prefetch_error(add_first_scans(x, self.states[at].id(), &mut lookups))?;
             }
             lookups.start();
         }
@@ -57,12 +62,12 @@ impl Members {
 
     /// See [`Node::reset`]. Returns false if there are many children, since they would retain too much memory.
     pub(super) fn reset(&mut self, plan: &Plan) -> bool {
-        const MAX_KEPT_CHILDREN: usize = 8;
-        if self.states.len() > MAX_KEPT_CHILDREN {
+        const MAX_REUSED_CHILDREN: usize = 8;
+        if self.states.len() > MAX_REUSED_CHILDREN {
             return false;
         }
         self.states.iter_mut().for_each(|state| state.reset(plan));
-        *self = Members::new(std::mem::take(&mut self.states));
+        *self = AppendChildren::new(std::mem::take(&mut self.states));
         true
     }
 
@@ -76,14 +81,14 @@ impl Members {
 
 pub(crate) struct AppendState {
     id: NodeId,
-    members: Members,
+    children: AppendChildren,
     /// The index of the current child among the chosen ones. `None` before the first row.
     current: Option<usize>,
 }
 
 impl AppendState {
     pub(crate) fn new(id: NodeId, children: Vec<PlanState>) -> Self {
-        AppendState { id, members: Members::new(children), current: None }
+        AppendState { id, children: AppendChildren::new(children), current: None }
     }
 }
 
@@ -95,30 +100,30 @@ impl Node for AppendState {
             else {
                 unreachable!()
             };
-            self.members.choose(x, pruning.as_deref())?;
+            self.children.prune(x, pruning.as_deref())?;
         }
         let current = self.current.get_or_insert(0);
-        while let Some(&at) = self.members.chosen.get(*current) {
-            if self.members.states[at].next(x)? {
+        while let Some(&at) = self.children.chosen.get(*current) {
+            if self.children.states[at].next(x)? {
                 return Ok(true);
             }
             *current += 1;
-            self.members.read_ahead(x, *current)?;
+            self.children.read_ahead(x, *current)?;
         }
         Ok(false)
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.members.states[*self.members.chosen.get(self.current?)?].scanned_row()
+        self.children.states[*self.children.chosen.get(self.current?)?].scanned_row()
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
         self.current = None;
-        self.members.reset(plan)
+        self.children.reset(plan)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.current = None;
-        self.members.rescan(x, changed)
+        self.children.rescan(x, changed)
     }
 }

@@ -1,48 +1,50 @@
 //! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr. It returns rows in the order of the table's pages.
 
-use super::index_scan::{self, Element, KEPT_BYTES, KeyRanges, Recheck, compared};
+use super::index_scan::{
+    self, CurrentElement, KeyRanges, MAX_RETAINED_BYTES, RecheckMode, comparison_operand,
+};
 use crate::bitmap::Bitmap;
+use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
-use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, KeyRange,
-    Lookups, Partial, Skip, Tid,
+    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan,
+    IndexPrefetcher, KeyRange, MaybeToasted, SkipAction, Tid,
 };
 use redoubt_buffer::{Access, BufferPool, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_functions::{Datum, GinClass};
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::facts::IndexForm;
+use redoubt_plan::metadata::IndexForm;
 use redoubt_plan::scan::{BitmapHeapScan, BitmapIndexScan, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 use std::sync::Arc;
 
 pub(crate) struct BitmapScanState {
     id: NodeId,
-    tally: ScanTally,
+    counters: NodeScanCounters,
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
-    search: Search,
+    search: BitmapSearchState,
     /// Whether rows of exact pages need a recheck. Rows of lossy pages always do.
-    recheck: Recheck,
+    recheck: RecheckMode,
     /// The bitmap's TIDs for the current page, how many of them have been fetched, and the most recently fetched rows.
     tids: Vec<Tid>,
     fetched_tids: usize,
     rows: BlockRows,
     pages_read: usize,
     /// The scan of the current page, if it is lossy and so is read in full.
-    whole: Option<Box<HeapScan>>,
+    lossy_scan: Option<Box<HeapScan>>,
     lossy_ahead: ReadAhead,
-    buf: FetchBuf<Partial>,
+    buf: FetchBuf<MaybeToasted>,
 }
 
 /// The state that a BitmapIndexScan reuses from one search to the next.
 #[derive(Default)]
-struct Search {
-    tally: Option<ScanTally>,
+struct BitmapSearchState {
+    counters: Option<NodeScanCounters>,
     ranges: KeyRanges,
     scan: Option<BTreeScan>,
     /// For a GIN index, whether the rows on exact pages are certain to satisfy the conditions.
@@ -53,16 +55,16 @@ impl BitmapScanState {
     pub(crate) fn new(id: NodeId) -> Self {
         BitmapScanState {
             id,
-            tally: ScanTally::default(),
+            counters: NodeScanCounters::default(),
             table: None,
             bitmap: None,
-            search: Search::default(),
-            recheck: Recheck::Needed,
+            search: BitmapSearchState::default(),
+            recheck: RecheckMode::Needed,
             tids: Vec::new(),
             fetched_tids: 0,
             rows: BlockRows::default(),
             pages_read: 0,
-            whole: None,
+            lossy_scan: None,
             lossy_ahead: ReadAhead::default(),
             buf: FetchBuf::partial(),
         }
@@ -72,23 +74,23 @@ impl BitmapScanState {
     fn start(&mut self, x: &mut Exec<'_>, node: &BitmapHeapScan) -> PgResult<()> {
         if self.table.is_none() {
             let reader = self.table.insert(TableReader::for_scan(x, &node.scan)?);
-            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
+            self.counters = NodeScanCounters::new(x, reader.table.heap.node().0)?;
         }
         self.search.is_exact = false;
-        self.bitmap = Some(make(x, node.bitmap, &mut self.search)?);
+        self.bitmap = Some(build_bitmap(x, node.bitmap, &mut self.search)?);
         self.recheck = match &x.plan.nodes[node.bitmap.index()].kind {
             NodeKind::BitmapIndexScan(scan)
                 if self.search.is_exact && scan.exprs.len() == node.recheck.exprs.len() =>
             {
-                Recheck::Spared
+                RecheckMode::Skipped
             }
-            _ => Recheck::of(&node.exact, self.search.ranges.are_exact()),
+            _ => RecheckMode::for_search(&node.exact, self.search.ranges.are_exact()),
         };
         Ok(())
     }
 
-    fn forget_rows(&mut self) {
-        (self.bitmap, self.whole, self.pages_read) = (None, None, 0);
+    fn clear_rows(&mut self) {
+        (self.bitmap, self.lossy_scan, self.pages_read) = (None, None, 0);
         self.tids.clear();
         self.rows.clear();
     }
@@ -101,12 +103,13 @@ impl BitmapScanState {
         if self.fetched_tids >= self.tids.len() {
             let Some(block) = bitmap.pop(&mut self.tids) else { return Ok(false) };
             (self.fetched_tids, self.pages_read) = (0, self.pages_read + 1);
-            note_page(x, self.id, self.tids.is_empty());
+            count_heap_block(x, self.id, self.tids.is_empty());
             if self.tids.is_empty() {
                 if let window @ 1.. = self.lossy_ahead.step(x.ctx.storage.engine.pool()) {
                     heap.read_ahead(bitmap.blocks().take(window).chain([block]), Access::Normal);
                 }
-                self.whole = Some(Box::new(HeapScan::over(heap.clone(), snapshot.clone(), block, block + 1)));
+                self.lossy_scan =
+                    Some(Box::new(HeapScan::for_blocks(heap.clone(), snapshot.clone(), block, block + 1)));
                 return Ok(true);
             }
             if self.pages_read.is_multiple_of(BufferPool::PREFETCH_PAGES) {
@@ -117,13 +120,13 @@ impl BitmapScanState {
         let tids = &tids[..tids.len().min(x.plan.settings.batch_rows)];
         self.fetched_tids += self.rows.fetch(heap, tids, snapshot, &mut self.buf)?;
         self.buf.unpin();
-        heap.fetch_after_miss(&mut self.buf, bitmap.blocks());
+        heap.prefetch_after_miss(&mut self.buf, bitmap.blocks());
         Ok(true)
     }
 }
 
-fn note_page(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
-    x.note(id, |stats| {
+fn count_heap_block(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
+    x.update_stats(id, |stats| {
         let (mut exact_pages, mut lossy_pages) = match stats.detail {
             Some(NodeDetail::HeapBlocks { exact, lossy }) => (exact, lossy),
             _ => (0, 0),
@@ -138,50 +141,50 @@ fn note_page(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
 }
 
 /// Builds the bitmap of a node and normalises it.
-fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
+fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) -> PgResult<Bitmap> {
     let plan = x.plan;
-    let started = x.meter.as_ref().map(|meter| meter.start());
+    let started = x.instrumentation.as_ref().map(|instrumentation| instrumentation.start());
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
             let mut searches = 1;
             let found = match &node.index.form {
-                IndexForm::Ordered | IndexForm::Hashed(_) => {
+                IndexForm::Btree | IndexForm::Hash(_) => {
                     search_btree(x, node, search, &mut bitmap, &mut searches)?
                 }
-                IndexForm::Nearest { .. } => {
+                IndexForm::Vector { .. } => {
                     return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
                 }
-                IndexForm::Searched(columns) => {
+                IndexForm::Gist(columns) => {
                     search_each(x, node, |x, element| search_gist(x, node, columns, element, &mut bitmap))?
                 }
-                IndexForm::Inverted(classes) => search_each(x, node, |x, element| {
+                IndexForm::Gin(classes) => search_each(x, node, |x, element| {
                     search_gin(x, node, classes, element, &mut bitmap, &mut search.is_exact)
                 })?,
                 IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
-                IndexForm::Summarized(layout) => {
+                IndexForm::Brin(layout) => {
                     search_each(x, node, |x, element| search_brin(x, node, layout, element, &mut bitmap))?
                 }
             };
-            bitmap.settle();
-            let tally = match &mut search.tally {
+            bitmap.normalize();
+            let tally = match &mut search.counters {
                 Some(tally) => tally,
-                none => none.insert(ScanTally::of(x, node.index.storage)?),
+                none => none.insert(NodeScanCounters::new(x, node.index.storage)?),
             };
             (tally.scans, tally.returned) = (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
             tally.flush();
-            x.note(id, |stats| stats.searches += searches);
-            x.note_loop(id, found, started);
+            x.update_stats(id, |stats| stats.searches += searches);
+            x.record_bitmap_loop(id, found, started);
             return Ok(bitmap);
         }
         NodeKind::BitmapAnd(children) => {
             let mut all: Option<Bitmap> = None;
             for child in children {
                 match &mut all {
-                    None => all = Some(make(x, *child, &mut Search::default())?),
+                    None => all = Some(build_bitmap(x, *child, &mut BitmapSearchState::default())?),
                     // The intersection is already empty.
                     Some(all) if all.is_empty() => break,
-                    Some(all) => all.intersect(&make(x, *child, &mut Search::default())?),
+                    Some(all) => all.intersect(&build_bitmap(x, *child, &mut BitmapSearchState::default())?),
                 }
             }
             all.unwrap_or_default()
@@ -189,15 +192,15 @@ fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
         NodeKind::BitmapOr(children) => {
             let mut all = Bitmap::new(x.ctx.storage.work.sort_bytes);
             for child in children {
-                all.unite(make(x, *child, &mut Search::default())?);
+                all.union_with(build_bitmap(x, *child, &mut BitmapSearchState::default())?);
             }
-            all.settle();
+            all.normalize();
             all
         }
         _ => unreachable!("only bitmap nodes make bitmaps"),
     };
     // PostgreSQL reports no row counts for BitmapAnd and BitmapOr.
-    x.note_loop(id, 0, started);
+    x.record_bitmap_loop(id, 0, started);
     Ok(bitmap)
 }
 
@@ -205,7 +208,7 @@ fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
 fn search_each<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
-    mut search: impl FnMut(&mut Exec<'a>, Element<'_>) -> PgResult<u64>,
+    mut search: impl FnMut(&mut Exec<'a>, CurrentElement<'_>) -> PgResult<u64>,
 ) -> PgResult<u64> {
     for list in &node.conditions {
         let IndexTest::AnyOf { array, .. } = &list.test else { continue };
@@ -227,14 +230,14 @@ fn search_each<'a>(
 fn search_btree<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
-    Search { ranges, scan, .. }: &mut Search,
+    BitmapSearchState { ranges, scan, .. }: &mut BitmapSearchState,
     bitmap: &mut Bitmap,
     searches: &mut u64,
 ) -> PgResult<u64> {
     let (mut filter, mut ahead, mut found) = (Vec::new(), ReadAhead::default(), 0);
     ranges.compute(x, &node.index, &node.conditions)?;
-    index_scan::skip_filter(x, &node.index, &node.conditions, ranges, &mut filter)?;
-    *searches = ranges.left().len() as u64;
+    index_scan::compute_skip_filter(x, &node.index, &node.conditions, ranges, &mut filter)?;
+    *searches = ranges.remaining().len() as u64;
     let scan = match scan {
         Some(scan) => scan,
         none => none.insert(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, KeyRange::all())),
@@ -242,25 +245,26 @@ fn search_btree<'a>(
     scan.omit_keys(filter.is_empty());
     loop {
         if let window @ 1.. = ahead.step(x.ctx.storage.engine.pool()) {
-            let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, Lookups::default());
-            for range in ranges.left().iter().take(window) {
+            let (tree, mut lookups) =
+                (x.ctx.storage.open_index(node.index.storage)?, IndexPrefetcher::default());
+            for range in ranges.remaining().iter().take(window) {
                 lookups.add_scan(&tree, range.clone(), Direction::Forward, None);
             }
             lookups.start();
         }
-        let Some(range) = ranges.take() else { break };
-        x.ctx.storage.index_locks(node.relid, &node.index)?.range(range);
+        let Some(range) = ranges.take_next() else { break };
+        x.ctx.storage.index_locks(node.relid, &node.index)?.lock_range(range);
         scan.rescan_swapping(range);
         while scan.advance(Direction::Forward)? {
-            match if filter.is_empty() { Skip::None } else { scan.skip(&filter, Direction::Forward) } {
-                Skip::None => {
+            match if filter.is_empty() { SkipAction::None } else { scan.skip(&filter, Direction::Forward) } {
+                SkipAction::None => {
                     let passing = if filter.is_empty() { scan.tids().len() } else { 1 };
                     scan.tids()[..passing].iter().for_each(|tid| bitmap.insert(*tid));
-                    scan.pass(passing - 1);
+                    scan.advance_in_batch(passing - 1);
                     found += passing as u64;
                 }
-                Skip::Near => {}
-                Skip::Search => *searches += 1,
+                SkipAction::WithinBatch => {}
+                SkipAction::Search => *searches += 1,
             }
             x.ctx.check_for_interrupts()?;
         }
@@ -273,13 +277,13 @@ fn search_gist<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     columns: &Arc<GistColumns>,
-    element: Element<'_>,
+    element: CurrentElement<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions, element)? else {
         return Ok(0);
     };
-    x.ctx.storage.index_locks(node.relid, &node.index)?.gist(columns, &conditions);
+    x.ctx.storage.index_locks(node.relid, &node.index)?.lock_gist_search(columns, &conditions);
     let mut search =
         GistSearch::new(x.ctx.storage.open_gist(node.index.storage)?, columns.clone(), conditions);
     let mut found = 0;
@@ -296,14 +300,14 @@ fn search_gin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     classes: &[&dyn GinClass],
-    element: Element<'_>,
+    element: CurrentElement<'_>,
     bitmap: &mut Bitmap,
     is_exact: &mut bool,
 ) -> PgResult<u64> {
     let (env, storage, mut exact_conditions) = (x.ctx.env, x.ctx.storage, 0);
     let mut queries = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
-        let Some((strategy, value)) = compared(x, condition, element)? else { continue };
+        let Some((strategy, value)) = comparison_operand(x, condition, element)? else { continue };
         if value.is_null() {
             return Ok(0);
         }
@@ -311,10 +315,10 @@ fn search_gin<'a>(
         queries.push((condition.column, classes[condition.column].query(&value, strategy.into(), env)?));
     }
     let locks = storage.index_locks(node.relid, &node.index)?;
-    locks.gin(&queries);
+    locks.lock_gin_search(&queries);
     let tree = storage.open_index(node.index.storage)?;
     let Some(mut search) = GinSearch::new(tree, &queries, storage.work.sort_bytes)? else {
-        locks.table();
+        locks.lock_table();
         bitmap.insert_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
@@ -333,7 +337,7 @@ fn search_brin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     layout: &Arc<BrinLayout>,
-    element: Element<'_>,
+    element: CurrentElement<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     /// The number of rows that EXPLAIN reports per page, as in PostgreSQL.
@@ -342,11 +346,11 @@ fn search_brin<'a>(
     let mut wanted = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
         let at = condition.column;
-        let values = match compared(x, condition, element)? {
+        let values = match comparison_operand(x, condition, element)? {
             None if matches!(condition.test, IndexTest::IsNull) => BrinTest::IsNull,
             None => BrinTest::Between(0..=u128::MAX),
             Some((_, Datum::Null)) => return Ok(0),
-            Some((strategy, value)) => crate::brin_key::test(
+            Some((strategy, value)) => crate::brin_key::condition_test(
                 layout.classes[at],
                 &node.index.columns[at],
                 strategy,
@@ -357,7 +361,7 @@ fn search_brin<'a>(
         wanted.push((condition.column, values));
     }
     let storage = x.ctx.storage;
-    storage.index_locks(node.relid, &node.index)?.all();
+    storage.index_locks(node.relid, &node.index)?.lock_all();
     let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
     Brin { tree: storage.open_index(node.index.storage)?, layout: layout.clone() }.search(
         &wanted,
@@ -378,20 +382,20 @@ impl Node for BitmapScanState {
             self.start(x, node)?;
         }
         loop {
-            if self.rows.left() == 0 && self.whole.is_none() && !self.fetch(x)? {
+            if self.rows.remaining() == 0 && self.lossy_scan.is_none() && !self.fetch(x)? {
                 return Ok(false);
             }
-            let (row, recheck) = match &mut self.whole {
-                Some(scan) => (scan.next_partial(Direction::Forward)?, Recheck::Needed),
+            let (row, recheck) = match &mut self.lossy_scan {
+                Some(scan) => (scan.next_partial(Direction::Forward)?, RecheckMode::Needed),
                 None => (self.rows.pop(), self.recheck),
             };
             let (Some((tid, tuple)), Some(table)) = (row, &self.table) else {
-                self.whole = None;
+                self.lossy_scan = None;
                 x.ctx.check_for_interrupts()?;
                 continue;
             };
-            table.deliver_columns(&node.scan, recheck.columns(&node.scan, &node.exact), tid, tuple, x)?;
-            self.tally.fetched += 1;
+            table.load_columns(&node.scan, recheck.columns(&node.scan, &node.exact), tid, tuple, x)?;
+            self.counters.fetched += 1;
             if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))? {
                 return Ok(true);
             }
@@ -401,8 +405,8 @@ impl Node for BitmapScanState {
 
     fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
         let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let row = self.whole.as_ref().map_or_else(|| self.rows.current(), |scan| scan.current());
-        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
+        let row = self.lossy_scan.as_ref().map_or_else(|| self.rows.current(), |scan| scan.current());
+        self.table.as_ref().map_or(Ok(()), |table| table.load_deferred_columns(&node.scan, row, x))
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
@@ -410,19 +414,19 @@ impl Node for BitmapScanState {
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
-        self.tally.flush();
-        self.forget_rows();
+        self.counters.flush();
+        self.clear_rows();
         self.rows.reset();
         self.buf.reset();
         self.lossy_ahead = ReadAhead::default();
         self.search.ranges.reset();
-        self.search.scan.iter_mut().for_each(|scan| scan.reset(KEPT_BYTES));
+        self.search.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
         self.table.iter().for_each(|table| table.last.set(None));
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.forget_rows();
+        self.clear_rows();
         self.buf.restart_read_ahead();
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::exec::Exec;
 use crate::foreign::{ForeignProgress, ForeignRead, permission_for};
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
-use crate::table::record_of;
+use crate::table::whole_row_value;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::foreign::{ForeignScan, RemoteColumn, RemoteQuery, RemoteStatement};
@@ -16,7 +16,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 /// The number of extra columns at the end of a row that will be modified: its remote `tableoid` and `ctid`.
-const PLACE_COLUMNS: usize = 2;
+const ROW_ID_COLUMNS: usize = 2;
 
 pub(crate) struct ForeignScanState {
     id: NodeId,
@@ -44,14 +44,14 @@ impl ForeignScanState {
             _ => None,
         };
         let width = match &node.remote {
-            Some(query) if node.table.is_some() && node.target_of.is_some() => {
-                query.columns.len() + PLACE_COLUMNS
+            Some(query) if node.table.is_some() && node.modifying_command.is_some() => {
+                query.columns.len() + ROW_ID_COLUMNS
             }
             Some(query) => query.columns.len().max(1),
             None => desc.len(),
         };
         let user = permission.map_or(0, |permission| permission.check_as_user);
-        let read = ForeignRead { relid, user, statement, target_of: node.target_of };
+        let read = ForeignRead { relid, user, statement, modifying_command: node.modifying_command };
         let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work, width));
         self.progress = ctx.storage.relations.read_foreign(&read, &mut self.cursor, &mut |row| {
             ctx.check_for_interrupts()?;
@@ -87,16 +87,16 @@ impl Node for ForeignScanState {
         self.next_row += 1;
         let stored = rows.row(position)?;
         match (&node.table, columns) {
-            (Some(table), None) => deliver(x, table, stored)?,
+            (Some(table), None) => write_row_slots(x, table, stored)?,
             (Some(table), Some(columns)) => {
                 let mut row = vec![Datum::Null; x.plan.ranges[table.range].columns.len()];
                 for (column, text) in columns.iter().zip(stored) {
                     row[column.index] = parse(x, column, text)?;
                 }
-                if node.target_of.is_some() {
+                if node.modifying_command.is_some() {
                     row.extend_from_slice(&stored[columns.len()..]);
                 }
-                deliver(x, table, &row)?;
+                write_row_slots(x, table, &row)?;
             }
             (None, _) => {
                 for (column, text) in columns.into_iter().flatten().zip(stored) {
@@ -154,7 +154,7 @@ fn parse(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
 }
 
 /// Writes a foreign table's row to the scan's slots.
-fn deliver(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
+fn write_row_slots(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
     let (_, desc) = table_of(x.plan, scan.range);
     for &(attno, slot) in &scan.columns {
         x.set(slot, row[attno as usize - 1].clone());
@@ -173,7 +173,7 @@ fn deliver(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> 
         x.set(slot, value);
     }
     if let Some(slot) = scan.whole_row {
-        x.set(slot, record_of(row[..desc.len()].to_vec(), desc, scan));
+        x.set(slot, whole_row_value(row[..desc.len()].to_vec(), desc, scan));
     }
     Ok(())
 }

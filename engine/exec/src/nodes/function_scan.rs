@@ -11,25 +11,25 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct FunctionScanState {
     id: NodeId,
-    calls: Vec<CallState>,
+    calls: Vec<ScanFunctionState>,
     row: usize,
     /// Whether the node may be scanned more than once. Computed lazily, and only for volatile functions.
     may_rescan: Option<bool>,
 }
 
 #[derive(Default)]
-struct CallState {
+struct ScanFunctionState {
     started: bool,
     /// The source of the remaining rows. `None` when there are no more.
-    source: Option<Source>,
+    source: Option<FunctionResult>,
     /// The rows returned so far by a volatile function, which runs only once however often it is scanned with the same
     /// arguments.
-    kept: TupleStore,
-    keeps_rows: bool,
+    stored_rows: TupleStore,
+    stores_rows: bool,
     slots: Vec<redoubt_plan::Slot>,
 }
 
-enum Source {
+enum FunctionResult {
     Set(Rows),
     Value(Datum),
     /// A tuple store that the function returned, containing all of its rows.
@@ -40,7 +40,7 @@ impl FunctionScanState {
     pub(crate) fn new(id: NodeId, functions: usize) -> Self {
         FunctionScanState {
             id,
-            calls: (0..functions).map(|_| CallState::default()).collect(),
+            calls: (0..functions).map(|_| ScanFunctionState::default()).collect(),
             row: 0,
             may_rescan: None,
         }
@@ -53,7 +53,7 @@ impl Node for FunctionScanState {
         let mut any = false;
         for (call, function) in self.calls.iter_mut().zip(&node.functions) {
             if function.volatile && !call.started {
-                call.keeps_rows = *self.may_rescan.get_or_insert_with(|| may_rescan(x.plan, self.id));
+                call.stores_rows = *self.may_rescan.get_or_insert_with(|| may_rescan(x.plan, self.id));
             }
             any |= call.fetch(x, function, self.row)?;
         }
@@ -71,8 +71,8 @@ impl Node for FunctionScanState {
         let NodeKind::FunctionScan(scan) = &node.kind else { unreachable!() };
         for (call, function) in self.calls.iter_mut().zip(&scan.functions) {
             if !function.volatile || function.correlated && node.external.intersects(changed) {
-                *call = CallState::default();
-            } else if call.started && !call.keeps_rows {
+                *call = ScanFunctionState::default();
+            } else if call.started && !call.stores_rows {
                 return Err(PgError::internal("a function is scanned again, but its rows were not kept"));
             }
         }
@@ -81,44 +81,44 @@ impl Node for FunctionScanState {
     }
 }
 
-impl CallState {
+impl ScanFunctionState {
     /// Writes row number `row` (0-based) into the function's columns. Past the last row, writes NULLs and returns
     /// false.
     fn fetch<'a>(&mut self, x: &mut Exec<'a>, function: &'a ScanFunction, row: usize) -> PgResult<bool> {
-        if row < self.kept.len() {
-            return self.kept.load(x, &self.slots, row).map(|()| true);
+        if row < self.stored_rows.len() {
+            return self.stored_rows.load(x, &self.slots, row).map(|()| true);
         }
         if !std::mem::replace(&mut self.started, true) {
             self.source = Some(match &function.call {
-                ScanCall::Set(call) => Source::Set(x.start_set(call)?),
-                ScanCall::Scalar(value) => Source::Value(x.value(value)?.clone()),
+                ScanCall::Set(call) => FunctionResult::Set(x.start_set(call)?),
+                ScanCall::Scalar(value) => FunctionResult::Value(x.value(value)?.clone()),
             });
-            if self.keeps_rows {
+            if self.stores_rows {
                 self.slots = function.columns.iter().flatten().copied().collect();
             }
         }
         let value = match self.source.take() {
             None => None,
-            Some(Source::Value(value)) => Some(value),
-            Some(Source::Stored(store)) => {
-                let value = TransitionTable::row_of(&store, row)?;
-                self.source = Some(Source::Stored(store));
+            Some(FunctionResult::Value(value)) => Some(value),
+            Some(FunctionResult::Stored(store)) => {
+                let value = TransitionTable::row_at(&store, row)?;
+                self.source = Some(FunctionResult::Stored(store));
                 value
             }
-            Some(Source::Set(mut rows)) => {
+            Some(FunctionResult::Set(mut rows)) => {
                 let value = rows.next().transpose()?;
                 if let Some(store @ Datum::Table(_)) = value {
-                    self.source = Some(Source::Stored(store));
+                    self.source = Some(FunctionResult::Stored(store));
                     return self.fetch(x, function, row);
                 }
-                self.source = value.is_some().then_some(Source::Set(rows));
+                self.source = value.is_some().then_some(FunctionResult::Set(rows));
                 value
             }
         };
         let found = value.is_some();
-        deliver(x, function, value)?;
-        if found && self.keeps_rows && !matches!(self.source, Some(Source::Stored(_))) {
-            self.kept.push(x, &self.slots)?;
+        write_columns(x, function, value)?;
+        if found && self.stores_rows && !matches!(self.source, Some(FunctionResult::Stored(_))) {
+            self.stored_rows.push(x, &self.slots)?;
         }
         Ok(found)
     }
@@ -139,23 +139,23 @@ fn may_rescan(plan: &Plan, id: NodeId) -> bool {
 }
 
 /// Writes a function's value into its output columns.
-fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) -> PgResult<()> {
+fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) -> PgResult<()> {
     if function.composite
-        && function.expected.is_empty()
+        && function.expected_types.is_empty()
         && let Some(row) = &mut value
     {
         if let Datum::Record(row) = row {
             let mut read = (0..function.columns.len()).filter(|at| function.columns[*at].is_some());
             read.try_for_each(|at| crate::interpret::row::check_not_dropped(row, at, x.ctx.env))?;
         }
-        row.conform(x.ctx.env)?;
+        row.upgrade_composites(x.ctx.env)?;
     }
     match value {
         Some(Datum::Record(record)) if function.composite => {
             check_row(x, function, &record)?;
             // A named composite type keeps its column positions when a column is dropped. An anonymous record has only
             // its visible columns.
-            let keeps_places = function.expected.is_empty();
+            let keeps_places = function.expected_types.is_empty();
             let fields = record.fields.iter().zip(record.desc.attrs.iter());
             let fields = fields.filter(|(_, attr)| keeps_places || !attr.dropped);
             for ((field, _), slot) in fields.zip(&function.columns) {
@@ -177,7 +177,7 @@ fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) 
 
 /// Checks that an anonymous record matches the row type that the query expects (`tupledesc_match`).
 fn check_row(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
-    if function.expected.is_empty() {
+    if function.expected_types.is_empty() {
         return Ok(());
     }
     let mismatch = |detail: String| {
@@ -185,15 +185,15 @@ fn check_row(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgR
         Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(detail))
     };
     let live: Vec<_> = record.desc.attrs.iter().filter(|attr| !attr.dropped).collect();
-    if live.len() != function.expected.len() {
+    if live.len() != function.expected_types.len() {
         let plural = if live.len() == 1 { "" } else { "s" };
         return mismatch(format!(
             "Returned row contains {} attribute{plural}, but query expects {}.",
             live.len(),
-            function.expected.len()
+            function.expected_types.len()
         ));
     }
-    for (at, (attr, expected)) in live.iter().zip(&function.expected).enumerate() {
+    for (at, (attr, expected)) in live.iter().zip(&function.expected_types).enumerate() {
         if attr.type_oid != *expected {
             return mismatch(format!(
                 "Returned type {} at ordinal position {}, but query expects {}.",

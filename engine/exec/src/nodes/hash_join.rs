@@ -6,33 +6,33 @@
 mod batches;
 mod table;
 
-use super::nested_loop::null_slots;
+use super::nested_loop::null_extend;
 use crate::exec::Exec;
 use crate::keys::{are_identical, equal_values, hash_collated, hash_keys};
 use crate::node::{Node, PlanState};
-use batches::{Batches, Side};
+use batches::{JoinBatches, Side};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::join::{HashJoin, JoinType};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
-use table::{NONE, Table};
+use table::{JoinHashTable, NO_ROW};
 
 pub(crate) struct HashJoinState {
     id: NodeId,
     outer: PlanState,
     inner: PlanState,
-    table: Option<Table>,
+    table: Option<JoinHashTable>,
     /// The spilled batches, if the inner rows did not fit in memory.
-    batches: Option<Box<Batches>>,
+    batches: Option<Box<JoinBatches>>,
     /// Whether the outer slots contain a row that is being matched, and the next candidate in its hash chain.
-    open: bool,
+    has_outer_row: bool,
     candidate: u32,
     keys: Vec<Datum>,
     matched: bool,
     /// Once the outer input is exhausted, the index from which to return unmatched inner rows.
-    unmatched: Option<usize>,
+    next_unmatched_row: Option<usize>,
 }
 
 impl HashJoinState {
@@ -43,17 +43,17 @@ impl HashJoinState {
             inner,
             table: None,
             batches: None,
-            open: false,
-            candidate: NONE,
+            has_outer_row: false,
+            candidate: NO_ROW,
             keys: Vec::new(),
             matched: false,
-            unmatched: None,
+            next_unmatched_row: None,
         }
     }
 
-    fn new_table(&self, x: &Exec<'_>) -> Table {
+    fn new_table(&self, x: &Exec<'_>) -> JoinHashTable {
         let width = x.plan.nodes[self.inner.id().index()].live.len();
-        Table::new(&x.ctx.storage.work, hash_join(x, self.id).keys.len(), width)
+        JoinHashTable::new(&x.ctx.storage.work, hash_join(x, self.id).keys.len(), width)
     }
 
     /// Reads the inner input into the hash table, spilling rows that do not fit to later batches.
@@ -94,53 +94,53 @@ impl HashJoinState {
             }
             rows += 1;
             row.extend(slots.iter().map(|slot| x.frame[slot.index()].clone()));
-            self.keep_inner(x, hash, &mut row)?;
+            self.insert_inner(x, hash, &mut row)?;
         }
-        self.note_table(x);
+        self.record_table_stats(x);
         Ok(())
     }
 
     /// Stores an inner row (its keys, then its values) in the hash table or, if it belongs to a later batch, in the
     /// file.
-    fn keep_inner(&mut self, x: &Exec<'_>, hash: u64, row: &mut Vec<Datum>) -> PgResult<()> {
+    fn insert_inner(&mut self, x: &Exec<'_>, hash: u64, row: &mut Vec<Datum>) -> PgResult<()> {
         let table = self.table.as_mut().expect("being built");
         if let Some(batches) = &mut self.batches
             && !batches.is_current(hash)
         {
-            return batches.put(Side::Inner, hash, row.iter());
+            return batches.spill_row(Side::Inner, hash, row.iter());
         }
         let node = hash_join(x, self.id);
-        if needs_only_keys(node) && table.repeats(hash, &row[..node.keys.len()]) {
+        if needs_only_keys(node) && table.is_duplicate_key(hash, &row[..node.keys.len()]) {
             return Ok(());
         }
         table.insert(hash, row.drain(..))?;
-        if table.bytes() > x.ctx.storage.work.hash_bytes { self.divide(x) } else { Ok(()) }
+        if table.bytes() > x.ctx.storage.work.hash_bytes { self.increase_batches(x) } else { Ok(()) }
     }
 
     /// Doubles the number of batches because the table is too large, and spills the rows that now belong to later
     /// batches.
     #[cold]
-    fn divide(&mut self, x: &Exec<'_>) -> PgResult<()> {
+    fn increase_batches(&mut self, x: &Exec<'_>) -> PgResult<()> {
         let work = &x.ctx.storage.work;
         let table = self.table.as_mut().expect("being built");
         let batches = match &mut self.batches {
             Some(batches) => batches,
-            None => self.batches.insert(Box::new(Batches::new(work)?)),
+            None => self.batches.insert(Box::new(JoinBatches::new(work)?)),
         };
-        if !batches.grows || table.bytes() < batches.worth_bytes() {
+        if !batches.can_grow || table.bytes() < batches.min_bytes_to_split() {
             return Ok(());
         }
         batches.double()?;
-        let fresh = Table::new(work, table.keys.width(), table.rows.width());
+        let fresh = JoinHashTable::new(work, table.keys.width(), table.rows.width());
         let full = std::mem::replace(table, fresh);
-        full.each_row(|hash, keys, values| {
+        full.for_each_row(|hash, keys, values| {
             if batches.is_current(hash) {
                 table.insert(hash, keys.iter().chain(values).cloned())
             } else {
-                batches.put(Side::Inner, hash, keys.iter().chain(values))
+                batches.spill_row(Side::Inner, hash, keys.iter().chain(values))
             }
         })?;
-        batches.grows = table.len() > 0 && table.len() < full.len();
+        batches.can_grow = table.len() > 0 && table.len() < full.len();
         Ok(())
     }
 
@@ -159,18 +159,18 @@ impl HashJoinState {
             self.batches.as_mut().expect("just used").next_inner(&mut rows, width, &mut row)?
         {
             x.ctx.check_for_interrupts()?;
-            self.keep_inner(x, hash, &mut row)?;
+            self.insert_inner(x, hash, &mut row)?;
         }
-        (self.unmatched, self.open) = (None, false);
-        self.note_table(x);
+        (self.next_unmatched_row, self.has_outer_row) = (None, false);
+        self.record_table_stats(x);
         Ok(true)
     }
 
-    fn note_table(&self, x: &mut Exec<'_>) {
+    fn record_table_stats(&self, x: &mut Exec<'_>) {
         let table = self.table.as_ref().expect("built");
         let (buckets, kib) = (table.buckets() as u64, (table.bytes() as u64).div_ceil(1024));
         let batches = self.batches.as_ref().map_or(1, |batches| batches.count() as u64);
-        x.note(self.inner.id(), |stats| {
+        x.update_stats(self.inner.id(), |stats| {
             let (buckets, kib) = match stats.detail {
                 Some(NodeDetail::Hash { buckets: old, kib: most, .. }) => (old.max(buckets), most.max(kib)),
                 _ => (buckets, kib),
@@ -183,7 +183,7 @@ impl HashJoinState {
     fn next_outer(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let hash = loop {
             let first = self.batches.as_ref().is_none_or(|batches| batches.is_first());
-            let fetched = if first { self.fetch_outer(x)? } else { self.fetch_kept(x)? };
+            let fetched = if first { self.fetch_outer(x)? } else { self.fetch_spilled_outer(x)? };
             let Some(hash) = fetched else { return Ok(false) };
             let Some(batches) = &mut self.batches else { break hash };
             let Some(known) = hash else { break hash };
@@ -192,11 +192,11 @@ impl HashJoinState {
             }
             let slots = &x.plan.nodes[self.outer.id().index()].live;
             let values = slots.iter().map(|slot| &x.frame[slot.index()]);
-            batches.put(Side::Outer, known, self.keys.iter().chain(values))?;
+            batches.spill_row(Side::Outer, known, self.keys.iter().chain(values))?;
             x.ctx.check_for_interrupts()?;
         };
-        (self.open, self.matched) = (true, false);
-        self.candidate = hash.map_or(NONE, |hash| self.table.as_ref().expect("built").find(hash));
+        (self.has_outer_row, self.matched) = (true, false);
+        self.candidate = hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find(hash));
         Ok(true)
     }
 
@@ -220,7 +220,7 @@ impl HashJoinState {
     }
 
     /// Like [`Self::fetch_outer`], but reads the spilled outer rows of the current batch.
-    fn fetch_kept(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
+    fn fetch_spilled_outer(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         let slots = &x.plan.nodes[self.outer.id().index()].live;
         let batches = self.batches.as_mut().expect("rows were kept");
         let keys = hash_join(x, self.id).keys.len();
@@ -236,9 +236,9 @@ impl HashJoinState {
         let node = hash_join(x, self.id);
         let table = self.table.as_mut().expect("built");
         let slots = &x.plan.nodes[self.inner.id().index()].live;
-        'candidates: while self.candidate != NONE {
+        'candidates: while self.candidate != NO_ROW {
             let row = self.candidate as usize;
-            self.candidate = table.older(row);
+            self.candidate = table.next_in_chain(row);
             for (key, (left, right)) in node.keys.iter().zip(self.keys.iter().zip(table.keys.row(row))) {
                 if !equal_values(x, &key.equality, left, right)? {
                     x.ctx.check_for_interrupts()?;
@@ -250,7 +250,7 @@ impl HashJoinState {
                 && !x.run(&condition.program)?
             {
                 x.ctx.check_for_interrupts()?;
-                x.note(self.id, |stats| stats.join_filtered += 1);
+                x.update_stats(self.id, |stats| stats.join_filtered += 1);
                 continue;
             }
             table.matched[row] = true;
@@ -265,18 +265,18 @@ impl HashJoinState {
         while row < table.len() && table.matched[row] {
             row += 1;
         }
-        self.unmatched = Some(row + 1);
+        self.next_unmatched_row = Some(row + 1);
         if row >= table.len() {
             return false;
         }
-        null_slots(x, self.outer.id());
+        null_extend(x, self.outer.id());
         let slots = &x.plan.nodes[self.inner.id().index()].live;
         table.rows.load(x, slots, row);
         true
     }
 
     /// Whether the hash table is empty and the join therefore returns no rows, whatever the outer input is.
-    fn is_over(&self, join: JoinType) -> bool {
+    fn has_empty_result(&self, join: JoinType) -> bool {
         let empty = self.table.as_ref().is_some_and(|table| table.len() == 0);
         empty && self.batches.is_none() && matches!(join, JoinType::Inner | JoinType::Semi | JoinType::Right)
     }
@@ -299,13 +299,13 @@ impl Node for HashJoinState {
         let node = hash_join(x, self.id);
         if self.table.is_none() {
             self.build(x)?;
-            if self.is_over(node.join) {
-                self.unmatched = Some(0);
+            if self.has_empty_result(node.join) {
+                self.next_unmatched_row = Some(0);
             }
         }
         let fills_inner = matches!(node.join, JoinType::Right | JoinType::Full);
         loop {
-            if let Some(row) = self.unmatched {
+            if let Some(row) = self.next_unmatched_row {
                 if self.next_unmatched(x, row) {
                     return Ok(true);
                 }
@@ -313,26 +313,26 @@ impl Node for HashJoinState {
                     return Ok(false);
                 }
             }
-            if !self.open && !self.next_outer(x)? {
+            if !self.has_outer_row && !self.next_outer(x)? {
                 // Only right and full joins return unmatched inner rows. Other joins are done with this batch.
-                let rows = self.table.as_ref().map_or(0, Table::len);
-                self.unmatched = Some(if fills_inner { 0 } else { rows });
+                let rows = self.table.as_ref().map_or(0, JoinHashTable::len);
+                self.next_unmatched_row = Some(if fills_inner { 0 } else { rows });
                 continue;
             }
             if self.next_match(x)? {
                 self.matched = true;
                 if node.join == JoinType::Anti {
-                    self.open = false;
+                    self.has_outer_row = false;
                     continue;
                 }
                 if node.single_match || node.join == JoinType::Semi {
-                    self.open = false;
+                    self.has_outer_row = false;
                 }
                 return Ok(true);
             }
-            self.open = false;
+            self.has_outer_row = false;
             if !self.matched && matches!(node.join, JoinType::Left | JoinType::Full | JoinType::Anti) {
-                null_slots(x, self.inner.id());
+                null_extend(x, self.inner.id());
                 return Ok(true);
             }
         }
@@ -340,7 +340,7 @@ impl Node for HashJoinState {
 
     fn reset(&mut self, plan: &Plan) -> bool {
         (self.table, self.batches) = (None, None);
-        (self.open, self.candidate, self.unmatched) = (false, NONE, None);
+        (self.has_outer_row, self.candidate, self.next_unmatched_row) = (false, NO_ROW, None);
         self.keys.clear();
         self.outer.reset(plan);
         self.inner.reset(plan);
@@ -348,15 +348,15 @@ impl Node for HashJoinState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.open, self.candidate, self.unmatched) = (false, NONE, None);
+        (self.has_outer_row, self.candidate, self.next_unmatched_row) = (false, NO_ROW, None);
         let depends =
             self.inner.depends_on(x, changed) || hash_join(x, self.id).inner_key_reads.intersects(changed);
         match &mut self.table {
             // The table still contains all inner rows, so it can be reused.
             Some(table) if !depends && self.batches.is_none() => {
                 table.matched.iter_mut().for_each(|matched| *matched = false);
-                if self.is_over(hash_join(x, self.id).join) {
-                    self.unmatched = Some(0);
+                if self.has_empty_result(hash_join(x, self.id).join) {
+                    self.next_unmatched_row = Some(0);
                 }
             }
             Some(_) => {

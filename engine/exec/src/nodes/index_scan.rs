@@ -5,31 +5,31 @@
 //! on the index keys first and then on the rows. The values of an array condition are searched one after the other.
 
 mod column_range;
+mod gist;
+mod index_only;
 mod nearest;
-mod only;
 mod ranges;
 mod recheck;
-mod search;
 mod skip;
 
+pub(super) use gist::{CurrentElement, comparison_operand, search_conditions};
 pub(crate) use ranges::KeyRanges;
-pub(super) use recheck::Recheck;
-pub(super) use search::{Element, compared, search_conditions};
-pub(super) use skip::skip_filter;
+pub(super) use recheck::RecheckMode;
+pub(super) use skip::compute_skip_filter;
 
+use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
-use crate::tally::ScanTally;
-use only::IndexOnly;
+use index_only::IndexOnlyState;
 use redoubt_access::{
-    BTreeScan, BlockRows, ColumnFilter, Direction, FetchBuf, IndexEntry, KeyRange, Lookups, NearestSearch,
-    Partial, Skip,
+    BTreeScan, BlockRows, ColumnFilter, Direction, FetchBuf, IndexEntry, IndexPrefetcher, KeyRange,
+    MaybeToasted, NearestSearch, SkipAction,
 };
 use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::facts::IndexForm;
+use redoubt_plan::metadata::IndexForm;
 use redoubt_plan::scan::IndexScan;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::Isolation;
@@ -41,22 +41,22 @@ const VISIT_GROWTH: usize = 6;
 /// estimates.
 const SPARE_ENTRIES: usize = 12;
 /// The maximum buffer size, for copied entries and for ranges, that a scan retains between runs.
-pub(super) const KEPT_BYTES: usize = 2048;
+pub(super) const MAX_RETAINED_BYTES: usize = 2048;
 
 pub(crate) struct IndexScanState {
     id: NodeId,
-    tally: ScanTally,
+    counters: NodeScanCounters,
     table: Option<TableReader>,
     scan: Option<BTreeScan>,
     /// Whether the scan is positioned in one of the ranges.
     is_in_range: bool,
     /// The GiST search, which is used instead of `scan` for a GiST index.
-    search: Option<Box<search::Searching>>,
+    search: Option<Box<gist::GistScanState>>,
     nearest: Option<Box<NearestSearch>>,
     ranges: KeyRanges,
     ahead: ReadAhead,
     filter: Vec<ColumnFilter>,
-    recheck: Recheck,
+    recheck: RecheckMode,
     /// The columns decoded from each row before the filter, which depend on `recheck`.
     columns: Vec<(i16, Slot)>,
     started: bool,
@@ -65,15 +65,15 @@ pub(crate) struct IndexScanState {
     /// The maximum number of rows for the next visit to a heap page, and for any visit.
     visit_rows: usize,
     max_visit_rows: usize,
-    buf: FetchBuf<Partial>,
-    only: Option<IndexOnly>,
+    buf: FetchBuf<MaybeToasted>,
+    index_only: Option<IndexOnlyState>,
 }
 
 impl IndexScanState {
     pub(crate) fn new(id: NodeId) -> Self {
         IndexScanState {
             id,
-            tally: ScanTally::default(),
+            counters: NodeScanCounters::default(),
             table: None,
             scan: None,
             is_in_range: false,
@@ -82,14 +82,14 @@ impl IndexScanState {
             ranges: KeyRanges::default(),
             ahead: ReadAhead::default(),
             filter: Vec::new(),
-            recheck: Recheck::Needed,
+            recheck: RecheckMode::Needed,
             columns: Vec::new(),
             started: false,
             rows: BlockRows::default(),
             visit_rows: 1,
             max_visit_rows: 1,
             buf: FetchBuf::partial(),
-            only: None,
+            index_only: None,
         }
     }
 
@@ -97,13 +97,13 @@ impl IndexScanState {
     fn open_table(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<()> {
         if self.table.is_none() {
             self.table = Some(TableReader::for_scan(x, &node.scan)?);
-            self.only = IndexOnly::new(node);
+            self.index_only = IndexOnlyState::new(node);
             self.columns = node.scan.before_filter().to_vec();
-            self.tally = ScanTally::of(x, node.index.storage)?;
+            self.counters = NodeScanCounters::new(x, node.index.storage)?;
         }
-        self.tally.scans += 1;
-        if !matches!(node.index.form, IndexForm::Ordered | IndexForm::Hashed(_)) {
-            x.note(self.id, |stats| stats.searches += 1);
+        self.counters.scans += 1;
+        if !matches!(node.index.form, IndexForm::Btree | IndexForm::Hash(_)) {
+            x.update_stats(self.id, |stats| stats.searches += 1);
         }
         Ok(())
     }
@@ -113,13 +113,13 @@ impl IndexScanState {
     fn start<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<()> {
         self.open_table(x, node)?;
         self.ranges.compute(x, &node.index, &node.conditions)?;
-        skip_filter(x, &node.index, &node.conditions, &mut self.ranges, &mut self.filter)?;
-        let recheck = Recheck::of(&node.exact, self.ranges.are_exact());
+        compute_skip_filter(x, &node.index, &node.conditions, &mut self.ranges, &mut self.filter)?;
+        let recheck = RecheckMode::for_search(&node.exact, self.ranges.are_exact());
         if std::mem::replace(&mut self.recheck, recheck) != recheck {
             recheck.columns(&node.scan, &node.exact).clone_into(&mut self.columns);
-            self.only.iter_mut().for_each(|only| only.choose(node, &self.columns));
+            self.index_only.iter_mut().for_each(|only| only.set_columns(node, &self.columns));
         }
-        self.only.iter_mut().for_each(IndexOnly::forget);
+        self.index_only.iter_mut().for_each(IndexOnlyState::restart);
         // A row fetched early would be predicate-locked although it is never read, or show outdated `xmax`, `cmin` or
         // `cmax` values.
         let goes_singly = !self.filter.is_empty()
@@ -127,7 +127,7 @@ impl IndexScanState {
             || node.scan.system.iter().any(|(attno, _)| (-5..=-3).contains(attno));
         self.max_visit_rows = if goes_singly { 1 } else { x.plan.settings.batch_rows };
         self.visit_rows = VISIT_GROWTH.min(self.max_visit_rows);
-        self.tally.scans += self.ranges.left().len().saturating_sub(1) as u64;
+        self.counters.scans += self.ranges.remaining().len().saturating_sub(1) as u64;
         if node.backward {
             self.ranges.reverse();
         }
@@ -137,15 +137,15 @@ impl IndexScanState {
 
     /// Starts the next key range, if there is one.
     fn next_range(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<()> {
-        if self.ranges.left().len() > 1
+        if self.ranges.remaining().len() > 1
             && let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool())
         {
             self.read_ahead(x, node, window)?;
         }
         self.is_in_range = false;
-        let Some(range) = self.ranges.take() else { return Ok(()) };
-        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.range(range);
-        x.note(self.id, |stats| stats.searches += u64::from(!range.is_empty()));
+        let Some(range) = self.ranges.take_next() else { return Ok(()) };
+        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.lock_range(range);
+        x.update_stats(self.id, |stats| stats.searches += u64::from(!range.is_empty()));
         let scan = match &mut self.scan {
             Some(scan) => scan,
             none => {
@@ -153,10 +153,12 @@ impl IndexScanState {
             }
         };
         scan.rescan_swapping(range);
-        scan.omit_keys(self.filter.is_empty() && !self.only.as_ref().is_some_and(IndexOnly::needs_keys));
+        scan.omit_keys(
+            self.filter.is_empty() && !self.index_only.as_ref().is_some_and(IndexOnlyState::needs_keys),
+        );
         if self.filter.is_empty() {
-            let wanted = node.wanted_entries.unwrap_or(usize::MAX).saturating_add(SPARE_ENTRIES);
-            scan.expect_few(wanted.min(x.plan.settings.batch_rows));
+            let wanted = node.expected_entries.unwrap_or(usize::MAX).saturating_add(SPARE_ENTRIES);
+            scan.limit_next_batch(wanted.min(x.plan.settings.batch_rows));
         }
         self.is_in_range = true;
         Ok(())
@@ -164,12 +166,12 @@ impl IndexScanState {
 
     #[cold]
     fn read_ahead(&mut self, x: &Exec<'_>, node: &IndexScan, window: usize) -> PgResult<()> {
-        let heap = self.table.as_ref().filter(|_| self.only.is_none()).map(|table| &table.table.heap);
-        let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, Lookups::default());
-        for range in self.ranges.left().iter().take(window) {
+        let heap = self.table.as_ref().filter(|_| self.index_only.is_none()).map(|table| &table.table.heap);
+        let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, IndexPrefetcher::default());
+        for range in self.ranges.remaining().iter().take(window) {
             lookups.add_scan(&tree, range.clone(), direction_of(node), heap);
         }
-        self.ahead.end_window_after(self.ranges.left().len() - 1);
+        self.ahead.end_window_after(self.ranges.remaining().len() - 1);
         lookups.start();
         Ok(())
     }
@@ -178,8 +180,8 @@ impl IndexScanState {
     #[inline(never)]
     fn next_entries<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
         match &node.index.form {
-            IndexForm::Searched(columns) => return self.next_found(x, node, columns).map(Some),
-            IndexForm::Nearest { method, .. } => return self.next_nearest(x, node, *method).map(Some),
+            IndexForm::Gist(columns) => return self.next_gist_row(x, node, columns).map(Some),
+            IndexForm::Vector { method, .. } => return self.next_nearest(x, node, *method).map(Some),
             _ if self.started => {}
             _ => self.start(x, node)?,
         }
@@ -187,33 +189,34 @@ impl IndexScanState {
         while let (true, Some(scan), Some(table)) = (self.is_in_range, &mut self.scan, &self.table) {
             x.ctx.check_for_interrupts()?;
             let heap = &table.table.heap;
-            let marks = if self.only.is_some() { heap.visibility_marks() } else { 0 };
+            let marks = if self.index_only.is_some() { heap.visibility_map_generation() } else { 0 };
             if !scan.advance(direction)? {
                 self.next_range(x, node)?;
                 continue;
             }
-            if let Some(only) = &mut self.only {
-                only.entry_read(scan.leaf_read(), marks);
+            if let Some(only) = &mut self.index_only {
+                only.record_entry_read(scan.batch_generation(), marks);
             }
             if !self.filter.is_empty()
-                && let skip @ (Skip::Near | Skip::Search) = scan.skip(&self.filter, direction)
+                && let skip @ (SkipAction::WithinBatch | SkipAction::Search) =
+                    scan.skip(&self.filter, direction)
             {
-                let searches = u64::from(skip == Skip::Search);
-                self.tally.scans += redoubt_version::Behavior::SkipScans.choose(searches, 0);
-                x.note(self.id, |stats| stats.searches += searches);
+                let searches = u64::from(skip == SkipAction::Search);
+                self.counters.scans += redoubt_version::Behavior::SkipScans.choose(searches, 0);
+                x.update_stats(self.id, |stats| stats.searches += searches);
                 continue;
             }
             let (tids, mut visit_rows) = (scan.tids(), self.visit_rows);
-            if let Some(only) = &mut self.only {
+            if let Some(only) = &mut self.index_only {
                 let entry = if only.needs_keys() {
                     scan.entry()
                 } else {
                     IndexEntry { tid: tids[0], key: &[], payload: &[] }
                 };
-                if only.deliver(heap, snapshot, &node.index, &entry, &mut x.frame)? {
-                    self.tally.returned += 1;
+                if only.load_from_entry(heap, snapshot, &node.index, &entry, &mut x.frame)? {
+                    self.counters.returned += 1;
                     table.last.set(Some((node.scan.relid, entry.tid)));
-                    if self.passes(x, node)? {
+                    if self.passes_recheck(x, node)? {
                         return Ok(Some(true));
                     }
                     continue;
@@ -224,38 +227,38 @@ impl IndexScanState {
             }
             let fetched =
                 self.rows.fetch(heap, &tids[..visit_rows.min(tids.len())], snapshot, &mut self.buf)?;
-            scan.pass(fetched - 1);
+            scan.advance_in_batch(fetched - 1);
             if fetched == self.visit_rows {
                 self.visit_rows = (fetched * VISIT_GROWTH).min(self.max_visit_rows);
             }
             let is_needed =
-                |block: &u32| self.only.is_none() || matches!(heap.is_all_visible(*block), Ok(false));
-            heap.fetch_after_miss(&mut self.buf, scan.next_blocks(&self.filter).filter(is_needed));
+                |block: &u32| self.index_only.is_none() || matches!(heap.is_all_visible(*block), Ok(false));
+            heap.prefetch_after_miss(&mut self.buf, scan.next_blocks(&self.filter).filter(is_needed));
             return Ok(None);
         }
-        self.note(x);
+        self.record_heap_fetches(x);
         Ok(Some(false))
     }
 
     #[inline(always)]
-    fn passes<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
-        if self.recheck == Recheck::Spared && x.meter.is_none() {
+    fn passes_recheck<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
+        if self.recheck == RecheckMode::Skipped && x.instrumentation.is_none() {
             Ok(true)
         } else {
-            self.note_and_recheck(x, node)
+            self.record_stats_and_recheck(x, node)
         }
     }
 
     #[inline(never)]
-    fn note_and_recheck<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
-        self.note(x);
+    fn record_stats_and_recheck<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
+        self.record_heap_fetches(x);
         self.recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))
     }
 
-    fn note(&self, x: &mut Exec<'_>) {
-        if let Some(only) = &self.only {
+    fn record_heap_fetches(&self, x: &mut Exec<'_>) {
+        if let Some(only) = &self.index_only {
             let fetches = only.heap_fetches;
-            x.note(self.id, |stats| stats.detail = Some(NodeDetail::HeapFetches(fetches)));
+            x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::HeapFetches(fetches)));
         }
     }
 }
@@ -268,24 +271,24 @@ impl Node for IndexScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            if self.rows.left() == 0
+            if self.rows.remaining() == 0
                 && let Some(found) = self.next_entries(x, node)?
             {
                 return Ok(found);
             }
             let table = self.table.as_ref().expect("opened at the start");
-            self.tally.returned += 1;
-            if let Some(only) = &mut self.only {
+            self.counters.returned += 1;
+            if let Some(only) = &mut self.index_only {
                 only.heap_fetches += 1;
             }
             let Some((tid, tuple)) = self.rows.pop() else {
                 let scan = self.scan.as_mut().expect("it has found the entry");
-                scan.earlier_row_missing(&table.table.heap, self.rows.left())?;
+                scan.report_earlier_missing_row(&table.table.heap, self.rows.remaining())?;
                 continue;
             };
-            self.tally.fetched += 1;
-            table.deliver_columns(&node.scan, &self.columns, tid, tuple, x)?;
-            if self.passes(x, node)? {
+            self.counters.fetched += 1;
+            table.load_columns(&node.scan, &self.columns, tid, tuple, x)?;
+            if self.passes_recheck(x, node)? {
                 return Ok(true);
             }
             x.ctx.check_for_interrupts()?;
@@ -295,7 +298,7 @@ impl Node for IndexScanState {
     fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
         let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         let row = self.rows.current();
-        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
+        self.table.as_ref().map_or(Ok(()), |table| table.load_deferred_columns(&node.scan, row, x))
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
@@ -310,15 +313,15 @@ impl Node for IndexScanState {
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
-        self.tally.flush();
+        self.counters.flush();
         (self.started, self.ahead) = (false, ReadAhead::default());
         self.rows.reset();
         self.buf.reset();
         self.ranges.reset();
         self.filter.clear();
         self.table.iter().for_each(|table| table.last.set(None));
-        self.scan.iter_mut().for_each(|scan| scan.reset(KEPT_BYTES));
-        self.only.iter_mut().for_each(IndexOnly::reset);
+        self.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
+        self.index_only.iter_mut().for_each(IndexOnlyState::reset);
         self.search.is_none() && self.nearest.is_none()
     }
 }

@@ -14,9 +14,9 @@ pub(crate) struct LimitState {
     child: PlanState,
     phase: Phase,
     /// The number of rows still to return. `None` means no limit.
-    left: Option<u64>,
+    remaining: Option<u64>,
     /// For WITH TIES, the keys of the last row.
-    last: Vec<Datum>,
+    last_keys: Vec<Datum>,
 }
 
 #[derive(PartialEq)]
@@ -30,15 +30,20 @@ enum Phase {
 
 impl LimitState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        LimitState { id, child, phase: Phase::Start, left: None, last: Vec::new() }
+        LimitState { id, child, phase: Phase::Start, remaining: None, last_keys: Vec::new() }
     }
 
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = limit_of(x, self.id);
-        let offset =
-            bound(x, node.offset.as_ref(), "OFFSET", code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?;
-        self.left = bound(x, node.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
-        if self.left == Some(0) {
+        let node = limit_plan(x, self.id);
+        let offset = evaluate_row_count(
+            x,
+            node.offset.as_ref(),
+            "OFFSET",
+            code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+        )?;
+        self.remaining =
+            evaluate_row_count(x, node.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
+        if self.remaining == Some(0) {
             self.phase = Phase::Done;
             return Ok(());
         }
@@ -54,14 +59,14 @@ impl LimitState {
 }
 
 /// Returns the plan of a Limit node.
-fn limit_of<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
+fn limit_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Limit(node) => node,
         _ => unreachable!("the node is a limit"),
     }
 }
 
-fn bound<'a>(
+fn evaluate_row_count<'a>(
     x: &mut Exec<'a>,
     value: Option<&'a redoubt_plan::program::Value>,
     name: &str,
@@ -83,21 +88,21 @@ impl Node for LimitState {
         if self.phase == Phase::Start {
             self.start(x)?;
         }
-        let node = limit_of(x, self.id);
+        let node = limit_plan(x, self.id);
         match self.phase {
             Phase::Running => {
                 if !self.child.next(x)? {
                     self.phase = Phase::Done;
                     return Ok(false);
                 }
-                if let Some(left) = &mut self.left {
+                if let Some(left) = &mut self.remaining {
                     *left -= 1;
                     if *left == 0 {
                         self.phase = if node.ties.is_some() { Phase::Ties } else { Phase::Done };
                     }
                 }
                 if let Some(keys) = &node.ties {
-                    self.last = keys.iter().map(|key| x.get(key.slot).clone()).collect();
+                    self.last_keys = keys.iter().map(|key| x.get(key.slot).clone()).collect();
                 }
                 Ok(true)
             }
@@ -106,7 +111,7 @@ impl Node for LimitState {
                     self.phase = Phase::Done;
                     return Ok(false);
                 }
-                for (key, last) in node.ties.iter().flatten().zip(&self.last) {
+                for (key, last) in node.ties.iter().flatten().zip(&self.last_keys) {
                     if !same_key(x, &key.equality, x.get(key.slot), last)? {
                         self.phase = Phase::Done;
                         return Ok(false);
@@ -124,7 +129,7 @@ impl Node for LimitState {
 
     fn reset(&mut self, plan: &Plan) -> bool {
         self.phase = Phase::Start;
-        self.last.clear();
+        self.last_keys.clear();
         self.child.reset(plan);
         true
     }

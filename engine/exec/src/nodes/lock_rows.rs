@@ -22,7 +22,7 @@ pub(crate) struct LockRowsState {
 }
 
 /// The outcome of locking the row of one table.
-enum Locked {
+enum LockOutcome {
     /// The version that was read is locked, or there is nothing to lock.
     AsIs,
     /// A newer version was locked.
@@ -42,9 +42,9 @@ impl LockRowsState {
         self.tables.resize(node.locks.len(), None);
         for (lock, open) in node.locks.iter().zip(&mut self.tables) {
             match lock_table_row(x, lock, open)? {
-                Locked::AsIs => {}
-                Locked::Skip => return Ok(false),
-                Locked::Newer(candidate) => newer.push(candidate),
+                LockOutcome::AsIs => {}
+                LockOutcome::Skip => return Ok(false),
+                LockOutcome::Newer(candidate) => newer.push(candidate),
             }
         }
         if newer.is_empty() && !node.recheck.is_forced {
@@ -54,9 +54,13 @@ impl LockRowsState {
     }
 }
 
-fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTable)>) -> PgResult<Locked> {
+fn lock_table_row(
+    x: &Exec<'_>,
+    lock: &RowLock,
+    open: &mut Option<(Oid, OpenTable)>,
+) -> PgResult<LockOutcome> {
     // The table's row was null-extended by an outer join.
-    let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(Locked::AsIs) };
+    let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(LockOutcome::AsIs) };
     let tid = Tid::new(place.block, place.slot);
     let relid = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
     let txn = x.ctx.storage.txn;
@@ -80,21 +84,21 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTabl
         (locked.result, locked.tid)
     };
     match result {
-        TmResult::Ok if at == tid => Ok(Locked::AsIs),
-        TmResult::Ok => Ok(Locked::Newer(Candidate::version(lock.range, relid, at, &buf))),
-        TmResult::WouldBlock if lock.wait == Wait::Skip => Ok(Locked::Skip),
+        TmResult::Ok if at == tid => Ok(LockOutcome::AsIs),
+        TmResult::Ok => Ok(LockOutcome::Newer(Candidate::from_version(lock.range, relid, at, &buf))),
+        TmResult::WouldBlock if lock.wait == Wait::Skip => Ok(LockOutcome::Skip),
         TmResult::WouldBlock => Err(PgError::new(
             code::LOCK_NOT_AVAILABLE,
             format!("could not obtain lock on row in relation \"{}\"", table.name),
         )),
         // This transaction has changed the row since the statement began or the cursor was opened, so it is treated as
         // deleted.
-        TmResult::SelfModified { .. } | TmResult::Invisible => Ok(Locked::Skip),
+        TmResult::SelfModified { .. } | TmResult::Invisible => Ok(LockOutcome::Skip),
         TmResult::Updated { .. } | TmResult::Deleted { .. } if repeatable => Err(PgError::new(
             code::T_R_SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent update",
         )),
-        TmResult::Updated { .. } | TmResult::Deleted { .. } => Ok(Locked::Skip),
+        TmResult::Updated { .. } | TmResult::Deleted { .. } => Ok(LockOutcome::Skip),
     }
 }
 
@@ -105,7 +109,7 @@ impl Node for LockRowsState {
         x.ctx.storage.txn.command_for_write();
         loop {
             if let Some(values) = self.original.take() {
-                x.write_live(self.child.id(), values);
+                x.restore_live_slots(self.child.id(), values);
             }
             if !self.child.next(x)? {
                 return Ok(false);

@@ -20,7 +20,7 @@ impl MaterialState {
 }
 
 impl Node for MaterialState {
-    fn go_back(&mut self, row: usize) -> bool {
+    fn rewind_to(&mut self, row: usize) -> bool {
         self.next = row;
         true
     }

@@ -16,31 +16,31 @@ pub(crate) struct MemoizeState {
     id: NodeId,
     child: PlanState,
     /// The complete results, keyed by the hash of their cache key.
-    cache: FxHashMap<u64, Entry>,
-    held: Option<Reservation>,
-    scan: Scan,
+    cache: FxHashMap<u64, MemoizeEntry>,
+    reservation: Option<Reservation>,
+    scan: MemoizePhase,
     /// Whether the child has run, and so must be rescanned before it is called again.
-    used: bool,
+    child_has_run: bool,
     counts: CacheCounts,
 }
 
-struct Entry {
+struct MemoizeEntry {
     key: Vec<Datum>,
     rows: Vec<Box<[Datum]>>,
 }
 
-enum Scan {
-    Fresh,
+enum MemoizePhase {
+    NotStarted,
     Cached {
         hash: u64,
         next: usize,
     },
     Filling {
         hash: u64,
-        entry: Entry,
+        entry: MemoizeEntry,
     },
     /// The rows do not fit in the cache, and are passed through.
-    Passing,
+    Bypass,
 }
 
 impl MemoizeState {
@@ -49,9 +49,9 @@ impl MemoizeState {
             id,
             child,
             cache: FxHashMap::default(),
-            held: None,
-            scan: Scan::Fresh,
-            used: false,
+            reservation: None,
+            scan: MemoizePhase::NotStarted,
+            child_has_run: false,
             counts: CacheCounts::default(),
         }
     }
@@ -65,33 +65,33 @@ impl MemoizeState {
         let values = self.keys(x).iter().map(|key| (key.equality.type_oid, x.get(key.slot)));
         let hash = hash_keys(values.clone());
         // The keys must be identical, not just equal: the subquery may distinguish 1.0 from 1.00.
-        let is_same = |entry: &Entry| {
+        let is_same = |entry: &MemoizeEntry| {
             values.clone().zip(&entry.key).all(|((type_oid, a), b)| same_datum(type_oid, a, b))
         };
         if self.cache.get(&hash).is_some_and(is_same) {
-            self.scan = Scan::Cached { hash, next: 0 };
+            self.scan = MemoizePhase::Cached { hash, next: 0 };
             self.counts.hits += 1;
             return Ok(());
         }
         self.counts.misses += 1;
         let key: Vec<Datum> = values.map(|(_, value)| value.clone()).collect();
-        let bytes = size_of::<Entry>() + row_bytes(&key);
-        self.scan = Scan::Filling { hash, entry: Entry { key, rows: Vec::new() } };
-        if std::mem::replace(&mut self.used, true) {
+        let bytes = size_of::<MemoizeEntry>() + row_bytes(&key);
+        self.scan = MemoizePhase::Filling { hash, entry: MemoizeEntry { key, rows: Vec::new() } };
+        if std::mem::replace(&mut self.child_has_run, true) {
             self.child.rescan(x, &x.plan.nodes[self.child.id().index()].external)?;
         }
-        self.hold(x, bytes)
+        self.reserve_or_overflow(x, bytes)
     }
 
-    fn hold(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
+    fn reserve_or_overflow(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
         let work = &x.ctx.storage.work;
-        let held = self.held.get_or_insert_with(|| work.reserve());
+        let held = self.reservation.get_or_insert_with(|| work.reserve());
         if held.bytes() + bytes <= work.sort_bytes {
             self.counts.peak_kib = self.counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);
         }
         self.counts.overflows += 1;
-        self.scan = Scan::Passing;
+        self.scan = MemoizePhase::Bypass;
         self.clear();
         Ok(())
     }
@@ -99,30 +99,31 @@ impl MemoizeState {
     fn clear(&mut self) {
         self.counts.evictions += self.cache.len() as u64;
         self.cache.clear();
-        self.held = None;
+        self.reservation = None;
     }
 
     /// Adds the current result to the cache, once it is complete.
     fn finish(&mut self, x: &mut Exec<'_>) {
-        if let Scan::Filling { hash, entry } = std::mem::replace(&mut self.scan, Scan::Passing) {
+        if let MemoizePhase::Filling { hash, entry } = std::mem::replace(&mut self.scan, MemoizePhase::Bypass)
+        {
             self.cache.insert(hash, entry);
         }
-        self.note(x);
+        self.record_stats(x);
     }
 
-    fn note(&self, x: &mut Exec<'_>) {
-        x.note(self.id, |stats| stats.detail = Some(NodeDetail::Cache(self.counts)));
+    fn record_stats(&self, x: &mut Exec<'_>) {
+        x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::Cache(self.counts)));
     }
 }
 
 impl Node for MemoizeState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if let Scan::Fresh = self.scan {
+        if let MemoizePhase::NotStarted = self.scan {
             self.start(x)?;
-            self.note(x);
+            self.record_stats(x);
         }
         let slots = &x.plan.nodes[self.child.id().index()].live;
-        if let Scan::Cached { hash, next } = &mut self.scan {
+        if let MemoizePhase::Cached { hash, next } = &mut self.scan {
             let Some(row) = self.cache[hash].rows.get(*next) else { return Ok(false) };
             slots.iter().zip(row).for_each(|(slot, value)| x.set(*slot, value.clone()));
             *next += 1;
@@ -132,11 +133,11 @@ impl Node for MemoizeState {
             self.finish(x);
             return Ok(false);
         }
-        if let Scan::Filling { entry, .. } = &mut self.scan {
+        if let MemoizePhase::Filling { entry, .. } = &mut self.scan {
             let row: Box<[Datum]> = slots.iter().map(|slot| x.get(*slot).clone()).collect();
             let bytes = size_of::<Box<[Datum]>>() + row_bytes(&row);
             entry.rows.push(row);
-            self.hold(x, bytes)?;
+            self.reserve_or_overflow(x, bytes)?;
             if matches!(x.plan.nodes[self.id.index()].kind, NodeKind::Memoize { first_row_only: true, .. }) {
                 self.finish(x);
             }
@@ -145,8 +146,8 @@ impl Node for MemoizeState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.cache, self.held, self.used, self.counts) = Default::default();
-        self.scan = Scan::Fresh;
+        (self.cache, self.reservation, self.child_has_run, self.counts) = Default::default();
+        self.scan = MemoizePhase::NotStarted;
         self.child.reset(plan);
         true
     }
@@ -156,7 +157,7 @@ impl Node for MemoizeState {
         if external.iter().any(|slot| changed.contains(slot) && keys.iter().all(|key| key.slot != slot)) {
             self.clear();
         }
-        self.scan = Scan::Fresh;
+        self.scan = MemoizePhase::NotStarted;
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! All children write the same slots, so each child's next row is buffered until it is returned.
 
-use super::append::Members;
+use super::append::AppendChildren;
 use crate::exec::Exec;
 use crate::keys::compare_key;
 use crate::node::{Node, PlanState};
@@ -14,15 +14,15 @@ use std::cmp::Ordering;
 
 pub(crate) struct MergeAppendState {
     id: NodeId,
-    members: Members,
+    children: AppendChildren,
     /// The next row of each chosen child, or `None` if it has no more.
-    rows: Vec<Option<Kept>>,
+    rows: Vec<Option<HeadRow>>,
     started: bool,
     /// The child whose row was returned last, and whose next row must be fetched.
-    taken: Option<usize>,
+    last_child: Option<usize>,
 }
 
-struct Kept {
+struct HeadRow {
     keys: Vec<Datum>,
     values: Vec<Datum>,
 }
@@ -31,22 +31,22 @@ impl MergeAppendState {
     pub(crate) fn new(id: NodeId, children: Vec<PlanState>) -> Self {
         MergeAppendState {
             id,
-            members: Members::new(children),
+            children: AppendChildren::new(children),
             rows: Vec::new(),
             started: false,
-            taken: None,
+            last_child: None,
         }
     }
 
     /// Fetches a child's next row.
-    fn fetch(&mut self, x: &mut Exec<'_>, node: &MergeAppend, at: usize) -> PgResult<Option<Kept>> {
-        let at = self.members.chosen[at];
-        let child = &mut self.members.states[at];
+    fn fetch(&mut self, x: &mut Exec<'_>, node: &MergeAppend, at: usize) -> PgResult<Option<HeadRow>> {
+        let at = self.children.chosen[at];
+        let child = &mut self.children.states[at];
         if !child.next(x)? {
             return Ok(None);
         }
         let keys = node.slots[at].iter().map(|slot| x.get(*slot).clone()).collect();
-        Ok(Some(Kept { keys, values: x.read_live(child.id()) }))
+        Ok(Some(HeadRow { keys, values: x.save_live_slots(child.id()) }))
     }
 }
 
@@ -57,14 +57,14 @@ impl Node for MergeAppendState {
         if !self.started {
             self.started = true;
             self.rows.clear();
-            self.members.choose(x, node.pruning.as_deref())?;
-            for at in 0..self.members.chosen.len() {
-                self.members.read_ahead(x, at)?;
+            self.children.prune(x, node.pruning.as_deref())?;
+            for at in 0..self.children.chosen.len() {
+                self.children.read_ahead(x, at)?;
                 let row = self.fetch(x, node, at)?;
                 self.rows.push(row);
             }
         }
-        if let Some(at) = self.taken.take() {
+        if let Some(at) = self.last_child.take() {
             self.rows[at] = self.fetch(x, node, at)?;
         }
         let mut first: Option<usize> = None;
@@ -81,14 +81,14 @@ impl Node for MergeAppendState {
         }
         let Some(at) = first else { return Ok(false) };
         let row = self.rows[at].take().expect("the first row is there");
-        x.write_live(self.members.states[self.members.chosen[at]].id(), row.values);
-        self.taken = Some(at);
+        x.restore_live_slots(self.children.states[self.children.chosen[at]].id(), row.values);
+        self.last_child = Some(at);
         Ok(true)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.started, self.taken) = (false, None);
-        self.members.rescan(x, changed)
+        (self.started, self.last_child) = (false, None);
+        self.children.rescan(x, changed)
     }
 }
 

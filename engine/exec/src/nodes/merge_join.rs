@@ -6,7 +6,7 @@
 //! An input that is itself a join expects its last row to be in the slots when it resumes. Group rows and NULLs
 //! overwrite that row, so it is restored first.
 
-use super::nested_loop::null_slots;
+use super::nested_loop::null_extend;
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use crate::node::{Node, PlanState};
@@ -29,17 +29,17 @@ pub(crate) struct MergeJoinState {
     outer_row: RowStore,
     matched: bool,
     /// The next inner row, which has been read ahead.
-    ahead: Option<Row>,
+    next_inner: Option<InnerRow>,
     inner_done: bool,
     /// The current group of inner rows with equal keys, and those keys.
     group: TupleStore,
     group_keys: Vec<Datum>,
     group_matched: Vec<bool>,
     /// The position in the group, while matching the outer row or returning unmatched rows.
-    at: usize,
+    group_position: usize,
 }
 
-struct Row {
+struct InnerRow {
     keys: Vec<Datum>,
     values: Vec<Datum>,
 }
@@ -68,18 +68,18 @@ impl MergeJoinState {
             outer_keys: Vec::new(),
             outer_row: RowStore::default(),
             matched: false,
-            ahead: None,
+            next_inner: None,
             inner_done: false,
             group: TupleStore::default(),
             group_keys: Vec::new(),
             group_matched: Vec::new(),
-            at: 0,
+            group_position: 0,
         }
     }
 
     /// Reads the next inner row ahead, unless one is already buffered.
-    fn fill_ahead(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        if self.ahead.is_some() || self.inner_done {
+    fn buffer_next_inner(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
+        if self.next_inner.is_some() || self.inner_done {
             return Ok(());
         }
         if !self.inner.next(x)? {
@@ -93,7 +93,7 @@ impl MergeJoinState {
         }
         let slots = &x.plan.nodes[self.inner.id().index()].live;
         let values = slots.iter().map(|slot| x.get(*slot).clone()).collect();
-        self.ahead = Some(Row { keys, values });
+        self.next_inner = Some(InnerRow { keys, values });
         Ok(())
     }
 
@@ -109,7 +109,7 @@ impl MergeJoinState {
             let value = x.value(&key.outer)?.clone();
             self.outer_keys.push(value);
         }
-        if fills_inner(node.join) {
+        if returns_unmatched_inner(node.join) {
             let slots = &x.plan.nodes[self.outer.id().index()].live;
             self.outer_row = RowStore::new(slots.len());
             self.outer_row.push(x, slots);
@@ -117,7 +117,7 @@ impl MergeJoinState {
         let same = !self.group.is_empty()
             && !self.outer_keys.iter().any(Datum::is_null)
             && compare_keys(x, &node.keys, &self.outer_keys, &self.group_keys)?.is_eq();
-        self.at = 0;
+        self.group_position = 0;
         self.phase = if same { Phase::Group } else { Phase::FlushGroup };
         Ok(true)
     }
@@ -125,9 +125,9 @@ impl MergeJoinState {
     /// Loads the group's next row that matches the outer row. Returns false if there is none.
     fn next_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = merge_join(x, self.id);
-        while self.at < self.group.len() {
-            let at = self.at;
-            self.at += 1;
+        while self.group_position < self.group.len() {
+            let at = self.group_position;
+            self.group_position += 1;
             let slots = &x.plan.nodes[self.inner.id().index()].live;
             self.group.load(x, slots, at)?;
             if let Some(condition) = &node.condition
@@ -144,13 +144,13 @@ impl MergeJoinState {
 
     /// Loads the finished group's next unmatched row, if the join returns such rows. Otherwise clears the group and
     /// returns false.
-    fn next_flushed(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn next_unmatched_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = merge_join(x, self.id);
-        while fills_inner(node.join) && self.at < self.group.len() {
-            let at = self.at;
-            self.at += 1;
+        while returns_unmatched_inner(node.join) && self.group_position < self.group.len() {
+            let at = self.group_position;
+            self.group_position += 1;
             if !self.group_matched[at] {
-                null_slots(x, self.outer.id());
+                null_extend(x, self.outer.id());
                 let slots = &x.plan.nodes[self.inner.id().index()].live;
                 self.group.load(x, slots, at)?;
                 return Ok(true);
@@ -165,14 +165,14 @@ impl MergeJoinState {
     fn seek(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         // A key that contains a NULL matches nothing.
         if !self.outer_keys.iter().any(Datum::is_null)
-            && let Some(delivers) = self.bring_up(x)?
+            && let Some(delivers) = self.advance_inner(x)?
         {
             return Ok(delivers);
         }
         self.phase = Phase::NextOuter;
         self.restore_outer(x);
-        if fills_outer(merge_join(x, self.id).join) {
-            null_slots(x, self.inner.id());
+        if returns_unmatched_outer(merge_join(x, self.id).join) {
+            null_extend(x, self.inner.id());
             return Ok(true);
         }
         Ok(false)
@@ -180,46 +180,46 @@ impl MergeJoinState {
 
     /// Advances the inner side to the outer row's keys, and returns whether that produced an output row. Returns `None`
     /// if no inner row matches.
-    fn bring_up(&mut self, x: &mut Exec<'_>) -> PgResult<Option<bool>> {
+    fn advance_inner(&mut self, x: &mut Exec<'_>) -> PgResult<Option<bool>> {
         let node = merge_join(x, self.id);
         loop {
-            self.fill_ahead(x)?;
-            let Some(ahead) = &self.ahead else { return Ok(None) };
+            self.buffer_next_inner(x)?;
+            let Some(ahead) = &self.next_inner else { return Ok(None) };
             let inner_null = ahead.keys.iter().any(Datum::is_null);
             let order = compare_keys(x, &node.keys, &self.outer_keys, &ahead.keys)?;
             if !inner_null && order.is_eq() {
-                self.gather(x)?;
-                (self.phase, self.at) = (Phase::Group, 0);
+                self.collect_group(x)?;
+                (self.phase, self.group_position) = (Phase::Group, 0);
                 self.restore_outer(x);
                 return Ok(Some(false));
             }
             if !inner_null && order.is_lt() {
                 return Ok(None);
             }
-            let row = self.ahead.take().expect("read ahead");
-            x.write_live(self.inner.id(), row.values);
-            if fills_inner(node.join) {
-                null_slots(x, self.outer.id());
+            let row = self.next_inner.take().expect("read ahead");
+            x.restore_live_slots(self.inner.id(), row.values);
+            if returns_unmatched_inner(node.join) {
+                null_extend(x, self.outer.id());
                 return Ok(Some(true));
             }
         }
     }
 
-    fn gather(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
+    fn collect_group(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = merge_join(x, self.id);
         let work = &x.ctx.storage.work;
         let width = x.plan.nodes[self.inner.id().index()].live.len();
         self.group = TupleStore::new(work, width);
         let mut first = true;
-        while let Some(row) = self.ahead.take() {
+        while let Some(row) = self.next_inner.take() {
             if std::mem::take(&mut first) {
                 load(x, self.inner.id(), &row.values);
                 self.group_keys = row.keys;
             }
             self.group.push_row(work, row.values)?;
             self.group_matched.push(false);
-            self.fill_ahead(x)?;
-            let same = self.ahead.as_ref().is_some_and(|ahead| {
+            self.buffer_next_inner(x)?;
+            let same = self.next_inner.as_ref().is_some_and(|ahead| {
                 !ahead.keys.iter().any(Datum::is_null)
                     && node
                         .keys
@@ -243,10 +243,10 @@ impl MergeJoinState {
     }
 
     fn drain(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        self.fill_ahead(x)?;
-        match self.ahead.take() {
+        self.buffer_next_inner(x)?;
+        match self.next_inner.take() {
             Some(row) => {
-                null_slots(x, self.outer.id());
+                null_extend(x, self.outer.id());
                 load(x, self.inner.id(), &row.values);
                 Ok(true)
             }
@@ -262,11 +262,11 @@ fn merge_join<'a>(x: &Exec<'a>, id: NodeId) -> &'a MergeJoin {
     }
 }
 
-fn fills_inner(join: JoinType) -> bool {
+fn returns_unmatched_inner(join: JoinType) -> bool {
     matches!(join, JoinType::Right | JoinType::Full)
 }
 
-fn fills_outer(join: JoinType) -> bool {
+fn returns_unmatched_outer(join: JoinType) -> bool {
     matches!(join, JoinType::Left | JoinType::Full | JoinType::Anti)
 }
 
@@ -320,10 +320,10 @@ impl Node for MergeJoinState {
             match self.phase {
                 Phase::NextOuter => {
                     if !self.next_outer(x)? {
-                        if !fills_inner(node.join) {
+                        if !returns_unmatched_inner(node.join) {
                             return Ok(false);
                         }
-                        (self.phase, self.at) = (Phase::Drain, 0);
+                        (self.phase, self.group_position) = (Phase::Drain, 0);
                     }
                 }
                 Phase::Group => {
@@ -339,13 +339,13 @@ impl Node for MergeJoinState {
                         return Ok(true);
                     }
                     self.phase = Phase::NextOuter;
-                    if !self.matched && fills_outer(node.join) {
-                        null_slots(x, self.inner.id());
+                    if !self.matched && returns_unmatched_outer(node.join) {
+                        null_extend(x, self.inner.id());
                         return Ok(true);
                     }
                 }
                 Phase::FlushGroup => {
-                    if self.next_flushed(x)? {
+                    if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
                     self.phase = Phase::Seek;
@@ -356,7 +356,7 @@ impl Node for MergeJoinState {
                     }
                 }
                 Phase::Drain => {
-                    if self.next_flushed(x)? {
+                    if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
                     return self.drain(x);
@@ -367,7 +367,7 @@ impl Node for MergeJoinState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.phase = Phase::NextOuter;
-        (self.ahead, self.inner_done) = (None, false);
+        (self.next_inner, self.inner_done) = (None, false);
         self.group.clear();
         self.group_matched.clear();
         self.outer.rescan(x, changed)?;

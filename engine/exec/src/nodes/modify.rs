@@ -1,19 +1,19 @@
 //! The ModifyTable node, for INSERT, UPDATE, DELETE and MERGE.
 
-mod change;
+mod bulk_insert;
 mod conflict;
 mod exclusion;
-mod feed;
 mod foreign;
-mod formed;
+mod formed_rows;
 mod gin_batch;
 mod index_entries;
 mod insert;
-mod lookups;
 mod merge;
-mod returned;
+mod prefetch;
+mod returning;
 mod routing;
 mod tree;
+mod update_delete;
 mod view;
 
 use crate::context::OpenIndex;
@@ -22,7 +22,7 @@ use crate::look_ahead::{LookAhead, runs_no_other_statement};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use gin_batch::GinBatch;
-use redoubt_access::{FetchBuf, InsertOptions, LeafHint, Partial, PartialTuple, Tid, TupleRef};
+use redoubt_access::{FetchBuf, InsertOptions, LeafHint, MaybeToasted, PartialTuple, Tid, TupleRef};
 use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -31,35 +31,35 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::slot::RowSlots;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 
-pub use feed::{Feed, RowSource};
+pub use bulk_insert::{BulkInsert, RowSource};
 
 /// The maximum buffer size that an idle execution retains.
-const KEPT_BUFFER_BYTES: usize = 1024;
+const MAX_RETAINED_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
     child: LookAhead,
-    target: Option<Box<Target>>,
+    target: Option<Box<TargetTable>>,
     /// The tables of an inheritance tree, each opened when its first row is reached.
-    tables: Vec<Option<Box<Target>>>,
+    tables: Vec<Option<Box<TargetTable>>>,
     /// The indices of the tree's foreign tables for which a row has been reached.
     foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     done: bool,
     /// The partitions that rows have been routed to.
-    leaves: Vec<Option<Box<Target>>>,
+    leaves: Vec<Option<Box<TargetTable>>>,
     /// The child's original row, saved while another version of it is in the slots.
     original: Option<Vec<Datum>>,
     /// For MERGE, why the last row could not be changed.
-    missed: Option<merge::Missed>,
+    merge_failure: Option<merge::MergeFailure>,
     /// For MERGE, the kind of WHEN clauses that apply to the child's row.
     match_kind: MatchKind,
     /// For MERGE, whether the source row has lost its match and must still be processed as unmatched.
-    has_lone_source: bool,
+    has_unmatched_source: bool,
 }
 
 /// The target table and its indexes, open for writing.
-pub(crate) struct Target {
+pub(crate) struct TargetTable {
     table: TableReader,
     /// The open indexes, parallel to `ModifyTable::indexes`.
     indexes: Vec<OpenIndex>,
@@ -68,11 +68,11 @@ pub(crate) struct Target {
     /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
     /// See [`update_delete::is_blind_write`].
-    is_blind: bool,
+    is_blind_write: bool,
     /// The buffer in which new tuples are formed.
     tuple: Vec<u8>,
     /// The buffer into which old tuples are fetched.
-    old: FetchBuf<Partial>,
+    old: FetchBuf<MaybeToasted>,
     /// The buffer into which old tuples are fetched when they are locked.
     locked: FetchBuf,
     /// The buffer in which index keys are built.
@@ -83,18 +83,18 @@ pub(crate) struct Target {
     gin_batch: Option<GinBatch>,
 }
 
-impl Target {
-    fn open(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Box<Target>> {
+impl TargetTable {
+    fn open(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Box<TargetTable>> {
         let table = TableReader::open(x, node.range)?;
         let mut indexes = Vec::with_capacity(node.indexes.len());
         for index in &node.indexes {
-            indexes.push(x.ctx.storage.open_for_entries(&index.index)?);
+            indexes.push(x.ctx.storage.open_for_insert(&index.index)?);
         }
         let columns = |old: RowSlots| (0..table.desc.len()).map(|at| (at as i16 + 1, old.plus(at))).collect();
-        let target = Box::new(Target {
+        let target = Box::new(TargetTable {
             leaf_hints: vec![LeafHint::default(); indexes.len()],
             old_columns: node.old_row.map(columns).unwrap_or_default(),
-            is_blind: change::is_blind(node),
+            is_blind_write: update_delete::is_blind_write(node),
             table,
             indexes,
             tuple: Vec::new(),
@@ -111,7 +111,7 @@ impl Target {
     fn begin_run(&self, x: &Exec<'_>, node: &ModifyTable) {
         let heap = &self.table.table.heap;
         let storage = node.indexes.iter().map(|index| RelNode(index.index.storage));
-        x.ctx.storage.txn.note_target(heap.table(), storage.chain([heap.node()]));
+        x.ctx.storage.txn.declare_write_target(heap.table(), storage.chain([heap.node()]));
     }
 
     /// Ends a run, and returns whether the target can be reused. It cannot with a vector index, which retains this
@@ -120,8 +120,10 @@ impl Target {
         self.old.reset();
         self.locked.reset();
         self.gin_batch = None;
-        [&self.tuple, &self.key, &self.payload].iter().all(|buffer| buffer.capacity() <= KEPT_BUFFER_BYTES)
-            && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Nearest(_)))
+        [&self.tuple, &self.key, &self.payload]
+            .iter()
+            .all(|buffer| buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES)
+            && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Vector(_)))
     }
 
     fn insert_options(&self) -> InsertOptions<'_> {
@@ -133,7 +135,7 @@ impl ModifyTableState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
         ModifyTableState {
             id,
-            child: LookAhead::new(child, id, lookups::add_for_row),
+            child: LookAhead::new(child, id, prefetch::add_for_row),
             target: None,
             tables: Vec::new(),
             leaves: Vec::new(),
@@ -141,9 +143,9 @@ impl ModifyTableState {
             has_begun: false,
             done: false,
             original: None,
-            missed: None,
+            merge_failure: None,
             match_kind: MatchKind::Matched,
-            has_lone_source: false,
+            has_unmatched_source: false,
         }
     }
 
@@ -154,7 +156,7 @@ impl ModifyTableState {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
             redoubt_functions::memory::check()?;
             if let Some(values) = self.original.take() {
-                x.write_live(node.child, values);
+                x.restore_live_slots(node.child, values);
             }
             self.done = !self.child.next(x)?;
             if self.done
@@ -171,14 +173,14 @@ impl ModifyTableState {
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
-        target: &mut Target,
+        target: &mut TargetTable,
         operation: CommandType,
     ) -> PgResult<bool> {
         match operation {
             CommandType::Insert => insert::insert(x, node, target),
-            CommandType::Update | CommandType::Delete if target.is_blind => {
+            CommandType::Update | CommandType::Delete if target.is_blind_write => {
                 let txn = x.ctx.storage.txn;
-                txn.backend().change_blindly(|| match operation {
+                txn.backend().run_blind_write(|| match operation {
                     CommandType::Update => self.update(x, node, target),
                     _ => self.delete(x, node, target),
                 })
@@ -210,28 +212,33 @@ fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandTyp
     if action != CommandType::Delete {
         x.check_views(node)?;
     }
-    returned::deliver_new(x, node, action);
+    returning::set_new_columns(x, node, action);
     Ok(node.returning)
 }
 
 /// Fills in the system columns that RETURNING reads.
-fn deliver_system(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: &[u8]) -> PgResult<()> {
+fn set_returning_system_columns(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    tid: Tid,
+    tuple: &[u8],
+) -> PgResult<()> {
     if node.returning_system.is_empty() {
         return Ok(());
     }
     let tuple = TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))?;
-    deliver_system_of(x, node, tid, tuple.into());
+    set_system_columns_from_tuple(x, node, tid, tuple.into());
     Ok(())
 }
 
-fn deliver_system_of(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: PartialTuple<'_>) {
+fn set_system_columns_from_tuple(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: PartialTuple<'_>) {
     for &(attno, slot) in &node.returning_system {
         x.set(slot, system_column(attno, node.relid, tid, tuple));
     }
 }
 
 /// Returns the TID in the child's ctid column.
-fn row_place(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Tid> {
+fn target_tid(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Tid> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("UPDATE and DELETE know their rows by ctid"))?;
     match x.get(slot) {
         Datum::Tid(place) => Ok(Tid::new(place.block, place.slot)),
@@ -249,12 +256,12 @@ impl Node for ModifyTableState {
             self.has_begun = true;
             // The command ID is consumed even if no row is found, which later rows' `cmin` reveals.
             x.ctx.storage.txn.command_for_write();
-            x.before_statement(node)?;
+            x.fire_before_statement(node)?;
             if let Some(kept) = &self.target {
                 kept.begin_run(x, node);
             }
         }
-        let _reuse = redoubt_access::compression::Reuse::begin();
+        let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
         let found = self.next_changed(x, node)?;
         if !found {
             x.end_statement_part(node)?;
@@ -270,13 +277,13 @@ impl Node for ModifyTableState {
         // The pattern lists every field, so that a new one cannot be left out of the reset.
         #[rustfmt::skip]
         let Self {
-            id: _, child, target, tables, foreign_tables, has_begun, done, leaves, original, missed, match_kind, has_lone_source,
+            id: _, child, target, tables, foreign_tables, has_begun, done, leaves, original, merge_failure, match_kind, has_unmatched_source,
         } = self;
         child.reset(plan);
         target.take_if(|target| !target.reset());
         (*tables, *leaves) = (Vec::new(), Vec::new());
-        (*has_begun, *done, *has_lone_source) = (false, false, false);
-        (*original, *missed, *match_kind) = (None, None, MatchKind::Matched);
+        (*has_begun, *done, *has_unmatched_source) = (false, false, false);
+        (*original, *merge_failure, *match_kind) = (None, None, MatchKind::Matched);
         foreign_tables.is_empty()
     }
 }
@@ -287,7 +294,7 @@ impl ModifyTableState {
         if node.operation == CommandType::Merge {
             return self.next_merged(x, node);
         }
-        if node.rules.relation.kind == 'v' {
+        if node.write_info.relation.kind == 'v' {
             return self.next_in_view(x, node);
         }
         if let Some(tree) = &node.tree {
@@ -296,7 +303,7 @@ impl ModifyTableState {
         if let Some(routing) = &node.routing {
             return self.next_routed(x, node, routing);
         }
-        if node.rules.relation.kind == 'f' {
+        if node.write_info.relation.kind == 'f' {
             while self.next_source_row(x)? {
                 if foreign::change_row(x, node, node.operation)? && finish_row(x, node)? {
                     return Ok(true);
@@ -306,13 +313,13 @@ impl ModifyTableState {
         }
         let mut target = match self.target.take() {
             Some(target) => target,
-            None => Target::open(x, node)?,
+            None => TargetTable::open(x, node)?,
         };
         // Without RETURNING, this one call processes all rows.
         if node.operation == CommandType::Insert
             && !node.returning
             && node.conflict.is_none()
-            && let Some(batch) = GinBatch::of(node, &target)
+            && let Some(batch) = GinBatch::for_target(node, &target)
             && !matches!(x.plan.nodes[node.child.index()].kind, NodeKind::Result { child: None, .. })
             && runs_no_other_statement(x)?
         {

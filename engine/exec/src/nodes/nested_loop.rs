@@ -1,9 +1,9 @@
 //! The NestedLoop node.
 
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, add_first_scans, is_order_free};
+use crate::look_ahead::{LookAhead, add_first_scans, is_order_independent};
 use crate::node::{Node, PlanState};
-use redoubt_access::Lookups;
+use redoubt_access::IndexPrefetcher;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::join::JoinType;
@@ -14,10 +14,10 @@ pub(crate) struct NestedLoopState {
     outer: LookAhead,
     inner: PlanState,
     /// Whether the outer slots contain a row whose inner rows are being read.
-    open: bool,
+    has_outer_row: bool,
     matched: bool,
     /// Whether the inner input has been read before, and so must be rescanned.
-    used: bool,
+    inner_has_run: bool,
     /// The outer slots that have changed since the inner input was last started.
     changed: SlotSet,
 }
@@ -28,53 +28,53 @@ impl NestedLoopState {
             id,
             outer: LookAhead::new(outer, id, add_lookups),
             inner,
-            open: false,
+            has_outer_row: false,
             matched: false,
-            used: false,
+            inner_has_run: false,
             changed: SlotSet::new(),
         }
     }
 }
 
-fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
+fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
     let NodeKind::NestedLoop(node) = &x.plan.nodes[id.index()].kind else { unreachable!() };
     add_first_scans(x, node.inner, lookups)
 }
 
 /// Whether an empty inner input will stay empty, and skipping the remaining outer rows has no observable effect.
-fn ends_with_empty(x: &Exec<'_>, inner: NodeId) -> PgResult<bool> {
+fn can_stop_on_empty_inner(x: &Exec<'_>, inner: NodeId) -> PgResult<bool> {
     Ok(matches!(x.plan.nodes[inner.index()].kind, NodeKind::Material(_))
         && x.plan.read_only
-        && is_order_free(x)?)
+        && is_order_independent(x)?)
 }
 
 impl Node for NestedLoopState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::NestedLoop(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            let is_first = !self.open;
+            let is_first = !self.has_outer_row;
             if is_first {
                 if !self.outer.next(x)? {
                     return Ok(false);
                 }
-                (self.open, self.matched) = (true, false);
-                x.reset(&x.plan.nodes[self.id.index()].dependents)?;
-                if self.used && self.changed.is_empty() {
+                (self.has_outer_row, self.matched) = (true, false);
+                x.reset_dependents(&x.plan.nodes[self.id.index()].dependents)?;
+                if self.inner_has_run && self.changed.is_empty() {
                     self.inner.rescan(x, &node.params)?;
-                } else if self.used {
+                } else if self.inner_has_run {
                     self.changed.union_with(&node.params);
                     self.inner.rescan(x, &self.changed)?;
                     self.changed = SlotSet::new();
                 }
-                self.used = true;
+                self.inner_has_run = true;
             }
             if !self.inner.next(x)? {
-                self.open = false;
+                self.has_outer_row = false;
                 if !self.matched && matches!(node.join, JoinType::Left | JoinType::Anti) {
-                    null_slots(x, self.inner.id());
+                    null_extend(x, self.inner.id());
                     return Ok(true);
                 }
-                if is_first && node.params.is_empty() && ends_with_empty(x, node.inner)? {
+                if is_first && node.params.is_empty() && can_stop_on_empty_inner(x, node.inner)? {
                     return Ok(false);
                 }
                 continue;
@@ -82,37 +82,37 @@ impl Node for NestedLoopState {
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
-                x.note(self.id, |stats| stats.join_filtered += 1);
+                x.update_stats(self.id, |stats| stats.join_filtered += 1);
                 continue;
             }
             self.matched = true;
             if node.join == JoinType::Anti {
-                self.open = false;
+                self.has_outer_row = false;
                 continue;
             }
             if node.single_match || node.join == JoinType::Semi {
-                self.open = false;
+                self.has_outer_row = false;
             }
             return Ok(true);
         }
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.open, self.matched, self.used, self.changed) = Default::default();
+        (self.has_outer_row, self.matched, self.inner_has_run, self.changed) = Default::default();
         self.outer.reset(plan);
         self.inner.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.open = false;
+        self.has_outer_row = false;
         self.changed.union_with(changed);
         self.outer.rescan(x, changed)
     }
 }
 
 /// Sets all of a node's output columns to NULL, because its side of an outer join has no match.
-pub(crate) fn null_slots(x: &mut Exec<'_>, id: NodeId) {
+pub(crate) fn null_extend(x: &mut Exec<'_>, id: NodeId) {
     for slot in &x.plan.nodes[id.index()].live {
         x.frame[slot.index()].set(Datum::Null);
     }

@@ -8,23 +8,23 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct OffloadState {
     id: NodeId,
-    rows: Option<Rows>,
+    rows: Option<OffloadSource>,
     /// Whether falling back is no longer possible, because a row has been returned or a row executor node has failed.
-    is_final: bool,
+    cannot_fall_back: bool,
     done: bool,
 }
 
 /// The executor that is running the subtree.
-enum Rows {
+enum OffloadSource {
     /// The rows of the executor that the subtree was offloaded to.
-    There(Box<dyn OffloadedRows>),
+    Offloaded(Box<dyn OffloadedRows>),
     /// The row executor's own nodes, after the other executor has failed.
-    Here(PlanState),
+    Fallback(PlanState),
 }
 
 impl OffloadState {
     pub(crate) fn new(id: NodeId) -> Self {
-        OffloadState { id, rows: None, is_final: false, done: false }
+        OffloadState { id, rows: None, cannot_fall_back: false, done: false }
     }
 
     fn child(&self, x: &Exec<'_>) -> NodeId {
@@ -45,14 +45,14 @@ impl OffloadState {
                 .ctx
                 .check_for_interrupts()
                 .and_then(|()| leaf.next(x))
-                .inspect_err(|_| self.is_final = true)?
+                .inspect_err(|_| self.cannot_fall_back = true)?
             {
                 take(&x.frame)?;
             }
             Ok(())
         })?;
         let found = rows.next(&mut x.frame);
-        self.rows = Some(Rows::There(rows));
+        self.rows = Some(OffloadSource::Offloaded(rows));
         found
     }
 
@@ -61,19 +61,19 @@ impl OffloadState {
         let child = self.child(x);
         let found = match &mut self.rows {
             None => self.start(x),
-            Some(Rows::Here(node)) => return node.next(x),
-            Some(Rows::There(rows)) => rows.next(&mut x.frame),
+            Some(OffloadSource::Fallback(node)) => return node.next(x),
+            Some(OffloadSource::Offloaded(rows)) => rows.next(&mut x.frame),
         };
         let Err(error) = found else { return found };
-        let may = x.ctx.storage.offload.is_some_and(|executor| executor.may_run_by_rows(&error));
-        if self.is_final || !may {
+        let may = x.ctx.storage.offload.is_some_and(|executor| executor.allows_fallback(&error));
+        if self.cannot_fall_back || !may {
             return Err(error);
         }
         // Stop the other executor first, so that it releases its resources.
         self.rows = None;
         let mut node = PlanState::new(x.plan, child);
         let found = node.next(x);
-        self.rows = Some(Rows::Here(node));
+        self.rows = Some(OffloadSource::Fallback(node));
         found
     }
 }
@@ -84,16 +84,18 @@ impl Node for OffloadState {
             return Ok(false);
         }
         let found = self.step(x)?;
-        self.is_final |= found;
+        self.cannot_fall_back |= found;
         self.done = !found;
-        if let (false, Some(meter), Some(Rows::There(rows))) = (found, &mut x.meter, &self.rows) {
-            rows.measured(&mut |node, stats| meter.set(node, stats));
+        if let (false, Some(instrumentation), Some(OffloadSource::Offloaded(rows))) =
+            (found, &mut x.instrumentation, &self.rows)
+        {
+            rows.report_stats(&mut |node, stats| instrumentation.set(node, stats));
         }
         Ok(found)
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.rows, self.is_final, self.done) = (None, false, false);
+        (self.rows, self.cannot_fall_back, self.done) = (None, false, false);
         Ok(())
     }
 }

@@ -69,7 +69,7 @@ impl Node for ProjectSetState {
 fn next_value(rows: &mut Rows) -> Option<PgResult<Datum>> {
     match rows.next() {
         Some(Ok(store @ Datum::Table(_))) => {
-            *rows = Box::new((0..).map_while(move |row| TransitionTable::row_of(&store, row).transpose()));
+            *rows = Box::new((0..).map_while(move |row| TransitionTable::row_at(&store, row).transpose()));
             rows.next()
         }
         other => other,

@@ -76,10 +76,10 @@ impl Node for RecursiveUnionState {
             }
             let fresh = TupleStore::new(&x.ctx.storage.work, node.columns.len());
             x.work_tables[node.cte] = std::mem::replace(&mut self.next_table, fresh);
-            x.reset(&x.plan.nodes[self.id.index()].dependents)?;
+            x.reset_dependents(&x.plan.nodes[self.id.index()].dependents)?;
             if self.recursing {
                 let mut changed = SlotSet::new();
-                changed.insert(node.work);
+                changed.insert(node.work_table_slot);
                 self.step.rescan(x, &changed)?;
             }
             self.recursing = true;
@@ -90,7 +90,7 @@ impl Node for RecursiveUnionState {
         let NodeKind::RecursiveUnion(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.recursing {
             let mut changed = changed.clone();
-            changed.insert(node.work);
+            changed.insert(node.work_table_slot);
             self.step.rescan(x, &changed)?;
         }
         self.recursing = false;

@@ -10,13 +10,13 @@ pub(crate) struct ResultState {
     id: NodeId,
     child: Option<PlanState>,
     /// Whether the one-time filter has been evaluated and is true.
-    open: bool,
+    filter_passed: bool,
     done: bool,
 }
 
 impl ResultState {
     pub(crate) fn new(id: NodeId, child: Option<PlanState>) -> Self {
-        ResultState { id, child, open: false, done: false }
+        ResultState { id, child, filter_passed: false, done: false }
     }
 }
 
@@ -25,15 +25,17 @@ impl Node for ResultState {
         if self.done {
             return Ok(false);
         }
-        if !self.open {
-            let NodeKind::Result { once, .. } = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-            if let Some(condition) = once
+        if !self.filter_passed {
+            let NodeKind::Result { one_time_filter, .. } = &x.plan.nodes[self.id.index()].kind else {
+                unreachable!()
+            };
+            if let Some(condition) = one_time_filter
                 && !x.run(&condition.program)?
             {
                 self.done = true;
                 return Ok(false);
             }
-            self.open = true;
+            self.filter_passed = true;
         }
         match &mut self.child {
             Some(child) => child.next(x),
@@ -49,13 +51,13 @@ impl Node for ResultState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.open, self.done) = (false, false);
+        (self.filter_passed, self.done) = (false, false);
         self.child.iter_mut().for_each(|child| child.reset(plan));
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.open, self.done) = (false, false);
+        (self.filter_passed, self.done) = (false, false);
         self.child.as_mut().map_or(Ok(()), |child| child.rescan(x, changed))
     }
 }

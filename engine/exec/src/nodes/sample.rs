@@ -11,14 +11,14 @@ use redoubt_functions::{Datum, hash_float, hash_words};
 use redoubt_plan::scan::Sample;
 
 /// The sampling parameters of one scan.
-pub(crate) struct Sampling {
+pub(crate) struct Sampler {
     method: SampleMethod,
     /// Rows whose 32-bit hash is below this value are selected.
     cutoff: u64,
     seed: u32,
 }
 
-impl Sampling {
+impl Sampler {
     /// Evaluates the clause's arguments. Without REPEATABLE, a random seed is chosen once, so that a rescan returns the
     /// same rows.
     ///
@@ -28,7 +28,7 @@ impl Sampling {
         x: &mut Exec<'a>,
         sample: &'a Sample,
         drawn: &mut Option<u32>,
-    ) -> PgResult<Sampling> {
+    ) -> PgResult<Sampler> {
         let refuse = |message: &str| Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message));
         let percent = match x.value(&sample.size)? {
             Datum::Null => return refuse("TABLESAMPLE parameter cannot be null"),
@@ -48,11 +48,11 @@ impl Sampling {
             },
         };
         let cutoff = ((2.0_f64.powi(32)) * percent / 100.0).round_ties_even() as u64;
-        Ok(Sampling { method: sample.method, cutoff, seed })
+        Ok(Sampler { method: sample.method, cutoff, seed })
     }
 
     /// Whether the row at this TID is in the sample.
-    pub(crate) fn chooses(&self, tid: Tid) -> bool {
+    pub(crate) fn includes(&self, tid: Tid) -> bool {
         let hash = match self.method {
             SampleMethod::Bernoulli => hash_words(&[tid.block, u32::from(tid.slot), self.seed]),
             SampleMethod::System | SampleMethod::SystemRows(_) => hash_words(&[tid.block, self.seed]),
@@ -66,21 +66,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cutoff_is_the_chosen_part() {
+    fn sample_size_matches_the_percentage() {
         for (percent, least, most) in
             [(0.0, 0, 0), (10.0, 850, 1150), (50.0, 4800, 5200), (100.0, 10_000, 10_000)]
         {
             let cutoff = (2.0_f64.powi(32) * percent / 100.0).round_ties_even() as u64;
-            let sampling = Sampling { method: SampleMethod::Bernoulli, cutoff, seed: 7 };
+            let sampling = Sampler { method: SampleMethod::Bernoulli, cutoff, seed: 7 };
             let chosen =
-                (0..10_000).filter(|at| sampling.chooses(Tid::new(at / 100, (at % 100) as u16 + 1))).count();
+                (0..10_000).filter(|at| sampling.includes(Tid::new(at / 100, (at % 100) as u16 + 1))).count();
             assert!((least..=most).contains(&chosen), "{percent}%: {chosen}");
         }
         // SYSTEM selects whole blocks.
-        let sampling = Sampling { method: SampleMethod::System, cutoff: 1 << 31, seed: 7 };
+        let sampling = Sampler { method: SampleMethod::System, cutoff: 1 << 31, seed: 7 };
         for block in 0..100 {
-            let first = sampling.chooses(Tid::new(block, 1));
-            assert!((2..50).all(|slot| sampling.chooses(Tid::new(block, slot)) == first));
+            let first = sampling.includes(Tid::new(block, 1));
+            assert!((2..50).all(|slot| sampling.includes(Tid::new(block, slot)) == first));
         }
     }
 }

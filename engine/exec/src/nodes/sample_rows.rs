@@ -54,7 +54,7 @@ impl RowsSample {
                 && let Some((tid, tuple)) = scan.next_partial(Direction::Forward)?
             {
                 self.rows_left = Some(left - 1);
-                table.deliver(columns, tid, tuple, x)?;
+                table.load_row(columns, tid, tuple, x)?;
                 return Ok(true);
             }
             if self.blocks_read == self.blocks {
@@ -63,7 +63,7 @@ impl RowsSample {
             x.ctx.check_for_interrupts()?;
             let block = ((self.first + self.blocks_read * self.stride) % self.blocks) as u32;
             self.blocks_read += 1;
-            self.block = Some(HeapScan::over(
+            self.block = Some(HeapScan::for_blocks(
                 table.table.heap.clone(),
                 x.ctx.storage.snapshot.clone(),
                 block,

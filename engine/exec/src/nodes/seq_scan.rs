@@ -1,12 +1,12 @@
 //! The SeqScan node.
 
+use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
-use crate::nodes::sample::Sampling;
+use crate::nodes::sample::Sampler;
 use crate::nodes::sample_rows::RowsSample;
-use crate::pushdown::{pushdown_detail, pushdown_of, stored_conditions};
+use crate::pushdown::{pushdown_detail, pushdown_for_scan, stored_conditions};
 use crate::table::{TableReader, TableRow};
-use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
@@ -21,11 +21,11 @@ const RETRIAL_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {
     id: NodeId,
-    tally: ScanTally,
+    counters: NodeScanCounters,
     table: Option<TableReader>,
     scan: Option<HeapScan>,
     /// The TABLESAMPLE state, once its arguments have been evaluated.
-    sampling: Option<Sampling>,
+    sampler: Option<Sampler>,
     sample_seed: Option<u32>,
     rows_sample: Option<Box<RowsSample>>,
     pushdown: Option<Pushdown>,
@@ -38,10 +38,10 @@ impl SeqScanState {
     pub(crate) fn new(id: NodeId) -> Self {
         SeqScanState {
             id,
-            tally: ScanTally::default(),
+            counters: NodeScanCounters::default(),
             table: None,
             scan: None,
-            sampling: None,
+            sampler: None,
             sample_seed: None,
             rows_sample: None,
             pushdown: None,
@@ -54,13 +54,13 @@ impl SeqScanState {
     fn start(&mut self, x: &Exec<'_>, columns: &ScanColumns) -> PgResult<()> {
         if self.table.is_none() {
             let reader = self.table.insert(TableReader::for_scan(x, columns)?);
-            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
+            self.counters = NodeScanCounters::new(x, reader.table.heap.node().0)?;
         }
         let heap = &self.table.as_ref().expect("just opened").table.heap;
         let scan = self.scan.insert(HeapScan::new(heap.clone(), x.ctx.storage.snapshot.clone()));
-        self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, heap);
+        self.pushdown = pushdown_for_scan(x.ctx, x.plan, self.id, &x.frame, heap);
         self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
-        self.tally.scans += 1;
+        self.counters.scans += 1;
         Ok(())
     }
 
@@ -73,14 +73,14 @@ impl SeqScanState {
         if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.conditions, &mut self.scan) {
             let skipped = scan.skip_failing(conditions) as u64;
             *credit = *credit + skipped - 1;
-            self.tally.returned += skipped;
-            x.note(self.id, |stats| stats.filtered += skipped);
+            self.counters.returned += skipped;
+            x.update_stats(self.id, |stats| stats.filtered += skipped);
         }
     }
 
     #[inline]
-    fn note_pushdown(&self, x: &mut Exec<'_>) {
-        x.note(self.id, |stats| stats.detail = self.pushdown.as_ref().and_then(pushdown_detail));
+    fn record_pushdown_stats(&self, x: &mut Exec<'_>) {
+        x.update_stats(self.id, |stats| stats.detail = self.pushdown.as_ref().and_then(pushdown_detail));
     }
 }
 
@@ -93,34 +93,34 @@ impl Node for SeqScanState {
         self.skip_failing(x);
         let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
         if let Some(sample) = &node.sample
-            && self.sampling.is_none()
+            && self.sampler.is_none()
         {
             if let SampleMethod::SystemRows(_) = sample.method {
                 let rows = self
                     .rows_sample
                     .get_or_insert_with(|| RowsSample::new(reader.table.heap.nblocks()).into());
                 let found = rows.next(x, &sample.size, reader, &node.scan)?;
-                self.tally.returned += u64::from(found);
+                self.counters.returned += u64::from(found);
                 return Ok(found);
             }
-            self.sampling = Some(Sampling::start(x, sample, &mut self.sample_seed)?);
+            self.sampler = Some(Sampler::start(x, sample, &mut self.sample_seed)?);
         }
         while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
-            if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
-                self.tally.returned += 1;
-                reader.deliver_columns(&node.scan, node.scan.before_filter(), tid, tuple, x)?;
-                self.note_pushdown(x);
+            if self.sampler.as_ref().is_none_or(|sampling| sampling.includes(tid)) {
+                self.counters.returned += 1;
+                reader.load_columns(&node.scan, node.scan.before_filter(), tid, tuple, x)?;
+                self.record_pushdown_stats(x);
                 return Ok(true);
             }
         }
-        self.note_pushdown(x);
+        self.record_pushdown_stats(x);
         Ok(false)
     }
 
     fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
         let NodeKind::SeqScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         let row = self.scan.as_ref().and_then(HeapScan::current);
-        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
+        self.table.as_ref().map_or(Ok(()), |table| table.load_deferred_columns(&node.scan, row, x))
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
@@ -128,21 +128,21 @@ impl Node for SeqScanState {
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
-        self.tally.flush();
+        self.counters.flush();
         self.scan.take().into_iter().for_each(HeapScan::finish);
         (self.pushdown, self.conditions, self.decoded_rows) = (None, None, 0);
-        (self.sampling, self.sample_seed, self.rows_sample) = (None, None, None);
+        (self.sampler, self.sample_seed, self.rows_sample) = (None, None, None);
         self.table.iter().for_each(|table| table.last.set(None));
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.sampling = None;
+        self.sampler = None;
         self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
         (self.conditions, self.decoded_rows) = (None, 0);
         if let Some(scan) = &mut self.scan {
             scan.rewind();
-            self.tally.scans += 1;
+            self.counters.scans += 1;
         }
         Ok(())
     }

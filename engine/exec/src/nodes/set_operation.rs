@@ -16,19 +16,19 @@ pub(crate) struct SetOperationState {
     id: NodeId,
     child: PlanState,
     /// In hashed mode, all groups and their memory reservation.
-    groups: Option<(Vec<Group>, Reservation)>,
-    at: usize,
+    groups: Option<(Vec<SetOpGroup>, Reservation)>,
+    position: usize,
     /// The number of copies of the current group still to be returned.
     copies: u64,
     /// In sorted mode, the first row of the next group, with its side.
     pending: Option<(Box<[Datum]>, usize)>,
     done: bool,
     /// In sorted mode, the group being returned.
-    group: Option<Group>,
+    group: Option<SetOpGroup>,
 }
 
 /// A distinct row and its number of occurrences on each side.
-struct Group {
+struct SetOpGroup {
     keys: Box<[Datum]>,
     counts: [u64; 2],
 }
@@ -39,7 +39,7 @@ impl SetOperationState {
             id,
             child,
             groups: None,
-            at: 0,
+            position: 0,
             copies: 0,
             pending: None,
             done: false,
@@ -54,7 +54,7 @@ impl SetOperationState {
     }
 
     /// Counts the rows of the next group of sorted input. Returns `None` at the end.
-    fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Group>> {
+    fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<Option<SetOpGroup>> {
         let node = set_operation(x, self.id);
         let (keys, side) = match self.pending.take() {
             Some(row) => row,
@@ -66,7 +66,7 @@ impl SetOperationState {
                 self.row(x, node)
             }
         };
-        let mut group = Group { keys, counts: [0, 0] };
+        let mut group = SetOpGroup { keys, counts: [0, 0] };
         group.counts[side] = 1;
         while self.child.next(x)? {
             for (key, value) in node.keys.iter().zip(&group.keys) {
@@ -87,7 +87,7 @@ impl SetOperationState {
         while self.copies == 0 {
             self.group = self.next_group(x)?;
             let Some(group) = &self.group else { return Ok(false) };
-            self.copies = copies(node, group.counts);
+            self.copies = output_copies(node, group.counts);
         }
         self.copies -= 1;
         let group = self.group.as_ref().expect("it has copies");
@@ -99,10 +99,10 @@ impl SetOperationState {
 
     /// Counts all rows in a hash table. It cannot spill; the planner chooses hashing only if it expects the table to
     /// fit.
-    fn count(&mut self, x: &mut Exec<'_>) -> PgResult<(Vec<Group>, Reservation)> {
+    fn build_hash_table(&mut self, x: &mut Exec<'_>) -> PgResult<(Vec<SetOpGroup>, Reservation)> {
         let node = set_operation(x, self.id);
         let mut index: HashTable<(u64, u32)> = HashTable::new();
-        let mut groups: Vec<Group> = Vec::new();
+        let mut groups: Vec<SetOpGroup> = Vec::new();
         let mut held = x.ctx.storage.work.reserve();
         while self.child.next(x)? {
             let side = usize::from(matches!(x.get(node.flag), Datum::Int4(1)));
@@ -130,8 +130,8 @@ impl SetOperationState {
             }
             index.insert_unique(hash, (hash, groups.len() as u32), |(hash, _)| *hash);
             let keys: Box<[Datum]> = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-            held.add(row_bytes(&keys) + size_of::<Group>() + 2 * size_of::<(u64, u32)>())?;
-            groups.push(Group { keys, counts: [1, 0] });
+            held.add(row_bytes(&keys) + size_of::<SetOpGroup>() + 2 * size_of::<(u64, u32)>())?;
+            groups.push(SetOpGroup { keys, counts: [1, 0] });
         }
         Ok((groups, held))
     }
@@ -145,7 +145,7 @@ fn set_operation<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
 }
 
 /// Returns how many copies of a row are output.
-fn copies(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
+fn output_copies(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
     match (node.op, node.all) {
         (SetOp::Intersect, true) => left.min(right),
         (SetOp::Intersect, false) => u64::from(left > 0 && right > 0),
@@ -161,19 +161,19 @@ impl Node for SetOperationState {
             return self.next_sorted(x);
         }
         if self.groups.is_none() {
-            let groups = self.count(x)?;
-            self.copies = groups.0.first().map_or(0, |group| copies(node, group.counts));
-            (self.groups, self.at) = (Some(groups), 0);
+            let groups = self.build_hash_table(x)?;
+            self.copies = groups.0.first().map_or(0, |group| output_copies(node, group.counts));
+            (self.groups, self.position) = (Some(groups), 0);
         }
         let (groups, _) = self.groups.as_ref().expect("just counted");
-        while self.at < groups.len() {
+        while self.position < groups.len() {
             if self.copies == 0 {
-                self.at += 1;
-                self.copies = groups.get(self.at).map_or(0, |group| copies(node, group.counts));
+                self.position += 1;
+                self.copies = groups.get(self.position).map_or(0, |group| output_copies(node, group.counts));
                 continue;
             }
             self.copies -= 1;
-            for (key, value) in node.keys.iter().zip(&groups[self.at].keys) {
+            for (key, value) in node.keys.iter().zip(&groups[self.position].keys) {
                 x.set(key.slot, value.clone());
             }
             return Ok(true);

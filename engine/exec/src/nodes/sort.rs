@@ -4,14 +4,14 @@ use crate::exec::Exec;
 use crate::keys::{compare_key, sort_prefix};
 use crate::node::{Node, PlanState};
 use crate::spill::ExternalSort;
-use crate::spill::external_sort::TopItems;
+use crate::spill::external_sort::TopNHeap;
 use crate::spill::sorted_row::SortedRow;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::node::{Bound, SortKey};
+use redoubt_plan::node::{SortBound, SortKey};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::cmp::Ordering;
@@ -37,14 +37,14 @@ impl SortState {
     #[inline(never)]
     fn sort(&mut self, x: &mut Exec<'_>) -> PgResult<ExternalSort<SortedRow>> {
         if self.slots.is_empty() {
-            self.slots = stored_slots(x, sort_of(x, self.id).0, self.child.id());
+            self.slots = stored_slots(x, sort_plan(x, self.id).0, self.child.id());
         }
         let slots = &self.slots;
-        let (keys, bound) = sort_of(x, self.id);
+        let (keys, bound) = sort_plan(x, self.id);
         let wanted = bound.as_ref().map_or(Ok(None), |bound| row_bound(x, bound))?.filter(|rows| *rows > 0);
         let work = &x.ctx.storage.work;
         let mut sort = ExternalSort::new(work, work.sort_bytes);
-        let mut top: Option<TopItems<SortedRow>> = None;
+        let mut top: Option<TopNHeap<SortedRow>> = None;
         let presorted = &keys[..keys.partition_point(|key| key.presorted)];
         let (mut taken, mut last_group) = (0, None);
         // The input expects its last row to be in the slots when it resumes.
@@ -55,7 +55,7 @@ impl SortState {
             {
                 continue;
             }
-            let row = SortedRow::of(x, prefix, slots);
+            let row = SortedRow::from_slots(x, prefix, slots);
             taken += 1;
             if !presorted.is_empty()
                 && taken >= MIN_BATCH
@@ -71,10 +71,10 @@ impl SortState {
             }
             sort.push(row, &mut compare)?;
             // Discard rows that can no longer be among the first N (as tuplesort.c's bounded sort does).
-            if let (Some(wanted), Some(rows)) = (wanted, sort.in_memory())
+            if let (Some(wanted), Some(rows)) = (wanted, sort.in_memory_count())
                 && (rows > wanted.saturating_mul(2) || rows > wanted && sort.is_full())
             {
-                top = Some(TopItems::of(&mut sort, wanted, &mut compare)?);
+                top = Some(TopNHeap::from_sort(&mut sort, wanted, &mut compare)?);
             }
         }
         let mut compare = |a: &SortedRow, b: &SortedRow| compare_rows(x, keys, a, b);
@@ -90,12 +90,12 @@ impl SortState {
                 NodeDetail::Sort { method, kib: sort.memory_kib(), disk: false }
             }
         };
-        x.note(self.id, |stats| stats.detail = Some(detail));
+        x.update_stats(self.id, |stats| stats.detail = Some(detail));
         Ok(sort)
     }
 }
 
-fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
+fn sort_plan<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<SortBound>) {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Sort { keys, bound, .. } => (keys, bound),
         _ => unreachable!("the node is a sort"),
@@ -103,7 +103,7 @@ fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
 }
 
 /// Whether a sort key is volatile, as in `ORDER BY random()`, and so is recomputed for each row of an outer query.
-fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
+fn is_volatile_key(x: &Exec<'_>, key: &SortKey) -> bool {
     let Expr::Var(var) = &key.expr else { return false };
     let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
     let value = &exprs[var.attno as usize - 1];
@@ -111,7 +111,7 @@ fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
 }
 
 /// Returns the number of rows needed, if the sort is bounded.
-fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> {
+fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a SortBound) -> PgResult<Option<usize>> {
     let mut number = |value: &'a redoubt_plan::program::Value| -> PgResult<Option<i64>> {
         Ok(match x.value(value)? {
             Datum::Int8(count) => Some(*count),
@@ -165,7 +165,7 @@ impl Node for SortState {
         if self.sorted.is_none() {
             self.sorted = Some(self.sort(x)?);
         }
-        let (keys, _) = sort_of(x, self.id);
+        let (keys, _) = sort_plan(x, self.id);
         let sorted = self.sorted.as_mut().expect("just sorted");
         let Some(row) = sorted.next(&mut |a, b| compare_rows(x, keys, a, b))? else {
             if self.pending.is_none() {
@@ -186,9 +186,9 @@ impl Node for SortState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // A bounded sort may have discarded rows that a new bound needs.
-        let (keys, bound) = sort_of(x, self.id);
+        let (keys, bound) = sort_plan(x, self.id);
         let is_passing = |key: &SortKey| {
-            key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_computed_anew(x, key)
+            key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_volatile_key(x, key)
         };
         if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
             (self.sorted, self.pending) = (None, None);

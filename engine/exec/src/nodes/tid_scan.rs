@@ -13,21 +13,21 @@ use std::ops::Range;
 pub(crate) struct TidScanState {
     id: NodeId,
     table: Option<TableReader>,
-    places: Option<Vec<Tid>>,
+    tids: Option<Vec<Tid>>,
     next: usize,
     buf: FetchBuf,
     /// For a TID range scan, the range of ordinals and the heap scan.
-    between: Option<(Range<u64>, HeapScan)>,
+    range_scan: Option<(Range<u64>, HeapScan)>,
 }
 
 impl TidScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        TidScanState { id, table: None, places: None, next: 0, buf: FetchBuf::default(), between: None }
+        TidScanState { id, table: None, tids: None, next: 0, buf: FetchBuf::default(), range_scan: None }
     }
 }
 
 /// Evaluates the conditions and returns their TIDs, sorted and without duplicates.
-fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
+fn evaluate_tids<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
     let mut places = Vec::new();
     let mut add = |value: &Datum| {
         if let Datum::Tid(place) = value {
@@ -46,11 +46,11 @@ fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
 }
 
 /// Whether the scan would read this TID.
-pub(crate) fn reads<'a>(x: &mut Exec<'a>, node: &'a TidScan, place: Tid) -> PgResult<bool> {
+pub(crate) fn includes_tid<'a>(x: &mut Exec<'a>, node: &'a TidScan, place: Tid) -> PgResult<bool> {
     Ok(if node.tids[0].1.is_bound() {
         bounds(x, node)?.contains(&ordinal(place))
     } else {
-        places(x, node)?.contains(&place)
+        evaluate_tids(x, node)?.contains(&place)
     })
 }
 
@@ -74,20 +74,20 @@ fn bounds<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
 }
 
 impl TidScanState {
-    fn next_between<'a>(&mut self, x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<bool> {
+    fn next_in_range<'a>(&mut self, x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<bool> {
         let table = self.table.as_ref().expect("open");
-        if self.between.is_none() {
+        if self.range_scan.is_none() {
             let (range, heap, snapshot) =
                 (bounds(x, node)?, table.table.heap.clone(), x.ctx.storage.snapshot.clone());
             let blocks = heap.blocks_to_scan(&snapshot);
             let [first, end] = [range.start >> u16::BITS, range.end.div_ceil(1 << u16::BITS)]
                 .map(|block| block.min(blocks.into()) as u32);
-            self.between = Some((range, HeapScan::over(heap, snapshot, first, end)));
+            self.range_scan = Some((range, HeapScan::for_blocks(heap, snapshot, first, end)));
         }
-        let (range, scan) = self.between.as_mut().expect("just started");
+        let (range, scan) = self.range_scan.as_mut().expect("just started");
         while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
             if range.contains(&ordinal(tid)) {
-                return table.deliver(&node.scan, tid, tuple, x).map(|()| true);
+                return table.load_row(&node.scan, tid, tuple, x).map(|()| true);
             }
         }
         Ok(false)
@@ -101,17 +101,17 @@ impl Node for TidScanState {
             self.table = Some(TableReader::open(x, node.scan.range)?);
         }
         if node.tids[0].1.is_bound() {
-            return self.next_between(x, node);
+            return self.next_in_range(x, node);
         }
-        if self.places.is_none() {
-            self.places = Some(places(x, node)?);
+        if self.tids.is_none() {
+            self.tids = Some(evaluate_tids(x, node)?);
             self.next = 0;
         }
-        let (table, places) = (self.table.as_ref().expect("open"), self.places.as_ref().expect("computed"));
+        let (table, places) = (self.table.as_ref().expect("open"), self.tids.as_ref().expect("computed"));
         while let Some(&tid) = places.get(self.next) {
             self.next += 1;
             if tid.is_valid() && table.table.heap.fetch(tid, &x.ctx.storage.snapshot, &mut self.buf)? {
-                table.deliver(&node.scan, tid, self.buf.tuple().into(), x)?;
+                table.load_row(&node.scan, tid, self.buf.tuple().into(), x)?;
                 return Ok(true);
             }
         }
@@ -123,7 +123,7 @@ impl Node for TidScanState {
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.places, self.between) = (None, None);
+        (self.tids, self.range_scan) = (None, None);
         Ok(())
     }
 }

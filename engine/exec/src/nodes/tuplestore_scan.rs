@@ -22,7 +22,7 @@ impl TuplestoreScanState {
 impl Node for TuplestoreScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TuplestoreScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let Some(mut row) = TransitionTable::row_of(x.value(&node.rows)?, self.next)? else {
+        let Some(mut row) = TransitionTable::row_at(x.value(&node.rows)?, self.next)? else {
             return Ok(false);
         };
         self.next += 1;
@@ -30,7 +30,7 @@ impl Node for TuplestoreScanState {
         if let Datum::Record(saved) = &row {
             node.columns.iter().try_for_each(|&(at, _)| check_not_dropped(saved, at, x.ctx.env))?;
         }
-        row.conform(x.ctx.env)?;
+        row.upgrade_composites(x.ctx.env)?;
         let fields: &[Datum] = if let Datum::Record(row) = &row { &row.fields[..] } else { &[] };
         for &(at, slot) in &node.columns {
             x.set(slot, fields.get(at).cloned().unwrap_or(Datum::Null));

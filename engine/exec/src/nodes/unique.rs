@@ -11,12 +11,12 @@ pub(crate) struct UniqueState {
     id: NodeId,
     child: PlanState,
     /// The keys of the last row returned.
-    last: Option<Vec<Datum>>,
+    last_keys: Option<Vec<Datum>>,
 }
 
 impl UniqueState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        UniqueState { id, child, last: None }
+        UniqueState { id, child, last_keys: None }
     }
 }
 
@@ -27,8 +27,8 @@ impl Node for UniqueState {
             _ => unreachable!(),
         };
         while self.child.next(x)? {
-            let Some(last) = &mut self.last else {
-                self.last = Some(keys.iter().map(|key| x.get(key.slot).clone()).collect());
+            let Some(last) = &mut self.last_keys else {
+                self.last_keys = Some(keys.iter().map(|key| x.get(key.slot).clone()).collect());
                 return Ok(true);
             };
             for (key, value) in keys.iter().zip(last.iter()) {
@@ -44,13 +44,13 @@ impl Node for UniqueState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        self.last = None;
+        self.last_keys = None;
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.last = None;
+        self.last_keys = None;
         self.child.rescan(x, changed)
     }
 }

@@ -13,11 +13,11 @@ use crate::spill::tuple_store::TupleStore;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
-use redoubt_plan::window::{Bound, WindowFunction, Windowing};
+use redoubt_plan::window::{Bound, WindowAgg, WindowFunction};
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 
 /// A partition is read in steps that double in size, starting with this many rows.
-const FIRST_ROWS: usize = 64;
+const INITIAL_READ_ROWS: usize = 64;
 
 pub(crate) struct WindowState {
     id: NodeId,
@@ -45,19 +45,19 @@ pub(crate) struct Partition {
     next: usize,
     /// The previous row's frame. RANGE frames only move forward from it.
     frame: (usize, usize),
-    aggregates: Vec<Option<Running>>,
+    aggregates: Vec<Option<RunningAggregate>>,
     /// The memory reserved for the aggregates' states and the peer group numbers.
-    held: Reservation,
+    reservation: Reservation,
     /// NTILE's argument, and the first row in which it is not NULL.
     ntile: Vec<Option<(i64, usize)>>,
     /// For each call of an extension's window function, its results for all rows, once computed.
     results: Vec<Vec<Datum>>,
     /// Whether the run condition has become false.
-    is_spent: bool,
+    run_condition_failed: bool,
 }
 
 /// The state of an aggregate that moves with the frame.
-struct Running {
+struct RunningAggregate {
     state: CallState,
     /// The range of rows aggregated so far, `from..upto`.
     from: usize,
@@ -90,9 +90,9 @@ impl WindowState {
     }
 
     /// Starts the next partition. Returns false if there is none.
-    fn read_partition(&mut self, x: &mut Exec<'_>, node: &Windowing) -> PgResult<bool> {
+    fn read_partition(&mut self, x: &mut Exec<'_>, node: &WindowAgg) -> PgResult<bool> {
         if self.slots.is_empty() {
-            self.slots = kept_slots(x, node, self.child.id());
+            self.slots = window_stored_slots(x, node, self.child.id());
         }
         let work = &x.ctx.storage.work;
         let mut rows = TupleStore::new(work, self.slots.len());
@@ -115,36 +115,36 @@ impl WindowState {
             next: 0,
             frame: (0, 0),
             aggregates: node.calls.iter().map(|_| None).collect(),
-            held: work.reserve(),
+            reservation: work.reserve(),
             ntile: vec![None; node.calls.len()],
             results: vec![Vec::new(); node.calls.len()],
-            is_spent: false,
+            run_condition_failed: false,
         });
         Ok(true)
     }
 
     /// Reads more rows of a partition. Returns false if all had already been read.
-    fn read_more(&mut self, x: &mut Exec<'_>, node: &Windowing, partition: &mut Partition) -> PgResult<bool> {
+    fn read_more(&mut self, x: &mut Exec<'_>, node: &WindowAgg, partition: &mut Partition) -> PgResult<bool> {
         let Some(mut last) = partition.last.take() else { return Ok(false) };
         // The input expects its last row to be in the slots when it resumes.
         self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
-        let Partition { rows, group_of, group_starts, held, .. } = partition;
-        for _ in 0..rows.len().max(FIRST_ROWS) {
+        let Partition { rows, group_of, group_starts, reservation, .. } = partition;
+        for _ in 0..rows.len().max(INITIAL_READ_ROWS) {
             if !self.child.next(x)? {
                 self.input_done = true;
                 return Ok(true);
             }
             let row: Vec<Datum> = self.slots.iter().map(|slot| x.get(*slot).clone()).collect();
-            if !self.same(x, &node.partition, &last, &row)? {
+            if !self.keys_equal(x, &node.partition, &last, &row)? {
                 self.pending = Some(row);
                 return Ok(true);
             }
             // Without ORDER BY all rows are peers.
-            if self.same(x, &node.order, &last, &row)? {
+            if self.keys_equal(x, &node.order, &last, &row)? {
                 group_starts.pop();
             }
             group_of.push(group_starts.len() as u32 - 1);
-            held.add(size_of::<u32>() + size_of::<usize>())?;
+            reservation.add(size_of::<u32>() + size_of::<usize>())?;
             rows.push_row(&x.ctx.storage.work, row.iter().cloned())?;
             group_starts.push(rows.len());
             last = row;
@@ -154,26 +154,26 @@ impl WindowState {
     }
 
     /// Returns a row's frame, after reading past all rows that its functions need, or to the end of the partition.
-    fn read_for<'a>(
+    fn read_through_frame<'a>(
         &mut self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
         offsets: &(Datum, Datum),
         row: usize,
     ) -> PgResult<(usize, usize)> {
-        let node = windowing(x, self.id);
-        let needs_frame = node.calls.iter().any(|call| functions::looks_at_frame(&call.function));
+        let node = window_plan(x, self.id);
+        let needs_frame = node.calls.iter().any(|call| functions::uses_frame(&call.function));
         loop {
-            let cx = functions::Window { node, slots: &self.slots, offsets };
+            let cx = functions::WindowContext { node, slots: &self.slots, offsets };
             let frame = if needs_frame { cx.frame(x, partition, row)? } else { (0, 0) };
-            if partition.last.is_none() || frame.1.max(cx.reach(x, partition, row)?) < partition.len() {
+            if partition.last.is_none() || frame.1.max(cx.rows_needed(x, partition, row)?) < partition.len() {
                 return Ok(frame);
             }
             self.read_more(x, node, partition)?;
         }
     }
 
-    fn same(&self, x: &Exec<'_>, keys: &[GroupKey], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
+    fn keys_equal(&self, x: &Exec<'_>, keys: &[GroupKey], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
         for key in keys {
             let at = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
             if !same_key(x, &key.equality, &left[at], &right[at])? {
@@ -183,7 +183,7 @@ impl WindowState {
         Ok(true)
     }
 
-    fn compute_offsets<'a>(&mut self, x: &mut Exec<'a>, node: &'a Windowing) -> PgResult<()> {
+    fn compute_offsets<'a>(&mut self, x: &mut Exec<'a>, node: &'a WindowAgg) -> PgResult<()> {
         if self.offsets.is_some() {
             return Ok(());
         }
@@ -215,7 +215,7 @@ fn offset<'a>(x: &mut Exec<'a>, bound: &'a Bound, which: &str) -> PgResult<Datum
 }
 
 /// Returns the slots to store: the child's live slots and those of the keys.
-fn kept_slots(x: &Exec<'_>, node: &Windowing, child: NodeId) -> Vec<Slot> {
+fn window_stored_slots(x: &Exec<'_>, node: &WindowAgg, child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = x.plan.nodes[child.index()].live.to_vec();
     for key in node.partition.iter().chain(&node.order) {
         if !slots.contains(&key.slot) {
@@ -225,7 +225,7 @@ fn kept_slots(x: &Exec<'_>, node: &Windowing, child: NodeId) -> Vec<Slot> {
     slots
 }
 
-fn windowing<'a>(x: &Exec<'a>, id: NodeId) -> &'a Windowing {
+fn window_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a WindowAgg {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Window(node) => node,
         _ => unreachable!("the node is a window node"),
@@ -234,7 +234,7 @@ fn windowing<'a>(x: &Exec<'a>, id: NodeId) -> &'a Windowing {
 
 impl WindowState {
     fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = windowing(x, self.id);
+        let node = window_plan(x, self.id);
         self.compute_offsets(x, node)?;
         if self.partition.as_ref().is_none_or(|partition| partition.next >= partition.len())
             && !self.read_partition(x, node)?
@@ -246,12 +246,12 @@ impl WindowState {
         let offsets = self.offsets.clone().expect("computed");
         let row = partition.next;
         partition.next += 1;
-        let frame = self.read_for(x, &mut partition, &offsets, row)?;
-        let cx = functions::Window { node, slots: &self.slots, offsets: &offsets };
+        let frame = self.read_through_frame(x, &mut partition, &offsets, row)?;
+        let cx = functions::WindowContext { node, slots: &self.slots, offsets: &offsets };
         let mut results = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
             results.push(match &call.function {
-                _ if partition.is_spent => Datum::Null,
+                _ if partition.run_condition_failed => Datum::Null,
                 WindowFunction::Aggregate(aggregate) => {
                     cx.aggregate(x, &mut partition, at, aggregate, row, frame)?
                 }
@@ -278,13 +278,13 @@ impl WindowState {
 
 impl Node for WindowState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = windowing(x, self.id);
+        let node = window_plan(x, self.id);
         while self.next_row(x)? {
             let (Some(condition), Some(partition)) = (&node.run_condition, &mut self.partition) else {
                 return Ok(true);
             };
-            partition.is_spent = !x.run(&condition.program)?;
-            if !partition.is_spent || !node.is_top {
+            partition.run_condition_failed = !x.run(&condition.program)?;
+            if !partition.run_condition_failed || !node.is_top {
                 return Ok(true);
             }
             let mut spent = self.partition.take().expect("it has just given a row");

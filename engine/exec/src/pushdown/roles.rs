@@ -1,9 +1,9 @@
 //! Determines the aggregates that storage nodes can compute partially.
 
-use super::Translator;
+use super::PushdownTranslator;
 use redoubt_analyze::query::Expr;
 use redoubt_functions::{Oid, types};
-use redoubt_page::filter::Role;
+use redoubt_page::filter::FieldRole;
 use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind};
@@ -11,15 +11,15 @@ use redoubt_plan::{NodeId, NodeKind};
 /// With more groups than this, few rows of a page share a group, so pushdown does not help.
 const MAX_GROUPS: f64 = 200.0;
 /// The OIDs of `count`, and of `sum` and `avg` of exact numbers.
-const ADDING: [Oid; 10] = [2803, 2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+const ADDITIVE_AGGREGATES: [Oid; 10] = [2803, 2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 /// The OIDs of `min` and `max` of integers, dates, timestamps and `numeric`.
-const EXTREMES: [Oid; 14] =
+const MIN_MAX_AGGREGATES: [Oid; 14] =
     [2131, 2132, 2133, 2138, 2142, 2143, 2146, 2115, 2116, 2117, 2122, 2126, 2127, 2130];
 
-impl Translator<'_> {
+impl PushdownTranslator<'_> {
     /// Returns how the aggregate above a scan uses each column, if it only groups by and aggregates plain columns,
     /// regardless of order.
-    pub(super) fn roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<Role>> {
+    pub(super) fn column_roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<FieldRole>> {
         let aggregation = self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::Aggregate(aggregation) if aggregation.child == id => Some(aggregation),
             _ => None,
@@ -32,11 +32,11 @@ impl Translator<'_> {
             && scan.system.is_empty()
             && scan.whole_row.is_none();
         let width = scan.columns.iter().map(|(attno, _)| *attno as usize).max();
-        let mut roles = is_plain.then(|| vec![Role::Any; width.unwrap_or(0)])?;
+        let mut roles = is_plain.then(|| vec![FieldRole::Any; width.unwrap_or(0)])?;
         for call in &aggregation.calls {
             let Expr::Aggregate(call) = &call.expr else { return None };
-            let is_extreme = EXTREMES.contains(&call.proc_oid);
-            let is_known = is_extreme || ADDING.contains(&call.proc_oid);
+            let is_extreme = MIN_MAX_AGGREGATES.contains(&call.proc_oid);
+            let is_known = is_extreme || ADDITIVE_AGGREGATES.contains(&call.proc_oid);
             if !is_known || call.distinct || call.filter.is_some() || !call.order_by.is_empty() {
                 return None;
             }
@@ -44,15 +44,15 @@ impl Translator<'_> {
                 *roles.get_mut(usize::from(self.column(arg)?))? = match arg.ty().type_oid {
                     // Which of 1.0 and 1.00 is returned as the minimum depends on their order.
                     types::NUMERIC if is_extreme && arg.ty().typmod < 0 => return None,
-                    types::NUMERIC => Role::Decimal,
-                    types::INT2 | types::INT4 | types::INT8 => Role::Signed,
-                    types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => Role::Signed,
-                    _ => Role::Key,
+                    types::NUMERIC => FieldRole::Decimal,
+                    types::INT2 | types::INT4 | types::INT8 => FieldRole::Signed,
+                    types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => FieldRole::Signed,
+                    _ => FieldRole::Key,
                 };
             }
         }
         for key in &aggregation.keys {
-            *roles.get_mut(usize::from(self.column(&key.expr)?))? = Role::Key;
+            *roles.get_mut(usize::from(self.column(&key.expr)?))? = FieldRole::Key;
         }
         Some(roles)
     }

@@ -1,48 +1,57 @@
 //! Foreign key actions, applied to referencing rows when the referenced row is deleted or its key changes.
 
-use super::Firing;
+use super::EventProcessor;
 use crate::context::ExecContext;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::Plan;
-use redoubt_plan::facts::{ForeignAction, ForeignKey};
+use redoubt_plan::metadata::{ForeignAction, ForeignKey};
 use redoubt_txn::{Isolation, Snapshot, Txn};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     /// Performs a foreign key's ON DELETE or ON UPDATE action.
-    pub(super) fn act_on_referenced(
+    pub(super) fn apply_referential_action(
         &mut self,
         key: &ForeignKey,
         old: &[Datum],
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
-        self.act_on_table(key, old, new)?;
+        self.apply_action_to_table(key, old, new)?;
         if !key.is_partitioned {
             return Ok(());
         }
         // List these afterwards. A partition that the action skipped is still pending detach, since the referenced
         // table is locked.
         let pending = self.ctx.storage.relations.keys_of_pending_partitions(key)?;
-        pending.iter().try_for_each(|key| self.act_on_referenced(key, old, new))
+        pending.iter().try_for_each(|key| self.apply_referential_action(key, old, new))
     }
 
-    fn act_on_table(&mut self, key: &ForeignKey, old: &[Datum], new: Option<&[Datum]>) -> PgResult<()> {
+    fn apply_action_to_table(
+        &mut self,
+        key: &ForeignKey,
+        old: &[Datum],
+        new: Option<&[Datum]>,
+    ) -> PgResult<()> {
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         match action {
             // Another row may now have the same key.
-            ForeignAction::NoAction if !key.has_period && self.key_is_back(key, old)? => Ok(()),
-            ForeignAction::NoAction | ForeignAction::Restrict => self.refuse_if_referenced(key, old, action),
+            ForeignAction::NoAction if !key.has_period && self.key_still_exists(key, old)? => Ok(()),
+            ForeignAction::NoAction | ForeignAction::Restrict => self.fail_if_referenced(key, old, action),
             ForeignAction::Cascade => match new {
                 None => {
-                    let text = format!("DELETE FROM {} WHERE {}", table(key), key.referencing_condition);
+                    let text = format!(
+                        "DELETE FROM {} WHERE {}",
+                        referencing_table_sql(key),
+                        key.referencing_condition
+                    );
                     self.run_action(key, &text, &referenced_types(key), old).map(drop)
                 }
                 Some(new) => {
                     let text = format!(
                         "UPDATE {} SET {} WHERE {}",
-                        table(key),
+                        referencing_table_sql(key),
                         assignments(key, &key.columns, |at| format!("${}", old.len() + at + 1)),
                         key.referencing_condition
                     );
@@ -54,23 +63,23 @@ impl Firing<'_> {
             ForeignAction::SetDefault => {
                 self.set_columns(key, old, new.is_none(), "DEFAULT")?;
                 // The default may be the same key that was just removed.
-                if self.key_is_back(key, old)? { Ok(()) } else { self.refuse_if_referenced(key, old, action) }
+                if self.key_still_exists(key, old)? {
+                    Ok(())
+                } else {
+                    self.fail_if_referenced(key, old, action)
+                }
             }
         }
     }
 
-    fn refuse_if_referenced(
-        &mut self,
-        key: &ForeignKey,
-        old: &[Datum],
-        action: ForeignAction,
-    ) -> PgResult<()> {
-        let mut text = format!("SELECT 1 FROM {} x WHERE {}", table(key), key.referencing_condition);
+    fn fail_if_referenced(&mut self, key: &ForeignKey, old: &[Datum], action: ForeignAction) -> PgResult<()> {
+        let mut text =
+            format!("SELECT 1 FROM {} x WHERE {}", referencing_table_sql(key), key.referencing_condition);
         if let Some(condition) = key.same_key_condition.as_ref().filter(|_| key.has_period) {
             // Other rows may now cover the part of the period that a referencing row needs.
-            let period = column(&key.definition.desc, key.columns[old.len() - 1]);
+            let period = quoted_column(&key.definition.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
-            text += &format!(" AND ({}) IS NOT TRUE", is_covered(key, &needed, condition));
+            text += &format!(" AND ({}) IS NOT TRUE", period_covered_sql(key, &needed, condition));
         }
         text += " FOR KEY SHARE OF x";
         if !self.run_action(key, &text, &referenced_types(key), old)? {
@@ -99,7 +108,7 @@ impl Firing<'_> {
         let columns = if named { &key.delete_set_columns } else { &key.columns };
         let text = format!(
             "UPDATE {} SET {} WHERE {}",
-            table(key),
+            referencing_table_sql(key),
             assignments(key, columns, |_| value.to_owned()),
             key.referencing_condition
         );
@@ -114,7 +123,7 @@ impl Firing<'_> {
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        self.run_at(key.table, Txn::latest_snapshot, text, types, params)
+        self.run_as_owner(key.table, Txn::latest_snapshot, text, types, params)
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values. Locks that row.
@@ -131,14 +140,17 @@ impl Firing<'_> {
             false => Txn::statement_snapshot,
         };
         let text = match key.has_period {
-            true => format!("SELECT 1 WHERE {}", is_covered(key, &format!("${}", values.len()), condition)),
-            false => referenced_rows(key, "1", condition),
+            true => format!(
+                "SELECT 1 WHERE {}",
+                period_covered_sql(key, &format!("${}", values.len()), condition)
+            ),
+            false => referenced_rows_sql(key, "1", condition),
         };
-        self.run_at(key.referenced, snapshot, &text, types, values)
+        self.run_as_owner(key.referenced, snapshot, &text, types, values)
     }
 
     /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after the locks.
-    fn run_at(
+    fn run_as_owner(
         &mut self,
         table: Oid,
         take_snapshot: fn(&Txn) -> PgResult<Snapshot>,
@@ -172,23 +184,24 @@ impl Firing<'_> {
             Isolation::ReadCommitted => None,
             _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
         };
-        if plan.rewritten.as_ref().is_some_and(|rewritten| rewritten.counted.is_none()) {
+        if plan.rewritten.as_ref().is_some_and(|rewritten| rewritten.tag_index.is_none()) {
             let name = ctx.storage.relations.open(table)?.name;
             let message = format!("referential integrity query on \"{name}\" gave unexpected result");
             let error = PgError::internal(message);
             return Err(error.hint("This is most likely due to a rule having rewritten the query."));
         }
         ctx.storage.relations.run_internal(plan, params, &mut |execution| {
-            execution.crosscheck(crosscheck.clone());
+            execution.set_crosscheck(crosscheck.clone());
             if plan.rewritten.is_some() {
                 return execution.next(ctx).map(|_| false);
             }
             // The action's events are added to those of the statement that caused it.
             execution.drive_to_end(ctx, |x, root| {
-                (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
+                (x.events, x.trigger_tables) =
+                    (std::mem::take(&mut self.events), std::mem::take(&mut self.trigger_tables));
                 let found = root.next(x)?;
                 self.events = std::mem::take(&mut x.events);
-                self.absorb(std::mem::take(&mut x.touched))?;
+                self.merge_trigger_tables(std::mem::take(&mut x.trigger_tables))?;
                 Ok(found)
             })
         })
@@ -196,26 +209,27 @@ impl Firing<'_> {
 }
 
 /// Returns a query that locks the referenced rows that satisfy a condition.
-fn referenced_rows(key: &ForeignKey, output: &str, condition: &str) -> String {
+fn referenced_rows_sql(key: &ForeignKey, output: &str, condition: &str) -> String {
     let only = if key.referenced_is_partitioned { "" } else { "ONLY " };
     let (schema, name) = (quote_identifier(&key.referenced_schema), quote_identifier(&key.referenced_name));
     format!("SELECT {output} FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x")
 }
 
 /// Returns an SQL condition that the matching referenced rows together cover a period. It is NULL if there are none.
-fn is_covered(key: &ForeignKey, period: &str, condition: &str) -> String {
-    let output = column(&key.referenced_definition.desc, key.referenced_columns[key.columns.len() - 1]);
-    let rows = referenced_rows(key, &output, condition);
+fn period_covered_sql(key: &ForeignKey, period: &str, condition: &str) -> String {
+    let output =
+        quoted_column(&key.referenced_definition.desc, key.referenced_columns[key.columns.len() - 1]);
+    let rows = referenced_rows_sql(key, &output, condition);
     format!("{period} OPERATOR(pg_catalog.<@) (SELECT pg_catalog.range_agg(p) FROM ({rows}) periods (p))")
 }
 
 /// Returns the referencing table's name in SQL, including its partitions but not its inheritance children.
-fn table(key: &ForeignKey) -> String {
+fn referencing_table_sql(key: &ForeignKey) -> String {
     let only = if key.is_partitioned { "" } else { "ONLY " };
     format!("{only}{}.{}", quote_identifier(&key.table_schema), quote_identifier(&key.table_name))
 }
 
-fn column(desc: &TupleDesc, attno: i16) -> String {
+fn quoted_column(desc: &TupleDesc, attno: i16) -> String {
     quote_identifier(&desc.attrs[attno as usize - 1].name).to_string()
 }
 
@@ -223,16 +237,16 @@ fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> Strin
     let parts: Vec<String> = columns
         .iter()
         .enumerate()
-        .map(|(at, attno)| format!("{} = {}", column(&key.definition.desc, *attno), value(at)))
+        .map(|(at, attno)| format!("{} = {}", quoted_column(&key.definition.desc, *attno), value(at)))
         .collect();
     parts.join(", ")
 }
 
 /// Returns the types of the referenced columns, which are also the parameter types.
 pub(super) fn referenced_types(key: &ForeignKey) -> Vec<Oid> {
-    types_of(&key.referenced_definition.desc, &key.referenced_columns)
+    column_types(&key.referenced_definition.desc, &key.referenced_columns)
 }
 
-pub(super) fn types_of(desc: &TupleDesc, columns: &[i16]) -> Vec<Oid> {
+pub(super) fn column_types(desc: &TupleDesc, columns: &[i16]) -> Vec<Oid> {
     columns.iter().map(|attno| desc.attrs[*attno as usize - 1].type_oid).collect()
 }

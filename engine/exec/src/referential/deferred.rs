@@ -1,11 +1,11 @@
 //! The events deferred to the end of the transaction, and the modes set by SET CONSTRAINTS.
 
-use super::queue::{EventQueue, Position};
-use super::{Event, Source, trigger_of};
-use crate::spill::Work;
+use super::queue::{EventQueue, QueuePosition};
+use super::{EventSource, RowEvent, find_trigger};
+use crate::spill::WorkLimits;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::facts::TableRules;
+use redoubt_plan::metadata::TableWriteInfo;
 use rustc_hash::FxHashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,48 +14,48 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct DeferredEvents {
     queue: EventQueue,
-    state: State,
+    state: DeferredState,
     /// Whether a security-restricted operation is running as a table's owner. A trigger deferred now would later run as
     /// the session's user.
     is_restricted: bool,
     /// The number of open subtransactions.
     depth: usize,
     /// The state before the first change in each subtransaction, with its depth, outermost first.
-    saved: Vec<(usize, Position, State)>,
+    saved: Vec<(usize, QueuePosition, DeferredState)>,
 }
 
 /// The state that a rollback to a savepoint restores, in addition to the end of the queue.
 #[derive(Clone, Default)]
-struct State {
+struct DeferredState {
     /// The sources that have unprocessed events.
-    waiting: FxHashMap<Source, Waiting>,
-    modes: Modes,
+    pending: FxHashMap<EventSource, PendingEvents>,
+    modes: ConstraintModes,
 }
 
 #[derive(Clone)]
-struct Waiting {
-    constraint: Deferrable,
+struct PendingEvents {
+    constraint: DeferrableConstraint,
     /// The table's rules, shared by all of the source's events so that they do not keep other statements' plans alive.
-    rules: Arc<TableRules>,
+    rules: Arc<TableWriteInfo>,
     /// The range of the queue that contains the events.
-    range: Range<Position>,
+    range: Range<QueuePosition>,
 }
 
 #[derive(Clone, Copy)]
-struct Deferrable {
+struct DeferrableConstraint {
     oid: Oid,
     initially_deferred: bool,
 }
 
 /// The modes set by SET CONSTRAINTS. True means DEFERRED.
 #[derive(Clone, Default)]
-struct Modes {
+struct ConstraintModes {
     all: Option<bool>,
     named: FxHashMap<Oid, bool>,
 }
 
-impl Modes {
-    fn defers(&self, constraint: Deferrable) -> bool {
+impl ConstraintModes {
+    fn is_deferred(&self, constraint: DeferrableConstraint) -> bool {
         self.named.get(&constraint.oid).copied().or(self.all).unwrap_or(constraint.initially_deferred)
     }
 }
@@ -63,15 +63,16 @@ impl Modes {
 impl DeferredEvents {
     /// Whether no event is pending.
     pub fn is_empty(&self) -> bool {
-        self.state.waiting.is_empty()
+        self.state.pending.is_empty()
     }
 
     /// Whether this is still in its initial state, so that nothing needs to be done at the end of the transaction.
     #[inline]
     pub fn is_unused(&self) -> bool {
-        let DeferredEvents { queue, state: State { waiting, modes }, is_restricted, depth, saved } = self;
+        let DeferredEvents { queue, state: DeferredState { pending, modes }, is_restricted, depth, saved } =
+            self;
         queue.is_unused()
-            && waiting.is_empty()
+            && pending.is_empty()
             && modes.all.is_none()
             && modes.named.is_empty()
             && !is_restricted
@@ -80,12 +81,12 @@ impl DeferredEvents {
     }
 
     /// Whether any pending event was caused by a change to this table.
-    pub fn concern(&self, table: Oid) -> bool {
-        self.state.waiting.values().any(|waiting| waiting.rules.relid == table)
+    pub fn has_pending_for(&self, table: Oid) -> bool {
+        self.state.pending.values().any(|waiting| waiting.rules.relid == table)
     }
 
     /// Forbids or allows deferring events. Returns the previous setting.
-    pub fn restrict(&mut self, is_restricted: bool) -> bool {
+    pub fn set_restricted(&mut self, is_restricted: bool) -> bool {
         std::mem::replace(&mut self.is_restricted, is_restricted)
     }
 
@@ -94,13 +95,19 @@ impl DeferredEvents {
         self.save();
         match constraints {
             Some(named) => self.state.modes.named.extend(named.iter().map(|oid| (*oid, deferred))),
-            None => self.state.modes = Modes { all: Some(deferred), named: FxHashMap::default() },
+            None => self.state.modes = ConstraintModes { all: Some(deferred), named: FxHashMap::default() },
         }
     }
 
     /// Queues an event if its constraint is currently deferred, and otherwise returns it.
-    pub(super) fn keep_if_deferred(&mut self, work: &Work, mut event: Event) -> PgResult<Option<Event>> {
-        let Some(constraint) = deferrable(&event).filter(|found| self.state.modes.defers(*found)) else {
+    pub(super) fn queue_if_deferred(
+        &mut self,
+        work: &WorkLimits,
+        mut event: RowEvent,
+    ) -> PgResult<Option<RowEvent>> {
+        let Some(constraint) =
+            deferrable_constraint(&event).filter(|found| self.state.modes.is_deferred(*found))
+        else {
             return Ok(Some(event));
         };
         if self.is_restricted {
@@ -109,8 +116,8 @@ impl DeferredEvents {
         }
         self.save();
         let start = self.queue.end();
-        let first = || Waiting { constraint, rules: event.rules.clone(), range: start..start };
-        let waiting = self.state.waiting.entry(event.source).or_insert_with(first);
+        let first = || PendingEvents { constraint, rules: event.rules.clone(), range: start..start };
+        let waiting = self.state.pending.entry(event.source).or_insert_with(first);
         event.rules = waiting.rules.clone();
         self.queue.push(work, event)?;
         waiting.range.end = self.queue.end();
@@ -122,20 +129,20 @@ impl DeferredEvents {
     ///
     /// # Errors
     /// Fails if the temporary file cannot be read.
-    pub fn next_due(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<Event>> {
+    pub fn next_due(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<RowEvent>> {
         self.save();
-        let State { waiting, modes } = &mut self.state;
-        let is_due = |waiting: &Waiting| committing || !modes.defers(waiting.constraint);
+        let DeferredState { pending, modes } = &mut self.state;
+        let is_due = |waiting: &PendingEvents| committing || !modes.is_deferred(waiting.constraint);
         if *position == 0 {
-            let starts = waiting.values().filter(|own| is_due(own)).map(|own| own.range.start);
+            let starts = pending.values().filter(|own| is_due(own)).map(|own| own.range.start);
             *position = starts.min().unwrap_or(self.queue.end());
         }
         while let Some(event) = self.queue.read(position)? {
-            let Some(own) = waiting.get_mut(&event.source) else { continue };
+            let Some(own) = pending.get_mut(&event.source) else { continue };
             if is_due(own) && own.range.start < *position {
                 own.range.start = *position;
                 if own.range.is_empty() {
-                    waiting.remove(&event.source);
+                    pending.remove(&event.source);
                 }
                 return Ok(Some(event));
             }
@@ -146,10 +153,10 @@ impl DeferredEvents {
     /// See [`EventQueue::upcoming`].
     pub(super) fn upcoming(
         &mut self,
-        source: Source,
+        source: EventSource,
         pool: &redoubt_buffer::BufferPool,
     ) -> PgResult<Vec<Vec<redoubt_functions::Datum>>> {
-        let waiting = self.state.waiting.get(&source);
+        let waiting = self.state.pending.get(&source);
         waiting.map_or(Ok(Vec::new()), |waiting| self.queue.upcoming(source, waiting.range.start, pool))
     }
 
@@ -184,18 +191,17 @@ impl DeferredEvents {
 }
 
 /// Returns the constraint under which an event can be deferred, if any.
-fn deferrable(event: &Event) -> Option<Deferrable> {
+fn deferrable_constraint(event: &RowEvent) -> Option<DeferrableConstraint> {
     match event.source {
-        Source::Trigger(oid) => {
-            trigger_of(&event.rules, oid).filter(|trigger| trigger.tgdeferrable).map(|trigger| Deferrable {
-                oid: trigger.tgconstraint,
-                initially_deferred: trigger.tginitdeferred,
+        EventSource::Trigger(oid) => {
+            find_trigger(&event.rules, oid).filter(|trigger| trigger.tgdeferrable).map(|trigger| {
+                DeferrableConstraint { oid: trigger.tgconstraint, initially_deferred: trigger.tginitdeferred }
             })
         }
-        Source::Index(oid) => {
+        EventSource::Index(oid) => {
             let mut constraints = event.rules.relation.constraints.iter();
             let row = constraints.find(|row| row.conindid == oid && row.contype != 'f')?;
-            Some(Deferrable { oid: row.oid, initially_deferred: row.condeferred })
+            Some(DeferrableConstraint { oid: row.oid, initially_deferred: row.condeferred })
         }
     }
 }

@@ -1,21 +1,21 @@
 //! Rechecks of rows that a deferrable unique or exclusion constraint accepted provisionally, and the errors for
 //! violations.
 
-use super::Firing;
+use super::EventProcessor;
 use crate::context::ExecContext;
-use crate::exclusion::{find_rival, value_type};
+use crate::exclusion::{find_conflicting_row, value_type};
 use crate::index_key::encode_key;
 use redoubt_access::{Heap, Liveness, Tid, TupleRef, deform};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
-use redoubt_plan::facts::{IndexFacts, TableRules};
+use redoubt_plan::metadata::{IndexInfo, TableWriteInfo};
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     /// Checks that the row at `tid`, with these index column values, no longer conflicts with another row, or is itself
     /// dead. Waits for in-progress transactions that affect the outcome.
     pub(super) fn check_index(
         &self,
-        rules: &TableRules,
+        rules: &TableWriteInfo,
         index: Oid,
         tid: Tid,
         values: &[Datum],
@@ -37,15 +37,15 @@ impl Firing<'_> {
         let mut key = Vec::new();
         encode_key(index, self.ctx.env, values.iter(), &mut key)?;
         match storage.open_index(index.storage)?.find_conflict(storage.txn, &heap, &key, tid)? {
-            Some(_) => Err(duplicate(self.ctx, rules, index, values)?),
+            Some(_) => Err(unique_violation(self.ctx, rules, index, values)?),
             None => Ok(()),
         }
     }
 
     fn check_exclusion(
         &self,
-        rules: &TableRules,
-        index: &IndexFacts,
+        rules: &TableWriteInfo,
+        index: &IndexInfo,
         heap: &Heap,
         tid: Tid,
         values: &[Datum],
@@ -64,13 +64,13 @@ impl Firing<'_> {
             });
             values.collect()
         };
-        while let Some(rival) = find_rival(ctx, index, heap, values, tid, read)? {
-            match rival.undecided {
+        while let Some(conflicting) = find_conflicting_row(ctx, index, heap, values, tid, read)? {
+            match conflicting.in_progress_xid {
                 Some(xid) => {
-                    let row = heap.row_wait(rival.tid, redoubt_txn::RowAction::Exclude);
-                    ctx.storage.txn.at_row(row, || ctx.storage.txn.wait_for(xid))?;
+                    let row = heap.row_wait(conflicting.tid, redoubt_txn::RowAction::Exclude);
+                    ctx.storage.txn.with_row_wait(row, || ctx.storage.txn.wait_for(xid))?;
                 }
-                None => return Err(conflicting(ctx, rules, index, values, &rival.values)?),
+                None => return Err(exclusion_violation(ctx, rules, index, values, &conflicting.values)?),
             }
         }
         Ok(())
@@ -78,10 +78,10 @@ impl Firing<'_> {
 }
 
 /// Builds the `23505` error for a unique violation.
-pub(crate) fn duplicate(
+pub(crate) fn unique_violation(
     ctx: &ExecContext<'_>,
-    rules: &TableRules,
-    index: &IndexFacts,
+    rules: &TableWriteInfo,
+    index: &IndexInfo,
     values: &[Datum],
 ) -> PgResult<PgError> {
     let table = ctx.storage.relations.open(rules.relid)?;
@@ -96,10 +96,10 @@ pub(crate) fn duplicate(
 }
 
 /// Builds the `23P01` error for an exclusion violation.
-pub(crate) fn conflicting(
+pub(crate) fn exclusion_violation(
     ctx: &ExecContext<'_>,
-    rules: &TableRules,
-    index: &IndexFacts,
+    rules: &TableWriteInfo,
+    index: &IndexInfo,
     new: &[Datum],
     old: &[Datum],
 ) -> PgResult<PgError> {
@@ -118,8 +118,8 @@ pub(crate) fn conflicting(
 /// Formats a key as `(a, b)=(1, 2)`. Returns `None` if the user may not read these columns.
 fn key_text(
     ctx: &ExecContext<'_>,
-    rules: &TableRules,
-    index: &IndexFacts,
+    rules: &TableWriteInfo,
+    index: &IndexInfo,
     values: &[Datum],
 ) -> PgResult<Option<String>> {
     let keys = &index.columns[..index.key_columns];
@@ -136,7 +136,7 @@ fn key_text(
 }
 
 /// Returns an index's key columns and expressions, as messages list them.
-fn column_names(index: &IndexFacts, desc: &TupleDesc) -> String {
+fn column_names(index: &IndexInfo, desc: &TupleDesc) -> String {
     let keys = index.columns[..index.key_columns].iter();
     let names = keys.map(|column| match &column.text {
         Some(text) => &**text,

@@ -1,19 +1,19 @@
 //! Looks up a foreign key's value in the referenced table.
 
-use super::Firing;
-use super::actions::{referenced_types, types_of};
+use super::EventProcessor;
+use super::actions::{column_types, referenced_types};
 use crate::context::OpenTable;
 use crate::index_key::{encode_column, encode_key, key_type};
 use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, Tid, TmResult, deform};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
-use redoubt_plan::facts::ForeignKey;
+use redoubt_plan::metadata::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
 /// The initial capacity of a key buffer, enough for most keys.
 const USUAL_KEY_BYTES: usize = 64;
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     /// Checks that the key of the referencing row at `tid` exists, unless that row version is no longer visible.
     pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
         let has_null = values.iter().any(Datum::is_null);
@@ -25,12 +25,12 @@ impl Firing<'_> {
             return Ok(());
         }
         if has_null {
-            return Err(
-                violation(key).detail("MATCH FULL does not allow mixing of null and nonnull key values.")
-            );
+            return Err(foreign_key_violation(key)
+                .detail("MATCH FULL does not allow mixing of null and nonnull key values."));
         }
         let text = self.key_text(key.table, &key.definition.desc, &key.columns, values)?;
-        Err(violation(key).detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
+        Err(foreign_key_violation(key)
+            .detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
     }
 
     /// Whether the referenced table has a row with these values, which have the referencing columns' types. Locks that
@@ -38,14 +38,14 @@ impl Firing<'_> {
     fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         match &key.referenced_condition {
             Some(condition) => {
-                self.find_by_query(key, condition, &types_of(&key.definition.desc, &key.columns), values)
+                self.find_by_query(key, condition, &column_types(&key.definition.desc, &key.columns), values)
             }
             None => self.find_in_index(key, values),
         }
     }
 
     /// Whether another row of the referenced table now has the key that was removed.
-    pub(super) fn key_is_back(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
+    pub(super) fn key_still_exists(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
         match &key.same_key_condition {
             Some(condition) => self.find_by_query(key, condition, &referenced_types(key), old),
             None => self.find_in_index(key, old),
@@ -59,12 +59,12 @@ impl Firing<'_> {
         let snapshot = self.ctx.storage.txn.statement_snapshot()?;
         let tree = storage.open_index(key.index.storage)?;
         let range = KeyRange::prefix(&search);
-        storage.index_locks(key.referenced, &key.index)?.range(&range);
+        storage.index_locks(key.referenced, &key.index)?.lock_range(&range);
         let mut scan = BTreeScan::new(tree, range);
         let mut buf = FetchBuf::default();
         while let Some(entry) = scan.next(Direction::Forward)? {
             let Some(tid) = table.heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else {
-                scan.row_missing(&table.heap)?;
+                scan.report_missing_row(&table.heap)?;
                 continue;
             };
             // An index entry remains after its row's key has changed.
@@ -92,14 +92,14 @@ impl Firing<'_> {
         if txn.isolation() == Isolation::ReadCommitted {
             let locked = table.heap.lock_latest(txn, tid, mode, LockWait::Block, &mut buf)?;
             return match locked.result {
-                TmResult::Ok if locked.moved => self.has_key(key, &buf, search),
+                TmResult::Ok if locked.is_later_version => self.has_key(key, &buf, search),
                 TmResult::Ok => Ok(true),
                 _ => Ok(false),
             };
         }
         match table.heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut buf)? {
             TmResult::Ok => Ok(true),
-            TmResult::Updated { .. } | TmResult::Deleted { .. } => Err(serialization()),
+            TmResult::Updated { .. } | TmResult::Deleted { .. } => Err(concurrent_update_error()),
             _ => Ok(false),
         }
     }
@@ -110,8 +110,8 @@ impl Firing<'_> {
         for column in &key.index.columns[..key.index.key_columns] {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);
             let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
-            let Some(value) = with_width_of(key_type(column), &values[at]) else { return Ok(None) };
-            let value = redoubt_functions::collation::without_loose_parts(self.ctx.env, &value)?;
+            let Some(value) = convert_integer_width(key_type(column), &values[at]) else { return Ok(None) };
+            let value = redoubt_functions::collation::normalize_nested_domains(self.ctx.env, &value)?;
             encode_column(column, &value, &mut search)?;
         }
         Ok(Some(search))
@@ -153,7 +153,7 @@ impl Firing<'_> {
 
 /// Converts an integer to this integer type, or returns `None` if it is out of range. Other values are returned
 /// unchanged.
-fn with_width_of(type_oid: Oid, value: &Datum) -> Option<Datum> {
+fn convert_integer_width(type_oid: Oid, value: &Datum) -> Option<Datum> {
     let number = match *value {
         Datum::Int2(number) => i64::from(number),
         Datum::Int4(number) => i64::from(number),
@@ -168,7 +168,7 @@ fn with_width_of(type_oid: Oid, value: &Datum) -> Option<Datum> {
     }
 }
 
-fn violation(key: &ForeignKey) -> PgError {
+fn foreign_key_violation(key: &ForeignKey) -> PgError {
     let message = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
         key.table_name, key.name
@@ -178,6 +178,6 @@ fn violation(key: &ForeignKey) -> PgError {
         .constraint(&*key.name)
 }
 
-fn serialization() -> PgError {
+fn concurrent_update_error() -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }

@@ -1,39 +1,39 @@
 //! A FIFO queue of events, kept in memory up to `work_mem` and in a file beyond that.
 
-use super::{Event, Source};
-use crate::spill::block_file::{BlockFile, Cursor, Stream};
+use super::{EventSource, RowEvent};
+use crate::spill::block_file::{BlockFile, RecordStream, StreamCursor};
 use crate::spill::row_format::RowFormat;
-use crate::spill::{Reservation, Work, row_bytes};
-use crate::triggers::RowPlaces;
+use crate::spill::{Reservation, WorkLimits, row_bytes};
+use crate::triggers::RowTids;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::facts::TableRules;
+use redoubt_plan::metadata::TableWriteInfo;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An event's position in its queue: its index in memory or, past those, the number of in-memory events plus its byte
 /// offset in the file.
-pub(super) type Position = u64;
+pub(super) type QueuePosition = u64;
 
 /// A queue of events. It may grow while it is being read.
 #[derive(Default)]
 pub(crate) struct EventQueue {
-    events: Vec<Event>,
-    held: Option<Reservation>,
-    spilled: Option<Box<Spilled>>,
-    pub(super) windows: Option<Box<super::read_ahead::Windows>>,
+    events: Vec<RowEvent>,
+    reservation: Option<Reservation>,
+    spilled: Option<Box<SpilledEvents>>,
+    pub(super) read_ahead_windows: Option<Box<super::read_ahead::ReadAheadWindows>>,
 }
 
 /// The events that were added after memory was exhausted.
-struct Spilled {
+struct SpilledEvents {
     file: BlockFile,
-    stream: Stream,
+    stream: RecordStream,
     /// The last reader's cursor and its byte offset.
-    cursor: (Cursor, u64),
+    cursor: (StreamCursor, u64),
     format: RowFormat,
     /// The source, user and table rules of the events, which records refer to by index.
-    subjects: Vec<((Source, Oid), Arc<TableRules>)>,
+    subjects: Vec<((EventSource, Oid), Arc<TableWriteInfo>)>,
     /// The byte ranges that were rolled back, as a map from start to end.
     gaps: BTreeMap<u64, u64>,
     /// The end of the last completely written record.
@@ -46,17 +46,17 @@ const HEADER_BYTES: usize = 20;
 /// The size of the length prefix that a stream puts before each record.
 const LENGTH_BYTES: u64 = 4;
 /// The value count that means "no values".
-const NONE: u16 = u16::MAX;
+const NO_VALUES: u16 = u16::MAX;
 
 impl EventQueue {
     /// Whether no event was ever added.
     #[inline]
     pub(crate) fn is_unused(&self) -> bool {
-        self.held.is_none()
+        self.reservation.is_none()
     }
 
     /// Returns the position of the next event to be added.
-    pub(crate) fn end(&self) -> Position {
+    pub(crate) fn end(&self) -> QueuePosition {
         self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)
     }
 
@@ -64,19 +64,19 @@ impl EventQueue {
     ///
     /// # Errors
     /// `53200`, `53400`, `53100`, and other file system errors.
-    pub(super) fn push(&mut self, work: &Work, event: Event) -> PgResult<()> {
+    pub(super) fn push(&mut self, work: &WorkLimits, event: RowEvent) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
             return spilled.put(&event);
         }
-        let held = self.held.get_or_insert_with(|| work.reserve());
+        let held = self.reservation.get_or_insert_with(|| work.reserve());
         let bytes = event.bytes();
         self.events.push(event);
         held.add(bytes)?;
         if held.bytes() > work.sort_bytes {
-            self.spilled = Some(Box::new(Spilled {
+            self.spilled = Some(Box::new(SpilledEvents {
                 file: BlockFile::new(work)?,
-                stream: Stream::default(),
-                cursor: (Cursor::default(), 0),
+                stream: RecordStream::default(),
+                cursor: (StreamCursor::default(), 0),
                 format: RowFormat::default(),
                 subjects: Vec::new(),
                 gaps: BTreeMap::new(),
@@ -91,7 +91,7 @@ impl EventQueue {
     ///
     /// # Errors
     /// Fails if the temporary file cannot be read.
-    pub(super) fn read(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
+    pub(super) fn read(&mut self, position: &mut QueuePosition) -> PgResult<Option<RowEvent>> {
         if let Some(event) = self.events.get(*position as usize) {
             *position += 1;
             return Ok(Some(event.clone()));
@@ -104,15 +104,20 @@ impl EventQueue {
     }
 
     /// Like [`EventQueue::read`], but moves the values out, for an event that will not be read again.
-    pub(super) fn take(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
+    pub(super) fn take(&mut self, position: &mut QueuePosition) -> PgResult<Option<RowEvent>> {
         let Some(event) = self.events.get_mut(*position as usize) else { return self.read(position) };
         *position += 1;
-        Ok(Some(Event { rules: event.rules.clone(), old: event.old.take(), new: event.new.take(), ..*event }))
+        Ok(Some(RowEvent {
+            rules: event.rules.clone(),
+            old: event.old.take(),
+            new: event.new.take(),
+            ..*event
+        }))
     }
 
     /// Discards the events from `position` on.
-    pub(super) fn truncate(&mut self, position: Position) {
-        self.windows = None;
+    pub(super) fn truncate(&mut self, position: QueuePosition) {
+        self.read_ahead_windows = None;
         let first = self.events.len() as u64;
         if let Some(spilled) = self.spilled.as_mut().filter(|_| position > first) {
             if position - first < spilled.end {
@@ -122,25 +127,25 @@ impl EventQueue {
         }
         self.spilled = None;
         let freed: usize = self.events.drain(position as usize..).map(|event| event.bytes()).sum();
-        if let Some(held) = &mut self.held {
+        if let Some(held) = &mut self.reservation {
             // Releasing memory must not fail, even if the session is over its limit.
             held.set(held.bytes().saturating_sub(freed)).ok();
         }
     }
 }
 
-impl Spilled {
+impl SpilledEvents {
     /// Fails if an earlier write failed. That leaves the stream unusable, although the transaction may continue from a
     /// savepoint.
-    fn check_whole(&self) -> PgResult<()> {
+    fn check_intact(&self) -> PgResult<()> {
         if self.end == self.stream.bytes() {
             return Ok(());
         }
         Err(PgError::new(code::IO_ERROR, "pending trigger events could not be written to a temporary file"))
     }
 
-    fn put(&mut self, event: &Event) -> PgResult<()> {
-        self.check_whole()?;
+    fn put(&mut self, event: &RowEvent) -> PgResult<()> {
+        self.check_intact()?;
         let number =
             self.subjects.iter().position(|(known, _)| *known == (event.source, event.user)).unwrap_or_else(
                 || {
@@ -150,12 +155,13 @@ impl Spilled {
             );
         self.scratch.clear();
         self.scratch.extend((number as u32).to_le_bytes());
-        for tid in [event.places.old, event.places.new] {
+        for tid in [event.tids.old, event.tids.new] {
             self.scratch.extend(tid.block.to_le_bytes());
             self.scratch.extend(tid.slot.to_le_bytes());
         }
         for values in [&event.old, &event.new] {
-            self.scratch.extend(values.as_ref().map_or(NONE, |values| values.len() as u16).to_le_bytes());
+            self.scratch
+                .extend(values.as_ref().map_or(NO_VALUES, |values| values.len() as u16).to_le_bytes());
         }
         self.format.write(event.old.iter().chain(&event.new).flatten(), &mut self.scratch)?;
         self.stream.put(&mut self.file, &self.scratch)?;
@@ -163,13 +169,13 @@ impl Spilled {
         Ok(())
     }
 
-    fn read(&mut self, mut at: u64) -> PgResult<Option<Event>> {
-        self.check_whole()?;
+    fn read(&mut self, mut at: u64) -> PgResult<Option<RowEvent>> {
+        self.check_intact()?;
         while let Some(behind) = self.gaps.get(&at) {
             at = *behind;
         }
         if self.cursor.1 != at {
-            self.cursor = (Cursor::at(at), at);
+            self.cursor = (StreamCursor::at_offset(at), at);
         }
         let Some(bytes) = self.cursor.0.next(&mut self.file, &self.stream, false)? else { return Ok(None) };
         self.cursor.1 += LENGTH_BYTES + bytes.len() as u64;
@@ -181,18 +187,20 @@ impl Spilled {
         let tid = |t: &[u8]| {
             Tid::new(u32::from_le_bytes([t[0], t[1], t[2], t[3]]), u16::from_le_bytes([t[4], t[5]]))
         };
-        let places = RowPlaces { old: tid(&tids[..6]), new: tid(&tids[6..]) };
-        let count = |bytes| Some(u16::from_le_bytes(bytes)).filter(|count| *count != NONE).map(usize::from);
+        let places = RowTids { old: tid(&tids[..6]), new: tid(&tids[6..]) };
+        let count =
+            |bytes| Some(u16::from_le_bytes(bytes)).filter(|count| *count != NO_VALUES).map(usize::from);
         let (before, after) = (count([b0, b1]), count([a0, a1]));
         let mut old: Vec<Datum> = Vec::new();
         self.format.read(values, before.unwrap_or(0) + after.unwrap_or(0), &mut old)?;
         let new = after.map(|_| old.split_off(before.unwrap_or(0)));
-        Ok(Some(Event { rules, source, user, places, old: before.map(|_| old), new }))
+        Ok(Some(RowEvent { rules, source, user, tids: places, old: before.map(|_| old), new }))
     }
 }
 
-impl Event {
+impl RowEvent {
     fn bytes(&self) -> usize {
-        size_of::<Event>() + self.old.iter().chain(&self.new).map(|values| row_bytes(values)).sum::<usize>()
+        size_of::<RowEvent>()
+            + self.old.iter().chain(&self.new).map(|values| row_bytes(values)).sum::<usize>()
     }
 }

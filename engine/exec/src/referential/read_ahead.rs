@@ -1,10 +1,10 @@
 //! Read-ahead for foreign key checks. Once a check misses the buffer cache, the pages for the next checks are
 //! prefetched together.
 
-use super::queue::Position;
-use super::{Event, EventQueue, Firing, Source, key_of, trigger_of};
-use crate::look_ahead::hint;
-use redoubt_access::Lookups;
+use super::queue::QueuePosition;
+use super::{EventProcessor, EventQueue, EventSource, RowEvent, find_trigger, foreign_key_for_trigger};
+use crate::look_ahead::ignore_prefetch_error;
+use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::{BufferPool, ColdReads, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -14,18 +14,18 @@ use redoubt_txn::LockMode;
 const EVENTS_PER_CHECK: usize = 16;
 
 /// For each trigger, its read-ahead window and the queue position at which that ends.
-pub(super) type Windows = rustc_hash::FxHashMap<Source, (ReadAhead, Position)>;
+pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead, QueuePosition)>;
 
 impl EventQueue {
     /// Returns the new values of a source's next events, starting at `position`, unless they have been returned before.
     pub(super) fn upcoming(
         &mut self,
-        source: Source,
-        mut position: Position,
+        source: EventSource,
+        mut position: QueuePosition,
         pool: &BufferPool,
     ) -> PgResult<Vec<Vec<Datum>>> {
         let (mut ahead, end) =
-            self.windows.as_ref().and_then(|all| all.get(&source)).copied().unwrap_or_default();
+            self.read_ahead_windows.as_ref().and_then(|all| all.get(&source)).copied().unwrap_or_default();
         let mut values = Vec::new();
         if position < end {
             return Ok(values);
@@ -38,40 +38,49 @@ impl EventQueue {
                 break;
             }
         }
-        self.windows.get_or_insert_default().insert(source, (ahead, position));
+        self.read_ahead_windows.get_or_insert_default().insert(source, (ahead, position));
         Ok(values)
     }
 }
 
-impl Firing<'_> {
+impl EventProcessor<'_> {
     /// Processes an event, and reads ahead if it missed the cache. `position` is where the statement's queue continues,
     /// or `None` for the transaction's queue.
-    pub(super) fn fire_and_read_ahead(&mut self, event: &Event, position: Option<Position>) -> PgResult<()> {
+    pub(super) fn fire_and_read_ahead(
+        &mut self,
+        event: &RowEvent,
+        position: Option<QueuePosition>,
+    ) -> PgResult<()> {
         let before = ColdReads::now();
         self.fire(event)?;
-        if before.have_grown() { self.read_ahead(event, position) } else { Ok(()) }
+        if before.has_increased() { self.read_ahead(event, position) } else { Ok(()) }
     }
 
     #[cold]
-    fn read_ahead(&mut self, event: &Event, position: Option<Position>) -> PgResult<()> {
+    fn read_ahead(&mut self, event: &RowEvent, position: Option<QueuePosition>) -> PgResult<()> {
         let (storage, rules) = (self.ctx.storage, &event.rules);
-        let (Source::Trigger(trigger), None) = (event.source, &event.old) else { return Ok(()) };
-        let Some(key) = trigger_of(rules, trigger).and_then(|trigger| key_of(rules, trigger)) else {
+        let (EventSource::Trigger(trigger), None) = (event.source, &event.old) else { return Ok(()) };
+        let Some(key) =
+            find_trigger(rules, trigger).and_then(|trigger| foreign_key_for_trigger(rules, trigger))
+        else {
             return Ok(());
         };
         if key.referenced_condition.is_some()
-            || !storage.relations.lock_unchanged(&key.referenced_definition, LockMode::RowShare)?
+            || !storage.relations.lock_and_check_unchanged(&key.referenced_definition, LockMode::RowShare)?
         {
             return Ok(());
         }
         let upcoming = match position {
             Some(position) => self.events.upcoming(event.source, position, storage.engine.pool())?,
-            None => {
-                storage.relations.deferred().borrow_mut().upcoming(event.source, storage.engine.pool())?
-            }
+            None => storage
+                .relations
+                .deferred_events()
+                .borrow_mut()
+                .upcoming(event.source, storage.engine.pool())?,
         };
-        hint(storage.open_index(key.index.storage).and_then(|tree| {
-            let (heap, mut lookups) = (storage.relations.open(key.referenced)?.heap, Lookups::default());
+        ignore_prefetch_error(storage.open_index(key.index.storage).and_then(|tree| {
+            let (heap, mut lookups) =
+                (storage.relations.open(key.referenced)?.heap, IndexPrefetcher::default());
             for values in upcoming.iter().filter(|values| !values.iter().any(Datum::is_null)) {
                 self.search_key(key, values)?.inspect(|search| lookups.add_key(&tree, search, Some(&heap)));
             }

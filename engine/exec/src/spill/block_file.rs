@@ -4,8 +4,8 @@
 //! read for the last time frees each block as it goes, for the next stream to reuse. So merging needs no more disk
 //! space than its input, and an operator needs only one file however many streams it has.
 
-use super::work::{TempFile, Work};
-use redoubt_buffer::{Count, Wait};
+use super::work::{TempFile, WorkLimits};
+use redoubt_buffer::{Count, WaitEvent};
 use redoubt_error::{PgError, PgResult};
 
 /// The size of a block.
@@ -20,15 +20,15 @@ pub(crate) struct BlockFile {
 }
 
 impl BlockFile {
-    pub(crate) fn new(work: &Work) -> PgResult<BlockFile> {
-        Count::TempFiles.note(1);
+    pub(crate) fn new(work: &WorkLimits) -> PgResult<BlockFile> {
+        Count::TempFiles.record(1);
         Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
     /// Creates a file for results that are stored for a later reader.
-    pub(super) fn for_results(work: &Work) -> PgResult<BlockFile> {
+    pub(super) fn for_results(work: &WorkLimits) -> PgResult<BlockFile> {
         let mut made = BlockFile::new(work)?;
-        work.result_file_bytes.into_iter().for_each(|limit| made.file.count_apart(limit));
+        work.result_file_bytes.into_iter().for_each(|limit| made.file.use_result_limit(limit));
         Ok(made)
     }
 
@@ -49,20 +49,20 @@ impl BlockFile {
                 self.blocks - 1
             }
         };
-        Count::TempWrittenBytes.note(bytes.len() as u64);
-        Wait::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
+        Count::TempWrittenBytes.record(bytes.len() as u64);
+        WaitEvent::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
         Ok(block)
     }
 
     fn read(&self, block: u32, bytes: &mut [u8]) -> PgResult<()> {
-        Count::TempReadBytes.note(bytes.len() as u64);
-        Wait::BufFileRead.during(|| self.file.read(block.into(), bytes))
+        Count::TempReadBytes.record(bytes.len() as u64);
+        WaitEvent::BufFileRead.during(|| self.file.read(block.into(), bytes))
     }
 }
 
 /// A sequence of records in a [`BlockFile`].
 #[derive(Debug, Default)]
-pub(crate) struct Stream {
+pub(crate) struct RecordStream {
     blocks: Vec<u32>,
     /// The bytes after the last full block.
     tail: Vec<u8>,
@@ -70,7 +70,7 @@ pub(crate) struct Stream {
     records: u64,
 }
 
-impl Stream {
+impl RecordStream {
     /// Returns the number of records written.
     pub(crate) fn records(&self) -> u64 {
         self.records
@@ -131,19 +131,19 @@ impl Stream {
 
 /// A read position in a stream.
 #[derive(Debug, Default)]
-pub(crate) struct Cursor {
+pub(crate) struct StreamCursor {
     /// The byte offset of the next record.
-    at: u64,
+    offset: u64,
     /// The index of the block that is currently loaded, and its contents.
     loaded: Option<usize>,
     block: Vec<u8>,
     record: Vec<u8>,
 }
 
-impl Cursor {
+impl StreamCursor {
     /// Creates a cursor at the record that starts at this byte offset.
-    pub(crate) fn at(at: u64) -> Cursor {
-        Cursor { at, ..Cursor::default() }
+    pub(crate) fn at_offset(offset: u64) -> StreamCursor {
+        StreamCursor { offset, ..StreamCursor::default() }
     }
 
     /// Returns the next record, or `None` at the end. With `consume`, blocks are freed as they are read, and the stream
@@ -154,10 +154,10 @@ impl Cursor {
     pub(crate) fn next(
         &mut self,
         file: &mut BlockFile,
-        stream: &Stream,
+        stream: &RecordStream,
         consume: bool,
     ) -> PgResult<Option<&[u8]>> {
-        if self.at >= stream.bytes {
+        if self.offset >= stream.bytes {
             return Ok(None);
         }
         let mut length = [0; 4];
@@ -173,15 +173,15 @@ impl Cursor {
     fn copy(
         &mut self,
         file: &mut BlockFile,
-        stream: &Stream,
+        stream: &RecordStream,
         consume: bool,
         length: usize,
         mut take: impl FnMut(usize, &[u8]),
     ) -> PgResult<()> {
         let mut done = 0;
         while done < length {
-            let number = (self.at / BLOCK_BYTES as u64) as usize;
-            let offset = (self.at % BLOCK_BYTES as u64) as usize;
+            let number = (self.offset / BLOCK_BYTES as u64) as usize;
+            let offset = (self.offset % BLOCK_BYTES as u64) as usize;
             let held: &[u8] = match stream.blocks.get(number) {
                 // These bytes have not been written to the file yet.
                 None => &stream.tail,
@@ -201,7 +201,7 @@ impl Cursor {
             let count = (held.len() - offset).min(length - done);
             take(done, &held[offset..offset + count]);
             done += count;
-            self.at += count as u64;
+            self.offset += count as u64;
         }
         Ok(())
     }

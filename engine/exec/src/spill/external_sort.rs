@@ -3,9 +3,9 @@
 //!
 //! Knuth, volume 3, 5.4.1 (balanced merging), as in PostgreSQL's tuplesort.c since version 15.
 
-use super::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
-use super::heap;
-use super::work::{Reservation, Work};
+use super::binary_heap;
+use super::block_file::{BLOCK_BYTES, BlockFile, RecordStream, StreamCursor};
+use super::work::{Reservation, WorkLimits};
 use crate::quicksort;
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -38,14 +38,14 @@ pub trait Sortable: Sized {
 /// An external sort. Add items with [`push`](ExternalSort::push), call [`finish`](ExternalSort::finish), then read them
 /// in order with [`next`](ExternalSort::next).
 pub struct ExternalSort<T: Sortable> {
-    work: Work,
+    work: WorkLimits,
     limit: usize,
-    held: Reservation,
+    reservation: Reservation,
     items: Vec<T>,
     format: T::Format,
     file: Option<BlockFile>,
-    runs: Vec<Stream>,
-    merge: Option<Merge<T>>,
+    runs: Vec<RecordStream>,
+    merge: Option<RunMerge<T>>,
     /// The index of the next in-memory item to return.
     next: usize,
     peak: usize,
@@ -56,26 +56,26 @@ pub struct ExternalSort<T: Sortable> {
 type RunSorter<T> = Box<dyn Fn(&mut [T]) -> PgResult<()> + Send + Sync>;
 
 /// The state of a merge of sorted runs.
-struct Merge<T> {
-    cursors: Vec<Cursor>,
+struct RunMerge<T> {
+    cursors: Vec<StreamCursor>,
     /// A min-heap of the first remaining item of each run.
-    heads: Vec<Head<T>>,
+    heads: Vec<RunHead<T>>,
     /// Whether the top item has been returned, and must be replaced by its successor first.
-    advance: bool,
+    needs_advance: bool,
 }
 
-struct Head<T> {
+struct RunHead<T> {
     item: T,
     run: usize,
 }
 
 impl<T: Sortable> ExternalSort<T> {
     /// Creates an empty sort that may use `limit_bytes` of memory.
-    pub fn new(work: &Work, limit_bytes: usize) -> Self {
+    pub fn new(work: &WorkLimits, limit_bytes: usize) -> Self {
         ExternalSort {
             work: work.clone(),
             limit: limit_bytes,
-            held: work.reserve(),
+            reservation: work.reserve(),
             items: Vec::new(),
             format: T::Format::default(),
             file: None,
@@ -100,9 +100,9 @@ impl<T: Sortable> ExternalSort<T> {
     /// Any error from `compare`; `53400`, `53100` and other file system errors.
     #[inline]
     pub fn push(&mut self, item: T, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.held.add(item.bytes() + size_of::<T>())?;
+        self.reservation.add(item.bytes() + size_of::<T>())?;
         self.items.push(item);
-        if self.held.bytes() > self.limit && self.items.len() > 1 {
+        if self.reservation.bytes() > self.limit && self.items.len() > 1 {
             self.write_run(compare)?;
         }
         Ok(())
@@ -113,7 +113,7 @@ impl<T: Sortable> ExternalSort<T> {
     /// # Errors
     /// The same as [`ExternalSort::push`].
     pub fn finish(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.peak = self.peak.max(self.held.bytes());
+        self.peak = self.peak.max(self.reservation.bytes());
         if self.runs.is_empty() {
             return self.sort_run(compare);
         }
@@ -139,10 +139,10 @@ impl<T: Sortable> ExternalSort<T> {
             return Ok(self.items.get(self.next - 1));
         };
         let file = self.file.as_mut().expect("runs are in a file");
-        if merge.advance {
+        if merge.needs_advance {
             merge.step(&self.format, file, &self.runs, false, compare)?;
         }
-        merge.advance = true;
+        merge.needs_advance = true;
         Ok(merge.heads.first().map(|head| &head.item))
     }
 
@@ -153,8 +153,8 @@ impl<T: Sortable> ExternalSort<T> {
     pub fn rewind(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.next = 0;
         if let Some(file) = &mut self.file {
-            let merge = Merge::start(&self.format, file, &self.runs, false, compare)?;
-            self.held.set(self.runs.len() * 2 * BLOCK_BYTES)?;
+            let merge = RunMerge::start(&self.format, file, &self.runs, false, compare)?;
+            self.reservation.set(self.runs.len() * 2 * BLOCK_BYTES)?;
             self.merge = Some(merge);
         }
         Ok(())
@@ -167,7 +167,7 @@ impl<T: Sortable> ExternalSort<T> {
 
     /// Returns the peak memory use, in KiB.
     pub fn memory_kib(&self) -> u64 {
-        (self.peak.max(self.held.bytes()) as u64).div_ceil(1024)
+        (self.peak.max(self.reservation.bytes()) as u64).div_ceil(1024)
     }
 
     fn sort_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
@@ -179,13 +179,13 @@ impl<T: Sortable> ExternalSort<T> {
 
     #[inline(never)]
     fn write_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.peak = self.peak.max(self.held.bytes());
+        self.peak = self.peak.max(self.reservation.bytes());
         self.sort_run(compare)?;
         let file = match &mut self.file {
             Some(file) => file,
             None => self.file.insert(BlockFile::new(&self.work)?),
         };
-        let mut run = Stream::default();
+        let mut run = RecordStream::default();
         for item in self.items.drain(..) {
             interrupts::check_periodically()?;
             self.scratch.clear();
@@ -194,7 +194,7 @@ impl<T: Sortable> ExternalSort<T> {
         }
         run.seal(file)?;
         self.runs.push(run);
-        self.held.set(0)
+        self.reservation.set(0)
     }
 
     /// Merges all runs, `order` at a time.
@@ -208,8 +208,8 @@ impl<T: Sortable> ExternalSort<T> {
         let mut rest = std::mem::take(&mut self.runs);
         while !rest.is_empty() {
             let after = rest.split_off(order.min(rest.len()));
-            let mut out = Stream::default();
-            let mut merge = Merge::start(&self.format, file, &rest, true, compare)?;
+            let mut out = RecordStream::default();
+            let mut merge = RunMerge::start(&self.format, file, &rest, true, compare)?;
             while let Some(head) = merge.heads.first() {
                 interrupts::check_periodically()?;
                 self.scratch.clear();
@@ -226,23 +226,23 @@ impl<T: Sortable> ExternalSort<T> {
     }
 }
 
-impl<T: Sortable> Merge<T> {
+impl<T: Sortable> RunMerge<T> {
     fn start(
         format: &T::Format,
         file: &mut BlockFile,
-        runs: &[Stream],
+        runs: &[RecordStream],
         consume: bool,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<Self> {
-        let mut merge = Merge {
-            cursors: runs.iter().map(|_| Cursor::default()).collect(),
+        let mut merge = RunMerge {
+            cursors: runs.iter().map(|_| StreamCursor::default()).collect(),
             heads: Vec::with_capacity(runs.len()),
-            advance: false,
+            needs_advance: false,
         };
         for (run, stream) in runs.iter().enumerate() {
             if let Some(bytes) = merge.cursors[run].next(file, stream, consume)? {
-                let head = Head { item: T::read(format, bytes)?, run };
-                heap::insert(&mut merge.heads, head, &mut order_of(compare))?;
+                let head = RunHead { item: T::read(format, bytes)?, run };
+                binary_heap::insert(&mut merge.heads, head, &mut head_comparator(compare))?;
             }
         }
         Ok(merge)
@@ -254,7 +254,7 @@ impl<T: Sortable> Merge<T> {
         &mut self,
         format: &T::Format,
         file: &mut BlockFile,
-        runs: &[Stream],
+        runs: &[RecordStream],
         consume: bool,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<()> {
@@ -262,42 +262,42 @@ impl<T: Sortable> Merge<T> {
         match self.cursors[top.run].next(file, &runs[top.run], consume)? {
             Some(bytes) => {
                 top.item = T::read(format, bytes)?;
-                heap::sink(&mut self.heads, &mut order_of(compare))
+                binary_heap::sift_down(&mut self.heads, &mut head_comparator(compare))
             }
-            None => heap::pop(&mut self.heads, &mut order_of(compare)).map(drop),
+            None => binary_heap::pop(&mut self.heads, &mut head_comparator(compare)).map(drop),
         }
     }
 }
 
 /// Orders run heads by their items. Among equal items, the earlier run comes first.
-fn order_of<T>(
+fn head_comparator<T>(
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
-) -> impl FnMut(&Head<T>, &Head<T>) -> PgResult<Ordering> {
+) -> impl FnMut(&RunHead<T>, &RunHead<T>) -> PgResult<Ordering> {
     move |a, b| Ok(compare(&a.item, &b.item)?.then(a.run.cmp(&b.run)))
 }
 
 /// The first N items of a sort, kept in a heap with the last of them on top. All other items are discarded.
-pub(crate) struct TopItems<T> {
+pub(crate) struct TopNHeap<T> {
     heap: Vec<T>,
 }
 
-impl<T: Sortable> TopItems<T> {
+impl<T: Sortable> TopNHeap<T> {
     /// Builds the heap from a sort that has at least `wanted` items in memory.
-    pub(crate) fn of(
+    pub(crate) fn from_sort(
         sort: &mut ExternalSort<T>,
         wanted: usize,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<Self> {
-        let mut top = TopItems { heap: Vec::with_capacity(wanted) };
+        let mut top = TopNHeap { heap: Vec::with_capacity(wanted) };
         for item in std::mem::take(&mut sort.items) {
             quicksort::check_for_interrupts(wanted)?;
             if top.heap.len() < wanted {
-                heap::insert(&mut top.heap, item, &mut |a, b| Ok(compare(a, b)?.reverse()))?;
+                binary_heap::insert(&mut top.heap, item, &mut |a, b| Ok(compare(a, b)?.reverse()))?;
             } else {
                 top.push(sort, item, compare)?;
             }
         }
-        sort.held.set(top.heap.iter().map(|item| item.bytes() + size_of::<T>()).sum())?;
+        sort.reservation.set(top.heap.iter().map(|item| item.bytes() + size_of::<T>()).sum())?;
         Ok(top)
     }
 
@@ -316,10 +316,10 @@ impl<T: Sortable> TopItems<T> {
         if compare(&item, &self.heap[0])?.is_ge() {
             return Ok(());
         }
-        let grown = (sort.held.bytes() + item.bytes()).saturating_sub(self.heap[0].bytes());
-        sort.held.set(grown)?;
+        let grown = (sort.reservation.bytes() + item.bytes()).saturating_sub(self.heap[0].bytes());
+        sort.reservation.set(grown)?;
         self.heap[0] = item;
-        heap::sink(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
+        binary_heap::sift_down(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
     }
 
     /// Moves the items into `sort` in order, which finishes that sort.
@@ -329,26 +329,26 @@ impl<T: Sortable> TopItems<T> {
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<()> {
         let mut backwards = Vec::with_capacity(self.heap.len());
-        while let Some(item) = heap::pop(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))? {
+        while let Some(item) = binary_heap::pop(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))? {
             backwards.push(item);
             quicksort::check_for_interrupts(self.heap.len())?;
         }
         backwards.reverse();
         sort.items = backwards;
-        sort.peak = sort.peak.max(sort.held.bytes());
+        sort.peak = sort.peak.max(sort.reservation.bytes());
         Ok(())
     }
 }
 
 impl<T: Sortable> ExternalSort<T> {
     /// Returns the number of items in memory, or `None` once the sort has spilled.
-    pub(crate) fn in_memory(&self) -> Option<usize> {
+    pub(crate) fn in_memory_count(&self) -> Option<usize> {
         self.runs.is_empty().then_some(self.items.len())
     }
 
     /// Whether the sort is close to its memory limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.held.bytes() >= self.limit - self.limit / 16
+        self.reservation.bytes() >= self.limit - self.limit / 16
     }
 }
 
@@ -377,7 +377,7 @@ mod tests {
         }
     }
 
-    fn numbers(seed: u64, count: usize) -> Vec<u64> {
+    fn random_numbers(seed: u64, count: usize) -> Vec<u64> {
         let mut state = seed;
         (0..count)
             .map(|_| {
@@ -391,7 +391,7 @@ mod tests {
     fn sorts_in_any_amount_of_memory() {
         let directory = std::env::temp_dir().join(format!("redoubt-sort-{}", std::process::id()));
         let space = WorkSpace::new(directory.clone(), 1);
-        let work = Work::standard(&space);
+        let work = WorkLimits::with_defaults(&space);
         let compare = &mut |a: &u64, b: &u64| Ok(a.cmp(b));
         for (seed, count, limit) in [
             (1, 0, 100),
@@ -401,7 +401,7 @@ mod tests {
             (5, 100_000, 30_000),
             (6, 3000, 64),
         ] {
-            let mut expected = numbers(seed, count);
+            let mut expected = random_numbers(seed, count);
             let mut sort = ExternalSort::new(&work, limit);
             for number in &expected {
                 sort.push(*number, compare).unwrap();
@@ -422,20 +422,21 @@ mod tests {
             }
         }
         assert_eq!(space.file_bytes(), 0, "files go with their sorts");
-        assert_eq!(space.account().held_bytes(), 0);
+        assert_eq!(space.account().used_bytes(), 0);
         let left = std::fs::read_dir(&directory).unwrap().count();
         assert_eq!(left, 0, "files have no names");
         std::fs::remove_dir(&directory).unwrap();
     }
 
     #[test]
-    fn keeps_within_the_limit_of_files() {
+    fn respects_the_temp_file_limit() {
         let directory = std::env::temp_dir().join(format!("redoubt-limit-{}", std::process::id()));
         let space = WorkSpace::new(directory.clone(), 1);
-        let work = Work { file_bytes: Some(100 << 10), ..Work::standard(&space) };
+        let work = WorkLimits { file_bytes: Some(100 << 10), ..WorkLimits::with_defaults(&space) };
         let compare = &mut |a: &u64, b: &u64| Ok(a.cmp(b));
         let mut sort = ExternalSort::new(&work, 10_000);
-        let error = numbers(1, 100_000).into_iter().find_map(|number| sort.push(number, compare).err());
+        let error =
+            random_numbers(1, 100_000).into_iter().find_map(|number| sort.push(number, compare).err());
         let error = error.expect("more than 100 kB do not fit");
         assert_eq!(error.message(), "temporary file size exceeds temp_file_limit (100kB)");
         drop(sort);

@@ -3,20 +3,20 @@
 //! The high bits of a hash select its bucket, so doubling the file reads and writes it sequentially. An entry whose
 //! bucket is full goes to the next one. Only one bucket is kept in memory, plus one byte for each of the others.
 
-use super::work::{TempFile, Work};
-use redoubt_buffer::{Count, Wait};
+use super::work::{TempFile, WorkLimits};
+use redoubt_buffer::{Count, WaitEvent};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 
 const BUCKET_ENTRIES: u8 = 64;
 /// The file doubles in size when its buckets have this many entries on average.
 const MAX_MEAN_ENTRIES: usize = 48;
-const BUCKET_BYTES: usize = BUCKET_ENTRIES as usize * size_of::<Entry>();
+const BUCKET_BYTES: usize = BUCKET_ENTRIES as usize * size_of::<HashFileEntry>();
 /// Multiplying by this odd number lets every bit of a hash affect the high ones.
 const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A mixed hash and a row number, both big-endian.
-type Entry = [[u8; 8]; 2];
+type HashFileEntry = [[u8; 8]; 2];
 
 pub(super) struct HashFile {
     file: TempFile,
@@ -25,15 +25,15 @@ pub(super) struct HashFile {
     total: usize,
     /// The bucket that is currently loaded in `entries`.
     current: usize,
-    entries: Vec<Entry>,
+    entries: Vec<HashFileEntry>,
     is_dirty: bool,
 }
 
 impl HashFile {
-    pub(super) fn new(work: &Work, buckets: usize) -> PgResult<HashFile> {
-        Count::TempFiles.note(1);
+    pub(super) fn new(work: &WorkLimits, buckets: usize) -> PgResult<HashFile> {
+        Count::TempFiles.record(1);
         let mut file = work.make_file(BUCKET_BYTES)?;
-        work.result_file_bytes.into_iter().for_each(|limit| file.count_apart(limit));
+        work.result_file_bytes.into_iter().for_each(|limit| file.use_result_limit(limit));
         file.extend((buckets * BUCKET_BYTES) as u64)?;
         Ok(HashFile {
             file,
@@ -63,7 +63,7 @@ impl HashFile {
         }
     }
 
-    pub(super) fn insert(&mut self, work: &Work, hash: u64, number: u64) -> PgResult<()> {
+    pub(super) fn insert(&mut self, work: &WorkLimits, hash: u64, number: u64) -> PgResult<()> {
         if self.total >= self.counts.len() * MAX_MEAN_ENTRIES {
             let mut larger = HashFile::new(work, 2 * self.counts.len())?;
             for bucket in 0..self.counts.len() {
@@ -76,7 +76,7 @@ impl HashFile {
         self.add([hash.wrapping_mul(MIXER), number].map(u64::to_be_bytes))
     }
 
-    fn add(&mut self, entry: Entry) -> PgResult<()> {
+    fn add(&mut self, entry: HashFileEntry) -> PgResult<()> {
         let mut bucket = self.bucket_of(entry[0]);
         while self.counts[bucket] == BUCKET_ENTRIES {
             bucket = (bucket + 1) % self.counts.len();
@@ -101,16 +101,16 @@ impl HashFile {
         interrupts::check_periodically()?;
         if self.is_dirty {
             let bytes = self.entries.as_flattened().as_flattened();
-            Count::TempWrittenBytes.note(bytes.len() as u64);
-            Wait::BufFileWrite.during(|| self.file.write(self.current as u64, bytes))?;
+            Count::TempWrittenBytes.record(bytes.len() as u64);
+            WaitEvent::BufFileWrite.during(|| self.file.write(self.current as u64, bytes))?;
         }
         (self.current, self.is_dirty) = (bucket, false);
-        self.entries.resize(self.counts[bucket].into(), Entry::default());
+        self.entries.resize(self.counts[bucket].into(), HashFileEntry::default());
         let bytes = self.entries.as_flattened_mut().as_flattened_mut();
         if bytes.is_empty() {
             return Ok(());
         }
-        Count::TempReadBytes.note(bytes.len() as u64);
-        Wait::BufFileRead.during(|| self.file.read(bucket as u64, bytes))
+        Count::TempReadBytes.record(bytes.len() as u64);
+        WaitEvent::BufFileRead.during(|| self.file.read(bucket as u64, bytes))
     }
 }

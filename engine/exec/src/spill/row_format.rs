@@ -13,9 +13,9 @@
 //! other       as in tables
 //! ```
 
-use redoubt_access::value::{self, Values};
+use redoubt_access::value::{self, ValueReader};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{ArrayValue, Attribute, Datum, Dimension, RecordValue, TupleDesc, UnreadValue};
+use redoubt_functions::{ArrayValue, Attribute, Datum, Dimension, RecordValue, ToastPointer, TupleDesc};
 use std::sync::Arc;
 
 const VOID: u8 = 0x70;
@@ -46,13 +46,13 @@ impl RowFormat {
     fn write_value(&mut self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         match value {
             Datum::Void => out.push(VOID),
-            Datum::Unread(UnreadValue { storage, stored_bytes, block, slot }) => {
+            Datum::Toasted(ToastPointer { storage, stored_bytes, block, slot }) => {
                 out.push(UNREAD);
                 out.extend([storage, stored_bytes, block].into_iter().flat_map(|field| field.to_le_bytes()));
                 out.extend(slot.to_le_bytes());
             }
             Datum::Record(record) => {
-                let desc = self.number_of(&record.desc);
+                let desc = self.intern_descriptor(&record.desc);
                 out.push(RECORD);
                 out.extend(record.type_oid.to_le_bytes());
                 out.extend(desc.to_le_bytes());
@@ -73,7 +73,7 @@ impl RowFormat {
         Ok(())
     }
 
-    fn number_of(&mut self, desc: &TupleDesc) -> u32 {
+    fn intern_descriptor(&mut self, desc: &TupleDesc) -> u32 {
         let same = |known: &TupleDesc| {
             Arc::ptr_eq(&known.attrs, &desc.attrs)
                 || known.attrs.len() == desc.attrs.len()
@@ -95,7 +95,7 @@ impl RowFormat {
         for _ in 0..width {
             row.push(self.read_value(&mut bytes)?);
         }
-        if bytes.is_empty() { Ok(()) } else { Err(damaged()) }
+        if bytes.is_empty() { Ok(()) } else { Err(corrupt_row_error()) }
     }
 
     fn read_value(&self, bytes: &mut &[u8]) -> PgResult<Datum> {
@@ -108,7 +108,7 @@ impl RowFormat {
                 *bytes = &bytes[1..];
                 let [storage, stored_bytes, block] =
                     [take(bytes)?, take(bytes)?, take(bytes)?].map(u32::from_le_bytes);
-                Ok(Datum::Unread(UnreadValue {
+                Ok(Datum::Toasted(ToastPointer {
                     storage,
                     stored_bytes,
                     block,
@@ -119,7 +119,7 @@ impl RowFormat {
                 *bytes = &bytes[1..];
                 let type_oid = u32::from_le_bytes(take(bytes)?);
                 let desc = u32::from_le_bytes(take(bytes)?) as usize;
-                let desc = self.descs.get(desc).ok_or_else(damaged)?.clone();
+                let desc = self.descs.get(desc).ok_or_else(corrupt_row_error)?.clone();
                 let fields =
                     (0..desc.len()).map(|_| self.read_value(bytes)).collect::<PgResult<Box<[Datum]>>>()?;
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid, desc, fields })))
@@ -139,11 +139,11 @@ impl RowFormat {
                 Ok(Datum::Array(Arc::new(array)))
             }
             _ => {
-                let mut values = Values::new(bytes);
+                let mut values = ValueReader::new(bytes);
                 let length = values.raw()?.len();
                 let (value, rest) = bytes.split_at(length);
                 *bytes = rest;
-                Values::new(value).read()
+                ValueReader::new(value).read()
             }
         }
     }
@@ -160,13 +160,13 @@ fn same_column(a: &Attribute, b: &Attribute) -> bool {
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> PgResult<[u8; N]> {
-    let (taken, rest) = bytes.split_first_chunk().ok_or_else(damaged)?;
+    let (taken, rest) = bytes.split_first_chunk().ok_or_else(corrupt_row_error)?;
     *bytes = rest;
     Ok(*taken)
 }
 
 #[cold]
-fn damaged() -> PgError {
+fn corrupt_row_error() -> PgError {
     PgError::new(redoubt_error::code::DATA_CORRUPTED, "a row in a temporary file is damaged")
 }
 
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_back_as_they_were() {
+    fn rows_round_trip() {
         let mut format = RowFormat::default();
         let inner = record(&["x"], vec![Datum::Int4(7)]);
         let row = [

@@ -5,7 +5,7 @@
 
 use super::hash_file::HashFile;
 use super::tuple_store::TupleStore;
-use super::work::{Reservation, Work, row_bytes};
+use super::work::{Reservation, WorkLimits, row_bytes};
 use crate::rows::RowStore;
 use hashbrown::HashTable;
 use redoubt_error::PgResult;
@@ -15,13 +15,18 @@ use redoubt_functions::Datum;
 pub(crate) struct RowSet {
     index: HashTable<(u64, u32)>,
     rows: RowStore,
-    held: Reservation,
+    reservation: Reservation,
     spilled: Option<Box<(HashFile, TupleStore)>>,
 }
 
 impl RowSet {
-    pub(crate) fn new(work: &Work, width: usize) -> RowSet {
-        RowSet { index: HashTable::new(), rows: RowStore::new(width), held: work.reserve(), spilled: None }
+    pub(crate) fn new(work: &WorkLimits, width: usize) -> RowSet {
+        RowSet {
+            index: HashTable::new(),
+            rows: RowStore::new(width),
+            reservation: work.reserve(),
+            spilled: None,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -53,7 +58,7 @@ impl RowSet {
 
     pub(crate) fn insert(
         &mut self,
-        work: &Work,
+        work: &WorkLimits,
         hash: u64,
         row: impl IntoIterator<Item = Datum>,
     ) -> PgResult<()> {
@@ -63,9 +68,9 @@ impl RowSet {
         }
         let number = self.rows.len();
         self.rows.push_row(row);
-        self.held.add(row_bytes(self.rows.row(number)) + 2 * size_of::<(u64, u32)>())?;
+        self.reservation.add(row_bytes(self.rows.row(number)) + 2 * size_of::<(u64, u32)>())?;
         self.index.insert_unique(hash, (hash, number as u32), |(hash, _)| *hash);
-        if self.held.bytes() as u64 > work.row_set_bytes {
+        if self.reservation.bytes() as u64 > work.row_set_bytes {
             self.spilled =
                 Some(Box::new((HashFile::new(work, 1)?, TupleStore::new(work, self.rows.width()))));
         }

@@ -20,7 +20,7 @@ pub(crate) struct SortedRow {
 
 /// The format of a sort's rows in its file.
 #[derive(Default)]
-pub(crate) struct SortedRows {
+pub(crate) struct SortedRowFormat {
     format: RowFormat,
     width: usize,
 }
@@ -28,7 +28,7 @@ pub(crate) struct SortedRows {
 impl SortedRow {
     /// Creates a row from the current values of these slots.
     #[inline]
-    pub(crate) fn of(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
+    pub(crate) fn from_slots(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
         let mut values = Vec::with_capacity(slots.len());
         for slot in slots {
             values.push(x.get(*slot).clone());
@@ -46,14 +46,14 @@ impl SortedRow {
 }
 
 impl Sortable for SortedRow {
-    type Format = SortedRows;
+    type Format = SortedRowFormat;
 
-    fn write(&self, format: &mut SortedRows, out: &mut Vec<u8>) -> PgResult<()> {
+    fn write(&self, format: &mut SortedRowFormat, out: &mut Vec<u8>) -> PgResult<()> {
         format.width = self.values.len();
         format.format.write(&self.values, out)
     }
 
-    fn read(format: &SortedRows, bytes: &[u8]) -> PgResult<Self> {
+    fn read(format: &SortedRowFormat, bytes: &[u8]) -> PgResult<Self> {
         let mut row = Vec::with_capacity(format.width);
         format.format.read(bytes, format.width, &mut row)?;
         Ok(SortedRow { prefix: Prefix::UNKNOWN, values: row.into() })

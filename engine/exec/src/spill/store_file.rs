@@ -2,7 +2,7 @@
 //! number of files.
 
 use super::block_file::BlockFile;
-use super::work::Work;
+use super::work::WorkLimits;
 use redoubt_error::PgResult;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -23,7 +23,7 @@ pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
 
 impl StoreFile {
     /// Finds or creates the file for a store that starts to spill.
-    pub(super) fn open(work: &Work, is_result: bool) -> PgResult<Arc<StoreFile>> {
+    pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<StoreFile>> {
         let limits = [work.file_bytes, work.result_file_bytes];
         let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), limits });
         if !is_result {

@@ -6,10 +6,10 @@
 //!
 //! A store borrows nothing and may outlive its transaction. Its memory and blocks are freed when it is dropped.
 
-use super::block_file::{Cursor, Stream};
+use super::block_file::{RecordStream, StreamCursor};
 use super::row_format::RowFormat;
 use super::store_file::StoreFile;
-use super::work::{Reservation, Work, row_bytes};
+use super::work::{Reservation, WorkLimits, row_bytes};
 use crate::exec::Exec;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Rows};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// The in-memory size of the rows in one run.
 const RUN_BYTES: usize = 32 << 10;
 /// The number of runs cached in memory for reading.
-const KEPT_RUNS: usize = 4;
+const MAX_CACHED_RUNS: usize = 4;
 /// A run larger than this, which is a single row, is cached only until another run is read.
 const LARGE_RUN_BYTES: usize = 1 << 20;
 
@@ -30,25 +30,25 @@ pub struct TupleStore {
     rows: usize,
     /// The values of the rows that are in memory, starting with row `first_in_memory`.
     values: Vec<Datum>,
-    first_held: usize,
-    held: Option<Reservation>,
+    first_in_memory: usize,
+    reservation: Option<Reservation>,
     limit: usize,
     /// Whether the store contains a result for a later reader, rather than a plan node's working rows.
     is_result: bool,
-    spilled: Option<Box<Spilled>>,
+    spilled: Option<Box<SpilledRuns>>,
 }
 
 /// A tuple store that is filled from outside the executor, together with its limits.
 #[derive(Debug)]
 pub struct StoreWriter {
-    work: Work,
+    work: WorkLimits,
     /// The rows added so far.
     pub store: TupleStore,
 }
 
 impl StoreWriter {
     /// Creates a writer with an empty store.
-    pub fn new(work: Work) -> Self {
+    pub fn new(work: WorkLimits) -> Self {
         StoreWriter { work, store: TupleStore::default() }
     }
 
@@ -64,29 +64,34 @@ impl StoreWriter {
 
 /// The rows of a store that have been written to a file.
 #[derive(Debug)]
-struct Spilled {
+struct SpilledRuns {
     file: Arc<StoreFile>,
-    stream: Stream,
+    stream: RecordStream,
     format: RowFormat,
     /// For each run, its first row number and its offset in the stream.
     runs: Vec<(usize, u64)>,
-    kept: Vec<Kept>,
+    cached: Vec<CachedRun>,
     clock: u64,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedRun {
     run: usize,
-    used: u64,
+    last_used: u64,
     is_large: bool,
     values: Vec<Datum>,
 }
 
 impl TupleStore {
     /// Creates a store that keeps up to `work_mem` in memory.
-    pub fn new(work: &Work, width: usize) -> Self {
-        TupleStore { width, held: Some(work.reserve()), limit: work.sort_bytes, ..TupleStore::default() }
+    pub fn new(work: &WorkLimits, width: usize) -> Self {
+        TupleStore {
+            width,
+            reservation: Some(work.reserve()),
+            limit: work.sort_bytes,
+            ..TupleStore::default()
+        }
     }
 
     /// Returns the number of rows.
@@ -117,10 +122,10 @@ impl TupleStore {
     /// # Errors
     /// `53200`, `53400`, `53100`, and other file system errors. The store then still has its previous rows, because a
     /// routine may catch the error and continue. Its file does not shrink.
-    pub fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+    pub fn push_row(&mut self, work: &WorkLimits, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);
-        let held = self.held.get_or_insert_with(|| {
+        let held = self.reservation.get_or_insert_with(|| {
             (self.width, self.limit) = (self.values.len(), work.sort_bytes);
             work.reserve()
         });
@@ -131,7 +136,7 @@ impl TupleStore {
             Ok(false) if held.bytes() <= limit => return Ok(()),
             added => added.and_then(|_| self.write_out(work)),
         };
-        result.inspect_err(|_| self.take_back_row())
+        result.inspect_err(|_| self.undo_last_push())
     }
 
     /// Appends a row of a result, such as a cursor's or a function's. [`WorkLimits::result_file_bytes`] applies to its
@@ -140,32 +145,33 @@ impl TupleStore {
     /// # Errors
     /// The same as [`TupleStore::push_row`].
     #[inline]
-    pub fn push_result(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+    pub fn push_result(&mut self, work: &WorkLimits, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         self.is_result = true;
         self.push_row(work, row)
     }
 
     #[cold]
-    fn take_back_row(&mut self) {
+    fn undo_last_push(&mut self) {
         let start = self.values.len() - self.width;
-        self.held.as_mut().expect("rows were counted").release(row_bytes(&self.values[start..]));
+        self.reservation.as_mut().expect("rows were counted").release(row_bytes(&self.values[start..]));
         self.values.truncate(start);
         self.rows -= 1;
     }
 
     /// Writes the rows in memory to the file. If that fails, they all stay in memory.
-    fn write_out(&mut self, work: &Work) -> PgResult<()> {
+    fn write_out(&mut self, work: &WorkLimits) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
-            None => self.spilled.insert(Box::new(Spilled::new(work, self.is_result)?)),
+            None => self.spilled.insert(Box::new(SpilledRuns::new(work, self.is_result)?)),
         };
         let runs = spilled.runs.len();
-        let written = spilled.write(self.first_held, self.rows - self.first_held, self.width, &self.values);
+        let written =
+            spilled.write(self.first_in_memory, self.rows - self.first_in_memory, self.width, &self.values);
         written.inspect_err(|_| spilled.runs.truncate(runs))?;
         self.values.clear();
         self.values.shrink_to(2 * RUN_BYTES / size_of::<Datum>());
-        self.first_held = self.rows;
-        self.held.as_mut().expect("rows were counted").clear();
+        self.first_in_memory = self.rows;
+        self.reservation.as_mut().expect("rows were counted").clear();
         Ok(())
     }
 
@@ -175,11 +181,11 @@ impl TupleStore {
     /// Fails if the temporary file cannot be read.
     #[inline]
     pub fn row(&mut self, row: usize) -> PgResult<&[Datum]> {
-        if row >= self.first_held {
-            let at = (row - self.first_held) * self.width;
+        if row >= self.first_in_memory {
+            let at = (row - self.first_in_memory) * self.width;
             return Ok(&self.values[at..at + self.width]);
         }
-        let (width, end) = (self.width, self.first_held);
+        let (width, end) = (self.width, self.first_in_memory);
         self.spilled.as_mut().expect("rows before the held ones are in the file").row(row, width, end)
     }
 
@@ -202,17 +208,18 @@ impl TupleStore {
         if rows >= self.rows {
             return Ok(());
         }
-        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_held) {
+        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_in_memory) {
             // Load the run that contains the truncation point back into memory.
             let run = spilled.run_of(rows);
-            let at = spilled.bring(run, self.width, self.first_held)?;
-            (self.values, self.first_held) = (spilled.kept.swap_remove(at).values, spilled.runs[run].0);
+            let at = spilled.load_run(run, self.width, self.first_in_memory)?;
+            (self.values, self.first_in_memory) =
+                (spilled.cached.swap_remove(at).values, spilled.runs[run].0);
             spilled.runs.truncate(run);
-            spilled.kept.clear();
+            spilled.cached.clear();
         }
-        self.values.truncate((rows - self.first_held) * self.width);
+        self.values.truncate((rows - self.first_in_memory) * self.width);
         self.rows = rows;
-        let held = self.held.as_mut().expect("rows were counted");
+        let held = self.reservation.as_mut().expect("rows were counted");
         held.clear();
         held.add_spillable(row_bytes(&self.values)).map(drop)
     }
@@ -233,21 +240,21 @@ impl TupleStore {
     /// Removes all rows.
     pub(crate) fn clear(&mut self) {
         self.values.clear();
-        (self.rows, self.first_held, self.spilled) = (0, 0, None);
-        if let Some(held) = &mut self.held {
+        (self.rows, self.first_in_memory, self.spilled) = (0, 0, None);
+        if let Some(held) = &mut self.reservation {
             held.clear();
         }
     }
 }
 
-impl Spilled {
-    fn new(work: &Work, is_result: bool) -> PgResult<Spilled> {
-        Ok(Spilled {
+impl SpilledRuns {
+    fn new(work: &WorkLimits, is_result: bool) -> PgResult<SpilledRuns> {
+        Ok(SpilledRuns {
             file: StoreFile::open(work, is_result)?,
-            stream: Stream::default(),
+            stream: RecordStream::default(),
             format: RowFormat::default(),
             runs: Vec::new(),
-            kept: Vec::new(),
+            cached: Vec::new(),
             clock: 0,
             scratch: Vec::new(),
         })
@@ -285,34 +292,34 @@ impl Spilled {
         let run = self.run_of(row);
         let first = self.runs[run].0;
         self.clock += 1;
-        let at = match self.kept.iter().position(|kept| kept.run == run) {
+        let at = match self.cached.iter().position(|kept| kept.run == run) {
             Some(at) => at,
-            None => self.bring(run, width, end)?,
+            None => self.load_run(run, width, end)?,
         };
-        let kept = &mut self.kept[at];
-        kept.used = self.clock;
+        let kept = &mut self.cached[at];
+        kept.last_used = self.clock;
         let start = (row - first) * width;
         Ok(&kept.values[start..start + width])
     }
 
     /// Loads a run into the cache, evicting the least recently used one if necessary.
-    fn bring(&mut self, run: usize, width: usize, end: usize) -> PgResult<usize> {
+    fn load_run(&mut self, run: usize, width: usize, end: usize) -> PgResult<usize> {
         let (first, start) = self.runs[run];
         let after = self.runs.get(run + 1).map_or(end, |(first, _)| *first);
-        self.kept.retain(|kept| !kept.is_large);
-        let oldest = self.kept.iter().enumerate().min_by_key(|(_, kept)| kept.used).map(|(at, _)| at);
-        let replaced = oldest.filter(|_| self.kept.len() == KEPT_RUNS);
-        let mut values = replaced.map_or_else(Vec::new, |at| self.kept.swap_remove(at).values);
+        self.cached.retain(|kept| !kept.is_large);
+        let oldest = self.cached.iter().enumerate().min_by_key(|(_, kept)| kept.last_used).map(|(at, _)| at);
+        let replaced = oldest.filter(|_| self.cached.len() == MAX_CACHED_RUNS);
+        let mut values = replaced.map_or_else(Vec::new, |at| self.cached.swap_remove(at).values);
         values.clear();
-        let mut cursor = Cursor::at(start);
+        let mut cursor = StreamCursor::at_offset(start);
         let bytes = cursor.next(&mut self.file.lock(), &self.stream, false)?.unwrap_or_default();
         self.format.read(bytes, (after - first) * width, &mut values)?;
-        self.kept.push(Kept { run, used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
-        Ok(self.kept.len() - 1)
+        self.cached.push(CachedRun { run, last_used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
+        Ok(self.cached.len() - 1)
     }
 }
 
-impl Drop for Spilled {
+impl Drop for SpilledRuns {
     fn drop(&mut self) {
         std::mem::take(&mut self.stream).release(&mut self.file.lock());
     }
@@ -324,9 +331,9 @@ mod tests {
     use crate::spill::WorkSpace;
     use redoubt_error::code;
 
-    fn work() -> Work {
+    fn work() -> WorkLimits {
         let space = WorkSpace::new(std::env::temp_dir(), std::process::id().cast_signed());
-        Work { sort_bytes: 64 << 10, ..Work::standard(&space) }
+        WorkLimits { sort_bytes: 64 << 10, ..WorkLimits::with_defaults(&space) }
     }
 
     fn row(number: usize) -> [Datum; 2] {
@@ -346,7 +353,7 @@ mod tests {
 
     /// This is a single test because the files are named by process ID, so parallel tests would collide.
     #[test]
-    fn rows_outlast_spilling_cuts_and_failed_writes() {
+    fn rows_survive_spilling_truncation_and_failed_writes() {
         let (work, mut store) = (work(), TupleStore::default());
         for (count, kept) in [(3000, 2999), (3000, 1701), (2500, 100), (900, 0), (800, 800)] {
             (store.len()..count).for_each(|number| store.push_row(&work, row(number)).unwrap());
@@ -357,7 +364,7 @@ mod tests {
         }
 
         // The first store has used up the session's temporary file limit.
-        let limited = Work { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
+        let limited = WorkLimits { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
         let mut second = TupleStore::default();
         let error = (0..).find_map(|number| second.push_row(&limited, row(number)).err()).unwrap();
         assert_eq!(error.code(), code::CONFIGURATION_LIMIT_EXCEEDED);
@@ -368,10 +375,10 @@ mod tests {
         (count..690).for_each(|number| second.push_row(&limited, row(number)).unwrap());
         assert_has(&mut second, 690);
         drop(second);
-        assert_eq!((work.space.file_bytes(), work.space.account().held_bytes()), (0, 0));
+        assert_eq!((work.space.file_bytes(), work.space.account().used_bytes()), (0, 0));
 
         // If the session's memory limit is below `work_mem`, the store spills early instead of failing.
-        let scarce = Work { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
+        let scarce = WorkLimits { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
         let mut third = TupleStore::default();
         (0..2000).for_each(|number| third.push_row(&scarce, row(number)).unwrap());
         assert_has(&mut third, 2000);

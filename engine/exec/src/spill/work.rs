@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The amount by which a reservation may change before it is reported to the session's account.
-const STEP_BYTES: usize = 64 << 10;
+const REPORT_STEP_BYTES: usize = 64 << 10;
 
 /// A session's working space: its memory account and its temporary files.
 #[derive(Clone, Debug)]
 pub struct WorkSpace {
-    account: Arc<Account>,
-    files: Arc<Files>,
+    account: Arc<WorkMemoryAccount>,
+    files: Arc<SessionTempFiles>,
 }
 
 impl WorkSpace {
     /// Creates an empty space. Temporary files are created in `directory`, with `owner` in their names.
     pub fn new(directory: PathBuf, owner: i32) -> WorkSpace {
-        let files = Files { directory, owner, ..Files::default() };
+        let files = SessionTempFiles { directory, owner, ..SessionTempFiles::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
     }
 
@@ -31,7 +31,7 @@ impl WorkSpace {
     ///
     /// # Errors
     /// Any file system error, except that the directory does not exist.
-    pub fn clean(directory: &Path) -> io::Result<()> {
+    pub fn remove_leftover_files(directory: &Path) -> io::Result<()> {
         match fs::remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -39,7 +39,7 @@ impl WorkSpace {
     }
 
     /// Returns the session's memory account.
-    pub fn account(&self) -> &Arc<Account> {
+    pub fn account(&self) -> &Arc<WorkMemoryAccount> {
         &self.account
     }
 
@@ -48,13 +48,13 @@ impl WorkSpace {
     }
 
     /// Starts recording the removal of files of at least this size (`log_temp_files`). `None` turns recording off.
-    pub fn note_removed_files(&self, least_bytes: Option<u64>) {
-        self.files.removed().least_bytes = least_bytes;
+    pub fn track_removed_files(&self, least_bytes: Option<u64>) {
+        self.files.removed().min_bytes = least_bytes;
     }
 
     /// Returns the names and sizes of the removed files recorded since the last call.
     pub fn take_removed_files(&self) -> Vec<(String, u64)> {
-        let noted = std::mem::take(&mut self.files.removed().noted);
+        let noted = std::mem::take(&mut self.files.removed().unlogged);
         noted.into_iter().map(|(number, bytes)| (self.files.name(number), bytes)).collect()
     }
 
@@ -66,7 +66,7 @@ impl WorkSpace {
 
 /// A statement's limits for memory and temporary files, and the session's space that they apply to.
 #[derive(Clone, Debug)]
-pub struct Work {
+pub struct WorkLimits {
     /// The memory limit for a sort or tuple store: `work_mem`.
     pub sort_bytes: usize,
     /// The memory limit for a hash table: `work_mem` times `hash_mem_multiplier`.
@@ -83,10 +83,10 @@ pub struct Work {
     pub space: WorkSpace,
 }
 
-impl Work {
+impl WorkLimits {
     /// Returns PostgreSQL's default limits, for the server's internal statements.
-    pub fn standard(space: &WorkSpace) -> Work {
-        Work {
+    pub fn with_defaults(space: &WorkSpace) -> WorkLimits {
+        WorkLimits {
             sort_bytes: 4 << 20,
             hash_bytes: 8 << 20,
             row_set_bytes: 32 << 20,
@@ -115,7 +115,7 @@ impl Work {
     /// Fails if the file cannot be created.
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
-        let number = files.made.fetch_add(1, Ordering::Relaxed);
+        let number = files.next_number.fetch_add(1, Ordering::Relaxed);
         let path = files.directory.join(files.name(number));
         let open = || OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path);
         let opened = match open() {
@@ -132,7 +132,7 @@ impl Work {
             number,
             bytes: 0,
             limit: self.file_bytes,
-            is_counted_apart: false,
+            uses_result_limit: false,
             files: files.clone(),
         })
     }
@@ -140,17 +140,17 @@ impl Work {
 
 /// The memory used by a session's statements.
 #[derive(Debug, Default)]
-pub struct Account {
-    held: AtomicI64,
+pub struct WorkMemoryAccount {
+    used: AtomicI64,
     /// The part used by tuple stores. They can spill, so it does not count against the limit.
     spillable: AtomicI64,
     peak: AtomicI64,
 }
 
-impl Account {
+impl WorkMemoryAccount {
     /// Returns the memory in use, apart from up to 64 KiB per reservation that has not been reported yet.
-    pub fn held_bytes(&self) -> i64 {
-        self.held.load(Ordering::Relaxed)
+    pub fn used_bytes(&self) -> i64 {
+        self.used.load(Ordering::Relaxed)
     }
 
     /// Returns the peak memory use.
@@ -162,7 +162,7 @@ impl Account {
 /// Memory that one operator has charged to its session's account. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    account: Arc<Account>,
+    account: Arc<WorkMemoryAccount>,
     limit: u64,
     bytes: usize,
     reported: usize,
@@ -183,7 +183,7 @@ impl Reservation {
     #[inline]
     pub(crate) fn add(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes += bytes;
-        if self.bytes >= self.reported + STEP_BYTES { self.report() } else { Ok(()) }
+        if self.bytes >= self.reported + REPORT_STEP_BYTES { self.report() } else { Ok(()) }
     }
 
     /// Reserves `bytes` more for an operator that can spill. Returns whether it should spill now, because the session
@@ -194,11 +194,11 @@ impl Reservation {
     #[inline]
     pub(crate) fn add_spillable(&mut self, bytes: usize) -> PgResult<bool> {
         self.bytes += bytes;
-        if self.bytes < self.reported + STEP_BYTES {
+        if self.bytes < self.reported + REPORT_STEP_BYTES {
             return Ok(false);
         }
         self.is_spillable = true;
-        self.tell_account().map(|held| held > self.limit / 2)
+        self.update_account().map(|held| held > self.limit / 2)
     }
 
     /// Releases `bytes`. The account is updated at the next report.
@@ -212,12 +212,12 @@ impl Reservation {
     /// The same as [`Reservation::add`].
     pub(crate) fn set(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes = bytes;
-        if self.bytes.abs_diff(self.reported) >= STEP_BYTES { self.report() } else { Ok(()) }
+        if self.bytes.abs_diff(self.reported) >= REPORT_STEP_BYTES { self.report() } else { Ok(()) }
     }
 
     /// Releases all reserved memory.
     pub(crate) fn clear(&mut self) {
-        self.account.held.fetch_sub(self.reported as i64, Ordering::Relaxed);
+        self.account.used.fetch_sub(self.reported as i64, Ordering::Relaxed);
         if self.is_spillable {
             self.account.spillable.fetch_sub(self.reported as i64, Ordering::Relaxed);
         }
@@ -226,9 +226,9 @@ impl Reservation {
 
     /// Reports the reservation's size to the account, and returns the session's total.
     #[cold]
-    fn tell_account(&mut self) -> PgResult<u64> {
+    fn update_account(&mut self) -> PgResult<u64> {
         let change = self.bytes as i64 - self.reported as i64;
-        let held = self.account.held.fetch_add(change, Ordering::Relaxed) + change;
+        let held = self.account.used.fetch_add(change, Ordering::Relaxed) + change;
         if self.is_spillable {
             self.account.spillable.fetch_add(change, Ordering::Relaxed);
         }
@@ -242,7 +242,7 @@ impl Reservation {
 
     #[cold]
     fn report(&mut self) -> PgResult<()> {
-        let held = self.tell_account()?;
+        let held = self.update_account()?;
         if held.saturating_sub(self.account.spillable.load(Ordering::Relaxed).max(0) as u64) > self.limit {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",
@@ -264,33 +264,33 @@ impl Drop for Reservation {
 
 /// A session's temporary files.
 #[derive(Debug, Default)]
-struct Files {
+struct SessionTempFiles {
     directory: PathBuf,
     owner: i32,
-    made: AtomicU64,
+    next_number: AtomicU64,
     bytes: AtomicU64,
     /// The size of the files that count against [`WorkLimits::result_file_bytes`] instead.
     result_bytes: AtomicU64,
     results: ResultFiles,
-    removed: Mutex<Removed>,
+    removed: Mutex<RemovedFiles>,
 }
 
-impl Files {
+impl SessionTempFiles {
     fn name(&self, number: u64) -> String {
         format!("pgsql_tmp{}.{number}", self.owner)
     }
 
-    fn removed(&self) -> MutexGuard<'_, Removed> {
+    fn removed(&self) -> MutexGuard<'_, RemovedFiles> {
         self.removed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Removed files that the session has not logged yet.
 #[derive(Debug, Default)]
-struct Removed {
-    least_bytes: Option<u64>,
+struct RemovedFiles {
+    min_bytes: Option<u64>,
     /// The number and size of each file.
-    noted: Vec<(u64, u64)>,
+    unlogged: Vec<(u64, u64)>,
 }
 
 /// An unlinked temporary file.
@@ -300,8 +300,8 @@ pub struct TempFile {
     number: u64,
     bytes: u64,
     limit: Option<u64>,
-    is_counted_apart: bool,
-    files: Arc<Files>,
+    uses_result_limit: bool,
+    files: Arc<SessionTempFiles>,
 }
 
 impl TempFile {
@@ -322,13 +322,13 @@ impl TempFile {
     }
 
     /// Makes an empty file count against the separate limit for result files.
-    pub(super) fn count_apart(&mut self, limit: u64) {
+    pub(super) fn use_result_limit(&mut self, limit: u64) {
         assert_eq!(self.bytes, 0);
-        (self.limit, self.is_counted_apart) = (Some(limit), true);
+        (self.limit, self.uses_result_limit) = (Some(limit), true);
     }
 
     fn counter(&self) -> &AtomicU64 {
-        if self.is_counted_apart { &self.files.result_bytes } else { &self.files.bytes }
+        if self.uses_result_limit { &self.files.result_bytes } else { &self.files.bytes }
     }
 
     /// Returns the file's length in bytes.
@@ -356,8 +356,8 @@ impl Drop for TempFile {
     fn drop(&mut self) {
         self.counter().fetch_sub(self.bytes, Ordering::Relaxed);
         let mut removed = self.files.removed();
-        if removed.least_bytes.is_some_and(|least| self.bytes >= least) {
-            removed.noted.push((self.number, self.bytes));
+        if removed.min_bytes.is_some_and(|least| self.bytes >= least) {
+            removed.unlogged.push((self.number, self.bytes));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The text format of `cube`: `1, 2`, `(1, 2)`, `(1, 2),(3, 4)` or `[(1, 2),(3, 4)]`.
 
-use super::value::{Cube, MAX_DIMENSIONS, with_limit};
+use super::value::{Cube, MAX_DIMENSIONS, with_dimension_limit_detail};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env, io, types};
@@ -17,7 +17,9 @@ pub(super) fn input(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
     let second = second.as_ref().unwrap_or(&first);
     if first.len() != second.len() {
         let (first, second) = (first.join(","), second.join(","));
-        return Err(malformed().detail(format!("Different point dimensions in ({first}) and ({second}).")));
+        return Err(
+            invalid_syntax_error().detail(format!("Different point dimensions in ({first}) and ({second})."))
+        );
     }
     let numbers = |words: &[&str]| -> PgResult<Vec<f64>> {
         words.iter().map(|word| io::input(types::FLOAT8, -1, word, env)?.as_float8()).collect()
@@ -42,7 +44,7 @@ pub(super) fn output(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResul
     Ok(())
 }
 
-fn malformed() -> PgError {
+fn invalid_syntax_error() -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, "invalid input syntax for cube")
 }
 
@@ -68,7 +70,7 @@ impl<'a> Parser<'a> {
         let mut numbers = Vec::new();
         while numbers.is_empty() || self.accept(',') {
             if numbers.len() == MAX_DIMENSIONS {
-                return Err(with_limit(malformed()));
+                return Err(with_dimension_limit_detail(invalid_syntax_error()));
             }
             let (number, rest) =
                 self.0.split_at(number_length(self.0.as_bytes()).ok_or_else(|| self.unexpected())?);
@@ -79,7 +81,7 @@ impl<'a> Parser<'a> {
     }
 
     fn unexpected(&self) -> PgError {
-        malformed().detail(
+        invalid_syntax_error().detail(
             match number_length(self.0.as_bytes()).or(self.0.chars().next().map(char::len_utf8)) {
                 Some(length) => format!("syntax error at or near \"{}\"", &self.0[..length]),
                 None => "syntax error at end of input".into(),

@@ -5,7 +5,7 @@
 //! entry is one byte for the dimension and eight for the value, and `END` terminates each list. If the key does not
 //! reproduce the corners exactly as they were entered, they are stored after it.
 
-use crate::calls::damaged;
+use crate::calls::corrupt_value_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env};
@@ -35,7 +35,7 @@ pub(super) enum Metric {
 
 impl Metric {
     /// Combines the distances along each dimension into the total distance.
-    pub(super) fn of(self, gaps: impl Iterator<Item = f64>) -> f64 {
+    pub(super) fn combine(self, gaps: impl Iterator<Item = f64>) -> f64 {
         match self {
             Metric::Taxicab => gaps.fold(0.0, |sum, gap| sum + gap),
             Metric::Euclidean => gaps.fold(0.0, |sum, gap| sum + gap * gap).sqrt(),
@@ -109,7 +109,7 @@ impl Cube {
     }
 
     pub(super) fn is_point(&self) -> bool {
-        self.0.iter().all(|side| rank(side.0) == rank(side.1))
+        self.0.iter().all(|side| sortable_bits(side.0) == sortable_bits(side.1))
     }
 
     /// Returns the side in dimension `at`. A cube is at 0 in the dimensions that it does not have.
@@ -118,18 +118,18 @@ impl Cube {
     }
 
     /// Pairs up the sides of two cubes, for every dimension that either of them has.
-    pub(super) fn beside(&self, other: &Cube) -> impl Iterator<Item = (Side, Side)> {
+    pub(super) fn zip_sides(&self, other: &Cube) -> impl Iterator<Item = (Side, Side)> {
         (0..self.0.len().max(other.0.len())).map(move |at| (self.side(at), other.side(at)))
     }
 
     /// Whether this cube contains `other`. Only the dimensions that `other` has are compared.
     pub(super) fn contains(&self, other: &Cube) -> bool {
-        self.beside(other).take(other.0.len()).all(|(a, b)| a.contains(b))
+        self.zip_sides(other).take(other.0.len()).all(|(a, b)| a.contains(b))
     }
 
     pub(super) fn union(&self, other: &Cube) -> Cube {
         Cube(
-            self.beside(other)
+            self.zip_sides(other)
                 .map(|(a, b)| Side(lesser(a.low(), b.low()), greater(a.high(), b.high())))
                 .collect(),
         )
@@ -137,12 +137,12 @@ impl Cube {
 }
 
 /// Maps a number to an integer that has the same sort order as `float8`.
-fn rank(number: f64) -> u64 {
+fn sortable_bits(number: f64) -> u64 {
     let size = if number.is_nan() { f64::NAN } else { number }.abs().to_bits();
     if number < 0.0 { ZERO - size } else { ZERO + size }
 }
 
-fn of_rank(rank: u64) -> f64 {
+fn from_sortable_bits(rank: u64) -> f64 {
     let size = f64::from_bits(rank.abs_diff(ZERO));
     if rank < ZERO { -size } else { size }
 }
@@ -154,8 +154,12 @@ impl IntoDatum for Cube {
         }
         let (mut lists, mut is_exact) = ([Vec::new(), Vec::new()], true);
         for (side, at) in self.0.iter().zip(0_u8..) {
-            let (low, high) = (rank(side.0).min(rank(side.1)), rank(side.0).max(rank(side.1)));
-            is_exact &= [of_rank(low), of_rank(high)].map(f64::to_bits) == [side.0, side.1].map(f64::to_bits);
+            let (low, high) = (
+                sortable_bits(side.0).min(sortable_bits(side.1)),
+                sortable_bits(side.0).max(sortable_bits(side.1)),
+            );
+            is_exact &= [from_sortable_bits(low), from_sortable_bits(high)].map(f64::to_bits)
+                == [side.0, side.1].map(f64::to_bits);
             for (list, (bound, omitted)) in lists.iter_mut().zip([(low, ZERO), (high, low)]) {
                 if bound != omitted {
                     list.push(if bound < omitted { at } else { !at });
@@ -173,9 +177,9 @@ impl IntoDatum for Cube {
 impl FromDatum<'_> for Cube {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (key, corners) = datum.as_extension()?;
-        let (&dimensions, mut lists) = key.split_last().ok_or_else(damaged)?;
+        let (&dimensions, mut lists) = key.split_last().ok_or_else(corrupt_value_error)?;
         if usize::from(dimensions).max(corners.len() / size_of::<Side>()) > MAX_DIMENSIONS {
-            return Err(damaged());
+            return Err(corrupt_value_error());
         }
         if !corners.is_empty() {
             return Ok(Cube::from_bytes(corners));
@@ -186,22 +190,22 @@ impl FromDatum<'_> for Cube {
                 (lists, is_upper) = (rest, true);
                 continue;
             }
-            let (bound, rest) = rest.split_first_chunk().ok_or_else(damaged)?;
-            let bound = of_rank(u64::from_be_bytes(*bound));
-            let side = sides.get_mut(usize::from(marker.min(!marker))).ok_or_else(damaged)?;
+            let (bound, rest) = rest.split_first_chunk().ok_or_else(corrupt_value_error)?;
+            let bound = from_sortable_bits(u64::from_be_bytes(*bound));
+            let side = sides.get_mut(usize::from(marker.min(!marker))).ok_or_else(corrupt_value_error)?;
             (*side, lists) = (Side(if is_upper { side.0 } else { bound }, bound), rest);
         }
         Ok(Cube(sides))
     }
 }
 
-pub(super) fn with_limit(error: PgError) -> PgError {
+pub(super) fn with_dimension_limit_detail(error: PgError) -> PgError {
     error.detail(format!("A cube cannot have more than {MAX_DIMENSIONS} dimensions."))
 }
 
 pub(super) fn check_dimensions(count: usize, message: &str) -> PgResult<()> {
     if count > MAX_DIMENSIONS {
-        return Err(with_limit(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)));
+        return Err(with_dimension_limit_detail(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)));
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub(super) fn metaphone(text: &str, len: i32) -> PgResult<String> {
         return Err(PgError::new(code::ZERO_LENGTH_CHARACTER_STRING, "output cannot be empty string"));
     }
     let word = text.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_ascii_uppercase().into_bytes();
-    let (first, mut at) = opening(&word);
+    let (first, mut at) = initial_sound(&word);
     let mut sounds = String::from_iter(first.map(char::from));
     while at < word.len() && sounds.len() < len {
         let (sound, letters) = sound(&word[..at], &word[at..]);
@@ -34,7 +34,7 @@ fn is_vowel(letter: u8) -> bool {
 }
 
 /// Applies the special rules for the start of a word. Returns the resulting sound and the number of letters consumed.
-fn opening(word: &[u8]) -> (Option<u8>, usize) {
+fn initial_sound(word: &[u8]) -> (Option<u8>, usize) {
     match *word {
         [b'A', second @ b'E', ..]
         | [b'G' | b'K' | b'P', second @ b'N', ..]

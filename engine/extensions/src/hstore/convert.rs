@@ -16,13 +16,12 @@ pub(super) fn define(x: &mut Definition) {
     x.function("tconvert(text, text) hstore", of_pair).called_on_null();
     x.function(
         "hstore(text[], text[]) hstore",
-        scalar!(
-            |keys: Option<&ArrayValue>, values: Option<&ArrayValue>| keys.map(|keys| of_arrays(keys, values))
-        ),
+        scalar!(|keys: Option<&ArrayValue>, values: Option<&ArrayValue>| keys
+            .map(|keys| from_arrays(keys, values))),
     )
     .called_on_null();
-    x.function("hstore(text[]) hstore", scalar!(|list: &ArrayValue| of_array(list))).explicit_cast();
-    x.function("hstore(record) hstore", of_record).called_on_null();
+    x.function("hstore(text[]) hstore", scalar!(|list: &ArrayValue| from_array(list))).explicit_cast();
+    x.function("hstore(record) hstore", from_record).called_on_null();
     x.function("populate_record(anyelement, hstore) anyelement", populate_record)
         .called_on_null()
         .operator("#=");
@@ -41,23 +40,23 @@ fn wrong_shape<T>(message: &str) -> PgResult<T> {
     Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message))
 }
 
-fn of_arrays<'a>(keys: &'a ArrayValue, values: Option<&'a ArrayValue>) -> PgResult<Hstore<'a>> {
+fn from_arrays<'a>(keys: &'a ArrayValue, values: Option<&'a ArrayValue>) -> PgResult<Hstore<'a>> {
     match values {
         _ if keys.ndim().max(values.map_or(0, ArrayValue::ndim)) > 1 => {
             wrong_shape("wrong number of array subscripts")
         }
         Some(values) if values.dims != keys.dims => wrong_shape("arrays must have same bounds"),
-        Some(values) => Hstore::of_datums(keys.elems.iter().zip(&values.elems)),
-        None => Hstore::of_datums(keys.elems.iter().map(|key| (key, &Datum::Null))),
+        Some(values) => Hstore::from_datum_pairs(keys.elems.iter().zip(&values.elems)),
+        None => Hstore::from_datum_pairs(keys.elems.iter().map(|key| (key, &Datum::Null))),
     }
 }
 
-fn of_array(list: &ArrayValue) -> PgResult<Hstore<'_>> {
+fn from_array(list: &ArrayValue) -> PgResult<Hstore<'_>> {
     match list.dims[..] {
         [only] if only.len % 2 != 0 => wrong_shape("array must have even number of elements"),
         [_, columns] if columns.len != 2 => wrong_shape("array must have two columns"),
         [_, _, _, ..] => wrong_shape("wrong number of array subscripts"),
-        _ => Hstore::of_datums(list.elems.as_chunks().0.iter().map(|[key, value]| (key, value))),
+        _ => Hstore::from_datum_pairs(list.elems.as_chunks().0.iter().map(|[key, value]| (key, value))),
     }
 }
 
@@ -67,11 +66,11 @@ fn to_matrix(hstore: &Hstore) -> PgResult<ArrayValue> {
 }
 
 /// Returns the first argument as a row with its type's current columns. A NULL argument becomes a row of NULLs.
-fn first_row(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
+fn row_argument(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
     let not_a_row = || PgError::new(code::DATATYPE_MISMATCH, "first argument must be a rowtype");
     let mut type_oid = match arg::<&Datum>(args, 0)? {
         Datum::Record(row) if row.type_oid == types::RECORD => return Ok(RecordValue::clone(row)),
-        Datum::Record(row) => return row.converted(&ctx.env.composite_desc(row.type_oid)?, ctx.env),
+        Datum::Record(row) => return row.convert_to(&ctx.env.composite_desc(row.type_oid)?, ctx.env),
         Datum::Null => ctx.arg_type(0)?,
         _ => return Err(not_a_row()),
     };
@@ -83,8 +82,8 @@ fn first_row(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
     Ok(RecordValue { type_oid, desc, fields: fields.into() })
 }
 
-fn of_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (row, mut pairs) = (first_row(ctx, args)?, Vec::new());
+fn from_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (row, mut pairs) = (row_argument(ctx, args)?, Vec::new());
     for (column, field) in row.desc.attrs.iter().zip(&row.fields).filter(|(column, _)| !column.dropped) {
         let text = (!field.is_null()).then(|| io::output_string(field, column.type_oid, ctx.env));
         pairs.push((&*column.name, text.transpose()?));
@@ -93,7 +92,7 @@ fn of_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let mut row = first_row(ctx, args)?;
+    let mut row = row_argument(ctx, args)?;
     let Some(hstore): Option<Hstore> = arg(args, 1)? else { return Ok(args[0].clone()) };
     for (column, field) in row.desc.attrs.iter().zip(&mut row.fields).filter(|(column, _)| !column.dropped) {
         match hstore.get(&column.name) {
@@ -115,7 +114,7 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
     let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
     let is_number = |text: &str| -> PgResult<bool> {
         Ok(text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
-            && redoubt_error::unless_transient(io::input(types::JSON, -1, text, env))?.is_ok())
+            && redoubt_error::propagate_transient(io::input(types::JSON, -1, text, env))?.is_ok())
     };
     let mut out = String::from("{");
     for (key, value) in hstore.pairs() {
@@ -127,8 +126,8 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
             Some(text) => quoted(text)?,
         };
         let member = format!("{}{}: {value}", if out.len() > 1 { ", " } else { "" }, quoted(key)?);
-        redoubt_functions::text::check_allocation(out.len() + member.len())?;
-        redoubt_functions::memory::claim_growth(out.as_bytes(), out.capacity(), member.len())?;
+        redoubt_functions::text::check_value_size(out.len() + member.len())?;
+        redoubt_functions::memory::reserve_for_growth(out.as_bytes(), out.capacity(), member.len())?;
         out += &member;
     }
     Ok(out + "}")

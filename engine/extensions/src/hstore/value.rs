@@ -4,7 +4,7 @@
 //! end offset times two, plus one if it is NULL. The numbers are 32-bit big-endian, so the bytes sort in the same order
 //! as PostgreSQL sorts the values.
 
-use crate::calls::{damaged, stored_text, syntax_error};
+use crate::calls::{corrupt_value_error, stored_text, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, io, types};
@@ -26,7 +26,9 @@ impl<'a> Hstore<'a> {
         Hstore(pairs)
     }
 
-    pub(super) fn of_datums(pairs: impl IntoIterator<Item = (&'a Datum, &'a Datum)>) -> PgResult<Self> {
+    pub(super) fn from_datum_pairs(
+        pairs: impl IntoIterator<Item = (&'a Datum, &'a Datum)>,
+    ) -> PgResult<Self> {
         let pair = |(key, value): (&'a Datum, &'a Datum)| match key {
             Datum::Null => {
                 Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"))
@@ -50,7 +52,7 @@ impl<'a> Hstore<'a> {
         Some(self.0[at].1)
     }
 
-    pub(super) fn has(&self, (key, value): Pair<'_>) -> bool {
+    pub(super) fn contains_pair(&self, (key, value): Pair<'_>) -> bool {
         self.get(key) == Some(value)
     }
 }
@@ -58,9 +60,11 @@ impl<'a> Hstore<'a> {
 impl<'a> FromDatum<'a> for Hstore<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         let bytes = datum.as_extension()?.0;
-        let text_bytes = bytes.iter().position(|byte| *byte == 0).ok_or_else(damaged)?;
-        let (text, ends) =
-            (stored_text(&bytes[..text_bytes])?, bytes.get(text_bytes + 5..).ok_or_else(damaged)?);
+        let text_bytes = bytes.iter().position(|byte| *byte == 0).ok_or_else(corrupt_value_error)?;
+        let (text, ends) = (
+            stored_text(&bytes[..text_bytes])?,
+            bytes.get(text_bytes + 5..).ok_or_else(corrupt_value_error)?,
+        );
         let mut start = 0;
         let pair = |ends: &[[u8; 4]; 2]| {
             let [key, value] = ends.map(|end| u32::from_be_bytes(end) as usize);
@@ -77,7 +81,7 @@ impl<'a> FromDatum<'a> for Hstore<'a> {
             .map(pair)
             .collect::<Option<_>>()
             .map(Hstore)
-            .ok_or_else(damaged)
+            .ok_or_else(corrupt_value_error)
     }
 }
 
@@ -85,8 +89,8 @@ impl IntoDatum for Hstore<'_> {
     fn into_datum(self) -> PgResult<Datum> {
         // Several values may borrow the same string, but each is stored in full.
         let size = self.strings().map(|string| string.map_or(0, str::len) + 4).sum::<usize>() + 5;
-        redoubt_functions::text::check_allocation(size)?;
-        redoubt_functions::memory::claim(2 * size)?;
+        redoubt_functions::text::check_value_size(size)?;
+        redoubt_functions::memory::check_allocation(2 * size)?;
         let (mut bytes, mut numbers) = (Vec::with_capacity(size), vec![self.0.len()]);
         for string in self.strings() {
             bytes.extend(string.unwrap_or("").as_bytes());
@@ -194,7 +198,7 @@ fn recv(bytes: &[u8], _: i32, env: &dyn Env) -> PgResult<Datum> {
         });
     }
     reader.finish()?;
-    Hstore::of_datums(strings.as_chunks().0.iter().map(|[key, value]| (key, value))).into_datum()
+    Hstore::from_datum_pairs(strings.as_chunks().0.iter().map(|[key, value]| (key, value))).into_datum()
 }
 
 fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

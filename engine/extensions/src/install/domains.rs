@@ -6,7 +6,7 @@ use redoubt_catalog::ddl::{NewConstraint, NewDomain, class};
 use redoubt_error::PgResult;
 
 impl Installer<'_> {
-    pub(super) fn domain(&self, domain: &Domain) -> PgResult<()> {
+    pub(super) fn create_domain(&self, domain: &Domain) -> PgResult<()> {
         let new = NewDomain {
             name: domain.name.into(),
             namespace: self.schema,
@@ -22,7 +22,7 @@ impl Installer<'_> {
         for &(name, condition) in domain.checks {
             self.ddl.create_constraint(&NewConstraint {
                 domain: oid,
-                expression: Some(self.qualified(condition)?.into()),
+                expression: Some(self.substitute_schemas(condition)?.into()),
                 ..NewConstraint::new('c', self.schema, 0, name)
             })?;
         }

@@ -3,11 +3,11 @@
 use super::Installer;
 use crate::definition::{Aggregate, Argument, Function};
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
-use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_functions::extension::Code;
+use redoubt_functions::extension::ExtensionSymbol;
 
 const C_LANGUAGE: Oid = 13;
 const SQL_LANGUAGE: Oid = 14;
@@ -16,7 +16,7 @@ const PUBLIC: Oid = 0;
 
 impl<'a> Installer<'a> {
     /// Creates a function, together with the operators and the cast that it implements.
-    pub(super) fn function(&mut self, function: &'a Function) -> PgResult<Oid> {
+    pub(super) fn create_function(&mut self, function: &'a Function) -> PgResult<Oid> {
         let row = self.proc_row(function)?;
         if self.ddl.find_function(self.schema, &function.name, &row.proargtypes)?.is_some() {
             let message = format!("function \"{}\" already exists with same argument types", function.name);
@@ -28,24 +28,24 @@ impl<'a> Installer<'a> {
         let row = PgProc { oid: self.ddl.create_function(&new, None)?, ..new.row };
         self.add_member(class::PROC, row.oid)?;
         self.functions.insert(&function.name, row.oid);
-        function.operators.iter().try_for_each(|operator| self.operator(operator, &row))?;
+        function.operators.iter().try_for_each(|operator| self.create_operator(operator, &row))?;
         if let Some(context) = function.cast {
-            self.cast(row.proargtypes[0], row.prorettype, row.oid, context)?;
+            self.create_cast(row.proargtypes[0], row.prorettype, row.oid, context)?;
         }
         if !function.is_public {
             let (address, acl) =
                 (ObjectAddress::new(class::PROC, row.oid), [(self.owner, Privileges::EXECUTE)]);
-            self.ddl.set_object_acl(address, Some(self.initial_privileges(address, &acl)?))?;
+            self.ddl.set_object_acl(address, Some(self.record_initial_privileges(address, &acl)?))?;
         }
-        if let Some(arguments) = function.view {
-            self.view(function, row.oid, arguments)?;
+        if let Some(arguments) = function.view_arguments {
+            self.create_view(function, row.oid, arguments)?;
         }
         Ok(row.oid)
     }
 
-    fn view(&self, function: &Function, called: Oid, arguments: &str) -> PgResult<()> {
+    fn create_view(&self, function: &Function, called: Oid, arguments: &str) -> PgResult<()> {
         let columns = function.arguments.iter().filter(|argument| argument.is_output);
-        let view = self.ddl.create_relation(&self.relation('v', &function.name, columns)?)?;
+        let view = self.ddl.create_relation(&self.relation_definition('v', &function.name, columns)?)?;
         let name = self.ddl.view().quote_in_schema(Some(self.schema), &function.name)?;
         self.ddl.set_view_query(
             view,
@@ -53,13 +53,19 @@ impl<'a> Installer<'a> {
             &[ObjectAddress::new(class::PROC, called)],
         )?;
         let acl = [(self.owner, AclObject::Table.all()), (PUBLIC, Privileges::SELECT)];
-        self.ddl
-            .set_relation_acl(view, Some(self.initial_privileges(ObjectAddress::relation(view), &acl)?))?;
+        self.ddl.set_relation_acl(
+            view,
+            Some(self.record_initial_privileges(ObjectAddress::relation(view), &acl)?),
+        )?;
         self.add_member(class::RELATION, view)
     }
 
     /// Records a member's initial privileges in `pg_init_privs`, so that `pg_dump` writes only later changes to them.
-    fn initial_privileges(&self, member: ObjectAddress, grants: &[(Oid, Privileges)]) -> PgResult<Acl> {
+    fn record_initial_privileges(
+        &self,
+        member: ObjectAddress,
+        grants: &[(Oid, Privileges)],
+    ) -> PgResult<Acl> {
         let item = |&(grantee, privileges)| AclItem {
             grantee,
             grantor: self.owner,
@@ -84,7 +90,7 @@ impl<'a> Installer<'a> {
         let has_outputs = all_types.len() > inputs.len();
         let mode = |one: &Argument| if one.is_output { 'o' } else { 'i' };
         let defaults: Vec<&str> = all().filter_map(|one| one.default.as_deref()).collect();
-        let body = function.body.map(|body| self.qualified(body)).transpose()?;
+        let body = function.body.map(|body| self.substitute_schemas(body)).transpose()?;
         Ok(PgProc {
             oid: 0,
             proname: function.name.as_str().into(),
@@ -96,7 +102,7 @@ impl<'a> Installer<'a> {
             provariadic: 0,
             prosupport: function.support.and_then(|name| self.functions.get(name).copied()).unwrap_or(0),
             prokind: match function.code {
-                Some(Code::Window(_)) => 'w',
+                Some(ExtensionSymbol::Window(_)) => 'w',
                 _ if function.aggregate.is_some() => 'a',
                 _ => 'f',
             },
@@ -132,7 +138,7 @@ impl<'a> Installer<'a> {
             aggkind: 'n',
             aggnumdirectargs: 0,
             aggtransfn,
-            aggfinalfn: aggregate.last.map_or(0, |name| self.functions[name]),
+            aggfinalfn: aggregate.final_function.map_or(0, |name| self.functions[name]),
             aggcombinefn: 0,
             aggserialfn: 0,
             aggdeserialfn: 0,
@@ -153,7 +159,7 @@ impl<'a> Installer<'a> {
         })
     }
 
-    pub(super) fn cast(
+    pub(super) fn create_cast(
         &self,
         castsource: Oid,
         casttarget: Oid,
@@ -161,12 +167,12 @@ impl<'a> Installer<'a> {
         castcontext: char,
     ) -> PgResult<Oid> {
         let castmethod = if castfunc == 0 { 'b' } else { 'f' };
-        let needs = &[
+        let normal = &[
             ObjectAddress::type_(castsource),
             ObjectAddress::type_(casttarget),
             ObjectAddress::new(class::PROC, castfunc),
         ];
         let row = |oid| PgCast { oid, castsource, casttarget, castfunc, castcontext, castmethod };
-        self.create(&ObjectTies { needs, ..ObjectTies::default() }, row)
+        self.create(&ObjectDependencies { normal, ..ObjectDependencies::default() }, row)
     }
 }

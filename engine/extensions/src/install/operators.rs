@@ -2,7 +2,9 @@
 
 use super::Installer;
 use crate::definition::{Operator, OperatorClass};
-use redoubt_catalog::ddl::{FIRST_UNPINNED_OID, NewOperator, ObjectAddress, ObjectTies, OperatorKey, class};
+use redoubt_catalog::ddl::{
+    FIRST_UNPINNED_OID, NewOperator, ObjectAddress, ObjectDependencies, OperatorKey, class,
+};
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgOperator, PgOpfamily, PgProc};
 use redoubt_catalog::{BTREE, HASH};
 use redoubt_error::{PgError, PgResult};
@@ -12,7 +14,7 @@ use redoubt_functions::{Oid, types};
 const FLOAT_OPS: Oid = 1970;
 
 impl Installer<'_> {
-    pub(super) fn operator(&self, operator: &Operator, function: &PgProc) -> PgResult<()> {
+    pub(super) fn create_operator(&self, operator: &Operator, function: &PgProc) -> PgResult<()> {
         let (left, right) = match function.proargtypes[..] {
             [right] => (0, right),
             [left, right] => (left, right),
@@ -60,54 +62,59 @@ impl Installer<'_> {
         Ok(found.iter().map(|row| row.oid).find(|oid| *oid < FIRST_UNPINNED_OID).unwrap_or(0))
     }
 
-    fn family(&mut self, method: Oid, name: &str) -> PgResult<Oid> {
+    fn get_or_create_family(&mut self, method: Oid, name: &str) -> PgResult<Oid> {
         if let Some(made) = self.families.get(&(method, name.into())) {
             return Ok(*made);
         }
         let family =
-            self.create(&self.ties(&[ObjectAddress::new(class::ACCESS_METHOD, method)]), |oid| PgOpfamily {
-                oid,
-                opfmethod: method,
-                opfname: name.into(),
-                opfnamespace: self.schema,
-                opfowner: self.owner,
+            self.create(&self.dependencies(&[ObjectAddress::new(class::ACCESS_METHOD, method)]), |oid| {
+                PgOpfamily {
+                    oid,
+                    opfmethod: method,
+                    opfname: name.into(),
+                    opfnamespace: self.schema,
+                    opfowner: self.owner,
+                }
             })?;
         self.families.insert((method, name.into()), family);
         Ok(family)
     }
 
-    pub(super) fn operator_class(&mut self, class: &OperatorClass) -> PgResult<()> {
+    pub(super) fn create_operator_class(&mut self, class: &OperatorClass) -> PgResult<()> {
         let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
-        let family = self.family(method, class.family.unwrap_or(name))?;
+        let family = self.get_or_create_family(method, class.family.unwrap_or(name))?;
         // If an earlier release installed the extension, the extension's own key types do not exist.
         let is_installed = |key: &&str| {
             redoubt_functions::builtin_type_by_name(key).is_some()
                 || self.functions.contains_key(&*format!("{key}_in"))
         };
         let opckeytype = class.key_type.filter(is_installed).map_or(Ok(0), |key| self.type_oid(key))?;
-        let (needs, goes_with) =
+        let (needs, automatic) =
             (&[input, opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
-        let oid = self.create(&ObjectTies { goes_with, ..self.ties(needs) }, |oid| PgOpclass {
-            oid,
-            opcmethod: method,
-            opcname: name.into(),
-            opcnamespace: self.schema,
-            opcowner: self.owner,
-            opcfamily: family,
-            opcintype: input,
-            opcdefault: class.is_default,
-            opckeytype,
-        })?;
-        let part =
-            ObjectTies { part_of: Some(ObjectAddress::new(class::OPCLASS, oid)), ..ObjectTies::default() };
+        let oid =
+            self.create(&ObjectDependencies { automatic, ..self.dependencies(needs) }, |oid| PgOpclass {
+                oid,
+                opcmethod: method,
+                opcname: name.into(),
+                opcnamespace: self.schema,
+                opcowner: self.owner,
+                opcfamily: family,
+                opcintype: input,
+                opcdefault: class.is_default,
+                opckeytype,
+            })?;
+        let part = ObjectDependencies {
+            part_of: Some(ObjectAddress::new(class::OPCLASS, oid)),
+            ..ObjectDependencies::default()
+        };
         for &(amopstrategy, name, right) in &class.operators {
-            let left = if right == "anyarray" { right } else { class.left };
+            let left = if right == "anyarray" { right } else { class.left_type };
             let (amoplefttype, amoprighttype) = (self.type_oid(left)?, self.type_oid(right)?);
             let (amopopr, result) = self.find_operator(name, amoplefttype, amoprighttype)?;
             let (amoppurpose, amopsortfamily) =
                 if result == types::BOOL { ('s', 0) } else { ('o', FLOAT_OPS) };
-            let needs = &[ObjectAddress::new(class::OPERATOR, amopopr)];
-            self.create(&ObjectTies { needs, ..part }, |oid| PgAmop {
+            let normal = &[ObjectAddress::new(class::OPERATOR, amopopr)];
+            self.create(&ObjectDependencies { normal, ..part }, |oid| PgAmop {
                 oid,
                 amopfamily: family,
                 amoplefttype,
@@ -121,7 +128,7 @@ impl Installer<'_> {
         }
         for (amprocnum, amprocrighttype, amproc) in self.support_functions(class, input)? {
             let needs = &[ObjectAddress::new(class::PROC, amproc)];
-            self.create(&ObjectTies { needs, ..part }, |oid| PgAmproc {
+            self.create(&ObjectDependencies { normal: needs, ..part }, |oid| PgAmproc {
                 oid,
                 amprocfamily: family,
                 amproclefttype: input,

@@ -1,10 +1,10 @@
 //! Updates an extension that an earlier release installed, either to the current definition of the same version or to a
 //! later version.
 
-use super::{Installer, io_names};
+use super::{Installer, io_function_names};
 use crate::Extension;
 use crate::definition::{Definition, Function};
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::rows::{PgExtension, PgProc};
 use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::PgResult;
@@ -16,8 +16,8 @@ impl Extension {
     /// # Errors
     /// The same as for [`Extension::install`].
     pub fn add_missing_members(&self, ddl: Ddl<'_>, installed: &PgExtension) -> PgResult<bool> {
-        let definition = self.definition_of(&installed.extversion);
-        Ok(definition.has_grown
+        let definition = self.definition_for_version(&installed.extversion);
+        Ok(definition.has_added_objects
             && Installer::new(ddl, self, &definition, installed, installed.extowner).update()?)
     }
 
@@ -33,8 +33,8 @@ impl Extension {
         version: &str,
         owner: Oid,
     ) -> PgResult<()> {
-        Installer::new(ddl, self, &self.definition_of(version), installed, owner)
-            .replace(&self.definition_of(&installed.extversion))?;
+        Installer::new(ddl, self, &self.definition_for_version(version), installed, owner)
+            .replace_members(&self.definition_for_version(&installed.extversion))?;
         ddl.change::<PgExtension>(index_oids::EXTENSION_OID, installed.oid, |row| {
             row.extversion = version.into()
         })
@@ -43,7 +43,7 @@ impl Extension {
 
 /// Finds the function in another version's definition that is identical to `function` except possibly for argument
 /// names.
-fn counterpart<'d>(function: &Function, other: &'d Definition) -> Option<&'d Function> {
+fn find_matching_function<'d>(function: &Function, other: &'d Definition) -> Option<&'d Function> {
     let types =
         |function: &Function| Vec::from_iter(function.arguments.iter().map(|one| one.type_name.clone()));
     other.functions.iter().find(|other| {
@@ -54,25 +54,25 @@ fn counterpart<'d>(function: &Function, other: &'d Definition) -> Option<&'d Fun
 impl Installer<'_> {
     /// Replaces the members of the `old` version with those of the new one. Versions can differ in functions, their
     /// views, and operator classes.
-    fn replace(&mut self, old: &Definition) -> PgResult<()> {
+    fn replace_members(&mut self, old: &Definition) -> PgResult<()> {
         let new = self.definition;
-        for gone in old.functions.iter().filter(|function| counterpart(function, new).is_none()) {
+        for gone in old.functions.iter().filter(|function| find_matching_function(function, new).is_none()) {
             self.drop_function(gone)?;
         }
         for function in &new.functions {
-            let Some(before) = counterpart(function, old) else {
-                self.function(function)?;
+            let Some(before) = find_matching_function(function, old) else {
+                self.create_function(function)?;
                 continue;
             };
             if before.arguments.iter().zip(&function.arguments).any(|(a, b)| a.name != b.name)
-                && let Some(oid) = self.member(function)?
+                && let Some(oid) = self.find_member_function(function)?
             {
                 let names = self.proc_row(function)?.proargnames;
                 self.ddl.change::<PgProc>(index_oids::PROC_OID, oid, |row| row.proargnames = names)?;
             }
         }
         for added in new.classes.iter().filter(|class| old.classes.iter().all(|old| old.name != class.name)) {
-            self.operator_class(added)?;
+            self.create_operator_class(added)?;
             if added.method == HASH {
                 let operand = self.type_oid(added.type_name)?;
                 let equality =
@@ -83,7 +83,7 @@ impl Installer<'_> {
         Ok(())
     }
 
-    fn member(&self, function: &Function) -> PgResult<Option<Oid>> {
+    fn find_member_function(&self, function: &Function) -> PgResult<Option<Oid>> {
         let inputs = self.proc_row(function)?.proargtypes;
         let Some(oid) = self.ddl.find_function(self.schema, &function.name, &inputs)? else {
             return Ok(None);
@@ -100,12 +100,12 @@ impl Installer<'_> {
             .ddl
             .view()
             .relation_by_name(self.schema, &function.name)?
-            .filter(|_| function.view.is_some());
-        let own = self.member(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
+            .filter(|_| function.view_arguments.is_some());
+        let own = self.find_member_function(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
         for object in view.map(|view| ObjectAddress::relation(view.oid)).into_iter().chain(own) {
             if self.is_member(object)? {
                 self.ddl.remove_from_extension(self.address.object, object)?;
-                self.ddl.drop_objects(&[object], Behavior::Restrict)?;
+                self.ddl.drop_objects(&[object], DeletionBehavior::Restrict)?;
             }
         }
         Ok(())
@@ -119,10 +119,10 @@ impl Installer<'_> {
             functions.map(|member| self.ddl.view().row_by_oid(member.objid)).collect::<PgResult<_>>()?;
         for function in &definition.functions {
             let symbol = function.symbol(self.extension);
-            let first_symbol = &symbol[..symbol.len() - function.revision.len()];
+            let first_symbol = &symbol[..symbol.len() - function.symbol_suffix.len()];
             let Some(row) = present.iter().find(|row| row.prosrc.starts_with(first_symbol)) else {
-                if !definition.types.iter().any(|base| io_names(base).contains(&function.name)) {
-                    self.function(function)?;
+                if !definition.types.iter().any(|base| io_function_names(base).contains(&function.name)) {
+                    self.create_function(function)?;
                     added.push(&function.name);
                 }
                 continue;
@@ -139,7 +139,7 @@ impl Installer<'_> {
         // An operator class must be created if one of its support functions was just added.
         for class in &definition.classes {
             if class.support.iter().any(|(_, name)| added.contains(&name)) {
-                self.operator_class(class)?;
+                self.create_operator_class(class)?;
             }
         }
         Ok(!added.is_empty())

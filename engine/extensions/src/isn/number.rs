@@ -4,7 +4,7 @@
 //! invalid.
 
 use super::hyphens::hyphenated;
-use crate::calls::damaged;
+use crate::calls::corrupt_value_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env};
@@ -52,12 +52,16 @@ impl Number {
             let message = format!("value \"{text}\" is out of range for {name} type");
             return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
-        let (form, body, given) = recognize(&symbols)
-            .ok_or_else(|| invalid(format!("invalid input syntax for {name} number: \"{text}\"")))?;
+        let (form, body, given) = split_number(&symbols).ok_or_else(|| {
+            invalid_text_error(format!("invalid input syntax for {name} number: \"{text}\""))
+        })?;
         let number = Number { body, is_valid: given == '?' || unmarked == text };
         let found = if form == Kind::Ean13 && wanted != form { number.kind() } else { form };
         if found != wanted {
-            return Err(invalid(format!("cannot cast {} to {name} for number: \"{text}\"", found.name())));
+            return Err(invalid_text_error(format!(
+                "cannot cast {} to {name} for number: \"{text}\"",
+                found.name()
+            )));
         }
         let right = number.check_digit(form);
         if given == right || given == '?' || !number.is_valid {
@@ -65,7 +69,9 @@ impl Number {
         } else if super::is_weak(env)? {
             Ok(Number { is_valid: false, ..number })
         } else {
-            Err(invalid(format!("invalid check digit for {name} number: \"{text}\", should be {right}")))
+            Err(invalid_text_error(format!(
+                "invalid check digit for {name} number: \"{text}\", should be {right}"
+            )))
         }
     }
 
@@ -75,7 +81,7 @@ impl Number {
             Kind::Ean13 => "EAN13".into(),
             kind => format!("EAN13({})", kind.name()),
         };
-        Err(invalid(format!(
+        Err(invalid_text_error(format!(
             "cannot cast {found} to {} for number: \"{:013}\"",
             wanted.name(),
             self.key() / 2
@@ -83,7 +89,7 @@ impl Number {
     }
 
     pub(super) fn long_text(self) -> String {
-        self.finished(self.hyphenated() + "-", Kind::Ean13)
+        self.append_check_digit(self.hyphenated() + "-", Kind::Ean13)
     }
 
     /// Formats the number in its short form. ISBNs with the prefix 979 have none, and use the long form.
@@ -96,7 +102,7 @@ impl Number {
             Kind::Upc => format!("{:011}", self.body),
             Kind::Isbn | Kind::Ean13 => return self.long_text(),
         };
-        self.finished(start, self.kind())
+        self.append_check_digit(start, self.kind())
     }
 
     pub(super) fn key(self) -> i64 {
@@ -107,7 +113,7 @@ impl Number {
         hyphenated(&format!("{:012}", self.body))
     }
 
-    fn finished(self, mut text: String, form: Kind) -> String {
+    fn append_check_digit(self, mut text: String, form: Kind) -> String {
         text.push(self.check_digit(form));
         text.extend((!self.is_valid).then_some('!'));
         text
@@ -148,7 +154,7 @@ impl Number {
 }
 
 /// Splits a number into its format (which is determined by its length), its body and its check digit.
-fn recognize(symbols: &str) -> Option<(Kind, i64, char)> {
+fn split_number(symbols: &str) -> Option<(Kind, i64, char)> {
     let mut rest = symbols.chars();
     let (check, digits) = (rest.next_back()?, rest.as_str());
     let (form, body) = match (digits.len(), digits.strip_prefix('M')) {
@@ -163,7 +169,7 @@ fn recognize(symbols: &str) -> Option<(Kind, i64, char)> {
     (is_check && body.bytes().all(|byte| byte.is_ascii_digit())).then_some((form, body.parse().ok()?, check))
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_text_error(message: String) -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, message)
 }
 
@@ -177,7 +183,7 @@ impl FromDatum<'_> for Number {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match datum.as_extension()?.0.try_into().map(i64::from_be_bytes) {
             Ok(key @ 0..20_000_000_000_000) => Ok(Number { body: key / 20, is_valid: key % 2 == 0 }),
-            _ => Err(damaged()),
+            _ => Err(corrupt_value_error()),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{MAX_LEVELS, Path, check_levels, text_of};
 use crate::boolean_query::BooleanQuery;
-use crate::calls::{push, syntax_error};
+use crate::calls::{push_checked, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{FromDatum, Letters};
+use redoubt_functions::extension::{CtypeRules, FromDatum};
 use redoubt_functions::{Datum, interrupts};
 use redoubt_version::Behavior;
 use std::fmt::{self, Display};
@@ -32,24 +32,24 @@ pub(super) struct Scanner<'a> {
     type_name: &'static str,
     text: &'a str,
     rest: &'a str,
-    letters: Letters,
+    letters: CtypeRules,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(type_name: &'static str, text: &'a str, letters: Letters) -> Self {
+    pub(super) fn new(type_name: &'static str, text: &'a str, letters: CtypeRules) -> Self {
         Scanner { type_name, text, rest: text, letters }
     }
 
     /// Parses the entire input as items separated by dots.
-    pub(super) fn dotted<T>(&mut self, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
-        let items = self.separated('.', item)?;
+    pub(super) fn parse_dot_separated<T>(&mut self, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        let items = self.parse_separated('.', item)?;
         if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected()) }
     }
 
     pub(super) fn label(&mut self) -> PgResult<&'a str> {
         let letters = self.letters;
         let (marks, max_chars) = Behavior::WiderLtreeLabels.choose(("_-", 1000), ("_", 255));
-        let label = self.run(|c| marks.contains(c) || letters.is_alphanumeric(c));
+        let label = self.take_while(|c| marks.contains(c) || letters.is_alphanumeric(c));
         match label.chars().count() {
             0 => Err(self.unexpected()),
             len if len <= max_chars => Ok(label),
@@ -60,10 +60,10 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn separated<T>(&mut self, by: char, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+    fn parse_separated<T>(&mut self, by: char, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.eat(by) {
-            push(&mut items, item(self)?)?;
+            push_checked(&mut items, item(self)?)?;
         }
         Ok(items)
     }
@@ -72,7 +72,7 @@ impl<'a> Scanner<'a> {
         self.rest.strip_prefix(c).map(|rest| self.rest = rest).is_some()
     }
 
-    fn run(&mut self, test: impl Fn(char) -> bool) -> &'a str {
+    fn take_while(&mut self, test: impl Fn(char) -> bool) -> &'a str {
         let run;
         (run, self.rest) = self.rest.split_at(self.rest.find(|c| !test(c)).unwrap_or(self.rest.len()));
         run
@@ -90,7 +90,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn word(&mut self) -> PgResult<Word<'a>> {
-        Ok(Word { label: self.label()?, modifiers: self.run(|c| "%@*".contains(c)) })
+        Ok(Word { label: self.label()?, modifiers: self.take_while(|c| "%@*".contains(c)) })
     }
 
     fn level(&mut self) -> PgResult<Level<'a>> {
@@ -99,7 +99,8 @@ impl<'a> Scanner<'a> {
             let message = format!("lquery syntax error at character {}", self.position());
             return Err(syntax_error(message).detail("Empty labels are not allowed."));
         }
-        let words = if !negated && self.eat('*') { Vec::new() } else { self.separated('|', Self::word)? };
+        let words =
+            if !negated && self.eat('*') { Vec::new() } else { self.parse_separated('|', Self::word)? };
         Ok(Level { negated, words, repeat: self.eat('{').then(|| self.repeat()).transpose()? })
     }
 
@@ -111,7 +112,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn limit(&mut self, which: &str, least: usize) -> PgResult<Option<usize>> {
-        let digits = self.run(|c| c.is_ascii_digit());
+        let digits = self.take_while(|c| c.is_ascii_digit());
         let (code, wrong) = match digits.parse() {
             _ if digits.is_empty() => return Ok(None),
             Ok(limit) if limit < least => {
@@ -128,7 +129,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-pub(super) fn text_query(text: &str, letters: Letters) -> PgResult<TextQuery<'_>> {
+pub(super) fn text_query(text: &str, letters: CtypeRules) -> PgResult<TextQuery<'_>> {
     BooleanQuery::parse(text, |rest| {
         let mut scanner = Scanner::new("ltxtquery", rest, letters);
         Ok((scanner.word().map_err(|_| syntax_error("operand syntax error"))?, scanner.rest))
@@ -137,20 +138,20 @@ pub(super) fn text_query(text: &str, letters: Letters) -> PgResult<TextQuery<'_>
 
 impl<'a> FromDatum<'a> for TextQuery<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        text_query(text_of(datum)?, Letters::Unicode)
+        text_query(text_of(datum)?, CtypeRules::Unicode)
     }
 }
 
 impl<'a> FromDatum<'a> for Lquery<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        Lquery::parse(text_of(datum)?, Letters::Unicode)
+        Lquery::parse(text_of(datum)?, CtypeRules::Unicode)
     }
 }
 
 impl<'a> Lquery<'a> {
-    pub(super) fn parse(text: &'a str, letters: Letters) -> PgResult<Self> {
+    pub(super) fn parse(text: &'a str, letters: CtypeRules) -> PgResult<Self> {
         check_levels("lquery items", text.split('.').count())?;
-        Scanner::new("lquery", text, letters).dotted(Scanner::level).map(Lquery)
+        Scanner::new("lquery", text, letters).parse_dot_separated(Scanner::level).map(Lquery)
     }
 
     /// Whether the pattern matches `path`. All possible matches are tracked at once, so the time is bounded by the
@@ -180,9 +181,9 @@ impl<'a> Lquery<'a> {
 
 impl<'a> Level<'a> {
     /// Returns the label if this level matches exactly one literal label.
-    pub(super) fn exact(&self) -> Option<&'a str> {
+    pub(super) fn exact_label(&self) -> Option<&'a str> {
         match &self.words[..] {
-            [only] if !self.negated && self.repeat.is_none() => only.exact(),
+            [only] if !self.negated && self.repeat.is_none() => only.exact_label(),
             _ => None,
         }
     }
@@ -193,7 +194,7 @@ impl<'a> Level<'a> {
 }
 
 impl<'a> Word<'a> {
-    pub(super) fn exact(&self) -> Option<&'a str> {
+    pub(super) fn exact_label(&self) -> Option<&'a str> {
         self.modifiers.is_empty().then_some(self.label)
     }
 
@@ -206,7 +207,7 @@ impl<'a> Word<'a> {
             false => fits(own, label),
         };
         match self.modifiers.contains('@') {
-            true => test(&Letters::Unicode.lower_text(self.label), &Letters::Unicode.lower_text(label)),
+            true => test(&CtypeRules::Unicode.lower_text(self.label), &CtypeRules::Unicode.lower_text(label)),
             false => test(self.label, label),
         }
     }

@@ -2,10 +2,10 @@
 
 use super::pattern::{Level, Lquery, TextQuery};
 use super::{Path, sort_key, text_of};
-use crate::calls::{push, scalar, without_nulls};
+use crate::calls::{push_checked, scalar, without_nulls};
 use crate::definition::{COMPARISONS, Definition};
-use crate::index::bounds::{Bounds, Search};
-use crate::index::terms::{Need, Term, Terms};
+use crate::index::bounds::{BoundsClass, Search};
+use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{Datum, Env, interrupts};
@@ -16,50 +16,62 @@ const PATTERN: i16 = 12;
 const WORDS: i16 = 14;
 const ANY_PATTERN: i16 = 16;
 
-static PATHS: Bounds = Bounds {
-    ordered: |path| text_of(path).map(sort_key),
+static PATHS: BoundsClass = BoundsClass {
+    encode: |path| text_of(path).map(sort_key),
     search,
-    keeps_values: false,
-    apart: None,
+    stores_values: false,
+    distance: None,
     terms: Some(&LABELS),
 };
-static LABELS: Terms = Terms { of_value, of_query };
+static LABELS: TermsClass = TermsClass { extract_value: value_terms, extract_query: query_condition };
 
 pub(super) fn define(x: &mut Definition) {
-    define_test::<ANCESTOR>(x, "ltree_isparent", "ltree_risparent", ["ltree", "ltree"], ["@>", "<@"]);
-    define_test::<ANCESTOR>(x, "_ltree_isparent", "_ltree_r_isparent", ["ltree[]", "ltree"], ["@>", "<@"]);
-    define_test::<DESCENDANT>(
+    define_match_operators::<ANCESTOR>(
+        x,
+        "ltree_isparent",
+        "ltree_risparent",
+        ["ltree", "ltree"],
+        ["@>", "<@"],
+    );
+    define_match_operators::<ANCESTOR>(
+        x,
+        "_ltree_isparent",
+        "_ltree_r_isparent",
+        ["ltree[]", "ltree"],
+        ["@>", "<@"],
+    );
+    define_match_operators::<DESCENDANT>(
         x,
         "_ltree_risparent",
         "_ltree_r_risparent",
         ["ltree[]", "ltree"],
         ["<@", "@>"],
     );
-    define_test::<PATTERN>(x, "ltq_regex", "ltq_rregex", ["ltree", "lquery"], ["~", "~"]);
-    define_test::<PATTERN>(x, "_ltq_regex", "_ltq_rregex", ["ltree[]", "lquery"], ["~", "~"]);
-    define_test::<PATTERN>(x, "lt_q_regex", "lt_q_rregex", ["ltree", "lquery[]"], ["?", "?"]);
-    define_test::<PATTERN>(x, "_lt_q_regex", "_lt_q_rregex", ["ltree[]", "lquery[]"], ["?", "?"]);
-    define_test::<WORDS>(x, "ltxtq_exec", "ltxtq_rexec", ["ltree", "ltxtquery"], ["@", "@"]);
-    define_test::<WORDS>(x, "_ltxtq_exec", "_ltxtq_rexec", ["ltree[]", "ltxtquery"], ["@", "@"]);
-    define_first::<ANCESTOR>(x, "_ltree_extract_isparent", "ltree", "?@>");
-    define_first::<DESCENDANT>(x, "_ltree_extract_risparent", "ltree", "?<@");
-    define_first::<PATTERN>(x, "_ltq_extract_regex", "lquery", "?~");
-    define_first::<WORDS>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
+    define_match_operators::<PATTERN>(x, "ltq_regex", "ltq_rregex", ["ltree", "lquery"], ["~", "~"]);
+    define_match_operators::<PATTERN>(x, "_ltq_regex", "_ltq_rregex", ["ltree[]", "lquery"], ["~", "~"]);
+    define_match_operators::<PATTERN>(x, "lt_q_regex", "lt_q_rregex", ["ltree", "lquery[]"], ["?", "?"]);
+    define_match_operators::<PATTERN>(x, "_lt_q_regex", "_lt_q_rregex", ["ltree[]", "lquery[]"], ["?", "?"]);
+    define_match_operators::<WORDS>(x, "ltxtq_exec", "ltxtq_rexec", ["ltree", "ltxtquery"], ["@", "@"]);
+    define_match_operators::<WORDS>(x, "_ltxtq_exec", "_ltxtq_rexec", ["ltree[]", "ltxtquery"], ["@", "@"]);
+    define_first_match_operator::<ANCESTOR>(x, "_ltree_extract_isparent", "ltree", "?@>");
+    define_first_match_operator::<DESCENDANT>(x, "_ltree_extract_risparent", "ltree", "?<@");
+    define_first_match_operator::<PATTERN>(x, "_ltq_extract_regex", "lquery", "?~");
+    define_first_match_operator::<WORDS>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
     let both = [(DESCENDANT, "<@", "ltree"), (PATTERN, "~", "lquery")];
     x.key_type("ltree_gist");
     x.gist_class("gist_ltree_ops", "ltree", &PATHS)
-        .storing("ltree_gist")
-        .numbered(&COMPARISONS)
-        .with(&both)
-        .with(&[(ANCESTOR, "@>", "ltree")]);
+        .with_key_type("ltree_gist")
+        .with_numbered_operators(&COMPARISONS)
+        .with_operators(&both)
+        .with_operators(&[(ANCESTOR, "@>", "ltree")]);
     x.gist_class("gist__ltree_ops", "ltree[]", &LABELS)
-        .storing("ltree_gist")
-        .with(&both)
-        .with(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
+        .with_key_type("ltree_gist")
+        .with_operators(&both)
+        .with_operators(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
 }
 
 /// Declares an operator and its commutator. Each also gets a variant with the prefix `^` that does not use an index.
-fn define_test<const TEST: i16>(
+fn define_match_operators<const TEST: i16>(
     x: &mut Definition,
     name: &str,
     reversed: &str,
@@ -69,22 +81,22 @@ fn define_test<const TEST: i16>(
     let twins = [format!("^{operator}"), format!("^{commutator}")];
     x.function(
         &format!("{name}({left}, {right}) bool"),
-        scalar!(|paths: &Datum, queries: &Datum| first(TEST, paths, queries)?.is_some()),
+        scalar!(|paths: &Datum, queries: &Datum| first_match(TEST, paths, queries)?.is_some()),
     )
-    .commuting(operator, commutator)
-    .commuting(&twins[0], &twins[1]);
+    .operator_with_commutator(operator, commutator)
+    .operator_with_commutator(&twins[0], &twins[1]);
     x.function(
         &format!("{reversed}({right}, {left}) bool"),
-        scalar!(|queries: &Datum, paths: &Datum| first(TEST, paths, queries)?.is_some()),
+        scalar!(|queries: &Datum, paths: &Datum| first_match(TEST, paths, queries)?.is_some()),
     )
-    .commuting(commutator, operator)
-    .commuting(&twins[1], &twins[0]);
+    .operator_with_commutator(commutator, operator)
+    .operator_with_commutator(&twins[1], &twins[0]);
 }
 
-fn define_first<const TEST: i16>(x: &mut Definition, name: &str, right: &str, operator: &str) {
+fn define_first_match_operator<const TEST: i16>(x: &mut Definition, name: &str, right: &str, operator: &str) {
     x.function(
         &format!("{name}(ltree[], {right}) ltree"),
-        scalar!(|paths: &Datum, query: &Datum| first(TEST, paths, query)?.cloned()),
+        scalar!(|paths: &Datum, query: &Datum| first_match(TEST, paths, query)?.cloned()),
     )
     .operator(operator);
 }
@@ -109,7 +121,7 @@ enum Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    fn read(test: i16, query: &'a Datum) -> PgResult<Self> {
+    fn parse(test: i16, query: &'a Datum) -> PgResult<Self> {
         match test {
             ANCESTOR => Path::from_datum(query).map(Query::AncestorOf),
             DESCENDANT => Path::from_datum(query).map(Query::DescendantOf),
@@ -118,12 +130,13 @@ impl<'a> Query<'a> {
         }
     }
 
-    fn admits(&self, path: &Path) -> PgResult<bool> {
+    fn matches(&self, path: &Path) -> PgResult<bool> {
         match self {
             Query::AncestorOf(other) => Ok(other.0.starts_with(&path.0)),
             Query::DescendantOf(other) => Ok(path.0.starts_with(&other.0)),
-            Query::Words(words) => words
-                .holds(|word| interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))),
+            Query::Words(words) => words.evaluate(|word| {
+                interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))
+            }),
             Query::Pattern(pattern) => pattern.matches(path),
         }
     }
@@ -131,20 +144,20 @@ impl<'a> Query<'a> {
 
 /// Returns the first of `paths` that matches any of `queries` under the strategy `test`. Each path and each query is
 /// parsed only once.
-fn first<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
+fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
     let (mut unread, paths, mut read) = (elements(queries)?.iter(), elements(paths)?, Vec::<Query>::new());
     for value in paths {
         let path = Path::from_datum(value)?;
-        if interrupts::any(&read, |query| query.admits(&path))? {
+        if interrupts::any(&read, |query| query.matches(&path))? {
             return Ok(Some(value));
         }
         for query in unread.by_ref() {
-            let query = Query::read(test, query)?;
-            if query.admits(&path)? {
+            let query = Query::parse(test, query)?;
+            if query.matches(&path)? {
                 return Ok(Some(value));
             }
             if paths.len() > 1 {
-                push(&mut read, query)?;
+                push_checked(&mut read, query)?;
             }
         }
         interrupts::check()?;
@@ -157,13 +170,14 @@ fn search(query: &Datum, strategy: i16) -> PgResult<(Search, Vec<u8>)> {
         ANCESTOR => (Search::PrefixOf, sort_key(text_of(query)?)),
         DESCENDANT => (Search::StartingWith, sort_key(text_of(query)?)),
         _ => {
-            let leading: Vec<&str> = Lquery::from_datum(query)?.0.iter().map_while(Level::exact).collect();
+            let leading: Vec<&str> =
+                Lquery::from_datum(query)?.0.iter().map_while(Level::exact_label).collect();
             (Search::StartingWith, sort_key(&leading.join(".")))
         }
     })
 }
 
-fn of_value(paths: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(paths: &Datum) -> PgResult<Vec<Term>> {
     let mut labels = Vec::new();
     for path in elements(paths)? {
         labels.extend(Path::from_datum(path)?.0.into_iter().map(Term::from));
@@ -171,16 +185,16 @@ fn of_value(paths: &Datum) -> PgResult<Vec<Term>> {
     Ok(labels)
 }
 
-fn of_query(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     let of_pattern = |pattern| {
-        Ok(Need::all(
-            Lquery::from_datum(pattern)?.0.iter().filter_map(Level::exact).map(Term::from).collect(),
+        Ok(TermCondition::all(
+            Lquery::from_datum(pattern)?.0.iter().filter_map(Level::exact_label).map(Term::from).collect(),
         ))
     };
     Ok(match strategy {
-        ..=ANCESTOR => Need::all(Vec::new()),
-        DESCENDANT => Need::all(of_value(query)?),
-        WORDS => TextQuery::from_datum(query)?.need(|word| word.exact().map(Term::from)),
-        _ => Need::either(elements(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?),
+        ..=ANCESTOR => TermCondition::all(Vec::new()),
+        DESCENDANT => TermCondition::all(value_terms(query)?),
+        WORDS => TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(Term::from)),
+        _ => TermCondition::any_of(elements(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?),
     })
 }

@@ -1,12 +1,12 @@
 //! Statement fingerprints. Two statements count as the same if their tokens are equal apart from constants.
 
-use super::tokens::{Role, Tokens};
+use super::tokens::{TokenRole, Tokens};
 use redoubt_sql::lexer::{byte_range, lex};
 use redoubt_version::Behavior;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
 
-const PLANNED: [&str; 10] =
+const PLANNABLE_STARTS: [&str; 10] =
     ["return", "select", "insert", "update", "delete", "merge", "with", "values", "table", "("];
 
 pub(super) struct Fingerprint<'a> {
@@ -14,14 +14,14 @@ pub(super) struct Fingerprint<'a> {
     pub is_utility: bool,
     text: &'a str,
     /// The byte range of the statement, including the comments that are displayed with it.
-    whole: Range<usize>,
+    text_range: Range<usize>,
     tokens: Tokens<'a>,
 }
 
 impl<'a> Fingerprint<'a> {
     /// Computes the fingerprint of `text`, or `None` if it contains no statement. A comment on the other side of a
     /// semicolon belongs to another statement.
-    pub(super) fn of(text: &'a str) -> Option<Self> {
+    pub(super) fn from_text(text: &'a str) -> Option<Self> {
         let lexed = lex(text);
         let mut ranges = Vec::from_iter(lexed.tokens.iter().map(|token| byte_range(token.span)));
         let is_word = |range: &Range<usize>| !matches!(&text[range.clone()], ";" | "");
@@ -35,49 +35,49 @@ impl<'a> Fingerprint<'a> {
         };
         ranges.retain(is_word);
         let mut tokens = Tokens::new(text, ranges);
-        let is_utility = !tokens.is_any(0, &PLANNED);
+        let is_utility = !tokens.is_any(0, &PLANNABLE_STARTS);
         if is_utility {
             tokens.mark_utility();
         } else {
             tokens.mark_query(0);
         }
-        let id = i64::from_le_bytes(*Sha256::digest(hashed(&tokens, text.len())).first_chunk()?);
-        Some(Fingerprint { id, is_utility, text, whole: start..end, tokens })
+        let id = i64::from_le_bytes(*Sha256::digest(hash_input(&tokens, text.len())).first_chunk()?);
+        Some(Fingerprint { id, is_utility, text, text_range: start..end, tokens })
     }
 
     /// Returns the statement's text with its constants replaced by parameters.
-    pub(super) fn query(mut self) -> String {
+    pub(super) fn normalized_text(mut self) -> String {
         self.tokens.keep_repeated_keys();
         let all = &self.tokens.all;
         // A collapsed list may have contained parameters, so the remaining parameters are renumbered.
-        let has_list = all.iter().any(|token| token.role == Role::List);
+        let has_list = all.iter().any(|token| token.role == TokenRole::List);
         let own = all.iter().filter_map(|token| token.text.strip_prefix('$')?.parse::<u32>().ok());
         let mut number = u64::from(own.max().filter(|_| !has_list).unwrap_or(0));
-        let (mut query, mut from) = (String::new(), self.whole.start);
+        let (mut query, mut from) = (String::new(), self.text_range.start);
         for token in all {
             match token.role {
-                Role::Parameter if !has_list => continue,
-                Role::Constant | Role::Parameter | Role::List => {
+                TokenRole::Parameter if !has_list => continue,
+                TokenRole::Constant | TokenRole::Parameter | TokenRole::List => {
                     number += 1;
-                    let more = if token.role == Role::List { " /*, ... */" } else { "" };
+                    let more = if token.role == TokenRole::List { " /*, ... */" } else { "" };
                     query += &format!("{}${number}{more}", &self.text[from..token.start]);
                 }
-                Role::Continuation => {}
-                Role::Plain | Role::Fixed | Role::Noise => continue,
+                TokenRole::Continuation => {}
+                TokenRole::Plain | TokenRole::Fixed | TokenRole::Noise => continue,
             }
             from = token.start + token.text.len();
         }
-        (query + &self.text[from..self.whole.end]).trim_ascii().to_string()
+        (query + &self.text[from..self.text_range.end]).trim_ascii().to_string()
     }
 }
 
-fn hashed(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
+fn hash_input(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(capacity);
     for token in &tokens.all {
         match token.role {
-            Role::Noise | Role::Continuation => continue,
-            Role::Constant => {}
-            Role::List => bytes.push(1),
+            TokenRole::Noise | TokenRole::Continuation => continue,
+            TokenRole::Constant => {}
+            TokenRole::List => bytes.push(1),
             _ if token.text.ends_with(['\'', '"', '$']) => bytes.extend(token.text.bytes()),
             _ => bytes.extend(token.text.bytes().map(|byte| byte.to_ascii_lowercase())),
         }

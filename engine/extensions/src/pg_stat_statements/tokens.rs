@@ -12,7 +12,7 @@ const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
 const CLAUSES: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
 /// Numbers in parentheses after one of these words are a length or a precision.
-const WITH_MODIFIERS: [&str; 22] = [
+const TYPES_WITH_MODIFIERS: [&str; 22] = [
     "bit",
     "bpchar",
     "char",
@@ -37,10 +37,10 @@ const WITH_MODIFIERS: [&str; 22] = [
     "varying",
 ];
 /// Words that can continue a type name.
-const IN_TYPE_NAMES: [&str; 9] =
+const TYPE_NAME_CONTINUATIONS: [&str; 9] =
     ["precision", "varying", "character", "char", "with", "without", "time", "zone", "array"];
 /// Keywords after which a minus is a sign rather than a subtraction.
-const BEFORE_OPERANDS: [&str; 22] = [
+const KEYWORDS_BEFORE_OPERAND: [&str; 22] = [
     "select",
     "distinct",
     "all",
@@ -66,7 +66,7 @@ const BEFORE_OPERANDS: [&str; 22] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum TokenRole {
     /// The token is displayed and is part of the fingerprint.
     Plain,
     /// Like `Plain`, but the token may look like a constant: it is part of a type, or a column position.
@@ -85,7 +85,7 @@ pub(super) enum Role {
 pub(super) struct Token<'a> {
     pub text: &'a str,
     pub start: usize,
-    pub role: Role,
+    pub role: TokenRole,
     /// The index of the next token at the same nesting level. For an opening bracket, this is the token after the
     /// closing bracket.
     next: usize,
@@ -102,7 +102,7 @@ impl<'a> Tokens<'a> {
         let (mut all, mut parent) = (Vec::<Token<'a>>::with_capacity(ranges.len()), None::<usize>);
         for (at, range) in ranges.into_iter().enumerate() {
             let (start, text) = (range.start, &text[range]);
-            all.push(Token { text, start, role: Role::Plain, next: at + 1, parent });
+            all.push(Token { text, start, role: TokenRole::Plain, next: at + 1, parent });
             match (text, parent) {
                 ("(" | "[", _) => parent = Some(at),
                 (")" | "]", Some(open)) => (all[open].next, parent) = (at + 1, all[open].parent),
@@ -115,28 +115,28 @@ impl<'a> Tokens<'a> {
     /// Marks the constants of a query, starting at the token `from`.
     pub(super) fn mark_query(&mut self, from: usize) {
         for at in from..self.all.len() {
-            if self.all[at].role != Role::Plain {
+            if self.all[at].role != TokenRole::Plain {
                 continue;
             }
             let text = self.text(at);
             if text.starts_with('$') && is_number(&text[1..]) {
-                self.all[at].role = Role::Parameter;
+                self.all[at].role = TokenRole::Parameter;
             } else if self.is_constant(at) {
-                self.all[at].role = Role::Constant;
+                self.all[at].role = TokenRole::Constant;
             } else if text == "-" && self.is_sign(at) {
-                self.mark_span(at..at + 2, Role::Constant);
+                self.mark_span(at..at + 2, TokenRole::Constant);
             } else if text == "::" {
-                self.mark(at + 1..self.end_of_type(at + 1), Role::Fixed);
+                self.mark(at + 1..self.end_of_type(at + 1), TokenRole::Fixed);
             } else if text == "(" && self.has_modifiers(at) {
-                self.mark(self.inside(at), Role::Fixed);
+                self.mark(self.inside(at), TokenRole::Fixed);
             } else if self.is(at, "as")
                 && let Some(open) = self.all[at].parent.filter(|open| self.is(open.wrapping_sub(1), "cast"))
             {
-                self.mark(at + 1..self.inside(open).end, Role::Fixed);
+                self.mark(at + 1..self.inside(open).end, TokenRole::Fixed);
             } else {
                 for key in self.keys(at) {
                     if key.len() == 1 && is_number(self.text(key.start)) {
-                        self.mark(key, Role::Fixed);
+                        self.mark(key, TokenRole::Fixed);
                     }
                 }
             }
@@ -151,7 +151,7 @@ impl<'a> Tokens<'a> {
     pub(super) fn mark_utility(&mut self) {
         for at in 1..self.all.len() {
             if self.is(at - 1, "password") && self.is_constant(at) {
-                self.all[at].role = Role::Constant;
+                self.all[at].role = TokenRole::Constant;
             }
         }
         if !Behavior::GroupedStatements.is_on() {
@@ -182,10 +182,10 @@ impl<'a> Tokens<'a> {
         let mut repeated = Vec::new();
         for select in (0..self.all.len()).filter(|at| self.is(*at, "select")) {
             let first = match self.is_any(select + 1, &["distinct", "all"]) {
-                true if self.is(select + 2, "on") => self.behind(select + 3),
+                true if self.is(select + 2, "on") => self.next_sibling(select + 3),
                 is_quantified => select + 1 + usize::from(is_quantified),
             };
-            let mut known = self.items(first..self.end_of_clause(first));
+            let mut known = self.split_at_commas(first..self.end_of_clause(first));
             let own = self.siblings(select + 1..self.all.len());
             let own = Vec::from_iter(own.take_while(|at| !self.ends_select(*at)));
             // ORDER BY is resolved first, then GROUP BY, then DISTINCT ON.
@@ -197,7 +197,7 @@ impl<'a> Tokens<'a> {
                 }
             }
         }
-        repeated.into_iter().for_each(|key| self.mark(key, Role::Fixed));
+        repeated.into_iter().for_each(|key| self.mark(key, TokenRole::Fixed));
     }
 
     pub(super) fn is_any(&self, at: usize, words: &[&str]) -> bool {
@@ -215,35 +215,36 @@ impl<'a> Tokens<'a> {
         self.all.get(at).map_or("", |token| token.text)
     }
 
-    fn behind(&self, at: usize) -> usize {
+    fn next_sibling(&self, at: usize) -> usize {
         self.all.get(at).map_or(self.all.len(), |token| token.next)
     }
 
     /// Returns the range of tokens between an opening bracket and its closing bracket.
     fn inside(&self, open: usize) -> Range<usize> {
-        open + 1..self.behind(open).saturating_sub(1).max(open + 1)
+        open + 1..self.next_sibling(open).saturating_sub(1).max(open + 1)
     }
 
     /// Iterates over the top-level tokens of a range, skipping the contents of brackets and the closing brackets.
     fn siblings(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
         let end = range.end.min(self.all.len());
-        std::iter::successors(Some(range.start), |at| Some(self.behind(*at))).take_while(move |at| *at < end)
+        std::iter::successors(Some(range.start), |at| Some(self.next_sibling(*at)))
+            .take_while(move |at| *at < end)
     }
 
     /// Splits a range of tokens at its top-level commas.
-    fn items(&self, list: Range<usize>) -> Vec<Range<usize>> {
+    fn split_at_commas(&self, list: Range<usize>) -> Vec<Range<usize>> {
         let ends = self.siblings(list.clone()).filter(|at| self.text(*at) == ",").chain([list.end]);
         let mut start = list.start;
         ends.map(|end| std::mem::replace(&mut start, end + 1)..end).filter(|item| !item.is_empty()).collect()
     }
 
-    fn mark(&mut self, range: Range<usize>, role: Role) {
+    fn mark(&mut self, range: Range<usize>, role: TokenRole) {
         self.all.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
     }
 
     /// Marks a range of tokens that are replaced by a single parameter.
-    fn mark_span(&mut self, range: Range<usize>, role: Role) {
-        self.mark(range.clone(), Role::Continuation);
+    fn mark_span(&mut self, range: Range<usize>, role: TokenRole) {
+        self.mark(range.clone(), TokenRole::Continuation);
         self.mark(range.start..range.start + 1, role);
     }
 
@@ -268,11 +269,11 @@ impl<'a> Tokens<'a> {
         is_number(self.text(at + 1))
             && self.text(at + 2) != "::"
             && (self.text(before).ends_with(|c| "([,:=<>+-*/%^&|#~@!?".contains(c))
-                || self.is_any(before, &BEFORE_OPERANDS))
+                || self.is_any(before, &KEYWORDS_BEFORE_OPERAND))
     }
 
     fn has_modifiers(&self, open: usize) -> bool {
-        self.is_any(open.wrapping_sub(1), &WITH_MODIFIERS)
+        self.is_any(open.wrapping_sub(1), &TYPES_WITH_MODIFIERS)
             && self
                 .inside(open)
                 .map(|at| self.text(at))
@@ -280,12 +281,12 @@ impl<'a> Tokens<'a> {
     }
 
     fn end_of_type(&self, name: usize) -> usize {
-        let mut at = self.behind(name);
+        let mut at = self.next_sibling(name);
         loop {
             at = match self.text(at) {
-                "." => self.behind(at + 1),
-                "(" | "[" => self.behind(at),
-                _ if self.is_any(at, &IN_TYPE_NAMES) => at + 1,
+                "." => self.next_sibling(at + 1),
+                "(" | "[" => self.next_sibling(at),
+                _ if self.is_any(at, &TYPE_NAME_CONTINUATIONS) => at + 1,
                 _ => return at,
             };
         }
@@ -315,7 +316,7 @@ impl<'a> Tokens<'a> {
         } else {
             return Vec::new();
         };
-        let (mut keys, mut open) = (Vec::new(), self.items(list));
+        let (mut keys, mut open) = (Vec::new(), self.split_at_commas(list));
         open.reverse();
         while let Some(item) = open.pop() {
             let is_direction = |at: &usize| self.is_any(*at, &["asc", "desc", "using", "nulls"]);
@@ -326,9 +327,9 @@ impl<'a> Tokens<'a> {
                 _ => key.start,
             };
             let is_bracketed = self.text(bracket) == "("
-                && self.behind(bracket) == key.end
+                && self.next_sibling(bracket) == key.end
                 && !self.is_any(bracket + 1, &["select", "values", "table", "with"]);
-            let parts = if is_bracketed { self.items(self.inside(bracket)) } else { Vec::new() };
+            let parts = if is_bracketed { self.split_at_commas(self.inside(bracket)) } else { Vec::new() };
             if parts.len() == 1 || (is_grouping && is_bracketed) {
                 open.extend(parts.into_iter().rev());
             } else {
@@ -362,22 +363,22 @@ impl<'a> Tokens<'a> {
         let is_value = |at: usize| {
             let is_typed_string =
                 self.text(at + 1).ends_with('\'') && self.text(at).starts_with(char::is_alphabetic);
-            self.all[at].role != Role::Plain
+            self.all[at].role != TokenRole::Plain
                 || self.is_any(at, &["(", ")", "::", "cast", "as"])
                 || (is_typed_string && self.is_any(at - 1, &["(", "[", ","]) && !self.is(at, "select"))
         };
         let list = self.inside(open);
-        let items = self.items(list.clone());
+        let items = self.split_at_commas(list.clone());
         if items.len() < 2 || !items.into_iter().flatten().all(is_value) {
             return;
         }
         // `IN (...)` and `= ANY (ARRAY[...])` get the same fingerprint.
         if is_in {
-            self.mark(back(1)..list.end + 1, Role::Noise);
+            self.mark(back(1)..list.end + 1, TokenRole::Noise);
         } else if self.text(back(4)) == "=" && self.is(back(3), "any") && self.text(list.end + 1) == ")" {
-            self.mark(back(4)..list.end + 2, Role::Noise);
+            self.mark(back(4)..list.end + 2, TokenRole::Noise);
         }
-        self.mark_span(list, Role::List);
+        self.mark_span(list, TokenRole::List);
     }
 
     /// Marks the value of a SET statement. If there are several values, only the first is replaced.
@@ -393,13 +394,13 @@ impl<'a> Tokens<'a> {
             false => return,
         };
         if self.is(1, "session") && has_scope {
-            self.mark(1..2, Role::Noise);
+            self.mark(1..2, TokenRole::Noise);
         }
-        self.mark(at..value, Role::Noise);
+        self.mark(at..value, TokenRole::Noise);
         if !self.is_any(value, &["default", "from", ""]) {
-            self.mark(value..self.all.len(), Role::Noise);
+            self.mark(value..self.all.len(), TokenRole::Noise);
             let length = 1 + usize::from(self.is_any(value, &["-", "+"]));
-            self.mark_span(value..value + length, Role::Constant);
+            self.mark_span(value..value + length, TokenRole::Constant);
         }
     }
 
@@ -413,9 +414,9 @@ impl<'a> Tokens<'a> {
         };
         for at in 1..=last {
             if has_name && at == last {
-                self.all[at].role = Role::Constant;
+                self.all[at].role = TokenRole::Constant;
             } else if self.is_any(at, &["work", "transaction", "savepoint", "prepare"]) {
-                self.all[at].role = Role::Noise;
+                self.all[at].role = TokenRole::Noise;
             }
         }
     }

@@ -9,7 +9,7 @@
 use super::search::TRIGRAMS;
 use super::trigrams;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::Letters;
+use redoubt_functions::extension::CtypeRules;
 use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Penalty};
 use std::sync::LazyLock;
 
@@ -19,14 +19,14 @@ const WHOLE_DISTANCE: i16 = DISTANCE_STRATEGY + 1;
 /// The longest signature that gets a count byte. A longer one may already fill its index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
-pub(super) static CLASS: Counted = Counted { signature_bytes: 128 };
+pub(super) static CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };
 
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct CountedSignatureClass {
     signature_bytes: usize,
 }
 
-impl Counted {
+impl CountedSignatureClass {
     fn split<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
         match key.split_last() {
             Some((count, signature)) if signature.len() == self.signature_bytes => (signature, Some(*count)),
@@ -39,10 +39,12 @@ fn split_query(query: &[u8]) -> (&[u8], usize) {
     query.split_last_chunk().map_or((query, 0), |(terms, count)| (terms, usize::from_ne_bytes(*count)))
 }
 
-impl GistClass for Counted {
+impl GistClass for CountedSignatureClass {
     fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static SIZES: LazyLock<Vec<Counted>> = LazyLock::new(|| {
-            (1..=MAX_SIGNATURE_BYTES).map(|signature_bytes| Counted { signature_bytes }).collect()
+        static SIZES: LazyLock<Vec<CountedSignatureClass>> = LazyLock::new(|| {
+            (1..=MAX_SIGNATURE_BYTES)
+                .map(|signature_bytes| CountedSignatureClass { signature_bytes })
+                .collect()
         });
         match SIZES.get(bytes.saturating_sub(1)) {
             Some(class) => Some(class),
@@ -56,10 +58,10 @@ impl GistClass for Counted {
             .expect("its keys are signatures")
             .compress(value, out)?;
         let text = value.as_str()?;
-        let mut count = trigrams(text, Letters::Ascii)?.len();
+        let mut count = trigrams(text, CtypeRules::Ascii)?.len();
         // Keys are built without a session, so the count must be a lower bound in both ASCII and Unicode locales.
         if !text.is_ascii() {
-            count = count.min(trigrams(text, Letters::Unicode)?.len());
+            count = count.min(trigrams(text, CtypeRules::Unicode)?.len());
         }
         out.push(u8::try_from(count).unwrap_or(u8::MAX));
         Ok(())
@@ -68,7 +70,7 @@ impl GistClass for Counted {
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         TRIGRAMS.query(value, strategy, env, out)?;
         let count = match strategy {
-            WHOLE_DISTANCE => trigrams(value.as_str()?, Letters::of_database(env))?.len(),
+            WHOLE_DISTANCE => trigrams(value.as_str()?, CtypeRules::for_database(env))?.len(),
             _ => 0,
         };
         out.extend(count.to_ne_bytes());
@@ -85,9 +87,9 @@ impl GistClass for Counted {
 
     /// Returns a lower bound on the distance, by assuming that a text shares every trigram that the signature allows
     /// and has as few other trigrams as the count allows.
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let ((signature, count), (terms, sought)) = (self.split(key), split_query(query));
-        let missing_share = TRIGRAMS.least_distance(signature, terms);
+        let missing_share = TRIGRAMS.min_distance(signature, terms);
         let (Some(count), 1..) = (count, sought) else { return missing_share };
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
         // Round the same way as the operator does, so that a row can be returned before all rows with the same distance
@@ -95,10 +97,10 @@ impl GistClass for Counted {
         (1.0 - super::ratio(shared, sought + usize::from(count).saturating_sub(shared))).into()
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
         let (own, (signature, count)) = (self.split(key).1, self.split(other));
         key.truncate(key.len() - usize::from(own.is_some()));
-        TRIGRAMS.unite(key, signature);
+        TRIGRAMS.union_with(key, signature);
         key.extend(own.min(count));
     }
 
@@ -122,10 +124,10 @@ mod tests {
     }
 
     #[test]
-    fn a_union_with_a_key_of_format_4_claims_no_count() {
+    fn union_with_a_format_4_key_has_no_count() {
         let (old, new) = (key(&TRIGRAMS, "ox"), key(&CLASS, "elephant"));
         for (mut union, other) in [(old.clone(), &new), (new.clone(), &old)] {
-            CLASS.unite(&mut union, other);
+            CLASS.union_with(&mut union, other);
             assert_eq!(union, key(&TRIGRAMS, "ox elephant"));
         }
     }

@@ -1,6 +1,6 @@
 //! OpenPGP's ASCII armor (RFC 4880, section 6).
 
-use super::failure;
+use super::pgcrypto_error;
 use crate::calls::{invalid_parameter, key_value_rows, scalar};
 use crate::definition::Definition;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -17,17 +17,20 @@ pub(super) fn define(x: &mut Definition) {
         "armor(bytea, text[], text[]) text",
         scalar!(|data: &[u8], keys: &ArrayValue, values: &ArrayValue| armor(data, &headers(keys, values)?)),
     );
-    x.function("dearmor(text) bytea", scalar!(|text: &str| dearmor(text).ok_or_else(corrupt)));
-    x.set_function("pgp_armor_headers(text, out key text, out value text) setof record", |_, args| {
-        let lines = inner_lines(arg(args, 0)?).ok_or_else(corrupt)?;
-        let headers = lines.iter().take_while(|line| !line.is_empty()).map(|line| line.split_once(": "));
-        let headers: Vec<_> = headers.collect::<Option<_>>().ok_or_else(corrupt)?;
-        key_value_rows(headers.into_iter().map(|(key, value)| (key, Some(value))))
-    });
+    x.function("dearmor(text) bytea", scalar!(|text: &str| dearmor(text).ok_or_else(corrupt_armor_error)));
+    x.set_returning_function(
+        "pgp_armor_headers(text, out key text, out value text) setof record",
+        |_, args| {
+            let lines = inner_lines(arg(args, 0)?).ok_or_else(corrupt_armor_error)?;
+            let headers = lines.iter().take_while(|line| !line.is_empty()).map(|line| line.split_once(": "));
+            let headers: Vec<_> = headers.collect::<Option<_>>().ok_or_else(corrupt_armor_error)?;
+            key_value_rows(headers.into_iter().map(|(key, value)| (key, Some(value))))
+        },
+    );
 }
 
-fn corrupt() -> PgError {
-    failure("Corrupt ascii-armor")
+fn corrupt_armor_error() -> PgError {
+    pgcrypto_error("Corrupt ascii-armor")
 }
 
 /// Returns the checksum line, which contains the CRC-24 of `data`.

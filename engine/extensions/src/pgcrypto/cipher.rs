@@ -1,6 +1,6 @@
 //! Block ciphers selected at run time, and the SQL functions `encrypt` and `decrypt` that use them.
 
-use super::failure;
+use super::pgcrypto_error;
 use crate::calls::{invalid_parameter, scalar};
 use crate::definition::Definition;
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
@@ -9,15 +9,15 @@ use redoubt_error::{PgError, PgResult};
 pub(super) fn define(x: &mut Definition) {
     x.function(
         "encrypt(bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::named(name, key)?.encrypt(data, &[], "encrypt")),
+        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::parse(name, key)?.encrypt(data, &[], "encrypt")),
     );
     x.function(
         "decrypt(bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::named(name, key)?.decrypt(data, &[], "decrypt")),
+        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::parse(name, key)?.decrypt(data, &[], "decrypt")),
     );
     x.function(
         "encrypt_iv(bytea, bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::named(name, key)?.encrypt(
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::parse(name, key)?.encrypt(
             data,
             iv,
             "encrypt_iv"
@@ -25,7 +25,7 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "decrypt_iv(bytea, bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::named(name, key)?.decrypt(
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::parse(name, key)?.decrypt(
             data,
             iv,
             "decrypt_iv"
@@ -57,48 +57,48 @@ impl<C: BlockCipherEncrypt + BlockCipherDecrypt> Cipher for C {
 /// Returns AES with the smallest key size that fits `key`.
 pub(super) fn aes(key: &[u8]) -> Box<dyn Cipher> {
     match key.len() {
-        ..=16 => keyed::<aes::Aes128>(&resized(key, 16)),
-        17..=24 => keyed::<aes::Aes192>(&resized(key, 24)),
-        _ => keyed::<aes::Aes256>(&resized(key, 32)),
+        ..=16 => new_cipher::<aes::Aes128>(&truncate_or_pad(key, 16)),
+        17..=24 => new_cipher::<aes::Aes192>(&truncate_or_pad(key, 24)),
+        _ => new_cipher::<aes::Aes256>(&truncate_or_pad(key, 32)),
     }
 }
 
 pub(super) fn blowfish(key: &[u8]) -> Box<dyn Cipher> {
     // Blowfish cycles through its key, so repeating a key that is too short does not change the result.
-    let key = resized(key, key.len().clamp(1, 56));
-    keyed::<blowfish::Blowfish>(&key.repeat(if key.len() < 4 { 4 } else { 1 }))
+    let key = truncate_or_pad(key, key.len().clamp(1, 56));
+    new_cipher::<blowfish::Blowfish>(&key.repeat(if key.len() < 4 { 4 } else { 1 }))
 }
 
 pub(super) fn triple_des(key: &[u8]) -> Box<dyn Cipher> {
-    keyed::<des::TdesEde3>(&resized(key, 24))
+    new_cipher::<des::TdesEde3>(&truncate_or_pad(key, 24))
 }
 
 pub(super) fn cast5(key: &[u8]) -> Box<dyn Cipher> {
-    keyed::<cast5::Cast5>(&resized(key, key.len().clamp(5, 16)))
+    new_cipher::<cast5::Cast5>(&truncate_or_pad(key, key.len().clamp(5, 16)))
 }
 
 pub(super) fn xor(block: &mut [u8], with: &[u8]) {
     block.iter_mut().zip(with).for_each(|(a, b)| *a ^= b);
 }
 
-fn keyed<C: Cipher + KeyInit + 'static>(key: &[u8]) -> Box<dyn Cipher> {
+fn new_cipher<C: Cipher + KeyInit + 'static>(key: &[u8]) -> Box<dyn Cipher> {
     Box::new(C::new_from_slice(key).expect("the key was given a valid length"))
 }
 
 /// Returns `bytes` truncated or zero-padded to `len`.
-fn resized(bytes: &[u8], len: usize) -> Vec<u8> {
+fn truncate_or_pad(bytes: &[u8], len: usize) -> Vec<u8> {
     bytes.iter().copied().chain(std::iter::repeat(0)).take(len).collect()
 }
 
 /// The cipher, block mode and padding specified by a string of the form `algorithm[-mode][/pad:padding]`.
 struct Mode {
     cipher: Box<dyn Cipher>,
-    chained: bool,
+    is_cbc: bool,
     padded: bool,
 }
 
 impl Mode {
-    fn named(name: &str, key: &[u8]) -> PgResult<Mode> {
+    fn parse(name: &str, key: &[u8]) -> PgResult<Mode> {
         let name = name.to_ascii_lowercase();
         let unknown = || invalid_parameter(format!("Cannot use \"{name}\": No such cipher algorithm"));
         let (algorithm, padding) = name.split_once("/pad:").unwrap_or((&name, "pkcs"));
@@ -106,7 +106,7 @@ impl Mode {
         let cipher = match (algorithm, mode, padding) {
             ("aes" | "rijndael", "cbc" | "ecb", "pkcs" | "none") => aes(key),
             ("bf" | "blowfish", "cbc" | "ecb", "pkcs" | "none") => blowfish(key),
-            ("des", "cbc" | "ecb", "pkcs" | "none") => keyed::<des::Des>(&resized(key, 8)),
+            ("des", "cbc" | "ecb", "pkcs" | "none") => new_cipher::<des::Des>(&truncate_or_pad(key, 8)),
             ("3des" | "des3", "cbc" | "ecb", "pkcs" | "none") => triple_des(key),
             ("cast5", "cbc" | "ecb", "pkcs" | "none") => cast5(key),
             ("aes" | "rijndael" | "bf" | "blowfish", "cfb", _) => {
@@ -114,7 +114,7 @@ impl Mode {
             }
             _ => return Err(unknown()),
         };
-        Ok(Mode { cipher, chained: mode == "cbc", padded: padding == "pkcs" })
+        Ok(Mode { cipher, is_cbc: mode == "cbc", padded: padding == "pkcs" })
     }
 
     fn encrypt(&self, data: &[u8], iv: &[u8], function: &str) -> PgResult<Vec<u8>> {
@@ -123,11 +123,11 @@ impl Mode {
         if self.padded {
             out.resize(data.len() + missing, missing as u8);
         } else if missing != size {
-            return Err(failure(&format!("{function} error: Encryption failed")));
+            return Err(pgcrypto_error(&format!("{function} error: Encryption failed")));
         }
         let mut before = iv;
         for block in out.chunks_mut(size) {
-            if self.chained {
+            if self.is_cbc {
                 xor(block, before);
             }
             self.cipher.encrypt(block);
@@ -137,14 +137,14 @@ impl Mode {
     }
 
     fn decrypt(&self, data: &[u8], iv: &[u8], function: &str) -> PgResult<Vec<u8>> {
-        let failed = || failure(&format!("{function} error: Decryption failed"));
+        let failed = || pgcrypto_error(&format!("{function} error: Decryption failed"));
         let (size, mut out) = (self.cipher.block_bytes(), data.to_vec());
         if !data.len().is_multiple_of(size) {
             return Err(failed());
         }
         for (block, before) in out.chunks_mut(size).zip([iv].into_iter().chain(data.chunks(size))) {
             self.cipher.decrypt(block);
-            if self.chained {
+            if self.is_cbc {
                 xor(block, before);
             }
         }

@@ -23,7 +23,7 @@ const PERMUTATION: [u8; 32] = [
 ];
 /// The DES S-boxes. Each number is one row of a box, and each hexadecimal digit one column.
 #[rustfmt::skip]
-const BOXES: [[u64; 4]; 8] = [
+const S_BOXES: [[u64; 4]; 8] = [
     [0xe4d1_2fb8_3a6c_5907, 0x0f74_e2d1_a6cb_9538, 0x41e8_d62b_fc97_3a50, 0xfc82_4917_5b3e_a06d],
     [0xf18e_6b34_972d_c05a, 0x3d47_f28e_c01a_69b5, 0x0e7b_a4d1_58c6_932f, 0xd8a1_3f42_b67c_05e9],
     [0xa09e_63f5_1dc7_b428, 0xd709_346a_285e_cbf1, 0xd649_8f30_b12c_5ae7, 0x1ad0_6987_4fe3_b52c],
@@ -36,43 +36,43 @@ const BOXES: [[u64; 4]; 8] = [
 
 /// Computes a traditional DES hash, which has a two-digit salt.
 pub(super) fn traditional(password: &[u8], salt: &[u8]) -> PgResult<String> {
-    Ok(shown(encrypt(key_of(password), 0, number(salt), TRADITIONAL_ROUNDS)?))
+    Ok(encode_block(encrypt(password_to_key(password), 0, decode_number(salt), TRADITIONAL_ROUNDS)?))
 }
 
 /// Computes an extended DES hash, which uses the whole password and a four-digit salt.
 pub(super) fn extended(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<String> {
-    let fold = |key, part| encrypt(key, key, 0, 1).map(|block| block ^ key_of(part));
-    let key = password.chunks(8).skip(1).try_fold(key_of(password), fold)?;
-    Ok(shown(encrypt(key, 0, number(salt), rounds)?))
+    let fold = |key, part| encrypt(key, key, 0, 1).map(|block| block ^ password_to_key(part));
+    let key = password.chunks(8).skip(1).try_fold(password_to_key(password), fold)?;
+    Ok(encode_block(encrypt(key, 0, decode_number(salt), rounds)?))
 }
 
 /// Decodes a base-64 number, least significant digit first. An invalid digit counts as 0.
-pub(super) fn number(digits: &[u8]) -> u32 {
+pub(super) fn decode_number(digits: &[u8]) -> u32 {
     let value = |digit| DIGITS.iter().position(|known| known == digit).unwrap_or(0) as u32;
     digits.iter().rfold(0, |number, digit| number << 6 | value(digit))
 }
 
-fn key_of(password: &[u8]) -> u64 {
+fn password_to_key(password: &[u8]) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| password.get(at).map_or(0, |byte| byte << 1)))
 }
 
-fn shown(block: u64) -> String {
+fn encode_block(block: u64) -> String {
     (0..11).rev().map(|at| char::from(DIGITS[(u128::from(block) << 2 >> (6 * at)) as usize & 63])).collect()
 }
 
 /// Selects and permutes bits by a DES table. Positions count from 1 at the most significant of `width` bits.
-fn chosen(bits: u64, width: u8, places: &[u8]) -> u64 {
+fn permute(bits: u64, width: u8, places: &[u8]) -> u64 {
     places.iter().fold(0, |out, place| out << 1 | bits >> (width - place) & 1)
 }
 
 fn encrypt(key: u64, block: u64, salt: u32, rounds: u32) -> PgResult<u64> {
-    let key = chosen(key, 64, &KEY_CHOICE);
+    let key = permute(key, 64, &KEY_CHOICE);
     let turned = |half: u64, by: u32| (half << by | half >> (28 - by)) & 0xfff_ffff;
     let subkeys = [1, 2, 4, 6, 8, 10, 12, 14, 15, 17, 19, 21, 23, 25, 27, 28]
-        .map(|by| chosen(turned(key >> 28, by) << 28 | turned(key & 0xfff_ffff, by), 56, &SUBKEY_CHOICE));
+        .map(|by| permute(turned(key >> 28, by) << 28 | turned(key & 0xfff_ffff, by), 56, &SUBKEY_CHOICE));
     let initial: [u8; 64] =
         std::array::from_fn(|at| [58, 60, 62, 64, 57, 59, 61, 63][at / 8] - 8 * (at % 8) as u8);
-    let (mut state, swapped) = (chosen(block, 64, &initial), u64::from(salt.reverse_bits() >> 8));
+    let (mut state, swapped) = (permute(block, 64, &initial), u64::from(salt.reverse_bits() >> 8));
     for _ in 0..rounds {
         interrupts::check()?;
         let step =
@@ -88,9 +88,9 @@ fn feistel(half: u32, subkey: u64, swapped: u64) -> u64 {
     let expanded = (0..8).fold(0, |out, at| out << 6 | u64::from(half.rotate_left(4 * at + 5) & 63));
     let differing = (expanded ^ expanded >> 24) & swapped;
     let mixed = expanded ^ differing ^ differing << 24 ^ subkey;
-    let substituted = BOXES.iter().zip((0..8).rev()).fold(0, |out, (rows, at)| {
+    let substituted = S_BOXES.iter().zip((0..8).rev()).fold(0, |out, (rows, at)| {
         let six = mixed >> (6 * at) & 63;
         out << 4 | rows[(six >> 4 & 2 | six & 1) as usize] >> (60 - 4 * (six >> 1 & 15)) & 15
     });
-    chosen(substituted, 32, &PERMUTATION)
+    permute(substituted, 32, &PERMUTATION)
 }

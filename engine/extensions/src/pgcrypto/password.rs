@@ -1,7 +1,7 @@
 //! Password hashing with `crypt` and `gen_salt`: bcrypt, and the schemes based on MD5, SHA-2 and DES.
 
 use super::des_crypt::{self, DIGITS};
-use super::{failure, sha_crypt};
+use super::{pgcrypto_error, sha_crypt};
 use crate::calls::{invalid_parameter, random_bytes, scalar};
 use crate::definition::Definition;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
@@ -68,8 +68,8 @@ fn crypt(password: &[u8], salt: &str, env: &dyn Env) -> PgResult<String> {
         [b'_', ..] => {
             let setting = salt.get(..9).ok_or_else(invalid_salt)?;
             let (rounds, salt) = setting.as_bytes()[1..].split_at(4);
-            match des_crypt::number(rounds) {
-                0 => Err(failure("crypt(3) returned NULL")),
+            match des_crypt::decode_number(rounds) {
+                0 => Err(pgcrypto_error("crypt(3) returned NULL")),
                 rounds => Ok(format!("{setting}{}", des_crypt::extended(password, salt, rounds)?)),
             }
         }

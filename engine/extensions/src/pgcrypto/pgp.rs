@@ -5,7 +5,7 @@ mod options;
 mod public_key;
 
 use super::cipher::{Cipher, xor};
-use super::{bytes_of, failure, hash_named};
+use super::{bytes_of, hash_by_name, pgcrypto_error};
 use crate::calls::{call, random_bytes, scalar};
 use crate::definition::Definition;
 use miniz_oxide::{deflate, inflate};
@@ -24,7 +24,7 @@ const UNPROTECTED: u8 = 9;
 const LITERAL: u8 = 11;
 const PROTECTED: u8 = 18;
 /// The header of the modification detection code packet, which ends integrity-protected data with its SHA-1.
-const CHECK_HEADER: [u8; 2] = [0xd3, 20];
+const MDC_HEADER: [u8; 2] = [0xd3, 20];
 const MAX_INFLATED_BYTES: usize = 1 << 30;
 /// The number of seconds from 1970-01-01 to 2000-01-01.
 const EPOCH_S: i64 = 946_684_800;
@@ -45,15 +45,15 @@ pub(super) fn define(x: &mut Definition) {
     x.function("pgp_key_id(bytea) text", scalar!(|message: &[u8]| key_id(message)));
 }
 
-fn corrupt() -> PgError {
-    failure("Wrong key or corrupt data")
+fn corrupt_data_error() -> PgError {
+    pgcrypto_error("Wrong key or corrupt data")
 }
 
-fn options_of(text: Option<&Datum>) -> PgResult<Options> {
+fn parse_options(text: Option<&Datum>) -> PgResult<Options> {
     Options::parse(text.map_or(Ok(""), Datum::as_str)?)
 }
 
-fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = vec![0xc0 | tag];
     match parts.iter().map(|part| part.len()).sum::<usize>() {
         len @ ..192 => out.push(len as u8),
@@ -65,7 +65,7 @@ fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 fn take<'a>(input: &mut &'a [u8], count: usize) -> PgResult<&'a [u8]> {
-    input.split_off(..count).ok_or_else(corrupt)
+    input.split_off(..count).ok_or_else(corrupt_data_error)
 }
 
 fn take_number(input: &mut &[u8], bytes: usize) -> PgResult<usize> {
@@ -76,7 +76,7 @@ fn take_number(input: &mut &[u8], bytes: usize) -> PgResult<usize> {
 fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     let header = take(input, 1)?[0];
     if header < 0x80 {
-        return Err(corrupt());
+        return Err(corrupt_data_error());
     }
     if header < 0xc0 {
         let len = if header & 3 == 3 { input.len() } else { take_number(input, 1 << (header & 3))? };
@@ -98,7 +98,7 @@ fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
 }
 
 /// Encrypts or decrypts `input` in cipher feedback (CFB) mode. An empty `iv` means all zeros.
-fn feedback(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
+fn cfb(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
     let size = cipher.block_bytes();
     let (mut out, mut register) = (input.to_vec(), vec![0; size]);
     xor(&mut register, iv);
@@ -110,18 +110,18 @@ fn feedback(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec
     out
 }
 
-fn hashed_bytes(coded: u8) -> usize {
+fn decode_s2k_count(coded: u8) -> usize {
     (16 + usize::from(coded & 15)) << ((coded >> 4) + 6)
 }
 
 /// Reads a string-to-key (S2K) specifier and uses it to derive a key from `password`.
-fn take_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec<u8>> {
-    let &[mode @ (0 | 1 | 3), digest] = take(input, 2)? else { return Err(corrupt()) };
+fn derive_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec<u8>> {
+    let &[mode @ (0 | 1 | 3), digest] = take(input, 2)? else { return Err(corrupt_data_error()) };
     let digest = DIGESTS.iter().find(|known| known.0 == digest);
-    let hash = hash_named(digest.ok_or_else(|| failure("Unsupported digest algorithm"))?.1)?;
+    let hash = hash_by_name(digest.ok_or_else(|| pgcrypto_error("Unsupported digest algorithm"))?.1)?;
     let mut hashed = [take(input, if mode == 0 { 0 } else { 8 })?, password.as_bytes()].concat();
     if mode == 3 {
-        let count = hashed_bytes(take(input, 1)?[0]).max(hashed.len());
+        let count = decode_s2k_count(take(input, 1)?[0]).max(hashed.len());
         hashed = hashed.repeat(count.div_ceil(hashed.len()));
         hashed.truncate(count);
     }
@@ -135,47 +135,49 @@ fn take_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec
 }
 
 /// Starts a password-encrypted message. Returns its session key packet and the cipher for its data.
-fn new_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
-    let outer = options.s2k_cipher.filter(|_| options.session_key).unwrap_or(options.cipher);
+fn new_password_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
+    let outer = options.s2k_cipher.filter(|_| options.uses_session_key).unwrap_or(options.cipher);
     let mut body = vec![4, outer.number, options.s2k_mode, options.s2k_digest];
     if options.s2k_mode != 0 {
         body.extend(random_bytes::<8>()?);
     }
     if options.s2k_mode == 3 {
-        body.push((0..u8::MAX).find(|coded| hashed_bytes(*coded) >= options.s2k_count).unwrap_or(u8::MAX));
+        body.push(
+            (0..u8::MAX).find(|coded| decode_s2k_count(*coded) >= options.s2k_count).unwrap_or(u8::MAX),
+        );
     }
-    let mut cipher = (outer.keyed)(&take_key(&mut &body[2..], password, outer.key_bytes)?);
-    if options.session_key {
+    let mut cipher = (outer.with_key)(&derive_key(&mut &body[2..], password, outer.key_bytes)?);
+    if options.uses_session_key {
         let key = &random_bytes::<32>()?[..options.cipher.key_bytes];
-        body.extend(feedback(&*cipher, &[], &[&[options.cipher.number], key].concat(), true));
-        cipher = (options.cipher.keyed)(key);
+        body.extend(cfb(&*cipher, &[], &[&[options.cipher.number], key].concat(), true));
+        cipher = (options.cipher.with_key)(key);
     }
-    Ok((packet(SESSION_KEY, &[&body]), cipher))
+    Ok((encode_packet(SESSION_KEY, &[&body]), cipher))
 }
 
 /// Starts a message encrypted to a public key. Returns its session key packet and the cipher for its data.
 fn new_public_session(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let session_key = &random_bytes::<32>()?[..options.cipher.key_bytes];
-    let body = Key::of(key)?.seal(options.cipher, session_key)?;
-    Ok((packet(PUBLIC_SESSION_KEY, &[&body]), (options.cipher.keyed)(session_key)))
+    let body = Key::parse(key)?.encrypt_session_key(options.cipher, session_key)?;
+    Ok((encode_packet(PUBLIC_SESSION_KEY, &[&body]), (options.cipher.with_key)(session_key)))
 }
 
 /// Returns the cipher for a message's data, given the body of its session key packet and the password.
 fn open_session(mut body: &[u8], password: &str, found: &mut Options) -> PgResult<Box<dyn Cipher>> {
-    let &[4, number] = take(&mut body, 2)? else { return Err(corrupt()) };
-    let (outer, specifier) = (Algorithm::numbered(number)?, body);
-    let cipher = (outer.keyed)(&take_key(&mut body, password, outer.key_bytes)?);
+    let &[4, number] = take(&mut body, 2)? else { return Err(corrupt_data_error()) };
+    let (outer, specifier) = (Algorithm::by_number(number)?, body);
+    let cipher = (outer.with_key)(&derive_key(&mut body, password, outer.key_bytes)?);
     (found.cipher, found.s2k_mode, found.s2k_digest) = (outer, specifier[0], specifier[1]);
-    found.s2k_count = if found.s2k_mode == 3 { hashed_bytes(specifier[10]) } else { 0 };
-    let session = feedback(&*cipher, &[], body, false);
+    found.s2k_count = if found.s2k_mode == 3 { decode_s2k_count(specifier[10]) } else { 0 };
+    let session = cfb(&*cipher, &[], body, false);
     let Some((number, key)) = session.split_first() else { return Ok(cipher) };
-    let inner = Algorithm::numbered(*number).ok().filter(|inner| inner.key_bytes == key.len());
-    (found.cipher, found.session_key) = (inner.ok_or_else(corrupt)?, true);
-    Ok((found.cipher.keyed)(key))
+    let inner = Algorithm::by_number(*number).ok().filter(|inner| inner.key_bytes == key.len());
+    (found.cipher, found.uses_session_key) = (inner.ok_or_else(corrupt_data_error)?, true);
+    Ok((found.cipher.with_key)(key))
 }
 
 fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let options = options_of(args.get(2))?;
+    let options = parse_options(args.get(2))?;
     let text_format = if options.unicode { b'u' } else { b't' };
     let (format, data) = match arg::<&Datum>(args, 0)? {
         Datum::Text(text) if options.convert_crlf => (text_format, &Datum::text(text.replace('\n', "\r\n"))),
@@ -183,31 +185,31 @@ fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         bytes => (b'b', bytes),
     };
     let now_s = (ctx.env.clock_timestamp_us() / 1_000_000 + EPOCH_S) as u32;
-    let literal = packet(LITERAL, &[&[format, 0], &now_s.to_be_bytes(), bytes_of(data)?]);
+    let literal = encode_packet(LITERAL, &[&[format, 0], &now_s.to_be_bytes(), bytes_of(data)?]);
     let content = match (options.compression, options.compression_level) {
         (0, _) | (_, 0) => literal,
-        (1, level) => packet(COMPRESSED, &[&[1], &deflate::compress_to_vec(&literal, level)]),
-        (_, level) => packet(COMPRESSED, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)]),
+        (1, level) => encode_packet(COMPRESSED, &[&[1], &deflate::compress_to_vec(&literal, level)]),
+        (_, level) => encode_packet(COMPRESSED, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)]),
     };
     let (session, cipher) = match arg::<&Datum>(args, 1)? {
-        Datum::Text(password) => new_session(password, &options)?,
+        Datum::Text(password) => new_password_session(password, &options)?,
         key => new_public_session(key.as_bytes()?, &options)?,
     };
     let random = &random_bytes::<16>()?[..cipher.block_bytes()];
     let prefix = [random, &random[random.len() - 2..]].concat();
     let data = if options.is_unprotected {
-        let prefix = feedback(&*cipher, &[], &prefix, true);
-        packet(UNPROTECTED, &[&prefix, &feedback(&*cipher, &prefix[2..], &content, true)])
+        let prefix = cfb(&*cipher, &[], &prefix, true);
+        encode_packet(UNPROTECTED, &[&prefix, &cfb(&*cipher, &prefix[2..], &content, true)])
     } else {
-        let mut plain = [&prefix[..], &content, &CHECK_HEADER].concat();
+        let mut plain = [&prefix[..], &content, &MDC_HEADER].concat();
         plain.extend(Sha1::digest(&plain));
-        packet(PROTECTED, &[&[1], &feedback(&*cipher, &[], &plain, true)])
+        encode_packet(PROTECTED, &[&[1], &cfb(&*cipher, &[], &plain, true)])
     };
     [session, data].concat().into_datum()
 }
 
 /// Reads the next packet, skipping marker packets.
-fn take_unmarked(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
+fn take_packet_skipping_markers(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     loop {
         let packet = take_packet(message)?;
         if packet.0 != MARKER {
@@ -218,29 +220,28 @@ fn take_unmarked(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
 
 /// Decrypts a data packet and returns the packets inside it. Integrity-protected data is only returned after its check
 /// has passed.
-fn content(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>> {
+fn decrypt_packet(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>> {
     let prefix_bytes = cipher.block_bytes() + 2;
     match (tag, &body[..]) {
         (PROTECTED, [1, body @ ..]) => {
-            let plain = feedback(cipher, &[], body, false);
-            let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt)?;
+            let plain = cfb(cipher, &[], body, false);
+            let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt_data_error)?;
             if Sha1::digest(checked).iter().zip(check).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
-                return Err(corrupt());
+                return Err(corrupt_data_error());
             }
-            let content = checked.strip_suffix(&CHECK_HEADER).and_then(|content| content.get(prefix_bytes..));
-            content.map(Vec::from).ok_or_else(corrupt)
+            let content = checked.strip_suffix(&MDC_HEADER).and_then(|content| content.get(prefix_bytes..));
+            content.map(Vec::from).ok_or_else(corrupt_data_error)
         }
         (UNPROTECTED, mut body) => {
             let prefix = take(&mut body, prefix_bytes)?;
-            let (random, content) =
-                (feedback(cipher, &[], prefix, false), feedback(cipher, &prefix[2..], body, false));
+            let (random, content) = (cfb(cipher, &[], prefix, false), cfb(cipher, &prefix[2..], body, false));
             if random.ends_with(&random[prefix_bytes - 4..prefix_bytes - 2]) {
                 Ok(content)
             } else {
-                Err(corrupt())
+                Err(corrupt_data_error())
             }
         }
-        _ => Err(corrupt()),
+        _ => Err(corrupt_data_error()),
     }
 }
 
@@ -248,61 +249,65 @@ fn content(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>>
 /// data.
 fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<u8>)> {
     let (mut message, secret): (&[u8], &Datum) = (arg(args, 0)?, arg(args, 1)?);
-    let options = options_of(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;
+    let options = parse_options(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;
     let mut found = Options::parse("")?;
-    let cipher = match (take_unmarked(&mut message)?, secret) {
+    let cipher = match (take_packet_skipping_markers(&mut message)?, secret) {
         ((SESSION_KEY, session), Datum::Text(password)) => open_session(&session, password, &mut found)?,
         ((PUBLIC_SESSION_KEY, session), Datum::Bytea(key)) => {
             let password = args.get(2).map(Datum::as_str).transpose()?;
-            let (algorithm, key) = Key::of(key)?.open(&session, password)?;
+            let (algorithm, key) = Key::parse(key)?.decrypt_session_key(&session, password)?;
             found.cipher = algorithm;
-            (algorithm.keyed)(&key)
+            (algorithm.with_key)(&key)
         }
-        _ => return Err(corrupt()),
+        _ => return Err(corrupt_data_error()),
     };
-    let data =
-        take_packet(&mut message).and_then(|data| message.is_empty().then_some(data).ok_or_else(corrupt))?;
+    let data = take_packet(&mut message)
+        .and_then(|data| message.is_empty().then_some(data).ok_or_else(corrupt_data_error))?;
     found.is_unprotected = data.0 == UNPROTECTED;
-    let mut inner = take_packet(&mut &content(&*cipher, data)?[..])?;
+    let mut inner = take_packet(&mut &decrypt_packet(&*cipher, data)?[..])?;
     if inner.0 == COMPRESSED {
         found.compression = inner.1.first().copied().unwrap_or(0);
-        inner = take_packet(&mut &inflated(&inner.1)?[..])?;
+        inner = take_packet(&mut &decompress(&inner.1)?[..])?;
     }
-    let (LITERAL, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else { return Err(corrupt()) };
+    let (LITERAL, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else {
+        return Err(corrupt_data_error());
+    };
     found.unicode = *format == b'u';
-    options.surprises(&found).for_each(|text| {
+    options.mismatches(&found).for_each(|text| {
         ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, text))
     });
-    Ok((options, *format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt)?.to_vec()))
+    Ok((options, *format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt_data_error)?.to_vec()))
 }
 
 fn decrypt_bytes(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     decrypt(ctx, args)?.2.into_datum()
 }
 
-fn inflated(body: &[u8]) -> PgResult<Vec<u8>> {
+fn decompress(body: &[u8]) -> PgResult<Vec<u8>> {
     let inflated = match body {
         [0, data @ ..] => Ok(data.to_vec()),
         [1, data @ ..] => inflate::decompress_to_vec_with_limit(data, MAX_INFLATED_BYTES),
         [2, data @ ..] => inflate::decompress_to_vec_zlib_with_limit(data, MAX_INFLATED_BYTES),
-        _ => return Err(failure("Unsupported compression algorithm")),
+        _ => return Err(pgcrypto_error("Unsupported compression algorithm")),
     };
-    inflated.map_err(|_| corrupt())
+    inflated.map_err(|_| corrupt_data_error())
 }
 
 fn decrypt_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (options, b't' | b'u', bytes) = decrypt(ctx, args)? else { return Err(failure("Not text data")) };
+    let (options, b't' | b'u', bytes) = decrypt(ctx, args)? else {
+        return Err(pgcrypto_error("Not text data"));
+    };
     let text = call(ctx, "pg_convert_from", &[bytes.into_datum()?, Datum::text("UTF8")])?;
     if options.convert_crlf { text.as_str()?.replace("\r\n", "\n").into_datum() } else { Ok(text) }
 }
 
 fn key_id(message: &[u8]) -> PgResult<String> {
-    match take_unmarked(&mut &*message)? {
+    match take_packet_skipping_markers(&mut &*message)? {
         (SESSION_KEY, _) => Ok("SYMKEY".into()),
         (PUBLIC_SESSION_KEY, body) => match take_number(&mut body.get(1..).unwrap_or_default(), 8)? {
             0 => Ok("ANYKEY".into()),
             id => Ok(format!("{id:016X}")),
         },
-        _ => Key::of(message).map(|key| format!("{:016X}", u64::from_be_bytes(key.id))),
+        _ => Key::parse(message).map(|key| format!("{:016X}", u64::from_be_bytes(key.id))),
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn crypt(password: &[u8], setting: &str, env: &dyn Env) -> PgResult<S
         return Err(invalid_parameter(format!("invalid character in salt string: \"{wrong}\"")));
     }
     let digits = match scheme {
-        "$5$" => printed(&hash::<Sha256>(password, salt.as_bytes(), rounds)?, 2),
-        _ => printed(&hash::<Sha512>(password, salt.as_bytes(), rounds)?, 1),
+        "$5$" => encode_hash(&hash::<Sha256>(password, salt.as_bytes(), rounds)?, 2),
+        _ => encode_hash(&hash::<Sha512>(password, salt.as_bytes(), rounds)?, 1),
     };
     Ok(format!("{text}{salt}${digits}"))
 }
@@ -66,7 +66,7 @@ fn digest<'a, D: Digest>(parts: impl IntoIterator<Item = &'a [u8]>) -> PgResult<
 
 /// Encodes a hash in base 64, in groups of three bytes. Each group takes one byte from each third of the hash, rotated
 /// by `turn` more than the previous group, and is written least significant digit first.
-fn printed(hash: &[u8], turn: usize) -> String {
+fn encode_hash(hash: &[u8], turn: usize) -> String {
     let third = hash.len() / 3;
     let groups =
         (0..third).map(|at| Vec::from_iter((0..3).map(|part| hash[at + third * ((part + at * turn) % 3)])));

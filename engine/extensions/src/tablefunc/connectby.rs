@@ -1,6 +1,6 @@
 //! `connectby`: a depth-first traversal of the descendants of a row in a self-referencing table.
 
-use super::{result_columns, result_row, select, wrong_result};
+use super::{invalid_return_type_error, result_columns, result_row, select};
 use crate::calls::rows;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
@@ -47,10 +47,10 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
 
 fn check_keys(ctx: &CallContext<'_>, declared: Oid, found: &[Oid]) -> PgResult<()> {
     if found.len() != 2 {
-        return Err(wrong_result("Query must return at least two columns."));
+        return Err(invalid_return_type_error("Query must return at least two columns."));
     }
     match ["key", "parent key"].into_iter().zip(found).find(|(_, found)| **found != declared) {
-        Some((field, found)) => Err(wrong_result(format!(
+        Some((field, found)) => Err(invalid_return_type_error(format!(
             "SQL {field} field type {} does not match return {field} field type {}.",
             ctx.env.format_type(declared, None)?,
             ctx.env.format_type(*found, None)?
@@ -64,14 +64,16 @@ fn check_columns(desc: &TupleDesc, has_path: bool, is_ordered: bool) -> PgResult
     let expected =
         [key, key, Some(types::INT4), has_path.then_some(types::TEXT), is_ordered.then_some(types::INT4)];
     if desc.len() != expected.iter().flatten().count() {
-        return Err(wrong_result("Query-specified return tuple has wrong number of columns."));
+        return Err(invalid_return_type_error("Query-specified return tuple has wrong number of columns."));
     }
     if desc.attrs.get(1).map(|column| column.type_oid) != key {
-        return Err(wrong_result("First two columns must be the same type."));
+        return Err(invalid_return_type_error("First two columns must be the same type."));
     }
     match desc.attrs.iter().zip(expected.into_iter().flatten()).find(|(column, oid)| column.type_oid != *oid)
     {
-        Some((column, _)) => Err(wrong_result(format!("Column \"{}\" has the wrong type.", column.name))),
+        Some((column, _)) => {
+            Err(invalid_return_type_error(format!("Column \"{}\" has the wrong type.", column.name)))
+        }
         None => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
 //! Arithmetic and aggregates of `vector` and `halfvec`.
 
-use super::distance::{Components, check_alike};
-use super::value::{Dense, check_expected, invalid};
+use super::distance::{Components, check_same_dimensions};
+use super::value::{Dense, check_typmod_dimensions, data_exception};
 use crate::calls::{array, scalar, without_nulls};
 use crate::definition::{Aggregate, Definition};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,10 +16,11 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     };
     let binary = |operation| format!("{name}_{operation}({name}, {name}) {name}");
     x.function(&binary("add"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.pairwise(&b, |a, b| a + b)))
-        .commuting("+", "+");
+        .operator_with_commutator("+", "+");
     x.function(&binary("sub"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.pairwise(&b, |a, b| a - b)))
         .operator("-");
-    x.function(&binary("mul"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.multiply(&b))).commuting("*", "*");
+    x.function(&binary("mul"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.multiply(&b)))
+        .operator_with_commutator("*", "*");
     x.function(
         &binary("concat"),
         scalar!(|a: Dense<HALF>, b: Dense<HALF>| Dense::<HALF>([a.0, b.0].concat())),
@@ -27,9 +28,8 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     .operator("||");
     x.function(
         &format!("{name}_spherical_distance({name}, {name}) float8"),
-        scalar!(
-            |a: Dense<HALF>, b: Dense<HALF>| a.product(&b)?.clamp(-1.0, 1.0).acos() / std::f64::consts::PI
-        ),
+        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.inner_product(&b)?.clamp(-1.0, 1.0).acos()
+            / std::f64::consts::PI),
     );
     x.function(&format!("vector_dims({name}) int4"), scalar!(|v: Dense<HALF>| v.0.len() as i32));
     x.function(&format!("{length}({name}) float8"), scalar!(|v: Dense<HALF>| v.norm()));
@@ -37,7 +37,7 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     x.function(&format!("binary_quantize({name}) bit"), scalar!(|v: Dense<HALF>| quantize(&v.0)));
     x.function(
         &format!("subvector({name}, int4, int4) {name}"),
-        scalar!(|v: Dense<HALF>, start: i32, count: i32| v.part(start.into(), count.into())),
+        scalar!(|v: Dense<HALF>, start: i32, count: i32| v.subvector(start.into(), count.into())),
     );
     x.function(
         &format!("{accum}(float8[], {name}) float8[]"),
@@ -53,9 +53,12 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     );
     x.aggregate(
         &format!("avg({name}) {name}"),
-        Aggregate { transition: accum, last: Some(avg), initial: Some("{0}") },
+        Aggregate { transition: accum, final_function: Some(avg), initial: Some("{0}") },
     );
-    x.aggregate(&format!("sum({name}) {name}"), Aggregate { transition: add, last: None, initial: None });
+    x.aggregate(
+        &format!("sum({name}) {name}"),
+        Aggregate { transition: add, final_function: None, initial: None },
+    );
 }
 
 fn out_of_range(how: &str) -> PgError {
@@ -64,7 +67,7 @@ fn out_of_range(how: &str) -> PgError {
 
 impl<const HALF: bool> Dense<HALF> {
     fn pairwise(&self, other: &Self, operation: impl Fn(f32, f32) -> f32) -> PgResult<Self> {
-        check_alike(Self::NAME, self.0.len(), other.0.len())?;
+        check_same_dimensions(Self::NAME, self.0.len(), other.0.len())?;
         let result: Vec<f32> = self.0.iter().zip(&other.0).map(|(a, b)| operation(*a, *b)).collect();
         if result.iter().all(|number| number.abs() < Self::OVERFLOW) {
             Ok(Dense(result))
@@ -93,7 +96,7 @@ impl<const HALF: bool> Dense<HALF> {
         Dense(self.0.iter().map(scaled).collect())
     }
 
-    fn part(&self, start: i64, count: i64) -> Self {
+    fn subvector(&self, start: i64, count: i64) -> Self {
         let inside = (1..).zip(&self.0).filter(|(at, _)| (start..start + count).contains(at));
         Dense(inside.map(|(_, number)| *number).collect())
     }
@@ -108,7 +111,8 @@ pub(super) fn quantize(numbers: &[f32]) -> BitString {
 
 /// Splits the transition state of `avg` into its parts: the number of vectors, and their component-wise sum.
 fn count_and_sums(state: &ArrayValue) -> PgResult<(f64, Vec<f64>)> {
-    let (count, sums) = without_nulls(state)?.split_first().ok_or_else(|| invalid("expected state array"))?;
+    let (count, sums) =
+        without_nulls(state)?.split_first().ok_or_else(|| data_exception("expected state array"))?;
     Ok((count.as_float8()?, sums.iter().map(Datum::as_float8).collect::<PgResult<_>>()?))
 }
 
@@ -118,7 +122,7 @@ fn accumulate<T: Copy + Into<f64>>(state: &ArrayValue, more: f64, numbers: &[T])
     if sums.is_empty() {
         sums.resize(numbers.len(), -0.0);
     }
-    check_expected(sums.len() as i32, numbers.len())?;
+    check_typmod_dimensions(sums.len() as i32, numbers.len())?;
     let sums = sums.iter().zip(numbers).map(|(sum, number)| sum + T::into(*number));
     array(types::FLOAT8, [count + more].into_iter().chain(sums))
 }

@@ -2,7 +2,7 @@
 //! identical.
 
 use super::half;
-use super::value::invalid;
+use super::value::data_exception;
 use crate::calls::scalar;
 use crate::definition::Definition;
 use redoubt_error::PgResult;
@@ -25,35 +25,39 @@ pub(super) trait Components {
         self.sum(other, |a, b| (a - b).abs())
     }
 
-    fn product(&self, other: &Self) -> PgResult<f64> {
+    fn inner_product(&self, other: &Self) -> PgResult<f64> {
         self.sum(other, |a, b| a * b)
     }
 
     fn cosine(&self, other: &Self) -> PgResult<f64> {
         Ok(1.0
-            - (self.product(other)? / (self.product(self)? * other.product(other)?).sqrt()).clamp(-1.0, 1.0))
+            - (self.inner_product(other)? / (self.inner_product(self)? * other.inner_product(other)?).sqrt())
+                .clamp(-1.0, 1.0))
     }
 }
 
 pub(super) fn define<V: Components + for<'a> FromDatum<'a>>(x: &mut Definition, name: &str) {
     let over = format!("({name}, {name}) float8");
-    x.function(&format!("l2_distance{over}"), scalar!(|a: V, b: V| a.l2(&b))).commuting("<->", "<->");
+    x.function(&format!("l2_distance{over}"), scalar!(|a: V, b: V| a.l2(&b)))
+        .operator_with_commutator("<->", "<->");
     x.function(&format!("{name}_l2_squared_distance{over}"), scalar!(|a: V, b: V| a.l2_squared(&b)));
-    x.function(&format!("inner_product{over}"), scalar!(|a: V, b: V| a.product(&b)));
-    x.function(&format!("{name}_negative_inner_product{over}"), scalar!(|a: V, b: V| -a.product(&b)?))
-        .commuting("<#>", "<#>");
-    x.function(&format!("cosine_distance{over}"), scalar!(|a: V, b: V| a.cosine(&b))).commuting("<=>", "<=>");
-    x.function(&format!("l1_distance{over}"), scalar!(|a: V, b: V| a.l1(&b))).commuting("<+>", "<+>");
+    x.function(&format!("inner_product{over}"), scalar!(|a: V, b: V| a.inner_product(&b)));
+    x.function(&format!("{name}_negative_inner_product{over}"), scalar!(|a: V, b: V| -a.inner_product(&b)?))
+        .operator_with_commutator("<#>", "<#>");
+    x.function(&format!("cosine_distance{over}"), scalar!(|a: V, b: V| a.cosine(&b)))
+        .operator_with_commutator("<=>", "<=>");
+    x.function(&format!("l1_distance{over}"), scalar!(|a: V, b: V| a.l1(&b)))
+        .operator_with_commutator("<+>", "<+>");
 }
 
-pub(super) fn check_alike(name: &str, a: usize, b: usize) -> PgResult<()> {
-    if a == b { Ok(()) } else { Err(invalid(format!("different {name} dimensions {a} and {b}"))) }
+pub(super) fn check_same_dimensions(name: &str, a: usize, b: usize) -> PgResult<()> {
+    if a == b { Ok(()) } else { Err(data_exception(format!("different {name} dimensions {a} and {b}"))) }
 }
 
 /// Sums `term` over two dense vectors, using separate lanes so that the compiler can vectorise the loop.
 pub(super) fn dense_sum<T: Copy>(name: &str, a: &[T], b: &[T], term: impl Fn(T, T) -> f32) -> PgResult<f64> {
     const LANES: usize = 16;
-    check_alike(name, a.len(), b.len())?;
+    check_same_dimensions(name, a.len(), b.len())?;
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let add = |lanes: [f32; LANES], (a, b): (&[T; LANES], &[T; LANES])| {
         std::array::from_fn(|at| lanes[at] + term(a[at], b[at]))
@@ -98,7 +102,7 @@ impl Bits<'_> {
 
     fn count(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> PgResult<f64> {
         if self.0 != other.0 {
-            return Err(invalid(format!("different bit lengths {} and {}", self.0, other.0)));
+            return Err(data_exception(format!("different bit lengths {} and {}", self.0, other.0)));
         }
         let ((a, a_rest), (b, b_rest)) = (self.1.as_chunks(), other.1.as_chunks());
         let words = a.iter().zip(b).map(|(a, b)| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b)));

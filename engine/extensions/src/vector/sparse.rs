@@ -5,10 +5,10 @@
 //! `vector`'s key. The position code is the complement of `i` for a positive component at index `i`, `2i + 1` for a
 //! negative one, and twice the number of dimensions for the terminator.
 
-use super::distance::{Components, check_alike};
+use super::distance::{Components, check_same_dimensions};
 use super::value::{
-    Dense, Limit, check_expected, check_finite, from_ordered, invalid, malformed, ordered, out_of_range,
-    parse_number,
+    Dense, DimensionLimit, check_finite, check_typmod_dimensions, data_exception, from_sortable_bits,
+    invalid_syntax_error, out_of_range, parse_number, to_sortable_bits,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
@@ -16,7 +16,7 @@ use redoubt_functions::{Datum, Env, PlainEnv, io, types};
 use std::num::IntErrorKind;
 
 pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
-pub(super) const LIMIT: Limit = Limit { name: NAME, dimensions: 1_000_000_000 };
+pub(super) const LIMIT: DimensionLimit = DimensionLimit { name: NAME, dimensions: 1_000_000_000 };
 const NAME: &str = "sparsevec";
 const MAX_ELEMENTS: usize = 16000;
 const MAX_INDEXED_ELEMENTS: usize = 1000;
@@ -30,16 +30,18 @@ impl Sparse {
     /// Builds a vector from elements in ascending order of their 0-based index. Zeros are omitted.
     fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<Sparse> {
         LIMIT.check(dimensions.max(0) as usize)?;
-        let item = |place: u32, number| ((u64::from(place) << 32) | u64::from(ordered(number))).to_be_bytes();
+        let item = |place: u32, number| {
+            ((u64::from(place) << 32) | u64::from(to_sortable_bits(number))).to_be_bytes()
+        };
         let (mut items, mut last) = (Vec::new(), -1);
         for (index, number) in elements.into_iter().filter(|(_, number)| *number != 0.0) {
             check_finite(NAME, number)?;
             if !(0..dimensions).contains(&index) {
-                return Err(invalid("sparsevec index out of bounds"));
+                return Err(data_exception("sparsevec index out of bounds"));
             }
             if index <= last {
                 let rule = if index < last { "be in ascending order" } else { "not contain duplicates" };
-                return Err(invalid(format!("sparsevec indices must {rule}")));
+                return Err(data_exception(format!("sparsevec indices must {rule}")));
             }
             last = index;
             items.push(item(
@@ -52,7 +54,7 @@ impl Sparse {
         Ok(Sparse(items))
     }
 
-    pub(super) fn of_dense(numbers: Vec<f32>) -> PgResult<Sparse> {
+    pub(super) fn from_dense(numbers: Vec<f32>) -> PgResult<Sparse> {
         Sparse::new(numbers.len() as i64, (0..).zip(numbers))
     }
 
@@ -60,13 +62,13 @@ impl Sparse {
         Dense::<HALF>::LIMIT.check(dimensions(&self.0))?;
         let mut numbers = vec![0.0; dimensions(&self.0)];
         for (index, number) in self.elements() {
-            *numbers.get_mut(index as usize).ok_or_else(crate::calls::damaged)? = number;
+            *numbers.get_mut(index as usize).ok_or_else(crate::calls::corrupt_value_error)? = number;
         }
         Ok(Dense(numbers))
     }
 
     pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
-        check_expected(typmod, dimensions(&self.0))?;
+        check_typmod_dimensions(typmod, dimensions(&self.0))?;
         Datum::extension(self.0.as_flattened(), &[])
     }
 
@@ -82,27 +84,28 @@ impl Sparse {
     }
 
     fn elements(&self) -> impl ExactSizeIterator<Item = (u32, f32)> {
-        self.0[..self.0.len().saturating_sub(1)].iter().map(element)
+        self.0[..self.0.len().saturating_sub(1)].iter().map(decode_item)
     }
 }
 
 /// Decodes an item into its index and value. The terminator decodes as a 0 just past the last dimension.
-fn element(item: &Item) -> (u32, f32) {
+fn decode_item(item: &Item) -> (u32, f32) {
     let item = u64::from_be_bytes(*item);
     let place = (item >> 32) as u32;
-    (if place >> 31 == 1 { !place } else { place / 2 }, f32::from_bits(from_ordered(item as u32)))
+    (if place >> 31 == 1 { !place } else { place / 2 }, f32::from_bits(from_sortable_bits(item as u32)))
 }
 
 fn dimensions(items: &[Item]) -> usize {
-    items.last().map_or(0, |end| element(end).0 as usize)
+    items.last().map_or(0, |end| decode_item(end).0 as usize)
 }
 
 impl Components for [Item] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
-        check_alike(NAME, dimensions(self), dimensions(other))?;
+        check_same_dimensions(NAME, dimensions(self), dimensions(other))?;
         // Both vectors have the same terminator, so neither runs out of items before the other.
         let (mut left, mut right, mut sum) = (0, 0, 0.0_f32);
-        while let (Some((i, a)), Some((j, b))) = (self.get(left).map(element), other.get(right).map(element))
+        while let (Some((i, a)), Some((j, b))) =
+            (self.get(left).map(decode_item), other.get(right).map(decode_item))
         {
             sum += term(if i <= j { a } else { 0.0 }, if j <= i { b } else { 0.0 });
             left += usize::from(i <= j);
@@ -144,7 +147,7 @@ fn check_elements(count: usize, most: usize, purpose: &str) -> PgResult<()> {
 
 /// Parses `{index:number,...}/dimensions`, where the indices are 1-based and may be in any order.
 fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
-    let malformed = || malformed(NAME, text);
+    let malformed = || invalid_syntax_error(NAME, text);
     // Clamp integers that overflow. They are rejected later as out of bounds.
     let integer = |word: &str| match word.trim_ascii().parse::<i32>() {
         Ok(number) => Ok(i64::from(number)),
@@ -192,16 +195,16 @@ fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let (dimensions, count, unused) = (reader.i32()?, reader.i32()?, reader.i32()?);
-    let count =
-        usize::try_from(count).map_err(|_| invalid("sparsevec cannot have negative number of elements"))?;
+    let count = usize::try_from(count)
+        .map_err(|_| data_exception("sparsevec cannot have negative number of elements"))?;
     check_elements(count, MAX_ELEMENTS, "")?;
     if unused != 0 {
-        return Err(invalid(format!("expected unused to be 0, not {unused}")));
+        return Err(data_exception(format!("expected unused to be 0, not {unused}")));
     }
     let indices: Vec<i64> = (0..count).map(|_| reader.i32().map(i64::from)).collect::<PgResult<_>>()?;
     let numbers: Vec<f32> = (0..count).map(|_| reader.u32().map(f32::from_bits)).collect::<PgResult<_>>()?;
     if numbers.contains(&0.0) {
-        return Err(invalid("binary representation of sparsevec cannot contain zero values"));
+        return Err(data_exception("binary representation of sparsevec cannot contain zero values"));
     }
     reader.finish()?;
     Sparse::new(dimensions.into(), indices.into_iter().zip(numbers))?.with_modifier(typmod)

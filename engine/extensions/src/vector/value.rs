@@ -5,7 +5,7 @@
 
 use super::distance::{Components, dense_sum};
 use super::half;
-use crate::calls::damaged;
+use crate::calls::corrupt_value_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, PlainEnv, io, types};
@@ -19,29 +19,29 @@ pub(super) type HalfVector = Dense<true>;
 
 /// A vector type's name and its maximum number of dimensions.
 #[derive(Clone, Copy)]
-pub(super) struct Limit {
+pub(super) struct DimensionLimit {
     pub name: &'static str,
     pub dimensions: usize,
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> PgError {
+pub(super) fn data_exception(message: impl Into<String>) -> PgError {
     PgError::new(code::DATA_EXCEPTION, message)
 }
 
-pub(super) fn check_expected(typmod: i32, dimensions: usize) -> PgResult<()> {
+pub(super) fn check_typmod_dimensions(typmod: i32, dimensions: usize) -> PgResult<()> {
     match usize::try_from(typmod) {
         Ok(expected) if expected != dimensions => {
-            Err(invalid(format!("expected {expected} dimensions, not {dimensions}")))
+            Err(data_exception(format!("expected {expected} dimensions, not {dimensions}")))
         }
         _ => Ok(()),
     }
 }
 
-impl Limit {
+impl DimensionLimit {
     pub(super) fn check(self, count: usize) -> PgResult<()> {
-        let Limit { name, dimensions } = self;
+        let DimensionLimit { name, dimensions } = self;
         match count {
-            0 => Err(invalid(format!("{name} must have at least 1 dimension"))),
+            0 => Err(data_exception(format!("{name} must have at least 1 dimension"))),
             _ if count <= dimensions => Ok(()),
             _ => Err(PgError::new(
                 code::PROGRAM_LIMIT_EXCEEDED,
@@ -56,10 +56,10 @@ pub(super) fn check_finite(name: &str, number: f32) -> PgResult<()> {
         return Ok(());
     }
     let what = if number.is_nan() { "NaN" } else { "infinite value" };
-    Err(invalid(format!("{what} not allowed in {name}")))
+    Err(data_exception(format!("{what} not allowed in {name}")))
 }
 
-pub(super) fn malformed(name: &str, text: &str) -> PgError {
+pub(super) fn invalid_syntax_error(name: &str, text: &str) -> PgError {
     PgError::new(
         code::INVALID_TEXT_REPRESENTATION,
         format!("invalid input syntax for type {name}: \"{text}\""),
@@ -81,17 +81,17 @@ pub(super) fn parse_number(name: &str, word: &str, overflow: f32) -> PgResult<Op
 }
 
 /// Maps the bits of a float to an integer that sorts in numeric order.
-pub(super) fn ordered(bits: u32) -> u32 {
+pub(super) fn to_sortable_bits(bits: u32) -> u32 {
     if bits > SIGN { !bits } else { bits | SIGN }
 }
 
-pub(super) fn from_ordered(bits: u32) -> u32 {
+pub(super) fn from_sortable_bits(bits: u32) -> u32 {
     if bits < SIGN { !bits } else { bits ^ SIGN }
 }
 
 impl<const HALF: bool> Dense<HALF> {
     pub(super) const NAME: &'static str = if HALF { "halfvec" } else { "vector" };
-    pub(super) const LIMIT: Limit = Limit { name: Self::NAME, dimensions: 16000 };
+    pub(super) const LIMIT: DimensionLimit = DimensionLimit { name: Self::NAME, dimensions: 16000 };
     /// The smallest magnitude that is too large for a component.
     pub(super) const OVERFLOW: f32 = if HALF { half::OVERFLOW } else { f32::INFINITY };
     pub(super) const IO: TypeIo =
@@ -105,7 +105,7 @@ impl<const HALF: bool> Dense<HALF> {
 
     pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
         Self::LIMIT.check(self.0.len())?;
-        check_expected(typmod, self.0.len())?;
+        check_typmod_dimensions(typmod, self.0.len())?;
         let (mut key, mut negative_zeros) =
             (Vec::with_capacity(self.0.len() * Self::NUMBER_BYTES), Vec::new());
         for (at, number) in (0_u16..).zip(self.0) {
@@ -118,7 +118,7 @@ impl<const HALF: bool> Dense<HALF> {
             if bits == SIGN {
                 negative_zeros.extend(at.to_be_bytes());
             }
-            key.extend_from_slice(&ordered(bits).to_be_bytes()[..Self::NUMBER_BYTES]);
+            key.extend_from_slice(&to_sortable_bits(bits).to_be_bytes()[..Self::NUMBER_BYTES]);
         }
         Datum::extension(&key, &negative_zeros)
     }
@@ -139,7 +139,7 @@ impl<const HALF: bool> IntoDatum for Dense<HALF> {
 impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (key, negative_zeros) = datum.as_extension()?;
-        let bits = |bytes| from_ordered(u32::from_be_bytes(bytes));
+        let bits = |bytes| from_sortable_bits(u32::from_be_bytes(bytes));
         let mut numbers: Vec<f32> = if HALF {
             key.as_chunks()
                 .0
@@ -150,7 +150,7 @@ impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
             key.as_chunks().0.iter().map(|bytes| f32::from_bits(bits(*bytes))).collect()
         };
         for at in negative_zeros.as_chunks().0 {
-            *numbers.get_mut(usize::from(u16::from_be_bytes(*at))).ok_or_else(damaged)? = -0.0;
+            *numbers.get_mut(usize::from(u16::from_be_bytes(*at))).ok_or_else(corrupt_value_error)? = -0.0;
         }
         Ok(Dense(numbers))
     }
@@ -158,7 +158,7 @@ impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
 
 fn input<const HALF: bool>(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     let name = Dense::<HALF>::NAME;
-    let malformed = || malformed(name, text);
+    let malformed = || invalid_syntax_error(name, text);
     let inner = text.trim_ascii().strip_prefix('[');
     let inner = inner.ok_or_else(|| malformed().detail("Vector contents must start with \"[\"."))?;
     let (list, after) = inner.split_once(']').ok_or_else(malformed)?;
@@ -186,7 +186,7 @@ fn recv<const HALF: bool>(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Da
     let mut reader = BinaryReader::new(bytes);
     let (count, unused) = (reader.i16()?, reader.i16()?);
     if unused != 0 {
-        return Err(invalid(format!("expected unused to be 0, not {unused}")));
+        return Err(data_exception(format!("expected unused to be 0, not {unused}")));
     }
     let number = |_| {
         if HALF {

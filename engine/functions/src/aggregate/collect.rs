@@ -6,25 +6,25 @@
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 
 use crate::composite::{Dimension, MAX_DIMENSIONS, too_many_dimensions};
-use crate::limits::{joined_elements, push_bytes, reserve_elements};
+use crate::limits::{concat_elements, push_bytes, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The state of `array_agg` and the ordered-set aggregates: the values in input order, including NULLs.
 #[derive(Clone)]
-struct Values {
+struct CollectedValues {
     elem_type: Oid,
     values: Vec<Datum>,
     /// The total size of the values' heap payloads.
     payload_bytes: usize,
 }
 
-impl InternalState for Values {
+impl InternalState for CollectedValues {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.values.capacity() * size_of::<Datum>() + self.payload_bytes
     }
 }
@@ -34,8 +34,9 @@ fn argument(args: &[Datum]) -> PgResult<&Datum> {
 }
 
 fn array_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let values = state
-        .get_or_make(|_| Ok(Values { elem_type: ctx.arg_type(0)?, values: Vec::new(), payload_bytes: 0 }))?;
+    let values = state.get_or_init(|_| {
+        Ok(CollectedValues { elem_type: ctx.arg_type(0)?, values: Vec::new(), payload_bytes: 0 })
+    })?;
     let value = argument(args)?;
     values.payload_bytes += value.payload_bytes();
     reserve_elements(&mut values.values, 1)?;
@@ -44,27 +45,27 @@ fn array_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgR
 }
 
 fn array_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(values) = state.get::<Values>() else { return Ok(Datum::Null) };
+    let Some(values) = state.get::<CollectedValues>() else { return Ok(Datum::Null) };
 
-    let array = ArrayValue::from_elems(values.elem_type, joined_elements(&values.values, &[])?);
+    let array = ArrayValue::from_elems(values.elem_type, concat_elements(&values.values, &[])?);
     Ok(Datum::Array(array.into()))
 }
 
 /// The state of `array_agg` over arrays. All inputs must have the same dimensions.
 #[derive(Clone)]
-struct Arrays {
+struct CollectedArrays {
     elem_type: Oid,
     dims: smallvec::SmallVec<[Dimension; 2]>,
     elems: Vec<Datum>,
     count: i32,
 }
 
-impl InternalState for Arrays {
+impl InternalState for CollectedArrays {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.elems.capacity() * size_of::<Datum>()
     }
 }
@@ -78,11 +79,16 @@ fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) ->
     if array.dims.is_empty() && state.is_null() {
         return bad(code::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays");
     }
-    let arrays = state.get_or_make(|_| {
+    let arrays = state.get_or_init(|_| {
         if array.ndim() + 1 > MAX_DIMENSIONS {
             return Err(too_many_dimensions(array.ndim() + 1));
         }
-        Ok(Arrays { elem_type: array.elem_type, dims: array.dims.clone(), elems: Vec::new(), count: 0 })
+        Ok(CollectedArrays {
+            elem_type: array.elem_type,
+            dims: array.dims.clone(),
+            elems: Vec::new(),
+            count: 0,
+        })
     })?;
     if arrays.dims != array.dims {
         return bad(code::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate arrays of different dimensionality");
@@ -94,25 +100,25 @@ fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) ->
 }
 
 fn array_agg_array_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(arrays) = state.get::<Arrays>() else { return Ok(Datum::Null) };
+    let Some(arrays) = state.get::<CollectedArrays>() else { return Ok(Datum::Null) };
     let mut dims = vec![Dimension { len: arrays.count, lower: 1 }];
     dims.extend_from_slice(&arrays.dims);
-    let array = ArrayValue::with_dims(arrays.elem_type, &dims, joined_elements(&arrays.elems, &[])?)?;
+    let array = ArrayValue::with_dims(arrays.elem_type, &dims, concat_elements(&arrays.elems, &[])?)?;
     Ok(Datum::Array(array.into()))
 }
 
 /// The state of `string_agg`: the text or bytes concatenated so far.
 #[derive(Clone, Default)]
-struct Joined {
+struct StringAggState {
     bytes: Vec<u8>,
 }
 
-impl InternalState for Joined {
+impl InternalState for StringAggState {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.bytes.capacity()
     }
 }
@@ -131,7 +137,7 @@ fn payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
 fn string_agg(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let Some(value) = payload(args.first())? else { return Ok(()) };
     let is_first = state.is_null();
-    let joined = state.get_or_make(|_| Ok(Joined::default()))?;
+    let joined = state.get_or_init(|_| Ok(StringAggState::default()))?;
     if !is_first && let Some(delimiter) = payload(args.get(1))? {
         push_bytes(&mut joined.bytes, delimiter)?;
     }
@@ -139,14 +145,16 @@ fn string_agg(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
 }
 
 fn string_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    match state.get::<Joined>() {
+    match state.get::<StringAggState>() {
         Some(joined) => crate::io::into_string(joined.bytes.clone()).map(Datum::text),
         None => Ok(Datum::Null),
     }
 }
 
 fn bytea_string_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    Ok(state.get::<Joined>().map_or(Datum::Null, |joined| Datum::Bytea(joined.bytes.as_slice().into())))
+    Ok(state
+        .get::<StringAggState>()
+        .map_or(Datum::Null, |joined| Datum::Bytea(joined.bytes.as_slice().into())))
 }
 
 /// Transition function of the ordered-set aggregates, which ignore NULL inputs.
@@ -159,7 +167,7 @@ fn ordered_set(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> P
 
 /// Final function of `mode()`: returns the most frequent value, or the first one in case of a tie.
 fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(values) = state.get::<Values>() else { return Ok(Datum::Null) };
+    let Some(values) = state.get::<CollectedValues>() else { return Ok(Datum::Null) };
     let mut best: Option<(usize, &Datum)> = None;
     let equality = ctx.equality(values.elem_type)?;
     for group in values.values.chunk_by(|a, b| equality.compare(a, b).is_eq()) {
@@ -188,17 +196,17 @@ fn fraction(datum: Option<&Datum>) -> PgResult<Option<f64>> {
 }
 
 /// Computes `percentile_disc`: the first value at which the cumulative fraction of rows reaches `fraction`.
-fn discrete(values: &[Datum], fraction: f64) -> Datum {
+fn discrete_percentile(values: &[Datum], fraction: f64) -> Datum {
     let row = (fraction * values.len() as f64).ceil() as usize;
     values.get(row.max(1) - 1).cloned().unwrap_or(Datum::Null)
 }
 
 /// Computes `percentile_cont`: the value at `fraction`, interpolated between the two nearest rows.
-fn continuous(values: &[Datum], fraction: f64) -> PgResult<Datum> {
-    let place = fraction * (values.len() - 1) as f64;
-    let (low, high) = (&values[place.floor() as usize], &values[place.ceil() as usize]);
-    let share = place - place.floor();
-    if place.floor() == place.ceil() {
+fn continuous_percentile(values: &[Datum], fraction: f64) -> PgResult<Datum> {
+    let position = fraction * (values.len() - 1) as f64;
+    let (low, high) = (&values[position.floor() as usize], &values[position.ceil() as usize]);
+    let share = position - position.floor();
+    if position.floor() == position.ceil() {
         return Ok(low.clone());
     }
     match (low, high) {
@@ -215,7 +223,7 @@ type Percentile = fn(&[Datum], f64) -> PgResult<Datum>;
 
 fn percentile(state: &AggState, args: &[Datum], pick: Percentile) -> PgResult<Datum> {
     let Some(fraction) = fraction(args.first())? else { return Ok(Datum::Null) };
-    match state.get::<Values>() {
+    match state.get::<CollectedValues>() {
         Some(values) if !values.values.is_empty() => pick(&values.values, fraction),
         _ => Ok(Datum::Null),
     }
@@ -223,7 +231,7 @@ fn percentile(state: &AggState, args: &[Datum], pick: Percentile) -> PgResult<Da
 
 /// Computes one percentile for each element of an array of fractions, and returns an array of the same shape.
 fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percentile) -> PgResult<Datum> {
-    let (Some(Datum::Array(fractions)), Some(values)) = (args.first(), state.get::<Values>()) else {
+    let (Some(Datum::Array(fractions)), Some(values)) = (args.first(), state.get::<CollectedValues>()) else {
         return Ok(Datum::Null);
     };
     if values.values.is_empty() {
@@ -238,35 +246,35 @@ fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percent
 }
 
 fn elem_type(state: &AggState) -> Oid {
-    state.get::<Values>().map_or(0, |values| values.elem_type)
+    state.get::<CollectedValues>().map_or(0, |values| values.elem_type)
 }
 
 fn percentile_disc(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentile(state, args, |values, at| Ok(discrete(values, at)))
+    percentile(state, args, |values, at| Ok(discrete_percentile(values, at)))
 }
 
 fn percentile_disc_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, elem_type(state), |values, at| Ok(discrete(values, at)))
+    percentiles(state, args, elem_type(state), |values, at| Ok(discrete_percentile(values, at)))
 }
 
 fn percentile_cont(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentile(state, args, continuous)
+    percentile(state, args, continuous_percentile)
 }
 
 fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, elem_type(state), continuous)
+    percentiles(state, args, elem_type(state), continuous_percentile)
 }
 
 /// The state of a hypothetical-set aggregate: counts of how the group's rows compare with the hypothetical row.
 #[derive(Clone, Copy, Default)]
-struct Standing {
+struct HypotheticalRank {
     rows: i64,
     before: i64,
     distinct_before: i64,
     peers: i64,
 }
 
-impl InternalState for Standing {
+impl InternalState for HypotheticalRank {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(*self)
     }
@@ -274,13 +282,13 @@ impl InternalState for Standing {
 
 /// Transition function of the hypothetical-set aggregates. The executor does the comparisons: the arguments are how the
 /// row compares with the hypothetical row, and whether it differs from the previous row.
-fn hypothetical(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+fn hypothetical_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let [Datum::Int4(order), Datum::Bool(differs)] = *args else {
         return Err(PgError::unsupported(
             "ordered_set_transition_multi outside of a hypothetical-set aggregate",
         ));
     };
-    let standing = state.get_or_make(|_| Ok(Standing::default()))?;
+    let standing = state.get_or_init(|_| Ok(HypotheticalRank::default()))?;
     standing.rows += 1;
     standing.before += i64::from(order < 0);
     standing.distinct_before += i64::from(order < 0 && differs);
@@ -288,7 +296,7 @@ fn hypothetical(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> Pg
     Ok(())
 }
 
-fn standing(state: &AggState) -> Standing {
+fn hypothetical_rank(state: &AggState) -> HypotheticalRank {
     state.get().copied().unwrap_or_default()
 }
 
@@ -298,7 +306,7 @@ pub(crate) static TRANSITIONS: Transitions = &[
     ("string_agg_transfn", string_agg),
     ("bytea_string_agg_transfn", string_agg),
     ("ordered_set_transition", ordered_set),
-    ("ordered_set_transition_multi", hypothetical),
+    ("ordered_set_transition_multi", hypothetical_transition),
 ];
 
 pub(crate) static FINALS: Finals = &[
@@ -307,14 +315,16 @@ pub(crate) static FINALS: Finals = &[
     ("string_agg_finalfn", string_agg_final),
     ("bytea_string_agg_finalfn", bytea_string_agg_final),
     ("mode_final", mode),
-    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(standing(state).before + 1))),
-    ("hypothetical_dense_rank_final", |_, state, _| Ok(Datum::Int8(standing(state).distinct_before + 1))),
+    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(hypothetical_rank(state).before + 1))),
+    ("hypothetical_dense_rank_final", |_, state, _| {
+        Ok(Datum::Int8(hypothetical_rank(state).distinct_before + 1))
+    }),
     ("hypothetical_percent_rank_final", |_, state, _| {
-        let Standing { before, rows, .. } = standing(state);
+        let HypotheticalRank { before, rows, .. } = hypothetical_rank(state);
         Ok(Datum::Float8(before as f64 / rows.max(1) as f64))
     }),
     ("hypothetical_cume_dist_final", |_, state, _| {
-        let Standing { before, peers, rows, .. } = standing(state);
+        let HypotheticalRank { before, peers, rows, .. } = hypothetical_rank(state);
         Ok(Datum::Float8((before + peers + 1) as f64 / (rows + 1) as f64))
     }),
     ("percentile_disc_final", percentile_disc),

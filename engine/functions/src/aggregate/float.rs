@@ -8,7 +8,7 @@ use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult};
 
 /// Reads a state array of `N` doubles.
-fn doubles<const N: usize>(datum: &Datum, caller: &str) -> PgResult<[f64; N]> {
+fn read_state_array<const N: usize>(datum: &Datum, caller: &str) -> PgResult<[f64; N]> {
     let bad = || PgError::internal(format!("{caller}: expected {N}-element float8 array"));
     let Datum::Array(array) = datum else { return Err(bad()) };
     let mut values = [0.0; N];
@@ -84,8 +84,8 @@ impl Moments {
         } else if n2 != 0.0 {
             let count = n1 + n2;
             let sum = crate::float::ops::add::<f64, f64, f64>(s1, s2)?;
-            let squares = q1 + q2 + merged_products(n1, n2, s1, s2, s1, s2);
-            check_merged(squares, q1, q2)?;
+            let squares = q1 + q2 + merge_correction(n1, n2, s1, s2, s1, s2);
+            check_merge_overflow(squares, q1, q2)?;
             self.0 = [count, sum, squares];
         }
         Ok(())
@@ -107,12 +107,12 @@ impl Moments {
 }
 
 /// The correction term that is added to a sum of products of differences when two groups are merged.
-fn merged_products(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
+fn merge_correction(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
     let (dx, dy) = (x1 / n1 - x2 / n2, y1 / n1 - y2 / n2);
     n1 * n2 * dx * dy / (n1 + n2)
 }
 
-fn check_merged(merged: f64, a: f64, b: f64) -> PgResult<()> {
+fn check_merge_overflow(merged: f64, a: f64, b: f64) -> PgResult<()> {
     if merged.is_infinite() && !a.is_infinite() && !b.is_infinite() { Err(overflow()) } else { Ok(()) }
 }
 
@@ -159,12 +159,12 @@ impl Regression {
         } else if n2 != 0.0 {
             let add = crate::float::ops::add::<f64, f64, f64>;
             let (sx, sy) = (add(sx1, sx2)?, add(sy1, sy2)?);
-            let sxx = sxx1 + sxx2 + merged_products(n1, n2, sx1, sx2, sx1, sx2);
-            let syy = syy1 + syy2 + merged_products(n1, n2, sy1, sy2, sy1, sy2);
-            let sxy = sxy1 + sxy2 + merged_products(n1, n2, sx1, sx2, sy1, sy2);
-            check_merged(sxx, sxx1, sxx2)?;
-            check_merged(syy, syy1, syy2)?;
-            check_merged(sxy, sxy1, sxy2)?;
+            let sxx = sxx1 + sxx2 + merge_correction(n1, n2, sx1, sx2, sx1, sx2);
+            let syy = syy1 + syy2 + merge_correction(n1, n2, sy1, sy2, sy1, sy2);
+            let sxy = sxy1 + sxy2 + merge_correction(n1, n2, sx1, sx2, sy1, sy2);
+            check_merge_overflow(sxx, sxx1, sxx2)?;
+            check_merge_overflow(syy, syy1, syy2)?;
+            check_merge_overflow(sxy, sxy1, sxy2)?;
             self.0 = [n1 + n2, sx, sxx, sy, syy, sxy];
         }
         Ok(())
@@ -219,19 +219,19 @@ fn float_arg(datum: Option<&Datum>) -> PgResult<f64> {
 }
 
 fn accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let moments = state.get_or_make(|datum| doubles(datum, "float8_accum").map(Moments))?;
+    let moments = state.get_or_init(|datum| read_state_array(datum, "float8_accum").map(Moments))?;
     moments.add(float_arg(args.first())?)
 }
 
 fn regr_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let sums = state.get_or_make(|datum| doubles(datum, "float8_regr_accum").map(Regression))?;
+    let sums = state.get_or_init(|datum| read_state_array(datum, "float8_regr_accum").map(Regression))?;
     sums.add(float_arg(args.first())?, float_arg(args.get(1))?)
 }
 
 fn moments(state: &AggState, caller: &str) -> PgResult<Option<Moments>> {
     match state {
         AggState::Value(Datum::Null) => Ok(None),
-        AggState::Value(datum) => doubles(datum, caller).map(|values| Some(Moments(values))),
+        AggState::Value(datum) => read_state_array(datum, caller).map(|values| Some(Moments(values))),
         internal => Ok(internal.get().copied()),
     }
 }
@@ -239,19 +239,19 @@ fn moments(state: &AggState, caller: &str) -> PgResult<Option<Moments>> {
 fn regression(state: &AggState, caller: &str) -> PgResult<Option<Regression>> {
     match state {
         AggState::Value(Datum::Null) => Ok(None),
-        AggState::Value(datum) => doubles(datum, caller).map(|values| Some(Regression(values))),
+        AggState::Value(datum) => read_state_array(datum, caller).map(|values| Some(Regression(values))),
         internal => Ok(internal.get().copied()),
     }
 }
 
 fn combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = moments(other, "float8_combine")? else { return Ok(()) };
-    state.get_or_make(|datum| doubles(datum, "float8_combine").map(Moments))?.merge(&theirs)
+    state.get_or_init(|datum| read_state_array(datum, "float8_combine").map(Moments))?.merge(&theirs)
 }
 
 fn regr_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = regression(other, "float8_regr_combine")? else { return Ok(()) };
-    state.get_or_make(|datum| doubles(datum, "float8_regr_combine").map(Regression))?.merge(&theirs)
+    state.get_or_init(|datum| read_state_array(datum, "float8_regr_combine").map(Regression))?.merge(&theirs)
 }
 
 fn nullable(value: Option<f64>) -> Datum {
@@ -266,7 +266,7 @@ macro_rules! moment_finals {
                 Ok(nullable(moments(state, $symbol)?.and_then(|$m| $body)))
             }
             fn $called(state: &Datum) -> PgResult<Datum> {
-                let $m = Moments(doubles(state, $symbol)?);
+                let $m = Moments(read_state_array(state, $symbol)?);
                 Ok(nullable($body))
             }
         )*
@@ -288,7 +288,7 @@ macro_rules! regression_finals {
                 Ok(nullable(regression(state, $symbol)?.and_then(|sums| sums.result(RegressionFn::$function))))
             }
             fn $called(state: &Datum) -> PgResult<Datum> {
-                Ok(nullable(Regression(doubles(state, $symbol)?).result(RegressionFn::$function)))
+                Ok(nullable(Regression(read_state_array(state, $symbol)?).result(RegressionFn::$function)))
             }
         )*
     };
@@ -334,47 +334,47 @@ pub(crate) static COMBINES: Combines = &[("float8_combine", combine), ("float8_r
 
 // Variants of the same functions for direct calls from SQL, where the state is an array.
 
-fn accum_called(state: &Datum, value: &Datum) -> PgResult<Datum> {
-    let mut moments = Moments(doubles(state, "float8_accum")?);
+fn accum_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
+    let mut moments = Moments(read_state_array(state, "float8_accum")?);
     moments.add(float_arg(Some(value))?)?;
     Ok(to_array(&moments.0))
 }
 
-fn accum4_called(state: &Datum, value: f32) -> PgResult<Datum> {
-    let mut moments = Moments(doubles(state, "float4_accum")?);
+fn accum4_direct(state: &Datum, value: f32) -> PgResult<Datum> {
+    let mut moments = Moments(read_state_array(state, "float4_accum")?);
     moments.add(f64::from(value))?;
     Ok(to_array(&moments.0))
 }
 
-fn combine_called(a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let mut moments = Moments(doubles(a, "float8_combine")?);
-    moments.merge(&Moments(doubles(b, "float8_combine")?))?;
+fn combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
+    let mut moments = Moments(read_state_array(a, "float8_combine")?);
+    moments.merge(&Moments(read_state_array(b, "float8_combine")?))?;
     Ok(to_array(&moments.0))
 }
 
-fn regr_accum_called(state: &Datum, y: f64, x: f64) -> PgResult<Datum> {
-    let mut sums = Regression(doubles(state, "float8_regr_accum")?);
+fn regr_accum_direct(state: &Datum, y: f64, x: f64) -> PgResult<Datum> {
+    let mut sums = Regression(read_state_array(state, "float8_regr_accum")?);
     sums.add(y, x)?;
     Ok(to_array(&sums.0))
 }
 
-fn regr_combine_called(a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let mut sums = Regression(doubles(a, "float8_regr_combine")?);
-    sums.merge(&Regression(doubles(b, "float8_regr_combine")?))?;
+fn regr_combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
+    let mut sums = Regression(read_state_array(a, "float8_regr_combine")?);
+    sums.merge(&Regression(read_state_array(b, "float8_regr_combine")?))?;
     Ok(to_array(&sums.0))
 }
 
 builtins! {
-    "float4_accum" = accum4_called: 2;
-    "float8_accum" = accum_called: 2;
-    "float8_combine" = combine_called: 2;
+    "float4_accum" = accum4_direct: 2;
+    "float8_accum" = accum_direct: 2;
+    "float8_combine" = combine_direct: 2;
     "float8_avg" = avg_called: 1;
     "float8_var_pop" = var_pop_called: 1;
     "float8_var_samp" = var_samp_called: 1;
     "float8_stddev_pop" = stddev_pop_called: 1;
     "float8_stddev_samp" = stddev_samp_called: 1;
-    "float8_regr_accum" = regr_accum_called: 3;
-    "float8_regr_combine" = regr_combine_called: 2;
+    "float8_regr_accum" = regr_accum_direct: 3;
+    "float8_regr_combine" = regr_combine_direct: 2;
     "float8_regr_sxx" = sxx_called: 1;
     "float8_regr_syy" = syy_called: 1;
     "float8_regr_sxy" = sxy_called: 1;

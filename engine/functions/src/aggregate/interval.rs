@@ -35,7 +35,7 @@ impl InternalState for Totals {
 }
 
 fn accumulate<const STEP: i64>(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let totals = state.get_or_make(|_| Ok(Totals::default()))?;
+    let totals = state.get_or_init(|_| Ok(Totals::default()))?;
     let Some(value) = arg::<Option<Interval>>(args, 0)? else { return Ok(()) };
     match value.infinite_sign() {
         ..0 => totals.negative_infinite += STEP,

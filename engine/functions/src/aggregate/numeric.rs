@@ -55,7 +55,7 @@ struct Sum {
 impl Sum {
     fn add(&mut self, value: &Numeric, negate: bool) {
         if let Some((units, scale)) = value.to_units()
-            && self.align(scale)
+            && self.align_scale(scale)
         {
             let shifted = match self.scale - scale {
                 0 => Some(units),
@@ -76,7 +76,7 @@ impl Sum {
 
     /// Raises the sum's scale to at least `scale`. Returns false if the sum or the value cannot be rescaled within 128
     /// bits.
-    fn align(&mut self, scale: i32) -> bool {
+    fn align_scale(&mut self, scale: i32) -> bool {
         if scale <= self.scale {
             return self.scale - scale <= 18;
         }
@@ -217,7 +217,7 @@ fn integer(args: &[Datum]) -> PgResult<Option<i64>> {
 }
 
 fn int_accumulate(state: &mut AggState, args: &[Datum], squares: bool, sign: i64) -> PgResult<()> {
-    let sums = state.get_or_make(|_| Ok(IntSums::default()))?;
+    let sums = state.get_or_init(|_| Ok(IntSums::default()))?;
     if let Some(value) = integer(args)? {
         sums.count += sign;
         sums.sum += i128::from(sign) * i128::from(value);
@@ -245,7 +245,7 @@ fn int8_avg_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Dat
 }
 
 fn accumulate(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<()> {
-    let sums = state.get_or_make(|_| Ok(NumericSums::new(squares)))?;
+    let sums = state.get_or_init(|_| Ok(NumericSums::new(squares)))?;
     match args.first() {
         Some(Datum::Numeric(value)) => sums.add(value),
         Some(Datum::Int8(value)) => sums.add(&Numeric::from(*value)),
@@ -264,7 +264,7 @@ fn numeric_avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) 
 }
 
 fn numeric_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let sums = state.get_or_make(|_| Err::<NumericSums, _>(wrong_state()))?;
+    let sums = state.get_or_init(|_| Err::<NumericSums, _>(wrong_state()))?;
     let undone = match args.first() {
         Some(Datum::Numeric(value)) => sums.remove(value),
         Some(Datum::Int8(value)) => sums.remove(&Numeric::from(*value)),
@@ -279,7 +279,7 @@ fn numeric_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datu
 
 fn numeric_sum(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     match state.get::<NumericSums>().and_then(NumericSums::sum) {
-        Some(sum) => sum.checked().map(Datum::numeric),
+        Some(sum) => sum.check_limits().map(Datum::numeric),
         None => Ok(Datum::Null),
     }
 }
@@ -287,7 +287,7 @@ fn numeric_sum(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<D
 fn numeric_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(sums) = state.get::<NumericSums>() else { return Ok(Datum::Null) };
     match sums.sum() {
-        Some(sum) => sum.checked()?.divide(&Numeric::from(sums.count.max(1))).map(Datum::numeric),
+        Some(sum) => sum.check_limits()?.divide(&Numeric::from(sums.count.max(1))).map(Datum::numeric),
         None => Ok(Datum::Null),
     }
 }
@@ -310,14 +310,14 @@ fn int_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum
 
 /// Selects variance or standard deviation (`root`), of a sample or of a population.
 #[derive(Clone, Copy)]
-struct Spread {
+struct VarianceKind {
     sample: bool,
     root: bool,
 }
 
 /// Computes `(n * sum(x^2) - sum(x)^2) / (n * (n - 1))`, with `n^2` as the divisor for a population, and takes the
 /// square root for a standard deviation.
-fn spread(count: i64, sum: &Numeric, squares: &Numeric, kind: Spread) -> PgResult<Datum> {
+fn variance_or_stddev(count: i64, sum: &Numeric, squares: &Numeric, kind: VarianceKind) -> PgResult<Datum> {
     let n = Numeric::from(count);
     let numerator = n.mul_finite(squares).sub_finite(&sum.mul_finite(sum));
     if numerator.signum() <= 0 {
@@ -328,10 +328,10 @@ fn spread(count: i64, sum: &Numeric, squares: &Numeric, kind: Spread) -> PgResul
     let scale = numerator.quotient_scale(&divisor);
     let variance = numerator.div_finite(&divisor, scale, true)?;
     let result = if kind.root { variance.sqrt_rounded(scale)? } else { variance };
-    result.checked().map(Datum::numeric)
+    result.check_limits().map(Datum::numeric)
 }
 
-fn numeric_spread(state: &AggState, kind: Spread) -> PgResult<Datum> {
+fn numeric_spread(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
     let Some(sums) = state.get::<NumericSums>() else { return Ok(Datum::Null) };
     let count = sums.total_count();
     if count == 0 || (kind.sample && count <= 1) {
@@ -343,13 +343,13 @@ fn numeric_spread(state: &AggState, kind: Spread) -> PgResult<Datum> {
     let squares = sums.squares.as_ref().ok_or_else(wrong_state)?.total();
     let sum = sums.sum.total();
     let scale = sum.dscale.max(sums.max_scale);
-    spread(count, &sum.with_dscale(scale), &squares.with_dscale(2 * scale), kind)
+    variance_or_stddev(count, &sum.with_dscale(scale), &squares.with_dscale(2 * scale), kind)
 }
 
-fn int_spread(state: &AggState, kind: Spread) -> PgResult<Datum> {
+fn int_spread(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
     match state.get::<IntSums>() {
         Some(sums) if sums.count > i64::from(kind.sample) => {
-            spread(sums.count, &Numeric::from(sums.sum), &Numeric::from(sums.squares), kind)
+            variance_or_stddev(sums.count, &Numeric::from(sums.sum), &Numeric::from(sums.squares), kind)
         }
         _ => Ok(Datum::Null),
     }
@@ -358,7 +358,7 @@ fn int_spread(state: &AggState, kind: Spread) -> PgResult<Datum> {
 macro_rules! spread_finals {
     ($($name:ident = $core:ident, $sample:literal, $root:literal;)*) => {$(
         fn $name(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-            $core(state, Spread { sample: $sample, root: $root })
+            $core(state, VarianceKind { sample: $sample, root: $root })
         }
     )*};
 }
@@ -376,14 +376,14 @@ spread_finals! {
 
 fn numeric_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = other.get::<NumericSums>() else { return Ok(()) };
-    let mine = state.get_or_make(|_| Ok(NumericSums::new(theirs.squares.is_some())))?;
+    let mine = state.get_or_init(|_| Ok(NumericSums::new(theirs.squares.is_some())))?;
     mine.merge(theirs);
     Ok(())
 }
 
 fn int_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = other.get::<IntSums>() else { return Ok(()) };
-    let mine = state.get_or_make(|_| Ok(IntSums::default()))?;
+    let mine = state.get_or_init(|_| Ok(IntSums::default()))?;
     mine.count += theirs.count;
     mine.sum += theirs.sum;
     mine.squares += theirs.squares;

@@ -15,7 +15,7 @@ fn count(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()>
     Ok(())
 }
 
-fn uncount(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()> {
+fn count_inverse(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()> {
     let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state("int8dec")) };
     *count = count.checked_sub(1).ok_or_else(|| out_of_range("bigint"))?;
     Ok(())
@@ -93,7 +93,7 @@ impl InternalState for CountAndSum {
 }
 
 fn accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
-    let state = state.get_or_make(CountAndSum::from_datum)?;
+    let state = state.get_or_init(CountAndSum::from_datum)?;
     if let Some(value) = small_int(args)? {
         state.count += sign;
         state.sum = state.sum.wrapping_add(sign * value);
@@ -159,7 +159,7 @@ impl InternalState for BoolCounts {
 }
 
 fn bool_accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
-    let counts = state.get_or_make(|_| Ok(BoolCounts::default()))?;
+    let counts = state.get_or_init(|_| Ok(BoolCounts::default()))?;
     if let Some(Datum::Bool(value)) = args.first() {
         counts.all += sign;
         counts.trues += sign * i64::from(*value);
@@ -194,8 +194,8 @@ pub(crate) static TRANSITIONS: Transitions = &[
     ("int8inc", count),
     ("int8inc_any", count),
     ("int8inc_float8_float8", count),
-    ("int8dec", uncount),
-    ("int8dec_any", uncount),
+    ("int8dec", count_inverse),
+    ("int8dec_any", count_inverse),
     ("int2_sum", sum),
     ("int4_sum", sum),
     ("int2_avg_accum", avg_accum),
@@ -216,7 +216,7 @@ pub(crate) static FINALS: Finals = &[
 
 // Variants of the same functions for direct calls from SQL, where the state is an SQL value.
 
-fn sum_called(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
+fn sum_direct(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
     let value = small_int(std::slice::from_ref(value))?;
     Ok(match (state, value) {
         (Some(sum), Some(value)) => Some(sum.wrapping_add(value)),
@@ -224,14 +224,14 @@ fn sum_called(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
     })
 }
 
-fn numeric_sum_called(state: Option<&Numeric>, value: Option<i64>) -> PgResult<Option<Numeric>> {
+fn numeric_sum_direct(state: Option<&Numeric>, value: Option<i64>) -> PgResult<Option<Numeric>> {
     match (state, value.map(Numeric::from)) {
         (Some(sum), Some(value)) => sum.plus(&value).map(Some),
         (sum, value) => Ok(sum.cloned().or(value)),
     }
 }
 
-fn accum_called(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
+fn accum_direct(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
     let mut state = CountAndSum::from_datum(state)?;
     if let Some(value) = small_int(std::slice::from_ref(value))? {
         state.count += sign;
@@ -240,43 +240,43 @@ fn accum_called(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
     Ok(state.to_array())
 }
 
-fn avg_accum_called(state: &Datum, value: &Datum) -> PgResult<Datum> {
-    accum_called(state, value, 1)
+fn avg_accum_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
+    accum_direct(state, value, 1)
 }
 
-fn avg_accum_inverse_called(state: &Datum, value: &Datum) -> PgResult<Datum> {
-    accum_called(state, value, -1)
+fn avg_accum_inverse_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
+    accum_direct(state, value, -1)
 }
 
-fn avg_combine_called(a: &Datum, b: &Datum) -> PgResult<Datum> {
+fn avg_combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
     let (a, b) = (CountAndSum::from_datum(a)?, CountAndSum::from_datum(b)?);
     Ok(CountAndSum { count: a.count + b.count, sum: a.sum.wrapping_add(b.sum) }.to_array())
 }
 
-fn avg_called(state: &Datum) -> PgResult<Datum> {
+fn avg_direct(state: &Datum) -> PgResult<Datum> {
     CountAndSum::from_datum(state)?.average()
 }
 
-fn moving_sum_called(state: &Datum) -> PgResult<Datum> {
+fn moving_sum_direct(state: &Datum) -> PgResult<Datum> {
     CountAndSum::from_datum(state).map(CountAndSum::sum)
 }
 
 /// The transition function of `regr_count` when it is called directly from SQL. It only increments the count.
-fn count_pairs_called(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
+fn count_pairs_direct(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
     count.checked_add(1).ok_or_else(|| out_of_range("bigint"))
 }
 
 builtins! {
     "any_value_transfn" = Datum::clone: 1;
-    "int2_sum" = sum_called: 2;
-    "int4_sum" = sum_called: 2;
-    "int8_sum" = numeric_sum_called: 2;
-    "int2_avg_accum" = avg_accum_called: 2;
-    "int4_avg_accum" = avg_accum_called: 2;
-    "int2_avg_accum_inv" = avg_accum_inverse_called: 2;
-    "int4_avg_accum_inv" = avg_accum_inverse_called: 2;
-    "int4_avg_combine" = avg_combine_called: 2;
-    "int8_avg" = avg_called: 1;
-    "int2int4_sum" = moving_sum_called: 1;
-    "int8inc_float8_float8" = count_pairs_called: 3;
+    "int2_sum" = sum_direct: 2;
+    "int4_sum" = sum_direct: 2;
+    "int8_sum" = numeric_sum_direct: 2;
+    "int2_avg_accum" = avg_accum_direct: 2;
+    "int4_avg_accum" = avg_accum_direct: 2;
+    "int2_avg_accum_inv" = avg_accum_inverse_direct: 2;
+    "int4_avg_accum_inv" = avg_accum_inverse_direct: 2;
+    "int4_avg_combine" = avg_combine_direct: 2;
+    "int8_avg" = avg_direct: 1;
+    "int2int4_sum" = moving_sum_direct: 1;
+    "int8inc_float8_float8" = count_pairs_direct: 3;
 }

@@ -1,15 +1,15 @@
 //! Arrays: text and binary formats, and those of `oidvector` and `int2vector`.
 
 use crate::composite::{Dimension, MAX_DIMENSIONS, element_count, too_many_dimensions};
-use crate::io::binary::{BinaryReader, insufficient};
+use crate::io::binary::{BinaryReader, insufficient_data};
 use crate::io::{self, TypeIo};
 use crate::text::is_c_space;
 use crate::{ArrayValue, Datum, Env, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-const UNDECLARED: &str = "Specified array dimensions do not match array contents.";
-const UNEVEN: &str = "Multidimensional arrays must have sub-arrays with matching dimensions.";
+const DIMENSIONS_MISMATCH: &str = "Specified array dimensions do not match array contents.";
+const RAGGED_SUBARRAYS: &str = "Multidimensional arrays must have sub-arrays with matching dimensions.";
 
 fn malformed(shown: &str, detail: &str) -> PgError {
     let error =
@@ -34,9 +34,10 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
         ));
     }
     let parsed = Parser::new(body, elem.delim).run().map_err(|error| match &error.fields().detail {
-        Some(detail) if Behavior::StrictArrayInput.is_on() => {
-            malformed(text, if detail == UNEVEN && !declared.is_empty() { UNDECLARED } else { detail })
-        }
+        Some(detail) if Behavior::StrictArrayInput.is_on() => malformed(
+            text,
+            if detail == RAGGED_SUBARRAYS && !declared.is_empty() { DIMENSIONS_MISMATCH } else { detail },
+        ),
         _ => error,
     })?;
     let lengths = parsed.lengths;
@@ -45,7 +46,7 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
     } else {
         if declared.len() != lengths.len() || declared.iter().zip(&lengths).any(|(dim, len)| dim.len != *len)
         {
-            return Err(malformed(text, UNDECLARED));
+            return Err(malformed(text, DIMENSIONS_MISMATCH));
         }
         declared
     };
@@ -92,10 +93,10 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
             if end == 0 {
                 return Err(malformed(text, "Missing array dimension value."));
             }
-            lower = bound(upper, text)?;
+            lower = parse_bound(upper, text)?;
             (upper, tail) = (&after[..end], &after[end..]);
         }
-        let upper = bound(upper, text)?;
+        let upper = parse_bound(upper, text)?;
         rest = tail
             .strip_prefix(']')
             .ok_or_else(|| malformed(text, "Missing \"]\" after array dimensions."))?
@@ -111,7 +112,10 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let len = i64::from(upper) - i64::from(lower) + 1;
-        dims.push(Dimension { len: i32::try_from(len).map_err(|_| crate::composite::size_limit())?, lower });
+        dims.push(Dimension {
+            len: i32::try_from(len).map_err(|_| crate::composite::array_size_error())?,
+            lower,
+        });
     }
     if dims.is_empty() {
         return Ok((dims, rest));
@@ -121,10 +125,10 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
     Ok((dims, body.trim_start_matches(is_c_space)))
 }
 
-fn bound(digits: &str, whole: &str) -> PgResult<i32> {
+fn parse_bound(digits: &str, whole: &str) -> PgResult<i32> {
     match digits.parse::<i32>() {
         Ok(bound) => Ok(bound),
-        Err(_) if !Behavior::StrictArrayInput.is_on() => Ok(c_integer(digits)),
+        Err(_) if !Behavior::StrictArrayInput.is_on() => Ok(c_atoi(digits)),
         Err(error) if *error.kind() == std::num::IntErrorKind::InvalidDigit => {
             Err(malformed(whole, "Missing \"]\" after array dimensions."))
         }
@@ -133,7 +137,7 @@ fn bound(digits: &str, whole: &str) -> PgResult<i32> {
 }
 
 /// Parses like C's `atoi`: an optional sign and digits, ignoring the rest. A value that is too large wraps around.
-fn c_integer(text: &str) -> i32 {
+fn c_atoi(text: &str) -> i32 {
     let (negative, digits) = match text.as_bytes() {
         [b'-', ..] => (true, &text[1..]),
         [b'+', ..] => (false, &text[1..]),
@@ -146,19 +150,19 @@ fn c_integer(text: &str) -> i32 {
 
 /// The byte range of one element in the parser's `texts` buffer, up to its last significant character.
 #[derive(Default)]
-struct Item {
+struct ElementSpan {
     start: usize,
     end: usize,
     quoted: bool,
 }
 
 #[derive(Default)]
-struct Parsed {
+struct ParsedArray {
     /// The texts of all elements, concatenated, without quotes and escapes.
     texts: String,
     /// Lengths of the dimensions; empty for an empty array.
     lengths: Vec<i32>,
-    items: Vec<Item>,
+    items: Vec<ElementSpan>,
 }
 
 /// Where the parser is with respect to elements and braces.
@@ -183,8 +187,8 @@ struct Parser<'a> {
     counts: Vec<i32>,
     /// The length that each level must have, once one of its arrays is complete.
     lengths: Vec<Option<i32>>,
-    items: Vec<Item>,
-    item: Item,
+    items: Vec<ElementSpan>,
+    item: ElementSpan,
     texts: String,
     /// The depth at which elements appear.
     leaf_depth: Option<usize>,
@@ -199,7 +203,7 @@ impl<'a> Parser<'a> {
             counts: Vec::new(),
             lengths: Vec::new(),
             items: Vec::new(),
-            item: Item::default(),
+            item: ElementSpan::default(),
             texts: String::with_capacity(body.len()),
             leaf_depth: None,
         }
@@ -216,12 +220,12 @@ impl<'a> Parser<'a> {
     fn misplaced_element(&self) -> PgError {
         self.fail(match (Behavior::StrictArrayInput.is_on(), self.state) {
             (true, State::InElement | State::AfterQuotes) => "Incorrectly quoted array element.",
-            (true, State::AfterLevelDelimiter) => UNEVEN,
+            (true, State::AfterLevelDelimiter) => RAGGED_SUBARRAYS,
             _ => "Unexpected array element.",
         })
     }
 
-    fn run(mut self) -> PgResult<Parsed> {
+    fn run(mut self) -> PgResult<ParsedArray> {
         let mut chars = self.body.char_indices();
         let end = loop {
             let Some((at, c)) = chars.next() else { return Err(self.fail("Unexpected end of input.")) };
@@ -255,10 +259,10 @@ impl<'a> Parser<'a> {
             return Err(self.fail("Junk after closing right brace."));
         }
         if self.items.is_empty() {
-            return Ok(Parsed::default());
+            return Ok(ParsedArray::default());
         }
         let lengths = self.lengths.iter().map(|len| len.unwrap_or(0)).collect();
-        Ok(Parsed { texts: self.texts, lengths, items: self.items })
+        Ok(ParsedArray { texts: self.texts, lengths, items: self.items })
     }
 
     fn may_start_element(&self) -> bool {
@@ -305,7 +309,7 @@ impl<'a> Parser<'a> {
     fn open(&mut self) -> PgResult<()> {
         let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.counts.len());
         if is_too_deep && Behavior::StrictArrayInput.is_on() {
-            return Err(self.fail(UNEVEN));
+            return Err(self.fail(RAGGED_SUBARRAYS));
         }
         if !matches!(self.state, State::NoLevel | State::LevelStarted | State::AfterLevelDelimiter) {
             return Err(self.unexpected('{'));
@@ -328,12 +332,12 @@ impl<'a> Parser<'a> {
         }
         let depth = self.counts.len();
         if depth != self.lengths.len() && Behavior::StrictArrayInput.is_on() {
-            return Err(self.fail(UNEVEN));
+            return Err(self.fail(RAGGED_SUBARRAYS));
         }
         if *self.leaf_depth.get_or_insert(depth) != depth {
             return Err(self.fail(""));
         }
-        let next = Item { start: self.texts.len(), end: self.texts.len(), quoted: false };
+        let next = ElementSpan { start: self.texts.len(), end: self.texts.len(), quoted: false };
         self.items.push(std::mem::replace(&mut self.item, next));
         *self.counts.last_mut().expect("an element is inside a level") += 1;
         Ok(())
@@ -365,7 +369,7 @@ impl<'a> Parser<'a> {
         let Some(count) = self.counts.pop() else { return Err(self.fail("Unmatched \"}\" character.")) };
         let depth = self.counts.len();
         if self.lengths[depth].is_some_and(|len| len != count) {
-            return Err(self.fail(UNEVEN));
+            return Err(self.fail(RAGGED_SUBARRAYS));
         }
         self.lengths[depth] = Some(count);
         match self.counts.last_mut() {
@@ -419,7 +423,7 @@ fn write_level(
             write_level(&dims[1..], elems, elem, env, out)?;
         } else if let Some(datum) = elems.next() {
             write_element(datum, elem, env, out)?;
-            crate::limits::check_growing(out.len())?;
+            crate::limits::check_growing_string(out.len())?;
         }
     }
     out.push(b'}');
@@ -500,7 +504,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
             -1 => io::null_input(elem_type, env)?,
             0.. => {
                 let bytes = reader.take(len as usize).map_err(|_| {
-                    PgError::new(code::INVALID_BINARY_REPRESENTATION, insufficient().message())
+                    PgError::new(code::INVALID_BINARY_REPRESENTATION, insufficient_data().message())
                 })?;
                 io::recv(elem_type, typmod, bytes, env)?
             }
@@ -531,7 +535,7 @@ pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(elem, array.elem_type, env, out)?;
-        crate::limits::check_growing(out.len())?;
+        crate::limits::check_growing_string(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }

@@ -1,8 +1,8 @@
 //! Arrays: shape, concatenation, subscripts and slices, filling.
 
 use crate::args::{arg, builtins};
-use crate::composite::{Dimension, MAX_DIMENSIONS, element_count, size_limit, too_many_dimensions};
-use crate::limits::{joined_elements, reserve_elements};
+use crate::composite::{Dimension, MAX_DIMENSIONS, array_size_error, element_count, too_many_dimensions};
+use crate::limits::{concat_elements, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
@@ -85,7 +85,7 @@ fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         _ => return Err(not_one_dimensional()),
     };
-    let elems = joined_elements(&array.elems, std::slice::from_ref(elem))?;
+    let elems = concat_elements(&array.elems, std::slice::from_ref(elem))?;
     element_count(&[Dimension { len: elems.len() as i32, lower }])?;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
 }
@@ -102,7 +102,7 @@ fn prepend(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         _ => return Err(not_one_dimensional()),
     };
-    let elems = joined_elements(std::slice::from_ref(elem), &array.elems)?;
+    let elems = concat_elements(std::slice::from_ref(elem), &array.elems)?;
     element_count(&[Dimension { len: elems.len() as i32, lower }])?;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
 }
@@ -141,7 +141,7 @@ fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         _ => {}
     }
     let dims = concatenated_dims(left, right)?;
-    let elems = joined_elements(&left.elems, &right.elems)?;
+    let elems = concat_elements(&left.elems, &right.elems)?;
     Ok(Datum::Array(ArrayValue::with_dims(left.elem_type, &dims, elems)?.into()))
 }
 
@@ -161,12 +161,12 @@ fn concatenated_dims(left: &ArrayValue, right: &ArrayValue) -> PgResult<Vec<Dime
             "Arrays with differing dimensions are not compatible for concatenation.".to_owned()
         }));
     }
-    dims[0].len = dims[0].len.checked_add(added).ok_or_else(size_limit)?;
+    dims[0].len = dims[0].len.checked_add(added).ok_or_else(array_size_error)?;
     Ok(dims)
 }
 
 /// Reads an `int4[]` of dimensions or bounds for `array_fill`.
-fn shape(array: &ArrayValue) -> PgResult<Vec<i32>> {
+fn read_dimension_array(array: &ArrayValue) -> PgResult<Vec<i32>> {
     if array.ndim() > 1 {
         return Err(subscript_error("wrong number of array subscripts")
             .detail("Dimension array must be one dimensional."));
@@ -186,12 +186,12 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if args.get(2).is_some_and(Datum::is_null) {
         return Err(null());
     }
-    let lens = shape(lens)?;
+    let lens = read_dimension_array(lens)?;
     if lens.len() > MAX_DIMENSIONS {
         return Err(too_many_dimensions(lens.len()));
     }
     let lowers = if args.len() > 2 {
-        let lowers = shape(arg::<Option<&ArrayValue>>(args, 2)?.ok_or_else(null)?)?;
+        let lowers = read_dimension_array(arg::<Option<&ArrayValue>>(args, 2)?.ok_or_else(null)?)?;
         if lowers.len() != lens.len() {
             return Err(subscript_error("wrong number of array subscripts")
                 .detail("Low bound array has different size than dimensions array."));
@@ -209,8 +209,8 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Datum::Bytea(bytes) => bytes.len(),
         _ => 0,
     };
-    let allocation = crate::text::check_allocation(bytes.saturating_mul(count));
-    redoubt_error::unless_transient(allocation)?.map_err(|_| size_limit())?;
+    let allocation = crate::text::check_value_size(bytes.saturating_mul(count));
+    redoubt_error::propagate_transient(allocation)?.map_err(|_| array_size_error())?;
     let mut elems = Vec::new();
     reserve_elements(&mut elems, count)?;
     elems.resize(count, value.clone());
@@ -326,8 +326,8 @@ fn grow(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResu
     let len = i64::from(dim.len) + before + after;
     let lower = i64::from(dim.lower) - before;
     let grown = Dimension {
-        len: i32::try_from(len).map_err(|_| size_limit())?,
-        lower: i32::try_from(lower).map_err(|_| size_limit())?,
+        len: i32::try_from(len).map_err(|_| array_size_error())?,
+        lower: i32::try_from(lower).map_err(|_| array_size_error())?,
     };
     element_count(&[grown])?;
     reserve_elements(&mut array.elems, (before + after) as usize)?;
@@ -352,7 +352,7 @@ pub fn assign_slice(
     }
     let too_small = || subscript_error("source array too small");
     if array.dims.is_empty() {
-        return slice_of_empty(array.elem_type, bounds, source);
+        return assign_slice_of_empty(array.elem_type, bounds, source);
     }
     if array.ndim() < bounds.len() {
         return Err(subscript_error("wrong number of array subscripts"));
@@ -403,7 +403,7 @@ fn fill_slice(
     }
 }
 
-fn slice_of_empty(
+fn assign_slice_of_empty(
     elem_type: Oid,
     bounds: &[(Option<i32>, Option<i32>)],
     source: &ArrayValue,
@@ -419,7 +419,7 @@ fn slice_of_empty(
         if len <= 0 {
             return Err(subscript_error("upper bound cannot be less than lower bound"));
         }
-        dims.push(Dimension { len: i32::try_from(len).map_err(|_| size_limit())?, lower: from });
+        dims.push(Dimension { len: i32::try_from(len).map_err(|_| array_size_error())?, lower: from });
     }
     let count = element_count(&dims)?;
     let values = source.elems.get(..count).ok_or_else(|| subscript_error("source array too small"))?;

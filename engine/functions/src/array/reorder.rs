@@ -7,14 +7,14 @@ use crate::{ArrayValue, CallContext, Datum, compare};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn items_of(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
+fn split_items(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
     let Some(first) = array.dims.first().filter(|_| !array.elems.is_empty()) else { return Ok(Vec::new()) };
-    crate::limits::claim_copy(first.len as usize * size_of::<&[Datum]>())?;
+    crate::limits::reserve_for_datum(first.len as usize * size_of::<&[Datum]>())?;
     Ok(array.elems.chunks(array.elems.len() / first.len as usize).collect())
 }
 
 /// Builds an array from `items`, with the lower bounds of `like`.
-fn array_of(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValue> {
+fn array_from_items(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValue> {
     let Some(first) = items.first() else { return Ok(ArrayValue::empty(like.elem_type)) };
     let (mut dims, mut elems) = (like.dims.clone(), Vec::new());
     dims[0].len = items.len() as i32;
@@ -24,15 +24,15 @@ fn array_of(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValue> {
 }
 
 fn reverse(array: &ArrayValue) -> PgResult<ArrayValue> {
-    let mut items = items_of(array)?;
+    let mut items = split_items(array)?;
     items.reverse();
-    array_of(&items, array)
+    array_from_items(&items, array)
 }
 
 /// Returns `count` randomly chosen items, or all items in random order if `count` is `None`. As in PostgreSQL,
 /// `setseed` has no effect on the choice.
-fn choose(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValue> {
-    let mut items = items_of(array)?;
+fn choose_randomly(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValue> {
+    let mut items = split_items(array)?;
     let all = items.len();
     let count =
         count.map_or(Ok(all), usize::try_from).ok().filter(|count| *count <= all).ok_or_else(|| {
@@ -42,15 +42,15 @@ fn choose(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValue> {
     for at in 0..count {
         items.swap(at, at + prng.up_to((all - at - 1) as u64) as usize);
     }
-    array_of(&items[..count], array)
+    array_from_items(&items[..count], array)
 }
 
 fn shuffle(array: &ArrayValue) -> PgResult<ArrayValue> {
-    choose(array, None)
+    choose_randomly(array, None)
 }
 
 fn sample(array: &ArrayValue, count: i32) -> PgResult<ArrayValue> {
-    let mut chosen = choose(array, Some(count))?;
+    let mut chosen = choose_randomly(array, Some(count))?;
     if let Some(first) = chosen.dims.first_mut() {
         first.lower = 1;
     }
@@ -61,7 +61,7 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array: &ArrayValue = arg(args, 0)?;
     let descending = args.get(1).map_or(Ok(false), Datum::as_bool)?;
     let nulls_first = args.get(2).map_or(Ok(descending), Datum::as_bool)?;
-    let mut items = items_of(array)?;
+    let mut items = split_items(array)?;
     if items.len() < 2 {
         return Ok(args[0].clone());
     }
@@ -81,7 +81,7 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         Ok(Ordering::Equal)
     })?;
-    array_of(&items, array).into_datum()
+    array_from_items(&items, array).into_datum()
 }
 
 /// A merge sort with a fallible comparison. The standard library's sorts cannot stop on an error or a query cancel.

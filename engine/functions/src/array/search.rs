@@ -67,25 +67,25 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Whether every element of `b` occurs in `a`. NULLs match nothing.
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
-    let occurs = occurs_in(ctx, a, b)?;
+    let occurs = membership_test(ctx, a, b)?;
     crate::interrupts::all(&b.elems, |wanted| occurs(wanted))
 }
 
 /// Returns a predicate that tests whether an element of `b` occurs in `a`.
-fn occurs_in<'a>(
+fn membership_test<'a>(
     ctx: &CallContext<'a>,
     a: &'a ArrayValue,
     b: &ArrayValue,
 ) -> PgResult<impl Fn(&Datum) -> PgResult<bool> + use<'a>> {
     /// If both arrays have at least this many elements, it pays to sort `a` and use binary search.
-    const SORTED_ELEMENTS: usize = 32;
+    const MIN_ELEMENTS_TO_SORT: usize = 32;
     /// Elements are sorted in runs of this length, because a longer sort would delay a query cancel.
     const RUN_ELEMENTS: usize = 100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
     let equality = ctx.equality(a.elem_type)?;
     let is_flat = |elem: &Datum| !matches!(elem, Datum::Record(_) | Datum::Array(_));
-    let is_long = a.elems.len().min(b.elems.len()) >= SORTED_ELEMENTS;
+    let is_long = a.elems.len().min(b.elems.len()) >= MIN_ELEMENTS_TO_SORT;
     let is_sortable =
         is_long && a.elems.iter().all(is_flat) && compare::check_ordered(a.elem_type, ctx.env).is_ok();
     let mut sorted = is_sortable.then(|| Vec::from_iter(a.elems.iter().filter(|elem| !elem.is_null())));
@@ -99,7 +99,7 @@ fn occurs_in<'a>(
         Some(sorted) => Ok(sorted
             .chunks(RUN_ELEMENTS)
             .any(|run| run.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok())),
-        None => matches(env, equality, a, wanted).next().transpose().map(|found| found.is_some()),
+        None => matching_positions(env, equality, a, wanted).next().transpose().map(|found| found.is_some()),
     })
 }
 
@@ -112,12 +112,12 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 }
 
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
-    let occurs = occurs_in(ctx, a, b)?;
+    let occurs = membership_test(ctx, a, b)?;
     crate::interrupts::any(&b.elems, |wanted| occurs(wanted))
 }
 
 /// Returns the zero-based positions of the elements that equal a value. NULL equals NULL.
-fn matches<'a>(
+fn matching_positions<'a>(
     env: &'a dyn Env,
     equality: ValueOrder,
     array: &'a ArrayValue,
@@ -128,7 +128,7 @@ fn matches<'a>(
     array.elems.iter().enumerate().filter_map(place)
 }
 
-fn searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
+fn check_searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
     if array.ndim() > 1 {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -140,7 +140,7 @@ fn searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
 
 fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    searchable(ctx, array)?;
+    check_searchable(ctx, array)?;
     let wanted: &Datum = arg(args, 1)?;
     if array.dims.is_empty() || (wanted.is_null() && !array.has_nulls()) {
         return Ok(Datum::Null);
@@ -152,7 +152,7 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(from) => Some(from.as_int4()?),
         None => None,
     };
-    for at in matches(ctx.env, ctx.equality(array.elem_type)?, array, wanted) {
+    for at in matching_positions(ctx.env, ctx.equality(array.elem_type)?, array, wanted) {
         let subscript = array.dims[0].lower + at? as i32;
         if from.is_none_or(|from| subscript >= from) {
             return Ok(Datum::Int4(subscript));
@@ -163,8 +163,8 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    searchable(ctx, array)?;
-    let found = matches(ctx.env, ctx.equality(array.elem_type)?, array, arg(args, 1)?)
+    check_searchable(ctx, array)?;
+    let found = matching_positions(ctx.env, ctx.equality(array.elem_type)?, array, arg(args, 1)?)
         .map(|at| Ok(Datum::Int4(array.dims[0].lower + at? as i32)))
         .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(types::INT4, found).into()))

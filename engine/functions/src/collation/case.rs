@@ -1,19 +1,19 @@
 //! Case folding and title case, derived from the mappings to upper and lower case.
 
 use super::Collation;
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 
 impl Collation {
     /// `casefold`. With the provider `libc` it is the same as lower-casing.
     pub(crate) fn fold(self, text: &str) -> String {
-        if self.is_ascii_for(text) || !self.full_case && !self.is_builtin {
+        if self.can_use_ascii_case(text) || !self.full_case && !self.is_builtin {
             return self.lower(text);
         }
         let mut out = String::with_capacity(text.len());
         for c in text.chars() {
             match c {
                 'ı' => out.push(c),
-                'I' | 'İ' if self.turkic => out.push(self.in_case(c, false)),
+                'I' | 'İ' if self.turkic => out.push(self.convert_case(c, false)),
                 _ if c.is_ascii() => out.push(c.to_ascii_lowercase()),
                 // Cherokee folds to upper case, because Unicode encoded its capitals first.
                 '\u{13A0}'..='\u{13FD}' | '\u{AB70}'..='\u{ABBF}' => out.push(self.letters.upper(c)),
@@ -41,13 +41,13 @@ impl Collation {
     /// letters and digits.
     pub(crate) fn title(self, text: &str) -> String {
         // Whether a sigma is final depends on its neighbours, so the text is lowered as a whole.
-        let lowered = (self.letters == Letters::BuiltinStandard).then(|| self.lower(text));
+        let lowered = (self.letters == CtypeRules::BuiltinStandard).then(|| self.lower(text));
         let mut sigmas = lowered.iter().flat_map(|text| text.chars()).filter(|c| matches!(c, 'σ' | 'ς'));
         let (mut out, mut in_word) = (String::with_capacity(text.len()), false);
         for c in text.chars() {
             let sigma = if matches!(c, 'Σ' | 'σ' | 'ς') { sigmas.next() } else { None };
             match sigma {
-                _ if lowered.is_none() || c.is_ascii() => out.push(self.in_case(c, !in_word)),
+                _ if lowered.is_none() || c.is_ascii() => out.push(self.convert_case(c, !in_word)),
                 _ if !in_word => out.push_str(&self.full_title(c)),
                 Some(sigma) => out.push(sigma),
                 None => out.push_str(&self.lower(c.encode_utf8(&mut [0; 4]))),

@@ -33,7 +33,7 @@ impl Version {
     }
 
     /// Parses a version string, accepting only the versions that the provider `libc` can have.
-    pub fn of_libc(name: &str) -> Option<Version> {
+    pub fn from_libc_name(name: &str) -> Option<Version> {
         [Version::Icu, Version::Glibc226, Version::Glibc228]
             .into_iter()
             .find(|version| version.name() == name)
@@ -41,8 +41,8 @@ impl Version {
 
     /// Parses the version of a `libc` collation on another server, which is either Redoubt or PostgreSQL with a version
     /// such as `2.26-59.amzn2`.
-    pub fn of_server(name: &str) -> Option<Version> {
-        let Some(minor) = name.strip_prefix("2.") else { return Version::of_libc(name) };
+    pub fn from_remote_version(name: &str) -> Option<Version> {
+        let Some(minor) = name.strip_prefix("2.") else { return Version::from_libc_name(name) };
         let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
         Some(if minor < 28 { Version::Glibc226 } else { Version::Glibc228 })
     }
@@ -64,7 +64,7 @@ impl Rules {
             Version::Glibc228 => Release::V2_28,
             Version::Icu | Version::IcuAllTypes => return None,
         };
-        Some(Rules::Glibc(Language::of(locale, release), OnceLock::new()))
+        Some(Rules::Glibc(Language::for_locale(locale, release), OnceLock::new()))
     }
 }
 
@@ -96,7 +96,7 @@ impl Eq for Collator {}
 
 impl Collator {
     /// Returns the collator of a row's field, by its position among the non-dropped fields.
-    pub(super) fn of_field(&'static self, at: usize) -> Option<&'static Collator> {
+    pub(super) fn for_field(&'static self, at: usize) -> Option<&'static Collator> {
         match &self.rules {
             Rules::Fields(fields) => fields.get(at).copied().flatten(),
             Rules::Icu(_) | Rules::Glibc(..) => Some(self),
@@ -142,10 +142,13 @@ impl Collator {
 
     /// Returns an abbreviated sort key: if two strings' abbreviated keys differ, they determine the order. Returns
     /// `None` for ICU, where computing one costs more than it saves.
-    pub(crate) fn leading_bits(&self, text: &str) -> Option<u128> {
+    pub(crate) fn abbreviated_key(&self, text: &str) -> Option<u128> {
         let Rules::Glibc(language, cell) = &self.rules else { return None };
         let mut bytes = [0; 16];
-        bytes.iter_mut().zip(table(*language, cell).letters(text)).for_each(|(place, byte)| *place = byte);
+        bytes
+            .iter_mut()
+            .zip(table(*language, cell).primary_weights(text))
+            .for_each(|(place, byte)| *place = byte);
         Some(u128::from_be_bytes(bytes))
     }
 }

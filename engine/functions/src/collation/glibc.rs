@@ -18,7 +18,7 @@ pub(super) use table::Table;
 
 use smallvec::SmallVec;
 use std::cmp::Ordering;
-use table::{BLANK, Element, Fourth};
+use table::{BLANK, Element, FourthLevelWeight};
 
 /// The glibc release whose order is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -47,13 +47,13 @@ const VARIANT: u8 = 0xFE;
 const UNWEIGHTED: u8 = 0xFF;
 
 /// Writes one level.
-struct Level<'a> {
+struct LevelWriter<'a> {
     key: &'a mut Vec<u8>,
     /// The number of common weights that have not been written yet.
     run: usize,
 }
 
-impl Level<'_> {
+impl LevelWriter<'_> {
     fn take_run(&mut self) -> u8 {
         while self.run > usize::from(MAX_RUN) {
             self.key.push(RUN_CONTINUED);
@@ -62,14 +62,14 @@ impl Level<'_> {
         std::mem::take(&mut self.run) as u8
     }
 
-    fn lower(&mut self, weight: &[u8]) {
+    fn push_lower(&mut self, weight: &[u8]) {
         if let run @ 1.. = self.take_run() {
             self.key.push(RUN_BEFORE_LOWER + run);
         }
         self.key.extend_from_slice(weight);
     }
 
-    fn higher(&mut self, weight: &[u8]) {
+    fn push_higher(&mut self, weight: &[u8]) {
         if let run @ 1.. = self.take_run() {
             self.key.push(RUN_BEFORE_HIGHER - run);
         }
@@ -77,11 +77,11 @@ impl Level<'_> {
     }
 
     #[inline]
-    fn accents(&mut self, element: &Element) {
+    fn push_accents(&mut self, element: &Element) {
         for &rank in &element.accents {
             match rank {
                 0 => self.run += 1,
-                _ => self.higher(&[FIRST_ACCENT + (rank / 255) as u8, 1 + (rank % 255) as u8]),
+                _ => self.push_higher(&[FIRST_ACCENT + (rank / 255) as u8, 1 + (rank % 255) as u8]),
             }
         }
     }
@@ -103,14 +103,14 @@ impl Table {
         while same > 0 && !self.ends_element(a.as_bytes()[same - 1]) {
             same -= 1;
         }
-        self.letters(&a[same..])
-            .cmp(self.letters(&b[same..]))
+        self.primary_weights(&a[same..])
+            .cmp(self.primary_weights(&b[same..]))
             .then_with(|| self.sort_key(a).cmp(&self.sort_key(b)))
     }
 
     /// Returns the first level of a string's sort key, which contains no zero bytes.
     #[inline]
-    pub(crate) fn letters(&self, text: &str) -> impl Iterator<Item = u8> {
+    pub(crate) fn primary_weights(&self, text: &str) -> impl Iterator<Item = u8> {
         self.elements(text).flat_map(|element| element.letters.iter().copied())
     }
 
@@ -123,14 +123,14 @@ impl Table {
                 [byte] => key.push(byte),
                 ref bytes => key.extend_from_slice(bytes),
             }
-            is_readable &= element.is_readable;
+            is_readable &= element.is_decodable;
             elements.push(element);
         }
         key.push(END_OF_LETTERS);
-        let mut level = Level { key: &mut key, run: 0 };
+        let mut level = LevelWriter { key: &mut key, run: 0 };
         write_accents(&elements, &mut level);
         for &case in elements.iter().flat_map(|element| &element.cases) {
-            if case == COMMON { level.run += 1 } else { level.higher(&[case]) }
+            if case == COMMON { level.run += 1 } else { level.push_higher(&[case]) }
         }
         level.end();
         self.write_positions(&elements, &mut level);
@@ -141,19 +141,20 @@ impl Table {
         key
     }
 
-    fn write_positions(&self, elements: &[&Element], level: &mut Level<'_>) {
-        let weighted = elements.iter().rposition(|element| !matches!(element.fourth, Fourth::None));
+    fn write_positions(&self, elements: &[&Element], level: &mut LevelWriter<'_>) {
+        let weighted =
+            elements.iter().rposition(|element| !matches!(element.fourth, FourthLevelWeight::None));
         for element in &elements[..weighted.map_or(0, |last| last + 1)] {
             match &element.fourth {
-                Fourth::Common => level.run += 1,
+                FourthLevelWeight::Common => level.run += 1,
                 // Before 2.28 no letter has a fourth-level weight, so this is the common case.
-                Fourth::None if self.release == Release::V2_26 => level.run += 1,
-                Fourth::None => level.higher(&[UNWEIGHTED]),
-                Fourth::Variant => level.higher(&[VARIANT]),
-                Fourth::Lower(weight) => level.lower(weight),
+                FourthLevelWeight::None if self.release == Release::V2_26 => level.run += 1,
+                FourthLevelWeight::None => level.push_higher(&[UNWEIGHTED]),
+                FourthLevelWeight::Variant => level.push_higher(&[VARIANT]),
+                FourthLevelWeight::Lower(weight) => level.push_lower(weight),
             }
         }
-        level.lower(&[]);
+        level.push_lower(&[]);
     }
 
     /// Reconstructs the string from a sort key that contains no zero byte. Returns `None` if the key is corrupted.
@@ -162,8 +163,8 @@ impl Table {
         let is_end = |byte: &u8| (RUN_BEFORE_LOWER..RUN_CONTINUED).contains(byte);
         let rest = &rest[rest.iter().position(is_end)? + 1..];
         let (cases, positions) = rest.split_at(rest.iter().position(is_end)? + 1);
-        let (mut cases, mut text) = (expanded(cases), String::with_capacity(key.len()));
-        for weight in expanded(positions) {
+        let (mut cases, mut text) = (expand_runs(cases), String::with_capacity(key.len()));
+        for weight in expand_runs(positions) {
             text.push(match weight {
                 COMMON | UNWEIGHTED | BLANK => self.read_letter(&mut letters, &mut cases)?,
                 _ => self.punctuation(weight)?,
@@ -178,12 +179,12 @@ impl Table {
 
 /// Writes the second level. glibc reads each run of backward elements from its end. It has two bugs there, reproduced
 /// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
-fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
+fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
     // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);
     while let Some(first) = elements.get(start) {
         if !first.is_backward {
-            level.accents(first);
+            level.push_accents(first);
             start += 1;
             if !first.accents.is_empty() {
                 believed_start = start;
@@ -192,11 +193,11 @@ fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
         }
         let length = elements[start..].iter().take_while(|element| element.is_backward).count();
         let next = elements.get(start + length);
-        level.accents(elements[start + length - 1]);
+        level.push_accents(elements[start + length - 1]);
         // If a forward element follows, glibc skips the second to last element of the run.
         let others = length.saturating_sub(1 + usize::from(next.is_some()));
-        elements[believed_start..][..others].iter().rev().for_each(|element| level.accents(element));
-        next.into_iter().for_each(|element| level.accents(element));
+        elements[believed_start..][..others].iter().rev().for_each(|element| level.push_accents(element));
+        next.into_iter().for_each(|element| level.push_accents(element));
         start += length + 1;
         believed_start = start;
     }
@@ -204,7 +205,7 @@ fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
 }
 
 /// Decodes the run-length encoding of a level in which each weight takes one byte.
-fn expanded(level: &[u8]) -> impl Iterator<Item = u8> {
+fn expand_runs(level: &[u8]) -> impl Iterator<Item = u8> {
     level.iter().flat_map(|&byte| {
         let (weight, count) = match byte {
             RUN_BEFORE_LOWER..RUN_CONTINUED => (COMMON, byte - RUN_BEFORE_LOWER),

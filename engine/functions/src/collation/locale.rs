@@ -2,7 +2,7 @@
 
 use super::collator::Rules;
 use super::{Collation, Collator, Version};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_locale_core::Locale;
@@ -14,12 +14,12 @@ use std::sync::LazyLock;
 const MAX_NAME_BYTES: usize = 156;
 
 /// The name suffix of a collator that does not apply to `citext` and `jsonb`, although its version normally does.
-const TEXT_ONLY: &str = "@text";
+const TEXT_ONLY_SUFFIX: &str = "@text";
 
 /// The name suffix of a per-field collator for rows. Before it, each field is written as a letter, the length of its
 /// collator's name, a colon and that name. The letter is `d` for a deterministic collator, `n` for a nondeterministic
 /// one, and `c` for code point order.
-const FIELDS: &str = "@fields";
+const FIELDS_SUFFIX: &str = "@fields";
 /// Limits the recursion when a corrupted collator name is parsed.
 const MAX_ROWS_IN_NAME: usize = 1000;
 
@@ -34,11 +34,11 @@ impl Collation {
     /// # Errors
     /// `22023` if a name is not that of a UTF-8 locale.
     pub fn libc(collate: &str, ctype: &str, stored: Option<&str>) -> PgResult<Collation> {
-        let ((collate, named), (ctype, _)) = (without_version(collate), without_version(ctype));
-        let version = named.or(stored.and_then(Version::of_libc)).unwrap_or(Version::Icu);
+        let ((collate, named), (ctype, _)) = (split_libc_version(collate), split_libc_version(ctype));
+        let version = named.or(stored.and_then(Version::from_libc_name)).unwrap_or(Version::Icu);
         Ok(Collation {
             collator: libc_language(collate)?.map(|name| collator(name, version, true)).transpose()?,
-            letters: if matches!(ctype, "C" | "POSIX") { Letters::Ascii } else { Letters::Unicode },
+            letters: if matches!(ctype, "C" | "POSIX") { CtypeRules::Ascii } else { CtypeRules::Unicode },
             full_case: false,
             is_builtin: false,
             turkic: libc_language(ctype)?.is_some_and(is_turkic),
@@ -55,7 +55,7 @@ impl Collation {
         let collator = Some(collator(locale, version, deterministic)?);
         Ok(Collation {
             collator,
-            letters: Letters::Unicode,
+            letters: CtypeRules::Unicode,
             full_case: true,
             turkic: is_turkic(locale),
             is_builtin: false,
@@ -68,13 +68,13 @@ impl Collation {
     /// As [`builtin_locale`].
     pub fn builtin(locale: &str) -> PgResult<Collation> {
         let letters = match builtin_locale(locale)? {
-            "C" => Letters::Ascii,
-            "C.UTF-8" => Letters::BuiltinPosix,
-            _ => Letters::BuiltinStandard,
+            "C" => CtypeRules::Ascii,
+            "C.UTF-8" => CtypeRules::BuiltinPosix,
+            _ => CtypeRules::BuiltinStandard,
         };
         Ok(Collation {
             letters,
-            full_case: letters == Letters::BuiltinStandard,
+            full_case: letters == CtypeRules::BuiltinStandard,
             is_builtin: true,
             ..Collation::C
         })
@@ -88,7 +88,7 @@ impl Collator {
         match self.version {
             Version::Icu => self.locale.to_string(),
             version if self.orders_all_types => format!("{}@{}", self.locale, version.name()),
-            version => format!("{}@{}{TEXT_ONLY}", self.locale, version.name()),
+            version => format!("{}@{}{TEXT_ONLY_SUFFIX}", self.locale, version.name()),
         }
     }
 
@@ -97,10 +97,12 @@ impl Collator {
     /// # Errors
     /// `22023` if the name is invalid.
     pub fn named(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
-        if let Some(list) = name.strip_suffix(FIELDS) {
-            return named_fields(list).and_then(Collator::of_fields).ok_or_else(|| illegal(name));
+        if let Some(list) = name.strip_suffix(FIELDS_SUFFIX) {
+            return parse_field_collators(list)
+                .and_then(Collator::for_fields)
+                .ok_or_else(|| invalid_locale_error(name));
         }
-        if let Some(name) = name.strip_suffix(TEXT_ONLY) {
+        if let Some(name) = name.strip_suffix(TEXT_ONLY_SUFFIX) {
             let (locale, version) = split_name(name);
             return collator_for(locale, version, deterministic, false);
         }
@@ -118,7 +120,7 @@ impl Collator {
 
     /// Returns the collator for rows whose fields have the given collators, or `None` if all fields compare by code
     /// point.
-    pub fn of_fields(fields: Vec<Option<&'static Collator>>) -> Option<&'static Collator> {
+    pub fn for_fields(fields: Vec<Option<&'static Collator>>) -> Option<&'static Collator> {
         if fields.iter().all(Option::is_none) {
             return None;
         }
@@ -128,7 +130,7 @@ impl Collator {
             format!("{letter}{}:{name}", name.len())
         };
         let mut name: String = fields.iter().map(entry).collect();
-        name.push_str(FIELDS);
+        name.push_str(FIELDS_SUFFIX);
         let mut all = COLLATORS.write();
         let known = all.entry(name.clone()).or_default();
         if known.is_empty() {
@@ -147,8 +149,8 @@ impl Collator {
 }
 
 /// Parses the per-field collators that a name lists before [`FIELDS_SUFFIX`].
-fn named_fields(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
-    if list.matches(FIELDS).count() > MAX_ROWS_IN_NAME {
+fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
+    if list.matches(FIELDS_SUFFIX).count() > MAX_ROWS_IN_NAME {
         return None;
     }
     let mut fields = Vec::new();
@@ -166,16 +168,16 @@ fn split_name(name: &str) -> (&str, Version) {
     match name.rsplit_once('@') {
         Some((locale, version)) if version == Version::IcuAllTypes.name() => (locale, Version::IcuAllTypes),
         _ => {
-            let (locale, version) = without_version(name);
+            let (locale, version) = split_libc_version(name);
             (locale, version.unwrap_or(Version::Icu))
         }
     }
 }
 
 /// Splits the version off a name such as `en_US.UTF-8@glibc-2.26`.
-fn without_version(name: &str) -> (&str, Option<Version>) {
+fn split_libc_version(name: &str) -> (&str, Option<Version>) {
     let split =
-        name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::of_libc(version)?)));
+        name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::from_libc_name(version)?)));
     split.map_or((name, None), |(locale, version)| (locale, Some(version)))
 }
 
@@ -244,12 +246,12 @@ fn collator_for(
     if let Some(collator) = COLLATORS.read().get(name).and_then(|known| find(known)) {
         return Ok(collator);
     }
-    let locale = parse(name).ok_or_else(|| illegal(name))?;
+    let locale = parse(name).ok_or_else(|| invalid_locale_error(name))?;
     let rules = match Rules::glibc(name, version) {
         Some(rules) => rules,
         None => {
             let rules = CollatorBorrowed::try_new((&locale).into(), options(&locale, name)?);
-            Rules::Icu(Box::new(rules.map_err(|_| illegal(name))?))
+            Rules::Icu(Box::new(rules.map_err(|_| invalid_locale_error(name))?))
         }
     };
     let mut all = COLLATORS.write();
@@ -281,13 +283,13 @@ fn parse(name: &str) -> Option<Locale> {
     for keyword in keywords.split_terminator(';') {
         let (key, value) = keyword.split_once('=')?;
         let extension = if tag.contains("-u-") { "" } else { "-u" };
-        tag = format!("{tag}{extension}-{}-{}", modern(key.trim()), modern(value.trim()));
+        tag = format!("{tag}{extension}-{}-{}", to_bcp47_keyword(key.trim()), to_bcp47_keyword(value.trim()));
     }
     Locale::try_from_str(&tag).ok()
 }
 
 /// Translates a keyword or value from ICU's older locale syntax to BCP 47.
-fn modern(word: &str) -> &str {
+fn to_bcp47_keyword(word: &str) -> &str {
     match word {
         "collation" => "co",
         "colalternate" => "ka",
@@ -336,13 +338,13 @@ fn options(locale: &Locale, name: &str) -> PgResult<CollatorOptions> {
             }
             // The library reads these from the locale itself, and always normalizes.
             ("co", _) | ("kn" | "kk", "" | "true" | "false") | ("kf", "upper" | "lower" | "false") => {}
-            _ => return Err(illegal(name)),
+            _ => return Err(invalid_locale_error(name)),
         }
     }
     Ok(options)
 }
 
-fn illegal(name: &str) -> PgError {
+fn invalid_locale_error(name: &str) -> PgError {
     let message = format!("could not open collator for locale \"{name}\": U_ILLEGAL_ARGUMENT_ERROR");
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

@@ -12,7 +12,7 @@ use std::borrow::Cow;
 impl ValueOrder {
     /// Returns the ordering for an array element or row field. A domain over `bpchar` gets the ordering of `bpchar`.
     #[inline]
-    pub(crate) fn of_part(self, env: &dyn Env) -> PgResult<ValueOrder> {
+    pub(crate) fn for_component(self, env: &dyn Env) -> PgResult<ValueOrder> {
         let is_bpchar = !is_built_in(self.type_oid) && base_type(env, self.type_oid)? == types::BPCHAR;
         Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
     }
@@ -28,13 +28,13 @@ impl ValueOrder {
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.
-pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
+pub fn contains_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     if is_built_in(type_oid) {
         return Ok(false);
     }
-    let is_or_nests = |part| PgResult::Ok(is_loose_domain(env, part)? || nests_loose_domain(env, part)?);
+    let is_or_nests = |part| PgResult::Ok(is_loose_domain(env, part)? || contains_loose_domain(env, part)?);
     match env.type_info(type_oid)? {
-        Some(info) if info.typtype == 'd' => nests_loose_domain(env, info.basetype),
+        Some(info) if info.typtype == 'd' => contains_loose_domain(env, info.basetype),
         Some(info) if info.typtype == 'c' => {
             let desc = env.composite_desc(type_oid)?;
             desc.attrs.iter().try_fold(false, |found, attr| Ok(found || is_or_nests(attr.type_oid)?))
@@ -50,13 +50,13 @@ pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
 /// # Errors
 /// Fails if the catalog cannot be read.
 #[inline]
-pub fn without_loose_parts<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
+pub fn normalize_nested_domains<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
     let type_oid = match value {
         Datum::Array(array) if !is_built_in(array.elem_type) => array.elem_type,
         Datum::Record(row) => row.type_oid,
         _ => return Ok(Cow::Borrowed(value)),
     };
-    ValueOrder::plain(type_oid).replaced(Some(env), value, &|_| Ok(None))
+    ValueOrder::plain(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
 }
 
 fn is_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {

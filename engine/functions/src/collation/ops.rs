@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 /// # Errors
 /// Fails if the collation cannot be determined or looked up.
 pub fn greatest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    extreme(ctx, args, Ordering::Greater)
+    greatest_or_least(ctx, args, Ordering::Greater)
 }
 
 /// LEAST under the call's collation.
@@ -21,21 +21,21 @@ pub fn greatest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// # Errors
 /// Fails if the collation cannot be determined or looked up.
 pub fn least(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    extreme(ctx, args, Ordering::Less)
+    greatest_or_least(ctx, args, Ordering::Less)
 }
 
 /// Returns the collated form of the argument (its strings replaced by sort keys) under the call's collation.
 ///
 /// # Errors
 /// Fails if the collation cannot be determined or looked up.
-pub fn stand_in_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn collated_form_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(ctx
         .order(ctx.result_type)?
-        .replaced(Some(ctx.env), arg(args, 0)?, &|field| for_order(ctx.env, field))?
+        .replace_with_sort_keys(Some(ctx.env), arg(args, 0)?, &|field| for_order(ctx.env, field))?
         .into_owned())
 }
 
-fn extreme(ctx: &CallContext<'_>, args: &[Datum], better: Ordering) -> PgResult<Datum> {
+fn greatest_or_least(ctx: &CallContext<'_>, args: &[Datum], better: Ordering) -> PgResult<Datum> {
     let (order, mut best) = (ctx.order(ctx.result_type)?, &Datum::Null);
     for value in args.iter().filter(|value| !value.is_null()) {
         if best.is_null() || order.compare_in(ctx.env, value, best)? == better {

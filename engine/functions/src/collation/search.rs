@@ -4,7 +4,7 @@
 
 use super::{Collator, check_deterministic, for_equality};
 use crate::CallContext;
-use crate::text::like::dangling_escape;
+use crate::text::like::trailing_escape_error;
 use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 use std::collections::BTreeSet;
@@ -59,7 +59,7 @@ impl Collator {
             }
             let mut literal = String::new();
             while let Some(c) = pattern.next_if(|c| !matches!(c, '%' | '_')) {
-                literal.push(if c == '\\' { pattern.next().ok_or_else(dangling_escape)? } else { c });
+                literal.push(if c == '\\' { pattern.next().ok_or_else(trailing_escape_error)? } else { c });
             }
             let starts = std::mem::take(&mut reached).into_iter().filter(|start| *start < text.len());
             for start in starts {

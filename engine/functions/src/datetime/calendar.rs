@@ -123,11 +123,11 @@ pub(crate) fn day_of_year(year: i32, month: i32, day: i32) -> i32 {
 /// Julian day of the Monday that starts an ISO week.
 pub(crate) fn iso_week_to_julian(year: i32, week: i32) -> i32 {
     let fourth = to_julian(year, 1, 4);
-    (week - 1) * 7 + (fourth - monday_distance(fourth))
+    (week - 1) * 7 + (fourth - days_since_monday(fourth))
 }
 
 /// Days since the last Monday.
-fn monday_distance(julian: i32) -> i32 {
+fn days_since_monday(julian: i32) -> i32 {
     julian.rem_euclid(7)
 }
 
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn weeks() {
+    fn weekdays_and_iso_weeks() {
         assert_eq!(day_of_week(to_julian(2024, 2, 29)), 4);
         assert_eq!(iso_week(2005, 1, 1), (2004, 53));
         assert_eq!(iso_week(2008, 12, 29), (2009, 1));

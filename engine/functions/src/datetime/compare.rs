@@ -42,7 +42,7 @@ pub(crate) fn exceeds_timestamp(days: i32) -> bool {
 
 /// Compares a point in time that lies before (`is_before`) or after the range of timestamps with the timestamp `other`.
 /// Only an infinity lies further out.
-fn beyond_timestamps(is_before: bool, other: i64) -> Ordering {
+fn cmp_out_of_range(is_before: bool, other: i64) -> Ordering {
     match (is_before, other) {
         (true, EARLY) => Ordering::Greater,
         (true, _) => Ordering::Less,
@@ -55,7 +55,7 @@ fn beyond_timestamps(is_before: bool, other: i64) -> Ordering {
 /// infinity.
 fn date_vs_timestamp(days: i32, other: i64) -> Ordering {
     if exceeds_timestamp(days) {
-        return beyond_timestamps(false, other);
+        return cmp_out_of_range(false, other);
     }
     date_as_timestamp(days).cmp(&other)
 }
@@ -63,7 +63,7 @@ fn date_vs_timestamp(days: i32, other: i64) -> Ordering {
 /// Compares a date with a `timestamptz`. The date starts at midnight in the session's time zone.
 fn date_vs_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering {
     if exceeds_timestamp(days) {
-        return beyond_timestamps(false, other);
+        return cmp_out_of_range(false, other);
     }
     let start = date_as_timestamp(days);
     if date::is_infinite(days) {
@@ -76,7 +76,7 @@ fn timestamp_vs_timestamptz(ctx: &CallContext<'_>, local: i64, other: i64) -> Or
     match crate::datetime::timestamp::local_to_utc(local, &ctx.env.settings().timezone) {
         Ok(moment) => moment.cmp(&other),
         // The conversion can overflow only at the very ends of the range.
-        Err(_) => beyond_timestamps(local < 0, other),
+        Err(_) => cmp_out_of_range(local < 0, other),
     }
 }
 

@@ -4,9 +4,9 @@ use crate::args::{DateArg, FromDatum, TimeArg};
 use crate::datetime::calendar::{
     CivilTime, DATE_END_JULIAN, POSTGRES_EPOCH_JDATE, UNIX_EPOCH_JDATE, USECS_PER_DAY, is_valid_julian,
 };
-use crate::datetime::decode::{Decoded, Kind, decode_datetime, decode_time};
+use crate::datetime::decode::{Decoded, DecodedKind, decode_datetime, decode_time};
 use crate::datetime::format::{self as format, Style};
-use crate::datetime::scan::{Refusal, split_fields};
+use crate::datetime::scan::{DateTimeError, split_fields};
 use crate::datetime::timestamp::round_usecs;
 use crate::io::TypeIo;
 use crate::io::binary::BinaryReader;
@@ -18,7 +18,7 @@ pub(crate) const EARLY: i32 = i32::MIN;
 pub(crate) const LATE: i32 = i32::MAX;
 
 /// The maximum total size in bytes of the fields of an input string.
-const INPUT_BUFFER: usize = 129;
+const MAX_INPUT_BYTES: usize = 129;
 
 /// Zone displacements are below 16 hours.
 const MAX_ZONE_S: i32 = 16 * 3600;
@@ -60,7 +60,7 @@ pub(crate) static TIME_IO: TypeIo = TypeIo {
         Ok(Datum::Time(apply_precision(decoded.civil.time_us(), typmod)))
     },
     output: |datum, _, out| {
-        format::time(&clock(TimeArg::from_datum(datum)?.0), None, out);
+        format::time(&time_to_civil(TimeArg::from_datum(datum)?.0), None, out);
         Ok(())
     },
     recv: |bytes, typmod, _| {
@@ -85,7 +85,7 @@ pub(crate) static TIMETZ_IO: TypeIo = TypeIo {
     },
     output: |datum, _, out| {
         let value = TimeTz::from_datum(datum)?;
-        format::time(&clock(value.time_us), Some(value.zone_s), out);
+        format::time(&time_to_civil(value.time_us), Some(value.zone_s), out);
         Ok(())
     },
     recv: |bytes, typmod, _| {
@@ -149,7 +149,7 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i32> {
 }
 
 /// Breaks a time of day into fields.
-pub(crate) fn clock(time_us: i64) -> CivilTime {
+pub(crate) fn time_to_civil(time_us: i64) -> CivilTime {
     let mut civil = CivilTime::default();
     civil.set_time(time_us);
     civil
@@ -159,14 +159,14 @@ fn parse(text: &str, env: &dyn Env) -> PgResult<i32> {
     if let Some(civil) = super::iso::date(text.as_bytes()) {
         return Ok(civil.julian() - POSTGRES_EPOCH_JDATE);
     }
-    let report = |refusal: Refusal| refusal.report(text, "date");
-    let fields = split_fields(text, INPUT_BUFFER).map_err(report)?;
+    let report = |refusal: DateTimeError| refusal.into_pg_error(text, "date");
+    let fields = split_fields(text, MAX_INPUT_BYTES).map_err(report)?;
     let decoded = decode_datetime(fields, env).map_err(report)?;
     match decoded.kind {
-        Kind::Early => return Ok(EARLY),
-        Kind::Late => return Ok(LATE),
-        Kind::Epoch => return Ok(UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE),
-        Kind::Civil => {}
+        DecodedKind::Early => return Ok(EARLY),
+        DecodedKind::Late => return Ok(LATE),
+        DecodedKind::Epoch => return Ok(UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE),
+        DecodedKind::Civil => {}
     }
     from_civil(&decoded.civil).ok_or_else(|| {
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("date out of range: \"{text}\""))
@@ -174,8 +174,8 @@ fn parse(text: &str, env: &dyn Env) -> PgResult<i32> {
 }
 
 fn decode(text: &str, type_name: &str, env: &dyn Env) -> PgResult<Decoded> {
-    let report = |refusal: Refusal| refusal.report(text, type_name);
-    let fields = split_fields(text, INPUT_BUFFER).map_err(report)?;
+    let report = |refusal: DateTimeError| refusal.into_pg_error(text, type_name);
+    let fields = split_fields(text, MAX_INPUT_BYTES).map_err(report)?;
     decode_time(fields, env).map_err(report)
 }
 

@@ -4,7 +4,7 @@ use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_SEC};
 use crate::datetime::compare::{date_as_timestamp, exceeds_timestamp};
 use crate::datetime::date::{self, apply_precision, from_civil, is_infinite, is_valid, out_of_range};
-use crate::datetime::interval_ops::{flipped, in_range, timestamp_plus};
+use crate::datetime::interval_ops::{in_range, negate_for_subtraction, timestamp_plus};
 use crate::datetime::timestamp::{local_to_utc, to_civil, to_local};
 use crate::integer::ops::invalid_frame_offset;
 use crate::{CallContext, Interval, TimeTz};
@@ -32,7 +32,7 @@ fn minus(a: DateArg, b: DateArg) -> PgResult<i32> {
 }
 
 #[cold]
-fn not_a_timestamp() -> PgError {
+fn out_of_timestamp_range() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "date out of range for timestamp")
 }
 
@@ -41,7 +41,7 @@ fn not_a_timestamp() -> PgError {
 /// # Errors
 /// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
-    if exceeds_timestamp(days) { Err(not_a_timestamp()) } else { Ok(date_as_timestamp(days)) }
+    if exceeds_timestamp(days) { Err(out_of_timestamp_range()) } else { Ok(date_as_timestamp(days)) }
 }
 
 /// Returns midnight of a date in the session's time zone.
@@ -50,7 +50,7 @@ pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
 /// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamptz(ctx: &CallContext<'_>, days: i32) -> PgResult<i64> {
     let midnight = to_timestamp(days)?;
-    local_to_utc(midnight, &ctx.env.settings().timezone).map_err(|_| not_a_timestamp())
+    local_to_utc(midnight, &ctx.env.settings().timezone).map_err(|_| out_of_timestamp_range())
 }
 
 fn date_timestamp(date: DateArg) -> PgResult<TimestampArg> {
@@ -66,11 +66,11 @@ fn date_pl_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
 }
 
 fn date_mi_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
-    timestamp_plus(to_timestamp(date.0)?, flipped(span)?).map(TimestampArg)
+    timestamp_plus(to_timestamp(date.0)?, negate_for_subtraction(span)?).map(TimestampArg)
 }
 
 /// The date part of a timestamp.
-fn date_of(value: i64) -> PgResult<DateArg> {
+fn date_part_of_timestamp(value: i64) -> PgResult<DateArg> {
     match value {
         crate::datetime::timestamp::EARLY => Ok(DateArg(date::EARLY)),
         crate::datetime::timestamp::LATE => Ok(DateArg(date::LATE)),
@@ -79,12 +79,12 @@ fn date_of(value: i64) -> PgResult<DateArg> {
 }
 
 fn timestamp_date(value: TimestampArg) -> PgResult<DateArg> {
-    date_of(value.0)
+    date_part_of_timestamp(value.0)
 }
 
 fn timestamptz_date(ctx: &CallContext<'_>, value: TimestampTzArg) -> PgResult<DateArg> {
     if crate::datetime::timestamp::is_infinite(value.0) {
-        return date_of(value.0);
+        return date_part_of_timestamp(value.0);
     }
     let (civil, _) = to_local(value.0, &ctx.env.settings().timezone);
     from_civil(&civil).map(DateArg).ok_or_else(crate::datetime::timestamp::out_of_range)
@@ -109,7 +109,7 @@ fn timestamptz_timetz(ctx: &CallContext<'_>, value: TimestampTzArg) -> Option<Ti
 fn time_timetz(ctx: &CallContext<'_>, time: TimeArg) -> TimeTz {
     let (mut moment, _) = crate::datetime::zone::current_time(ctx.env);
     moment.set_time(time.0);
-    let zone_s = crate::datetime::zone::west_of(&ctx.env.settings().timezone, &moment);
+    let zone_s = crate::datetime::zone::zone_offset_west(&ctx.env.settings().timezone, &moment);
     TimeTz { time_us: time.0, zone_s }
 }
 
@@ -123,9 +123,9 @@ fn time_interval(time: TimeArg) -> Interval {
 
 /// Returns the time part of an interval in microseconds, ignoring days and months. Fails with the given message if the
 /// interval is infinite.
-fn time_part(span: Interval, refusal: &str) -> PgResult<i64> {
+fn time_part(span: Interval, error_message: &str) -> PgResult<i64> {
     if span.is_infinite() {
-        return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, refusal));
+        return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, error_message));
     }
     Ok(span.usecs)
 }
@@ -140,7 +140,7 @@ fn datetime(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
     if crate::datetime::timestamp::is_infinite(midnight) {
         return Ok(TimestampArg(midnight));
     }
-    crate::datetime::timestamp::checked(midnight.checked_add(time.0)).map(TimestampArg)
+    crate::datetime::timestamp::check_range(midnight.checked_add(time.0)).map(TimestampArg)
 }
 
 /// `date + timetz`.
@@ -148,14 +148,14 @@ fn datetimetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
     match date.0 {
         date::EARLY => return Ok(TimestampTzArg(crate::datetime::timestamp::EARLY)),
         date::LATE => return Ok(TimestampTzArg(crate::datetime::timestamp::LATE)),
-        days if exceeds_timestamp(days) => return Err(not_a_timestamp()),
+        days if exceeds_timestamp(days) => return Err(out_of_timestamp_range()),
         _ => {}
     }
     let value = i64::from(date.0) * USECS_PER_DAY + time.time_us + i64::from(time.zone_s) * USECS_PER_SEC;
     if crate::datetime::timestamp::is_valid(value) {
         Ok(TimestampTzArg(value))
     } else {
-        Err(not_a_timestamp())
+        Err(out_of_timestamp_range())
     }
 }
 
@@ -212,12 +212,12 @@ fn in_range_time(value: TimeArg, base: TimeArg, offset: Interval, sub: bool, les
 
 fn in_range_timetz(value: TimeTz, base: TimeTz, offset: Interval, sub: bool, less: bool) -> PgResult<bool> {
     let bound = TimeTz { time_us: time_bound(base.time_us, offset, sub)?, zone_s: base.zone_s };
-    let (value, bound) = (wide_key(value), wide_key(bound));
+    let (value, bound) = (wide_sort_key(value), wide_sort_key(bound));
     Ok(if less { value <= bound } else { value >= bound })
 }
 
 /// Like the sort key of `timetz`, but in 128 bits, because a frame bound may lie far outside a day.
-fn wide_key(time: TimeTz) -> (i128, i32) {
+fn wide_sort_key(time: TimeTz) -> (i128, i32) {
     (i128::from(time.time_us) + i128::from(time.zone_s) * i128::from(USECS_PER_SEC), time.zone_s)
 }
 

@@ -3,9 +3,10 @@
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, days_in_month, from_julian, to_julian};
 use crate::datetime::number::{self as number, NumberContext, time_overflows};
 use crate::datetime::scan::{
-    DateWord, Field, FieldKind, Refusal, Special, Unit, date_word, fraction, fractional_second, leading_int,
+    DateTimeError, DateWord, Field, FieldKind, Special, Unit, date_word, fraction, fractional_second,
+    leading_int,
 };
-use crate::datetime::zone::{NamedZone, current_time, numeric_zone, west_of};
+use crate::datetime::zone::{NamedZone, current_time, numeric_zone, zone_offset_west};
 use crate::timezone::Zone;
 use crate::{DateOrder, Env};
 use redoubt_version::Behavior;
@@ -34,7 +35,7 @@ pub(crate) mod seen {
 
 /// The kind of value that an input represents: an ordinary date and time, or a special value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum DecodedKind {
     /// An ordinary date and time, stored in [`Decoded::civil`].
     Civil,
     Epoch,
@@ -44,7 +45,7 @@ pub(crate) enum Kind {
 
 /// A decoded date and time.
 pub(crate) struct Decoded {
-    pub(crate) kind: Kind,
+    pub(crate) kind: DecodedKind,
     pub(crate) civil: CivilTime,
     /// Seconds west of UTC.
     pub(crate) west_s: i32,
@@ -68,7 +69,7 @@ struct Decoder<'a> {
     west_s: i32,
     /// A named zone whose offset is resolved once the date is known.
     pending_zone: Option<NamedZone>,
-    kind: Kind,
+    kind: DecodedKind,
     /// Whether only a time is being parsed, as for `time` and `timetz`.
     time_only: bool,
 }
@@ -77,16 +78,16 @@ struct Decoder<'a> {
 ///
 /// # Errors
 /// Fails if the fields do not form a valid date and time.
-pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
+pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, DateTimeError> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
-    if decoder.kind == Kind::Civil || !Behavior::SpecialDatesStandAlone.is_on() {
+    if decoder.kind == DecodedKind::Civil || !Behavior::SpecialDatesStandAlone.is_on() {
         decoder.finish_date()?;
     }
     decoder.apply_meridian()?;
-    if decoder.kind == Kind::Civil {
+    if decoder.kind == DecodedKind::Civil {
         if decoder.mask & seen::DATE != seen::DATE {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         decoder.resolve_zone(decoder.civil)?;
     }
@@ -97,19 +98,19 @@ pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decod
 ///
 /// # Errors
 /// Fails if the fields do not form a valid time.
-pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
+pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, DateTimeError> {
     let mut decoder = Decoder::new(fields, env, true);
     decoder.run()?;
     decoder.finish_date()?;
     decoder.apply_meridian()?;
     if time_overflows(&decoder.civil) {
-        return Err(Refusal::FieldOverflow);
+        return Err(DateTimeError::FieldOverflow);
     }
     if decoder.mask & seen::TIME != seen::TIME {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     decoder.resolve_time_zone()?;
-    Ok(Decoded { kind: Kind::Civil, civil: decoder.civil, west_s: decoder.west_s })
+    Ok(Decoded { kind: DecodedKind::Civil, civil: decoder.civil, west_s: decoder.west_s })
 }
 
 impl<'a> Decoder<'a> {
@@ -129,12 +130,12 @@ impl<'a> Decoder<'a> {
             label: None,
             west_s: 0,
             pending_zone: None,
-            kind: Kind::Civil,
+            kind: DecodedKind::Civil,
             time_only,
         }
     }
 
-    fn run(&mut self) -> Result<(), Refusal> {
+    fn run(&mut self) -> Result<(), DateTimeError> {
         for at in 0..self.fields.len() {
             let text = self.fields[at].text.clone();
             let Some(new) = (match self.fields[at].kind {
@@ -151,11 +152,11 @@ impl<'a> Decoder<'a> {
                 continue;
             };
             if new & self.mask != 0 {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
             self.mask |= new;
         }
-        if self.has_unused_label() { Err(Refusal::BadFormat) } else { Ok(()) }
+        if self.has_unused_label() { Err(DateTimeError::BadFormat) } else { Ok(()) }
     }
 
     fn has_unused_label(&self) -> bool {
@@ -163,17 +164,17 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes a date or time written as digits without delimiters.
-    fn number_run(&mut self, text: &str, mask: u32) -> Result<u32, Refusal> {
-        number::run_together(text, mask, &mut self.civil, &mut self.two_digit_year)
+    fn undelimited_number(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
+        number::decode_undelimited(text, mask, &mut self.civil, &mut self.two_digit_year)
     }
 
     /// Decodes a field that contains delimiters. It is a date or, if a date has already been seen, a zone name or a
     /// time with a zone.
-    fn date_field(&mut self, text: &str) -> Result<u32, Refusal> {
+    fn date_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
         if self.label == Some(Unit::Julian) {
             let (julian, zone) = leading_int::<i32>(text)?;
             if julian < 0 {
-                return Err(Refusal::FieldOverflow);
+                return Err(DateTimeError::FieldOverflow);
             }
             self.civil.set_date(julian);
             self.is_julian = true;
@@ -187,10 +188,10 @@ impl<'a> Decoder<'a> {
         }
         if text.starts_with(|c: char| c.is_ascii_digit()) || self.label.is_some() {
             if self.label.take().is_some_and(|label| label != Unit::Time) {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
             if self.mask & seen::TIME == seen::TIME {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
             return self.time_with_zone(text, self.mask);
         }
@@ -198,7 +199,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Like [`Self::date_field`], when only a time is being parsed. A date is accepted only as the first field.
-    fn date_field_of_time(&mut self, at: usize, text: &str) -> Result<u32, Refusal> {
+    fn date_field_of_time(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
         let kind = |at: usize| self.fields.get(at).map(|field| field.kind);
         let count = self.fields.len();
         if at == 0
@@ -212,21 +213,21 @@ impl<'a> Decoder<'a> {
             return self.named_zone(text);
         }
         if self.mask & seen::TIME == seen::TIME {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         self.fields[at].kind = FieldKind::Time;
         self.time_with_zone(text, self.mask | seen::DATE)
     }
 
     /// `hhmmss-zz`.
-    fn time_with_zone(&mut self, text: &str, mask: u32) -> Result<u32, Refusal> {
-        let at = text.find('-').ok_or(Refusal::BadFormat)?;
+    fn time_with_zone(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
+        let at = text.find('-').ok_or(DateTimeError::BadFormat)?;
         self.west_s = numeric_zone(&text[at..])?;
-        Ok(self.number_run(&text[..at], mask)? | seen::ZONE)
+        Ok(self.undelimited_number(&text[..at], mask)? | seen::ZONE)
     }
 
-    fn named_zone(&mut self, text: &str) -> Result<u32, Refusal> {
-        let zone = Zone::load(text).ok_or_else(|| Refusal::UnknownZone(text.to_owned()))?;
+    fn named_zone(&mut self, text: &str) -> Result<u32, DateTimeError> {
+        let zone = Zone::load(text).ok_or_else(|| DateTimeError::UnknownZone(text.to_owned()))?;
         self.pending_zone = Some(NamedZone::Zone(zone));
         Ok(seen::ZONE)
     }
@@ -236,12 +237,12 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes a single number, whose meaning depends on the fields seen so far.
-    fn single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, Refusal> {
-        number::single(text, context, &mut self.civil, &mut self.day_of_year, &mut self.two_digit_year)
+    fn single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, DateTimeError> {
+        number::decode_single(text, context, &mut self.civil, &mut self.day_of_year, &mut self.two_digit_year)
     }
 
     /// A date whose parts are delimited: `1999-01-08`, `8-jan-99`.
-    fn plain_date(&mut self, text: &str) -> Result<u32, Refusal> {
+    fn plain_date(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let mut parts = number::date_parts(text)?;
         let mut mask = self.mask;
         let mut added = 0;
@@ -255,50 +256,50 @@ impl<'a> Decoder<'a> {
                         self.civil.month = month;
                         has_text_month = true;
                         if mask & seen::MONTH != 0 {
-                            return Err(Refusal::BadFormat);
+                            return Err(DateTimeError::BadFormat);
                         }
                         mask |= seen::MONTH;
                         added |= seen::MONTH;
                         *part = "";
                     }
-                    _ => return Err(Refusal::BadFormat),
+                    _ => return Err(DateTimeError::BadFormat),
                 }
             }
         }
         for part in parts.into_iter().filter(|part| !part.is_empty()) {
             let new = self.single_number(part, self.number_context(mask, has_text_month))?;
             if mask & new != 0 {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
             mask |= new;
             added |= new;
         }
         if mask & !(seen::DAY_OF_YEAR | seen::ZONE) != seen::DATE {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         Ok(added)
     }
 
-    fn time_field(&mut self, text: &str) -> Result<u32, Refusal> {
+    fn time_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let takes_label = !self.time_only || Behavior::StrictDatetimeLabels.is_on();
         if self.label.is_some() && takes_label && self.label.take() != Some(Unit::Time) {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         let time = number::clock_time(text, false)?;
-        self.civil.hour = i32::try_from(time.hour).map_err(|_| Refusal::FieldOverflow)?;
+        self.civil.hour = i32::try_from(time.hour).map_err(|_| DateTimeError::FieldOverflow)?;
         self.civil.minute = time.minute;
         self.civil.second = time.second;
         self.civil.usec = time.usec;
         if !self.time_only && time_overflows(&self.civil) {
-            return Err(Refusal::FieldOverflow);
+            return Err(DateTimeError::FieldOverflow);
         }
         Ok(seen::TIME)
     }
 
-    fn number_field(&mut self, at: usize, text: &str) -> Result<u32, Refusal> {
+    fn number_field(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
         if let Some(label) = self.label.take() {
             let new = self.labelled_number(label, text)?;
-            self.kind = Kind::Civil;
+            self.kind = DecodedKind::Civil;
             return Ok(new);
         }
         let point = text.find('.');
@@ -307,37 +308,37 @@ impl<'a> Decoder<'a> {
         }
         match point {
             Some(_) if self.mask & seen::DATE == 0 => self.plain_date(text),
-            Some(point) if point > 2 => self.number_run(text, self.mask),
+            Some(point) if point > 2 => self.undelimited_number(text, self.mask),
             _ if text.len() >= 6 && (self.mask & seen::DATE == 0 || self.mask & seen::TIME == 0) => {
-                self.number_run(text, self.mask)
+                self.undelimited_number(text, self.mask)
             }
             _ => self.single_number(text, self.number_context(self.mask, self.has_text_month)),
         }
     }
 
-    fn number_of_time(&mut self, at: usize, text: &str, point: Option<usize>) -> Result<u32, Refusal> {
+    fn number_of_time(&mut self, at: usize, text: &str, point: Option<usize>) -> Result<u32, DateTimeError> {
         let mask = self.mask | seen::DATE;
         let count = self.fields.len();
         match point {
             Some(_) if at == 0 && count >= 2 && self.fields[count - 1].kind == FieldKind::Date => {
                 self.plain_date(text)
             }
-            Some(point) if point > 2 => self.number_run(text, mask),
-            Some(_) => Err(Refusal::BadFormat),
-            None if text.len() > 4 => self.number_run(text, mask),
+            Some(point) if point > 2 => self.undelimited_number(text, mask),
+            Some(_) => Err(DateTimeError::BadFormat),
+            None if text.len() > 4 => self.undelimited_number(text, mask),
             None => self.single_number(text, self.number_context(mask, false)),
         }
     }
 
     /// Decodes a number that follows a label.
-    fn labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, Refusal> {
+    fn labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, DateTimeError> {
         let (value, rest) = leading_int::<i32>(text)?;
         let decimal = rest.starts_with('.');
         if decimal && !matches!(label, Unit::Julian | Unit::Time | Unit::Second)
             || !decimal && !rest.is_empty()
             || !matches!(label, Unit::Julian | Unit::Time) && Behavior::StrictDatetimeLabels.is_on()
         {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         Ok(match label {
             Unit::Year => {
@@ -376,7 +377,7 @@ impl<'a> Decoder<'a> {
             }
             Unit::Julian => {
                 if value < 0 {
-                    return Err(Refusal::FieldOverflow);
+                    return Err(DateTimeError::FieldOverflow);
                 }
                 self.civil.set_date(value);
                 self.is_julian = true;
@@ -388,30 +389,30 @@ impl<'a> Decoder<'a> {
                 }
             }
             Unit::Time => {
-                let new = self.number_run(text, self.mask | seen::DATE)?;
+                let new = self.undelimited_number(text, self.mask | seen::DATE)?;
                 if new != seen::TIME {
-                    return Err(Refusal::BadFormat);
+                    return Err(DateTimeError::BadFormat);
                 }
                 new
             }
-            _ => return Err(Refusal::BadFormat),
+            _ => return Err(DateTimeError::BadFormat),
         })
     }
 
     /// Decodes a word. Zone abbreviations take precedence over other words. Returns `None` for filler words.
-    fn word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, Refusal> {
-        if let Some(zone) = NamedZone::abbreviated(text, &self.env.settings().timezone) {
+    fn word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, DateTimeError> {
+        if let Some(zone) = NamedZone::from_abbreviation(text, &self.env.settings().timezone) {
             return Ok(Some(self.abbreviation(zone)));
         }
         let Some(word) = date_word(text) else {
-            let zone = Zone::load(text).ok_or(Refusal::BadFormat)?;
+            let zone = Zone::load(text).ok_or(DateTimeError::BadFormat)?;
             self.pending_zone = Some(NamedZone::Zone(zone));
             return Ok(Some(seen::ZONE));
         };
         Ok(Some(match word {
             DateWord::Ignore => return Ok(None),
             DateWord::Special(special) => self.special(special)?,
-            DateWord::Month(_) | DateWord::Weekday if self.time_only => return Err(Refusal::BadFormat),
+            DateWord::Month(_) | DateWord::Weekday if self.time_only => return Err(DateTimeError::BadFormat),
             DateWord::Month(month) => self.month_name(month),
             DateWord::Weekday => seen::WEEKDAY,
             DateWord::DaylightModifier(seconds) => {
@@ -427,7 +428,7 @@ impl<'a> Decoder<'a> {
                 seen::ERA
             }
             DateWord::Unit(_) | DateWord::IsoTime if self.has_unused_label() => {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
             DateWord::Unit(unit) => {
                 self.label = Some(unit);
@@ -437,7 +438,7 @@ impl<'a> Decoder<'a> {
                 let dated = self.time_only || self.mask & seen::DATE == seen::DATE;
                 let next = self.fields.get(at + 1).map(|field| field.kind);
                 if !dated || !matches!(next, Some(FieldKind::Number | FieldKind::Time | FieldKind::Date)) {
-                    return Err(Refusal::BadFormat);
+                    return Err(DateTimeError::BadFormat);
                 }
                 self.label = Some(Unit::Time);
                 0
@@ -471,10 +472,10 @@ impl<'a> Decoder<'a> {
         new
     }
 
-    fn special(&mut self, special: Special) -> Result<u32, Refusal> {
+    fn special(&mut self, special: Special) -> Result<u32, DateTimeError> {
         let (now, west_s) = current_time(self.env);
         if matches!(special, Special::Now | Special::Today | Special::Tomorrow | Special::Yesterday) {
-            super::relative::note_read();
+            super::relative::record_use();
         }
         match special {
             Special::Now => {
@@ -482,41 +483,41 @@ impl<'a> Decoder<'a> {
                     self.civil.set_time(now.time_us());
                     return Ok(seen::TIME);
                 }
-                self.kind = Kind::Civil;
+                self.kind = DecodedKind::Civil;
                 self.civil = now;
                 self.west_s = west_s;
                 return Ok(seen::DATE | seen::TIME | seen::ZONE);
             }
             Special::Zulu => {
-                self.kind = Kind::Civil;
+                self.kind = DecodedKind::Civil;
                 self.civil.set_time(0);
                 self.west_s = 0;
                 return Ok(seen::TIME | seen::ZONE);
             }
-            _ if self.time_only => return Err(Refusal::BadFormat),
+            _ if self.time_only => return Err(DateTimeError::BadFormat),
             Special::Today => self.civil.set_date(now.julian()),
             Special::Tomorrow => self.civil.set_date(now.julian() + 1),
             Special::Yesterday => self.civil.set_date(now.julian() - 1),
-            Special::Epoch => self.kind = Kind::Epoch,
-            Special::Early => self.kind = Kind::Early,
-            Special::Late => self.kind = Kind::Late,
+            Special::Epoch => self.kind = DecodedKind::Epoch,
+            Special::Early => self.kind = DecodedKind::Early,
+            Special::Late => self.kind = DecodedKind::Late,
         }
         if matches!(special, Special::Epoch | Special::Early | Special::Late) {
             return Ok(
                 Behavior::SpecialDatesStandAlone.choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL)
             );
         }
-        self.kind = Kind::Civil;
+        self.kind = DecodedKind::Civil;
         Ok(seen::DATE)
     }
 
     /// Completes and checks year, month and day.
-    fn finish_date(&mut self) -> Result<(), Refusal> {
+    fn finish_date(&mut self) -> Result<(), DateTimeError> {
         let civil = &mut self.civil;
         if self.mask & seen::YEAR != 0 && !self.is_julian {
             if self.is_bc {
                 if civil.year <= 0 {
-                    return Err(Refusal::FieldOverflow);
+                    return Err(DateTimeError::FieldOverflow);
                 }
                 civil.year = 1 - civil.year;
             } else if self.two_digit_year {
@@ -526,7 +527,7 @@ impl<'a> Decoder<'a> {
                     _ => 0,
                 };
             } else if civil.year <= 0 {
-                return Err(Refusal::FieldOverflow);
+                return Err(DateTimeError::FieldOverflow);
             }
         }
         if self.mask & seen::DAY_OF_YEAR != 0 {
@@ -536,18 +537,18 @@ impl<'a> Decoder<'a> {
         if self.mask & seen::MONTH != 0 && !(1..=12).contains(&civil.month)
             || self.mask & seen::DAY != 0 && !(1..=31).contains(&civil.day)
         {
-            return Err(Refusal::MonthOrDayOverflow);
+            return Err(DateTimeError::MonthOrDayOverflow);
         }
         if self.mask & seen::DATE == seen::DATE && civil.day > days_in_month(civil.year, civil.month) {
-            return Err(Refusal::FieldOverflow);
+            return Err(DateTimeError::FieldOverflow);
         }
         Ok(())
     }
 
-    fn apply_meridian(&mut self) -> Result<(), Refusal> {
+    fn apply_meridian(&mut self) -> Result<(), DateTimeError> {
         let Some(is_pm) = self.is_pm else { return Ok(()) };
         match self.civil.hour {
-            13.. => return Err(Refusal::FieldOverflow),
+            13.. => return Err(DateTimeError::FieldOverflow),
             12 if !is_pm => self.civil.hour = 0,
             12 => {}
             _ if is_pm => self.civil.hour += 12,
@@ -557,20 +558,20 @@ impl<'a> Decoder<'a> {
     }
 
     /// Resolves the offset of a pending named zone, or else of the session's zone, at the given local time.
-    fn resolve_zone(&mut self, moment: CivilTime) -> Result<(), Refusal> {
+    fn resolve_zone(&mut self, local_time: CivilTime) -> Result<(), DateTimeError> {
         let modified = self.mask & seen::DAYLIGHT_MODIFIER != 0;
         match &self.pending_zone {
             None if self.mask & seen::ZONE != 0 => return Ok(()),
-            _ if modified => return Err(Refusal::BadFormat),
-            None => self.west_s = west_of(&self.env.settings().timezone, &moment),
-            Some(zone) => self.west_s = zone.west_at_local(&moment),
+            _ if modified => return Err(DateTimeError::BadFormat),
+            None => self.west_s = zone_offset_west(&self.env.settings().timezone, &local_time),
+            Some(zone) => self.west_s = zone.offset_west_at_local(&local_time),
         }
         Ok(())
     }
 
     /// Like [`Self::resolve_zone`], for a time that may have no date. Today's offset is then used, but a full zone name
     /// requires a date unless the zone has only ever had one offset.
-    fn resolve_time_zone(&mut self) -> Result<(), Refusal> {
+    fn resolve_time_zone(&mut self) -> Result<(), DateTimeError> {
         let has_date = self.mask & seen::DATE == seen::DATE;
         if let Some(NamedZone::Zone(zone)) = &self.pending_zone
             && self.mask & seen::DAYLIGHT_MODIFIER == 0
@@ -580,7 +581,7 @@ impl<'a> Decoder<'a> {
                 return Ok(());
             }
             if !has_date {
-                return Err(Refusal::BadFormat);
+                return Err(DateTimeError::BadFormat);
             }
         }
         let mut moment = self.civil;
@@ -588,7 +589,7 @@ impl<'a> Decoder<'a> {
             let (now, _) = current_time(self.env);
             moment.set_date(now.julian());
         } else if !has_date && (self.mask & seen::ZONE == 0 || self.pending_zone.is_some()) {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         self.resolve_zone(moment)
     }

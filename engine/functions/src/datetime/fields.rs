@@ -6,12 +6,13 @@ use crate::datetime::calendar::{
     day_of_year, iso_week, iso_week_to_julian,
 };
 use crate::datetime::compare::AnyTimestamp;
-use crate::datetime::interval::Fields;
+use crate::datetime::interval::IntervalFields;
 use crate::datetime::scan::{DateWord, Special, Unit, UnitWord, date_word, unit_word};
 use crate::datetime::timestamp::{
-    UNIX_TO_POSTGRES_EPOCH_S, checked, from_civil, from_local, is_infinite, out_of_range, to_civil, to_local,
+    UNIX_TO_POSTGRES_EPOCH_S, check_range, from_civil, from_local, is_infinite, out_of_range, to_civil,
+    to_local,
 };
-use crate::datetime::zone::west_of;
+use crate::datetime::zone::zone_offset_west;
 use crate::numeric::Numeric;
 use crate::text::truncate_name;
 use crate::timezone::Zone;
@@ -20,7 +21,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
 /// An extracted field.
-enum Part {
+enum ExtractedField {
     Integer(i64),
     /// A number of microseconds and a scale. The field's value is that number times `10^-scale`.
     Scaled(i64, i32),
@@ -33,35 +34,35 @@ enum Part {
     Null,
 }
 
-impl Part {
+impl ExtractedField {
     fn numeric(self) -> PgResult<Datum> {
         Ok(Datum::numeric(match self {
-            Part::Integer(value) => Numeric::from(value),
-            Part::Scaled(usecs, scale) => Numeric::from_units(i128::from(usecs), scale),
-            Part::Epoch(usecs, _) => Numeric::from_units(usecs, 6),
-            Part::Julian(days, usecs) => {
+            ExtractedField::Integer(value) => Numeric::from(value),
+            ExtractedField::Scaled(usecs, scale) => Numeric::from_units(i128::from(usecs), scale),
+            ExtractedField::Epoch(usecs, _) => Numeric::from_units(usecs, 6),
+            ExtractedField::Julian(days, usecs) => {
                 let fraction = Numeric::from(usecs).divide(&Numeric::from(USECS_PER_DAY))?;
                 Numeric::from(days).plus(&fraction)?
             }
-            Part::Infinite(negative) => Numeric::infinity(negative),
-            Part::Null => return Ok(Datum::Null),
+            ExtractedField::Infinite(negative) => Numeric::infinity(negative),
+            ExtractedField::Null => return Ok(Datum::Null),
         }))
     }
 
     fn float(self) -> Datum {
         Datum::Float8(match self {
-            Part::Integer(value) => value as f64,
-            Part::Scaled(usecs, scale) => usecs as f64 / 10f64.powi(scale),
-            Part::Epoch(_, seconds) => seconds,
-            Part::Julian(days, usecs) => days as f64 + usecs as f64 / 1e6 / 86_400.0,
-            Part::Infinite(negative) => {
+            ExtractedField::Integer(value) => value as f64,
+            ExtractedField::Scaled(usecs, scale) => usecs as f64 / 10f64.powi(scale),
+            ExtractedField::Epoch(_, seconds) => seconds,
+            ExtractedField::Julian(days, usecs) => days as f64 + usecs as f64 / 1e6 / 86_400.0,
+            ExtractedField::Infinite(negative) => {
                 if negative {
                     f64::NEG_INFINITY
                 } else {
                     f64::INFINITY
                 }
             }
-            Part::Null => return Datum::Null,
+            ExtractedField::Null => return Datum::Null,
         })
     }
 }
@@ -115,7 +116,7 @@ const TIMESTAMP: &str = "timestamp without time zone";
 const TIMESTAMPTZ: &str = "timestamp with time zone";
 
 /// Converts an astronomical year to the displayed numbering, which has no year zero.
-fn shown_year(year: i32) -> i64 {
+fn display_year(year: i32) -> i64 {
     i64::from(if year > 0 { year } else { year - 1 })
 }
 
@@ -127,7 +128,7 @@ fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
         Unit::Month => civil.month.into(),
         Unit::Quarter => i64::from((civil.month - 1) / 3 + 1),
         Unit::Week => iso_week(civil.year, civil.month, civil.day).1.into(),
-        Unit::Year => shown_year(civil.year),
+        Unit::Year => display_year(civil.year),
         Unit::Decade => year.div_euclid(10),
         Unit::Century => {
             if year > 0 {
@@ -143,7 +144,7 @@ fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
                 -((1000 - year) / 1000)
             }
         }
-        Unit::IsoYear => shown_year(iso_week(civil.year, civil.month, civil.day).0),
+        Unit::IsoYear => display_year(iso_week(civil.year, civil.month, civil.day).0),
         Unit::DayOfWeek => day_of_week(civil.julian()).into(),
         Unit::IsoDayOfWeek => match day_of_week(civil.julian()) {
             0 => 7,
@@ -155,22 +156,22 @@ fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
 }
 
 /// Extracts a field of the time of day, or returns `None` for other units.
-fn time_field(unit: Unit, civil: &CivilTime) -> Option<Part> {
+fn time_field(unit: Unit, civil: &CivilTime) -> Option<ExtractedField> {
     let usecs = i64::from(civil.second) * USECS_PER_SEC + i64::from(civil.usec);
     Some(match unit {
-        Unit::Microsecond => Part::Integer(usecs),
-        Unit::Millisecond => Part::Scaled(usecs, 3),
-        Unit::Second => Part::Scaled(usecs, 6),
-        Unit::Minute => Part::Integer(civil.minute.into()),
-        Unit::Hour => Part::Integer(civil.hour.into()),
+        Unit::Microsecond => ExtractedField::Integer(usecs),
+        Unit::Millisecond => ExtractedField::Scaled(usecs, 3),
+        Unit::Second => ExtractedField::Scaled(usecs, 6),
+        Unit::Minute => ExtractedField::Integer(civil.minute.into()),
+        Unit::Hour => ExtractedField::Integer(civil.hour.into()),
         _ => return None,
     })
 }
 
 /// Extracts a field of the time zone offset, or returns `None` for other units.
-fn zone_field(unit: Unit, west_s: i32) -> Option<Part> {
+fn zone_field(unit: Unit, west_s: i32) -> Option<ExtractedField> {
     let east_s = i64::from(-west_s);
-    Some(Part::Integer(match unit {
+    Some(ExtractedField::Integer(match unit {
         Unit::Zone => east_s,
         Unit::ZoneHour => east_s / 3600,
         Unit::ZoneMinute => east_s / 60 % 60,
@@ -179,7 +180,7 @@ fn zone_field(unit: Unit, west_s: i32) -> Option<Part> {
 }
 
 /// Extracts a field of an infinite value. Fields that increase monotonically are infinite, and cyclic fields are NULL.
-fn infinite_field(unit: Unit, negative: bool) -> Option<Part> {
+fn infinite_field(unit: Unit, negative: bool) -> Option<ExtractedField> {
     Some(match unit {
         Unit::Year
         | Unit::Decade
@@ -187,13 +188,13 @@ fn infinite_field(unit: Unit, negative: bool) -> Option<Part> {
         | Unit::Millennium
         | Unit::Julian
         | Unit::IsoYear
-        | Unit::Epoch => Part::Infinite(negative),
+        | Unit::Epoch => ExtractedField::Infinite(negative),
         Unit::Time => return None,
-        _ => Part::Null,
+        _ => ExtractedField::Null,
     })
 }
 
-fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<Part> {
+fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<ExtractedField> {
     let type_name = if zone.is_some() { TIMESTAMPTZ } else { TIMESTAMP };
     let (lower, unit) = named_unit(name);
     let Some(unit) = unit else { return Err(unknown(&lower, type_name)) };
@@ -203,7 +204,7 @@ fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<Par
     }
     if unit == Unit::Epoch {
         let usecs = i128::from(value) + i128::from(UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC);
-        return Ok(Part::Epoch(usecs, usecs as f64 / 1e6));
+        return Ok(ExtractedField::Epoch(usecs, usecs as f64 / 1e6));
     }
     let (civil, west_s) = match zone {
         Some(zone) => {
@@ -213,10 +214,10 @@ fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<Par
         None => (to_civil(value), None),
     };
     if unit == Unit::Julian {
-        return Ok(Part::Julian(civil.julian().into(), civil.time_us()));
+        return Ok(ExtractedField::Julian(civil.julian().into(), civil.time_us()));
     }
     date_field(unit, &civil)
-        .map(Part::Integer)
+        .map(ExtractedField::Integer)
         .or_else(|| time_field(unit, &civil))
         .or_else(|| west_s.and_then(|west_s| zone_field(unit, west_s)))
         .ok_or_else(missing)
@@ -227,7 +228,7 @@ fn extract_timestamp(name: &str, value: TimestampArg) -> PgResult<Datum> {
 }
 
 fn timestamp_part(name: &str, value: TimestampArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, None).map(Part::float)
+    timestamp_fields(name, value.0, None).map(ExtractedField::float)
 }
 
 fn extract_timestamptz(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<Datum> {
@@ -235,7 +236,7 @@ fn extract_timestamptz(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg)
 }
 
 fn timestamptz_part(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, Some(&ctx.env.settings().timezone)).map(Part::float)
+    timestamp_fields(name, value.0, Some(&ctx.env.settings().timezone)).map(ExtractedField::float)
 }
 
 fn extract_date(name: &str, value: DateArg) -> PgResult<Datum> {
@@ -256,19 +257,19 @@ fn extract_date(name: &str, value: DateArg) -> PgResult<Datum> {
         Unit::Epoch => (days - i64::from(UNIX_EPOCH_JDATE)) * 86_400,
         _ => date_field(unit, &date::to_civil(value.0)).ok_or_else(missing)?,
     };
-    Part::Integer(part).numeric()
+    ExtractedField::Integer(part).numeric()
 }
 
-fn time_fields(name: &str, time_us: i64, west_s: Option<i32>) -> PgResult<Part> {
+fn time_fields(name: &str, time_us: i64, west_s: Option<i32>) -> PgResult<ExtractedField> {
     let type_name = if west_s.is_some() { "time with time zone" } else { "time without time zone" };
     let (lower, unit) = named_unit(name);
     let Some(unit) = unit else { return Err(unknown(&lower, type_name)) };
     if unit == Unit::Epoch {
         let west_s = i64::from(west_s.unwrap_or(0));
         let usecs = i128::from(time_us + west_s * USECS_PER_SEC);
-        return Ok(Part::Epoch(usecs, time_us as f64 / 1e6 + west_s as f64));
+        return Ok(ExtractedField::Epoch(usecs, time_us as f64 / 1e6 + west_s as f64));
     }
-    time_field(unit, &date::clock(time_us))
+    time_field(unit, &date::time_to_civil(time_us))
         .or_else(|| west_s.and_then(|west_s| zone_field(unit, west_s)))
         .ok_or_else(|| unsupported(&lower, type_name))
 }
@@ -278,7 +279,7 @@ fn extract_time(name: &str, value: TimeArg) -> PgResult<Datum> {
 }
 
 fn time_part(name: &str, value: TimeArg) -> PgResult<Datum> {
-    time_fields(name, value.0, None).map(Part::float)
+    time_fields(name, value.0, None).map(ExtractedField::float)
 }
 
 fn extract_timetz(name: &str, value: TimeTz) -> PgResult<Datum> {
@@ -286,31 +287,33 @@ fn extract_timetz(name: &str, value: TimeTz) -> PgResult<Datum> {
 }
 
 fn timetz_part(name: &str, value: TimeTz) -> PgResult<Datum> {
-    time_fields(name, value.time_us, Some(value.zone_s)).map(Part::float)
+    time_fields(name, value.time_us, Some(value.zone_s)).map(ExtractedField::float)
 }
 
-fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
+fn interval_fields(name: &str, value: &Interval) -> PgResult<ExtractedField> {
     let (lower, unit) = named_unit(name);
     let Some(unit) = unit else { return Err(unknown(&lower, "interval")) };
-    let fields = Fields::of(value);
+    let fields = IntervalFields::from_interval(value);
     let usecs = i64::from(fields.seconds) * USECS_PER_SEC + i64::from(fields.usecs);
     let part = match unit {
-        Unit::Microsecond => Part::Integer(usecs),
-        Unit::Millisecond => Part::Scaled(usecs, 3),
-        Unit::Second => Part::Scaled(usecs, 6),
-        Unit::Minute => Part::Integer(fields.minutes.into()),
-        Unit::Hour => Part::Integer(fields.hours),
-        Unit::Day => Part::Integer(fields.days.into()),
-        Unit::Month => Part::Integer(fields.months.into()),
-        Unit::Week if Behavior::IntervalWeeksAndQuarters.is_on() => Part::Integer(i64::from(fields.days / 7)),
-        Unit::Quarter if value.months < 0 && Behavior::IntervalWeeksAndQuarters.is_on() => {
-            Part::Integer(i64::from(fields.months / 3 - 1))
+        Unit::Microsecond => ExtractedField::Integer(usecs),
+        Unit::Millisecond => ExtractedField::Scaled(usecs, 3),
+        Unit::Second => ExtractedField::Scaled(usecs, 6),
+        Unit::Minute => ExtractedField::Integer(fields.minutes.into()),
+        Unit::Hour => ExtractedField::Integer(fields.hours),
+        Unit::Day => ExtractedField::Integer(fields.days.into()),
+        Unit::Month => ExtractedField::Integer(fields.months.into()),
+        Unit::Week if Behavior::IntervalWeeksAndQuarters.is_on() => {
+            ExtractedField::Integer(i64::from(fields.days / 7))
         }
-        Unit::Quarter => Part::Integer(i64::from(fields.months / 3 + 1)),
-        Unit::Year => Part::Integer(fields.years.into()),
-        Unit::Decade => Part::Integer(i64::from(fields.years / 10)),
-        Unit::Century => Part::Integer(i64::from(fields.years / 100)),
-        Unit::Millennium => Part::Integer(i64::from(fields.years / 1000)),
+        Unit::Quarter if value.months < 0 && Behavior::IntervalWeeksAndQuarters.is_on() => {
+            ExtractedField::Integer(i64::from(fields.months / 3 - 1))
+        }
+        Unit::Quarter => ExtractedField::Integer(i64::from(fields.months / 3 + 1)),
+        Unit::Year => ExtractedField::Integer(fields.years.into()),
+        Unit::Decade => ExtractedField::Integer(i64::from(fields.years / 10)),
+        Unit::Century => ExtractedField::Integer(i64::from(fields.years / 100)),
+        Unit::Millennium => ExtractedField::Integer(i64::from(fields.years / 1000)),
         Unit::Epoch => {
             // A year is 365.25 days, a month 30; counted in quarters of days.
             let quarters = i128::from(fields.years) * 1461
@@ -320,14 +323,14 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
                 + 365.25 * 86_400.0 * f64::from(fields.years)
                 + 30.0 * 86_400.0 * f64::from(fields.months)
                 + 86_400.0 * f64::from(fields.days);
-            Part::Epoch(quarters * i128::from(USECS_PER_DAY / 4) + i128::from(value.usecs), seconds)
+            ExtractedField::Epoch(quarters * i128::from(USECS_PER_DAY / 4) + i128::from(value.usecs), seconds)
         }
         _ => return Err(unsupported(&lower, "interval")),
     };
     Ok(match unit {
         _ if !value.is_infinite() => part,
-        Unit::Hour | Unit::Day => Part::Infinite(value.months < 0),
-        _ => infinite_field(unit, value.months < 0).unwrap_or(Part::Null),
+        Unit::Hour | Unit::Day => ExtractedField::Infinite(value.months < 0),
+        _ => infinite_field(unit, value.months < 0).unwrap_or(ExtractedField::Null),
     })
 }
 
@@ -336,7 +339,7 @@ fn extract_interval(name: &str, value: Interval) -> PgResult<Datum> {
 }
 
 fn interval_part(name: &str, value: Interval) -> PgResult<Datum> {
-    interval_fields(name, &value).map(Part::float)
+    interval_fields(name, &value).map(ExtractedField::float)
 }
 
 /// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation, and otherwise whether
@@ -410,7 +413,7 @@ fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg
     };
     let (mut civil, mut west_s) = to_local(value, zone);
     if truncate(&mut civil, unit).ok_or_else(|| unsupported(&lower, TIMESTAMPTZ))? {
-        west_s = west_of(zone, &civil);
+        west_s = zone_offset_west(zone, &civil);
     }
     from_local(&civil, west_s).map(TimestampTzArg).ok_or_else(out_of_range)
 }
@@ -491,7 +494,7 @@ fn bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<
     }
     let distance = value.0.checked_sub(origin.0).ok_or_else(crate::datetime::interval::out_of_range)?;
     let start = origin.0 + (distance - distance % stride_us);
-    if distance % stride_us < 0 { checked(start.checked_sub(stride_us)) } else { Ok(start) }
+    if distance % stride_us < 0 { check_range(start.checked_sub(stride_us)) } else { Ok(start) }
 }
 
 fn timestamp_bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<TimestampArg> {

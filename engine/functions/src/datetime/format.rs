@@ -20,29 +20,29 @@ pub(crate) struct Style {
 
 /// A zone to print: seconds west of UTC, and its abbreviation when there is one.
 #[derive(Clone, Copy)]
-pub(crate) struct ShownZone<'a> {
+pub(crate) struct DisplayZone<'a> {
     pub(crate) west_s: i32,
     pub(crate) abbreviation: Option<&'a str>,
 }
 
 /// Appends a number with at least `width` digits.
 #[inline]
-pub(crate) fn padded(value: i32, width: usize, out: &mut Vec<u8>) {
+pub(crate) fn push_padded(value: i32, width: usize, out: &mut Vec<u8>) {
     match (value, width) {
         (0..100, 2) => out.extend_from_slice(&two_digits(value as u8)),
         (0..10_000, 4) => out.extend_from_slice(&four_digits(value as u16)),
-        _ => padded_otherwise(value, width, out),
+        _ => push_padded_slow(value, width, out),
     }
 }
 
 #[inline(never)]
-fn padded_otherwise(value: i32, width: usize, out: &mut Vec<u8>) {
+fn push_padded_slow(value: i32, width: usize, out: &mut Vec<u8>) {
     write_padded(value.unsigned_abs().into(), width, out);
 }
 
 /// Appends seconds, with a fraction when there is one. Signs are dropped.
-pub(crate) fn seconds(second: i32, usec: i32, pad: bool, out: &mut Vec<u8>) {
-    padded(second, if pad { 2 } else { 1 }, out);
+pub(crate) fn write_seconds(second: i32, usec: i32, pad: bool, out: &mut Vec<u8>) {
+    push_padded(second, if pad { 2 } else { 1 }, out);
     fraction(usec, out);
 }
 
@@ -55,7 +55,7 @@ fn fraction(usec: i32, out: &mut Vec<u8>) {
 }
 
 #[inline(always)]
-fn clock(civil: &CivilTime, out: &mut Vec<u8>) {
+fn write_clock_time(civil: &CivilTime, out: &mut Vec<u8>) {
     let mut text = *b"hh:mm:ss";
     text[..2].copy_from_slice(&two_digits(civil.hour as u8));
     text[3..5].copy_from_slice(&two_digits(civil.minute as u8));
@@ -76,7 +76,7 @@ fn iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
 /// Appends the year as it is displayed: years before 1 AD count backwards from 1 BC.
 #[inline]
 fn year(civil: &CivilTime, out: &mut Vec<u8>) {
-    padded(if civil.year > 0 { civil.year } else { 1 - civil.year }, 4, out);
+    push_padded(if civil.year > 0 { civil.year } else { 1 - civil.year }, 4, out);
 }
 
 fn era(civil: &CivilTime, out: &mut Vec<u8>) {
@@ -89,9 +89,9 @@ fn era(civil: &CivilTime, out: &mut Vec<u8>) {
 fn day_and_month(civil: &CivilTime, order: DateOrder, separator: u8, out: &mut Vec<u8>) {
     let (first, second) =
         if order == DateOrder::Dmy { (civil.day, civil.month) } else { (civil.month, civil.day) };
-    padded(first, 2, out);
+    push_padded(first, 2, out);
     out.push(separator);
-    padded(second, 2, out);
+    push_padded(second, 2, out);
 }
 
 /// Appends a numeric zone: `+05:30`.
@@ -99,14 +99,14 @@ pub(crate) fn zone(west_s: i32, out: &mut Vec<u8>) {
     let total = west_s.abs();
     let (hours, minutes, rest) = (total / 3600, total / 60 % 60, total % 60);
     out.push(if west_s <= 0 { b'+' } else { b'-' });
-    padded(hours, 2, out);
+    push_padded(hours, 2, out);
     if minutes != 0 || rest != 0 {
         out.push(b':');
-        padded(minutes, 2, out);
+        push_padded(minutes, 2, out);
     }
     if rest != 0 {
         out.push(b':');
-        padded(rest, 2, out);
+        push_padded(rest, 2, out);
     }
 }
 
@@ -140,19 +140,19 @@ pub(crate) fn date(civil: &CivilTime, style: Style, out: &mut Vec<u8>) {
 
 /// Appends a time of day, with its zone when there is one.
 pub(crate) fn time(civil: &CivilTime, west_s: Option<i32>, out: &mut Vec<u8>) {
-    clock(civil, out);
+    write_clock_time(civil, out);
     if let Some(west_s) = west_s {
         zone(west_s, out);
     }
 }
 
 /// Appends a date and time, with its zone when there is one.
-pub(crate) fn timestamp(civil: &CivilTime, shown: Option<ShownZone<'_>>, style: Style, out: &mut Vec<u8>) {
+pub(crate) fn timestamp(civil: &CivilTime, shown: Option<DisplayZone<'_>>, style: Style, out: &mut Vec<u8>) {
     match style.format {
         DateFormat::Iso => {
             iso_date(civil, out);
             out.push(b' ');
-            clock(civil, out);
+            write_clock_time(civil, out);
             if let Some(shown) = shown {
                 zone(shown.west_s, out);
             }
@@ -167,9 +167,9 @@ pub(crate) fn timestamp(civil: &CivilTime, shown: Option<ShownZone<'_>>, style: 
             }
             year(civil, out);
             out.push(b' ');
-            clock(civil, out);
+            write_clock_time(civil, out);
             match shown {
-                Some(ShownZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
+                Some(DisplayZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
                 Some(shown) => zone(shown.west_s, out),
                 None => {}
             }
@@ -179,20 +179,20 @@ pub(crate) fn timestamp(civil: &CivilTime, shown: Option<ShownZone<'_>>, style: 
             out.push(b' ');
             let month = MONTHS[(civil.month - 1).clamp(0, 11) as usize].as_bytes();
             if style.order == DateOrder::Dmy {
-                padded(civil.day, 2, out);
+                push_padded(civil.day, 2, out);
                 out.push(b' ');
                 out.extend_from_slice(month);
             } else {
                 out.extend_from_slice(month);
                 out.push(b' ');
-                padded(civil.day, 2, out);
+                push_padded(civil.day, 2, out);
             }
             out.push(b' ');
-            clock(civil, out);
+            write_clock_time(civil, out);
             out.push(b' ');
             year(civil, out);
             match shown {
-                Some(ShownZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
+                Some(DisplayZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
                 Some(shown) => {
                     // Insert a space, or the offset would look like part of the year.
                     out.push(b' ');

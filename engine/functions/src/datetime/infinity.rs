@@ -43,7 +43,7 @@ impl Interval {
 
     /// Checks a result computed from finite operands, and fails if it happens to equal the representation of an
     /// infinity.
-    pub(crate) fn finite(self) -> PgResult<Interval> {
+    pub(crate) fn check_finite(self) -> PgResult<Interval> {
         if self.is_infinite() { Err(out_of_range()) } else { Ok(self) }
     }
 }

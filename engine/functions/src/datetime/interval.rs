@@ -2,9 +2,9 @@
 
 use crate::args::FromDatum;
 use crate::datetime::calendar::{USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
-use crate::datetime::format::{padded, seconds};
+use crate::datetime::format::{push_padded, write_seconds};
 use crate::datetime::interval_parse::{decode, decode_iso};
-use crate::datetime::scan::{Refusal, split_fields};
+use crate::datetime::scan::{DateTimeError, split_fields};
 use crate::datetime::timestamp::round_usecs;
 use crate::io::TypeIo;
 use crate::io::binary::BinaryReader;
@@ -16,7 +16,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
 /// The maximum total size in bytes of the fields of an input string.
-const INPUT_BUFFER: usize = 256;
+const MAX_INPUT_BYTES: usize = 256;
 
 /// `interval`.
 pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
@@ -51,15 +51,17 @@ pub(crate) fn out_of_range() -> PgError {
 fn parse(text: &str, typmod: i32, env: &dyn Env) -> PgResult<Interval> {
     let range = if typmod >= 0 { interval_range(typmod) } else { INTERVAL_FULL_RANGE };
     let style = env.settings().interval_style;
-    let parsed = split_fields(text, INPUT_BUFFER).and_then(|fields| decode(&fields, range, style));
+    let parsed = split_fields(text, MAX_INPUT_BYTES).and_then(|fields| decode(&fields, range, style));
     let parsed = match parsed {
-        Err(Refusal::BadFormat) => decode_iso(text),
+        Err(DateTimeError::BadFormat) => decode_iso(text),
         decided => decided,
     };
     match parsed {
         Ok(interval) => interval.ok_or_else(out_of_range),
-        Err(Refusal::FieldOverflow) => Err(Refusal::IntervalOverflow.report(text, "interval")),
-        Err(refusal) => Err(refusal.report(text, "interval")),
+        Err(DateTimeError::FieldOverflow) => {
+            Err(DateTimeError::IntervalOverflow.into_pg_error(text, "interval"))
+        }
+        Err(refusal) => Err(refusal.into_pg_error(text, "interval")),
     }
 }
 
@@ -109,7 +111,7 @@ pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
 }
 
 /// An interval's fields, each with its own sign.
-pub(crate) struct Fields {
+pub(crate) struct IntervalFields {
     pub(crate) years: i32,
     pub(crate) months: i32,
     pub(crate) days: i32,
@@ -119,9 +121,9 @@ pub(crate) struct Fields {
     pub(crate) usecs: i32,
 }
 
-impl Fields {
-    pub(crate) fn of(value: &Interval) -> Self {
-        Fields {
+impl IntervalFields {
+    pub(crate) fn from_interval(value: &Interval) -> Self {
+        IntervalFields {
             years: value.months / 12,
             months: value.months % 12,
             days: value.days,
@@ -159,12 +161,12 @@ fn number(value: i64, out: &mut Vec<u8>) {
 }
 
 /// Appends `hh:mm:ss.ffffff` without signs.
-fn clock(fields: &Fields, hour_width: usize, out: &mut Vec<u8>) {
+fn write_clock_time(fields: &IntervalFields, hour_width: usize, out: &mut Vec<u8>) {
     crate::integer::digits::write_padded(fields.hours.unsigned_abs(), hour_width, out);
     out.push(b':');
-    padded(fields.minutes, 2, out);
+    push_padded(fields.minutes, 2, out);
     out.push(b':');
-    seconds(fields.seconds, fields.usecs, true, out);
+    write_seconds(fields.seconds, fields.usecs, true, out);
 }
 
 /// Appends the text form in a style.
@@ -172,7 +174,7 @@ pub(crate) fn write(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
     if value.is_infinite() {
         return out.extend_from_slice(if value.months < 0 { b"-infinity" } else { b"infinity" });
     }
-    let fields = Fields::of(value);
+    let fields = IntervalFields::from_interval(value);
     match style {
         IntervalStyle::Postgres => write_postgres(&fields, out),
         IntervalStyle::PostgresVerbose => write_verbose(&fields, out),
@@ -183,7 +185,7 @@ pub(crate) fn write(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
 
 /// Writes the `postgres` style, such as `1 year 2 mons -3 days +04:05:06`. A positive field that follows a negative one
 /// has an explicit sign.
-fn write_postgres(fields: &Fields, out: &mut Vec<u8>) {
+fn write_postgres(fields: &IntervalFields, out: &mut Vec<u8>) {
     let (mut is_first, mut after_negative) = (true, false);
     for (value, unit) in [(fields.years, "year"), (fields.months, "mon"), (fields.days, "day")] {
         if value == 0 {
@@ -212,13 +214,13 @@ fn write_postgres(fields: &Fields, out: &mut Vec<u8>) {
         } else if after_negative {
             out.push(b'+');
         }
-        clock(fields, 2, out);
+        write_clock_time(fields, 2, out);
     }
 }
 
 /// Writes the `postgres_verbose` style, such as `@ 1 year 2 mons ago`. "ago" is added if the first nonzero field is
 /// negative.
-fn write_verbose(fields: &Fields, out: &mut Vec<u8>) {
+fn write_verbose(fields: &IntervalFields, out: &mut Vec<u8>) {
     out.push(b'@');
     let (mut is_zero, mut is_ago) = (true, false);
     let units = [
@@ -253,7 +255,7 @@ fn write_verbose(fields: &Fields, out: &mut Vec<u8>) {
         } else if negative != is_ago {
             out.push(b'-');
         }
-        seconds(fields.seconds, fields.usecs, false, out);
+        write_seconds(fields.seconds, fields.usecs, false, out);
         out.extend_from_slice(b" sec");
         if fields.seconds.abs() != 1 || fields.usecs != 0 {
             out.push(b's');
@@ -270,7 +272,7 @@ fn write_verbose(fields: &Fields, out: &mut Vec<u8>) {
 
 /// Writes the `sql_standard` style. The standard literal is used if all fields have the same sign and the interval does
 /// not mix year-month and day-time fields.
-fn write_sql_standard(fields: &Fields, out: &mut Vec<u8>) {
+fn write_sql_standard(fields: &IntervalFields, out: &mut Vec<u8>) {
     let values = fields.values();
     let (has_negative, has_positive) = (values.iter().any(|v| *v < 0), values.iter().any(|v| *v > 0));
     let has_months = fields.years != 0 || fields.months != 0;
@@ -286,7 +288,7 @@ fn write_sql_standard(fields: &Fields, out: &mut Vec<u8>) {
         out.extend([b' ', sign(fields.days < 0)]);
         number(i64::from(fields.days).abs(), out);
         out.extend([b' ', sign(fields.time_is_negative())]);
-        clock(fields, 1, out);
+        write_clock_time(fields, 1, out);
     } else {
         if has_negative {
             out.push(b'-');
@@ -301,11 +303,11 @@ fn write_sql_standard(fields: &Fields, out: &mut Vec<u8>) {
             number(i64::from(fields.days).abs(), out);
             out.push(b' ');
         }
-        clock(fields, 1, out);
+        write_clock_time(fields, 1, out);
     }
 }
 
-fn write_iso8601(fields: &Fields, out: &mut Vec<u8>) {
+fn write_iso8601(fields: &IntervalFields, out: &mut Vec<u8>) {
     if fields.values() == [0; 7] {
         return out.extend_from_slice(b"PT0S");
     }
@@ -329,7 +331,7 @@ fn write_iso8601(fields: &Fields, out: &mut Vec<u8>) {
         if fields.seconds < 0 || fields.usecs < 0 {
             out.push(b'-');
         }
-        seconds(fields.seconds, fields.usecs, false, out);
+        write_seconds(fields.seconds, fields.usecs, false, out);
         out.push(b'S');
     }
 }

@@ -5,8 +5,8 @@ use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in
 use crate::datetime::compare::AnyTimestamp;
 use crate::datetime::infinity::{infinite_difference, infinite_sum, timestamp_sign};
 use crate::datetime::interval::out_of_range;
-use crate::datetime::timestamp::{checked, from_civil, from_local, is_infinite, to_civil, to_local};
-use crate::datetime::zone::{west_of, zone_by_name};
+use crate::datetime::timestamp::{check_range, from_civil, from_local, is_infinite, to_civil, to_local};
+use crate::datetime::zone::{zone_by_name, zone_offset_west};
 use crate::integer::ops::{division_by_zero, invalid_frame_offset};
 use crate::timezone::Zone;
 use crate::{ArrayValue, CallContext, Datum, Interval, types};
@@ -30,7 +30,7 @@ pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_add(b.usecs)?,
         })
     };
-    sum().ok_or_else(out_of_range)?.finite()
+    sum().ok_or_else(out_of_range)?.check_finite()
 }
 
 /// `a - b`, field by field.
@@ -48,7 +48,7 @@ pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_sub(b.usecs)?,
         })
     };
-    difference().ok_or_else(out_of_range)?.finite()
+    difference().ok_or_else(out_of_range)?.check_finite()
 }
 
 /// `-a`.
@@ -60,7 +60,7 @@ pub(crate) fn negate(a: Interval) -> PgResult<Interval> {
 }
 
 /// Rounds to six decimal places, to remove floating-point error.
-fn rounded(value: f64) -> f64 {
+fn round_to_micros(value: f64) -> f64 {
     (value * 1e6).round_ties_even() / 1e6
 }
 
@@ -72,8 +72,9 @@ fn to_i32(value: f64) -> PgResult<i32> {
 fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     let months = to_i32(by(f64::from(a.months)))?;
     let days = to_i32(by(f64::from(a.days)))?;
-    let month_days = rounded((by(f64::from(a.months)) - f64::from(months)) * f64::from(DAYS_PER_MONTH));
-    let mut seconds = rounded(
+    let month_days =
+        round_to_micros((by(f64::from(a.months)) - f64::from(months)) * f64::from(DAYS_PER_MONTH));
+    let mut seconds = round_to_micros(
         (by(f64::from(a.days)) - f64::from(days) + month_days - f64::from(month_days as i32)) * 86_400.0,
     );
     let mut days = days;
@@ -87,7 +88,7 @@ fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     if !(-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&usecs) {
         return Err(out_of_range());
     }
-    Interval { months, days, usecs: usecs as i64 }.finite()
+    Interval { months, days, usecs: usecs as i64 }.check_finite()
 }
 
 /// Returns -1, 0 or 1 according to the sign. NaN gives 0.
@@ -227,7 +228,7 @@ pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
         add_days(&mut civil, span.days)?;
         value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range)?;
     }
-    checked(value.checked_add(span.usecs))
+    check_range(value.checked_add(span.usecs))
 }
 
 /// `timestamptz + interval`: months and days are added in local time.
@@ -240,7 +241,7 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     }
     let mut value = value;
     let resolve = |civil: &CivilTime| {
-        from_local(civil, west_of(zone, civil)).ok_or_else(crate::datetime::timestamp::out_of_range)
+        from_local(civil, zone_offset_west(zone, civil)).ok_or_else(crate::datetime::timestamp::out_of_range)
     };
     if span.months != 0 {
         let (mut civil, _) = to_local(value, zone);
@@ -252,12 +253,12 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
         add_days(&mut civil, span.days)?;
         value = resolve(&civil)?;
     }
-    checked(value.checked_add(span.usecs))
+    check_range(value.checked_add(span.usecs))
 }
 
 /// Negates an interval so that it can be subtracted from a timestamp. Without infinite intervals no overflow check is
 /// needed, because a field that overflows takes the result out of the range of timestamps anyway.
-pub(crate) fn flipped(span: Interval) -> PgResult<Interval> {
+pub(crate) fn negate_for_subtraction(span: Interval) -> PgResult<Interval> {
     if Behavior::InfiniteIntervals.is_on() {
         return negate(span);
     }
@@ -273,7 +274,7 @@ fn timestamp_pl(value: crate::args::TimestampArg, span: Interval) -> PgResult<Da
 }
 
 fn timestamp_mi(value: crate::args::TimestampArg, span: Interval) -> PgResult<Datum> {
-    timestamp_plus(value.0, flipped(span)?).map(Datum::Timestamp)
+    timestamp_plus(value.0, negate_for_subtraction(span)?).map(Datum::Timestamp)
 }
 
 fn timestamptz_pl(
@@ -289,7 +290,8 @@ fn timestamptz_mi(
     value: crate::args::TimestampTzArg,
     span: Interval,
 ) -> PgResult<Datum> {
-    timestamptz_plus(value.0, flipped(span)?, &ctx.env.settings().timezone).map(Datum::TimestampTz)
+    timestamptz_plus(value.0, negate_for_subtraction(span)?, &ctx.env.settings().timezone)
+        .map(Datum::TimestampTz)
 }
 
 /// `timestamp - timestamp`, in days and time.
@@ -315,16 +317,16 @@ pub(crate) fn in_range(
     if offset.sort_key() < 0 {
         return Err(invalid_frame_offset());
     }
-    if spans_everything(timestamp_sign(base), offset, sub) {
+    if is_frame_unbounded(timestamp_sign(base), offset, sub) {
         return Ok(true);
     }
-    let bound = shift(base, if sub { flipped(offset)? } else { offset })?;
+    let bound = shift(base, if sub { negate_for_subtraction(offset)? } else { offset })?;
     Ok(if less { value <= bound } else { value >= bound })
 }
 
 /// Whether an infinite offset is applied to a base of the opposite infinity. The bound is then undefined, and every
 /// value is in the frame.
-fn spans_everything(base_sign: i32, offset: Interval, sub: bool) -> bool {
+fn is_frame_unbounded(base_sign: i32, offset: Interval, sub: bool) -> bool {
     offset.is_infinite() && base_sign == if sub { 1 } else { -1 }
 }
 
@@ -360,7 +362,7 @@ fn in_range_interval(
     if offset.sort_key() < 0 {
         return Err(invalid_frame_offset());
     }
-    if spans_everything(base.infinite_sign(), offset, sub_) {
+    if is_frame_unbounded(base.infinite_sign(), offset, sub_) {
         return Ok(true);
     }
     let bound = if sub_ { sub(base, offset)? } else { add(base, offset)? }.sort_key();
@@ -374,7 +376,7 @@ fn coerce(a: Interval, typmod: i32) -> PgResult<Interval> {
 
 /// Unpacks the state of `avg(interval)`: the sum, and the count, which is stored as the microseconds of a second
 /// interval.
-fn pair(state: &Datum) -> PgResult<(Interval, Interval)> {
+fn unpack_avg_state(state: &Datum) -> PgResult<(Interval, Interval)> {
     match state {
         Datum::Array(array) => match array.elems[..] {
             [Datum::Interval(sum), Datum::Interval(count)] => Ok((sum, count)),
@@ -384,30 +386,30 @@ fn pair(state: &Datum) -> PgResult<(Interval, Interval)> {
     }
 }
 
-fn pair_datum(sum: Interval, count: Interval) -> Datum {
+fn pack_avg_state(sum: Interval, count: Interval) -> Datum {
     let elems = vec![Datum::Interval(sum), Datum::Interval(count)];
     Datum::Array(ArrayValue::from_elems(types::INTERVAL, elems).into())
 }
 
 fn accum(state: &Datum, value: Interval) -> PgResult<Datum> {
-    let (sum, mut count) = pair(state)?;
+    let (sum, mut count) = unpack_avg_state(state)?;
     count.usecs += 1;
-    Ok(pair_datum(add(sum, value)?, count))
+    Ok(pack_avg_state(add(sum, value)?, count))
 }
 
 fn accum_inverse(state: &Datum, value: Interval) -> PgResult<Datum> {
-    let (sum, mut count) = pair(state)?;
+    let (sum, mut count) = unpack_avg_state(state)?;
     count.usecs -= 1;
-    Ok(pair_datum(sub(sum, value)?, count))
+    Ok(pack_avg_state(sub(sum, value)?, count))
 }
 
 fn combine(a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let ((sum1, count1), (sum2, count2)) = (pair(a)?, pair(b)?);
-    Ok(pair_datum(add(sum1, sum2)?, add(count1, count2)?))
+    let ((sum1, count1), (sum2, count2)) = (unpack_avg_state(a)?, unpack_avg_state(b)?);
+    Ok(pack_avg_state(add(sum1, sum2)?, add(count1, count2)?))
 }
 
 pub(crate) fn average(state: &Datum) -> PgResult<Option<Interval>> {
-    let (sum, count) = pair(state)?;
+    let (sum, count) = unpack_avg_state(state)?;
     if count.usecs == 0 { Ok(None) } else { div(sum, count.usecs as f64).map(Some) }
 }
 
@@ -419,7 +421,8 @@ fn shift_in_zone<const SUBTRACT: bool>(
     zone: &str,
 ) -> PgResult<Datum> {
     let zone = zone_by_name(zone, ctx.env)?;
-    timestamptz_plus(value.0, if SUBTRACT { flipped(span)? } else { span }, &zone).map(Datum::TimestampTz)
+    timestamptz_plus(value.0, if SUBTRACT { negate_for_subtraction(span)? } else { span }, &zone)
+        .map(Datum::TimestampTz)
 }
 
 builtins! {

@@ -2,7 +2,9 @@
 
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
 use crate::datetime::number::clock_time;
-use crate::datetime::scan::{Field, FieldKind, Refusal, Unit, UnitWord, fraction, leading_int, unit_word};
+use crate::datetime::scan::{
+    DateTimeError, Field, FieldKind, Unit, UnitWord, fraction, leading_int, unit_word,
+};
 use crate::types::modifiers::{INTERVAL_FULL_RANGE, field};
 use crate::{Interval, IntervalStyle};
 use redoubt_version::Behavior;
@@ -10,24 +12,24 @@ use redoubt_version::Behavior;
 /// The fields accumulated during parsing. Years and months are kept separately, so that each is checked for overflow on
 /// its own.
 #[derive(Default)]
-struct Parts {
+struct IntervalParts {
     usecs: i64,
     days: i32,
     months: i32,
     years: i32,
 }
 
-impl Parts {
+impl IntervalParts {
     /// Adds `value + fraction` units of `unit_us` microseconds each.
-    fn add_usecs(&mut self, value: i64, fraction: f64, unit_us: i64) -> Result<(), Refusal> {
+    fn add_usecs(&mut self, value: i64, fraction: f64, unit_us: i64) -> Result<(), DateTimeError> {
         self.usecs = value
             .checked_mul(unit_us)
             .and_then(|usecs| self.usecs.checked_add(usecs))
-            .ok_or(Refusal::FieldOverflow)?;
+            .ok_or(DateTimeError::FieldOverflow)?;
         self.add_fraction_us(fraction, unit_us)
     }
 
-    fn add_fraction_us(&mut self, fraction: f64, unit_us: i64) -> Result<(), Refusal> {
+    fn add_fraction_us(&mut self, fraction: f64, unit_us: i64) -> Result<(), DateTimeError> {
         if fraction == 0.0 {
             return Ok(());
         }
@@ -36,54 +38,54 @@ impl Parts {
         // Round to the nearest microsecond; exactly half rounds toward zero.
         let rest = scaled - whole as f64;
         let rounding = if rest > 0.5 { 1 } else { -i64::from(rest < -0.5) };
-        self.usecs = self.usecs.checked_add(whole + rounding).ok_or(Refusal::FieldOverflow)?;
+        self.usecs = self.usecs.checked_add(whole + rounding).ok_or(DateTimeError::FieldOverflow)?;
         Ok(())
     }
 
-    fn add_days(&mut self, value: i64, unit_days: i32) -> Result<(), Refusal> {
+    fn add_days(&mut self, value: i64, unit_days: i32) -> Result<(), DateTimeError> {
         let days = i32::try_from(value)
             .ok()
             .and_then(|value| value.checked_mul(unit_days))
             .and_then(|days| self.days.checked_add(days));
-        self.days = days.ok_or(Refusal::FieldOverflow)?;
+        self.days = days.ok_or(DateTimeError::FieldOverflow)?;
         Ok(())
     }
 
     /// Adds a fraction of a unit of days: whole days, and the rest in microseconds.
-    fn add_fraction_days(&mut self, fraction: f64, unit_days: i32) -> Result<(), Refusal> {
+    fn add_fraction_days(&mut self, fraction: f64, unit_days: i32) -> Result<(), DateTimeError> {
         if fraction == 0.0 {
             return Ok(());
         }
         let days = fraction * f64::from(unit_days);
         let whole = days as i32;
-        self.days = self.days.checked_add(whole).ok_or(Refusal::FieldOverflow)?;
+        self.days = self.days.checked_add(whole).ok_or(DateTimeError::FieldOverflow)?;
         self.add_fraction_us(days - f64::from(whole), USECS_PER_DAY)
     }
 
-    fn add_months(&mut self, value: i64) -> Result<(), Refusal> {
+    fn add_months(&mut self, value: i64) -> Result<(), DateTimeError> {
         let months = i32::try_from(value).ok().and_then(|value| self.months.checked_add(value));
-        self.months = months.ok_or(Refusal::FieldOverflow)?;
+        self.months = months.ok_or(DateTimeError::FieldOverflow)?;
         Ok(())
     }
 
-    fn add_years(&mut self, value: i64, unit_years: i32) -> Result<(), Refusal> {
+    fn add_years(&mut self, value: i64, unit_years: i32) -> Result<(), DateTimeError> {
         let years = i32::try_from(value)
             .ok()
             .and_then(|value| value.checked_mul(unit_years))
             .and_then(|years| self.years.checked_add(years));
-        self.years = years.ok_or(Refusal::FieldOverflow)?;
+        self.years = years.ok_or(DateTimeError::FieldOverflow)?;
         Ok(())
     }
 
     /// Adds a fraction of a unit of years, rounded to months.
-    fn add_fraction_years(&mut self, fraction: f64, unit_years: i32) -> Result<(), Refusal> {
+    fn add_fraction_years(&mut self, fraction: f64, unit_years: i32) -> Result<(), DateTimeError> {
         let months = (fraction * f64::from(unit_years) * 12.0).round_ties_even();
-        self.months = self.months.checked_add(months as i32).ok_or(Refusal::FieldOverflow)?;
+        self.months = self.months.checked_add(months as i32).ok_or(DateTimeError::FieldOverflow)?;
         Ok(())
     }
 
-    fn negate(&mut self) -> Result<(), Refusal> {
-        let overflow = Refusal::FieldOverflow;
+    fn negate(&mut self) -> Result<(), DateTimeError> {
+        let overflow = DateTimeError::FieldOverflow;
         self.usecs = self.usecs.checked_neg().ok_or(overflow.clone())?;
         self.days = self.days.checked_neg().ok_or(overflow.clone())?;
         self.months = self.months.checked_neg().ok_or(overflow.clone())?;
@@ -119,11 +121,11 @@ mod unit_seen {
 }
 
 /// The result of parsing: an interval, or `None` if its months overflow.
-pub(crate) type Parsed = Result<Option<Interval>, Refusal>;
+pub(crate) type IntervalParseResult = Result<Option<Interval>, DateTimeError>;
 
 /// Decodes the fields from right to left, so that each unit is seen before its value. `range` is the type modifier's
 /// field restriction, which determines the unit of a number that has none.
-pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Parsed {
+pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> IntervalParseResult {
     if let [only] = fields
         && Behavior::InfiniteIntervals.is_on()
     {
@@ -134,9 +136,9 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Pars
         }
     }
     if Behavior::StrictIntervalWords.is_on() && has_stray_word(fields) {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
-    let mut parts = Parts::default();
+    let mut parts = IntervalParts::default();
     let mut mask = 0;
     let mut unit: Option<Unit> = None;
     let mut ago = false;
@@ -177,12 +179,12 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Pars
             },
         };
         if new & mask != 0 {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         mask |= new;
     }
     if mask == 0 {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     if ago {
         parts.negate()?;
@@ -200,11 +202,11 @@ fn has_stray_word(fields: &[Field]) -> bool {
 }
 
 /// Looks up a unit name. Returns `None` for a filler word.
-fn word(text: &str) -> Result<Option<UnitWord>, Refusal> {
+fn word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
     match unit_word(text) {
         Some(UnitWord::Ignore) => Ok(None),
         Some(word) => Ok(Some(word)),
-        None => Err(Refusal::BadFormat),
+        None => Err(DateTimeError::BadFormat),
     }
 }
 
@@ -240,12 +242,12 @@ fn default_unit(range: i32) -> Unit {
 }
 
 fn add_clock(
-    parts: &mut Parts,
+    parts: &mut IntervalParts,
     text: &str,
     range: i32,
     negative: bool,
     force_negative: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), DateTimeError> {
     let time = clock_time(text, minutes_first(range))?;
     let small = i64::from(time.minute) * USECS_PER_MINUTE
         + i64::from(time.second) * USECS_PER_SEC
@@ -254,7 +256,7 @@ fn add_clock(
         .hour
         .checked_mul(USECS_PER_HOUR)
         .and_then(|usecs| usecs.checked_add(small))
-        .ok_or(Refusal::FieldOverflow)?;
+        .ok_or(DateTimeError::FieldOverflow)?;
     // A time written with colons replaces any microseconds accumulated so far from fractional days.
     parts.usecs = if negative || (force_negative && usecs > 0) { -usecs } else { usecs };
     Ok(())
@@ -262,11 +264,11 @@ fn add_clock(
 
 /// Adds a number in the given unit. Returns the unit's `unit_seen` flags, and the unit for the number to its left.
 fn add_number(
-    parts: &mut Parts,
+    parts: &mut IntervalParts,
     text: &str,
     unit: Unit,
     force_negative: bool,
-) -> Result<(u32, Unit), Refusal> {
+) -> Result<(u32, Unit), DateTimeError> {
     let (mut value, rest) = leading_int::<i64>(text)?;
     let mut part = 0.0;
     let mut unit = unit;
@@ -274,24 +276,24 @@ fn add_number(
         // The SQL standard's years-months.
         let (months, tail) = leading_int::<i32>(months)?;
         if !(0..12).contains(&months) {
-            return Err(Refusal::FieldOverflow);
+            return Err(DateTimeError::FieldOverflow);
         }
         if !tail.is_empty() {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         unit = Unit::Month;
         let months = if text.starts_with('-') { -months } else { months };
         value = value
             .checked_mul(12)
             .and_then(|value| value.checked_add(i64::from(months)))
-            .ok_or(Refusal::FieldOverflow)?;
+            .ok_or(DateTimeError::FieldOverflow)?;
     } else if rest.starts_with('.') {
         part = fraction(rest)?;
         if text.starts_with('-') {
             part = -part;
         }
     } else if !rest.is_empty() {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     if force_negative {
         value = -value.abs();
@@ -344,15 +346,15 @@ fn add_number(
             parts.add_fraction_years(part, years)?;
             seen
         }
-        _ => return Err(Refusal::BadFormat),
+        _ => return Err(DateTimeError::BadFormat),
     };
     Ok((seen, unit))
 }
 
 /// Parses a number in an ISO 8601 interval. Returns the integer part, the fraction and the remaining text.
-fn iso_number(text: &str) -> Result<(i64, f64, &str), Refusal> {
+fn iso_number(text: &str) -> Result<(i64, f64, &str), DateTimeError> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || c == '-' || c == '.') {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     let sign = usize::from(text.starts_with('-'));
     let whole = text[sign..].find(|c: char| !c.is_ascii_digit()).map_or(text.len(), |at| at + sign);
@@ -367,17 +369,17 @@ fn iso_number(text: &str) -> Result<(i64, f64, &str), Refusal> {
         let digits = tail[sign..].bytes().take_while(u8::is_ascii_digit).count();
         end += if digits > 0 { 1 + sign + digits } else { 0 };
     }
-    let value: f64 = text[..end].parse().map_err(|_| Refusal::BadFormat)?;
+    let value: f64 = text[..end].parse().map_err(|_| DateTimeError::BadFormat)?;
     if !(-1e15..=1e15).contains(&value) {
-        return Err(Refusal::FieldOverflow);
+        return Err(DateTimeError::FieldOverflow);
     }
     Ok((value.trunc() as i64, value.fract(), &text[end..]))
 }
 
 /// Decodes ISO 8601: `P1Y2M3DT4H5M6S`, `P0001-02-03T04:05:06`, `P00010203T040506`.
-pub(crate) fn decode_iso(text: &str) -> Parsed {
-    let mut parts = Parts::default();
-    let mut rest = text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(Refusal::BadFormat)?;
+pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
+    let mut parts = IntervalParts::default();
+    let mut rest = text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(DateTimeError::BadFormat)?;
     let mut in_date = true;
     let mut has_field = false;
     while !rest.is_empty() {
@@ -430,7 +432,7 @@ pub(crate) fn decode_iso(text: &str) -> Parsed {
                 iso_time(&mut parts, value, part, digits, unit, after, has_field)?;
                 return Ok(parts.finish());
             }
-            _ => return Err(Refusal::BadFormat),
+            _ => return Err(DateTimeError::BadFormat),
         };
         match alternative {
             Some("") => return Ok(parts.finish()),
@@ -444,14 +446,14 @@ pub(crate) fn decode_iso(text: &str) -> Parsed {
 /// Parses the date in ISO 8601's alternative format. Returns the text after the `T`, or an empty string at the end of
 /// the input.
 fn iso_date<'a>(
-    parts: &mut Parts,
+    parts: &mut IntervalParts,
     value: i64,
     part: f64,
     digits: usize,
     unit: Option<char>,
     after: &'a str,
     has_field: bool,
-) -> Result<&'a str, Refusal> {
+) -> Result<&'a str, DateTimeError> {
     if unit != Some('-') && digits == 8 && !has_field {
         parts.add_years(value / 10_000, 1)?;
         parts.add_months(value / 100 % 100)?;
@@ -460,7 +462,7 @@ fn iso_date<'a>(
         return Ok(after);
     }
     if has_field {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     parts.add_years(value, 1)?;
     parts.add_fraction_years(part, 1)?;
@@ -476,27 +478,27 @@ fn iso_date<'a>(
     if let Some(time) = rest.strip_prefix('T') {
         return Ok(time);
     }
-    let rest = rest.strip_prefix('-').ok_or(Refusal::BadFormat)?;
+    let rest = rest.strip_prefix('-').ok_or(DateTimeError::BadFormat)?;
     let (value, part, rest) = iso_number(rest)?;
     parts.add_days(value, 1)?;
     parts.add_fraction_us(part, USECS_PER_DAY)?;
     match rest.strip_prefix('T') {
         Some(time) => Ok(time),
         None if rest.is_empty() => Ok(""),
-        None => Err(Refusal::BadFormat),
+        None => Err(DateTimeError::BadFormat),
     }
 }
 
 /// Parses the time in ISO 8601's alternative format, which must end the input.
 fn iso_time(
-    parts: &mut Parts,
+    parts: &mut IntervalParts,
     value: i64,
     part: f64,
     digits: usize,
     unit: Option<char>,
     after: &str,
     has_field: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), DateTimeError> {
     if unit.is_none() && digits == 6 && !has_field {
         parts.add_usecs(value / 10_000, 0.0, USECS_PER_HOUR)?;
         parts.add_usecs(value / 100 % 100, 0.0, USECS_PER_MINUTE)?;
@@ -504,7 +506,7 @@ fn iso_time(
         return parts.add_fraction_us(part, 1);
     }
     if has_field {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     parts.add_usecs(value, part, USECS_PER_HOUR)?;
     if unit.is_none() {
@@ -515,8 +517,8 @@ fn iso_time(
     if rest.is_empty() {
         return Ok(());
     }
-    let rest = rest.strip_prefix(':').ok_or(Refusal::BadFormat)?;
+    let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
     let (value, part, rest) = iso_number(rest)?;
     parts.add_usecs(value, part, USECS_PER_SEC)?;
-    if rest.is_empty() { Ok(()) } else { Err(Refusal::BadFormat) }
+    if rest.is_empty() { Ok(()) } else { Err(DateTimeError::BadFormat) }
 }

@@ -3,7 +3,7 @@
 use crate::DateOrder;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY};
 use crate::datetime::decode::seen;
-use crate::datetime::scan::{Refusal, fractional_second, leading_int};
+use crate::datetime::scan::{DateTimeError, fractional_second, leading_int};
 use redoubt_version::Behavior;
 
 /// The decoder state that determines how a number is interpreted.
@@ -18,12 +18,12 @@ pub(crate) struct NumberContext {
 ///
 /// # Errors
 /// `BadFormat` when the text ends with a delimiter.
-pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, Refusal> {
+pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, DateTimeError> {
     let mut parts = Vec::new();
     let mut rest = text;
     while !rest.is_empty() {
         rest = rest.trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
-        let Some(first) = rest.chars().next() else { return Err(Refusal::BadFormat) };
+        let Some(first) = rest.chars().next() else { return Err(DateTimeError::BadFormat) };
         let same = |c: char| {
             if first.is_ascii_digit() { c.is_ascii_digit() } else { c.is_ascii_alphabetic() }
         };
@@ -41,25 +41,25 @@ pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, Refusal> {
 ///
 /// # Errors
 /// Fails if the number is not valid as that field.
-pub(crate) fn single(
+pub(crate) fn decode_single(
     text: &str,
     context: NumberContext,
     civil: &mut CivilTime,
     day_of_year: &mut i32,
     two_digit_year: &mut bool,
-) -> Result<u32, Refusal> {
+) -> Result<u32, DateTimeError> {
     let (value, rest) = leading_int::<i32>(text)?;
     if rest.len() == text.len() {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     if rest.starts_with('.') {
         // More than two digits before the point mean undelimited fields, or a year and a day of the year.
         if text.len() - rest.len() > 2 {
-            return run_together(text, context.mask | seen::DATE, civil, two_digit_year);
+            return decode_undelimited(text, context.mask | seen::DATE, civil, two_digit_year);
         }
         civil.usec = fractional_second(rest)?;
     } else if !rest.is_empty() {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     let len = text.len();
     let date = context.mask & seen::DATE;
@@ -84,8 +84,8 @@ pub(crate) fn single(
         DATE_WITHOUT_DAY => seen::DAY,
         seen::DAY => seen::MONTH,
         DATE_WITHOUT_YEAR => seen::YEAR,
-        seen::DATE => return run_together(text, context.mask, civil, two_digit_year),
-        _ => return Err(Refusal::BadFormat),
+        seen::DATE => return decode_undelimited(text, context.mask, civil, two_digit_year),
+        _ => return Err(DateTimeError::BadFormat),
     };
     match field {
         seen::YEAR => {
@@ -106,16 +106,16 @@ const DATE_WITHOUT_YEAR: u32 = seen::MONTH | seen::DAY;
 ///
 /// # Errors
 /// `BadFormat` if the number of digits matches none of these.
-pub(crate) fn run_together(
+pub(crate) fn decode_undelimited(
     text: &str,
     mask: u32,
     civil: &mut CivilTime,
     two_digit_year: &mut bool,
-) -> Result<u32, Refusal> {
+) -> Result<u32, DateTimeError> {
     if Behavior::StrictDatetimeDigits.is_on()
         && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
     {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     let mut digits = text;
     if let Some(point) = text.find('.') {
@@ -126,9 +126,9 @@ pub(crate) fn run_together(
         digits = &text[..point];
     } else if mask & seen::DATE != seen::DATE && digits.len() >= 6 {
         let (year, rest) = digits.split_at(digits.len() - 4);
-        civil.day = small(&rest[2..]);
-        civil.month = small(&rest[..2]);
-        civil.year = small(year);
+        civil.day = atoi(&rest[2..]);
+        civil.month = atoi(&rest[..2]);
+        civil.year = atoi(year);
         if year.len() == 2 {
             *two_digit_year = true;
         }
@@ -136,21 +136,21 @@ pub(crate) fn run_together(
     }
     if mask & seen::TIME != seen::TIME {
         if digits.len() == 6 {
-            civil.second = small(&digits[4..]);
+            civil.second = atoi(&digits[4..]);
         } else if digits.len() == 4 {
             civil.second = 0;
         } else {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
-        civil.minute = small(&digits[2..4]);
-        civil.hour = small(&digits[..2]);
+        civil.minute = atoi(&digits[2..4]);
+        civil.hour = atoi(&digits[..2]);
         return Ok(seen::TIME);
     }
-    Err(Refusal::BadFormat)
+    Err(DateTimeError::BadFormat)
 }
 
 /// Like C's `atoi`, for short digit strings.
-fn small(digits: &str) -> i32 {
+fn atoi(digits: &str) -> i32 {
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     digits[..end].parse::<i64>().unwrap_or(0) as i32
 }
@@ -168,11 +168,11 @@ pub(crate) struct ClockTime {
 ///
 /// # Errors
 /// `BadFormat`, or `FieldOverflow` for minutes and seconds out of range.
-pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, Refusal> {
+pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, DateTimeError> {
     let (first, rest) = leading_int::<i64>(text)?;
-    let rest = rest.strip_prefix(':').ok_or(Refusal::BadFormat)?;
+    let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
     let (second, rest) = leading_int::<i32>(rest)?;
-    let small = |value: i64| i32::try_from(value).map_err(|_| Refusal::FieldOverflow);
+    let small = |value: i64| i32::try_from(value).map_err(|_| DateTimeError::FieldOverflow);
     let time = if rest.is_empty() && !minutes_first {
         ClockTime { hour: first, minute: second, second: 0, usec: 0 }
     } else if rest.is_empty() {
@@ -181,12 +181,12 @@ pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, R
         let usec = fractional_second(rest)?;
         ClockTime { hour: 0, minute: small(first)?, second, usec }
     } else {
-        let rest = rest.strip_prefix(':').ok_or(Refusal::BadFormat)?;
+        let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
         let (third, rest) = leading_int::<i32>(rest)?;
         let usec = match rest {
             "" => 0,
             _ if rest.starts_with('.') => fractional_second(rest)?,
-            _ => return Err(Refusal::BadFormat),
+            _ => return Err(DateTimeError::BadFormat),
         };
         ClockTime { hour: first, minute: second, second: third, usec }
     };
@@ -194,7 +194,7 @@ pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, R
         && (0..60).contains(&time.minute)
         && (0..=60).contains(&time.second)
         && (0..=1_000_000).contains(&time.usec);
-    if in_range { Ok(time) } else { Err(Refusal::FieldOverflow) }
+    if in_range { Ok(time) } else { Err(DateTimeError::FieldOverflow) }
 }
 
 /// True when a time of day has a field out of range or lies beyond 24:00:00.

@@ -9,7 +9,7 @@ use redoubt_version::Behavior;
 
 /// Why a date, time or interval input was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum DateTimeError {
     /// The input matches no supported syntax.
     BadFormat,
     /// A field is out of range.
@@ -24,31 +24,33 @@ pub(crate) enum Refusal {
     UnknownZone(String),
 }
 
-impl Refusal {
+impl DateTimeError {
     /// Converts this to the error reported for the input `text`.
-    pub(crate) fn report(self, text: &str, type_name: &str) -> PgError {
+    pub(crate) fn into_pg_error(self, text: &str, type_name: &str) -> PgError {
         match self {
-            Refusal::BadFormat => PgError::new(
+            DateTimeError::BadFormat => PgError::new(
                 code::INVALID_DATETIME_FORMAT,
                 format!("invalid input syntax for type {type_name}: \"{text}\""),
             ),
-            Refusal::FieldOverflow => PgError::new(
+            DateTimeError::FieldOverflow => PgError::new(
                 code::DATETIME_FIELD_OVERFLOW,
                 format!("date/time field value out of range: \"{text}\""),
             ),
-            Refusal::MonthOrDayOverflow => Refusal::FieldOverflow.report(text, type_name).hint(format!(
-                "Perhaps you need a different \"{}\" setting.",
-                Behavior::CapitalizedDateStyleHint.choose("DateStyle", "datestyle")
-            )),
-            Refusal::IntervalOverflow => PgError::new(
+            DateTimeError::MonthOrDayOverflow => {
+                DateTimeError::FieldOverflow.into_pg_error(text, type_name).hint(format!(
+                    "Perhaps you need a different \"{}\" setting.",
+                    Behavior::CapitalizedDateStyleHint.choose("DateStyle", "datestyle")
+                ))
+            }
+            DateTimeError::IntervalOverflow => PgError::new(
                 code::INTERVAL_FIELD_OVERFLOW,
                 format!("interval field value out of range: \"{text}\""),
             ),
-            Refusal::ZoneOverflow => PgError::new(
+            DateTimeError::ZoneOverflow => PgError::new(
                 code::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
                 format!("time zone displacement out of range: \"{text}\""),
             ),
-            Refusal::UnknownZone(zone) => {
+            DateTimeError::UnknownZone(zone) => {
                 PgError::new(code::INVALID_PARAMETER_VALUE, format!("time zone \"{zone}\" not recognized"))
             }
         }
@@ -86,7 +88,7 @@ const MAX_FIELDS: usize = 25;
 ///
 /// # Errors
 /// `BadFormat` for invalid characters, too many fields, or fields that together do not fit into `buffer_len` bytes.
-pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, Refusal> {
+pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, DateTimeError> {
     let mut scanner = Scanner { rest: text.as_bytes(), used: 0, buffer_len };
     let mut fields: Vec<Field> = Vec::new();
     loop {
@@ -95,7 +97,7 @@ pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, 
         }
         let Some(&first) = scanner.rest.first() else { return Ok(fields) };
         if fields.len() >= MAX_FIELDS {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         let mut field = String::new();
         let kind = if first.is_ascii_digit() {
@@ -112,7 +114,7 @@ pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, 
             scanner.rest = &scanner.rest[1..];
             continue;
         } else {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         };
         scanner.used += 1;
         fields.push(Field { kind, text: field });
@@ -131,9 +133,9 @@ impl Scanner<'_> {
     }
 
     /// Moves one character to the field.
-    fn push(&mut self, field: &mut String) -> Result<(), Refusal> {
+    fn push(&mut self, field: &mut String) -> Result<(), DateTimeError> {
         if self.used + 1 >= self.buffer_len {
-            return Err(Refusal::BadFormat);
+            return Err(DateTimeError::BadFormat);
         }
         self.used += 1;
         field.push(char::from(self.peek().to_ascii_lowercase()));
@@ -141,14 +143,14 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn push_while(&mut self, field: &mut String, accept: impl Fn(u8) -> bool) -> Result<(), Refusal> {
+    fn push_while(&mut self, field: &mut String, accept: impl Fn(u8) -> bool) -> Result<(), DateTimeError> {
         while !self.rest.is_empty() && accept(self.peek()) {
             self.push(field)?;
         }
         Ok(())
     }
 
-    fn number_or_date(&mut self, field: &mut String) -> Result<FieldKind, Refusal> {
+    fn number_or_date(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
         self.push_while(field, |byte| byte.is_ascii_digit())?;
         let delim = self.peek();
         match delim {
@@ -174,7 +176,7 @@ impl Scanner<'_> {
         }
     }
 
-    fn word(&mut self, field: &mut String) -> Result<FieldKind, Refusal> {
+    fn word(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
         self.push_while(field, |byte| byte.is_ascii_alphabetic())?;
         // Zone names may contain punctuation and digits, but a date keyword followed by a digit or a plus sign is not a
         // zone name.
@@ -193,7 +195,7 @@ impl Scanner<'_> {
         Ok(FieldKind::Date)
     }
 
-    fn signed(&mut self, field: &mut String) -> Result<FieldKind, Refusal> {
+    fn signed(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
         self.push(field)?;
         while is_c_space(char::from(self.peek())) {
             self.rest = &self.rest[1..];
@@ -205,7 +207,7 @@ impl Scanner<'_> {
             self.push_while(field, |byte| byte.is_ascii_alphabetic())?;
             Ok(FieldKind::SignedWord)
         } else {
-            Err(Refusal::BadFormat)
+            Err(DateTimeError::BadFormat)
         }
     }
 }
@@ -369,11 +371,11 @@ pub(crate) fn unit_word(word: &str) -> Option<UnitWord> {
 ///
 /// # Errors
 /// `FieldOverflow` when the number does not fit.
-pub(crate) fn leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), Refusal> {
+pub(crate) fn leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), DateTimeError> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     if end == 0 {
-        return Ok((T::try_from(0).map_err(|_| Refusal::FieldOverflow)?, text));
+        return Ok((T::try_from(0).map_err(|_| DateTimeError::FieldOverflow)?, text));
     }
     let mut value = 0i64;
     let negative = text.starts_with('-');
@@ -382,29 +384,29 @@ pub(crate) fn leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), Refu
         value = value
             .checked_mul(10)
             .and_then(|tens| if negative { tens.checked_sub(digit) } else { tens.checked_add(digit) })
-            .ok_or(Refusal::FieldOverflow)?;
+            .ok_or(DateTimeError::FieldOverflow)?;
     }
-    Ok((T::try_from(value).map_err(|_| Refusal::FieldOverflow)?, &digits[end..]))
+    Ok((T::try_from(value).map_err(|_| DateTimeError::FieldOverflow)?, &digits[end..]))
 }
 
 /// Reads a fraction, from its decimal point to the end of the text.
 ///
 /// # Errors
 /// `BadFormat` when something else follows.
-pub(crate) fn fraction(text: &str) -> Result<f64, Refusal> {
+pub(crate) fn fraction(text: &str) -> Result<f64, DateTimeError> {
     if text == "." {
         return Ok(0.0);
     }
     if !text[1..].bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
-    text.parse().map_err(|_| Refusal::BadFormat)
+    text.parse().map_err(|_| DateTimeError::BadFormat)
 }
 
 /// A fraction of a second in microseconds.
 ///
 /// # Errors
 /// As [`fraction`].
-pub(crate) fn fractional_second(text: &str) -> Result<i32, Refusal> {
+pub(crate) fn fractional_second(text: &str) -> Result<i32, DateTimeError> {
     Ok((fraction(text)? * 1_000_000.0).round_ties_even() as i32)
 }

@@ -7,9 +7,9 @@ use crate::datetime::calendar::{
     CivilTime, POSTGRES_EPOCH_JDATE, SECS_PER_DAY, UNIX_EPOCH_JDATE, USECS_PER_DAY, USECS_PER_SEC,
     is_valid_julian,
 };
-use crate::datetime::decode::{Kind, decode_datetime};
-use crate::datetime::format::{self as format, ShownZone, Style};
-use crate::datetime::scan::{Refusal, split_fields};
+use crate::datetime::decode::{DecodedKind, decode_datetime};
+use crate::datetime::format::{self as format, DisplayZone, Style};
+use crate::datetime::scan::{DateTimeError, split_fields};
 use crate::io::TypeIo;
 use crate::io::binary::BinaryReader;
 use crate::timezone::Zone;
@@ -30,7 +30,7 @@ const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 const END_TIMESTAMP: i64 = 9_223_371_331_200_000_000;
 
 /// The maximum total size in bytes of the fields of an input string.
-const INPUT_BUFFER: usize = 153;
+const MAX_INPUT_BYTES: usize = 153;
 
 /// `timestamp`.
 pub(crate) static TIMESTAMP_IO: TypeIo = TypeIo {
@@ -78,9 +78,9 @@ pub(crate) fn write_with_zone(value: i64, env: &dyn Env, out: &mut Vec<u8>) {
     }
     let settings = env.settings();
     let style = Style { format: settings.date_format, order: settings.date_order };
-    let kind = settings.timezone.at(unix_of(value));
+    let kind = settings.timezone.at(to_unix_seconds(value));
     let civil = to_civil(value.saturating_add(i64::from(kind.offset_s) * USECS_PER_SEC));
-    let shown = ShownZone { west_s: -kind.offset_s, abbreviation: Some(&kind.abbreviation) };
+    let shown = DisplayZone { west_s: -kind.offset_s, abbreviation: Some(&kind.abbreviation) };
     format::timestamp(&civil, Some(shown), style, out);
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn is_valid(value: i64) -> bool {
 ///
 /// # Errors
 /// `22008` if it is out of range.
-pub(crate) fn checked(value: Option<i64>) -> PgResult<i64> {
+pub(crate) fn check_range(value: Option<i64>) -> PgResult<i64> {
     value.filter(|value| is_valid(*value)).ok_or_else(out_of_range)
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn from_local(civil: &CivilTime, west_s: i32) -> Option<i64> {
 }
 
 /// Unix seconds of a `timestamptz`, rounded down.
-pub(crate) fn unix_of(value: i64) -> i64 {
+pub(crate) fn to_unix_seconds(value: i64) -> i64 {
     value.div_euclid(USECS_PER_SEC) + UNIX_TO_POSTGRES_EPOCH_S
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn unix_seconds(civil: &CivilTime) -> i64 {
 
 /// Converts a `timestamptz` to local time in a zone. Returns the fields and the offset in seconds west of UTC.
 pub(crate) fn to_local(value: i64, zone: &Zone) -> (CivilTime, i32) {
-    let offset_s = zone.at(unix_of(value)).offset_s;
+    let offset_s = zone.at(to_unix_seconds(value)).offset_s;
     (to_civil(value.saturating_add(i64::from(offset_s) * USECS_PER_SEC)), -offset_s)
 }
 
@@ -190,8 +190,8 @@ pub(crate) fn local_to_utc(value: i64, zone: &Zone) -> PgResult<i64> {
         return Ok(value);
     }
     let civil = to_civil(value);
-    let west_s = crate::datetime::zone::west_of(zone, &civil);
-    checked(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
+    let west_s = crate::datetime::zone::zone_offset_west(zone, &civil);
+    check_range(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
 }
 
 /// Converts a `timestamptz` to the local `timestamp` in a zone.
@@ -202,8 +202,8 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) {
         return Ok(value);
     }
-    let offset_s = zone.at(unix_of(value)).offset_s;
-    checked(value.checked_add(i64::from(offset_s) * USECS_PER_SEC))
+    let offset_s = zone.at(to_unix_seconds(value)).offset_s;
+    check_range(value.checked_add(i64::from(offset_s) * USECS_PER_SEC))
 }
 
 /// Parses a timestamp. A time zone in the text is ignored unless `with_zone` is set.
@@ -212,18 +212,21 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
 /// `22007` for bad syntax, `22008` for a value out of range, `22009` for a zone offset out of range.
 pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env) -> PgResult<i64> {
     if let Some((civil, given_s)) = super::iso::timestamp(text.as_bytes()) {
-        let of_session = || crate::datetime::zone::west_of(&env.settings().timezone, &civil);
-        return checked(from_local(&civil, if with_zone { given_s.unwrap_or_else(of_session) } else { 0 }));
+        let of_session = || crate::datetime::zone::zone_offset_west(&env.settings().timezone, &civil);
+        return check_range(from_local(
+            &civil,
+            if with_zone { given_s.unwrap_or_else(of_session) } else { 0 },
+        ));
     }
-    let report = |refusal: Refusal| refusal.report(text, type_name);
-    let fields = split_fields(text, INPUT_BUFFER).map_err(report)?;
+    let report = |refusal: DateTimeError| refusal.into_pg_error(text, type_name);
+    let fields = split_fields(text, MAX_INPUT_BYTES).map_err(report)?;
     let decoded = decode_datetime(fields, env).map_err(report)?;
     let value = match decoded.kind {
-        Kind::Early => return Ok(EARLY),
-        Kind::Late => return Ok(LATE),
-        Kind::Epoch => return Ok(-UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC),
-        Kind::Civil if with_zone => from_local(&decoded.civil, decoded.west_s),
-        Kind::Civil => from_civil(&decoded.civil),
+        DecodedKind::Early => return Ok(EARLY),
+        DecodedKind::Late => return Ok(LATE),
+        DecodedKind::Epoch => return Ok(-UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC),
+        DecodedKind::Civil if with_zone => from_local(&decoded.civil, decoded.west_s),
+        DecodedKind::Civil => from_civil(&decoded.civil),
     };
     value.ok_or_else(|| {
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("timestamp out of range: \"{text}\""))

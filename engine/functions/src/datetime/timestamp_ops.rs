@@ -4,17 +4,17 @@ use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, arg, builtins}
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month, is_valid_julian};
 use crate::datetime::infinity::infinite_difference;
 use crate::datetime::interval_ops::{timestamp_plus, timestamptz_plus};
-use crate::datetime::scan::Refusal;
+use crate::datetime::scan::DateTimeError;
 use crate::datetime::timestamp::{
     self, EARLY, LATE, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, from_civil, is_infinite, out_of_range,
-    to_civil, to_local, unix_of, utc_to_local,
+    to_civil, to_local, to_unix_seconds, utc_to_local,
 };
 use crate::datetime::zone::{named_zone, numeric_zone, zone_by_name};
 use crate::float::general_string;
 use crate::series::zero_step;
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::timezone::Zone;
-use crate::timezone::abbreviations::Meaning;
+use crate::timezone::abbreviations::AbbreviationDef;
 use crate::{Attribute, CallContext, Datum, Interval, RecordValue, TimeTz, TupleDesc, datetime::date, types};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -50,7 +50,7 @@ fn timeofday(ctx: &CallContext<'_>) -> String {
         civil.second,
         civil.usec,
         civil.year,
-        zone.at(unix_of(value)).abbreviation
+        zone.at(to_unix_seconds(value)).abbreviation
     )
 }
 
@@ -74,8 +74,8 @@ fn timestamptz_scale(value: TimestampTzArg, typmod: i32) -> PgResult<TimestampTz
     apply_precision(value.0, typmod).map(TimestampTzArg)
 }
 
-fn shifted(value: i64, west_s: i32) -> PgResult<i64> {
-    timestamp::checked(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
+fn shift_by_seconds(value: i64, west_s: i32) -> PgResult<i64> {
+    timestamp::check_range(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
 }
 
 /// `timestamp AT TIME ZONE name`.
@@ -84,7 +84,7 @@ fn timestamp_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampArg) -> PgR
         return Ok(TimestampTzArg(value.0));
     }
     let zone = named_zone(zone, ctx.env)?;
-    shifted(value.0, zone.west_at_local(&to_civil(value.0))).map(TimestampTzArg)
+    shift_by_seconds(value.0, zone.offset_west_at_local(&to_civil(value.0))).map(TimestampTzArg)
 }
 
 /// `timestamptz AT TIME ZONE name`.
@@ -93,20 +93,20 @@ fn timestamptz_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampTzArg) ->
         return Ok(TimestampArg(value.0));
     }
     let zone = named_zone(zone, ctx.env)?;
-    shifted(value.0, -zone.west_at(value.0)).map(TimestampArg)
+    shift_by_seconds(value.0, -zone.offset_west_at(value.0)).map(TimestampArg)
 }
 
 /// `timetz AT TIME ZONE name`, using the zone's current offset.
 fn timetz_zone(ctx: &CallContext<'_>, zone: &str, time: TimeTz) -> PgResult<TimeTz> {
-    let zone_s = named_zone(zone, ctx.env)?.west_at(ctx.env.transaction_timestamp_us());
-    Ok(moved(time, zone_s))
+    let zone_s = named_zone(zone, ctx.env)?.offset_west_at(ctx.env.transaction_timestamp_us());
+    Ok(convert_timetz(time, zone_s))
 }
 
 fn timetz_at_local(ctx: &CallContext<'_>, time: TimeTz) -> PgResult<TimeTz> {
     timetz_zone(ctx, ctx.env.settings().timezone.name(), time)
 }
 
-fn moved(time: TimeTz, zone_s: i32) -> TimeTz {
+fn convert_timetz(time: TimeTz, zone_s: i32) -> TimeTz {
     let shift_us = i64::from(time.zone_s - zone_s) * USECS_PER_SEC;
     TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), zone_s }
 }
@@ -129,14 +129,14 @@ fn timestamp_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampArg) -
     if is_infinite(value.0) {
         return Ok(TimestampTzArg(value.0));
     }
-    shifted(value.0, interval_zone(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
+    shift_by_seconds(value.0, interval_zone(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
 }
 
 fn timestamptz_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampTzArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
         return Ok(TimestampArg(value.0));
     }
-    shifted(value.0, interval_zone(ctx, zone)?).map(TimestampArg)
+    shift_by_seconds(value.0, interval_zone(ctx, zone)?).map(TimestampArg)
 }
 
 fn timetz_izone(ctx: &CallContext<'_>, zone: Interval, time: TimeTz) -> PgResult<TimeTz> {
@@ -194,7 +194,7 @@ fn from_unix(seconds: f64) -> PgResult<TimestampTzArg> {
     }
     let usecs = ((seconds - UNIX_TO_POSTGRES_EPOCH_S as f64) * USECS_PER_SEC as f64).round_ties_even();
     let value = if usecs.abs() < 9.2e18 { Some(usecs as i64) } else { None };
-    timestamp::checked(value)
+    timestamp::check_range(value)
         .map(TimestampTzArg)
         .map_err(|_| bad(format!("timestamp out of range: \"{}\"", general_string(seconds, 6))))
 }
@@ -256,7 +256,14 @@ fn make_time(hour: i32, minute: i32, seconds: f64) -> PgResult<TimeArg> {
     checked_time(hour, minute, seconds).map(TimeArg).ok_or_else(|| bad_time(hour, minute, seconds))
 }
 
-fn made_civil(year: i32, month: i32, day: i32, hour: i32, minute: i32, seconds: f64) -> PgResult<CivilTime> {
+fn civil_from_fields(
+    year: i32,
+    month: i32,
+    day: i32,
+    hour: i32,
+    minute: i32,
+    seconds: f64,
+) -> PgResult<CivilTime> {
     let shown = || format!("{year}-{month:02}-{day:02}");
     let mut civil = checked_date(year, month, day).ok_or_else(|| {
         PgError::new(code::DATETIME_FIELD_OVERFLOW, format!("date field value out of range: {}", shown()))
@@ -285,7 +292,7 @@ fn make_timestamp(
     minute: i32,
     seconds: f64,
 ) -> PgResult<TimestampArg> {
-    let civil = made_civil(year, month, day, hour, minute, seconds)?;
+    let civil = civil_from_fields(year, month, day, hour, minute, seconds)?;
     from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range)
 }
 
@@ -318,10 +325,12 @@ fn make_timestamptz_at(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     }
     let west_s = match numeric_zone(zone) {
         Ok(west_s) => west_s,
-        Err(Refusal::ZoneOverflow) => return Err(bad(format!("numeric time zone \"{zone}\" out of range"))),
-        Err(_) => named_zone(zone, ctx.env)?.west_at_local(&to_civil(local.0)),
+        Err(DateTimeError::ZoneOverflow) => {
+            return Err(bad(format!("numeric time zone \"{zone}\" out of range")));
+        }
+        Err(_) => named_zone(zone, ctx.env)?.offset_west_at_local(&to_civil(local.0)),
     };
-    shifted(local.0, west_s).map(Datum::TimestampTz)
+    shift_by_seconds(local.0, west_s).map(Datum::TimestampTz)
 }
 
 fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -344,7 +353,10 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
                 usecs: time_us.checked_add((usecs as i128).try_into().ok()?)?,
             })
         };
-        return sum().ok_or_else(crate::datetime::interval::out_of_range)?.finite().map(Datum::Interval);
+        return sum()
+            .ok_or_else(crate::datetime::interval::out_of_range)?
+            .check_finite()
+            .map(Datum::Interval);
     }
     // Fields wrap around when they overflow, as PostgreSQL 15's do.
     let usecs = if usecs.abs() < 9.2e18 { usecs as i64 } else { i64::MIN };
@@ -356,7 +368,7 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// The iterator behind `generate_series` over timestamps.
-struct Series {
+struct TimestampSeries {
     next: i64,
     stop: i64,
     step: Interval,
@@ -366,7 +378,7 @@ struct Series {
     done: bool,
 }
 
-impl Iterator for Series {
+impl Iterator for TimestampSeries {
     type Item = PgResult<Datum>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -398,7 +410,7 @@ fn series(start: i64, stop: i64, step: Interval, zone: Option<Arc<Zone>>) -> PgR
     if step.is_infinite() {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
     }
-    Ok(Box::new(Series { next: start, stop, step, ascending: sign > 0, zone, done: false }))
+    Ok(Box::new(TimestampSeries { next: start, stop, step, ascending: sign > 0, zone, done: false }))
 }
 
 fn series_timestamp(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
@@ -434,7 +446,7 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("utc_offset", types::INTERVAL),
         ("is_dst", types::BOOL),
     ]);
-    let now_s = unix_of(ctx.env.transaction_timestamp_us());
+    let now_s = to_unix_seconds(ctx.env.transaction_timestamp_us());
     let row = move |name: &'static str| {
         let zone = Zone::load(name)?;
         let kind = zone.at(now_s);
@@ -453,14 +465,14 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
 fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
         zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
-    let now_s = unix_of(ctx.env.transaction_timestamp_us());
-    let row = move |(name, meaning): &'static (&'static str, Meaning)| {
+    let now_s = to_unix_seconds(ctx.env.transaction_timestamp_us());
+    let row = move |(name, meaning): &'static (&'static str, AbbreviationDef)| {
         let name = name.to_ascii_uppercase();
         let (offset_s, is_dst) = match meaning {
-            Meaning::Fixed(offset_s, is_dst) => (*offset_s, *is_dst),
-            Meaning::Dynamic(zone) => {
+            AbbreviationDef::Fixed(offset_s, is_dst) => (*offset_s, *is_dst),
+            AbbreviationDef::Dynamic(zone) => {
                 let zone = Zone::load(zone)?;
-                let kind = zone.interpret(&name, now_s).unwrap_or_else(|| zone.at(now_s));
+                let kind = zone.resolve_abbreviation(&name, now_s).unwrap_or_else(|| zone.at(now_s));
                 (kind.offset_s, kind.is_dst)
             }
         };
@@ -473,13 +485,13 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
 fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
         zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
-    let (zone, now_s) = (&ctx.env.settings().timezone, unix_of(ctx.env.transaction_timestamp_us()));
+    let (zone, now_s) = (&ctx.env.settings().timezone, to_unix_seconds(ctx.env.transaction_timestamp_us()));
     let (mut seen, mut rows) = (Vec::new(), Vec::new());
     for kind in zone.kinds() {
         let name = &*kind.abbreviation;
         if name.bytes().all(|byte| byte.is_ascii_uppercase()) && !seen.contains(&name) {
             seen.push(name);
-            let kind = zone.interpret(name, now_s).unwrap_or(kind);
+            let kind = zone.resolve_abbreviation(name, now_s).unwrap_or(kind);
             rows.push(zone_row(
                 &desc,
                 vec![Datum::text(name), offset(kind.offset_s), Datum::Bool(kind.is_dst)],
@@ -489,7 +501,7 @@ fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("generate_series_timestamp", series_timestamp),
     ("generate_series_timestamptz", series_timestamptz),
     ("pg_timezone_names", timezone_names),

@@ -2,10 +2,10 @@
 
 use crate::Env;
 use crate::datetime::calendar::CivilTime;
-use crate::datetime::scan::{Refusal, leading_int};
-use crate::datetime::timestamp::{to_local, unix_of};
+use crate::datetime::scan::{DateTimeError, leading_int};
+use crate::datetime::timestamp::{to_local, to_unix_seconds};
 use crate::timezone::Zone;
-use crate::timezone::abbreviations::{Meaning, lookup};
+use crate::timezone::abbreviations::{AbbreviationDef, lookup};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) const MAX_ABBREVIATION: usize = 10;
 
 pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
     let name = &name[..name.floor_char_boundary(MAX_ZONE_NAME.min(name.len()))];
-    if let Some(found) = NamedZone::abbreviated(name, &env.settings().timezone) {
+    if let Some(found) = NamedZone::from_abbreviation(name, &env.settings().timezone) {
         return Ok(found);
     }
     Zone::load(name).map(NamedZone::Zone).ok_or_else(|| {
@@ -48,7 +48,7 @@ pub(crate) fn zone_by_name(name: &str, env: &dyn Env) -> PgResult<Arc<Zone>> {
 impl NamedZone {
     /// Looks up an abbreviation, ignoring case. Abbreviations of the session's zone take precedence over the general
     /// ones.
-    pub(crate) fn abbreviated(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
+    pub(crate) fn from_abbreviation(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
         let mut own = session.kinds().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
         let zone = if Behavior::SessionZoneAbbreviations.is_on()
             && let Some(first) = own.next()
@@ -59,32 +59,32 @@ impl NamedZone {
             session.clone()
         } else {
             match lookup(&name.get(..MAX_ABBREVIATION).unwrap_or(name).to_ascii_lowercase())? {
-                Meaning::Fixed(offset_s, is_dst) => return Some(NamedZone::Fixed(offset_s, is_dst)),
-                Meaning::Dynamic(zone) => Zone::load(zone)?,
+                AbbreviationDef::Fixed(offset_s, is_dst) => return Some(NamedZone::Fixed(offset_s, is_dst)),
+                AbbreviationDef::Dynamic(zone) => Zone::load(zone)?,
             }
         };
         Some(NamedZone::Abbreviation(name.to_ascii_uppercase(), zone))
     }
 
     /// Returns the offset in seconds west of UTC at a local time.
-    pub(crate) fn west_at_local(&self, local: &CivilTime) -> i32 {
+    pub(crate) fn offset_west_at_local(&self, local: &CivilTime) -> i32 {
         match self {
             NamedZone::Fixed(offset_s, _) => -offset_s,
-            NamedZone::Abbreviation(name, zone) => west_of_abbreviation(name, zone, local),
-            NamedZone::Zone(zone) => west_of(zone, local),
+            NamedZone::Abbreviation(name, zone) => abbreviation_offset_west(name, zone, local),
+            NamedZone::Zone(zone) => zone_offset_west(zone, local),
         }
     }
 
     /// Returns the offset in seconds west of UTC at a `timestamptz`.
-    pub(crate) fn west_at(&self, value: i64) -> i32 {
-        let unix_s = unix_of(value);
+    pub(crate) fn offset_west_at(&self, value: i64) -> i32 {
+        let unix_s = to_unix_seconds(value);
         match self {
             NamedZone::Fixed(offset_s, _) => -offset_s,
-            NamedZone::Abbreviation(name, zone) => match zone.interpret(name, unix_s) {
+            NamedZone::Abbreviation(name, zone) => match zone.resolve_abbreviation(name, unix_s) {
                 Some(kind) => -kind.offset_s,
                 None => {
                     let (local, _) = to_local(value, zone);
-                    west_of(zone, &local)
+                    zone_offset_west(zone, &local)
                 }
             },
             NamedZone::Zone(zone) => -zone.at(unix_s).offset_s,
@@ -98,7 +98,7 @@ pub(crate) fn current_time(env: &dyn Env) -> (CivilTime, i32) {
 }
 
 /// Returns a zone's offset in seconds west of UTC at a local time.
-pub(crate) fn west_of(zone: &Zone, moment: &CivilTime) -> i32 {
+pub(crate) fn zone_offset_west(zone: &Zone, moment: &CivilTime) -> i32 {
     if !crate::datetime::calendar::is_valid_julian(moment.year, moment.month) {
         return 0;
     }
@@ -107,19 +107,19 @@ pub(crate) fn west_of(zone: &Zone, moment: &CivilTime) -> i32 {
 
 /// Returns the offset in seconds west of UTC, at a local time, of an abbreviation whose offset has varied over a zone's
 /// history.
-fn west_of_abbreviation(abbreviation: &str, zone: &Zone, moment: &CivilTime) -> i32 {
-    let west_s = west_of(zone, moment);
+fn abbreviation_offset_west(abbreviation: &str, zone: &Zone, moment: &CivilTime) -> i32 {
+    let west_s = zone_offset_west(zone, moment);
     let unix_s = crate::datetime::timestamp::unix_seconds(moment) + i64::from(west_s);
-    zone.interpret(abbreviation, unix_s).map_or(west_s, |kind| -kind.offset_s)
+    zone.resolve_abbreviation(abbreviation, unix_s).map_or(west_s, |kind| -kind.offset_s)
 }
 
 /// `+hh`, `+hhmm`, `+hh:mm`, `+hh:mm:ss` as seconds west of UTC.
 ///
 /// # Errors
 /// `ZoneOverflow` beyond 15:59:59, `BadFormat` for anything else.
-pub(crate) fn numeric_zone(text: &str) -> Result<i32, Refusal> {
-    let Some(digits) = text.strip_prefix(['+', '-']) else { return Err(Refusal::BadFormat) };
-    let overflow = |_| Refusal::ZoneOverflow;
+pub(crate) fn numeric_zone(text: &str) -> Result<i32, DateTimeError> {
+    let Some(digits) = text.strip_prefix(['+', '-']) else { return Err(DateTimeError::BadFormat) };
+    let overflow = |_| DateTimeError::ZoneOverflow;
     let (mut hours, mut rest) = leading_int::<i32>(digits).map_err(overflow)?;
     let (mut minutes, mut seconds) = (0, 0);
     if let Some(tail) = rest.strip_prefix(':') {
@@ -131,10 +131,10 @@ pub(crate) fn numeric_zone(text: &str) -> Result<i32, Refusal> {
         (hours, minutes) = (hours / 100, hours % 100);
     }
     if !(0..=15).contains(&hours) || !(0..60).contains(&minutes) || !(0..60).contains(&seconds) {
-        return Err(Refusal::ZoneOverflow);
+        return Err(DateTimeError::ZoneOverflow);
     }
     if !rest.is_empty() {
-        return Err(Refusal::BadFormat);
+        return Err(DateTimeError::BadFormat);
     }
     let east_s = (hours * 60 + minutes) * 60 + seconds;
     Ok(if text.starts_with('-') { east_s } else { -east_s })

@@ -16,7 +16,7 @@ pub type SelectivityFn = fn([Operand<'_>; 2], f64) -> PgResult<f64>;
 
 /// A planner support function: given the called function's symbol, returns the operator conditions that the call
 /// implies.
-pub type SupportFn = fn(&str) -> &'static [Implied];
+pub type SupportFn = fn(&str) -> &'static [ImpliedCondition];
 
 /// The information that the planner has about an operand.
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ pub enum Operand<'a> {
 
 /// An operator condition implied by a function call: `a operator b` is true whenever `function(a, b, ...)` is. Names
 /// refer to objects in the function's schema.
-pub struct Implied {
+pub struct ImpliedCondition {
     /// The name of the operator, which must have a commutator.
     pub operator: &'static str,
     /// The name of a function that must first be applied to one of the operands to expand it. Its distance argument is

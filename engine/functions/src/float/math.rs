@@ -18,7 +18,7 @@ fn bad_power(message: &str) -> PgError {
 }
 
 /// Fails when a finite argument gave an infinite result.
-fn not_infinite(result: f64) -> PgResult<f64> {
+fn check_overflow(result: f64) -> PgResult<f64> {
     if result.is_infinite() { Err(overflow()) } else { Ok(result) }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn exp(x: f64) -> PgResult<f64> {
     if result == 0.0 {
         return Err(underflow());
     }
-    not_infinite(result)
+    check_overflow(result)
 }
 
 fn check_log_argument(x: f64) -> PgResult<()> {
@@ -116,7 +116,7 @@ pub(crate) fn pow(x: f64, y: f64) -> PgResult<f64> {
     if result == 0.0 && x != 0.0 {
         return Err(underflow());
     }
-    not_infinite(result)
+    check_overflow(result)
 }
 
 pub(crate) fn acos(x: f64) -> PgResult<f64> {
@@ -196,7 +196,7 @@ pub(crate) fn gamma(x: f64) -> PgResult<f64> {
 }
 
 pub(crate) fn lgamma(x: f64) -> PgResult<f64> {
-    if x.is_finite() { not_infinite(libm::lgamma(x)) } else { Ok(x.abs()) }
+    if x.is_finite() { check_overflow(libm::lgamma(x)) } else { Ok(x.abs()) }
 }
 
 pub(crate) fn degrees(x: f64) -> PgResult<f64> {

@@ -84,25 +84,25 @@ impl Decimal {
 
 /// A positive float `mantissa * 2^exponent`, and whether the float below is half as far away as
 /// the one above.
-struct Binary {
+struct BinaryFloat {
     mantissa: u64,
     exponent: i32,
     lower_is_closer: bool,
 }
 
-impl Binary {
-    fn of_f64(value: f64) -> Self {
+impl BinaryFloat {
+    fn from_f64(value: f64) -> Self {
         let bits = value.to_bits();
         Self::new(bits & ((1 << 52) - 1), ((bits >> 52) & 0x7FF) as i32, 52, 1075)
     }
 
-    fn of_f32(value: f32) -> Self {
+    fn from_f32(value: f32) -> Self {
         let bits = value.to_bits();
         Self::new(u64::from(bits & ((1 << 23) - 1)), ((bits >> 23) & 0xFF) as i32, 23, 150)
     }
 
     fn new(fraction: u64, biased: i32, fraction_bits: u32, bias: i32) -> Self {
-        Binary {
+        BinaryFloat {
             mantissa: if biased == 0 { fraction } else { fraction | (1 << fraction_bits) },
             exponent: biased.max(1) - bias,
             lower_is_closer: fraction == 0 && biased > 1,
@@ -148,7 +148,7 @@ fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
 
 /// The fast path: returns the decimal of at most `certain` digits that round-trips to the value, if there is one, as
 /// there is for most user-entered values. Such a decimal is unique, and has too few bits to fall on an interval bound.
-/// `reads_back` tests whether the digits divided by a power of ten equal the value.
+/// `round_trips` tests whether the digits divided by a power of ten equal the value.
 fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.
@@ -177,7 +177,7 @@ pub(crate) fn shortest_f64(value: f64) -> Decimal {
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
     adjust(
         &mut decimal,
-        &Binary::of_f64(magnitude),
+        &BinaryFloat::from_f64(magnitude),
         17,
         |digits, scale| format!("{digits}e{scale}").parse::<f64>() == Ok(magnitude),
         || Decimal::parse(format_args!("{magnitude:.35e}")),
@@ -195,7 +195,7 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
     adjust(
         &mut decimal,
-        &Binary::of_f32(magnitude),
+        &BinaryFloat::from_f32(magnitude),
         9,
         |digits, scale| format!("{digits}e{scale}").parse::<f32>() == Ok(magnitude),
         || Decimal::parse(format_args!("{magnitude:.35e}")),
@@ -206,7 +206,7 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
 /// Turns Rust's shortest decimal into PostgreSQL's where the two rules differ.
 fn adjust(
     decimal: &mut Decimal,
-    binary: &Binary,
+    binary: &BinaryFloat,
     most_digits: usize,
     reads_back: impl Fn(u64, i32) -> bool,
     expansion: impl Fn() -> Decimal,

@@ -3,9 +3,9 @@
 use crate::args::{TimestampArg, TimestampTzArg, builtins};
 use crate::collation::Collation;
 use crate::datetime::calendar::{day_of_week, day_of_year, iso_week, iso_week_to_julian};
-use crate::datetime::interval::Fields;
-use crate::datetime::timestamp::{is_infinite, to_civil, to_local, unix_of};
-use crate::format::picture::{Case, Field, FieldPiece, Piece, cached_datetime_pieces, ordinal_ending};
+use crate::datetime::interval::IntervalFields;
+use crate::datetime::timestamp::{is_infinite, to_civil, to_local, to_unix_seconds};
+use crate::format::picture::{Case, Field, FieldPiece, Piece, cached_datetime_pieces, ordinal_suffix};
 use crate::locale::DateNames;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
@@ -32,7 +32,7 @@ pub(crate) const ROMAN_MONTHS: [&str; 12] =
     ["XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I"];
 
 /// The fields of a timestamp or an interval, as `to_char` displays them.
-struct Shown {
+struct ToCharFields {
     /// The year. For timestamps it is numbered astronomically: 0 is 1 BC.
     year: i32,
     month: i32,
@@ -46,10 +46,10 @@ struct Shown {
     /// The day of the week; 0 is Sunday.
     day_of_week: i32,
     interval: bool,
-    zone: Option<ShownZone>,
+    zone: Option<ToCharZone>,
 }
 
-struct ShownZone {
+struct ToCharZone {
     abbreviation: String,
     east_s: i32,
 }
@@ -60,7 +60,7 @@ fn not_for_intervals() -> PgError {
         .hint("Intervals are not tied to specific calendar dates.")
 }
 
-fn cased(text: &str, case: Case) -> String {
+fn apply_case(text: &str, case: Case) -> String {
     match case {
         Case::Upper => text.to_ascii_uppercase(),
         Case::Lower => text.to_ascii_lowercase(),
@@ -86,11 +86,11 @@ pub(super) fn local_names(
     if locale.is_c() {
         return Ok(None);
     }
-    Ok(Some((locale.date_names(names), Collation::of_call(ctx, "lower() function")?)))
+    Ok(Some((locale.date_names(names), Collation::for_call(ctx, "lower() function")?)))
 }
 
-impl Shown {
-    fn show(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
+impl ToCharFields {
+    fn format(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
         for piece in cached_datetime_pieces(picture)?.iter() {
             crate::format::picture::check_interrupts(picture)?;
@@ -106,7 +106,7 @@ impl Shown {
     }
 
     fn local_name(&self, piece: &FieldPiece, names: &[&str], collation: Collation) -> PgResult<String> {
-        self.calendar_only()?;
+        self.reject_interval()?;
         let at =
             if matches!(piece.field, Field::Month | Field::Mon) { self.month - 1 } else { self.day_of_week };
         let name = names.get(at as usize).copied().unwrap_or_default();
@@ -118,7 +118,7 @@ impl Shown {
     }
 
     /// Writes a number, zero-padded to `width` unless FM is given, followed by its ordinal suffix if requested.
-    fn number(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
+    fn write_number(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         // The sign needs one more character.
         let width = if piece.fill {
@@ -130,22 +130,22 @@ impl Shown {
         };
         write!(out, "{value:0width$}").expect("a String takes all writes");
         if let Some(case) = piece.ordinal {
-            let ending = ordinal_ending(&out[start..], case);
+            let ending = ordinal_suffix(&out[start..], case);
             out.push_str(ending);
         }
     }
 
-    fn calendar_only(&self) -> PgResult<()> {
+    fn reject_interval(&self) -> PgResult<()> {
         if self.interval { Err(not_for_intervals()) } else { Ok(()) }
     }
 
     /// Converts an astronomical year to the usual numbering, which has no year 0. The era is a separate field.
-    fn common_year(&self, year: i32) -> i64 {
+    fn display_year(&self, year: i32) -> i64 {
         let year = i64::from(year);
         if self.interval || year > 0 { year } else { 1 - year }
     }
 
-    fn padded(piece: &FieldPiece, text: &str, width: usize, out: &mut String) {
+    fn write_padded(piece: &FieldPiece, text: &str, width: usize, out: &mut String) {
         let width = if piece.fill || piece.localized { 0 } else { width };
         write!(out, "{text:<width$}").expect("a String takes all writes");
     }
@@ -161,10 +161,10 @@ impl Shown {
                     (true, false) => "PM",
                     (false, false) => "AM",
                 };
-                out.push_str(&cased(text, piece.case));
+                out.push_str(&apply_case(text, piece.case));
             }
             Field::AdDots | Field::Ad => {
-                self.calendar_only()?;
+                self.reject_interval()?;
                 let dots = piece.field == Field::AdDots;
                 let text = match (self.year <= 0, dots) {
                     (true, true) => "B.C.",
@@ -172,16 +172,16 @@ impl Shown {
                     (true, false) => "BC",
                     (false, false) => "AD",
                 };
-                out.push_str(&cased(text, piece.case));
+                out.push_str(&apply_case(text, piece.case));
             }
             Field::Hh12 => {
                 let hour = if self.hour % 12 == 0 { 12 } else { self.hour % 12 };
                 // The width is chosen by the sign of the full hour.
-                Self::number_as(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
+                Self::write_number_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
             }
-            Field::Hh24 => Self::number(piece, self.hour, 2, out),
-            Field::Mi => Self::number(piece, int(self.minute), 2, out),
-            Field::Ss => Self::number(piece, int(self.second), 2, out),
+            Field::Hh24 => Self::write_number(piece, self.hour, 2, out),
+            Field::Mi => Self::write_number(piece, int(self.minute), 2, out),
+            Field::Ss => Self::write_number(piece, int(self.second), 2, out),
             Field::Ff(digits) => {
                 let value = self.usec / 10_i32.pow(6 - digits);
                 Self::fraction(piece, value, digits as usize, out);
@@ -190,41 +190,46 @@ impl Shown {
             Field::Us => Self::fraction(piece, self.usec, 6, out),
             Field::Ssss => {
                 let seconds = self.hour * 3600 + int(self.minute) * 60 + int(self.second);
-                Self::number_as(piece, seconds, 0, out);
+                Self::write_number_in_width(piece, seconds, 0, out);
             }
             Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.zone_field(piece, out)?,
             Field::Month | Field::Mon => {
-                self.calendar_only()?;
+                self.reject_interval()?;
                 let name = MONTHS[(self.month - 1) as usize];
                 let short = piece.field == Field::Mon;
-                let name = cased(if short { &name[..3] } else { name }, piece.case);
-                if short { out.push_str(&name) } else { Self::padded(piece, &name, 9, out) }
+                let name = apply_case(if short { &name[..3] } else { name }, piece.case);
+                if short { out.push_str(&name) } else { Self::write_padded(piece, &name, 9, out) }
             }
             Field::Day | Field::Dy => {
-                self.calendar_only()?;
+                self.reject_interval()?;
                 let name = DAYS[self.day_of_week as usize];
                 let short = piece.field == Field::Dy;
-                let name = cased(if short { &name[..3] } else { name }, piece.case);
-                if short { out.push_str(&name) } else { Self::padded(piece, &name, 9, out) }
+                let name = apply_case(if short { &name[..3] } else { name }, piece.case);
+                if short { out.push_str(&name) } else { Self::write_padded(piece, &name, 9, out) }
             }
-            Field::Mm => Self::number(piece, int(self.month), 2, out),
-            Field::Ddd => Self::number_as(piece, int(self.day_of_year), 3, out),
-            Field::Dd => Self::number_as(piece, int(self.day), 2, out),
-            Field::Ww => Self::number_as(piece, int((self.day_of_year - 1) / 7 + 1), 2, out),
-            Field::W => Self::number_as(piece, int((self.day - 1) / 7 + 1), 0, out),
+            Field::Mm => Self::write_number(piece, int(self.month), 2, out),
+            Field::Ddd => Self::write_number_in_width(piece, int(self.day_of_year), 3, out),
+            Field::Dd => Self::write_number_in_width(piece, int(self.day), 2, out),
+            Field::Ww => Self::write_number_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out),
+            Field::W => Self::write_number_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
             Field::D => {
-                self.calendar_only()?;
-                Self::number_as(piece, int(self.day_of_week + 1), 0, out);
+                self.reject_interval()?;
+                Self::write_number_in_width(piece, int(self.day_of_week + 1), 0, out);
             }
             Field::Id => {
-                self.calendar_only()?;
-                Self::number_as(piece, int(if self.day_of_week == 0 { 7 } else { self.day_of_week }), 0, out);
+                self.reject_interval()?;
+                Self::write_number_in_width(
+                    piece,
+                    int(if self.day_of_week == 0 { 7 } else { self.day_of_week }),
+                    0,
+                    out,
+                );
             }
-            Field::Iddd => Self::number_as(piece, int(self.iso()?.2), 3, out),
-            Field::Iw => Self::number_as(piece, int(self.iso()?.1), 2, out),
+            Field::Iddd => Self::write_number_in_width(piece, int(self.iso()?.2), 3, out),
+            Field::Iw => Self::write_number_in_width(piece, int(self.iso()?.1), 2, out),
             Field::Q => {
                 if self.month != 0 {
-                    Self::number_as(piece, int((self.month - 1) / 3 + 1), 0, out);
+                    Self::write_number_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
                 }
             }
             Field::Cc => {
@@ -235,28 +240,28 @@ impl Shown {
                     year => year / 100 - 1,
                 };
                 let width = if (-99..=99).contains(&century) { 2 } else { 0 };
-                Self::number(piece, int(century), width, out);
+                Self::write_number(piece, int(century), width, out);
             }
             Field::YCommaYyy => {
-                let year = self.common_year(self.year);
+                let year = self.display_year(self.year);
                 let text = format!("{},{:03}", year / 1000, year % 1000);
                 out.push_str(&text);
                 if let Some(case) = piece.ordinal {
-                    out.push_str(ordinal_ending(&text, case));
+                    out.push_str(ordinal_suffix(&text, case));
                 }
             }
-            Field::Yyyy => Self::number(piece, self.common_year(self.year), 4, out),
-            Field::Yyy => Self::number(piece, self.common_year(self.year) % 1000, 3, out),
-            Field::Yy => Self::number(piece, self.common_year(self.year) % 100, 2, out),
-            Field::Y => Self::number(piece, self.common_year(self.year) % 10, 1, out),
-            Field::Iyyy => Self::number(piece, self.common_year(self.iso()?.0), 4, out),
-            Field::Iyy => Self::number(piece, self.common_year(self.iso()?.0) % 1000, 3, out),
-            Field::Iy => Self::number(piece, self.common_year(self.iso()?.0) % 100, 2, out),
-            Field::I => Self::number(piece, self.common_year(self.iso()?.0) % 10, 1, out),
+            Field::Yyyy => Self::write_number(piece, self.display_year(self.year), 4, out),
+            Field::Yyy => Self::write_number(piece, self.display_year(self.year) % 1000, 3, out),
+            Field::Yy => Self::write_number(piece, self.display_year(self.year) % 100, 2, out),
+            Field::Y => Self::write_number(piece, self.display_year(self.year) % 10, 1, out),
+            Field::Iyyy => Self::write_number(piece, self.display_year(self.iso()?.0), 4, out),
+            Field::Iyy => Self::write_number(piece, self.display_year(self.iso()?.0) % 1000, 3, out),
+            Field::Iy => Self::write_number(piece, self.display_year(self.iso()?.0) % 100, 2, out),
+            Field::I => Self::write_number(piece, self.display_year(self.iso()?.0) % 10, 1, out),
             Field::Rm => self.roman_month(piece, out),
             Field::J => {
                 let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
-                Self::number_as(piece, int(julian), 0, out);
+                Self::write_number_in_width(piece, int(julian), 0, out);
             }
             Field::Fx => {}
         }
@@ -264,38 +269,38 @@ impl Shown {
     }
 
     /// Like [`ToCharFields::write_number`], but `width` includes the sign.
-    fn number_as(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
+    fn write_number_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.fill { 0 } else { width };
         write!(out, "{value:0width$}").expect("a String takes all writes");
         if let Some(case) = piece.ordinal {
-            let ending = ordinal_ending(&out[start..], case);
+            let ending = ordinal_suffix(&out[start..], case);
             out.push_str(ending);
         }
     }
 
     /// Writes fractional seconds, which are zero-padded even with FM.
     fn fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
-        Self::number_as(&FieldPiece { fill: false, ..*piece }, i64::from(value), digits, out);
+        Self::write_number_in_width(&FieldPiece { fill: false, ..*piece }, i64::from(value), digits, out);
     }
 
     /// Returns the ISO 8601 year, week and day of the year.
     fn iso(&self) -> PgResult<(i32, i32, i32)> {
-        self.calendar_only()?;
+        self.reject_interval()?;
         let (year, week) = iso_week(self.year, self.month, self.day);
         let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
         Ok((year, week, julian - iso_week_to_julian(year, 1) + 1))
     }
 
     fn zone_field(&self, piece: &FieldPiece, out: &mut String) -> PgResult<()> {
-        self.calendar_only()?;
+        self.reject_interval()?;
         let east_s = self.zone.as_ref().map_or(0, |zone| zone.east_s);
         let sign = if east_s >= 0 { '+' } else { '-' };
         let (hours, minutes) = (east_s.abs() / 3600, east_s.abs() / 60 % 60);
         match piece.field {
             Field::Tz => {
                 if let Some(zone) = &self.zone {
-                    out.push_str(&cased(
+                    out.push_str(&apply_case(
                         &zone.abbreviation,
                         if piece.case == Case::Lower { Case::Lower } else { Case::Title },
                     ));
@@ -325,14 +330,14 @@ impl Shown {
             month if month < 0 => -(month + 1),
             month => 12 - month,
         };
-        let text = cased(ROMAN_MONTHS[at as usize], piece.case);
+        let text = apply_case(ROMAN_MONTHS[at as usize], piece.case);
         let width = if piece.fill { 0 } else { 4 };
         write!(out, "{text:<width$}").expect("a String takes all writes");
     }
 }
 
-fn of_civil(civil: &crate::datetime::calendar::CivilTime, zone: Option<ShownZone>) -> Shown {
-    Shown {
+fn fields_from_civil(civil: &crate::datetime::calendar::CivilTime, zone: Option<ToCharZone>) -> ToCharFields {
+    ToCharFields {
         year: civil.year,
         month: civil.month,
         day: civil.day,
@@ -351,7 +356,7 @@ fn timestamp(ctx: &CallContext<'_>, value: TimestampArg, picture: &str) -> PgRes
     if picture.is_empty() || is_infinite(value.0) {
         return Ok(Datum::Null);
     }
-    of_civil(&to_civil(value.0), None).show(ctx, picture)
+    fields_from_civil(&to_civil(value.0), None).format(ctx, picture)
 }
 
 fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> PgResult<Datum> {
@@ -361,18 +366,18 @@ fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> P
     let settings = ctx.env.settings();
     let zone = &settings.timezone;
     let (civil, west_s) = to_local(value.0, zone);
-    let abbreviation = zone.at(unix_of(value.0)).abbreviation.to_string();
-    of_civil(&civil, Some(ShownZone { abbreviation, east_s: -west_s })).show(ctx, picture)
+    let abbreviation = zone.at(to_unix_seconds(value.0)).abbreviation.to_string();
+    fields_from_civil(&civil, Some(ToCharZone { abbreviation, east_s: -west_s })).format(ctx, picture)
 }
 
 fn interval(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || value.is_infinite() {
         return Ok(Datum::Null);
     }
-    let fields = Fields::of(&value);
+    let fields = IntervalFields::from_interval(&value);
     let day_of_year =
         fields.years.wrapping_mul(12).wrapping_add(fields.months).wrapping_mul(30).wrapping_add(fields.days);
-    Shown {
+    ToCharFields {
         year: fields.years,
         month: fields.months,
         day: fields.days,
@@ -385,7 +390,7 @@ fn interval(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<D
         interval: true,
         zone: None,
     }
-    .show(ctx, picture)
+    .format(ctx, picture)
 }
 
 builtins! {

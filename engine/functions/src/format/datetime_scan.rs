@@ -8,7 +8,7 @@ mod zone;
 
 use crate::args::{DateArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{CivilTime, days_in_month};
-use crate::datetime::zone::{NamedZone, west_of};
+use crate::datetime::zone::{NamedZone, zone_offset_west};
 use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS, local_names};
 use crate::format::picture::{Field, FieldPiece, Piece, cached_datetime_pieces, is_separator};
 use crate::timezone::Zone;
@@ -22,11 +22,11 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The fields parsed from the input text. 0 means that a field was not given.
 #[derive(Default)]
-struct Read {
+struct ParsedFields {
     hour: i32,
     pm: bool,
     /// Whether the hour is on the 12-hour clock.
-    twelve: bool,
+    is_12_hour_clock: bool,
     minute: i32,
     second: i32,
     seconds_of_day: i32,
@@ -68,13 +68,13 @@ fn bad_format(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_DATETIME_FORMAT, message.into())
 }
 
-const UNFIXED_HINT: &str = "If your source string is not fixed-width, try using the \"FM\" modifier.";
+const FIXED_WIDTH_HINT: &str = "If your source string is not fixed-width, try using the \"FM\" modifier.";
 
 /// A cursor over the input text.
 struct Scanner<'a> {
     rest: &'a str,
     /// The last character consumed. It is needed when a zone's sign was consumed as a separator.
-    before: Option<char>,
+    previous_char: Option<char>,
     session_zone: &'a Arc<Zone>,
 }
 
@@ -83,7 +83,7 @@ impl Scanner<'_> {
         let mut chars = self.rest.chars();
         let c = chars.next()?;
         self.rest = chars.as_str();
-        self.before = Some(c);
+        self.previous_char = Some(c);
         Some(c)
     }
 
@@ -91,9 +91,9 @@ impl Scanner<'_> {
         self.rest.chars().next()
     }
 
-    fn skip_blanks(&mut self) -> i32 {
+    fn skip_spaces(&mut self) -> i32 {
         let mut skipped = 0;
-        while self.peek().is_some_and(is_blank) {
+        while self.peek().is_some_and(is_space) {
             self.next();
             skipped += 1;
         }
@@ -101,7 +101,7 @@ impl Scanner<'_> {
     }
 
     fn advance(&mut self, bytes: usize) {
-        self.before = self.rest[..bytes].chars().next_back().or(self.before);
+        self.previous_char = self.rest[..bytes].chars().next_back().or(self.previous_char);
         self.rest = &self.rest[bytes..];
     }
 
@@ -110,7 +110,7 @@ impl Scanner<'_> {
     fn integer(&mut self, len: usize, slurp: bool, name: &str) -> PgResult<(i32, usize)> {
         let before = self.rest.len();
         let whole = self.rest;
-        self.skip_blanks();
+        self.skip_spaces();
         let copy: String = self.rest.chars().take(len).collect();
         let copy = &copy[..copy.len().min(self.rest.len())];
         let value = if slurp {
@@ -127,13 +127,13 @@ impl Scanner<'_> {
                 let message = format!("source string too short for \"{name}\" formatting field");
                 return Err(bad_format(message)
                     .detail(format!("Field requires {len} characters, but only {remain} remain."))
-                    .hint(UNFIXED_HINT));
+                    .hint(FIXED_WIDTH_HINT));
             }
             let (value, used) = leading_integer(copy);
             if used > 0 && used < len {
                 return Err(bad_format(format!("invalid value \"{copy}\" for \"{name}\""))
                     .detail(format!("Field requires {len} characters, but only {used} could be parsed."))
-                    .hint(UNFIXED_HINT));
+                    .hint(FIXED_WIDTH_HINT));
             }
             self.advance(used);
             value
@@ -171,13 +171,13 @@ impl Scanner<'_> {
     }
 
     fn no_such_word(&self, name: &str) -> PgError {
-        let shown = self.rest.split(is_blank).next().unwrap_or_default();
+        let shown = self.rest.split(is_space).next().unwrap_or_default();
         bad_format(format!("invalid value \"{shown}\" for \"{name}\""))
             .detail("The given value did not match any of the allowed values for this field.")
     }
 }
 
-fn is_blank(c: char) -> bool {
+fn is_space(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\u{b}'
 }
 
@@ -209,7 +209,7 @@ fn set(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
 }
 
 /// Expands a year of up to three digits to the matching year nearest to 2020.
-fn near_2020(year: i32) -> i32 {
+fn expand_partial_year(year: i32) -> i32 {
     match year {
         0..=69 => year + 2000,
         70..=99 => year + 1900,
@@ -219,12 +219,12 @@ fn near_2020(year: i32) -> i32 {
     }
 }
 
-impl Read {
+impl ParsedFields {
     /// Parses a text. With `strict`, follows the SQL standard, where every character has to match.
-    fn text(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<Read> {
-        let mut read = Read::default();
+    fn parse(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<ParsedFields> {
+        let mut read = ParsedFields::default();
         let settings = ctx.env.settings();
-        let mut scanner = Scanner { rest: text, before: None, session_zone: &settings.timezone };
+        let mut scanner = Scanner { rest: text, previous_char: None, session_zone: &settings.timezone };
         let mut exact = strict;
         // The number of spaces skipped in the text beyond those in the picture. They may count as matches for upcoming
         // literals.
@@ -242,7 +242,7 @@ impl Read {
             };
             let switches = field.is_some_and(|field| field.field == Field::Fx);
             if !exact && !switches && (field.is_some() || at == 0) {
-                extra += scanner.skip_blanks();
+                extra += scanner.skip_spaces();
             }
             match piece {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) if strict => {
@@ -256,7 +256,7 @@ impl Read {
                 }
                 Piece::Space(_) | Piece::Separator(_) => {
                     extra -= 1;
-                    if scanner.peek().is_some_and(|c| is_blank(c) || is_separator(c)) {
+                    if scanner.peek().is_some_and(|c| is_space(c) || is_separator(c)) {
                         scanner.next();
                         extra += 1;
                     }
@@ -268,19 +268,19 @@ impl Read {
                 Piece::Field(_) if switches => exact = true,
                 Piece::Field(piece) => {
                     read.check_convention(piece)?;
-                    let slurp = piece.fill || next_is_no_digit(piece, pieces.get(at + 1));
+                    let slurp = piece.fill || is_followed_by_non_digit(piece, pieces.get(at + 1));
                     match local_names(ctx, piece)? {
                         Some((names, collation)) => read.local_name(piece, &mut scanner, names, collation)?,
                         None => read.field(piece, &mut scanner, slurp, extra)?,
                     }
                     if !exact {
-                        extra = scanner.skip_blanks();
+                        extra = scanner.skip_spaces();
                     }
                 }
             }
         }
         if strict {
-            scanner.skip_blanks();
+            scanner.skip_spaces();
             if !scanner.rest.is_empty() {
                 return Err(bad_format("trailing characters remain in input string after datetime format"));
             }
@@ -315,7 +315,7 @@ impl Read {
                 let dots = piece.field == Field::AmDots;
                 let words: &[&str] = if dots { &["a.m.", "p.m."] } else { &["am", "pm"] };
                 self.pm = s.word(words, name)? == 1;
-                self.twelve = true;
+                self.is_12_hour_clock = true;
                 return Ok(());
             }
             Field::AdDots | Field::Ad => {
@@ -344,7 +344,7 @@ impl Read {
                 let at = s.word(&ROMAN_MONTHS, name)?;
                 return set(&mut self.month, 12 - at as i32, name);
             }
-            Field::Tz | Field::Of => return self.whole_zone(piece, s, slurp, extra),
+            Field::Tz | Field::Of => return self.parse_zone(piece, s, slurp, extra),
             Field::Tzh => return self.zone_hours(s, slurp, name, extra),
             Field::Tzm => {
                 if self.zone_sign == 0 {
@@ -355,7 +355,7 @@ impl Read {
             Field::YCommaYyy => self.year_with_comma(s, name)?,
             Field::Hh12 => {
                 set(&mut self.hour, number(2)?.0, name)?;
-                self.twelve = true;
+                self.is_12_hour_clock = true;
             }
             Field::Hh24 => set(&mut self.hour, number(2)?.0, name)?,
             Field::Mi => set(&mut self.minute, number(2)?.0, name)?,
@@ -409,7 +409,7 @@ impl Read {
                 let (value, used) = number(len as usize)?;
                 set(&mut self.year, value, name)?;
                 if used < 4 {
-                    self.year = near_2020(self.year);
+                    self.year = expand_partial_year(self.year);
                 }
                 self.year_digits = len;
             }
@@ -447,7 +447,7 @@ impl Read {
 }
 
 /// Whether the next piece of the picture is not numeric, so that this field can consume all following digits.
-fn next_is_no_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
+fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
     if piece.ordinal.is_some() {
         return true;
     }
@@ -459,15 +459,20 @@ fn next_is_no_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
 }
 
 /// The date, time and zone assembled from the parsed fields.
-struct Moment {
+struct ParsedDateTime {
     civil: CivilTime,
     east_s: Option<i32>,
     precision: Option<u32>,
 }
 
 /// Parses `text` according to `picture`, and assembles the fields into a date and time.
-fn moment(text: &str, picture: &str, strict: bool, ctx: &CallContext<'_>) -> PgResult<Moment> {
-    let read = Read::text(text, &cached_datetime_pieces(picture)?, strict, ctx)?;
+fn parse_with_picture(
+    text: &str,
+    picture: &str,
+    strict: bool,
+    ctx: &CallContext<'_>,
+) -> PgResult<ParsedDateTime> {
+    let read = ParsedFields::parse(text, &cached_datetime_pieces(picture)?, strict, ctx)?;
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message)
@@ -539,14 +544,18 @@ fn moment(text: &str, picture: &str, strict: bool, ctx: &CallContext<'_>) -> PgR
         return Err(out_of_range());
     }
     civil.usec = micros as i32;
-    Ok(Moment { civil, east_s: zone::east_s(&read, &civil, text)?, precision: read.precision })
+    Ok(ParsedDateTime {
+        civil,
+        east_s: zone::zone_offset_east(&read, &civil, text)?,
+        precision: read.precision,
+    })
 }
 
 fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<TimestampTzArg> {
-    let read = moment(text, picture, false, ctx)?;
+    let read = parse_with_picture(text, picture, false, ctx)?;
     let west_s = match read.east_s {
         Some(east_s) => -east_s,
-        None => west_of(&ctx.env.settings().timezone, &read.civil),
+        None => zone_offset_west(&ctx.env.settings().timezone, &read.civil),
     };
     let value = timestamp::from_local(&read.civil, west_s).ok_or_else(timestamp::out_of_range)?;
     match read.precision {
@@ -556,7 +565,7 @@ fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Ti
 }
 
 fn to_date(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<DateArg> {
-    let read = moment(text, picture, false, ctx)?;
+    let read = parse_with_picture(text, picture, false, ctx)?;
     let out_of_range =
         || PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("date out of range: \"{text}\""));
     date::from_civil(&read.civil).map(DateArg).ok_or_else(out_of_range)

@@ -1,8 +1,8 @@
 //! `to_char` of numbers (PostgreSQL's src/backend/utils/adt/formatting.c, `NUM_processor`).
 
 use crate::args::builtins;
-use crate::format::number_picture::{Item, NumberPicture, SignPlace};
-use crate::format::picture::{Case, ordinal_ending};
+use crate::format::number_picture::{Item, NumberPicture, SignPosition};
+use crate::format::picture::{Case, ordinal_suffix};
 use crate::numeric::Numeric;
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
@@ -14,7 +14,7 @@ struct Writer<'a> {
     negative: bool,
     sign_written: bool,
     brackets: bool,
-    sign_place: SignPlace,
+    sign_place: SignPosition,
     zero_start: usize,
     /// The number's text without its sign. `at` is the position of the next character to write.
     number: &'a [u8],
@@ -38,7 +38,7 @@ fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize
         negative,
         sign_written: false,
         brackets: picture.brackets,
-        sign_place: picture.sign_place,
+        sign_place: picture.sign_position,
         zero_start: picture.zero_start.saturating_sub(1),
         number: bytes,
         at: 0,
@@ -56,8 +56,8 @@ fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize
             writer.brackets = false;
         }
         writer.sign_written = !negative && picture.fill && !picture.local_sign;
-        if writer.sign_place == SignPlace::Before && picture.pre == picture.pre_sign {
-            writer.sign_place = SignPlace::After;
+        if writer.sign_place == SignPosition::Before && picture.pre == picture.pre_sign {
+            writer.sign_place = SignPosition::After;
         }
     }
     if picture.fill && picture.decimal {
@@ -110,7 +110,7 @@ impl Writer<'_> {
                 {
                     let digits = String::from_utf8_lossy(self.number);
                     let case = if lower { Case::Lower } else { Case::Upper };
-                    self.out.push_str(ordinal_ending(&digits, case));
+                    self.out.push_str(ordinal_suffix(&digits, case));
                 }
             }
             Item::Minus if self.negative => self.out.push('-'),
@@ -166,7 +166,7 @@ impl Writer<'_> {
         if self.current + 1 == end {
             if self.sign_written && self.brackets {
                 self.out.push(if self.negative { '>' } else { ' ' });
-            } else if picture.local_sign && self.sign_place == SignPlace::After {
+            } else if picture.local_sign && self.sign_place == SignPosition::After {
                 self.out.push(if self.negative { '-' } else { '+' });
             }
         }
@@ -175,7 +175,7 @@ impl Writer<'_> {
 
     fn sign(&mut self) {
         if self.picture.local_sign {
-            if self.sign_place == SignPlace::Before {
+            if self.sign_place == SignPosition::Before {
                 self.out.push(if self.negative { '-' } else { '+' });
                 self.sign_written = true;
             }
@@ -223,7 +223,7 @@ impl Writer<'_> {
 }
 
 /// Formats a number's digits according to a picture, with padding, or as `#`s if the number does not fit.
-fn place(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Datum {
+fn format_digits(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Datum {
     let whole = text.find('.').unwrap_or(text.len());
     if whole > pre {
         let mut overflow = "#".repeat(pre);
@@ -354,7 +354,7 @@ fn numeric(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResult<Datum
     let rounded = if value.is_finite() { value.rounded(picture.post as i32) } else { value };
     let negative = rounded.signum() < 0 && !rounded.is_nan();
     let text = rounded.abs().to_string();
-    Ok(place(&picture, pre, &text, negative))
+    Ok(format_digits(&picture, pre, &text, negative))
 }
 
 fn power_of_ten(exponent: usize) -> PgResult<Numeric> {
@@ -424,7 +424,7 @@ fn float(ctx: &CallContext<'_>, value: f64, text: &str, significant: usize) -> P
         picture.post = picture.post.min(significant.saturating_sub("Infinity".len()));
         "Infinity".to_string()
     };
-    Ok(place(&picture, pre, &shown, value.is_sign_negative() && !value.is_nan()))
+    Ok(format_digits(&picture, pre, &shown, value.is_sign_negative() && !value.is_nan()))
 }
 
 builtins! {

@@ -41,7 +41,7 @@ type Key = (&'static str, Item);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
-static KEYS: &[Key] = &[
+static KEYWORDS: &[Key] = &[
     (",", Item::Comma), (".", Item::Dec), ("0", Item::Zero), ("9", Item::Nine),
     ("B", Item::Blank), ("C", Item::Ignored), ("D", Item::LocalDec), ("EEEE", Item::Exponent), ("FM", Item::Fill),
     ("G", Item::Group), ("L", Item::Currency), ("MI", Item::Minus), ("PL", Item::Plus), ("PR", Item::Brackets),
@@ -55,7 +55,7 @@ static KEYS: &[Key] = &[
 
 /// Where S puts the sign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum SignPlace {
+pub(crate) enum SignPosition {
     #[default]
     None,
     Before,
@@ -74,7 +74,7 @@ pub(crate) struct NumberPicture {
     /// The one-based digit position from which leading zeros are written. `zero_end` is the last such position.
     pub(crate) zero_start: usize,
     pub(crate) zero_end: usize,
-    pub(crate) sign_place: SignPlace,
+    pub(crate) sign_position: SignPosition,
     /// Digits before S.
     pub(crate) pre_sign: usize,
     pub(crate) decimal: bool,
@@ -106,9 +106,9 @@ impl NumberPicture {
         while let Some(first) = rest.chars().next() {
             super::picture::check_interrupts(rest)?;
             let begins = |word: &str| word.as_bytes()[0] == rest.as_bytes()[0] && rest.starts_with(word);
-            if let Some((word, item)) = KEYS.iter().find(|(word, _)| begins(word)) {
+            if let Some((word, item)) = KEYWORDS.iter().find(|(word, _)| begins(word)) {
                 rest = &rest[word.len()..];
-                parsed.note(*item)?;
+                parsed.record_item(*item)?;
                 parsed.items.push(*item);
             } else if first == '"' {
                 rest = parsed.quoted(&rest[1..]);
@@ -146,7 +146,7 @@ impl NumberPicture {
         chars.as_str()
     }
 
-    fn note(&mut self, item: Item) -> PgResult<()> {
+    fn record_item(&mut self, item: Item) -> PgResult<()> {
         if self.exponent && item != Item::Exponent {
             return Err(bad("\"EEEE\" must be the last pattern used"));
         }
@@ -189,7 +189,7 @@ impl NumberPicture {
                 self.decimal = true;
             }
             Item::Fill => self.fill = true,
-            Item::LocalSign => self.note_local_sign()?,
+            Item::LocalSign => self.record_local_sign()?,
             Item::Minus => {
                 if self.local_sign {
                     return Err(bad("cannot use \"S\" and \"MI\" together"));
@@ -224,7 +224,7 @@ impl NumberPicture {
                 }
                 self.shift = true;
             }
-            Item::Exponent => self.note_exponent()?,
+            Item::Exponent => self.record_exponent()?,
             Item::Comma
             | Item::Group
             | Item::Currency
@@ -235,7 +235,7 @@ impl NumberPicture {
         Ok(())
     }
 
-    fn note_local_sign(&mut self) -> PgResult<()> {
+    fn record_local_sign(&mut self) -> PgResult<()> {
         if self.local_sign {
             return Err(bad("cannot use \"S\" twice"));
         }
@@ -243,16 +243,16 @@ impl NumberPicture {
             return Err(bad("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together"));
         }
         if !self.decimal {
-            self.sign_place = SignPlace::Before;
+            self.sign_position = SignPosition::Before;
             self.pre_sign = self.pre;
-        } else if self.sign_place == SignPlace::None {
-            self.sign_place = SignPlace::After;
+        } else if self.sign_position == SignPosition::None {
+            self.sign_position = SignPosition::After;
         }
         self.local_sign = true;
         Ok(())
     }
 
-    fn note_exponent(&mut self) -> PgResult<()> {
+    fn record_exponent(&mut self) -> PgResult<()> {
         if self.exponent {
             return Err(bad("cannot use \"EEEE\" twice"));
         }

@@ -3,7 +3,7 @@
 
 use crate::args::builtins;
 use crate::format::number::{ROMAN_WIDTH, roman_numeral};
-use crate::format::number_picture::{Item, NumberPicture, SignPlace};
+use crate::format::number_picture::{Item, NumberPicture, SignPosition};
 use crate::numeric::Numeric;
 use crate::numeric::io::{pack_typmod, parse};
 use crate::{CallContext, Datum};
@@ -52,7 +52,7 @@ impl Reader<'_> {
     fn item(&mut self, item: Item) {
         match item {
             Item::Nine | Item::Zero | Item::Dec | Item::LocalDec => {
-                self.part(item);
+                self.read_digit_or_point(item);
                 self.at += 1;
             }
             Item::Comma if self.is_at(",") => self.at += 1,
@@ -80,13 +80,13 @@ impl Reader<'_> {
 
     /// Reads a digit or the decimal point, with an optional sign before or after it. The caller advances past the
     /// character.
-    fn part(&mut self, item: Item) {
+    fn read_digit_or_point(&mut self, item: Item) {
         if self.peek() == Some(b' ') {
             self.at += 1;
         }
         let Some(byte) = self.peek() else { return };
         if self.sign.is_none() && matches!(item, Item::Nine | Item::Zero) && self.pre + self.post == 0 {
-            let local = self.picture.local_sign && self.picture.sign_place == SignPlace::Before;
+            let local = self.picture.local_sign && self.picture.sign_position == SignPosition::Before;
             match byte {
                 b'-' | b'+' => {
                     self.sign = Some(byte);
@@ -185,7 +185,7 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
     let number = if digits.is_empty() { " ".to_string() } else { format!("{sign}{digits}") };
     let scale = reader.post as i32;
     let precision = (picture.pre + picture.multi + reader.post).clamp(1, 1000) as i32;
-    let value = parse(&number)?.coerced(pack_typmod(precision, scale))?;
+    let value = parse(&number)?.apply_typmod(pack_typmod(precision, scale))?;
     if !picture.shift {
         return Ok(Datum::numeric(value));
     }

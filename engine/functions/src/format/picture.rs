@@ -100,7 +100,7 @@ type Key = (&'static str, Field, Case, bool);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
-static KEYS: &[Key] = {
+static KEYWORDS: &[Key] = {
     use Case::{Lower, Title, Upper};
     use Field::*;
     &[
@@ -146,7 +146,7 @@ pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
 /// Parses a date and time picture into pieces.
 fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
     if picture.len() > SHORT_PICTURE_BYTES {
-        crate::memory::claim(2 * picture.len() * size_of::<Piece>())?;
+        crate::memory::check_allocation(2 * picture.len() * size_of::<Piece>())?;
     }
     let mut pieces = Vec::new();
     let mut rest = picture;
@@ -160,7 +160,7 @@ fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
             _ => {}
         }
         let after = if fill || localized { &rest[2..] } else { rest };
-        if let Some((name, field, case, digits)) = KEYS.iter().find(|key| after.starts_with(key.0)) {
+        if let Some((name, field, case, digits)) = KEYWORDS.iter().find(|key| after.starts_with(key.0)) {
             rest = &after[name.len()..];
             let mut ordinal = None;
             match rest.get(..2) {
@@ -227,7 +227,7 @@ pub(crate) fn is_separator(c: char) -> bool {
 }
 
 /// Returns a number's English ordinal suffix, which depends on its last two digits.
-pub(crate) fn ordinal_ending(digits: &str, case: Case) -> &'static str {
+pub(crate) fn ordinal_suffix(digits: &str, case: Case) -> &'static str {
     let last = digits.as_bytes().last().copied().unwrap_or(b'0');
     let before = digits.len().checked_sub(2).map(|at| digits.as_bytes()[at]);
     let upper = match last {
@@ -253,7 +253,7 @@ pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Pie
     use std::rc::Rc;
     type Cache = Vec<(String, Rc<[Piece]>)>;
     /// The number of cached pictures, the same as in PostgreSQL.
-    const KEPT: usize = 20;
+    const CACHE_ENTRIES: usize = 20;
     thread_local! {
         static CACHE: RefCell<Cache> = const { RefCell::new(Vec::new()) };
     }
@@ -265,7 +265,7 @@ pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Pie
             return Ok(cache[at].1.clone());
         }
         let pieces: Rc<[Piece]> = datetime_pieces(picture)?.into();
-        if cache.len() == KEPT {
+        if cache.len() == CACHE_ENTRIES {
             cache.remove(0);
         }
         cache.push((picture.to_string(), pieces.clone()));

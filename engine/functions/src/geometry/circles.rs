@@ -3,7 +3,9 @@
 use crate::Datum;
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::float::ops::{add, div, mul, sub};
-use crate::geometry::points::{EPSILON, at_most, below, distance, divided, minus, near, plus, same, times};
+use crate::geometry::points::{
+    EPSILON, distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, minus, plus, points_equal, times,
+};
 use crate::geometry::shapes::{Rect, geometry};
 use crate::geometry::{Geometry, Point};
 use redoubt_error::PgResult;
@@ -30,7 +32,7 @@ impl IntoDatum for Circle {
     }
 }
 
-fn circle_of(center: Point, radius: f64) -> Circle {
+fn make_circle(center: Point, radius: f64) -> Circle {
     Circle { center, radius }
 }
 
@@ -73,15 +75,16 @@ fn point_in_circle(point: Point, a: Circle) -> PgResult<bool> {
 }
 
 fn circle_same(a: Circle, b: Circle) -> bool {
-    (a.radius.is_nan() && b.radius.is_nan() || near(a.radius, b.radius)) && same(a.center, b.center)
+    (a.radius.is_nan() && b.radius.is_nan() || fuzzy_eq(a.radius, b.radius))
+        && points_equal(a.center, b.center)
 }
 
 fn circle_overlap(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(distance(a.center, b.center)?, add(a.radius, b.radius)?))
+    Ok(fuzzy_le(distance(a.center, b.center)?, add(a.radius, b.radius)?))
 }
 
 fn circle_contain(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(distance(a.center, b.center)?, sub(a.radius, b.radius)?))
+    Ok(fuzzy_le(distance(a.center, b.center)?, sub(a.radius, b.radius)?))
 }
 
 fn circle_contained(a: Circle, b: Circle) -> PgResult<bool> {
@@ -99,11 +102,11 @@ fn extremes(a: Circle) -> PgResult<[f64; 4]> {
 }
 
 fn circle_left(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(below(extremes(a)?[1], extremes(b)?[0]))
+    Ok(fuzzy_lt(extremes(a)?[1], extremes(b)?[0]))
 }
 
 fn circle_overleft(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(extremes(a)?[1], extremes(b)?[1]))
+    Ok(fuzzy_le(extremes(a)?[1], extremes(b)?[1]))
 }
 
 fn circle_right(a: Circle, b: Circle) -> PgResult<bool> {
@@ -111,15 +114,15 @@ fn circle_right(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_overright(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(extremes(b)?[0], extremes(a)?[0]))
+    Ok(fuzzy_le(extremes(b)?[0], extremes(a)?[0]))
 }
 
 fn circle_below(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(below(extremes(a)?[3], extremes(b)?[2]))
+    Ok(fuzzy_lt(extremes(a)?[3], extremes(b)?[2]))
 }
 
 fn circle_overbelow(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(extremes(a)?[3], extremes(b)?[3]))
+    Ok(fuzzy_le(extremes(a)?[3], extremes(b)?[3]))
 }
 
 fn circle_above(a: Circle, b: Circle) -> PgResult<bool> {
@@ -127,12 +130,12 @@ fn circle_above(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_overabove(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(extremes(b)?[2], extremes(a)?[2]))
+    Ok(fuzzy_le(extremes(b)?[2], extremes(a)?[2]))
 }
 
 // Order and equality of circles are those of their areas.
 fn circle_eq(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(near(circle_area(a)?, circle_area(b)?))
+    Ok(fuzzy_eq(circle_area(a)?, circle_area(b)?))
 }
 
 fn circle_ne(a: Circle, b: Circle) -> PgResult<bool> {
@@ -141,11 +144,11 @@ fn circle_ne(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_lt(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(below(circle_area(a)?, circle_area(b)?))
+    Ok(fuzzy_lt(circle_area(a)?, circle_area(b)?))
 }
 
 fn circle_le(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(at_most(circle_area(a)?, circle_area(b)?))
+    Ok(fuzzy_le(circle_area(a)?, circle_area(b)?))
 }
 
 fn circle_gt(a: Circle, b: Circle) -> PgResult<bool> {
@@ -171,7 +174,7 @@ fn circle_mul_point(a: Circle, point: Point) -> PgResult<Circle> {
 
 fn circle_div_point(a: Circle, point: Point) -> PgResult<Circle> {
     let scale = distance(point, Point::default())?;
-    Ok(Circle { center: divided(a.center, point)?, radius: div(a.radius, scale)? })
+    Ok(Circle { center: divide_points(a.center, point)?, radius: div(a.radius, scale)? })
 }
 
 fn circle_box(a: Circle) -> PgResult<Rect> {
@@ -183,7 +186,7 @@ fn circle_box(a: Circle) -> PgResult<Rect> {
 }
 
 builtins! {
-    "cr_circle" = circle_of: 2;
+    "cr_circle" = make_circle: 2;
     "circle_center" = circle_center: 1;
     "circle_radius" = circle_radius: 1;
     "circle_diameter" = circle_diameter: 1;

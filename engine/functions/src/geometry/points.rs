@@ -14,20 +14,20 @@ pub(crate) fn is_zero(a: f64) -> bool {
     a.abs() <= EPSILON
 }
 
-pub(crate) fn near(a: f64, b: f64) -> bool {
+pub(crate) fn fuzzy_eq(a: f64, b: f64) -> bool {
     a == b || (a - b).abs() <= EPSILON
 }
 
-pub(crate) fn below(a: f64, b: f64) -> bool {
+pub(crate) fn fuzzy_lt(a: f64, b: f64) -> bool {
     a + EPSILON < b
 }
 
-pub(crate) fn at_most(a: f64, b: f64) -> bool {
+pub(crate) fn fuzzy_le(a: f64, b: f64) -> bool {
     a <= b + EPSILON
 }
 
 /// Exact equality with `float8` semantics, where NaN equals itself.
-pub(crate) fn exactly(a: f64, b: f64) -> bool {
+pub(crate) fn exact_eq(a: f64, b: f64) -> bool {
     compare::cmp_float(a, b).is_eq()
 }
 
@@ -94,11 +94,11 @@ impl IntoDatum for Line {
 }
 
 /// Whether two points are equal within the tolerance. If any coordinate is NaN, they must be exactly equal.
-pub(crate) fn same(a: Point, b: Point) -> bool {
+pub(crate) fn points_equal(a: Point, b: Point) -> bool {
     if [a.x, a.y, b.x, b.y].iter().any(|number| number.is_nan()) {
-        return exactly(a.x, b.x) && exactly(a.y, b.y);
+        return exact_eq(a.x, b.x) && exact_eq(a.y, b.y);
     }
-    near(a.x, b.x) && near(a.y, b.y)
+    fuzzy_eq(a.x, b.x) && fuzzy_eq(a.y, b.y)
 }
 
 /// The distance, computed as PostgreSQL's `pg_hypot` does, so that the last digit agrees.
@@ -121,10 +121,10 @@ pub(crate) fn distance(a: Point, b: Point) -> PgResult<f64> {
 
 /// The slope of the line through two points; vertical lines have an infinite one.
 pub(crate) fn slope(a: Point, b: Point) -> PgResult<f64> {
-    if near(a.x, b.x) {
+    if fuzzy_eq(a.x, b.x) {
         return Ok(f64::INFINITY);
     }
-    if near(a.y, b.y) {
+    if fuzzy_eq(a.y, b.y) {
         return Ok(0.0);
     }
     div(sub::<f64, f64, f64>(a.y, b.y)?, sub::<f64, f64, f64>(a.x, b.x)?)
@@ -148,31 +148,31 @@ fn construct(x: f64, y: f64) -> Point {
 }
 
 fn point_ne(a: Point, b: Point) -> bool {
-    !same(a, b)
+    !points_equal(a, b)
 }
 
 fn left(a: Point, b: Point) -> bool {
-    below(a.x, b.x)
+    fuzzy_lt(a.x, b.x)
 }
 
 fn right(a: Point, b: Point) -> bool {
-    below(b.x, a.x)
+    fuzzy_lt(b.x, a.x)
 }
 
 fn above(a: Point, b: Point) -> bool {
-    below(b.y, a.y)
+    fuzzy_lt(b.y, a.y)
 }
 
-fn under(a: Point, b: Point) -> bool {
-    below(a.y, b.y)
+fn point_below(a: Point, b: Point) -> bool {
+    fuzzy_lt(a.y, b.y)
 }
 
 fn vertical(a: Point, b: Point) -> bool {
-    near(a.x, b.x)
+    fuzzy_eq(a.x, b.x)
 }
 
 fn horizontal(a: Point, b: Point) -> bool {
-    near(a.y, b.y)
+    fuzzy_eq(a.y, b.y)
 }
 
 pub(crate) fn plus(a: Point, b: Point) -> PgResult<Point> {
@@ -192,7 +192,7 @@ pub(crate) fn times(a: Point, b: Point) -> PgResult<Point> {
     })
 }
 
-pub(crate) fn divided(a: Point, b: Point) -> PgResult<Point> {
+pub(crate) fn divide_points(a: Point, b: Point) -> PgResult<Point> {
     let product = mul::<f64, f64, f64>;
     let divisor: f64 = add(product(b.x, b.x)?, product(b.y, b.y)?)?;
     let x: f64 = add(product(a.x, b.x)?, product(a.y, b.y)?)?;
@@ -214,7 +214,7 @@ fn lseg_center(a: Lseg) -> PgResult<Point> {
 }
 
 fn lseg_eq(a: Lseg, b: Lseg) -> bool {
-    same(a.0[0], b.0[0]) && same(a.0[1], b.0[1])
+    points_equal(a.0[0], b.0[0]) && points_equal(a.0[1], b.0[1])
 }
 
 fn lseg_ne(a: Lseg, b: Lseg) -> bool {
@@ -222,11 +222,11 @@ fn lseg_ne(a: Lseg, b: Lseg) -> bool {
 }
 
 fn lseg_lt(a: Lseg, b: Lseg) -> PgResult<bool> {
-    Ok(below(lseg_length(a)?, lseg_length(b)?))
+    Ok(fuzzy_lt(lseg_length(a)?, lseg_length(b)?))
 }
 
 fn lseg_le(a: Lseg, b: Lseg) -> PgResult<bool> {
-    Ok(at_most(lseg_length(a)?, lseg_length(b)?))
+    Ok(fuzzy_le(lseg_length(a)?, lseg_length(b)?))
 }
 
 fn lseg_gt(a: Lseg, b: Lseg) -> PgResult<bool> {
@@ -239,19 +239,19 @@ fn lseg_ge(a: Lseg, b: Lseg) -> PgResult<bool> {
 }
 
 fn lseg_vertical(a: Lseg) -> bool {
-    near(a.0[0].x, a.0[1].x)
+    fuzzy_eq(a.0[0].x, a.0[1].x)
 }
 
 fn lseg_horizontal(a: Lseg) -> bool {
-    near(a.0[0].y, a.0[1].y)
+    fuzzy_eq(a.0[0].y, a.0[1].y)
 }
 
 fn lseg_parallel(a: Lseg, b: Lseg) -> PgResult<bool> {
-    Ok(near(slope(a.0[0], a.0[1])?, slope(b.0[0], b.0[1])?))
+    Ok(fuzzy_eq(slope(a.0[0], a.0[1])?, slope(b.0[0], b.0[1])?))
 }
 
-fn line_of_points(a: Point, b: Point) -> PgResult<Line> {
-    if same(a, b) {
+fn line_from_points(a: Point, b: Point) -> PgResult<Line> {
+    if points_equal(a, b) {
         let message = "invalid line specification: must be two distinct points";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
@@ -270,14 +270,14 @@ fn line_horizontal(line: Line) -> bool {
 fn line_eq(a: Line, b: Line) -> PgResult<bool> {
     let (a, b) = (a.0, b.0);
     if a.iter().chain(&b).any(|number| number.is_nan()) {
-        return Ok(a.iter().zip(&b).all(|(a, b)| exactly(*a, *b)));
+        return Ok(a.iter().zip(&b).all(|(a, b)| exact_eq(*a, *b)));
     }
     let ratio = match (0..3).find(|at| !is_zero(b[*at])) {
         Some(at) => div(a[at], b[at])?,
         None => 1.0,
     };
     for at in 0..3 {
-        if !near(a[at], mul::<f64, f64, f64>(ratio, b[at])?) {
+        if !fuzzy_eq(a[at], mul::<f64, f64, f64>(ratio, b[at])?) {
             return Ok(false);
         }
     }
@@ -286,12 +286,12 @@ fn line_eq(a: Line, b: Line) -> PgResult<bool> {
 
 builtins! {
     "construct_point" = construct: 2;
-    "point_eq" = same: 2;
+    "point_eq" = points_equal: 2;
     "point_ne" = point_ne: 2;
     "point_left" = left: 2;
     "point_right" = right: 2;
     "point_above" = above: 2;
-    "point_below" = under: 2;
+    "point_below" = point_below: 2;
     "point_vert" = vertical: 2;
     "point_horiz" = horizontal: 2;
     "point_distance" = distance: 2;
@@ -299,7 +299,7 @@ builtins! {
     "point_add" = plus: 2;
     "point_sub" = minus: 2;
     "point_mul" = times: 2;
-    "point_div" = divided: 2;
+    "point_div" = divide_points: 2;
     "lseg_construct" = lseg_construct: 2;
     "lseg_length" = lseg_length: 1;
     "lseg_center" = lseg_center: 1;
@@ -312,7 +312,7 @@ builtins! {
     "lseg_vertical" = lseg_vertical: 1;
     "lseg_horizontal" = lseg_horizontal: 1;
     "lseg_parallel" = lseg_parallel: 2;
-    "line_construct_pp" = line_of_points: 2;
+    "line_construct_pp" = line_from_points: 2;
     "line_vertical" = line_vertical: 1;
     "line_horizontal" = line_horizontal: 1;
     "line_eq" = line_eq: 2;

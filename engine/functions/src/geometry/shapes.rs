@@ -5,7 +5,9 @@ use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::cmp_float;
 use crate::float::ops::{add, div, mul, sub};
 use crate::geometry::circles::Circle;
-use crate::geometry::points::{at_most, below, distance, divided, minus, near, plus, same, times};
+use crate::geometry::points::{
+    distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, minus, plus, points_equal, times,
+};
 use crate::geometry::{Geometry, Point};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -79,7 +81,7 @@ impl IntoDatum for Geometry {
     }
 }
 
-fn box_of(a: Point, b: Point) -> Rect {
+fn box_from_points(a: Point, b: Point) -> Rect {
     let [high, low] = corners(a, b);
     Rect { high, low }
 }
@@ -116,21 +118,21 @@ fn box_distance(a: Rect, b: Rect) -> PgResult<f64> {
 }
 
 fn box_same(a: Rect, b: Rect) -> bool {
-    same(a.high, b.high) && same(a.low, b.low)
+    points_equal(a.high, b.high) && points_equal(a.low, b.low)
 }
 
 pub(super) fn box_overlap(a: Rect, b: Rect) -> bool {
-    at_most(a.low.x, b.high.x)
-        && at_most(b.low.x, a.high.x)
-        && at_most(a.low.y, b.high.y)
-        && at_most(b.low.y, a.high.y)
+    fuzzy_le(a.low.x, b.high.x)
+        && fuzzy_le(b.low.x, a.high.x)
+        && fuzzy_le(a.low.y, b.high.y)
+        && fuzzy_le(b.low.y, a.high.y)
 }
 
 pub(super) fn box_contain(a: Rect, b: Rect) -> bool {
-    at_most(b.high.x, a.high.x)
-        && at_most(a.low.x, b.low.x)
-        && at_most(b.high.y, a.high.y)
-        && at_most(a.low.y, b.low.y)
+    fuzzy_le(b.high.x, a.high.x)
+        && fuzzy_le(a.low.x, b.low.x)
+        && fuzzy_le(b.high.y, a.high.y)
+        && fuzzy_le(a.low.y, b.low.y)
 }
 
 fn box_contained(a: Rect, b: Rect) -> bool {
@@ -147,56 +149,56 @@ fn point_in_box(point: Point, a: Rect) -> bool {
 }
 
 fn box_left(a: Rect, b: Rect) -> bool {
-    below(a.high.x, b.low.x)
+    fuzzy_lt(a.high.x, b.low.x)
 }
 
 fn box_overleft(a: Rect, b: Rect) -> bool {
-    at_most(a.high.x, b.high.x)
+    fuzzy_le(a.high.x, b.high.x)
 }
 
 fn box_right(a: Rect, b: Rect) -> bool {
-    below(b.high.x, a.low.x)
+    fuzzy_lt(b.high.x, a.low.x)
 }
 
 fn box_overright(a: Rect, b: Rect) -> bool {
-    at_most(b.low.x, a.low.x)
+    fuzzy_le(b.low.x, a.low.x)
 }
 
 fn box_below(a: Rect, b: Rect) -> bool {
-    below(a.high.y, b.low.y)
+    fuzzy_lt(a.high.y, b.low.y)
 }
 
 fn box_overbelow(a: Rect, b: Rect) -> bool {
-    at_most(a.high.y, b.high.y)
+    fuzzy_le(a.high.y, b.high.y)
 }
 
 fn box_above(a: Rect, b: Rect) -> bool {
-    below(b.high.y, a.low.y)
+    fuzzy_lt(b.high.y, a.low.y)
 }
 
 fn box_overabove(a: Rect, b: Rect) -> bool {
-    at_most(b.low.y, a.low.y)
+    fuzzy_le(b.low.y, a.low.y)
 }
 
 fn box_below_eq(a: Rect, b: Rect) -> bool {
-    at_most(a.high.y, b.low.y)
+    fuzzy_le(a.high.y, b.low.y)
 }
 
 fn box_above_eq(a: Rect, b: Rect) -> bool {
-    at_most(b.high.y, a.low.y)
+    fuzzy_le(b.high.y, a.low.y)
 }
 
 // Order and equality of boxes are those of their areas.
 fn box_eq(a: Rect, b: Rect) -> PgResult<bool> {
-    Ok(near(box_area(a)?, box_area(b)?))
+    Ok(fuzzy_eq(box_area(a)?, box_area(b)?))
 }
 
 fn box_lt(a: Rect, b: Rect) -> PgResult<bool> {
-    Ok(below(box_area(a)?, box_area(b)?))
+    Ok(fuzzy_lt(box_area(a)?, box_area(b)?))
 }
 
 fn box_le(a: Rect, b: Rect) -> PgResult<bool> {
-    Ok(at_most(box_area(a)?, box_area(b)?))
+    Ok(fuzzy_le(box_area(a)?, box_area(b)?))
 }
 
 fn box_gt(a: Rect, b: Rect) -> PgResult<bool> {
@@ -216,11 +218,11 @@ fn box_sub(a: Rect, point: Point) -> PgResult<Rect> {
 }
 
 fn box_mul(a: Rect, point: Point) -> PgResult<Rect> {
-    Ok(box_of(times(a.high, point)?, times(a.low, point)?))
+    Ok(box_from_points(times(a.high, point)?, times(a.low, point)?))
 }
 
 fn box_div(a: Rect, point: Point) -> PgResult<Rect> {
-    Ok(box_of(divided(a.high, point)?, divided(a.low, point)?))
+    Ok(box_from_points(divide_points(a.high, point)?, divide_points(a.low, point)?))
 }
 
 fn greater(a: f64, b: f64) -> f64 {
@@ -246,7 +248,7 @@ fn bound_box(a: Rect, b: Rect) -> Rect {
 }
 
 /// Returns the smallest box that contains all the points.
-pub(super) fn around(points: &[Point]) -> Rect {
+pub(super) fn bounding_box(points: &[Point]) -> Rect {
     points.iter().map(|point| point_box(*point)).reduce(bound_box).unwrap_or(point_box(Point::default()))
 }
 
@@ -326,25 +328,25 @@ fn path_add(a: Path<'_>, b: Path<'_>) -> Option<Geometry> {
     open.then(|| Geometry::Path { closed: false, points: [a.points, b.points].concat() })
 }
 
-fn path_with(path: Path<'_>, change: impl Fn(Point) -> PgResult<Point>) -> PgResult<Geometry> {
+fn map_path_points(path: Path<'_>, change: impl Fn(Point) -> PgResult<Point>) -> PgResult<Geometry> {
     let points = path.points.iter().map(|point| change(*point)).collect::<PgResult<_>>()?;
     Ok(Geometry::Path { closed: path.closed, points })
 }
 
 fn path_add_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    path_with(path, |each| plus(each, point))
+    map_path_points(path, |each| plus(each, point))
 }
 
 fn path_sub_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    path_with(path, |each| minus(each, point))
+    map_path_points(path, |each| minus(each, point))
 }
 
 fn path_mul_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    path_with(path, |each| times(each, point))
+    map_path_points(path, |each| times(each, point))
 }
 
 fn path_div_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    path_with(path, |each| divided(each, point))
+    map_path_points(path, |each| divide_points(each, point))
 }
 
 fn path_polygon(path: Path<'_>) -> PgResult<Geometry> {
@@ -360,7 +362,7 @@ fn polygon_points(polygon: Polygon<'_>) -> i32 {
 }
 
 fn polygon_box(polygon: Polygon<'_>) -> Rect {
-    around(polygon.0)
+    bounding_box(polygon.0)
 }
 
 fn polygon_path(polygon: Polygon<'_>) -> Geometry {
@@ -385,45 +387,45 @@ fn polygon_same(a: Polygon<'_>, b: Polygon<'_>) -> bool {
     let count = a.0.len();
     count == b.0.len()
         && (0..count).any(|start| {
-            let forward = (0..count).all(|at| same(b.0[(start + at) % count], a.0[at]));
-            forward || (0..count).all(|at| same(b.0[(start + count - at) % count], a.0[at]))
+            let forward = (0..count).all(|at| points_equal(b.0[(start + at) % count], a.0[at]));
+            forward || (0..count).all(|at| points_equal(b.0[(start + count - at) % count], a.0[at]))
         })
 }
 
 fn polygon_left(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).high.x < around(b.0).low.x
+    bounding_box(a.0).high.x < bounding_box(b.0).low.x
 }
 
 fn polygon_overleft(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).high.x <= around(b.0).high.x
+    bounding_box(a.0).high.x <= bounding_box(b.0).high.x
 }
 
 fn polygon_right(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).low.x > around(b.0).high.x
+    bounding_box(a.0).low.x > bounding_box(b.0).high.x
 }
 
 fn polygon_overright(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).low.x >= around(b.0).low.x
+    bounding_box(a.0).low.x >= bounding_box(b.0).low.x
 }
 
 fn polygon_below(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).high.y < around(b.0).low.y
+    bounding_box(a.0).high.y < bounding_box(b.0).low.y
 }
 
 fn polygon_overbelow(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).high.y <= around(b.0).high.y
+    bounding_box(a.0).high.y <= bounding_box(b.0).high.y
 }
 
 fn polygon_above(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).low.y > around(b.0).high.y
+    bounding_box(a.0).low.y > bounding_box(b.0).high.y
 }
 
 fn polygon_overabove(a: Polygon<'_>, b: Polygon<'_>) -> bool {
-    around(a.0).low.y >= around(b.0).low.y
+    bounding_box(a.0).low.y >= bounding_box(b.0).low.y
 }
 
 builtins! {
-    "points_box" = box_of: 2;
+    "points_box" = box_from_points: 2;
     "point_box" = point_box: 1;
     "box_width" = box_width: 1;
     "box_height" = box_height: 1;

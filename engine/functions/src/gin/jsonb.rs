@@ -1,7 +1,7 @@
 //! `jsonb_ops` and `jsonb_path_ops`.
 
 use super::{GinClass, GinQuery, MAX_DEPTH, unknown_strategy};
-use crate::hash::{Width, hash_bytes};
+use crate::hash::{HashWidth, hash_bytes};
 use crate::jsonb::Jsonb;
 use crate::jsonpath::{Binary, Chain, Step, Unary};
 use crate::{Datum, Env};
@@ -20,8 +20,8 @@ const STRING: u8 = b's';
 
 /// The hash of the member names on the path to a value. Arrays along the path are ignored, so lax mode's array
 /// unwrapping needs no special handling.
-type Path = u64;
-const ROOT: Path = 0;
+type PathHash = u64;
+const ROOT: PathHash = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonbOps {
@@ -34,14 +34,14 @@ pub(super) enum JsonbOps {
 impl GinClass for JsonbOps {
     fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Datum::Jsonb(document) = value else { return Err(value.mismatch("jsonb")) };
-        let mut pending: Vec<(&Jsonb, Path)> = vec![(document, ROOT)];
+        let mut pending: Vec<(&Jsonb, PathHash)> = vec![(document, ROOT)];
         while let Some((value, path)) = pending.pop() {
             match value {
                 Jsonb::Array(items) => pending.extend(items.iter().map(|item| (item, path))),
                 Jsonb::Object(members) => {
                     for (name, member) in members {
                         keys.extend(self.name_key(name));
-                        pending.push((member, extended(path, name.as_bytes())));
+                        pending.push((member, extend_path_hash(path, name.as_bytes())));
                     }
                 }
                 scalar => keys.extend(self.scalar_key(scalar, Some(path))),
@@ -57,14 +57,14 @@ impl GinClass for JsonbOps {
                 self.keys(value, &mut keys)?;
                 GinQuery::and(keys.into_iter().map(GinQuery::Key))
             }
-            (EXISTS, _) => exists(value)?,
+            (EXISTS, _) => exists_query(value)?,
             (EXISTS_ANY | EXISTS_ALL, Datum::Array(names)) => {
                 let names = names.elems.iter().filter(|name| !name.is_null());
-                let parts = names.map(exists).collect::<PgResult<Vec<_>>>()?;
+                let parts = names.map(exists_query).collect::<PgResult<Vec<_>>>()?;
                 if strategy == EXISTS_ANY { GinQuery::or(parts) } else { GinQuery::and(parts) }
             }
-            (PATH_EXISTS, Datum::JsonPath(path)) => self.yields(&path.expr, None, Some(ROOT), 0),
-            (PATH_MATCHES, Datum::JsonPath(path)) => self.holds(&path.expr, Some(ROOT), 0),
+            (PATH_EXISTS, Datum::JsonPath(path)) => self.accessor_query(&path.expr, None, Some(ROOT), 0),
+            (PATH_MATCHES, Datum::JsonPath(path)) => self.predicate_query(&path.expr, Some(ROOT), 0),
             (other, _) => return Err(unknown_strategy(other)),
         })
     }
@@ -72,15 +72,15 @@ impl GinClass for JsonbOps {
 
 impl JsonbOps {
     fn name_key(self, name: &str) -> Option<Vec<u8>> {
-        (self == JsonbOps::KeysAndValues).then(|| tagged(NAME, name))
+        (self == JsonbOps::KeysAndValues).then(|| tagged_key(NAME, name))
     }
 
     /// Returns a scalar's index key, or `None` if the key depends on the path and the path is unknown.
-    fn scalar_key(self, scalar: &Jsonb, path: Option<Path>) -> Option<Vec<u8>> {
+    fn scalar_key(self, scalar: &Jsonb, path: Option<PathHash>) -> Option<Vec<u8>> {
         let key = match scalar {
             Jsonb::Null => vec![b'z'],
             Jsonb::Bool(value) => vec![if *value { b't' } else { b'f' }],
-            Jsonb::String(text) => tagged(STRING, text),
+            Jsonb::String(text) => tagged_key(STRING, text),
             Jsonb::Number(number) => {
                 let mut key = vec![b'n'];
                 number.encode_key(&mut key);
@@ -90,15 +90,15 @@ impl JsonbOps {
         };
         match self {
             JsonbOps::KeysAndValues => Some(key),
-            JsonbOps::Paths => Some(extended(path?, &key).to_be_bytes().to_vec()),
+            JsonbOps::Paths => Some(extend_path_hash(path?, &key).to_be_bytes().to_vec()),
         }
     }
 
     /// Returns the keys that a document must have for a predicate to be true. `current` is the path of `@`, which is
     /// unknown after a wildcard.
-    fn holds(self, predicate: &Chain, current: Option<Path>, depth: usize) -> GinQuery {
-        let part = |chain| self.holds(chain, current, depth + 1);
-        let yields = |chain, scalar| self.yields(chain, scalar, current, depth + 1);
+    fn predicate_query(self, predicate: &Chain, current: Option<PathHash>, depth: usize) -> GinQuery {
+        let part = |chain| self.predicate_query(chain, current, depth + 1);
+        let yields = |chain, scalar| self.accessor_query(chain, scalar, current, depth + 1);
         match &predicate.0[..] {
             _ if depth >= MAX_DEPTH => GinQuery::All,
             [Step::Binary(Binary::And, left, right)] => GinQuery::and([part(left), part(right)]),
@@ -113,7 +113,13 @@ impl JsonbOps {
 
     /// Returns the keys that a document must have for a chain of accessors to yield an item, equal to `scalar` if one
     /// is given.
-    fn yields(self, chain: &Chain, scalar: Option<Jsonb>, current: Option<Path>, depth: usize) -> GinQuery {
+    fn accessor_query(
+        self,
+        chain: &Chain,
+        scalar: Option<Jsonb>,
+        current: Option<PathHash>,
+        depth: usize,
+    ) -> GinQuery {
         let (mut path, steps) = match &chain.0[..] {
             [Step::Root, steps @ ..] => (Some(ROOT), steps),
             [Step::Current, steps @ ..] => (current, steps),
@@ -124,11 +130,11 @@ impl JsonbOps {
             match step {
                 Step::Key(name) => {
                     needed.extend(self.name_key(name).map(GinQuery::Key));
-                    path = path.map(|path| extended(path, name.as_bytes()));
+                    path = path.map(|path| extend_path_hash(path, name.as_bytes()));
                 }
                 Step::AnyArray | Step::Subscripts(_) => {}
                 Step::AnyKey | Step::Any { .. } => path = None,
-                Step::Filter(predicate) => needed.push(self.holds(predicate, path, depth + 1)),
+                Step::Filter(predicate) => needed.push(self.predicate_query(predicate, path, depth + 1)),
                 // An item method produces items that are not in the document.
                 _ => return GinQuery::and(needed),
             }
@@ -139,9 +145,9 @@ impl JsonbOps {
 }
 
 /// Returns the query for the `?` operator, which matches strings in an array as well as member names in an object.
-fn exists(name: &Datum) -> PgResult<GinQuery> {
+fn exists_query(name: &Datum) -> PgResult<GinQuery> {
     let name = name.as_str()?;
-    Ok(GinQuery::or([NAME, STRING].map(|tag| GinQuery::Key(tagged(tag, name)))))
+    Ok(GinQuery::or([NAME, STRING].map(|tag| GinQuery::Key(tagged_key(tag, name)))))
 }
 
 fn literal(chain: &Chain) -> Option<Jsonb> {
@@ -154,10 +160,10 @@ fn literal(chain: &Chain) -> Option<Jsonb> {
     }
 }
 
-fn tagged(tag: u8, text: &str) -> Vec<u8> {
+fn tagged_key(tag: u8, text: &str) -> Vec<u8> {
     [&[tag], text.as_bytes()].concat()
 }
 
-fn extended(path: Path, bytes: &[u8]) -> Path {
-    hash_bytes(bytes, Width::Long(path))
+fn extend_path_hash(path: PathHash, bytes: &[u8]) -> PathHash {
+    hash_bytes(bytes, HashWidth::Long(path))
 }

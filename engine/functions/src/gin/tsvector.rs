@@ -18,15 +18,15 @@ impl GinClass for TsVectorOps {
     /// Builds the query for `@@` or `@@@`. The two strategies are equivalent.
     fn query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
-        Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| needed(node, 0)))
+        Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| required_keys(node, 0)))
     }
 
     fn is_exact(&self, value: &Datum) -> bool {
-        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| asks_only_for_lexemes(node, 0)))
+        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| tests_only_lexemes(node, 0)))
     }
 }
 
-fn needed(node: &Node, depth: usize) -> GinQuery {
+fn required_keys(node: &Node, depth: usize) -> GinQuery {
     match node {
         Node::Word(word) if word.prefix => GinQuery::Prefix(word.text.as_bytes().to_vec()),
         Node::Word(word) => GinQuery::Key(word.text.as_bytes().to_vec()),
@@ -39,7 +39,7 @@ fn needed(node: &Node, depth: usize) -> GinQuery {
                     Node::Join(join, left, right) if (*join == Join::Or) == is_or => {
                         pending.extend([&**left, &**right])
                     }
-                    other => parts.push(needed(other, depth + 1)),
+                    other => parts.push(required_keys(other, depth + 1)),
                 }
             }
             if is_or { GinQuery::or(parts) } else { GinQuery::and(parts) }
@@ -48,11 +48,11 @@ fn needed(node: &Node, depth: usize) -> GinQuery {
     }
 }
 
-fn asks_only_for_lexemes(node: &Node, depth: usize) -> bool {
+fn tests_only_lexemes(node: &Node, depth: usize) -> bool {
     match node {
         Node::Word(word) => word.weights == 0,
         Node::Join(Join::And | Join::Or, left, right) if depth < MAX_DEPTH => {
-            asks_only_for_lexemes(left, depth + 1) && asks_only_for_lexemes(right, depth + 1)
+            tests_only_lexemes(left, depth + 1) && tests_only_lexemes(right, depth + 1)
         }
         Node::Join(..) | Node::Not(_) => false,
     }

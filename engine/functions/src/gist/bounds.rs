@@ -3,8 +3,8 @@
 //! It is stored as the length of the lower bound in one byte, followed by both bounds. For a single value the upper
 //! bound is omitted.
 
-use super::signed::Signed;
-use super::terms::Terms;
+use super::signature_bounds::SignatureBounds;
+use super::terms::TermsClass;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
 
@@ -14,8 +14,8 @@ const MAX_BOUND_BYTES: usize = 120;
 
 /// SP-GiST's `text_ops`. Strategies from 11 on are the collation-aware comparisons, which the planner uses only if the
 /// collation orders by code point. The last strategy is `^@`.
-pub(super) static TEXTS: Bounds = Bounds {
-    ordered: |value| Ok(value.as_str()?.into()),
+pub(super) static TEXTS: BoundsClass = BoundsClass {
+    encode: |value| Ok(value.as_str()?.into()),
     search: |value, strategy| {
         let search = match strategy {
             11 | 12 => Search::AtMost,
@@ -24,30 +24,30 @@ pub(super) static TEXTS: Bounds = Bounds {
         };
         Ok((search, value.as_str()?.into()))
     },
-    keeps_values: true,
-    apart: None,
+    stores_values: true,
+    distance: None,
     terms: None,
 };
 
 /// A GiST class whose keys are the lower and upper bounds of order-preserving byte strings.
 #[derive(Debug)]
-pub struct Bounds {
+pub struct BoundsClass {
     /// Encodes a value as bytes that sort in the same order as the values.
-    pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
+    pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
     /// Returns the search for a strategy number above the five B-tree strategies.
-    pub search: fn(&Datum, i16) -> PgResult<Sought>,
+    pub search: fn(&Datum, i16) -> PgResult<SearchKey>,
     /// See [`GistClass::stores_values`].
-    pub keeps_values: bool,
+    pub stores_values: bool,
     /// The distance function, for nearest-neighbour searches.
-    pub apart: Option<Apart>,
+    pub distance: Option<DistanceFn>,
     /// The terms whose signature is added to keys when the option `siglen` is given.
-    pub terms: Option<&'static Terms>,
+    pub terms: Option<&'static TermsClass>,
 }
 
 /// Returns a slight underestimate of the distance between two encoded values, the lower one first.
-pub type Apart = fn(&[u8], &[u8]) -> f64;
+pub type DistanceFn = fn(&[u8], &[u8]) -> f64;
 
-type Sought = (Search, Vec<u8>);
+type SearchKey = (Search, Vec<u8>);
 
 /// How matching strings relate to the query string.
 #[derive(Clone, Copy)]
@@ -65,14 +65,14 @@ pub enum Search {
 pub(super) struct Networks;
 
 impl GistClass for Networks {
-    fn keeps_values(&self, _: crate::Oid) -> bool {
+    fn stores_values(&self, _: crate::Oid) -> bool {
         true
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         let Datum::Inet(value) = value else { return Err(value.mismatch("inet")) };
         let [low, high] = value.network_ends().map(|end| [&[end.is_v6.into()], end.address_bytes()].concat());
-        out.extend(joined(&low, &high));
+        out.extend(encode_bounds(&low, &high));
         Ok(())
     }
 
@@ -83,8 +83,8 @@ impl GistClass for Networks {
             && (query.0 <= key.1 || matches!(strategy, 19..=21))
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
-        TEXTS.unite(key, other);
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        TEXTS.union_with(key, other);
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
@@ -96,21 +96,21 @@ impl GistClass for Networks {
     }
 }
 
-impl GistClass for Bounds {
-    fn keeps_values(&self, _: crate::Oid) -> bool {
-        self.keeps_values
+impl GistClass for BoundsClass {
+    fn stores_values(&self, _: crate::Oid) -> bool {
+        self.stores_values
     }
 
     fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        Signed::class(self, self.terms?, bytes)
+        SignatureBounds::class(self, self.terms?, bytes)
     }
 
     fn has_distance(&self) -> bool {
-        self.apart.is_some()
+        self.distance.is_some()
     }
 
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        match (self.apart, bounds(key), &query[1..]) {
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        match (self.distance, bounds(key), &query[1..]) {
             (Some(apart), (low, _), given) if given < low => apart(given, low),
             (Some(apart), (_, high), given) if high < given => apart(high, given),
             _ => 0.0,
@@ -118,20 +118,20 @@ impl GistClass for Bounds {
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        let ordered = (self.ordered)(value)?;
-        out.extend(joined(cut(&ordered), cut(&ordered)));
+        let ordered = (self.encode)(value)?;
+        out.extend(encode_bounds(truncate_bound(&ordered), truncate_bound(&ordered)));
         Ok(())
     }
 
     fn query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         let (search, given) = match strategy {
-            1 | 2 => (Search::AtMost, (self.ordered)(value)?),
-            3 => (Search::Equal, (self.ordered)(value)?),
-            4 | 5 => (Search::AtLeast, (self.ordered)(value)?),
+            1 | 2 => (Search::AtMost, (self.encode)(value)?),
+            3 => (Search::Equal, (self.encode)(value)?),
+            4 | 5 => (Search::AtLeast, (self.encode)(value)?),
             _ => (self.search)(value, strategy)?,
         };
         out.push(search as u8);
-        out.extend(cut(&given));
+        out.extend(truncate_bound(&given));
         Ok(())
     }
 
@@ -147,9 +147,9 @@ impl GistClass for Bounds {
         }
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
         let (a, b) = (bounds(key), bounds(other));
-        *key = joined(a.0.min(b.0), a.1.max(b.1));
+        *key = encode_bounds(a.0.min(b.0), a.1.max(b.1));
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
@@ -171,11 +171,11 @@ impl GistClass for Bounds {
     }
 }
 
-fn cut(bytes: &[u8]) -> &[u8] {
+fn truncate_bound(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.len().min(MAX_BOUND_BYTES)]
 }
 
-fn joined(low: &[u8], high: &[u8]) -> Vec<u8> {
+fn encode_bounds(low: &[u8], high: &[u8]) -> Vec<u8> {
     [&[low.len() as u8][..], low, if low == high { &[] } else { high }].concat()
 }
 

@@ -46,27 +46,27 @@ impl Extent {
         self.high.iter().chain(&self.low).for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
     }
 
-    fn of_points(points: &[Point]) -> Extent {
+    fn from_points(points: &[Point]) -> Extent {
         let mut points =
             points.iter().map(|point| Extent { high: [point.x, point.y], low: [point.x, point.y] });
         let first = points.next().unwrap_or(EVERYTHING);
-        points.fold(first, Extent::and)
+        points.fold(first, Extent::union_with)
     }
 
-    fn of(value: &Geometry) -> Extent {
+    fn from_geometry(value: &Geometry) -> Extent {
         match value {
-            Geometry::Point(point) => Extent::of_points(&[*point]),
-            Geometry::Lseg(ends) | Geometry::Box(ends) => Extent::of_points(ends),
-            Geometry::Path { points, .. } | Geometry::Polygon(points) => Extent::of_points(points),
+            Geometry::Point(point) => Extent::from_points(&[*point]),
+            Geometry::Lseg(ends) | Geometry::Box(ends) => Extent::from_points(ends),
+            Geometry::Path { points, .. } | Geometry::Polygon(points) => Extent::from_points(points),
             Geometry::Circle(center, radius) => {
                 let corner = |by: f64| Point { x: center.x + by, y: center.y + by };
-                Extent::of_points(&[corner(*radius), corner(-radius)])
+                Extent::from_points(&[corner(*radius), corner(-radius)])
             }
             Geometry::Line(_) => EVERYTHING,
         }
     }
 
-    fn and(self, other: Extent) -> Extent {
+    fn union_with(self, other: Extent) -> Extent {
         let most = |a: f64, b: f64| if cmp_float(a, b).is_lt() { b } else { a };
         let least = |a: f64, b: f64| if cmp_float(a, b).is_gt() { b } else { a };
         Extent {
@@ -115,7 +115,7 @@ fn may_contain(a: Extent, b: Extent) -> bool {
 }
 
 impl GistClass for Boxes {
-    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_values(&self, class_type: crate::Oid) -> bool {
         matches!(class_type, crate::types::POINT | crate::types::BOX)
     }
 
@@ -123,7 +123,7 @@ impl GistClass for Boxes {
         true
     }
 
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (a, b) = (Extent::read(key), Extent::read(query));
         let [x, y] = [X, Y].map(|axis| (a.low[axis] - b.high[axis]).max(b.low[axis] - a.high[axis]).max(0.0));
         let magnitude: f64 = [a.low, a.high, b.low].as_flattened().iter().map(|number| number.abs()).sum();
@@ -132,7 +132,7 @@ impl GistClass for Boxes {
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        Extent::of(geometry(value, "a geometric value")?).write(out);
+        Extent::from_geometry(geometry(value, "a geometric value")?).write(out);
         Ok(())
     }
 
@@ -158,15 +158,15 @@ impl GistClass for Boxes {
         }
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let both = Extent::read(key).and(Extent::read(other));
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let both = Extent::read(key).union_with(Extent::read(other));
         key.clear();
         both.write(key);
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let key = Extent::read(key);
-        let both = key.and(Extent::read(added));
+        let both = key.union_with(Extent::read(added));
         let more = |after: f64, before: f64| if after == before { 0.0 } else { after - before };
         (more(both.area(), key.area()), more(both.margin(), key.margin()))
     }
@@ -178,8 +178,9 @@ impl GistClass for Boxes {
             let mut order: Vec<usize> = (0..extents.len()).collect();
             order.sort_by(|&a, &b| cmp_float(extents[a].center(axis), extents[b].center(axis)));
             let (first, second) = order.split_at(extents.len() / 2);
-            let around =
-                |part: &[usize]| part.iter().map(|&at| extents[at]).reduce(Extent::and).unwrap_or(EVERYTHING);
+            let around = |part: &[usize]| {
+                part.iter().map(|&at| extents[at]).reduce(Extent::union_with).unwrap_or(EVERYTHING)
+            };
             let (a, b) = (around(first), around(second));
             let common = Extent {
                 high: [a.high[X].min(b.high[X]), a.high[Y].min(b.high[Y])],
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_stands_for_a_value_is_consistent_with_whatever_the_value_is() {
+    fn internal_key_matches_every_query_that_its_leaves_match() {
         let mut state = 7_u64;
         let mut next = || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -217,7 +218,7 @@ mod tests {
         for _ in 0..2000 {
             let value = key(next(), next(), next() / 4.0);
             let mut around = value.clone();
-            BOXES.unite(&mut around, &key(next(), next(), next() / 4.0));
+            BOXES.union_with(&mut around, &key(next(), next(), next() / 4.0));
             let query = key(next(), next(), next() / 4.0);
             for strategy in (1..=12).chain([28, 29, 30, 48, 68]) {
                 if BOXES.consistent(&value, strategy, &query, true) {
@@ -238,10 +239,10 @@ mod tests {
     }
 
     #[test]
-    fn not_a_number_is_found() {
+    fn nan_is_found() {
         let nan = key(f64::NAN, 1.0, 0.0);
         let mut around = key(3.0, 1.0, 0.0);
-        BOXES.unite(&mut around, &nan);
+        BOXES.union_with(&mut around, &nan);
         for is_leaf in [true, false] {
             assert!(BOXES.consistent(&around, 6, &nan, is_leaf));
         }

@@ -7,7 +7,7 @@
 use crate::Datum;
 use crate::collation::ValueOrder;
 use crate::gist::{GistClass, Penalty};
-use crate::range::{Place, encode_place};
+use crate::range::{BoundPosition, encode_position};
 use redoubt_error::PgResult;
 
 /// The operator class for ranges and multiranges.
@@ -43,22 +43,22 @@ mod strategy {
 
 /// A decoded key.
 #[derive(Clone, Copy)]
-struct Hull<'k> {
+struct RangeKey<'k> {
     flags: u8,
     lower: &'k [u8],
     upper: &'k [u8],
 }
 
-impl<'k> Hull<'k> {
-    fn read(key: &'k [u8]) -> Hull<'k> {
-        let unknown = Hull { flags: UNKNOWN, lower: &[], upper: &[] };
+impl<'k> RangeKey<'k> {
+    fn read(key: &'k [u8]) -> RangeKey<'k> {
+        let unknown = RangeKey { flags: UNKNOWN, lower: &[], upper: &[] };
         let Some((&flags, rest)) = key.split_first() else { return unknown };
         if flags & HAS_SPAN == 0 {
-            return Hull { flags, ..unknown };
+            return RangeKey { flags, ..unknown };
         }
         let Some((len, rest)) = rest.split_first_chunk::<2>() else { return unknown };
         match rest.split_at_checked(usize::from(u16::from_le_bytes(*len))) {
-            Some((lower, upper)) => Hull { flags, lower, upper },
+            Some((lower, upper)) => RangeKey { flags, lower, upper },
             None => unknown,
         }
     }
@@ -77,14 +77,14 @@ impl<'k> Hull<'k> {
         self.flags & flag != 0
     }
 
-    fn and(self, other: Hull<'k>) -> Hull<'k> {
+    fn union_with(self, other: RangeKey<'k>) -> RangeKey<'k> {
         let flags = self.flags | other.flags;
         match (self.has(HAS_SPAN), other.has(HAS_SPAN)) {
             (true, true) => {
-                Hull { flags, lower: self.lower.min(other.lower), upper: self.upper.max(other.upper) }
+                RangeKey { flags, lower: self.lower.min(other.lower), upper: self.upper.max(other.upper) }
             }
-            (true, false) => Hull { flags, ..self },
-            _ => Hull { flags, ..other },
+            (true, false) => RangeKey { flags, ..self },
+            _ => RangeKey { flags, ..other },
         }
     }
 
@@ -108,12 +108,12 @@ fn distance(from: &[u8], to: &[u8]) -> f64 {
 
 /// Returns an endpoint without its last byte, which distinguishes the position just before a value from the one just
 /// after it.
-fn value_of(end: &[u8]) -> &[u8] {
+fn endpoint_value(end: &[u8]) -> &[u8] {
     if end.len() > 1 { &end[..end.len() - 1] } else { end }
 }
 
 impl GistClass for Ranges {
-    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_values(&self, class_type: crate::Oid) -> bool {
         class_type == crate::types::ANYRANGE
     }
 
@@ -125,8 +125,8 @@ impl GistClass for Ranges {
                     out.push(HAS_EMPTY);
                     return Ok(());
                 };
-                encode_place(first.start(), value.order(), &mut lower)?;
-                encode_place(last.end(), value.order(), &mut upper)?;
+                encode_position(first.start(), value.order(), &mut lower)?;
+                encode_position(last.end(), value.order(), &mut upper)?;
                 flags |= if value.collator.is_some() { COLLATED } else { 0 };
             }
             // Whether trailing spaces are significant depends on the type, which is not known here.
@@ -135,16 +135,16 @@ impl GistClass for Ranges {
                 return Ok(());
             }
             element => {
-                encode_place(Place::of_value(element), ValueOrder::plain(0), &mut lower)?;
+                encode_position(BoundPosition::at_value(element), ValueOrder::plain(0), &mut lower)?;
                 upper.clone_from(&lower);
             }
         }
-        Hull { flags, lower: &lower, upper: &upper }.write(out);
+        RangeKey { flags, lower: &lower, upper: &upper }.write(out);
         Ok(())
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
-        let (key, query) = (Hull::read(key), Hull::read(query));
+        let (key, query) = (RangeKey::read(key), RangeKey::read(query));
         let is_unplaced = key.has(COLLATED) && query.has(HAS_SPAN) && !query.has(COLLATED);
         if key.has(UNKNOWN) || query.has(UNKNOWN) || is_unplaced {
             return true;
@@ -168,7 +168,8 @@ impl GistClass for Ranges {
             strategy::NOT_LEFT_OF => start >= query.lower,
             strategy::AFTER => start > query.upper,
             strategy::ADJACENT => {
-                value_of(key.lower) <= value_of(query.upper) && value_of(query.lower) <= value_of(key.upper)
+                endpoint_value(key.lower) <= endpoint_value(query.upper)
+                    && endpoint_value(query.lower) <= endpoint_value(key.upper)
             }
             strategy::CONTAINS | strategy::CONTAINS_ELEMENT | strategy::EQUAL => {
                 key.lower <= query.lower && query.upper <= key.upper
@@ -178,15 +179,15 @@ impl GistClass for Ranges {
         }
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
         let mut both = Vec::with_capacity(key.len().max(other.len()));
-        Hull::read(key).and(Hull::read(other)).write(&mut both);
+        RangeKey::read(key).union_with(RangeKey::read(other)).write(&mut both);
         *key = both;
     }
 
     /// The penalty is how far the endpoints would move. Empty ranges are kept together where possible.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        let (key, added) = (Hull::read(key), Hull::read(added));
+        let (key, added) = (RangeKey::read(key), RangeKey::read(added));
         match (key.has(HAS_SPAN), added.has(HAS_SPAN)) {
             (true, true) => {
                 let grown = distance(added.lower, key.lower) + distance(key.upper, added.upper);
@@ -201,7 +202,7 @@ impl GistClass for Ranges {
     /// Splits at the median of the ranges' centers. Empty ranges sort first.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let center = |key: &[u8]| {
-            let hull = Hull::read(key);
+            let hull = RangeKey::read(key);
             (hull.has(HAS_SPAN), position(hull.lower) / 2 + position(hull.upper) / 2)
         };
         let mut order: Vec<usize> = (0..keys.len()).collect();
@@ -230,7 +231,7 @@ mod tests {
 
     /// A key must not exclude a query that a range in its subtree satisfies.
     #[test]
-    fn keys_never_refuse_what_is_below_them() {
+    fn keys_never_exclude_matching_ranges() {
         let env = PlainEnv::default();
         let bounds = ["", "0", "1", "1.5", "2", "4"];
         let mut ranges = vec![io::input(types::NUMRANGE, -1, "empty", &env).unwrap()];
@@ -249,7 +250,7 @@ mod tests {
         for (at, value) in ranges.iter().enumerate() {
             let leaf = key(value);
             let mut above = leaf.clone();
-            RANGES.unite(&mut above, &key(&ranges[at * 7 % ranges.len()]));
+            RANGES.union_with(&mut above, &key(&ranges[at * 7 % ranges.len()]));
             for query in &ranges {
                 for (strategy, symbol) in OPERATORS {
                     let args = [value.clone(), query.clone()];

@@ -17,15 +17,15 @@ pub type Term = Vec<u8>;
 
 /// An operator class based on terms, usable with both GIN and GiST.
 #[derive(Debug)]
-pub struct Terms {
+pub struct TermsClass {
     /// Extracts the terms of a value.
-    pub of_value: fn(&Datum) -> PgResult<Vec<Term>>,
+    pub extract_value: fn(&Datum) -> PgResult<Vec<Term>>,
     /// Returns a condition that every value meets if it satisfies the strategy's operator with this right operand.
-    pub of_query: fn(&Datum, i16, &dyn Env) -> PgResult<Need>,
+    pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<TermCondition>,
 }
 
 /// A condition on a value's terms, in postfix order. It is monotonic: adding terms to a value never makes it false.
-pub struct Need(pub Vec<Step>);
+pub struct TermCondition(pub Vec<Step>);
 
 /// One step of a [`TermCondition`].
 pub enum Step {
@@ -40,34 +40,34 @@ pub enum Step {
     },
 }
 
-impl Need {
+impl TermCondition {
     /// Requires at least `needed` of the terms.
-    pub fn at_least(needed: usize, terms: Vec<Term>) -> Need {
+    pub fn at_least(needed: usize, terms: Vec<Term>) -> TermCondition {
         let count = Step::AtLeast { needed, of: terms.len() };
-        Need(terms.into_iter().map(Step::Has).chain([count]).collect())
+        TermCondition(terms.into_iter().map(Step::Has).chain([count]).collect())
     }
 
     /// Requires all of the terms.
-    pub fn all(terms: Vec<Term>) -> Need {
-        Need::at_least(terms.len(), terms)
+    pub fn all(terms: Vec<Term>) -> TermCondition {
+        TermCondition::at_least(terms.len(), terms)
     }
 
     /// Requires at least one of the terms.
-    pub fn any(terms: Vec<Term>) -> Need {
-        Need::at_least(1, terms)
+    pub fn any(terms: Vec<Term>) -> TermCondition {
+        TermCondition::at_least(1, terms)
     }
 
     /// Requires at least one of several conditions.
-    pub fn either(needs: Vec<Need>) -> Need {
+    pub fn any_of(needs: Vec<TermCondition>) -> TermCondition {
         let count = Step::AtLeast { needed: 1, of: needs.len() };
-        Need(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
+        TermCondition(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }
 
     /// Serializes the condition as two numbers per step, with each term replaced by its signature bit.
     fn compile(&self, out: &mut Vec<u8>) {
         for step in &self.0 {
             let numbers = match step {
-                Step::Has(term) => [bit_of(term), IS_TERM],
+                Step::Has(term) => [signature_bit(term), IS_TERM],
                 Step::AtLeast { needed, of } => [*needed, *of],
             };
             out.extend(numbers.into_iter().flat_map(usize::to_ne_bytes));
@@ -82,11 +82,11 @@ fn steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
     compiled.as_chunks().0.as_chunks().0.iter().map(|step| step.map(usize::from_ne_bytes))
 }
 
-fn may_have(signature: &[u8], bit: usize) -> bool {
+fn may_have_bit(signature: &[u8], bit: usize) -> bool {
     signature.get(bit / 8 % signature.len().max(1)).is_none_or(|byte| byte & (1 << (bit % 8)) != 0)
 }
 
-fn is_met(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
+fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     let mut results = Vec::new();
     for step in steps(compiled) {
         let result = match step {
@@ -98,14 +98,14 @@ fn is_met(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     results == [true]
 }
 
-impl GinClass for Terms {
+impl GinClass for TermsClass {
     fn keys(&self, value: &Datum, keys: &mut Vec<Term>) -> PgResult<()> {
-        (self.of_value)(value).map(|terms| keys.extend(terms))
+        (self.extract_value)(value).map(|terms| keys.extend(terms))
     }
 
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery> {
         let mut stack = Vec::new();
-        for step in (self.of_query)(value, strategy, env)?.0 {
+        for step in (self.extract_query)(value, strategy, env)?.0 {
             let next = match step {
                 Step::Has(term) => (GinQuery::Key(term), 0),
                 Step::AtLeast { needed, of } => {
@@ -123,11 +123,11 @@ impl GinClass for Terms {
     }
 }
 
-impl Terms {
-    fn sign(&self, value: &Datum, bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
+impl TermsClass {
+    fn write_signature(&self, value: &Datum, bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
         let start = out.len();
         out.resize(start + bytes, 0);
-        for bit in (self.of_value)(value)?.iter().map(|term| bit_of(term)) {
+        for bit in (self.extract_value)(value)?.iter().map(|term| signature_bit(term)) {
             out[start + bit / 8 % bytes] |= 1 << (bit % 8);
         }
         Ok(())
@@ -136,11 +136,11 @@ impl Terms {
 
 /// A [`TermsClass`] with the signature length given by the option `siglen`.
 #[derive(Debug)]
-struct Resized(&'static Terms, usize);
+struct SizedTermsClass(&'static TermsClass, usize);
 
-impl GistClass for Resized {
+impl GistClass for SizedTermsClass {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        self.0.sign(value, self.1, out)
+        self.0.write_signature(value, self.1, out)
     }
 
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
@@ -151,8 +151,8 @@ impl GistClass for Resized {
         self.0.consistent(key, strategy, query, is_leaf)
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
-        self.0.unite(key, other);
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        self.0.union_with(key, other);
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
@@ -167,33 +167,33 @@ impl GistClass for Resized {
         self.0.has_distance()
     }
 
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        self.0.least_distance(key, query)
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        self.0.min_distance(key, query)
     }
 }
 
-impl GistClass for Terms {
+impl GistClass for TermsClass {
     /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
     fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static MADE: Mutex<Vec<&Resized>> = Mutex::new(Vec::new());
-        let (mut made, bytes) = (MADE.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
+        static CLASSES: Mutex<Vec<&SizedTermsClass>> = Mutex::new(Vec::new());
+        let (mut made, bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
         let known = made.iter().position(|made| std::ptr::eq(made.0, self) && made.1 == bytes);
         if known.is_none() {
-            made.push(Box::leak(Box::new(Resized(self, bytes))));
+            made.push(Box::leak(Box::new(SizedTermsClass(self, bytes))));
         }
         Some(made[known.unwrap_or(made.len() - 1)])
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        self.sign(value, SIGNATURE_BYTES, out)
+        self.write_signature(value, SIGNATURE_BYTES, out)
     }
 
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-        (self.of_query)(value, strategy, env).map(|need| need.compile(out))
+        (self.extract_query)(value, strategy, env).map(|need| need.compile(out))
     }
 
     fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
-        is_met(query, |bit| may_have(key, bit))
+        evaluate_condition(query, |bit| may_have_bit(key, bit))
     }
 
     fn has_distance(&self) -> bool {
@@ -202,26 +202,26 @@ impl GistClass for Terms {
 
     /// Returns the fraction of the query's terms that no value under the key has, less a margin for single-precision
     /// rounding.
-    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (mut terms, mut missing) = (0, 0);
         for [bit, _] in steps(query).filter(|[_, kind]| *kind == IS_TERM) {
             terms += 1;
-            missing += u32::from(!may_have(key, bit));
+            missing += u32::from(!may_have_bit(key, bit));
         }
         (f64::from(missing) / f64::from(terms.max(1)) - 4.0 * f64::from(f32::EPSILON)).max(0.0)
     }
 
-    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
         key.iter_mut().zip(other).for_each(|(a, b)| *a |= b);
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        (only_in(added, key).into(), only_in(key, added).into())
+        (count_bits_only_in(added, key).into(), count_bits_only_in(key, added).into())
     }
 
     /// Picks two distant keys as seeds, and splits the keys into halves by which seed they are nearer to.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        let distance = |a, b| i64::from(only_in(a, b) + only_in(b, a));
+        let distance = |a, b| i64::from(count_bits_only_in(a, b) + count_bits_only_in(b, a));
         let farthest = |from| keys.iter().copied().max_by_key(|key| distance(from, *key)).unwrap_or(from);
         let one = farthest(keys[0]);
         let other = farthest(one);
@@ -233,12 +233,12 @@ impl GistClass for Terms {
     }
 }
 
-fn bit_of(term: &[u8]) -> usize {
+fn signature_bit(term: &[u8]) -> usize {
     crc32c::crc32c(term) as usize
 }
 
 /// Returns the number of bits that are set in `a` but not in `b`.
-fn only_in(a: &[u8], b: &[u8]) -> u32 {
+fn count_bits_only_in(a: &[u8], b: &[u8]) -> u32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b.as_chunks());
     let words =
         a.iter().zip(b).map(|(a, b)| (u128::from_ne_bytes(*a) & !u128::from_ne_bytes(*b)).count_ones());

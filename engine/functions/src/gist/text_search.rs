@@ -1,6 +1,6 @@
 //! `tsvector_ops` and `tsquery_ops`: signatures of the lexemes.
 
-use super::terms::{Need, Step, Term, Terms};
+use super::terms::{Step, Term, TermCondition, TermsClass};
 use crate::args::FromDatum;
 use crate::text_search::ops::words;
 use crate::text_search::tsquery::{Join, Node};
@@ -10,23 +10,23 @@ use redoubt_error::PgResult;
 /// The strategy number of `@>`. The other strategy, `<@`, does not require a row to have any particular word.
 const CONTAINS: i16 = 7;
 
-pub(super) static VECTORS: Terms = Terms {
-    of_value: |value| {
+pub(super) static VECTORS: TermsClass = TermsClass {
+    extract_value: |value| {
         Ok(<&TsVector>::from_datum(value)?
             .lexemes
             .iter()
             .map(|lexeme| lexeme.text.as_bytes().into())
             .collect())
     },
-    of_query: |query, _, _| {
-        Ok(<&TsQuery>::from_datum(query)?.0.as_ref().map_or(Need::any(Vec::new()), needed))
+    extract_query: |query, _, _| {
+        Ok(<&TsQuery>::from_datum(query)?.0.as_ref().map_or(TermCondition::any(Vec::new()), required_terms))
     },
 };
 
-pub(super) static QUERIES: Terms = Terms {
-    of_value: terms,
-    of_query: |query, strategy, _| {
-        Ok(Need::all(if strategy == CONTAINS { terms(query)? } else { Vec::new() }))
+pub(super) static QUERIES: TermsClass = TermsClass {
+    extract_value: terms,
+    extract_query: |query, strategy, _| {
+        Ok(TermCondition::all(if strategy == CONTAINS { terms(query)? } else { Vec::new() }))
     },
 };
 
@@ -35,7 +35,7 @@ fn terms(query: &Datum) -> PgResult<Vec<Term>> {
 }
 
 /// Converts a `tsquery` to a term condition. Prefixes and negations always match, because a signature cannot test them.
-fn needed(query: &Node) -> Need {
+fn required_terms(query: &Node) -> TermCondition {
     let (mut steps, mut pending) = (Vec::new(), vec![query]);
     while let Some(node) = pending.pop() {
         steps.push(match node {
@@ -48,5 +48,5 @@ fn needed(query: &Node) -> Need {
         });
     }
     steps.reverse();
-    Need(steps)
+    TermCondition(steps)
 }

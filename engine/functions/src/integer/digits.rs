@@ -25,7 +25,7 @@ pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
     if value >= NINE_DIGITS {
         return write_long(value, out);
     }
-    let digits = spread(value as u32);
+    let digits = split_digits(value as u32);
     let skipped = (digits.trailing_zeros() as usize / 8).min(8 - width);
     write_first(((digits | ZEROS) >> (8 * skipped)).to_le_bytes(), 8 - skipped, out);
 }
@@ -33,7 +33,7 @@ pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
 /// Appends the six digits of a fraction, without trailing zeros.
 #[inline]
 pub(crate) fn write_millionths(millionths: u32, out: &mut Vec<u8>) {
-    let digits = spread(millionths) >> 16;
+    let digits = split_digits(millionths) >> 16;
     write_first((digits | ZEROS).to_le_bytes(), 8 - digits.leading_zeros() as usize / 8, out);
 }
 
@@ -81,13 +81,13 @@ pub(crate) fn read_digits(digits: &[u8]) -> Option<i64> {
 #[inline(never)]
 fn write_long(value: u64, out: &mut Vec<u8>) {
     write_uint(value / NINE_DIGITS, out);
-    out.extend_from_slice(&(spread((value % NINE_DIGITS) as u32) | ZEROS).to_le_bytes());
+    out.extend_from_slice(&(split_digits((value % NINE_DIGITS) as u32) | ZEROS).to_le_bytes());
 }
 
 /// Splits a number into eight decimal digits, one per byte, with the first digit in the lowest byte. The number is
 /// halved in three steps, and in each step one multiplication by a reciprocal divides all parts at once.
 #[inline]
-fn spread(value: u32) -> u64 {
+fn split_digits(value: u32) -> u64 {
     let halve = |parts: u64, quotients: u64, divisor: u64, bits: u32| {
         quotients | parts.wrapping_sub(quotients.wrapping_mul(divisor)) << bits
     };
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_those_of_the_standard_library() {
+    fn digits_match_the_standard_library() {
         let edges = (0..20).flat_map(|power| [10u64.pow(power) - 1, 10u64.pow(power)]);
         for value in (0..10_000u64).flat_map(|part| [part, part * 10_001]).chain(edges).chain([u64::MAX]) {
             for width in [1, 4] {

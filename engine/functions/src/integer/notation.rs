@@ -4,7 +4,7 @@ use redoubt_version::Behavior;
 
 /// Takes an unsigned number, and returns its radix and its digits without the prefix and underscores. Returns `None` if
 /// the number has neither, or if they are misplaced.
-pub(crate) fn plain_digits(text: &[u8]) -> Option<(u32, Vec<u8>)> {
+pub(crate) fn strip_notation(text: &[u8]) -> Option<(u32, Vec<u8>)> {
     if !Behavior::ExtendedNumbers.is_on() {
         return None;
     }
@@ -25,7 +25,7 @@ pub(crate) fn plain_digits(text: &[u8]) -> Option<(u32, Vec<u8>)> {
 }
 
 /// Parses digits in a radix. Returns `None` on overflow or an invalid digit.
-pub(crate) fn value_of(digits: &[u8], radix: u32) -> Option<i128> {
+pub(crate) fn parse_radix_digits(digits: &[u8], radix: u32) -> Option<i128> {
     digits.iter().try_fold(0_i128, |value, digit| {
         value.checked_mul(radix.into())?.checked_add(char::from(*digit).to_digit(radix)?.into())
     })

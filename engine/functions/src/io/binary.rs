@@ -16,7 +16,7 @@ impl<'a> BinaryReader<'a> {
     /// The next `count` bytes.
     pub fn take(&mut self, count: usize) -> PgResult<&'a [u8]> {
         if count > self.rest.len() {
-            return Err(insufficient());
+            return Err(insufficient_data());
         }
         let (head, tail) = self.rest.split_at(count);
         self.rest = tail;
@@ -24,7 +24,7 @@ impl<'a> BinaryReader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> PgResult<[u8; N]> {
-        let (head, tail) = self.rest.split_first_chunk::<N>().ok_or_else(insufficient)?;
+        let (head, tail) = self.rest.split_first_chunk::<N>().ok_or_else(insufficient_data)?;
         self.rest = tail;
         Ok(*head)
     }
@@ -69,17 +69,17 @@ impl<'a> BinaryReader<'a> {
     /// # Errors
     /// `22P03` when bytes are left over.
     pub fn finish(self) -> PgResult<()> {
-        if self.rest.is_empty() { Ok(()) } else { Err(incorrect()) }
+        if self.rest.is_empty() { Ok(()) } else { Err(incorrect_format()) }
     }
 }
 
 /// `08P01`: the value ends too early.
-pub(crate) fn insufficient() -> PgError {
+pub(crate) fn insufficient_data() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
 /// `22P03`: bytes are left over after the value.
-pub(crate) fn incorrect() -> PgError {
+pub(crate) fn incorrect_format() -> PgError {
     PgError::new(code::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn output(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> 
         }
         let start = out.len();
         io::output(field, attr.type_oid, env, out)?;
-        crate::limits::check_growing(out.len())?;
+        crate::limits::check_growing_string(out.len())?;
         let special = |byte: &u8| {
             matches!(byte, b'"' | b'\\' | b'(' | b')' | b',' | b' ' | b'\t' | b'\n' | b'\r' | 0x0B | 0x0C)
         };
@@ -161,7 +161,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
         fields.push(match len {
             -1 => io::null_input(attr.type_oid, env)?,
             0.. => io::recv(attr.type_oid, attr.typmod, reader.take(len as usize)?, env)?,
-            _ => return Err(crate::io::binary::insufficient()),
+            _ => return Err(crate::io::binary::insufficient_data()),
         });
     }
     reader.finish()?;
@@ -187,14 +187,14 @@ pub(crate) fn send(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> Pg
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(field, attr.type_oid, env, out)?;
-        crate::limits::check_growing(out.len())?;
+        crate::limits::check_growing_string(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }
     Ok(())
 }
 
-fn live(desc: &TupleDesc) -> impl Iterator<Item = (usize, &crate::Attribute)> {
+fn live_columns(desc: &TupleDesc) -> impl Iterator<Item = (usize, &crate::Attribute)> {
     desc.attrs.iter().enumerate().filter(|(_, attr)| !attr.dropped)
 }
 
@@ -209,12 +209,17 @@ fn compare_rows(
     b: &RecordValue,
     check: fn(Oid, &dyn Env) -> PgResult<()>,
 ) -> PgResult<Ordering> {
-    let (of_a, of_b) = (collation::declared(ctx.env, a), collation::declared(ctx.env, b));
-    by_fields(ctx, a, b, |type_oid, i, j| {
+    let (of_a, of_b) = (collation::declared_desc(ctx.env, a), collation::declared_desc(ctx.env, b));
+    compare_by_fields(ctx, a, b, |type_oid, i, j| {
         check(type_oid, ctx.env)?;
-        let collator =
-            collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| collation::for_order(ctx.env, oid))?;
-        ValueOrder { type_oid, collator }.of_part(ctx.env)?.compare_in(ctx.env, &a.fields[i], &b.fields[j])
+        let collator = collation::common_field_collator(&of_a.attrs[i], &of_b.attrs[j], &|oid| {
+            collation::for_order(ctx.env, oid)
+        })?;
+        ValueOrder { type_oid, collator }.for_component(ctx.env)?.compare_in(
+            ctx.env,
+            &a.fields[i],
+            &b.fields[j],
+        )
     })
 }
 
@@ -228,8 +233,12 @@ fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
         }
         Ok((value.is_null(), bytes))
     };
-    Ok(by_fields(ctx, a, b, |oid, i, j| Ok(image(&a.fields[i], oid)?.cmp(&image(&b.fields[j], oid)?)))?
-        as i32)
+    Ok(compare_by_fields(
+        ctx,
+        a,
+        b,
+        |oid, i, j| Ok(image(&a.fields[i], oid)?.cmp(&image(&b.fields[j], oid)?)),
+    )? as i32)
 }
 
 /// Whether the result of [`image_cmp`] equals `ORDER` (if `IS` is true) or differs from it (if `IS` is false).
@@ -241,14 +250,14 @@ fn image_test<const IS: bool, const ORDER: i32>(
     Ok((image_cmp(ctx, a, b)? == ORDER) == IS)
 }
 
-fn by_fields(
+fn compare_by_fields(
     ctx: &CallContext<'_>,
     a: &RecordValue,
     b: &RecordValue,
     order_of: impl Fn(crate::Oid, usize, usize) -> PgResult<Ordering>,
 ) -> PgResult<Ordering> {
     let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
-    let (mut left, mut right) = (live(&a.desc), live(&b.desc));
+    let (mut left, mut right) = (live_columns(&a.desc), live_columns(&b.desc));
     let mut column = 0;
     loop {
         column += 1;

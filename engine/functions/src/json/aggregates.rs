@@ -1,12 +1,13 @@
 //! `json_agg`, `json_object_agg`, and the same for `jsonb`. The strict ones leave NULL values out.
 
 use super::build::{
-    Category, categorise, invalid, key_text, make_jsonb, null_key, to_jsonb, undetermined, write_json,
+    Category, categorise, invalid, key_text, make_jsonb, null_key, to_jsonb, undetermined_type_error,
+    write_json,
 };
 use super::text::write_string;
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::args::arg;
-use crate::limits::{claim_string, push_text};
+use crate::limits::{push_text, reserve_for_string};
 use crate::{CallContext, Datum, Jsonb, memory};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -33,15 +34,15 @@ pub(crate) fn duplicate_key(key: Option<&str>) -> PgError {
 
 /// The state of the `json` aggregates: the text written so far.
 #[derive(Clone)]
-struct Written(String, SeenKeys);
+struct JsonAggState(String, SeenKeys);
 
 /// The state of `jsonb_agg`: the elements collected so far.
 #[derive(Clone)]
-struct Items(Vec<Jsonb>);
+struct JsonbAggState(Vec<Jsonb>);
 
 /// The state of `jsonb_object_agg`: the members collected so far.
 #[derive(Clone)]
-struct Members(Vec<(Box<str>, Jsonb)>, SeenKeys);
+struct JsonbObjectAggState(Vec<(Box<str>, Jsonb)>, SeenKeys);
 
 macro_rules! internal_states {
     ($($state:ty: $unit:ty),*) => {$(
@@ -51,21 +52,21 @@ macro_rules! internal_states {
             }
 
             // The elements' own heap memory is not counted, because that would require visiting each one.
-            fn grown_bytes(&self) -> usize {
+            fn heap_bytes(&self) -> usize {
                 self.0.capacity() * size_of::<$unit>()
             }
         }
     )*};
 }
-internal_states!(Written: u8, Items: Jsonb, Members: (Box<str>, Jsonb));
+internal_states!(JsonAggState: u8, JsonbAggState: Jsonb, JsonbObjectAggState: (Box<str>, Jsonb));
 
 fn json_agg<const STRICT: bool>(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let type_oid = ctx.arg_type(0).map_err(|_| undetermined())?;
+    let type_oid = ctx.arg_type(0).map_err(|_| undetermined_type_error())?;
     let value = arg::<&Datum>(args, 0)?;
     let mut item = String::new();
     write_json(value, type_oid, ctx.env, false, &mut item)?;
     let is_structured = matches!(categorise(type_oid, ctx.env)?.0, Category::Array | Category::Composite);
-    let written = state.get_or_make(|_| Ok(Written("[".to_owned(), SeenKeys::default())))?;
+    let written = state.get_or_init(|_| Ok(JsonAggState("[".to_owned(), SeenKeys::default())))?;
     if STRICT && value.is_null() {
         return Ok(());
     }
@@ -79,12 +80,12 @@ fn json_agg<const STRICT: bool>(ctx: &CallContext<'_>, state: &mut AggState, arg
 }
 
 fn json_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    closed(state, "]")
+    finish_json_text(state, "]")
 }
 
-fn closed(state: &AggState, end: &str) -> PgResult<Datum> {
-    let Some(Written(text, _)) = state.get() else { return Ok(Datum::Null) };
-    claim_string(text.len()).map(|()| Datum::text([text, end].concat()))
+fn finish_json_text(state: &AggState, end: &str) -> PgResult<Datum> {
+    let Some(JsonAggState(text, _)) = state.get() else { return Ok(Datum::Null) };
+    reserve_for_string(text.len()).map(|()| Datum::text([text, end].concat()))
 }
 
 fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
@@ -102,7 +103,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
     write_string(&key, &mut member);
     member.push_str(" : ");
     write_json(value, ctx.arg_type(1)?, ctx.env, false, &mut member)?;
-    let written = state.get_or_make(|_| Ok(Written("{ ".to_owned(), SeenKeys::default())))?;
+    let written = state.get_or_init(|_| Ok(JsonAggState("{ ".to_owned(), SeenKeys::default())))?;
     if UNIQUE {
         memory::check()?;
         written.1.add(&key, true)?;
@@ -117,7 +118,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
 }
 
 fn json_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    closed(state, " }")
+    finish_json_text(state, " }")
 }
 
 fn jsonb_agg<const STRICT: bool>(
@@ -127,7 +128,7 @@ fn jsonb_agg<const STRICT: bool>(
 ) -> PgResult<()> {
     let item = to_jsonb(ctx, args)?;
     memory::check()?;
-    let items = state.get_or_make(|_| Ok(Items(Vec::new())))?;
+    let items = state.get_or_init(|_| Ok(JsonbAggState(Vec::new())))?;
     if !(STRICT && args[0].is_null()) {
         items.0.push(item);
     }
@@ -135,8 +136,8 @@ fn jsonb_agg<const STRICT: bool>(
 }
 
 fn jsonb_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(items) = state.get::<Items>() else { return Ok(Datum::Null) };
-    memory::claim(items.0.iter().map(Jsonb::memory_bytes).sum())?;
+    let Some(items) = state.get::<JsonbAggState>() else { return Ok(Datum::Null) };
+    memory::check_allocation(items.0.iter().map(Jsonb::memory_bytes).sum())?;
     Jsonb::array(items.0.clone()).map(Jsonb::into_datum)
 }
 
@@ -152,7 +153,7 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
     let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
     memory::check()?;
-    let members = state.get_or_make(|_| Ok(Members(Vec::new(), SeenKeys::default())))?;
+    let members = state.get_or_init(|_| Ok(JsonbObjectAggState(Vec::new(), SeenKeys::default())))?;
     if UNIQUE {
         members.1.add(&key, false)?;
     }
@@ -163,8 +164,8 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
 }
 
 fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(members) = state.get::<Members>() else { return Ok(Datum::Null) };
-    memory::claim(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
+    let Some(members) = state.get::<JsonbObjectAggState>() else { return Ok(Datum::Null) };
+    memory::check_allocation(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
     Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
 }
 

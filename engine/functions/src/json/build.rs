@@ -4,7 +4,7 @@ use crate::args::{arg, builtins};
 use crate::datetime::format::{self as format, Style};
 use crate::json::parse::is_number;
 use crate::json::text::write_string;
-use crate::text::quote::spread;
+use crate::text::quote::variadic_args;
 use crate::{
     ArrayValue, CallContext, DateFormat, DateOrder, Datum, Env, Jsonb, Oid, RecordValue, TupleDesc,
     datetime::date, datetime::timestamp, io, types,
@@ -153,7 +153,7 @@ pub(super) fn write_json(
         Category::Extension(to_json) => out.push_str(&to_json(value, env)?),
         Category::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
     }
-    crate::limits::check_growing(out.len())
+    crate::limits::check_growing_string(out.len())
 }
 
 fn separator(lines: bool) -> &'static str {
@@ -185,7 +185,7 @@ fn write_array(
 
 fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String) -> PgResult<()> {
     let desc = columns(record, env)?;
-    let record = if record.is_described_by(&desc) { record } else { &record.converted(&desc, env)? };
+    let record = if record.matches_desc(&desc) { record } else { &record.convert_to(&desc, env)? };
     out.push('{');
     let mut is_first = true;
     for (attr, field) in desc.attrs.iter().zip(&record.fields) {
@@ -212,7 +212,7 @@ fn write_key(value: &Datum, type_oid: Oid, env: &dyn Env, out: &mut String) -> P
 /// Writes a JSON string after reserving memory for it, because escapes can make it six times as long.
 #[inline]
 fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
-    crate::memory::reserve_copies(text.len()).map(|()| write_string(text, out))
+    crate::memory::reserve_for_copies(text.len()).map(|()| write_string(text, out))
 }
 
 pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
@@ -263,7 +263,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             let record = value.as_record()?;
             let desc = columns(&record, env)?;
             let record: &RecordValue =
-                if record.is_described_by(&desc) { &record } else { &record.converted(&desc, env)? };
+                if record.matches_desc(&desc) { &record } else { &record.convert_to(&desc, env)? };
             let mut members = Vec::with_capacity(desc.len());
             for (attr, field) in desc.attrs.iter().zip(&record.fields) {
                 if !attr.dropped {
@@ -294,26 +294,32 @@ fn jsonb_array(
     Jsonb::array(items)
 }
 
-fn json(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
+fn json_from_arg(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
     let mut out = String::with_capacity(256);
-    write_json(arg(args, 0)?, ctx.arg_type(0).map_err(|_| undetermined())?, ctx.env, lines, &mut out)?;
+    write_json(
+        arg(args, 0)?,
+        ctx.arg_type(0).map_err(|_| undetermined_type_error())?,
+        ctx.env,
+        lines,
+        &mut out,
+    )?;
     Ok(Datum::text(out))
 }
 
-pub(super) fn undetermined() -> PgError {
+pub(super) fn undetermined_type_error() -> PgError {
     invalid("could not determine input data type")
 }
 
 pub(crate) fn to_json(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    json(ctx, args, false)
+    json_from_arg(ctx, args, false)
 }
 
 fn to_json_lines(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    json(ctx, args, arg(args, 1)?)
+    json_from_arg(ctx, args, arg(args, 1)?)
 }
 
 pub(super) fn to_jsonb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Jsonb> {
-    let type_oid = ctx.arg_type(0).map_err(|_| undetermined())?;
+    let type_oid = ctx.arg_type(0).map_err(|_| undetermined_type_error())?;
     make_jsonb(arg(args, 0)?, type_oid, ctx.env)
 }
 
@@ -321,7 +327,7 @@ fn to_jsonb_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     to_jsonb(ctx, args).map(Jsonb::into_datum)
 }
 
-fn even(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
+fn check_even_count(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
     if values.len().is_multiple_of(2) {
         return Ok(());
     }
@@ -342,12 +348,12 @@ pub(crate) fn null_key(member: usize, is_jsonb: bool) -> PgError {
 }
 
 fn build_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
-    even(&values, "json_build_object")?;
-    object_of(ctx, &values)
+    let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
+    check_even_count(&values, "json_build_object")?;
+    object_from_values(ctx, &values)
 }
 
-pub(crate) fn object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
+pub(crate) fn object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = String::from("{");
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if at > 0 {
@@ -365,11 +371,11 @@ pub(crate) fn object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgRes
 }
 
 fn build_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
-    array_of(ctx, &values)
+    let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
+    array_from_values(ctx, &values)
 }
 
-pub(crate) fn array_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
+pub(crate) fn array_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = String::from("[");
     for (at, (value, type_oid)) in values.iter().enumerate() {
         if at > 0 {
@@ -383,12 +389,12 @@ pub(crate) fn array_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResu
 
 fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
-    let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
-    even(&values, "jsonb_build_object")?;
-    jsonb_object_of(ctx, &values)
+    let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
+    check_even_count(&values, "jsonb_build_object")?;
+    jsonb_object_from_values(ctx, &values)
 }
 
-pub(crate) fn jsonb_object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
+pub(crate) fn jsonb_object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut members = Vec::with_capacity(values.len() / 2);
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if pair[0].0.is_null() {
@@ -402,11 +408,11 @@ pub(crate) fn jsonb_object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) ->
 
 fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
-    let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
-    jsonb_array_of(ctx, &values)
+    let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
+    jsonb_array_from_values(ctx, &values)
 }
 
-pub(crate) fn jsonb_array_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
+pub(crate) fn jsonb_array_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let items = values.iter().map(|(value, type_oid)| make_jsonb(value, *type_oid, ctx.env));
     Jsonb::array(items.collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
@@ -429,7 +435,7 @@ fn empty_jsonb_object() -> Jsonb {
 
 type Pairs<'a> = Vec<(&'a str, Option<&'a str>)>;
 
-fn subscripts(message: &str) -> PgError {
+fn subscript_error(message: &str) -> PgError {
     PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
@@ -442,24 +448,24 @@ fn pair<'a>(key: &'a Datum, value: &'a Datum) -> PgResult<(&'a str, Option<&'a s
 }
 
 /// Returns the key-value pairs of an array that either alternates keys and values or has two columns.
-fn alternating(array: &ArrayValue) -> PgResult<Pairs<'_>> {
+fn pairs_from_array(array: &ArrayValue) -> PgResult<Pairs<'_>> {
     match &array.dims[..] {
         [] => {}
-        [dim] if dim.len % 2 != 0 => return Err(subscripts("array must have even number of elements")),
+        [dim] if dim.len % 2 != 0 => return Err(subscript_error("array must have even number of elements")),
         [_] => {}
-        [_, dim] if dim.len != 2 => return Err(subscripts("array must have two columns")),
+        [_, dim] if dim.len != 2 => return Err(subscript_error("array must have two columns")),
         [_, _] => {}
-        _ => return Err(subscripts("wrong number of array subscripts")),
+        _ => return Err(subscript_error("wrong number of array subscripts")),
     }
     array.elems.chunks_exact(2).map(|both| pair(&both[0], &both[1])).collect()
 }
 
-fn zipped<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<Pairs<'a>> {
+fn pairs_from_two_arrays<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<Pairs<'a>> {
     if keys.ndim() > 1 || keys.ndim() != values.ndim() {
-        return Err(subscripts("wrong number of array subscripts"));
+        return Err(subscript_error("wrong number of array subscripts"));
     }
     if keys.elems.len() != values.elems.len() {
-        return Err(subscripts("mismatched array dimensions"));
+        return Err(subscript_error("mismatched array dimensions"));
     }
     keys.elems.iter().zip(&values.elems).map(|(key, value)| pair(key, value)).collect()
 }
@@ -470,7 +476,7 @@ fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
         if at > 0 {
             out.push_str(", ");
         }
-        crate::limits::check_growing(out.len())?;
+        crate::limits::check_growing_string(out.len())?;
         write_long_string(key, &mut out)?;
         out.push_str(" : ");
         match value {
@@ -485,26 +491,26 @@ fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
 fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
     // Reserve memory per member: the array elements may share one string, but each member gets its own copy.
     let member = |(key, value): (&str, Option<&str>)| {
-        crate::limits::claim_copy(key.len() + value.map_or(0, str::len))?;
+        crate::limits::reserve_for_datum(key.len() + value.map_or(0, str::len))?;
         Ok((key.into(), value.map_or(Ok(Jsonb::Null), Jsonb::string)?))
     };
     Jsonb::object(pairs.into_iter().map(member).collect::<PgResult<_>>()?)
 }
 
 fn json_object(array: &ArrayValue) -> PgResult<String> {
-    alternating(array).and_then(object_text)
+    pairs_from_array(array).and_then(object_text)
 }
 
 fn json_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<String> {
-    zipped(keys, values).and_then(object_text)
+    pairs_from_two_arrays(keys, values).and_then(object_text)
 }
 
 fn jsonb_object(array: &ArrayValue) -> PgResult<Jsonb> {
-    object_jsonb(alternating(array)?)
+    object_jsonb(pairs_from_array(array)?)
 }
 
 fn jsonb_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Jsonb> {
-    object_jsonb(zipped(keys, values)?)
+    object_jsonb(pairs_from_two_arrays(keys, values)?)
 }
 
 builtins! {

@@ -6,7 +6,7 @@
 use crate::JsonbValue;
 use crate::args::{arg, builtins};
 use crate::json::parse::{Escapes, Node, NodeKind, parse};
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::{ArrayValue, Attribute, CallContext, Datum, Jsonb, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
@@ -65,34 +65,34 @@ impl Node {
     }
 }
 
-fn decoded(text: &str) -> PgResult<Node> {
+fn parse_decoded(text: &str) -> PgResult<Node> {
     parse(text, Escapes::Decode)
 }
 
 fn json_field(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(decoded(text)?.member(key).map(|node| node.slice(text).to_owned()))
+    Ok(parse_decoded(text)?.member(key).map(|node| node.slice(text).to_owned()))
 }
 
 fn json_field_text(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(decoded(text)?.member(key).and_then(|node| node.as_text(text)))
+    Ok(parse_decoded(text)?.member(key).and_then(|node| node.as_text(text)))
 }
 
 fn json_element(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(decoded(text)?.element(index.into()).map(|node| node.slice(text).to_owned()))
+    Ok(parse_decoded(text)?.element(index.into()).map(|node| node.slice(text).to_owned()))
 }
 
 fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(decoded(text)?.element(index.into()).and_then(|node| node.as_text(text)))
+    Ok(parse_decoded(text)?.element(index.into()).and_then(|node| node.as_text(text)))
 }
 
 fn json_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path(steps)? else { return Ok(None) };
-    Ok(decoded(text)?.at_path(&steps).map(|node| node.slice(text).to_owned()))
+    Ok(parse_decoded(text)?.at_path(&steps).map(|node| node.slice(text).to_owned()))
 }
 
 fn json_path_text(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path(steps)? else { return Ok(None) };
-    Ok(decoded(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
+    Ok(parse_decoded(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
 }
 
 fn jsonb_field(value: &JsonbValue, key: &str) -> Option<Jsonb> {
@@ -132,15 +132,15 @@ impl Jsonb {
 }
 
 fn jsonb_path(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<Jsonb>> {
-    Ok(path(steps)?.and_then(|steps| value.part(&steps).map(Cow::into_owned)))
+    Ok(path(steps)?.and_then(|steps| value.at_path(&steps).map(Cow::into_owned)))
 }
 
 fn jsonb_path_text(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<String>> {
-    Ok(path(steps)?.and_then(|steps| value.part(&steps)?.as_text()))
+    Ok(path(steps)?.and_then(|steps| value.at_path(&steps)?.as_text()))
 }
 
 fn json_array_length(text: &str) -> PgResult<i32> {
-    match parse(text, Escapes::Keep)?.kind {
+    match parse(text, Escapes::ValidateOnly)?.kind {
         NodeKind::Array(items) => Ok(items.len() as i32),
         NodeKind::Object(_) => Err(invalid("cannot get array length of a non-array")),
         _ => Err(invalid("cannot get array length of a scalar")),
@@ -156,7 +156,7 @@ fn jsonb_array_length(value: &Jsonb) -> PgResult<i32> {
 }
 
 fn json_typeof(text: &str) -> PgResult<&'static str> {
-    Ok(match parse(text, Escapes::Keep)?.kind {
+    Ok(match parse(text, Escapes::ValidateOnly)?.kind {
         NodeKind::Null => "null",
         NodeKind::Bool(_) => "boolean",
         NodeKind::Number => "number",
@@ -198,12 +198,12 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
         }
     }
     let (text, mut out) = (args[0].as_str()?, String::new());
-    write(&decoded(text)?, text, matches!(args, [_, Datum::Bool(true)]), &mut out);
+    write(&parse_decoded(text)?, text, matches!(args, [_, Datum::Bool(true)]), &mut out);
     Ok(Datum::text(out))
 }
 
 /// Builds the `(key, value)` rows of `json_each` and related functions.
-fn pairs(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult<Rows> {
+fn key_value_rows(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult<Rows> {
     let desc = TupleDesc::new(vec![Attribute::new("key", types::TEXT), Attribute::new("value", value_type)]);
     rows(members.map(|fields| {
         Datum::Record(
@@ -215,7 +215,7 @@ fn pairs(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult
 fn rows(values: impl Iterator<Item = Datum>) -> PgResult<Rows> {
     let mut all = Vec::new();
     for value in values {
-        crate::memory::keep_value(&mut all, value)?;
+        crate::memory::push_value_checked(&mut all, value)?;
     }
     Ok(Box::new(all.into_iter().map(Ok)))
 }
@@ -225,7 +225,7 @@ fn text_datum(text: Option<String>) -> Datum {
 }
 
 fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
-    match decoded(text)?.kind {
+    match parse_decoded(text)?.kind {
         NodeKind::Object(members) => Ok(members),
         NodeKind::Array(_) => Err(invalid("cannot deconstruct an array as an object")),
         _ => Err(invalid("cannot deconstruct a scalar")),
@@ -235,13 +235,13 @@ fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
 fn json_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let members = json_members(text)?.into_iter();
-    pairs(members.map(|(key, node)| [Datum::text(key), Datum::text(node.slice(text))]), types::JSON)
+    key_value_rows(members.map(|(key, node)| [Datum::text(key), Datum::text(node.slice(text))]), types::JSON)
 }
 
 fn json_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let members = json_members(text)?.into_iter();
-    pairs(members.map(|(key, node)| [Datum::text(key), text_datum(node.as_text(text))]), types::TEXT)
+    key_value_rows(members.map(|(key, node)| [Datum::text(key), text_datum(node.as_text(text))]), types::TEXT)
 }
 
 fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<str>, Jsonb)]> {
@@ -253,16 +253,22 @@ fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<st
 
 fn jsonb_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let members = jsonb_members(args, "jsonb_each")?.iter();
-    pairs(members.map(|(key, value)| [Datum::text(&**key), value.clone().into_datum()]), types::JSONB)
+    key_value_rows(
+        members.map(|(key, value)| [Datum::text(&**key), value.clone().into_datum()]),
+        types::JSONB,
+    )
 }
 
 fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let members = jsonb_members(args, "jsonb_each_text")?.iter();
-    pairs(members.map(|(key, value)| [Datum::text(&**key), text_datum(value.as_text())]), types::TEXT)
+    key_value_rows(
+        members.map(|(key, value)| [Datum::text(&**key), text_datum(value.as_text())]),
+        types::TEXT,
+    )
 }
 
 fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    match decoded(arg(args, 0)?)?.kind {
+    match parse_decoded(arg(args, 0)?)?.kind {
         NodeKind::Object(members) => rows(members.into_iter().map(|(key, _)| Datum::text(key))),
         NodeKind::Array(_) => Err(invalid("cannot call json_object_keys on an array")),
         _ => Err(invalid("cannot call json_object_keys on a scalar")),
@@ -278,7 +284,7 @@ fn jsonb_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn json_items(text: &str, function: &str) -> PgResult<Vec<Node>> {
-    match decoded(text)?.kind {
+    match parse_decoded(text)?.kind {
         NodeKind::Array(items) => Ok(items),
         NodeKind::Object(_) => Err(invalid(format!("cannot call {function} on a non-array"))),
         _ => Err(invalid(format!("cannot call {function} on a scalar"))),
@@ -333,7 +339,7 @@ builtins! {
     "json_strip_nulls" = json_strip_nulls;
 }
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("json_each", json_each),
     ("json_each_text", json_each_text),
     ("jsonb_each", jsonb_each),

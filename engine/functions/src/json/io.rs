@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult};
 
 /// I/O functions of `json`, which stores its input text unchanged after validating it.
 pub(crate) static JSON_IO: TypeIo = TypeIo {
-    input: |text, _, env| json_input(text).map_err(|error| with_setting(error, env)),
+    input: |text, _, env| json_input(text).map_err(|error| with_stack_depth_hint(error, env)),
     output: |datum, _, out| {
         out.extend_from_slice(datum.as_str()?.as_bytes());
         Ok(())
@@ -21,7 +21,7 @@ pub(crate) static JSON_IO: TypeIo = TypeIo {
 };
 
 /// Rewrites a nesting depth error to show the session's `max_stack_depth`, which the parser does not have access to.
-fn with_setting(error: PgError, env: &dyn Env) -> PgError {
+fn with_stack_depth_hint(error: PgError, env: &dyn Env) -> PgError {
     match env.real_parameter("max_stack_depth") {
         Ok(limit_kb) if error.code() == redoubt_error::code::STATEMENT_TOO_COMPLEX => {
             json::parse::too_deep_for(limit_kb as i64)
@@ -31,14 +31,14 @@ fn with_setting(error: PgError, env: &dyn Env) -> PgError {
 }
 
 fn json_input(text: &str) -> PgResult<Datum> {
-    parse(text, Escapes::Keep)?;
+    parse(text, Escapes::ValidateOnly)?;
     Ok(Datum::text(text))
 }
 
 /// `jsonb`.
 pub(crate) static JSONB_IO: TypeIo = TypeIo {
     input: |text, _, env| {
-        Jsonb::from_text(text).map(Jsonb::into_datum).map_err(|error| with_setting(error, env))
+        Jsonb::from_text(text).map(Jsonb::into_datum).map_err(|error| with_stack_depth_hint(error, env))
     },
     output,
     recv,

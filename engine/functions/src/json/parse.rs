@@ -39,7 +39,7 @@ pub(crate) enum Escapes {
     /// The tree's strings contain the decoded text.
     Decode,
     /// Escapes are only checked for syntax, and the tree's strings are left empty.
-    Keep,
+    ValidateOnly,
 }
 
 /// Parses a whole text.
@@ -191,7 +191,7 @@ impl<'a> Parser<'a> {
             items.push(self.value(depth + 1)?);
             while self.token == Token::Comma {
                 self.advance()?;
-                crate::memory::claim_growth(&items, items.capacity(), 1)?;
+                crate::memory::reserve_for_growth(&items, items.capacity(), 1)?;
                 items.push(self.value(depth + 1)?);
             }
         }
@@ -213,7 +213,7 @@ impl<'a> Parser<'a> {
                 while self.token == Token::Comma {
                     self.advance()?;
                     if members.len() == members.capacity() {
-                        crate::memory::claim(size_of_val(members.as_slice()))?;
+                        crate::memory::check_allocation(size_of_val(members.as_slice()))?;
                     }
                     members.push(self.member(depth)?);
                 }
@@ -316,7 +316,7 @@ impl<'a> Parser<'a> {
                 }
                 b'\\' => at = self.escape(at + 1, &mut decoded, &mut high)?,
                 _ => {
-                    let len = super::text::plain_bytes(&bytes[at..]);
+                    let len = super::text::unescaped_prefix_len(&bytes[at..]);
                     self.no_pending_surrogate(high, at)?;
                     if self.escapes == Escapes::Decode {
                         decoded.push_str(&self.text[at..at + len]);
@@ -380,7 +380,7 @@ impl<'a> Parser<'a> {
             unit = unit * 16 + digit;
         }
         let next = at + 5;
-        if self.escapes == Escapes::Keep {
+        if self.escapes == Escapes::ValidateOnly {
             return Ok(next);
         }
         self.end = next;
@@ -398,7 +398,7 @@ impl<'a> Parser<'a> {
             (0, None) => {
                 let error =
                     PgError::new(code::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence");
-                return Err(self.locate(error.detail("\\u0000 cannot be converted to text.")));
+                return Err(self.add_error_context(error.detail("\\u0000 cannot be converted to text.")));
             }
             (unit, None) => unit,
         };
@@ -437,11 +437,11 @@ impl<'a> Parser<'a> {
     #[cold]
     fn fail(&self, detail: impl Into<String>) -> PgError {
         let message = "invalid input syntax for type json";
-        self.locate(PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail))
+        self.add_error_context(PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail))
     }
 
     /// Adds the error's context: the current line up to the error position, limited to about 50 bytes.
-    fn locate(&self, error: PgError) -> PgError {
+    fn add_error_context(&self, error: PgError) -> PgError {
         let mut from = self.line_start;
         while self.end - from >= 50 {
             from += char_len(self.text.as_bytes()[from]);
@@ -472,7 +472,7 @@ fn char_len(first: u8) -> usize {
 mod tests {
     use super::*;
 
-    fn fault(text: &str, escapes: Escapes) -> String {
+    fn error_text(text: &str, escapes: Escapes) -> String {
         match parse(text, escapes) {
             Ok(_) => "ok".to_owned(),
             Err(error) => {
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_postgresqls() {
+    fn errors_match_postgres() {
         for (text, expected) in [
             ("", "The input string ended unexpectedly. | JSON data, line 1: "),
             ("nul", "Token \"nul\" is invalid. | JSON data, line 1: nul"),
@@ -504,19 +504,19 @@ mod tests {
                 "Token \"tru\" is invalid. | JSON data, line 3:   \"x\": tru...",
             ),
         ] {
-            assert_eq!(fault(text, Escapes::Keep), expected, "{text}");
+            assert_eq!(error_text(text, Escapes::ValidateOnly), expected, "{text}");
         }
     }
 
     #[test]
     fn strings_are_decoded_only_on_demand() {
-        assert_eq!(fault("\"\\u0000\"", Escapes::Keep), "ok");
+        assert_eq!(error_text("\"\\u0000\"", Escapes::ValidateOnly), "ok");
         assert_eq!(
-            fault("\"\\u0000\"", Escapes::Decode),
+            error_text("\"\\u0000\"", Escapes::Decode),
             "\\u0000 cannot be converted to text. | JSON data, line 1: \"\\u0000..."
         );
-        assert_eq!(fault("\"\\ud83d\"", Escapes::Keep), "ok");
-        assert!(fault("\"\\ud83d\"", Escapes::Decode).starts_with("Unicode low surrogate must"));
+        assert_eq!(error_text("\"\\ud83d\"", Escapes::ValidateOnly), "ok");
+        assert!(error_text("\"\\ud83d\"", Escapes::Decode).starts_with("Unicode low surrogate must"));
         let node = parse("\"\\ud83d\\ude04\\n\"", Escapes::Decode).unwrap();
         assert!(matches!(node.kind, NodeKind::String(text) if text == "\u{1F604}\n"));
     }
@@ -524,7 +524,7 @@ mod tests {
     #[test]
     fn depth_is_limited() {
         let deep = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-        assert!(parse(&deep(MAX_DEPTH), Escapes::Keep).is_ok());
-        assert_eq!(parse(&deep(10_000), Escapes::Keep).unwrap_err().code().as_str(), "54001");
+        assert!(parse(&deep(MAX_DEPTH), Escapes::ValidateOnly).is_ok());
+        assert_eq!(parse(&deep(10_000), Escapes::ValidateOnly).unwrap_err().code().as_str(), "54001");
     }
 }

@@ -4,7 +4,7 @@ use crate::args::arg;
 use crate::composite::Dimension;
 use crate::json::parse::{Escapes, Node, NodeKind, parse};
 use crate::json::text::write_string;
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::{ArrayValue, CallContext, Datum, Env, Jsonb, Oid, RecordValue, ScalarFn, TupleDesc, io, types};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -100,7 +100,12 @@ struct Column<'a> {
 }
 
 /// Builds one column or element. A `source` of `None` means a missing key, which is treated like null.
-fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &dyn Env) -> PgResult<Datum> {
+fn populate_field(
+    source: Option<Source<'_>>,
+    column: Column<'_>,
+    base_value: &Datum,
+    env: &dyn Env,
+) -> PgResult<Datum> {
     let Some(info) = env.type_info(column.type_oid)? else {
         return Err(PgError::internal(format!("cache lookup failed for type {}", column.type_oid)));
     };
@@ -110,7 +115,7 @@ fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &d
         let value = match source {
             Some(source) => {
                 let base = Column { type_oid: info.basetype, typmod: info.typmod, name: column.name };
-                field(Some(source), base, former, env)?
+                populate_field(Some(source), base, base_value, env)?
             }
             None => Datum::Null,
         };
@@ -127,38 +132,38 @@ fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &d
     }
     if is_composite(column.type_oid, info.typtype) {
         let desc = env.composite_desc(column.type_oid)?;
-        let former = match former {
+        let former = match base_value {
             Datum::Record(record) => Some(&**record),
             _ => None,
         };
-        return record(source, column.type_oid, &desc, former, env);
+        return populate_row(source, column.type_oid, &desc, former, env);
     }
-    array(source, Column { type_oid: info.elem, ..column }, env)
+    populate_array(source, Column { type_oid: info.elem, ..column }, env)
 }
 
 /// Converts a whole document to a value of a non-domain type. Unlike for a field, a string keeps its quotes.
-pub(crate) fn converted(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
+pub(crate) fn convert_document(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
     match env.type_info(type_oid)? {
         _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
         Some(info) if info.typtype == 'c' => {
-            record(Source::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
+            populate_row(Source::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
         }
         Some(info) if info.is_array() && info.category == 'A' => {
-            array(Source::Jsonb(value), Column { type_oid: info.elem, typmod, name: None }, env)
+            populate_array(Source::Jsonb(value), Column { type_oid: info.elem, typmod, name: None }, env)
         }
         _ => io::input(type_oid, typmod, &value.to_text(), env),
     }
 }
 
-fn array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgResult<Datum> {
-    let mut array = ArrayMaker { element, env, dims: Vec::new(), counts: Vec::new(), elems: Vec::new() };
-    array.level(source, 1)?;
+fn populate_array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgResult<Datum> {
+    let mut array = ArrayPopulator { element, env, dims: Vec::new(), counts: Vec::new(), elems: Vec::new() };
+    array.read_level(source, 1)?;
     array.finish()
 }
 
 /// Collects the elements of nested JSON arrays. The nesting depth of the first element determines the number of
 /// dimensions.
-struct ArrayMaker<'a> {
+struct ArrayPopulator<'a> {
     element: Column<'a>,
     env: &'a dyn Env,
     /// The length of each dimension, once known. Empty until the number of dimensions is known.
@@ -168,7 +173,7 @@ struct ArrayMaker<'a> {
     elems: Vec<Datum>,
 }
 
-impl ArrayMaker<'_> {
+impl ArrayPopulator<'_> {
     fn expected_array(&self, level: usize) -> PgError {
         let error = PgError::new(code::INVALID_TEXT_REPRESENTATION, "expected JSON array");
         let place: String = self.counts.iter().take(level).map(|count| format!("[{count}]")).collect();
@@ -181,7 +186,7 @@ impl ArrayMaker<'_> {
     }
 
     /// Reads the array at a one-based nesting level.
-    fn level(&mut self, source: Source<'_>, level: usize) -> PgResult<()> {
+    fn read_level(&mut self, source: Source<'_>, level: usize) -> PgResult<()> {
         let Shape::Array(items) = source.shape() else { return Err(self.expected_array(level - 1)) };
         let is_innermost = !items.first().is_some_and(|item| matches!(item.shape(), Shape::Array(_)));
         if self.dims.is_empty() && is_innermost {
@@ -191,11 +196,11 @@ impl ArrayMaker<'_> {
         for item in items {
             if !self.dims.is_empty() && level >= self.dims.len() {
                 let column = Column { name: None, ..self.element };
-                let value = field(Some(item), column, &Datum::Null, self.env)?;
+                let value = populate_field(Some(item), column, &Datum::Null, self.env)?;
                 self.elems.push(value);
                 self.counts[level - 1] += 1;
             } else {
-                self.level(item, level + 1)?;
+                self.read_level(item, level + 1)?;
                 self.close(level)?;
             }
         }
@@ -226,11 +231,11 @@ impl ArrayMaker<'_> {
 }
 
 /// Builds a row from a JSON object. Columns without a matching key keep their value from `base_row`.
-fn record(
+fn populate_row(
     source: Source<'_>,
     type_oid: Oid,
     desc: &TupleDesc,
-    former: Option<&RecordValue>,
+    base_row: Option<&RecordValue>,
     env: &dyn Env,
 ) -> PgResult<Datum> {
     match source.shape() {
@@ -238,7 +243,7 @@ fn record(
         Shape::Array(_) => return Err(invalid("cannot call populate_composite on an array")),
         _ => return Err(invalid("cannot call populate_composite on a scalar")),
     }
-    let former = former.map(|former| former.converted(desc, env)).transpose()?;
+    let former = base_row.map(|former| former.convert_to(desc, env)).transpose()?;
     let mut fields = Vec::with_capacity(desc.len());
     for (at, attr) in desc.attrs.iter().enumerate() {
         let before = former.as_ref().and_then(|former| former.fields.get(at)).cloned().unwrap_or(Datum::Null);
@@ -249,7 +254,7 @@ fn record(
             fields.push(before);
         } else {
             let column = Column { type_oid: attr.type_oid, typmod: attr.typmod, name: Some(&attr.name) };
-            fields.push(field(found, column, &before, env)?);
+            fields.push(populate_field(found, column, &before, env)?);
         }
     }
     let value = RecordValue { type_oid, desc: desc.clone(), fields: fields.into() };
@@ -264,7 +269,7 @@ struct RowType {
     domain: Option<Oid>,
 }
 
-fn from_query(ctx: &CallContext<'_>, function: &str) -> PgResult<RowType> {
+fn row_type_from_query(ctx: &CallContext<'_>, function: &str) -> PgResult<RowType> {
     match ctx.result_desc {
         Some(desc) => Ok(RowType { oid: types::RECORD, desc: desc.clone(), domain: None }),
         None => Err(PgError::new(
@@ -305,7 +310,7 @@ fn check_expected(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult<()> {
 }
 
 /// Returns the row type of `json_populate_record(set)`, which is the type of its first argument.
-fn from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str) -> PgResult<RowType> {
+fn row_type_from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str) -> PgResult<RowType> {
     let mut oid = ctx.arg_type(0)?;
     let mut domain = None;
     while let Some(info) = ctx.env.type_info(oid)?.filter(|info| info.typtype == 'd') {
@@ -318,7 +323,7 @@ fn from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str) -> PgRes
                 check_expected(&record.desc, ctx)?;
                 Ok(RowType { oid: record.type_oid, desc: record.desc.clone(), domain })
             }
-            _ => from_query(ctx, function),
+            _ => row_type_from_query(ctx, function),
         };
     }
     if ctx.env.type_info(oid)?.is_none_or(|info| info.typtype != 'c') {
@@ -334,7 +339,7 @@ impl RowType {
             Datum::Record(record) => Some(&**record),
             _ => None,
         };
-        let value = record(source, self.oid, &self.desc, former, env)?;
+        let value = populate_row(source, self.oid, &self.desc, former, env)?;
         if let Some(domain) = self.domain {
             env.check_domain(domain, &value)?;
         }
@@ -353,7 +358,7 @@ fn with_source<T>(datum: &Datum, body: impl FnOnce(Source<'_>) -> PgResult<T>) -
 
 fn populate_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Datum> {
     let (former, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
-    let row = from_argument(ctx, former, function)?;
+    let row = row_type_from_argument(ctx, former, function)?;
     if value.is_null() {
         return Ok(former.clone());
     }
@@ -361,7 +366,7 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgR
 }
 
 fn to_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Datum> {
-    let row = from_query(ctx, function)?;
+    let row = row_type_from_query(ctx, function)?;
     with_source(arg(args, 0)?, |source| row.make(source, &Datum::Null, ctx.env))
 }
 
@@ -395,7 +400,7 @@ fn record_set(
 
 fn populate_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
     let (former, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
-    let row = from_argument(ctx, former, function)?;
+    let row = row_type_from_argument(ctx, former, function)?;
     if value.is_null() {
         return Ok(Box::new(std::iter::empty()));
     }
@@ -403,7 +408,7 @@ fn populate_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResu
 }
 
 fn to_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
-    let row = from_query(ctx, function)?;
+    let row = row_type_from_query(ctx, function)?;
     record_set(ctx, &row, &Datum::Null, arg(args, 0)?, function)
 }
 
@@ -419,7 +424,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
     ("jsonb_to_record", |ctx, args| to_record(ctx, args, "jsonb_to_record")),
 ];
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("json_populate_recordset", |ctx, args| populate_set(ctx, args, "json_populate_recordset")),
     ("jsonb_populate_recordset", |ctx, args| populate_set(ctx, args, "jsonb_populate_recordset")),
     ("json_to_recordset", |ctx, args| to_set(ctx, args, "json_to_recordset")),

@@ -14,7 +14,7 @@ pub(crate) fn write_string(text: &str, out: &mut String) {
 #[inline(always)]
 pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    if plain_bytes(text) == text.len() {
+    if unescaped_prefix_len(text) == text.len() {
         out.extend_from_slice(text);
     } else {
         write_escaped(text, out);
@@ -24,7 +24,7 @@ pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
 
 /// Returns the number of leading bytes that need no escaping in a string literal.
 #[inline]
-pub(super) fn plain_bytes(text: &[u8]) -> usize {
+pub(super) fn unescaped_prefix_len(text: &[u8]) -> usize {
     static IS_ESCAPED: [bool; 256] = {
         let (mut table, mut at) = ([false; 256], 0);
         while at < 256 {
@@ -43,7 +43,7 @@ fn write_escaped(text: &[u8], out: &mut Vec<u8>) {
 
 fn escape(mut text: &str, mut write: impl FnMut(&str)) {
     loop {
-        let (plain, rest) = text.split_at(plain_bytes(text.as_bytes()));
+        let (plain, rest) = text.split_at(unescaped_prefix_len(text.as_bytes()));
         write(plain);
         match rest.bytes().next() {
             None => return,

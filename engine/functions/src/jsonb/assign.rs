@@ -35,19 +35,21 @@ fn set(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jso
             let mut members = members.clone();
             match members.binary_search_by(|(key, _)| key_order(key, step)) {
                 Ok(at) => members[at].1 = set(&members[at].1, path, level + 1, new)?,
-                Err(at) => members.insert(at, (step.as_str().into(), made(&path[level + 1..], new)?)),
+                Err(at) => {
+                    members.insert(at, (step.as_str().into(), build_missing_path(&path[level + 1..], new)?))
+                }
             }
             Jsonb::object(members)
         }
         Jsonb::Array(items) => {
-            let at = element(step, level, items.len())?;
+            let at = element_index(step, level, items.len())?;
             let mut items = items.clone();
             if at < items.len() {
                 items[at] = set(&items[at], path, level + 1, new)?;
             } else {
-                check_filled(at)?;
+                check_padding(at)?;
                 items.resize(at, Jsonb::Null);
-                items.push(made(&path[level + 1..], new)?);
+                items.push(build_missing_path(&path[level + 1..], new)?);
             }
             Jsonb::array(items)
         }
@@ -58,18 +60,19 @@ fn set(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jso
 
 /// The maximum number of elements that one assignment pads with nulls. It matches PostgreSQL's memory limit for an
 /// array under construction.
-const MAX_FILLED: usize = 1 << 25;
+const MAX_PADDED_ELEMENTS: usize = 1 << 25;
 
-fn check_filled(elements: usize) -> PgResult<()> {
-    if elements <= MAX_FILLED {
+fn check_padding(elements: usize) -> PgResult<()> {
+    if elements <= MAX_PADDED_ELEMENTS {
         return Ok(());
     }
-    let message = format!("number of jsonb array elements exceeds the maximum allowed ({MAX_FILLED})");
+    let message =
+        format!("number of jsonb array elements exceeds the maximum allowed ({MAX_PADDED_ELEMENTS})");
     Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
 /// Returns the array index that a path step refers to. Negative indexes count from the end.
-fn element(step: &str, level: usize, len: usize) -> PgResult<usize> {
+fn element_index(step: &str, level: usize, len: usize) -> PgResult<usize> {
     let position = level + 1;
     let index = path_index(step).ok_or_else(|| {
         let message = format!("path element at position {position} is not an integer: \"{step}\"");
@@ -83,11 +86,11 @@ fn element(step: &str, level: usize, len: usize) -> PgResult<usize> {
 }
 
 /// Wraps `new` in the containers that the remaining path steps require.
-fn made(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
+fn build_missing_path(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
     path.iter().rev().try_fold(new, |inner, step| match path_index(step) {
         Some(index) => {
             let before = usize::try_from(index).unwrap_or(0);
-            check_filled(before)?;
+            check_padding(before)?;
             crate::limits::check_jsonb(inner.memory_bytes() + before * size_of::<Jsonb>())?;
             let mut items = vec![Jsonb::Null; before];
             items.push(inner);
@@ -110,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_made() {
+    fn missing_containers_are_created() {
         let check = |old: Option<&str>, path: &[&str], expect: Result<&str, &str>| {
             let path: Vec<String> = path.iter().map(|step| (*step).to_string()).collect();
             let index = path_index(&path[0]).is_some();

@@ -1,14 +1,14 @@
 //! Operators over `jsonb`: comparison, containment, existence, concatenation, and casts to plain types.
 
 use crate::args::{FromDatum, arg, builtins};
-use crate::hash::Width;
+use crate::hash::HashWidth;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbValue, json};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
 fn order(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<Ordering> {
-    Ok(a.compare_under(b, crate::collation::for_jsonb(ctx.env)?))
+    Ok(a.compare_collated(b, crate::collation::for_jsonb(ctx.env)?))
 }
 
 fn cmp(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<i32> {
@@ -40,11 +40,11 @@ fn ge(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
 }
 
 fn hash(value: &Jsonb) -> i32 {
-    value.hash(Width::Short) as i32
+    value.hash(HashWidth::Short) as i32
 }
 
 fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
-    value.hash(Width::Long(seed as u64)) as i64
+    value.hash(HashWidth::Long(seed as u64)) as i64
 }
 
 /// Whether `whole` contains `part` (the `@>` operator). An array also contains a scalar that is one of its elements.
@@ -115,7 +115,7 @@ fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
 }
 
 fn pretty(value: &Jsonb) -> PgResult<String> {
-    crate::limits::claim_string(json::text::indentation_bytes(value, 0))?;
+    crate::limits::reserve_for_string(json::text::indentation_bytes(value, 0))?;
     let mut out = Vec::new();
     json::text::write_pretty(value, &mut out);
     Ok(String::from_utf8(out).expect("JSON is made of text"))
@@ -184,30 +184,30 @@ fn to_numeric(value: &Jsonb) -> PgResult<Option<Numeric>> {
 }
 
 /// Converts the number as a cast from `numeric` does.
-fn through(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn cast_via_numeric(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(number) = number(FromDatum::from_datum(arg(args, 0)?)?, target)? else { return Ok(Datum::Null) };
     let cast = crate::builtin(cast).ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
     cast(ctx, &[Datum::numeric(number)])
 }
 
 fn to_int2(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    through("numeric_int2", "smallint", ctx, args)
+    cast_via_numeric("numeric_int2", "smallint", ctx, args)
 }
 
 fn to_int4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    through("numeric_int4", "integer", ctx, args)
+    cast_via_numeric("numeric_int4", "integer", ctx, args)
 }
 
 fn to_int8(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    through("numeric_int8", "bigint", ctx, args)
+    cast_via_numeric("numeric_int8", "bigint", ctx, args)
 }
 
 fn to_float4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    through("numeric_float4", "real", ctx, args)
+    cast_via_numeric("numeric_float4", "real", ctx, args)
 }
 
 fn to_float8(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    through("numeric_float8", "double precision", ctx, args)
+    cast_via_numeric("numeric_float8", "double precision", ctx, args)
 }
 
 builtins! {

@@ -16,7 +16,7 @@ fn delete_scalar() -> PgError {
 
 /// Keeps the object members whose key, or the array elements whose string value, satisfies `keep`. Elements that are
 /// not strings are always kept.
-fn filtered(value: &Jsonb, keep: impl Fn(&str) -> bool) -> PgResult<Jsonb> {
+fn retain_keys(value: &Jsonb, keep: impl Fn(&str) -> bool) -> PgResult<Jsonb> {
     match value {
         Jsonb::Object(members) => {
             Ok(Jsonb::Object(members.iter().filter(|(key, _)| keep(key)).cloned().collect()))
@@ -30,17 +30,17 @@ fn filtered(value: &Jsonb, keep: impl Fn(&str) -> bool) -> PgResult<Jsonb> {
 }
 
 fn delete_key(value: &Jsonb, key: &str) -> PgResult<Jsonb> {
-    filtered(value, |name| name != key)
+    retain_keys(value, |name| name != key)
 }
 
 fn delete_keys(value: &Jsonb, keys: &ArrayValue) -> PgResult<Jsonb> {
-    one_dimension(keys)?;
+    check_one_dimension(keys)?;
     let mut names = Vec::from_iter(keys.elems.iter().filter_map(|key| match key {
         Datum::Text(key) => Some(&**key),
         _ => None,
     }));
     names.sort_unstable();
-    filtered(value, |name| names.binary_search(&name).is_err())
+    retain_keys(value, |name| names.binary_search(&name).is_err())
 }
 
 fn delete_index(value: &Jsonb, index: i32) -> PgResult<Jsonb> {
@@ -59,7 +59,7 @@ fn delete_index(value: &Jsonb, index: i32) -> PgResult<Jsonb> {
     Ok(Jsonb::Array(items))
 }
 
-fn one_dimension(path: &ArrayValue) -> PgResult<()> {
+fn check_one_dimension(path: &ArrayValue) -> PgResult<()> {
     if path.ndim() <= 1 {
         return Ok(());
     }
@@ -171,7 +171,7 @@ impl Edit<'_> {
 }
 
 fn steps(path: &ArrayValue) -> PgResult<Vec<Option<&str>>> {
-    one_dimension(path)?;
+    check_one_dimension(path)?;
     path.elems.iter().map(Option::<&str>::from_datum).collect()
 }
 

@@ -32,14 +32,14 @@ impl Deref for JsonbValue {
 
     fn deref(&self) -> &Jsonb {
         self.decoded
-            .get_or_init(|| self.root().and_then(Stored::decode).expect("the stored form was checked"))
+            .get_or_init(|| self.root().and_then(StoredEntry::decode).expect("the stored form was checked"))
     }
 }
 
 impl JsonbValue {
     /// Validates and copies the stored form. Returns `None` if the bytes are corrupted.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        Stored { kind: ENTRY_CONTAINER, bytes }.check(0)?;
+        StoredEntry { kind: ENTRY_CONTAINER, bytes }.check(0)?;
         Some(JsonbValue { stored: Some(bytes.into()), decoded: OnceLock::new() })
     }
 
@@ -49,10 +49,12 @@ impl JsonbValue {
     /// # Errors
     /// Fails if the memory limit does not allow it.
     #[inline]
-    pub fn claim_decoding(&self) -> PgResult<()> {
+    pub fn reserve_for_decoding(&self) -> PgResult<()> {
         const SHORT_BYTES: usize = 256 << 10;
         match self.root().filter(|root| root.bytes.len() > SHORT_BYTES) {
-            Some(root) => crate::memory::claim(root.bytes.len() + root.count_parts() * size_of::<Jsonb>()),
+            Some(root) => {
+                crate::memory::check_allocation(root.bytes.len() + root.count_parts() * size_of::<Jsonb>())
+            }
             None => Ok(()),
         }
     }
@@ -77,12 +79,12 @@ impl JsonbValue {
     }
 
     /// Returns the memory used by the value's original form, stored or computed.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub(crate) fn original_form_bytes(&self) -> usize {
         size_of::<Self>() + self.stored.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
     }
 
-    fn root(&self) -> Option<Stored<'_>> {
-        Some(Stored { kind: ENTRY_CONTAINER, bytes: self.stored.as_ref()? })
+    fn root(&self) -> Option<StoredEntry<'_>> {
+        Some(StoredEntry { kind: ENTRY_CONTAINER, bytes: self.stored.as_ref()? })
     }
 
     /// The member of an object.
@@ -110,7 +112,7 @@ impl JsonbValue {
     }
 
     /// Returns the value at a path of keys and indexes.
-    pub(crate) fn part(&self, path: &[&str]) -> Option<Cow<'_, Jsonb>> {
+    pub(crate) fn at_path(&self, path: &[&str]) -> Option<Cow<'_, Jsonb>> {
         match self.root() {
             Some(root) => path
                 .iter()
@@ -124,7 +126,7 @@ impl JsonbValue {
 
 /// A value or a key in the stored form.
 #[derive(Clone, Copy)]
-struct Stored<'a> {
+struct StoredEntry<'a> {
     kind: u32,
     bytes: &'a [u8],
 }
@@ -138,7 +140,7 @@ struct Container<'a> {
     data: &'a [u8],
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredEntry<'a> {
     #[inline]
     fn container(self) -> Option<Container<'a>> {
         let (header, rest) = self.bytes.split_first_chunk::<4>().filter(|_| self.kind == ENTRY_CONTAINER)?;
@@ -151,7 +153,7 @@ impl<'a> Stored<'a> {
 
     /// Returns the weight, sign, scale and digits of a number.
     #[inline]
-    fn fields(self) -> Option<(i16, u16, u16, &'a [u8])> {
+    fn numeric_fields(self) -> Option<(i16, u16, u16, &'a [u8])> {
         let (header, digits) = self.bytes.split_first_chunk::<8>()?;
         let field = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
         (digits.len() == 2 * usize::from(field(0)))
@@ -159,7 +161,7 @@ impl<'a> Stored<'a> {
     }
 
     fn number(self) -> Option<Numeric> {
-        let (weight, sign, scale, digits) = self.fields()?;
+        let (weight, sign, scale, digits) = self.numeric_fields()?;
         Numeric::from_fields(weight, sign, scale, digits).ok()
     }
 
@@ -169,7 +171,7 @@ impl<'a> Stored<'a> {
         let is_sound = match self.kind {
             ENTRY_STRING => self.bytes.is_ascii() || std::str::from_utf8(self.bytes).is_ok(),
             ENTRY_NUMBER => {
-                let (_, sign, scale, digits) = self.fields()?;
+                let (_, sign, scale, digits) = self.numeric_fields()?;
                 Numeric::malformed_field(sign, scale, digits).is_none()
             }
             ENTRY_FALSE | ENTRY_TRUE | ENTRY_NULL => true,
@@ -183,7 +185,7 @@ impl<'a> Stored<'a> {
         match self.kind {
             ENTRY_STRING => write_utf8(self.bytes, out),
             ENTRY_NUMBER => {
-                let (weight, sign, scale, digits) = self.fields()?;
+                let (weight, sign, scale, digits) = self.numeric_fields()?;
                 Numeric::write_fields(weight, sign, scale, digits, out);
             }
             ENTRY_FALSE => out.extend_from_slice(b"false"),
@@ -225,7 +227,8 @@ impl<'a> Stored<'a> {
 
     /// Counts this entry and all keys and values nested in it.
     fn count_parts(self) -> usize {
-        let below = |container: Container<'_>| container.parts(0).flatten().map(Stored::count_parts).sum();
+        let below =
+            |container: Container<'_>| container.parts(0).flatten().map(StoredEntry::count_parts).sum();
         1 + self.container().map_or(0, below)
     }
 
@@ -252,7 +255,7 @@ impl<'a> Container<'a> {
 
     /// Iterates over the entries starting at index `first`. Yields `None` for an entry that extends past the data.
     #[inline]
-    fn parts(&self, first: usize) -> impl Iterator<Item = Option<Stored<'a>>> {
+    fn parts(&self, first: usize) -> impl Iterator<Item = Option<StoredEntry<'a>>> {
         let mut start = 0;
         for entry in self.entries[..first].iter().rev().map(|entry| u32::from_le_bytes(*entry)) {
             start += (entry & COUNT_MASK) as usize;
@@ -264,14 +267,14 @@ impl<'a> Container<'a> {
             let entry = u32::from_le_bytes(*entry);
             let number = (entry & COUNT_MASK) as usize;
             let end = if entry & ENTRY_HAS_OFFSET != 0 { number } else { start + number };
-            Some(Stored {
+            Some(StoredEntry {
                 kind: entry & ENTRY_KIND,
                 bytes: self.data.get(std::mem::replace(&mut start, end)..end)?,
             })
         })
     }
 
-    fn member(&self, key: &str) -> Option<Stored<'a>> {
+    fn member(&self, key: &str) -> Option<StoredEntry<'a>> {
         let (mut low, mut high) = (0, if self.is_object() { self.count } else { 0 });
         while low < high {
             let middle = usize::midpoint(low, high);
@@ -285,7 +288,7 @@ impl<'a> Container<'a> {
         None
     }
 
-    fn at_step(&self, step: &str) -> Option<Stored<'a>> {
+    fn at_step(&self, step: &str) -> Option<StoredEntry<'a>> {
         if self.is_object() || self.is_scalar() {
             return self.member(step);
         }
@@ -338,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_keys_are_refused() {
+    fn corrupted_keys_are_rejected() {
         let sound = Jsonb::from_text(r#"{"ab": null, "cd": null}"#).unwrap().to_bytes().unwrap();
         let check = |keys: &[u8; 4], expect: bool| {
             let bytes = [&sound[..sound.len() - keys.len()], keys].concat();
@@ -363,7 +366,7 @@ mod tests {
             assert_eq!(stored.is_object() && stored.has_field(&key), at < 100);
             for index in ["0", "1", "2", "-1", "-2", "-3", "x"] {
                 for path in [&[&key, index][..], &[&key, index, "x"]] {
-                    assert_eq!(stored.part(path), computed.part(path), "{path:?}");
+                    assert_eq!(stored.at_path(path), computed.at_path(path), "{path:?}");
                 }
             }
         }

@@ -1,11 +1,11 @@
 //! The item methods that convert to another type: `.integer()`, `.string()`, `.timestamp_tz()` and the like.
 
-use super::datetime::{DateTime, needs_zone};
-use super::exec::{Evaluation, Fault, Outcome, fault};
+use super::datetime::{DateTime, zone_required_error};
+use super::exec::{Evaluation, PathError, PathResult, suppressible_error};
 use super::item::Item;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Jsonb, Oid, io, types};
-use redoubt_error::{PgError, PgResult, SqlState, code, unless_transient};
+use redoubt_error::{PgError, PgResult, SqlState, code, propagate_transient};
 
 const NOT_NUMERIC: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
 const NOT_DATETIME: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
@@ -51,11 +51,14 @@ impl Conversion {
         )
     }
 
-    fn only_for<T>(self, code: SqlState, what: &str) -> Outcome<T> {
-        fault(code, format!("jsonpath item method .{}() can only be applied to a {what}", self.name))
+    fn wrong_item_error<T>(self, code: SqlState, what: &str) -> PathResult<T> {
+        suppressible_error(
+            code,
+            format!("jsonpath item method .{}() can only be applied to a {what}", self.name),
+        )
     }
 
-    fn invalid<T>(self, value: &Jsonb, is_infinite: bool) -> Outcome<T> {
+    fn invalid<T>(self, value: &Jsonb, is_infinite: bool) -> PathResult<T> {
         let (method, type_name) = (format!("jsonpath item method .{}()", self.name), self.type_name);
         let text = value.as_text().unwrap_or_default();
         let message = match (redoubt_version::Behavior::JsonpathErrorsShowArgument.is_on(), value) {
@@ -66,7 +69,7 @@ impl Conversion {
             }
             _ => format!("string argument of {method} is not a valid representation of a {type_name} number"),
         };
-        fault(NOT_NUMERIC, message)
+        suppressible_error(NOT_NUMERIC, message)
     }
 }
 
@@ -76,25 +79,30 @@ impl<'a> Evaluation<'a, '_> {
         method: Conversion,
         modifiers: &[Numeric],
         item: &Item<'a>,
-    ) -> Outcome<Item<'a>> {
+    ) -> PathResult<Item<'a>> {
         let is_plain = item.datetime().is_none();
         let made = match (method.target, item.value()) {
             (_, Jsonb::String(text)) if method.is_datetime() && is_plain => {
-                return Ok(Item::of_datetime(self.datetime(method, modifiers, text)?)?);
+                return Ok(Item::from_datetime(self.datetime(method, modifiers, text)?)?);
             }
-            _ if method.is_datetime() => return method.only_for(NOT_DATETIME, "string"),
+            _ if method.is_datetime() => return method.wrong_item_error(NOT_DATETIME, "string"),
             (types::TEXT, value) => match value.as_text().filter(|_| value.is_scalar()) {
                 Some(text) => Jsonb::string(text)?,
-                None => return method.only_for(NOT_NUMERIC, "boolean, string, numeric, or datetime value"),
+                None => {
+                    return method
+                        .wrong_item_error(NOT_NUMERIC, "boolean, string, numeric, or datetime value");
+                }
             },
             (types::BOOL, value @ Jsonb::Bool(_)) => value.clone(),
             (_, value @ (Jsonb::Number(_) | Jsonb::String(_))) if is_plain => {
                 self.scalar(method, modifiers, value)?
             }
-            (types::BOOL, _) => return method.only_for(NOT_NUMERIC, "boolean, string, or numeric value"),
-            _ => return method.only_for(NOT_NUMERIC, "string or numeric value"),
+            (types::BOOL, _) => {
+                return method.wrong_item_error(NOT_NUMERIC, "boolean, string, or numeric value");
+            }
+            _ => return method.wrong_item_error(NOT_NUMERIC, "string or numeric value"),
         };
-        Ok(Item::made(made))
+        Ok(Item::computed(made))
     }
 
     /// Calls a built-in function.
@@ -102,7 +110,7 @@ impl<'a> Evaluation<'a, '_> {
         crate::builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(self.ctx, args)
     }
 
-    fn scalar(&self, method: Conversion, modifiers: &[Numeric], value: &Jsonb) -> Outcome<Jsonb> {
+    fn scalar(&self, method: Conversion, modifiers: &[Numeric], value: &Jsonb) -> PathResult<Jsonb> {
         let text = value.as_text().unwrap_or_default();
         let read = |type_oid, typmod| io::input(type_oid, typmod, &text, self.ctx.env);
         let converted = match (method.target, value) {
@@ -118,7 +126,7 @@ impl<'a> Evaluation<'a, '_> {
             (types::BOOL, _) if text.trim() != text => return method.invalid(value, false),
             (target, _) => read(target, self.typmod(method, modifiers)?),
         };
-        let number = match unless_transient(converted)? {
+        let number = match propagate_transient(converted)? {
             Err(_) => return method.invalid(value, false),
             Ok(Datum::Bool(truth)) => return Ok(Jsonb::Bool(truth)),
             Ok(Datum::Int4(number)) => Numeric::from(i64::from(number)),
@@ -130,7 +138,7 @@ impl<'a> Evaluation<'a, '_> {
         if number.is_finite() { Ok(Jsonb::Number(number)) } else { method.invalid(value, true) }
     }
 
-    fn typmod(&self, method: Conversion, modifiers: &[Numeric]) -> Outcome<i32> {
+    fn typmod(&self, method: Conversion, modifiers: &[Numeric]) -> PathResult<i32> {
         if modifiers.is_empty() {
             return Ok(-1);
         }
@@ -140,7 +148,7 @@ impl<'a> Evaluation<'a, '_> {
         for (text, what) in modifiers.iter().map(Numeric::to_string).zip([first, "scale"]) {
             if text.parse::<i32>().is_err() {
                 let name = method.name;
-                return fault(
+                return suppressible_error(
                     code,
                     format!("{what} of jsonpath item method .{name}() is out of range for type integer"),
                 );
@@ -148,15 +156,17 @@ impl<'a> Evaluation<'a, '_> {
             texts.push(Datum::text(text));
         }
         let texts = Datum::Array(ArrayValue::from_elems(types::CSTRING, texts).into());
-        let typmod =
-            self.call(&format!("{}typmodin", method.type_name), &[texts]).map_err(Fault::unless_transient)?;
+        let typmod = self
+            .call(&format!("{}typmodin", method.type_name), &[texts])
+            .map_err(PathError::unless_transient)?;
         Ok(typmod.as_int4()?)
     }
 
-    fn datetime(&self, method: Conversion, modifiers: &[Numeric], text: &str) -> Outcome<DateTime> {
-        let unrecognized =
-            || fault(NOT_DATETIME, format!("{} format is not recognized: \"{text}\"", method.name));
-        let Ok(mut read) = unless_transient(DateTime::read(text, None, self.ctx.env))? else {
+    fn datetime(&self, method: Conversion, modifiers: &[Numeric], text: &str) -> PathResult<DateTime> {
+        let unrecognized = || {
+            suppressible_error(NOT_DATETIME, format!("{} format is not recognized: \"{text}\"", method.name))
+        };
+        let Ok(mut read) = propagate_transient(DateTime::read(text, None, self.ctx.env))? else {
             return unrecognized();
         };
         let from = METHODS.iter().find(|other| other.1 == read.type_oid()).map_or("", |other| other.2);
@@ -164,7 +174,7 @@ impl<'a> Evaluation<'a, '_> {
         if from != to {
             let Some(cast) = crate::builtin(&format!("{from}_{to}")) else { return unrecognized() };
             if from.ends_with("tz") != to.ends_with("tz") && !self.use_zone {
-                return Err(needs_zone(from, to).into());
+                return Err(zone_required_error(from, to).into());
             }
             read.value = cast(self.ctx, std::slice::from_ref(&read.value))?;
             read.east_s = match &read.value {

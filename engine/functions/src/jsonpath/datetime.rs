@@ -29,7 +29,7 @@ pub(crate) struct DateTime {
 }
 
 /// The error raised when a function without the `_tz` suffix would need the session's time zone.
-pub(super) fn needs_zone(from: &str, to: &str) -> PgError {
+pub(super) fn zone_required_error(from: &str, to: &str) -> PgError {
     let message = format!("cannot convert value from {from} to {to} without time zone usage");
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use *_tz() function for time zone support.")
 }
@@ -59,7 +59,7 @@ impl DateTime {
     }
 
     /// Converts an SQL value, if it is a date or time.
-    pub(crate) fn of(value: &Datum) -> Option<DateTime> {
+    pub(crate) fn from_datum(value: &Datum) -> Option<DateTime> {
         let east_s = match value {
             Datum::TimeTz(time) => -time.zone_s,
             Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) | Datum::TimestampTz(_) => 0,
@@ -114,8 +114,8 @@ impl DateTime {
             Datum::Date(days) => format::date(&date::to_civil(*days), style, &mut out),
             Datum::Timestamp(value) => dated(*value, &mut out),
             Datum::TimestampTz(value) => dated(value + i64::from(self.east_s) * 1_000_000, &mut out),
-            Datum::Time(value) => format::time(&date::clock(*value), None, &mut out),
-            Datum::TimeTz(value) => format::time(&date::clock(value.time_us), None, &mut out),
+            Datum::Time(value) => format::time(&date::time_to_civil(*value), None, &mut out),
+            Datum::TimeTz(value) => format::time(&date::time_to_civil(value.time_us), None, &mut out),
             other => return Err(other.mismatch("date or time")),
         }
         if matches!(self.value, Datum::TimestampTz(_) | Datum::TimeTz(_)) {
@@ -159,7 +159,7 @@ impl DateTime {
         if let Some((from, to)) = zoned
             && !use_zone
         {
-            return Err(needs_zone(from, to));
+            return Err(zone_required_error(from, to));
         }
         let call = |name: &str, args: &[Datum]| -> PgResult<Datum> {
             let function = crate::builtin(name).ok_or_else(|| PgError::internal("a function is missing"))?;

@@ -11,7 +11,7 @@ use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, SqlState, code};
 
 /// An error during evaluation.
-pub(crate) enum Fault {
+pub(crate) enum PathError {
     /// An error that predicates and the argument `silent` suppress.
     Suppressible(PgError),
     /// An error that cannot be suppressed.
@@ -19,23 +19,23 @@ pub(crate) enum Fault {
 }
 
 /// The result of a step of the evaluation.
-pub(crate) type Outcome<T> = Result<T, Fault>;
+pub(crate) type PathResult<T> = Result<T, PathError>;
 
-impl From<PgError> for Fault {
+impl From<PgError> for PathError {
     fn from(error: PgError) -> Self {
-        Fault::Hard(error)
+        PathError::Hard(error)
     }
 }
 
-impl Fault {
+impl PathError {
     /// Wraps an error from a computation. It is suppressible unless it is transient, such as a cancel or out of memory.
     pub(crate) fn unless_transient(error: PgError) -> Self {
-        if error.is_transient() { Fault::Hard(error) } else { Fault::Suppressible(error) }
+        if error.is_transient() { PathError::Hard(error) } else { PathError::Suppressible(error) }
     }
 
     /// Wraps an error from converting a value. It is suppressible if it is a soft input error.
-    pub(crate) fn of_input(error: PgError) -> Self {
-        if crate::io::is_soft(&error) { Fault::Suppressible(error) } else { Fault::Hard(error) }
+    pub(crate) fn from_input_error(error: PgError) -> Self {
+        if crate::io::is_soft(&error) { PathError::Suppressible(error) } else { PathError::Hard(error) }
     }
 }
 
@@ -50,13 +50,13 @@ pub(crate) enum Variables<'a> {
     Passed(&'a [(&'a str, Item<'a>)]),
 }
 
-pub(super) fn fault<T>(code: SqlState, message: impl Into<String>) -> Outcome<T> {
-    Err(Fault::Suppressible(PgError::new(code, message)))
+pub(super) fn suppressible_error<T>(code: SqlState, message: impl Into<String>) -> PathResult<T> {
+    Err(PathError::Suppressible(PgError::new(code, message)))
 }
 
 /// The vector that collects results. `None` if the caller only tests whether a result exists, which may end the
 /// evaluation early.
-pub(crate) type Found<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
+pub(crate) type ResultSink<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 
 /// The state of one path evaluation.
 pub(crate) struct Evaluation<'a, 'c> {
@@ -90,12 +90,12 @@ pub(crate) fn evaluate<'a, 'c>(
     value: &'a Jsonb,
     vars: Variables<'a>,
     use_zone: bool,
-    found: Found<'_, 'a>,
-) -> Outcome<bool> {
+    found: ResultSink<'_, 'a>,
+) -> PathResult<bool> {
     if matches!(vars, Variables::Object(vars) if !matches!(vars, Jsonb::Object(_))) {
         let error = PgError::new(code::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
         let detail = "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.";
-        return Err(Fault::Hard(error.detail(detail)));
+        return Err(PathError::Hard(error.detail(detail)));
     }
     let root = Item::root(value, 0);
     let mut evaluation = Evaluation {
@@ -124,12 +124,17 @@ pub(crate) fn evaluate<'a, 'c>(
 }
 
 impl<'a> Evaluation<'a, '_> {
-    pub(crate) fn execute(&mut self, steps: &[Step], item: &Item<'a>, found: Found<'_, 'a>) -> Outcome<bool> {
+    pub(crate) fn execute(
+        &mut self,
+        steps: &[Step],
+        item: &Item<'a>,
+        found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         self.take_step(steps, item, found, self.lax)
     }
 
     /// Continues with the step after the current one, or emits the item if there is none.
-    fn next(&mut self, steps: &[Step], item: Item<'a>, found: Found<'_, 'a>) -> Outcome<bool> {
+    fn next(&mut self, steps: &[Step], item: Item<'a>, found: ResultSink<'_, 'a>) -> PathResult<bool> {
         match (&steps[1..], found) {
             ([], Some(found)) => found.push(item),
             ([], None) => {}
@@ -143,9 +148,9 @@ impl<'a> Evaluation<'a, '_> {
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
-        found: Found<'_, 'a>,
+        found: ResultSink<'_, 'a>,
         unwrap: bool,
-    ) -> Outcome<bool> {
+    ) -> PathResult<bool> {
         self.depth += 1;
         let outcome = if self.depth > MAX_DEPTH {
             Err(crate::json::parse::too_deep().into())
@@ -161,9 +166,9 @@ impl<'a> Evaluation<'a, '_> {
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
-        mut found: Found<'_, 'a>,
+        mut found: ResultSink<'_, 'a>,
         unwrap: bool,
-    ) -> Outcome<bool> {
+    ) -> PathResult<bool> {
         self.ctx.env.check_interrupts()?;
         let unwraps = matches!(
             steps[0],
@@ -184,19 +189,21 @@ impl<'a> Evaluation<'a, '_> {
                 right,
             ) => {
                 let number = self.arithmetic(*operator, left, right, item)?;
-                self.next(steps, Item::made(Jsonb::Number(number)), found)
+                self.next(steps, Item::computed(Jsonb::Number(number)), found)
             }
             Step::Unary(operator @ (Unary::Plus | Unary::Minus), operand) => {
-                self.signed(*operator, operand, steps, item, found)
+                self.unary_sign(*operator, operand, steps, item, found)
             }
             Step::Binary(..) | Step::Unary(..) | Step::LikeRegex { .. } => {
-                let truth = self.truth(&steps[0], item)?;
-                self.next(steps, Item::made(truth.map_or(Jsonb::Null, Jsonb::Bool)), found)
+                let truth = self.evaluate_predicate(&steps[0], item)?;
+                self.next(steps, Item::computed(truth.map_or(Jsonb::Null, Jsonb::Bool)), found)
             }
-            Step::Null => self.next(steps, Item::made(Jsonb::Null), found),
-            Step::Bool(value) => self.next(steps, Item::made(Jsonb::Bool(*value)), found),
-            Step::Number(value) => self.next(steps, Item::made(Jsonb::Number(value.clone())), found),
-            Step::String(value) => self.next(steps, Item::made(Jsonb::String(value.as_str().into())), found),
+            Step::Null => self.next(steps, Item::computed(Jsonb::Null), found),
+            Step::Bool(value) => self.next(steps, Item::computed(Jsonb::Bool(*value)), found),
+            Step::Number(value) => self.next(steps, Item::computed(Jsonb::Number(value.clone())), found),
+            Step::String(value) => {
+                self.next(steps, Item::computed(Jsonb::String(value.as_str().into())), found)
+            }
             Step::Variable(name) => {
                 let value = self.variable(name)?;
                 self.next(steps, value, found)
@@ -208,28 +215,28 @@ impl<'a> Evaluation<'a, '_> {
                     PgError::internal("evaluating jsonpath LAST outside of array subscript")
                 })?;
                 let last = Numeric::from(len as i64 - 1);
-                self.next(steps, Item::made(Jsonb::Number(last)), found)
+                self.next(steps, Item::computed(Jsonb::Number(last)), found)
             }
             Step::Key(key) => match item.member(key) {
                 Some(member) => self.next(steps, member, found),
                 None if self.ignore_structural_errors => Ok(false),
-                None if item.is_object() => fault(
+                None if item.is_object() => suppressible_error(
                     code::SQL_JSON_MEMBER_NOT_FOUND,
                     format!("JSON object does not contain key \"{key}\""),
                 ),
-                None => fault(
+                None => suppressible_error(
                     code::SQL_JSON_MEMBER_NOT_FOUND,
                     "jsonpath member accessor can only be applied to an object",
                 ),
             },
             Step::AnyKey if item.is_object() => self.elements(&steps[1..], item, found, self.lax),
-            Step::AnyKey => self.structural(
+            Step::AnyKey => self.structural_error(
                 code::SQL_JSON_OBJECT_NOT_FOUND,
                 "jsonpath wildcard member accessor can only be applied to an object",
             ),
             Step::AnyArray if item.is_array() => self.elements(&steps[1..], item, found, self.lax),
             Step::AnyArray if self.lax => self.next(steps, item.clone(), found),
-            Step::AnyArray => self.structural(
+            Step::AnyArray => self.structural_error(
                 code::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath wildcard array accessor can only be applied to an array",
             ),
@@ -239,7 +246,7 @@ impl<'a> Evaluation<'a, '_> {
                 self.array_len = outer;
                 result
             }
-            Step::Subscripts(_) => self.structural(
+            Step::Subscripts(_) => self.structural_error(
                 code::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath array accessor can only be applied to an array",
             ),
@@ -258,7 +265,7 @@ impl<'a> Evaluation<'a, '_> {
             }
             Step::Filter(predicate) => {
                 let outer = std::mem::replace(&mut self.current, item.clone());
-                let truth = self.truth(&predicate.0[0], item);
+                let truth = self.evaluate_predicate(&predicate.0[0], item);
                 self.current = outer;
                 if truth? == Some(true) { self.next(steps, item.clone(), found) } else { Ok(false) }
             }
@@ -266,33 +273,36 @@ impl<'a> Evaluation<'a, '_> {
             Step::Convert(method, args) => self.next(steps, self.convert(*method, args, item)?, found),
             Step::Datetime(template) => {
                 let Jsonb::String(text) = item.value() else {
-                    return fault(
+                    return suppressible_error(
                         code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
                         "jsonpath item method .datetime() can only be applied to a string",
                     );
                 };
                 let read = DateTime::read(text, template.as_deref(), self.ctx.env)
-                    .map_err(Fault::unless_transient)?;
-                self.next(steps, Item::of_datetime(read)?, found)
+                    .map_err(PathError::unless_transient)?;
+                self.next(steps, Item::from_datetime(read)?, found)
             }
         }
     }
 
     /// Raises a structural error, or yields no result if structural errors are being ignored.
-    fn structural(&self, code: SqlState, message: &str) -> Outcome<bool> {
-        if self.ignore_structural_errors { Ok(false) } else { fault(code, message) }
+    fn structural_error(&self, code: SqlState, message: &str) -> PathResult<bool> {
+        if self.ignore_structural_errors { Ok(false) } else { suppressible_error(code, message) }
     }
 
-    fn without_structural_errors<T>(&mut self, body: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<T> {
+    fn without_structural_errors<T>(
+        &mut self,
+        body: impl FnOnce(&mut Self) -> PathResult<T>,
+    ) -> PathResult<T> {
         let outer = std::mem::replace(&mut self.ignore_structural_errors, true);
         let result = body(self);
         self.ignore_structural_errors = outer;
         result
     }
 
-    fn variable(&self, name: &str) -> Outcome<Item<'a>> {
+    fn variable(&self, name: &str) -> PathResult<Item<'a>> {
         let found = match self.vars {
-            Variables::None => Some(Item::made(Jsonb::Null)),
+            Variables::None => Some(Item::computed(Jsonb::Null)),
             Variables::Object(vars) => Item::root(vars, 1).member(name),
             Variables::Passed(all) => {
                 all.iter().find(|(known, _)| *known == name).map(|(_, item)| item.clone())
@@ -300,7 +310,7 @@ impl<'a> Evaluation<'a, '_> {
         };
         found.ok_or_else(|| {
             let message = format!("could not find jsonpath variable \"{name}\"");
-            Fault::Hard(PgError::new(code::UNDEFINED_OBJECT, message))
+            PathError::Hard(PgError::new(code::UNDEFINED_OBJECT, message))
         })
     }
 
@@ -309,9 +319,9 @@ impl<'a> Evaluation<'a, '_> {
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
-        found: Found<'_, 'a>,
+        found: ResultSink<'_, 'a>,
         unwrap: bool,
-    ) -> Outcome<bool> {
+    ) -> PathResult<bool> {
         self.levels(steps, item, found, 1, &Levels { first: 1, last: 1, ignore: false, unwrap })
     }
 
@@ -320,10 +330,10 @@ impl<'a> Evaluation<'a, '_> {
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
-        mut found: Found<'_, 'a>,
+        mut found: ResultSink<'_, 'a>,
         level: u32,
         levels: &Levels,
-    ) -> Outcome<bool> {
+    ) -> PathResult<bool> {
         let mut any = false;
         if level > levels.last {
             return Ok(false);
@@ -366,8 +376,8 @@ impl<'a> Evaluation<'a, '_> {
         subscripts: &[(Chain, Option<Chain>)],
         steps: &[Step],
         item: &Item<'a>,
-        mut found: Found<'_, 'a>,
-    ) -> Outcome<bool> {
+        mut found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         let len = self.array_len.unwrap_or(1) as i64;
         let mut any = false;
         for (from, to) in subscripts {
@@ -377,7 +387,10 @@ impl<'a> Evaluation<'a, '_> {
                 None => from,
             };
             if !self.ignore_structural_errors && (from < 0 || from > to || to >= len) {
-                return fault(code::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is out of bounds");
+                return suppressible_error(
+                    code::INVALID_SQL_JSON_SUBSCRIPT,
+                    "jsonpath array subscript is out of bounds",
+                );
             }
             for at in from.max(0)..=to.min(len - 1) {
                 let part = if item.is_array() { item.element(at as usize) } else { Some(item.clone()) };
@@ -391,20 +404,30 @@ impl<'a> Evaluation<'a, '_> {
         Ok(any)
     }
 
-    fn array_index(&mut self, chain: &Chain, item: &Item<'a>) -> Outcome<i64> {
+    fn array_index(&mut self, chain: &Chain, item: &Item<'a>) -> PathResult<i64> {
         let mut values = Vec::new();
         self.execute(&chain.0, item, Some(&mut values))?;
         let [value] = &values[..] else { return not_an_index() };
         let Jsonb::Number(number) = value.value() else { return not_an_index() };
         let index = number.clone().truncated(0).to_i64().filter(|index| i32::try_from(*index).is_ok());
         index.map_or_else(
-            || fault(code::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is out of integer range"),
+            || {
+                suppressible_error(
+                    code::INVALID_SQL_JSON_SUBSCRIPT,
+                    "jsonpath array subscript is out of integer range",
+                )
+            },
             Ok,
         )
     }
 
     /// Evaluates an operand to its items. With `unwrap`, in lax mode, arrays are replaced by their elements.
-    pub(crate) fn operand(&mut self, chain: &Chain, item: &Item<'a>, unwrap: bool) -> Outcome<Vec<Item<'a>>> {
+    pub(crate) fn operand(
+        &mut self,
+        chain: &Chain,
+        item: &Item<'a>,
+        unwrap: bool,
+    ) -> PathResult<Vec<Item<'a>>> {
         let mut values = Vec::new();
         self.execute(&chain.0, item, Some(&mut values))?;
         if !(unwrap && self.lax) {
@@ -423,7 +446,7 @@ impl<'a> Evaluation<'a, '_> {
         left: &Chain,
         right: &Chain,
         item: &Item<'a>,
-    ) -> Outcome<Numeric> {
+    ) -> PathResult<Numeric> {
         let left = self.operand(left, item, true)?;
         let right = self.operand(right, item, true)?;
         let single = |values: &[Item<'a>], side: &str| match values {
@@ -441,17 +464,17 @@ impl<'a> Evaluation<'a, '_> {
             Binary::Div => left.divide(&right),
             _ => left.remainder(&right),
         };
-        result.map_err(Fault::unless_transient)
+        result.map_err(PathError::unless_transient)
     }
 
-    fn signed(
+    fn unary_sign(
         &mut self,
         operator: Unary,
         operand: &Chain,
         steps: &[Step],
         item: &Item<'a>,
-        mut found: Found<'_, 'a>,
-    ) -> Outcome<bool> {
+        mut found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         let values = self.operand(operand, item, true)?;
         let only_existence = found.is_none() && steps.len() == 1;
         let mut any = false;
@@ -462,11 +485,11 @@ impl<'a> Evaluation<'a, '_> {
                 _ => {
                     let sign = if operator == Unary::Minus { '-' } else { '+' };
                     let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
-                    return fault(code::SQL_JSON_NUMBER_NOT_FOUND, message);
+                    return suppressible_error(code::SQL_JSON_NUMBER_NOT_FOUND, message);
                 }
             };
             let number = if operator == Unary::Minus { number.negated() } else { number };
-            if self.next(steps, Item::made(Jsonb::Number(number)), found.as_deref_mut())? {
+            if self.next(steps, Item::computed(Jsonb::Number(number)), found.as_deref_mut())? {
                 any = true;
                 if found.is_none() {
                     return Ok(true);
@@ -481,15 +504,15 @@ impl<'a> Evaluation<'a, '_> {
         method: Method,
         steps: &[Step],
         item: &Item<'a>,
-        found: Found<'_, 'a>,
-    ) -> Outcome<bool> {
+        found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         let made = match method {
             Method::Type => Jsonb::String(item.type_name().into()),
             Method::Size => match item.array_len() {
                 Some(len) => Jsonb::Number(Numeric::from(len as i64)),
                 None if self.lax => Jsonb::Number(Numeric::one()),
                 None => {
-                    return self.structural(
+                    return self.structural_error(
                         code::SQL_JSON_ARRAY_NOT_FOUND,
                         "jsonpath item method .size() can only be applied to an array",
                     );
@@ -501,7 +524,7 @@ impl<'a> Evaluation<'a, '_> {
                     let name = method.name();
                     let message =
                         format!("jsonpath item method .{name}() can only be applied to a numeric value");
-                    return fault(code::NON_NUMERIC_SQL_JSON_ITEM, message);
+                    return suppressible_error(code::NON_NUMERIC_SQL_JSON_ITEM, message);
                 };
                 let function = match method {
                     Method::Abs => "numeric_abs",
@@ -511,12 +534,17 @@ impl<'a> Evaluation<'a, '_> {
                 Jsonb::Number(self.call(function, &[Datum::numeric(number.clone())])?.as_numeric()?.clone())
             }
         };
-        self.next(steps, Item::made(made), found)
+        self.next(steps, Item::computed(made), found)
     }
 
-    fn key_values(&mut self, steps: &[Step], item: &Item<'a>, mut found: Found<'_, 'a>) -> Outcome<bool> {
+    fn key_values(
+        &mut self,
+        steps: &[Step],
+        item: &Item<'a>,
+        mut found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         let Jsonb::Object(members) = item.value() else {
-            return fault(
+            return suppressible_error(
                 code::SQL_JSON_OBJECT_NOT_FOUND,
                 "jsonpath item method .keyvalue() can only be applied to an object",
             );
@@ -531,7 +559,7 @@ impl<'a> Evaluation<'a, '_> {
             ])?;
             let base = self.next_object_id;
             self.next_object_id += 1;
-            any = self.next(steps, Item::made_base(pair, base), found.as_deref_mut())?;
+            any = self.next(steps, Item::computed_base(pair, base), found.as_deref_mut())?;
             if any && found.is_none() {
                 break;
             }
@@ -550,12 +578,15 @@ struct Levels {
     unwrap: bool,
 }
 
-fn not_an_index<T>() -> Outcome<T> {
-    fault(code::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is not a single numeric value")
+fn not_an_index<T>() -> PathResult<T> {
+    suppressible_error(
+        code::INVALID_SQL_JSON_SUBSCRIPT,
+        "jsonpath array subscript is not a single numeric value",
+    )
 }
 
-fn not_a_number<T>(operator: Binary, side: &str) -> Outcome<T> {
+fn not_a_number<T>(operator: Binary, side: &str) -> PathResult<T> {
     let operator = operator.text();
     let message = format!("{side} operand of jsonpath operator {operator} is not a single numeric value");
-    fault(code::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
+    suppressible_error(code::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
 }

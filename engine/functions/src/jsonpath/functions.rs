@@ -2,9 +2,9 @@
 
 use crate::args::{arg, builtins};
 use crate::jsonpath::JsonPath;
-use crate::jsonpath::exec::{Fault, Variables, evaluate};
+use crate::jsonpath::exec::{PathError, Variables, evaluate};
 use crate::jsonpath::item::Item;
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -19,7 +19,7 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn of(args: &'a [Datum], use_zone: bool) -> PgResult<Self> {
+    fn from_args(args: &'a [Datum], use_zone: bool) -> PgResult<Self> {
         let (vars, silent) = if args.len() > 2 {
             (Variables::Object(arg(args, 2)?), arg(args, 3)?)
         } else {
@@ -32,23 +32,23 @@ impl<'a> Call<'a> {
         let mut found = Vec::new();
         match evaluate(ctx, self.path, self.value, self.vars, self.use_zone, Some(&mut found)) {
             Ok(_) => Ok(found),
-            Err(Fault::Suppressible(_)) if self.silent => Ok(found),
-            Err(Fault::Suppressible(error) | Fault::Hard(error)) => Err(error),
+            Err(PathError::Suppressible(_)) if self.silent => Ok(found),
+            Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
         }
     }
 }
 
 fn exists<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::of(args, TZ)?;
+    let call = Call::from_args(args, TZ)?;
     match evaluate(ctx, call.path, call.value, call.vars, call.use_zone, None) {
         Ok(found) => Ok(Datum::Bool(found)),
-        Err(Fault::Suppressible(_)) if call.silent => Ok(Datum::Null),
-        Err(Fault::Suppressible(error) | Fault::Hard(error)) => Err(error),
+        Err(PathError::Suppressible(_)) if call.silent => Ok(Datum::Null),
+        Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
     }
 }
 
 fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::of(args, TZ)?;
+    let call = Call::from_args(args, TZ)?;
     if let [item] = &call.items(ctx)?[..] {
         match item.value() {
             Jsonb::Bool(value) => return Ok(Datum::Bool(*value)),
@@ -64,24 +64,24 @@ fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let items = Call::of(args, TZ)?.items(ctx)?;
-    Jsonb::array(items.into_iter().map(copied).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
+    let items = Call::from_args(args, TZ)?.items(ctx)?;
+    Jsonb::array(items.into_iter().map(copy_item).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
 
 /// Copies an item's value, checking for interrupts. Items can contain each other, so their copies can be far larger
 /// than the document.
-fn copied(item: Item<'_>) -> PgResult<Jsonb> {
+fn copy_item(item: Item<'_>) -> PgResult<Jsonb> {
     crate::interrupts::check_if_large().map(|()| item.into_value())
 }
 
 fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let first = Call::of(args, TZ)?.items(ctx)?.into_iter().next();
+    let first = Call::from_args(args, TZ)?.items(ctx)?.into_iter().next();
     Ok(first.map_or(Datum::Null, |item| item.into_value().into_datum()))
 }
 
 fn query<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let items = Call::of(args, TZ)?.items(ctx)?;
-    let values: Vec<_> = items.into_iter().map(copied).collect::<PgResult<_>>()?;
+    let items = Call::from_args(args, TZ)?.items(ctx)?;
+    let values: Vec<_> = items.into_iter().map(copy_item).collect::<PgResult<_>>()?;
     Ok(Box::new(values.into_iter().map(|value| Ok(value.into_datum()))))
 }
 
@@ -98,7 +98,7 @@ builtins! {
     "jsonb_path_query_first_tz" = query_first::<true>;
 }
 
-pub(crate) static SET_RETURNING: Family =
+pub(crate) static SET_RETURNING: SrfTable =
     &[("jsonb_path_query", query::<false>), ("jsonb_path_query_tz", query::<true>)];
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
     use crate::PlainEnv;
 
     /// The items of a path over a value, or the error.
-    fn found(value: &str, path: &str) -> String {
+    fn query_result(value: &str, path: &str) -> String {
         let env = PlainEnv::default();
         let ctx = CallContext::new(&env);
         let path = crate::jsonpath::parse::parse(path).unwrap();
@@ -172,7 +172,7 @@ mod tests {
                 "cannot convert value from date to timestamptz without time zone usage",
             ),
         ] {
-            assert_eq!(found(value, path), expected, "{path}");
+            assert_eq!(query_result(value, path), expected, "{path}");
         }
     }
 }

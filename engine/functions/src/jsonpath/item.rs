@@ -33,19 +33,19 @@ impl<'a> Item<'a> {
     }
 
     /// Returns an item for a value that the path computed.
-    pub(crate) fn made(value: Jsonb) -> Self {
-        Self::made_base(value, 0)
+    pub(crate) fn computed(value: Jsonb) -> Self {
+        Self::computed_base(value, 0)
     }
 
     /// Returns an item for an object that the path created, which is a new base object.
-    pub(crate) fn made_base(value: Jsonb, base: i64) -> Self {
+    pub(crate) fn computed_base(value: Jsonb, base: i64) -> Self {
         Item { value: Cow::Owned(value), base, offset: 0, datetime: None }
     }
 
     /// Returns an item for a date or time.
-    pub(crate) fn of_datetime(datetime: DateTime) -> PgResult<Self> {
+    pub(crate) fn from_datetime(datetime: DateTime) -> PgResult<Self> {
         let text = Jsonb::string(datetime.to_text()?)?;
-        Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::made(text) })
+        Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::computed(text) })
     }
 
     /// Returns the date or time, if the item is one rather than a plain string.
@@ -93,7 +93,7 @@ impl<'a> Item<'a> {
     pub(crate) fn parts(&self) -> Vec<Item<'a>> {
         let mut end = values_start(&self.value, self.offset);
         let placed = |at| {
-            let part = self.placed_part(at, || aligned(end))?;
+            let part = self.part_with_offset(at, || aligned(end))?;
             end = end_of(&part.value, end);
             Some(part)
         };
@@ -111,10 +111,10 @@ impl<'a> Item<'a> {
     }
 
     fn part(&self, at: usize) -> Option<Item<'a>> {
-        self.placed_part(at, || offset_of(&self.value, self.offset, at))
+        self.part_with_offset(at, || offset_of(&self.value, self.offset, at))
     }
 
-    fn placed_part(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
+    fn part_with_offset(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
         let value = match &self.value {
             Cow::Borrowed(value) => Cow::Borrowed(part_of(value, at)?),
             Cow::Owned(value) => Cow::Owned(part_of(value, at)?.clone()),

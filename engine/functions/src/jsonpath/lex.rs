@@ -24,7 +24,7 @@ pub(crate) struct Lexeme {
     pub(crate) token: Token,
     /// The text shown in error messages. It is empty at the end of the input, and wherever PostgreSQL's scanner reports
     /// the end of the input.
-    pub(crate) shown: String,
+    pub(crate) error_text: String,
 }
 
 /// The operator and punctuation symbols. Each is listed before any symbol that is a prefix of it.
@@ -37,13 +37,13 @@ fn is_special(byte: u8) -> bool {
     b"?%$.[]{}()|&!=<>@#,*:-+/".contains(&byte)
 }
 
-fn is_blank(byte: u8) -> bool {
+fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0C)
 }
 
 /// Whether a byte can be part of an unquoted word.
-fn is_other(byte: u8) -> bool {
-    !is_special(byte) && !is_blank(byte) && !matches!(byte, b'\\' | b'"')
+fn is_word_byte(byte: u8) -> bool {
+    !is_special(byte) && !is_space(byte) && !matches!(byte, b'\\' | b'"')
 }
 
 /// The `42601` syntax error, quoting the text at which it occurred.
@@ -76,7 +76,7 @@ impl<'a> Lexer<'a> {
         self.text.as_bytes().get(at).copied()
     }
 
-    fn run(&self, from: usize, belongs: fn(u8) -> bool) -> usize {
+    fn run_len(&self, from: usize, belongs: fn(u8) -> bool) -> usize {
         self.text.as_bytes()[from..].iter().take_while(|byte| belongs(**byte)).count()
     }
 
@@ -86,7 +86,7 @@ impl<'a> Lexer<'a> {
     /// `42601` for malformed tokens, `22P02` and `22P05` for escapes that do not denote a valid character.
     pub(crate) fn next(&mut self) -> PgResult<Lexeme> {
         loop {
-            self.at += self.run(self.at, is_blank);
+            self.at += self.run_len(self.at, is_space);
             if !self.text[self.at..].starts_with("/*") {
                 break;
             }
@@ -96,22 +96,22 @@ impl<'a> Lexer<'a> {
             }
         }
         let Some(first) = self.byte(self.at) else {
-            return Ok(Lexeme { token: Token::End, shown: String::new() });
+            return Ok(Lexeme { token: Token::End, error_text: String::new() });
         };
         match first {
             b'"' => {
                 let value = self.quoted(self.at + 1)?;
-                Ok(Lexeme { token: Token::String(value), shown: "\"".into() })
+                Ok(Lexeme { token: Token::String(value), error_text: "\"".into() })
             }
             b'$' if self.byte(self.at + 1) == Some(b'"') => {
                 let value = self.quoted(self.at + 2)?;
-                Ok(Lexeme { token: Token::Variable(value), shown: "\"".into() })
+                Ok(Lexeme { token: Token::Variable(value), error_text: "\"".into() })
             }
-            b'$' if self.byte(self.at + 1).is_some_and(is_other) => {
-                let end = self.at + 1 + self.run(self.at + 1, is_other);
-                let shown = self.text[self.at..end].to_owned();
+            b'$' if self.byte(self.at + 1).is_some_and(is_word_byte) => {
+                let end = self.at + 1 + self.run_len(self.at + 1, is_word_byte);
+                let error_text = self.text[self.at..end].to_owned();
                 self.at = end;
-                Ok(Lexeme { token: Token::Variable(shown[1..].to_owned()), shown })
+                Ok(Lexeme { token: Token::Variable(error_text[1..].to_owned()), error_text })
             }
             _ => match self.number()? {
                 Some(lexeme) => Ok(lexeme),
@@ -121,7 +121,7 @@ impl<'a> Lexer<'a> {
                     let symbol =
                         *symbol.ok_or_else(|| PgError::internal("a special character is no symbol"))?;
                     self.at += symbol.len();
-                    Ok(Lexeme { token: Token::Symbol(symbol), shown: symbol.to_owned() })
+                    Ok(Lexeme { token: Token::Symbol(symbol), error_text: symbol.to_owned() })
                 }
                 None => self.word(),
             },
@@ -144,12 +144,12 @@ impl<'a> Lexer<'a> {
             _ => return None,
         };
         let len = 2 + self.digits(self.at + 2, radix);
-        if len == 2 || len < self.run(self.at, is_other) {
+        if len == 2 || len < self.run_len(self.at, is_word_byte) {
             return None;
         }
-        let shown = self.text[self.at..self.at + len].to_owned();
+        let error_text = self.text[self.at..self.at + len].to_owned();
         self.at += len;
-        Some(Lexeme { token: Token::Integer(shown.clone()), shown })
+        Some(Lexeme { token: Token::Integer(error_text.clone()), error_text })
     }
 
     /// Scans a number. Returns `None` if a longer word starts here.
@@ -183,19 +183,20 @@ impl<'a> Lexer<'a> {
                 return Err(error_at("invalid numeric literal", &self.text[start..end + 2]));
             }
         }
-        if self.byte(end).is_some_and(is_other) {
+        if self.byte(end).is_some_and(is_word_byte) {
             let char_len = self.text[end..].chars().next().map_or(1, char::len_utf8);
             // PostgreSQL's scanner matches bytes, and the longest token wins.
-            if self.run(start, is_other) > end + 1 - start {
+            if self.run_len(start, is_word_byte) > end + 1 - start {
                 return Ok(None);
             }
             let shown = &self.text[start..end + char_len];
             return Err(error_at("trailing junk after numeric literal", shown));
         }
-        let shown = self.text[start..end].to_owned();
+        let error_text = self.text[start..end].to_owned();
         self.at = end;
-        let token = if is_integer { Token::Integer(shown.clone()) } else { Token::Number(shown.clone()) };
-        Ok(Some(Lexeme { token, shown }))
+        let token =
+            if is_integer { Token::Integer(error_text.clone()) } else { Token::Number(error_text.clone()) };
+        Ok(Some(Lexeme { token, error_text }))
     }
 
     fn word(&mut self) -> PgResult<Lexeme> {
@@ -203,8 +204,8 @@ impl<'a> Lexer<'a> {
         loop {
             match self.byte(self.at) {
                 Some(b'\\') => self.escape(&mut value)?,
-                Some(byte) if is_other(byte) => {
-                    let end = self.at + self.run(self.at, is_other);
+                Some(byte) if is_word_byte(byte) => {
+                    let end = self.at + self.run_len(self.at, is_word_byte);
                     value.push_str(&self.text[self.at..end]);
                     self.at = end;
                 }
@@ -213,9 +214,9 @@ impl<'a> Lexer<'a> {
         }
         // PostgreSQL's error shows the whitespace that its scanner read after the word, or nothing if it pushed a
         // symbol back.
-        let blanks = self.run(self.at, is_blank);
-        let shown = self.text[self.at..self.at + blanks].to_owned();
-        Ok(Lexeme { token: Token::Word(value), shown })
+        let blanks = self.run_len(self.at, is_space);
+        let error_text = self.text[self.at..self.at + blanks].to_owned();
+        Ok(Lexeme { token: Token::Word(value), error_text })
     }
 
     fn quoted(&mut self, from: usize) -> PgResult<String> {
@@ -236,7 +237,7 @@ impl<'a> Lexer<'a> {
                 }
                 Some(b'\\') => self.escape(&mut value)?,
                 Some(_) => {
-                    let end = self.at + self.run(self.at, |byte| !matches!(byte, b'\\' | b'"'));
+                    let end = self.at + self.run_len(self.at, |byte| !matches!(byte, b'\\' | b'"'));
                     value.push_str(&self.text[self.at..end]);
                     self.at = end;
                 }

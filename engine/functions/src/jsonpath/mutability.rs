@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult};
 
 /// Whether an operand's items are dates or times, and whether they have a time zone.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Items {
+enum DateTimeStatus {
     /// The items are not dates or times.
     Plain,
     Zoned,
@@ -28,47 +28,54 @@ impl JsonPath {
     /// # Errors
     /// Fails if it is interrupted while parsing a long template.
     pub fn is_immutable(&self, variables: &[(&str, Oid)]) -> PgResult<bool> {
-        match self.items(&self.expr, Items::Plain, variables) {
+        match self.datetime_status(&self.expr, DateTimeStatus::Plain, variables) {
             Err(Stop::Failed(error)) if error.is_transient() => Err(error),
             items => Ok(items.is_ok()),
         }
     }
 
     #[recursive::recursive]
-    fn items(&self, chain: &Chain, current: Items, variables: &[(&str, Oid)]) -> Result<Items, Stop> {
-        let of = |operand: &Chain| self.items(operand, current, variables);
-        chain.0.iter().try_fold(Items::Plain, |before, step| match step {
+    fn datetime_status(
+        &self,
+        chain: &Chain,
+        current: DateTimeStatus,
+        variables: &[(&str, Oid)],
+    ) -> Result<DateTimeStatus, Stop> {
+        let of = |operand: &Chain| self.datetime_status(operand, current, variables);
+        chain.0.iter().try_fold(DateTimeStatus::Plain, |before, step| match step {
             Step::Current => Ok(current),
             Step::Variable(name) => Ok(match variables.iter().find(|(known, _)| *known == name.as_str()) {
-                Some((_, types::DATE | types::TIME | types::TIMESTAMP)) => Items::Unzoned,
-                Some((_, types::TIMETZ | types::TIMESTAMPTZ)) => Items::Zoned,
-                _ => Items::Plain,
+                Some((_, types::DATE | types::TIME | types::TIMESTAMP)) => DateTimeStatus::Unzoned,
+                Some((_, types::TIMETZ | types::TIMESTAMPTZ)) => DateTimeStatus::Zoned,
+                _ => DateTimeStatus::Plain,
             }),
-            Step::Filter(predicate) => self.items(predicate, before, variables).and(Ok(before)),
+            Step::Filter(predicate) => self.datetime_status(predicate, before, variables).and(Ok(before)),
             Step::Unary(_, operand) | Step::LikeRegex { expr: operand, .. } => {
-                of(operand).and(Ok(Items::Plain))
+                of(operand).and(Ok(DateTimeStatus::Plain))
             }
             Step::Binary(_, left, right) => match (of(left)?, of(right)?) {
-                (Items::Plain, _)
-                | (_, Items::Plain)
-                | (Items::Zoned, Items::Zoned)
-                | (Items::Unzoned, Items::Unzoned) => Ok(Items::Plain),
+                (DateTimeStatus::Plain, _)
+                | (_, DateTimeStatus::Plain)
+                | (DateTimeStatus::Zoned, DateTimeStatus::Zoned)
+                | (DateTimeStatus::Unzoned, DateTimeStatus::Unzoned) => Ok(DateTimeStatus::Plain),
                 _ => Err(Stop::ZoneMatters),
             },
             Step::Subscripts(subscripts) => {
                 for bound in subscripts.iter().flat_map(|(from, to)| to.iter().chain([from])) {
                     of(bound)?;
                 }
-                Ok(if self.lax { before } else { Items::Plain })
+                Ok(if self.lax { before } else { DateTimeStatus::Plain })
             }
             Step::AnyArray if self.lax => Ok(before),
             Step::Any { first: 0, .. } => Ok(before),
-            Step::Datetime(None) => Ok(Items::Either),
-            Step::Datetime(Some(template)) => {
-                Ok(if has_zone(template).map_err(Stop::Failed)? { Items::Zoned } else { Items::Unzoned })
-            }
+            Step::Datetime(None) => Ok(DateTimeStatus::Either),
+            Step::Datetime(Some(template)) => Ok(if has_zone(template).map_err(Stop::Failed)? {
+                DateTimeStatus::Zoned
+            } else {
+                DateTimeStatus::Unzoned
+            }),
             Step::Convert(method, _) if method.is_datetime() => Err(Stop::ZoneMatters),
-            _ => Ok(Items::Plain),
+            _ => Ok(DateTimeStatus::Plain),
         })
     }
 }

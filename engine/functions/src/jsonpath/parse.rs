@@ -19,7 +19,7 @@ const MAX_OPERATORS: usize = 10_000;
 pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
     let mut parser = Parser {
         lexer: Lexer::new(text),
-        next: Lexeme { token: Token::End, shown: String::new() },
+        next: Lexeme { token: Token::End, error_text: String::new() },
         depth: 0,
         operators: 0,
     };
@@ -47,17 +47,17 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
 }
 
 /// A parsed expression, and whether it is a predicate. PostgreSQL's grammar distinguishes predicates from values.
-struct Parsed {
+struct ParsedExpr {
     chain: Chain,
     is_predicate: bool,
 }
 
-fn value(step: Step) -> Parsed {
-    Parsed { chain: Chain(vec![step]), is_predicate: false }
+fn value(step: Step) -> ParsedExpr {
+    ParsedExpr { chain: Chain(vec![step]), is_predicate: false }
 }
 
-fn predicate(step: Step) -> Parsed {
-    Parsed { chain: Chain(vec![step]), is_predicate: true }
+fn predicate(step: Step) -> ParsedExpr {
+    ParsedExpr { chain: Chain(vec![step]), is_predicate: true }
 }
 
 struct Parser<'a> {
@@ -104,7 +104,7 @@ impl Parser<'_> {
     }
 
     fn unexpected(&self) -> PgError {
-        error_at("syntax error", &self.next.shown)
+        error_at("syntax error", &self.next.error_text)
     }
 
     fn keyword(&self) -> Option<&'static str> {
@@ -141,11 +141,11 @@ impl Parser<'_> {
 
     /// Checks that an operand is a predicate or a value, as required. Called before the operator is consumed, so that a
     /// syntax error points at it.
-    fn require(&self, operand: &Parsed, is_predicate: bool) -> PgResult<()> {
+    fn require(&self, operand: &ParsedExpr, is_predicate: bool) -> PgResult<()> {
         if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    fn disjunction(&mut self) -> PgResult<Parsed> {
+    fn disjunction(&mut self) -> PgResult<ParsedExpr> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             return Err(too_deep());
@@ -162,7 +162,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn conjunction(&mut self) -> PgResult<Parsed> {
+    fn conjunction(&mut self) -> PgResult<ParsedExpr> {
         let mut left = self.comparison()?;
         while self.is_symbol("&&") {
             self.require(&left, true)?;
@@ -174,7 +174,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn comparison(&mut self) -> PgResult<Parsed> {
+    fn comparison(&mut self) -> PgResult<ParsedExpr> {
         let left = self.sum()?;
         let operator = match self.next.token {
             Token::Symbol("==") => Binary::Equal,
@@ -196,7 +196,7 @@ impl Parser<'_> {
         Ok(predicate(Step::Binary(operator, left.chain, right.chain)))
     }
 
-    fn starts_with(&mut self, left: Parsed) -> PgResult<Parsed> {
+    fn starts_with(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
         self.require(&left, false)?;
         self.advance()?;
         self.expect_keyword("with")?;
@@ -219,7 +219,7 @@ impl Parser<'_> {
         }
     }
 
-    fn like_regex(&mut self, left: Parsed) -> PgResult<Parsed> {
+    fn like_regex(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
         self.require(&left, false)?;
         self.advance()?;
         let pattern = self.string()?;
@@ -245,7 +245,7 @@ impl Parser<'_> {
         Ok(predicate(Step::LikeRegex { expr: left.chain, pattern, flags }))
     }
 
-    fn sum(&mut self) -> PgResult<Parsed> {
+    fn sum(&mut self) -> PgResult<ParsedExpr> {
         let mut left = self.product()?;
         loop {
             let operator = match self.next.token {
@@ -261,7 +261,7 @@ impl Parser<'_> {
         }
     }
 
-    fn product(&mut self) -> PgResult<Parsed> {
+    fn product(&mut self) -> PgResult<ParsedExpr> {
         let mut left = self.signed()?;
         loop {
             let operator = match self.next.token {
@@ -278,12 +278,12 @@ impl Parser<'_> {
         }
     }
 
-    fn signed(&mut self) -> PgResult<Parsed> {
+    fn signed(&mut self) -> PgResult<ParsedExpr> {
         let operator = match self.next.token {
             Token::Symbol("+") => Unary::Plus,
             Token::Symbol("-") => Unary::Minus,
             Token::Symbol("!") => return self.negation(),
-            _ => return self.accessed(),
+            _ => return self.accessor_expr(),
         };
         self.depth += 1;
         if self.depth > MAX_DEPTH {
@@ -302,7 +302,7 @@ impl Parser<'_> {
     }
 
     /// Parses a negation. `!` may only precede parentheses or `exists`.
-    fn negation(&mut self) -> PgResult<Parsed> {
+    fn negation(&mut self) -> PgResult<ParsedExpr> {
         self.advance()?;
         let operand = if self.keyword() == Some("exists") {
             self.exists()?
@@ -316,7 +316,7 @@ impl Parser<'_> {
         Ok(predicate(Step::Unary(Unary::Not, operand.chain)))
     }
 
-    fn exists(&mut self) -> PgResult<Parsed> {
+    fn exists(&mut self) -> PgResult<ParsedExpr> {
         self.advance()?;
         self.expect_symbol("(")?;
         let operand = self.disjunction()?;
@@ -326,7 +326,7 @@ impl Parser<'_> {
     }
 
     /// Parses an operand and the accessors that follow it.
-    fn accessed(&mut self) -> PgResult<Parsed> {
+    fn accessor_expr(&mut self) -> PgResult<ParsedExpr> {
         let mut parsed = self.primary()?;
         let starts = |parser: &Self| [".", "[", "?"].iter().any(|symbol| parser.is_symbol(symbol));
         while starts(self) {
@@ -337,7 +337,7 @@ impl Parser<'_> {
         Ok(parsed)
     }
 
-    fn primary(&mut self) -> PgResult<Parsed> {
+    fn primary(&mut self) -> PgResult<ParsedExpr> {
         if self.take_symbol("(")? {
             let inner = self.disjunction()?;
             self.expect_symbol(")")?;

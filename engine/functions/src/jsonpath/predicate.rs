@@ -1,7 +1,7 @@
 //! Predicates of `jsonpath`: comparisons, `starts with`, `like_regex`, `exists`, and the boolean operators.
 
 use crate::Jsonb;
-use crate::jsonpath::exec::{Evaluation, Fault, Outcome};
+use crate::jsonpath::exec::{Evaluation, PathError, PathResult};
 use crate::jsonpath::item::Item;
 use crate::jsonpath::{Binary, Chain, Step, Unary};
 use redoubt_error::PgError;
@@ -12,8 +12,8 @@ type Truth = Option<bool>;
 impl<'a> Evaluation<'a, '_> {
     /// Evaluates a predicate for an item.
     #[recursive::recursive]
-    pub(crate) fn truth(&mut self, step: &Step, item: &Item<'a>) -> Outcome<Truth> {
-        let truth_of = |this: &mut Self, chain: &Chain| this.truth(&chain.0[0], item);
+    pub(crate) fn evaluate_predicate(&mut self, step: &Step, item: &Item<'a>) -> PathResult<Truth> {
+        let truth_of = |this: &mut Self, chain: &Chain| this.evaluate_predicate(&chain.0[0], item);
         Ok(match step {
             Step::Binary(Binary::And, left, right) => match truth_of(self, left)? {
                 Some(false) => Some(false),
@@ -34,8 +34,8 @@ impl<'a> Evaluation<'a, '_> {
             Step::Unary(Unary::Exists, operand) => self.exists(operand, item)?,
             Step::Binary(operator, left, right) => {
                 let unwrap_right = *operator != Binary::StartsWith;
-                let Some(left) = suppressed(self.operand(left, item, true))? else { return Ok(None) };
-                let Some(right) = suppressed(self.operand(right, item, unwrap_right))? else {
+                let Some(left) = suppress_error(self.operand(left, item, true))? else { return Ok(None) };
+                let Some(right) = suppress_error(self.operand(right, item, unwrap_right))? else {
                     return Ok(None);
                 };
                 let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (left, right)));
@@ -48,20 +48,20 @@ impl<'a> Evaluation<'a, '_> {
                 }))?
             }
             Step::LikeRegex { expr, pattern, flags } => {
-                let Some(values) = suppressed(self.operand(expr, item, true))? else { return Ok(None) };
+                let Some(values) = suppress_error(self.operand(expr, item, true))? else { return Ok(None) };
                 let regex = crate::jsonpath::regex::compile(pattern, *flags, Some(self.ctx.env))?;
                 self.any_of(values.iter().map(|value| match value.value() {
                     Jsonb::String(text) if value.datetime().is_none() => {
-                        regex.is_match(text).map(Some).map_err(Fault::Hard)
+                        regex.is_match(text).map(Some).map_err(PathError::Hard)
                     }
                     _ => Ok(None),
                 }))?
             }
-            _ => return Err(Fault::Hard(PgError::internal("invalid boolean jsonpath item"))),
+            _ => return Err(PathError::Hard(PgError::internal("invalid boolean jsonpath item"))),
         })
     }
 
-    fn compare(&self, operator: Binary, left: &Item<'a>, right: &Item<'a>) -> Outcome<Truth> {
+    fn compare(&self, operator: Binary, left: &Item<'a>, right: &Item<'a>) -> PathResult<Truth> {
         let order = match (left.datetime(), right.datetime()) {
             (None, None) => return Ok(compare(operator, left.value(), right.value())),
             (Some(left), Some(right)) => left.compare(right, self.ctx, self.use_zone)?,
@@ -71,11 +71,11 @@ impl<'a> Evaluation<'a, '_> {
             }
             _ => None,
         };
-        Ok(order.map(|order| holds(operator, order)))
+        Ok(order.map(|order| ordering_satisfies(operator, order)))
     }
 
     /// A predicate holds if it holds for any pair of items. In strict mode every pair must be free of errors.
-    fn any_of(&self, truths: impl Iterator<Item = Outcome<Truth>>) -> Outcome<Truth> {
+    fn any_of(&self, truths: impl Iterator<Item = PathResult<Truth>>) -> PathResult<Truth> {
         let (mut holds, mut unknown) = (false, false);
         for truth in truths {
             match truth? {
@@ -95,21 +95,21 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    fn exists(&mut self, operand: &Chain, item: &Item<'a>) -> Outcome<Truth> {
+    fn exists(&mut self, operand: &Chain, item: &Item<'a>) -> PathResult<Truth> {
         if self.lax {
-            return suppressed(self.execute(&operand.0, item, None));
+            return suppress_error(self.execute(&operand.0, item, None));
         }
         let mut all = Vec::new();
         let result = self.execute(&operand.0, item, Some(&mut all));
-        Ok(suppressed(result)?.map(|_| !all.is_empty()))
+        Ok(suppress_error(result)?.map(|_| !all.is_empty()))
     }
 }
 
 /// Turns a suppressible error into unknown.
-fn suppressed<T>(result: Outcome<T>) -> Outcome<Option<T>> {
+fn suppress_error<T>(result: PathResult<T>) -> PathResult<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(Fault::Suppressible(_)) => Ok(None),
+        Err(PathError::Suppressible(_)) => Ok(None),
         Err(hard) => Err(hard),
     }
 }
@@ -131,10 +131,10 @@ fn compare(operator: Binary, left: &Jsonb, right: &Jsonb) -> Truth {
         (Jsonb::String(left), Jsonb::String(right)) => left.as_bytes().cmp(right.as_bytes()),
         _ => return None,
     };
-    Some(holds(operator, order))
+    Some(ordering_satisfies(operator, order))
 }
 
-fn holds(operator: Binary, order: std::cmp::Ordering) -> bool {
+fn ordering_satisfies(operator: Binary, order: std::cmp::Ordering) -> bool {
     match operator {
         Binary::Equal => order.is_eq(),
         Binary::NotEqual => order.is_ne(),

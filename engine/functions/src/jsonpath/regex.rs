@@ -3,7 +3,7 @@
 use crate::jsonpath::RegexFlags;
 use crate::regex::parse::{Flags, Flavor};
 use crate::regex::{Regex, compile as compile_regex};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
@@ -21,7 +21,7 @@ pub(crate) fn compile(pattern: &str, flags: RegexFlags, env: Option<&dyn crate::
         flavor: if flags.quote { Flavor::Literal } else { Flavor::Advanced },
         newline_stops: !flags.quote && !flags.dot_all,
         newline_anchors: !flags.quote && flags.multi_line,
-        letters: env.map_or(Letters::Ascii, Letters::of_database),
+        letters: env.map_or(CtypeRules::Ascii, CtypeRules::for_database),
         ..Flags::DEFAULT
     };
     compile_regex(pattern, flags, env)

@@ -19,7 +19,7 @@ pub enum Layout {
 impl Layout {
     /// Returns the layout for an operator class's type, if it has a known one. A collator's sort keys use
     /// [`Layout::Bytes`].
-    pub fn of(class_type: Oid, has_collator: bool) -> Option<Layout> {
+    pub fn for_type(class_type: Oid, has_collator: bool) -> Option<Layout> {
         Some(match class_type {
             types::BOOL | types::CHAR => Layout::Fixed(1),
             types::INT2 => Layout::Fixed(2),

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 /// The last bit of a prefix, which is set if the key was truncated. No key is a prefix of another, so equal prefixes
 /// also agree in this bit.
-const IS_CUT: u64 = 1;
+const IS_TRUNCATED: u64 = 1;
 
 /// The leading bits of a row's key, used as an abbreviated sort key.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ pub struct Prefix {
 
 impl Prefix {
     /// A prefix that carries no ordering information. It may be compared only with itself.
-    pub const UNKNOWN: Prefix = Prefix { high: 0, low: IS_CUT };
+    pub const UNKNOWN: Prefix = Prefix { high: 0, low: IS_TRUNCATED };
 
     /// Compares two rows by their prefixes. Returns `None` if the full values must be compared.
     #[inline(always)]
@@ -27,7 +27,7 @@ impl Prefix {
         if self.high != other.high {
             return Some(if self.high < other.high { Ordering::Less } else { Ordering::Greater });
         }
-        (self.low != other.low || self.low & IS_CUT == 0).then(|| self.low.cmp(&other.low))
+        (self.low != other.low || self.low & IS_TRUNCATED == 0).then(|| self.low.cmp(&other.low))
     }
 }
 
@@ -47,7 +47,7 @@ impl PrefixBuilder {
         if !has_room || value.is_null() {
             return has_room;
         }
-        let Some((bits, count)) = bits_of(type_oid, value) else { return false };
+        let Some((bits, count)) = key_bits(type_oid, value) else { return false };
         self.append(if descending { bits ^ !u128::MAX.unbounded_shr(count) } else { bits }, count)
     }
 
@@ -56,7 +56,7 @@ impl PrefixBuilder {
         if self.append(u128::from(value.is_null() != nulls_first) << 127, 1)
             && let Datum::Text(text) = value
             && let Some(bits) =
-                order.collator.and_then(|collator| collator.leading_bits(order.unpadded(text)))
+                order.collator.and_then(|collator| collator.abbreviated_key(order.unpadded(text)))
         {
             self.append(if descending { !bits } else { bits }, u128::BITS);
         }
@@ -66,7 +66,10 @@ impl PrefixBuilder {
     /// true.
     #[inline]
     pub fn finish(self, is_whole: bool) -> Prefix {
-        Prefix { high: (self.bits >> 64) as u64, low: self.bits as u64 | if is_whole { 0 } else { IS_CUT } }
+        Prefix {
+            high: (self.bits >> 64) as u64,
+            low: self.bits as u64 | if is_whole { 0 } else { IS_TRUNCATED },
+        }
     }
 
     #[inline]
@@ -80,7 +83,7 @@ impl PrefixBuilder {
 /// Returns a value's key, left-aligned in 128 bits, and its length in bits. Whether the result is `None` depends only
 /// on the type.
 #[inline]
-fn bits_of(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
+fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
     Some(match value {
         Datum::Bool(value) => (u128::from(*value) << 127, 1),
         Datum::Int2(value) => (u128::from(*value as u16 ^ 0x8000) << 112, 16),

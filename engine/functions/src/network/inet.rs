@@ -1,7 +1,7 @@
 //! `inet` and `cidr`: IPv4 and IPv6 addresses with the length of their network part.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
-use crate::hash::{Width, hash_bytes};
+use crate::hash::{HashWidth, hash_bytes};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::network::inet_text::{parse_cidr, parse_inet, write_address, write_short_cidr};
@@ -48,7 +48,7 @@ pub(crate) static CIDR_IO: TypeIo = TypeIo {
         value.into_datum()
     },
     output: |datum, _: &dyn Env, out| {
-        out.extend(with_length(Inet::from_datum(datum)?).into_bytes());
+        out.extend(text_with_mask_length(Inet::from_datum(datum)?).into_bytes());
         Ok(())
     },
     recv: |bytes, _, _| {
@@ -161,7 +161,7 @@ impl Inet {
         out.extend_from_slice(self.address_bytes());
     }
 
-    pub(crate) fn hash(&self, width: Width) -> u64 {
+    pub(crate) fn hash(&self, width: HashWidth) -> u64 {
         let family = if self.is_v6 { FAMILY_V6 } else { FAMILY_V4 };
         hash_bytes(&[&[family, self.bits], self.address_bytes()].concat(), width)
     }
@@ -208,16 +208,16 @@ fn smaller(a: Inet, b: Inet) -> Inet {
 }
 
 /// Whether the first `bits` bits of both are the same.
-fn share(a: Inet, b: Inet, bits: u8) -> bool {
+fn have_same_prefix(a: Inet, b: Inet, bits: u8) -> bool {
     a.is_v6 == b.is_v6 && (a.number() ^ b.number()) & leading_ones(bits) == 0
 }
 
 fn is_subnet(a: Inet, b: Inet) -> bool {
-    a.bits > b.bits && share(a, b, b.bits)
+    a.bits > b.bits && have_same_prefix(a, b, b.bits)
 }
 
 fn is_subnet_or_equal(a: Inet, b: Inet) -> bool {
-    a.bits >= b.bits && share(a, b, b.bits)
+    a.bits >= b.bits && have_same_prefix(a, b, b.bits)
 }
 
 fn is_supernet(a: Inet, b: Inet) -> bool {
@@ -229,7 +229,7 @@ fn is_supernet_or_equal(a: Inet, b: Inet) -> bool {
 }
 
 fn overlap(a: Inet, b: Inet) -> bool {
-    share(a, b, a.bits.min(b.bits))
+    have_same_prefix(a, b, a.bits.min(b.bits))
 }
 
 fn host(value: Inet) -> String {
@@ -239,7 +239,7 @@ fn host(value: Inet) -> String {
 }
 
 /// Formats the address with its mask length, even where `inet` output omits it because it covers the whole address.
-fn with_length(value: Inet) -> String {
+fn text_with_mask_length(value: Inet) -> String {
     format!("{}/{}", host(value), value.bits)
 }
 
@@ -369,7 +369,7 @@ builtins! {
     "network_supeq" = is_supernet_or_equal: 2;
     "network_overlap" = overlap: 2;
     "network_host" = host: 1;
-    "network_show" = with_length: 1;
+    "network_show" = text_with_mask_length: 1;
     "inet_abbrev" = short_inet: 1;
     "cidr_abbrev" = short_cidr: 1;
     "network_masklen" = mask_length: 1;

@@ -8,7 +8,7 @@ pub(crate) fn parse_inet(text: &str) -> Option<Inet> {
     if text.contains(':') {
         return parse_v6(text);
     }
-    let (octets, length) = dotted(text)?;
+    let (octets, length) = parse_dotted(text)?;
     let bits = match length {
         Some(bits) => bits,
         None if octets.len() == 4 => 32,
@@ -27,7 +27,7 @@ pub(crate) fn parse_cidr(text: &str) -> Option<Inet> {
     let (octets, length) =
         match hexadecimal.filter(|digits| digits.starts_with(|c: char| c.is_ascii_hexdigit())) {
             Some(rest) => hex_octets(rest)?,
-            None => dotted(text)?,
+            None => parse_dotted(text)?,
         };
     let bits = length.unwrap_or_else(|| class_length(&octets));
     Some(v4(&octets, bits))
@@ -53,7 +53,7 @@ fn class_length(octets: &[u8]) -> u8 {
 }
 
 /// Parses one to four decimal octets and an optional `/length`.
-fn dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
+fn parse_dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
     let (octets, length) = split_length(text, 32)?;
     let mut values = Vec::with_capacity(4);
     for octet in octets.split('.') {
@@ -267,7 +267,7 @@ fn write_short_v6(network: &Inet, out: &mut String) {
 mod tests {
     use super::*;
 
-    fn shown(value: Option<Inet>) -> String {
+    fn format_inet(value: Option<Inet>) -> String {
         let Some(value) = value else { return "-".to_owned() };
         let mut out = String::new();
         write_address(&value, &mut out);
@@ -293,7 +293,7 @@ mod tests {
             ("1.2.3.4/33", "-"),
             ("1.2.3.4.5", "-"),
         ] {
-            assert_eq!(shown(parse_inet(text)), expected, "{text}");
+            assert_eq!(format_inet(parse_inet(text)), expected, "{text}");
         }
     }
 
@@ -309,7 +309,7 @@ mod tests {
             ("0x0a01", "10.1.0.0/16"),
             ("2001:4f8:3:ba:2e0:81ff:fe22:d1f1/128", "2001:4f8:3:ba:2e0:81ff:fe22:d1f1/128"),
         ] {
-            assert_eq!(shown(parse_cidr(text)), expected, "{text}");
+            assert_eq!(format_inet(parse_cidr(text)), expected, "{text}");
         }
     }
 

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn notations_of_eight() {
+    fn macaddr8_notations() {
         let wide = [8, 0, 0x2b, 0xff, 0xfe, 1, 2, 3];
         for text in
             ["08:00:2b:01:02:03   ", "    08:00:2b:ff:fe:01:02:03", "08002b:010203", "0800.2bff.fe01.0203"]

@@ -18,7 +18,7 @@ impl Numeric {
     /// `22003` when the result does not fit the storage format.
     pub fn plus(&self, other: &Self) -> PgResult<Self> {
         if self.is_finite() && other.is_finite() {
-            return self.add_finite(other).checked();
+            return self.add_finite(other).check_limits();
         }
         Ok(match (self.kind, other.kind) {
             (Kind::NaN, _) | (_, Kind::NaN) => Self::nan(),
@@ -34,7 +34,7 @@ impl Numeric {
     /// `22003` when the result does not fit the storage format.
     pub fn minus(&self, other: &Self) -> PgResult<Self> {
         if self.is_finite() && other.is_finite() {
-            return self.sub_finite(other).checked();
+            return self.sub_finite(other).check_limits();
         }
         self.plus(&other.clone().negated())
     }
@@ -47,9 +47,9 @@ impl Numeric {
         if self.is_finite() && other.is_finite() {
             let product = self.mul_finite(other);
             if product.dscale > MAX_STORED_SCALE {
-                return product.rounded(MAX_STORED_SCALE).checked();
+                return product.rounded(MAX_STORED_SCALE).check_limits();
             }
-            return product.checked();
+            return product.check_limits();
         }
         if self.is_nan() || other.is_nan() {
             return Ok(Self::nan());
@@ -85,7 +85,7 @@ impl Numeric {
         if !self.is_finite() || !other.is_finite() {
             return self.special_quotient(other);
         }
-        self.div_finite(other, self.quotient_scale(other), true)?.checked()
+        self.div_finite(other, self.quotient_scale(other), true)?.check_limits()
     }
 
     /// The integer part of `self / other`.
@@ -96,7 +96,7 @@ impl Numeric {
         if !self.is_finite() || !other.is_finite() {
             return self.special_quotient(other);
         }
-        self.div_finite(other, 0, false)?.checked()
+        self.div_finite(other, 0, false)?.check_limits()
     }
 
     /// The remainder of truncating division; it has the dividend's sign.
@@ -113,7 +113,7 @@ impl Numeric {
             }
             return Ok(self.clone());
         }
-        self.rem_finite(other)?.checked()
+        self.rem_finite(other)?.check_limits()
     }
 
     pub(crate) fn rem_finite(&self, other: &Self) -> PgResult<Self> {
@@ -301,10 +301,10 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     }
     // Scaling both makes the divisor's first digit large enough for good estimates.
     let scale = BASE / (i32::from(b[0]) + 1);
-    let divisor: SmallVec<[i32; 16]> = scaled(b.iter().copied(), b.len(), scale)[1..].into();
+    let divisor: SmallVec<[i32; 16]> = multiply_digits(b.iter().copied(), b.len(), scale)[1..].into();
     let total = len + count - 1;
     let padded = a.iter().copied().chain(std::iter::repeat(0)).take(total);
-    let mut rest = scaled(padded, total, scale);
+    let mut rest = multiply_digits(padded, total, scale);
     let mut quotient = Digits::with_capacity(count);
     for at in 0..count {
         if len >= LONG_DIGITS {
@@ -328,7 +328,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
 }
 
 /// Returns `digits * factor`, with one extra leading digit for the carry.
-fn scaled(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -> SmallVec<[i32; 32]> {
+fn multiply_digits(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -> SmallVec<[i32; 32]> {
     let mut out: SmallVec<[i32; 32]> = smallvec![0; len + 1];
     for (slot, digit) in out[1..].iter_mut().zip(digits) {
         *slot = i32::from(digit) * factor;

@@ -1,7 +1,7 @@
 //! `numeric`: text and binary formats, type modifiers, conversions from and to other types.
 
 use crate::integer::digits::{four_digits, write_first, write_uint};
-use crate::integer::notation::{plain_digits, value_of};
+use crate::integer::notation::{parse_radix_digits, strip_notation};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::numeric::{
@@ -14,9 +14,9 @@ use redoubt_version::Behavior;
 
 /// `numeric`.
 pub(crate) static NUMERIC_IO: TypeIo = TypeIo {
-    input: |text, typmod, _| Ok(Datum::numeric(parse(text)?.coerced(typmod)?)),
+    input: |text, typmod, _| Ok(Datum::numeric(parse(text)?.apply_typmod(typmod)?)),
     output,
-    recv: |bytes, typmod, _| Ok(Datum::numeric(receive(bytes)?.coerced(typmod)?)),
+    recv: |bytes, typmod, _| Ok(Datum::numeric(receive(bytes)?.apply_typmod(typmod)?)),
     send,
 };
 
@@ -114,7 +114,7 @@ impl Numeric {
             SIGN_NAN => *self = Numeric::nan(),
             SIGN_POS_INF | SIGN_NEG_INF => *self = Numeric::infinity(sign == SIGN_NEG_INF),
             _ if digits.is_empty() => (self.kind, self.dscale, self.weight) = (Kind::Positive, dscale, 0),
-            _ if is_in_form(&self.digits, weight, dscale) => {
+            _ if is_normalized(&self.digits, weight, dscale) => {
                 let kind = if sign == SIGN_NEGATIVE { Kind::Negative } else { Kind::Positive };
                 (self.kind, self.dscale, self.weight) = (kind, dscale, weight);
             }
@@ -122,7 +122,7 @@ impl Numeric {
                 let digits = std::mem::take(&mut self.digits);
                 *self = Numeric::from_parts(sign == SIGN_NEGATIVE, weight, dscale, digits)
                     .truncated(dscale)
-                    .checked()?;
+                    .check_limits()?;
             }
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Numeric {
 /// Whether digits are in the normalized form that [`Numeric`] requires: no leading or trailing zero digits, and only
 /// zeros beyond the display scale. All values that Redoubt has written are.
 #[inline]
-fn is_in_form(digits: &[i16], weight: i32, dscale: i32) -> bool {
+fn is_normalized(digits: &[i16], weight: i32, dscale: i32) -> bool {
     let (Some(&first), Some(&last)) = (digits.first(), digits.last()) else { return false };
     let decimals = (digits.len() as i32 - 1 - weight) * DEC_DIGITS;
     let has_no_excess = match decimals - dscale {
@@ -162,7 +162,7 @@ pub(crate) fn parse(text: &str) -> PgResult<Numeric> {
     if trimmed.eq_ignore_ascii_case("nan") {
         return Ok(Numeric::nan());
     }
-    match plain_digits(body.as_bytes()) {
+    match strip_notation(body.as_bytes()) {
         None => parse_digits(body.as_bytes(), negative, text),
         Some((10, digits)) => parse_digits(&digits, negative, text),
         Some((radix, digits)) => {
@@ -176,7 +176,7 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
     digits.chunks((CHUNK_BITS / radix.ilog2()) as usize).try_fold(Numeric::zero(), |value, chunk| {
         crate::interrupts::check()?;
         let shifted = value.times(&i128::from(radix).pow(chunk.len() as u32).into())?;
-        shifted.plus(&value_of(chunk, radix).ok_or_else(format_overflow)?.into())
+        shifted.plus(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow)?.into())
     })
 }
 
@@ -192,8 +192,8 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
         return Err(malformed());
     }
     let exponent = parse_exponent(suffix).map_err(|fault| match fault {
-        Exponent::Malformed => malformed(),
-        Exponent::TooLarge => format_overflow(),
+        ExponentError::Malformed => malformed(),
+        ExponentError::TooLarge => format_overflow(),
     })?;
     let dscale = (fraction.len() as i64 - i64::from(exponent)).max(0);
     // Compute the decimal weight of the first digit, then its position within a base-10000 digit.
@@ -214,19 +214,19 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
         digits.push(digit * 10i16.pow(4 - place));
     }
     let limit = |value: i64| i32::try_from(value).map_err(|_| format_overflow());
-    Numeric::from_parts(negative, limit(weight)?, limit(dscale)?, digits).checked()
+    Numeric::from_parts(negative, limit(weight)?, limit(dscale)?, digits).check_limits()
 }
 
 /// Why an exponent was rejected.
-enum Exponent {
+enum ExponentError {
     Malformed,
     TooLarge,
 }
 
 /// Parses an exponent: `e` and an optionally signed integer. An empty suffix gives 0.
-fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
+fn parse_exponent(suffix: &[u8]) -> Result<i32, ExponentError> {
     let [b'e' | b'E', rest @ ..] = suffix else {
-        return if suffix.is_empty() { Ok(0) } else { Err(Exponent::Malformed) };
+        return if suffix.is_empty() { Ok(0) } else { Err(ExponentError::Malformed) };
     };
     // PostgreSQL reads the exponent with C's `strtol`, which skips leading whitespace.
     let rest = Behavior::NoSpaceInExponent.choose(rest, rest.trim_ascii_start());
@@ -237,7 +237,7 @@ fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
     };
     let run = digits.iter().take_while(|byte| byte.is_ascii_digit()).count();
     if run == 0 {
-        return Err(Exponent::Malformed);
+        return Err(ExponentError::Malformed);
     }
     let magnitude = digits[..run]
         .iter()
@@ -247,10 +247,10 @@ fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
         })
         .unwrap_or(1 << 40);
     if magnitude >= i64::from(i32::MAX / 2) {
-        return Err(Exponent::TooLarge);
+        return Err(ExponentError::TooLarge);
     }
     if run != digits.len() {
-        return Err(Exponent::Malformed);
+        return Err(ExponentError::Malformed);
     }
     Ok(if negative { -(magnitude as i32) } else { magnitude as i32 })
 }
@@ -274,7 +274,7 @@ impl Numeric {
     ///
     /// # Errors
     /// `22003` when the number does not fit.
-    pub(crate) fn coerced(self, typmod: i32) -> PgResult<Self> {
+    pub(crate) fn apply_typmod(self, typmod: i32) -> PgResult<Self> {
         let Some((precision, scale)) = unpack_typmod(typmod) else { return Ok(self) };
         let overflow = |detail: String| {
             PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow").detail(detail)
@@ -303,7 +303,7 @@ impl Numeric {
     pub(crate) fn has_typmod(&self, typmod: i32) -> bool {
         unpack_typmod(typmod).is_none_or(|(precision, scale)| {
             self.dscale == scale
-                && is_in_form(&self.digits, self.weight, scale)
+                && is_normalized(&self.digits, self.weight, scale)
                 && self.whole_digits() <= precision - scale
         })
     }

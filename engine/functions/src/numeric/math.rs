@@ -32,8 +32,8 @@ fn bad_log(message: &str) -> PgError {
 }
 
 /// Clamps a computed result scale.
-fn result_scale(wanted: i32, operand_scale: i32) -> i32 {
-    wanted.max(operand_scale).clamp(0, MAX_PRECISION)
+fn result_scale(computed_scale: i32, operand_scale: i32) -> i32 {
+    computed_scale.max(operand_scale).clamp(0, MAX_PRECISION)
 }
 
 /// `10^-scale`.
@@ -67,7 +67,7 @@ impl Numeric {
             return Ok(self.clone());
         }
         let weight = (self.weight + 1) * DEC_DIGITS / 2 - 1;
-        self.sqrt_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - weight, self.dscale))?.checked()
+        self.sqrt_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - weight, self.dscale))?.check_limits()
     }
 
     /// The square root of a finite number that is not negative, rounded to `scale` decimals.
@@ -144,7 +144,7 @@ impl Numeric {
         }
         let limit = f64::from(2 * MAX_PRECISION);
         let digits = (self.to_f64_lossy() * LOG10_E).clamp(-limit, limit);
-        self.exp_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - digits as i32, self.dscale))?.checked()
+        self.exp_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - digits as i32, self.dscale))?.check_limits()
     }
 
     /// The exponential rounded to `scale` decimals.
@@ -194,7 +194,7 @@ impl Numeric {
     pub(crate) fn ln(&self) -> PgResult<Self> {
         if self.is_finite() {
             let scale = result_scale(MIN_SIGNIFICANT_DIGITS - self.ln_weight(), self.dscale);
-            return self.ln_rounded(scale)?.checked();
+            return self.ln_rounded(scale)?.check_limits();
         }
         if self.kind == Kind::NegInf {
             return Err(bad_log("cannot take logarithm of a negative number"));
@@ -288,7 +288,7 @@ impl Numeric {
         let scale = result_scale(MIN_SIGNIFICANT_DIGITS - weight, base.dscale.max(value.dscale));
         let ln_base = base.ln_rounded((scale + weight - base_weight + GUARD_DIGITS).max(0))?;
         let ln_value = value.ln_rounded((scale + weight - value_weight + GUARD_DIGITS).max(0))?;
-        ln_value.div_finite(&ln_base, scale, true)?.checked()
+        ln_value.div_finite(&ln_base, scale, true)?.check_limits()
     }
 
     /// `self` to the power of `exponent`.
@@ -314,12 +314,12 @@ impl Numeric {
             } else {
                 result_scale(MIN_SIGNIFICANT_DIGITS, self.dscale)
             };
-            return self.power_integer(integer, scale)?.checked();
+            return self.power_integer(integer, scale)?.check_limits();
         }
         if self.is_zero() {
             return Ok(Self::zero_with_scale(MIN_SIGNIFICANT_DIGITS));
         }
-        self.power_fraction(exponent)?.checked()
+        self.power_fraction(exponent)?.check_limits()
     }
 
     /// Powers where an operand is NaN or infinite, by the rules of POSIX `pow`.

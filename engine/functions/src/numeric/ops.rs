@@ -94,7 +94,7 @@ fn round(a: &Numeric, scale: i32) -> PgResult<Numeric> {
         return Ok(a.clone());
     }
     let scale = clamp_scale(scale);
-    a.clone().rounded(scale).with_dscale(scale.max(0)).checked()
+    a.clone().rounded(scale).with_dscale(scale.max(0)).check_limits()
 }
 
 fn trunc(a: &Numeric, scale: i32) -> PgResult<Numeric> {
@@ -102,7 +102,7 @@ fn trunc(a: &Numeric, scale: i32) -> PgResult<Numeric> {
         return Ok(a.clone());
     }
     let scale = clamp_scale(scale);
-    a.clone().truncated(scale).with_dscale(scale.max(0)).checked()
+    a.clone().truncated(scale).with_dscale(scale.max(0)).check_limits()
 }
 
 fn sqrt(a: &Numeric) -> PgResult<Numeric> {
@@ -151,7 +151,7 @@ fn lcm(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
         return Ok(Numeric::zero_with_scale(dscale));
     }
     let quotient = a.div_finite(&gcd_finite(a, b)?, 0, false)?;
-    b.mul_finite(&quotient).abs().with_dscale(dscale).checked()
+    b.mul_finite(&quotient).abs().with_dscale(dscale).check_limits()
 }
 
 /// The largest factorial that fits the storage format.
@@ -172,7 +172,7 @@ fn factorial(ctx: &CallContext<'_>, n: i64) -> PgResult<Numeric> {
         ctx.env.check_interrupts()?;
         product = product.mul_finite(&Numeric::from(factor));
     }
-    product.checked()
+    product.check_limits()
 }
 
 fn scale(a: &Numeric) -> Option<i32> {
@@ -192,7 +192,7 @@ fn coerce(a: &Arc<Numeric>, typmod: i32) -> PgResult<Datum> {
     if a.has_typmod(typmod) {
         return Ok(Datum::Numeric(a.clone()));
     }
-    Numeric::clone(a).coerced(typmod).map(Datum::numeric)
+    Numeric::clone(a).apply_typmod(typmod).map(Datum::numeric)
 }
 
 fn int2_to_numeric(a: i16) -> Numeric {

@@ -7,14 +7,14 @@ const KARATSUBA_DIGITS: usize = 64;
 #[inline]
 pub(super) fn add_product(a: &[i16], b: &[i16], sums: &mut [u64]) {
     if a.len().min(b.len()) < KARATSUBA_DIGITS {
-        return add_directly(a, b, sums, |digit| digit as u64);
+        return add_schoolbook(a, b, sums, |digit| digit as u64);
     }
     let [a, b] = [a, b].map(|digits| Vec::from_iter(digits.iter().map(|digit| *digit as u64)));
-    add_by_halves(&a, &b, sums);
+    add_karatsuba(&a, &b, sums);
 }
 
 #[inline]
-fn add_directly<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T) -> u64) {
+fn add_schoolbook<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T) -> u64) {
     for (at, factor) in a.iter().map(|digit| widen(*digit)).enumerate().filter(|(_, factor)| *factor != 0) {
         for (sum, digit) in sums[at..at + b.len()].iter_mut().zip(b) {
             *sum += factor * widen(*digit);
@@ -23,21 +23,21 @@ fn add_directly<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T) -
 }
 
 /// Karatsuba's method. A sum of halves is twice as large and half as long, so each level adds one bit to the sums.
-fn add_by_halves(a: &[u64], b: &[u64], sums: &mut [u64]) {
+fn add_karatsuba(a: &[u64], b: &[u64], sums: &mut [u64]) {
     let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
     if short.len() < KARATSUBA_DIGITS {
-        return add_directly(short, long, sums, |digit| digit);
+        return add_schoolbook(short, long, sums, |digit| digit);
     }
     let half = long.len().div_ceil(2);
     let (long_first, long_second) = long.split_at(half);
     if short.len() <= half {
-        add_by_halves(long_first, short, sums);
-        return add_by_halves(long_second, short, &mut sums[half..]);
+        add_karatsuba(long_first, short, sums);
+        return add_karatsuba(long_second, short, &mut sums[half..]);
     }
     let (short_first, short_second) = short.split_at(half);
     let product = |a: &[u64], b: &[u64]| {
         let mut sums = vec![0; a.len() + b.len() - 1];
-        add_by_halves(a, b, &mut sums);
+        add_karatsuba(a, b, &mut sums);
         sums
     };
     let folded = |first: &[u64], second: &[u64]| {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_give_the_direct_product() {
+    fn karatsuba_matches_schoolbook() {
         let lengths = [1, 63, 64, 65, 127, 128, 129, 200, 257, 1000];
         for (a_len, b_len) in lengths.into_iter().flat_map(|a| lengths.map(|b| (a, b))) {
             for step in [0, 7919] {
@@ -73,7 +73,7 @@ mod tests {
                 let (a, b) = (digits(a_len), digits(b_len));
                 let (mut found, mut expect) = (vec![0; a_len + b_len - 1], vec![0; a_len + b_len - 1]);
                 add_product(&a, &b, &mut found);
-                add_directly(&a, &b, &mut expect, |digit| digit as u64);
+                add_schoolbook(&a, &b, &mut expect, |digit| digit as u64);
                 assert!(found == expect, "{a_len} by {b_len} digits");
             }
         }

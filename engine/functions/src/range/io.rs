@@ -1,8 +1,8 @@
 //! Text and binary formats of ranges and multiranges.
 
 use crate::collation::ValueOrder;
-use crate::io::binary::{BinaryReader, insufficient};
-use crate::range::{Bound, RangeValue, Span, join, span};
+use crate::io::binary::{BinaryReader, insufficient_data};
+use crate::range::{Bound, RangeValue, Span, canonical_span, normalize_spans};
 use crate::text::is_c_space;
 use crate::{Datum, Env, Oid, io};
 use redoubt_error::{PgError, PgResult, code};
@@ -45,22 +45,22 @@ fn after_empty_word(text: &str) -> Option<&str> {
 /// # Errors
 /// `22P02` for malformed text. Also fails if the subtype's input function or [`canonical_span`] fails.
 pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
-    let (range, order) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let spans = parse(text)?.map_or(Ok(None), |(lower, upper)| {
         let lower = lower.read(range.subtype, env)?;
         let upper = upper.read(range.subtype, env)?;
-        span(&range, order, lower, upper)
+        canonical_span(&range, order, lower, upper)
     })?;
     Ok(Datum::Range(RangeValue::new(type_oid, order, spans.into_iter().collect()).into()))
 }
 
 /// A bound of a range literal, before its value is parsed.
-struct WrittenBound {
+struct BoundLiteral {
     text: Option<String>,
     inclusive: bool,
 }
 
-impl WrittenBound {
+impl BoundLiteral {
     fn read(self, subtype: Oid, env: &dyn Env) -> PgResult<Bound> {
         let Some(text) = self.text else { return Ok(Bound::Infinite) };
         let value = io::input(subtype, -1, &text, env)?;
@@ -69,7 +69,7 @@ impl WrittenBound {
 }
 
 /// Splits a range literal into its two bounds. Returns `None` for an empty range.
-fn parse(text: &str) -> PgResult<Option<(WrittenBound, WrittenBound)>> {
+fn parse(text: &str) -> PgResult<Option<(BoundLiteral, BoundLiteral)>> {
     let fail = |detail: &str| Err(malformed("range", text, detail));
     let trimmed = text.trim_start_matches(is_c_space);
     if let Some(rest) = after_empty_word(trimmed) {
@@ -96,8 +96,8 @@ fn parse(text: &str) -> PgResult<Option<(WrittenBound, WrittenBound)>> {
         return fail("Junk after right parenthesis or bracket.");
     }
     Ok(Some((
-        WrittenBound { text: lower, inclusive: lower_inclusive },
-        WrittenBound { text: upper, inclusive: upper_inclusive },
+        BoundLiteral { text: lower, inclusive: lower_inclusive },
+        BoundLiteral { text: upper, inclusive: upper_inclusive },
     )))
 }
 
@@ -127,7 +127,7 @@ fn read_bound(text: &str) -> Option<(Option<String>, &str)> {
 /// # Errors
 /// `22P02` for malformed text. Also fails if one of its ranges is invalid.
 pub(crate) fn multirange_input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
-    let (range, order) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let mut spans = Vec::new();
     each_range_literal(text, &mut |literal| {
         spans.extend(input(range.oid, literal, env)?.as_range()?.spans.iter().cloned());
@@ -138,7 +138,7 @@ pub(crate) fn multirange_input(type_oid: Oid, text: &str, env: &dyn Env) -> PgRe
 
 /// Makes a multirange of spans in any order.
 pub(crate) fn multirange(type_oid: Oid, order: ValueOrder, spans: Vec<Span>) -> Datum {
-    Datum::Multirange(RangeValue::new(type_oid, order, join(spans, order)).into())
+    Datum::Multirange(RangeValue::new(type_oid, order, normalize_spans(spans, order)).into())
 }
 
 /// Calls `take` with each range literal in a multirange literal, skipping `empty`. An error in a range is therefore
@@ -265,26 +265,26 @@ fn write_bound(bound: &Bound, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// # Errors
 /// `08P01` and `22P03` for malformed bytes. Also fails if the subtype's receive function or [`canonical_span`] fails.
 pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
-    let (range, order) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let mut reader = BinaryReader::new(bytes);
     let flags = reader.u8()?;
     let mut bound = |inclusive: u8, infinite: u8| -> PgResult<Bound> {
         if flags & (flag::EMPTY | infinite) != 0 {
             return Ok(Bound::Infinite);
         }
-        let value = io::recv(range.subtype, -1, part(&mut reader)?, env)?;
+        let value = io::recv(range.subtype, -1, read_length_prefixed(&mut reader)?, env)?;
         Ok(if flags & inclusive != 0 { Bound::Inclusive(value) } else { Bound::Exclusive(value) })
     };
     let lower = bound(flag::LOWER_INCLUSIVE, flag::LOWER_INFINITE)?;
     let upper = bound(flag::UPPER_INCLUSIVE, flag::UPPER_INFINITE)?;
     reader.finish()?;
-    let found = if flags & flag::EMPTY != 0 { None } else { span(&range, order, lower, upper)? };
+    let found = if flags & flag::EMPTY != 0 { None } else { canonical_span(&range, order, lower, upper)? };
     Ok(Datum::Range(RangeValue::new(type_oid, order, found.into_iter().collect()).into()))
 }
 
 /// Reads a length-prefixed byte string.
-fn part<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
-    let len = usize::try_from(reader.i32()?).map_err(|_| insufficient())?;
+fn read_length_prefixed<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
+    let len = usize::try_from(reader.i32()?).map_err(|_| insufficient_data())?;
     reader.take(len)
 }
 
@@ -293,12 +293,12 @@ fn part<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
 /// # Errors
 /// As [`recv`].
 pub(crate) fn multirange_recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
-    let (range, order) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let mut reader = BinaryReader::new(bytes);
     let count = reader.u32()?;
     let mut spans = Vec::new();
     for _ in 0..count {
-        let Datum::Range(value) = recv(range.oid, part(&mut reader)?, env)? else {
+        let Datum::Range(value) = recv(range.oid, read_length_prefixed(&mut reader)?, env)? else {
             unreachable!("a range was read")
         };
         spans.extend(value.spans.iter().cloned());
@@ -325,19 +325,25 @@ pub(crate) fn send(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
 /// As [`send`].
 pub(crate) fn multirange_send(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     out.extend_from_slice(&(value.spans.len() as u32).to_be_bytes());
-    value.spans.iter().try_for_each(|span| with_length(out, |out| send_span(span, value.subtype, env, out)))
+    value
+        .spans
+        .iter()
+        .try_for_each(|span| write_length_prefixed(out, |out| send_span(span, value.subtype, env, out)))
 }
 
 fn send_span(span: &Span, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     out.push(flags(span));
     for value in [&span.lower, &span.upper].into_iter().filter_map(Bound::value) {
-        with_length(out, |out| io::send(value, subtype, env, out))?;
+        write_length_prefixed(out, |out| io::send(value, subtype, env, out))?;
     }
     Ok(())
 }
 
 /// Appends the output of `write`, preceded by its length.
-fn with_length(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>) -> PgResult<()> {
+fn write_length_prefixed(
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>,
+) -> PgResult<()> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
     write(out)?;

@@ -7,9 +7,9 @@ use crate::args::{DateArg, TimestampArg, TimestampTzArg, arg, builtins};
 use crate::numeric::Numeric;
 use crate::range::io::multirange;
 use crate::range::{
-    Bound, Place, RangeValue, Span, cmp_spans, cover, difference, intersection, result_types,
+    Bound, BoundPosition, RangeValue, Span, cmp_spans, covering_span, difference, intersection, result_types,
 };
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
@@ -36,7 +36,8 @@ fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             value => Bound::Exclusive(value.clone()),
         })
     };
-    let span = crate::range::span(&range, order, bound(0, lower_inclusive)?, bound(1, upper_inclusive)?)?;
+    let span =
+        crate::range::canonical_span(&range, order, bound(0, lower_inclusive)?, bound(1, upper_inclusive)?)?;
     let value = RangeValue::new(range.oid, order, span.into_iter().collect());
     Ok(Datum::Range(value.into()))
 }
@@ -140,8 +141,8 @@ fn ge(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 /// Returns the first span of `value` that does not end before the given position.
-fn span_at<'a>(value: &'a RangeValue, place: Place<'_>) -> Option<&'a Span> {
-    let before = value.spans.partition_point(|span| span.end().cmp(place, value.order()).is_lt());
+fn span_at<'a>(value: &'a RangeValue, position: BoundPosition<'_>) -> Option<&'a Span> {
+    let before = value.spans.partition_point(|span| span.end().cmp(position, value.order()).is_lt());
     value.spans.get(before)
 }
 
@@ -159,7 +160,7 @@ fn contained_by(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 fn contains_element(value: &RangeValue, element: &Datum) -> bool {
-    let place = Place::of_value(element);
+    let place = BoundPosition::at_value(element);
     span_at(value, place).is_some_and(|span| span.start().cmp(place, value.order()).is_le())
 }
 
@@ -175,12 +176,13 @@ fn overlaps(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 /// Returns the first and last span of each of two values, if neither is empty.
-fn ends<'a>(a: &'a RangeValue, b: &'a RangeValue) -> Option<[(&'a Span, &'a Span); 2]> {
+fn first_and_last_spans<'a>(a: &'a RangeValue, b: &'a RangeValue) -> Option<[(&'a Span, &'a Span); 2]> {
     Some([(a.spans.first()?, a.spans.last()?), (b.spans.first()?, b.spans.last()?)])
 }
 
 fn is_before(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b).is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.order()).is_lt())
+    first_and_last_spans(a, b)
+        .is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.order()).is_lt())
 }
 
 fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
@@ -188,17 +190,18 @@ fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 fn does_not_extend_right(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b).is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.order()).is_le())
+    first_and_last_spans(a, b)
+        .is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.order()).is_le())
 }
 
 fn does_not_extend_left(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b)
+    first_and_last_spans(a, b)
         .is_some_and(|[(a_first, _), (b_first, _)]| a_first.start().cmp(b_first.start(), a.order()).is_ge())
 }
 
 fn is_adjacent(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b).is_some_and(|[(a_first, a_last), (b_first, b_last)]| {
-        a_last.meets(b_first, a.order()) || b_last.meets(a_first, a.order())
+    first_and_last_spans(a, b).is_some_and(|[(a_first, a_last), (b_first, b_last)]| {
+        a_last.is_adjacent_to(b_first, a.order()) || b_last.is_adjacent_to(a_first, a.order())
     })
 }
 
@@ -212,8 +215,8 @@ fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
 /// `range_merge`: the smallest range that contains both.
 fn merge(a: &RangeValue, b: &RangeValue) -> Datum {
     let spans = a.spans.iter().chain(&b.spans).cloned();
-    let both = spans.reduce(|a_span, b_span| cover(&a_span, &b_span, a.order()));
-    Datum::Range(a.with(both.into_iter().collect()).into())
+    let both = spans.reduce(|a_span, b_span| covering_span(&a_span, &b_span, a.order()));
+    Datum::Range(a.with_spans(both.into_iter().collect()).into())
 }
 
 fn multirange_union(a: &RangeValue, b: &RangeValue) -> Datum {
@@ -233,11 +236,11 @@ fn merge_multirange(ctx: &CallContext<'_>, value: &RangeValue) -> PgResult<Datum
 }
 
 fn intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Range(a.with(intersection(&a.spans, &b.spans, a.order())).into())
+    Datum::Range(a.with_spans(intersection(&a.spans, &b.spans, a.order())).into())
 }
 
 fn multirange_intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with(intersection(&a.spans, &b.spans, a.order())).into())
+    Datum::Multirange(a.with_spans(intersection(&a.spans, &b.spans, a.order())).into())
 }
 
 fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
@@ -245,11 +248,11 @@ fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
     if spans.len() > 1 {
         return Err(data_exception("result of range difference would not be contiguous"));
     }
-    Ok(Datum::Range(a.with(spans).into()))
+    Ok(Datum::Range(a.with_spans(spans).into()))
 }
 
 fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with(difference(&a.spans, &b.spans, a.order())).into())
+    Datum::Multirange(a.with_spans(difference(&a.spans, &b.spans, a.order())).into())
 }
 
 /// The built-in `rngcanonical` functions. They return their argument, because values are made canonical when they are
@@ -289,36 +292,36 @@ fn timestamptz_difference(a: TimestampTzArg, b: TimestampTzArg) -> f64 {
 /// The ranges of a multirange, in order.
 fn unnest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let value: Arc<RangeValue> = arg::<&Datum>(args, 0)?.as_range()?.clone();
-    let type_oid = RangeValue::types(value.type_oid, ctx.env)?.0.oid;
+    let type_oid = RangeValue::lookup_type(value.type_oid, ctx.env)?.0.oid;
     Ok(Box::new((0..value.spans.len()).map(move |at| {
         let spans = std::iter::once(value.spans[at].clone()).collect();
         Ok(Datum::Range(RangeValue::new(type_oid, value.order(), spans).into()))
     })))
 }
 
-pub(crate) static SET_RETURNING: Family = &[("multirange_unnest", unnest)];
+pub(crate) static SET_RETURNING: SrfTable = &[("multirange_unnest", unnest)];
 
 /// The state of `range_agg`: the spans of all rows so far.
 #[derive(Clone, Default)]
-struct Collected {
+struct RangeAggState {
     spans: Vec<Span>,
     /// Whether any input was not NULL.
     has_value: bool,
     payload_bytes: usize,
 }
 
-impl InternalState for Collected {
+impl InternalState for RangeAggState {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.spans.capacity() * size_of::<Span>() + self.payload_bytes
     }
 }
 
-fn collect(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let collected = state.get_or_make(|_| Ok(Collected::default()))?;
+fn range_agg_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let collected = state.get_or_init(|_| Ok(RangeAggState::default()))?;
     if let Some(value) = arg::<Option<&RangeValue>>(args, 0)? {
         collected.has_value = true;
         collected.payload_bytes += value.payload_bytes();
@@ -327,8 +330,8 @@ fn collect(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResul
     Ok(())
 }
 
-fn collected(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(collected) = state.get::<Collected>().filter(|state| state.has_value) else {
+fn range_agg_final(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+    let Some(collected) = state.get::<RangeAggState>().filter(|state| state.has_value) else {
         return Ok(Datum::Null);
     };
     let (range, order) = result_types(ctx)?;
@@ -336,9 +339,9 @@ fn collected(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<D
 }
 
 pub(crate) static TRANSITIONS: Transitions =
-    &[("range_agg_transfn", collect), ("multirange_agg_transfn", collect)];
+    &[("range_agg_transfn", range_agg_transition), ("multirange_agg_transfn", range_agg_transition)];
 
-pub(crate) static FINALS: Finals = &[("range_agg_finalfn", collected)];
+pub(crate) static FINALS: Finals = &[("range_agg_finalfn", range_agg_final)];
 
 builtins! {
     "range_constructor2" = construct;

@@ -15,7 +15,7 @@ impl Parser {
         let mut is_closed = false;
         loop {
             self.check_growth()?;
-            self.skip_blanks();
+            self.skip_ignored();
             let Some(c) = self.peek() else { break };
             self.at += 1;
             if c == '\\' && self.eat(')') {
@@ -66,7 +66,7 @@ impl Parser {
                 return look(self, kind);
             }
             '$' => {
-                self.skip_blanks();
+                self.skip_ignored();
                 if self.peek().is_none() || self.chars[self.at..].starts_with(&['\\', ')']) {
                     let kind = self.line_end();
                     return look(self, kind);
@@ -98,7 +98,7 @@ impl Parser {
 
     /// Parses an optional `*` or `\{m,n\}` after an atom. Returns `None` if the atom is repeated exactly zero times.
     fn basic_quantifier(&mut self, atom: NodeId) -> PgResult<Option<NodeId>> {
-        self.skip_blanks();
+        self.skip_ignored();
         let (min, max, preference) = if self.eat('*') {
             (0, None, Preference::Long)
         } else if self.eat_all("\\{") {

@@ -1,7 +1,7 @@
 //! Bracket expressions and character classes.
 
 use crate::regex::parse::{BAD_BRACKETS, BAD_ESCAPE, Escape, Parser, invalid};
-use crate::text::unicode::{Letters, class_of};
+use crate::text::unicode::{CtypeRules, class_of};
 use redoubt_error::PgResult;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -15,8 +15,8 @@ pub(crate) fn single_char(c: char) -> ClassUnicode {
 }
 
 /// Adds the other case of letters.
-pub(crate) fn fold_case(mut class: ClassUnicode, letters: Letters) -> ClassUnicode {
-    let cases = letters.cased_in(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
+pub(crate) fn fold_case(mut class: ClassUnicode, letters: CtypeRules) -> ClassUnicode {
+    let cases = letters.cased_chars_in(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
     class.union(&ClassUnicode::new(cases.map(|c| ClassUnicodeRange::new(c, c))));
     class
 }
@@ -57,14 +57,14 @@ fn builtin_class(name: &str, is_posix: bool) -> Option<&'static str> {
 }
 
 /// A named class: `alpha`, `digit`, ...
-fn named_class(name: &str, letters: Letters) -> Option<ClassUnicode> {
-    if letters == Letters::Unicode
+fn named_class(name: &str, letters: CtypeRules) -> Option<ClassUnicode> {
+    if letters == CtypeRules::Unicode
         && let Some((_, set)) = UNICODE_CLASSES.iter().find(|(known, _)| *known == name)
     {
         return Some(class_of(set, letters));
     }
     if letters.is_builtin()
-        && let Some(set) = builtin_class(name, letters == Letters::BuiltinPosix)
+        && let Some(set) = builtin_class(name, letters == CtypeRules::BuiltinPosix)
     {
         return Some(class_of(set, letters));
     }
@@ -88,7 +88,7 @@ fn named_class(name: &str, letters: Letters) -> Option<ClassUnicode> {
 }
 
 /// `\d`, `\s`, `\w` and their complements.
-pub(crate) fn class_escape(c: char, letters: Letters) -> Option<ClassUnicode> {
+pub(crate) fn class_escape(c: char, letters: CtypeRules) -> Option<ClassUnicode> {
     let name = match c.to_ascii_lowercase() {
         'd' => "digit",
         's' => "space",

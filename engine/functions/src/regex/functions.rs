@@ -5,9 +5,9 @@ use crate::collation::{Collation, check_deterministic};
 use crate::limits::push_text;
 use crate::regex::parse::{Flags, Flavor};
 use crate::regex::{Match, Regex, compile};
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::text::ops::char_count;
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -57,9 +57,9 @@ fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -
     // All locales agree on ASCII except for punctuation, and the ASCII rules are the fastest.
     let has_punctuation = Behavior::ExtendedCollations.is_on() && pattern.contains("[:punct:]");
     let letters = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
-        Letters::Ascii
+        CtypeRules::Ascii
     } else {
-        Collation::of_call(ctx, "regular expression")?.letters
+        Collation::for_call(ctx, "regular expression")?.letters
     };
     compile(pattern, Flags { letters, ..flags }, Some(ctx.env))
 }
@@ -138,7 +138,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
         }
     }
     out.push_str(&text[copied..]);
-    crate::text::check_allocation(out.len() + 4)?;
+    crate::text::check_value_size(out.len() + 4)?;
     Ok(out)
 }
 
@@ -325,14 +325,14 @@ fn regexp_count(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// The arguments that `regexp_instr` and `regexp_substr` share.
-struct Selection {
+struct MatchSelector {
     regex: Rc<Regex>,
     from: Option<usize>,
     nth: usize,
     group: usize,
 }
 
-impl Selection {
+impl MatchSelector {
     fn range(&self, text: &str) -> PgResult<Option<std::ops::Range<usize>>> {
         let Some(from) = self.from else { return Ok(None) };
         // Without groups, the whole match counts as the first one.
@@ -356,7 +356,12 @@ impl Selection {
     }
 }
 
-fn selection(ctx: &CallContext<'_>, args: &[Datum], flags_at: usize, function: &str) -> PgResult<Selection> {
+fn parse_match_selector(
+    ctx: &CallContext<'_>,
+    args: &[Datum],
+    flags_at: usize,
+    function: &str,
+) -> PgResult<MatchSelector> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let number = |at: usize, default: i32| if args.len() > at { arg::<i32>(args, at) } else { Ok(default) };
     let start = number(2, 1)?;
@@ -379,7 +384,7 @@ fn selection(ctx: &CallContext<'_>, args: &[Datum], flags_at: usize, function: &
     }
     let flags =
         options_without_global(if args.len() > flags_at { arg(args, flags_at)? } else { "" }, function)?;
-    Ok(Selection {
+    Ok(MatchSelector {
         regex: compile_for(ctx, text, pattern, flags)?,
         from: start_offset(text, start)?,
         nth: nth as usize,
@@ -390,7 +395,7 @@ fn selection(ctx: &CallContext<'_>, args: &[Datum], flags_at: usize, function: &
 /// `regexp_instr(text, pattern, start, n, endoption, flags, subexpr)`.
 fn regexp_instr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text: &str = arg(args, 0)?;
-    let selection = selection(ctx, args, 5, "regexp_instr()")?;
+    let selection = parse_match_selector(ctx, args, 5, "regexp_instr()")?;
     let at_end = args.len() > 4 && arg::<i32>(args, 4)? == 1;
     let place = |range: std::ops::Range<usize>| {
         let at = if at_end { range.end } else { range.start };
@@ -402,7 +407,7 @@ fn regexp_instr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// `regexp_substr(text, pattern, start, n, flags, subexpr)`.
 fn regexp_substr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text: &str = arg(args, 0)?;
-    let range = selection(ctx, args, 4, "regexp_substr()")?.range(text)?;
+    let range = parse_match_selector(ctx, args, 4, "regexp_substr()")?.range(text)?;
     Ok(range.map_or(Datum::Null, |range| Datum::text(&text[range])))
 }
 
@@ -495,7 +500,7 @@ fn similar_escape(pattern: Option<&str>, escape: Option<&str>) -> PgResult<Optio
     pattern.map(|pattern| similar_to_escape(pattern, escape)).transpose()
 }
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("regexp_matches", regexp_matches),
     ("regexp_matches_no_flags", regexp_matches),
     ("regexp_split_to_table", split_to_table),

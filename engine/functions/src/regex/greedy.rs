@@ -12,7 +12,7 @@ use std::ops::Range;
 const MAX_STEPS: usize = 256;
 
 /// An expression compiled to a list of steps.
-pub(super) struct Greedy {
+pub(super) struct GreedyMatcher {
     steps: Vec<Step>,
     group_count: usize,
 }
@@ -22,7 +22,7 @@ enum Step {
     End,
     /// Matches between `min` and `max` characters of a set.
     Run {
-        set: Box<Set>,
+        set: Box<CharSet>,
         min: usize,
         max: usize,
     },
@@ -32,20 +32,20 @@ enum Step {
     Close(usize),
 }
 
-struct Set {
+struct CharSet {
     /// Membership by byte value; false for non-ASCII bytes.
     ascii: [bool; 256],
     class: ClassUnicode,
 }
 
-impl Set {
-    fn new(class: &ClassUnicode) -> Box<Set> {
-        let mut set = Box::new(Set { ascii: [false; 256], class: class.clone() });
-        (0..128).for_each(|byte| set.ascii[usize::from(byte)] = set.has(char::from(byte)));
+impl CharSet {
+    fn new(class: &ClassUnicode) -> Box<CharSet> {
+        let mut set = Box::new(CharSet { ascii: [false; 256], class: class.clone() });
+        (0..128).for_each(|byte| set.ascii[usize::from(byte)] = set.contains(char::from(byte)));
         set
     }
 
-    fn has(&self, c: char) -> bool {
+    fn contains(&self, c: char) -> bool {
         let ranges = self.class.ranges();
         ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
     }
@@ -59,7 +59,7 @@ impl Set {
             let ascii = rest.take_while(|byte| self.ascii[usize::from(**byte)]).count();
             (bytes, count) = (bytes + ascii, count + ascii);
             match text[bytes..].chars().next() {
-                Some(c) if count < max && !c.is_ascii() && self.has(c) => {
+                Some(c) if count < max && !c.is_ascii() && self.contains(c) => {
                     (bytes, count) = (bytes + c.len_utf8(), count + 1);
                 }
                 _ => return (count >= min).then_some(bytes),
@@ -68,10 +68,10 @@ impl Set {
     }
 }
 
-impl Greedy {
+impl GreedyMatcher {
     /// Compiles an expression, or returns `None` if it is not a simple sequence.
-    pub(super) fn new(tree: &Tree) -> Option<Greedy> {
-        let mut greedy = Greedy { steps: Vec::new(), group_count: tree.groups.len() };
+    pub(super) fn new(tree: &Tree) -> Option<GreedyMatcher> {
+        let mut greedy = GreedyMatcher { steps: Vec::new(), group_count: tree.groups.len() };
         let parts = match &tree.nodes[tree.root] {
             Node::Concat(parts) => parts,
             _ => std::slice::from_ref(&tree.root),
@@ -90,7 +90,7 @@ impl Greedy {
             Node::Concat(parts) => return parts.iter().map(|part| self.add(tree, *part)).sum(),
             Node::Look(Look::Start) => (Step::Start, 0),
             Node::Look(Look::End) => (Step::End, 0),
-            Node::Class(class) => (Step::Run { set: Set::new(class), min: 1, max: 1 }, 0),
+            Node::Class(class) => (Step::Run { set: CharSet::new(class), min: 1, max: 1 }, 0),
             Node::Group { node, index } => {
                 self.steps.push(Step::Open(index - 1));
                 (Step::Close(index - 1), self.add(tree, *node)?)
@@ -98,7 +98,7 @@ impl Greedy {
             Node::Repeat { node, min, max, .. } => match &tree.nodes[*node] {
                 Node::Class(class) => {
                     let (min, max) = (*min as usize, max.map_or(usize::MAX, |max| max as usize));
-                    (Step::Run { set: Set::new(class), min, max }, usize::from(min < max))
+                    (Step::Run { set: CharSet::new(class), min, max }, usize::from(min < max))
                 }
                 _ if (*min, *max) == (0, Some(1)) => return self.add_optional(tree, *node),
                 _ => return None,
@@ -120,7 +120,7 @@ impl Greedy {
     }
 
     /// Returns the match for exactly the range `whole`, if the fast path finds it.
-    pub(super) fn divide(&self, text: &str, whole: Range<usize>) -> Option<Match> {
+    pub(super) fn dissect(&self, text: &str, whole: Range<usize>) -> Option<Match> {
         let mut groups = vec![None; self.group_count];
         (walk(&self.steps, text, whole.clone(), &mut groups)? == whole.end).then_some(Match { whole, groups })
     }
@@ -181,7 +181,7 @@ mod tests {
     const TEXTS: [&str; 11] = ["", "a", "b", "ab", "aab", "abab", "éb", "éa", "aébb", "baaé", "abéba"];
 
     #[test]
-    fn the_short_way_finds_what_the_automata_find() {
+    fn fast_path_agrees_with_the_automata() {
         let mut walked = 0;
         for pattern in
             PARTS.iter().flat_map(|a| PARTS.iter().flat_map(move |b| PARTS.map(|c| [a, b, c].concat())))
@@ -196,7 +196,7 @@ mod tests {
                 let expected = find(&long);
                 assert_eq!(find(&short), expected, "{pattern} in {text} from {from}");
                 let both = short.greedy.as_ref().zip(expected);
-                walked += both.and_then(|(greedy, (whole, _))| greedy.divide(text, whole)).iter().count();
+                walked += both.and_then(|(greedy, (whole, _))| greedy.dissect(text, whole)).iter().count();
             }
         }
         assert!(walked > 5000, "{walked}");

@@ -16,30 +16,30 @@ use std::rc::Rc;
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
 /// The maximum number of large patterns that a statement caches.
-const MAX_KEPT: usize = MAX_CACHED;
+const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED;
 
 /// A statement's cache of large patterns that it has had to compile twice. The thread's cache holds only a few large
 /// patterns, because it outlives statements.
 #[derive(Default)]
-struct Recurring {
+struct StatementPatterns {
     seen_hashes: FxHashSet<u64>,
-    kept: Vec<(String, Flags, Rc<Regex>)>,
+    compiled: Vec<(String, Flags, Rc<Regex>)>,
 }
 
 /// Compiles a pattern that is not in the thread's cache, or takes it from the statement's cache.
 pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
-    let shared = cached::<RefCell<Recurring>>(env);
+    let shared = cached::<RefCell<StatementPatterns>>(env);
     let mut recurring = shared.borrow_mut();
     if let Some((.., regex)) =
-        recurring.kept.iter().find(|(known, with, _)| known == pattern && *with == flags)
+        recurring.compiled.iter().find(|(known, with, _)| known == pattern && *with == flags)
     {
         return Ok(regex.clone());
     }
     let regex = Rc::new(Regex::new(pattern, flags)?);
     let is_large = regex.bytes > MAX_CACHED_BYTES / MAX_CACHED;
     if is_large && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
-        recurring.kept.truncate(MAX_KEPT - 1);
-        recurring.kept.push((pattern.to_owned(), flags, regex.clone()));
+        recurring.compiled.truncate(MAX_STATEMENT_PATTERNS - 1);
+        recurring.compiled.push((pattern.to_owned(), flags, regex.clone()));
     }
     Ok(regex)
 }

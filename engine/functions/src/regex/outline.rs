@@ -4,7 +4,7 @@
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
 use crate::regex::parse::{Flags, parse};
 use crate::regex::syntax_tree::{Node, NodeId, Tree};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use regex_syntax::hir::{ClassUnicode, Look};
 
 /// Consecutive alternations are expanded into at most this many combinations. Each costs an index search.
@@ -23,16 +23,18 @@ pub type Outline = Vec<Option<char>>;
 /// ASCII characters. A malformed expression gives an outline that fits everything.
 pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
     if pattern.len() > LONG_PATTERN_BYTES {
-        return anything();
+        return match_anything();
     }
-    let locales = [Letters::Ascii, Letters::Unicode, Letters::BuiltinPosix, Letters::BuiltinStandard];
+    let locales =
+        [CtypeRules::Ascii, CtypeRules::Unicode, CtypeRules::BuiltinPosix, CtypeRules::BuiltinStandard];
     // Only named and negated classes can be small in one locale and larger in another.
     let depends_on_locale = pattern.contains("[:") || pattern.contains("[^");
     let mut all = Vec::new();
     for &letters in if depends_on_locale { &locales[..] } else { &locales[..1] } {
         let tree = parse(pattern, Flags { ignore_case, letters, ..Flags::DEFAULT }).ok();
-        let found = tree.and_then(|tree| Outliner { tree: &tree, work_left: MAX_WORK }.of(tree.root));
-        let Some(found) = found else { return anything() };
+        let found =
+            tree.and_then(|tree| Outliner { tree: &tree, work_left: MAX_WORK }.outline_node(tree.root));
+        let Some(found) = found else { return match_anything() };
         all.extend(found.iter().map(|outline| [&[None], &outline[..], &[None]].concat()));
     }
     all.sort_unstable();
@@ -47,29 +49,31 @@ struct Outliner<'t> {
 
 impl Outliner<'_> {
     /// Returns the outlines of exactly the text that a node matches, or `None` if the work limit is exceeded.
-    fn of(&mut self, id: NodeId) -> Option<Vec<Outline>> {
+    fn outline_node(&mut self, id: NodeId) -> Option<Vec<Outline>> {
         let tree = self.tree;
         match &tree.nodes[id] {
-            Node::Class(class) => Some(of_class(class)),
+            Node::Class(class) => Some(outline_class(class)),
             Node::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => Some(vec![vec![Some(' ')]]),
             Node::Empty | Node::Look(_) | Node::Boundary(_) | Node::Around { .. } => Some(vec![Vec::new()]),
-            Node::BackReference(_) | Node::Repeat { min: 0, .. } => Some(anything()),
-            Node::Group { node, .. } => self.of(*node),
-            Node::Repeat { node, .. } => self.of(*node).and_then(|first| self.joined(first, anything())),
+            Node::BackReference(_) | Node::Repeat { min: 0, .. } => Some(match_anything()),
+            Node::Group { node, .. } => self.outline_node(*node),
+            Node::Repeat { node, .. } => {
+                self.outline_node(*node).and_then(|first| self.cross_product(first, match_anything()))
+            }
             Node::Concat(parts) => parts.iter().try_fold(vec![Vec::new()], |heads, part| {
-                self.of(*part).and_then(|tails| self.joined(heads, tails))
+                self.outline_node(*part).and_then(|tails| self.cross_product(heads, tails))
             }),
             Node::Alternation(branches) => branches.iter().try_fold(Vec::new(), |mut all, branch| {
-                all.extend(self.of(*branch)?);
+                all.extend(self.outline_node(*branch)?);
                 Some(all)
             }),
         }
     }
 
     /// Concatenates each head with each tail.
-    fn joined(&mut self, mut heads: Vec<Outline>, mut tails: Vec<Outline>) -> Option<Vec<Outline>> {
+    fn cross_product(&mut self, mut heads: Vec<Outline>, mut tails: Vec<Outline>) -> Option<Vec<Outline>> {
         if heads.len() > 1 && tails.len() > 1 && heads.len() * tails.len() > MAX_PRODUCT {
-            tails = anything();
+            tails = match_anything();
         }
         let size = |outlines: &[Outline]| outlines.iter().map(|outline| 1 + outline.len()).sum::<usize>();
         self.work_left = self.work_left.checked_sub(heads.len() * size(&tails))?;
@@ -82,13 +86,13 @@ impl Outliner<'_> {
     }
 }
 
-fn anything() -> Vec<Outline> {
+fn match_anything() -> Vec<Outline> {
     vec![vec![None]]
 }
 
-fn of_class(class: &ClassUnicode) -> Vec<Outline> {
+fn outline_class(class: &ClassUnicode) -> Vec<Outline> {
     if !class.is_ascii() {
-        return anything();
+        return match_anything();
     }
     let members = class.iter().flat_map(|range| range.start()..=range.end());
     let mut chars = Vec::from_iter(members.map(|c| c.to_ascii_lowercase()));
@@ -96,6 +100,6 @@ fn of_class(class: &ClassUnicode) -> Vec<Outline> {
     chars.dedup();
     match chars.len() {
         1..=MAX_CLASS_CHARS => chars.into_iter().map(|c| vec![Some(c)]).collect(),
-        _ => anything(),
+        _ => match_anything(),
     }
 }

@@ -3,7 +3,7 @@
 use crate::regex::bracket::{class_escape, fold_case, single_char};
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
 use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use redoubt_error::{PgError, PgResult, code};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 
@@ -16,7 +16,7 @@ const MAX_NESTING: usize = 1000;
 pub(crate) struct Flags {
     pub(crate) flavor: Flavor,
     pub(crate) ignore_case: bool,
-    pub(crate) letters: Letters,
+    pub(crate) letters: CtypeRules,
     /// A dot and negated brackets do not match newlines.
     pub(crate) newline_stops: bool,
     /// `^` and `$` match at newlines.
@@ -40,7 +40,7 @@ impl Flags {
     pub(crate) const DEFAULT: Flags = Flags {
         flavor: Flavor::Advanced,
         ignore_case: false,
-        letters: Letters::Ascii,
+        letters: CtypeRules::Ascii,
         newline_stops: false,
         newline_anchors: false,
         expanded: false,
@@ -130,7 +130,7 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
     if !parser.tree.is_within_limits(parser.tree.root) {
         return Err(super::too_complex());
     }
-    if flags.letters != Letters::Ascii {
+    if flags.letters != CtypeRules::Ascii {
         parser.tree.word_letters = Some(flags.letters);
         parser.tree.widen_word_boundaries();
     }
@@ -215,7 +215,7 @@ impl Parser {
     }
 
     /// Skips whitespace and comments, if the options allow them.
-    pub(crate) fn skip_blanks(&mut self) {
+    pub(crate) fn skip_ignored(&mut self) {
         loop {
             if self.flags.expanded {
                 while self.peek().is_some_and(|c| matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0B' | '\x0C')) {
@@ -256,7 +256,7 @@ impl Parser {
         let mut parts = Vec::new();
         loop {
             self.check_growth()?;
-            self.skip_blanks();
+            self.skip_ignored();
             match self.peek() {
                 None | Some('|') => break,
                 Some(')') if in_group => break,
@@ -323,7 +323,7 @@ impl Parser {
             },
             c => self.char_node(c),
         };
-        self.skip_blanks();
+        self.skip_ignored();
         self.quantifier(atom)
     }
 
@@ -451,9 +451,9 @@ impl Parser {
     /// greediness.
     pub(crate) fn bound(&mut self) -> PgResult<(u32, Option<u32>, bool)> {
         let min = self.count()?;
-        self.skip_bound_blanks();
+        self.skip_bound_spaces();
         let (max, may_prefer) = if self.eat(',') {
-            self.skip_bound_blanks();
+            self.skip_bound_spaces();
             let max =
                 if self.peek().is_some_and(|c| c.is_ascii_digit()) { Some(self.count()?) } else { None };
             if max.is_some_and(|max| min > max) {
@@ -463,7 +463,7 @@ impl Parser {
         } else {
             (Some(min), false)
         };
-        self.skip_bound_blanks();
+        self.skip_bound_spaces();
         if self.peek().is_none() {
             return Err(invalid(BAD_BRACES));
         }
@@ -473,14 +473,14 @@ impl Parser {
         Ok((min, max, may_prefer))
     }
 
-    fn skip_bound_blanks(&mut self) {
+    fn skip_bound_spaces(&mut self) {
         if self.flags.expanded {
-            self.skip_blanks();
+            self.skip_ignored();
         }
     }
 
     fn count(&mut self) -> PgResult<u32> {
-        self.skip_bound_blanks();
+        self.skip_bound_spaces();
         let mut value = 0;
         while let Some(digit) = self.peek().and_then(|c| c.to_digit(10)) {
             // A count above the maximum is an error regardless of what follows.

@@ -1,6 +1,6 @@
 //! The syntax tree of PostgreSQL's regular expressions, and the greediness of its nodes.
 
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use regex_syntax::hir::{ClassUnicode, Look};
 
 pub(crate) const MAX_NODES: usize = 2_000_000;
@@ -55,7 +55,7 @@ pub(crate) enum Node {
 
 /// Precomputed properties of a node, which dissection needs for every text.
 #[derive(Clone, Copy, Debug)]
-struct Traits {
+struct NodeProperties {
     preference: Preference,
     is_regular: bool,
     has_groups: bool,
@@ -69,20 +69,20 @@ struct Traits {
 pub(crate) struct Tree {
     pub(crate) nodes: Vec<Node>,
     /// The properties of each node, by node index.
-    traits: Vec<Traits>,
+    properties: Vec<NodeProperties>,
     pub(crate) root: NodeId,
     /// The node of each group, starting with group 1.
     pub(crate) groups: Vec<NodeId>,
     /// The case rules that back references use, if the expression ignores case.
-    pub(crate) caseless: Option<Letters>,
+    pub(crate) caseless: Option<CtypeRules>,
     /// The rules for word characters, if they include non-ASCII letters.
-    pub(crate) word_letters: Option<Letters>,
+    pub(crate) word_letters: Option<CtypeRules>,
 }
 
 impl Tree {
     /// Adds a node.
     pub(crate) fn push(&mut self, node: Node) -> NodeId {
-        self.traits.push(self.traits_of(&node));
+        self.properties.push(self.compute_properties(&node));
         self.nodes.push(node);
         self.nodes.len() - 1
     }
@@ -99,44 +99,44 @@ impl Tree {
             });
         }
         for id in 0..self.nodes.len() {
-            self.traits[id] = self.traits_of(&self.nodes[id]);
+            self.properties[id] = self.compute_properties(&self.nodes[id]);
         }
     }
 
     /// Returns a node's greediness. A sequence has that of its first part with a preference, and an alternation is
     /// always greedy.
     pub(crate) fn preference(&self, id: NodeId) -> Preference {
-        self.traits[id].preference
+        self.properties[id].preference
     }
 
     /// True when a DFA decides exactly what the node matches: no lookaround, no back references.
     pub(crate) fn is_regular(&self, id: NodeId) -> bool {
-        self.traits[id].is_regular
+        self.properties[id].is_regular
     }
 
     /// Whether the node is small enough to compile within the memory and stack limits.
     pub(crate) fn is_within_limits(&self, id: NodeId) -> bool {
-        self.traits[id].size <= MAX_NODES && self.traits[id].height <= MAX_HEIGHT
+        self.properties[id].size <= MAX_NODES && self.properties[id].height <= MAX_HEIGHT
     }
 
     /// Computes a node's properties from those of its children, which were added to the tree before it.
-    fn traits_of(&self, node: &Node) -> Traits {
+    fn compute_properties(&self, node: &Node) -> NodeProperties {
         let parts = match node {
             Node::Group { node, .. } | Node::Repeat { node, .. } => std::slice::from_ref(node),
             Node::Concat(parts) | Node::Alternation(parts) => parts,
             _ => &[],
         };
-        let parts = || parts.iter().map(|part| self.traits[*part]);
+        let parts = || parts.iter().map(|part| self.properties[*part]);
         let preference = match node {
             Node::Alternation(branches) if branches.len() > 1 => Some(Preference::Long),
             Node::Repeat { preference, .. } if *preference != Preference::None => Some(*preference),
             _ => parts().map(|part| part.preference).find(|preference| *preference != Preference::None),
         };
         let referred = match node {
-            Node::BackReference(group) => Some(self.traits[self.groups[group - 1]]),
+            Node::BackReference(group) => Some(self.properties[self.groups[group - 1]]),
             _ => None,
         };
-        Traits {
+        NodeProperties {
             size: parts().chain(referred).fold(1, |size, part| size.saturating_add(part.size)),
             height: 1 + parts().chain(referred).map(|part| part.height).max().unwrap_or(0),
             preference: preference.unwrap_or(Preference::None),
@@ -222,6 +222,6 @@ impl Tree {
 
     /// True when the node holds capturing groups.
     pub(crate) fn has_groups(&self, id: NodeId) -> bool {
-        self.traits[id].has_groups
+        self.properties[id].has_groups
     }
 }

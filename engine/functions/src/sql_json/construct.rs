@@ -4,7 +4,8 @@ use crate::args::{IntoDatum, arg};
 use crate::io::binary::client_text;
 use crate::json::aggregates::{SeenKeys, duplicate_key};
 use crate::json::build::{
-    array_of, jsonb_array_of, jsonb_object_of, key_text, make_jsonb, null_key, object_of, to_json,
+    array_from_values, jsonb_array_from_values, jsonb_object_from_values, key_text, make_jsonb, null_key,
+    object_from_values, to_json,
 };
 use crate::json::parse::{Escapes, Node, NodeKind, parse};
 use crate::{CallContext, Datum, Jsonb, Oid, ScalarFn, io, types};
@@ -16,7 +17,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
     (super::RETURNING, returning),
     (super::OBJECT, object),
     (super::ARRAY, array),
-    (super::PARSE, checked),
+    (super::PARSE, json_parse),
     (super::SCALAR, to_json),
     (super::SERIALIZE, |ctx, args| {
         io::output_string(arg(args, 0)?, ctx.arg_type(0)?, ctx.env).map(Datum::text)
@@ -42,7 +43,7 @@ fn returning(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-fn typed(ctx: &CallContext<'_>, args: &[Datum], from: usize) -> Vec<(Datum, Oid)> {
+fn args_with_types(ctx: &CallContext<'_>, args: &[Datum], from: usize) -> Vec<(Datum, Oid)> {
     args.iter().cloned().zip(ctx.arg_types.iter().copied()).skip(from).collect()
 }
 
@@ -50,7 +51,7 @@ fn object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (absent, unique): (bool, bool) = (arg(args, 0)?, arg(args, 1)?);
     let is_jsonb = ctx.result_type == types::JSONB;
     let (mut seen, mut kept) = (SeenKeys::default(), Vec::new());
-    for (at, pair) in typed(ctx, args, 2).chunks_exact(2).enumerate() {
+    for (at, pair) in args_with_types(ctx, args, 2).chunks_exact(2).enumerate() {
         let ((key, key_type), (value, value_type)) = (&pair[0], &pair[1]);
         // For `jsonb`, ABSENT ON NULL also omits JSON nulls.
         let is_left_out = absent
@@ -65,19 +66,23 @@ fn object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             kept.extend_from_slice(pair);
         }
     }
-    if is_jsonb { jsonb_object_of(ctx, &kept) } else { object_of(ctx, &kept) }
+    if is_jsonb { jsonb_object_from_values(ctx, &kept) } else { object_from_values(ctx, &kept) }
 }
 
 fn array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let mut values = typed(ctx, args, 1);
+    let mut values = args_with_types(ctx, args, 1);
     if arg(args, 0)? {
         values.retain(|(value, _)| !value.is_null());
     }
-    if ctx.result_type == types::JSONB { jsonb_array_of(ctx, &values) } else { array_of(ctx, &values) }
+    if ctx.result_type == types::JSONB {
+        jsonb_array_from_values(ctx, &values)
+    } else {
+        array_from_values(ctx, &values)
+    }
 }
 
 /// JSON(). The argument is already a valid `json`, so only WITH UNIQUE KEYS needs checking.
-fn checked(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn json_parse(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if arg(args, 1)? && !has_unique_keys(&parse(arg(args, 0)?, Escapes::Decode)?) {
         return Err(duplicate_key(None));
     }
@@ -90,7 +95,7 @@ fn predicate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let value: &Jsonb = arg(args, 0)?;
         if value.is_scalar() { "scalar" } else { value.type_name() }
     } else {
-        match parse(arg(args, 0)?, if unique { Escapes::Decode } else { Escapes::Keep }) {
+        match parse(arg(args, 0)?, if unique { Escapes::Decode } else { Escapes::ValidateOnly }) {
             Err(error) if io::is_soft(&error) => return Ok(Datum::Bool(false)),
             Ok(node) if unique && !has_unique_keys(&node) => return Ok(Datum::Bool(false)),
             node => match node?.kind {

@@ -3,16 +3,16 @@
 use super::{Arguments, Clause, kind};
 use crate::args::{FromDatum, arg};
 use crate::json::build::make_jsonb;
-use crate::json::populate::converted;
+use crate::json::populate::convert_document;
 use crate::jsonpath::datetime::DateTime;
-use crate::jsonpath::exec::{Fault, Found, Outcome, Variables, evaluate};
+use crate::jsonpath::exec::{PathError, PathResult, ResultSink, Variables, evaluate};
 use crate::jsonpath::item::Item;
 use crate::{CallContext, Datum, JsonPath, Jsonb, Oid, ScalarFn, io, types};
 use redoubt_error::{PgError, PgResult, code};
 
 pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
-    let call = Call::of(ctx, args)?;
-    call.search(0)?.value(call.document)
+    let call = Call::from_args(ctx, args)?;
+    call.prepare_clause(0)?.value(call.document)
 })];
 
 /// Takes the arguments of a query function, and returns true if ON EMPTY applies, false if ON ERROR does, and otherwise
@@ -21,12 +21,12 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
 /// # Errors
 /// Returns errors that ON ERROR cannot handle.
 pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::of(ctx, args)?;
-    match call.search(0)?.find(call.document) {
+    let call = Call::from_args(ctx, args)?;
+    match call.prepare_clause(0)?.find(call.document) {
         Ok(Some(_)) => Ok(Datum::Null),
         Ok(None) => Ok(Datum::Bool(true)),
-        Err(Fault::Suppressible(_)) => Ok(Datum::Bool(false)),
-        Err(Fault::Hard(error)) => Err(error),
+        Err(PathError::Suppressible(_)) => Ok(Datum::Bool(false)),
+        Err(PathError::Hard(error)) => Err(error),
     }
 }
 
@@ -40,15 +40,15 @@ pub(super) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn of(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
+    pub(super) fn from_args(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
         let count = arg(args, 0)?;
-        let (values, typed) = (Arguments::of(args, count), Arguments::of(ctx.arg_types, count));
+        let (values, typed) = (Arguments::from_list(args, count), Arguments::from_list(ctx.arg_types, count));
         let mut variables = Vec::new();
         for (([name, value], [_, type_oid]), base) in values.passing.into_iter().zip(typed.passing).zip(1..) {
-            let item = match (value, DateTime::of(value)) {
-                (_, Some(datetime)) => Item::of_datetime(datetime)?,
+            let item = match (value, DateTime::from_datum(value)) {
+                (_, Some(datetime)) => Item::from_datetime(datetime)?,
                 (Datum::Jsonb(_), _) => Item::root(FromDatum::from_datum(value)?, base),
-                _ => Item::made_base(make_jsonb(value, *type_oid, ctx.env)?, base),
+                _ => Item::computed_base(make_jsonb(value, *type_oid, ctx.env)?, base),
             };
             variables.push((name.as_str()?, item));
         }
@@ -62,13 +62,13 @@ impl<'a> Call<'a> {
     }
 
     /// Prepares the clause at a position for evaluation.
-    pub(super) fn search(&self, at: usize) -> PgResult<Search<'_>> {
+    pub(super) fn prepare_clause(&self, at: usize) -> PgResult<PreparedClause<'_>> {
         let (clause, types) = (&self.clauses[at], &self.types[at]);
         let (mut base_type, mut typmod) = (*types.typed, clause.typmod.as_int4()?);
         while let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd') {
             (base_type, typmod) = (domain.basetype, domain.typmod);
         }
-        Ok(Search {
+        Ok(PreparedClause {
             call: self,
             clause,
             types,
@@ -86,7 +86,7 @@ fn optional<'a, T: FromDatum<'a>>(value: &'a Datum) -> PgResult<Option<T>> {
 }
 
 /// One clause of a call, prepared for evaluation.
-pub(super) struct Search<'a> {
+pub(super) struct PreparedClause<'a> {
     call: &'a Call<'a>,
     pub(super) clause: &'a Clause<&'a Datum>,
     types: &'a Clause<&'a Oid>,
@@ -99,7 +99,7 @@ pub(super) struct Search<'a> {
     pub(super) raises: bool,
 }
 
-impl Search<'_> {
+impl PreparedClause<'_> {
     /// Returns the clause's result for a document, applying ON EMPTY and ON ERROR.
     pub(super) fn value(&self, document: Option<&Jsonb>) -> PgResult<Datum> {
         match self.find(document) {
@@ -111,38 +111,42 @@ impl Search<'_> {
                 Err(PgError::new(code::NO_SQL_JSON_ITEM, message))
             }
             Ok(None) => self.fallback("EMPTY", self.clause.on_empty, *self.types.on_empty[1]),
-            Err(Fault::Suppressible(_)) if !self.raises => {
+            Err(PathError::Suppressible(_)) if !self.raises => {
                 self.fallback("ERROR", self.clause.on_error, *self.types.on_error[1])
             }
-            Err(Fault::Suppressible(error) | Fault::Hard(error)) => Err(error),
+            Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
         }
     }
 
-    pub(super) fn evaluate<'d>(&'d self, document: &'d Jsonb, found: Found<'_, 'd>) -> Outcome<bool> {
+    pub(super) fn evaluate<'d>(&'d self, document: &'d Jsonb, found: ResultSink<'_, 'd>) -> PathResult<bool> {
         let Some(path) = self.path else { return Ok(false) };
         evaluate(self.call.ctx, path, document, Variables::Passed(&self.call.variables), true, found)
     }
 
     /// Evaluates the path and converts its result. Returns `None` if the path yields no item.
-    fn find(&self, document: Option<&Jsonb>) -> Outcome<Option<Datum>> {
+    fn find(&self, document: Option<&Jsonb>) -> PathResult<Option<Datum>> {
         let value = match document.filter(|_| self.path.is_some()) {
             None => Ok(Datum::Null),
-            Some(document) if self.kind == kind::EXISTS => self.of_truth(self.evaluate(document, None)?),
+            Some(document) if self.kind == kind::EXISTS => self.convert_bool(self.evaluate(document, None)?),
             Some(document) => {
                 let mut items = Vec::new();
                 self.evaluate(document, Some(&mut items))?;
                 match (&items[..], optional::<bool>(self.clause.wrapper)?) {
                     ([], _) => return Ok(None),
-                    ([item], _) if self.kind == kind::VALUE && !item.is_container() => self.of_scalar(item),
-                    ([item], None | Some(false)) if self.kind == kind::QUERY => self.of_json(item.value()),
-                    (_, Some(_)) => {
-                        self.of_json(&Jsonb::array(items.into_iter().map(Item::into_value).collect())?)
+                    ([item], _) if self.kind == kind::VALUE && !item.is_container() => {
+                        self.convert_scalar(item)
                     }
-                    (_, None) => return Err(Fault::Suppressible(self.not_single(items.len()))),
+                    ([item], None | Some(false)) if self.kind == kind::QUERY => {
+                        self.convert_json(item.value())
+                    }
+                    (_, Some(_)) => {
+                        self.convert_json(&Jsonb::array(items.into_iter().map(Item::into_value).collect())?)
+                    }
+                    (_, None) => return Err(PathError::Suppressible(self.not_single(items.len()))),
                 }
             }
         };
-        self.checked(value).map(Some)
+        self.check_result(value).map(Some)
     }
 
     fn not_single(&self, count: usize) -> PgError {
@@ -163,65 +167,65 @@ impl Search<'_> {
     fn fallback(&self, event: &str, [words, default]: [&Datum; 2], default_type: Oid) -> PgResult<Datum> {
         let words = words.as_str()?;
         let value = match words {
-            "TRUE" | "FALSE" => self.of_truth(words == "TRUE"),
-            "EMPTY ARRAY" => self.of_json(&Jsonb::Array(Vec::new())),
-            "EMPTY OBJECT" => self.of_json(&Jsonb::Object(Vec::new())),
+            "TRUE" | "FALSE" => self.convert_bool(words == "TRUE"),
+            "EMPTY ARRAY" => self.convert_json(&Jsonb::Array(Vec::new())),
+            "EMPTY OBJECT" => self.convert_json(&Jsonb::Object(Vec::new())),
             _ if default_type == types::JSONB && *self.types.typed != types::JSONB && !default.is_null() => {
-                self.of_json(FromDatum::from_datum(default)?)
+                self.convert_json(FromDatum::from_datum(default)?)
             }
             _ => Ok(default.clone()),
         };
-        self.checked(value).map_err(|fault| match fault {
-            Fault::Suppressible(error) if !self.raises => {
+        self.check_result(value).map_err(|fault| match fault {
+            PathError::Suppressible(error) if !self.raises => {
                 let message =
                     format!("could not coerce ON {event} expression ({words}) to the RETURNING type");
                 PgError::new(code::DATATYPE_MISMATCH, message).detail(error.message())
             }
-            Fault::Suppressible(error) | Fault::Hard(error) => error,
+            PathError::Suppressible(error) | PathError::Hard(error) => error,
         })
     }
 
     /// Checks the result of a conversion against the domain's constraints, if the result type is a domain.
-    fn checked(&self, value: PgResult<Datum>) -> Outcome<Datum> {
-        let value = value.map_err(Fault::of_input)?;
+    fn check_result(&self, value: PgResult<Datum>) -> PathResult<Datum> {
+        let value = value.map_err(PathError::from_input_error)?;
         if *self.types.typed != self.base_type {
-            self.call.ctx.env.check_domain(*self.types.typed, &value).map_err(Fault::of_input)?;
+            self.call.ctx.env.check_domain(*self.types.typed, &value).map_err(PathError::from_input_error)?;
         }
         Ok(value)
     }
 
-    fn of_truth(&self, truth: bool) -> PgResult<Datum> {
+    fn convert_bool(&self, truth: bool) -> PgResult<Datum> {
         match self.base_type {
             types::BOOL => Ok(Datum::Bool(truth)),
             types::INT4 => Ok(Datum::Int4(truth.into())),
-            _ => self.of_json(&Jsonb::Bool(truth)),
+            _ => self.convert_json(&Jsonb::Bool(truth)),
         }
     }
 
-    fn of_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
+    fn convert_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
         match (item.value(), item.datetime()) {
             (Jsonb::Null, _) => Ok(Datum::Null),
-            (value, _) if *self.types.typed != self.base_type => self.of_json(value),
+            (value, _) if *self.types.typed != self.base_type => self.convert_json(value),
             (value, _) if matches!(self.base_type, types::JSON | types::JSONB) => {
-                self.of_text(&value.to_text())
+                self.convert_text(&value.to_text())
             }
-            (_, Some(datetime)) => self.of_text(&datetime.output(self.call.ctx.env)?),
-            (Jsonb::Bool(truth), _) => self.of_text(if *truth { "t" } else { "f" }),
-            (value, _) => self.of_json(value),
+            (_, Some(datetime)) => self.convert_text(&datetime.output(self.call.ctx.env)?),
+            (Jsonb::Bool(truth), _) => self.convert_text(if *truth { "t" } else { "f" }),
+            (value, _) => self.convert_json(value),
         }
     }
 
-    fn of_json(&self, value: &Jsonb) -> PgResult<Datum> {
+    fn convert_json(&self, value: &Jsonb) -> PgResult<Datum> {
         match value {
             _ if !self.clause.omits_quotes.as_bool()? => {
-                converted(value, self.base_type, self.typmod, self.call.ctx.env)
+                convert_document(value, self.base_type, self.typmod, self.call.ctx.env)
             }
-            Jsonb::String(text) => self.of_text(text),
-            _ => self.of_text(&value.to_text()),
+            Jsonb::String(text) => self.convert_text(text),
+            _ => self.convert_text(&value.to_text()),
         }
     }
 
-    fn of_text(&self, text: &str) -> PgResult<Datum> {
+    fn convert_text(&self, text: &str) -> PgResult<Datum> {
         io::input(self.base_type, self.typmod, text, self.call.ctx.env)
     }
 }

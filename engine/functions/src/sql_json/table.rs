@@ -1,20 +1,20 @@
 //! JSON_TABLE. A nested path is outer-joined to its parent, and the rows of sibling paths are concatenated.
 
 use super::kind;
-use super::query::{Call, Search};
-use crate::jsonpath::exec::Fault;
-use crate::memory::keep_value;
-use crate::set_returning::{Family, Rows};
+use super::query::{Call, PreparedClause};
+use crate::jsonpath::exec::PathError;
+use crate::memory::push_value_checked;
+use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Env, Jsonb, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult};
 
-pub(crate) static SET_RETURNING: Family = &[(super::TABLE, table)];
+pub(crate) static SET_RETURNING: SrfTable = &[(super::TABLE, table)];
 
 /// A path whose items become rows.
 struct RowPath<'a> {
-    search: Search<'a>,
+    search: PreparedClause<'a>,
     first_column: usize,
-    columns: Vec<Search<'a>>,
+    columns: Vec<PreparedClause<'a>>,
     /// The indexes of the nested paths in the list of all paths.
     nested: Vec<usize>,
 }
@@ -30,10 +30,10 @@ struct Scan<'a> {
 
 fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = ctx.result_desc.ok_or_else(|| PgError::internal("JSON_TABLE has no columns"))?;
-    let call = Call::of(ctx, args)?;
+    let call = Call::from_args(ctx, args)?;
     let (mut paths, mut open, mut width) = (Vec::<RowPath<'_>>::new(), Vec::<usize>::new(), 0);
     for at in 0..call.clauses.len() {
-        let (search, next) = (call.search(at)?, paths.len());
+        let (search, next) = (call.prepare_clause(at)?, paths.len());
         if search.kind != kind::ROWS {
             paths[next - 1].columns.push(search);
             width += 1;
@@ -61,8 +61,8 @@ impl Scan<'_> {
         let path = &paths[at];
         match path.search.evaluate(document, Some(&mut items)) {
             Ok(_) => {}
-            Err(Fault::Suppressible(_)) if !paths[0].search.raises => return Ok(()),
-            Err(Fault::Suppressible(error) | Fault::Hard(error)) => return Err(error),
+            Err(PathError::Suppressible(_)) if !paths[0].search.raises => return Ok(()),
+            Err(PathError::Suppressible(error) | PathError::Hard(error)) => return Err(error),
         }
         for (item, ordinal) in items.iter().zip(1..) {
             self.env.check_interrupts()?;
@@ -79,7 +79,7 @@ impl Scan<'_> {
             if self.rows.len() == before {
                 let fields = self.row.iter().cloned().collect();
                 let row = RecordValue { type_oid: types::RECORD, desc: self.desc.clone(), fields };
-                keep_value(&mut self.rows, Datum::Record(row.into()))?;
+                push_value_checked(&mut self.rows, Datum::Record(row.into()))?;
             }
         }
         self.row[path.first_column..][..path.columns.len()].fill(Datum::Null);

@@ -12,7 +12,7 @@ use crate::io::binary::client_text;
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 use std::sync::OnceLock;
-use tables::{Form, KNOWN, Known, Shape, Table, bytes_of};
+use tables::{ByteStructure, ENCODINGS, EncodingInfo, Table, TableSource, bytes_of};
 
 /// A PostgreSQL character encoding, identified by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,14 +34,15 @@ impl Encoding {
         fn plain(name: &str) -> impl Iterator<Item = u8> {
             name.bytes().filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase())
         }
-        let is_it =
-            |known: &Known| known.aliases.iter().chain([&known.name]).any(|own| plain(own).eq(plain(name)));
-        KNOWN.iter().position(is_it).map(|number| Encoding(number as u8))
+        let is_it = |known: &EncodingInfo| {
+            known.aliases.iter().chain([&known.name]).any(|own| plain(own).eq(plain(name)))
+        };
+        ENCODINGS.iter().position(is_it).map(|number| Encoding(number as u8))
     }
 
     /// Looks up an encoding by its number, as stored in `pg_database.encoding`.
-    pub fn numbered(number: i32) -> Option<Encoding> {
-        u8::try_from(number).ok().filter(|number| usize::from(*number) < KNOWN.len()).map(Encoding)
+    pub fn from_number(number: i32) -> Option<Encoding> {
+        u8::try_from(number).ok().filter(|number| usize::from(*number) < ENCODINGS.len()).map(Encoding)
     }
 
     /// Returns the encoding's number.
@@ -49,23 +50,23 @@ impl Encoding {
         self.0.into()
     }
 
-    fn known(self) -> &'static Known {
-        &KNOWN[usize::from(self.0)]
+    fn info(self) -> &'static EncodingInfo {
+        &ENCODINGS[usize::from(self.0)]
     }
 
     /// Returns the encoding's canonical name.
     pub fn name(self) -> &'static str {
-        self.known().name
+        self.info().name
     }
 
     /// Returns the maximum length of a character in bytes.
-    pub fn longest_bytes(self) -> i32 {
-        self.known().longest_bytes.into()
+    pub fn max_char_bytes(self) -> i32 {
+        self.info().max_char_bytes.into()
     }
 
     /// Whether text in this encoding must be converted to and from UTF8.
     #[inline]
-    pub fn is_converted(self) -> bool {
+    pub fn needs_conversion(self) -> bool {
         self != Encoding::UTF8 && self != Encoding::SQL_ASCII
     }
 
@@ -78,8 +79,8 @@ impl Encoding {
     ///
     /// # Errors
     /// `0A000` otherwise.
-    pub fn supported(self) -> PgResult<Encoding> {
-        if matches!(self.known().form, Form::Mule) {
+    pub fn check_supported(self) -> PgResult<Encoding> {
+        if matches!(self.info().form, TableSource::Mule) {
             let message = format!("conversion between {} and UTF8 is not supported", self.name());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
@@ -89,11 +90,11 @@ impl Encoding {
     /// Returns the non-ASCII characters that this encoding writes as an ASCII byte, each paired with that ASCII
     /// character. For example, Shift JIS writes `¥` as a backslash.
     pub fn ascii_aliases(self) -> Vec<(char, char)> {
-        self.known().form.ascii_aliases()
+        self.info().form.ascii_aliases()
     }
 
-    fn shape(self) -> PgResult<Shape> {
-        self.known().form.shape().ok_or_else(|| self.unsupported())
+    fn shape(self) -> PgResult<ByteStructure> {
+        self.info().form.shape().ok_or_else(|| self.unsupported())
     }
 
     fn unsupported(self) -> PgError {
@@ -101,9 +102,10 @@ impl Encoding {
     }
 
     fn table(self) -> PgResult<&'static Table> {
-        static TABLES: [OnceLock<Option<Table>>; KNOWN.len()] = [const { OnceLock::new() }; KNOWN.len()];
+        static TABLES: [OnceLock<Option<Table>>; ENCODINGS.len()] =
+            [const { OnceLock::new() }; ENCODINGS.len()];
         let table = TABLES[usize::from(self.0)]
-            .get_or_init(|| crate::memory::uncharged(|| Table::of(&self.known().form)));
+            .get_or_init(|| crate::memory::uncharged(|| Table::from_source(&self.info().form)));
         table.as_ref().ok_or_else(|| self.unsupported())
     }
 
@@ -112,7 +114,7 @@ impl Encoding {
     /// # Errors
     /// `22021` for an invalid byte sequence or a zero byte; `22P05` for a code with no Unicode equivalent.
     pub fn decode(self, bytes: &[u8]) -> PgResult<Cow<'_, str>> {
-        if !self.is_converted() {
+        if !self.needs_conversion() {
             return client_text(bytes).map(Cow::Borrowed);
         }
         let mut text = String::with_capacity(bytes.len());
@@ -141,20 +143,21 @@ impl Encoding {
 
     /// Returns the bytes of the first character, or an error if it is malformed.
     #[inline]
-    fn first_character(self, shape: Shape, bytes: &[u8]) -> PgResult<&[u8]> {
+    fn first_character(self, shape: ByteStructure, bytes: &[u8]) -> PgResult<&[u8]> {
         let own = &bytes[..shape.length(bytes).min(bytes.len())];
-        if matches!(own, [1..=0x7F]) || shape.admits(own) { Ok(own) } else { Err(self.invalid(own)) }
+        if matches!(own, [1..=0x7F]) || shape.is_well_formed(own) { Ok(own) } else { Err(self.invalid(own)) }
     }
 
     #[cold]
     fn invalid(self, bytes: &[u8]) -> PgError {
-        let message = format!("invalid byte sequence for encoding \"{}\": {}", self.name(), listed(bytes));
+        let message =
+            format!("invalid byte sequence for encoding \"{}\": {}", self.name(), format_hex_bytes(bytes));
         PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message)
     }
 
     /// Counts the characters in `bytes`, and fails if any is malformed.
     fn count(self, mut bytes: &[u8]) -> PgResult<usize> {
-        if !self.is_converted() {
+        if !self.needs_conversion() {
             let text = client_text(bytes)?;
             return Ok(if self == Encoding::SQL_ASCII { text.len() } else { text.chars().count() });
         }
@@ -172,7 +175,7 @@ impl Encoding {
     /// `22P05` for a character that the encoding lacks.
     #[inline]
     pub fn encode_tail(self, out: &mut Vec<u8>, start: usize) -> PgResult<()> {
-        if !self.is_converted() || out[start..].is_ascii() {
+        if !self.needs_conversion() || out[start..].is_ascii() {
             return Ok(());
         }
         let text = crate::io::into_string(out.split_off(start))?;
@@ -194,7 +197,7 @@ impl Encoding {
     /// Encodes characters from the front of `text` into `out`. Stops with an error at the first one that the encoding
     /// lacks.
     fn encode_part(self, text: &mut &str, out: &mut Vec<u8>) -> PgResult<()> {
-        if !self.is_converted() {
+        if !self.needs_conversion() {
             out.extend_from_slice(std::mem::take(text).as_bytes());
         }
         while let Some(c) = text.chars().next() {
@@ -213,41 +216,41 @@ impl Encoding {
     }
 }
 
-fn listed(bytes: &[u8]) -> String {
+fn format_hex_bytes(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(" ")
 }
 
 fn no_equivalent(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
     let message = format!(
         "character with byte sequence {} in encoding \"{}\" has no equivalent in encoding \"{}\"",
-        listed(bytes),
+        format_hex_bytes(bytes),
         from.name(),
         to.name()
     );
     PgError::new(code::UNTRANSLATABLE_CHARACTER, message)
 }
 
-fn argument(name: &str, role: &str) -> PgResult<Encoding> {
+fn encoding_argument(name: &str, role: &str) -> PgResult<Encoding> {
     let invalid =
         || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid {role}encoding name \"{name}\""));
     Encoding::named(name).ok_or_else(invalid)
 }
 
 fn convert_to(text: &str, name: &str) -> PgResult<Vec<u8>> {
-    let (to, mut out) = (argument(name, "destination ")?, text.as_bytes().to_vec());
+    let (to, mut out) = (encoding_argument(name, "destination ")?, text.as_bytes().to_vec());
     Converter::new(Encoding::UTF8, to)?;
     to.encode_tail(&mut out, 0)?;
     Ok(out)
 }
 
 fn convert_from(bytes: &[u8], name: &str) -> PgResult<String> {
-    let from = argument(name, "source ")?;
+    let from = encoding_argument(name, "source ")?;
     Converter::new(from, Encoding::UTF8)?;
     from.decode(bytes).map(Cow::into_owned)
 }
 
 fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
-    match (argument(from, "source ")?, argument(to, "destination ")?) {
+    match (encoding_argument(from, "source ")?, encoding_argument(to, "destination ")?) {
         // SQL_ASCII gives bytes no meaning, so they are only validated, not converted.
         (Encoding::SQL_ASCII, other) | (other, Encoding::SQL_ASCII) => {
             other.count(bytes).map(|_| bytes.to_vec())
@@ -263,7 +266,7 @@ fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
 }
 
 fn length_in(bytes: &[u8], encoding: &str) -> PgResult<i32> {
-    Ok(argument(encoding, "")?.count(bytes)? as i32)
+    Ok(encoding_argument(encoding, "")?.count(bytes)? as i32)
 }
 
 builtins! {
@@ -278,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_and_back() {
+    fn conversions_round_trip() {
         let check = |bytes: &[u8], name: &str, text: &str| {
             assert_eq!(convert_from(bytes, name).expect("valid bytes"), text);
             assert_eq!(convert_to(text, name).expect("known characters"), bytes);
@@ -290,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be() {
+    fn invalid_input_is_rejected() {
         let check = |result: PgResult<()>, code: &str, message: &str| {
             let error = result.expect_err(message);
             assert_eq!((error.code().as_str(), error.message()), (code, message));

@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 const SHORT_PATTERN_BYTES: usize = 32;
 
 /// The result of matching a text against the rest of a pattern.
-enum Outcome<'a> {
+enum MatchResult<'a> {
     Match,
     /// The text matched up to a `%`. Holds the remaining text and the pattern after the `%`. Starting later in the text
     /// cannot do better.
@@ -22,7 +22,7 @@ enum Outcome<'a> {
 }
 
 #[cold]
-pub(crate) fn dangling_escape() -> PgError {
+pub(crate) fn trailing_escape_error() -> PgError {
     PgError::new(code::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
@@ -59,70 +59,74 @@ impl Rules {
     }
 
     /// Matches byte by byte. This is correct for UTF-8, because no character's encoding occurs inside another's.
-    fn matches<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
+    fn matches<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<MatchResult<'a>> {
         if pattern == b"%" {
-            return Ok(Outcome::Match);
+            return Ok(MatchResult::Match);
         }
         while !text.is_empty() && !pattern.is_empty() {
             match pattern[0] {
                 b'\\' => {
-                    let Some(&literal) = pattern.get(1) else { return Err(dangling_escape()) };
+                    let Some(&literal) = pattern.get(1) else { return Err(trailing_escape_error()) };
                     if self.fold(literal) != self.fold(text[0]) {
-                        return Ok(Outcome::Mismatch);
+                        return Ok(MatchResult::Mismatch);
                     }
                     (text, pattern) = (&text[1..], &pattern[2..]);
                 }
-                b'%' => return Ok(Outcome::Percent(text, &pattern[1..])),
+                b'%' => return Ok(MatchResult::Percent(text, &pattern[1..])),
                 b'_' => (text, pattern) = (&text[self.char_len(text)..], &pattern[1..]),
                 literal => {
                     if self.fold(literal) != self.fold(text[0]) {
-                        return Ok(Outcome::Mismatch);
+                        return Ok(MatchResult::Mismatch);
                     }
                     (text, pattern) = (&text[1..], &pattern[1..]);
                 }
             }
         }
         if !text.is_empty() {
-            return Ok(Outcome::Mismatch);
+            return Ok(MatchResult::Mismatch);
         }
         let rest = pattern.iter().position(|byte| *byte != b'%');
-        Ok(if rest.is_none() { Outcome::Match } else { Outcome::TooShort })
+        Ok(if rest.is_none() { MatchResult::Match } else { MatchResult::TooShort })
     }
 
     /// Matches a `pattern` that follows a `%`, by trying every position at which its next literal occurs.
-    fn matches_after_percent<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
+    fn matches_after_percent<'a>(
+        self,
+        mut text: &'a [u8],
+        mut pattern: &'a [u8],
+    ) -> PgResult<MatchResult<'a>> {
         // Consume consecutive wildcards. Each underscore matches one character.
         while let Some(&wildcard) = pattern.first() {
             match wildcard {
                 b'%' => {}
-                b'_' if text.is_empty() => return Ok(Outcome::TooShort),
+                b'_' if text.is_empty() => return Ok(MatchResult::TooShort),
                 b'_' => text = &text[self.char_len(text)..],
                 _ => break,
             }
             pattern = &pattern[1..];
         }
-        let Some(&first) = pattern.first() else { return Ok(Outcome::Match) };
-        let literal = if first == b'\\' { *pattern.get(1).ok_or_else(dangling_escape)? } else { first };
+        let Some(&first) = pattern.first() else { return Ok(MatchResult::Match) };
+        let literal = if first == b'\\' { *pattern.get(1).ok_or_else(trailing_escape_error)? } else { first };
         // The first byte of a character is never found inside of another.
         while let Some(at) = self.find(literal, text) {
             match self.matches(&text[at..], pattern)? {
-                Outcome::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
-                Outcome::Mismatch => {}
+                MatchResult::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
+                MatchResult::Mismatch => {}
                 decided => return Ok(decided),
             }
             text = &text[at + 1..];
         }
-        Ok(Outcome::TooShort)
+        Ok(MatchResult::TooShort)
     }
 }
 
 fn run(text: &[u8], pattern: &[u8], fold_case: bool, utf8: bool) -> PgResult<bool> {
     let rules = Rules { fold_case, utf8 };
     let mut outcome = rules.matches(text, pattern)?;
-    while let Outcome::Percent(text, pattern) = outcome {
+    while let MatchResult::Percent(text, pattern) = outcome {
         outcome = rules.matches_after_percent(text, pattern)?;
     }
-    Ok(matches!(outcome, Outcome::Match))
+    Ok(matches!(outcome, MatchResult::Match))
 }
 
 /// `LIKE` on strings; a backslash escapes.
@@ -136,7 +140,7 @@ pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
 fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
     match for_search(ctx, "LIKE")? {
         Some(collator) => {
-            crate::memory::reserve_copies(text.len() + pattern.len())?;
+            crate::memory::reserve_for_copies(text.len() + pattern.len())?;
             collator.like(text, pattern)
         }
         None => like(text, pattern),
@@ -152,9 +156,9 @@ fn not_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> 
 /// # Errors
 /// As [`like`].
 pub(crate) fn ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    let collation = Collation::of_call(ctx, "ILIKE")?;
+    let collation = Collation::for_call(ctx, "ILIKE")?;
     check_deterministic(ctx, "ILIKE")?;
-    if collation.is_ascii_for(text) && collation.is_ascii_for(pattern) {
+    if collation.can_use_ascii_case(text) && collation.can_use_ascii_case(pattern) {
         return run(text.as_bytes(), pattern.as_bytes(), true, true);
     }
     like(&collation.lower(text), &collation.lower(pattern))
@@ -260,7 +264,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn a_percent_tries_every_start() {
+    fn percent_tries_every_position() {
         for (text, pattern, expected) in [
             ("aaab", "%aab", [true, true]),
             ("xAaB", "%Ab%", [false, true]),

@@ -91,7 +91,7 @@ fn octet_length(text: &str) -> i32 {
 
 /// `||`.
 fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
-    crate::limits::claim_string(a.len() + b.len() + 4)?;
+    crate::limits::reserve_for_string(a.len() + b.len() + 4)?;
     let mut joined = String::with_capacity(a.len() + b.len());
     joined.push_str(a);
     joined.push_str(b);
@@ -140,20 +140,20 @@ fn slice(text: &str, start: i32, length: Option<i32>) -> PgResult<&str> {
 }
 
 /// Returns a substring as an `Arc<str>`, reusing the original allocation if the substring is the whole string.
-fn share(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
+fn share_or_copy(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
     if part.len() == whole.len() {
         Ok(whole.clone())
     } else {
-        crate::memory::claim(part.len()).map(|()| part.into())
+        crate::memory::check_allocation(part.len()).map(|()| part.into())
     }
 }
 
 fn substr(text: &Arc<str>, start: i32, length: i32) -> PgResult<Arc<str>> {
-    slice(text, start, Some(length)).and_then(|part| share(text, part))
+    slice(text, start, Some(length)).and_then(|part| share_or_copy(text, part))
 }
 
 fn substr_to_end(text: &Arc<str>, start: i32) -> PgResult<Arc<str>> {
-    slice(text, start, None).and_then(|part| share(text, part))
+    slice(text, start, None).and_then(|part| share_or_copy(text, part))
 }
 
 fn overlay(text: &str, replacement: &str, start: i32, length: i32) -> PgResult<String> {
@@ -177,7 +177,7 @@ fn left(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         count as usize
     };
-    share(text, &text[..char_offset(text, keep)])
+    share_or_copy(text, &text[..char_offset(text, keep)])
 }
 
 /// `right(text, n)`: a negative count drops characters from the start.
@@ -190,14 +190,14 @@ fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         char_count(text).saturating_sub(count as usize)
     };
-    share(text, &text[char_offset(text, skip)..])
+    share_or_copy(text, &text[char_offset(text, skip)..])
 }
 
 /// One-based position of the first occurrence, 0 if there is none.
 fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
     let start = match for_search(ctx, "substring searches")? {
         Some(collator) if !part.is_empty() => {
-            crate::memory::reserve_copies(text.len() + part.len())?;
+            crate::memory::reserve_for_copies(text.len() + part.len())?;
             collator.find(text, part)?.map(|found| found.start)
         }
         _ => memchr::memmem::find(text.as_bytes(), part.as_bytes()),
@@ -219,7 +219,7 @@ fn too_large() -> PgError {
 /// Checks a result length in bytes.
 fn check_size(bytes: Option<usize>) -> PgResult<()> {
     match bytes {
-        Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => crate::limits::claim_string(bytes),
+        Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => crate::limits::reserve_for_string(bytes),
         _ => Err(too_large()),
     }
 }
@@ -252,7 +252,7 @@ fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
 
 /// Returns a function that finds the first position of a character in `set`. A long set is hashed, so that the work
 /// stays linear.
-fn place_in(set: &str) -> impl Fn(char) -> Option<usize> {
+fn position_lookup(set: &str) -> impl Fn(char) -> Option<usize> {
     const SHORT_BYTES: usize = 128;
     let mut places = rustc_hash::FxHashMap::default();
     if set.len() > SHORT_BYTES {
@@ -262,49 +262,49 @@ fn place_in(set: &str) -> impl Fn(char) -> Option<usize> {
 }
 
 fn trim_start<'a>(text: &'a str, set: &str) -> &'a str {
-    let place = place_in(set);
+    let place = position_lookup(set);
     text.trim_start_matches(|c| place(c).is_some())
 }
 
 fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
-    let place = place_in(set);
+    let place = position_lookup(set);
     text.trim_end_matches(|c| place(c).is_some())
 }
 
 fn ltrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share(text, trim_start(text, set))
+    share_or_copy(text, trim_start(text, set))
 }
 
 fn rtrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share(text, trim_end(text, set))
+    share_or_copy(text, trim_end(text, set))
 }
 
 fn btrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share(text, trim_end(trim_start(text, set), set))
+    share_or_copy(text, trim_end(trim_start(text, set), set))
 }
 
-fn ltrim_blanks(text: &Arc<str>) -> PgResult<Arc<str>> {
-    share(text, text.trim_start_matches(' '))
+fn ltrim_spaces(text: &Arc<str>) -> PgResult<Arc<str>> {
+    share_or_copy(text, text.trim_start_matches(' '))
 }
 
-fn btrim_blanks(text: &Arc<str>) -> PgResult<Arc<str>> {
-    share(text, text.trim_matches(' '))
+fn btrim_spaces(text: &Arc<str>) -> PgResult<Arc<str>> {
+    share_or_copy(text, text.trim_matches(' '))
 }
 
 fn lower(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::of_call(ctx, "lower() function")?.lower(text))
+    Ok(Collation::for_call(ctx, "lower() function")?.lower(text))
 }
 
 fn upper(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::of_call(ctx, "upper() function")?.upper(text))
+    Ok(Collation::for_call(ctx, "upper() function")?.upper(text))
 }
 
 fn initcap(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::of_call(ctx, "initcap() function")?.title(text))
+    Ok(Collation::for_call(ctx, "initcap() function")?.title(text))
 }
 
 fn casefold(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::of_call(ctx, "casefold() function")?.fold(text))
+    Ok(Collation::for_call(ctx, "casefold() function")?.fold(text))
 }
 
 fn reverse(text: &str) -> String {
@@ -316,13 +316,13 @@ fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgRe
         && !from.is_empty()
     {
         let kept = collator.split(text, from)?;
-        crate::limits::claim_string(text.len() + (kept.len() - 1) * to.len() + 4)?;
+        crate::limits::reserve_for_string(text.len() + (kept.len() - 1) * to.len() + 4)?;
         return Ok(kept.join(to).into());
     }
     if from.is_empty() || text.is_empty() || !text.contains(from) {
         return Ok(text.clone());
     }
-    crate::limits::claim_string(
+    crate::limits::reserve_for_string(
         text.len() + text.matches(from).count() * to.len().saturating_sub(from.len()) + 4,
     )?;
     Ok(text.replace(from, to).into())
@@ -332,7 +332,7 @@ fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgRe
 /// none.
 fn translate(text: &str, from: &str, to: &str) -> String {
     let to: Vec<char> = to.chars().collect();
-    let place = place_in(from);
+    let place = position_lookup(from);
     text.chars()
         .filter_map(|c| match place(c) {
             Some(at) => to.get(at).copied(),
@@ -361,7 +361,7 @@ fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i3
         let fields: Vec<&str> = text.split(separator).collect();
         fields.len().checked_sub(index + 1).map(|at| fields[at])
     };
-    share(text, part.unwrap_or(""))
+    share_or_copy(text, part.unwrap_or(""))
 }
 
 /// Code point of the first character, 0 for an empty string.
@@ -418,8 +418,8 @@ fn type_of(ctx: &crate::CallContext<'_>, _args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// `num_nulls` and `num_nonnulls`.
-fn count_nulls(ctx: &crate::CallContext<'_>, args: &[Datum], wanted: bool) -> PgResult<Datum> {
-    let count = |values: &[Datum]| values.iter().filter(|value| value.is_null() == wanted).count();
+fn count_nulls(ctx: &crate::CallContext<'_>, args: &[Datum], count_null: bool) -> PgResult<Datum> {
+    let count = |values: &[Datum]| values.iter().filter(|value| value.is_null() == count_null).count();
     if !ctx.variadic {
         return Ok(Datum::Int4(count(args) as i32));
     }
@@ -485,8 +485,8 @@ builtins! {
     "ltrim" = ltrim: 2;
     "rtrim" = rtrim: 2;
     "btrim" = btrim: 2;
-    "ltrim1" = ltrim_blanks: 1;
-    "btrim1" = btrim_blanks: 1;
+    "ltrim1" = ltrim_spaces: 1;
+    "btrim1" = btrim_spaces: 1;
     "lower" = lower: (ctx, 1);
     "upper" = upper: (ctx, 1);
     "casefold" = casefold: (ctx, 1);

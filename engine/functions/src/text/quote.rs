@@ -55,7 +55,7 @@ fn quote_nullable(text: Option<&str>) -> String {
 
 /// Returns the arguments from `first` on, or the elements of a VARIADIC array, with their types. Returns `None` for a
 /// NULL array.
-pub(crate) fn spread(
+pub(crate) fn variadic_args(
     ctx: &CallContext<'_>,
     args: &[Datum],
     first: usize,
@@ -90,7 +90,7 @@ fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgRe
 }
 
 fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    spread(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, ""))
+    variadic_args(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, ""))
 }
 
 fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -98,7 +98,7 @@ fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::Null),
         Some(separator) => separator.as_str()?,
     };
-    spread(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, separator))
+    variadic_args(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, separator))
 }
 
 fn invalid_parameter(message: impl Into<String>) -> PgError {
@@ -229,7 +229,7 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::Null),
         Some(template) => template.as_str()?,
     };
-    let mut arguments = Arguments { values: spread(ctx, args, 1)?.unwrap_or_default(), next: 0 };
+    let mut arguments = Arguments { values: variadic_args(ctx, args, 1)?.unwrap_or_default(), next: 0 };
     let mut out = String::with_capacity(template.len() + 16);
     let mut parser = FormatParser { rest: template };
     while let Some(at) = parser.rest.find('%') {
@@ -249,7 +249,7 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             }
         };
         let (value, type_oid) = arguments.take(conversion.argument)?;
-        let text = converted(ctx, conversion.kind, &value, type_oid)?;
+        let text = format_value(ctx, conversion.kind, &value, type_oid)?;
         append_padded(&mut out, &text, width, conversion.align_left)?;
     }
     out.push_str(parser.rest);
@@ -268,7 +268,7 @@ fn width_argument(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid) -> PgResu
     }
 }
 
-fn converted<'a>(
+fn format_value<'a>(
     ctx: &CallContext<'_>,
     kind: char,
     value: &'a Datum,
@@ -297,8 +297,8 @@ fn append_padded(out: &mut String, text: &str, width: i32, align_left: bool) -> 
         .checked_abs()
         .ok_or_else(|| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"))?;
     let missing = (magnitude as usize).saturating_sub(char_count(text));
-    crate::text::check_allocation(out.len() + text.len() + missing + 4)?;
-    crate::memory::claim_growth(out.as_bytes(), out.capacity(), text.len() + missing)?;
+    crate::text::check_value_size(out.len() + text.len() + missing + 4)?;
+    crate::memory::reserve_for_growth(out.as_bytes(), out.capacity(), text.len() + missing)?;
     let blanks = std::iter::repeat_n(' ', missing);
     if align_left || width < 0 {
         out.push_str(text);

@@ -5,7 +5,7 @@
 
 mod letters;
 
-pub use letters::Letters;
+pub use letters::CtypeRules;
 pub(crate) use letters::class_of;
 
 use crate::args::builtins;
@@ -38,8 +38,8 @@ impl Form {
         }
     }
 
-    fn of(self, text: &str) -> String {
-        let letters = Behavior::NewerUnicode.choose(Letters::BuiltinStandard, Letters::Unicode);
+    fn normalize(self, text: &str) -> String {
+        let letters = Behavior::NewerUnicode.choose(CtypeRules::BuiltinStandard, CtypeRules::Unicode);
         let is_newer = |c: char| !letters.is_assigned(c);
         let mut out = String::with_capacity(text.len());
         for run in text.split_inclusive(is_newer) {
@@ -57,17 +57,17 @@ impl Form {
 }
 
 fn normalize(text: &str, form: &str) -> PgResult<String> {
-    Ok(Form::named(form)?.of(text))
+    Ok(Form::named(form)?.normalize(text))
 }
 
 fn is_normalized(text: &str, form: &str) -> PgResult<bool> {
     let form = Form::named(form)?;
     // ASCII text is normalized in every form.
-    Ok(text.is_ascii() || form.of(text) == text)
+    Ok(text.is_ascii() || form.normalize(text) == text)
 }
 
 fn is_assigned(text: &str) -> bool {
-    text.chars().all(|c| Letters::BuiltinStandard.is_assigned(c))
+    text.chars().all(|c| CtypeRules::BuiltinStandard.is_assigned(c))
 }
 
 fn version() -> &'static str {

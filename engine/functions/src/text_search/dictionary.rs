@@ -7,7 +7,7 @@ use super::options::TsOption;
 use super::snowball::Stemmer;
 use super::thesaurus::Thesaurus;
 use crate::args::{OidArg, arg, builtins};
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use crate::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use redoubt_error::{PgError, PgResult, code};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -31,7 +31,7 @@ enum Template {
     Snowball(Stemmer),
     Ispell(Box<Ispell>),
     Synonym {
-        synonyms: FxHashMap<String, Forms>,
+        synonyms: FxHashMap<String, WordLexemes>,
         case_sensitive: bool,
     },
     Thesaurus(Box<Thesaurus>),
@@ -41,32 +41,32 @@ enum Template {
 
 /// A lexeme of a word.
 #[derive(Clone)]
-pub(crate) struct Form {
+pub(crate) struct WordLexeme {
     pub text: String,
     /// The number of the variant that the lexeme belongs to. A word may have several variants, each with several
     /// consecutive lexemes.
-    pub reading: usize,
+    pub variant: usize,
     /// Whether the lexeme matches as a prefix in a query.
     pub prefix: bool,
 }
 
 /// The lexemes of a word; a stop word has none.
-pub(crate) type Forms = SmallVec<[Form; 1]>;
+pub(crate) type WordLexemes = SmallVec<[WordLexeme; 1]>;
 
-impl Form {
-    pub(super) fn only(text: String, prefix: bool) -> Forms {
-        smallvec![Form { text, reading: 0, prefix }]
+impl WordLexeme {
+    pub(super) fn single(text: String, prefix: bool) -> WordLexemes {
+        smallvec![WordLexeme { text, variant: 0, prefix }]
     }
 }
 
 /// The result of looking a token up in a dictionary.
-pub(super) enum Verdict {
+pub(super) enum LexizeResult {
     Unknown,
-    Known(Forms),
+    Known(WordLexemes),
     /// The token is replaced by this text, which is passed on to the following dictionaries.
     Changed(String),
     /// These words replace the token and the given number of following tokens.
-    Phrase(Vec<Forms>, usize),
+    Phrase(Vec<WordLexemes>, usize),
 }
 
 impl TsDictionary {
@@ -92,7 +92,7 @@ impl TsDictionary {
                 let [file, case] = values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
                 let case_sensitive = boolean(case.unwrap_or("false"), "casesensitive")?;
                 let text = files::read(required(file, "Synonyms")?, "syn", "synonym")?;
-                let text = if case_sensitive { text } else { Letters::Unicode.lower_text(&text) };
+                let text = if case_sensitive { text } else { CtypeRules::Unicode.lower_text(&text) };
                 (
                     Template::Synonym {
                         synonyms: text.lines().filter_map(synonym).collect(),
@@ -114,7 +114,7 @@ impl TsDictionary {
             "dsnowball_lexize" => {
                 let [language, stop_list] = values(options, "Snowball", ["Language", "StopWords"])?;
                 let language = required(language, "Language")?;
-                (Template::Snowball(Stemmer::of(language)?), stop_list)
+                (Template::Snowball(Stemmer::for_language(language)?), stop_list)
             }
             _ => {
                 let missing =
@@ -138,56 +138,56 @@ impl TsDictionary {
     pub(super) fn lexize<'t>(
         &self,
         ctx: &CallContext<'_>,
-        letters: Letters,
+        letters: CtypeRules,
         token: &str,
         following: impl Iterator<Item = (usize, &'t str)>,
-    ) -> PgResult<Verdict> {
+    ) -> PgResult<LexizeResult> {
         Ok(match &self.template {
             Template::Filter(filter) => match filter(ctx, &[Datum::text(token)])? {
-                Datum::Array(changed) => Verdict::Changed(arg::<&str>(&changed.elems, 0)?.into()),
-                _ => Verdict::Unknown,
+                Datum::Array(changed) => LexizeResult::Changed(arg::<&str>(&changed.elems, 0)?.into()),
+                _ => LexizeResult::Unknown,
             },
             Template::Thesaurus(thesaurus) => {
                 let words = std::iter::once((0, token))
                     .chain(following.map(|(distance, word)| (distance, word as &str)));
                 thesaurus
                     .replace(letters, words)
-                    .map_or(Verdict::Unknown, |(more, words)| Verdict::Phrase(words.to_vec(), more))
+                    .map_or(LexizeResult::Unknown, |(more, words)| LexizeResult::Phrase(words.to_vec(), more))
             }
-            _ => self.forms(letters, token).map_or(Verdict::Unknown, Verdict::Known),
+            _ => self.lexize_word(letters, token).map_or(LexizeResult::Unknown, LexizeResult::Known),
         })
     }
 
     /// Returns the lexemes of a single word, or `None` if the dictionary does not recognize it.
-    pub(super) fn forms(&self, letters: Letters, token: &str) -> Option<Forms> {
+    pub(super) fn lexize_word(&self, letters: CtypeRules, token: &str) -> Option<WordLexemes> {
         let lower = letters.lower_text(token);
         match &self.template {
             Template::Synonym { synonyms, case_sensitive } => {
                 synonyms.get(if *case_sensitive { token } else { &lower }).cloned()
             }
             Template::Ispell(ispell) => {
-                let readings = ispell.readings(&lower);
-                let forms = readings.iter().enumerate().flat_map(|(reading, stems)| {
-                    stems.iter().map(move |stem| Form { text: (*stem).into(), reading, prefix: false })
+                let readings = ispell.variants(&lower);
+                let forms = readings.iter().enumerate().flat_map(|(variant, stems)| {
+                    stems.iter().map(move |stem| WordLexeme { text: (*stem).into(), variant, prefix: false })
                 });
                 (!readings.is_empty())
                     .then(|| forms.filter(|form| !self.stop_words.contains(&form.text)).collect())
             }
-            _ if lower.is_empty() || self.stop_words.contains(&lower) => Some(Forms::new()),
+            _ if lower.is_empty() || self.stop_words.contains(&lower) => Some(WordLexemes::new()),
             Template::Simple { accept: false } | Template::Filter(_) | Template::Thesaurus(_) => None,
             Template::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
-                Some(Form::only(stemmer.stem(lower), false))
+                Some(WordLexeme::single(stemmer.stem(lower), false))
             }
-            _ => Some(Form::only(lower, false)),
+            _ => Some(WordLexeme::single(lower, false)),
         }
     }
 }
 
-fn synonym(line: &str) -> Option<(String, Forms)> {
+fn synonym(line: &str) -> Option<(String, WordLexemes)> {
     let mut words = line.split_whitespace();
     let (word, synonym) = (words.next()?, words.next()?);
     let prefix = synonym.strip_suffix('*').filter(|prefix| !prefix.is_empty());
-    Some((word.into(), Form::only(prefix.unwrap_or(synonym).into(), prefix.is_some())))
+    Some((word.into(), WordLexeme::single(prefix.unwrap_or(synonym).into(), prefix.is_some())))
 }
 
 fn required<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> {
@@ -229,17 +229,17 @@ fn stop_words(list: &str) -> PgResult<FxHashSet<String>> {
     if let Some(words) = found {
         return Ok(words.split_ascii_whitespace().map(String::from).collect());
     }
-    let text = Letters::Unicode.lower_text(&files::read(list, "stop", "stop-word")?);
+    let text = CtypeRules::Unicode.lower_text(&files::read(list, "stop", "stop-word")?);
     Ok(text.lines().filter_map(|line| line.split(char::is_whitespace).next()).map(String::from).collect())
 }
 
 fn ts_lexize(ctx: &CallContext<'_>, dictionary: OidArg, token: &str) -> PgResult<Option<ArrayValue>> {
     let dictionary = ctx.env.ts_dictionary(dictionary.0)?;
-    let forms = match dictionary.lexize(ctx, Letters::of_database(ctx.env), token, std::iter::empty())? {
-        Verdict::Unknown => return Ok(None),
-        Verdict::Known(forms) => forms,
-        Verdict::Changed(text) => Form::only(text, false),
-        Verdict::Phrase(words, _) => words.into_iter().flatten().collect(),
+    let forms = match dictionary.lexize(ctx, CtypeRules::for_database(ctx.env), token, std::iter::empty())? {
+        LexizeResult::Unknown => return Ok(None),
+        LexizeResult::Known(forms) => forms,
+        LexizeResult::Changed(text) => WordLexeme::single(text, false),
+        LexizeResult::Phrase(words, _) => words.into_iter().flatten().collect(),
     };
     let lexemes = forms.into_iter().map(|form| Datum::text(form.text)).collect();
     Ok(Some(ArrayValue::from_elems(types::TEXT, lexemes)))

@@ -1,7 +1,7 @@
 //! `to_tsvector` and `ts_headline` over the strings of a JSON document.
 
 use super::dictionary::invalid;
-use super::headline::Headliner;
+use super::headline::HeadlineGenerator;
 use super::text::vector_of_texts;
 use crate::args::{IntoDatum, OidArg, arg, builtins};
 use crate::json::parse::{Escapes, Node, NodeKind, parse};
@@ -25,7 +25,7 @@ fn document(args: &[Datum]) -> PgResult<Cow<'_, str>> {
 }
 
 /// Converts a filter argument to flags for the kinds of JSON values to include.
-fn wanted_parts(filter: &Jsonb) -> PgResult<u8> {
+fn parse_filter(filter: &Jsonb) -> PgResult<u8> {
     const HINT: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
     let flags = match filter {
         Jsonb::Object(_) => return Err(invalid("wrong flag type, only arrays and scalars are allowed")),
@@ -66,14 +66,14 @@ fn collect<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'a str>
 }
 
 fn to_tsvector(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let wanted = if args.len() > 2 { wanted_parts(arg(args, 2)?)? } else { STRINGS };
+    let wanted = if args.len() > 2 { parse_filter(arg(args, 2)?)? } else { STRINGS };
     let text = document(args)?;
     let (root, mut texts) = (parse(&text, Escapes::Decode)?, Vec::new());
     collect(&root, &text, wanted, &mut texts);
     vector_of_texts(ctx, arg::<OidArg>(args, 0)?.0, &texts, true).into_datum()
 }
 
-fn write(node: &Node, text: &str, headliner: &Headliner<'_>, out: &mut String) -> PgResult<()> {
+fn write(node: &Node, text: &str, headliner: &HeadlineGenerator<'_>, out: &mut String) -> PgResult<()> {
     match &node.kind {
         NodeKind::String(value) => write_string(&headliner.headline(value)?, out),
         NodeKind::Array(items) => {
@@ -96,12 +96,12 @@ fn write(node: &Node, text: &str, headliner: &Headliner<'_>, out: &mut String) -
         }
         _ => out.push_str(&text[node.span.clone()]),
     }
-    crate::limits::check_growing(out.len())
+    crate::limits::check_growing_string(out.len())
 }
 
 fn headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, mut out) = (document(args)?, String::new());
-    write(&parse(&text, Escapes::Decode)?, &text, &Headliner::of_call(ctx, args)?, &mut out)?;
+    write(&parse(&text, Escapes::Decode)?, &text, &HeadlineGenerator::from_args(ctx, args)?, &mut out)?;
     if matches!(args[1], Datum::Jsonb(_)) { Jsonb::from_text(&out).into_datum() } else { out.into_datum() }
 }
 

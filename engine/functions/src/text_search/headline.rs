@@ -5,13 +5,13 @@ mod covers;
 mod excerpts;
 
 use super::dictionary::invalid;
-use super::matching::{Document, Found, Places, matches};
+use super::matching::{Document, MatchPositions, PhraseMatch, matches};
 use super::options::TsOption;
 use super::parser::Kind;
-use super::text::Reader;
+use super::text::DocumentReader;
 use super::tsquery::{Node, QueryWord, TsQuery};
 use crate::args::{IntoDatum, OidArg, arg, builtins};
-use crate::text::check_allocation;
+use crate::text::check_value_size;
 use crate::{CallContext, Datum, Oid, io, types};
 use excerpts::Excerpts;
 use redoubt_error::PgResult;
@@ -21,7 +21,7 @@ use std::ops::Range;
 const MAX_MARK_BYTES: usize = 32_767;
 
 /// One call's configuration, query and options.
-pub(crate) struct Headliner<'a> {
+pub(crate) struct HeadlineGenerator<'a> {
     ctx: &'a CallContext<'a>,
     config: Oid,
     query: Option<&'a Node>,
@@ -43,7 +43,7 @@ struct Limits {
 /// A token of the text. A token that matches several query words appears once for each, and counts that many times
 /// towards the limits.
 #[derive(Clone, Copy)]
-struct Piece<'a> {
+struct HeadlineToken<'a> {
     kind: Kind,
     text: &'a str,
     at: u16,
@@ -51,7 +51,7 @@ struct Piece<'a> {
     is_repeat: bool,
 }
 
-impl Piece<'_> {
+impl HeadlineToken<'_> {
     /// Whether the token is a compound, whose parts follow it and are shown instead of it.
     fn is_compound(&self) -> bool {
         matches!(self.kind, Kind::Url | Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated)
@@ -70,21 +70,21 @@ impl Piece<'_> {
     }
 }
 
-impl Document for &[Piece<'_>] {
-    fn has(&self, word: &QueryWord) -> bool {
+impl Document for &[HeadlineToken<'_>] {
+    fn contains_word(&self, word: &QueryWord) -> bool {
         self.iter().any(|piece| piece.is_match_of(word))
     }
 
-    fn find(&self, word: &QueryWord) -> Found {
+    fn find(&self, word: &QueryWord) -> PhraseMatch {
         let found: Vec<i32> =
             self.iter().filter(|piece| piece.is_match_of(word)).map(|piece| piece.at.into()).collect();
-        if found.is_empty() { Found::No } else { Found::Yes(Places::of_word(found)) }
+        if found.is_empty() { PhraseMatch::No } else { PhraseMatch::Yes(MatchPositions::for_word(found)) }
     }
 }
 
-impl<'a> Headliner<'a> {
+impl<'a> HeadlineGenerator<'a> {
     /// Creates a generator from the arguments: configuration, document, query and optional options.
-    pub(crate) fn of_call(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
+    pub(crate) fn from_args(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
         let [mut start_mark, mut stop_mark, mut delimiter] = ["<b>", "</b>", " ... "].map(String::from);
         let (mut min_words, mut max_words, mut short_bytes, mut max_fragments, mut whole) =
             (15, 35, 3, 0, false);
@@ -130,7 +130,7 @@ impl<'a> Headliner<'a> {
             }),
         };
         let (config, query) = (arg::<OidArg>(args, 0)?.0, arg::<&TsQuery>(args, 2)?.0.as_ref());
-        Ok(Headliner { ctx, config, query, limits, start_mark, stop_mark, delimiter })
+        Ok(HeadlineGenerator { ctx, config, query, limits, start_mark, stop_mark, delimiter })
     }
 
     pub(crate) fn headline(&self, text: &str) -> PgResult<String> {
@@ -155,12 +155,12 @@ impl<'a> Headliner<'a> {
                 _ if piece.is_hit() => out.extend([&self.start_mark, piece.text, &self.stop_mark]),
                 _ => out.push_str(piece.text),
             }
-            check_allocation(out.len())?;
+            check_value_size(out.len())?;
         }
         Ok(out)
     }
 
-    fn pieces<'t>(&'t self, text: &'t str) -> PgResult<Vec<Piece<'t>>> {
+    fn pieces<'t>(&'t self, text: &'t str) -> PgResult<Vec<HeadlineToken<'t>>> {
         let (mut words, mut pending) = (Vec::new(), Vec::from_iter(self.query));
         while let Some(node) = pending.pop() {
             match node {
@@ -170,14 +170,14 @@ impl<'a> Headliner<'a> {
             }
         }
         let mut pieces = Vec::new();
-        Reader::new(self.ctx, self.config)?.read(text, |token| {
+        DocumentReader::new(self.ctx, self.config)?.read(text, |token| {
             let fits = |word: &&QueryWord| {
                 token.forms.iter().any(|form| {
                     if word.prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text }
                 })
             };
             let mut matched = words.iter().copied().filter(fits);
-            let piece = Piece {
+            let piece = HeadlineToken {
                 kind: token.kind,
                 text: token.text,
                 at: token.at,
@@ -185,21 +185,25 @@ impl<'a> Headliner<'a> {
                 is_repeat: false,
             };
             pieces.push(piece);
-            pieces.extend(matched.map(|word| Piece { matched: Some(word), is_repeat: true, ..piece }));
-            check_allocation(size_of_val(pieces.as_slice()))
+            pieces.extend(matched.map(|word| HeadlineToken {
+                matched: Some(word),
+                is_repeat: true,
+                ..piece
+            }));
+            check_value_size(size_of_val(pieces.as_slice()))
         })?;
         Ok(pieces)
     }
 
     /// Finds the covers: from each matched token, the shortest range of tokens that satisfies the query, unless it is
     /// far too long to be shown.
-    fn covers(&self, pieces: &[Piece<'_>], limits: Limits) -> PgResult<Vec<Range<usize>>> {
+    fn covers(&self, pieces: &[HeadlineToken<'_>], limits: Limits) -> PgResult<Vec<Range<usize>>> {
         let Some(query) = self.query else { return Ok(Vec::new()) };
         let reach = (limits.max_words * 10).max(100).saturating_mul(limits.max_fragments.max(1));
-        let (places, matched): (Vec<usize>, Vec<Piece<'_>>) =
+        let (places, matched): (Vec<usize>, Vec<HeadlineToken<'_>>) =
             pieces.iter().copied().enumerate().filter(|(_, piece)| piece.matched.is_some()).unzip();
         if Behavior::MinimalCovers.is_on() {
-            return covers::minimal(&matched, &places, query);
+            return covers::minimal_covers(&matched, &places, query);
         }
         let mut covers = Vec::new();
         for (first, &start) in places.iter().enumerate() {
@@ -216,7 +220,7 @@ impl<'a> Headliner<'a> {
 }
 
 fn ts_headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Headliner::of_call(ctx, args)?.headline(arg(args, 1)?).into_datum()
+    HeadlineGenerator::from_args(ctx, args)?.headline(arg(args, 1)?).into_datum()
 }
 
 builtins! {

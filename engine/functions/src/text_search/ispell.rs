@@ -2,8 +2,8 @@
 
 mod affixes;
 
-use crate::text::unicode::Letters;
-use affixes::{ALONE, Affix, Affixes, FIRST, Flag, LAST, MIDDLE, Places};
+use crate::text::unicode::CtypeRules;
+use affixes::{ALONE, Affix, Affixes, CompoundPositions, FIRST, Flag, LAST, MIDDLE};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 
@@ -12,7 +12,7 @@ const MAX_SPLITS: usize = 100;
 
 pub(super) struct Ispell {
     affixes: Affixes,
-    words: FxHashMap<String, (Vec<Flag>, Places)>,
+    words: FxHashMap<String, (Vec<Flag>, CompoundPositions)>,
 }
 
 impl Ispell {
@@ -20,21 +20,21 @@ impl Ispell {
         let (affixes, mut entries) = (Affixes::parse(affix_file)?, Vec::new());
         for entry in word_file.lines().filter_map(|line| line.split_ascii_whitespace().next()) {
             let (word, flags) = entry.split_once('/').unwrap_or((entry, ""));
-            entries.push((Letters::Unicode.lower_text(word), affixes.unalias(flags)?));
+            entries.push((CtypeRules::Unicode.lower_text(word), affixes.unalias(flags)?));
         }
         entries.sort_unstable();
         let mut words = FxHashMap::default();
         for homonyms in entries.chunk_by(|a, b| a.0 == b.0) {
             let flags =
                 homonyms.iter().map(|(_, written)| affixes.flags(written)).collect::<PgResult<Vec<_>>>()?;
-            let places = flags.iter().fold(0, |all, flags| all | affixes.places_of_word(flags));
+            let places = flags.iter().fold(0, |all, flags| all | affixes.word_positions(flags));
             words.insert(homonyms[0].0.clone(), (flags.concat(), places));
         }
         Ok(Ispell { affixes, words })
     }
 
     /// Returns every analysis of a lower-case word, each as the list of stems that it consists of.
-    pub(super) fn readings(&self, word: &str) -> Vec<Vec<&str>> {
+    pub(super) fn variants(&self, word: &str) -> Vec<Vec<&str>> {
         if word.len() > MAX_WORD_BYTES {
             return Vec::new();
         }
@@ -45,35 +45,41 @@ impl Ispell {
         readings
     }
 
-    fn known(&self, word: &str, flag: Option<Flag>, place: Places) -> Option<&str> {
+    fn lookup_stem(&self, word: &str, flag: Option<Flag>, place: CompoundPositions) -> Option<&str> {
         let (word, (flags, places)) = self.words.get_key_value(word)?;
         (places & place != 0 && flag.is_none_or(|flag| flags.contains(&flag))).then_some(word)
     }
 
-    fn stems(&self, word: &str, place: Places) -> Vec<&str> {
-        let mut stems = Vec::from_iter(self.known(word, None, place));
+    fn stems(&self, word: &str, place: CompoundPositions) -> Vec<&str> {
+        let mut stems = Vec::from_iter(self.lookup_stem(word, None, place));
         self.without_prefixes(word, false, place, &mut stems);
-        for (head, tail) in cuts(word).rev() {
-            for suffix in usable(self.affixes.suffixes.get(tail), place) {
+        for (head, tail) in split_points(word).rev() {
+            for suffix in usable_affixes(self.affixes.suffixes.get(tail), place) {
                 let stem = [head, &suffix.stripped].concat();
-                let mut found = Vec::from_iter(self.known(&stem, Some(suffix.flag), place));
-                self.without_prefixes(&stem, suffix.crosses, place, &mut found);
-                stems.extend(found.into_iter().filter(|_| suffix.suits(&stem)));
+                let mut found = Vec::from_iter(self.lookup_stem(&stem, Some(suffix.flag), place));
+                self.without_prefixes(&stem, suffix.is_cross_product, place, &mut found);
+                stems.extend(found.into_iter().filter(|_| suffix.applies_to(&stem)));
             }
         }
         stems.dedup();
         stems
     }
 
-    fn without_prefixes<'s>(&'s self, word: &str, crosses: bool, place: Places, stems: &mut Vec<&'s str>) {
-        for (head, tail) in cuts(word) {
-            for prefix in usable(self.affixes.prefixes.get(head), place) {
+    fn without_prefixes<'s>(
+        &'s self,
+        word: &str,
+        crosses: bool,
+        place: CompoundPositions,
+        stems: &mut Vec<&'s str>,
+    ) {
+        for (head, tail) in split_points(word) {
+            for prefix in usable_affixes(self.affixes.prefixes.get(head), place) {
                 // As in PostgreSQL, a cross product of a prefix and a suffix does not require the stem to have the
                 // prefix's flag.
-                let flag = (!(crosses && prefix.crosses)).then_some(prefix.flag);
+                let flag = (!(crosses && prefix.is_cross_product)).then_some(prefix.flag);
                 stems.extend(
-                    self.known(&[&prefix.stripped, tail].concat(), flag, place)
-                        .filter(|stem| prefix.suits(stem)),
+                    self.lookup_stem(&[&prefix.stripped, tail].concat(), flag, place)
+                        .filter(|stem| prefix.applies_to(stem)),
                 );
             }
         }
@@ -85,14 +91,14 @@ impl Ispell {
     fn splits<'s>(
         &'s self,
         rest: &str,
-        place: Places,
+        place: CompoundPositions,
         done: &mut FxHashMap<usize, Vec<Vec<&'s str>>>,
     ) -> Vec<Vec<&'s str>> {
         if let Some(found) = done.get(&rest.len()) {
             return found.clone();
         }
         let mut found = Vec::new();
-        for (head, tail) in cuts(rest).filter(|(head, tail)| !head.is_empty() && !tail.is_empty()) {
+        for (head, tail) in split_points(rest).filter(|(head, tail)| !head.is_empty() && !tail.is_empty()) {
             for stem in self.stems(head, place) {
                 let tails = self.splits(tail, MIDDLE, done).into_iter().take(MAX_SPLITS - found.len());
                 found.extend(tails.map(|tail| [vec![stem], tail].concat()));
@@ -106,10 +112,10 @@ impl Ispell {
     }
 }
 
-fn cuts(word: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
+fn split_points(word: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
     (0..=word.len()).filter_map(|at| word.split_at_checked(at))
 }
 
-fn usable(affixes: Option<&Vec<Affix>>, place: Places) -> impl Iterator<Item = &Affix> {
-    affixes.into_iter().flatten().filter(move |affix| affix.places & place != 0)
+fn usable_affixes(affixes: Option<&Vec<Affix>>, place: CompoundPositions) -> impl Iterator<Item = &Affix> {
+    affixes.into_iter().flatten().filter(move |affix| affix.positions & place != 0)
 }

@@ -10,7 +10,7 @@ use std::cell::OnceCell;
 
 /// The positions at which a subquery matches.
 #[derive(Default)]
-pub(crate) struct Places {
+pub(crate) struct MatchPositions {
     /// The last position of each match, ascending.
     pub(super) positions: Vec<i32>,
     /// Whether the subquery matches at every position except those listed.
@@ -19,18 +19,18 @@ pub(crate) struct Places {
     pub(super) width: i32,
 }
 
-impl Places {
+impl MatchPositions {
     /// Builds the match positions of a single word.
-    pub(crate) fn of_word(mut positions: Vec<i32>) -> Places {
+    pub(crate) fn for_word(mut positions: Vec<i32>) -> MatchPositions {
         positions.sort_unstable();
         positions.dedup();
-        Places { positions, ..Places::default() }
+        MatchPositions { positions, ..MatchPositions::default() }
     }
 }
 
-pub(crate) enum Found {
+pub(crate) enum PhraseMatch {
     No,
-    Yes(Places),
+    Yes(MatchPositions),
     /// The result is unknown, because it depends on positions that the document lacks.
     Maybe,
 }
@@ -38,20 +38,20 @@ pub(crate) enum Found {
 /// A document in which the words of a query can be looked up.
 pub(crate) trait Document {
     /// Whether the document contains the word.
-    fn has(&self, word: &QueryWord) -> bool;
+    fn contains_word(&self, word: &QueryWord) -> bool;
 
     /// Returns the positions at which the word occurs.
-    fn find(&self, word: &QueryWord) -> Found;
+    fn find(&self, word: &QueryWord) -> PhraseMatch;
 }
 
 /// A `tsvector` that checks for interrupts, and reports no more matches once one is pending. The check is needed
 /// because each prefix in a query may match all of its lexemes.
-struct SearchedVector<'v> {
+struct InterruptibleVector<'v> {
     vector: &'v TsVector,
     interrupt: OnceCell<PgError>,
 }
 
-impl SearchedVector<'_> {
+impl InterruptibleVector<'_> {
     fn may_search(&self, word: &QueryWord) -> bool {
         if word.prefix
             && self.interrupt.get().is_none()
@@ -63,13 +63,13 @@ impl SearchedVector<'_> {
     }
 }
 
-impl Document for SearchedVector<'_> {
-    fn has(&self, word: &QueryWord) -> bool {
+impl Document for InterruptibleVector<'_> {
+    fn contains_word(&self, word: &QueryWord) -> bool {
         self.may_search(word) && candidates(self.vector, word).any(|lexeme| has_weight(lexeme, word))
     }
 
-    fn find(&self, word: &QueryWord) -> Found {
-        if self.may_search(word) { find_word(self.vector, word) } else { Found::No }
+    fn find(&self, word: &QueryWord) -> PhraseMatch {
+        if self.may_search(word) { find_word(self.vector, word) } else { PhraseMatch::No }
     }
 }
 
@@ -78,7 +78,7 @@ impl Document for SearchedVector<'_> {
 /// # Errors
 /// Fails if the statement is interrupted.
 pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool> {
-    let searched = SearchedVector { vector, interrupt: OnceCell::new() };
+    let searched = InterruptibleVector { vector, interrupt: OnceCell::new() };
     let is_match = matches(&searched, node);
     searched.interrupt.into_inner().map_or(Ok(is_match), Err)
 }
@@ -87,12 +87,12 @@ pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool>
 #[recursive::recursive]
 pub(crate) fn matches(document: &impl Document, node: &Node) -> bool {
     match node {
-        Node::Word(word) => document.has(word),
+        Node::Word(word) => document.contains_word(word),
         Node::Not(operand) => !matches(document, operand),
         Node::Join(Join::And, left, right) => matches(document, left) && matches(document, right),
         Node::Join(Join::Or, left, right) => matches(document, left) || matches(document, right),
         // A result that is uncertain because positions are missing counts as no match.
-        Node::Join(Join::Phrase(_), ..) => matches!(find(document, node), Found::Yes(_)),
+        Node::Join(Join::Phrase(_), ..) => matches!(find(document, node), PhraseMatch::Yes(_)),
     }
 }
 
@@ -118,37 +118,43 @@ fn has_weight(lexeme: &Lexeme, word: &QueryWord) -> bool {
         || lexeme.positions.iter().any(|position| word.weights & 1 << position.weight != 0)
 }
 
-fn find_word(vector: &TsVector, word: &QueryWord) -> Found {
+fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
     let mut positions = Vec::new();
     for lexeme in candidates(vector, word) {
         if lexeme.positions.is_empty() {
-            return Found::Maybe;
+            return PhraseMatch::Maybe;
         }
         let wanted = |weight: u8| word.weights == 0 || word.weights & 1 << weight != 0;
         let places = lexeme.positions.iter().filter(|position| wanted(position.weight));
         positions.extend(places.map(|position| i32::from(position.at)));
     }
     if positions.is_empty() {
-        return Found::No;
+        return PhraseMatch::No;
     }
-    Found::Yes(Places::of_word(positions))
+    PhraseMatch::Yes(MatchPositions::for_word(positions))
 }
 
 /// Which positions to keep when two lists are merged.
 #[derive(Clone, Copy)]
-struct Keep {
+struct MergeMode {
     both: bool,
     left_only: bool,
     right_only: bool,
 }
 
-const BOTH: Keep = Keep { both: true, left_only: false, right_only: false };
-const LEFT_ONLY: Keep = Keep { both: false, left_only: true, right_only: false };
-const RIGHT_ONLY: Keep = Keep { both: false, left_only: false, right_only: true };
-const ALL: Keep = Keep { both: true, left_only: true, right_only: true };
+const BOTH: MergeMode = MergeMode { both: true, left_only: false, right_only: false };
+const LEFT_ONLY: MergeMode = MergeMode { both: false, left_only: true, right_only: false };
+const RIGHT_ONLY: MergeMode = MergeMode { both: false, left_only: false, right_only: true };
+const ALL: MergeMode = MergeMode { both: true, left_only: true, right_only: true };
 
 /// Merges two lists of positions, each shifted by an offset.
-fn merge(left: &Places, right: &Places, keep: Keep, left_offset: i32, right_offset: i32) -> Vec<i32> {
+fn merge(
+    left: &MatchPositions,
+    right: &MatchPositions,
+    keep: MergeMode,
+    left_offset: i32,
+    right_offset: i32,
+) -> Vec<i32> {
     let mut lefts = left.positions.iter().map(|at| at + left_offset).peekable();
     let mut rights = right.positions.iter().map(|at| at + right_offset).peekable();
     let mut merged = Vec::new();
@@ -177,55 +183,59 @@ fn merge(left: &Places, right: &Places, keep: Keep, left_offset: i32, right_offs
 }
 
 /// Builds a result from a list of positions. An empty list that is not negated means no match.
-fn places(positions: Vec<i32>, negated: bool, width: i32) -> Found {
+fn match_at_positions(positions: Vec<i32>, negated: bool, width: i32) -> PhraseMatch {
     if positions.is_empty() && !negated {
-        Found::No
+        PhraseMatch::No
     } else {
-        Found::Yes(Places { positions, negated, width })
+        PhraseMatch::Yes(MatchPositions { positions, negated, width })
     }
 }
 
 #[recursive::recursive]
-pub(super) fn find(document: &impl Document, node: &Node) -> Found {
+pub(super) fn find(document: &impl Document, node: &Node) -> PhraseMatch {
     match node {
         Node::Word(word) => document.find(word),
         Node::Not(operand) => match find(document, operand) {
-            Found::No => Found::Yes(Places { negated: true, ..Places::default() }),
-            Found::Yes(found) if !found.positions.is_empty() => {
-                Found::Yes(Places { negated: !found.negated, ..found })
+            PhraseMatch::No => {
+                PhraseMatch::Yes(MatchPositions { negated: true, ..MatchPositions::default() })
             }
-            Found::Yes(_) => Found::No,
-            Found::Maybe => Found::Maybe,
+            PhraseMatch::Yes(found) if !found.positions.is_empty() => {
+                PhraseMatch::Yes(MatchPositions { negated: !found.negated, ..found })
+            }
+            PhraseMatch::Yes(_) => PhraseMatch::No,
+            PhraseMatch::Maybe => PhraseMatch::Maybe,
         },
         Node::Join(Join::Or, left, right) => match (find(document, left), find(document, right)) {
-            (Found::No, Found::No) => Found::No,
-            (Found::Maybe, _) | (_, Found::Maybe) => Found::Maybe,
+            (PhraseMatch::No, PhraseMatch::No) => PhraseMatch::No,
+            (PhraseMatch::Maybe, _) | (_, PhraseMatch::Maybe) => PhraseMatch::Maybe,
             (left, right) => {
-                let inside = |found| if let Found::Yes(places) = found { places } else { Places::default() };
-                either(&inside(left), &inside(right))
+                let inside = |found| {
+                    if let PhraseMatch::Yes(places) = found { places } else { MatchPositions::default() }
+                };
+                combine_or(&inside(left), &inside(right))
             }
         },
         Node::Join(join, left, right) => {
             let left = match find(document, left) {
-                Found::No => return Found::No,
+                PhraseMatch::No => return PhraseMatch::No,
                 found => found,
             };
             match (left, find(document, right)) {
-                (_, Found::No) => Found::No,
-                (Found::Yes(left), Found::Yes(right)) => both(&left, &right, *join),
-                _ => Found::Maybe,
+                (_, PhraseMatch::No) => PhraseMatch::No,
+                (PhraseMatch::Yes(left), PhraseMatch::Yes(right)) => combine_and(&left, &right, *join),
+                _ => PhraseMatch::Maybe,
             }
         }
     }
 }
 
 /// Returns the offsets that align two operands' positions with the end of the wider one, and the resulting width.
-fn alignment(left: &Places, right: &Places) -> (i32, i32, i32) {
+fn alignment(left: &MatchPositions, right: &MatchPositions) -> (i32, i32, i32) {
     let width = left.width.max(right.width);
     (width - left.width, width - right.width, width)
 }
 
-fn both(left: &Places, right: &Places, join: Join) -> Found {
+fn combine_and(left: &MatchPositions, right: &MatchPositions, join: Join) -> PhraseMatch {
     let (left_offset, right_offset, width) = match join {
         Join::Phrase(distance) => {
             let distance = i32::from(distance);
@@ -235,20 +245,20 @@ fn both(left: &Places, right: &Places, join: Join) -> Found {
     };
     let merged = |keep| merge(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => places(merged(ALL), true, width),
-        (true, false) => places(merged(RIGHT_ONLY), false, width),
-        (false, true) => places(merged(LEFT_ONLY), false, width),
-        (false, false) => places(merged(BOTH), false, width),
+        (true, true) => match_at_positions(merged(ALL), true, width),
+        (true, false) => match_at_positions(merged(RIGHT_ONLY), false, width),
+        (false, true) => match_at_positions(merged(LEFT_ONLY), false, width),
+        (false, false) => match_at_positions(merged(BOTH), false, width),
     }
 }
 
-fn either(left: &Places, right: &Places) -> Found {
+fn combine_or(left: &MatchPositions, right: &MatchPositions) -> PhraseMatch {
     let (left_offset, right_offset, width) = alignment(left, right);
     let merged = |keep| merge(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => places(merged(BOTH), true, width),
-        (true, false) => places(merged(LEFT_ONLY), true, width),
-        (false, true) => places(merged(RIGHT_ONLY), true, width),
-        (false, false) => places(merged(ALL), false, width),
+        (true, true) => match_at_positions(merged(BOTH), true, width),
+        (true, false) => match_at_positions(merged(LEFT_ONLY), true, width),
+        (false, true) => match_at_positions(merged(RIGHT_ONLY), true, width),
+        (false, false) => match_at_positions(merged(ALL), false, width),
     }
 }

@@ -1,9 +1,9 @@
 //! Functions and operators of `tsvector` and `tsquery`.
 
 use crate::args::{CharArg, FromDatum, IntoDatum, arg, builtins};
-use crate::set_returning::{Family, Rows};
+use crate::set_returning::{Rows, SrfTable};
 use crate::text_search::matching::vector_satisfies;
-use crate::text_search::tsquery::{Join, Node, TsQuery, above, bad_distance};
+use crate::text_search::tsquery::{Join, Node, TsQuery, bad_distance, parent_height};
 use crate::text_search::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_of};
 use crate::{ArrayValue, Attribute, CallContext, Datum, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -91,7 +91,7 @@ fn set_weight(vector: &TsVector, letter: CharArg) -> PgResult<TsVector> {
     Ok(TsVector { lexemes: vector.lexemes.iter().map(|lexeme| with_weight(lexeme, weight)).collect() })
 }
 
-fn set_weight_of(vector: &TsVector, letter: CharArg, lexemes: &ArrayValue) -> PgResult<TsVector> {
+fn set_weight_for_lexemes(vector: &TsVector, letter: CharArg, lexemes: &ArrayValue) -> PgResult<TsVector> {
     let weight = weight(letter)?;
     let mut changed = vector.clone();
     for text in lexemes.elems.iter().filter(|text| !text.is_null()) {
@@ -212,7 +212,7 @@ fn node_count(query: &TsQuery) -> i32 {
 /// Combines two queries with an operator. If one is empty, returns the other.
 fn join(a: &TsQuery, b: &TsQuery, join: Join) -> PgResult<TsQuery> {
     let (Some(a), Some(b)) = (&a.0, &b.0) else { return Ok(TsQuery(a.0.clone().or_else(|| b.0.clone()))) };
-    above(a.height().max(b.height()))?;
+    parent_height(a.height().max(b.height()))?;
     Ok(TsQuery(Some(Node::Join(join, a.clone().into(), b.clone().into()))))
 }
 
@@ -225,7 +225,7 @@ fn or(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
 }
 
 fn not(query: &TsQuery) -> PgResult<TsQuery> {
-    above(query.0.as_ref().map_or(0, Node::height))?;
+    parent_height(query.0.as_ref().map_or(0, Node::height))?;
     Ok(TsQuery(query.0.as_ref().map(|node| Node::Not(node.clone().into()))))
 }
 
@@ -299,7 +299,7 @@ builtins! {
     "tsvector_length" = length: 1;
     "tsvector_concat" = concat: 2;
     "tsvector_setweight" = set_weight: 2;
-    "tsvector_setweight_by_filter" = set_weight_of: 3;
+    "tsvector_setweight_by_filter" = set_weight_for_lexemes: 3;
     "tsvector_filter" = filter: 2;
     "tsvector_delete_str" = delete: 2;
     "tsvector_delete_arr" = delete_all: 2;
@@ -324,7 +324,7 @@ builtins! {
     "tsq_mcontained" = contained: 2;
 }
 
-pub(crate) static SET_RETURNING: Family = &[("tsvector_unnest", unnest)];
+pub(crate) static SET_RETURNING: SrfTable = &[("tsvector_unnest", unnest)];
 
 #[cfg(test)]
 mod tests {
@@ -335,7 +335,7 @@ mod tests {
         io::input(type_oid, -1, text, &PlainEnv::default()).unwrap()
     }
 
-    fn shown(type_oid: crate::Oid, text: &str) -> String {
+    fn normalized_text(type_oid: crate::Oid, text: &str) -> String {
         let env = PlainEnv::default();
         io::input(type_oid, -1, text, &env)
             .and_then(|value| io::output_string(&value, type_oid, &env))
@@ -356,7 +356,7 @@ mod tests {
             ("'' '1'", "syntax error in tsvector: \"'' '1'\""),
             ("a:0", "wrong position info in tsvector: \"a:0\""),
         ] {
-            assert_eq!(shown(types::TSVECTOR, text), expected, "{text}");
+            assert_eq!(normalized_text(types::TSVECTOR, text), expected, "{text}");
         }
     }
 
@@ -376,12 +376,12 @@ mod tests {
             ("(a", "syntax error in tsquery: \"(a\""),
             ("", ""),
         ] {
-            assert_eq!(shown(types::TSQUERY, text), expected, "{text}");
+            assert_eq!(normalized_text(types::TSQUERY, text), expected, "{text}");
         }
     }
 
     #[test]
-    fn stored_forms_come_back() {
+    fn stored_form_round_trips() {
         for text in ["'a':1,3A 'w':5,6,12B,13A", "", "'x'"] {
             let Datum::TsVector(vector) = value(types::TSVECTOR, text) else { panic!() };
             let back = TsVector::from_bytes(&vector.to_bytes()).unwrap();

@@ -36,17 +36,20 @@ fn is_separator(c: char) -> bool {
 }
 
 fn item(text: &str) -> Option<(TsOption, &str)> {
-    let (name, rest) =
-        if text.starts_with('"') { unquote(text) } else { bare(text, |c| c == '=' || is_c_space(c)) }?;
+    let (name, rest) = if text.starts_with('"') {
+        unquote(text)
+    } else {
+        unquoted_word(text, |c| c == '=' || is_c_space(c))
+    }?;
     let rest = rest.trim_start_matches(is_c_space).strip_prefix('=')?.trim_start_matches(is_c_space);
     let rest = if rest.starts_with("E'") { &rest[1..] } else { rest };
     let quoted = rest.starts_with(['"', '\'']);
-    let (value, rest) = if quoted { unquote(rest) } else { bare(rest, is_separator) }?;
+    let (value, rest) = if quoted { unquote(rest) } else { unquoted_word(rest, is_separator) }?;
     Some((TsOption { name, value, quoted }, rest))
 }
 
 /// Parses an unquoted word up to a character for which `ends` is true. The first character is always part of the word.
-fn bare(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
+fn unquoted_word(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
     let first = text.chars().next()?.len_utf8();
     let (word, rest) = text.split_at(text[first..].find(ends).map_or(text.len(), |at| first + at));
     Some((word.into(), rest))

@@ -7,12 +7,12 @@
 mod addresses;
 mod markup;
 
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use std::collections::VecDeque;
 use unicode_normalization::char::is_combining_mark;
 
 /// The spacing marks at which PostgreSQL ends a word.
-const PARTING_MARKS: &str = "\u{1715}\u{1734}\u{1BF2}\u{1BF3}\u{1CE1}\u{1CF7}\u{302E}\u{302F}\u{A9C0}\
+const WORD_ENDING_MARKS: &str = "\u{1715}\u{1734}\u{1BF2}\u{1BF3}\u{1CE1}\u{1CF7}\u{302E}\u{302F}\u{A9C0}\
     \u{ABEC}\u{111C0}\u{11235}\u{1134D}\u{116B6}\u{1193D}\u{1D165}\u{1D166}\
     \u{1D16D}\u{1D16E}\u{1D16F}\u{1D170}\u{1D171}\u{1D172}";
 
@@ -55,15 +55,15 @@ kinds! {
 }
 
 /// A token's kind and the offset at which it ends.
-type Found = (Kind, usize);
+type TokenMatch = (Kind, usize);
 
 /// An iterator over the tokens of a text.
 pub(crate) struct Tokens<'a> {
     text: &'a str,
-    letters: Letters,
+    letters: CtypeRules,
     at: usize,
     /// The remaining parts of the URL that was returned last.
-    parts: VecDeque<Found>,
+    parts: VecDeque<TokenMatch>,
     in_hyphenated: bool,
     /// Whether the parser is inside a `script` or `style` element, where everything except tags is a blank token.
     in_script: bool,
@@ -89,7 +89,7 @@ impl<'a> Iterator for Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    pub(crate) fn new(text: &'a str, letters: Letters) -> Self {
+    pub(crate) fn new(text: &'a str, letters: CtypeRules) -> Self {
         Tokens {
             text,
             letters,
@@ -103,7 +103,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    fn token(&mut self, first: char) -> Option<Found> {
+    fn token(&mut self, first: char) -> Option<TokenMatch> {
         match first {
             '<' => self.tag().map(|end| (Kind::Tag, end)),
             _ if self.in_script => None,
@@ -119,17 +119,17 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    fn blank(&self, first: char) -> Found {
+    fn blank(&self, first: char) -> TokenMatch {
         let may_begin = |c| "+-&/".contains(c) || self.is_alphanumeric(c);
         (
             Kind::Blank,
-            self.end_of(self.at + first.len_utf8(), |c| c != '<' && (self.in_script || !may_begin(c))),
+            self.end_of_run(self.at + first.len_utf8(), |c| c != '<' && (self.in_script || !may_begin(c))),
         )
     }
 
-    fn number(&self, start: usize) -> Option<Found> {
+    fn number(&self, start: usize) -> Option<TokenMatch> {
         let (mut end, mut points) = (self.digits(start)?, 0);
-        while let Some(further) = self.behind(end, ".").and_then(|at| self.digits(at)) {
+        while let Some(further) = self.after_prefix(end, ".").and_then(|at| self.digits(at)) {
             (end, points) = (further, points + 1);
         }
         Some(match (points, self.exponent(end)) {
@@ -145,7 +145,7 @@ impl<'a> Tokens<'a> {
         matches!(self.byte(at), b'e' | b'E').then(|| self.digits(at + 1 + usize::from(signed)))?
     }
 
-    fn number_or_word(&mut self) -> Found {
+    fn number_or_word(&mut self) -> TokenMatch {
         match self.number(self.at) {
             Some((Kind::Unsigned, end)) if self.byte(end) == b'/' => {
                 self.file(end).unwrap_or((Kind::Unsigned, end))
@@ -156,12 +156,12 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    fn word(&mut self) -> Found {
-        let end = self.end_of(self.at, |c| self.is_in_word(c));
-        let word = self.by_characters(end, [Kind::AsciiWord, Kind::Word, Kind::NumWord]);
+    fn word(&mut self) -> TokenMatch {
+        let end = self.end_of_run(self.at, |c| self.is_in_word(c));
+        let word = self.classify_word(end, [Kind::AsciiWord, Kind::Word, Kind::NumWord]);
         let longer = match (word.0, self.byte(end)) {
             (_, b'-') => self.hyphenated(end),
-            (Kind::AsciiWord, b':') => self.behind(end, "://").map(|end| (Kind::Protocol, end)),
+            (Kind::AsciiWord, b':') => self.after_prefix(end, "://").map(|end| (Kind::Protocol, end)),
             (Kind::NumWord, b'@') => self.email(end),
             (Kind::AsciiWord | Kind::NumWord, b'.' | b'/') => self.file(end),
             _ => None,
@@ -169,32 +169,32 @@ impl<'a> Tokens<'a> {
         longer.unwrap_or(word)
     }
 
-    fn hyphenated(&self, first_end: usize) -> Option<Found> {
-        let next = |end: &usize| self.part_end(self.behind(*end, "-")?);
+    fn hyphenated(&self, first_end: usize) -> Option<TokenMatch> {
+        let next = |end: &usize| self.part_end(self.after_prefix(*end, "-")?);
         let end = std::iter::successors(next(&first_end), next).last()?;
-        Some(self.by_characters(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
+        Some(self.classify_word(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
     }
 
     /// Returns the end of the hyphenated word part at `start`. Digits alone do not count as a part.
     fn part_end(&self, start: usize) -> Option<usize> {
         self.char(start).filter(|c| self.is_alphanumeric(*c))?;
-        Some(self.end_of(start, |c| self.is_in_word(c))).filter(|end| self.digits(start) != Some(*end))
+        Some(self.end_of_run(start, |c| self.is_in_word(c))).filter(|end| self.digits(start) != Some(*end))
     }
 
-    fn hyphenated_part(&mut self) -> Option<Found> {
+    fn hyphenated_part(&mut self) -> Option<TokenMatch> {
         if !std::mem::take(&mut self.in_hyphenated) {
             return None;
         }
-        let found = match self.behind(self.at, "-") {
+        let found = match self.after_prefix(self.at, "-") {
             // A hyphen after the last part is a separator too, not a minus sign.
             Some(end) => self.char(end).filter(|c| self.is_in_word(*c)).map(|_| (Kind::Blank, end))?,
-            None => self.by_characters(self.part_end(self.at)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart]),
+            None => self.classify_word(self.part_end(self.at)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart]),
         };
         self.in_hyphenated = true;
         Some(found)
     }
 
-    fn by_characters(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> Found {
+    fn classify_word(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> TokenMatch {
         match &self.text.as_bytes()[self.at..end] {
             token if token.iter().any(u8::is_ascii_digit) => (with_digits, end),
             token if token.is_ascii() => (ascii, end),
@@ -207,17 +207,17 @@ impl<'a> Tokens<'a> {
         if c.is_ascii() {
             return c.is_ascii_alphanumeric();
         }
-        self.letters == Letters::Ascii || self.letters.is_alphanumeric(c)
+        self.letters == CtypeRules::Ascii || self.letters.is_alphanumeric(c)
     }
 
     /// Whether a character can continue a word. Combining marks can, although they cannot start one.
     fn is_in_word(&self, c: char) -> bool {
-        self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !PARTING_MARKS.contains(c)
+        self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !WORD_ENDING_MARKS.contains(c)
     }
 
     fn is_space(&self, c: char) -> bool {
         let breaks = !matches!(c, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}');
-        c.is_whitespace() && (c.is_ascii() || self.letters != Letters::Ascii && breaks)
+        c.is_whitespace() && (c.is_ascii() || self.letters != CtypeRules::Ascii && breaks)
     }
 
     /// Returns the byte at `at`, or zero at the end. Text never contains a zero byte.
@@ -229,20 +229,20 @@ impl<'a> Tokens<'a> {
         self.text[at..].chars().next()
     }
 
-    fn behind(&self, at: usize, expected: &str) -> Option<usize> {
+    fn after_prefix(&self, at: usize, expected: &str) -> Option<usize> {
         self.text[at..].starts_with(expected).then_some(at + expected.len())
     }
 
-    fn end_of(&self, at: usize, belongs: impl Fn(char) -> bool) -> usize {
+    fn end_of_run(&self, at: usize, belongs: impl Fn(char) -> bool) -> usize {
         self.text.len() - self.text[at..].trim_start_matches(belongs).len()
     }
 
     /// Like `skip_while`, but returns `None` unless at least one character matches.
-    fn some(&self, at: usize, belongs: impl Fn(char) -> bool) -> Option<usize> {
-        Some(self.end_of(at, belongs)).filter(|end| *end > at)
+    fn skip_at_least_one(&self, at: usize, belongs: impl Fn(char) -> bool) -> Option<usize> {
+        Some(self.end_of_run(at, belongs)).filter(|end| *end > at)
     }
 
     fn digits(&self, at: usize) -> Option<usize> {
-        self.some(at, |c| c.is_ascii_digit())
+        self.skip_at_least_one(at, |c| c.is_ascii_digit())
     }
 }

@@ -6,7 +6,7 @@
 //! that results match exactly.
 
 use crate::args::builtins;
-use crate::text_search::matching::{Document, Found, Places, candidates, matches};
+use crate::text_search::matching::{Document, MatchPositions, PhraseMatch, candidates, matches};
 use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery};
 use crate::text_search::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
 use crate::{ArrayValue, Datum, interrupts};
@@ -29,7 +29,7 @@ mod method {
     /// Divide by 1 + the logarithm of the number of lexemes.
     pub(super) const LOG_LEXEMES: i32 = 16;
     /// Divide the rank by itself + 1.
-    pub(super) const ITSELF: i32 = 32;
+    pub(super) const RANK_PLUS_ONE: i32 = 32;
 }
 
 /// Reads the weights array argument. A negative entry selects the default weight.
@@ -186,7 +186,7 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
     if normalization & method::LOG_LEXEMES != 0 {
         result = by_logarithm(result, lexemes);
     }
-    if normalization & method::ITSELF != 0 {
+    if normalization & method::RANK_PLUS_ONE != 0 {
         result /= result + 1.0;
     }
     Ok(result)
@@ -200,14 +200,14 @@ struct Entry {
 }
 
 /// The query words that occur in a range of the text, with their positions.
-struct Stretch<'q> {
+struct CoverCandidate<'q> {
     /// The query words with their indexes, sorted by address.
     words: Vec<(&'q QueryWord, usize)>,
     /// Positions per word, unordered.
     seen: Vec<Vec<i32>>,
 }
 
-impl Stretch<'_> {
+impl CoverCandidate<'_> {
     fn clear(&mut self) {
         self.seen.iter_mut().for_each(Vec::clear);
     }
@@ -224,15 +224,15 @@ impl Stretch<'_> {
     }
 }
 
-impl Document for Stretch<'_> {
-    fn has(&self, word: &QueryWord) -> bool {
+impl Document for CoverCandidate<'_> {
+    fn contains_word(&self, word: &QueryWord) -> bool {
         !self.positions(word).is_empty()
     }
 
-    fn find(&self, word: &QueryWord) -> Found {
+    fn find(&self, word: &QueryWord) -> PhraseMatch {
         match self.positions(word) {
-            [] => Found::No,
-            positions => Found::Yes(Places::of_word(positions.to_vec())),
+            [] => PhraseMatch::No,
+            positions => PhraseMatch::Yes(MatchPositions::for_word(positions.to_vec())),
         }
     }
 }
@@ -270,19 +270,19 @@ struct Cover {
 }
 
 /// Finds the first cover that begins at or after entry `start`.
-fn cover(
+fn next_cover(
     entries: &[Entry],
     node: &Node,
-    stretch: &mut Stretch<'_>,
+    candidate: &mut CoverCandidate<'_>,
     mut start: usize,
 ) -> PgResult<Option<Cover>> {
     // Adds entries in the given order, and returns the first one at which they together satisfy the query.
     let mut satisfied_at = |places: &mut dyn Iterator<Item = usize>| -> PgResult<Option<usize>> {
-        stretch.clear();
+        candidate.clear();
         for at in places {
             interrupts::check()?;
-            stretch.add(&entries[at]);
-            if matches(stretch, node) {
+            candidate.add(&entries[at]);
+            if matches(candidate, node) {
                 return Ok(Some(at));
             }
         }
@@ -306,12 +306,12 @@ fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normaliza
         return Ok(0.0);
     }
     let mut stretch =
-        Stretch { seen: vec![Vec::new(); words.len()], words: words.into_iter().zip(0..).collect() };
+        CoverCandidate { seen: vec![Vec::new(); words.len()], words: words.into_iter().zip(0..).collect() };
     stretch.words.sort_unstable_by_key(|(word, _)| ptr::from_ref(*word));
     let place = |at: usize| f64::from(entries[at].position.at);
     let (mut result, mut inverse_distances, mut before, mut covers) = (0.0_f64, 0.0_f64, 0.0_f64, 0_u32);
     let mut start = 0;
-    while let Some(found) = cover(&entries, node, &mut stretch, start)? {
+    while let Some(found) = next_cover(&entries, node, &mut stretch, start)? {
         let inside = &entries[found.first..=found.last];
         let inverse_weights: f64 =
             inside.iter().map(|entry| 1.0 / f64::from(weights[usize::from(entry.position.weight)])).sum();
@@ -345,7 +345,7 @@ fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normaliza
     if normalization & method::LOG_LEXEMES != 0 {
         result /= (lexemes + 1.0).ln() / 2.0_f64.ln();
     }
-    if normalization & method::ITSELF != 0 {
+    if normalization & method::RANK_PLUS_ONE != 0 {
         result /= result + 1.0;
     }
     Ok(result as f32)
@@ -406,7 +406,7 @@ mod tests {
 
     /// The expected values are from PostgreSQL 15.18.
     #[test]
-    fn by_words() {
+    fn ts_rank_matches_postgres() {
         for (vector, query, method, expect) in [
             (" a:1 s:2C d g", "a | s", 0, "0.091189064"),
             (" a:1 sa:2C d g", "a | s:*", 0, "0.091189064"),
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn by_covers() {
+    fn ts_rank_cd_matches_postgres() {
         for (vector, query, method, expect) in [
             (" a:1 s:2C d g", "a | s", 0, "0.3"),
             (" a:1 sa:3C sab:2c d g", "a | sa:*", 0, "0.5"),

@@ -23,12 +23,12 @@ enum Term {
 
 impl Term {
     #[recursive::recursive]
-    fn of(node: &Node) -> Term {
+    fn from_node(node: &Node) -> Term {
         match node {
             Node::Word(word) => Term::Word(word.clone()),
-            Node::Not(operand) => Term::Operator(None, vec![Term::of(operand)]),
+            Node::Not(operand) => Term::Operator(None, vec![Term::from_node(operand)]),
             Node::Join(join, left, right) => {
-                Term::Operator(Some(*join), vec![Term::of(right), Term::of(left)])
+                Term::Operator(Some(*join), vec![Term::from_node(right), Term::from_node(left)])
             }
         }
     }
@@ -110,15 +110,15 @@ struct Rule<'a> {
     target: Term,
     substitute: &'a TsQuery,
     /// The number of nodes that substitutions may still add.
-    room: &'a mut usize,
+    node_budget: &'a mut usize,
 }
 
 impl Rule<'_> {
     fn substitute(&mut self) -> PgResult<Option<Term>> {
-        let left = self.room.checked_sub(self.substitute.count());
-        *self.room =
+        let left = self.node_budget.checked_sub(self.substitute.count());
+        *self.node_budget =
             left.ok_or_else(|| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"))?;
-        Ok(self.substitute.0.as_ref().map(Term::of))
+        Ok(self.substitute.0.as_ref().map(Term::from_node))
     }
 
     /// Applies the rule to a term. Substituted parts are not searched again, and an operator is removed when its last
@@ -167,33 +167,34 @@ pub fn rewrite_by_rules<'r>(
     rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
 ) -> PgResult<TsQuery> {
     check_heights(&[query])?;
-    let (mut term, mut room) = (query.0.as_ref().map(normal), MAX_NODES);
+    let (mut term, mut room) = (query.0.as_ref().map(normalized_term), MAX_NODES);
     for (target, substitute) in rules {
         ctx.env.check_interrupts()?;
         check_heights(&[target, substitute])?;
-        let Some(target) = target.0.as_ref().map(normal) else { continue };
+        let Some(target) = target.0.as_ref().map(normalized_term) else { continue };
         let Some(before) = term.take() else { break };
-        term =
-            Rule { target, substitute, room: &mut room }.apply(before)?.map(|term| term.flattened().sorted());
+        term = Rule { target, substitute, node_budget: &mut room }
+            .apply(before)?
+            .map(|term| term.flattened().sorted());
         check_height(term.as_ref())?;
     }
     check_height(term.as_ref())?;
     Ok(TsQuery(term.and_then(Term::into_node)))
 }
 
-fn normal(node: &Node) -> Term {
-    Term::of(node).flattened().sorted()
+fn normalized_term(node: &Node) -> Term {
+    Term::from_node(node).flattened().sorted()
 }
 
 fn check_height(term: Option<&Term>) -> PgResult<()> {
-    allow_height(term.map_or(0, Term::height))
+    check_height_limit(term.map_or(0, Term::height))
 }
 
 fn check_heights(queries: &[&TsQuery]) -> PgResult<()> {
-    queries.iter().try_for_each(|query| allow_height(query.0.as_ref().map_or(0, Node::height)))
+    queries.iter().try_for_each(|query| check_height_limit(query.0.as_ref().map_or(0, Node::height)))
 }
 
-fn allow_height(height: usize) -> PgResult<()> {
+fn check_height_limit(height: usize) -> PgResult<()> {
     if height <= MAX_HEIGHT { Ok(()) } else { Err(crate::json::parse::too_deep()) }
 }
 
@@ -201,18 +202,19 @@ fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResu
     check_heights(&[query, target, substitute])?;
     let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
     let mut room = MAX_NODES;
-    let term = Rule { target: normal(target), substitute, room: &mut room }.apply(normal(node))?;
+    let term = Rule { target: normalized_term(target), substitute, node_budget: &mut room }
+        .apply(normalized_term(node))?;
     check_height(term.as_ref())?;
     Ok(TsQuery(term.and_then(Term::into_node)))
 }
 
 /// Returns the part of a query that consists of words that must be present, as `querytree` shows it.
 #[recursive::recursive]
-fn required(node: &Node) -> Option<Node> {
+fn indexable_part(node: &Node) -> Option<Node> {
     match node {
         Node::Word(_) => Some(node.clone()),
         Node::Not(_) => None,
-        Node::Join(join, left, right) => match (required(left), required(right)) {
+        Node::Join(join, left, right) => match (indexable_part(left), indexable_part(right)) {
             (Some(left), Some(right)) => Some(Node::Join(*join, left.into(), right.into())),
             (left, right) => left.or(right).filter(|_| *join != Join::Or),
         },
@@ -220,7 +222,7 @@ fn required(node: &Node) -> Option<Node> {
 }
 
 fn querytree(ctx: &CallContext<'_>, query: &TsQuery) -> PgResult<String> {
-    match query.0.as_ref().map(required) {
+    match query.0.as_ref().map(indexable_part) {
         Some(None) => Ok("T".into()),
         node => io::output_string(&TsQuery(node.flatten()).into_datum(), types::TSQUERY, ctx.env),
     }

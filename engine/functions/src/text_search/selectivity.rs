@@ -5,17 +5,20 @@ use super::tsquery::{Join, Node, TsQuery};
 impl TsQuery {
     /// Estimates the query's selectivity. `word_selectivity` returns the fraction of documents that contain a lexeme,
     /// or, if its flag is true, a lexeme with that prefix.
-    pub fn selectivity(&self, of_word: &dyn Fn(&str, bool) -> f64) -> f64 {
-        self.0.as_ref().map_or(0.0, |node| share(node, of_word))
+    pub fn selectivity(&self, word_selectivity: &dyn Fn(&str, bool) -> f64) -> f64 {
+        self.0.as_ref().map_or(0.0, |node| node_selectivity(node, word_selectivity))
     }
 }
 
 #[recursive::recursive]
-fn share(node: &Node, of_word: &dyn Fn(&str, bool) -> f64) -> f64 {
+fn node_selectivity(node: &Node, word_selectivity: &dyn Fn(&str, bool) -> f64) -> f64 {
     match node {
-        Node::Word(word) => of_word(&word.text, word.prefix),
-        Node::Not(operand) => 1.0 - share(operand, of_word),
-        Node::Join(Join::Or, a, b) => 1.0 - (1.0 - share(a, of_word)) * (1.0 - share(b, of_word)),
-        Node::Join(_, a, b) => share(a, of_word) * share(b, of_word),
+        Node::Word(word) => word_selectivity(&word.text, word.prefix),
+        Node::Not(operand) => 1.0 - node_selectivity(operand, word_selectivity),
+        Node::Join(Join::Or, a, b) => {
+            1.0 - (1.0 - node_selectivity(a, word_selectivity))
+                * (1.0 - node_selectivity(b, word_selectivity))
+        }
+        Node::Join(_, a, b) => node_selectivity(a, word_selectivity) * node_selectivity(b, word_selectivity),
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum Stemmer {
 }
 
 impl Stemmer {
-    pub(crate) fn of(language: &str) -> PgResult<Stemmer> {
+    pub(crate) fn for_language(language: &str) -> PgResult<Stemmer> {
         Ok(match language.to_ascii_lowercase().as_str() {
             "arabic" => Stemmer::Older(Older::Arabic),
             "dutch" => Stemmer::Older(Older::Dutch),

@@ -1,11 +1,11 @@
 //! Converts text to lexemes using a text search configuration, which lists the dictionaries for each kind of token.
 
-use super::dictionary::{Forms, TsDictionary, Verdict};
+use super::dictionary::{LexizeResult, TsDictionary, WordLexemes};
 use super::parser::{Kind, TOKEN_TYPES, Tokens};
 use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
 use crate::args::{OidArg, arg, builtins};
-use crate::set_returning::{Family, Rows};
-use crate::text::unicode::Letters;
+use crate::set_returning::{Rows, SrfTable};
+use crate::text::unicode::CtypeRules;
 use crate::{Attribute, CallContext, Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use rustc_hash::FxHashMap;
@@ -23,71 +23,76 @@ const MAX_POSITIONS: usize = 255;
 pub type TsMapping = Vec<(i32, Oid)>;
 
 /// A token with the lexemes that the dictionaries produced for it.
-pub(crate) struct Analyzed<'t> {
+pub(crate) struct AnalyzedToken<'t> {
     pub(crate) kind: Kind,
     pub(crate) text: &'t str,
-    pub(crate) forms: Forms,
+    pub(crate) forms: WordLexemes,
     pub(crate) at: u16,
 }
 
 /// Tokenizes the texts of one document and looks the tokens up in dictionaries.
-pub(crate) struct Reader<'c> {
+pub(crate) struct DocumentReader<'c> {
     ctx: &'c CallContext<'c>,
-    letters: Letters,
+    letters: CtypeRules,
     mapping: Arc<TsMapping>,
     dictionaries: FxHashMap<Oid, Arc<TsDictionary>>,
     /// The last position assigned. Stop words take a position, but tokens that no dictionary recognizes do not.
     at: u16,
 }
 
-impl<'c> Reader<'c> {
+impl<'c> DocumentReader<'c> {
     pub(crate) fn new(ctx: &'c CallContext<'c>, config: Oid) -> PgResult<Self> {
-        let (letters, mapping) = (Letters::of_database(ctx.env), ctx.env.ts_mapping(config)?);
-        Ok(Reader { ctx, letters, mapping, dictionaries: FxHashMap::default(), at: 0 })
+        let (letters, mapping) = (CtypeRules::for_database(ctx.env), ctx.env.ts_mapping(config)?);
+        Ok(DocumentReader { ctx, letters, mapping, dictionaries: FxHashMap::default(), at: 0 })
     }
 
     pub(crate) fn read<'t>(
         &mut self,
         text: &'t str,
-        mut each: impl FnMut(Analyzed<'t>) -> PgResult<()>,
+        mut each: impl FnMut(AnalyzedToken<'t>) -> PgResult<()>,
     ) -> PgResult<()> {
         let (mut tokens, mut ahead) = (Tokens::new(text, self.letters).fuse(), VecDeque::new());
         while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
             self.ctx.env.check_interrupts()?;
-            if !self.fits(text) {
+            if !self.check_word_length(text) {
                 continue;
             }
             let mut peek = |distance: usize| {
                 ahead.extend(tokens.by_ref().take(distance.saturating_sub(ahead.len())));
                 ahead.get(distance - 1).copied()
             };
-            match self.verdict(kind, text, &mut peek)? {
-                Verdict::Known(forms) => each(self.placed(kind, text, forms))?,
-                Verdict::Phrase(words, more) => {
+            match self.lexize_token(kind, text, &mut peek)? {
+                LexizeResult::Known(forms) => each(self.assign_position(kind, text, forms))?,
+                LexizeResult::Phrase(words, more) => {
                     // The first substitute gets the text of the phrase's first token. The others have no text.
                     for (forms, text) in
                         words.into_iter().zip(std::iter::once(text).chain(std::iter::repeat("")))
                     {
-                        each(self.placed(kind, text, forms))?;
+                        each(self.assign_position(kind, text, forms))?;
                     }
                     for (kind, text) in ahead.drain(..more) {
-                        each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?;
+                        each(AnalyzedToken { kind, text, forms: WordLexemes::new(), at: self.at })?;
                     }
                 }
-                _ => each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?,
+                _ => each(AnalyzedToken { kind, text, forms: WordLexemes::new(), at: self.at })?,
             }
         }
         Ok(())
     }
 
-    fn placed<'t>(&mut self, kind: Kind, text: &'t str, mut forms: Forms) -> Analyzed<'t> {
+    fn assign_position<'t>(
+        &mut self,
+        kind: Kind,
+        text: &'t str,
+        mut forms: WordLexemes,
+    ) -> AnalyzedToken<'t> {
         // Check the length again, because lower-casing may add bytes.
-        forms.retain(|form| self.fits(&form.text));
+        forms.retain(|form| self.check_word_length(&form.text));
         self.at = (self.at + 1).min(MAX_POSITION);
-        Analyzed { kind, text, forms, at: self.at }
+        AnalyzedToken { kind, text, forms, at: self.at }
     }
 
-    fn fits(&self, word: &str) -> bool {
+    fn check_word_length(&self, word: &str) -> bool {
         if word.len() >= MAX_LEXEME_BYTES {
             let detail = format!("Words longer than {MAX_LEXEME_BYTES} characters are ignored.");
             let message = "word is too long to be indexed";
@@ -97,12 +102,12 @@ impl<'c> Reader<'c> {
         word.len() < MAX_LEXEME_BYTES
     }
 
-    fn verdict<'t>(
+    fn lexize_token<'t>(
         &mut self,
         kind: Kind,
         token: &str,
         peek: &mut impl FnMut(usize) -> Option<(Kind, &'t str)>,
-    ) -> PgResult<Verdict> {
+    ) -> PgResult<LexizeResult> {
         let mut token = Cow::Borrowed(token);
         for (_, oid) in self.mapping.iter().filter(|(mapped, _)| *mapped == kind as i32) {
             let dictionary = match self.dictionaries.entry(*oid) {
@@ -116,12 +121,12 @@ impl<'c> Reader<'c> {
                     self.mapping.contains(&(kind as i32, *oid)).then_some((distance, word))
                 });
             match dictionary.lexize(self.ctx, self.letters, &token, following)? {
-                Verdict::Unknown => {}
-                Verdict::Changed(changed) => token = changed.into(),
+                LexizeResult::Unknown => {}
+                LexizeResult::Changed(changed) => token = changed.into(),
                 known => return Ok(known),
             }
         }
-        Ok(Verdict::Unknown)
+        Ok(LexizeResult::Unknown)
     }
 }
 
@@ -134,9 +139,9 @@ pub fn vector_of_texts(
     ctx: &CallContext<'_>,
     config: Oid,
     texts: &[impl AsRef<str>],
-    apart: bool,
+    leave_gaps: bool,
 ) -> PgResult<TsVector> {
-    let mut reader = Reader::new(ctx, config)?;
+    let mut reader = DocumentReader::new(ctx, config)?;
     let mut found: std::collections::HashMap<String, Vec<Position>> = Default::default();
     for text in texts {
         let mut has_lexemes = false;
@@ -150,7 +155,7 @@ pub fn vector_of_texts(
             }
             Ok(())
         })?;
-        reader.at += u16::from(apart && has_lexemes);
+        reader.at += u16::from(leave_gaps && has_lexemes);
     }
     TsVector::from_lexemes(
         found.into_iter().map(|(text, positions)| Lexeme { text: text.into(), positions }).collect(),
@@ -201,7 +206,7 @@ fn token_rows<'t, const N: usize>(
 
 fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     check_parser(arg(args, 0)?)?;
-    let tokens = Tokens::new(arg(args, 1)?, Letters::of_database(ctx.env));
+    let tokens = Tokens::new(arg(args, 1)?, CtypeRules::for_database(ctx.env));
     token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text])))
 }
 
@@ -215,7 +220,7 @@ builtins! {
     "to_tsvector_byid" = to_tsvector: (ctx, 2);
 }
 
-pub(crate) static SET_RETURNING: Family = &[
+pub(crate) static SET_RETURNING: SrfTable = &[
     ("ts_parse_byid", ts_parse),
     ("ts_parse_byname", ts_parse),
     ("ts_token_type_byid", ts_token_type),

@@ -1,9 +1,9 @@
 //! Thesaurus dictionaries, which replace phrases with other phrases. A subdictionary normalizes both sides of each
 //! rule, and the input text.
 
-use super::dictionary::{Form, Forms, TsDictionary};
+use super::dictionary::{TsDictionary, WordLexeme, WordLexemes};
 use super::files::malformed;
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 
@@ -12,7 +12,7 @@ pub(super) struct Thesaurus {
     /// A trie of the sample phrases, rooted at node 0. The empty lexeme matches any stop word.
     edges: FxHashMap<(usize, String), usize>,
     /// The substitute phrases, keyed by the trie node at which their sample ends.
-    substitutes: FxHashMap<usize, Vec<Forms>>,
+    substitutes: FxHashMap<usize, Vec<WordLexemes>>,
 }
 
 impl Thesaurus {
@@ -26,7 +26,7 @@ impl Thesaurus {
             let (sample, substitute) =
                 sides.ok_or_else(|| malformed(format!("unexpected end of line (rule {number})")))?;
             let normalized = |word: &str, side: &str| {
-                let flaw = match subdictionary.forms(Letters::Unicode, word) {
+                let flaw = match subdictionary.lexize_word(CtypeRules::Unicode, word) {
                     None => "isn't recognized by subdictionary",
                     Some(forms) if forms.is_empty() => "is a stop word",
                     Some(forms) => return Ok(forms),
@@ -35,7 +35,7 @@ impl Thesaurus {
             };
             let mut nodes = vec![0];
             for word in sample.split_whitespace() {
-                let keys = keys(&if word == "?" { Forms::new() } else { normalized(word, "sample")? });
+                let keys = keys(&if word == "?" { WordLexemes::new() } else { normalized(word, "sample")? });
                 for node in std::mem::take(&mut nodes) {
                     for key in &keys {
                         let new = edges.len() + 1;
@@ -44,7 +44,7 @@ impl Thesaurus {
                 }
             }
             let words = substitute.split_whitespace().map(|word| match word.strip_prefix('*') {
-                Some(literal) if !literal.is_empty() => Ok(Form::only(literal.into(), false)),
+                Some(literal) if !literal.is_empty() => Ok(WordLexeme::single(literal.into(), false)),
                 _ => normalized(word.trim_start_matches('\\'), "substitute"),
             });
             let words = words.collect::<PgResult<Vec<_>>>()?;
@@ -57,12 +57,13 @@ impl Thesaurus {
     /// substitute.
     pub(super) fn replace<'t>(
         &self,
-        letters: Letters,
+        letters: CtypeRules,
         words: impl Iterator<Item = (usize, &'t str)>,
-    ) -> Option<(usize, &[Forms])> {
+    ) -> Option<(usize, &[WordLexemes])> {
         let (mut nodes, mut longest) = (vec![0], None);
         for (label, word) in words {
-            let keys = self.subdictionary.forms(letters, word).map(|forms| keys(&forms)).unwrap_or_default();
+            let keys =
+                self.subdictionary.lexize_word(letters, word).map(|forms| keys(&forms)).unwrap_or_default();
             let steps = nodes.iter().flat_map(|node| keys.iter().map(|key| (*node, key.clone())));
             nodes = steps.filter_map(|step| self.edges.get(&step).copied()).collect();
             if nodes.is_empty() {
@@ -76,11 +77,12 @@ impl Thesaurus {
 }
 
 /// Returns the trie keys for a word's lexemes, one for each variant.
-fn keys(forms: &[Form]) -> Vec<String> {
-    let joined = |reading: &[Form]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");
+fn keys(forms: &[WordLexeme]) -> Vec<String> {
+    let joined =
+        |reading: &[WordLexeme]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");
     if forms.is_empty() {
         vec![String::new()]
     } else {
-        forms.chunk_by(|a, b| a.reading == b.reading).map(joined).collect()
+        forms.chunk_by(|a, b| a.variant == b.variant).map(joined).collect()
     }
 }

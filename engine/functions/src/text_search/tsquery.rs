@@ -73,7 +73,7 @@ const KIND_OPERATOR: u8 = 2;
 pub(crate) static TSQUERY_IO: TypeIo = TypeIo {
     input: |text, _, env| parse(text, env).map(TsQuery::into_datum),
     output: |datum, _, out| {
-        if let Some(node) = &of(datum)?.0 {
+        if let Some(node) = &as_tsquery(datum)?.0 {
             let mut text = String::new();
             write(node, 0, false, &mut text);
             out.extend(text.into_bytes());
@@ -82,12 +82,12 @@ pub(crate) static TSQUERY_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| TsQuery::from_bytes(bytes).map(TsQuery::into_datum),
     send: |datum, _: &dyn Env, out| {
-        out.extend(of(datum)?.to_bytes());
+        out.extend(as_tsquery(datum)?.to_bytes());
         Ok(())
     },
 };
 
-fn of(datum: &Datum) -> PgResult<&TsQuery> {
+fn as_tsquery(datum: &Datum) -> PgResult<&TsQuery> {
     match datum {
         Datum::TsQuery(value) => Ok(value),
         other => Err(other.mismatch("tsquery")),
@@ -125,7 +125,7 @@ impl Parser<'_> {
         PgError::new(code::SYNTAX_ERROR, format!("syntax error in tsquery: \"{}\"", self.whole))
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_spaces(&mut self) {
         self.rest = self.rest.trim_start_matches(is_c_space);
     }
 
@@ -139,10 +139,15 @@ impl Parser<'_> {
         }
     }
 
-    fn joined(&mut self, join: Join, left: Node, right: fn(&mut Self) -> PgResult<Node>) -> PgResult<Node> {
+    fn parse_right_operand(
+        &mut self,
+        join: Join,
+        left: Node,
+        right: fn(&mut Self) -> PgResult<Node>,
+    ) -> PgResult<Node> {
         let left_height = self.height;
         let right = right(self)?;
-        self.height = above(self.height.max(left_height))?;
+        self.height = parent_height(self.height.max(left_height))?;
         Ok(Node::Join(join, left.into(), right.into()))
     }
 
@@ -153,7 +158,7 @@ impl Parser<'_> {
         }
         let mut left = self.conjunction()?;
         while self.take('|') {
-            left = self.joined(Join::Or, left, Self::conjunction)?;
+            left = self.parse_right_operand(Join::Or, left, Self::conjunction)?;
         }
         self.depth -= 1;
         Ok(left)
@@ -162,7 +167,7 @@ impl Parser<'_> {
     fn conjunction(&mut self) -> PgResult<Node> {
         let mut left = self.phrase()?;
         while self.take('&') {
-            left = self.joined(Join::And, left, Self::phrase)?;
+            left = self.parse_right_operand(Join::And, left, Self::phrase)?;
         }
         Ok(left)
     }
@@ -170,7 +175,7 @@ impl Parser<'_> {
     fn phrase(&mut self) -> PgResult<Node> {
         let mut left = self.operand()?;
         while let Some(distance) = self.distance()? {
-            left = self.joined(Join::Phrase(distance), left, Self::operand)?;
+            left = self.parse_right_operand(Join::Phrase(distance), left, Self::operand)?;
         }
         Ok(left)
     }
@@ -203,7 +208,7 @@ impl Parser<'_> {
             self.take('!');
             let operand = self.operand()?;
             self.depth -= 1;
-            self.height = above(self.height)?;
+            self.height = parent_height(self.height)?;
             return Ok(Node::Not(operand.into()));
         }
         if self.take('(') {
@@ -237,14 +242,14 @@ impl Parser<'_> {
             }
             self.rest = &self.rest[1 + count..];
         }
-        self.skip_blanks();
+        self.skip_spaces();
         self.height = 0;
         Ok(Node::Word(found))
     }
 }
 
 /// Returns the height of an operator over operands of this height. Fails with `54001` past the limit.
-pub(crate) fn above(height: usize) -> PgResult<usize> {
+pub(crate) fn parent_height(height: usize) -> PgResult<usize> {
     if height < MAX_HEIGHT { Ok(height + 1) } else { Err(too_deep()) }
 }
 
@@ -389,7 +394,8 @@ impl Node {
                 if weights > 0xF {
                     return Err(malformed("invalid weight bitmap"));
                 }
-                let len = memchr::memchr(0, reader.rest()).ok_or_else(crate::io::binary::insufficient)?;
+                let len =
+                    memchr::memchr(0, reader.rest()).ok_or_else(crate::io::binary::insufficient_data)?;
                 let text = client_text(reader.take(len)?)?.into();
                 reader.take(1)?;
                 Ok(Node::Word(QueryWord { text, weights, prefix }))

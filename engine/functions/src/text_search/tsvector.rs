@@ -44,17 +44,17 @@ pub struct TsVector {
 pub(crate) static TSVECTOR_IO: TypeIo = TypeIo {
     input: |text, _, _| TsVector::parse(text).map(TsVector::into_datum),
     output: |datum, _, out| {
-        out.extend(of(datum)?.text().into_bytes());
+        out.extend(as_tsvector(datum)?.text().into_bytes());
         Ok(())
     },
     recv: |bytes, _, _| TsVector::from_bytes(bytes).map(TsVector::into_datum),
     send: |datum, _: &dyn Env, out| {
-        out.extend(of(datum)?.to_bytes());
+        out.extend(as_tsvector(datum)?.to_bytes());
         Ok(())
     },
 };
 
-fn of(datum: &Datum) -> PgResult<&TsVector> {
+fn as_tsvector(datum: &Datum) -> PgResult<&TsVector> {
     match datum {
         Datum::TsVector(value) => Ok(value),
         other => Err(other.mismatch("tsvector")),
@@ -78,8 +78,8 @@ pub(crate) struct Word<'a> {
     pub(crate) rest: &'a str,
 }
 
-fn syntax_error(of_query: bool, whole: &str) -> PgError {
-    let kind = if of_query { "tsquery" } else { "tsvector" };
+fn syntax_error(is_query: bool, whole: &str) -> PgError {
+    let kind = if is_query { "tsquery" } else { "tsvector" };
     PgError::new(code::SYNTAX_ERROR, format!("syntax error in {kind}: \"{whole}\""))
 }
 
@@ -88,9 +88,9 @@ fn syntax_error(of_query: bool, whole: &str) -> PgError {
 ///
 /// # Errors
 /// `42601` for malformed words.
-pub(crate) fn read_word<'a>(text: &'a str, of_query: bool, whole: &str) -> PgResult<Word<'a>> {
-    let malformed = || syntax_error(of_query, whole);
-    let is_operator = |c: char| of_query && matches!(c, '!' | '&' | '|' | '(' | ')' | '<');
+pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgResult<Word<'a>> {
+    let malformed = || syntax_error(is_query, whole);
+    let is_operator = |c: char| is_query && matches!(c, '!' | '&' | '|' | '(' | ')' | '<');
     let mut word = String::new();
     let mut chars = text.char_indices().peekable();
     let quoted = text.starts_with('\'');
@@ -119,7 +119,7 @@ pub(crate) fn read_word<'a>(text: &'a str, of_query: bool, whole: &str) -> PgRes
                 word.push('\'');
             }
             // A colon that starts a word is part of it in a vector.
-            ':' if !quoted && (of_query || !is_first) => {
+            ':' if !quoted && (is_query || !is_first) => {
                 return if word.is_empty() {
                     Err(malformed())
                 } else {
@@ -272,7 +272,7 @@ impl TsVector {
         let mut lexemes = Vec::new();
         for _ in 0..count {
             let rest = reader.rest();
-            let len = memchr::memchr(0, rest).ok_or_else(crate::io::binary::insufficient)?;
+            let len = memchr::memchr(0, rest).ok_or_else(crate::io::binary::insufficient_data)?;
             let text = client_text(reader.take(len)?)?.into();
             reader.take(1)?;
             let mut positions = Vec::new();

@@ -2,7 +2,7 @@
 
 /// The definition of an abbreviation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum AbbreviationDef {
     /// Seconds east of UTC, and whether it is daylight saving time.
     Fixed(i32, bool),
     /// The offset that the abbreviation had in the named zone at the time in question.
@@ -10,20 +10,20 @@ pub(crate) enum Meaning {
 }
 
 /// Finds an abbreviation, given in lower case.
-pub(crate) fn lookup(abbreviation: &str) -> Option<Meaning> {
+pub(crate) fn lookup(abbreviation: &str) -> Option<AbbreviationDef> {
     let at = ABBREVIATIONS.binary_search_by_key(&abbreviation, |entry| entry.0).ok()?;
     Some(ABBREVIATIONS[at].1)
 }
 
 /// All abbreviations, in lower case, for `pg_timezone_abbrevs`.
-pub(crate) fn all() -> &'static [(&'static str, Meaning)] {
+pub(crate) fn all() -> &'static [(&'static str, AbbreviationDef)] {
     ABBREVIATIONS
 }
 
-use Meaning::{Dynamic, Fixed};
+use AbbreviationDef::{Dynamic, Fixed};
 
 #[rustfmt::skip]
-static ABBREVIATIONS: &[(&str, Meaning)] = &[
+static ABBREVIATIONS: &[(&str, AbbreviationDef)] = &[
     ("acdt", Fixed(37800, true)),
     ("acsst", Fixed(37800, true)),
     ("acst", Fixed(34200, false)),

@@ -1,20 +1,20 @@
 //! POSIX time zone specifications: `CET-1CEST,M3.5.0,M10.5.0/3`.
 
 use crate::datetime::calendar::{UNIX_EPOCH_JDATE, day_of_week, days_in_month, is_leap, to_julian};
-use crate::timezone::LocalKind;
+use crate::timezone::LocalTimeType;
 
 /// The rule assumed for a zone that has daylight saving time but specifies no rule: that of the United States.
 const DEFAULT_RULE: &str = "M3.2.0,M11.1.0";
 
 /// A parsed specification.
 pub(crate) struct PosixZone {
-    pub(crate) standard: LocalKind,
+    pub(crate) standard: LocalTimeType,
     pub(crate) daylight: Option<Daylight>,
 }
 
 /// Daylight saving time and when it is in force.
 pub(crate) struct Daylight {
-    pub(crate) kind: LocalKind,
+    pub(crate) kind: LocalTimeType,
     start: Rule,
     end: Rule,
 }
@@ -113,7 +113,7 @@ impl PosixZone {
         let name = reader.name()?;
         // POSIX counts offsets west of Greenwich.
         let west_s = reader.signed_time()?;
-        let standard = LocalKind { offset_s: -west_s, is_dst: false, abbreviation: name.into() };
+        let standard = LocalTimeType { offset_s: -west_s, is_dst: false, abbreviation: name.into() };
         if reader.rest.is_empty() {
             return Some(PosixZone { standard, daylight: None });
         }
@@ -136,7 +136,7 @@ impl PosixZone {
         if !reader.rest.is_empty() {
             return None;
         }
-        let kind = LocalKind { offset_s, is_dst: true, abbreviation: name.into() };
+        let kind = LocalTimeType { offset_s, is_dst: true, abbreviation: name.into() };
         Some(PosixZone { standard, daylight: Some(Daylight { kind, start, end }) })
     }
 

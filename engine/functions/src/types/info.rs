@@ -54,7 +54,7 @@ pub struct TypeInfo {
     /// The type's default collation, or 0 when it is not collatable.
     pub collation: Oid,
     /// For a user-defined base type, the built-in type whose representation its values use. 0 for all other types.
-    pub alike: Oid,
+    pub representation: Oid,
     /// The implementation of an extension's base type.
     pub extension: Option<&'static crate::extension::ExtensionType>,
 }
@@ -94,7 +94,7 @@ impl Deref for TypeRef {
 
 /// Looks up a built-in type by OID. `None` means that the type must be looked up in the catalog.
 pub fn builtin_type(oid: Oid) -> Option<&'static TypeInfo> {
-    static PLACES: LazyLock<Vec<u16>> = LazyLock::new(|| {
+    static INDEX_BY_OID: LazyLock<Vec<u16>> = LazyLock::new(|| {
         let mut places = Vec::new();
         for (at, info) in BUILTIN_TYPES.iter().enumerate() {
             places.resize(info.oid as usize, u16::MAX);
@@ -102,7 +102,7 @@ pub fn builtin_type(oid: Oid) -> Option<&'static TypeInfo> {
         }
         places
     });
-    BUILTIN_TYPES.get(usize::from(*PLACES.get(oid as usize)?))
+    BUILTIN_TYPES.get(usize::from(*INDEX_BY_OID.get(oid as usize)?))
 }
 
 /// Looks a built-in type up by its `pg_type.typname` (`int4`, `_int4`, `bpchar`), which all live

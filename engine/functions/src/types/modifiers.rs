@@ -61,7 +61,7 @@ fn numbers(array: &ArrayValue) -> PgResult<Vec<i32>> {
     array.elems.iter().map(parse).collect()
 }
 
-fn single(array: &ArrayValue) -> PgResult<i32> {
+fn single_modifier(array: &ArrayValue) -> PgResult<i32> {
     match numbers(array)?[..] {
         [number] => Ok(number),
         _ => Err(invalid("invalid type modifier")),
@@ -69,7 +69,7 @@ fn single(array: &ArrayValue) -> PgResult<i32> {
 }
 
 fn length(array: &ArrayValue, type_name: &str, limit: i32) -> PgResult<i32> {
-    let length = single(array)?;
+    let length = single_modifier(array)?;
     if length < 1 {
         return Err(invalid(format!("length for type {type_name} must be at least 1")));
     }
@@ -127,19 +127,19 @@ fn precision(ctx: &CallContext<'_>, precision: i32, type_name: &str, suffix: &st
 const WITH_ZONE: &str = " WITH TIME ZONE";
 
 fn timestamp_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single(array)?, "TIMESTAMP", "")
+    precision(ctx, single_modifier(array)?, "TIMESTAMP", "")
 }
 
 fn timestamptz_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single(array)?, "TIMESTAMP", WITH_ZONE)
+    precision(ctx, single_modifier(array)?, "TIMESTAMP", WITH_ZONE)
 }
 
 fn time_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single(array)?, "TIME", "")
+    precision(ctx, single_modifier(array)?, "TIME", "")
 }
 
 fn timetz_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single(array)?, "TIME", WITH_ZONE)
+    precision(ctx, single_modifier(array)?, "TIME", WITH_ZONE)
 }
 
 fn without_zone_out(typmod: i32) -> String {

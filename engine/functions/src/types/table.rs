@@ -43,7 +43,7 @@ const fn t(
         modin: procs[4],
         modout: procs[5],
         collation,
-        alike: 0,
+        representation: 0,
         extension: None,
     }
 }

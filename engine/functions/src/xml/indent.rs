@@ -45,7 +45,7 @@ pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
 
 /// Parses a document into a tree, without requiring namespace prefixes to be declared.
 fn tree(text: &str) -> PgResult<Document> {
-    match parse::flaws(text, true)? {
+    match parse::well_formedness_errors(text, true)? {
         Some(flaws) => {
             Err(PgError::new(redoubt_error::code::NOT_AN_XML_DOCUMENT, "not an XML document").detail(flaws))
         }
@@ -76,7 +76,8 @@ fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
 fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     let nodes = &document.nodes;
     let is_blank = |at: usize| nodes[at].kind == Kind::Text && nodes[at].value.trim_ascii().is_empty();
-    let mut attributes = document.upward(at).flat_map(|element| document.own(element, Kind::Attribute));
+    let mut attributes =
+        document.self_and_ancestors(at).flat_map(|element| document.attached_nodes(element, Kind::Attribute));
     let preserves = attributes
         .find(|own| nodes[*own].name == "xml:space")
         .is_some_and(|own| nodes[own].value == "preserve");

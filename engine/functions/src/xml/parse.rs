@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use std::collections::{HashMap, HashSet};
 
 const MAX_DEPTH: usize = 256;
-const MAX_FLAWS: usize = 10;
+const MAX_ERRORS: usize = 10;
 const MAX_ENTITY_DEPTH: usize = 16;
 /// Entity expansion is limited to ten times the text's size plus this many bytes.
 const EXPANSION_BYTES: usize = 1 << 20;
@@ -20,10 +20,10 @@ pub(super) const BAD_DECLARATION: &str = "invalid XML declaration";
 
 /// Returns the well-formedness errors in a text, if there are any. Unlike a document, content may have text and any
 /// number of elements at the top level, unless it has a document type declaration.
-pub(super) fn flaws(text: &str, is_document: bool) -> PgResult<Option<String>> {
+pub(super) fn well_formedness_errors(text: &str, is_document: bool) -> PgResult<Option<String>> {
     let mut parser = Parser { text, is_document, ..Parser::default() };
     parser.run()?;
-    Ok((!parser.flaws.is_empty()).then(|| parser.flaws.join("\n")))
+    Ok((!parser.errors.is_empty()).then(|| parser.errors.join("\n")))
 }
 
 /// Parses a document into a tree. Its namespaces must also be valid.
@@ -43,23 +43,23 @@ pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
 pub(super) fn build(text: &str) -> PgResult<(Document, Vec<String>, Vec<String>)> {
     let text = &text.replace("\r\n", "\n").replace('\r', "\n");
     let budget_bytes = EXPANSION_BYTES + 10 * text.len();
-    let mut parser = Parser { text, is_document: true, builds: true, budget_bytes, ..Parser::default() };
+    let mut parser = Parser { text, is_document: true, builds_tree: true, budget_bytes, ..Parser::default() };
     parser.push(Kind::Root, "", "")?;
     parser.declare("xml", XML_NAMESPACE, 0)?;
     parser.run()?;
     parser.nodes[0].end = parser.nodes.len();
-    Ok((Document { nodes: parser.nodes }, parser.warnings, parser.flaws))
+    Ok((Document { nodes: parser.nodes }, parser.warnings, parser.errors))
 }
 
 #[derive(Default)]
 struct Parser<'t> {
     text: &'t str,
     is_document: bool,
-    builds: bool,
+    builds_tree: bool,
     has_root: bool,
-    has_loose_text: bool,
+    has_top_level_text: bool,
     /// Whether parsing has stopped, because nothing after the last error can be interpreted.
-    is_lost: bool,
+    is_stopped: bool,
     /// The internal entities, if there is a document type declaration. Any other entity is then assumed to be declared
     /// externally.
     entities: Option<HashMap<&'t str, &'t str>>,
@@ -69,7 +69,7 @@ struct Parser<'t> {
     /// The namespace declarations in scope for each prefix, the innermost last.
     prefixes: HashMap<String, Vec<usize>>,
     nodes: Vec<Node>,
-    flaws: Vec<String>,
+    errors: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ impl<'t> Parser<'t> {
         let config = reader.config_mut();
         (config.check_comments, config.check_end_names) = (true, false);
         (config.allow_dangling_amp, config.allow_unmatched_ends) = (true, true);
-        while !self.is_lost {
+        while !self.is_stopped {
             crate::interrupts::check()?;
             let at = reader.buffer_position() as usize;
             match reader.read_event() {
@@ -102,7 +102,7 @@ impl<'t> Parser<'t> {
         if let Some(&(name, at, _)) = self.open.last() {
             self.fail(text.len(), &format!("Premature end of data in tag {name} line {}", self.line(at)));
         } else if !self.has_root {
-            self.loose_text(text.len());
+            self.check_top_level_content(text.len());
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl<'t> Parser<'t> {
             Event::End(_) => self.end(inner(2, 1).trim_ascii_end(), end),
             Event::Text(_) if self.open.is_empty() && raw.trim_ascii().is_empty() => {}
             Event::Text(_) | Event::GeneralRef(_) => {
-                self.loose_text(end - raw.trim_ascii_start().len());
+                self.check_top_level_content(end - raw.trim_ascii_start().len());
                 if let Some(found) = raw.find("]]>") {
                     self.fail(at + found, "Sequence ']]>' not allowed in content");
                 }
@@ -128,7 +128,7 @@ impl<'t> Parser<'t> {
                 self.push(Kind::Text, "", &value)?;
             }
             Event::CData(_) => {
-                self.loose_text(at);
+                self.check_top_level_content(at);
                 self.push(Kind::CData, "", inner(9, 3))?;
             }
             Event::Comment(_) => self.push(Kind::Comment, "", inner(4, 3))?,
@@ -146,7 +146,7 @@ impl<'t> Parser<'t> {
                 }
                 self.push(Kind::Instruction, target, rest.trim_ascii_start())?;
             }
-            Event::DocType(_) if self.has_root || self.has_loose_text || self.entities.is_some() => {
+            Event::DocType(_) if self.has_root || self.has_top_level_text || self.entities.is_some() => {
                 self.fail(at + 1, "StartTag: invalid element name");
             }
             Event::DocType(_) => {
@@ -159,10 +159,10 @@ impl<'t> Parser<'t> {
     }
 
     /// Handles text or an additional element, which a document cannot have at the top level.
-    fn loose_text(&mut self, at: usize) {
+    fn check_top_level_content(&mut self, at: usize) {
         match (self.open.is_empty(), self.is_document, self.has_root) {
             (false, ..) => {}
-            (_, false, _) => self.has_loose_text = true,
+            (_, false, _) => self.has_top_level_text = true,
             (.., true) => self.fail(at, "Extra content at the end of the document"),
             (.., false) => self.fail(at, "Start tag expected, '<' not found"),
         }
@@ -171,11 +171,11 @@ impl<'t> Parser<'t> {
     fn start(&mut self, element: &BytesStart<'_>, at: usize, tag: &'t str) -> PgResult<()> {
         let (name, end, node) = (leading_name(tag), at + 1 + tag.len(), self.nodes.len());
         if self.has_root {
-            self.loose_text(at);
+            self.check_top_level_content(at);
         }
         if !is_name(name) || name.len() != element.name().0.len() {
             self.fail(at + 1, "StartTag: invalid element name");
-        } else if self.builds && self.open.len() > MAX_DEPTH {
+        } else if self.builds_tree && self.open.len() > MAX_DEPTH {
             self.fail(at, &format!("Excessive depth in document: {MAX_DEPTH}"));
         }
         self.has_root = true;
@@ -191,7 +191,7 @@ impl<'t> Parser<'t> {
                 break;
             };
             if !names.insert(key) {
-                self.flaw(end, &format!("Attribute {key} redefined"));
+                self.record_error(end, &format!("Attribute {key} redefined"));
             }
             let mut value = String::new();
             self.expand(
@@ -201,7 +201,7 @@ impl<'t> Parser<'t> {
                 &mut value,
             )?;
             match key.split_once(':').unwrap_or((key, "")) {
-                ("xmlns", prefix) if self.builds => self.declare(prefix, &value, end)?,
+                ("xmlns", prefix) if self.builds_tree => self.declare(prefix, &value, end)?,
                 _ => self.push(Kind::Attribute, key, &value)?,
             }
         }
@@ -211,13 +211,13 @@ impl<'t> Parser<'t> {
 
     fn declare(&mut self, prefix: &str, uri: &str, at: usize) -> PgResult<()> {
         if uri.contains(['<', '>', ' ', '"', '{', '}', '|', '\\', '^', '`']) {
-            self.flaw(at, &format!("xmlns: '{uri}' is not a valid URI"));
+            self.record_error(at, &format!("xmlns: '{uri}' is not a valid URI"));
         } else if prefix.is_empty()
             && !uri.is_empty()
             && !uri.contains(':')
-            && self.warnings.len() < MAX_FLAWS
+            && self.warnings.len() < MAX_ERRORS
         {
-            self.warnings.push(self.located(at, &format!("xmlns: URI {uri} is not absolute")));
+            self.warnings.push(self.format_with_location(at, &format!("xmlns: URI {uri} is not absolute")));
         }
         self.prefixes.entry(prefix.into()).or_default().push(self.nodes.len());
         self.push(Kind::Namespace, prefix, uri)
@@ -231,7 +231,7 @@ impl<'t> Parser<'t> {
                 self.nodes[named].namespace = *declared
             }
             None if !prefix.is_empty() => {
-                self.flaw(at, &format!("Namespace prefix {prefix} on {local} is not defined"))
+                self.record_error(at, &format!("Namespace prefix {prefix} on {local} is not defined"))
             }
             _ => {}
         }
@@ -242,12 +242,12 @@ impl<'t> Parser<'t> {
             return self.fail(at, "chunk is not well balanced");
         };
         if opened != name {
-            self.flaw(
+            self.record_error(
                 at,
                 &format!("Opening and ending tag mismatch: {opened} line {} and {name}", self.line(start)),
             );
         }
-        if self.builds {
+        if self.builds_tree {
             self.nodes[node].end = self.nodes.len();
             for own in self.nodes[node + 1..].iter().take_while(|own| !own.is_child()) {
                 self.prefixes.get_mut(&own.name).filter(|_| own.kind == Kind::Namespace).map(Vec::pop);
@@ -260,11 +260,11 @@ impl<'t> Parser<'t> {
         let mut parts = raw.split('&');
         out.extend(parts.next().inspect(|head| at += head.len()));
         for part in parts {
-            let Some((name, rest)) = part.split_once(';').filter(|_| !self.is_lost) else {
+            let Some((name, rest)) = part.split_once(';').filter(|_| !self.is_stopped) else {
                 let name = leading_name(part);
                 let flaw =
                     if name.is_empty() { "xmlParseEntityRef: no name" } else { "EntityRef: expecting ';'" };
-                self.flaw(at + 1 + name.len(), flaw);
+                self.record_error(at + 1 + name.len(), flaw);
                 break;
             };
             let (behind, known) = (at + name.len() + 2, quick_xml::escape::resolve_xml_entity(name));
@@ -272,7 +272,7 @@ impl<'t> Parser<'t> {
                 _ if known.is_some() => out.extend(known),
                 (Ok(Some(c)), _) if is_allowed(c) => out.push(c),
                 (Ok(None), Some(entities)) if is_name(name) => {
-                    let value = entities.get(name).copied().filter(|_| self.builds).unwrap_or("");
+                    let value = entities.get(name).copied().filter(|_| self.builds_tree).unwrap_or("");
                     if value.contains('<') {
                         return Err(PgError::unsupported("XPath over an entity that contains markup"));
                     } else if depth > MAX_ENTITY_DEPTH || value.len() > self.budget_bytes {
@@ -282,8 +282,8 @@ impl<'t> Parser<'t> {
                         self.expand(value, at, depth + 1, out)?;
                     }
                 }
-                (Ok(None), _) => self.flaw(behind, &format!("Entity '{name}' not defined")),
-                _ => self.flaw(behind, "xmlParseCharRef: invalid xmlChar value"),
+                (Ok(None), _) => self.record_error(behind, &format!("Entity '{name}' not defined")),
+                _ => self.record_error(behind, "xmlParseCharRef: invalid xmlChar value"),
             }
             crate::limits::push_text(out, rest)?;
             at += part.len() + 1;
@@ -294,14 +294,14 @@ impl<'t> Parser<'t> {
     fn push(&mut self, kind: Kind, name: &str, value: &str) -> PgResult<()> {
         let (parent, end) = (self.open.last().map_or(0, |open| open.2), self.nodes.len() + 1);
         match self.nodes.last_mut() {
-            _ if !self.builds || kind == Kind::Text && value.is_empty() => {}
+            _ if !self.builds_tree || kind == Kind::Text && value.is_empty() => {}
             Some(last)
                 if matches!(kind, Kind::Text | Kind::CData) && (last.kind, last.parent) == (kind, parent) =>
             {
                 crate::limits::push_text(&mut last.value, value)?;
             }
             _ => {
-                crate::memory::claim_growth(&self.nodes, self.nodes.capacity(), 1)?;
+                crate::memory::reserve_for_growth(&self.nodes, self.nodes.capacity(), 1)?;
                 self.nodes.push(Node {
                     kind,
                     name: name.into(),
@@ -315,23 +315,23 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    fn flaw(&mut self, at: usize, message: &str) {
-        if !self.is_lost {
-            self.flaws.push(self.located(at, message));
-            self.is_lost = self.flaws.len() == MAX_FLAWS;
+    fn record_error(&mut self, at: usize, message: &str) {
+        if !self.is_stopped {
+            self.errors.push(self.format_with_location(at, message));
+            self.is_stopped = self.errors.len() == MAX_ERRORS;
         }
     }
 
     fn fail(&mut self, at: usize, message: &str) {
-        self.flaw(at, message);
-        self.is_lost = true;
+        self.record_error(at, message);
+        self.is_stopped = true;
     }
 
     fn line(&self, at: usize) -> usize {
         1 + self.text.bytes().take(at).filter(|byte| *byte == b'\n').count()
     }
 
-    fn located(&self, at: usize, message: &str) -> String {
+    fn format_with_location(&self, at: usize, message: &str) -> String {
         let (before, after) = self.text.split_at(self.text.floor_char_boundary(at));
         let before: Vec<char> = before.chars().rev().take(CONTEXT_CHARS).take_while(|c| *c != '\n').collect();
         let shown = before.iter().rev().copied().chain(after.chars().take_while(|c| *c != '\n'));

@@ -4,8 +4,8 @@ use super::parse::document;
 use super::values::escape_text;
 use super::xpath::{Evaluator, Value, syntax};
 use crate::args::{IntoDatum, arg, builtins};
-use crate::memory::keep_value;
-use crate::set_returning::Family;
+use crate::memory::push_value_checked;
+use crate::set_returning::SrfTable;
 use crate::{ArrayValue, Attribute, CallContext, Datum, Env, RecordValue, Rows, io, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::HashMap;
@@ -19,7 +19,7 @@ fn path(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {
     if text.is_empty() { Err(PgError::new(code::DATA_EXCEPTION, if_empty)) } else { syntax::parse(text) }
 }
 
-fn present<'a>(value: &'a Datum, if_null: &str) -> PgResult<&'a str> {
+fn require_non_null<'a>(value: &'a Datum, if_null: &str) -> PgResult<&'a str> {
     if value.is_null() { Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, if_null)) } else { value.as_str() }
 }
 
@@ -32,7 +32,7 @@ fn search<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a
             return Err(PgError::new(code::DATA_EXCEPTION, "invalid array for XML namespace mapping")
                 .detail("The array must be two-dimensional with length of the second axis equal to 2."));
         }
-        let part = |value| present(value, "neither namespace name nor URI may be null");
+        let part = |value| require_non_null(value, "neither namespace name nor URI may be null");
         for pair in pairs.elems.chunks_exact(2) {
             namespaces.insert(part(&pair[0])?, part(&pair[1])?);
         }
@@ -44,7 +44,7 @@ fn search<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a
 
 fn xpath(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let ((value, evaluator), mut found) = (search(ctx.env, args)?, Vec::new());
-    let mut keep = |text: String| keep_value(&mut found, text.into_datum()?);
+    let mut keep = |text: String| push_value_checked(&mut found, text.into_datum()?);
     match value {
         Value::Nodes(items) => items.iter().try_for_each(|item| keep(evaluator.document.markup(*item)))?,
         Value::Number(number) => keep(io::output_string(&Datum::Float8(number), types::FLOAT8, ctx.env)?)?,
@@ -64,10 +64,12 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     };
     let mut evaluator = Evaluator { document: document(text, ctx.env)?, namespaces: HashMap::new() };
     for (prefix, uri) in prefixes.elems.iter().zip(rest) {
-        evaluator.namespaces.insert(prefix.as_str()?, present(uri, "namespace URI must not be null")?);
+        evaluator
+            .namespaces
+            .insert(prefix.as_str()?, require_non_null(uri, "namespace URI must not be null")?);
     }
     let rows = path(
-        present(rows, "row filter expression must not be null")?,
+        require_non_null(rows, "row filter expression must not be null")?,
         "row path filter must not be empty string",
     )?;
     let mut columns = Vec::new();
@@ -75,7 +77,7 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         rest.get(prefixes.elems.len()..).unwrap_or(&[]).as_chunks::<TABLE_COLUMN_ARGS>().0
     {
         let name = name.as_str()?;
-        let text = present(text, "column filter expression must not be null")
+        let text = require_non_null(text, "column filter expression must not be null")
             .map_err(|error| error.detail(format!("Filter for column \"{name}\" is null.")))?;
         let path = (!not_null.is_null()).then(|| path(text, "column path filter must not be empty string"));
         columns.push((name, matches!(not_null, Datum::Bool(true)), path.transpose()?, default));
@@ -87,7 +89,7 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         let fields =
             columns.iter().zip(desc.attrs.iter()).map(|((name, not_null, path, default), attribute)| {
                 let Some(path) = path else { return Ok(Datum::Int4(number)) };
-                match cell(&evaluator, evaluator.evaluate(path, item)?, attribute, ctx.env)? {
+                match column_text(&evaluator, evaluator.evaluate(path, item)?, attribute, ctx.env)? {
                     Some(text) => io::input(attribute.type_oid, attribute.typmod, &text, ctx.env),
                     None if *not_null && default.is_null() => Err(PgError::new(
                         code::NULL_VALUE_NOT_ALLOWED,
@@ -101,13 +103,13 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
             desc: desc.clone(),
             fields: fields.collect::<PgResult<_>>()?,
         };
-        keep_value(&mut found, Datum::Record(row.into()))?;
+        push_value_checked(&mut found, Datum::Record(row.into()))?;
     }
     Ok(Box::new(found.into_iter().map(Ok)))
 }
 
 /// Converts an XPath result to the text that is passed to a column's input function.
-fn cell(
+fn column_text(
     evaluator: &Evaluator<'_>,
     value: Value,
     column: &Attribute,
@@ -143,4 +145,4 @@ builtins! {
     "xpath_exists" = exists;
 }
 
-pub(crate) static SET_RETURNING: Family = &[("xmltable", table)];
+pub(crate) static SET_RETURNING: SrfTable = &[("xmltable", table)];

@@ -71,12 +71,12 @@ impl Document {
     }
 
     /// Returns a node and its ancestors.
-    pub(super) fn upward(&self, at: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn self_and_ancestors(&self, at: usize) -> impl Iterator<Item = usize> {
         successors(Some(at), |at| (*at > 0).then(|| self.nodes[*at].parent))
     }
 
     /// Returns an element's attributes or namespace declarations, depending on `kind`.
-    pub(super) fn own(&self, at: usize, kind: Kind) -> impl Iterator<Item = usize> {
+    pub(super) fn attached_nodes(&self, at: usize, kind: Kind) -> impl Iterator<Item = usize> {
         let all = (at + 1..self.nodes[at].end).take_while(|own| !self.nodes[*own].is_child());
         all.filter(move |own| self.nodes[*own].kind == kind)
     }
@@ -111,8 +111,8 @@ impl Document {
     /// An element's start tag without the closing bracket.
     pub(super) fn open_tag(&self, at: usize, inherited: &[usize], out: &mut String) {
         out.extend(["<", &self.nodes[at].name]);
-        let declarations = self.own(at, Kind::Namespace).chain(inherited.iter().copied());
-        for own in declarations.chain(self.own(at, Kind::Attribute)).map(|own| &self.nodes[own]) {
+        let declarations = self.attached_nodes(at, Kind::Namespace).chain(inherited.iter().copied());
+        for own in declarations.chain(self.attached_nodes(at, Kind::Attribute)).map(|own| &self.nodes[own]) {
             let head = match own.kind {
                 Kind::Attribute => " ",
                 _ if own.name.is_empty() => " xmlns",

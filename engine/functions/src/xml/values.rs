@@ -8,7 +8,7 @@ const BASE64_LINE_BYTES: usize = 54;
 
 /// Maps an SQL identifier to an XML name. `fully` also escapes colons and a leading `xml`, as required for column
 /// names.
-pub fn name_of(identifier: &str, fully: bool) -> String {
+pub fn identifier_to_name(identifier: &str, fully: bool) -> String {
     let is_reserved = fully && identifier.get(..3).is_some_and(|head| head.eq_ignore_ascii_case("xml"));
     let each = identifier.char_indices().map(|(at, c)| {
         let stays = match c {
@@ -23,7 +23,7 @@ pub fn name_of(identifier: &str, fully: bool) -> String {
 }
 
 /// The inverse of [`identifier_to_name`].
-pub fn identifier_of(mut name: &str) -> String {
+pub fn name_to_identifier(mut name: &str) -> String {
     let mut out = String::new();
     while let Some((head, (digits, rest))) =
         name.split_once("_x").and_then(|(head, rest)| Some((head, rest.split_once('_')?)))
@@ -55,13 +55,18 @@ pub fn push_element(
     type_oid: Oid,
     env: &dyn Env,
 ) -> PgResult<()> {
-    ["<", name, ">", &text_of(value, type_oid, true, env)?, "</", name, ">"]
+    ["<", name, ">", &value_to_xml(value, type_oid, true, env)?, "</", name, ">"]
         .iter()
         .try_for_each(|part| push_text(out, part))
 }
 
 /// Formats a value in its XML Schema representation.
-pub(super) fn text_of(value: &Datum, mut type_oid: Oid, escaped: bool, env: &dyn Env) -> PgResult<String> {
+pub(super) fn value_to_xml(
+    value: &Datum,
+    mut type_oid: Oid,
+    escaped: bool,
+    env: &dyn Env,
+) -> PgResult<String> {
     while let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typtype == 'd') {
         type_oid = domain.basetype;
     }

@@ -40,7 +40,7 @@ pub(super) struct Evaluator<'a> {
 }
 
 #[derive(Clone, Copy)]
-struct Focus {
+struct EvalContext {
     item: Item,
     position: usize,
     size: usize,
@@ -48,11 +48,11 @@ struct Focus {
 
 impl Evaluator<'_> {
     pub(super) fn evaluate(&self, expr: &Expr, item: Item) -> PgResult<Value> {
-        self.value(expr, Focus { item, position: 1, size: 1 })
+        self.value(expr, EvalContext { item, position: 1, size: 1 })
     }
 
     #[recursive::recursive]
-    fn value(&self, expr: &Expr, focus: Focus) -> PgResult<Value> {
+    fn value(&self, expr: &Expr, focus: EvalContext) -> PgResult<Value> {
         interrupts::check()?;
         Ok(match expr {
             Expr::Root => Value::Nodes(vec![0.into()]),
@@ -109,7 +109,9 @@ impl Evaluator<'_> {
         }
         let [a, b] = [a, b].map(|side| match side {
             _ if has_bool && (is_equality || matches!(side, Value::Nodes(_))) => vec![side.is_true().into()],
-            Value::Nodes(_) => self.strings(side).iter().map(|text| library::number_of(text)).collect(),
+            Value::Nodes(_) => {
+                self.strings(side).iter().map(|text| library::string_to_number(text)).collect()
+            }
             _ => vec![self.number(side)],
         });
         let least = |side: &[f64]| side.iter().copied().fold(f64::NAN, f64::min);
@@ -134,7 +136,7 @@ impl Evaluator<'_> {
         for predicate in predicates {
             let size = items.len();
             for (item, position) in std::mem::take(&mut items).into_iter().zip(1..) {
-                let holds = match self.value(predicate, Focus { item, position, size })? {
+                let holds = match self.value(predicate, EvalContext { item, position, size })? {
                     Value::Number(wanted) => wanted == position as f64,
                     other => other.is_true(),
                 };
@@ -163,18 +165,19 @@ impl Evaluator<'_> {
         let mut found = BTreeSet::new();
         for item in from {
             interrupts::check()?;
-            let reached = self.along(step.axis, *item).filter(fits).take(needed);
+            let reached = self.axis_nodes(step.axis, *item).filter(fits).take(needed);
             found.extend(self.filter(reached.collect(), &step.predicates)?);
         }
         Ok(found.into_iter().collect())
     }
 
     /// Returns the nodes on an axis, nearest first.
-    fn along(&self, axis: Axis, item: Item) -> Box<dyn Iterator<Item = Item> + '_> {
+    fn axis_nodes(&self, axis: Axis, item: Item) -> Box<dyn Iterator<Item = Item> + '_> {
         let (document, at, node) = (&self.document, item.at, self.document.node(item));
         let nodes = &document.nodes;
         let is_child = move |at: &usize| nodes[*at].is_child();
-        let ancestors = document.upward(at).skip(item.declaration.is_none().into()).map(Item::from);
+        let ancestors =
+            document.self_and_ancestors(at).skip(item.declaration.is_none().into()).map(Item::from);
         let end = if node.is_child() { node.end } else { at + 1 };
         let descendants = (at + 1..end).filter(is_child).map(Item::from);
         match axis {
@@ -190,16 +193,19 @@ impl Evaluator<'_> {
             ),
             _ if !node.is_child() => Box::new(empty()),
             Axis::Child => Box::new(document.children(at, at + 1).map(Item::from)),
-            Axis::Attribute => Box::new(document.own(at, Kind::Attribute).map(Item::from)),
+            Axis::Attribute => Box::new(document.attached_nodes(at, Kind::Attribute).map(Item::from)),
             Axis::FollowingSibling => Box::new(document.children(node.parent, end).map(Item::from)),
             Axis::PrecedingSibling => {
                 let is_sibling = move |other: &usize| *other > 0 && nodes[*other].parent == node.parent;
-                let previous = move |at: &usize| document.upward(at.checked_sub(1)?).find(is_sibling);
+                let previous =
+                    move |at: &usize| document.self_and_ancestors(at.checked_sub(1)?).find(is_sibling);
                 Box::new(successors(Some(at), previous).skip(1).take_while(is_child).map(Item::from))
             }
             Axis::Namespace => {
                 let mut seen = HashSet::new();
-                let declared = document.upward(at).flat_map(move |at| document.own(at, Kind::Namespace));
+                let declared = document
+                    .self_and_ancestors(at)
+                    .flat_map(move |at| document.attached_nodes(at, Kind::Namespace));
                 let in_force =
                     declared.filter(move |at| node.kind == Kind::Element && seen.insert(&nodes[*at].name));
                 Box::new(in_force.map(move |declaration| Item { at, declaration: Some(declaration) }))

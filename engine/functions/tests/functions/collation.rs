@@ -33,7 +33,7 @@ fn words() -> Vec<String> {
 }
 
 #[test]
-fn keys_order_as_comparisons_do() {
+fn sort_keys_agree_with_comparisons() {
     let mut words = words();
     for (name, collator) in collators() {
         words.sort_by_cached_key(|word| collator.sort_key(word));
@@ -48,7 +48,7 @@ fn keys_order_as_comparisons_do() {
 }
 
 #[test]
-fn keys_are_those_of_the_version() {
+fn sort_keys_are_stable_for_the_version() {
     let words = words();
     let keys = collators().flat_map(|(_, collator)| words.iter().map(|word| collator.sort_key(word)));
     let checksum = keys.fold(0, |sum, key| crc32c::crc32c_append(sum, &key));
@@ -64,7 +64,7 @@ fn glibc(locale: &str, version: Version) -> &'static Collator {
 }
 
 #[test]
-fn glibc_keys_order_as_comparisons_do_and_give_their_strings_back() {
+fn glibc_keys_agree_with_comparisons_and_round_trip() {
     let mut words = words();
     words.extend(["a".repeat(100), "aB-".repeat(40), format!("{}A{}_", "я".repeat(32), "1".repeat(65))]);
     for (locale, version) in
@@ -84,7 +84,7 @@ fn glibc_keys_order_as_comparisons_do_and_give_their_strings_back() {
 
 /// The weights come from ICU4X, `regex-syntax`, `encoding_rs` and the standard library, so an upgrade of any may change them.
 #[test]
-fn glibc_keys_are_those_of_their_versions() {
+fn glibc_keys_are_stable_for_each_version() {
     let mut words = vec![String::new()];
     for _ in 0..4 {
         words = words
@@ -111,7 +111,7 @@ fn glibc_keys_are_those_of_their_versions() {
 /// Checks the order itself, because two letters could swap keys without changing the set of keys. Danish sorts upper
 /// case first, which depends on the standard library's case tables.
 #[test]
-fn glibc_orders_of_characters_are_those_of_their_versions() {
+fn glibc_character_order_is_stable_for_each_version() {
     let mut characters = Vec::from_iter(('\u{1}'..'\u{20000}').map(String::from));
     for (locale, version, expected) in [
         ("en_US", Version::Glibc228, 12_200_575_288_060_818_145_u64),

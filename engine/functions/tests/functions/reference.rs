@@ -11,7 +11,7 @@ mod datetime_texts;
 mod pools;
 mod regex_texts;
 
-use client::{Answer, Client};
+use client::{Client, QueryResult};
 use redoubt_error::PgResult;
 use redoubt_functions::random::Prng;
 use redoubt_functions::timezone::Zone;
@@ -118,7 +118,7 @@ fn quote(text: &str) -> String {
 }
 
 /// Formats the server's rows or error for comparison.
-fn show_server(answer: &Answer) -> String {
+fn show_server(answer: &QueryResult) -> String {
     match answer {
         Ok(rows) => {
             let cells: Vec<&str> = rows.iter().map(|row| row[0].as_deref().unwrap_or("NULL")).collect();
@@ -142,14 +142,14 @@ fn show_ours(result: PgResult<Datum>, type_oid: u32, env: &PlainEnv) -> String {
 #[derive(Default)]
 struct Report {
     compared: usize,
-    not_built: usize,
+    not_implemented: usize,
     differences: Vec<(String, String)>,
 }
 
 impl Report {
     fn compare(&mut self, group: &str, what: impl Fn() -> String, ours: &str, server: &str) {
         if ours.starts_with("0A000") && ours.ends_with("is not supported yet") {
-            self.not_built += 1;
+            self.not_implemented += 1;
             return;
         }
         self.compared += 1;
@@ -185,7 +185,7 @@ impl Report {
         println!(
             "{} compared, {} not built, {} differ in {:?}",
             self.compared,
-            self.not_built,
+            self.not_implemented,
             self.differences.len(),
             groups
         );
@@ -208,7 +208,7 @@ fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
     let only = std::env::var("REDOUBT_REFERENCE_ONLY").unwrap_or_default();
     for info in redoubt_functions::builtin_types().iter().filter(|info| info.name.contains(&only)) {
         let mut inputs: Vec<String> = pools::pool(info.oid).into_iter().map(str::to_owned).collect();
-        inputs.extend(pools::hostile(info.oid).into_iter().map(str::to_owned));
+        inputs.extend(pools::edge_case_inputs(info.oid).into_iter().map(str::to_owned));
         inputs.extend(generated(info.oid));
         // Skip `now`, whose value depends on the server's clock.
         inputs.retain(|text| !text.starts_with("now"));
@@ -276,7 +276,7 @@ fn binary_formats() {
     report.finish();
 }
 
-fn server_send(client: &mut Client, send: u32, type_name: &str, text: &str) -> Option<Answer> {
+fn server_send(client: &mut Client, send: u32, type_name: &str, text: &str) -> Option<QueryResult> {
     let name = client.query(&format!("select proname from pg_proc where oid = {send}")).ok()?;
     let name = name.first()?[0].clone()?;
     let answer = client.query(&format!("select {name}({}::pg_catalog.\"{type_name}\")", quote(text)));
@@ -367,10 +367,10 @@ fn concrete(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, 
     let args: Vec<u32> = function.args.iter().map(|&oid| pick(oid)).collect();
     let result = pick(function.result);
     let known = args.iter().all(|&oid| !pools::pool(oid).is_empty());
-    (known && io_built(result)).then_some((args, result))
+    (known && has_io_functions(result)).then_some((args, result))
 }
 
-fn io_built(type_oid: u32) -> bool {
+fn has_io_functions(type_oid: u32) -> bool {
     type_oid == types::VOID || !pools::pool(type_oid).is_empty() || type_oid == types::CSTRING
 }
 

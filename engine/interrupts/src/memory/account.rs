@@ -1,6 +1,6 @@
 //! The memory account of one session.
 
-use super::caches::{self, Caches};
+use super::caches::{self, CacheAccounting};
 use super::{STEP_BYTES, budget, headroom};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 /// The value of [`Account::statement_base`] between statements.
 const IDLE: i64 = i64::MAX;
 /// A session is reviewed whenever the memory that it retains between statements has changed by this amount.
-const KEPT_STEP_BYTES: u64 = 1 << 20;
+const REVIEW_STEP_BYTES: u64 = 1 << 20;
 /// A session is terminated when both it and the process have grown by this amount while the process was over the limit.
 const OVERRUN_BYTES: i64 = 16 << 20;
 
 /// Values of [`Account::victim_state`].
-const SPARED: u8 = 0;
-const CHOSEN: u8 = 1;
+const NOT_VICTIM: u8 = 0;
+const VICTIM: u8 = 1;
 const FAILING: u8 = 2;
 
 /// The session that owns an account. Any thread may call these methods.
-pub trait Owner: Send + Sync {
+pub trait AccountOwner: Send + Sync {
     /// Makes the running statement fail with [`super::fail_statement`], even if it is blocked in a wait.
     fn interrupt(&self);
     /// Clears the interrupt raised by [`AccountOwner::interrupt`].
-    fn withdraw_interrupt(&self);
+    fn clear_interrupt(&self);
     /// Terminates the session because it retains too much memory.
     fn terminate(&self);
     /// Makes the session call [`Account::evict_if_requested`] as soon as it is idle. Returns false if it cannot be
@@ -36,8 +36,8 @@ pub trait Owner: Send + Sync {
 
 /// The memory usage of one session. Only the session's own threads change the counters.
 pub struct Account {
-    owner: Box<dyn Owner>,
-    held_bytes: AtomicI64,
+    owner: Box<dyn AccountOwner>,
+    used_bytes: AtomicI64,
     /// The session's usage when the running statement began.
     statement_base: AtomicI64,
     peak_statement_bytes: AtomicI64,
@@ -48,9 +48,9 @@ pub struct Account {
     /// The session's usage and the process's resident size when a review first found the process over its limit.
     overrun: Mutex<Option<(i64, i64)>>,
     /// Whether the account has an entry in the budget or a headroom reservation.
-    pub(super) is_listed: AtomicBool,
-    verdict: AtomicU8,
-    pub(super) caches: Caches,
+    pub(super) is_registered: AtomicBool,
+    victim_state: AtomicU8,
+    pub(super) caches: CacheAccounting,
 }
 
 /// A snapshot of an account's memory usage.
@@ -66,18 +66,18 @@ pub struct AccountUsage {
 
 impl Account {
     /// An empty account.
-    pub fn new(owner: Box<dyn Owner>) -> Arc<Account> {
+    pub fn new(owner: Box<dyn AccountOwner>) -> Arc<Account> {
         Arc::new(Account {
             owner,
-            held_bytes: AtomicI64::new(0),
+            used_bytes: AtomicI64::new(0),
             statement_base: AtomicI64::new(IDLE),
             peak_statement_bytes: AtomicI64::new(0),
             low_bytes: AtomicI64::new(0),
             reviewed_bytes: AtomicI64::new(0),
             overrun: Mutex::new(None),
-            is_listed: AtomicBool::new(false),
-            verdict: AtomicU8::new(SPARED),
-            caches: Caches::default(),
+            is_registered: AtomicBool::new(false),
+            victim_state: AtomicU8::new(NOT_VICTIM),
+            caches: CacheAccounting::default(),
         })
     }
 
@@ -85,23 +85,23 @@ impl Account {
     pub fn usage(&self) -> AccountUsage {
         let statement_bytes = self.statement_bytes();
         AccountUsage {
-            session_bytes: statement_bytes.max(at_least_zero(self.held_bytes.load(Relaxed))),
+            session_bytes: statement_bytes.max(at_least_zero(self.used_bytes.load(Relaxed))),
             statement_bytes,
             peak_statement_bytes: at_least_zero(self.peak_statement_bytes.load(Relaxed)),
         }
     }
 
-    pub(super) fn owner(&self) -> &dyn Owner {
+    pub(super) fn owner(&self) -> &dyn AccountOwner {
         &*self.owner
     }
 
     pub(super) fn statement_bytes(&self) -> usize {
-        at_least_zero(self.held_bytes.load(Relaxed).saturating_sub(self.statement_base.load(Relaxed)))
+        at_least_zero(self.used_bytes.load(Relaxed).saturating_sub(self.statement_base.load(Relaxed)))
     }
 
     /// Returns the session's usage excluding the running statement.
-    pub(super) fn kept_bytes(&self) -> i64 {
-        self.held_bytes.load(Relaxed).min(self.statement_base.load(Relaxed))
+    pub(super) fn retained_bytes(&self) -> i64 {
+        self.used_bytes.load(Relaxed).min(self.statement_base.load(Relaxed))
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -110,7 +110,7 @@ impl Account {
 
     #[inline]
     pub(super) fn add(&self, bytes: i64) {
-        self.held_bytes.fetch_add(bytes, Relaxed);
+        self.used_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// Marks the start of a statement. Returns false if one is already running. `uncharged_bytes` were allocated before
@@ -120,10 +120,10 @@ impl Account {
         if self.statement_base.load(Relaxed) != IDLE {
             return false;
         }
-        let held = self.held_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
+        let held = self.used_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
         self.statement_base.store(held, Relaxed);
         self.low_bytes.store(held, Relaxed);
-        if held.abs_diff(self.reviewed_bytes.load(Relaxed)) >= KEPT_STEP_BYTES {
+        if held.abs_diff(self.reviewed_bytes.load(Relaxed)) >= REVIEW_STEP_BYTES {
             self.review(held);
         }
         true
@@ -132,11 +132,11 @@ impl Account {
     #[inline]
     pub(super) fn end_statement(self: &Arc<Self>, uncharged_bytes: i64) {
         self.statement_base.store(IDLE, Relaxed);
-        if self.is_listed.load(Relaxed) {
+        if self.is_registered.load(Relaxed) {
             headroom::release(self);
             budget::remove(self);
         }
-        let held = self.held_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
+        let held = self.used_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
         if self.caches.has_grown(held) {
             caches::report_growth(self, held);
         }
@@ -145,40 +145,40 @@ impl Account {
     /// Whether the process's memory must be measured after a sample: the statement has grown by a step, or was chosen
     /// as the victim.
     pub(super) fn needs_measurement(&self) -> bool {
-        let held = self.held_bytes.load(Relaxed);
+        let held = self.used_bytes.load(Relaxed);
         self.peak_statement_bytes.fetch_max(self.statement_bytes() as i64, Relaxed);
         // The statement has handled its error, so the count now shows the memory that remains.
-        let _ = self.verdict.compare_exchange(FAILING, SPARED, SeqCst, SeqCst);
+        let _ = self.victim_state.compare_exchange(FAILING, NOT_VICTIM, SeqCst, SeqCst);
         let has_grown = held - self.low_bytes.fetch_min(held, Relaxed) >= STEP_BYTES as i64;
         if has_grown {
             self.low_bytes.store(held, Relaxed);
         }
-        has_grown || self.is_chosen()
+        has_grown || self.is_victim()
     }
 
     /// Chooses the running statement as the victim and interrupts it.
-    pub(super) fn choose(&self) {
-        self.verdict.store(CHOSEN, SeqCst);
+    pub(super) fn choose_as_victim(&self) {
+        self.victim_state.store(VICTIM, SeqCst);
         self.owner.interrupt();
     }
 
-    pub(super) fn is_chosen(&self) -> bool {
-        self.verdict.load(SeqCst) == CHOSEN
+    pub(super) fn is_victim(&self) -> bool {
+        self.victim_state.load(SeqCst) == VICTIM
     }
 
     /// Whether the statement was chosen as the victim and the memory that it frees is not yet reflected in its count.
-    pub(super) fn is_doomed(&self) -> bool {
-        self.verdict.load(SeqCst) != SPARED
+    pub(super) fn is_victim_or_failing(&self) -> bool {
+        self.victim_state.load(SeqCst) != NOT_VICTIM
     }
 
-    pub(super) fn note_failure(&self) {
-        self.verdict.store(FAILING, SeqCst);
-        self.owner.withdraw_interrupt();
+    pub(super) fn mark_failing(&self) {
+        self.victim_state.store(FAILING, SeqCst);
+        self.owner.clear_interrupt();
     }
 
-    pub(super) fn spare(&self) {
-        self.verdict.store(SPARED, SeqCst);
-        self.owner.withdraw_interrupt();
+    pub(super) fn clear_victim_state(&self) {
+        self.victim_state.store(NOT_VICTIM, SeqCst);
+        self.owner.clear_interrupt();
     }
 
     /// Terminates the session if it keeps growing while the process is over its limit. Small statements never fail, but

@@ -4,7 +4,7 @@
 
 use std::ptr;
 
-static NOTHING: u64 = 0;
+static ZERO: u64 = 0;
 
 /// The bytes that one thread has ever allocated and freed. The pointers make it neither `Send` nor `Sync`.
 #[derive(Clone, Copy)]
@@ -15,10 +15,10 @@ pub(super) struct Counters {
 
 impl Counters {
     /// Counters that stay at zero.
-    pub(super) const NONE: Counters = Counters { allocated: &raw const NOTHING, freed: &raw const NOTHING };
+    pub(super) const NONE: Counters = Counters { allocated: &raw const ZERO, freed: &raw const ZERO };
 
     /// Returns the calling thread's counters. They stay at zero in a program that uses another allocator.
-    pub(super) fn of_this_thread() -> Counters {
+    pub(super) fn for_current_thread() -> Counters {
         // SAFETY: jemalloc's manual gives both names the type `uint64_t *`.
         let [allocated, freed] = [&b"thread.allocatedp\0"[..], b"thread.deallocatedp\0"]
             .map(|name| unsafe { tikv_jemalloc_ctl::raw::read::<*const u64>(name) });
@@ -28,7 +28,7 @@ impl Counters {
 
     #[inline]
     pub(super) fn is_none(self) -> bool {
-        ptr::eq(self.allocated, &raw const NOTHING)
+        ptr::eq(self.allocated, &raw const ZERO)
     }
 
     /// Bytes allocated minus bytes freed.
@@ -40,7 +40,7 @@ impl Counters {
 
     /// Bytes allocated plus bytes freed. The value never decreases.
     #[inline]
-    pub(super) fn moved_bytes(self) -> u64 {
+    pub(super) fn traffic_bytes(self) -> u64 {
         let (allocated, freed) = self.read();
         allocated.wrapping_add(freed)
     }
@@ -73,18 +73,18 @@ mod tests {
     use std::hint::black_box;
 
     #[test]
-    fn counters_follow_their_own_thread_only() {
+    fn counters_count_only_their_own_thread() {
         const BYTES: usize = 1 << 20;
-        let counters = Counters::of_this_thread();
-        let (net, moved) = (counters.net_bytes(), counters.moved_bytes());
+        let counters = Counters::for_current_thread();
+        let (net, moved) = (counters.net_bytes(), counters.traffic_bytes());
         let block = black_box(vec![1_u8; BYTES]);
         assert_eq!(counters.net_bytes() - net, BYTES as i64);
         drop(block);
-        assert_eq!((counters.net_bytes(), counters.moved_bytes() - moved), (net, 2 * BYTES as u64));
+        assert_eq!((counters.net_bytes(), counters.traffic_bytes() - moved), (net, 2 * BYTES as u64));
         let others = std::thread::spawn(|| vec![1_u8; BYTES]).join().unwrap();
         assert!(counters.net_bytes() - net < others.len() as i64 / 2);
         assert_eq!(
-            (Counters::NONE.moved_bytes(), Counters::NONE.is_none(), counters.is_none()),
+            (Counters::NONE.traffic_bytes(), Counters::NONE.is_none(), counters.is_none()),
             (0, true, false)
         );
         purge();

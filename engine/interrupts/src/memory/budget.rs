@@ -12,10 +12,10 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// How long a granted allocation is counted. After this time it is either resident or was never used.
-const GRANT_LIFE: Duration = Duration::from_secs(2);
+const GRANT_LIFETIME: Duration = Duration::from_secs(2);
 /// How long to wait for a victim to free its memory before choosing another. The victim's client may have stopped
 /// reading.
-const PATIENCE: Duration = Duration::from_secs(5);
+const VICTIM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of times that one statement waits for other sessions to evict their caches. Busy sessions refill
 /// them.
 const MAX_EVICTION_WAITS: u32 = 400;
@@ -37,7 +37,7 @@ thread_local! {
 struct Entry {
     account: Weak<Account>,
     /// The size of the allocation that the statement is waiting for.
-    wanted_bytes: usize,
+    requested_bytes: usize,
     /// The time and size of the last large allocation granted. It is counted until it shows up as resident, so that two
     /// statements are not granted the same free memory.
     grant: Option<(Instant, usize)>,
@@ -88,27 +88,28 @@ pub fn out_of_memory() -> PgError {
         .hint("Consider raising \"redoubt.memory_limit\".")
 }
 
-/// Blocks until the process has `wanted_bytes` free under its limit. Returns whether it is near the limit, meaning that
-/// it would exceed the limit if none of the statements' memory were resident yet. Returns `None` if the statement must
-/// fail.
-pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<bool> {
+/// Blocks until the process has `requested_bytes` free under its limit. Returns whether it is near the limit, meaning
+/// that it would exceed the limit if none of the statements' memory were resident yet. Returns `None` if the statement
+/// must fail.
+pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Option<bool> {
     let limit = limit_bytes();
     if limit == 0 {
         return Some(false);
     }
     let (mut entries, began) = (ENTRIES.lock(), Instant::now());
     loop {
-        let own = place_of(&mut entries, account);
-        (entries[own].wanted_bytes, entries[own].grant) = (0, None);
-        let Some(room) = limit.checked_sub(wanted_bytes).filter(|_| !account.is_chosen()) else { break };
+        let own = find_or_add_entry(&mut entries, account);
+        (entries[own].requested_bytes, entries[own].grant) = (0, None);
+        let Some(room) = limit.checked_sub(wanted_bytes).filter(|_| !account.is_victim()) else { break };
         let evictions = caches::evictions();
-        let Some(resident) = resident_bytes_within(room) else { return Some(false) };
-        let resident = match lacking_mapped_bytes(&entries, own, wanted_bytes) {
+        let Some(resident) = resident_bytes_purging_above(room) else { return Some(false) };
+        let resident = match mapping_shortfall_bytes(&entries, own, wanted_bytes) {
             0 => resident,
             lacking => resident.max(room + lacking),
         };
         let grants = entries.iter().filter_map(|entry| entry.grant);
-        let granted: usize = grants.filter(|(at, _)| at.elapsed() < GRANT_LIFE).map(|(_, bytes)| bytes).sum();
+        let granted: usize =
+            grants.filter(|(at, _)| at.elapsed() < GRANT_LIFETIME).map(|(_, bytes)| bytes).sum();
         if resident + granted <= room {
             entries[own].grant = (wanted_bytes > 0).then(|| (Instant::now(), wanted_bytes));
             let held: usize = entries.iter().map(|entry| entry.contender().bytes).sum();
@@ -117,13 +118,13 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
         if account.owner().is_interrupted() {
             break;
         }
-        entries[own].wanted_bytes = wanted_bytes;
+        entries[own].requested_bytes = wanted_bytes;
         // Granted memory may already be resident, so grants alone only cause an abort if they keep being renewed.
-        let demand = resident + if began.elapsed() < PATIENCE { 0 } else { granted };
+        let demand = resident + if began.elapsed() < VICTIM_TIMEOUT { 0 } else { granted };
         let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
         let awaits_eviction = demand > room
             && entries[own].eviction_waits < MAX_EVICTION_WAITS
-            && caches::make_room(account, demand - room, evictions);
+            && caches::request_evictions(account, demand - room, evictions);
         entries[own].eviction_waits += u32::from(awaits_eviction);
         match if demand <= room || awaits_eviction {
             Decision::Wait
@@ -134,14 +135,14 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
             Decision::Fail(place) if place == own => break,
             Decision::Fail(place) => {
                 entries[place].chosen_at = Some(Instant::now());
-                entries[place].account.upgrade().inspect(|largest| largest.choose());
+                entries[place].account.upgrade().inspect(|largest| largest.choose_as_victim());
             }
         }
         MutexGuard::unlocked(&mut entries, wait_for_others);
     }
-    let own = place_of(&mut entries, account);
-    (entries[own].wanted_bytes, entries[own].chosen_at) = (0, Some(Instant::now()));
-    account.note_failure();
+    let own = find_or_add_entry(&mut entries, account);
+    (entries[own].requested_bytes, entries[own].chosen_at) = (0, Some(Instant::now()));
+    account.mark_failing();
     None
 }
 
@@ -161,30 +162,31 @@ pub(super) fn limit_bytes() -> usize {
 pub(super) fn remove(account: &Account) {
     let mut entries = ENTRIES.lock();
     entries.retain(|entry| !std::ptr::eq(entry.account.as_ptr(), account));
-    account.is_listed.store(false, Ordering::Relaxed);
-    account.spare();
+    account.is_registered.store(false, Ordering::Relaxed);
+    account.clear_victim_state();
     ENTRY_REMOVED.notify_all();
 }
 
 /// Returns the process's resident size if it exceeds the limit.
 pub(super) fn resident_beyond_limit() -> Option<usize> {
     let limit = Some(limit_bytes()).filter(|limit| *limit > 0)?;
-    resident_bytes_within(limit).filter(|resident| *resident > limit)
+    resident_bytes_purging_above(limit).filter(|resident| *resident > limit)
 }
 
 /// Returns how many bytes statements must free to stay within a limit on mapped memory. All of a statement's used or
 /// requested memory may be a single buffer, which grows by mapping twice its size.
-fn lacking_mapped_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> usize {
+fn mapping_shortfall_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> usize {
     let buffers = entries.iter().enumerate().map(|(place, entry)| {
-        let granted = entry.grant.filter(|(at, _)| at.elapsed() < GRANT_LIFE).map_or(0, |(_, bytes)| bytes);
+        let granted =
+            entry.grant.filter(|(at, _)| at.elapsed() < GRANT_LIFETIME).map_or(0, |(_, bytes)| bytes);
         let held = entry.account.upgrade().map_or(0, |account| account.statement_bytes());
         held.max(if place == own { wanted_bytes } else { granted })
     });
-    mappings::lacking_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
+    mappings::shortfall_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
 }
 
-/// Decides whether to wait or which statement to abort, when the process is `lacking_bytes` short for the contender at
-/// index `own`.
+/// Decides whether to wait or which statement to abort, when the process is `shortfall_bytes` short for the contender
+/// at index `own`.
 fn decide(contenders: &[Contender], own: usize, lacking_bytes: usize) -> Decision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
     // A request that would not fit even with all other statements aborted must not abort any of them.
@@ -205,23 +207,23 @@ impl Entry {
         let Some(account) = self.account.upgrade() else {
             return Contender { bytes: 0, state: State::Stuck };
         };
-        let state = match self.chosen_at.filter(|_| account.is_doomed()) {
+        let state = match self.chosen_at.filter(|_| account.is_victim_or_failing()) {
             None => State::Running,
-            Some(at) if at.elapsed() < PATIENCE => State::Failing,
+            Some(at) if at.elapsed() < VICTIM_TIMEOUT => State::Failing,
             Some(_) => State::Stuck,
         };
-        Contender { bytes: account.statement_bytes() + self.wanted_bytes, state }
+        Contender { bytes: account.statement_bytes() + self.requested_bytes, state }
     }
 }
 
 /// Returns the index of the account's entry, adding one if there is none.
-fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
+fn find_or_add_entry(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
     entries.retain(|entry| entry.account.strong_count() > 0);
-    account.is_listed.store(true, Ordering::Relaxed);
+    account.is_registered.store(true, Ordering::Relaxed);
     entries.iter().position(|entry| entry.account.as_ptr() == Arc::as_ptr(account)).unwrap_or_else(|| {
         entries.push(Entry {
             account: Arc::downgrade(account),
-            wanted_bytes: 0,
+            requested_bytes: 0,
             grant: None,
             chosen_at: None,
             eviction_waits: 0,
@@ -231,7 +233,7 @@ fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
 }
 
 /// Returns the process's resident size. If it exceeds `bytes`, freed memory is first returned to the operating system.
-pub(super) fn resident_bytes_within(bytes: usize) -> Option<usize> {
+pub(super) fn resident_bytes_purging_above(bytes: usize) -> Option<usize> {
     resident_bytes().filter(|resident| *resident <= bytes).or_else(|| {
         allocator::purge();
         resident_bytes()
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_statement_that_holds_most_fails() {
+    fn the_largest_statement_fails() {
         check(&[(10, Running)], 1, Fail(0));
         check(&[(10, Running), (200, Running), (50, Running)], 1, Fail(1));
         check(&[(200, Running), (10, Running)], 1, Fail(0));
@@ -267,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn one_fails_at_a_time() {
+    fn only_one_statement_fails_at_a_time() {
         check(&[(10, Running), (200, Failing), (50, Running)], 1, Wait);
         check(&[(300, Running), (200, Failing)], 100, Wait);
         check(&[(10, Running), (200, Stuck), (50, Running)], 1, Fail(2));
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hopeless_claim_ends_nobody_else() {
+    fn an_unsatisfiable_request_aborts_no_other_statement() {
         check(&[(100, Running), (20, Failing)], 90, Fail(0));
     }
 }

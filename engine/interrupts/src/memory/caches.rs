@@ -29,18 +29,18 @@ static EVICTIONS: AtomicUsize = AtomicUsize::new(0);
 
 /// The cache-related state of an account.
 #[derive(Default)]
-pub(super) struct Caches {
+pub(super) struct CacheAccounting {
     /// The session's usage after its last eviction, or its lowest usage since then.
-    floor_bytes: AtomicI64,
+    baseline_bytes: AtomicI64,
     /// The session's usage when it last reported growth.
     reported_bytes: AtomicI64,
-    is_listed: AtomicBool,
-    is_asked: AtomicBool,
+    is_registered: AtomicBool,
+    is_eviction_requested: AtomicBool,
     /// Until when statements wait for the session to perform a requested eviction.
     deadline: Mutex<Option<Instant>>,
 }
 
-impl Caches {
+impl CacheAccounting {
     #[inline]
     pub(super) fn has_grown(&self, held_bytes: i64) -> bool {
         held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= REPORT_BYTES
@@ -48,7 +48,7 @@ impl Caches {
 
     /// Lowers the recorded sizes when the session has freed memory without an eviction request.
     pub(super) fn lower_to(&self, held_bytes: i64) {
-        self.floor_bytes.fetch_min(held_bytes, Relaxed);
+        self.baseline_bytes.fetch_min(held_bytes, Relaxed);
         self.reported_bytes.fetch_min(held_bytes, Relaxed);
     }
 }
@@ -56,8 +56,8 @@ impl Caches {
 impl Account {
     /// Runs `evict` if the session has been asked to evict its caches. No statement of the session may be running.
     #[inline]
-    pub fn evict_if_asked(self: &Arc<Self>, evict: impl FnOnce()) {
-        if self.caches.is_asked.load(Relaxed) {
+    pub fn evict_if_requested(self: &Arc<Self>, evict: impl FnOnce()) {
+        if self.caches.is_eviction_requested.load(Relaxed) {
             self.evict(evict);
         }
     }
@@ -66,12 +66,12 @@ impl Account {
     fn evict(self: &Arc<Self>, evict: impl FnOnce()) {
         let held_bytes = self.charge(|| {
             evict();
-            super::settle(self)
+            super::flush_charges(self)
         });
-        self.caches.floor_bytes.store(held_bytes, Relaxed);
+        self.caches.baseline_bytes.store(held_bytes, Relaxed);
         self.caches.reported_bytes.store(held_bytes, Relaxed);
         EVICTIONS.fetch_add(1, SeqCst);
-        self.caches.is_asked.store(false, SeqCst);
+        self.caches.is_eviction_requested.store(false, SeqCst);
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
         return;
     }
     uncharged(|| {
-        if !account.caches.is_listed.swap(true, Relaxed) {
+        if !account.caches.is_registered.swap(true, Relaxed) {
             ACCOUNTS.lock().push(Arc::downgrade(account));
         }
         if GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= STEP_BYTES {
@@ -99,14 +99,14 @@ pub(super) fn evictions() -> usize {
     EVICTIONS.load(SeqCst)
 }
 
-/// Requests cache evictions for a statement that is `lacking_bytes` short. Returns whether it is worth waiting for
+/// Requests cache evictions for a statement that is `shortfall_bytes` short. Returns whether it is worth waiting for
 /// them, or measuring again. `evictions_before` is the value of [`evictions`] before the last measurement.
-pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
-    let (accounts, now) = (listed_accounts(), Instant::now());
+pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
+    let (accounts, now) = (registered_accounts(), Instant::now());
     let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();
     let is_awaited = |account: &Arc<Account>| {
         can_answer(account)
-            && account.caches.is_asked.load(SeqCst)
+            && account.caches.is_eviction_requested.load(SeqCst)
             && account.caches.deadline.lock().is_some_and(|deadline| now < deadline)
     };
     if accounts.iter().any(is_awaited) || evictions() != evictions_before {
@@ -121,7 +121,7 @@ pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_befo
     // Requesting at least an eighth of the total keeps the number of rounds low for a statement that keeps growing.
     let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2).max(cached_bytes / 8), 0);
     for (bytes, account) in candidates {
-        if ask(account) && can_answer(account) {
+        if request_eviction(account) && can_answer(account) {
             coming_bytes += bytes;
         }
         if coming_bytes >= wanted_bytes {
@@ -132,19 +132,21 @@ pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_befo
 }
 
 fn check_total(limit: usize) {
-    let accounts = listed_accounts();
+    let accounts = registered_accounts();
     let candidates = candidates(&accounts);
     let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
     if cached_bytes <= limit / MIN_SHARE_DIVISOR {
         return;
     }
-    let Some(resident) = budget::resident_bytes_within(limit.saturating_sub(cached_bytes)) else { return };
+    let Some(resident) = budget::resident_bytes_purging_above(limit.saturating_sub(cached_bytes)) else {
+        return;
+    };
     let mut excess = excess_bytes(cached_bytes, resident, limit);
     for (bytes, account) in candidates {
         if excess == 0 {
             break;
         }
-        ask(account);
+        request_eviction(account);
         excess = excess.saturating_sub(bytes);
     }
 }
@@ -156,7 +158,7 @@ fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usi
     if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }
 }
 
-fn listed_accounts() -> Vec<Arc<Account>> {
+fn registered_accounts() -> Vec<Arc<Account>> {
     let mut accounts = ACCOUNTS.lock();
     accounts.retain(|account| account.strong_count() > 0);
     accounts.iter().filter_map(Weak::upgrade).collect()
@@ -167,8 +169,8 @@ fn listed_accounts() -> Vec<Arc<Account>> {
 fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     let mut candidates = Vec::new();
     for account in accounts {
-        let cached_bytes = account.kept_bytes() - account.caches.floor_bytes.load(Relaxed);
-        if account.caches.is_asked.load(SeqCst) {
+        let cached_bytes = account.retained_bytes() - account.caches.baseline_bytes.load(Relaxed);
+        if account.caches.is_eviction_requested.load(SeqCst) {
             account.owner().wake();
         } else if cached_bytes >= REPORT_BYTES {
             candidates.push((cached_bytes as usize, account));
@@ -180,9 +182,9 @@ fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
 
 /// Asks a session to evict its caches. Returns false if it cannot be woken, as is the case for the server's internal
 /// sessions.
-fn ask(account: &Account) -> bool {
+fn request_eviction(account: &Account) -> bool {
     *account.caches.deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
-    account.caches.is_asked.store(true, SeqCst);
+    account.caches.is_eviction_requested.store(true, SeqCst);
     let is_woken = account.owner().wake();
     if !is_woken {
         *account.caches.deadline.lock() = None;
@@ -192,7 +194,7 @@ fn ask(account: &Account) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Nobody;
+    use super::super::tests::NoopOwner;
     use super::*;
     use std::hint::black_box;
 
@@ -205,16 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn what_an_eviction_leaves_does_not_count_as_cached() {
-        let accounts = [Account::new(Box::new(Nobody))];
+    fn memory_left_after_eviction_does_not_count_as_cached() {
+        let accounts = [Account::new(Box::new(NoopOwner))];
         let [account] = &accounts;
         let cached_mb = || Vec::from_iter(candidates(&accounts).iter().map(|(bytes, _)| bytes >> 20));
         let block = || account.run_statement(|| black_box(vec![0_u8; (2 << 20) + (64 << 10)]));
         let (plans, _cursor) = (block(), block());
         assert_eq!(cached_mb(), [4]);
-        account.evict_if_asked(|| panic!("it was not asked"));
-        ask(account);
-        account.evict_if_asked(|| drop(plans));
+        account.evict_if_requested(|| panic!("it was not asked"));
+        request_eviction(account);
+        account.evict_if_requested(|| drop(plans));
         assert!(cached_mb().is_empty());
         let _plans = block();
         assert_eq!(cached_mb(), [2]);

@@ -21,11 +21,11 @@ pub(super) const COPIES: usize = 8;
 const RENEW_AFTER: Duration = Duration::from_millis(100);
 /// A reservation that is not renewed expires after this time if its thread has blocked since. The call has then
 /// finished, and its statement may be waiting for another statement that needs the headroom.
-const LIFE: Duration = Duration::from_secs(5);
+const RESERVATION_LIFETIME: Duration = Duration::from_secs(5);
 /// A request that has waited this long fails.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-static CEILING_BYTES: AtomicUsize = AtomicUsize::new(0);
+static MACHINE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The reservations in request order, at most one per thread.
 static RESERVATIONS: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
@@ -49,30 +49,30 @@ struct Reservation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum ReservationResult {
     Granted,
     Wait,
     Refused,
 }
 
 /// Sets the most memory that the machine can give the process. 0 means unknown.
-pub fn set_ceiling(bytes: usize) {
-    CEILING_BYTES.store(bytes, Ordering::Relaxed);
+pub fn set_machine_limit(bytes: usize) {
+    MACHINE_LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
 /// Waits until the machine has `bytes` of headroom, and reserves it.
 pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
-    let (ceiling, limit) = (CEILING_BYTES.load(Ordering::Relaxed), budget::limit_bytes());
+    let (ceiling, limit) = (MACHINE_LIMIT_BYTES.load(Ordering::Relaxed), budget::limit_bytes());
     if ceiling == 0 || limit == 0 {
         return Ok(());
     }
     // A user who sets a limit above the default relies on swap, or on the memory share of other instances.
     let ceiling = ceiling.max(limit + limit / 4);
     let error = loop {
-        match ask(account, bytes, ceiling, Instant::now()) {
-            Answer::Granted => return Ok(()),
-            Answer::Wait if !account.owner().is_interrupted() => budget::wait_for_others(),
-            Answer::Wait | Answer::Refused => break crate::check().err(),
+        match try_reserve(account, bytes, ceiling, Instant::now()) {
+            ReservationResult::Granted => return Ok(()),
+            ReservationResult::Wait if !account.owner().is_interrupted() => budget::wait_for_others(),
+            ReservationResult::Wait | ReservationResult::Refused => break crate::check().err(),
         }
     };
     release(account);
@@ -84,7 +84,7 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
 
 /// Releases the reservations of the account's statement.
 pub(super) fn release(account: &Account) {
-    RESERVATIONS.lock().retain(|reservation| !reservation.is_of(account));
+    RESERVATIONS.lock().retain(|reservation| !reservation.belongs_to(account));
 }
 
 /// Marks this thread's reservation as no longer in use, because the thread is about to block or has finished its part
@@ -105,22 +105,23 @@ pub fn pause() {
     }
 }
 
-fn ask(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instant) -> Answer {
+fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instant) -> ReservationResult {
     let (mut all, thread) = (RESERVATIONS.lock(), thread::current().id());
     let mut peak_bytes = bytes;
     IS_USING.set(true);
-    if let Some(own) = all.iter_mut().find(|own| own.thread == thread && own.is_granted && own.is_of(account))
+    if let Some(own) =
+        all.iter_mut().find(|own| own.thread == thread && own.is_granted && own.belongs_to(account))
     {
         if own.bytes >= bytes && now - own.since < RENEW_AFTER {
             own.is_in_use = true;
-            return Answer::Granted;
+            return ReservationResult::Granted;
         }
         if own.is_in_use {
             peak_bytes = bytes.max(own.peak_bytes);
         }
     }
     // A renewal goes to the end of the queue.
-    all.retain(|other| !other.is_granted || other.thread != thread && other.lasts(now));
+    all.retain(|other| !other.is_granted || other.thread != thread && other.is_valid_at(now));
     let place = all.iter().position(|own| own.thread == thread).unwrap_or_else(|| {
         all.push(Reservation {
             account: Arc::downgrade(account),
@@ -133,27 +134,32 @@ fn ask(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instant) -> An
         });
         all.len() - 1
     });
-    account.is_listed.store(true, Ordering::Relaxed);
-    let Some(room) = ceiling.checked_sub(bytes) else { return Answer::Refused };
+    account.is_registered.store(true, Ordering::Relaxed);
+    let Some(room) = ceiling.checked_sub(bytes) else { return ReservationResult::Refused };
     // A request that fits may overtake waiting requests, unless they have waited for a long time.
-    let overdue = all[..place].iter().filter(|other| !other.is_granted && now - other.since >= LIFE);
+    let overdue =
+        all[..place].iter().filter(|other| !other.is_granted && now - other.since >= RESERVATION_LIFETIME);
     let taken: usize =
         all.iter().filter(|other| other.is_granted).chain(overdue).map(|other| other.peak_bytes).sum();
-    if budget::resident_bytes_within(room).unwrap_or(0) + taken > room
-        || mappings::lacking_bytes(bytes + taken) > 0
+    if budget::resident_bytes_purging_above(room).unwrap_or(0) + taken > room
+        || mappings::shortfall_bytes(bytes + taken) > 0
     {
-        return if taken > 0 && now - all[place].since < MAX_WAIT { Answer::Wait } else { Answer::Refused };
+        return if taken > 0 && now - all[place].since < MAX_WAIT {
+            ReservationResult::Wait
+        } else {
+            ReservationResult::Refused
+        };
     }
     (all[place].is_granted, all[place].is_in_use, all[place].since) = (true, true, now);
-    Answer::Granted
+    ReservationResult::Granted
 }
 
 impl Reservation {
-    fn lasts(&self, now: Instant) -> bool {
-        now - self.since < LIFE || self.is_in_use && self.account.strong_count() > 0
+    fn is_valid_at(&self, now: Instant) -> bool {
+        now - self.since < RESERVATION_LIFETIME || self.is_in_use && self.account.strong_count() > 0
     }
 
-    fn is_of(&self, account: &Account) -> bool {
+    fn belongs_to(&self, account: &Account) -> bool {
         std::ptr::eq(self.account.as_ptr(), account)
     }
 }
@@ -161,25 +167,31 @@ impl Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::tests::Nobody;
+    use crate::memory::tests::NoopOwner;
 
     #[test]
     fn a_reservation_lasts_until_its_thread_blocks() {
         const GB: usize = 1 << 30;
-        let (holder, began) = (Account::new(Box::new(Nobody)), Instant::now());
+        let (holder, began) = (Account::new(Box::new(NoopOwner)), Instant::now());
         let rival = |times: [Duration; 2]| {
             let asking = thread::spawn(move || {
-                let account = Account::new(Box::new(Nobody));
-                let answers = times.map(|after| ask(&account, 6 * GB, 10 * GB, began + after));
+                let account = Account::new(Box::new(NoopOwner));
+                let answers = times.map(|after| try_reserve(&account, 6 * GB, 10 * GB, began + after));
                 release(&account);
                 answers
             });
             asking.join().unwrap()
         };
-        assert_eq!(ask(&holder, 6 * GB, 10 * GB, began), Answer::Granted);
-        assert_eq!(ask(&holder, GB, 10 * GB, began + RENEW_AFTER), Answer::Granted);
-        assert_eq!(rival([2 * LIFE, 2 * MAX_WAIT]), [Answer::Wait, Answer::Refused]);
+        assert_eq!(try_reserve(&holder, 6 * GB, 10 * GB, began), ReservationResult::Granted);
+        assert_eq!(try_reserve(&holder, GB, 10 * GB, began + RENEW_AFTER), ReservationResult::Granted);
+        assert_eq!(
+            rival([2 * RESERVATION_LIFETIME, 2 * MAX_WAIT]),
+            [ReservationResult::Wait, ReservationResult::Refused]
+        );
         pause();
-        assert_eq!(rival([LIFE / 2, 2 * LIFE]), [Answer::Wait, Answer::Granted]);
+        assert_eq!(
+            rival([RESERVATION_LIFETIME / 2, 2 * RESERVATION_LIFETIME]),
+            [ReservationResult::Wait, ReservationResult::Granted]
+        );
     }
 }

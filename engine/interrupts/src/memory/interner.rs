@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_values_are_shared_and_unused_ones_go() {
+    fn equal_values_are_shared_and_unused_ones_are_dropped() {
         let interner = Interner::<str>::empty();
         let [mut first, mut second] = ["same", "same"].map(Arc::from);
         interner.intern(&mut first);

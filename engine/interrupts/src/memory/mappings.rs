@@ -10,10 +10,10 @@ use std::sync::OnceLock;
 static LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
 
 /// Statements must leave the limit divided by this value free, for storage and other background work.
-const STATEMENTS_LEAVE: usize = 16;
+const STATEMENT_RESERVE_DIVISOR: usize = 16;
 /// Stacks must leave a larger share free, because they are long-lived and the buffer pool may not have grown to its
 /// quarter yet.
-const STACKS_LEAVE: usize = 4;
+const STACK_RESERVE_DIVISOR: usize = 4;
 
 /// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
 pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
@@ -22,18 +22,18 @@ pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
 }
 
 /// Whether a statement may map an additional long-lived stack of this size.
-pub fn has_room_for_stack(bytes: usize) -> bool {
-    lacking(bytes, STACKS_LEAVE) == 0
+pub fn can_map_stack(bytes: usize) -> bool {
+    shortfall_with_reserve(bytes, STACK_RESERVE_DIVISOR) == 0
 }
 
 /// Whether a statement may map a temporary stack of this size, which is unmapped when its call returns.
-pub fn has_room_for_call_stack(bytes: usize) -> bool {
-    lacking_bytes(bytes) == 0
+pub fn can_map_call_stack(bytes: usize) -> bool {
+    shortfall_bytes(bytes) == 0
 }
 
-/// Returns by how many bytes mapping `wanted_bytes` more for statements would exceed the limits.
-pub(super) fn lacking_bytes(wanted_bytes: usize) -> usize {
-    lacking(wanted_bytes, STATEMENTS_LEAVE)
+/// Returns by how many bytes mapping `requested_bytes` more for statements would exceed the limits.
+pub(super) fn shortfall_bytes(wanted_bytes: usize) -> usize {
+    shortfall_with_reserve(wanted_bytes, STATEMENT_RESERVE_DIVISOR)
 }
 
 /// Parses the numeric value of a field from the text of `/proc/self/status`.
@@ -41,7 +41,7 @@ pub(super) fn status_field(status: &str, field: &str) -> Option<usize> {
     status.split_once(field)?.1.split_whitespace().next()?.parse().ok()
 }
 
-fn lacking(wanted_bytes: usize, parts: usize) -> usize {
+fn shortfall_with_reserve(wanted_bytes: usize, parts: usize) -> usize {
     let Some(limits) = LIMITS.get().filter(|limits| !limits.is_empty()) else { return 0 };
     let measure = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

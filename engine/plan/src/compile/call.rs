@@ -26,18 +26,21 @@ impl Compiler<'_, '_> {
             let ty = ColumnType { type_oid: proc.result_type, ..call.ty };
             return self.relabel(&Expr::Call(Box::new(Call { ty, ..call.clone() })), call.ty, target);
         }
-        if let Some(op) = fast_form(self.builder, call) {
-            let left = self.value(&call.args[0], None)?;
-            let right = self.value(&call.args[1], None)?;
-            return self.unary(target, |out| Step::Fast { op, left, right, out });
+        if let Some(op) = fast_op(self.builder, call) {
+            let left = self.emit_expr(&call.args[0], None)?;
+            let right = self.emit_expr(&call.args[1], None)?;
+            return self.emit_step(target, |out| Step::Fast { op, left, right, out });
         }
         let Some(function) = self.implementation(call)? else {
-            return self.unary(target, |_| Step::Unsupported(unsupported(call)));
+            return self.emit_step(target, |_| Step::Unsupported(unsupported_description(call)));
         };
-        let (args, count) =
-            if call.is_form(sql_json::QUERY) { self.json_query_args(call)? } else { self.args(&call.args)? };
-        let (site, strict) = (self.site(call), call.strict);
-        self.unary(target, |out| Step::Call { function, args, count, strict, out, site })
+        let (args, count) = if call.is_construct(sql_json::QUERY) {
+            self.json_query_args(call)?
+        } else {
+            self.args(&call.args)?
+        };
+        let (site, strict) = (self.add_call_site(call), call.strict);
+        self.emit_step(target, |out| Step::Call { function, args, count, strict, out, site })
     }
 
     /// Compiles the arguments of a SQL/JSON query function. A non-constant DEFAULT is evaluated only after a first
@@ -49,18 +52,20 @@ impl Compiler<'_, '_> {
         let (args, count) = (self.builder.new_slots(call.args.len()), call.args.len() as u16);
         for (at, arg) in call.args.iter().enumerate() {
             match sql_json::DEFAULT_ARGS.contains(&at) {
-                true => self.value_into(&Expr::Const { value: Datum::Null, ty: arg.ty() }, args.plus(at))?,
+                true => {
+                    self.emit_expr_into(&Expr::Const { value: Datum::Null, ty: arg.ty() }, args.plus(at))?
+                }
                 false => self.arg(arg, args.plus(at))?,
             }
         }
-        let (function, site): (ScalarFn, _) = (sql_json::fallback_needed, self.site(call));
+        let (function, site): (ScalarFn, _) = (sql_json::fallback_needed, self.add_call_site(call));
         let is_empty =
-            self.unary(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
-        let has_failed = self.unary(None, |out| Step::Not { arg: is_empty, out })?;
+            self.emit_step(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
+        let has_failed = self.emit_step(None, |out| Step::Not { arg: is_empty, out })?;
         for (at, condition) in sql_json::DEFAULT_ARGS.into_iter().zip([is_empty, has_failed]) {
             let skip = self.emit_jump(Step::JumpUnless { condition, to: 0 });
-            self.value_into(&call.args[at], args.plus(at))?;
-            self.land(&[skip]);
+            self.emit_expr_into(&call.args[at], args.plus(at))?;
+            self.patch_jumps(&[skip]);
         }
         Ok((args, count))
     }
@@ -79,13 +84,13 @@ impl Compiler<'_, '_> {
         Ok(proc.and_then(|proc| catalog.function(proc.symbol())))
     }
 
-    pub(super) fn required(&mut self, call: &Call) -> PgResult<ScalarFn> {
-        self.implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported(call)))
+    pub(super) fn required_implementation(&mut self, call: &Call) -> PgResult<ScalarFn> {
+        self.implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported_description(call)))
     }
 
     /// Registers the call's site.
-    pub(super) fn site(&mut self, call: &Call) -> SiteId {
-        self.builder.site(CallSite {
+    pub(super) fn add_call_site(&mut self, call: &Call) -> SiteId {
+        self.builder.add_call_site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,
             result_desc: None,
@@ -102,31 +107,31 @@ impl Compiler<'_, '_> {
         negated: bool,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
-        let function = self.required(equality)?;
+        let function = self.required_implementation(equality)?;
         let (args, _) = self.args(&equality.args)?;
-        let site = self.site(equality);
-        self.unary(target, |out| Step::Distinct { function, args, negated, out, site })
+        let site = self.add_call_site(equality);
+        self.emit_step(target, |out| Step::Distinct { function, args, negated, out, site })
     }
 
     pub(super) fn null_if(&mut self, equality: &Call, target: Option<Slot>) -> PgResult<Slot> {
-        let function = self.required(equality)?;
+        let function = self.required_implementation(equality)?;
         let (args, _) = self.args(&equality.args)?;
-        let site = self.site(equality);
-        self.unary(target, |out| Step::NullIf { function, args, out, site })
+        let site = self.add_call_site(equality);
+        self.emit_step(target, |out| Step::NullIf { function, args, out, site })
     }
 
     pub(super) fn array_op(&mut self, call: &Call, any: bool, target: Option<Slot>) -> PgResult<Slot> {
-        let function = self.required(call)?;
+        let function = self.required_implementation(call)?;
         let args = self.builder.new_slots(2);
         self.arg(&call.args[0], args)?;
-        let array = self.value(&call.args[1], None)?;
-        let site = self.site(call);
+        let array = self.emit_expr(&call.args[1], None)?;
+        let site = self.add_call_site(call);
         let hashed = self.hashed_type(call, any)?.map(|type_oid| {
             self.builder.array_caches += 1;
             (type_oid, self.builder.array_caches - 1)
         });
         let strict = call.strict;
-        self.unary(target, |out| {
+        self.emit_step(target, |out| {
             Step::ArrayOp(Box::new(ArrayOp { function, strict, args, array, any, out, site, hashed }))
         })
     }
@@ -179,7 +184,7 @@ impl Compiler<'_, '_> {
             slot =
                 self.internal_call(scale, &[slot, typmod], &[ty.type_oid, types::INT4], ty.type_oid, None)?;
         }
-        Ok(self.deliver(slot, target))
+        Ok(self.copy_to_target(slot, target))
     }
 
     fn session_call(&mut self, source: (Oid, &str), ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
@@ -205,7 +210,7 @@ impl Compiler<'_, '_> {
         for (index, &from) in inputs.iter().enumerate() {
             self.steps.push(Step::Copy { from, to: args.plus(index) });
         }
-        let site = self.builder.site(CallSite {
+        let site = self.builder.add_call_site(CallSite {
             arg_types: arg_types.into(),
             result_type,
             result_desc: None,
@@ -215,13 +220,13 @@ impl Compiler<'_, '_> {
             name: Arc::from(source),
         });
         let count = inputs.len() as u16;
-        self.unary(target, |out| Step::Call { function, args, count, strict: true, out, site })
+        self.emit_step(target, |out| Step::Call { function, args, count, strict: true, out, site })
     }
 }
 
 /// Returns the specialized step for a call, if there is one. The specialized text comparisons compare by code point.
-fn fast_form(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
-    FastOp::of_function(call.proc_oid).filter(|op| match op {
+fn fast_op(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
+    FastOp::from_function(call.proc_oid).filter(|op| match op {
         _ if call.args.len() != 2 => false,
         FastOp::Text(Comparison::Eq | Comparison::Ne) => builder.is_deterministic(call.input_collation),
         FastOp::Text(_) => builder.is_by_code_point(call.input_collation),
@@ -230,6 +235,6 @@ fn fast_form(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastO
 }
 
 /// Returns the description of an unimplemented function for the error message.
-fn unsupported(call: &Call) -> Arc<str> {
+fn unsupported_description(call: &Call) -> Arc<str> {
     Arc::from(format!("function {}", call.name))
 }

@@ -1,7 +1,7 @@
 //! Compiles row expressions and subscripts.
 
 use super::Compiler;
-use crate::program::{Container, MakeRow, Step, StoreOp, StoredPart, SubscriptOp};
+use crate::program::{AssignmentTarget, Container, MakeRow, Step, StoreOp, SubscriptOp};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -38,7 +38,7 @@ impl Compiler<'_, '_> {
         let (args, _) = self.args(fields)?;
         let desc = self.builder.row_desc(fields, names, ty)?;
         let (count, type_oid) = (fields.len() as u32, ty.type_oid);
-        self.unary(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
+        self.emit_step(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
     }
 
     /// Compiles a row comparison. The first unequal pair of fields decides the result, and later pairs are not
@@ -53,21 +53,21 @@ impl Compiler<'_, '_> {
         let (out, mut ends) = (self.builder.new_slot(), Vec::with_capacity(calls.len()));
         for (call, equality) in calls.iter().zip(equalities) {
             let ((args, count), condition) = (self.args(&call.args)?, self.builder.new_slot());
-            let (function, site) = (self.required(equality)?, self.site(equality));
+            let (function, site) = (self.required_implementation(equality)?, self.add_call_site(equality));
             self.steps.push(Step::Call { function, args, count, strict: true, out: condition, site });
             let differs = self.emit_jump(Step::JumpUnless { condition, to: 0 });
             let next = self.emit_jump(Step::Jump(0));
-            self.land(&[differs]);
-            let (function, site) = (self.required(call)?, self.site(call));
+            self.patch_jumps(&[differs]);
+            let (function, site) = (self.required_implementation(call)?, self.add_call_site(call));
             self.steps.push(Step::Call { function, args, count, strict: true, out, site });
             ends.push(self.emit_jump(Step::Jump(0)));
-            self.land(&[next]);
+            self.patch_jumps(&[next]);
         }
         let or_equal = matches!(op, RowCompareOp::LessEqual | RowCompareOp::GreaterEqual);
         let from = self.builder.constant(Datum::Bool(or_equal));
         self.steps.push(Step::Copy { from, to: out });
-        self.land(&ends);
-        Ok(self.deliver(out, target))
+        self.patch_jumps(&ends);
+        Ok(self.copy_to_target(out, target))
     }
 
     pub(super) fn subscript(
@@ -80,9 +80,9 @@ impl Compiler<'_, '_> {
     ) -> PgResult<Slot> {
         let container_type = arg.ty().type_oid;
         let extension = self.text_subscript(container_type)?;
-        let container = self.value(arg, None)?;
+        let container = self.emit_expr(arg, None)?;
         let indexes = self.indexes(indexes)?;
-        self.unary(target, |out| {
+        self.emit_step(target, |out| {
             Step::Subscript(Box::new(SubscriptOp {
                 extension,
                 container,
@@ -103,40 +103,40 @@ impl Compiler<'_, '_> {
         }
     }
 
-    fn indexes(&mut self, indexes: &[(Option<Expr>, Option<Expr>)]) -> PgResult<Indexes> {
+    fn indexes(&mut self, indexes: &[(Option<Expr>, Option<Expr>)]) -> PgResult<SubscriptSlots> {
         let mut slots = Vec::with_capacity(indexes.len());
         for (lower, upper) in indexes {
-            let lower = lower.as_ref().map(|expr| self.value(expr, None)).transpose()?;
-            let upper = upper.as_ref().map(|expr| self.value(expr, None)).transpose()?;
+            let lower = lower.as_ref().map(|expr| self.emit_expr(expr, None)).transpose()?;
+            let upper = upper.as_ref().map(|expr| self.emit_expr(expr, None)).transpose()?;
             slots.push((lower, upper));
         }
         Ok(slots.into())
     }
 
-    pub(super) fn store(&mut self, store: &Store, target: Option<Slot>) -> PgResult<Slot> {
-        let old = self.value(&store.old, None)?;
+    pub(super) fn store(&mut self, store: &PartialAssignment, target: Option<Slot>) -> PgResult<Slot> {
+        let old = self.emit_expr(&store.old, None)?;
         let type_oid = store.ty.type_oid;
         let part = match &store.part {
-            StorePart::Field(field) => {
+            AssignedPart::Field(field) => {
                 let desc = self.builder.ctx.env.composite_desc(type_oid)?;
-                StoredPart::Field { field: *field, type_oid, desc }
+                AssignmentTarget::Field { field: *field, type_oid, desc }
             }
-            StorePart::Subscript { indexes, slice } => {
+            AssignedPart::Subscript { indexes, slice } => {
                 let info = self.builder.ctx.env.type_info(type_oid)?;
                 let container = match info {
                     _ if type_oid == types::JSONB => Container::Jsonb,
                     Some(info) if info.is_array() => Container::Array(info.elem),
                     _ => self.text_subscript(type_oid)?.map_or(Container::Fixed, Container::Extension),
                 };
-                StoredPart::Subscript { indexes: self.indexes(indexes)?, slice: *slice, container }
+                AssignmentTarget::Subscript { indexes: self.indexes(indexes)?, slice: *slice, container }
             }
         };
-        let new = match changes_part(&store.new) {
+        let new = match is_nested_assignment(&store.new) {
             true => {
                 // Fetch the old value of the field or element, which the nested assignment modifies.
                 let was = self.builder.new_slot();
                 self.steps.push(match &part {
-                    StoredPart::Field { field, desc, .. } => {
+                    AssignmentTarget::Field { field, desc, .. } => {
                         let column = &desc.attrs[*field as usize - 1];
                         Step::Field {
                             arg: old,
@@ -145,35 +145,37 @@ impl Compiler<'_, '_> {
                             out: was,
                         }
                     }
-                    StoredPart::Subscript { indexes, slice, .. } => Step::Subscript(Box::new(SubscriptOp {
-                        extension: None,
-                        container: old,
-                        container_type: type_oid,
-                        result_type: store.new.ty().type_oid,
-                        indexes: indexes.clone(),
-                        slice: *slice,
-                        out: was,
-                    })),
+                    AssignmentTarget::Subscript { indexes, slice, .. } => {
+                        Step::Subscript(Box::new(SubscriptOp {
+                            extension: None,
+                            container: old,
+                            container_type: type_oid,
+                            result_type: store.new.ty().type_oid,
+                            indexes: indexes.clone(),
+                            slice: *slice,
+                            out: was,
+                        }))
+                    }
                 });
-                self.tests.push(was);
-                let new = self.value(&store.new, None);
-                self.tests.pop();
+                self.case_test_slots.push(was);
+                let new = self.emit_expr(&store.new, None);
+                self.case_test_slots.pop();
                 new?
             }
-            false => self.value(&store.new, None)?,
+            false => self.emit_expr(&store.new, None)?,
         };
-        self.unary(target, |out| Step::Store(Box::new(StoreOp { old, part, new, out })))
+        self.emit_step(target, |out| Step::Store(Box::new(StoreOp { old, part, new, out })))
     }
 }
 
 /// Slots of lower and upper subscripts.
-type Indexes = Box<[(Option<Slot>, Option<Slot>)]>;
+type SubscriptSlots = Box<[(Option<Slot>, Option<Slot>)]>;
 
 /// Whether the new value of a field or element is computed from its old value, as in a nested assignment.
-fn changes_part(new: &Expr) -> bool {
+fn is_nested_assignment(new: &Expr) -> bool {
     match new {
-        Expr::Store(store) => matches!(store.old, Expr::CaseTest(_)) || changes_part(&store.old),
-        Expr::Relabel { arg, .. } => changes_part(arg),
+        Expr::Store(store) => matches!(store.old, Expr::CaseTest(_)) || is_nested_assignment(&store.old),
+        Expr::Relabel { arg, .. } => is_nested_assignment(arg),
         _ => false,
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
 }
 
 /// Returns the estimate to print. If disabled nodes are marked as such, their cost penalty is removed.
-pub(super) fn shown_estimate(plan: &Plan, estimate: Estimate) -> Estimate {
+pub(super) fn displayed_estimate(plan: &Plan, estimate: Estimate) -> Estimate {
     if estimate.total < DISABLE_COST || !plan.nodes.iter().any(|node| is_disabled(plan, node) == Some(true)) {
         return estimate;
     }

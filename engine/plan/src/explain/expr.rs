@@ -5,14 +5,14 @@
 //! name is then replaced by the real text.
 
 use super::ExplainContext;
-use super::layout::{Layout, Source, is_column, row_of, subplan_of};
-use super::names::Names;
+use super::layout::{ColumnSource, Layout, is_column, row_of, subplan_of};
+use super::names::RelationNames;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{AttributeKind, CallForm, ColumnType, Expr, Var};
 use redoubt_analyze::visit;
-use redoubt_analyze::{DeparseContext, TableShape, converted_row, deparse_expr};
+use redoubt_analyze::{DeparseContext, TableShape, deparse_expr, parent_conversion_input};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, interrupts, memory, quote_identifier, types};
 use redoubt_version::Behavior;
@@ -23,7 +23,7 @@ use std::rc::Rc;
 #[derive(Clone, Copy)]
 pub(super) enum Prefix {
     /// Only if the plan has more than one relation.
-    ByPlan,
+    IfMultipleRelations,
     /// Always, except for the columns of this range-table entry, which the node scans.
     Except(usize),
     /// Always.
@@ -35,28 +35,28 @@ pub(super) enum Prefix {
 pub(super) struct Printer<'a> {
     pub plan: &'a Plan,
     pub context: &'a ExplainContext<'a>,
-    pub names: &'a Names,
+    pub names: &'a RelationNames,
     pub layout: &'a Layout<'a>,
     /// The index of the line.
-    pub at: usize,
+    pub line_index: usize,
     pub verbose: bool,
 }
 
 /// The prefix of synthetic column names, chosen so that it does not occur in users' queries.
-const MARK: &str = "zqxcolumn";
+const SYNTHETIC_NAME_PREFIX: &str = "zqxcolumn";
 /// The pseudo range-table index of a subquery's output column, in a comparison with that column.
-const TESTED: usize = usize::MAX;
+const SUBQUERY_OUTPUT_RANGE: usize = usize::MAX;
 
 /// The columns of the synthetic table.
 #[derive(Default)]
-struct MadeUpColumns {
+struct SyntheticColumns {
     attributes: Vec<Attribute>,
     texts: Vec<Rc<String>>,
     /// The number of each column, by its text, type, type modifier and collation.
     numbers: HashMap<(Rc<String>, Oid, i32, Oid), i16>,
 }
 
-impl MadeUpColumns {
+impl SyntheticColumns {
     /// Returns a reference to the synthetic column that prints as `text`, adding the column if necessary.
     fn add(&mut self, text: String, ty: ColumnType) -> PgResult<Expr> {
         let text = Rc::new(text);
@@ -69,7 +69,7 @@ impl MadeUpColumns {
                         "expression has too many columns to be explained",
                     )
                 })?;
-                let name = format!("{MARK}{}z", self.texts.len());
+                let name = format!("{SYNTHETIC_NAME_PREFIX}{}z", self.texts.len());
                 let mut attribute = Attribute::new(name, ty.type_oid).with_typmod(ty.typmod);
                 attribute.collation = ty.collation;
                 self.attributes.push(attribute);
@@ -81,8 +81,8 @@ impl MadeUpColumns {
     }
 
     /// Replaces the synthetic column names in `printed` by their texts.
-    fn fill_in(&self, printed: &str) -> PgResult<String> {
-        let mut pieces = printed.split(MARK);
+    fn replace_names(&self, printed: &str) -> PgResult<String> {
+        let mut pieces = printed.split(SYNTHETIC_NAME_PREFIX);
         let mut filled = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
             let (text, rest) = piece
@@ -90,8 +90,8 @@ impl MadeUpColumns {
                 .and_then(|(number, rest)| {
                     Some((self.texts.get(number.parse::<usize>().ok()?)?.as_str(), rest))
                 })
-                .unwrap_or((MARK, piece));
-            memory::claim(text.len())?;
+                .unwrap_or((SYNTHETIC_NAME_PREFIX, piece));
+            memory::check_allocation(text.len())?;
             filled.extend([text, rest]);
             interrupts::check_periodically()?;
         }
@@ -101,40 +101,45 @@ impl MadeUpColumns {
 
 impl Printer<'_> {
     /// Prints one entry of the line's output row.
-    pub(super) fn entry(&self, expr: &Expr) -> PgResult<String> {
+    pub(super) fn output_entry(&self, expr: &Expr) -> PgResult<String> {
         if let Expr::Var(row @ Var { attno: 0, .. }) = expr {
             // The conversion of a whole row to its parent's type is not shown here.
-            return self.column(&Var { type_oid: types::RECORD, ..*row }, Prefix::ByPlan);
+            return self.column(&Var { type_oid: types::RECORD, ..*row }, Prefix::IfMultipleRelations);
         }
-        if self.layout.computes(self.at) || matches!(expr, Expr::Const { .. }) {
-            return self.expr(expr, Prefix::ByPlan);
+        if self.layout.computes_output(self.line_index) || matches!(expr, Expr::Const { .. }) {
+            return self.expr(expr, Prefix::IfMultipleRelations);
         }
-        Printer { at: self.layout.origin(self.at), ..*self }.reference(expr, Prefix::ByPlan)
+        Printer { line_index: self.layout.computing_line(self.line_index), ..*self }
+            .reference(expr, Prefix::IfMultipleRelations)
     }
 
     /// Prints an entry of the line's output row that is a sort or grouping key.
     pub(super) fn key(&self, expr: &Expr) -> PgResult<String> {
-        if self.layout.computes(self.at) { self.labelled(expr, Prefix::ByPlan) } else { self.entry(expr) }
+        if self.layout.computes_output(self.line_index) {
+            self.with_relabel_as_cast(expr, Prefix::IfMultipleRelations)
+        } else {
+            self.output_entry(expr)
+        }
     }
 
     /// Prints a value of this line as another line refers to it: in parentheses, unless it is a scanned column.
     fn reference(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
-        let (mut value, mut at) = (without_idle_collate(expr), self.at);
+        let (mut value, mut line_index) = (without_redundant_collate(expr), self.line_index);
         while let Expr::Var(var) = value
-            && let Some((inner, line)) = self.layout.value(var, at)
+            && let Some((inner, line)) = self.layout.value(var, line_index)
         {
             if matches!(inner, Expr::Grouping { .. }) {
-                return Ok(format!("({})", Printer { at: line, ..*self }.column(var, prefix)?));
+                return Ok(format!("({})", Printer { line_index: line, ..*self }.column(var, prefix)?));
             }
-            (value, at) = (without_idle_collate(inner), line);
+            (value, line_index) = (without_redundant_collate(inner), line);
         }
-        let text = Printer { at, ..*self }.labelled(value, prefix)?;
+        let text = Printer { line_index, ..*self }.with_relabel_as_cast(value, prefix)?;
         let is_bare = is_column(self.plan, value) || matches!(value, Expr::Placeholder { .. });
         Ok(if is_bare { text } else { format!("({text})") })
     }
 
     /// Prints an expression, and shows a change of collation at its top as a cast.
-    fn labelled(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
+    fn with_relabel_as_cast(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let mut shown = expr.clone();
         self.simplify(&mut shown);
         if let Expr::Relabel { explicit, .. } = &mut shown {
@@ -145,7 +150,7 @@ impl Printer<'_> {
 
     /// Rewrites the top node of an expression into the form that it has in PostgreSQL's plans.
     fn simplify(&self, node: &mut Expr) {
-        while let Some(simpler) = self.simpler(node) {
+        while let Some(simpler) = self.simplify_once(node) {
             *node = simpler;
         }
         match node {
@@ -156,26 +161,26 @@ impl Printer<'_> {
             // The row that replaces a view's whole-row reference had no cast in the query.
             Expr::Row { ty, names, .. } if !names.is_empty() => ty.type_oid = types::RECORD,
             // A record from a subquery that was removed from the plan has no field names.
-            Expr::FieldSelect { name, arg, field, .. } if self.is_of_dropped_subquery(arg) => {
+            Expr::FieldSelect { name, arg, field, .. } if self.is_from_removed_subquery(arg) => {
                 *name = format!("f{field}").into()
             }
             _ => {}
         }
     }
 
-    fn simpler(&self, node: &Expr) -> Option<Expr> {
+    fn simplify_once(&self, node: &Expr) -> Option<Expr> {
         match node {
             Expr::Var(var) => {
-                let (value, line) = self.layout.value(var, self.at)?;
-                let is_own = line == self.at && self.layout.computes(line);
+                let (value, line) = self.layout.value(var, self.line_index)?;
+                let is_own = line == self.line_index && self.layout.computes_output(line);
                 (is_own && !matches!(value, Expr::Grouping { .. })).then(|| value.clone())
             }
             Expr::Collate { arg, .. } => Some(match &**arg {
                 Expr::Const { value, .. } => Expr::Const { value: value.clone(), ty: node.ty() },
-                Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => (**arg).clone().labelled(node.ty()),
-                other => other.clone().labelled(node.ty()),
+                Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => (**arg).clone().relabeled(node.ty()),
+                other => other.clone().relabeled(node.ty()),
             }),
-            _ => converted_row(node).map(|row| Expr::Relabel {
+            _ => parent_conversion_input(node).map(|row| Expr::Relabel {
                 arg: Box::new(row.clone()),
                 ty: node.ty(),
                 explicit: true,
@@ -183,10 +188,10 @@ impl Printer<'_> {
         }
     }
 
-    fn is_of_dropped_subquery(&self, expr: &Expr) -> bool {
+    fn is_from_removed_subquery(&self, expr: &Expr) -> bool {
         let Expr::Var(var) = expr else { return false };
         self.plan.ranges.get(var.rt).is_some_and(|range| matches!(range.kind, RangeKind::Subquery))
-            && self.layout.source(var.rt, self.at).is_none()
+            && self.layout.source(var.rt, self.line_index).is_none()
     }
 
     /// Prints one of the values of `SET (a, b) = (SELECT ...)`.
@@ -196,7 +201,7 @@ impl Printer<'_> {
         let param = self.layout.labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
         Some(
             Behavior::RevisedExplain
-                .choose(format!("({}).col{field}", self.name_of(id)), format!("${param}")),
+                .choose(format!("({}).col{field}", self.subplan_name(id)), format!("${param}")),
         )
     }
 
@@ -213,7 +218,7 @@ impl Printer<'_> {
     /// Returns the COLLATE clause of a sort key, or an empty string if the key has its type's default collation.
     pub(super) fn collate_clause(&self, ty: redoubt_analyze::query::ColumnType) -> PgResult<String> {
         let catalog = self.context.catalog;
-        if ty.collation == catalog.type_info_must(ty.type_oid)?.collation {
+        if ty.collation == catalog.require_type_info(ty.type_oid)?.collation {
             return Ok(String::new());
         }
         let row = catalog.collation_by_oid(ty.collation)?;
@@ -222,13 +227,13 @@ impl Printer<'_> {
 
     /// Prints an expression as SQL.
     pub(super) fn expr(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
-        self.with_tested(expr, prefix, "")
+        self.expr_with_subquery_column(expr, prefix, "")
     }
 
     /// Prints an expression that compares with a subquery's output column. `tested` is the text of that column.
-    fn with_tested(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
+    fn expr_with_subquery_column(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
         let (mut expr, mut windows) = (expr.clone(), Vec::new());
-        let mut columns = MadeUpColumns::default();
+        let mut columns = SyntheticColumns::default();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
             if failure.is_some() {
@@ -237,7 +242,7 @@ impl Printer<'_> {
             self.simplify(node);
             windows.extend(self.window_name(node));
             let replaced = match node {
-                Expr::Var(Var { rt: TESTED, .. }) => Ok(Some(tested.to_owned())),
+                Expr::Var(Var { rt: SUBQUERY_OUTPUT_RANGE, .. }) => Ok(Some(tested.to_owned())),
                 Expr::Var(var) => self.column(var, prefix).map(Some),
                 Expr::Placeholder { value, .. } => {
                     self.expr(value, prefix).map(|text| Some(format!("({text})")))
@@ -286,7 +291,7 @@ impl Printer<'_> {
         for name in windows {
             text = text.replacen(") OVER (?)", &format!(") OVER {}", quote_identifier(name)), 1);
         }
-        columns.fill_in(&text)
+        columns.replace_names(&text)
     }
 
     /// Prints a list of conjuncts as one condition.
@@ -299,8 +304,8 @@ impl Printer<'_> {
 
     fn column(&self, var: &Var, prefix: Prefix) -> PgResult<String> {
         let Some(range) = self.plan.ranges.get(var.rt) else { return Ok("?".to_owned()) };
-        match (self.layout.value(var, self.at), &range.kind) {
-            (Some((Expr::Grouping { keys, .. }, line)), _) if line == self.at => {
+        match (self.layout.value(var, self.line_index), &range.kind) {
+            (Some((Expr::Grouping { keys, .. }, line)), _) if line == self.line_index => {
                 let keys = keys
                     .iter()
                     .map(|key| self.expr(&Expr::Var(Var { attno: *key as i16 + 1, ..*var }), prefix));
@@ -310,16 +315,16 @@ impl Printer<'_> {
             (None, RangeKind::SubPlan(id)) => return self.subplan(*id, prefix),
             (None, _) => {}
         }
-        let scanned = match self.layout.source(var.rt, self.at) {
-            Some((_, Source::Scan(scanned))) => *scanned,
-            Some((at, Source::Values(values))) if var.attno == 0 => {
-                return Printer { at, ..*self }.reference(&row_of(values), prefix);
+        let scanned = match self.layout.source(var.rt, self.line_index) {
+            Some((_, ColumnSource::Scan(scanned))) => *scanned,
+            Some((line_index, ColumnSource::Values(values))) if var.attno == 0 => {
+                return Printer { line_index, ..*self }.reference(&row_of(values), prefix);
             }
             _ => var.rt,
         };
         let alias = &self.names.aliases[scanned];
         let column = match var.attno {
-            0 if self.is_converted(scanned) && var.type_oid != types::RECORD => {
+            0 if self.converts_whole_row(scanned) && var.type_oid != types::RECORD => {
                 let item_type = self.context.env.type_name(var.type_oid, -1)?;
                 return Ok(format!("({}.*)::{item_type}", quote_identifier(alias)));
             }
@@ -338,8 +343,8 @@ impl Printer<'_> {
         };
         let prefixed = match prefix {
             Prefix::Always => true,
-            _ if self.names.other_rows.contains(&var.rt) => true,
-            Prefix::ByPlan => self.names.prefix || self.verbose,
+            _ if self.names.pseudo_relations.contains(&var.rt) => true,
+            Prefix::IfMultipleRelations => self.names.qualifies_columns || self.verbose,
             Prefix::Except(own) => self.verbose || scanned != own,
         };
         Ok(if prefixed && !alias.is_empty() {
@@ -350,7 +355,7 @@ impl Printer<'_> {
     }
 
     /// Whether a scan converts its whole row to the row type of its inheritance parent.
-    fn is_converted(&self, range: usize) -> bool {
+    fn converts_whole_row(&self, range: usize) -> bool {
         let table = |range: usize| match self.plan.ranges[range].kind {
             RangeKind::Relation { relid, .. } => Some(relid),
             _ => None,
@@ -383,7 +388,7 @@ impl Printer<'_> {
         format!(" (returns {})", params.join(","))
     }
 
-    fn name_of(&self, id: SubPlanId) -> String {
+    fn subplan_name(&self, id: SubPlanId) -> String {
         let label = &self.layout.labels[id.index()];
         let kind = match self.plan.subplans[id.index()].kind {
             _ if label.is_init => "InitPlan",
@@ -396,7 +401,7 @@ impl Printer<'_> {
     /// Prints a reference to a subplan.
     fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
-        let (name, label) = (self.name_of(id), &self.layout.labels[id.index()]);
+        let (name, label) = (self.subplan_name(id), &self.layout.labels[id.index()]);
         let name = match (Behavior::RevisedExplain.is_on(), label.is_init, subplan.assigned_columns > 0) {
             (_, true, true) => return Ok("NULL::record".to_owned()),
             (false, true, false) => return Ok(format!("${}", label.params.start)),
@@ -421,8 +426,10 @@ impl Printer<'_> {
             {
                 joint = if &**symbol == "<>" { " OR " } else { ", " };
             }
-            crate::planner::replace_case_test(&mut test, &mut |ty| crate::builder::column_var(TESTED, 1, ty));
-            tests.push(self.with_tested(&test, prefix, &format!("{name}.col{column}"))?);
+            crate::planner::replace_case_test(&mut test, &mut |ty| {
+                crate::builder::column_var(SUBQUERY_OUTPUT_RANGE, 1, ty)
+            });
+            tests.push(self.expr_with_subquery_column(&test, prefix, &format!("{name}.col{column}"))?);
         }
         Ok(match &tests[..] {
             [test] => format!("({quantifier}{test})"),
@@ -431,7 +438,7 @@ impl Printer<'_> {
     }
 }
 
-fn without_idle_collate(expr: &Expr) -> &Expr {
+fn without_redundant_collate(expr: &Expr) -> &Expr {
     match expr {
         Expr::Collate { arg, collation, .. } if arg.ty().collation == *collation => arg,
         _ => expr,

@@ -14,7 +14,7 @@ pub(super) use columns::{is_column, row_of};
 use crate::node::{NodeId, Plan};
 use crate::range::RangeKind;
 use crate::subplan::SubPlanId;
-use redoubt_analyze::query::{Expr, Identity, Var};
+use redoubt_analyze::query::{EvaluationId, Expr, Var};
 use redoubt_error::PgResult;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -26,26 +26,26 @@ pub(super) struct Layout<'a> {
     removed: &'a [bool],
     pub lines: Vec<Line>,
     /// The label of each subplan.
-    pub labels: Vec<Label>,
+    pub labels: Vec<SubPlanLabel>,
     /// The top lines of subplans and WITH queries, in the order of their numbers.
-    numbered: Vec<usize>,
+    subplan_roots: Vec<usize>,
     /// The source of each range-table entry's columns, keyed by the entry and then by the line that produces them.
-    sources: HashMap<usize, BTreeMap<usize, Source>>,
+    sources: HashMap<usize, BTreeMap<usize, ColumnSource>>,
     /// Maps a slot to the column of a computed range-table entry that it holds.
     computed: HashMap<crate::Slot, (usize, i16)>,
     /// A cache of the results of `normalize` for the columns of computed range-table entries, keyed by entry and column
     /// index.
-    essences: RefCell<HashMap<(usize, usize), Option<Expr>>>,
+    normalized_columns: RefCell<HashMap<(usize, usize), Option<Expr>>>,
 }
 
 /// One line of the output: a node, or a part of its projection.
 pub(super) struct Line {
     pub node: NodeId,
-    pub role: Role,
+    pub role: LineRole,
     /// The line's output row.
     pub row: Vec<Expr>,
     /// Whether the line returns its input's row unchanged.
-    pub passes_on: bool,
+    pub is_pass_through: bool,
     pub inputs: Vec<usize>,
     /// The line that it is shown under.
     parent: Option<usize>,
@@ -54,11 +54,11 @@ pub(super) struct Line {
     /// Whether this is the top line of a query level.
     starts_level: bool,
     /// The subplans and WITH queries that are shown under it, with their top lines.
-    pub attached: Vec<(Attached, usize)>,
+    pub attached: Vec<(Attachment, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum LineRole {
     Node,
     /// A Result line for the values that are computed above a node that cannot project, such as a sort.
     Result,
@@ -67,14 +67,14 @@ pub(super) enum Role {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Attached {
+pub(super) enum Attachment {
     Cte(usize),
     InitPlan(SubPlanId),
     SubPlan(SubPlanId),
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Label {
+pub(super) struct SubPlanLabel {
     /// The subplan's number, as in `SubPlan 1`.
     pub number: usize,
     /// Whether it is an InitPlan, which runs once for its query level.
@@ -84,7 +84,7 @@ pub(super) struct Label {
 }
 
 /// The source of a range-table entry's columns at some line.
-pub(super) enum Source {
+pub(super) enum ColumnSource {
     /// The named columns of this range-table entry, which is the entry itself or one of its inheritance children.
     Scan(usize),
     Values(Vec<Expr>),
@@ -103,11 +103,11 @@ impl<'a> Layout<'a> {
             plan,
             removed,
             lines: Vec::new(),
-            labels: vec![Label::default(); plan.subplans.len()],
-            numbered: Vec::new(),
+            labels: vec![SubPlanLabel::default(); plan.subplans.len()],
+            subplan_roots: Vec::new(),
             sources: HashMap::new(),
             computed,
-            essences: RefCell::default(),
+            normalized_columns: RefCell::default(),
         };
         layout.add_root(plan.root, false)?;
         layout.add_attached()?;
@@ -116,7 +116,7 @@ impl<'a> Layout<'a> {
 
     /// Finds the line that produces a range-table entry's columns for line `at`. It searches that line's subtree first,
     /// then those of its ancestors.
-    pub(super) fn source(&self, range: usize, at: usize) -> Option<(usize, &Source)> {
+    pub(super) fn source(&self, range: usize, at: usize) -> Option<(usize, &ColumnSource)> {
         let sources = self.sources.get(&range)?;
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
         let nearest = around.find_map(|at| sources.range(at..self.lines[at].end).next());
@@ -126,7 +126,7 @@ impl<'a> Layout<'a> {
     /// Returns the expression that a column represents, and the line that computes it.
     pub(super) fn value(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
         let (values, line) = match (self.source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
-            (Some((line, Source::Values(values))), _) => (values, line),
+            (Some((line, ColumnSource::Values(values))), _) => (values, line),
             (None, RangeKind::Computed(values)) => (values, at),
             _ => return None,
         };
@@ -134,8 +134,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the line that computes this line's output row, skipping pass-through lines.
-    pub(super) fn origin(&self, mut at: usize) -> usize {
-        while self.lines[at].passes_on {
+    pub(super) fn computing_line(&self, mut at: usize) -> usize {
+        while self.lines[at].is_pass_through {
             at = self.lines[at].inputs[0];
         }
         at
@@ -144,13 +144,14 @@ impl<'a> Layout<'a> {
     /// Returns the range-table entries that are shown by name, those of outer query levels first.
     pub(super) fn named_ranges(&self) -> Vec<usize> {
         let mut numbers = vec![0; self.lines.len()];
-        for (number, &root) in (1_usize..).zip(&self.numbered) {
+        for (number, &root) in (1_usize..).zip(&self.subplan_roots) {
             numbers[root..self.lines[root].end].fill(number);
         }
         let mut named = Vec::new();
         for (&range, sources) in &self.sources {
-            let own =
-                sources.iter().filter(|(_, source)| matches!(source, Source::Scan(own) if *own == range));
+            let own = sources
+                .iter()
+                .filter(|(_, source)| matches!(source, ColumnSource::Scan(own) if *own == range));
             named.extend(own.map(|(at, _)| (numbers[*at], self.common_level(*at, *at), range)).min());
         }
         named.sort_unstable();
@@ -166,9 +167,10 @@ impl<'a> Layout<'a> {
     }
 
     /// Whether a line computes the expressions of its output row itself, instead of receiving them from its inputs.
-    pub(super) fn computes(&self, at: usize) -> bool {
+    pub(super) fn computes_output(&self, at: usize) -> bool {
         let line = &self.lines[at];
-        line.role != Role::Node || !line.passes_on && !is_append(&self.plan.nodes[line.node.index()].kind)
+        line.role != LineRole::Node
+            || !line.is_pass_through && !is_append(&self.plan.nodes[line.node.index()].kind)
     }
 }
 
@@ -185,14 +187,14 @@ pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
             RangeKind::SubPlan(id) => Some(id),
             _ => None,
         },
-        Expr::SubLink(link) => only_plan(plan, link.identity),
+        Expr::SubLink(link) => unique_subplan(plan, link.identity),
         _ => None,
     }
 }
 
 /// Finds the subplan of a subquery that was not linked to one when it was compiled. Returns `None` if its copies have
 /// different plans.
-fn only_plan(plan: &Plan, identity: Identity) -> Option<SubPlanId> {
+fn unique_subplan(plan: &Plan, identity: EvaluationId) -> Option<SubPlanId> {
     let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.identity == identity);
     plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))
 }

@@ -11,13 +11,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// Names of the plan's range-table entries.
-pub(super) struct Names {
+pub(super) struct RelationNames {
     /// The unique alias of each range-table entry.
     pub aliases: Vec<String>,
     /// Whether columns are qualified with their relation's name, except in a scan's own conditions.
-    pub prefix: bool,
+    pub qualifies_columns: bool,
     /// The entries for OLD, NEW and EXCLUDED. Only the qualifier distinguishes their columns from the table's.
-    pub other_rows: Vec<usize>,
+    pub pseudo_relations: Vec<usize>,
 }
 
 /// The schema-qualified name of a scanned table or function.
@@ -26,8 +26,8 @@ pub(super) struct ObjectName {
     pub name: Arc<str>,
 }
 
-impl Names {
-    pub(super) fn new(layout: &Layout<'_>) -> Names {
+impl RelationNames {
+    pub(super) fn new(layout: &Layout<'_>) -> RelationNames {
         let plan = layout.plan;
         let mut aliases = Vec::from_iter(plan.ranges.iter().map(|range| range.alias.to_string()));
         let (mut taken, mut counts) = (HashSet::new(), HashMap::new());
@@ -41,18 +41,22 @@ impl Names {
                 aliases[range] = format!("{stem}{suffix}");
             }
         }
-        let other_rows = name_written_rows(plan, &mut aliases);
+        let pseudo_relations = name_new_rows(plan, &mut aliases);
         let items = plan.ranges.iter().filter(|range| {
             !matches!(range.kind, RangeKind::Computed(_) | RangeKind::NewRow | RangeKind::SubPlan(_))
         });
-        let without_from = plan.nodes.iter().filter(|node| stands_for_from(&node.kind));
-        Names { aliases, other_rows, prefix: items.count() + without_from.count() > 1 }
+        let without_from = plan.nodes.iter().filter(|node| is_empty_from_clause(&node.kind));
+        RelationNames {
+            aliases,
+            pseudo_relations,
+            qualifies_columns: items.count() + without_from.count() > 1,
+        }
     }
 }
 
 /// Gives the new row of each ModifyTable node the alias of its table. Returns the row entries that have their own
 /// names.
-fn name_written_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
+fn name_new_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     let mut rows = Vec::from_iter(
         (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),
     );
@@ -74,9 +78,12 @@ fn name_written_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
 
 /// Whether a node is the single row of a query without FROM, which counts as a FROM item. A Result that replaces
 /// provably empty items does not count.
-fn stands_for_from(kind: &NodeKind) -> bool {
-    let NodeKind::Result { child: None, once } = kind else { return false };
-    !once.iter().flat_map(|once| &once.exprs).any(|condition| matches!(condition, Expr::Const { .. }))
+fn is_empty_from_clause(kind: &NodeKind) -> bool {
+    let NodeKind::Result { child: None, one_time_filter } = kind else { return false };
+    !one_time_filter
+        .iter()
+        .flat_map(|once| &once.exprs)
+        .any(|condition| matches!(condition, Expr::Const { .. }))
 }
 
 /// The range-table entry that a node reads or changes.

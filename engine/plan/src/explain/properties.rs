@@ -5,10 +5,10 @@ mod foreign;
 mod grouping_sets;
 mod window;
 
-use super::disabled::{is_disabled, shown_estimate};
+use super::disabled::{displayed_estimate, is_disabled};
 use super::expr::{Prefix, Printer};
-use super::layout::{Attached, Layout, Role, is_append};
-use super::names::{Names, ObjectName, table_name};
+use super::layout::{Attachment, Layout, LineRole, is_append};
+use super::names::{ObjectName, RelationNames, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
 use crate::aggregate::AggStrategy;
 use crate::join::JoinType;
@@ -22,7 +22,7 @@ use redoubt_version::Behavior;
 
 /// One node as it is shown.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct ExplainNode {
     /// Its relationship to its parent: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan` or `SubPlan`.
     pub relationship: Option<&'static str>,
     /// The heading of a subplan or WITH query.
@@ -32,12 +32,12 @@ pub(super) struct View {
     /// The line's text before the numbers.
     pub title: String,
     /// The parts of the title as separate properties, for the structured formats.
-    pub words: Vec<(&'static str, Property)>,
+    pub title_properties: Vec<(&'static str, Property)>,
     pub estimate: Option<Estimate>,
     pub stats: Option<NodeStats>,
     pub timing: bool,
     pub properties: Vec<(&'static str, Property)>,
-    pub children: Vec<View>,
+    pub children: Vec<ExplainNode>,
 }
 
 /// A property's value.
@@ -49,15 +49,15 @@ pub(super) enum Property {
     /// A whole line that appears only in the text format.
     Line(String),
     /// A number for the structured formats. The text format includes it in a `Line`.
-    Part(u64),
+    StructuredCount(u64),
     /// A word for the structured formats. The text format includes it in a `Line`.
-    Word(&'static str),
+    StructuredWord(&'static str),
     /// A time for the structured formats. The text format includes it in a `Line`.
     Milliseconds(f64),
     /// A boolean that the text format shows only if it is true.
     Flag(bool),
     /// A boolean that only the structured formats show.
-    Switch(bool),
+    StructuredFlag(bool),
     /// A list of items, with the XML tag for each. The text format shows a `Line` for each instead.
     Items(&'static str, Vec<Property>),
     /// An item of such a list that has its own properties.
@@ -84,29 +84,29 @@ pub(super) struct Explainer<'a> {
     pub measured: Option<&'a Measurements>,
     pub context: &'a ExplainContext<'a>,
     pub layout: &'a Layout<'a>,
-    pub names: &'a Names,
+    pub names: &'a RelationNames,
     /// The index of the line.
-    pub at: usize,
+    pub line_index: usize,
 }
 
 impl Explainer<'_> {
-    pub(super) fn view(&self, relationship: Option<&'static str>) -> PgResult<View> {
+    pub(super) fn explain_node(&self, relationship: Option<&'static str>) -> PgResult<ExplainNode> {
         redoubt_functions::interrupts::check()?;
-        let line = &self.layout.lines[self.at];
+        let line = &self.layout.lines[self.line_index];
         let node = &self.plan.nodes[line.node.index()];
-        let (node_type, title, words) = match line.role {
-            Role::Node => self.title(node)?,
-            Role::Result => ("Result", "Result".to_owned(), Vec::new()),
-            Role::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
+        let (node_type, title, title_properties) = match line.role {
+            LineRole::Node => self.title(node)?,
+            LineRole::Result => ("Result", "Result".to_owned(), Vec::new()),
+            LineRole::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
         };
         let stats = self.measured.and_then(|measured| measured.nodes.get(line.node.index()).copied());
-        Ok(View {
+        Ok(ExplainNode {
             relationship,
             subplan: None,
             node_type,
             title,
-            words,
-            estimate: self.options.costs.then(|| shown_estimate(self.plan, node.estimate)),
+            title_properties,
+            estimate: self.options.costs.then(|| displayed_estimate(self.plan, node.estimate)),
             stats,
             timing: self.options.timing,
             properties: self.properties(node, stats)?,
@@ -115,8 +115,8 @@ impl Explainer<'_> {
     }
 
     pub(super) fn printer(&self) -> Printer<'_> {
-        let Explainer { plan, context, layout, names, at, .. } = *self;
-        Printer { plan, context, layout, names, at, verbose: self.options.verbose }
+        let Explainer { plan, context, layout, names, line_index, .. } = *self;
+        Printer { plan, context, layout, names, line_index, verbose: self.options.verbose }
     }
 
     fn properties(
@@ -124,15 +124,15 @@ impl Explainer<'_> {
         node: &PlanNode,
         stats: Option<NodeStats>,
     ) -> PgResult<Vec<(&'static str, Property)>> {
-        let line = &self.layout.lines[self.at];
-        let is_node = line.role == Role::Node;
+        let line = &self.layout.lines[self.line_index];
+        let is_node = line.role == LineRole::Node;
         let mut list = Vec::from_iter(
             is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag && is_node))),
         );
         let has_output = !(line.row.is_empty() || is_node && is_append(&node.kind));
         if self.options.verbose && has_output {
             let printer = Printer { verbose: false, ..self.printer() };
-            let row = line.row.iter().map(|entry| printer.entry(entry));
+            let row = line.row.iter().map(|entry| printer.output_entry(entry));
             list.push(("Output", Property::List(row.collect::<PgResult<_>>()?)));
         }
         if is_node {
@@ -142,7 +142,7 @@ impl Explainer<'_> {
                 let count = (crate::node::children(&node.kind).len() - line.inputs.len()) as u64;
                 list.push((
                     "Subplans Removed",
-                    if count > 0 { Property::Count(count) } else { Property::Part(0) },
+                    if count > 0 { Property::Count(count) } else { Property::StructuredCount(0) },
                 ));
             }
             if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
@@ -159,34 +159,37 @@ impl Explainer<'_> {
     }
 
     /// Returns the children of a line: its WITH queries and init plans, then its inputs, then its subplans.
-    fn children(&self, kind: &NodeKind) -> PgResult<Vec<View>> {
+    fn children(&self, kind: &NodeKind) -> PgResult<Vec<ExplainNode>> {
         use NodeKind as K;
-        let line = &self.layout.lines[self.at];
+        let line = &self.layout.lines[self.line_index];
         let (mut views, mut subplans) = (Vec::new(), Vec::new());
-        for &(attached, at) in &line.attached {
+        for &(attached, line_index) in &line.attached {
             let (list, relationship) = match attached {
-                Attached::SubPlan(_) => (&mut subplans, "SubPlan"),
-                Attached::Cte(_) | Attached::InitPlan(_) => (&mut views, "InitPlan"),
+                Attachment::SubPlan(_) => (&mut subplans, "SubPlan"),
+                Attachment::Cte(_) | Attachment::InitPlan(_) => (&mut views, "InitPlan"),
             };
             let subplan = match attached {
-                Attached::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
-                Attached::InitPlan(id) | Attached::SubPlan(id) => {
+                Attachment::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
+                Attachment::InitPlan(id) | Attachment::SubPlan(id) => {
                     let number = self.layout.labels[id.index()].number;
                     Some(format!("{relationship} {number}{}", self.printer().returned_params(id)))
                 }
             };
-            list.push(View { subplan, ..Explainer { at, ..*self }.view(Some(relationship))? });
+            list.push(ExplainNode {
+                subplan,
+                ..Explainer { line_index, ..*self }.explain_node(Some(relationship))?
+            });
         }
         for (place, &at) in line.inputs.iter().enumerate() {
             let relationship = match (line.role, kind) {
-                (Role::SubqueryScan(_), _) | (Role::Node, K::SubqueryScan { .. }) => "Subquery",
-                (Role::Node, K::Append { .. } | K::MergeAppend(_) | K::BitmapAnd(_) | K::BitmapOr(_)) => {
+                (LineRole::SubqueryScan(_), _) | (LineRole::Node, K::SubqueryScan { .. }) => "Subquery",
+                (LineRole::Node, K::Append { .. } | K::MergeAppend(_) | K::BitmapAnd(_) | K::BitmapOr(_)) => {
                     "Member"
                 }
                 _ if place == 0 => "Outer",
                 _ => "Inner",
             };
-            views.push(Explainer { at, ..*self }.view(Some(relationship))?);
+            views.push(Explainer { line_index: at, ..*self }.explain_node(Some(relationship))?);
         }
         views.append(&mut subplans);
         Ok(views)
@@ -201,7 +204,11 @@ impl Explainer<'_> {
         };
         Some((
             "Inner Unique",
-            if self.options.verbose { Property::Flag(is_unique) } else { Property::Switch(is_unique) },
+            if self.options.verbose {
+                Property::Flag(is_unique)
+            } else {
+                Property::StructuredFlag(is_unique)
+            },
         ))
     }
 
@@ -240,7 +247,7 @@ impl Explainer<'_> {
             }
             NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.range)?,
             NodeKind::SubqueryScan { range, .. } => self.scan_title("Subquery Scan", *range)?,
-            NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_table_form() => {
+            NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_table_func() => {
                 self.scan_title("Table Function Scan", scan.range)?
             }
             NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.range)?,
@@ -319,7 +326,7 @@ impl Explainer<'_> {
             }
             RangeKind::Function
                 if let Some(form @ Expr::Call(call)) = self.only_function(range)
-                    && form.is_table_form() =>
+                    && form.is_table_func() =>
             {
                 words.push(("Table Function Name", Property::Text(call.name.to_string())));
                 (quote_identifier(&call.name).to_string(), call.name.to_string())
@@ -368,12 +375,12 @@ impl Explainer<'_> {
         (shown, object.name.to_string())
     }
 
-    pub(super) fn own_prefix(&self, range: usize) -> Prefix {
+    pub(super) fn scan_prefix(&self, range: usize) -> Prefix {
         if self.options.verbose { Prefix::Always } else { Prefix::Except(range) }
     }
 }
 
-fn aggregate_words(strategy: &str) -> Vec<(&'static str, Property)> {
+fn aggregate_title_properties(strategy: &str) -> Vec<(&'static str, Property)> {
     let text = |text: &str| Property::Text(text.to_owned());
     vec![("Strategy", text(strategy)), ("Partial Mode", text("Simple"))]
 }
@@ -425,5 +432,5 @@ fn aggregate_title(
         AggStrategy::Hashed => ("HashAggregate", "Hashed"),
     };
     let node_type = if name == "Group" { "Group" } else { "Aggregate" };
-    (node_type, name.to_owned(), aggregate_words(strategy))
+    (node_type, name.to_owned(), aggregate_title_properties(strategy))
 }

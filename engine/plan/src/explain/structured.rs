@@ -1,6 +1,6 @@
 //! The structured EXPLAIN formats. One tree of values is written as JSON, XML or YAML.
 
-use super::properties::{Property, Summary, View};
+use super::properties::{ExplainNode, Property, Summary};
 use std::fmt::Write;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
@@ -8,7 +8,7 @@ type Fields<'a> = Vec<(&'a str, Value<'a>)>;
 enum Value<'a> {
     Text(&'a str),
     /// A number or boolean, written without quotes.
-    Bare(String),
+    Unquoted(String),
     Texts(&'a [String]),
     Object(Fields<'a>),
     /// A list of objects, with the XML tag for each.
@@ -16,17 +16,17 @@ enum Value<'a> {
 }
 
 fn number(name: &str, value: f64, digits: usize) -> (&str, Value<'_>) {
-    (name, Value::Bare(format!("{value:.digits$}")))
+    (name, Value::Unquoted(format!("{value:.digits$}")))
 }
 
-fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
+fn query<'a>(root: &'a ExplainNode, summary: &'a Summary<'a>) -> Value<'a> {
     let mut fields = Vec::from_iter(summary.query_text.map(|text| ("Query Text", Value::Text(text))));
     fields.push(("Plan", node(root)));
     if !summary.settings.is_empty() {
         let settings = summary.settings.iter().map(|(name, value)| (*name, Value::Text(value)));
         fields.push(("Settings", Value::Object(settings.collect())));
     }
-    fields.extend(summary.query_id.map(|id| ("Query Identifier", Value::Bare(id.to_string()))));
+    fields.extend(summary.query_id.map(|id| ("Query Identifier", Value::Unquoted(id.to_string()))));
     let group = |name, properties: &'a [(&'static str, Property)]| {
         let parts = properties.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
         (!properties.is_empty()).then(|| (name, Value::Object(parts.map(field).collect())))
@@ -41,19 +41,19 @@ fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
     Value::Object(fields)
 }
 
-fn node(view: &View) -> Value<'_> {
+fn node(view: &ExplainNode) -> Value<'_> {
     let mut fields = vec![("Node Type", Value::Text(view.node_type))];
     let is_first = |name: &str| matches!(name, "Strategy" | "Partial Mode" | "Operation");
-    fields.extend(view.words.iter().filter(|(name, _)| is_first(name)).map(field));
+    fields.extend(view.title_properties.iter().filter(|(name, _)| is_first(name)).map(field));
     fields.extend(view.relationship.map(|text| ("Parent Relationship", Value::Text(text))));
     fields.extend(view.subplan.as_deref().map(|text| ("Subplan Name", Value::Text(text))));
-    fields.extend(["Parallel Aware", "Async Capable"].map(|name| (name, Value::Bare("false".into()))));
-    fields.extend(view.words.iter().filter(|(name, _)| !is_first(name)).map(field));
+    fields.extend(["Parallel Aware", "Async Capable"].map(|name| (name, Value::Unquoted("false".into()))));
+    fields.extend(view.title_properties.iter().filter(|(name, _)| !is_first(name)).map(field));
     if let Some(cost) = view.estimate {
         fields.push(number("Startup Cost", cost.startup, 2));
         fields.push(number("Total Cost", cost.total, 2));
         fields.push(number("Plan Rows", cost.rows, 0));
-        fields.push(("Plan Width", Value::Bare(cost.width.to_string())));
+        fields.push(("Plan Width", Value::Unquoted(cost.width.to_string())));
     }
     if let Some(stats) = view.stats {
         let loops = stats.loops.max(1) as f64;
@@ -80,29 +80,29 @@ fn field<'a>((name, property): &'a (&str, Property)) -> (&'a str, Value<'a>) {
 fn value_of(property: &Property) -> Value<'_> {
     match property {
         Property::Text(text) | Property::Line(text) => Value::Text(text),
-        Property::Word(text) => Value::Text(text),
-        Property::Flag(flag) | Property::Switch(flag) => Value::Bare(flag.to_string()),
-        Property::Milliseconds(ms) => Value::Bare(format!("{ms:.3}")),
+        Property::StructuredWord(text) => Value::Text(text),
+        Property::Flag(flag) | Property::StructuredFlag(flag) => Value::Unquoted(flag.to_string()),
+        Property::Milliseconds(ms) => Value::Unquoted(format!("{ms:.3}")),
         Property::List(items) => Value::Texts(items),
-        Property::Count(count) | Property::Part(count) => Value::Bare(count.to_string()),
+        Property::Count(count) | Property::StructuredCount(count) => Value::Unquoted(count.to_string()),
         Property::Items(each, items) => Value::Objects(each, items.iter().map(value_of).collect()),
         Property::Object(properties) => Value::Object(properties.iter().map(field).collect()),
     }
 }
 
 /// Returns a line break followed by the indentation for `depth`.
-fn line(depth: usize) -> String {
+fn newline(depth: usize) -> String {
     format!("\n{}", "  ".repeat(depth))
 }
 
-pub(super) fn json(root: &View, summary: &Summary<'_>) -> String {
+pub(super) fn json(root: &ExplainNode, summary: &Summary<'_>) -> String {
     if summary.query_text.is_some() {
         return query(root, summary).json(0);
     }
     Value::Objects("Query", vec![query(root, summary)]).json(0)
 }
 
-pub(super) fn xml(root: &View, summary: &Summary<'_>) -> String {
+pub(super) fn xml(root: &ExplainNode, summary: &Summary<'_>) -> String {
     let query = match query(root, summary) {
         Value::Object(fields) if summary.query_text.is_some() => {
             joined(&fields, "", |(name, value)| value.xml(name, 1))
@@ -112,7 +112,7 @@ pub(super) fn xml(root: &View, summary: &Summary<'_>) -> String {
     format!("<explain xmlns=\"http://www.postgresql.org/2009/explain\">{query}\n</explain>")
 }
 
-pub(super) fn yaml(root: &View, summary: &Summary<'_>) -> String {
+pub(super) fn yaml(root: &ExplainNode, summary: &Summary<'_>) -> String {
     if summary.query_text.is_some() {
         return query(root, summary).yaml(0).trim_start().into();
     }
@@ -126,10 +126,10 @@ fn joined<T>(items: &[T], between: &str, write: impl Fn(&T) -> String) -> String
 
 impl Value<'_> {
     fn json(&self, depth: usize) -> String {
-        let (inner, outer) = (line(depth + 1), line(depth));
+        let (inner, outer) = (newline(depth + 1), newline(depth));
         match self {
             Value::Text(text) => quoted(text),
-            Value::Bare(text) => text.clone(),
+            Value::Unquoted(text) => text.clone(),
             Value::Texts(items) => format!("[{}]", joined(items, ", ", |item| quoted(item))),
             Value::Object(fields) => {
                 let fields = joined(fields, ",", |(name, value)| {
@@ -144,12 +144,12 @@ impl Value<'_> {
     }
 
     fn xml(&self, name: &str, depth: usize) -> String {
-        let (tag, start) = (name.replace([' ', '/'], "-"), line(depth));
+        let (tag, start) = (name.replace([' ', '/'], "-"), newline(depth));
         let content = match self {
             Value::Text(text) => {
                 text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('\r', "&#x0d;")
             }
-            Value::Bare(text) => text.clone(),
+            Value::Unquoted(text) => text.clone(),
             Value::Texts(items) => {
                 joined(items, "", |item| Value::Text(item).xml("Item", depth + 1)) + &start
             }
@@ -160,9 +160,9 @@ impl Value<'_> {
     }
 
     fn yaml(&self, depth: usize) -> String {
-        let start = line(depth);
+        let start = newline(depth);
         match self {
-            Value::Text(_) | Value::Bare(_) => self.json(depth),
+            Value::Text(_) | Value::Unquoted(_) => self.json(depth),
             Value::Texts(items) => joined(items, "", |item| format!("{start}- {}", quoted(item))),
             Value::Object(fields) => {
                 joined(fields, "", |(name, value)| format!("{start}{name}: {}", value.yaml(depth + 1)))

@@ -1,9 +1,9 @@
 //! The text format.
 
-use super::properties::{Property, Summary, View};
+use super::properties::{ExplainNode, Property, Summary};
 use std::fmt::Write;
 
-pub(super) fn write(root: &View, summary: &Summary<'_>) -> Vec<String> {
+pub(super) fn write(root: &ExplainNode, summary: &Summary<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(summary.query_text.map(|text| format!("Query Text: {text}")));
     node(root, 0, &mut lines);
     if !summary.settings.is_empty() {
@@ -34,7 +34,7 @@ fn whole_lines<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<
 }
 
 /// Writes a node and its children. `indent` is in units of two spaces.
-fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
+fn node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
     if let Some(name) = &view.subplan {
         lines.push(format!("{}{name}", spaces(indent)));
         indent += 1;
@@ -45,7 +45,7 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
         indent += 2;
     }
     line.push_str(&view.title);
-    numbers(view, &mut line);
+    write_costs_and_actuals(view, &mut line);
     lines.push(line);
     indent += 1;
     for (name, property) in &view.properties {
@@ -59,11 +59,11 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
             }
             Property::Flag(true) => "true".into(),
             Property::Flag(false)
-            | Property::Switch(_)
+            | Property::StructuredFlag(_)
             | Property::Items(..)
             | Property::Object(_)
-            | Property::Part(_)
-            | Property::Word(_)
+            | Property::StructuredCount(_)
+            | Property::StructuredWord(_)
             | Property::Milliseconds(_) => {
                 continue;
             }
@@ -75,7 +75,7 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
     }
 }
 
-fn numbers(view: &View, line: &mut String) {
+fn write_costs_and_actuals(view: &ExplainNode, line: &mut String) {
     if let Some(cost) = view.estimate {
         let _ = write!(
             line,

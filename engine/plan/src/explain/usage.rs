@@ -23,8 +23,8 @@ impl NodeUsage {
     /// Returns the BUFFERS properties. The dirtied, written and local counts are always 0, because the buffer pool
     /// never writes a page and also holds temporary tables.
     pub(super) fn buffers(&self) -> Vec<(&'static str, Property)> {
-        let shared = phrase("shared", [("hit", self.hit), ("read", self.read)]);
-        let temp = phrase("temp", [("read", self.temp_read), ("written", self.temp_written)]);
+        let shared = format_counters("shared", [("hit", self.hit), ("read", self.read)]);
+        let temp = format_counters("temp", [("read", self.temp_read), ("written", self.temp_written)]);
         let line = shared.into_iter().chain(temp).reduce(|shared, temp| format!("{shared}, {temp}"));
         let parts = [
             ("Shared Hit Blocks", self.hit),
@@ -43,7 +43,7 @@ impl NodeUsage {
 
     /// Returns the WAL properties. The FPI count is always 0, because the log needs no full page images.
     pub(super) fn wal(&self) -> Vec<(&'static str, Property)> {
-        let line = phrase("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
+        let line = format_counters("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
         properties(line, &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)])
     }
 }
@@ -57,7 +57,7 @@ pub struct PlanningMemory {
 
 impl PlanningMemory {
     /// Adds up the sizes of the nodes, slots, call sites, subplans and range-table entries.
-    pub fn of(plan: &crate::node::Plan) -> Self {
+    pub fn measure(plan: &crate::node::Plan) -> Self {
         fn bytes<T>(items: &Vec<T>) -> [usize; 2] {
             [items.len() * size_of::<T>(), items.capacity() * size_of::<T>()]
         }
@@ -87,7 +87,7 @@ pub struct Serialization {
     /// The total size of the messages, without their headers.
     pub bytes: u64,
     /// The time spent on serialization.
-    pub spent_ms: f64,
+    pub elapsed_ms: f64,
     /// The buffer usage of serialization.
     pub usage: NodeUsage,
 }
@@ -95,11 +95,14 @@ pub struct Serialization {
 impl Serialization {
     pub(super) fn properties(&self, options: &super::ExplainOptions) -> Vec<(&'static str, Property)> {
         let (kib, format) = (self.bytes.div_ceil(1024), if self.is_binary { "binary" } else { "text" });
-        let time = if options.timing { format!("time={:.3} ms  ", self.spent_ms) } else { String::new() };
+        let time = if options.timing { format!("time={:.3} ms  ", self.elapsed_ms) } else { String::new() };
         let mut list =
             vec![("", Property::Line(format!("Serialization: {time}output={kib}kB  format={format}")))];
-        list.extend(options.timing.then_some(("Time", Property::Milliseconds(self.spent_ms))));
-        list.extend([("Output Volume", Property::Part(kib)), ("Format", Property::Word(format))]);
+        list.extend(options.timing.then_some(("Time", Property::Milliseconds(self.elapsed_ms))));
+        list.extend([
+            ("Output Volume", Property::StructuredCount(kib)),
+            ("Format", Property::StructuredWord(format)),
+        ]);
         if options.buffers {
             list.extend(self.usage.buffers());
         }
@@ -108,7 +111,7 @@ impl Serialization {
 }
 
 /// Formats a group of counters for the text format, which omits those that are zero.
-fn phrase(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
+fn format_counters(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
     let words: String = counts
         .iter()
         .filter(|(_, count)| *count > 0)
@@ -118,6 +121,6 @@ fn phrase(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
 }
 
 fn properties(line: Option<String>, parts: &[(&'static str, u64)]) -> Vec<(&'static str, Property)> {
-    let parts = parts.iter().map(|(name, count)| (*name, Property::Part(*count)));
+    let parts = parts.iter().map(|(name, count)| (*name, Property::StructuredCount(*count)));
     parts.chain(line.map(|line| ("", Property::Line(line)))).collect()
 }

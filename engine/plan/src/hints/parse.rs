@@ -3,7 +3,7 @@
 //! A syntax error stops the parsing, and the hints before it still apply. Invalid arguments invalidate only their own
 //! hint.
 
-use super::{Correction, Hint, HintKind, Hints, IndexNames, LeadingJoin, Methods, Parallelism};
+use super::{Hint, HintKind, Hints, IndexNames, LeadingJoin, Methods, Parallelism, RowCorrection};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const MAX_NESTING: usize = 200;
 const MAX_WORKERS: usize = 1024;
 
 /// The reason why a hint is invalid.
-type Detail = String;
+type ErrorDetail = String;
 
 enum Argument {
     Word(String),
@@ -47,7 +47,7 @@ impl Hints {
     }
 }
 
-fn new_hint(text: String, kind: Result<HintKind, Detail>) -> Hint {
+fn new_hint(text: String, kind: Result<HintKind, ErrorDetail>) -> Hint {
     let (kind, error) = match kind {
         Ok(kind) => (kind, Default::default()),
         Err(detail) => (HintKind::Invalid, detail.into()),
@@ -122,13 +122,13 @@ const KEYWORDS: &[(&str, Keyword)] = &[
     ("Set", Keyword::Set),
 ];
 
-fn read_hint(rest: &mut &str) -> Result<Hint, Detail> {
+fn read_hint(rest: &mut &str) -> Result<Hint, ErrorDetail> {
     let word = read_bare_word(rest);
     let found = KEYWORDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
     let &(name, keyword) = found.ok_or_else(|| format!("Unrecognized hint keyword \"{word}\"."))?;
     *rest = rest.trim_start().strip_prefix('(').ok_or("An opening parenthesis is missing.")?;
     let arguments = read_arguments(rest, 0)?;
-    Ok(new_hint(format!("{name}{}", shown(&arguments)), kind_of(name, keyword, arguments)))
+    Ok(new_hint(format!("{name}{}", format_arguments(&arguments)), kind_of(name, keyword, arguments)))
 }
 
 fn ends_word(c: char) -> bool {
@@ -143,7 +143,7 @@ fn read_bare_word<'t>(rest: &mut &'t str) -> &'t str {
 }
 
 /// Parses the arguments after an opening parenthesis, and consumes the closing one.
-fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, Detail> {
+fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, ErrorDetail> {
     let mut arguments = Vec::new();
     loop {
         *rest = rest.trim_start();
@@ -162,7 +162,7 @@ fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, Detail
 }
 
 /// Parses the text after an opening quote, and consumes the closing one.
-fn read_quoted(rest: &mut &str) -> Result<String, Detail> {
+fn read_quoted(rest: &mut &str) -> Result<String, ErrorDetail> {
     let mut word = String::new();
     loop {
         let (part, after) = rest.split_once('"').ok_or("A closing quote is missing.")?;
@@ -174,18 +174,18 @@ fn read_quoted(rest: &mut &str) -> Result<String, Detail> {
     }
 }
 
-fn shown(arguments: &[Argument]) -> String {
+fn format_arguments(arguments: &[Argument]) -> String {
     let parts = arguments.iter().map(|argument| match argument {
         Argument::Word(word) if word.is_empty() || word.contains(ends_word) || word.contains('"') => {
             format!("\"{}\"", word.replace('"', "\"\""))
         }
         Argument::Word(word) => word.clone(),
-        Argument::List(list) => shown(list),
+        Argument::List(list) => format_arguments(list),
     });
     format!("({})", Vec::from_iter(parts).join(" "))
 }
 
-fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<HintKind, Detail> {
+fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<HintKind, ErrorDetail> {
     if let (Keyword::Leading, [pair @ Argument::List(_)]) = (keyword, &arguments[..]) {
         let (mut tables, mut joins) = (Vec::new(), Vec::new());
         add_pair(pair, &mut tables, &mut joins)?;
@@ -195,7 +195,7 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
         Argument::Word(word) => Ok(word),
         Argument::List(_) => Err(format!("{name} takes no parentheses here.")),
     });
-    let words = words.collect::<Result<Vec<String>, Detail>>()?;
+    let words = words.collect::<Result<Vec<String>, ErrorDetail>>()?;
     let all_but = |methods: Methods| Methods(!methods.0);
     let scan = |table: &String, methods, is_forced, indexes| HintKind::Scan {
         table: table.clone(),
@@ -256,7 +256,7 @@ fn add_pair(
     argument: &Argument,
     tables: &mut Vec<String>,
     joins: &mut Vec<LeadingJoin>,
-) -> Result<(), Detail> {
+) -> Result<(), ErrorDetail> {
     match argument {
         Argument::Word(table) => tables.push(table.clone()),
         Argument::List(list) => {
@@ -271,19 +271,19 @@ fn add_pair(
     Ok(())
 }
 
-fn correction(text: &str) -> Result<Correction, Detail> {
+fn correction(text: &str) -> Result<RowCorrection, ErrorDetail> {
     let mut chars = text.chars();
     let sign = chars.next();
     match (sign, chars.as_str().parse::<f64>().ok().filter(|number| number.is_finite())) {
-        (Some('#'), Some(number)) => Ok(Correction::Replace(number)),
-        (Some('+'), Some(number)) => Ok(Correction::Add(number)),
-        (Some('-'), Some(number)) => Ok(Correction::Add(-number)),
-        (Some('*'), Some(number)) => Ok(Correction::Multiply(number)),
+        (Some('#'), Some(number)) => Ok(RowCorrection::Replace(number)),
+        (Some('+'), Some(number)) => Ok(RowCorrection::Add(number)),
+        (Some('-'), Some(number)) => Ok(RowCorrection::Add(-number)),
+        (Some('*'), Some(number)) => Ok(RowCorrection::Multiply(number)),
         _ => Err(format!("\"{text}\" is not #, +, - or * followed by a number.")),
     }
 }
 
-fn parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, Detail> {
+fn parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, ErrorDetail> {
     let number = workers.parse::<usize>().ok().filter(|number| *number <= MAX_WORKERS);
     let workers = number.ok_or_else(|| format!("The number of workers must be from 0 to {MAX_WORKERS}."))?;
     match strength.map(|word| word.to_ascii_lowercase()).as_deref() {
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_arguments_spoil_only_their_hint() {
+    fn invalid_arguments_affect_only_their_hint() {
         let wrong = "SeqScan();SeqScan(a b);IndexScan();DisableIndex(a);HashJoin(a);HashJoin((a b) c);Leading(a);\
             Leading((a b c));Leading((a b) c);Rows(a #1);Rows(a b 1);Rows(a b #nan);Parallel(a);Parallel(a -1);\
             Parallel(a 1 firm);Set(a)";
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_hint_on_a_subject_counts() {
+    fn last_hint_for_the_same_target_wins() {
         check("SeqScan(a) NoSeqScan(a)", &["Duplicate SeqScan(a)", "NotUsed NoSeqScan(a)"]);
         check("HashJoin(a b) NestLoop(b a)", &["Duplicate HashJoin(a b)", "NotUsed NestLoop(b a)"]);
         check("Leading(a b) Leading(c d)", &["Duplicate Leading(a b)", "NotUsed Leading(c d)"]);

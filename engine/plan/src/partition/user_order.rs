@@ -3,8 +3,8 @@
 //! Such a function may fail and needs a session. The values of all bounds are therefore sorted once, and the
 //! [`PartitionLookup`] holds their ranks. A row's key is converted to a rank before it is looked up.
 
-use super::{PartitionBound, PartitionColumn, PartitionKey, PartitionTable, RangeEnd};
-use crate::facts::SupportFunction;
+use super::{PartitionBound, PartitionColumn, PartitionKey, PartitionLookup, RangeDatum};
+use crate::metadata::SupportFunction;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{CallContext, Datum, Env, Oid, types};
@@ -62,7 +62,7 @@ impl Ranks {
     }
 }
 
-impl PartitionTable {
+impl PartitionLookup {
     /// Builds the lookup for the first `count` bounds. In all of `bounds`, values with a user-defined order are
     /// replaced by ranks, so that they can be compared with the lookup.
     ///
@@ -120,7 +120,8 @@ fn values_of(bound: &mut PartitionBound, column: usize) -> Vec<&mut Datum> {
         PartitionBound::List(values) => values.iter_mut().collect(),
         PartitionBound::Range { from, to } => {
             let ends = from.get_mut(column).into_iter().chain(to.get_mut(column));
-            ends.filter_map(|end| if let RangeEnd::Value(value) = end { Some(value) } else { None }).collect()
+            ends.filter_map(|end| if let RangeDatum::Value(value) = end { Some(value) } else { None })
+                .collect()
         }
         PartitionBound::Default | PartitionBound::Hash { .. } => Vec::new(),
     }

@@ -1,7 +1,7 @@
 //! The effects of collations on a plan: how keys are compared, and which indexes can evaluate a comparison.
 
 use crate::builder::Builder;
-use crate::facts::IndexColumn;
+use crate::metadata::IndexColumn;
 use crate::node::KeyEquality;
 use redoubt_analyze::properties::{Properties, Volatility};
 use redoubt_analyze::query::*;
@@ -59,7 +59,7 @@ impl Builder<'_> {
 
     /// Whether an index column can evaluate an operator under a collation. `is_sorted` says that the index stores
     /// collation sort keys. Other indexes compare by code point.
-    pub(crate) fn index_serves(
+    pub(crate) fn index_supports_collation(
         &self,
         column: &IndexColumn,
         is_sorted: bool,
@@ -84,7 +84,7 @@ impl Builder<'_> {
     /// Whether comparing values of this type may need a collator, for the value or one of its fields, or a catalog
     /// lookup.
     pub(crate) fn may_be_collated(&self, ty: ColumnType) -> PgResult<bool> {
-        if collation::nests_loose_domain(self.ctx.env, ty.type_oid)? {
+        if collation::contains_loose_domain(self.ctx.env, ty.type_oid)? {
             return Ok(true);
         }
         if ty.collation != 0 {
@@ -110,7 +110,7 @@ impl Builder<'_> {
     pub(crate) fn merge_value(&self, key: &Expr) -> PgResult<Expr> {
         let ty = ColumnType { type_oid: self.base_type(key.ty().type_oid)?, ..key.ty() };
         Ok(match self.may_be_collated(ty)? {
-            true => collated_call(collation::stand_in_call, "sort key", vec![key.clone()], ty),
+            true => collated_call(collation::collated_form_call, "sort key", vec![key.clone()], ty),
             false => key.clone(),
         })
     }

@@ -5,7 +5,7 @@ pub(crate) mod constraint_proof;
 pub(crate) mod deconstruct;
 pub(crate) mod equivalence;
 pub(crate) mod exclusion;
-pub(crate) mod implied;
+pub(crate) mod implication;
 pub(crate) mod or_restrictions;
 pub(crate) mod pruning;
 pub(crate) mod row_security;

@@ -1,7 +1,7 @@
 //! A fixture for the tests of rewrites. It analyzes a statement against the catalogs of a new database.
 
 use crate::builder::Builder;
-use crate::{CatalogFacts, FactsCache, FactsHost, PlannerContext, PlannerSettings, SampledTable};
+use crate::{CatalogReader, PlannerCache, PlannerContext, PlannerHost, PlannerSettings, SampledTable};
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_catalog::{Index, MemoryCatalog, Relation};
@@ -21,7 +21,7 @@ pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query)
         let statement = statements[0].kind.as_dml().expect("a statement that is planned");
         let context = AnalyzeContext { catalog: catalog.view(), env, path, params: Params::default() };
         let (mut query, _) = analyze_statement(&statement, context)?;
-        let catalog = &CatalogFacts { view: catalog.view(), env, path, host: &NoStorage::default() };
+        let catalog = &CatalogReader { view: catalog.view(), env, path, host: &NoStorage::default() };
         let context = PlannerContext {
             catalog,
             env,
@@ -37,30 +37,30 @@ pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query)
 }
 
 #[derive(Default)]
-struct NoStorage(RefCell<FactsCache>);
+struct NoStorage(RefCell<PlannerCache>);
 
-impl FactsHost for NoStorage {
-    fn remote_value(&self, _: Oid, _: Oid, _: crate::foreign::RemoteStatement<'_>) -> PgResult<String> {
+impl PlannerHost for NoStorage {
+    fn query_remote_value(&self, _: Oid, _: Oid, _: crate::foreign::RemoteStatement<'_>) -> PgResult<String> {
         unreachable!("the fixture has no foreign table")
     }
 
-    fn still_has_partition(&self, _: Oid) -> PgResult<bool> {
+    fn sees_detaching_partition(&self, _: Oid) -> PgResult<bool> {
         Ok(true)
     }
 
-    fn partitions_as_format_4(&self) -> bool {
+    fn uses_format_4_partition_hash(&self) -> bool {
         false
     }
 
-    fn cache(&self) -> Ref<'_, FactsCache> {
+    fn cache(&self) -> Ref<'_, PlannerCache> {
         self.0.borrow()
     }
 
-    fn sampled(&self, _: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+    fn sampled_stats(&self, _: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
         Ok(None)
     }
 
-    fn open_ahead(&self, _: &[Oid]) -> PgResult<()> {
+    fn prefetch_relations(&self, _: &[Oid]) -> PgResult<()> {
         Ok(())
     }
 
@@ -72,11 +72,11 @@ impl FactsHost for NoStorage {
         Ok((0, 0))
     }
 
-    fn constraints_serve_snapshot(&self, _: &Relation) -> PgResult<bool> {
+    fn are_constraints_valid_for_snapshot(&self, _: &Relation) -> PgResult<bool> {
         Ok(true)
     }
 
-    fn index_serves_snapshot(&self, _: &Index) -> PgResult<bool> {
+    fn is_index_valid_for_snapshot(&self, _: &Index) -> PgResult<bool> {
         Ok(true)
     }
 

@@ -91,7 +91,7 @@ pub(crate) fn constant_bool(expr: &Expr) -> Option<Option<bool>> {
 }
 
 /// Whether a condition is the constant false or NULL.
-pub(crate) fn never_holds(condition: &Expr) -> bool {
+pub(crate) fn is_false_or_null(condition: &Expr) -> bool {
     matches!(constant_bool(condition), Some(None | Some(false)))
 }
 

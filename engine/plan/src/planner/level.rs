@@ -3,8 +3,8 @@
 use super::path::Path;
 use super::relset::RelSet;
 use crate::builder::Builder;
-use crate::facts::{IndexFacts, RelationSize};
 use crate::join::JoinType;
+use crate::metadata::{IndexInfo, RelationSize};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::equivalence::EquivalenceClass;
 use redoubt_analyze::query::*;
@@ -30,7 +30,7 @@ pub(crate) struct Level {
     /// The RETURNING columns, in terms of the values that the paths produce.
     pub returning: Vec<TargetEntry>,
     /// The WHEN clauses of MERGE, in terms of the values that the paths produce.
-    pub merge: Vec<redoubt_analyze::query::MergeStep>,
+    pub merge: Vec<redoubt_analyze::query::MergeWhenClause>,
     /// Equivalence classes, for finding a sort key's expression.
     pub classes: Vec<EquivalenceClass>,
     /// Rows to lock.
@@ -40,7 +40,7 @@ pub(crate) struct Level {
     /// The range-table entries of this level.
     pub locals: RelSet,
     /// The relations whose presence column a placeholder reads.
-    pub witnesses: RelSet,
+    pub presence_rels: RelSet,
     /// The restrictions of each FROM item that is an inheritance tree or a partitioned table.
     pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
 }
@@ -105,7 +105,7 @@ pub(crate) struct BaseRel {
     /// Rows that satisfy the restrictions.
     pub rows: f64,
     pub width: i32,
-    pub indexes: Vec<Arc<IndexFacts>>,
+    pub indexes: Vec<Arc<IndexInfo>>,
     /// The scan methods and indexes that a hint allows.
     pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ScanRule>>,
     /// The indexes that `DisableIndex` names.
@@ -115,7 +115,7 @@ pub(crate) struct BaseRel {
     /// For a LATERAL subquery whose result may be cached, the outer columns that the result depends on.
     pub cache_keys: Vec<Expr>,
     /// For a subquery that may be planned again for a join or for `min` and `max`, its state before planning.
-    pub unplanned: Option<Box<crate::planner::path::driven_subquery::Unplanned>>,
+    pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SavedSubquery>>,
     /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
     pub pushed_ors: Vec<usize>,
     /// Relations of this level that it refers to laterally.
@@ -140,7 +140,7 @@ impl BaseRel {
             scan_rule: None,
             disabled_indexes: Vec::new(),
             unique_column: None,
-            unplanned: None,
+            saved_subquery: None,
             pushed_ors: Vec::new(),
             cache_keys: Vec::new(),
             lateral: RelSet::new(),
@@ -186,7 +186,7 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub builder: &'p mut Builder<'a>,
     pub query: Query,
     /// The rows that are expected to be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
-    pub fraction: f64,
+    pub tuple_fraction: f64,
     /// The base relations, by range-table index.
     pub bases: FxHashMap<usize, BaseRel>,
     /// The range-table entries of this level, including those of pulled-up subqueries.
@@ -196,30 +196,30 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// The range-table entries that some outer join may null-extend.
     pub nullable: RelSet,
     /// The columns, as (range-table index, attribute number), that are referenced too often to become placeholders.
-    pub much_copied: Vec<(usize, i16)>,
+    pub heavily_referenced: Vec<(usize, i16)>,
     /// Subqueries that are not pulled up, because the copies of their columns would be too large.
     pub too_large_to_copy: RelSet,
     /// See [`Level::presence_rels`].
-    pub witnesses: RelSet,
-    pub special: Vec<SpecialJoin>,
+    pub presence_rels: RelSet,
+    pub special_joins: Vec<SpecialJoin>,
     pub classes: Vec<EquivalenceClass>,
     /// The conditions that refer to no relation, and so are tested only once.
-    pub constants: Vec<Expr>,
+    pub constant_quals: Vec<Expr>,
     /// For each condition that refers to relations outside its own part of FROM (through LATERAL), the relations that
     /// it mentions.
     pub lateral: Vec<RelSet>,
     /// The sort order that would benefit the steps above the joins most.
-    pub wanted_order: Vec<super::path::PathKey>,
+    pub query_order: Vec<super::path::PathKey>,
     /// The number of clauses created so far, which is used to number them.
     pub clause_count: usize,
     /// The relations whose join order is being searched.
-    pub searched: RelSet,
+    pub search_rels: RelSet,
     /// The join hints of this level, or `None` if the statement has no hints.
     pub join_hints: Option<Box<crate::planner::path::hinted::joins::JoinHints>>,
     /// The level's aggregates, if all are `min` or `max`.
-    pub extremes: Vec<crate::planner::path::extremes::Extreme>,
+    pub min_max_aggs: Vec<crate::planner::path::min_max::MinMaxAgg>,
     /// For each of `min_max_aggs`, a scan whose first row holds its result.
-    pub extreme_scans: Vec<Rc<Path>>,
+    pub min_max_scans: Vec<Rc<Path>>,
     /// The row count and order that the enclosing query requests from this level.
     pub demand: crate::planner::path::demand::Demand,
     /// The relations built by the join search, keyed by the set of base relations that they cover.
@@ -227,5 +227,5 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// The relations that a remote server can compute, each with its unsorted path.
     pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
     /// The relations that can be computed partitionwise, if a setting enables that.
-    pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::Partitioned>>,
+    pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionedRel>>,
 }

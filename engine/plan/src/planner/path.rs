@@ -7,11 +7,7 @@ pub(crate) mod base;
 pub(crate) mod bitmap;
 pub(crate) mod cte;
 pub(crate) mod demand;
-pub(crate) mod driven_subquery;
-pub(crate) mod drivers;
 pub(crate) mod empty;
-pub(crate) mod extremes;
-pub(crate) mod finish;
 pub(crate) mod grouping;
 pub(crate) mod grouping_sets;
 pub(crate) mod hinted;
@@ -19,9 +15,12 @@ pub(crate) mod index_bounds;
 pub(crate) mod index_paths;
 pub(crate) mod inheritance;
 pub(crate) mod join_paths;
-pub(crate) mod joining;
+pub(crate) mod join_search;
+pub(crate) mod min_max;
 pub(crate) mod nearest;
 pub(crate) mod order;
+pub(crate) mod parameterization;
+pub(crate) mod parameterized_subquery;
 pub(crate) mod partial_index;
 pub(crate) mod partitionwise;
 pub(crate) mod remote;
@@ -32,12 +31,13 @@ pub(crate) mod setop;
 pub(crate) mod skip_scan;
 pub(crate) mod support;
 pub(crate) mod tid_paths;
+pub(crate) mod upper;
 pub(crate) mod windows;
 
 use super::level::Level;
 use super::relset::RelSet;
-use crate::facts::IndexFacts;
 use crate::join::JoinType;
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use redoubt_analyze::query::{Expr, SetOp};
 use redoubt_functions::Oid;
@@ -52,7 +52,7 @@ pub(crate) struct Path {
     pub relids: RelSet,
     /// The relations whose current row the path needs as parameters. It can only be the inner side of a nested loop
     /// over them.
-    pub outer: RelSet,
+    pub required_outer: RelSet,
     pub rows: f64,
     pub startup: f64,
     pub total: f64,
@@ -83,7 +83,7 @@ pub(crate) struct SortItem {
 
 /// The order of an index scan that returns the nearest rows first.
 #[derive(Clone, Debug)]
-pub(crate) struct ByDistance {
+pub(crate) struct DistanceOrder {
     pub distance: Expr,
     /// The operand that is not the index's column.
     pub from: Expr,
@@ -99,14 +99,14 @@ pub(crate) struct IndexClause {
     pub clause: Rc<Clause>,
     pub test: IndexClauseTest,
     /// For a row comparison, the bound's values for the following index columns.
-    pub further: Vec<Expr>,
+    pub following_values: Vec<Expr>,
     /// Whether the clause is only implied by a query condition, which must still be tested as a filter.
     pub derived: bool,
 }
 
 impl IndexClause {
     pub(crate) fn new(column: usize, clause: Rc<Clause>, test: IndexClauseTest) -> Self {
-        IndexClause { column, clause, test, further: Vec::new(), derived: false }
+        IndexClause { column, clause, test, following_values: Vec::new(), derived: false }
     }
 }
 
@@ -136,13 +136,13 @@ pub(crate) enum PathKind {
     },
     IndexScan {
         range: usize,
-        index: Arc<IndexFacts>,
+        index: Arc<IndexInfo>,
         conditions: Vec<IndexClause>,
         filter: Vec<Rc<Clause>>,
         backward: bool,
         fetched_rows: f64,
         index_only: bool,
-        by_distance: Option<Box<ByDistance>>,
+        by_distance: Option<Box<DistanceOrder>>,
         unread: Vec<i16>,
     },
     BitmapHeap {
@@ -224,8 +224,8 @@ pub(crate) enum PathKind {
         strategy: crate::aggregate::AggStrategy,
     },
     /// An aggregation with only `min` and `max` calls. Each call has a path that returns the one row with its result.
-    Extremes {
-        firsts: Vec<Rc<Path>>,
+    MinMax {
+        first_row_paths: Vec<Rc<Path>>,
         spec: Rc<AggregateSpec>,
     },
     Group {
@@ -322,7 +322,7 @@ pub(crate) struct BitmapPath {
 
 #[derive(Debug)]
 pub(crate) enum BitmapKind {
-    Index { index: Arc<IndexFacts>, conditions: Vec<IndexClause> },
+    Index { index: Arc<IndexInfo>, conditions: Vec<IndexClause> },
     And(Vec<Rc<BitmapPath>>),
     Or(Vec<Rc<BitmapPath>>),
 }
@@ -338,7 +338,7 @@ pub(crate) struct AggregateSpec {
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
     pub sets: Option<Vec<Vec<usize>>>,
     /// How the sets are computed.
-    pub passes: grouping_sets::Passes,
+    pub passes: grouping_sets::GroupingPasses,
     pub groupings: Vec<Vec<usize>>,
     pub having: Vec<Expr>,
     pub groups: f64,
@@ -363,12 +363,12 @@ pub(crate) struct WindowSpec {
 
 impl BitmapPath {
     /// Whether `expr`, one of `exprs`, is only implied by a query condition.
-    pub(crate) fn derives(&self, expr: &Expr) -> bool {
+    pub(crate) fn is_derived(&self, expr: &Expr) -> bool {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
                 conditions.iter().any(|known| known.derived && known.clause.expr == *expr)
             }
-            BitmapKind::And(parts) => parts.iter().any(|part| part.derives(expr)),
+            BitmapKind::And(parts) => parts.iter().any(|part| part.is_derived(expr)),
             BitmapKind::Or(_) => false,
         }
     }
@@ -436,7 +436,7 @@ pub(crate) struct PathSummary<'p> {
 impl Path {
     fn summary(&self) -> PathSummary<'_> {
         let (startup, total, rows) = (self.startup, self.total, self.rows);
-        PathSummary { startup, total, rows, outer: &self.outer, order: &self.order }
+        PathSummary { startup, total, rows, outer: &self.required_outer, order: &self.order }
     }
 }
 
@@ -465,7 +465,7 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
     let mut index = 0;
     while index < paths.len() {
         let old = &paths[index];
-        let (keep_old, keep_new) = match_paths(&new.summary(), &old.summary(), startup_counts);
+        let (keep_old, keep_new) = compare_paths(&new.summary(), &old.summary(), startup_counts);
         if !keep_old {
             paths.remove(index);
         } else {
@@ -485,7 +485,7 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
 }
 
 /// Compares a new path with an old one. Returns (keep the old one, keep the new one).
-fn match_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: bool) -> (bool, bool) {
+fn compare_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: bool) -> (bool, bool) {
     let costs = compare_costs(new, old, FUZZ, startup_counts);
     if costs == CostOrder::Different {
         return (true, true);
@@ -499,7 +499,7 @@ fn match_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: boo
     let new_needs_less = new.outer.is_subset_of(old.outer);
     let old_needs_less = old.outer.is_subset_of(new.outer);
     match costs {
-        CostOrder::Equal => match_equal_costs(new, old, orders, new_needs_less, old_needs_less),
+        CostOrder::Equal => compare_equal_cost_paths(new, old, orders, new_needs_less, old_needs_less),
         CostOrder::Better if orders != KeyOrder::SecondContains => {
             (!(new_needs_less && new.rows <= old.rows), true)
         }
@@ -510,7 +510,7 @@ fn match_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: boo
     }
 }
 
-fn match_equal_costs(
+fn compare_equal_cost_paths(
     new: &PathSummary<'_>,
     old: &PathSummary<'_>,
     orders: KeyOrder,
@@ -542,13 +542,13 @@ pub(crate) fn cheapest_total(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
 
 /// Returns the path with the lowest total cost among those that are parameterized by at most these relations.
 pub(crate) fn cheapest_under<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
-    let free = paths.iter().filter(|path| path.outer.is_subset_of(outer));
+    let free = paths.iter().filter(|path| path.required_outer.is_subset_of(outer));
     free.min_by(|a, b| a.total.total_cmp(&b.total).then(a.startup.total_cmp(&b.startup)))
 }
 
 /// Returns the unparameterized path with the lowest startup cost.
 pub(crate) fn cheapest_startup(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
-    let free = paths.iter().filter(|path| path.outer.is_empty());
+    let free = paths.iter().filter(|path| path.required_outer.is_empty());
     free.min_by(|a, b| a.startup.total_cmp(&b.startup).then(a.total.total_cmp(&b.total)))
 }
 
@@ -561,8 +561,10 @@ pub(crate) fn cheapest_fractional(paths: &[Rc<Path>], fraction: f64) -> Option<&
     }
     let share = if fraction >= 1.0 && best.rows > 0.0 { fraction / best.rows } else { fraction };
     let cost = |path: &Path| path.startup + share.min(1.0) * (path.total - path.startup);
-    paths.iter().filter(|path| path.outer.is_empty()).fold(None, |best: Option<&Rc<Path>>, path| match best {
-        Some(best) if cost(best) <= cost(path) => Some(best),
-        _ => Some(path),
+    paths.iter().filter(|path| path.required_outer.is_empty()).fold(None, |best: Option<&Rc<Path>>, path| {
+        match best {
+            Some(best) if cost(best) <= cost(path) => Some(best),
+            _ => Some(path),
+        }
     })
 }

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_sets_are_equal_values() {
+    fn representation_is_canonical() {
         let all: RelSet = [1, 70, 200].into_iter().collect();
         let rest = all.difference(&RelSet::single(200));
         assert_eq!(rest, [70, 1].into_iter().collect());
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_agree_with_the_standard_ones_across_words() {
+    fn operations_match_btreeset_across_word_boundaries() {
         use std::collections::BTreeSet;
         let members = [0, 64, 127, 128, 192, 700];
         let subset = |mask: usize| -> BTreeSet<usize> {

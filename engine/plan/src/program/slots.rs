@@ -1,6 +1,6 @@
 //! Visits the slots that a program's steps refer to.
 
-use super::{Program, Step, StoredPart};
+use super::{AssignmentTarget, Program, Step};
 use crate::slot::Slot;
 
 /// How a step uses a slot.
@@ -61,7 +61,7 @@ impl Step {
                 (&mut op.container, &mut op.out, Write)
             }
             Step::Store(op) => {
-                if let StoredPart::Subscript { indexes, .. } = &mut op.part {
+                if let AssignmentTarget::Subscript { indexes, .. } = &mut op.part {
                     subscripts(indexes).for_each(|slot| visit(slot, Read));
                 }
                 visit(&mut op.old, Read);

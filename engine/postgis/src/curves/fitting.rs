@@ -1,7 +1,7 @@
 //! `ST_LineToCurve`: replaces runs of segments that turn by a constant angle with arcs.
 
 use crate::boxes::circle_through;
-use crate::calls::progress;
+use crate::calls::count_steps;
 use crate::model::{Coord, Kind, Shape};
 use geo::Vector2DOps;
 use std::f64::consts::{FRAC_PI_4, TAU};
@@ -16,8 +16,8 @@ const MAX_TURN_RADIANS: f64 = FRAC_PI_4;
 const TOLERANCE: f64 = 1e-6;
 
 /// Replaces segments by arcs where possible. A shape in which no arc is found keeps its geometry type.
-pub(super) fn with_arcs(shape: &Shape) -> Shape {
-    let of_members = |kind| Shape::Collection(kind, shape.members().iter().map(with_arcs).collect());
+pub(super) fn fit_arcs(shape: &Shape) -> Shape {
+    let of_members = |kind| Shape::Collection(kind, shape.members().iter().map(fit_arcs).collect());
     let curved = match shape {
         Shape::LineString(path) => curve(path),
         Shape::Polygon(rings) => {
@@ -58,7 +58,7 @@ fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
     }
     let (mut count, mut swept) = (0, 0.0);
     while count + 1 < path.len() && (count == 0 || is_equal(turn(count), turn(1))) {
-        progress(1);
+        count_steps(1);
         let length = step(count).magnitude();
         let further = swept + 2.0 * (length / radius / 2.0).asin();
         if !is_equal(length, step(count % 2).magnitude()) || further > TAU * (1.0 + TOLERANCE) {

@@ -1,10 +1,10 @@
 //! Affine transformations in three dimensions. The `geo` crate only supports two.
 
-use super::moved;
+use super::map_coords;
 use crate::calls::{argument, error, guard};
 use crate::model::{Coord, Geometry};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::IntoDatum;
@@ -14,9 +14,9 @@ use redoubt_functions::{Datum, ScalarFn};
 /// offset.
 type Matrix = [[f64; 4]; 3];
 
-const SAME_X: [f64; 4] = [1.0, 0.0, 0.0, 0.0];
-const SAME_Y: [f64; 4] = [0.0, 1.0, 0.0, 0.0];
-const SAME_Z: [f64; 4] = [0.0, 0.0, 1.0, 0.0];
+const IDENTITY_X: [f64; 4] = [1.0, 0.0, 0.0, 0.0];
+const IDENTITY_Y: [f64; 4] = [0.0, 1.0, 0.0, 0.0];
+const IDENTITY_Z: [f64; 4] = [0.0, 0.0, 1.0, 0.0];
 
 pub(super) fn define(x: &mut Definition) {
     let mut with_numbers = |name: &str, counts: &[usize], code: ScalarFn| {
@@ -28,40 +28,42 @@ pub(super) fn define(x: &mut Definition) {
         apply(args, |[a, b, c, d, e, f, g, h, i, x, y, z]| [[a, b, c, x], [d, e, f, y], [g, h, i, z]])
     });
     with_numbers("st_affine", &[6], |_, args| {
-        apply(args, |[a, b, d, e, x, y]| [[a, b, 0.0, x], [d, e, 0.0, y], SAME_Z])
+        apply(args, |[a, b, d, e, x, y]| [[a, b, 0.0, x], [d, e, 0.0, y], IDENTITY_Z])
     });
     with_numbers("st_translate", &[2, 3], |_, args| {
         apply(args, |[x, y, z]| [[1.0, 0.0, 0.0, x], [0.0, 1.0, 0.0, y], [0.0, 0.0, 1.0, z]])
     });
     with_numbers("st_transscale", &[4], |_, args| {
-        apply(args, |[dx, dy, x, y]| [[x, 0.0, 0.0, dx * x], [0.0, y, 0.0, dy * y], SAME_Z])
+        apply(args, |[dx, dy, x, y]| [[x, 0.0, 0.0, dx * x], [0.0, y, 0.0, dy * y], IDENTITY_Z])
     });
     with_numbers("st_rotate", &[1, 3], |_, args| apply(args, rotation));
     with_numbers("st_rotatez", &[1], |_, args| apply(args, rotation));
     with_numbers("st_rotatex", &[1], |_, args| {
-        apply(args, |[a]| [SAME_X, [0.0, a.cos(), -a.sin(), 0.0], [0.0, a.sin(), a.cos(), 0.0]])
+        apply(args, |[a]| [IDENTITY_X, [0.0, a.cos(), -a.sin(), 0.0], [0.0, a.sin(), a.cos(), 0.0]])
     });
     with_numbers("st_rotatey", &[1], |_, args| {
-        apply(args, |[a]| [[a.cos(), 0.0, a.sin(), 0.0], SAME_Y, [-a.sin(), 0.0, a.cos(), 0.0]])
+        apply(args, |[a]| [[a.cos(), 0.0, a.sin(), 0.0], IDENTITY_Y, [-a.sin(), 0.0, a.cos(), 0.0]])
     });
     with_numbers(
         "st_scale",
         &[2, 3],
         scalar!(|g: Geometry, x: f64, y: f64, z: Option<f64>| {
-            moved(g, |at| at.zip(Coord { x, y, z: z.unwrap_or(1.0), m: 1.0 }, |a, b| a * b))
+            map_coords(g, |at| at.zip(Coord { x, y, z: z.unwrap_or(1.0), m: 1.0 }, |a, b| a * b))
         }),
     );
     x.function(
         "st_rotate(geometry, float8, geometry) geometry",
-        scalar!(|g: Geometry, angle: f64, center: Stored| {
+        scalar!(|g: Geometry, angle: f64, center: StoredGeometry| {
             crate::accessors::position(center, 'X')?
-                .map(|center| transformed(g, rotation([angle, center.x, center.y])))
+                .map(|center| apply_matrix(g, rotation([angle, center.x, center.y])))
         }),
     );
     for origin in ["", ", origin geometry"] {
         x.function(
             &format!("st_scale(geometry, geometry{origin}) geometry"),
-            scalar!(|g: Geometry, factors: Stored, origin: Option<Stored>| scaled(g, factors, origin)),
+            scalar!(|g: Geometry, factors: StoredGeometry, origin: Option<StoredGeometry>| scale_geometry(
+                g, factors, origin
+            )),
         );
     }
 }
@@ -72,11 +74,11 @@ fn apply<const N: usize>(args: &[Datum], matrix: fn([f64; N]) -> Matrix) -> PgRe
     for (number, at) in numbers.iter_mut().zip(1..args.len()) {
         *number = argument(args, at)?;
     }
-    guard(|| transformed(argument(args, 0)?, matrix(numbers)).into_datum())
+    guard(|| apply_matrix(argument(args, 0)?, matrix(numbers)).into_datum())
 }
 
-fn transformed(g: Geometry, matrix: Matrix) -> Geometry {
-    moved(g, |at| {
+fn apply_matrix(g: Geometry, matrix: Matrix) -> Geometry {
+    map_coords(g, |at| {
         let [x, y, z] = matrix.map(|[a, b, c, offset]| a * at.x + b * at.y + c * at.z + offset);
         Coord { x, y, z, m: at.m }
     })
@@ -84,10 +86,14 @@ fn transformed(g: Geometry, matrix: Matrix) -> Geometry {
 
 fn rotation([angle, x, y]: [f64; 3]) -> Matrix {
     let (sin, cos) = angle.sin_cos();
-    [[cos, -sin, 0.0, x - cos * x + sin * y], [sin, cos, 0.0, y - sin * x - cos * y], SAME_Z]
+    [[cos, -sin, 0.0, x - cos * x + sin * y], [sin, cos, 0.0, y - sin * x - cos * y], IDENTITY_Z]
 }
 
-fn scaled(g: Geometry, factors: Stored<'_>, origin: Option<Stored<'_>>) -> PgResult<Geometry> {
+fn scale_geometry(
+    g: Geometry,
+    factors: StoredGeometry<'_>,
+    origin: Option<StoredGeometry<'_>>,
+) -> PgResult<Geometry> {
     let by = factors.point().ok_or_else(|| error("ST_Scale takes its factors as a point"))?;
     let by = Coord {
         z: if factors.dims.z { by.z } else { 1.0 },
@@ -95,5 +101,5 @@ fn scaled(g: Geometry, factors: Stored<'_>, origin: Option<Stored<'_>>) -> PgRes
         ..by
     };
     let origin = Coord { m: 0.0, ..origin.and_then(|origin| origin.point()).unwrap_or_default() };
-    Ok(moved(g, |at| at.zip(origin, |a, b| a - b).zip(by, |a, b| a * b).zip(origin, |a, b| a + b)))
+    Ok(map_coords(g, |at| at.zip(origin, |a, b| a - b).zip(by, |a, b| a * b).zip(origin, |a, b| a + b)))
 }

@@ -18,14 +18,14 @@ pub(super) fn define(x: &mut Definition) {
     .called_on_null();
     x.aggregate(
         "st_memcollect(geometry) geometry",
-        Aggregate { transition: "st_collect", last: None, initial: None },
+        Aggregate { transition: "st_collect", final_function: None, initial: None },
     );
     x.function("st_collect(geometry[]) geometry", scalar!(|all: Geometries| collect(all, "ST_Collect")));
     aggregate(
         x,
         "st_collect(geometry) geometry",
         ("pgis_collect_transfn", gather),
-        ("pgis_collect_finalfn", gathered!(_, |rows| collect(Geometries::of_rows(rows)?, "ST_Collect"))),
+        ("pgis_collect_finalfn", gathered!(_, |rows| collect(Geometries::from_rows(rows)?, "ST_Collect"))),
     );
     x.function(
         "st_multi(geometry) geometry",
@@ -45,10 +45,10 @@ pub(super) fn define(x: &mut Definition) {
     for number in ["", ", int4"] {
         x.function(
             &format!("st_collectionextract(geometry{number}) geometry"),
-            scalar!(|g: Geometry, number: Option<i32>| extracted(g, number.unwrap_or(0))),
+            scalar!(|g: Geometry, number: Option<i32>| collection_extract(g, number.unwrap_or(0))),
         );
     }
-    x.function("st_collectionhomogenize(geometry) geometry", scalar!(|g: Geometry| g.map(homogenized)));
+    x.function("st_collectionhomogenize(geometry) geometry", scalar!(|g: Geometry| g.map(homogenize)));
 }
 
 pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<Option<Geometry>> {
@@ -85,7 +85,7 @@ pub(super) fn clear_empty(shape: &mut Shape) {
 
 /// Returns the simplest equivalent shape: it has at most one member per geometry type, and no single-member
 /// collections.
-pub(crate) fn homogenized(mut shape: Shape) -> Shape {
+pub(crate) fn homogenize(mut shape: Shape) -> Shape {
     clear_empty(&mut shape);
     let simplest =
         |members: Vec<Shape>| <[Shape; 1]>::try_from(members).map_or_else(Shape::collect, |[only]| only);
@@ -106,7 +106,7 @@ pub(crate) fn homogenized(mut shape: Shape) -> Shape {
 
 /// Extracts the points (`number` 1), lines (2) or polygons (3) of a geometry. For 0, extracts those of the highest
 /// dimension present.
-fn extracted(g: Geometry, number: i32) -> PgResult<Geometry> {
+fn collection_extract(g: Geometry, number: i32) -> PgResult<Geometry> {
     let kind = match number {
         0 => g.shape.leaves().map(Shape::kind).filter(|kind| *kind <= Kind::Polygon).max(),
         1..=3 => Kind::from_number(number as u8),

@@ -1,38 +1,38 @@
 //! Functions on the direction of lines and rings, and on the order of members.
 
-use crate::calls::{error, progress};
-use crate::curves::{linearized, without_surfaces};
+use crate::calls::{count_steps, error};
+use crate::curves::{linearize, without_surfaces};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use geo::Area;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use std::cmp::Ordering;
 
 pub(super) fn define(x: &mut Definition) {
-    x.function("st_reverse(geometry) geometry", scalar!(|g: Geometry| edited(g, reverse)));
+    x.function("st_reverse(geometry) geometry", scalar!(|g: Geometry| apply_edit(g, reverse)));
     for name in ["st_forcerhr", "st_forcepolygoncw"] {
         x.function(
             &format!("{name}(geometry) geometry"),
-            scalar!(|g: Geometry| edited(g, |shape| orient(shape, true))),
+            scalar!(|g: Geometry| apply_edit(g, |shape| orient(shape, true))),
         );
     }
     x.function(
         "st_forcepolygonccw(geometry) geometry",
-        scalar!(|g: Geometry| edited(g, |shape| orient(shape, false))),
+        scalar!(|g: Geometry| apply_edit(g, |shape| orient(shape, false))),
     );
     x.function("st_ispolygoncw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, true)));
     x.function("st_ispolygonccw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, false)));
     x.function(
         "st_normalize(geom geometry) geometry",
         scalar!(|g: Geometry| {
-            edited(
+            apply_edit(
                 Geometry {
                     srid: g.srid,
                     dims: Dims { m: false, ..g.dims },
-                    shape: without_surfaces(linearized(g.shape)?),
+                    shape: without_surfaces(linearize(g.shape)?),
                 },
                 normalize,
             )
@@ -40,11 +40,11 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "st_scroll(geometry, geometry) geometry",
-        scalar!(|g: Geometry, start: Stored| scrolled(g, start)),
+        scalar!(|g: Geometry, start: StoredGeometry| scroll(g, start)),
     );
 }
 
-fn edited(mut g: Geometry, edit: fn(&mut Shape)) -> Geometry {
+fn apply_edit(mut g: Geometry, edit: fn(&mut Shape)) -> Geometry {
     edit(&mut g.shape);
     g
 }
@@ -57,8 +57,8 @@ fn reverse(shape: &mut Shape) {
     }
 }
 
-fn runs_against(ring: &[Coord], clockwise: bool) -> bool {
-    progress(ring.len());
+fn has_opposite_orientation(ring: &[Coord], clockwise: bool) -> bool {
+    count_steps(ring.len());
     let area = geo::Polygon::new(ring.iter().copied().collect(), Vec::new()).signed_area();
     if clockwise { area > 0.0 } else { area < 0.0 }
 }
@@ -74,7 +74,7 @@ fn orient(shape: &mut Shape, clockwise: bool) {
         _ => return,
     };
     for (at, ring) in rings.iter_mut().enumerate() {
-        if runs_against(ring, clockwise == (at == 0)) {
+        if has_opposite_orientation(ring, clockwise == (at == 0)) {
             ring.reverse();
         }
     }
@@ -83,7 +83,7 @@ fn orient(shape: &mut Shape, clockwise: bool) {
 fn is_oriented(shape: &Shape, clockwise: bool) -> bool {
     match shape.kind() {
         Kind::Polygon | Kind::Triangle => {
-            shape.paths().enumerate().all(|(at, ring)| runs_against(ring, clockwise != (at == 0)))
+            shape.paths().enumerate().all(|(at, ring)| has_opposite_orientation(ring, clockwise != (at == 0)))
         }
         Kind::MultiPolygon | Kind::GeometryCollection => {
             shape.members().iter().all(|member| is_oriented(member, clockwise))
@@ -98,9 +98,9 @@ fn normalize(shape: &mut Shape) {
     let normalize_ring = |ring: &mut Vec<Coord>, clockwise| {
         let least = (0..ring.len()).min_by(|a, b| compare_coords(&ring[*a], &ring[*b]));
         if is_closed(ring) {
-            begin_at(ring, least.unwrap_or(0));
+            rotate_ring(ring, least.unwrap_or(0));
         }
-        if runs_against(ring, clockwise) {
+        if has_opposite_orientation(ring, clockwise) {
             ring.reverse();
         }
     };
@@ -124,8 +124,8 @@ fn normalize(shape: &mut Shape) {
 }
 
 fn compare(a: &Shape, b: &Shape) -> Ordering {
-    progress(1);
-    let rank = |shape: &Shape| (shape.kind().plain_member().unwrap_or(shape.kind()), shape.kind());
+    count_steps(1);
+    let rank = |shape: &Shape| (shape.kind().default_member().unwrap_or(shape.kind()), shape.kind());
     rank(a).cmp(&rank(b)).then_with(|| match a {
         Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare)
             .then(members.len().cmp(&b.members().len())),
@@ -135,12 +135,12 @@ fn compare(a: &Shape, b: &Shape) -> Ordering {
 }
 
 fn compare_paths(a: &[Coord], b: &[Coord]) -> Ordering {
-    progress(1);
+    count_steps(1);
     a.len().cmp(&b.len()).then_with(|| first_difference(a.iter(), b.iter(), compare_coords))
 }
 
 fn compare_coords(a: &Coord, b: &Coord) -> Ordering {
-    progress(1);
+    count_steps(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 
@@ -152,7 +152,7 @@ fn first_difference<T>(
     a.zip(b).map(|(a, b)| compare(a, b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-fn begin_at(ring: &mut Vec<Coord>, start: usize) {
+fn rotate_ring(ring: &mut Vec<Coord>, start: usize) {
     if start > 0 {
         ring.remove(0);
         ring.rotate_left(start - 1);
@@ -160,7 +160,7 @@ fn begin_at(ring: &mut Vec<Coord>, start: usize) {
     }
 }
 
-fn scrolled(mut g: Geometry, start: Stored<'_>) -> PgResult<Geometry> {
+fn scroll(mut g: Geometry, start: StoredGeometry<'_>) -> PgResult<Geometry> {
     let Shape::LineString(ring) = &mut g.shape else { return Err(error("First argument must be a line")) };
     let dims = start.dims;
     let start = start.point().ok_or_else(|| error("Second argument must be a point"))?;
@@ -168,6 +168,6 @@ fn scrolled(mut g: Geometry, start: Stored<'_>) -> PgResult<Geometry> {
         return Err(error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
     }
     let at = ring.iter().position(|at| at.ordinates(g.dims).zip(start.ordinates(dims)).all(|(a, b)| a == b));
-    begin_at(ring, at.ok_or_else(|| error("the new start is no vertex of the line"))?);
+    rotate_ring(ring, at.ok_or_else(|| error("the new start is no vertex of the line"))?);
     Ok(g)
 }

@@ -1,9 +1,9 @@
 //! Adding, changing and removing vertices.
 
-use crate::calls::{error, progress};
+use crate::calls::{count_steps, error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::interrupts;
@@ -13,7 +13,7 @@ pub(super) fn define(x: &mut Definition) {
     for position in ["", ", int4"] {
         x.function(
             &format!("st_addpoint(geom1 geometry, geom2 geometry{position}) geometry"),
-            scalar!(|g: Geometry, point: Stored, at: Option<i32>| {
+            scalar!(|g: Geometry, point: StoredGeometry, at: Option<i32>| {
                 with_line(g, |path| add(path, point, at.unwrap_or(-1)))
             }),
         );
@@ -24,33 +24,33 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "st_setpoint(geometry, int4, geometry) geometry",
-        scalar!(|g: Geometry, at: i32, point: Stored| with_line(g, |path| replace(path, at, point))),
+        scalar!(|g: Geometry, at: i32, point: StoredGeometry| with_line(g, |path| replace(path, at, point))),
     );
     x.function(
         "st_removerepeatedpoints(geom geometry, tolerance float8 = 0.0) geometry",
         scalar!(|g: Geometry, tolerance: f64| {
             let mut g = g;
-            thin(&mut g.shape, tolerance.abs()).map(|()| g)
+            remove_repeated_points(&mut g.shape, tolerance.abs()).map(|()| g)
         }),
     );
     for height in ["", ", float8"] {
         x.function(
             &format!("st_snaptogrid(geometry, float8{height}) geometry"),
             scalar!(|g: Geometry, x: f64, y: Option<f64>| {
-                snapped(g, Coord::default(), Coord::xy(x, y.unwrap_or(x)))
+                snap_to_grid(g, Coord::default(), Coord::xy(x, y.unwrap_or(x)))
             }),
         );
     }
     x.function(
         "st_snaptogrid(geometry, float8, float8, float8, float8) geometry",
         scalar!(|g: Geometry, x: f64, y: f64, width: f64, height: f64| {
-            snapped(g, Coord::xy(x, y), Coord::xy(width, height))
+            snap_to_grid(g, Coord::xy(x, y), Coord::xy(width, height))
         }),
     );
     x.function(
         "st_snaptogrid(geom1 geometry, geom2 geometry, float8, float8, float8, float8) geometry",
-        scalar!(|g: Geometry, origin: Stored, x: f64, y: f64, z: f64, m: f64| {
-            snapped(
+        scalar!(|g: Geometry, origin: StoredGeometry, x: f64, y: f64, z: f64, m: f64| {
+            snap_to_grid(
                 g,
                 origin.point().ok_or_else(|| error("the origin of a grid must be a point"))?,
                 Coord { x, y, z, m },
@@ -60,7 +60,7 @@ pub(super) fn define(x: &mut Definition) {
     x.function(
         "st_filterbym(geometry, float8, float8 = NULL, bool = false) geometry",
         scalar!(|g: Option<Geometry>, min: Option<f64>, max: Option<f64>, keeps_m: Option<bool>| {
-            g.map(|g| filtered(g, min.unwrap_or(f64::MIN), max.unwrap_or(f64::MAX), keeps_m == Some(true)))
+            g.map(|g| filter_by_m(g, min.unwrap_or(f64::MIN), max.unwrap_or(f64::MAX), keeps_m == Some(true)))
         }),
     )
     .called_on_null();
@@ -73,7 +73,7 @@ fn with_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>
     edit(path).map(|()| g)
 }
 
-fn add(path: &mut Vec<Coord>, point: Stored<'_>, at: i32) -> PgResult<()> {
+fn add(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgResult<()> {
     if point.kind != Kind::Point {
         return Err(error("ST_AddPoint adds only a point"));
     }
@@ -96,7 +96,7 @@ fn remove(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
     Ok(())
 }
 
-fn replace(path: &mut [Coord], at: i32, point: Stored<'_>) -> PgResult<()> {
+fn replace(path: &mut [Coord], at: i32, point: StoredGeometry<'_>) -> PgResult<()> {
     let point = point.point().ok_or_else(|| error("Third argument must be a POINT"))?;
     let last = path.len().checked_sub(1).ok_or_else(|| error("an empty line has no point to replace"))?;
     let at = if at < 0 { at + path.len() as i32 } else { at };
@@ -107,23 +107,29 @@ fn replace(path: &mut [Coord], at: i32, point: Stored<'_>) -> PgResult<()> {
 }
 
 fn is_near(a: Coord, b: Coord, tolerance: f64) -> bool {
-    progress(1);
+    count_steps(1);
     (a.x - b.x).powi(2) + (a.y - b.y).powi(2) <= tolerance.powi(2)
 }
 
-fn thin(shape: &mut Shape, tolerance: f64) -> PgResult<()> {
+fn remove_repeated_points(shape: &mut Shape, tolerance: f64) -> PgResult<()> {
     match shape {
-        Shape::LineString(path) => thin_path(path, tolerance, 2),
-        Shape::Polygon(rings) => rings.iter_mut().for_each(|ring| thin_path(ring, tolerance, 4)),
-        Shape::Collection(Kind::MultiPoint, points) => *points = thinned_points(points, tolerance)?,
-        Shape::Collection(_, members) => members.iter_mut().try_for_each(|member| thin(member, tolerance))?,
+        Shape::LineString(path) => remove_repeated_in_path(path, tolerance, 2),
+        Shape::Polygon(rings) => {
+            rings.iter_mut().for_each(|ring| remove_repeated_in_path(ring, tolerance, 4))
+        }
+        Shape::Collection(Kind::MultiPoint, points) => {
+            *points = remove_repeated_in_multipoint(points, tolerance)?
+        }
+        Shape::Collection(_, members) => {
+            members.iter_mut().try_for_each(|member| remove_repeated_points(member, tolerance))?
+        }
         _ => {}
     }
     Ok(())
 }
 
 /// Removes repeated positions from a path. It keeps both end points, and at least `least` positions.
-fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
+fn remove_repeated_in_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
     let Some(end) = path.pop() else { return };
     let mut spare = least..=path.len();
     let mut repeats = |a: Coord, b: Coord| {
@@ -136,10 +142,10 @@ fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
 
 /// Removes points that are within `tolerance` of a point already kept, and returns the rest sorted by X and Y. Points
 /// are put in a grid, so only the nine cells around each one are searched.
-fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
+fn remove_repeated_in_multipoint(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     let (mut sorted, mut kept) = (Vec::from_iter(points.iter().flat_map(Shape::coords)), Vec::new());
     let order = |a: f64, b: f64| {
-        progress(1);
+        count_steps(1);
         a.total_cmp(&b)
     };
     sorted.sort_by(|a, b| order(a.y, b.y).then(order(a.x, b.x)));
@@ -165,36 +171,36 @@ fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     Ok(kept.into_iter().map(|at| Shape::Point(Some(at))).collect())
 }
 
-fn snapped(g: Geometry, origin: Coord, cell: Coord) -> Geometry {
+fn snap_to_grid(g: Geometry, origin: Coord, cell: Coord) -> Geometry {
     if cell == Coord::default() || g.is_empty() {
         return g;
     }
     let snap = |value: f64, origin: f64, size: f64| {
         if size > 0.0 { ((value - origin) / size).round_ties_even() * size + origin } else { value }
     };
-    let mut g = super::moved(g, |at| Coord {
+    let mut g = super::map_coords(g, |at| Coord {
         x: snap(at.x, origin.x, cell.x),
         y: snap(at.y, origin.y, cell.y),
         z: snap(at.z, origin.z, cell.z),
         m: snap(at.m, origin.m, cell.m),
     });
-    shorten(&mut g.shape, &Vec::dedup);
+    remove_positions(&mut g.shape, &Vec::dedup);
     g
 }
 
-fn filtered(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<Geometry> {
+fn filter_by_m(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<Geometry> {
     if min > max {
         return Err(error("the range of M ends before it begins"));
     }
     if g.dims.m {
-        shorten(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));
+        remove_positions(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));
     }
     g.dims.m &= keeps_m;
     Ok(g)
 }
 
 /// Applies `edit` to remove positions from each path, and drops the parts that have too few positions left.
-fn shorten(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
+fn remove_positions(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
     let shorten_path = |path: &mut Vec<Coord>, least| {
         edit(path);
         if path.len() < least {
@@ -215,13 +221,13 @@ fn shorten(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
             rings.retain(|ring| has_shell && !ring.is_empty());
         }
         Shape::Collection(Kind::CurvePolygon, rings) => {
-            rings.iter_mut().for_each(|ring| shorten(ring, edit));
+            rings.iter_mut().for_each(|ring| remove_positions(ring, edit));
             let is_ring = |ring: &Shape| ring.coords().count() > 2 + usize::from(!ring.has_arc());
             let has_shell = rings.first().is_some_and(is_ring);
             rings.retain(|ring| has_shell && is_ring(ring));
         }
         Shape::Collection(_, members) => members.retain_mut(|member| {
-            shorten(member, edit);
+            remove_positions(member, edit);
             !member.is_empty()
         }),
     }

@@ -2,28 +2,28 @@
 //! bits.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{error, paced};
+use crate::calls::{error, interruptible};
 use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{interrupts, memory};
 
-const LETTERS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
+const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 const WORLD: [[f64; 2]; 2] = [[-180.0, 180.0], [-90.0, 90.0]];
-const POINT_LETTERS: usize = 20;
+const POINT_HASH_LENGTH: usize = 20;
 
 pub(super) fn define(x: &mut Definition) {
     for first in ["geom geometry", "geog geography"] {
         x.function(
             &format!("st_geohash({first}, maxchars int4 = 0) text"),
-            scalar!(|g: Stored, letters: i32| g.bounds().map(|bounds| encode(bounds, letters))),
+            scalar!(|g: StoredGeometry, letters: i32| g.bounds().map(|bounds| encode(bounds, letters))),
         );
     }
     x.function(
         "st_box2dfromgeohash(text, int4 = NULL) box2d",
-        scalar!(|hash: Option<&str>, letters: Option<i32>| decode(hash, letters)?.map(BoxValue::flat)),
+        scalar!(|hash: Option<&str>, letters: Option<i32>| decode(hash, letters)?.map(BoxValue::box2d)),
     )
     .called_on_null();
     x.function(
@@ -32,7 +32,7 @@ pub(super) fn define(x: &mut Definition) {
             decode(hash, letters)?.map(|cell| Geometry {
                 srid: 0,
                 dims: Dims::XY,
-                shape: crate::types::boxes::shape_of(cell),
+                shape: crate::types::boxes::box_to_shape(cell),
             })
         }),
     )
@@ -62,21 +62,21 @@ fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
     }
     let letters = match letters {
         1.. => letters as usize,
-        _ if min == max => POINT_LETTERS,
+        _ if min == max => POINT_HASH_LENGTH,
         _ => {
             let shared = bits([min.x.next_down(), min.y.next_down()])
                 .zip(bits([max.x, max.y]))
-                .take(5 * POINT_LETTERS)
+                .take(5 * POINT_HASH_LENGTH)
                 .take_while(|(a, b)| a == b);
             shared.count() / 2 * 2 / 5
         }
     };
-    memory::claim(letters)?;
+    memory::check_allocation(letters)?;
     let mut bits = bits(center(bounds));
     (0..letters)
         .map(|_| {
             interrupts::check()
-                .map(|()| char::from(LETTERS[bits.by_ref().take(5).fold(0, |sum, bit| sum << 1 | bit)]))
+                .map(|()| char::from(ALPHABET[bits.by_ref().take(5).fold(0, |sum, bit| sum << 1 | bit)]))
         })
         .collect()
 }
@@ -94,10 +94,10 @@ fn bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
 fn decode(hash: Option<&str>, letters: Option<i32>) -> PgResult<Option<Bounds>> {
     let Some(hash) = hash else { return Ok(None) };
     let (mut cell, mut axis) = (WORLD, 0);
-    for letter in
-        paced(hash.chars()).take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
+    for letter in interruptible(hash.chars())
+        .take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
     {
-        let value = LETTERS
+        let value = ALPHABET
             .iter()
             .position(|known| char::from(*known) == letter.to_ascii_lowercase())
             .ok_or_else(|| error(format!("\"{letter}\" is not a letter of a geohash")))?;

@@ -1,9 +1,9 @@
 //! GeoJSON (RFC 7946), plus the `crs` member from the earlier specification.
 
-use super::number::{DECIMALS, push_all, separated};
-use super::{check_kinds, operand, system_name};
-use crate::calls::{error, guard, progress};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, deeper};
+use super::number::{DECIMALS, push_all, write_separated};
+use super::{check_kinds, crs_name, geometry_argument};
+use crate::calls::{count_steps, error, guard};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::calls::{call, invalid_parameter};
@@ -28,7 +28,7 @@ pub(super) fn define(x: &mut Definition) {
         x.function(
             &format!("st_asgeojson({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>, options: Option<i32>| {
-                write(&operand(ctx, g)?, decimals.unwrap_or(9), options.unwrap_or(0), ctx.env)
+                write(&geometry_argument(ctx, g)?, decimals.unwrap_or(9), options.unwrap_or(0), ctx.env)
             }),
         );
     }
@@ -58,15 +58,15 @@ pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
 }
 
 pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geometry> {
-    memory::claim(8 * text.len())?;
-    let (object, mut reader) = (Object::read(document(text)?)?, Reader { dims: Dims::XY });
+    memory::check_allocation(8 * text.len())?;
+    let (object, mut reader) = (Object::read(validate_json(text)?)?, Reader { dims: Dims::XY });
     let shape = reader.object(&object, 0)?;
-    let srid = match object.system_name() {
+    let srid = match object.crs_name() {
         Some(name) => {
             let mut parts = name.trim_start_matches("urn:ogc:def:crs:").split(':');
             match (parts.next(), parts.next_back().and_then(|code| code.parse().ok())) {
                 (Some(authority), Some(code)) => {
-                    spatial::srid_of(env, &authority.to_ascii_uppercase(), code)?.unwrap_or(0)
+                    spatial::srid_for_authority_code(env, &authority.to_ascii_uppercase(), code)?.unwrap_or(0)
                 }
                 _ => 0,
             }
@@ -80,7 +80,7 @@ fn write(g: &Geometry, decimals: i32, options: i32, env: &dyn Env) -> PgResult<S
     check_kinds(&g.shape, "GeoJSON", &[Kind::Triangle, Kind::Tin])?;
     let (mut members, dims) = (String::new(), Dims { m: false, ..g.dims });
     if (options & (SHORT_CRS | LONG_CRS) != 0 || options & CRS_UNLESS_WGS84 != 0 && g.srid != WGS84)
-        && let Some(name) = system_name(env, g.srid, options & LONG_CRS != 0)?
+        && let Some(name) = crs_name(env, g.srid, options & LONG_CRS != 0)?
     {
         members = format!(r#""crs":{{"type":"name","properties":{{"name":{}}}}},"#, Value::from(name));
     }
@@ -180,7 +180,7 @@ impl Writer {
 
 fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
     out.push('[');
-    separated(out, items, ",", write);
+    write_separated(out, items, ",", write);
     out.push(']');
 }
 
@@ -188,7 +188,7 @@ fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnM
 struct Object<'a>(BTreeMap<String, &'a RawValue>);
 
 /// Validates JSON text in one pass, without building a tree. Afterwards [`items`] can split the text.
-fn document(text: &str) -> PgResult<&RawValue> {
+fn validate_json(text: &str) -> PgResult<&RawValue> {
     serde_json::from_str(text).map_err(|fault| {
         if fault.is_eof() {
             return error(format!("unexpected end of data (at offset {})", text.len()));
@@ -211,7 +211,7 @@ fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValu
         let mut values =
             Deserializer::from_str(rest.strip_prefix([',', ':']).unwrap_or(rest)).into_iter::<&RawValue>();
         let item = values.next()?.ok()?;
-        progress(values.byte_offset());
+        count_steps(values.byte_offset());
         rest = &rest[usize::from(rest.starts_with([',', ':'])) + values.byte_offset()..];
         Some(item)
     }))
@@ -219,14 +219,14 @@ fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValu
 
 impl<'a> Object<'a> {
     fn read(json: &'a RawValue) -> PgResult<Self> {
-        let (mut items, mut members) = (items(json, '{').ok_or_else(invalid)?, BTreeMap::new());
+        let (mut items, mut members) = (items(json, '{').ok_or_else(invalid_geojson_error)?, BTreeMap::new());
         while let Some((name, value)) = items.next().zip(items.next()) {
-            members.insert(serde_json::from_str(name.get()).map_err(|_| invalid())?, value);
+            members.insert(serde_json::from_str(name.get()).map_err(|_| invalid_geojson_error())?, value);
         }
         Ok(Object(members))
     }
 
-    fn system_name(&self) -> Option<String> {
+    fn crs_name(&self) -> Option<String> {
         let properties = Object::read(self.get("crs")?).ok()?.get("properties")?;
         serde_json::from_str(Object::read(properties).ok()?.get("name")?.get()).ok()
     }
@@ -250,14 +250,18 @@ impl Reader {
         let written = object
             .get("type")
             .ok_or_else(|| {
-                if object.0.is_empty() { invalid() } else { error("a GeoJSON object lacks its \"type\"") }
+                if object.0.is_empty() {
+                    invalid_geojson_error()
+                } else {
+                    error("a GeoJSON object lacks its \"type\"")
+                }
             })?
             .get()
             .trim_matches('"');
         match Kind::ALL[..7].iter().find(|(_, name)| name.eq_ignore_ascii_case(written)) {
             Some((Kind::GeometryCollection, _)) => {
                 let members = elements(object.require("geometries")?)?
-                    .map(|member| self.object(&Object::read(member)?, deeper(depth)?));
+                    .map(|member| self.object(&Object::read(member)?, member_depth(depth)?));
                 Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
             }
             Some((kind, _)) => self.coordinates(*kind, object.require("coordinates")?),
@@ -266,7 +270,7 @@ impl Reader {
     }
 
     fn coordinates(&mut self, kind: Kind, json: &RawValue) -> PgResult<Shape> {
-        Ok(match (kind, kind.plain_member()) {
+        Ok(match (kind, kind.default_member()) {
             (_, Some(member)) => {
                 let mut members = elements(json)?
                     .map(|json| self.coordinates(member, json))
@@ -299,7 +303,7 @@ impl Reader {
     fn position(&mut self, json: &RawValue) -> PgResult<Option<Coord>> {
         let number = |json: &RawValue| match json.get() {
             "null" => Ok(0.0),
-            text => text.trim_matches('"').parse().map_err(|_| invalid()),
+            text => text.trim_matches('"').parse().map_err(|_| invalid_geojson_error()),
         };
         let mut ordinates = elements(json)?.fuse();
         match [(); 3].map(|()| ordinates.next()) {
@@ -318,6 +322,6 @@ fn elements(json: &RawValue) -> PgResult<impl Iterator<Item = &RawValue>> {
     items(json, '[').ok_or_else(|| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
 }
 
-fn invalid() -> PgError {
+fn invalid_geojson_error() -> PgError {
     error("invalid GeoJSON representation")
 }

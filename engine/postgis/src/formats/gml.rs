@@ -4,7 +4,7 @@ mod read;
 
 use super::number::DECIMALS;
 use super::xml::Writer;
-use super::{check_kinds, operand, system_name};
+use super::{check_kinds, crs_name, geometry_argument};
 use crate::calls::{argument, error, guard};
 use crate::model::{Coord, Dims, Kind, Shape};
 use crate::scalar;
@@ -51,13 +51,14 @@ pub(super) fn define(x: &mut Definition) {
 /// Implements `ST_AsGML`. `refused` is the mask of options that are not supported for `geography`. For that type, the
 /// long CRS option implies latitude-first order.
 fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
-    let (is_3, args) = match args {
+    let (is_gml3, args) = match args {
         [Datum::Int4(version @ (2 | 3)), rest @ ..] => (*version == 3, rest),
         [Datum::Int4(_), ..] => return Err(error("Only GML 2 and GML 3 are supported")),
         _ => (false, args),
     };
     let Some(value) = argument::<Option<&Datum>>(args, 0)? else { return Ok(None) };
-    let (mut g, mut options) = (operand(ctx, value)?, argument::<Option<i32>>(args, 2)?.unwrap_or(0));
+    let (mut g, mut options) =
+        (geometry_argument(ctx, value)?, argument::<Option<i32>>(args, 2)?.unwrap_or(0));
     if options & refused != 0 {
         return Err(error(format!(
             "Options {options} passed to ST_AsGML(geography) but are only applicable to ST_AsGML(geometry)"
@@ -66,13 +67,13 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
     if refused != 0 && options & LONG_CRS != 0 {
         options |= LATITUDE_FIRST;
     }
-    if is_3 && options & LATITUDE_FIRST != 0 {
+    if is_gml3 && options & LATITUDE_FIRST != 0 {
         g.shape.edit_coords(|at| (at.x, at.y) = (at.y, at.x));
     }
     let prefix = argument::<Option<&str>>(args, 3)?.unwrap_or("gml");
-    let id = argument::<Option<&str>>(args, 4)?.filter(|id| is_3 && !id.is_empty());
-    let style = Style {
-        is_3,
+    let id = argument::<Option<&str>>(args, 4)?.filter(|id| is_gml3 && !id.is_empty());
+    let style = GmlStyle {
+        is_gml3,
         options,
         dims: g.dims,
         decimals: argument::<Option<i32>>(args, 1)?.unwrap_or(DECIMALS),
@@ -80,7 +81,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
             .map(|id| format!(" {prefix}{}id=\"{}\"", if prefix.is_empty() { "" } else { ":" }, escape(id)))
             .unwrap_or_default(),
     };
-    let system = system_name(ctx.env, g.srid, options & LONG_CRS != 0)?
+    let system = crs_name(ctx.env, g.srid, options & LONG_CRS != 0)?
         .map(|name| format!(" srsName=\"{}\"", escape(name)))
         .unwrap_or_default();
     let mut xml = Writer::new(prefix);
@@ -89,7 +90,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
     } else if g.is_empty() {
         return Ok(None);
     } else {
-        if !is_3 {
+        if !is_gml3 {
             check_kinds(&g.shape, "GML 2", &[])?;
         }
         style.shape(&mut xml, &g.shape, None, &system)?;
@@ -97,8 +98,8 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
     Ok(Some(xml.out))
 }
 
-struct Style {
-    is_3: bool,
+struct GmlStyle {
+    is_gml3: bool,
     options: i32,
     dims: Dims,
     decimals: i32,
@@ -106,21 +107,25 @@ struct Style {
     id: String,
 }
 
-impl Style {
+impl GmlStyle {
     /// Returns the names of the elements that enclose a shape, and the name of the element that encloses each of its
     /// members.
-    fn names(&self, kind: Kind, parent: Option<Kind>) -> (&'static [&'static str], Option<&'static str>) {
+    fn element_names(
+        &self,
+        kind: Kind,
+        parent: Option<Kind>,
+    ) -> (&'static [&'static str], Option<&'static str>) {
         match kind {
             Kind::Point => (&["Point"], None),
-            Kind::LineString if !self.is_3 || self.options & PLAIN_LINES != 0 => (&["LineString"], None),
+            Kind::LineString if !self.is_gml3 || self.options & PLAIN_LINES != 0 => (&["LineString"], None),
             Kind::LineString | Kind::CircularString | Kind::CompoundCurve => (&["Curve", "segments"], None),
             Kind::Polygon if parent == Some(Kind::PolyhedralSurface) => (&["PolygonPatch"], None),
             Kind::Polygon | Kind::CurvePolygon => (&["Polygon"], None),
             Kind::Triangle => (&["Triangle"], None),
             Kind::MultiPoint => (&["MultiPoint"], Some("pointMember")),
-            Kind::MultiLineString if !self.is_3 => (&["MultiLineString"], Some("lineStringMember")),
+            Kind::MultiLineString if !self.is_gml3 => (&["MultiLineString"], Some("lineStringMember")),
             Kind::MultiLineString | Kind::MultiCurve => (&["MultiCurve"], Some("curveMember")),
-            Kind::MultiPolygon if !self.is_3 => (&["MultiPolygon"], Some("polygonMember")),
+            Kind::MultiPolygon if !self.is_gml3 => (&["MultiPolygon"], Some("polygonMember")),
             Kind::MultiPolygon => (&["MultiSurface"], Some("surfaceMember")),
             Kind::MultiSurface => (&["MultiSurface"], None),
             Kind::GeometryCollection => (&["MultiGeometry"], Some("geometryMember")),
@@ -130,12 +135,14 @@ impl Style {
     }
 
     fn shape(&self, xml: &mut Writer, shape: &Shape, parent: Option<Kind>, system: &str) -> PgResult<()> {
-        let ((names, around), attributes) = (self.names(shape.kind(), parent), [system, &self.id].concat());
+        let ((names, around), attributes) =
+            (self.element_names(shape.kind(), parent), [system, &self.id].concat());
         if *shape == Shape::empty(shape.kind()) {
             xml.empty(names[0], &attributes);
             return Ok(());
         }
-        let sides = if self.is_3 { ["exterior", "interior"] } else { ["outerBoundaryIs", "innerBoundaryIs"] };
+        let sides =
+            if self.is_gml3 { ["exterior", "interior"] } else { ["outerBoundaryIs", "innerBoundaryIs"] };
         let ring = |xml: &mut Writer, at: usize, path: &[Coord]| {
             xml.nest(&[sides[at.min(1)], "LinearRing"], "", |xml| self.path(xml, "posList", path))
         };
@@ -163,13 +170,13 @@ impl Style {
     }
 
     fn envelope(&self, xml: &mut Writer, shape: &Shape, system: &str) -> PgResult<()> {
-        let name = if self.is_3 { "Envelope" } else { "Box" };
+        let name = if self.is_gml3 { "Envelope" } else { "Box" };
         let Some(bounds) = shape.bounds() else {
             xml.empty(name, system);
             return Ok(());
         };
         xml.nest(&[name], &[system, self.dimension()].concat(), |xml| {
-            if !self.is_3 {
+            if !self.is_gml3 {
                 return self.path(xml, "", &[bounds.min, bounds.max]);
             }
             xml.nest(&["lowerCorner"], "", |xml| xml.positions([bounds.min], self.dims, " ", self.decimals))?;
@@ -178,14 +185,14 @@ impl Style {
     }
 
     fn path(&self, xml: &mut Writer, name_in_3: &str, path: &[Coord]) -> PgResult<()> {
-        let (name, separator) = if self.is_3 { (name_in_3, " ") } else { ("coordinates", ",") };
+        let (name, separator) = if self.is_gml3 { (name_in_3, " ") } else { ("coordinates", ",") };
         xml.nest(&[name], self.dimension(), |xml| {
             xml.positions(path.iter().copied(), self.dims, separator, self.decimals)
         })
     }
 
     fn dimension(&self) -> &'static str {
-        match (self.is_3 && self.options & NO_DIMENSION == 0, self.dims.z) {
+        match (self.is_gml3 && self.options & NO_DIMENSION == 0, self.dims.z) {
             (false, _) => "",
             (true, false) => " srsDimension=\"2\"",
             (true, true) => " srsDimension=\"3\"",

@@ -2,9 +2,9 @@
 
 use super::number::DECIMALS;
 use super::xml::{Element, Writer, tuples};
-use super::{check_kinds, operand};
+use super::{check_kinds, geometry_argument};
 use crate::calls::{error, notice};
-use crate::edit::collections::homogenized;
+use crate::edit::collections::homogenize;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
@@ -17,7 +17,12 @@ pub(super) fn define(x: &mut Definition) {
         x.function(
             &format!("st_askml({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>, prefix: Option<&str>| {
-                write(operand(ctx, g)?, decimals.unwrap_or(DECIMALS), prefix.unwrap_or_default(), ctx.env)
+                write(
+                    geometry_argument(ctx, g)?,
+                    decimals.unwrap_or(DECIMALS),
+                    prefix.unwrap_or_default(),
+                    ctx.env,
+                )
             }),
         );
     }
@@ -58,10 +63,11 @@ fn write_shape(xml: &mut Writer, shape: &Shape, dims: Dims, decimals: i32) -> Pg
 }
 
 fn read(text: &str, env: &dyn Env) -> PgResult<Geometry> {
-    memory::claim(16 * text.len())?;
+    memory::check_allocation(16 * text.len())?;
     let mut reader = Reader { env, dims: Dims::XYZ };
-    let shape = reader.shape(&Element::read(text, "http://www.opengis.net/kml/").ok_or_else(invalid)?)?;
-    Ok(Geometry { srid: WGS84, dims: reader.dims, shape: homogenized(shape) })
+    let shape =
+        reader.shape(&Element::read(text, "http://www.opengis.net/kml/").ok_or_else(invalid_kml_error)?)?;
+    Ok(Geometry { srid: WGS84, dims: reader.dims, shape: homogenize(shape) })
 }
 
 struct Reader<'a> {
@@ -74,7 +80,7 @@ impl Reader<'_> {
         Ok(match &*element.name {
             "Point" => match self.path(element, 1)?[..] {
                 [at] => Shape::Point(Some(at)),
-                _ => return Err(invalid()),
+                _ => return Err(invalid_kml_error()),
             },
             "LineString" => Shape::LineString(self.path(element, 2)?),
             "Polygon" => {
@@ -87,7 +93,7 @@ impl Reader<'_> {
                     )
                 });
                 if shells.len() != 1 {
-                    return Err(invalid());
+                    return Err(invalid_kml_error());
                 }
                 Shape::Polygon(
                     shells.iter().chain(&holes).map(|ring| self.ring(ring)).collect::<PgResult<_>>()?,
@@ -101,7 +107,7 @@ impl Reader<'_> {
                     .map(|member| self.shape(member));
                 Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?)
             }
-            _ => return Err(invalid()),
+            _ => return Err(invalid_kml_error()),
         })
     }
 
@@ -120,7 +126,7 @@ impl Reader<'_> {
             .first()
             .and_then(|list| tuples(&list.text))
             .filter(|path| path.len() >= least)
-            .ok_or_else(invalid)?;
+            .ok_or_else(invalid_kml_error)?;
         if path.iter().any(|(_, dims)| *dims != path[0].1) {
             return Err(error("invalid KML representation: mixed coordinates dimension"));
         }
@@ -129,6 +135,6 @@ impl Reader<'_> {
     }
 }
 
-fn invalid() -> PgError {
+fn invalid_kml_error() -> PgError {
     error("invalid KML representation")
 }

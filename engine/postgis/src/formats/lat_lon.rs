@@ -3,7 +3,7 @@
 use crate::calls::error;
 use crate::model::Kind;
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 
@@ -13,11 +13,11 @@ const UNITS: [(char, &str); 3] = [('D', "degrees"), ('M', "minutes"), ('S', "sec
 pub(super) fn define(x: &mut Definition) {
     x.function(
         "st_aslatlontext(geom geometry, tmpl text = '') text",
-        scalar!(|g: Stored, template: &str| write(g, template)),
+        scalar!(|g: StoredGeometry, template: &str| write(g, template)),
     );
 }
 
-fn write(g: Stored<'_>, template: &str) -> PgResult<String> {
+fn write(g: StoredGeometry<'_>, template: &str) -> PgResult<String> {
     if g.kind != Kind::Point {
         return Err(error(format!("ST_AsLatLonText takes a point, not a {}", g.kind.name())));
     }
@@ -26,15 +26,15 @@ fn write(g: Stored<'_>, template: &str) -> PgResult<String> {
         return Err(error(format!("the template is longer than {MAX_TEMPLATE_BYTES} bytes")));
     }
     let template = if template.is_empty() { "D°M'S.SSS\"C" } else { template };
-    let is_past_pole = crate::types::longitude(at.y).abs() > 90.0;
+    let is_past_pole = crate::types::wrap_longitude(at.y).abs() > 90.0;
     let (x, y) = (
-        crate::types::longitude(at.x + if is_past_pole { 180.0 } else { 0.0 }),
-        crate::types::latitude(at.y),
+        crate::types::wrap_longitude(at.x + if is_past_pole { 180.0 } else { 0.0 }),
+        crate::types::wrap_latitude(at.y),
     );
-    Ok(format!("{} {}", angle(y, template, ["N", "S"])?, angle(x, template, ["E", "W"])?))
+    Ok(format!("{} {}", format_angle(y, template, ["N", "S"])?, format_angle(x, template, ["E", "W"])?))
 }
 
-fn angle(degrees: f64, template: &str, directions: [&str; 2]) -> PgResult<String> {
+fn format_angle(degrees: f64, template: &str, directions: [&str; 2]) -> PgResult<String> {
     let mut fields = Vec::new();
     for (at, (letter, name)) in UNITS.into_iter().enumerate() {
         let Some((first, last)) = template.find(letter).zip(template.rfind(letter)) else {

@@ -1,14 +1,14 @@
 //! Formats numbers as PostGIS does: the shortest digits that round-trip, rounded half to even to a given number of
 //! decimal places.
 
-use crate::calls::progress;
+use crate::calls::count_steps;
 use std::fmt::Write;
 
 /// The default number of decimal places for most text formats.
 pub(crate) const DECIMALS: i32 = 15;
 
 pub(crate) fn push(out: &mut String, value: f64, decimals: i32) {
-    progress(1);
+    count_steps(1);
     if value.is_infinite() {
         return out.push_str(if value < 0.0 { "-Infinity" } else { "Infinity" });
     }
@@ -33,11 +33,11 @@ pub(crate) fn push_all(
     separator: &str,
     decimals: i32,
 ) {
-    separated(out, values, separator, |out, value| push(out, value, decimals));
+    write_separated(out, values, separator, |out, value| push(out, value, decimals));
 }
 
 /// Writes items with a separator between them.
-pub(crate) fn separated<T>(
+pub(crate) fn write_separated<T>(
     out: &mut String,
     items: impl IntoIterator<Item = T>,
     separator: &str,

@@ -1,7 +1,7 @@
 //! Google's encoded polyline format: latitude and longitude deltas, with five bits per character.
 
 use super::twkb::{unzigzag, zigzag};
-use crate::calls::{error, paced};
+use crate::calls::{error, interruptible};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -9,8 +9,8 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::memory;
 
 /// The character that encodes 0. `CONTINUATION_BIT` is set in a character if the number continues in the next one.
-const FIRST: u8 = b'?';
-const MORE: u8 = 32;
+const FIRST_CHAR: u8 = b'?';
+const CONTINUATION_BIT: u8 = 32;
 
 pub(super) fn define(x: &mut Definition) {
     x.function(
@@ -39,30 +39,33 @@ fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
         let to = (value * scale).round() as i64;
         let mut step = zigzag(to.wrapping_sub(std::mem::replace(&mut pen[axis], to)));
         while step > 31 {
-            out.push(char::from(FIRST + MORE + (step & 31) as u8));
+            out.push(char::from(FIRST_CHAR + CONTINUATION_BIT + (step & 31) as u8));
             step >>= 5;
         }
-        out.push(char::from(FIRST + step as u8));
+        out.push(char::from(FIRST_CHAR + step as u8));
     }
     Ok(out)
 }
 
 fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
-    memory::claim(24 * text.len())?;
+    memory::check_allocation(24 * text.len())?;
     let step = |letters: &[u8]| {
-        unzigzag(letters.iter().rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(FIRST) & 31)))
-            as f64
+        unzigzag(
+            letters.iter().rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(FIRST_CHAR) & 31)),
+        ) as f64
     };
-    let steps =
-        Vec::from_iter(paced(text.as_bytes().split_inclusive(|letter| *letter < FIRST + MORE)).map(step));
+    let steps = Vec::from_iter(
+        interruptible(text.as_bytes().split_inclusive(|letter| *letter < FIRST_CHAR + CONTINUATION_BIT))
+            .map(step),
+    );
     if steps.len() % 2 != 0
-        || text.bytes().any(|letter| !(FIRST..=b'~').contains(&letter))
-        || text.bytes().next_back() >= Some(FIRST + MORE)
+        || text.bytes().any(|letter| !(FIRST_CHAR..=b'~').contains(&letter))
+        || text.bytes().next_back() >= Some(FIRST_CHAR + CONTINUATION_BIT)
     {
         return Err(error("invalid encoded polyline"));
     }
     let (mut x, mut y) = (0.0, 0.0);
-    let mut path = Vec::from_iter(paced(steps.chunks(2)).map(|step| {
+    let mut path = Vec::from_iter(interruptible(steps.chunks(2)).map(|step| {
         (x, y) = (x + step[1], y + step[0]);
         Coord::xy(x / scale, y / scale)
     }));

@@ -1,7 +1,7 @@
 //! Writes geometries as SVG path data. In SVG, the Y axis points down.
 
-use super::number::{DECIMALS, push, push_all, separated};
-use super::{check_kinds, operand};
+use super::number::{DECIMALS, push, push_all, write_separated};
+use super::{check_kinds, geometry_argument};
 use crate::model::{Coord, Kind, Shape};
 use crate::scalar;
 use redoubt_extensions::definition::Definition;
@@ -13,7 +13,7 @@ pub(super) fn define(x: &mut Definition) {
         x.function(
             &format!("st_assvg({arguments}) text"),
             scalar!(ctx, |g: &Datum, relative: Option<i32>, decimals: Option<i32>| {
-                let (mut out, shape) = (String::new(), operand(ctx, g)?.shape);
+                let (mut out, shape) = (String::new(), geometry_argument(ctx, g)?.shape);
                 check_kinds(&shape, "SVG", &[])?;
                 Writer { is_relative: relative.unwrap_or(0) != 0, decimals: decimals.unwrap_or(DECIMALS) }
                     .shape(&mut out, &shape);
@@ -33,7 +33,7 @@ impl Writer {
         match shape {
             _ if shape.is_empty() => {}
             Shape::Point(Some(at)) => {
-                separated(out, [("x=\"", at.x), ("y=\"", -at.y)], " ", |out, (name, value)| {
+                write_separated(out, [("x=\"", at.x), ("y=\"", -at.y)], " ", |out, (name, value)| {
                     out.extend([if self.is_relative { "" } else { "c" }, name]);
                     push(out, value, self.decimals);
                     out.push('"');
@@ -46,9 +46,9 @@ impl Writer {
                     Kind::GeometryCollection => ";",
                     _ => " ",
                 };
-                separated(out, members, separator, |out, member| self.shape(out, member));
+                write_separated(out, members, separator, |out, member| self.shape(out, member));
             }
-            _ => separated(out, shape.paths().filter_map(<[_]>::split_last), " ", |out, (_, open)| {
+            _ => write_separated(out, shape.paths().filter_map(<[_]>::split_last), " ", |out, (_, open)| {
                 self.path(out, open);
                 out.push_str(if self.is_relative { " z" } else { " Z" });
             }),

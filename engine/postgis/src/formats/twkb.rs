@@ -2,9 +2,9 @@
 //! integers.
 
 use super::{check_kinds, is_closed};
-use crate::calls::{Geometries, argument, error, guard, progress};
+use crate::calls::{Geometries, argument, count_steps, error, guard};
 use crate::edit::collections::collect;
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
@@ -28,7 +28,7 @@ pub(super) fn define(x: &mut Definition) {
     x.function(
         "st_geomfromtwkb(bytea) geometry",
         scalar!(|bytes: &[u8]| {
-            memory::claim(24 * bytes.len())?;
+            memory::check_allocation(24 * bytes.len())?;
             Reader { rest: bytes, ..Reader::default() }.geometry(0)
         }),
     );
@@ -81,7 +81,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
     };
     let flags = flag(3, HAS_SIZE)? | flag(4, HAS_BOX)? | if g.dims == Dims::XY { 0 } else { HAS_DIMS };
     let mut out = Vec::new();
-    Writer { dims: g.dims, decimals, flags, pen: [0; 4] }.geometry(&mut out, &g.shape, &ids);
+    Writer { dims: g.dims, decimals, flags, previous: [0; 4] }.geometry(&mut out, &g.shape, &ids);
     Ok(Some(out))
 }
 
@@ -89,7 +89,7 @@ fn scales([plane, z, m]: [i32; 3]) -> Coord {
     Coord::from_ordinates(Dims::XYZM, [plane, plane, z, m].map(|decimals| 10f64.powi(decimals)))
 }
 
-fn put(out: &mut Vec<u8>, mut value: u64) {
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value > 127 {
         out.push(value as u8 | 128);
         value >>= 7;
@@ -101,7 +101,7 @@ struct Writer {
     dims: Dims,
     decimals: [i32; 3],
     flags: u8,
-    pen: [i64; 4],
+    previous: [i64; 4],
 }
 
 impl Writer {
@@ -128,31 +128,31 @@ impl Writer {
                 for (min, max) in
                     self.rounded(bounds.min).into_iter().zip(self.rounded(bounds.max)).take(self.dims.count())
                 {
-                    put(&mut body, zigzag(min));
-                    put(&mut body, zigzag(max.wrapping_sub(min)));
+                    put_varint(&mut body, zigzag(min));
+                    put_varint(&mut body, zigzag(max.wrapping_sub(min)));
                 }
             }
-            self.pen = [0; 4];
+            self.previous = [0; 4];
             self.shape(&mut body, shape, ids);
         }
         if self.flags & HAS_SIZE != 0 {
-            put(out, body.len() as u64);
+            put_varint(out, body.len() as u64);
         }
         out.extend(body);
     }
 
     fn shape(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
         match shape {
-            Shape::Point(point) => point.iter().for_each(|at| self.step(out, self.rounded(*at))),
+            Shape::Point(point) => point.iter().for_each(|at| self.write_delta(out, self.rounded(*at))),
             Shape::LineString(path) => self.path(out, path, 2),
             Shape::Collection(kind, members) => {
                 let is_written = |member: &Shape| *kind != Kind::MultiPoint || !member.is_empty();
-                put(out, members.iter().filter(|member| is_written(member)).count() as u64);
+                put_varint(out, members.iter().filter(|member| is_written(member)).count() as u64);
                 members
                     .iter()
                     .zip(ids)
                     .filter(|(member, _)| is_written(member))
-                    .for_each(|(_, id)| put(out, zigzag(*id)));
+                    .for_each(|(_, id)| put_varint(out, zigzag(*id)));
                 for member in members {
                     if *kind < Kind::GeometryCollection {
                         self.shape(out, member, &[])
@@ -162,7 +162,7 @@ impl Writer {
                 }
             }
             _ => {
-                put(out, shape.paths().count() as u64);
+                put_varint(out, shape.paths().count() as u64);
                 shape.paths().for_each(|ring| self.path(out, ring, 4));
             }
         }
@@ -174,17 +174,18 @@ impl Writer {
         let (mut rounded, mut spare) =
             (Vec::from_iter(path.iter().map(|at| self.rounded(*at))), least..path.len());
         rounded.dedup_by(|a, b| a == b && spare.next().is_some());
-        put(out, rounded.len() as u64);
-        rounded.into_iter().for_each(|to| self.step(out, to));
+        put_varint(out, rounded.len() as u64);
+        rounded.into_iter().for_each(|to| self.write_delta(out, to));
     }
 
-    fn step(&mut self, out: &mut Vec<u8>, to: [i64; 4]) {
-        (0..self.dims.count()).for_each(|axis| put(out, zigzag(to[axis].wrapping_sub(self.pen[axis]))));
-        self.pen = to;
+    fn write_delta(&mut self, out: &mut Vec<u8>, to: [i64; 4]) {
+        (0..self.dims.count())
+            .for_each(|axis| put_varint(out, zigzag(to[axis].wrapping_sub(self.previous[axis]))));
+        self.previous = to;
     }
 
     fn rounded(&self, at: Coord) -> [i64; 4] {
-        progress(1);
+        count_steps(1);
         let mut ordinates =
             at.zip(scales(self.decimals), |value, scale| (value * scale).round()).ordinates(self.dims);
         [(); 4].map(|()| ordinates.next().unwrap_or(0.0) as i64)
@@ -196,7 +197,7 @@ struct Reader<'a> {
     rest: &'a [u8],
     dims: Dims,
     scales: Coord,
-    pen: [i64; 4],
+    previous: [i64; 4],
 }
 
 impl Reader<'_> {
@@ -210,7 +211,7 @@ impl Reader<'_> {
         if depth > 0 && dims != self.dims {
             return Err(error("the members of a collection must agree in having Z and M"));
         }
-        (self.dims, self.pen) = (dims, [0; 4]);
+        (self.dims, self.previous) = (dims, [0; 4]);
         self.scales = scales([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
         self.skip(u64::from(flags & HAS_SIZE != 0) + u64::from(flags & HAS_BOX) * 2 * dims.count() as u64)?;
         let shape = if flags & IS_EMPTY == 0 { self.shape(kind, flags, depth)? } else { Shape::empty(kind) };
@@ -221,16 +222,16 @@ impl Reader<'_> {
         if kind == Kind::Point {
             return Ok(Shape::Point(Some(self.coord()?)));
         }
-        let count = self.number()?;
+        let count = self.varint()?;
         Ok(match kind {
             Kind::LineString if count == 1 => return Err(error("a LineString needs two points or more")),
             Kind::LineString => Shape::LineString((0..count).map(|_| self.coord()).collect::<PgResult<_>>()?),
             Kind::Polygon => Shape::Polygon((0..count).map(|_| self.ring()).collect::<PgResult<_>>()?),
             _ => {
                 self.skip(if flags & HAS_IDS == 0 { 0 } else { count })?;
-                let member = |_| match kind.plain_member() {
+                let member = |_| match kind.default_member() {
                     Some(member) => self.shape(member, 0, depth),
-                    None => Ok(self.geometry(deeper(depth)?)?.shape),
+                    None => Ok(self.geometry(member_depth(depth)?)?.shape),
                 };
                 Shape::Collection(kind, (0..count).map(member).collect::<PgResult<_>>()?)
             }
@@ -238,7 +239,7 @@ impl Reader<'_> {
     }
 
     fn ring(&mut self) -> PgResult<Vec<Coord>> {
-        let mut ring: Vec<Coord> = (0..self.number()?).map(|_| self.coord()).collect::<PgResult<_>>()?;
+        let mut ring: Vec<Coord> = (0..self.varint()?).map(|_| self.coord()).collect::<PgResult<_>>()?;
         if !is_closed(&ring) {
             ring.extend(ring.first().copied());
         }
@@ -247,34 +248,34 @@ impl Reader<'_> {
 
     fn coord(&mut self) -> PgResult<Coord> {
         for axis in 0..self.dims.count() {
-            self.pen[axis] = self.pen[axis].wrapping_add(unzigzag(self.number()?));
+            self.previous[axis] = self.previous[axis].wrapping_add(unzigzag(self.varint()?));
         }
-        Ok(Coord::from_ordinates(self.dims, self.pen.map(|value| value as f64))
+        Ok(Coord::from_ordinates(self.dims, self.previous.map(|value| value as f64))
             .zip(self.scales, |value, scale| value / scale))
     }
 
     fn skip(&mut self, numbers: u64) -> PgResult<()> {
-        (0..numbers).try_for_each(|_| self.number().map(drop))
+        (0..numbers).try_for_each(|_| self.varint().map(drop))
     }
 
-    fn number(&mut self) -> PgResult<u64> {
-        progress(1);
+    fn varint(&mut self) -> PgResult<u64> {
+        count_steps(1);
         let bytes = self
             .rest
             .iter()
             .take(10)
             .position(|byte| *byte < 128)
             .and_then(|last| self.rest.split_off(..=last))
-            .ok_or_else(too_short)?;
+            .ok_or_else(truncated_input_error)?;
         Ok(bytes.iter().rfold(0, |sum, byte| sum << 7 | u64::from(byte & 127)))
     }
 
     fn byte(&mut self) -> PgResult<u8> {
-        progress(1);
-        self.rest.split_off_first().copied().ok_or_else(too_short)
+        count_steps(1);
+        self.rest.split_off_first().copied().ok_or_else(truncated_input_error)
     }
 }
 
-fn too_short() -> PgError {
+fn truncated_input_error() -> PgError {
     error("TWKB ends too early")
 }

@@ -1,8 +1,8 @@
 //! Well-known binary (WKB), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::{Dialect, is_closed};
-use crate::calls::{error, paced, progress};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use crate::calls::{count_steps, error, interruptible};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
 
@@ -10,7 +10,7 @@ const HAS_Z: u32 = 1 << 31;
 const HAS_M: u32 = 1 << 30;
 const HAS_SRID: u32 = 1 << 29;
 /// The NaN that is written for each ordinate of an empty point.
-const NOWHERE: f64 = f64::from_bits(0x7FF8 << 48);
+const EMPTY_POINT_ORDINATE: f64 = f64::from_bits(0x7FF8 << 48);
 
 /// Encodes a geometry as WKB. The byte order is little-endian unless `order` is `XDR`.
 pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<u8> {
@@ -26,8 +26,8 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<
 
 pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
     let bytes = write(g, Dialect::Extended, order);
-    memory::claim(4 * bytes.len())?;
-    Ok(paced(&bytes)
+    memory::check_allocation(4 * bytes.len())?;
+    Ok(interruptible(&bytes)
         .flat_map(|byte| [byte >> 4, byte & 15])
         .map(|digit| char::from(b"0123456789ABCDEF"[usize::from(digit)]))
         .collect())
@@ -37,7 +37,7 @@ pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
 /// without validation.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
     let g = read_unchecked(bytes)?;
-    let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), flaw(leaf)?)));
+    let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), unmet_requirement(leaf)?)));
     flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("a {} needs {lack}", kind.name()))))
 }
 
@@ -52,18 +52,18 @@ pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
             .ok_or_else(|| error(format!("\"{}\" is not a hexadecimal digit", char::from(byte))))
     };
     read_unchecked(
-        &paced(pairs)
+        &interruptible(pairs)
             .map(|&[high, low]| Ok((digit(high)? << 4 | digit(low)?) as u8))
             .collect::<PgResult<Vec<u8>>>()?,
     )
 }
 
 fn read_unchecked(bytes: &[u8]) -> PgResult<Geometry> {
-    memory::claim(2 * bytes.len())?;
+    memory::check_allocation(2 * bytes.len())?;
     Reader { rest: bytes, is_big_endian: false }.geometry(0)
 }
 
-fn flaw(leaf: &Shape) -> Option<&'static str> {
+fn unmet_requirement(leaf: &Shape) -> Option<&'static str> {
     match leaf {
         Shape::Polygon(rings) if rings.iter().any(|ring| ring.len() < 4) => {
             Some("rings of four points or more")
@@ -110,7 +110,7 @@ impl Writer {
         }
         match shape {
             Shape::Point(point) => {
-                self.coord(point.unwrap_or(Coord::from_ordinates(self.dims, [NOWHERE; 4])))
+                self.coord(point.unwrap_or(Coord::from_ordinates(self.dims, [EMPTY_POINT_ORDINATE; 4])))
             }
             Shape::Collection(_, members) if self.dialect == Dialect::Extended || !shape.is_empty() => {
                 self.count(members.len());
@@ -131,12 +131,12 @@ impl Writer {
     }
 
     fn coord(&mut self, at: Coord) {
-        progress(1);
+        count_steps(1);
         at.ordinates(self.dims).for_each(|value| self.put(value.to_le_bytes()));
     }
 
     fn count(&mut self, count: usize) {
-        progress(1);
+        count_steps(1);
         self.put((count as u32).to_le_bytes());
     }
 
@@ -184,7 +184,7 @@ impl Reader<'_> {
             _ => Shape::Collection(
                 kind,
                 self.list(|reader| {
-                    let member = reader.geometry(deeper(depth)?)?;
+                    let member = reader.geometry(member_depth(depth)?)?;
                     if member.dims == dims {
                         Ok(member.shape)
                     } else {
@@ -199,11 +199,11 @@ impl Reader<'_> {
     /// Reads a count and then that many items. No memory is preallocated from the count, because the input may be
     /// malformed.
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
-        paced(0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
+        interruptible(0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
     }
 
     fn coord(&mut self, dims: Dims) -> PgResult<Coord> {
-        let bytes = self.rest.split_off(..8 * dims.count()).ok_or_else(too_short)?;
+        let bytes = self.rest.split_off(..8 * dims.count()).ok_or_else(truncated_input_error)?;
         let number = |bytes: &[u8; 8]| {
             if self.is_big_endian { f64::from_be_bytes(*bytes) } else { f64::from_le_bytes(*bytes) }
         };
@@ -212,7 +212,7 @@ impl Reader<'_> {
 
     /// Reads `N` bytes and returns them in little-endian order.
     fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
-        let (&(mut bytes), rest) = self.rest.split_first_chunk::<N>().ok_or_else(too_short)?;
+        let (&(mut bytes), rest) = self.rest.split_first_chunk::<N>().ok_or_else(truncated_input_error)?;
         self.rest = rest;
         if self.is_big_endian {
             bytes.reverse();
@@ -221,6 +221,6 @@ impl Reader<'_> {
     }
 }
 
-fn too_short() -> PgError {
+fn truncated_input_error() -> PgError {
     error("WKB ends too early")
 }

@@ -1,16 +1,16 @@
 //! Well-known text (WKT), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::Dialect;
-use super::number::{push_all, separated};
-use crate::calls::{error, progress};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use super::number::{push_all, write_separated};
+use crate::calls::{count_steps, error};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
 
 const INVALID: &str = "parse error - invalid geometry";
-const MIXED: &str = "can not mix dimensionality in a geometry";
-const TOO_FEW: &str = "geometry requires more points";
-const OPEN: &str = "geometry contains non-closed rings";
+const MIXED_DIMENSIONS: &str = "can not mix dimensionality in a geometry";
+const TOO_FEW_POINTS: &str = "geometry requires more points";
+const UNCLOSED_RING: &str = "geometry contains non-closed rings";
 
 pub(crate) fn write(g: &Geometry, dialect: Dialect, decimals: i32) -> String {
     let mut out =
@@ -24,7 +24,7 @@ pub(crate) fn read(text: &str) -> PgResult<Geometry> {
     if text.is_empty() {
         return Err(error(INVALID));
     }
-    memory::claim(text.len() * size_of::<Coord>() / "0 0,".len())?;
+    memory::check_allocation(text.len() * size_of::<Coord>() / "0 0,".len())?;
     let (srid, rest) = split_srid(text).unwrap_or((0, text));
     let mut parser = Parser { text, rest, dims: None };
     let shape = parser.shape(None, 0)?;
@@ -36,12 +36,12 @@ pub(crate) fn read(text: &str) -> PgResult<Geometry> {
 
 /// Splits a leading `SRID=n;` off the text. Returns the SRID and the remaining text.
 pub(crate) fn split_srid(text: &str) -> Option<(i32, &str)> {
-    let (number, rest) = after_word(text, "SRID=")?.split_once(';')?;
+    let (number, rest) = strip_keyword(text, "SRID=")?.split_once(';')?;
     Some((number.trim_ascii_end().parse().ok()?, rest))
 }
 
 /// If `text` starts with `word` (ignoring case and leading whitespace), returns the text after it.
-pub(crate) fn after_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
+pub(crate) fn strip_keyword<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     let (first, rest) = text.trim_ascii_start().split_at_checked(word.len())?;
     first.eq_ignore_ascii_case(word).then_some(rest)
 }
@@ -54,7 +54,7 @@ struct Writer {
 
 impl Writer {
     fn shape(&self, out: &mut String, shape: &Shape, parent: Option<Kind>) {
-        if parent.and_then(Kind::plain_member) != Some(shape.kind()) {
+        if parent.and_then(Kind::default_member) != Some(shape.kind()) {
             out.extend(shape.kind().name().chars().map(|letter| letter.to_ascii_uppercase()));
             match self.dialect {
                 Dialect::Iso if self.dims != Dims::XY => out.extend([" ", self.dims.suffix(), " "]),
@@ -88,7 +88,7 @@ impl Writer {
 
 fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
     out.push('(');
-    separated(out, items, ",", write);
+    write_separated(out, items, ",", write);
     out.push(')');
 }
 
@@ -101,16 +101,16 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn shape(&mut self, parent: Option<Kind>, depth: usize) -> PgResult<Shape> {
-        let plain = parent.and_then(Kind::plain_member);
+        let plain = parent.and_then(Kind::default_member);
         let kind = match Kind::ALL.into_iter().find(|(_, name)| self.eat(name)) {
             Some((kind, _))
                 if parent.is_none_or(|parent| {
-                    parent.admits(kind) && (plain != Some(kind) || kind.multi() != parent)
+                    parent.can_contain(kind) && (plain != Some(kind) || kind.multi() != parent)
                 }) =>
             {
                 let tag = [Dims::XYZM, Dims::XYZ, Dims::XYM].into_iter().find(|dims| self.eat(dims.suffix()));
                 if tag.is_some_and(|tag| *self.dims.get_or_insert(tag) != tag) {
-                    return Err(self.fault(MIXED));
+                    return Err(self.parse_error(MIXED_DIMENSIONS));
                 }
                 kind
             }
@@ -121,23 +121,23 @@ impl Parser<'_> {
             return Ok(Shape::empty(kind));
         }
         let shape = match kind {
-            Kind::Point if plain.is_some() && after_word(self.rest, "(").is_none() => {
+            Kind::Point if plain.is_some() && strip_keyword(self.rest, "(").is_none() => {
                 Shape::Point(Some(self.coord()?))
             }
             Kind::Point => match self.path()?[..] {
                 [at] => Shape::Point(Some(at)),
-                _ => return Err(self.fault("a Point has only one position")),
+                _ => return Err(self.parse_error("a Point has only one position")),
             },
             Kind::LineString => Shape::LineString(self.path()?),
             Kind::CircularString => Shape::CircularString(self.path()?),
             Kind::Triangle => match <[_; 1]>::try_from(self.list(Self::path)?) {
                 Ok([ring]) => Shape::Triangle(ring),
-                Err(_) => return Err(self.fault(INVALID)),
+                Err(_) => return Err(self.parse_error(INVALID)),
             },
             Kind::Polygon => Shape::Polygon(self.list(Self::path)?),
-            _ => Shape::Collection(kind, self.list(|parser| parser.shape(Some(kind), deeper(depth)?))?),
+            _ => Shape::Collection(kind, self.list(|parser| parser.shape(Some(kind), member_depth(depth)?))?),
         };
-        flaw(&shape).map_or(Ok(shape), |message| Err(self.fault(message)))
+        find_structural_error(&shape).map_or(Ok(shape), |message| Err(self.parse_error(message)))
     }
 
     fn path(&mut self) -> PgResult<Vec<Coord>> {
@@ -147,7 +147,7 @@ impl Parser<'_> {
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let mut items = Vec::new();
         while self.eat(if items.is_empty() { "(" } else { "," }) {
-            progress(1);
+            count_steps(1);
             items.push(item(self)?);
         }
         if !items.is_empty() && self.eat(")") { Ok(items) } else { Err(self.unexpected()) }
@@ -163,7 +163,7 @@ impl Parser<'_> {
         };
         let dims = *self.dims.get_or_insert(written);
         if dims.count() != written.count() {
-            return Err(self.fault(MIXED));
+            return Err(self.parse_error(MIXED_DIMENSIONS));
         }
         Ok(Coord::from_ordinates(dims, ordinates.into_iter().flatten()))
     }
@@ -179,15 +179,15 @@ impl Parser<'_> {
     }
 
     fn eat(&mut self, word: &str) -> bool {
-        after_word(self.rest, word).map(|rest| self.rest = rest).is_some()
+        strip_keyword(self.rest, word).map(|rest| self.rest = rest).is_some()
     }
 
     fn unexpected(&mut self) -> PgError {
         self.rest = &self.rest[self.rest.ceil_char_boundary(2)..];
-        self.fault(INVALID)
+        self.parse_error(INVALID)
     }
 
-    fn fault(&self, message: &str) -> PgError {
+    fn parse_error(&self, message: &str) -> PgError {
         let end = self.text.len() - self.rest.len();
         let (dots, start) = if end > 40 { ("...", self.text.ceil_char_boundary(end - 37)) } else { ("", 0) };
         let near = &self.text[start..end];
@@ -196,27 +196,32 @@ impl Parser<'_> {
 }
 
 /// Returns the error message for a malformed shape, assuming that its members have already been checked.
-fn flaw(shape: &Shape) -> Option<&'static str> {
+fn find_structural_error(shape: &Shape) -> Option<&'static str> {
     match shape {
-        Shape::LineString(path) if path.len() < 2 => Some(TOO_FEW),
-        Shape::CircularString(path) if path.len() < 3 => Some(TOO_FEW),
+        Shape::LineString(path) if path.len() < 2 => Some(TOO_FEW_POINTS),
+        Shape::CircularString(path) if path.len() < 3 => Some(TOO_FEW_POINTS),
         Shape::CircularString(path) if path.len() % 2 == 0 => {
             Some("geometry must have an odd number of points")
         }
         Shape::Triangle(ring) if ring.len() != 4 => {
             Some("a Triangle needs its three corners and the first again")
         }
-        Shape::Triangle(_) | Shape::Collection(Kind::PolyhedralSurface, _) => {
-            shape.paths().any(|ring| !crate::accessors::ends_meet(ring.iter().copied())).then_some(OPEN)
-        }
+        Shape::Triangle(_) | Shape::Collection(Kind::PolyhedralSurface, _) => shape
+            .paths()
+            .any(|ring| !crate::accessors::is_closed_3d(ring.iter().copied()))
+            .then_some(UNCLOSED_RING),
         Shape::Polygon(rings) => rings.iter().find_map(|ring| {
-            if ring.len() < 4 { Some(TOO_FEW) } else { (!super::is_closed(ring)).then_some(OPEN) }
+            if ring.len() < 4 {
+                Some(TOO_FEW_POINTS)
+            } else {
+                (!super::is_closed(ring)).then_some(UNCLOSED_RING)
+            }
         }),
         Shape::Collection(Kind::CurvePolygon, rings) => rings.iter().find_map(|ring| {
             if ring.coords().count() < 3 + usize::from(!ring.has_arc()) {
-                Some(TOO_FEW)
+                Some(TOO_FEW_POINTS)
             } else {
-                (!crate::accessors::ends_meet(ring.coords())).then_some(OPEN)
+                (!crate::accessors::is_closed_3d(ring.coords())).then_some(UNCLOSED_RING)
             }
         }),
         Shape::Collection(Kind::CompoundCurve, sections) => {

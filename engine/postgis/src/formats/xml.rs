@@ -1,6 +1,6 @@
 //! The subset of XML that GML and KML need. External resources are never read, and declared entities are not expanded.
 
-use crate::calls::{paced, progress};
+use crate::calls::{count_steps, interruptible};
 use crate::model::{Coord, Dims, MAX_DEPTH};
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
@@ -27,16 +27,16 @@ impl Element {
     /// are treated as belonging to `namespace`.
     pub(super) fn read(text: &str, namespace: &str) -> Option<Element> {
         let (mut reader, mut open) = (Reader::from_str(text), vec![Element::default()]);
-        let mut prefixes = Prefixes::default();
+        let mut prefixes = NamespaceScopes::default();
         reader.config_mut().expand_empty_elements = true;
         loop {
-            progress(1);
+            count_steps(1);
             match reader.read_event().ok()? {
                 Event::Start(_) if open.len() > MAX_DEPTH => return None,
                 Event::Start(start) => {
                     prefixes.open(&start, namespace)?;
-                    open.push(match prefixes.vocabulary(start.name()) {
-                        Vocabulary::Own => Element::of(&start, &prefixes)?,
+                    open.push(match prefixes.namespace_kind(start.name()) {
+                        NamespaceKind::Expected => Element::from_start_tag(&start, &prefixes)?,
                         _ => Element::default(),
                     });
                 }
@@ -63,11 +63,12 @@ impl Element {
     }
 
     /// Builds an element from its start tag. Attributes from other namespaces are omitted, except for XLink attributes.
-    fn of(start: &BytesStart<'_>, prefixes: &Prefixes) -> Option<Element> {
+    fn from_start_tag(start: &BytesStart<'_>, prefixes: &NamespaceScopes) -> Option<Element> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let is_foreign =
-            |name: QName<'_>| name.prefix().is_some() && prefixes.vocabulary(name) == Vocabulary::Foreign;
-        let attributes = paced(start.attributes().with_checks(false))
+        let is_foreign = |name: QName<'_>| {
+            name.prefix().is_some() && prefixes.namespace_kind(name) == NamespaceKind::Foreign
+        };
+        let attributes = interruptible(start.attributes().with_checks(false))
             .filter(|one| !one.as_ref().is_ok_and(|one| is_foreign(one.key)))
             .map(|one| {
                 let one = one.ok()?;
@@ -78,47 +79,47 @@ impl Element {
     }
 
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
-        let (_, value) = paced(&self.attributes).find(|(key, _)| key == name)?;
-        progress(value.len());
+        let (_, value) = interruptible(&self.attributes).find(|(key, _)| key == name)?;
+        count_steps(value.len());
         Some(value)
     }
 
     pub(super) fn children_named(&self, names: &[&str]) -> Vec<&Element> {
-        paced(&self.children).filter(|child| names.contains(&&*child.name)).collect()
+        interruptible(&self.children).filter(|child| names.contains(&&*child.name)).collect()
     }
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Vocabulary {
-    Own,
-    Links,
+enum NamespaceKind {
+    Expected,
+    XLink,
     Foreign,
 }
 
 /// The namespace declarations that are in scope. `quick_xml`'s resolver is not used because it searches all
 /// declarations for each name.
 #[derive(Default)]
-struct Prefixes {
+struct NamespaceScopes {
     /// The declarations of each prefix, with the innermost one last. The default namespace has the empty prefix.
-    meanings: HashMap<Vec<u8>, Vec<Vocabulary>>,
+    bindings: HashMap<Vec<u8>, Vec<NamespaceKind>>,
     /// For each open element, the prefixes that it has declared.
     declared: Vec<Vec<Vec<u8>>>,
 }
 
-impl Prefixes {
+impl NamespaceScopes {
     fn open(&mut self, start: &BytesStart<'_>, own: &str) -> Option<()> {
         let mut declared = Vec::new();
-        for attribute in paced(start.attributes().with_checks(false)) {
+        for attribute in interruptible(start.attributes().with_checks(false)) {
             let attribute = attribute.ok()?;
             let prefix = match attribute.key.as_namespace_binding() {
                 Some(PrefixDeclaration::Named(prefix)) => prefix.to_vec(),
                 Some(PrefixDeclaration::Default) => Vec::new(),
                 None => continue,
             };
-            self.meanings.entry(prefix.clone()).or_default().push(match &*attribute.value {
-                name if name.is_empty() || name.starts_with(own.as_bytes()) => Vocabulary::Own,
-                name if name.starts_with(XLINK.as_bytes()) => Vocabulary::Links,
-                _ => Vocabulary::Foreign,
+            self.bindings.entry(prefix.clone()).or_default().push(match &*attribute.value {
+                name if name.is_empty() || name.starts_with(own.as_bytes()) => NamespaceKind::Expected,
+                name if name.starts_with(XLINK.as_bytes()) => NamespaceKind::XLink,
+                _ => NamespaceKind::Foreign,
             });
             declared.push(prefix);
         }
@@ -127,17 +128,19 @@ impl Prefixes {
     }
 
     fn close(&mut self) {
-        for prefix in paced(self.declared.pop().unwrap_or_default()) {
-            self.meanings.get_mut(&prefix).and_then(Vec::pop);
+        for prefix in interruptible(self.declared.pop().unwrap_or_default()) {
+            self.bindings.get_mut(&prefix).and_then(Vec::pop);
         }
     }
 
-    fn vocabulary(&self, name: QName<'_>) -> Vocabulary {
+    fn namespace_kind(&self, name: QName<'_>) -> NamespaceKind {
         match name.prefix().map_or(&[][..], |prefix| prefix.into_inner()) {
-            b"xml" | b"xmlns" => Vocabulary::Foreign,
-            prefix => {
-                self.meanings.get(prefix).and_then(|all| all.last().copied()).unwrap_or(Vocabulary::Own)
-            }
+            b"xml" | b"xmlns" => NamespaceKind::Foreign,
+            prefix => self
+                .bindings
+                .get(prefix)
+                .and_then(|all| all.last().copied())
+                .unwrap_or(NamespaceKind::Expected),
         }
     }
 }
@@ -148,7 +151,7 @@ pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(
     match words
         .into_iter()
         .take(4)
-        .inspect(|word| progress(word.len()))
+        .inspect(|word| count_steps(word.len()))
         .map(number)
         .collect::<Option<Vec<_>>>()?[..]
     {
@@ -160,7 +163,7 @@ pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(
 
 /// Parses a list of positions of the form `1,2 3,4`.
 pub(super) fn tuples(text: &str) -> Option<Vec<(Coord, Dims)>> {
-    let tight = String::from_iter(paced(text.split(',')).flat_map(|part| [",", part.trim()]).skip(1));
+    let tight = String::from_iter(interruptible(text.split(',')).flat_map(|part| [",", part.trim()]).skip(1));
     tight.split_whitespace().map(|tuple| position(tuple.split(','))).collect()
 }
 
@@ -185,8 +188,8 @@ impl Writer {
         attributes: &str,
         content: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
-        memory::claim(2 * names.len() * self.prefix.len() + attributes.len())?;
-        progress(self.prefix.len() + attributes.len() + 1);
+        memory::check_allocation(2 * names.len() * self.prefix.len() + attributes.len())?;
+        count_steps(self.prefix.len() + attributes.len() + 1);
         for (at, name) in names.iter().enumerate() {
             self.out.extend(["<", &self.prefix, name, if at == 0 { attributes } else { "" }, ">"]);
         }
@@ -198,7 +201,7 @@ impl Writer {
     }
 
     pub(super) fn empty(&mut self, name: &str, attributes: &str) {
-        progress(self.prefix.len() + attributes.len() + 1);
+        count_steps(self.prefix.len() + attributes.len() + 1);
         self.out.extend(["<", &self.prefix, name, attributes, "/>"]);
     }
 
@@ -211,9 +214,9 @@ impl Writer {
         decimals: i32,
     ) -> PgResult<()> {
         let before = self.out.len();
-        super::number::separated(&mut self.out, path, " ", |out, at| {
+        super::number::write_separated(&mut self.out, path, " ", |out, at| {
             super::number::push_all(out, at.ordinates(Dims { m: false, ..dims }), separator, decimals)
         });
-        memory::claim(self.out.len() - before)
+        memory::check_allocation(self.out.len() - before)
     }
 }

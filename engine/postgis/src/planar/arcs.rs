@@ -1,9 +1,9 @@
 //! Finds the closest points of two outlines that contain circular arcs, by comparing all pairs of segments and arcs.
 
-use super::distance::{Pair, between, shortest};
-use super::segments::{distance, nearest_on, turn};
+use super::distance::{Pair, closest_between_segments, shortest};
+use super::segments::{distance, nearest_on, orientation};
 use crate::boxes::circle_through;
-use crate::calls::progress;
+use crate::calls::count_steps;
 use crate::model::Shape;
 use geo::{Coord, Line, Vector2DOps};
 use redoubt_error::PgResult;
@@ -19,7 +19,7 @@ pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
 }
 
 /// A straight segment, or a circular arc with that segment as its chord.
-struct Piece {
+struct SegmentOrArc {
     chord: Line,
     arc: Option<Arc>,
 }
@@ -31,32 +31,32 @@ struct Arc {
     through: Coord,
 }
 
-fn pieces(shape: &Shape) -> Vec<Piece> {
+fn pieces(shape: &Shape) -> Vec<SegmentOrArc> {
     let mut pieces = Vec::new();
     for leaf in shape.leaves() {
         let step = if let Shape::CircularString(_) = leaf { 2 } else { 1 };
         for vertices in
             leaf.paths().flat_map(|path| path.windows(path.len().clamp(1, step + 1)).step_by(step))
         {
-            progress(1);
+            count_steps(1);
             let circle = vertices.try_into().ok().and_then(circle_through);
             let arc = circle.map(|(center, radius)| Arc {
                 center: center.into(),
                 radius,
                 through: vertices[1].into(),
             });
-            pieces.push(Piece { chord: Line::new(vertices[0], vertices[vertices.len() - 1]), arc });
+            pieces.push(SegmentOrArc { chord: Line::new(vertices[0], vertices[vertices.len() - 1]), arc });
         }
     }
     pieces
 }
 
-impl Piece {
+impl SegmentOrArc {
     /// Given a point on this piece's full circle or infinite line, returns whether it lies on the piece itself.
     fn spans(&self, at: Coord) -> bool {
         let Line { start, end } = self.chord;
         match self.arc {
-            Some(arc) => turn(start, end, at) == turn(start, end, arc.through),
+            Some(arc) => orientation(start, end, at) == orientation(start, end, arc.through),
             None => (at - start).dot_product(at - end) <= 0.0,
         }
     }
@@ -74,9 +74,9 @@ impl Piece {
 
     /// Returns the closest points of two pieces. They are at an end point, at an intersection, or on the axis that is
     /// normal to both pieces.
-    fn nearest_pair(&self, other: &Piece) -> Option<Pair> {
+    fn nearest_pair(&self, other: &SegmentOrArc) -> Option<Pair> {
         let Arc { center, radius, .. } = match (self.arc, other.arc) {
-            (None, None) => return between(self.chord, other.chord),
+            (None, None) => return closest_between_segments(self.chord, other.chord),
             (None, Some(_)) => return other.nearest_pair(self).map(|[a, b]| [b, a]),
             (Some(arc), _) => arc,
         };

@@ -2,8 +2,8 @@
 //! cancelled.
 
 use super::parts::rings;
-use super::segments::{segments, turn};
-use crate::calls::progress;
+use super::segments::{orientation, segments};
+use crate::calls::count_steps;
 use geo::coordinate_position::CoordPos;
 use geo::orient::Direction;
 use geo::{Coord, Line, Orient, Orientation, Polygon};
@@ -12,14 +12,14 @@ use geo::{Coord, Line, Orient, Orientation, Polygon};
 const FAN_OUT: usize = 4;
 
 /// A Y range, as minimum and maximum.
-type Span = [f64; 2];
+type YRange = [f64; 2];
 
 /// The sides of polygons sorted by Y, with a tree of their Y ranges.
 pub struct AreaIndex {
     /// The polygon sides, each directed so that the interior is on its left.
     sides: Vec<Line>,
     /// The levels of the tree. The first has one range per side, and the last has a single range.
-    levels: Vec<Vec<Span>>,
+    levels: Vec<Vec<YRange>>,
 }
 
 impl AreaIndex {
@@ -29,11 +29,11 @@ impl AreaIndex {
             sides.extend(segments(rings(&polygon.orient(Direction::Default))).map(|side| side.line));
         }
         sides.sort_by(|a, b| {
-            progress(1);
+            count_steps(1);
             (a.start.y + a.end.y).total_cmp(&(b.start.y + b.end.y))
         });
         let span = |Line { start, end }: &Line| [start.y.min(end.y), start.y.max(end.y)];
-        let around = |spans: &[Span]| spans.iter().fold(spans[0], |a, b| [a[0].min(b[0]), a[1].max(b[1])]);
+        let around = |spans: &[YRange]| spans.iter().fold(spans[0], |a, b| [a[0].min(b[0]), a[1].max(b[1])]);
         let levels = std::iter::successors(Some(Vec::from_iter(sides.iter().map(span))), |below| {
             (below.len() > 1).then(|| below.chunks(FAN_OUT).map(around).collect())
         });
@@ -51,7 +51,7 @@ impl AreaIndex {
     /// Returns the contribution to the winding number around `at` from the sides under one group of tree nodes. Returns
     /// `None` if the point lies on one of those sides.
     fn winding(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
-        progress(1);
+        count_steps(1);
         let mut sum = 0;
         for (index, [low, high]) in (first..).zip(self.levels[level][first..].iter().take(FAN_OUT)) {
             if *low <= at.y && at.y <= *high {
@@ -71,7 +71,7 @@ fn crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
     if start.x.max(end.x) < at.x {
         return Some(0);
     }
-    match turn(start, end, at) {
+    match orientation(start, end, at) {
         Orientation::Collinear if start.x.min(end.x) <= at.x => None,
         Orientation::CounterClockwise if at.y < end.y => Some(1),
         Orientation::Clockwise if at.y < start.y => Some(-1),

@@ -4,13 +4,13 @@
 //! it encloses. `geo`'s buffer is not used because it lacks single-sided buffers and mitre limits, and rounds its
 //! vertices to 32 bits.
 
-use super::fill::{CLOCKWISE, Start, enclosed};
+use super::fill::{CLOCKWISE, RingStart, enclosed_area};
 use super::graph::merge_lines;
 use super::overlay::{Operation, overlay, union_polygons};
 use super::parts::{Parts, interior_on_left, reversed_if, rings};
-use super::segments::{distance, magnitude, midpoint, segment_tree, segments, turn, without_repeats};
+use super::segments::{distance, magnitude, midpoint, orientation, segment_tree, segments, without_repeats};
 use super::{check_range, check_vertices};
-use crate::calls::paced;
+use crate::calls::interruptible;
 use geo::{BoundingRect, Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::{interrupts, memory};
@@ -50,7 +50,7 @@ pub enum Side {
 }
 
 #[derive(Clone, Copy)]
-pub struct Style {
+pub struct BufferStyle {
     /// The number of segments per quarter circle.
     pub quadrant_segments: usize,
     pub cap: Cap,
@@ -60,16 +60,22 @@ pub struct Style {
     pub side: Side,
 }
 
-impl Default for Style {
-    fn default() -> Style {
-        Style { quadrant_segments: 8, cap: Cap::Round, join: Join::Round, mitre_limit: 5.0, side: Side::Both }
+impl Default for BufferStyle {
+    fn default() -> BufferStyle {
+        BufferStyle {
+            quadrant_segments: 8,
+            cap: Cap::Round,
+            join: Join::Round,
+            mitre_limit: 5.0,
+            side: Side::Both,
+        }
     }
 }
 
-pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>> {
+pub fn buffer(parts: &Parts, width: f64, style: BufferStyle) -> PgResult<Vec<Polygon>> {
     let width = if style.side == Side::Right { -width } else { width };
     let is_round = (style.cap, style.join, style.side) == (Cap::Round, Join::Round, Side::Both);
-    let pen = Pen { width: width.abs(), style, bridges_dents: is_round };
+    let pen = BufferBuilder { width: width.abs(), style, skips_concavities: is_round };
     let mut areas = Vec::new();
     for polygon in &parts.polygons {
         areas.extend(pen.around_polygon(polygon, width < 0.0)?);
@@ -79,7 +85,7 @@ pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>>
             if width < 0.0 {
                 line.0.reverse();
             }
-            areas.extend(pen.left_of(&line.0)?);
+            areas.extend(pen.buffer_left_side(&line.0)?);
         } else if width > 0.0 {
             areas.extend(pen.around_line(&line.0)?);
         }
@@ -93,8 +99,8 @@ pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>>
 
 /// Returns the part of the buffer's boundary that is to the left of the line, or to the right for a negative width. The
 /// result has the same direction as the line.
-pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec<LineString>> {
-    let pen = Pen { width: width.abs(), style, bridges_dents: false };
+pub fn offset_curve(line: &LineString, width: f64, style: BufferStyle) -> PgResult<Vec<LineString>> {
+    let pen = BufferBuilder { width: width.abs(), style, skips_concavities: false };
     let mut path = without_repeats(line).0;
     if path.len() < 2 {
         return Ok(Vec::new());
@@ -116,31 +122,31 @@ pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec
 }
 
 #[derive(Clone, Copy)]
-struct Pen {
+struct BufferBuilder {
     width: f64,
-    style: Style,
-    bridges_dents: bool,
+    style: BufferStyle,
+    skips_concavities: bool,
 }
 
-impl Pen {
+impl BufferBuilder {
     fn outline(&self) -> Outline {
         Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: Vec::new() }
     }
 
     /// Removes narrow concavities from the left side of a long path. However deep a concavity is, a shortcut that is no
     /// longer than one arc segment moves the outline by no more than that segment's own deviation from its arc.
-    fn bridged(&self, path: &[Coord]) -> Vec<Coord> {
-        if !self.bridges_dents || path.len() <= FEW_DETOURS {
+    fn skip_concavities(&self, path: &[Coord]) -> Vec<Coord> {
+        if !self.skips_concavities || path.len() <= FEW_DETOURS {
             return path.to_vec();
         }
         let longest = self.width * FRAC_PI_2
-            / self.style.quadrant_segments.max(Style::default().quadrant_segments) as f64;
+            / self.style.quadrant_segments.max(BufferStyle::default().quadrant_segments) as f64;
         // Keep the first corner and the last segment, which are needed for end caps and for closing a ring.
         let (mut kept, last) = (Vec::new(), path.len() - 1);
         for &next in &path[..last] {
             while let [_, _, .., before, at] = kept[..]
                 && distance(before, next) <= longest
-                && turn(before, at, next) == Orientation::CounterClockwise
+                && orientation(before, at, next) == Orientation::CounterClockwise
             {
                 kept.pop();
             }
@@ -158,7 +164,7 @@ impl Pen {
         if matches!(&rings[..], [only] if is_convex(&only.0)) {
             return Ok(vec![Polygon::new(rings.remove(0), Vec::new())]);
         }
-        enclosed(&rings, CLOCKWISE, Start::FirstVertex)
+        enclosed_area(&rings, CLOCKWISE, RingStart::FirstVertex)
     }
 
     fn around_point(&self, center: Coord) -> PgResult<Vec<Polygon>> {
@@ -182,16 +188,18 @@ impl Pen {
     fn around_line(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let outlines = match path {
             [point] => return self.around_point(*point),
-            _ if is_ring(path) => vec![self.left_of_ring(path)?, self.left_of_ring(&reversed(path))?],
+            _ if is_ring(path) => {
+                vec![self.ring_left_outline(path)?, self.ring_left_outline(&reversed(path))?]
+            }
             _ => vec![self.around_open(path, [self.style.cap; 2])?],
         };
-        if is_tangled(&outlines) { self.in_pieces(path) } else { self.fill(outlines) }
+        if has_dense_detours(&outlines) { self.buffer_in_pieces(path) } else { self.fill(outlines) }
     }
 
     fn around_open(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
         let mut outline = self.outline();
         for (side, cap) in [(path, last), (&reversed(path), first)] {
-            outline.joins(&self.bridged(side))?;
+            outline.joins(&self.skip_concavities(side))?;
             outline.cap(side[side.len() - 2], side[side.len() - 1], cap)?;
         }
         Ok(outline)
@@ -199,7 +207,7 @@ impl Pen {
 
     /// Buffers a path in pieces and returns their union. Adjacent pieces share a segment, so that every join lies
     /// inside one piece.
-    fn in_pieces(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+    fn buffer_in_pieces(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let inner = if (self.style.cap, self.style.join) == (Cap::Round, Join::Round) {
             Cap::Round
         } else {
@@ -219,15 +227,15 @@ impl Pen {
         union_polygons(areas)
     }
 
-    fn left_of(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+    fn buffer_left_side(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let mut outline = Outline { vertices: reversed(path), ..self.outline() };
         outline.left_side(path)?;
         self.fill(vec![outline])
     }
 
-    fn left_of_ring(&self, ring: &[Coord]) -> PgResult<Outline> {
+    fn ring_left_outline(&self, ring: &[Coord]) -> PgResult<Outline> {
         let mut outline = self.outline();
-        outline.joins(&self.bridged(&[&[ring[ring.len() - 2]], ring].concat()))?;
+        outline.joins(&self.skip_concavities(&[&[ring[ring.len() - 2]], ring].concat()))?;
         Ok(outline)
     }
 
@@ -238,7 +246,7 @@ impl Pen {
             .map(|(ring, turn)| without_repeats(&reversed_if(*turn, ring)))
             .collect();
         if self.width == 0.0 {
-            return enclosed(&rings, CLOCKWISE, Start::FirstVertex);
+            return enclosed_area(&rings, CLOCKWISE, RingStart::FirstVertex);
         }
         if inward
             && polygon.bounding_rect().is_some_and(|own| own.width().min(own.height()) <= 2.0 * self.width)
@@ -251,7 +259,8 @@ impl Pen {
         rings.retain(|ring| is_ring(&ring.0));
         let mut outlines = Vec::new();
         for (ring, is_turned) in rings.iter().zip(turned) {
-            let mut outline = self.left_of_ring(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
+            let mut outline =
+                self.ring_left_outline(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
             // The result starts at the first corner, on the side of the original ring's last segment.
             if is_turned != inward {
                 let mut corner = self.outline();
@@ -264,13 +273,14 @@ impl Pen {
             }
             outlines.push(outline);
         }
-        if !is_tangled(&outlines) {
+        if !has_dense_detours(&outlines) {
             return self.fill(outlines);
         }
-        let bands: Vec<_> = rings.iter().map(|ring| self.in_pieces(&ring.0)).collect::<PgResult<_>>()?;
-        let band = Parts::of_polygons(union_polygons(bands.concat())?);
+        let bands: Vec<_> =
+            rings.iter().map(|ring| self.buffer_in_pieces(&ring.0)).collect::<PgResult<_>>()?;
+        let band = Parts::from_polygons(union_polygons(bands.concat())?);
         let operation = if inward { Operation::Difference } else { Operation::Union };
-        Ok(overlay(&Parts::of_polygons(vec![polygon.clone()]), &band, operation)?.polygons)
+        Ok(overlay(&Parts::from_polygons(vec![polygon.clone()]), &band, operation)?.polygons)
     }
 }
 
@@ -278,7 +288,7 @@ fn is_ring(path: &[Coord]) -> bool {
     path.len() > 3 && path.first() == path.last()
 }
 
-fn is_tangled(outlines: &[Outline]) -> bool {
+fn has_dense_detours(outlines: &[Outline]) -> bool {
     let mut squares = FxHashMap::<_, usize>::default();
     for outline in outlines {
         // Count each outline as a detour too, because the outlines of many small holes intersect each other in the same
@@ -295,7 +305,7 @@ fn is_tangled(outlines: &[Outline]) -> bool {
 fn is_convex(ring: &[Coord]) -> bool {
     let corners =
         || (1..ring.len()).map(|at| [ring[at - 1], ring[at], *ring.get(at + 1).unwrap_or(&ring[1])]);
-    corners().all(|[a, b, c]| turn(a, b, c) == Orientation::Clockwise)
+    corners().all(|[a, b, c]| orientation(a, b, c) == Orientation::Clockwise)
         && corners().filter(|[a, b, c]| a.x < b.x && b.x >= c.x).count() == 1
 }
 
@@ -306,7 +316,7 @@ fn reversed(path: &[Coord]) -> Vec<Coord> {
 /// A raw offset curve on the left side of a path.
 struct Outline {
     width: f64,
-    style: Style,
+    style: BufferStyle,
     vertices: Vec<Coord>,
     /// The detours: the vertices at which the outline goes back to the path itself. They occur at inner corners between
     /// short segments.
@@ -337,7 +347,7 @@ impl Outline {
         let angle = sine.atan2(cosine);
         // The distance from the ends of the two offset lines to their intersection, in multiples of the width.
         let reach = sine / (self.width.powi(2) + cosine).max(0.0);
-        match (turn(before, at, after), self.style.join) {
+        match (orientation(before, at, after), self.style.join) {
             (Orientation::Collinear, _) if cosine > 0.0 => {}
             (Orientation::CounterClockwise, _) => {
                 if reach * self.width * 2.0 <= distance(before, at).min(distance(at, after)) {
@@ -385,9 +395,9 @@ impl Outline {
     fn arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
         let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
         check_vertices(self.vertices.len() + steps)?;
-        memory::claim(steps * size_of::<Coord>())?;
+        memory::check_allocation(steps * size_of::<Coord>())?;
         self.vertices.push(center + from);
-        self.vertices.extend(paced(1..steps).map(|step| {
+        self.vertices.extend(interruptible(1..steps).map(|step| {
             let (y, x) = (start - step as f64 * (angle / steps as f64)).sin_cos();
             center + Coord { x, y } * self.width
         }));

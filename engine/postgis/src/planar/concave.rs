@@ -2,7 +2,7 @@
 //! different shape and has no holes.
 
 use super::graph::merge_lines;
-use crate::calls::progress;
+use crate::calls::count_steps;
 use geo::{Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -15,7 +15,7 @@ type Edge<'a> = DirectedEdgeHandle<'a, Coord, (), (), ()>;
 
 /// Computes a concave hull. `ratio` sets the maximum allowed edge length, as a fraction of the range from the shortest
 /// to the longest edge. At 0, any edge may be removed.
-pub fn eroded(
+pub fn concave_hull_by_erosion(
     mesh: &DelaunayTriangulation<Coord>,
     ratio: f64,
     allow_holes: bool,
@@ -23,15 +23,16 @@ pub fn eroded(
     let lengths = || mesh.directed_edges().map(length);
     let (least, most) = (lengths().fold(f64::MAX, f64::min), lengths().fold(0.0, f64::max));
     let mut hull = Hull {
-        longest: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
+        max_edge_length: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
         is_removed: vec![false; mesh.num_all_faces()],
         is_on_border: vec![false; mesh.num_vertices()],
         exposed: BinaryHeap::new(),
     };
     mesh.directed_edges().filter(|edge| edge.face().is_outer()).for_each(|edge| hull.remove(edge));
     hull.erode(mesh)?;
-    let mut seeds =
-        Vec::from_iter(mesh.directed_edges().filter(|edge| allow_holes && length(*edge) > hull.longest));
+    let mut seeds = Vec::from_iter(
+        mesh.directed_edges().filter(|edge| allow_holes && length(*edge) > hull.max_edge_length),
+    );
     seeds.sort_by(|a, b| length(*b).total_cmp(&length(*a)));
     for sides in seeds.into_iter().map(|edge| [edge, edge.next(), edge.prev()]) {
         if !sides.iter().any(|side| hull.is_on_border[side.from().index()]) {
@@ -48,7 +49,7 @@ pub fn eroded(
 }
 
 struct Hull {
-    longest: f64,
+    max_edge_length: f64,
     /// Whether each face has been removed.
     is_removed: Vec<bool>,
     /// Whether each vertex is on the hull's border.
@@ -62,8 +63,9 @@ impl Hull {
     fn remove(&mut self, edge: Edge<'_>) {
         self.is_removed[edge.face().index()] = true;
         self.is_on_border[edge.from().index()] = true;
-        self.exposed
-            .extend((length(edge) > self.longest).then(|| (length(edge).to_bits(), edge.rev().fix())));
+        self.exposed.extend(
+            (length(edge) > self.max_edge_length).then(|| (length(edge).to_bits(), edge.rev().fix())),
+        );
     }
 
     /// Removes faces along overlong border edges. The border passes through each vertex at most once, so the hull stays
@@ -81,6 +83,6 @@ impl Hull {
 }
 
 fn length(edge: Edge<'_>) -> f64 {
-    progress(1);
+    count_steps(1);
     edge.length_2().sqrt()
 }

@@ -1,9 +1,9 @@
 //! Conversions between geometries and their planar `Parts`.
 
 use super::parts::{Parts, rings};
-use super::segments::{Segment, distance, fraction_on, key, magnitude, segment_tree};
-use super::{check_range, claim_vertices};
-use crate::calls::{error, progress};
+use super::segments::{Segment, coord_key, distance, fraction_on, magnitude, segment_tree};
+use super::{check_range, reserve_vertex_memory};
+use crate::calls::{count_steps, error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use geo::{LineString, Polygon};
 use redoubt_error::PgResult;
@@ -13,23 +13,23 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 
 /// The basic geometry type for each topological dimension.
-pub const KINDS: [Kind; 3] = [Kind::Point, Kind::LineString, Kind::Polygon];
+pub const KIND_BY_DIMENSION: [Kind; 3] = [Kind::Point, Kind::LineString, Kind::Polygon];
 
 impl Parts {
     /// Splits a shape into its planar parts. Rejects coordinates that are outside the supported range.
-    pub fn of(shape: &Shape) -> PgResult<Parts> {
-        let parts = Parts::unchecked(shape)?;
+    pub fn from_shape(shape: &Shape) -> PgResult<Parts> {
+        let parts = Parts::from_shape_unchecked(shape)?;
         check_range(parts.coords())?;
-        claim_vertices(parts.coords().count())?;
+        reserve_vertex_memory(parts.coords().count())?;
         Ok(parts)
     }
 
     /// Like `from_shape`, but without the range check, for sums over coordinates that are allowed to be NaN. Open rings
     /// are closed.
-    pub fn unchecked(shape: &Shape) -> PgResult<Parts> {
+    pub fn from_shape_unchecked(shape: &Shape) -> PgResult<Parts> {
         let mut parts = Parts::default();
-        for leaf in straightened(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {
-            let mut paths = leaf.paths().filter(|path| !path.is_empty()).map(flat);
+        for leaf in linearize_if_curved(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {
+            let mut paths = leaf.paths().filter(|path| !path.is_empty()).map(to_line_string);
             match leaf {
                 Shape::Point(point) => parts.points.extend(point.map(geo::Coord::from)),
                 Shape::LineString(_) => parts.lines.extend(paths),
@@ -41,14 +41,15 @@ impl Parts {
 
     /// Converts the parts to shapes: first the polygons, then the lines, then the points.
     pub fn members(&self) -> Vec<Shape> {
-        let polygons = self.polygons.iter().map(|polygon| Shape::Polygon(rings(polygon).map(path).collect()));
-        let lines = self.lines.iter().map(|line| Shape::LineString(path(line)));
+        let polygons =
+            self.polygons.iter().map(|polygon| Shape::Polygon(rings(polygon).map(to_path).collect()));
+        let lines = self.lines.iter().map(|line| Shape::LineString(to_path(line)));
         polygons.chain(lines).chain(self.points.iter().map(|at| point(*at))).collect()
     }
 
     /// Returns the parts as a shape of the most specific type, or an empty shape of the type `empty` if there are none.
     pub fn shape_or_empty(&self, empty: Kind) -> Shape {
-        narrowest(self.members(), empty)
+        simplest_shape(self.members(), empty)
     }
 
     pub fn collection(&self, kind: Kind) -> Shape {
@@ -56,14 +57,14 @@ impl Parts {
     }
 }
 
-pub fn narrowest(mut members: Vec<Shape>, empty: Kind) -> Shape {
+pub fn simplest_shape(mut members: Vec<Shape>, empty: Kind) -> Shape {
     if members.len() > 1 { Shape::collect(members) } else { members.pop().unwrap_or(Shape::empty(empty)) }
 }
 
 /// Returns the shape with its arcs replaced by straight segments.
-pub fn straightened(shape: &Shape) -> PgResult<Cow<'_, Shape>> {
+pub fn linearize_if_curved(shape: &Shape) -> PgResult<Cow<'_, Shape>> {
     Ok(if is_curved(shape) {
-        Cow::Owned(crate::curves::linearized(shape.clone())?)
+        Cow::Owned(crate::curves::linearize(shape.clone())?)
     } else {
         Cow::Borrowed(shape)
     })
@@ -79,7 +80,7 @@ fn is_curved(shape: &Shape) -> bool {
 /// Returns the topological dimension of the shape's type, even if the shape is empty. Returns `None` for a collection
 /// without members.
 pub fn dimension(shape: &Shape) -> Option<usize> {
-    progress(1);
+    count_steps(1);
     match (shape, shape.kind()) {
         (Shape::Collection(_, members), Kind::GeometryCollection) => {
             members.iter().filter_map(dimension).max()
@@ -92,23 +93,23 @@ pub fn dimension(shape: &Shape) -> Option<usize> {
 }
 
 /// Converts a path to a 2D line string. A single vertex is duplicated, so that every path has at least one segment.
-pub fn flat(path: &[Coord]) -> LineString {
-    progress(path.len());
+pub fn to_line_string(path: &[Coord]) -> LineString {
+    count_steps(path.len());
     path.iter().cycle().take(path.len().max(2)).copied().collect()
 }
 
-pub fn path(line: &LineString) -> Vec<Coord> {
-    progress(line.0.len());
+pub fn to_path(line: &LineString) -> Vec<Coord> {
+    count_steps(line.0.len());
     line.coords().map(|at| Coord::from(*at)).collect()
 }
 
 pub fn point(at: impl Into<Coord>) -> Shape {
-    progress(1);
+    count_steps(1);
     Shape::Point(Some(at.into()))
 }
 
 pub fn interpolate(from: Coord, to: Coord, fraction: f64) -> Coord {
-    progress(1);
+    count_steps(1);
     if fraction >= 1.0 { to } else { from.zip(to, |a, b| a + (b - a) * fraction) }
 }
 
@@ -126,40 +127,40 @@ pub fn total(terms: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// Returns the vertices of a line string, or an error with the given message for any other geometry type.
-pub fn line_of<'a>(geometry: &'a Geometry, complaint: &str) -> PgResult<&'a [Coord]> {
+pub fn expect_line<'a>(geometry: &'a Geometry, message: &str) -> PgResult<&'a [Coord]> {
     match &geometry.shape {
         Shape::LineString(path) => Ok(path),
-        _ => Err(error(complaint)),
+        _ => Err(error(message)),
     }
 }
 
 /// Returns the position of a point, or an error with the given message for any other geometry type.
-pub fn point_of(geometry: &Geometry, complaint: &str) -> PgResult<Option<Coord>> {
+pub fn expect_point(geometry: &Geometry, message: &str) -> PgResult<Option<Coord>> {
     match geometry.shape {
         Shape::Point(at) => Ok(at),
-        _ => Err(error(complaint)),
+        _ => Err(error(message)),
     }
 }
 
 /// Builds a result geometry without Z and M.
-pub fn flat_result(srid: i32, shape: Shape) -> Geometry {
+pub fn result_2d(srid: i32, shape: Shape) -> Geometry {
     Geometry { srid, dims: Dims::XY, shape }
 }
 
 /// Builds a result geometry, which has Z if any input does. A vertex gets the Z of the identical input vertex if there
 /// is one, and otherwise the mean of the Z values interpolated along the nearest input segments.
-pub fn result_from(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry> {
+pub fn result_with_input_z(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry> {
     let srid = inputs.first().map_or(0, |input| input.srid);
-    let elevated = inputs.iter().filter(|input| input.dims.z).map(|input| straightened(&input.shape));
+    let elevated = inputs.iter().filter(|input| input.dims.z).map(|input| linearize_if_curved(&input.shape));
     let elevated: Vec<_> = elevated.collect::<PgResult<_>>()?;
     if elevated.is_empty() {
-        return Ok(flat_result(srid, shape));
+        return Ok(result_2d(srid, shape));
     }
-    claim_vertices(elevated.iter().map(|shape| shape.coords().count()).sum())?;
+    reserve_vertex_memory(elevated.iter().map(|shape| shape.coords().count()).sum())?;
     let paths: Vec<&[Coord]> = elevated.iter().flat_map(|shape| shape.paths()).collect();
     let known: FxHashMap<_, _> =
-        paths.iter().copied().flatten().rev().map(|at| (key((*at).into()), at.z)).collect();
-    let lines: Vec<LineString> = paths.iter().copied().map(flat).collect();
+        paths.iter().copied().flatten().rev().map(|at| (coord_key((*at).into()), at.z)).collect();
+    let lines: Vec<LineString> = paths.iter().copied().map(to_line_string).collect();
     let (tree, slack) = (LazyCell::new(|| segment_tree(&lines)), (magnitude(&lines) * 1e-12).powi(2));
     let between = |at: geo::Coord| {
         let along = |segment: &Segment| {
@@ -175,7 +176,7 @@ pub fn result_from(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry>
     shape.edit_coords(|at| {
         if outcome.is_ok() {
             outcome = interrupts::check();
-            at.z = known.get(&key((*at).into())).copied().unwrap_or_else(|| between((*at).into()));
+            at.z = known.get(&coord_key((*at).into())).copied().unwrap_or_else(|| between((*at).into()));
         }
     });
     outcome.map(|()| Geometry { srid, dims: Dims::XYZ, shape })

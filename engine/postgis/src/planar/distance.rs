@@ -1,9 +1,9 @@
 //! The closest and the farthest points of two geometries. `geo` computes the distance, but does not return the points
 //! and cannot reuse an index between calls.
 
-use super::parts::{Indexed, Parts};
-use super::segments::{Segment, distance, gap, nearest_on, widened};
-use crate::calls::paced;
+use super::parts::{IndexedShape, Parts};
+use super::segments::{Segment, bbox_distance, distance, expand_bbox, nearest_on};
+use crate::calls::interruptible;
 use geo::line_intersection::line_intersection;
 use geo::{Coord, Intersects, Line, LineIntersection};
 use redoubt_error::PgResult;
@@ -12,34 +12,37 @@ use rstar::RTreeObject;
 
 /// Up to this many vertex pairs, all pairs are compared in order, so that the first of several equally close pairs is
 /// chosen.
-const FEW_PAIRS: usize = 400;
+const MAX_BRUTE_FORCE_PAIRS: usize = 400;
 
 /// A pair of points, one on each geometry.
 pub type Pair = [Coord; 2];
 
-pub fn span([a, b]: Pair) -> f64 {
+pub fn pair_distance([a, b]: Pair) -> f64 {
     distance(a, b)
 }
 
 /// Returns the point of a geometry that is closest to `at`.
-pub fn nearest_to(of: &Indexed, at: Coord) -> Option<Coord> {
+pub fn nearest_to(of: &IndexedShape, at: Coord) -> Option<Coord> {
     if of.area_covers(at) { Some(at) } else { nearest_on_outline(of, at) }
 }
 
-pub fn nearest_on_outline(of: &Indexed, at: Coord) -> Option<Coord> {
+pub fn nearest_on_outline(of: &IndexedShape, at: Coord) -> Option<Coord> {
     if of.should_scan() {
-        return shortest(of.parts.segments().map(|segment| [at, foot(segment.line, at)])).map(|pair| pair[1]);
+        return shortest(of.parts.segments().map(|segment| [at, closest_on_segment(segment.line, at)]))
+            .map(|pair| pair[1]);
     }
-    of.tree().nearest_neighbor(at.into()).map(|segment| foot(segment.line, at))
+    of.tree().nearest_neighbor(at.into()).map(|segment| closest_on_segment(segment.line, at))
 }
 
 /// Returns the closest points of two geometries, or `None` if either is empty.
-pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
+pub fn nearest_pair(a: &IndexedShape, b: &IndexedShape) -> PgResult<Option<Pair>> {
     if let Some(shared) = a.enclosed_vertex(b)? {
         return Ok(Some([shared; 2]));
     }
-    if a.vertices * b.vertices <= FEW_PAIRS {
-        let from = |own: Segment| b.parts.segments().filter_map(move |other| between(own.line, other.line));
+    if a.vertices * b.vertices <= MAX_BRUTE_FORCE_PAIRS {
+        let from = |own: Segment| {
+            b.parts.segments().filter_map(move |other| closest_between_segments(own.line, other.line))
+        };
         return Ok(shortest(a.parts.segments().flat_map(from)));
     }
     if a.vertices > b.vertices {
@@ -53,11 +56,11 @@ pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
     }
     for own in a.parts.segments().filter(|own| own.line.start != own.line.end) {
         interrupts::check()?;
-        let Some(bound) = best.map(span).filter(|bound| *bound > 0.0) else { break };
+        let Some(bound) = best.map(pair_distance).filter(|bound| *bound > 0.0) else { break };
         let window = own.envelope();
-        b.any_segment(widened(window, bound), |other| {
-            if gap(&window, &other.envelope()) < bound {
-                best = shortest(best.into_iter().chain(between(own.line, other.line)));
+        b.any_segment(expand_bbox(window, bound), |other| {
+            if bbox_distance(&window, &other.envelope()) < bound {
+                best = shortest(best.into_iter().chain(closest_between_segments(own.line, other.line)));
             }
             false
         });
@@ -68,14 +71,14 @@ pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
 /// Returns the farthest points of two geometries. They are vertices of the convex hulls.
 pub fn farthest_pair(a: &Parts, b: &Parts) -> PgResult<Option<Pair>> {
     let [a, b] = [a, b].map(|parts| match Vec::from_iter(parts.coords().copied()) {
-        few if few.len().pow(2) <= FEW_PAIRS => few,
+        few if few.len().pow(2) <= MAX_BRUTE_FORCE_PAIRS => few,
         _ => super::hulls::hull_corners(parts),
     });
     let mut best = None;
     for from in a {
         interrupts::check()?;
         let pairs = best.into_iter().chain(b.iter().map(|to| [from, *to]));
-        best = pairs.min_by(|one, other| span(*other).total_cmp(&span(*one)));
+        best = pairs.min_by(|one, other| pair_distance(*other).total_cmp(&pair_distance(*one)));
     }
     Ok(best)
 }
@@ -91,7 +94,7 @@ pub fn samples(parts: &Parts, steps: usize) -> impl Iterator<Item = Coord> {
 
 /// Returns the Hausdorff distance, measured from the sample points of each geometry to the segments of the other.
 /// `geo`'s version only measures from vertex to vertex.
-pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
+pub fn hausdorff(a: &IndexedShape, b: &IndexedShape, steps: usize) -> PgResult<f64> {
     let mut most: f64 = 0.0;
     for (from, to) in [(a, b), (b, a)] {
         for at in samples(&from.parts, steps) {
@@ -108,7 +111,7 @@ pub fn frechet(a: &[Coord], b: &[Coord]) -> f64 {
     let mut leashes = vec![f64::INFINITY; b.len()];
     for (row, from) in a.iter().enumerate() {
         let (mut diagonal, mut before) = (if row == 0 { 0.0 } else { f64::INFINITY }, f64::INFINITY);
-        for (leash, to) in paced(leashes.iter_mut().zip(b)) {
+        for (leash, to) in interruptible(leashes.iter_mut().zip(b)) {
             before = (from.x - to.x).hypot(from.y - to.y).max(leash.min(diagonal).min(before));
             diagonal = std::mem::replace(leash, before);
         }
@@ -119,12 +122,12 @@ pub fn frechet(a: &[Coord], b: &[Coord]) -> f64 {
 /// Returns the minimum clearance line: the shortest line from a vertex to another vertex, or to a segment that does not
 /// end at that vertex.
 pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
-    let of = Indexed::new(parts);
+    let of = IndexedShape::new(parts);
     let mut best: Option<Pair> = None;
     for &at in of.parts.coords() {
         interrupts::check()?;
         for (Segment { line, .. }, squared) in of.tree().nearest_neighbor_iter_with_distance_2(at.into()) {
-            if best.is_some_and(|best| span(best) <= squared.sqrt()) {
+            if best.is_some_and(|best| pair_distance(best) <= squared.sqrt()) {
                 break;
             }
             let other = if at == line.start {
@@ -132,7 +135,7 @@ pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
             } else if at == line.end {
                 line.start
             } else {
-                foot(*line, at)
+                closest_on_segment(*line, at)
             };
             let others = (line.start != at || line.end != at).then_some(other);
             best = shortest(best.into_iter().chain(others.map(|other| [at, other])));
@@ -142,19 +145,19 @@ pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
 }
 
 pub fn shortest(pairs: impl Iterator<Item = Pair>) -> Option<Pair> {
-    pairs.map(|pair| (span(pair), pair)).min_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
+    pairs.map(|pair| (pair_distance(pair), pair)).min_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
 }
 
 /// Returns the point on a segment that is closest to `at`. A point that lies on the segment is returned unchanged, to
 /// avoid rounding errors.
-fn foot(line: Line, at: Coord) -> Coord {
+fn closest_on_segment(line: Line, at: Coord) -> Coord {
     if line.intersects(&at) { at } else { nearest_on(line, at) }
 }
 
-pub fn between(a: Line, b: Line) -> Option<Pair> {
+pub fn closest_between_segments(a: Line, b: Line) -> Option<Pair> {
     if let Some(LineIntersection::SinglePoint { intersection, is_proper: true }) = line_intersection(a, b) {
         return Some([intersection; 2]);
     }
-    let from_a = [a.start, a.end].map(|at| [at, foot(b, at)]);
-    shortest(from_a.into_iter().chain([b.start, b.end].map(|at| [foot(a, at), at])))
+    let from_a = [a.start, a.end].map(|at| [at, closest_on_segment(b, at)]);
+    shortest(from_a.into_iter().chain([b.start, b.end].map(|at| [closest_on_segment(a, at), at])))
 }

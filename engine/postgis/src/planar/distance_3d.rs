@@ -2,7 +2,7 @@
 //! to be planar.
 
 use super::convert::interpolate;
-use crate::calls::{paced, progress};
+use crate::calls::{count_steps, interruptible};
 use crate::model::{Coord, Shape};
 use geo::{Intersects, LineString, Polygon};
 use redoubt_error::PgResult;
@@ -11,8 +11,8 @@ use redoubt_functions::interrupts;
 /// Two points, or the segment between them.
 pub type Pair = [Coord; 2];
 
-pub fn span([a, b]: Pair) -> f64 {
-    progress(1);
+pub fn pair_distance_3d([a, b]: Pair) -> f64 {
+    count_steps(1);
     dot(minus(a, b), minus(a, b)).sqrt()
 }
 
@@ -20,16 +20,22 @@ pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
     let (of_a, of_b) = (segments(a), segments(b));
     let mut best = None;
     let mut offer = |pairs: &mut dyn Iterator<Item = Pair>| {
-        best = best.into_iter().chain(pairs).min_by(|one, other| span(*one).total_cmp(&span(*other)));
+        best = best
+            .into_iter()
+            .chain(pairs)
+            .min_by(|one, other| pair_distance_3d(*one).total_cmp(&pair_distance_3d(*other)));
         interrupts::check()
     };
     for face in b.leaves().filter_map(Face::new) {
-        of_a.iter().try_for_each(|own| offer(&mut face.approaches(*own)))?;
+        of_a.iter().try_for_each(|own| offer(&mut face.closest_candidates_to(*own)))?;
     }
     for face in a.leaves().filter_map(Face::new) {
-        of_b.iter().try_for_each(|other| offer(&mut face.approaches(*other).map(|[from, to]| [to, from])))?;
+        of_b.iter().try_for_each(|other| {
+            offer(&mut face.closest_candidates_to(*other).map(|[from, to]| [to, from]))
+        })?;
     }
-    of_a.iter().try_for_each(|own| offer(&mut of_b.iter().flat_map(|other| between(*own, *other))))?;
+    of_a.iter()
+        .try_for_each(|own| offer(&mut of_b.iter().flat_map(|other| closest_candidates(*own, *other))))?;
     Ok(best)
 }
 
@@ -38,7 +44,7 @@ pub fn farthest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
     for from in a.coords() {
         interrupts::check()?;
         let pairs = best.into_iter().chain(b.coords().map(|to| [from, to]));
-        best = pairs.min_by(|one, other| span(*other).total_cmp(&span(*one)));
+        best = pairs.min_by(|one, other| pair_distance_3d(*other).total_cmp(&pair_distance_3d(*one)));
     }
     Ok(best)
 }
@@ -69,7 +75,8 @@ pub fn triangle_area([a, b, c]: [Coord; 3]) -> f64 {
 /// Returns the M value at the location closest to `at` on a shape's points, lines and rings.
 pub fn measure_near(shape: &Shape, at: Coord) -> f64 {
     let feet = segments(shape).into_iter().map(|on| interpolate(on[0], on[1], fraction_on(on, at)));
-    feet.min_by(|a, b| span([*a, at]).total_cmp(&span([*b, at]))).map_or(0.0, |foot| foot.m)
+    feet.min_by(|a, b| pair_distance_3d([*a, at]).total_cmp(&pair_distance_3d([*b, at])))
+        .map_or(0.0, |foot| foot.m)
 }
 
 pub fn minus(a: Coord, b: Coord) -> Coord {
@@ -86,11 +93,11 @@ fn cross(a: Coord, b: Coord) -> Coord {
 
 fn segments(shape: &Shape) -> Vec<Pair> {
     let ends = shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
-    paced(ends).map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
+    interruptible(ends).map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
 }
 
 /// Returns the candidates for the closest points of two segments.
-fn between(a: Pair, b: Pair) -> impl Iterator<Item = Pair> {
+fn closest_candidates(a: Pair, b: Pair) -> impl Iterator<Item = Pair> {
     let foot = |on: Pair, at: Coord| interpolate(on[0], on[1], fraction_on(on, at));
     let (u, v, w) = (minus(a[1], a[0]), minus(b[1], b[0]), minus(b[0], a[0]));
     let normal = cross(u, v);
@@ -105,7 +112,7 @@ fn between(a: Pair, b: Pair) -> impl Iterator<Item = Pair> {
 struct Face {
     origin: Coord,
     normal: Coord,
-    shadow: Polygon,
+    projection: Polygon,
 }
 
 impl Face {
@@ -118,13 +125,13 @@ impl Face {
         let normal =
             normal.zip(normal, |own, _| own / normal.x.abs().max(normal.y.abs()).max(normal.z.abs()));
         let mut rings =
-            leaf.paths().map(|ring| ring.iter().map(|at| shadow(normal, *at)).collect::<LineString>());
-        Some(Face { origin, normal, shadow: Polygon::new(rings.next()?, rings.collect()) })
+            leaf.paths().map(|ring| ring.iter().map(|at| project_to_2d(normal, *at)).collect::<LineString>());
+        Some(Face { origin, normal, projection: Polygon::new(rings.next()?, rings.collect()) })
     }
 
     /// Returns the candidates for the closest points of a segment and this face: the perpendiculars from the segment's
     /// ends to the face, and the point where the segment passes through it.
-    fn approaches(&self, segment: Pair) -> impl Iterator<Item = Pair> {
+    fn closest_candidates_to(&self, segment: Pair) -> impl Iterator<Item = Pair> {
         let height = |at: Coord| dot(minus(at, self.origin), self.normal) / dot(self.normal, self.normal);
         let [first, last] = segment.map(height);
         let pierced =
@@ -133,12 +140,12 @@ impl Face {
         dropped
             .into_iter()
             .chain(pierced)
-            .filter(|pair| self.shadow.intersects(&shadow(self.normal, pair[1])))
+            .filter(|pair| self.projection.intersects(&project_to_2d(self.normal, pair[1])))
     }
 }
 
 /// Projects a point to 2D by dropping the ordinate in which the normal is largest.
-fn shadow(normal: Coord, at: Coord) -> geo::Coord {
+fn project_to_2d(normal: Coord, at: Coord) -> geo::Coord {
     match normal.zip(normal, |own, _| own.abs()) {
         Coord { x, y, z, .. } if z >= x.max(y) => (at.x, at.y).into(),
         Coord { x, y, .. } if y >= x => (at.x, at.z).into(),

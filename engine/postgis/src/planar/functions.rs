@@ -6,7 +6,7 @@ mod clusters;
 mod cutting;
 mod distances;
 mod enclosing;
-mod generalizing;
+mod generalization;
 mod linear;
 mod measures;
 mod overlays;
@@ -31,7 +31,7 @@ pub(crate) fn define(x: &mut Definition) {
     buffers::define(x);
     cutting::define(x);
     enclosing::define(x);
-    generalizing::define(x);
+    generalization::define(x);
     triangles::define(x);
     validation::define(x);
     linear::define(x);
@@ -43,6 +43,6 @@ fn check_one_srid(all: &[Geometry], function: &str) -> PgResult<()> {
     all.iter().try_for_each(|one| all[0].check_same_srid(one, function))
 }
 
-fn require(holds: bool, complaint: &str) -> PgResult<()> {
-    if holds { Ok(()) } else { Err(error(complaint)) }
+fn require(condition: bool, message: &str) -> PgResult<()> {
+    if condition { Ok(()) } else { Err(error(message)) }
 }

@@ -1,9 +1,12 @@
 //! Treats lines as the edges of a graph whose nodes are their end points, in order to merge lines and to find the faces
 //! between them.
 
-use super::parts::Indexed;
-use super::segments::{Key, Paced, Window, by_angle, by_position, key, tree_of, window_of, without_repeats};
-use crate::calls::progress;
+use super::parts::IndexedShape;
+use super::segments::{
+    BBox, CoordKey, Interruptible, bbox_of, build_rtree, compare_angles, compare_positions, coord_key,
+    without_repeats,
+};
+use crate::calls::count_steps;
 use geo::{Area, Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -12,28 +15,29 @@ use rstar::{Envelope, RTree};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// An R-tree of bounding boxes, each with the index of the item that it bounds.
-pub type BoxTree = RTree<Paced<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
+pub type BoxTree = RTree<Interruptible<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
 
-pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
+pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a IndexedShape>) -> BoxTree {
     let filled = shapes.into_iter().enumerate().filter(|(_, parts)| parts.vertices > 0);
-    tree_of(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)))
+    build_rtree(filled.map(|(index, parts)| GeomWithData::new(parts.bbox.into(), index)))
 }
 
 /// Merges lines at points where exactly two of them end, unless `is_stop` is true for the point. If `directed`, no line
 /// is reversed.
 pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord) -> bool) -> Vec<LineString> {
     let graph = Graph::new(lines.iter().map(without_repeats));
-    let onward = |half: usize| match graph.leaving[&key(graph.origin(half ^ 1))][..] {
+    let onward = |half: usize| match graph.outgoing[&coord_key(graph.origin(half ^ 1))][..] {
         _ if is_stop(graph.origin(half ^ 1)) => None,
         [a, b] if !directed || a % 2 != b % 2 => Some(if a == half ^ 1 { b } else { a }),
         _ => None,
     };
     let mut starts: Vec<usize> =
-        graph.leaving.values().flatten().copied().filter(|half| !directed || half % 2 == 0).collect();
+        graph.outgoing.values().flatten().copied().filter(|half| !directed || half % 2 == 0).collect();
     // Process closed loops, in which every line has a successor, last.
     let goes_on = |half: &usize| onward(half ^ 1).is_some();
-    starts
-        .sort_by(|a, b| goes_on(a).cmp(&goes_on(b)).then(by_position(&graph.origin(*a), &graph.origin(*b))));
+    starts.sort_by(|a, b| {
+        goes_on(a).cmp(&goes_on(b)).then(compare_positions(&graph.origin(*a), &graph.origin(*b)))
+    });
     let (mut used, mut merged) = (vec![false; graph.edges.len()], Vec::new());
     for start in starts {
         let halves = std::iter::successors(Some(start), |half| onward(*half));
@@ -52,22 +56,22 @@ pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord)
 pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     let mut seen = FxHashSet::default();
     let graph = Graph::new(lines.iter().map(without_repeats).filter(|line| {
-        let forward: Vec<Key> = line.coords().map(|at| key(*at)).collect();
+        let forward: Vec<CoordKey> = line.coords().map(|at| coord_key(*at)).collect();
         let backward = forward.iter().rev().copied().collect();
         seen.insert(forward.min(backward))
     }));
     let (shells, holes): (Vec<_>, Vec<_>) = graph.rings().into_iter().partition(Winding::is_cw);
-    let areas: Vec<Indexed> = shells.iter().map(Indexed::of_ring).collect();
+    let areas: Vec<IndexedShape> = shells.iter().map(IndexedShape::from_ring).collect();
     let mut faces: Vec<Polygon> = shells.into_iter().map(|shell| Polygon::new(shell, Vec::new())).collect();
     let (tree, sizes) = (box_tree(&areas), Vec::from_iter(faces.iter().map(Area::unsigned_area)));
     for hole in holes {
         interrupts::check()?;
-        let window = window_of(&hole).unwrap_or_else(Window::new_empty);
+        let window = bbox_of(&hole).unwrap_or_else(BBox::new_empty);
         let around = tree.locate_all_at_point(hole[0].into()).map(|found| found.data).filter(|shell| {
             // A hole touches its shell in at most one point, so testing two vertices is enough.
             let is_inside =
                 |at: &Coord| areas[*shell].locate(*at) == geo::coordinate_position::CoordPos::Inside;
-            areas[*shell].window.contains_envelope(&window) && hole.coords().take(2).any(is_inside)
+            areas[*shell].bbox.contains_envelope(&window) && hole.coords().take(2).any(is_inside)
         });
         if let Some(shell) = around.min_by(|a, b| sizes[*a].total_cmp(&sizes[*b])) {
             faces[shell].interiors_push(hole);
@@ -80,25 +84,25 @@ pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
 struct Graph {
     edges: Vec<LineString>,
     /// The outgoing half-edges of each node, in counterclockwise order.
-    leaving: FxHashMap<Key, Vec<usize>>,
+    outgoing: FxHashMap<CoordKey, Vec<usize>>,
 }
 
 impl Graph {
     fn new(lines: impl Iterator<Item = LineString>) -> Graph {
         let graph =
-            Graph { edges: lines.filter(|line| line.0.len() > 1).collect(), leaving: Default::default() };
-        let mut leaving: FxHashMap<Key, Vec<usize>> = FxHashMap::default();
+            Graph { edges: lines.filter(|line| line.0.len() > 1).collect(), outgoing: Default::default() };
+        let mut outgoing: FxHashMap<CoordKey, Vec<usize>> = FxHashMap::default();
         for half in 0..graph.edges.len() * 2 {
-            leaving.entry(key(graph.origin(half))).or_default().push(half);
+            outgoing.entry(coord_key(graph.origin(half))).or_default().push(half);
         }
-        for halves in leaving.values_mut() {
-            halves.sort_by(|a, b| by_angle(graph.origin(*a), graph.vertex(*a, 1), graph.vertex(*b, 1)));
+        for halves in outgoing.values_mut() {
+            halves.sort_by(|a, b| compare_angles(graph.origin(*a), graph.vertex(*a, 1), graph.vertex(*b, 1)));
         }
-        Graph { leaving, ..graph }
+        Graph { outgoing, ..graph }
     }
 
     fn vertex(&self, half: usize, index: usize) -> Coord {
-        progress(1);
+        count_steps(1);
         let edge = &self.edges[half / 2].0;
         edge[if half % 2 == 1 { edge.len() - 1 - index } else { index }]
     }
@@ -122,7 +126,7 @@ impl Graph {
     /// a node.
     fn rings(&self) -> Vec<LineString> {
         let mut next = vec![None; self.edges.len() * 2];
-        for halves in self.leaving.values() {
+        for halves in self.outgoing.values() {
             for (half, following) in halves.iter().zip(halves.iter().cycle().skip(1)) {
                 next[half ^ 1] = Some(*following);
             }
@@ -131,12 +135,12 @@ impl Graph {
         for start in 0..next.len() {
             let mut half = start;
             while let Some(following) = next[half].take() {
-                visited.insert(key(self.origin(half)), walk.len());
+                visited.insert(coord_key(self.origin(half)), walk.len());
                 walk.push(half);
-                if let Some(&since) = visited.get(&key(self.origin(following))) {
+                if let Some(&since) = visited.get(&coord_key(self.origin(following))) {
                     let ring = walk.split_off(since);
                     for half in &ring {
-                        visited.remove(&key(self.origin(*half)));
+                        visited.remove(&coord_key(self.origin(*half)));
                     }
                     let is_there_and_back = ring[0] == half ^ 1;
                     rings

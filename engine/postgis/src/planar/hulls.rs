@@ -1,8 +1,8 @@
 //! Algorithms for convex hulls, bounding circles and interior points.
 
 use super::distance::nearest_on_outline;
-use super::parts::{Indexed, Parts, rings};
-use super::segments::{by_position, distance, midpoint, turn};
+use super::parts::{IndexedShape, Parts, rings};
+use super::segments::{compare_positions, distance, midpoint, orientation};
 use crate::boxes::circle_through;
 use geo::{Centroid, Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
@@ -19,7 +19,7 @@ const INSCRIBED_TOLERANCE: f64 = 1e-3;
 /// Returns the distinct vertices, sorted by position.
 pub fn sites(parts: &Parts) -> Vec<Coord> {
     let mut sites: Vec<Coord> = parts.coords().copied().collect();
-    sites.sort_by(by_position);
+    sites.sort_by(compare_positions);
     sites.dedup();
     sites
 }
@@ -30,14 +30,14 @@ pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
         [] => Vec::new(),
         [only] => vec![only],
         [first, ref inner @ .., last]
-            if inner.iter().all(|at| turn(first, last, *at) == Orientation::Collinear) =>
+            if inner.iter().all(|at| orientation(first, last, *at) == Orientation::Collinear) =>
         {
             vec![first, last]
         }
         ref all => [half_hull(all.iter()), half_hull(all.iter().rev())].concat(),
     };
     let transposed = |index: &usize| Coord { x: corners[*index].y, y: corners[*index].x };
-    let lowest = (0..corners.len()).min_by(|a, b| by_position(&transposed(a), &transposed(b)));
+    let lowest = (0..corners.len()).min_by(|a, b| compare_positions(&transposed(a), &transposed(b)));
     corners.rotate_left(lowest.unwrap_or(0));
     corners
 }
@@ -48,7 +48,7 @@ fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
     let mut corners = Vec::new();
     for &next in sites {
         while let [.., before, at] = corners[..]
-            && turn(before, at, next) != Orientation::Clockwise
+            && orientation(before, at, next) != Orientation::Clockwise
         {
             corners.pop();
         }
@@ -61,14 +61,14 @@ fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
 pub fn convex_hull(parts: &Parts) -> Parts {
     let mut corners = hull_corners(parts);
     match corners.len() {
-        0 | 1 => Parts::of_points(corners),
+        0 | 1 => Parts::from_points(corners),
         2 => {
             if parts.coords().all(|at| corners.contains(at)) && parts.coords().next() != corners.first() {
                 corners.reverse();
             }
-            Parts::of_lines(vec![LineString(corners)])
+            Parts::from_lines(vec![LineString(corners)])
         }
-        _ => Parts::of_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
+        _ => Parts::from_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
     }
 }
 
@@ -77,7 +77,7 @@ pub fn convex_hull(parts: &Parts) -> Parts {
 pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
     let mut points = hull_corners(parts);
     points.sort_by_cached_key(|at| {
-        BuildHasherDefault::<DefaultHasher>::new().hash_one(super::segments::key(*at))
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(super::segments::coord_key(*at))
     });
     let Some(mut circle) = points.first().map(|first| (*first, 0.0)) else { return Ok(None) };
     let holds = |(center, radius): Circle, at: Coord| distance(center, at) <= radius * (1.0 + 1e-14);
@@ -108,14 +108,15 @@ pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
 
 /// Returns the point in `area` that is farthest from the outline of `obstacles`. It recursively subdivides the squares
 /// that could contain that point.
-pub fn farthest_inside(area: &Indexed, obstacles: &Indexed) -> PgResult<Option<Coord>> {
+pub fn farthest_inside(area: &IndexedShape, obstacles: &IndexedShape) -> PgResult<Option<Coord>> {
     let Some(first) = interior_point(&area.parts) else { return Ok(None) };
-    let gap =
-        |to: &Indexed, at: Coord| nearest_on_outline(to, at).map_or(0.0, |nearest| distance(at, nearest));
-    let extent = Coord::from(area.window.upper()) - area.window.lower().into();
+    let gap = |to: &IndexedShape, at: Coord| {
+        nearest_on_outline(to, at).map_or(0.0, |nearest| distance(at, nearest))
+    };
+    let extent = Coord::from(area.bbox.upper()) - area.bbox.lower().into();
     let size = extent.x.max(extent.y);
     let (mut best, mut half) = ((first, gap(obstacles, first)), size / 2.0);
-    let mut centers = vec![Coord::from(area.window.center())];
+    let mut centers = vec![Coord::from(area.bbox.center())];
     while !centers.is_empty() {
         let reach = half * std::f64::consts::SQRT_2;
         half /= 2.0;

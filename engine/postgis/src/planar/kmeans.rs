@@ -1,8 +1,8 @@
 //! Lloyd's k-means algorithm for 3D points, with M as the weight. `geo`'s version supports neither Z nor weights, and
 //! cannot be cancelled.
 
-use super::distance_3d::{span, weighted_mean};
-use super::segments::tree_of;
+use super::distance_3d::{pair_distance_3d, weighted_mean};
+use super::segments::build_rtree;
 use crate::model::Coord;
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -17,7 +17,7 @@ pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize
     let mut pending = clusters(points, &labels, count)?;
     while let Some(members) = pending.pop() {
         let center = mean(points, &members);
-        if members.iter().any(|member| span([points[*member], center]) > radius)
+        if members.iter().any(|member| pair_distance_3d([points[*member], center]) > radius)
             && let halves = clusters(points, &members, 2)?
             && halves.len() > 1
         {
@@ -36,7 +36,7 @@ fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<V
     for _ in 0..MAX_ROUNDS {
         let numbered =
             centers.iter().enumerate().map(|(number, at)| GeomWithData::new(position(*at), number));
-        let (tree, mut next) = (tree_of(numbered), vec![Vec::new(); centers.len()]);
+        let (tree, mut next) = (build_rtree(numbered), vec![Vec::new(); centers.len()]);
         for &member in members {
             interrupts::check()?;
             next[tree.nearest_neighbor(position(points[member])).map_or(0, |found| found.data)].push(member);
@@ -60,7 +60,7 @@ fn seeds(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Coor
         && let Some(&(seed, _)) = gaps.iter().filter(|one| one.1 > 0.0).min_by(|a, b| b.1.total_cmp(&a.1))
     {
         interrupts::check()?;
-        gaps.iter_mut().for_each(|(at, gap)| *gap = gap.min(span([*at, seed])));
+        gaps.iter_mut().for_each(|(at, gap)| *gap = gap.min(pair_distance_3d([*at, seed])));
         seeds.push(seed);
     }
     Ok(seeds)

@@ -6,9 +6,11 @@
 //! Along a path, the location (interior, boundary or exterior) relative to the other shape changes only at nodes and at
 //! crossings.
 
-use super::parts::Indexed;
-use super::segments::{Segment, Site, by_angle, by_position, key, site_tree, window};
-use crate::calls::progress;
+use super::parts::IndexedShape;
+use super::segments::{
+    Segment, Site, bbox_from_corners, compare_angles, compare_positions, coord_key, site_tree,
+};
+use crate::calls::count_steps;
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
 use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
 use geo::{Coord, Intersects, Line, LineString, Winding};
@@ -28,10 +30,10 @@ pub const ODD_ENDS: BoundaryRule = |ends| ends % 2 == 1;
 /// right.
 type Label = [CoordPos; 3];
 
-pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
-    let (nodes, do_cross) = meetings(shapes);
-    let sides = shapes.map(|shape| Side::new(shape, rule));
-    let mut found = Found([[Empty; 3]; 3]);
+pub fn cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> Cells {
+    let (nodes, do_cross) = find_nodes(shapes);
+    let sides = shapes.map(|shape| RelateOperand::new(shape, rule));
+    let mut found = MatrixBuilder([[Empty; 3]; 3]);
     found.add([Outside; 2], TwoDimensional);
     let mut rays = [Vec::new(), Vec::new()];
     for &node in &nodes {
@@ -40,27 +42,30 @@ pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
         // at the tip of a spike.
         let place = |own: usize| match (&rays[own][..], &rays[1 - own][..]) {
             (around @ [_, _, ..], [_, ..]) if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
-            _ => sides[own].place_on_outline(node),
+            _ => sides[own].location_on_outline(node),
         };
         found.add([place(0), place(1)], ZeroDimensional);
         for ray in rays.iter().flatten() {
-            found.add_stretch(rays.each_ref().map(|rays| label_toward(node, ray.toward, rays)));
+            found.add_edge_labels(rays.each_ref().map(|rays| label_toward(node, ray.toward, rays)));
         }
     }
     if do_cross {
         found.add(sides.each_ref().map(|side| side.label(true)[0]), ZeroDimensional);
     }
-    let nodes = FxHashSet::from_iter(nodes.into_iter().map(key));
+    let nodes = FxHashSet::from_iter(nodes.into_iter().map(coord_key));
     for (own, other) in [(0, 1), (1, 0)] {
-        let (side, is_apart) = (&sides[own], |at: &Coord| !nodes.contains(&key(*at)));
+        let (side, is_apart) = (&sides[own], |at: &Coord| !nodes.contains(&coord_key(*at)));
         for at in side.shape.parts.first_vertices().chain(side.ends.iter().copied()).filter(is_apart) {
-            found.add(in_order(own, side.place_on_outline(at), shapes[other].locate(at)), ZeroDimensional);
+            found.add(
+                ordered_pair(own, side.location_on_outline(at), shapes[other].locate(at)),
+                ZeroDimensional,
+            );
         }
         let has_length = |path: &&LineString| path.coords().any(|at| *at != path[0]);
         let starts = side.shape.parts.paths().filter(has_length).map(|path| path[0]).filter(is_apart);
         let across = [Inside, Outside].into_iter().filter(|_| do_cross && sides[other].is_area());
         for place in starts.map(|at| shapes[other].locate(at)).chain(across) {
-            found.add_stretch(in_order(own, side.label(true), [place; 3]));
+            found.add_edge_labels(ordered_pair(own, side.label(true), [place; 3]));
         }
     }
     found.0
@@ -70,21 +75,21 @@ pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
 pub fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
     let mut ends =
         Vec::from_iter(lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten().copied());
-    ends.sort_by(by_position);
+    ends.sort_by(compare_positions);
     ends.chunk_by(|a, b| a == b).filter(|same| rule(same.len())).map(|same| same[0]).collect()
 }
 
-fn in_order<T>(position: usize, own: T, other: T) -> [T; 2] {
+fn ordered_pair<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 
 /// Returns the nodes, and whether the outlines also cross at any other point.
-fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
+fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
     any_pair(shapes, |a, b| {
         let mut shared = shared_ends(a, b).peekable();
         may_cross |= shared.peek().is_none();
-        nodes.extend(shared.filter(|at| seen.insert(key(*at))));
+        nodes.extend(shared.filter(|at| seen.insert(coord_key(*at))));
         false
     });
     // A crossing does not count if it is exactly at a node, where a third segment ends.
@@ -93,7 +98,7 @@ fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
         any_pair(shapes, |a, b| {
             let is_on_both = |at: &Site| a.intersects(&Coord::from(**at)) && b.intersects(&Coord::from(**at));
             shared_ends(a, b).next().is_none()
-                && !tree.locate_in_envelope(window(a.start, a.end)).any(is_on_both)
+                && !tree.locate_in_envelope(bbox_from_corners(a.start, a.end)).any(is_on_both)
         })
     };
     (nodes, do_cross)
@@ -101,9 +106,9 @@ fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
 
 /// Whether any segment of one shape intersects a segment of the other such that `test` holds. `test` may receive the
 /// two segments in either order.
-fn any_pair([a, b]: [&Indexed; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
+fn any_pair([a, b]: [&IndexedShape; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
     let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
-    small.window.intersects(&large.window)
+    small.bbox.intersects(&large.bbox)
         && small.parts.segments().any(|own| {
             large.any_segment(own.envelope(), |other| {
                 other.line.intersects(&own.line) && test(own.line, other.line)
@@ -116,16 +121,16 @@ fn shared_ends(a: Line, b: Line) -> impl Iterator<Item = Coord> {
     ends.into_iter().filter(|(end, other)| other.intersects(end)).map(|(end, _)| end)
 }
 
-struct Found(Cells);
+struct MatrixBuilder(Cells);
 
-impl Found {
+impl MatrixBuilder {
     fn add(&mut self, [in_a, in_b]: [CoordPos; 2], dimension: Dimensions) {
-        progress(1);
+        count_steps(1);
         let cell = &mut self.0[in_a as usize][in_b as usize];
         *cell = dimension.max(*cell);
     }
 
-    fn add_stretch(&mut self, [a, b]: [Label; 2]) {
+    fn add_edge_labels(&mut self, [a, b]: [Label; 2]) {
         for (at, dimension) in [OneDimensional, TwoDimensional, TwoDimensional].into_iter().enumerate() {
             self.add([a[at], b[at]], dimension);
         }
@@ -133,8 +138,8 @@ impl Found {
 }
 
 /// One of the two shapes that are being related.
-struct Side<'a> {
-    shape: &'a Indexed,
+struct RelateOperand<'a> {
+    shape: &'a IndexedShape,
     /// The boundary points of the shape's lines.
     ends: Vec<Coord>,
     /// For each ring, whether the interior is on its left. Empty if the shape is not an area.
@@ -147,19 +152,19 @@ struct Ray {
     label: Label,
 }
 
-impl Side<'_> {
-    fn new(shape: &Indexed, rule: BoundaryRule) -> Side<'_> {
+impl RelateOperand<'_> {
+    fn new(shape: &IndexedShape, rule: BoundaryRule) -> RelateOperand<'_> {
         let rings = shape.parts.polygons.iter().flat_map(|polygon| super::parts::rings(polygon).enumerate());
         let is_interior_left = rings.map(|(number, ring)| ring.is_ccw() == (number == 0)).collect();
-        Side { shape, ends: line_boundary(&shape.parts.lines, rule), is_interior_left }
+        RelateOperand { shape, ends: line_boundary(&shape.parts.lines, rule), is_interior_left }
     }
 
     fn is_area(&self) -> bool {
         !self.is_interior_left.is_empty()
     }
 
-    fn place_on_outline(&self, at: Coord) -> CoordPos {
-        let is_end = self.ends.binary_search_by(|end| by_position(end, &at)).is_ok();
+    fn location_on_outline(&self, at: Coord) -> CoordPos {
+        let is_end = self.ends.binary_search_by(|end| compare_positions(end, &at)).is_ok();
         if self.is_area() || is_end { OnBoundary } else { Inside }
     }
 
@@ -175,7 +180,7 @@ impl Side<'_> {
     /// Fills `rays` with the rays that start at `node`, in counterclockwise order.
     fn rays_from(&self, node: Coord, rays: &mut Vec<Ray>) {
         rays.clear();
-        self.shape.any_segment(window(node, node), |&Segment { line, path, .. }| {
+        self.shape.any_segment(bbox_from_corners(node, node), |&Segment { line, path, .. }| {
             let is_left = self.is_interior_left.get(path) == Some(&true);
             for (toward, is_left) in [(line.end, is_left), (line.start, !is_left)] {
                 if toward != node && line.intersects(&node) {
@@ -184,10 +189,10 @@ impl Side<'_> {
             }
             false
         });
-        rays.sort_by(|a, b| by_angle(node, a.toward, b.toward));
+        rays.sort_by(|a, b| compare_angles(node, a.toward, b.toward));
         // An edge shared by two polygons is invalid, but PostGIS treats it as interior.
         rays.dedup_by(|next, kept| {
-            let is_same = by_angle(node, next.toward, kept.toward).is_eq();
+            let is_same = compare_angles(node, next.toward, kept.toward).is_eq();
             if is_same && next.label != kept.label {
                 kept.label = [Inside; 3];
             }
@@ -199,9 +204,9 @@ impl Side<'_> {
 /// Returns the label of an edge that leaves `node` in the direction of `toward`, relative to the shape that has `rays`
 /// at that node.
 fn label_toward(node: Coord, toward: Coord, rays: &[Ray]) -> Label {
-    let up_to = rays.partition_point(|ray| by_angle(node, ray.toward, toward).is_le());
+    let up_to = rays.partition_point(|ray| compare_angles(node, ray.toward, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {
-        Some(along) if by_angle(node, along.toward, toward).is_eq() => along.label,
+        Some(along) if compare_angles(node, along.toward, toward).is_eq() => along.label,
         Some(on_the_right) => [on_the_right.label[1]; 3],
         None => [Outside; 3],
     }

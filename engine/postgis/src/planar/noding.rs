@@ -3,13 +3,13 @@
 //! An intersection point has to be rounded, which bends both segments and may create new intersections. The changed
 //! segments are therefore noded again. If that does not converge, snap rounding on a fine grid is used instead.
 
-use super::fill::not_noded;
-use super::runs::close_pairs;
+use super::fill::not_noded_error;
+use super::runs::for_each_candidate_pair;
 use super::segments::{
-    Key, Paced, Segment, by_position, distance, key, scale_to_bits, segments, site_tree, widened,
-    without_repeats,
+    CoordKey, Interruptible, Segment, compare_positions, coord_key, distance, expand_bbox, scale_to_bits,
+    segments, site_tree, without_repeats,
 };
-use super::{check_vertices, claim_vertices};
+use super::{check_vertices, reserve_vertex_memory};
 use geo::line_intersection::line_intersection;
 use geo::{Coord, Intersects, Line, LineIntersection, LineString, MapCoords, Rect, Vector2DOps};
 use redoubt_error::PgResult;
@@ -27,16 +27,16 @@ type Cut = (Segment, Coord);
 
 /// Returns noded copies of `paths`.
 pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
-    if let Some(noded) = settled(paths)? {
+    if let Some(noded) = node_until_stable(paths)? {
         return Ok(noded);
     }
     for scale in FALLBACK_GRID_BITS.map(|bits| scale_to_bits(paths, bits)) {
         let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
-        if let Some(noded) = settled(&snap_round(&scaled)?)? {
+        if let Some(noded) = node_until_stable(&snap_round(&scaled)?)? {
             return Ok(noded.iter().map(|path| path.map_coords(|at| at / scale)).collect());
         }
     }
-    Err(not_noded())
+    Err(not_noded_error())
 }
 
 /// Nodes `paths` on the integer grid. A vertex may be off the grid where an intersection was too imprecise to find its
@@ -47,18 +47,19 @@ pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
 
 /// Nodes `paths` repeatedly until no new intersections appear. Returns `None` if the last allowed round still finds
 /// some.
-fn settled(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
+fn node_until_stable(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
     let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
     let mut crossings = Crossings::new(paths);
     let mut added = FxHashSet::default();
     for round in 0..MAX_ROUNDS {
-        let is_new =
-            |line: Line| round == 0 || added.contains(&key(line.start)) || added.contains(&key(line.end));
+        let is_new = |line: Line| {
+            round == 0 || added.contains(&coord_key(line.start)) || added.contains(&coord_key(line.end))
+        };
         let cuts = find_cuts(&noded, is_new, &mut crossings)?;
         if cuts.is_empty() {
             return Ok(Some(noded));
         }
-        added = cuts.iter().map(|cut| key(cut.1)).collect();
+        added = cuts.iter().map(|cut| coord_key(cut.1)).collect();
         insert_vertices(&mut noded, cuts);
     }
     Ok(None)
@@ -68,17 +69,18 @@ fn settled(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
 /// hot, and a segment that passes through a hot cell is routed through its center.
 fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     let crossings = find_cuts(paths, |_| true, &mut Crossings::new(paths))?;
-    let mut cuts: Vec<Cut> = crossings.into_iter().map(|(segment, at)| (segment, rounded(at))).collect();
-    let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(rounded)).collect();
+    let mut cuts: Vec<Cut> =
+        crossings.into_iter().map(|(segment, at)| (segment, round_to_grid(at))).collect();
+    let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(round_to_grid)).collect();
     let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
-    hot.sort_by(by_position);
+    hot.sort_by(compare_positions);
     hot.dedup();
     let hot = site_tree(hot);
     for segment in segments(paths) {
         interrupts::check()?;
         check_vertices(cuts.len())?;
-        let ends = [segment.line.start, segment.line.end].map(rounded);
-        for &Paced([x, y]) in hot.locate_in_envelope(widened(segment.envelope(), 0.5)) {
+        let ends = [segment.line.start, segment.line.end].map(round_to_grid);
+        for &Interruptible([x, y]) in hot.locate_in_envelope(expand_bbox(segment.envelope(), 0.5)) {
             let cell = Rect::new((x - 0.5, y - 0.5), ((x + 0.5).next_down(), (y + 0.5).next_down()));
             if !ends.contains(&Coord { x, y }) && cell.intersects(&segment.line) {
                 cuts.push((segment, Coord { x, y }));
@@ -90,14 +92,17 @@ fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
 }
 
 /// Rounds to the nearest point of the integer grid. Halves are rounded up.
-pub fn rounded(at: Coord) -> Coord {
+pub fn round_to_grid(at: Coord) -> Coord {
     Coord { x: (at.x + 0.5).floor(), y: (at.y + 0.5).floor() }
 }
 
 fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
     let along = |(segment, at): &Cut| (*at - segment.line.start).dot_product(segment.line.delta());
     cuts.sort_by(|a, b| {
-        a.0.place().cmp(&b.0.place()).then(along(a).total_cmp(&along(b))).then(by_position(&a.1, &b.1))
+        a.0.position()
+            .cmp(&b.0.position())
+            .then(along(a).total_cmp(&along(b)))
+            .then(compare_positions(&a.1, &b.1))
     });
     for cuts in cuts.chunk_by(|a, b| a.0.path == b.0.path) {
         let path = &mut paths[cuts[0].0.path].0;
@@ -117,16 +122,18 @@ fn find_cuts(
     crossings: &mut Crossings,
 ) -> PgResult<Vec<Cut>> {
     let mut cuts = Vec::new();
-    close_pairs(paths, is_new, |a, b| {
+    for_each_candidate_pair(paths, is_new, |a, b| {
         let before = cuts.len();
         let mut cut = |at: Coord| {
             let inner = [a, b].into_iter().filter(|of| at != of.line.start && at != of.line.end);
             cuts.extend(inner.map(|segment| (segment, at)));
         };
         match line_intersection(a.line, b.line) {
-            Some(LineIntersection::SinglePoint { intersection, is_proper }) => {
-                cut(if is_proper { crossings.settle(intersection, a.line, b.line) } else { intersection })
-            }
+            Some(LineIntersection::SinglePoint { intersection, is_proper }) => cut(if is_proper {
+                crossings.canonical_point(intersection, a.line, b.line)
+            } else {
+                intersection
+            }),
             Some(LineIntersection::Collinear { intersection }) => {
                 cut(intersection.start);
                 cut(intersection.end);
@@ -134,9 +141,9 @@ fn find_cuts(
             None => return Ok(()),
         }
         check_vertices(cuts.len())?;
-        claim_vertices(cuts.len() - before)
+        reserve_vertex_memory(cuts.len() - before)
     })?;
-    claim_vertices(cuts.len())?;
+    reserve_vertex_memory(cuts.len())?;
     Ok(cuts)
 }
 
@@ -152,7 +159,7 @@ impl Crossings {
         Crossings { scale: scale_to_bits(paths, CROSSING_BITS), cells: FxHashMap::default() }
     }
 
-    fn settle(&mut self, at: Coord, a: Line, b: Line) -> Coord {
+    fn canonical_point(&mut self, at: Coord, a: Line, b: Line) -> Coord {
         let ends =
             [a.start, a.end, b.start, b.end].into_iter().filter(|end| distance(*end, at) * self.scale < 1.0);
         if let Some(end) = ends.min_by(|p, q| distance(*p, at).total_cmp(&distance(*q, at))) {
@@ -166,16 +173,16 @@ impl Crossings {
 }
 
 /// The vertices at which noded paths end, intersect or reverse direction.
-pub struct Nodes(FxHashMap<Key, bool>);
+pub struct Nodes(FxHashMap<CoordKey, bool>);
 
 impl Nodes {
-    pub fn of(paths: &[LineString]) -> Nodes {
+    pub fn from_paths(paths: &[LineString]) -> Nodes {
         let mut nodes = FxHashMap::default();
         nodes.reserve(paths.iter().map(|path| path.0.len()).sum());
         for path in paths {
             for (index, at) in path.coords().enumerate() {
                 let is_end = index == 0 || index + 1 == path.0.len() || path[index - 1] == path[index + 1];
-                nodes.entry(key(*at)).and_modify(|is_node| *is_node = true).or_insert(is_end);
+                nodes.entry(coord_key(*at)).and_modify(|is_node| *is_node = true).or_insert(is_end);
             }
         }
         Nodes(nodes)
@@ -184,7 +191,7 @@ impl Nodes {
     /// Splits a path into the edges between consecutive nodes.
     pub fn edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
         let mut start = 0;
-        let ends = (1..path.0.len()).filter(|end| self.0.get(&key(path[*end])) == Some(&true));
+        let ends = (1..path.0.len()).filter(|end| self.0.get(&coord_key(path[*end])) == Some(&true));
         ends.map(move |end| &path.0[std::mem::replace(&mut start, end)..=end])
     }
 }

@@ -3,10 +3,10 @@
 //! Both shapes are noded together, and `fill` builds the polygons of the result. Each edge and point is then kept or
 //! dropped depending on which inputs contain it. It is also dropped if a result part of higher dimension covers it.
 
-use super::fill::{Start, combine, in_input_order};
-use super::noding::{Nodes, node, node_on_grid, rounded};
-use super::parts::{Indexed, Parts, interior_on_left, reversed_if};
-use super::segments::{Key, Window, by_position, edge_key, key, midpoint, segments, window_of};
+use super::fill::{RingStart, combine, sort_in_input_order};
+use super::noding::{Nodes, node, node_on_grid, round_to_grid};
+use super::parts::{IndexedShape, Parts, interior_on_left, reversed_if};
+use super::segments::{BBox, CoordKey, bbox_of, compare_positions, coord_key, edge_key, midpoint, segments};
 use geo::coordinate_position::CoordPos;
 use geo::{Coord, Line, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
@@ -34,8 +34,12 @@ impl Operation {
 }
 
 pub fn overlay(a: &Parts, b: &Parts, operation: Operation) -> PgResult<Parts> {
-    if let (Operation::Intersection, Some(a_window), Some(b_window)) = (operation, a.window(), b.window()) {
-        return overlay_with([&near(a, b_window), &near(b, a_window)], operation, node);
+    if let (Operation::Intersection, Some(a_window), Some(b_window)) = (operation, a.bbox(), b.bbox()) {
+        return overlay_with(
+            [&simplify_outside_bbox(a, b_window), &simplify_outside_bbox(b, a_window)],
+            operation,
+            node,
+        );
     }
     overlay_with([a, b], operation, node)
 }
@@ -45,7 +49,7 @@ pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) ->
     let (times, by) = grid_scale(size);
     let [a, b] = [a, b].map(|parts| {
         let scaled = parts.map(|at| at * times / by);
-        Parts { points: scaled.points.into_iter().map(rounded).collect(), ..scaled }
+        Parts { points: scaled.points.into_iter().map(round_to_grid).collect(), ..scaled }
     });
     super::check_range(a.coords().chain(b.coords()))?;
     Ok(overlay_with([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
@@ -54,7 +58,7 @@ pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) ->
 /// Rounds the vertices of points and lines to a grid. Lines that collapse to a point are dropped.
 pub fn rounded_to_grid(parts: &Parts, size: f64) -> Parts {
     let (times, by) = grid_scale(size);
-    let mut parts = parts.map(|at| rounded(at * times / by) * by / times);
+    let mut parts = parts.map(|at| round_to_grid(at * times / by) * by / times);
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
     parts.lines.retain(|line| line.0.len() > 1);
     parts
@@ -68,28 +72,29 @@ fn grid_scale(size: f64) -> (f64, f64) {
 
 /// Returns the union of all parts of a shape.
 pub fn dissolve(mut parts: Parts) -> PgResult<Parts> {
-    let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+    let area = Parts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
     if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, Operation::Union) }
 }
 
 /// Returns the union of `polygons`. Neighbours are merged first, so that interior edges disappear before they can
 /// intersect many others.
 pub fn union_polygons(polygons: Vec<Polygon>) -> PgResult<Vec<Polygon>> {
-    union_halves(with_windows(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
+    union_halves(with_bboxes(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
 }
 
-type Boxed = (Window, Polygon);
+type PolygonWithBBox = (BBox, Polygon);
 
-fn with_windows(polygons: Vec<Polygon>) -> Vec<Boxed> {
-    polygons.into_iter().filter_map(|polygon| Some((window_of(polygon.exterior())?, polygon))).collect()
+fn with_bboxes(polygons: Vec<Polygon>) -> Vec<PolygonWithBBox> {
+    polygons.into_iter().filter_map(|polygon| Some((bbox_of(polygon.exterior())?, polygon))).collect()
 }
 
-fn union_halves(mut all: Vec<Boxed>) -> PgResult<Vec<Boxed>> {
+fn union_halves(mut all: Vec<PolygonWithBBox>) -> PgResult<Vec<PolygonWithBBox>> {
     if all.len() < 2 {
         return Ok(all);
     }
     interrupts::check()?;
-    let extent = |all: &[Boxed]| all.iter().fold(Window::new_empty(), |extent, one| extent.merged(&one.0));
+    let extent =
+        |all: &[PolygonWithBBox]| all.iter().fold(BBox::new_empty(), |extent, one| extent.merged(&one.0));
     let (whole, half, is_pair) = (extent(&all), all.len() / 2, all.len() == 2);
     if !is_pair {
         let axis = usize::from(whole.upper()[1] - whole.lower()[1] > whole.upper()[0] - whole.lower()[0]);
@@ -102,16 +107,16 @@ fn union_halves(mut all: Vec<Boxed>) -> PgResult<Vec<Boxed>> {
         let (close, far): (Vec<_>, Vec<_>) =
             half.into_iter().partition(|one| is_pair || one.0.intersects(&other));
         apart.extend(far);
-        Parts::of_polygons(close.into_iter().map(|one| one.1).collect())
+        Parts::from_polygons(close.into_iter().map(|one| one.1).collect())
     });
-    let mut united = with_windows(overlay(&a, &b, Operation::Union)?.polygons);
+    let mut united = with_bboxes(overlay(&a, &b, Operation::Union)?.polygons);
     united.extend(apart);
     Ok(united)
 }
 
 /// Returns a shape that is identical to `parts` inside `window`, and simplified outside it.
-fn near(parts: &Parts, window: Window) -> Parts {
-    let is_near = |path: &&LineString| window_of(*path).is_some_and(|own| own.intersects(&window));
+fn simplify_outside_bbox(parts: &Parts, window: BBox) -> Parts {
+    let is_near = |path: &&LineString| bbox_of(*path).is_some_and(|own| own.intersects(&window));
     let polygons = parts.polygons.iter().filter(|polygon| is_near(&polygon.exterior())).map(|polygon| {
         Polygon::new(
             polygon.exterior().clone(),
@@ -121,7 +126,8 @@ fn near(parts: &Parts, window: Window) -> Parts {
     let lines = parts.lines.iter().filter(is_near).cloned().collect();
     let near = Parts { points: parts.points.clone(), lines, polygons: polygons.collect() };
     let mut shortcuts: usize = 0;
-    let short = with_paths(&near, &mut near.paths().map(|path| shortened(path, window, &mut shortcuts)));
+    let short =
+        with_paths(&near, &mut near.paths().map(|path| shorten_outside_bbox(path, window, &mut shortcuts)));
     // Use the shortened paths only if there are few shortcuts, because they may all cross each other, and only if no
     // ring's orientation has changed.
     let directions = |of: &Parts| {
@@ -138,7 +144,7 @@ fn near(parts: &Parts, window: Window) -> Parts {
 
 /// Replaces runs of vertices that lie beyond the same side of `window` by direct segments, and counts these in
 /// `shortcuts`. The corner at the smallest vertex is kept, because it determines a ring's orientation.
-fn shortened(LineString(path): &LineString, window: Window, shortcuts: &mut usize) -> LineString {
+fn shorten_outside_bbox(LineString(path): &LineString, window: BBox, shortcuts: &mut usize) -> LineString {
     let ([left, bottom], [right, top]) = (window.lower(), window.upper());
     let beyond = |at: Coord| {
         u8::from(at.x < left)
@@ -146,7 +152,7 @@ fn shortened(LineString(path): &LineString, window: Window, shortcuts: &mut usiz
             | u8::from(at.y < bottom) << 2
             | u8::from(at.y > top) << 3
     };
-    let least = (0..path.len()).min_by(|a, b| by_position(&path[*a], &path[*b])).unwrap_or(0);
+    let least = (0..path.len()).min_by(|a, b| compare_positions(&path[*a], &path[*b])).unwrap_or(0);
     let (mut kept, mut last) = (Vec::new(), 0);
     for at in 0..path.len() {
         let is_fixed = at == 0 || at + 2 >= path.len() || at.abs_diff(least) <= 1;
@@ -163,17 +169,17 @@ type Noder = fn(&[LineString]) -> PgResult<Vec<LineString>>;
 
 fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgResult<Parts> {
     let paths = noder(&Vec::from_iter(inputs.iter().flat_map(|parts| parts.paths()).cloned()))?;
-    let nodes = Nodes::of(&paths);
+    let nodes = Nodes::from_paths(&paths);
     let mut remaining = paths.iter().cloned();
     let noded = inputs.map(|parts| with_paths(parts, &mut remaining));
     let rings: Vec<LineString> = (0..2).flat_map(|side| oriented_rings(inputs[side], &noded[side])).collect();
     let polygons = combine(&rings, noded[0].rings().count(), |[a, b]| operation.keeps(a != 0, b != 0))?;
-    let area = Parts::of_polygons(in_input_order(polygons, &paths, &nodes, Start::SecondVertex));
+    let area = Parts::from_polygons(sort_in_input_order(polygons, &paths, &nodes, RingStart::SecondVertex));
     let is_intersection = operation == Operation::Intersection;
     if !is_intersection && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {
         return Ok(area);
     }
-    let (sides, mut area) = (noded.map(Noded::new), Noded::new(area));
+    let (sides, mut area) = (noded.map(NodedShape::new), NodedShape::new(area));
     let mut lines = Vec::new();
     for side in &sides {
         // Where polygons only touch, the intersection consists of parts of their rings.
@@ -190,11 +196,12 @@ fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgRe
     }
     let mut points = kept_points(inputs, operation)?;
     if is_intersection {
-        let of_a: FxHashSet<Key> = sides[0].indexed.parts.paths().flatten().map(|at| key(*at)).collect();
-        points.extend(sides[1].indexed.parts.paths().flatten().filter(|at| of_a.contains(&key(**at))));
+        let of_a: FxHashSet<CoordKey> =
+            sides[0].indexed.parts.paths().flatten().map(|at| coord_key(*at)).collect();
+        points.extend(sides[1].indexed.parts.paths().flatten().filter(|at| of_a.contains(&coord_key(**at))));
     }
-    let result = Indexed::new(Parts { lines, ..area.indexed.parts });
-    points.sort_by(by_position);
+    let result = IndexedShape::new(Parts { lines, ..area.indexed.parts });
+    points.sort_by(compare_positions);
     points.dedup();
     points.retain(|at| !result.covers(*at));
     Ok(Parts { points, ..result.parts })
@@ -203,7 +210,7 @@ fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgRe
 fn kept_points(inputs: [&Parts; 2], operation: Operation) -> PgResult<Vec<Coord>> {
     let mut kept = Vec::new();
     if inputs.iter().any(|parts| !parts.points.is_empty()) {
-        let [a, b] = inputs.map(|parts| Indexed::new(parts.clone()));
+        let [a, b] = inputs.map(|parts| IndexedShape::new(parts.clone()));
         for &at in inputs.iter().flat_map(|parts| &parts.points) {
             interrupts::check()?;
             kept.extend(operation.keeps(a.covers(at), b.covers(at)).then_some(at));
@@ -232,15 +239,15 @@ fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineS
 }
 
 /// A noded shape: no segment of the overlay crosses its edges.
-struct Noded {
-    indexed: Indexed,
-    edges: FxHashSet<(Key, Key)>,
+struct NodedShape {
+    indexed: IndexedShape,
+    edges: FxHashSet<(CoordKey, CoordKey)>,
 }
 
-impl Noded {
-    fn new(parts: Parts) -> Noded {
+impl NodedShape {
+    fn new(parts: Parts) -> NodedShape {
         let edges = segments(parts.paths()).map(|segment| edge_key(segment.line)).collect();
-        Noded { indexed: Indexed::new(parts), edges }
+        NodedShape { indexed: IndexedShape::new(parts), edges }
     }
 
     fn covers(&self, line: Line) -> bool {

@@ -1,8 +1,8 @@
 //! A geometry as a set of points in the plane, with indexes that are only built once they are worth their cost.
 
 use super::area::AreaIndex;
-use super::segments::{Segment, Window, segments, window, window_of};
-use crate::calls::{paced, progress};
+use super::segments::{BBox, Segment, bbox_from_corners, bbox_of, segments};
+use crate::calls::{count_steps, interruptible};
 use geo::coordinate_position::CoordPos;
 
 use geo::{Area, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Polygon};
@@ -14,7 +14,7 @@ use std::cell::{Cell, OnceCell};
 /// The number of linear scans that cost about as much as building an index.
 const SCANS_BEFORE_INDEX: usize = 8;
 /// Up to this many vertices, a linear scan is as fast as an index search.
-const FEW_VERTICES: usize = 16;
+const MAX_VERTICES_WITHOUT_INDEX: usize = 16;
 
 /// The parts of a geometry, grouped by dimension. No part is empty, and all coordinates are finite.
 #[derive(Clone, Debug, Default)]
@@ -25,23 +25,23 @@ pub struct Parts {
 }
 
 impl Parts {
-    pub fn of_points(points: Vec<Coord>) -> Parts {
+    pub fn from_points(points: Vec<Coord>) -> Parts {
         Parts { points, ..Parts::default() }
     }
 
-    pub fn of_lines(lines: Vec<LineString>) -> Parts {
+    pub fn from_lines(lines: Vec<LineString>) -> Parts {
         Parts { lines, ..Parts::default() }
     }
 
-    pub fn of_polygons(polygons: Vec<Polygon>) -> Parts {
+    pub fn from_polygons(polygons: Vec<Polygon>) -> Parts {
         Parts { polygons, ..Parts::default() }
     }
 
     /// Builds the polygon of a bounding box, running clockwise from the lower left corner.
-    pub fn of_window(window: Window) -> Parts {
+    pub fn from_bbox(window: BBox) -> Parts {
         let ([left, bottom], [right, top]) = (window.lower(), window.upper());
         let corners = vec![(left, bottom), (left, top), (right, top), (right, bottom)];
-        Parts::of_polygons(vec![Polygon::new(corners.into(), Vec::new())])
+        Parts::from_polygons(vec![Polygon::new(corners.into(), Vec::new())])
     }
 
     pub fn append(&mut self, other: Parts) {
@@ -69,11 +69,11 @@ impl Parts {
     }
 
     /// Keeps only the parts of the given dimension.
-    pub fn only(self, dimension: usize) -> Parts {
+    pub fn only_dimension(self, dimension: usize) -> Parts {
         match dimension {
-            0 => Parts::of_points(self.points),
-            1 => Parts::of_lines(self.lines),
-            _ => Parts::of_polygons(self.polygons),
+            0 => Parts::from_points(self.points),
+            1 => Parts::from_lines(self.lines),
+            _ => Parts::from_polygons(self.polygons),
         }
     }
 
@@ -83,11 +83,11 @@ impl Parts {
 
     /// Iterates over the lines, and then over the polygon rings.
     pub fn paths(&self) -> impl Iterator<Item = &LineString> {
-        self.lines.iter().inspect(|line| progress(line.0.len())).chain(self.rings())
+        self.lines.iter().inspect(|line| count_steps(line.0.len())).chain(self.rings())
     }
 
     pub fn coords(&self) -> impl Iterator<Item = &Coord> {
-        progress(self.points.len());
+        count_steps(self.points.len());
         self.points.iter().chain(self.paths().flatten())
     }
 
@@ -98,7 +98,7 @@ impl Parts {
 
     /// Iterates over all segments, including a zero-length segment for each point.
     pub fn segments(&self) -> impl Iterator<Item = Segment> {
-        let points = paced(&self.points).enumerate();
+        let points = interruptible(&self.points).enumerate();
         segments(self.paths()).chain(points.map(|(index, at)| Segment {
             line: Line::new(*at, *at),
             path: usize::MAX,
@@ -106,8 +106,8 @@ impl Parts {
         }))
     }
 
-    pub fn window(&self) -> Option<Window> {
-        window_of(self.coords())
+    pub fn bbox(&self) -> Option<BBox> {
+        bbox_of(self.coords())
     }
 
     pub fn map(&self, change: impl Fn(Coord) -> Coord + Copy) -> Parts {
@@ -134,7 +134,7 @@ impl Parts {
 
 /// Iterates over a polygon's shell and then its holes.
 pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
-    std::iter::once(polygon.exterior()).chain(polygon.interiors()).inspect(|ring| progress(ring.0.len()))
+    std::iter::once(polygon.exterior()).chain(polygon.interiors()).inspect(|ring| count_steps(ring.0.len()))
 }
 
 /// Returns for each ring whether the polygon's interior is on its left. For a self-intersecting ring, the side with the
@@ -149,34 +149,41 @@ pub fn reversed_if(reverse: bool, ring: &LineString) -> LineString {
 }
 
 /// A shape that supports repeated spatial searches. Its indexes are built on demand.
-pub struct Indexed {
+pub struct IndexedShape {
     pub parts: Parts,
-    pub window: Window,
+    pub bbox: BBox,
     pub vertices: usize,
     scans: Cell<usize>,
     area: OnceCell<AreaIndex>,
     tree: OnceCell<RTree<Segment>>,
 }
 
-impl Indexed {
-    pub fn new(parts: Parts) -> Indexed {
-        let (window, vertices) = (parts.window().unwrap_or_else(Window::new_empty), parts.coords().count());
-        Indexed { parts, window, vertices, scans: Cell::new(0), area: OnceCell::new(), tree: OnceCell::new() }
+impl IndexedShape {
+    pub fn new(parts: Parts) -> IndexedShape {
+        let (bbox, vertices) = (parts.bbox().unwrap_or_else(BBox::new_empty), parts.coords().count());
+        IndexedShape {
+            parts,
+            bbox,
+            vertices,
+            scans: Cell::new(0),
+            area: OnceCell::new(),
+            tree: OnceCell::new(),
+        }
     }
 
     /// Builds the shape for the area inside a ring.
-    pub fn of_ring(ring: &LineString) -> Indexed {
-        Indexed::new(Parts::of_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
+    pub fn from_ring(ring: &LineString) -> IndexedShape {
+        IndexedShape::new(Parts::from_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
     }
 
     /// Returns whether a point is inside, outside or on the boundary of the shape's polygons.
     pub fn locate(&self, at: Coord) -> CoordPos {
         let polygons = &self.parts.polygons;
-        if polygons.is_empty() || !self.window.contains_point(&at.into()) {
+        if polygons.is_empty() || !self.bbox.contains_point(&at.into()) {
             return CoordPos::Outside;
         }
         if self.should_scan() {
-            progress(self.vertices);
+            count_steps(self.vertices);
             let positions = polygons.iter().map(|polygon| polygon.coordinate_position(&at));
             let found = positions.filter(|position| *position != CoordPos::Outside);
             return found
@@ -192,12 +199,13 @@ impl Indexed {
 
     pub fn covers(&self, at: Coord) -> bool {
         let is_area = self.parts.points.is_empty() && self.parts.lines.is_empty();
-        self.area_covers(at) || (!is_area && self.any_segment(window(at, at), |own| own.line.intersects(&at)))
+        self.area_covers(at)
+            || (!is_area && self.any_segment(bbox_from_corners(at, at), |own| own.line.intersects(&at)))
     }
 
     /// Whether `test` holds for any segment whose bounding box intersects `window`.
-    pub fn any_segment(&self, window: Window, mut test: impl FnMut(&Segment) -> bool) -> bool {
-        if !self.window.intersects(&window) {
+    pub fn any_segment(&self, window: BBox, mut test: impl FnMut(&Segment) -> bool) -> bool {
+        if !self.bbox.intersects(&window) {
             return false;
         }
         match self.should_scan() {
@@ -207,7 +215,7 @@ impl Indexed {
     }
 
     /// Whether any point, line or ring of this shape intersects one of `other`.
-    pub fn outlines_meet(&self, other: &Indexed) -> PgResult<bool> {
+    pub fn outlines_intersect(&self, other: &IndexedShape) -> PgResult<bool> {
         let (small, large) = if self.vertices < other.vertices { (self, other) } else { (other, self) };
         for segment in small.parts.segments() {
             interrupts::check()?;
@@ -219,7 +227,7 @@ impl Indexed {
     }
 
     /// Returns the first vertex of some point, line or ring of either shape, if it lies in the other shape's polygons.
-    pub fn enclosed_vertex(&self, other: &Indexed) -> PgResult<Option<Coord>> {
+    pub fn enclosed_vertex(&self, other: &IndexedShape) -> PgResult<Option<Coord>> {
         match self.first_covered(other.parts.first_vertices(), true)? {
             None => other.first_covered(self.parts.first_vertices(), true),
             found => Ok(found),
@@ -230,20 +238,20 @@ impl Indexed {
     pub fn first_covered(
         &self,
         points: impl Iterator<Item = Coord>,
-        wanted: bool,
+        is_covered: bool,
     ) -> PgResult<Option<Coord>> {
         for at in points {
             interrupts::check()?;
-            if self.area_covers(at) == wanted {
+            if self.area_covers(at) == is_covered {
                 return Ok(Some(at));
             }
         }
         Ok(None)
     }
 
-    pub fn intersects(&self, other: &Indexed) -> PgResult<bool> {
-        Ok(self.window.intersects(&other.window)
-            && (self.enclosed_vertex(other)?.is_some() || self.outlines_meet(other)?))
+    pub fn intersects(&self, other: &IndexedShape) -> PgResult<bool> {
+        Ok(self.bbox.intersects(&other.bbox)
+            && (self.enclosed_vertex(other)?.is_some() || self.outlines_intersect(other)?))
     }
 
     pub fn tree(&self) -> &RTree<Segment> {
@@ -252,6 +260,7 @@ impl Indexed {
 
     /// Counts one search, and returns whether it should be done by a linear scan instead of with an index.
     pub fn should_scan(&self) -> bool {
-        self.vertices <= FEW_VERTICES || self.scans.replace(self.scans.get() + 1) < SCANS_BEFORE_INDEX
+        self.vertices <= MAX_VERTICES_WITHOUT_INDEX
+            || self.scans.replace(self.scans.get() + 1) < SCANS_BEFORE_INDEX
     }
 }

@@ -1,10 +1,10 @@
 //! A per-statement cache of the most recent arguments of predicates and distance functions, together with their
 //! indexes. A join or a scan passes the same geometry many times.
 
-use super::parts::{Indexed, Parts};
+use super::parts::{IndexedShape, Parts};
 use super::relate::layers;
 use crate::model::Kind;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::{FromDatum, cached};
 use redoubt_functions::{Datum, Env};
@@ -22,7 +22,7 @@ type Entry = (Arc<[u8]>, Rc<Prepared>);
 
 /// The cached geometries, with the most recently used first.
 #[derive(Default)]
-struct Recent(RefCell<Vec<Entry>>);
+struct PreparedCache(RefCell<Vec<Entry>>);
 
 /// Like `scalar!`, but for a closure whose first two arguments are [`Operand`]s.
 macro_rules! of_operands {
@@ -38,7 +38,7 @@ pub(super) use of_operands;
 /// A geometry argument whose prepared form may already be in the cache.
 #[derive(Clone, Copy)]
 pub struct Operand<'a> {
-    pub stored: Stored<'a>,
+    pub stored: StoredGeometry<'a>,
     env: &'a dyn Env,
     shared: Option<&'a Arc<[u8]>>,
 }
@@ -46,14 +46,14 @@ pub struct Operand<'a> {
 impl<'a> Operand<'a> {
     pub fn new(env: &'a dyn Env, datum: &'a Datum) -> PgResult<Self> {
         let shared = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
-        Ok(Operand { stored: Stored::from_datum(datum)?, env, shared })
+        Ok(Operand { stored: StoredGeometry::from_datum(datum)?, env, shared })
     }
 
     pub fn prepared(&self) -> PgResult<Rc<Prepared>> {
         let Some(bytes) = self.shared.filter(|_| self.stored.kind != Kind::Point) else {
             return self.prepare();
         };
-        let recent = cached::<Recent>(self.env);
+        let recent = cached::<PreparedCache>(self.env);
         let mut recent = recent.0.borrow_mut();
         if let Some(found) = recent.iter().position(|entry| Arc::ptr_eq(&entry.0, bytes) || entry.0 == *bytes)
         {
@@ -79,7 +79,7 @@ impl<'a> Operand<'a> {
 
     fn prepare(&self) -> PgResult<Rc<Prepared>> {
         let shape = self.stored.decode()?.shape;
-        let indexed = Indexed::new(Parts::of(&shape)?);
+        let indexed = IndexedShape::new(Parts::from_shape(&shape)?);
         let is_collection =
             matches!(self.stored.kind, Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface);
         let may_overlap = is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.is_mixed());
@@ -88,17 +88,17 @@ impl<'a> Operand<'a> {
 }
 
 pub struct Prepared {
-    pub indexed: Indexed,
+    pub indexed: IndexedShape,
     /// Whether the geometry is a collection whose members may cover each other's boundaries.
     pub may_overlap: bool,
     has_arc: bool,
-    layers: OnceCell<Vec<Indexed>>,
+    layers: OnceCell<Vec<IndexedShape>>,
 }
 
 impl Prepared {
     /// Returns one layer per dimension, in ascending order, and at least one. A layer contains the parts of that
     /// dimension, minus what is covered by parts of a higher dimension.
-    pub fn layers(&self) -> PgResult<&[Indexed]> {
+    pub fn layers(&self) -> PgResult<&[IndexedShape]> {
         if !self.may_overlap {
             return Ok(std::slice::from_ref(&self.indexed));
         }

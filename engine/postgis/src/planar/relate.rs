@@ -3,22 +3,22 @@
 
 use super::matrix::{BoundaryRule, Cells, ODD_ENDS, cells, line_boundary};
 use super::overlay::{Operation, overlay, union_polygons};
-use super::parts::{Indexed, Parts};
+use super::parts::{IndexedShape, Parts};
 use super::prepared::Prepared;
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
 use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
 use redoubt_error::{PgError, PgResult};
 
-const PLACES: [CoordPos; 3] = [Inside, OnBoundary, Outside];
+const LOCATIONS: [CoordPos; 3] = [Inside, OnBoundary, Outside];
 
 /// Splits a collection into one layer per dimension, treating it as the union of its members.
-pub fn layers(mut parts: Parts) -> PgResult<Vec<Indexed>> {
-    let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+pub fn layers(mut parts: Parts) -> PgResult<Vec<IndexedShape>> {
+    let area = Parts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
     let Parts { points, lines, .. } = overlay(&parts, &area, Operation::Union)?;
-    let mut layers = vec![Parts::of_points(points), Parts::of_lines(lines), area];
+    let mut layers = vec![Parts::from_points(points), Parts::from_lines(lines), area];
     layers.retain(|layer| !layer.is_empty());
     layers.resize_with(layers.len().max(1), Parts::default);
-    Ok(layers.into_iter().map(Indexed::new).collect())
+    Ok(layers.into_iter().map(IndexedShape::new).collect())
 }
 
 /// Returns the intersection matrix as a nine-character string, using the given boundary node rule.
@@ -27,7 +27,7 @@ pub fn matrix_by_rule(a: &Prepared, b: &Prepared, rule: BoundaryRule) -> PgResul
         return Err(PgError::unsupported("ST_Relate of a collection with a boundary node rule"));
     }
     let cells = cells([&a.indexed, &b.indexed], rule);
-    Ok(text(|in_a, in_b| cells[in_a as usize][in_b as usize]))
+    Ok(format_matrix(|in_a, in_b| cells[in_a as usize][in_b as usize]))
 }
 
 /// Returns the intersection matrix as a nine-character string.
@@ -37,41 +37,43 @@ pub fn matrix(a: &Prepared, b: &Prepared) -> PgResult<String> {
         Vec::from_iter(of_a.iter().map(|a| Vec::from_iter(of_b.iter().map(|b| cells([a, b], ODD_ENDS)))));
     let get = |pair: &Cells, in_a: CoordPos, in_b: CoordPos| pair[in_a as usize][in_b as usize];
     if let ([_], [_]) = (of_a, of_b) {
-        return Ok(text(|in_a, in_b| get(&pairs[0][0], in_a, in_b)));
+        return Ok(format_matrix(|in_a, in_b| get(&pairs[0][0], in_a, in_b)));
     }
-    let a_outside =
-        outside(a, &b.indexed, |layer| pairs[layer].iter().all(|pair| get(pair, Inside, Outside) != Empty))?;
-    let b_outside =
-        outside(b, &a.indexed, |layer| pairs.iter().all(|row| get(&row[layer], Outside, Inside) != Empty))?;
+    let a_outside = dimensions_outside(a, &b.indexed, |layer| {
+        pairs[layer].iter().all(|pair| get(pair, Inside, Outside) != Empty)
+    })?;
+    let b_outside = dimensions_outside(b, &a.indexed, |layer| {
+        pairs.iter().all(|row| get(&row[layer], Outside, Inside) != Empty)
+    })?;
     let cell = |in_a, in_b| match (in_a, in_b) {
         (Outside, Outside) => TwoDimensional,
         (_, Outside) => a_outside[usize::from(in_a == OnBoundary)],
         (Outside, _) => b_outside[usize::from(in_b == OnBoundary)],
         _ => pairs.iter().flatten().map(|pair| get(pair, in_a, in_b)).max().unwrap_or(Empty),
     };
-    Ok(text(cell))
+    Ok(format_matrix(cell))
 }
 
-fn text(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
+fn format_matrix(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
     let letter = |in_a, in_b| match cell(in_a, in_b) {
         Empty => 'F',
         ZeroDimensional => '0',
         OneDimensional => '1',
         TwoDimensional => '2',
     };
-    PLACES.into_iter().flat_map(|in_a| PLACES.map(|in_b| letter(in_a, in_b))).collect()
+    LOCATIONS.into_iter().flat_map(|in_a| LOCATIONS.map(|in_b| letter(in_a, in_b))).collect()
 }
 
 /// Returns the dimensions of the parts of a shape's interior and boundary that lie outside `other`. `leaves_each`
 /// returns true for a layer that no single layer of `other` covers. Several layers of `other` may still cover it
 /// together.
-fn outside(
+fn dimensions_outside(
     shape: &Prepared,
-    other: &Indexed,
+    other: &IndexedShape,
     leaves_each: impl Fn(usize) -> bool,
 ) -> PgResult<[Dimensions; 2]> {
     let leave_all = |lines| -> PgResult<bool> {
-        Ok(!overlay(&Parts::of_lines(lines), &other.parts, Operation::Difference)?.is_empty())
+        Ok(!overlay(&Parts::from_lines(lines), &other.parts, Operation::Difference)?.is_empty())
     };
     let [mut interior, mut boundary] = [Empty; 2];
     for (_, layer) in shape.layers()?.iter().enumerate().filter(|(at, _)| leaves_each(*at)) {

@@ -1,11 +1,11 @@
 //! Builds areas from lines, and valid polygons from invalid ones. `geo`'s repair is not used because it moves vertices
 //! and loses collapsed parts.
 
-use super::fill::{NON_ZERO, Start, enclosed};
+use super::fill::{NON_ZERO, RingStart, enclosed_area};
 use super::graph::{UnionFind, faces};
 use super::overlay::{Operation, dissolve, overlay, union_polygons};
-use super::parts::{Indexed, Parts, rings};
-use super::segments::{Key, edge_key, key, segments};
+use super::parts::{IndexedShape, Parts, rings};
+use super::segments::{CoordKey, coord_key, edge_key, segments};
 use geo::{Coord, LineString, Polygon};
 use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -13,11 +13,11 @@ use std::collections::VecDeque;
 
 /// Repairs polygons with the `linework` method, which keeps all lines and vertices. A face is filled if the shortest
 /// path to it from outside crosses an odd number of lines.
-pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
-    let mut lines = dissolve(Parts::of_lines(parts.rings().cloned().collect()))?.lines;
+pub fn repair_by_linework(parts: &Parts) -> PgResult<Parts> {
+    let mut lines = dissolve(Parts::from_lines(parts.rings().cloned().collect()))?.lines;
     let faces = faces(&lines)?;
-    let owners = Owners::new(&faces);
-    let beyond = |face: usize| rings(&faces[face]).flat_map(|ring| owners.beyond(ring));
+    let owners = FacesBySegment::new(&faces);
+    let beyond = |face: usize| rings(&faces[face]).flat_map(|ring| owners.adjacent_faces(ring));
     let outermost = (0..faces.len()).filter(|face| beyond(*face).any(|other| other.is_none()));
     let mut queue: VecDeque<(usize, bool)> = outermost.map(|face| (face, true)).collect();
     let mut filled = vec![None; faces.len()];
@@ -27,27 +27,28 @@ pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
             queue.extend(beyond(face).flatten().map(|other| (other, !is_filled)));
         }
     }
-    let polygons = unite(faces, |face| filled[face] == Some(true))?;
+    let polygons = union_selected_faces(faces, |face| filled[face] == Some(true))?;
     let used: FxHashSet<_> =
         segments(polygons.iter().flat_map(rings)).map(|one| edge_key(one.line)).collect();
     lines.retain(|line| !line.lines().any(|one| used.contains(&edge_key(one))));
     let mut repaired = Parts { points: Vec::new(), lines, polygons };
-    let mut kept: FxHashSet<Key> = repaired.coords().map(|at| key(*at)).collect();
-    repaired.points = parts.rings().filter_map(collapsed).filter(|at| kept.insert(key(*at))).collect();
+    let mut kept: FxHashSet<CoordKey> = repaired.coords().map(|at| coord_key(*at)).collect();
+    repaired.points =
+        parts.rings().filter_map(collapsed_position).filter(|at| kept.insert(coord_key(*at))).collect();
     Ok(repaired)
 }
 
 /// Repairs polygons with the `structure` method: fills each ring, subtracts the holes from their shells, and unions the
 /// polygons. A hole outside its shell becomes a shell.
-pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
+pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
     let inside = |ring: &LineString| {
-        enclosed(std::slice::from_ref(ring), NON_ZERO, Start::FirstVertex).map(Parts::of_polygons)
+        enclosed_area(std::slice::from_ref(ring), NON_ZERO, RingStart::FirstVertex).map(Parts::from_polygons)
     };
     let mut all = Parts::default();
     for polygon in polygons {
-        let (shell, mut holes) = (Indexed::new(inside(polygon.exterior())?), Vec::new());
+        let (shell, mut holes) = (IndexedShape::new(inside(polygon.exterior())?), Vec::new());
         if shell.parts.is_empty() {
-            match collapsed(polygon.exterior()) {
+            match collapsed_position(polygon.exterior()) {
                 _ if !keep_collapsed => {}
                 Some(point) => all.points.push(point),
                 None => all.lines.push(polygon.exterior().clone()),
@@ -55,13 +56,13 @@ pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Part
             continue;
         }
         for ring in polygon.interiors() {
-            let hole = Indexed::new(inside(ring)?);
+            let hole = IndexedShape::new(inside(ring)?);
             if hole.intersects(&shell)? { holes.extend(hole.parts.polygons) } else { all.append(hole.parts) }
         }
         all.append(match holes.is_empty() {
             true => shell.parts,
             false => {
-                overlay(&shell.parts, &Parts::of_polygons(union_polygons(holes)?), Operation::Difference)?
+                overlay(&shell.parts, &Parts::from_polygons(union_polygons(holes)?), Operation::Difference)?
             }
         });
     }
@@ -71,13 +72,13 @@ pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Part
 /// Returns the union of the faces enclosed by noded lines, excluding faces that fill a hole of an included face.
 pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     let faces = faces(lines)?;
-    let owners = Owners::new(&faces);
+    let owners = FacesBySegment::new(&faces);
     // In the union-find structure, member `2f` means "face f is kept", and `2f + 1` means "face f is dropped".
     let (mut same, mut is_inner) = (UnionFind::new(2 * faces.len()), vec![false; faces.len()]);
     for (outer, face) in faces.iter().enumerate() {
         for hole in face.interiors() {
-            let first = owners.beyond(hole).next().flatten();
-            if let Some(inner) = first.filter(|_| owners.beyond(hole).all(|other| other == first)) {
+            let first = owners.adjacent_faces(hole).next().flatten();
+            if let Some(inner) = first.filter(|_| owners.adjacent_faces(hole).all(|other| other == first)) {
                 is_inner[inner] = true;
                 same.join(2 * outer, 2 * inner + 1);
                 same.join(2 * outer + 1, 2 * inner);
@@ -86,31 +87,32 @@ pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     }
     let kept: FxHashSet<usize> =
         (0..faces.len()).filter(|face| !is_inner[*face]).map(|face| same.find(2 * face)).collect();
-    unite(faces, |face| kept.contains(&same.find(2 * face)))
+    union_selected_faces(faces, |face| kept.contains(&same.find(2 * face)))
 }
 
 /// If all vertices of a path are the same, returns that position.
-pub fn collapsed(path: &LineString) -> Option<Coord> {
+pub fn collapsed_position(path: &LineString) -> Option<Coord> {
     path.0.first().copied().filter(|first| path.coords().all(|at| at == first))
 }
 
-fn unite(faces: Vec<Polygon>, mut keeps: impl FnMut(usize) -> bool) -> PgResult<Vec<Polygon>> {
+fn union_selected_faces(faces: Vec<Polygon>, mut keeps: impl FnMut(usize) -> bool) -> PgResult<Vec<Polygon>> {
     union_polygons(faces.into_iter().enumerate().filter(|face| keeps(face.0)).map(|face| face.1).collect())
 }
 
 /// A map from each directed segment to the face on its right.
-struct Owners(FxHashMap<(Key, Key), usize>);
+struct FacesBySegment(FxHashMap<(CoordKey, CoordKey), usize>);
 
-impl Owners {
-    fn new(faces: &[Polygon]) -> Owners {
+impl FacesBySegment {
+    fn new(faces: &[Polygon]) -> FacesBySegment {
         let owned = faces.iter().enumerate().flat_map(|(index, face)| {
-            segments(rings(face)).map(move |one| ((key(one.line.start), key(one.line.end)), index))
+            segments(rings(face))
+                .map(move |one| ((coord_key(one.line.start), coord_key(one.line.end)), index))
         });
-        Owners(owned.collect())
+        FacesBySegment(owned.collect())
     }
 
     /// Returns the face on the other side of each segment of a ring.
-    fn beyond(&self, ring: &LineString) -> impl Iterator<Item = Option<usize>> {
-        ring.lines().map(|line| self.0.get(&(key(line.end), key(line.start))).copied())
+    fn adjacent_faces(&self, ring: &LineString) -> impl Iterator<Item = Option<usize>> {
+        ring.lines().map(|line| self.0.get(&(coord_key(line.end), coord_key(line.start))).copied())
     }
 }

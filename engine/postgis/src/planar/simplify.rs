@@ -1,8 +1,8 @@
 //! Douglas-Peucker simplification. `geo`'s version cannot preserve topology, and may recurse once per vertex.
 
-use super::convert::flat;
-use super::segments::{Segment, segment_tree, window_of};
-use crate::calls::progress;
+use super::convert::to_line_string;
+use super::segments::{Segment, bbox_of, segment_tree};
+use crate::calls::count_steps;
 use crate::model::{Coord, Kind, Shape};
 use geo::coordinate_position::{CoordPos, coord_pos_relative_to_ring};
 use geo::line_intersection::line_intersection;
@@ -14,39 +14,39 @@ use std::ops::Range;
 
 /// The role of a path within its shape.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum PathRole {
     Line,
     Shell,
     Hole,
 }
 
-impl Role {
-    pub fn least_vertices(self) -> usize {
-        if self == Role::Line { 2 } else { 4 }
+impl PathRole {
+    pub fn min_vertices(self) -> usize {
+        if self == PathRole::Line { 2 } else { 4 }
     }
 }
 
 /// A function that returns the replacement for a line or ring.
-pub type PathEdit<'a> = dyn FnMut(&[Coord], Role) -> PgResult<Vec<Coord>> + 'a;
+pub type PathEdit<'a> = dyn FnMut(&[Coord], PathRole) -> PgResult<Vec<Coord>> + 'a;
 
 /// Applies `edit` to each non-empty straight line and ring. A path that becomes empty is dropped, along with anything
 /// that depends on it, such as a shell's holes.
 pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
     Ok(match shape {
         _ if shape.is_empty() => shape.clone(),
-        Shape::LineString(path) => Shape::LineString(edit(path, Role::Line)?),
+        Shape::LineString(path) => Shape::LineString(edit(path, PathRole::Line)?),
         Shape::Polygon(rings) => {
-            let mut edited = vec![edit(&rings[0], Role::Shell)?];
+            let mut edited = vec![edit(&rings[0], PathRole::Shell)?];
             if !edited[0].is_empty() {
                 for hole in rings[1..].iter().filter(|hole| !hole.is_empty()) {
-                    edited.push(edit(hole, Role::Hole)?);
+                    edited.push(edit(hole, PathRole::Hole)?);
                 }
             }
             edited.retain(|ring| !ring.is_empty());
             Shape::Polygon(edited)
         }
         // A triangle can be removed, but not modified.
-        Shape::Triangle(ring) if edit(ring, Role::Shell)?.is_empty() => Shape::empty(Kind::Triangle),
+        Shape::Triangle(ring) if edit(ring, PathRole::Shell)?.is_empty() => Shape::empty(Kind::Triangle),
         Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection || *kind == Kind::Tin => {
             let mut edited = Vec::new();
             for member in members {
@@ -61,10 +61,10 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
 
 pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult<Shape> {
     map_paths(shape, &mut |path, role| {
-        let least = if keep_collapsed && role == Role::Shell { 4 } else { 2 };
+        let least = if keep_collapsed && role == PathRole::Shell { 4 } else { 2 };
         let kept = douglas_peucker(path, tolerance, least, |_, _| true)?;
         let is_point = matches!(kept[..], [first, last] if first.same_xy(last) && !keep_collapsed);
-        Ok(if is_point || kept.len() < role.least_vertices() { Vec::new() } else { kept })
+        Ok(if is_point || kept.len() < role.min_vertices() { Vec::new() } else { kept })
     })
 }
 
@@ -72,10 +72,10 @@ pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult
 pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<Shape> {
     let mut paths = Vec::new();
     map_paths(shape, &mut |path, _| {
-        paths.push(flat(path));
+        paths.push(to_line_string(path));
         Ok(path.to_vec())
     })?;
-    let mut current = Current {
+    let mut current = SimplificationState {
         originals: segment_tree(&paths),
         replaced: paths.iter().map(|path| vec![false; path.0.len()]).collect(),
         shortcuts: RTree::new(),
@@ -125,20 +125,20 @@ fn douglas_peucker(
 }
 
 /// The current segments of a geometry during topology-preserving simplification.
-struct Current {
+struct SimplificationState {
     paths: Vec<LineString>,
     originals: RTree<Segment>,
     replaced: Vec<Vec<bool>>,
     shortcuts: RTree<Segment>,
 }
 
-impl Current {
+impl SimplificationState {
     fn try_shortcut(&mut self, path: usize, section: Range<usize>) -> bool {
         let mut swept = LineString(self.paths[path].0[section.start..=section.end].to_vec());
         let shortcut =
             Segment { line: Line::new(swept[0], swept[section.len()]), path, index: section.start };
         swept.close();
-        let window = window_of(&swept).unwrap_or(shortcut.envelope());
+        let window = bbox_of(&swept).unwrap_or(shortcut.envelope());
         let remains = |other: &&Segment| {
             !(self.replaced[other.path][other.index]
                 || (other.path == path && section.contains(&other.index)))
@@ -153,7 +153,7 @@ impl Current {
                 None => false,
             };
             let is_swept = |at: &geo::Coord| {
-                progress(swept.0.len());
+                count_steps(swept.0.len());
                 coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside
             };
             meets || (other.index == 0 && other.path != path && ends.iter().any(is_swept))

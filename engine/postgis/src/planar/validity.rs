@@ -2,9 +2,9 @@
 //! violation.
 
 use super::graph::{UnionFind, box_tree};
-use super::parts::{Indexed, Parts, rings};
-use super::repair::collapsed;
-use super::segments::{Segment, by_angle, find_pair, key, midpoint, without_repeats};
+use super::parts::{IndexedShape, Parts, rings};
+use super::repair::collapsed_position;
+use super::segments::{Segment, compare_angles, coord_key, find_pair, midpoint, without_repeats};
 use geo::coordinate_position::CoordPos;
 use geo::line_intersection::line_intersection;
 use geo::{Coord, LineIntersection, LineString, Polygon, Winding};
@@ -14,16 +14,16 @@ use rstar::Envelope;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// A validity violation: PostGIS's message for it, and its location.
-pub type Flaw = (&'static str, Coord);
+pub type Violation = (&'static str, Coord);
 
 const SELF_INTERSECTION: &str = "Self-intersection";
 const DISCONNECTED: &str = "Interior is disconnected";
 
 /// Returns the first validity violation in a multi-geometry. If `allow_inverted` is true, a ring may touch itself to
 /// form a hole.
-pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> {
+pub fn find_violation(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Violation>> {
     let all_rings: Vec<LineString> = parts.rings().map(without_repeats).collect();
-    let short_line = parts.lines.iter().find(|line| collapsed(line).is_some());
+    let short_line = parts.lines.iter().find(|line| collapsed_position(line).is_some());
     if let Some(short) = short_line.or(all_rings.iter().find(|ring| ring.0.len() < 4)) {
         return Ok(Some(("Too few points in geometry component", short[0])));
     }
@@ -58,9 +58,9 @@ pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> 
             disconnected = disconnected.or((enters == interior_left[a.path]).then_some(at));
         } else if owners[a.path] == owners[b.path] {
             // Rings that touch each other in a cycle disconnect part of the interior.
-            let first = *first_at.entry((owners[a.path], key(at))).or_insert(a.path);
+            let first = *first_at.entry((owners[a.path], coord_key(at))).or_insert(a.path);
             for ring in [a.path, b.path] {
-                if ring != first && counted.insert((ring, key(at))) && !touching.join(first, ring) {
+                if ring != first && counted.insert((ring, coord_key(at))) && !touching.join(first, ring) {
                     disconnected.get_or_insert(at);
                 }
             }
@@ -110,42 +110,42 @@ fn neighbours(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coo
 fn is_between(center: Coord, from: Coord, middle: Coord, to: Coord) -> bool {
     [(from, middle), (middle, to), (to, from)]
         .iter()
-        .filter(|(a, b)| by_angle(center, *a, *b).is_lt())
+        .filter(|(a, b)| compare_angles(center, *a, *b).is_lt())
         .count()
         == 2
 }
 
 /// Among rings that do not cross, finds one that lies on the wrong side of another: a hole outside its shell, a nested
 /// hole or a nested shell.
-fn misplaced_ring(polygons: &[Polygon]) -> PgResult<Option<Flaw>> {
+fn misplaced_ring(polygons: &[Polygon]) -> PgResult<Option<Violation>> {
     for polygon in polygons.iter().filter(|polygon| !polygon.interiors().is_empty()) {
-        let shell = Indexed::of_ring(polygon.exterior());
+        let shell = IndexedShape::from_ring(polygon.exterior());
         if let Some(hole) = polygon.interiors().iter().find(|hole| !is_inside(hole, &shell)) {
             return Ok(Some(("Hole lies outside shell", hole[0])));
         }
-        if let Some(at) = nested(polygon.interiors().iter().map(Indexed::of_ring).collect())? {
+        if let Some(at) = find_nested(polygon.interiors().iter().map(IndexedShape::from_ring).collect())? {
             return Ok(Some(("Holes are nested", at)));
         }
     }
-    let areas = polygons.iter().map(|polygon| Indexed::new(Parts::of_polygons(vec![polygon.clone()])));
-    Ok(nested(areas.collect())?.map(|at| ("Nested shells", at)))
+    let areas = polygons.iter().map(|polygon| IndexedShape::new(Parts::from_polygons(vec![polygon.clone()])));
+    Ok(find_nested(areas.collect())?.map(|at| ("Nested shells", at)))
 }
 
-fn nested(areas: Vec<Indexed>) -> PgResult<Option<Coord>> {
+fn find_nested(areas: Vec<IndexedShape>) -> PgResult<Option<Coord>> {
     let tree = box_tree(&areas);
     for (index, area) in areas.iter().enumerate() {
         interrupts::check()?;
         let shell = area.parts.polygons[0].exterior();
         let others = tree.locate_all_at_point(shell[0].into()).filter(|found| found.data != index);
         let mut others = others.map(|found| &areas[found.data]);
-        if others.any(|other| other.window.contains_envelope(&area.window) && is_inside(shell, other)) {
+        if others.any(|other| other.bbox.contains_envelope(&area.bbox) && is_inside(shell, other)) {
             return Ok(Some(shell[0]));
         }
     }
     Ok(None)
 }
 
-fn is_inside(ring: &LineString, area: &Indexed) -> bool {
+fn is_inside(ring: &LineString, area: &IndexedShape) -> bool {
     let mut positions = ring.coords().copied().chain(ring.lines().map(midpoint)).map(|at| area.locate(at));
     positions.find(|position| *position != CoordPos::OnBoundary) == Some(CoordPos::Inside)
 }

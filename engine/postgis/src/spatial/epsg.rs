@@ -19,7 +19,7 @@ pub struct Entry {
 
 /// A transformation from a datum to WGS 84.
 #[derive(Clone, PartialEq)]
-pub struct Shift {
+pub struct DatumShift {
     /// The area of use, as west, south, east and north bounds in degrees.
     pub area: [f64; 4],
     pub accuracy_meters: f64,
@@ -48,15 +48,15 @@ pub static SYSTEMS: LazyLock<BTreeMap<i32, Entry>> = LazyLock::new(|| {
     systems_file().lines().map(fields).filter_map(entry).collect()
 });
 
-static SHIFTS: LazyLock<BTreeMap<u32, Vec<Shift>>> = LazyLock::new(|| {
+static SHIFTS: LazyLock<BTreeMap<u32, Vec<DatumShift>>> = LazyLock::new(|| {
     let mut shifts = BTreeMap::<_, Vec<_>>::new();
     for [numbers @ .., parameter] in
-        unpacked(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<9>)
+        decompress(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<9>)
     {
         let [datum, area @ .., accuracy_meters, east, north] =
             numbers.map(|number| number.parse::<f64>().expect("the file has numbers"));
         let offset = [east, north].map(|seconds| (seconds / 3600.0).to_radians());
-        shifts.entry(datum as u32).or_default().push(Shift {
+        shifts.entry(datum as u32).or_default().push(DatumShift {
             area,
             accuracy_meters,
             offset,
@@ -88,12 +88,12 @@ pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
 
 impl Entry {
     /// Returns the shifts for this system's datum, with the preferred ones first.
-    pub fn shifts(&self) -> &'static [Shift] {
+    pub fn shifts(&self) -> &'static [DatumShift] {
         SHIFTS.get(&self.datum).map_or(&[], Vec::as_slice)
     }
 }
 
-impl Shift {
+impl DatumShift {
     /// Returns the name of the grid file that the shift needs, if any.
     pub fn grid(&self) -> Option<&str> {
         self.parameter.strip_prefix("+nadgrids=")
@@ -107,10 +107,10 @@ impl Shift {
 }
 
 fn systems_file() -> String {
-    unpacked(include_bytes!("../../data/systems.tsv.zst"))
+    decompress(include_bytes!("../../data/systems.tsv.zst"))
 }
 
-fn unpacked(file: &[u8]) -> String {
+fn decompress(file: &[u8]) -> String {
     zstd::Decoder::new(file).and_then(std::io::read_to_string).expect("the file is compiled in")
 }
 

@@ -3,7 +3,7 @@
 //! The sample is recursively split in half, so cells are small where values are dense. A summary consists of the
 //! sample's bounding box (six numbers), followed by each [`Cell`] (ten numbers). Z and M of geometries are ignored.
 
-use super::extent::{Extent, greatest_axis, halve, spans};
+use super::extent::{Extent, axis_ranges, greatest_axis, partition_at_median};
 use super::spheroid::Spheroid;
 use crate::boxes::{Bounds, BoxValue};
 use crate::model::Coord;
@@ -11,14 +11,14 @@ use crate::scalar;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_extensions::definition::Definition;
-use redoubt_functions::extension::{Code, Operand, SelectivityFn};
+use redoubt_functions::extension::{ExtensionSymbol, Operand, SelectivityFn};
 use redoubt_functions::{Datum, Env, RegKind, ScalarFn, interrupts};
 use std::array::from_fn;
 
 /// The selectivity used without statistics. It is low enough for the planner to choose an index.
-const DEFAULT_SHARE: f64 = 1e-4;
+const DEFAULT_SELECTIVITY: f64 = 1e-4;
 /// The minimum selectivity. A sample cannot prove that no rows match.
-const LEAST_SHARE: f64 = 1e-7;
+const MIN_SELECTIVITY: f64 = 1e-7;
 /// The maximum number of cells. It is limited because a join estimate compares all pairs of cells.
 const MAX_CELLS: usize = 512;
 const HEADER_NUMBERS: usize = 6;
@@ -36,7 +36,7 @@ enum Space {
 
 /// A histogram cell: a group of values whose centers are assumed to be uniformly distributed over a box.
 struct Cell {
-    share: f64,
+    fraction: f64,
     /// For each axis: the minimum center, the maximum center, and half of the values' mean length.
     axes: [[f64; 3]; 3],
 }
@@ -44,23 +44,23 @@ struct Cell {
 pub fn define(x: &mut Definition) {
     x.declare(
         "geometry_analyze(internal) bool",
-        Some(Code::Analyze(|values, target| Space::Plane.summary(values, target))),
+        Some(ExtensionSymbol::Analyze(|values, target| Space::Plane.summary(values, target))),
     );
     x.declare(
         "geography_analyze(internal) bool",
-        Some(Code::Analyze(|values, target| Space::Globe.summary(values, target))),
+        Some(ExtensionSymbol::Analyze(|values, target| Space::Globe.summary(values, target))),
     );
-    let in_plane: SelectivityFn = |operands, distance| Space::Plane.share(operands, distance);
+    let in_plane: SelectivityFn = |operands, distance| Space::Plane.selectivity(operands, distance);
     let on_globe: SelectivityFn =
-        |operands, meters| Space::Globe.share(operands, meters / Spheroid::WGS84.radius());
+        |operands, meters| Space::Globe.selectivity(operands, meters / Spheroid::WGS84.radius());
     for (name, code) in [("geometry", in_plane), ("geography", on_globe)] {
         x.declare(
             &format!("{name}_sel(internal, oid, internal, int4) float8"),
-            Some(Code::Selectivity(code)),
+            Some(ExtensionSymbol::Selectivity(code)),
         );
         x.declare(
             &format!("{name}_joinsel(internal, oid, internal, int2) float8"),
-            Some(Code::Selectivity(code)),
+            Some(ExtensionSymbol::Selectivity(code)),
         );
     }
     let in_schema: ScalarFn =
@@ -79,8 +79,8 @@ pub fn define(x: &mut Definition) {
 impl Space {
     fn extent(self, value: &Datum) -> PgResult<Option<Extent<3>>> {
         let extent = match self {
-            Space::Plane => Extent::of_geometry(value).map(|Extent([x, y])| Extent([x, y, [0.0; 2]]))?,
-            Space::Globe => Extent::of_geography(value)?,
+            Space::Plane => Extent::from_geometry(value).map(|Extent([x, y])| Extent([x, y, [0.0; 2]]))?,
+            Space::Globe => Extent::from_geography(value)?,
         };
         Ok((!extent.is_empty()).then_some(extent))
     }
@@ -97,12 +97,13 @@ impl Space {
         let mut parts = vec![&mut extents[..]];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             if part.len() > most {
-                let half = halve(part, |extent| extent.center());
+                let half = partition_at_median(part, |extent| extent.center());
                 parts.extend(<[_; 2]>::from(part.split_at_mut(half)));
             } else {
-                let cell = Cell::of(part, values.len());
-                numbers
-                    .extend([cell.share].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32));
+                let cell = Cell::from_extents(part, values.len());
+                numbers.extend(
+                    [cell.fraction].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32),
+                );
             }
         }
         Ok(numbers)
@@ -111,7 +112,7 @@ impl Space {
     fn cells(self, operand: Operand<'_>) -> PgResult<Option<Vec<Cell>>> {
         Ok(match operand {
             Operand::Value(value) => {
-                Some(Vec::from_iter(self.extent(value)?.map(|extent| Cell::of(&[extent], 1))))
+                Some(Vec::from_iter(self.extent(value)?.map(|extent| Cell::from_extents(&[extent], 1))))
             }
             Operand::Summary(numbers) => numbers
                 .get(HEADER_NUMBERS..)
@@ -121,11 +122,11 @@ impl Space {
     }
 
     /// Estimates the fraction of operand pairs whose bounding boxes are within `distance` of each other.
-    fn share(self, [a, b]: [Operand<'_>; 2], distance: f64) -> PgResult<f64> {
-        let Some((left, right)) = self.cells(a)?.zip(self.cells(b)?) else { return Ok(DEFAULT_SHARE) };
+    fn selectivity(self, [a, b]: [Operand<'_>; 2], distance: f64) -> PgResult<f64> {
+        let Some((left, right)) = self.cells(a)?.zip(self.cells(b)?) else { return Ok(DEFAULT_SELECTIVITY) };
         let mut sum = 0.0;
         for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
-            let on_axis = |axis: usize| chance(a.axes[axis], b.axes[axis], distance);
+            let on_axis = |axis: usize| overlap_probability(a.axes[axis], b.axes[axis], distance);
             if (0..3).all(|axis| on_axis(axis) > 0.0) {
                 // On the surface of the sphere, two ordinates determine the third.
                 let upward = if self == Space::Globe {
@@ -133,31 +134,32 @@ impl Space {
                 } else {
                     2
                 };
-                sum += a.share * b.share * on_axis((upward + 1) % 3) * on_axis((upward + 2) % 3);
+                sum += a.fraction * b.fraction * on_axis((upward + 1) % 3) * on_axis((upward + 2) % 3);
             }
         }
-        Ok(sum.max(LEAST_SHARE))
+        Ok(sum.max(MIN_SELECTIVITY))
     }
 }
 
 impl Cell {
-    fn of(extents: &[Extent<3>], sampled: usize) -> Cell {
-        let (centers, count) = (spans(extents.iter().map(|extent| extent.center())), extents.len() as f64);
+    fn from_extents(extents: &[Extent<3>], sampled: usize) -> Cell {
+        let (centers, count) =
+            (axis_ranges(extents.iter().map(|extent| extent.center())), extents.len() as f64);
         let half_length =
             |axis: usize| extents.iter().map(|extent| extent.lengths()[axis]).sum::<f64>() / count / 2.0;
         Cell {
-            share: count / sampled as f64,
+            fraction: count / sampled as f64,
             axes: from_fn(|axis| [centers[axis][0], centers[axis][1], half_length(axis)]),
         }
     }
 
     fn read([share, axes @ ..]: &[f32; 10]) -> Cell {
-        Cell { share: f64::from(*share), axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())) }
+        Cell { fraction: f64::from(*share), axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())) }
     }
 }
 
 /// Returns the probability that values from two cells are within `distance` of each other on one axis.
-fn chance(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
+fn overlap_probability(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
     let reach = a[2] + b[2] + distance;
     if a[0] - b[1] > reach || b[0] - a[1] > reach {
         return 0.0;
@@ -189,14 +191,14 @@ fn estimated_extent(
         env.column_gist_key(table, column, inherited, &PLANE_CLASSES)?.map(|key| Extent::<2>::read(&key));
     if let Some(Extent([x, y])) = indexed.filter(|extent| !extent.is_empty()) {
         let [min, max] = [0, 1].map(|end| Coord::xy(x[end].into(), y[end].into()));
-        return Ok(Some(BoxValue::flat(Bounds { min, max })));
+        return Ok(Some(BoxValue::box2d(Bounds { min, max })));
     }
     match env.column_summary(table, column, inherited)?.as_deref() {
         Some(&[left, right, bottom, top, ..]) if left <= right => {
             let (min, max) = (Coord::xy(left.into(), bottom.into()), Coord::xy(right.into(), top.into()));
             let wider = Bounds { min, max }.expanded(max.zip(min, |high, low| (high - low) * 0.005));
             let [min, max] = [wider.min, wider.max].map(|at| at.zip(at, |own, _| f64::from(own as f32)));
-            Ok(Some(BoxValue::flat(Bounds { min, max })))
+            Ok(Some(BoxValue::box2d(Bounds { min, max })))
         }
         _ => {
             let message =

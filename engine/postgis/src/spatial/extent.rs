@@ -4,7 +4,7 @@ use super::sphere::{TOLERANCE, Vector};
 use super::surface::Surface;
 use crate::calls::guard;
 use crate::model::Dims;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::FromDatum;
@@ -15,15 +15,15 @@ use std::array::from_fn;
 pub struct Extent<const N: usize>(pub [[f32; 2]; N]);
 
 /// The range used for an ordinate that a geometry does not have. All other ranges are finite.
-const ANY: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
+const UNBOUNDED: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
 
 impl<const N: usize> Extent<N> {
     /// The extent of an empty value, or of one whose X or Y is NaN. It does not affect a union.
     pub const EMPTY: Self = Extent([[f32::INFINITY, f32::NEG_INFINITY]; N]);
 
     /// Returns the extent of a geometry in its first `N` ordinates.
-    pub fn of_geometry(value: &Datum) -> PgResult<Self> {
-        let stored = Stored::from_datum(value)?;
+    pub fn from_geometry(value: &Datum) -> PgResult<Self> {
+        let stored = StoredGeometry::from_datum(value)?;
         let bounds = if N == 2 || stored.dims == Dims::XY {
             stored.bounds()
         } else {
@@ -32,7 +32,7 @@ impl<const N: usize> Extent<N> {
         let Some(bounds) = bounds else { return Ok(Self::EMPTY) };
         let [low, high] = [bounds.min, bounds.max].map(|at| [at.x, at.y, at.z, at.m]);
         let has = |axis: usize| [true, true, stored.dims.z, stored.dims.m][axis] && low[axis] <= high[axis];
-        let side = |axis| if has(axis) { rounded(low[axis], high[axis]) } else { ANY };
+        let side = |axis| if has(axis) { round_outwards(low[axis], high[axis]) } else { UNBOUNDED };
         Ok(if has(0) && has(1) { Extent(from_fn(side)) } else { Self::EMPTY })
     }
 
@@ -40,7 +40,7 @@ impl<const N: usize> Extent<N> {
     /// everything.
     pub fn read(key: &[u8]) -> Self {
         let Some(sides) = key.as_chunks::<4>().0.as_chunks::<2>().0.first_chunk::<N>() else {
-            return Extent([ANY; N]);
+            return Extent([UNBOUNDED; N]);
         };
         Extent(sides.map(|side| side.map(f32::from_le_bytes)))
     }
@@ -63,7 +63,8 @@ impl<const N: usize> Extent<N> {
 
     /// Whether this extent contains `other`, on the axes that both have.
     pub fn contains(self, other: Self) -> bool {
-        !other.is_empty() && self.0.iter().zip(other.0).all(|(a, b)| b == ANY || a[0] <= b[0] && b[1] <= a[1])
+        !other.is_empty()
+            && self.0.iter().zip(other.0).all(|(a, b)| b == UNBOUNDED || a[0] <= b[0] && b[1] <= a[1])
     }
 
     pub fn is_same(self, other: Self) -> bool {
@@ -91,18 +92,18 @@ impl<const N: usize> Extent<N> {
 impl Extent<3> {
     /// Returns the 3D extent of a geography on the unit sphere. In 3D, the poles and the date line need no special
     /// handling.
-    pub fn of_geography(value: &Datum) -> PgResult<Self> {
-        let stored = Stored::from_datum(value)?;
+    pub fn from_geography(value: &Datum) -> PgResult<Self> {
+        let stored = StoredGeometry::from_datum(value)?;
         let sides = guard(|| {
-            Ok(match stored.point().map(Vector::of) {
+            Ok(match stored.point().map(Vector::from_lon_lat) {
                 Some(at) => at.0.map(|ordinate| [ordinate; 2]),
-                None => Surface::new(&stored.decode()?.shape).sides(),
+                None => Surface::new(&stored.decode()?.shape).bbox(),
             })
         })?;
         let margin = margin_of(value)? + 2.0 * TOLERANCE;
         let is_somewhere = sides.iter().all(|[low, high]| low <= high);
         Ok(if is_somewhere {
-            Extent(sides.map(|[low, high]| rounded(low - margin, high + margin)))
+            Extent(sides.map(|[low, high]| round_outwards(low - margin, high + margin)))
         } else {
             Self::EMPTY
         })
@@ -125,15 +126,15 @@ pub fn gap(a: [f64; 2], b: [f64; 2]) -> f64 {
 
 /// Partitions `items` at the median of the axis on which their centers are most widely spread, with the lower half
 /// first. Returns the size of the lower half.
-pub fn halve<T, const N: usize>(items: &mut [T], center: impl Fn(&T) -> [f64; N]) -> usize {
-    let spreads = spans(items.iter().map(&center)).map(|[low, high]| high - low);
+pub fn partition_at_median<T, const N: usize>(items: &mut [T], center: impl Fn(&T) -> [f64; N]) -> usize {
+    let spreads = axis_ranges(items.iter().map(&center)).map(|[low, high]| high - low);
     let (axis, half) = (greatest_axis(spreads), items.len() / 2);
     items.select_nth_unstable_by(half, |a, b| center(a)[axis].total_cmp(&center(b)[axis]));
     half
 }
 
 /// Returns the minimum and maximum ordinate on each axis.
-pub fn spans<const N: usize>(points: impl Iterator<Item = [f64; N]>) -> [[f64; 2]; N] {
+pub fn axis_ranges<const N: usize>(points: impl Iterator<Item = [f64; N]>) -> [[f64; 2]; N] {
     points.fold([[f64::INFINITY, f64::NEG_INFINITY]; N], |all, at| {
         from_fn(|axis| [all[axis][0].min(at[axis]), all[axis][1].max(at[axis])])
     })
@@ -144,7 +145,7 @@ pub fn greatest_axis<const N: usize>(values: [f64; N]) -> usize {
     (0..N).max_by(|a, b| values[*a].abs().total_cmp(&values[*b].abs())).unwrap_or(0)
 }
 
-fn rounded(low: f64, high: f64) -> [f32; 2] {
+fn round_outwards(low: f64, high: f64) -> [f32; 2] {
     let down =
         |value: f64| if f64::from(value as f32) > value { (value as f32).next_down() } else { value as f32 };
     [down(low), -down(-high)].map(|end| end.clamp(f32::MIN, f32::MAX))

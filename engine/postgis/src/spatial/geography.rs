@@ -3,15 +3,15 @@
 //! Edges are great-circle arcs. The closest points of two shapes are found on the sphere, and their distance is then
 //! measured on the spheroid.
 
-use super::extent::{Extent, spans};
+use super::extent::{Extent, axis_ranges};
 use super::sphere::{Edge, TOLERANCE, Vector};
 use super::spheroid::Spheroid;
 use super::surface::Surface;
-use super::system::System;
+use super::system::ReferenceSystem;
 use super::{COST, measures};
 use crate::model::{Geometry, Kind};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::call;
 use redoubt_extensions::definition::Definition;
@@ -24,7 +24,7 @@ const USE_SPHEROID: &str = "use_spheroid bool = true";
 
 /// Overloads for `text` arguments. An untyped literal would match both `geometry` and `geography`; these resolve it to
 /// `geometry`.
-const OF_TEXT: [(&str, &str); 12] = [
+const TEXT_OVERLOADS: [(&str, &str); 12] = [
     ("st_area(text) float8", "@postgis.st_area($1::@postgis.geometry)"),
     ("st_length(text) float8", "@postgis.st_length($1::@postgis.geometry)"),
     ("st_centroid(text) geometry", "@postgis.st_centroid($1::@postgis.geometry)"),
@@ -61,7 +61,7 @@ pub fn define(x: &mut Definition) {
     )
     .cost(10.0)
     .comparison("&&", "&&", "", "geography_");
-    for (signature, body) in OF_TEXT {
+    for (signature, body) in TEXT_OVERLOADS {
         x.sql_function(signature, body);
     }
 }
@@ -69,63 +69,73 @@ pub fn define(x: &mut Definition) {
 fn define_distances(x: &mut Definition) {
     x.function(
         &format!("st_distance({PAIR}, {USE_SPHEROID}) float8"),
-        scalar!(ctx, |a: Stored, b: Stored, exact: bool| distance(
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, exact: bool| distance(
             ctx.env,
             a,
             b,
-            earth(ctx, a.srid, exact)?
+            spheroid_or_sphere(ctx, a.srid, exact)?
         )?
-        .map(rounded)),
+        .map(round_meters)),
     );
     x.function(
         "geography_distance_knn(geography, geography) float8",
-        scalar!(ctx, |a: Stored, b: Stored| distance(ctx.env, a, b, earth(ctx, a.srid, false)?)),
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| distance(
+            ctx.env,
+            a,
+            b,
+            spheroid_or_sphere(ctx, a.srid, false)?
+        )),
     )
-    .commuting("<->", "<->");
+    .operator_with_commutator("<->", "<->");
     x.function(
         "st_distancesphere(geom1 geometry, geom2 geometry) float8",
-        scalar!(ctx, |a: Stored, b: Stored| distance(
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| distance(
             ctx.env,
             or_wgs84(a),
             or_wgs84(b),
-            earth(ctx, a.srid, false)?
+            spheroid_or_sphere(ctx, a.srid, false)?
         )?
-        .map(rounded)),
+        .map(round_meters)),
     );
     x.function(
         "st_distancesphere(geom1 geometry, geom2 geometry, radius float8) float8",
-        scalar!(ctx, |a: Stored, b: Stored, radius: f64| distance(ctx.env, a, b, Spheroid::sphere(radius))),
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, radius: f64| distance(
+            ctx.env,
+            a,
+            b,
+            Spheroid::sphere(radius)
+        )),
     );
     x.function(
         "st_distancespheroid(geom1 geometry, geom2 geometry, spheroid) float8",
-        scalar!(ctx, |a: Stored, b: Stored, earth: Spheroid| distance(ctx.env, a, b, earth)),
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, earth: Spheroid| distance(ctx.env, a, b, earth)),
     );
 }
 
 fn define_predicates(x: &mut Definition) {
     x.function(
         &format!("st_intersects({PAIR}) bool"),
-        scalar!(ctx, |a: Stored, b: Stored| is_within(ctx.env, a, b, 0.0, Spheroid::WGS84)),
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| is_within(ctx.env, a, b, 0.0, Spheroid::WGS84)),
     );
     // The variants with a leading underscore do not use an index.
     for prefix in ["st", "_st"] {
         x.function(
             &format!("{prefix}_dwithin({PAIR}, tolerance float8, {USE_SPHEROID}) bool"),
-            scalar!(ctx, |a: Stored, b: Stored, meters: f64, exact: bool| is_within(
+            scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, meters: f64, exact: bool| is_within(
                 ctx.env,
                 a,
                 b,
                 meters,
-                earth(ctx, a.srid, exact)?
+                spheroid_or_sphere(ctx, a.srid, exact)?
             )),
         );
         x.function(
             &format!("{prefix}_covers({PAIR}) bool"),
-            scalar!(ctx, |a: Stored, b: Stored| covers(ctx.env, a, b)),
+            scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| covers(ctx.env, a, b)),
         );
         x.function(
             &format!("{prefix}_coveredby({PAIR}) bool"),
-            scalar!(ctx, |a: Stored, b: Stored| covers(ctx.env, b, a)),
+            scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| covers(ctx.env, b, a)),
         );
     }
 }
@@ -133,20 +143,23 @@ fn define_predicates(x: &mut Definition) {
 fn define_measures(x: &mut Definition) {
     x.function(
         &format!("st_area(geog geography, {USE_SPHEROID}) float8"),
-        scalar!(ctx, |g: Geometry, exact: bool| measures::area(&g.shape, earth(ctx, g.srid, exact)?)),
+        scalar!(ctx, |g: Geometry, exact: bool| measures::area(
+            &g.shape,
+            spheroid_or_sphere(ctx, g.srid, exact)?
+        )),
     );
     x.function(
         &format!("st_length(geog geography, {USE_SPHEROID}) float8"),
         scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
             Kind::Polygon | Kind::MultiPolygon => 0.0,
-            _ => measures::length(&g.shape, earth(ctx, g.srid, exact)?)?,
+            _ => measures::length(&g.shape, spheroid_or_sphere(ctx, g.srid, exact)?)?,
         }),
     );
     x.function(
         &format!("st_perimeter(geog geography, {USE_SPHEROID}) float8"),
         scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
             Kind::LineString | Kind::MultiLineString => 0.0,
-            _ => measures::length(&g.shape, earth(ctx, g.srid, exact)?)?,
+            _ => measures::length(&g.shape, spheroid_or_sphere(ctx, g.srid, exact)?)?,
         }),
     );
     // PostGIS includes Z in both of these functions.
@@ -161,7 +174,7 @@ fn define_measures(x: &mut Definition) {
         scalar!(ctx, |a: Geometry, b: Geometry| measures::azimuth(
             &a.shape,
             &b.shape,
-            earth(ctx, a.srid, true)?
+            spheroid_or_sphere(ctx, a.srid, true)?
         )),
     );
 }
@@ -169,13 +182,16 @@ fn define_measures(x: &mut Definition) {
 fn define_constructors(x: &mut Definition) {
     x.function(
         &format!("st_centroid(geography, {USE_SPHEROID}) geography"),
-        scalar!(ctx, |g: Stored, exact: bool| measures::centroid(g.decode()?, earth(ctx, g.srid, exact)?)),
+        scalar!(ctx, |g: StoredGeometry, exact: bool| measures::centroid(
+            g.decode()?,
+            spheroid_or_sphere(ctx, g.srid, exact)?
+        )),
     );
     x.function(
         "st_project(geog geography, distance float8, azimuth float8) geography",
         scalar!(ctx, |g: Option<Geometry>, meters: Option<f64>, azimuth: Option<f64>| {
             g.zip(meters).map(|(g, meters)| {
-                measures::project(earth(ctx, g.srid, true)?, g, meters, azimuth.unwrap_or(0.0))
+                measures::project(spheroid_or_sphere(ctx, g.srid, true)?, g, meters, azimuth.unwrap_or(0.0))
             })
         }),
     )
@@ -183,7 +199,7 @@ fn define_constructors(x: &mut Definition) {
     x.function(
         "st_segmentize(geog geography, max_segment_length float8) geography",
         scalar!(ctx, |g: Geometry, meters: f64| measures::segmentize(
-            meters / earth(ctx, g.srid, true)?.radius(),
+            meters / spheroid_or_sphere(ctx, g.srid, true)?.radius(),
             g
         )),
     );
@@ -193,7 +209,12 @@ fn define_constructors(x: &mut Definition) {
             Datum::Int4(segments) => Datum::text(format!("quad_segs={segments}")),
             text => text.clone(),
         };
-        in_plane(ctx, "postgis:st_buffer(geometry,float8,text)", vec![g], &[Datum::Float8(meters), style])
+        call_projected(
+            ctx,
+            "postgis:st_buffer(geometry,float8,text)",
+            vec![g],
+            &[Datum::Float8(meters), style],
+        )
     });
     for style in ["", ", int4", ", text"] {
         x.function(&format!("st_buffer(geography, float8{style}) geography"), buffer);
@@ -201,7 +222,7 @@ fn define_constructors(x: &mut Definition) {
     x.function(
         "st_intersection(geography, geography) geography",
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            in_plane(
+            call_projected(
                 ctx,
                 "postgis:st_intersection(geometry,geometry,float8)",
                 vec![a, b],
@@ -211,12 +232,12 @@ fn define_constructors(x: &mut Definition) {
     );
 }
 
-fn earth(ctx: &CallContext<'_>, srid: i32, use_spheroid: bool) -> PgResult<Spheroid> {
-    Spheroid::of(ctx.env, srid)
+fn spheroid_or_sphere(ctx: &CallContext<'_>, srid: i32, use_spheroid: bool) -> PgResult<Spheroid> {
+    Spheroid::for_srid(ctx.env, srid)
         .map(|earth| if use_spheroid { earth } else { Spheroid::sphere(earth.radius()) })
 }
 
-fn or_wgs84(mut value: Stored<'_>) -> Stored<'_> {
+fn or_wgs84(mut value: StoredGeometry<'_>) -> StoredGeometry<'_> {
     if value.srid == 0 {
         value.srid = crate::model::WGS84;
     }
@@ -224,7 +245,7 @@ fn or_wgs84(mut value: Stored<'_>) -> Stored<'_> {
 }
 
 /// Rounds a distance to 10 nm. Smaller differences are only numerical noise.
-fn rounded(meters: f64) -> f64 {
+fn round_meters(meters: f64) -> f64 {
     (meters * 1e8).round() / 1e8
 }
 
@@ -237,21 +258,32 @@ fn extent(env: &dyn Env, position: usize, value: &Datum) -> PgResult<Extent<3>> 
     let mut recent = recent.0[position].borrow_mut();
     match &*recent {
         Some((known, extent)) if known.as_extension()? == value.as_extension()? => Ok(*extent),
-        _ => Ok(recent.insert((value.clone(), Extent::of_geography(value)?)).1),
+        _ => Ok(recent.insert((value.clone(), Extent::from_geography(value)?)).1),
     }
 }
 
-fn way(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, limit_radians: f64) -> PgResult<Option<Edge>> {
+fn shortest_arc(
+    env: &dyn Env,
+    a: StoredGeometry<'_>,
+    b: StoredGeometry<'_>,
+    limit_radians: f64,
+) -> PgResult<Option<Edge>> {
     match a.point().zip(b.point()) {
-        Some((a, b)) => Ok(Some(Edge(Vector::of(a), Vector::of(b)))),
-        None => Surface::of_argument(env, 0, a)?.way_to(&*Surface::of_argument(env, 1, b)?, limit_radians),
+        Some((a, b)) => Ok(Some(Edge(Vector::from_lon_lat(a), Vector::from_lon_lat(b)))),
+        None => Surface::for_argument(env, 0, a)?
+            .shortest_arc_to(&*Surface::for_argument(env, 1, b)?, limit_radians),
     }
 }
 
-fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgResult<Option<f64>> {
+fn distance(
+    env: &dyn Env,
+    a: StoredGeometry<'_>,
+    b: StoredGeometry<'_>,
+    earth: Spheroid,
+) -> PgResult<Option<f64>> {
     a.check_same_srid(&b, "ST_Distance")?;
     let ends = match a.point().zip(b.point()) {
-        None => way(env, a, b, f64::MAX)?.map(|way| (way.0.coord(), way.1.coord())),
+        None => shortest_arc(env, a, b, f64::MAX)?.map(|way| (way.0.to_lon_lat(), way.1.to_lon_lat())),
         points => points,
     };
     Ok(ends.map(|(from, to)| earth.meters_between(from, to)))
@@ -259,36 +291,47 @@ fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgR
 
 /// Whether two geographies are within `meters` of each other. The distance on the sphere decides all cases except those
 /// close to the limit.
-fn is_within(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, meters: f64, earth: Spheroid) -> PgResult<bool> {
+fn is_within(
+    env: &dyn Env,
+    a: StoredGeometry<'_>,
+    b: StoredGeometry<'_>,
+    meters: f64,
+    earth: Spheroid,
+) -> PgResult<bool> {
     a.check_same_srid(&b, "ST_DWithin")?;
-    let (surely, at_most) = (meters / earth.greatest_radius(), meters / earth.least_radius());
+    let (surely, at_most) = (meters / earth.max_radius(), meters / earth.min_radius());
     Ok(
-        match way(env, a, b, at_most)?
+        match shortest_arc(env, a, b, at_most)?
             .map(Edge::radians)
             .filter(|radians| meters >= 0.0 && *radians <= at_most + TOLERANCE)
         {
             Some(radians) if radians <= surely.max(TOLERANCE) => true,
-            Some(_) => distance(env, a, b, earth)?.is_some_and(|exact| exact.min(rounded(exact)) <= meters),
+            Some(_) => {
+                distance(env, a, b, earth)?.is_some_and(|exact| exact.min(round_meters(exact)) <= meters)
+            }
             None => false,
         },
     )
 }
 
-fn covers(env: &dyn Env, a: Stored<'_>, b: Stored<'_>) -> PgResult<bool> {
+fn covers(env: &dyn Env, a: StoredGeometry<'_>, b: StoredGeometry<'_>) -> PgResult<bool> {
     a.check_same_srid(&b, "ST_Covers")?;
-    Surface::of_argument(env, 0, a)?.covers(&*Surface::of_argument(env, 1, b)?)
+    Surface::for_argument(env, 0, a)?.covers(&*Surface::for_argument(env, 1, b)?)
 }
 
 /// Projects `shapes` with a suitable map projection, calls a planar function on them, and projects the result back.
-fn in_plane(
+fn call_projected(
     ctx: &CallContext<'_>,
     symbol: &str,
     shapes: Vec<Geometry>,
     more: &[Datum],
 ) -> PgResult<Geometry> {
-    let Spheroid { major_meters, flattening } = earth(ctx, shapes[0].srid, true)?;
+    let Spheroid { major_meters, flattening } = spheroid_or_sphere(ctx, shapes[0].srid, true)?;
     let system = |projection: &str| {
-        System::parse(&format!("{projection} +a={major_meters} +b={}", major_meters * (1.0 - flattening)))
+        ReferenceSystem::parse(&format!(
+            "{projection} +a={major_meters} +b={}",
+            major_meters * (1.0 - flattening)
+        ))
     };
     let (globe, plane) = (system("+proj=longlat")?, system(&projection_for(&shapes))?);
     let projected = shapes.into_iter().map(|shape| globe.transform(ctx.env, shape, &plane).into_datum());
@@ -300,9 +343,9 @@ fn in_plane(
 /// projection centered on a pole or on the middle of the shapes.
 fn projection_for(shapes: &[Geometry]) -> String {
     let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
-    let sides = spans(coords().map(|at| Vector::of(at).0));
-    let middle = Vector(sides.map(|[low, high]| if low <= high { low + high } else { 0.0 })).coord();
-    let [[west, east]] = spans(coords().map(|at| [(at.x - middle.x + 180.0).rem_euclid(360.0)]));
+    let sides = axis_ranges(coords().map(|at| Vector::from_lon_lat(at).0));
+    let middle = Vector(sides.map(|[low, high]| if low <= high { low + high } else { 0.0 })).to_lon_lat();
+    let [[west, east]] = axis_ranges(coords().map(|at| [(at.x - middle.x + 180.0).rem_euclid(360.0)]));
     if middle.y.abs() > 70.0 {
         format!("+proj=laea +lat_0={} +lon_0=0", 90_f64.copysign(middle.y))
     } else if east - west < 6.0 {

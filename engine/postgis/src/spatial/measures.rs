@@ -25,16 +25,17 @@ pub fn length(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
 }
 
 pub fn area(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
-    rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
+    signed_rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
 }
 
 /// Returns the centroid, as a mean direction: of the points for point sets, of the edges' end points weighted by length
 /// for lines, and of a fan of triangles weighted by area for polygons.
 pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
-    let total = |path: &[Coord]| path.iter().fold(Vector::default(), |sum, at| sum + Vector::of(*at));
+    let total =
+        |path: &[Coord]| path.iter().fold(Vector::default(), |sum, at| sum + Vector::from_lon_lat(*at));
     let mut sum = Vector::default();
     match of.kind() {
-        _ if of.is_empty() => return Ok(of.with(Shape::empty(Kind::GeometryCollection))),
+        _ if of.is_empty() => return Ok(of.with_shape(Shape::empty(Kind::GeometryCollection))),
         Kind::Point => return Ok(of),
         Kind::MultiPoint | Kind::LineString | Kind::MultiLineString => {
             for ends in of.shape.paths().flat_map(|path| path.windows(2)) {
@@ -43,7 +44,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
             }
         }
         Kind::Polygon | Kind::MultiPolygon => {
-            for (sign, ring) in rings(&of.shape) {
+            for (sign, ring) in signed_rings(&of.shape) {
                 let sign = sign * signed_area(ring, earth)?.signum();
                 for triangle in ring.windows(2).map(|ends| [ring[0], ends[0], ends[1]]) {
                     sum = sum + total(&triangle).unit() * (sign * signed_area(&triangle, earth)?);
@@ -52,7 +53,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
         }
         _ => return Err(error("a mixed collection has no centroid on the globe")),
     }
-    let at = if sum.length() > 0.0 { sum } else { total(&Vec::from_iter(of.shape.coords())) }.coord();
+    let at = if sum.length() > 0.0 { sum } else { total(&Vec::from_iter(of.shape.coords())) }.to_lon_lat();
     Ok(Geometry::point(of.srid, at.x, at.y))
 }
 
@@ -89,7 +90,7 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
         return Err(error("the greatest length of a segment must be above 0"));
     }
     geography.shape.paths().try_for_each(check_path)?;
-    let edge = |ends: &[Coord]| Edge(Vector::of(ends[0]), Vector::of(ends[1]));
+    let edge = |ends: &[Coord]| Edge(Vector::from_lon_lat(ends[0]), Vector::from_lon_lat(ends[1]));
     let parts = |ends: &[Coord]| (edge(ends).radians() / most_radians).log2().ceil().exp2().max(1.0);
     let positions: f64 = geography.shape.paths().flat_map(|path| path.windows(2)).map(parts).sum();
     if positions > MAX_POSITIONS {
@@ -98,15 +99,16 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
             format!("ST_Segmentize would make more than {MAX_POSITIONS} points"),
         ));
     }
-    memory::claim(2 * size_of::<Coord>() * positions as usize)?;
+    memory::check_allocation(2 * size_of::<Coord>() * positions as usize)?;
     let divide = |path: &mut Vec<Coord>| {
         let mut divided = Vec::from_iter(path.first().copied());
         for ends in path.windows(2) {
             let (edge, parts) = (edge(ends), parts(ends));
             let radians = edge.radians();
             divided.extend((1..parts as u32).map(|step| f64::from(step) / parts).map(|share| {
-                let Coord { x, y, .. } =
-                    (edge.0 * ((1.0 - share) * radians).sin() + edge.1 * (share * radians).sin()).coord();
+                let Coord { x, y, .. } = (edge.0 * ((1.0 - share) * radians).sin()
+                    + edge.1 * (share * radians).sin())
+                .to_lon_lat();
                 Coord { x, y, ..ends[0].zip(ends[1], |from, to| from + (to - from) * share) }
             }));
             divided.push(ends[1]);
@@ -122,7 +124,7 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
 }
 
 /// Returns the rings of all polygons, each with a sign: 1 for a shell and -1 for a hole.
-fn rings(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
+fn signed_rings(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
     let polygons = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon);
     polygons
         .flat_map(|polygon| polygon.paths().enumerate())

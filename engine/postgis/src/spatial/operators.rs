@@ -68,21 +68,21 @@ pub fn define(x: &mut Definition) {
     }
     let mut distance = |function: &str, name, cost, code| {
         let signature = format!("geometry_distance_{function}(geom1 geometry, geom2 geometry) float8");
-        x.function(&signature, code).cost(cost).commuting(name, name);
+        x.function(&signature, code).cost(cost).operator_with_commutator(name, name);
     };
     distance("centroid", "<->", COST, |ctx, args| call(ctx, PLANAR_DISTANCE, args));
     distance(
         "box",
         "<#>",
         1.0,
-        scalar!(|a: &Datum, b: &Datum| Extent::<2>::of_geometry(a)?.distance(Extent::of_geometry(b)?, 2)),
+        scalar!(|a: &Datum, b: &Datum| Extent::<2>::from_geometry(a)?.distance(Extent::from_geometry(b)?, 2)),
     );
     distance("centroid_nd", "<<->>", COST, |ctx, args| guard(|| distance_nd(ctx, args)));
     distance("cpa", "|=|", COST, |ctx, args| call(ctx, "postgis:st_distancecpa(geometry,geometry)", args));
 }
 
 /// Evaluates the bounding box operator with the given strategy number on `a` and `b`.
-pub fn holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+pub fn box_operator_holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let axis = usize::from(strategy >= OVER_BELOW);
     let ([low, high], [other_low, other_high]) = (a.0[axis], b.0[axis]);
     match strategy {
@@ -113,7 +113,7 @@ pub fn may_hold_inside<const N: usize>(around: Extent<N>, strategy: i16, b: Exte
         SAME | CONTAINS => return around.contains(b),
         _ => return around.overlaps(b),
     };
-    !holds(around, opposite, b)
+    !box_operator_holds(around, opposite, b)
 }
 
 const fn operator<const N: usize, const STRATEGY: i16>(
@@ -121,10 +121,10 @@ const fn operator<const N: usize, const STRATEGY: i16>(
     name: &'static str,
     commutator: &'static str,
 ) -> BoxOperator {
-    let code: ScalarFn = scalar!(|a: &Datum, b: &Datum| holds(
-        Extent::<N>::of_geometry(a)?,
+    let code: ScalarFn = scalar!(|a: &Datum, b: &Datum| box_operator_holds(
+        Extent::<N>::from_geometry(a)?,
         STRATEGY,
-        Extent::of_geometry(b)?
+        Extent::from_geometry(b)?
     ));
     BoxOperator { axes: N, strategy: STRATEGY, name, commutator, function, code }
 }

@@ -2,7 +2,7 @@
 
 use super::COST;
 use super::epsg;
-use super::system::System;
+use super::system::ReferenceSystem;
 use crate::calls::{error, guard};
 use crate::model::{Geometry, WGS84};
 use crate::scalar;
@@ -17,21 +17,21 @@ use std::rc::Rc;
 
 /// The maximum number of cached PROJ strings. A limit is needed because every row of a query may supply a different
 /// one.
-const MAX_KEPT_TEXTS: usize = 64;
+const MAX_CACHED_PROJ_STRINGS: usize = 64;
 /// The legacy SRID of Web Mercator, which PostGIS also includes, under a different authority.
 const OLD_WEB_MERCATOR: i32 = 900_913;
 
-struct Row {
+struct SpatialRefRow {
     authority: Option<(String, i32)>,
     proj: Option<String>,
     wkt: Option<String>,
-    system: OnceCell<PgResult<Rc<System>>>,
+    system: OnceCell<PgResult<Rc<ReferenceSystem>>>,
 }
 
 #[derive(Default)]
-struct Known {
-    rows: RefCell<BTreeMap<i32, Rc<Row>>>,
-    texts: RefCell<BTreeMap<String, Rc<System>>>,
+struct SpatialRefCache {
+    rows: RefCell<BTreeMap<i32, Rc<SpatialRefRow>>>,
+    texts: RefCell<BTreeMap<String, Rc<ReferenceSystem>>>,
 }
 
 pub fn define(x: &mut Definition) {
@@ -42,9 +42,9 @@ pub fn define(x: &mut Definition) {
     .cost(COST);
     x.function(
         "st_transform(geom geometry, to_proj text) geometry",
-        scalar!(ctx, |g: Geometry, to: &str| between(
+        scalar!(ctx, |g: Geometry, to: &str| transform_between(
             ctx.env,
-            [source(ctx.env, &g)?, parsed(ctx.env, to)?],
+            [source_system(ctx.env, &g)?, system_from_proj_string(ctx.env, to)?],
             g,
             0
         )),
@@ -52,16 +52,21 @@ pub fn define(x: &mut Definition) {
     .cost(COST);
     x.function(
         "st_transform(geom geometry, from_proj text, to_srid int4) geometry",
-        scalar!(ctx, |g: Geometry, from: &str, srid: i32| between(
+        scalar!(ctx, |g: Geometry, from: &str, srid: i32| transform_between(
             ctx.env,
-            [parsed(ctx.env, from)?, system(ctx.env, srid)?],
+            [system_from_proj_string(ctx.env, from)?, system(ctx.env, srid)?],
             g,
             srid
         )),
     )
     .cost(COST);
     let by_texts: ScalarFn = scalar!(ctx, |g: Geometry, from: &str, to: &str, srid: Option<i32>| {
-        between(ctx.env, [parsed(ctx.env, from)?, parsed(ctx.env, to)?], g, srid.unwrap_or(0))
+        transform_between(
+            ctx.env,
+            [system_from_proj_string(ctx.env, from)?, system_from_proj_string(ctx.env, to)?],
+            g,
+            srid.unwrap_or(0),
+        )
     });
     x.function("st_transform(geom geometry, from_proj text, to_proj text) geometry", by_texts).cost(COST);
     x.function("postgis_transform_geometry(geom geometry, text, text, int4) geometry", by_texts).cost(COST);
@@ -69,7 +74,7 @@ pub fn define(x: &mut Definition) {
         "get_proj4_from_srid(int4) text",
         scalar!(ctx, |srid: i32| row(ctx.env, srid)?.and_then(|row| row.proj.clone())),
     );
-    x.set_function(
+    x.set_returning_function(
         "_postgis_built_in_systems(out srid int4, out auth_name text, out auth_srid int4, out srtext text, out proj4text text) setof record",
         built_in_systems,
     );
@@ -112,7 +117,7 @@ pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
 }
 
 /// Looks up an SRID by authority and code. This is the inverse of [`authority`].
-pub fn srid_of(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
+pub fn srid_for_authority_code(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
     if authority(env, code)? == Some((name.into(), code)) {
         return Ok(Some(code));
     }
@@ -125,25 +130,25 @@ pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geome
     match srid {
         0 => Err(error("cannot transform to the unknown system, SRID 0")),
         _ if srid == geometry.srid => Ok(geometry),
-        _ => between(env, [source(env, &geometry)?, system(env, srid)?], geometry, srid),
+        _ => transform_between(env, [source_system(env, &geometry)?, system(env, srid)?], geometry, srid),
     }
 }
 
 /// Returns the reference system for an SRID. It uses the built-in definition if the authority's code is known, and
 /// otherwise the row's PROJ string or WKT.
-pub fn system(env: &dyn Env, srid: i32) -> PgResult<Rc<System>> {
+pub fn system(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>> {
     let row =
         row(env, srid)?.ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
     let make = || match row.authority.as_ref().and_then(|(authority, code)| epsg::find(authority, *code)) {
-        Some(entry) => System::of(entry),
-        None => System::parse(
+        Some(entry) => ReferenceSystem::from_entry(entry),
+        None => ReferenceSystem::parse(
             row.proj.iter().chain(&row.wkt).find(|text| !text.trim().is_empty()).map_or("", String::as_str),
         ),
     };
     row.system.get_or_init(|| guard(make).map(Rc::new)).clone()
 }
 
-fn source(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<System>> {
+fn source_system(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<ReferenceSystem>> {
     if geometry.srid == 0 {
         Err(error("ST_Transform: Input geometry has unknown (0) SRID"))
     } else {
@@ -151,30 +156,35 @@ fn source(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<System>> {
     }
 }
 
-fn between(env: &dyn Env, [from, to]: [Rc<System>; 2], geometry: Geometry, srid: i32) -> PgResult<Geometry> {
+fn transform_between(
+    env: &dyn Env,
+    [from, to]: [Rc<ReferenceSystem>; 2],
+    geometry: Geometry,
+    srid: i32,
+) -> PgResult<Geometry> {
     from.transform(env, Geometry { srid, ..geometry }, &to)
 }
 
-fn parsed(env: &dyn Env, text: &str) -> PgResult<Rc<System>> {
-    let known = cached::<Known>(env);
+fn system_from_proj_string(env: &dyn Env, text: &str) -> PgResult<Rc<ReferenceSystem>> {
+    let known = cached::<SpatialRefCache>(env);
     let mut texts = known.texts.borrow_mut();
     if !texts.contains_key(text) {
-        if texts.len() == MAX_KEPT_TEXTS {
+        if texts.len() == MAX_CACHED_PROJ_STRINGS {
             texts.clear();
         }
-        texts.insert(text.into(), System::parse(text)?.into());
+        texts.insert(text.into(), ReferenceSystem::parse(text)?.into());
     }
     Ok(texts[text].clone())
 }
 
-fn row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<Row>>> {
-    let known = cached::<Known>(env);
+fn row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<SpatialRefRow>>> {
+    let known = cached::<SpatialRefCache>(env);
     if let Some(row) = known.rows.borrow().get(&srid) {
         return Ok(Some(row.clone()));
     }
     let Some(values) = select(env, "srid", srid)?.pop() else { return Ok(None) };
     let text = |at| arg::<Option<&str>>(&values, at).map(|text| text.map(String::from));
-    let row = Rc::new(Row {
+    let row = Rc::new(SpatialRefRow {
         authority: text(0)?.zip(arg(&values, 1)?),
         proj: text(2)?,
         wkt: text(3)?,

@@ -1,6 +1,6 @@
 //! Points, great-circle arcs and rings on the unit sphere, represented as 3D vectors.
 
-use crate::calls::{paced, progress};
+use crate::calls::{count_steps, interruptible};
 use crate::model::Coord;
 use std::array::from_fn;
 use std::cell::OnceCell;
@@ -22,7 +22,7 @@ pub const AXES: [Vector; 6] = [
 
 /// Two reference directions for point-in-ring tests. They are roughly perpendicular, and do not lie on any round
 /// longitude or latitude.
-const LANDMARKS: [Vector; 2] =
+const REFERENCE_POINTS: [Vector; 2] =
     [Vector([0.531_907, 0.317_411, 0.785_069]), Vector([-0.512_443, 0.858_719, 0.011_903])];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -35,20 +35,20 @@ pub struct Edge(pub Vector, pub Vector);
 /// A closed path. Its interior is the smaller of the two regions that it bounds, regardless of its direction.
 pub struct Ring {
     pub points: Vec<Vector>,
-    has_landmark: [OnceCell<bool>; 2],
+    contains_reference_point: [OnceCell<bool>; 2],
 }
 
 impl Vector {
     /// Converts a longitude and latitude in degrees to a unit vector.
-    pub fn of(at: Coord) -> Vector {
-        progress(1);
+    pub fn from_lon_lat(at: Coord) -> Vector {
+        count_steps(1);
         let ((sin_x, cos_x), (sin_y, cos_y)) = (at.x.to_radians().sin_cos(), at.y.to_radians().sin_cos());
         Vector([cos_y * cos_x, cos_y * sin_x, sin_y])
     }
 
     /// Converts a vector of any length to longitude and latitude. This is the inverse of [`Vector::from_lon_lat`].
-    pub fn coord(self) -> Coord {
-        progress(1);
+    pub fn to_lon_lat(self) -> Coord {
+        count_steps(1);
         let [x, y, z] = self.0;
         Coord::xy(y.atan2(x).to_degrees(), z.atan2(x.hypot(y)).to_degrees())
     }
@@ -117,7 +117,7 @@ impl Edge {
     /// Returns the pole of the great circle on the edge's left, or `None` if the edge is a single point. Subtracting
     /// the end points first keeps the result precise for short edges.
     pub fn pole(self) -> Option<Vector> {
-        progress(1);
+        count_steps(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
         (normal.length() > TOLERANCE).then(|| normal.unit())
     }
@@ -137,11 +137,11 @@ impl Edge {
 
     /// Returns the point at which `other` crosses from one side of this edge to the other.
     pub fn crossing(self, other: Edge) -> Option<Vector> {
-        self.crossing_around(self.pole()?, other)
+        self.crossing_with_pole(self.pole()?, other)
     }
 
     /// Returns the shortest arc from this edge to another one.
-    pub fn way_to(self, other: Edge) -> Edge {
+    pub fn shortest_arc_to(self, other: Edge) -> Edge {
         if let Some(at) = self.crossing(other) {
             return Edge(at, at);
         }
@@ -156,7 +156,7 @@ impl Edge {
 
     /// Like `crossing`, given this edge's pole. An end point that lies on the great circle counts as being on its
     /// right, so a path through that point crosses only once.
-    fn crossing_around(self, pole: Vector, other: Edge) -> Option<Vector> {
+    fn crossing_with_pole(self, pole: Vector, other: Edge) -> Option<Vector> {
         let (from, to) = (pole.dot(other.0), pole.dot(other.1));
         let at = ((from > 0.0) != (to > 0.0)).then(|| (other.0 * to.abs() + other.1 * from.abs()).unit())?;
         self.spans(pole, at).then_some(at)
@@ -175,27 +175,28 @@ impl Edge {
 
 /// Returns the edges of a path. A single point yields one zero-length edge.
 pub fn edges(points: &[Vector]) -> impl Iterator<Item = Edge> {
-    paced(points).zip(&points[usize::from(points.len() > 1)..]).map(|(from, to)| Edge(*from, *to))
+    interruptible(points).zip(&points[usize::from(points.len() > 1)..]).map(|(from, to)| Edge(*from, *to))
 }
 
 impl Ring {
     pub fn new(points: Vec<Vector>) -> Ring {
-        Ring { points, has_landmark: Default::default() }
+        Ring { points, contains_reference_point: Default::default() }
     }
 
     /// Whether the ring contains a point, determined by counting the crossings on the arc to a reference point. The
     /// result is unspecified for a point on the ring itself.
     pub fn contains(&self, at: Vector) -> bool {
-        let which = usize::from(at.dot(LANDMARKS[0]).abs() > 0.7);
-        let way = Edge(at, LANDMARKS[which].unit());
+        let which = usize::from(at.dot(REFERENCE_POINTS[0]).abs() > 0.7);
+        let way = Edge(at, REFERENCE_POINTS[which].unit());
         let Some(pole) = way.pole() else { return false };
-        let crossings = edges(&self.points).filter_map(|edge| way.crossing_around(pole, edge)).count();
-        *self.has_landmark[which].get_or_init(|| self.encloses(way.1)) != (crossings % 2 == 1)
+        let crossings = edges(&self.points).filter_map(|edge| way.crossing_with_pole(pole, edge)).count();
+        *self.contains_reference_point[which].get_or_init(|| self.contains_by_area(way.1))
+            != (crossings % 2 == 1)
     }
 
     /// Whether the ring contains a point, determined by area. The triangles from the point's antipode to the edges add
     /// up to the region that does not contain the point. Each term is half of a triangle's signed area.
-    fn encloses(&self, at: Vector) -> bool {
+    fn contains_by_area(&self, at: Vector) -> bool {
         let half_area = |Edge(a, b)| at.dot((a - at).cross(b - at)).atan2((a - at).dot(b - at));
         let sum: f64 = edges(&self.points).map(half_area).sum();
         // If the ring bounds two exact hemispheres, the one on its left is the interior.

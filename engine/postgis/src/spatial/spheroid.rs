@@ -6,7 +6,7 @@ use crate::calls::error;
 use crate::model::{Coord, WGS84};
 use geographiclib_rs::{Geodesic, InverseGeodesic};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::calls::{damaged, stored_text};
+use redoubt_extensions::calls::{corrupt_value_error, stored_text};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
 use redoubt_functions::{Datum, Env};
@@ -37,7 +37,7 @@ impl Spheroid {
     pub const WGS84: Spheroid = Spheroid { major_meters: 6_378_137.0, flattening: 1.0 / 298.257_223_563 };
 
     /// Returns the spheroid of a longitude/latitude reference system.
-    pub fn of(env: &dyn Env, srid: i32) -> PgResult<Spheroid> {
+    pub fn for_srid(env: &dyn Env, srid: i32) -> PgResult<Spheroid> {
         if srid == WGS84 || srid == 0 {
             return Ok(Spheroid::WGS84);
         }
@@ -59,13 +59,13 @@ impl Spheroid {
 
     /// Returns a lower bound on the length of one radian of arc. It is slightly less than the meridian's radius of
     /// curvature at the equator.
-    pub fn least_radius(self) -> f64 {
+    pub fn min_radius(self) -> f64 {
         self.major_meters * (1.0 - self.flattening).powi(2) * (1.0 - 1e-9)
     }
 
     /// Returns an upper bound on the length of one radian of arc. It is slightly more than the radius of curvature at
     /// the poles.
-    pub fn greatest_radius(self) -> f64 {
+    pub fn max_radius(self) -> f64 {
         self.major_meters / (1.0 - self.flattening) * (1.0 + 1e-9)
     }
 
@@ -79,10 +79,11 @@ impl Spheroid {
 
     pub fn meters_between(self, a: Coord, b: Coord) -> f64 {
         if self.flattening == 0.0 {
-            return self.major_meters * Edge(Vector::of(a), Vector::of(b)).radians();
+            return self.major_meters * Edge(Vector::from_lon_lat(a), Vector::from_lon_lat(b)).radians();
         }
         // Normalize the positions, because the latitude of a `geometry` may exceed 90 degrees.
-        let [a, b] = [a, b].map(|at| if at.y.abs() > 90.0 { Vector::of(at).coord() } else { at });
+        let [a, b] =
+            [a, b].map(|at| if at.y.abs() > 90.0 { Vector::from_lon_lat(at).to_lon_lat() } else { at });
         self.geodesic().inverse(a.y, a.x, b.y, b.x)
     }
 }
@@ -96,7 +97,7 @@ impl FromDatum<'_> for Spheroid {
 
 fn parts(datum: &Datum) -> PgResult<([f64; 2], &str)> {
     let bytes = datum.as_extension()?.0;
-    let numbers = bytes.as_chunks().0.first_chunk::<2>().ok_or_else(damaged)?;
+    let numbers = bytes.as_chunks().0.first_chunk::<2>().ok_or_else(corrupt_value_error)?;
     Ok((numbers.map(f64::from_le_bytes), stored_text(&bytes[16..])?))
 }
 

@@ -5,19 +5,19 @@ use super::extent::with_margin;
 use super::spheroid::Spheroid;
 use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::Datum;
-use redoubt_functions::extension::{Code, FromDatum, Implied};
+use redoubt_functions::extension::{ExtensionSymbol, FromDatum, ImpliedCondition};
 
 const SUPPORT: &str = "postgis_index_supportfn";
 
-const OVERLAPS: Implied = Implied { operator: "&&", widening: None };
-const NEAR: Implied = Implied { operator: "&&", widening: Some("st_expand") };
+const OVERLAPS: ImpliedCondition = ImpliedCondition { operator: "&&", widening: None };
+const NEAR: ImpliedCondition = ImpliedCondition { operator: "&&", widening: Some("st_expand") };
 /// `&&&` compares all ordinates that both operands have, so the ordinates that the predicate ignores must be removed
 /// from one operand.
-const NEAR_IN_XY: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xy") };
-const NEAR_IN_XYZ: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xyz") };
+const NEAR_IN_XY: ImpliedCondition = ImpliedCondition { operator: "&&&", widening: Some("_st_expand_xy") };
+const NEAR_IN_XYZ: ImpliedCondition = ImpliedCondition { operator: "&&&", widening: Some("_st_expand_xyz") };
 
 pub fn define(x: &mut Definition) {
     x.function(
@@ -32,34 +32,34 @@ pub fn define(x: &mut Definition) {
         "_st_expand(geography, float8) geography",
         scalar!(ctx, |g: &Datum, meters: f64| with_margin(
             g,
-            meters / Spheroid::of(ctx.env, Stored::from_datum(g)?.srid)?.least_radius()
+            meters / Spheroid::for_srid(ctx.env, StoredGeometry::from_datum(g)?.srid)?.min_radius()
         )),
     );
-    x.declare(&format!("{SUPPORT}(internal) internal"), Some(Code::Support(implied)));
+    x.declare(&format!("{SUPPORT}(internal) internal"), Some(ExtensionSymbol::Support(implied_conditions)));
     // The support function must be installed before the functions that refer to it.
     x.functions.rotate_right(1);
     for function in &mut x.functions {
-        if !implied(&function.symbol(&crate::EXTENSION)).is_empty() {
+        if !implied_conditions(&function.symbol(&crate::EXTENSION)).is_empty() {
             function.support(SUPPORT).cost(super::COST);
         }
     }
 }
 
-fn implied(symbol: &str) -> &'static [Implied] {
+fn implied_conditions(symbol: &str) -> &'static [ImpliedCondition] {
     let mut words = symbol.trim_start_matches("postgis:st_").split(['(', ',']);
     match (words.next().unwrap_or_default(), words.next().unwrap_or_default()) {
         ("intersects" | "touches" | "crosses" | "overlaps", "geometry") => &[OVERLAPS, NEAR_IN_XY],
         ("contains" | "containsproperly" | "covers", "geometry") => {
-            &[Implied { operator: "~", ..OVERLAPS }, NEAR_IN_XY]
+            &[ImpliedCondition { operator: "~", ..OVERLAPS }, NEAR_IN_XY]
         }
-        ("within" | "coveredby", "geometry") => &[Implied { operator: "@", ..OVERLAPS }, NEAR_IN_XY],
-        ("equals" | "orderingequals", "geometry") => &[Implied { operator: "~=", ..OVERLAPS }],
+        ("within" | "coveredby", "geometry") => &[ImpliedCondition { operator: "@", ..OVERLAPS }, NEAR_IN_XY],
+        ("equals" | "orderingequals", "geometry") => &[ImpliedCondition { operator: "~=", ..OVERLAPS }],
         ("dwithin" | "dfullywithin", "geometry") => &[NEAR, NEAR_IN_XY],
         ("3dintersects" | "3ddwithin" | "3ddfullywithin", "geometry") => {
-            &[NEAR, NEAR_IN_XYZ, Implied { operator: "&/&", ..NEAR_IN_XYZ }]
+            &[NEAR, NEAR_IN_XYZ, ImpliedCondition { operator: "&/&", ..NEAR_IN_XYZ }]
         }
         ("intersects" | "covers" | "coveredby", "geography") => &[OVERLAPS],
-        ("dwithin", "geography") => &[Implied { widening: Some("_st_expand"), ..OVERLAPS }],
+        ("dwithin", "geography") => &[ImpliedCondition { widening: Some("_st_expand"), ..OVERLAPS }],
         _ => &[],
     }
 }

@@ -1,10 +1,10 @@
 //! A geography on the unit sphere, with its bounding box, its shortest arc to another geography, and coverage tests.
 
-use super::extent::{gap, halve, spans};
+use super::extent::{axis_ranges, gap, partition_at_median};
 use super::sphere::{AXES, Edge, Ring, TOLERANCE, Vector, edges};
-use crate::calls::{error, paced, progress};
+use crate::calls::{count_steps, error, interruptible};
 use crate::model::{Coord, Shape};
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::cached;
 use redoubt_functions::{Env, interrupts, memory};
@@ -12,30 +12,30 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
 /// The distance from an edge at which points on its two sides are tested, in radians.
-const BESIDE: f64 = 50.0 * TOLERANCE;
+const SIDE_TEST_OFFSET: f64 = 50.0 * TOLERANCE;
 const EDGES_PER_LEAF: usize = 8;
 
-type Sides = [[f64; 2]; 3];
+type AxisRanges = [[f64; 2]; 3];
 
 #[derive(Default)]
 pub struct Surface {
     /// The points and lines.
     paths: Vec<Vec<Vector>>,
     /// The polygons, each as its bounding box and its rings, with the shell first.
-    polygons: Vec<(Sides, Vec<Ring>)>,
+    polygons: Vec<(AxisRanges, Vec<Ring>)>,
     tree: OnceCell<Node>,
 }
 
 /// A node in a tree of bounding boxes over edges.
 struct Node {
-    sides: Sides,
+    bbox: AxisRanges,
     edges: Vec<Edge>,
-    halves: Option<Box<[Node; 2]>>,
+    children: Option<Box<[Node; 2]>>,
 }
 
 /// A cache of the most recent value of each argument, which is usually repeated in a scan or a join.
 #[derive(Default)]
-struct Recent([RefCell<(Vec<u8>, Rc<Surface>)>; 2]);
+struct SurfaceCache([RefCell<(Vec<u8>, Rc<Surface>)>; 2]);
 
 impl Surface {
     pub fn new(shape: &Shape) -> Surface {
@@ -44,12 +44,12 @@ impl Surface {
             let paths = leaf
                 .paths()
                 .filter(|path| !path.is_empty())
-                .map(|path| path.iter().copied().map(Vector::of).collect());
+                .map(|path| path.iter().copied().map(Vector::from_lon_lat).collect());
             if let Shape::Polygon(_) | Shape::Triangle(_) = leaf {
                 let rings = Vec::from_iter(paths.map(Ring::new));
                 let outline = rings.iter().flat_map(|ring| edges(&ring.points)).flat_map(Edge::extremes);
                 let enclosed = AXES.into_iter().filter(|axis| rings[0].contains(*axis));
-                surface.polygons.push((sides_of(outline.chain(enclosed)), rings));
+                surface.polygons.push((bbox_of_points(outline.chain(enclosed)), rings));
             } else {
                 surface.paths.extend(paths);
             }
@@ -58,11 +58,11 @@ impl Surface {
     }
 
     /// Returns the surface for a function's argument at `position` 0 or 1, from the cache if possible.
-    pub fn of_argument(env: &dyn Env, position: usize, value: Stored<'_>) -> PgResult<Rc<Surface>> {
-        let recent = cached::<Recent>(env);
+    pub fn for_argument(env: &dyn Env, position: usize, value: StoredGeometry<'_>) -> PgResult<Rc<Surface>> {
+        let recent = cached::<SurfaceCache>(env);
         let mut recent = recent.0[position].borrow_mut();
         if recent.0 != value.bytes {
-            memory::claim(12 * value.bytes.len())?;
+            memory::check_allocation(12 * value.bytes.len())?;
             let shape = value.decode()?.shape;
             if shape.has_arc() {
                 return Err(PgError::unsupported("a curve on the sphere"));
@@ -74,14 +74,14 @@ impl Surface {
     }
 
     /// Returns the 3D bounding box.
-    pub fn sides(&self) -> Sides {
+    pub fn bbox(&self) -> AxisRanges {
         let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extremes);
-        sides_of(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
+        bbox_of_points(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
     }
 
     /// Returns the shortest arc between two surfaces, in either direction. Returns `None` if its chord is longer than
     /// `limit`, or if either surface is empty.
-    pub fn way_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
+    pub fn shortest_arc_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
         for (outer, inner) in [(self, other), (other, self)] {
             for path in inner.all_paths() {
                 interrupts::check()?;
@@ -92,7 +92,7 @@ impl Surface {
         }
         let (mut best, mut reach) = (None, limit + TOLERANCE);
         self.tree().visit_near(other.tree(), &mut reach, &mut |a, b, reach| {
-            let way = a.way_to(b);
+            let way = a.shortest_arc_to(b);
             if way.chord() <= TOLERANCE {
                 (best, *reach) = (Some(Edge(way.0, way.0)), 0.0);
             } else if way.chord() < *reach {
@@ -106,7 +106,7 @@ impl Surface {
     /// enough to test one point.
     pub fn covers(&self, other: &Surface) -> PgResult<bool> {
         for edge in other.all_paths().flat_map(edges) {
-            for piece in self.pieces(edge)? {
+            for piece in self.split_at_contacts(edge)? {
                 let at = piece.middle();
                 if !self.encloses(at) && self.contacts(Edge(at, at))?.is_empty() {
                     return Ok(false);
@@ -119,7 +119,7 @@ impl Surface {
         {
             interrupts::check()?;
             let Some(pole) = edge.pole() else { continue };
-            let beside = [BESIDE, -BESIDE].map(|by| edge.middle() + pole * by);
+            let beside = [SIDE_TEST_OFFSET, -SIDE_TEST_OFFSET].map(|by| edge.middle() + pole * by);
             if beside.into_iter().any(|at| other.encloses(at) && !self.encloses(at)) {
                 return Ok(false);
             }
@@ -128,7 +128,7 @@ impl Surface {
     }
 
     /// Splits an edge at the points where it touches this surface's outline.
-    fn pieces(&self, edge: Edge) -> PgResult<Vec<Edge>> {
+    fn split_at_contacts(&self, edge: Edge) -> PgResult<Vec<Edge>> {
         let mut cuts = self.contacts(edge)?;
         cuts.extend([edge.0, edge.1]);
         cuts.sort_by(|a, b| Edge(edge.0, *a).chord().total_cmp(&Edge(edge.0, *b).chord()));
@@ -148,7 +148,7 @@ impl Surface {
     }
 
     fn encloses(&self, at: Vector) -> bool {
-        paced(&self.polygons).any(|(sides, rings)| {
+        interruptible(&self.polygons).any(|(sides, rings)| {
             distance(*sides, at.0.map(|ordinate| [ordinate; 2])) <= TOLERANCE
                 && rings[0].contains(at)
                 && !rings[1..].iter().any(|hole| hole.contains(at))
@@ -172,18 +172,18 @@ impl Node {
     fn new(edges: &mut [Edge]) -> Node {
         if edges.len() <= EDGES_PER_LEAF {
             return Node {
-                sides: sides_of(edges.iter().flat_map(|edge| edge.extremes())),
+                bbox: bbox_of_points(edges.iter().flat_map(|edge| edge.extremes())),
                 edges: edges.to_vec(),
-                halves: None,
+                children: None,
             };
         }
-        progress(edges.len());
-        let half = halve(edges, |edge| (edge.0 + edge.1).0);
+        count_steps(edges.len());
+        let half = partition_at_median(edges, |edge| (edge.0 + edge.1).0);
         let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(Node::new);
         Node {
-            sides: sides_of(halves.iter().flat_map(|half| corners(half.sides))),
+            bbox: bbox_of_points(halves.iter().flat_map(|half| corners(half.bbox))),
             edges: Vec::new(),
-            halves: Some(halves.into()),
+            children: Some(halves.into()),
         }
     }
 
@@ -195,14 +195,14 @@ impl Node {
         reach: &mut f64,
         visit: &mut dyn FnMut(Edge, Edge, &mut f64),
     ) -> PgResult<()> {
-        let apart = |node: &Node| distance(node.sides, other.sides);
-        match self.halves.as_deref() {
+        let apart = |node: &Node| distance(node.bbox, other.bbox);
+        match self.children.as_deref() {
             _ if apart(self) >= *reach => Ok(()),
             Some([a, b]) => {
                 let nearer_first = if apart(a) <= apart(b) { [a, b] } else { [b, a] };
                 nearer_first.into_iter().try_for_each(|half| other.visit_near(half, reach, visit))
             }
-            None if other.halves.is_some() => other.visit_near(self, reach, visit),
+            None if other.children.is_some() => other.visit_near(self, reach, visit),
             None => {
                 self.edges.iter().for_each(|a| other.edges.iter().for_each(|b| visit(*a, *b, reach)));
                 interrupts::check()
@@ -217,7 +217,8 @@ pub fn check_path(path: &[Coord]) -> PgResult<()> {
         return Err(error("a longitude or latitude is infinite or NaN"));
     }
     let is_antipodal = |ends: &[Coord]| {
-        (ends[0].y + ends[1].y).abs() < 1e-9 && Edge(Vector::of(ends[0]), Vector::of(ends[1])).is_antipodal()
+        (ends[0].y + ends[1].y).abs() < 1e-9
+            && Edge(Vector::from_lon_lat(ends[0]), Vector::from_lon_lat(ends[1])).is_antipodal()
     };
     if path.windows(2).any(is_antipodal) {
         Err(error("an edge joins two antipodes, so its course is not defined"))
@@ -226,14 +227,14 @@ pub fn check_path(path: &[Coord]) -> PgResult<()> {
     }
 }
 
-fn sides_of(points: impl Iterator<Item = Vector>) -> Sides {
-    spans(points.map(|at| at.0))
+fn bbox_of_points(points: impl Iterator<Item = Vector>) -> AxisRanges {
+    axis_ranges(points.map(|at| at.0))
 }
 
-fn corners(sides: Sides) -> [Vector; 2] {
+fn corners(sides: AxisRanges) -> [Vector; 2] {
     [0, 1].map(|end| Vector(sides.map(|side| side[end])))
 }
 
-fn distance(a: Sides, b: Sides) -> f64 {
+fn distance(a: AxisRanges, b: AxisRanges) -> f64 {
     Vector([0, 1, 2].map(|axis| gap(a[axis], b[axis]))).length()
 }

@@ -3,7 +3,7 @@
 //! A position is unprojected, shifted to WGS 84, shifted to the target datum, and projected. Each datum shift is the
 //! most accurate one for that location that does not need a grid file.
 
-use super::epsg::{self, ELLIPSOIDAL, Entry, Shift};
+use super::epsg::{self, DatumShift, ELLIPSOIDAL, Entry};
 use super::spheroid::Spheroid;
 use crate::calls::{error, notice};
 use crate::model::{Coord, Geometry};
@@ -17,7 +17,7 @@ use std::f64::consts::{FRAC_PI_2, PI, TAU};
 use std::sync::LazyLock;
 
 /// PROJ parameters that are rejected, because `proj4rs` would ignore them and compute a wrong result.
-const UNKNOWN_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
+const UNSUPPORTED_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
 const NAD27: i32 = 4267;
 /// The maximum length of a PROJ string. Real ones have a few hundred bytes.
 const MAX_PROJ_STRING_BYTES: usize = 65_536;
@@ -29,7 +29,7 @@ static WGS84: LazyLock<Proj> = LazyLock::new(|| proj("+proj=longlat +datum=WGS84
 
 type Position = (f64, f64, f64);
 
-pub struct System {
+pub struct ReferenceSystem {
     projection: Proj,
     /// The factor that converts this system's X and Y to the units of `proj4rs`, which uses radians for angles.
     unit: f64,
@@ -37,31 +37,31 @@ pub struct System {
     wrap: Option<f64>,
     vertical: Option<&'static str>,
     /// The shifts from this system's datum to WGS 84. Empty if the datum is unknown.
-    shifts: Cow<'static, [Shift]>,
+    shifts: Cow<'static, [DatumShift]>,
     /// For each shift, a longitude/latitude system on the datum that the shift defines.
-    shifted: Vec<OnceCell<PgResult<Proj>>>,
+    shifted_systems: Vec<OnceCell<PgResult<Proj>>>,
     has_named_grid: Cell<bool>,
 }
 
-impl System {
-    pub fn of(entry: &'static Entry) -> PgResult<System> {
+impl ReferenceSystem {
+    pub fn from_entry(entry: &'static Entry) -> PgResult<ReferenceSystem> {
         if entry.proj.is_empty() {
             return Err(PgError::unsupported("the projection of this reference system"));
         }
         // Drop the vertical parameters. Heights keep their unit, because they are never converted.
         let flat = Vec::from_iter(entry.proj.split(' ').filter(|word| !word.starts_with("+v")));
-        let mut system = System::parse(&flat.join(" "))?.with_shifts(entry.shifts().into());
+        let mut system = ReferenceSystem::parse(&flat.join(" "))?.with_shifts(entry.shifts().into());
         if entry.is_in_grads && system.is_geographic() {
             system.unit = PI / 200.0;
         }
-        Ok(System { vertical: entry.vertical.as_deref(), ..system })
+        Ok(ReferenceSystem { vertical: entry.vertical.as_deref(), ..system })
     }
 
     /// Parses a PROJ string, or a name such as `EPSG:4326`.
-    pub fn parse(text: &str) -> PgResult<System> {
+    pub fn parse(text: &str) -> PgResult<ReferenceSystem> {
         let name = text.trim().trim_start_matches("+init=").split_once(':');
         if let Some(entry) = name.and_then(|(authority, code)| epsg::find(authority, code.parse().ok()?)) {
-            return System::of(entry);
+            return ReferenceSystem::from_entry(entry);
         }
         if text.contains('[') {
             return Err(PgError::unsupported("a reference system that is defined by WKT alone")
@@ -72,7 +72,7 @@ impl System {
                 .detail(format!("The limit is {MAX_PROJ_STRING_BYTES} bytes.")));
         }
         let everywhere = |parameter: &str| {
-            Cow::from(vec![Shift {
+            Cow::from(vec![DatumShift {
                 area: [-180.0, -90.0, 180.0, 90.0],
                 accuracy_meters: 0.0,
                 offset: [0.0; 2],
@@ -93,7 +93,7 @@ impl System {
                 ("lon_wrap", degrees) => {
                     wrap = Some(degrees.parse::<f64>().map_err(|_| error("invalid lon_wrap"))?.to_radians())
                 }
-                (key, _) if UNKNOWN_PARAMETERS.contains(&key) => {
+                (key, _) if UNSUPPORTED_PARAMETERS.contains(&key) => {
                     return Err(PgError::unsupported(format!("the PROJ parameter {word}")));
                 }
                 _ => {}
@@ -101,20 +101,20 @@ impl System {
             words.push(word);
         }
         let projection = proj(&words.join(" "))?;
-        let system = System {
+        let system = ReferenceSystem {
             unit: if projection.is_latlong() { PI / 180.0 } else { 1.0 },
             wrap: wrap.filter(|_| projection.is_latlong()),
             vertical: projection.is_geocent().then_some(ELLIPSOIDAL),
             projection,
             shifts: Cow::default(),
-            shifted: Vec::new(),
+            shifted_systems: Vec::new(),
             has_named_grid: Cell::new(false),
         };
         Ok(system.with_shifts(given.or(named).unwrap_or_default()))
     }
 
-    fn with_shifts(self, shifts: Cow<'static, [Shift]>) -> System {
-        System { shifted: shifts.iter().map(|_| OnceCell::new()).collect(), shifts, ..self }
+    fn with_shifts(self, shifts: Cow<'static, [DatumShift]>) -> ReferenceSystem {
+        ReferenceSystem { shifted_systems: shifts.iter().map(|_| OnceCell::new()).collect(), shifts, ..self }
     }
 
     pub fn is_geographic(&self) -> bool {
@@ -127,7 +127,12 @@ impl System {
     }
 
     /// Transforms a geometry's coordinates to the system `to`. Its SRID is not changed.
-    pub fn transform(&self, env: &dyn Env, mut geometry: Geometry, to: &System) -> PgResult<Geometry> {
+    pub fn transform(
+        &self,
+        env: &dyn Env,
+        mut geometry: Geometry,
+        to: &ReferenceSystem,
+    ) -> PgResult<Geometry> {
         if let Some((old, new)) =
             self.vertical.zip(to.vertical).filter(|(old, new)| geometry.dims.z && old != new)
         {
@@ -141,23 +146,29 @@ impl System {
             (!is_same_datum && !self.shifts.is_empty() && !to.shifts.is_empty(), Ok(()));
         geometry.shape.edit_coords(|at| {
             if outcome.is_ok() {
-                outcome = self.moved(env, *at, to, shifts).map(|moved| *at = moved);
+                outcome = self.transform_coord(env, *at, to, shifts).map(|moved| *at = moved);
             }
         });
         outcome.map(|()| geometry)
     }
 
-    fn moved(&self, env: &dyn Env, from: Coord, to: &System, shifts: bool) -> PgResult<Coord> {
+    fn transform_coord(
+        &self,
+        env: &dyn Env,
+        from: Coord,
+        to: &ReferenceSystem,
+        shifts: bool,
+    ) -> PgResult<Coord> {
         interrupts::check()?;
         let start = (from.x * self.unit, from.y * self.unit, from.z);
-        let mut at = step(&self.projection, &UNPROJECTED, start)?;
+        let mut at = proj_transform(&self.projection, &UNPROJECTED, start)?;
         let height = at.2;
         if shifts {
             let ([east, north], datum) = self.datum_at(env, at)?;
             at = (at.0 + east, at.1 + north, at.2);
-            at = datum.map_or(Ok(at), |datum| step(datum, &WGS84, at))?;
+            at = datum.map_or(Ok(at), |datum| proj_transform(datum, &WGS84, at))?;
             let ([east, north], datum) = to.datum_at(env, at)?;
-            at = datum.map_or(Ok(at), |datum| step(&WGS84, datum, at))?;
+            at = datum.map_or(Ok(at), |datum| proj_transform(&WGS84, datum, at))?;
             at = (at.0 - east, at.1 - north, at.2);
         }
         if [self.vertical, to.vertical] != [Some(ELLIPSOIDAL); 2] {
@@ -168,7 +179,7 @@ impl System {
         if (at.1.abs() - FRAC_PI_2).abs() < 2e-10 && matches!(to.projection.projname(), "merc" | "webmerc") {
             at.1 = (FRAC_PI_2 - 2e-10).copysign(at.1);
         }
-        at = step(&UNPROJECTED, &to.projection, at)?;
+        at = proj_transform(&UNPROJECTED, &to.projection, at)?;
         if let Some(middle) = to.wrap {
             at.0 -= TAU * ((at.0 - middle) / TAU).round_ties_even();
         }
@@ -182,7 +193,7 @@ impl System {
 
     /// Chooses the best datum shift for a position. Returns its offset, and its datum unless that is WGS 84.
     fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
-        let all = || self.shifts.iter().zip(&self.shifted);
+        let all = || self.shifts.iter().zip(&self.shifted_systems);
         let best = |with_grid: bool| {
             let fitting = all().filter(|(shift, _)| {
                 shift.grid().is_some() == with_grid && shift.covers(x.to_degrees(), y.to_degrees())
@@ -225,7 +236,7 @@ fn proj(text: &str) -> PgResult<Proj> {
     })
 }
 
-fn step(from: &Proj, to: &Proj, mut at: Position) -> PgResult<Position> {
+fn proj_transform(from: &Proj, to: &Proj, mut at: Position) -> PgResult<Position> {
     match proj4rs::transform::transform(from, to, &mut at) {
         Ok(()) if (at.0 + at.1).is_finite() => Ok(at),
         Ok(()) | Err(Error::CoordinateOutOfRange | Error::LatitudeOutOfRange) => {

@@ -2,11 +2,11 @@
 
 use crate::boxes::{Bounds, BoxValue};
 use crate::calls::{aggregate, argument, error, guard};
-use crate::formats::number::{DECIMALS, push_all, separated};
-use crate::formats::wkt::after_word;
+use crate::formats::number::{DECIMALS, push_all, write_separated};
+use crate::formats::wkt::strip_keyword;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
@@ -51,45 +51,54 @@ const BAD_3D: &str = "a box3d is written as BOX3D(x y z,x y z), with or without 
 pub(super) fn define(x: &mut Definition) {
     x.text_only_type(&BOX2D).storage = 'p';
     x.text_only_type(&BOX3D).storage = 'p';
-    x.function("box2d(geometry) box2d", scalar!(|g: Stored| g.bounds().map(BoxValue::flat))).implicit_cast();
-    x.function("box3d(geometry) box3d", scalar!(|g: Stored| box3d(g))).implicit_cast();
-    x.function("box(geometry) box", scalar!(|g: Stored| g.bounds().map(native))).assignment_cast();
-    x.function("box2d(box3d) box2d", scalar!(|b: BoxValue| BoxValue::flat(b.bounds))).implicit_cast();
+    x.function("box2d(geometry) box2d", scalar!(|g: StoredGeometry| g.bounds().map(BoxValue::box2d)))
+        .implicit_cast();
+    x.function("box3d(geometry) box3d", scalar!(|g: StoredGeometry| box3d(g))).implicit_cast();
+    x.function("box(geometry) box", scalar!(|g: StoredGeometry| g.bounds().map(to_native_box)))
+        .assignment_cast();
+    x.function("box2d(box3d) box2d", scalar!(|b: BoxValue| BoxValue::box2d(b.bounds))).implicit_cast();
     x.function("box3d(box2d) box3d", scalar!(|b: BoxValue| b)).implicit_cast();
-    x.function("box(box3d) box", scalar!(|b: BoxValue| native(b.bounds))).implicit_cast();
-    x.function("box3dtobox(box3d) box", scalar!(|b: BoxValue| native(b.bounds)));
+    x.function("box(box3d) box", scalar!(|b: BoxValue| to_native_box(b.bounds))).implicit_cast();
+    x.function("box3dtobox(box3d) box", scalar!(|b: BoxValue| to_native_box(b.bounds)));
     x.function(
         "geometry(box2d) geometry",
-        scalar!(|b: BoxValue| Geometry { srid: 0, dims: Dims::XY, shape: shape_of(b.bounds) }),
+        scalar!(|b: BoxValue| Geometry { srid: 0, dims: Dims::XY, shape: box_to_shape(b.bounds) }),
     )
     .implicit_cast();
     x.function(
         "geometry(box3d) geometry",
-        scalar!(|b: BoxValue| Geometry { srid: b.srid, dims: Dims::XYZ, shape: shape_of(b.bounds) }),
+        scalar!(|b: BoxValue| Geometry { srid: b.srid, dims: Dims::XYZ, shape: box_to_shape(b.bounds) }),
     )
     .implicit_cast();
-    x.function("st_xmin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.x));
-    x.function("st_ymin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.y));
-    x.function("st_zmin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.z));
-    x.function("st_xmax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.x));
-    x.function("st_ymax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.y));
-    x.function("st_zmax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.z));
+    x.function("st_xmin(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).min.x));
+    x.function("st_ymin(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).min.y));
+    x.function("st_zmin(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).min.z));
+    x.function("st_xmax(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).max.x));
+    x.function("st_ymax(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).max.y));
+    x.function("st_zmax(box3d) float8", scalar!(|b: BoxValue| normalize_corners(b.bounds).max.z));
     x.function(
         "st_makebox2d(geom1 geometry, geom2 geometry) box2d",
-        scalar!(|a: Stored, b: Stored| BoxValue::flat(ordered(between(a, b, "BOX2D_construct")?))),
+        scalar!(|a: StoredGeometry, b: StoredGeometry| BoxValue::box2d(normalize_corners(box_from_points(
+            a,
+            b,
+            "BOX2D_construct"
+        )?))),
     );
     x.function(
         "st_3dmakebox(geom1 geometry, geom2 geometry) box3d",
-        scalar!(|a: Stored, b: Stored| BoxValue { bounds: between(a, b, "BOX3D_construct")?, srid: a.srid }),
+        scalar!(|a: StoredGeometry, b: StoredGeometry| BoxValue {
+            bounds: box_from_points(a, b, "BOX3D_construct")?,
+            srid: a.srid
+        }),
     );
     x.function(
         "postgis_getbbox(geometry) box2d",
-        scalar!(|g: Stored| g.bounds().map(Bounds::rounded).map(BoxValue::flat)),
+        scalar!(|g: StoredGeometry| g.bounds().map(Bounds::rounded).map(BoxValue::box2d)),
     );
     x.function(
         "st_envelope(geometry) geometry",
-        scalar!(|g: Stored| match g.bounds() {
-            Some(bounds) => Geometry { srid: g.srid, dims: Dims::XY, shape: shape_of(bounds) },
+        scalar!(|g: StoredGeometry| match g.bounds() {
+            Some(bounds) => Geometry { srid: g.srid, dims: Dims::XY, shape: box_to_shape(bounds) },
             None => g.decode()?,
         }),
     );
@@ -97,16 +106,18 @@ pub(super) fn define(x: &mut Definition) {
         "st_boundingdiagonal(geom geometry, fits bool = false) geometry",
         scalar!(|g: Geometry, fits: bool| {
             let bounds = g.shape.bounds().map(|exact| if fits { exact } else { exact.rounded() });
-            g.with(Shape::LineString(bounds.iter().flat_map(|bounds| [bounds.min, bounds.max]).collect()))
+            g.with_shape(Shape::LineString(
+                bounds.iter().flat_map(|bounds| [bounds.min, bounds.max]).collect(),
+            ))
         }),
     );
-    define_growth(x);
+    define_expansion(x);
 }
 
-fn define_growth(x: &mut Definition) {
+fn define_expansion(x: &mut Definition) {
     for arguments in ["box2d, float8", "box box2d, dx float8, dy float8"] {
         x.function(&format!("st_expand({arguments}) box2d"), |_, args| {
-            BoxValue::flat(argument::<BoxValue>(args, 0)?.bounds.expanded(margins(args)?)).into_datum()
+            BoxValue::box2d(argument::<BoxValue>(args, 0)?.bounds.expanded(margins(args)?)).into_datum()
         });
     }
     for arguments in ["box3d, float8", "box box3d, dx float8, dy float8, dz float8 = 0"] {
@@ -120,22 +131,29 @@ fn define_growth(x: &mut Definition) {
         x.function(&format!("st_expand({arguments}) geometry"), |_, args| {
             let (g, by) = (argument::<Geometry>(args, 0)?, margins(args)?);
             guard(|| {
-                g.shape.bounds().map(|bounds| g.with(bounds.expanded(by).polygon())).unwrap_or(g).into_datum()
+                g.shape
+                    .bounds()
+                    .map(|bounds| g.with_shape(bounds.expanded(by).polygon()))
+                    .unwrap_or(g)
+                    .into_datum()
             })
         });
     }
     let combinations: [(&str, ScalarFn); 3] = [
         (
             "(box2d, geometry) box2d",
-            scalar!(|a: Option<BoxValue>, g: Option<Stored>| {
-                combined(a, g.and_then(|g| g.bounds()).map(BoxValue::flat))
+            scalar!(|a: Option<BoxValue>, g: Option<StoredGeometry>| {
+                union_boxes(a, g.and_then(|g| g.bounds()).map(BoxValue::box2d))
             }),
         ),
         (
             "(box3d, geometry) box3d",
-            scalar!(|a: Option<BoxValue>, g: Option<Stored>| combined(a, g.map_or(Ok(None), box3d)?)),
+            scalar!(|a: Option<BoxValue>, g: Option<StoredGeometry>| union_boxes(
+                a,
+                g.map_or(Ok(None), box3d)?
+            )),
         ),
-        ("(box3d, box3d) box3d", scalar!(|a: Option<BoxValue>, b: Option<BoxValue>| combined(a, b))),
+        ("(box3d, box3d) box3d", scalar!(|a: Option<BoxValue>, b: Option<BoxValue>| union_boxes(a, b))),
     ];
     for (signature, code) in combinations {
         x.function(&format!("st_combinebbox{signature}"), code).called_on_null();
@@ -144,7 +162,7 @@ fn define_growth(x: &mut Definition) {
         x,
         "st_extent(geometry) box2d",
         ("pgis_extent_transfn", extend),
-        ("pgis_extent_finalfn", |_, state, _| extent(state).map(|b| BoxValue::flat(b.bounds)).into_datum()),
+        ("pgis_extent_finalfn", |_, state, _| extent(state).map(|b| BoxValue::box2d(b.bounds)).into_datum()),
     );
     aggregate(
         x,
@@ -156,7 +174,7 @@ fn define_growth(x: &mut Definition) {
 
 /// Converts a box to a point, a line, a rectangle or a six-faced solid, depending on the number of axes along which it
 /// has a nonzero extent.
-pub(crate) fn shape_of(Bounds { min, max }: Bounds) -> Shape {
+pub(crate) fn box_to_shape(Bounds { min, max }: Bounds) -> Shape {
     // The three bits of a corner's number select the maximum rather than the minimum X, Y and Z.
     let corner = |number: usize| Coord {
         x: [min.x, max.x][number & 1],
@@ -189,8 +207,8 @@ impl InternalState for Extent {
 }
 
 fn extend(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let Extent(so_far) = state.get_or_make(|_| Ok(Extent(None)))?;
-    *so_far = combined(*so_far, argument::<Option<Stored>>(args, 0)?.map_or(Ok(None), box3d)?);
+    let Extent(so_far) = state.get_or_init(|_| Ok(Extent(None)))?;
+    *so_far = union_boxes(*so_far, argument::<Option<StoredGeometry>>(args, 0)?.map_or(Ok(None), box3d)?);
     Ok(())
 }
 
@@ -198,11 +216,11 @@ fn extent(state: &AggState) -> Option<BoxValue> {
     state.get::<Extent>()?.0
 }
 
-fn combined(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
+fn union_boxes(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
     a.into_iter().chain(b).reduce(|a, b| BoxValue { bounds: a.bounds.union(b.bounds), srid: b.srid })
 }
 
-fn box3d(g: Stored<'_>) -> PgResult<Option<BoxValue>> {
+fn box3d(g: StoredGeometry<'_>) -> PgResult<Option<BoxValue>> {
     let bounds = if g.dims.z { guard(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
     Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
 }
@@ -214,11 +232,11 @@ fn margins(args: &[Datum]) -> PgResult<Coord> {
     Ok(Coord { x, y: other(2)?, z: other(3)?, m: other(4)? })
 }
 
-fn ordered(Bounds { min, max }: Bounds) -> Bounds {
-    Bounds::at(min).union(Bounds::at(max))
+fn normalize_corners(Bounds { min, max }: Bounds) -> Bounds {
+    Bounds::from_coord(min).union(Bounds::from_coord(max))
 }
 
-fn between(a: Stored<'_>, b: Stored<'_>, function: &str) -> PgResult<Bounds> {
+fn box_from_points(a: StoredGeometry<'_>, b: StoredGeometry<'_>, function: &str) -> PgResult<Bounds> {
     a.check_same_srid(&b, function)?;
     if a.kind != Kind::Point || b.kind != Kind::Point {
         return Err(error("the corners of a box must be points"));
@@ -229,24 +247,27 @@ fn between(a: Stored<'_>, b: Stored<'_>, function: &str) -> PgResult<Bounds> {
         .ok_or_else(|| error("a corner of a box is empty"))
 }
 
-fn native(bounds: Bounds) -> Datum {
-    let Bounds { min, max } = ordered(bounds);
+fn to_native_box(bounds: Bounds) -> Datum {
+    let Bounds { min, max } = normalize_corners(bounds);
     Datum::Geometry(Native::Box([max, min].map(|at| Point { x: at.x, y: at.y })).into())
 }
 
 fn parse(text: &str, opening: &str, dims: Dims) -> Option<BoxValue> {
-    let (first, second) = after_word(text, opening)?.split(')').next()?.split_once(',')?;
+    let (first, second) = strip_keyword(text, opening)?.split(')').next()?.split_once(',')?;
     let corner = |text: &str| {
         let numbers: Vec<f64> =
             text.split_whitespace().take(4).map(|word| word.parse().ok()).collect::<Option<_>>()?;
         (numbers.len() == dims.count()).then(|| Coord::from_ordinates(dims, numbers))
     };
-    Some(BoxValue { bounds: ordered(Bounds { min: corner(first)?, max: corner(second)? }), srid: 0 })
+    Some(BoxValue {
+        bounds: normalize_corners(Bounds { min: corner(first)?, max: corner(second)? }),
+        srid: 0,
+    })
 }
 
 fn print(value: &Datum, opening: &str, dims: Dims, out: &mut Vec<u8>) -> PgResult<()> {
     let (Bounds { min, max }, mut text) = (BoxValue::from_datum(value)?.bounds, opening.to_owned());
-    separated(&mut text, [min, max], ",", |text, corner| {
+    write_separated(&mut text, [min, max], ",", |text, corner| {
         push_all(text, corner.ordinates(dims), " ", DECIMALS)
     });
     out.extend((text + ")").bytes());

@@ -2,10 +2,10 @@
 //! geometry type at bit 2, and bits 1 and 0 are Z and M.
 
 use super::{geographic_srid, valid_srid};
-use crate::formats::wkt::after_word;
+use crate::formats::wkt::strip_keyword;
 use crate::model::{Dims, Geometry, Kind, Shape};
 use crate::scalar;
-use crate::stored::Stored;
+use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::invalid_parameter;
 use redoubt_extensions::definition::Definition;
@@ -31,10 +31,10 @@ pub(super) fn define(x: &mut Definition) {
     }
     x.function(
         "postgis_typmod_dims(int4) int4",
-        scalar!(|typmod: i32| (typmod >= 0).then(|| Modifier::of(typmod).dims.count() as i32)),
+        scalar!(|typmod: i32| (typmod >= 0).then(|| Modifier::from_typmod(typmod).dims.count() as i32)),
     );
-    x.function("postgis_typmod_srid(int4) int4", scalar!(|typmod: i32| Modifier::of(typmod).srid));
-    x.function("postgis_typmod_type(int4) text", scalar!(|typmod: i32| Modifier::of(typmod).name()));
+    x.function("postgis_typmod_srid(int4) int4", scalar!(|typmod: i32| Modifier::from_typmod(typmod).srid));
+    x.function("postgis_typmod_type(int4) text", scalar!(|typmod: i32| Modifier::from_typmod(typmod).name()));
     x.function(
         "postgis_type_name(geomname varchar, coord_dimension int4, use_new_name bool = true) varchar",
         scalar!(|name: &str, count: i32, is_new: bool| type_name(name, count, is_new)),
@@ -46,13 +46,13 @@ pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
     if typmod < 0 {
         return Ok(value);
     }
-    let (column, g) = (Modifier::of(typmod), Stored::from_datum(&value)?);
+    let (column, g) = (Modifier::from_typmod(typmod), StoredGeometry::from_datum(&value)?);
     if column.srid != 0 && g.srid == 0 {
         return enforce(Geometry { srid: column.srid, ..g.decode()? }.into_datum()?, typmod);
     }
     // Accept an empty multipoint as an empty point, because older WKB writers have no other way to encode one.
     if column.kind == Some(Kind::Point) && g.kind == Kind::MultiPoint && g.is_empty() {
-        return enforce(g.decode()?.with(Shape::Point(None)).into_datum()?, typmod);
+        return enforce(g.decode()?.with_shape(Shape::Point(None)).into_datum()?, typmod);
     }
     if column.srid != 0 && g.srid != column.srid {
         return Err(invalid_parameter(format!(
@@ -83,7 +83,7 @@ struct Modifier {
 }
 
 impl Modifier {
-    fn of(typmod: i32) -> Modifier {
+    fn from_typmod(typmod: i32) -> Modifier {
         let typmod = typmod.max(0);
         Modifier {
             srid: typmod >> 8,
@@ -92,11 +92,11 @@ impl Modifier {
         }
     }
 
-    fn named(word: &str) -> Option<Modifier> {
+    fn from_name(word: &str) -> Option<Modifier> {
         let mut kinds =
             Kind::ALL.into_iter().map(|(kind, name)| (Some(kind), name)).chain([(None, "Geometry")]);
         let (kind, suffix) =
-            kinds.find_map(|(kind, name)| Some((kind, after_word(word, name)?.trim_end())))?;
+            kinds.find_map(|(kind, name)| Some((kind, strip_keyword(word, name)?.trim_end())))?;
         let dims = (0..4).map(Dims::from_flags).find(|dims| dims.suffix().eq_ignore_ascii_case(suffix))?;
         Some(Modifier { srid: 0, kind, dims })
     }
@@ -109,14 +109,14 @@ impl Modifier {
 fn parse(words: &ArrayValue, env: &dyn Env, checked: fn(i32, &dyn Env) -> PgResult<i32>) -> PgResult<i32> {
     let word = |at: usize, default| words.elems.get(at).map_or(Ok(default), Datum::as_str);
     let name = word(0, "")?;
-    let Modifier { kind, dims, .. } = Modifier::named(name)
+    let Modifier { kind, dims, .. } = Modifier::from_name(name)
         .ok_or_else(|| invalid_parameter(format!("\"{name}\" is not a kind of geometry")))?;
     let srid = checked(io::input(types::INT4, -1, word(1, "0")?, env)?.as_int4()?, env)?;
     Ok(srid << 8 | kind.map_or(0, |kind| kind as i32) << 2 | i32::from(dims.flags()))
 }
 
 fn print(typmod: i32) -> String {
-    match Modifier::of(typmod) {
+    match Modifier::from_typmod(typmod) {
         _ if typmod <= 0 => String::new(),
         plain @ Modifier { srid: 0, .. } => format!("({})", plain.name()),
         full => format!("({},{})", full.name(), full.srid),
@@ -126,7 +126,7 @@ fn print(typmod: i32) -> String {
 /// Returns the type modifier's name for a geometry type with `count` ordinates. If `is_new` is false, returns the
 /// old-style name, which is in upper case and has a suffix only for M without Z.
 fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
-    let mut named = Modifier::named(name)?;
+    let mut named = Modifier::from_name(name)?;
     if named.dims == Dims::XY {
         named.dims = Dims { z: count > 2, m: count > 3 };
     }

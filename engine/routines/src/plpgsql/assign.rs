@@ -1,8 +1,8 @@
 //! Assignment to variables and to their fields and elements (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
-use super::cast::{UNKNOWN, column_type, not_a_row};
+use super::cast::{UNKNOWN, column_type, not_a_row_error};
 use super::expression::{Columns, Value};
-use super::extra_checks::{report, severity_of};
+use super::extra_checks::{extra_check_severity, report};
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
@@ -16,7 +16,7 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// A step of an assignment target's path, with its subscripts evaluated.
-enum Place {
+enum ResolvedStep {
     Field(Arc<str>),
     Element(Vec<i32>),
     /// The subscripts of a `jsonb` or `hstore` value.
@@ -34,15 +34,15 @@ impl Machine<'_> {
         let is_array = matches!(self.values[target.slot], Datum::Array(_));
         let places = match &target.path[..] {
             [Step::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
-                &[Place::Element(vec![self.subscript(index)?])][..]
+                &[ResolvedStep::Element(vec![self.subscript(index)?])][..]
             }
-            [Step::Field(name)] => &[Place::Field(name.clone())][..],
-            path => &self.places(path, target.slot)?[..],
+            [Step::Field(name)] => &[ResolvedStep::Field(name.clone())][..],
+            path => &self.resolve_steps(path, target.slot)?[..],
         };
         // Move the old value out of the variable, so that a large array or row does not have to be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = &self.function.variables[target.slot].name;
-        let (value, result) = match self.with_part(old, ty, places, value, name) {
+        let (value, result) = match self.replace_part(old, ty, places, value, name) {
             Ok(new) => (new, Ok(())),
             Err((error, old)) => (old, Err(error)),
         };
@@ -63,7 +63,7 @@ impl Machine<'_> {
             return Ok(false);
         }
         let element_type = array.elem_type;
-        let Some(element) = value.appended_to(target.slot, self)? else { return Ok(false) };
+        let Some(element) = value.eval_appended_element(target.slot, self)? else { return Ok(false) };
         let element =
             self.cast(element.datum, element.ty, (element_type, self.type_of(target.slot).typmod))?;
         let Datum::Array(array) = &mut self.values[target.slot] else {
@@ -95,11 +95,11 @@ impl Machine<'_> {
         let function = self.function;
         let variable = &function.variables[slot];
         let new = match &variable.ty {
-            VariableType::Tested => value.datum,
+            VariableType::CaseValue => value.datum,
             VariableType::Value(ty) => self.cast(value.datum, value.ty, (ty.type_oid, ty.typmod))?,
             VariableType::Record => match value.datum {
                 Datum::Null | Datum::Record(_) => value.datum,
-                _ => return Err(not_a_row()),
+                _ => return Err(not_a_row_error()),
             },
             VariableType::Row(ty, desc) => match &value.datum {
                 Datum::Null => Datum::Null,
@@ -109,7 +109,7 @@ impl Machine<'_> {
                     self.cast_row(record, ty.type_oid, &desc)?
                 }
                 Datum::Text(_) => self.cast(value.datum, value.ty, (ty.type_oid, -1))?,
-                _ => return Err(not_a_row()),
+                _ => return Err(not_a_row_error()),
             },
         };
         if variable.not_null && new.is_null() {
@@ -127,19 +127,19 @@ impl Machine<'_> {
             return Ok(None);
         }
         Ok(self
-            .kept_access()?
+            .cached_scope()?
             .catalog()
-            .type_info_must(ty.type_oid)?
+            .require_type_info(ty.type_oid)?
             .extension
             .and_then(|code| code.subscript))
     }
 
     /// Returns the type of the variable or field that the steps lead to, or `None` unless they all name existing
     /// fields.
-    fn type_at(&mut self, slot: Slot, places: &[Place]) -> Option<ColumnType> {
+    fn type_at(&mut self, slot: Slot, places: &[ResolvedStep]) -> Option<ColumnType> {
         let mut ty = self.type_of(slot);
         for (depth, place) in places.iter().enumerate() {
-            let Place::Field(name) = place else { return None };
+            let ResolvedStep::Field(name) = place else { return None };
             let desc = match self.columns_of(slot).filter(|_| depth == 0) {
                 Some((_, desc)) => desc.clone(),
                 None => self.row_of_nulls(ty.type_oid).ok()?.desc,
@@ -150,7 +150,13 @@ impl Machine<'_> {
     }
 
     /// Returns a `jsonb` or `hstore` value with the part at `keys` replaced.
-    fn with_keyed(&mut self, old: &Datum, ty: ColumnType, keys: &[Value], value: Value) -> PgResult<Datum> {
+    fn replace_by_keys(
+        &mut self,
+        old: &Datum,
+        ty: ColumnType,
+        keys: &[Value],
+        value: Value,
+    ) -> PgResult<Datum> {
         let mut cast = |value: &Value, target| self.cast(value.datum.clone(), value.ty, (target, -1));
         let new = cast(&value, if ty.type_oid == types::JSONB { types::JSONB } else { types::TEXT })?;
         let is_index =
@@ -168,13 +174,13 @@ impl Machine<'_> {
         }
     }
 
-    fn places(&mut self, path: &[Step], slot: Slot) -> PgResult<Vec<Place>> {
+    fn resolve_steps(&mut self, path: &[Step], slot: Slot) -> PgResult<Vec<ResolvedStep>> {
         let mut places = Vec::with_capacity(path.len());
         let mut steps = path.iter().peekable();
         while let Some(step) = steps.next() {
             let Step::Subscript { .. } = step else {
                 if let Step::Field(name) = step {
-                    places.push(Place::Field(name.clone()));
+                    places.push(ResolvedStep::Field(name.clone()));
                 }
                 continue;
             };
@@ -182,13 +188,13 @@ impl Machine<'_> {
                 && (ty.type_oid == types::JSONB || self.text_subscript(ty)?.is_some())
             {
                 let keys = std::iter::once(step).chain(steps).map(|step| match step {
-                    Step::Subscript { slice: false, upper: Some(key), .. } => self.value(key),
+                    Step::Subscript { slice: false, upper: Some(key), .. } => self.evaluate(key),
                     _ => Err(PgError::new(
                         code::DATATYPE_MISMATCH,
                         "a value with keys has no slices or fields",
                     )),
                 });
-                places.push(Place::Keys(keys.collect::<PgResult<_>>()?));
+                places.push(ResolvedStep::Keys(keys.collect::<PgResult<_>>()?));
                 break;
             }
             let (mut bounds, mut is_slice) = (Vec::new(), false);
@@ -201,9 +207,11 @@ impl Machine<'_> {
                 next = steps.next_if(|step| matches!(step, Step::Subscript { .. }));
             }
             places.push(match is_slice {
-                false => Place::Element(bounds.into_iter().filter_map(|(_, _, upper)| upper).collect()),
+                false => {
+                    ResolvedStep::Element(bounds.into_iter().filter_map(|(_, _, upper)| upper).collect())
+                }
                 // In a list that contains slices, a single subscript `n` means the slice `1:n`.
-                true => Place::Slice(
+                true => ResolvedStep::Slice(
                     bounds
                         .into_iter()
                         .map(|(slice, lower, upper)| if slice { (lower, upper) } else { (Some(1), upper) })
@@ -215,18 +223,18 @@ impl Machine<'_> {
     }
 
     fn subscript(&mut self, expression: &super::expression::Expression) -> PgResult<i32> {
-        self.integer(expression)?.ok_or_else(|| {
+        self.eval_integer(expression)?.ok_or_else(|| {
             PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null")
         })
     }
 
     /// Returns `old` with one part replaced by `value`. On failure, returns the error together with the unchanged old
     /// value.
-    fn with_part(
+    fn replace_part(
         &mut self,
         old: Datum,
         ty: ColumnType,
-        places: &[Place],
+        places: &[ResolvedStep],
         value: Value,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
@@ -235,54 +243,56 @@ impl Machine<'_> {
             return cast.map_err(|error| (error, old));
         };
         match place {
-            Place::Keys(keys) => self.with_keyed(&old, ty, keys, value).map_err(|error| (error, old)),
-            Place::Field(field)
+            ResolvedStep::Keys(keys) => {
+                self.replace_by_keys(&old, ty, keys, value).map_err(|error| (error, old))
+            }
+            ResolvedStep::Field(field)
                 if matches!(&old, Datum::Record(row) if row.type_oid == ty.type_oid)
                     || !self.is_domain(ty) =>
             {
-                self.with_field(old, ty, field, rest, value, name)
+                self.replace_field(old, ty, field, rest, value, name)
             }
             // For a domain, modify the base value and cast it back, so that the constraints check the whole value.
-            Place::Field(field) => {
-                let new = self.null_type(ty).and_then(|base| {
+            ResolvedStep::Field(field) => {
+                let new = self.domain_base_type(ty).and_then(|base| {
                     let row = self
-                        .with_field(old.clone(), base, field, rest, value, name)
+                        .replace_field(old.clone(), base, field, rest, value, name)
                         .map_err(|(error, _)| error)?;
                     self.cast(row, base, (ty.type_oid, ty.typmod))
                 });
                 new.map_err(|error| (error, old))
             }
-            Place::Element(subscripts)
-                if rest.is_empty() && is_in_place(&old, subscripts) && !self.is_domain(ty) =>
+            ResolvedStep::Element(subscripts)
+                if rest.is_empty() && can_assign_in_place(&old, subscripts) && !self.is_domain(ty) =>
             {
-                self.with_element_in_place(old, ty, subscripts[0], value)
+                self.replace_element_in_place(old, ty, subscripts[0], value)
             }
-            Place::Element(_) | Place::Slice(_) => {
-                let new = self.with_element(&old, ty, place, rest, value, name);
+            ResolvedStep::Element(_) | ResolvedStep::Slice(_) => {
+                let new = self.replace_element(&old, ty, place, rest, value, name);
                 new.map_err(|error| (error, old))
             }
         }
     }
 
-    fn with_field(
+    fn replace_field(
         &mut self,
         old: Datum,
         ty: ColumnType,
         field: &str,
-        rest: &[Place],
+        rest: &[ResolvedStep],
         value: Value,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
         let mut record = match old {
             Datum::Record(record) => record,
             Datum::Null if ty.type_oid == types::RECORD => {
-                return Err((redoubt_analyze::unassigned(name), Datum::Null));
+                return Err((redoubt_analyze::unassigned_record_error(name), Datum::Null));
             }
             Datum::Null => match self.row_of_nulls(ty.type_oid) {
                 Ok(record) => Arc::new(record),
                 Err(error) => return Err((error, Datum::Null)),
             },
-            other => return Err((not_a_row(), other)),
+            other => return Err((not_a_row_error(), other)),
         };
         if let Err(error) = self.refresh_row(&mut record) {
             return Err((error, Datum::Record(record)));
@@ -294,7 +304,7 @@ impl Machine<'_> {
         };
         let ty = column_type(&record.desc.attrs[at]);
         let part = record.fields[at].clone();
-        match self.with_part(part, ty, rest, value, field) {
+        match self.replace_part(part, ty, rest, value, field) {
             Ok(new) => {
                 match Arc::get_mut(&mut record) {
                     Some(own) => own.fields[at] = new,
@@ -320,7 +330,7 @@ impl Machine<'_> {
             if let Ok(desc) = now
                 && !crate::routine::same_columns(&row.desc, &desc)
             {
-                *row = Arc::new(row.converted(&desc, &self.kept_access()?.env())?);
+                *row = Arc::new(row.convert_to(&desc, &self.cached_scope()?.env())?);
             }
         }
         Ok(())
@@ -328,11 +338,11 @@ impl Machine<'_> {
 
     /// Returns a row of a composite type in which all fields are NULL.
     fn row_of_nulls(&mut self, type_oid: Oid) -> PgResult<RecordValue> {
-        let scope = self.kept_access()?;
+        let scope = self.cached_scope()?;
         let shown = |scope: &redoubt_statement::scope::StatementScope<'_>| {
             scope.catalog().format_type(type_oid, None, &scope.path)
         };
-        if scope.catalog().type_info_must(type_oid)?.typtype != 'c' {
+        if scope.catalog().require_type_info(type_oid)?.typtype != 'c' {
             let message = format!("cannot assign to a field of a value of type {}", shown(&scope)?);
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
@@ -341,18 +351,18 @@ impl Machine<'_> {
         Ok(RecordValue { type_oid, desc, fields })
     }
 
-    fn with_element(
+    fn replace_element(
         &mut self,
         old: &Datum,
         ty: ColumnType,
-        place: &Place,
-        rest: &[Place],
+        place: &ResolvedStep,
+        rest: &[ResolvedStep],
         value: Value,
         name: &str,
     ) -> PgResult<Datum> {
-        let scope = self.kept_access()?;
+        let scope = self.cached_scope()?;
         let (base, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
-        let info = scope.catalog().type_info_must(base)?;
+        let info = scope.catalog().require_type_info(base)?;
         if base == types::JSONB || info.extension.is_some_and(|extension| extension.subscript.is_some()) {
             return Err(PgError::unsupported(format!("assigning to a part of a {} variable", info.name)));
         }
@@ -365,7 +375,7 @@ impl Machine<'_> {
         let array = if let Datum::Array(array) = old { array.clone() } else { empty() };
         let element = ColumnType { type_oid: info.elem, typmod, collation: ty.collation };
         let new = match place {
-            Place::Slice(bounds) => {
+            ResolvedStep::Slice(bounds) => {
                 let source = self.cast(value.datum, value.ty, (base, typmod))?;
                 match source {
                     Datum::Array(source) => assign_slice(&array, bounds, &source)?,
@@ -374,12 +384,14 @@ impl Machine<'_> {
                     _ => return Ok(old.clone()),
                 }
             }
-            Place::Element(subscripts) => {
+            ResolvedStep::Element(subscripts) => {
                 let part = if rest.is_empty() { Datum::Null } else { element_at(&array, subscripts) };
-                let part = self.with_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
+                let part = self.replace_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
                 assign_element(&array, subscripts, part)?
             }
-            Place::Field(_) | Place::Keys(_) => unreachable!("the caller has met fields and keys"),
+            ResolvedStep::Field(_) | ResolvedStep::Keys(_) => {
+                unreachable!("the caller has met fields and keys")
+            }
         };
         // Cast back to the variable's type, so that a domain's constraints check the whole array.
         let whole = ColumnType { type_oid: base, typmod, collation: ty.collation };
@@ -389,12 +401,12 @@ impl Machine<'_> {
     /// Whether a type is a domain, whose constraints may reject a value.
     fn is_domain(&mut self, ty: ColumnType) -> bool {
         // Ignore a lookup failure here. The type is looked up again later, and the error is reported then.
-        self.null_type(ty).is_ok_and(|base| base.type_oid != ty.type_oid)
+        self.domain_base_type(ty).is_ok_and(|base| base.type_oid != ty.type_oid)
     }
 
     /// Returns the base type if `ty` is a domain, and otherwise `ty` itself. A NULL for a variable is created with this
     /// type and then cast.
-    pub fn null_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
+    pub fn domain_base_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
         if is_built_in(ty.type_oid) {
             return Ok(ty);
         }
@@ -403,7 +415,7 @@ impl Machine<'_> {
     }
 
     /// Replaces an existing array element, or appends one, without copying the array.
-    fn with_element_in_place(
+    fn replace_element_in_place(
         &mut self,
         old: Datum,
         ty: ColumnType,
@@ -436,11 +448,11 @@ impl Machine<'_> {
         row: Option<&[Datum]>,
         columns: &Columns,
     ) -> PgResult<()> {
-        self.check_width(targets, columns.len())?;
+        self.check_column_count(targets, columns.len())?;
         if let [only] = targets
             && only.path.is_empty()
             && (self.function.variables[only.slot].ty.is_row()
-                || self.row_under_domain(self.type_of(only.slot).type_oid)?.is_some())
+                || self.domain_composite_base(self.type_of(only.slot).type_oid)?.is_some())
         {
             return self.assign_whole_row(only.slot, row, columns);
         }
@@ -458,22 +470,22 @@ impl Machine<'_> {
         let function = self.function;
         let wanted = match &function.variables[slot].ty {
             VariableType::Row(ty, desc) => Some((ty.type_oid, self.current_columns(ty.type_oid, desc)?)),
-            VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
-            VariableType::Record | VariableType::Tested => None,
+            VariableType::Value(ty) => self.domain_composite_base(ty.type_oid)?,
+            VariableType::Record | VariableType::CaseValue => None,
         };
         // Unlike in PostgreSQL, a single composite column is assigned as the whole row if it has the variable's type,
         // or if the first field cannot accept it.
         if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
             (row, &columns[..], &wanted)
-            && (ty.type_oid == *type_oid || !self.first_field_takes_row(desc)?)
+            && (ty.type_oid == *type_oid || !self.first_field_accepts_row(desc)?)
         {
             return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
         // All rows of a query share one tuple descriptor.
         let descs = &mut self.activation.row_descs;
         descs.resize(descs.len().max(slot + 1), None);
-        descs[slot].take_if(|desc| !describes(desc, columns));
-        let desc = descs[slot].get_or_insert_with(|| super::returns::described(columns)).clone();
+        descs[slot].take_if(|desc| !desc_matches_columns(desc, columns));
+        let desc = descs[slot].get_or_insert_with(|| super::returns::columns_to_desc(columns)).clone();
         let fields = match row {
             Some(row) => Box::from(&row[..columns.len()]),
             None => vec![Datum::Null; columns.len()].into(),
@@ -485,7 +497,7 @@ impl Machine<'_> {
             return Ok(());
         };
         let datum = match row {
-            Some(_) if record.is_described_by(&desc) => {
+            Some(_) if record.matches_desc(&desc) => {
                 Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: record.fields }))
             }
             Some(_) => self.cast_row(&record, type_oid, &desc)?,
@@ -494,10 +506,10 @@ impl Machine<'_> {
         self.set(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN } })
     }
 
-    fn first_field_takes_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
+    fn first_field_accepts_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
         let Some(first) = desc.attrs.iter().find(|attribute| !attribute.dropped) else { return Ok(false) };
-        let base = self.null_type(column_type(first))?.type_oid;
-        let info = self.kept_access()?.catalog().type_info_must(base)?;
+        let base = self.domain_base_type(column_type(first))?.type_oid;
+        let info = self.cached_scope()?.catalog().require_type_info(base)?;
         Ok(info.category == 'S' || info.typtype == 'c')
     }
 
@@ -515,7 +527,7 @@ impl Machine<'_> {
     }
 }
 
-fn describes(desc: &TupleDesc, columns: &Columns) -> bool {
+fn desc_matches_columns(desc: &TupleDesc, columns: &Columns) -> bool {
     desc.len() == columns.len()
         && desc.attrs.iter().zip(columns.iter()).all(|(attribute, (name, ty))| {
             Arc::ptr_eq(&attribute.name, name) && column_type(attribute) == *ty
@@ -523,7 +535,7 @@ fn describes(desc: &TupleDesc, columns: &Columns) -> bool {
 }
 
 /// Whether an element can be replaced or appended in place, which requires that the array is not shared.
-fn is_in_place(old: &Datum, subscripts: &[i32]) -> bool {
+fn can_assign_in_place(old: &Datum, subscripts: &[i32]) -> bool {
     let (Datum::Array(array), [subscript]) = (old, subscripts) else { return false };
     let [dimension] = array.dims[..] else { return false };
     let at = i64::from(*subscript) - i64::from(dimension.lower);
@@ -548,7 +560,7 @@ fn element_at(array: &ArrayValue, subscripts: &[i32]) -> Datum {
 }
 
 impl Machine<'_> {
-    fn check_width(&self, targets: &[Target], given: usize) -> PgResult<()> {
+    fn check_column_count(&self, targets: &[Target], given: usize) -> PgResult<()> {
         let wanted = match targets {
             [only] if only.path.is_empty() => match &self.function.variables[only.slot].ty {
                 VariableType::Row(_, desc) => desc.attrs.iter().filter(|column| !column.dropped).count(),
@@ -560,7 +572,9 @@ impl Machine<'_> {
         if wanted == given {
             return Ok(());
         }
-        let Some(severity) = severity_of(self.caller.tx, "strict_multi_assignment") else { return Ok(()) };
+        let Some(severity) = extra_check_severity(self.caller.tx, "strict_multi_assignment") else {
+            return Ok(());
+        };
         let setting = if severity == redoubt_error::Severity::Error { "errors" } else { "warnings" };
         let finding = PgError::report(
             severity,

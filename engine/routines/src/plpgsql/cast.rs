@@ -1,14 +1,14 @@
 //! Casts of values whose types are only known at run time, such as query results that are assigned to variables
 //! (PostgreSQL's `exec_cast_value`).
 
-use super::linked::{CastKey, is_self_contained};
+use super::activation::{CastKey, is_self_contained};
 use super::machine::Machine;
 use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_transform};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
 use redoubt_plan::{RowProgram, plan_row};
-use redoubt_statement::plan_cache::Circumstances;
+use redoubt_statement::plan_cache::PlanConditions;
 use redoubt_statement::scope::StatementScope;
 use rustc_hash::FxHashMap;
 use std::cell::RefCell;
@@ -19,12 +19,12 @@ pub(super) const UNKNOWN: ColumnType = ColumnType { type_oid: types::UNKNOWN, ty
 
 /// The session's cache of compiled casts, keyed by the source and target types and type modifiers.
 #[derive(Default)]
-pub(crate) struct Casts(RefCell<FxHashMap<CastKey, Arc<Cast>>>);
+pub(crate) struct CastCache(RefCell<FxHashMap<CastKey, Arc<Cast>>>);
 
 struct Cast {
     /// The conditions under which the cast remains valid. `None` if other sessions were changing the catalogs, in which
     /// case it is used only once.
-    made_under: Option<Circumstances>,
+    validity: Option<PlanConditions>,
     /// The compiled cast. `None` if the value must be converted through its text form.
     program: Option<Arc<RowProgram>>,
     is_self_contained: bool,
@@ -44,27 +44,27 @@ impl Machine<'_> {
     fn convert(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if value.is_null() && from.type_oid == types::UNKNOWN {
             // Cast the NULL from the base type, because only a domain can reject it.
-            let base = self.null_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
+            let base = self.domain_base_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
             return self.cast(value, base, to);
         }
         if let Datum::Record(record) = &value
-            && let Some(desc) = composite(&*self.kept_access()?, to.0)?
+            && let Some(desc) = composite_columns(&*self.cached_scope()?, to.0)?
         {
             return self.cast_row(record, to.0, &desc);
         }
         if let Datum::Record(record) = &value
-            && let Some((base, desc)) = self.row_under_domain(to.0)?
+            && let Some((base, desc)) = self.domain_composite_base(to.0)?
             && from.type_oid != base
         {
             let row = self.cast_row(record, base, &desc)?;
             return self.cast(row, ColumnType { type_oid: base, typmod: -1, collation: 0 }, to);
         }
-        let number = self.activation.number_of_cast(((from.type_oid, from.typmod), to));
-        if !self.is_ready(number)? {
+        let number = self.activation.cast_program_index(((from.type_oid, from.typmod), to));
+        if !self.is_verified(number)? {
             return self.check_and_cast(number, value, from, to);
         }
-        self.own_columns(number)[0].set(value);
-        let output = self.run_ready(number)?;
+        self.extra_input_slots(number)[0].set(value);
+        let output = self.run_verified(number)?;
         Ok(self.take_output(output).datum)
     }
 
@@ -79,8 +79,10 @@ impl Machine<'_> {
         let (casts, key) = (&self.caller.routines.casts.0, ((from.type_oid, from.typmod), to));
         let known = casts.borrow().get(&key).cloned();
         let may_be_marked = known.as_ref().is_none_or(|cast| cast.is_self_contained);
-        let scope = if may_be_marked { self.fresh_access()? } else { self.kept_access()? };
-        let cast = match known.filter(|cast| cast.made_under.as_ref().is_some_and(|made| made.hold(&scope))) {
+        let scope = if may_be_marked { self.fresh_scope()? } else { self.cached_scope()? };
+        let cast = match known
+            .filter(|cast| cast.validity.as_ref().is_some_and(|made| made.are_unchanged(&scope)))
+        {
             Some(cast) => cast,
             None => {
                 let cast = Arc::new(self.compile_cast(&scope, from, to)?);
@@ -101,20 +103,20 @@ impl Machine<'_> {
             ColumnType { type_oid: to.0, typmod: to.1, collation: 0 },
             std::iter::empty(),
         );
-        if may_be_marked && cast.is_self_contained && cast.made_under.is_some() {
-            self.mark(number, &scope, std::iter::empty());
+        if may_be_marked && cast.is_self_contained && cast.validity.is_some() {
+            self.mark_verified(number, &scope, std::iter::empty());
         }
-        self.own_columns(number)[0].set(value);
+        self.extra_input_slots(number)[0].set(value);
         Ok(self.run_linked(number, &scope)?.datum)
     }
 
     /// If the type is a domain over a composite type, returns that composite type and its columns.
-    pub fn row_under_domain(&mut self, type_oid: Oid) -> PgResult<Option<(Oid, TupleDesc)>> {
-        let base = self.null_type(ColumnType { type_oid, typmod: -1, collation: 0 })?.type_oid;
+    pub fn domain_composite_base(&mut self, type_oid: Oid) -> PgResult<Option<(Oid, TupleDesc)>> {
+        let base = self.domain_base_type(ColumnType { type_oid, typmod: -1, collation: 0 })?.type_oid;
         if base == type_oid {
             return Ok(None);
         }
-        Ok(composite(&*self.kept_access()?, base)?.map(|desc| (base, desc)))
+        Ok(composite_columns(&*self.cached_scope()?, base)?.map(|desc| (base, desc)))
     }
 
     fn compile_cast(&self, scope: &StatementScope<'_>, from: ColumnType, to: (Oid, i32)) -> PgResult<Cast> {
@@ -136,7 +138,7 @@ impl Machine<'_> {
                     plan_row(&[expr], &desc, planner).map(Arc::new)
                 })?),
             };
-        Ok(Cast { made_under: Circumstances::recorded(scope, recording), program, is_self_contained })
+        Ok(Cast { validity: PlanConditions::recorded(scope, recording), program, is_self_contained })
     }
 
     /// Converts a row to a different row type, matching columns by position (PostgreSQL's `exec_move_row`). Missing
@@ -160,14 +162,14 @@ impl Machine<'_> {
     }
 
     /// Converts a value to text with its output function, for RAISE and EXECUTE.
-    pub fn text(&mut self, value: &Datum, type_oid: Oid) -> PgResult<String> {
-        let scope = self.kept_access()?;
+    pub fn value_to_text(&mut self, value: &Datum, type_oid: Oid) -> PgResult<String> {
+        let scope = self.cached_scope()?;
         io::output_string(value, type_oid, &scope.env())
     }
 
     /// Evaluates an expression as an integer. Returns `None` for NULL.
-    pub fn integer(&mut self, expression: &super::expression::Expression) -> PgResult<Option<i32>> {
-        let value = self.value(expression)?;
+    pub fn eval_integer(&mut self, expression: &super::expression::Expression) -> PgResult<Option<i32>> {
+        let value = self.evaluate(expression)?;
         match self.cast(value.datum, value.ty, (types::INT4, -1))? {
             Datum::Int4(value) => Ok(Some(value)),
             _ => Ok(None),
@@ -175,24 +177,25 @@ impl Machine<'_> {
     }
 
     /// Evaluates an expression as a condition. NULL counts as false.
-    pub fn condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
-        let value = if self.is_ready(expression.number)? {
-            let (output, ty) =
-                self.run_ready(expression.number).map_err(|error| expression.blame_position(error))?;
+    pub fn eval_condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
+        let value = if self.is_verified(expression.program_index)? {
+            let (output, ty) = self
+                .run_verified(expression.program_index)
+                .map_err(|error| expression.annotate_program_error(error))?;
             if ty.type_oid == types::BOOL {
                 return Ok(matches!(self.values[output], Datum::Bool(true)));
             }
             self.take_output((output, ty))
         } else {
-            self.check_and_compute(expression)?
+            self.evaluate_unverified(expression)?
         };
         Ok(matches!(self.cast(value.datum, value.ty, (types::BOOL, -1))?, Datum::Bool(true)))
     }
 }
 
 /// Returns the columns of a composite type, or `None` for any other type.
-fn composite(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Option<TupleDesc>> {
-    if type_oid == types::RECORD || scope.catalog().type_info_must(type_oid)?.typtype != 'c' {
+fn composite_columns(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Option<TupleDesc>> {
+    if type_oid == types::RECORD || scope.catalog().require_type_info(type_oid)?.typtype != 'c' {
         return Ok(None);
     }
     scope.env().composite_desc(type_oid).map(Some)
@@ -203,6 +206,6 @@ pub(super) fn column_type(attribute: &Attribute) -> ColumnType {
 }
 
 /// Returns the error for assigning a non-composite value to a record variable.
-pub(super) fn not_a_row() -> PgError {
+pub(super) fn not_a_row_error() -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "cannot assign non-composite value to a record variable")
 }

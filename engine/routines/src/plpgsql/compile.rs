@@ -2,36 +2,36 @@
 //! and labels are resolved (PostgreSQL's pl_comp.c and the actions of pl_gram.y).
 
 mod declarations;
+mod original_text;
 mod scope;
 mod statements;
-mod written;
 
-use super::expression::{Expression, Form, Input};
-use super::holds::type_of_value;
+use super::expression::{Expression, FragmentKind, Input};
 use super::program::*;
-use crate::routine::{Shape, shape_of_result};
+use super::variable_types::variable_type_for;
+use crate::routine::{ResultShape, shape_of_result};
+use original_text::OriginalBody;
 use redoubt_analyze::{AnalyzeContext, NameConflict, Params, output_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
-use redoubt_sql::plpgsql::tree::{Body, BodyOption, Conflict, Fragment};
-use redoubt_sql::plpgsql::words;
+use redoubt_sql::plpgsql::distinct_names;
+use redoubt_sql::plpgsql::tree::{Body, BodyOption, Fragment, VariableConflict};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_version::Leniency;
 use scope::Scope;
 use std::cell::Cell;
 use std::sync::Arc;
-use written::Written;
 
 /// The input to the compiler: a body, and the function and call that it is compiled for.
-pub(super) struct Source<'a> {
+pub(super) struct CompileInput<'a> {
     pub text: &'a str,
     /// The function's name, without schema or argument types.
     pub name: &'a str,
     pub signature: String,
     /// The function's `pg_proc` row. `None` for a DO block.
-    pub row: Option<&'a Arc<PgProc>>,
+    pub proc_row: Option<&'a Arc<PgProc>>,
     /// The actual types of the arguments and of the result in the current call.
     pub arguments: &'a [Oid],
     pub result: Oid,
@@ -39,15 +39,15 @@ pub(super) struct Source<'a> {
     pub collation: Oid,
     /// Whether the body is being compiled for a call, in which case its text is not part of the client's current
     /// statement.
-    pub is_called: bool,
+    pub is_for_call: bool,
     /// The byte offset of the body in the client's statement, if it appears there.
-    pub begins: Option<usize>,
+    pub statement_offset: Option<usize>,
 }
 
-impl Source<'_> {
+impl CompileInput<'_> {
     /// Whether CREATE FUNCTION is validating the body. At that point the function has no OID yet.
-    fn is_checked(&self) -> bool {
-        self.row.is_some_and(|row| row.oid == 0)
+    fn is_validating(&self) -> bool {
+        self.proc_row.is_some_and(|row| row.oid == 0)
     }
 }
 
@@ -68,8 +68,8 @@ pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
 /// The state of the compilation of one function.
 struct Compiler<'a> {
     scope: &'a StatementScope<'a>,
-    source: &'a Source<'a>,
-    written: &'a Written<'a>,
+    source: &'a CompileInput<'a>,
+    original: &'a OriginalBody<'a>,
     variables: Vec<Variable>,
     cursors: Vec<DeclaredCursor>,
     scopes: Vec<Scope>,
@@ -82,7 +82,7 @@ struct Compiler<'a> {
     /// The line that is currently being compiled.
     line: &'a Cell<u32>,
     /// Whether the function uses the types of table columns or rows. If so, it is only valid while those are unchanged.
-    looks_up: bool,
+    depends_on_catalog: bool,
     leniency: Cell<Option<Leniency>>,
 }
 
@@ -90,12 +90,12 @@ struct Compiler<'a> {
 ///
 /// # Errors
 /// The same errors as in PostgreSQL, with positions relative to the body.
-pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
+pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> PgResult<Function> {
     scope.tx.load_plpgsql();
     let line = Cell::new(1);
-    let has_escapes = crate::routine::has_escapes(scope.tx, source.row.map(|row| &**row));
-    let (written, text) = Written::read(source.text, has_escapes)?;
-    let source = &Source { text: &text, signature: source.signature.clone(), ..*source };
+    let has_escapes = crate::routine::uses_backslash_escapes(scope.tx, source.proc_row.map(|row| &**row));
+    let (written, text) = OriginalBody::rewrite(source.text, has_escapes)?;
+    let source = &CompileInput { text: &text, signature: source.signature.clone(), ..*source };
     let compiled = match redoubt_sql::plpgsql::parse_body(source.text) {
         Ok(body) => compile_body(scope, source, &written, &body, &line),
         Err((error, at)) => {
@@ -105,8 +105,8 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
     };
     // An error with a position in the client's own statement needs no context line.
     compiled.map_err(|error| match error.fields().position {
-        Some(_) if !source.is_called => written.place(error),
-        _ => written.place(error).context(format!(
+        Some(_) if !source.is_for_call => written.with_original_position(error),
+        _ => written.with_original_position(error).context(format!(
             "compilation of PL/pgSQL function \"{}\" near line {}",
             source.name,
             line.get()
@@ -116,18 +116,18 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
 
 fn compile_body(
     scope: &StatementScope<'_>,
-    source: &Source<'_>,
-    written: &Written<'_>,
+    source: &CompileInput<'_>,
+    original: &OriginalBody<'_>,
     body: &Body,
     line: &Cell<u32>,
 ) -> PgResult<Function> {
     body.notices.iter().for_each(|notice| scope.tx.notice(notice.clone()));
-    let (conflict, print_strict_params) = options_of(scope, body)?;
+    let (conflict, print_strict_params) = compiler_options(scope, body)?;
     let recording = scope.catalog().record();
     let mut compiler = Compiler {
         scope,
         source,
-        written,
+        original,
         variables: Vec::new(),
         cursors: Vec::new(),
         scopes: Vec::new(),
@@ -137,34 +137,34 @@ fn compile_body(
         next_program: Cell::new(0),
         next_id: 0,
         line,
-        looks_up: false,
+        depends_on_catalog: false,
         leniency: Cell::new(None),
     };
-    if source.is_checked() || source.row.is_none() {
+    if source.is_validating() || source.proc_row.is_none() {
         compiler.warn_of_escapes(0, source.text.len());
     }
-    let (inputs, shape) = compiler.signature()?;
-    let rows = compiler.trigger_variables()?;
-    let found = compiler.add_value("found", types::BOOL)?;
+    let (inputs, shape) = compiler.declare_parameters()?;
+    let trigger_row_slots = compiler.trigger_variables()?;
+    let found = compiler.add_predefined_variable("found", types::BOOL)?;
     let block = compiler.block(&body.block)?;
     for variable in &mut compiler.variables {
         if let VariableType::Value(ty) = &mut variable.ty
             && ty.collation == redoubt_functions::collation::DEFAULT
             && source.collation != redoubt_functions::collation::INDETERMINATE
         {
-            *ty = ty.under(source.collation);
+            *ty = ty.with_collation(source.collation);
         }
     }
     let declared = compiler.variables.iter().filter_map(|variable| match variable.ty {
         VariableType::Value(ty) | VariableType::Row(ty, _) => Some(ty.type_oid),
-        VariableType::Record | VariableType::Tested => None,
+        VariableType::Record | VariableType::CaseValue => None,
     });
     let row_types = scope.row_types_in(declared.collect())?;
-    let words = rows.map(|_| words(source.text)).unwrap_or_default();
+    let words = trigger_row_slots.map(|_| distinct_names(source.text)).unwrap_or_default();
     let is_named = |at: &usize| words.iter().any(|word| word == TRIGGER_VARIABLES[*at].0);
     Ok(Function {
         signature: source.signature.clone(),
-        row: source.row.cloned(),
+        proc_row: source.proc_row.cloned(),
         variables: compiler.variables,
         inputs,
         outputs: compiler.outputs,
@@ -173,20 +173,21 @@ fn compile_body(
         found,
         body: block,
         print_strict_params,
-        rows,
-        reads_system_columns: super::expression::names_system_column(&words),
+        trigger_row_slots,
+        reads_system_columns: super::expression::mentions_system_column(&words),
         named_trigger_variables: (0..TRIGGER_VARIABLES.len()).filter(is_named).collect(),
-        programs: compiler.next_program.get(),
-        idle: Default::default(),
-        looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
+        program_count: compiler.next_program.get(),
+        idle_activations: Default::default(),
+        depends_on_catalog: compiler.depends_on_catalog
+            || scope.catalog().require_type_info(source.result)?.typtype == 'c',
         row_types,
-        made_under: recording.finish(),
+        catalog_dependencies: recording.finish(),
         leniency: compiler.leniency.get(),
     })
 }
 
 /// Returns the values of `variable_conflict` and `print_strict_params`. Options in the body override the settings.
-fn options_of(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameConflict, bool)> {
+fn compiler_options(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameConflict, bool)> {
     let settings = scope.tx.settings.borrow();
     let mut conflict = match settings.text(Parameter::PlpgsqlVariableConflict) {
         "use_column" => NameConflict::UseColumn,
@@ -196,9 +197,11 @@ fn options_of(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameConflict
     let mut print_strict_params = settings.bool(Parameter::PlpgsqlPrintStrictParams);
     for option in &body.options {
         match option {
-            BodyOption::VariableConflict(Conflict::Error) => conflict = NameConflict::Error,
-            BodyOption::VariableConflict(Conflict::UseColumn) => conflict = NameConflict::UseColumn,
-            BodyOption::VariableConflict(Conflict::UseVariable) => conflict = NameConflict::UseVariable,
+            BodyOption::VariableConflict(VariableConflict::Error) => conflict = NameConflict::Error,
+            BodyOption::VariableConflict(VariableConflict::UseColumn) => conflict = NameConflict::UseColumn,
+            BodyOption::VariableConflict(VariableConflict::UseVariable) => {
+                conflict = NameConflict::UseVariable
+            }
             BodyOption::PrintStrictParams(on) => print_strict_params = *on,
             BodyOption::Dump => return Err(PgError::unsupported("#option dump")),
         }
@@ -214,15 +217,15 @@ impl Compiler<'_> {
 
     /// Sends a warning whose position refers to the original text of the body.
     fn warn(&self, warning: PgError) {
-        self.scope.tx.notice(match self.source.begins {
-            Some(begins) => warning.moved_by(begins),
-            None => warning.in_internal_query(self.written.text),
+        self.scope.tx.notice(match self.source.statement_offset {
+            Some(begins) => warning.offset_position(begins),
+            None => warning.in_internal_query(self.original.text),
         });
     }
 
     fn warn_of_escapes(&self, from: usize, bytes: usize) {
         if self.scope.tx.settings.bool(Parameter::EscapeStringWarning) {
-            self.written.warnings(from, bytes).for_each(|warning| self.warn(warning));
+            self.original.warnings(from, bytes).for_each(|warning| self.warn(warning));
         }
     }
 
@@ -233,21 +236,24 @@ impl Compiler<'_> {
 
     /// Declares the variables for the function's parameters. Returns the slots of the inputs and the shape of the
     /// result.
-    fn signature(&mut self) -> PgResult<(Vec<Slot>, Shape)> {
+    fn declare_parameters(&mut self) -> PgResult<(Vec<Slot>, ResultShape)> {
         if self.source.arguments.contains(&types::ANYARRAY) {
             let message = "PL/pgSQL functions cannot accept type anyarray";
-            self.rely_on(Leniency::AnyarrayArguments, PgError::new(code::FEATURE_NOT_SUPPORTED, message))?;
+            self.require_leniency(
+                Leniency::AnyarrayArguments,
+                PgError::new(code::FEATURE_NOT_SUPPORTED, message),
+            )?;
         }
-        let label = self.source.row.map(|row| row.proname.clone());
+        let label = self.source.proc_row.map(|row| row.proname.clone());
         let id = self.new_id();
         self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
-        let Some(row) = self.source.row.cloned() else { return Ok((Vec::new(), Shape::Void)) };
+        let Some(row) = self.source.proc_row.cloned() else { return Ok((Vec::new(), ResultShape::Void)) };
         let env = self.scope.env();
         let outputs = output_types(&row, self.source.arguments, self.context(&env))?;
         let catalog = self.scope.catalog();
         let shape = match self.source.result {
-            types::TRIGGER => Shape::AnyRow,
-            types::EVENT_TRIGGER => Shape::Void,
+            types::TRIGGER => ResultShape::AnyRow,
+            types::EVENT_TRIGGER => ResultShape::Void,
             result => shape_of_result(&catalog, &row, result, outputs.clone())?,
         };
         let modes: Vec<char> = match &row.proargmodes {
@@ -267,9 +273,9 @@ impl Compiler<'_> {
             }
             let name =
                 row.proargnames.as_ref().and_then(|names| names.get(at)).filter(|name| !name.is_empty());
-            let ty = type_of_value(&catalog, type_oid, -1)?;
+            let ty = variable_type_for(&catalog, type_oid, -1)?;
             let shown = name.cloned().unwrap_or_else(|| format!("${}", at + 1).into());
-            let slot = self.add(shown, ty, name.is_some());
+            let slot = self.add_variable(shown, ty, name.is_some());
             self.parameters.push(slot);
             if matches!(mode, 'i' | 'b' | 'v') {
                 inputs.push(slot);
@@ -279,7 +285,7 @@ impl Compiler<'_> {
             }
         }
         if redoubt_analyze::is_polymorphic(row.prorettype) && self.outputs.is_empty() {
-            self.add_value("$0", self.source.result)?;
+            self.add_predefined_variable("$0", self.source.result)?;
         }
         Ok((inputs, shape))
     }
@@ -292,11 +298,11 @@ impl Compiler<'_> {
             }
             // Return these two slots in place of the NEW and OLD slots of other triggers.
             return Ok(Some((
-                self.add_value("tg_event", types::TEXT)?,
-                self.add_value("tg_tag", types::TEXT)?,
+                self.add_predefined_variable("tg_event", types::TEXT)?,
+                self.add_predefined_variable("tg_tag", types::TEXT)?,
             )));
         }
-        if self.source.result != types::TRIGGER || self.source.row.is_none() {
+        if self.source.result != types::TRIGGER || self.source.proc_row.is_none() {
             return Ok(None);
         }
         if !self.parameters.is_empty() {
@@ -304,23 +310,23 @@ impl Compiler<'_> {
             return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
                 .hint("The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."));
         }
-        let new = self.add("new".into(), VariableType::Record, true);
-        let old = self.add("old".into(), VariableType::Record, true);
+        let new = self.add_variable("new".into(), VariableType::Record, true);
+        let old = self.add_variable("old".into(), VariableType::Record, true);
         for (name, type_oid) in TRIGGER_VARIABLES {
-            self.add_value(name, type_oid)?;
+            self.add_predefined_variable(name, type_oid)?;
         }
         Ok(Some((new, old)))
     }
 
     /// Declares a predefined variable of a scalar type.
-    fn add_value(&mut self, name: &str, type_oid: Oid) -> PgResult<Slot> {
-        let ty = type_of_value(&self.scope.catalog(), type_oid, -1)?;
-        Ok(self.add(name.into(), ty, true))
+    fn add_predefined_variable(&mut self, name: &str, type_oid: Oid) -> PgResult<Slot> {
+        let ty = variable_type_for(&self.scope.catalog(), type_oid, -1)?;
+        Ok(self.add_variable(name.into(), ty, true))
     }
 
     /// Adds a variable to the innermost scope, and returns its slot.
-    fn add(&mut self, name: Arc<str>, ty: VariableType, visible: bool) -> Slot {
-        self.looks_up |= matches!(ty, VariableType::Row(..));
+    fn add_variable(&mut self, name: Arc<str>, ty: VariableType, visible: bool) -> Slot {
+        self.depends_on_catalog |= matches!(ty, VariableType::Row(..));
         let slot = self.variables.len();
         let variable = Variable { name: name.clone(), ty, constant: false, not_null: false, cursor: None };
         self.variables.push(variable);
@@ -332,8 +338,8 @@ impl Compiler<'_> {
     }
 
     /// Compiles an SQL expression or statement, and collects the variables that it may refer to.
-    fn expression(&self, fragment: &Fragment, form: Form) -> PgResult<Expression> {
-        let mentioned = words(&fragment.text);
+    fn expression(&self, fragment: &Fragment, form: FragmentKind) -> PgResult<Expression> {
+        let mentioned = distinct_names(&fragment.text);
         let mut inputs: Vec<Input> = Vec::new();
         let by_number = mentioned.iter().any(|word| word.starts_with('$'));
         if by_number {
@@ -354,20 +360,20 @@ impl Compiler<'_> {
             }
         }
         let number = self.next_program.replace(self.next_program.get() + 2);
-        let mut expression = Expression::read(&fragment.text, form, inputs, self.conflict, number)
-            .map_err(|error| error.moved_by(fragment.pos))?;
+        let mut expression = Expression::parse(&fragment.text, form, inputs, self.conflict, number)
+            .map_err(|error| error.offset_position(fragment.pos))?;
         // As in PostgreSQL, each SQL fragment sends its own escape warnings: when the function is validated, and when
         // the fragment is first used.
-        if self.source.is_checked() {
+        if self.source.is_validating() {
             self.warn_of_escapes(fragment.pos, fragment.text.len());
-        } else if self.source.row.is_some() {
-            *expression.escape_warnings.get_mut() = self.written.warnings_of(fragment);
+        } else if self.source.proc_row.is_some() {
+            *expression.escape_warnings.get_mut() = self.original.fragment_warnings(fragment);
         }
         Ok(expression)
     }
 
     fn value(&self, fragment: &Fragment) -> PgResult<Expression> {
-        self.expression(fragment, Form::Value)
+        self.expression(fragment, FragmentKind::Value)
     }
 
     fn values(&self, fragments: &[Fragment]) -> PgResult<Vec<Expression>> {

@@ -31,6 +31,6 @@ const ALIASES: &[(SqlState, &str)] = &[
 ];
 
 /// Returns the SQLSTATE codes that have the given condition name.
-pub(super) fn codes_named(name: &str) -> impl Iterator<Item = SqlState> {
+pub(super) fn codes_for_name(name: &str) -> impl Iterator<Item = SqlState> {
     code::ALL.iter().chain(ALIASES).filter(move |(_, known)| *known == name).map(|(state, _)| *state)
 }

@@ -32,13 +32,13 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if self.caller.tx.refuses(Leniency::AssignedConstants) {
+        if self.caller.tx.rejects(Leniency::AssignedConstants) {
             self.function.variables[slot].check_assignable()?;
         }
-        self.name_cursor(slot)
+        self.generate_cursor_name(slot)
     }
 
-    fn name_cursor(&mut self, slot: Slot) -> PgResult<String> {
+    fn generate_cursor_name(&mut self, slot: Slot) -> PgResult<String> {
         let counter = &self.caller.routines.unnamed_portals;
         counter.set(counter.get() + 1);
         let name = format!("<unnamed portal {}>", counter.get());
@@ -52,7 +52,7 @@ impl Machine<'_> {
         let declared = function.variables[slot].cursor.map(|at| &function.cursors[at]);
         let declared = declared.ok_or_else(|| PgError::internal("an unbound cursor has no query"))?;
         for (parameter, argument) in declared.parameters.iter().zip(arguments) {
-            let value = self.value(argument)?;
+            let value = self.evaluate(argument)?;
             self.set(*parameter, value)?;
         }
         self.open_query(slot, declared.scroll, &declared.query)
@@ -63,14 +63,14 @@ impl Machine<'_> {
         self.begin_statement()?;
         let planned = match query.utility() {
             Some(utility) => self.utility_for_cursor(utility, query.params(self))?,
-            None => match query.plan(self).map_err(|error| query.blame(error))?.0 {
+            None => match query.plan(self).map_err(|error| query.annotate_error(error))?.0 {
                 planned if changes_rows(&planned.plan) => {
-                    CursorQuery::Change(planned, Box::new(query.dml()?), query.params(self))
+                    CursorQuery::Modifying(planned, Box::new(query.dml()?), query.params(self))
                 }
                 planned => CursorQuery::Planned(planned),
             },
         };
-        self.forget_scope();
+        self.invalidate_scope();
         let values = query.values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
@@ -84,19 +84,25 @@ impl Machine<'_> {
             Err(error)
                 if has_first_name
                     && error.code() == code::DUPLICATE_CURSOR
-                    && !self.caller.tx.refuses(Leniency::DuplicateBoundCursors) =>
+                    && !self.caller.tx.rejects(Leniency::DuplicateBoundCursors) =>
             {
-                host.open_cursor(&self.name_cursor(slot)?, planned, values, scroll, &query.origin.text)
+                host.open_cursor(
+                    &self.generate_cursor_name(slot)?,
+                    planned,
+                    values,
+                    scroll,
+                    &query.origin.text,
+                )
             }
             opened => opened.map(|()| self.open_cursors.extend(has_first_name.then_some(slot))),
         }
     }
 
     /// Executes OPEN ... FOR.
-    pub fn open_rows(&mut self, slot: Slot, scroll: Option<bool>, rows: &Rows) -> PgResult<()> {
+    pub fn open_rows(&mut self, slot: Slot, scroll: Option<bool>, rows: &QuerySource) -> PgResult<()> {
         match rows {
-            Rows::Query(query) => self.open_query(slot, scroll, query),
-            Rows::Execute(query, using) => {
+            QuerySource::Query(query) => self.open_query(slot, scroll, query),
+            QuerySource::Execute(query, using) => {
                 let (planned, values, text) = self.plan_dynamic(query, using)?;
                 let name = self.new_cursor_name(slot)?;
                 self.caller.host.open_cursor(&name, planned, values, scroll, &text)
@@ -118,7 +124,7 @@ impl Machine<'_> {
         into: &[Target],
     ) -> PgResult<()> {
         let count = |machine: &mut Self, by: &Expression| {
-            machine.integer(by)?.map(i64::from).ok_or_else(|| {
+            machine.eval_integer(by)?.map(i64::from).ok_or_else(|| {
                 let message = "relative or absolute cursor position is null";
                 PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
             })
@@ -136,7 +142,7 @@ impl Machine<'_> {
             other => other,
         };
         let name = self.cursor_name(slot)?;
-        let (columns, row, passed) = self.next_of_cursor(&name, direction)?;
+        let (columns, row, passed) = self.move_cursor(&name, direction)?;
         if !is_move {
             self.assign_row(into, row.as_deref(), &columns)?;
         }
@@ -146,12 +152,12 @@ impl Machine<'_> {
     }
 
     /// Moves a cursor. Returns its columns, the last row that it moved over, and the number of rows.
-    fn next_of_cursor(
+    fn move_cursor(
         &mut self,
         name: &str,
         direction: FetchDirection,
     ) -> PgResult<(Columns, Option<Vec<Datum>>, u64)> {
-        self.forget_scope();
+        self.invalidate_scope();
         let mut row = None;
         let (columns, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
             row = Some(values.to_vec());
@@ -172,7 +178,7 @@ impl Machine<'_> {
         self.open_declared(cursor, arguments)?;
         let name = self.cursor_name(cursor)?;
         self.caller.routines.loop_cursors.borrow_mut().push(name.clone());
-        let ended = self.rounds_of_cursor(&name, target, body);
+        let ended = self.iterate_cursor(&name, target, body);
         self.caller.routines.loop_cursors.borrow_mut().pop();
         // Close the cursor even after an error, because a transaction abort would not close it if it has become
         // holdable.
@@ -187,16 +193,16 @@ impl Machine<'_> {
     }
 
     /// Runs the loop's body for each row of a cursor. Returns whether there was any row, and how execution continues.
-    fn rounds_of_cursor(&mut self, name: &str, target: Slot, body: &Loop) -> PgResult<(bool, Flow)> {
+    fn iterate_cursor(&mut self, name: &str, target: Slot, body: &Loop) -> PgResult<(bool, Flow)> {
         let (targets, mut found) = ([Target { slot: target, path: Vec::new() }], false);
         loop {
-            let (columns, row, passed) = self.next_of_cursor(name, FetchDirection::Forward(1))?;
+            let (columns, row, passed) = self.move_cursor(name, FetchDirection::Forward(1))?;
             if passed == 0 {
                 return Ok((found, Flow::Next));
             }
             found = true;
             self.assign_row(&targets, row.as_deref(), &columns)?;
-            if let Some(ended) = self.round(body)? {
+            if let Some(ended) = self.run_iteration(body)? {
                 return Ok((true, ended));
             }
         }

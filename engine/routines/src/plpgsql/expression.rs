@@ -2,17 +2,17 @@
 //! planned. The plan is cached while it remains valid (PostgreSQL's `exec_prepare_plan`). A simple expression is
 //! evaluated without the executor (`exec_eval_simple_expr`).
 
-mod kept_plans;
 mod origin;
+mod plan_registry;
 mod simple;
 
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
-pub(crate) use kept_plans::KeptPlans;
-pub(crate) use origin::{Form, Origin};
+pub(crate) use origin::{FragmentKind, SqlOrigin};
 use parking_lot::Mutex;
+pub(crate) use plan_registry::PlanRegistry;
 use redoubt_analyze::query::{ColumnType, Query};
 use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
@@ -21,10 +21,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
 use redoubt_statement::plan_cache::{CachedPlan, ResolvedNames, unless_data_exception};
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use simple::Simple;
+use simple::SimpleExpression;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ pub(super) struct Input {
 
 /// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
-    pub origin: Origin,
+    pub origin: SqlOrigin,
     /// The index of the expression's program in an `Activation`. If the expression appends to an array, the next index
     /// is the program for the appended element.
-    pub number: usize,
+    pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
     pub untyped_fields: u64,
     /// The warnings about backslash escapes to send when the expression is first used.
@@ -51,59 +51,62 @@ pub(super) struct Expression {
     /// The identifiers that appear in the text.
     words: Vec<String>,
     /// Whether one of the identifiers is the name of a system column.
-    names_system_column: bool,
+    mentions_system_column: bool,
     conflict: NameConflict,
-    ready: Arc<Mutex<Option<Ready>>>,
+    prepared: Arc<Mutex<Option<PreparedPlan>>>,
 }
 
 /// A cached plan, and the variable types that it was built for.
-struct Ready {
+struct PreparedPlan {
     /// The types of the input variables when the plan was built, for those whose type can change.
-    shapes: Vec<Shape>,
-    plan: Kept,
+    shapes: Vec<VariableShape>,
+    plan: PlanKind,
 }
 
 /// The type that a variable had when a plan was built.
 #[derive(Clone, Debug)]
-pub(super) enum Shape {
+pub(super) enum VariableShape {
     Fixed,
-    Tested(Oid),
+    CaseValue(Oid),
     Unassigned,
     Record(Oid, TupleDesc),
     /// A table that is only visible to this call, namely a trigger's transition table.
     Table(Arc<str>, Oid),
 }
 
-enum Kept {
-    Simple(Arc<Simple>),
+enum PlanKind {
+    Simple(Arc<SimpleExpression>),
     Query(Arc<CachedPlan>, Columns),
     /// A query whose plan was evicted to free memory.
     Evicted(Box<ResolvedNames>),
 }
 
-impl Shape {
-    pub fn of(machine: &Machine<'_>, slot: Slot) -> Shape {
+impl VariableShape {
+    pub fn from_variable(machine: &Machine<'_>, slot: Slot) -> VariableShape {
         match &machine.function.variables[slot].ty {
-            VariableType::Value(_) | VariableType::Row(..) => Shape::Fixed,
-            VariableType::Tested => Shape::Tested(machine.tested_type(slot).type_oid),
+            VariableType::Value(_) | VariableType::Row(..) => VariableShape::Fixed,
+            VariableType::CaseValue => VariableShape::CaseValue(machine.case_value_type(slot).type_oid),
             VariableType::Record => match machine.columns_of(slot) {
-                Some((type_oid, desc)) => Shape::Record(type_oid, desc.clone()),
-                None => Shape::Unassigned,
+                Some((type_oid, desc)) => VariableShape::Record(type_oid, desc.clone()),
+                None => VariableShape::Unassigned,
             },
         }
     }
 
     /// Whether the variable in `slot` still has this type.
     #[inline]
-    pub fn fits(&self, machine: &Machine<'_>, slot: Slot) -> bool {
+    pub fn matches(&self, machine: &Machine<'_>, slot: Slot) -> bool {
         match self {
-            Shape::Fixed => true,
-            Shape::Tested(oid) => machine.tested_type(slot).type_oid == *oid,
-            Shape::Unassigned => machine.columns_of(slot).is_none(),
-            Shape::Record(type_oid, desc) => machine.columns_of(slot).is_some_and(|(now, columns)| {
-                *type_oid == now && (Arc::ptr_eq(&desc.attrs, &columns.attrs) || same_columns(desc, columns))
-            }),
-            Shape::Table(..) => false,
+            VariableShape::Fixed => true,
+            VariableShape::CaseValue(oid) => machine.case_value_type(slot).type_oid == *oid,
+            VariableShape::Unassigned => machine.columns_of(slot).is_none(),
+            VariableShape::Record(type_oid, desc) => {
+                machine.columns_of(slot).is_some_and(|(now, columns)| {
+                    *type_oid == now
+                        && (Arc::ptr_eq(&desc.attrs, &columns.attrs) || same_columns(desc, columns))
+                })
+            }
+            VariableShape::Table(..) => false,
         }
     }
 }
@@ -119,19 +122,19 @@ impl Expression {
     ///
     /// # Errors
     /// Syntax errors, with positions relative to `text`.
-    pub fn read(
+    pub fn parse(
         text: &str,
-        form: Form,
+        form: FragmentKind,
         inputs: Vec<Input>,
         conflict: NameConflict,
-        number: usize,
+        program_index: usize,
     ) -> PgResult<Expression> {
         let statement = match form {
-            Form::Value | Form::Argument(_) | Form::Perform => {
-                redoubt_sql::plpgsql::parse_value(text, 0)?.kind
+            FragmentKind::Value | FragmentKind::Argument(_) | FragmentKind::Perform => {
+                redoubt_sql::plpgsql::parse_as_select(text, 0)?.kind
             }
-            Form::Assignment(from) => redoubt_sql::plpgsql::parse_value(text, from)?.kind,
-            Form::Statement => {
+            FragmentKind::Assignment(from) => redoubt_sql::plpgsql::parse_as_select(text, from)?.kind,
+            FragmentKind::Statement => {
                 let mut statements = redoubt_sql::parse(text)?;
                 match (statements.pop(), statements.is_empty()) {
                     (Some(statement), true) => statement.kind,
@@ -140,18 +143,18 @@ impl Expression {
             }
         };
         // Only the parse trees of queries are needed for analysis; a utility statement is executed as written.
-        let (words, ready) = (redoubt_sql::plpgsql::words(text), Arc::default());
+        let (words, prepared) = (redoubt_sql::plpgsql::distinct_names(text), Arc::default());
         Ok(Expression {
-            origin: Origin { text: text.into(), form },
-            number,
+            origin: SqlOrigin { text: text.into(), form },
+            program_index,
             untyped_fields: untyped_fields(&statement),
             escape_warnings: Mutex::default(),
             statement,
             inputs,
-            names_system_column: names_system_column(&words),
+            mentions_system_column: mentions_system_column(&words),
             words,
             conflict,
-            ready,
+            prepared,
         })
     }
 
@@ -164,7 +167,7 @@ impl Expression {
     }
 
     /// Whether the expression consists of a single identifier.
-    pub fn is_one_name(&self) -> bool {
+    pub fn is_single_identifier(&self) -> bool {
         matches!(&self.words[..], [only] if self.origin.text.trim().trim_matches('"').eq_ignore_ascii_case(only))
     }
 
@@ -177,21 +180,23 @@ impl Expression {
     }
 
     /// Adds this fragment's text to an error, as its context or its internal query.
-    pub fn blame(&self, error: PgError) -> PgError {
-        self.origin.blame(error)
+    pub fn annotate_error(&self, error: PgError) -> PgError {
+        self.origin.annotate_error(error)
     }
 
     /// Annotates an error from the expression's program with the expression's text, but only if the error has a
     /// position or the expression is a cursor argument.
     #[cold]
-    pub fn blame_position(&self, error: PgError) -> PgError {
-        let is_named = error.fields().position.is_some() || matches!(self.origin.form, Form::Argument(_));
-        if is_named { self.blame(error) } else { error }
+    pub fn annotate_program_error(&self, error: PgError) -> PgError {
+        let is_named =
+            error.fields().position.is_some() || matches!(self.origin.form, FragmentKind::Argument(_));
+        if is_named { self.annotate_error(error) } else { error }
     }
 
-    fn shapes(&self, machine: &Machine<'_>) -> Vec<Shape> {
-        let shape = |input: &Input| Shape::of(machine, input.slot);
-        let tables = self.tables(machine).map(|(name, ty, _)| Shape::Table(name.clone(), ty.type_oid));
+    fn shapes(&self, machine: &Machine<'_>) -> Vec<VariableShape> {
+        let shape = |input: &Input| VariableShape::from_variable(machine, input.slot);
+        let tables =
+            self.tables(machine).map(|(name, ty, _)| VariableShape::Table(name.clone(), ty.type_oid));
         self.inputs.iter().map(shape).chain(tables).collect()
     }
 
@@ -200,27 +205,31 @@ impl Expression {
         &self,
         machine: &'m Machine<'_>,
     ) -> impl Iterator<Item = &'m (Arc<str>, ColumnType, Datum)> {
-        machine.tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
+        machine.transition_tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
     }
 
     /// Returns the system columns of a trigger's OLD and NEW, if the text may refer to them. They are passed as the
     /// last parameters.
     fn system_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
-        if self.names_system_column { &machine.system_rows } else { &[] }
+        if self.mentions_system_column { &machine.system_rows } else { &[] }
     }
 
     /// Whether the variables still have the types in `shapes`, which a plan was built for.
-    fn fits(&self, machine: &Machine<'_>, shapes: &[Shape]) -> bool {
-        if machine.tables.is_empty() && shapes.iter().all(|shape| matches!(shape, Shape::Fixed)) {
+    fn matches_shapes(&self, machine: &Machine<'_>, shapes: &[VariableShape]) -> bool {
+        if machine.transition_tables.is_empty()
+            && shapes.iter().all(|shape| matches!(shape, VariableShape::Fixed))
+        {
             return true;
         }
         let mut tables = self.tables(machine);
         let same_tables = shapes[self.inputs.len()..].iter().all(|shape| match (shape, tables.next()) {
-            (Shape::Table(name, type_oid), Some((now, ty, _))) => name == now && *type_oid == ty.type_oid,
+            (VariableShape::Table(name, type_oid), Some((now, ty, _))) => {
+                name == now && *type_oid == ty.type_oid
+            }
             _ => false,
         });
         let same_tables = same_tables && tables.next().is_none();
-        same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.fits(machine, input.slot))
+        same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.matches(machine, input.slot))
     }
 
     /// Returns the names and types of the variables, as query parameters. Every analysis starts with this call, and the
@@ -237,7 +246,7 @@ impl Expression {
                 (VariableType::Record, Some((_, desc))) => RecordFields::Known(fields_of(desc)),
                 (VariableType::Record, _) => RecordFields::Unassigned,
                 (VariableType::Row(_, desc), _) => RecordFields::Known(fields_of(desc)),
-                _ => RecordFields::Typed,
+                _ => RecordFields::NotRecord,
             };
             let (qualifier, name) = (input.qualifier.clone(), input.name.clone());
             let ColumnType { type_oid, collation, typmod } = machine.type_of(input.slot);
@@ -265,7 +274,7 @@ impl Expression {
     }
 
     /// Resolves an argument of CALL to a variable, so that an output parameter can be assigned to it.
-    pub fn variable_of(&self, column: &ast::ColumnRef) -> Option<Target> {
+    pub fn output_target(&self, column: &ast::ColumnRef) -> Option<Target> {
         let named = |name: &str| self.inputs.iter().rev().find(|input| *input.name == *name);
         let target = |input: &Input, fields: &[ast::Ident]| Target {
             slot: input.slot,
@@ -290,7 +299,7 @@ impl Expression {
     }
 
     /// Returns the names and slots of the variables that the fragment uses, for `print_strict_params`.
-    pub fn shown_inputs(&self) -> impl Iterator<Item = (&str, Slot)> {
+    pub fn input_variables(&self) -> impl Iterator<Item = (&str, Slot)> {
         self.inputs.iter().map(|input| (&*input.name, input.slot))
     }
 
@@ -302,19 +311,21 @@ impl Expression {
 
     /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.scope` is set to the
     /// scope in which to run it.
-    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(Planned, Columns)> {
+    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(PlannedStatement, Columns)> {
         let caller = machine.caller;
-        let callers = machine.callers.clone();
-        let look = || super::machine::look(caller.tx, callers.as_ref());
-        let known = match &*self.ready.lock() {
-            Some(Ready { plan: Kept::Query(cached, columns), shapes }) if self.fits(machine, shapes) => {
+        let callers = machine.caller_snapshot.clone();
+        let look = || super::machine::function_scope(caller.tx, callers.as_ref());
+        let known = match &*self.prepared.lock() {
+            Some(PreparedPlan { plan: PlanKind::Query(cached, columns), shapes })
+                if self.matches_shapes(machine, shapes) =>
+            {
                 Some((cached.clone(), columns.clone()))
             }
             _ => None,
         };
         if let Some((generic, columns)) = known {
             if self.prefers_custom(machine, &generic)
-                && generic.is_good(&look()?)
+                && generic.is_valid(&look()?)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
             {
                 return Ok(custom);
@@ -327,11 +338,11 @@ impl Expression {
         }
         let mut columns: Columns = Arc::new([]);
         let (planned, cached) =
-            caller.tx.plan_to_keep_under(look, || self.plan_for(machine, &[], &mut columns))?;
+            caller.tx.plan_for_cache_in(look, || self.plan_for(machine, &[], &mut columns))?;
         if let Some(generic) = cached.map(|cached| Arc::new(cached.prepared())) {
-            let plan = Kept::Query(generic.clone(), columns.clone());
-            *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
-            caller.routines.kept_plans.add(&self.ready);
+            let plan = PlanKind::Query(generic.clone(), columns.clone());
+            *self.prepared.lock() = Some(PreparedPlan { shapes: self.shapes(machine), plan });
+            caller.routines.plan_registry.add(&self.prepared);
             if self.prefers_custom(machine, &generic)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
             {
@@ -345,33 +356,38 @@ impl Expression {
     /// which replanning would evaluate again.
     fn prefers_custom(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
         let planned = &generic.planned;
-        let pays =
-            planned.reads_many_partitions() || planned.plan.guesses_values && generic.loses_to_custom();
-        planned.dated_us.is_none() && machine.caller.tx.plans_for_values(pays)
+        let pays = planned.reads_many_partitions()
+            || planned.plan.is_parameter_sensitive && generic.prefers_custom_plan();
+        planned.evaluated_at_us.is_none() && machine.caller.tx.should_use_custom_plan(pays)
     }
 
     fn custom_plan(
         &self,
         machine: &Machine<'_>,
         generic: &CachedPlan,
-    ) -> PgResult<Option<(Planned, Columns)>> {
+    ) -> PgResult<Option<(PlannedStatement, Columns)>> {
         let mut columns: Columns = Arc::new([]);
         let custom = unless_data_exception(self.plan_for(machine, &self.values(machine), &mut columns))?;
-        Ok(custom.inspect(|custom| generic.note_custom(custom)).map(|custom| (custom, columns)))
+        Ok(custom.inspect(|custom| generic.record_custom_plan(custom)).map(|custom| (custom, columns)))
     }
 
     /// Whether an earlier plan has already checked USAGE on the schemas that the query refers to.
     fn has_resolved_names(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> bool {
-        self.ready.lock().as_ref().is_some_and(|ready| match &ready.plan {
-            Kept::Simple(_) => false,
-            _ if !self.fits(machine, &ready.shapes) => false,
-            Kept::Query(cached, _) => cached.resolved_names().hold(scope),
-            Kept::Evicted(names) => names.hold(scope),
+        self.prepared.lock().as_ref().is_some_and(|ready| match &ready.plan {
+            PlanKind::Simple(_) => false,
+            _ if !self.matches_shapes(machine, &ready.shapes) => false,
+            PlanKind::Query(cached, _) => cached.resolved_names().is_valid(scope),
+            PlanKind::Evicted(names) => names.is_valid(scope),
         })
     }
 
     /// Plans the query and locks its tables. If `values` is not empty, builds a custom plan for those parameter values.
-    fn plan_for(&self, machine: &Machine<'_>, values: &[Datum], columns: &mut Columns) -> PgResult<Planned> {
+    fn plan_for(
+        &self,
+        machine: &Machine<'_>,
+        values: &[Datum],
+        columns: &mut Columns,
+    ) -> PgResult<PlannedStatement> {
         let (tx, dml) = (machine.caller.tx, self.dml()?);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
@@ -384,10 +400,10 @@ impl Expression {
             let (mut query, params) = analyze_statement(&dml, context)?;
             *columns = columns_of(&query);
             visit::params_to_constants(&mut query, values);
-            let text = matches!(self.origin.form, Form::Statement).then_some(&*self.origin.text);
+            let text = matches!(self.origin.form, FragmentKind::Statement).then_some(&*self.origin.text);
             tx.plan_routine_query(scope, query, &params, text)
         };
-        tx.plan_locked(|| super::machine::look(tx, machine.callers.as_ref()), plan)
+        tx.plan_locked(|| super::machine::function_scope(tx, machine.caller_snapshot.as_ref()), plan)
     }
 }
 
@@ -417,6 +433,6 @@ fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
     desc.attrs.iter().map(field).collect()
 }
 
-pub(super) fn names_system_column(words: &[String]) -> bool {
+pub(super) fn mentions_system_column(words: &[String]) -> bool {
     redoubt_analyze::SYSTEM_COLUMNS.iter().any(|(name, ..)| words.iter().any(|word| word == name))
 }

@@ -5,7 +5,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
 /// Returns the severity with which violations of `check` are reported, or `None` if the check is disabled.
-pub(super) fn severity_of(tx: Transaction<'_>, check: &str) -> Option<Severity> {
+pub(super) fn extra_check_severity(tx: Transaction<'_>, check: &str) -> Option<Severity> {
     let lists = |setting| {
         let checks = tx.settings.text(setting);
         &*checks != "none" && checks.split(',').any(|word| [check, "all"].contains(&word))

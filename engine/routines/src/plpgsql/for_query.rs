@@ -5,9 +5,9 @@
 //! batches here.
 
 use super::loop_queries::LoopQuery;
-use super::machine::{Machine, Running};
-use super::program::{Loop, Rows, Target};
-use super::query::{RowStream, cannot_open};
+use super::machine::{Machine, RunningQuery};
+use super::program::{Loop, QuerySource, Target};
+use super::query::{RowStream, cannot_open_cursor_error};
 use super::run::Flow;
 use redoubt_analyze::properties::Effect;
 use redoubt_error::{PgError, PgResult};
@@ -25,33 +25,33 @@ const LATER_BATCH_ROWS: usize = 50;
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The source of a loop's rows.
-enum Source<'s> {
-    Own(RowStream<'s>),
+enum LoopSource<'s> {
+    Local(RowStream<'s>),
     /// A query that is registered with the session, because the loop's body may have to end it in order to commit or to
     /// run DDL.
     Shared(LoopQuery<'s>),
 }
 
-impl Source<'_> {
+impl LoopSource<'_> {
     #[inline]
     fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         match self {
-            Source::Own(rows) => rows.next(machine),
-            Source::Shared(query) => query.next(machine),
+            LoopSource::Local(rows) => rows.next(machine),
+            LoopSource::Shared(query) => query.next(machine),
         }
     }
 
     #[inline]
     fn row(&self) -> &[Datum] {
         match self {
-            Source::Own(rows) => rows.row(),
-            Source::Shared(query) => &query.row,
+            LoopSource::Local(rows) => rows.row(),
+            LoopSource::Shared(query) => &query.row,
         }
     }
 }
 
 /// The rows that have been fetched ahead of the loop.
-struct Batches {
+struct PrefetchedRows {
     rows: VecDeque<Vec<Datum>>,
     next_size: usize,
     has_effects: bool,
@@ -60,9 +60,9 @@ struct Batches {
     error: Option<PgError>,
 }
 
-impl Batches {
+impl PrefetchedRows {
     /// Creates the prefetch buffer for a loop, or returns `None` if the rows can just as well be fetched one at a time.
-    fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<Batches>> {
+    fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<PrefetchedRows>> {
         let RowStream::Running(running) = rows else { return Ok(None) };
         if !machine.prefetches || running.statement.changes_rows() {
             return Ok(None);
@@ -70,8 +70,8 @@ impl Batches {
         let plan = running.statement.plan();
         let has_effects = has_effects(&running.scope, plan)?;
         let is_needed =
-            has_effects || !plan.read_only || machine.caller.tx.refuses(Leniency::UnreachedLoopErrors);
-        Ok(is_needed.then(|| Batches {
+            has_effects || !plan.read_only || machine.caller.tx.rejects(Leniency::UnreachedLoopErrors);
+        Ok(is_needed.then(|| PrefetchedRows {
             rows: VecDeque::new(),
             next_size: FIRST_BATCH_ROWS,
             has_effects,
@@ -80,7 +80,7 @@ impl Batches {
         }))
     }
 
-    fn next(&mut self, machine: &Machine<'_>, source: &mut Source<'_>) -> PgResult<Option<Vec<Datum>>> {
+    fn next(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<Option<Vec<Datum>>> {
         if self.rows.is_empty() && !self.is_at_end {
             self.fetch(machine, source)?;
         }
@@ -90,11 +90,11 @@ impl Batches {
         }
     }
 
-    fn fetch(&mut self, machine: &Machine<'_>, source: &mut Source<'_>) -> PgResult<()> {
+    fn fetch(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<()> {
         let size = std::mem::replace(&mut self.next_size, LATER_BATCH_ROWS);
         let mut bytes = 0;
         while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
-            let before = self.unused_command(machine)?;
+            let before = self.next_unused_command_id(machine)?;
             match source.next(machine) {
                 Ok(true) => {
                     bytes += source.row().iter().map(Datum::payload_bytes).sum::<usize>();
@@ -105,8 +105,8 @@ impl Batches {
                     // Raise the error now if the failed call has written anything, because only raising it undoes those
                     // writes.
                     if error.is_transient()
-                        || machine.caller.tx.refuses(Leniency::UnreachedLoopErrors)
-                        || self.unused_command(machine)? != before
+                        || machine.caller.tx.rejects(Leniency::UnreachedLoopErrors)
+                        || self.next_unused_command_id(machine)? != before
                     {
                         return Err(error);
                     }
@@ -118,7 +118,7 @@ impl Batches {
     }
 
     /// Returns a command ID that changes whenever the query's functions write something.
-    fn unused_command(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
+    fn next_unused_command_id(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
         if !self.has_effects {
             return Ok(None);
         }
@@ -150,29 +150,31 @@ impl<'s> Machine<'s> {
     /// Registers a loop's query with the session. Its rows might later have to be materialized in the middle of one of
     /// the body's statements, where side effects are not allowed. A query with side effects is therefore materialized
     /// now.
-    fn share(&mut self, running: Running<'s>) -> PgResult<LoopQuery<'s>> {
+    fn register_loop_query(&mut self, running: RunningQuery<'s>) -> PgResult<LoopQuery<'s>> {
         let plan = running.statement.plan();
         let is_visible = !plan.read_only || has_effects(&running.scope, plan)?;
         let query = LoopQuery::new(self, running);
         if is_visible {
-            self.store_loop_queries_early()?;
+            self.materialize_loop_queries_early()?;
         }
         Ok(query)
     }
 
     /// Executes a FOR loop over the rows of a query.
-    pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
-        let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
+    pub fn for_rows(&mut self, targets: &[Target], rows: &QuerySource, body: &Loop) -> PgResult<Flow> {
+        let mut rows = self.open_stream(rows, |tag, _| cannot_open_cursor_error(&format!("{tag} query")))?;
         let mut forbids_commit = !rows.is_select();
         if let RowStream::Running(running) = &mut rows {
             forbids_commit |=
-                running.statement.changes_rows() && self.caller.tx.refuses(Leniency::CommitInChangingLoop);
+                running.statement.changes_rows() && self.caller.tx.rejects(Leniency::CommitInChangingLoop);
             running.begin_loop(self)?;
         }
-        let (columns, mut batches) = (rows.columns(), Batches::for_loop(self, &rows)?);
+        let (columns, mut batches) = (rows.columns(), PrefetchedRows::for_loop(self, &rows)?);
         let mut rows = match rows {
-            RowStream::Running(running) if body.commits => Source::Shared(self.share(running)?),
-            rows => Source::Own(rows),
+            RowStream::Running(running) if body.may_end_transaction => {
+                LoopSource::Shared(self.register_loop_query(running)?)
+            }
+            rows => LoopSource::Local(rows),
         };
         let (mut found, mut flow) = (false, Flow::Next);
         self.writing_loops += u32::from(forbids_commit);
@@ -186,20 +188,20 @@ impl<'s> Machine<'s> {
                 break;
             }
             found = true;
-            if let Some(ended) = self.round(body)? {
+            if let Some(ended) = self.run_iteration(body)? {
                 flow = ended;
                 break;
             }
         }
         self.writing_loops -= u32::from(forbids_commit);
         match rows {
-            Source::Own(RowStream::Running(running))
+            LoopSource::Local(RowStream::Running(running))
                 if batches.is_some_and(|batches| batches.error.is_some()) =>
             {
                 running.abort(self);
             }
-            Source::Own(rows) => _ = rows.finish(self)?,
-            Source::Shared(query) => query.finish(self)?,
+            LoopSource::Local(rows) => _ = rows.finish(self)?,
+            LoopSource::Shared(query) => query.finish(self)?,
         }
         if !found {
             self.assign_row(targets, None, &columns)?;

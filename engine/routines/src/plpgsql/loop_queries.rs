@@ -4,17 +4,17 @@
 //! that the body calls, materializes the remaining rows and ends the query. These queries are therefore owned by the
 //! session, rather than by the calls that loop over them.
 
-use super::expression::Origin;
-use super::machine::{Machine, Running, blame_in_loop, is_statement, statement_text};
+use super::expression::SqlOrigin;
+use super::machine::{Machine, RunningQuery, annotate_loop_error, is_statement, statement_text};
 use super::query::StoredRows;
 use crate::caller::Caller;
-use crate::routine::commit_in_changing_loop;
+use crate::routine::commit_in_modifying_loop_error;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::audit::AuditedPlan;
-use redoubt_statement::nested::NestedMeter;
+use redoubt_statement::nested_usage::NestedMeter;
 use redoubt_statement::running::{ALL_ROWS, RunningStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -29,24 +29,24 @@ pub(crate) struct LoopQueries(RefCell<Vec<Entry>>);
 enum Entry {
     Running(Box<Query>),
     /// The remaining rows, and the number of rows that the statement returned or modified.
-    Stored(Box<StoredRows>, u64),
+    Materialized(Box<StoredRows>, u64),
     /// Materializing the rows failed. The loop then fails too, even if the planner ignored the error of the call that
     /// triggered it.
     Failed(PgError),
     /// The entry has been temporarily taken out in order to run its query.
-    Absent,
+    InUse,
 }
 
 struct Query {
     statement: RunningStatement,
     snapshot: Snapshot,
-    origin: Origin,
+    origin: SqlOrigin,
     meter: NestedMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_calls`].
     calls: Vec<(Oid, Oid)>,
     /// The number of switches to an owner's role and the number of subtransactions that were active when the loop
     /// started.
-    began_under: (u32, usize),
+    nesting_at_start: (u32, usize),
 }
 
 /// A loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
@@ -60,8 +60,8 @@ pub(super) struct LoopQuery<'s> {
 
 impl<'s> LoopQuery<'s> {
     /// Registers a running query with the session. The query must have completed all of its data modifications.
-    pub fn new(machine: &mut Machine<'s>, running: Running<'s>) -> Self {
-        let Running { scope, statement, origin, meter, audit, .. } = running;
+    pub fn new(machine: &mut Machine<'s>, running: RunningQuery<'s>) -> Self {
+        let RunningQuery { scope, statement, origin, meter, audit, .. } = running;
         let (caller, snapshot) = (machine.caller, scope.snapshot.clone());
         let query = Query {
             statement,
@@ -69,11 +69,11 @@ impl<'s> LoopQuery<'s> {
             origin,
             meter,
             calls: Vec::new(),
-            began_under: circumstances(caller.tx),
+            nesting_at_start: current_nesting(caller.tx),
         };
         let mut entries = caller.routines.loop_queries.0.borrow_mut();
         entries.push(Entry::Running(Box::new(query)));
-        machine.forget_scope();
+        machine.invalidate_scope();
         LoopQuery { caller, at: entries.len() - 1, audit, row: Vec::new() }
     }
 
@@ -84,9 +84,9 @@ impl<'s> LoopQuery<'s> {
         let mut entry = queries.take(self.at);
         let has_row = match &mut entry {
             Entry::Running(query) => query.read_into(self.caller.tx, &mut self.row),
-            Entry::Stored(rows, _) => rows.read_into(&mut self.row),
+            Entry::Materialized(rows, _) => rows.read_into(&mut self.row),
             Entry::Failed(error) => Err(error.clone()),
-            Entry::Absent => unreachable!("a loop does not go on while its query runs"),
+            Entry::InUse => unreachable!("a loop does not go on while its query runs"),
         };
         queries.put(self.at, entry);
         has_row
@@ -96,12 +96,12 @@ impl<'s> LoopQuery<'s> {
     pub fn finish(mut self, machine: &mut Machine<'_>) -> PgResult<()> {
         let rows = match self.caller.routines.loop_queries.take(self.at) {
             Entry::Running(query) if !query.statement.is_aborted() => query.finish(self.caller.tx)?,
-            Entry::Stored(_, rows) => rows,
+            Entry::Materialized(_, rows) => rows,
             Entry::Failed(error) => return Err(error),
-            Entry::Running(_) | Entry::Absent => 0,
+            Entry::Running(_) | Entry::InUse => 0,
         };
         self.audit.finish(rows);
-        machine.forget_scope();
+        machine.invalidate_scope();
         Ok(())
     }
 }
@@ -114,9 +114,9 @@ impl Drop for LoopQuery<'_> {
 
 impl Caller<'_> {
     /// Materializes the remaining rows of all loops, before a COMMIT or ROLLBACK.
-    pub(crate) fn store_loop_queries(self) -> PgResult<()> {
-        self.store_chosen(|query| match query.statement.changes_rows() {
-            true if self.tx.refuses(Leniency::CommitInChangingLoop) => Err(commit_in_changing_loop()),
+    pub(crate) fn materialize_loop_queries(self) -> PgResult<()> {
+        self.materialize_matching(|query| match query.statement.changes_rows() {
+            true if self.tx.rejects(Leniency::CommitInChangingLoop) => Err(commit_in_modifying_loop_error()),
             _ => Ok(true),
         })
     }
@@ -125,13 +125,15 @@ impl Caller<'_> {
     /// what the query reads, unless `redoubt.strict` is on. The rows must not be computed as a routine's owner, under a
     /// routine's settings or in an inner subtransaction, so this is also called before any of those begins.
     #[inline]
-    pub(crate) fn store_loop_queries_early(self) -> PgResult<()> {
-        if self.routines.loop_queries.is_empty() || self.tx.refuses(Leniency::DdlUnderInnerQuery) {
+    pub(crate) fn materialize_loop_queries_early(self) -> PgResult<()> {
+        if self.routines.loop_queries.is_empty() || self.tx.rejects(Leniency::DdlUnderInnerQuery) {
             return Ok(());
         }
-        let now = circumstances(self.tx);
-        self.store_chosen(|query| {
-            Ok(query.began_under == now && !query.statement.changes_rows() && !query.statement.is_aborted())
+        let now = current_nesting(self.tx);
+        self.materialize_matching(|query| {
+            Ok(query.nesting_at_start == now
+                && !query.statement.changes_rows()
+                && !query.statement.is_aborted())
         })
     }
 
@@ -140,20 +142,20 @@ impl Caller<'_> {
     #[inline]
     pub(crate) fn before_call(self, routine: &PgProc) -> PgResult<()> {
         if routine.prosecdef || routine.proconfig.is_some() {
-            self.store_loop_queries_early()
+            self.materialize_loop_queries_early()
         } else {
             Ok(())
         }
     }
 
-    fn store_chosen(self, is_chosen: impl Fn(&Query) -> PgResult<bool>) -> PgResult<()> {
+    fn materialize_matching(self, is_chosen: impl Fn(&Query) -> PgResult<bool>) -> PgResult<()> {
         let queries = &self.routines.loop_queries;
         let count = queries.0.borrow().len();
         for at in 0..count {
             let entry = match queries.take(at) {
                 Entry::Running(query) => match is_chosen(&query) {
                     Ok(true) => query
-                        .store(self.tx)
+                        .materialize(self.tx)
                         .inspect_err(|error| queries.put(at, Entry::Failed(error.clone())))?,
                     chosen => {
                         queries.put(at, Entry::Running(query));
@@ -172,12 +174,12 @@ impl Caller<'_> {
 impl Machine<'_> {
     /// Discards the cached scope and calls [`Caller::materialize_loop_queries_early`], if there are any loop queries.
     #[inline]
-    pub fn store_loop_queries_early(&mut self) -> PgResult<()> {
+    pub fn materialize_loop_queries_early(&mut self) -> PgResult<()> {
         if self.caller.routines.loop_queries.is_empty() {
             return Ok(());
         }
-        self.forget_scope();
-        self.caller.store_loop_queries_early()
+        self.invalidate_scope();
+        self.caller.materialize_loop_queries_early()
     }
 }
 
@@ -189,7 +191,7 @@ impl LoopQueries {
 
     /// Takes an entry out while its query runs, because the query may call functions that have their own loops.
     fn take(&self, at: usize) -> Entry {
-        std::mem::replace(&mut self.0.borrow_mut()[at], Entry::Absent)
+        std::mem::replace(&mut self.0.borrow_mut()[at], Entry::InUse)
     }
 
     fn put(&self, at: usize, entry: Entry) {
@@ -206,12 +208,12 @@ impl Query {
         Ok(has_row)
     }
 
-    fn store(mut self, tx: Transaction<'_>) -> PgResult<Entry> {
-        let mut rows = StoreWriter::new(tx.work());
+    fn materialize(mut self, tx: Transaction<'_>) -> PgResult<Entry> {
+        let mut rows = StoreWriter::new(tx.work_limits());
         self.run(tx, |statement, scope| {
             statement.fetch(scope, ALL_ROWS, &mut |row| rows.push(row.iter().cloned()))
         })?;
-        Ok(Entry::Stored(Box::new(StoredRows::new(rows.store)), self.finish(tx)?))
+        Ok(Entry::Materialized(Box::new(StoredRows::new(rows.store)), self.finish(tx)?))
     }
 
     fn run<T>(
@@ -221,17 +223,17 @@ impl Query {
     ) -> PgResult<T> {
         let scope = StatementScope::new(tx, self.snapshot.clone())?;
         scope.swap_calls(&mut self.calls);
-        let fetched = self.meter.around(|| fetch(&mut self.statement, &scope));
+        let fetched = self.meter.measure(|| fetch(&mut self.statement, &scope));
         scope.swap_calls(&mut self.calls);
-        fetched.map_err(|error| blame_in_loop(&self.origin, error))
+        fetched.map_err(|error| annotate_loop_error(&self.origin, error))
     }
 
     fn finish(self, tx: Transaction<'_>) -> PgResult<u64> {
         let Query { statement, snapshot, origin, mut meter, .. } = self;
         let (scope, is_counted) =
             (StatementScope::new(tx, snapshot)?, is_statement(&origin, statement.plan()));
-        let rows = meter.around(|| statement.finish_as(&scope, Some(&origin.text)));
-        let rows = rows.map_err(|error| origin.blame(error))?;
+        let rows = meter.measure(|| statement.finish_with_text(&scope, Some(&origin.text)));
+        let rows = rows.map_err(|error| origin.annotate_error(error))?;
         if is_counted {
             meter.finish(tx, rows, || statement_text(&origin));
         }
@@ -239,6 +241,6 @@ impl Query {
     }
 }
 
-fn circumstances(tx: Transaction<'_>) -> (u32, usize) {
+fn current_nesting(tx: Transaction<'_>) -> (u32, usize) {
     (tx.owner_depth(), tx.subtransactions())
 }

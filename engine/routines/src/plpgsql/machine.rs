@@ -1,8 +1,8 @@
 //! The run-time state of a PL/pgSQL call: its variables, and the session state that its statements need.
 
-use super::expression::Form;
-use super::expression::{Columns, Expression, Origin, Value};
-use super::linked::{Activation, UNVERIFIED};
+use super::activation::{Activation, UNVERIFIED};
+use super::expression::FragmentKind;
+use super::expression::{Columns, Expression, SqlOrigin, Value};
 use super::program::{Function, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
@@ -13,9 +13,9 @@ use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::nested::NestedMeter;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::nested_usage::NestedMeter;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::{ALL_ROWS, RunningStatement};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
@@ -28,9 +28,9 @@ use std::sync::Arc;
 pub(crate) struct Frame {
     pub function: Arc<Function>,
     pub line: u32,
-    pub doing: &'static str,
+    pub activity: &'static str,
     /// The SQL fragment that the call is currently running.
-    pub statement: Option<Origin>,
+    pub statement: Option<SqlOrigin>,
 }
 
 /// The interpreter state for one call of a PL/pgSQL function.
@@ -41,25 +41,25 @@ pub(super) struct Machine<'s> {
     pub values: Vec<Datum>,
     pub activation: Box<Activation>,
     /// The environment of the calling statement.
-    pub callers_env: Option<&'s StatementEnv<'s>>,
+    pub caller_env: Option<&'s StatementEnv<'s>>,
     /// The activation's generation while its stamp is known to be valid, and otherwise `UNVERIFIED`.
-    pub verified: Cell<u64>,
+    pub verified_generation: Cell<u64>,
     /// The environment in which the stamp was verified. `None` if it was verified in `scope`.
     pub verified_env: Option<&'s StatementEnv<'s>>,
     /// Whether only self-contained programs have run since `scope` was created.
     pub is_scope_fresh: Cell<bool>,
     /// Whether the call's [`Frame`] already shows the current statement.
-    is_place_published: Cell<bool>,
+    is_frame_current: Cell<bool>,
     /// The types of the values that CASE statements are testing, by slot.
-    tested: Vec<(Slot, ColumnType)>,
+    case_value_types: Vec<(Slot, ColumnType)>,
     /// For a trigger function, the row type and the columns of the trigger's table.
     pub table_row: Option<(Oid, TupleDesc)>,
     /// The transition tables of a trigger, which are only visible to this call.
-    pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+    pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
     pub system_rows: Vec<Datum>,
     /// The caller's snapshot, if the function is not VOLATILE and therefore uses it too.
-    pub callers: Option<Snapshot>,
+    pub caller_snapshot: Option<Snapshot>,
     /// The cached statement scope. It is reused until something happens that the next expression must see.
     pub scope: Option<Rc<StatementScope<'s>>>,
     /// Whether the call may not end transactions, because a query is waiting for its result.
@@ -69,22 +69,22 @@ pub(super) struct Machine<'s> {
     /// The result rows of a set-returning function, once it has returned any.
     pub results: Option<Box<StoreWriter>>,
     /// The value of the RETURN statement.
-    pub returned: Option<Value>,
+    pub return_value: Option<Value>,
     /// The [`Expression::untyped_fields`] of the returned expression. These fields have become `text`, but error
     /// messages report them as untyped literals.
-    pub returned_untyped: u64,
+    pub return_untyped_fields: u64,
     /// The columns that the caller expects, if the function is declared to return `record`.
-    pub expected: Option<TupleDesc>,
+    pub expected_columns: Option<TupleDesc>,
     /// The value of ROW_COUNT for GET DIAGNOSTICS.
     pub row_count: u64,
     /// The errors that exception handlers are currently handling, with the innermost last.
-    pub handled: Vec<PgError>,
+    pub handled_errors: Vec<PgError>,
     /// The line of the current statement. `activity` is that statement's name, or a description of what else the
     /// function is doing.
     pub line: u32,
-    pub doing: &'static str,
+    pub activity: &'static str,
     /// Whether the error that is being propagated already has this function's context line.
-    pub blamed: bool,
+    pub error_has_context: bool,
     /// The number of active loops over data-modifying queries. The transaction may not end inside one.
     pub writing_loops: u32,
     /// The bound cursors that have been opened under their declared names since their block was entered.
@@ -98,7 +98,7 @@ impl<'s> Machine<'s> {
     pub fn new(
         caller: Caller<'s>,
         function: &'s Arc<Function>,
-        callers: Option<Snapshot>,
+        caller_snapshot: Option<Snapshot>,
         atomic: bool,
     ) -> Self {
         let (activation, mut values) = function.activate();
@@ -109,28 +109,28 @@ impl<'s> Machine<'s> {
             values,
             function,
             activation,
-            callers_env: None,
-            verified: Cell::new(UNVERIFIED),
+            caller_env: None,
+            verified_generation: Cell::new(UNVERIFIED),
             verified_env: None,
             is_scope_fresh: Cell::new(false),
-            is_place_published: Cell::new(true),
-            tested: Vec::new(),
+            is_frame_current: Cell::new(true),
+            case_value_types: Vec::new(),
             table_row: None,
-            tables: Vec::new(),
+            transition_tables: Vec::new(),
             system_rows: Vec::new(),
-            callers,
+            caller_snapshot,
             scope: None,
             atomic,
             prefetches,
             results: None,
-            returned: None,
-            returned_untyped: 0,
-            expected: None,
+            return_value: None,
+            return_untyped_fields: 0,
+            expected_columns: None,
             row_count: 0,
-            handled: Vec::new(),
+            handled_errors: Vec::new(),
             line: 0,
-            doing: "",
-            blamed: false,
+            activity: "",
+            error_has_context: false,
             writing_loops: 0,
             open_cursors: Vec::new(),
             utilities_before: caller.routines.utilities_run.get(),
@@ -146,7 +146,7 @@ impl<'s> Machine<'s> {
                 let type_oid = self.columns_of(slot).map_or(types::RECORD, |(type_oid, _)| type_oid);
                 ColumnType { type_oid, typmod: -1, collation: 0 }
             }
-            VariableType::Tested => self.tested_type(slot),
+            VariableType::CaseValue => self.case_value_type(slot),
         }
     }
 
@@ -157,7 +157,7 @@ impl<'s> Machine<'s> {
         match &self.values[slot] {
             Datum::Record(record) => Some((record.type_oid, &record.desc)),
             _ => {
-                let (new, old) = self.function.rows?;
+                let (new, old) = self.function.trigger_row_slots?;
                 let (type_oid, desc) = self.table_row.as_ref()?;
                 (slot == new || slot == old).then_some((*type_oid, desc))
             }
@@ -165,98 +165,100 @@ impl<'s> Machine<'s> {
     }
 
     /// Returns the type of the value that a CASE statement is testing.
-    pub fn tested_type(&self, slot: Slot) -> ColumnType {
-        let known = self.tested.iter().rev().find(|(tested, _)| *tested == slot);
+    pub fn case_value_type(&self, slot: Slot) -> ColumnType {
+        let known = self.case_value_types.iter().rev().find(|(tested, _)| *tested == slot);
         known.map_or(ColumnType { type_oid: types::TEXT, typmod: -1, collation: 0 }, |(_, ty)| *ty)
     }
 
-    pub fn set_tested(&mut self, slot: Slot, value: Value) {
-        self.tested.retain(|(tested, _)| *tested != slot);
-        self.tested.push((slot, value.ty));
+    pub fn set_case_value(&mut self, slot: Slot, value: Value) {
+        self.case_value_types.retain(|(tested, _)| *tested != slot);
+        self.case_value_types.push((slot, value.ty));
         self.values[slot] = value.datum;
     }
 
     /// Returns the cached statement scope, creating one if there is none. It may be old, so it is only sufficient for
     /// code that reads nothing but variables.
-    pub fn kept_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+    pub fn cached_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if let Some(scope) = &self.scope {
-            self.before_users_code();
+            self.before_user_code();
             return Ok(scope.clone());
         }
-        self.new_access()
+        self.new_scope()
     }
 
     /// Returns a scope that reflects the current search path and catalogs, reusing the cached one if it still does.
-    pub fn fresh_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
-        if self.is_scope_fresh.get() { self.kept_access() } else { self.new_access() }
+    pub fn fresh_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        if self.is_scope_fresh.get() { self.cached_scope() } else { self.new_scope() }
     }
 
     /// Creates and caches a new statement scope.
-    pub fn new_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
-        self.forget_scope();
-        if self.callers.is_none() {
+    pub fn new_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        self.invalidate_scope();
+        if self.caller_snapshot.is_none() {
             // A VOLATILE function sees the effects of all earlier statements, including what its caller has done so
             // far.
             self.caller.tx.txn().advance_command()?;
         }
-        let scope = Rc::new(look(self.caller.tx, self.callers.as_ref())?);
+        let scope = Rc::new(function_scope(self.caller.tx, self.caller_snapshot.as_ref())?);
         self.scope = Some(scope.clone());
         Ok(scope)
     }
 
     /// Discards the cached scope, because something has happened that the next expression must see.
-    pub fn forget_scope(&mut self) {
-        self.before_users_code();
+    pub fn invalidate_scope(&mut self) {
+        self.before_user_code();
         self.scope = None;
     }
 
     /// Prepares for running user code, which may read this call's position and may change settings or catalogs. Every
     /// method that returns a scope calls this.
     #[inline]
-    fn before_users_code(&self) {
-        self.verified.set(UNVERIFIED);
+    fn before_user_code(&self) {
+        self.verified_generation.set(UNVERIFIED);
         self.is_scope_fresh.set(false);
-        if !self.is_place_published.replace(true)
+        if !self.is_frame_current.replace(true)
             && let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut()
         {
-            (frame.line, frame.doing, frame.statement) = (self.line, self.doing, None);
+            (frame.line, frame.activity, frame.statement) = (self.line, self.activity, None);
         }
     }
 
     /// Sets the current line and activity.
     #[inline(always)]
-    pub fn set_place(&mut self, place: (u32, &'static str)) {
-        (self.line, self.doing) = place;
-        self.is_place_published.set(false);
+    pub fn set_position(&mut self, place: (u32, &'static str)) {
+        (self.line, self.activity) = place;
+        self.is_frame_current.set(false);
     }
 
     /// Returns the caller's environment if it sees the current catalogs. An environment whose search path is only
     /// `pg_catalog` is excluded: that path is used for reading stored SQL text, and called functions must not inherit
     /// it.
-    pub fn current_callers_env(&self) -> Option<&'s StatementEnv<'s>> {
-        self.callers_env.filter(|env| env.catalog.version().is_some() && !matches!(env.path, [PG_CATALOG]))
+    pub fn caller_env_if_current(&self) -> Option<&'s StatementEnv<'s>> {
+        self.caller_env.filter(|env| env.catalog.version().is_some() && !matches!(env.path, [PG_CATALOG]))
     }
 
     /// Runs a catalog lookup by OID, in the caller's environment if possible and otherwise in the cached scope.
     pub fn look_up<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
-        match self.current_callers_env() {
+        match self.caller_env_if_current() {
             Some(env) => find(env.catalog),
-            None => find(self.kept_access()?.catalog()),
+            None => find(self.cached_scope()?.catalog()),
         }
     }
 
     /// Evaluates an expression.
-    pub fn value(&mut self, expression: &Expression) -> PgResult<Value> {
-        if !self.is_ready(expression.number)? {
-            return self.check_and_compute(expression);
+    pub fn evaluate(&mut self, expression: &Expression) -> PgResult<Value> {
+        if !self.is_verified(expression.program_index)? {
+            return self.evaluate_unverified(expression);
         }
-        let output = self.run_ready(expression.number).map_err(|error| expression.blame_position(error))?;
+        let output = self
+            .run_verified(expression.program_index)
+            .map_err(|error| expression.annotate_program_error(error))?;
         Ok(self.take_output(output))
     }
 
     /// The slow path of `evaluate`, for an expression that has no verified program.
     #[inline(never)]
-    pub fn check_and_compute(&mut self, expression: &Expression) -> PgResult<Value> {
+    pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<Value> {
         if let Some(value) = expression.simple_value(self)? {
             return Ok(value);
         }
@@ -280,22 +282,22 @@ impl<'s> Machine<'s> {
     }
 
     /// Starts running a query.
-    pub fn start(&mut self, expression: &Expression) -> PgResult<Running<'s>> {
+    pub fn start(&mut self, expression: &Expression) -> PgResult<RunningQuery<'s>> {
         self.begin_statement()?;
-        let (planned, columns) = expression.plan(self).map_err(|error| expression.blame(error))?;
+        let (planned, columns) = expression.plan(self).map_err(|error| expression.annotate_error(error))?;
         let values = expression.values(self);
         self.run_plan(planned, &values, columns, expression.origin.clone())
     }
 
     /// Prepares for a new statement, so that it sees the effects of the statements before it.
     pub fn begin_statement(&mut self) -> PgResult<()> {
-        self.forget_scope();
-        if self.callers.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
+        self.invalidate_scope();
+        if self.caller_snapshot.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
     }
 
     /// Returns an error if the function is not VOLATILE, because it may not run the command `tag`.
     pub fn check_volatile(&self, tag: &str) -> PgResult<()> {
-        if self.callers.is_none() {
+        if self.caller_snapshot.is_none() {
             return Ok(());
         }
         let message = format!("{tag} is not allowed in a non-volatile function");
@@ -303,8 +305,8 @@ impl<'s> Machine<'s> {
     }
 
     /// Records the running SQL fragment in this call's frame, so that callees can report it as context.
-    pub fn publish_statement(&self, statement: Option<&Origin>) {
-        self.before_users_code();
+    pub fn publish_statement(&self, statement: Option<&SqlOrigin>) {
+        self.before_user_code();
         if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
             frame.statement = statement.cloned();
         }
@@ -313,11 +315,11 @@ impl<'s> Machine<'s> {
     /// Starts running a plan, which must have been built or revalidated after [`Machine::begin_statement`].
     pub fn run_plan(
         &mut self,
-        Planned { plan, param_types, .. }: Planned,
+        PlannedStatement { plan, param_types, .. }: PlannedStatement,
         values: &[Datum],
         columns: Columns,
-        origin: Origin,
-    ) -> PgResult<Running<'s>> {
+        origin: SqlOrigin,
+    ) -> PgResult<RunningQuery<'s>> {
         self.publish_statement(Some(&origin));
         if !plan.read_only {
             let tag = match plan.command {
@@ -327,63 +329,71 @@ impl<'s> Machine<'s> {
                 CommandType::Delete => "DELETE",
                 CommandType::Merge => "MERGE",
             };
-            self.check_volatile(tag).map_err(|error| origin.blame(error))?;
+            self.check_volatile(tag).map_err(|error| origin.annotate_error(error))?;
         }
-        let scope = self.kept_access()?;
+        let scope = self.cached_scope()?;
         let meter = NestedMeter::new(self.caller.tx, Some(&plan));
         let mut values = std::borrow::Cow::Borrowed(values);
         if self.utilities_before != self.caller.routines.utilities_run.get() {
             for value in values.to_mut() {
                 // Update row values to their types' current columns, because sorts and index keys compare whole rows. A
                 // field that cannot be converted causes an error only where it is used.
-                let _unfit = value.conform(&scope.env());
+                let _unfit = value.upgrade_composites(&scope.env());
             }
         }
         let mut audit = AuditedPlan::default();
         if self.caller.tx.is_audited() && is_statement(&origin, &plan) {
-            let text =
-                if matches!(origin.form, Form::Perform) { &statement_text(&origin) } else { &*origin.text };
-            audit = self.caller.tx.audit_plan(&plan, Some(text), Bound::numbered(&param_types, &values))?;
+            let text = if matches!(origin.form, FragmentKind::Perform) {
+                &statement_text(&origin)
+            } else {
+                &*origin.text
+            };
+            audit =
+                self.caller.tx.audit_plan(&plan, Some(text), BoundParams::numbered(&param_types, &values))?;
         }
-        let mut statement = scope.start(&plan, &values, Owner::Inner);
+        let mut statement = scope.start(&plan, &values, StatementOwner::Nested);
         if is_statement(&origin, &plan) {
             statement.begin_auto_explain(self.caller.tx);
         }
-        Ok(Running { scope, statement, columns, origin, meter, audit, is_looped_over: false })
+        Ok(RunningQuery { scope, statement, columns, origin, meter, audit, is_looped_over: false })
     }
 }
 
 /// A running statement, with the information needed for error context, statistics and auditing.
-pub(super) struct Running<'s> {
+pub(super) struct RunningQuery<'s> {
     pub scope: Rc<StatementScope<'s>>,
     pub statement: RunningStatement,
     pub columns: Columns,
-    pub origin: Origin,
+    pub origin: SqlOrigin,
     pub meter: NestedMeter,
     pub audit: AuditedPlan<'s>,
     /// Whether a FOR loop reads the statement. As with a cursor, errors then do not mention the statement.
     is_looped_over: bool,
 }
 
-impl Running<'_> {
+impl RunningQuery<'_> {
     /// Prepares the statement for a FOR loop, whose body runs between rows. Any data modifications are completed now.
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
         self.is_looped_over = true;
         machine.publish_statement(None);
-        let completed = self.meter.around(|| self.statement.complete_changes(&self.scope));
-        completed.map_err(|error| self.blame(error))
+        let completed = self.meter.measure(|| self.statement.complete_changes(&self.scope));
+        completed.map_err(|error| self.annotate_error(error))
     }
 
     /// Fetches the next row. Returns false if there are no more.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
-        machine.before_users_code();
-        let has_row = self.meter.around(|| self.statement.next_row(&self.scope));
-        has_row.map_err(|error| self.blame(error))
+        machine.before_user_code();
+        let has_row = self.meter.measure(|| self.statement.next_row(&self.scope));
+        has_row.map_err(|error| self.annotate_error(error))
     }
 
     #[cold]
-    fn blame(&self, error: PgError) -> PgError {
-        if self.is_looped_over { blame_in_loop(&self.origin, error) } else { self.origin.blame(error) }
+    fn annotate_error(&self, error: PgError) -> PgError {
+        if self.is_looped_over {
+            annotate_loop_error(&self.origin, error)
+        } else {
+            self.origin.annotate_error(error)
+        }
     }
 
     /// Passes all remaining rows to `each`, and returns their number.
@@ -392,9 +402,9 @@ impl Running<'_> {
         machine: &Machine<'_>,
         each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<u64> {
-        machine.before_users_code();
-        let count = self.meter.around(|| self.statement.fetch(&self.scope, ALL_ROWS, each));
-        count.map_err(|error| self.blame(error))
+        machine.before_user_code();
+        let count = self.meter.measure(|| self.statement.fetch(&self.scope, ALL_ROWS, each));
+        count.map_err(|error| self.annotate_error(error))
     }
 
     pub fn row(&self) -> &[Datum] {
@@ -404,16 +414,16 @@ impl Running<'_> {
     /// Finishes the statement, and returns the number of rows that it modified or returned. Later statements see its
     /// effects.
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
-        let Running { scope, statement, origin, mut meter, mut audit, .. } = self;
+        let RunningQuery { scope, statement, origin, mut meter, mut audit, .. } = self;
         let is_counted = is_statement(&origin, statement.plan());
-        let rows = meter.around(|| statement.finish_as(&scope, Some(&origin.text)));
-        let rows = rows.map_err(|error| origin.blame(error))?;
+        let rows = meter.measure(|| statement.finish_with_text(&scope, Some(&origin.text)));
+        let rows = rows.map_err(|error| origin.annotate_error(error))?;
         if is_counted {
             audit.finish(rows);
             meter.finish(machine.caller.tx, rows, || statement_text(&origin));
         }
         machine.publish_statement(None);
-        machine.forget_scope();
+        machine.invalidate_scope();
         Ok(rows)
     }
 
@@ -421,31 +431,36 @@ impl Running<'_> {
     pub fn abort(self, machine: &mut Machine<'_>) {
         self.statement.abort();
         machine.publish_statement(None);
-        machine.forget_scope();
+        machine.invalidate_scope();
     }
 }
 
 /// Annotates an error from a loop's query with the query's text, but only if the error has a position in that text.
-pub(super) fn blame_in_loop(origin: &Origin, error: PgError) -> PgError {
-    if error.fields().position.is_none() { error } else { origin.blame(error) }
+pub(super) fn annotate_loop_error(origin: &SqlOrigin, error: PgError) -> PgError {
+    if error.fields().position.is_none() { error } else { origin.annotate_error(error) }
 }
 
 /// Whether a fragment counts as a statement for statistics and auditing. An expression that reads no table does not.
-pub(super) fn is_statement(origin: &Origin, plan: &Plan) -> bool {
-    matches!(origin.form, Form::Statement | Form::Perform) || !plan.ranges.is_empty()
+pub(super) fn is_statement(origin: &SqlOrigin, plan: &Plan) -> bool {
+    matches!(origin.form, FragmentKind::Statement | FragmentKind::Perform) || !plan.ranges.is_empty()
 }
 
-pub(super) fn statement_text(Origin { text, form }: &Origin) -> String {
+pub(super) fn statement_text(SqlOrigin { text, form }: &SqlOrigin) -> String {
     match form {
-        Form::Statement => text.to_string(),
-        Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
-        Form::Value | Form::Argument(_) | Form::Perform => format!("SELECT {}", text.trim_start()),
+        FragmentKind::Statement => text.to_string(),
+        FragmentKind::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
+        FragmentKind::Value | FragmentKind::Argument(_) | FragmentKind::Perform => {
+            format!("SELECT {}", text.trim_start())
+        }
     }
 }
 
 /// Creates the statement scope for a function: with the caller's snapshot if one is given, and otherwise with a current
 /// one.
-pub(super) fn look<'s>(tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
+pub(super) fn function_scope<'s>(
+    tx: Transaction<'s>,
+    callers: Option<&Snapshot>,
+) -> PgResult<StatementScope<'s>> {
     match callers {
         Some(snapshot) => StatementScope::new(tx, snapshot.clone()),
         None => StatementScope::current(tx),

@@ -1,16 +1,16 @@
 //! The compiled form of a PL/pgSQL function, in which names have been resolved to variable slots and SQL has been
 //! parsed.
 
+use super::activation::Activation;
 use super::expression::Expression;
-use super::linked::Activation;
-use crate::routine::Shape;
+use crate::routine::ResultShape;
 use parking_lot::Mutex;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::Dependencies;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Oid, TupleDesc};
-use redoubt_sql::plpgsql::tree::{DiagnosticsItem, Level, RaiseOption};
+use redoubt_sql::plpgsql::tree::{DiagnosticsItem, RaiseLevel, RaiseOption};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -22,36 +22,36 @@ pub(crate) struct Function {
     /// The function's signature as it appears in messages, such as `f(integer)`.
     pub(super) signature: String,
     /// The function's `pg_proc` row. `None` for a DO block.
-    pub(crate) row: Option<Arc<PgProc>>,
+    pub(crate) proc_row: Option<Arc<PgProc>>,
     pub(super) variables: Vec<Variable>,
     /// The variables that receive the arguments.
     pub(super) inputs: Vec<Slot>,
     /// The variables of the output parameters, if there are any.
     pub(super) outputs: Vec<Slot>,
-    pub(super) shape: Shape,
+    pub(super) shape: ResultShape,
     pub(super) cursors: Vec<DeclaredCursor>,
     pub(super) found: Slot,
     pub(super) body: Block,
     /// The value of `plpgsql.print_strict_params` for this function.
     pub(super) print_strict_params: bool,
     /// For a trigger function, the slots of `new` and `old`.
-    pub(super) rows: Option<(Slot, Slot)>,
+    pub(super) trigger_row_slots: Option<(Slot, Slot)>,
     /// Whether a trigger function may refer to system columns, such as `new.ctid`.
     pub(super) reads_system_columns: bool,
     /// The indexes of the `TRIGGER_VARIABLES` that the body mentions. The others are not assigned values.
     pub(super) named_trigger_variables: Vec<usize>,
     /// The number of program indexes that the function's expressions use.
-    pub(super) programs: usize,
+    pub(super) program_count: usize,
     /// The activations that are not in use by any call.
     #[allow(clippy::vec_box, reason = "each call moves one out and in")]
-    pub(super) idle: Mutex<Vec<Box<Activation>>>,
+    pub(super) idle_activations: Mutex<Vec<Box<Activation>>>,
     /// Whether the function uses the types of table rows or columns.
-    pub(super) looks_up: bool,
+    pub(super) depends_on_catalog: bool,
     /// The row types of the function's variables.
     pub(super) row_types: redoubt_statement::row_types::RowTypes,
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
-    pub(super) made_under: Option<Dependencies>,
+    pub(super) catalog_dependencies: Option<Dependencies>,
     /// A leniency that the function needed in order to compile, if any.
     pub(super) leniency: Option<Leniency>,
 }
@@ -89,7 +89,7 @@ pub(super) enum VariableType {
     /// A `record`, which can contain a row of any type.
     Record,
     /// The hidden variable for the value that a CASE statement tests. It has whatever type that value has.
-    Tested,
+    CaseValue,
 }
 
 impl VariableType {
@@ -97,7 +97,7 @@ impl VariableType {
         match self {
             VariableType::Value(ty) | VariableType::Row(ty, _) => ty.type_oid,
             VariableType::Record => redoubt_functions::types::RECORD,
-            VariableType::Tested => redoubt_functions::types::UNKNOWN,
+            VariableType::CaseValue => redoubt_functions::types::UNKNOWN,
         }
     }
 
@@ -110,7 +110,7 @@ impl VariableType {
 pub(super) struct Block {
     pub id: usize,
     /// The variables to initialize each time the block is entered, as (slot, line, default).
-    pub initial: Vec<(Slot, u32, Option<Expression>)>,
+    pub initializers: Vec<(Slot, u32, Option<Expression>)>,
     pub body: Vec<Statement>,
     pub handlers: Option<Handlers>,
 }
@@ -120,12 +120,12 @@ pub(super) struct Handlers {
     /// The slots of the variables `sqlstate` and `sqlerrm`.
     pub sqlstate: Slot,
     pub sqlerrm: Slot,
-    pub list: Vec<(Vec<Caught>, Vec<Statement>)>,
+    pub list: Vec<(Vec<HandlerCondition>, Vec<Statement>)>,
 }
 
 /// A condition that an exception handler catches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Caught {
+pub(super) enum HandlerCondition {
     Others,
     /// A specific SQLSTATE, or its whole class if it ends in 000.
     Code(SqlState),
@@ -166,7 +166,7 @@ pub(super) struct Statement {
     pub line: u32,
     /// The statement's name for error messages; see [`StatementOp::name`].
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: StatementOp,
 }
 
 /// A bound cursor, which is declared together with its query.
@@ -180,10 +180,10 @@ pub(super) struct Loop {
     pub id: usize,
     pub body: Vec<Statement>,
     /// Whether the loop's body may end the transaction.
-    pub commits: bool,
+    pub may_end_transaction: bool,
 }
 
-pub(super) enum Kind {
+pub(super) enum StatementOp {
     Block(Block),
     Assign {
         target: Target,
@@ -213,7 +213,7 @@ pub(super) enum Kind {
     },
     ForRows {
         targets: Vec<Target>,
-        rows: Rows,
+        rows: QuerySource,
         body: Loop,
     },
     ForCursor {
@@ -235,7 +235,7 @@ pub(super) enum Kind {
     },
     Return(Option<Expression>),
     ReturnNext(Option<Expression>),
-    ReturnRows(Rows),
+    ReturnRows(QuerySource),
     Raise(Raise),
     Assert(Expression, Option<Expression>),
     Perform(Expression),
@@ -259,7 +259,7 @@ pub(super) enum Kind {
     OpenRows {
         cursor: Slot,
         scroll: Option<bool>,
-        rows: Rows,
+        rows: QuerySource,
     },
     Fetch {
         cursor: Slot,
@@ -276,7 +276,7 @@ pub(super) enum Kind {
 }
 
 /// The source of a statement's rows: a static query, or a dynamic one that is run with EXECUTE.
-pub enum Rows {
+pub enum QuerySource {
     Query(Expression),
     Execute(Expression, Vec<Expression>),
 }
@@ -292,66 +292,66 @@ pub(super) enum Direction {
 
 /// A RAISE statement.
 pub(super) struct Raise {
-    pub level: Level,
+    pub level: RaiseLevel,
     /// Whether this is a RAISE without arguments, which re-raises the error being handled.
-    pub again: bool,
+    pub is_reraise: bool,
     pub condition: Option<(SqlState, String)>,
     pub message: Option<String>,
     pub arguments: Vec<Expression>,
     pub options: Vec<(RaiseOption, Expression)>,
 }
 
-impl Kind {
+impl StatementOp {
     /// Returns the statement's name for error messages (PostgreSQL's `plpgsql_stmt_typename`).
     pub fn name(&self) -> &'static str {
         match self {
-            Kind::Block(_) => "statement block",
-            Kind::Assign { .. } => "assignment",
-            Kind::If { .. } => "IF",
-            Kind::Case { .. } => "CASE",
-            Kind::Loop(_) => "LOOP",
-            Kind::While(..) => "WHILE",
-            Kind::ForIntegers { .. } => "FOR with integer loop variable",
-            Kind::ForRows { rows: Rows::Query(_), .. } => "FOR over SELECT rows",
-            Kind::ForRows { rows: Rows::Execute(..), .. } => "FOR over EXECUTE statement",
-            Kind::ForCursor { .. } => "FOR over cursor",
-            Kind::Foreach { .. } => "FOREACH over array",
-            Kind::Exit { is_continue, .. } => {
+            StatementOp::Block(_) => "statement block",
+            StatementOp::Assign { .. } => "assignment",
+            StatementOp::If { .. } => "IF",
+            StatementOp::Case { .. } => "CASE",
+            StatementOp::Loop(_) => "LOOP",
+            StatementOp::While(..) => "WHILE",
+            StatementOp::ForIntegers { .. } => "FOR with integer loop variable",
+            StatementOp::ForRows { rows: QuerySource::Query(_), .. } => "FOR over SELECT rows",
+            StatementOp::ForRows { rows: QuerySource::Execute(..), .. } => "FOR over EXECUTE statement",
+            StatementOp::ForCursor { .. } => "FOR over cursor",
+            StatementOp::Foreach { .. } => "FOREACH over array",
+            StatementOp::Exit { is_continue, .. } => {
                 if *is_continue {
                     "CONTINUE"
                 } else {
                     "EXIT"
                 }
             }
-            Kind::Return(_) => "RETURN",
-            Kind::ReturnNext(_) => "RETURN NEXT",
-            Kind::ReturnRows(_) => "RETURN QUERY",
-            Kind::Raise(_) => "RAISE",
-            Kind::Assert(..) => "ASSERT",
-            Kind::Perform(_) => "PERFORM",
-            Kind::Sql { query, .. } if query.is_call() => "CALL",
-            Kind::Sql { query, .. } if query.is_do() => "DO",
-            Kind::Sql { .. } => "SQL statement",
-            Kind::Execute { .. } => "EXECUTE",
-            Kind::GetDiagnostics { stacked: true, .. } => "GET STACKED DIAGNOSTICS",
-            Kind::GetDiagnostics { .. } => "GET DIAGNOSTICS",
-            Kind::OpenDeclared { .. } | Kind::OpenRows { .. } => "OPEN",
-            Kind::Fetch { is_move, .. } => {
+            StatementOp::Return(_) => "RETURN",
+            StatementOp::ReturnNext(_) => "RETURN NEXT",
+            StatementOp::ReturnRows(_) => "RETURN QUERY",
+            StatementOp::Raise(_) => "RAISE",
+            StatementOp::Assert(..) => "ASSERT",
+            StatementOp::Perform(_) => "PERFORM",
+            StatementOp::Sql { query, .. } if query.is_call() => "CALL",
+            StatementOp::Sql { query, .. } if query.is_do() => "DO",
+            StatementOp::Sql { .. } => "SQL statement",
+            StatementOp::Execute { .. } => "EXECUTE",
+            StatementOp::GetDiagnostics { stacked: true, .. } => "GET STACKED DIAGNOSTICS",
+            StatementOp::GetDiagnostics { .. } => "GET DIAGNOSTICS",
+            StatementOp::OpenDeclared { .. } | StatementOp::OpenRows { .. } => "OPEN",
+            StatementOp::Fetch { is_move, .. } => {
                 if *is_move {
                     "MOVE"
                 } else {
                     "FETCH"
                 }
             }
-            Kind::Close(_) => "CLOSE",
-            Kind::EndTransaction { commit, .. } => {
+            StatementOp::Close(_) => "CLOSE",
+            StatementOp::EndTransaction { commit, .. } => {
                 if *commit {
                     "COMMIT"
                 } else {
                     "ROLLBACK"
                 }
             }
-            Kind::Null => "NULL",
+            StatementOp::Null => "NULL",
         }
     }
 }

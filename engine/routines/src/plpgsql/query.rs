@@ -1,11 +1,11 @@
 //! Executes SQL statements from PL/pgSQL: planned statements, utility statements, and dynamic SQL.
 
-use super::expression::{Columns, Expression, Form, Origin, Value};
-use super::extra_checks::{report, severity_of};
-use super::machine::{Machine, Running, look};
+use super::expression::{Columns, Expression, FragmentKind, SqlOrigin, Value};
+use super::extra_checks::{extra_check_severity, report};
+use super::machine::{Machine, RunningQuery, function_scope};
 use super::program::*;
 use crate::caller::CursorQuery;
-use crate::routine::{do_block, find_call, has_escapes, run_call};
+use crate::routine::{do_block, resolve_call, run_call, uses_backslash_escapes};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::Severity;
@@ -13,31 +13,31 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::TupleStore;
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
-use redoubt_statement::captured::Captured;
-use redoubt_statement::nested::NestedMeter;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::captured_output::CapturedOutput;
+use redoubt_statement::nested_usage::NestedMeter;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::changes_rows;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The rows of a statement, either from a running query or already materialized.
 pub(super) enum RowStream<'s> {
-    Running(Running<'s>),
-    Kept { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed: u64 },
+    Running(RunningQuery<'s>),
+    Materialized { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed: u64 },
 }
 
 impl<'s> RowStream<'s> {
     pub fn columns(&self) -> Columns {
         match self {
             RowStream::Running(running) => running.columns.clone(),
-            RowStream::Kept { columns, .. } => columns.clone(),
+            RowStream::Materialized { columns, .. } => columns.clone(),
         }
     }
 
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         match self {
             RowStream::Running(running) => running.next(machine),
-            RowStream::Kept { rows, current, .. } => rows.read_into(current),
+            RowStream::Materialized { rows, current, .. } => rows.read_into(current),
         }
     }
 
@@ -49,10 +49,10 @@ impl<'s> RowStream<'s> {
     ) -> PgResult<u64> {
         match self {
             RowStream::Running(running) => running.fetch_all(machine, each),
-            RowStream::Kept { rows, current, .. } => {
+            RowStream::Materialized { rows, current, .. } => {
                 let mut count = 0;
                 while rows.read_into(current)? {
-                    machine.caller.tx.facts.backend.check_for_interrupts()?;
+                    machine.caller.tx.session_info.backend.check_for_interrupts()?;
                     each(current)?;
                     count += 1;
                 }
@@ -64,15 +64,15 @@ impl<'s> RowStream<'s> {
     pub fn row(&self) -> &[Datum] {
         match self {
             RowStream::Running(running) => running.row(),
-            RowStream::Kept { current, .. } => current,
+            RowStream::Materialized { current, .. } => current,
         }
     }
 
     /// Adds the statement's text to an error, if the statement is a running query.
-    pub fn blame(&self, error: PgError) -> PgError {
+    pub fn annotate_error(&self, error: PgError) -> PgError {
         match self {
-            RowStream::Running(running) => running.origin.blame(error),
-            RowStream::Kept { .. } => error,
+            RowStream::Running(running) => running.origin.annotate_error(error),
+            RowStream::Materialized { .. } => error,
         }
     }
 
@@ -80,7 +80,7 @@ impl<'s> RowStream<'s> {
     pub fn is_select(&self) -> bool {
         match self {
             RowStream::Running(running) => running.statement.plan().command == CommandType::Select,
-            RowStream::Kept { .. } => true,
+            RowStream::Materialized { .. } => true,
         }
     }
 
@@ -88,7 +88,7 @@ impl<'s> RowStream<'s> {
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         match self {
             RowStream::Running(running) => running.finish(machine),
-            RowStream::Kept { processed, .. } => Ok(processed),
+            RowStream::Materialized { processed, .. } => Ok(processed),
         }
     }
 }
@@ -116,8 +116,8 @@ impl StoredRows {
 }
 
 /// The parsed statements of an EXECUTE, and the values of its USING clause.
-pub(super) struct Dynamic {
-    pub origin: Origin,
+pub(super) struct DynamicSql {
+    pub origin: SqlOrigin,
     pub statements: Vec<ast::Statement>,
     params: Params,
     values: Vec<Datum>,
@@ -125,32 +125,32 @@ pub(super) struct Dynamic {
 
 /// The SQL that produced a statement's rows: a static statement in the body, or an EXECUTE.
 #[derive(Clone, Copy)]
-enum Asked<'a> {
-    Body(&'a Expression),
-    Execute(&'a Dynamic),
+enum ExecutedSql<'a> {
+    Static(&'a Expression),
+    Execute(&'a DynamicSql),
 }
 
 /// A function that builds the error for a statement that was expected to return rows but does not, given its command
 /// tag.
-type WithoutRows = fn(&str, &Origin) -> PgError;
+type NoRowsErrorFn = fn(&str, &SqlOrigin) -> PgError;
 
 impl<'s> Machine<'s> {
     /// Executes a static SQL statement from the body.
-    pub fn sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
+    pub fn run_sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
         if let Some(utility) = query.utility() {
             match utility {
                 UtilityStatement::Call(call) => return self.call(query, call),
-                UtilityStatement::Do { language, body, body_begins } => {
+                UtilityStatement::Do { language, body, body_offset } => {
                     self.begin_statement()?;
-                    let done = do_block(self.caller, language.as_ref(), body, *body_begins, self.atomic);
-                    return done.map_err(|error| query.blame(error));
+                    let done = do_block(self.caller, language.as_ref(), body, *body_offset, self.atomic);
+                    return done.map_err(|error| query.annotate_error(error));
                 }
                 _ => {}
             }
             return match (self.static_utility(utility, query)?, into) {
-                (Some(rows), Some(_)) => self.deliver(rows, into, Asked::Body(query)).map(drop),
-                (Some(_), None) => Err(no_destination()),
-                (None, Some(_)) => Err(no_rows_to_give()),
+                (Some(rows), Some(_)) => self.consume_rows(rows, into, ExecutedSql::Static(query)).map(drop),
+                (Some(_), None) => Err(no_destination_error()),
+                (None, Some(_)) => Err(into_without_rows_error()),
                 (None, None) => Ok(()),
             };
         }
@@ -169,20 +169,20 @@ impl<'s> Machine<'s> {
     ) -> PgResult<u64> {
         let rows = RowStream::Running(self.start(query)?);
         if is_statement && into.is_none() && !rows.columns().is_empty() {
-            return Err(no_destination());
+            return Err(no_destination_error());
         }
         if is_statement && into.is_none() && rows.is_select() {
-            return Err(no_destination());
+            return Err(no_destination_error());
         }
-        self.deliver(rows, into, Asked::Body(query))
+        self.consume_rows(rows, into, ExecutedSql::Static(query))
     }
 
     /// Consumes a statement's rows, and assigns the first one to the INTO targets if there are any.
-    fn deliver(
+    fn consume_rows(
         &mut self,
         mut rows: RowStream<'s>,
         into: Option<&Destination>,
-        asked: Asked<'_>,
+        executed: ExecutedSql<'_>,
     ) -> PgResult<u64> {
         let Some(into) = into else {
             rows.fetch_all(self, &mut |_| Ok(()))?;
@@ -191,16 +191,16 @@ impl<'s> Machine<'s> {
         };
         let columns = rows.columns();
         if columns.is_empty() {
-            return Err(no_rows_to_give());
+            return Err(into_without_rows_error());
         }
         // A data-modifying statement must not return more than one row, because INTO could not report the others. This
         // rule does not apply to EXECUTE.
-        let is_static = matches!(asked, Asked::Body(_));
+        let is_static = matches!(executed, ExecutedSql::Static(_));
         let one_only = into.strict || is_static && !rows.is_select();
         let too_many = if one_only {
             Some(Severity::Error)
         } else {
-            is_static.then(|| severity_of(self.caller.tx, "too_many_rows")).flatten()
+            is_static.then(|| extra_check_severity(self.caller.tx, "too_many_rows")).flatten()
         };
         let mut first = None;
         let mut fetched = 0;
@@ -230,11 +230,11 @@ impl<'s> Machine<'s> {
             if is_static {
                 finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
             }
-            report(self.caller.tx, self.with_params(finding, asked)?)?;
+            report(self.caller.tx, self.with_params(finding, executed)?)?;
         }
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
-            return Err(self.with_params(error, asked)?);
+            return Err(self.with_params(error, executed)?);
         }
         self.assign_row(&into.targets, first.as_deref(), &columns)?;
         self.row_count = processed;
@@ -242,14 +242,14 @@ impl<'s> Machine<'s> {
     }
 
     /// Adds the query's parameter values to an error, if `plpgsql.print_strict_params` is on.
-    fn with_params(&mut self, error: PgError, asked: Asked<'_>) -> PgResult<PgError> {
-        let inputs = match asked {
+    fn with_params(&mut self, error: PgError, executed: ExecutedSql<'_>) -> PgResult<PgError> {
+        let inputs = match executed {
             _ if !self.function.print_strict_params => return Ok(error),
-            Asked::Body(query) => Vec::from_iter(query.shown_inputs().map(|(name, slot)| {
+            ExecutedSql::Static(query) => Vec::from_iter(query.input_variables().map(|(name, slot)| {
                 (name.to_string(), self.type_of(slot).type_oid, self.values[slot].clone())
             })),
-            Asked::Execute(Dynamic { params, values, .. }) => {
-                let using = 0..values.len() - self.tables.len();
+            ExecutedSql::Execute(DynamicSql { params, values, .. }) => {
+                let using = 0..values.len() - self.transition_tables.len();
                 using.map(|at| (format!("${}", at + 1), params.types()[at], values[at].clone())).collect()
             }
         };
@@ -257,7 +257,7 @@ impl<'s> Machine<'s> {
         for (name, type_oid, value) in inputs {
             shown.push(match value {
                 Datum::Null => format!("{name} = NULL"),
-                value => format!("{name} = '{}'", self.text(&value, type_oid)?.replace('\'', "''")),
+                value => format!("{name} = '{}'", self.value_to_text(&value, type_oid)?.replace('\'', "''")),
             });
         }
         if shown.is_empty() {
@@ -273,38 +273,38 @@ impl<'s> Machine<'s> {
         using: &[Expression],
         into: Option<&Destination>,
     ) -> PgResult<()> {
-        let dynamic = self.read_dynamic(query, using)?;
+        let dynamic = self.parse_dynamic(query, using)?;
         let Some(rows) = self.start_dynamic(&dynamic)? else {
-            return if into.is_some() { Err(no_rows_to_give()) } else { Ok(()) };
+            return if into.is_some() { Err(into_without_rows_error()) } else { Ok(()) };
         };
-        self.deliver(rows, into, Asked::Execute(&dynamic)).map(drop)
+        self.consume_rows(rows, into, ExecutedSql::Execute(&dynamic)).map(drop)
     }
 
     /// Runs the statements of an EXECUTE, and returns the rows of the last one, or `None` if that is a utility
     /// statement without rows.
-    fn start_dynamic(&mut self, dynamic: &Dynamic) -> PgResult<Option<RowStream<'s>>> {
+    fn start_dynamic(&mut self, dynamic: &DynamicSql) -> PgResult<Option<RowStream<'s>>> {
         let mut result = None;
         for statement in &dynamic.statements {
             if let Some(rows) = result.take() {
                 self.discard_rows(rows, dynamic)?;
             }
-            result = self.start_part(dynamic, statement)?;
+            result = self.start_dynamic_statement(dynamic, statement)?;
         }
         Ok(result)
     }
 
     /// Runs one statement of an EXECUTE to completion, and discards its rows.
-    pub fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &Dynamic) -> PgResult<()> {
-        self.deliver(rows, None, Asked::Execute(dynamic)).map(drop)
+    pub fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &DynamicSql) -> PgResult<()> {
+        self.consume_rows(rows, None, ExecutedSql::Execute(dynamic)).map(drop)
     }
 
     /// Starts running one statement of an EXECUTE.
-    pub fn start_part(
+    pub fn start_dynamic_statement(
         &mut self,
-        dynamic: &Dynamic,
+        dynamic: &DynamicSql,
         statement: &ast::Statement,
     ) -> PgResult<Option<RowStream<'s>>> {
-        let Dynamic { origin, params, values, .. } = dynamic;
+        let DynamicSql { origin, params, values, .. } = dynamic;
         Ok(match &statement.kind {
             StatementKind::Utility(utility) => {
                 match &**utility {
@@ -320,7 +320,7 @@ impl<'s> Machine<'s> {
                     }
                     _ => {}
                 }
-                self.utility(utility, origin, Bound::named(params, values))?
+                self.run_utility(utility, origin, BoundParams::named(params, values))?
             }
             kind => {
                 let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
@@ -336,12 +336,14 @@ impl<'s> Machine<'s> {
         query: &Expression,
         using: &[Expression],
     ) -> PgResult<(CursorQuery, Vec<Datum>, Arc<str>)> {
-        let Dynamic { origin, statements, params, values } = self.read_dynamic(query, using)?;
-        let [statement] = &statements[..] else { return Err(cannot_open("multi-query plan")) };
+        let DynamicSql { origin, statements, params, values } = self.parse_dynamic(query, using)?;
+        let [statement] = &statements[..] else { return Err(cannot_open_cursor_error("multi-query plan")) };
         let query = match (&statement.kind, statement.kind.as_dml()) {
             (StatementKind::Utility(utility), _) => self.utility_for_cursor(utility, params)?,
             (_, Some(dml)) => match self.plan_dml(&dml, &params, &origin)?.0 {
-                planned if changes_rows(&planned.plan) => CursorQuery::Change(planned, Box::new(dml), params),
+                planned if changes_rows(&planned.plan) => {
+                    CursorQuery::Modifying(planned, Box::new(dml), params)
+                }
                 planned => CursorQuery::Planned(planned),
             },
             (_, None) => return Err(PgError::internal("a statement is either planned or a utility")),
@@ -352,53 +354,57 @@ impl<'s> Machine<'s> {
     /// Builds the cursor query for a utility statement. Returns an error if the statement does not return rows.
     pub fn utility_for_cursor(&self, utility: &UtilityStatement, params: Params) -> PgResult<CursorQuery> {
         let columns = self.caller.host.describe_utility(utility, &params)?;
-        let columns = columns.ok_or_else(|| cannot_open(&format!("{} query", utility.tag())))?;
+        let columns = columns.ok_or_else(|| cannot_open_cursor_error(&format!("{} query", utility.tag())))?;
         self.check_volatile(&utility.tag())?;
         Ok(CursorQuery::Utility(Box::new(utility.clone()), params, columns))
     }
 
-    pub fn read_dynamic(&mut self, query: &Expression, using: &[Expression]) -> PgResult<Dynamic> {
-        let value = self.value(query)?;
+    pub fn parse_dynamic(&mut self, query: &Expression, using: &[Expression]) -> PgResult<DynamicSql> {
+        let value = self.evaluate(query)?;
         if value.datum.is_null() {
             let message = "query string argument of EXECUTE is null";
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
-        let text = self.text(&value.datum, value.ty.type_oid)?;
-        let using = using.iter().map(|value| self.value(value)).collect::<PgResult<Vec<Value>>>()?;
-        let (tx, mut origin) = (self.caller.tx, Origin { text: text.as_str().into(), form: Form::Statement });
-        if has_escapes(tx, None) {
-            origin.text = tx.standard_source(&text, true).map_err(|error| origin.blame(error))?.into();
+        let text = self.value_to_text(&value.datum, value.ty.type_oid)?;
+        let using = using.iter().map(|value| self.evaluate(value)).collect::<PgResult<Vec<Value>>>()?;
+        let (tx, mut origin) =
+            (self.caller.tx, SqlOrigin { text: text.as_str().into(), form: FragmentKind::Statement });
+        if uses_backslash_escapes(tx, None) {
+            origin.text =
+                tx.standard_source(&text, true).map_err(|error| origin.annotate_error(error))?.into();
         }
-        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
+        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.annotate_error(error))?;
         for notice in statements.iter().flat_map(|statement| &statement.notices) {
-            tx.notice(origin.blame(notice.clone()));
+            tx.notice(origin.annotate_error(notice.clone()));
         }
         // The call's transition tables are passed as parameters after the USING values.
         let given = using.iter().map(|value| value.ty.type_oid);
-        let oids = given.chain(self.tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
+        let oids = given.chain(self.transition_tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
         let first = using.len() as u32 + 1;
-        let tables =
-            (first..).zip(&self.tables).map(|(number, (name, _, _))| (name.clone(), number)).collect();
-        let params = match self.tables.is_empty() {
+        let tables = (first..)
+            .zip(&self.transition_tables)
+            .map(|(number, (name, _, _))| (name.clone(), number))
+            .collect();
+        let params = match self.transition_tables.is_empty() {
             true => Params::fixed(oids),
             false => Params::named(oids, Arc::new(VariableNames { tables, ..VariableNames::default() })),
         };
         let given = using.into_iter().map(|value| value.datum);
-        let values = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
-        Ok(Dynamic { origin, statements, params, values })
+        let values = given.chain(self.transition_tables.iter().map(|(_, _, rows)| rows.clone())).collect();
+        Ok(DynamicSql { origin, statements, params, values })
     }
 
     fn plan_dml(
         &mut self,
         dml: &DmlStatement,
         params: &Params,
-        origin: &Origin,
-    ) -> PgResult<(Planned, Columns)> {
+        origin: &SqlOrigin,
+    ) -> PgResult<(PlannedStatement, Columns)> {
         self.begin_statement()?;
-        let (caller, callers) = (self.caller, self.callers.clone());
+        let (caller, callers) = (self.caller, self.caller_snapshot.clone());
         let mut columns: Columns = Arc::new([]);
         let planned = caller.tx.plan_locked(
-            || look(caller.tx, callers.as_ref()),
+            || function_scope(caller.tx, callers.as_ref()),
             |scope| {
                 let env = scope.env();
                 let params = params.clone();
@@ -409,7 +415,7 @@ impl<'s> Machine<'s> {
                 caller.tx.plan_routine_query(scope, query, &params, Some(&*origin.text))
             },
         );
-        Ok((planned.map_err(|error| origin.blame(error))?, columns))
+        Ok((planned.map_err(|error| origin.annotate_error(error))?, columns))
     }
 
     /// Runs a static utility statement from the body, passing the variables that it refers to.
@@ -419,15 +425,15 @@ impl<'s> Machine<'s> {
         query: &Expression,
     ) -> PgResult<Option<RowStream<'s>>> {
         let (params, values) = (query.params(self).preferring_columns(), query.values(self));
-        self.utility(utility, &query.origin, Bound::named(&params, &values))
+        self.run_utility(utility, &query.origin, BoundParams::named(&params, &values))
     }
 
     /// Runs a utility statement, and returns its rows if it is a kind of statement that returns any.
-    pub fn utility(
+    pub fn run_utility(
         &mut self,
         utility: &UtilityStatement,
-        origin: &Origin,
-        bound: Bound<'_>,
+        origin: &SqlOrigin,
+        bound: BoundParams<'_>,
     ) -> PgResult<Option<RowStream<'s>>> {
         match utility {
             UtilityStatement::Transaction(_) => {
@@ -441,20 +447,20 @@ impl<'s> Machine<'s> {
             UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
             other => self.check_volatile(&other.tag())?,
         }
-        self.store_loop_queries_early()?;
+        self.materialize_loop_queries_early()?;
         self.begin_statement()?;
         self.caller.routines.utilities_run.update(|count| count + 1);
         let columns = self
             .caller
             .host
             .describe_utility(utility, &bound.params())
-            .map_err(|error| origin.blame(error))?;
+            .map_err(|error| origin.annotate_error(error))?;
         self.publish_statement(Some(origin));
-        let mut client = Captured::keeping_rows(self.caller.tx.work());
+        let mut client = CapturedOutput::storing_rows(self.caller.tx.work_limits());
         let mut meter = NestedMeter::new(self.caller.tx, None);
-        let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
-        self.forget_scope();
-        let tag = tag.map_err(|error| origin.blame(error))?;
+        let tag = meter.measure(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
+        self.invalidate_scope();
+        let tag = tag.map_err(|error| origin.annotate_error(error))?;
         // The command tag of COPY and CREATE TABLE AS ends with the number of rows.
         let is_counted = matches!(utility, UtilityStatement::Copy(_) | UtilityStatement::CreateTableAs(_));
         let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).filter(|_| is_counted);
@@ -464,7 +470,7 @@ impl<'s> Machine<'s> {
         self.row_count = processed;
         let Some(columns) = columns else { return Ok(None) };
         let rows = Box::new(StoredRows::new(rows));
-        Ok(Some(RowStream::Kept { columns, rows, current: Vec::new(), processed }))
+        Ok(Some(RowStream::Materialized { columns, rows, current: Vec::new(), processed }))
     }
 
     /// Executes a CALL. The called procedure may end transactions if this one may. Its output parameters are assigned
@@ -472,10 +478,12 @@ impl<'s> Machine<'s> {
     fn call(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
         self.begin_statement()?;
         let (params, values) = (query.params(self), query.values(self));
-        let found = find_call(self.caller.tx, call, params, &values).map_err(|error| query.blame(error))?;
-        self.forget_scope();
+        let found = resolve_call(self.caller.tx, call, params, &values)
+            .map_err(|error| query.annotate_error(error))?;
+        self.invalidate_scope();
         self.publish_statement(Some(&query.origin));
-        let result = run_call(self.caller, &found, self.atomic).map_err(|error| query.blame(error))?;
+        let result =
+            run_call(self.caller, &found, self.atomic).map_err(|error| query.annotate_error(error))?;
         let Datum::Record(record) = result else { return Ok(()) };
         let modes = found.row.proargmodes.clone().unwrap_or_default();
         let names = found.row.proargnames.clone().unwrap_or_default();
@@ -487,10 +495,10 @@ impl<'s> Machine<'s> {
                 call.args.iter().find(|arg| arg.name.as_ref().is_some_and(|given| given.name == name));
             let argument = argument.or_else(|| call.args.get(at).filter(|arg| arg.name.is_none()));
             let target = match argument.map(|argument| &argument.value) {
-                Some(ast::Expr::Column(column)) => query.variable_of(column),
+                Some(ast::Expr::Column(column)) => query.output_target(column),
                 Some(ast::Expr::Param { number, .. }) => {
                     let parameter =
-                        (*number as usize).checked_sub(1).and_then(|at| query.shown_inputs().nth(at));
+                        (*number as usize).checked_sub(1).and_then(|at| query.input_variables().nth(at));
                     parameter.map(|(_, slot)| Target { slot, path: Vec::new() })
                 }
                 // An omitted argument used its default, so there is no variable to assign the result to.
@@ -503,7 +511,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if self.caller.tx.refuses(Leniency::AssignedConstants) {
+            if self.caller.tx.rejects(Leniency::AssignedConstants) {
                 self.function.variables[target.slot].check_assignable()?;
             }
             let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };
@@ -513,16 +521,20 @@ impl<'s> Machine<'s> {
     }
 
     /// Starts a static or dynamic query, and returns its rows.
-    pub fn open_stream(&mut self, rows: &Rows, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
+    pub fn open_stream(
+        &mut self,
+        rows: &QuerySource,
+        without_rows: NoRowsErrorFn,
+    ) -> PgResult<RowStream<'s>> {
         match rows {
-            Rows::Query(query) => match query.utility() {
+            QuerySource::Query(query) => match query.utility() {
                 None => Ok(RowStream::Running(self.start(query)?)),
                 Some(utility) => self
                     .static_utility(utility, query)?
                     .ok_or_else(|| without_rows(&utility.tag(), &query.origin)),
             },
-            Rows::Execute(query, using) => {
-                let dynamic = self.read_dynamic(query, using)?;
+            QuerySource::Execute(query, using) => {
+                let dynamic = self.parse_dynamic(query, using)?;
                 self.open_last(&dynamic, without_rows)
             }
         }
@@ -530,7 +542,11 @@ impl<'s> Machine<'s> {
 
     /// Runs the statements of an EXECUTE, and returns the rows of the last one. It is an error if that statement does
     /// not return rows.
-    pub fn open_last(&mut self, dynamic: &Dynamic, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
+    pub fn open_last(
+        &mut self,
+        dynamic: &DynamicSql,
+        without_rows: NoRowsErrorFn,
+    ) -> PgResult<RowStream<'s>> {
         let Some(last) = dynamic.statements.last() else {
             return Err(without_rows("empty", &dynamic.origin));
         };
@@ -544,16 +560,16 @@ impl<'s> Machine<'s> {
     }
 }
 
-pub(super) fn cannot_open(what: &str) -> PgError {
+pub(super) fn cannot_open_cursor_error(what: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"))
 }
 
-fn no_destination() -> PgError {
+fn no_destination_error() -> PgError {
     PgError::new(code::SYNTAX_ERROR, "query has no destination for result data")
         .hint("If you want to discard the results of a SELECT, use PERFORM instead.")
 }
 
-fn no_rows_to_give() -> PgError {
+fn into_without_rows_error() -> PgError {
     PgError::new(code::SYNTAX_ERROR, "INTO used with a command that cannot return data")
 }
 

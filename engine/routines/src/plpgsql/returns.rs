@@ -1,11 +1,11 @@
 //! Function results: RETURN NEXT, RETURN QUERY, and the final return value.
 
 use super::cast::column_type;
-use super::expression::{Columns, Expression, Origin};
+use super::expression::{Columns, Expression, SqlOrigin};
 use super::machine::Machine;
-use super::program::Rows;
-use super::query::{Dynamic, RowStream};
-use crate::routine::Shape;
+use super::program::QuerySource;
+use super::query::{DynamicSql, RowStream};
+use crate::routine::ResultShape;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
@@ -17,63 +17,67 @@ impl<'s> Machine<'s> {
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
             let row = match (self.outputs()?, &self.function.shape) {
-                (Datum::Null, Shape::Row { type_oid, desc }) => null_row(*type_oid, desc),
+                (Datum::Null, ResultShape::Row { type_oid, desc }) => null_row(*type_oid, desc),
                 (row, _) => row,
             };
             return self.result_rows().push([row]);
         };
-        let (expression, value) = (value, self.value(value)?);
+        let (expression, value) = (value, self.evaluate(value)?);
         let function = self.function;
         let result = match &function.shape {
-            Shape::Void => Datum::Void,
-            Shape::Scalar(oid) => match &value.datum {
+            ResultShape::Void => Datum::Void,
+            ResultShape::Scalar(oid) => match &value.datum {
                 // A record variable with a single column represents a row of the one-column result.
                 Datum::Record(row)
-                    if expression.is_one_name()
+                    if expression.is_single_identifier()
                         && matches!(&row.desc.attrs[..], [only] if only.type_oid == *oid) =>
                 {
                     row.fields[0].clone()
                 }
                 _ => self.cast(value.datum, value.ty, (*oid, -1))?,
             },
-            Shape::Row { type_oid, desc } => match value.datum {
-                Datum::Record(record) => {
-                    exact_row(self, &record, *type_oid, desc, "wrong record type supplied in RETURN NEXT")?
-                }
+            ResultShape::Row { type_oid, desc } => match value.datum {
+                Datum::Record(record) => convert_row_by_position(
+                    self,
+                    &record,
+                    *type_oid,
+                    desc,
+                    "wrong record type supplied in RETURN NEXT",
+                )?,
                 // NULL becomes a row of NULLs.
                 Datum::Null => null_row(*type_oid, desc),
-                _ => return Err(not_composite()),
+                _ => return Err(not_composite_error()),
             },
-            Shape::AnyRow => match value.datum {
+            ResultShape::AnyRow => match value.datum {
                 Datum::Record(record) => {
-                    self.as_expected(record, "wrong record type supplied in RETURN NEXT")?
+                    self.convert_to_expected(record, "wrong record type supplied in RETURN NEXT")?
                 }
-                _ => return Err(not_composite()),
+                _ => return Err(not_composite_error()),
             },
         };
         self.result_rows().push([result])
     }
 
     fn result_rows(&mut self) -> &mut StoreWriter {
-        self.results.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work())))
+        self.results.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())))
     }
 
     /// Converts a row to the columns that the caller expects, if the caller has specified any.
-    fn as_expected(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
-        match &self.expected {
+    fn convert_to_expected(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
+        match &self.expected_columns {
             None => Ok(Datum::Record(record)),
-            Some(desc) => exact_row(self, &record, types::RECORD, desc, message),
+            Some(desc) => convert_row_by_position(self, &record, types::RECORD, desc, message),
         }
     }
 
     /// Executes RETURN QUERY.
-    pub fn return_rows(&mut self, rows: &Rows) -> PgResult<()> {
+    pub fn return_query(&mut self, rows: &QuerySource) -> PgResult<()> {
         let (last, mut count) = match rows {
-            Rows::Query(_) => (self.open_stream(rows, without_tuples)?, 0),
-            Rows::Execute(query, using) => {
-                let mut dynamic = self.read_dynamic(query, using)?;
+            QuerySource::Query(_) => (self.open_stream(rows, no_tuples_error)?, 0),
+            QuerySource::Execute(query, using) => {
+                let mut dynamic = self.parse_dynamic(query, using)?;
                 let count = self.return_all_but_last(&mut dynamic)?;
-                (self.open_last(&dynamic, without_tuples)?, count)
+                (self.open_last(&dynamic, no_tuples_error)?, count)
             }
         };
         count += self.return_stream(last)?;
@@ -85,19 +89,19 @@ impl<'s> Machine<'s> {
     /// For RETURN QUERY EXECUTE, removes all statements but the last from `dynamic`, runs them, and returns the number
     /// of rows that they added to the result. If one of them does not match the result type, PostgreSQL would reject
     /// the text; in that case none of them adds rows.
-    fn return_all_but_last(&mut self, dynamic: &mut Dynamic) -> PgResult<u64> {
+    fn return_all_but_last(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
-            let is_strict = self.caller.tx.refuses(Leniency::DiscardedReturnQueries);
-            let Some(rows) = self.start_part(dynamic, &statement)? else {
+            let is_strict = self.caller.tx.rejects(Leniency::DiscardedReturnQueries);
+            let Some(rows) = self.start_dynamic_statement(dynamic, &statement)? else {
                 if is_strict {
-                    return Err(without_tuples(&statement.kind.tag(), &dynamic.origin));
+                    return Err(no_tuples_error(&statement.kind.tag(), &dynamic.origin));
                 }
                 all_fit = false;
                 continue;
             };
-            all_fit &= is_strict || self.fits_result(&described(&rows.columns()))?;
+            all_fit &= is_strict || self.fits_result(&columns_to_desc(&rows.columns()))?;
             if all_fit {
                 self.return_stream(rows)?;
             } else {
@@ -112,26 +116,27 @@ impl<'s> Machine<'s> {
 
     /// Whether PostgreSQL would accept these columns as the function's result columns.
     fn fits_result(&mut self, given: &TupleDesc) -> PgResult<bool> {
-        let is_accepted = matches!(self.returned_row(given), Ok(Some(_)));
+        let is_accepted = matches!(self.checked_result_type(given), Ok(Some(_)));
         match self.function.shape {
-            Shape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
+            ResultShape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
             // For a domain over a composite type, PostgreSQL expects the composite type's columns.
-            Shape::Scalar(oid) if is_accepted => self
-                .look_up(|catalog| Ok(catalog.type_info_must(catalog.base_type(oid, -1)?.0)?.typtype != 'c')),
+            ResultShape::Scalar(oid) if is_accepted => self.look_up(|catalog| {
+                Ok(catalog.require_type_info(catalog.base_type(oid, -1)?.0)?.typtype != 'c')
+            }),
             _ => Ok(is_accepted),
         }
     }
 
     /// Checks a query's columns against the function's result, and returns the result's type and columns if they are
     /// known.
-    fn returned_row(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
+    fn checked_result_type(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
         let message = "structure of query does not match function result type";
         let function = self.function;
         let wanted = match &function.shape {
-            Shape::Row { type_oid, desc } => Some((*type_oid, desc.clone())),
-            Shape::Scalar(oid) => Some((*oid, TupleDesc::new(vec![Attribute::new("value", *oid)]))),
-            Shape::Void => None,
-            Shape::AnyRow => self.expected.clone().map(|desc| (types::RECORD, desc)),
+            ResultShape::Row { type_oid, desc } => Some((*type_oid, desc.clone())),
+            ResultShape::Scalar(oid) => Some((*oid, TupleDesc::new(vec![Attribute::new("value", *oid)]))),
+            ResultShape::Void => None,
+            ResultShape::AnyRow => self.expected_columns.clone().map(|desc| (types::RECORD, desc)),
         };
         if let Some((_, desc)) = &wanted {
             check_columns(self, given, desc, message)?;
@@ -141,13 +146,13 @@ impl<'s> Machine<'s> {
 
     /// Appends a statement's rows to the function's result, and returns their number.
     fn return_stream(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
-        let (function, given) = (self.function, described(&rows.columns()));
-        let wanted = self.returned_row(&given).map_err(|error| rows.blame(error))?;
+        let (function, given) = (self.function, columns_to_desc(&rows.columns()));
+        let wanted = self.checked_result_type(&given).map_err(|error| rows.annotate_error(error))?;
         let mut results =
-            self.results.take().unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work())));
+            self.results.take().unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())));
         let fetched = rows.fetch_all(self, &mut |row| {
             let result = match (&function.shape, &wanted) {
-                (Shape::Scalar(_), _) => row[0].clone(),
+                (ResultShape::Scalar(_), _) => row[0].clone(),
                 (_, Some((type_oid, desc))) => {
                     let mut values = row.iter().cloned();
                     let field = |attribute: &Attribute| match attribute.dropped {
@@ -177,7 +182,7 @@ impl<'s> Machine<'s> {
         match &function.shape {
             // Several output parameters form a record. A function's only output parameter is itself the result, even if
             // it is a row.
-            Shape::Row { type_oid, desc } if *type_oid == types::RECORD => {
+            ResultShape::Row { type_oid, desc } if *type_oid == types::RECORD => {
                 let fields = function.outputs.iter().map(|slot| self.values[*slot].clone()).collect();
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields })))
             }
@@ -191,42 +196,41 @@ impl<'s> Machine<'s> {
         if !function.outputs.is_empty() {
             return self.outputs();
         }
-        if let Shape::Void = function.shape {
+        if let ResultShape::Void = function.shape {
             return Ok(Datum::Void);
         }
-        let Some(value) = self.returned.take().filter(|_| has_returned) else {
-            (self.line, self.doing) = (0, "");
+        let Some(value) = self.return_value.take().filter(|_| has_returned) else {
+            (self.line, self.activity) = (0, "");
             let message = "control reached end of function without RETURN";
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
-        (self.line, self.doing) = (0, "while casting return value to function's return type");
+        (self.line, self.activity) = (0, "while casting return value to function's return type");
         match &function.shape {
-            Shape::Void => Ok(Datum::Void),
-            Shape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1)),
-            Shape::Row { type_oid, desc } => match value.datum {
+            ResultShape::Void => Ok(Datum::Void),
+            ResultShape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1)),
+            ResultShape::Row { type_oid, desc } => match value.datum {
                 Datum::Record(record) if record.type_oid == *type_oid && *type_oid != types::RECORD => {
                     Ok(Datum::Record(record))
                 }
                 Datum::Record(record) => {
                     let message = "returned record type does not match expected record type";
                     let desc = self.current_columns(*type_oid, desc)?;
-                    exact_row(self, &record, *type_oid, &desc, message)
+                    convert_row_by_position(self, &record, *type_oid, &desc, message)
                 }
                 Datum::Null => Ok(Datum::Null),
-                _ => Err(not_composite()),
+                _ => Err(not_composite_error()),
             },
-            Shape::AnyRow => match value.datum {
-                Datum::Record(record) => {
-                    self.as_expected(record, "returned record type does not match expected record type")
-                }
+            ResultShape::AnyRow => match value.datum {
+                Datum::Record(record) => self
+                    .convert_to_expected(record, "returned record type does not match expected record type"),
                 Datum::Null => Ok(Datum::Null),
-                _ => Err(not_composite()),
+                _ => Err(not_composite_error()),
             },
         }
     }
 }
 
-pub(super) fn not_composite() -> PgError {
+pub(super) fn not_composite_error() -> PgError {
     let message = "cannot return non-composite value from function returning composite type";
     PgError::new(code::DATATYPE_MISMATCH, message)
 }
@@ -237,7 +241,7 @@ pub(super) fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
 }
 
 /// Converts a query's columns to a tuple descriptor.
-pub(super) fn described(columns: &Columns) -> TupleDesc {
+pub(super) fn columns_to_desc(columns: &Columns) -> TupleDesc {
     let attribute = |(name, ty): &(Arc<str>, redoubt_analyze::query::ColumnType)| Attribute {
         typmod: ty.typmod,
         collation: ty.collation,
@@ -248,7 +252,7 @@ pub(super) fn described(columns: &Columns) -> TupleDesc {
 
 /// Converts a row to another descriptor, whose columns must have the same types (PostgreSQL's
 /// `convert_tuples_by_position`).
-pub(super) fn exact_row(
+pub(super) fn convert_row_by_position(
     machine: &Machine<'_>,
     record: &RecordValue,
     type_oid: Oid,
@@ -294,8 +298,8 @@ fn check_columns(
                 Some(name) => format!("\"{name}\" (position {})", at + 1),
                 None => (at + 1).to_string(),
             };
-            let is_untyped =
-                given.type_oid == types::TEXT && machine.returned_untyped.unbounded_shr(at as u32) & 1 == 1;
+            let is_untyped = given.type_oid == types::TEXT
+                && machine.return_untyped_fields.unbounded_shr(at as u32) & 1 == 1;
             return wrong(format!(
                 "Returned type {} does not match expected type {} in column {column}.",
                 if is_untyped { "unknown".to_string() } else { shown(given)? },
@@ -313,7 +317,7 @@ fn check_columns(
     Ok(())
 }
 
-fn without_tuples(tag: &str, origin: &Origin) -> PgError {
+fn no_tuples_error(tag: &str, origin: &SqlOrigin) -> PgError {
     let error = PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples"));
-    if origin.text.trim().is_empty() { error } else { origin.blame(error) }
+    if origin.text.trim().is_empty() { error } else { origin.annotate_error(error) }
 }

@@ -25,28 +25,29 @@ impl Machine<'_> {
     /// Runs statements in sequence, and then restores the current position.
     #[inline(never)]
     pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
-        let before = (self.line, self.doing);
-        let flow = self.run_and_stay(statements)?;
-        self.set_place(before);
+        let before = (self.line, self.activity);
+        let flow = self.run_without_restoring_position(statements)?;
+        self.set_position(before);
         Ok(flow)
     }
 
     /// Like `run`, but leaves the current position at the last statement that was executed.
     #[inline(always)]
-    fn run_and_stay(&mut self, statements: &[Statement]) -> PgResult<Flow> {
-        let backend = &self.caller.tx.facts.backend;
+    fn run_without_restoring_position(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+        let backend = &self.caller.tx.session_info.backend;
         // Check for interrupts here too, because a loop's body may be empty.
         if statements.is_empty() {
             backend.check_for_interrupts()?;
         }
         for statement in statements {
-            self.set_place((statement.line, statement.name));
-            backend.check_for_interrupts().map_err(|error| self.placed(error))?;
-            if let Kind::Assign { target, value, plain_type } = &statement.kind {
-                self.assignment(target, value, *plain_type).map_err(|error| self.placed(error))?;
+            self.set_position((statement.line, statement.name));
+            backend.check_for_interrupts().map_err(|error| self.with_function_context(error))?;
+            if let StatementOp::Assign { target, value, plain_type } = &statement.kind {
+                self.assignment(target, value, *plain_type)
+                    .map_err(|error| self.with_function_context(error))?;
                 continue;
             }
-            match self.kind(&statement.kind).map_err(|error| self.placed(error))? {
+            match self.run_statement(&statement.kind).map_err(|error| self.with_function_context(error))? {
                 Flow::Next => {}
                 other => return Ok(other),
             }
@@ -59,11 +60,12 @@ impl Machine<'_> {
         if matches!(self.values[target.slot], Datum::Array(_)) && self.append_in_place(target, value)? {
             return Ok(());
         }
-        if !self.is_ready(value.number)? {
-            let computed = self.check_and_compute(value)?;
+        if !self.is_verified(value.program_index)? {
+            let computed = self.evaluate_unverified(value)?;
             return self.assign_computed(target, computed, value);
         }
-        let (output, ty) = self.run_ready(value.number).map_err(|error| value.blame_position(error))?;
+        let (output, ty) =
+            self.run_verified(value.program_index).map_err(|error| value.annotate_program_error(error))?;
         if plain_type == ty.type_oid && move_unless_null(&mut self.values, output, target.slot) {
             return Ok(());
         }
@@ -76,22 +78,22 @@ impl Machine<'_> {
         self.assign(target, value).map_err(|error| {
             // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
-            if is_about_part { of.blame(error) } else { error }
+            if is_about_part { of.annotate_error(error) } else { error }
         })
     }
 
     /// Adds this function's current position to an error's context, unless an inner statement has already done so.
     #[cold]
-    pub fn placed(&mut self, error: PgError) -> PgError {
-        if std::mem::replace(&mut self.blamed, true) {
+    pub fn with_function_context(&mut self, error: PgError) -> PgError {
+        if std::mem::replace(&mut self.error_has_context, true) {
             return error;
         }
-        error.context(self.place())
+        error.context(self.context_line())
     }
 
     /// Returns the context line that describes the function's current position.
-    pub fn place(&self) -> String {
-        Self::place_in(&self.function.signature, self.line, self.doing)
+    pub fn context_line(&self) -> String {
+        Self::format_context_line(&self.function.signature, self.line, self.activity)
     }
 
     /// Appends the context lines of all calling functions to a context that ends with this function.
@@ -99,18 +101,18 @@ impl Machine<'_> {
         let mut lines = vec![context];
         let sql_stack = self.caller.routines.sql_stack.borrow();
         let in_sql = |depth: usize| {
-            sql_stack.iter().rev().filter(move |frame| frame.depth == depth).map(|frame| frame.place())
+            sql_stack.iter().rev().filter(move |frame| frame.depth == depth).map(|frame| frame.context_line())
         };
         for (at, frame) in self.caller.routines.stack.borrow().iter().enumerate().rev().skip(1) {
             lines.extend(in_sql(at + 1));
-            lines.extend(frame.statement.as_ref().map(|statement| statement.described()));
-            lines.push(Self::place_in(&frame.function.signature, frame.line, frame.doing));
+            lines.extend(frame.statement.as_ref().map(|statement| statement.context_line()));
+            lines.push(Self::format_context_line(&frame.function.signature, frame.line, frame.activity));
         }
         lines.extend(in_sql(0));
         lines.join("\n")
     }
 
-    fn place_in(signature: &str, line: u32, doing: &str) -> String {
+    fn format_context_line(signature: &str, line: u32, doing: &str) -> String {
         match (line, doing) {
             (0, "") => format!("PL/pgSQL function {signature}"),
             (0, doing) => format!("PL/pgSQL function {signature} {doing}"),
@@ -122,13 +124,13 @@ impl Machine<'_> {
     }
 
     #[inline(never)]
-    fn kind(&mut self, kind: &Kind) -> PgResult<Flow> {
+    fn run_statement(&mut self, kind: &StatementOp) -> PgResult<Flow> {
         match kind {
-            Kind::Block(block) => return self.block(block),
-            Kind::Assign { .. } => unreachable!("the caller has met assignments"),
-            Kind::If { branches, otherwise } => {
+            StatementOp::Block(block) => return self.block(block),
+            StatementOp::Assign { .. } => unreachable!("the caller has met assignments"),
+            StatementOp::If { branches, otherwise } => {
                 for (condition, body) in branches {
-                    if self.condition(condition)? {
+                    if self.eval_condition(condition)? {
                         return self.run(body);
                     }
                 }
@@ -136,67 +138,67 @@ impl Machine<'_> {
                     return self.run(otherwise);
                 }
             }
-            Kind::Case { subject, branches, otherwise } => {
+            StatementOp::Case { subject, branches, otherwise } => {
                 return self.case(subject.as_ref(), branches, otherwise.as_deref());
             }
-            Kind::Loop(body) => return self.endless(None, body),
-            Kind::While(condition, body) => return self.endless(Some(condition), body),
-            Kind::ForIntegers { target, reverse, from, to, by, body } => {
+            StatementOp::Loop(body) => return self.run_while_loop(None, body),
+            StatementOp::While(condition, body) => return self.run_while_loop(Some(condition), body),
+            StatementOp::ForIntegers { target, reverse, from, to, by, body } => {
                 return self.for_integers(*target, *reverse, (from, to, by.as_deref()), body);
             }
-            Kind::ForRows { targets, rows, body } => return self.for_rows(targets, rows, body),
-            Kind::ForCursor { target, cursor, arguments, body } => {
+            StatementOp::ForRows { targets, rows, body } => return self.for_rows(targets, rows, body),
+            StatementOp::ForCursor { target, cursor, arguments, body } => {
                 return self.for_cursor(*target, *cursor, arguments, body);
             }
-            Kind::Foreach { target, slice, array, body } => {
+            StatementOp::Foreach { target, slice, array, body } => {
                 return self.foreach(target, *slice, array, body);
             }
-            Kind::Exit { to, is_continue, condition } => {
+            StatementOp::Exit { to, is_continue, condition } => {
                 if let Some(condition) = condition
-                    && !self.condition(condition)?
+                    && !self.eval_condition(condition)?
                 {
                     return Ok(Flow::Next);
                 }
                 return Ok(if *is_continue { Flow::Continue(*to) } else { Flow::Exit(*to) });
             }
-            Kind::Return(value) => {
+            StatementOp::Return(value) => {
                 if let Some(value) = value {
-                    self.set_returned(value)?;
-                    self.returned_untyped = value.untyped_fields;
+                    self.set_return_value(value)?;
+                    self.return_untyped_fields = value.untyped_fields;
                 }
                 return Ok(Flow::Return);
             }
-            Kind::ReturnNext(value) => self.return_next(value.as_ref())?,
-            Kind::ReturnRows(rows) => self.return_rows(rows)?,
-            Kind::Raise(raise) => self.raise(raise)?,
-            Kind::Assert(condition, message) => self.assert(condition, message.as_ref())?,
-            Kind::Perform(query) => {
+            StatementOp::ReturnNext(value) => self.return_next(value.as_ref())?,
+            StatementOp::ReturnRows(rows) => self.return_query(rows)?,
+            StatementOp::Raise(raise) => self.raise(raise)?,
+            StatementOp::Assert(condition, message) => self.assert(condition, message.as_ref())?,
+            StatementOp::Perform(query) => {
                 let count = self.run_query(query, None, false)?;
                 self.set_found(count > 0);
             }
-            Kind::Sql { query, into } => self.sql(query, into.as_ref())?,
-            Kind::Execute { query, using, into } => self.execute(query, using, into.as_ref())?,
-            Kind::GetDiagnostics { stacked, items } => self.diagnostics(*stacked, items)?,
-            Kind::OpenDeclared { cursor, arguments } => self.open_declared(*cursor, arguments)?,
-            Kind::OpenRows { cursor, scroll, rows } => self.open_rows(*cursor, *scroll, rows)?,
-            Kind::Fetch { cursor, direction, is_move, into } => {
+            StatementOp::Sql { query, into } => self.run_sql(query, into.as_ref())?,
+            StatementOp::Execute { query, using, into } => self.execute(query, using, into.as_ref())?,
+            StatementOp::GetDiagnostics { stacked, items } => self.diagnostics(*stacked, items)?,
+            StatementOp::OpenDeclared { cursor, arguments } => self.open_declared(*cursor, arguments)?,
+            StatementOp::OpenRows { cursor, scroll, rows } => self.open_rows(*cursor, *scroll, rows)?,
+            StatementOp::Fetch { cursor, direction, is_move, into } => {
                 self.fetch(*cursor, direction, *is_move, into)?;
             }
-            Kind::Close(cursor) => self.close(*cursor)?,
-            Kind::EndTransaction { commit, chain } => self.end_transaction(*commit, *chain)?,
-            Kind::Null => {}
+            StatementOp::Close(cursor) => self.close(*cursor)?,
+            StatementOp::EndTransaction { commit, chain } => self.end_transaction(*commit, *chain)?,
+            StatementOp::Null => {}
         }
         Ok(Flow::Next)
     }
 
-    fn set_returned(&mut self, value: &Expression) -> PgResult<()> {
-        let value = self.value(value)?;
+    fn set_return_value(&mut self, value: &Expression) -> PgResult<()> {
+        let value = self.evaluate(value)?;
         if !matches!(value.datum, Datum::Null | Datum::Record(_))
-            && matches!(self.function.shape, crate::routine::Shape::Row { .. })
+            && matches!(self.function.shape, crate::routine::ResultShape::Row { .. })
         {
-            return Err(super::returns::not_composite());
+            return Err(super::returns::not_composite_error());
         }
-        self.returned = Some(value);
+        self.return_value = Some(value);
         Ok(())
     }
 
@@ -207,12 +209,12 @@ impl Machine<'_> {
 
     /// Executes a block: initializes its variables, and runs its body under its exception handlers if it has any.
     pub fn block(&mut self, block: &Block) -> PgResult<Flow> {
-        for (slot, line, default) in &block.initial {
-            let before = (self.line, self.doing);
-            self.set_place((*line, "during statement block local variable initialization"));
+        for (slot, line, default) in &block.initializers {
+            let before = (self.line, self.activity);
+            self.set_position((*line, "during statement block local variable initialization"));
             let ty = self.type_of(*slot);
             let value = match default {
-                Some(default) => self.value(default)?,
+                Some(default) => self.evaluate(default)?,
                 None if self.function.variables[*slot].cursor.is_some()
                     && !Behavior::UnnamedCursors.is_on() =>
                 {
@@ -220,14 +222,14 @@ impl Machine<'_> {
                     Value { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
                 }
                 // Use a NULL of the base type, so that the cast lets a domain reject it.
-                None => Value { datum: Datum::Null, ty: self.null_type(ty)? },
+                None => Value { datum: Datum::Null, ty: self.domain_base_type(ty)? },
             };
             self.set(*slot, value)?;
-            self.set_place(before);
+            self.set_position(before);
         }
         let flow = match &block.handlers {
             None => self.run(&block.body)?,
-            Some(handlers) => self.guarded(&block.body, handlers)?,
+            Some(handlers) => self.run_with_handlers(&block.body, handlers)?,
         };
         Ok(match flow {
             Flow::Exit(id) if id == block.id => Flow::Next,
@@ -236,15 +238,15 @@ impl Machine<'_> {
     }
 
     /// Runs statements in a subtransaction. If they fail, rolls it back and runs the matching exception handler.
-    fn guarded(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
-        let before = (self.line, self.doing);
-        self.store_loop_queries_early()?;
+    fn run_with_handlers(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
+        let before = (self.line, self.activity);
+        self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
-        self.forget_scope();
+        self.invalidate_scope();
         let (level, writing_loops) = (self.caller.tx.subtransactions(), self.writing_loops);
         let result = self.run(body);
         self.writing_loops = writing_loops;
-        self.forget_scope();
+        self.invalidate_scope();
         let error = match result {
             Ok(flow) => {
                 self.caller.tx.host.commit_subtransaction();
@@ -255,19 +257,20 @@ impl Machine<'_> {
         while self.caller.tx.subtransactions() >= level {
             self.caller.tx.host.abort_subtransaction();
         }
-        let catches =
-            |(caught, _): &&(Vec<Caught>, Vec<Statement>)| caught.iter().any(|one| one.catches(&error));
+        let catches = |(caught, _): &&(Vec<HandlerCondition>, Vec<Statement>)| {
+            caught.iter().any(|one| one.catches(&error))
+        };
         let is_fatal = error.fields().severity > redoubt_error::Severity::Error;
         let Some((_, body)) = handlers.list.iter().find(catches).filter(|_| !is_fatal) else {
             return Err(error);
         };
-        self.blamed = false;
-        self.set_place(before);
+        self.error_has_context = false;
+        self.set_position(before);
         self.values[handlers.sqlstate] = Datum::text(error.code().as_str());
         self.values[handlers.sqlerrm] = Datum::text(error.message());
-        self.handled.push(error);
+        self.handled_errors.push(error);
         let flow = self.run(body);
-        self.handled.pop();
+        self.handled_errors.pop();
         flow
     }
 
@@ -278,11 +281,11 @@ impl Machine<'_> {
         otherwise: Option<&[Statement]>,
     ) -> PgResult<Flow> {
         if let Some((slot, subject)) = subject {
-            let value = self.value(subject)?;
-            self.set_tested(*slot, value);
+            let value = self.evaluate(subject)?;
+            self.set_case_value(*slot, value);
         }
         for (condition, body) in branches {
-            if self.condition(condition)? {
+            if self.eval_condition(condition)? {
                 return self.run(body);
             }
         }
@@ -294,18 +297,18 @@ impl Machine<'_> {
     }
 
     /// Runs one iteration of a loop's body. If that ends the loop, returns where execution continues.
-    pub fn round(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
-        Ok(body.ending(self.run(&body.body)?))
+    pub fn run_iteration(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
+        Ok(body.flow_after_loop(self.run(&body.body)?))
     }
 
-    fn endless(&mut self, condition: Option<&Expression>, body: &Loop) -> PgResult<Flow> {
+    fn run_while_loop(&mut self, condition: Option<&Expression>, body: &Loop) -> PgResult<Flow> {
         loop {
             if let Some(condition) = condition
-                && !self.condition(condition)?
+                && !self.eval_condition(condition)?
             {
                 return Ok(Flow::Next);
             }
-            if let Some(flow) = self.round(body)? {
+            if let Some(flow) = self.run_iteration(body)? {
                 return Ok(flow);
             }
         }
@@ -323,11 +326,11 @@ impl Machine<'_> {
             let message = format!("{what} of FOR loop cannot be null");
             PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
         };
-        let mut at = self.integer(from)?.ok_or_else(|| null("lower bound"))?;
-        let to = self.integer(to)?.ok_or_else(|| null("upper bound"))?;
+        let mut at = self.eval_integer(from)?.ok_or_else(|| null("lower bound"))?;
+        let to = self.eval_integer(to)?.ok_or_else(|| null("upper bound"))?;
         let by = match by {
             None => 1,
-            Some(by) => self.integer(by)?.ok_or_else(|| null("BY value"))?,
+            Some(by) => self.eval_integer(by)?.ok_or_else(|| null("BY value"))?,
         };
         if by <= 0 {
             let message = "BY value of FOR loop must be greater than zero";
@@ -343,7 +346,7 @@ impl Machine<'_> {
                 other => *other = Datum::Int4(at),
             }
             // Nothing can fail between two iterations, so the position does not need to be restored.
-            if let Some(ended) = body.ending(self.run_and_stay(&body.body)?) {
+            if let Some(ended) = body.flow_after_loop(self.run_without_restoring_position(&body.body)?) {
                 flow = ended;
                 break;
             }
@@ -355,14 +358,14 @@ impl Machine<'_> {
     }
 
     fn foreach(&mut self, target: &[Target], slice: i32, array: &Expression, body: &Loop) -> PgResult<Flow> {
-        let value = self.value(array)?;
+        let value = self.evaluate(array)?;
         let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
         if value.datum.is_null() {
             let message = "FOREACH expression must not be null";
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
         let Datum::Array(array) = &value.datum else {
-            let scope = self.kept_access()?;
+            let scope = self.cached_scope()?;
             let shown = scope.catalog().format_type(value.ty.type_oid, None, &scope.path)?;
             return Err(mismatch(format!("FOREACH expression must yield an array, not type {shown}")));
         };
@@ -376,7 +379,7 @@ impl Machine<'_> {
         {
             let into = self.type_of(only.slot).type_oid;
             let is_array =
-                into != types::RECORD && self.look_up(|catalog| catalog.type_info_must(into))?.is_array();
+                into != types::RECORD && self.look_up(|catalog| catalog.require_type_info(into))?.is_array();
             if slice > 0 && !is_array {
                 return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type".into()));
             }
@@ -414,7 +417,7 @@ impl Machine<'_> {
                 let datum = Datum::Array(std::sync::Arc::new(part));
                 self.assign(&target[0], Value { datum, ty: value.ty })?;
             }
-            if let Some(ended) = self.round(body)? {
+            if let Some(ended) = self.run_iteration(body)? {
                 flow = ended;
                 break;
             }
@@ -424,7 +427,7 @@ impl Machine<'_> {
     }
 
     fn diagnostics(&mut self, stacked: bool, items: &[(Target, DiagnosticsItem)]) -> PgResult<()> {
-        if stacked && self.handled.is_empty() {
+        if stacked && self.handled_errors.is_empty() {
             let message = "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
             return Err(PgError::new(code::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message));
         }
@@ -442,12 +445,15 @@ impl Machine<'_> {
         match item {
             I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
             I::RoutineOid => {
-                return value(Datum::Oid(self.function.row.as_ref().map_or(0, |row| row.oid)), types::OID);
+                return value(
+                    Datum::Oid(self.function.proc_row.as_ref().map_or(0, |row| row.oid)),
+                    types::OID,
+                );
             }
-            I::Context => return text(&self.with_callers(self.place())),
+            I::Context => return text(&self.with_callers(self.context_line())),
             _ => {}
         }
-        let fields = self.handled.last().expect("the caller has looked").fields();
+        let fields = self.handled_errors.last().expect("the caller has looked").fields();
         let field = |field: &Option<String>| text(field.as_deref().unwrap_or_default());
         match item {
             I::ErrorContext => text(&self.with_callers(fields.context.clone().unwrap_or_default())),
@@ -476,10 +482,10 @@ impl Machine<'_> {
             return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
         }
         if self.writing_loops > 0 {
-            return Err(crate::routine::commit_in_changing_loop());
+            return Err(crate::routine::commit_in_modifying_loop_error());
         }
-        self.forget_scope();
-        self.caller.store_loop_queries()?;
+        self.invalidate_scope();
+        self.caller.materialize_loop_queries()?;
         let cursors = self.caller.routines.loop_cursors.borrow().clone();
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_in_procedure(commit, chain)
@@ -502,7 +508,7 @@ fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
 impl Loop {
     /// If `flow` ends this loop, returns where execution continues after it.
     #[inline(always)]
-    fn ending(&self, flow: Flow) -> Option<Flow> {
+    fn flow_after_loop(&self, flow: Flow) -> Option<Flow> {
         match flow {
             Flow::Next => None,
             Flow::Continue(id) if id == self.id => None,
@@ -512,16 +518,18 @@ impl Loop {
     }
 }
 
-impl Caught {
+impl HandlerCondition {
     /// Whether this condition matches an error. OTHERS matches neither query cancellation nor assertion failures.
     fn catches(self, error: &PgError) -> bool {
         let found = error.code();
         match self {
-            Caught::Others => found != code::ASSERT_FAILURE && !redoubt_txn::Interrupt::has_canceled(error),
-            Caught::Code(wanted) if wanted.as_str().ends_with("000") => {
+            HandlerCondition::Others => {
+                found != code::ASSERT_FAILURE && !redoubt_txn::Interrupt::is_cancellation(error)
+            }
+            HandlerCondition::Code(wanted) if wanted.as_str().ends_with("000") => {
                 found.as_str()[..2] == wanted.as_str()[..2]
             }
-            Caught::Code(wanted) => found == wanted,
+            HandlerCondition::Code(wanted) => found == wanted,
         }
     }
 }

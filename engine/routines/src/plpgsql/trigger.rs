@@ -2,27 +2,29 @@
 
 use super::compile::TRIGGER_VARIABLES;
 use super::machine::Machine;
-use super::{compiled, run_body};
+use super::{get_or_compile, run_body};
 use crate::caller::Caller;
-use crate::routine::{CallShape, deeper};
+use crate::routine::{CallSignature, run_nested_call};
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, types};
-use redoubt_statement::triggers::{Occasion, system_rows};
+use redoubt_statement::triggers::{TriggerData, system_rows};
 use std::sync::Arc;
 
 /// Calls a trigger's function, and returns the row that it returns, or NULL.
 ///
 /// # Errors
 /// `0A000` if the function's language does not support triggers, and any error that the function raises.
-pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Datum> {
-    let scope = occasion.scope;
-    let row = scope.catalog().proc_by_oid(occasion.trigger.tgfoid)?;
+pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgResult<Datum> {
+    let scope = trigger_data.scope;
+    let row = scope.catalog().proc_by_oid(trigger_data.trigger.tgfoid)?;
     let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
     let language = scope.catalog().language_by_oid(row.prolang)?;
     if language.as_ref().is_none_or(|language| !language.lanispl) {
         let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
-        if let Some(result) = crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, occasion) {
+        if let Some(result) =
+            crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, trigger_data)
+        {
             return result;
         }
         let name = language.map_or_else(String::new, |language| language.lanname.to_string());
@@ -31,25 +33,25 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
     }
     let env = scope.env();
     caller.before_call(&row)?;
-    deeper(caller.tx, &row, || {
-        let shape = CallShape {
+    run_nested_call(caller.tx, &row, || {
+        let shape = CallSignature {
             function: row.oid,
             arguments: Vec::new(),
             result: types::TRIGGER,
             collation: 0,
-            table: caller.routines.table_of_shape(row.oid, occasion.table.oid),
+            table: caller.routines.trigger_table_key(row.oid, trigger_data.table.oid),
         };
-        let function = compiled(caller, Some(&env), &row, shape)?;
+        let function = get_or_compile(caller, Some(&env), &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);
-        machine.callers_env = Some(&env);
-        machine.tables.clone_from(&occasion.tables);
-        machine.set_occasion(occasion)?;
+        machine.caller_env = Some(&env);
+        machine.transition_tables.clone_from(&trigger_data.transition_tables);
+        machine.set_trigger_variables(trigger_data)?;
         if machine.function.reads_system_columns {
-            let scope = machine.kept_access()?;
-            let rows = [&occasion.old, &occasion.new];
-            machine.system_rows = system_rows(&scope, occasion.table.oid, rows, occasion.places)?;
+            let scope = machine.cached_scope()?;
+            let rows = [&trigger_data.old, &trigger_data.new];
+            machine.system_rows = system_rows(&scope, trigger_data.table.oid, rows, trigger_data.locations)?;
         }
-        run_body(machine, |machine, returned| machine.trigger_result(returned, occasion))
+        run_body(machine, |machine, returned| machine.trigger_result(returned, trigger_data))
     })
 }
 
@@ -66,17 +68,17 @@ pub fn call_event_trigger(
         return Err(PgError::unsupported("an event trigger function in a language other than plpgsql"));
     }
     drop(scope);
-    deeper(caller.tx, &row, || {
-        let shape = CallShape {
+    run_nested_call(caller.tx, &row, || {
+        let shape = CallSignature {
             collation: 0,
             function,
             arguments: Vec::new(),
             result: types::EVENT_TRIGGER,
             table: 0,
         };
-        let function = compiled(caller, None, &row, shape)?;
+        let function = get_or_compile(caller, None, &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);
-        if let Some(slots) = machine.function.rows {
+        if let Some(slots) = machine.function.trigger_row_slots {
             (machine.values[slots.0], machine.values[slots.1]) = (Datum::text(event), Datum::text(tag));
         }
         run_body(machine, |_, _| Ok(()))
@@ -85,25 +87,25 @@ pub fn call_event_trigger(
 
 impl Machine<'_> {
     /// Sets the predefined variables of a trigger function.
-    fn set_occasion(&mut self, occasion: &Occasion<'_>) -> PgResult<()> {
-        let Some((new, old)) = self.function.rows else {
+    fn set_trigger_variables(&mut self, trigger_data: &TriggerData<'_>) -> PgResult<()> {
+        let Some((new, old)) = self.function.trigger_row_slots else {
             return Err(PgError::internal("a trigger calls a function that is none for triggers"));
         };
-        let (trigger, table) = (occasion.trigger, occasion.table);
+        let (trigger, table) = (trigger_data.trigger, trigger_data.table);
         // In a statement-level trigger, NEW and OLD are NULL, and so are their fields.
         self.table_row = Some((table.class.reltype, table.desc.clone()));
-        self.values[new].set_copy(&occasion.new);
-        self.values[old].set_copy(&occasion.old);
+        self.values[new].set_copy(&trigger_data.new);
+        self.values[old].set_copy(&trigger_data.old);
         for &at in &self.function.named_trigger_variables {
             // These variables were declared consecutively, right after NEW and OLD.
             self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {
                 "tg_name" => Datum::Text(trigger.tgname.clone()),
                 "tg_when" => Datum::text(trigger.timing().as_str()),
                 "tg_level" => Datum::text(if trigger.is_row() { "ROW" } else { "STATEMENT" }),
-                "tg_op" => Datum::text(occasion.event.as_str()),
+                "tg_op" => Datum::text(trigger_data.event.as_str()),
                 "tg_relid" => Datum::Oid(table.oid),
                 "tg_relname" | "tg_table_name" => Datum::Text(table.name.clone()),
-                "tg_table_schema" => Datum::Text(occasion.schema()?),
+                "tg_table_schema" => Datum::Text(trigger_data.schema()?),
                 "tg_nargs" => Datum::Int4(trigger.arguments().len() as i32),
                 // The subscripts of TG_ARGV start at 0.
                 "tg_argv" => match Vec::from_iter(trigger.arguments().into_iter().map(Datum::text)) {
@@ -117,13 +119,13 @@ impl Machine<'_> {
     }
 
     /// Returns the row that the trigger function returned, converted to the table's columns, or NULL.
-    fn trigger_result(&mut self, has_returned: bool, occasion: &Occasion<'_>) -> PgResult<Datum> {
-        let Some(value) = self.returned.take().filter(|_| has_returned) else {
-            (self.line, self.doing) = (0, "");
+    fn trigger_result(&mut self, has_returned: bool, trigger_data: &TriggerData<'_>) -> PgResult<Datum> {
+        let Some(value) = self.return_value.take().filter(|_| has_returned) else {
+            (self.line, self.activity) = (0, "");
             let message = "control reached end of trigger procedure without RETURN";
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
-        let trigger = occasion.trigger;
+        let trigger = trigger_data.trigger;
         // The result of statement-level and AFTER triggers is ignored.
         if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
             return Ok(Datum::Null);
@@ -136,13 +138,14 @@ impl Machine<'_> {
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message));
             }
         };
-        if occasion.event == TriggerEvent::Delete
-            || record.type_oid == occasion.table.class.reltype && record.is_described_by(&occasion.table.desc)
+        if trigger_data.event == TriggerEvent::Delete
+            || record.type_oid == trigger_data.table.class.reltype
+                && record.matches_desc(&trigger_data.table.desc)
         {
             return Ok(Datum::Record(record));
         }
         let message = "returned row structure does not match the structure of the triggering table";
-        let table = occasion.table;
-        super::returns::exact_row(self, &record, table.class.reltype, &table.desc, message)
+        let table = trigger_data.table;
+        super::returns::convert_row_by_position(self, &record, table.class.reltype, &table.desc, message)
     }
 }

@@ -6,43 +6,45 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::text_search::vector_of_texts;
 use redoubt_functions::{CallContext, Datum, Oid, RecordValue, io, types};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::triggers::Occasion;
+use redoubt_statement::triggers::TriggerData;
 
 /// Runs the trigger function with the given C symbol. Returns `None` if there is no such function.
 pub(crate) fn call(
     caller: crate::caller::Caller<'_>,
     scope: &StatementScope<'_>,
     symbol: &str,
-    occasion: &Occasion<'_>,
+    trigger_data: &TriggerData<'_>,
 ) -> Option<PgResult<Datum>> {
     match symbol {
-        "tsvector_update_trigger_byid" => Some(update_tsvector(scope, occasion, false)),
-        "tsvector_update_trigger_bycolumn" => Some(update_tsvector(scope, occasion, true)),
-        "suppress_redundant_updates_trigger" => Some(suppress_redundant_update(occasion)),
-        _ => super::library_triggers::call(caller, scope, symbol, occasion),
+        "tsvector_update_trigger_byid" => Some(update_tsvector(scope, trigger_data, false)),
+        "tsvector_update_trigger_bycolumn" => Some(update_tsvector(scope, trigger_data, true)),
+        "suppress_redundant_updates_trigger" => Some(suppress_redundant_update(trigger_data)),
+        _ => super::library_triggers::call(caller, scope, symbol, trigger_data),
     }
 }
 
-pub(super) fn misuse(message: String) -> PgError {
+pub(super) fn trigger_protocol_error(message: String) -> PgError {
     PgError::new(code::E_R_I_E_TRIGGER_PROTOCOL_VIOLATED, message)
 }
 
-fn suppress_redundant_update(occasion: &Occasion<'_>) -> PgResult<Datum> {
-    let when = match occasion.trigger {
-        _ if occasion.event != TriggerEvent::Update => "on update",
+fn suppress_redundant_update(trigger_data: &TriggerData<'_>) -> PgResult<Datum> {
+    let when = match trigger_data.trigger {
+        _ if trigger_data.event != TriggerEvent::Update => "on update",
         trigger if trigger.timing() != TriggerTiming::Before => "before update",
         trigger if !trigger.is_row() => "for each row",
-        _ if changes_nothing(occasion) => return Ok(Datum::Null),
-        _ => return Ok(occasion.new.clone()),
+        _ if is_redundant_update(trigger_data) => return Ok(Datum::Null),
+        _ => return Ok(trigger_data.new.clone()),
     };
-    Err(misuse(format!("suppress_redundant_updates_trigger: must be called {when}")))
+    Err(trigger_protocol_error(format!("suppress_redundant_updates_trigger: must be called {when}")))
 }
 
 /// Whether an update leaves the row unchanged. Generated columns are ignored, because they are computed after the
 /// triggers have run.
-fn changes_nothing(occasion: &Occasion<'_>) -> bool {
-    let (Datum::Record(old), Datum::Record(new)) = (&occasion.old, &occasion.new) else { return false };
-    let mut columns = occasion.table.desc.attrs.iter().zip(old.fields.iter().zip(new.fields.iter()));
+fn is_redundant_update(trigger_data: &TriggerData<'_>) -> bool {
+    let (Datum::Record(old), Datum::Record(new)) = (&trigger_data.old, &trigger_data.new) else {
+        return false;
+    };
+    let mut columns = trigger_data.table.desc.attrs.iter().zip(old.fields.iter().zip(new.fields.iter()));
     columns.all(|(column, (old, new))| {
         column.dropped || column.generated != 0 || same_datum(column.type_oid, old, new)
     })
@@ -50,24 +52,28 @@ fn changes_nothing(occasion: &Occasion<'_>) -> bool {
 
 /// Implements `tsvector_update_trigger`. The trigger's arguments name the `tsvector` column, the text search
 /// configuration (or the column that contains it), and the text columns.
-fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_column: bool) -> PgResult<Datum> {
-    let refuse = |what| Err(misuse(format!("tsvector_update_trigger: {what}")));
-    let row = match &occasion.new {
-        _ if !occasion.trigger.is_row() => return refuse("must be fired for row"),
-        _ if occasion.trigger.timing() != TriggerTiming::Before => {
+fn update_tsvector(
+    scope: &StatementScope<'_>,
+    trigger_data: &TriggerData<'_>,
+    by_column: bool,
+) -> PgResult<Datum> {
+    let refuse = |what| Err(trigger_protocol_error(format!("tsvector_update_trigger: {what}")));
+    let row = match &trigger_data.new {
+        _ if !trigger_data.trigger.is_row() => return refuse("must be fired for row"),
+        _ if trigger_data.trigger.timing() != TriggerTiming::Before => {
             return refuse("must be fired BEFORE event");
         }
         Datum::Record(row) => row,
         _ => return refuse("must be fired for INSERT or UPDATE"),
     };
-    let arguments = occasion.trigger.arguments();
+    let arguments = trigger_data.trigger.arguments();
     let Some(([target, config], sources @ [_, ..])) = arguments.split_first_chunk() else {
         return refuse("arguments must be tsvector_field, ts_config, text_field1, ...)");
     };
-    let target = column(scope, row, target, types::TSVECTOR)?;
+    let target = find_column_of_type(scope, row, target, types::TSVECTOR)?;
     let env = scope.env();
     let oid = if by_column {
-        row.fields[column(scope, row, config, types::REGCONFIG)?].clone()
+        row.fields[find_column_of_type(scope, row, config, types::REGCONFIG)?].clone()
     } else if config.contains('.') {
         io::input(types::REGCONFIG, -1, config, &env)?
     } else {
@@ -80,10 +86,10 @@ fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_colum
             format!("configuration column \"{config}\" must not be null"),
         ));
     }
-    let (mut texts, mut is_stale) = (Vec::new(), occasion.event == TriggerEvent::Insert);
+    let (mut texts, mut is_stale) = (Vec::new(), trigger_data.event == TriggerEvent::Insert);
     for name in sources {
-        let at = column(scope, row, name, types::TEXT)?;
-        is_stale |= occasion.assigned.contains(&(at as i16 + 1));
+        let at = find_column_of_type(scope, row, name, types::TEXT)?;
+        is_stale |= trigger_data.assigned.contains(&(at as i16 + 1));
         if !row.fields[at].is_null() {
             texts.push(io::output_string(&row.fields[at], row.desc.attrs[at].type_oid, &env)?);
         }
@@ -97,7 +103,12 @@ fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_colum
 }
 
 /// Returns the index of the column `name`, which must be binary-coercible to the type `wanted`.
-fn column(scope: &StatementScope<'_>, row: &RecordValue, name: &str, wanted: Oid) -> PgResult<usize> {
+fn find_column_of_type(
+    scope: &StatementScope<'_>,
+    row: &RecordValue,
+    name: &str,
+    wanted: Oid,
+) -> PgResult<usize> {
     let (role, type_words) = match wanted {
         types::TSVECTOR => ("tsvector ", "tsvector"),
         types::REGCONFIG => ("configuration ", "regconfig"),

@@ -1,7 +1,7 @@
 //! A session's cache of compiled function bodies, and its other state for running routines.
 
 use super::sql::SqlFunction;
-use crate::plpgsql::{Casts, Function, KeptPlans, LoopQueries};
+use crate::plpgsql::{CastCache, Function, LoopQueries, PlanRegistry};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -17,7 +17,7 @@ const MAX_TRIGGER_TABLES: usize = 512;
 /// The cache key of a compiled body: a function, and the actual types of its polymorphic parameters and its result in
 /// one call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CallShape {
+pub(crate) struct CallSignature {
     pub function: Oid,
     pub arguments: Vec<Oid>,
     pub result: Oid,
@@ -28,19 +28,19 @@ pub(crate) struct CallShape {
 }
 
 /// The `pg_proc` row that an SQL-language function was compiled from, and the compiled function.
-type Compiled = (Arc<PgProc>, Arc<SqlFunction>);
+type CachedSqlFunction = (Arc<PgProc>, Arc<SqlFunction>);
 
 /// A session's caches and run-time state for user-defined routines.
 #[derive(Default)]
 pub struct Routines {
-    sql: RefCell<FxHashMap<CallShape, Compiled>>,
-    plpgsql: RefCell<FxHashMap<CallShape, Arc<Function>>>,
+    sql: RefCell<FxHashMap<CallSignature, CachedSqlFunction>>,
+    plpgsql: RefCell<FxHashMap<CallSignature, Arc<Function>>>,
     /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
     /// `MAX_FUNCTIONS`.
     trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
-    pub(crate) kept_plans: KeptPlans,
+    pub(crate) plan_registry: PlanRegistry,
     /// The casts that have been compiled for PL/pgSQL functions.
-    pub(crate) casts: Casts,
+    pub(crate) casts: CastCache,
     /// The number of unnamed cursors that functions have opened.
     pub(crate) unnamed_portals: Cell<u32>,
     /// The number of utility statements that PL/pgSQL has run. Any of them may have altered a type.
@@ -69,8 +69,8 @@ pub struct MovedRoutines {
 
 impl Routines {
     /// Exports the state that moves with the session. It must be called between transactions. The rules are in
-    /// `engine/session/src/moving.rs`.
-    pub fn describe_for_move(&self) -> MovedRoutines {
+    /// `engine/session/src/session_move.rs`.
+    pub fn export_for_move(&self) -> MovedRoutines {
         let Routines {
             unnamed_portals,
             history_off,
@@ -79,7 +79,7 @@ impl Routines {
             sql: _,
             plpgsql: _,
             trigger_tables: _,
-            kept_plans: _,
+            plan_registry: _,
             casts: _,
             utilities_run: _,
             // These are only used during a call.
@@ -106,11 +106,11 @@ impl Routines {
     /// Evicts the cached plans of all functions. No function may be running.
     pub fn evict_plans(&self) {
         self.sql.take();
-        self.kept_plans.evict();
+        self.plan_registry.evict();
     }
 
     /// Returns a cached SQL-language function, if its `pg_proc` row has not changed.
-    pub(crate) fn find(&self, shape: &CallShape, row: &Arc<PgProc>) -> Option<Arc<SqlFunction>> {
+    pub(crate) fn find_sql(&self, shape: &CallSignature, row: &Arc<PgProc>) -> Option<Arc<SqlFunction>> {
         let known = self.sql.borrow();
         let (made_of, function) = known.get(shape)?;
         // The catalog cache returns the same `Arc` for as long as the row is unchanged.
@@ -118,22 +118,22 @@ impl Routines {
     }
 
     /// Returns a cached PL/pgSQL function, if its `pg_proc` row has not changed.
-    pub(crate) fn find_plpgsql(&self, shape: &CallShape, row: &Arc<PgProc>) -> Option<Arc<Function>> {
+    pub(crate) fn find_plpgsql(&self, shape: &CallSignature, row: &Arc<PgProc>) -> Option<Arc<Function>> {
         let known = self.plpgsql.borrow();
         let function = known.get(shape)?;
-        function.row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
+        function.proc_row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
     }
 
     /// Returns the value of [`CallSignature::table`] for a trigger. Beyond `MAX_TRIGGER_TABLES` it is 0, so that the
     /// remaining tables share one compiled body.
-    pub(crate) fn table_of_shape(&self, function: Oid, table: Oid) -> Oid {
+    pub(crate) fn trigger_table_key(&self, function: Oid, table: Oid) -> Oid {
         let mut pairs = self.trigger_tables.borrow_mut();
         let has_own = pairs.contains(&(function, table))
             || pairs.len() < MAX_TRIGGER_TABLES && pairs.insert((function, table));
         if has_own { table } else { 0 }
     }
 
-    pub(crate) fn keep_plpgsql(&self, shape: CallShape, function: Arc<Function>) {
+    pub(crate) fn insert_plpgsql(&self, shape: CallSignature, function: Arc<Function>) {
         let mut known = self.plpgsql.borrow_mut();
         if known.len() >= MAX_FUNCTIONS + self.trigger_tables.borrow().len() {
             known.clear();
@@ -142,7 +142,7 @@ impl Routines {
         known.insert(shape, function);
     }
 
-    pub(crate) fn keep(&self, shape: CallShape, row: Arc<PgProc>, function: Arc<SqlFunction>) {
+    pub(crate) fn insert_sql(&self, shape: CallSignature, row: Arc<PgProc>, function: Arc<SqlFunction>) {
         let mut known = self.sql.borrow_mut();
         if known.len() >= MAX_FUNCTIONS {
             known.clear();

@@ -1,8 +1,8 @@
 //! Validates the bodies of SQL-language functions when they are created (PostgreSQL's `fmgr_sql_validator`).
 
 use super::result::shape_of_result;
-use super::search_path::body_path;
-use super::sql::{Action, argument_names, check_result, no_rows, statements_of};
+use super::search_path::fixed_search_path;
+use super::sql::{Action, argument_names, check_result, final_statement_error, parse_body};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> {
     let catalog = scope.catalog();
     let declared = catalog.format_type(row.prorettype, None, &scope.path)?;
-    let info = catalog.type_info_must(row.prorettype)?;
+    let info = catalog.require_type_info(row.prorettype)?;
     let is_poly = |oid| redoubt_analyze::is_polymorphic(oid);
     if info.typtype == 'p'
         && !matches!(row.prorettype, types::RECORD | types::VOID)
@@ -30,7 +30,7 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
     for oid in &row.proargtypes {
         if is_poly(*oid) {
             polymorphic = true;
-        } else if catalog.type_info_must(*oid)?.typtype == 'p' {
+        } else if catalog.require_type_info(*oid)?.typtype == 'p' {
             let shown = catalog.format_type(*oid, None, &scope.path)?;
             let message = format!("SQL functions cannot have arguments of type {shown}");
             return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
@@ -41,20 +41,24 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         Some(_) => error,
         None => error.context(format!("SQL function \"{}\"", row.proname)),
     };
-    let statements = statements_of(scope.tx, row).map_err(in_body)?;
+    let statements = parse_body(scope.tx, row).map_err(in_body)?;
     // The actual types of polymorphic arguments are only known when the function is called.
     if polymorphic {
         return Ok(());
     }
     let env = scope.env();
-    let own_path = body_path(row);
+    let own_path = fixed_search_path(row);
     let path = own_path.as_deref().unwrap_or(&scope.path);
     let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
     let outputs = output_types(row, &row.proargtypes, context(Params::fixed(Vec::new())))?;
     let shape = shape_of_result(&catalog, row, row.prorettype, outputs)?;
     let params = Params::named(row.proargtypes.clone(), Arc::new(argument_names(row)));
     let Some(last) = statements.len().checked_sub(1) else {
-        return if row.prorettype == types::VOID { Ok(()) } else { Err(in_body(no_rows(&declared))) };
+        return if row.prorettype == types::VOID {
+            Ok(())
+        } else {
+            Err(in_body(final_statement_error(&declared)))
+        };
     };
     for (at, statement) in statements.iter().enumerate() {
         let Action::Query(dml) = &statement.action else {
@@ -71,7 +75,7 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
                 )));
             }
             if at == last && row.prorettype != types::VOID {
-                return Err(in_body(no_rows(&declared)));
+                return Err(in_body(final_statement_error(&declared)));
             }
             continue;
         };

@@ -3,26 +3,30 @@
 
 mod refint;
 
-use super::builtin_triggers::misuse;
+use super::builtin_triggers::trigger_protocol_error;
 use crate::caller::Caller;
 use redoubt_catalog::names::quote_qualified;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Env, Oid, RecordValue, io, types};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::triggers::Occasion;
+use redoubt_statement::triggers::TriggerData;
 
-type Function = fn(&Fired<'_, '_>, RecordValue) -> PgResult<Datum>;
+type Function = fn(&TriggerCall<'_, '_>, RecordValue) -> PgResult<Datum>;
 
 const FUNCTIONS: &[(&str, Function)] = &[
-    ("autoinc", number_row),
-    ("check_foreign_key", refint::act_on_references),
-    ("check_primary_key", refint::check_reference),
-    ("lo_manage", unlink_replaced),
-    ("moddatetime", stamp_row),
+    ("autoinc", autoinc),
+    ("check_foreign_key", refint::check_foreign_key),
+    ("check_primary_key", refint::check_primary_key),
+    ("lo_manage", lo_manage),
+    ("moddatetime", moddatetime),
     ("trigger_return_old", |fired, row| {
-        Ok(if fired.occasion.old.is_null() { Datum::Record(row.into()) } else { fired.occasion.old.clone() })
+        Ok(if fired.trigger_data.old.is_null() {
+            Datum::Record(row.into())
+        } else {
+            fired.trigger_data.old.clone()
+        })
     }),
-    ("ttdummy", keep_history),
+    ("ttdummy", ttdummy),
 ];
 
 /// Whether `symbol` names one of these trigger functions.
@@ -34,35 +38,37 @@ pub(super) fn call(
     caller: Caller<'_>,
     scope: &StatementScope<'_>,
     symbol: &str,
-    occasion: &Occasion<'_>,
+    trigger_data: &TriggerData<'_>,
 ) -> Option<PgResult<Datum>> {
     // The symbol of an extension's function starts with the extension's name.
     let (name, function) = FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
-    Some(match (&occasion.new, &occasion.old) {
-        _ if *name != "lo_manage" && occasion.trigger.timing() != redoubt_catalog::TriggerTiming::Before => {
-            Err(misuse(format!("{name}: must be fired before event")))
+    Some(match (&trigger_data.new, &trigger_data.old) {
+        _ if *name != "lo_manage"
+            && trigger_data.trigger.timing() != redoubt_catalog::TriggerTiming::Before =>
+        {
+            Err(trigger_protocol_error(format!("{name}: must be fired before event")))
         }
         (Datum::Record(row), _) | (_, Datum::Record(row)) => {
-            function(&Fired { caller, scope, occasion, name }, (**row).clone())
+            function(&TriggerCall { caller, scope, trigger_data, name }, (**row).clone())
         }
-        _ => Err(misuse(format!("{name}: must be fired for row"))),
+        _ => Err(trigger_protocol_error(format!("{name}: must be fired for row"))),
     })
 }
 
-struct Fired<'a, 's> {
+struct TriggerCall<'a, 's> {
     caller: Caller<'a>,
     scope: &'a StatementScope<'s>,
-    occasion: &'a Occasion<'a>,
+    trigger_data: &'a TriggerData<'a>,
     name: &'a str,
 }
 
-impl Fired<'_, '_> {
-    fn wrong(&self, what: &str) -> PgError {
-        misuse(format!("{} ({}): {what}", self.name, self.occasion.table.name))
+impl TriggerCall<'_, '_> {
+    fn usage_error(&self, what: &str) -> PgError {
+        trigger_protocol_error(format!("{} ({}): {what}", self.name, self.trigger_data.table.name))
     }
 
     fn column(&self, name: &str, of_types: &[Oid]) -> PgResult<usize> {
-        let table = self.occasion.table;
+        let table = self.trigger_data.table;
         let message = match table.desc.position(name) {
             Some(at) if of_types.contains(&table.desc.attrs[at].type_oid) => return Ok(at),
             Some(_) => format!(
@@ -75,7 +81,7 @@ impl Fired<'_, '_> {
         Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, message))
     }
 
-    fn builtin(&self, symbol: &str, argument: Datum) -> PgResult<Datum> {
+    fn call_builtin(&self, symbol: &str, argument: Datum) -> PgResult<Datum> {
         let function = self
             .scope
             .tx
@@ -85,24 +91,24 @@ impl Fired<'_, '_> {
         function(&CallContext::new(&self.scope.env()), &[argument])
     }
 
-    fn next_of(&self, sequence: &str) -> PgResult<Datum> {
-        self.builtin(
+    fn nextval(&self, sequence: &str) -> PgResult<Datum> {
+        self.call_builtin(
             "int84",
-            self.builtin("nextval_oid", io::input(types::REGCLASS, -1, sequence, &self.scope.env())?)?,
+            self.call_builtin("nextval_oid", io::input(types::REGCLASS, -1, sequence, &self.scope.env())?)?,
         )
     }
 }
 
 /// `autoinc(column, sequence, ...)`: sets each column that is NULL or 0 to its sequence's next nonzero value.
-fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
-    for pair in fired.occasion.trigger.arguments().chunks(2) {
+fn autoinc(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+    for pair in fired.trigger_data.trigger.arguments().chunks(2) {
         let [column, sequence] = pair else {
-            return Err(fired.wrong("arguments must be pairs of a column and a sequence"));
+            return Err(fired.usage_error("arguments must be pairs of a column and a sequence"));
         };
         let value = &mut row.fields[fired.column(column, &[types::INT4])?];
         for _ in 0..2 {
             if matches!(value, Datum::Null | Datum::Int4(0)) {
-                *value = fired.next_of(sequence)?;
+                *value = fired.nextval(sequence)?;
             }
         }
     }
@@ -110,8 +116,8 @@ fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
 }
 
 /// `lo_manage(column)`: unlinks a large object when the column no longer refers to it.
-fn unlink_replaced(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
-    let Occasion { trigger, table, old, new, .. } = fired.occasion;
+fn lo_manage(fired: &TriggerCall<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let TriggerData { trigger, table, old, new, .. } = fired.trigger_data;
     let wrong = |what: &str| PgError::internal(format!("{}: {what}", trigger.tgname));
     let arguments = trigger.arguments();
     let column =
@@ -128,37 +134,40 @@ fn unlink_replaced(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     if let Some(before) = object(old)?
         && object(new)?.as_ref() != Some(&before)
     {
-        fired.builtin("be_lo_unlink", io::input(types::OID, -1, &before, &env)?)?;
+        fired.call_builtin("be_lo_unlink", io::input(types::OID, -1, &before, &env)?)?;
     }
     Ok(Datum::Record(row.into()))
 }
 
 /// `moddatetime(column)`: sets the column to the transaction's timestamp.
-fn stamp_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
-    let [column] = &fired.occasion.trigger.arguments()[..] else {
-        return Err(fired.wrong("a single argument was expected"));
+fn moddatetime(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+    let [column] = &fired.trigger_data.trigger.arguments()[..] else {
+        return Err(fired.usage_error("a single argument was expected"));
     };
     let at = fired.column(column, &[types::TIMESTAMP, types::TIMESTAMPTZ])?;
-    let column = &fired.occasion.table.desc.attrs[at];
+    let column = &fired.trigger_data.table.desc.attrs[at];
     row.fields[at] = io::input(column.type_oid, column.typmod, "now", &fired.scope.env())?;
     Ok(Datum::Record(row.into()))
 }
 
 /// `ttdummy(from, to)`: keeps a copy of each updated or deleted row, whose validity period ends at the next value of
 /// `ttdummy_seq`.
-fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     const OPEN_END: i32 = 999_999;
     if fired.caller.routines.history_off.get() {
         return Ok(Datum::Record(row.into()));
     }
-    let ([from, to], Datum::Record(old)) = (&fired.occasion.trigger.arguments()[..], &fired.occasion.old)
+    let ([from, to], Datum::Record(old)) =
+        (&fired.trigger_data.trigger.arguments()[..], &fired.trigger_data.old)
     else {
-        return Err(fired.wrong("two arguments and an old row were expected"));
+        return Err(fired.usage_error("two arguments and an old row were expected"));
     };
     let [start, end] = [fired.column(from, &[types::INT4])?, fired.column(to, &[types::INT4])?];
     let period = |row: &RecordValue| [start, end].map(|at| row.fields[at].as_int4().ok());
     if period(old) != period(&row) {
-        return Err(fired.wrong(&format!("you cannot change {from} and/or {to} columns (use set_ttdummy)")));
+        return Err(
+            fired.usage_error(&format!("you cannot change {from} and/or {to} columns (use set_ttdummy)"))
+        );
     }
     if period(old)[1] != Some(OPEN_END) {
         return Ok(Datum::Null);
@@ -166,17 +175,19 @@ fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> 
     // An update inserts the new row and replaces the old one with its closed version. A delete inserts the closed
     // version.
     let mut closed = (**old).clone();
-    closed.fields[end] = fired.next_of("ttdummy_seq")?;
+    closed.fields[end] = fired.nextval("ttdummy_seq")?;
     row.fields[start] = closed.fields[end].clone();
     let closed = Datum::Record(closed.into());
-    let added = if fired.occasion.new.is_null() { closed.clone() } else { Datum::Record(row.into()) };
-    let literal = fired.builtin(
+    let added = if fired.trigger_data.new.is_null() { closed.clone() } else { Datum::Record(row.into()) };
+    let literal = fired.call_builtin(
         "quote_literal",
         Datum::text(io::output_string(&added, old.type_oid, &fired.scope.env())?),
     )?;
-    let table = quote_qualified(Some(&fired.occasion.schema()?), &fired.occasion.table.name);
-    let function = fired.scope.catalog().row_by_oid(fired.occasion.trigger.tgfoid)?;
+    let table = quote_qualified(Some(&fired.trigger_data.schema()?), &fired.trigger_data.table.name);
+    let function = fired.scope.catalog().row_by_oid(fired.trigger_data.trigger.tgfoid)?;
     let body = format!("BEGIN INSERT INTO {table} SELECT ({}::{table}).*; END", literal.as_str()?);
-    super::deeper(fired.caller.tx, &function, || crate::plpgsql::run_inline(fired.caller, &body, true))?;
+    super::run_nested_call(fired.caller.tx, &function, || {
+        crate::plpgsql::run_inline(fired.caller, &body, true)
+    })?;
     Ok(closed)
 }

@@ -1,7 +1,7 @@
 //! The CALL and DO statements.
 
-use super::cache::CallShape;
-use super::result::{Shape, shape_of_result};
+use super::cache::CallSignature;
+use super::result::{ResultShape, shape_of_result};
 use super::{PLPGSQL, sql};
 use crate::caller::Caller;
 use crate::plpgsql::{run_inline, run_procedure};
@@ -21,15 +21,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A resolved procedure, and the argument values to call it with.
-pub struct FoundCall {
+pub struct ResolvedCall {
     /// The procedure's `pg_proc` row.
     pub row: Arc<PgProc>,
-    shape: CallShape,
+    shape: CallSignature,
     args: Vec<Datum>,
 }
 
 /// Returns the types of the `$n` parameters of a CALL. `declared` has the types that the client specified.
-pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
+pub fn call_parameter_types(tx: Transaction<'_>, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: declared };
@@ -44,7 +44,7 @@ pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params
 }
 
 /// Returns the result columns of a CALL, or `None` if the procedure has no output parameters.
-pub fn columns_of_call(
+pub fn call_result_columns(
     tx: Transaction<'_>,
     call: &FuncCall,
     params: &Params,
@@ -59,7 +59,7 @@ pub fn columns_of_call(
     let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
     let outputs = output_types(&row, &found.arg_types, context())?;
     match shape_of_result(&scope.catalog(), &row, found.ty.type_oid, outputs)? {
-        Shape::Row { desc, .. } => output_columns(&scope, &desc).map(Some),
+        ResultShape::Row { desc, .. } => output_columns(&scope, &desc).map(Some),
         _ => Ok(None),
     }
 }
@@ -87,8 +87,8 @@ pub fn do_block(
         let message = format!("language \"{name}\" does not support inline code execution");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    super::on_stack(caller.tx, || run_inline(caller, body, atomic)).map_err(|error| match begins {
-        Some(begins) => error.moved_by(begins),
+    super::with_stack_check(caller.tx, || run_inline(caller, body, atomic)).map_err(|error| match begins {
+        Some(begins) => error.offset_position(begins),
         None if error.fields().position.is_some() => error.in_internal_query(body),
         None => error,
     })
@@ -96,12 +96,12 @@ pub fn do_block(
 
 /// Resolves the procedure that a CALL refers to, and evaluates its arguments. `values` are the values of the parameters
 /// in `params`.
-pub fn find_call(
+pub fn resolve_call(
     tx: Transaction<'_>,
     call: &FuncCall,
     params: Params,
     values: &[Datum],
-) -> PgResult<FoundCall> {
+) -> PgResult<ResolvedCall> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let types = params.types().to_vec();
@@ -109,7 +109,7 @@ pub fn find_call(
         AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
     let mut found = analyze_call(&*without_outputs(&scope, call)?, context)?;
     if scope.await_row_types(&scope.row_types_in(found.arg_types.clone())?)? {
-        return find_call(tx, call, params, values);
+        return resolve_call(tx, call, params, values);
     }
     let mut functions = vec![found.proc_oid];
     for arg in &mut found.args {
@@ -122,7 +122,7 @@ pub fn find_call(
         visit::params_to_columns(arg);
     }
     for function in functions {
-        check_execute(&scope.catalog(), tx.facts.user_oid(), function)?;
+        check_execute(&scope.catalog(), tx.session_info.user_oid(), function)?;
     }
     let desc = TupleDesc::new(types.iter().map(|oid| Attribute::new("", *oid)).collect::<Vec<_>>());
     let settings = tx.planner_settings();
@@ -133,18 +133,18 @@ pub fn find_call(
     let args = (0..found.args.len()).map(|at| evaluator.output(at).clone()).collect();
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
     let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
-    let shape = CallShape {
+    let shape = CallSignature {
         function: row.oid,
         arguments: found.arg_types,
         result: found.ty.type_oid,
         collation: found.input_collation,
         table: 0,
     };
-    Ok(FoundCall { row, shape, args })
+    Ok(ResolvedCall { row, shape, args })
 }
 
 /// Runs a procedure, and returns its output parameters.
-pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<Datum> {
+pub fn run_call(caller: Caller<'_>, call: &ResolvedCall, atomic: bool) -> PgResult<Datum> {
     let scope = StatementScope::current(caller.tx)?;
     let language = scope.catalog().language_by_oid(call.row.prolang)?;
     if language.is_some_and(|language| language.lanispl) {
@@ -175,7 +175,7 @@ fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResu
             // arguments.
             if *modes.get(at)? == 'o'
                 && !scope.catalog().language_by_oid(row.prolang).ok()??.lanispl
-                && !can_stand_for(scope, &arg.value, *row.proallargtypes.as_ref()?.get(at)?)
+                && !may_match_parameter(scope, &arg.value, *row.proallargtypes.as_ref()?.get(at)?)
             {
                 return None;
             }
@@ -199,7 +199,7 @@ pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<
             table_oid: 0,
             attribute: 0,
             type_oid,
-            type_length: scope.catalog().type_info_must(type_oid)?.len,
+            type_length: scope.catalog().require_type_info(type_oid)?.len,
             typmod,
             format: Format::Text,
         })
@@ -208,9 +208,9 @@ pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<
 }
 
 /// Returns false if the argument's type is known not to match the parameter's.
-fn can_stand_for(scope: &StatementScope<'_>, arg: &redoubt_sql::tree::Expr, parameter: Oid) -> bool {
-    redoubt_statement::stored_text::with_analysis(scope, |context| {
-        redoubt_analyze::fits_parameter(arg, parameter, context)
+fn may_match_parameter(scope: &StatementScope<'_>, arg: &redoubt_sql::tree::Expr, parameter: Oid) -> bool {
+    redoubt_statement::stored_text::with_analyze_context(scope, |context| {
+        redoubt_analyze::can_coerce_argument(arg, parameter, context)
     })
     .unwrap_or(true)
 }

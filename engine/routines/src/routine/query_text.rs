@@ -1,13 +1,13 @@
 //! Runs queries that are passed to built-in functions as text.
 
-use super::{called, deeper};
+use super::{called_function, run_nested_call};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::Bound;
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 
@@ -28,19 +28,20 @@ pub fn read_query(
     };
     let refused =
         |what: &str| PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"));
-    let standard = env.tx.standard_source(text, super::has_escapes(env.tx, None)).map_err(placed)?;
+    let standard =
+        env.tx.standard_source(text, super::uses_backslash_escapes(env.tx, None)).map_err(placed)?;
     let statements = redoubt_sql::parse(&standard).map_err(placed)?;
     let [statement] = statements.as_slice() else { return Err(refused("multi-query plan")) };
     let no_query = || refused(&format!("{} query", statement.kind.tag()));
     let dml = statement.kind.as_dml().ok_or_else(no_query)?;
     let tx = env.tx;
     let look = || StatementScope::new(tx, env.scope.snapshot.clone());
-    deeper(tx, &*called(env, context)?, || {
+    run_nested_call(tx, &*called_function(env, context)?, || {
         let planned = tx.plan_locked(look, |scope| {
             let (env, params) = (scope.env(), Params::fixed(Vec::new()));
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
             let (query, params) = analyze_statement(&dml, context).map_err(placed)?;
-            tx.plan_by_rows(scope, query, &params)
+            tx.plan_for_row_executor(scope, query, &params)
         })?;
         if !planned.plan.read_only {
             if planned.columns.is_empty() {
@@ -52,8 +53,8 @@ pub fn read_query(
         if !fits(&planned.columns) {
             return Ok(false);
         }
-        let mut audit = tx.audit_plan(&planned.plan, Some(text), Bound::default())?;
-        audit.finish(look()?.run(&planned.plan, &[], Owner::Inner, ALL_ROWS, each)?);
+        let mut audit = tx.audit_plan(&planned.plan, Some(text), BoundParams::default())?;
+        audit.finish(look()?.run(&planned.plan, &[], StatementOwner::Nested, ALL_ROWS, each)?);
         Ok(true)
     })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The shape of a function's result.
 #[derive(Clone, Debug)]
-pub(crate) enum Shape {
+pub(crate) enum ResultShape {
     /// No result.
     Void,
     /// A single value of the given type.
@@ -26,30 +26,30 @@ pub(crate) fn shape_of_result(
     row: &PgProc,
     result: Oid,
     outputs: Option<Vec<Oid>>,
-) -> PgResult<Shape> {
+) -> PgResult<ResultShape> {
     if result == types::VOID {
-        return Ok(Shape::Void);
+        return Ok(ResultShape::Void);
     }
     if result == types::RECORD {
         // If a function has only one output parameter, that parameter is itself the result.
         let fewest = if row.prokind == 'p' { 1 } else { 2 };
         let Some(outputs) = outputs.filter(|outputs| outputs.len() >= fewest) else {
-            return Ok(Shape::AnyRow);
+            return Ok(ResultShape::AnyRow);
         };
         let names = output_names(row);
         let attributes = outputs.iter().zip(names).map(|(oid, name)| Attribute::new(name, *oid));
         let mut attributes: Vec<Attribute> = attributes.collect();
         for attribute in &mut attributes {
-            attribute.collation = catalog.type_info_must(attribute.type_oid)?.collation;
+            attribute.collation = catalog.require_type_info(attribute.type_oid)?.collation;
         }
-        return Ok(Shape::Row { type_oid: types::RECORD, desc: TupleDesc::new(attributes) });
+        return Ok(ResultShape::Row { type_oid: types::RECORD, desc: TupleDesc::new(attributes) });
     }
-    let base = catalog.type_info_must(catalog.base_type(result, -1)?.0)?;
+    let base = catalog.require_type_info(catalog.base_type(result, -1)?.0)?;
     if base.typtype == 'c' && base.oid == result {
         let desc = catalog.composite_desc(result)?;
-        return Ok(Shape::Row { type_oid: result, desc });
+        return Ok(ResultShape::Row { type_oid: result, desc });
     }
-    Ok(Shape::Scalar(result))
+    Ok(ResultShape::Scalar(result))
 }
 
 /// Returns the names of a function's output parameters.
@@ -66,11 +66,11 @@ fn output_names(row: &PgProc) -> Vec<Arc<str>> {
     found
 }
 
-impl Shape {
+impl ResultShape {
     /// Whether the composite type that this shape was built for still has the same columns.
     pub(crate) fn is_current(&self, catalog: &CatalogView<'_>) -> PgResult<bool> {
         match self {
-            Shape::Row { type_oid, desc } if *type_oid != types::RECORD => {
+            ResultShape::Row { type_oid, desc } if *type_oid != types::RECORD => {
                 Ok(same_columns(&catalog.composite_desc(*type_oid)?, desc))
             }
             _ => Ok(true),
@@ -78,10 +78,10 @@ impl Shape {
     }
 
     /// Returns this shape with the current columns of its composite type.
-    pub(crate) fn current(&self, catalog: &CatalogView<'_>) -> PgResult<Shape> {
+    pub(crate) fn with_current_columns(&self, catalog: &CatalogView<'_>) -> PgResult<ResultShape> {
         match *self {
-            Shape::Row { type_oid, .. } if type_oid != types::RECORD => {
-                Ok(Shape::Row { type_oid, desc: catalog.composite_desc(type_oid)? })
+            ResultShape::Row { type_oid, .. } if type_oid != types::RECORD => {
+                Ok(ResultShape::Row { type_oid, desc: catalog.composite_desc(type_oid)? })
             }
             _ => Ok(self.clone()),
         }
@@ -90,19 +90,19 @@ impl Shape {
     /// Whether a single column of the type `column` is the whole result row. That is never the case for a procedure
     /// with one output parameter.
     fn is_whole_row(&self, column: Oid) -> bool {
-        matches!(self, Shape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
+        matches!(self, ResultShape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
     }
 
     /// Returns the column types that the last statement must have, given its actual types `found`. Returns `None` if
     /// any columns are acceptable.
-    pub(crate) fn wanted(&self, found: &[Oid]) -> Option<Vec<Oid>> {
+    pub(crate) fn required_column_types(&self, found: &[Oid]) -> Option<Vec<Oid>> {
         match self {
-            Shape::Void => None,
-            Shape::Scalar(oid) => Some(vec![*oid]),
-            Shape::AnyRow => None,
+            ResultShape::Void => None,
+            ResultShape::Scalar(oid) => Some(vec![*oid]),
+            ResultShape::AnyRow => None,
             // A single column of the composite type itself is the whole row.
             _ if matches!(found, [only] if self.is_whole_row(*only)) => Some(found.to_vec()),
-            Shape::Row { desc, .. } => {
+            ResultShape::Row { desc, .. } => {
                 Some(desc.attrs.iter().filter(|attr| !attr.dropped).map(|attr| attr.type_oid).collect())
             }
         }
@@ -110,12 +110,12 @@ impl Shape {
 
     /// Builds the function's result from a row of its last statement. `columns` has the names and types of that row's
     /// columns.
-    pub(crate) fn value(&self, row: &[Datum], columns: &[(Arc<str>, Oid)]) -> Datum {
+    pub(crate) fn result_from_row(&self, row: &[Datum], columns: &[(Arc<str>, Oid)]) -> Datum {
         match self {
-            Shape::Void => Datum::Void,
-            Shape::Scalar(_) => row[0].clone(),
+            ResultShape::Void => Datum::Void,
+            ResultShape::Scalar(_) => row[0].clone(),
             _ if row.len() == 1 && self.is_whole_row(columns[0].1) => row[0].clone(),
-            Shape::Row { type_oid, desc } => {
+            ResultShape::Row { type_oid, desc } => {
                 let mut values = row.iter();
                 let field = |attribute: &Attribute| match attribute.dropped {
                     true => Datum::Null,
@@ -124,8 +124,8 @@ impl Shape {
                 let fields: Box<[Datum]> = desc.attrs.iter().map(field).collect();
                 Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields }))
             }
-            Shape::AnyRow if row.len() == 1 && matches!(row[0], Datum::Record(_)) => row[0].clone(),
-            Shape::AnyRow => {
+            ResultShape::AnyRow if row.len() == 1 && matches!(row[0], Datum::Record(_)) => row[0].clone(),
+            ResultShape::AnyRow => {
                 let attributes: Vec<Attribute> =
                     columns.iter().map(|(name, oid)| Attribute::new(name.clone(), *oid)).collect();
                 Datum::Record(Arc::new(RecordValue {
@@ -140,14 +140,15 @@ impl Shape {
 
 /// Whether two tuple descriptors have the same columns, so that code compiled for one is valid for the other.
 pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
-    fn facts(column: &Attribute) -> (&str, Oid, i32, Oid, bool) {
+    fn column_identity(column: &Attribute) -> (&str, Oid, i32, Oid, bool) {
         (&column.name, column.type_oid, column.typmod, column.collation, column.dropped)
     }
-    Arc::ptr_eq(&one.attrs, &other.attrs) || one.attrs.iter().map(facts).eq(other.attrs.iter().map(facts))
+    Arc::ptr_eq(&one.attrs, &other.attrs)
+        || one.attrs.iter().map(column_identity).eq(other.attrs.iter().map(column_identity))
 }
 
 /// Returns the error for a body that does not return the function's declared type.
-pub(crate) fn mismatch(declared: &str, detail: impl Into<String>) -> PgError {
+pub(crate) fn return_type_mismatch(declared: &str, detail: impl Into<String>) -> PgError {
     let message = format!("return type mismatch in function declared to return {declared}");
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message).detail(detail)
 }

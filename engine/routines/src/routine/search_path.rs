@@ -8,7 +8,7 @@ use redoubt_version::FIRST_NORMAL_OID;
 
 /// Returns the fixed search path, containing only `pg_catalog`, for a body whose names are already resolved. Returns
 /// `None` for other bodies.
-pub(crate) fn body_path(row: &PgProc) -> Option<Vec<Oid>> {
+pub(crate) fn fixed_search_path(row: &PgProc) -> Option<Vec<Oid>> {
     // A function that is being created has no OID yet, and is not built in.
     let built_in = (1..FIRST_NORMAL_OID).contains(&row.oid);
     let fixed = built_in || row.prosqlbody.as_deref().is_some_and(|body| !redoubt_sql::is_stored_tree(body));
@@ -21,7 +21,7 @@ pub(crate) fn with_session_path<'s>(
     row: &PgProc,
     mut scope: StatementScope<'s>,
 ) -> PgResult<StatementScope<'s>> {
-    if body_path(row).is_some() {
+    if fixed_search_path(row).is_some() {
         scope.path.clone_from(&StatementScope::new(scope.tx, scope.snapshot.clone())?.path);
     }
     Ok(scope)

@@ -5,10 +5,10 @@ mod inline;
 
 pub use inline::body_to_inline;
 
-use super::cache::CallShape;
-use super::result::{Shape, mismatch, same_columns, shape_of_result};
-use super::search_path::{body_path, with_session_path};
-use super::{argument_types, called, deeper, has_escapes};
+use super::cache::CallSignature;
+use super::result::{ResultShape, return_type_mismatch, same_columns, shape_of_result};
+use super::search_path::{fixed_search_path, with_session_path};
+use super::{argument_types, called_function, run_nested_call, uses_backslash_escapes};
 use crate::caller::Caller;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{CommandType, Query};
@@ -23,12 +23,12 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::nested::NestedMeter;
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::nested_usage::NestedMeter;
 use redoubt_statement::plan_cache::CachedPlan;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
@@ -42,13 +42,13 @@ pub(crate) struct SqlFunction {
     row: Arc<PgProc>,
     statements: Vec<BodyStatement>,
     params: Params,
-    shape: Shape,
+    shape: ResultShape,
     /// The name of the declared result type, for error messages.
-    declared: String,
+    result_type_name: String,
     /// The caller's column definition list, if the function returns `record`.
-    expected: Option<TupleDesc>,
+    expected_columns: Option<TupleDesc>,
     /// Whether the body was parsed with `standard_conforming_strings` off.
-    has_escapes: bool,
+    uses_backslash_escapes: bool,
 }
 
 /// One statement of an SQL function's body.
@@ -58,7 +58,7 @@ pub(crate) struct BodyStatement {
     /// The statement's text. `None` if the body is stored as parse trees.
     text: Option<String>,
     /// The cached plans. The second one was built without checking USAGE on schemas.
-    ready: [Ready; 2],
+    plans: [PlanSlot; 2],
 }
 
 /// A statement that needs planning, or a utility statement.
@@ -67,23 +67,26 @@ pub(crate) enum Action {
     Utility(Box<UtilityStatement>),
 }
 
-type Ready = Mutex<Option<(Arc<CachedPlan>, Output)>>;
+type PlanSlot = Mutex<Option<(Arc<CachedPlan>, Output)>>;
 type Columns = Arc<[(Arc<str>, Oid)]>;
 
 /// The names and types of a plan's columns, and the shape of the result that they form.
-type Output = (Columns, Shape);
+type Output = (Columns, ResultShape);
 
 /// Parses a function's body into statements.
 ///
 /// # Errors
 /// Syntax errors, or `0A000` for a statement that is neither a query nor a utility statement.
-pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
+pub(crate) fn parse_body(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
         let statement =
-            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, ready: <_>::default() };
-        return Ok(redoubt_analyze::RoutineBody::statements_of(stored)?.into_iter().map(statement).collect());
+            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, plans: <_>::default() };
+        return Ok(redoubt_analyze::RoutineBody::split_statements(stored)?
+            .into_iter()
+            .map(statement)
+            .collect());
     }
-    let source = &*tx.standard_source(&row.prosrc, has_escapes(tx, Some(row)))?;
+    let source = &*tx.standard_source(&row.prosrc, uses_backslash_escapes(tx, Some(row)))?;
     let statements = redoubt_sql::parse(source)?;
     let read = |statement: redoubt_sql::tree::Statement| {
         let (tag, range) = (statement.kind.tag(), &statement.text_range);
@@ -93,7 +96,7 @@ pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<B
             (None, StatementKind::Utility(utility)) => Action::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), ready: <_>::default() })
+        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), plans: <_>::default() })
     };
     statements.into_iter().map(read).collect()
 }
@@ -141,7 +144,7 @@ pub fn call_set(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
-    let mut rows = StoreWriter::new(env.tx.work());
+    let mut rows = StoreWriter::new(env.tx.work_limits());
     let function = prepare(caller, env, context, args)?;
     run(caller, env, &function, args, &mut |row| rows.push([row]))?;
     Ok(rows.store.into_values())
@@ -154,34 +157,36 @@ fn prepare(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Arc<SqlFunction>> {
-    let row = called(env, context)?;
+    let row = called_function(env, context)?;
     let arguments = argument_types(&row, context, args);
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
-    if let Some(known) = caller.routines.find(&shape, &row)
+    let shape =
+        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
+    if let Some(known) = caller.routines.find_sql(&shape, &row)
         && known.shape.is_current(&env.catalog)?
-        && known.has_escapes == has_escapes(env.tx, Some(&row))
-        && known.is_for(context.result_desc)
+        && known.uses_backslash_escapes == uses_backslash_escapes(env.tx, Some(&row))
+        && known.matches_expected_columns(context.result_desc)
     {
         return Ok(known);
     }
     let startup = |error: PgError| {
-        in_body(error, &row).context(format!("SQL function \"{}\" during startup", row.proname))
+        with_body_as_internal_query(error, &row)
+            .context(format!("SQL function \"{}\" during startup", row.proname))
     };
     let function = SqlFunction::new(env, &row, &shape).map_err(startup)?;
-    let function = Arc::new(SqlFunction { expected: context.result_desc.cloned(), ..function });
-    caller.routines.keep(shape, row.clone(), function.clone());
+    let function = Arc::new(SqlFunction { expected_columns: context.result_desc.cloned(), ..function });
+    caller.routines.insert_sql(shape, row.clone(), function.clone());
     Ok(function)
 }
 
 /// If an error has a position, attaches the function's body as its internal query, because the client did not send that
 /// text.
-fn in_body(error: PgError, row: &PgProc) -> PgError {
+fn with_body_as_internal_query(error: PgError, row: &PgProc) -> PgError {
     if error.fields().position.is_some() { error.in_internal_query(&*row.prosrc) } else { error }
 }
 
 impl SqlFunction {
-    fn new(env: &StatementEnv<'_>, row: &Arc<PgProc>, call: &CallShape) -> PgResult<SqlFunction> {
+    fn new(env: &StatementEnv<'_>, row: &Arc<PgProc>, call: &CallSignature) -> PgResult<SqlFunction> {
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
         if call.result == types::ANYARRAY {
@@ -197,21 +202,21 @@ impl SqlFunction {
             names.names.iter_mut().for_each(|name| name.collation = call.collation);
         }
         Ok(SqlFunction {
-            statements: statements_of(env.tx, row)?,
-            expected: None,
-            has_escapes: has_escapes(env.tx, Some(row)),
+            statements: parse_body(env.tx, row)?,
+            expected_columns: None,
+            uses_backslash_escapes: uses_backslash_escapes(env.tx, Some(row)),
             params: Params::named(call.arguments.clone(), Arc::new(names)),
             shape: shape_of_result(&env.catalog, row, call.result, outputs)?,
-            declared: env.catalog.format_type(call.result, None, env.path)?,
+            result_type_name: env.catalog.format_type(call.result, None, env.path)?,
             row: row.clone(),
         })
     }
 
     /// Whether the function's plans are valid for a caller with this column definition list.
-    fn is_for(&self, expected: Option<&TupleDesc>) -> bool {
-        match (&self.shape, &self.expected, expected) {
-            (Shape::AnyRow, Some(own), Some(other)) => same_columns(own, other),
-            (Shape::AnyRow, own, other) => own.is_none() && other.is_none(),
+    fn matches_expected_columns(&self, expected: Option<&TupleDesc>) -> bool {
+        match (&self.shape, &self.expected_columns, expected) {
+            (ResultShape::AnyRow, Some(own), Some(other)) => same_columns(own, other),
+            (ResultShape::AnyRow, own, other) => own.is_none() && other.is_none(),
             _ => true,
         }
     }
@@ -221,25 +226,26 @@ impl SqlFunction {
     fn convert_result(
         &self,
         query: &mut Query,
-        shape: &Shape,
+        shape: &ResultShape,
         defined: Option<&TupleDesc>,
         context: AnalyzeContext<'_>,
     ) -> PgResult<Columns> {
         let is_whole_row = match columns_of(query)[..] {
             [(_, only)] => {
                 only == types::RECORD
-                    || context.catalog.type_info_must(context.catalog.base_type(only, -1)?.0)?.typtype == 'c'
+                    || context.catalog.require_type_info(context.catalog.base_type(only, -1)?.0)?.typtype
+                        == 'c'
             }
             _ => false,
         };
-        let (Shape::AnyRow, Some(desc), false) = (shape, defined, is_whole_row) else {
-            check_result(query, shape, &self.declared, context)?;
+        let (ResultShape::AnyRow, Some(desc), false) = (shape, defined, is_whole_row) else {
+            check_result(query, shape, &self.result_type_name, context)?;
             return Ok(columns_of(query));
         };
         check_result(
             query,
-            &Shape::Row { type_oid: types::RECORD, desc: desc.clone() },
-            &self.declared,
+            &ResultShape::Row { type_oid: types::RECORD, desc: desc.clone() },
+            &self.result_type_name,
             context,
         )?;
         Ok(desc.attrs.iter().map(|column| (column.name.clone(), column.type_oid)).collect())
@@ -251,7 +257,7 @@ impl SqlFunction {
             Some(snapshot) => StatementScope::new(tx, snapshot.clone())?,
             None => StatementScope::current(tx)?,
         };
-        if let Some(path) = body_path(&self.row) {
+        if let Some(path) = fixed_search_path(&self.row) {
             scope.path = path;
         }
         Ok(scope)
@@ -267,7 +273,7 @@ impl SqlFunction {
     ) -> PgResult<(Arc<Plan>, Output, StatementScope<'s>)> {
         // As in PostgreSQL, USAGE on schemas is only checked the first time that a statement calls the function.
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
-        let (look, kept) = (|| self.scope(tx, callers), &statement.ready[usize::from(is_checked)]);
+        let (look, kept) = (|| self.scope(tx, callers), &statement.plans[usize::from(is_checked)]);
         let ready = kept.lock().clone();
         if let Some((cached, output)) = ready {
             let mut scope = look()?;
@@ -275,7 +281,7 @@ impl SqlFunction {
                 return Ok((cached.planned.plan.clone(), output, with_session_path(&self.row, scope)?));
             }
         }
-        let mut output: Output = (Arc::new([]), Shape::Void);
+        let mut output: Output = (Arc::new([]), ResultShape::Void);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
@@ -285,12 +291,12 @@ impl SqlFunction {
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
                 // The result's row type may have changed while the statement was waiting for its locks.
-                let shape = self.shape.current(&scope.catalog())?;
+                let shape = self.shape.with_current_columns(&scope.catalog())?;
                 output = (
                     self.convert_result(
                         &mut query,
                         &shape,
-                        self.expected.as_ref(),
+                        self.expected_columns.as_ref(),
                         context(self.params.clone()),
                     )?,
                     shape,
@@ -298,9 +304,12 @@ impl SqlFunction {
             }
             // The plan is only valid for the current role, because another role may lack USAGE on the schemas that the
             // body refers to.
-            Ok(Planned { only_for: Some(tx.facts.user_oid()), ..tx.plan_by_rows(scope, query, &params)? })
+            Ok(PlannedStatement {
+                only_for_user: Some(tx.session_info.user_oid()),
+                ..tx.plan_for_row_executor(scope, query, &params)?
+            })
         };
-        let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
+        let (planned, cached) = tx.plan_for_cache_in(look, || tx.plan_locked(look, plan))?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
         Ok((planned.plan, output, with_session_path(&self.row, look()?)?))
     }
@@ -318,22 +327,22 @@ fn columns_of(query: &Query) -> Columns {
 /// `42P13` if the columns do not match.
 pub(crate) fn check_result(
     query: &mut Query,
-    shape: &Shape,
+    shape: &ResultShape,
     declared: &str,
     context: AnalyzeContext<'_>,
 ) -> PgResult<()> {
-    if matches!(shape, Shape::Void) {
+    if matches!(shape, ResultShape::Void) {
         return Ok(());
     }
     let columns = columns_of(query);
     if query.command != CommandType::Select && columns.is_empty() {
-        return Err(no_rows(declared));
+        return Err(final_statement_error(declared));
     }
     let found: Vec<Oid> = columns.iter().map(|(_, oid)| *oid).collect();
-    let Some(wanted) = shape.wanted(&found) else { return Ok(()) };
+    let Some(wanted) = shape.required_column_types(&found) else { return Ok(()) };
     let again = || AnalyzeContext { params: context.params.clone(), ..context };
     // A single `ROW(...)` column is either the whole result or, failing that, the result's only field.
-    if let (Shape::Row { type_oid, .. }, [types::RECORD]) = (shape, &found[..])
+    if let (ResultShape::Row { type_oid, .. }, [types::RECORD]) = (shape, &found[..])
         && *type_oid != types::RECORD
     {
         match coerce_results(query, &[(*type_oid, -1)], again()) {
@@ -344,20 +353,20 @@ pub(crate) fn check_result(
     }
     let shown = |oid| context.catalog.format_type(oid, None, context.path);
     match shape {
-        Shape::Scalar(_) if found.len() != 1 => {
-            return Err(mismatch(declared, "Final statement must return exactly one column."));
+        ResultShape::Scalar(_) if found.len() != 1 => {
+            return Err(return_type_mismatch(declared, "Final statement must return exactly one column."));
         }
         _ if found.len() < wanted.len() => {
-            return Err(mismatch(declared, "Final statement returns too few columns."));
+            return Err(return_type_mismatch(declared, "Final statement returns too few columns."));
         }
         _ if found.len() > wanted.len() => {
-            return Err(mismatch(declared, "Final statement returns too many columns."));
+            return Err(return_type_mismatch(declared, "Final statement returns too many columns."));
         }
         _ => {}
     }
 
     let typmods = match shape {
-        Shape::Row { type_oid, desc } if wanted != [*type_oid] => &desc.attrs[..],
+        ResultShape::Row { type_oid, desc } if wanted != [*type_oid] => &desc.attrs[..],
         _ => &[],
     };
     let typmods =
@@ -368,23 +377,23 @@ pub(crate) fn check_result(
     };
     let actual = shown(found[at])?;
     Err(match shape {
-        Shape::Scalar(_) => mismatch(declared, format!("Actual return type is {actual}.")),
+        ResultShape::Scalar(_) => return_type_mismatch(declared, format!("Actual return type is {actual}.")),
         _ => {
             let wanted = shown(wanted[at])?;
             let detail =
                 format!("Final statement returns {actual} instead of {wanted} at column {}.", at + 1);
-            mismatch(declared, detail)
+            return_type_mismatch(declared, detail)
         }
     })
 }
 
 /// Returns the error for a body whose last statement does not return rows.
-pub(crate) fn no_rows(declared: &str) -> PgError {
+pub(crate) fn final_statement_error(declared: &str) -> PgError {
     let detail = redoubt_version::Behavior::ExtendedMerge.choose(
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
     );
-    mismatch(declared, detail)
+    return_type_mismatch(declared, detail)
 }
 
 /// The current position of an SQL-language call, for error context.
@@ -396,7 +405,7 @@ pub(crate) struct SqlFrame {
 }
 
 impl SqlFrame {
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn context_line(&self) -> String {
         format!("SQL function \"{}\" statement {}", self.name, self.statement)
     }
 }
@@ -410,34 +419,38 @@ fn run(
     each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
     caller.before_call(&function.row)?;
-    deeper(env.tx, &function.row, || {
+    run_nested_call(env.tx, &function.row, || {
         let Some(last) = function.statements.len().checked_sub(1) else {
             return match function.shape {
-                Shape::Void => Ok(()),
-                _ if redoubt_version::Behavior::EmptyBodyContext.is_on() => Err(no_rows(&function.declared)
-                    .context(format!("SQL function \"{}\" during startup", function.row.proname))),
-                _ => Err(no_rows(&function.declared)),
+                ResultShape::Void => Ok(()),
+                _ if redoubt_version::Behavior::EmptyBodyContext.is_on() => {
+                    Err(final_statement_error(&function.result_type_name)
+                        .context(format!("SQL function \"{}\" during startup", function.row.proname)))
+                }
+                _ => Err(final_statement_error(&function.result_type_name)),
             };
         };
-        let role = env.facts.user_oid();
+        let role = env.session_info.user_oid();
         for (at, statement) in function.statements.iter().enumerate() {
             let (depth, name) = (caller.routines.stack.borrow().len(), function.row.proname.clone());
             caller.routines.sql_stack.borrow_mut().push(SqlFrame { depth, name, statement: at + 1 });
             let done = match &statement.action {
                 Action::Query(dml) => run_statement(env, function, (dml, statement), at == last, args, each),
-                Action::Utility(_) if at == last && !matches!(function.shape, Shape::Void) => {
-                    Err(no_rows(&function.declared))
+                Action::Utility(_) if at == last && !matches!(function.shape, ResultShape::Void) => {
+                    Err(final_statement_error(&function.result_type_name))
                 }
                 Action::Utility(utility) => {
                     let mut meter = NestedMeter::new(env.tx, None);
-                    let done = meter.around(|| run_utility(caller, function, utility, args));
+                    let done = meter.measure(|| run_utility(caller, function, utility, args));
                     done.map(|()| meter.finish(env.tx, 0, || statement.text.clone().unwrap_or_default()))
                 }
             };
             let frame = caller.routines.sql_stack.borrow_mut().pop().expect("it was pushed above");
-            done.map_err(|error| in_body(error, &function.row).context(frame.place()))?;
+            done.map_err(|error| {
+                with_body_as_internal_query(error, &function.row).context(frame.context_line())
+            })?;
         }
-        env.scope.note_call(function.row.oid, role);
+        env.scope.record_call(function.row.oid, role);
         Ok(())
     })
 }
@@ -461,9 +474,12 @@ fn run_utility(
             refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
         }
         _ => {
-            caller.store_loop_queries_early()?;
-            let bound = Bound::named(&function.params, args);
-            caller.host.run_utility(utility, &function.row.prosrc, bound, &mut Captured::default()).map(drop)
+            caller.materialize_loop_queries_early()?;
+            let bound = BoundParams::named(&function.params, args);
+            caller
+                .host
+                .run_utility(utility, &function.row.prosrc, bound, &mut CapturedOutput::default())
+                .map(drop)
         }
     }
 }
@@ -503,28 +519,32 @@ fn run_statement(
     // name.
     let mut printed = None;
     if statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited()) {
-        let text = redoubt_error::unless_transient(print_stored(&scope.env(), function, statement.1))?;
+        let text = redoubt_error::propagate_transient(deparse_stored_statement(
+            &scope.env(),
+            function,
+            statement.1,
+        ))?;
         printed = text.ok().flatten().or_else(|| Some(function.row.proname.to_string()));
     }
     let text = printed.as_deref().or(statement.1.text.as_deref());
-    let mut audit = tx.audit_plan(plan, text, Bound::named(&function.params, args))?;
-    let gives = is_last && !matches!(function.shape, Shape::Void);
-    let mut running = scope.start(plan, args, Owner::Inner);
+    let mut audit = tx.audit_plan(plan, text, BoundParams::named(&function.params, args))?;
+    let gives = is_last && !matches!(function.shape, ResultShape::Void);
+    let mut running = scope.start(plan, args, StatementOwner::Nested);
     running.begin_auto_explain(tx);
     // A function that returns a single value only needs the first row, unless the query modifies data.
     let limit = if gives && !function.row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };
     let mut meter = NestedMeter::new(tx, Some(plan));
-    let mut take = |row: &[Datum]| if gives { each(shape.value(row, &columns)) } else { Ok(()) };
-    meter.around(|| running.fetch(&scope, limit, &mut take))?;
-    let rows =
-        running.finish_as(&scope, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)))?;
+    let mut take = |row: &[Datum]| if gives { each(shape.result_from_row(row, &columns)) } else { Ok(()) };
+    meter.measure(|| running.fetch(&scope, limit, &mut take))?;
+    let rows = running
+        .finish_with_text(&scope, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)))?;
     audit.finish(rows);
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
 }
 
 /// Deparses a statement of a stored body to SQL, for `pg_stat_statements`.
-fn print_stored(
+fn deparse_stored_statement(
     env: &StatementEnv<'_>,
     function: &SqlFunction,
     statement: &BodyStatement,

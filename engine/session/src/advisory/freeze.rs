@@ -3,15 +3,15 @@
 
 use crate::{Instance, Session};
 use parking_lot::{Condvar, Mutex};
-use redoubt_buffer::Wait;
+use redoubt_buffer::WaitEvent;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_txn::{Backend, LockInfo, LockLife, LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_txn::{Backend, LockInfo, LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// How often a waiting lock request checks for interrupts.
-const LOOK_AROUND: Duration = Duration::from_millis(20);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A lock's tag and mode, and the number of times that its session has acquired it.
 pub(crate) type MovedLock = (LockTag, LockMode, u32);
@@ -19,13 +19,13 @@ pub(crate) type MovedLock = (LockTag, LockMode, u32);
 #[derive(Default)]
 pub(crate) struct Freeze {
     is_on: AtomicBool,
-    held: Mutex<Held>,
+    held: Mutex<LocksAtFreeze>,
     thawed: Condvar,
 }
 
 /// The advisory locks that were held when the freeze began.
 #[derive(Default)]
-struct Held {
+struct LocksAtFreeze {
     by_process: FxHashMap<i32, Vec<(LockTag, LockMode)>>,
     by_tag: FxHashMap<LockTag, LockMode>,
 }
@@ -36,8 +36,9 @@ impl Freeze {
         let is_on = || self.is_on.load(Ordering::SeqCst);
         while is_on() {
             backend.check_for_interrupts()?;
-            Wait::SyncRep
-                .blocking(|| self.thawed.wait_while_for(&mut self.held.lock(), |_| is_on(), LOOK_AROUND));
+            WaitEvent::SyncRep.blocking(|| {
+                self.thawed.wait_while_for(&mut self.held.lock(), |_| is_on(), INTERRUPT_CHECK_INTERVAL)
+            });
         }
         Ok(())
     }
@@ -47,7 +48,7 @@ impl Instance {
     /// Blocks all advisory lock requests until [`Instance::thaw_advisory_locks`] is called.
     pub fn freeze_advisory_locks(&self) {
         self.advisory_freeze.is_on.store(true, Ordering::SeqCst);
-        let mut held = Held::default();
+        let mut held = LocksAtFreeze::default();
         for LockInfo { tag, mode, backend, .. } in self.advisory_locks().filter(|lock| lock.granted) {
             held.by_process.entry(backend.pid()).or_default().push((tag, mode));
             held.by_tag.entry(tag).and_modify(|strongest| *strongest = mode.max(*strongest)).or_insert(mode);
@@ -58,7 +59,7 @@ impl Instance {
     /// Ends the freeze, so that advisory locks are granted again.
     pub fn thaw_advisory_locks(&self) {
         self.advisory_freeze.is_on.store(false, Ordering::SeqCst);
-        *self.advisory_freeze.held.lock() = Held::default();
+        *self.advisory_freeze.held.lock() = LocksAtFreeze::default();
         self.advisory_freeze.thawed.notify_all();
     }
 
@@ -77,15 +78,15 @@ impl Instance {
 impl Session {
     /// Whether the session holds session-level locks.
     pub fn has_session_locks(&self) -> bool {
-        self.facts.backend.has_session_locks()
+        self.info.backend.has_session_locks()
     }
 
     /// Releases and returns the advisory locks that the session held when the freeze began.
-    pub(crate) fn give_up_advisory_locks(&self) -> Vec<MovedLock> {
+    pub(crate) fn release_advisory_locks_for_move(&self) -> Vec<MovedLock> {
         let held = self.instance.advisory_freeze.held.lock().by_process.remove(&self.process_id());
         let release = |(tag, mode)| {
             let count =
-                (0..).take_while(|_| self.txns().locks().release_one(&self.facts.backend, tag, mode)).count();
+                (0..).take_while(|_| self.txns().locks().release_one(&self.info.backend, tag, mode)).count();
             (tag, mode, count as u32)
         };
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
@@ -94,7 +95,7 @@ impl Session {
     /// Reacquires a moved session's advisory locks on the frozen target instance. A lock that a local session held when
     /// the freeze began conflicts even if it has been released since, because its holder may have written data under
     /// it.
-    pub(crate) fn take_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
+    pub(crate) fn reacquire_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
         let taken =
             || PgError::new(code::LOCK_NOT_AVAILABLE, "advisory lock held by a session of the next instance");
         for &(tag, mode, count) in locks {
@@ -111,10 +112,10 @@ impl Session {
             }
             for _ in 0..count {
                 let outcome = self.txns().locks().acquire(
-                    &self.facts.backend,
+                    &self.info.backend,
                     tag,
                     mode,
-                    LockLife::Session,
+                    LockScope::Session,
                     LockWait::NoWait,
                 )?;
                 if outcome == LockOutcome::NotAvailable {

@@ -2,7 +2,7 @@
 //! check who owns each job.
 
 use super::tables::query;
-use crate::functions::{Family, session_functions};
+use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_error::{PgError, PgResult, code};
@@ -12,9 +12,9 @@ use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_cron:schedule": |env, _, args| schedule(env, &[&[Datum::Null], args].concat());
-    "pg_cron:schedule_named": |env, _, args| given(&args[0], "job_name").and_then(|_| schedule(env, args));
+    "pg_cron:schedule_named": |env, _, args| require_not_null(&args[0], "job_name").and_then(|_| schedule(env, args));
     "pg_cron:alter_job": |env, _, args| alter_job(env, args);
     "pg_cron:unschedule": |env, _, args| unschedule(env, &args[0]);
     "pg_cron:reload_jobs": |env, _, _| reload_jobs(env);
@@ -30,11 +30,11 @@ fn schedule(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
         let message = "pg_cron must be loaded via shared_preload_libraries";
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    CronSchedule::parse(given(&args[1], "schedule")?.as_str()?)?;
-    given(&args[2], "command")?;
+    CronSchedule::parse(require_not_null(&args[1], "schedule")?.as_str()?)?;
+    require_not_null(&args[2], "command")?;
     let or = |at: usize, default| args.get(at).filter(|value| !value.is_null()).cloned().unwrap_or(default);
-    let database = or(3, Datum::Text(env.facts.database_name.clone()));
-    let user = or(4, Datum::Text(env.facts.current_user()));
+    let database = or(3, Datum::Text(env.session_info.database_name.clone()));
+    let user = or(4, Datum::Text(env.session_info.current_user()));
     check_login(env, database.as_str()?, user.as_str()?)?;
     let rows = query(env.tx, UPSERT, &[&args[..3], &[database, user, or(5, Datum::Bool(true))]].concat())?;
     Ok(rows.into_iter().flatten().next().unwrap_or(Datum::Null))
@@ -44,7 +44,7 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     const UPDATE: &str = "UPDATE cron.job SET schedule = coalesce($2, schedule), command = coalesce($3, command),
         database = coalesce($4, database), username = coalesce($5, username), active = coalesce($6::bool, active)
         WHERE jobid = $1 AND (username = $7 OR $8) RETURNING database, username";
-    let id = given(&args[0], "job_id")?.as_int8()?;
+    let id = require_not_null(&args[0], "job_id")?.as_int8()?;
     if args[1..].iter().all(Datum::is_null) {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "no updates specified"));
     }
@@ -54,7 +54,7 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     if !args[4].is_null() {
         check_may_act_for(env, args[4].as_str()?)?;
     }
-    let caller = [Datum::Text(env.facts.current_user()), Datum::Bool(env.facts.superuser())];
+    let caller = [Datum::Text(env.session_info.current_user()), Datum::Bool(env.session_info.superuser())];
     let missing =
         || PgError::new(code::UNDEFINED_OBJECT, format!("Job {id} does not exist or you don't own it"));
     let row = query(env.tx, UPDATE, &[args, &caller].concat())?.pop().ok_or_else(missing)?;
@@ -67,14 +67,14 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Deletes a job by ID or by name. A name only matches the caller's own jobs, even for a superuser.
 fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
     let (column, shown, of_anybody) = match job {
-        Datum::Int8(id) => ("jobid", id.to_string(), env.facts.superuser()),
+        Datum::Int8(id) => ("jobid", id.to_string(), env.session_info.superuser()),
         name => ("jobname", format!("'{}'", name.as_str()?), false),
     };
     let delete = format!("DELETE FROM cron.job WHERE {column} = $1 AND (username = $2 OR $3) RETURNING true");
     let rows = query(
         env.tx,
         &delete,
-        &[job.clone(), Datum::Text(env.facts.current_user()), Datum::Bool(of_anybody)],
+        &[job.clone(), Datum::Text(env.session_info.current_user()), Datum::Bool(of_anybody)],
     )?;
     let missing =
         || PgError::new(code::UNDEFINED_OBJECT, format!("could not find valid entry for job {shown}"));
@@ -84,12 +84,18 @@ fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
 /// Makes the scheduler reread the jobs when this transaction ends.
 fn reload_jobs(env: &Env<'_>) -> PgResult<Datum> {
     if env.tx.settings.borrow().preloads("pg_cron") {
-        Session::of(env.tx).instance.cron.state.lock().changers.extend(env.facts.backend.top_xid());
+        Session::from_tx(env.tx)
+            .instance
+            .cron
+            .state
+            .lock()
+            .modifying_xids
+            .extend(env.session_info.backend.top_xid());
     }
     Ok(Datum::Void)
 }
 
-fn given<'a>(value: &'a Datum, name: &str) -> PgResult<&'a Datum> {
+fn require_not_null<'a>(value: &'a Datum, name: &str) -> PgResult<&'a Datum> {
     match value {
         Datum::Null => Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, format!("{name} can not be NULL"))),
         _ => Ok(value),
@@ -101,7 +107,7 @@ fn denied(message: impl Into<String>) -> PgResult<()> {
 }
 
 fn check_may_act_for(env: &Env<'_>, user: &str) -> PgResult<()> {
-    if user == &*env.facts.current_user() || env.facts.superuser() {
+    if user == &*env.session_info.current_user() || env.session_info.superuser() {
         return Ok(());
     }
     denied("must be superuser to create a job for another role")

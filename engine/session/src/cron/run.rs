@@ -44,7 +44,7 @@ fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)>
     }
     let parameters = [("user", &*job.user), ("database", &*job.database), ("application_name", "pg_cron")];
     let mut session = tables::connect(instance, &parameters, false)?;
-    check_superuser_jobs(session.tx(), session.facts.login_superuser)?;
+    check_superuser_jobs(session.tx(), session.info.login_superuser)?;
     session.fire_login_triggers()?;
     let statements = redoubt_sql::parse(&session.standard_text(&job.command)?)?;
     if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {
@@ -56,8 +56,8 @@ fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)>
 }
 
 pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
-    let mut answer = LastAnswer(Ok(String::new()));
-    session.lifeline().attend(|| session.simple_query(command, &mut answer))?;
+    let mut answer = LastResult(Ok(String::new()));
+    session.handle().run_in_session(|| session.simple_query(command, &mut answer))?;
     match session.transaction_status() {
         b'T' => Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, "the job has left its transaction open")),
         _ => answer.0,
@@ -65,9 +65,9 @@ pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
 }
 
 /// A client that keeps the last command tag or error, and discards rows.
-struct LastAnswer(PgResult<String>);
+struct LastResult(PgResult<String>);
 
-impl Client for LastAnswer {
+impl Client for LastResult {
     fn command_complete(&mut self, tag: &str) {
         self.0 = Ok(tag.into());
     }

@@ -8,7 +8,7 @@ use redoubt_extensions::CronSchedule;
 use redoubt_functions::timestamp::now_us;
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{Datum, Oid};
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -49,25 +49,25 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
     let run = || {
         tx.txn().advance_command()?;
         let (plan, mut rows) = (tx.internal_plan(sql, &types)?, Vec::new());
-        StatementScope::current(tx)?.run(&plan, values, Owner::Inner, ALL_ROWS, &mut |row| {
+        StatementScope::current(tx)?.run(&plan, values, StatementOwner::Nested, ALL_ROWS, &mut |row| {
             rows.push(row.to_vec());
             Ok(())
         })?;
         tx.txn().advance_command().map(|()| rows)
     };
     let settings = [("search_path", "pg_catalog, pg_temp"), ("session_replication_role", "replica")];
-    tx.settings.during(&settings, || tx.as_owner(BOOTSTRAP_SUPERUSER, run))
+    tx.settings.with_values(&settings, || tx.as_owner(BOOTSTRAP_SUPERUSER, run))
 }
 
 pub(super) fn connect(
     instance: &Arc<Instance>,
     parameters: &[(&str, &str)],
-    keeps_user: bool,
+    ignores_role_setting: bool,
 ) -> PgResult<Session> {
     let parameters = parameters.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     Session::start_as(
         instance,
-        SessionStart { parameters, keeps_user, ..SessionStart::default() },
+        SessionStart { parameters, ignores_role_setting, ..SessionStart::default() },
         true,
         None,
     )
@@ -136,7 +136,7 @@ pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
 
 /// Resets progress timestamps that were recorded while the clock was ahead. A run that is only slightly in the future
 /// is not repeated.
-pub(super) fn forget_future_times(tx: Transaction<'_>) -> PgResult<()> {
+pub(super) fn reset_future_times(tx: Transaction<'_>) -> PgResult<()> {
     const AHEAD: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
     const PULL_BACK: &str = "UPDATE cron.job_progress
         SET done_until = least(done_until, CASE WHEN started BETWEEN $2 AND $3 THEN started ELSE $2 END) WHERE jobid = $1";
@@ -199,7 +199,7 @@ fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()>
 
 /// Resolves runs that were started but that no thread is executing. A run that is known to have changed nothing becomes
 /// due again.
-pub(super) fn settle_lost_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
+pub(super) fn resolve_orphaned_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
     const CLAIMED: &str = "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
     let failed = Outcome::Failed("server restarted".into());
     for row in query(tx, CLAIMED, &[])? {
@@ -207,7 +207,7 @@ pub(super) fn settle_lost_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> 
             continue;
         }
         let (run, xid) = (row[1].as_int8()?, row[2].as_int8().ok().map(|xid| Xid::new(xid.cast_unsigned())));
-        match xid.map(|xid| tx.facts.shared.engine.txns().state_blocking(xid)).transpose()? {
+        match xid.map(|xid| tx.session_info.shared.engine.txns().state_blocking(xid)).transpose()? {
             Some(XidState::Committed(_)) => end_run(tx, run, &Outcome::Succeeded("COMMIT".into()))?,
             Some(XidState::Aborted) if row[3].as_int4()? < MAX_ATTEMPTS => {
                 query(tx, "UPDATE cron.job_progress SET runid = NULL WHERE runid = $1", &[Datum::Int8(run)])?;

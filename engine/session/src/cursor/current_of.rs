@@ -1,7 +1,7 @@
 //! WHERE CURRENT OF: finds the table row on which a cursor is positioned.
 
 use super::{Cursor, Scroll};
-use crate::functions::{Family, session_functions};
+use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
@@ -10,7 +10,7 @@ use redoubt_functions::{CallContext, Datum, Oid, TidValue};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::running::RunningStatement;
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "cursor_row": cursor_row;
 };
 
@@ -20,19 +20,20 @@ fn cursor_row(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     let Datum::Text(name) = &args[0] else {
         return Err(PgError::new(code::UNDEFINED_OBJECT, "the cursor variable of WHERE CURRENT OF is null"));
     };
-    let (session, relid) = (Session::of(env.tx), args[1].as_oid()?);
+    let (session, relid) = (Session::from_tx(env.tx), args[1].as_oid()?);
     let table = env.scope.open(relid)?;
-    let place = session.with_cursor(name, |cursor| cursor.place_in(session, relid, &table.name))?;
+    let place = session.with_cursor(name, |cursor| cursor.current_tid(session, relid, &table.name))?;
     let place =
         place.map_err(|why| PgError::new(code::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {why}")))?;
-    let seen = place.map(|tid| table.heap.version_seen(tid, &env.scope.snapshot)).transpose()?.flatten();
+    let seen =
+        place.map(|tid| table.heap.find_visible_version(tid, &env.scope.snapshot)).transpose()?.flatten();
     Ok(seen.map_or(Datum::Null, |tid| Datum::Tid(TidValue { block: tid.block, slot: tid.slot })))
 }
 
 impl Cursor {
     /// Returns the TID from which the cursor's current row was read. The inner error explains why it is not available,
     /// and leaves the cursor usable.
-    fn place_in(
+    fn current_tid(
         &mut self,
         session: &Session,
         relid: Oid,
@@ -41,19 +42,19 @@ impl Cursor {
         if !matches!(self.query, redoubt_routines::caller::CursorQuery::Planned(_)) {
             return Ok(Err("is not a SELECT query".into()));
         }
-        let is_on_row = self.at > 0 && self.count.is_none_or(|count| self.at <= count);
+        let is_on_row = self.position > 0 && self.count.is_none_or(|count| self.position <= count);
         if is_on_row
-            && self.scroll == Scroll::Again
-            && (self.delivered != self.at || self.count == Some(self.at))
+            && self.scroll == Scroll::Rescan
+            && (self.delivered != self.position || self.count == Some(self.position))
         {
-            self.pass(session, self.at, self.at, &mut |_, _| Ok(()))?;
+            self.emit_rows(session, self.position, self.position, &mut |_, _| Ok(()))?;
         }
         let Some(execution) = self.statement.as_ref().map(RunningStatement::execution) else {
             return Ok(Err("is held from a previous transaction".into()));
         };
         let refuse = |why| Ok(Err(format!("{why} table \"{table}\"")));
-        let place = match Updatable::of(execution.plan(), relid) {
-            Updatable::Not => return refuse("is not a simply updatable scan of"),
+        let place = match Updatable::for_plan(execution.plan(), relid) {
+            Updatable::NotUpdatable => return refuse("is not a simply updatable scan of"),
             Updatable::ByLocks(locks) if locks.is_empty() => {
                 return refuse("does not have a FOR UPDATE/SHARE reference to");
             }
@@ -61,11 +62,11 @@ impl Cursor {
                 return refuse("has multiple FOR UPDATE/SHARE references to");
             }
             _ if !is_on_row => return Ok(Err("is not positioned on a row".into())),
-            Updatable::ByLocks(_) if self.delivered != self.at => {
+            Updatable::ByLocks(_) if self.delivered != self.position => {
                 return refuse("is not a simply updatable scan of");
             }
             Updatable::ByLocks(locks) => execution.locked_row(locks[0]),
-            Updatable::ByScan if self.scroll == Scroll::Kept => self.rows.place(self.at)?,
+            Updatable::ByScan if self.scroll == Scroll::Materialize => self.rows.location(self.position)?,
             Updatable::ByScan => execution.scanned_row(),
         };
         Ok(Ok(place.filter(|(of, _)| *of == relid).map(|(_, tid)| tid)))

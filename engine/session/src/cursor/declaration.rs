@@ -15,7 +15,7 @@ pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResul
     }
     let locks = has(|kind| matches!(kind, NodeKind::LockRows(_)));
     if locks {
-        let strength = locking_words(declare);
+        let strength = locking_clause_text(declare);
         let refuse = |code, what: &str, rest: &str, kind: &str| {
             let message = format!("DECLARE {what} ... {strength} is {rest}");
             Err(PgError::new(code, message).detail(format!("{kind} cursors must be READ ONLY.")))
@@ -31,20 +31,20 @@ pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResul
             return refuse(code, "INSENSITIVE CURSOR", "not valid", "Insensitive");
         }
     }
-    Ok(how_to_scroll(declare.scroll, plan, locks))
+    Ok(choose_scroll_method(declare.scroll, plan, locks))
 }
 
-pub(super) fn how_to_scroll(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
+pub(super) fn choose_scroll_method(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
     match scroll {
-        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Again,
-        Some(true) => Scroll::Kept,
+        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Rescan,
+        Some(true) => Scroll::Materialize,
         Some(false) => Scroll::Never,
-        None if !locks && runs_backward(plan, plan.root) => Scroll::Again,
+        None if !locks && supports_backward_scan(plan, plan.root) => Scroll::Rescan,
         None => Scroll::Never,
     }
 }
 
-fn locking_words(declare: &DeclareCursor) -> &'static str {
+fn locking_clause_text(declare: &DeclareCursor) -> &'static str {
     use redoubt_sql::tree::LockStrength as S;
     match declare.query.locking.first().map(|locking| locking.strength) {
         Some(S::KeyShare) => "FOR KEY SHARE",
@@ -55,7 +55,7 @@ fn locking_words(declare: &DeclareCursor) -> &'static str {
 }
 
 /// Whether PostgreSQL can run this plan backward (see its `ExecSupportsBackwardScan`).
-pub(super) fn runs_backward(plan: &Plan, id: NodeId) -> bool {
+pub(super) fn supports_backward_scan(plan: &Plan, id: NodeId) -> bool {
     match &plan.nodes[id.index()].kind {
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
@@ -67,10 +67,12 @@ pub(super) fn runs_backward(plan: &Plan, id: NodeId) -> bool {
         | NodeKind::CteScan(_)
         | NodeKind::Material(_)
         | NodeKind::Sort { .. } => true,
-        NodeKind::Result { child, .. } => child.is_some_and(|child| runs_backward(plan, child)),
-        NodeKind::SubqueryScan { child, .. } => runs_backward(plan, *child),
-        NodeKind::Limit(node) => runs_backward(plan, node.child),
-        NodeKind::Append { children, .. } => children.iter().all(|child| runs_backward(plan, *child)),
+        NodeKind::Result { child, .. } => child.is_some_and(|child| supports_backward_scan(plan, child)),
+        NodeKind::SubqueryScan { child, .. } => supports_backward_scan(plan, *child),
+        NodeKind::Limit(node) => supports_backward_scan(plan, node.child),
+        NodeKind::Append { children, .. } => {
+            children.iter().all(|child| supports_backward_scan(plan, *child))
+        }
         _ => false,
     }
 }

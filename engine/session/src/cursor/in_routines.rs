@@ -1,8 +1,8 @@
 //! Cursors opened by routines. They can read from any statement that returns rows, and the cursor of a FOR loop
 //! survives commits and rollbacks in the loop's body.
 
-use super::declaration::how_to_scroll;
-use super::kept_rows::KeptRows;
+use super::declaration::choose_scroll_method;
+use super::row_store::CursorRowStore;
 use super::{Cursor, Scroll};
 use crate::session::Session;
 use redoubt_analyze::query::ColumnType;
@@ -11,13 +11,13 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_plan::{NodeKind, Plan};
 use redoubt_routines::caller::{Columns, CursorQuery, Sink};
-use redoubt_routines::routine::{columns_of_call, commit_in_changing_loop, output_columns};
+use redoubt_routines::routine::{call_result_columns, commit_in_modifying_loop_error, output_columns};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::OutputColumn;
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::Bound;
-use redoubt_statement::scope::{StatementScope, analysis};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::BoundParams;
+use redoubt_statement::scope::{StatementScope, analyze_context};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -40,10 +40,10 @@ impl Session {
         let scroll = match &query {
             CursorQuery::Planned(planned) => {
                 let locks = planned.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::LockRows(_)));
-                how_to_scroll(scroll, &planned.plan, locks)
+                choose_scroll_method(scroll, &planned.plan, locks)
             }
             // A statement with side effects must not run twice.
-            _ if scroll == Some(true) => Scroll::Kept,
+            _ if scroll == Some(true) => Scroll::Materialize,
             _ => Scroll::Never,
         };
         let cursor = self.new_cursor(query, params, scroll, text)?;
@@ -59,8 +59,8 @@ impl Session {
         text: &str,
     ) -> PgResult<Arc<[OutputColumn]>> {
         match query {
-            CursorQuery::Planned(planned) | CursorQuery::Change(planned, ..) => {
-                let bound = Bound::numbered(&planned.param_types, params);
+            CursorQuery::Planned(planned) | CursorQuery::Modifying(planned, ..) => {
+                let bound = BoundParams::numbered(&planned.param_types, params);
                 self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), bound)?.finish(0);
                 Ok(planned.columns.clone())
             }
@@ -84,7 +84,7 @@ impl Session {
         direction: FetchDirection,
         sink: Sink<'_>,
     ) -> PgResult<(Columns, u64)> {
-        self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.go(self, direction, sink)?)))
+        self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.fetch(self, direction, sink)?)))
     }
 
     /// Returns the columns of a utility statement that returns rows. Unlike a client, a routine sees domain types
@@ -109,13 +109,15 @@ impl Session {
                     return Ok(None);
                 }
                 let dml = prepared.syntax_tree()?;
-                let params = Params::fixed(prepared.param_types.to_vec()).only_described();
+                let params = Params::fixed(prepared.param_types.to_vec()).describe_only();
                 Some(self.analyzed_columns(dml, params).map_err(redoubt_analyze::without_position)?.1)
             }
             UtilityStatement::Fetch(fetch) if !fetch.is_move => {
                 self.cursors.borrow().get(fetch.cursor.as_str()).map(Cursor::typed_columns)
             }
-            UtilityStatement::Call(call) => columns_of_call(self.tx(), call, params)?.as_deref().map(typed),
+            UtilityStatement::Call(call) => {
+                call_result_columns(self.tx(), call, params)?.as_deref().map(typed)
+            }
             UtilityStatement::Show { name } => Some(typed(&crate::show::columns(name.as_deref()))),
             UtilityStatement::Explain(explain) => Some(typed(&crate::explain::columns(explain))),
             _ => None,
@@ -127,10 +129,10 @@ impl Session {
         // Remove the cursor from the table while it runs, because its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
         let kept = match cursor.query {
-            CursorQuery::Change(..) if self.tx().refuses(Leniency::CommitInChangingLoop) => {
-                Err(commit_in_changing_loop())
+            CursorQuery::Modifying(..) if self.tx().rejects(Leniency::CommitInChangingLoop) => {
+                Err(commit_in_modifying_loop_error())
             }
-            _ if cursor.snapshot.is_some() => cursor.keep_all(self),
+            _ if cursor.snapshot.is_some() => cursor.materialize_all(self),
             _ => Ok(()),
         };
         cursor.hold |= kept.is_ok();
@@ -144,15 +146,15 @@ impl Cursor {
         let of_plan =
             |plan: &Plan| plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         match &self.query {
-            CursorQuery::Planned(planned) | CursorQuery::Change(planned, ..) => of_plan(&planned.plan),
+            CursorQuery::Planned(planned) | CursorQuery::Modifying(planned, ..) => of_plan(&planned.plan),
             CursorQuery::Utility(_, _, columns) => columns.clone(),
         }
     }
 
     /// Runs the cursor's data-modifying statement to completion, if it has one that has not run yet. The statement sees
     /// the current rows and table definitions.
-    pub(super) fn run_change(&mut self, session: &Session) -> PgResult<()> {
-        let (CursorQuery::Change(old, dml, params), Some(definitions)) =
+    pub(super) fn run_modifying_statement(&mut self, session: &Session) -> PgResult<()> {
+        let (CursorQuery::Modifying(old, dml, params), Some(definitions)) =
             (&self.query, self.definitions.take())
         else {
             return Ok(());
@@ -164,10 +166,10 @@ impl Cursor {
                 || StatementScope::current(tx),
                 |scope| {
                     let env = scope.env();
-                    let context = AnalyzeContext { params: params.clone(), ..analysis(scope, &env) };
+                    let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, &env) };
                     let (query, params) =
                         analyze_statement(dml, context).map_err(redoubt_analyze::without_position)?;
-                    tx.plan_by_rows(scope, query, &params)
+                    tx.plan_for_row_executor(scope, query, &params)
                 },
             )
         })?;
@@ -180,7 +182,9 @@ impl Cursor {
         }
         tx.check_read_only(plan)?;
         let scope = StatementScope::current(tx)?;
-        self.statement.insert(tx.start_new(plan, &self.params, Owner::Client)).complete_changes(&scope)?;
+        self.statement
+            .insert(tx.start_new(plan, &self.params, StatementOwner::Client))
+            .complete_changes(&scope)?;
         tx.txn().advance_command()
     }
 
@@ -193,14 +197,16 @@ impl Cursor {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
         }
         session.tx().txn().advance_command()?;
-        let (mut captured, bound) =
-            (Captured::keeping_rows(session.tx().work()), Bound::named(params, &self.params));
+        let (mut captured, bound) = (
+            CapturedOutput::storing_rows(session.tx().work_limits()),
+            BoundParams::named(params, &self.params),
+        );
         // Even if a client fetches from the cursor, the statement belongs to a routine and must not end the
         // transaction.
-        redoubt_routines::routine::on_stack(session.tx(), || {
+        redoubt_routines::routine::with_stack_check(session.tx(), || {
             session.run_bound_utility(utility, &self.text, bound, &mut captured)
         })?;
-        self.rows = KeptRows::of(captured.take_rows());
+        self.rows = CursorRowStore::from_store(captured.take_rows());
         self.count = Some(self.rows.end());
         Ok(())
     }

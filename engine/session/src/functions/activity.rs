@@ -1,19 +1,19 @@
 //! Functions that show and signal other sessions: `pg_stat_activity`, `pg_locks`, `pg_cancel_backend` and
 //! `pg_terminate_backend`.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use crate::activity::Activity;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::privileges::refusal;
+use redoubt_statement::privileges::versioned_permission_error;
 use redoubt_txn::progress::Command;
-use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
+use redoubt_txn::{Interrupt, LockInfo, LockTag, PredicateLock, PredicateLockExtent};
 use redoubt_version::Behavior;
 use std::time::{Duration, Instant};
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_cancel_backend": cancel;
     "pg_terminate_backend": terminate;
     "pg_stat_get_backend_pid": backend_pid;
@@ -30,7 +30,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_stat_get_db_numbackends": database_sessions;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_stat_get_activity": activity;
     "pg_stat_get_backend_idset": backend_ids;
     "pg_stat_get_progress_info": progress;
@@ -52,10 +52,12 @@ fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
     if timeout_ms < 0 {
         return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"));
     }
-    const LOOK: Duration = Duration::from_millis(10);
-    let (pid, began, backend) = (args[0].as_int4()?, Instant::now(), &env.facts.backend);
+    const POLL_INTERVAL: Duration = Duration::from_millis(10);
+    let (pid, began, backend) = (args[0].as_int4()?, Instant::now(), &env.session_info.backend);
     let is_told = signal(env, pid, Interrupt::Terminate)?;
-    while timeout_ms > 0 && Session::of(env.tx).instance.activities().iter().any(|(other, _)| *other == pid) {
+    while timeout_ms > 0
+        && Session::from_tx(env.tx).instance.activities().iter().any(|(other, _)| *other == pid)
+    {
         if began.elapsed() >= Duration::from_millis(timeout_ms as u64) {
             env.tx.warn(
                 code::WARNING,
@@ -63,26 +65,30 @@ fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
             );
             return Ok(Datum::Bool(false));
         }
-        redoubt_buffer::blocking(|| backend.interrupts().wait(Some(Instant::now() + LOOK), || false));
+        redoubt_buffer::blocking(|| {
+            backend.interrupts().wait(Some(Instant::now() + POLL_INTERVAL), || false)
+        });
         backend.check_for_interrupts()?;
     }
     Ok(is_told)
 }
 
 fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
-    let all = Session::of(env.tx).instance.activities();
+    let all = Session::from_tx(env.tx).instance.activities();
     let Some((_, other)) = all.iter().find(|(known, _)| *known == pid) else {
         let message = format!("PID {pid} is not a PostgreSQL server process");
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
         return Ok(Datum::Bool(false));
     };
     const SIGNAL_AUTOVACUUM_WORKER: Oid = 6392;
-    if !other.automatic || !env.catalog.has_privileges_of(env.facts.user_oid(), SIGNAL_AUTOVACUUM_WORKER)? {
+    if !other.is_background
+        || !env.catalog.has_privileges_of(env.session_info.user_oid(), SIGNAL_AUTOVACUUM_WORKER)?
+    {
         check_may_signal(env, other.user, interrupt)?;
     }
-    let is_told = Session::of(env.tx).instance.interrupt(pid, interrupt, None);
+    let is_told = Session::from_tx(env.tx).instance.interrupt(pid, interrupt, None);
     // If the session has signaled itself, the interrupt takes effect immediately.
-    env.facts.backend.check_for_interrupts()?;
+    env.session_info.backend.check_for_interrupts()?;
     Ok(Datum::Bool(is_told))
 }
 
@@ -97,31 +103,39 @@ pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -
         _ => ("terminate", "terminated", "process", "processes"),
     };
     let action = format!("{verb} {object}");
-    if env.catalog.is_superuser(user)? && !env.facts.superuser() {
+    if env.catalog.is_superuser(user)? && !env.session_info.superuser() {
         let who_may =
             format!("the SUPERUSER attribute may {verb} {objects} of roles with the SUPERUSER attribute");
-        return Err(refusal(format!("must be a superuser to {verb} superuser {object}"), &action, &who_may));
+        return Err(versioned_permission_error(
+            format!("must be a superuser to {verb} superuser {object}"),
+            &action,
+            &who_may,
+        ));
     }
-    let own = env.facts.user_oid();
+    let own = env.session_info.user_oid();
     if !env.catalog.has_privileges_of(own, user)? && !env.catalog.has_privileges_of(own, SIGNAL_BACKEND)? {
         let (role, others) = (format!("the role whose {object} is being {done}"), "pg_signal_backend");
         let who_may = format!(
             "privileges of {role} or with privileges of the \"{others}\" role may {verb} this {object}"
         );
-        return Err(refusal(format!("must be a member of {role} or member of {others}"), &action, &who_may));
+        return Err(versioned_permission_error(
+            format!("must be a member of {role} or member of {others}"),
+            &action,
+            &who_may,
+        ));
     }
     Ok(())
 }
 
 /// Converts a timestamp to a datum, with 0 as NULL.
-fn time(us: i64) -> Datum {
+fn timestamp_or_null(us: i64) -> Datum {
     if us == 0 { Datum::Null } else { Datum::TimestampTz(us) }
 }
 
 /// Whether the current role may see the details of the sessions of `user`.
 pub(crate) fn may_see(env: &Env<'_>, user: Oid) -> PgResult<bool> {
     const READ_ALL_STATS: Oid = 3375;
-    let own = env.facts.user_oid();
+    let own = env.session_info.user_oid();
     Ok(env.catalog.has_privileges_of(own, user)? || env.catalog.has_privileges_of(own, READ_ALL_STATS)?)
 }
 
@@ -143,11 +157,12 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let head = [("pid", types::INT4), ("datid", types::OID), ("relid", types::OID)];
     let desc =
         columns(&head.into_iter().chain(names.iter().map(|name| (&**name, types::INT8))).collect::<Vec<_>>());
-    let backends = env.facts.shared.engine.txns().backends().into_iter();
-    let running: Vec<_> =
-        backends.filter_map(|backend| Some((backend.pid(), backend.progress.of(command)?))).collect();
+    let backends = env.session_info.shared.engine.txns().backends().into_iter();
+    let running: Vec<_> = backends
+        .filter_map(|backend| Some((backend.pid(), backend.progress.for_command(command)?)))
+        .collect();
     let mut rows = Vec::new();
-    for (pid, seen) in Session::of(env.tx).instance.activities() {
+    for (pid, seen) in Session::from_tx(env.tx).instance.activities() {
         let Some(&(_, (relation, mut params))) = running.iter().find(|(own, _)| *own == pid) else {
             continue;
         };
@@ -169,20 +184,20 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&ACTIVITY_COLUMNS);
     let only = if args[0].is_null() { None } else { Some(args[0].as_int4()?) };
-    let backends = env.facts.shared.engine.txns().backends();
+    let backends = env.session_info.shared.engine.txns().backends();
     let mut rows = Vec::new();
-    for (pid, seen) in Session::of(env.tx).instance.activities() {
+    for (pid, seen) in Session::from_tx(env.tx).instance.activities() {
         if only.is_some_and(|only| only != pid) {
             continue;
         }
-        let (seen, mut fields) = (seen.shown(), vec![Datum::Null; ACTIVITY_COLUMNS.len()]);
+        let (seen, mut fields) = (seen.for_display(), vec![Datum::Null; ACTIVITY_COLUMNS.len()]);
         fields[0] = Datum::Oid(seen.database);
         fields[1] = Datum::Int4(pid);
         fields[2] = Datum::Oid(seen.user);
         fields[3] = Datum::text(seen.application_name.as_str());
-        fields[17] = Datum::text(if seen.applies {
+        fields[17] = Datum::text(if seen.is_apply_worker {
             "logical replication worker"
-        } else if seen.automatic {
+        } else if seen.is_background {
             "autovacuum worker"
         } else if seen.sender.is_some() {
             "walsender"
@@ -191,18 +206,19 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         });
         if may_see(env, seen.user)? {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
-            fields[4] = Datum::text(if seen.is_tracked { seen.doing.as_str() } else { "disabled" });
+            fields[4] = Datum::text(if seen.is_tracked { seen.state.as_str() } else { "disabled" });
             fields[5] = Datum::text(seen.query.as_str());
-            fields[29] = Session::of(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
+            fields[29] = Session::from_tx(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
             if let Some((kind, event)) = seen.wait {
                 fields[6] = Datum::text(kind);
                 fields[7] = Datum::text(event);
             }
-            fields[12] = seen.client_address.map_or(Datum::Null, |(address, _)| super::server::host(address));
-            fields[8] = time(seen.transaction_start_us);
-            fields[9] = time(seen.query_start_us);
-            fields[10] = time(seen.session_start_us);
-            fields[11] = time(seen.state_change_us);
+            fields[12] =
+                seen.client_address.map_or(Datum::Null, |(address, _)| super::server::host_to_inet(address));
+            fields[8] = timestamp_or_null(seen.transaction_start_us);
+            fields[9] = timestamp_or_null(seen.query_start_us);
+            fields[10] = timestamp_or_null(seen.session_start_us);
+            fields[11] = timestamp_or_null(seen.state_change_us);
             fields[14] = Datum::Int4(seen.client_address.map_or(-1, |(_, port)| i32::from(port)));
             fields[18] = Datum::Bool(seen.encryption.is_some());
             [fields[25], fields[27], fields[30]] = [false; 3].map(Datum::Bool);
@@ -224,7 +240,7 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         }
         rows.push(row(&desc, fields));
     }
-    super::declared_rows(env, context, rows)
+    super::project_declared_rows(env, context, rows)
 }
 
 fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -234,7 +250,7 @@ fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
         ("statement_bytes", types::INT8),
         ("peak_statement_bytes", types::INT8),
     ]);
-    let mut sessions = Session::of(env.tx).instance.memory_usage();
+    let mut sessions = Session::from_tx(env.tx).instance.memory_usage();
     sessions.sort_unstable_by_key(|(pid, ..)| *pid);
     let mut rows = Vec::new();
     for (pid, user, usage) in sessions {
@@ -289,31 +305,34 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 31] = [
 ];
 
 /// Returns the session with the backend ID in `args[0]`. Sessions are numbered from 1, in order of process ID.
-fn numbered(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
-    let mut all = Session::of(env.tx).instance.activities();
+fn session_by_backend_id(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
+    let mut all = Session::from_tx(env.tx).instance.activities();
     let at = usize::try_from(args[0].as_int4()?).ok().and_then(|number| number.checked_sub(1));
-    Ok(at.filter(|at| *at < all.len()).map(|at| all.swap_remove(at)).map(|(pid, seen)| (pid, seen.shown())))
+    Ok(at
+        .filter(|at| *at < all.len())
+        .map(|at| all.swap_remove(at))
+        .map(|(pid, seen)| (pid, seen.for_display())))
 }
 
 fn backend_ids(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let count = Session::of(env.tx).instance.activities().len() as i32;
+    let count = Session::from_tx(env.tx).instance.activities().len() as i32;
     Ok(Box::new((1..=count).map(|number| Ok(Datum::Int4(number)))))
 }
 
 fn backend_pid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(pid, _)| Datum::Int4(pid)))
+    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(pid, _)| Datum::Int4(pid)))
 }
 
 fn backend_database(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.database)))
+    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.database)))
 }
 
 fn backend_user(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.user)))
+    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.user)))
 }
 
 fn backend_query(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(match numbered(env, args)? {
+    Ok(Datum::text(match session_by_backend_id(env, args)? {
         None => "<backend information not available>".to_string(),
         Some((_, seen)) if !may_see(env, seen.user)? => "<insufficient privilege>".to_string(),
         Some((_, seen)) => seen.query,
@@ -321,48 +340,55 @@ fn backend_query(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 }
 
 fn backend_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| time(seen.session_start_us)))
+    Ok(session_by_backend_id(env, args)?
+        .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.session_start_us)))
 }
 
 fn backend_query_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| time(seen.query_start_us)))
+    Ok(session_by_backend_id(env, args)?
+        .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.query_start_us)))
 }
 
 fn backend_xact_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| time(seen.transaction_start_us)))
+    Ok(session_by_backend_id(env, args)?
+        .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.transaction_start_us)))
 }
 
 /// Returns a field of a session's activity if the current role may see it, and NULL otherwise.
-fn private(
+fn restricted_field(
     env: &Env<'_>,
     args: &[Datum],
     field: impl FnOnce(i32, &Activity) -> Option<Datum>,
 ) -> PgResult<Datum> {
-    let Some((pid, seen)) = numbered(env, args)? else { return Ok(Datum::Null) };
+    let Some((pid, seen)) = session_by_backend_id(env, args)? else { return Ok(Datum::Null) };
     let shown = if may_see(env, seen.user)? { field(pid, &seen) } else { None };
     Ok(shown.unwrap_or(Datum::Null))
 }
 
 fn backend_client_address(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |_, seen| seen.client_address.map(|(address, _)| super::server::host(address)))
+    restricted_field(env, args, |_, seen| {
+        seen.client_address.map(|(address, _)| super::server::host_to_inet(address))
+    })
 }
 
 /// Returns the client's port, or -1 for a Unix-domain socket.
 fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |_, seen| Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into()))))
+    restricted_field(env, args, |_, seen| {
+        Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into())))
+    })
 }
 
 fn backend_wait_type(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |_, seen| seen.wait.map(|(kind, _)| Datum::text(kind)))
+    restricted_field(env, args, |_, seen| seen.wait.map(|(kind, _)| Datum::text(kind)))
 }
 
 fn backend_wait(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |_, seen| seen.wait.map(|(_, event)| Datum::text(event)))
+    restricted_field(env, args, |_, seen| seen.wait.map(|(_, event)| Datum::text(event)))
 }
 
 fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let database = args[0].as_oid()?;
-    let all = Session::of(env.tx).instance.activities();
+    let all = Session::from_tx(env.tx).instance.activities();
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
 }
 
@@ -371,7 +397,7 @@ fn wait_events(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&["type", "name", "description"].map(|name| (name, types::TEXT)));
     let locks =
         LockTag::TYPE_NAMES.map(|name| (("Lock", name), format!("Waiting for a lock of type {name}")));
-    let others = redoubt_buffer::Wait::ALL
+    let others = redoubt_buffer::WaitEvent::ALL
         .map(|(wait, what)| (crate::activity::wait_names(wait), format!("Waiting for {what}")));
     let events = locks.into_iter().chain(others);
     Ok(all_rows(
@@ -400,7 +426,7 @@ const LOCK_COLUMNS: [(&str, Oid); 16] = [
 
 fn locks(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&LOCK_COLUMNS);
-    let txns = env.facts.shared.engine.txns();
+    let txns = env.session_info.shared.engine.txns();
     let list = txns.locks().list();
     let all =
         list.iter().map(lock_fields).chain(txns.predicate_locks().into_iter().map(predicate_lock_fields));
@@ -410,10 +436,10 @@ fn locks(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
 fn predicate_lock_fields(lock: PredicateLock) -> Vec<Datum> {
     let mut fields = vec![Datum::Null; LOCK_COLUMNS.len()];
     (fields[0], fields[3], fields[4]) = match lock.extent {
-        Extent::Relation => (Datum::text("relation"), Datum::Null, Datum::Null),
-        Extent::Range => (Datum::text("range"), Datum::Null, Datum::Null),
-        Extent::Page(block) => (Datum::text("page"), Datum::Int4(block as i32), Datum::Null),
-        Extent::Tuple(block, slot) => {
+        PredicateLockExtent::Relation => (Datum::text("relation"), Datum::Null, Datum::Null),
+        PredicateLockExtent::Range => (Datum::text("range"), Datum::Null, Datum::Null),
+        PredicateLockExtent::Page(block) => (Datum::text("page"), Datum::Int4(block as i32), Datum::Null),
+        PredicateLockExtent::Tuple(block, slot) => {
             (Datum::text("tuple"), Datum::Int4(block as i32), Datum::Int2(slot as i16))
         }
     };

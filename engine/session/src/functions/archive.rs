@@ -1,12 +1,12 @@
 //! `pg_create_restore_point`, `pg_switch_wal`, `redoubt_snapshot` and `pg_stat_archiver`.
 
-use super::{Family, columns, row, session_functions};
+use super::{FunctionTable, columns, row, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
 use redoubt_statement::env::StatementEnv;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_create_restore_point": create_restore_point;
     "pg_switch_wal": switch_wal;
     "redoubt_snapshot": create_snapshot;
@@ -21,10 +21,10 @@ fn create_restore_point(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Dat
         let message = format!("value too long for restore point (maximum {MAX_NAME_BYTES} characters)");
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    archive_now(env, Some(name))?.ok_or_else(|| no_archive("a restore point"))
+    archive_now(env, Some(name))?.ok_or_else(|| archiving_disabled_error("a restore point"))
 }
 
-fn no_archive(purpose: &str) -> PgError {
+fn archiving_disabled_error(purpose: &str) -> PgError {
     PgError::new(
         code::OBJECT_NOT_IN_PREREQUISITE_STATE,
         format!("this server keeps no archive for {purpose}"),
@@ -33,22 +33,26 @@ fn no_archive(purpose: &str) -> PgError {
 }
 
 fn create_snapshot(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let archiving = Session::of(env.tx).instance.archiving.get().ok_or_else(|| no_archive("a snapshot"))?;
+    let archiving = Session::from_tx(env.tx)
+        .instance
+        .archiver
+        .get()
+        .ok_or_else(|| archiving_disabled_error("a snapshot"))?;
     redoubt_buffer::blocking(|| {
-        let lsn = archiving.archive_now(None, &|| env.facts.backend.check_for_interrupts())?;
+        let lsn = archiving.archive_now(None, &|| env.session_info.backend.check_for_interrupts())?;
         archiving.create_snapshot(args[0].as_str()?, lsn).map(|()| Datum::Lsn(lsn.get()))
     })
 }
 
 fn switch_wal(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(archive_now(env, None)?
-        .unwrap_or_else(|| Datum::Lsn(Session::of(env.tx).instance.durable_end().get())))
+        .unwrap_or_else(|| Datum::Lsn(Session::from_tx(env.tx).instance.durable_lsn().get())))
 }
 
 /// Archives the log written so far and returns its end LSN, or `None` if archiving is off.
 fn archive_now(env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
-    let Some(archiving) = Session::of(env.tx).instance.archiving.get() else { return Ok(None) };
-    let check = || env.facts.backend.check_for_interrupts();
+    let Some(archiving) = Session::from_tx(env.tx).instance.archiver.get() else { return Ok(None) };
+    let check = || env.session_info.backend.check_for_interrupts();
     redoubt_buffer::blocking(|| archiving.archive_now(point, &check)).map(|lsn| Some(Datum::Lsn(lsn.get())))
 }
 
@@ -62,9 +66,9 @@ fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         ("last_failed_time", types::TIMESTAMPTZ),
         ("stats_reset", types::TIMESTAMPTZ),
     ]);
-    let done = Session::of(env.tx)
+    let done = Session::from_tx(env.tx)
         .instance
-        .archiving
+        .archiver
         .get()
         .map(|archiving| archiving.statistics())
         .unwrap_or_default();
@@ -76,7 +80,7 @@ fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         Datum::Int8(done.failed_count as i64),
         Datum::Null,
         done.last_failed_us.map_or(Datum::Null, Datum::TimestampTz),
-        Datum::TimestampTz(Session::of(env.tx).instance.started_us()),
+        Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us()),
     ];
     Ok(row(&desc, fields))
 }

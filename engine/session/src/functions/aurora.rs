@@ -2,18 +2,18 @@
 //! `engine/catalog/src/sql_bodies.rs`.
 
 use super::objects::{outputs, results};
-use super::{SetFamily, extensions, row, session_sets};
+use super::{SetFunctionTable, extensions, row, session_sets};
 use crate::activity::wait_names;
-use redoubt_buffer::{Wait, WaitTotals};
+use redoubt_buffer::{WaitEvent, WaitTotals};
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{LockManager, LockTag};
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "aurora_stat_statements": statements;
-    "aurora_stat_system_waits": |env, call, _| results(env, call, events().iter().filter_map(Event::totals_row).collect());
-    "aurora_stat_wait_event": |env, call, _| results(env, call, events().iter().map(Event::name_row).collect());
+    "aurora_stat_system_waits": |env, call, _| results(env, call, events().iter().filter_map(WaitEventInfo::totals_row).collect());
+    "aurora_stat_wait_event": |env, call, _| results(env, call, events().iter().map(WaitEventInfo::name_row).collect());
     "aurora_stat_wait_type": |env, call, _| {
         results(env, call, WAIT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
     };
@@ -22,7 +22,7 @@ pub(super) const SETS: SetFamily = session_sets! {
 /// The wait event types that occur in Redoubt, with Aurora's type IDs.
 const WAIT_TYPES: [(i32, &str); 5] = [(3, "Lock"), (6, "Client"), (8, "IPC"), (9, "Timeout"), (10, "IO")];
 
-struct Event {
+struct WaitEventInfo {
     type_id: i32,
     /// The event ID. Its highest byte is the type ID.
     id: i32,
@@ -30,7 +30,7 @@ struct Event {
     totals: Option<&'static WaitTotals>,
 }
 
-impl Event {
+impl WaitEventInfo {
     fn name_row(&self) -> Vec<Datum> {
         vec![Datum::Int4(self.type_id), Datum::Int4(self.id), Datum::text(self.name)]
     }
@@ -46,13 +46,13 @@ impl Event {
     }
 }
 
-fn events() -> Vec<Event> {
+fn events() -> Vec<WaitEventInfo> {
     let locks = LockTag::TYPE_NAMES.map(|name| (("Lock", name), LockManager::wait_totals(name)));
-    let others = Wait::ALL.map(|(wait, _)| (wait_names(wait), wait.totals()));
+    let others = WaitEvent::ALL.map(|(wait, _)| (wait_names(wait), wait.totals()));
     let mut events = Vec::new();
     for (type_id, type_name) in WAIT_TYPES {
         let of_type = locks.iter().chain(&others).filter(|((kind, _), _)| *kind == type_name);
-        events.extend(of_type.zip(type_id << 24..).map(|(&((_, name), totals), id)| Event {
+        events.extend(of_type.zip(type_id << 24..).map(|(&((_, name), totals), id)| WaitEventInfo {
             type_id,
             id,
             name,

@@ -1,13 +1,13 @@
 //! Functions for server times and transaction IDs: `pg_postmaster_start_time`, `pg_current_xact_id`, `pg_sleep`.
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
 use redoubt_statement::env::StatementEnv;
 use std::time::{Duration, Instant};
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_postmaster_start_time": start_time;
     "pg_conf_load_time": start_time;
     "pg_current_xact_id": xact_id;
@@ -15,7 +15,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_export_snapshot": export_snapshot;
     "pg_xact_status": xact_status;
     "pg_sleep": sleep;
-    "pg_jit_available": no;
+    "pg_jit_available": always_false;
     "pg_trigger_depth": trigger_depth;
 };
 
@@ -23,12 +23,12 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.facts.database).map(Datum::text)
+    env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.session_info.database).map(Datum::text)
 }
 
 /// Returns the server's start time, for both `pg_postmaster_start_time` and `pg_conf_load_time`.
 fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(Session::of(env.tx).instance.started_us()))
+    Ok(Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us()))
 }
 
 fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -36,16 +36,16 @@ fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum>
     // exists.
     let txn = env.tx.txn();
     let own = txn.xid()?;
-    Ok(number_of(context, txn.top_xid().unwrap_or(own)))
+    Ok(xid_to_datum(context, txn.top_xid().unwrap_or(own)))
 }
 
 fn xact_id_if_assigned(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.tx.txn().top_xid().map_or(Datum::Null, |xid| number_of(context, xid)))
+    Ok(env.tx.txn().top_xid().map_or(Datum::Null, |xid| xid_to_datum(context, xid)))
 }
 
 /// Converts an XID to the function's result type: `xid8`, or `bigint` for the `txid_*` functions, which share these
 /// implementations.
-fn number_of(context: &Context<'_>, xid: redoubt_txn::Xid) -> Datum {
+fn xid_to_datum(context: &Context<'_>, xid: redoubt_txn::Xid) -> Datum {
     match context.result_type {
         types::INT8 => Datum::Int8(xid.get() as i64),
         _ => Datum::Xid8(xid.get()),
@@ -59,7 +59,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
         Datum::Int8(number) => number as u64,
         _ => return Err(args[0].mismatch("xid8")),
     };
-    let txns = env.facts.shared.engine.txns();
+    let txns = env.session_info.shared.engine.txns();
     let xid = redoubt_txn::Xid::new(number);
     if xid >= txns.next_xid() {
         let message = format!("transaction ID {number} is in the future");
@@ -83,7 +83,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     }))
 }
 
-fn no(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn always_false(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(false))
 }
 
@@ -94,16 +94,16 @@ fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let seconds = args[0].as_float8()?;
     if seconds > 0.0 {
         let until = Instant::now() + Duration::from_secs_f64(seconds.min(MAX_SECONDS));
-        let interrupts = env.facts.backend.interrupts();
-        redoubt_buffer::Wait::PgSleep.blocking(|| {
+        let interrupts = env.session_info.backend.interrupts();
+        redoubt_buffer::WaitEvent::PgSleep.blocking(|| {
             while Instant::now() < until {
-                env.facts.backend.check_for_interrupts()?;
+                env.session_info.backend.check_for_interrupts()?;
                 interrupts.wait(Some(until), || false);
             }
             Ok::<(), PgError>(())
         })?;
     }
-    env.facts.backend.check_for_interrupts()?;
+    env.session_info.backend.check_for_interrupts()?;
     Ok(Datum::Void)
 }
 

@@ -1,14 +1,14 @@
 //! SQL functions that list the contents of the column cache and prewarm it.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT8, OID};
 use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
 use redoubt_txn::LockMode;
 
-pub(super) const BUILTINS: Family = session_functions! { "redoubt_prewarm": prewarm; };
-pub(super) const SETS: SetFamily = session_sets! { "redoubt_column_cache": cached_tables; };
+pub(super) const BUILTINS: FunctionTable = session_functions! { "redoubt_prewarm": prewarm; };
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! { "redoubt_column_cache": cached_tables; };
 
 fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let relid = args[0].as_oid()?;
@@ -26,7 +26,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
         ));
     }
     let heap = env.scope.heap_of(&relation)?;
-    let blocks = redoubt_statement::executor::prewarm(
+    let blocks = redoubt_statement::executor_choice::prewarm(
         heap,
         (&relation.desc, env),
         &env.scope.snapshot,
@@ -45,7 +45,7 @@ fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
         ("blks_read", INT8),
         ("file_bytes", INT8),
     ]);
-    let rows = redoubt_statement::executor::cached_tables().into_iter().map(|cached| {
+    let rows = redoubt_statement::executor_choice::cached_tables().into_iter().map(|cached| {
         let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
         let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read, cached.file_bytes]
             .map(|count| Datum::Int8(count as i64));

@@ -1,6 +1,6 @@
 //! The functions of `track_commit_timestamp`.
 
-use super::{Family, record, session_functions};
+use super::{FunctionTable, record, session_functions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{OID, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum};
@@ -8,31 +8,34 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{CommitTimestamp, TrackedCommits, Xid};
 
-pub(super) const BUILTINS: Family = session_functions! {
-    "pg_xact_commit_timestamp": |env, _, args| Ok(time(look_up(env, &args[0])?));
+pub(super) const BUILTINS: FunctionTable = session_functions! {
+    "pg_xact_commit_timestamp": |env, _, args| Ok(timestamp_or_null(look_up(env, &args[0])?));
     "pg_xact_commit_timestamp_origin": with_origin;
     "pg_last_committed_xact": last_committed;
 };
 
 fn with_origin(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let found = look_up(env, &args[0])?;
-    Ok(record([("timestamp", TIMESTAMPTZ, time(found)), ("roident", OID, origin(found))]))
+    Ok(record([
+        ("timestamp", TIMESTAMPTZ, timestamp_or_null(found)),
+        ("roident", OID, origin_or_null(found)),
+    ]))
 }
 
 fn last_committed(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let (xid, found) = tracked(env)?.last.unzip();
+    let (xid, found) = require_tracking(env)?.last.unzip();
     if let Some(xid) = xid {
         env.tx.txn().depend_on(xid);
     }
     Ok(record([
         ("xid", XID, xid.map_or(Datum::Null, |xid| Datum::Oid(xid.low_bits()))),
-        ("timestamp", TIMESTAMPTZ, time(found)),
-        ("roident", OID, origin(found)),
+        ("timestamp", TIMESTAMPTZ, timestamp_or_null(found)),
+        ("roident", OID, origin_or_null(found)),
     ]))
 }
 
 fn look_up(env: &StatementEnv<'_>, xid: &Datum) -> PgResult<Option<CommitTimestamp>> {
-    let (low_bits, txns) = (xid.as_oid()?, env.facts.shared.engine.txns());
+    let (low_bits, txns) = (xid.as_oid()?, env.session_info.shared.engine.txns());
     if low_bits == 0 {
         let message = "cannot retrieve commit timestamp for transaction 0";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -48,7 +51,7 @@ fn look_up(env: &StatementEnv<'_>, xid: &Datum) -> PgResult<Option<CommitTimesta
         env.tx.txn().depend_on(xid);
         return Ok(Some(timestamp));
     }
-    tracked(env).map(|_| None)
+    require_tracking(env).map(|_| None)
 }
 
 /// Converts a 32-bit `xid` value to the latest 64-bit XID, up to `next`, that has these low bits.
@@ -58,19 +61,19 @@ fn widen(low_bits: u32, next: Xid) -> Option<Xid> {
 
 /// Returns the state of commit timestamp tracking, or fails if tracking is off. A reader follows the writer's setting
 /// and ignores its own.
-fn tracked(env: &StatementEnv<'_>) -> PgResult<TrackedCommits> {
-    env.facts.shared.engine.txns().tracked_commits()?.ok_or_else(|| {
+fn require_tracking(env: &StatementEnv<'_>) -> PgResult<TrackedCommits> {
+    env.session_info.shared.engine.txns().tracked_commits()?.ok_or_else(|| {
         let place = if env.tx.settings.bool(Parameter::InHotStandby) { " on the primary server" } else { "" };
         PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
             .hint(format!("Make sure the configuration parameter \"track_commit_timestamp\" is set{place}."))
     })
 }
 
-fn time(found: Option<CommitTimestamp>) -> Datum {
+fn timestamp_or_null(found: Option<CommitTimestamp>) -> Datum {
     found.map_or(Datum::Null, |found| Datum::TimestampTz(found.time_us))
 }
 
-fn origin(found: Option<CommitTimestamp>) -> Datum {
+fn origin_or_null(found: Option<CommitTimestamp>) -> Datum {
     found.map_or(Datum::Null, |found| Datum::Oid(found.origin))
 }
 
@@ -79,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_of_32_bits_names_the_latest_such_transaction() {
+    fn a_32_bit_xid_widens_to_the_latest_matching_xid() {
         const EPOCH: u64 = 1 << 32;
         for (low_bits, next, expected) in [
             (7, 10, Some(7)),

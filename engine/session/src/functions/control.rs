@@ -1,7 +1,7 @@
 //! Functions that monitoring tools use to read PostgreSQL's control file and WAL file names. Fields with no counterpart
 //! in Redoubt are NULL.
 
-use super::{Family, record, session_functions};
+use super::{FunctionTable, record, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, INT8, NUMERIC, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -11,17 +11,17 @@ use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
 use redoubt_version::Behavior;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "xid_age": transaction_age;
-    "pg_control_system": system;
-    "pg_control_checkpoint": checkpoint;
-    "pg_control_init": layout;
-    "pg_control_recovery": recovery;
-    "pg_get_wal_summarizer_state": summarizer;
+    "pg_control_system": control_system;
+    "pg_control_checkpoint": control_checkpoint;
+    "pg_control_init": control_init;
+    "pg_control_recovery": control_recovery;
+    "pg_get_wal_summarizer_state": summarizer_state;
     "pg_split_walfile_name": split_segment_name;
-    "pg_walfile_name": |_, _, args| Ok(place_in_segment(&args[0])?.0);
+    "pg_walfile_name": |_, _, args| Ok(wal_file_and_offset(&args[0])?.0);
     "pg_walfile_name_offset": |_, _, args| {
-        let (name, offset) = place_in_segment(&args[0])?;
+        let (name, offset) = wal_file_and_offset(&args[0])?;
         Ok(record([("file_name", TEXT, name), ("file_offset", INT4, offset)]))
     };
 };
@@ -34,7 +34,7 @@ const SEGMENT_BITS: u32 = 24;
 /// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing, so that
 /// XID's age is 0.
 fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let now = env.tx.txn().top_xid().unwrap_or_else(|| env.facts.shared.engine.txns().next_xid());
+    let now = env.tx.txn().top_xid().unwrap_or_else(|| env.session_info.shared.engine.txns().next_xid());
     Ok(Datum::Int4(match Xid::new(args[0].as_oid()?.into()) {
         Xid::FIRST_NORMAL => 0,
         xid if xid.is_normal() => now.low_bits().wrapping_sub(xid.low_bits()).cast_signed(),
@@ -42,8 +42,8 @@ fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
     }))
 }
 
-fn system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let identifier = env.facts.shared.engine.space().system_identifier();
+fn control_system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let identifier = env.session_info.shared.engine.space().system_identifier();
     Ok(record([
         ("pg_control_version", INT4, Datum::Null),
         ("catalog_version_no", INT4, Datum::Int4(redoubt_catalog::CATALOG_VERSION as i32)),
@@ -52,7 +52,7 @@ fn system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
     ]))
 }
 
-fn layout(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn control_init(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let setting = |name, parameter| (name, INT4, Datum::Int4(env.tx.settings.int(parameter) as i32));
     let all = record([
         ("max_data_alignment", INT4, Datum::Int4(align_of::<u64>() as i32)),
@@ -73,12 +73,12 @@ fn layout(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgR
         ("data_page_checksum_version", INT4, Datum::Int4(1)),
         ("default_char_signedness", BOOL, Datum::Bool(true)),
     ]);
-    super::declared(env, context, all)
+    super::project_declared_row(env, context, all)
 }
 
 /// `pg_control_recovery`. An instance never has to reach a minimum LSN or a backup's end to be consistent, so all
 /// values are zero.
-fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn control_recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(record([
         ("min_recovery_end_lsn", PG_LSN, Datum::Lsn(0)),
         ("min_recovery_end_timeline", INT4, Datum::Int4(0)),
@@ -90,17 +90,17 @@ fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
 
 /// `pg_control_checkpoint`. Startup replays no log, so the durable LSN takes the role of PostgreSQL's checkpoint
 /// location.
-fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let lsn = Datum::Lsn(Session::of(env.tx).instance.durable_end().get());
-    let next = env.facts.shared.engine.txns().next_xid();
-    let tracked = env.facts.shared.engine.txns().tracked_commits()?;
+fn control_checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let lsn = Datum::Lsn(Session::from_tx(env.tx).instance.durable_lsn().get());
+    let next = env.session_info.shared.engine.txns().next_xid();
+    let tracked = env.session_info.shared.engine.txns().tracked_commits()?;
     let [oldest_tracked, newest_tracked] = tracked.map_or([Datum::Null, Datum::Null], |tracked| {
         [tracked.oldest, tracked.oldest.max(Xid::new(next.get() - 1))].map(|xid| Datum::Oid(xid.low_bits()))
     });
     Ok(record([
         ("checkpoint_lsn", PG_LSN, lsn.clone()),
         ("redo_lsn", PG_LSN, lsn.clone()),
-        ("redo_wal_file", TEXT, place_in_segment(&lsn)?.0),
+        ("redo_wal_file", TEXT, wal_file_and_offset(&lsn)?.0),
         ("timeline_id", INT4, Datum::Int4(TIMELINE)),
         ("prev_timeline_id", INT4, Datum::Int4(TIMELINE)),
         ("full_page_writes", BOOL, Datum::Bool(false)),
@@ -121,13 +121,13 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         ("oldest_multi_dbid", OID, Datum::Null),
         ("oldest_commit_ts_xid", XID, oldest_tracked),
         ("newest_commit_ts_xid", XID, newest_tracked),
-        ("checkpoint_time", TIMESTAMPTZ, Datum::TimestampTz(env.facts.transaction_timestamp_us.get())),
+        ("checkpoint_time", TIMESTAMPTZ, Datum::TimestampTz(env.session_info.transaction_timestamp_us.get())),
     ]))
 }
 
 /// Returns the name of the WAL file that would contain an LSN in PostgreSQL, and the offset in that file. In version
 /// 15, an LSN on a boundary belongs to the previous file.
-fn place_in_segment(position: &Datum) -> PgResult<(Datum, Datum)> {
+fn wal_file_and_offset(position: &Datum) -> PgResult<(Datum, Datum)> {
     let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
     let last = Behavior::WalBoundaryStartsSegment.choose(*lsn, lsn.wrapping_sub(1));
     let name = format!("{TIMELINE:08X}{:08X}{:08X}", last >> 32, last as u32 >> SEGMENT_BITS);
@@ -149,7 +149,7 @@ fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
 }
 
 /// `pg_get_wal_summarizer_state`. The summarizer never runs, because `summarize_wal` cannot be enabled.
-fn summarizer(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn summarizer_state(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(record([
         ("summarized_tli", INT8, Datum::Int8(0)),
         ("summarized_lsn", PG_LSN, Datum::Lsn(0)),

@@ -1,6 +1,6 @@
 //! Functions that return the definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
@@ -9,12 +9,12 @@ use redoubt_catalog::rows::{PgDepend, PgPartitionedTable, PgRewrite, PgStatistic
 use redoubt_catalog::{IndexColumn, Relation, index_oids, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
-use redoubt_plan::CatalogFacts;
+use redoubt_plan::CatalogReader;
 use redoubt_statement::env::StatementEnv;
 use std::fmt::Write;
 use std::sync::Arc;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_get_expr": expression;
     "pg_get_expr_ext": expression;
     "pg_get_indexdef": index;
@@ -42,7 +42,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_relation_is_updatable": updatable_events;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_options_to_table": options;
 
 };
@@ -81,7 +81,7 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     let printer = printer(env, pretty(args, 2));
     // The argument defaults of a built-in function are also stored in display form, as one list.
     let is_expression = |text: &str| {
-        redoubt_error::unless_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
+        redoubt_error::propagate_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
     };
     if !is_expression(text)? && is_expression(&format!("ROW({text})"))? {
         return Ok(Datum::text(text));
@@ -124,7 +124,7 @@ fn view_by_oid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 fn view_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
     let oid = env.catalog.reg_lookup(RegKind::Class, name, env.path)?;
-    let oid = oid.ok_or_else(|| env.catalog.reg_missing(RegKind::Class, name))?;
+    let oid = oid.ok_or_else(|| env.catalog.reg_not_found_error(RegKind::Class, name))?;
     view(env, oid, pretty(args, 1))
 }
 
@@ -141,10 +141,12 @@ fn rule(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = env.catalog.probe::<PgRewrite>(index_oids::REWRITE_OID, &key)?.pop() else {
         return Ok(Datum::Null);
     };
-    Ok(Datum::text(printer(env, pretty(args, 1)).rule_definition(&row, &*relation_must(env, row.ev_class)?)?))
+    Ok(Datum::text(
+        printer(env, pretty(args, 1)).rule_definition(&row, &*require_relation(env, row.ev_class)?)?,
+    ))
 }
 
-fn relation_must(env: &Env<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
+fn require_relation(env: &Env<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
     env.catalog
         .relation_by_oid(oid)?
         .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
@@ -164,7 +166,7 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = env.catalog.probe::<PgTrigger>(index_oids::TRIGGER_OID, &key)?.pop() else {
         return Ok(Datum::Null);
     };
-    let table = relation_must(env, row.tgrelid)?;
+    let table = require_relation(env, row.tgrelid)?;
     let is_constraint = row.tgconstraint != 0;
     let timing = match row.tgtype & (TRIGGER_BEFORE | TRIGGER_INSTEAD) {
         TRIGGER_BEFORE => "BEFORE",
@@ -200,7 +202,7 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     write!(out, " {} ON {}", events.join(" OR "), name(&table)?).expect("a String takes all writes");
     if is_constraint {
         if row.tgconstrrelid != 0 {
-            let other = relation_must(env, row.tgconstrrelid)?;
+            let other = require_relation(env, row.tgconstrrelid)?;
             write!(out, " FROM {}", env.catalog.relation_name(&other, env.path)?)
                 .expect("a String takes all writes");
         }
@@ -222,7 +224,7 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     out += if row.tgtype & TRIGGER_ROW != 0 { " FOR EACH ROW" } else { " FOR EACH STATEMENT" };
     if let Some(condition) = &row.tgqual {
-        let condition = redoubt_statement::triggers::shown_condition(env, &table, condition, pretty)?;
+        let condition = redoubt_statement::triggers::deparse_condition(env, &table, condition, pretty)?;
         write!(out, " WHEN ({condition})").expect("a String takes all writes");
     }
     let function = env.catalog.reg_name(RegKind::Proc, row.tgfoid, env.path)?.unwrap_or_default();
@@ -251,7 +253,7 @@ fn partition_key(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
     else {
         return Ok(Datum::Null);
     };
-    let table = relation_must(env, row.partrelid)?;
+    let table = require_relation(env, row.partrelid)?;
     let strategy = match row.partstrat {
         'h' => "HASH",
         'l' => "LIST",
@@ -287,7 +289,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
     let Some(relation) = found.filter(|relation| relation.class.relispartition) else {
         return Ok(Datum::Null);
     };
-    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.scope };
+    let facts = CatalogReader { view: env.catalog, env, path: env.path, host: env.scope };
     let mut parts = Vec::new();
     for condition in facts.partition_conditions(&relation)? {
         match condition {
@@ -306,7 +308,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         1 => parts.swap_remove(0),
         _ => Expr::And(parts),
     };
-    show_bounds_as_keys(&mut condition);
+    retype_bounds_to_key_type(&mut condition);
     // A whole-row reference in a partition key has the partitioned table's row type.
     redoubt_analyze::visit::rewrite(&mut condition, 0, &mut |node, _| {
         let is_row = matches!(node, Expr::Var(var) if var.attno == 0);
@@ -319,10 +321,10 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
 }
 
 /// Gives each partition bound the type of its key for display. The planner gives it the type of the operator class.
-fn show_bounds_as_keys(condition: &mut Expr) {
+fn retype_bounds_to_key_type(condition: &mut Expr) {
     let call = match condition {
-        Expr::And(parts) | Expr::Or(parts) => return parts.iter_mut().for_each(show_bounds_as_keys),
-        Expr::Not(inner) => return show_bounds_as_keys(inner),
+        Expr::And(parts) | Expr::Or(parts) => return parts.iter_mut().for_each(retype_bounds_to_key_type),
+        Expr::Not(inner) => return retype_bounds_to_key_type(inner),
         Expr::Call(call) => call,
         Expr::ScalarArrayOp { call, .. } => call,
         _ => return,
@@ -360,7 +362,7 @@ fn statistics_columns(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResul
 }
 
 fn statistics_list(env: &Env<'_>, row: &PgStatisticExt) -> PgResult<String> {
-    let table = relation_must(env, row.stxrelid)?;
+    let table = require_relation(env, row.stxrelid)?;
     let mut parts: Vec<String> =
         row.stxkeys.iter().map(|number| column_names(&table, std::slice::from_ref(number))).collect();
     for text in row.stxexprs.as_deref().map(split_expressions).unwrap_or_default() {
@@ -381,7 +383,7 @@ fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     // Omit the list if it has all kinds, which is the default of CREATE STATISTICS.
     let listed =
         if kinds.len() == 3 || kinds.is_empty() { String::new() } else { format!(" ({})", kinds.join(", ")) };
-    let table = relation_must(env, row.stxrelid)?;
+    let table = require_relation(env, row.stxrelid)?;
     let table = env.catalog.relation_name(&table, env.path)?;
     let columns = statistics_list(env, &row)?;
     Ok(Datum::text(format!("CREATE STATISTICS {name}{listed} ON {columns} FROM {table}")))
@@ -391,7 +393,7 @@ fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
 fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = statistics_row(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let Some(expressions) = &row.stxexprs else { return Ok(Datum::Null) };
-    let table = relation_must(env, row.stxrelid)?;
+    let table = require_relation(env, row.stxrelid)?;
     let printer = printer(env, false);
     let shown = split_expressions(expressions);
     let shown = shown.iter().map(|text| printer.stored_expression(text, Some(&table)).map(Datum::text));
@@ -403,8 +405,8 @@ fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
 fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (table, column) = (args[0].as_str()?, args[1].as_str()?);
     let oid = env.catalog.reg_lookup(RegKind::Class, table, env.path)?;
-    let oid = oid.ok_or_else(|| env.catalog.reg_missing(RegKind::Class, table))?;
-    let relation = relation_must(env, oid)?;
+    let oid = oid.ok_or_else(|| env.catalog.reg_not_found_error(RegKind::Class, table))?;
+    let relation = require_relation(env, oid)?;
     let Some(position) = relation.desc.position(column) else {
         let message = format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);
         return Err(PgError::new(code::UNDEFINED_COLUMN, message));
@@ -462,11 +464,11 @@ fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn possible_changes(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok([false; 3]) };
     let triggers = matches!(args.last(), Some(Datum::Bool(true)));
-    Ok(redoubt_analyze::possible_changes(
+    Ok(redoubt_analyze::supported_commands(
         &relation,
         column,
         triggers,
-        redoubt_statement::scope::analysis(env.scope, env),
+        redoubt_statement::scope::analyze_context(env.scope, env),
     ))
 }
 

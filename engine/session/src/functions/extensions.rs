@@ -1,6 +1,8 @@
 //! Functions that list the available extensions, and the functions of `pg_stat_statements`.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
+use super::{
+    FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets, text_or_null,
+};
 use crate::session::Session;
 use redoubt_commands::ddl::{Package, mark_configuration_table};
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +13,7 @@ use redoubt_statement::env::StatementEnv;
 
 const PG_READ_ALL_STATS: Oid = 3375;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_extension_config_dump": |env, _, args| {
         mark_configuration_table(env.tx, args[0].as_oid()?, args[1].as_str()?).map(|()| Datum::Void)
     };
@@ -20,7 +22,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8,bool)": |env, _, args| reset_statements(env, args, args[3].as_bool()?);
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_available_extensions": |env, _, _| Ok(available_extensions(env));
     "pg_available_extension_versions": |env, _, _| available_versions(env);
     "pg_extension_update_paths": |env, _, args| update_paths(env, args[0].as_str()?);
@@ -51,7 +53,7 @@ fn available_versions(env: &StatementEnv<'_>) -> PgResult<Rows> {
         for version in package.versions.all() {
             let Some(path) = package.versions.install_path(version) else { continue };
             // An update changes neither the schema nor the comment.
-            let (first, own) = (package.control_of(path[0])?, package.control_of(version)?);
+            let (first, own) = (package.control_for_version(path[0])?, package.control_for_version(version)?);
             let requires = match Vec::from_iter(own.requires.into_iter().map(Datum::text)) {
                 names if names.is_empty() => Datum::Null,
                 names => Datum::Array(ArrayValue::from_elems(NAME, names).into()),
@@ -79,15 +81,16 @@ fn update_paths(env: &StatementEnv<'_>, name: &str) -> PgResult<Rows> {
 }
 
 fn statistics<'a>(env: &StatementEnv<'a>) -> PgResult<&'a StatementStatistics> {
-    Session::of(env.tx).instance.statement_statistics.as_ref().ok_or_else(|| {
+    Session::from_tx(env.tx).instance.statement_statistics.as_ref().ok_or_else(|| {
         let message = "pg_stat_statements must be loaded via shared_preload_libraries";
         PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
     })
 }
 
 pub(super) fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let reader = env.facts.user_oid();
-    let reads_all = env.facts.superuser() || env.catalog.has_privileges_of(reader, PG_READ_ALL_STATS)?;
+    let reader = env.session_info.user_oid();
+    let reads_all =
+        env.session_info.superuser() || env.catalog.has_privileges_of(reader, PG_READ_ALL_STATS)?;
     let desc = super::objects::outputs(env, call)?;
     Ok(all_rows(statistics(env)?.rows(&desc, args[0].as_bool()?, |user| reads_all || user == reader)))
 }

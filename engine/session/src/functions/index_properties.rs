@@ -2,49 +2,49 @@
 //! (PostgreSQL's amutils.c). The result is NULL if the property is unknown or does not apply to the function called, or
 //! if the object does not exist.
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
 use redoubt_commands::ddl::index_builds::summarize::{desummarize_range, summarize_ranges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "gin_clean_pending_list": |env, _, args| owned_index(env, &args[0], redoubt_catalog::GIN, "GIN").map(|_| Datum::Int8(0));
     "brin_desummarize_range": desummarize;
     "brin_summarize_new_values": summarize;
     "brin_summarize_range": summarize;
-    "pg_indexam_has_property": of_method;
-    "pg_index_has_property": of_index;
-    "pg_index_column_has_property": of_column;
+    "pg_indexam_has_property": access_method_has_property;
+    "pg_index_has_property": index_has_property;
+    "pg_index_column_has_property": index_column_has_property;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn answer(found: Option<bool>) -> PgResult<Datum> {
+fn bool_or_null(found: Option<bool>) -> PgResult<Datum> {
     Ok(found.map_or(Datum::Null, Datum::Bool))
 }
 
-fn of_method(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn access_method_has_property(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let property = args[1].as_str()?.to_ascii_lowercase();
     let Some(method) = IndexMethod::by_oid(args[0].as_oid()?) else { return Ok(Datum::Null) };
-    answer(match property.as_str() {
+    bool_or_null(match property.as_str() {
         "can_order" => Some(method.can_order),
         "can_unique" => Some(method.can_be_unique),
-        "can_multi_col" => Some(method.can_have_columns),
-        "can_exclude" => Some(method.gives_rows),
+        "can_multi_col" => Some(method.can_be_multicolumn),
+        "can_exclude" => Some(method.supports_index_scan),
         "can_include" => Some(method.can_include),
         _ => None,
     })
 }
 
-fn of_index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn index_has_property(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let property = args[1].as_str()?.to_ascii_lowercase();
-    let Some((_, method)) = index_of(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
-    answer(match property.as_str() {
+    let Some((_, method)) = find_index(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
+    bool_or_null(match property.as_str() {
         "clusterable" => Some(method.can_cluster),
-        "index_scan" => Some(method.gives_rows),
+        "index_scan" => Some(method.supports_index_scan),
         // Every access method supports bitmap scans.
         "bitmap_scan" => Some(true),
         "backward_scan" => Some(method.can_go_backward),
@@ -52,29 +52,29 @@ fn of_index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn index_of(env: &Env<'_>, oid: Oid) -> PgResult<Option<(std::sync::Arc<Index>, &'static IndexMethod)>> {
+fn find_index(env: &Env<'_>, oid: Oid) -> PgResult<Option<(std::sync::Arc<Index>, &'static IndexMethod)>> {
     let Some(index) = env.catalog.index_by_oid(oid)? else { return Ok(None) };
     Ok(IndexMethod::by_oid(index.method).map(|method| (index, method)))
 }
 
-fn of_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn index_column_has_property(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let property = args[2].as_str()?.to_ascii_lowercase();
     let Datum::Int4(number) = args[1] else { return Ok(Datum::Null) };
-    let Some((index, method)) = index_of(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
+    let Some((index, method)) = find_index(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let at = usize::try_from(number).ok().and_then(|number| number.checked_sub(1));
     let Some((at, column)) = at.and_then(|at| Some((at, index.columns.get(at)?))) else {
         return Ok(Datum::Null);
     };
     let is_key = at < index.key_columns;
     let ordered = |holds: bool| is_key.then_some(method.can_order && holds);
-    answer(match property.as_str() {
+    bool_or_null(match property.as_str() {
         "asc" => ordered(!column.descending),
         "desc" => ordered(column.descending),
         "nulls_first" => ordered(column.nulls_first),
         "nulls_last" => ordered(!column.nulls_first),
         "orderable" => Some(is_key && method.can_order),
         "distance_orderable" => Some(is_key && orders_by_distance(env, method.oid, column.opfamily)?),
-        "returnable" => Some(gives_back(env, method.oid, column.opfamily, is_key)?),
+        "returnable" => Some(can_return_column(env, method.oid, column.opfamily, is_key)?),
         "search_array" => is_key.then_some(method.searches_arrays),
         "search_nulls" => is_key.then_some(method.searches_nulls),
         _ => None,
@@ -94,7 +94,7 @@ fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool>
 }
 
 /// Whether the index can return the column's values (the `returnable` property).
-fn gives_back(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult<bool> {
+fn can_return_column(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult<bool> {
     /// The numbers of GiST's support functions that convert a value to a stored key, and a stored key back to a value.
     const COMPRESS: i16 = 3;
     const FETCH: i16 = 9;
@@ -143,7 +143,7 @@ fn owned_index(
     method: Oid,
     method_name: &str,
 ) -> PgResult<std::sync::Arc<Index>> {
-    if crate::session::Session::of(env.tx).in_recovery() {
+    if crate::session::Session::from_tx(env.tx).in_recovery() {
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress"));
     }
     let oid = index.as_oid()?;
@@ -155,7 +155,7 @@ fn owned_index(
         Some(index) if index.method != method => {
             (code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {method_name} index"))
         }
-        Some(index) if env.catalog.has_privileges_of(env.facts.user_oid(), relation.owner)? => {
+        Some(index) if env.catalog.has_privileges_of(env.session_info.user_oid(), relation.owner)? => {
             return Ok(index);
         }
         Some(_) => (code::INSUFFICIENT_PRIVILEGE, format!("must be owner of index {name}")),

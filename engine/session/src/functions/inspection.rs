@@ -1,8 +1,8 @@
 //! The built-in functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`, by C symbol.
 
 use super::objects::results;
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_access::Damage;
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use redoubt_access::HeapCorruption;
 use redoubt_catalog::rows::PgProc;
 use redoubt_commands::inspect::{amcheck, buffercache, pgstattuple, prewarm, rowlocks};
 use redoubt_error::{PgError, PgResult, code};
@@ -10,7 +10,7 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, io, types};
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::transaction::Transaction;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "amcheck:bt_index_check": |env, _, args| amcheck::check_index(env.tx, args, false);
     "amcheck:bt_index_parent_check": |env, _, args| amcheck::check_index(env.tx, args, true);
     "amcheck:gin_index_check": |env, _, args| amcheck::check_gin_index(env.tx, args[0].as_oid()?);
@@ -20,14 +20,14 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_buffercache:summary": |env, call, _| Ok(row(&outputs(env, call)?, buffercache::summary(env.tx)));
     "pg_prewarm:pg_prewarm": |env, _, args| prewarm::prewarm(env.tx, args);
     "pgstattuple:pg_relpages": |env, _, args| pgstattuple::pages(env.tx, relation(env, args)?);
-    "pgstattuple:pgstattuple": |env, call, args| statistics(env, call, args, pgstattuple::tuples);
-    "pgstattuple:pgstattuple_approx": |env, call, args| statistics(env, call, args, pgstattuple::approximate);
+    "pgstattuple:pgstattuple": |env, call, args| statistics(env, call, args, pgstattuple::tuple_stats);
+    "pgstattuple:pgstattuple_approx": |env, call, args| statistics(env, call, args, pgstattuple::approximate_tuple_stats);
     "pgstattuple:pgstatindex": |env, call, args| statistics(env, call, args, pgstattuple::btree);
     "pgstattuple:pgstatginindex": |env, call, args| statistics(env, call, args, pgstattuple::gin);
     "pgstattuple:pgstathashindex": |env, call, args| statistics(env, call, args, pgstattuple::hash);
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "amcheck:verify_heapam": verify_heap;
     "pg_buffercache:numa_pages": |_, _, _| Err(PgError::unsupported("pg_buffercache_numa"));
     "pg_buffercache:pages": buffer_pages;
@@ -61,7 +61,7 @@ fn statistics(
 
 fn verify_heap(env: &Env<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = outputs(env, call)?;
-    let one = |Damage { block, slot, column, message }| {
+    let one = |HeapCorruption { block, slot, column, message }| {
         let slot = slot.map_or(Datum::Null, |slot| Datum::Int4(slot.into()));
         let column = column.map_or(Datum::Null, |column| Datum::Int4(column as i32));
         row(&desc, vec![Datum::Int8(block.into()), slot, column, Datum::text(message)])

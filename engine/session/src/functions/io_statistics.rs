@@ -1,8 +1,11 @@
 //! Statistics of pages read and log written, per backend type and per session. An instance writes no pages. Values that
 //! are not tracked are NULL.
 
-use super::statistics::{milliseconds, number, time};
-use super::{Family, SetFamily, all_rows, declared, may_see, record, session_functions, session_sets};
+use super::statistics::{milliseconds, number, timestamp_or_null};
+use super::{
+    FunctionTable, SetFunctionTable, all_rows, may_see, project_declared_row, record, session_functions,
+    session_sets,
+};
 use crate::instance::statistics::{BACKEND_TYPES, Total, backend_type};
 use crate::session::Session;
 use redoubt_buffer::Count;
@@ -12,31 +15,32 @@ use redoubt_functions::types::{FLOAT8, INT8, NUMERIC, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv as Env;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_wal": |env, context, _| {
-        let total = Session::of(env.tx).instance.totals().wal;
-        declared(env, context, wal_row(&since_start(env, total)))
+        let total = Session::from_tx(env.tx).instance.totals().wal;
+        project_declared_row(env, context, wal_row(&with_default_reset_time(env, total)))
     };
     "pg_stat_get_backend_wal": |env, context, args| {
-        declared(env, context, of_session(env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
+        project_declared_row(env, context, session_totals(env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
     };
     "pg_stat_reset_backend_stats": reset_session;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_stat_get_io": io;
     "pg_stat_get_backend_io": |env, _, args| {
-        Ok(all_rows(of_session(env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
+        Ok(all_rows(session_totals(env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
     };
 };
 
 /// Uses the instance's start time as the reset time of counters that were never reset.
-pub(super) fn since_start(env: &Env<'_>, total: Total) -> Total {
-    Total { reset_us: total.reset_us.or(Some(Session::of(env.tx).instance.started_us())), ..total }
+pub(super) fn with_default_reset_time(env: &Env<'_>, total: Total) -> Total {
+    Total { reset_us: total.reset_us.or(Some(Session::from_tx(env.tx).instance.started_us())), ..total }
 }
 
-fn of_session(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, Total)>> {
-    let Some((seen, lifeline)) = Session::of(env.tx).instance.counted_session(args[0].as_int4()?) else {
+fn session_totals(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, Total)>> {
+    let Some((seen, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?)
+    else {
         return Ok(None);
     };
     let total = *lifeline.total().lock();
@@ -44,19 +48,19 @@ fn of_session(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, T
 }
 
 fn reset_session(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    if let Some((_, lifeline)) = Session::of(env.tx).instance.counted_session(args[0].as_int4()?) {
+    if let Some((_, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?) {
         lifeline.total().lock().reset();
     }
     Ok(Datum::Void)
 }
 
 fn io(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let totals = Session::of(env.tx).instance.totals().io;
+    let totals = Session::from_tx(env.tx).instance.totals().io;
     Ok(all_rows(
         BACKEND_TYPES
             .iter()
             .zip(totals)
-            .flat_map(|(kind, total)| io_rows(kind, &since_start(env, total)))
+            .flat_map(|(kind, total)| io_rows(kind, &with_default_reset_time(env, total)))
             .collect(),
     ))
 }
@@ -89,7 +93,7 @@ fn io_rows(kind: &str, Total { used, reset_us }: &Total) -> [Datum; 2] {
                 ("reuses", INT8, Datum::Null),
                 ("fsyncs", INT8, number(0)),
                 ("fsync_time", FLOAT8, milliseconds(0)),
-                ("stats_reset", TIMESTAMPTZ, time(*reset_us)),
+                ("stats_reset", TIMESTAMPTZ, timestamp_or_null(*reset_us)),
             ])
         },
     )
@@ -106,7 +110,7 @@ fn wal_row(total: &Total) -> Datum {
         ("wal_sync", INT8, number(0)),
         ("wal_write_time", FLOAT8, milliseconds(0)),
         ("wal_sync_time", FLOAT8, milliseconds(0)),
-        ("stats_reset", TIMESTAMPTZ, time(total.reset_us)),
+        ("stats_reset", TIMESTAMPTZ, timestamp_or_null(total.reset_us)),
     ])
 }
 

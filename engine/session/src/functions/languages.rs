@@ -1,26 +1,26 @@
 //! The call handlers and validators of procedural languages, under PostgreSQL's C symbols.
 
-use super::{Family, SetFamily, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, session_functions, session_sets};
 use crate::session::Session;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_routines::plpgsql;
-use redoubt_routines::routine::{check_sql_body, sql, with_settings_of};
+use redoubt_routines::routine::{check_sql_body, sql, with_function_settings};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
-pub(super) const HANDLERS: Family = session_functions! {
-    "fmgr_sql": |env, context, args| sql::call(Session::of(env.tx).caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::of(env.tx).caller(), env, context, args);
+pub(super) const HANDLERS: FunctionTable = session_functions! {
+    "fmgr_sql": |env, context, args| sql::call(Session::from_tx(env.tx).caller(), env, context, args);
+    "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::from_tx(env.tx).caller(), env, context, args);
     "fmgr_sql_validator": |env, _, args| validate(env, args, "sql", check_sql_body);
     "plpgsql_validator": |env, _, args| validate(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
-pub(super) const SET_HANDLERS: SetFamily = session_sets! {
-    "fmgr_sql": |env, context, args| sql::call_set(Session::of(env.tx).caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call_set(Session::of(env.tx).caller(), env, context, args);
+pub(super) const SET_HANDLERS: SetFunctionTable = session_sets! {
+    "fmgr_sql": |env, context, args| sql::call_set(Session::from_tx(env.tx).caller(), env, context, args);
+    "plpgsql_call_handler": |env, context, args| plpgsql::call_set(Session::from_tx(env.tx).caller(), env, context, args);
 };
 
 /// Checks a function's body as CREATE FUNCTION does.
@@ -40,7 +40,7 @@ fn validate(
     }
     env.scope.check_may_call(&[oid])?;
     if env.tx.settings.bool(Parameter::CheckFunctionBodies) {
-        with_settings_of(env.tx, &row, || check(&StatementScope::current(env.tx)?, &row))?;
+        with_function_settings(env.tx, &row, || check(&StatementScope::current(env.tx)?, &row))?;
     }
     Ok(Datum::Void)
 }

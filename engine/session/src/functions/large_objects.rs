@@ -1,10 +1,10 @@
 //! The `lo_*` functions, and a transaction's open large object descriptors.
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::ddl::MAX_LARGE_OBJECT_BYTES;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::{CatalogView, PageStore, WriteStore};
 use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
@@ -16,10 +16,10 @@ use redoubt_txn::LockMode;
 use redoubt_txn::{LockTag, LockWait, Snapshot};
 use std::io::{Read, Write};
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "be_lo_creat": |env, _, _| create(env, "lo_creat", 0).map(Datum::Oid);
     "be_lo_create": |env, _, args| create(env, "lo_create", args[0].as_oid()?).map(Datum::Oid);
-    "be_lo_from_bytea": |env, _, args| fill(env, "lo_from_bytea", args[0].as_oid()?, args[1].as_bytes()?);
+    "be_lo_from_bytea": |env, _, args| create_from_reader(env, "lo_from_bytea", args[0].as_oid()?, args[1].as_bytes()?);
     "be_lo_import": |env, _, args| import(env, args[0].as_str()?, 0);
     "be_lo_import_with_oid": |env, _, args| import(env, args[0].as_str()?, args[1].as_oid()?);
     "be_lo_export": |env, _, args| export(env, args[0].as_oid()?, args[1].as_str()?);
@@ -29,16 +29,16 @@ pub(super) const BUILTINS: Family = session_functions! {
     "be_lo_put": |env, _, args| put(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_bytes()?);
     "be_lo_open": |env, _, args| open(env, args[0].as_oid()?, args[1].as_int4()?);
     "be_lo_close": |env, _, args| close(env, args);
-    "be_loread": |env, _, args| with(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
+    "be_loread": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
     "be_lowrite": |env, _, args| with_writable(env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
-    "be_lo_lseek": |env, _, args| with(env, args, |object| {
-        object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.narrow_position("lo_lseek")
+    "be_lo_lseek": |env, _, args| with_descriptor(env, args, |object| {
+        object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.position_as_int4("lo_lseek")
     });
-    "be_lo_lseek64": |env, _, args| with(env, args, |object| {
+    "be_lo_lseek64": |env, _, args| with_descriptor(env, args, |object| {
         Ok(Datum::Int8(object.seek(env, args[1].as_int8()?, args[2].as_int4()?)?.position as i64))
     });
-    "be_lo_tell": |env, _, args| with(env, args, |object| object.narrow_position("lo_tell"));
-    "be_lo_tell64": |env, _, args| with(env, args, |object| Ok(Datum::Int8(object.position as i64)));
+    "be_lo_tell": |env, _, args| with_descriptor(env, args, |object| object.position_as_int4("lo_tell"));
+    "be_lo_tell64": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Int8(object.position as i64)));
     "be_lo_truncate": |env, _, args| with_writable(env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
     "be_lo_truncate64": |env, _, args| with_writable(env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
 };
@@ -55,7 +55,7 @@ type Env<'a> = StatementEnv<'a>;
 
 /// A transaction's open large objects, indexed by descriptor number.
 #[derive(Default)]
-pub(crate) struct Descriptors(Vec<Option<Open>>);
+pub(crate) struct Descriptors(Vec<Option<OpenLargeObject>>);
 
 impl Descriptors {
     /// Closes the descriptors opened at this subtransaction level or deeper. Level 0 closes all.
@@ -68,13 +68,13 @@ impl Descriptors {
         self.0.iter_mut().flatten().for_each(|object| object.level = object.level.min(level - 1));
     }
 
-    fn close_where(&mut self, test: impl Fn(&Open) -> bool) {
+    fn close_where(&mut self, test: impl Fn(&OpenLargeObject) -> bool) {
         self.0.iter_mut().for_each(|slot| drop(slot.take_if(|object| test(object))));
         while self.0.pop_if(|slot| slot.is_none()).is_some() {}
     }
 }
 
-struct Open {
+struct OpenLargeObject {
     oid: Oid,
     number: i32,
     position: u64,
@@ -84,22 +84,23 @@ struct Open {
     level: usize,
 }
 
-impl Open {
-    fn new(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Open> {
+impl OpenLargeObject {
+    fn new(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<OpenLargeObject> {
         if mode & (INV_READ | INV_WRITE) == 0 {
             return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
         }
         let writes = mode & INV_WRITE != 0;
         let snapshot = (!writes).then(|| env.scope.snapshot.clone());
-        let object = Open { oid, number: 0, position: 0, snapshot, level: env.tx.subtransactions() };
-        let row = object.look(env, |view| view.large_object(oid))?;
+        let object =
+            OpenLargeObject { oid, number: 0, position: 0, snapshot, level: env.tx.subtransactions() };
+        let row = object.with_catalog_view(env, |view| view.large_object(oid))?;
         let held = env.catalog.privileges(
-            env.facts.user_oid(),
+            env.session_info.user_oid(),
             AclObject::LargeObject,
             row.lomowner,
             row.lomacl.as_ref(),
         )?;
-        if is_unchecked(env)
+        if bypasses_privilege_checks(env)
             || held.contains(Privileges::SELECT) && (!writes || held.contains(Privileges::UPDATE))
         {
             return Ok(object);
@@ -107,15 +108,19 @@ impl Open {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for large object {oid}")))
     }
 
-    fn look<T>(&self, env: &Env<'_>, read: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
+    fn with_catalog_view<T>(
+        &self,
+        env: &Env<'_>,
+        read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
+    ) -> PgResult<T> {
         let snapshot = self.snapshot.clone().map_or_else(|| env.tx.txn().latest_snapshot(), Ok)?;
-        let shared = &env.facts.shared;
+        let shared = &env.session_info.shared;
         read(PageStore::new(&shared.engine, &shared.catalog, env.tx.catalog, env.tx.txn(), &snapshot).view())
     }
 
     fn read(&mut self, env: &Env<'_>, length: i32) -> PgResult<Vec<u8>> {
         let (mut bytes, mut reached, length) = (Vec::new(), 0, u64::try_from(length).unwrap_or(0));
-        self.look(env, |view| {
+        self.with_catalog_view(env, |view| {
             if length > MAX_READ_BYTES && view.large_object_bytes(self.oid)? > self.position + MAX_READ_BYTES
             {
                 return Err(PgError::new(
@@ -124,7 +129,7 @@ impl Open {
                 ));
             }
             loop {
-                env.facts.backend.check_for_interrupts()?;
+                env.session_info.backend.check_for_interrupts()?;
                 let done = bytes.len() as u64;
                 let step = view.read_large_object(
                     self.oid,
@@ -167,27 +172,27 @@ impl Open {
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let tag = LockTag::Object {
-            database: env.facts.database,
+            database: env.session_info.database,
             class: class::LARGE_OBJECT,
             object: self.oid,
             sub: 0,
         };
         env.tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
-        change(env, function, |ddl| ddl.view().large_object(self.oid).and_then(|_| run(ddl)))
+        modify_catalogs(env, function, |ddl| ddl.view().large_object(self.oid).and_then(|_| run(ddl)))
     }
 
-    fn seek(&mut self, env: &Env<'_>, by: i64, whence: i32) -> PgResult<&mut Open> {
+    fn seek(&mut self, env: &Env<'_>, by: i64, whence: i32) -> PgResult<&mut OpenLargeObject> {
         let from = match whence {
             SEEK_SET => 0,
             1 => self.position,
-            2 => self.look(env, |view| view.large_object_bytes(self.oid))?,
+            2 => self.with_catalog_view(env, |view| view.large_object_bytes(self.oid))?,
             _ => return Err(invalid(format!("invalid whence setting: {whence}"))),
         };
         self.position = offset((from as i64).saturating_add(by), "seek")?;
         Ok(self)
     }
 
-    fn narrow_position(&self, function: &str) -> PgResult<Datum> {
+    fn position_as_int4(&self, function: &str) -> PgResult<Datum> {
         i32::try_from(self.position).map(Datum::Int4).map_err(|_| {
             let message =
                 format!("{function} result out of range for large-object descriptor {}", self.number);
@@ -197,7 +202,11 @@ impl Open {
 }
 
 /// Modifies the catalogs in the middle of a statement, then restores the statement's command ID.
-fn change<T>(env: &Env<'_>, function: &str, run: impl FnOnce(Ddl<'_>) -> PgResult<T>) -> PgResult<T> {
+fn modify_catalogs<T>(
+    env: &Env<'_>,
+    function: &str,
+    run: impl FnOnce(Ddl<'_>) -> PgResult<T>,
+) -> PgResult<T> {
     check_writable(env, function)?;
     let (txn, scope) = (env.tx.txn(), StatementScope::new(env.tx, env.scope.snapshot.clone())?);
     let command = txn.command();
@@ -208,10 +217,10 @@ fn change<T>(env: &Env<'_>, function: &str, run: impl FnOnce(Ddl<'_>) -> PgResul
 }
 
 fn create(env: &Env<'_>, function: &str, oid: Oid) -> PgResult<Oid> {
-    change(env, function, |ddl| ddl.create_large_object(oid, env.facts.user_oid()))
+    modify_catalogs(env, function, |ddl| ddl.create_large_object(oid, env.session_info.user_oid()))
 }
 
-fn fill(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgResult<Datum> {
+fn create_from_reader(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgResult<Datum> {
     let (oid, mut at, mut step) = (create(env, function, oid)?, 0, Vec::new());
     while source
         .by_ref()
@@ -220,8 +229,8 @@ fn fill(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgRes
         .map_err(|error| file_error("read server file", &error))?
         > 0
     {
-        env.facts.backend.check_for_interrupts()?;
-        change(env, function, |ddl| ddl.write_large_object(oid, at, &step))?;
+        env.session_info.backend.check_for_interrupts()?;
+        modify_catalogs(env, function, |ddl| ddl.write_large_object(oid, at, &step))?;
         at += step.len() as u64;
         step.clear();
     }
@@ -231,11 +240,11 @@ fn fill(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgRes
 fn import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
     let file = std::fs::File::open(name)
         .map_err(|error| file_error(&format!("open server file \"{name}\""), &error))?;
-    redoubt_buffer::blocking(|| fill(env, "lo_import", oid, file))
+    redoubt_buffer::blocking(|| create_from_reader(env, "lo_import", oid, file))
 }
 
 fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
-    let mut object = Open::new(env, oid, INV_READ)?;
+    let mut object = OpenLargeObject::new(env, oid, INV_READ)?;
     env.tx.txn().wait_for_observed()?;
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
     let mut file = redoubt_commands::copy::create_export(name).map_err(|error| failed("create", error))?;
@@ -250,18 +259,20 @@ fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
 }
 
 fn unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
-    change(env, "lo_unlink", |ddl| {
-        if !env.catalog.has_privileges_of(env.facts.user_oid(), ddl.view().large_object(oid)?.lomowner)?
-            && !is_unchecked(env)
+    modify_catalogs(env, "lo_unlink", |ddl| {
+        if !env
+            .catalog
+            .has_privileges_of(env.session_info.user_oid(), ddl.view().large_object(oid)?.lomowner)?
+            && !bypasses_privilege_checks(env)
         {
             return Err(PgError::new(
                 code::INSUFFICIENT_PRIVILEGE,
                 format!("must be owner of large object {oid}"),
             ));
         }
-        ddl.drop_objects(&[ObjectAddress::new(class::LARGE_OBJECT, oid)], Behavior::Cascade)
+        ddl.drop_objects(&[ObjectAddress::new(class::LARGE_OBJECT, oid)], DeletionBehavior::Cascade)
     })?;
-    Session::of(env.tx).large_objects.borrow_mut().close_where(|object| object.oid == oid);
+    Session::from_tx(env.tx).large_objects.borrow_mut().close_where(|object| object.oid == oid);
     Ok(Datum::Int4(1))
 }
 
@@ -269,12 +280,14 @@ fn get(env: &Env<'_>, oid: Oid, start: i64, length: i32) -> PgResult<Datum> {
     if length < 0 {
         return Err(invalid("requested length cannot be negative".into()));
     }
-    Ok(Datum::Bytea(Open::new(env, oid, INV_READ)?.seek(env, start, SEEK_SET)?.read(env, length)?.into()))
+    Ok(Datum::Bytea(
+        OpenLargeObject::new(env, oid, INV_READ)?.seek(env, start, SEEK_SET)?.read(env, length)?.into(),
+    ))
 }
 
 fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
     check_writable(env, "lo_put")?;
-    Open::new(env, oid, INV_WRITE)?
+    OpenLargeObject::new(env, oid, INV_WRITE)?
         .change(env, "lo_put", |ddl| ddl.write_large_object(oid, offset(start, "seek")?, bytes))?;
     Ok(Datum::Void)
 }
@@ -287,24 +300,28 @@ fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
         let message = "cannot execute lo_open(INV_WRITE) in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
-    let object = Open::new(env, oid, mode)?;
-    let slots = &mut Session::of(env.tx).large_objects.borrow_mut().0;
+    let object = OpenLargeObject::new(env, oid, mode)?;
+    let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
     let number = slots.len() as i32;
-    slots.push(Some(Open { number, ..object }));
+    slots.push(Some(OpenLargeObject { number, ..object }));
     Ok(Datum::Int4(number))
 }
 
 fn close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let number = with(env, args, |object| Ok(object.number))?;
-    let slots = &mut Session::of(env.tx).large_objects.borrow_mut().0;
+    let number = with_descriptor(env, args, |object| Ok(object.number))?;
+    let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
     slots[number as usize] = None;
     while slots.pop_if(|slot| slot.is_none()).is_some() {}
     Ok(Datum::Int4(0))
 }
 
 /// Runs a closure on the descriptor whose number is the first argument.
-fn with<T>(env: &Env<'_>, args: &[Datum], run: impl FnOnce(&mut Open) -> PgResult<T>) -> PgResult<T> {
-    let (number, mut descriptors) = (args[0].as_int4()?, Session::of(env.tx).large_objects.borrow_mut());
+fn with_descriptor<T>(
+    env: &Env<'_>,
+    args: &[Datum],
+    run: impl FnOnce(&mut OpenLargeObject) -> PgResult<T>,
+) -> PgResult<T> {
+    let (number, mut descriptors) = (args[0].as_int4()?, Session::from_tx(env.tx).large_objects.borrow_mut());
     let found = usize::try_from(number).ok().and_then(|at| descriptors.0.get_mut(at)?.as_mut());
     run(found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("invalid large-object descriptor: {number}"))
@@ -315,10 +332,10 @@ fn with_writable<T>(
     env: &Env<'_>,
     function: &str,
     args: &[Datum],
-    run: impl FnOnce(&mut Open) -> PgResult<T>,
+    run: impl FnOnce(&mut OpenLargeObject) -> PgResult<T>,
 ) -> PgResult<T> {
     check_writable(env, function)?;
-    with(env, args, run)
+    with_descriptor(env, args, run)
 }
 
 fn check_writable(env: &Env<'_>, function: &str) -> PgResult<()> {
@@ -329,8 +346,8 @@ fn check_writable(env: &Env<'_>, function: &str) -> PgResult<()> {
     Ok(())
 }
 
-fn is_unchecked(env: &Env<'_>) -> bool {
-    env.facts.superuser() || env.tx.settings.bool(Parameter::LoCompatPrivileges)
+fn bypasses_privilege_checks(env: &Env<'_>) -> bool {
+    env.session_info.superuser() || env.tx.settings.bool(Parameter::LoCompatPrivileges)
 }
 
 fn offset(target: i64, of: &str) -> PgResult<u64> {

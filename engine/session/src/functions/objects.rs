@@ -1,13 +1,15 @@
 //! Functions that apply to objects of any kind: object identities, event trigger data, and the contents of
 //! publications.
 
-use super::{Family, SetFamily, all_rows, row, session_functions, session_sets, text_or_null};
-use redoubt_catalog::common_combinations::CommonCombinations;
+use super::{FunctionTable, SetFunctionTable, all_rows, row, session_functions, session_sets, text_or_null};
 use redoubt_catalog::ddl::Identity;
 use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::mcv_list::McvList;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
-use redoubt_commands::ddl::event_trigger::{DROP, END, REWRITE, text_array};
+use redoubt_commands::ddl::event_trigger::{
+    EVENT_COMMAND_END, EVENT_SQL_DROP, EVENT_TABLE_REWRITE, text_array,
+};
 use redoubt_commands::postgres_fdw::{self, Connections};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -15,12 +17,12 @@ use redoubt_functions::{ArrayValue, io, types};
 use redoubt_functions::{Attribute, CallContext, Rows, TupleDesc};
 use redoubt_statement::env::StatementEnv;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_identify_object": identify;
     "pg_identify_object_as_address": identify_as_address;
     "pg_get_object_address": address;
-    "pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
-    "pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
+    "pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, EVENT_TABLE_REWRITE)?[0][0].clone());
+    "pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, EVENT_TABLE_REWRITE)?[0][1].clone());
     "postgresql_fdw_validator": validate_connection;
     "file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
         redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
@@ -29,21 +31,21 @@ pub(super) const BUILTINS: Family = session_functions! {
         postgres_fdw::validate_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
     };
     "postgres_fdw:postgres_fdw_disconnect(text)": |env, _, args| {
-        Connections::of(env.tx).disconnect(env.scope, Some(args[0].as_str()?)).map(Datum::Bool)
+        Connections::for_transaction(env.tx).disconnect(env.scope, Some(args[0].as_str()?)).map(Datum::Bool)
     };
-    "postgres_fdw:postgres_fdw_disconnect_all()": |env, _, _| Connections::of(env.tx).disconnect(env.scope, None).map(Datum::Bool);
+    "postgres_fdw:postgres_fdw_disconnect_all()": |env, _, _| Connections::for_transaction(env.tx).disconnect(env.scope, None).map(Datum::Bool);
     "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
-    "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, DROP)?);
-    "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, END)?);
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+    "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, EVENT_SQL_DROP)?);
+    "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, EVENT_COMMAND_END)?);
     "postgres_fdw:postgres_fdw_get_connections()": |env, context, _| {
-        let all = Connections::of(env.tx).list(env.scope, false)?.into_iter();
+        let all = Connections::for_transaction(env.tx).list(env.scope, false)?.into_iter();
         results(env, context, all.map(|[server, _, is_valid, ..]| vec![server, is_valid]).collect())
     };
     "postgres_fdw:postgres_fdw_get_connections(bool)": |env, context, args| {
-        results(env, context, Connections::of(env.tx).list(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
+        results(env, context, Connections::for_transaction(env.tx).list(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
     };
     "pg_get_publication_tables": super::publications::published_tables;
     "pg_stats_ext_mcvlist_items": common_combinations;
@@ -114,11 +116,11 @@ fn address(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) ->
 fn event_rows(env: &StatementEnv<'_>, context: &CallContext<'_>, wanted: &str) -> PgResult<Vec<Vec<Datum>>> {
     match &*env.tx.state.triggers.event.borrow() {
         Some((event, rows)) if *event == wanted => return Ok(rows.clone()),
-        Some(_) if wanted == END => return Ok(Vec::new()),
+        Some(_) if wanted == EVENT_COMMAND_END => return Ok(Vec::new()),
         _ => {}
     }
     let name = env.catalog.row_by_oid::<PgProc>(context.function)?.proname;
-    let which = if wanted == END { "an".to_string() } else { format!("a {wanted}") };
+    let which = if wanted == EVENT_COMMAND_END { "an".to_string() } else { format!("a {wanted}") };
     let message = format!("{name}() can only be called in {which} event trigger function");
     Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, message))
 }
@@ -136,7 +138,7 @@ fn validate_connection(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]
 }
 
 fn common_combinations(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let list = CommonCombinations::from_datum(&args[0])?;
+    let list = McvList::from_datum(&args[0])?;
     let array = |element, values| Datum::Array(ArrayValue::from_elems(element, values).into());
     let mut rows = Vec::new();
     for (index, item) in (0..).zip(&list.items) {

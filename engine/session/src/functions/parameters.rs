@@ -1,7 +1,9 @@
 //! Functions for settings, the search path and encodings: `current_setting`, `set_config`, and the rows of
 //! `pg_settings`.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
+use super::{
+    FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets, text_or_null,
+};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Encoding, Rows, types};
@@ -10,7 +12,7 @@ use redoubt_statement::settings::value::{show_real, unit_name};
 use redoubt_statement::settings::{DEFINITIONS, Kind, Parameter, Source};
 use std::sync::Arc;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_reload_conf": reload_configuration;
     "show_config_by_name": current_setting;
     "show_config_by_name_missing_ok": current_setting;
@@ -26,7 +28,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_settings_get_flags": setting_flags;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "show_all_settings": all_settings;
 };
 
@@ -35,7 +37,7 @@ type Context<'a> = CallContext<'a>;
 
 /// `pg_reload_conf`: reloads the configuration. The outcome is reported in the server log.
 fn reload_configuration(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Session::of(env.tx).instance.reload();
+    Session::from_tx(env.tx).instance.reload();
     Ok(Datum::Bool(true))
 }
 
@@ -59,7 +61,7 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     let name = args[0].as_str()?;
     let value = if args[1].is_null() { None } else { Some(args[1].as_str()?) };
     let local = !args[2].is_null() && args[2].as_bool()?;
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     session.assign_setting(name, value, local)?;
     Ok(Datum::text(session.settings.show(name)?))
 }
@@ -84,7 +86,7 @@ fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
 /// Returns the schemas in the search path. Implicitly searched schemas are only included if the argument is true.
 fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let implicit = args[0].as_bool()?;
-    let (named, user) = (env.tx.settings.search_path(), env.facts.current_user());
+    let (named, user) = (env.tx.settings.search_path(), env.session_info.current_user());
     let mut names = Vec::new();
     for oid in env.path {
         let Some(schema) = env.catalog.namespace_by_oid(*oid)? else { continue };
@@ -100,7 +102,7 @@ fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 
 /// Returns the query string that the client sent.
 fn current_query(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(Session::of(env.tx).sent_text()))
+    Ok(Datum::text(Session::from_tx(env.tx).last_query_text()))
 }
 
 fn utf8(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -112,7 +114,7 @@ fn client_encoding(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
 }
 
 fn encoding(args: &[Datum]) -> PgResult<Option<Encoding>> {
-    Ok(Encoding::numbered(args[0].as_int4()?))
+    Ok(Encoding::from_number(args[0].as_int4()?))
 }
 
 fn encoding_name(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -120,7 +122,7 @@ fn encoding_name(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 }
 
 fn encoding_length(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(encoding(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.longest_bytes())))
+    Ok(encoding(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.max_char_bytes())))
 }
 
 /// Returns the number of an encoding, or -1 if it is unknown.
@@ -137,7 +139,8 @@ fn encoding_by_name(name: &str) -> Option<i32> {
 fn setting_flags(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match Parameter::by_name(args[0].as_str()?) {
         Some(parameter) => {
-            let flags = parameter.definition().flags.iter().filter_map(|flag| flag.shown()).map(Datum::text);
+            let flags =
+                parameter.definition().flags.iter().filter_map(|flag| flag.display_name()).map(Datum::text);
             Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, flags.collect()))))
         }
         None => Ok(Datum::Null),
@@ -165,7 +168,7 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("pending_restart", types::BOOL),
     ]);
     let settings = env.tx.settings.borrow();
-    let instance = &Session::of(env.tx).instance;
+    let instance = &Session::from_tx(env.tx).instance;
     let files = env.scope.may_examine(Parameter::ConfigFile)?.then(|| instance.configuration_files());
     let in_files: Vec<_> = files
         .iter()
@@ -217,7 +220,7 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
                 Datum::text(reset),
                 text_or_null(place.map(|(path, _)| path.as_str())),
                 place.map_or(Datum::Null, |(_, setting)| Datum::Int4(setting.line)),
-                Datum::Bool(instance.waits_for_restart(definition.name)),
+                Datum::Bool(instance.is_pending_restart(definition.name)),
             ],
         ));
     }

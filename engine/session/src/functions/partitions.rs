@@ -1,22 +1,22 @@
 //! Functions for partitioned tables and indexes: partition trees, and testing whether a row belongs to a hash
 //! partition.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::rows::PgInherits;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_plan::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
-use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_partition_root": partition_root;
     "satisfies_hash_partition": satisfies_hash;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_partition_ancestors": partition_ancestors;
     "pg_partition_tree": partition_tree;
 };
@@ -25,7 +25,7 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// Returns the relation if it is a partition or is partitioned.
-fn in_tree(env: &Env<'_>, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
+fn partition_tree_member(env: &Env<'_>, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
     let found = env.catalog.relation_by_oid(oid)?;
     Ok(found.filter(|relation| relation.class.relispartition || matches!(relation.kind, 'p' | 'I')))
 }
@@ -45,7 +45,7 @@ fn ancestors(env: &Env<'_>, oid: Oid) -> PgResult<Vec<Oid>> {
     let mut chain = Vec::new();
     let mut next = Some(oid);
     while let Some(oid) = next {
-        let Some(relation) = in_tree(env, oid)? else { break };
+        let Some(relation) = partition_tree_member(env, oid)? else { break };
         chain.push(oid);
         next = parent_of(env, &relation)?;
     }
@@ -68,7 +68,7 @@ fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         ("isleaf", types::BOOL),
         ("level", types::INT4),
     ]);
-    let Some(root) = in_tree(env, args[0].as_oid()?)? else { return Ok(all_rows(Vec::new())) };
+    let Some(root) = partition_tree_member(env, args[0].as_oid()?)? else { return Ok(all_rows(Vec::new())) };
     let mut found = vec![(root.oid, 0)];
     let mut rows = Vec::new();
     let mut next = 0;
@@ -95,7 +95,7 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
     let Some(table) = env.catalog.relation_by_oid(oid)? else {
         return Err(PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")));
     };
-    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.scope };
+    let facts = CatalogReader { view: env.catalog, env, path: env.path, host: env.scope };
     let key = match table.partitioned {
         Some(_) => Some(facts.partition_key(&table)?),
         None => None,

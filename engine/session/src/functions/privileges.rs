@@ -1,7 +1,7 @@
 //! Privilege inquiry functions: `has_*_privilege`, `pg_has_role`, and functions on ACL values (PostgreSQL's
 //! src/backend/utils/adt/acl.c).
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
@@ -18,7 +18,7 @@ macro_rules! variants {
     };
 }
 
-pub(super) const BUILTINS: Family = variants! {
+pub(super) const BUILTINS: FunctionTable = variants! {
     table: "has_table_privilege_id", "has_table_privilege_id_id", "has_table_privilege_id_name",
         "has_table_privilege_name", "has_table_privilege_name_id", "has_table_privilege_name_name";
     sequence: "has_sequence_privilege_id", "has_sequence_privilege_id_id", "has_sequence_privilege_id_name",
@@ -63,7 +63,7 @@ pub(super) const BUILTINS: Family = variants! {
     obsolete: "aclinsert", "aclremove";
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "aclexplode": explode;
 };
 
@@ -71,13 +71,13 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// One entry of the privilege list passed to a `has_*_privilege` function.
-struct Wanted {
+struct RequestedPrivilege {
     privileges: Privileges,
     grantable: bool,
 }
 
 /// Parses a comma-separated list of privileges. Holding any one of them satisfies the check.
-fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
+fn parse_privilege_list(text: &str, kind: AclObject) -> PgResult<Vec<RequestedPrivilege>> {
     let one = |word: &str| {
         let upper = word.trim().to_ascii_uppercase();
         let (name, grantable) = match upper.strip_suffix(" WITH GRANT OPTION") {
@@ -86,10 +86,10 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
         };
         // RULE is an obsolete privilege that no role has.
         if name == "RULE" && kind == AclObject::Table && !Behavior::NoRulePrivilege.is_on() {
-            return Ok(Wanted { privileges: Privileges::NONE, grantable });
+            return Ok(RequestedPrivilege { privileges: Privileges::NONE, grantable });
         }
-        match privilege_named(name).filter(|privileges| kind.known().contains(*privileges)) {
-            Some(privileges) => Ok(Wanted { privileges, grantable }),
+        match privilege_named(name).filter(|privileges| kind.all_in_any_version().contains(*privileges)) {
+            Some(privileges) => Ok(RequestedPrivilege { privileges, grantable }),
             None => {
                 let message = format!("unrecognized privilege type: \"{}\"", word.trim());
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message))
@@ -125,7 +125,7 @@ fn privilege_named(name: &str) -> Option<Privileges> {
 /// Resolves the role argument, given by name or OID. It defaults to the current user.
 fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
     match arg {
-        None => Ok(env.facts.user_oid()),
+        None => Ok(env.session_info.user_oid()),
         Some(Datum::Oid(oid)) => Ok(*oid),
         Some(name) => {
             let name = name.as_str()?;
@@ -139,7 +139,7 @@ fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
 }
 
 /// Returns the privileges that a role has on an object, and those that it may grant.
-fn held(
+fn held_privileges(
     env: &Env<'_>,
     role: Oid,
     kind: AclObject,
@@ -148,7 +148,7 @@ fn held(
 ) -> PgResult<(Privileges, Privileges)> {
     if role != 0 && env.catalog.has_privileges_of(role, owner)? {
         let own = env.catalog.privileges(role, kind, owner, acl)?;
-        return Ok((own, kind.known()));
+        return Ok((own, kind.all_in_any_version()));
     }
     let default;
     let acl = match acl {
@@ -173,7 +173,7 @@ fn held(
     Ok((privileges, options))
 }
 
-fn any_held(wanted: &[Wanted], (privileges, options): (Privileges, Privileges)) -> bool {
+fn holds_any(wanted: &[RequestedPrivilege], (privileges, options): (Privileges, Privileges)) -> bool {
     wanted.iter().any(|wanted| {
         let have = if wanted.grantable { options } else { privileges };
         !wanted.privileges.is_empty() && have.contains(wanted.privileges)
@@ -181,7 +181,7 @@ fn any_held(wanted: &[Wanted], (privileges, options): (Privileges, Privileges)) 
 }
 
 /// Splits the standard argument list into the optional role, the object and the privileges.
-fn usual(args: &[Datum]) -> (Option<&Datum>, &Datum, &Datum) {
+fn split_arguments(args: &[Datum]) -> (Option<&Datum>, &Datum, &Datum) {
     match args {
         [object, privileges] => (None, object, privileges),
         [role, object, privileges, ..] => (Some(role), object, privileges),
@@ -196,78 +196,82 @@ fn object(env: &Env<'_>, kind: RegKind, arg: &Datum) -> PgResult<Oid> {
         name => {
             let name = name.as_str()?;
             let found = env.catalog.reg_lookup(kind, name, env.path)?;
-            found.ok_or_else(|| env.catalog.reg_missing(kind, name))
+            found.ok_or_else(|| env.catalog.reg_not_found_error(kind, name))
         }
     }
 }
 
-fn relation_held(env: &Env<'_>, role: Oid, relation: &Relation) -> PgResult<(Privileges, Privileges)> {
+fn held_relation_privileges(
+    env: &Env<'_>,
+    role: Oid,
+    relation: &Relation,
+) -> PgResult<(Privileges, Privileges)> {
     let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
-    let (own, options) = held(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
+    let (own, options) = held_privileges(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
     // The owner has the privileges that ALL does not include, without needing an ACL entry.
     Ok((own.union(options.minus(kind.all())), options))
 }
 
 fn parameter(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (who, name, list) = usual(args);
+    let (who, name, list) = split_arguments(args);
     let acl = env.catalog.parameter_acl(name.as_str()?)?.and_then(|row| row.paracl);
-    let held = held(env, role(env, who)?, AclObject::Parameter, PARAMETER_OWNER, acl.as_ref())?;
-    Ok(Datum::Bool(any_held(&wanted(list.as_str()?, AclObject::Parameter)?, held)))
+    let held = held_privileges(env, role(env, who)?, AclObject::Parameter, PARAMETER_OWNER, acl.as_ref())?;
+    Ok(Datum::Bool(holds_any(&parse_privilege_list(list.as_str()?, AclObject::Parameter)?, held)))
 }
 
 fn table(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (who, object_arg, list) = usual(args);
+    let (who, object_arg, list) = split_arguments(args);
     let who = role(env, who)?;
     let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = wanted(list.as_str()?, AclObject::Table)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObject::Table)?;
     match env.catalog.relation_by_oid(oid)? {
         Some(_) if who != 0 && env.catalog.is_superuser(who)? => {
             Ok(Datum::Bool(wanted.iter().any(|one| one.privileges != Privileges::NONE)))
         }
-        Some(relation) => Ok(Datum::Bool(any_held(&wanted, relation_held(env, who, &relation)?))),
+        Some(relation) => Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?))),
         None => Ok(Datum::Null),
     }
 }
 
 fn sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (who, object_arg, list) = usual(args);
+    let (who, object_arg, list) = split_arguments(args);
     let who = role(env, who)?;
     let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = wanted(list.as_str()?, AclObject::Sequence)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObject::Sequence)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
     if relation.kind != 'S' {
         let message = format!("\"{}\" is not a sequence", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
-    Ok(Datum::Bool(any_held(&wanted, relation_held(env, who, &relation)?)))
+    Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?)))
 }
 
-fn column_held(
+fn held_column_privileges(
     env: &Env<'_>,
     role: Oid,
     relation: &Relation,
     at: usize,
 ) -> PgResult<(Privileges, Privileges)> {
-    let (table, table_options) = relation_held(env, role, relation)?;
+    let (table, table_options) = held_relation_privileges(env, role, relation)?;
     let Some(acl) = relation.attributes.get(at).and_then(|row| row.attacl.as_ref()) else {
         return Ok((table, table_options));
     };
-    let (own, options) = held(env, role, AclObject::Column, relation.owner, Some(acl))?;
+    let (own, options) = held_privileges(env, role, AclObject::Column, relation.owner, Some(acl))?;
     Ok((table.union(own), table_options.union(options)))
 }
 
 fn any_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (who, object_arg, list) = usual(args);
+    let (who, object_arg, list) = split_arguments(args);
     let who = role(env, who)?;
     let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = wanted(list.as_str()?, AclObject::Column)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObject::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
-    if any_held(&wanted, relation_held(env, who, &relation)?) {
+    if holds_any(&wanted, held_relation_privileges(env, who, &relation)?) {
         return Ok(Datum::Bool(true));
     }
     for (at, attribute) in relation.desc.attrs.iter().enumerate() {
-        if !attribute.dropped && any_held(&wanted, column_held(env, who, &relation, at)?) {
+        if !attribute.dropped && holds_any(&wanted, held_column_privileges(env, who, &relation, at)?) {
             return Ok(Datum::Bool(true));
         }
     }
@@ -278,14 +282,14 @@ fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, rest) = if args.len() == 4 { (Some(&args[0]), &args[1..]) } else { (None, args) };
     let who = role(env, who)?;
     let oid = object(env, RegKind::Class, &rest[0])?;
-    let wanted = wanted(rest[2].as_str()?, AclObject::Column)?;
+    let wanted = parse_privilege_list(rest[2].as_str()?, AclObject::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
     let is_system = redoubt_analyze::SYSTEM_COLUMNS.iter().any(|(name, attno, _)| match &rest[1] {
         Datum::Int2(number) => number == attno,
         given => given.as_str().is_ok_and(|given| given == *name),
     });
     if is_system && !matches!(relation.kind, 'v' | 'c' | 'i' | 'I') {
-        return Ok(Datum::Bool(any_held(&wanted, relation_held(env, who, &relation)?)));
+        return Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?)));
     }
     let at = match &rest[1] {
         Datum::Int2(number) => usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)),
@@ -297,31 +301,33 @@ fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
     };
     match at.filter(|at| relation.desc.attrs.get(*at).is_some_and(|attribute| !attribute.dropped)) {
-        Some(at) => Ok(Datum::Bool(any_held(&wanted, column_held(env, who, &relation, at)?))),
+        Some(at) => Ok(Datum::Bool(holds_any(&wanted, held_column_privileges(env, who, &relation, at)?))),
         None => Ok(Datum::Null),
     }
 }
 
 /// An object's owner and ACL.
-type Owned = (Oid, Option<Acl>);
+type OwnerAndAcl = (Oid, Option<Acl>);
 
 fn check(
     env: &Env<'_>,
     args: &[Datum],
     kind: AclObject,
-    find: impl FnOnce(&Datum) -> PgResult<Option<Owned>>,
+    find: impl FnOnce(&Datum) -> PgResult<Option<OwnerAndAcl>>,
 ) -> PgResult<Datum> {
-    let (who, object_arg, list) = usual(args);
+    let (who, object_arg, list) = split_arguments(args);
     let who = role(env, who)?;
     let found = find(object_arg)?;
-    let wanted = wanted(list.as_str()?, kind)?;
+    let wanted = parse_privilege_list(list.as_str()?, kind)?;
     match found {
-        Some((owner, acl)) => Ok(Datum::Bool(any_held(&wanted, held(env, who, kind, owner, acl.as_ref())?))),
+        Some((owner, acl)) => {
+            Ok(Datum::Bool(holds_any(&wanted, held_privileges(env, who, kind, owner, acl.as_ref())?)))
+        }
         None => Ok(Datum::Null),
     }
 }
 
-fn missing(code: redoubt_error::SqlState, what: &str, name: &str) -> PgError {
+fn not_found_error(code: redoubt_error::SqlState, what: &str, name: &str) -> PgError {
     PgError::new(code, format!("{what} \"{name}\" does not exist"))
 }
 
@@ -332,7 +338,7 @@ fn database(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             name => {
                 let name = name.as_str()?;
                 let row = env.catalog.database_by_name(name)?;
-                Some(row.ok_or_else(|| missing(code::UNDEFINED_DATABASE, "database", name))?)
+                Some(row.ok_or_else(|| not_found_error(code::UNDEFINED_DATABASE, "database", name))?)
             }
         };
         Ok(row.map(|row| (row.datdba, row.datacl.clone())))
@@ -346,7 +352,7 @@ fn schema(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             name => {
                 let name = name.as_str()?;
                 let row = env.catalog.namespace_by_name(name)?;
-                Some(row.ok_or_else(|| missing(code::INVALID_SCHEMA_NAME, "schema", name))?)
+                Some(row.ok_or_else(|| not_found_error(code::INVALID_SCHEMA_NAME, "schema", name))?)
             }
         };
         Ok(row.map(|row| (row.nspowner, row.nspacl.clone())))
@@ -368,7 +374,7 @@ fn language(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             name => {
                 let name = name.as_str()?;
                 let row = env.catalog.language_by_name(name)?;
-                Some(row.ok_or_else(|| missing(code::UNDEFINED_OBJECT, "language", name))?)
+                Some(row.ok_or_else(|| not_found_error(code::UNDEFINED_OBJECT, "language", name))?)
             }
         };
         Ok(row.map(|row| (row.lanowner, row.lanacl.clone())))
@@ -382,7 +388,7 @@ fn tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
             name => {
                 let name = name.as_str()?;
                 let row = env.catalog.tablespace_by_name(name)?;
-                Some(row.ok_or_else(|| missing(code::UNDEFINED_OBJECT, "tablespace", name))?)
+                Some(row.ok_or_else(|| not_found_error(code::UNDEFINED_OBJECT, "tablespace", name))?)
             }
         };
         Ok(row.map(|row| (row.spcowner, row.spcacl.clone())))
@@ -395,10 +401,10 @@ fn type_(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         let Some(mut row) = env.catalog.type_by_oid(oid)? else { return Ok(None) };
         // An array type has the privileges of its element type.
         if let Some(element) = env.catalog.array_element(oid)? {
-            row = env.catalog.type_must(element)?;
+            row = env.catalog.require_type(element)?;
         }
-        if let Some(range) = env.catalog.governing_range(row.row.oid)? {
-            row = env.catalog.type_must(range)?;
+        if let Some(range) = env.catalog.owning_range_type(row.row.oid)? {
+            row = env.catalog.require_type(range)?;
         }
         Ok(Some((row.typowner, row.typacl.clone())))
     })
@@ -412,7 +418,9 @@ fn wrapper(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             name => {
                 let name = name.as_str()?;
                 let row = rows.into_iter().find(|row| &*row.fdwname == name);
-                Some(row.ok_or_else(|| missing(code::UNDEFINED_OBJECT, "foreign-data wrapper", name))?)
+                Some(
+                    row.ok_or_else(|| not_found_error(code::UNDEFINED_OBJECT, "foreign-data wrapper", name))?,
+                )
             }
         };
         Ok(row.map(|row| (row.fdwowner, row.fdwacl)))
@@ -427,7 +435,7 @@ fn server(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             name => {
                 let name = name.as_str()?;
                 let row = rows.into_iter().find(|row| &*row.srvname == name);
-                Some(row.ok_or_else(|| missing(code::UNDEFINED_OBJECT, "server", name))?)
+                Some(row.ok_or_else(|| not_found_error(code::UNDEFINED_OBJECT, "server", name))?)
             }
         };
         Ok(row.map(|row| (row.srvowner, row.srvacl)))
@@ -447,7 +455,7 @@ fn large_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 /// `pg_has_role`. MEMBER tests membership, SET the right to SET ROLE, USAGE the inheritance of privileges, and WITH
 /// ADMIN OPTION the right to grant the role.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (who, of, list) = usual(args);
+    let (who, of, list) = split_arguments(args);
     let (who, of) = (role(env, who)?, role(env, Some(of))?);
     for word in list.as_str()?.split(',') {
         let word = word.trim();
@@ -477,7 +485,7 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn row_security(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = object(env, RegKind::Class, &args[0])?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Bool(false)) };
-    redoubt_analyze::is_under_policies(&env.catalog, env.facts.user_oid(), &relation).map(Datum::Bool)
+    redoubt_analyze::policies_apply_to(&env.catalog, env.session_info.user_oid(), &relation).map(Datum::Bool)
 }
 
 fn acl_default(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -1,6 +1,6 @@
 //! `pg_get_publication_tables`.
 
-use super::{declared_rows, record};
+use super::{project_declared_rows, record};
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT2VECTOR, OID, PG_NODE_TREE};
@@ -63,5 +63,5 @@ pub(super) fn published_tables(
             ]));
         }
     }
-    declared_rows(env, context, rows)
+    project_declared_rows(env, context, rows)
 }

@@ -1,17 +1,17 @@
 //! The built-in functions of `aws_s3` and `dblink`, by C symbol.
 
 use super::objects::{outputs, results, texts};
-use super::{Family, SetFamily, all_rows, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, row, session_functions, session_sets};
 use redoubt_commands::aws_s3;
-use redoubt_commands::dblink::{self, Call, Fetched, statements};
+use redoubt_commands::dblink::{self, Call, DblinkResult, statements};
 use redoubt_commands::ddl::event_trigger::text_array;
 use redoubt_commands::postgres_fdw::Connections;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, RecordValue, Rows, types};
-use redoubt_routines::routine::{called, deeper};
+use redoubt_routines::routine::{called_function, run_nested_call};
 use redoubt_statement::env::StatementEnv as Env;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "aws_s3:export": |env, call, args| Ok(row(&outputs(env, call)?, as_routine(env, call, || aws_s3::export(env, args))?));
     "aws_s3:import": |env, call, args| as_routine(env, call, || aws_s3::import(env, args));
     "aws_s3:validator": |env, _, args| aws_s3::validate_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void);
@@ -29,13 +29,13 @@ pub(super) const BUILTINS: Family = session_functions! {
     "dblink:send_query": |env, call, args| as_routine(env, call, || Call::new(env, args, 1)?.send_query());
     "dblink:current_query": |env, _, _| Ok(Datum::text(env.tx.host.sent_text()));
     "dblink:get_connections": |env, _, _| {
-        let names = Connections::of(env.tx).links.names();
+        let names = Connections::for_transaction(env.tx).links.names();
         Ok(if names.is_empty() { Datum::Null } else { text_array(&names) })
     };
     "dblink:validator": |_, _, args| dblink::validate_options(&texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void);
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "dblink:fetch": |env, call, args| remote_rows(env, call, || Call::new(env, args, 2)?.fetch());
     "dblink:get_notify": |env, call, args| results(env, call, Call::new(env, args, 0)?.get_notify()?);
     "dblink:get_pkey": primary_key;
@@ -46,13 +46,13 @@ pub(super) const SETS: SetFamily = session_sets! {
 /// Runs a built-in as if it were a SQL function: audited, one call level deeper, and with its SECURITY DEFINER and SET
 /// options applied.
 fn as_routine<T>(env: &Env<'_>, call: &CallContext<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    deeper(env.tx, &*called(env, call)?, run)
+    run_nested_call(env.tx, &*called_function(env, call)?, run)
 }
 
 fn remote_rows(
     env: &Env<'_>,
     call: &CallContext<'_>,
-    fetch: impl FnOnce() -> PgResult<Fetched>,
+    fetch: impl FnOnce() -> PgResult<DblinkResult>,
 ) -> PgResult<Rows> {
     let fetched = as_routine(env, call, fetch)?;
     let desc = match call.result_desc {

@@ -1,8 +1,8 @@
 //! Functions that report LSNs, instance roles and log streams: PostgreSQL's hot standby functions and their Aurora
 //! counterparts.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::cluster::{ClusterStatus, Goal, Member, Pause, Role, cpu_percent, now_us};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use crate::cluster::{ClusterStatus, Member, ReplayPauseState, Role, WaitCondition, cpu_percent, now_us};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -11,24 +11,24 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use std::time::Duration;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_current_wal_lsn": durable_position;
     "pg_current_wal_flush_lsn": durable_position;
     "pg_current_wal_insert_lsn": durable_position;
     "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(status(env).own.role == Role::Reader));
-    "pg_is_wal_replay_paused": |env, _, _| on_reader(env).map(|()| Datum::Bool(status(env).pause != Pause::Off));
+    "pg_is_wal_replay_paused": |env, _, _| require_reader(env).map(|()| Datum::Bool(status(env).pause != ReplayPauseState::Off));
     "pg_get_wal_replay_pause_state": pause_state;
     "pg_wal_replay_pause": |env, _, _| pause(env, true);
     "pg_wal_replay_resume": |env, _, _| pause(env, false);
-    "pg_last_wal_receive_lsn": |env, _, _| Ok(position(env, |status| status.receiver.map(|at| at.received_lsn)));
-    "pg_last_wal_replay_lsn": |env, _, _| Ok(position(env, |_| None));
+    "pg_last_wal_receive_lsn": |env, _, _| Ok(reader_lsn(env, |status| status.receiver.map(|at| at.received_lsn)));
+    "pg_last_wal_replay_lsn": |env, _, _| Ok(reader_lsn(env, |_| None));
     "pg_last_xact_replay_timestamp": |env, _, _| Ok(status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
     "pg_promote": promote;
     "pg_stat_get_wal_receiver": receiver;
     "aurora_db_instance_identifier": |env, _, _| Ok(Datum::text(status(env).own.name()));
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_stat_get_wal_senders": senders;
     "aurora_replica_status": replica_status;
 };
@@ -38,7 +38,7 @@ type Context<'a> = CallContext<'a>;
 
 /// Returns the cluster's status. A server without readers is reported as a cluster with one member.
 fn status(env: &Env<'_>) -> ClusterStatus {
-    let instance = &Session::of(env.tx).instance;
+    let instance = &Session::from_tx(env.tx).instance;
     if let Some(cluster) = instance.cluster() {
         return cluster.status();
     }
@@ -47,7 +47,7 @@ fn status(env: &Env<'_>) -> ClusterStatus {
         pid: std::process::id(),
         port: env.tx.settings.int(Parameter::Port) as u16,
         role: Role::Writer,
-        lsn: instance.durable_end().get(),
+        lsn: instance.durable_lsn().get(),
         connections: instance.session_count(),
         cpu_percent: Some(cpu_percent()),
         at_us: now_us(),
@@ -56,8 +56,8 @@ fn status(env: &Env<'_>) -> ClusterStatus {
     ClusterStatus { members: vec![own.clone()], own, ..ClusterStatus::default() }
 }
 
-fn on_reader(env: &Env<'_>) -> PgResult<()> {
-    if Session::of(env.tx).in_recovery() {
+fn require_reader(env: &Env<'_>) -> PgResult<()> {
+    if Session::from_tx(env.tx).in_recovery() {
         return Ok(());
     }
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
@@ -65,32 +65,32 @@ fn on_reader(env: &Env<'_>) -> PgResult<()> {
 }
 
 fn pause(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
-    on_reader(env)?;
-    Session::of(env.tx).instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
+    require_reader(env)?;
+    Session::from_tx(env.tx).instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
     Ok(Datum::Void)
 }
 
 fn pause_state(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    on_reader(env)?;
+    require_reader(env)?;
     Ok(Datum::text(match status(env).pause {
-        Pause::Off => "not paused",
-        Pause::Requested => "pause requested",
-        Pause::Paused => "paused",
+        ReplayPauseState::Off => "not paused",
+        ReplayPauseState::Requested => "pause requested",
+        ReplayPauseState::Paused => "paused",
     }))
 }
 
 fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let session = Session::of(env.tx);
+    let session = Session::from_tx(env.tx);
     if session.in_recovery() {
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
             .hint("WAL control functions cannot be executed during recovery."));
     }
-    Ok(Datum::Lsn(session.instance.durable_end().get()))
+    Ok(Datum::Lsn(session.instance.durable_lsn().get()))
 }
 
 /// On a reader, returns the LSN given by `ahead`, or by default the LSN visible to snapshots. Returns NULL on other
 /// instances.
-fn position(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
+fn reader_lsn(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
     let status = status(env);
     if status.own.role == Role::Reader {
         Datum::Lsn(ahead(&status).unwrap_or(status.own.lsn))
@@ -100,16 +100,18 @@ fn position(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
 }
 
 fn promote(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    on_reader(env)?;
-    let (session, waits, wait_s) = (Session::of(env.tx), args[0].as_bool()?, args[1].as_int4()?);
+    require_reader(env)?;
+    let (session, waits, wait_s) = (Session::from_tx(env.tx), args[0].as_bool()?, args[1].as_int4()?);
     if wait_s <= 0 {
         return Err(PgError::new(
             code::NUMERIC_VALUE_OUT_OF_RANGE,
             "\"wait_seconds\" must not be negative or zero",
         ));
     }
-    session.instance.cluster().expect("a reader is in a cluster").ask_for_promotion();
-    Ok(Datum::Bool(!waits || session.wait_for_goal(Goal::Promoted, Duration::from_secs(wait_s as u64))?))
+    session.instance.cluster().expect("a reader is in a cluster").request_promotion();
+    Ok(Datum::Bool(
+        !waits || session.wait_for_condition(WaitCondition::Promoted, Duration::from_secs(wait_s as u64))?,
+    ))
 }
 
 pub(crate) fn record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
@@ -123,8 +125,11 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         let sender = status.senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
         let lsn = reported(Datum::Lsn(sender.applied_lsn));
-        let lag =
-            reported(Datum::Interval(Interval { months: 0, days: 0, usecs: member.checked_lag_us() as i64 }));
+        let lag = reported(Datum::Interval(Interval {
+            months: 0,
+            days: 0,
+            usecs: member.effective_lag_us() as i64,
+        }));
         Some(record([
             ("pid", INT4, Datum::Int4(member.pid as i32)),
             ("state", TEXT, Datum::text(if lsn.is_null() { "startup" } else { "streaming" })),
@@ -173,7 +178,7 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
         let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
         let (session_id, lag) = match member.role {
             Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
-            _ => (member.run.to_string(), Datum::Float4(member.checked_lag_us() as f32 / 1000.0)),
+            _ => (member.run.to_string(), Datum::Float4(member.effective_lag_us() as f32 / 1000.0)),
         };
         record([
             ("server_id", TEXT, Datum::text(member.name())),

@@ -1,6 +1,6 @@
 //! Functions that return function definitions: `pg_get_functiondef` and related functions (PostgreSQL's ruleutils.c).
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use redoubt_analyze::DeparseContext;
 use redoubt_analyze::{RoutineBody, analyze_parameter_defaults, deparse_expr};
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
@@ -10,7 +10,7 @@ use redoubt_functions::{CallContext, Datum, Oid, quote_literal};
 use redoubt_statement::env::StatementEnv;
 use std::fmt::Write;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_get_function_arguments": arguments;
     "pg_get_function_identity_arguments": identity_arguments;
     "pg_get_function_result": result;
@@ -24,14 +24,14 @@ type Context<'a> = CallContext<'a>;
 
 fn arguments(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.proc_by_oid(args[0].as_oid()?)? {
-        Some(row) => Ok(Datum::text(argument_list(env, &row, Shown::WithDefaults)?)),
+        Some(row) => Ok(Datum::text(argument_list(env, &row, ArgumentListKind::WithDefaults)?)),
         None => Ok(Datum::Null),
     }
 }
 
 fn identity_arguments(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.proc_by_oid(args[0].as_oid()?)? {
-        Some(row) => Ok(Datum::text(argument_list(env, &row, Shown::Identity)?)),
+        Some(row) => Ok(Datum::text(argument_list(env, &row, ArgumentListKind::Identity)?)),
         None => Ok(Datum::Null),
     }
 }
@@ -45,7 +45,7 @@ fn result(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Which of a function's arguments are listed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shown {
+enum ArgumentListKind {
     /// All arguments except the columns of RETURNS TABLE, with their defaults.
     WithDefaults,
     /// Like `WithDefaults` but without defaults, as used to identify a function in statements.
@@ -80,9 +80,10 @@ fn arguments_of(row: &PgProc) -> Vec<Argument<'_>> {
         .collect()
 }
 
-fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> {
+fn argument_list(env: &Env<'_>, row: &PgProc, shown: ArgumentListKind) -> PgResult<String> {
     let all = arguments_of(row);
-    let defaults = if shown == Shown::WithDefaults { default_texts(env, row)? } else { Vec::new() };
+    let defaults =
+        if shown == ArgumentListKind::WithDefaults { default_texts(env, row)? } else { Vec::new() };
     let first_default = usize::try_from(row.pronargs).unwrap_or(0).saturating_sub(defaults.len());
     // An ordered-set aggregate lists its direct arguments first, then those of WITHIN GROUP.
     let order_by_at = match env.catalog.aggregate(row.oid)?.filter(|_| row.prokind == 'a') {
@@ -96,7 +97,7 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
     let mut again = None;
     for argument in &all {
         let wanted = match shown {
-            Shown::TableColumns => argument.mode == 't',
+            ArgumentListKind::TableColumns => argument.mode == 't',
             _ => argument.mode != 't',
         };
         if !wanted {
@@ -140,7 +141,7 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
 
 /// Returns the deparsed default expressions of the trailing arguments.
 fn default_texts(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
-    let defaults = redoubt_statement::stored_text::with_analysis(env.scope, |context| {
+    let defaults = redoubt_statement::stored_text::with_analyze_context(env.scope, |context| {
         analyze_parameter_defaults(row, context)
     })?;
     let printer = || DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
@@ -150,7 +151,7 @@ fn default_texts(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
 fn result_type(env: &Env<'_>, row: &PgProc) -> PgResult<String> {
     let table = row.proargmodes.as_ref().is_some_and(|modes| modes.contains(&'t'));
     if row.proretset && table {
-        return Ok(format!("TABLE({})", argument_list(env, row, Shown::TableColumns)?));
+        return Ok(format!("TABLE({})", argument_list(env, row, ArgumentListKind::TableColumns)?));
     }
     let name = env.catalog.format_type(row.prorettype, None, env.path)?;
     Ok(if row.proretset { format!("SETOF {name}") } else { name })
@@ -171,12 +172,13 @@ fn argument_default(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
 
 fn sql_body(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let row = env.catalog.proc_by_oid(args[0].as_oid()?)?;
-    row.map_or(Ok(None), |row| shown_body(env, &row)).map(super::text_or_null)
+    row.map_or(Ok(None), |row| deparse_sql_body(env, &row)).map(super::text_or_null)
 }
 
-fn shown_body(env: &Env<'_>, row: &PgProc) -> PgResult<Option<String>> {
-    let body =
-        redoubt_statement::stored_text::with_analysis(env.scope, |context| RoutineBody::read(row, context))?;
+fn deparse_sql_body(env: &Env<'_>, row: &PgProc) -> PgResult<Option<String>> {
+    let body = redoubt_statement::stored_text::with_analyze_context(env.scope, |context| {
+        RoutineBody::read(row, context)
+    })?;
     let context = DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
     body.map(|body| context.routine_body(&body, Some(&redoubt_routines::routine::argument_names(row))))
         .transpose()
@@ -197,7 +199,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     let mut out = format!(
         "CREATE OR REPLACE {} {name}({})\n",
         if is_procedure { "PROCEDURE" } else { "FUNCTION" },
-        argument_list(env, &row, Shown::WithDefaults)?
+        argument_list(env, &row, ArgumentListKind::WithDefaults)?
     );
     if !is_procedure {
         writeln!(out, " RETURNS {}", result_type(env, &row)?).expect("a String takes all writes");
@@ -231,7 +233,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         };
         writeln!(out, " SET {} TO {value}", quote_identifier(name)).expect("a String takes all writes");
     }
-    if let Some(body) = &shown_body(env, &row)? {
+    if let Some(body) = &deparse_sql_body(env, &row)? {
         out += body;
     } else {
         out += "AS ";

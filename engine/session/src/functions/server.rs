@@ -3,7 +3,7 @@
 //! PostgreSQL's listings of things that Redoubt does not have (shared memory segments, memory contexts, SLRU caches,
 //! WAL files, relation files, named temporary files) are empty.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use crate::log::files::{self, Format};
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -12,7 +12,7 @@ use redoubt_sql::keywords::{self, Category};
 use redoubt_statement::env::StatementEnv;
 use std::net::IpAddr;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "inet_client_addr": client_address;
     "inet_client_port": client_port;
     "inet_server_addr": server_address;
@@ -29,24 +29,24 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_database_collation_actual_version": database_version;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_config": configuration;
     "pg_get_keywords": key_words;
-    "pg_get_shmem_allocations": none;
-    "pg_get_backend_memory_contexts": none;
-    "pg_get_shmem_allocations_numa": none;
-    "pg_get_aios": none;
-    "pg_get_loaded_modules": none;
-    "pg_available_wal_summaries": none;
-    "pg_ls_summariesdir": none;
-    "pg_stat_get_slru": none;
-    "pg_ls_waldir": none;
-    "pg_ls_archive_statusdir": none;
-    "pg_ls_replslotdir": none;
-    "pg_ls_logicalmapdir": none;
-    "pg_ls_logicalsnapdir": none;
-    "pg_ls_tmpdir_noargs": none;
-    "pg_ls_tmpdir_1arg": none;
+    "pg_get_shmem_allocations": no_rows;
+    "pg_get_backend_memory_contexts": no_rows;
+    "pg_get_shmem_allocations_numa": no_rows;
+    "pg_get_aios": no_rows;
+    "pg_get_loaded_modules": no_rows;
+    "pg_available_wal_summaries": no_rows;
+    "pg_ls_summariesdir": no_rows;
+    "pg_stat_get_slru": no_rows;
+    "pg_ls_waldir": no_rows;
+    "pg_ls_archive_statusdir": no_rows;
+    "pg_ls_replslotdir": no_rows;
+    "pg_ls_logicalmapdir": no_rows;
+    "pg_ls_logicalsnapdir": no_rows;
+    "pg_ls_tmpdir_noargs": no_rows;
+    "pg_ls_tmpdir_1arg": no_rows;
     "pg_tablespace_databases": databases_of_tablespace;
 };
 
@@ -54,7 +54,7 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// Converts a host address to an `inet` value.
-pub(super) fn host(address: IpAddr) -> Datum {
+pub(super) fn host_to_inet(address: IpAddr) -> Datum {
     let mut bytes = [0; 16];
     let (is_v6, bits) = match address.to_canonical() {
         IpAddr::V4(address) => {
@@ -72,19 +72,19 @@ pub(super) fn host(address: IpAddr) -> Datum {
 /// Returns the client's address. Like the other three address and port functions, it returns NULL for a Unix-domain
 /// socket.
 fn client_address(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.facts.client_address.map_or(Datum::Null, |(address, _)| host(address)))
+    Ok(env.session_info.client_address.map_or(Datum::Null, |(address, _)| host_to_inet(address)))
 }
 
 fn client_port(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.facts.client_address.map_or(Datum::Null, |(_, port)| Datum::Int4(port.into())))
+    Ok(env.session_info.client_address.map_or(Datum::Null, |(_, port)| Datum::Int4(port.into())))
 }
 
 fn server_address(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.facts.server_address.map_or(Datum::Null, |(address, _)| host(address)))
+    Ok(env.session_info.server_address.map_or(Datum::Null, |(address, _)| host_to_inet(address)))
 }
 
 fn server_port(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.facts.server_address.map_or(Datum::Null, |(_, port)| Datum::Int4(port.into())))
+    Ok(env.session_info.server_address.map_or(Datum::Null, |(_, port)| Datum::Int4(port.into())))
 }
 
 /// Returns the statement's snapshot. It also implements `txid_current_snapshot`.
@@ -153,7 +153,7 @@ fn configuration(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let program = std::env::current_exe().ok();
     let directory = program.as_deref().and_then(|program| program.parent());
     let directory = directory.map(|directory| ("BINDIR", directory.display().to_string()));
-    let version = ("VERSION", product());
+    let version = ("VERSION", product_name());
     let rows = directory.into_iter().chain([version]);
     Ok(all_rows(
         rows.map(|(name, setting)| row(&desc, vec![Datum::text(name), Datum::text(setting)])).collect(),
@@ -187,7 +187,7 @@ fn key_words(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     })))
 }
 
-fn none(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn no_rows(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(std::iter::empty()))
 }
 
@@ -204,7 +204,7 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
 }
 
 /// Returns the first part of the `version()` string.
-pub(super) fn product() -> String {
+pub(super) fn product_name() -> String {
     let release = redoubt_version::PostgresVersion::current().release();
     format!("PostgreSQL {release} (Redoubt {})", env!("CARGO_PKG_VERSION"))
 }

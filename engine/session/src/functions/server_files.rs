@@ -1,7 +1,7 @@
 //! Functions that read files on the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and related
 //! functions.
 
-use super::{Family, SetFamily, all_rows, record, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, record, session_functions, session_sets};
 use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
@@ -13,7 +13,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_read_file": read_text_as_superuser;
     "pg_read_file_v2": read_text;
     "pg_read_file_off_len": read_text;
@@ -29,7 +29,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_stat_file_1arg": stat;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_ls_dir": list;
     "pg_ls_dir_1arg": list;
     "pg_ls_logdir": list_logs;
@@ -54,7 +54,7 @@ fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
     let is_inside = given.components().all(|part| part != Component::ParentDir)
         && (given.is_relative()
             || [data, log_directory(env)].iter().any(|top| top.is_absolute() && given.starts_with(top)));
-    if is_inside || env.catalog.has_privileges_of(env.facts.user_oid(), READ_SERVER_FILES)? {
+    if is_inside || env.catalog.has_privileges_of(env.session_info.user_oid(), READ_SERVER_FILES)? {
         return Ok(path);
     }
     let message = if given.is_absolute() {
@@ -65,14 +65,14 @@ fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-fn unless_missing<T>(result: io::Result<T>, missing_ok: Option<&Datum>, what: &str) -> PgResult<Option<T>> {
+fn apply_missing_ok<T>(result: io::Result<T>, missing_ok: Option<&Datum>, what: &str) -> PgResult<Option<T>> {
     match (result, missing_ok) {
         (Err(error), Some(Datum::Bool(true))) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         (result, _) => result.map(Some).map_err(|error| file_error(what, &error)),
     }
 }
 
-fn time(unix_s: i64) -> Datum {
+fn timestamp_from_unix(unix_s: i64) -> Datum {
     const YEAR_2000_S: i64 = 946_684_800;
     Datum::TimestampTz(unix_s.saturating_sub(YEAR_2000_S).saturating_mul(1_000_000))
 }
@@ -87,19 +87,19 @@ fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
     let path = permitted_path(env, name)?;
     redoubt_buffer::blocking(|| {
         let opened =
-            unless_missing(File::open(path), missing_ok, &format!("open file \"{name}\" for reading"))?;
+            apply_missing_ok(File::open(path), missing_ok, &format!("open file \"{name}\" for reading"))?;
         let Some(mut file) = opened else { return Ok(Datum::Null) };
         file.seek(u64::try_from(offset).map_or(SeekFrom::End(offset), SeekFrom::Start))
             .map_err(|error| file_error(&format!("seek in file \"{name}\""), &error))?;
         let (mut rest, mut bytes) = (file.take(length), Vec::new());
         let failed = |error| file_error(&format!("read file \"{name}\""), &error);
         while rest.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(failed)? > 0 {
-            env.facts.backend.check_for_interrupts()?;
+            env.session_info.backend.check_for_interrupts()?;
             if bytes.len() > MAX_VALUE_BYTES {
                 return Err(invalid("requested length too large"));
             }
         }
-        memory::claim(bytes.len()).map(|()| Datum::Bytea(bytes.into()))
+        memory::check_allocation(bytes.len()).map(|()| Datum::Bytea(bytes.into()))
     })
 }
 
@@ -110,7 +110,7 @@ fn read_text(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResu
 
 /// `pg_read_file_old`. It checks for a superuser itself, because every role has EXECUTE on it.
 fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    if !env.facts.superuser() {
+    if !env.session_info.superuser() {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             "must be superuser to read files with adminpack 1.0",
@@ -121,7 +121,7 @@ fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datu
 
 fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
-    let found = unless_missing(
+    let found = apply_missing_ok(
         fs::metadata(permitted_path(env, name)?),
         args.get(1),
         &format!("stat file \"{name}\""),
@@ -129,9 +129,9 @@ fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(found.map_or(Datum::Null, |file| {
         record([
             ("size", INT8, Datum::Int8(file.len().cast_signed())),
-            ("access", TIMESTAMPTZ, time(file.atime())),
-            ("modification", TIMESTAMPTZ, time(file.mtime())),
-            ("change", TIMESTAMPTZ, time(file.ctime())),
+            ("access", TIMESTAMPTZ, timestamp_from_unix(file.atime())),
+            ("modification", TIMESTAMPTZ, timestamp_from_unix(file.mtime())),
+            ("change", TIMESTAMPTZ, timestamp_from_unix(file.ctime())),
             ("creation", TIMESTAMPTZ, Datum::Null),
             ("isdir", BOOL, Datum::Bool(file.is_dir())),
         ])
@@ -144,7 +144,7 @@ fn names_in(directory: &Path) -> io::Result<Vec<String>> {
 
 fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let name = args[0].as_str()?;
-    let mut names = unless_missing(
+    let mut names = apply_missing_ok(
         names_in(&permitted_path(env, name)?),
         args.get(1),
         &format!("open directory \"{name}\""),
@@ -158,7 +158,7 @@ fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 /// `pg_ls_logdir`. Only this instance's `logging_collector` files are listed.
 fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let directory = log_directory(env);
-    let names = unless_missing(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;
+    let names = apply_missing_ok(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;
     let prefix = crate::log::files::name_prefix(&env.tx.settings.borrow());
     let names =
         names.into_iter().flatten().filter(|name| !name.starts_with('.') && name.starts_with(&prefix));
@@ -167,7 +167,7 @@ fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> 
         Some(record([
             ("name", TEXT, Datum::text(name)),
             ("size", INT8, Datum::Int8(file.len().cast_signed())),
-            ("modification", TIMESTAMPTZ, time(file.mtime())),
+            ("modification", TIMESTAMPTZ, timestamp_from_unix(file.mtime())),
         ]))
     });
     Ok(all_rows(rows.collect()))

@@ -1,6 +1,6 @@
 //! Functions that report and format storage sizes: `pg_relation_size` and related functions, and `pg_size_pretty`.
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_version::Behavior;
 
@@ -12,7 +12,7 @@ use redoubt_functions::{CallContext, Datum, Oid, builtin, io, types};
 use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_relation_size": relation_size;
     "pg_table_size": table_size;
     "pg_indexes_size": indexes_size;
@@ -56,7 +56,7 @@ fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
 }
 
 /// Returns the number of pages of a relation, including its TOASTed values.
-fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
+fn pages_with_toast(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     let long = if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_blocks_of(relation)? } else { 0 };
     Ok(main_pages(env, relation)? + i64::from(long))
 }
@@ -79,7 +79,7 @@ fn relation_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 
 fn table_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match relation(env, args)? {
-        Some(relation) => Ok(Datum::Int8(pages(env, &relation)? * PAGE_BYTES)),
+        Some(relation) => Ok(Datum::Int8(pages_with_toast(env, &relation)? * PAGE_BYTES)),
         None => Ok(Datum::Null),
     }
 }
@@ -102,7 +102,7 @@ fn indexes_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 fn total_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match relation(env, args)? {
         Some(relation) => {
-            Ok(Datum::Int8((pages(env, &relation)? + index_pages(env, &relation)?) * PAGE_BYTES))
+            Ok(Datum::Int8((pages_with_toast(env, &relation)? + index_pages(env, &relation)?) * PAGE_BYTES))
         }
         None => Ok(Datum::Null),
     }
@@ -130,13 +130,14 @@ fn database_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRe
 /// Returns the total size of a database's relations, excluding shared catalogs.
 fn database_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     const READ_ALL_STATS: Oid = 3375;
-    if oid != env.facts.database
+    if oid != env.session_info.database
         && let Some(row) = env.catalog.database_by_oid(oid)?
     {
         let acl = row.datacl.as_ref();
-        let held = env.catalog.privileges(env.facts.user_oid(), AclObject::Database, row.datdba, acl)?;
+        let held =
+            env.catalog.privileges(env.session_info.user_oid(), AclObject::Database, row.datdba, acl)?;
         if !held.contains(Privileges::CONNECT)
-            && !env.catalog.has_privileges_of(env.facts.user_oid(), READ_ALL_STATS)?
+            && !env.catalog.has_privileges_of(env.session_info.user_oid(), READ_ALL_STATS)?
         {
             let message = format!("permission denied for database {}", row.datname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -152,7 +153,7 @@ fn sum_sizes(env: &Env<'_>, wanted: impl Fn(&PgClass) -> bool) -> PgResult<i64> 
             && class.has_storage()
             && let Some(relation) = env.catalog.relation_by_oid(class.oid)?
         {
-            sum += pages(env, &relation)?;
+            sum += pages_with_toast(env, &relation)?;
         }
     }
     Ok(sum * PAGE_BYTES)
@@ -216,8 +217,10 @@ fn filenode_of(class: &PgClass) -> Option<Oid> {
 }
 
 fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -> bool + use<>> {
-    let is_default =
-        env.catalog.database_by_oid(env.facts.database)?.is_some_and(|row| row.dattablespace == tablespace);
+    let is_default = env
+        .catalog
+        .database_by_oid(env.session_info.database)?
+        .is_some_and(|row| row.dattablespace == tablespace);
     Ok(move |class: &PgClass| class.reltablespace == tablespace || is_default && class.reltablespace == 0)
 }
 
@@ -227,11 +230,11 @@ const UNITS: [(&str, u32); 6] = [("bytes", 0), ("kB", 10), ("MB", 20), ("GB", 30
 const PRETTY_LIMIT: i128 = 10 * 1024;
 
 fn size_pretty(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(pretty(i128::from(args[0].as_int8()?))))
+    Ok(Datum::text(format_size(i128::from(args[0].as_int8()?))))
 }
 
 /// Formats a size with a unit. It rounds half away from zero, one unit at a time, as dbsize.c does.
-fn pretty(size: i128) -> String {
+fn format_size(size: i128) -> String {
     if size.abs() < PRETTY_LIMIT {
         return format!("{size} bytes");
     }
@@ -254,7 +257,7 @@ fn size_pretty_numeric(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     match whole.parse::<i128>() {
         // Below the limit for bytes, the fraction is shown unchanged.
         Ok(number) if number.abs() < PRETTY_LIMIT => Ok(Datum::text(format!("{text} bytes"))),
-        Ok(number) => Ok(Datum::text(pretty(number))),
+        Ok(number) => Ok(Datum::text(format_size(number))),
         Err(_) => Err(PgError::unsupported("pg_size_pretty of so large a number")),
     }
 }
@@ -318,7 +321,7 @@ mod tests {
     /// Expectations taken from PostgreSQL 15.18.
     #[test]
     fn sizes_are_written_with_units() {
-        let check = |size: i64, expect: &str| assert_eq!(pretty(i128::from(size)), expect, "{size}");
+        let check = |size: i64, expect: &str| assert_eq!(format_size(i128::from(size)), expect, "{size}");
         check(10, "10 bytes");
         check(10239, "10239 bytes");
         check(10240, "10 kB");

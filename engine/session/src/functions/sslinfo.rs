@@ -2,11 +2,11 @@
 
 use super::activity::serial_number;
 use super::objects::results;
-use super::{Family, SetFamily, session_functions, session_sets, text_or_null};
+use super::{FunctionTable, SetFunctionTable, session_functions, session_sets, text_or_null};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_statement::env::StatementEnv as Env;
-use redoubt_statement::facts::EncryptionFacts;
+use redoubt_statement::session_info::EncryptionInfo;
 
 const SUBJECT: usize = 0;
 const ISSUER: usize = 1;
@@ -39,7 +39,7 @@ const FIELDS: &[&[&str]] = &[
     &["550448", "role"],
 ];
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "sslinfo:is_used": |env, _, _| Ok(Datum::Bool(tls(env).is_some()));
     "sslinfo:version": |env, _, _| Ok(text_or_null(tls(env).map(|tls| &*tls.version)));
     "sslinfo:cipher": |env, _, _| Ok(text_or_null(tls(env).map(|tls| &*tls.cipher)));
@@ -51,31 +51,31 @@ pub(super) const BUILTINS: Family = session_functions! {
     "sslinfo:issuer_field": |env, _, args| field(env, ISSUER, args[0].as_str()?);
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "sslinfo:extension_info": |env, call, _| {
         let all = tls(env).into_iter().flat_map(|tls| tls.extensions.iter().cloned());
         results(env, call, all.map(|(name, value, critical)| vec![Datum::text(name), Datum::text(value), Datum::Bool(critical)]).collect())
     };
 };
 
-fn tls<'a>(env: &Env<'a>) -> Option<&'a EncryptionFacts> {
-    env.facts.encryption.as_deref()
+fn tls<'a>(env: &Env<'a>) -> Option<&'a EncryptionInfo> {
+    env.session_info.encryption.as_deref()
 }
 
 fn serial<'a>(env: &Env<'a>) -> Option<&'a [u8]> {
     tls(env)?.serial.as_deref()
 }
 
-fn name<'a>(env: &Env<'a>, whose: usize) -> Option<&'a str> {
-    Some(&tls(env)?.certificate.as_ref()?[whose])
+fn name<'a>(env: &Env<'a>, name_kind: usize) -> Option<&'a str> {
+    Some(&tls(env)?.certificate.as_ref()?[name_kind])
 }
 
-fn field(env: &Env<'_>, whose: usize, name: &str) -> PgResult<Datum> {
+fn field(env: &Env<'_>, name_kind: usize, name: &str) -> PgResult<Datum> {
     let Some(tls) = tls(env).filter(|tls| tls.certificate.is_some()) else { return Ok(Datum::Null) };
     let unknown =
         || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid X.509 field name: \"{name}\""));
     let names = FIELDS.iter().find(|names| names.contains(&name)).ok_or_else(unknown)?;
     Ok(text_or_null(
-        tls.attributes[whose].iter().find(|(label, _)| label == names[0]).map(|(_, value)| &**value),
+        tls.attributes[name_kind].iter().find(|(label, _)| label == names[0]).map(|(_, value)| &**value),
     ))
 }

@@ -1,18 +1,18 @@
 //! The functions of the cumulative statistics system. Counters of events that cannot occur in Redoubt (checkpoints,
 //! page writes) are 0, and values that are not tracked are NULL.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use crate::instance::statistics::{Total, Totals};
 use crate::session::Session;
-use redoubt_buffer::{Count, Fork, Reads, RelKey};
+use redoubt_buffer::{Count, Fork, RelKey, RelationReadStats};
 use redoubt_catalog::rows::{PgClass, PgSubscription};
 use redoubt_commands::vacuum::import;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Changes;
+use redoubt_exec::ChangeCounts;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::statistics::calls::Calls;
-use redoubt_statement::statistics::counters::Counted;
+use redoubt_statement::statistics::calls::FunctionCallStats;
+use redoubt_statement::statistics::counters::TableActivity;
 use redoubt_version::Behavior;
 
 macro_rules! answers {
@@ -21,79 +21,79 @@ macro_rules! answers {
     };
 }
 
-pub(super) const COUNTERS: Family = session_functions! {
-    "pg_stat_get_numscans": |env, _, args| read(env, args, &[Count::Scans]);
-    "pg_stat_get_tuples_returned": |env, _, args| read(env, args, &[Count::Returned]);
-    "pg_stat_get_tuples_fetched": |env, _, args| read(env, args, &[Count::Fetched]);
-    "pg_stat_get_xact_numscans": |env, _, args| Ok(number(scanned(env, args)?.scans));
-    "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(number(scanned(env, args)?.returned));
-    "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(number(scanned(env, args)?.fetched));
-    "pg_stat_get_blocks_hit": |env, _, args| read(env, args, &[Count::BlocksHit]);
-    "pg_stat_get_blocks_fetched": |env, _, args| read(env, args, &[Count::BlocksHit, Count::BlocksRead]);
-    "pg_stat_get_tuples_inserted": |env, _, args| Ok(number(counted(env, args)?.total.inserted));
-    "pg_stat_get_xact_tuples_inserted": |env, _, args| Ok(number(pending(env, args)?.inserted));
-    "pg_stat_get_tuples_updated": |env, _, args| Ok(number(counted(env, args)?.total.updated));
-    "pg_stat_get_xact_tuples_updated": |env, _, args| Ok(number(pending(env, args)?.updated));
-    "pg_stat_get_tuples_hot_updated": |env, _, args| Ok(number(counted(env, args)?.total.hot_updated));
-    "pg_stat_get_xact_tuples_hot_updated": |env, _, args| Ok(number(pending(env, args)?.hot_updated));
-    "pg_stat_get_tuples_deleted": |env, _, args| Ok(number(counted(env, args)?.total.deleted));
-    "pg_stat_get_xact_tuples_deleted": |env, _, args| Ok(number(pending(env, args)?.deleted));
-    "pg_stat_get_live_tuples": |env, _, args| Ok(Datum::Int8(counted(env, args)?.live.max(0)));
-    "pg_stat_get_dead_tuples": |env, _, args| Ok(number(counted(env, args)?.dead));
-    "pg_stat_get_mod_since_analyze": |env, _, args| Ok(number(counted(env, args)?.changed_since_analyze));
-    "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(number(counted(env, args)?.inserted_since_vacuum));
-    "pg_stat_get_vacuum_count": |env, _, args| Ok(number(counted(env, args)?.vacuums[0].count));
-    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(time(counted(env, args)?.vacuums[0].last_us));
-    "pg_stat_get_autovacuum_count": |env, _, args| Ok(number(counted(env, args)?.vacuums[1].count));
-    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(time(counted(env, args)?.vacuums[1].last_us));
-    "pg_stat_get_analyze_count": |env, _, args| Ok(number(counted(env, args)?.analyzes[0].count));
-    "pg_stat_get_last_analyze_time": |env, _, args| Ok(time(counted(env, args)?.analyzes[0].last_us));
-    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(number(counted(env, args)?.analyzes[1].count));
-    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(time(counted(env, args)?.analyzes[1].last_us));
-    "pg_stat_get_db_xact_commit": |env, _, args| of_database(env, args, &[Count::Commits]).map(number);
-    "pg_stat_get_db_xact_rollback": |env, _, args| of_database(env, args, &[Count::Rollbacks]).map(number);
-    "pg_stat_get_db_blocks_hit": |env, _, args| of_database(env, args, &[Count::BlocksHit]).map(number);
-    "pg_stat_get_db_blocks_fetched": |env, _, args| of_database(env, args, &[Count::BlocksHit, Count::BlocksRead]).map(number);
-    "pg_stat_get_db_tuples_returned": |env, _, args| of_database(env, args, &[Count::Returned]).map(number);
-    "pg_stat_get_db_tuples_fetched": |env, _, args| of_database(env, args, &[Count::Fetched]).map(number);
-    "pg_stat_get_db_tuples_inserted": |env, _, args| of_database(env, args, &[Count::Inserted]).map(number);
-    "pg_stat_get_db_tuples_updated": |env, _, args| of_database(env, args, &[Count::Updated]).map(number);
-    "pg_stat_get_db_tuples_deleted": |env, _, args| of_database(env, args, &[Count::Deleted]).map(number);
-    "pg_stat_get_db_temp_files": |env, _, args| of_database(env, args, &[Count::TempFiles]).map(number);
-    "pg_stat_get_db_temp_bytes": |env, _, args| of_database(env, args, &[Count::TempWrittenBytes]).map(number);
-    "pg_stat_get_db_deadlocks": |env, _, args| of_database(env, args, &[Count::Deadlocks]).map(number);
-    "pg_stat_get_db_sessions": |env, _, args| of_database(env, args, &[Count::Sessions]).map(number);
-    "pg_stat_get_db_sessions_abandoned": |env, _, args| of_database(env, args, &[Count::SessionsAbandoned]).map(number);
-    "pg_stat_get_db_sessions_fatal": |env, _, args| of_database(env, args, &[Count::SessionsFatal]).map(number);
-    "pg_stat_get_db_sessions_killed": |env, _, args| of_database(env, args, &[Count::SessionsKilled]).map(number);
-    "pg_stat_get_db_session_time": |env, _, args| of_database(env, args, &[Count::SessionUs]).map(milliseconds);
-    "pg_stat_get_db_active_time": |env, _, args| of_database(env, args, &[Count::ActiveUs]).map(milliseconds);
-    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| of_database(env, args, &[Count::IdleInTransactionUs]).map(milliseconds);
-    "pg_stat_get_db_blk_read_time": |env, _, args| of_database(env, args, &[Count::BlockReadUs]).map(milliseconds);
-    "pg_stat_get_db_conflict_lock": |env, _, args| of_database(env, args, &[Count::LockConflicts]).map(number);
-    "pg_stat_get_db_conflict_snapshot": |env, _, args| of_database(env, args, &[Count::SnapshotConflicts]).map(number);
-    "pg_stat_get_db_conflict_all": |env, _, args| of_database(env, args, &[Count::LockConflicts, Count::SnapshotConflicts]).map(number);
+pub(super) const COUNTERS: FunctionTable = session_functions! {
+    "pg_stat_get_numscans": |env, _, args| sum_read_counters(env, args, &[Count::Scans]);
+    "pg_stat_get_tuples_returned": |env, _, args| sum_read_counters(env, args, &[Count::Returned]);
+    "pg_stat_get_tuples_fetched": |env, _, args| sum_read_counters(env, args, &[Count::Fetched]);
+    "pg_stat_get_xact_numscans": |env, _, args| Ok(number(xact_scans(env, args)?.scans));
+    "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(number(xact_scans(env, args)?.returned));
+    "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(number(xact_scans(env, args)?.fetched));
+    "pg_stat_get_blocks_hit": |env, _, args| sum_read_counters(env, args, &[Count::BlocksHit]);
+    "pg_stat_get_blocks_fetched": |env, _, args| sum_read_counters(env, args, &[Count::BlocksHit, Count::BlocksRead]);
+    "pg_stat_get_tuples_inserted": |env, _, args| Ok(number(table_counters(env, args)?.total.inserted));
+    "pg_stat_get_xact_tuples_inserted": |env, _, args| Ok(number(xact_changes(env, args)?.inserted));
+    "pg_stat_get_tuples_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.updated));
+    "pg_stat_get_xact_tuples_updated": |env, _, args| Ok(number(xact_changes(env, args)?.updated));
+    "pg_stat_get_tuples_hot_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.hot_updated));
+    "pg_stat_get_xact_tuples_hot_updated": |env, _, args| Ok(number(xact_changes(env, args)?.hot_updated));
+    "pg_stat_get_tuples_deleted": |env, _, args| Ok(number(table_counters(env, args)?.total.deleted));
+    "pg_stat_get_xact_tuples_deleted": |env, _, args| Ok(number(xact_changes(env, args)?.deleted));
+    "pg_stat_get_live_tuples": |env, _, args| Ok(Datum::Int8(table_counters(env, args)?.live.max(0)));
+    "pg_stat_get_dead_tuples": |env, _, args| Ok(number(table_counters(env, args)?.dead));
+    "pg_stat_get_mod_since_analyze": |env, _, args| Ok(number(table_counters(env, args)?.changed_since_analyze));
+    "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(number(table_counters(env, args)?.inserted_since_vacuum));
+    "pg_stat_get_vacuum_count": |env, _, args| Ok(number(table_counters(env, args)?.vacuums[0].count));
+    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[0].last_us));
+    "pg_stat_get_autovacuum_count": |env, _, args| Ok(number(table_counters(env, args)?.vacuums[1].count));
+    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[1].last_us));
+    "pg_stat_get_analyze_count": |env, _, args| Ok(number(table_counters(env, args)?.analyzes[0].count));
+    "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[0].last_us));
+    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(number(table_counters(env, args)?.analyzes[1].count));
+    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[1].last_us));
+    "pg_stat_get_db_xact_commit": |env, _, args| sum_database_counters(env, args, &[Count::Commits]).map(number);
+    "pg_stat_get_db_xact_rollback": |env, _, args| sum_database_counters(env, args, &[Count::Rollbacks]).map(number);
+    "pg_stat_get_db_blocks_hit": |env, _, args| sum_database_counters(env, args, &[Count::BlocksHit]).map(number);
+    "pg_stat_get_db_blocks_fetched": |env, _, args| sum_database_counters(env, args, &[Count::BlocksHit, Count::BlocksRead]).map(number);
+    "pg_stat_get_db_tuples_returned": |env, _, args| sum_database_counters(env, args, &[Count::Returned]).map(number);
+    "pg_stat_get_db_tuples_fetched": |env, _, args| sum_database_counters(env, args, &[Count::Fetched]).map(number);
+    "pg_stat_get_db_tuples_inserted": |env, _, args| sum_database_counters(env, args, &[Count::Inserted]).map(number);
+    "pg_stat_get_db_tuples_updated": |env, _, args| sum_database_counters(env, args, &[Count::Updated]).map(number);
+    "pg_stat_get_db_tuples_deleted": |env, _, args| sum_database_counters(env, args, &[Count::Deleted]).map(number);
+    "pg_stat_get_db_temp_files": |env, _, args| sum_database_counters(env, args, &[Count::TempFiles]).map(number);
+    "pg_stat_get_db_temp_bytes": |env, _, args| sum_database_counters(env, args, &[Count::TempWrittenBytes]).map(number);
+    "pg_stat_get_db_deadlocks": |env, _, args| sum_database_counters(env, args, &[Count::Deadlocks]).map(number);
+    "pg_stat_get_db_sessions": |env, _, args| sum_database_counters(env, args, &[Count::Sessions]).map(number);
+    "pg_stat_get_db_sessions_abandoned": |env, _, args| sum_database_counters(env, args, &[Count::SessionsAbandoned]).map(number);
+    "pg_stat_get_db_sessions_fatal": |env, _, args| sum_database_counters(env, args, &[Count::SessionsFatal]).map(number);
+    "pg_stat_get_db_sessions_killed": |env, _, args| sum_database_counters(env, args, &[Count::SessionsKilled]).map(number);
+    "pg_stat_get_db_session_time": |env, _, args| sum_database_counters(env, args, &[Count::SessionUs]).map(milliseconds);
+    "pg_stat_get_db_active_time": |env, _, args| sum_database_counters(env, args, &[Count::ActiveUs]).map(milliseconds);
+    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| sum_database_counters(env, args, &[Count::IdleInTransactionUs]).map(milliseconds);
+    "pg_stat_get_db_blk_read_time": |env, _, args| sum_database_counters(env, args, &[Count::BlockReadUs]).map(milliseconds);
+    "pg_stat_get_db_conflict_lock": |env, _, args| sum_database_counters(env, args, &[Count::LockConflicts]).map(number);
+    "pg_stat_get_db_conflict_snapshot": |env, _, args| sum_database_counters(env, args, &[Count::SnapshotConflicts]).map(number);
+    "pg_stat_get_db_conflict_all": |env, _, args| sum_database_counters(env, args, &[Count::LockConflicts, Count::SnapshotConflicts]).map(number);
     "pg_stat_get_db_stat_reset_time": database_reset_time;
-    "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::of(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
+    "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::from_tx(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
     "pg_stat_get_bgwriter_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.buffers));
     "pg_stat_get_checkpointer_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.checkpointer));
-    "pg_stat_get_lastscan": |env, _, args| Ok(time(with_reads(env, args[0].as_oid()?, Reads::last_scan_us)?.flatten()));
-    "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(number(counted(env, args)?.total.new_page_updated));
-    "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(number(pending(env, args)?.new_page_updated));
-    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds(counted(env, args)?.vacuums[0].spent_us));
-    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds(counted(env, args)?.vacuums[1].spent_us));
-    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds(counted(env, args)?.analyzes[0].spent_us));
-    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds(counted(env, args)?.analyzes[1].spent_us));
+    "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_reads(env, args[0].as_oid()?, RelationReadStats::last_scan_us)?.flatten()));
+    "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.new_page_updated));
+    "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(number(xact_changes(env, args)?.new_page_updated));
+    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.vacuums[0].spent_us));
+    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.vacuums[1].spent_us));
+    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.analyzes[0].spent_us));
+    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.analyzes[1].spent_us));
     "pg_restore_relation_stats": import::restore_relation;
     "pg_restore_attribute_stats": import::restore_attribute;
     "pg_clear_relation_stats": import::clear_relation;
     "pg_clear_attribute_stats": import::clear_attribute;
-    "pg_stat_get_function_calls": |env, _, args| called(env, args, |calls| number(calls.count));
-    "pg_stat_get_function_total_time": |env, _, args| called(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
-    "pg_stat_get_function_self_time": |env, _, args| called(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
-    "pg_stat_get_xact_function_calls": |env, _, args| called_here(env, args, |calls| number(calls.count));
-    "pg_stat_get_xact_function_total_time": |env, _, args| called_here(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
-    "pg_stat_get_xact_function_self_time": |env, _, args| called_here(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
+    "pg_stat_get_function_calls": |env, _, args| function_statistic(env, args, |calls| number(calls.count));
+    "pg_stat_get_function_total_time": |env, _, args| function_statistic(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
+    "pg_stat_get_function_self_time": |env, _, args| function_statistic(env, args, |calls| milliseconds(calls.self_time.as_micros() as u64));
+    "pg_stat_get_xact_function_calls": |env, _, args| xact_function_statistic(env, args, |calls| number(calls.count));
+    "pg_stat_get_xact_function_total_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
+    "pg_stat_get_xact_function_self_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds(calls.self_time.as_micros() as u64));
     "pg_stat_have_stats": have_statistics;
     "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_calls(env, Some(args[0].as_oid()?)));
     "pg_stat_reset": reset_database;
@@ -102,7 +102,7 @@ pub(super) const COUNTERS: Family = session_functions! {
 };
 
 #[rustfmt::skip]
-pub(super) const BUILTINS: Family = answers! {
+pub(super) const BUILTINS: FunctionTable = answers! {
     zero:
         "pg_stat_get_db_conflict_tablespace", "pg_stat_get_db_conflict_bufferpin",
         "pg_stat_get_db_conflict_startup_deadlock", "pg_stat_get_bgwriter_timed_checkpoints",
@@ -120,11 +120,11 @@ pub(super) const BUILTINS: Family = answers! {
     null:
         "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
         "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
-    nothing:
+    no_op:
         "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_slru";
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_stat_get_recovery_prefetch": prefetch;
 };
 
@@ -139,73 +139,96 @@ pub(super) fn milliseconds(time_us: u64) -> Datum {
     Datum::Float8(time_us as f64 / 1000.0)
 }
 
-pub(super) fn time(at_us: Option<i64>) -> Datum {
+pub(super) fn timestamp_or_null(at_us: Option<i64>) -> Datum {
     at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
 /// Returns the modification counters of a table.
-fn counted(env: &Env<'_>, args: &[Datum]) -> PgResult<Counted> {
+fn table_counters(env: &Env<'_>, args: &[Datum]) -> PgResult<TableActivity> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
-    Ok(table.map(|table| env.facts.shared.counters.of((table.database, table.oid))).unwrap_or_default())
+    Ok(table
+        .map(|table| env.session_info.shared.counters.get((table.database, table.oid)))
+        .unwrap_or_default())
 }
 
-fn called(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) -> PgResult<Datum> {
+fn function_statistic(
+    env: &Env<'_>,
+    args: &[Datum],
+    field: impl FnOnce(&FunctionCallStats) -> Datum,
+) -> PgResult<Datum> {
     let Some(function) = env.catalog.proc_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     Ok(env
-        .facts
+        .session_info
         .shared
         .counters
         .calls
         .lock()
-        .get(&(env.facts.database, function.oid))
+        .get(&(env.session_info.database, function.oid))
         .map_or(Datum::Null, field))
 }
 
 /// Returns a statistic of a function's calls in the current transaction.
-fn called_here(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) -> PgResult<Datum> {
-    Ok(env.tx.state.ledger.borrow().called.get(&args[0].as_oid()?).map_or(Datum::Null, field))
+fn xact_function_statistic(
+    env: &Env<'_>,
+    args: &[Datum],
+    field: impl FnOnce(&FunctionCallStats) -> Datum,
+) -> PgResult<Datum> {
+    Ok(env
+        .tx
+        .state
+        .transaction_stats
+        .borrow()
+        .function_calls
+        .get(&args[0].as_oid()?)
+        .map_or(Datum::Null, field))
 }
 
 fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
-    for ((database, function), calls) in env.facts.shared.counters.calls.lock().iter_mut() {
-        if *database == env.facts.database && only.is_none_or(|only| only == *function) {
-            *calls = Calls::default();
+    for ((database, function), calls) in env.session_info.shared.counters.calls.lock().iter_mut() {
+        if *database == env.session_info.database && only.is_none_or(|only| only == *function) {
+            *calls = FunctionCallStats::default();
         }
     }
     Datum::Void
 }
 
-fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
+fn xact_changes(env: &Env<'_>, args: &[Datum]) -> PgResult<ChangeCounts> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
-    Ok(table.map(|table| env.tx.state.ledger.borrow().of(table.oid)).unwrap_or_default())
+    Ok(table.map(|table| env.tx.state.transaction_stats.borrow().changes_of(table.oid)).unwrap_or_default())
 }
 
-fn scanned(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::Scanned> {
+fn xact_scans(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::ScanCounts> {
     let relation = env.catalog.relation_by_oid(args[0].as_oid()?)?.filter(|relation| relation.has_storage());
-    Ok(relation.map(|relation| env.tx.state.ledger.borrow().scans.of(relation.node)).unwrap_or_default())
+    Ok(relation
+        .map(|relation| env.tx.state.transaction_stats.borrow().scans.for_storage(relation.node))
+        .unwrap_or_default())
 }
 
 /// Calls `look` with a relation's read counters. Returns `None` if its storage has never been opened, and therefore
 /// never read.
-fn with_reads<T>(env: &Env<'_>, relation: Oid, look: impl FnOnce(&Reads) -> T) -> PgResult<Option<T>> {
+fn with_reads<T>(
+    env: &Env<'_>,
+    relation: Oid,
+    look: impl FnOnce(&RelationReadStats) -> T,
+) -> PgResult<Option<T>> {
     let key = match env.catalog.relation_by_oid(relation)? {
         Some(toast) if toast.kind == 't' => {
             env.catalog.owner_of_toast(&toast)?.map(|table| RelKey { node: table.node, fork: Fork::Overflow })
         }
         other => other.filter(|relation| relation.has_storage()).map(|relation| RelKey::main(relation.node)),
     };
-    let storage = key.and_then(|key| env.facts.shared.engine.space().opened(key));
+    let storage = key.and_then(|key| env.session_info.shared.engine.space().relation_if_open(key));
     Ok(storage.map(|storage| look(&storage.reads)))
 }
 
-fn read(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<Datum> {
+fn sum_read_counters(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<Datum> {
     let sum =
         with_reads(env, args[0].as_oid()?, |reads| counts.iter().map(|count| reads.total(*count)).sum())?;
     Ok(number(sum.unwrap_or(0)))
 }
 
-fn of_database(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<u64> {
-    let totals = Session::of(env.tx).instance.totals();
+fn sum_database_counters(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<u64> {
+    let totals = Session::from_tx(env.tx).instance.totals();
     Ok(totals
         .databases
         .get(&args[0].as_oid()?)
@@ -213,8 +236,8 @@ fn of_database(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<u64>
 }
 
 fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(time(
-        Session::of(env.tx)
+    Ok(timestamp_or_null(
+        Session::from_tx(env.tx)
             .instance
             .totals()
             .databases
@@ -224,8 +247,8 @@ fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
 }
 
 fn reset_time(env: &Env<'_>, of: fn(&Totals) -> Total) -> Datum {
-    let total = of(&Session::of(env.tx).instance.totals());
-    time(super::io_statistics::since_start(env, total).reset_us)
+    let total = of(&Session::from_tx(env.tx).instance.totals());
+    timestamp_or_null(super::io_statistics::with_default_reset_time(env, total).reset_us)
 }
 
 /// `pg_stat_have_stats`. A relation or database has statistics as long as it exists, and a function from its first
@@ -244,9 +267,10 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
             env.catalog.relation_by_oid(object)?.is_some_and(|relation| relation.database == database)
         }
         "function" => {
-            database == env.facts.database && !called(env, &[Datum::Oid(object)], |_| Datum::Void)?.is_null()
+            database == env.session_info.database
+                && !function_statistic(env, &[Datum::Oid(object)], |_| Datum::Void)?.is_null()
         }
-        "replslot" => (object as usize) < Session::of(env.tx).txns().slots().len(),
+        "replslot" => (object as usize) < Session::from_tx(env.tx).txns().slots().len(),
         "subscription" => env.catalog.scan::<PgSubscription>()?.iter().any(|row| row.oid == object),
         _ => {
             return Err(PgError::new(
@@ -258,25 +282,32 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 }
 
 fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
-    env.facts.shared.counters.forget((database, relation));
-    with_reads(env, relation, |reads| reads.copy_from(&Reads::default())).map(drop)
+    env.session_info.shared.counters.remove((database, relation));
+    with_reads(env, relation, |reads| reads.copy_from(&RelationReadStats::default())).map(drop)
 }
 
 /// Resets a relation's counters, and updates the reset time of its database, which is 0 for a shared catalog.
 fn reset_one_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
-    let database = env.catalog.relation_by_oid(oid)?.map_or(env.facts.database, |table| table.database);
+    let database =
+        env.catalog.relation_by_oid(oid)?.map_or(env.session_info.database, |table| table.database);
     reset_relation(env, database, oid)?;
     let now_us = redoubt_functions::timestamp::now_us();
-    Session::of(env.tx).instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
+    Session::from_tx(env.tx).instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
     Ok(Datum::Void)
 }
 
 fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     for class in env.catalog.scan::<PgClass>()?.iter().filter(|class| !class.relisshared) {
-        reset_relation(env, env.facts.database, class.oid)?;
+        reset_relation(env, env.session_info.database, class.oid)?;
     }
-    Session::of(env.tx).instance.totals().databases.entry(env.facts.database).or_default().reset();
+    Session::from_tx(env.tx)
+        .instance
+        .totals()
+        .databases
+        .entry(env.session_info.database)
+        .or_default()
+        .reset();
     Ok(reset_calls(env, None))
 }
 
@@ -293,7 +324,7 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
         ));
     }
     // The archiver's counters are not reset, because `/metrics` also reports them.
-    let mut totals = Session::of(env.tx).instance.totals();
+    let mut totals = Session::from_tx(env.tx).instance.totals();
     let Totals { wal, buffers, checkpointer, io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
         ("wal", wal),
@@ -317,7 +348,7 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 }
 
 /// Does nothing: the counters are always current, and there are no SLRU counters to reset.
-fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn no_op(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
@@ -334,7 +365,7 @@ fn prefetch(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("block_distance", types::INT4),
         ("io_depth", types::INT4),
     ]);
-    let mut fields = vec![Datum::TimestampTz(Session::of(env.tx).instance.started_us())];
+    let mut fields = vec![Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us())];
     fields.extend(std::iter::repeat_n(Datum::Int8(0), 6));
     fields.extend(std::iter::repeat_n(Datum::Int4(0), 3));
     Ok(all_rows(vec![row(&desc, fields)]))

@@ -1,6 +1,6 @@
 //! Text search functions that need the session, to read `default_text_search_config` or to run a query.
 
-use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::regnames::split_name;
 use redoubt_catalog::rows::PgTsParser;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,29 +12,29 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use std::collections::BTreeMap;
 
-pub(super) const BUILTINS: Family = session_functions! {
-    "get_current_ts_config": |env, _, _| current(env);
-    "to_tsvector": |env, context, args| with_current("to_tsvector_byid", env, context, args);
-    "to_tsquery": |env, context, args| with_current("to_tsquery_byid", env, context, args);
-    "plainto_tsquery": |env, context, args| with_current("plainto_tsquery_byid", env, context, args);
-    "phraseto_tsquery": |env, context, args| with_current("phraseto_tsquery_byid", env, context, args);
-    "websearch_to_tsquery": |env, context, args| with_current("websearch_to_tsquery_byid", env, context, args);
-    "json_string_to_tsvector": |env, context, args| with_current("json_string_to_tsvector_byid", env, context, args);
-    "jsonb_string_to_tsvector": |env, context, args| with_current("jsonb_string_to_tsvector_byid", env, context, args);
-    "json_to_tsvector": |env, context, args| with_current("json_to_tsvector_byid", env, context, args);
-    "jsonb_to_tsvector": |env, context, args| with_current("jsonb_to_tsvector_byid", env, context, args);
-    "ts_headline": |env, context, args| with_current("ts_headline_byid", env, context, args);
-    "ts_headline_opt": |env, context, args| with_current("ts_headline_byid_opt", env, context, args);
-    "ts_headline_json": |env, context, args| with_current("ts_headline_json_byid", env, context, args);
-    "ts_headline_json_opt": |env, context, args| with_current("ts_headline_json_byid_opt", env, context, args);
-    "ts_headline_jsonb": |env, context, args| with_current("ts_headline_jsonb_byid", env, context, args);
-    "ts_headline_jsonb_opt": |env, context, args| with_current("ts_headline_jsonb_byid_opt", env, context, args);
+pub(super) const BUILTINS: FunctionTable = session_functions! {
+    "get_current_ts_config": |env, _, _| current_config(env);
+    "to_tsvector": |env, context, args| call_with_current_config("to_tsvector_byid", env, context, args);
+    "to_tsquery": |env, context, args| call_with_current_config("to_tsquery_byid", env, context, args);
+    "plainto_tsquery": |env, context, args| call_with_current_config("plainto_tsquery_byid", env, context, args);
+    "phraseto_tsquery": |env, context, args| call_with_current_config("phraseto_tsquery_byid", env, context, args);
+    "websearch_to_tsquery": |env, context, args| call_with_current_config("websearch_to_tsquery_byid", env, context, args);
+    "json_string_to_tsvector": |env, context, args| call_with_current_config("json_string_to_tsvector_byid", env, context, args);
+    "jsonb_string_to_tsvector": |env, context, args| call_with_current_config("jsonb_string_to_tsvector_byid", env, context, args);
+    "json_to_tsvector": |env, context, args| call_with_current_config("json_to_tsvector_byid", env, context, args);
+    "jsonb_to_tsvector": |env, context, args| call_with_current_config("jsonb_to_tsvector_byid", env, context, args);
+    "ts_headline": |env, context, args| call_with_current_config("ts_headline_byid", env, context, args);
+    "ts_headline_opt": |env, context, args| call_with_current_config("ts_headline_byid_opt", env, context, args);
+    "ts_headline_json": |env, context, args| call_with_current_config("ts_headline_json_byid", env, context, args);
+    "ts_headline_json_opt": |env, context, args| call_with_current_config("ts_headline_json_byid_opt", env, context, args);
+    "ts_headline_jsonb": |env, context, args| call_with_current_config("ts_headline_jsonb_byid", env, context, args);
+    "ts_headline_jsonb_opt": |env, context, args| call_with_current_config("ts_headline_jsonb_byid_opt", env, context, args);
     "ts_match_tq": text_matches;
     "ts_match_tt": text_matches;
     "tsquery_rewrite_query": rewrite_by_query;
 };
 
-pub(super) const SETS: SetFamily = session_sets! {
+pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "ts_stat1": statistics;
     "ts_stat2": statistics;
     "ts_parse_byid": |env, context, args| with_parser("ts_parse_byid", env, context, args);
@@ -68,7 +68,7 @@ fn with_parser(
     function(context, &[&[parser], &args[1..]].concat())
 }
 
-fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
+fn current_config(env: &StatementEnv<'_>) -> PgResult<Datum> {
     // Read the setting now, so that a `set_config` earlier in the same statement takes effect.
     let name = env.tx.settings.text(Parameter::DefaultTextSearchConfig).to_string();
     let found = env.reg_lookup(RegKind::Config, &name)?;
@@ -80,13 +80,13 @@ fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
 }
 
 /// Calls a function with the default text search configuration prepended to its arguments.
-fn with_current(
+fn call_with_current_config(
     function: &str,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    call(function, context, &[&[current(env)?], args].concat())
+    call(function, context, &[&[current_config(env)?], args].concat())
 }
 
 fn call(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -96,10 +96,10 @@ fn call(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<D
 /// `text @@ tsquery` and `text @@ text`.
 fn text_matches(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, query) = args.split_at(args.len().min(1));
-    let vector = with_current("to_tsvector_byid", env, context, text)?;
+    let vector = call_with_current_config("to_tsvector_byid", env, context, text)?;
     let query = match query {
         [query @ Datum::TsQuery(_)] => query.clone(),
-        words => with_current("plainto_tsquery_byid", env, context, words)?,
+        words => call_with_current_config("plainto_tsquery_byid", env, context, words)?,
     };
     call("ts_match_vq", context, &[vector, query])
 }
@@ -109,7 +109,7 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
         return Err(PgError::internal("ts_rewrite takes a tsquery"));
     };
     let mut rules = Vec::new();
-    let wanted = of_types(&[types::TSQUERY; 2]);
+    let wanted = has_column_types(&[types::TSQUERY; 2]);
     let fits = read_query(env, context, text.as_str()?, wanted, &mut |row| {
         if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
             rules.push((target.clone(), substitute.clone()));
@@ -132,22 +132,25 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
     let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
     let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));
     let mut counts: BTreeMap<Box<str>, (i32, i32)> = BTreeMap::new();
-    let fits = read_query(env, context, args[0].as_str()?, of_types(&[types::TSVECTOR]), &mut |row| {
-        let [Datum::TsVector(vector)] = row else { return Ok(()) };
-        for lexeme in &vector.lexemes {
-            let found = match wanted.contains(&true) {
-                true => {
-                    lexeme.positions.iter().filter(|position| wanted[usize::from(position.weight)]).count()
+    let fits =
+        read_query(env, context, args[0].as_str()?, has_column_types(&[types::TSVECTOR]), &mut |row| {
+            let [Datum::TsVector(vector)] = row else { return Ok(()) };
+            for lexeme in &vector.lexemes {
+                let found = match wanted.contains(&true) {
+                    true => lexeme
+                        .positions
+                        .iter()
+                        .filter(|position| wanted[usize::from(position.weight)])
+                        .count(),
+                    false => lexeme.positions.len().max(1),
+                };
+                if found > 0 {
+                    let count = counts.entry(lexeme.text.clone()).or_default();
+                    *count = (count.0.saturating_add(1), count.1.saturating_add(found as i32));
                 }
-                false => lexeme.positions.len().max(1),
-            };
-            if found > 0 {
-                let count = counts.entry(lexeme.text.clone()).or_default();
-                *count = (count.0.saturating_add(1), count.1.saturating_add(found as i32));
             }
-        }
-        Ok(())
-    })?;
+            Ok(())
+        })?;
     if !fits {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
@@ -161,6 +164,6 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
     Ok(all_rows(rows.collect()))
 }
 
-fn of_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
+fn has_column_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
     move |found| found.iter().map(|column| &column.type_oid).eq(wanted)
 }

@@ -1,12 +1,12 @@
 //! Functions that take a type as an argument: `pg_input_is_valid` and related functions.
 
-use super::{Family, columns, row, session_functions, text_or_null};
+use super::{FunctionTable, columns, row, session_functions, text_or_null};
 use redoubt_catalog::type_names::parse_type_name;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, RegKind, io, types};
 use redoubt_statement::env::StatementEnv;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_input_is_valid": |env, _, args| Ok(Datum::Bool(input_error(env, args)?.is_none()));
     "pg_input_error_info": error_info;
     "pg_basetype": base_type;
@@ -17,9 +17,9 @@ pub(super) const BUILTINS: Family = session_functions! {
 fn input_error(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Option<PgError>> {
     let name = args[1].as_str()?;
     let (type_oid, typmod) = parse_type_name(&env.catalog, name, env.path)?
-        .ok_or_else(|| env.catalog.reg_missing(RegKind::Type, name))?;
+        .ok_or_else(|| env.catalog.reg_not_found_error(RegKind::Type, name))?;
     if name.contains('.') {
-        env.scope.check_schema_usage(env.catalog.type_must(type_oid)?.row.typnamespace)?;
+        env.scope.check_schema_usage(env.catalog.require_type(type_oid)?.row.typnamespace)?;
     }
     match io::input(type_oid, typmod, args[0].as_str()?, env) {
         Err(error) if !io::is_soft(&error) => Err(error),

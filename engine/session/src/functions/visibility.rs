@@ -1,6 +1,6 @@
 //! Functions for object names: `format_type`, `pg_get_userbyid`, and the `pg_*_is_visible` family.
 
-use super::{Family, session_functions};
+use super::{FunctionTable, session_functions};
 use redoubt_catalog::rows::{
     PgCollation, PgConversion, PgOpclass, PgOperator, PgOpfamily, PgProc, PgStatisticExt, PgTsConfig,
     PgTsDict, PgTsParser, PgTsTemplate,
@@ -10,7 +10,7 @@ use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "format_type": format_type;
     "pg_get_userbyid": user_by_id;
     "pg_table_is_visible": table_is_visible;
@@ -46,12 +46,12 @@ fn user_by_id(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     })
 }
 
-fn answer(visible: Option<bool>) -> PgResult<Datum> {
+fn bool_or_null(visible: Option<bool>) -> PgResult<Datum> {
     Ok(visible.map_or(Datum::Null, Datum::Bool))
 }
 
 fn table_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    answer(match env.catalog.relation_by_oid(args[0].as_oid()?)? {
+    bool_or_null(match env.catalog.relation_by_oid(args[0].as_oid()?)? {
         Some(relation) => Some(env.catalog.relation_is_visible(env.path, &relation)?),
         None => None,
     })
@@ -59,7 +59,7 @@ fn table_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
 
 fn type_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
-    answer(match env.catalog.type_by_oid(oid)? {
+    bool_or_null(match env.catalog.type_by_oid(oid)? {
         Some(row) => {
             Some(env.catalog.type_in_path(env.path, &row.typname)?.is_some_and(|seen| seen.oid == oid))
         }
@@ -73,7 +73,7 @@ fn function_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let namesakes = env.catalog.procs_for_path(&row.proname, env.path)?;
     let same = |other: &&Arc<PgProc>| other.proargtypes == row.proargtypes;
     let namesakes = namesakes.iter().filter(same).map(|other| (other.pronamespace, other.oid));
-    answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+    bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
 }
 
 fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -82,7 +82,7 @@ fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let namesakes = env.catalog.operators_by_name(&row.oprname)?;
     let same = |other: &&Arc<PgOperator>| (other.oprleft, other.oprright) == (row.oprleft, row.oprright);
     let namesakes = namesakes.iter().filter(same).map(|other| (other.oprnamespace, other.oid));
-    answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+    bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
 }
 
 /// Of several objects with the same name in different schemas, returns the one that comes first in the search path.
@@ -100,7 +100,7 @@ macro_rules! visible_by_scan {
             let Some(own) = rows.iter().find(|row| row.oid == oid) else { return Ok(Datum::Null) };
             let same = |row: &&$row| row.$name == own.$name $(&& row.$method == own.$method)?;
             let namesakes = rows.iter().filter(same).map(|row| (row.$schema, row.oid));
-            answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+            bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
         }
     )*};
 }

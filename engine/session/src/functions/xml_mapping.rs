@@ -3,18 +3,18 @@
 
 mod schema;
 
-use super::{Family, facts, session_functions};
+use super::{FunctionTable, session_functions, session_info};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::IntoDatum;
-use redoubt_functions::xml::{escape_attribute, name_of, push_element};
+use redoubt_functions::xml::{escape_attribute, identifier_to_name, push_element};
 use redoubt_functions::{CallContext, Datum, Oid, io, memory, quote_identifier, types};
 use redoubt_routines::routine::read_query;
 use redoubt_sql::tree::FetchDirection;
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 
-pub(super) const BUILTINS: Family = session_functions! {
+pub(super) const BUILTINS: FunctionTable = session_functions! {
     "query_to_xml": |env, context, args| map(env, context, args, query, Parts::Data);
     "query_to_xmlschema": |env, context, args| map(env, context, args, query, Parts::Schema);
     "query_to_xml_and_xmlschema": |env, context, args| map(env, context, args, query, Parts::Both);
@@ -52,7 +52,7 @@ struct Mapping<'a> {
 }
 
 /// The query, cursor, table, schema or database that is mapped to XML.
-struct Object {
+struct MappedObject {
     /// The XML names of the object's database, its schema and the object itself, where these apply.
     path: Vec<String>,
     columns: Vec<(String, Oid)>,
@@ -62,10 +62,10 @@ struct Object {
 enum Content {
     Query(String),
     Cursor(String, i64),
-    Members(Vec<Object>),
+    Members(Vec<MappedObject>),
 }
 
-type Finder = fn(&Mapping<'_>, &[Datum]) -> PgResult<Object>;
+type Finder = fn(&Mapping<'_>, &[Datum]) -> PgResult<MappedObject>;
 
 fn map(
     env: &StatementEnv<'_>,
@@ -77,9 +77,10 @@ fn map(
     let [subject @ .., Datum::Bool(nulls), Datum::Bool(forest), Datum::Text(namespace)] = args else {
         return Err(PgError::internal("a mapping to XML lacks its options"));
     };
-    memory::claim(NAMESPACE_COPIES * namespace.len())?;
-    let (database, namespace) = (name_part(&facts(context)?.database_name), escape_attribute(namespace));
-    memory::claim(NAMESPACE_COPIES * namespace.len())?;
+    memory::check_allocation(NAMESPACE_COPIES * namespace.len())?;
+    let (database, namespace) =
+        (name_part(&session_info(context)?.database_name), escape_attribute(namespace));
+    memory::check_allocation(NAMESPACE_COPIES * namespace.len())?;
     let mapping = Mapping { env, context, database, nulls: *nulls, forest: *forest, namespace };
     let (object, mut out) = (find(&mapping, subject)?, String::new());
     match parts {
@@ -93,32 +94,36 @@ fn map(
 /// Escapes an identifier for use in an XML type name. Periods are escaped too, because they separate the parts of the
 /// name.
 fn name_part(identifier: &str) -> String {
-    name_of(identifier, true).replace('.', "_x002E_")
+    identifier_to_name(identifier, true).replace('.', "_x002E_")
 }
 
-fn named(columns: &[OutputColumn]) -> Vec<(String, Oid)> {
-    columns.iter().map(|column| (name_of(&column.name, true), column.type_oid)).collect()
+fn xml_columns(columns: &[OutputColumn]) -> Vec<(String, Oid)> {
+    columns.iter().map(|column| (identifier_to_name(&column.name, true), column.type_oid)).collect()
 }
 
-fn query(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
+fn query(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<MappedObject> {
     let (text, mut columns) = (args[0].as_str()?, Vec::new());
     let describe = |found: &[OutputColumn]| {
-        columns = named(found);
+        columns = xml_columns(found);
         false
     };
     read_query(mapping.env, mapping.context, text, describe, &mut |_| Ok(()))?;
-    Ok(Object { path: Vec::new(), columns, content: Content::Query(text.into()) })
+    Ok(MappedObject { path: Vec::new(), columns, content: Content::Query(text.into()) })
 }
 
-fn cursor(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
+fn cursor(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<MappedObject> {
     let name = args[0].as_str()?;
-    let columns = Session::of(mapping.env.tx).cursors.borrow().get(name).map(|cursor| named(&cursor.columns));
-    let columns = columns.ok_or_else(|| crate::cursor::no_cursor(name))?;
+    let columns = Session::from_tx(mapping.env.tx)
+        .cursors
+        .borrow()
+        .get(name)
+        .map(|cursor| xml_columns(&cursor.columns));
+    let columns = columns.ok_or_else(|| crate::cursor::cursor_not_found(name))?;
     let count = if let Some(Datum::Int4(count)) = args.get(1) { *count } else { 0 };
-    Ok(Object { path: Vec::new(), columns, content: Content::Cursor(name.into(), count.into()) })
+    Ok(MappedObject { path: Vec::new(), columns, content: Content::Cursor(name.into(), count.into()) })
 }
 
-fn table(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
+fn table(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<MappedObject> {
     let oid = args[0].as_oid()?;
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
     let relation = mapping.env.scope.catalog().relation_by_oid(oid)?.ok_or_else(missing)?;
@@ -129,16 +134,16 @@ fn table(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
         .attrs
         .iter()
         .filter(|column| !column.dropped)
-        .map(|column| (name_of(&column.name, true), column.type_oid))
+        .map(|column| (identifier_to_name(&column.name, true), column.type_oid))
         .collect();
-    Ok(Object {
+    Ok(MappedObject {
         path: mapping.path(relation.namespace, &relation.name)?,
         columns,
         ..query(mapping, &[Datum::text(text)])?
     })
 }
 
-fn schema(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
+fn schema(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<MappedObject> {
     let name = args[0].as_str()?;
     let oid = io::input(types::REGNAMESPACE, -1, &quote_identifier(name), mapping.env)?.as_oid()?;
     let tables = format!(
@@ -148,7 +153,7 @@ fn schema(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
     mapping.group(vec![mapping.database.clone(), name_part(name)], &tables, table)
 }
 
-fn database(mapping: &Mapping<'_>, _: &[Datum]) -> PgResult<Object> {
+fn database(mapping: &Mapping<'_>, _: &[Datum]) -> PgResult<MappedObject> {
     let schemas = "SELECT nspname FROM pg_catalog.pg_namespace WHERE nspname !~ '^(pg_|information_schema$)' \
                    AND pg_catalog.has_schema_privilege(oid, 'USAGE') ORDER BY 1";
     mapping.group(vec![mapping.database.clone()], schemas, schema)
@@ -160,18 +165,24 @@ impl Mapping<'_> {
         Ok(vec![self.database.clone(), schema.unwrap_or_default(), name_part(name)])
     }
 
-    fn group(&self, path: Vec<String>, listing: &str, find: Finder) -> PgResult<Object> {
+    fn group(&self, path: Vec<String>, listing: &str, find: Finder) -> PgResult<MappedObject> {
         let rows = self.context.env.select(self.context, listing)?.1;
         let members = rows.iter().map(|row| find(self, row)).collect::<PgResult<_>>()?;
-        Ok(Object { path, columns: Vec::new(), content: Content::Members(members) })
+        Ok(MappedObject { path, columns: Vec::new(), content: Content::Members(members) })
     }
 
-    fn element_name(&self, object: &Object) -> String {
+    fn element_name(&self, object: &MappedObject) -> String {
         let nameless = if self.forest { "row" } else { "table" };
         object.path.last().map_or(nameless.into(), |name| name.replace("_x002E_", "."))
     }
 
-    fn data(&self, object: &Object, schema: Option<&str>, is_top: bool, out: &mut String) -> PgResult<()> {
+    fn data(
+        &self,
+        object: &MappedObject,
+        schema: Option<&str>,
+        is_top: bool,
+        out: &mut String,
+    ) -> PgResult<()> {
         let (name, namespace) = (self.element_name(object), &self.namespace);
         let mut tag = name.clone();
         if is_top {
@@ -196,7 +207,7 @@ impl Mapping<'_> {
             }
             Content::Cursor(name, count) => {
                 let direction = FetchDirection::Forward(*count);
-                Session::of(self.env.tx)
+                Session::from_tx(self.env.tx)
                     .advance_cursor(name, direction, &mut |row, _| self.row(object, tags, row, out))?;
             }
             Content::Members(members) => {
@@ -210,9 +221,15 @@ impl Mapping<'_> {
         Ok(())
     }
 
-    fn row(&self, object: &Object, [start, end]: [&str; 2], row: &[Datum], out: &mut String) -> PgResult<()> {
-        redoubt_functions::text::check_allocation(out.len())?;
-        memory::claim_growth(out.as_bytes(), out.capacity(), start.len())?;
+    fn row(
+        &self,
+        object: &MappedObject,
+        [start, end]: [&str; 2],
+        row: &[Datum],
+        out: &mut String,
+    ) -> PgResult<()> {
+        redoubt_functions::text::check_value_size(out.len())?;
+        memory::reserve_for_growth(out.as_bytes(), out.capacity(), start.len())?;
         out.extend(["<", start, ">\n"]);
         for ((name, type_oid), value) in object.columns.iter().zip(row) {
             if !value.is_null() {

@@ -5,8 +5,8 @@
 //! statements identically.
 
 use super::latencies::SessionLatencies;
-use super::observing::{Observation, ObservedPlan};
-use super::{Statement, redact, shape};
+use super::observation::{Observation, ObservedPlan};
+use super::{HistoryKey, redact, shape};
 use crate::Session;
 use crate::activity::Activity;
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ const MAX_NEW_PLANS: usize = 16;
 
 /// An instance's per-statement counters. The sampler drops those that no session refers to.
 #[derive(Default)]
-pub(crate) struct Calls {
+pub(crate) struct CallStatistics {
     pub(super) is_on: AtomicBool,
     table: Mutex<Table>,
     /// The number of failed statements since the last sample.
@@ -37,7 +37,7 @@ pub(crate) struct Calls {
 
 #[derive(Default)]
 struct Table {
-    counters: FxHashMap<Statement, Arc<Counters>>,
+    counters: FxHashMap<HistoryKey, Arc<Counters>>,
     new: usize,
 }
 
@@ -51,14 +51,14 @@ struct Counters {
     text: Arc<str>,
     counts: Counts<AtomicU64>,
     /// Whether the next call must store its plan in `plan`.
-    wants_plan: AtomicBool,
+    is_plan_requested: AtomicBool,
     plan: Mutex<Option<Arc<Plan>>>,
 }
 
 /// One session's counts for the statements that it has run.
 #[derive(Default)]
 pub(crate) struct SessionCalls {
-    known: Vec<Known>,
+    statements: Vec<TrackedStatement>,
     /// Indexes into `statements`, keyed by the address of the plan.
     by_plan: FxHashMap<usize, usize>,
     by_shape: FxHashMap<u64, usize>,
@@ -67,22 +67,22 @@ pub(crate) struct SessionCalls {
     pub(crate) latencies: SessionLatencies,
 }
 
-struct Known {
+struct TrackedStatement {
     shared: Arc<Counters>,
     unpublished: Counts<u64>,
     /// The statement's last plan. The weak reference prevents the address from being reused.
     plan: Weak<Plan>,
 }
 
-impl Calls {
+impl CallStatistics {
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
     }
 
-    pub(super) fn ask_for_plan(&self, statement: &Statement) {
+    pub(super) fn request_plan(&self, statement: &HistoryKey) {
         if let Some(counters) = self.table.lock().counters.get(statement) {
-            counters.wants_plan.store(true, Relaxed);
+            counters.is_plan_requested.store(true, Relaxed);
         }
     }
 
@@ -109,15 +109,15 @@ impl Calls {
     /// Returns the counters for the running statement, and whether they are its own rather than the overflow counters.
     fn counters_of(&self, running: &Activity) -> (Arc<Counters>, bool) {
         let (id, text) = redact::statement(running.statement());
-        let statement = Statement { database: running.database, user: running.user, id };
+        let statement = HistoryKey { database: running.database, user: running.user, id };
         let Table { counters, new } = &mut *self.table.lock();
         if *new >= MAX_NEW && !counters.contains_key(&statement) {
-            return (counters.entry(Statement::default()).or_default().clone(), false);
+            return (counters.entry(HistoryKey::default()).or_default().clone(), false);
         }
         let add = || {
             *new += 1;
-            let wants_plan = (*new <= MAX_NEW_PLANS).into();
-            Arc::new(Counters { text: text.into(), wants_plan, ..Counters::default() })
+            let is_plan_requested = (*new <= MAX_NEW_PLANS).into();
+            Arc::new(Counters { text: text.into(), is_plan_requested, ..Counters::default() })
         };
         (counters.entry(statement).or_insert_with(add).clone(), true)
     }
@@ -136,7 +136,7 @@ impl SessionCalls {
         if !std::mem::take(&mut self.has_unpublished) {
             return;
         }
-        for known in self.known.iter_mut().filter(|known| known.unpublished != [0; 5]) {
+        for known in self.statements.iter_mut().filter(|known| known.unpublished != [0; 5]) {
             for (sum, more) in known.shared.counts.iter().zip(std::mem::take(&mut known.unpublished)) {
                 sum.fetch_add(more, Relaxed);
             }
@@ -144,23 +144,23 @@ impl SessionCalls {
     }
 
     fn count_for_last(&mut self, counts: Counts<u64>) {
-        if let Some(known) = self.known.get_mut(self.last) {
+        if let Some(known) = self.statements.get_mut(self.last) {
             known.unpublished.iter_mut().zip(counts).for_each(|(sum, more)| *sum += more);
             self.has_unpublished = true;
         }
     }
 
-    fn find(&mut self, running: &Activity, all: &Calls) -> &Counters {
+    fn find(&mut self, running: &Activity, all: &CallStatistics) -> &Counters {
         let by_plan = running.plan.as_ref().and_then(|plan| self.by_plan.get(&Arc::as_ptr(plan).addr()));
         self.last = by_plan.copied().unwrap_or_else(|| self.find_by_shape(running, all));
-        &self.known[self.last].shared
+        &self.statements[self.last].shared
     }
 
-    fn find_by_shape(&mut self, running: &Activity, all: &Calls) -> usize {
+    fn find_by_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
         let shape = shape::hash(running.statement(), FxHasher::default());
         let Some(&at) = self.by_shape.get(&shape) else { return self.add(shape, running, all) };
         if let Some(plan) = &running.plan {
-            let earlier = std::mem::replace(&mut self.known[at].plan, Arc::downgrade(plan));
+            let earlier = std::mem::replace(&mut self.statements[at].plan, Arc::downgrade(plan));
             self.by_plan.remove(&earlier.as_ptr().addr());
             self.by_plan.insert(Arc::as_ptr(plan).addr(), at);
         }
@@ -168,13 +168,13 @@ impl SessionCalls {
     }
 
     #[cold]
-    fn add(&mut self, shape: u64, running: &Activity, all: &Calls) -> usize {
-        if self.known.len() >= MAX_PER_SESSION {
+    fn add(&mut self, shape: u64, running: &Activity, all: &CallStatistics) -> usize {
+        if self.statements.len() >= MAX_PER_SESSION {
             self.publish();
             *self = Self { latencies: std::mem::take(&mut self.latencies), ..Self::default() };
         }
-        let (at, (shared, is_own)) = (self.known.len(), memory::uncharged(|| all.counters_of(running)));
-        self.known.push(Known { shared, unpublished: [0; 5], plan: Weak::new() });
+        let (at, (shared, is_own)) = (self.statements.len(), memory::uncharged(|| all.counters_of(running)));
+        self.statements.push(TrackedStatement { shared, unpublished: [0; 5], plan: Weak::new() });
         if is_own {
             self.by_shape.insert(shape, at);
         }
@@ -189,10 +189,10 @@ impl Session {
         if running.is_observer {
             return;
         }
-        let mut known = self.registration.lifeline.calls().lock();
+        let mut known = self.registration.handle.calls().lock();
         let counters = known.find(&running, &self.instance.calls);
-        if counters.wants_plan.load(Relaxed) {
-            counters.wants_plan.store(false, Relaxed);
+        if counters.is_plan_requested.load(Relaxed) {
+            counters.is_plan_requested.store(false, Relaxed);
             counters.plan.lock().clone_from(&running.plan);
         }
         let time_us = (timestamp::now_us() - running.statement_start_us()).max(0).cast_unsigned();

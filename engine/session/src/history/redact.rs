@@ -16,7 +16,7 @@ pub(super) fn statement(text: &str) -> (i64, String) {
     let parameters = tokens.iter().filter_map(|(_, token)| token.strip_prefix('$')?.parse::<u32>().ok());
     let (mut number, mut redacted) = (u64::from(parameters.max().unwrap_or(0)), String::new());
     for statement in tokens.split_inclusive(|(_, token)| *token == ";") {
-        let (mut values, mut before) = (BareValues::of(statement), "");
+        let (mut values, mut before) = (UnquotedValueDetector::for_statement(statement), "");
         for &(gap, token) in statement {
             redacted += if redacted.is_empty() { "" } else { gap };
             if values.is_value(before, token) || is_constant(before, token) {
@@ -77,15 +77,15 @@ fn is_constant(before: &str, token: &str) -> bool {
 }
 
 /// Detects values that are written as identifiers: the value of a setting, and a password in the wrong kind of quotes.
-struct BareValues {
+struct UnquotedValueDetector {
     may_set: bool,
     is_about_role: bool,
     in_setting: bool,
     in_value: bool,
 }
 
-impl BareValues {
-    fn of(statement: &[(&str, &str)]) -> Self {
+impl UnquotedValueDetector {
+    fn for_statement(statement: &[(&str, &str)]) -> Self {
         let has = |at: usize, words| statement.get(at).is_some_and(|(_, token)| is_any(token, words));
         Self {
             may_set: has(0, &["set", "alter"]) || (has(0, &["create"]) && !has(1, &["rule"])),

@@ -19,7 +19,12 @@ use std::sync::Arc;
 impl Instance {
     /// Creates an instance that serves no clients.
     pub fn offline(engine: &Arc<Engine>) -> Arc<Self> {
-        Self::new(engine.clone(), Catalog::new(), Settings::default(), Box::new(Blocking(engine.clone())))
+        Self::new(
+            engine.clone(),
+            Catalog::new(),
+            Settings::default(),
+            Box::new(BlockingDurability(engine.clone())),
+        )
     }
 
     /// Checks that the catalogs that every login needs, the roles and the databases, can be read.
@@ -46,7 +51,7 @@ impl Instance {
         let mut blockers = upgrade.upgrade_shared(scope.store())?;
         drop(scope);
         for database in &databases {
-            session.move_to(database);
+            session.switch_database(database);
             let found = redoubt_commands::ddl::upgrade_database(session.tx(), &upgrade)?;
             blockers.extend(found.iter().map(|blocker| format!("database {}: {blocker}", database.datname)));
         }
@@ -61,17 +66,17 @@ impl Instance {
 
 impl Session {
     /// Switches to another database within the same transaction, and discards all cached lookups.
-    fn move_to(&mut self, database: &PgDatabase) {
-        (self.facts.database, self.facts.database_name) = (database.oid, database.datname.clone());
+    fn switch_database(&mut self, database: &PgDatabase) {
+        (self.info.database, self.info.database_name) = (database.oid, database.datname.clone());
         self.catalog = Catalog::new().session(database.oid);
         self.state = StatementState::new(&self.instance.settings(), self.registration.process_id);
     }
 }
 
 /// A [`Durability`] that waits by blocking the calling thread.
-struct Blocking(Arc<Engine>);
+struct BlockingDurability(Arc<Engine>);
 
-impl Durability for Blocking {
+impl Durability for BlockingDurability {
     fn vdl(&self) -> Lsn {
         self.0.pool().volume().vdl()
     }

@@ -3,7 +3,7 @@
 use super::{Instance, Registration, raise};
 use crate::CancelSecret;
 use crate::activity::MovedActivity;
-use crate::cluster::{Cluster, Readers};
+use crate::cluster::{Cluster, ReaderDirectory};
 use redoubt_commands::ddl::database_lock;
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
@@ -16,9 +16,9 @@ use std::sync::atomic::Ordering;
 impl Registration {
     /// Returns the cancel key and the `pg_stat_activity` row. The session handle does not move, because its statistics
     /// and interrupts belong to this instance.
-    pub(crate) fn describe_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
-        let Registration { process_id, secret, activity, lifeline: _, waker: _, instance: _ } = self;
-        ((*process_id, *secret), activity.lock().describe_for_move())
+    pub(crate) fn export_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
+        let Registration { process_id, secret, activity, handle: _, waker: _, instance: _ } = self;
+        ((*process_id, *secret), activity.lock().export_for_move())
     }
 }
 
@@ -26,21 +26,21 @@ impl Instance {
     /// Makes the instance a cluster member. Must be called before it has sessions. Sessions are read-only until
     /// [`Instance::end_recovery`].
     pub fn join_cluster(&self, cluster: Arc<dyn Cluster>) {
-        self.choose_process_ids(cluster.status().own.run);
+        self.seed_process_ids(cluster.status().own.run);
         self.cluster.get_or_init(|| cluster);
         self.set_recovery("on");
     }
 
     /// Starts process IDs at a random value. Sessions keep their process IDs when they move, so an instance that may
     /// receive sessions must avoid collisions.
-    pub fn choose_process_ids(&self, random: u64) {
-        self.next_process_id.store((random % u64::from(super::PROCESS_IDS)) as u32, Ordering::Relaxed);
+    pub fn seed_process_ids(&self, random: u64) {
+        self.next_process_id.store((random % u64::from(super::PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
     }
 
     /// Returns the process IDs of the sessions that have been told to terminate.
     pub fn terminated_sessions(&self) -> Vec<i32> {
         let sessions = self.sessions.lock();
-        sessions.iter().filter(|(_, session)| session.lifeline.is_terminated()).map(|(pid, _)| *pid).collect()
+        sessions.iter().filter(|(_, session)| session.handle.is_terminated()).map(|(pid, _)| *pid).collect()
     }
 
     /// Sends the log up to `lsn`, and waits until it is durable.
@@ -48,16 +48,16 @@ impl Instance {
     /// # Errors
     /// Fails if this writer is fenced or has failed.
     pub async fn flush_log(&self, lsn: Lsn) -> PgResult<()> {
-        if self.durable_end() >= lsn {
+        if self.durable_lsn() >= lsn {
             return Ok(());
         }
-        self.hasten(lsn);
+        self.request_flush(lsn);
         self.durability.wait(lsn).await
     }
 
     /// Allows the instance to distribute queries across the readers, and to run query fragments for other instances of
     /// the same `version`.
-    pub fn share_queries(&self, readers: Arc<dyn Readers>, version: &str) {
+    pub fn share_queries(&self, readers: Arc<dyn ReaderDirectory>, version: &str) {
         self.shared.share_queries(readers, version, &self.settings());
     }
 
@@ -81,14 +81,14 @@ impl Instance {
             sessions.iter().filter(|(_, session)| !session.is_worker).filter_map(|(pid, session)| {
                 let activity = session.activity.lock();
                 (activity.sender.is_some() == replication)
-                    .then(|| (*pid, crate::moving::name(*pid, &activity)))
+                    .then(|| (*pid, crate::session_move::name(*pid, &activity)))
             });
         clients.collect()
     }
 
     /// Whether responses may be sent to clients. False while this is a writer whose lease has expired.
-    pub fn may_answer(&self) -> bool {
-        self.durability.may_answer()
+    pub fn may_respond(&self) -> bool {
+        self.durability.may_respond()
     }
 
     /// Marks the instance as the writer. Sessions may write from their next transaction on.
@@ -99,18 +99,18 @@ impl Instance {
     fn set_recovery(&self, value: &str) {
         let mut settings = self.settings.write();
         for fact in [Parameter::InHotStandby, Parameter::TransactionReadOnly] {
-            Arc::make_mut(&mut settings).set_fact(fact, value);
+            Arc::make_mut(&mut settings).set_internal(fact, value);
         }
         self.reloads.fetch_add(1, Ordering::Release);
     }
 
     /// Cancels a statement in one of this instance's sessions, if `secret` matches. The request is not forwarded.
-    pub fn cancel_here(&self, process_id: i32, secret: CancelSecret) {
+    pub fn cancel_local(&self, process_id: i32, secret: CancelSecret) {
         self.interrupt(process_id, Interrupt::Cancel, Some(secret));
     }
 
     /// Terminates sessions whose locks block replay.
-    pub fn end_conflicting(&self, process_ids: &[i32]) {
+    pub fn terminate_conflicting_sessions(&self, process_ids: &[i32]) {
         for process_id in process_ids {
             self.interrupt(*process_id, Interrupt::RecoveryConflict, None);
         }
@@ -118,7 +118,7 @@ impl Instance {
 
     /// Terminates the sessions in the databases whose locks are in `locked`, because the writer has dropped or renamed
     /// them.
-    pub fn vacate_databases(&self, locked: &[LockTag]) {
+    pub fn terminate_sessions_in_databases(&self, locked: &[LockTag]) {
         for session in self.sessions.lock().values() {
             if locked.contains(&database_lock(session.activity.lock().database)) {
                 raise(session, Interrupt::RecoveryConflict);
@@ -137,8 +137,8 @@ impl Instance {
     }
 
     /// Sets a callback that runs whenever a session ends. Only the first call has an effect.
-    pub fn on_session_left(&self, tell: impl Fn() + Send + Sync + 'static) {
-        self.on_session_left.get_or_init(|| Box::new(tell));
+    pub fn on_session_end(&self, tell: impl Fn() + Send + Sync + 'static) {
+        self.on_session_end.get_or_init(|| Box::new(tell));
     }
 
     /// Wakes all sessions that are waiting for their clients, so that they check for pending work.

@@ -64,9 +64,14 @@ impl Instance {
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
         let session = Session::start(
             self,
-            SessionStart { parameters, is_admitted: true, keeps_user: true, ..SessionStart::default() },
+            SessionStart {
+                parameters,
+                bypasses_login_checks: true,
+                ignores_role_setting: true,
+                ..SessionStart::default()
+            },
         )?;
-        session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
+        session.info.backend.set_lock_timeout(std::time::Duration::from_secs(1));
         Ok(session)
     }
 

@@ -2,8 +2,8 @@
 //! demand.
 
 use super::Instance;
-use crate::Lifeline;
-use crate::activity::{Activity, Doing, SharedActivity};
+use crate::SessionHandle;
+use crate::activity::{Activity, ActivityState, SharedActivity};
 use crate::history::Latencies;
 use parking_lot::MutexGuard;
 use redoubt_buffer::{Count, Usage};
@@ -39,7 +39,7 @@ pub(crate) const BACKEND_TYPES: [&str; 4] =
 
 /// Returns a session's index into [`BACKEND_TYPES`].
 pub(crate) fn backend_type(activity: &Activity) -> usize {
-    [activity.applies, activity.automatic, activity.sender.is_some()]
+    [activity.is_apply_worker, activity.is_background, activity.sender.is_some()]
         .iter()
         .position(|is| *is)
         .map_or(0, |at| at + 1)
@@ -52,10 +52,10 @@ impl Total {
 }
 
 impl Totals {
-    pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &Lifeline) {
+    pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &SessionHandle) {
         let mut calls = lifeline.calls().lock();
         calls.publish();
-        let waits_for_commit = || matches!(lifeline.wait_sign().get(), Some(crate::Wait::QuorumCommit));
+        let waits_for_commit = || matches!(lifeline.wait_state().get(), Some(crate::WaitEvent::QuorumCommit));
         calls.latencies.publish(&mut self.unobserved_latencies, waits_for_commit);
         drop(calls);
         let used = lifeline.take_usage();
@@ -77,7 +77,7 @@ impl Instance {
     pub(crate) fn totals(&self) -> MutexGuard<'_, Totals> {
         let sessions = self.sessions.lock();
         let mut totals = self.totals.lock();
-        sessions.values().for_each(|session| totals.collect(&session.activity, &session.lifeline));
+        sessions.values().for_each(|session| totals.collect(&session.activity, &session.handle));
         totals
     }
 
@@ -88,12 +88,12 @@ impl Instance {
     }
 
     /// Returns a session's activity and handle, after updating its totals up to its last message.
-    pub(crate) fn counted_session(&self, pid: i32) -> Option<(Activity, Lifeline)> {
+    pub(crate) fn session_with_totals(&self, pid: i32) -> Option<(Activity, SessionHandle)> {
         drop(self.totals());
         self.sessions
             .lock()
             .get(&pid)
-            .map(|session| (session.activity.lock().clone(), session.lifeline.clone()))
+            .map(|session| (session.activity.lock().clone(), session.handle.clone()))
     }
 
     /// Returns the activity of every session, in order of process ID.
@@ -111,12 +111,12 @@ impl Instance {
         let backends = self.shared.engine.txns().backends();
         let locks: FxHashMap<_, _> = backends
             .iter()
-            .filter_map(|backend| Some((backend.pid(), backend.waits_for()?.type_name())))
+            .filter_map(|backend| Some((backend.pid(), backend.awaited_lock_tag()?.type_name())))
             .collect();
         let mut all = Vec::from_iter(self.sessions.lock().iter().filter_map(|(pid, session)| {
-            let (row, wait) = (session.activity.lock(), session.lifeline.wait_sign().get());
-            let is_wanted = with_idle || wait.is_some() || row.doing == Doing::Active;
-            is_wanted.then(|| (*pid, row.seen(wait, locks.get(pid).copied())))
+            let (row, wait) = (session.activity.lock(), session.handle.wait_state().get());
+            let is_wanted = with_idle || wait.is_some() || row.state == ActivityState::Active;
+            is_wanted.then(|| (*pid, row.with_wait_event(wait, locks.get(pid).copied())))
         }));
         all.sort_unstable_by_key(|(pid, _)| *pid);
         all

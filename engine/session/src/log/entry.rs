@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) const SECOND_US: i64 = 1_000_000;
 /// The microseconds from 1970-01-01 to 2000-01-01.
 const UNIX_EPOCH_US: i64 = 946_684_800 * SECOND_US;
-const IN_SECONDS: &str = "%F %T %Z";
-const IN_MILLISECONDS: &str = "%F %T%.3f %Z";
+const SECONDS_FORMAT: &str = "%F %T %Z";
+const MILLISECONDS_FORMAT: &str = "%F %T%.3f %Z";
 
 /// A session's log line counters: one for text lines, and one for CSV and JSON entries.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl LineNumbers {
 
 /// The process that writes a log entry, and its current activity.
 #[derive(Default)]
-pub(super) struct Origin {
+pub(super) struct ProcessInfo {
     pub pid: i32,
     pub backend_type: &'static str,
     pub started_us: i64,
@@ -75,12 +75,12 @@ pub(super) struct Entry<'a> {
     /// The text that the report's position refers to. It may be empty.
     statement: &'a str,
     numbers: &'a LineNumbers,
-    origin: Origin,
+    process: ProcessInfo,
     at_us: i64,
 }
 
 /// Whether a severity is at or above a setting's level. For the log, LOG ranks between ERROR and FATAL.
-fn reaches(severity: Severity, level: &str) -> bool {
+fn is_at_least(severity: Severity, level: &str) -> bool {
     const ORDER: [&str; 7] = ["info", "notice", "warning", "error", "log", "fatal", "panic"];
     let rank = |name: &str| ORDER.iter().position(|known| known.eq_ignore_ascii_case(name));
     rank(severity.as_str()) >= rank(level)
@@ -116,15 +116,15 @@ impl<'a> Entry<'a> {
         report: &'a PgError,
         statement: &'a str,
         numbers: &'a LineNumbers,
-        origin: impl FnOnce() -> Origin,
+        origin: impl FnOnce() -> ProcessInfo,
     ) -> Option<Self> {
         let report = report.fields();
-        reaches(report.severity, settings.text(Parameter::LogMinMessages)).then(|| Entry {
+        is_at_least(report.severity, settings.text(Parameter::LogMinMessages)).then(|| Entry {
             settings,
             report,
             statement,
             numbers,
-            origin: origin(),
+            process: origin(),
             at_us: timestamp::now_us(),
         })
     }
@@ -145,7 +145,7 @@ impl<'a> Entry<'a> {
     pub(super) fn write_to_files(&self) -> bool {
         let number = self.numbers.entries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut is_written = true;
-        for format in Format::ALL.into_iter().filter(|format| format.is_wanted(self.settings)) {
+        for format in Format::ALL.into_iter().filter(|format| format.is_enabled(self.settings)) {
             let text = match format {
                 Format::Text => self.text(),
                 Format::Csv => self.csv(number),
@@ -180,7 +180,7 @@ impl<'a> Entry<'a> {
             }
         }
         self.location().into_iter().for_each(|location| line("LOCATION", &location));
-        self.shown_statement().into_iter().for_each(|statement| line("STATEMENT", statement));
+        self.statement_to_log().into_iter().for_each(|statement| line("STATEMENT", statement));
         out
     }
 
@@ -192,7 +192,7 @@ impl<'a> Entry<'a> {
             let mut letters = behind.chars();
             let letter = letters.next();
             out += plain;
-            if letter == Some('q') && self.origin.client.is_none() {
+            if letter == Some('q') && self.process.client.is_none() {
                 return out;
             }
             let text = letter.and_then(|letter| self.escape(letter, number)).unwrap_or_default();
@@ -204,7 +204,7 @@ impl<'a> Entry<'a> {
     }
 
     fn escape(&self, letter: char, number: u64) -> Option<String> {
-        let (origin, client) = (&self.origin, self.origin.client.as_ref());
+        let (origin, client) = (&self.process, self.process.client.as_ref());
         let name = |name: &str| if name.is_empty() { "[unknown]" } else { name }.to_string();
         Some(match letter {
             'a' => name(&client?.application),
@@ -214,9 +214,9 @@ impl<'a> Entry<'a> {
             'r' => client?.address.map_or("[local]".into(), |(host, port)| format!("{host}({port})")),
             'b' => origin.backend_type.into(),
             'p' => origin.pid.to_string(),
-            't' => self.time(self.at_us, IN_SECONDS),
-            'm' => self.time(self.at_us, IN_MILLISECONDS),
-            's' => self.time(origin.started_us, IN_SECONDS),
+            't' => self.time(self.at_us, SECONDS_FORMAT),
+            'm' => self.time(self.at_us, MILLISECONDS_FORMAT),
+            's' => self.time(origin.started_us, SECONDS_FORMAT),
             'n' => format!("{:.3}", (self.at_us + UNIX_EPOCH_US) as f64 / SECOND_US as f64),
             'c' => self.session_id(),
             'e' => self.report.code.to_string(),
@@ -232,7 +232,7 @@ impl<'a> Entry<'a> {
 
     /// Formats the entry as CSV, with PostgreSQL's 26 columns.
     fn csv(&self, number: u64) -> String {
-        let (report, origin, client) = (self.report, &self.origin, self.origin.client.as_ref());
+        let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let quoted = |text: Option<&str>| {
             text.map_or(String::new(), |text| format!("\"{}\"", text.replace('"', "\"\"")))
         };
@@ -240,7 +240,7 @@ impl<'a> Entry<'a> {
         let peer = client
             .map(|client| client.address.map_or(client.host(), |(host, port)| format!("{host}:{port}")));
         let columns = [
-            self.time(self.at_us, IN_MILLISECONDS),
+            self.time(self.at_us, MILLISECONDS_FORMAT),
             quoted(self.user()),
             quoted(self.database()),
             origin.pid.to_string(),
@@ -248,7 +248,7 @@ impl<'a> Entry<'a> {
             self.session_id(),
             number.to_string(),
             quoted(self.command().as_deref()),
-            self.time(origin.started_us, IN_SECONDS),
+            self.time(origin.started_us, SECONDS_FORMAT),
             self.virtual_xid().unwrap_or_default(),
             origin.xid.to_string(),
             report.severity.as_str().to_string(),
@@ -259,8 +259,8 @@ impl<'a> Entry<'a> {
             quoted(self.internal_query()),
             plain(self.internal_position()),
             quoted(report.context.as_deref()),
-            quoted(self.shown_statement()),
-            plain(self.shown_statement().and(self.position())),
+            quoted(self.statement_to_log()),
+            plain(self.statement_to_log().and(self.position())),
             quoted(self.location().as_deref()),
             quoted(Some(client.map_or("", |client| &client.application))),
             quoted(Some(origin.backend_type)),
@@ -277,10 +277,10 @@ impl<'a> Entry<'a> {
         fn value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
             value.map(Into::into)
         }
-        let (report, origin, client) = (self.report, &self.origin, self.origin.client.as_ref());
+        let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let source = self.is_verbose().then_some(&report.source);
         let fields = [
-            ("timestamp", value(Some(self.time(self.at_us, IN_MILLISECONDS)))),
+            ("timestamp", value(Some(self.time(self.at_us, MILLISECONDS_FORMAT)))),
             ("user", value(self.user())),
             ("dbname", value(self.database())),
             ("pid", value(Some(origin.pid))),
@@ -289,7 +289,7 @@ impl<'a> Entry<'a> {
             ("session_id", value(Some(self.session_id()))),
             ("line_num", value(Some(number))),
             ("ps", value(self.command())),
-            ("session_start", value(Some(self.time(origin.started_us, IN_SECONDS)))),
+            ("session_start", value(Some(self.time(origin.started_us, SECONDS_FORMAT)))),
             ("vxid", value(self.virtual_xid())),
             ("txid", value(Some(origin.xid))),
             ("error_severity", value(Some(report.severity.as_str()))),
@@ -300,8 +300,8 @@ impl<'a> Entry<'a> {
             ("internal_query", value(self.internal_query())),
             ("internal_position", value(self.internal_position())),
             ("context", value(report.context.as_deref())),
-            ("statement", value(self.shown_statement())),
-            ("cursor_position", value(self.shown_statement().and(self.position()))),
+            ("statement", value(self.statement_to_log())),
+            ("cursor_position", value(self.statement_to_log().and(self.position()))),
             ("func_name", value(source.map(|source| source.routine()))),
             ("file_name", value(source.map(|source| source.file()))),
             ("file_line_num", value(source.map(|source| source.line()))),
@@ -321,19 +321,19 @@ impl<'a> Entry<'a> {
     }
 
     fn user(&self) -> Option<&str> {
-        self.origin.client.as_ref().map(|client| &*client.user).filter(|name| !name.is_empty())
+        self.process.client.as_ref().map(|client| &*client.user).filter(|name| !name.is_empty())
     }
 
     fn database(&self) -> Option<&str> {
-        self.origin.client.as_ref().map(|client| &*client.database).filter(|name| !name.is_empty())
+        self.process.client.as_ref().map(|client| &*client.database).filter(|name| !name.is_empty())
     }
 
     fn session_id(&self) -> String {
-        format!("{:x}.{:x}", (self.origin.started_us + UNIX_EPOCH_US) / SECOND_US, self.origin.pid)
+        format!("{:x}.{:x}", (self.process.started_us + UNIX_EPOCH_US) / SECOND_US, self.process.pid)
     }
 
     fn virtual_xid(&self) -> Option<String> {
-        self.origin.virtual_xid.map(|(backend, transaction)| format!("{backend}/{transaction}"))
+        self.process.virtual_xid.map(|(backend, transaction)| format!("{backend}/{transaction}"))
     }
 
     fn is_verbose(&self) -> bool {
@@ -345,8 +345,9 @@ impl<'a> Entry<'a> {
         self.is_verbose().then(|| format!("{}, {}:{}", source.routine(), source.file(), source.line()))
     }
 
-    fn shown_statement(&self) -> Option<&str> {
-        let is_wanted = reaches(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
+    fn statement_to_log(&self) -> Option<&str> {
+        let is_wanted =
+            is_at_least(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
         (is_wanted && !self.statement.is_empty()).then_some(self.statement)
     }
 
@@ -365,7 +366,7 @@ impl<'a> Entry<'a> {
     /// Returns the command tag that PostgreSQL shows in the process title. It is computed here, so that statements need
     /// not record it.
     fn command(&self) -> Option<String> {
-        let origin = &self.origin;
+        let origin = &self.process;
         origin.client.as_ref()?;
         if let Some(phase) = origin.phase {
             return Some(phase.to_string());
@@ -387,7 +388,7 @@ impl<'a> Entry<'a> {
             "auto" => self.settings.preloads("pg_stat_statements"),
             other => other != "off",
         };
-        let running = self.origin.running.as_str();
+        let running = self.process.running.as_str();
         let text = if running.len() + 4 > crate::activity::QUERY_BYTES { self.statement } else { running };
         is_wanted.then(|| redoubt_extensions::query_id(text)).flatten().unwrap_or(0)
     }

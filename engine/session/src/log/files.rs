@@ -31,7 +31,7 @@ impl Format {
         ["stderr", "csvlog", "jsonlog"][self as usize]
     }
 
-    pub(super) fn is_wanted(self, settings: &Settings) -> bool {
+    pub(super) fn is_enabled(self, settings: &Settings) -> bool {
         settings.text(Parameter::LogDestination).to_ascii_lowercase().contains(self.name())
     }
 }
@@ -129,7 +129,7 @@ pub(crate) fn rotate() -> bool {
 }
 
 /// Applies reloaded settings, reopening files as necessary.
-pub(crate) fn adopt(settings: &Arc<Settings>) {
+pub(crate) fn apply_settings(settings: &Arc<Settings>) {
     with_collector(|collector| {
         let (old, now_us) =
             (std::mem::replace(&mut collector.settings, settings.clone()), timestamp::now_us());
@@ -142,7 +142,7 @@ pub(crate) fn adopt(settings: &Arc<Settings>) {
         let has_changed = |format: &Format| {
             has_moved
                 || collector.retry_us.is_some()
-                || format.is_wanted(settings) != collector.files[*format as usize].is_some()
+                || format.is_enabled(settings) != collector.files[*format as usize].is_some()
         };
         let formats = Vec::from_iter(Format::ALL.into_iter().filter(has_changed));
         collector.reopen(&formats, now_us, false);
@@ -247,7 +247,7 @@ impl Collector {
             let (path, slot) = (file_path(&self.settings, format, at_us), &mut self.files[format as usize]);
             let truncates = may_truncate && slot.as_ref().is_some_and(|log| log.path != path);
             let opened =
-                format.is_wanted(&self.settings).then(|| open_file(&self.settings, &path, truncates));
+                format.is_enabled(&self.settings).then(|| open_file(&self.settings, &path, truncates));
             *slot = opened.transpose().map_err(|error| {
                 PgError::new(
                     code::IO_ERROR,

@@ -1,6 +1,6 @@
 //! Log entries for long lock waits and deadlocks.
 
-use super::{Subject, entry};
+use super::{LogContext, log_report};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::CatalogView;
@@ -15,29 +15,29 @@ impl Session {
     /// Passes `log_lock_waits` on to the transaction layer.
     pub(super) fn apply_log_lock_waits(&self) {
         let is_wanted = self.settings.bool(Parameter::LogLockWaits);
-        if is_wanted == self.subject.logs_lock_waits.load(Ordering::Relaxed) {
+        if is_wanted == self.log_context.logs_lock_waits.load(Ordering::Relaxed) {
             return;
         }
-        self.subject.logs_lock_waits.store(is_wanted, Ordering::Relaxed);
-        *self.subject.long_text.lock() =
+        self.log_context.logs_lock_waits.store(is_wanted, Ordering::Relaxed);
+        *self.log_context.long_text.lock() =
             if is_wanted { self.long_text.borrow().clone() } else { String::new() };
         let log = is_wanted.then(|| {
-            let (subject, instance) = (self.subject.clone(), Arc::downgrade(&self.instance));
-            let database = self.facts.database;
+            let (subject, instance) = (self.log_context.clone(), Arc::downgrade(&self.instance));
+            let database = self.info.database;
             Arc::new(move |wait: LongWait| {
                 if let Some(instance) = instance.upgrade() {
                     subject.write_wait(&instance, database, wait);
                 }
             }) as _
         });
-        self.facts.backend.log_long_waits(log);
+        self.info.backend.log_long_waits(log);
     }
 
     /// Updates the log context's copy of the full query text, which is kept when the text is too long for the activity
     /// row.
-    pub(crate) fn long_text_changed(&self) {
-        if self.subject.logs_lock_waits.load(Ordering::Relaxed) {
-            *self.subject.long_text.lock() = self.long_text.borrow().clone();
+    pub(crate) fn sync_long_text(&self) {
+        if self.log_context.logs_lock_waits.load(Ordering::Relaxed) {
+            *self.log_context.long_text.lock() = self.long_text.borrow().clone();
         }
     }
 
@@ -57,9 +57,9 @@ impl Session {
     }
 }
 
-impl Subject {
+impl LogContext {
     fn write_wait(&self, instance: &Instance, database: Oid, wait: LongWait) {
-        let mut report = entry(wait.message);
+        let mut report = log_report(wait.message);
         if let Some((holders, queue)) = wait.holders_and_queue {
             let list = |pids: &[i32]| Vec::from_iter(pids.iter().map(i32::to_string)).join(", ");
             let noun = if holders.len() == 1 { "Process" } else { "Processes" };
@@ -70,7 +70,8 @@ impl Subject {
             // The session is blocked in the middle of a statement, so its own catalog view cannot be used.
             let read =
                 || crate::login::read_database(instance, database, |catalog| relation_name(catalog, row));
-            let name = interrupts::deferring(read).ok().flatten().unwrap_or_else(|| row.table.to_string());
+            let name =
+                interrupts::hold_interrupts(read).ok().flatten().unwrap_or_else(|| row.table.to_string());
             let action = match row.action {
                 RowAction::Update => "updating tuple",
                 RowAction::Delete => "deleting tuple",

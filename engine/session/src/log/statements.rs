@@ -1,6 +1,6 @@
 //! Log entries for statements, their durations and their temporary files.
 
-use super::entry;
+use super::log_report;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::timestamp;
@@ -17,25 +17,25 @@ const TEMPORARY_FILES: u8 = 2;
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
 /// The name and the parameters of a statement of the extended protocol.
-type Bound = (String, Option<String>);
+type BindLogInfo = (String, Option<String>);
 
 /// A session's statement logging state. Only the session's own thread uses it.
 #[derive(Default)]
 pub(super) struct State {
     /// A bit mask of [`STATEMENTS`] and [`TEMPORARY_FILES`], for what may be logged. While it is 0, a statement checks
     /// nothing else.
-    wanted: AtomicU8,
+    enabled: AtomicU8,
     /// Whether `log_transaction_sample_rate` selected the transaction, and the timestamp of the message at which that
     /// was decided.
     is_sampled: AtomicBool,
     sampled_us: AtomicI64,
     /// When the last logged duration ended. An Execute that directly follows its Bind has no arrival time of its own.
-    timed_us: AtomicI64,
+    last_duration_end_us: AtomicI64,
 }
 
 /// The levels of `log_statement`. Each level includes the ones before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum Logged {
+enum LogStatementLevel {
     Ddl,
     Mod,
     All,
@@ -43,7 +43,7 @@ enum Logged {
 
 /// Returns true with probability `rate`. It does not use the session's random generator, whose sequence must stay as
 /// `setseed` left it.
-fn draw(rate: f64) -> bool {
+fn sample_at_rate(rate: f64) -> bool {
     rate > 0.0 && f64::from(RandomState::new().hash_one(0) as u32) < rate * (f64::from(u32::MAX) + 1.0)
 }
 
@@ -51,22 +51,22 @@ impl Session {
     /// Whether the settings could cause any statement to be logged.
     #[inline]
     pub(crate) fn may_log_statements(&self) -> bool {
-        self.subject.statements.wanted.load(Relaxed) & STATEMENTS != 0
+        self.log_context.statements.enabled.load(Relaxed) & STATEMENTS != 0
     }
 
     /// Runs a client's statement, and logs it as the settings require.
     #[inline]
-    pub(crate) fn logged(
+    pub(crate) fn run_with_logging(
         &mut self,
         text: &str,
-        bound: Option<&Bound>,
+        bound: Option<&BindLogInfo>,
         run: impl FnOnce(&mut Session) -> PgResult<()>,
     ) -> PgResult<()> {
         let is_logged = self.may_log_statements() && self.log_start(text, bound)?;
         run(self)?;
-        if self.subject.statements.wanted.load(Relaxed) != 0 {
+        if self.log_context.statements.enabled.load(Relaxed) != 0 {
             self.log_temporary_files();
-            self.log_duration(is_logged, |before| self.with_text(before, text, bound));
+            self.log_duration(is_logged, |before| self.statement_report(before, text, bound));
         }
         Ok(())
     }
@@ -75,16 +75,22 @@ impl Session {
     #[cold]
     pub(crate) fn log_parse(&self, name: &str, text: &str) {
         let name = if name.is_empty() { "<unnamed>" } else { name };
-        self.log_step("PARSE", |before| entry(format!("{before}parse {name}: {text}")));
+        self.log_step("PARSE", |before| log_report(format!("{before}parse {name}: {text}")));
     }
 
     /// Logs the duration of a Bind, and returns the information needed to log its Execute.
     #[cold]
-    pub(crate) fn log_bind(&self, name: &str, portal: &str, text: &str, parameters: Option<String>) -> Bound {
+    pub(crate) fn log_bind(
+        &self,
+        name: &str,
+        portal: &str,
+        text: &str,
+        parameters: Option<String>,
+    ) -> BindLogInfo {
         let name = if name.is_empty() { "<unnamed>" } else { name };
         let name = if portal.is_empty() { name.to_string() } else { format!("{name}/{portal}") };
         self.log_step("BIND", |before| {
-            parameters.iter().fold(entry(format!("{before}bind {name}: {text}")), PgError::detail)
+            parameters.iter().fold(log_report(format!("{before}bind {name}: {text}")), PgError::detail)
         });
         (name, parameters)
     }
@@ -92,20 +98,20 @@ impl Session {
     /// Logs the temporary files that have been removed since the last call. Other threads may have removed them.
     #[cold]
     pub(crate) fn log_temporary_files(&self) {
-        if self.subject.statements.wanted.load(Relaxed) & TEMPORARY_FILES == 0 {
+        if self.log_context.statements.enabled.load(Relaxed) & TEMPORARY_FILES == 0 {
             return;
         }
         for (name, bytes) in self.state.work_space.take_removed_files() {
-            let report = entry(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
+            let report = log_report(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
             match self.has_client {
-                true => self.notice_in(&report, &self.sent_text()),
-                false => self.log(&report, &self.sent_text()),
+                true => self.notice_for_statement(&report, &self.last_query_text()),
+                false => self.log(&report, &self.last_query_text()),
             }
         }
     }
 
     pub(super) fn apply_statement_logging(&self) {
-        let (state, settings) = (&self.subject.statements, self.settings.borrow());
+        let (state, settings) = (&self.log_context.statements, self.settings.borrow());
         let has_statements = settings.text(Parameter::LogStatement) != "none"
             || settings.bool(Parameter::LogDuration)
             || settings.int(Parameter::LogMinDurationStatement) >= 0
@@ -114,20 +120,20 @@ impl Session {
             || state.is_sampled.load(Relaxed);
         let least_bytes = u64::try_from(settings.int(Parameter::LogTempFiles)).ok().map(|kib| kib * 1024);
         drop(settings);
-        if least_bytes.is_some() || state.wanted.load(Relaxed) & TEMPORARY_FILES != 0 {
+        if least_bytes.is_some() || state.enabled.load(Relaxed) & TEMPORARY_FILES != 0 {
             self.log_temporary_files();
-            self.state.work_space.note_removed_files(least_bytes);
+            self.state.work_space.track_removed_files(least_bytes);
         }
         let files = if least_bytes.is_some() { TEMPORARY_FILES } else { 0 };
-        state.wanted.store(if has_statements { STATEMENTS | files } else { files }, Relaxed);
+        state.enabled.store(if has_statements { STATEMENTS | files } else { files }, Relaxed);
     }
 
     /// If a transaction begins with this message, decides whether all of its statements are logged.
     fn sample_transaction(&self) {
-        let (state, now_us) = (&self.subject.statements, self.facts.statement_timestamp_us);
-        let begins = self.is_between_transactions() || self.facts.transaction_timestamp_us.get() == now_us;
+        let (state, now_us) = (&self.log_context.statements, self.info.statement_timestamp_us);
+        let begins = self.is_between_transactions() || self.info.transaction_timestamp_us.get() == now_us;
         if begins && state.sampled_us.swap(now_us, Relaxed) != now_us {
-            let is_sampled = draw(self.settings.real(Parameter::LogTransactionSampleRate));
+            let is_sampled = sample_at_rate(self.settings.real(Parameter::LogTransactionSampleRate));
             if state.is_sampled.swap(is_sampled, Relaxed) && !is_sampled {
                 self.apply_statement_logging();
             }
@@ -136,51 +142,53 @@ impl Session {
 
     /// Logs a statement before it runs if `log_statement` requires it, and returns whether it did.
     #[cold]
-    fn log_start(&self, text: &str, bound: Option<&Bound>) -> PgResult<bool> {
+    fn log_start(&self, text: &str, bound: Option<&BindLogInfo>) -> PgResult<bool> {
         self.sample_transaction();
-        let is_logged = self.logs_text(text)?;
+        let is_logged = self.should_log_text(text)?;
         if is_logged {
             let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
-            let report = self.with_text("", text, bound);
-            self.subject.in_phase(bound.is_none().then_some(idle), || self.notice_in(&report, ""));
+            let report = self.statement_report("", text, bound);
+            self.log_context
+                .in_phase(bound.is_none().then_some(idle), || self.notice_for_statement(&report, ""));
         }
         Ok(is_logged)
     }
 
     fn log_step(&self, phase: &'static str, with_text: impl FnOnce(&str) -> PgError) {
         self.sample_transaction();
-        self.subject.in_phase(Some(phase), || self.log_duration(false, with_text));
+        self.log_context.in_phase(Some(phase), || self.log_duration(false, with_text));
     }
 
-    /// Logs a statement's duration. `with_text` appends the statement to a prefix, and is used unless the statement
-    /// `is_logged` already.
+    /// Logs a statement's duration. `statement_report` appends the statement to a prefix, and is used unless the
+    /// statement `is_logged` already.
     #[cold]
     fn log_duration(&self, is_logged: bool, with_text: impl FnOnce(&str) -> PgError) {
         if !self.may_log_statements() {
             return;
         }
-        let (state, now_us) = (&self.subject.statements, timestamp::now_us());
-        let took_us =
-            (now_us - state.timed_us.swap(now_us, Relaxed).max(self.facts.statement_timestamp_us)).max(0);
+        let (state, now_us) = (&self.log_context.statements, timestamp::now_us());
+        let took_us = (now_us
+            - state.last_duration_end_us.swap(now_us, Relaxed).max(self.info.statement_timestamp_us))
+        .max(0);
         let exceeds = |least| (0..=took_us / 1000).contains(&self.settings.int(least));
         let is_chosen = exceeds(Parameter::LogMinDurationStatement)
             || state.is_sampled.load(Relaxed)
             || (exceeds(Parameter::LogMinDurationSample)
-                && draw(self.settings.real(Parameter::LogStatementSampleRate)));
+                && sample_at_rate(self.settings.real(Parameter::LogStatementSampleRate)));
         let duration = || format!("duration: {:.3} ms", took_us as f64 / 1e3);
         if is_chosen && !is_logged {
-            self.notice_in(&with_text(&(duration() + "  ")), "");
+            self.notice_for_statement(&with_text(&(duration() + "  ")), "");
         } else if is_chosen || self.settings.bool(Parameter::LogDuration) {
-            self.notice_in(&entry(duration()), "");
+            self.notice_for_statement(&log_report(duration()), "");
         }
     }
 
-    fn with_text(&self, before: &str, text: &str, bound: Option<&Bound>) -> PgError {
+    fn statement_report(&self, before: &str, text: &str, bound: Option<&BindLogInfo>) -> PgError {
         let (message, detail) = match bound {
             None => (format!("{before}statement: {text}"), self.executed_definition(text)),
             Some((name, parameters)) => (format!("{before}execute {name}: {text}"), parameters.clone()),
         };
-        detail.into_iter().fold(entry(message), PgError::detail)
+        detail.into_iter().fold(log_report(message), PgError::detail)
     }
 
     /// Returns the PREPARE text of the first statement that is run by EXECUTE in `text`.
@@ -196,41 +204,47 @@ impl Session {
         })
     }
 
-    fn logs_text(&self, text: &str) -> PgResult<bool> {
+    fn should_log_text(&self, text: &str) -> PgResult<bool> {
         let level = match &*self.settings.text(Parameter::LogStatement) {
             "none" => return Ok(false),
             "all" => return Ok(true),
-            "ddl" => Logged::Ddl,
-            _ => Logged::Mod,
+            "ddl" => LogStatementLevel::Ddl,
+            _ => LogStatementLevel::Mod,
         };
         match redoubt_sql::parse(text) {
-            Ok(statements) => Ok(statements.iter().any(|statement| self.logged_from(statement) <= level)),
+            Ok(statements) => Ok(statements.iter().any(|statement| self.log_level_of(statement) <= level)),
             // A cancel or an out-of-memory error may not recur, and the statement would then run without being logged.
             Err(error) if matches!(error.code().as_str().get(..2), Some("53" | "57")) => Err(error),
             Err(_) => Ok(false),
         }
     }
 
-    fn logged_from(&self, statement: &Statement) -> Logged {
+    fn log_level_of(&self, statement: &Statement) -> LogStatementLevel {
         use UtilityStatement as U;
         let utility = match &statement.kind {
             StatementKind::Utility(utility) => utility,
-            StatementKind::Query(_) => return Logged::All,
-            _ => return Logged::Mod,
+            StatementKind::Query(_) => return LogStatementLevel::All,
+            _ => return LogStatementLevel::Mod,
         };
         match &**utility {
-            U::Truncate { .. } => Logged::Mod,
-            U::Copy(copy) if copy.is_from => Logged::Mod,
-            U::Prepare { statement, .. } => self.logged_from(statement),
-            U::Explain(explain) if crate::explain::runs(explain) => self.logged_from(&explain.statement),
+            U::Truncate { .. } => LogStatementLevel::Mod,
+            U::Copy(copy) if copy.is_from => LogStatementLevel::Mod,
+            U::Prepare { statement, .. } => self.log_level_of(statement),
+            U::Explain(explain) if crate::explain::is_analyze(explain) => {
+                self.log_level_of(&explain.statement)
+            }
             U::Execute(execute) => {
                 let prepared =
                     self.find_prepared(execute.name.as_str()).ok().filter(|prepared| prepared.dml.is_some());
-                if prepared.is_some_and(|prepared| !prepared.is_query()) { Logged::Mod } else { Logged::All }
+                if prepared.is_some_and(|prepared| !prepared.is_query()) {
+                    LogStatementLevel::Mod
+                } else {
+                    LogStatementLevel::All
+                }
             }
-            U::AlterSystem(_) | U::Cluster { .. } => Logged::Ddl,
-            other if crate::utility::defines_nothing(other) => Logged::All,
-            _ => Logged::Ddl,
+            U::AlterSystem(_) | U::Cluster { .. } => LogStatementLevel::Ddl,
+            other if crate::utility::is_non_ddl(other) => LogStatementLevel::All,
+            _ => LogStatementLevel::Ddl,
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The process ID of a placeholder listener that represents the listeners moving here from another instance. No session
 /// has this ID.
-const RETAINER: i32 = 0;
+const PLACEHOLDER_LISTENER: i32 = 0;
 
 /// A database OID and a channel name.
 type ChannelKey = (Oid, Arc<str>);
@@ -69,7 +69,7 @@ struct Listener {
 impl Queue {
     pub fn bytes(&self) -> usize {
         // No session is charged for the placeholder listener's channels.
-        self.bytes + self.channel_count(RETAINER) * super::LISTEN_BYTES as usize
+        self.bytes + self.channel_count(PLACEHOLDER_LISTENER) * super::LISTEN_BYTES as usize
     }
 
     /// Retains all notifications pushed from now on, for [`Queue::listen_with_retained`].
@@ -80,13 +80,15 @@ impl Queue {
 
     pub fn release(&mut self) {
         self.is_retaining = false;
-        self.unlisten_all(RETAINER);
+        self.unlisten_all(PLACEHOLDER_LISTENER);
     }
 
     /// Like [`Queue::listen`], but a new listener first receives the channel's retained notifications.
     pub fn listen_with_retained(&mut self, process_id: i32, key: ChannelKey) {
-        let retained =
-            self.channels.get_mut(&key).and_then(|channel| Some((*channel.behind.get(&RETAINER)?, channel)));
+        let retained = self
+            .channels
+            .get_mut(&key)
+            .and_then(|channel| Some((*channel.behind.get(&PLACEHOLDER_LISTENER)?, channel)));
         let Some((position, channel)) = retained else { return self.listen(process_id, key) };
         let listener = self.listeners.entry(process_id).or_default();
         if listener.channels.insert(key.clone()) {
@@ -149,7 +151,7 @@ impl Queue {
     /// Appends a notification, unless its channel has no listeners.
     pub fn push(&mut self, key: &ChannelKey, sender: i32, payload: &str, commit: Lsn) {
         if self.is_retaining {
-            self.listen(RETAINER, key.clone());
+            self.listen(PLACEHOLDER_LISTENER, key.clone());
         }
         let Some(channel) = self.channels.get_mut(key) else { return };
         let position = self.end;
@@ -313,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_holds_back_only_what_came_while_it_listened() {
+    fn a_listener_retains_only_notifications_sent_while_it_listened() {
         let mut queue = Queue::default();
         queue.listen(1, key("a"));
         queue.listen(3, (2, "a".into()));

@@ -1,16 +1,16 @@
 //! Logical decoding: reads the change log and passes the changes to an output plugin.
 
-use redoubt_access::value::Values;
+use redoubt_access::value::ValueReader;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{DateFormat, Datum, Oid, io, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
-use redoubt_statement::changes::format::{
-    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, TEXT_PLUGIN, Truncation,
-    damaged, kind,
+use redoubt_statement::change_log::format::{
+    ChangeEncoding, Column, ColumnDetails, DETAILED_PLUGIN, Description, Message, RowChange, TEXT_PLUGIN,
+    Truncation, corrupt_change_error, kind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_txn::{ChangeReader, HeldSlot, LoggedCommit};
+use redoubt_txn::{AcquiredSlot, ChangeReader, LoggedCommit};
 use rustc_hash::FxHashMap;
 
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
@@ -29,7 +29,7 @@ pub(super) enum Framing {
 }
 
 /// The commit, LSN and replication origin of a change.
-pub(super) struct Position<'a> {
+pub(super) struct ChangeInfo<'a> {
     pub commit: &'a LoggedCommit,
     pub lsn: Lsn,
     /// The ID of a replication origin or a subscription, or 0 for a local change.
@@ -43,7 +43,7 @@ pub(super) trait Plugin {
         Framing::UnlessEmpty
     }
     /// Called before each change. Returns whether the plugin accepts it.
-    fn admit(&mut self, position: &Position<'_>, scope: &StatementScope<'_>) -> PgResult<bool>;
+    fn accepts_change(&mut self, position: &ChangeInfo<'_>, scope: &StatementScope<'_>) -> PgResult<bool>;
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8>;
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
     /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
@@ -61,14 +61,14 @@ pub(super) trait Sink {
     /// Sends one message. `is_last` is false for messages that only prepare the client for the change at `lsn`.
     fn send(&mut self, lsn: Lsn, is_last: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()>;
     /// Called for every change, whether or not it is sent, so that the sink can do periodic work.
-    fn attend(&mut self) -> PgResult<()> {
+    fn on_progress(&mut self) -> PgResult<()> {
         Ok(())
     }
 }
 
-type Start = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn Plugin>>;
+type PluginConstructor = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn Plugin>>;
 
-pub(super) fn plugin_named(name: &str) -> PgResult<Start> {
+pub(super) fn plugin_named(name: &str) -> PgResult<PluginConstructor> {
     match name {
         "pgoutput" => Ok(super::pgoutput::start),
         TEXT_PLUGIN => Ok(super::test_decoding::start),
@@ -91,7 +91,11 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new(slot: &HeldSlot, options: &Options, scope: &StatementScope<'_>) -> PgResult<Decoder> {
+    pub(super) fn new(
+        slot: &AcquiredSlot,
+        options: &Options,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Decoder> {
         let (name, plugin) = (&slot.definition.name, &slot.definition.plugin);
         let context = format!("slot \"{name}\", output plugin \"{plugin}\", in the startup callback");
         let plugin = plugin_named(plugin)?(options, scope).map_err(|error| error.context(context))?;
@@ -108,24 +112,28 @@ impl Decoder {
         let Decoder { reader, plugin, described } = self;
         let (is_transaction, mut has_begun, mut out) = (commit.xid.is_valid(), false, Vec::new());
         let framing = if is_transaction { plugin.framing() } else { Framing::Never };
-        let mut whole = Concatenated(Vec::new());
+        let mut whole = ConcatenatingSink(Vec::new());
         reader.read_changes(|change| {
-            scope.facts().backend.check_for_interrupts()?;
-            sink.attend()?;
-            let (values, lsn) =
-                (&mut Values::new(change.bytes), if is_transaction { change.lsn } else { commit.end_lsn() });
+            scope.session_info().backend.check_for_interrupts()?;
+            sink.on_progress()?;
+            let (values, lsn) = (
+                &mut ValueReader::new(change.bytes),
+                if is_transaction { change.lsn } else { commit.end_lsn() },
+            );
             let (origin, first) = match u8::read(values)? {
                 kind::ORIGIN => (Oid::read(values)?, u8::read(values)?),
                 kind::REPLAYED => (Oid::MAX, u8::read(values)?),
                 other => (0, other),
             };
-            if first != kind::DESCRIPTION && !plugin.admit(&Position { commit, lsn, origin }, scope)? {
+            if first != kind::DESCRIPTION
+                && !plugin.accepts_change(&ChangeInfo { commit, lsn, origin }, scope)?
+            {
                 return Ok(());
             }
             match first {
                 kind::DESCRIPTION => {
                     let description = Description::read(values)?;
-                    let table = description.tables.first().ok_or_else(damaged)?;
+                    let table = description.tables.first().ok_or_else(corrupt_change_error)?;
                     if described.get(&table.oid).is_none_or(|(known, _)| known != change.bytes) {
                         described.insert(table.oid, (change.bytes.to_vec(), table.columns.len()));
                         let oid = table.oid;
@@ -138,15 +146,15 @@ impl Decoder {
                 }
                 kind::ROW => {
                     let row = RowChange::read(values)?;
-                    let (_, columns) = described.get(&row.table).ok_or_else(damaged)?;
+                    let (_, columns) = described.get(&row.table).ok_or_else(corrupt_change_error)?;
                     if row.old.iter().chain(&row.new).any(|values| values.len() != *columns) {
-                        return Err(damaged());
+                        return Err(corrupt_change_error());
                     }
                     plugin.row(row, scope, &mut out)?;
                 }
                 kind::TRUNCATION => plugin.truncate(&Truncation::read(values)?, &mut out)?,
                 kind::MESSAGE => out.extend(plugin.message(&Message::read(values)?, is_transaction, lsn)),
-                _ => return Err(damaged()),
+                _ => return Err(corrupt_change_error()),
             }
             let count = out.len();
             let sink: &mut dyn Sink = if framing == Framing::OneMessage { &mut whole } else { &mut *sink };
@@ -172,14 +180,14 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
     let print = || io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env());
     match scope.tx.settings.formats().date_format {
         DateFormat::Iso => print(),
-        _ => scope.tx.settings.during(&[("datestyle", "ISO")], print),
+        _ => scope.tx.settings.with_values(&[("datestyle", "ISO")], print),
     }
 }
 
 /// A sink that collects the single message of [`Framing::OneMessage`].
-struct Concatenated(Vec<u8>);
+struct ConcatenatingSink(Vec<u8>);
 
-impl Sink for Concatenated {
+impl Sink for ConcatenatingSink {
     fn send(&mut self, _: Lsn, _: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         if self.0.len() + data.len() >= MAX_MESSAGE_BYTES {
             return Err(PgError::new(

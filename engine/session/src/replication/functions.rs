@@ -1,9 +1,10 @@
 //! SQL functions that manage replication slots, and those behind the slot views.
 
 use super::decoding::{Decoder, Sink};
-use super::{invalid, refuse_two_phase, retention_bytes};
+use super::{invalid, reject_two_phase, retention_bytes};
 use crate::functions::{
-    Family, SetFamily, columns, declared_rows, may_see, record, row, session_functions, session_sets,
+    FunctionTable, SetFunctionTable, columns, may_see, project_declared_rows, record, row, session_functions,
+    session_sets,
 };
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -14,16 +15,16 @@ use redoubt_functions::types::{
 use redoubt_functions::{CallContext, Datum, Interval, Rows, TupleDesc, timestamp};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::{Options, format_lsn};
-use redoubt_statement::changes::format::Message;
+use redoubt_statement::change_log::format::Message;
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_txn::{LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus};
 
-pub(crate) const BUILTINS: Family = session_functions! {
+pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_create_logical_replication_slot": create;
     "pg_copy_logical_replication_slot_a": copy;
     "pg_copy_logical_replication_slot_b": copy;
     "pg_copy_logical_replication_slot_c": copy;
-    "pg_drop_replication_slot": |env, _, args| replicator(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
+    "pg_drop_replication_slot": |env, _, args| require_replication_role(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
     "pg_get_replica_identity_index": identity_index;
     "redoubt_slot_lag_bytes": lag_bytes;
     "pg_replication_slot_advance": advance;
@@ -33,7 +34,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_stat_reset_replication_slot": reset_statistics;
 };
 
-pub(crate) const SETS: SetFamily = session_sets! {
+pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_get_replication_slots": slots;
     "pg_logical_slot_get_changes": |env, _, args| changes(env, args, true, false);
     "pg_logical_slot_peek_changes": |env, _, args| changes(env, args, false, false);
@@ -42,9 +43,9 @@ pub(crate) const SETS: SetFamily = session_sets! {
 };
 
 /// Returns the session, after checking that its role may use replication slots.
-fn replicator<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
-    if env.catalog.may_replicate(env.facts.user_oid())? {
-        return Ok(Session::of(env.tx));
+fn require_replication_role<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
+    if env.catalog.may_replicate(env.session_info.user_oid())? {
+        return Ok(Session::from_tx(env.tx));
     }
     Err(PgError::new(
         code::INSUFFICIENT_PRIVILEGE,
@@ -53,7 +54,7 @@ fn replicator<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
 }
 
 fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
-    let found = Session::of(env.tx).txns().slots().into_iter().find(|slot| slot.definition.name == name);
+    let found = Session::from_tx(env.tx).txns().slots().into_iter().find(|slot| slot.definition.name == name);
     found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
     })
@@ -66,25 +67,26 @@ fn lag_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Dat
     Ok(retained.map_or(Datum::Null, |bytes| Datum::Int8(bytes.cast_signed())))
 }
 
-fn slot_at(name: &Datum, column: &str, lsn: Lsn) -> Datum {
+fn slot_lsn_row(name: &Datum, column: &str, lsn: Lsn) -> Datum {
     record([("slot_name", NAME, name.clone()), (column, PG_LSN, Datum::Lsn(lsn.get()))])
 }
 
 fn create(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (session, name, plugin) = (replicator(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
-    refuse_two_phase(args[3].as_bool()?)?;
+    let (session, name, plugin) =
+        (require_replication_role(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
+    reject_two_phase(args[3].as_bool()?)?;
     let definition = SlotDefinition {
         name,
         plugin,
-        database: env.facts.database,
+        database: env.session_info.database,
         is_temporary: args[2].as_bool()?,
         failover: args.get(4).map_or(Ok(false), Datum::as_bool)?,
     };
-    Ok(slot_at(&args[0], "lsn", session.create_slot(definition)?.lsn()))
+    Ok(slot_lsn_row(&args[0], "lsn", session.create_slot(definition)?.lsn()))
 }
 
 fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (session, source) = (replicator(env)?, status(env, args[0].as_str()?)?.definition);
+    let (session, source) = (require_replication_role(env)?, status(env, args[0].as_str()?)?.definition);
     session.check_own_database(&source)?;
     let slot = session.reserve_slot(SlotDefinition {
         name: args[1].as_str()?.into(),
@@ -93,21 +95,21 @@ fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         database: source.database,
         failover: false,
     })?;
-    slot.start_like(&source.name).map(|()| slot_at(&args[1], "lsn", slot.confirmed_lsn()))
+    slot.start_as_copy_of(&source.name).map(|()| slot_lsn_row(&args[1], "lsn", slot.confirmed_lsn()))
 }
 
 fn advance(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let session = replicator(env)?;
+    let session = require_replication_role(env)?;
     let Datum::Lsn(target @ 1..) = args[1] else { return Err(invalid("invalid target WAL LSN")) };
-    let slot = session.hold_slot(args[0].as_str()?)?;
+    let slot = session.acquire_slot(args[0].as_str()?)?;
     if target < slot.confirmed_lsn().get() {
         let [target, least] = [target, slot.confirmed_lsn().get()].map(format_lsn);
         let message = format!("cannot advance replication slot to {target}, minimum is {least}");
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     slot.accept_branch()?;
-    env.facts.backend.note_permanent(slot.confirm(Lsn::new(target))?);
-    Ok(slot_at(&args[0], "end_lsn", slot.confirmed_lsn()))
+    env.session_info.backend.record_permanent_change(slot.confirm(Lsn::new(target))?);
+    Ok(slot_lsn_row(&args[0], "end_lsn", slot.confirmed_lsn()))
 }
 
 fn identity_index(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -116,18 +118,18 @@ fn identity_index(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResul
 }
 
 fn emit(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
-    Session::of(env.tx).check_not_in_recovery("pg_logical_emit_message()")?;
+    Session::from_tx(env.tx).check_not_in_recovery("pg_logical_emit_message()")?;
     let message = Message { prefix: args[1].as_str()?.into(), content: content.into() };
     Ok(Datum::Lsn(env.tx.log_message(&message, args[0].as_bool()?)?.get()))
 }
 
-struct Gathered {
+struct RowSink {
     is_binary: bool,
     desc: TupleDesc,
     rows: StoreWriter,
 }
 
-impl Sink for Gathered {
+impl Sink for RowSink {
     fn send(&mut self, lsn: Lsn, _: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         let data = match self.is_binary {
             true => Datum::Bytea(data.into()),
@@ -140,11 +142,11 @@ impl Sink for Gathered {
 }
 
 fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> PgResult<Rows> {
-    let session = replicator(env)?;
+    let session = require_replication_role(env)?;
     if args[0].is_null() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
     }
-    let (options, slot) = (plugin_options(&args[3])?, session.hold_slot(args[0].as_str()?)?);
+    let (options, slot) = (plugin_options(&args[3])?, session.acquire_slot(args[0].as_str()?)?);
     slot.admit(Lsn::ZERO)?;
     let (mut decoder, end) = (Decoder::new(&slot, &options, env.scope)?, slot.log_end()?);
     if decoder.plugin.is_binary() && !is_binary {
@@ -157,7 +159,7 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
     }
     let mut up_to = if let Datum::Lsn(lsn @ 1..) = args[1] { end.lsn.min(Lsn::new(lsn)) } else { end.lsn };
     let desc = columns(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
-    let mut gathered = Gathered { is_binary, desc, rows: StoreWriter::new(env.tx.work()) };
+    let mut gathered = RowSink { is_binary, desc, rows: StoreWriter::new(env.tx.work_limits()) };
     while let Some(commit) = decoder.reader.next_commit(&end, up_to)? {
         decoder.decode(&commit, env.scope, &mut gathered)?;
         if matches!(args[2], Datum::Int4(limit @ 1..) if gathered.rows.store.len() >= limit as usize) {
@@ -165,7 +167,7 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
         }
     }
     if consumes {
-        env.facts.backend.note_permanent(slot.confirm(up_to)?);
+        env.session_info.backend.record_permanent_change(slot.confirm(up_to)?);
     }
     Ok(gathered.rows.store.into_shared_set())
 }
@@ -185,7 +187,7 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
 /// `pg_get_replication_slots`. A slot does not hold back the removal of row versions, so it has no `xmin`.
 fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let limit = retention_bytes(&env.tx.settings.borrow());
-    let rows = Session::of(env.tx).txns().slots().into_iter().map(|slot| {
+    let rows = Session::from_tx(env.tx).txns().slots().into_iter().map(|slot| {
         let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
         record([
             ("slot_name", NAME, Datum::text(slot.definition.name)),
@@ -222,7 +224,7 @@ fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
             ("synced", BOOL, Datum::Bool(false)),
         ])
     });
-    declared_rows(env, context, rows.collect())
+    project_declared_rows(env, context, rows.collect())
 }
 
 /// `pg_stat_get_replication_slot`. Decoding never spills to disk or streams in-progress transactions, so those counters
@@ -245,10 +247,10 @@ fn statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let txns = Session::of(env.tx).txns();
+    let txns = Session::from_tx(env.tx).txns();
     let reset = SlotStatistics { reset_us: Some(timestamp::now_us()), ..SlotStatistics::default() };
     for slot in if args[0].is_null() { txns.slots() } else { vec![status(env, args[0].as_str()?)?] } {
-        txns.count_for_slot(&slot.definition.name, |counted| *counted = reset)?;
+        txns.update_slot_statistics(&slot.definition.name, |counted| *counted = reset)?;
     }
     Ok(Datum::Void)
 }
@@ -256,7 +258,7 @@ fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 /// Returns the rows of the replication connections for `pg_stat_get_wal_senders`.
 pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
     let mut rows = Vec::new();
-    for (pid, activity) in Session::of(env.tx).instance.activities() {
+    for (pid, activity) in Session::from_tx(env.tx).instance.activities() {
         let Some(progress) = activity.sender else { continue };
         let is_shown = may_see(env, activity.user)?;
         let shown = |value| if is_shown { value } else { Datum::Null };

@@ -13,7 +13,7 @@ pub(super) struct LagTracker {
 }
 
 impl LagTracker {
-    pub(super) fn sent(&mut self, lsn: u64, committed_us: i64) {
+    pub(super) fn record_sent(&mut self, lsn: u64, committed_us: i64) {
         if self.samples.len() == MAX_SAMPLES {
             self.samples.pop_back();
         }
@@ -22,7 +22,7 @@ impl LagTracker {
 
     /// Processes a reported LSN and returns the lag: the age of the last commit that it covers, or else of the first
     /// that it does not cover. An idle client has no lag.
-    pub(super) fn reported(&mut self, lsn: u64, now_us: i64) -> Option<i64> {
+    pub(super) fn record_report(&mut self, lsn: u64, now_us: i64) -> Option<i64> {
         let covered = self.samples.partition_point(|(sent, _)| *sent <= lsn);
         let sample = self.samples.get(covered.saturating_sub(1)).copied();
         self.samples.drain(..covered);

@@ -1,7 +1,7 @@
 //! The output plugin `pgoutput`, which sends the changes of a set of publications in the logical replication protocol.
 
-use super::decoding::{Plugin, Position, logged_type};
-use super::{boolean, check_distinct, invalid, refuse_two_phase};
+use super::decoding::{ChangeInfo, Plugin, logged_type};
+use super::{boolean, check_distinct, invalid, reject_two_phase};
 use bytes::BufMut;
 use redoubt_analyze::TableShape;
 use redoubt_error::{PgError, PgResult, code};
@@ -9,12 +9,12 @@ use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Encoding, Env, Oid, TupleDesc, builtin_type, io};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::{Options, origin_is_none};
-use redoubt_statement::changes::format::{
-    Column, Description, Membership, Message, RowChange, Table, Truncation, damaged,
+use redoubt_statement::change_log::format::{
+    Column, Description, Membership, Message, RowChange, Table, Truncation, corrupt_change_error,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::split_identifiers;
-use redoubt_statement::stored_text::read_over;
+use redoubt_statement::stored_text::read_standalone_expression;
 use redoubt_txn::LoggedCommit;
 use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
@@ -25,20 +25,20 @@ struct PgOutput {
     sends_messages: bool,
     is_only_local: bool,
     encoding: Encoding,
-    tables: FxHashMap<Oid, Published>,
+    tables: FxHashMap<Oid, PublishedTable>,
 }
 
 /// How one table's changes are published.
-struct Published {
+struct PublishedTable {
     /// The table under whose name the changes are published.
-    shown: Table,
+    published_as: Table,
     /// For each column of `published_as`, its index in a logged row.
-    places: Vec<usize>,
+    column_indexes: Vec<usize>,
     /// The indexes of the columns of `published_as` that are sent.
-    sent: Vec<usize>,
+    sent_columns: Vec<usize>,
     /// Each publication's actions and row filter.
     rules: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
-    is_announced: bool,
+    is_schema_sent: bool,
 }
 
 pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
@@ -63,7 +63,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
             }
             "streaming" => streams = boolean(name, value)?,
             "origin" if Behavior::OriginFilter.is_on() => is_only_local = origin_is_none(text)?,
-            "two_phase" => refuse_two_phase(boolean(name, value)?)?,
+            "two_phase" => reject_two_phase(boolean(name, value)?)?,
             _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
         }
     }
@@ -102,7 +102,7 @@ impl Plugin for PgOutput {
         true
     }
 
-    fn admit(&mut self, position: &Position<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
+    fn accepts_change(&mut self, position: &ChangeInfo<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
         Ok(position.origin == 0 || !self.is_only_local)
     }
 
@@ -158,19 +158,20 @@ impl Plugin for PgOutput {
             // send theirs again.
             self.tables
                 .values_mut()
-                .filter(|other| other.shown.oid == shown.oid)
-                .for_each(|other| other.is_announced = false);
-            self.tables.insert(own.oid, Published::new(own, shown, &publications, scope)?);
+                .filter(|other| other.published_as.oid == shown.oid)
+                .for_each(|other| other.is_schema_sent = false);
+            self.tables.insert(own.oid, PublishedTable::new(own, shown, &publications, scope)?);
         }
         Ok(())
     }
 
     fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Some(table) = self.tables.get_mut(&change.table) else { return Ok(()) };
-        let arranged = |row: Vec<Datum>| table.places.iter().map(|at| row[*at].clone()).collect::<Vec<_>>();
+        let arranged =
+            |row: Vec<Datum>| table.column_indexes.iter().map(|at| row[*at].clone()).collect::<Vec<_>>();
         let (old, new) = (change.old.map(arranged), change.new.map(arranged));
         let mut passes = |row: &Option<Vec<Datum>>| {
-            row.as_ref().map(|row| table.passes(change.action, row, scope)).transpose()
+            row.as_ref().map(|row| table.is_published(change.action, row, scope)).transpose()
         };
         // An update that makes a row enter or leave the filter is sent as an insert or a delete.
         let (action, old, new) = match (passes(&old)?, passes(&new)?) {
@@ -179,18 +180,19 @@ impl Plugin for PgOutput {
             (Some(true), Some(false)) => (b'D', old, None),
             _ => (change.action, old, new),
         };
-        table.announce(self.encoding, out);
+        table.send_schema(self.encoding, out);
         let mut message = vec![action];
-        message.put_u32(table.shown.oid);
-        for (tag, row) in [(if table.shown.identity == b'f' { b'O' } else { b'K' }, old), (b'N', new)] {
+        message.put_u32(table.published_as.oid);
+        for (tag, row) in [(if table.published_as.identity == b'f' { b'O' } else { b'K' }, old), (b'N', new)]
+        {
             let Some(row) = row else { continue };
             message.put_u8(tag);
-            message.put_u16(table.sent.len() as u16);
+            message.put_u16(table.sent_columns.len() as u16);
             let env = scope.env();
-            for at in &table.sent {
+            for at in &table.sent_columns {
                 put_value(
                     &mut message,
-                    &table.shown.columns[*at],
+                    &table.published_as.columns[*at],
                     &row[*at],
                     self.sends_binary,
                     self.encoding,
@@ -206,10 +208,10 @@ impl Plugin for PgOutput {
         let mut oids = Vec::new();
         for oid in &change.tables {
             // The truncation of a partition that is published under its root's name is not sent.
-            if let Some(table) = self.tables.get_mut(oid).filter(|table| table.shown.oid == *oid)
+            if let Some(table) = self.tables.get_mut(oid).filter(|table| table.published_as.oid == *oid)
                 && table.rules.iter().any(|(actions, _)| actions.contains('T'))
             {
-                table.announce(self.encoding, out);
+                table.send_schema(self.encoding, out);
                 oids.push(*oid);
             }
         }
@@ -233,23 +235,24 @@ impl Plugin for PgOutput {
     }
 }
 
-impl Published {
+impl PublishedTable {
     fn new(
         own: &Table,
         shown: &Table,
         members: &[Membership],
         scope: &StatementScope<'_>,
-    ) -> PgResult<Published> {
-        let place =
-            |column: &Column| own.columns.iter().position(|own| own.name == column.name).ok_or_else(damaged);
+    ) -> PgResult<PublishedTable> {
+        let place = |column: &Column| {
+            own.columns.iter().position(|own| own.name == column.name).ok_or_else(corrupt_change_error)
+        };
         let sent_by = |member: &Membership| -> Vec<usize> {
             let is_sent = |column: &Column| {
                 member.columns.as_ref().map_or(!column.is_generated, |list| list.contains(&column.name))
             };
             (0..shown.columns.len()).filter(|at| is_sent(&shown.columns[*at])).collect()
         };
-        let sent = sent_by(&members[0]);
-        if members.iter().any(|member| sent_by(member) != sent) {
+        let sent_columns = sent_by(&members[0]);
+        if members.iter().any(|member| sent_by(member) != sent_columns) {
             let message = format!(
                 "cannot use different column lists for table \"{}.{}\" in different publications",
                 shown.schema, shown.name
@@ -262,21 +265,22 @@ impl Published {
         };
         let desc = TupleDesc::new(shown.columns.iter().map(attribute).collect::<Vec<_>>());
         let shape = TableShape { name: shown.name.clone(), relid: 0, desc, row_type: 0 };
-        let compile = |text: &str| scope.compile(&read_over(scope, text, Some(&shape))?, &shape.desc);
+        let compile =
+            |text: &str| scope.compile(&read_standalone_expression(scope, text, Some(&shape))?, &shape.desc);
         let rules = members
             .iter()
             .map(|member| Ok((member.actions.clone(), member.filter.as_deref().map(compile).transpose()?)));
-        Ok(Published {
-            shown: shown.clone(),
-            places: shown.columns.iter().map(place).collect::<PgResult<_>>()?,
-            sent,
+        Ok(PublishedTable {
+            published_as: shown.clone(),
+            column_indexes: shown.columns.iter().map(place).collect::<PgResult<_>>()?,
+            sent_columns,
             rules: rules.collect::<PgResult<_>>()?,
-            is_announced: false,
+            is_schema_sent: false,
         })
     }
 
     /// Whether any publication publishes this action and its row filter accepts this row.
-    fn passes(&mut self, action: u8, row: &[Datum], scope: &StatementScope<'_>) -> PgResult<bool> {
+    fn is_published(&mut self, action: u8, row: &[Datum], scope: &StatementScope<'_>) -> PgResult<bool> {
         for (_, filter) in self.rules.iter_mut().filter(|(actions, _)| actions.as_bytes().contains(&action)) {
             let Some(filter) = filter else { return Ok(true) };
             scope.with_executor(|context| filter.evaluate(context, row))?;
@@ -288,8 +292,8 @@ impl Published {
     }
 
     /// Emits the Type and Relation messages, unless the client has already received them.
-    fn announce(&mut self, encoding: Encoding, out: &mut Vec<Vec<u8>>) {
-        if std::mem::replace(&mut self.is_announced, true) {
+    fn send_schema(&mut self, encoding: Encoding, out: &mut Vec<Vec<u8>>) {
+        if std::mem::replace(&mut self.is_schema_sent, true) {
             return;
         }
         let named = |kind, oid, schema: &str, name: &str| {
@@ -299,10 +303,11 @@ impl Published {
             put_name(&mut message, name, encoding);
             message
         };
-        let mut relation = named(b'R', self.shown.oid, &self.shown.schema, &self.shown.name);
-        relation.put_u8(self.shown.identity);
-        relation.put_u16(self.sent.len() as u16);
-        for column in self.sent.iter().map(|at| &self.shown.columns[*at]) {
+        let mut relation =
+            named(b'R', self.published_as.oid, &self.published_as.schema, &self.published_as.name);
+        relation.put_u8(self.published_as.identity);
+        relation.put_u16(self.sent_columns.len() as u16);
+        for column in self.sent_columns.iter().map(|at| &self.published_as.columns[*at]) {
             out.extend(
                 column.user_type.iter().map(|user| named(b'Y', column.type_oid, &user.schema, &user.name)),
             );

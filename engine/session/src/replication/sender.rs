@@ -11,13 +11,13 @@ use redoubt_sql::replication::Options;
 use redoubt_statement::client::{Client, CopyData};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{HeldSlot, LoggedCommit};
+use redoubt_txn::{AcquiredSlot, LoggedCommit};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How often a busy sender reads its client's replies, and how often an idle one reports progress past commits that
 /// changed no published row.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A sender's row in `pg_stat_replication`.
 #[derive(Clone, Copy, Default)]
@@ -34,13 +34,13 @@ pub(crate) struct Progress {
 struct Sender<'a> {
     session: &'a Session,
     client: &'a mut dyn Client,
-    slot: HeldSlot,
+    slot: AcquiredSlot,
     progress: Progress,
     lags: [LagTracker; 3],
     timeout: Option<Duration>,
-    listened: Instant,
-    heard: Instant,
-    has_asked: bool,
+    last_poll: Instant,
+    last_reply: Instant,
+    has_requested_reply: bool,
     /// Whether the client has ended its half of the stream.
     is_done: bool,
 }
@@ -52,7 +52,7 @@ pub(super) fn stream(
     options: &Options,
     client: &mut dyn Client,
 ) -> PgResult<()> {
-    let slot = session.hold_slot(slot)?;
+    let slot = session.acquire_slot(slot)?;
     slot.admit(start)?;
     let decoder = Decoder::new(&slot, options, &StatementScope::latest(session.tx())?)?;
     let timeout = Some(Duration::from_millis(session.settings.int(Parameter::WalSenderTimeout) as u64))
@@ -69,9 +69,9 @@ pub(super) fn stream(
         progress,
         lags: Default::default(),
         timeout,
-        listened: now,
-        heard: now,
-        has_asked: false,
+        last_poll: now,
+        last_reply: now,
+        has_requested_reply: false,
         is_done: false,
     }
     .run(decoder, start);
@@ -90,7 +90,7 @@ impl Sender<'_> {
             let mut reports = Vec::new();
             self.client.read_arrived_copy(&mut reports);
             // Ignore a failure here, because the lost connection is the error to report.
-            self.take_reports(&reports).ok();
+            self.process_replies(&reports).ok();
         }
         result
     }
@@ -99,7 +99,7 @@ impl Sender<'_> {
         let (instance, pid) = (self.session.instance.clone(), self.session.process_id());
         let wake = Arc::new(move || instance.wake(pid));
         let mut told = Lsn::ZERO;
-        self.listen(Duration::ZERO)?;
+        self.poll_client(Duration::ZERO)?;
         while !self.is_done {
             self.slot.wake_at_next_commit(wake.clone());
             let end = self.slot.log_end()?;
@@ -108,8 +108,8 @@ impl Sender<'_> {
                     decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, self)?;
                 }
                 self.progress.sent_lsn = commit.end_lsn().get();
-                self.lags.iter_mut().for_each(|lag| lag.sent(commit.end_lsn().get(), commit.time_us));
-                self.attend()?;
+                self.lags.iter_mut().for_each(|lag| lag.record_sent(commit.end_lsn().get(), commit.time_us));
+                self.on_progress()?;
                 if self.is_done {
                     return Ok(());
                 }
@@ -118,48 +118,48 @@ impl Sender<'_> {
             if std::mem::replace(&mut told, end.lsn) != end.lsn {
                 self.keep_alive(false)?;
             }
-            self.listen(LOOK)?;
+            self.poll_client(POLL_INTERVAL)?;
         }
         Ok(())
     }
 
     /// Flushes pending output, and processes the client's replies.
-    fn listen(&mut self, patience: Duration) -> PgResult<()> {
+    fn poll_client(&mut self, max_wait: Duration) -> PgResult<()> {
         let mut data = Vec::new();
         self.session.registration.activity.lock().sender = Some(self.progress);
-        match self.client.exchange_copy(&mut data, patience)? {
-            CopyData::Some => self.take_reports(&data)?,
+        match self.client.exchange_copy(&mut data, max_wait)? {
+            CopyData::Some => self.process_replies(&data)?,
             CopyData::Done | CopyData::Failed(_) => self.is_done = true,
             CopyData::Interrupted => {}
         }
-        self.listened = Instant::now();
-        self.session.facts.backend.check_for_interrupts()?;
-        let Some(timeout) = self.timeout.filter(|timeout| self.heard.elapsed() > *timeout / 2) else {
+        self.last_poll = Instant::now();
+        self.session.info.backend.check_for_interrupts()?;
+        let Some(timeout) = self.timeout.filter(|timeout| self.last_reply.elapsed() > *timeout / 2) else {
             return Ok(());
         };
-        if !std::mem::replace(&mut self.has_asked, true) {
+        if !std::mem::replace(&mut self.has_requested_reply, true) {
             // The client's time to reply starts now, regardless of how long the sender was busy.
-            self.heard = self.listened - timeout / 2;
+            self.last_reply = self.last_poll - timeout / 2;
             return self.keep_alive(true);
         }
-        if self.heard.elapsed() > timeout {
+        if self.last_reply.elapsed() > timeout {
             let message = "terminating walsender process due to replication timeout";
             return Err(PgError::report(Severity::Fatal, code::CONNECTION_EXCEPTION, message));
         }
         Ok(())
     }
 
-    fn take_reports(&mut self, mut data: &[u8]) -> PgResult<()> {
+    fn process_replies(&mut self, mut data: &[u8]) -> PgResult<()> {
         const STATUS_BYTES: usize = 33;
         const STANDBY_FEEDBACK_BYTES: usize = 24;
-        (self.heard, self.has_asked) = (Instant::now(), false);
+        (self.last_reply, self.has_requested_reply) = (Instant::now(), false);
         let mut wants_reply = false;
         while data.has_remaining() {
             match data.get_u8() {
                 b'r' if data.len() >= STATUS_BYTES => {
                     self.progress.reported_lsns = [(); 3].map(|()| data.get_u64());
-                    self.progress.lags_us =
-                        [0, 1, 2].map(|at| self.lags[at].reported(self.progress.reported_lsns[at], now_us()));
+                    self.progress.lags_us = [0, 1, 2]
+                        .map(|at| self.lags[at].record_report(self.progress.reported_lsns[at], now_us()));
                     self.progress.replied_us = Some(data.get_i64());
                     wants_reply |= data.get_u8() != 0;
                 }
@@ -177,7 +177,7 @@ impl Sender<'_> {
         // Do not confirm beyond what has been sent, because the log that the reader still needs must be retained.
         let flushed = Lsn::new(self.progress.reported_lsns[1].min(self.progress.sent_lsn));
         if flushed > self.slot.confirmed_lsn() {
-            self.session.facts.backend.note_permanent(self.slot.confirm(flushed)?);
+            self.session.info.backend.record_permanent_change(self.slot.confirm(flushed)?);
         }
         if wants_reply { self.keep_alive(false) } else { Ok(()) }
     }
@@ -197,7 +197,11 @@ impl Sink for Sender<'_> {
         self.client.copy_data(&[&b"w"[..], &lsn, &lsn, &now_us().to_be_bytes(), &data].concat())
     }
 
-    fn attend(&mut self) -> PgResult<()> {
-        if self.is_done || self.listened.elapsed() < LOOK { Ok(()) } else { self.listen(Duration::ZERO) }
+    fn on_progress(&mut self) -> PgResult<()> {
+        if self.is_done || self.last_poll.elapsed() < POLL_INTERVAL {
+            Ok(())
+        } else {
+            self.poll_client(Duration::ZERO)
+        }
     }
 }

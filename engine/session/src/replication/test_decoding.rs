@@ -1,12 +1,14 @@
 //! The output plugin `test_decoding`: a line of text for each change.
 
-use super::decoding::{Plugin, Position, commit_time, logged_type};
+use super::decoding::{ChangeInfo, Plugin, commit_time, logged_type};
 use super::{boolean, invalid};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
-use redoubt_statement::changes::format::{Description, Message, RowChange, Table, Truncation, damaged};
+use redoubt_statement::change_log::format::{
+    Description, Message, RowChange, Table, Truncation, corrupt_change_error,
+};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::LoggedCommit;
 use rustc_hash::FxHashMap;
@@ -59,7 +61,7 @@ impl Plugin for TestDecoding {
         self.is_binary
     }
 
-    fn admit(&mut self, position: &Position<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
+    fn accepts_change(&mut self, position: &ChangeInfo<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
         Ok(position.origin == 0 || !self.is_only_local)
     }
 
@@ -110,7 +112,9 @@ impl Plugin for TestDecoding {
             (false, true) => "cascade",
             (false, false) => "(no-flags)",
         };
-        out.push(format!("table {}: TRUNCATE: {flags}", names.ok_or_else(damaged)?.join(", ")).into());
+        out.push(
+            format!("table {}: TRUNCATE: {flags}", names.ok_or_else(corrupt_change_error)?.join(", ")).into(),
+        );
         Ok(())
     }
 

@@ -4,16 +4,16 @@ mod columns;
 mod json;
 mod options;
 
-use super::decoding::{Framing, Plugin, Position, commit_time};
-use columns::{ColumnWriter, Part};
+use super::decoding::{ChangeInfo, Framing, Plugin, commit_time};
+use columns::{ColumnListKind, ColumnWriter};
 use json::{Layout, Members, string};
 use options::JsonOptions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
-use redoubt_statement::changes::format::{
-    ColumnDetails, Description, Message, RowChange, Table, Truncation, damaged,
+use redoubt_statement::change_log::format::{
+    ColumnDetails, Description, Message, RowChange, Table, Truncation, corrupt_change_error,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::LoggedCommit;
@@ -59,8 +59,8 @@ impl Plugin for Wal2Json {
         }
     }
 
-    fn admit(&mut self, position: &Position<'_>, scope: &StatementScope<'_>) -> PgResult<bool> {
-        let (&Position { commit, lsn, origin }, include) = (position, &self.options.include);
+    fn accepts_change(&mut self, position: &ChangeInfo<'_>, scope: &StatementScope<'_>) -> PgResult<bool> {
+        let (&ChangeInfo { commit, lsn, origin }, include) = (position, &self.options.include);
         if origin != 0 && self.options.filtered_origins.contains(&origin) {
             return Ok(false);
         }
@@ -86,17 +86,17 @@ impl Plugin for Wal2Json {
         if self.options.is_version_2 {
             self.boundary(b'B', commit)
         } else {
-            self.opening(self.transaction.clone())
+            self.transaction_prefix(self.transaction.clone())
         }
     }
 
     fn commit(&self, commit: &LoggedCommit, _: &StatementScope<'_>) -> PgResult<Vec<u8>> {
-        Ok(if self.options.is_version_2 { self.boundary(b'C', commit) } else { self.closing() })
+        Ok(if self.options.is_version_2 { self.boundary(b'C', commit) } else { self.transaction_suffix() })
     }
 
     fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
-        let table = description.tables.into_iter().next().ok_or_else(damaged)?;
-        if self.options.wants_table(&table) {
+        let table = description.tables.into_iter().next().ok_or_else(corrupt_change_error)?;
+        if self.options.includes_table(&table) {
             self.tables.insert(table.oid, (table, Vec::new()));
         } else {
             self.tables.remove(&table.oid);
@@ -126,15 +126,15 @@ impl Plugin for Wal2Json {
         let (env, mut members) = (scope.env(), self.table_head(action, table));
         let writer =
             ColumnWriter { options, layout: self.layout, columns: &table.columns, details, env: &env };
-        new.iter().try_for_each(|row| writer.add(&mut members, Part::Row, row))?;
+        new.iter().try_for_each(|row| writer.add(&mut members, ColumnListKind::Row, row))?;
         if options.include.pk && !options.is_version_2 && table.identity == b'd' && has_identity {
-            writer.add(&mut members, Part::PrimaryKey, identity)?;
+            writer.add(&mut members, ColumnListKind::PrimaryKey, identity)?;
         }
         if action != b'I' {
-            writer.add(&mut members, Part::Identity, identity)?;
+            writer.add(&mut members, ColumnListKind::Identity, identity)?;
         }
         if options.include.pk && options.is_version_2 {
-            writer.add(&mut members, Part::PrimaryKey, identity)?;
+            writer.add(&mut members, ColumnListKind::PrimaryKey, identity)?;
         }
         out.push(self.change(&members));
         Ok(())
@@ -149,7 +149,7 @@ impl Plugin for Wal2Json {
     }
 
     fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
-        if !self.options.wants_prefix(&message.prefix) {
+        if !self.options.includes_prefix(&message.prefix) {
             return None;
         }
         let content = message.content.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -162,7 +162,10 @@ impl Plugin for Wal2Json {
             return Some(change);
         }
         let between = if self.options.writes_chunks { self.layout.newline } else { "" };
-        Some([self.opening(Members::default()), change, self.closing()].join(between.as_bytes()))
+        Some(
+            [self.transaction_prefix(Members::default()), change, self.transaction_suffix()]
+                .join(between.as_bytes()),
+        )
     }
 }
 
@@ -201,12 +204,12 @@ impl Wal2Json {
     }
 
     /// Returns the text that precedes a transaction's changes in format 1.
-    fn opening(&self, mut members: Members) -> Vec<u8> {
+    fn transaction_prefix(&self, mut members: Members) -> Vec<u8> {
         members.add("change", "[");
         self.layout.open_object(0, &members).into()
     }
 
-    fn closing(&self) -> Vec<u8> {
+    fn transaction_suffix(&self) -> Vec<u8> {
         [self.line_break(), self.layout.tab, "]", self.layout.newline, "}"].concat().into()
     }
 

@@ -2,19 +2,19 @@
 
 use super::{
     Conflict,
-    roles::{as_applier, check_no_owners_code},
+    roles::{check_no_truncate_triggers, with_apply_role},
     worker::Definition,
 };
 use crate::session::Session;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_commands::ddl::subscription::local_table;
-use redoubt_commands::remote::{Fields, quoted, text, violation};
+use redoubt_commands::remote::{MessageReader, protocol_violation, quoted, text};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, io};
 use redoubt_sql::StatementKind;
-use redoubt_statement::captured::Captured;
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::captured_output::CapturedOutput;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -28,14 +28,14 @@ pub(super) struct Tables {
     run_as_owner: bool,
     /// The subscription's tables, each with the LSN of its initial copy.
     copied_at: FxHashMap<Oid, u64>,
-    described: FxHashMap<Oid, Published>,
+    described: FxHashMap<Oid, RemoteTable>,
     /// The target tables that the local transaction has locked, or `None` for a table that is not subscribed.
     targets: FxHashMap<Oid, Option<Target>>,
     /// The publisher's table whose change is being applied.
     pub current: Option<Oid>,
 }
 
-struct Published {
+struct RemoteTable {
     schema: String,
     name: String,
     /// Each column's name, and whether it is part of the replica identity.
@@ -74,24 +74,24 @@ impl Tables {
     }
 
     /// After an error, returns the OID and name, on the publisher, of the table that caused it.
-    pub(super) fn failed(&self) -> Option<(Oid, String)> {
-        let (oid, Published { schema, name, .. }) = self.described.get_key_value(&self.current?)?;
+    pub(super) fn failed_table(&self) -> Option<(Oid, String)> {
+        let (oid, RemoteTable { schema, name, .. }) = self.described.get_key_value(&self.current?)?;
         Some((*oid, format!("{schema}.{name}")))
     }
 
-    pub(super) fn forget_locks(&mut self) {
+    pub(super) fn clear_targets(&mut self) {
         self.targets.clear();
     }
 
     /// Handles a Relation message.
-    pub(super) fn describe(&mut self, mut message: Fields<'_>) -> PgResult<()> {
+    pub(super) fn describe(&mut self, mut message: MessageReader<'_>) -> PgResult<()> {
         let (oid, schema, name, _identity) =
             (message.u32()?, message.string()?.into(), message.string()?.into(), message.u8()?);
         let columns = (0..message.u16()?).map(|_| {
             let (flags, name, _type) = (message.u8()?, message.string()?, message.u64()?);
             Ok((name.into(), flags & 1 != 0))
         });
-        self.described.insert(oid, Published { schema, name, columns: columns.collect::<PgResult<_>>()? });
+        self.described.insert(oid, RemoteTable { schema, name, columns: columns.collect::<PgResult<_>>()? });
         self.targets.remove(&oid);
         Ok(())
     }
@@ -101,7 +101,7 @@ impl Tables {
         &mut self,
         tx: Transaction<'_>,
         action: u8,
-        mut message: Fields<'_>,
+        mut message: MessageReader<'_>,
         final_lsn: u64,
     ) -> PgResult<()> {
         if action == b'T' {
@@ -109,7 +109,8 @@ impl Tables {
         }
         let run_as_owner = self.run_as_owner;
         let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { return Ok(()) };
-        let changed = as_applier(tx, &target.relation, run_as_owner, || target.change(tx, action, message));
+        let changed =
+            with_apply_role(tx, &target.relation, run_as_owner, || target.change(tx, action, message));
         let conflict = match (action, changed.as_ref().map_err(PgError::code)) {
             (b'I', Err(code::UNIQUE_VIOLATION)) => Conflict::InsertExists,
             (b'U', Err(code::UNIQUE_VIOLATION)) => Conflict::UpdateExists,
@@ -117,20 +118,25 @@ impl Tables {
             (b'D', Ok(0)) => Conflict::DeleteMissing,
             _ => return changed.map(drop),
         };
-        let subscriptions = &Session::of(tx).instance.subscriptions;
+        let subscriptions = &Session::from_tx(tx).instance.subscriptions;
         subscriptions.with_status(self.subscription, |status| status.conflicts[conflict as usize] += 1);
         changed.map(drop)
     }
 
     /// Applies a Truncate message. It already lists the tables that CASCADE reached on the publisher, so tables that
     /// exist only on the subscriber are never truncated.
-    fn truncate(&mut self, tx: Transaction<'_>, mut message: Fields<'_>, final_lsn: u64) -> PgResult<()> {
+    fn truncate(
+        &mut self,
+        tx: Transaction<'_>,
+        mut message: MessageReader<'_>,
+        final_lsn: u64,
+    ) -> PgResult<()> {
         let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
         let (run_as_owner, mut tables) = (self.run_as_owner, Vec::new());
         for _ in 0..count {
             let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { continue };
-            as_applier(tx, &target.relation, run_as_owner, || Ok(()))?;
-            names.push(target.only());
+            with_apply_role(tx, &target.relation, run_as_owner, || Ok(()))?;
+            names.push(target.name_with_only());
             tables.push(target.relation.clone());
         }
         let sql = format!(
@@ -142,10 +148,10 @@ impl Tables {
         // Because of foreign keys, all tables must be truncated in one statement, which runs as a single role.
         let is_mixed = !run_as_owner && tables.iter().any(|table| table.owner != first.owner);
         if is_mixed {
-            check_no_owners_code(tx, &tables)?;
+            check_no_truncate_triggers(tx, &tables)?;
         }
-        as_applier(tx, first, run_as_owner || is_mixed, || {
-            run_utility(Session::of(tx), &sql, &mut Captured::default())
+        with_apply_role(tx, first, run_as_owner || is_mixed, || {
+            run_utility(Session::from_tx(tx), &sql, &mut CapturedOutput::default())
         })
     }
 
@@ -154,7 +160,7 @@ impl Tables {
     fn target(&mut self, tx: Transaction<'_>, oid: Oid, final_lsn: u64) -> PgResult<Option<&Target>> {
         self.current = Some(oid);
         if !self.targets.contains_key(&oid) {
-            let published = self.described.get(&oid).ok_or_else(violation)?;
+            let published = self.described.get(&oid).ok_or_else(protocol_violation)?;
             let relation = local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
             // Changes from before the initial copy may have columns that no longer exist.
             if self.copied_at.get(&relation.oid).is_some_and(|copied_at| final_lsn < *copied_at) {
@@ -173,8 +179,8 @@ impl Tables {
 }
 
 impl Target {
-    fn new(scope: &StatementScope<'_>, published: &Published, relation: Arc<Relation>) -> PgResult<Target> {
-        let (catalog, Published { schema, name, .. }) = (scope.catalog(), published);
+    fn new(scope: &StatementScope<'_>, published: &RemoteTable, relation: Arc<Relation>) -> PgResult<Target> {
+        let (catalog, RemoteTable { schema, name, .. }) = (scope.catalog(), published);
         let column = |(wanted, _): &(String, bool)| {
             let found = relation
                 .desc
@@ -208,8 +214,9 @@ impl Target {
             // Qualify the operator: the search path is empty, and an extension's operators are in the same schema as
             // its type.
             let operator = |(at, type_oid)| {
-                let schema =
-                    catalog.row_by_oid::<PgNamespace>(catalog.type_must(type_oid)?.row.typnamespace)?.nspname;
+                let schema = catalog
+                    .row_by_oid::<PgNamespace>(catalog.require_type(type_oid)?.row.typnamespace)?
+                    .nspname;
                 Ok((at, Some(format!("OPERATOR({}.=)", quoted(&schema)))))
             };
             key = parts.into_iter().map(operator).collect::<PgResult<_>>()?;
@@ -222,11 +229,11 @@ impl Target {
     }
 
     /// Applies one row change, and returns the number of rows changed.
-    fn change(&self, tx: Transaction<'_>, action: u8, mut message: Fields<'_>) -> PgResult<u64> {
+    fn change(&self, tx: Transaction<'_>, action: u8, mut message: MessageReader<'_>) -> PgResult<u64> {
         let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
         let first = self.read_row(&scope, &mut message)?;
         let sql = match action {
-            b'I' => self.insertion(
+            b'I' => self.insert_sql(
                 self.columns
                     .iter()
                     .zip(&first)
@@ -234,23 +241,27 @@ impl Target {
                     .map(|(column, value)| (column, parameters.add(column, value))),
             ),
             b'D' => {
-                format!("DELETE FROM {} WHERE {}", self.only(), self.finding(&first, &mut parameters)?)
+                format!(
+                    "DELETE FROM {} WHERE {}",
+                    self.name_with_only(),
+                    self.identity_condition(&first, &mut parameters)?
+                )
             }
             b'U' if message.0.is_empty() => return self.update(&scope, &first, &first),
             b'U' => return self.update(&scope, &first, &self.read_row(&scope, &mut message)?),
-            _ => return Err(violation()),
+            _ => return Err(protocol_violation()),
         };
         parameters.run(tx, &sql)
     }
 
-    fn only(&self) -> String {
+    fn name_with_only(&self) -> String {
         format!("{}{}", if self.relation.kind == 'r' { "ONLY " } else { "" }, self.name)
     }
 
-    fn read_row(&self, scope: &StatementScope<'_>, message: &mut Fields<'_>) -> PgResult<Row> {
+    fn read_row(&self, scope: &StatementScope<'_>, message: &mut MessageReader<'_>) -> PgResult<Row> {
         let (_old_or_new, env) = (message.u8()?, scope.env());
         if usize::from(message.u16()?) != self.columns.len() {
-            return Err(violation());
+            return Err(protocol_violation());
         }
         let value = |column: &Attribute| match message.u8()? {
             b'u' => Ok(None),
@@ -258,18 +269,23 @@ impl Target {
             b't' => io::input(
                 column.type_oid,
                 column.typmod,
-                text(message.value()?.ok_or_else(violation)?)?,
+                text(message.value()?.ok_or_else(protocol_violation)?)?,
                 &env,
             )
             .map(Some),
-            b'b' => io::recv(column.type_oid, column.typmod, message.value()?.ok_or_else(violation)?, &env)
-                .map(Some),
-            _ => Err(violation()),
+            b'b' => io::recv(
+                column.type_oid,
+                column.typmod,
+                message.value()?.ok_or_else(protocol_violation)?,
+                &env,
+            )
+            .map(Some),
+            _ => Err(protocol_violation()),
         };
         self.columns.iter().map(value).collect()
     }
 
-    fn insertion<'c>(&self, values: impl Iterator<Item = (&'c Attribute, String)>) -> String {
+    fn insert_sql<'c>(&self, values: impl Iterator<Item = (&'c Attribute, String)>) -> String {
         let (names, values): (Vec<_>, Vec<_>) =
             values.map(|(column, value)| (quoted(&column.name), value)).unzip();
         if names.is_empty() {
@@ -284,7 +300,7 @@ impl Target {
     }
 
     /// Returns a WHERE condition that matches one row with the same replica identity as `row`.
-    fn finding(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
+    fn identity_condition(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
         if self.key.is_empty() || self.key.iter().any(|(at, _)| row[*at].is_none()) {
             let message = format!("publisher did not send the replica identity of relation {}", self.name);
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -302,12 +318,15 @@ impl Target {
         if self.key.iter().all(|(_, operator)| operator.is_some()) {
             return Ok(tests);
         }
-        Ok(format!("{tests} AND ctid = (SELECT ctid FROM {} WHERE {tests} LIMIT 1 FOR UPDATE)", self.only()))
+        Ok(format!(
+            "{tests} AND ctid = (SELECT ctid FROM {} WHERE {tests} LIMIT 1 FOR UPDATE)",
+            self.name_with_only()
+        ))
     }
 
     fn update(&self, scope: &StatementScope<'_>, old: &Row, new: &Row) -> PgResult<u64> {
         let mut parameters = Parameters::default();
-        let (table, found) = (self.only(), self.finding(old, &mut parameters)?);
+        let (table, found) = (self.name_with_only(), self.identity_condition(old, &mut parameters)?);
         let sent = self.columns.iter().zip(new).filter(|(_, value)| value.is_some());
         let sent: Vec<_> = sent.map(|(column, value)| (column, parameters.add(column, value))).collect();
         let pairs = |is_always| {
@@ -336,7 +355,7 @@ impl Target {
                 },
             );
         let deletion = format!("DELETE FROM {table} WHERE {found} AND NOT (true{kept}) RETURNING *");
-        parameters.run(scope.tx, &format!("WITH gone AS ({deletion}) {} FROM gone", self.insertion(all)))
+        parameters.run(scope.tx, &format!("WITH gone AS ({deletion}) {} FROM gone", self.insert_sql(all)))
     }
 }
 
@@ -350,11 +369,11 @@ impl Parameters {
     /// Runs a statement with these parameters, and returns the number of rows changed.
     fn run(&self, tx: Transaction<'_>, sql: &str) -> PgResult<u64> {
         let plan = tx.internal_plan(sql, &self.types)?;
-        if !tx.facts.superuser() {
+        if !tx.session_info.superuser() {
             tx.check_permissions(&StatementScope::current(tx)?, &plan)?;
         }
         let scope = StatementScope::current(tx)?;
-        let mut statement = scope.start(&plan, &self.values, Owner::Client);
+        let mut statement = scope.start(&plan, &self.values, StatementOwner::Client);
         statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
         let changed = statement.execution().processed();
         statement.finish(&scope)?;
@@ -362,7 +381,7 @@ impl Parameters {
     }
 }
 
-pub(super) fn run_utility(session: &Session, sql: &str, client: &mut Captured) -> PgResult<()> {
+pub(super) fn run_utility(session: &Session, sql: &str, client: &mut CapturedOutput) -> PgResult<()> {
     match redoubt_sql::parse(sql)?.first().map(|statement| &statement.kind) {
         Some(StatementKind::Utility(utility)) => session.run_utility(utility, sql, client).map(drop),
         _ => Err(PgError::internal("a worker's statement is no utility")),

@@ -6,7 +6,7 @@ use super::worker::{Definition, change_row};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::rows::PgSubscription;
-use redoubt_commands::remote::{Remote, violation};
+use redoubt_commands::remote::{RemoteConnection, protocol_violation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::replication::{format_lsn, parse_lsn};
 
@@ -15,9 +15,9 @@ impl Instance {
     ///
     /// # Errors
     /// Fails if a page cannot be read or written.
-    pub fn branch_subscriptions(&self) -> PgResult<()> {
+    pub fn suspend_subscriptions(&self) -> PgResult<()> {
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
-        rows.iter().try_for_each(|row| self.shared.engine.txns().branch_origin(row.oid))
+        rows.iter().try_for_each(|row| self.shared.engine.txns().mark_origin_branched(row.oid))
     }
 
     /// Returns the names of the subscriptions of all databases.
@@ -31,9 +31,9 @@ impl Instance {
 }
 
 /// Returns the end LSN of the publisher's log.
-pub(super) fn publisher_lsn(remote: &mut Remote) -> PgResult<u64> {
+pub(super) fn publisher_lsn(remote: &mut RemoteConnection) -> PgResult<u64> {
     let rows = remote.query("IDENTIFY_SYSTEM")?.texts::<4>()?;
-    rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(violation)
+    rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(protocol_violation)
 }
 
 /// Suspends a subscription that is ahead of its publisher. PostgreSQL would skip all commits up to the subscription's
@@ -43,7 +43,7 @@ pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher
     if applied_lsn <= publisher_lsn {
         return Ok(());
     }
-    session.txns().branch_origin(row.oid)?;
+    session.txns().mark_origin_branched(row.oid)?;
     let [applied, end] = [applied_lsn, publisher_lsn].map(format_lsn);
     let message =
         format!("the publisher of subscription \"{}\" is on another branch of its history", row.subname);
@@ -53,7 +53,11 @@ pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher
 }
 
 /// Resumes a suspended subscription at its slot's position, if ALTER SUBSCRIPTION ... SKIP has confirmed that position.
-pub(super) fn resume(session: &mut Session, remote: &mut Remote, row: &PgSubscription) -> PgResult<()> {
+pub(super) fn resume(
+    session: &mut Session,
+    remote: &mut RemoteConnection,
+    row: &PgSubscription,
+) -> PgResult<()> {
     const SLOTS: &str = "SELECT slot_name, confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL";
     let (slots, name) = (remote.query(SLOTS)?.texts::<2>()?, row.subslotname.as_deref().unwrap_or_default());
     let confirmed_lsn = slots.iter().find(|[slot, _]| slot == name).and_then(|[_, lsn]| parse_lsn(lsn));

@@ -7,17 +7,17 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgNamespace, PgSubscription, PgSubscriptionRel};
 use redoubt_commands::ddl::subscription;
-use redoubt_commands::remote::{Remote, quoted, violation};
+use redoubt_commands::remote::{RemoteConnection, protocol_violation, quoted};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, quote_literal, timestamp};
-use redoubt_statement::captured::Captured;
+use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_txn::LockMode;
 use std::cell::RefCell;
 use std::rc::Rc;
 
 pub(super) fn copy_tables(
     session: &mut Session,
-    mut remote: Remote,
+    mut remote: RemoteConnection,
     Definition { row, tables, .. }: &Definition,
 ) -> PgResult<()> {
     let slot = format!("pg_{}_sync_{}", row.oid, timestamp::now_us());
@@ -28,7 +28,7 @@ pub(super) fn copy_tables(
     let lsn = created
         .first()
         .and_then(|[_, lsn, ..]| redoubt_sql::replication::parse_lsn(lsn))
-        .ok_or_else(violation)?;
+        .ok_or_else(protocol_violation)?;
     let remote = Rc::new(RefCell::new(remote));
     for table in tables.iter().filter(|table| table.srsubstate == 'i') {
         session.begin_work();
@@ -56,11 +56,11 @@ pub(super) fn copy_tables(
         let sql = begin_copy(&mut remote.borrow_mut(), row, &schema, &relation.name)?;
         session.report_running(&sql);
         let remote = remote.clone();
-        let mut client = Captured {
+        let mut client = CapturedOutput {
             copy_source: Some(Box::new(move || remote.borrow_mut().copy_data())),
-            ..Captured::default()
+            ..CapturedOutput::default()
         };
-        super::roles::as_applier(session.tx(), &relation, row.subrunasowner, || {
+        super::roles::with_apply_role(session.tx(), &relation, row.subrunasowner, || {
             super::apply::run_utility(session, &sql, &mut client)
         })?;
         session.commit()?;
@@ -70,7 +70,12 @@ pub(super) fn copy_tables(
 
 /// Starts a COPY of a table's published rows and columns on the publisher, and returns the local statement that
 /// receives them.
-fn begin_copy(remote: &mut Remote, row: &PgSubscription, schema: &str, table: &str) -> PgResult<String> {
+fn begin_copy(
+    remote: &mut RemoteConnection,
+    row: &PgSubscription,
+    schema: &str,
+    table: &str,
+) -> PgResult<String> {
     let name = format!("{}.{}", quoted(schema), quoted(table));
     let (filter, is_sent) = match remote.major_version {
         18.. => ("rowfilter", "attname = ANY (attnames)"),

@@ -9,27 +9,27 @@ use std::sync::Arc;
 
 /// Runs `change` as the table's owner, so that the table's triggers and defaults do not get the privileges of the
 /// subscription's owner. `run_as_owner` disables this switch.
-pub(super) fn as_applier<T>(
+pub(super) fn with_apply_role<T>(
     tx: Transaction<'_>,
     table: &Relation,
     run_as_owner: bool,
     change: impl FnOnce() -> PgResult<T>,
 ) -> PgResult<T> {
-    let user = tx.facts.user_oid();
+    let user = tx.session_info.user_oid();
     let role = if run_as_owner { user } else { table.owner };
-    if role == user && tx.facts.superuser() {
+    if role == user && tx.session_info.superuser() {
         return change();
     }
     let scope = StatementScope::current(tx)?;
     if !scope.catalog().may_set_role(user, role)? {
         let message = format!(
             "role \"{}\" cannot SET ROLE to \"{}\"",
-            tx.facts.current_user(),
+            tx.session_info.current_user(),
             tx.role_name(&scope, role)?
         );
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
-    if redoubt_analyze::is_under_policies(&scope.catalog(), role, table)? {
+    if redoubt_analyze::policies_apply_to(&scope.catalog(), role, table)? {
         let message = format!(
             "user \"{}\" cannot replicate into relation with row-level security enabled: \"{}\"",
             tx.role_name(&scope, role)?,
@@ -43,7 +43,7 @@ pub(super) fn as_applier<T>(
 
 /// Rejects truncating tables as the subscription's owner if that would fire a trigger on one of them or on one of their
 /// partitions.
-pub(super) fn check_no_owners_code(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
+pub(super) fn check_no_truncate_triggers(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
     /// The TRUNCATE bit of `pg_trigger.tgtype`.
     const ON_TRUNCATE: i16 = 32;
     let mut open = Vec::from_iter(tables.iter().map(|table| table.oid));

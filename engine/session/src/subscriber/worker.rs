@@ -8,7 +8,7 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
 use redoubt_catalog::{CatalogState, index_oids as index};
 use redoubt_commands::ddl::subscription;
-use redoubt_commands::remote::{Fields, Remote, quoted, violation};
+use redoubt_commands::remote::{MessageReader, RemoteConnection, protocol_violation, quoted};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, timestamp};
 use redoubt_sql::replication::{format_lsn, origin_is_none};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The maximum number of publisher transactions that are committed as one local transaction when they arrive together.
-const BATCH: u64 = 256;
+const MAX_BATCH_TRANSACTIONS: u64 = 256;
 const SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("search_path", ""),
@@ -48,18 +48,19 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     else {
         return Ok(true);
     };
-    session.registration.activity.lock().applies = true;
-    session.facts.backend.set_origin(CommitOrigin { id: row.oid, time_us: None });
+    session.registration.activity.lock().is_apply_worker = true;
+    session.info.backend.set_origin(CommitOrigin { id: row.oid, time_us: None });
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
     let (mut is_copying, mut table) = (None, None);
-    let Err(error) = session.lifeline().attend(|| work(&mut session, row, &mut is_copying, &mut table))
+    let Err(error) =
+        session.handle().run_in_session(|| replicate(&mut session, row, &mut is_copying, &mut table))
     else {
         return Ok(false);
     };
     session.log(&error, "");
-    crate::damage::note(&error, Some(&*session.facts.database_name));
+    crate::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
     session.abort();
     if error.fields().severity >= Severity::Fatal {
         return Ok(true);
@@ -80,7 +81,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
 
 /// Applies `redoubt.subscription_settings`, with which a superuser can set a search path for the tables' constraints
 /// and indexes.
-fn adopt_own_settings(session: &Session, subscription: &str) -> PgResult<()> {
+fn apply_subscription_settings(session: &Session, subscription: &str) -> PgResult<()> {
     let text = session.settings.text(Parameter::SubscriptionSettings).to_string();
     if text.is_empty() {
         return Ok(());
@@ -92,15 +93,15 @@ fn adopt_own_settings(session: &Session, subscription: &str) -> PgResult<()> {
     own.try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))
 }
 
-fn work(
+fn replicate(
     session: &mut Session,
     row: &PgSubscription,
     is_copying: &mut Option<bool>,
     failed_table: &mut Option<(Oid, String)>,
 ) -> PgResult<()> {
-    adopt_own_settings(session, &row.subname)?;
+    apply_subscription_settings(session, &row.subname)?;
     // The previous worker's commits may not be durable yet, and are about to be confirmed to the publisher.
-    session.facts.backend.depend_on(session.txns().last_commit());
+    session.info.backend.depend_on(session.txns().last_commit());
     let Some(definition) = Definition::read(session, row.oid)?.filter(|definition| definition.row == *row)
     else {
         return Ok(());
@@ -144,7 +145,7 @@ fn work(
         transactions: 0,
     };
     let outcome = stream.follow();
-    *failed_table = stream.tables.failed();
+    *failed_table = stream.tables.failed_table();
     outcome.map_err(|error| match stream.final_lsn {
         Some(lsn) => error.context(format!(
             "processing remote data for subscription \"{}\" in the transaction finished at {}",
@@ -171,7 +172,7 @@ impl Definition {
     pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<Definition>> {
         let scope = Definition::lock(session, oid)?;
         let tables = subscription::tables_of(&scope, oid)?;
-        let owner_is_superuser = scope.catalog().is_superuser(session.facts.user_oid())?;
+        let owner_is_superuser = scope.catalog().is_superuser(session.info.user_oid())?;
         Ok(scope.catalog().probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?.pop().map(|row| Definition {
             row,
             tables,
@@ -191,7 +192,7 @@ pub(super) fn change_row(
 
 struct Stream<'a> {
     session: &'a mut Session,
-    remote: Remote,
+    remote: RemoteConnection,
     definition: Definition,
     /// The state of the catalogs when the definition was last compared with them.
     catalogs: Option<CatalogState>,
@@ -216,7 +217,7 @@ impl Stream<'_> {
                 let message = self.remote.copy_data()?.ok_or_else(|| {
                     PgError::new(code::CONNECTION_FAILURE, "data stream from publisher has ended")
                 })?;
-                if !self.take(Fields(&message))? {
+                if !self.handle_message(MessageReader(&message))? {
                     return Ok(());
                 }
                 (heard, has_asked) = (Instant::now(), false);
@@ -249,7 +250,7 @@ impl Stream<'_> {
     }
 
     /// Handles one message of the stream. Returns false if the subscription has changed.
-    fn take(&mut self, mut message: Fields<'_>) -> PgResult<bool> {
+    fn handle_message(&mut self, mut message: MessageReader<'_>) -> PgResult<bool> {
         let (kind, lsn) = (message.u8()?, message.u64()?);
         let _end_of_log = (kind == b'w').then(|| message.u64()).transpose()?;
         let sent_us = message.u64()?.cast_signed();
@@ -277,7 +278,7 @@ impl Stream<'_> {
             }
             (b'w', b'C', Some(final_lsn)) => {
                 let (_flags, _commit_lsn, end_lsn) = (message.u8()?, message.u64()?, message.u64()?);
-                let (backend, time_us) = (self.session.facts.backend.clone(), message.u64()?.cast_signed());
+                let (backend, time_us) = (self.session.info.backend.clone(), message.u64()?.cast_signed());
                 backend.set_origin(CommitOrigin { time_us: Some(time_us), ..backend.origin() });
                 self.end_transaction(final_lsn, end_lsn)?;
                 backend.set_origin(CommitOrigin { time_us: None, ..backend.origin() });
@@ -291,16 +292,16 @@ impl Stream<'_> {
                 self.tables.apply(self.session.tx(), action, message, final_lsn)?;
                 self.tables.current = None;
             }
-            _ => return Err(violation()),
+            _ => return Err(protocol_violation()),
         }
         Ok(true)
     }
 
     /// Begins a local transaction. Returns false if the subscription has changed.
     fn begin(&mut self) -> PgResult<bool> {
-        self.session.facts.statement_timestamp_us = timestamp::now_us();
-        self.session.adopt_reloaded_settings();
-        self.tables.forget_locks();
+        self.session.info.statement_timestamp_us = timestamp::now_us();
+        self.session.apply_reloaded_settings();
+        self.tables.clear_targets();
         let (session, row) = (&*self.session, &self.definition.row);
         let scope = Definition::lock(session, row.oid)?;
         let catalogs = scope.catalog().state();
@@ -319,7 +320,8 @@ impl Stream<'_> {
         (self.uncommitted_lsn, self.transactions) = (Some(end_lsn), self.transactions + 1);
         // A new worker commits its first transactions individually, so that after a conflict all earlier transactions
         // get committed.
-        let is_due = self.transactions < BATCH || self.transactions.is_multiple_of(BATCH);
+        let is_due = self.transactions < MAX_BATCH_TRANSACTIONS
+            || self.transactions.is_multiple_of(MAX_BATCH_TRANSACTIONS);
         // With `track_commit_timestamp`, do not batch, because a batch would have only one commit timestamp.
         if is_due || row.subdisableonerr || self.session.settings.bool(Parameter::TrackCommitTimestamp) {
             self.commit()?;
@@ -332,7 +334,7 @@ impl Stream<'_> {
         let Some(end_lsn) = self.uncommitted_lsn.take() else { return Ok(()) };
         self.session.tx().txn().advance_origin(self.definition.row.oid, end_lsn)?;
         let lsn = self.session.commit()?.unwrap_or_default();
-        self.session.facts.shared.engine.pool().wait_durable(lsn)?;
+        self.session.info.shared.engine.pool().wait_durable(lsn)?;
         if &*self.definition.row.subsynccommit == "remote_apply" {
             self.session.wait_for_readers(lsn);
         }

@@ -10,9 +10,9 @@ impl Cursor<'_> {
     /// parentheses, this is instead a typed literal with modifiers: `numeric(3) '1.5'`.
     pub(super) fn call(&mut self, name: ObjectName) -> PgResult<Expr> {
         let pos = name.pos();
-        let mut call = self.application(name)?;
+        let mut call = self.func_application(name)?;
         if self.peek_string().is_some() {
-            return self.typed_by(call);
+            return self.call_as_typed_literal(call);
         }
         self.within_group(&mut call)?;
         self.filter_and_over(&mut call)?;
@@ -51,7 +51,7 @@ impl Cursor<'_> {
     }
 
     /// Parses a call's argument list, without the clauses that may follow it (func_application).
-    pub(crate) fn application(&mut self, name: ObjectName) -> PgResult<FuncCall> {
+    pub(crate) fn func_application(&mut self, name: ObjectName) -> PgResult<FuncCall> {
         let pos = name.pos();
         let mut call = FuncCall { name, sql_syntax: false, ..FuncCall::system("", Vec::new(), pos) };
         self.expect_lparen()?;
@@ -95,7 +95,7 @@ impl Cursor<'_> {
     }
 
     /// Reinterprets a parsed call as the typed literal `typename(modifiers) 'string'`.
-    fn typed_by(&mut self, call: FuncCall) -> PgResult<Expr> {
+    fn call_as_typed_literal(&mut self, call: FuncCall) -> PgResult<Expr> {
         let pos = call.pos;
         let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));
         if call.args.iter().any(|a| a.name.is_some()) {
@@ -108,7 +108,7 @@ impl Cursor<'_> {
             return self.unexpected();
         }
         let typmods = call.args.into_iter().map(|a| a.value).collect();
-        self.literal_of_type(TypeName::plain(call.name, typmods))
+        self.typed_literal_rest(TypeName::plain(call.name, typmods))
     }
 
     fn within_group(&mut self, call: &mut FuncCall) -> PgResult<()> {

@@ -1,14 +1,14 @@
 //! Expressions (a_expr, b_expr): operators by precedence.
 
-use super::operator::{Level, infix_level};
-use crate::cursor::{Cursor, MAX_EXPRESSION_HEIGHT, too_deep};
+use super::operator::{Precedence, infix_precedence};
+use crate::cursor::{Cursor, MAX_EXPRESSION_HEIGHT, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// The kind of expression allowed in the current context.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum ExprMode {
     /// Any expression (gram.y's a_expr).
     Full,
     /// b_expr: no AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL, COLLATE, AT TIME ZONE.
@@ -18,12 +18,12 @@ pub(crate) enum Mode {
 impl Cursor<'_> {
     /// Parses a general expression (gram.y's a_expr).
     pub(crate) fn expr(&mut self) -> PgResult<Expr> {
-        self.expr_at(Level::Or, Mode::Full)
+        self.expr_with_precedence(Precedence::Or, ExprMode::Full)
     }
 
     /// Parses a restricted expression (gram.y's b_expr).
     pub(crate) fn restricted_expr(&mut self) -> PgResult<Expr> {
-        self.expr_at(Level::Or, Mode::Restricted)
+        self.expr_with_precedence(Precedence::Or, ExprMode::Restricted)
     }
 
     /// Parses a comma-separated list of expressions.
@@ -32,12 +32,12 @@ impl Cursor<'_> {
     }
 
     /// An expression whose operators bind at least as tightly as `level`.
-    pub(crate) fn expr_at(&mut self, level: Level, mode: Mode) -> PgResult<Expr> {
+    pub(crate) fn expr_with_precedence(&mut self, level: Precedence, mode: ExprMode) -> PgResult<Expr> {
         self.nested(|c| {
             let before = std::mem::take(&mut c.height);
             let left = c.prefix(mode)?;
             c.height += 1;
-            let expr = c.infix_from(left, level, mode)?;
+            let expr = c.continue_infix(left, level, mode)?;
             c.height = c.height.max(before);
             Ok(expr)
         })
@@ -45,18 +45,26 @@ impl Cursor<'_> {
 
     /// Continues an expression whose first operand has been parsed. `self.height` is the height of that operand on
     /// entry, and of the whole expression on return.
-    pub(crate) fn infix_from(&mut self, mut left: Expr, level: Level, mode: Mode) -> PgResult<Expr> {
+    pub(crate) fn continue_infix(
+        &mut self,
+        mut left: Expr,
+        level: Precedence,
+        mode: ExprMode,
+    ) -> PgResult<Expr> {
         // Precedence of the last operator that ended in an operand: a second operator of the same non-associative level
         // may not follow it.
-        let mut open: Option<Level> = None;
-        while let Some(next) = infix_level(self, mode) {
+        let mut open: Option<Precedence> = None;
+        while let Some(next) = infix_precedence(self, mode) {
             if next < level {
                 break;
             }
             if open == Some(next) && next.is_nonassociative() {
                 return self.unexpected();
             }
-            let flat = matches!((next, &left), (Level::And, Expr::And { .. }) | (Level::Or, Expr::Or { .. }));
+            let flat = matches!(
+                (next, &left),
+                (Precedence::And, Expr::And { .. }) | (Precedence::Or, Expr::Or { .. })
+            );
             let left_height = std::mem::take(&mut self.height);
             let is_open;
             (left, is_open) = self.infix(left, next, mode)?;
@@ -65,42 +73,42 @@ impl Cursor<'_> {
                 false => left_height.max(self.height) + 1,
             };
             if self.height > MAX_EXPRESSION_HEIGHT {
-                return Err(too_deep());
+                return Err(stack_depth_error());
             }
             open = is_open.then_some(next);
         }
         Ok(left)
     }
 
-    fn prefix(&mut self, mode: Mode) -> PgResult<Expr> {
+    fn prefix(&mut self, mode: ExprMode) -> PgResult<Expr> {
         let pos = self.pos();
         match self.peek() {
             Token::Minus => {
                 self.advance();
-                let arg = self.expr_at(Level::UnaryMinus, mode)?;
+                let arg = self.expr_with_precedence(Precedence::UnaryMinus, mode)?;
                 Ok(negate(arg, pos))
             }
             Token::Plus => {
                 self.advance();
-                let right = self.expr_at(Level::UnaryMinus, mode)?;
+                let right = self.expr_with_precedence(Precedence::UnaryMinus, mode)?;
                 Ok(Expr::Op(Box::new(Op { name: OpName::bare("+"), left: None, right, pos })))
             }
             Token::CustomBinaryOperator(_) => {
                 let name = self.operator_name()?;
-                let right = self.expr_at(Level::Operator.tighter(), mode)?;
+                let right = self.expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
                 Ok(Expr::Op(Box::new(Op { name, left: None, right, pos })))
             }
             Token::Word(_) if self.at("operator") && *self.peek_nth(1) == Token::LParen => {
                 let name = self.operator_name()?;
-                let right = self.expr_at(Level::Operator.tighter(), mode)?;
+                let right = self.expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
                 Ok(Expr::Op(Box::new(Op { name, left: None, right, pos })))
             }
-            Token::Word(_) if mode == Mode::Full && self.at("not") => {
+            Token::Word(_) if mode == ExprMode::Full && self.at("not") => {
                 self.advance();
-                let arg = self.expr_at(Level::Not, mode)?;
+                let arg = self.expr_with_precedence(Precedence::Not, mode)?;
                 Ok(Expr::Not { arg: Box::new(arg), pos })
             }
-            Token::Word(_) if mode == Mode::Full && self.at("default") => {
+            Token::Word(_) if mode == ExprMode::Full && self.at("default") => {
                 self.advance();
                 Ok(Expr::Default { pos })
             }
@@ -110,31 +118,31 @@ impl Cursor<'_> {
 
     /// Parses one operator after `left`. Also returns whether the construct ends in an operand, so that associativity
     /// applies.
-    fn infix(&mut self, left: Expr, level: Level, mode: Mode) -> PgResult<(Expr, bool)> {
+    fn infix(&mut self, left: Expr, level: Precedence, mode: ExprMode) -> PgResult<(Expr, bool)> {
         let pos = self.pos();
         match level {
-            Level::Or | Level::And => {
+            Precedence::Or | Precedence::And => {
                 self.advance();
-                let right = self.expr_at(level.tighter(), mode)?;
-                Ok((conjoin(level == Level::And, left, right, pos), true))
+                let right = self.expr_with_precedence(level.next_higher(), mode)?;
+                Ok((make_and_or(level == Precedence::And, left, right, pos), true))
             }
-            Level::Is => self.is_test(left, pos, mode),
-            Level::Between => self.pattern_or_range(left, pos),
-            Level::At => {
+            Precedence::Is => self.is_test(left, pos, mode),
+            Precedence::Between => self.like_between_or_in(left, pos),
+            Precedence::At => {
                 if self.eat_seq(&["at", "local"]) {
                     return Ok((Expr::Call(Box::new(FuncCall::system("timezone", vec![left], pos))), false));
                 }
                 self.expect_seq(&["at", "time", "zone"])?;
-                let zone = self.expr_at(Level::At.tighter(), mode)?;
+                let zone = self.expr_with_precedence(Precedence::At.next_higher(), mode)?;
                 let call = FuncCall::system("timezone", vec![zone, left], pos);
                 Ok((Expr::Call(Box::new(call)), true))
             }
-            Level::Collate => {
+            Precedence::Collate => {
                 self.advance();
                 let collation = self.any_name()?;
                 Ok((Expr::Collate { arg: Box::new(left), collation, pos }, false))
             }
-            Level::Typecast => {
+            Precedence::Typecast => {
                 self.advance();
                 let type_name = Box::new(self.type_name()?);
                 Ok((Expr::Cast { arg: Box::new(left), type_name, pos }, false))
@@ -143,21 +151,27 @@ impl Cursor<'_> {
         }
     }
 
-    fn binary(&mut self, left: Expr, level: Level, pos: usize, mode: Mode) -> PgResult<(Expr, bool)> {
+    fn binary(
+        &mut self,
+        left: Expr,
+        level: Precedence,
+        pos: usize,
+        mode: ExprMode,
+    ) -> PgResult<(Expr, bool)> {
         let name = self.operator_name()?;
-        if mode == Mode::Full && self.at_any(&["any", "some", "all"]) {
-            return Ok((self.quantified(left, name, pos)?, false));
+        if mode == ExprMode::Full && self.at_any(&["any", "some", "all"]) {
+            return Ok((self.any_or_all(left, name, pos)?, false));
         }
-        let right = self.expr_at(level.tighter(), mode)?;
+        let right = self.expr_with_precedence(level.next_higher(), mode)?;
         Ok((Expr::Op(Box::new(Op { name, left: Some(left), right, pos })), true))
     }
 
     /// Parses `ANY (...)` or `ALL (...)` after `left op`.
-    pub(super) fn quantified(&mut self, left: Expr, name: OpName, pos: usize) -> PgResult<Expr> {
+    pub(super) fn any_or_all(&mut self, left: Expr, name: OpName, pos: usize) -> PgResult<Expr> {
         let any = !self.at("all");
         self.advance();
-        match self.paren_of(false)? {
-            Paren::Query(query) => {
+        match self.parenthesized_with(false)? {
+            ParenContents::Query(query) => {
                 let kind = if any {
                     SubLinkKind::Any { test: left, op: name, is_in: false }
                 } else {
@@ -165,13 +179,15 @@ impl Cursor<'_> {
                 };
                 Ok(Expr::SubLink(Box::new(SubLink { kind, query, pos })))
             }
-            Paren::Expr(right) => Ok(Expr::OpArray(Box::new(OpArray { name, left, right, any, pos }))),
-            Paren::Row(_) => self.unexpected(),
+            ParenContents::Expr(right) => {
+                Ok(Expr::ScalarArrayOp(Box::new(ScalarArrayOp { name, left, right, any, pos })))
+            }
+            ParenContents::Row(_) => self.unexpected(),
         }
     }
 
     /// Parses an IS test, ISNULL or NOTNULL after its operand.
-    fn is_test(&mut self, left: Expr, pos: usize, mode: Mode) -> PgResult<(Expr, bool)> {
+    fn is_test(&mut self, left: Expr, pos: usize, mode: ExprMode) -> PgResult<(Expr, bool)> {
         let arg = Box::new(left);
         if self.eat("isnull") {
             return Ok((Expr::IsNull { arg, negated: false, pos }, false));
@@ -183,10 +199,10 @@ impl Cursor<'_> {
         let negated = self.eat("not");
         if self.eat("distinct") {
             self.expect("from")?;
-            let right = Box::new(self.expr_at(Level::Is.tighter(), mode)?);
+            let right = Box::new(self.expr_with_precedence(Precedence::Is.next_higher(), mode)?);
             return Ok((Expr::Distinct { left: arg, right, negated, pos }, true));
         }
-        if mode == Mode::Restricted {
+        if mode == ExprMode::Restricted {
             return self.unexpected();
         }
         let test = |value| Expr::BooleanTest { arg: arg.clone(), value, negated, pos };
@@ -222,7 +238,7 @@ impl Cursor<'_> {
     }
 
     /// Parses LIKE, ILIKE, SIMILAR TO, BETWEEN or IN, each optionally preceded by NOT.
-    fn pattern_or_range(&mut self, left: Expr, pos: usize) -> PgResult<(Expr, bool)> {
+    fn like_between_or_in(&mut self, left: Expr, pos: usize) -> PgResult<(Expr, bool)> {
         let negated = self.eat("not");
         let keyword = self.expect_one(&["like", "ilike", "similar", "between", "in"])?;
         match keyword {
@@ -241,7 +257,7 @@ impl Cursor<'_> {
                         (_, false) => "~~*",
                         (_, true) => "!~~*",
                     };
-                    return Ok((self.quantified(left, OpName::bare(symbol), pos)?, false));
+                    return Ok((self.any_or_all(left, OpName::bare(symbol), pos)?, false));
                 }
                 self.pattern(left, kind, negated, pos)
             }
@@ -249,9 +265,9 @@ impl Cursor<'_> {
     }
 
     fn pattern(&mut self, arg: Expr, kind: LikeKind, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
-        let pattern = self.expr_at(Level::Between.tighter(), Mode::Full)?;
+        let pattern = self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
         let escape = match self.eat("escape") {
-            true => Some(self.expr_at(Level::Between.tighter(), Mode::Full)?),
+            true => Some(self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?),
             false => None,
         };
         Ok((Expr::Like(Box::new(Like { kind, negated, arg, pattern, escape, pos })), true))
@@ -264,26 +280,26 @@ impl Cursor<'_> {
         }
         let low = self.restricted_expr()?;
         self.expect("and")?;
-        let high = self.expr_at(Level::Between.tighter(), Mode::Full)?;
+        let high = self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
         Ok((Expr::Between(Box::new(Between { arg, low, high, negated, symmetric, pos })), true))
     }
 
     fn in_list(&mut self, left: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
-        let list = match self.paren()? {
-            Paren::Query(query) => {
+        let list = match self.parenthesized()? {
+            ParenContents::Query(query) => {
                 let kind = SubLinkKind::Any { test: left, op: OpName::bare("="), is_in: true };
                 let link = Expr::SubLink(Box::new(SubLink { kind, query, pos }));
                 return Ok((if negated { Expr::Not { arg: Box::new(link), pos } } else { link }, false));
             }
-            Paren::Expr(item) => vec![item],
-            Paren::Row(items) => items,
+            ParenContents::Expr(item) => vec![item],
+            ParenContents::Row(items) => items,
         };
         Ok((Expr::In { arg: Box::new(left), list, negated, pos }, false))
     }
 }
 
 /// The contents of a pair of parentheses.
-pub(crate) enum Paren {
+pub(crate) enum ParenContents {
     Query(Query),
     Expr(Expr),
     /// A list of two or more expressions.
@@ -291,7 +307,7 @@ pub(crate) enum Paren {
 }
 
 /// Builds `left AND right` or `left OR right`, flattened on the left as in PostgreSQL's grammar.
-fn conjoin(is_and: bool, left: Expr, right: Expr, pos: usize) -> Expr {
+fn make_and_or(is_and: bool, left: Expr, right: Expr, pos: usize) -> Expr {
     match (is_and, left) {
         (true, Expr::And { mut args, pos }) => {
             args.push(right);

@@ -1,12 +1,12 @@
 //! FROM: relations, functions, subqueries, joins (table_ref).
 
-use crate::cursor::{Cursor, MAX_QUERY_CHAIN, too_deep};
+use crate::cursor::{Cursor, MAX_QUERY_CHAIN, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 /// The contents of a pair of parentheses in FROM.
-enum TableParen {
+enum FromParenContents {
     Query(Query),
     Table(TableRef),
 }
@@ -30,13 +30,13 @@ impl Cursor<'_> {
             if self.eat("cross") {
                 self.expect("join")?;
                 let right = self.table_primary()?;
-                left = join(JoinKind::Inner, false, left, right, pos);
+                left = make_join(JoinKind::Inner, false, left, right, pos);
                 continue;
             }
             if self.eat("natural") {
                 let kind = self.join_kind()?;
                 let right = self.table_primary()?;
-                left = join(kind, true, left, right, pos);
+                left = make_join(kind, true, left, right, pos);
                 continue;
             }
             if !self.at_any(&["join", "inner", "left", "right", "full"]) {
@@ -45,14 +45,14 @@ impl Cursor<'_> {
             let kind = self.join_kind()?;
             let first = self.table_primary()?;
             let right = self.nested(|c| c.joins(first, true))?;
-            let TableRef::Join(mut joined) = join(kind, false, left, right, pos) else { unreachable!() };
+            let TableRef::Join(mut joined) = make_join(kind, false, left, right, pos) else { unreachable!() };
             self.join_condition(&mut joined)?;
             left = TableRef::Join(joined);
             if until_condition && self.at_any(&["on", "using"]) {
                 return Ok(left);
             }
         }
-        Err(too_deep())
+        Err(stack_depth_error())
     }
 
     /// `[INNER | LEFT [OUTER] | ...] JOIN`.
@@ -87,9 +87,9 @@ impl Cursor<'_> {
     fn table_primary(&mut self) -> PgResult<TableRef> {
         let pos = self.pos();
         if *self.peek() == Token::LParen {
-            return match self.table_paren()? {
-                TableParen::Query(query) => self.subquery(query, false, pos),
-                TableParen::Table(table) => self.aliased_join(table),
+            return match self.parenthesized_from_item()? {
+                FromParenContents::Query(query) => self.subquery(query, false, pos),
+                FromParenContents::Table(table) => self.aliased_join(table),
             };
         }
         let lateral = self.eat("lateral");
@@ -154,24 +154,26 @@ impl Cursor<'_> {
     }
 
     /// A query or a join in parentheses.
-    fn table_paren(&mut self) -> PgResult<TableParen> {
+    fn parenthesized_from_item(&mut self) -> PgResult<FromParenContents> {
         self.nested(|c| {
             c.expect_lparen()?;
             if c.at_query_start() {
                 let query = c.query()?;
                 c.expect_rparen()?;
-                return Ok(TableParen::Query(query));
+                return Ok(FromParenContents::Query(query));
             }
             let pos = c.pos();
             let first = if *c.peek() == Token::LParen {
-                match c.table_paren()? {
-                    TableParen::Query(inner) if *c.peek() == Token::RParen || c.at_query_continuation() => {
-                        let query = c.query_from(inner, None, pos)?;
+                match c.parenthesized_from_item()? {
+                    FromParenContents::Query(inner)
+                        if *c.peek() == Token::RParen || c.at_query_continuation() =>
+                    {
+                        let query = c.query_rest(inner, None, pos)?;
                         c.expect_rparen()?;
-                        return Ok(TableParen::Query(query));
+                        return Ok(FromParenContents::Query(query));
                     }
-                    TableParen::Query(inner) => c.subquery(inner, false, pos)?,
-                    TableParen::Table(inner) => c.aliased_join(inner)?,
+                    FromParenContents::Query(inner) => c.subquery(inner, false, pos)?,
+                    FromParenContents::Table(inner) => c.aliased_join(inner)?,
                 }
             } else {
                 c.table_primary()?
@@ -181,7 +183,7 @@ impl Cursor<'_> {
                 return c.unexpected();
             }
             c.expect_rparen()?;
-            Ok(TableParen::Table(table))
+            Ok(FromParenContents::Table(table))
         })
     }
 
@@ -278,7 +280,7 @@ impl Cursor<'_> {
             return Ok(special);
         }
         let name = self.function_name()?;
-        Ok(Expr::Call(Box::new(self.application(name)?)))
+        Ok(Expr::Call(Box::new(self.func_application(name)?)))
     }
 
     fn rows_from(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {
@@ -366,7 +368,7 @@ impl Cursor<'_> {
     }
 }
 
-fn join(kind: JoinKind, natural: bool, left: TableRef, right: TableRef, pos: usize) -> TableRef {
+fn make_join(kind: JoinKind, natural: bool, left: TableRef, right: TableRef, pos: usize) -> TableRef {
     TableRef::Join(Box::new(Join {
         kind,
         natural,

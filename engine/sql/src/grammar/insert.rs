@@ -40,7 +40,9 @@ impl Cursor<'_> {
             return self.expect("values");
         }
         // Two parentheses can only open a query.
-        if *self.peek() == Token::LParen && *self.peek_nth(1) != Token::LParen && !self.query_behind_parens()
+        if *self.peek() == Token::LParen
+            && *self.peek_nth(1) != Token::LParen
+            && !self.at_query_after_parens()
         {
             self.advance();
             insert.columns = self.comma_list(Self::assign_target)?;

@@ -1,6 +1,6 @@
 //! SQL/JSON: constructors, IS JSON, query functions and JSON_TABLE.
 
-use super::select::bare_query;
+use super::select::query_without_clauses;
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
@@ -22,19 +22,19 @@ const BEHAVIORS: [(&[&str], &str); 9] = [
 
 impl Cursor<'_> {
     /// Parses an SQL/JSON construct if its keyword and opening parenthesis are next.
-    pub(super) fn json_form(&mut self) -> PgResult<Option<Expr>> {
-        let rule: fn(&mut Self, usize) -> PgResult<JsonForm> = match self.word().unwrap_or_default() {
-            "json" => |c, _| Ok(JsonForm::Parse(c.json_value()?, c.unique_keys())),
-            "json_scalar" => |c, _| c.expr().map(JsonForm::Scalar),
+    pub(super) fn json_construct(&mut self) -> PgResult<Option<Expr>> {
+        let rule: fn(&mut Self, usize) -> PgResult<JsonExprKind> = match self.word().unwrap_or_default() {
+            "json" => |c, _| Ok(JsonExprKind::Parse(c.json_value()?, c.unique_keys())),
+            "json_scalar" => |c, _| c.expr().map(JsonExprKind::Scalar),
             "json_serialize" => {
-                |c, _| Ok(JsonForm::Serialize(c.json_value()?, c.json_returning()?.map(Box::new)))
+                |c, _| Ok(JsonExprKind::Serialize(c.json_value()?, c.json_returning()?.map(Box::new)))
             }
             "json_array" => Self::json_array,
             "json_arrayagg" => |c, pos| c.json_aggregate(false, pos),
             "json_objectagg" => |c, pos| c.json_aggregate(true, pos),
-            "json_exists" => |c, pos| c.json_query(JsonSearchKind::Exists, pos),
-            "json_query" => |c, pos| c.json_query(JsonSearchKind::Query, pos),
-            "json_value" => |c, pos| c.json_query(JsonSearchKind::Value, pos),
+            "json_exists" => |c, pos| c.json_query(JsonPathQueryKind::Exists, pos),
+            "json_query" => |c, pos| c.json_query(JsonPathQueryKind::Query, pos),
+            "json_value" => |c, pos| c.json_query(JsonPathQueryKind::Value, pos),
             "json_object" => return self.json_object().map(Some),
             _ => return Ok(None),
         };
@@ -42,12 +42,12 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let mut form = rule(self, name.pos)?;
         self.expect_rparen()?;
-        if let JsonForm::Constructor(constructor) = &mut form
+        if let JsonExprKind::Constructor(constructor) = &mut form
             && let Some(call) = &mut constructor.aggregate
         {
             self.filter_and_over(call)?;
         }
-        Ok(Some(named(name, form)))
+        Ok(Some(make_json_expr(name, form)))
     }
 
     /// Parses the JSON predicate after IS \[NOT\].
@@ -55,8 +55,8 @@ impl Cursor<'_> {
         self.expect("json")?;
         let kind = ["value", "scalar", "array", "object"].into_iter().find(|word| self.eat(word));
         let pos = arg.location();
-        let form = JsonForm::Predicate(arg, kind.unwrap_or("value"), self.unique_keys());
-        let test = Expr::Json(Box::new(JsonExpr { name: None, form, pos }));
+        let form = JsonExprKind::Predicate(arg, kind.unwrap_or("value"), self.unique_keys());
+        let test = Expr::Json(Box::new(JsonExpr { name: None, kind: form, pos }));
         Ok(if negated { Expr::Not { arg: Box::new(test), pos } } else { test })
     }
 
@@ -72,10 +72,10 @@ impl Cursor<'_> {
         }
         let path_name = self.eat("as").then(|| self.col_id()).transpose()?;
         let passing = self.json_passing()?;
-        let mut search = search(self.json_columns()?, path_name, Some(path), name.pos);
-        self.json_behaviors(&mut search)?;
+        let mut path_query = make_path_query(self.json_columns()?, path_name, Some(path), name.pos);
+        self.json_behaviors(&mut path_query)?;
         self.expect_rparen()?;
-        Ok(named(name, JsonForm::Query(Box::new(JsonQuery { document, passing, search }))))
+        Ok(make_json_expr(name, JsonExprKind::Query(Box::new(JsonQuery { document, passing, path_query }))))
     }
 
     /// Whether FORMAT JSON is next, in which case FORMAT is not an alias.
@@ -99,14 +99,14 @@ impl Cursor<'_> {
                 let call = FuncCall::system("json_object", Vec::new(), name.pos);
                 return Ok(Expr::Call(Box::new(FuncCall { args, sql_syntax: false, ..call })));
             }
-            members.push(self.json_member_from(first.value, true)?);
+            members.push(self.json_member_rest(first.value, true)?);
         }
         let form = self.json_constructor(true, members, None)?;
         self.expect_rparen()?;
-        Ok(named(name, form))
+        Ok(make_json_expr(name, form))
     }
 
-    fn json_array(&mut self, pos: usize) -> PgResult<JsonForm> {
+    fn json_array(&mut self, pos: usize) -> PgResult<JsonExprKind> {
         if self.at("returning") || *self.peek() == Token::RParen {
             return self.json_constructor(false, Vec::new(), None);
         }
@@ -115,19 +115,19 @@ impl Cursor<'_> {
             Some(Expr::SubLink(link))
                 if matches!(link.kind, SubLinkKind::Scalar) && self.at_query_continuation() =>
             {
-                self.query_from(link.query, None, link.pos)?
+                self.query_rest(link.query, None, link.pos)?
             }
             Some(first) => {
-                let members = vec![self.json_member_from(first, false)?];
+                let members = vec![self.json_member_rest(first, false)?];
                 return self.json_constructor(false, members, None);
             }
         };
-        Ok(array_of_query(query, self.json_format()?, self.json_returning()?, pos))
+        Ok(json_array_subquery(query, self.json_format()?, self.json_returning()?, pos))
     }
 
-    fn json_aggregate(&mut self, is_object: bool, pos: usize) -> PgResult<JsonForm> {
+    fn json_aggregate(&mut self, is_object: bool, pos: usize) -> PgResult<JsonExprKind> {
         let first = self.expr()?;
-        let members = vec![self.json_member_from(first, is_object)?];
+        let members = vec![self.json_member_rest(first, is_object)?];
         let mut call = FuncCall::system("", Vec::new(), pos);
         if !is_object && self.at("order") {
             call.order_by = self.order_by()?;
@@ -136,7 +136,7 @@ impl Cursor<'_> {
     }
 
     /// Parses the rest of an object member or array element after its first expression.
-    fn json_member_from(&mut self, first: Expr, has_key: bool) -> PgResult<(Option<Expr>, JsonValue)> {
+    fn json_member_rest(&mut self, first: Expr, has_key: bool) -> PgResult<(Option<Expr>, JsonValue)> {
         if !has_key {
             return Ok((None, JsonValue { expr: first, format: self.json_format()? }));
         }
@@ -152,16 +152,17 @@ impl Cursor<'_> {
         is_object: bool,
         mut members: Vec<(Option<Expr>, JsonValue)>,
         aggregate: Option<FuncCall>,
-    ) -> PgResult<JsonForm> {
+    ) -> PgResult<JsonExprKind> {
         while aggregate.is_none() && self.eat_token(&Token::Comma) {
             let first = self.expr()?;
-            members.push(self.json_member_from(first, is_object)?);
+            members.push(self.json_member_rest(first, is_object)?);
         }
-        let absent = !self.eat_phrase(&["null", "on", "null"])?
+        let absent_on_null = !self.eat_phrase(&["null", "on", "null"])?
             && (self.eat_phrase(&["absent", "on", "null"])? || !is_object);
-        let (unique, returning) = (is_object && self.unique_keys(), self.json_returning()?);
-        let constructor = JsonConstructor { is_object, members, absent, unique, returning, aggregate };
-        Ok(JsonForm::Constructor(Box::new(constructor)))
+        let (unique_keys, returning) = (is_object && self.unique_keys(), self.json_returning()?);
+        let constructor =
+            JsonConstructor { is_object, members, absent_on_null, unique_keys, returning, aggregate };
+        Ok(JsonExprKind::Constructor(Box::new(constructor)))
     }
 
     fn unique_keys(&mut self) -> bool {
@@ -202,19 +203,19 @@ impl Cursor<'_> {
         Ok(JsonReturning { type_name: self.type_name()?, format: self.json_format()? })
     }
 
-    fn json_query(&mut self, kind: JsonSearchKind, pos: usize) -> PgResult<JsonForm> {
+    fn json_query(&mut self, kind: JsonPathQueryKind, pos: usize) -> PgResult<JsonExprKind> {
         let document = self.json_value()?;
         self.expect_token(&Token::Comma)?;
-        let mut search = search(kind, None, Some(self.expr()?), pos);
+        let mut path_query = make_path_query(kind, None, Some(self.expr()?), pos);
         let passing = self.json_passing()?;
-        if !matches!(search.kind, JsonSearchKind::Exists) {
-            search.returning = self.json_returning()?;
+        if !matches!(path_query.kind, JsonPathQueryKind::Exists) {
+            path_query.returning = self.json_returning()?;
         }
-        if matches!(search.kind, JsonSearchKind::Query) {
-            self.wrapper_and_quotes(&mut search)?;
+        if matches!(path_query.kind, JsonPathQueryKind::Query) {
+            self.wrapper_and_quotes(&mut path_query)?;
         }
-        self.json_behaviors(&mut search)?;
-        Ok(JsonForm::Query(Box::new(JsonQuery { document, passing, search })))
+        self.json_behaviors(&mut path_query)?;
+        Ok(JsonExprKind::Query(Box::new(JsonQuery { document, passing, path_query })))
     }
 
     fn json_passing(&mut self) -> PgResult<Vec<(JsonValue, Ident)>> {
@@ -229,33 +230,33 @@ impl Cursor<'_> {
     }
 
     /// Parses the WRAPPER and QUOTES clauses. Either one gives a JSON_TABLE column JSON_QUERY semantics.
-    fn wrapper_and_quotes(&mut self, search: &mut JsonSearch) -> PgResult<()> {
+    fn wrapper_and_quotes(&mut self, search: &mut JsonPathQuery) -> PgResult<()> {
         if self.eat("with") {
             search.wrapper = Some(self.eat("unconditional") || !self.eat("conditional"));
         }
         if search.wrapper.is_some() || self.eat("without") {
             self.eat("array");
             self.expect("wrapper")?;
-            search.kind = JsonSearchKind::Query;
+            search.kind = JsonPathQueryKind::Query;
         }
         search.omits_quotes = self.eat("omit");
         if search.omits_quotes || self.eat("keep") {
             self.expect("quotes")?;
             self.eat_phrase(&["on", "scalar", "string"])?;
-            search.kind = JsonSearchKind::Query;
+            search.kind = JsonPathQueryKind::Query;
         }
         Ok(())
     }
 
-    fn json_behaviors(&mut self, search: &mut JsonSearch) -> PgResult<()> {
-        let may_be_empty = matches!(search.kind, JsonSearchKind::Query | JsonSearchKind::Value);
+    fn json_behaviors(&mut self, search: &mut JsonPathQuery) -> PgResult<()> {
+        let may_be_empty = matches!(search.kind, JsonPathQueryKind::Query | JsonPathQueryKind::Value);
         while search.on_error.is_none() {
             let pos = self.pos();
-            let Some((_, words)) = BEHAVIORS.into_iter().find(|(phrase, _)| self.eat_seq(phrase)) else {
+            let Some((_, keywords)) = BEHAVIORS.into_iter().find(|(phrase, _)| self.eat_seq(phrase)) else {
                 break;
             };
-            let default = (words == "DEFAULT").then(|| self.expr()).transpose()?;
-            let behavior = Some(JsonBehavior { words, default, pos });
+            let default = (keywords == "DEFAULT").then(|| self.expr()).transpose()?;
+            let behavior = Some(JsonBehavior { keywords, default, pos });
             self.expect("on")?;
             if may_be_empty && search.on_empty.is_none() && self.eat("empty") {
                 search.on_empty = behavior;
@@ -267,34 +268,35 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    fn json_columns(&mut self) -> PgResult<JsonSearchKind> {
+    fn json_columns(&mut self) -> PgResult<JsonPathQueryKind> {
         self.expect("columns")?;
         self.expect_lparen()?;
         let columns = self.nested(|c| c.comma_list(Self::json_column))?;
         self.expect_rparen()?;
-        Ok(JsonSearchKind::Rows(columns))
+        Ok(JsonPathQueryKind::Rows(columns))
     }
 
-    fn json_column(&mut self) -> PgResult<JsonSearch> {
+    fn json_column(&mut self) -> PgResult<JsonPathQuery> {
         let pos = self.pos();
         if self.eat_seq(&["nested", "path"]) || self.at_string_nth(1) && self.eat("nested") {
             let path = self.json_path()?;
             let name = self.eat("as").then(|| self.col_id()).transpose()?;
-            return Ok(search(self.json_columns()?, name, Some(path), pos));
+            return Ok(make_path_query(self.json_columns()?, name, Some(path), pos));
         }
         let name = Some(self.col_id()?);
         if self.eat_phrase(&["for", "ordinality"])? {
-            return Ok(search(JsonSearchKind::Ordinality, name, None, pos));
+            return Ok(make_path_query(JsonPathQueryKind::Ordinality, name, None, pos));
         }
         let returning = self.json_type()?;
         let kind = match returning.format {
-            Some(_) => JsonSearchKind::Query,
-            None if self.eat("exists") => JsonSearchKind::Exists,
-            None => JsonSearchKind::Value,
+            Some(_) => JsonPathQueryKind::Query,
+            None if self.eat("exists") => JsonPathQueryKind::Exists,
+            None => JsonPathQueryKind::Value,
         };
         let path = self.eat("path").then(|| self.json_path()).transpose()?;
-        let mut column = JsonSearch { returning: Some(returning), ..search(kind, name, path, pos) };
-        if !matches!(column.kind, JsonSearchKind::Exists) {
+        let mut column =
+            JsonPathQuery { returning: Some(returning), ..make_path_query(kind, name, path, pos) };
+        if !matches!(column.kind, JsonPathQueryKind::Exists) {
             self.wrapper_and_quotes(&mut column)?;
         }
         self.json_behaviors(&mut column)?;
@@ -306,12 +308,17 @@ impl Cursor<'_> {
     }
 }
 
-fn named(name: Ident, form: JsonForm) -> Expr {
-    Expr::Json(Box::new(JsonExpr { pos: name.pos, name: Some(name), form }))
+fn make_json_expr(name: Ident, kind: JsonExprKind) -> Expr {
+    Expr::Json(Box::new(JsonExpr { pos: name.pos, name: Some(name), kind }))
 }
 
-fn search(kind: JsonSearchKind, name: Option<Ident>, path: Option<Expr>, pos: usize) -> JsonSearch {
-    JsonSearch {
+fn make_path_query(
+    kind: JsonPathQueryKind,
+    name: Option<Ident>,
+    path: Option<Expr>,
+    pos: usize,
+) -> JsonPathQuery {
+    JsonPathQuery {
         kind,
         name,
         path,
@@ -325,21 +332,21 @@ fn search(kind: JsonSearchKind, name: Option<Ident>, path: Option<Expr>, pos: us
 }
 
 /// Rewrites `JSON_ARRAY(query)` as `(SELECT JSON_ARRAYAGG(a) FROM (query) q(a))`.
-fn array_of_query(
+fn json_array_subquery(
     query: Query,
     format: Option<JsonFormat>,
     returning: Option<JsonReturning>,
     pos: usize,
-) -> JsonForm {
+) -> JsonExprKind {
     let ident = |name: &str| Ident { name: name.into(), pos };
     let aggregate = JsonConstructor {
         members: vec![(None, JsonValue { expr: Expr::column(ident("a")), format })],
-        absent: true,
+        absent_on_null: true,
         returning,
         aggregate: Some(FuncCall::system("", Vec::new(), pos)),
         ..JsonConstructor::default()
     };
-    let expr = named(ident("json_arrayagg"), JsonForm::Constructor(Box::new(aggregate)));
+    let expr = make_json_expr(ident("json_arrayagg"), JsonExprKind::Constructor(Box::new(aggregate)));
     let alias = Some(Alias { name: ident("q"), columns: vec![ident("a")] });
     let select = Select {
         targets: vec![Target { expr, alias: None, pos }],
@@ -347,6 +354,6 @@ fn array_of_query(
         pos,
         ..Select::default()
     };
-    let query = bare_query(QueryBody::Select(Box::new(select)), pos);
-    JsonForm::ArrayOfQuery(Box::new(SubLink { kind: SubLinkKind::Scalar, query, pos }))
+    let query = query_without_clauses(QueryBody::Select(Box::new(select)), pos);
+    JsonExprKind::ArrayOfQuery(Box::new(SubLink { kind: SubLinkKind::Scalar, query, pos }))
 }

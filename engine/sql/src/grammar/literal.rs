@@ -44,11 +44,11 @@ impl Cursor<'_> {
             return self.interval_literal().map(Some);
         }
         let type_name = self.const_type_name()?;
-        self.literal_of_type(type_name).map(Some)
+        self.typed_literal_rest(type_name).map(Some)
     }
 
     /// Parses the string of a typed literal, after its type name.
-    pub(super) fn literal_of_type(&mut self, type_name: TypeName) -> PgResult<Expr> {
+    pub(super) fn typed_literal_rest(&mut self, type_name: TypeName) -> PgResult<Expr> {
         let pos = self.pos();
         let value = Literal::String(self.string()?.into());
         let arg = Box::new(Expr::Literal { value, pos });

@@ -1,6 +1,6 @@
 //! Operator names and precedence (gram.y's precedence declarations).
 
-use super::expr::Mode;
+use super::expr::ExprMode;
 use crate::cursor::Cursor;
 use crate::tree::OpName;
 use redoubt_error::PgResult;
@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 
 /// Operator precedence, lowest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Level {
+pub(crate) enum Precedence {
     Or,
     And,
     Not,
@@ -30,10 +30,10 @@ pub(crate) enum Level {
     Primary,
 }
 
-impl Level {
+impl Precedence {
     /// The next higher precedence, which is the minimum for the right operand of a left-associative operator.
-    pub(crate) fn tighter(self) -> Level {
-        use Level::*;
+    pub(crate) fn next_higher(self) -> Precedence {
+        use Precedence::*;
         match self {
             Or => And,
             And => Not,
@@ -53,36 +53,36 @@ impl Level {
     }
 
     pub(crate) fn is_nonassociative(self) -> bool {
-        matches!(self, Level::Is | Level::Comparison | Level::Between)
+        matches!(self, Precedence::Is | Precedence::Comparison | Precedence::Between)
     }
 }
 
 /// Precedence of the next token, if it is an infix operator.
-pub(crate) fn infix_level(c: &Cursor<'_>, mode: Mode) -> Option<Level> {
-    let full = mode == Mode::Full;
+pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precedence> {
+    let full = mode == ExprMode::Full;
     Some(match c.peek() {
-        Token::Eq | Token::Lt | Token::Gt | Token::LtEq | Token::GtEq | Token::Neq => Level::Comparison,
-        Token::Plus | Token::Minus => Level::Additive,
-        Token::Mul | Token::Div | Token::Mod => Level::Multiplicative,
-        Token::Caret => Level::Power,
-        Token::DoubleColon => Level::Typecast,
-        Token::CustomBinaryOperator(op) if op != ".." => Level::Operator,
+        Token::Eq | Token::Lt | Token::Gt | Token::LtEq | Token::GtEq | Token::Neq => Precedence::Comparison,
+        Token::Plus | Token::Minus => Precedence::Additive,
+        Token::Mul | Token::Div | Token::Mod => Precedence::Multiplicative,
+        Token::Caret => Precedence::Power,
+        Token::DoubleColon => Precedence::Typecast,
+        Token::CustomBinaryOperator(op) if op != ".." => Precedence::Operator,
         Token::Word(_) => match c.word()? {
-            "or" if full => Level::Or,
-            "and" if full => Level::And,
-            "is" => Level::Is,
-            "isnull" | "notnull" if full => Level::Is,
-            "between" | "in" | "like" | "ilike" if full => Level::Between,
-            "similar" if full && c.at_nth(1, "to") => Level::Between,
+            "or" if full => Precedence::Or,
+            "and" if full => Precedence::And,
+            "is" => Precedence::Is,
+            "isnull" | "notnull" if full => Precedence::Is,
+            "between" | "in" | "like" | "ilike" if full => Precedence::Between,
+            "similar" if full && c.at_nth(1, "to") => Precedence::Between,
             "not"
                 if full && matches!(c.word_nth(1), Some("between" | "in" | "like" | "ilike" | "similar")) =>
             {
-                Level::Between
+                Precedence::Between
             }
-            "operator" if *c.peek_nth(1) == Token::LParen => Level::Operator,
-            "at" if full && c.at_nth(1, "time") => Level::At,
-            "at" if full && c.at_nth(1, "local") && Behavior::AtLocal.is_on() => Level::At,
-            "collate" if full => Level::Collate,
+            "operator" if *c.peek_nth(1) == Token::LParen => Precedence::Operator,
+            "at" if full && c.at_nth(1, "time") => Precedence::At,
+            "at" if full && c.at_nth(1, "local") && Behavior::AtLocal.is_on() => Precedence::At,
+            "collate" if full => Precedence::Collate,
             _ => return None,
         },
         _ => return None,
@@ -118,7 +118,7 @@ impl Cursor<'_> {
             self.expect_rparen()?;
             return Ok(name);
         }
-        self.any_operator_bare()
+        self.unqualified_operator()
     }
 
     /// `schema.op` (any_operator).
@@ -128,11 +128,11 @@ impl Cursor<'_> {
             schema.push(self.col_id()?);
             self.expect_token(&Token::Period)?;
         }
-        let bare = self.any_operator_bare()?;
+        let bare = self.unqualified_operator()?;
         Ok(OpName { schema, symbol: bare.symbol })
     }
 
-    fn any_operator_bare(&mut self) -> PgResult<OpName> {
+    fn unqualified_operator(&mut self) -> PgResult<OpName> {
         match self.operator_symbol().map(OpName::bare) {
             Some(name) => {
                 self.advance();

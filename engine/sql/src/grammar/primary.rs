@@ -1,7 +1,7 @@
 //! Operands: names, literals, calls, parentheses (c_expr).
 
-use super::expr::{Mode, Paren};
-use super::operator::Level;
+use super::expr::{ExprMode, ParenContents};
+use super::operator::Precedence;
 use crate::cursor::Cursor;
 use crate::keywords::{self, Category};
 use crate::tree::*;
@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, Word};
 
 impl Cursor<'_> {
-    pub(super) fn primary(&mut self, mode: Mode) -> PgResult<Expr> {
+    pub(super) fn primary(&mut self, mode: ExprMode) -> PgResult<Expr> {
         let pos = self.pos();
         match self.peek() {
             Token::Word(_) => self.word_primary(mode),
@@ -31,82 +31,86 @@ impl Cursor<'_> {
             return Err(error.at(Some(pos)));
         };
         self.advance();
-        self.indirection_behind(Expr::Param { number, pos })
+        self.with_indirection(Expr::Param { number, pos })
     }
 
-    fn paren_primary(&mut self, mode: Mode, pos: usize) -> PgResult<Expr> {
-        match self.paren()? {
-            Paren::Query(query) => {
+    fn paren_primary(&mut self, mode: ExprMode, pos: usize) -> PgResult<Expr> {
+        match self.parenthesized()? {
+            ParenContents::Query(query) => {
                 let link = SubLink { kind: SubLinkKind::Scalar, query, pos };
-                self.indirection_behind(Expr::SubLink(Box::new(link)))
+                self.with_indirection(Expr::SubLink(Box::new(link)))
             }
-            Paren::Expr(expr) => self.indirection_behind(expr),
-            Paren::Row(fields) => self.overlaps(Expr::Row { fields, explicit: false, pos }, mode),
+            ParenContents::Expr(expr) => self.with_indirection(expr),
+            ParenContents::Row(fields) => self.overlaps(Expr::Row { fields, explicit: false, pos }, mode),
         }
     }
 
     /// Parses a parenthesized query. Anything else is a syntax error.
     pub(super) fn query_in_parens(&mut self) -> PgResult<Query> {
-        if *self.peek() != Token::LParen || !self.query_behind_parens() {
+        if *self.peek() != Token::LParen || !self.at_query_after_parens() {
             return self.unexpected_nth(self.leading_parens());
         }
-        match self.paren()? {
-            Paren::Query(query) => Ok(query),
+        match self.parenthesized()? {
+            ParenContents::Query(query) => Ok(query),
             _ => self.unexpected(),
         }
     }
 
     /// A parenthesised query, expression or list of expressions.
-    pub(crate) fn paren(&mut self) -> PgResult<Paren> {
-        self.paren_of(true)
+    pub(crate) fn parenthesized(&mut self) -> PgResult<ParenContents> {
+        self.parenthesized_with(true)
     }
 
     /// Parses a parenthesized query or expression, or a list of expressions if `list` is true.
-    pub(super) fn paren_of(&mut self, list: bool) -> PgResult<Paren> {
+    pub(super) fn parenthesized_with(&mut self, list: bool) -> PgResult<ParenContents> {
         self.nested(|c| {
             c.expect_lparen()?;
             if c.at_query_start() {
                 let query = c.query()?;
                 c.expect_rparen()?;
-                return Ok(Paren::Query(query));
+                return Ok(ParenContents::Query(query));
             }
-            let first = if *c.peek() == Token::LParen && c.query_behind_parens() {
+            let first = if *c.peek() == Token::LParen && c.at_query_after_parens() {
                 let pos = c.pos();
-                match c.paren()? {
-                    Paren::Query(inner) if *c.peek() == Token::RParen || c.at_query_continuation() => {
-                        let query = c.query_from(inner, None, pos)?;
+                match c.parenthesized()? {
+                    ParenContents::Query(inner)
+                        if *c.peek() == Token::RParen || c.at_query_continuation() =>
+                    {
+                        let query = c.query_rest(inner, None, pos)?;
                         c.expect_rparen()?;
-                        return Ok(Paren::Query(query));
+                        return Ok(ParenContents::Query(query));
                     }
-                    inner => c.continue_from(inner, pos)?,
+                    inner => c.continue_after_parens(inner, pos)?,
                 }
             } else {
                 c.expr()?
             };
             if !list {
                 c.expect_rparen()?;
-                return Ok(Paren::Expr(first));
+                return Ok(ParenContents::Expr(first));
             }
             c.rest_of_list(first)
         })
     }
 
     /// Continues an expression whose first operand is the parenthesized `inner`, which started at `pos`.
-    fn continue_from(&mut self, inner: Paren, pos: usize) -> PgResult<Expr> {
+    fn continue_after_parens(&mut self, inner: ParenContents, pos: usize) -> PgResult<Expr> {
         let operand = match inner {
-            Paren::Query(query) => {
+            ParenContents::Query(query) => {
                 let link = SubLink { kind: SubLinkKind::Scalar, query, pos };
-                self.indirection_behind(Expr::SubLink(Box::new(link)))?
+                self.with_indirection(Expr::SubLink(Box::new(link)))?
             }
-            Paren::Expr(expr) => self.indirection_behind(expr)?,
-            Paren::Row(fields) => self.overlaps(Expr::Row { fields, explicit: false, pos }, Mode::Full)?,
+            ParenContents::Expr(expr) => self.with_indirection(expr)?,
+            ParenContents::Row(fields) => {
+                self.overlaps(Expr::Row { fields, explicit: false, pos }, ExprMode::Full)?
+            }
         };
-        self.infix_from(operand, Level::Or, Mode::Full)
+        self.continue_infix(operand, Precedence::Or, ExprMode::Full)
     }
 
-    fn rest_of_list(&mut self, first: Expr) -> PgResult<Paren> {
+    fn rest_of_list(&mut self, first: Expr) -> PgResult<ParenContents> {
         if self.eat_token(&Token::RParen) {
-            return Ok(Paren::Expr(first));
+            return Ok(ParenContents::Expr(first));
         }
         let mut items = vec![first];
         while self.eat_token(&Token::Comma) {
@@ -115,18 +119,18 @@ impl Cursor<'_> {
         self.expect_rparen()?;
         match items.len() {
             1 => self.unexpected(),
-            _ => Ok(Paren::Row(items)),
+            _ => Ok(ParenContents::Row(items)),
         }
     }
 
     /// Whether a query starts after the upcoming run of opening parentheses.
-    pub(super) fn query_behind_parens(&self) -> bool {
+    pub(super) fn at_query_after_parens(&self) -> bool {
         self.at_query_start_nth(self.leading_parens())
     }
 
     /// Parses `OVERLAPS row` after `row` if it follows, and otherwise returns `row` unchanged.
-    fn overlaps(&mut self, row: Expr, mode: Mode) -> PgResult<Expr> {
-        if mode == Mode::Restricted || !self.at("overlaps") {
+    fn overlaps(&mut self, row: Expr, mode: ExprMode) -> PgResult<Expr> {
+        if mode == ExprMode::Restricted || !self.at("overlaps") {
             return Ok(row);
         }
         let pos = self.pos();
@@ -137,8 +141,8 @@ impl Cursor<'_> {
         let right = if self.at("row") {
             self.explicit_row()?
         } else {
-            match self.paren()? {
-                Paren::Row(fields) => Expr::Row { fields, explicit: false, pos: right_pos },
+            match self.parenthesized()? {
+                ParenContents::Row(fields) => Expr::Row { fields, explicit: false, pos: right_pos },
                 _ => return self.unexpected(),
             }
         };
@@ -161,7 +165,7 @@ impl Cursor<'_> {
     }
 
     /// An operand that starts with a word.
-    fn word_primary(&mut self, mode: Mode) -> PgResult<Expr> {
+    fn word_primary(&mut self, mode: ExprMode) -> PgResult<Expr> {
         let Token::Word(Word { value, quote_style, .. }) = self.peek() else { return self.unexpected() };
         let category = match quote_style {
             Some(_) => None,
@@ -218,7 +222,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn column_keyword_primary(&mut self, mode: Mode) -> PgResult<Expr> {
+    fn column_keyword_primary(&mut self, mode: ExprMode) -> PgResult<Expr> {
         if let Some(special) = self.special_syntax()? {
             return Ok(special);
         }
@@ -263,7 +267,7 @@ impl Cursor<'_> {
     /// Parses what follows a function or type name: arguments, or the string of a typed literal.
     fn function_or_typed_literal(&mut self, name: ObjectName) -> PgResult<Expr> {
         if self.peek_string().is_some() {
-            return self.literal_of_type(TypeName::plain(name, Vec::new()));
+            return self.typed_literal_rest(TypeName::plain(name, Vec::new()));
         }
         if *self.peek() != Token::LParen {
             return self.unexpected();
@@ -292,7 +296,7 @@ impl Cursor<'_> {
     }
 
     /// Parses any field selections and subscripts after the operand `arg`.
-    pub(super) fn indirection_behind(&mut self, arg: Expr) -> PgResult<Expr> {
+    pub(super) fn with_indirection(&mut self, arg: Expr) -> PgResult<Expr> {
         let path = self.indirection()?;
         Ok(match path.is_empty() {
             true => arg,

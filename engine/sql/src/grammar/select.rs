@@ -1,13 +1,13 @@
 //! SELECT, VALUES, TABLE, set operations, WITH, and a query's trailing clauses.
 
-use super::operator::Level;
-use crate::cursor::{Cursor, MAX_QUERY_CHAIN, too_deep};
+use super::operator::Precedence;
+use crate::cursor::{Cursor, MAX_QUERY_CHAIN, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 /// Words that end an empty target list.
-const AFTER_TARGETS: &[&str] = &[
+const TARGET_LIST_TERMINATORS: &[&str] = &[
     "into",
     "from",
     "where",
@@ -41,7 +41,7 @@ impl Cursor<'_> {
 
     /// Whether a query starts here, possibly in parentheses.
     pub(crate) fn at_query(&self) -> bool {
-        self.at_query_start() || (*self.peek() == Token::LParen && self.query_behind_parens())
+        self.at_query_start() || (*self.peek() == Token::LParen && self.at_query_after_parens())
     }
 
     /// Whether the next token continues a parenthesized query, as UNION or ORDER BY does.
@@ -54,11 +54,11 @@ impl Cursor<'_> {
         let pos = self.pos();
         let with = if self.at("with") { Some(self.with_clause()?) } else { None };
         let operand = self.set_operand()?;
-        self.query_from(operand, with, pos)
+        self.query_rest(operand, with, pos)
     }
 
     /// The rest of a query whose first operand has been read.
-    pub(super) fn query_from(&mut self, operand: Query, with: Option<With>, pos: usize) -> PgResult<Query> {
+    pub(super) fn query_rest(&mut self, operand: Query, with: Option<With>, pos: usize) -> PgResult<Query> {
         let mut query = self.set_operations(operand, 1)?;
         self.query_options(&mut query)?;
         if let Some(with) = with {
@@ -93,16 +93,16 @@ impl Cursor<'_> {
             let right = self.nested(|c| c.set_operations(right, own + 1))?;
             let pos = left.pos;
             let body = QueryBody::SetOp(Box::new(SetOperation { op, all, left, right }));
-            left = bare_query(body, pos);
+            left = query_without_clauses(body, pos);
         }
-        Err(too_deep())
+        Err(stack_depth_error())
     }
 
     /// One operand of a set operation: SELECT, VALUES, TABLE, or a query in parentheses.
     fn set_operand(&mut self) -> PgResult<Query> {
         let pos = self.pos();
         match self.word() {
-            Some("select") => Ok(bare_query(QueryBody::Select(Box::new(self.select()?)), pos)),
+            Some("select") => Ok(query_without_clauses(QueryBody::Select(Box::new(self.select()?)), pos)),
             Some("values") => {
                 self.advance();
                 let rows = self.comma_list(|c| {
@@ -111,7 +111,7 @@ impl Cursor<'_> {
                     c.expect_rparen()?;
                     Ok(row)
                 })?;
-                Ok(bare_query(QueryBody::Values { rows, pos }, pos))
+                Ok(query_without_clauses(QueryBody::Values { rows, pos }, pos))
             }
             Some("table") => {
                 self.advance();
@@ -122,14 +122,14 @@ impl Cursor<'_> {
                     from: vec![TableRef::Relation { relation, sample: None }],
                     ..empty_select(pos)
                 };
-                Ok(bare_query(QueryBody::Select(Box::new(select)), pos))
+                Ok(query_without_clauses(QueryBody::Select(Box::new(select)), pos))
             }
             _ if *self.peek() == Token::LParen => self.nested(|c| {
                 c.expect_lparen()?;
                 let query = if *c.peek() == Token::LParen {
                     let pos = c.pos();
                     let operand = c.set_operand()?;
-                    c.query_from(operand, None, pos)?
+                    c.query_rest(operand, None, pos)?
                 } else if c.at_query_start() {
                     c.query()?
                 } else {
@@ -161,7 +161,7 @@ impl Cursor<'_> {
         }
         let empty = self.at_end()
             || matches!(self.peek(), Token::RParen | Token::SemiColon)
-            || self.at_any(AFTER_TARGETS);
+            || self.at_any(TARGET_LIST_TERMINATORS);
         if select.distinct.is_some() || !empty {
             select.targets = self.target_list()?;
         }
@@ -378,7 +378,7 @@ impl Cursor<'_> {
         self.expect_one(&["first", "next"])?;
         let count = match self.at_any(&["row", "rows"]) {
             true => Expr::Literal { value: Literal::Integer(1), pos },
-            false => self.expr_at(Level::UnaryMinus, super::expr::Mode::Full)?,
+            false => self.expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)?,
         };
         self.expect_one(&["row", "rows"])?;
         if self.eat("only") {
@@ -469,7 +469,7 @@ impl Cursor<'_> {
 
     /// Parses a CYCLE mark value. It is a constant, but stored views write it with a cast.
     fn cycle_mark(&mut self) -> PgResult<Expr> {
-        self.expr_at(Level::UnaryMinus, super::expr::Mode::Full)
+        self.expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)
     }
 
     fn cycle_clause(&mut self) -> PgResult<CteCycle> {
@@ -512,7 +512,7 @@ impl Cursor<'_> {
             Some("merge") => Ok(DmlStatement::Merge(Box::new(self.merge(with)?))),
             _ => {
                 let operand = self.set_operand()?;
-                Ok(DmlStatement::Select(Box::new(self.query_from(operand, with, pos)?)))
+                Ok(DmlStatement::Select(Box::new(self.query_rest(operand, with, pos)?)))
             }
         }
     }
@@ -522,7 +522,7 @@ fn syntax_error(message: &str, pos: usize) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message).at(Some(pos))
 }
 
-pub(super) fn bare_query(body: QueryBody, pos: usize) -> Query {
+pub(super) fn query_without_clauses(body: QueryBody, pos: usize) -> Query {
     Query {
         with: None,
         body,

@@ -83,10 +83,10 @@ impl Cursor<'_> {
             "xmlelement" => Self::xml_element,
             "xmlforest" => Self::xml_forest,
             "xmlparse" => Self::xml_parse,
-            "xmlpi" => Self::xml_instruction,
+            "xmlpi" => Self::xml_pi,
             "xmlroot" => Self::xml_root,
             "xmlserialize" => Self::xml_serialize,
-            _ => return self.json_form(),
+            _ => return self.json_construct(),
         };
         self.advance();
         self.expect_lparen()?;
@@ -146,7 +146,7 @@ impl Cursor<'_> {
         }
         let first = self.argument()?;
         if first.name.is_some() || !self.eat("placing") {
-            return self.plain_arguments("overlay", first, pos);
+            return self.plain_call_rest("overlay", first, pos);
         }
         let mut args = vec![first.value, self.expr()?];
         self.expect("from")?;
@@ -170,7 +170,7 @@ impl Cursor<'_> {
         }
         let first = self.argument()?;
         if first.name.is_some() || !self.at_any(&["from", "for", "similar"]) {
-            return self.plain_arguments("substring", first, pos);
+            return self.plain_call_rest("substring", first, pos);
         }
         let source = first.value;
         if self.eat("from") {
@@ -237,7 +237,7 @@ impl Cursor<'_> {
     }
 
     /// The rest of a plain argument list, up to the closing parenthesis.
-    fn plain_arguments(&mut self, name: &str, first: FuncArg, pos: usize) -> PgResult<Expr> {
+    fn plain_call_rest(&mut self, name: &str, first: FuncArg, pos: usize) -> PgResult<Expr> {
         let mut args = vec![first];
         while self.eat_token(&Token::Comma) {
             args.push(self.argument()?);

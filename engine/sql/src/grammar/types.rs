@@ -273,7 +273,7 @@ impl Cursor<'_> {
                     3 => &["minute", "second"],
                     4 => &["second"],
                     _ => {
-                        self.back();
+                        self.step_back();
                         return self.unexpected();
                     }
                 };

@@ -1,7 +1,7 @@
 //! Window definitions and frames.
 
-use super::expr::Mode;
-use super::operator::Level;
+use super::expr::ExprMode;
+use super::operator::Precedence;
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
@@ -66,7 +66,7 @@ impl Cursor<'_> {
             check_frame(&start, &end, start_pos, end_pos)?;
             Some(end)
         } else {
-            check_lone_start(&start, start_pos)?;
+            check_frame_without_between(&start, start_pos)?;
             None
         };
         let exclude = self.frame_exclusion()?;
@@ -86,7 +86,7 @@ impl Cursor<'_> {
             self.advance();
             return Ok(FrameBound::CurrentRow);
         }
-        let offset = self.expr_at(Level::Or, Mode::Full)?;
+        let offset = self.expr_with_precedence(Precedence::Or, ExprMode::Full)?;
         Ok(match self.expect_one(&["preceding", "following"])? {
             "preceding" => FrameBound::Preceding(offset),
             _ => FrameBound::Following(offset),
@@ -117,7 +117,7 @@ fn windowing_error(message: &str, pos: usize) -> PgResult<()> {
 }
 
 /// Validates a frame without BETWEEN, which implicitly ends at the current row.
-fn check_lone_start(start: &FrameBound, pos: usize) -> PgResult<()> {
+fn check_frame_without_between(start: &FrameBound, pos: usize) -> PgResult<()> {
     match start {
         FrameBound::UnboundedFollowing => windowing_error("frame start cannot be UNBOUNDED FOLLOWING", pos),
         FrameBound::Following(_) => {

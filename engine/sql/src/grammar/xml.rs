@@ -1,6 +1,6 @@
 //! SQL/XML constructs. Each is parsed into a special-syntax call, with its keywords passed as literal arguments.
 
-use super::expr::Mode;
+use super::expr::ExprMode;
 use super::special::system_call;
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -11,7 +11,7 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     /// Parses XMLELEMENT. The call's arguments are the name, the attributes (as an `xmlforest` call) and the content.
     pub(super) fn xml_element(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = vec![self.xml_name()?, labelled("xmlforest", Vec::new(), pos)];
+        let mut args = vec![self.xml_name()?, call_with_named_args("xmlforest", Vec::new(), pos)];
         if self.at_nth(1, "xmlattributes")
             && *self.peek_nth(2) == Token::LParen
             && self.eat_token(&Token::Comma)
@@ -31,10 +31,10 @@ impl Cursor<'_> {
         let args = self.comma_list(|c| {
             Ok(FuncArg { value: c.expr()?, name: c.eat("as").then(|| c.col_label()).transpose()? })
         })?;
-        Ok(labelled("xmlforest", args, pos))
+        Ok(call_with_named_args("xmlforest", args, pos))
     }
 
-    pub(super) fn xml_instruction(&mut self, pos: usize) -> PgResult<Expr> {
+    pub(super) fn xml_pi(&mut self, pos: usize) -> PgResult<Expr> {
         let mut args = vec![self.xml_name()?];
         if self.eat_token(&Token::Comma) {
             args.push(self.expr()?);
@@ -45,7 +45,7 @@ impl Cursor<'_> {
     pub(super) fn xml_parse(&mut self, pos: usize) -> PgResult<Expr> {
         let mut args = self.document_or_content(pos)?;
         let preserves = !self.eat_seq(&["strip", "whitespace"]) && self.eat_seq(&["preserve", "whitespace"]);
-        args.push(flag(Some(preserves), pos));
+        args.push(bool_literal(Some(preserves), pos));
         Ok(system_call("xmlparse", args, pos))
     }
 
@@ -53,11 +53,11 @@ impl Cursor<'_> {
         let mut args = vec![self.expr()?];
         self.expect_token(&Token::Comma)?;
         self.expect("version")?;
-        args.push(if self.eat_seq(&["no", "value"]) { flag(None, pos) } else { self.expr()? });
+        args.push(if self.eat_seq(&["no", "value"]) { bool_literal(None, pos) } else { self.expr()? });
         if self.eat_token(&Token::Comma) {
             self.expect("standalone")?;
             let yes = self.expect_one(&["yes", "no"])? == "yes";
-            args.push(flag((yes || !self.eat("value")).then_some(yes), pos));
+            args.push(bool_literal((yes || !self.eat("value")).then_some(yes), pos));
         }
         Ok(system_call("xmlroot", args, pos))
     }
@@ -65,20 +65,20 @@ impl Cursor<'_> {
     pub(super) fn xml_serialize(&mut self, pos: usize) -> PgResult<Expr> {
         let mut args = self.document_or_content(pos)?;
         self.expect("as")?;
-        args.push(null_of(self.type_name()?));
+        args.push(typed_null(self.type_name()?));
         if Behavior::XmlSerializeIndent.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
-            args.push(flag(Some(true), pos));
+            args.push(bool_literal(Some(true), pos));
         }
         Ok(system_call("xmlserialize", args, pos))
     }
 
     /// `path PASSING document`.
     pub(super) fn xml_passing(&mut self) -> PgResult<Vec<Expr>> {
-        let path = self.primary(Mode::Full)?;
+        let path = self.primary(ExprMode::Full)?;
         self.expect("passing")?;
         let mechanism = |c: &mut Self| c.eat_seq(&["by", "ref"]) || c.eat_seq(&["by", "value"]);
         mechanism(self);
-        let document = self.primary(Mode::Full)?;
+        let document = self.primary(ExprMode::Full)?;
         mechanism(self);
         Ok(vec![path, document])
     }
@@ -107,7 +107,7 @@ impl Cursor<'_> {
             self.expect_token(&Token::Comma)?;
         }
         let mut args = self.xml_passing()?;
-        args.push(labelled("xmlforest", namespaces, pos));
+        args.push(call_with_named_args("xmlforest", namespaces, pos));
         self.expect("columns")?;
         args.extend(self.comma_list(Self::xml_column)?.into_iter().flatten());
         self.expect_rparen()?;
@@ -117,7 +117,7 @@ impl Cursor<'_> {
     /// Parses an XMLTABLE column into its name, type, NOT NULL flag (NULL for FOR ORDINALITY), whether it has a path,
     /// the path, and the default.
     fn xml_column(&mut self) -> PgResult<[Expr; 6]> {
-        let (pos, name) = (self.pos(), string(self.col_id()?));
+        let (pos, name) = (self.pos(), string_literal(self.col_id()?));
         let counts = self.eat_seq(&["for", "ordinality"]);
         let type_name = if counts { TypeName::system("int4", Vec::new(), pos) } else { self.type_name()? };
         let (mut not_null, mut path, mut default) = (None, None, None);
@@ -139,41 +139,47 @@ impl Cursor<'_> {
                 return Err(PgError::new(code::SYNTAX_ERROR, flaw).at(Some(option.pos)));
             }
         }
-        let (not_null, has_path) =
-            (flag((!counts).then_some(not_null == Some(true)), pos), flag(Some(path.is_some()), pos));
+        let (not_null, has_path) = (
+            bool_literal((!counts).then_some(not_null == Some(true)), pos),
+            bool_literal(Some(path.is_some()), pos),
+        );
         Ok([
             name.clone(),
-            null_of(type_name),
+            typed_null(type_name),
             not_null,
             has_path,
             path.unwrap_or(name),
-            default.unwrap_or(flag(None, pos)),
+            default.unwrap_or(bool_literal(None, pos)),
         ])
     }
 
     fn xml_name(&mut self) -> PgResult<Expr> {
         self.expect("name")?;
-        self.col_label().map(string)
+        self.col_label().map(string_literal)
     }
 
     fn document_or_content(&mut self, pos: usize) -> PgResult<Vec<Expr>> {
         let is_document = self.expect_one(&["document", "content"])? == "document";
-        Ok(vec![self.expr()?, flag(Some(is_document), pos)])
+        Ok(vec![self.expr()?, bool_literal(Some(is_document), pos)])
     }
 }
 
-fn labelled(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
+fn call_with_named_args(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
     Expr::Call(Box::new(FuncCall { args, ..FuncCall::system(name, Vec::new(), pos) }))
 }
 
-fn string(name: Ident) -> Expr {
+fn string_literal(name: Ident) -> Expr {
     Expr::Literal { value: Literal::String(name.name), pos: name.pos }
 }
 
-fn flag(value: Option<bool>, pos: usize) -> Expr {
+fn bool_literal(value: Option<bool>, pos: usize) -> Expr {
     Expr::Literal { value: value.map_or(Literal::Null, Literal::Boolean), pos }
 }
 
-fn null_of(type_name: TypeName) -> Expr {
-    Expr::Cast { arg: flag(None, type_name.pos).into(), pos: type_name.pos, type_name: type_name.into() }
+fn typed_null(type_name: TypeName) -> Expr {
+    Expr::Cast {
+        arg: bool_literal(None, type_name.pos).into(),
+        pos: type_name.pos,
+        type_name: type_name.into(),
+    }
 }

@@ -1,6 +1,6 @@
 //! String constants: standard, escape (`E''`), Unicode (`U&''`), and continued ones.
 
-use super::{Lexer, is_blank};
+use super::{Lexer, is_whitespace};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
@@ -12,7 +12,7 @@ impl Lexer<'_> {
         prefix: usize,
         make: fn(String) -> Token,
     ) -> PgResult<()> {
-        self.at += prefix;
+        self.pos += prefix;
         let message = match self.bytes[start] {
             b'b' | b'B' => "unterminated bit string literal",
             b'x' | b'X' => "unterminated hexadecimal string literal",
@@ -27,22 +27,22 @@ impl Lexer<'_> {
     fn quoted_body(&mut self, start: usize, unterminated: &str) -> PgResult<String> {
         let mut value = String::new();
         loop {
-            self.at += 1;
+            self.pos += 1;
             loop {
-                let rest = &self.text[self.at..];
+                let rest = &self.text[self.pos..];
                 let Some(quote) = rest.find('\'') else {
-                    self.at = self.bytes.len();
+                    self.pos = self.bytes.len();
                     return Err(self.error_from(start, unterminated));
                 };
                 value.push_str(&rest[..quote]);
-                self.at += quote + 1;
+                self.pos += quote + 1;
                 if self.peek(0) != b'\'' {
                     break;
                 }
                 value.push('\'');
-                self.at += 1;
+                self.pos += 1;
             }
-            if !self.continued() {
+            if !self.skip_to_continuation() {
                 return Ok(value);
             }
         }
@@ -50,12 +50,12 @@ impl Lexer<'_> {
 
     /// Whether the string continues after whitespace that contains a newline. If so, advances to the next opening
     /// quote.
-    fn continued(&mut self) -> bool {
-        let mut at = self.at;
+    fn skip_to_continuation(&mut self) -> bool {
+        let mut at = self.pos;
         let mut newline = false;
         loop {
             match self.bytes.get(at) {
-                Some(b) if is_blank(*b) => {
+                Some(b) if is_whitespace(*b) => {
                     newline |= matches!(b, b'\n' | b'\r');
                     at += 1;
                 }
@@ -66,7 +66,7 @@ impl Lexer<'_> {
                     }
                 }
                 Some(b'\'') if newline => {
-                    self.at = at;
+                    self.pos = at;
                     return true;
                 }
                 _ => return false,
@@ -78,33 +78,33 @@ impl Lexer<'_> {
     pub(super) fn escape_string(&mut self, start: usize) -> PgResult<()> {
         let mut value: Vec<u8> = Vec::new();
         let mut surrogate: Option<u32> = None;
-        self.at += usize::from(self.peek(0) != b'\'');
+        self.pos += usize::from(self.peek(0) != b'\'');
         loop {
-            self.at += 1;
+            self.pos += 1;
             loop {
-                let Some(&b) = self.bytes.get(self.at) else {
+                let Some(&b) = self.bytes.get(self.pos) else {
                     return Err(self.error_from(start, "unterminated quoted string"));
                 };
                 if surrogate.is_some() && !(b == b'\\' && matches!(self.peek(1), b'u' | b'U')) {
-                    let at = self.at;
-                    self.at += self.char_len();
+                    let at = self.pos;
+                    self.pos += self.char_len();
                     return Err(self.error_from(at, "invalid Unicode surrogate pair"));
                 }
                 match b {
                     b'\'' if self.peek(1) == b'\'' => {
                         value.push(b'\'');
-                        self.at += 2;
+                        self.pos += 2;
                     }
                     b'\'' => break,
                     b'\\' => self.escape(start, &mut value, &mut surrogate)?,
                     _ => {
                         value.push(b);
-                        self.at += 1;
+                        self.pos += 1;
                     }
                 }
             }
-            self.at += 1;
-            if !self.continued() {
+            self.pos += 1;
+            if !self.skip_to_continuation() {
                 break;
             }
         }
@@ -118,12 +118,12 @@ impl Lexer<'_> {
 
     /// One backslash escape.
     fn escape(&mut self, start: usize, value: &mut Vec<u8>, surrogate: &mut Option<u32>) -> PgResult<()> {
-        let at = self.at;
+        let at = self.pos;
         let Some(&b) = self.bytes.get(at + 1) else {
-            self.at = self.bytes.len();
+            self.pos = self.bytes.len();
             return Err(self.error_from(start, "unterminated quoted string"));
         };
-        self.at += 2;
+        self.pos += 2;
         let plain = match b {
             b'b' => 0x08,
             b'f' => 0x0c,
@@ -131,7 +131,7 @@ impl Lexer<'_> {
             b'r' => b'\r',
             b't' => b'\t',
             b'0'..=b'7' => {
-                self.at -= 1;
+                self.pos -= 1;
                 let digits = self.take_digits(3, 8);
                 (u32::from_str_radix(digits, 8).unwrap_or(0) & 0xff) as u8
             }
@@ -149,7 +149,7 @@ impl Lexer<'_> {
                 }
                 let point = u32::from_str_radix(digits, 16).unwrap_or(u32::MAX);
                 let near = |e: PgError| self.error_from(at, e.message());
-                if let Some(c) = combine(point, surrogate, at).map_err(near)? {
+                if let Some(c) = combine_surrogates(point, surrogate, at).map_err(near)? {
                     value.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
                 return Ok(());
@@ -161,17 +161,17 @@ impl Lexer<'_> {
     }
 
     fn take_digits(&mut self, most: usize, radix: u32) -> &str {
-        let start = self.at;
-        while self.at - start < most && (self.peek(0) as char).is_digit(radix) {
-            self.at += 1;
+        let start = self.pos;
+        while self.pos - start < most && (self.peek(0) as char).is_digit(radix) {
+            self.pos += 1;
         }
-        &self.text[start..self.at]
+        &self.text[start..self.pos]
     }
 
     /// `U&'...'` and `U&"..."`, with the UESCAPE clause that may follow.
     pub(super) fn unicode_token(&mut self, start: usize) -> PgResult<()> {
-        self.at += 2;
-        let body_start = self.at + 1;
+        self.pos += 2;
+        let body_start = self.pos + 1;
         let is_string = self.peek(0) == b'\'';
         let raw = if is_string {
             self.quoted_body(start, "unterminated quoted string")?
@@ -188,25 +188,25 @@ impl Lexer<'_> {
             self.push(Token::UnicodeStringLiteral(value), start);
         } else {
             let name = self.truncate(value);
-            self.push(super::word(name, Some('"')), start);
+            self.push(super::word_token(name, Some('"')), start);
         }
         Ok(())
     }
 
     /// `UESCAPE 'c'`, if it is next; the default is a backslash.
     fn uescape(&mut self) -> PgResult<char> {
-        let back = self.at;
-        if !self.skip_blank()?
-            || !self.text[self.at..].get(..7).is_some_and(|w| w.eq_ignore_ascii_case("uescape"))
+        let back = self.pos;
+        if !self.skip_whitespace()?
+            || !self.text[self.pos..].get(..7).is_some_and(|w| w.eq_ignore_ascii_case("uescape"))
         {
-            self.at = back;
+            self.pos = back;
             return Ok('\\');
         }
-        self.at += 7;
-        self.skip_blank()?;
-        let start = self.at;
+        self.pos += 7;
+        self.skip_whitespace()?;
+        let start = self.pos;
         if self.peek(0) != b'\'' {
-            self.at += self.char_len();
+            self.pos += self.char_len();
             self.skip_ident_part();
             return Err(self.error_from(start, "UESCAPE must be followed by a simple string literal"));
         }
@@ -225,7 +225,7 @@ impl Lexer<'_> {
 
 /// Combines a code point with the pending high surrogate, if any. Returns `None` if the code point is itself a high
 /// surrogate.
-fn combine(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgResult<Option<char>> {
+fn combine_surrogates(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgResult<Option<char>> {
     match (surrogate.take(), point) {
         (Some(first), 0xdc00..=0xdfff) => {
             let point = 0x10000 + ((first - 0xd800) << 10) + (point - 0xdc00);
@@ -279,7 +279,7 @@ fn decode_unicode(raw: &str, escape: char, at: usize) -> PgResult<String> {
             return Err(error.hint(hint).at(Some(here)));
         };
         let point = u32::from_str_radix(digits, 16).unwrap_or(u32::MAX);
-        value.extend(combine(point, &mut surrogate, here)?);
+        value.extend(combine_surrogates(point, &mut surrogate, here)?);
         rest = &rest[len..];
     }
     match surrogate {

@@ -1,6 +1,6 @@
 //! Blocks: options, labels, declarations, handlers.
 
-use super::fragment::End;
+use super::fragment::Terminator;
 use super::tree::*;
 use crate::cursor::Cursor;
 use crate::tree::{Ident, ObjectName};
@@ -24,9 +24,9 @@ impl Cursor<'_> {
                 }
                 _ => BodyOption::VariableConflict(
                     match self.expect_one(&["error", "use_variable", "use_column"])? {
-                        "error" => Conflict::Error,
-                        "use_variable" => Conflict::UseVariable,
-                        _ => Conflict::UseColumn,
+                        "error" => VariableConflict::Error,
+                        "use_variable" => VariableConflict::UseVariable,
+                        _ => VariableConflict::UseColumn,
                     },
                 ),
             };
@@ -134,7 +134,7 @@ impl Cursor<'_> {
         }
         let default =
             match self.eat_token(&Token::Assignment) || self.eat_token(&Token::Eq) || self.eat("default") {
-                true => Some(self.fragment(&[End::Semicolon], ";")?),
+                true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
                 false => None,
             };
         if let (Some(pos), None) = (not_null, &default) {
@@ -160,7 +160,7 @@ impl Cursor<'_> {
         if !self.eat("is") {
             self.expect("for")?;
         }
-        let query = self.sql_fragment(&[End::Semicolon], ";")?;
+        let query = self.sql_fragment(&[Terminator::Semicolon], ";")?;
         self.expect_token(&Token::SemiColon)?;
         Ok(Declaration { name, line, kind: DeclarationKind::Cursor { scroll, parameters, query } })
     }
@@ -232,7 +232,7 @@ impl Cursor<'_> {
         }
         let state = self.string()?;
         if state.len() != 5 || !state.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase()) {
-            self.back();
+            self.step_back();
             return Err(self.error_near("invalid SQLSTATE code"));
         }
         Ok(Condition::Code(state))

@@ -1,6 +1,6 @@
 //! OPEN, FETCH and MOVE.
 
-use super::fragment::End;
+use super::fragment::Terminator;
 use super::tree::*;
 use crate::cursor::Cursor;
 use redoubt_error::PgResult;
@@ -18,7 +18,11 @@ impl Cursor<'_> {
             if named {
                 c.advance();
             }
-            Ok(Argument { name, value: c.fragment(&[End::Comma, End::Rparen], ",\" or \")")?, end: c.pos() })
+            Ok(Argument {
+                name,
+                value: c.fragment(&[Terminator::Comma, Terminator::Rparen], ",\" or \")")?,
+                end: c.pos(),
+            })
         })?;
         self.expect_rparen()?;
         Ok(Some(arguments))
@@ -28,19 +32,20 @@ impl Cursor<'_> {
         self.expect("open")?;
         let cursor = self.variable()?;
         let scroll = self.scroll_option()?;
-        let what = if self.eat("for") {
+        let source = if self.eat("for") {
             if self.eat("execute") {
-                let query = self.fragment(&[End::Word("using"), End::Semicolon], "USING or ;")?;
-                Opened::Execute { scroll, query, using: self.using()? }
+                let query =
+                    self.fragment(&[Terminator::Word("using"), Terminator::Semicolon], "USING or ;")?;
+                OpenSource::Execute { scroll, query, using: self.using_clause()? }
             } else {
-                Opened::Query { scroll, query: self.sql_fragment(&[End::Semicolon], ";")? }
+                OpenSource::Query { scroll, query: self.sql_fragment(&[Terminator::Semicolon], ";")? }
             }
         } else if scroll.is_some() {
             return self.unexpected();
         } else {
-            Opened::Declared { arguments: self.cursor_arguments()? }
+            OpenSource::Declared { arguments: self.cursor_arguments()? }
         };
-        Ok(StatementKind::Open { cursor, what })
+        Ok(StatementKind::Open { cursor, source })
     }
 
     pub(super) fn fetch_statement(&mut self) -> PgResult<StatementKind> {
@@ -65,7 +70,7 @@ impl Cursor<'_> {
 
     /// Parses the direction of FETCH or MOVE, stopping before the cursor name.
     fn cursor_direction(&mut self) -> PgResult<Direction> {
-        let ends = [End::Word("from"), End::Word("in")];
+        let ends = [Terminator::Word("from"), Terminator::Word("in")];
         let single = matches!(self.peek_nth(1), Token::SemiColon) || self.at_nth(1, "into");
         if single || *self.peek_nth(1) == Token::Period {
             return Ok(Direction::Forward(1));

@@ -3,7 +3,7 @@
 
 use super::tree::{Fragment, VariableRef};
 use crate::cursor::Cursor;
-use crate::lexer::{bare_word, byte_range, lex, lex_to_parse, nothing_at};
+use crate::lexer::{bare_word, byte_range, lex, lex_for_parser, synthetic_token};
 use crate::tree::{Ident, Statement};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, Word};
@@ -12,10 +12,10 @@ use sqlparser::tokenizer::{Token, Word};
 ///
 /// # Errors
 /// Returns syntax errors, with positions in the text.
-pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
-    let mut lexed = lex_to_parse(text);
+pub fn parse_as_select(text: &str, from: usize) -> PgResult<Statement> {
+    let mut lexed = lex_for_parser(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
-    lexed.tokens.insert(0, nothing_at(from, crate::lexer::word("select".into(), None)));
+    lexed.tokens.insert(0, synthetic_token(from, crate::lexer::word_token("select".into(), None)));
     let hints = std::mem::take(&mut lexed.hints);
     let mut cursor = Cursor::from_lexed(text, lexed);
     let mut statement = cursor.statement()?;
@@ -26,7 +26,7 @@ pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
 }
 
 /// The distinct names and parameters in a text, case-folded by the lexer. Parameters appear as `$1`.
-pub fn words(text: &str) -> Vec<String> {
+pub fn distinct_names(text: &str) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
     for token in lex(text).tokens {
         let word = match token.token {
@@ -42,27 +42,27 @@ pub fn words(text: &str) -> Vec<String> {
 
 /// A token that terminates a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum Terminator {
     Semicolon,
     Comma,
     /// `..`
-    Dots,
+    DotDot,
     Word(&'static str),
     Rparen,
     Rbracket,
     Colon,
 }
 
-impl End {
-    fn is(self, token: &Token) -> bool {
+impl Terminator {
+    fn matches(self, token: &Token) -> bool {
         match self {
-            End::Semicolon => *token == Token::SemiColon,
-            End::Comma => *token == Token::Comma,
-            End::Dots => matches!(token, Token::CustomBinaryOperator(op) if op == ".."),
-            End::Word(word) => bare_word(token) == Some(word),
-            End::Rparen => *token == Token::RParen,
-            End::Rbracket => *token == Token::RBracket,
-            End::Colon => *token == Token::Colon,
+            Terminator::Semicolon => *token == Token::SemiColon,
+            Terminator::Comma => *token == Token::Comma,
+            Terminator::DotDot => matches!(token, Token::CustomBinaryOperator(op) if op == ".."),
+            Terminator::Word(word) => bare_word(token) == Some(word),
+            Terminator::Rparen => *token == Token::RParen,
+            Terminator::Rbracket => *token == Token::RBracket,
+            Terminator::Colon => *token == Token::Colon,
         }
     }
 }
@@ -70,32 +70,32 @@ impl End {
 impl Cursor<'_> {
     /// Reads an expression fragment up to one of `ends`, which is not consumed. `expected` names the terminators for
     /// error messages.
-    pub(super) fn fragment(&mut self, ends: &[End], expected: &str) -> PgResult<Fragment> {
-        self.fragment_of(ends, expected, "expression")
+    pub(super) fn fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
+        self.read_fragment(ends, expected, "expression")
     }
 
     /// Reads a statement fragment up to one of `ends`, which is not consumed.
-    pub(super) fn sql_fragment(&mut self, ends: &[End], expected: &str) -> PgResult<Fragment> {
-        self.fragment_of(ends, expected, "statement")
+    pub(super) fn sql_fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
+        self.read_fragment(ends, expected, "statement")
     }
 
     /// Reads the fragment after PERFORM, including any leading hint comment.
-    pub(super) fn performed(&mut self) -> PgResult<Fragment> {
-        let start = self.end_of_last();
-        let fragment = self.sql_fragment(&[End::Semicolon], ";")?;
+    pub(super) fn perform_fragment(&mut self) -> PgResult<Fragment> {
+        let start = self.last_token_end();
+        let fragment = self.sql_fragment(&[Terminator::Semicolon], ";")?;
         let before = self.text[start..fragment.pos].trim_start();
         Ok(if before.starts_with("/*+") {
-            self.cut(fragment.pos - before.len(), self.end_of_last())
+            self.fragment_from_range(fragment.pos - before.len(), self.last_token_end())
         } else {
             fragment
         })
     }
 
-    fn fragment_of(&mut self, ends: &[End], expected: &str, what: &str) -> PgResult<Fragment> {
+    fn read_fragment(&mut self, ends: &[Terminator], expected: &str, what: &str) -> PgResult<Fragment> {
         let start = self.pos();
         let mut depth = 0usize;
         loop {
-            if depth == 0 && ends.iter().any(|end| end.is(self.peek())) {
+            if depth == 0 && ends.iter().any(|end| end.matches(self.peek())) {
                 break;
             }
             match self.peek() {
@@ -123,17 +123,17 @@ impl Cursor<'_> {
             let missing = if what == "expression" { "missing expression" } else { "missing SQL statement" };
             return Err(self.error_near(missing));
         }
-        Ok(self.cut(start, self.end_of_last()))
+        Ok(self.fragment_from_range(start, self.last_token_end()))
     }
 
     /// Returns the given byte range of the body as a fragment.
-    pub(super) fn cut(&self, start: usize, end: usize) -> Fragment {
+    pub(super) fn fragment_from_range(&self, start: usize, end: usize) -> Fragment {
         Fragment { text: self.text[start..end].to_string(), pos: start }
     }
 
     /// Reads comma-separated expression fragments up to one of `ends`.
-    pub(super) fn fragments(&mut self, ends: &[End], expected: &str) -> PgResult<Vec<Fragment>> {
-        let each = [&[End::Comma], ends].concat();
+    pub(super) fn fragments(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Vec<Fragment>> {
+        let each = [&[Terminator::Comma], ends].concat();
         let mut found = vec![self.fragment(&each, expected)?];
         while self.eat_token(&Token::Comma) {
             found.push(self.fragment(&each, expected)?);

@@ -1,6 +1,6 @@
 //! Loops.
 
-use super::fragment::End;
+use super::fragment::Terminator;
 use super::tree::*;
 use crate::cursor::Cursor;
 use crate::tree::Ident;
@@ -12,27 +12,27 @@ impl Cursor<'_> {
         use StatementKind as K;
         match self.expect_one(&["loop", "while", "for", "foreach"])? {
             "loop" => {
-                self.back();
+                self.step_back();
                 let body = self.loop_body(label.as_ref())?;
                 Ok(K::Loop { label, body })
             }
             "while" => {
-                let condition = self.fragment(&[End::Word("loop")], "LOOP")?;
+                let condition = self.fragment(&[Terminator::Word("loop")], "LOOP")?;
                 let body = self.loop_body(label.as_ref())?;
                 Ok(K::While { label, condition, body })
             }
             "for" => {
                 let targets = self.targets()?;
                 self.expect("in")?;
-                let over = self.looped_over(&targets)?;
+                let source = self.for_loop_source(&targets)?;
                 let body = self.loop_body(label.as_ref())?;
-                Ok(K::For { label, targets, over, body })
+                Ok(K::For { label, targets, source, body })
             }
             _ => {
                 let targets = self.targets()?;
                 let slice = if self.eat("slice") { self.integer()? } else { 0 };
                 self.expect_seq(&["in", "array"])?;
-                let array = self.fragment(&[End::Word("loop")], "LOOP")?;
+                let array = self.fragment(&[Terminator::Word("loop")], "LOOP")?;
                 let body = self.loop_body(label.as_ref())?;
                 Ok(K::Foreach { label, targets, slice, array, body })
             }
@@ -49,39 +49,40 @@ impl Cursor<'_> {
     }
 
     /// Parses what a FOR loop iterates over, between IN and LOOP.
-    fn looped_over(&mut self, targets: &[VariableRef]) -> PgResult<Over> {
+    fn for_loop_source(&mut self, targets: &[VariableRef]) -> PgResult<LoopSource> {
         if self.eat("execute") {
-            let query = self.fragment(&[End::Word("using"), End::Word("loop")], "LOOP or USING")?;
-            return Ok(Over::Execute { query, using: self.using()? });
+            let query =
+                self.fragment(&[Terminator::Word("using"), Terminator::Word("loop")], "LOOP or USING")?;
+            return Ok(LoopSource::Execute { query, using: self.using_clause()? });
         }
-        if let Some(cursor) = self.looped_cursor()? {
+        if let Some(cursor) = self.for_loop_cursor()? {
             return Ok(cursor);
         }
         let reverse_at = self.pos();
         let reverse = self.eat("reverse");
-        let first = self.sql_fragment(&[End::Dots, End::Word("loop")], "LOOP")?;
+        let first = self.sql_fragment(&[Terminator::DotDot, Terminator::Word("loop")], "LOOP")?;
         if self.at("loop") {
             if reverse {
                 let message = "cannot specify REVERSE in query FOR loop";
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reverse_at)));
             }
-            return Ok(Over::Query(first));
+            return Ok(LoopSource::Query(first));
         }
         self.advance();
-        let to = self.fragment(&[End::Word("by"), End::Word("loop")], "LOOP")?;
+        let to = self.fragment(&[Terminator::Word("by"), Terminator::Word("loop")], "LOOP")?;
         let by = match self.eat("by") {
-            true => Some(self.fragment(&[End::Word("loop")], "LOOP")?),
+            true => Some(self.fragment(&[Terminator::Word("loop")], "LOOP")?),
             false => None,
         };
         if let Some(second) = targets.get(1) {
             let message = "integer FOR loop must have only one target variable";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(second.pos())));
         }
-        Ok(Over::Integers { reverse, from: first, to, by })
+        Ok(LoopSource::Integers { reverse, from: first, to, by })
     }
 
     /// Parses `cursor LOOP` or `cursor(arguments) LOOP`, if next. No query has this form.
-    fn looped_cursor(&mut self) -> PgResult<Option<Over>> {
+    fn for_loop_cursor(&mut self) -> PgResult<Option<LoopSource>> {
         let mut next = 1;
         if !matches!(self.peek(), Token::Word(_)) || self.at_any(&["select", "values", "with", "table"]) {
             return Ok(None);
@@ -108,6 +109,6 @@ impl Cursor<'_> {
             return Ok(None);
         }
         let cursor = self.variable()?;
-        Ok(Some(Over::Cursor { cursor, arguments: self.cursor_arguments()? }))
+        Ok(Some(LoopSource::Cursor { cursor, arguments: self.cursor_arguments()? }))
     }
 }

@@ -1,6 +1,6 @@
 //! RAISE.
 
-use super::fragment::End;
+use super::fragment::Terminator;
 use super::tree::*;
 use crate::cursor::Cursor;
 use redoubt_error::{PgError, PgResult, code};
@@ -14,22 +14,24 @@ impl Cursor<'_> {
             return Ok(StatementKind::Raise(raise));
         }
         raise.level = match self.word() {
-            Some("exception") => Some(Level::Exception),
-            Some("warning") => Some(Level::Warning),
-            Some("notice") => Some(Level::Notice),
-            Some("info") => Some(Level::Info),
-            Some("log") => Some(Level::Log),
-            Some("debug") => Some(Level::Debug),
+            Some("exception") => Some(RaiseLevel::Exception),
+            Some("warning") => Some(RaiseLevel::Warning),
+            Some("notice") => Some(RaiseLevel::Notice),
+            Some("info") => Some(RaiseLevel::Info),
+            Some("log") => Some(RaiseLevel::Log),
+            Some("debug") => Some(RaiseLevel::Debug),
             _ => None,
         };
         if raise.level.is_some() {
             self.advance();
         }
-        let ends = [End::Semicolon, End::Word("using")];
+        let ends = [Terminator::Semicolon, Terminator::Word("using")];
         if self.peek_string().is_some() {
             let message = self.string()?;
             while self.eat_token(&Token::Comma) {
-                raise.arguments.push(self.fragment(&[&[End::Comma], &ends[..]].concat(), ", or ; or USING")?);
+                raise
+                    .arguments
+                    .push(self.fragment(&[&[Terminator::Comma], &ends[..]].concat(), ", or ; or USING")?);
             }
             check_placeholders(&message, raise.arguments.len())?;
             raise.message = Some(message);
@@ -47,7 +49,7 @@ impl Cursor<'_> {
                 if !self.eat_token(&Token::Assignment) {
                     self.expect_token(&Token::Eq)?;
                 }
-                let value = self.fragment(&[End::Comma, End::Semicolon], ", or ;")?;
+                let value = self.fragment(&[Terminator::Comma, Terminator::Semicolon], ", or ;")?;
                 raise.options.push((option, value));
                 if !self.eat_token(&Token::Comma) {
                     break;
@@ -63,12 +65,12 @@ impl Cursor<'_> {
 
 /// Checks the number of RAISE arguments against the message. Each `%` takes an argument, and `%%` is a percent sign.
 fn check_placeholders(message: &str, arguments: usize) -> PgResult<()> {
-    let wanted = message.replace("%%", "").matches('%').count();
+    let expected = message.replace("%%", "").matches('%').count();
     let wrong = |few: &str| {
         let message = format!("too {few} parameters specified for RAISE");
         Err(PgError::new(code::SYNTAX_ERROR, message))
     };
-    match wanted.cmp(&arguments) {
+    match expected.cmp(&arguments) {
         std::cmp::Ordering::Greater => wrong("few"),
         std::cmp::Ordering::Less => wrong("many"),
         std::cmp::Ordering::Equal => Ok(()),

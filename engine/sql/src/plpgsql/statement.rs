@@ -1,6 +1,6 @@
 //! PL/pgSQL statements.
 
-use super::fragment::End;
+use super::fragment::Terminator;
 use super::tree::*;
 use crate::cursor::Cursor;
 use redoubt_error::{PgError, PgResult, code};
@@ -8,13 +8,13 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 /// Words that end a list of statements.
-const ENDS: [&str; 6] = ["end", "else", "elsif", "elseif", "when", "exception"];
+const STATEMENT_LIST_TERMINATORS: [&str; 6] = ["end", "else", "elsif", "elseif", "when", "exception"];
 
 impl Cursor<'_> {
     /// Statements up to a word that cannot begin one.
     pub(super) fn statements(&mut self) -> PgResult<Vec<Statement>> {
         let mut statements = Vec::new();
-        while !self.at_any(&ENDS) || self.at_assignment() {
+        while !self.at_any(&STATEMENT_LIST_TERMINATORS) || self.at_assignment() {
             if self.at_end() {
                 self.expect_end()?;
                 return self.unexpected();
@@ -34,18 +34,19 @@ impl Cursor<'_> {
     fn plpgsql_statement(&mut self) -> PgResult<Statement> {
         let pos = self.pos();
         let line = self.line_of(pos);
-        let kind = if self.at_assignment() { self.variable_assignment()? } else { self.plpgsql_kind()? };
+        let kind =
+            if self.at_assignment() { self.variable_assignment()? } else { self.plpgsql_statement_kind()? };
         Ok(Statement { line, pos, kind })
     }
 
-    fn plpgsql_kind(&mut self) -> PgResult<StatementKind> {
+    fn plpgsql_statement_kind(&mut self) -> PgResult<StatementKind> {
         use StatementKind as K;
         if let Some(label) = self.block_label()? {
-            return self.labelled(Some(label));
+            return self.block_or_loop(Some(label));
         }
         let Some(word) = self.word() else { return self.sql_statement() };
         match word {
-            "declare" | "begin" | "loop" | "while" | "for" | "foreach" => return self.labelled(None),
+            "declare" | "begin" | "loop" | "while" | "for" | "foreach" => return self.block_or_loop(None),
             "if" => return self.if_statement(),
             "case" => return self.case_statement(),
             "exit" | "continue" => return self.exit_statement(),
@@ -66,12 +67,12 @@ impl Cursor<'_> {
             return Ok(K::Null);
         }
         if self.eat("perform") {
-            return self.performed().map(K::Perform);
+            return self.perform_fragment().map(K::Perform);
         }
         if self.eat("assert") {
-            let condition = self.fragment(&[End::Comma, End::Semicolon], ";")?;
+            let condition = self.fragment(&[Terminator::Comma, Terminator::Semicolon], ";")?;
             let message = match self.eat_token(&Token::Comma) {
-                true => Some(self.fragment(&[End::Semicolon], ";")?),
+                true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
                 false => None,
             };
             return Ok(K::Assert { condition, message });
@@ -80,7 +81,7 @@ impl Cursor<'_> {
     }
 
     /// Parses a block or loop after its optional label.
-    fn labelled(&mut self, label: Option<crate::tree::Ident>) -> PgResult<StatementKind> {
+    fn block_or_loop(&mut self, label: Option<crate::tree::Ident>) -> PgResult<StatementKind> {
         match self.word() {
             Some("loop" | "while" | "for" | "foreach") => self.nested(|c| c.loop_statement(label)),
             _ => self.block(label).map(StatementKind::Block),
@@ -97,7 +98,7 @@ impl Cursor<'_> {
         };
         loop {
             if self.eat_token(&Token::Period) {
-                path.push(Step::Field(self.any_word()?));
+                path.push(TargetStep::Field(self.any_word()?));
             } else if self.eat_token(&Token::LBracket) {
                 path.push(self.target_subscript()?);
             } else {
@@ -107,22 +108,26 @@ impl Cursor<'_> {
         if !self.eat_token(&Token::Assignment) && !self.eat_token(&Token::Eq) {
             return self.unexpected();
         }
-        let value = self.fragment(&[End::Semicolon], ";")?;
-        let whole = self.cut(start, value.pos + value.text.len());
-        Ok(StatementKind::Assign { target: Target { variable, path }, whole, value: value.pos - start })
+        let value = self.fragment(&[Terminator::Semicolon], ";")?;
+        let statement = self.fragment_from_range(start, value.pos + value.text.len());
+        Ok(StatementKind::Assign {
+            target: Target { variable, path },
+            statement,
+            value_offset: value.pos - start,
+        })
     }
 
     /// Parses a subscript after its opening bracket: `upper]` or `lower:upper]`.
-    fn target_subscript(&mut self) -> PgResult<Step> {
+    fn target_subscript(&mut self) -> PgResult<TargetStep> {
         let bound = |c: &mut Self| match c.peek() {
             Token::Colon | Token::RBracket => Ok(None),
-            _ => c.fragment(&[End::Colon, End::Rbracket], "]").map(Some),
+            _ => c.fragment(&[Terminator::Colon, Terminator::Rbracket], "]").map(Some),
         };
         let first = bound(self)?;
         let step = match self.eat_token(&Token::Colon) {
-            true => Step::Subscript { slice: true, lower: first, upper: bound(self)? },
+            true => TargetStep::Subscript { slice: true, lower: first, upper: bound(self)? },
             false if first.is_none() => return self.unexpected(),
-            false => Step::Subscript { slice: false, lower: None, upper: first },
+            false => TargetStep::Subscript { slice: false, lower: None, upper: first },
         };
         self.expect_token(&Token::RBracket)?;
         Ok(step)
@@ -133,7 +138,7 @@ impl Cursor<'_> {
             let mut branches = Vec::new();
             let mut otherwise = Vec::new();
             while c.eat("if") || c.eat("elsif") || c.eat("elseif") {
-                let condition = c.fragment(&[End::Word("then")], "THEN")?;
+                let condition = c.fragment(&[Terminator::Word("then")], "THEN")?;
                 c.expect("then")?;
                 branches.push(Branch { condition, body: c.statements()? });
                 if !c.at_any(&["elsif", "elseif"]) {
@@ -153,11 +158,11 @@ impl Cursor<'_> {
             c.expect("case")?;
             let subject = match c.at("when") {
                 true => None,
-                false => Some(c.fragment(&[End::Word("when")], "WHEN")?),
+                false => Some(c.fragment(&[Terminator::Word("when")], "WHEN")?),
             };
             let mut branches = Vec::new();
             while c.eat("when") {
-                let condition = c.fragment(&[End::Word("then")], "THEN")?;
+                let condition = c.fragment(&[Terminator::Word("then")], "THEN")?;
                 c.expect("then")?;
                 branches.push(Branch { condition, body: c.statements()? });
             }
@@ -178,7 +183,7 @@ impl Cursor<'_> {
             _ => Some(self.any_word()?),
         };
         let condition = match self.eat("when") {
-            true => Some(self.fragment(&[End::Semicolon], ";")?),
+            true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
             false => None,
         };
         Ok(StatementKind::Exit { is_continue, label, condition })
@@ -189,7 +194,7 @@ impl Cursor<'_> {
         self.expect("return")?;
         let value = |c: &mut Self| match c.peek() {
             Token::SemiColon => Ok(None),
-            _ => c.fragment(&[End::Semicolon], ";").map(Some),
+            _ => c.fragment(&[Terminator::Semicolon], ";").map(Some),
         };
         if self.eat("next") {
             return value(self).map(K::ReturnNext);
@@ -198,23 +203,23 @@ impl Cursor<'_> {
             return value(self).map(K::Return);
         }
         if !self.eat("execute") {
-            return self.sql_fragment(&[End::Semicolon], ";").map(K::ReturnQuery);
+            return self.sql_fragment(&[Terminator::Semicolon], ";").map(K::ReturnQuery);
         }
-        let query = self.fragment(&[End::Word("using"), End::Semicolon], ";")?;
-        Ok(K::ReturnQueryExecute { query, using: self.using()? })
+        let query = self.fragment(&[Terminator::Word("using"), Terminator::Semicolon], ";")?;
+        Ok(K::ReturnQueryExecute { query, using: self.using_clause()? })
     }
 
     /// Parses USING and its values, if present.
-    pub(super) fn using(&mut self) -> PgResult<Vec<Fragment>> {
+    pub(super) fn using_clause(&mut self) -> PgResult<Vec<Fragment>> {
         match self.eat("using") {
-            true => self.fragments(&[End::Semicolon, End::Word("loop")], ";"),
+            true => self.fragments(&[Terminator::Semicolon, Terminator::Word("loop")], ";"),
             false => Ok(Vec::new()),
         }
     }
 
     fn dynamic_statement(&mut self) -> PgResult<StatementKind> {
         self.expect("execute")?;
-        let ends = [End::Word("into"), End::Word("using"), End::Semicolon];
+        let ends = [Terminator::Word("into"), Terminator::Word("using"), Terminator::Semicolon];
         let query = self.fragment(&ends, "INTO or USING or ;")?;
         let (mut into, mut using) = (None, Vec::new());
         loop {
@@ -223,13 +228,14 @@ impl Cursor<'_> {
                     return self.unexpected();
                 }
                 self.advance();
-                into = Some(self.targets_of_into()?);
+                into = Some(self.parse_into_clause()?);
             } else if self.at("using") {
                 if !using.is_empty() {
                     return self.unexpected();
                 }
                 self.advance();
-                using = self.fragments(&[End::Word("into"), End::Semicolon], ", or ; or INTO")?;
+                using =
+                    self.fragments(&[Terminator::Word("into"), Terminator::Semicolon], ", or ; or INTO")?;
             } else {
                 return Ok(StatementKind::Execute { query, into, using });
             }
@@ -237,7 +243,7 @@ impl Cursor<'_> {
     }
 
     /// Parses the optional STRICT and the targets after INTO.
-    pub(super) fn targets_of_into(&mut self) -> PgResult<IntoClause> {
+    pub(super) fn parse_into_clause(&mut self) -> PgResult<IntoClause> {
         let strict = self.at("strict") && !matches!(self.peek_nth(1), Token::SemiColon | Token::Comma);
         if strict {
             self.advance();
@@ -287,8 +293,8 @@ impl Cursor<'_> {
                 }
                 let from = self.pos();
                 self.advance();
-                into = Some(self.targets_of_into()?);
-                cut = Some(from..self.end_of_last());
+                into = Some(self.parse_into_clause()?);
+                cut = Some(from..self.last_token_end());
                 before = "";
                 continue;
             }
@@ -299,7 +305,7 @@ impl Cursor<'_> {
             };
             self.advance();
         }
-        let mut query = self.cut(start, self.end_of_last());
+        let mut query = self.fragment_from_range(start, self.last_token_end());
         if let Some(cut) = cut {
             // Replace the INTO clause with spaces, so that positions are preserved.
             let inside = cut.start - start..cut.end - start;

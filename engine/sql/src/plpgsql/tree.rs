@@ -17,7 +17,7 @@ pub struct Body {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyOption {
     /// `#variable_conflict use_column` and so on.
-    VariableConflict(Conflict),
+    VariableConflict(VariableConflict),
     /// `#print_strict_params on`.
     PrintStrictParams(bool),
     /// `#option dump`, which is for developers.
@@ -26,7 +26,7 @@ pub enum BodyOption {
 
 /// How to resolve a name that matches both a variable and a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Conflict {
+pub enum VariableConflict {
     Error,
     UseColumn,
     UseVariable,
@@ -125,12 +125,12 @@ impl VariableRef {
 #[derive(Clone, Debug)]
 pub struct Target {
     pub variable: VariableRef,
-    pub path: Vec<Step>,
+    pub path: Vec<TargetStep>,
 }
 
 /// A field selection or subscript in an assignment target.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub enum TargetStep {
     Field(Ident),
     /// `[upper]` or `[lower:upper]`; bounds of a slice may be left out.
     Subscript {
@@ -164,7 +164,7 @@ pub struct Branch {
 
 /// What a FOR loop iterates over.
 #[derive(Clone, Debug)]
-pub enum Over {
+pub enum LoopSource {
     Integers { reverse: bool, from: Fragment, to: Fragment, by: Option<Fragment> },
     Query(Fragment),
     Cursor { cursor: VariableRef, arguments: Option<Vec<Argument>> },
@@ -179,8 +179,8 @@ pub enum StatementKind {
     /// within it.
     Assign {
         target: Target,
-        whole: Fragment,
-        value: usize,
+        statement: Fragment,
+        value_offset: usize,
     },
     If {
         branches: Vec<Branch>,
@@ -203,7 +203,7 @@ pub enum StatementKind {
     For {
         label: Option<Ident>,
         targets: Vec<VariableRef>,
-        over: Over,
+        source: LoopSource,
         body: Vec<Statement>,
     },
     Foreach {
@@ -248,7 +248,7 @@ pub enum StatementKind {
     },
     Open {
         cursor: VariableRef,
-        what: Opened,
+        source: OpenSource,
     },
     Fetch {
         cursor: VariableRef,
@@ -277,7 +277,7 @@ pub struct Argument {
 
 /// The query source of an OPEN statement.
 #[derive(Clone, Debug)]
-pub enum Opened {
+pub enum OpenSource {
     /// A cursor that was declared with its query.
     Declared {
         arguments: Option<Vec<Argument>>,
@@ -312,7 +312,7 @@ pub enum Direction {
 #[derive(Clone, Debug, Default)]
 pub struct Raise {
     /// The severity level. `None` means EXCEPTION.
-    pub level: Option<Level>,
+    pub level: Option<RaiseLevel>,
     pub condition: Option<Condition>,
     pub message: Option<String>,
     pub arguments: Vec<Fragment>,
@@ -321,14 +321,14 @@ pub struct Raise {
 
 impl Raise {
     /// Whether this is RAISE without parameters, which rethrows the error being handled.
-    pub fn is_again(&self) -> bool {
+    pub fn is_reraise(&self) -> bool {
         self.condition.is_none() && self.message.is_none() && self.options.is_empty()
     }
 }
 
 /// The severity level of a RAISE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
+pub enum RaiseLevel {
     Exception,
     Warning,
     Notice,

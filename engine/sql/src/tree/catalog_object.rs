@@ -22,7 +22,7 @@ pub enum ObjectStatement {
     CreatePublication {
         name: Ident,
         all_tables: bool,
-        members: Vec<Published>,
+        members: Vec<PublicationObject>,
         options: Vec<DefElem>,
     },
     AlterPublicationOptions {
@@ -32,17 +32,17 @@ pub enum ObjectStatement {
     AlterPublication {
         name: Ident,
         action: ListAction,
-        members: Vec<Published>,
+        members: Vec<PublicationObject>,
     },
-    CreateWrapper(Wrapper),
-    AlterWrapper(Wrapper),
+    CreateWrapper(ForeignDataWrapper),
+    AlterWrapper(ForeignDataWrapper),
     CreateServer {
         if_not_exists: bool,
         kind: Option<String>,
         wrapper: Ident,
-        server: Server,
+        server: ForeignServer,
     },
-    AlterServer(Server),
+    AlterServer(ForeignServer),
     /// CREATE, ALTER or DROP USER MAPPING.
     UserMapping(UserMapping),
     CreateForeignTable {
@@ -114,7 +114,7 @@ pub enum ObjectStatement {
         behavior: DropBehavior,
     },
     /// ALTER TABLE ALL IN TABLESPACE.
-    MoveAll {
+    MoveAllInTablespace {
         object: ObjectType,
         from: Ident,
         owners: Vec<RoleSpec>,
@@ -138,7 +138,7 @@ pub struct CreateRule {
 
 /// A table or schema named in a publication.
 #[derive(Clone, Debug)]
-pub enum Published {
+pub enum PublicationObject {
     Table {
         name: RelationName,
         columns: Vec<Ident>,
@@ -166,7 +166,7 @@ pub enum SubscriptionAction {
 pub struct ImportForeignSchema {
     pub schema: Ident,
     /// Whether `tables` comes from LIMIT TO rather than EXCEPT.
-    pub is_limited: bool,
+    pub is_limit_to: bool,
     pub tables: Vec<Ident>,
     pub server: Ident,
     pub into: Ident,
@@ -191,7 +191,7 @@ pub struct ForeignOption {
 
 /// CREATE and ALTER FOREIGN DATA WRAPPER. `Some(None)` is NO HANDLER or NO VALIDATOR.
 #[derive(Clone, Debug)]
-pub struct Wrapper {
+pub struct ForeignDataWrapper {
     pub name: Ident,
     pub handler: Option<Option<ObjectName>>,
     pub validator: Option<Option<ObjectName>>,
@@ -200,7 +200,7 @@ pub struct Wrapper {
 
 /// The clauses common to CREATE SERVER and ALTER SERVER.
 #[derive(Clone, Debug)]
-pub struct Server {
+pub struct ForeignServer {
     pub name: Ident,
     pub version: Option<Option<String>>,
     pub options: Vec<ForeignOption>,
@@ -211,7 +211,7 @@ pub struct Server {
 pub struct UserMapping {
     pub action: ListAction,
     /// IF EXISTS, or IF NOT EXISTS.
-    pub may_skip: bool,
+    pub has_existence_clause: bool,
     pub user: RoleSpec,
     pub server: Ident,
     pub options: Vec<ForeignOption>,
@@ -262,9 +262,9 @@ impl ObjectStatement {
             Self::DropTablespace { .. } => ("DROP", O::Tablespace),
             Self::CreateTransform { .. } => ("CREATE", O::Transform),
             Self::DropTransform { .. } => ("DROP", O::Transform),
-            Self::MoveAll { object, .. } => ("ALTER", *object),
+            Self::MoveAllInTablespace { object, .. } => ("ALTER", *object),
         };
-        format!("{verb} {}", object.tag_words())
+        format!("{verb} {}", object.tag_name())
     }
 }
 

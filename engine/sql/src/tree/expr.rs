@@ -103,7 +103,7 @@ pub enum Expr {
     /// A binary operator, or a prefix operator when `left` is absent.
     Op(Box<Op>),
     /// `x op ANY (array)` and `x op ALL (array)`.
-    OpArray(Box<OpArray>),
+    ScalarArrayOp(Box<ScalarArrayOp>),
     /// Two or more conjuncts, flattened.
     And {
         args: Vec<Expr>,
@@ -239,7 +239,7 @@ pub struct Op {
 
 /// `x op ANY|ALL (array)`.
 #[derive(Clone, Debug)]
-pub struct OpArray {
+pub struct ScalarArrayOp {
     pub name: OpName,
     pub left: Expr,
     pub right: Expr,
@@ -527,7 +527,7 @@ impl Expr {
                 Some(left) => op.pos.min(left.location()),
                 None => op.pos,
             },
-            Expr::OpArray(op) => op.pos.min(op.left.location()),
+            Expr::ScalarArrayOp(op) => op.pos.min(op.left.location()),
             Expr::And { args, pos } | Expr::Or { args, pos } => args[0].location().min(*pos),
             Expr::Distinct { left, pos, .. } => left.location().min(*pos),
             Expr::In { arg, pos, .. }

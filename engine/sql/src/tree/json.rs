@@ -8,14 +8,14 @@ pub struct JsonExpr {
     /// The leading keyword, which names the output column. `None` for a predicate.
     pub name: Option<Ident>,
     /// The kind of expression, with its arguments.
-    pub form: JsonForm,
+    pub kind: JsonExprKind,
     /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
 }
 
 /// The kinds of [`JsonExpr`].
 #[derive(Clone, Debug)]
-pub enum JsonForm {
+pub enum JsonExprKind {
     /// JSON_OBJECT, JSON_ARRAY and their aggregates.
     Constructor(Box<JsonConstructor>),
     /// JSON_ARRAY(query), as the subquery that aggregates it.
@@ -40,9 +40,9 @@ pub struct JsonConstructor {
     /// The values, with their keys in an object.
     pub members: Vec<(Option<Expr>, JsonValue)>,
     /// ABSENT ON NULL.
-    pub absent: bool,
+    pub absent_on_null: bool,
     /// WITH UNIQUE KEYS.
-    pub unique: bool,
+    pub unique_keys: bool,
     /// RETURNING.
     pub returning: Option<JsonReturning>,
     /// ORDER BY, FILTER and OVER of an aggregate.
@@ -84,14 +84,14 @@ pub struct JsonQuery {
     /// PASSING.
     pub passing: Vec<(JsonValue, Ident)>,
     /// The path and the clauses that follow it.
-    pub search: JsonSearch,
+    pub path_query: JsonPathQuery,
 }
 
 /// A JSON path, with the clauses that turn its matches into a result.
 #[derive(Clone, Debug)]
-pub struct JsonSearch {
+pub struct JsonPathQuery {
     /// The kind of result.
-    pub kind: JsonSearchKind,
+    pub kind: JsonPathQueryKind,
     /// The name of a column or path of JSON_TABLE.
     pub name: Option<Ident>,
     /// The path expression, which is optional for a JSON_TABLE column.
@@ -112,7 +112,7 @@ pub struct JsonSearch {
 
 /// The kind of result that a [`JsonPathQuery`] produces.
 #[derive(Clone, Debug)]
-pub enum JsonSearchKind {
+pub enum JsonPathQueryKind {
     /// Whether the path matches any item.
     Exists,
     /// A JSON value, as from JSON_QUERY.
@@ -122,14 +122,14 @@ pub enum JsonSearchKind {
     /// FOR ORDINALITY.
     Ordinality,
     /// Rows with these columns and nested paths.
-    Rows(Vec<JsonSearch>),
+    Rows(Vec<JsonPathQuery>),
 }
 
 /// The behavior in an ON EMPTY or ON ERROR clause.
 #[derive(Clone, Debug)]
 pub struct JsonBehavior {
     /// The behavior's keywords, in upper case.
-    pub words: &'static str,
+    pub keywords: &'static str,
     /// The expression after DEFAULT.
     pub default: Option<Expr>,
     /// Byte offset of the start of the construct in the query string.

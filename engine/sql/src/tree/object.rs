@@ -58,7 +58,7 @@ pub enum ObjectType {
 
 impl ObjectType {
     /// The words in the statement's command tag: `DROP TABLE`, `ALTER TABLE`.
-    pub fn tag_words(self) -> &'static str {
+    pub fn tag_name(self) -> &'static str {
         use ObjectType as O;
         match self {
             O::AccessMethod => "ACCESS METHOD",
@@ -222,13 +222,13 @@ pub struct ObjectRef {
     /// Argument types of a function or operator; `None` when they were left out.
     pub args: Option<Vec<FunctionParameter>>,
     /// The relation of a trigger, rule or policy; the method of an operator class.
-    pub of: Option<ObjectName>,
+    pub parent: Option<ObjectName>,
 }
 
 impl ObjectRef {
     /// Builds a reference to an object that is identified by its name alone.
     pub fn named(name: ObjectName) -> Self {
-        ObjectRef { name, args: None, of: None }
+        ObjectRef { name, args: None, parent: None }
     }
 }
 

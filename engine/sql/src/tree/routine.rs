@@ -39,7 +39,7 @@ pub struct CreateAggregate {
     /// The parameters. `None` in the old syntax, whose definition has `basetype`.
     pub params: Option<Vec<FunctionParameter>>,
     /// How many arguments an ordered-set aggregate has before ORDER BY.
-    pub direct: Option<usize>,
+    pub direct_arg_count: Option<usize>,
     pub definition: Vec<DefElem>,
 }
 
@@ -235,7 +235,7 @@ pub struct CreateTrigger {
     /// WHEN.
     pub condition: Option<Expr>,
     /// Byte offsets of the WHEN condition's references to NEW (true) and OLD (false).
-    pub rows: Vec<(bool, usize)>,
+    pub row_references: Vec<(bool, usize)>,
     pub function: ObjectName,
     pub args: Vec<String>,
 }

@@ -99,7 +99,7 @@ pub enum UtilityStatement {
         options: Vec<DefElem>,
     },
     CreateCast(CreateCast),
-    Ordering(Box<super::OrderingStatement>),
+    CollationOrOpclass(Box<super::CollationOrOpclassStatement>),
     /// SECURITY LABEL, with its provider.
     SecurityLabel(Option<String>),
     DropCast {
@@ -202,7 +202,7 @@ pub enum UtilityStatement {
         language: Option<Ident>,
         body: String,
         /// Byte offset of the body's contents, if they appear verbatim in the statement.
-        body_begins: Option<usize>,
+        body_offset: Option<usize>,
     },
     Call(Box<FuncCall>),
     CreateTrigger(Box<CreateTrigger>),

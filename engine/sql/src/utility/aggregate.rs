@@ -11,9 +11,9 @@ impl Cursor<'_> {
         let name = self.function_name()?;
         // In the old syntax, the argument type is an item of the definition list.
         let is_old = matches!(self.peek_nth(1), Token::Word(_)) && *self.peek_nth(2) == Token::Eq;
-        let (params, direct) = if is_old { (None, None) } else { self.aggregate_parameters()? };
+        let (params, direct_arg_count) = if is_old { (None, None) } else { self.aggregate_parameters()? };
         let definition = self.definition()?;
-        let create = CreateAggregate { or_replace, name, params, direct, definition };
+        let create = CreateAggregate { or_replace, name, params, direct_arg_count, definition };
         Ok(UtilityStatement::CreateAggregate(create))
     }
 

@@ -6,7 +6,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// Relation kinds, whose ALTER statements accept the commands of ALTER TABLE.
-const RELATIONS: &[(&[&str], ObjectType)] = &[
+const RELATION_KINDS: &[(&[&str], ObjectType)] = &[
     (&["table"], ObjectType::Table),
     (&["index"], ObjectType::Index),
     (&["sequence"], ObjectType::Sequence),
@@ -17,7 +17,7 @@ const RELATIONS: &[(&[&str], ObjectType)] = &[
 
 /// Object types that ALTER identifies by a qualified name, each with its statement name for the "not implemented"
 /// error.
-const NAMED: &[(&[&str], (ObjectType, &str))] = &[
+const NAMED_OBJECT_TYPES: &[(&[&str], (ObjectType, &str))] = &[
     (&["access", "method"], (ObjectType::AccessMethod, "ALTER ACCESS METHOD")),
     (&["collation"], (ObjectType::Collation, "ALTER COLLATION")),
     (&["conversion"], (ObjectType::Conversion, "ALTER CONVERSION")),
@@ -43,17 +43,17 @@ const NAMED: &[(&[&str], (ObjectType, &str))] = &[
 impl Cursor<'_> {
     pub(super) fn alter(&mut self) -> PgResult<UtilityStatement> {
         self.expect("alter")?;
-        if let Some((words, object)) = RELATIONS.iter().find(|(words, _)| self.at_seq(words)) {
+        if let Some((words, object)) = RELATION_KINDS.iter().find(|(words, _)| self.at_seq(words)) {
             words.iter().for_each(|_| self.advance());
             return self.alter_relation(*object);
         }
-        if let Some((object, what)) = self.object_words(NAMED)? {
+        if let Some((object, what)) = self.object_type_keywords(NAMED_OBJECT_TYPES)? {
             if object == ObjectType::Statistics && self.if_exists()? {
                 let name = self.any_name()?;
                 return self.alter_statistics(name, true);
             }
             let target = ObjectRef::named(self.any_name()?);
-            return match self.alter_shared(object, target.clone())? {
+            return match self.alter_common(object, target.clone())? {
                 Some(statement) => Ok(statement),
                 None if matches!(
                     object,
@@ -64,7 +64,9 @@ impl Cursor<'_> {
                 }
                 None if object == ObjectType::Collation => {
                     self.expect_seq(&["refresh", "version"])?;
-                    Ok(UtilityStatement::Ordering(OrderingStatement::RefreshCollation(target.name).into()))
+                    Ok(UtilityStatement::CollationOrOpclass(
+                        CollationOrOpclassStatement::RefreshCollation(target.name).into(),
+                    ))
                 }
                 None => self.alter_catalog_object(object, target.name, what),
             };
@@ -79,7 +81,7 @@ impl Cursor<'_> {
             Some("type") => self.alter_type(),
             Some("function" | "procedure" | "routine" | "aggregate") => self.alter_function(),
             Some("operator") => self.alter_operator(),
-            Some("trigger" | "rule" | "policy") => self.alter_of_relation(),
+            Some("trigger" | "rule" | "policy") => self.alter_relation_member(),
             Some("system") => {
                 self.advance();
                 self.set_or_reset().map(UtilityStatement::AlterSystem)
@@ -90,7 +92,7 @@ impl Cursor<'_> {
     }
 
     /// Parses RENAME TO, OWNER TO or SET SCHEMA, which nearly every object type supports.
-    fn alter_shared(&mut self, object: ObjectType, target: ObjectRef) -> PgResult<Option<UtilityStatement>> {
+    fn alter_common(&mut self, object: ObjectType, target: ObjectRef) -> PgResult<Option<UtilityStatement>> {
         if self.eat_seq(&["rename", "to"]) {
             return Ok(Some(UtilityStatement::Rename(Rename {
                 object,
@@ -117,7 +119,7 @@ impl Cursor<'_> {
 
     fn alter_relation(&mut self, object: ObjectType) -> PgResult<UtilityStatement> {
         if object != ObjectType::Sequence && self.at_seq(&["all", "in"]) {
-            return self.move_all(object);
+            return self.move_all_in_tablespace(object);
         }
         let if_exists = self.if_exists()?;
         let relation = match object {
@@ -161,10 +163,10 @@ impl Cursor<'_> {
             }));
         }
         if object == ObjectType::Index && self.at("depends") {
-            return self.not_yet("ALTER INDEX DEPENDS ON EXTENSION");
+            return self.skip_unimplemented("ALTER INDEX DEPENDS ON EXTENSION");
         }
         if object == ObjectType::MaterializedView && self.at_any(&["depends", "no"]) {
-            return self.not_yet("ALTER MATERIALIZED VIEW DEPENDS ON EXTENSION");
+            return self.skip_unimplemented("ALTER MATERIALIZED VIEW DEPENDS ON EXTENSION");
         }
         let commands = self.alter_table_commands()?;
         Ok(UtilityStatement::AlterTable(AlterTable { object, if_exists, relation, commands, cascade: false }))
@@ -210,11 +212,13 @@ impl Cursor<'_> {
             return Ok(UtilityStatement::AlterDatabaseTablespace { name, tablespace: self.col_id()? });
         }
         let target = ObjectRef::named(ObjectName { parts: vec![name.clone()] });
-        if let Some(statement) = self.alter_shared(ObjectType::Database, target)? {
+        if let Some(statement) = self.alter_common(ObjectType::Database, target)? {
             return Ok(statement);
         }
         if self.eat_phrase(&["refresh", "collation", "version"])? {
-            return Ok(UtilityStatement::Ordering(OrderingStatement::RefreshDatabase(name).into()));
+            return Ok(UtilityStatement::CollationOrOpclass(
+                CollationOrOpclassStatement::RefreshDatabase(name).into(),
+            ));
         }
         if self.at_any(&["set", "reset"]) {
             return Ok(UtilityStatement::AlterDatabaseSet { name, setting: self.set_or_reset()? });
@@ -244,7 +248,7 @@ impl Cursor<'_> {
                 behavior: DropBehavior::Restrict,
             }));
         }
-        if let Some(statement) = self.alter_shared(ObjectType::Domain, ObjectRef::named(name.clone()))? {
+        if let Some(statement) = self.alter_common(ObjectType::Domain, ObjectRef::named(name.clone()))? {
             return Ok(statement);
         }
         Ok(UtilityStatement::AlterDomain { name, command: self.alter_domain_command()? })
@@ -253,7 +257,7 @@ impl Cursor<'_> {
     fn alter_type(&mut self) -> PgResult<UtilityStatement> {
         self.expect("type")?;
         let name = self.any_name()?;
-        if let Some(statement) = self.alter_shared(ObjectType::Type, ObjectRef::named(name.clone()))? {
+        if let Some(statement) = self.alter_common(ObjectType::Type, ObjectRef::named(name.clone()))? {
             return Ok(statement);
         }
         if self.eat_seq(&["rename", "value"]) {
@@ -356,10 +360,10 @@ impl Cursor<'_> {
             ObjectType::Aggregate => self.aggregate_with_args()?,
             _ => self.function_with_args()?,
         };
-        match self.alter_shared(object, target.clone())? {
+        match self.alter_common(object, target.clone())? {
             Some(statement) => Ok(statement),
             None if self.at_any(&["depends", "no"]) => {
-                self.not_yet("ALTER FUNCTION ... DEPENDS ON EXTENSION")
+                self.skip_unimplemented("ALTER FUNCTION ... DEPENDS ON EXTENSION")
             }
             None => self.alter_function_options(object, target),
         }
@@ -372,7 +376,7 @@ impl Cursor<'_> {
             Some("family") => ObjectType::OperatorFamily,
             _ => {
                 let target = self.operator_with_args()?;
-                return match self.alter_shared(ObjectType::Operator, target.clone())? {
+                return match self.alter_common(ObjectType::Operator, target.clone())? {
                     Some(statement) => Ok(statement),
                     None => {
                         self.expect("set")?;
@@ -385,26 +389,26 @@ impl Cursor<'_> {
         self.advance();
         let name = self.any_name()?;
         let target = self.using_method(name)?;
-        match self.alter_shared(object, target.clone())? {
+        match self.alter_common(object, target.clone())? {
             Some(statement) => Ok(statement),
             None if object == ObjectType::OperatorClass => self.unexpected(),
-            None => Ok(UtilityStatement::Ordering(self.alter_family(target)?.into())),
+            None => Ok(UtilityStatement::CollationOrOpclass(self.alter_family(target)?.into())),
         }
     }
 
-    fn alter_of_relation(&mut self) -> PgResult<UtilityStatement> {
+    fn alter_relation_member(&mut self) -> PgResult<UtilityStatement> {
         let (object, what) = match self.expect_one(&["trigger", "rule", "policy"])? {
             "trigger" => (ObjectType::Trigger, "ALTER TRIGGER"),
             "rule" => (ObjectType::Rule, "ALTER RULE"),
             _ => (ObjectType::Policy, "ALTER POLICY"),
         };
         let target = self.name_on_relation()?;
-        match self.alter_shared(object, target.clone())? {
+        match self.alter_common(object, target.clone())? {
             Some(statement) => Ok(statement),
             None if object == ObjectType::Policy => {
                 Ok(UtilityStatement::AlterPolicy(Box::new(self.policy(target)?)))
             }
-            None => self.not_yet(what),
+            None => self.skip_unimplemented(what),
         }
     }
 }

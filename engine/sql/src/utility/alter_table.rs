@@ -170,7 +170,7 @@ impl Cursor<'_> {
                 Ok(C::AddIdentity { name, always, options })
             }
             "restart" => {
-                self.back();
+                self.step_back();
                 self.alter_identity(name)
             }
             _ => self.alter_column_type(name),
@@ -203,7 +203,7 @@ impl Cursor<'_> {
             "restart",
         ]);
         if is_identity {
-            self.back();
+            self.step_back();
             return self.alter_identity(name);
         }
         Ok(match self.expect_one(&["default", "not", "statistics", "storage", "compression", "data"])? {

@@ -46,8 +46,13 @@ impl Cursor<'_> {
     }
 
     fn rule_action(&mut self) -> PgResult<Statement> {
-        const FIRST: &[&str] = &["select", "values", "table", "with", "insert", "update", "delete", "notify"];
-        if self.at_any(FIRST) || *self.peek() == Token::LParen { self.statement() } else { self.unexpected() }
+        const LEADING_KEYWORDS: &[&str] =
+            &["select", "values", "table", "with", "insert", "update", "delete", "notify"];
+        if self.at_any(LEADING_KEYWORDS) || *self.peek() == Token::LParen {
+            self.statement()
+        } else {
+            self.unexpected()
+        }
     }
 
     pub(super) fn create_event_trigger(&mut self) -> PgResult<UtilityStatement> {
@@ -86,7 +91,7 @@ impl Cursor<'_> {
                 && key.nulls_first.is_none()
                 && key.direction == SortDirection::Default;
             if !is_plain {
-                c.back();
+                c.step_back();
                 return c.unexpected();
             }
             Ok(key.expr)
@@ -125,7 +130,9 @@ impl Cursor<'_> {
             ObjectType::Statistics => return self.alter_statistics(full, false),
             ObjectType::Subscription => self.alter_subscription(name)?,
             ObjectType::Publication => self.alter_publication(name)?,
-            ObjectType::ForeignDataWrapper => ObjectStatement::AlterWrapper(self.wrapper(name, true)?),
+            ObjectType::ForeignDataWrapper => {
+                ObjectStatement::AlterWrapper(self.foreign_data_wrapper(name, true)?)
+            }
             ObjectType::ForeignServer => self.alter_server(name)?,
             ObjectType::EventTrigger => {
                 let enable = self.expect_one(&["enable", "disable"])? == "enable";
@@ -135,7 +142,7 @@ impl Cursor<'_> {
                 let reset = self.expect_one(&["set", "reset"])? == "reset";
                 ObjectStatement::AlterTablespace { name, options: self.reloptions()?, reset }
             }
-            _ => return self.not_yet(what),
+            _ => return self.skip_unimplemented(what),
         };
         Ok(statement.into())
     }
@@ -152,7 +159,7 @@ impl Cursor<'_> {
         })
     }
 
-    pub(super) fn move_all(&mut self, object: ObjectType) -> PgResult<UtilityStatement> {
+    pub(super) fn move_all_in_tablespace(&mut self, object: ObjectType) -> PgResult<UtilityStatement> {
         if !matches!(object, ObjectType::Table | ObjectType::Index | ObjectType::MaterializedView) {
             return self.unexpected();
         }
@@ -160,7 +167,13 @@ impl Cursor<'_> {
         let from = self.col_id()?;
         let owners = if self.eat_phrase(&["owned", "by"])? { self.role_list()? } else { Vec::new() };
         self.expect_seq(&["set", "tablespace"])?;
-        Ok(ObjectStatement::MoveAll { object, from, owners, to: self.col_id()?, nowait: self.eat("nowait") }
-            .into())
+        Ok(ObjectStatement::MoveAllInTablespace {
+            object,
+            from,
+            owners,
+            to: self.col_id()?,
+            nowait: self.eat("nowait"),
+        }
+        .into())
     }
 }

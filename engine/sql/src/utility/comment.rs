@@ -5,7 +5,7 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 
 /// Objects that a qualified name identifies.
-const BY_NAME: &[(&[&str], ObjectType)] = &[
+const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
     (&["access", "method"], ObjectType::AccessMethod),
     (&["collation"], ObjectType::Collation),
     (&["column"], ObjectType::Column),
@@ -58,7 +58,7 @@ impl Cursor<'_> {
 
     pub(super) fn commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
         use ObjectType as O;
-        if let Some(object) = self.object_words(BY_NAME)? {
+        if let Some(object) = self.object_type_keywords(NAMED_OBJECT_TYPES)? {
             let name = self.any_name()?;
             return Ok((object, CommentTarget::Object(ObjectRef::named(name))));
         }
@@ -127,8 +127,8 @@ impl Cursor<'_> {
                 CommentTarget::DomainConstraint { constraint, domain },
             ));
         }
-        let of = Some(self.any_name()?);
+        let parent = Some(self.any_name()?);
         let name = ObjectName { parts: vec![constraint] };
-        Ok((ObjectType::TableConstraint, CommentTarget::Object(ObjectRef { name, args: None, of })))
+        Ok((ObjectType::TableConstraint, CommentTarget::Object(ObjectRef { name, args: None, parent })))
     }
 }

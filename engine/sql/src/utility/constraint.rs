@@ -30,7 +30,7 @@ impl Cursor<'_> {
                 continue;
             }
             if of_domain {
-                self.refuse_domain_attribute()?;
+                self.reject_domain_attribute()?;
             }
             if self.column_constraint_attribute(&mut constraints)?
                 || self.column_enforcement(&mut constraints)?
@@ -53,7 +53,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn refuse_domain_attribute(&mut self) -> PgResult<()> {
+    fn reject_domain_attribute(&mut self) -> PgResult<()> {
         let pos = Behavior::DefinitionErrorPositions.is_on().then(|| self.pos());
         let (code, what) = if self.at("initially") || self.at_nth(usize::from(self.at("not")), "deferrable") {
             (code::FEATURE_NOT_SUPPORTED, "deferrability")
@@ -156,7 +156,7 @@ impl Cursor<'_> {
                 self.expect_rparen()?;
                 K::Check { expr, no_inherit: self.eat_phrase(&["no", "inherit"])? }
             }
-            Some("generated") => self.generated()?,
+            Some("generated") => self.generated_constraint()?,
             Some("unique") => {
                 self.advance();
                 let nulls_not_distinct = self.nulls_not_distinct()?;
@@ -173,7 +173,7 @@ impl Cursor<'_> {
         Ok(Some(kind))
     }
 
-    fn generated(&mut self) -> PgResult<ColumnConstraintKind> {
+    fn generated_constraint(&mut self) -> PgResult<ColumnConstraintKind> {
         self.expect("generated")?;
         let pos = self.pos();
         let always = self.generated_when()?;
@@ -280,7 +280,7 @@ impl Cursor<'_> {
                 "update" if !seen_update => true,
                 "delete" if !seen_delete => false,
                 _ => {
-                    self.back();
+                    self.step_back();
                     return self.unexpected();
                 }
             };
@@ -365,19 +365,20 @@ impl Cursor<'_> {
                 let (columns, from_period) = self.columns_and_period()?;
                 K::ForeignKey { columns, references: References { from_period, ..self.references(true)? } }
             }
-            _ => self.exclude()?,
+            _ => self.exclusion_constraint()?,
         };
         let attributes = match kind {
-            K::NotNull { .. } => self.attributes_of("NOT NULL", &["NOT VALID", "NO INHERIT"]),
+            K::NotNull { .. } => self.restricted_attributes("NOT NULL", &["NOT VALID", "NO INHERIT"]),
             K::Check { .. } => {
-                self.attributes_of("CHECK", &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"])
+                self.restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"])
             }
-            K::Unique { .. } => self.attributes_of("UNIQUE", &["DEFERRABLE"]),
-            K::PrimaryKey { .. } => self.attributes_of("PRIMARY KEY", &["DEFERRABLE"]),
-            K::ForeignKey { .. } => {
-                self.attributes_of("FOREIGN KEY", &["DEFERRABLE", "NOT VALID", "ENFORCED", "NOT ENFORCED"])
-            }
-            K::Exclude { .. } => self.attributes_of("EXCLUDE", &["DEFERRABLE"]),
+            K::Unique { .. } => self.restricted_attributes("UNIQUE", &["DEFERRABLE"]),
+            K::PrimaryKey { .. } => self.restricted_attributes("PRIMARY KEY", &["DEFERRABLE"]),
+            K::ForeignKey { .. } => self.restricted_attributes(
+                "FOREIGN KEY",
+                &["DEFERRABLE", "NOT VALID", "ENFORCED", "NOT ENFORCED"],
+            ),
+            K::Exclude { .. } => self.restricted_attributes("EXCLUDE", &["DEFERRABLE"]),
         }?;
         Ok(TableConstraint { name, kind, attributes, pos })
     }
@@ -390,27 +391,27 @@ impl Cursor<'_> {
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
         if self.eat_phrase(&["not", "null"])? {
-            self.attributes_of("NOT NULL", &[])?;
+            self.restricted_attributes("NOT NULL", &[])?;
             return Ok(AlterDomainCommand::AddNotNull(name));
         }
         self.expect("check")?;
         self.expect_lparen()?;
         let kind = TableConstraintKind::Check { expr: self.expr()? };
         self.expect_rparen()?;
-        let attributes = self.attributes_of("CHECK", &["NOT VALID", "NO INHERIT"])?;
+        let attributes = self.restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT"])?;
         Ok(AlterDomainCommand::AddConstraint(TableConstraint { name, kind, attributes, pos }))
     }
 
     /// Parses the attributes of a constraint trigger.
     pub(super) fn trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         match Behavior::CheckedTriggerAttributes.is_on() {
-            true => self.attributes_of("TRIGGER", &["DEFERRABLE"]),
+            true => self.restricted_attributes("TRIGGER", &["DEFERRABLE"]),
             false => self.constraint_attributes(),
         }
     }
 
     /// Parses constraint attributes, and rejects those that are not in `allowed`.
-    fn attributes_of(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
+    fn restricted_attributes(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
         let position = Behavior::ConstraintAttributePositions.is_on().then_some(self.pos());
         let found = self.constraint_attributes()?;
         let marks = [
@@ -441,7 +442,7 @@ impl Cursor<'_> {
         Ok((columns, IndexConstraint { include, without_overlaps, ..self.index_parameters()? }))
     }
 
-    fn exclude(&mut self) -> PgResult<TableConstraintKind> {
+    fn exclusion_constraint(&mut self) -> PgResult<TableConstraintKind> {
         let method = if self.eat("using") { Some(self.col_id()?) } else { None };
         self.expect_lparen()?;
         let elements = self.comma_list(|c| {

@@ -38,7 +38,7 @@ impl Cursor<'_> {
         let start = self.pos();
         let kind = self.dml_statement()?.into();
         let statement =
-            Box::new(Statement { text_range: start..self.end_of_last(), kind, notices: Vec::new() });
+            Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         self.expect_rparen()?;
         self.expect("to")?;
         let (filename, is_program) = self.copy_file(false)?;

@@ -50,9 +50,9 @@ impl Cursor<'_> {
             Some("default" | "conversion") => self.create_conversion(),
             Some("cast") => self.create_cast(),
             Some("aggregate") => self.create_aggregate(false),
-            Some("collation") => Ok(UtilityStatement::Ordering(self.create_collation()?.into())),
+            Some("collation") => Ok(UtilityStatement::CollationOrOpclass(self.create_collation()?.into())),
             Some("operator") if matches!(self.word_nth(1), Some("class" | "family")) => {
-                Ok(UtilityStatement::Ordering(self.create_class_or_family()?.into()))
+                Ok(UtilityStatement::CollationOrOpclass(self.create_class_or_family()?.into()))
             }
             Some("operator") => self.create_operator(),
             Some("extension") => self.create_extension(),
@@ -134,7 +134,7 @@ impl Cursor<'_> {
         self.expect("as")?;
         let start = self.pos();
         let query = Box::new(self.query()?);
-        let query_range = start..self.end_of_last();
+        let query_range = start..self.last_token_end();
         let check_option = match self.eat("with") {
             true => {
                 let local = self.eat("local");

@@ -102,7 +102,7 @@ impl Cursor<'_> {
         } else {
             CreateTableAsSource::Query(Box::new(self.query()?))
         };
-        let query_range = start..self.end_of_last();
+        let query_range = start..self.last_token_end();
         let with_data = self.with_data()?;
         let into = IntoClause {
             name: table.name,

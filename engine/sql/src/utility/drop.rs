@@ -6,7 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 /// Objects that a qualified name identifies.
-const BY_NAME: &[(&[&str], ObjectType)] = &[
+const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
     (&["access", "method"], ObjectType::AccessMethod),
     (&["collation"], ObjectType::Collation),
     (&["conversion"], ObjectType::Conversion),
@@ -36,7 +36,7 @@ const BY_NAME: &[(&[&str], ObjectType)] = &[
 impl Cursor<'_> {
     pub(super) fn drop(&mut self) -> PgResult<UtilityStatement> {
         self.expect("drop")?;
-        if let Some(object) = self.object_words(BY_NAME)? {
+        if let Some(object) = self.object_type_keywords(NAMED_OBJECT_TYPES)? {
             let concurrently = object == ObjectType::Index && self.eat("concurrently");
             let if_exists = self.if_exists()?;
             let targets = match object {
@@ -66,7 +66,7 @@ impl Cursor<'_> {
             }
             Some("function" | "procedure" | "routine" | "aggregate") => self.drop_functions(),
             Some("operator") => self.drop_operator(),
-            Some("trigger" | "rule" | "policy") => self.drop_of_relation(),
+            Some("trigger" | "rule" | "policy") => self.drop_relation_member(),
             Some("cast") => self.drop_cast(),
             Some("transform") => self.drop_transform(),
             Some("subscription") => self.drop_subscription(),
@@ -135,7 +135,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Drop(Drop { object, targets, if_exists, behavior, concurrently: false }))
     }
 
-    fn drop_of_relation(&mut self) -> PgResult<UtilityStatement> {
+    fn drop_relation_member(&mut self) -> PgResult<UtilityStatement> {
         let object = match self.expect_one(&["trigger", "rule", "policy"])? {
             "trigger" => ObjectType::Trigger,
             "rule" => ObjectType::Rule,
@@ -157,7 +157,7 @@ impl Cursor<'_> {
     pub(super) fn name_on_relation(&mut self) -> PgResult<ObjectRef> {
         let name = ObjectName { parts: vec![self.col_id()?] };
         self.expect("on")?;
-        Ok(ObjectRef { name, args: None, of: Some(self.any_name()?) })
+        Ok(ObjectRef { name, args: None, parent: Some(self.any_name()?) })
     }
 
     /// `f(types)` or `f`.
@@ -174,13 +174,13 @@ impl Cursor<'_> {
             }
             false => None,
         };
-        Ok(ObjectRef { name, args, of: None })
+        Ok(ObjectRef { name, args, parent: None })
     }
 
     /// `a(types)`, `a(*)`, `a(direct ORDER BY types)`.
     pub(super) fn aggregate_with_args(&mut self) -> PgResult<ObjectRef> {
         let name = self.function_name()?;
-        Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, of: None })
+        Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, parent: None })
     }
 
     /// Parses `op (left, right)`, where either type may be NONE.
@@ -213,6 +213,6 @@ impl Cursor<'_> {
             });
         }
         self.expect_rparen()?;
-        Ok(ObjectRef { name: ObjectName { parts }, args: Some(args), of: None })
+        Ok(ObjectRef { name: ObjectName { parts }, args: Some(args), parent: None })
     }
 }

@@ -9,7 +9,7 @@ impl Cursor<'_> {
         self.expect("foreign")?;
         if self.eat_phrase(&["data", "wrapper"])? {
             let name = self.col_id()?;
-            return Ok(ObjectStatement::CreateWrapper(self.wrapper(name, false)?).into());
+            return Ok(ObjectStatement::CreateWrapper(self.foreign_data_wrapper(name, false)?).into());
         }
         let UtilityStatement::CreateTable(table) = self.create_table(Persistence::Permanent)? else {
             return self.unexpected();
@@ -24,7 +24,7 @@ impl Cursor<'_> {
         Ok(ObjectStatement::CreateForeignTable { table: Box::new(table), server, options }.into())
     }
 
-    pub(super) fn wrapper(&mut self, name: Ident, alters: bool) -> PgResult<Wrapper> {
+    pub(super) fn foreign_data_wrapper(&mut self, name: Ident, alters: bool) -> PgResult<ForeignDataWrapper> {
         if alters && !self.at_any(&["handler", "validator", "no", "options"]) {
             return self.unexpected();
         }
@@ -42,7 +42,7 @@ impl Cursor<'_> {
                 );
             }
         }
-        Ok(Wrapper { name, handler, validator, options: self.foreign_options(alters)? })
+        Ok(ForeignDataWrapper { name, handler, validator, options: self.foreign_options(alters)? })
     }
 
     pub(super) fn create_server(&mut self) -> PgResult<UtilityStatement> {
@@ -52,7 +52,7 @@ impl Cursor<'_> {
         let version = self.server_version()?;
         self.expect_seq(&["foreign", "data", "wrapper"])?;
         let wrapper = self.col_id()?;
-        let server = Server { name, version, options: self.foreign_options(false)? };
+        let server = ForeignServer { name, version, options: self.foreign_options(false)? };
         Ok(ObjectStatement::CreateServer { if_not_exists, kind, wrapper, server }.into())
     }
 
@@ -60,7 +60,7 @@ impl Cursor<'_> {
         if !self.at_any(&["version", "options"]) {
             return self.unexpected();
         }
-        Ok(ObjectStatement::AlterServer(Server {
+        Ok(ObjectStatement::AlterServer(ForeignServer {
             name,
             version: self.server_version()?,
             options: self.foreign_options(true)?,
@@ -76,7 +76,7 @@ impl Cursor<'_> {
 
     pub(super) fn user_mapping(&mut self, action: ListAction) -> PgResult<UtilityStatement> {
         self.expect_seq(&["user", "mapping"])?;
-        let may_skip = match action {
+        let has_existence_clause = match action {
             ListAction::Add => self.if_not_exists()?,
             ListAction::Set => false,
             ListAction::Drop => self.if_exists()?,
@@ -90,13 +90,14 @@ impl Cursor<'_> {
             ListAction::Drop => Vec::new(),
             _ => self.foreign_options(action == ListAction::Set)?,
         };
-        Ok(ObjectStatement::UserMapping(UserMapping { action, may_skip, user, server, options }).into())
+        Ok(ObjectStatement::UserMapping(UserMapping { action, has_existence_clause, user, server, options })
+            .into())
     }
 
     pub(super) fn import_foreign_schema(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["import", "foreign", "schema"])?;
-        let (schema, is_limited) = (self.col_id()?, self.eat_phrase(&["limit", "to"])?);
-        let tables = if is_limited || self.eat("except") { self.column_list()? } else { Vec::new() };
+        let (schema, is_limit_to) = (self.col_id()?, self.eat_phrase(&["limit", "to"])?);
+        let tables = if is_limit_to || self.eat("except") { self.column_list()? } else { Vec::new() };
         self.expect_seq(&["from", "server"])?;
         let server = self.col_id()?;
         self.expect("into")?;
@@ -104,7 +105,7 @@ impl Cursor<'_> {
         let options = self.foreign_options(false)?;
         Ok(ObjectStatement::ImportForeignSchema(ImportForeignSchema {
             schema,
-            is_limited,
+            is_limit_to,
             tables,
             server,
             into,

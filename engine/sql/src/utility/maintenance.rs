@@ -182,7 +182,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Discard(target))
     }
 
-    pub(super) fn simple_statement(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn checkpoint(&mut self) -> PgResult<UtilityStatement> {
         self.expect("checkpoint")?;
         Ok(UtilityStatement::Checkpoint)
     }

@@ -150,7 +150,7 @@ impl Cursor<'_> {
 
     /// Consumes the keywords of one of the listed object types. Returns `None` if none of them starts here. A partial
     /// match is a syntax error at the first word that differs.
-    pub(super) fn object_words<T: std::marker::Copy>(
+    pub(super) fn object_type_keywords<T: std::marker::Copy>(
         &mut self,
         objects: &[(&[&str], T)],
     ) -> PgResult<Option<T>> {

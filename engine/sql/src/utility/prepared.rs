@@ -22,14 +22,14 @@ impl Cursor<'_> {
             }
         }
         let start = self.pos();
-        let kind = self.explainable()?;
+        let kind = self.explainable_statement()?;
         let statement =
-            Box::new(Statement { text_range: start..self.end_of_last(), kind, notices: Vec::new() });
+            Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         Ok(UtilityStatement::Explain(Explain { options, statement }))
     }
 
     /// Parses the statement under EXPLAIN (ExplainableStmt).
-    fn explainable(&mut self) -> PgResult<StatementKind> {
+    fn explainable_statement(&mut self) -> PgResult<StatementKind> {
         let known = ["select", "values", "table", "with", "insert", "update", "delete", "merge", "declare"];
         let known = self.at_any(&known)
             || *self.peek() == Token::LParen
@@ -60,7 +60,7 @@ impl Cursor<'_> {
         let start = self.pos();
         let kind = self.dml_statement()?.into();
         let statement =
-            Box::new(Statement { text_range: start..self.end_of_last(), kind, notices: Vec::new() });
+            Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         Ok(UtilityStatement::Prepare { name, types, statement })
     }
 
@@ -118,7 +118,7 @@ impl Cursor<'_> {
         self.expect("for")?;
         let start = self.pos();
         let query = Box::new(self.query()?);
-        let query_range = start..self.end_of_last();
+        let query_range = start..self.last_token_end();
         Ok(UtilityStatement::DeclareCursor(DeclareCursor {
             name,
             binary,
@@ -209,7 +209,7 @@ impl Cursor<'_> {
             }
         }
         match body {
-            Some((body, body_begins)) => Ok(UtilityStatement::Do { language, body, body_begins }),
+            Some((body, body_offset)) => Ok(UtilityStatement::Do { language, body, body_offset }),
             None => Err(PgError::new(redoubt_error::code::SYNTAX_ERROR, "no inline code specified")),
         }
     }
@@ -217,7 +217,7 @@ impl Cursor<'_> {
     pub(super) fn call_statement(&mut self) -> PgResult<UtilityStatement> {
         self.expect("call")?;
         let name = self.function_name()?;
-        let call = self.application(name)?;
+        let call = self.func_application(name)?;
         Ok(UtilityStatement::Call(Box::new(call)))
     }
 }

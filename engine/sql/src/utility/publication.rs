@@ -10,7 +10,7 @@ impl Cursor<'_> {
         self.expect("publication")?;
         let name = self.col_id()?;
         let all_tables = self.eat_seq(&["for", "all", "tables"]);
-        let members = if !all_tables && self.eat("for") { self.published()? } else { Vec::new() };
+        let members = if !all_tables && self.eat("for") { self.publication_objects()? } else { Vec::new() };
         let options = if self.eat("with") { self.definition()? } else { Vec::new() };
         Ok(ObjectStatement::CreatePublication { name, all_tables, members, options }.into())
     }
@@ -20,16 +20,16 @@ impl Cursor<'_> {
         if action == ListAction::Set && *self.peek() == Token::LParen {
             return Ok(ObjectStatement::AlterPublicationOptions { name, options: self.definition()? });
         }
-        Ok(ObjectStatement::AlterPublication { name, action, members: self.published()? })
+        Ok(ObjectStatement::AlterPublication { name, action, members: self.publication_objects()? })
     }
 
     /// Parses a publication's object list. A name without a leading keyword has the same kind as the previous item.
-    fn published(&mut self) -> PgResult<Vec<Published>> {
+    fn publication_objects(&mut self) -> PgResult<Vec<PublicationObject>> {
         let mut are_tables = None;
         self.comma_list(|c| {
             if c.eat_seq(&["tables", "in", "schema"]) {
                 are_tables = Some(false);
-                return Ok(Published::Schema(if c.eat("current_schema") { None } else { Some(c.col_id()?) }));
+                return Ok(PublicationObject::Schema(if c.eat("current_schema") { None } else { Some(c.col_id()?) }));
             }
             let pos = c.pos();
             let wrong = |message: &str| PgError::new(code::SYNTAX_ERROR, message).at(Some(pos));
@@ -40,15 +40,15 @@ impl Cursor<'_> {
                 return Err(wrong("invalid publication object list").detail(detail));
             };
             if !is_announced && c.eat("current_schema") {
-                return if is_table { Err(wrong("invalid table name")) } else { Ok(Published::Schema(None)) };
+                return if is_table { Err(wrong("invalid table name")) } else { Ok(PublicationObject::Schema(None)) };
             }
             let (name, columns) = (c.relation_expr()?, c.optional_column_list()?);
             let filter = c.policy_condition(&["where"])?.map(Box::new);
             match name.name.parts.as_slice() {
-                _ if is_table => Ok(Published::Table { name, columns, filter }),
+                _ if is_table => Ok(PublicationObject::Table { name, columns, filter }),
                 _ if filter.is_some() => Err(wrong("WHERE clause not allowed for schema")),
                 _ if !columns.is_empty() => Err(wrong("column specification not allowed for schema")),
-                [schema] if name.inherit => Ok(Published::Schema(Some(schema.clone()))),
+                [schema] if name.inherit => Ok(PublicationObject::Schema(Some(schema.clone()))),
                 _ => Err(wrong("invalid schema name")),
             }
         })

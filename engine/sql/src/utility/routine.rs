@@ -69,7 +69,7 @@ impl Cursor<'_> {
             }
             self.expect("end")?;
         }
-        body.range.end = self.end_of_last();
+        body.range.end = self.last_token_end();
         Ok(Some(body))
     }
 
@@ -85,7 +85,7 @@ impl Cursor<'_> {
                 let text = format!(
                     "{}SELECT {}",
                     " ".repeat(from.saturating_sub(7)),
-                    &self.text[from..self.end_of_last()]
+                    &self.text[from..self.last_token_end()]
                 );
                 let mut parsed = crate::parse(&text)?;
                 parsed.pop().expect("an expression makes a statement")

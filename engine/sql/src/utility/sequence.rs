@@ -5,7 +5,7 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-const STARTS: &[&str] = &[
+const OPTION_KEYWORDS: &[&str] = &[
     "as",
     "cache",
     "cycle",
@@ -23,7 +23,7 @@ impl Cursor<'_> {
     /// Parses zero or more sequence options.
     pub(super) fn sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         let mut options = Vec::new();
-        while self.at_any(STARTS) {
+        while self.at_any(OPTION_KEYWORDS) {
             options.push(self.sequence_option()?);
         }
         Ok(options)

@@ -178,7 +178,7 @@ impl Cursor<'_> {
         if self.eat("all") {
             return Ok(SetAction::ResetAll);
         }
-        Ok(SetAction::Reset { name: self.shown_name()? })
+        Ok(SetAction::Reset { name: self.show_or_reset_name()? })
     }
 
     /// Parses the SET or RESET clause of ALTER ROLE or ALTER DATABASE.
@@ -198,7 +198,7 @@ impl Cursor<'_> {
     }
 
     /// Parses the setting name of SHOW or RESET, including special forms such as TIME ZONE.
-    fn shown_name(&mut self) -> PgResult<String> {
+    fn show_or_reset_name(&mut self) -> PgResult<String> {
         if self.eat_phrase(&["time", "zone"])? {
             return Ok("timezone".into());
         }
@@ -215,7 +215,7 @@ impl Cursor<'_> {
         self.expect("show")?;
         let name = match self.eat("all") {
             true => None,
-            false => Some(self.shown_name()?),
+            false => Some(self.show_or_reset_name()?),
         };
         Ok(UtilityStatement::Show { name })
     }

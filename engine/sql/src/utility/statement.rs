@@ -5,17 +5,17 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-type Rule = fn(&mut Cursor<'_>) -> PgResult<UtilityStatement>;
+type StatementParser = fn(&mut Cursor<'_>) -> PgResult<UtilityStatement>;
 
 /// The parser for each leading keyword, except the keywords that `Cursor::statement_kind` handles itself.
-const RULES: &[(&str, Rule)] = &[
+const PARSERS: &[(&str, StatementParser)] = &[
     ("abort", |c| c.transaction()),
     ("alter", |c| c.alter()),
     ("analyse", |c| c.analyze()),
     ("analyze", |c| c.analyze()),
     ("begin", |c| c.transaction()),
     ("call", |c| c.call_statement()),
-    ("checkpoint", |c| c.simple_statement()),
+    ("checkpoint", |c| c.checkpoint()),
     ("close", |c| c.close()),
     ("cluster", |c| c.cluster()),
     ("comment", |c| c.comment()),
@@ -62,7 +62,7 @@ impl Cursor<'_> {
     pub(crate) fn statement(&mut self) -> PgResult<Statement> {
         let start = self.pos();
         let kind = self.statement_kind()?;
-        let text_range = start..self.end_of_last();
+        let text_range = start..self.last_token_end();
         Ok(Statement { text_range, kind, notices: Vec::new() })
     }
 
@@ -75,8 +75,8 @@ impl Cursor<'_> {
             return Ok(self.select_into(dml, start));
         }
         let Some(word) = self.word() else { return self.unexpected() };
-        match RULES.binary_search_by(|(first, _)| first.cmp(&word)) {
-            Ok(i) => Ok(StatementKind::Utility(Box::new(RULES[i].1(self)?))),
+        match PARSERS.binary_search_by(|(first, _)| first.cmp(&word)) {
+            Ok(i) => Ok(StatementKind::Utility(Box::new(PARSERS[i].1(self)?))),
             Err(_) => self.unexpected(),
         }
     }
@@ -93,13 +93,13 @@ impl Cursor<'_> {
                 if_not_exists: false,
                 materialized_view: false,
                 select_into: true,
-                query_range: start..self.end_of_last(),
+                query_range: start..self.last_token_end(),
             }))),
         }
     }
 
     /// Skips to the end of a statement that is recognised but not implemented.
-    pub(super) fn not_yet(&mut self, what: &'static str) -> PgResult<UtilityStatement> {
+    pub(super) fn skip_unimplemented(&mut self, what: &'static str) -> PgResult<UtilityStatement> {
         let mut depth = 0usize;
         while !self.at_end() {
             match self.peek() {
@@ -126,7 +126,7 @@ fn take_into(query: &mut Query) -> Option<IntoClause> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_rules_are_sorted() {
-        assert!(super::RULES.windows(2).all(|w| w[0].0 < w[1].0));
+    fn parsers_are_sorted_by_keyword() {
+        assert!(super::PARSERS.windows(2).all(|w| w[0].0 < w[1].0));
     }
 }

@@ -20,7 +20,7 @@ impl Cursor<'_> {
         ])?;
         let statement = match word {
             "begin" => {
-                self.work();
+                self.skip_work_or_transaction();
                 T::Begin(self.optional_transaction_modes()?)
             }
             "start" => {
@@ -29,19 +29,19 @@ impl Cursor<'_> {
             }
             "savepoint" => T::Savepoint(self.col_id()?),
             "release" => {
-                self.savepoint_word();
+                self.skip_savepoint_keyword();
                 T::Release(self.col_id()?)
             }
             "commit" if self.eat("prepared") => T::CommitPrepared(self.string()?),
             "rollback" if self.eat("prepared") => T::RollbackPrepared(self.string()?),
             "commit" | "end" => {
-                self.work();
+                self.skip_work_or_transaction();
                 T::Commit { chain: self.and_chain()? }
             }
             _ => {
-                self.work();
+                self.skip_work_or_transaction();
                 if word == "rollback" && self.eat("to") {
-                    self.savepoint_word();
+                    self.skip_savepoint_keyword();
                     T::RollbackTo(self.col_id()?)
                 } else {
                     T::Rollback { chain: self.and_chain()? }
@@ -51,14 +51,14 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Transaction(statement))
     }
 
-    fn work(&mut self) {
+    fn skip_work_or_transaction(&mut self) {
         if self.at_any(&["work", "transaction"]) {
             self.advance();
         }
     }
 
     /// Skips the noise word SAVEPOINT, unless it is the savepoint's name.
-    fn savepoint_word(&mut self) {
+    fn skip_savepoint_keyword(&mut self) {
         if self.at("savepoint") && self.at_col_id_nth(1) {
             self.advance();
         }

@@ -40,11 +40,11 @@ impl Cursor<'_> {
             self.eat("each");
             for_each_row = self.expect_one(&["row", "statement"])? == "row";
         }
-        let mut rows = Vec::new();
+        let mut row_references = Vec::new();
         let condition = match self.eat("when") {
             true => {
                 self.expect_lparen()?;
-                rows = self.rows_in_condition();
+                row_references = self.find_row_references();
                 let condition = self.expr()?;
                 self.expect_rparen()?;
                 Some(condition)
@@ -73,14 +73,14 @@ impl Cursor<'_> {
             transitions,
             for_each_row,
             condition,
-            rows,
+            row_references,
             function,
             args,
         })))
     }
 
     /// Finds the references to NEW (true) and OLD (false) in the upcoming WHEN condition, with their byte offsets.
-    fn rows_in_condition(&self) -> Vec<(bool, usize)> {
+    fn find_row_references(&self) -> Vec<(bool, usize)> {
         let (mut rows, mut depth) = (Vec::new(), 0usize);
         for n in 0.. {
             match self.peek_nth(n) {

@@ -2,7 +2,7 @@
 //! server in a failed transaction, where it only parses statements.
 
 /// Statement, SQLSTATE, 1-based position (0 for none), message.
-const TABLE: &[(&str, &str, usize, &str)] = &[
+const CASES: &[(&str, &str, usize, &str)] = &[
     ("SELEC 1", "42601", 1, "syntax error at or near \"SELEC\""),
     ("SELECT 1 1", "42601", 10, "syntax error at or near \"1\""),
     ("SELECT a, FROM t", "42601", 11, "syntax error at or near \"FROM\""),
@@ -73,7 +73,7 @@ const TABLE: &[(&str, &str, usize, &str)] = &[
 
 #[test]
 fn syntax_errors() {
-    for (text, state, position, message) in TABLE {
+    for (text, state, position, message) in CASES {
         let Err(error) = redoubt_sql::parse(text) else { panic!("accepted: {text}") };
         let found = error.fields().position.map_or(0, |at| text[..at].chars().count() + 1);
         assert_eq!((error.code().as_str(), found, error.message()), (*state, *position, *message), "{text}");
@@ -81,7 +81,7 @@ fn syntax_errors() {
 }
 
 #[test]
-fn hints() {
+fn syntax_errors_have_hints() {
     let hint = |text: &str| redoubt_sql::parse(text).unwrap_err().fields().hint.clone().unwrap_or_default();
     assert_eq!(hint("SELECT * FROM (SELECT 1)"), "For example, FROM (SELECT ...) [AS] foo.");
     assert_eq!(hint("SELECT 1 LIMIT 1, 2"), "Use separate LIMIT and OFFSET clauses.");

@@ -8,7 +8,7 @@ fn check(text: &str, want: Expect) {
 }
 
 #[test]
-fn operators_bind_as_postgresql_has_them() {
+fn operator_precedence_matches_postgresql() {
     for (text, want) in [
         ("1 + 2 * 3 - 4", "((1 + (2 * 3)) - 4)"),
         ("2 ^ 3 ^ 2", "((2 ^ 3) ^ 2)"),

@@ -14,7 +14,7 @@ fn outcome(text: &str) -> String {
 }
 
 #[test]
-fn long_lists_and_flat_chains_pass() {
+fn long_lists_and_flat_chains_are_accepted() {
     let list = vec!["1"; 30_000].join(", ");
     assert_eq!(outcome(&format!("SELECT x IN ({list})")), "ok");
     assert_eq!(outcome(&format!("SELECT ARRAY[{list}]")), "ok");
@@ -25,7 +25,7 @@ fn long_lists_and_flat_chains_pass() {
 }
 
 #[test]
-fn high_trees_are_refused() {
+fn deep_expression_trees_are_rejected() {
     let chain = |n: usize| format!("SELECT {}", vec!["1"; n].join(" + "));
     assert_eq!(outcome(&chain(MAX_EXPRESSION_HEIGHT)), "ok");
     assert_eq!(outcome(&chain(MAX_EXPRESSION_HEIGHT + 2)), TOO_DEEP);
@@ -43,7 +43,7 @@ fn high_trees_are_refused() {
 }
 
 #[test]
-fn deep_nesting_is_refused() {
+fn deep_nesting_is_rejected() {
     let parens = |n: usize| format!("SELECT {}1{}", "(".repeat(n), ")".repeat(n));
     assert_eq!(outcome(&parens(MAX_NESTING / 2 - 1)), "ok");
     for n in [MAX_NESTING + 1, 100_000] {

@@ -43,7 +43,7 @@ fn identifiers_and_comments() {
 }
 
 #[test]
-fn what_the_scanner_refuses() {
+fn lexer_rejects_malformed_tokens() {
     for (text, want) in [
         ("'abc", "unterminated quoted string at or near \"'abc\""),
         ("\"abc", "unterminated quoted identifier at or near \"\"abc\""),

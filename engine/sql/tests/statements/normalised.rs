@@ -1,19 +1,19 @@
 //! Tests of replacing the literals of statements with parameters.
 
-use redoubt_sql::{Lifted, lift_literals, normalise, parse};
+use redoubt_sql::{LiteralParam, normalise, parameterize_literals, parse};
 
 /// Checks that parameterizing the literals of `text` gives the parameter values in `want`.
 fn check(text: &str, want: &str) {
     let literals = normalise(text).unwrap().literals;
-    let lifted = lift_literals(&mut parse(text).unwrap()[0].kind.as_dml().unwrap(), &literals);
-    let value = |lifted: &Lifted| {
+    let lifted = parameterize_literals(&mut parse(text).unwrap()[0].kind.as_dml().unwrap(), &literals);
+    let value = |lifted: &LiteralParam| {
         format!("{}{}", if lifted.is_negative { "-" } else { "" }, literals[lifted.literal].text)
     };
     assert_eq!(lifted.iter().map(value).collect::<Vec<_>>().join(", "), want, "{text}");
 }
 
 #[test]
-fn values_are_lifted() {
+fn plain_values_become_parameters() {
     check("SELECT abalance FROM pgbench_accounts WHERE aid = 12345;", "12345");
     check(
         "UPDATE t SET a = a + 1, b = 'it''s' WHERE id = 3000000000 AND c < 1.5",
@@ -36,7 +36,7 @@ fn values_are_lifted() {
 }
 
 #[test]
-fn what_is_more_than_a_value_stays() {
+fn literals_with_other_roles_stay_constants() {
     check("SELECT 1, 'a', f(2) FROM g(3) WHERE true GROUP BY 1 HAVING x > 5 ORDER BY 2", "");
     check("SELECT 1 FROM t WHERE f(1, 'a') AND x::numeric(10, 2) > 0 AND a[1] = b", "0");
     check("SELECT 1 FROM t WHERE d > date '2020-01-01' + interval '1 day' AND b LIKE 'a%'", "");
@@ -46,7 +46,7 @@ fn what_is_more_than_a_value_stays() {
 }
 
 #[test]
-fn other_statements_are_left_alone() {
+fn unsupported_statements_are_not_normalised() {
     for text in [
         "SELECT $1",
         "SELECT 1; SELECT 2",
@@ -62,14 +62,14 @@ fn other_statements_are_left_alone() {
 }
 
 #[test]
-fn the_tree_decides() {
+fn parameterization_follows_the_parse_tree() {
     check("SELECT m.where, 1 AS limit, 2 FROM m ORDER BY m.offset, 1", "");
     check("SELECT FROM t WHERE CASE WHEN a THEN b END - 1 = -(2) AND c = - - 3 AND d = -0", "1, -0");
     check("SELECT FROM t WHERE 1 = 0 OR '1' IN (a, b)", "");
 }
 
 #[test]
-fn a_shape_has_the_kinds_of_its_literals() {
+fn shape_depends_on_literal_kinds_but_not_values() {
     let shape = |value: &str| normalise(&format!("SELECT {value}")).unwrap().shape;
     assert_eq!(shape("1, 'a'"), shape("22,'b' -- c"));
     let shapes = ["-1", "-2147483648", "-2147483649", "-9223372036854775808", "-1.0", "-'1'"].map(shape);

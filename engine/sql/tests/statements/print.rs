@@ -36,7 +36,7 @@ fn op(name: &OpName) -> String {
     text
 }
 
-fn not(negated: bool) -> &'static str {
+fn negation_prefix(negated: bool) -> &'static str {
     if negated { "not-" } else { "" }
 }
 
@@ -137,7 +137,7 @@ pub fn expr(e: &Expr) -> String {
             Some(left) => format!("({} {} {})", expr(left), op(&o.name), expr(&o.right)),
             None => format!("({} {})", op(&o.name), expr(&o.right)),
         },
-        Expr::OpArray(o) => {
+        Expr::ScalarArrayOp(o) => {
             let word = if o.any { "any" } else { "all" };
             format!("({} {} {word} {})", expr(&o.left), op(&o.name), expr(&o.right))
         }
@@ -145,26 +145,26 @@ pub fn expr(e: &Expr) -> String {
         Expr::Or { args, .. } => format!("(or {})", list(args, expr)),
         Expr::Not { arg, .. } => format!("(not {})", expr(arg)),
         Expr::Distinct { left, right, negated, .. } => {
-            format!("({} {}distinct {})", expr(left), not(*negated), expr(right))
+            format!("({} {}distinct {})", expr(left), negation_prefix(*negated), expr(right))
         }
         Expr::NullIf { left, right, .. } => format!("nullif({} {})", expr(left), expr(right)),
         Expr::In { arg, list: items, negated, .. } => {
-            format!("({} {}in {})", expr(arg), not(*negated), list(items, expr))
+            format!("({} {}in {})", expr(arg), negation_prefix(*negated), list(items, expr))
         }
         Expr::Like(l) => {
             let escape = l.escape.as_ref().map_or(String::new(), |e| format!(" escape {}", expr(e)));
             let kind = format!("{:?}", l.kind).to_lowercase();
-            format!("({} {}{kind} {}{escape})", expr(&l.arg), not(l.negated), expr(&l.pattern))
+            format!("({} {}{kind} {}{escape})", expr(&l.arg), negation_prefix(l.negated), expr(&l.pattern))
         }
         Expr::Between(b) => {
             let symmetric = if b.symmetric { " symmetric" } else { "" };
             let bounds = format!("{} {}", expr(&b.low), expr(&b.high));
-            format!("({} {}between{symmetric} {bounds})", expr(&b.arg), not(b.negated))
+            format!("({} {}between{symmetric} {bounds})", expr(&b.arg), negation_prefix(b.negated))
         }
-        Expr::IsNull { arg, negated, .. } => format!("({} is-{}null)", expr(arg), not(*negated)),
+        Expr::IsNull { arg, negated, .. } => format!("({} is-{}null)", expr(arg), negation_prefix(*negated)),
         Expr::BooleanTest { arg, value, negated, .. } => {
             let value = value.map_or("unknown".to_string(), |v| v.to_string());
-            format!("({} is-{}{value})", expr(arg), not(*negated))
+            format!("({} is-{}{value})", expr(arg), negation_prefix(*negated))
         }
         Expr::SubLink(link) => {
             let inner = query(&link.query);
@@ -201,7 +201,7 @@ pub fn expr(e: &Expr) -> String {
         Expr::SqlValue { function, precision, .. } => {
             format!("{function:?}{}", precision.map_or(String::new(), |p| format!("({p})")))
         }
-        Expr::Json(json) => format!("{:?}", json.form),
+        Expr::Json(json) => format!("{:?}", json.kind),
         Expr::Grouping { args, .. } => format!("grouping({})", list(args, expr)),
         Expr::Default { .. } => "default".into(),
         Expr::Stored(stored) => stored.text.to_string(),
@@ -357,7 +357,7 @@ fn assignment(a: &Assignment) -> String {
     }
 }
 
-fn tail(from: &[TableRef], filter: &Option<Expr>, returning: &Returning) -> String {
+fn trailing_clauses(from: &[TableRef], filter: &Option<Expr>, returning: &Returning) -> String {
     let mut text = String::new();
     if !from.is_empty() {
         text += &format!(" from {}", list(from, table));
@@ -406,7 +406,7 @@ pub fn dml(statement: &DmlStatement) -> String {
             let overriding = i.overriding_system.map_or("", |s| if s { " system" } else { " user" });
             let source = i.source.as_ref().map_or("default".into(), query);
             let conflict = i.on_conflict.as_ref().map_or(String::new(), conflict);
-            let returning = tail(&[], &None, &i.returning);
+            let returning = trailing_clauses(&[], &None, &i.returning);
             format!(
                 "{with}insert {}{columns}{overriding} {source}{conflict}{returning}",
                 relation(&i.relation)
@@ -415,12 +415,16 @@ pub fn dml(statement: &DmlStatement) -> String {
         DmlStatement::Update(u) => {
             let with = u.with.as_ref().map_or(String::new(), with);
             let set = list(&u.set, assignment);
-            let tail = tail(&u.from, &u.where_clause, &u.returning);
+            let tail = trailing_clauses(&u.from, &u.where_clause, &u.returning);
             format!("{with}update {} set [{set}]{tail}", relation(&u.relation))
         }
         DmlStatement::Delete(d) => {
             let with = d.with.as_ref().map_or(String::new(), with);
-            format!("{with}delete {}{}", relation(&d.relation), tail(&d.using, &d.where_clause, &d.returning))
+            format!(
+                "{with}delete {}{}",
+                relation(&d.relation),
+                trailing_clauses(&d.using, &d.where_clause, &d.returning)
+            )
         }
         DmlStatement::Stored(text) => text.to_string(),
         DmlStatement::Merge(m) => {

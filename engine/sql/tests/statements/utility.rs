@@ -156,7 +156,7 @@ fn alter_and_drop() {
 }
 
 #[test]
-fn objects() {
+fn object_ddl() {
     check(
         "CREATE UNIQUE INDEX CONCURRENTLY i ON t USING btree (a DESC, (b + 1) NULLS FIRST, lower(c) text_ops) INCLUDE (d) WHERE e",
         expect![[
@@ -240,7 +240,7 @@ fn roles_and_privileges() {
 }
 
 #[test]
-fn session() {
+fn session_statements() {
     check(
         "SET LOCAL search_path TO a, \"B\", 'c'",
         expect![[
@@ -342,7 +342,7 @@ fn copy() {
 }
 
 #[test]
-fn what_is_recognised_but_not_built() {
+fn unimplemented_statements_are_recognised() {
     check(
         "ALTER INDEX i DEPENDS ON EXTENSION e",
         expect![[r#"ALTER INDEX DEPENDS ON EXTENSION: NotYet { what: "ALTER INDEX DEPENDS ON EXTENSION" }"#]],

@@ -5,7 +5,7 @@ use redoubt_sql::tree::{DefElem, Statement, StatementKind, UtilityStatement};
 use redoubt_version::Behavior;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Class {
+pub(super) enum AuditClass {
     Ddl,
     Function,
     Misc,
@@ -15,27 +15,27 @@ pub(super) enum Class {
     Write,
 }
 
-impl Class {
+impl AuditClass {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Class::Ddl => "DDL",
-            Class::Function => "FUNCTION",
-            Class::Misc | Class::MiscSet => "MISC",
-            Class::Read => "READ",
-            Class::Role => "ROLE",
-            Class::Write => "WRITE",
+            AuditClass::Ddl => "DDL",
+            AuditClass::Function => "FUNCTION",
+            AuditClass::Misc | AuditClass::MiscSet => "MISC",
+            AuditClass::Read => "READ",
+            AuditClass::Role => "ROLE",
+            AuditClass::Write => "WRITE",
         }
     }
 
     /// Whether a `pgaudit.log` value includes this class, or `None` if the value is invalid. Later entries override
     /// earlier ones.
-    pub(super) fn is_in(self, list: &str) -> Option<bool> {
+    pub(super) fn is_included_in(self, list: &str) -> Option<bool> {
         const WORDS: [&str; 9] =
             ["all", "ddl", "function", "misc", "misc_set", "none", "read", "role", "write"];
         let mut is_included = false;
         for item in list.trim().split_terminator(',').map(|item| item.trim().trim_matches('"')) {
             let is = |word: &str| item.strip_prefix('-').unwrap_or(item).eq_ignore_ascii_case(word);
-            if is("all") || is(self.name()) || is("misc_set") && self == Class::MiscSet {
+            if is("all") || is(self.name()) || is("misc_set") && self == AuditClass::MiscSet {
                 is_included = !item.starts_with('-');
             } else if !WORDS.into_iter().any(is) {
                 return None;
@@ -44,23 +44,23 @@ impl Class {
         Some(is_included)
     }
 
-    pub(super) fn of_utility(utility: &UtilityStatement) -> Class {
+    pub(super) fn of_utility(utility: &UtilityStatement) -> AuditClass {
         use UtilityStatement as U;
         match utility {
-            U::Copy(copy) if !copy.is_from => Class::Read,
-            U::Copy(_) | U::Truncate { .. } => Class::Write,
-            U::DeclareCursor(_) => Class::Read,
-            U::Prepare { statement, .. } => Class::of_statement(statement),
+            U::Copy(copy) if !copy.is_from => AuditClass::Read,
+            U::Copy(_) | U::Truncate { .. } => AuditClass::Write,
+            U::DeclareCursor(_) => AuditClass::Read,
+            U::Prepare { statement, .. } => AuditClass::of_statement(statement),
             U::Explain(explain) if explain.options.iter().any(is_analyze) => {
-                match Class::of_statement(&explain.statement) {
-                    Class::Read => Class::Misc,
+                match AuditClass::of_statement(&explain.statement) {
+                    AuditClass::Read => AuditClass::Misc,
                     other => other,
                 }
             }
-            U::Reindex { .. } => Behavior::RevisedAuditEntries.choose(Class::Ddl, Class::Misc),
-            U::Do { .. } => Class::Function,
-            U::Set(_) => Class::MiscSet,
-            U::Grant(_) | U::GrantRole(_) | U::AlterDefaultPrivileges(_) => Class::Role,
+            U::Reindex { .. } => Behavior::RevisedAuditEntries.choose(AuditClass::Ddl, AuditClass::Misc),
+            U::Do { .. } => AuditClass::Function,
+            U::Set(_) => AuditClass::MiscSet,
+            U::Grant(_) | U::GrantRole(_) | U::AlterDefaultPrivileges(_) => AuditClass::Role,
             U::Call(_)
             | U::Checkpoint
             | U::ClosePortal { .. }
@@ -78,24 +78,24 @@ impl Class {
             | U::Transaction(_)
             | U::Unlisten { .. }
             | U::Vacuum(_)
-            | U::WaitForLsn { .. } => Class::Misc,
-            _ if utility.tag().ends_with(" ROLE") => Class::Role,
-            _ => Class::Ddl,
+            | U::WaitForLsn { .. } => AuditClass::Misc,
+            _ if utility.tag().ends_with(" ROLE") => AuditClass::Role,
+            _ => AuditClass::Ddl,
         }
     }
 
-    fn of_statement(statement: &Statement) -> Class {
+    fn of_statement(statement: &Statement) -> AuditClass {
         match &statement.kind {
-            StatementKind::Utility(utility) => Class::of_utility(utility),
-            StatementKind::Query(_) => Class::Read,
-            _ => Class::Write,
+            StatementKind::Utility(utility) => AuditClass::of_utility(utility),
+            StatementKind::Query(_) => AuditClass::Read,
+            _ => AuditClass::Write,
         }
     }
 }
 
 /// Whether `list` is a valid value for `pgaudit.log`.
 pub(crate) fn is_class_list(list: &str) -> bool {
-    Class::Read.is_in(list).is_some()
+    AuditClass::Read.is_included_in(list).is_some()
 }
 
 fn is_analyze(option: &DefElem) -> bool {

@@ -1,6 +1,6 @@
 //! Derives a plan's audit entries from the relation privileges that it requires.
 
-use super::{Class, Entry};
+use super::{AuditClass, Entry};
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
 use redoubt_analyze::query::CommandType;
@@ -38,7 +38,7 @@ pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<E
         }
     }
     entries.extend((!has_relation).then(|| entry_for(plan.command)));
-    for action in plan.others() {
+    for action in plan.rule_plans() {
         entries.extend(self::entries(scope, action)?);
     }
     Ok(entries)
@@ -46,11 +46,11 @@ pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<E
 
 fn entry_for(command: CommandType) -> Entry {
     match command {
-        CommandType::Select => Entry::new(Class::Read, "SELECT"),
-        CommandType::Insert => Entry::new(Class::Write, "INSERT"),
-        CommandType::Update => Entry::new(Class::Write, "UPDATE"),
-        CommandType::Delete => Entry::new(Class::Write, "DELETE"),
-        CommandType::Merge => Entry::new(Class::Write, "MERGE"),
+        CommandType::Select => Entry::new(AuditClass::Read, "SELECT"),
+        CommandType::Insert => Entry::new(AuditClass::Write, "INSERT"),
+        CommandType::Update => Entry::new(AuditClass::Write, "UPDATE"),
+        CommandType::Delete => Entry::new(AuditClass::Write, "DELETE"),
+        CommandType::Merge => Entry::new(AuditClass::Write, "MERGE"),
     }
 }
 

@@ -2,12 +2,12 @@
 //! identifier.
 
 use super::StatementText;
-use crate::in_use::Owner;
+use crate::in_use::StatementOwner;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_catalog::Relation;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{ArrayValue, Datum, types};
 use redoubt_sql::lexer::{byte_range, lex};
 use std::ops::Range;
@@ -42,7 +42,7 @@ impl Transaction<'_> {
 
     /// Records that the statement at byte offset `at` of `text` will be planned next.
     #[inline]
-    pub fn note_statement_text(self, text: &str, at: usize) {
+    pub fn record_statement_text(self, text: &str, at: usize) {
         if self.uses_hint_table() {
             let call_depth = self.state.call_depth.get();
             self.state.client_text.replace(Some(ClientText { text: text.into(), at, call_depth }));
@@ -53,9 +53,9 @@ impl Transaction<'_> {
     pub(super) fn stored_hints(self, table: &Relation, text: StatementText<'_>) -> PgResult<Option<String>> {
         let noted = self.state.client_text.borrow().clone();
         let keys = match (text, noted) {
-            (StatementText::Routine(text), _) => self.keys_of(text, 0)?,
+            (StatementText::Routine(text), _) => self.hint_table_keys(text, 0)?,
             (StatementText::Client, Some(noted)) if noted.call_depth == self.state.call_depth.get() => {
-                self.keys_of(&noted.text, noted.at)?
+                self.hint_table_keys(&noted.text, noted.at)?
             }
             _ => None,
         };
@@ -68,19 +68,25 @@ impl Transaction<'_> {
         };
         let application = Datum::text(&*self.settings.text(Parameter::ApplicationName));
         let (plan, mut found) = (self.internal_plan(query, &[key_type, types::TEXT])?, None);
-        StatementScope::current(self)?.run(&plan, &[key, application], Owner::Inner, 1, &mut |row| {
-            if let [Datum::Text(hints)] = row {
-                found = Some(hints.to_string());
-            }
-            Ok(())
-        })?;
+        StatementScope::current(self)?.run(
+            &plan,
+            &[key, application],
+            StatementOwner::Nested,
+            1,
+            &mut |row| {
+                if let [Datum::Text(hints)] = row {
+                    found = Some(hints.to_string());
+                }
+                Ok(())
+            },
+        )?;
         Ok(found)
     }
 
     /// Returns the hint table keys of the statement at byte offset `at`: its query identifier, and the normalized texts
     /// that a row may use for it.
-    fn keys_of(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
-        let statements = unless_transient(redoubt_sql::parse(text))?.unwrap_or_default();
+    fn hint_table_keys(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
+        let statements = propagate_transient(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);
         let ranges = statement.and_then(|found| Some((found.text_range.clone(), found.planned_range()?)));
         let Some((own, planned)) = ranges else { return Ok(None) };

@@ -1,11 +1,11 @@
 //! Evicts a prepared statement's plan, and later rebuilds it without any effect visible to the client.
 
-use super::weighing::CustomPlans;
-use super::{CachedPlan, Circumstances};
-use crate::run::Planned;
+use super::plan_choice::CustomPlanStats;
+use super::{CachedPlan, PlanConditions};
+use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use crate::transaction::{StatementState, Transaction};
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
 
@@ -13,26 +13,27 @@ use std::sync::{Arc, Weak};
 pub struct EvictedPlan {
     /// The format settings, whose identity represents all the settings that the plan was built with.
     formats: Weak<FormatSettings>,
-    custom: CustomPlans,
+    custom: CustomPlanStats,
 }
 
 /// The conditions under which a statement's names resolve as they did for an earlier plan. While they hold, replanning
 /// does not check USAGE on the schemas, just as running the earlier plan would not.
 #[derive(Clone)]
 pub struct ResolvedNames {
-    made_under: Circumstances,
-    only_for: Option<Oid>,
+    conditions: PlanConditions,
+    only_for_user: Option<Oid>,
 }
 
 impl ResolvedNames {
     /// Whether the conditions still hold.
-    pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
-        self.made_under.hold(scope) && self.only_for.is_none_or(|user| user == scope.facts().user_oid())
+    pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
+        self.conditions.are_unchanged(scope)
+            && self.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
     }
 
     /// Interns the dependency list, so that it is shared with other sessions.
     pub fn interned(mut self) -> Self {
-        self.made_under.catalogs.intern();
+        self.conditions.catalogs.intern();
         self
     }
 }
@@ -40,18 +41,18 @@ impl ResolvedNames {
 impl CachedPlan {
     /// Returns the conditions under which the plan's names were resolved.
     pub fn resolved_names(&self) -> ResolvedNames {
-        ResolvedNames { made_under: self.made_under.clone(), only_for: self.planned.only_for }
+        ResolvedNames { conditions: self.conditions.clone(), only_for_user: self.planned.only_for_user }
     }
 
     /// Whether the plan can be evicted. It cannot if it has a constant such as `date 'today'`, which replanning would
     /// evaluate again.
     pub fn is_evictable(&self) -> bool {
-        self.planned.dated_us.is_none()
+        self.planned.evaluated_at_us.is_none()
     }
 
     /// Drops the plan and its execution.
     pub fn evict(self) -> EvictedPlan {
-        EvictedPlan { formats: Arc::downgrade(&self.made_under.formats), custom: self.custom.into_inner() }
+        EvictedPlan { formats: Arc::downgrade(&self.conditions.formats), custom: self.custom.into_inner() }
     }
 }
 
@@ -64,18 +65,18 @@ impl EvictedPlan {
     pub fn rebuild(
         self,
         scope: &StatementScope<'_>,
-        plan: impl FnOnce() -> PgResult<Planned>,
+        plan: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<Option<CachedPlan>> {
         let tx = scope.tx;
         if self.formats.as_ptr() != Arc::as_ptr(&tx.settings.formats()) {
             return Ok(None);
         }
         let recording = scope.catalog().record();
-        let planned = tx.without_notices(|| tx.dated(plan));
+        let planned = tx.without_notices(|| tx.tracking_relative_times(plan));
         let allowed =
             planned.and_then(|planned| tx.check_views_allowed(scope, &planned.plan).map(|()| planned));
-        let Ok(planned) = unless_transient(allowed)? else { return Ok(None) };
-        let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
+        let Ok(planned) = propagate_transient(allowed)? else { return Ok(None) };
+        let Some(made_under) = PlanConditions::recorded(scope, recording) else { return Ok(None) };
         let mut cached = CachedPlan::new(scope, made_under, planned).prepared();
         *cached.custom.get_mut() = self.custom;
         Ok(Some(cached))
@@ -85,9 +86,9 @@ impl EvictedPlan {
 impl Transaction<'_> {
     /// Calls `run` with notices suppressed. Used to repeat work whose notices the client has already received.
     pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
-        let outer = self.state.dropped_notice.replace(Some(false));
+        let outer = self.state.suppressed_notice.replace(Some(false));
         let result = run();
-        self.state.dropped_notice.set(outer);
+        self.state.suppressed_notice.set(outer);
         result
     }
 }

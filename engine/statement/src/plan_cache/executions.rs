@@ -12,14 +12,14 @@ use std::sync::{Arc, Weak};
 /// The maximum total number of plan nodes in a session's cached executions.
 const MAX_NODES: usize = 192;
 /// The execution of a plan with more nodes than this is not cached.
-const MAX_NODES_OF_PLAN: usize = MAX_NODES / 4;
+const MAX_NODES_PER_PLAN: usize = MAX_NODES / 4;
 
 /// The slot in which a cached plan stores its execution, so that the execution is dropped with the plan.
 #[derive(Default)]
 pub(super) struct ExecutionSlot {
     /// The cached execution. `None` while it is running, so that a recursive call creates another one.
     idle: Option<Box<Execution>>,
-    made_under: Option<Stamp>,
+    conditions: Option<ExecutionConditions>,
     /// Prevents the settings address in `conditions` from being reused for other settings.
     _settings: Weak<FormatSettings>,
     /// The number of times that `conditions` has changed.
@@ -28,7 +28,7 @@ pub(super) struct ExecutionSlot {
 
 /// Everything besides the plan that an execution may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Stamp {
+struct ExecutionConditions {
     catalogs: CatalogState,
     user: Oid,
     /// The address of the format settings, whose identity represents all settings.
@@ -37,33 +37,33 @@ struct Stamp {
 
 /// The set of a session's plans that are allowed to cache their executions.
 #[derive(Default)]
-pub(crate) struct KeptExecutions {
+pub(crate) struct ExecutionCache {
     /// The admitted plans, keyed by the plan's address. A plan lives as long as its slot.
-    by_plan: FxHashMap<usize, Admitted>,
+    by_plan: FxHashMap<usize, AdmittedPlan>,
     nodes: usize,
     evictions: usize,
 }
 
-struct Admitted {
+struct AdmittedPlan {
     slot: Weak<Mutex<ExecutionSlot>>,
     nodes: usize,
 }
 
-impl KeptExecutions {
+impl ExecutionCache {
     /// Allows a plan to cache its execution, evicting others if necessary.
     #[inline]
     pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<ExecutionSlot>>) {
-        if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_OF_PLAN {
+        if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
             self.insert(
                 Arc::as_ptr(plan).addr(),
-                Admitted { slot: Arc::downgrade(slot), nodes: plan.nodes.len() },
+                AdmittedPlan { slot: Arc::downgrade(slot), nodes: plan.nodes.len() },
             );
         }
     }
 
     /// Adds a plan, evicting others in arbitrary order. Evicting by age would make statements that run in a cycle all
     /// lose their executions.
-    fn insert(&mut self, address: usize, new: Admitted) {
+    fn insert(&mut self, address: usize, new: AdmittedPlan) {
         self.evict(address);
         if self.nodes + new.nodes > MAX_NODES {
             let gone = self.by_plan.extract_if(|_, old| old.slot.strong_count() == 0);
@@ -98,13 +98,13 @@ impl StatementScope<'_> {
     pub(crate) fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
         if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
-            && let now @ Some(_) = self.stamp()
+            && let now @ Some(_) = self.execution_conditions()
         {
             let mut slot = slot.lock();
-            if slot.made_under != now {
+            if slot.conditions != now {
                 let _settings = Arc::downgrade(self.tx.settings.borrow().formats());
                 *slot =
-                    ExecutionSlot { idle: None, made_under: now, _settings, generation: slot.generation + 1 };
+                    ExecutionSlot { idle: None, conditions: now, _settings, generation: slot.generation + 1 };
             }
             if let Some(mut execution) = slot.idle.take() {
                 execution.set_params(params);
@@ -118,10 +118,10 @@ impl StatementScope<'_> {
     }
 
     /// Ends an execution. It is cached for reuse if its plan is cached and nothing has changed since it was created.
-    pub(crate) fn keep_execution(&self, mut execution: Box<Execution>) {
+    pub(crate) fn release_execution(&self, mut execution: Box<Execution>) {
         let Some(slot) = self.tx.state.executions.borrow().slot_of(execution.plan()) else { return };
         let mut slot = slot.lock();
-        let is_current = slot.made_under.is_some() && slot.made_under == self.stamp();
+        let is_current = slot.conditions.is_some() && slot.conditions == self.execution_conditions();
         if is_current && slot.generation == execution.generation && execution.reset() {
             slot.idle = Some(execution);
         }
@@ -130,10 +130,10 @@ impl StatementScope<'_> {
     /// Returns the current execution conditions, or `None` if another transaction has changed the catalogs since the
     /// scope was created.
     #[inline]
-    fn stamp(&self) -> Option<Stamp> {
-        Some(Stamp {
-            catalogs: self.first_catalog().state()?,
-            user: self.facts().user_oid(),
+    fn execution_conditions(&self) -> Option<ExecutionConditions> {
+        Some(ExecutionConditions {
+            catalogs: self.initial_catalog().state()?,
+            user: self.session_info().user_oid(),
             settings: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
         })
     }
@@ -144,11 +144,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_keeps_a_bounded_number_of_nodes() {
-        let mut kept = KeptExecutions::default();
+    fn cached_node_count_is_bounded() {
+        let mut kept = ExecutionCache::default();
         let slots: Vec<Arc<Mutex<ExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {
-            kept.insert(at % 300, Admitted { slot: Arc::downgrade(slot), nodes: 3 });
+            kept.insert(at % 300, AdmittedPlan { slot: Arc::downgrade(slot), nodes: 3 });
             let admitted: usize = slots.iter().map(Arc::weak_count).sum();
             assert_eq!((Arc::weak_count(slot), kept.nodes), (1, 3 * admitted));
             assert!(kept.nodes <= MAX_NODES);

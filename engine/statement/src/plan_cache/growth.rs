@@ -1,7 +1,7 @@
 //! Invalidates a plan when a table that it scans has more than doubled in size. Statistics alone would not detect this,
 //! because no other session can analyze a temporary table or rows loaded by a running transaction.
 
-use crate::run::Planned;
+use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use redoubt_buffer::{RelKey, Relation};
 use redoubt_plan::range::{PlanRange, RangeKind};
@@ -19,14 +19,14 @@ pub(super) struct SizeLimits {
 
 impl SizeLimits {
     /// Computes the limits for a newly built plan. Planning has already looked up and opened its tables.
-    pub(super) fn of(scope: &StatementScope<'_>, planned: &Planned) -> SizeLimits {
+    pub(super) fn for_plan(scope: &StatementScope<'_>, planned: &PlannedStatement) -> SizeLimits {
         // No limits if replanning would evaluate a constant such as `'now'` again, or if the plan reads many
         // partitions, in which case custom plans are used instead.
-        if planned.dated_us.is_some() || planned.reads_many_partitions() {
+        if planned.evaluated_at_us.is_some() || planned.reads_many_partitions() {
             return SizeLimits::default();
         }
         let mut scanned = Vec::new();
-        for plan in planned.plan.others().iter().chain([&planned.plan]) {
+        for plan in planned.plan.rule_plans().iter().chain([&planned.plan]) {
             for range in plan.nodes.iter().filter_map(|node| node.kind.scanned_range()) {
                 if let PlanRange { kind: RangeKind::Relation { relid, .. }, parent, .. } = plan.ranges[range]
                 {
@@ -40,7 +40,8 @@ impl SizeLimits {
         for (relid, is_partition) in scanned {
             let table =
                 scope.catalog().relation_by_oid(relid).ok().flatten().filter(|table| table.has_storage());
-            let storage = table.and_then(|table| scope.engine().space().opened(RelKey::main(table.node)));
+            let storage =
+                table.and_then(|table| scope.engine().space().relation_if_open(RelKey::main(table.node)));
             let Some(storage) = storage else { continue };
             let max_blocks = 2 * blocks(&storage) + 1;
             if is_partition {
@@ -54,7 +55,7 @@ impl SizeLimits {
     }
 
     #[inline]
-    pub(super) fn hold(&self) -> bool {
+    pub(super) fn are_respected(&self) -> bool {
         self.tables.iter().all(|(storage, max_blocks)| blocks(storage) <= *max_blocks)
             && self.partitions.iter().map(|storage| blocks(storage)).sum::<u64>() <= self.max_partition_blocks
     }

@@ -6,21 +6,21 @@ use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Execution, Fired, ForeignChange, ForeignProgress, ForeignRead, OpenTable,
-    Relations, RowEvaluator,
+    DeferredEvents, ExecContext, Execution, ForeignChange, ForeignProgress, ForeignRead, OpenTable,
+    Relations, RowEvaluator, TriggerFiring,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc};
-use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules};
+use redoubt_plan::metadata::{ForeignKey, PgTrigger, TableWriteInfo};
 use redoubt_txn::{LockMode, Snapshot};
 use std::cell::RefCell;
 use std::sync::Arc;
 
 impl Relations for StatementScope<'_> {
     fn scans(&self) -> redoubt_exec::TransactionScans {
-        self.tx.state.ledger.borrow().scans.clone()
+        self.tx.state.transaction_stats.borrow().scans.clone()
     }
 
-    fn count_changes(&self, relid: Oid, changes: redoubt_exec::Changes) {
+    fn count_changes(&self, relid: Oid, changes: redoubt_exec::ChangeCounts) {
         self.tx.count_changes(relid, changes);
     }
 
@@ -35,12 +35,16 @@ impl Relations for StatementScope<'_> {
         self.open_table(relid)
     }
 
-    fn lock_unchanged(&self, table: &Arc<redoubt_catalog::Relation>, mode: LockMode) -> PgResult<bool> {
+    fn lock_and_check_unchanged(
+        &self,
+        table: &Arc<redoubt_catalog::Relation>,
+        mode: LockMode,
+    ) -> PgResult<bool> {
         Ok(self.try_open_relation(table.oid, mode)?.is_some_and(|now| Arc::ptr_eq(&now, table)))
     }
 
-    fn has_old_catalogs(&self) -> bool {
-        self.first_catalog().state().is_none()
+    fn has_stale_catalogs(&self) -> bool {
+        self.initial_catalog().state().is_none()
     }
 
     fn is_narrowed(&self, partition: Oid) -> bool {
@@ -59,12 +63,16 @@ impl Relations for StatementScope<'_> {
         self.tx.may_read(self, relid, columns)
     }
 
-    fn is_under_policies(&self, relid: Oid) -> PgResult<bool> {
-        redoubt_analyze::is_under_policies(&self.catalog(), self.facts().user_oid(), &*self.relation(relid)?)
+    fn is_subject_to_policies(&self, relid: Oid) -> PgResult<bool> {
+        redoubt_analyze::policies_apply_to(
+            &self.catalog(),
+            self.session_info().user_oid(),
+            &*self.relation(relid)?,
+        )
     }
 
     fn user(&self) -> Oid {
-        self.facts().user_oid()
+        self.session_info().user_oid()
     }
 
     fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
@@ -104,18 +112,18 @@ impl Relations for StatementScope<'_> {
         self.tx.host.read_foreign(self, read, cursor, take)
     }
 
-    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {
+    fn table_rules(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>> {
         self.tx.current_rules(self, relid)
     }
 
     fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator> {
-        self.check_may_compute([expr])?;
+        self.check_may_evaluate([expr])?;
         self.tx.with_planner(self, &self.tx.planner_settings(), |planner| {
             redoubt_plan::plan_row(std::slice::from_ref(expr), desc, planner).map(RowEvaluator::new)
         })
     }
 
-    fn deferred(&self) -> &RefCell<DeferredEvents> {
+    fn deferred_events(&self) -> &RefCell<DeferredEvents> {
         &self.tx.state.triggers.deferred
     }
 
@@ -124,7 +132,7 @@ impl Relations for StatementScope<'_> {
     }
 
     fn pushdown_mode(&self) -> redoubt_exec::PushdownMode {
-        redoubt_exec::PushdownMode::named(self.tx.settings.borrow().text(Parameter::StoragePushdown))
+        redoubt_exec::PushdownMode::from_setting(self.tx.settings.borrow().text(Parameter::StoragePushdown))
     }
 
     fn is_replica(&self) -> bool {
@@ -135,19 +143,19 @@ impl Relations for StatementScope<'_> {
         trigger.tgenabled == 'A' || trigger.tgenabled == if self.is_replica() { 'R' } else { 'O' }
     }
 
-    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool> {
+    fn trigger_condition_passes(&self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
         Ok(fired.trigger.tgqual.is_none() || self.tx.trigger_condition(fired)?)
     }
 
-    fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
-        match self.first_catalog().version() {
+    fn fire(&self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
+        match self.initial_catalog().version() {
             Some(_) => self.tx.fire_trigger_in(self, fired),
             None => self.tx.fire_trigger(fired),
         }
     }
 
     fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
-        StatementScope::latest(self.tx)?.pending_copies_of(key)
+        StatementScope::latest(self.tx)?.keys_in_detaching_partitions(key)
     }
 
     fn run_internal(
@@ -156,11 +164,11 @@ impl Relations for StatementScope<'_> {
         params: &[Datum],
         run: &mut dyn FnMut(&mut Execution) -> PgResult<bool>,
     ) -> PgResult<bool> {
-        let mut statement = self.start(plan, params, crate::in_use::Owner::Inner);
+        let mut statement = self.start(plan, params, crate::in_use::StatementOwner::Nested);
         // In PostgreSQL a foreign key's action is a trigger, so it counts for `pg_trigger_depth()`.
         let depth = &self.tx.state.triggers.depth;
         let outer_depth = depth.replace(depth.get() + 1);
-        let found = statement.lend(run);
+        let found = statement.with_execution(run);
         depth.set(outer_depth);
         let found = found?;
         statement.finish(self).map(|_| found)

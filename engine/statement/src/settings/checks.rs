@@ -41,12 +41,12 @@ impl Settings {
             _ if parameter.is_for_hints() => {
                 hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
             }
-            Parameter::CreateroleSelfGrant => list_of(definition, text, &["set", "inherit"]),
+            Parameter::CreateroleSelfGrant => check_word_list(definition, text, &["set", "inherit"]),
             Parameter::LogDestination => log_destination(definition, text),
             Parameter::LogConnections if definition.kind == Kind::Text => {
                 let stages = ["receipt", "authentication", "authorization", "setup_durations", "all"];
                 value::parse(&Definition { kind: Kind::Bool, ..*definition }, text)
-                    .or_else(|_| list_of(definition, text, &stages))
+                    .or_else(|_| check_word_list(definition, text, &stages))
             }
             Parameter::DateStyle => datestyle::parse(text, self.formats.date_format, self.formats.date_order)
                 .map(|(format, order)| Value::Text(datestyle::show(format, order)))
@@ -66,7 +66,8 @@ impl Settings {
                 Err(invalid_value(definition, text))
             }
             Parameter::LcMessages | Parameter::LcMonetary | Parameter::LcNumeric | Parameter::LcTime => {
-                locale(definition, text).or_else(|error| loosely(definition, text, LOCALES).ok_or(error))
+                locale(definition, text)
+                    .or_else(|error| match_loosely(definition, text, LOCALES).ok_or(error))
             }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
@@ -75,7 +76,7 @@ impl Settings {
             Parameter::ClientEncoding => match Encoding::named(text) {
                 // Old JDBC drivers expect to read back the value that they sent.
                 Some(_) if text == "UNICODE" => Ok(Value::Text(text.to_string())),
-                Some(encoding) => Ok(Value::Text(encoding.supported()?.name().to_string())),
+                Some(encoding) => Ok(Value::Text(encoding.check_supported()?.name().to_string())),
                 None => Err(invalid_value(definition, text)),
             },
             Parameter::DefaultTableAccessMethod if text.is_empty() => {
@@ -120,7 +121,7 @@ pub(crate) fn hint_value(parameter: Parameter, text: &str) -> PgResult<Value> {
 
 /// Matches `text` against the values that release 0.5.0 accepted for a parameter, ignoring case, hyphens and
 /// underscores as it did.
-fn loosely(definition: &Definition, text: &str, words: &'static [&'static str]) -> Option<Value> {
+fn match_loosely(definition: &Definition, text: &str, words: &'static [&'static str]) -> Option<Value> {
     value::parse(&Definition { kind: Kind::Only(&Kind::Text, words), ..*definition }, text).ok()
 }
 
@@ -128,8 +129,8 @@ fn log_destination(definition: &Definition, text: &str) -> PgResult<Value> {
     if text.to_ascii_lowercase().contains("syslog") {
         return Err(PgError::unsupported(format!("setting log_destination to \"{text}\"")));
     }
-    list_of(definition, text, &["stderr", "csvlog", "jsonlog"])
-        .or_else(|error| loosely(definition, text, &["stderr"]).ok_or(error))
+    check_word_list(definition, text, &["stderr", "csvlog", "jsonlog"])
+        .or_else(|error| match_loosely(definition, text, &["stderr"]).ok_or(error))
 }
 
 fn locale(definition: &Definition, text: &str) -> PgResult<Value> {
@@ -175,7 +176,7 @@ pub(super) fn unrecognized(name: &str) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }
 
-fn list_of(definition: &Definition, text: &str, known: &[&str]) -> PgResult<Value> {
+fn check_word_list(definition: &Definition, text: &str, known: &[&str]) -> PgResult<Value> {
     let words = split_identifiers(text)
         .ok_or_else(|| invalid_value(definition, text).detail("List syntax is invalid."))?;
     match words.iter().find(|word| !known.iter().any(|known| word.eq_ignore_ascii_case(known))) {

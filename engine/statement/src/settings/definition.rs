@@ -88,7 +88,7 @@ pub enum Flag {
 
 impl Flag {
     /// Returns the flag's name in `pg_settings_get_flags`, if it is shown there.
-    pub fn shown(self) -> Option<&'static str> {
+    pub fn display_name(self) -> Option<&'static str> {
         match self {
             Flag::Explain => Some("EXPLAIN"),
             Flag::NoReset => Some("NO_RESET"),

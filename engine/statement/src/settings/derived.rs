@@ -18,7 +18,7 @@ pub(super) type Derived = (Arc<FormatSettings>, Arc<[String]>);
 
 /// A combination of non-default parameter values, with the settings derived from it.
 #[derive(Debug)]
-pub(super) struct Combination {
+pub(super) struct ValueCombination {
     values: Vec<(Parameter, Value)>,
     derived: Derived,
 }
@@ -43,8 +43,8 @@ pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
 impl Settings {
     /// Updates the derived settings after the session has set or reset parameters.
     pub(super) fn refresh(&mut self) {
-        let values: Vec<_> = self.set_values().collect();
-        let is_same = |known: &Arc<Combination>| {
+        let values: Vec<_> = self.non_default_values().collect();
+        let is_same = |known: &Arc<ValueCombination>| {
             known.values.iter().map(|(parameter, value)| (*parameter, value)).eq(values.iter().copied())
         };
         if let Some(at) = self.combinations.iter().position(is_same) {
@@ -55,7 +55,7 @@ impl Settings {
         let values = values.into_iter().map(|(parameter, value)| (parameter, value.clone())).collect();
         self.derive();
         self.combinations.truncate(MAX_COMBINATIONS - 1);
-        self.combinations.insert(0, Arc::new(Combination { values, derived: self.derived() }));
+        self.combinations.insert(0, Arc::new(ValueCombination { values, derived: self.derived() }));
     }
 
     /// Updates the derived settings after a base value has changed. This clears the cache, since a default may have
@@ -65,7 +65,7 @@ impl Settings {
         self.refresh();
     }
 
-    fn set_values(&self) -> impl Iterator<Item = (Parameter, &Value)> {
+    fn non_default_values(&self) -> impl Iterator<Item = (Parameter, &Value)> {
         table::ALL.iter().filter_map(|&parameter| {
             let (value, source) = &self.values[parameter as usize];
             (*source != Source::Default && may_affect_plans(parameter)).then_some((parameter, value))

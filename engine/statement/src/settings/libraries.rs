@@ -14,7 +14,7 @@ impl Settings {
     /// Validates the values that were assigned to a library's parameters before the library was preloaded.
     pub(super) fn check_placeholders(&self) -> PgResult<()> {
         for (name, (value, _)) in &self.custom_reset {
-            if let Some(parameter) = self.assignable(name) {
+            if let Some(parameter) = self.assignable_parameter(name) {
                 self.check(parameter, &show_raw(value))?;
             }
         }

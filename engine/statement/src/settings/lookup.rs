@@ -11,7 +11,7 @@ impl Parameter {
     }
 
     /// Whether the parameter has this flag.
-    pub fn is(self, flag: Flag) -> bool {
+    pub fn has_flag(self, flag: Flag) -> bool {
         self.definition().flags.contains(&flag)
     }
 
@@ -36,14 +36,14 @@ impl Settings {
     pub fn listed(&self) -> Vec<Parameter> {
         let mut listed = ALL.to_vec();
         listed.retain(|parameter| {
-            parameter.exists() && self.defines(*parameter) && !parameter.is(Flag::NoShowAll)
+            parameter.exists() && self.defines(*parameter) && !parameter.has_flag(Flag::NoShowAll)
         });
         listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
         listed
     }
 
     /// Like [`Parameter::by_name`], but treats a library's parameters as custom ones unless the library is preloaded.
-    pub(super) fn defined(&self, name: &str) -> Option<Parameter> {
+    pub(super) fn defined_parameter(&self, name: &str) -> Option<Parameter> {
         Parameter::by_name(name).filter(|parameter| self.defines(*parameter))
     }
 
@@ -59,7 +59,7 @@ mod tests {
     use crate::settings::table::DEFINITIONS;
 
     #[test]
-    fn the_manual_lists_what_is_restricted_or_without_effect() {
+    fn manual_lists_restricted_and_inert_parameters() {
         let page = include_str!("../../../../docs/settings.md");
         let (_, lists) = page.split_once("## Restricted").expect("a heading");
         let (restricted, inert) = lists.split_once("## Without effect").expect("a heading");

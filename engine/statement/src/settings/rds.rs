@@ -4,7 +4,7 @@ use super::{Parameter, Settings, UNSET};
 
 /// Name prefixes of the superuser-only parameters that administrators may set. None of these parameters names a file or
 /// library, or disables a privilege check.
-const FOR_ADMINISTRATORS: [&str; 12] = [
+const ADMINISTRATOR_PREFIXES: [&str; 12] = [
     "auto_explain.",
     "compute_query_id",
     "deadlock_timeout",
@@ -22,7 +22,7 @@ const FOR_ADMINISTRATORS: [&str; 12] = [
 /// Whether `rds_superuser` may SET this superuser-only parameter.
 pub(crate) fn is_for_administrators(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    FOR_ADMINISTRATORS.iter().any(|start| name.starts_with(start))
+    ADMINISTRATOR_PREFIXES.iter().any(|start| name.starts_with(start))
 }
 
 impl Parameter {
@@ -41,13 +41,13 @@ impl Settings {
 
     /// Returns the parameter that a session or role sets under this name, or `None` if that would be a custom
     /// parameter.
-    pub(super) fn assignable(&self, name: &str) -> Option<Parameter> {
-        self.defined(name).filter(|parameter| !parameter.is_custom_in_sessions())
+    pub(super) fn assignable_parameter(&self, name: &str) -> Option<Parameter> {
+        self.defined_parameter(name).filter(|parameter| !parameter.is_custom_in_sessions())
     }
 
     /// Returns the parameter that SHOW displays for this name, or `None` if it displays a custom parameter.
-    pub(super) fn shown(&self, name: &str) -> Option<Parameter> {
-        self.defined(name).filter(|parameter| {
+    pub(super) fn shown_parameter(&self, name: &str) -> Option<Parameter> {
+        self.defined_parameter(name).filter(|parameter| {
             !parameter.is_custom_in_sessions()
                 || self.custom.get(parameter.definition().name).is_none_or(|(value, _)| *value == UNSET.0)
         })

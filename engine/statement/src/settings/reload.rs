@@ -3,14 +3,14 @@
 use super::{Context, Parameter, Settings, Source, Target, UNSET, table};
 
 /// Whether a value's source has no higher priority than the configuration file, so that a reload overrides it.
-fn in_file(source: Source) -> bool {
+fn is_overridden_by_reload(source: Source) -> bool {
     matches!(source, Source::Default | Source::ConfigurationFile)
 }
 
 impl Settings {
     /// Applies the values of a reloaded configuration file, except where a higher-priority source has set the
     /// parameter. Returns the names of changed parameters that need a restart.
-    pub fn adopt(&mut self, new: &Settings) -> Vec<&'static str> {
+    pub fn apply_reload(&mut self, new: &Settings) -> Vec<&'static str> {
         let mut refused = Vec::new();
         for parameter in table::ALL {
             let index = *parameter as usize;
@@ -26,41 +26,41 @@ impl Settings {
                 }
                 continue;
             }
-            if !in_file(*old_source) {
+            if !is_overridden_by_reload(*old_source) {
                 continue;
             }
             self.reset[index] = new.reset[index].clone();
             for entry in &mut self.undo {
                 if let (Target::Known(target), Some(previous)) = (&entry.target, &mut entry.previous)
                     && target == parameter
-                    && in_file(previous.1)
+                    && is_overridden_by_reload(previous.1)
                 {
                     *previous = new.reset[index].clone();
                 }
             }
-            if in_file(self.values[index].1) && self.values[index] != new.reset[index] {
+            if is_overridden_by_reload(self.values[index].1) && self.values[index] != new.reset[index] {
                 self.values[index] = new.reset[index].clone();
-                self.note_report(*parameter);
+                self.queue_report(*parameter);
             }
         }
-        self.adopt_custom(new);
+        self.apply_reloaded_custom(new);
         self.refresh_base();
         refused
     }
 
     /// Copies one parameter's value and source from `new`, regardless of its context.
-    pub fn take_from(&mut self, new: &Settings, parameter: Parameter) {
+    pub fn copy_parameter_from(&mut self, new: &Settings, parameter: Parameter) {
         let index = parameter as usize;
         (self.reset[index], self.values[index]) = (new.reset[index].clone(), new.reset[index].clone());
         self.refresh_base();
     }
 
-    fn adopt_custom(&mut self, new: &Settings) {
+    fn apply_reloaded_custom(&mut self, new: &Settings) {
         for values in [&mut self.custom, &mut self.custom_reset] {
             for name in new.custom_reset.keys() {
                 values.entry(name.clone()).or_insert(UNSET);
             }
-            for (name, value) in values.iter_mut().filter(|(_, value)| in_file(value.1)) {
+            for (name, value) in values.iter_mut().filter(|(_, value)| is_overridden_by_reload(value.1)) {
                 *value = new.custom_reset.get(name).cloned().unwrap_or(UNSET);
             }
         }
@@ -71,7 +71,7 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn with(values: &[(&str, &str, Source)]) -> Settings {
+    fn with_base_values(values: &[(&str, &str, Source)]) -> Settings {
         let mut settings = Settings::default();
         for (name, value, source) in values {
             settings.set_base(name, value, *source).expect("a valid value");
@@ -80,16 +80,16 @@ mod tests {
     }
 
     #[test]
-    fn the_file_counts_where_nothing_weightier_was_said() {
+    fn reload_applies_unless_a_higher_priority_source_is_set() {
         use Source::{Client, CommandLine, ConfigurationFile};
-        let mut settings = with(&[
+        let mut settings = with_base_values(&[
             ("work_mem", "1MB", ConfigurationFile),
             ("lock_timeout", "5s", CommandLine),
             ("statement_timeout", "7s", Client),
         ]);
-        settings.set_fact(Parameter::SessionAuthorization, "bob");
+        settings.set_internal(Parameter::SessionAuthorization, "bob");
         settings.set("deadlock_timeout", Some("3s"), false, 1, true).expect("set");
-        let refused = settings.adopt(&with(&[
+        let refused = settings.apply_reload(&with_base_values(&[
             ("port", "1234", ConfigurationFile),
             ("lock_timeout", "6s", ConfigurationFile),
             ("statement_timeout", "6s", ConfigurationFile),

@@ -30,13 +30,13 @@ impl Settings {
     pub fn all_reports(&self) -> Vec<(&'static str, String)> {
         table::ALL
             .iter()
-            .filter(|parameter| parameter.is(Flag::Report) && parameter.exists())
+            .filter(|parameter| parameter.has_flag(Flag::Report) && parameter.exists())
             .map(|parameter| (parameter.definition().name, self.show_parameter(*parameter)))
             .collect()
     }
 
-    pub(super) fn note_report(&mut self, parameter: Parameter) {
-        if parameter.is(Flag::Report) && !self.reported.contains(&parameter) {
+    pub(super) fn queue_report(&mut self, parameter: Parameter) {
+        if parameter.has_flag(Flag::Report) && !self.reported.contains(&parameter) {
             self.reported.push(parameter);
         }
     }

@@ -90,7 +90,7 @@ const SIZES: Scale =
     &[("B", 1.0), ("kB", KIB), ("MB", KIB * KIB), ("GB", KIB * KIB * KIB), ("TB", KIB * KIB * KIB * KIB)];
 
 /// Returns a unit's name, its family, and its size within that family.
-fn measure(unit: Unit) -> Option<(&'static str, Scale, f64)> {
+fn unit_info(unit: Unit) -> Option<(&'static str, Scale, f64)> {
     match unit {
         Unit::None | Unit::Mode => None,
         Unit::Ms => Some(("ms", TIMES, 1e3)),
@@ -105,13 +105,13 @@ fn measure(unit: Unit) -> Option<(&'static str, Scale, f64)> {
 
 /// Returns the unit's name, as in `pg_settings.unit`.
 pub fn unit_name(unit: Unit) -> Option<&'static str> {
-    measure(unit).map(|(name, ..)| name)
+    unit_info(unit).map(|(name, ..)| name)
 }
 
 /// Formats a number in the largest unit that divides it evenly. Returns `None` for values such as 0 and -1, which are
 /// shown without a unit.
 fn with_unit(number: f64, unit: Unit) -> Option<String> {
-    let (_, scale, size) = measure(unit).filter(|_| number > 0.0)?;
+    let (_, scale, size) = unit_info(unit).filter(|_| number > 0.0)?;
     let mut counts = scale.iter().rev().map(|(name, factor)| (number * size / factor, name));
     counts.find(|(count, _)| count.fract() == 0.0).map(|(count, name)| format!("{count}{name}"))
 }
@@ -129,7 +129,7 @@ fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64
     if suffix.is_empty() {
         return Ok(number);
     }
-    let (_, scale, size) = measure(unit).ok_or_else(|| invalid(definition, text))?;
+    let (_, scale, size) = unit_info(unit).ok_or_else(|| invalid(definition, text))?;
     if let Some((_, factor)) = scale.iter().find(|(name, _)| *name == suffix) {
         return Ok(number * factor / size);
     }

@@ -6,7 +6,8 @@ use super::{Context, DEFINITIONS, Definition, Flag, Kind, Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use std::sync::LazyLock;
 
-static OF_18: LazyLock<Vec<Definition>> = LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
+static DEFINITIONS_IN_18: LazyLock<Vec<Definition>> =
+    LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
 
 /// The parameters grouped by the length of their name in any version, so that a lookup compares only a few.
 static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
@@ -29,7 +30,7 @@ impl Parameter {
     }
 
     fn exists_in(self, version: PostgresVersion) -> bool {
-        !self.is(match version {
+        !self.has_flag(match version {
             PostgresVersion::V15 => Flag::AddedIn18,
             PostgresVersion::V18 => Flag::RemovedIn18,
         })
@@ -38,7 +39,7 @@ impl Parameter {
     pub(super) fn definition_in(self, version: PostgresVersion) -> &'static Definition {
         match version {
             PostgresVersion::V15 => &DEFINITIONS[self as usize],
-            PostgresVersion::V18 => &OF_18[self as usize],
+            PostgresVersion::V18 => &DEFINITIONS_IN_18[self as usize],
         }
     }
 
@@ -65,7 +66,7 @@ impl Settings {
 
     /// Whether an assignment is valid in any supported version. Configuration files are read before the volume's
     /// version is known, and remain after an upgrade.
-    pub(super) fn suits_another_version(&self, name: &str, text: &str) -> bool {
+    pub(super) fn is_valid_in_some_version(&self, name: &str, text: &str) -> bool {
         PostgresVersion::ALL.into_iter().any(|version| {
             Parameter::named_in(version, name).is_some_and(|parameter| {
                 let definition = parameter.definition_in(version);

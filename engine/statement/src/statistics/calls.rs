@@ -11,13 +11,13 @@ const SQL_LANGUAGE: Oid = 14;
 
 /// The call statistics of one function.
 #[derive(Clone, Copy, Default)]
-pub struct Calls {
+pub struct FunctionCallStats {
     /// The number of calls that returned successfully.
     pub count: u64,
     /// The total time of those calls. Time in recursive calls is counted only once.
     pub total: Duration,
     /// The part of the total that was not spent in other tracked functions.
-    pub own: Duration,
+    pub self_time: Duration,
 }
 
 impl Transaction<'_> {
@@ -34,19 +34,19 @@ impl Transaction<'_> {
         if !is_tracked {
             return run();
         }
-        self.state.ledger.borrow_mut().calls.push((function.oid, Duration::ZERO));
+        self.state.transaction_stats.borrow_mut().call_stack.push((function.oid, Duration::ZERO));
         let begun = Instant::now();
         let result = run();
-        let (took, ledger) = (begun.elapsed(), &mut *self.state.ledger.borrow_mut());
-        let callers = &mut ledger.calls;
+        let (took, ledger) = (begun.elapsed(), &mut *self.state.transaction_stats.borrow_mut());
+        let callers = &mut ledger.call_stack;
         let (_, in_others) = callers.pop().expect("it was pushed above");
         let value = result?;
         callers.last_mut().into_iter().for_each(|(_, in_others)| *in_others += took);
-        let mut all = self.facts.shared.counters.calls.lock();
-        let in_all = all.entry((self.facts.database, function.oid)).or_default();
-        for calls in [in_all, ledger.called.entry(function.oid).or_default()] {
+        let mut all = self.session_info.shared.counters.calls.lock();
+        let in_all = all.entry((self.session_info.database, function.oid)).or_default();
+        for calls in [in_all, ledger.function_calls.entry(function.oid).or_default()] {
             calls.count += 1;
-            calls.own += took.saturating_sub(in_others);
+            calls.self_time += took.saturating_sub(in_others);
             if callers.iter().all(|(caller, _)| *caller != function.oid) {
                 calls.total += took;
             }

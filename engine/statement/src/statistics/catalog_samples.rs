@@ -11,7 +11,7 @@ use redoubt_exec::Relations;
 use redoubt_functions::builtin_type;
 use redoubt_functions::random::Prng;
 use redoubt_plan::SampledTable;
-use redoubt_plan::facts::ColumnStats;
+use redoubt_plan::metadata::ColumnStats;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl StatementScope<'_> {
         if relation.namespace != PG_CATALOG || relation.kind != 'r' || relation.class.reltuples >= 0.0 {
             return Ok(None);
         }
-        let samples = &self.tx.facts.shared.counters.catalog_samples.0;
+        let samples = &self.tx.session_info.shared.counters.catalog_samples.0;
         let key = (relation.database, relation.oid);
         let pages = self.open(relation.oid)?.heap.nblocks();
         if let Some(known) = samples.lock().get(&key)
@@ -70,7 +70,7 @@ impl StatementScope<'_> {
                 null_fraction: found.null_fraction,
                 width: found.width,
                 distinct: found.distinct,
-                common: found.common,
+                most_common: found.common,
                 elements: Vec::new(),
                 histogram: found.histogram,
                 correlation: found.correlation,

@@ -10,7 +10,7 @@ use redoubt_txn::LockMode;
 impl StatementScope<'_> {
     /// Returns a column's attribute number, if the current user may read it in every row.
     pub(crate) fn wholly_readable_column(&self, table: &Relation, column: &str) -> PgResult<Option<i16>> {
-        let (catalog, user) = (self.catalog(), self.facts().user_oid());
+        let (catalog, user) = (self.catalog(), self.session_info().user_oid());
         let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
         else {
             let message = format!("column \"{column}\" of relation \"{}\" does not exist", table.name);

@@ -85,7 +85,7 @@ pub(super) fn compute(sample: &Sample<'_>) -> ColumnStatistics {
     }
     sorted.sort_by(|a, b| compare::cmp(sample.type_oid, a.1, b.1).then(a.0.cmp(&b.0)));
     let runs = runs_of(sample.type_oid, &sorted);
-    statistics.distinct = distinct(sample, present.len(), wide, &runs, statistics.null_fraction);
+    statistics.distinct = estimate_distinct(sample, present.len(), wide, &runs, statistics.null_fraction);
     let mut common = most_common(sample, rows, wide, &runs, statistics.distinct, statistics.null_fraction);
     common.sort_by(|a, b| b.count.cmp(&a.count).then(a.first.cmp(&b.first)));
     statistics.common =
@@ -107,7 +107,13 @@ fn runs_of(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<Run> {
 }
 
 /// Estimates the number of distinct values, in the form of `stadistinct`.
-fn distinct(sample: &Sample<'_>, present: usize, wide: usize, runs: &[Run], null_fraction: f64) -> f64 {
+fn estimate_distinct(
+    sample: &Sample<'_>,
+    present: usize,
+    wide: usize,
+    runs: &[Run],
+    null_fraction: f64,
+) -> f64 {
     let seen = runs.len() + wide;
     let once = runs.iter().filter(|run| run.count == 1).count() + wide;
     let estimate = if once == seen {
@@ -142,14 +148,14 @@ fn most_common<'r>(
     }
     candidates.sort_by(|a, b| b.count.cmp(&a.count).then(a.first.cmp(&b.first)));
     candidates.truncate(sample.target);
-    let kept = significant(sample, rows, &candidates, distinct, null_fraction);
+    let kept = count_significant(sample, rows, &candidates, distinct, null_fraction);
     candidates.truncate(kept);
     candidates
 }
 
 /// Returns how many of the candidates, most common first, are significantly more common than the remaining values: by
 /// more than two standard deviations of a hypergeometric distribution.
-fn significant(
+fn count_significant(
     sample: &Sample<'_>,
     rows: usize,
     candidates: &[&Run],
@@ -232,7 +238,7 @@ mod tests {
     use super::*;
     use redoubt_functions::types;
 
-    fn of(values: &[Option<i32>], table_rows: f64) -> ColumnStatistics {
+    fn statistics_of(values: &[Option<i32>], table_rows: f64) -> ColumnStatistics {
         let values: Vec<(Datum, usize)> =
             values.iter().map(|value| (value.map_or(Datum::Null, Datum::Int4), 4)).collect();
         let sample =
@@ -241,9 +247,9 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_unique_and_in_order() {
+    fn ascending_key_is_unique_and_fully_correlated() {
         let values: Vec<Option<i32>> = (0..1000).map(Some).collect();
-        let statistics = of(&values, 1000.0);
+        let statistics = statistics_of(&values, 1000.0);
         assert_eq!(statistics.distinct, -1.0);
         assert_eq!(statistics.correlation, Some(1.0));
         assert!(statistics.common.is_empty());
@@ -251,14 +257,14 @@ mod tests {
         assert!(matches!(statistics.histogram[0], Datum::Int4(0)));
         assert!(matches!(statistics.histogram[100], Datum::Int4(999)));
         let backwards: Vec<Option<i32>> = (0..1000).rev().map(Some).collect();
-        assert_eq!(of(&backwards, 1000.0).correlation, Some(-1.0));
+        assert_eq!(statistics_of(&backwards, 1000.0).correlation, Some(-1.0));
     }
 
     #[test]
     fn few_values_are_all_most_common() {
         let values: Vec<Option<i32>> =
             (0..900).map(|i| if i % 3 == 0 { None } else { Some(i % 3) }).collect();
-        let statistics = of(&values, 90_000.0);
+        let statistics = statistics_of(&values, 90_000.0);
         assert_eq!(statistics.distinct, 2.0);
         assert!((statistics.null_fraction - 1.0 / 3.0).abs() < 1e-9);
         let fractions: Vec<f64> = statistics.common.iter().map(|(_, fraction)| *fraction).collect();
@@ -267,11 +273,11 @@ mod tests {
     }
 
     #[test]
-    fn one_value_that_stands_out() {
+    fn dominant_value_is_the_only_most_common_value() {
         // Half of the rows are 7, the others nearly all different.
         let values: Vec<Option<i32>> =
             (0..2000).map(|i| Some(if i % 2 == 0 { 7 } else { 1000 + (i / 4) })).collect();
-        let statistics = of(&values, 1_000_000.0);
+        let statistics = statistics_of(&values, 1_000_000.0);
         assert_eq!(statistics.common.len(), 1);
         assert!(matches!(statistics.common[0], (Datum::Int4(7), fraction) if (fraction - 0.5).abs() < 1e-9));
         assert!(statistics.histogram.len() > 50);
@@ -279,10 +285,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_and_nothing_but_nulls() {
-        let nothing = of(&[], 0.0);
+    fn empty_and_all_null_samples() {
+        let nothing = statistics_of(&[], 0.0);
         assert_eq!((nothing.null_fraction, nothing.distinct, nothing.histogram.len()), (0.0, 0.0, 0));
-        let statistics = of(&[None, None], 2.0);
+        let statistics = statistics_of(&[None, None], 2.0);
         assert_eq!((statistics.null_fraction, statistics.distinct), (1.0, 0.0));
     }
 
@@ -296,7 +302,7 @@ mod tests {
         };
         for distinct in [10u64, 300, 5_000] {
             let values: Vec<Option<i32>> = (0..3000).map(|_| Some(draw(distinct))).collect();
-            let got = of(&values, 1_000_000.0).distinct;
+            let got = statistics_of(&values, 1_000_000.0).distinct;
             let got = if got < 0.0 { -got * 1_000_000.0 } else { got };
             let ratio = got / distinct as f64;
             assert!((0.5..2.0).contains(&ratio), "{got} for {distinct}");

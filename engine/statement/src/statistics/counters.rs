@@ -3,7 +3,7 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_access::{CounterRecord, SavedCounters};
-use redoubt_exec::Changes;
+use redoubt_exec::ChangeCounts;
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
@@ -13,9 +13,9 @@ pub type TableKey = (Oid, Oid);
 
 /// The activity counters of one table.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counted {
+pub struct TableActivity {
     /// The total row changes since the statistics were reset.
-    pub total: Changes,
+    pub total: ChangeCounts,
     /// Dead row versions: those created since the last vacuum, plus those that it could not remove.
     pub dead: u64,
     /// Rows inserted since the last vacuum.
@@ -25,14 +25,14 @@ pub struct Counted {
     /// Live rows, as of the last vacuum or analyze, adjusted for the commits since.
     pub live: i64,
     /// Statistics of manual vacuums and of automatic ones, in that order.
-    pub vacuums: [Runs; 2],
+    pub vacuums: [MaintenanceRuns; 2],
     /// Statistics of manual analyzes and of automatic ones, in that order.
-    pub analyzes: [Runs; 2],
+    pub analyzes: [MaintenanceRuns; 2],
 }
 
 /// Statistics of the runs of a maintenance operation on a table.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Runs {
+pub struct MaintenanceRuns {
     /// The number of runs.
     pub count: u64,
     /// The time of the last run, if any.
@@ -41,9 +41,9 @@ pub struct Runs {
     pub spent_us: u64,
 }
 
-impl Runs {
-    pub(super) fn one_more(&mut self, spent: std::time::Duration) {
-        *self = Runs {
+impl MaintenanceRuns {
+    pub(super) fn record_run(&mut self, spent: std::time::Duration) {
+        *self = MaintenanceRuns {
             count: self.count + 1,
             last_us: Some(redoubt_functions::timestamp::now_us()),
             spent_us: self.spent_us + spent.as_micros() as u64,
@@ -58,7 +58,7 @@ const SHARDS: usize = 16;
 #[derive(Default)]
 pub struct TableCounters {
     /// Function call statistics, by database and function.
-    pub calls: Mutex<FxHashMap<(Oid, Oid), super::calls::Calls>>,
+    pub calls: Mutex<FxHashMap<(Oid, Oid), super::calls::FunctionCallStats>>,
     shards: [Mutex<Shard>; SHARDS],
     pub(super) catalog_samples: crate::statistics::catalog_samples::CatalogSamples,
 }
@@ -66,16 +66,16 @@ pub struct TableCounters {
 #[derive(Default)]
 struct Shard {
     /// Each table's counters, with whether the table is in `touched`, which saves a lookup there on commit.
-    tables: FxHashMap<TableKey, (Counted, bool)>,
+    tables: FxHashMap<TableKey, (TableActivity, bool)>,
     /// The tables that were changed or removed since the last [`TableCounters::take_touched`].
     touched: BTreeSet<TableKey>,
 }
 
-impl Counted {
+impl TableActivity {
     /// Converts the counters to the record that is saved in the volume. The field order is part of the on-disk format.
-    fn record(&self, key: u64) -> CounterRecord {
-        let Counted { total, dead, inserted_since_vacuum, changed_since_analyze, live, .. } = *self;
-        let runs = |[asked, automatic]: [Runs; 2]| {
+    fn to_record(&self, key: u64) -> CounterRecord {
+        let TableActivity { total, dead, inserted_since_vacuum, changed_since_analyze, live, .. } = *self;
+        let runs = |[asked, automatic]: [MaintenanceRuns; 2]| {
             [
                 asked.count,
                 asked.last_us.unwrap_or(0) as u64,
@@ -98,7 +98,7 @@ impl TableCounters {
         self.shards[table.1 as usize % SHARDS].lock()
     }
 
-    pub(super) fn change(&self, table: TableKey, change: impl FnOnce(&mut Counted)) {
+    pub(super) fn change(&self, table: TableKey, change: impl FnOnce(&mut TableActivity)) {
         let Shard { tables, touched } = &mut *self.shard(table);
         let (counted, is_touched) = tables.entry(table).or_default();
         change(counted);
@@ -114,7 +114,7 @@ impl TableCounters {
     }
 
     /// Returns a table's counters.
-    pub fn of(&self, table: TableKey) -> Counted {
+    pub fn get(&self, table: TableKey) -> TableActivity {
         self.shard(table).tables.get(&table).map(|(counted, _)| *counted).unwrap_or_default()
     }
 
@@ -142,7 +142,7 @@ impl TableCounters {
                 changed.extend(counted.map(|_| table));
                 let key = u64::from(table.0) << 32 | u64::from(table.1);
                 match (&mut saved, counted) {
-                    (Some(saved), Some(counted)) => saved.set(counted.record(key)),
+                    (Some(saved), Some(counted)) => saved.set(counted.to_record(key)),
                     (Some(saved), None) => saved.remove(key),
                     (None, _) => {}
                 }
@@ -156,13 +156,13 @@ impl TableCounters {
     pub fn restore(&self, &(key, fields): &CounterRecord) {
         let [inserted, updated, hot_updated, deleted, rest @ ..] = fields;
         let [dead, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
-        let runs = |at: usize| Runs {
+        let runs = |at: usize| MaintenanceRuns {
             count: runs[at],
             last_us: (runs[at] > 0).then_some(runs[at + 1] as i64),
             spent_us: 0,
         };
-        let restored = Counted {
-            total: Changes { inserted, updated, hot_updated, deleted, ..Changes::default() },
+        let restored = TableActivity {
+            total: ChangeCounts { inserted, updated, hot_updated, deleted, ..ChangeCounts::default() },
             dead,
             inserted_since_vacuum,
             changed_since_analyze,
@@ -174,7 +174,7 @@ impl TableCounters {
     }
 
     /// Removes the counters of a table that no longer exists.
-    pub fn forget(&self, table: TableKey) {
+    pub fn remove(&self, table: TableKey) {
         let mut shard = self.shard(table);
         if shard.tables.remove(&table).is_some() {
             shard.touched.insert(table);
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_touched_tables_are_handed_out_and_saved() {
+    fn only_touched_tables_are_returned_and_saved() {
         let (counters, mut saved) = (TableCounters::default(), SavedCounters::default());
         (1..=1000).for_each(|table| counters.change((5, table), |counted| counted.dead = 1));
         assert_eq!(counters.take_touched(Some(&mut saved)).len(), 1000);
@@ -195,11 +195,11 @@ mod tests {
 
         counters.change((5, 7), |counted| counted.dead = 2);
         counters.touch((5, 8));
-        counters.forget((5, 9));
+        counters.remove((5, 9));
         assert_eq!(counters.take_touched(Some(&mut saved)), [(5, 7), (5, 8)]);
         let restored = TableCounters::default();
         saved.records().for_each(|record| restored.restore(record));
         assert_eq!(restored.tables(), counters.tables());
-        assert_eq!([7, 8, 9].map(|table| restored.of((5, table)).dead), [2, 1, 0]);
+        assert_eq!([7, 8, 9].map(|table| restored.get((5, table)).dead), [2, 1, 0]);
     }
 }

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 pub const ROWS_PER_TARGET: usize = 300;
 
 /// A random sample of a table's rows, in physical order.
-pub struct Rows {
+pub struct RowSample {
     /// The sampled rows.
     pub rows: Vec<Vec<Datum>>,
     /// The number of rows in the table, estimated from the sample.
@@ -38,7 +38,12 @@ pub struct Column {
 impl Transaction<'_> {
     /// Samples rows in two stages: it picks blocks at random, then picks among their rows with equal probability by
     /// reservoir sampling (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
-    pub fn sample(self, scope: &StatementScope<'_>, relation: &Relation, wanted: usize) -> PgResult<Rows> {
+    pub fn sample(
+        self,
+        scope: &StatementScope<'_>,
+        relation: &Relation,
+        wanted: usize,
+    ) -> PgResult<RowSample> {
         self.sample_blocks(scope, relation, wanted, wanted, Prng::from_entropy())
     }
 
@@ -50,15 +55,15 @@ impl Transaction<'_> {
         wanted: usize,
         max_blocks: usize,
         mut random: Prng,
-    ) -> PgResult<Rows> {
+    ) -> PgResult<RowSample> {
         let table = scope.open(relation.oid)?;
         let pages = table.heap.nblocks();
         let mut below = |limit: u64| (random.next_f64() * limit as f64) as u64;
         let blocks = choose_blocks(pages, max_blocks, &mut below);
         let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
         let mut seen = 0u64;
-        let together = table.heap.most_ahead();
-        let progress = &self.facts.backend.progress;
+        let together = table.heap.max_read_ahead();
+        let progress = &self.session_info.backend.progress;
         progress.set(Param::ANALYZE_SAMPLE_BLKS_TOTAL, blocks.len());
         for (at, &block) in blocks.iter().enumerate() {
             progress.set(Param::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
@@ -66,9 +71,10 @@ impl Transaction<'_> {
                 let next = blocks[at..].iter().take(together).copied();
                 table.heap.read_ahead(next, redoubt_buffer::Access::Once);
             }
-            self.facts.backend.check_for_interrupts()?;
+            self.session_info.backend.check_for_interrupts()?;
             let mut scan =
-                HeapScan::over(table.heap.clone(), scope.snapshot.untracked(), block, block + 1).once();
+                HeapScan::for_blocks(table.heap.clone(), scope.snapshot.untracked(), block, block + 1)
+                    .with_bulk_read();
             while let Some((_, tuple)) = scan.next(Direction::Forward)? {
                 let place = seen;
                 seen += 1;
@@ -91,7 +97,7 @@ impl Transaction<'_> {
             0 => 0.0,
             looked_at => seen as f64 / looked_at as f64 * f64::from(pages),
         };
-        Ok(Rows { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, pages })
+        Ok(RowSample { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, pages })
     }
 
     /// Computes one column's statistics from a sample.
@@ -100,7 +106,7 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         desc: &TupleDesc,
         column: &Column,
-        rows: &Rows,
+        rows: &RowSample,
     ) -> PgResult<ColumnStatistics> {
         let type_oid = desc.attrs[column.attno as usize - 1].type_oid;
         let mut bytes = Vec::new();

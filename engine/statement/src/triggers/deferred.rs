@@ -1,21 +1,21 @@
 //! Deferred constraints: SET CONSTRAINTS, and the checks before a commit.
 
 use crate::block::State;
-use crate::plan_cache::Circumstances;
+use crate::plan_cache::PlanConditions;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::CatalogFacts;
-use redoubt_plan::facts::{PlanCatalog, TableRules};
+use redoubt_plan::CatalogReader;
+use redoubt_plan::metadata::{PlanCatalog, TableWriteInfo};
 use redoubt_sql::tree::ObjectName;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// Cached `TableRules` by table, with the conditions under which they are valid.
-pub(super) type KnownRules = (Circumstances, FxHashMap<Oid, Arc<TableRules>>);
+/// Cached `TableWriteInfo` by table, with the conditions under which they are valid.
+pub(super) type CachedTableRules = (PlanConditions, FxHashMap<Oid, Arc<TableWriteInfo>>);
 
 impl Transaction<'_> {
     /// Implements SET CONSTRAINTS. An empty `names` means ALL.
@@ -39,7 +39,7 @@ impl Transaction<'_> {
                     return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
                 }
                 named.push(row.oid);
-                named.extend(scope.catalog().constraints_below(row.oid)?.iter().map(|row| row.oid));
+                named.extend(scope.catalog().descendant_constraints(row.oid)?.iter().map(|row| row.oid));
             }
         }
         self.state.triggers.deferred.borrow_mut().set_mode((!names.is_empty()).then_some(&named), deferred);
@@ -50,7 +50,7 @@ impl Transaction<'_> {
     pub fn fire_deferred(self, committing: bool) -> PgResult<()> {
         let (events, mut position) = (&self.state.triggers.deferred, 0);
         while !events.borrow().is_empty() {
-            self.facts.backend.check_for_interrupts()?;
+            self.session_info.backend.check_for_interrupts()?;
             let Some(event) = events.borrow_mut().next_due(&mut position, committing)? else { break };
             StatementScope::current(self)?.with_executor(|context| event.fire(context))?;
         }
@@ -63,7 +63,7 @@ impl Transaction<'_> {
     /// # Errors
     /// `55006` if events are pending.
     pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
-        if !self.state.triggers.deferred.borrow().concern(table.oid) {
+        if !self.state.triggers.deferred.borrow().has_pending_for(table.oid) {
             return Ok(());
         }
         let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
@@ -76,18 +76,19 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         table: Oid,
-    ) -> PgResult<Option<Arc<TableRules>>> {
+    ) -> PgResult<Option<Arc<TableWriteInfo>>> {
         if scope.catalog().relation_by_oid(table)?.is_none() {
             return Ok(None);
         }
-        let known = self.state.triggers.rules.take().filter(|(made_under, _)| made_under.hold(scope));
+        let known =
+            self.state.triggers.rules.take().filter(|(made_under, _)| made_under.are_unchanged(scope));
         let (made_under, mut tables) = match known {
             Some((made_under, tables)) => (Some(made_under), tables),
-            None => (Circumstances::now(scope), FxHashMap::default()),
+            None => (PlanConditions::current(scope), FxHashMap::default()),
         };
         let env = scope.env();
-        let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
-        let rules = tables.get(&table).cloned().map_or_else(|| facts.table_rules(table), Ok)?;
+        let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+        let rules = tables.get(&table).cloned().map_or_else(|| facts.table_write_info(table), Ok)?;
         tables.insert(table, rules.clone());
         self.state.triggers.rules.replace(made_under.map(|made_under| (made_under, tables)));
         Ok(Some(rules))
@@ -96,7 +97,7 @@ impl Transaction<'_> {
 
 /// Returns all constraints with this name in the first schema that has any.
 fn constraints_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
-    scope.check_database_of(name)?;
+    scope.check_database_qualifier(name)?;
     let schemas = match scope.schema_of(name)? {
         Some(schema) => vec![schema],
         None => scope.path.clone(),

@@ -4,13 +4,13 @@ use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 
-use super::register::Record;
+use super::state_store::Record;
 use crate::{Txn, TxnManager, Xid, XidState};
 
 /// A subscription's progress, written before `xid` commits. The commit status of `xid` selects one of the two LSNs, so
 /// the rows and the progress change atomically.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Origin {
+pub(super) struct OriginProgress {
     pub(super) subscription: u32,
     block: BlockNo,
     xid: Xid,
@@ -21,7 +21,7 @@ pub(super) struct Origin {
     is_branched: bool,
 }
 
-impl Origin {
+impl OriginProgress {
     pub(super) fn awaits_commit(&self) -> bool {
         self.xid.is_valid()
     }
@@ -46,9 +46,9 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn branch_origin(&self, subscription: u32) -> PgResult<()> {
+    pub fn mark_origin_branched(&self, subscription: u32) -> PgResult<()> {
         let lsn = self.origin_progress(subscription)?;
-        let written = self.store_origin(subscription, |block| Origin {
+        let written = self.store_origin(subscription, |block| OriginProgress {
             subscription,
             block,
             xid: Xid::INVALID,
@@ -64,10 +64,14 @@ impl TxnManager {
         self.inner.changes.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
 
-    fn store_origin(&self, subscription: u32, origin: impl FnOnce(BlockNo) -> Origin) -> PgResult<Lsn> {
+    fn store_origin(
+        &self,
+        subscription: u32,
+        origin: impl FnOnce(BlockNo) -> OriginProgress,
+    ) -> PgResult<Lsn> {
         let mut state = self.inner.changes.state.lock();
         let known = state.origins.get(&subscription).map(|origin| origin.block);
-        let origin = origin(known.map_or_else(|| state.register.allocate(self.space()), Ok)?);
+        let origin = origin(known.map_or_else(|| state.state_store.allocate(self.space()), Ok)?);
         let written = Record::Origin(origin).write(self.space(), origin.block)?;
         state.origins.insert(subscription, origin);
         Ok(written)
@@ -80,7 +84,7 @@ impl TxnManager {
     pub fn retain_origins(&self, exists: impl Fn(u32) -> bool) -> PgResult<()> {
         let mut state = self.inner.changes.state.lock();
         while let Some(origin) = state.origins.values().find(|origin| !exists(origin.subscription)).copied() {
-            state.register.erase(self.space(), origin.block)?;
+            state.state_store.erase(self.space(), origin.block)?;
             state.origins.remove(&origin.subscription);
         }
         Ok(())
@@ -95,7 +99,8 @@ impl Txn {
     pub fn advance_origin(&self, subscription: u32, after_lsn: u64) -> PgResult<()> {
         let (txns, xid) = (self.manager(), self.xid()?);
         let before_lsn = txns.origin_progress(subscription)?;
-        let origin = |block| Origin { subscription, block, xid, before_lsn, after_lsn, is_branched: false };
+        let origin =
+            |block| OriginProgress { subscription, block, xid, before_lsn, after_lsn, is_branched: false };
         txns.store_origin(subscription, origin).map(drop)
     }
 }

@@ -16,15 +16,15 @@ use crate::xid::Xid;
 pub(super) const KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// The size of the special area: the page's sequence number and the next block.
 const SPECIAL_BYTES: usize = 12;
-const AT_NEXT: u16 = 8;
+const NEXT_BLOCK_OFFSET: u16 = 8;
 /// The size of an item's header: its kind and the position of the previous fragment.
-const PIECE_BYTES: usize = 15;
+const ITEM_HEADER_BYTES: usize = 15;
 const COMMIT_BYTES: usize = 36;
 
 /// The position of an item in the change log. Pages are numbered from 1 as they are started, so a reused block gets a
 /// new page number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct ChangeLogPosition {
     pub(super) page: u64,
     pub(super) block: BlockNo,
     pub(super) slot: u16,
@@ -68,7 +68,7 @@ pub(crate) struct NewItem<'a> {
 
 /// A decoded item of the change log.
 pub(super) struct Item<'a> {
-    pub(super) previous: Option<Place>,
+    pub(super) previous: Option<ChangeLogPosition>,
     pub(super) commit: Option<LoggedCommit>,
     pub(super) changes: &'a [u8],
 }
@@ -91,7 +91,7 @@ impl Ring {
         for block in relation.nblocks()..2 {
             space.extend(&relation, kinds::CHANGE_LOG, &special(block.into(), 1))?;
         }
-        Ring::open(space)?.ok_or_else(damaged)
+        Ring::open(space)?.ok_or_else(corrupt_log_error)
     }
 
     pub(super) fn pages(&self) -> u64 {
@@ -99,17 +99,17 @@ impl Ring {
     }
 
     /// Returns the position at which the next item will be stored.
-    pub(super) fn end(&self) -> Place {
+    pub(super) fn end(&self) -> ChangeLogPosition {
         let block = next_block(&self.head);
-        Place { page: self.tail_page, block, slot: self.tail.read().slot_count() }
+        ChangeLogPosition { page: self.tail_page, block, slot: self.tail.read().slot_count() }
     }
 
-    pub(super) fn room_bytes(&self) -> usize {
-        self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + PIECE_BYTES + COMMIT_BYTES)
+    pub(super) fn free_bytes(&self) -> usize {
+        self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + ITEM_HEADER_BYTES + COMMIT_BYTES)
     }
 
     /// Starts a new tail page, either by reusing the oldest page or in a new block linked before it.
-    pub(super) fn turn_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
+    pub(super) fn start_new_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
         let (oldest, reuses) = (next_block(&self.tail), reuses && self.pages() > 1);
         let (block, pin) = match reuses {
             true => (oldest, space.pin(&self.relation, oldest)?),
@@ -132,13 +132,13 @@ impl Ring {
         Ok(())
     }
 
-    pub(super) fn piece(&self, previous: Option<Place>, changes: &[u8]) -> NewItem<'_> {
+    pub(super) fn fragment_item(&self, previous: Option<ChangeLogPosition>, changes: &[u8]) -> NewItem<'_> {
         self.item(previous, &[], changes)
     }
 
-    pub(super) fn commit(
+    pub(super) fn commit_item(
         &self,
-        previous: Option<Place>,
+        previous: Option<ChangeLogPosition>,
         commit: &LoggedCommit,
         changes: &[u8],
     ) -> NewItem<'_> {
@@ -150,8 +150,9 @@ impl Ring {
         )
     }
 
-    fn item(&self, previous: Option<Place>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
-        let Place { page, block, slot } = previous.unwrap_or(Place { page: 0, block: 0, slot: 0 });
+    fn item(&self, previous: Option<ChangeLogPosition>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
+        let ChangeLogPosition { page, block, slot } =
+            previous.unwrap_or(ChangeLogPosition { page: 0, block: 0, slot: 0 });
         let kind = [u8::from(!commit.is_empty())];
         let bytes =
             [&kind[..], &page.to_le_bytes(), &block.to_le_bytes(), &slot.to_le_bytes(), commit, changes]
@@ -184,9 +185,11 @@ impl NewItem<'_> {
 
 impl Item<'_> {
     pub(super) fn read(page: &Page, slot: u16) -> PgResult<Item<'_>> {
-        let (head, changes) =
-            page.item(slot).and_then(|item| item.split_at_checked(PIECE_BYTES)).ok_or_else(damaged)?;
-        let previous = Place {
+        let (head, changes) = page
+            .item(slot)
+            .and_then(|item| item.split_at_checked(ITEM_HEADER_BYTES))
+            .ok_or_else(corrupt_log_error)?;
+        let previous = ChangeLogPosition {
             page: u64_at(head, 1),
             block: u32_at(head, 9),
             slot: u16::from_le_bytes([head[13], head[14]]),
@@ -195,7 +198,7 @@ impl Item<'_> {
         if head[0] == 0 {
             return Ok(Item { previous, commit: None, changes });
         }
-        let (head, changes) = changes.split_at_checked(COMMIT_BYTES).ok_or_else(damaged)?;
+        let (head, changes) = changes.split_at_checked(COMMIT_BYTES).ok_or_else(corrupt_log_error)?;
         let [xid, lsn, time_us, first_page] = [0, 8, 16, 24].map(|at| u64_at(head, at));
         let (xid, lsn, time_us) = (Xid::new(xid), Lsn::new(lsn), time_us.cast_signed());
         Ok(Item {
@@ -210,24 +213,24 @@ impl Item<'_> {
 pub(super) fn links(page: &Page) -> PgResult<(u64, BlockNo)> {
     let special = page.special();
     if page.kind() != kinds::CHANGE_LOG || special.len() != SPECIAL_BYTES {
-        return Err(damaged());
+        return Err(corrupt_log_error());
     }
-    Ok((u64_at(special, 0), u32_at(special, AT_NEXT.into())))
+    Ok((u64_at(special, 0), u32_at(special, NEXT_BLOCK_OFFSET.into())))
 }
 
-pub(super) fn damaged() -> PgError {
-    PgError::damaged_data("the change log of logical replication is damaged")
+pub(super) fn corrupt_log_error() -> PgError {
+    PgError::data_corrupted("the change log of logical replication is damaged")
 }
 
 fn next_block(checked: &PinnedPage) -> BlockNo {
-    u32_at(checked.read().special(), AT_NEXT.into())
+    u32_at(checked.read().special(), NEXT_BLOCK_OFFSET.into())
 }
 
 fn link(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
     let page = mtr.latch(from);
     mtr.change(
         page,
-        &Op::PatchBytes { target: PatchTarget::Special, offset: AT_NEXT, bytes: &to.to_le_bytes() },
+        &Op::PatchBytes { target: PatchTarget::Special, offset: NEXT_BLOCK_OFFSET, bytes: &to.to_le_bytes() },
     );
 }
 

@@ -11,8 +11,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::PAGE_BYTES;
 use serde::{Deserialize, Serialize};
 
-use super::register::Record;
 use super::ring::Ring;
+use super::state_store::Record;
 use super::{ChangeLog, ChangeReader, Cursor, LogEnd, State};
 use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
@@ -68,7 +68,7 @@ pub(super) struct Slot {
     /// The position before the first commit that has not been confirmed.
     pub(super) cursor: Cursor,
     #[serde(default)]
-    history: history::History,
+    history: history::BranchHistory,
     #[serde(skip)]
     pid: Option<i32>,
     #[serde(skip)]
@@ -83,7 +83,7 @@ pub(super) struct Slot {
 }
 
 /// An acquired slot, which no other session can use or drop until this handle is dropped.
-pub struct HeldSlot {
+pub struct AcquiredSlot {
     txns: TxnManager,
     /// The slot's name, plugin and database.
     pub definition: SlotDefinition,
@@ -98,7 +98,7 @@ impl TxnManager {
             pid: slot.pid,
             inactive_since_us: (!slot.is_held).then_some(slot.released_us),
             confirmed_lsn: slot.confirmed_lsn,
-            retained_bytes: (!state.has_lost(slot))
+            retained_bytes: (!state.is_invalidated(slot))
                 .then(|| state.ring().end().page.saturating_sub(slot.cursor.first_page) * PAGE_BYTES as u64),
             statistics: slot.statistics,
         };
@@ -108,7 +108,7 @@ impl TxnManager {
     /// Whether a database has a slot that can still be read.
     pub fn has_slot_in(&self, database: u32) -> bool {
         let state = self.inner.changes.state.lock();
-        state.slots.values().any(|slot| slot.definition.database == database && !state.has_lost(slot))
+        state.slots.values().any(|slot| slot.definition.database == database && !state.is_invalidated(slot))
     }
 
     /// Whether a database has a slot with this output plugin.
@@ -125,7 +125,7 @@ impl TxnManager {
     ///
     /// # Errors
     /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
-    pub fn reserve_slot(&self, definition: SlotDefinition, pid: i32, limit: usize) -> PgResult<HeldSlot> {
+    pub fn reserve_slot(&self, definition: SlotDefinition, pid: i32, limit: usize) -> PgResult<AcquiredSlot> {
         let (log, name) = (&self.inner.changes, definition.name.clone());
         let mut state = log.state.lock();
         if state.slots.contains_key(&name) {
@@ -147,7 +147,7 @@ impl TxnManager {
             block: None,
             confirmed_lsn: None,
             cursor: Cursor { place, first_page: place.page },
-            history: history::History::default(),
+            history: history::BranchHistory::default(),
             pid: Some(pid),
             is_held: true,
             released_us: 0,
@@ -155,15 +155,15 @@ impl TxnManager {
             waker: None,
         };
         state.slots.insert(name, slot);
-        log.is_on.store(true, Ordering::SeqCst);
-        Ok(HeldSlot { txns: self.clone(), definition })
+        log.is_enabled.store(true, Ordering::SeqCst);
+        Ok(AcquiredSlot { txns: self.clone(), definition })
     }
 
     /// Acquires a slot for a session.
     ///
     /// # Errors
     /// `42704` if the slot does not exist, `55006` if it is in use.
-    pub fn hold_slot(&self, name: &str, pid: i32) -> PgResult<HeldSlot> {
+    pub fn acquire_slot(&self, name: &str, pid: i32) -> PgResult<AcquiredSlot> {
         let mut state = self.inner.changes.state.lock();
         let slot = state.slot(name)?;
         if let Some(other) = slot.pid.filter(|other| *other != pid || slot.is_held) {
@@ -173,14 +173,18 @@ impl TxnManager {
             ));
         }
         (slot.pid, slot.is_held) = (Some(pid), true);
-        Ok(HeldSlot { txns: self.clone(), definition: slot.definition.clone() })
+        Ok(AcquiredSlot { txns: self.clone(), definition: slot.definition.clone() })
     }
 
     /// Updates a slot's statistics.
     ///
     /// # Errors
     /// `42704` if the slot does not exist.
-    pub fn count_for_slot(&self, name: &str, count: impl FnOnce(&mut SlotStatistics)) -> PgResult<()> {
+    pub fn update_slot_statistics(
+        &self,
+        name: &str,
+        count: impl FnOnce(&mut SlotStatistics),
+    ) -> PgResult<()> {
         self.inner.changes.state.lock().slot(name).map(|slot| count(&mut slot.statistics))
     }
 }
@@ -188,15 +192,15 @@ impl TxnManager {
 impl ChangeLog {
     /// Drops a session's temporary slots.
     pub(crate) fn disconnect(&self, backend: &Backend) {
-        if backend.has_session() && self.is_on.load(Ordering::SeqCst) {
+        if backend.has_session() && self.is_enabled.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
             state.slots.retain(|_, slot| !slot.definition.is_temporary || slot.pid != Some(backend.pid()));
-            self.is_on.store(!state.slots.is_empty(), Ordering::SeqCst);
+            self.is_enabled.store(!state.slots.is_empty(), Ordering::SeqCst);
         }
     }
 }
 
-impl HeldSlot {
+impl AcquiredSlot {
     /// Starts a new slot at the end of the log, after waiting for the transactions that may not have logged their
     /// changes. The returned snapshot sees exactly the commits that the slot will not provide. `backend` must not have
     /// written anything.
@@ -207,14 +211,14 @@ impl HeldSlot {
         let (txns, pool) = (&self.txns, self.txns.space().pool());
         // Any transaction that is assigned an ID after this sees the slot, because both write the same counter.
         txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
-        for xid in (txns.settled().get()..txns.next_xid().get()).map(Xid::new) {
+        for xid in (txns.settled_watermark().get()..txns.next_xid().get()).map(Xid::new) {
             txns.wait_for(backend, xid)?;
             txns.depend_on(backend, xid);
         }
         let mut state = txns.inner.changes.state.lock();
         pool.wait_durable(state.last_commit)?;
         let snapshot = txns.take_snapshot(backend, command)?;
-        let cursor = state.end_without(Xid::INVALID);
+        let cursor = state.end_cursor_excluding(Xid::INVALID);
         let written = self.store(&mut state, cursor, snapshot.lsn())?;
         drop(state);
         pool.wait_durable(written).map(|()| snapshot)
@@ -224,9 +228,9 @@ impl HeldSlot {
     ///
     /// # Errors
     /// `42704` if the other slot does not exist, `55000` if it cannot be read, or an error from the volume.
-    pub fn start_like(&self, other: &str) -> PgResult<()> {
+    pub fn start_as_copy_of(&self, other: &str) -> PgResult<()> {
         let mut state = self.txns.inner.changes.state.lock();
-        state.check_not_lost(other)?;
+        state.check_not_invalidated(other)?;
         let Slot { cursor, history, confirmed_lsn: Some(lsn), .. } = *state.slot(other)? else {
             let message = format!("cannot copy unfinished logical replication slot \"{other}\"");
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -247,7 +251,7 @@ impl HeldSlot {
     /// # Errors
     /// `55000` if that position has been overwritten.
     pub fn reader(&self) -> PgResult<ChangeReader> {
-        self.txns.inner.changes.state.lock().check_not_lost(&self.definition.name)?;
+        self.txns.inner.changes.state.lock().check_not_invalidated(&self.definition.name)?;
         let cursor = self.slot().cursor;
         ChangeReader::new(self.txns.clone(), self.definition.clone(), cursor)
     }
@@ -265,8 +269,9 @@ impl HeldSlot {
         let log = &self.txns.inner.changes;
         let state = log.state.lock();
         // Changes are not logged for an invalidated slot, even if its reader is ahead of the overwritten pages.
-        state.check_not_lost(&self.definition.name)?;
-        let end = LogEnd { cursor: state.end_without(Xid::INVALID), lsn: log.complete_to(&state) };
+        state.check_not_invalidated(&self.definition.name)?;
+        let end =
+            LogEnd { cursor: state.end_cursor_excluding(Xid::INVALID), lsn: log.complete_up_to_lsn(&state) };
         drop(state);
         log.space.pool().wait_durable(end.lsn).map(|()| end)
     }
@@ -312,7 +317,7 @@ impl HeldSlot {
     pub fn remove(self) -> PgResult<()> {
         let (space, block) = (self.txns.space(), self.slot().block);
         let erased = block
-            .map(|block| self.txns.inner.changes.state.lock().register.erase(space, block))
+            .map(|block| self.txns.inner.changes.state.lock().state_store.erase(space, block))
             .transpose()?;
         self.slot().confirmed_lsn = None;
         space.pool().wait_durable(erased.unwrap_or_default())
@@ -328,7 +333,7 @@ impl HeldSlot {
     /// reused.
     fn store(&self, state: &mut State, cursor: Cursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
-        state.check_not_lost(name)?;
+        state.check_not_invalidated(name)?;
         let mut slot = Slot {
             definition: self.definition.clone(),
             cursor,
@@ -336,7 +341,7 @@ impl HeldSlot {
             ..state.slot(name)?.clone()
         };
         if slot.block.is_none() && !self.definition.is_temporary {
-            slot.block = Some(state.register.allocate(space)?);
+            slot.block = Some(state.state_store.allocate(space)?);
         }
         let written = slot.block.map(|block| Record::Slot(slot.clone()).write(space, block)).transpose()?;
         *state.slot(name)? = slot;
@@ -344,7 +349,7 @@ impl HeldSlot {
     }
 }
 
-impl Drop for HeldSlot {
+impl Drop for AcquiredSlot {
     fn drop(&mut self) {
         let log = &self.txns.inner.changes;
         let mut state = log.state.lock();
@@ -354,7 +359,7 @@ impl Drop for HeldSlot {
         slot.released_us = now_us();
         if slot.confirmed_lsn.is_none() {
             state.slots.remove(&self.definition.name);
-            log.is_on.store(!state.slots.is_empty(), Ordering::SeqCst);
+            log.is_enabled.store(!state.slots.is_empty(), Ordering::SeqCst);
         }
     }
 }
@@ -366,16 +371,20 @@ impl State {
         self.slots.get_mut(name).ok_or_else(missing)
     }
 
-    fn has_lost(&self, slot: &Slot) -> bool {
+    fn is_invalidated(&self, slot: &Slot) -> bool {
         slot.cursor.first_page < self.ring().oldest_page
     }
 
-    fn check_not_lost(&self, name: &str) -> PgResult<()> {
-        if self.slots.get(name).is_some_and(|slot| self.has_lost(slot)) { Err(lost(name)) } else { Ok(()) }
+    fn check_not_invalidated(&self, name: &str) -> PgResult<()> {
+        if self.slots.get(name).is_some_and(|slot| self.is_invalidated(slot)) {
+            Err(slot_invalidated_error(name))
+        } else {
+            Ok(())
+        }
     }
 }
 
-pub(super) fn lost(name: &str) -> PgError {
+pub(super) fn slot_invalidated_error(name: &str) -> PgError {
     PgError::new(
         code::OBJECT_NOT_IN_PREREQUISITE_STATE,
         format!("cannot read from logical replication slot \"{name}\""),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// A wait stops being counted if no other wait has ended for this long.
-const STANDSTILL: Duration = Duration::from_millis(100);
+const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 /// A wait also stops being counted if its own queue has not moved for this long.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
@@ -23,7 +23,7 @@ pub(super) struct CountedWait<'a> {
     start: Instant,
     ended_before: usize,
     /// When [`CountedWait::recheck`] is next due, or `None` once the wait is no longer counted.
-    pub(super) review_at: Option<Instant>,
+    pub(super) recheck_at: Option<Instant>,
 }
 
 impl Contention {
@@ -34,20 +34,20 @@ impl Contention {
     pub(super) fn count(&self, start: Instant) -> CountedWait<'_> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let ended_before = self.ended.load(Ordering::Relaxed);
-        CountedWait { contention: self, start, ended_before, review_at: Some(start + STANDSTILL) }
+        CountedWait { contention: self, start, ended_before, recheck_at: Some(start + STALL_TIMEOUT) }
     }
 }
 
 impl CountedWait<'_> {
     /// Decides whether the wait is still counted. `moved` is when it began, or last followed its row to a new version.
-    pub(super) fn review(&mut self, now: Instant, moved: Instant) {
-        if self.review_at.take_if(|at| *at <= now).is_none() {
+    pub(super) fn recheck(&mut self, now: Instant, moved: Instant) {
+        if self.recheck_at.take_if(|at| *at <= now).is_none() {
             return;
         }
         let (ended, waited) = (self.contention.ended.load(Ordering::Relaxed), now - self.start);
         if std::mem::replace(&mut self.ended_before, ended) != ended && now < moved + MAX_WAIT {
             // Recheck at growing intervals, since each recheck wakes a thread.
-            self.review_at = Some((now + waited).min(moved + MAX_WAIT));
+            self.recheck_at = Some((now + waited).min(moved + MAX_WAIT));
         } else {
             self.contention.waiting.fetch_sub(1, Ordering::Relaxed);
         }
@@ -57,7 +57,7 @@ impl CountedWait<'_> {
 impl Drop for CountedWait<'_> {
     fn drop(&mut self) {
         self.contention.ended.fetch_add(1, Ordering::Relaxed);
-        self.contention.waiting.fetch_sub(usize::from(self.review_at.is_some()), Ordering::Relaxed);
+        self.contention.waiting.fetch_sub(usize::from(self.recheck_at.is_some()), Ordering::Relaxed);
     }
 }
 
@@ -66,20 +66,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_counts_while_others_end_and_not_for_ever() {
+    fn a_wait_is_counted_while_other_waits_end_up_to_a_time_limit() {
         let (contention, start) = (Contention::default(), Instant::now());
         for (others_end, after, counted) in
-            [(true, STANDSTILL, 1), (false, STANDSTILL, 0), (true, MAX_WAIT, 0)]
+            [(true, STALL_TIMEOUT, 1), (false, STALL_TIMEOUT, 0), (true, MAX_WAIT, 0)]
         {
             let mut wait = contention.count(start);
             drop(others_end.then(|| contention.count(start)));
-            wait.review(start + after, start);
+            wait.recheck(start + after, start);
             assert_eq!(contention.waiting(), counted);
         }
         assert_eq!(contention.waiting(), 0);
         let mut wait = contention.count(start);
         drop(contention.count(start));
-        wait.review(start + 9 * MAX_WAIT, start + 9 * MAX_WAIT - STANDSTILL);
+        wait.recheck(start + 9 * MAX_WAIT, start + 9 * MAX_WAIT - STALL_TIMEOUT);
         assert_eq!(contention.waiting(), 1, "a long queue that moves");
     }
 }

@@ -32,13 +32,13 @@ struct Edge {
 /// Searches for a deadlock that involves `start`, and resolves it by reordering queues if possible. Returns the error
 /// for `start`, or `None` if it may keep waiting.
 pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<PgError> {
-    if !leads_back(shards, start.waits_for()?) {
+    if !holders_wait_for_lock(shards, start.awaited_lock_tag()?) {
         return None;
     }
     let cycle = find_cycle(shards, start)?;
     let mut rearrangement = Rearrangement { shards, start, reversed: Vec::new(), originals: Vec::new() };
-    if !rearrangement.breaks(&cycle) {
-        return Some(report(&cycle));
+    if !rearrangement.try_break_cycle(&cycle) {
+        return Some(deadlock_error(&cycle));
     }
     rearrangement.wake();
     None
@@ -46,12 +46,12 @@ pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Ba
 
 /// Whether a holder of the lock `start` is waiting for that lock, directly or through the holders of other locks. Every
 /// cycle through one of its waiters requires this, and the test does not examine any queue, however long.
-fn leads_back(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
+fn holders_wait_for_lock(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
     while let Some(tag) = open.pop() {
         let holders = shards.iter().filter_map(|shard| shard.get(&tag)).flat_map(|lock| lock.holders());
         open.extend(
-            holders.filter_map(|(holder, _)| holder.waits_for()).filter(|next| reached.insert(*next)),
+            holders.filter_map(|(holder, _)| holder.awaited_lock_tag()).filter(|next| reached.insert(*next)),
         );
     }
     reached.contains(&start)
@@ -70,15 +70,17 @@ struct Rearrangement<'a, 'b> {
 impl Rearrangement<'_, '_> {
     /// Searches for a set of soft edges whose reversal breaks this cycle and any cycles that remain or arise from that.
     /// If there is none, restores the queues and returns false.
-    fn breaks(&mut self, cycle: &[Edge]) -> bool {
+    fn try_break_cycle(&mut self, cycle: &[Edge]) -> bool {
         // Like PostgreSQL, try the end of the cycle first, so that the backend running the check proceeds last.
         for edge in cycle.iter().rev().filter(|edge| edge.soft) {
             self.reversed.push(edge.clone());
-            if self.arrange(edge.tag) && self.remaining_cycle().is_none_or(|next| self.breaks(&next)) {
+            if self.reorder_queue(edge.tag)
+                && self.remaining_cycle().is_none_or(|next| self.try_break_cycle(&next))
+            {
                 return true;
             }
             self.reversed.pop();
-            let arranged = self.arrange(edge.tag);
+            let arranged = self.reorder_queue(edge.tag);
             assert!(arranged, "the reversals before the last could be satisfied");
         }
         false
@@ -87,8 +89,8 @@ impl Rearrangement<'_, '_> {
     /// Reorders a queue to satisfy the reversed edges with as little change as possible. The queue is filled from the
     /// end, each time with the last waiter that need not precede another. Returns false if the constraints contradict
     /// each other.
-    fn arrange(&mut self, tag: LockTag) -> bool {
-        let queue = queue_of(self.shards, tag);
+    fn reorder_queue(&mut self, tag: LockTag) -> bool {
+        let queue = wait_queue_mut(self.shards, tag);
         let mut left = match self.originals.iter().find(|(touched, _)| *touched == tag) {
             Some((_, original)) => original.clone(),
             None => {
@@ -126,7 +128,7 @@ impl Rearrangement<'_, '_> {
     }
 }
 
-fn queue_of<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> &'a mut VecDeque<Waiter> {
+fn wait_queue_mut<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> &'a mut VecDeque<Waiter> {
     let lock = shards.iter_mut().find_map(|shard| shard.get_mut(&tag));
     &mut lock.expect("the lock is waited for").queue
 }
@@ -135,23 +137,23 @@ fn queue_of<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> &'a mu
 fn find_cycle(shards: &[MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<Vec<Edge>> {
     let mut visited = FxHashSet::default();
     let mut path = Vec::new();
-    if follow(shards, start, start, &mut visited, &mut path) { Some(path) } else { None }
+    if find_path_to_start(shards, start, start, &mut visited, &mut path) { Some(path) } else { None }
 }
 
-fn follow(
+fn find_path_to_start(
     shards: &[MutexGuard<'_, Shard>],
     from: &Arc<Backend>,
     start: &Arc<Backend>,
     visited: &mut FxHashSet<BackendId>,
     path: &mut Vec<Edge>,
 ) -> bool {
-    for edge in edges_of(shards, from, start) {
+    for edge in outgoing_edges(shards, from, start) {
         let next = edge.blocker.clone();
         path.push(edge);
         if Arc::ptr_eq(&next, start) {
             return true;
         }
-        if visited.insert(next.id()) && follow(shards, &next, start, visited, path) {
+        if visited.insert(next.id()) && find_path_to_start(shards, &next, start, visited, path) {
             return true;
         }
         path.pop();
@@ -160,8 +162,12 @@ fn follow(
 }
 
 /// Returns the outgoing edges of `waiter`, omitting those that are not needed to find a path to `start`.
-fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc<Backend>) -> Vec<Edge> {
-    let Some((tag, mode)) = waiter.waiting_for() else { return Vec::new() };
+fn outgoing_edges(
+    shards: &[MutexGuard<'_, Shard>],
+    waiter: &Arc<Backend>,
+    start: &Arc<Backend>,
+) -> Vec<Edge> {
+    let Some((tag, mode)) = waiter.awaited_lock() else { return Vec::new() };
     let Some(lock) = shards.iter().find_map(|shard| shard.get(&tag)) else { return Vec::new() };
     let edge = |blocker: &Arc<Backend>, soft| Edge {
         waiter: waiter.clone(),
@@ -170,10 +176,11 @@ fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc
         mode,
         soft,
     };
-    let mut edges: Vec<Edge> = lock.in_the_way(waiter, mode).map(|blocker| edge(blocker, false)).collect();
+    let mut edges: Vec<Edge> =
+        lock.conflicting_holders(waiter, mode).map(|blocker| edge(blocker, false)).collect();
     let ahead = lock.queue.iter().take_while(|other| !Arc::ptr_eq(&other.backend, waiter));
     // A waiter ahead with the same mode has no blockers that this waiter lacks, except this waiter itself as a holder.
-    let is_holder = !lock.modes_of(waiter).is_empty();
+    let is_holder = !lock.modes_held_by(waiter).is_empty();
     let ahead = ahead.filter(|other| other.mode != mode || is_holder || Arc::ptr_eq(&other.backend, start));
     edges.extend(
         ahead.filter(|other| mode.conflicts_with(other.mode)).map(|other| edge(&other.backend, true)),
@@ -181,7 +188,7 @@ fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc
     edges
 }
 
-fn report(cycle: &[Edge]) -> PgError {
+fn deadlock_error(cycle: &[Edge]) -> PgError {
     let line = |edge: &Edge| {
         format!(
             "Process {} waits for {} on {}; blocked by process {}.",

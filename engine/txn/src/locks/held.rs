@@ -2,51 +2,51 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::locks::{LockLife, LockMode, LockTag, Modes};
+use crate::locks::{LockMode, LockModeSet, LockScope, LockTag};
 
 /// The locks of one backend, and the order in which its transaction acquired them.
 #[derive(Default)]
 pub(crate) struct HeldLocks {
-    by_tag: FxHashMap<LockTag, Held>,
+    by_tag: FxHashMap<LockTag, HeldModes>,
     /// Each transaction-scoped lock, listed once with the depth of its (sub)transaction. Deeper ones come last.
     log: Vec<(u32, LockTag, LockMode)>,
 }
 
 #[derive(Default)]
-struct Held {
+struct HeldModes {
     /// The modes held until the end of a (sub)transaction.
-    transaction: Modes,
+    transaction: LockModeSet,
     /// The number of session-level acquisitions of each mode.
     session: [u32; 9],
     /// The modes with a nonzero session count.
-    session_modes: Modes,
+    session_modes: LockModeSet,
     /// The modes that are in the shared table; the others are on the fast path.
-    shared: Modes,
+    shared: LockModeSet,
 }
 
-impl Held {
-    fn modes(&self) -> Modes {
-        self.transaction.or(self.session_modes)
+impl HeldModes {
+    fn modes(&self) -> LockModeSet {
+        self.transaction.union(self.session_modes)
     }
 
     /// Adds a mode with scope `life`. If the transaction did not hold it yet, returns the depth to record in the log.
-    fn add(&mut self, mode: LockMode, life: LockLife) -> Option<u32> {
-        let LockLife::Transaction { depth } = life else {
+    fn add(&mut self, mode: LockMode, life: LockScope) -> Option<u32> {
+        let LockScope::Transaction { depth } = life else {
             self.session[mode as usize] += 1;
-            self.session_modes = self.session_modes.or(Modes::of(mode));
+            self.session_modes = self.session_modes.union(LockModeSet::single(mode));
             return None;
         };
-        let is_new = !self.transaction.has(mode);
-        self.transaction = self.transaction.or(Modes::of(mode));
+        let is_new = !self.transaction.contains(mode);
+        self.transaction = self.transaction.union(LockModeSet::single(mode));
         is_new.then_some(depth)
     }
 }
 
 /// The result of a local release, which determines whether the shared table must be updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Released {
+pub(super) enum ReleaseResult {
     /// The lock is still held, so the shared table is unchanged.
-    Held,
+    StillHeld,
     /// The lock was on the fast path, so the shared table is unchanged.
     FastPath,
     /// The lock must be removed from the shared table.
@@ -55,9 +55,9 @@ pub(super) enum Released {
 
 impl HeldLocks {
     /// If the mode is already held, records that it is also held with scope `life`, and returns true.
-    pub(super) fn acquire_again(&mut self, tag: LockTag, mode: LockMode, life: LockLife) -> bool {
+    pub(super) fn acquire_again(&mut self, tag: LockTag, mode: LockMode, life: LockScope) -> bool {
         let Some(held) = self.by_tag.get_mut(&tag) else { return false };
-        if !held.modes().has(mode) {
+        if !held.modes().contains(mode) {
             return false;
         }
         if let Some(depth) = held.add(mode, life) {
@@ -67,10 +67,10 @@ impl HeldLocks {
     }
 
     /// Records a newly acquired lock.
-    pub(super) fn acquired(&mut self, tag: LockTag, mode: LockMode, life: LockLife, shared: bool) {
+    pub(super) fn record_acquired(&mut self, tag: LockTag, mode: LockMode, life: LockScope, shared: bool) {
         let held = self.by_tag.entry(tag).or_default();
         if shared {
-            held.shared = held.shared.or(Modes::of(mode));
+            held.shared = held.shared.union(LockModeSet::single(mode));
         }
         if let Some(depth) = held.add(mode, life) {
             self.log.push((depth, tag, mode));
@@ -83,7 +83,7 @@ impl HeldLocks {
         /// of the entries used.
         const SLACK: usize = 32;
         let used = self.by_tag.len();
-        let is_fast = self.by_tag.values().all(|held| held.shared.or(held.session_modes).is_empty());
+        let is_fast = self.by_tag.values().all(|held| held.shared.union(held.session_modes).is_empty());
         if is_fast && used > 0 {
             self.by_tag.clear();
             self.log.clear();
@@ -95,43 +95,43 @@ impl HeldLocks {
     }
 
     /// Marks the weak modes on `tag` that are on the fast path as shared, and returns them.
-    pub(super) fn share_weak(&mut self, tag: LockTag) -> Modes {
-        let Some(held) = self.by_tag.get_mut(&tag) else { return Modes::default() };
-        let moved = held.modes().and(Modes::WEAK).without(held.shared);
-        held.shared = held.shared.or(moved);
+    pub(super) fn share_weak(&mut self, tag: LockTag) -> LockModeSet {
+        let Some(held) = self.by_tag.get_mut(&tag) else { return LockModeSet::default() };
+        let moved = held.modes().intersection(LockModeSet::WEAK).without(held.shared);
+        held.shared = held.shared.union(moved);
         moved
     }
 
     /// Releases the most recent lock that is held by a (sub)transaction deeper than `depth`, and returns it.
-    pub(super) fn pop_above(&mut self, depth: u32) -> Option<(LockTag, LockMode, Released)> {
+    pub(super) fn pop_above(&mut self, depth: u32) -> Option<(LockTag, LockMode, ReleaseResult)> {
         let &(at, tag, mode) = self.log.last()?;
         if at <= depth {
             return None;
         }
         self.log.pop();
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
-        held.transaction = held.transaction.without(Modes::of(mode));
-        Some((tag, mode, self.settle(tag, mode)))
+        held.transaction = held.transaction.without(LockModeSet::single(mode));
+        Some((tag, mode, self.finish_release(tag, mode)))
     }
 
     /// Releases one session-level acquisition. Returns `None` if the session does not hold the lock.
-    pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<Released> {
+    pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
         let held = self.by_tag.get_mut(&tag)?;
         let count = &mut held.session[mode as usize];
         *count = count.checked_sub(1)?;
         if *count == 0 {
-            held.session_modes = held.session_modes.without(Modes::of(mode));
+            held.session_modes = held.session_modes.without(LockModeSet::single(mode));
         }
-        Some(self.settle(tag, mode))
+        Some(self.finish_release(tag, mode))
     }
 
     /// Releases one mode before the end of its transaction. The search starts with the most recently acquired lock.
-    pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<Released> {
+    pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
         let place = self.log.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
         self.log.remove(place);
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
-        held.transaction = held.transaction.without(Modes::of(mode));
-        Some(self.settle(tag, mode))
+        held.transaction = held.transaction.without(LockModeSet::single(mode));
+        Some(self.finish_release(tag, mode))
     }
 
     /// Returns all session-level locks, with their counts.
@@ -149,14 +149,14 @@ impl HeldLocks {
     }
 
     /// Reassigns the locks of a committed subtransaction to its parent at `depth`.
-    pub(super) fn adopt_by_parent(&mut self, depth: u32) {
+    pub(super) fn reassign_to_parent(&mut self, depth: u32) {
         let deeper = self.log.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
         deeper.for_each(|(at, _, _)| *at = depth);
     }
 
     /// Returns the locks that are on the fast path.
     pub(super) fn fast_path(&self) -> Vec<(LockTag, LockMode)> {
-        let fast = |held: &Held| held.modes().without(held.shared);
+        let fast = |held: &HeldModes| held.modes().without(held.shared);
         self.by_tag.iter().flat_map(|(&tag, held)| fast(held).iter().map(move |mode| (tag, mode))).collect()
     }
 
@@ -165,8 +165,8 @@ impl HeldLocks {
     }
 
     /// Returns the relations and other objects that are locked in ACCESS EXCLUSIVE mode.
-    pub(crate) fn exclusive(&self) -> impl Iterator<Item = LockTag> {
-        let held = self.by_tag.iter().filter(|(_, held)| held.modes().has(LockMode::AccessExclusive));
+    pub(crate) fn access_exclusive_tags(&self) -> impl Iterator<Item = LockTag> {
+        let held = self.by_tag.iter().filter(|(_, held)| held.modes().contains(LockMode::AccessExclusive));
         held.map(|(tag, _)| *tag)
             .filter(|tag| matches!(tag, LockTag::Relation { .. } | LockTag::Object { .. }))
     }
@@ -176,7 +176,7 @@ impl HeldLocks {
     }
 
     /// Whether a mode that conflicts with `mode` is held on `tag`.
-    pub(super) fn is_in_the_way(&self, tag: LockTag, mode: LockMode) -> bool {
+    pub(super) fn holds_conflicting_mode(&self, tag: LockTag, mode: LockMode) -> bool {
         self.by_tag.get(&tag).is_some_and(|held| held.modes().iter().any(|own| own.conflicts_with(mode)))
     }
 
@@ -187,16 +187,16 @@ impl HeldLocks {
     }
 
     /// Determines the result of a release, and removes the entry if no mode is held any more.
-    fn settle(&mut self, tag: LockTag, mode: LockMode) -> Released {
+    fn finish_release(&mut self, tag: LockTag, mode: LockMode) -> ReleaseResult {
         let held = self.by_tag.get_mut(&tag).expect("the caller has just changed it");
-        if held.modes().has(mode) {
-            return Released::Held;
+        if held.modes().contains(mode) {
+            return ReleaseResult::StillHeld;
         }
-        let was_shared = held.shared.has(mode);
-        held.shared = held.shared.without(Modes::of(mode));
+        let was_shared = held.shared.contains(mode);
+        held.shared = held.shared.without(LockModeSet::single(mode));
         if held.modes().is_empty() {
             self.by_tag.remove(&tag);
         }
-        if was_shared { Released::Shared } else { Released::FastPath }
+        if was_shared { ReleaseResult::Shared } else { ReleaseResult::FastPath }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) struct WaitLogging {
 impl Txn {
     /// Runs `wait`, attributing any long lock waits that it logs to `row`.
     #[cold]
-    pub fn at_row<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
+    pub fn with_row_wait<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
         self.backend().wait_log.lock().row = Some(row);
         let result = wait();
         self.backend().wait_log.lock().row = None;

@@ -10,13 +10,13 @@ use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHasher};
 
-use crate::active::Holding;
+use crate::active::HeldResource;
 use crate::backend::{Backend, Backends};
 use crate::interrupts::Interrupt;
 use crate::locks::contention::Contention;
-use crate::locks::held::Released;
+use crate::locks::held::ReleaseResult;
 use crate::locks::shard::{Lock, start_waiting};
-use crate::locks::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
+use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::Inner;
 use crate::table::XidState;
 use crate::xid::Xid;
@@ -86,12 +86,12 @@ impl LockManager {
         Lsn::new(self.last_commit.load(Ordering::Acquire))
     }
 
-    pub(crate) fn note_commit(&self, lsn: Lsn) {
+    pub(crate) fn record_commit(&self, lsn: Lsn) {
         self.last_commit.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
     /// Returns the number of backends waiting in lock queues that make progress, as a measure of contention.
-    pub fn short_waits(&self) -> usize {
+    pub fn short_wait_count(&self) -> usize {
         self.contention.waiting()
     }
 
@@ -104,7 +104,7 @@ impl LockManager {
         backend: &Arc<Backend>,
         tag: LockTag,
         mode: LockMode,
-        life: LockLife,
+        life: LockScope,
         wait: LockWait,
     ) -> PgResult<LockOutcome> {
         {
@@ -113,9 +113,9 @@ impl LockManager {
                 return Ok(LockOutcome::AlreadyHeld);
             }
             let is_fast = mode.is_weak() && tag.has_fast_path();
-            backend.active.set(Holding::FastPathLocks);
+            backend.active.set(HeldResource::FastPathLocks);
             if is_fast && self.strong_slot(tag).count.load(Ordering::SeqCst) == 0 {
-                held.acquired(tag, mode, life, false);
+                held.record_acquired(tag, mode, life, false);
                 drop(held);
                 self.inherit_dependency(backend, tag, mode);
                 return Ok(LockOutcome::Acquired);
@@ -133,7 +133,7 @@ impl LockManager {
         backend: &Arc<Backend>,
         tag: LockTag,
         mode: LockMode,
-        life: LockLife,
+        life: LockScope,
         wait: LockWait,
     ) -> PgResult<LockOutcome> {
         let is_strong = mode.is_strong() && tag.has_fast_path();
@@ -145,16 +145,16 @@ impl LockManager {
             let lock = shard.entry(tag).or_default();
             if is_strong {
                 // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
-                self.backends.for_each_active(Holding::FastPathLocks, |other| {
+                self.backends.for_each_active(HeldResource::FastPathLocks, |other| {
                     let mut held = other.held.lock();
                     held.share_weak(tag).iter().for_each(|weak| lock.grant(other, weak));
                     if !held.has_fast_path() {
-                        other.active.clear(Holding::FastPathLocks);
+                        other.active.clear(HeldResource::FastPathLocks);
                     }
                 });
             }
             let granted = lock.join_queue(backend, mode);
-            let is_stuck = !granted && lock.is_stuck(backend, mode);
+            let is_stuck = !granted && lock.is_upgrade_deadlock(backend, mode);
             if !granted && wait == LockWait::Block {
                 start_waiting(backend, tag, mode, Instant::now());
             }
@@ -165,7 +165,7 @@ impl LockManager {
                 }
             }
             if granted {
-                backend.held.lock().acquired(tag, mode, life, true);
+                backend.held.lock().record_acquired(tag, mode, life, true);
             }
             (granted, is_stuck)
         };
@@ -178,7 +178,7 @@ impl LockManager {
         };
         match waited {
             Ok(true) => {
-                backend.held.lock().acquired(tag, mode, life, true);
+                backend.held.lock().record_acquired(tag, mode, life, true);
                 Ok(LockOutcome::Acquired)
             }
             not_granted => {
@@ -197,7 +197,7 @@ impl LockManager {
         }
         let mut shard = self.shard(tag);
         shard.entry(tag).or_default().grant(backend, mode);
-        backend.held.lock().acquired(tag, mode, LockLife::Transaction { depth: 1 }, true);
+        backend.held.lock().record_acquired(tag, mode, LockScope::Transaction { depth: 1 }, true);
     }
 
     /// Transfers the lock on `xid` to `backend`, so that its waiters now wait for that backend.
@@ -208,9 +208,9 @@ impl LockManager {
 
     /// Terminates the sessions that hold a conflicting lock. Used at promotion, because a replica's sessions were not
     /// aware of the locks of prepared transactions.
-    pub(crate) fn end_sessions_in_the_way(&self, tag: LockTag, mode: LockMode) {
+    pub(crate) fn terminate_conflicting_sessions(&self, tag: LockTag, mode: LockMode) {
         self.backends.for_each(|other| {
-            if other.has_session() && other.held.lock().is_in_the_way(tag, mode) {
+            if other.has_session() && other.held.lock().holds_conflicting_mode(tag, mode) {
                 other.interrupts().raise(Interrupt::RecoveryConflict);
             }
         });
@@ -252,7 +252,7 @@ impl LockManager {
     }
 
     /// Wakes the waiters for these transactions. The transaction table must already record their end.
-    pub(crate) fn transactions_ended(&self, xids: &[Xid]) {
+    pub(crate) fn wake_transaction_waiters(&self, xids: &[Xid]) {
         if xids.is_empty() {
             return;
         }
@@ -263,7 +263,7 @@ impl LockManager {
         for &xid in xids {
             let tag = LockTag::Transaction(xid);
             if let Some(lock) = self.shard(tag).remove(&tag) {
-                lock.dissolve();
+                lock.wake_all();
             }
         }
     }
@@ -296,7 +296,7 @@ impl LockManager {
             let mut holders = Vec::new();
             self.backends.for_each(|other| {
                 let is_next = other.id() != backend.id() && other.has_session() == has_session;
-                if is_next && matters(other) && other.held.lock().is_in_the_way(tag, mode) {
+                if is_next && matters(other) && other.held.lock().holds_conflicting_mode(tag, mode) {
                     holders.push((other.clone(), other.local_xid()));
                 }
             });
@@ -322,7 +322,7 @@ impl LockManager {
         fence(Ordering::SeqCst);
         let waits = {
             let mut shard = self.shard(ends);
-            let waits = other.local_xid() == local && other.held.lock().is_in_the_way(tag, mode);
+            let waits = other.local_xid() == local && other.held.lock().holds_conflicting_mode(tag, mode);
             if waits {
                 let lock = shard.entry(ends).or_default();
                 lock.grant(other, LockMode::Exclusive);
@@ -338,21 +338,21 @@ impl LockManager {
     }
 
     /// Wakes the waiters for the backend's virtual transaction, which has released its locks.
-    pub(crate) fn virtual_transaction_ended(&self, backend: &Backend) {
+    pub(crate) fn wake_virtual_transaction_waiters(&self, backend: &Backend) {
         fence(Ordering::SeqCst);
         if self.transaction_waits.load(Ordering::SeqCst) == 0 {
             return;
         }
         let tag = LockTag::VirtualTransaction { backend: backend.id().get(), local: backend.local_xid() };
         if let Some(lock) = self.shard(tag).remove(&tag) {
-            lock.dissolve();
+            lock.wake_all();
         }
     }
 
     /// Releases one acquisition of a session-level lock. Returns whether the session held it.
     pub fn release_one(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
         let Some(released) = backend.held.lock().release_session(tag, mode) else { return false };
-        self.give_back(backend, tag, mode, released, backend.dependency());
+        self.release_shared_state(backend, tag, mode, released, backend.dependency_lsn());
         true
     }
 
@@ -361,7 +361,7 @@ impl LockManager {
     pub fn release_early(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         let released = backend.held.lock().release_early(tag, mode);
         let released = released.expect("what is released early was acquired by this transaction");
-        self.give_back(backend, tag, mode, released, Lsn::ZERO);
+        self.release_shared_state(backend, tag, mode, released, Lsn::ZERO);
     }
 
     /// Releases all session-level locks (`pg_advisory_unlock_all`).
@@ -388,17 +388,24 @@ impl LockManager {
         loop {
             let popped = backend.held.lock().pop_above(depth);
             let Some((tag, mode, released)) = popped else { return };
-            self.give_back(backend, tag, mode, released, lsn);
+            self.release_shared_state(backend, tag, mode, released, lsn);
         }
     }
 
-    pub(crate) fn adopt_by_parent(&self, backend: &Backend, depth: u32) {
-        backend.held.lock().adopt_by_parent(depth);
+    pub(crate) fn reassign_to_parent(&self, backend: &Backend, depth: u32) {
+        backend.held.lock().reassign_to_parent(depth);
     }
 
     /// Updates the shared state after a backend has released a lock locally.
-    fn give_back(&self, backend: &Backend, tag: LockTag, mode: LockMode, released: Released, lsn: Lsn) {
-        if released == Released::Held {
+    fn release_shared_state(
+        &self,
+        backend: &Backend,
+        tag: LockTag,
+        mode: LockMode,
+        released: ReleaseResult,
+        lsn: Lsn,
+    ) {
+        if released == ReleaseResult::StillHeld {
             return;
         }
         let slot = self.strong_slot(tag);
@@ -409,15 +416,15 @@ impl LockManager {
                 slot.access_exclusive_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             }
         }
-        if released == Released::Shared {
-            Self::release_in(&mut self.shard(tag), backend, tag, mode);
+        if released == ReleaseResult::Shared {
+            Self::release_in_shard(&mut self.shard(tag), backend, tag, mode);
         }
         if mode.is_strong() && tag.has_fast_path() {
             slot.count.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
-    pub(super) fn release_in(shard: &mut Shard, backend: &Backend, tag: LockTag, mode: LockMode) {
+    pub(super) fn release_in_shard(shard: &mut Shard, backend: &Backend, tag: LockTag, mode: LockMode) {
         let lock = shard.get_mut(&tag).expect("a shared lock is in the table");
         lock.release(backend, mode);
         if lock.is_unused() {
@@ -445,10 +452,10 @@ impl LockManager {
     /// Returns the backends that block `backend` (`pg_blocking_pids`): first the holders, then the waiters ahead of it
     /// in the queue.
     pub fn blockers(&self, backend: &Backend) -> Vec<Arc<Backend>> {
-        let Some((tag, mode)) = backend.waiting_for() else { return Vec::new() };
+        let Some((tag, mode)) = backend.awaited_lock() else { return Vec::new() };
         let shard = self.shard(tag);
         let Some(lock) = shard.get(&tag) else { return Vec::new() };
-        let mut found: Vec<_> = lock.in_the_way(backend, mode).cloned().collect();
+        let mut found: Vec<_> = lock.conflicting_holders(backend, mode).cloned().collect();
         let ahead = lock.queue.iter().take_while(|waiter| !std::ptr::eq(&*waiter.backend, backend));
         found.extend(ahead.filter(|w| w.mode.conflicts_with(mode)).map(|waiter| waiter.backend.clone()));
         found
@@ -459,22 +466,24 @@ impl LockManager {
         let mut list = Vec::new();
         for shard in self.all_shards() {
             for (&tag, lock) in shard.iter().filter(|(tag, _)| !matches!(tag, LockTag::Transaction(_))) {
-                list.extend(lock.holders().map(|(backend, mode)| held(tag, mode, backend, false)));
+                list.extend(
+                    lock.holders().map(|(backend, mode)| granted_lock_info(tag, mode, backend, false)),
+                );
             }
             for (&tag, lock) in shard.iter() {
                 let waits = lock.queue.iter().map(|waiter| LockInfo {
                     granted: false,
                     wait_start: Some(waiter.backend.last_wait().since),
-                    ..held(tag, waiter.mode, &waiter.backend, false)
+                    ..granted_lock_info(tag, waiter.mode, &waiter.backend, false)
                 });
                 list.extend(waits);
             }
         }
         self.backends.for_each(|backend| {
             let fast = backend.held.lock().fast_path();
-            list.extend(fast.into_iter().map(|(tag, mode)| held(tag, mode, backend, true)));
+            list.extend(fast.into_iter().map(|(tag, mode)| granted_lock_info(tag, mode, backend, true)));
             if let Some(xid) = backend.top_xid() {
-                list.push(held(LockTag::Transaction(xid), LockMode::Exclusive, backend, false));
+                list.push(granted_lock_info(LockTag::Transaction(xid), LockMode::Exclusive, backend, false));
             }
         });
         list
@@ -506,7 +515,7 @@ impl LockManager {
     }
 }
 
-fn held(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_path: bool) -> LockInfo {
+fn granted_lock_info(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_path: bool) -> LockInfo {
     LockInfo { tag, mode, granted: true, fast_path, wait_start: None, backend: backend.clone() }
 }
 

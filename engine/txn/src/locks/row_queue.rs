@@ -63,7 +63,7 @@ impl<'a> TupleLock<'a> {
     /// Releases the tuple lock after the transaction has locked the version `tag`. The waiters that this blocks are
     /// moved to that version's queue.
     #[inline]
-    pub fn pass_on(&mut self, tag: LockTag) {
+    pub fn release_and_move_waiters(&mut self, tag: LockTag) {
         let mode = self.mode;
         if self.held.is_some_and(|held| held != tag) {
             self.requeue(tag, None, |other| other.conflicts_with(mode));
@@ -75,7 +75,7 @@ impl<'a> TupleLock<'a> {
     #[inline]
     pub fn release(&mut self) {
         if let Some(tag) = self.held.take() {
-            LockManager::release_in(&mut self.locks.shard(tag), self.backend, tag, self.mode);
+            LockManager::release_in_shard(&mut self.locks.shard(tag), self.backend, tag, self.mode);
         }
     }
 
@@ -90,7 +90,7 @@ impl<'a> TupleLock<'a> {
             let queue = &mut source.get_mut(&from).expect("a held lock is in the table").queue;
             moved = Vec::from(std::mem::take(queue));
             queue.extend(moved.extract_if(.., |waiter| !(waiter.follows_updates && is_blocked(waiter.mode))));
-            LockManager::release_in(source, self.backend, from, self.mode);
+            LockManager::release_in_shard(source, self.backend, from, self.mode);
         }
         if own.is_none() && moved.is_empty() {
             return;
@@ -98,7 +98,7 @@ impl<'a> TupleLock<'a> {
         let (lock, now) = (target.entry(to).or_default(), Instant::now());
         lock.queue.reserve(moved.len() + 1);
         for waiter in own.into_iter().chain(moved) {
-            let has_no_timer = waiter.backend.last_wait().is_checked;
+            let has_no_timer = waiter.backend.last_wait().is_deadlock_checked;
             start_waiting(&waiter.backend, to, waiter.mode, now);
             if has_no_timer {
                 waiter.backend.interrupts().wake();

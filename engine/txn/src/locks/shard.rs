@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::backend::Backend;
-use crate::locks::{LastWait, LockMode, LockTag, Modes};
+use crate::locks::{LastWait, LockMode, LockModeSet, LockTag};
 
 #[derive(Default)]
 pub(super) struct Lock {
@@ -18,7 +18,7 @@ pub(super) struct Lock {
 
 struct Holder {
     backend: Arc<Backend>,
-    modes: Modes,
+    modes: LockModeSet,
 }
 
 #[derive(Clone)]
@@ -36,9 +36,9 @@ impl Lock {
     }
 
     /// Returns the modes in which `backend` holds this lock.
-    pub(super) fn modes_of(&self, backend: &Backend) -> Modes {
+    pub(super) fn modes_held_by(&self, backend: &Backend) -> LockModeSet {
         let holder = self.holders.iter().find(|holder| std::ptr::eq(&*holder.backend, backend));
-        holder.map_or(Modes::default(), |holder| holder.modes)
+        holder.map_or(LockModeSet::default(), |holder| holder.modes)
     }
 
     /// Iterates over each holder and each of its modes.
@@ -47,34 +47,35 @@ impl Lock {
     }
 
     /// Returns the other holders whose modes conflict with `mode`.
-    pub(super) fn in_the_way<'a>(
+    pub(super) fn conflicting_holders<'a>(
         &'a self,
         backend: &'a Backend,
         mode: LockMode,
     ) -> impl Iterator<Item = &'a Arc<Backend>> {
         let blocking = move |holder: &&Holder| {
-            !std::ptr::eq(&*holder.backend, backend) && !holder.modes.and(mode.conflicts()).is_empty()
+            !std::ptr::eq(&*holder.backend, backend)
+                && !holder.modes.intersection(mode.conflicts()).is_empty()
         };
         self.holders.iter().filter(blocking).map(|holder| &holder.backend)
     }
 
     /// Whether another backend holds a mode that conflicts with `mode`.
     pub(super) fn conflicts(&self, backend: &Backend, mode: LockMode) -> bool {
-        let own = self.modes_of(backend);
-        mode.conflicts().iter().any(|other| self.granted[other as usize] > u32::from(own.has(other)))
+        let own = self.modes_held_by(backend);
+        mode.conflicts().iter().any(|other| self.granted[other as usize] > u32::from(own.contains(other)))
     }
 
     pub(super) fn grant(&mut self, backend: &Arc<Backend>, mode: LockMode) {
         let place = match self.holders.iter().position(|holder| Arc::ptr_eq(&holder.backend, backend)) {
             Some(place) => place,
             None => {
-                self.holders.push(Holder { backend: backend.clone(), modes: Modes::default() });
+                self.holders.push(Holder { backend: backend.clone(), modes: LockModeSet::default() });
                 self.holders.len() - 1
             }
         };
         let modes = &mut self.holders[place].modes;
-        if !modes.has(mode) {
-            *modes = modes.or(Modes::of(mode));
+        if !modes.contains(mode) {
+            *modes = modes.union(LockModeSet::single(mode));
             self.granted[mode as usize] += 1;
         }
     }
@@ -90,8 +91,8 @@ impl Lock {
         let place = self.holders.iter().position(|holder| std::ptr::eq(&*holder.backend, backend));
         let place = place.expect("a released lock is held");
         let modes = &mut self.holders[place].modes;
-        assert!(modes.has(mode), "a released mode is held");
-        *modes = modes.without(Modes::of(mode));
+        assert!(modes.contains(mode), "a released mode is held");
+        *modes = modes.without(LockModeSet::single(mode));
         if modes.is_empty() {
             self.holders.swap_remove(place);
         }
@@ -103,23 +104,25 @@ impl Lock {
     /// backend that already holds a mode that blocks a waiter is queued ahead of that waiter, since the two would
     /// otherwise deadlock.
     pub(super) fn join_queue(&mut self, backend: &Arc<Backend>, mode: LockMode) -> bool {
-        let own = self.modes_of(backend);
-        let mut ahead = Modes::default();
+        let own = self.modes_held_by(backend);
+        let mut ahead = LockModeSet::default();
         let mut place = self.queue.len();
         if !own.is_empty() {
             for (at, waiter) in self.queue.iter().enumerate() {
-                if !waiter.mode.conflicts().and(own).is_empty() {
+                if !waiter.mode.conflicts().intersection(own).is_empty() {
                     place = at;
                     break;
                 }
-                ahead = ahead.or(Modes::of(waiter.mode));
+                ahead = ahead.union(LockModeSet::single(waiter.mode));
             }
         }
         if place == self.queue.len() {
-            ahead =
-                self.queue.iter().fold(Modes::default(), |modes, waiter| modes.or(Modes::of(waiter.mode)));
+            ahead = self
+                .queue
+                .iter()
+                .fold(LockModeSet::default(), |modes, waiter| modes.union(LockModeSet::single(waiter.mode)));
         }
-        if mode.conflicts().and(ahead).is_empty() && !self.conflicts(backend, mode) {
+        if mode.conflicts().intersection(ahead).is_empty() && !self.conflicts(backend, mode) {
             self.grant(backend, mode);
             return true;
         }
@@ -130,12 +133,12 @@ impl Lock {
 
     /// Whether `backend` and a queued waiter each hold a mode that blocks the other, because both are upgrading the
     /// same lock. That is always a deadlock (PostgreSQL's `ProcSleep`).
-    pub(super) fn is_stuck(&self, backend: &Backend, mode: LockMode) -> bool {
-        let own = self.modes_of(backend);
+    pub(super) fn is_upgrade_deadlock(&self, backend: &Backend, mode: LockMode) -> bool {
+        let own = self.modes_held_by(backend);
         let mut others = self.queue.iter().filter(|waiter| !std::ptr::eq(&*waiter.backend, backend));
         others.any(|waiter| {
-            !waiter.mode.conflicts().and(own).is_empty()
-                && !mode.conflicts().and(self.modes_of(&waiter.backend)).is_empty()
+            !waiter.mode.conflicts().intersection(own).is_empty()
+                && !mode.conflicts().intersection(self.modes_held_by(&waiter.backend)).is_empty()
         })
     }
 
@@ -151,36 +154,42 @@ impl Lock {
 
     /// Grants the lock to as many waiters as possible, in queue order. No waiter overtakes a conflicting one.
     pub(super) fn wake_queue(&mut self) {
-        let mut ahead = Modes::default();
+        let mut ahead = LockModeSet::default();
         let mut at = 0;
         while at < self.queue.len() {
             let Waiter { ref backend, mode, .. } = self.queue[at];
-            if !mode.conflicts().and(ahead).is_empty() || self.conflicts(backend, mode) {
-                ahead = ahead.or(Modes::of(mode));
+            if !mode.conflicts().intersection(ahead).is_empty() || self.conflicts(backend, mode) {
+                ahead = ahead.union(LockModeSet::single(mode));
                 at += 1;
                 continue;
             }
             let backend = backend.clone();
             self.queue.remove(at);
             self.grant(&backend, mode);
-            tell_granted(&backend);
+            notify_granted(&backend);
         }
     }
 
     /// Wakes all waiters of a lock that no longer exists, because its transaction has ended.
-    pub(super) fn dissolve(self) {
-        self.queue.iter().for_each(|waiter| tell_granted(&waiter.backend));
+    pub(super) fn wake_all(self) {
+        self.queue.iter().for_each(|waiter| notify_granted(&waiter.backend));
     }
 }
 
 /// Records that a backend is waiting for `tag`. The caller must hold the shard's lock.
 pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, since: Instant) {
     backend.granted.store(false, Ordering::SeqCst);
-    *backend.wait.lock() =
-        LastWait { tag, mode, since, is_suspect: false, is_checked: false, is_over: false };
+    *backend.wait.lock() = LastWait {
+        tag,
+        mode,
+        since,
+        is_deadlock_suspected: false,
+        is_deadlock_checked: false,
+        is_over: false,
+    };
 }
 
-fn tell_granted(backend: &Backend) {
+fn notify_granted(backend: &Backend) {
     backend.wait.lock().is_over = true;
     backend.granted.store(true, Ordering::SeqCst);
     backend.interrupts().wake();

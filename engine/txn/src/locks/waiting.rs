@@ -15,7 +15,7 @@ use crate::xid::Xid;
 
 /// With at least this many waiting backends, a deadlock over rows is detected without waiting for the default
 /// `deadlock_timeout`.
-const CROWD: usize = 8;
+const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of waits to follow when looking for such a deadlock.
 const MAX_CHAIN: usize = 24;
@@ -28,9 +28,9 @@ pub(crate) struct LastWait {
     pub(super) mode: LockMode,
     pub(super) since: Instant,
     /// Whether the wait appears to be part of a deadlock, so that the waiter should check immediately.
-    pub(super) is_suspect: bool,
+    pub(super) is_deadlock_suspected: bool,
     /// Whether the deadlock check has run and found none.
-    pub(super) is_checked: bool,
+    pub(super) is_deadlock_checked: bool,
     pub(super) is_over: bool,
 }
 
@@ -41,8 +41,8 @@ impl Default for LastWait {
             tag,
             mode: LockMode::Share,
             since: Instant::now(),
-            is_suspect: false,
-            is_checked: false,
+            is_deadlock_suspected: false,
+            is_deadlock_checked: false,
             is_over: true,
         }
     }
@@ -53,7 +53,7 @@ impl Backend {
         *self.wait.lock()
     }
 
-    pub(crate) fn waiting_for(&self) -> Option<(LockTag, LockMode)> {
+    pub(crate) fn awaited_lock(&self) -> Option<(LockTag, LockMode)> {
         let wait = self.last_wait();
         (!wait.is_over).then_some((wait.tag, wait.mode))
     }
@@ -63,12 +63,12 @@ impl LockManager {
     /// Waits until the backend, which must be queued, is granted the lock. Checks for a deadlock immediately if
     /// `is_stuck`.
     pub(super) fn wait(&self, backend: &Arc<Backend>, is_stuck: bool) -> PgResult<()> {
-        backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
-        backend.wait.lock().is_suspect |= is_stuck;
-        if self.short_waits() >= CROWD
+        backend.last_waiting_local_xid.store(backend.local_xid(), Ordering::Relaxed);
+        backend.wait.lock().is_deadlock_suspected |= is_stuck;
+        if self.short_wait_count() >= EAGER_DEADLOCK_CHECK_WAITERS
             && let Some(victim) = self.likely_victim(backend)
         {
-            victim.wait.lock().is_suspect = true;
+            victim.wait.lock().is_deadlock_suspected = true;
             victim.interrupts().wake();
         }
         let result = blocking(|| self.sleep(backend));
@@ -92,15 +92,16 @@ impl LockManager {
         let mut chain = vec![start.clone()];
         while chain.len() < MAX_CHAIN {
             let waiter = chain.last()?;
-            let (tag, mode) = waiter.waiting_for()?;
+            let (tag, mode) = waiter.awaited_lock()?;
             let has_defaults =
                 waiter.deadlock_timeout() == DEFAULT_DEADLOCK_TIMEOUT && waiter.lock_timeout().is_none();
             if !has_defaults || !matches!(tag, LockTag::Tuple { .. } | LockTag::Transaction(_)) {
                 return None;
             }
-            let holder = self.shard(tag).get(&tag)?.in_the_way(waiter, mode).next()?.clone();
+            let holder = self.shard(tag).get(&tag)?.conflicting_holders(waiter, mode).next()?.clone();
             if let Some(first) = chain.iter().position(|member| Arc::ptr_eq(member, &holder)) {
-                let unchecked = chain.into_iter().skip(first).filter(|member| !member.last_wait().is_checked);
+                let unchecked =
+                    chain.into_iter().skip(first).filter(|member| !member.last_wait().is_deadlock_checked);
                 return unchecked.min_by_key(|member| member.last_wait().since);
             }
             chain.push(holder);
@@ -109,7 +110,7 @@ impl LockManager {
     }
 
     /// Leaves the queue if `reason` returns an error, unless the lock has been granted in the meantime.
-    fn give_up(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
+    fn abandon_wait(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
         let (tag, mut shard) = loop {
             let tag = backend.last_wait().tag;
             let shard = self.shard(tag);
@@ -130,20 +131,21 @@ impl LockManager {
             if backend.interrupts().is_pending() {
                 // An interrupt is consumed only under the shard's lock, so a simultaneous grant cannot cause it to be
                 // lost.
-                self.give_up(backend, || backend.check_for_interrupts())?;
+                self.abandon_wait(backend, || backend.check_for_interrupts())?;
                 continue;
             }
-            let (LastWait { since, is_suspect, is_checked, .. }, now) = (backend.last_wait(), Instant::now());
-            counted.review(now, since);
+            let (LastWait { since, is_deadlock_suspected, is_deadlock_checked, .. }, now) =
+                (backend.last_wait(), Instant::now());
+            counted.recheck(now, since);
             let give_up = backend.lock_timeout().map(|timeout| since + timeout);
             if give_up.is_some_and(|at| at <= now) {
                 let message = "canceling statement due to lock timeout";
-                return self.give_up(backend, || Err(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
+                return self.abandon_wait(backend, || Err(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
             }
-            let check = (!is_checked).then(|| since + backend.deadlock_timeout());
-            if check.is_some_and(|at| is_suspect || at <= now) {
+            let check = (!is_deadlock_checked).then(|| since + backend.deadlock_timeout());
+            if check.is_some_and(|at| is_deadlock_suspected || at <= now) {
                 let mut shards = self.all_shards();
-                backend.wait.lock().is_checked = true;
+                backend.wait.lock().is_deadlock_checked = true;
                 if let Some(deadlock) = find_deadlock(&mut shards, backend) {
                     // Leave the queue before unlocking the shards, or the same cycle could get a second victim.
                     let tag = backend.last_wait().tag;
@@ -156,11 +158,14 @@ impl LockManager {
                 self.log_wait(backend, "still waiting for", false);
                 continue;
             }
-            let until = [check, give_up, counted.review_at].into_iter().flatten().min();
-            let has_changed = |wait: LastWait| (wait.is_suspect, wait.is_checked) != (is_suspect, is_checked);
+            let until = [check, give_up, counted.recheck_at].into_iter().flatten().min();
+            let has_changed = |wait: LastWait| {
+                (wait.is_deadlock_suspected, wait.is_deadlock_checked)
+                    != (is_deadlock_suspected, is_deadlock_checked)
+            };
             backend.interrupts().wait(until, || is_granted() || has_changed(backend.last_wait()));
         }
-        if backend.last_wait().is_checked {
+        if backend.last_wait().is_deadlock_checked {
             self.log_wait(backend, "acquired", true);
         }
         Ok(())
@@ -195,7 +200,7 @@ mod tests {
             start_waiting(&all[waiter], tag, LockMode::Share, start + Duration::from_millis(waiter as u64));
         }
         assert_eq!(victim(), Some(1));
-        all[1].wait.lock().is_checked = true;
+        all[1].wait.lock().is_deadlock_checked = true;
         assert_eq!(victim(), Some(2));
         all[1].set_deadlock_timeout(Duration::from_millis(1001));
         assert_eq!(victim(), None);

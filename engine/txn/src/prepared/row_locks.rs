@@ -39,19 +39,21 @@ pub(super) fn list(
 ) -> PgResult<Vec<LockedTile>> {
     let (txns, backend) = (txn.manager(), txn.backend());
     let (locks, mut list) = (txns.row_locks(), Vec::new());
-    for tile in locks.tiles_of(backend) {
+    for tile in locks.tiles_locked_by(backend) {
         backend.check_for_interrupts()?;
         for mode in RowLockMode::ALL {
-            let mut rows = locks.rows_of(backend, tile, mode);
+            let mut rows = locks.rows_locked_by(backend, tile, mode);
             // The stronger modes block updates, so their versions cannot be removed.
             if mode == RowLockMode::KeyShare {
                 for key in tile.rows(&rows) {
-                    if !version_at(key)?.map_or(Ok(false), |version| stays(txns, version, horizon))? {
-                        rows.remove(Tile::of(key).1);
+                    if !version_at(key)?
+                        .map_or(Ok(false), |version| is_protected_from_pruning(txns, version, horizon))?
+                    {
+                        rows.remove(Tile::locate(key).1);
                     }
                 }
                 // A slot may have been pruned and reused for another row before it was read.
-                rows.intersect(&locks.rows_of(backend, tile, mode));
+                rows.intersect(&locks.rows_locked_by(backend, tile, mode));
             }
             if !rows.is_empty() {
                 let RowKey { node, block, slot } = tile.first_row();
@@ -64,7 +66,7 @@ pub(super) fn list(
 
 /// Whether a snapshot at `horizon` protects a version from pruning. Every locked row has such a version among its
 /// locked versions.
-fn stays(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
+fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
     Ok(matches!(txns.state_blocking(version.xmin)?, XidState::Committed(_))
         && !matches!(txns.state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
 }
@@ -91,11 +93,11 @@ pub(super) fn restore(
             // A record in format 6 may list a version that has been removed.
             let mut found = version_at(key)?;
             while let Some(version) = found {
-                let (tile, place) = Tile::of(key);
-                if locks.rows_of(backend, tile, mode).contains(place) {
+                let (tile, place) = Tile::locate(key);
+                if locks.rows_locked_by(backend, tile, mode).contains(place) {
                     break;
                 }
-                locks.grant(backend, xid, tile, &Bitmap::of(place), mode);
+                locks.grant(backend, xid, tile, &Bitmap::single(place), mode);
                 let Some(next) = version.next else { break };
                 if txns.state_blocking(version.xmax)? == XidState::Aborted {
                     break;
@@ -109,10 +111,10 @@ pub(super) fn restore(
 
 /// Returns the row locks of a record, in either format.
 fn locked_tiles(record: &Record) -> impl Iterator<Item = (Tile, Bitmap, RowLockMode)> {
-    let tile_of = |node, block, slot| Tile::of(RowKey { node: RelNode(node), block, slot });
+    let tile_of = |node, block, slot| Tile::locate(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {
         let (tile, place) = tile_of(node, block, slot);
-        (tile, Bitmap::of(place), mode)
+        (tile, Bitmap::single(place), mode)
     });
     let tiles = record.row_lock_tiles.iter();
     single.chain(

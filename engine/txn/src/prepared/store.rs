@@ -20,7 +20,7 @@ use crate::xid::Xid;
 const KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
 /// The size of a chunk's header: the transaction ID, the chunk number, and the number of chunks.
 const HEADER_BYTES: usize = 24;
-const PIECE_BYTES: usize = 8000;
+const CHUNK_BYTES: usize = 8000;
 
 /// The state that the next writer needs to recover a prepared transaction. The field names are part of the on-disk
 /// format.
@@ -41,7 +41,7 @@ pub(super) struct Record {
     /// The tables that the transaction has read, if it is serializable.
     pub(super) tables_read: Option<Vec<TableId>>,
     /// The transaction's entries in the change log.
-    pub(super) changes: Option<crate::changes::Pending>,
+    pub(super) changes: Option<crate::changes::PendingChanges>,
 }
 
 #[derive(Default)]
@@ -53,9 +53,9 @@ impl Store {
     /// Appends a record to the log, and returns its blocks and its end LSN.
     pub(super) fn write(&self, space: &Space, record: &Record) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
-        let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(PIECE_BYTES))?, Lsn::ZERO);
+        let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(CHUNK_BYTES))?, Lsn::ZERO);
         mark_time(space).inspect_err(|_| self.free(&blocks))?;
-        for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(PIECE_BYTES))) {
+        for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(CHUNK_BYTES))) {
             let header = [record.info.xid.get(), number, blocks.len() as u64].map(u64::to_le_bytes);
             end = put(space, *block, &[header.as_flattened(), piece].concat())
                 .inspect_err(|_| self.free(&blocks))?;
@@ -98,7 +98,7 @@ impl Store {
             let record = serde_json::from_slice(&bytes).ok().filter(|record: &Record| {
                 record.info.xid == xid && record.xids.first() == Some(&xid) && record.xids.is_sorted()
             });
-            contents.records.push((record.ok_or_else(|| damaged(xid))?, blocks));
+            contents.records.push((record.ok_or_else(|| corrupt_record_error(xid))?, blocks));
         }
         Ok(contents)
     }
@@ -121,8 +121,8 @@ pub(super) struct Contents {
     pub(super) unused: Vec<BlockNo>,
 }
 
-pub(super) fn damaged(xid: Xid) -> PgError {
-    PgError::damaged_data(format!("the record of prepared transaction {xid} is damaged"))
+pub(super) fn corrupt_record_error(xid: Xid) -> PgError {
+    PgError::data_corrupted(format!("the record of prepared transaction {xid} is damaged"))
 }
 
 fn put(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {

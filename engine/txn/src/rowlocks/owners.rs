@@ -15,9 +15,9 @@ use crate::table::XidState;
 use crate::xid::Xid;
 
 /// The capacity, in transaction IDs, that the list retains between transactions.
-const KEPT_NUMBERS: usize = 16;
+const RETAINED_XID_CAPACITY: usize = 16;
 /// A shard with capacity for more tiles than this is shrunk when it is mostly empty.
-const KEPT_TILES: usize = 64;
+const RETAINED_TILE_CAPACITY: usize = 64;
 
 /// The tiles in which a backend has locks, grouped by ascending transaction ID. A tile is listed once for each of its
 /// holders.
@@ -38,7 +38,7 @@ impl OwnedTiles {
     fn pop_from(&mut self, first: Xid) -> Option<(Xid, Vec<Tile>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
         if self.0.is_empty() {
-            self.0.shrink_to(KEPT_NUMBERS);
+            self.0.shrink_to(RETAINED_XID_CAPACITY);
         }
         Some(last)
     }
@@ -52,26 +52,26 @@ impl RowLocks {
             let Some((xid, tiles)) = backend.row_locks.lock().pop_from(first) else { return };
             let state = inner.table.state(xid);
             for tile in tiles {
-                self.release_in(tile, xid, state);
+                self.release_in_tile(tile, xid, state);
             }
         }
     }
 
     /// Removes one of the holders that `xid` has in a tile.
-    fn release_in(&self, tile: Tile, xid: Xid, state: Option<XidState>) {
+    fn release_in_tile(&self, tile: Tile, xid: Xid, state: Option<XidState>) {
         let mut shard = self.shard(tile);
         let Entry::Occupied(mut entry) = shard.entry(tile) else { unreachable!("a listed tile is locked") };
         let holders = entry.get_mut();
         let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
         let holder = holders.remove(at.expect("a tile is listed once for each holder"));
         if let Some(XidState::Committed(lsn)) = state {
-            tile.for_each_row(&holder.rows, |key| self.note_release(key, holder.owner.mode, lsn));
+            tile.for_each_row(&holder.rows, |key| self.record_release(key, holder.owner.mode, lsn));
         }
         if holders.is_empty() {
             entry.remove();
             self.tiles.fetch_sub(1, Ordering::AcqRel);
             let len = shard.len();
-            if shard.capacity() > KEPT_TILES && shard.capacity() / 8 > len {
+            if shard.capacity() > RETAINED_TILE_CAPACITY && shard.capacity() / 8 > len {
                 shard.shrink_to(2 * len);
             }
         }
@@ -112,7 +112,7 @@ impl RowLocks {
             |tiles: &Vec<Tile>| tiles.len() * size_of::<Holder>() + tiles.capacity() * size_of::<Tile>();
         memory::adjust(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
         memory::uncharged(|| adopted.0.append(&mut owned.0));
-        owned.0.shrink_to(KEPT_NUMBERS);
+        owned.0.shrink_to(RETAINED_XID_CAPACITY);
     }
 
     /// Adds locks that are known not to conflict with any other.
@@ -145,15 +145,15 @@ impl RowLocks {
         if self.is_held(inner, from, owner)
             && let Some(mut owned) = owned
         {
-            let (tile, place) = Tile::of(to);
+            let (tile, place) = Tile::locate(to);
             // Do not charge the updater, which never frees this memory.
-            memory::uncharged(|| self.add(&mut owned, owner, tile, &Bitmap::of(place)));
+            memory::uncharged(|| self.add(&mut owned, owner, tile, &Bitmap::single(place)));
         }
         true
     }
 
     /// Returns the tiles in which a backend has locks, sorted by table and block.
-    pub(crate) fn tiles_of(&self, backend: &Backend) -> Vec<Tile> {
+    pub(crate) fn tiles_locked_by(&self, backend: &Backend) -> Vec<Tile> {
         let mut tiles: Vec<Tile> =
             backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
         tiles.sort_unstable_by_key(|tile| {
@@ -165,7 +165,7 @@ impl RowLocks {
     }
 
     /// Returns the rows of a tile that a backend has locked in one mode.
-    pub(crate) fn rows_of(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
+    pub(crate) fn rows_locked_by(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
         let mut rows = Bitmap::default();
         for holder in self.shard(tile).get(&tile).into_iter().flatten() {
             if holder.owner.backend == backend.id() && holder.owner.mode == mode {

@@ -19,7 +19,7 @@ pub(crate) struct Tile {
 
 /// The position of one row within its tile's bitmap.
 #[derive(Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct TilePosition {
     word: usize,
     bit: u64,
 }
@@ -31,12 +31,12 @@ pub(crate) struct Bitmap([u64; SLOTS as usize]);
 impl Tile {
     /// Returns the tile of a row version, and its position in that tile.
     #[inline]
-    pub(crate) fn of(key: RowKey) -> (Self, Place) {
+    pub(crate) fn locate(key: RowKey) -> (Self, TilePosition) {
         // Slots count from 1.
         let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS, key.block % BLOCKS);
         let tile =
             Self { node: key.node, first_block: key.block - bit, first_slot: key.slot.wrapping_sub(word) };
-        (tile, Place { word: word.into(), bit: 1 << bit })
+        (tile, TilePosition { word: word.into(), bit: 1 << bit })
     }
 
     /// Returns the tile's first row position, from which [`Tile::locate`] yields the tile again.
@@ -67,7 +67,7 @@ impl Tile {
 
 impl Bitmap {
     #[inline]
-    pub(crate) fn of(place: Place) -> Self {
+    pub(crate) fn single(place: TilePosition) -> Self {
         let mut rows = Self::default();
         rows.insert(place);
         rows
@@ -78,16 +78,16 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(crate) fn contains(&self, place: Place) -> bool {
+    pub(crate) fn contains(&self, place: TilePosition) -> bool {
         self.0[place.word] & place.bit != 0
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, place: Place) {
+    pub(crate) fn insert(&mut self, place: TilePosition) {
         self.0[place.word] |= place.bit;
     }
 
-    pub(crate) fn remove(&mut self, place: Place) {
+    pub(crate) fn remove(&mut self, place: TilePosition) {
         self.0[place.word] &= !place.bit;
     }
 
@@ -105,13 +105,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_has_a_place_of_its_own() {
+    fn every_row_has_a_distinct_tile_position() {
         for block in [0, 1, 63, 64, 1000, u32::MAX] {
             for slot in [0, 1, 4, 5, 291, u16::MAX] {
                 let key = RowKey { node: RelNode(7), block, slot };
-                let (tile, place) = Tile::of(key);
-                assert_eq!(tile.rows(&Bitmap::of(place)), [key]);
-                assert_eq!(Tile::of(tile.first_row()).0, tile);
+                let (tile, place) = Tile::locate(key);
+                assert_eq!(tile.rows(&Bitmap::single(place)), [key]);
+                assert_eq!(Tile::locate(tile.first_row()).0, tile);
             }
         }
     }

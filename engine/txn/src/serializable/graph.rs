@@ -11,25 +11,25 @@ use redoubt_buffer::{Lsn, RelNode};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 
-use super::reads::{Extent, Reads, TableId, Write};
-use super::{PredicateLock, Serial, failure};
+use super::predicate_locks::{PredicateLockExtent, PredicateLockSet, TableId, WriteTarget};
+use super::{PredicateLock, SerializableTxn, serialization_failure};
 use crate::xid::Xid;
 
 /// The maximum number of committed transactions that retain their own predicate locks. Older ones share one lock per
 /// table.
-const KEPT_READERS: usize = 512;
+const MAX_COMMITTED_READERS: usize = 512;
 /// The maximum number of committed writers that are tracked individually. Older ones are all treated like the worst
 /// case among them.
-const KEPT_WRITERS: usize = 100_000;
+const MAX_COMMITTED_WRITERS: usize = 100_000;
 /// The LSN that represents an event that has not happened.
 const NEVER: Lsn = Lsn::MAX;
 
 #[derive(Default)]
-pub(crate) struct Graph {
-    open: BTreeMap<u64, Member>,
+pub(crate) struct ConflictGraph {
+    open: BTreeMap<u64, OpenTxn>,
     by_xid: FxHashMap<Xid, u64>,
     /// The committed transactions that still hold predicate locks, ordered by [`OpenTxn::position`].
-    readers: BTreeMap<(Lsn, u64), Arc<Serial>>,
+    readers: BTreeMap<(Lsn, u64), Arc<SerializableTxn>>,
     /// For each table, the last position at which it was read by a transaction evicted from `readers`.
     old_readers: FxHashMap<TableId, Lsn>,
     /// Maps the commit LSN of each committed writer to its earliest conflict out.
@@ -40,22 +40,22 @@ pub(crate) struct Graph {
     last_id: u64,
 }
 
-struct Member {
-    serial: Arc<Serial>,
+struct OpenTxn {
+    serial: Arc<SerializableTxn>,
     xids: Vec<Xid>,
     /// The earliest LSN that its commit can have, set once it can no longer be forced to abort.
-    decided: Lsn,
+    min_commit_lsn: Lsn,
     /// Conflicts in: the open transactions that have read data that this one has overwritten.
-    ins: BTreeSet<u64>,
+    conflicts_in: BTreeSet<u64>,
     /// Conflicts out: the open transactions that have overwritten data that this one has read.
-    outs: BTreeSet<u64>,
+    conflicts_out: BTreeSet<u64>,
     /// The latest position among the committed transactions with a conflict in.
-    last_in: Lsn,
+    latest_conflict_in: Lsn,
     /// The earliest commit among the committed transactions with a conflict out.
-    first_out: Lsn,
+    earliest_conflict_out: Lsn,
 }
 
-impl Member {
+impl OpenTxn {
     /// Returns the transaction's position in the serial order. Only a commit at or before this LSN can complete a cycle
     /// back to it.
     fn position(&self) -> Lsn {
@@ -63,36 +63,36 @@ impl Member {
     }
 
     /// Whether this transaction can be the pivot for a read-only transaction with this snapshot.
-    fn endangers(&self, snapshot: Lsn) -> bool {
+    fn may_be_pivot_for(&self, snapshot: Lsn) -> bool {
         !self.serial.options.read_only && self.serial.snapshot < snapshot
     }
 }
 
-impl Graph {
+impl ConflictGraph {
     pub(super) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
 
-    pub(super) fn join(&mut self, serial: &Arc<Serial>) {
+    pub(super) fn join(&mut self, serial: &Arc<SerializableTxn>) {
         if serial.options.read_only {
             // Commits that are not durable yet are concurrent with the snapshot.
             let unseen = self.writers.range(serial.snapshot.next()..).map(|(commit, out)| (*commit, *out));
             if unseen.chain(self.old_writers).any(|(commit, out)| (out..commit).contains(&serial.snapshot)) {
                 serial.is_unsafe.store(true, Ordering::SeqCst);
-            } else if self.endangering(serial.snapshot).next().is_none() {
+            } else if self.possible_pivot_pids(serial.snapshot).next().is_none() {
                 return serial.is_released.store(true, Ordering::SeqCst);
             }
         }
-        let (xids, ins, outs) = Default::default();
-        let member = Member {
+        let (xids, conflicts_in, conflicts_out) = Default::default();
+        let member = OpenTxn {
             serial: serial.clone(),
             xids,
-            decided: NEVER,
-            ins,
-            outs,
-            last_in: Lsn::ZERO,
-            first_out: NEVER,
+            min_commit_lsn: NEVER,
+            conflicts_in,
+            conflicts_out,
+            latest_conflict_in: Lsn::ZERO,
+            earliest_conflict_out: NEVER,
         };
         self.open.insert(serial.id, member);
     }
@@ -100,10 +100,12 @@ impl Graph {
     /// Assumes the worst conflicts for a prepared transaction, whose actual conflicts were lost with the previous
     /// writer.
     pub(super) fn assume_worst(&mut self, id: u64) {
-        self.change(id, |member| (member.decided, member.first_out) = (Lsn::ZERO.next(), Lsn::ZERO));
+        self.update_txn(id, |member| {
+            (member.min_commit_lsn, member.earliest_conflict_out) = (Lsn::ZERO.next(), Lsn::ZERO)
+        });
     }
 
-    pub(crate) fn add_xid(&mut self, serial: &Serial, xid: Xid) {
+    pub(crate) fn add_xid(&mut self, serial: &SerializableTxn, xid: Xid) {
         if let Some(member) = self.open.get_mut(&serial.id) {
             member.xids.push(xid);
             self.by_xid.insert(xid, serial.id);
@@ -112,39 +114,43 @@ impl Graph {
 
     /// Records that `reader` does not see a change by `xid`. If `xid` is not open, `commit` returns its commit LSN, or
     /// zero if that is too old to be known.
-    pub(super) fn read_past(
+    pub(super) fn record_conflict_out(
         &mut self,
-        reader: &Serial,
+        reader: &SerializableTxn,
         xid: Xid,
         commit: impl FnOnce() -> Option<Lsn>,
     ) -> PgResult<()> {
         let Some(own) = self.open.get(&reader.id) else { return Ok(()) };
-        let pivot = || Err(failure(&format!("conflict out to pivot {}, during read", xid.low_bits())));
+        let pivot =
+            || Err(serialization_failure(&format!("conflict out to pivot {}, during read", xid.low_bits())));
         if let Some(&id) = self.by_xid.get(&xid) {
             let writer = &self.open[&id];
-            if id == reader.id || writer.serial.is_doomed() || own.outs.contains(&id) {
+            if id == reader.id || writer.serial.is_doomed() || own.conflicts_out.contains(&id) {
                 return Ok(());
             }
-            if precedes(self.first_out(writer), own.position()) || precedes(writer.decided, self.last_in(own))
+            if precedes(self.earliest_conflict_out(writer), own.position())
+                || precedes(writer.min_commit_lsn, self.latest_conflict_in(own))
             {
-                if writer.decided != NEVER {
+                if writer.min_commit_lsn != NEVER {
                     return pivot();
                 }
                 writer.serial.doom();
             }
-            self.link(reader.id, id);
+            self.add_edge(reader.id, id);
         } else if let Some((commit, out)) = commit().and_then(|commit| self.committed_writer(commit, reader))
         {
-            if precedes(out, own.position()) || precedes(commit, self.last_in(own)) {
+            if precedes(out, own.position()) || precedes(commit, self.latest_conflict_in(own)) {
                 return pivot();
             }
-            self.change(reader.id, |own| own.first_out = own.first_out.min(commit));
+            self.update_txn(reader.id, |own| {
+                own.earliest_conflict_out = own.earliest_conflict_out.min(commit)
+            });
         }
         Ok(())
     }
 
     /// Returns the commit LSN and the earliest conflict out of a committed writer, if it may have been serializable.
-    fn committed_writer(&self, commit: Lsn, reader: &Serial) -> Option<(Lsn, Lsn)> {
+    fn committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot.next(), Lsn::ZERO));
         }
@@ -152,27 +158,35 @@ impl Graph {
         Some((commit, self.writers.get(&commit).copied().or(old)?))
     }
 
-    pub(super) fn written(&mut self, writer: &Serial, table: TableId, write: Write<'_>) -> PgResult<()> {
+    pub(super) fn record_conflicts_in(
+        &mut self,
+        writer: &SerializableTxn,
+        table: TableId,
+        write: WriteTarget<'_>,
+    ) -> PgResult<()> {
         let Some(own) = self.open.get(&writer.id) else { return Ok(()) };
-        let has_read = |serial: &Serial| serial.reads.lock().covers(table, write);
-        let is_new =
-            |serial: &Serial| serial.id != writer.id && !own.ins.contains(&serial.id) && !serial.is_doomed();
+        let has_read = |serial: &SerializableTxn| serial.reads.lock().covers(table, write);
+        let is_new = |serial: &SerializableTxn| {
+            serial.id != writer.id && !own.conflicts_in.contains(&serial.id) && !serial.is_doomed()
+        };
         let open = self.open.values().filter(|other| is_new(&other.serial) && has_read(&other.serial));
         let open: Vec<_> = open.map(|other| (other.serial.id, other.position())).collect();
-        let known = own.last_in.max(writer.snapshot);
+        let known = own.latest_conflict_in.max(writer.snapshot);
         let committed = self.readers.range((known.next(), 0)..).rev().find(|(_, serial)| has_read(serial));
         let committed =
             committed.map(|((position, _), _)| *position).max(self.old_readers.get(&table).copied());
         let last = open.iter().map(|(_, position)| *position).chain(committed).max();
-        if last.is_some_and(|last| precedes(self.first_out(own), last)) {
-            return Err(failure("identification as a pivot, during write"));
+        if last.is_some_and(|last| precedes(self.earliest_conflict_out(own), last)) {
+            return Err(serialization_failure("identification as a pivot, during write"));
         }
-        open.iter().for_each(|(reader, _)| self.link(*reader, writer.id));
-        self.change(writer.id, |own| own.last_in = own.last_in.max(committed.unwrap_or_default()));
+        open.iter().for_each(|(reader, _)| self.add_edge(*reader, writer.id));
+        self.update_txn(writer.id, |own| {
+            own.latest_conflict_in = own.latest_conflict_in.max(committed.unwrap_or_default())
+        });
         Ok(())
     }
 
-    pub(super) fn promote_outdated(&self, writer: &Serial, table: TableId, current: &[RelNode]) {
+    pub(super) fn promote_outdated(&self, writer: &SerializableTxn, table: TableId, current: &[RelNode]) {
         let committed = self.readers.range((writer.snapshot.next(), 0)..).map(|(_, serial)| serial);
         for serial in self.open.values().map(|member| &member.serial).chain(committed) {
             serial.reads.lock().promote_outdated(table, current);
@@ -181,33 +195,42 @@ impl Graph {
 
     /// Runs before a commit or PREPARE. Dooms each pivot for which this would be the first of the three transactions to
     /// commit.
-    pub(super) fn decide(&mut self, serial: &Serial, vdl: Lsn) -> PgResult<()> {
+    pub(super) fn pre_commit_check(&mut self, serial: &SerializableTxn, vdl: Lsn) -> PgResult<()> {
         serial.check_not_doomed("commit attempt")?;
         let Some(own) = self.open.get(&serial.id) else { return Ok(()) };
         let decided = self.last_commit.max(vdl).next();
-        for pivot in own.ins.iter().map(|id| &self.open[id]).filter(|near| decided <= self.last_in(near)) {
-            if pivot.decided != NEVER {
-                return Err(failure("commit attempt with conflict in from prepared pivot"));
+        for pivot in own
+            .conflicts_in
+            .iter()
+            .map(|id| &self.open[id])
+            .filter(|near| decided <= self.latest_conflict_in(near))
+        {
+            if pivot.min_commit_lsn != NEVER {
+                return Err(serialization_failure("commit attempt with conflict in from prepared pivot"));
             }
             pivot.serial.doom();
         }
-        self.change(serial.id, |own| own.decided = decided);
+        self.update_txn(serial.id, |own| own.min_commit_lsn = decided);
         Ok(())
     }
 
-    pub(super) fn commit(&mut self, serial: &Arc<Serial>, lsn: Lsn) {
+    pub(super) fn commit(&mut self, serial: &Arc<SerializableTxn>, lsn: Lsn) {
         let Some(own) = self.remove(serial.id) else { return };
         let has_written = serial.has_written.load(Ordering::Relaxed) && lsn > Lsn::ZERO;
         let position = if has_written { lsn } else { serial.snapshot };
-        own.outs
-            .iter()
-            .for_each(|id| self.change(*id, |writer| writer.last_in = writer.last_in.max(position)));
+        own.conflicts_out.iter().for_each(|id| {
+            self.update_txn(*id, |writer| writer.latest_conflict_in = writer.latest_conflict_in.max(position))
+        });
         self.readers.insert((position, serial.id), serial.clone());
         if !has_written {
             return;
         }
-        own.ins.iter().for_each(|id| self.change(*id, |reader| reader.first_out = reader.first_out.min(lsn)));
-        let out = Some(self.first_out(&own)).filter(|out| *out < lsn).unwrap_or(NEVER);
+        own.conflicts_in.iter().for_each(|id| {
+            self.update_txn(*id, |reader| {
+                reader.earliest_conflict_out = reader.earliest_conflict_out.min(lsn)
+            })
+        });
+        let out = Some(self.earliest_conflict_out(&own)).filter(|out| *out < lsn).unwrap_or(NEVER);
         self.writers.insert(lsn, out);
         self.last_commit = self.last_commit.max(lsn);
         for reader in self.open.values().filter(|other| (out..lsn).contains(&other.position())) {
@@ -216,10 +239,10 @@ impl Graph {
         }
     }
 
-    pub(super) fn release(&mut self, serial: &Serial) {
+    pub(super) fn release(&mut self, serial: &SerializableTxn) {
         self.remove(serial.id);
         serial.is_released.store(true, Ordering::SeqCst);
-        *serial.reads.lock() = Reads::default();
+        *serial.reads.lock() = PredicateLockSet::default();
     }
 
     /// Runs after a transaction ends. Releases the read-only transactions that are now safe, and removes or summarizes
@@ -228,8 +251,9 @@ impl Graph {
         let open = || self.open.values().map(|member| &member.serial);
         let writers = open().filter(|serial| !serial.options.read_only);
         let oldest_writer = writers.map(|serial| serial.snapshot).fold(vdl, Lsn::min);
-        let may_be_safe =
-            |serial: &&Arc<Serial>| serial.options.read_only && !serial.is_unsafe.load(Ordering::SeqCst);
+        let may_be_safe = |serial: &&Arc<SerializableTxn>| {
+            serial.options.read_only && !serial.is_unsafe.load(Ordering::SeqCst)
+        };
         let safe: Vec<_> =
             open().filter(may_be_safe).filter(|serial| serial.snapshot <= oldest_writer).cloned().collect();
         let oldest = open().map(|serial| serial.snapshot).fold(vdl, Lsn::min);
@@ -238,7 +262,7 @@ impl Graph {
             serial.interrupts.wake();
         }
         while let Some((&(position, _), serial)) = self.readers.first_key_value()
-            && (position <= oldest_writer || self.readers.len() > KEPT_READERS)
+            && (position <= oldest_writer || self.readers.len() > MAX_COMMITTED_READERS)
         {
             for table in serial.reads.lock().tables().filter(|_| position > oldest_writer) {
                 let last = self.old_readers.entry(table).or_default();
@@ -248,7 +272,7 @@ impl Graph {
         }
         self.old_readers.retain(|_, last| *last > oldest_writer);
         while let Some((&commit, &out)) = self.writers.first_key_value()
-            && (commit <= oldest || self.writers.len() > KEPT_WRITERS)
+            && (commit <= oldest || self.writers.len() > MAX_COMMITTED_WRITERS)
         {
             let (last, first_out) = self.old_writers.unwrap_or((commit, out));
             self.old_writers = Some((last.max(commit), first_out.min(out)));
@@ -259,14 +283,19 @@ impl Graph {
 
     pub(super) fn safe_snapshot_blockers(&self, pid: i32) -> Vec<i32> {
         let open = self.open.values().map(|member| &member.serial);
-        let waiting =
-            open.filter(|serial| serial.pid() == pid && serial.options.defers() && !serial.is_judged());
-        waiting.flat_map(|serial| self.endangering(serial.snapshot)).collect()
+        let waiting = open.filter(|serial| {
+            serial.pid() == pid && serial.options.waits_for_safe_snapshot() && !serial.is_safety_known()
+        });
+        waiting.flat_map(|serial| self.possible_pivot_pids(serial.snapshot)).collect()
     }
 
     pub(super) fn list(&self) -> Vec<PredicateLock> {
-        let old =
-            |&relation| PredicateLock { relation, extent: Extent::Relation, pid: 0, virtual_xid: (0, 0) };
+        let old = |&relation| PredicateLock {
+            relation,
+            extent: PredicateLockExtent::Relation,
+            pid: 0,
+            virtual_xid: (0, 0),
+        };
         let mut list: Vec<_> = self.old_readers.keys().map(old).collect();
         for serial in self.open.values().map(|member| &member.serial).chain(self.readers.values()) {
             let (pid, virtual_xid) = (serial.pid(), serial.virtual_xid);
@@ -276,35 +305,49 @@ impl Graph {
         list
     }
 
-    fn endangering(&self, snapshot: Lsn) -> impl Iterator<Item = i32> {
-        self.open.values().filter(move |other| other.endangers(snapshot)).map(|other| other.serial.pid())
+    fn possible_pivot_pids(&self, snapshot: Lsn) -> impl Iterator<Item = i32> {
+        self.open
+            .values()
+            .filter(move |other| other.may_be_pivot_for(snapshot))
+            .map(|other| other.serial.pid())
     }
 
-    fn first_out(&self, member: &Member) -> Lsn {
-        member.outs.iter().map(|id| self.open[id].decided).fold(member.first_out, Lsn::min)
+    fn earliest_conflict_out(&self, member: &OpenTxn) -> Lsn {
+        member
+            .conflicts_out
+            .iter()
+            .map(|id| self.open[id].min_commit_lsn)
+            .fold(member.earliest_conflict_out, Lsn::min)
     }
 
-    fn last_in(&self, member: &Member) -> Lsn {
-        let living = member.ins.iter().map(|id| &self.open[id]).filter(|other| !other.serial.is_doomed());
-        living.map(Member::position).fold(member.last_in, Lsn::max)
+    fn latest_conflict_in(&self, member: &OpenTxn) -> Lsn {
+        let living =
+            member.conflicts_in.iter().map(|id| &self.open[id]).filter(|other| !other.serial.is_doomed());
+        living.map(OpenTxn::position).fold(member.latest_conflict_in, Lsn::max)
     }
 
-    fn link(&mut self, reader: u64, writer: u64) {
-        self.change(reader, |member| member.outs.insert(writer));
-        self.change(writer, |member| member.ins.insert(reader));
+    fn add_edge(&mut self, reader: u64, writer: u64) {
+        self.update_txn(reader, |member| member.conflicts_out.insert(writer));
+        self.update_txn(writer, |member| member.conflicts_in.insert(reader));
     }
 
-    fn remove(&mut self, id: u64) -> Option<Member> {
+    fn remove(&mut self, id: u64) -> Option<OpenTxn> {
         let member = self.open.remove(&id)?;
         for xid in &member.xids {
             self.by_xid.remove(xid);
         }
-        member.ins.iter().for_each(|reader| self.change(*reader, |reader| reader.outs.remove(&id)));
-        member.outs.iter().for_each(|writer| self.change(*writer, |writer| writer.ins.remove(&id)));
+        member
+            .conflicts_in
+            .iter()
+            .for_each(|reader| self.update_txn(*reader, |reader| reader.conflicts_out.remove(&id)));
+        member
+            .conflicts_out
+            .iter()
+            .for_each(|writer| self.update_txn(*writer, |writer| writer.conflicts_in.remove(&id)));
         Some(member)
     }
 
-    fn change<T>(&mut self, id: u64, change: impl FnOnce(&mut Member) -> T) {
+    fn update_txn<T>(&mut self, id: u64, change: impl FnOnce(&mut OpenTxn) -> T) {
         change(self.open.get_mut(&id).expect("edges join open transactions"));
     }
 }

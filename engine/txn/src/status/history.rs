@@ -13,20 +13,20 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
 
 use super::summary::Summary;
-use super::{bits_of, block_of, damaged};
+use super::{block_for_xid, status_access_error, status_bits};
 use crate::manager::TxnManager;
 
 const KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
 /// The number of completed status pages that are not truncated, so that a salvage can find the time of the last commit.
-const KEPT_BLOCKS: BlockNo = 2;
+const RETAINED_BLOCKS: BlockNo = 2;
 /// The maximum number of status pages that one call truncates.
-const BATCH: BlockNo = 256;
+const TRUNCATE_BATCH_BLOCKS: BlockNo = 256;
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct StatusHistory {
     /// The summary pages that have been looked up, keyed by their first status block.
     pages: RwLock<BTreeMap<BlockNo, PageId>>,
-    cutting: Mutex<()>,
+    truncation_lock: Mutex<()>,
 }
 
 impl TxnManager {
@@ -34,12 +34,14 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn cut_status(&self) -> PgResult<bool> {
+    pub fn truncate_status(&self) -> PgResult<bool> {
         let (space, status) = (&*self.inner.space, &self.inner.status);
-        let _turn = status.history.cutting.lock();
-        self.inner.settle_all();
-        let watermark = block_of(self.settled()).min(status.relation.nblocks()).saturating_sub(KEPT_BLOCKS);
-        let end = watermark.min(status.relation.first_block().saturating_add(BATCH));
+        let _turn = status.history.truncation_lock.lock();
+        self.inner.advance_watermark_fully();
+        let watermark = block_for_xid(self.settled_watermark())
+            .min(status.relation.nblocks())
+            .saturating_sub(RETAINED_BLOCKS);
+        let end = watermark.min(status.relation.first_block().saturating_add(TRUNCATE_BATCH_BLOCKS));
         if end <= status.relation.first_block() {
             return Ok(false);
         }
@@ -49,26 +51,26 @@ impl TxnManager {
         space.read_ahead(&status.relation, blocks.clone(), Access::Once);
         for block in blocks {
             let pin = space.pin_for(&status.relation, block, Access::Once)?;
-            let summary = bits_of(&pin.read(), block).map(Summary::of);
-            append(space, &history, block, &summary.ok_or_else(|| damaged(block))?)?;
+            let summary = status_bits(&pin.read(), block).map(Summary::from_bits);
+            append(space, &history, block, &summary.ok_or_else(|| status_access_error(block))?)?;
         }
-        space.cut_front(&status.relation, end)?;
+        space.truncate_front(&status.relation, end)?;
         Ok(end < watermark)
     }
 }
 
-impl History {
+impl StatusHistory {
     /// Returns the summary of a status block, if its page is in memory. Never blocks.
     pub(super) fn cached(&self, space: &Space, block: BlockNo) -> Option<Summary> {
         let id = *self.pages.read().range(..=block).next_back()?.1;
-        summary_on(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
+        read_summary(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
     }
 
     /// Finds and loads the page with the summary of `block`, by binary search. May block.
     pub(super) fn load(&self, space: &Space, block: BlockNo) -> PgResult<()> {
         let Some(history) = space.relation(KEY)? else {
             // A read replica's relation directory briefly lags behind its pages, and the caller will retry.
-            return if space.pool().is_replaying() { Ok(()) } else { Err(damaged(block)) };
+            return if space.pool().is_replaying() { Ok(()) } else { Err(status_access_error(block)) };
         };
         space.reload(&history)?;
         let (mut low, mut high) = (0, history.nblocks());
@@ -76,14 +78,14 @@ impl History {
             let middle = low.midpoint(high);
             let pin = space.pin(&history, middle)?;
             let page = pin.read();
-            let first = first_block(&page).ok_or_else(|| damaged(block))?;
-            if summary_on(&page, block).is_some() {
+            let first = first_block(&page).ok_or_else(|| status_access_error(block))?;
+            if read_summary(&page, block).is_some() {
                 self.pages.write().insert(first, pin.id());
                 return Ok(());
             }
             (low, high) = if block < first { (low, middle) } else { (middle + 1, high) };
         }
-        Err(damaged(block))
+        Err(status_access_error(block))
     }
 }
 
@@ -91,7 +93,7 @@ fn first_block(page: &Page) -> Option<BlockNo> {
     page.special().try_into().ok().map(BlockNo::from_le_bytes)
 }
 
-fn summary_on(page: &Page, block: BlockNo) -> Option<Summary> {
+fn read_summary(page: &Page, block: BlockNo) -> Option<Summary> {
     let slot = block.checked_sub(first_block(page)?)?.try_into().ok()?;
     Some(Summary(page.item(slot)?.into()))
 }
@@ -101,7 +103,9 @@ fn next_block(space: &Space, history: &Relation) -> PgResult<BlockNo> {
     let Some(last) = history.nblocks().checked_sub(1) else { return Ok(0) };
     let pin = space.pin(history, last)?;
     let page = pin.read();
-    first_block(&page).and_then(|first| first.checked_add(page.slot_count().into())).ok_or_else(|| damaged(0))
+    first_block(&page)
+        .and_then(|first| first.checked_add(page.slot_count().into()))
+        .ok_or_else(|| status_access_error(0))
 }
 
 fn append(space: &Space, history: &Relation, block: BlockNo, Summary(bytes): &Summary) -> PgResult<()> {

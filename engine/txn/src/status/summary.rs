@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::RwLock;
 use redoubt_buffer::BlockNo;
 
-use super::{BITS_BYTES, COMMITTED, PAGE_XIDS, is_committed};
+use super::{BITS_BYTES, COMMITTED, XIDS_PER_PAGE, is_committed};
 
 const BITMAP_BYTES: usize = BITS_BYTES / 2;
 /// The cache covers half a billion transactions. It takes 512 KiB if all have committed, and 64 MiB at worst.
@@ -19,9 +19,9 @@ const VISITS_PER_SUMMARY: u8 = 32;
 pub(super) struct Summary(pub(super) Box<[u8]>);
 
 impl Summary {
-    pub(super) fn of(bits: &[u8]) -> Self {
+    pub(super) fn from_bits(bits: &[u8]) -> Self {
         let (mut changes, mut has_committed) = (Vec::new(), true);
-        for (first, word) in (0..PAGE_XIDS as u16).step_by(32).zip(bits.as_chunks::<8>().0) {
+        for (first, word) in (0..XIDS_PER_PAGE as u16).step_by(32).zip(bits.as_chunks::<8>().0) {
             if *word == [u8::from(has_committed) * COMMITTED * 0b0101_0101; 8] {
                 continue;
             }
@@ -72,7 +72,7 @@ impl SummaryCache {
     }
 
     /// Counts an access to a status page that a summary would have avoided, and returns whether to build one now.
-    pub(super) fn is_worth_making(&self, block: BlockNo) -> bool {
+    pub(super) fn should_build_summary(&self, block: BlockNo) -> bool {
         self.slot(block).visits.fetch_add(1, Ordering::Relaxed).is_multiple_of(VISITS_PER_SUMMARY)
     }
 
@@ -91,16 +91,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_says_what_its_page_says() {
+    fn a_summary_matches_its_status_page() {
         for (fails_one_in, bytes) in [(1, 2), (2, 4000), (31, 4000), (32, 3998), (1000, 126), (40_000, 0)] {
             let commits = |index: u16| !(index + 1).is_multiple_of(fails_one_in);
             let mut bits = [0; BITS_BYTES];
-            for index in (0..PAGE_XIDS as u16).filter(|index| commits(*index)) {
+            for index in (0..XIDS_PER_PAGE as u16).filter(|index| commits(*index)) {
                 bits[usize::from(index / 4)] |= COMMITTED << (index % 4 * 2);
             }
-            let summary = Summary::of(&bits);
+            let summary = Summary::from_bits(&bits);
             assert_eq!(summary.0.len(), bytes);
-            assert!((0..PAGE_XIDS as u16).all(|index| summary.has_committed(index) == commits(index)));
+            assert!((0..XIDS_PER_PAGE as u16).all(|index| summary.has_committed(index) == commits(index)));
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Tests that old commit status pages are truncated, and that every outcome can still be looked up.
 
-use redoubt_buffer::{Ceiling, MemVolume, PageId, PageVolume, RelKey, TRANSACTION_STATUS_NODE, pages_in_use};
+use redoubt_buffer::{
+    MemVolume, PageId, PageVolume, RelKey, ReservedLimit, TRANSACTION_STATUS_NODE, pages_in_use,
+};
 use redoubt_txn::{Isolation, TxnManager, Xid, XidState};
 
 use crate::visibility::{begin, open};
@@ -8,10 +10,10 @@ use crate::visibility::{begin, open};
 const PAGE_XIDS: u64 = 32_000;
 
 /// Reopens the volume with its transaction ID counter advanced by `pages` status pages.
-fn skip(volume: &MemVolume, pages: u64) -> TxnManager {
+fn open_skipping_pages(volume: &MemVolume, pages: u64) -> TxnManager {
     let txns = open(volume);
     txns.space()
-        .raise_ceiling(Ceiling::Xid, (txns.next_xid().get() / PAGE_XIDS + pages) * PAGE_XIDS - 5)
+        .raise_reserved_limit(ReservedLimit::Xid, (txns.next_xid().get() / PAGE_XIDS + pages) * PAGE_XIDS - 5)
         .unwrap();
     open(volume)
 }
@@ -40,8 +42,8 @@ fn check(txns: &TxnManager, outcomes: &[(Xid, bool)]) {
 }
 
 /// Truncates the status pages, and returns how many remain.
-fn cut(txns: &TxnManager) -> u32 {
-    while txns.cut_status().unwrap() {}
+fn truncate_fully(txns: &TxnManager) -> u32 {
+    while txns.truncate_status().unwrap() {}
     let status = txns.space().existing_relation(RelKey::main(TRANSACTION_STATUS_NODE)).unwrap();
     status.nblocks() - status.first_block()
 }
@@ -50,9 +52,9 @@ fn cut(txns: &TxnManager) -> u32 {
 fn a_hundred_million_transactions_take_few_pages() {
     let (volume, mut outcomes) = (MemVolume::new(), Vec::new());
     for round in 0..80 {
-        let txns = skip(&volume, 40);
+        let txns = open_skipping_pages(&volume, 40);
         outcomes.extend(run(&txns, if round % 20 == 0 { 8000 } else { 50 }));
-        assert_eq!(cut(&txns), 3);
+        assert_eq!(truncate_fully(&txns), 3);
     }
     let txns = open(&volume);
     let pool = txns.space().pool();
@@ -63,21 +65,21 @@ fn a_hundred_million_transactions_take_few_pages() {
 }
 
 #[test]
-fn a_crash_anywhere_in_a_cut_loses_no_outcome() {
+fn a_crash_anywhere_in_a_truncation_loses_no_outcome() {
     let volume = MemVolume::new();
     let outcomes: Vec<_> = [8000, 8000, 8000, 20, 20]
         .iter()
-        .flat_map(|count| run(&skip(&volume, 8), *count))
+        .flat_map(|count| run(&open_skipping_pages(&volume, 8), *count))
         .step_by(5)
         .collect();
     let start = volume.vdl();
-    cut(&open(&volume));
-    run(&skip(&volume, 12), 1);
+    truncate_fully(&open(&volume));
+    run(&open_skipping_pages(&volume, 12), 1);
     for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
         let left = volume.crashed_at(cpl);
         let txns = open(&left);
         check(&txns, &outcomes);
-        assert!(cut(&txns) <= 3);
+        assert!(truncate_fully(&txns) <= 3);
         check(&open(&left), &outcomes);
     }
 }
@@ -85,12 +87,12 @@ fn a_crash_anywhere_in_a_cut_loses_no_outcome() {
 #[test]
 fn a_running_transaction_holds_the_watermark() {
     let volume = MemVolume::new();
-    let txns = skip(&volume, 1);
+    let txns = open_skipping_pages(&volume, 1);
     let old = begin(&txns);
     let xid = old.xid().unwrap();
     run(&txns, 2 * PAGE_XIDS as usize + 10);
-    assert_eq!(cut(&txns), 4);
+    assert_eq!(truncate_fully(&txns), 4);
     old.commit().unwrap();
-    assert_eq!(cut(&txns), 3);
+    assert_eq!(truncate_fully(&txns), 3);
     check(&open(&volume), &[(xid, true)]);
 }

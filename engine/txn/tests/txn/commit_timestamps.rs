@@ -5,7 +5,7 @@ use redoubt_txn::{CommitOrigin, CommitTimestamp, Isolation, TxnManager, Xid, Xid
 
 use crate::visibility::{begin, open};
 
-const PAGE_XIDS: u64 = 672;
+const XIDS_PER_PAGE: u64 = 672;
 
 fn open_tracking(volume: &MemVolume, kept_xids: Option<u64>) -> TxnManager {
     let txns = open(volume);
@@ -57,7 +57,7 @@ fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
     let txns = open_tracking(&volume, Some(u64::MAX));
     let txn = begin(&txns);
     let mut xids = vec![txn.xid().unwrap()];
-    for number in 0..3 * PAGE_XIDS {
+    for number in 0..3 * XIDS_PER_PAGE {
         txn.begin_sub().unwrap();
         xids.push(txn.xid().unwrap());
         if number % 5 == 0 { txn.abort_sub() } else { txn.commit_sub() }
@@ -81,25 +81,25 @@ fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
 #[test]
 fn old_timestamps_are_trimmed_unless_a_transaction_is_still_running() {
     let volume = MemVolume::new();
-    let txns = open_tracking(&volume, Some(2 * PAGE_XIDS));
+    let txns = open_tracking(&volume, Some(2 * XIDS_PER_PAGE));
     let running = begin(&txns);
     running.xid().unwrap();
-    let mut xids = commit(&txns, 35 * PAGE_XIDS);
+    let mut xids = commit(&txns, 35 * XIDS_PER_PAGE);
     assert_eq!(trim(&txns), 36);
     running.commit().unwrap();
     assert_eq!(trim(&txns), 3);
     // These commits reuse the trimmed pages.
-    xids.extend(commit(&txns, 15 * PAGE_XIDS));
+    xids.extend(commit(&txns, 15 * XIDS_PER_PAGE));
     let txns = open_tracking(&volume, Some(u64::MAX));
     let oldest = txns.tracked_commits().unwrap().unwrap().oldest;
-    assert_eq!(oldest, xids[33 * PAGE_XIDS as usize - 1]);
+    assert_eq!(oldest, xids[33 * XIDS_PER_PAGE as usize - 1]);
     assert!(xids.iter().all(|xid| has_timestamp(&txns, *xid) == (*xid >= oldest)));
 }
 
 #[test]
 fn turning_tracking_off_discards_the_timestamps() {
     let volume = MemVolume::new();
-    let first = commit(&open_tracking(&volume, Some(u64::MAX)), 3 * PAGE_XIDS);
+    let first = commit(&open_tracking(&volume, Some(u64::MAX)), 3 * XIDS_PER_PAGE);
     let off = open_tracking(&volume, None);
     let untracked = commit(&off, 1);
     assert_eq!(trim(&off), 1);

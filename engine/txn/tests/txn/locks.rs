@@ -8,7 +8,7 @@ use std::time::Duration;
 use redoubt_buffer::{BufferPool, MemVolume, RelNode, Space};
 use redoubt_error::PgResult;
 use redoubt_txn::{
-    Backend, Interrupt, Isolation, LockLife, LockMode, LockOutcome, LockTag, LockWait, RowKey, RowLockMode,
+    Backend, Interrupt, Isolation, LockMode, LockOutcome, LockScope, LockTag, LockWait, RowKey, RowLockMode,
     Txn, TxnManager,
 };
 
@@ -36,7 +36,7 @@ fn try_lock(txn: &Txn, tag: LockTag, mode: LockMode) -> bool {
 }
 
 /// Returns once `backend` waits for a lock.
-fn until_waiting(txns: &TxnManager, backend: &Backend) {
+fn wait_until_blocked(txns: &TxnManager, backend: &Backend) {
     while txns.locks().blockers(backend).is_empty() {
         thread::yield_now();
     }
@@ -88,7 +88,7 @@ fn session_locks_outlive_transactions_and_are_counted() {
     let tag = LockTag::Advisory { database: 1, key1: 0, key2: 7, kind: 1 };
     let mode = LockMode::Exclusive;
     for _ in 0..2 {
-        txns.locks().acquire(a.backend(), tag, mode, LockLife::Session, LockWait::Block).unwrap();
+        txns.locks().acquire(a.backend(), tag, mode, LockScope::Session, LockWait::Block).unwrap();
     }
     lock(&a, tag, mode).unwrap();
     assert!(txns.locks().release_one(a.backend(), tag, mode));
@@ -113,13 +113,13 @@ fn waiters_are_served_in_order() {
             strong.abort();
             place
         });
-        until_waiting(&txns, strong.backend());
+        wait_until_blocked(&txns, strong.backend());
         // This mode is compatible with the holder's, but not with the first waiter's.
         let second = scope.spawn(|| {
             lock(&weak, table(1), LockMode::AccessShare).unwrap();
             order.fetch_add(1, Ordering::SeqCst)
         });
-        until_waiting(&txns, weak.backend());
+        wait_until_blocked(&txns, weak.backend());
         assert_eq!(txns.locks().list().iter().filter(|lock| !lock.granted).count(), 2);
         // A backend that already holds the lock goes ahead of those that wait for it.
         assert!(try_lock(&holder, table(1), LockMode::AccessShare));
@@ -148,7 +148,7 @@ fn timeouts_and_interrupts_end_a_wait() {
             let waiting = scope.spawn(move || {
                 if waits_for_row { txn.wait_for(xid) } else { lock(txn, table(1), LockMode::Share).map(drop) }
             });
-            until_waiting(&txns, waiter.backend());
+            wait_until_blocked(&txns, waiter.backend());
             waiter.backend().interrupts().raise(Interrupt::Cancel);
             assert_eq!(waiting.join().unwrap().unwrap_err().code().as_str(), "57014");
         }
@@ -168,7 +168,7 @@ fn a_deadlock_ends_one_of_its_members() {
     a.backend().set_deadlock_timeout(Duration::from_secs(100));
     thread::scope(|scope| {
         let patient = scope.spawn(|| lock(&a, table(2), LockMode::RowExclusive));
-        until_waiting(&txns, a.backend());
+        wait_until_blocked(&txns, a.backend());
         let error = lock(&b, table(1), LockMode::Share).unwrap_err();
         assert_eq!((error.code().as_str(), error.message()), ("40P01", "deadlock detected"));
         assert_eq!(
@@ -185,7 +185,7 @@ fn a_deadlock_ends_one_of_its_members() {
 
 /// This deadlock is detected without waiting for `deadlock_timeout`.
 #[test]
-fn two_that_want_more_of_one_lock_are_told_at_once() {
+fn a_lock_upgrade_deadlock_is_detected_immediately() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 1), begin(&txns, 2));
     for txn in [&a, &b] {
@@ -195,7 +195,7 @@ fn two_that_want_more_of_one_lock_are_told_at_once() {
     lock(&b, table(1), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
         let first = scope.spawn(|| lock(&a, table(1), LockMode::AccessExclusive));
-        until_waiting(&txns, a.backend());
+        wait_until_blocked(&txns, a.backend());
         let error = lock(&b, table(1), LockMode::AccessExclusive).unwrap_err();
         assert_eq!(error.message(), "deadlock detected");
         b.abort();
@@ -212,7 +212,7 @@ fn a_deadlock_over_rows_and_tables() {
     a.backend().set_deadlock_timeout(Duration::from_secs(100));
     thread::scope(|scope| {
         let patient = scope.spawn(|| lock(&a, table(2), LockMode::RowExclusive));
-        until_waiting(&txns, a.backend());
+        wait_until_blocked(&txns, a.backend());
         let error = b.wait_for(xid_a).unwrap_err();
         let detail = error.fields().detail.clone().unwrap();
         assert!(detail.starts_with(&format!(
@@ -237,11 +237,11 @@ fn a_soft_deadlock_is_resolved_by_reordering() {
     lock(&d2, table(2), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
         let e1_waits = scope.spawn(|| lock(&e1, table(1), LockMode::AccessExclusive));
-        until_waiting(&txns, e1.backend());
+        wait_until_blocked(&txns, e1.backend());
         let e2_waits = scope.spawn(|| lock(&e2, table(2), LockMode::AccessExclusive));
-        until_waiting(&txns, e2.backend());
+        wait_until_blocked(&txns, e2.backend());
         let d1_waits = scope.spawn(|| lock(&d1, table(2), LockMode::AccessShare));
-        until_waiting(&txns, d1.backend());
+        wait_until_blocked(&txns, d1.backend());
         // d2 waits for e1 (ahead of it), e1 for d1, d1 for e2 (ahead of it), e2 for d2. d1 goes first, although d2 runs
         // the check.
         let d2_waits = scope.spawn(|| lock(&d2, table(1), LockMode::AccessShare));
@@ -267,11 +267,11 @@ fn a_soft_deadlock_that_takes_two_reversals() {
     lock(&s2, table(2), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
         let s2_waits = scope.spawn(|| lock(&s2, table(1), LockMode::ShareUpdateExclusive));
-        until_waiting(&txns, s2.backend());
+        wait_until_blocked(&txns, s2.backend());
         let s3_waits = scope.spawn(|| lock(&s3, table(2), LockMode::AccessExclusive));
-        until_waiting(&txns, s3.backend());
+        wait_until_blocked(&txns, s3.backend());
         let s4_waits = scope.spawn(|| lock(&s4, table(2), LockMode::AccessExclusive));
-        until_waiting(&txns, s4.backend());
+        wait_until_blocked(&txns, s4.backend());
         lock(&s1, table(2), LockMode::ShareUpdateExclusive).unwrap();
         s1.commit().unwrap();
         s2_waits.join().unwrap().unwrap();
@@ -296,11 +296,11 @@ fn a_hard_deadlock_behind_a_soft_one() {
     lock(&last, table(3), LockMode::AccessExclusive).unwrap();
     thread::scope(|scope| {
         let ahead_waits = scope.spawn(|| lock(&ahead, table(2), LockMode::AccessExclusive));
-        until_waiting(&txns, ahead.backend());
+        wait_until_blocked(&txns, ahead.backend());
         let soft_waits = scope.spawn(|| lock(&soft, table(2), LockMode::AccessShare));
-        until_waiting(&txns, soft.backend());
+        wait_until_blocked(&txns, soft.backend());
         let hard_waits = scope.spawn(|| lock(&hard, table(3), LockMode::AccessShare));
-        until_waiting(&txns, hard.backend());
+        wait_until_blocked(&txns, hard.backend());
         // last -> soft -> (queued behind) ahead -> last, and last -> hard -> last.
         let error = lock(&last, table(1), LockMode::AccessExclusive).unwrap_err();
         assert_eq!(error.code().as_str(), "40P01");
@@ -313,27 +313,27 @@ fn a_hard_deadlock_behind_a_soft_one() {
 }
 
 #[test]
-fn a_lock_brings_the_commit_that_released_it() {
+fn acquiring_a_lock_depends_on_the_commit_that_released_it() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (a, b, c) = (begin(&txns, 1), begin(&txns, 2), begin(&txns, 3));
     a.xid().unwrap();
     lock(&a, table(1), LockMode::AccessExclusive).unwrap();
     lock(&a, table(2), LockMode::RowExclusive).unwrap();
-    volume.hold();
+    volume.pause_durability();
     let lsn = a.commit().unwrap();
     lock(&b, table(3), LockMode::AccessShare).unwrap();
-    assert!(b.backend().dependency() < lsn);
+    assert!(b.backend().dependency_lsn() < lsn);
     lock(&b, table(1), LockMode::AccessShare).unwrap();
-    assert_eq!(b.backend().dependency(), lsn, "after a strong lock");
+    assert_eq!(b.backend().dependency_lsn(), lsn, "after a strong lock");
     lock(&c, table(2), LockMode::Share).unwrap();
-    assert_eq!(c.backend().dependency(), lsn, "a strong lock after a weak one");
+    assert_eq!(c.backend().dependency_lsn(), lsn, "a strong lock after a weak one");
 }
 
 /// A row may be locked to protect other rows, such as a parent row for its children. A later locker must see those
 /// rows.
 #[test]
-fn a_row_lock_brings_the_commit_that_released_it() {
+fn acquiring_a_row_lock_depends_on_the_commit_that_released_it() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let rows = txns.row_locks();
@@ -341,16 +341,16 @@ fn a_row_lock_brings_the_commit_that_released_it() {
     let (a, b, c, d) = (begin(&txns, 1), begin(&txns, 2), begin(&txns, 3), begin(&txns, 4));
     let [xid_a, _, xid_c, _] = [&a, &b, &c, &d].map(|txn| txn.xid().unwrap());
     assert!(rows.try_lock(&a, xid_a, key(1), RowLockMode::KeyShare).is_empty());
-    assert_eq!(rows.in_the_way(&b, key(1), RowLockMode::Update), [xid_a]);
-    volume.hold();
+    assert_eq!(rows.conflicting_lockers(&b, key(1), RowLockMode::Update), [xid_a]);
+    volume.pause_durability();
     let lsn = a.commit().unwrap();
     assert!(rows.is_empty());
-    assert!(rows.in_the_way(&d, key(1), RowLockMode::NoKeyUpdate).is_empty());
-    assert!(d.backend().dependency() < lsn, "a lock that was never in the way");
-    assert!(rows.in_the_way(&b, key(1), RowLockMode::Update).is_empty());
-    assert_eq!(b.backend().dependency(), lsn, "who deletes the row");
+    assert!(rows.conflicting_lockers(&d, key(1), RowLockMode::NoKeyUpdate).is_empty());
+    assert!(d.backend().dependency_lsn() < lsn, "a lock that was never in the way");
+    assert!(rows.conflicting_lockers(&b, key(1), RowLockMode::Update).is_empty());
+    assert_eq!(b.backend().dependency_lsn(), lsn, "who deletes the row");
     assert!(rows.try_lock(&c, xid_c, key(1), RowLockMode::Update).is_empty());
-    assert_eq!(c.backend().dependency(), lsn, "who locks it");
+    assert_eq!(c.backend().dependency_lsn(), lsn, "who locks it");
 }
 
 #[test]
@@ -363,11 +363,11 @@ fn rows_are_locked_by_mode_and_followed_to_their_successors() {
     assert!(rows.try_lock(&a, xid_a, key(1), RowLockMode::KeyShare).is_empty());
     assert!(rows.try_lock(&b, xid_b, key(1), RowLockMode::Share).is_empty());
     assert_eq!(rows.try_lock(&c, xid_c, key(1), RowLockMode::NoKeyUpdate), [xid_b]);
-    assert_eq!(rows.in_the_way(&c, key(1), RowLockMode::Update), [xid_a, xid_b]);
+    assert_eq!(rows.conflicting_lockers(&c, key(1), RowLockMode::Update), [xid_a, xid_b]);
     b.abort();
-    assert!(rows.in_the_way(&c, key(1), RowLockMode::NoKeyUpdate).is_empty());
-    rows.carry_over(&c, key(1), key(2));
-    assert_eq!(rows.in_the_way(&c, key(2), RowLockMode::Update), [xid_a]);
+    assert!(rows.conflicting_lockers(&c, key(1), RowLockMode::NoKeyUpdate).is_empty());
+    rows.copy_locks_to_successor(&c, key(1), key(2));
+    assert_eq!(rows.conflicting_lockers(&c, key(2), RowLockMode::Update), [xid_a]);
     assert_eq!(rows.held_by(&a, key(2)), Some(RowLockMode::KeyShare));
     a.begin_sub().unwrap();
     let sub = a.xid().unwrap();

@@ -28,7 +28,7 @@ fn lock(txn: &Txn, key: RowKey, mode: RowLockMode) {
 }
 
 fn blockers(txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
-    txn.manager().row_locks().in_the_way(txn, key, mode)
+    txn.manager().row_locks().conflicting_lockers(txn, key, mode)
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
                 txn.commit_sub();
             }
         }
-        let bytes = txns.row_locks().bytes();
+        let bytes = txns.row_locks().memory_bytes();
         // A tile that a subtransaction has shared with its parent retains capacity for four holders.
         let most_bytes = if has_subtransactions { 5 } else { 2 } * ROWS as usize;
         assert!(
@@ -57,7 +57,7 @@ fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
         assert!(txns.next_xid().get() <= first.get() + 2, "subtransactions that only lock share a number");
         txn.commit().unwrap();
         assert!(txns.row_locks().is_empty());
-        assert!(txns.row_locks().bytes() < 200_000, "the tables have shrunk");
+        assert!(txns.row_locks().memory_bytes() < 200_000, "the tables have shrunk");
     }
 }
 
@@ -107,7 +107,7 @@ fn subtransactions_keep_and_release_exactly_their_locks() {
 }
 
 #[test]
-fn a_number_that_was_written_with_is_not_used_again() {
+fn an_xid_used_for_writing_is_not_reused() {
     let txns = open(&MemVolume::new());
     let txn = begin(&txns, 1);
     txn.begin_sub().unwrap();
@@ -122,12 +122,12 @@ fn a_number_that_was_written_with_is_not_used_again() {
 }
 
 #[test]
-fn a_forgotten_version_leaves_its_slot_unlocked() {
+fn a_pruned_version_leaves_its_slot_unlocked() {
     let txns = open(&MemVolume::new());
     let (holder, other) = (begin(&txns, 1), begin(&txns, 2));
     lock(&holder, key(0, 1), KeyShare);
-    txns.row_locks().carry_over(&other, key(0, 1), key(0, 2));
-    txns.row_locks().forget([key(0, 1)].into_iter());
+    txns.row_locks().copy_locks_to_successor(&other, key(0, 1), key(0, 2));
+    txns.row_locks().clear_locks([key(0, 1)].into_iter());
     assert!(blockers(&other, key(0, 1), Update).is_empty());
     assert_eq!(blockers(&other, key(0, 2), Update), [holder.xid().unwrap()]);
 }
@@ -135,18 +135,18 @@ fn a_forgotten_version_leaves_its_slot_unlocked() {
 /// The deletion of a parent row must see a child row whose commit is not durable yet, even if the parent was updated in
 /// between.
 #[test]
-fn a_released_key_share_lock_is_remembered_for_the_next_version() {
+fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (child, parent) = (begin(&txns, 1), begin(&txns, 2));
     lock(&child, key(0, 1), KeyShare);
-    volume.hold();
+    volume.pause_durability();
     let commit = child.commit().unwrap();
     assert!(blockers(&parent, key(0, 1), NoKeyUpdate).is_empty());
-    txns.row_locks().carry_over(&parent, key(0, 1), key(0, 2));
-    assert!(parent.backend().dependency() < commit);
+    txns.row_locks().copy_locks_to_successor(&parent, key(0, 1), key(0, 2));
+    assert!(parent.backend().dependency_lsn() < commit);
     assert!(blockers(&parent, key(0, 2), Update).is_empty());
-    assert_eq!(parent.backend().dependency(), commit);
+    assert_eq!(parent.backend().dependency_lsn(), commit);
 }
 
 /// An updater copies locks while their owner merges, rolls back and commits them. The mutex simulates the page's latch.
@@ -160,8 +160,8 @@ fn locks_follow_a_row_while_their_subtransactions_end() {
             let updater = begin(&txns, 2);
             while !is_done.load(Ordering::Relaxed) {
                 let mut version = version.lock().unwrap();
-                txns.row_locks().carry_over(&updater, row(*version), row(*version + 1));
-                txns.row_locks().forget([row(*version)].into_iter());
+                txns.row_locks().copy_locks_to_successor(&updater, row(*version), row(*version + 1));
+                txns.row_locks().clear_locks([row(*version)].into_iter());
                 *version += 1;
                 drop(version);
                 thread::yield_now();

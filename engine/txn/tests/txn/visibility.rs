@@ -7,7 +7,10 @@ use std::thread;
 
 use parking_lot::Mutex;
 use redoubt_buffer::{BufferPool, Lsn, MemVolume, PageVolume, RelKey, RelNode, Space};
-use redoubt_txn::{CommandId, Isolation, Snapshot, Stamps, Txn, TxnManager, View, ViewCache, Xid, XidState};
+use redoubt_txn::{
+    CommandId, Isolation, MvccHeader, Snapshot, Txn, TxnManager, VisibilityCache, Xid, XidState,
+    XidVisibility,
+};
 
 pub(crate) fn open(volume: &MemVolume) -> TxnManager {
     let pool = BufferPool::new(Arc::new(volume.clone()), 256);
@@ -16,9 +19,9 @@ pub(crate) fn open(volume: &MemVolume) -> TxnManager {
     TxnManager::open(Arc::new(space.unwrap())).unwrap()
 }
 
-fn view(txns: &TxnManager, snapshot: &Snapshot, xid: Xid) -> View {
+fn xid_visibility(txns: &TxnManager, snapshot: &Snapshot, xid: Xid) -> XidVisibility {
     loop {
-        match snapshot.view(xid) {
+        match snapshot.xid_visibility(xid) {
             Ok(view) => return view,
             Err(missing) => txns.load_status(missing).unwrap(),
         }
@@ -36,24 +39,24 @@ fn a_snapshot_sees_what_is_durable_and_no_more() {
     let (writer, reader) = (begin(&txns), begin(&txns));
     let xid = writer.xid().unwrap();
     let before = reader.statement_snapshot().unwrap();
-    assert_eq!(view(&txns, &before, xid), View::Invisible);
-    volume.hold();
+    assert_eq!(xid_visibility(&txns, &before, xid), XidVisibility::Invisible);
+    volume.pause_durability();
     let lsn = writer.commit().unwrap();
     // The commit is appended, but a crash could erase it. No snapshot sees it, and its state gives its LSN.
     let in_doubt = reader.statement_snapshot().unwrap();
-    assert_eq!(view(&txns, &in_doubt, xid), View::Invisible);
+    assert_eq!(xid_visibility(&txns, &in_doubt, xid), XidVisibility::Invisible);
     assert_eq!(txns.state(xid), Ok(XidState::Committed(lsn)));
     assert_eq!(in_doubt.in_progress(), [xid]);
-    volume.release(None);
+    volume.resume_durability(None);
     let after = reader.statement_snapshot().unwrap();
-    assert_eq!(view(&txns, &after, xid), View::Committed);
+    assert_eq!(xid_visibility(&txns, &after, xid), XidVisibility::Committed);
     for old in [&before, &in_doubt] {
-        assert_eq!(view(&txns, old, xid), View::Invisible);
+        assert_eq!(xid_visibility(&txns, old, xid), XidVisibility::Invisible);
     }
 }
 
 #[test]
-fn a_borrowed_snapshot_counts_until_its_time_is_given_up() {
+fn a_borrowed_snapshot_is_valid_until_its_lsn_is_no_longer_borrowable() {
     let txns = open(&MemVolume::new());
     let (early, late) = (begin(&txns), begin(&txns));
     let xids = [early.xid().unwrap(), late.xid().unwrap()];
@@ -61,17 +64,20 @@ fn a_borrowed_snapshot_counts_until_its_time_is_given_up() {
     let (lsn, xmin) = begin(&txns).statement_snapshot().map(|own| (own.lsn(), own.xmin())).unwrap();
     let later = late.commit().unwrap();
     let borrowed = txns.borrow_snapshot(lsn, xmin).unwrap();
-    assert_eq!(xids.map(|xid| view(&txns, &borrowed, xid)), [View::Committed, View::Invisible]);
+    assert_eq!(
+        xids.map(|xid| xid_visibility(&txns, &borrowed, xid)),
+        [XidVisibility::Committed, XidVisibility::Invisible]
+    );
     assert!(txns.horizon().lsn() >= later, "it holds nothing back");
     assert!(txns.borrow_snapshot(Lsn::MAX, xmin).is_err());
-    txns.refuse_borrowing_below(lsn);
+    txns.set_min_borrowable_lsn(lsn);
     assert!(borrowed.check_borrowed().is_ok());
-    txns.refuse_borrowing_below(later);
+    txns.set_min_borrowable_lsn(later);
     assert!(borrowed.check_borrowed().is_err() && txns.borrow_snapshot(lsn, xmin).is_err());
 }
 
 #[test]
-fn numbers_are_given_out_once_and_without_gaps() {
+fn xids_are_assigned_once_and_without_gaps() {
     let txns = open(&MemVolume::new());
     let first = txns.next_xid().get();
     let take = || {
@@ -88,15 +94,15 @@ fn numbers_are_given_out_once_and_without_gaps() {
 }
 
 #[test]
-fn a_connection_waits_for_what_it_has_built_on() {
+fn a_connection_waits_for_the_commits_it_depends_on() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let backend = txns.connect(1);
     let first = txns.begin(&backend, Isolation::ReadCommitted);
     let xid = first.xid().unwrap();
-    volume.hold();
+    volume.pause_durability();
     let lsn = first.commit().unwrap();
-    assert_eq!(backend.dependency(), lsn);
+    assert_eq!(backend.dependency_lsn(), lsn);
     let second = txns.begin(&backend, Isolation::RepeatableRead);
     let has_snapshot = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -107,10 +113,13 @@ fn a_connection_waits_for_what_it_has_built_on() {
         });
         // Another connection does not wait.
         let other = begin(&txns);
-        assert_eq!(view(&txns, &other.statement_snapshot().unwrap(), xid), View::Invisible);
+        assert_eq!(
+            xid_visibility(&txns, &other.statement_snapshot().unwrap(), xid),
+            XidVisibility::Invisible
+        );
         assert!(!has_snapshot.load(Ordering::SeqCst));
-        volume.release(None);
-        assert_eq!(view(&txns, &waiter.join().unwrap(), xid), View::Committed);
+        volume.resume_durability(None);
+        assert_eq!(xid_visibility(&txns, &waiter.join().unwrap(), xid), XidVisibility::Committed);
     });
     // A transaction that wrote nothing may be acknowledged once the commits that it saw are durable.
     assert_eq!(second.commit().unwrap(), lsn);
@@ -122,26 +131,27 @@ fn a_dependent_snapshot_waits_for_a_commit_that_is_still_being_appended() {
     let txns = open(&volume);
     let (writer, reader) = (begin(&txns), begin(&txns));
     let xid = writer.xid().unwrap();
-    volume.hold();
+    volume.pause_durability();
     let lsn = writer.commit().unwrap();
     // After fencing, any snapshot that has to wait fails.
     volume.fence();
     reader.depend_on(xid);
     assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
-    reader.backend().meet(lsn.next());
+    reader.backend().depend_on_row_commit(lsn.next());
     assert!(reader.statement_snapshot().is_err(), "its subtransactions may not be in the table yet");
 }
 
 #[test]
-fn own_rows_by_command() {
+fn visibility_of_own_rows_depends_on_the_command() {
     let txns = open(&MemVolume::new());
     let txn = begin(&txns);
     let early = txn.statement_snapshot().unwrap();
     let xid = txn.xid().unwrap();
     let cmin = txn.command_for_write();
-    let made = Stamps { xmin: xid, xmax: Xid::INVALID, command: cmin.into() };
-    let sees =
-        |snapshot: &Snapshot, stamps: &Stamps| snapshot.sees(stamps, &mut ViewCache::default()).unwrap();
+    let made = MvccHeader { xmin: xid, xmax: Xid::INVALID, command: cmin.into() };
+    let sees = |snapshot: &Snapshot, stamps: &MvccHeader| {
+        snapshot.is_visible(stamps, &mut VisibilityCache::default()).unwrap()
+    };
     assert!(!sees(&early, &made), "a command does not see its own rows");
     txn.advance_command().unwrap();
     txn.advance_command().unwrap();
@@ -149,14 +159,14 @@ fn own_rows_by_command() {
     let next = txn.statement_snapshot().unwrap();
     assert!(sees(&next, &made));
     assert!(sees(&early.at_command(txn.command()), &made), "an old snapshot recognises its own later number");
-    let deleted = Stamps { xmax: xid, command: txn.command_for_end(xid, made.command), ..made };
+    let deleted = MvccHeader { xmax: xid, command: txn.command_for_delete(xid, made.command), ..made };
     assert!(sees(&next, &deleted), "the deleting command still sees the row");
     txn.advance_command().unwrap();
     assert!(!sees(&txn.statement_snapshot().unwrap(), &deleted));
 }
 
 #[test]
-fn subtransactions_share_the_fate_they_have_earned() {
+fn subtransactions_commit_with_their_parent_unless_rolled_back() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (txn, other) = (begin(&txns), begin(&txns));
@@ -172,9 +182,12 @@ fn subtransactions_share_the_fate_they_have_earned() {
     txn.begin_sub().unwrap();
     let failed = txn.xid().unwrap();
     let own = txn.statement_snapshot().unwrap();
-    assert_eq!([top, outer, inner, failed].map(|xid| view(&txns, &own, xid)), [View::Own; 4]);
+    assert_eq!(
+        [top, outer, inner, failed].map(|xid| xid_visibility(&txns, &own, xid)),
+        [XidVisibility::Own; 4]
+    );
     txn.abort_sub();
-    assert_eq!(view(&txns, &own, failed), View::Invisible);
+    assert_eq!(xid_visibility(&txns, &own, failed), XidVisibility::Invisible);
     assert!(txn.is_own(inner) && !txn.is_own(failed));
     txn.begin_sub().unwrap();
     let open_sub = txn.xid().unwrap();
@@ -183,15 +196,15 @@ fn subtransactions_share_the_fate_they_have_earned() {
     let reopened = open(&volume);
     let late = begin(&reopened);
     for (xid, expect) in [
-        (top, View::Committed),
-        (outer, View::Committed),
-        (inner, View::Committed),
-        (failed, View::Invisible),
-        (open_sub, View::Committed),
+        (top, XidVisibility::Committed),
+        (outer, XidVisibility::Committed),
+        (inner, XidVisibility::Committed),
+        (failed, XidVisibility::Invisible),
+        (open_sub, XidVisibility::Committed),
     ] {
-        assert_eq!(view(&txns, &snapshot, xid), expect, "{xid}");
+        assert_eq!(xid_visibility(&txns, &snapshot, xid), expect, "{xid}");
         assert_eq!(
-            view(&reopened, &late.statement_snapshot().unwrap(), xid),
+            xid_visibility(&reopened, &late.statement_snapshot().unwrap(), xid),
             expect,
             "{xid} after a restart"
         );
@@ -206,13 +219,13 @@ fn repeatable_read_keeps_its_first_snapshot() {
     let writer = begin(&txns);
     let xid = writer.xid().unwrap();
     writer.commit().unwrap();
-    assert_eq!(view(&txns, &reader.statement_snapshot().unwrap(), xid), View::Invisible);
-    assert_eq!(view(&txns, &reader.latest_snapshot().unwrap(), xid), View::Committed);
+    assert_eq!(xid_visibility(&txns, &reader.statement_snapshot().unwrap(), xid), XidVisibility::Invisible);
+    assert_eq!(xid_visibility(&txns, &reader.latest_snapshot().unwrap(), xid), XidVisibility::Committed);
     assert_eq!(first.lsn(), reader.statement_snapshot().unwrap().lsn());
 }
 
 #[test]
-fn a_crash_at_any_point_aborts_what_had_not_committed_and_reuses_no_number() {
+fn a_crash_at_any_point_aborts_uncommitted_transactions_and_reuses_no_xid() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     // Each transaction's ID, its commit LSN if any, and the end of the log when the ID was assigned.
@@ -243,8 +256,8 @@ fn a_crash_at_any_point_aborts_what_had_not_committed_and_reuses_no_number() {
         let snapshot = begin(&crashed).statement_snapshot().unwrap();
         for &(xid, committed, given_out) in &history {
             let survives = committed.is_some_and(|lsn| lsn <= *cpl);
-            let expect = if survives { View::Committed } else { View::Invisible };
-            assert_eq!(view(&crashed, &snapshot, xid), expect, "{xid} at {cpl}");
+            let expect = if survives { XidVisibility::Committed } else { XidVisibility::Invisible };
+            assert_eq!(xid_visibility(&crashed, &snapshot, xid), expect, "{xid} at {cpl}");
             // Any record written under an ID comes after the record that reserved the ID.
             assert!(given_out > *cpl || xid < crashed.next_xid(), "{xid} could be given out again at {cpl}");
         }
@@ -290,12 +303,14 @@ fn every_snapshot_is_a_prefix_of_the_commits() {
                     let xids = (snapshot.xmax().get().saturating_sub(200).max(3)..snapshot.xmax().get())
                         .map(Xid::new);
                     let visible: BTreeSet<Xid> = xids
-                        .inspect(|&xid| assert!(xid >= snapshot.xmin() || snapshot.view(xid).is_ok()))
-                        .filter(|&xid| view(&txns, &snapshot, xid) == View::Committed)
+                        .inspect(|&xid| {
+                            assert!(xid >= snapshot.xmin() || snapshot.xid_visibility(xid).is_ok())
+                        })
+                        .filter(|&xid| xid_visibility(&txns, &snapshot, xid) == XidVisibility::Committed)
                         .collect();
                     for &xid in &visible {
                         // The horizon may lag behind, but must never treat a committed transaction as aborted.
-                        assert!(!horizon.none_sees(xid).unwrap());
+                        assert!(!horizon.has_aborted(xid).unwrap());
                     }
                     let mut seen = seen.lock();
                     if seen.len() < 5000 {
@@ -331,21 +346,21 @@ fn a_snapshot_holds_the_horizon_back() {
     let writer = begin(&txns);
     let xid = writer.xid().unwrap();
     writer.commit().unwrap();
-    assert_eq!(txns.horizon().all_see(xid), Ok(false));
+    assert_eq!(txns.horizon().is_visible_to_all(xid), Ok(false));
     let copy = held.clone();
     drop(held);
-    assert_eq!(txns.horizon().all_see(xid), Ok(false));
+    assert_eq!(txns.horizon().is_visible_to_all(xid), Ok(false));
     drop(copy);
-    assert_eq!(txns.horizon().all_see(xid), Ok(true));
+    assert_eq!(txns.horizon().is_visible_to_all(xid), Ok(true));
     let failed = begin(&txns);
     let failed_xid = failed.xid().unwrap();
-    assert_eq!(txns.horizon().none_sees(failed_xid), Ok(false));
+    assert_eq!(txns.horizon().has_aborted(failed_xid), Ok(false));
     failed.abort();
-    assert_eq!(txns.horizon().none_sees(failed_xid), Ok(true));
+    assert_eq!(txns.horizon().has_aborted(failed_xid), Ok(true));
 }
 
 #[test]
-fn relations_of_failed_creators_are_swept() {
+fn relations_created_by_aborted_transactions_are_freed() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let exists =

@@ -13,15 +13,15 @@ use std::time::{Duration, Instant};
 use redoubt_client::{Follower, Volume};
 use redoubt_page::Lsn;
 
-use crate::claim;
+use crate::ownership;
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// If writes stall for this long and the pinned records could fill the log, the pin is released: the writes may be
 /// waiting for log space.
-const STALL: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// If writes stall for this long the pin is always released, because a node's log may be smaller than this writer's
 /// settings indicate.
-const LONG_STALL: Duration = Duration::from_secs(30);
+const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// More than twice the log space that one record can take: six copies of a page, each with a block of padding.
 const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
@@ -38,14 +38,18 @@ impl LogPin {
     pub fn start(volume: &Volume, limit_bytes: usize, log_bytes: usize) -> io::Result<Self> {
         let (volume, follower) = (volume.clone(), volume.follow(0, || ()));
         let after =
-            if matches!(follower.metadata().read(claim::KEY), Ok(None)) { Lsn::MAX } else { Lsn::ZERO };
-        follower.hold_read_floor(after);
+            if matches!(follower.metadata().read(ownership::KEY), Ok(None)) { Lsn::MAX } else { Lsn::ZERO };
+        follower.pin_read_floor(after);
         let pin = Arc::new(AtomicU64::new(after.get()));
         let archived = Arc::downgrade(&pin);
         let thread = std::thread::Builder::new().name("redoubt-pin".into());
-        let void = volume.vdl().get()..volume.status().next_lsn.get();
-        let room = Room { limit_bytes, harmless_records: (log_bytes / LOG_BYTES_PER_RECORD) as u64, void };
-        thread.spawn(move || hold(&volume, &follower, &archived, &room))?;
+        let skipped_lsns = volume.vdl().get()..volume.status().next_lsn.get();
+        let room = PinLimits {
+            limit_bytes,
+            max_safe_records: (log_bytes / LOG_BYTES_PER_RECORD) as u64,
+            skipped_lsns,
+        };
+        thread.spawn(move || run_pin_loop(&volume, &follower, &archived, &room))?;
         Ok(Self(pin))
     }
 
@@ -54,38 +58,38 @@ impl LogPin {
     }
 }
 
-struct Room {
+struct PinLimits {
     limit_bytes: usize,
     /// This many records cannot fill the log. Unlike `limit_bytes`, a record count also covers padding and the log of
     /// earlier writers.
-    harmless_records: u64,
+    max_safe_records: u64,
     /// The LSN range that this writer's recovery skipped.
-    void: Range<u64>,
+    skipped_lsns: Range<u64>,
 }
 
-impl Room {
-    fn may_be_filled(&self, after: Lsn, vdl: Lsn) -> bool {
-        let earlier = self.void.start.saturating_sub(after.get());
-        earlier + vdl.get().saturating_sub(after.get().max(self.void.end)) > self.harmless_records
+impl PinLimits {
+    fn may_fill_log(&self, after: Lsn, vdl: Lsn) -> bool {
+        let earlier = self.skipped_lsns.start.saturating_sub(after.get());
+        earlier + vdl.get().saturating_sub(after.get().max(self.skipped_lsns.end)) > self.max_safe_records
     }
 }
 
-fn hold(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>, room: &Room) {
+fn run_pin_loop(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>, limits: &PinLimits) {
     let (mut vdl, mut moved) = (volume.vdl(), Instant::now());
     while let Some(after) = archived.upgrade().map(|after| Lsn::new(after.load(Ordering::Relaxed)))
-        && volume.ended().is_none()
+        && volume.terminal_error().is_none()
     {
         if volume.vdl() > vdl || volume.status().unacked_bytes == 0 || volume.is_recovering() {
             (vdl, moved) = (volume.vdl(), Instant::now());
         }
-        follower.forget(after);
+        follower.release_up_to(after);
         // A clone can detach from its origin only after the read floor has passed all its pages.
-        let must_yield = follower.kept_bytes() >= room.limit_bytes
-            || moved.elapsed() >= STALL && room.may_be_filled(after, vdl)
-            || moved.elapsed() >= LONG_STALL
-            || follower.is_disk_short()
+        let must_yield = follower.retained_bytes() >= limits.limit_bytes
+            || moved.elapsed() >= STALL_TIMEOUT && limits.may_fill_log(after, vdl)
+            || moved.elapsed() >= LONG_STALL_TIMEOUT
+            || follower.is_disk_low()
             || volume.origin_lsn().is_some();
-        follower.hold_read_floor(if must_yield { Lsn::MAX } else { after });
-        std::thread::park_timeout(LOOK);
+        follower.pin_read_floor(if must_yield { Lsn::MAX } else { after });
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }

@@ -11,15 +11,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use redoubt_client::{Inherited, VolumeError};
+use redoubt_client::{CloneOrigin, VolumeError};
 use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use super::{Origin, volume_error};
-use crate::base::PART_PAGES;
+use crate::base_backup::PART_PAGES;
 use crate::error::{ArchiveError, Result};
-use crate::name::Name;
+use crate::name::ObjectName;
 
 const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
@@ -28,7 +28,7 @@ const MAX_LOADS: usize = 8;
 /// How many further parts are prefetched once half of a part has been read, which indicates a scan.
 const READ_AHEAD_PARTS: u64 = 3;
 /// How long a failure to load a part is cached. Otherwise each page of a scan would wait for its own failed request.
-const FAILURE_LASTS: Duration = Duration::from_secs(1);
+const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
@@ -37,22 +37,22 @@ pub struct CachedOrigin(Arc<Cache>);
 
 struct Cache {
     origin: Origin,
-    objects: BTreeMap<u64, Vec<Name>>,
+    objects: BTreeMap<u64, Vec<ObjectName>>,
     file: ScratchFile,
-    table: Mutex<Table>,
+    table: Mutex<SlotTable>,
     load_ended: Condvar,
 }
 
 #[derive(Default)]
-struct Table {
+struct SlotTable {
     /// The cached parts. A slot is reused only when this table holds the last reference to its part.
-    parts: FxHashMap<u64, Arc<Part>>,
+    parts: FxHashMap<u64, Arc<CachedPart>>,
     clock: u64,
     load_count: usize,
 }
 
 #[derive(Default)]
-struct Part {
+struct CachedPart {
     slot: u64,
     used_at: AtomicU64,
     read_count: AtomicU64,
@@ -70,7 +70,7 @@ impl CachedOrigin {
     pub fn open(directory: &Path) -> Result<Self> {
         let origin = Origin::open(directory)?;
         let objects = std::mem::take(&mut origin.state.lock().index.parts);
-        let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(failed)?, PAGE_BYTES);
+        let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES);
         Ok(Self(Arc::new(Cache {
             origin,
             objects,
@@ -114,7 +114,7 @@ impl CachedOrigin {
     }
 }
 
-impl Inherited for CachedOrigin {
+impl CloneOrigin for CachedOrigin {
     fn lsn(&self) -> Lsn {
         self.0.origin.lsn()
     }
@@ -129,28 +129,28 @@ impl Inherited for CachedOrigin {
 }
 
 impl Cache {
-    fn pin(&self, number: u64) -> Arc<Part> {
+    fn pin(&self, number: u64) -> Arc<CachedPart> {
         let (slots, failure_lasts) = match self.origin.source {
-            Some(_) => (MIN_SLOTS.max(LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_LASTS),
+            Some(_) => (MIN_SLOTS.max(LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
             None => (u64::MAX, Duration::ZERO),
         };
         self.table.lock().pin(number, slots, failure_lasts)
     }
 
-    fn read(&self, part: &Part, id: PageId) -> Result<Page> {
+    fn read(&self, part: &CachedPart, id: PageId) -> Result<Page> {
         let within = id.get() % PART_PAGES;
         if !self.load(part, id.get() / PART_PAGES)?[within as usize] {
             return Ok(Page::absent(id));
         }
         let mut bytes = Box::new([0; PAGE_BYTES]);
-        self.file.read(part.slot * PART_PAGES + within, &mut *bytes).map_err(failed)?;
+        self.file.read(part.slot * PART_PAGES + within, &mut *bytes).map_err(scratch_error)?;
         let mut page = Page::from_box(bytes);
-        page.unseal(id).map_err(failed)?;
+        page.verify_and_clear_checksum(id).map_err(scratch_error)?;
         Ok(page)
     }
 
     /// Loads a part into its slot. The first caller does the work, and concurrent callers wait for it.
-    fn load<'a>(&self, part: &'a Part, number: u64) -> Result<&'a [bool]> {
+    fn load<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
         let loaded = part.loaded.get_or_init(|| {
             let mut table = self.table.lock();
             self.load_ended.wait_while(&mut table, |table| table.load_count >= MAX_LOADS);
@@ -168,26 +168,29 @@ impl Cache {
         let mut written = vec![false; PART_PAGES as usize];
         for page in self.origin.assemble(number, &self.objects[&number], &[])? {
             let within = page.page_id().get() % PART_PAGES;
-            self.file.write(slot * PART_PAGES + within, page.bytes()).map_err(failed)?;
+            self.file.write(slot * PART_PAGES + within, page.bytes()).map_err(scratch_error)?;
             written[within as usize] = true;
         }
         Ok(written)
     }
 }
 
-impl Table {
+impl SlotTable {
     /// Returns a part's entry, assigning it a slot if needed. The number of slots exceeds `slots` only if all were
     /// pinned at the same time.
-    fn pin(&mut self, number: u64, slots: u64, failure_lasts: Duration) -> Arc<Part> {
+    fn pin(&mut self, number: u64, slots: u64, failure_cache_time: Duration) -> Arc<CachedPart> {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {
             // Threads that still reference the failed entry do not access the slot, so it can be reused.
-            Some(part) => matches!(part.loaded.get(), Some(Err((_, at))) if at.elapsed() >= failure_lasts)
-                .then_some(part.slot),
+            Some(part) => {
+                matches!(part.loaded.get(), Some(Err((_, at))) if at.elapsed() >= failure_cache_time)
+                    .then_some(part.slot)
+            }
             None if count < slots => Some(count),
             None => Some(self.evict().unwrap_or(count)),
         };
-        self.parts.extend(new_slot.map(|slot| (number, Arc::new(Part { slot, ..Part::default() }))));
+        self.parts
+            .extend(new_slot.map(|slot| (number, Arc::new(CachedPart { slot, ..CachedPart::default() }))));
         self.clock += 1;
         let part = self.parts[&number].clone();
         part.used_at.store(self.clock, Relaxed);
@@ -202,6 +205,6 @@ impl Table {
     }
 }
 
-fn failed(error: impl Display) -> ArchiveError {
+fn scratch_error(error: impl Display) -> ArchiveError {
     ArchiveError::Scratch(error.to_string())
 }

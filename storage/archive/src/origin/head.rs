@@ -9,43 +9,43 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use redoubt_page::records;
 
-use super::source::Source;
-use super::{Index, Origin, published};
-use crate::base::PART_PAGES;
+use super::source::OriginSource;
+use super::{Origin, OriginIndex, published};
+use crate::base_backup::PART_PAGES;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{Kind, Name};
+use crate::name::{ObjectKind, ObjectName};
 use crate::owner::Owner;
-use crate::parallel::ahead;
-use crate::restore::{Archive, CommitTime, Target};
-use crate::retention::Limits;
+use crate::parallel::parallel_map;
+use crate::restore::{Archive, CommitTime, RestoreTarget};
+use crate::retention::ArchiveLimits;
 use crate::store::Store;
 
 const FOLDER: &str = "head";
-pub(crate) const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
+pub(crate) const KINDS: [ObjectKind; 3] = [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
 /// The minimum amount of new log, per part of the volume, before the head advances, regardless of the setting.
 /// Advancing may write one object per part.
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
 /// The minimum amount of new log per changed part when the archive is in a bucket, where requests cost money.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
 /// While sessions are throttled, the head advances only when it lags by this multiple of the setting.
-const LAGS_UNDER_THROTTLE: u64 = 16;
+const THROTTLED_LAG_FACTOR: u64 = 16;
 /// Checkpoints are thinned out when all heads together exceed the archive's size limit divided by this.
-const LIMIT_PER_HEADS: u64 = 4;
+const HEAD_BUDGET_DIVISOR: u64 = 4;
 /// The total size of the heads is checked after this many checkpoints.
-const CHECKPOINTS_PER_REVIEW: usize = 8;
+const CHECKPOINTS_PER_SIZE_CHECK: usize = 8;
 /// The approximate compression ratio of the log in the store.
-const COMPRESSION: u64 = 4;
+const COMPRESSION_RATIO: u64 = 4;
 
 /// Serialises head updates, because one may outlive the archive session that started it.
-static MOVING: Mutex<()> = Mutex::new(());
+static UPDATE_LOCK: Mutex<()> = Mutex::new(());
 /// Gives the thread that advances a head about a tenth of a busy core.
 const NICE_INCREMENT: i32 = 10;
 
 /// Returns the location of the head for a base backup or a hold.
-pub(crate) fn location(archive: &Location, base: &Name) -> Location {
+pub(crate) fn location(archive: &Location, base: &ObjectName) -> Location {
     archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
@@ -65,14 +65,14 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
 }
 
 /// Deletes all heads except those of the given base backups.
-pub(crate) fn remove_others(archive: &Store, bases: &[Name]) -> Result<()> {
+pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
     heads(archive)?.iter().filter(|head| !is_kept(head)).try_for_each(|head| prune(archive, head, |_| false))
 }
 
 /// Schedules head updates for the archiver. They run on a separate thread, so that they never delay archiving of the
 /// log.
-pub(crate) struct HeadKeeper {
+pub(crate) struct HeadUpdater {
     archive: Location,
     commit_time: CommitTime,
     /// The amount of log archived since the last update started.
@@ -80,13 +80,13 @@ pub(crate) struct HeadKeeper {
     /// The parts changed by that log. Tracked only when the archive is in a bucket.
     changed_parts: BTreeSet<u64>,
     /// The base backups that should have heads, as of the last update.
-    bases: Option<Vec<Name>>,
+    bases: Option<Vec<ObjectName>>,
     /// Pairs of a base backup and a damaged object in its head. The next update first removes these heads.
-    damaged: Vec<(Name, Name)>,
-    moving: Option<JoinHandle<()>>,
+    damaged: Vec<(ObjectName, ObjectName)>,
+    update_thread: Option<JoinHandle<()>>,
 }
 
-impl HeadKeeper {
+impl HeadUpdater {
     pub(crate) fn new(archive: Location, commit_time: CommitTime) -> Self {
         Self {
             archive,
@@ -95,7 +95,7 @@ impl HeadKeeper {
             changed_parts: BTreeSet::new(),
             bases: None,
             damaged: Vec::new(),
-            moving: None,
+            update_thread: None,
         }
     }
 
@@ -107,38 +107,39 @@ impl HeadKeeper {
         }
     }
 
-    pub(crate) fn on_damage(&mut self, base: Name, object: Name) {
+    pub(crate) fn on_damage(&mut self, base: ObjectName, object: ObjectName) {
         self.damaged.push((base, object));
     }
 
     /// Starts a head update if one is due. The end of the archive must be restorable.
-    pub(crate) fn turn(&mut self, limits: &Limits, catalog: &Catalog, are_writers_waiting: bool) {
-        if self.moving.as_ref().is_some_and(|moving| !moving.is_finished()) {
+    pub(crate) fn poll(&mut self, limits: &ArchiveLimits, catalog: &Catalog, are_writers_waiting: bool) {
+        if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
         }
-        let bases: Vec<_> = catalog.of(Kind::Base).filter(|_| limits.head_lag_bytes > 0).copied().collect();
+        let bases: Vec<_> =
+            catalog.of_kind(ObjectKind::Base).filter(|_| limits.head_lag_bytes > 0).copied().collect();
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
-        let lags = if are_writers_waiting { LAGS_UNDER_THROTTLE } else { 1 };
+        let lags = if are_writers_waiting { THROTTLED_LAG_FACTOR } else { 1 };
         let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
         let (is_due, has_other_bases) = (self.behind_bytes >= due_bytes, self.bases.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
         }
-        let next = Move {
+        let next = HeadUpdate {
             bases: bases.clone(),
             damaged: std::mem::take(&mut self.damaged),
             commit_time: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
-            least_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION },
-            budget_bytes: limits.size_bytes / LIMIT_PER_HEADS,
-            is_review_due: has_other_bases && self.bases.is_some(),
+            min_log_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION_RATIO },
+            budget_bytes: limits.size_bytes / HEAD_BUDGET_DIVISOR,
+            is_size_check_due: has_other_bases && self.bases.is_some(),
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let work = move || {
             lower_priority();
-            let _alone = MOVING.lock();
+            let _alone = UPDATE_LOCK.lock();
             if let Err(error) = Store::open(archive)
                 .map(Store::uncached)
                 .and_then(|store| next.run(&Archive { store, catalog, owner: Owner::default() }))
@@ -146,7 +147,7 @@ impl HeadKeeper {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
             }
         };
-        self.moving = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
+        self.update_thread = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
         self.bases = Some(bases);
         if is_due {
             self.behind_bytes = 0;
@@ -162,17 +163,17 @@ fn lower_priority() {
     let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
-struct Move {
-    bases: Vec<Name>,
-    damaged: Vec<(Name, Name)>,
+struct HeadUpdate {
+    bases: Vec<ObjectName>,
+    damaged: Vec<(ObjectName, ObjectName)>,
     commit_time: CommitTime,
     /// The head is not advanced if the stored size of the new log is less than this.
-    least_bytes: u64,
+    min_log_bytes: u64,
     budget_bytes: u64,
-    is_review_due: bool,
+    is_size_check_due: bool,
 }
 
-impl Move {
+impl HeadUpdate {
     fn run(&self, archive: &Archive) -> Result<()> {
         let mut sound = self.bases.clone();
         for (base, object) in &self.damaged {
@@ -181,36 +182,43 @@ impl Move {
                 sound.retain(|other| other != base);
             }
         }
-        let least_bytes = if sound.last() == self.bases.last() { self.least_bytes } else { 1 };
-        let removed = remove_others(&archive.store, &sound);
+        let least_bytes = if sound.last() == self.bases.last() { self.min_log_bytes } else { 1 };
+        let removed = remove_all_except(&archive.store, &sound);
         let Some(newest) = self.bases.last().map(|base| location(archive.location(), base)) else {
             return removed;
         };
         let reviews = || -> Result<usize> {
-            let listed =
-                Store::existing(newest.clone())?.map(|head| head.list_kinds(&[Kind::Index])).transpose()?;
-            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_REVIEW)
+            let listed = Store::open_if_exists(newest.clone())?
+                .map(|head| head.list_kinds(&[ObjectKind::Index]))
+                .transpose()?;
+            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_SIZE_CHECK)
         };
         let before = reviews()?;
         if let Err(error) = self.advance(archive, least_bytes) {
             // A bucket may only be throttling, but an error in a directory more likely means a full disk.
             if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
-                remove_others(&archive.store, &self.bases[..self.bases.len() - 1])?;
+                remove_all_except(&archive.store, &self.bases[..self.bases.len() - 1])?;
             }
             return Err(error);
         }
-        if self.is_review_due || reviews()? > before {
-            self.thin(&archive.store, &newest)?;
+        if self.is_size_check_due || reviews()? > before {
+            self.thin_checkpoints(&archive.store, &newest)?;
         }
         removed
     }
 
     fn advance(&self, archive: &Archive, least_bytes: u64) -> Result<()> {
-        let plan = archive.plan(&Target::Latest)?;
-        let (base, source) = (plan.base(), Source::of(archive.store.clone(), &plan.base()));
-        let start = source.checkpoint(&plan).map_or_else(|| Index::of_base(&archive.store, base), Ok)?;
-        let log = archive.log_of(&plan, &base);
-        if log.iter().filter(|log| log.upto > start.1).map(|log| archive.catalog.bytes_of(log)).sum::<u64>()
+        let plan = archive.plan(&RestoreTarget::Latest)?;
+        let (base, source) = (plan.base(), OriginSource::new(archive.store.clone(), &plan.base()));
+        let start = source
+            .checkpoint(&plan)
+            .map_or_else(|| OriginIndex::from_base_backup(&archive.store, base), Ok)?;
+        let log = archive.log_objects_for(&plan, &base);
+        if log
+            .iter()
+            .filter(|log| log.upto > start.1)
+            .map(|log| archive.catalog.object_bytes(log))
+            .sum::<u64>()
             < least_bytes
         {
             return Ok(());
@@ -218,13 +226,19 @@ impl Move {
         let store = Store::create(location(archive.location(), &base))?.uncached();
         store.clear_incoming()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
-        let head = Origin::at(store, Some(source), start, &scratch)?;
-        head.read_log(archive, &plan, self.commit_time, |head| head.checkpoint().map(drop), &mut |_, _| {})?;
+        let head = Origin::from_index(store, Some(source), start, &scratch)?;
+        head.advance_to_target(
+            archive,
+            &plan,
+            self.commit_time,
+            |head| head.checkpoint().map(drop),
+            &mut |_, _| {},
+        )?;
         head.checkpoint().map(drop)
     }
 
     /// Deletes every second checkpoint if the heads exceed their size budget. The newest checkpoint is kept.
-    fn thin(&self, archive: &Store, newest: &Location) -> Result<()> {
+    fn thin_checkpoints(&self, archive: &Store, newest: &Location) -> Result<()> {
         let heads = heads(archive)?;
         if heads.iter().map(|head| Ok(head.list_kinds(&KINDS)?.bytes())).sum::<Result<u64>>()?
             <= self.budget_bytes
@@ -239,14 +253,14 @@ impl Move {
 
 /// Whether removing a head would delete a damaged object, or a checkpoint that needs it. Objects under a clone's
 /// retention hold are never deleted.
-fn is_replaceable(archive: &Store, base: &Name, object: &Name) -> Result<bool> {
-    let Some(head) = Store::existing(location(&archive.location, base))? else { return Ok(false) };
+fn is_replaceable(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
+    let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
     if !held.contains(object) {
         return head.has(object);
     }
-    for index in head.list_kinds(&[Kind::Index])?.names() {
-        if head.get_json::<Index>(index)?.objects().any(|needed| needed == *object) {
+    for index in head.list_kinds(&[ObjectKind::Index])?.names() {
+        if head.get_json::<OriginIndex>(index)?.objects().any(|needed| needed == *object) {
             return Ok(true);
         }
     }
@@ -262,35 +276,42 @@ fn heads(archive: &Store) -> Result<Vec<Store>> {
 
 /// Deletes everything in a head except the checkpoints for which `keep` returns true, given their position counted from
 /// the newest. README, rule 14, explains the order of deletion.
-fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result<()> {
+fn prune(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
     if held_objects(archive, head)?.is_none() {
         return Ok(());
     }
     let all = head.list_kinds(&KINDS)?;
-    let kept: Vec<_> =
-        all.of(Kind::Index).rev().enumerate().filter(|(age, _)| stays(*age)).map(|(_, name)| *name).collect();
+    let kept: Vec<_> = all
+        .of_kind(ObjectKind::Index)
+        .rev()
+        .enumerate()
+        .filter(|(age, _)| keep(*age))
+        .map(|(_, name)| *name)
+        .collect();
     let mut needed: BTreeSet<_> = kept.iter().copied().collect();
-    for index in ahead(&kept, |name| head.get_json::<Index>(name)) {
+    for index in parallel_map(&kept, |name| head.get_json::<OriginIndex>(name)) {
         match index {
             Err(ArchiveError::Damaged { name, .. }) => drop(needed.remove(&*name)),
             index => needed.extend(index?.objects()),
         }
     }
-    let (indexes, mut others): (Vec<Name>, Vec<Name>) =
-        all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == Kind::Index);
+    let (indexes, mut others): (Vec<ObjectName>, Vec<ObjectName>) =
+        all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == ObjectKind::Index);
     head.delete(&indexes)?;
     let Some(held) = held_objects(archive, head)? else { return Ok(()) };
     needed.extend(held.into_iter().filter(|name| all.contains(name)));
     others.retain(|name| !needed.contains(name));
     match head.location.directory().filter(|_| needed.is_empty()) {
-        Some(directory) => std::fs::remove_dir_all(directory).map_err(|error| head.location.failed(error)),
+        Some(directory) => {
+            std::fs::remove_dir_all(directory).map_err(|error| head.location.store_error(error))
+        }
         None => head.delete(&others),
     }
 }
 
 /// Returns the objects read by the clones that have a hold on this head, or `None` if a clone may read any of its
 /// objects.
-fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<Name>>> {
+fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
     let holds = holds::expire(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);
     let objects: Option<Vec<_>> = on_head.map(|hold| published::objects(archive, hold)).collect();

@@ -8,33 +8,33 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::source::{HOLD_FILE, Held, Source};
-use super::{Index, Origin, head};
+use super::source::{HOLD_FILE, HoldRef, OriginSource};
+use super::{Origin, OriginIndex, head};
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{Kind, Name};
-use crate::parallel::ahead;
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
 use crate::store::Store;
 
 const FOLDER: &str = "origins";
 
 /// The information that the index of a published origin stores about its publication.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Published {
-    held: Held,
+pub(super) struct PublishedOrigin {
+    held: HoldRef,
     /// The objects that belong to neither the base backup nor the head.
-    own: BTreeSet<Name>,
+    own: BTreeSet<ObjectName>,
 }
 
-impl Published {
-    pub(super) fn source(&self) -> Result<Source> {
+impl PublishedOrigin {
+    pub(super) fn source(&self) -> Result<OriginSource> {
         self.source_in(self.held.store()?)
     }
 
-    fn source_in(&self, archive: Store) -> Result<Source> {
-        let folder = Store::existing(location(&archive, &self.held.hold))?;
-        Ok(Source::of(archive, &self.held.hold).with_own(folder, &self.own))
+    fn source_in(&self, archive: Store) -> Result<OriginSource> {
+        let folder = Store::open_if_exists(location(&archive, &self.held.hold))?;
+        Ok(OriginSource::new(archive, &self.held.hold).with_published(folder, &self.own))
     }
 }
 
@@ -44,23 +44,26 @@ impl Origin {
     ///
     /// # Errors
     /// When a store fails, or the hold no longer exists.
-    pub fn publish(&self, directory: &Path, clone: &str) -> Result<Option<Held>> {
+    pub fn publish(&self, directory: &Path, clone: &str) -> Result<Option<HoldRef>> {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
-        let (archive, here) =
-            (held.store()?, self.store.list_kinds(&[Kind::Base, Kind::Images, Kind::Changes])?);
+        let (archive, here) = (
+            held.store()?,
+            self.store.list_kinds(&[ObjectKind::Base, ObjectKind::Images, ObjectKind::Changes])?,
+        );
         let folder = Store::create(location(&archive, &held.hold))?;
-        let share =
-            |names: &[Name]| self.store.share(names, &folder).and(folder.give_to_owner_of(&archive, names));
+        let share = |names: &[ObjectName]| {
+            self.store.link_or_copy(names, &folder).and(folder.chown_to_owner_of(&archive, names))
+        };
         share(&Vec::from_iter(here.names().copied()))?;
         let own = index.objects().filter(|name| here.contains(name)).collect();
-        index.published = Some(Published { held: held.clone(), own });
+        index.published = Some(PublishedOrigin { held: held.clone(), own });
         share(&[index.supersede(&self.store)?])?;
         self.state.lock().index = index;
         holds::confirm(&archive, &held.hold, clone)?;
         fs::remove_file(directory.join(HOLD_FILE))
             .and_then(|()| File::open(directory)?.sync_all())
-            .map_err(|error| self.store.location.failed(error))?;
+            .map_err(|error| self.store.location.store_error(error))?;
         Ok(Some(held))
     }
 
@@ -70,7 +73,7 @@ impl Origin {
     /// # Errors
     /// When something is missing, or the store fails.
     pub fn check_published(directory: &Path) -> Result<()> {
-        let (index, _) = Index::newest(&Store::open(directory.to_owned().into())?)?;
+        let (index, _) = OriginIndex::newest(&Store::open(directory.to_owned().into())?)?;
         let Some(published) = &index.published else { return Ok(()) };
         let (archive, hold) = (published.held.store()?, &published.held.hold);
         let missing = published.source()?.missing(index.objects())?;
@@ -80,26 +83,27 @@ impl Origin {
             [name] => format!("object \"{name}\" is missing"),
             [name, others @ ..] => format!("object \"{name}\" and {} more are missing", others.len()),
         };
-        Err(ArchiveError::Unsound(format!("archive \"{}\": {problem}", archive.location)))
+        Err(ArchiveError::Inconsistent(format!("archive \"{}\": {problem}", archive.location)))
     }
 }
 
-impl Held {
+impl HoldRef {
     /// Creates an origin in a new directory that reads from the origin published with this hold.
     ///
     /// # Errors
     /// When a store fails, or the published origin no longer exists.
     pub fn attach(&self, directory: &Path) -> Result<()> {
         let folder = Store::open(location(&self.store()?, &self.hold))?;
-        Index::newest(&folder)?;
-        let names = Vec::from_iter(folder.list_kinds(&[Kind::Base, Kind::Index])?.names().copied());
-        folder.share(&names, &Store::create(directory.to_owned().into())?)
+        OriginIndex::newest(&folder)?;
+        let names =
+            Vec::from_iter(folder.list_kinds(&[ObjectKind::Base, ObjectKind::Index])?.names().copied());
+        folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
 
     /// Whether a directory holds an origin attached to this hold, with a readable index. A complete local origin also
     /// counts: release 0.4.0 creates that instead, and its instance keeps reading it across an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
-        let index = Store::open(directory.to_owned().into()).and_then(|store| Index::newest(&store));
+        let index = Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::newest(&store));
         index.is_ok_and(|(index, _)| {
             index.published.map_or(index.held.is_none(), |published| published.held == *self)
         })
@@ -108,32 +112,32 @@ impl Held {
 
 /// Returns the objects that a hold's clone reads, or `None` if it has not published an index that this process can
 /// read.
-pub(super) fn objects(archive: &Store, hold: &Name) -> Option<Vec<Name>> {
-    Some(index_of(archive, hold).ok()??.objects().collect())
+pub(super) fn objects(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
+    Some(read_index(archive, hold).ok()??.objects().collect())
 }
 
 /// Reads every object of a hold's published origin, if it has one, and returns the errors.
-pub(crate) fn verify(archive: &Store, hold: &Name) -> Result<Vec<ArchiveError>> {
-    let Some(index) = index_of(archive, hold)? else { return Ok(Vec::new()) };
+pub(crate) fn verify(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
+    let Some(index) = read_index(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
     let (source, objects) = (published.source_in(archive.clone())?, Vec::from_iter(index.objects()));
-    Ok(ahead(&objects, |name| source.get(name).map(drop)).filter_map(Result::err).collect())
+    Ok(parallel_map(&objects, |name| source.get(name).map(drop)).filter_map(Result::err).collect())
 }
 
 /// Deletes the objects that were published with a hold, starting with the index.
-pub(crate) fn remove(archive: &Store, hold: &Name) -> Result<()> {
-    let Some(folder) = Store::existing(location(archive, hold))? else { return Ok(()) };
+pub(crate) fn remove(archive: &Store, hold: &ObjectName) -> Result<()> {
+    let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(()) };
     for kind in head::KINDS {
         folder.delete(&Vec::from_iter(folder.list_kinds(&[kind])?.names().copied()))?;
     }
     folder.destroy()
 }
 
-fn index_of(archive: &Store, hold: &Name) -> Result<Option<Index>> {
-    let Some(folder) = Store::existing(location(archive, hold))? else { return Ok(None) };
-    folder.list_kinds(&[Kind::Index])?.names().last().map(|name| folder.get_json(name)).transpose()
+fn read_index(archive: &Store, hold: &ObjectName) -> Result<Option<OriginIndex>> {
+    let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(None) };
+    folder.list_kinds(&[ObjectKind::Index])?.names().last().map(|name| folder.get_json(name)).transpose()
 }
 
-fn location(archive: &Store, hold: &Name) -> Location {
+fn location(archive: &Store, hold: &ObjectName) -> Location {
     archive.location.join(FOLDER).join(&hold.time.0.to_string())
 }

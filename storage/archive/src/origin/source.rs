@@ -7,35 +7,35 @@ use std::{fs, thread};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
-use super::{Index, Origin, head};
+use super::{Origin, OriginIndex, head};
 use crate::error::{ArchiveError, Result, damaged};
 use crate::holds;
 use crate::location::Location;
-use crate::moment::Time;
-use crate::name::{Kind, Name};
-use crate::parallel::ahead;
-use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
+use crate::point_in_time::Time;
+use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
 use crate::store::Store;
 
 /// The file that names an on-demand clone's retention hold. It is written before the hold, and long before the index.
 pub(super) const HOLD_FILE: &str = "hold";
 
 /// The remote stores from which an origin reads its objects: an archive, and the head of one of its base backups.
-pub(super) struct Source {
+pub(super) struct OriginSource {
     archive: Store,
     head: Option<Store>,
     /// A published origin's folder, and the objects stored in it.
-    own: Option<(Store, BTreeSet<Name>)>,
+    own: Option<(Store, BTreeSet<ObjectName>)>,
 }
 
 /// A reference to a retention hold: an archive, and the object in it that keeps a clone's objects from expiring.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Held {
+pub struct HoldRef {
     archive: String,
-    pub(super) hold: Name,
+    pub(super) hold: ObjectName,
 }
 
-impl Held {
+impl HoldRef {
     /// As [`crate::RetentionHold::time`].
     pub fn time(&self) -> Time {
         self.hold.time
@@ -53,31 +53,31 @@ impl Held {
         Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Refused)?)
     }
 
-    pub(super) fn source(&self) -> Result<Source> {
-        Ok(Source::of(self.store()?, &self.hold))
+    pub(super) fn source(&self) -> Result<OriginSource> {
+        Ok(OriginSource::new(self.store()?, &self.hold))
     }
 }
 
-impl Source {
-    pub(super) fn open(archive: &Location, base: &Name) -> Result<Self> {
-        Ok(Self::of(Store::open(archive.clone())?, base))
+impl OriginSource {
+    pub(super) fn open(archive: &Location, base: &ObjectName) -> Result<Self> {
+        Ok(Self::new(Store::open(archive.clone())?, base))
     }
 
-    pub(super) fn of(archive: Store, base: &Name) -> Self {
+    pub(super) fn new(archive: Store, base: &ObjectName) -> Self {
         Self { head: Store::open(head::location(&archive.location, base)).ok(), archive, own: None }
     }
 
-    pub(super) fn with_own(self, folder: Option<Store>, objects: &BTreeSet<Name>) -> Self {
+    pub(super) fn with_published(self, folder: Option<Store>, objects: &BTreeSet<ObjectName>) -> Self {
         Self { own: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
     /// Returns the head's last checkpoint that contains no record or commit beyond the plan's target.
-    pub(super) fn checkpoint(&self, plan: &Plan) -> Option<(Index, Lsn)> {
+    pub(super) fn checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
         let head = self.head.as_ref()?;
-        let is_before = |name: &&Name| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
-        let all = head.list_kinds(&[Kind::Index]).ok()?;
-        let read = |name: &Name| Some((head.get_json::<Index>(name).ok()?, name.upto));
-        all.of(Kind::Index)
+        let is_before = |name: &&ObjectName| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
+        let all = head.list_kinds(&[ObjectKind::Index]).ok()?;
+        let read = |name: &ObjectName| Some((head.get_json::<OriginIndex>(name).ok()?, name.upto));
+        all.of_kind(ObjectKind::Index)
             .rev()
             .filter(is_before)
             .find_map(read)
@@ -85,41 +85,44 @@ impl Source {
     }
 
     /// Whether the head has all of a checkpoint's objects.
-    pub(super) fn is_whole(&self, index: &Index) -> bool {
-        let listed = self.head().list_kinds(&[Kind::Images, Kind::Changes]);
-        listed.is_ok_and(|listed| index.objects().all(|name| name.is_of_base() || listed.contains(&name)))
+    pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
+        let listed = self.head().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
+        listed.is_ok_and(|listed| {
+            index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
+        })
     }
 
     /// Checks that the archive lists every base backup object that an index needs. The manifest is not enough, because
     /// it also names lost objects.
-    pub(super) fn check_images(&self, index: &Index, base: &Name) -> Result<()> {
-        let listed = self.archive.list_from(Kind::Images, base.full().after)?;
-        let missing = index.objects().find(|name| name.is_of_base() && !listed.contains(name));
+    pub(super) fn check_images(&self, index: &OriginIndex, base: &ObjectName) -> Result<()> {
+        let listed = self.archive.list_from(ObjectKind::Images, base.full_backup().after)?;
+        let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
         missing.map_or(Ok(()), |name| Err(damaged(&name, "it is missing")))
     }
 
-    pub(super) fn get(&self, name: &Name) -> Result<Vec<u8>> {
+    pub(super) fn get(&self, name: &ObjectName) -> Result<Vec<u8>> {
         match &self.own {
             Some((folder, objects)) if objects.contains(name) => folder.get(name),
-            _ if name.is_of_base() => self.archive.get(name),
+            _ if name.is_base_backup_images() => self.archive.get(name),
             _ => self.head().get(name),
         }
     }
 
     /// Returns those of `objects` that are missing from the stores' listings.
-    pub(super) fn missing(&self, objects: impl Iterator<Item = Name>) -> Result<Vec<Name>> {
-        let mut listed = self.archive.list_kinds(&[Kind::Images])?;
+    pub(super) fn missing(&self, objects: impl Iterator<Item = ObjectName>) -> Result<Vec<ObjectName>> {
+        let mut listed = self.archive.list_kinds(&[ObjectKind::Images])?;
         for store in self.head.iter().chain(self.own.iter().map(|(folder, _)| folder)) {
-            listed.absorb(store.list_kinds(&[Kind::Images, Kind::Changes])?);
+            listed.merge_from(store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
         }
         Ok(objects.filter(|name| !listed.contains(name)).collect())
     }
 
-    pub(super) fn share(&self, mut objects: Vec<Name>, to: &Store) -> Result<()> {
+    pub(super) fn link_or_copy(&self, mut objects: Vec<ObjectName>, to: &Store) -> Result<()> {
         objects.sort_unstable();
-        let (of_base, of_head): (Vec<_>, Vec<_>) = objects.into_iter().partition(Name::is_of_base);
-        self.head().share(&of_head, to)?;
-        self.archive.share(&of_base, to)
+        let (of_base, of_head): (Vec<_>, Vec<_>) =
+            objects.into_iter().partition(ObjectName::is_base_backup_images);
+        self.head().link_or_copy(&of_head, to)?;
+        self.archive.link_or_copy(&of_base, to)
     }
 
     /// Returns the head's store. If there is no head, returns the archive, so that the head's objects are reported as
@@ -136,11 +139,11 @@ impl Origin {
     /// # Errors
     /// When a store fails, or an object is damaged. The next call resumes from there.
     pub fn fetch_rest(directory: &Path) -> Result<bool> {
-        let Some(store) = Store::existing(directory.to_owned().into())? else { return Ok(false) };
-        let (mut index, _) = Index::newest(&store)?;
+        let Some(store) = Store::open_if_exists(directory.to_owned().into())? else { return Ok(false) };
+        let (mut index, _) = OriginIndex::newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
-        let (source, here) = (held.source()?, store.list_kinds(&[Kind::Images, Kind::Changes])?);
-        source.share(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
+        let (source, here) = (held.source()?, store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
+        source.link_or_copy(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
         held.release()?;
         index.supersede(&store).map(|_| true)
     }
@@ -163,41 +166,41 @@ impl Origin {
     pub fn abandon(directory: &Path) -> Result<()> {
         let noted =
             fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        noted.map_or(Ok(()), |held: Held| held.release())
+        noted.map_or(Ok(()), |held: HoldRef| held.release())
     }
 
     /// Creates an origin that reads from the archive on demand. The hold is written before the manifest and the
     /// checkpoint are read; see README, rule 14.
     pub(super) fn create_on_demand(
         archive: &Archive,
-        plan: &Plan,
+        plan: &RestorePlan,
         uses_head: bool,
         commit_time: CommitTime,
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
-        let hold = Name { kind: Kind::Hold, time: Time::now(), ..plan.base() };
-        let held = Held { archive: archive.location().absolute().to_string(), hold };
+        let hold = ObjectName { kind: ObjectKind::Hold, time: Time::now(), ..plan.base() };
+        let held = HoldRef { archive: archive.location().absolute().to_string(), hold };
         let (store, path) = (Store::create(directory.to_owned().into())?, directory.join(HOLD_FILE));
         fs::write(&path, serde_json::to_vec(&held).expect("texts are JSON"))
             .and_then(|()| {
                 [&*path, directory].into_iter().try_for_each(|path| fs::File::open(path)?.sync_all())
             })
-            .map_err(|error| store.location.failed(error))?;
+            .map_err(|error| store.location.store_error(error))?;
         archive.store.put(&hold, &[])?;
         // This copy of the manifest shows which master key is needed for the objects that stay in the archive.
-        archive.store.share(&[plan.base()], &store)?;
-        let origin = Self::borrow(archive, plan, uses_head, commit_time, directory, progress)?;
+        archive.store.link_or_copy(&[plan.base()], &store)?;
+        let origin = Self::create_temporary(archive, plan, uses_head, commit_time, directory, progress)?;
         origin.state.lock().index.held = Some(held);
         origin.save().map(|()| origin)
     }
 
     /// Reads the contents of the given objects of the origin.
-    pub(super) fn get_all(&self, names: &[Name]) -> Result<Vec<Vec<u8>>> {
+    pub(super) fn get_all(&self, names: &[ObjectName]) -> Result<Vec<Vec<u8>>> {
         let Some(source) = &self.source else {
             return names.iter().map(|name| self.store.get(name)).collect();
         };
-        let get = |name: &Name| match self.store.get(name) {
+        let get = |name: &ObjectName| match self.store.get(name) {
             // Between the first two attempts, the object may be copied to the local store and then expire from the
             // archive.
             Err(ArchiveError::Damaged { .. }) => {
@@ -207,10 +210,10 @@ impl Origin {
         };
         // A session's thread is inside an async runtime, and must not enter the S3 client's runtime.
         thread::scope(|scope| {
-            let fetching =
-                thread::Builder::new().spawn_scoped(scope, || ahead(names, get).collect::<Result<Vec<_>>>());
+            let fetching = thread::Builder::new()
+                .spawn_scoped(scope, || parallel_map(names, get).collect::<Result<Vec<_>>>());
             fetching
-                .map_err(|error| self.store.location.failed(error))?
+                .map_err(|error| self.store.location.store_error(error))?
                 .join()
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })

@@ -8,7 +8,7 @@ use std::path::Path;
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
 use parking_lot::Mutex;
 use redoubt_io::{DirectoryLock, LockError};
-use redoubt_s3::status_of;
+use redoubt_s3::http_status;
 
 use super::{Backend, Store};
 use crate::error::{ArchiveError, Result};
@@ -27,10 +27,10 @@ pub(crate) struct Version(Vec<u8>);
 impl Store {
     pub(crate) fn read_versioned(&self, name: &str) -> Result<Option<(Vec<u8>, Version)>> {
         if let Some(root) = self.location.directory() {
-            let content = read_file(&root.join(name)).map_err(|error| self.location.failed(error))?;
+            let content = read_file(&root.join(name)).map_err(|error| self.location.store_error(error))?;
             return Ok(content.map(|content| (content.clone(), Version(content))));
         }
-        self.ask(async || {
+        self.request(async || {
             let object = match self.objects.get(&self.path(name)).await {
                 Err(Error::NotFound { .. }) => return Ok(None),
                 object => object?,
@@ -52,7 +52,7 @@ impl Store {
             Backend::Bucket(client, _) => client,
             Backend::Directory(root) => {
                 let is_done = replace_file(root, name, expected, &content)
-                    .map_err(|error| self.location.failed(error))?;
+                    .map_err(|error| self.location.store_error(error))?;
                 return is_done.then_some(Version(content)).ok_or_else(conflict);
             }
         };
@@ -72,7 +72,7 @@ impl Store {
         match self.wait(client.put(&self.path(name), &content.clone().into(), &mode)) {
             Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
-            Err(error) if is_conditional && status_of(&error) == Some(NOT_IMPLEMENTED) => {
+            Err(error) if is_conditional && http_status(&error) == Some(NOT_IMPLEMENTED) => {
                 tracing::warn!(
                     archive = %self.location,
                     "the store has no conditional writes; writers that claim the archive at the same moment are not kept apart"
@@ -80,7 +80,7 @@ impl Store {
                 UNCONDITIONAL.lock().insert(self.location.to_string());
                 self.replace(name, expected, content)
             }
-            Err(error) => Err(self.location.failed(error)),
+            Err(error) => Err(self.location.store_error(error)),
         }
     }
 }
@@ -97,9 +97,10 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
     // The umask decides who may read it, as for the other objects.
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
     // Flush before taking the lock, so that a writer that hangs in a flush cannot block its successor.
-    let mut staged = tempfile::Builder::new().permissions(mode).tempfile_in(super::incoming(root)?)?;
+    let mut staged =
+        tempfile::Builder::new().permissions(mode).tempfile_in(super::staging_directory(root)?)?;
     staged.write_all(content)?;
-    super::give_to_owner_of(root, staged.path())?;
+    super::chown_to_owner_of(root, staged.path())?;
     staged.as_file().sync_all()?;
     let lock_name = format!("{name}.lock");
     let lock = match DirectoryLock::acquire_named(root, &lock_name) {
@@ -107,7 +108,7 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
         Err(LockError::Held { .. }) => None,
         Err(LockError::Io { source, .. }) => return Err(source),
     };
-    super::give_to_owner_of(root, &root.join(lock_name))?;
+    super::chown_to_owner_of(root, &root.join(lock_name))?;
     let Some(lock) = lock else { return Ok(false) };
     if read_file(&path)?.as_ref() != expected.map(|version| &version.0) {
         return Ok(false);

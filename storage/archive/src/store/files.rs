@@ -40,7 +40,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::Name;
+    use crate::name::ObjectName;
 
     /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
     fn read_bytes<T>(work: impl FnOnce() -> T) -> usize {
@@ -67,9 +67,9 @@ mod tests {
             return;
         }
         let store = Store::open(dir.path().to_owned().into()).expect("opened").uncached();
-        store.put(&Name::default(), &content).expect("stored");
+        store.put(&ObjectName::default(), &content).expect("stored");
         for turn in 0..2 {
-            let bytes = read_bytes(|| assert!(store.get(&Name::default()).expect("read") == content));
+            let bytes = read_bytes(|| assert!(store.get(&ObjectName::default()).expect("read") == content));
             assert!(bytes >= content.len() / 2, "{bytes} bytes in turn {turn}");
         }
     }

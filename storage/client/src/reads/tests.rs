@@ -1,39 +1,39 @@
 //! Tests which segments a read retries, using mock segments with scripted responses.
 
 use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
-use redoubt_protocol::{PageReply, Refused, SegmentId};
+use redoubt_protocol::{PageReply, Rejected, SegmentId};
 
 use super::*;
 
-const BEHIND: Refusal = Refusal::Behind { scl: Lsn::ZERO };
-const TOO_OLD: Refusal = Refusal::BelowReadFloor { floor: Lsn::MAX };
+const BEHIND: RejectReason = RejectReason::Behind { scl: Lsn::ZERO };
+const TOO_OLD: RejectReason = RejectReason::BelowReadFloor { floor: Lsn::MAX };
 /// A placeholder that makes the mock drop the request.
-const SILENCE: Refusal = Refusal::LogDead;
+const NO_RESPONSE: RejectReason = RejectReason::LogDead;
 
 /// Mock segments. Each serves the page once it has sent all its scripted rejections.
-struct Segments {
-    reads: Reads,
-    refusals: Mutex<Vec<Vec<Refusal>>>,
+struct MockSegments {
+    reads: ReadTracker,
+    rejections: Mutex<Vec<Vec<RejectReason>>>,
 }
 
-impl Transport for Segments {
+impl Transport for MockSegments {
     fn send(&self, node: NodeId, message: Message) {
         let Message::ReadPage(ReadPage { to: from, request, page, .. }) = message else { return };
         let mut image = Page::absent(page);
-        image.seal(page);
-        let answer = match self.refusals.lock()[usize::from(node.get())].pop() {
-            Some(SILENCE) => return,
-            Some(reason) => Message::Refused(Refused { from, request, reason }),
+        image.set_checksum(page);
+        let answer = match self.rejections.lock()[usize::from(node.get())].pop() {
+            Some(NO_RESPONSE) => return,
+            Some(reason) => Message::Rejected(Rejected { from, request, reason }),
             None => Message::PageReply(PageReply { from, request, image: image.bytes().to_vec().into() }),
         };
-        self.reads.answer(request, &answer);
+        self.reads.on_response(request, &answer);
     }
 
-    fn ring(&self) {}
+    fn notify_outgoing(&self) {}
 }
 
-impl Source for Segments {
-    fn reads(&self) -> &Reads {
+impl PageSource for MockSegments {
+    fn reads(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -45,32 +45,32 @@ impl Source for Segments {
         64
     }
 
-    fn ended(&self) -> Option<VolumeError> {
+    fn terminal_error(&self) -> Option<VolumeError> {
         None
     }
 
-    fn question(&self, _: PageId, _: Lsn, _: u64) -> Result<Question, VolumeError> {
+    fn plan_read(&self, _: PageId, _: Lsn, _: u64) -> Result<ReadPlan, VolumeError> {
         let epochs = Epochs { volume: VolumeEpoch::ZERO, membership: MembershipEpoch::new(1) };
         let address = |node: u16| Address { pg: PgId::new(0), segment: SegmentId::new(node.into()) };
-        let nodes = 0..self.refusals.lock().len() as u16;
+        let nodes = 0..self.rejections.lock().len() as u16;
         let targets = nodes.map(|node| (address(node), NodeId::new(node), epochs)).collect();
-        Ok(Question { targets, equals: 1, pg_tail: Lsn::ZERO })
+        Ok(ReadPlan { targets, preferred_count: 1, pg_tail: Lsn::ZERO })
     }
 }
 
 #[test]
-fn segments_that_are_behind_or_silent_are_asked_again() {
+fn lagging_or_unresponsive_segments_are_retried() {
     let (page, at) = (PageId::new(1), Lsn::ZERO);
-    let check = |refusals: &[&[Refusal]], expect: Result<(), VolumeError>| {
+    let check = |refusals: &[&[RejectReason]], expect: Result<(), VolumeError>| {
         let lists = refusals.iter().map(|list| list.iter().rev().copied().collect()).collect();
-        let segments = Segments { reads: Reads::default(), refusals: Mutex::new(lists) };
+        let segments = MockSegments { reads: ReadTracker::default(), rejections: Mutex::new(lists) };
         assert_eq!(segments.read_page(page, at).map(drop), expect, "{refusals:?}");
     };
     let by = VolumeEpoch::new(9);
-    check(&[&[BEHIND, BEHIND], &[Refusal::NoPages]], Ok(()));
-    check(&[&[SILENCE], &[Refusal::NoPages], &[SILENCE]], Ok(()));
+    check(&[&[BEHIND, BEHIND], &[RejectReason::NoPages]], Ok(()));
+    check(&[&[NO_RESPONSE], &[RejectReason::NoPages], &[NO_RESPONSE]], Ok(()));
     // A node's page images may be newer than the read point even though the read floor is not.
     check(&[&[TOO_OLD], &[BEHIND, BEHIND]], Ok(()));
     check(&[&[TOO_OLD], &[BEHIND, TOO_OLD]], Err(VolumeError::ReadPointTooOld { page, at, floor: Lsn::MAX }));
-    check(&[&[Refusal::Fenced { current: by }], &[BEHIND]], Err(VolumeError::Fenced { by }));
+    check(&[&[RejectReason::Fenced { current: by }], &[BEHIND]], Err(VolumeError::Fenced { by }));
 }

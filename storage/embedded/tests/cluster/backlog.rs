@@ -7,15 +7,15 @@ use std::time::Duration;
 use redoubt_embedded::EmbeddedCluster;
 use redoubt_page::PageId;
 
-use crate::counting::Counting;
+use crate::counting::CountingStorage;
 use crate::model::{Model, small_options};
 
 const BACKLOG_CHUNKS: u64 = 12;
 
 #[test]
-fn scrubbing_goes_on_beside_a_backlog() {
-    let (counting, mut model, mut options) = (Counting::default(), Model::default(), small_options());
-    (options.segment_pages, options.shard.log_bytes, options.shard.scrub_nudges) = (4096, 32 << 20, 1);
+fn scrubbing_continues_during_a_coalescing_backlog() {
+    let (counting, mut model, mut options) = (CountingStorage::default(), Model::default(), small_options());
+    (options.segment_pages, options.shard.log_bytes, options.shard.scrub_period_ticks) = (4096, 32 << 20, 1);
     let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
     let mut put = |page| {
         let last = model.put(&volume, &[PageId::new(page)], &[b'x'; 4000]);
@@ -29,7 +29,7 @@ fn scrubbing_goes_on_beside_a_backlog() {
     let (shard, (sender, at_flushes)) = (cluster.shards().remove(0), mpsc::channel());
     counting.on_page_flush.get_or_init(|| {
         Box::new(move || {
-            shard.nudge(Duration::ZERO);
+            shard.periodic_tick(Duration::ZERO);
             sender.send(shard.counters()).ok();
         })
     });

@@ -3,31 +3,32 @@
 
 use redoubt_client::Volume;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, block_on};
 use redoubt_page::PageId;
 use redoubt_protocol::Copies;
 
-use crate::kills::Seeded;
+use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 
 const CHUNK: &str = "log/chunk-00000";
 const BLOCK_BYTES: usize = 4096;
 
-type Damage = fn(&ForgettingStorage, u64);
+type Damage = fn(&CrashSimStorage, u64);
 
 /// Damages one log block and asserts that no commit is lost. Returns whether the log extends to that block.
-fn survives(copies: Copies, block: usize, damage: Damage, is_running: bool) -> bool {
-    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+fn check_survives_bad_block(copies: Copies, block: usize, damage: Damage, is_running: bool) -> bool {
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let mut options = EmbeddedOptions { copies, ..small_options() };
-    options.shard.fresh_bytes = 0;
+    options.shard.tail_cache_bytes = 0;
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     for (pages, bytes) in [(&[0][..], 10), (&[0, 16], 10), (&[1, 16], 600), (&[0], 3000), (&[0], 10)] {
         let pages = Vec::from_iter(pages.iter().copied().map(PageId::new));
         volume.wait_durable_blocking(model.put(&volume, &pages, &vec![7; bytes])).expect("durable");
     }
     let (last, at) = (volume.vdl(), block * BLOCK_BYTES);
-    let is_written = storage.durable(CHUNK).expect("there")[at..][..2 * BLOCK_BYTES] != [0; 2 * BLOCK_BYTES];
+    let is_written =
+        storage.durable_contents(CHUNK).expect("there")[at..][..2 * BLOCK_BYTES] != [0; 2 * BLOCK_BYTES];
     if is_running {
         damage(&storage, at as u64);
         model.check_all(&volume, last);
@@ -49,17 +50,22 @@ fn survives(copies: Copies, block: usize, damage: Damage, is_running: bool) -> b
 fn no_single_bad_block_loses_a_commit() {
     let zeroed: Damage = |storage, at| storage.damage(CHUNK, at, &[0; BLOCK_BYTES]);
     let garbled: Damage = |storage, at| storage.damage(CHUNK, at, &[0x77; BLOCK_BYTES]);
-    let unreadable: Damage = |storage, at| storage.spoil(CHUNK, at);
+    let unreadable: Damage = |storage, at| storage.inject_bad_sector(CHUNK, at);
     for copies in [Copies::Six, Copies::Three] {
         for (damage, is_running) in [(zeroed, false), (garbled, true), (unreadable, false)] {
-            assert!((0..).take_while(|block| survives(copies, *block, damage, is_running)).count() > 15);
+            assert!(
+                (0..)
+                    .take_while(|block| check_survives_bad_block(copies, *block, damage, is_running))
+                    .count()
+                    > 15
+            );
         }
     }
 }
 
 #[test]
 fn a_single_copy_that_has_lost_a_commit_never_opens() {
-    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let options = EmbeddedOptions { copies: Copies::One, ..small_options() };
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     for (page, text) in [(16, b"lost"), (0, b"kept"), (0, b"kept")] {
@@ -67,7 +73,7 @@ fn a_single_copy_that_has_lost_a_commit_never_opens() {
     }
     storage.kill(0);
     drop((volume, cluster));
-    let at = storage.durable(CHUNK).expect("there").windows(4).position(|bytes| bytes == b"lost");
+    let at = storage.durable_contents(CHUNK).expect("there").windows(4).position(|bytes| bytes == b"lost");
     storage.damage(CHUNK, at.expect("logged") as u64, b"gone");
     for _ in 0..2 {
         let error = EmbeddedCluster::open_on(storage.clone(), options).err().expect("a refusal").to_string();
@@ -76,21 +82,26 @@ fn a_single_copy_that_has_lost_a_commit_never_opens() {
 }
 
 /// Changes random pages among the first `pages` until `chunks` chunks have been recycled.
-fn go_round(model: &mut Model, (volume, cluster): &(Volume, ClusterHandle), pages: u64, chunks: u64) {
-    let mut random = Seeded::new(pages);
+fn write_until_recycled(
+    model: &mut Model,
+    (volume, cluster): &(Volume, ClusterHandle),
+    pages: u64,
+    chunks: u64,
+) {
+    let mut random = SeededRng::new(pages);
     while cluster.counters().chunks_recycled < chunks {
         let (page, len) = (PageId::new(random.below(pages)), [20, 60, 3000][random.below(3) as usize]);
         let last = model.put(volume, &[page], &Vec::from_iter((0..len).map(|_| random.below(256) as u8)));
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
-    model.forget_below(volume.vdl());
+    model.prune_below(volume.vdl());
 }
 
-async fn copy_of(storage: &ForgettingStorage) -> std::io::Result<ForgettingStorage> {
-    let copy = ForgettingStorage::new();
+async fn copy_of(storage: &CrashSimStorage) -> std::io::Result<CrashSimStorage> {
+    let copy = CrashSimStorage::new();
     for name in storage.names().await? {
-        match storage.durable(&name) {
+        match storage.durable_contents(&name) {
             None => {
                 copy.write_control(&name, &storage.read_control(&name).await?.unwrap_or_default()).await?
             }
@@ -111,10 +122,10 @@ async fn copy_of(storage: &ForgettingStorage) -> std::io::Result<ForgettingStora
 
 /// Chooses the blocks to damage: the ends of each file and a sample of the rest. With `EVERY_BLOCK=prefix`, chooses all
 /// written blocks of the files with that prefix.
-fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
+fn blocks_to_try(storage: &CrashSimStorage) -> Vec<(String, usize)> {
     let (mut chosen, prefix) = (Vec::new(), std::env::var("EVERY_BLOCK").ok());
     for name in block_on(storage.names()).expect("names") {
-        let bytes = storage.durable(&name).unwrap_or_default();
+        let bytes = storage.durable_contents(&name).unwrap_or_default();
         let wants_all = prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix));
         let last = (bytes.len() / BLOCK_BYTES).saturating_sub(1);
         for (block, bytes) in bytes.chunks_exact(BLOCK_BYTES).enumerate() {
@@ -128,12 +139,12 @@ fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
 
 /// In this test the files contain images, deltas, chunk indexes, and leftovers of earlier generations.
 #[test]
-fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
+fn no_single_bad_block_loses_a_commit_after_log_wraparound() {
     for copies in [Copies::Six, Copies::Three] {
-        let (sound, mut model) = (ForgettingStorage::new(), Model::default());
+        let (sound, mut model) = (CrashSimStorage::new(), Model::default());
         let options = EmbeddedOptions { copies, ..small_options() };
         let running = EmbeddedCluster::create_on(sound.clone(), options).expect("a new cluster");
-        go_round(&mut model, &running, 60, 6);
+        write_until_recycled(&mut model, &running, 60, 6);
         let last = running.0.vdl();
         sound.kill(0);
         drop(running);
@@ -142,7 +153,7 @@ fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
             let (storage, mut model) = (block_on(copy_of(&sound)).expect("a copy"), model.clone());
             let at = (block * BLOCK_BYTES) as u64;
             match turn % 3 {
-                0 => storage.spoil(&name, at),
+                0 => storage.inject_bad_sector(&name, at),
                 fill => storage.damage(&name, at, &[(fill as u8 - 1) * 0x77; BLOCK_BYTES]),
             }
             // The second startup checks the state in which the first one left the damaged chunks.
@@ -150,7 +161,7 @@ fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
                 let running = EmbeddedCluster::open_on(storage.clone(), options).expect("it opens");
                 assert!(running.0.vdl() >= last);
                 model.check_all(&running.0, running.0.vdl());
-                go_round(&mut model, &running, 2, chunks);
+                write_until_recycled(&mut model, &running, 2, chunks);
                 storage.kill(0);
             }
         }

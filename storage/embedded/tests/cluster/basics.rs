@@ -2,8 +2,8 @@
 
 use redoubt_client::VolumeError;
 use redoubt_embedded::{ClusterError, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::ForgettingStorage;
-use redoubt_io::{Device, IoMethod};
+use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_io::{IoBackend, IoMethod};
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, PageId};
 
@@ -11,7 +11,7 @@ use crate::model::{Model, small_options};
 
 #[test]
 fn what_was_appended_is_read_back_after_reopening() {
-    let storage = ForgettingStorage::new();
+    let storage = CrashSimStorage::new();
     let mut model = Model::default();
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
@@ -44,7 +44,7 @@ fn what_was_appended_is_read_back_after_reopening() {
 #[test]
 fn small_reservations_do_not_wait_for_an_append() {
     let (volume, cluster) =
-        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
     Model::default().put(&volume, &[PageId::new(0)], b"first");
     let mut record = redoubt_client::PendingRecord { page: PageId::new(1), ..Default::default() };
     record.ops.push(&redoubt_page::Op::Discard);
@@ -61,10 +61,10 @@ fn small_reservations_do_not_wait_for_an_append() {
 
 /// A transaction is several mini-transactions and one wait, and costs one write of the log.
 #[test]
-fn what_nobody_waits_for_goes_with_what_somebody_waits_for() {
+fn unawaited_records_are_written_with_the_next_awaited_one() {
     const TRANSACTIONS: u64 = 200;
     let (volume, cluster) =
-        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
     let mut model = Model::default();
     volume.wait_durable_blocking(model.put(&volume, &[PageId::new(9)], b"first")).expect("durable");
     let before = cluster.counters().log_writes;
@@ -106,9 +106,9 @@ fn a_directory_is_used_by_one_cluster_at_a_time() {
 }
 
 /// Returns the I/O backends available on this machine: only the portable one if the kernel does not allow io_uring.
-fn devices() -> Vec<Device> {
+fn devices() -> Vec<IoBackend> {
     let best = IoMethod::Auto.choose().expect("there is always one").device;
-    if best == Device::Portable { vec![best] } else { vec![best, Device::Portable] }
+    if best == IoBackend::Portable { vec![best] } else { vec![best, IoBackend::Portable] }
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn one_device_opens_what_another_wrote() {
             if step % 16 == 0 {
                 volume.wait_durable_blocking(last).expect("durable");
                 volume.set_read_floor(volume.vdl());
-                model.forget_below(volume.vdl());
+                model.prune_below(volume.vdl());
             }
         }
         volume.wait_durable_blocking(last).expect("durable");

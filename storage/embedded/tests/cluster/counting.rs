@@ -4,38 +4,38 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use redoubt_io::forgetting::{ForgettingLog, ForgettingPages, ForgettingStorage};
+use redoubt_io::crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
 type Hook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
 
 /// A storage that counts the bytes read from logs and from page files.
 #[derive(Clone, Default)]
-pub struct Counting {
-    pub storage: ForgettingStorage,
+pub struct CountingStorage {
+    pub storage: CrashSimStorage,
     pub log_bytes: Arc<AtomicU64>,
     pub page_bytes: Arc<AtomicU64>,
     /// Called on the shard's thread before a page file is flushed.
     pub on_page_flush: Hook,
 }
 
-pub struct Counted<D> {
+pub struct CountingDevice<D> {
     device: D,
-    counting: Counting,
+    counting: CountingStorage,
 }
 
-impl Storage for Counting {
-    type Log = Counted<ForgettingLog>;
-    type Pages = Counted<ForgettingPages>;
+impl Storage for CountingStorage {
+    type Log = CountingDevice<CrashSimLog>;
+    type Pages = CountingDevice<CrashSimPages>;
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
         let device = self.storage.open_log(name, len_bytes).await?;
-        Ok(Counted { device, counting: self.clone() })
+        Ok(CountingDevice { device, counting: self.clone() })
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<Self::Pages> {
         let device = self.storage.open_pages(name).await?;
-        Ok(Counted { device, counting: self.clone() })
+        Ok(CountingDevice { device, counting: self.clone() })
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -55,7 +55,7 @@ impl Storage for Counting {
     }
 }
 
-impl LogDevice for Counted<ForgettingLog> {
+impl LogDevice for CountingDevice<CrashSimLog> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         self.device.write_at(offset, bytes).await
     }
@@ -74,7 +74,7 @@ impl LogDevice for Counted<ForgettingLog> {
     }
 }
 
-impl PageDevice for Counted<ForgettingPages> {
+impl PageDevice for CountingDevice<CrashSimPages> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         self.device.write_at(offset, bytes).await
     }

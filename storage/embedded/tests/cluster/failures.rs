@@ -2,16 +2,16 @@
 
 use redoubt_client::VolumeError;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::forgetting::{Fault, ForgettingStorage};
+use redoubt_io::crash_sim::{CrashSimStorage, Fault};
 use redoubt_page::PageId;
 
-use crate::kills::Seeded;
+use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 use crate::storage_size;
 
 #[test]
 fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
-    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     let first = model.put(&volume, &[PageId::new(1)], b"durable");
@@ -20,7 +20,7 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
     // fail in all of them.
     for place in 0..3 {
         let name = format!("log/chunk-{place:05}");
-        if storage.durable(&name).is_some() {
+        if storage.durable_contents(&name).is_some() {
             storage.inject(&name, Fault::Flush);
         }
     }
@@ -41,8 +41,8 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
 }
 
 #[test]
-fn a_full_device_holds_writers_back_until_it_has_space() {
-    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(4));
+fn full_device_blocks_writers_until_it_has_space() {
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(4));
     let mut options = small_options();
     options.shard.log_bytes = 24 << 20;
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
@@ -59,7 +59,7 @@ fn a_full_device_holds_writers_back_until_it_has_space() {
                 last = model.put(&volume, &[PageId::new(random.below(16)), PageId::new(16)], &text);
             }
         });
-        while volume.reserve_while_moving(1, 1).expect("it is not overdue").is_some() {
+        while volume.reserve_unless_stalled(1, 1).expect("it is not overdue").is_some() {
             std::thread::yield_now();
         }
         assert!(volume.status().unacked_bytes > 0, "there is no space for all of it");
@@ -80,7 +80,7 @@ fn a_full_device_holds_writers_back_until_it_has_space() {
 
 #[test]
 fn control_files_are_written_on_a_full_device() {
-    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     let last = model.put(&volume, &[PageId::new(0)], b"first");

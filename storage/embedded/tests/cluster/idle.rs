@@ -1,9 +1,9 @@
 //! Tests that idle protection groups take no space in the log.
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
-use redoubt_node::{Remains, Salvage};
+use redoubt_node::{Salvage, SalvagedShard};
 use redoubt_page::{PageId, PgId};
 use redoubt_protocol::Copies;
 
@@ -13,9 +13,9 @@ use crate::model::{Model, small_options};
 const GROUPS: u64 = 300;
 
 #[test]
-fn laps_do_not_repeat_the_states_of_idle_groups() {
+fn log_generations_do_not_repeat_the_states_of_idle_groups() {
     for copies in [Copies::Six, Copies::One] {
-        let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+        let (storage, mut model) = (CrashSimStorage::new(), Model::default());
         let options = EmbeddedOptions { copies, ..small_options() };
         let (mut volume, mut cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("made");
         for pg in 0..GROUPS {
@@ -31,12 +31,12 @@ fn laps_do_not_repeat_the_states_of_idle_groups() {
                     .wait_durable_blocking(model.put(&volume, &[PageId::new(1)], &[7; 4000]))
                     .expect("durable");
                 volume.set_read_floor(volume.vdl());
-                model.forget_below(volume.vdl());
+                model.prune_below(volume.vdl());
             }
             let last = volume.vdl();
             storage.kill(round);
             drop((volume, cluster));
-            let remains = block_on(Remains::open(storage.clone().into(), None)).expect("read");
+            let remains = block_on(SalvagedShard::open(storage.clone().into(), None)).expect("read");
             let salvage = block_on(Salvage::survey(&[remains])).expect("a volume");
             assert_eq!(salvage.complete_to(PgId::new(1)), Some(last), "an idle group lacks nothing");
             drop(salvage);

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use redoubt_client::Volume;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;
 
-use crate::counting::Counting;
-use crate::kills::Seeded;
+use crate::counting::CountingStorage;
+use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 
 const PAGES: u64 = 45;
@@ -21,12 +21,12 @@ const LAZY_CHUNKS: u64 = 8;
 fn start() -> (Volume, ClusterHandle) {
     let shard = ShardOptions {
         log_bytes: 32 << 20,
-        lazy_chunks: LAZY_CHUNKS as usize,
-        fresh_bytes: 256 << 10,
+        coalesce_threshold_chunks: LAZY_CHUNKS as usize,
+        tail_cache_bytes: 256 << 10,
         ..small_options().shard
     };
     let options = EmbeddedOptions { shard, segment_pages: 64, ..small_options() };
-    EmbeddedCluster::create_on(ForgettingStorage::new(), options).expect("a new cluster")
+    EmbeddedCluster::create_on(CrashSimStorage::new(), options).expect("a new cluster")
 }
 
 fn change_all(model: &mut Model, volume: &Volume) {
@@ -35,7 +35,7 @@ fn change_all(model: &mut Model, volume: &Volume) {
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
-    model.forget_below(volume.vdl());
+    model.prune_below(volume.vdl());
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
         volume.set_read_floor(last);
     }
     // The shards count as being written to from this tick until the next.
-    cluster.shards().iter().for_each(|shard| shard.nudge(Duration::ZERO));
+    cluster.shards().iter().for_each(|shard| shard.periodic_tick(Duration::ZERO));
     assert_eq!(cluster.counters().images_written, 0);
     (0..2).for_each(|_| model.check_all(&volume, volume.vdl()));
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -88,17 +88,17 @@ fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
     model.check_all(&volume, volume.vdl());
 }
 
-fn noise(random: &mut Seeded, len: usize) -> Vec<u8> {
+fn noise(random: &mut SeededRng, len: usize) -> Vec<u8> {
     (0..len).map(|_| random.below(256) as u8).collect()
 }
 
 #[test]
-fn readers_put_image_delta_and_records_together() {
+fn reads_combine_image_delta_and_records() {
     const MANY: u64 = 400;
-    let (mut random, mut model) = (Seeded::new(1), Model::default());
+    let (mut random, mut model) = (SeededRng::new(1), Model::default());
     let options = EmbeddedOptions { segment_pages: 512, ..small_options() };
     let (volume, cluster) =
-        EmbeddedCluster::create_on(ForgettingStorage::new(), options).expect("a new cluster");
+        EmbeddedCluster::create_on(CrashSimStorage::new(), options).expect("a new cluster");
     let pages = Vec::from_iter((0..MANY).map(PageId::new));
     for round in 0..5 {
         for page in &pages {
@@ -124,9 +124,9 @@ fn readers_put_image_delta_and_records_together() {
 }
 
 #[test]
-fn small_changes_of_many_pages_stay_redo() {
+fn small_changes_to_many_pages_are_stored_as_deltas() {
     const MANY: u64 = 1500;
-    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(1), Model::default());
+    let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(1), Model::default());
     let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     let mut round = |len: usize| {
@@ -135,7 +135,7 @@ fn small_changes_of_many_pages_stay_redo() {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
         }
-        model.forget_below(volume.vdl());
+        model.prune_below(volume.vdl());
         cluster.counters()
     };
     let [_, before, _, after] = [5000, 60, 60, 60].map(&mut round);
@@ -160,10 +160,10 @@ fn small_changes_of_many_pages_stay_redo() {
 }
 
 #[test]
-fn an_idle_log_gives_its_files_back_and_grows_again() {
-    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+fn idle_log_releases_its_files_and_grows_again() {
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let mut options = small_options();
-    (options.shard.log_bytes, options.shard.lazy_chunks) = (32 << 20, 12);
+    (options.shard.log_bytes, options.shard.coalesce_threshold_chunks) = (32 << 20, 12);
     let (mut volume, mut cluster) =
         EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     let files =
@@ -175,7 +175,7 @@ fn an_idle_log_gives_its_files_back_and_grows_again() {
         let deadline = Instant::now() + Duration::from_secs(60);
         while files() > 5 {
             assert!(Instant::now() < deadline, "{} files: {:?}", files(), cluster.counters());
-            cluster.shards()[0].nudge(Duration::ZERO);
+            cluster.shards()[0].periodic_tick(Duration::ZERO);
             std::thread::yield_now();
         }
         let last = volume.vdl();
@@ -190,7 +190,7 @@ fn an_idle_log_gives_its_files_back_and_grows_again() {
 #[test]
 fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
     const MANY: u64 = 1500;
-    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(2), Model::default());
+    let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
     let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     for page in (0..MANY).map(PageId::new) {
@@ -207,14 +207,14 @@ fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
     volume.wait_durable_blocking(last).expect("durable");
     let (full, begun) = (storage.used_bytes(), Instant::now());
     storage.set_capacity_bytes(Some(full));
-    cluster.shards()[0].nudge(Duration::ZERO);
+    cluster.shards()[0].periodic_tick(Duration::ZERO);
     model.check_all(&volume, before);
     volume.set_read_floor(last);
     let mut busy = Duration::ZERO;
     while storage.used_bytes() > full / 2 {
         assert!(begun.elapsed().as_secs() < 60, "{} of {full} bytes", storage.used_bytes());
         busy += Duration::from_secs(1);
-        cluster.shards()[0].nudge(busy);
+        cluster.shards()[0].periodic_tick(busy);
         std::thread::yield_now();
     }
     storage.kill(2);
@@ -225,7 +225,7 @@ fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
 
 #[test]
 fn one_busy_group_uses_all_shards() {
-    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(2), Model::default());
+    let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
     let options = EmbeddedOptions { shards: 3, segment_pages: 256, ..small_options() };
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     let (shards, deadline) = (cluster.shards(), Instant::now() + Duration::from_secs(60));
@@ -240,7 +240,7 @@ fn one_busy_group_uses_all_shards() {
         let last = model.put(&volume, &[PageId::new(0)], b"last");
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
-        model.forget_below(last);
+        model.prune_below(last);
         model.check_all(&volume, last);
     }
     assert!(shards[1..].iter().all(|shard| shard.counters().writer_record_bytes == 0), "the log stays");
@@ -251,17 +251,17 @@ fn one_busy_group_uses_all_shards() {
 }
 
 #[test]
-fn a_load_is_stored_without_reading_its_log_back() {
+fn bulk_load_is_stored_without_reading_its_log_back() {
     const LOADED_PAGES: u64 = 1500;
     const PAGES_IN_MEMORY: u64 = 128;
     let shard = ShardOptions {
         log_bytes: 32 << 20,
-        lazy_chunks: LAZY_CHUNKS as usize,
-        fresh_bytes: PAGES_IN_MEMORY as usize * redoubt_page::PAGE_BYTES,
+        coalesce_threshold_chunks: LAZY_CHUNKS as usize,
+        tail_cache_bytes: PAGES_IN_MEMORY as usize * redoubt_page::PAGE_BYTES,
         ..small_options().shard
     };
     let (options, storage) =
-        (EmbeddedOptions { shard, segment_pages: 512, ..small_options() }, Counting::default());
+        (EmbeddedOptions { shard, segment_pages: 512, ..small_options() }, CountingStorage::default());
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     let (mut model, before) = (Model::default(), storage.log_bytes.load(Ordering::Relaxed));
     for page in 0..LOADED_PAGES {
@@ -292,9 +292,9 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         ..small_options().shard
     };
     let (options, storage) =
-        (EmbeddedOptions { shard, segment_pages: 2048, ..small_options() }, Counting::default());
+        (EmbeddedOptions { shard, segment_pages: 2048, ..small_options() }, CountingStorage::default());
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
-    let (mut model, mut random) = (Model::default(), Seeded::new(3));
+    let (mut model, mut random) = (Model::default(), SeededRng::new(3));
     // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
     // coalescing back meanwhile.
     for record in 0..RECORDS {
@@ -302,7 +302,7 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         let last = model.put(&volume, &[page], &noise(&mut random, RECORD_BYTES as usize));
         if record % 200 == 199 {
             volume.wait_durable_blocking(last).expect("durable");
-            model.forget_below(last);
+            model.prune_below(last);
         }
     }
     let (before, deadline) =

@@ -1,16 +1,16 @@
 //! Crash tests: after a kill at any point, no acknowledged write is lost and no mini-transaction is partly applied.
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, PageId};
 
 use crate::model::{Model, small_options};
 
 /// A small random number generator, so that a seed reproduces its run.
-pub struct Seeded(u64);
+pub struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -25,14 +25,14 @@ impl Seeded {
 
 /// Writes mini-transactions that span two or three groups, kills the machine repeatedly, and checks all pages after
 /// each kill.
-fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
-    let mut random = Seeded::new(seed);
-    let storage = ForgettingStorage::new();
+fn run(seed: u64, max_steps: u64, max_text_bytes: u64, tail_cache_bytes: usize) {
+    let mut random = SeededRng::new(seed);
+    let storage = CrashSimStorage::new();
     let mut model = Model::default();
     // For every other seed, the number of shards changes at each start.
     let options = |start: u64| EmbeddedOptions {
         shards: 1 + (seed % 2 * (seed + start) % 3) as usize,
-        shard: ShardOptions { fresh_bytes, ..small_options().shard },
+        shard: ShardOptions { tail_cache_bytes, ..small_options().shard },
         ..small_options()
     };
     let (mut volume, mut cluster) =
@@ -56,7 +56,7 @@ fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
                 assert!(read == model.page_at(page, cpl), "seed {seed}: page {page} as of {cpl}");
                 if random.below(2) == 0 {
                     volume.set_read_floor(cpl);
-                    model.forget_below(cpl);
+                    model.prune_below(cpl);
                 }
             }
         }
@@ -76,7 +76,7 @@ fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_no_half_is_kept() {
+fn kills_lose_no_acknowledged_write_and_leave_no_partial_mtr() {
     for seed in 0..100 {
         run(seed, 60, 700, 1024);
     }
@@ -85,7 +85,7 @@ fn nothing_acknowledged_is_lost_and_no_half_is_kept() {
 /// Runs long enough between kills for the log to wrap around, so that kills interrupt image writes, superblock commits
 /// and chunk recycling.
 #[test]
-fn nor_when_the_log_goes_round() {
+fn kills_during_log_wraparound_lose_nothing() {
     for seed in 100..112 {
         run(seed, 3000, 700, 1024);
     }
@@ -93,7 +93,7 @@ fn nor_when_the_log_goes_round() {
 
 /// Records that fill their pages are turned into images directly from memory, before their chunk is coalesced.
 #[test]
-fn nor_during_a_load() {
+fn kills_during_a_bulk_load_lose_nothing() {
     for seed in 200..208 {
         run(seed, 300, 7800, 512 << 10);
     }

@@ -3,23 +3,23 @@
 mod backlog;
 mod bad_blocks;
 mod basics;
+mod corruption;
 mod counting;
 mod failures;
-mod following;
+mod followers;
 mod idle;
 mod images;
-mod inspecting;
+mod inspection;
 mod kills;
 mod model;
-mod opening;
 mod recycling;
-mod rot;
+mod startup;
 
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 
 /// Bytes of all logs and page files.
-pub fn storage_size(storage: &ForgettingStorage) -> usize {
+pub fn storage_size(storage: &CrashSimStorage) -> usize {
     let names = block_on(storage.names()).expect("names are known");
-    names.iter().filter_map(|name| storage.durable(name)).map(|bytes| bytes.len()).sum()
+    names.iter().filter_map(|name| storage.durable_contents(name)).map(|bytes| bytes.len()).sum()
 }

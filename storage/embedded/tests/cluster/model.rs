@@ -15,13 +15,13 @@ pub fn small_options() -> EmbeddedOptions {
         shard: ShardOptions {
             log_bytes: 8 << 20,
             chunk_bytes: 1 << 20,
-            lazy_chunks: 1,
+            coalesce_threshold_chunks: 1,
             cached_pages: 8,
             cached_blocks: 2,
-            fresh_bytes: 1024,
+            tail_cache_bytes: 1024,
             prefetch_bytes: 1 << 20,
             cached_index_nodes: 4,
-            scrub_nudges: 0,
+            scrub_period_ticks: 0,
             cipher: None,
         },
         on_failure: OnFailure::FailVolume,
@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// Removes the page versions that are no longer needed for reads at or above `floor`.
-    pub fn forget_below(&mut self, floor: Lsn) {
+    pub fn prune_below(&mut self, floor: Lsn) {
         for versions in self.versions.values_mut() {
             if let Some((newest, _)) = versions.range(..=floor).next_back() {
                 let newest = *newest;

@@ -1,15 +1,15 @@
 //! Tests of log wraparound: records are coalesced into images, chunks are recycled, and files stop growing.
 
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_page::{Lsn, PageId};
 
-use crate::kills::Seeded;
+use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 use crate::storage_size;
 
 /// Appends until the ring has wrapped around several times.
-fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut Seeded, count: u64) -> Lsn {
+fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut SeededRng, count: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..count {
         let text = vec![b'a' + (step % 26) as u8; 1 + random.below(900) as usize];
@@ -18,7 +18,7 @@ fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut Seeded,
         if step % 16 == 0 {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(volume.vdl());
-            model.forget_below(volume.vdl());
+            model.prune_below(volume.vdl());
         }
     }
     volume.wait_durable_blocking(last).expect("durable");
@@ -26,8 +26,8 @@ fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut Seeded,
 }
 
 #[test]
-fn files_stop_growing_and_pages_stay_right() {
-    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(1));
+fn files_stop_growing_and_pages_stay_correct() {
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(1));
     let (mut volume, mut cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     let mut sizes = Vec::new();
@@ -55,7 +55,7 @@ fn files_stop_growing_and_pages_stay_right() {
 fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
     const RECORDS: u64 = 2500;
     const TEXT_BYTES: u64 = 200;
-    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(4));
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(4));
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     // The read floor stays at the beginning, so nothing is coalesced yet. Flushes are held so that the blocks are full.
@@ -84,8 +84,8 @@ fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
 }
 
 #[test]
-fn an_idle_group_does_not_keep_the_log_from_going_round() {
-    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(2));
+fn idle_group_does_not_block_chunk_recycling() {
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(2));
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     // Group 5 is written only once, so no later record reports to it that this one is durable.
@@ -97,8 +97,8 @@ fn an_idle_group_does_not_keep_the_log_from_going_round() {
 }
 
 #[test]
-fn a_full_log_holds_writers_back_and_loses_nothing() {
-    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(3));
+fn full_log_blocks_writers_and_loses_nothing() {
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(3));
     let mut options = small_options();
     options.allocation_limit = 10_000_000;
     // The log is large enough for two fetches of the largest batches, but smaller than the limit on unacknowledged

@@ -28,13 +28,13 @@ const RESERVE_NAME: &str = ".reserve";
 #[derive(Debug)]
 pub(super) struct ControlFiles {
     /// Space that is released for a write when the disk is full. Its lock also serialises writes.
-    reserve: Mutex<Reserve>,
+    reserve: Mutex<ReserveFile>,
 }
 
 impl ControlFiles {
     /// Allocates the reserve file in `root`, unless the disk is full.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
-        let mut reserve = Reserve { path: root.join(RESERVE_NAME), held: false };
+        let mut reserve = ReserveFile { path: root.join(RESERVE_NAME), is_allocated: false };
         match reserve.refill() {
             Err(error) if !is_full(&error) => Err(error),
             _ => Ok(Self { reserve: Mutex::new(reserve) }),
@@ -81,12 +81,12 @@ pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 ///
 /// # Errors
 /// When a control file is damaged, or cannot be written.
-pub fn double_control_files(directory: &Path) -> io::Result<()> {
+pub fn add_second_copy_to_control_files(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let (path, kind, mut magic) = (entry.path(), entry.file_type()?, [0; MAGIC.len()]);
         if kind.is_dir() {
-            double_control_files(&path)?;
+            add_second_copy_to_control_files(&path)?;
         } else if kind.is_file()
             && !entry.file_name().as_encoded_bytes().starts_with(b".")
             && File::open(&path)?.read_exact_at(&mut magic, 0).is_ok()
@@ -142,14 +142,17 @@ fn checksum(header: &[u8], payload: &[u8]) -> u32 {
 }
 
 /// Reserved disk space that can be released and allocated again.
-trait Space {
+trait ReservedSpace {
     fn release(&mut self) -> io::Result<()>;
     fn refill(&mut self) -> io::Result<()>;
 }
 
 /// Runs `write`. If the disk is full, releases the reserve and tries again. The reserve is then refilled as soon as
 /// possible, using the space freed by the replaced file.
-fn with_reserve(reserve: &mut impl Space, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+fn with_reserve(
+    reserve: &mut impl ReservedSpace,
+    mut write: impl FnMut() -> io::Result<()>,
+) -> io::Result<()> {
     let mut result = write();
     if result.as_ref().is_err_and(is_full) {
         reserve.release()?;
@@ -161,14 +164,14 @@ fn with_reserve(reserve: &mut impl Space, mut write: impl FnMut() -> io::Result<
 }
 
 #[derive(Debug)]
-struct Reserve {
+struct ReserveFile {
     path: PathBuf,
-    held: bool,
+    is_allocated: bool,
 }
 
-impl Space for Reserve {
+impl ReservedSpace for ReserveFile {
     fn release(&mut self) -> io::Result<()> {
-        self.held = false;
+        self.is_allocated = false;
         // Truncate rather than remove, to free the blocks without changing the directory. The flush makes them
         // available immediately on file systems where freed blocks wait for the journal.
         let file = File::options().write(true).create(true).truncate(true).open(&self.path)?;
@@ -176,7 +179,7 @@ impl Space for Reserve {
     }
 
     fn refill(&mut self) -> io::Result<()> {
-        if self.held {
+        if self.is_allocated {
             return Ok(());
         }
         if !fs::metadata(&self.path).is_ok_and(|found| found.len() == RESERVE_BYTES) {
@@ -190,7 +193,7 @@ impl Space for Reserve {
             }
             sync_parent(&self.path)?;
         }
-        self.held = true;
+        self.is_allocated = true;
         Ok(())
     }
 }
@@ -209,7 +212,7 @@ mod tests {
         reserve_bytes: u64,
     }
 
-    impl Space for Disk {
+    impl ReservedSpace for Disk {
         fn release(&mut self) -> io::Result<()> {
             self.free_bytes += std::mem::take(&mut self.reserve_bytes);
             Ok(())
@@ -230,7 +233,7 @@ mod tests {
         let check = |free_bytes: u64, reserve_bytes: u64, expected: Option<(u64, u64)>| {
             let disk = std::cell::RefCell::new(Disk { free_bytes, reserve_bytes });
             struct Shared<'a>(&'a std::cell::RefCell<Disk>);
-            impl Space for Shared<'_> {
+            impl ReservedSpace for Shared<'_> {
                 fn release(&mut self) -> io::Result<()> {
                     self.0.borrow_mut().release()
                 }
@@ -254,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_not_absence() {
+    fn a_damaged_control_file_is_an_error() {
         let sound = frame(b"epoch 7");
         assert_eq!(payload(&sound), Ok(&b"epoch 7"[..]));
         for bit in 0..sound.len() * 8 {

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
-use super::threads::Threads;
+use super::thread_pool::IoThreadPool;
 use super::{create_atomically, create_directories, sync_parent};
 use crate::buffer::{IO_ALIGNMENT, IoBuf};
+use crate::bulk_read::FileRange;
 use crate::device::{LogDevice, PageDevice};
-use crate::reserve::{FileKind, has_room};
-use crate::shipping::Stretch;
+use crate::reserve::{FileKind, can_grow};
 
 /// How much is written at a time while a log file is filled with zeroes.
 const FILL_BYTES: usize = 1024 * 1024;
@@ -31,14 +31,14 @@ const PAGE_FILE_HEAD_BYTES: u64 = 32 << 20;
 #[derive(Clone, Debug)]
 pub struct LogFile {
     core: Arc<FileCore>,
-    threads: Arc<Threads>,
+    threads: Arc<IoThreadPool>,
 }
 
 /// A page file; clones share it.
 #[derive(Clone, Debug)]
 pub struct PageFile {
     core: Arc<FileCore>,
-    threads: Arc<Threads>,
+    threads: Arc<IoThreadPool>,
 }
 
 impl LogFile {
@@ -46,7 +46,7 @@ impl LogFile {
         &self.core
     }
 
-    pub(super) fn new(core: FileCore, threads: Arc<Threads>) -> Self {
+    pub(super) fn new(core: FileCore, threads: Arc<IoThreadPool>) -> Self {
         Self { core: Arc::new(core), threads }
     }
 }
@@ -56,7 +56,7 @@ impl PageFile {
         &self.core
     }
 
-    pub(super) fn new(core: FileCore, threads: Arc<Threads>) -> Self {
+    pub(super) fn new(core: FileCore, threads: Arc<IoThreadPool>) -> Self {
         Self { core: Arc::new(core), threads }
     }
 }
@@ -142,17 +142,17 @@ pub(crate) struct FileCore {
     len_bytes: AtomicU64,
     /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
     /// its writes were lost.
-    flushing: Mutex<()>,
-    growing: Mutex<()>,
+    flush_lock: Mutex<()>,
+    grow_lock: Mutex<()>,
     /// The error of the first failed flush. Once it is set, the file rejects writes and flushes.
-    dead: OnceLock<String>,
+    flush_error: OnceLock<String>,
 }
 
 impl FileCore {
     pub(super) fn open_log(path: &Path, len_bytes: u64, direct: bool) -> io::Result<Self> {
         create_log(path, |file, temporary| fill_with_zeroes(file, temporary, len_bytes, direct))?;
         let direct = if direct { open_direct(path)? } else { None };
-        Self::over(path, File::options().read(true).write(true).open(path)?, direct, None)
+        Self::from_files(path, File::options().read(true).write(true).open(path)?, direct, None)
     }
 
     pub(super) fn allocate_log(path: &Path, len_bytes: u64) -> io::Result<()> {
@@ -171,12 +171,12 @@ impl FileCore {
         // Flush the directory even if the file existed, because its creator may have crashed before the entry was
         // durable.
         sync_parent(path)?;
-        Self::over(path, file, None, NonZeroU64::new(PAGE_FILE_HEAD_BYTES))
+        Self::from_files(path, file, None, NonZeroU64::new(PAGE_FILE_HEAD_BYTES))
     }
 
     /// Wraps open descriptors. Drops the first `stale_bytes` of the file from the page cache, or the whole file if that
     /// is `None`.
-    fn over(
+    fn from_files(
         path: &Path,
         cached: File,
         direct: Option<File>,
@@ -197,9 +197,9 @@ impl FileCore {
             len_bytes: AtomicU64::new(len_bytes),
             cached,
             direct,
-            flushing: Mutex::new(()),
-            growing: Mutex::new(()),
-            dead: OnceLock::new(),
+            flush_lock: Mutex::new(()),
+            grow_lock: Mutex::new(()),
+            flush_error: OnceLock::new(),
         })
     }
 
@@ -212,8 +212,8 @@ impl FileCore {
 
     /// Checks that these ranges are readable, and returns a duplicate descriptor for reading them through the page
     /// cache.
-    pub(crate) fn handle_for(&self, stretches: &[Stretch]) -> io::Result<File> {
-        stretches.iter().try_for_each(|stretch| self.check_readable(stretch.offset, stretch.len))?;
+    pub(crate) fn clone_for_reading(&self, ranges: &[FileRange]) -> io::Result<File> {
+        ranges.iter().try_for_each(|stretch| self.check_readable(stretch.offset, stretch.len))?;
         self.cached.try_clone()
     }
 
@@ -228,14 +228,14 @@ impl FileCore {
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable(offset, bytes.len())?;
-        self.handle(offset, bytes).write_all_at(bytes, offset)
+        self.write_handle(offset, bytes).write_all_at(bytes, offset)
     }
 
     fn flush(&self) -> io::Result<()> {
-        let _one_at_a_time = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.check_alive()?;
+        let _one_at_a_time = self.flush_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        self.check_not_failed()?;
         // Mark the file as failed under the lock, before any caller sees the error.
-        self.cached.sync_data().inspect_err(|error| self.bury(error))
+        self.cached.sync_data().inspect_err(|error| self.mark_failed(error))
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
@@ -260,8 +260,8 @@ impl FileCore {
     }
 
     pub(crate) fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        let _one_at_a_time = self.growing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.check_alive()?;
+        let _one_at_a_time = self.grow_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        self.check_not_failed()?;
         let old_bytes = self.len_bytes();
         if len_bytes <= old_bytes {
             return Ok(());
@@ -290,7 +290,7 @@ impl FileCore {
     }
 
     /// Returns the descriptor for a write: the direct one if offset, length and memory address are all aligned.
-    pub(crate) fn handle(&self, offset: u64, bytes: &[u8]) -> &File {
+    pub(crate) fn write_handle(&self, offset: u64, bytes: &[u8]) -> &File {
         let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
         self.direct.as_ref().filter(|_| is_aligned).unwrap_or(&self.cached)
     }
@@ -302,7 +302,7 @@ impl FileCore {
 
     /// Drops the file from the page cache on another thread. Otherwise each direct write would have to invalidate its
     /// own range.
-    pub(crate) fn drop_cached(&self, threads: &Threads) {
+    pub(crate) fn drop_cached(&self, threads: &IoThreadPool) {
         if let Ok(file) = self.cached.try_clone() {
             drop(threads.run(move || Ok(fadvise(&file, 0, None, Advice::DontNeed)?)));
         }
@@ -314,7 +314,7 @@ impl FileCore {
 
     /// Fails if a write would extend beyond the end of the file, or if a flush has failed.
     pub(crate) fn check_writable(&self, offset: u64, len: usize) -> io::Result<()> {
-        self.check_alive()?;
+        self.check_not_failed()?;
         if self.contains(offset, len) {
             return Ok(());
         }
@@ -323,9 +323,9 @@ impl FileCore {
     }
 
     /// Records a failed flush, after which all writes and flushes are rejected.
-    pub(crate) fn bury(&self, error: &io::Error) {
+    pub(crate) fn mark_failed(&self, error: &io::Error) {
         // Only the first error is kept.
-        let _ = self.dead.set(error.to_string());
+        let _ = self.flush_error.set(error.to_string());
     }
 
     pub(crate) fn check_readable(&self, offset: u64, len: usize) -> io::Result<()> {
@@ -336,8 +336,8 @@ impl FileCore {
         Err(io::Error::new(io::ErrorKind::UnexpectedEof, text))
     }
 
-    pub(crate) fn check_alive(&self) -> io::Result<()> {
-        match self.dead.get() {
+    pub(crate) fn check_not_failed(&self) -> io::Result<()> {
+        match self.flush_error.get() {
             None => Ok(()),
             Some(error) => {
                 Err(io::Error::other(format!("{}: dead since a flush failed: {error}", self.name)))
@@ -356,7 +356,7 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
 
 /// Allocates a hole, or a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
 fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bool> {
-    if !has_room(file, kind, len) {
+    if !can_grow(file, kind, len) {
         return Err(Errno::NOSPC.into());
     }
     match fallocate(file, FallocateFlags::empty(), offset, len) {
@@ -392,7 +392,7 @@ fn open_direct(path: &Path) -> io::Result<Option<File>> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).expect("the flag is a small number");
     let file = match File::options().read(true).write(true).custom_flags(flags).open(path) {
         Ok(file) => file,
-        Err(error) if cannot_direct(&error) => return Ok(None),
+        Err(error) if is_direct_io_unsupported(&error) => return Ok(None),
         Err(error) => return Err(error),
     };
     // Some file systems accept the flag and then reject every transfer. A file shorter than a block never gets a direct
@@ -400,12 +400,12 @@ fn open_direct(path: &Path) -> io::Result<Option<File>> {
     let mut block = IoBuf::zeroed(IO_ALIGNMENT);
     match file.read_at(&mut block, 0) {
         Ok(_) => Ok(Some(file)),
-        Err(error) if cannot_direct(&error) => Ok(None),
+        Err(error) if is_direct_io_unsupported(&error) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-fn cannot_direct(error: &io::Error) -> bool {
+fn is_direct_io_unsupported(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported)
 }
 
@@ -416,7 +416,7 @@ mod tests {
     /// Returns a file whose flush fails on any machine: `/dev/null` accepts writes but cannot be flushed.
     fn unflushable() -> FileCore {
         let path = Path::new("/dev/null");
-        let core = FileCore::over(
+        let core = FileCore::from_files(
             path,
             File::options().read(true).write(true).open(path).expect("opens"),
             None,
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_flush_kills_the_file() {
+    fn a_failed_flush_makes_the_file_unwritable() {
         let core = unflushable();
         core.write(0, &[1; 10]).expect("alive");
         assert_eq!(core.flush().expect_err("refused").kind(), io::ErrorKind::InvalidInput);
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn opening_a_page_file_drops_only_its_head_from_the_page_cache() {
-        const STRETCH_BYTES: usize = 1 << 20;
+        const RANGE_BYTES: usize = 1 << 20;
         let disk_bytes = || -> usize {
             let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
             counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
@@ -449,12 +449,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (path, far) = (dir.path().join("file"), 2 * PAGE_FILE_HEAD_BYTES);
         let file = File::create(&path).expect("created");
-        [0, far].into_iter().for_each(|at| file.write_all_at(&vec![7; STRETCH_BYTES], at).expect("written"));
+        [0, far].into_iter().for_each(|at| file.write_all_at(&vec![7; RANGE_BYTES], at).expect("written"));
         let from_disk = |core: FileCore| {
             [0, far].map(|at| {
                 let before = disk_bytes();
-                core.read(at, STRETCH_BYTES).expect("read");
-                disk_bytes() - before > STRETCH_BYTES / 2
+                core.read(at, RANGE_BYTES).expect("read");
+                disk_bytes() - before > RANGE_BYTES / 2
             })
         };
         let of_pages = from_disk(FileCore::open_pages(&path).expect("opened"));
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_wanted_by_several_at_once_is_one_file() {
+    fn concurrent_creation_yields_one_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("chunk");
         let start = std::sync::Barrier::new(8);

@@ -10,31 +10,31 @@ use rustix::io::ReadWriteFlags;
 
 use super::{Operation, Ring};
 use crate::buffer::IoBuf;
-use crate::portable::{FileCore, Threads};
+use crate::portable::{FileCore, IoThreadPool};
 use crate::short_writes::write_all;
 
 /// An open file; clones share it.
 #[derive(Clone)]
-pub(crate) struct UringFile(Rc<Open>);
+pub(crate) struct UringFile(Rc<UringFileInner>);
 
-struct Open {
+struct UringFileInner {
     ring: Ring,
     core: Arc<FileCore>,
     /// Serialises flushes, for the reason given in `FileCore`.
-    flushing: Mutex<()>,
+    flush_lock: Mutex<()>,
     /// Whether a write has completed since the last flush began.
     has_unflushed: Cell<bool>,
     /// The thread pool for growing the file, which can be slow.
-    threads: Arc<Threads>,
+    threads: Arc<IoThreadPool>,
 }
 
 impl UringFile {
-    pub(crate) fn new(ring: Ring, core: FileCore, threads: Arc<Threads>) -> Self {
+    pub(crate) fn new(ring: Ring, core: FileCore, threads: Arc<IoThreadPool>) -> Self {
         // An earlier process may have left unflushed writes.
-        Self(Rc::new(Open {
+        Self(Rc::new(UringFileInner {
             ring,
             core: Arc::new(core),
-            flushing: Mutex::new(()),
+            flush_lock: Mutex::new(()),
             has_unflushed: true.into(),
             threads,
         }))
@@ -56,37 +56,39 @@ impl UringFile {
     }
 
     pub(crate) async fn flush(&self) -> io::Result<()> {
-        let Open { ring, core, flushing, has_unflushed, .. } = &*self.0;
-        let _one_at_a_time = flushing.lock().await;
-        core.check_alive()?;
+        let UringFileInner { ring, core, flush_lock, has_unflushed, .. } = &*self.0;
+        let _one_at_a_time = flush_lock.lock().await;
+        core.check_not_failed()?;
         has_unflushed.set(false);
         ring.run(core, Operation::Flush, IoBuf::default())
             .await
             .map(drop)
-            .inspect_err(|error| core.bury(error))
+            .inspect_err(|error| core.mark_failed(error))
     }
 
     /// Uses a single `RWF_DSYNC` write if there are no earlier unflushed writes, since that flag makes only its own
     /// bytes durable. Otherwise writes and then flushes.
     pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        let one_at_a_time = self.0.flushing.lock().await;
+        let one_at_a_time = self.0.flush_lock.lock().await;
         if self.0.has_unflushed.get() {
             drop(one_at_a_time);
             self.write_at(offset, bytes).await?;
             return self.flush().await;
         }
         self.0.core.check_writable(offset, bytes.len())?;
-        self.write(offset, bytes, ReadWriteFlags::DSYNC).await.inspect_err(|error| self.0.core.bury(error))
+        self.write(offset, bytes, ReadWriteFlags::DSYNC)
+            .await
+            .inspect_err(|error| self.0.core.mark_failed(error))
     }
 
     async fn write(&self, offset: u64, bytes: IoBuf, flags: ReadWriteFlags) -> io::Result<()> {
-        let Open { ring, core, .. } = &*self.0;
+        let UringFileInner { ring, core, .. } = &*self.0;
         let write = |offset, bytes| ring.run(core, Operation::Write { offset, flags }, bytes);
         write_all(core.name(), offset, bytes, write).await
     }
 
     pub(crate) async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        let Open { ring, core, .. } = &*self.0;
+        let UringFileInner { ring, core, .. } = &*self.0;
         if let Some(bytes) = core.read_if_cached(offset, len)? {
             return Ok(bytes);
         }

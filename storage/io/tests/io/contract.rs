@@ -2,19 +2,19 @@
 
 use std::io::ErrorKind;
 
-use redoubt_io::{IoBuf, LogDevice, PageDevice, SHIPMENT_BYTES, Storage, Stretch};
+use redoubt_io::{FileRange, IoBuf, LogDevice, MAX_BULK_READ_BYTES, PageDevice, Storage};
 
 const KIB: usize = 1024;
 
 /// Runs every check on an empty storage.
 pub async fn check_all<S: Storage>(storage: &S) {
-    logs(storage).await;
-    pages(storage).await;
-    control_files(storage).await;
-    names(storage).await;
+    check_logs(storage).await;
+    check_page_files(storage).await;
+    check_control_files(storage).await;
+    check_names(storage).await;
 }
 
-async fn logs<S: Storage>(storage: &S) {
+async fn check_logs<S: Storage>(storage: &S) {
     let log = storage.open_log("node-1/log", 1_000_000).await.expect("creates");
     assert_eq!(log.len_bytes(), 1_000_000);
     let whole = log.read_at(0, 1_000_000).await.expect("reads");
@@ -36,12 +36,12 @@ async fn logs<S: Storage>(storage: &S) {
     assert!(*log.read_at(0, 1_000_000).await.expect("reads") == *expected);
     assert!(*log.read_at(4096, 400 * KIB).await.expect("reads") == expected[4096..][..400 * KIB]);
     let stretches = [(20_480, 4096), (0, 0), (999_999, 1), (5000, 100_000)];
-    let stretches = stretches.map(|(offset, len)| Stretch { offset, len });
-    let read = log.read_stretches(&stretches).await.expect("reads");
-    for (stretch, bytes) in stretches.iter().zip(&read) {
+    let ranges = stretches.map(|(offset, len)| FileRange { offset, len });
+    let read = log.read_ranges(&ranges).await.expect("reads");
+    for (stretch, bytes) in ranges.iter().zip(&read) {
         assert!(*bytes == expected[stretch.offset as usize..][..stretch.len], "{stretch:?}");
     }
-    assert_eq!(read.len(), stretches.len());
+    assert_eq!(read.len(), ranges.len());
 
     for (offset, len) in [(1_000_000, 1), (999_999, 2), (u64::MAX, 2)] {
         let refused = log.write_at(offset, IoBuf::zeroed(len)).await.expect_err("beyond the end");
@@ -60,7 +60,7 @@ async fn logs<S: Storage>(storage: &S) {
     assert_eq!((empty.len_bytes(), empty.read_at(0, 0).await.expect("nothing").len()), (0, 0));
 }
 
-async fn pages<S: Storage>(storage: &S) {
+async fn check_page_files<S: Storage>(storage: &S) {
     let pages = storage.open_pages("node-1/segment.pages").await.expect("creates");
     assert_eq!(pages.len_bytes(), 0);
     let refused = pages.write_at(0, IoBuf::zeroed(8192)).await.expect_err("not grown yet");
@@ -82,34 +82,36 @@ async fn pages<S: Storage>(storage: &S) {
         expected[8192..12_288].fill(0);
     }
     assert!(*other.read_at(0, 1_000_000).await.expect("reads") == *expected, "a hole changes nothing else");
-    read_for_a_peer(&other, &mut expected).await;
+    check_bulk_read(&other, &mut expected).await;
 }
 
 /// Bulk-reads more ranges than fit in flight at once, from data that was just written and not flushed.
-async fn read_for_a_peer<P: PageDevice>(pages: &P, expected: &mut [u8]) {
-    let places: Vec<Stretch> =
-        (0..100_u64).rev().map(|number| Stretch { offset: number * 8192 + number % 3, len: 8192 }).collect();
+async fn check_bulk_read<P: PageDevice>(pages: &P, expected: &mut [u8]) {
+    let places: Vec<FileRange> = (0..100_u64)
+        .rev()
+        .map(|number| FileRange { offset: number * 8192 + number % 3, len: 8192 })
+        .collect();
     for (turn, place) in places.iter().enumerate() {
         let bytes = [turn as u8 | 1; 8192];
         expected[place.offset as usize..][..place.len].copy_from_slice(&bytes);
         pages.write_at(place.offset, IoBuf::from_slice(&bytes)).await.expect("writes");
     }
-    let read = pages.read_stretches(&places).await.expect("reads");
+    let read = pages.read_ranges(&places).await.expect("reads");
     assert_eq!(read.len(), places.len());
     for (place, bytes) in places.iter().zip(&read) {
         assert!(*bytes == expected[place.offset as usize..][..place.len], "{place:?}");
     }
     let check = async |offset, len, expect| {
-        let refused = pages.read_stretches(&[places[0], Stretch { offset, len }]).await;
+        let refused = pages.read_ranges(&[places[0], FileRange { offset, len }]).await;
         assert_eq!(refused.expect_err("refused").kind(), expect, "{len} bytes at {offset}");
     };
     check(999_999, 2, ErrorKind::UnexpectedEof).await;
     check(u64::MAX, 1, ErrorKind::UnexpectedEof).await;
-    check(0, SHIPMENT_BYTES, ErrorKind::InvalidInput).await;
+    check(0, MAX_BULK_READ_BYTES, ErrorKind::InvalidInput).await;
     check(0, usize::MAX, ErrorKind::InvalidInput).await;
 }
 
-async fn control_files<S: Storage>(storage: &S) {
+async fn check_control_files<S: Storage>(storage: &S) {
     assert_eq!(storage.read_control("node-1/epoch").await.expect("reads"), None);
     for contents in [&b"first"[..], b"", b"third, and longer", &[9; 60_000], b"short again"] {
         storage.write_control("node-1/epoch", contents).await.expect("writes");
@@ -117,7 +119,7 @@ async fn control_files<S: Storage>(storage: &S) {
     }
 }
 
-async fn names<S: Storage>(storage: &S) {
+async fn check_names<S: Storage>(storage: &S) {
     let expected = ["empty", "node-1/epoch", "node-1/log", "node-1/segment.pages"];
     assert_eq!(storage.names().await.expect("lists"), expected);
     storage.remove("node-1/log").await.expect("removes");

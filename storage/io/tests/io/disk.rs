@@ -3,23 +3,25 @@
 use std::io::ErrorKind;
 
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{Choice, Device, DiskStorage, IoBuf, IoMethod, LogDevice, PageDevice, Storage, Stretch};
+use redoubt_io::{
+    BackendChoice, DiskStorage, FileRange, IoBackend, IoBuf, IoMethod, LogDevice, PageDevice, Storage,
+};
 
 use crate::contract;
 
-fn open(root: &std::path::Path, device: Device) -> DiskStorage {
+fn open(root: &std::path::Path, device: IoBackend) -> DiskStorage {
     DiskStorage::open(root, device, PortableOptions::default()).expect("opens")
 }
 
 /// Returns the I/O backends available on this machine: only the portable one if io_uring is denied.
-pub fn devices() -> Vec<Device> {
+pub fn available_backends() -> Vec<IoBackend> {
     let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
     methods.into_iter().filter_map(|method| Some(method.choose().ok()?.device)).collect()
 }
 
 #[test]
-fn every_device_keeps_the_contract() {
-    for device in devices() {
+fn every_backend_meets_the_contract() {
+    for device in available_backends() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = open(directory.path(), device);
         let checked = storage.clone();
@@ -35,30 +37,30 @@ fn threads_named(name: &str) -> usize {
 }
 
 #[test]
-fn reads_for_peers_have_a_ring_of_their_own_whatever_shards_use() {
-    let is_refused = IoMethod::Auto.choose().expect("there is always one").instead_because.is_some();
-    for device in devices() {
+fn bulk_reads_use_their_own_ring_with_every_backend() {
+    let is_refused = IoMethod::Auto.choose().expect("there is always one").fallback_reason.is_some();
+    for device in available_backends() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = open(directory.path(), device);
         let used = storage.clone();
         let read = async move {
             let pages = used.open_pages("pages").await.expect("opens");
             pages.grow(8192).await.expect("grows");
-            pages.read_stretches(&[Stretch { offset: 0, len: 8192 }]).await.expect("reads");
+            pages.read_ranges(&[FileRange { offset: 0, len: 8192 }]).await.expect("reads");
             threads_named("redoubt-ship")
         };
         let threads = storage.drive(read).expect("an executor");
         if !is_refused {
-            assert_eq!(storage.reader_for_peers(), "tokio-uring");
+            assert_eq!(storage.describe_bulk_reader(), "tokio-uring");
             assert!(threads >= 1, "{device:?}: the thread of tokio-uring reads");
         }
     }
 }
 
 #[test]
-fn what_one_device_wrote_the_other_reads() {
+fn each_backend_reads_files_written_by_the_others() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    for (turn, device) in (1_u8..).zip(devices().into_iter().chain(devices())) {
+    for (turn, device) in (1_u8..).zip(available_backends().into_iter().chain(available_backends())) {
         let storage = open(directory.path(), device);
         let used = storage.clone();
         let run = async move {
@@ -79,8 +81,8 @@ fn what_one_device_wrote_the_other_reads() {
 }
 
 #[test]
-fn a_ring_file_is_for_the_thread_that_drives_it() {
-    for device in devices().into_iter().filter(|device| *device != Device::Portable) {
+fn opening_an_io_uring_file_outside_its_executor_fails() {
+    for device in available_backends().into_iter().filter(|device| *device != IoBackend::Portable) {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = open(directory.path(), device);
         let refused = redoubt_io::block_on(storage.open_log("log", 4096)).expect_err("no executor here");
@@ -89,7 +91,7 @@ fn a_ring_file_is_for_the_thread_that_drives_it() {
 }
 
 #[test]
-fn methods_by_name() {
+fn io_method_names_are_parsed() {
     let check =
         |name: &str, expect: Option<IoMethod>| assert_eq!(IoMethod::from_name(name), expect, "{name}");
     check("auto", Some(IoMethod::Auto));
@@ -97,8 +99,8 @@ fn methods_by_name() {
     check("glommio", Some(IoMethod::Glommio));
     check("portable", Some(IoMethod::Portable));
     check("worker", None);
-    let portable = Choice { device: Device::Portable, instead_because: None };
+    let portable = BackendChoice { device: IoBackend::Portable, fallback_reason: None };
     assert_eq!(IoMethod::Portable.choose().expect("always there"), portable);
-    let instead = Choice { instead_because: Some("io_uring is refused".into()), ..portable };
+    let instead = BackendChoice { fallback_reason: Some("io_uring is refused".into()), ..portable };
     assert_eq!(instead.to_string(), "portable, because io_uring is refused");
 }

@@ -2,8 +2,8 @@
 
 mod block_on;
 mod contract;
+mod crash_sim;
 mod disk;
-mod forgetting;
 mod portable;
-mod refused;
-mod waking;
+mod seccomp;
+mod wakeups;

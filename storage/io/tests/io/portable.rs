@@ -15,7 +15,7 @@ fn open(root: &Path) -> PortableStorage {
 }
 
 #[test]
-fn keeps_the_contract() {
+fn meets_the_storage_contract() {
     for direct_log in [true, false] {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let root = directory.path().join("made/by/opening");
@@ -25,7 +25,7 @@ fn keeps_the_contract() {
 }
 
 #[test]
-fn everything_is_there_after_reopening() {
+fn all_data_survives_reopening() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     block_on(async {
         let storage = open(directory.path());
@@ -48,7 +48,7 @@ fn everything_is_there_after_reopening() {
 }
 
 #[test]
-fn what_a_crash_left_unfinished_is_cleared_away() {
+fn temporary_files_left_by_a_crash_are_removed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let root = directory.path();
     fs::create_dir(root.join("node")).expect("creates");
@@ -78,7 +78,7 @@ fn a_log_occupies_its_blocks_from_the_start() {
 }
 
 #[test]
-fn a_log_that_is_only_allocated_has_its_blocks_and_is_blank() {
+fn an_allocated_log_occupies_its_blocks_and_reads_as_zeroes() {
     use std::os::unix::fs::MetadataExt;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (storage, path) = (open(directory.path()), directory.path().join("log"));
@@ -109,7 +109,7 @@ fn a_control_file_is_an_error_when_both_copies_are_damaged() {
     }
     fs::write(&path, &sound[..21]).expect("writes");
     assert_eq!(read(), Some(b"7".to_vec()));
-    redoubt_io::portable::double_control_files(directory.path()).expect("doubles");
+    redoubt_io::portable::add_second_copy_to_control_files(directory.path()).expect("doubles");
     assert!(fs::read(&path).expect("reads") == sound);
     let bytes = flipped(&[20, 4096 + 20]);
     fs::write(&path, &bytes).expect("writes");
@@ -119,7 +119,7 @@ fn a_control_file_is_an_error_when_both_copies_are_damaged() {
 }
 
 #[test]
-fn a_dropped_future_does_not_take_its_operation_back() {
+fn dropping_a_future_does_not_cancel_its_operation() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     block_on(async {
         let storage = open(directory.path());
@@ -139,7 +139,7 @@ fn a_dropped_future_does_not_take_its_operation_back() {
 }
 
 #[test]
-fn many_operations_at_once() {
+fn many_concurrent_operations_succeed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let storage = open(directory.path());
     let pages = block_on(storage.open_pages("pages")).expect("creates");
@@ -170,7 +170,7 @@ fn many_operations_at_once() {
 
 /// Needs a small file system: run `mount -t tmpfs -o size=2m tmpfs DIR`, and set `REDOUBT_SMALL_DISK=DIR`.
 #[test]
-fn a_full_disk_refuses_growth_and_takes_control_files() {
+fn a_full_disk_rejects_growth_but_accepts_control_files() {
     let Ok(root) = std::env::var("REDOUBT_SMALL_DISK") else {
         eprintln!("SKIPPED: needs an empty small file system, named by REDOUBT_SMALL_DISK");
         return;

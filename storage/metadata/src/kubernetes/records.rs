@@ -7,12 +7,12 @@
 //!
 //! The store counts its own revisions, because a `resourceVersion` is opaque and applies to the whole object.
 
-use redoubt_client::{MetadataError, Revised};
+use redoubt_client::{MetadataError, RevisedValue};
 use std::collections::BTreeMap;
 use std::io::Read;
 
 const FORMAT: u8 = 1;
-const RECEIPTS_KEPT: usize = 32;
+const MAX_RECEIPTS: usize = 32;
 /// Kubernetes' size limit for a Secret.
 const MAX_PACKED_BYTES: usize = 1 << 20;
 const MAX_PLAIN_BYTES: usize = 32 << 20;
@@ -27,11 +27,11 @@ pub(super) struct Records {
     /// The random IDs of the most recent writes, newest first. A writer whose response was lost looks for its ID here.
     /// The value cannot identify the write, because two processes may write the same value.
     receipts: Vec<u64>,
-    values: BTreeMap<String, Revised>,
+    values: BTreeMap<String, RevisedValue>,
 }
 
 impl Records {
-    pub(super) fn get(&self, key: &str) -> Option<&Revised> {
+    pub(super) fn get(&self, key: &str) -> Option<&RevisedValue> {
         self.values.get(key)
     }
 
@@ -56,9 +56,10 @@ impl Records {
     ) -> Result<(u64, Vec<u8>), MetadataError> {
         let mut next = Self { revision: self.revision + 1, ..self.clone() };
         next.receipts.insert(0, receipt);
-        next.receipts.truncate(RECEIPTS_KEPT);
-        let before = next.values.insert(key.into(), Revised { revision: next.revision, value: value.into() });
-        let (plain, mut packed) = (next.plain(), vec![FORMAT]);
+        next.receipts.truncate(MAX_RECEIPTS);
+        let before =
+            next.values.insert(key.into(), RevisedValue { revision: next.revision, value: value.into() });
+        let (plain, mut packed) = (next.encode_uncompressed(), vec![FORMAT]);
         packed.extend(
             zstd::bulk::compress(&plain, 0).map_err(|error| MetadataError::Failed(error.to_string()))?,
         );
@@ -88,16 +89,16 @@ impl Records {
         let mut values = BTreeMap::new();
         while !rest.is_empty() {
             let key = String::from_utf8(take_bytes(rest)?).ok()?;
-            values.insert(key, Revised { revision: take_number(rest)?, value: take_bytes(rest)? });
+            values.insert(key, RevisedValue { revision: take_number(rest)?, value: take_bytes(rest)? });
         }
         Some(Self { revision, receipts, values })
     }
 
-    fn plain(&self) -> Vec<u8> {
+    fn encode_uncompressed(&self) -> Vec<u8> {
         let head = [self.revision, self.receipts.len() as u64];
         let mut out: Vec<u8> =
             head.iter().chain(&self.receipts).flat_map(|number| number.to_le_bytes()).collect();
-        for (key, Revised { revision, value }) in &self.values {
+        for (key, RevisedValue { revision, value }) in &self.values {
             out.extend_from_slice(&(key.len() as u64).to_le_bytes());
             out.extend_from_slice(key.as_bytes());
             out.extend_from_slice(&revision.to_le_bytes());

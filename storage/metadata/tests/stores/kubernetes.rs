@@ -3,7 +3,7 @@
 use super::check_store;
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore};
-use redoubt_conformance::say_skipped;
+use redoubt_conformance::report_skipped;
 use redoubt_metadata::{Kubernetes, ServiceAccount};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -33,9 +33,9 @@ fn noise(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_real_api_server() {
+fn store_works_on_a_real_api_server() {
     if std::env::var("KUBECONFIG").as_deref() != Ok("/mnt/kubeconfig") {
-        return say_skipped("a real API server of Kubernetes", "make test-kubernetes has one");
+        return report_skipped("a real API server of Kubernetes", "make test-kubernetes has one");
     }
     let folder = tempfile::tempdir().expect("a directory");
     let shell = |script: &str| {
@@ -52,35 +52,35 @@ fn a_real_api_server() {
     let store = Kubernetes::new(URL, &account).expect("a URL");
     assert!(matches!(store.probe(), Err(MetadataError::Denied(_))));
     shell("kubectl create rolebinding store --role store --serviceaccount default:store");
-    super::wait(|| store.read("a").is_err_and(|error| error.to_string().contains("not found")));
+    super::wait_until(|| store.read("a").is_err_and(|error| error.to_string().contains("not found")));
     shell("kubectl create secret generic store; kubectl label secret store kept=yes");
     check_store(&store);
 
     shell("kubectl delete serviceaccount store");
-    super::wait(|| matches!(store.read("a"), Err(MetadataError::Denied(_))));
+    super::wait_until(|| matches!(store.read("a"), Err(MetadataError::Denied(_))));
     shell(new_account);
-    super::wait(|| store.probe().is_ok());
+    super::wait_until(|| store.probe().is_ok());
     check_limit(&store);
     shell(&format!("kubectl get secrets -l kept=yes | grep -q store; {clear}"));
 }
 
 /// An injected fault: the next write gets no response.
-struct Loss {
+struct LostResponse {
     is_stored: bool,
     /// A callback that runs before the client notices the loss.
     meanwhile: Box<dyn FnOnce() + Send>,
 }
 
-struct Model {
+struct MockApiServer {
     account: ServiceAccount,
     token: Mutex<&'static str>,
     secret: Mutex<Value>,
-    loss: Mutex<Option<Loss>>,
+    loss: Mutex<Option<LostResponse>>,
     /// One element for each upcoming request that is rejected with 429.
     throttled: Mutex<std::ops::Range<u32>>,
 }
 
-impl Model {
+impl MockApiServer {
     fn start() -> (Arc<Self>, tempfile::TempDir) {
         let (folder, listener) =
             (tempfile::tempdir().expect("a directory"), TcpListener::bind("127.0.0.1:0").expect("a port"));
@@ -108,7 +108,7 @@ impl Model {
                 let (model, tls) =
                     (served.clone(), rustls::ServerConnection::new(tls.clone()).expect("valid"));
                 let mut stream = BufReader::new(rustls::StreamOwned::new(tls, socket));
-                thread::spawn(move || while model.answer(&mut stream).is_ok() {});
+                thread::spawn(move || while model.handle_request(&mut stream).is_ok() {});
             }
         });
         (model, folder)
@@ -118,7 +118,7 @@ impl Model {
         Kubernetes::new(URL, &self.account).expect("a URL")
     }
 
-    fn answer(&self, stream: &mut BufReader<impl Read + Write>) -> io::Result<()> {
+    fn handle_request(&self, stream: &mut BufReader<impl Read + Write>) -> io::Result<()> {
         let head: Vec<_> = stream.lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
         let mut body =
@@ -160,8 +160,8 @@ impl Model {
 }
 
 #[test]
-fn a_model_of_the_api() {
-    let (model, folder) = Model::start();
+fn store_works_on_the_mock_api_server() {
+    let (model, folder) = MockApiServer::start();
     let store = model.connect();
     check_store(&store);
     *model.token.lock() = "second";
@@ -171,9 +171,9 @@ fn a_model_of_the_api() {
 }
 
 #[test]
-fn a_write_whose_answer_is_lost_learns_what_became_of_it() {
+fn write_with_a_lost_response_determines_its_outcome() {
     let outcome = |is_stored, rival_writes| {
-        let (model, _folder) = Model::start();
+        let (model, _folder) = MockApiServer::start();
         let rival = model.connect();
         let meanwhile = Box::new(move || {
             for _ in 0..rival_writes {
@@ -181,7 +181,7 @@ fn a_write_whose_answer_is_lost_learns_what_became_of_it() {
                 rival.compare_and_set("a", revision, b"same").expect("set");
             }
         });
-        *model.loss.lock() = Some(Loss { is_stored, meanwhile });
+        *model.loss.lock() = Some(LostResponse { is_stored, meanwhile });
         model.connect().compare_and_set("a", None, b"same")
     };
     assert_eq!([outcome(true, 0), outcome(false, 0), outcome(true, 31)], [Ok(1), Ok(1), Ok(1)]);
@@ -190,15 +190,15 @@ fn a_write_whose_answer_is_lost_learns_what_became_of_it() {
 }
 
 #[test]
-fn an_api_that_sheds_load_is_waited_for() {
-    let (model, _folder) = Model::start();
+fn rate_limited_requests_are_retried() {
+    let (model, _folder) = MockApiServer::start();
     *model.throttled.lock() = 0..2;
     assert_eq!(model.connect().compare_and_set("a", None, b"value"), Ok(1));
 }
 
 #[test]
-fn damage_is_not_taken_for_an_empty_store() {
-    let (model, _folder) = Model::start();
+fn corrupt_secret_is_not_treated_as_an_empty_store() {
+    let (model, _folder) = MockApiServer::start();
     let store = model.connect();
     store.compare_and_set("a", None, b"value").expect("set");
     let whole = model.secret.lock()["data"]["records"].as_str().expect("text").to_owned();

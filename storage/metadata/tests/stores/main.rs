@@ -2,15 +2,15 @@
 
 mod kubernetes;
 
-use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, Revised};
+use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, RevisedValue};
 use redoubt_conformance::{etcd, unused_port};
 use redoubt_embedded::SharedFileMetadata;
-use redoubt_metadata::{Access, Etcd, SetupError};
+use redoubt_metadata::{Etcd, EtcdCredentials, SetupError};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 fn connect(url: &str) -> Result<Etcd, SetupError> {
-    Etcd::new(url, &Access::default())
+    Etcd::new(url, &EtcdCredentials::default())
 }
 
 fn check_store(store: &dyn MetadataStore) {
@@ -20,11 +20,11 @@ fn check_store(store: &dyn MetadataStore) {
     for value in [vec![0, 255], vec![], vec![0]] {
         let next = store.compare_and_set("a", revision, &value).expect("set");
         assert_eq!(store.compare_and_set("a", revision, b"late"), Err(MetadataError::Conflict));
-        assert_eq!(store.read("a"), Ok(Some(Revised { revision: next, value })));
+        assert_eq!(store.read("a"), Ok(Some(RevisedValue { revision: next, value })));
         assert!(revision.replace(next) < Some(next));
     }
     let read = || store.read("a").expect("read").expect("there");
-    let count = |seen: Revised| store.compare_and_set("a", Some(seen.revision), &[seen.value[0] + 1]);
+    let count = |seen: RevisedValue| store.compare_and_set("a", Some(seen.revision), &[seen.value[0] + 1]);
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| (0..10).for_each(|_| while count(read()) == Err(MetadataError::Conflict) {}));
@@ -37,29 +37,29 @@ fn check_store(store: &dyn MetadataStore) {
 }
 
 #[test]
-fn memory_and_files() {
+fn memory_and_file_stores_work() {
     check_store(&MemoryMetadata::default());
     check_store(&SharedFileMetadata::open(tempfile::tempdir().expect("a directory").path()).expect("opened"));
 }
 
-struct Running(Child);
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ended = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
-fn wait(is_so: impl Fn() -> bool) {
+fn wait_until(condition: impl Fn() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(120));
         std::thread::park_timeout(Duration::from_millis(20));
     }
 }
 
 #[test]
-fn a_real_etcd() {
+fn store_works_on_a_real_etcd() {
     let (home, port) = (tempfile::tempdir().expect("a directory"), unused_port());
     let clients = format!("http://127.0.0.1:{port}");
     let mut command = Command::new(etcd());
@@ -71,10 +71,11 @@ fn a_real_etcd() {
         "--listen-peer-urls",
         "http://127.0.0.1:0",
     ]);
-    let _server =
-        Running(command.current_dir(&home).stderr(std::process::Stdio::null()).spawn().expect("etcd starts"));
+    let _server = ChildGuard(
+        command.current_dir(&home).stderr(std::process::Stdio::null()).spawn().expect("etcd starts"),
+    );
     let store = connect(&format!("etcd://127.0.0.1:{port}")).expect("a URL");
-    wait(|| store.read("a").is_ok());
+    wait_until(|| store.read("a").is_ok());
     check_store(&store);
 
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -83,7 +84,7 @@ fn a_real_etcd() {
 }
 
 #[test]
-fn urls() {
+fn etcd_urls_are_parsed() {
     let check = |url, expect: Option<&str>| {
         assert_eq!(connect(url).ok().map(|etcd| etcd.servers().join(" ")).as_deref(), expect, "{url}")
     };

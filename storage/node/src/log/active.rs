@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 
-use redoubt_page::{Lsn, PageId, PgId, RecordOutline};
+use redoubt_page::{Lsn, PageId, PgId, RecordSummary};
 
 use super::entry::IndexEntry;
 use super::page_hash::PageHash;
@@ -20,7 +20,7 @@ pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
-    links: RefCell<Links>,
+    links: RefCell<PageLists>,
     ranges: LsnRanges,
     /// The discard records that the shard has not collected yet.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
@@ -29,7 +29,7 @@ pub struct ActiveIndex {
 /// A linked list of index entries for each page. The lists are built lazily on lookup, so a chunk that is never read
 /// needs none.
 #[derive(Debug, Default)]
-struct Links {
+struct PageLists {
     /// The newest entry of each page.
     newest: HashMap<PageId, u32, PageHash>,
     /// For each entry, the previous entry of the same page.
@@ -39,18 +39,18 @@ struct Links {
 impl ActiveIndex {
     /// Returns an empty index with capacity for about as many entries as this one, so that it need not grow while
     /// commits are waiting.
-    pub fn successor(&self) -> Self {
+    pub fn empty_with_similar_capacity(&self) -> Self {
         Self { entries: Vec::with_capacity(self.entries.len() + self.entries.len() / 8), ..Self::default() }
     }
 
     /// Adds an entry whose record is durable.
     pub fn add(&mut self, pg: PgId, entry: IndexEntry) {
         self.entries.push(entry);
-        widen(&mut self.ranges, pg, entry.lsn);
+        extend_range(&mut self.ranges, pg, entry.lsn);
     }
 
     /// Adds a durable record to `discards` if it is a discard record.
-    pub fn note_discard(&mut self, record: &RecordOutline) {
+    pub fn track_discard(&mut self, record: &RecordSummary) {
         if record.is_discard {
             self.discards.push((record.header.pg, record.header.page_id, record.header.lsn));
         }
@@ -72,8 +72,8 @@ impl ActiveIndex {
     }
 
     /// Links another batch of entries into the per-page lists. Returns whether unlinked entries remain.
-    pub fn link_some(&self) -> bool {
-        let Links { newest, previous } = &mut *self.links.borrow_mut();
+    pub fn link_next_batch(&self) -> bool {
+        let PageLists { newest, previous } = &mut *self.links.borrow_mut();
         for entry in self.entries[previous.len()..].iter().take(LINKS_PER_STEP) {
             let place = u32::try_from(previous.len()).expect("a chunk has fewer than 2^32 records");
             previous.push(newest.insert(entry.page, place).unwrap_or(NONE));
@@ -82,9 +82,9 @@ impl ActiveIndex {
     }
 
     /// Calls `visit` for each entry of the page, newest first.
-    pub fn for_each_of(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
-        while self.link_some() {}
-        let Links { newest, previous } = &*self.links.borrow();
+    pub fn for_each_page_entry(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
+        while self.link_next_batch() {}
+        let PageLists { newest, previous } = &*self.links.borrow();
         let mut place = newest.get(&page).copied().unwrap_or(NONE);
         while place != NONE {
             visit(&self.entries[place as usize]);
@@ -116,7 +116,7 @@ pub fn index_order(entry: &IndexEntry) -> (PageId, Lsn, u32) {
 }
 
 /// Extends a protection group's LSN range to include `lsn`.
-pub fn widen(ranges: &mut LsnRanges, pg: PgId, lsn: Lsn) {
+pub fn extend_range(ranges: &mut LsnRanges, pg: PgId, lsn: Lsn) {
     let range = ranges.entry(pg).or_insert((lsn, lsn));
     *range = (range.0.min(lsn), range.1.max(lsn));
 }

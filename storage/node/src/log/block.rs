@@ -8,7 +8,7 @@ use redoubt_protocol::NodeId;
 
 use super::bytes::{u16_at, u32_at, u64_at};
 use super::entry::CopySet;
-use super::position::{Lap, LogId, LogPosition};
+use super::position::{LogGeneration, LogId, LogPosition};
 
 /// The size of a sector, which a device is assumed to write atomically.
 pub const SECTOR_BYTES: usize = 512;
@@ -18,8 +18,8 @@ pub const HEADER_BYTES: usize = 96;
 pub const MAX_NODES: usize = 8;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"RdLg");
-const CRC_AT: usize = 4;
-const CHECKED_FROM: usize = 8;
+const CRC_OFFSET: usize = 4;
+const CHECKSUMMED_FROM: usize = 8;
 
 /// What a block's payload holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,14 +51,14 @@ pub struct BlockHeader {
     /// file.
     pub log_id: LogId,
     /// The generation of the block's chunk: the number of chunks that the log had started when that chunk was started.
-    pub lap: Lap,
+    pub generation: LogGeneration,
     /// The byte offset at which the block was meant to be written, used to detect misdirected writes.
     pub offset: u64,
     /// Everything below this log position was already flushed when the block was created.
     pub flushed: LogPosition,
     /// The same in all copies. The low 32 bits are the first copy's sector in the chunk, and the high bits are the
     /// stride between copies, in sectors. If `holders` is empty, this is the records' segment ID instead.
-    pub origin: u64,
+    pub copy_layout: u64,
     /// The nodes that this block belongs to. Empty in formats 2 and 3, where a copy is valid only for its own node.
     pub holders: CopySet,
     /// The node that stores the block.
@@ -70,7 +70,7 @@ pub struct BlockHeader {
     /// The number of blocks that this node wrote earlier in this generation.
     pub sequence: u32,
     /// The uncompressed size of the records, or zero if the payload is not compressed. See `compression`.
-    pub plain_bytes: u32,
+    pub uncompressed_bytes: u32,
     /// For each node of the log, how many of its blocks in this generation were already flushed when this block was
     /// created.
     pub flushed_blocks: [u32; MAX_NODES],
@@ -92,7 +92,7 @@ pub const fn block_bytes(payload_bytes: usize) -> usize {
 
 /// Returns the size of the block at the start of `bytes` according to its unverified header, rounded up to whole
 /// sectors.
-pub fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
+pub fn declared_block_bytes(bytes: &[u8]) -> Option<usize> {
     (bytes.len() >= HEADER_BYTES && u32_at(bytes, 0) == MAGIC)
         .then(|| block_bytes(u32_at(bytes, 52) as usize))
 }
@@ -107,13 +107,13 @@ pub fn trailer_bytes(cipher: Option<&Cipher>) -> usize {
 pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
     let (header, payload) = block.split_at_mut(HEADER_BYTES);
     let Some(cipher) = cipher else { return Some(payload.len()) };
-    cipher.decrypt(&header[CHECKED_FROM..], payload).ok().map(|plain| plain.len())
+    cipher.decrypt(&header[CHECKSUMMED_FROM..], payload).ok().map(|plain| plain.len())
 }
 
 impl BlockHeader {
     /// Returns the offset of the first copy in its chunk, and the stride between copies, in bytes.
     pub(super) fn first_and_stride(&self) -> (usize, usize) {
-        (self.origin as u32 as usize * SECTOR_BYTES, (self.origin >> 32) as usize * SECTOR_BYTES)
+        (self.copy_layout as u32 as usize * SECTOR_BYTES, (self.copy_layout >> 32) as usize * SECTOR_BYTES)
     }
 
     /// Writes the header fields that are the same in all copies. [`Self::finish_copy`] writes the rest.
@@ -121,13 +121,13 @@ impl BlockHeader {
         let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
-        out[16..24].copy_from_slice(&self.lap.get().to_le_bytes());
+        out[16..24].copy_from_slice(&self.generation.get().to_le_bytes());
         out[32..40].copy_from_slice(&self.flushed.get().to_le_bytes());
-        out[40..48].copy_from_slice(&self.origin.to_le_bytes());
+        out[40..48].copy_from_slice(&self.copy_layout.to_le_bytes());
         out[50] = self.kind as u8;
         out[51] = self.holders.get();
         out[52..56].copy_from_slice(&self.length.to_le_bytes());
-        out[60..64].copy_from_slice(&self.plain_bytes.to_le_bytes());
+        out[60..64].copy_from_slice(&self.uncompressed_bytes.to_le_bytes());
         for (at, count) in self.flushed_blocks.iter().enumerate() {
             out[64 + 4 * at..68 + 4 * at].copy_from_slice(&count.to_le_bytes());
         }
@@ -143,10 +143,10 @@ impl BlockHeader {
         out[56..60].copy_from_slice(&self.sequence.to_le_bytes());
         if let Some(cipher) = cipher {
             let (header, payload) = out.split_at_mut(HEADER_BYTES);
-            cipher.encrypt(&header[CHECKED_FROM..], payload);
+            cipher.encrypt(&header[CHECKSUMMED_FROM..], payload);
         }
-        let crc = crc32c::crc32c(&out[CHECKED_FROM..]);
-        out[CRC_AT..CHECKED_FROM].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32c::crc32c(&out[CHECKSUMMED_FROM..]);
+        out[CRC_OFFSET..CHECKSUMMED_FROM].copy_from_slice(&crc.to_le_bytes());
     }
 
     /// Decodes the block at the start of `bytes`, which may extend beyond it.
@@ -162,7 +162,7 @@ impl BlockHeader {
         if end > bytes.len() {
             return Err(BlockError::Damaged);
         }
-        if crc32c::crc32c(&bytes[CHECKED_FROM..end]) != u32_at(bytes, CRC_AT) {
+        if crc32c::crc32c(&bytes[CHECKSUMMED_FROM..end]) != u32_at(bytes, CRC_OFFSET) {
             return Err(BlockError::Damaged);
         }
         let kind = BlockKind::from_byte(bytes[50]).ok_or(BlockError::NotABlock)?;
@@ -172,16 +172,16 @@ impl BlockHeader {
         }
         let header = Self {
             log_id: LogId::new(u64_at(bytes, 8)),
-            lap: Lap::new(u64_at(bytes, 16)),
+            generation: LogGeneration::new(u64_at(bytes, 16)),
             offset: u64_at(bytes, 24),
             flushed: LogPosition::new(u64_at(bytes, 32)),
-            origin: u64_at(bytes, 40),
+            copy_layout: u64_at(bytes, 40),
             holders: CopySet::new(bytes[51]),
             node: NodeId::new(u16_at(bytes, 48)),
             kind,
             length,
             sequence: u32_at(bytes, 56),
-            plain_bytes: u32_at(bytes, 60),
+            uncompressed_bytes: u32_at(bytes, 60),
             flushed_blocks,
         };
         Ok((header, &bytes[HEADER_BYTES..end]))

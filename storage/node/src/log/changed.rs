@@ -11,10 +11,10 @@ use redoubt_page::PageId;
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::ring::{Chunk, ChunkIndex, Log};
-use crate::signal::step_back;
+use crate::signal::yield_now;
 
 /// The number of index blocks read before yielding to the shard's other work.
-const BLOCKS_PER_TURN: usize = 64;
+const BLOCKS_PER_YIELD: usize = 64;
 
 /// All pages of a range that have records.
 pub(crate) struct ChangedPages {
@@ -24,10 +24,10 @@ pub(crate) struct ChangedPages {
 
 impl ChangedPages {
     /// Adds the entries' pages, shrinking the range if it would contain more than `limit` pages.
-    fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, most: usize) {
+    fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, limit: usize) {
         let mut previous = None;
         for page in entries.map(|entry| entry.page).filter(|page| previous.replace(*page) != Some(*page)) {
-            if self.range.contains(&page.get()) && self.pages.insert(page) && self.pages.len() > most {
+            if self.range.contains(&page.get()) && self.pages.insert(page) && self.pages.len() > limit {
                 self.range.end = self.pages.pop_last().expect("one was just added").get();
             }
         }
@@ -40,27 +40,27 @@ impl<S: Storage> Log<S> {
         &self,
         chunks: Vec<Rc<Chunk>>,
         range: Range<u64>,
-        most: usize,
-        is_wanted: impl Fn(&&IndexEntry) -> bool,
+        limit: usize,
+        filter: impl Fn(&&IndexEntry) -> bool,
     ) -> Result<ChangedPages, LogError> {
         let mut changed = ChangedPages { range, pages: BTreeSet::new() };
         let mut blocks_read = 0_usize;
         for chunk in chunks {
             let blocks = match &*chunk.index.borrow() {
-                ChunkIndex::Sealed(index) => Some(index.blocks_in(&changed.range)),
+                ChunkIndex::Sealed(index) => Some(index.blocks_for_range(&changed.range)),
                 ChunkIndex::Open(_) => None,
             };
             let Some(blocks) = blocks else {
                 let entries = self.entries_in(&chunk, &changed.range).await?;
-                changed.add(entries.iter().filter(&is_wanted), most);
+                changed.add(entries.iter().filter(&filter), limit);
                 continue;
             };
             for block in blocks {
                 let entries = self.index_block(&chunk, block).await?;
-                changed.add(entries.iter().filter(&is_wanted), most);
+                changed.add(entries.iter().filter(&filter), limit);
                 blocks_read += 1;
-                if blocks_read.is_multiple_of(BLOCKS_PER_TURN) {
-                    step_back().await;
+                if blocks_read.is_multiple_of(BLOCKS_PER_YIELD) {
+                    yield_now().await;
                 }
                 if entries.last().is_some_and(|last| last.page.get() >= changed.range.end) {
                     break;

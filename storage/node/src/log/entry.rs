@@ -75,7 +75,7 @@ pub struct IndexEntry {
     /// Bytes of the block's payload.
     pub payload_bytes: u32,
     /// Where the record begins in the payload.
-    pub record_at: u32,
+    pub record_offset: u32,
 }
 
 /// Bytes of an entry on disk.
@@ -83,7 +83,7 @@ pub const ENTRY_BYTES: usize = 32;
 
 impl IndexEntry {
     /// Where this node's copy of the block begins, in bytes from the chunk's start.
-    pub fn block_at(&self, slot: usize) -> usize {
+    pub fn block_offset(&self, slot: usize) -> usize {
         assert!(self.copies.contains(slot), "asked for a copy that was not written");
         (self.first_sector as usize + self.copies.rank(slot) * self.stride_sectors as usize) * SECTOR_BYTES
     }
@@ -97,7 +97,7 @@ impl IndexEntry {
         out[16..20].copy_from_slice(&self.first_sector.to_le_bytes());
         out[20..24].copy_from_slice(&self.stride_sectors.to_le_bytes());
         out[24..28].copy_from_slice(&self.payload_bytes.to_le_bytes());
-        out[28..32].copy_from_slice(&self.record_at.to_le_bytes());
+        out[28..32].copy_from_slice(&self.record_offset.to_le_bytes());
         out
     }
 
@@ -111,7 +111,7 @@ impl IndexEntry {
             first_sector: super::bytes::u32_at(bytes, 16),
             stride_sectors: super::bytes::u32_at(bytes, 20),
             payload_bytes: super::bytes::u32_at(bytes, 24),
-            record_at: super::bytes::u32_at(bytes, 28),
+            record_offset: super::bytes::u32_at(bytes, 28),
         }
     }
 }

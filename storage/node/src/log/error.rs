@@ -20,7 +20,7 @@ pub enum LogError {
     ChunkTooSmall(usize),
     /// One copy of a block is corrupt.
     #[error("a block of the log is damaged")]
-    Rot,
+    Corrupt,
     /// Reading failed.
     #[error("reading the log failed: {0}")]
     Unreadable(io::Error),
@@ -28,7 +28,7 @@ pub enum LogError {
 
 impl LogError {
     /// Converts an error from growing the log. Running out of space gives `Full`, which is not fatal.
-    pub(super) fn from_growing(error: io::Error) -> Self {
+    pub(super) fn from_grow_error(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,
             _ => Self::Failed(error),

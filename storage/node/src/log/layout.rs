@@ -9,53 +9,53 @@ use std::ops::Range;
 use redoubt_io::IO_ALIGNMENT;
 
 use super::active::ActiveIndex;
+use super::batch_directory::encode_directory;
 use super::block::{BlockKind, SECTOR_BYTES, block_bytes, trailer_bytes};
-use super::boxcar::put_directory;
 use super::entry::{CopySet, IndexEntry};
-use super::ring::{BLOCK_PAYLOAD_BYTES, Group, LogShape};
+use super::ring::{LogConfig, MAX_BLOCK_PAYLOAD_BYTES, WriteGroup};
 
 /// The overhead charged for each batch when batches are combined into a block. It bounds the size of the directory.
-const PART_BYTES: usize = 64;
+const BATCH_OVERHEAD_BYTES: usize = 64;
 
 /// The position of a block and its copies, in bytes from the chunk's start.
 #[derive(Default)]
-pub(super) struct Placed {
+pub(super) struct BlockPlacement {
     /// The range of write groups that the block contains.
     pub(super) groups: Range<usize>,
     /// The range of the block's directory in `WriteLayout::directories`.
     pub(super) directory: Range<usize>,
     pub(super) payload_bytes: usize,
-    pub(super) at: usize,
+    pub(super) offset: usize,
     pub(super) stride: usize,
     pub(super) lanes: usize,
 }
 
 /// Returns the number of copies of a block that are written in a log shared by `nodes` nodes.
-pub(super) fn lanes(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
+pub(super) fn lane_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
 /// The layout of the blocks in one write. It is computed once, and used for sizing, encoding and indexing. Its vectors
 /// are reused.
 #[derive(Default)]
-pub(super) struct Layout {
-    pub(super) blocks: Vec<Placed>,
+pub(super) struct WriteLayout {
+    pub(super) blocks: Vec<BlockPlacement>,
     directories: Vec<u8>,
     /// The end offset of the write, aligned to a device block (rule 3).
     pub(super) end: usize,
 }
 
-impl Layout {
+impl WriteLayout {
     /// Computes the layout of a write that starts at offset `at`, replacing the previous layout.
-    pub(super) fn lay_out(&mut self, shape: &LogShape, groups: &[Group], mut at: usize) {
+    pub(super) fn lay_out(&mut self, config: &LogConfig, groups: &[WriteGroup], mut at: usize) {
         self.blocks.clear();
         self.directories.clear();
-        let holders = |group: &Group| (group.kind == BlockKind::Records).then_some(group.copies);
-        for run in groups.chunk_by(|a, b| shape.nodes.len() == 1 || holders(a) == holders(b)) {
-            let lanes = lanes(run[0].kind, run[0].copies, shape.nodes.len());
+        let holders = |group: &WriteGroup| (group.kind == BlockKind::Records).then_some(group.copies);
+        for run in groups.chunk_by(|a, b| config.nodes.len() == 1 || holders(a) == holders(b)) {
+            let lanes = lane_count(run[0].kind, run[0].copies, config.nodes.len());
             let (first_block, run_at) = (self.blocks.len(), at);
-            for block in blocks(run) {
-                at += self.push_block(shape, block, at, lanes);
+            for block in split_into_blocks(run) {
+                at += self.push_block(config, block, at, lanes);
             }
             let lane_bytes = at - run_at;
             let apart = lane_bytes.next_multiple_of(IO_ALIGNMENT).div_ceil(lanes.max(2) - 1);
@@ -67,21 +67,21 @@ impl Layout {
     }
 
     /// Adds a block to the layout, and returns the space that it takes in one lane.
-    fn push_block(&mut self, shape: &LogShape, block: &[Group], at: usize, lanes: usize) -> usize {
+    fn push_block(&mut self, config: &LogConfig, block: &[WriteGroup], offset: usize, lanes: usize) -> usize {
         let directory_at = self.directories.len();
         if block[0].kind == BlockKind::Records {
-            put_directory(block, &mut self.directories);
+            encode_directory(block, &mut self.directories);
         }
         let directory = directory_at..self.directories.len();
         let payload_bytes = directory.len()
-            + block.iter().map(|group| stored(group).len()).sum::<usize>()
-            + trailer_bytes(shape.cipher.as_ref());
+            + block.iter().map(|group| stored_body(group).len()).sum::<usize>()
+            + trailer_bytes(config.cipher.as_ref());
         let first = self.blocks.last().map_or(0, |before| before.groups.end);
-        self.blocks.push(Placed {
+        self.blocks.push(BlockPlacement {
             groups: first..first + block.len(),
             directory,
             payload_bytes,
-            at,
+            offset,
             stride: 0,
             lanes,
         });
@@ -89,10 +89,10 @@ impl Layout {
     }
 
     /// Writes a block's payload, without a cipher's trailer, to the start of `out`.
-    pub(super) fn put_payload(&self, block: &Placed, groups: &[Group], out: &mut [u8]) {
+    pub(super) fn put_payload(&self, block: &BlockPlacement, groups: &[WriteGroup], out: &mut [u8]) {
         let mut at = block.directory.len();
         out[..at].copy_from_slice(&self.directories[block.directory.clone()]);
-        for body in groups[block.groups.clone()].iter().map(stored) {
+        for body in groups[block.groups.clone()].iter().map(stored_body) {
             out[at..][..body.len()].copy_from_slice(body);
             at += body.len();
         }
@@ -100,36 +100,36 @@ impl Layout {
 }
 
 /// Splits a run into blocks. Consecutive uncompressed batches share a block.
-fn blocks(mut run: &[Group]) -> impl Iterator<Item = &[Group]> {
+fn split_into_blocks(mut run: &[WriteGroup]) -> impl Iterator<Item = &[WriteGroup]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
-        let shares = |group: &&Group| {
-            bytes += group.body.len() + PART_BYTES;
-            group.kind == BlockKind::Records && group.packed.is_none() && bytes <= BLOCK_PAYLOAD_BYTES
+        let shares = |group: &&WriteGroup| {
+            bytes += group.body.len() + BATCH_OVERHEAD_BYTES;
+            group.kind == BlockKind::Records && group.compressed.is_none() && bytes <= MAX_BLOCK_PAYLOAD_BYTES
         };
         let count = run.iter().take_while(shares).count();
         run.split_off(..count.max(1))
     })
 }
 
-fn stored(group: &Group) -> &[u8] {
-    group.packed.as_ref().unwrap_or(&group.body)
+fn stored_body(group: &WriteGroup) -> &[u8] {
+    group.compressed.as_ref().unwrap_or(&group.body)
 }
 
-impl Placed {
+impl BlockPlacement {
     pub(super) fn first_sector(&self) -> u32 {
-        (self.at / SECTOR_BYTES) as u32
+        (self.offset / SECTOR_BYTES) as u32
     }
 
-    /// Adds the block's records, which start at `record_at` in the payload, to an index.
-    pub(super) fn index(
+    /// Adds the block's records, which start at `record_offset` in the payload, to an index.
+    pub(super) fn add_to_index(
         &self,
         index: &mut ActiveIndex,
         copies: CopySet,
         records: &[u8],
         mut record_at: usize,
     ) {
-        for record in redoubt_page::outlines(records) {
+        for record in redoubt_page::record_summaries(records) {
             let entry = IndexEntry {
                 page: record.header.page_id,
                 lsn: record.header.lsn,
@@ -137,9 +137,9 @@ impl Placed {
                 first_sector: self.first_sector(),
                 stride_sectors: (self.stride / SECTOR_BYTES) as u32,
                 payload_bytes: self.payload_bytes as u32,
-                record_at: record_at as u32,
+                record_offset: record_at as u32,
             };
-            index.note_discard(&record);
+            index.track_discard(&record);
             index.add(record.header.pg, entry);
             record_at += record.len_bytes;
         }

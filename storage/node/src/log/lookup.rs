@@ -7,24 +7,24 @@ use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_crypto::Cipher;
-use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
+use redoubt_io::{FileRange, IoBuf, LogDevice, Storage, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
 use super::active::{ActiveIndex, LsnRanges, index_order};
+use super::batch_directory::{BlockBatch, decode_batches, records_offset};
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
-use super::boxcar::{Part, parts, records_at};
+use super::compression::decompress_payload;
 use super::entry::IndexEntry;
 use super::error::LogError;
-use super::packing::unpack;
-use super::position::{Lap, LogId};
-use super::ring::{CHUNKS_AT_ONCE, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
+use super::position::{LogGeneration, LogId};
+use super::ring::{CONCURRENT_CHUNK_READS, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
-use crate::slice::{sort_by_key, sort_by_number, yield_if_due};
+use crate::time_slice::{radix_sort, sort_by_key, yield_if_due};
 
 /// The location of a record in the log. Holding this value keeps its chunk from being recycled.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct RecordLocation {
     /// The chunk that contains the record.
     pub chunk: Rc<Chunk>,
     /// The record's position in the chunk.
@@ -43,20 +43,20 @@ enum Payload {
     /// The block as it was read, and the length of its payload.
     Plain(IoBuf, usize),
     /// The payload alone, with its records decompressed.
-    Unpacked(Vec<u8>),
+    Decompressed(Vec<u8>),
 }
 
 impl BlockCopy {
     /// Returns the block's batches, or an empty list if the block is malformed.
-    pub fn parts(&self) -> Vec<Part> {
-        parts(&self.header, self.payload()).unwrap_or_default()
+    pub fn batches(&self) -> Vec<BlockBatch> {
+        decode_batches(&self.header, self.payload()).unwrap_or_default()
     }
 
     /// The block's payload.
     pub fn payload(&self) -> &[u8] {
         match &self.payload {
             Payload::Plain(buffer, payload_bytes) => &buffer[HEADER_BYTES..HEADER_BYTES + payload_bytes],
-            Payload::Unpacked(payload) => payload,
+            Payload::Decompressed(payload) => payload,
         }
     }
 }
@@ -67,41 +67,47 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails. A damaged index is not an error: it is rebuilt from the records.
-    pub async fn find(&self, pg: PgId, page: PageId, above: Lsn, upto: Lsn) -> Result<Vec<Found>, LogError> {
+    pub async fn find(
+        &self,
+        pg: PgId,
+        page: PageId,
+        above: Lsn,
+        upto: Lsn,
+    ) -> Result<Vec<RecordLocation>, LogError> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
-        for chunk in self.chunks_with(pg, above, upto) {
-            while chunk.open_index().is_some_and(|index| index.link_some()) {
+        for chunk in self.chunks_overlapping(pg, above, upto) {
+            while chunk.open_index().is_some_and(|index| index.link_next_batch()) {
                 yield_if_due().await;
             }
             match &*chunk.index.borrow() {
-                ChunkIndex::Open(index) => index.for_each_of(page, |entry| {
+                ChunkIndex::Open(index) => index.for_each_page_entry(page, |entry| {
                     if wanted(entry) {
-                        found.push(Found { chunk: Rc::clone(&chunk), entry: *entry });
+                        found.push(RecordLocation { chunk: Rc::clone(&chunk), entry: *entry });
                     }
                 }),
                 ChunkIndex::Sealed(index) => {
-                    blocks.extend(index.blocks_of(page).map(|block| (Rc::clone(&chunk), block)));
+                    blocks.extend(index.blocks_for_page(page).map(|block| (Rc::clone(&chunk), block)));
                 }
             }
         }
         let read = async |(chunk, block): (Rc<Chunk>, usize)| (self.index_block(&chunk, block).await, chunk);
-        let mut reading = stream::iter(blocks).map(read).buffered(CHUNKS_AT_ONCE);
+        let mut reading = stream::iter(blocks).map(read).buffered(CONCURRENT_CHUNK_READS);
         while let Some((entries, chunk)) = reading.next().await {
             let entries = entries?;
             let from = entries.partition_point(|entry| (entry.page, entry.lsn) <= (page, above));
             let entries = entries[from..].iter().take_while(|entry| wanted(entry));
-            found.extend(entries.map(|entry| Found { chunk: Rc::clone(&chunk), entry: *entry }));
+            found.extend(entries.map(|entry| RecordLocation { chunk: Rc::clone(&chunk), entry: *entry }));
         }
-        found.sort_by_key(|found| (found.entry.lsn, std::cmp::Reverse(found.chunk.lap)));
+        found.sort_by_key(|found| (found.entry.lsn, std::cmp::Reverse(found.chunk.generation)));
         Ok(found)
     }
 
     /// Returns the chunks that may hold the protection group's records with LSNs in `(above, upto]`, oldest first.
-    pub fn chunks_with(&self, pg: PgId, above: Lsn, upto: Lsn) -> Vec<Rc<Chunk>> {
+    pub fn chunks_overlapping(&self, pg: PgId, above: Lsn, upto: Lsn) -> Vec<Rc<Chunk>> {
         let ring = self.ring.borrow();
         let overlaps =
-            |chunk: &&Rc<Chunk>| chunk.range_of(pg).is_some_and(|(low, high)| low <= upto && high > above);
+            |chunk: &&Rc<Chunk>| chunk.lsn_range(pg).is_some_and(|(low, high)| low <= upto && high > above);
         ring.chunks.iter().filter(overlaps).map(Rc::clone).collect()
     }
 
@@ -124,7 +130,7 @@ impl<S: Storage> Log<S> {
     ) -> Result<Vec<IndexEntry>, LogError> {
         let (mut entries, blocks) = match &*chunk.index.borrow() {
             ChunkIndex::Open(index) => (index.entries_in(pages), 0..0),
-            ChunkIndex::Sealed(index) => (Vec::new(), index.blocks_in(pages)),
+            ChunkIndex::Sealed(index) => (Vec::new(), index.blocks_for_range(pages)),
         };
         sort_by_key(&mut entries, index_order).await;
         for block in blocks {
@@ -143,27 +149,29 @@ impl<S: Storage> Log<S> {
         block: usize,
     ) -> Result<Rc<Vec<IndexEntry>>, LogError> {
         let at = match &*chunk.index.borrow() {
-            ChunkIndex::Sealed(index) => index.block_at(block),
+            ChunkIndex::Sealed(index) => index.block_offset(block),
             ChunkIndex::Open(_) => panic!("only a sealed chunk has index blocks"),
         };
-        let (device, log_id, lap) = (self.device(chunk), self.shape.log_id, chunk.lap);
+        let (device, log_id, generation) = (self.device(chunk), self.config.log_id, chunk.generation);
         let read = async move {
             let bytes = device.read_at(at as u64, INDEX_BLOCK_BYTES).await.ok()?;
-            Some(read_index_block(log_id, lap, &bytes)?.collect())
+            Some(read_index_block(log_id, generation, &bytes)?.collect())
         };
-        if let Some(entries) = self.recent_entries.get((lap, at), read).await {
+        if let Some(entries) = self.index_cache.get((generation, at), read).await {
             return Ok(entries);
         }
         // Return the whole chunk's entries. They are sorted like those of one block, and the caller filters them.
-        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap, chunk.data_end.get()).await?;
-        Ok(Rc::new(self.index_of_scan(&bytes, &scan).sorted()))
+        let (bytes, scan) =
+            self.scan_chunk(chunk.file_number, chunk.generation, chunk.data_end.get()).await?;
+        Ok(Rc::new(self.index_from_scan(&bytes, &scan).sorted()))
     }
 
     /// Returns a slice that starts with the record, if this node holds it and it is in the cache of recently appended
     /// records.
-    pub fn fresh_record(&self, found: &Found, slot: usize) -> Option<Ref<'_, [u8]>> {
-        let record =
-            Ref::filter_map(self.fresh.borrow(), |fresh| fresh.record(found.chunk.lap, &found.entry));
+    pub fn cached_record(&self, found: &RecordLocation, slot: usize) -> Option<Ref<'_, [u8]>> {
+        let record = Ref::filter_map(self.tail_cache.borrow(), |fresh| {
+            fresh.record(found.chunk.generation, &found.entry)
+        });
         record.ok().filter(|_| found.entry.copies.contains(slot))
     }
 
@@ -181,14 +189,14 @@ impl<S: Storage> Log<S> {
         slot: usize,
     ) -> Result<Rc<BlockCopy>, LogError> {
         yield_if_due().await;
-        let (written, device) = (self.written(chunk, entry, slot), self.device(chunk));
-        let (at, len) = (entry.block_at(slot), HEADER_BYTES + entry.payload_bytes as usize);
+        let (written, device) = (self.expected_block(chunk, entry, slot), self.device(chunk));
+        let (at, len) = (entry.block_offset(slot), HEADER_BYTES + entry.payload_bytes as usize);
         let read = async move { written.check(device.read_at(at as u64, len).await.ok()?).ok() };
-        if let Some(copy) = self.recent_copies.get((chunk.lap, at), read).await {
+        if let Some(copy) = self.block_cache.get((chunk.generation, at), read).await {
             return Ok(copy);
         }
         // Read again to get the error. If the failure was transient, this succeeds.
-        let (buffer, _) = self.read(chunk.place, at, len).await?;
+        let (buffer, _) = self.read(chunk.file_number, at, len).await?;
         written.check(buffer).map(Rc::new)
     }
 
@@ -203,12 +211,12 @@ impl<S: Storage> Log<S> {
         entries: &[IndexEntry],
         slot: usize,
     ) -> Result<Vec<Result<Rc<BlockCopy>, LogError>>, LogError> {
-        let stretch = |entry: &IndexEntry| Stretch {
-            offset: entry.block_at(slot) as u64,
+        let stretch = |entry: &IndexEntry| FileRange {
+            offset: entry.block_offset(slot) as u64,
             len: HEADER_BYTES + entry.payload_bytes as usize,
         };
-        let stretches: Vec<Stretch> = entries.iter().map(stretch).collect();
-        let read = match self.device(chunk).read_stretches(&stretches).await {
+        let ranges: Vec<FileRange> = entries.iter().map(stretch).collect();
+        let read = match self.device(chunk).read_ranges(&ranges).await {
             Err(error) if is_bad_sector(&error) => {
                 return Ok(stream::iter(entries)
                     .then(|entry| self.read_copy(chunk, entry, slot))
@@ -220,30 +228,31 @@ impl<S: Storage> Log<S> {
         let mut copies = Vec::with_capacity(entries.len());
         for (entry, bytes) in entries.iter().zip(read) {
             yield_if_due().await;
-            copies.push(self.written(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new));
+            copies
+                .push(self.expected_block(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new));
         }
         Ok(copies)
     }
 
     /// Returns the header values expected in the block that an index entry points to.
-    fn written(&self, chunk: &Chunk, entry: &IndexEntry, slot: usize) -> Written {
-        Written {
-            log_id: self.shape.log_id,
-            lap: chunk.lap,
-            offset: self.chunk_at(chunk.place) + entry.block_at(slot) as u64,
-            node: self.shape.nodes[slot],
+    fn expected_block(&self, chunk: &Chunk, entry: &IndexEntry, slot: usize) -> ExpectedBlock {
+        ExpectedBlock {
+            log_id: self.config.log_id,
+            generation: chunk.generation,
+            offset: self.chunk_offset(chunk.file_number) + entry.block_offset(slot) as u64,
+            node: self.config.nodes[slot],
             slot,
             payload_bytes: entry.payload_bytes as usize,
-            cipher: self.shape.cipher,
+            cipher: self.config.cipher,
         }
     }
 }
 
 /// The values that distinguish the block written at a position from anything else that might be read there.
 #[derive(Clone, Copy)]
-struct Written {
+struct ExpectedBlock {
     log_id: LogId,
-    lap: Lap,
+    generation: LogGeneration,
     offset: u64,
     node: NodeId,
     slot: usize,
@@ -251,25 +260,27 @@ struct Written {
     cipher: Option<Cipher>,
 }
 
-impl Written {
+impl ExpectedBlock {
     fn check(self, mut buffer: IoBuf) -> Result<BlockCopy, LogError> {
         let (header, payload) = match BlockHeader::decode(&buffer) {
             Ok(block) => block,
-            Err(BlockError::NotABlock | BlockError::Damaged) => return Err(LogError::Rot),
+            Err(BlockError::NotABlock | BlockError::Damaged) => return Err(LogError::Corrupt),
         };
         let is_it = header.log_id == self.log_id
-            && header.lap == self.lap
+            && header.generation == self.generation
             && header.offset == self.offset
             && (header.node == self.node || header.holders.contains(self.slot))
             && payload.len() == self.payload_bytes;
         if !is_it {
-            return Err(LogError::Rot);
+            return Err(LogError::Corrupt);
         }
-        let payload_bytes = decrypt(self.cipher.as_ref(), &mut buffer).ok_or(LogError::Rot)?;
+        let payload_bytes = decrypt(self.cipher.as_ref(), &mut buffer).ok_or(LogError::Corrupt)?;
         let stored = &buffer[HEADER_BYTES..][..payload_bytes];
         let payload =
-            match unpack(stored, records_at(&header, stored), header.plain_bytes).ok_or(LogError::Rot)? {
-                Cow::Owned(unpacked) => Payload::Unpacked(unpacked),
+            match decompress_payload(stored, records_offset(&header, stored), header.uncompressed_bytes)
+                .ok_or(LogError::Corrupt)?
+            {
+                Cow::Owned(unpacked) => Payload::Decompressed(unpacked),
                 Cow::Borrowed(_) => Payload::Plain(buffer, payload_bytes),
             };
         Ok(BlockCopy { header, payload })
@@ -292,7 +303,7 @@ impl Chunk {
 
     /// An empty index for the chunk that follows this one.
     pub(super) fn next_index(&self) -> Option<ActiveIndex> {
-        Some(self.open_index()?.successor())
+        Some(self.open_index()?.empty_with_similar_capacity())
     }
 
     /// Returns the sorted entries and the LSN ranges of a full chunk, or `None` if it is already sealed.
@@ -307,7 +318,7 @@ impl Chunk {
                 index.entries()[first..].iter().take(STEP).map(|entry| entry.page.get()).zip(first..),
             );
         }
-        sort_by_number(&mut order).await;
+        radix_sort(&mut order).await;
         let (mut entries, mut sorted) = (Vec::<IndexEntry>::with_capacity(count), true);
         for some in order.chunks(STEP) {
             yield_if_due().await;
@@ -323,7 +334,7 @@ impl Chunk {
     }
 
     /// Returns the lowest and highest LSN of a protection group in the chunk.
-    pub fn range_of(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
+    pub fn lsn_range(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
         match &*self.index.borrow() {
             ChunkIndex::Open(index) => index.ranges().get(&pg).copied(),
             ChunkIndex::Sealed(index) => index.ranges().get(&pg).copied(),
@@ -331,7 +342,7 @@ impl Chunk {
     }
 
     /// Returns the lowest and highest LSN of every protection group in the chunk.
-    pub fn ranges(&self) -> Vec<(PgId, Lsn, Lsn)> {
+    pub fn lsn_ranges(&self) -> Vec<(PgId, Lsn, Lsn)> {
         let list = |ranges: &LsnRanges| ranges.iter().map(|(pg, (low, high))| (*pg, *low, *high)).collect();
         match &*self.index.borrow() {
             ChunkIndex::Open(index) => list(index.ranges()),

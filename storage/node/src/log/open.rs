@@ -4,41 +4,43 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
-use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, SpareBuffers, Storage};
+use redoubt_io::{IO_ALIGNMENT, IoBuf, IoBufPool, LogDevice, Storage};
 use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
 
 use super::active::ActiveIndex;
-use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, claimed_bytes};
-use super::boxcar::records_at;
+use super::batch_directory::records_offset;
+use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, declared_block_bytes};
+use super::block_cache::LogBlockCache;
 use super::entry::CopySet;
 use super::error::LogError;
-use super::fresh::Fresh;
-use super::layout::Placed;
-use super::position::Lap;
-use super::recent::Recent;
-use super::ring::{CHUNKS_AT_ONCE, Chunk, ChunkIndex, Cursor, Log, LogShape, Ring, chunk_name};
-use super::scan::{ChunkPlace, FoundBlock, Scan, scan};
+use super::layout::BlockPlacement;
+use super::position::LogGeneration;
+use super::ring::{
+    CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, ChunkRing, Log, LogConfig, WriteCursor, chunk_name,
+};
+use super::scan::{ChunkIdentity, ChunkScan, ScannedBlock, scan};
 use super::sealed::{Footer, SealedIndex};
-use crate::unreadable::salvage;
+use super::tail_cache::TailCache;
+use crate::bad_sectors::read_tolerating_bad_sectors;
 
 /// How much of a chunk is read to find its generation.
 const HEAD_BYTES: usize = 4096;
 /// Like `HEAD_BYTES`, for a shared log. It covers two state blocks, in case the write of the first was lost.
 const SHARED_HEAD_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
-const INDEX_BLOCKS_FOR_EACH: usize = 4;
+const INDEX_CACHE_FACTOR: usize = 4;
 /// How much of an apparently unused chunk is read to confirm that it is blank.
-const FIRST_BYTES: usize = 64 << 10;
+const BLANK_CHECK_BYTES: usize = 64 << 10;
 
 /// A chunk that was scanned because it has no index.
-pub struct Scanned {
+pub struct ScannedChunk {
     /// The chunk's generation.
-    pub lap: Lap,
+    pub generation: LogGeneration,
     /// The chunk's contents.
     pub bytes: IoBuf,
     /// The blocks found in `bytes`.
-    pub scan: Scan,
+    pub scan: ChunkScan,
 }
 
 impl<S: Storage> Log<S> {
@@ -46,8 +48,8 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the storage fails or is full.
-    pub async fn create(storage: Rc<S>, shape: LogShape) -> Result<Self, LogError> {
-        let log = Self::without_chunks(storage, shape);
+    pub async fn create(storage: Rc<S>, config: LogConfig) -> Result<Self, LogError> {
+        let log = Self::without_chunks(storage, config);
         log.grow().await?;
         Ok(log)
     }
@@ -57,11 +59,12 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub async fn open(storage: Rc<S>, shape: LogShape) -> Result<(Self, Vec<Scanned>), LogError> {
-        let log = Self::without_chunks(storage, shape);
+    pub async fn open(storage: Rc<S>, config: LogConfig) -> Result<(Self, Vec<ScannedChunk>), LogError> {
+        let log = Self::without_chunks(storage, config);
         log.open_files().await?;
         let places: Vec<u32> = log.ring.borrow().devices.keys().copied().collect();
-        let mut opening = stream::iter(places).map(|place| log.open_chunk(place)).buffered(CHUNKS_AT_ONCE);
+        let mut opening =
+            stream::iter(places).map(|place| log.open_chunk(place)).buffered(CONCURRENT_CHUNK_READS);
         let mut scanned = Vec::new();
         while let Some(opened) = opening.next().await {
             let (place, found) = opened?;
@@ -75,39 +78,44 @@ impl<S: Storage> Log<S> {
             }
         }
         drop(opening);
-        scanned.sort_by_key(|chunk| chunk.lap);
+        scanned.sort_by_key(|chunk| chunk.generation);
         let mut ring = log.ring.borrow_mut();
-        ring.chunks.make_contiguous().sort_by_key(|chunk| chunk.lap);
-        ring.next_lap = ring.chunks.back().map_or(Lap::new(0), |chunk| chunk.lap);
+        ring.chunks.make_contiguous().sort_by_key(|chunk| chunk.generation);
+        ring.next_generation = ring.chunks.back().map_or(LogGeneration::new(0), |chunk| chunk.generation);
         drop(ring);
         Ok((log, scanned))
     }
 
     /// Opens one log file. Returns its chunk, with the scan result if it had to be scanned, or `None` if the file is
     /// unused.
-    async fn open_chunk(&self, place: u32) -> Result<(u32, Option<(Chunk, Option<Scanned>)>), LogError> {
-        let Some(lap) = self.lap_of(place).await? else { return Ok((place, None)) };
-        if let Some((footer, index)) = self.sealed_index(place, lap).await? {
-            let chunk = chunk(lap, place, &footer, ChunkIndex::Sealed(index));
-            return Ok((place, Some((chunk, None))));
+    async fn open_chunk(
+        &self,
+        file_number: u32,
+    ) -> Result<(u32, Option<(Chunk, Option<ScannedChunk>)>), LogError> {
+        let Some(generation) = self.read_generation(file_number).await? else {
+            return Ok((file_number, None));
+        };
+        if let Some((footer, index)) = self.read_sealed_index(file_number, generation).await? {
+            let chunk = chunk_from_footer(generation, file_number, &footer, ChunkIndex::Sealed(index));
+            return Ok((file_number, Some((chunk, None))));
         }
-        let (bytes, scan) = self.scan_chunk(place, lap, self.shape.chunk_bytes).await?;
-        let index = ChunkIndex::Open(self.index_of_scan(&bytes, &scan));
-        let chunk = self.scanned_chunk(lap, place, &scan, index);
-        Ok((place, Some((chunk, Some(Scanned { lap, bytes, scan })))))
+        let (bytes, scan) = self.scan_chunk(file_number, generation, self.config.chunk_bytes).await?;
+        let index = ChunkIndex::Open(self.index_from_scan(&bytes, &scan));
+        let chunk = self.scanned_chunk(generation, file_number, &scan, index);
+        Ok((file_number, Some((chunk, Some(ScannedChunk { generation, bytes, scan })))))
     }
 
-    fn without_chunks(storage: Rc<S>, shape: LogShape) -> Self {
-        assert!(shape.chunk_bytes >= super::ring::MIN_CHUNK_BYTES, "a chunk has room for six long records");
-        assert!(shape.chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT), "a chunk is aligned");
-        assert!(shape.nodes.len() <= super::block::MAX_NODES, "a log has room for its nodes' counters");
-        let ring = Ring {
+    fn without_chunks(storage: Rc<S>, config: LogConfig) -> Self {
+        assert!(config.chunk_bytes >= super::ring::MIN_CHUNK_BYTES, "a chunk has room for six long records");
+        assert!(config.chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT), "a chunk is aligned");
+        assert!(config.nodes.len() <= super::block::MAX_NODES, "a log has room for its nodes' counters");
+        let ring = ChunkRing {
             chunks: std::collections::VecDeque::new(),
             free: Vec::new(),
             devices: Default::default(),
-            growing: 0,
-            next_lap: Lap::new(0),
-            cursor: Cursor::default(),
+            growing_count: 0,
+            next_generation: LogGeneration::new(0),
+            cursor: WriteCursor::default(),
             writable: false,
             dead: false,
             is_device_full: false,
@@ -115,12 +123,12 @@ impl<S: Storage> Log<S> {
         Self {
             storage,
             ring: RefCell::new(ring),
-            buffers: SpareBuffers::default(),
+            buffers: IoBufPool::default(),
             layout: Default::default(),
-            fresh: Fresh::new(shape.fresh_bytes).into(),
-            recent_entries: Recent::new(shape.cached_blocks * INDEX_BLOCKS_FOR_EACH),
-            recent_copies: Recent::new(shape.cached_blocks),
-            shape,
+            tail_cache: TailCache::new(config.tail_cache_bytes).into(),
+            index_cache: LogBlockCache::new(config.cached_blocks * INDEX_CACHE_FACTOR),
+            block_cache: LogBlockCache::new(config.cached_blocks),
+            config,
         }
     }
 
@@ -129,9 +137,12 @@ impl<S: Storage> Log<S> {
         let names = self.storage.names().await.map_err(LogError::Unreadable)?;
         let place_of =
             |name: &String| name.rsplit('-').next()?.parse().ok().filter(|place| chunk_name(*place) == *name);
-        let bytes = self.shape.chunk_bytes as u64;
-        let open = async |place: u32| (place, self.storage.open_log(&chunk_name(place), bytes).await);
-        let mut opening = stream::iter(names.iter().filter_map(place_of)).map(open).buffered(CHUNKS_AT_ONCE);
+        let bytes = self.config.chunk_bytes as u64;
+        let open = async |file_number: u32| {
+            (file_number, self.storage.open_log(&chunk_name(file_number), bytes).await)
+        };
+        let mut opening =
+            stream::iter(names.iter().filter_map(place_of)).map(open).buffered(CONCURRENT_CHUNK_READS);
         while let Some((place, device)) = opening.next().await {
             self.ring.borrow_mut().devices.insert(place, Rc::new(device.map_err(LogError::Unreadable)?));
         }
@@ -139,20 +150,20 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the latest generation of a chunk file, or `None` if it was never used. Reads only one block if possible.
-    async fn lap_of(&self, place: u32) -> Result<Option<Lap>, LogError> {
-        let head_bytes = if self.shape.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
-        let mut head = self.read(place, 0, head_bytes).await?.0;
+    async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
+        let head_bytes = if self.config.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
+        let mut head = self.read(file_number, 0, head_bytes).await?.0;
         // A node with segments of many protection groups starts a generation with a larger block.
-        if let Some(bytes) = claimed_bytes(&head)
-            && (head_bytes + 1..=self.shape.chunk_bytes).contains(&bytes)
+        if let Some(bytes) = declared_block_bytes(&head)
+            && (head_bytes + 1..=self.config.chunk_bytes).contains(&bytes)
         {
-            head = self.read(place, 0, bytes).await?.0;
+            head = self.read(file_number, 0, bytes).await?.0;
         }
-        let chunk_at = self.chunk_at(place);
+        let chunk_at = self.chunk_offset(file_number);
         let lap_at = |bytes: &[u8], at: usize| {
             let (header, _) = BlockHeader::decode(&bytes[at..]).ok()?;
-            (header.log_id == self.shape.log_id && header.offset == chunk_at + at as u64)
-                .then_some(header.lap)
+            (header.log_id == self.config.log_id && header.offset == chunk_at + at as u64)
+                .then_some(header.generation)
         };
         let newest_in =
             |bytes: &[u8]| (0..bytes.len()).step_by(SECTOR_BYTES).filter_map(|at| lap_at(bytes, at)).max();
@@ -162,40 +173,46 @@ impl<S: Storage> Log<S> {
         // A chunk starts with one write that holds every node's state, and is used only after that write is durable. If
         // there is no trace of it, the rest of the chunk is unused too.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
-        if is_blank(&head) && is_blank(&self.read(place, head_bytes, FIRST_BYTES - head_bytes).await?.0) {
+        if is_blank(&head)
+            && is_blank(&self.read(file_number, head_bytes, BLANK_CHECK_BYTES - head_bytes).await?.0)
+        {
             return Ok(None);
         }
         // The first block is damaged, but any other block also gives the generation.
-        let (bytes, bad) = self.read(place, 0, self.shape.chunk_bytes).await?;
+        let (bytes, bad) = self.read(file_number, 0, self.config.chunk_bytes).await?;
         // The first device block holds only states. If more is unreadable, it may have been everything that a new
         // generation contained.
         if bad.starts_with(&[0, IO_ALIGNMENT]) {
-            return Err(in_doubt(place));
+            return Err(possible_lost_write_error(file_number));
         }
         Ok(newest_in(&bytes))
     }
 
     /// Reads the footer and in-memory summary of a chunk's index. Returns `None` if the index is missing or damaged.
-    async fn sealed_index(&self, place: u32, lap: Lap) -> Result<Option<(Footer, SealedIndex)>, LogError> {
-        let footer_at = self.shape.chunk_bytes - SECTOR_BYTES;
-        let bytes = self.read(place, footer_at, SECTOR_BYTES).await?.0;
-        let Some(footer) = Footer::decode(&bytes, self.shape.chunk_bytes) else { return Ok(None) };
-        if footer.lap != lap || footer.log_id != self.shape.log_id {
+    async fn read_sealed_index(
+        &self,
+        file_number: u32,
+        generation: LogGeneration,
+    ) -> Result<Option<(Footer, SealedIndex)>, LogError> {
+        let footer_at = self.config.chunk_bytes - SECTOR_BYTES;
+        let bytes = self.read(file_number, footer_at, SECTOR_BYTES).await?.0;
+        let Some(footer) = Footer::decode(&bytes, self.config.chunk_bytes) else { return Ok(None) };
+        if footer.generation != generation || footer.log_id != self.config.log_id {
             return Ok(None);
         }
-        let summary = self.read(place, footer.summary_at(), footer.summary_bytes as usize).await?.0;
+        let summary = self.read(file_number, footer.summary_offset(), footer.summary_bytes as usize).await?.0;
         Ok(SealedIndex::decode_summary(&footer, &summary).map(|index| (footer, index)))
     }
 
     /// Reads a range of a chunk. See [`read_tolerating_bad_sectors`].
     pub(super) async fn read(
         &self,
-        place: u32,
+        file_number: u32,
         at: usize,
         len: usize,
     ) -> Result<(IoBuf, Vec<usize>), LogError> {
-        let device = Rc::clone(&self.ring.borrow().devices[&place]);
-        salvage(at as u64, len, async |at, len| device.read_at(at, len).await)
+        let device = Rc::clone(&self.ring.borrow().devices[&file_number]);
+        read_tolerating_bad_sectors(at as u64, len, async |at, len| device.read_at(at, len).await)
             .await
             .map_err(LogError::Unreadable)
     }
@@ -203,30 +220,36 @@ impl<S: Storage> Log<S> {
     /// Reads and scans a chunk up to `end`.
     pub(super) async fn scan_chunk(
         &self,
-        place: u32,
-        lap: Lap,
+        file_number: u32,
+        generation: LogGeneration,
         end: usize,
-    ) -> Result<(IoBuf, Scan), LogError> {
-        let (mut bytes, bad) = self.read(place, 0, end).await?;
-        let mut scan =
-            scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap, file_offset: self.chunk_at(place) });
+    ) -> Result<(IoBuf, ChunkScan), LogError> {
+        let (mut bytes, bad) = self.read(file_number, 0, end).await?;
+        let mut scan = scan(
+            &bytes,
+            ChunkIdentity {
+                log_id: self.config.log_id,
+                generation,
+                file_offset: self.chunk_offset(file_number),
+            },
+        );
         // No later block records that the last write was flushed, so losing it would look like a torn tail.
         let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
         let before = scan.blocks.iter().rev().nth(last).map_or(0, |block| block.payload.end);
         let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end.next_multiple_of(IO_ALIGNMENT);
         // A write can be lost completely only if two device blocks are bad.
         let is_covered = |at: &usize| {
-            self.has_lanes(&scan)
+            self.has_redundant_copies(&scan)
                 && !bad.iter().any(|other| other > at && *other <= tail.end() + IO_ALIGNMENT)
         };
         if bad.iter().any(|at| tail.contains(at) && !is_covered(at)) {
-            return Err(in_doubt(place));
+            return Err(possible_lost_write_error(file_number));
         }
         if !bad.is_empty() {
-            tracing::warn!(file = chunk_name(place), blocks = bad.len(), "sectors are unreadable");
+            tracing::warn!(file = chunk_name(file_number), blocks = bad.len(), "sectors are unreadable");
         }
-        scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
-        scan.share_copies(&self.shape.nodes, 0);
+        scan.decrypt(self.config.cipher.as_ref(), &mut bytes);
+        scan.substitute_surviving_copies(&self.config.nodes, 0);
         Ok((bytes, scan))
     }
 
@@ -234,9 +257,10 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn rescan(&self, chunk: &Chunk) -> Result<Scanned, LogError> {
-        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap, chunk.data_end.get()).await?;
-        Ok(Scanned { lap: chunk.lap, bytes, scan })
+    pub async fn rescan(&self, chunk: &Chunk) -> Result<ScannedChunk, LogError> {
+        let (bytes, scan) =
+            self.scan_chunk(chunk.file_number, chunk.generation, chunk.data_end.get()).await?;
+        Ok(ScannedChunk { generation: chunk.generation, bytes, scan })
     }
 
     /// Scans a full chunk, starting at the first block that has a record above `lsn`. That is usually one of the last
@@ -244,28 +268,37 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn rescan_above(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<Scanned, LogError> {
+    pub async fn rescan_above(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<ScannedChunk, LogError> {
         let (entries, end) = (self.entries(chunk).await?, chunk.data_end.get());
         let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
         let from = from - from % IO_ALIGNMENT;
-        let (mut bytes, bad) = self.read(chunk.place, from, end - from).await?;
-        let file_offset = self.chunk_at(chunk.place) + from as u64;
-        let mut scan = scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap: chunk.lap, file_offset });
-        scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
-        if bad.len() > usize::from(self.has_lanes(&scan)) {
-            return Err(in_doubt(chunk.place));
+        let (mut bytes, bad) = self.read(chunk.file_number, from, end - from).await?;
+        let file_offset = self.chunk_offset(chunk.file_number) + from as u64;
+        let mut scan = scan(
+            &bytes,
+            ChunkIdentity { log_id: self.config.log_id, generation: chunk.generation, file_offset },
+        );
+        scan.decrypt(self.config.cipher.as_ref(), &mut bytes);
+        if bad.len() > usize::from(self.has_redundant_copies(&scan)) {
+            return Err(possible_lost_write_error(chunk.file_number));
         }
-        scan.share_copies(&self.shape.nodes, from);
-        Ok(Scanned { lap: chunk.lap, bytes, scan })
+        scan.substitute_surviving_copies(&self.config.nodes, from);
+        Ok(ScannedChunk { generation: chunk.generation, bytes, scan })
     }
 
     /// Whether the chunk was written with redundant copies, so that it survives the loss of any one device block.
-    fn has_lanes(&self, scan: &Scan) -> bool {
-        self.shape.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
+    fn has_redundant_copies(&self, scan: &ChunkScan) -> bool {
+        self.config.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
     }
 
-    fn scanned_chunk(&self, lap: Lap, place: u32, scan: &Scan, index: ChunkIndex) -> Chunk {
+    fn scanned_chunk(
+        &self,
+        generation: LogGeneration,
+        file_number: u32,
+        scan: &ChunkScan,
+        index: ChunkIndex,
+    ) -> Chunk {
         let mut node_blocks = [0; super::block::MAX_NODES];
         for block in &scan.blocks {
             if let Some(slot) = self.slot_of(block.header.node) {
@@ -273,28 +306,28 @@ impl<S: Storage> Log<S> {
             }
         }
         Chunk {
-            lap,
-            place,
+            generation,
+            file_number,
             index: RefCell::new(index),
             data_end: Cell::new(scan.end),
             node_blocks: Cell::new(node_blocks),
-            sealing: Cell::new(false),
+            is_seal_started: Cell::new(false),
         }
     }
 
     /// Returns a node's slot: its index in the log's node list.
     pub fn slot_of(&self, node: NodeId) -> Option<usize> {
-        self.shape.nodes.iter().position(|member| *member == node)
+        self.config.nodes.iter().position(|member| *member == node)
     }
 
     /// Builds the index of the records that a scan found.
-    pub(super) fn index_of_scan(&self, bytes: &[u8], scan: &Scan) -> ActiveIndex {
+    pub(super) fn index_from_scan(&self, bytes: &[u8], scan: &ChunkScan) -> ActiveIndex {
         let mut index = ActiveIndex::default();
-        let records: Vec<&FoundBlock> =
+        let records: Vec<&ScannedBlock> =
             scan.blocks.iter().filter(|block| block.header.kind == BlockKind::Records).collect();
         let mut rest = records.as_slice();
         while let Some(first) = rest.first() {
-            let (copies, stride) = self.copies_from(bytes, rest);
+            let (copies, stride) = self.find_copies(bytes, rest);
             if !copies.is_empty() {
                 index_block_copies(&mut index, bytes, first, copies, stride);
             }
@@ -305,7 +338,7 @@ impl<S: Storage> Log<S> {
 
     /// Returns the nodes whose copies of the first block follow one another from that block on, and the stride between
     /// the copies.
-    fn copies_from(&self, bytes: &[u8], blocks: &[&FoundBlock]) -> (CopySet, usize) {
+    fn find_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopySet, usize) {
         let first = blocks[0];
         if !first.header.holders.is_empty() {
             return (
@@ -321,7 +354,7 @@ impl<S: Storage> Log<S> {
         for (step, block) in blocks.iter().enumerate().skip(1) {
             let Some(slot) = self.slot_of(block.header.node) else { break };
             let continues = slot > last_slot
-                && block.at == first.at + step * stride
+                && block.offset == first.offset + step * stride
                 && bytes[block.payload.clone()] == bytes[first.payload.clone()];
             if !continues {
                 break;
@@ -333,31 +366,43 @@ impl<S: Storage> Log<S> {
     }
 }
 
-fn in_doubt(place: u32) -> LogError {
-    let reason = format!("{} has a bad sector where its last acknowledged write may be", chunk_name(place));
+fn possible_lost_write_error(file_number: u32) -> LogError {
+    let reason =
+        format!("{} has a bad sector where its last acknowledged write may be", chunk_name(file_number));
     LogError::Unreadable(std::io::Error::other(reason))
 }
 
-fn chunk(lap: Lap, place: u32, footer: &Footer, index: ChunkIndex) -> Chunk {
+fn chunk_from_footer(
+    generation: LogGeneration,
+    file_number: u32,
+    footer: &Footer,
+    index: ChunkIndex,
+) -> Chunk {
     Chunk {
-        lap,
-        place,
+        generation,
+        file_number,
         index: RefCell::new(index),
         data_end: Cell::new(footer.data_end as usize),
         node_blocks: Cell::new(footer.node_blocks),
-        sealing: Cell::new(true),
+        is_seal_started: Cell::new(true),
     }
 }
 
 fn index_block_copies(
     index: &mut ActiveIndex,
     bytes: &[u8],
-    block: &FoundBlock,
+    block: &ScannedBlock,
     copies: CopySet,
     stride: usize,
 ) {
     let Some(contents) = block.contents(bytes) else { return };
-    let (start, payload_bytes) = (records_at(&block.header, &contents), block.header.length as usize);
-    let placed = Placed { payload_bytes, at: block.at, stride, lanes: copies.len(), ..Placed::default() };
-    placed.index(index, copies, contents.get(start..).unwrap_or_default(), start);
+    let (start, payload_bytes) = (records_offset(&block.header, &contents), block.header.length as usize);
+    let placed = BlockPlacement {
+        payload_bytes,
+        offset: block.offset,
+        stride,
+        lanes: copies.len(),
+        ..BlockPlacement::default()
+    };
+    placed.add_to_index(index, copies, contents.get(start..).unwrap_or_default(), start);
 }

@@ -28,7 +28,7 @@ impl Hasher for PageHasher {
 }
 
 /// Hashes a page number so that every output bit depends on every input bit (the MurmurHash3 finalizer).
-pub fn page_bits(page: PageId) -> u64 {
+pub fn hash_page_id(page: PageId) -> u64 {
     mix(page.get() ^ 0x9e37_79b9_7f4a_7c15)
 }
 

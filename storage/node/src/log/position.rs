@@ -29,7 +29,7 @@ number! {
 number! {
     /// The generation of a log chunk: its number in the order in which chunks were started, from 1. A chunk file gets a
     /// new generation each time it is reused.
-    Lap
+    LogGeneration
 }
 number! {
     /// A monotonically increasing position in the log, in bytes: the generation times the chunk size, plus the offset
@@ -37,7 +37,7 @@ number! {
     LogPosition
 }
 
-impl Lap {
+impl LogGeneration {
     /// Returns the next generation.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)

@@ -9,31 +9,31 @@ use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::rc::Rc;
 
 use redoubt_crypto::Cipher;
-use redoubt_io::{IoBuf, LogDevice, SpareBuffers, Storage};
+use redoubt_io::{IoBuf, IoBufPool, LogDevice, Storage};
 use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{NodeId, Positions, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
 use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES};
+use super::block_cache::LogBlockCache;
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
-use super::fresh::Fresh;
-use super::layout::Layout;
+use super::layout::WriteLayout;
 use super::lookup::BlockCopy;
-use super::position::{Lap, LogId, LogPosition};
-use super::recent::Recent;
-use super::sealed::{Footer, SealedIndex, build, index_room};
-use crate::slice::yield_if_due;
+use super::position::{LogGeneration, LogId, LogPosition};
+use super::sealed::{Footer, SealedIndex, build, max_index_bytes};
+use super::tail_cache::TailCache;
+use crate::time_slice::yield_if_due;
 
 /// The maximum payload of a block, unless a single record is longer. This bounds what a node can lose to one damaged
 /// sector, and how much is read to get one record.
-pub const BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
+pub const MAX_BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
 /// The minimum chunk size: enough for six copies of the longest record, the nodes' state, and the index.
 pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
 /// How many chunks are read concurrently by an operation that visits many. On a busy machine each read has to queue.
-pub const CHUNKS_AT_ONCE: usize = 8;
+pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
-pub(crate) const KEPT_CAPACITY: usize = 1024;
+pub(crate) const MAX_RETAINED_CAPACITY: usize = 1024;
 
 /// While writes average at least this size, new files are not zero-filled first. The file system then has to update its
 /// metadata for each write, which costs less than writing everything twice.
@@ -44,7 +44,7 @@ pub(super) const COPY_STEP_BYTES: usize = 64 << 10;
 
 /// The parameters of a log. They never change after it is created, except for the size limit.
 #[derive(Clone, Debug)]
-pub struct LogShape {
+pub struct LogConfig {
     /// The log's ID.
     pub log_id: LogId,
     /// Bytes of a chunk, a multiple of 4096.
@@ -58,14 +58,14 @@ pub struct LogShape {
     /// [`ShardOptions::cached_blocks`]: crate::ShardOptions::cached_blocks
     pub cached_blocks: usize,
     /// The size of the cache of recently appended records.
-    pub fresh_bytes: usize,
+    pub tail_cache_bytes: usize,
     /// The cipher for block payloads, if the log is encrypted.
     pub cipher: Option<Cipher>,
 }
 
 /// A unit to append to the log: a batch of records or a node's state items, and the nodes that store it.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub struct WriteGroup {
     /// The type of the payload.
     pub kind: BlockKind,
     /// The nodes that store it, by slot.
@@ -79,7 +79,7 @@ pub struct Group {
     /// The records or items.
     pub body: SharedBytes,
     /// The compressed body, if it is stored compressed.
-    pub packed: Option<SharedBytes>,
+    pub compressed: Option<SharedBytes>,
     /// How many records there are in the body.
     pub record_count: u32,
 }
@@ -88,14 +88,14 @@ pub struct Group {
 #[derive(Debug)]
 pub struct Chunk {
     /// The chunk's generation: its number in the order in which chunks were started.
-    pub lap: Lap,
+    pub generation: LogGeneration,
     /// The number of the file that holds the chunk.
-    pub place: u32,
+    pub file_number: u32,
     pub(super) index: RefCell<ChunkIndex>,
     /// The end offset of the chunk's last block, once the chunk is full.
     pub(super) data_end: Cell<usize>,
     pub(super) node_blocks: Cell<[u32; MAX_NODES]>,
-    pub(super) sealing: Cell<bool>,
+    pub(super) is_seal_started: Cell<bool>,
 }
 
 /// A chunk's index: in memory while it fills, then on disk.
@@ -109,10 +109,10 @@ pub enum ChunkIndex {
 
 /// The log's write position, and how much is durable before it.
 #[derive(Debug, Default)]
-pub(super) struct Cursor {
+pub(super) struct WriteCursor {
     pub end: usize,
     /// A moving average of the size of recent writes, including those in earlier chunks.
-    pub usual_write_bytes: usize,
+    pub average_write_bytes: usize,
     /// See [`Log::appended_bytes`].
     pub appended_bytes: u64,
     pub flushed: LogPosition,
@@ -120,7 +120,7 @@ pub(super) struct Cursor {
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
-pub(super) struct Ring<D> {
+pub(super) struct ChunkRing<D> {
     /// The chunks in use, oldest first. The last one is being written, unless no chunk has been started since the log
     /// was opened.
     pub chunks: VecDeque<Rc<Chunk>>,
@@ -129,9 +129,9 @@ pub(super) struct Ring<D> {
     /// The files, by number.
     pub devices: BTreeMap<u32, Rc<D>>,
     /// The number of tasks that are creating a file.
-    pub growing: usize,
-    pub next_lap: Lap,
-    pub cursor: Cursor,
+    pub growing_count: usize,
+    pub next_generation: LogGeneration,
+    pub cursor: WriteCursor,
     /// Whether the last chunk was started since the log was opened, and so can be appended to.
     pub writable: bool,
     pub dead: bool,
@@ -142,27 +142,27 @@ pub(super) struct Ring<D> {
 /// The log of one shard.
 pub struct Log<S: Storage> {
     pub(super) storage: Rc<S>,
-    pub(super) shape: LogShape,
-    pub(super) ring: RefCell<Ring<S::Log>>,
+    pub(super) config: LogConfig,
+    pub(super) ring: RefCell<ChunkRing<S::Log>>,
     /// The pool of buffers in which writes are assembled.
-    pub(super) buffers: SpareBuffers,
-    pub(super) layout: Cell<Layout>,
-    pub(super) fresh: RefCell<Fresh>,
+    pub(super) buffers: IoBufPool,
+    pub(super) layout: Cell<WriteLayout>,
+    pub(super) tail_cache: RefCell<TailCache>,
     /// The cache of decoded index blocks.
-    pub(super) recent_entries: Recent<Vec<IndexEntry>>,
+    pub(super) index_cache: LogBlockCache<Vec<IndexEntry>>,
     /// The cache of record blocks. Each entry is one node's copy.
-    pub(super) recent_copies: Recent<BlockCopy>,
+    pub(super) block_cache: LogBlockCache<BlockCopy>,
 }
 
 /// The name of a chunk's file.
-pub(crate) fn chunk_name(place: u32) -> String {
-    format!("log/chunk-{place:05}")
+pub(crate) fn chunk_name(file_number: u32) -> String {
+    format!("log/chunk-{file_number:05}")
 }
 
 impl<S: Storage> Log<S> {
     /// The nodes that share the log.
     pub fn nodes(&self) -> &[NodeId] {
-        &self.shape.nodes
+        &self.config.nodes
     }
 
     /// Appends as many of the write groups as fit in the current chunk, in order, with one write and one flush, and
@@ -171,14 +171,14 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// Any error is fatal for the log: it is then unknown what is durable, and nothing is retried.
-    pub async fn append(&self, groups: &[Group]) -> Result<usize, LogError> {
+    pub async fn append(&self, groups: &[WriteGroup]) -> Result<usize, LogError> {
         let mut layout = self.layout.take();
         let (count, at, buffer) = {
             let mut ring = self.ring.borrow_mut();
             if ring.dead {
                 return Err(LogError::Dead);
             }
-            let count = self.how_many_fit(&ring, groups, self.shape.chunk_bytes, &mut layout);
+            let count = self.count_fitting(&ring, groups, self.config.chunk_bytes, &mut layout);
             if count == 0 {
                 return Ok(0);
             }
@@ -197,30 +197,40 @@ impl<S: Storage> Log<S> {
         {
             let mut records_at = block.directory.len();
             for group in &groups[block.groups.clone()] {
-                block.index(index, group.copies, &group.body, records_at);
-                self.fresh.borrow_mut().add(chunk.lap, block.first_sector(), records_at as u32, group);
+                block.add_to_index(index, group.copies, &group.body, records_at);
+                self.tail_cache.borrow_mut().add(
+                    chunk.generation,
+                    block.first_sector(),
+                    records_at as u32,
+                    group,
+                );
                 records_at += group.body.len();
             }
         }
-        if groups.len() <= KEPT_CAPACITY {
+        if groups.len() <= MAX_RETAINED_CAPACITY {
             self.layout.set(layout);
         }
         Ok(count)
     }
 
     /// Returns how many of the write groups fit while leaving a quarter of the current chunk free.
-    pub fn how_many_leave_room(&self, groups: &[Group]) -> usize {
-        self.how_many_fit(&self.ring.borrow(), groups, self.shape.chunk_bytes / 4 * 3, &mut Layout::default())
+    pub fn count_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
+        self.count_fitting(
+            &self.ring.borrow(),
+            groups,
+            self.config.chunk_bytes / 4 * 3,
+            &mut WriteLayout::default(),
+        )
     }
 
     /// Returns how many of the write groups fit within `limit_bytes`, allowing for the chunk's index. If any fit,
     /// `layout` is set to their layout.
-    fn how_many_fit(
+    fn count_fitting(
         &self,
-        ring: &Ring<S::Log>,
-        groups: &[Group],
+        ring: &ChunkRing<S::Log>,
+        groups: &[WriteGroup],
         limit_bytes: usize,
-        layout: &mut Layout,
+        layout: &mut WriteLayout,
     ) -> usize {
         if !ring.writable {
             return 0;
@@ -230,41 +240,42 @@ impl<S: Storage> Log<S> {
         let mut fit = |count: &usize| {
             let records =
                 groups[..*count].iter().map(|group| group.record_count as usize).filter(|count| *count > 0);
-            let room = index_room(
+            let room = max_index_bytes(
                 index.entry_count() + records.clone().sum::<usize>(),
                 index.group_count() + records.count(),
             );
-            layout.lay_out(&self.shape, &groups[..*count], ring.cursor.end);
+            layout.lay_out(&self.config, &groups[..*count], ring.cursor.end);
             layout.end + room <= limit_bytes
         };
         if fit(&groups.len()) {
             return groups.len();
         }
         let count = Vec::from_iter(1..groups.len()).partition_point(fit);
-        layout.lay_out(&self.shape, &groups[..count], ring.cursor.end);
+        layout.lay_out(&self.config, &groups[..count], ring.cursor.end);
         count
     }
 
     /// Encodes the write groups according to their layout, and advances the cursor.
-    fn encode(&self, ring: &mut Ring<S::Log>, groups: &[Group], layout: &Layout) -> IoBuf {
+    fn encode(&self, ring: &mut ChunkRing<S::Log>, groups: &[WriteGroup], layout: &WriteLayout) -> IoBuf {
         let chunk = ring.chunks.back().expect("a chunk is being written");
-        let (chunk_at, lap, cursor) = (self.chunk_at(chunk.place), chunk.lap, &mut ring.cursor);
+        let (chunk_at, generation, cursor) =
+            (self.chunk_offset(chunk.file_number), chunk.generation, &mut ring.cursor);
         let mut buffer = self.buffers.take(layout.end - cursor.end);
         buffer.fill(0);
         for block in &layout.blocks {
-            let (group, out) = (&groups[block.groups.start], &mut buffer[block.at - cursor.end..]);
+            let (group, out) = (&groups[block.groups.start], &mut buffer[block.offset - cursor.end..]);
             let mut header = BlockHeader {
-                log_id: self.shape.log_id,
-                lap,
-                offset: chunk_at + block.at as u64,
+                log_id: self.config.log_id,
+                generation,
+                offset: chunk_at + block.offset as u64,
                 flushed: cursor.flushed,
-                origin: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
+                copy_layout: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
                 holders: group.copies,
                 node: NodeId::default(),
                 kind: group.kind,
                 length: block.payload_bytes as u32,
                 sequence: 0,
-                plain_bytes: group.packed.as_ref().map_or(0, |_| group.body.len() as u32),
+                uncompressed_bytes: group.compressed.as_ref().map_or(0, |_| group.body.len() as u32),
                 flushed_blocks: cursor.flushed_blocks,
             };
             header.encode_common(out);
@@ -276,10 +287,10 @@ impl<S: Storage> Log<S> {
             for lane in 0..block.lanes {
                 // State and item blocks have a single holder, which is the same in all their lanes.
                 if let Some(slot) = slots.next() {
-                    (header.node, header.sequence) = (self.shape.nodes[slot], cursor.node_blocks[slot]);
+                    (header.node, header.sequence) = (self.config.nodes[slot], cursor.node_blocks[slot]);
                     cursor.node_blocks[slot] += 1;
                 }
-                header.finish_copy(self.shape.cipher.as_ref(), &mut out[lane * block.stride..]);
+                header.finish_copy(self.config.cipher.as_ref(), &mut out[lane * block.stride..]);
                 header.offset += block.stride as u64;
             }
             slots.for_each(|slot| cursor.node_blocks[slot] += 1);
@@ -290,17 +301,17 @@ impl<S: Storage> Log<S> {
         ring.cursor.appended_bytes += plain_bytes as u64;
         // Uncompressed bytes count too, so that the small, highly compressed writes of a bulk load still skip
         // zero-filling.
-        ring.cursor.usual_write_bytes =
-            (ring.cursor.usual_write_bytes * 15 + buffer.len().max(plain_bytes)) / 16;
+        ring.cursor.average_write_bytes =
+            (ring.cursor.average_write_bytes * 15 + buffer.len().max(plain_bytes)) / 16;
         buffer
     }
 
     /// Writes at the given offset of the current chunk, flushes, and advances the flushed position.
     async fn write_and_flush(&self, at: usize, buffer: IoBuf) -> Result<(), LogError> {
-        let (device, lap) = {
+        let (device, generation) = {
             let ring = self.ring.borrow();
             let chunk = ring.chunks.back().expect("a chunk is being written");
-            (Rc::clone(&ring.devices[&chunk.place]), chunk.lap)
+            (Rc::clone(&ring.devices[&chunk.file_number]), chunk.generation)
         };
         let flushed = device.write_at_and_flush(at as u64, buffer).await;
         let mut ring = self.ring.borrow_mut();
@@ -309,7 +320,7 @@ impl<S: Storage> Log<S> {
             return Err(LogError::Failed(error));
         }
         let cursor = &mut ring.cursor;
-        cursor.flushed = self.position(lap, cursor.end);
+        cursor.flushed = self.position(generation, cursor.end);
         cursor.flushed_blocks = cursor.node_blocks;
         Ok(())
     }
@@ -319,8 +330,8 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// `Full` when no chunk is free and the log cannot grow. Otherwise as `append`.
-    pub async fn begin_lap(&self, states: &[Vec<Vec<u8>>]) -> Result<(), LogError> {
-        assert_eq!(states.len(), self.shape.nodes.len(), "every node states where it stands");
+    pub async fn begin_generation(&self, states: &[Vec<Vec<u8>>]) -> Result<(), LogError> {
+        assert_eq!(states.len(), self.config.nodes.len(), "every node states where it stands");
         if self.ring.borrow().dead {
             return Err(LogError::Dead);
         }
@@ -329,12 +340,13 @@ impl<S: Storage> Log<S> {
         }
         let groups = {
             let ring = self.ring.borrow();
-            let counts = if ring.writable { ring.cursor.node_blocks } else { self.last_counts(&ring) };
+            let counts =
+                if ring.writable { ring.cursor.node_blocks } else { self.newest_block_counts(&ring) };
             state_groups(states, &counts)
         };
-        let mut layout = Layout::default();
-        layout.lay_out(&self.shape, &groups, 0);
-        if layout.end + index_room(0, 0) > self.shape.chunk_bytes / 2 {
+        let mut layout = WriteLayout::default();
+        layout.lay_out(&self.config, &groups, 0);
+        if layout.end + max_index_bytes(0, 0) > self.config.chunk_bytes / 2 {
             return Err(LogError::ChunkTooSmall(layout.end));
         }
         let buffer = {
@@ -345,24 +357,24 @@ impl<S: Storage> Log<S> {
                 full.data_end.set(ring.cursor.end);
                 full.node_blocks.set(ring.cursor.node_blocks);
             }
-            let place = ring.free.pop().ok_or(LogError::Full)?;
-            ring.next_lap = ring.next_lap.next();
+            let file_number = ring.free.pop().ok_or(LogError::Full)?;
+            ring.next_generation = ring.next_generation.next();
             let index = ring.chunks.back().and_then(|full| full.next_index()).unwrap_or_default();
             ring.chunks.push_back(Rc::new(Chunk {
-                lap: ring.next_lap,
-                place,
+                generation: ring.next_generation,
+                file_number,
                 index: RefCell::new(ChunkIndex::Open(index)),
                 data_end: Cell::new(0),
                 node_blocks: Cell::default(),
-                sealing: Cell::new(false),
+                is_seal_started: Cell::new(false),
             }));
             ring.writable = true;
-            let Cursor { usual_write_bytes, appended_bytes, .. } = ring.cursor;
-            ring.cursor = Cursor {
-                flushed: self.position(ring.next_lap, 0),
-                usual_write_bytes,
+            let WriteCursor { average_write_bytes, appended_bytes, .. } = ring.cursor;
+            ring.cursor = WriteCursor {
+                flushed: self.position(ring.next_generation, 0),
+                average_write_bytes,
                 appended_bytes,
-                ..Cursor::default()
+                ..WriteCursor::default()
             };
             self.encode(ring, &groups, &layout)
         };
@@ -370,7 +382,7 @@ impl<S: Storage> Log<S> {
     }
 
     /// How many blocks each node has in the newest chunk.
-    fn last_counts(&self, ring: &Ring<S::Log>) -> [u32; MAX_NODES] {
+    fn newest_block_counts(&self, ring: &ChunkRing<S::Log>) -> [u32; MAX_NODES] {
         ring.chunks.back().map_or([0; MAX_NODES], |chunk| chunk.node_blocks.get())
     }
 
@@ -381,13 +393,13 @@ impl<S: Storage> Log<S> {
     pub async fn grow(&self) -> Result<(), LogError> {
         let place = {
             let mut ring = self.ring.borrow_mut();
-            let unused = (0..self.shape.max_chunks).find(|place| !ring.devices.contains_key(place));
-            let place = unused.filter(|_| ring.devices.len() < self.shape.max_chunks as usize);
-            ring.growing += usize::from(place.is_some());
+            let unused = (0..self.config.max_chunks).find(|place| !ring.devices.contains_key(place));
+            let place = unused.filter(|_| ring.devices.len() < self.config.max_chunks as usize);
+            ring.growing_count += usize::from(place.is_some());
             place.ok_or(LogError::Full)?
         };
-        let device = self.make_file(place).await.map_err(LogError::from_growing);
-        self.ring.borrow_mut().growing -= 1;
+        let device = self.create_chunk_file(place).await.map_err(LogError::from_grow_error);
+        self.ring.borrow_mut().growing_count -= 1;
         let is_full = matches!(device, Err(LogError::Full));
         if is_full && !self.ring.borrow().is_device_full {
             tracing::error!(
@@ -406,9 +418,9 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    async fn make_file(&self, place: u32) -> std::io::Result<S::Log> {
-        let (name, bytes) = (chunk_name(place), self.shape.chunk_bytes as u64);
-        if self.ring.borrow().cursor.usual_write_bytes >= BULK_WRITE_BYTES {
+    async fn create_chunk_file(&self, file_number: u32) -> std::io::Result<S::Log> {
+        let (name, bytes) = (chunk_name(file_number), self.config.chunk_bytes as u64);
+        if self.ring.borrow().cursor.average_write_bytes >= BULK_WRITE_BYTES {
             self.storage.allocate_log(&name, bytes).await?;
         }
         self.storage.open_log(&name, bytes).await
@@ -422,21 +434,21 @@ impl<S: Storage> Log<S> {
     pub async fn seal_one(&self) -> Result<Option<Vec<(PageId, u32)>>, LogError> {
         let Some(chunk) = self.next_to_seal() else { return Ok(None) };
         let footer = Footer {
-            log_id: self.shape.log_id,
-            lap: chunk.lap,
+            log_id: self.config.log_id,
+            generation: chunk.generation,
             data_end: chunk.data_end.get() as u32,
-            index_at: 0,
+            index_offset: 0,
             index_blocks: 0,
             summary_bytes: 0,
             node_blocks: chunk.node_blocks.get(),
         };
         let Some((entries, ranges)) = chunk.sort_open_index().await else { return Ok(Some(Vec::new())) };
-        let built = build(entries, ranges, self.shape.chunk_bytes, &footer).await;
+        let built = build(entries, ranges, self.config.chunk_bytes, &footer).await;
         // After damage, a scan may find more entries than fit in the space left for the index. Such a chunk keeps its
         // index in memory until it is recycled.
         let Some(built) = built else { return Ok(Some(Vec::new())) };
         let device = self.device(&chunk);
-        let at = (self.shape.chunk_bytes - built.bytes.len()) as u64;
+        let at = (self.config.chunk_bytes - built.bytes.len()) as u64;
         let mut buffer = IoBuf::with_capacity(built.bytes.len());
         for part in built.bytes.chunks(COPY_STEP_BYTES) {
             yield_if_due().await;
@@ -444,14 +456,14 @@ impl<S: Storage> Log<S> {
         }
         device.write_at_and_flush(at, buffer).await.map_err(LogError::Failed)?;
         *chunk.index.borrow_mut() = ChunkIndex::Sealed(built.index);
-        Ok(Some(built.busy))
+        Ok(Some(built.hot_pages))
     }
 
     fn next_to_seal(&self) -> Option<Rc<Chunk>> {
         let ring = self.ring.borrow();
         let full = ring.chunks.len() - usize::from(ring.writable);
-        let chunk = ring.chunks.iter().take(full).find(|chunk| !chunk.sealing.get())?;
-        chunk.sealing.set(true);
+        let chunk = ring.chunks.iter().take(full).find(|chunk| !chunk.is_seal_started.get())?;
+        chunk.is_seal_started.set(true);
         Some(Rc::clone(chunk))
     }
 
@@ -486,15 +498,15 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the generation of the newest chunk.
-    pub fn newest_lap(&self) -> Option<Lap> {
-        self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.lap)
+    pub fn newest_generation(&self) -> Option<LogGeneration> {
+        self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.generation)
     }
 
     /// Returns how many more chunks could be started: the free ones, plus those that the log may grow by if the device
     /// has space.
     pub fn chunks_left(&self) -> usize {
         let ring = self.ring.borrow();
-        ring.free.len() + (self.shape.max_chunks as usize).saturating_sub(ring.devices.len())
+        ring.free.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())
     }
 
     /// Returns how many chunks can be started without creating a file, regardless of free disk space.
@@ -508,8 +520,8 @@ impl<S: Storage> Log<S> {
     }
 
     /// Whether the current chunk is full enough that a file for the next one should be prepared.
-    pub fn is_well_begun(&self) -> bool {
-        self.ring.borrow().cursor.end >= self.shape.chunk_bytes / 8
+    pub fn should_prepare_next_chunk(&self) -> bool {
+        self.ring.borrow().cursor.end >= self.config.chunk_bytes / 8
     }
 
     /// Creates files until `count` chunks are free. Returns false if the log reaches its size limit or the device is
@@ -517,7 +529,7 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn keep_free(&self, count: usize) -> Result<bool, LogError> {
+    pub async fn ensure_free_chunks(&self, count: usize) -> Result<bool, LogError> {
         while self.free_chunks() < count {
             match self.grow().await {
                 Ok(()) => {}
@@ -530,31 +542,31 @@ impl<S: Storage> Log<S> {
 
     /// Frees a full chunk's file for reuse, unless a reader is still using the chunk. The caller guarantees that
     /// durable images contain all its records. Returns whether the chunk was freed.
-    pub fn recycle(&self, lap: Lap) -> bool {
+    pub fn recycle(&self, generation: LogGeneration) -> bool {
         let mut ring = self.ring.borrow_mut();
         let full = ring.chunks.len() - usize::from(ring.writable);
-        let found = ring.chunks.iter().take(full).position(|chunk| chunk.lap == lap);
+        let found = ring.chunks.iter().take(full).position(|chunk| chunk.generation == generation);
         let Some(at) = found else { return false };
         if Rc::strong_count(&ring.chunks[at]) > 1 {
             return false;
         }
         let chunk = ring.chunks.remove(at).expect("it was just found");
-        ring.devices[&chunk.place].discard();
-        ring.free.push(chunk.place);
+        ring.devices[&chunk.file_number].discard();
+        ring.free.push(chunk.file_number);
         true
     }
 
     pub(super) fn device(&self, chunk: &Chunk) -> Rc<S::Log> {
-        Rc::clone(&self.ring.borrow().devices[&chunk.place])
+        Rc::clone(&self.ring.borrow().devices[&chunk.file_number])
     }
 
     /// Returns a chunk's start offset if the log is viewed as a single file. Block headers store offsets of this kind.
-    pub(super) fn chunk_at(&self, place: u32) -> u64 {
-        u64::from(place) * self.shape.chunk_bytes as u64
+    pub(super) fn chunk_offset(&self, file_number: u32) -> u64 {
+        u64::from(file_number) * self.config.chunk_bytes as u64
     }
 
-    pub(super) fn position(&self, lap: Lap, offset: usize) -> LogPosition {
-        LogPosition::new(lap.get() * self.shape.chunk_bytes as u64 + offset as u64)
+    pub(super) fn position(&self, generation: LogGeneration, offset: usize) -> LogPosition {
+        LogPosition::new(generation.get() * self.config.chunk_bytes as u64 + offset as u64)
     }
 }
 
@@ -563,7 +575,7 @@ impl<S: Storage> Log<S> {
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
 
 /// Returns one write group for each part of each node's state.
-fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<Group> {
+fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<WriteGroup> {
     let mut groups = Vec::new();
     for (slot, parts) in states.iter().enumerate() {
         let count = u32::try_from(parts.len()).expect("a state has few parts");
@@ -574,14 +586,14 @@ fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Ve
             body.extend_from_slice(&count.to_le_bytes());
             counts_before.iter().for_each(|count| body.extend_from_slice(&count.to_le_bytes()));
             body.extend_from_slice(part);
-            groups.push(Group {
+            groups.push(WriteGroup {
                 kind: BlockKind::State,
                 copies,
                 segments: [SegmentId::new(0); MAX_NODES],
                 pg: PgId::new(0),
                 positions: None,
                 body: SharedBytes::from(body),
-                packed: None,
+                compressed: None,
                 record_count: 0,
             });
         }

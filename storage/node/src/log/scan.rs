@@ -16,51 +16,51 @@ use std::ops::Range;
 use redoubt_crypto::Cipher;
 use redoubt_protocol::NodeId;
 
+use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes, decrypt};
-use super::boxcar::records_at;
 use super::bytes::u32_at;
-use super::layout::lanes;
-use super::packing::unpack;
-use super::position::{Lap, LogId, LogPosition};
+use super::compression::decompress_payload;
+use super::layout::lane_count;
+use super::position::{LogGeneration, LogId, LogPosition};
 use super::ring::STATE_HEADER_BYTES;
 
 /// The expected identity of the chunk being scanned.
 #[derive(Clone, Copy, Debug)]
-pub struct ChunkPlace {
+pub struct ChunkIdentity {
     /// The log's ID.
     pub log_id: LogId,
     /// The generation whose blocks are accepted.
-    pub lap: Lap,
+    pub generation: LogGeneration,
     /// The offset of the scanned bytes in the log, viewed as a single file.
     pub file_offset: u64,
 }
 
 /// One block the scan accepted.
 #[derive(Clone, Debug)]
-pub struct FoundBlock {
+pub struct ScannedBlock {
     /// The block's header.
     pub header: BlockHeader,
     /// The range of the block's payload in the scanned bytes.
     pub payload: Range<usize>,
     /// Where the block begins in the scanned bytes.
-    pub at: usize,
+    pub offset: usize,
     /// Whether some of the block's copies are torn or corrupt.
     pub lacks_copies: bool,
 }
 
-impl FoundBlock {
+impl ScannedBlock {
     /// Returns the block's payload with its records decompressed, or `None` if decompression fails.
     pub fn contents<'a>(&self, bytes: &'a [u8]) -> Option<Cow<'a, [u8]>> {
         let payload = &bytes[self.payload.clone()];
-        unpack(payload, records_at(&self.header, payload), self.header.plain_bytes)
+        decompress_payload(payload, records_offset(&self.header, payload), self.header.uncompressed_bytes)
     }
 }
 
 /// The result of scanning one chunk.
 #[derive(Clone, Debug, Default)]
-pub struct Scan {
+pub struct ChunkScan {
     /// The accepted blocks, in the order in which they were made.
-    pub blocks: Vec<FoundBlock>,
+    pub blocks: Vec<ScannedBlock>,
     /// Where the last accepted block ends, in bytes from the chunk's start.
     pub end: usize,
     /// Ranges before `end` in which no block could be read.
@@ -72,49 +72,49 @@ pub struct Scan {
 }
 
 /// Scans `bytes`, the contents of a chunk, for all blocks of the expected generation.
-pub fn scan(bytes: &[u8], place: ChunkPlace) -> Scan {
-    let mut found = Scan::default();
-    let mut at = 0;
-    while at + SECTOR_BYTES <= bytes.len() {
-        let Some((header, payload_bytes)) = accepted(&bytes[at..], place, at) else {
-            at += SECTOR_BYTES;
+pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
+    let mut found = ChunkScan::default();
+    let mut offset = 0;
+    while offset + SECTOR_BYTES <= bytes.len() {
+        let Some((header, payload_bytes)) = decode_if_expected(&bytes[offset..], identity, offset) else {
+            offset += SECTOR_BYTES;
             continue;
         };
         // Lanes and writes are padded with zeroes.
-        if bytes[found.end..at].iter().any(|byte| *byte != 0) {
-            found.unreadable.push(found.end..at);
+        if bytes[found.end..offset].iter().any(|byte| *byte != 0) {
+            found.unreadable.push(found.end..offset);
         }
         found.flushed = found.flushed.max(header.flushed);
         for (most, count) in found.flushed_blocks.iter_mut().zip(header.flushed_blocks) {
             *most = (*most).max(count);
         }
-        let payload_at = at + super::block::HEADER_BYTES;
-        found.blocks.push(FoundBlock {
+        let payload_at = offset + super::block::HEADER_BYTES;
+        found.blocks.push(ScannedBlock {
             header,
             payload: payload_at..payload_at + payload_bytes,
-            at,
+            offset,
             lacks_copies: false,
         });
-        at += block_bytes(payload_bytes);
-        found.end = at;
+        offset += block_bytes(payload_bytes);
+        found.end = offset;
     }
     found
 }
 
 /// Decodes the block at the start of `bytes`, if it was written at this offset in this generation.
-fn accepted(bytes: &[u8], place: ChunkPlace, at: usize) -> Option<(BlockHeader, usize)> {
+fn decode_if_expected(bytes: &[u8], identity: ChunkIdentity, at: usize) -> Option<(BlockHeader, usize)> {
     let (header, payload) = BlockHeader::decode(bytes).ok()?;
-    let ours = header.log_id == place.log_id
-        && header.lap == place.lap
-        && header.offset == place.file_offset + at as u64;
+    let ours = header.log_id == identity.log_id
+        && header.generation == identity.generation
+        && header.offset == identity.file_offset + at as u64;
     ours.then_some((header, payload.len()))
 }
 
-impl Scan {
+impl ChunkScan {
     /// Decrypts the payloads in place. A block that fails to decrypt is treated as missing, like a corrupt one.
     pub(super) fn decrypt(&mut self, cipher: Option<&Cipher>, bytes: &mut [u8]) {
         self.blocks.retain_mut(|block| {
-            let plain_bytes = decrypt(cipher, &mut bytes[block.at..block.payload.end]);
+            let plain_bytes = decrypt(cipher, &mut bytes[block.offset..block.payload.end]);
             block.payload.end = block.payload.start + plain_bytes.unwrap_or(0);
             plain_bytes.is_some()
         });
@@ -122,7 +122,7 @@ impl Scan {
 
     /// Substitutes the first surviving copy of each block for every holder's copy. `from` is the chunk offset at which
     /// the scan started.
-    pub(super) fn share_copies(&mut self, nodes: &[NodeId], from: usize) {
+    pub(super) fn substitute_surviving_copies(&mut self, nodes: &[NodeId], from: usize) {
         if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
             return;
         }
@@ -131,13 +131,13 @@ impl Scan {
         for write in found.chunk_by(|a, b| a.header.flushed == b.header.flushed) {
             // If all copies of a block are lost, the write's last sequence number will be missing.
             let mut sequences = write[0].header.flushed_blocks;
-            for copies in write.chunk_by(|a, b| a.header.origin == b.header.origin) {
+            for copies in write.chunk_by(|a, b| a.header.copy_layout == b.header.copy_layout) {
                 let header = copies[0].header;
                 let lacks_copies = header.first_and_stride().0 >= from
-                    && copies.len() < lanes(header.kind, header.holders, nodes.len());
+                    && copies.len() < lane_count(header.kind, header.holders, nodes.len());
                 for slot in header.holders.slots().filter(|slot| *slot < nodes.len()) {
                     let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
-                    self.blocks.push(FoundBlock { header, lacks_copies, ..copies[0].clone() });
+                    self.blocks.push(ScannedBlock { header, lacks_copies, ..copies[0].clone() });
                     sequences[slot] = sequences[slot].saturating_add(1);
                 }
             }
@@ -148,7 +148,7 @@ impl Scan {
     ///
     /// `slot` is the node's index in the log's node list. `flushed_at_least` is the node's block count according to a
     /// later generation or a footer, or zero if that is unknown.
-    pub fn has_rot(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
+    pub fn has_corruption(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
         let flushed = self.flushed_blocks[slot].max(flushed_at_least);
         let mut present = vec![false; flushed as usize];
         for block in self.blocks.iter().filter(|block| block.header.node == node) {
@@ -160,7 +160,7 @@ impl Scan {
     }
 
     /// Returns the parts of the node's state at the start of the generation, or `None` if any part is missing.
-    pub fn state_of<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
+    pub fn node_state_parts<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
         let blocks = self.blocks_of(node).filter(|block| block.header.kind == BlockKind::State);
         let payloads: Vec<&[u8]> = blocks.map(|block| &bytes[block.payload.clone()]).collect();
         let count = payloads.first()?.first_chunk::<4>().map(|count| u32::from_le_bytes(*count))?;
@@ -171,14 +171,14 @@ impl Scan {
 
     /// Returns each node's block count in the previous generation, if any node's state is still readable. All those
     /// blocks were flushed before this generation started.
-    pub fn counts_before(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
+    pub fn previous_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::State)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;
         Some(std::array::from_fn(|at| u32_at(counts, 4 * at)))
     }
 
     /// The blocks of one node, in order.
-    pub fn blocks_of(&self, node: NodeId) -> impl Iterator<Item = &FoundBlock> {
+    pub fn blocks_of(&self, node: NodeId) -> impl Iterator<Item = &ScannedBlock> {
         self.blocks.iter().filter(move |block| block.header.node == node)
     }
 }

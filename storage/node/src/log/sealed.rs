@@ -9,9 +9,9 @@ use super::active::LsnRanges;
 use super::block::{MAX_NODES, SECTOR_BYTES};
 use super::bytes::{u32_at, u64_at};
 use super::entry::{ENTRY_BYTES, IndexEntry};
-use super::page_hash::page_bits;
-use super::position::{Lap, LogId};
-use crate::slice::yield_if_due;
+use super::page_hash::hash_page_id;
+use super::position::{LogGeneration, LogId};
+use crate::time_slice::yield_if_due;
 
 /// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
@@ -30,11 +30,11 @@ pub struct Footer {
     /// The log's ID.
     pub log_id: LogId,
     /// The chunk's generation.
-    pub lap: Lap,
+    pub generation: LogGeneration,
     /// Where the last block ends, in bytes from the chunk's start.
     pub data_end: u32,
     /// Where the index begins, in bytes from the chunk's start.
-    pub index_at: u32,
+    pub index_offset: u32,
     /// How many index blocks there are.
     pub index_blocks: u32,
     /// Bytes of the summary, which follows the index blocks.
@@ -46,7 +46,7 @@ pub struct Footer {
 /// The in-memory part of a sealed chunk's index.
 #[derive(Debug)]
 pub struct SealedIndex {
-    index_at: u32,
+    index_offset: u32,
     /// The first page of each index block.
     fences: Vec<PageId>,
     filter: Vec<u64>,
@@ -54,7 +54,7 @@ pub struct SealedIndex {
 }
 
 /// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
-pub fn index_room(entries: usize, groups: usize) -> usize {
+pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
     let blocks = entries.div_ceil(ENTRIES_PER_BLOCK);
     let filter = filter_bytes(entries);
     let summary = (32 + blocks * 8 + filter + groups * 20).div_ceil(SECTOR_BYTES) * SECTOR_BYTES;
@@ -63,8 +63,8 @@ pub fn index_room(entries: usize, groups: usize) -> usize {
 
 /// Computes the checksum of part of a chunk's index. It also covers the log ID and generation, because a torn index
 /// write can leave intact parts of an earlier generation's index among the new ones.
-fn checksum(log_id: LogId, lap: Lap, part: &[u8]) -> u32 {
-    let whose = [log_id.get().to_le_bytes(), lap.get().to_le_bytes()];
+fn checksum(log_id: LogId, generation: LogGeneration, part: &[u8]) -> u32 {
+    let whose = [log_id.get().to_le_bytes(), generation.get().to_le_bytes()];
     crc32c::crc32c_append(crc32c::crc32c(whose.as_flattened()), part)
 }
 
@@ -74,17 +74,17 @@ fn filter_bytes(pages: usize) -> usize {
 
 /// The index of a full chunk, ready to be written.
 #[derive(Debug)]
-pub struct Built {
+pub struct BuiltIndex {
     /// The part of the index to keep in memory.
     pub index: SealedIndex,
     /// The bytes to write at the very end of the chunk.
     pub bytes: Vec<u8>,
     /// The pages with at least [`HOT_PAGE_RECORDS`] records in the chunk, and their record counts.
-    pub busy: Vec<(PageId, u32)>,
+    pub hot_pages: Vec<(PageId, u32)>,
 }
 
 /// A page with at least this many records in a chunk counts as hot.
-pub const BUSY_RECORDS: u32 = 8;
+pub const HOT_PAGE_RECORDS: u32 = 8;
 
 /// Builds the index of a full chunk from its sorted entries. Returns `None` if it does not fit after the blocks.
 pub async fn build(
@@ -92,20 +92,20 @@ pub async fn build(
     ranges: LsnRanges,
     chunk_bytes: usize,
     footer: &Footer,
-) -> Option<Built> {
-    let (mut pages, mut busy) = (0, Vec::new());
+) -> Option<BuiltIndex> {
+    let (mut pages, mut hot_pages) = (0, Vec::new());
     for records in entries.chunk_by(|a, b| a.page == b.page) {
         pages += 1;
         if pages % ENTRIES_PER_BLOCK == 0 {
             yield_if_due().await;
         }
-        if records.len() >= BUSY_RECORDS as usize {
-            busy.push((records[0].page, records.len() as u32));
+        if records.len() >= HOT_PAGE_RECORDS as usize {
+            hot_pages.push((records[0].page, records.len() as u32));
         }
     }
     let mut filter = vec![0_u64; filter_bytes(pages) / 8];
     let mut fences = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_BLOCK));
-    let mut bytes = Vec::with_capacity(index_room(entries.len(), ranges.len()));
+    let mut bytes = Vec::with_capacity(max_index_bytes(entries.len(), ranges.len()));
     for block in entries.chunks(ENTRIES_PER_BLOCK) {
         yield_if_due().await;
         fences.push(block[0].page);
@@ -114,22 +114,22 @@ pub async fn build(
         }
         push_index_block(&mut bytes, block, footer);
     }
-    let sealed = SealedIndex { index_at: 0, fences, filter, ranges };
+    let sealed = SealedIndex { index_offset: 0, fences, filter, ranges };
     let summary = sealed.encode_summary(footer);
     let used = bytes.len() + summary.len() + SECTOR_BYTES;
     let index_at = chunk_bytes.checked_sub(used)?;
     let footer = Footer {
-        index_at: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
+        index_offset: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
         index_blocks: sealed.fences.len() as u32,
         summary_bytes: summary.len() as u32,
         ..*footer
     };
-    if footer.data_end > footer.index_at {
+    if footer.data_end > footer.index_offset {
         return None;
     }
     bytes.extend_from_slice(&summary);
     bytes.extend_from_slice(&footer.encode());
-    Some(Built { index: SealedIndex { index_at: footer.index_at, ..sealed }, bytes, busy })
+    Some(BuiltIndex { index: SealedIndex { index_offset: footer.index_offset, ..sealed }, bytes, hot_pages })
 }
 
 fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer) {
@@ -141,13 +141,17 @@ fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer
         let at = 32 + at * ENTRY_BYTES;
         block[at..at + ENTRY_BYTES].copy_from_slice(&entry.encode());
     }
-    let crc = checksum(footer.log_id, footer.lap, &block[4..]);
+    let crc = checksum(footer.log_id, footer.generation, &block[4..]);
     block[0..4].copy_from_slice(&crc.to_le_bytes());
 }
 
 /// Decodes the entries of an index block. Returns `None` if it is damaged or from another log or generation.
-pub fn read_index_block(log_id: LogId, lap: Lap, block: &[u8]) -> Option<impl Iterator<Item = IndexEntry>> {
-    if block.len() != INDEX_BLOCK_BYTES || checksum(log_id, lap, &block[4..]) != u32_at(block, 0) {
+pub fn read_index_block(
+    log_id: LogId,
+    generation: LogGeneration,
+    block: &[u8],
+) -> Option<impl Iterator<Item = IndexEntry>> {
+    if block.len() != INDEX_BLOCK_BYTES || checksum(log_id, generation, &block[4..]) != u32_at(block, 0) {
         return None;
     }
     let count = (u32_at(block, 4) as usize).min(ENTRIES_PER_BLOCK);
@@ -155,14 +159,14 @@ pub fn read_index_block(log_id: LogId, lap: Lap, block: &[u8]) -> Option<impl It
     Some(entries.iter().map(IndexEntry::decode))
 }
 
-fn filter_places(page: PageId, bits: usize) -> impl Iterator<Item = usize> {
-    let hash = page_bits(page);
+fn filter_bit_positions(page: PageId, bits: usize) -> impl Iterator<Item = usize> {
+    let hash = hash_page_id(page);
     let (first, step) = (hash as u32 as usize, (hash >> 32) as usize | 1);
     (0..FILTER_PROBES as usize).map(move |probe| first.wrapping_add(probe.wrapping_mul(step)) % bits)
 }
 
 fn filter_add(filter: &mut [u64], page: PageId) {
-    for place in filter_places(page, filter.len() * 64) {
+    for place in filter_bit_positions(page, filter.len() * 64) {
         filter[place / 64] |= 1 << (place % 64);
     }
 }
@@ -174,24 +178,24 @@ impl SealedIndex {
     }
 
     /// Returns the index blocks that may contain entries for this range of pages.
-    pub fn blocks_in(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
+    pub fn blocks_for_range(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
         let below = |page: u64| self.fences.partition_point(|fence| fence.get() < page);
         // A page's entries may start in the last block whose first page is lower.
         below(pages.start).saturating_sub(1)..below(pages.end)
     }
 
     /// Where index block `block` begins, in bytes from the chunk's start.
-    pub fn block_at(&self, block: usize) -> usize {
-        self.index_at as usize + block * INDEX_BLOCK_BYTES
+    pub fn block_offset(&self, block: usize) -> usize {
+        self.index_offset as usize + block * INDEX_BLOCK_BYTES
     }
 
     /// Returns the index blocks that may contain the page's entries. Empty if the Bloom filter rules the page out.
-    pub fn blocks_of(&self, page: PageId) -> std::ops::Range<usize> {
-        let places = filter_places(page, self.filter.len() * 64);
+    pub fn blocks_for_page(&self, page: PageId) -> std::ops::Range<usize> {
+        let places = filter_bit_positions(page, self.filter.len() * 64);
         if places.into_iter().any(|place| self.filter[place / 64] & (1 << (place % 64)) == 0) {
             return 0..0;
         }
-        self.blocks_in(&(page.get()..page.get().saturating_add(1)))
+        self.blocks_for_range(&(page.get()..page.get().saturating_add(1)))
     }
 
     fn encode_summary(&self, footer: &Footer) -> Vec<u8> {
@@ -208,14 +212,14 @@ impl SealedIndex {
             out.extend_from_slice(&high.get().to_le_bytes());
         }
         out.resize(out.len().div_ceil(SECTOR_BYTES) * SECTOR_BYTES, 0);
-        let crc = checksum(footer.log_id, footer.lap, &out[4..]);
+        let crc = checksum(footer.log_id, footer.generation, &out[4..]);
         out[0..4].copy_from_slice(&crc.to_le_bytes());
         out
     }
 
     /// Decodes the summary that follows the index blocks. Returns `None` if it is damaged or from another generation.
     pub fn decode_summary(footer: &Footer, bytes: &[u8]) -> Option<Self> {
-        if bytes.len() < 32 || checksum(footer.log_id, footer.lap, &bytes[4..]) != u32_at(bytes, 0) {
+        if bytes.len() < 32 || checksum(footer.log_id, footer.generation, &bytes[4..]) != u32_at(bytes, 0) {
             return None;
         }
         if u32_at(bytes, 4) != SUMMARY_MAGIC {
@@ -229,7 +233,7 @@ impl SealedIndex {
         let filter_at = 32 + fences * 8;
         let ranges_at = filter_at + words * 8;
         Some(Self {
-            index_at: footer.index_at,
+            index_offset: footer.index_offset,
             fences: (0..fences).map(|at| PageId::new(u64_at(bytes, 32 + at * 8))).collect(),
             filter: (0..words).map(|at| u64_at(bytes, filter_at + at * 8)).collect(),
             ranges: (0..groups)
@@ -248,8 +252,8 @@ impl Footer {
         let mut out = [0; SECTOR_BYTES];
         out[4..8].copy_from_slice(&FOOTER_MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
-        out[16..24].copy_from_slice(&self.lap.get().to_le_bytes());
-        let numbers = [self.data_end, self.index_at, self.index_blocks, self.summary_bytes];
+        out[16..24].copy_from_slice(&self.generation.get().to_le_bytes());
+        let numbers = [self.data_end, self.index_offset, self.index_blocks, self.summary_bytes];
         for (at, number) in numbers.iter().chain(&self.node_blocks).enumerate() {
             out[24 + at * 4..28 + at * 4].copy_from_slice(&number.to_le_bytes());
         }
@@ -272,20 +276,20 @@ impl Footer {
         }
         let footer = Self {
             log_id: LogId::new(u64_at(bytes, 8)),
-            lap: Lap::new(u64_at(bytes, 16)),
+            generation: LogGeneration::new(u64_at(bytes, 16)),
             data_end: u32_at(bytes, 24),
-            index_at: u32_at(bytes, 28),
+            index_offset: u32_at(bytes, 28),
             index_blocks: u32_at(bytes, 32),
             summary_bytes: u32_at(bytes, 36),
             node_blocks,
         };
         let index = u64::from(footer.index_blocks) * INDEX_BLOCK_BYTES as u64;
-        let end = u64::from(footer.index_at) + index + u64::from(footer.summary_bytes);
+        let end = u64::from(footer.index_offset) + index + u64::from(footer.summary_bytes);
         (end <= (chunk_bytes - SECTOR_BYTES) as u64).then_some(footer)
     }
 
     /// Where the summary begins, in bytes from the chunk's start.
-    pub fn summary_at(&self) -> usize {
-        self.index_at as usize + self.index_blocks as usize * INDEX_BLOCK_BYTES
+    pub fn summary_offset(&self) -> usize {
+        self.index_offset as usize + self.index_blocks as usize * INDEX_BLOCK_BYTES
     }
 }

@@ -6,7 +6,7 @@ use redoubt_page::PAGE_BYTES;
 use zstd::bulk::{Compressor, Decompressor};
 
 use crate::log::bytes::{u32_at, u64_at};
-use crate::log::packing::ZSTD_LEVEL;
+use crate::log::compression::ZSTD_LEVEL;
 
 /// The size of a blob reference in a superblock.
 pub(super) const REF_BYTES: usize = 16;
@@ -104,7 +104,7 @@ impl Blob {
     }
 }
 
-/// Decompresses a zstd frame into a page buffer. Passed to [`redoubt_protocol::served_page`].
+/// Decompresses a zstd frame into a page buffer. Passed to [`redoubt_protocol::decode_served_page`].
 pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
     DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(frame, &mut contents[..])).ok()
 }

@@ -9,13 +9,13 @@ use redoubt_io::PageDevice;
 use redoubt_page::PageId;
 
 use super::blob::BlobRef;
-use super::entry::Entry;
+use super::entry::PageEntry;
 use super::error::StoreError;
 use super::extents::SPARE_EXTENTS;
-use super::planted::StoreBug;
-use super::staging::{Action, PageUpdate, Staged};
-use super::store::{PageStore, READS_AT_ONCE};
-use crate::signal::step_back;
+use super::injected_bugs::StoreBug;
+use super::staging::{PageUpdate, StagedUpdates, UpdateAction};
+use super::store::{MAX_CONCURRENT_READS, PageStore};
+use crate::signal::yield_now;
 
 /// The maximum number of index scans, of `SCAN_ENTRIES` entries each, in one step of a sweep.
 const SCANS_PER_STEP: usize = 256;
@@ -23,12 +23,12 @@ const SCAN_ENTRIES: usize = 256;
 /// A step of a sweep ends once it has found this many extents' worth of blobs to copy.
 const STEP_EXTENTS: u64 = 16;
 /// The maximum number of runs of free extents that one call returns to the file system.
-const HOLES_AT_ONCE: usize = 64;
+const MAX_HOLES_PER_CALL: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
     /// Whether a sweep is worth its writes. That is when garbage exceeds half of the live data, or an eighth if
     /// `is_eager`, or a small minimum if the disk is full.
-    pub fn wants_sweep(&self, is_eager: bool) -> bool {
+    pub fn needs_sweep(&self, is_eager: bool) -> bool {
         self.release_retired();
         let extents = self.file.extents.borrow();
         let least = 4 * extents.extent_bytes;
@@ -37,7 +37,7 @@ impl<D: PageDevice> PageStore<D> {
             false => least.max(extents.live_bytes / if is_eager { 8 } else { 2 }),
         };
         // Do not retry for garbage that the last sweep could not free, until the store has changed.
-        let is_news = self.fruitless_at.get() != Some(self.sequence());
+        let is_news = self.last_empty_sweep.get() != Some(self.sequence());
         is_news && (self.is_migrating() || extents.garbage_bytes() > tolerated)
     }
 
@@ -58,17 +58,17 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
-    pub async fn sweep_some(&self, room_bytes: u64) -> Result<Vec<PageId>, StoreError> {
-        self.file.keep_spares().await?;
+    pub async fn sweep_step(&self, max_copy_bytes: u64) -> Result<Vec<PageId>, StoreError> {
+        self.file.ensure_spare_extents().await?;
         self.migrate_index().await?;
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
-            None => self.begin_sweep(room_bytes).await?,
+            None => self.begin_sweep(max_copy_bytes).await?,
         };
-        let mut staged = Staged::default();
-        let stepped = match self.copy_some(&mut sweep, &mut staged).await {
+        let mut staged = StagedUpdates::default();
+        let stepped = match self.copy_next_batch(&mut sweep, &mut staged).await {
             Ok(damaged) if staged.is_empty() && !self.has_list_in_victim() => Ok(damaged),
-            Ok(damaged) => self.switch(staged, &[]).await.map(|()| damaged),
+            Ok(damaged) => self.commit_staged(staged, &[]).await.map(|()| damaged),
             Err(error) => {
                 self.abandon(staged);
                 Err(error)
@@ -77,17 +77,17 @@ impl<D: PageDevice> PageStore<D> {
         if stepped.is_ok() && sweep.next_page.is_some() {
             self.sweep.set(Some(sweep));
         } else {
-            self.file.extents.borrow_mut().forget_victims();
+            self.file.extents.borrow_mut().clear_victims();
             let is_fruitless = stepped.is_ok() && sweep.sequence == self.sequence();
-            self.fruitless_at.set(is_fruitless.then_some(sweep.sequence));
+            self.last_empty_sweep.set(is_fruitless.then_some(sweep.sequence));
         }
         stepped
     }
 
     /// Whether [`PageStore::punch_holes`] has anything to do.
-    pub fn has_surplus(&self) -> bool {
+    pub fn has_surplus_extents(&self) -> bool {
         self.release_retired();
-        self.can_punch.get() && !self.is_sweeping() && self.file.extents.borrow().surplus() > 0
+        self.can_punch.get() && !self.is_sweeping() && self.file.extents.borrow().surplus_count() > 0
     }
 
     /// Gives some of the surplus free extents back to the file system.
@@ -95,13 +95,13 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// When the device fails.
     pub async fn punch_holes(&self) -> Result<(), StoreError> {
-        for _ in (0..HOLES_AT_ONCE).take_while(|_| self.has_surplus()) {
+        for _ in (0..MAX_HOLES_PER_CALL).take_while(|_| self.has_surplus_extents()) {
             let Some(run) = self.file.extents.borrow_mut().take_surplus() else { break };
             let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extent_bytes());
             let len = end.min(self.file.device.len_bytes()) - start;
             if !self.file.device.punch_hole(start, len).await? {
                 self.can_punch.set(false);
-                self.file.extents.borrow_mut().note_allocated(run);
+                self.file.extents.borrow_mut().mark_allocated(run);
             }
         }
         Ok(())
@@ -112,7 +112,7 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     fn has_list_in_victim(&self) -> bool {
-        self.current.borrow().lists().any(|blob| self.is_in_victim(blob))
+        self.current.borrow().list_blobs().any(|blob| self.is_in_victim(blob))
     }
 
     fn extent_bytes(&self) -> u64 {
@@ -121,10 +121,10 @@ impl<D: PageDevice> PageStore<D> {
 
     /// Starts a sweep. A victim may not become empty until the sweep ends, so the sweep chooses only as many as it has
     /// free space to copy.
-    async fn begin_sweep(&self, room_bytes: u64) -> Result<Sweep, StoreError> {
+    async fn begin_sweep(&self, max_copy_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =
-            (self.live_bytes() / 8).min(room_bytes).max(4 * STEP_EXTENTS * self.extent_bytes());
+            (self.live_bytes() / 8).min(max_copy_bytes).max(4 * STEP_EXTENTS * self.extent_bytes());
         let mut moving_bytes = extents.borrow_mut().choose_victims(budget_bytes);
         let wanted = (moving_bytes / self.extent_bytes()) as usize + SPARE_EXTENTS;
         self.file.is_full.set(false);
@@ -140,41 +140,47 @@ impl<D: PageDevice> PageStore<D> {
         Ok(Sweep { next_page: (moving_bytes > 0).then_some(0), sequence: self.sequence() })
     }
 
-    async fn copy_some(&self, sweep: &mut Sweep, staged: &mut Staged) -> Result<Vec<PageId>, StoreError> {
-        let moving = self.find_moving(sweep, staged).await?;
+    async fn copy_next_batch(
+        &self,
+        sweep: &mut Sweep,
+        staged: &mut StagedUpdates,
+    ) -> Result<Vec<PageId>, StoreError> {
+        let moving = self.find_pages_to_move(sweep, staged).await?;
         let copy = async |(page, entry)| self.copy_page(page, entry).await;
-        let mut copies = stream::iter(moving).map(copy).buffered(READS_AT_ONCE);
+        let mut copies = stream::iter(moving).map(copy).buffered(MAX_CONCURRENT_READS);
         let (mut updates, mut damaged, mut bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(copy) = copies.next().await {
             match copy {
                 Ok(update) => {
                     bytes += update.stored_bytes() as u64;
-                    if update.action == Action::Replace || updates.len().is_multiple_of(READS_AT_ONCE) {
-                        step_back().await;
+                    if update.action == UpdateAction::Replace
+                        || updates.len().is_multiple_of(MAX_CONCURRENT_READS)
+                    {
+                        yield_now().await;
                     }
                     updates.push(update);
                 }
-                Err(StoreError::Rot(page)) if self.has_bug(StoreBug::CleanerDropsRot) => {
+                Err(StoreError::Corrupt(page)) if self.has_bug(StoreBug::CleanerDropsCorruptPage) => {
                     updates.push(PageUpdate::remove(page));
                 }
-                Err(StoreError::Rot(page)) => damaged.push(page),
+                Err(StoreError::Corrupt(page)) => damaged.push(page),
                 Err(error) => return Err(error),
             }
             if bytes >= self.extent_bytes() {
-                self.stage_leaving(0, staged, &std::mem::take(&mut updates)).await?;
+                self.stage_keeping_spare(0, staged, &std::mem::take(&mut updates)).await?;
                 bytes = 0;
             }
         }
-        self.stage_leaving(0, staged, &updates).await?;
+        self.stage_keeping_spare(0, staged, &updates).await?;
         Ok(damaged)
     }
 
     /// Returns the next pages that have a blob in a victim extent. Index nodes in victim extents are added to `staged`.
-    async fn find_moving(
+    async fn find_pages_to_move(
         &self,
         sweep: &mut Sweep,
-        staged: &mut Staged,
-    ) -> Result<Vec<(PageId, Entry)>, StoreError> {
+        staged: &mut StagedUpdates,
+    ) -> Result<Vec<(PageId, PageEntry)>, StoreError> {
         let (mut moving, mut bytes) = (Vec::new(), 0);
         for _ in 0..SCANS_PER_STEP {
             let Some(first) = sweep.next_page.filter(|_| bytes < STEP_EXTENTS * self.extent_bytes()) else {
@@ -194,15 +200,15 @@ impl<D: PageDevice> PageStore<D> {
         Ok(moving)
     }
 
-    async fn copy_page(&self, page: PageId, entry: Entry) -> Result<PageUpdate, StoreError> {
+    async fn copy_page(&self, page: PageId, entry: PageEntry) -> Result<PageUpdate, StoreError> {
         let Some(lsn) = entry.lsn() else {
             let mut image = self.read_entry(crate::PageWork::INLINE, page, entry).await?;
-            image.seal(page);
+            image.set_checksum(page);
             return Ok(PageUpdate::image(&image));
         };
-        let image = self.read_part(page, entry.image.filter(|blob| self.is_in_victim(*blob))).await?;
-        let delta = self.read_part(page, entry.delta.filter(|blob| self.is_in_victim(*blob))).await?;
-        Ok(PageUpdate { page, action: Action::Amend(lsn), lsn, image, delta })
+        let image = self.read_blob(page, entry.image.filter(|blob| self.is_in_victim(*blob))).await?;
+        let delta = self.read_blob(page, entry.delta.filter(|blob| self.is_in_victim(*blob))).await?;
+        Ok(PageUpdate { page, action: UpdateAction::Amend(lsn), lsn, image, delta })
     }
 }
 

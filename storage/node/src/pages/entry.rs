@@ -8,11 +8,11 @@ use super::blob::{Blob, BlobRef, Encoding};
 const MAGIC: &[u8] = b"RdLs";
 
 /// Entries in ascending key order. The key is a page number, an index node number or a segment ID.
-pub(super) type List = Vec<(u64, Entry)>;
+pub(super) type EntryList = Vec<(u64, PageEntry)>;
 
 /// The index entry of one stored page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Entry {
+pub struct PageEntry {
     pub(super) lsn: Lsn,
     /// The page's image, or `None` for a discarded page. In an inner index node, this is the child node.
     pub image: Option<BlobRef>,
@@ -20,7 +20,7 @@ pub struct Entry {
     pub delta: Option<BlobRef>,
 }
 
-impl Entry {
+impl PageEntry {
     /// Returns the page's LSN with its delta applied, or `None` for a version 1 slot, whose LSN is stored only in the
     /// image.
     pub fn lsn(&self) -> Option<Lsn> {
@@ -42,16 +42,16 @@ impl Entry {
         self.image.into_iter().chain(self.delta)
     }
 
-    pub(super) fn leading_to(blob: BlobRef) -> Self {
+    pub(super) fn pointing_to(blob: BlobRef) -> Self {
         Self { image: Some(blob), ..Self::default() }
     }
 
-    pub(super) fn at(lsn: Lsn) -> Self {
+    pub(super) fn from_lsn(lsn: Lsn) -> Self {
         Self { lsn, ..Self::default() }
     }
 }
 
-pub(super) fn encode_list(list: &[(u64, Entry)]) -> Blob {
+pub(super) fn encode_list(list: &[(u64, PageEntry)]) -> Blob {
     let (mut out, mut last) = (MAGIC.to_vec(), 0);
     for (key, entry) in list {
         put_varint(&mut out, key - last);
@@ -68,11 +68,11 @@ pub(super) fn encode_list(list: &[(u64, Entry)]) -> Blob {
     Blob::plain(out)
 }
 
-pub(super) fn decode_list(bytes: &[u8]) -> Option<List> {
-    let (mut rest, mut list, mut key) = (bytes.strip_prefix(MAGIC)?, List::new(), 0_u64);
+pub(super) fn decode_list(bytes: &[u8]) -> Option<EntryList> {
+    let (mut rest, mut list, mut key) = (bytes.strip_prefix(MAGIC)?, EntryList::new(), 0_u64);
     while !rest.is_empty() {
         key = key.checked_add(take_varint(&mut rest).filter(|step| *step > 0 || list.is_empty())?)?;
-        let mut entry = Entry::at(Lsn::new(take_varint(&mut rest)?));
+        let mut entry = PageEntry::from_lsn(Lsn::new(take_varint(&mut rest)?));
         let [bits] = take(&mut rest)?;
         for (blob, bits) in [(&mut entry.image, bits & 3), (&mut entry.delta, bits >> 2)] {
             if bits != 0 {
@@ -120,10 +120,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_reads_back_and_no_damage_panics() {
+    fn a_list_round_trips_and_damaged_input_does_not_panic() {
         let blob = BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd };
-        let both = Entry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
-        let list = vec![(0, Entry::at(Lsn::new(3))), (1, Entry::leading_to(blob)), (u64::MAX, both)];
+        let both = PageEntry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
+        let list =
+            vec![(0, PageEntry::from_lsn(Lsn::new(3))), (1, PageEntry::pointing_to(blob)), (u64::MAX, both)];
         let bytes = encode_list(&list).bytes;
         assert_eq!(decode_list(&bytes).as_ref(), Some(&list));
         for at in 0..bytes.len() {

@@ -9,7 +9,7 @@ use redoubt_page::PageId;
 pub enum StoreError {
     /// One page's stored data is corrupt. It can be repaired from a peer.
     #[error("the stored image of page {0} is damaged")]
-    Rot(PageId),
+    Corrupt(PageId),
     /// The store's superblock or index is damaged, so no page can be found. The store can be rebuilt from peers.
     #[error("the page store is damaged: {0}")]
     Lost(&'static str),

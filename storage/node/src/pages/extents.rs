@@ -17,7 +17,7 @@ const MAX_RUN_EXTENTS: usize = 64;
 
 /// The kind of a blob. Blobs of one kind have similar lifetimes, so each kind fills its own extents.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Stream {
+pub(super) enum BlobStream {
     Images,
     Deltas,
     Index,
@@ -34,7 +34,7 @@ struct Extent {
 
 /// The extent allocator of a page file. Extent 0 starts with the superblocks, and is never free.
 #[derive(Default)]
-pub(super) struct Extents {
+pub(super) struct ExtentAllocator {
     pub extent_bytes: u64,
     all: Vec<Extent>,
     /// Empty extents whose disk space is allocated.
@@ -42,7 +42,7 @@ pub(super) struct Extents {
     /// Empty extents whose disk space has been returned to the file system.
     holes: BTreeSet<usize>,
     /// Extents that were free when the store was opened, and so may be holes.
-    pub doubtful: BTreeSet<usize>,
+    pub possible_holes: BTreeSet<usize>,
     /// For each stream, the extent being filled and the bytes used in it.
     open: [Option<(usize, u64)>; 3],
     /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
@@ -53,7 +53,7 @@ pub(super) struct Extents {
     pub slot_bytes: u64,
 }
 
-impl Extents {
+impl ExtentAllocator {
     /// Creates the allocator. No extent is free until [`Self::free_unmarked`] is called.
     pub fn new(extent_bytes: u64, file_bytes: u64) -> Self {
         let all = vec![Extent::default(); file_bytes.div_ceil(extent_bytes).max(1) as usize];
@@ -62,13 +62,13 @@ impl Extents {
 
     pub fn free_unmarked(&mut self) {
         (0..self.all.len()).for_each(|extent| self.free_if_empty(extent));
-        self.doubtful = self.free.clone();
+        self.possible_holes = self.free.clone();
     }
 
     /// Returns an extent that may be a hole and is either in use or about to be. Extents are used lowest first.
-    pub fn next_doubtful(&self) -> Option<usize> {
+    pub fn next_possible_hole(&self) -> Option<usize> {
         let is_near = |extent: &usize| self.free.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
-        self.doubtful.first().copied().filter(|extent| !self.free.contains(extent) || is_near(extent))
+        self.possible_holes.first().copied().filter(|extent| !self.free.contains(extent) || is_near(extent))
     }
 
     pub fn file_bytes(&self) -> u64 {
@@ -86,9 +86,9 @@ impl Extents {
     }
 
     /// Marks a blob as live. It must lie within the file.
-    pub fn mark(&mut self, blob: BlobRef) {
+    pub fn mark_live(&mut self, blob: BlobRef) {
         let is_slot = blob.encoding == Encoding::Slot;
-        for (extent, bytes) in self.parts(blob) {
+        for (extent, bytes) in self.extents_of_blob(blob) {
             self.all[extent].live_bytes += bytes;
             self.all[extent].has_slots |= is_slot;
         }
@@ -99,7 +99,7 @@ impl Extents {
     /// Frees blobs that no reader can access any more.
     pub fn release(&mut self, blobs: impl IntoIterator<Item = BlobRef>) {
         for blob in blobs {
-            for (extent, bytes) in self.parts(blob) {
+            for (extent, bytes) in self.extents_of_blob(blob) {
                 let live_bytes = &mut self.all[extent].live_bytes;
                 *live_bytes = live_bytes.checked_sub(bytes).expect("a blob is freed once");
                 self.free_if_empty(extent);
@@ -122,7 +122,7 @@ impl Extents {
     }
 
     /// Advances a stream to the next device block, so that no write touches a block that holds durable data.
-    pub fn align(&mut self, stream: Stream) {
+    pub fn align(&mut self, stream: BlobStream) {
         if let Some((_, taken)) = &mut self.open[stream as usize] {
             *taken = taken.next_multiple_of(IO_ALIGNMENT as u64);
         }
@@ -130,7 +130,7 @@ impl Extents {
 
     /// Allocates `len` bytes in a stream and returns their offset, or `None` if fewer than `spare` extents would stay
     /// free.
-    pub fn take(&mut self, stream: Stream, len: u64, spare: usize) -> Option<u64> {
+    pub fn allocate(&mut self, stream: BlobStream, len: u64, spare: usize) -> Option<u64> {
         let open = self.open[stream as usize];
         let (extent, taken) = match open.filter(|(_, taken)| taken + len <= self.extent_bytes) {
             Some(open) => open,
@@ -148,17 +148,17 @@ impl Extents {
     }
 
     /// Returns how many extents to allocate from the file system at a time.
-    pub fn growth(&self) -> usize {
+    pub fn growth_step(&self) -> usize {
         (self.used_count() / 8).clamp(4, MAX_RUN_EXTENTS)
     }
 
     /// Returns up to `limit` extents to allocate from the file system next: the first hole, or new extents at the end.
-    pub fn next_to_allocate(&self, most: usize) -> Range<usize> {
-        let Some(&first) = self.holes.first() else { return self.all.len()..self.all.len() + most };
-        first..first + (first..first + most).take_while(|extent| self.holes.contains(extent)).count()
+    pub fn next_to_allocate(&self, limit: usize) -> Range<usize> {
+        let Some(&first) = self.holes.first() else { return self.all.len()..self.all.len() + limit };
+        first..first + (first..first + limit).take_while(|extent| self.holes.contains(extent)).count()
     }
 
-    pub fn note_allocated(&mut self, run: Range<usize>) {
+    pub fn mark_allocated(&mut self, run: Range<usize>) {
         self.all.resize(self.all.len().max(run.end), Extent::default());
         for extent in run {
             self.holes.remove(&extent);
@@ -167,28 +167,28 @@ impl Extents {
     }
 
     /// Returns the number of free extents beyond those that will soon be needed again.
-    pub fn surplus(&self) -> usize {
-        self.free.len().saturating_sub(SPARE_EXTENTS + 2 * self.growth())
+    pub fn surplus_count(&self) -> usize {
+        self.free.len().saturating_sub(SPARE_EXTENTS + 2 * self.growth_step())
     }
 
     /// Removes and returns the last run of surplus extents, which is treated as a hole from now on.
     pub fn take_surplus(&mut self) -> Option<Range<usize>> {
-        let (end, most) = (self.free.last()? + 1, self.surplus().min(MAX_RUN_EXTENTS));
+        let (end, most) = (self.free.last()? + 1, self.surplus_count().min(MAX_RUN_EXTENTS));
         let start = (0..end).rev().take(most).take_while(|extent| self.free.contains(extent)).last()?;
         for extent in self.free.split_off(&start) {
-            self.doubtful.remove(&extent);
+            self.possible_holes.remove(&extent);
             self.holes.insert(extent);
         }
         Some(start..end)
     }
 
-    pub fn forget_victims(&mut self) {
+    pub fn clear_victims(&mut self) {
         self.all.iter_mut().for_each(|extent| extent.is_victim = false);
     }
 
     /// Chooses the emptiest extents, with up to `budget_bytes` to move. Returns the bytes to move.
     pub fn choose_victims(&mut self, budget_bytes: u64) -> u64 {
-        self.forget_victims();
+        self.clear_victims();
         let is_worthwhile = |(at, extent): &(usize, &Extent)| {
             let is_sparse = (1..self.extent_bytes / 4 * 3).contains(&extent.live_bytes.into());
             (is_sparse || extent.has_slots) && !self.is_open(*at)
@@ -208,7 +208,7 @@ impl Extents {
     }
 
     pub fn is_in_victim(&self, blob: BlobRef) -> bool {
-        self.parts(blob).any(|(extent, _)| self.all[extent].is_victim)
+        self.extents_of_blob(blob).any(|(extent, _)| self.all[extent].is_victim)
     }
 
     fn used_count(&self) -> usize {
@@ -227,7 +227,7 @@ impl Extents {
     }
 
     /// Returns the extents that a blob occupies, with its bytes in each. An encrypted slot may span two.
-    fn parts(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
+    fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end().min((at + 1) * size) - blob.offset.max(at * size);
         (blob.offset / size..blob.end().div_ceil(size)).map(move |at| (at as usize, bytes(at) as u32))

@@ -6,15 +6,15 @@ use std::ops::Range;
 
 use futures_util::future::{join_all, try_join_all};
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
-use redoubt_io::{IO_ALIGNMENT, IoBuf, PageDevice, Stretch, is_bad_sector};
+use redoubt_io::{FileRange, IO_ALIGNMENT, IoBuf, PageDevice, is_bad_sector};
 use redoubt_page::PAGE_BYTES;
 
 use super::blob::{Blob, BlobRef, Encoding};
 use super::error::StoreError;
-use super::extents::{Extents, SPARE_EXTENTS, Stream};
+use super::extents::{BlobStream, ExtentAllocator, SPARE_EXTENTS};
+use crate::bad_sectors::read_tolerating_bad_sectors;
 use crate::log::block::{SECTOR_BYTES, trailer_bytes};
 use crate::log::bytes::u32_at;
-use crate::unreadable::salvage;
 
 /// The file is flushed after this many bytes, so that a commit never queues behind much data on the device.
 const FLUSH_BYTES: usize = 1 << 20;
@@ -23,7 +23,7 @@ pub(super) struct BlobFile<D> {
     pub device: D,
     pub store_id: u64,
     pub cipher: Option<Cipher>,
-    pub extents: RefCell<Extents>,
+    pub extents: RefCell<ExtentAllocator>,
     pub unflushed_bytes: Cell<usize>,
     /// Whether the last request for space from the file system failed.
     pub is_full: Cell<bool>,
@@ -37,8 +37,8 @@ impl<D: PageDevice> BlobFile<D> {
 
     /// Reads several blobs through the device's bulk read path, which is meant for peers that are catching up.
     pub async fn read_many(&self, blobs: &[BlobRef]) -> Result<Vec<Option<Blob>>, StoreError> {
-        let stretches: Vec<_> = blobs.iter().map(|at| self.stretch(*at)).collect::<Result<_, _>>()?;
-        match self.device.read_stretches(&stretches).await {
+        let ranges: Vec<_> = blobs.iter().map(|at| self.file_range(*at)).collect::<Result<_, _>>()?;
+        match self.device.read_ranges(&ranges).await {
             Err(error) if is_bad_sector(&error) => try_join_all(blobs.iter().map(|at| self.read(*at))).await,
             read => Ok(blobs.iter().zip(read?).map(|(at, stored)| self.check(*at, stored)).collect()),
         }
@@ -48,7 +48,7 @@ impl<D: PageDevice> BlobFile<D> {
     /// none.
     pub async fn append(
         &self,
-        stream: Stream,
+        stream: BlobStream,
         blobs: &[&Blob],
         spare: usize,
     ) -> Result<Vec<BlobRef>, StoreError> {
@@ -56,7 +56,7 @@ impl<D: PageDevice> BlobFile<D> {
         self.extents.borrow_mut().align(stream);
         let written = async {
             for blob in blobs {
-                places.push(self.place(stream, blob, spare).await?);
+                places.push(self.allocate_blob(stream, blob, spare).await?);
             }
             self.write(&places, blobs).await
         };
@@ -79,28 +79,28 @@ impl<D: PageDevice> BlobFile<D> {
     }
 
     /// Reads one of the two superblocks. Returns `None` if it cannot be decrypted.
-    pub async fn read_superblock(&self, turn: u32) -> Result<Option<Vec<u8>>, StoreError> {
-        let at = self.slot(turn, 0);
+    pub async fn read_superblock(&self, index: u32) -> Result<Option<Vec<u8>>, StoreError> {
+        let at = self.slot(index, 0);
         Ok(self.decrypt(at, self.read_stored(at).await?))
     }
 
-    pub async fn write_superblock(&self, turn: u32, contents: &[u8]) -> Result<(), StoreError> {
-        let at = self.slot(turn, 0);
+    pub async fn write_superblock(&self, index: u32, contents: &[u8]) -> Result<(), StoreError> {
+        let at = self.slot(index, 0);
         let mut buffer = IoBuf::zeroed(at.len.into());
         self.encrypt(at, contents, &mut buffer);
         Ok(self.device.write_at(at.offset, buffer).await?)
     }
 
-    pub fn stretch(&self, at: BlobRef) -> Result<Stretch, StoreError> {
+    pub fn file_range(&self, at: BlobRef) -> Result<FileRange, StoreError> {
         if at.end() > self.device.len_bytes() {
             return Err(StoreError::Lost("a reference leads past the end of the page file"));
         }
-        Ok(Stretch { offset: at.offset, len: at.len.into() })
+        Ok(FileRange { offset: at.offset, len: at.len.into() })
     }
 
     /// Allocates more free extents from the file system, or a single one if there is no space for the usual number.
     pub async fn allocate(&self) -> Result<(), StoreError> {
-        let growth = self.extents.borrow().growth();
+        let growth = self.extents.borrow().growth_step();
         let allocated = match self.allocate_up_to(growth).await {
             Err(StoreError::Full) => self.allocate_up_to(1).await,
             other => other,
@@ -109,21 +109,21 @@ impl<D: PageDevice> BlobFile<D> {
         allocated
     }
 
-    async fn allocate_up_to(&self, most: usize) -> Result<(), StoreError> {
-        let run = self.extents.borrow().next_to_allocate(most);
+    async fn allocate_up_to(&self, limit: usize) -> Result<(), StoreError> {
+        let run = self.extents.borrow().next_to_allocate(limit);
         self.allocate_run(run.clone()).await?;
-        self.extents.borrow_mut().note_allocated(run);
+        self.extents.borrow_mut().mark_allocated(run);
         Ok(())
     }
 
     /// Ensures, as long as the disk has space, that the spare extents exist and are not holes.
-    pub async fn keep_spares(&self) -> Result<(), StoreError> {
+    pub async fn ensure_spare_extents(&self) -> Result<(), StoreError> {
         loop {
-            let doubtful = self.extents.borrow().next_doubtful();
+            let doubtful = self.extents.borrow().next_possible_hole();
             let is_short = self.extents.borrow().free_count() < SPARE_EXTENTS;
             let allocated = match doubtful {
                 Some(extent) => self.allocate_run(extent..extent + 1).await.map(|()| {
-                    self.extents.borrow_mut().doubtful.remove(&extent);
+                    self.extents.borrow_mut().possible_holes.remove(&extent);
                 }),
                 None if is_short => self.allocate().await,
                 None => return Ok(()),
@@ -147,25 +147,30 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    async fn place(&self, stream: Stream, blob: &Blob, spare: usize) -> Result<BlobRef, StoreError> {
+    async fn allocate_blob(
+        &self,
+        stream: BlobStream,
+        blob: &Blob,
+        spare: usize,
+    ) -> Result<BlobRef, StoreError> {
         assert_ne!(blob.encoding, Encoding::Slot, "slots are only read");
         let len = blob.bytes.len() + trailer_bytes(self.cipher.as_ref());
         let len = u16::try_from(len).expect("a blob is shorter than the smallest extent");
         loop {
-            let taken = self.extents.borrow_mut().take(stream, len.into(), spare);
+            let taken = self.extents.borrow_mut().allocate(stream, len.into(), spare);
             if let Some(offset) = taken {
                 let at =
                     BlobRef { offset, len, checksum: crc32c::crc32c(&blob.bytes), encoding: blob.encoding };
-                self.extents.borrow_mut().mark(at);
+                self.extents.borrow_mut().mark_live(at);
                 return Ok(at);
             }
             self.allocate().await?;
         }
     }
 
-    async fn write(&self, places: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
+    async fn write(&self, refs: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
         let (mut blobs, mut writes) = (blobs.iter(), Vec::new());
-        for run in places.chunk_by(|one, next| one.end() == next.offset) {
+        for run in refs.chunk_by(|one, next| one.end() == next.offset) {
             let (start, end) =
                 (run[0].offset, run[run.len() - 1].end().next_multiple_of(IO_ALIGNMENT as u64));
             if end > self.device.len_bytes() {
@@ -186,8 +191,10 @@ impl<D: PageDevice> BlobFile<D> {
     }
 
     async fn read_stored(&self, at: BlobRef) -> Result<Vec<u8>, StoreError> {
-        let Stretch { offset, len } = self.stretch(at)?;
-        let (stored, _) = salvage(offset, len, async |at, len| self.device.read_at(at, len).await).await?;
+        let FileRange { offset, len } = self.file_range(at)?;
+        let (stored, _) =
+            read_tolerating_bad_sectors(offset, len, async |at, len| self.device.read_at(at, len).await)
+                .await?;
         Ok(stored.into_vec())
     }
 
@@ -204,7 +211,8 @@ impl<D: PageDevice> BlobFile<D> {
     fn encrypt(&self, at: BlobRef, contents: &[u8], out: &mut [u8]) {
         out[..contents.len()].copy_from_slice(contents);
         if let Some(cipher) = &self.cipher {
-            cipher.encrypt(self.cipher_place(at).as_flattened(), &mut out[..contents.len() + TRAILER_BYTES]);
+            cipher
+                .encrypt(self.cipher_context(at).as_flattened(), &mut out[..contents.len() + TRAILER_BYTES]);
         }
     }
 
@@ -213,13 +221,13 @@ impl<D: PageDevice> BlobFile<D> {
             if at.encoding == Encoding::Slot {
                 stored.truncate(PAGE_BYTES + TRAILER_BYTES);
             }
-            let len = cipher.decrypt(self.cipher_place(at).as_flattened(), &mut stored).ok()?.len();
+            let len = cipher.decrypt(self.cipher_context(at).as_flattened(), &mut stored).ok()?.len();
             stored.truncate(len);
         }
         Some(stored)
     }
 
-    fn cipher_place(&self, at: BlobRef) -> [[u8; 8]; 2] {
+    fn cipher_context(&self, at: BlobRef) -> [[u8; 8]; 2] {
         let place = match at.encoding {
             Encoding::Slot => at.offset / self.slot(1, 0).offset,
             Encoding::Plain | Encoding::Zstd => at.offset | 1 << 63,

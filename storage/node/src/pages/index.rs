@@ -12,12 +12,12 @@ use redoubt_io::PageDevice;
 use redoubt_page::PageId;
 
 use super::blob::{BlobRef, Encoding};
-use super::entry::{Entry, List, encode_list};
+use super::commit::CommitBlobs;
+use super::entry::{EntryList, PageEntry, encode_list};
 use super::error::StoreError;
 use super::migration::SLOT_FANOUT;
-use super::store::{PageStore, READS_AT_ONCE};
-use super::switch::Change;
-use crate::signal::step_back;
+use super::store::{MAX_CONCURRENT_READS, PageStore};
+use crate::signal::yield_now;
 
 /// The number of keys per node. It is small, because in a very large store each changed page rewrites a separate leaf.
 pub(super) const FANOUT: u64 = 64;
@@ -25,9 +25,9 @@ pub(super) const FANOUT: u64 = 64;
 pub(super) const MAX_HEIGHT: u32 = 8;
 
 /// A key with its new entry, or with `None` to remove it.
-pub(super) type Edit = (u64, Option<Entry>);
+pub(super) type Edit = (u64, Option<PageEntry>);
 /// The levels and numbers of the nodes that must be rewritten even if their entries do not change.
-pub(super) type Moved = BTreeSet<(u32, u64)>;
+pub(super) type NodesToMove = BTreeSet<(u32, u64)>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tree {
@@ -50,13 +50,13 @@ pub(super) struct NodeRef {
 }
 
 /// A traversal that visits each node covering a range of pages once, with the leaves in ascending order.
-pub(super) struct Walk {
+pub(super) struct TreeWalk {
     tree: Tree,
     pages: Range<u64>,
     pending: Vec<NodeRef>,
 }
 
-impl Walk {
+impl TreeWalk {
     pub fn new(tree: Tree, pages: Range<u64>) -> Self {
         let root = tree.root.map(|blob| NodeRef { level: tree.height, number: 0, blob });
         Self { tree, pages, pending: root.into_iter().collect() }
@@ -66,16 +66,16 @@ impl Walk {
     pub async fn next<D: PageDevice>(
         &mut self,
         store: &PageStore<D>,
-        wanted: usize,
-    ) -> Result<Option<Vec<(NodeRef, Rc<List>)>>, StoreError> {
+        page_count: usize,
+    ) -> Result<Option<Vec<(NodeRef, Rc<EntryList>)>>, StoreError> {
         let (tree, fanout) = (self.tree, self.tree.fanout());
-        let most = wanted.div_ceil(fanout as usize).min(READS_AT_ONCE);
+        let most = page_count.div_ceil(fanout as usize).min(MAX_CONCURRENT_READS);
         let leaves = self.pending.iter().rev().take(most).take_while(|at| at.level == 1).count();
         let Some(first) = self.pending.len().checked_sub(leaves.max(1)) else { return Ok(None) };
         if leaves > 0 {
-            step_back().await;
+            yield_now().await;
         }
-        let read = async |at: NodeRef| store.node(tree, at, at.level > 1).await.map(|node| (at, node));
+        let read = async |at: NodeRef| store.read_node(tree, at, at.level > 1).await.map(|node| (at, node));
         let nodes = try_join_all(self.pending.drain(first..).rev().map(read)).await?;
         for (at, node) in nodes.iter().filter(|(at, _)| at.level > 1) {
             let level = at.level - 1;
@@ -97,16 +97,16 @@ impl<D: PageDevice> PageStore<D> {
         tree: Tree,
         level: u32,
         key: u64,
-    ) -> Result<Option<Entry>, StoreError> {
+    ) -> Result<Option<PageEntry>, StoreError> {
         let number_at = |above: u32| key / tree.fanout().saturating_pow(above - level);
         if level > tree.height || number_at(tree.height) > 0 {
             return Ok(None);
         }
-        let mut entry = tree.root.map(Entry::leading_to);
+        let mut entry = tree.root.map(PageEntry::pointing_to);
         for above in (level + 1..=tree.height).rev() {
             let Some(blob) = entry.and_then(|entry| entry.image) else { return Ok(None) };
             let node =
-                self.node(tree, NodeRef { level: above, number: number_at(above), blob }, true).await?;
+                self.read_node(tree, NodeRef { level: above, number: number_at(above), blob }, true).await?;
             entry =
                 node.binary_search_by_key(&number_at(above - 1), |(key, _)| *key).ok().map(|at| node[at].1);
         }
@@ -119,8 +119,8 @@ impl<D: PageDevice> PageStore<D> {
         tree: Tree,
         level: u32,
         edits: &[Edit],
-        moved: &Moved,
-        change: &mut Change,
+        moved: &NodesToMove,
+        change: &mut CommitBlobs,
     ) -> Result<Vec<Edit>, StoreError> {
         let mut nodes: Vec<(u64, &[Edit])> =
             edits.chunk_by(|a, b| a.0 / FANOUT == b.0 / FANOUT).map(|run| (run[0].0 / FANOUT, run)).collect();
@@ -129,16 +129,17 @@ impl<D: PageDevice> PageStore<D> {
         nodes.sort_by_key(|(number, _)| *number);
         nodes.dedup_by_key(|(number, _)| *number);
         let mut parents = Vec::with_capacity(nodes.len());
-        for batch in nodes.chunks(READS_AT_ONCE) {
+        for batch in nodes.chunks(MAX_CONCURRENT_READS) {
             let edited = batch.iter().map(|(number, edits)| self.edit_node(tree, level, *number, edits));
             let edited = try_join_all(edited).await?;
             let lists = edited.iter().filter(|(_, list)| !list.is_empty()).map(|(_, list)| encode_list(list));
             let mut written = self.append_lists(lists.collect(), change).await?.into_iter();
             for ((number, _), (old, list)) in batch.iter().zip(edited) {
-                change.superfluous.extend(old);
-                parents.push((*number, list.first().and_then(|_| written.next()).map(Entry::leading_to)));
+                change.obsolete.extend(old);
+                parents
+                    .push((*number, list.first().and_then(|_| written.next()).map(PageEntry::pointing_to)));
             }
-            step_back().await;
+            yield_now().await;
         }
         Ok(parents)
     }
@@ -148,14 +149,14 @@ impl<D: PageDevice> PageStore<D> {
         &self,
         tree: Tree,
         mut edits: Vec<Edit>,
-        moved: &Moved,
-        change: &mut Change,
+        moved: &NodesToMove,
+        change: &mut CommitBlobs,
     ) -> Result<Tree, StoreError> {
         let mut height = 1;
         while height < tree.height || edits.last().is_some_and(|(number, _)| *number > 0) {
             if height == tree.height && edits[0].0 > 0 {
                 // The tree grows by a level, and its unchanged root becomes the first child.
-                edits.insert(0, (0, tree.root.map(Entry::leading_to)));
+                edits.insert(0, (0, tree.root.map(PageEntry::pointing_to)));
             }
             height += 1;
             edits = self.rewrite_level(tree, height, &edits, moved, change).await?;
@@ -174,11 +175,11 @@ impl<D: PageDevice> PageStore<D> {
         level: u32,
         number: u64,
         edits: &[Edit],
-    ) -> Result<(Option<BlobRef>, List), StoreError> {
+    ) -> Result<(Option<BlobRef>, EntryList), StoreError> {
         let old = self.descend(tree, level, number).await?.and_then(|entry| entry.image);
-        let mut entries: BTreeMap<u64, Entry> = match old {
+        let mut entries: BTreeMap<u64, PageEntry> = match old {
             Some(blob) => {
-                self.node(tree, NodeRef { level, number, blob }, false).await?.iter().copied().collect()
+                self.read_node(tree, NodeRef { level, number, blob }, false).await?.iter().copied().collect()
             }
             None => BTreeMap::new(),
         };
@@ -191,17 +192,22 @@ impl<D: PageDevice> PageStore<D> {
         Ok((old, entries.into_iter().collect()))
     }
 
-    async fn node(&self, tree: Tree, at: NodeRef, is_kept: bool) -> Result<Rc<List>, StoreError> {
-        if let Some(node) = self.nodes.borrow_mut().get(at.blob.offset) {
+    async fn read_node(
+        &self,
+        tree: Tree,
+        at: NodeRef,
+        should_cache: bool,
+    ) -> Result<Rc<EntryList>, StoreError> {
+        if let Some(node) = self.node_cache.borrow_mut().get(at.blob.offset) {
             return Ok(Rc::clone(node));
         }
         let belongs =
-            |(key, _): &(u64, Entry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
+            |(key, _): &(u64, PageEntry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
         let node = self.read_list(at.blob).await?.filter(|node| node.iter().all(belongs));
         let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
         // Do not cache a version 1 leaf, which takes sixteen times as much memory.
-        if is_kept && (at.level > 1 || tree.fanout() == FANOUT) {
-            self.nodes.borrow_mut().insert(at.blob.offset, Rc::clone(&node));
+        if should_cache && (at.level > 1 || tree.fanout() == FANOUT) {
+            self.node_cache.borrow_mut().insert(at.blob.offset, Rc::clone(&node));
         }
         Ok(node)
     }

@@ -9,14 +9,14 @@ use redoubt_io::PageDevice;
 use redoubt_page::Lsn;
 
 use super::blob::BlobRef;
-use super::entry::{Entry, List};
+use super::commit::CommitBlobs;
+use super::entry::{EntryList, PageEntry};
 use super::error::StoreError;
 use super::file::BlobFile;
-use super::index::{FANOUT, Tree, Walk};
-use super::planted::StoreBug;
+use super::index::{FANOUT, Tree, TreeWalk};
+use super::injected_bugs::StoreBug;
 use super::store::PageStore;
-use super::superblock::{Superblock, is_sealed};
-use super::switch::Change;
+use super::superblock::{Superblock, is_valid_slot};
 use crate::log::bytes::{u32_at, u64_at};
 
 /// The number of references in a version 1 index node.
@@ -29,14 +29,19 @@ impl<D: PageDevice> BlobFile<D> {
     }
 
     /// Decodes a version 1 index node, or a page of the table of applied LSNs.
-    pub(super) fn decode_slot_list(&self, bytes: &[u8]) -> Option<List> {
-        if is_sealed(bytes, b"RdAp") {
+    pub(super) fn decode_slot_list(&self, bytes: &[u8]) -> Option<EntryList> {
+        if is_valid_slot(bytes, b"RdAp") {
             let rows = bytes[16..].chunks(16).take(u32_at(bytes, 8) as usize);
-            return Some(rows.map(|row| (u64_at(row, 0), Entry::at(Lsn::new(u64_at(row, 8))))).collect());
+            return Some(
+                rows.map(|row| (u64_at(row, 0), PageEntry::from_lsn(Lsn::new(u64_at(row, 8))))).collect(),
+            );
         }
-        let first = is_sealed(bytes, b"RdIx").then(|| u64_at(bytes, 16))?.checked_mul(SLOT_FANOUT)?;
+        let first = is_valid_slot(bytes, b"RdIx").then(|| u64_at(bytes, 16))?.checked_mul(SLOT_FANOUT)?;
         let refs = (first..=u64::MAX).zip(bytes[64..].chunks(8));
-        Some(refs.filter_map(|(key, bytes)| Some((key, Entry::leading_to(self.slot_ref(bytes)?)))).collect())
+        Some(
+            refs.filter_map(|(key, bytes)| Some((key, PageEntry::pointing_to(self.slot_ref(bytes)?))))
+                .collect(),
+        )
     }
 }
 
@@ -52,9 +57,9 @@ impl<D: PageDevice> PageStore<D> {
         if old.tree.fanout() == FANOUT {
             return Ok(());
         }
-        let mut change = Change::default();
+        let mut change = CommitBlobs::default();
         match self.copy_index(old.tree, &mut change).await {
-            Ok(tree) => self.commit(Superblock { tree, ..old }, change).await,
+            Ok(tree) => self.install_superblock(Superblock { tree, ..old }, change).await,
             Err(error) => {
                 self.undo(change);
                 Err(error)
@@ -62,17 +67,17 @@ impl<D: PageDevice> PageStore<D> {
         }
     }
 
-    async fn copy_index(&self, old: Tree, change: &mut Change) -> Result<Tree, StoreError> {
+    async fn copy_index(&self, old: Tree, change: &mut CommitBlobs) -> Result<Tree, StoreError> {
         let (empty, none) = (Tree::default(), BTreeSet::new());
-        let (mut walk, mut pages, mut leaves) = (Walk::new(old, 0..u64::MAX), Vec::new(), Vec::new());
+        let (mut walk, mut pages, mut leaves) = (TreeWalk::new(old, 0..u64::MAX), Vec::new(), Vec::new());
         while let Some(nodes) = walk.next(self, usize::MAX).await? {
             for (at, node) in nodes {
-                change.superfluous.push(at.blob);
+                change.obsolete.push(at.blob);
                 pages
                     .extend(node.iter().filter(|_| at.level == 1).map(|(page, entry)| (*page, Some(*entry))));
             }
             if self.has_bug(StoreBug::MigrationFreesEarly) {
-                self.file.extents.borrow_mut().release(change.superfluous.drain(..));
+                self.file.extents.borrow_mut().release(change.obsolete.drain(..));
             }
             // Hold back the last leaf, which may get more pages.
             let last = pages.last().map_or(0, |(page, _)| page / FANOUT);

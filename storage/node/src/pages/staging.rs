@@ -6,20 +6,20 @@ use redoubt_io::PageDevice;
 use redoubt_page::{Lsn, Page, PageId, records};
 
 use super::blob::{Blob, BlobRef};
-use super::entry::Entry;
+use super::entry::PageEntry;
 use super::error::StoreError;
-use super::extents::{SPARE_EXTENTS, Stream};
-use super::index::Moved;
-use super::planted::StoreBug;
+use super::extents::{BlobStream, SPARE_EXTENTS};
+use super::index::NodesToMove;
+use super::injected_bugs::StoreBug;
 use super::store::PageStore;
-use crate::signal::step_back;
+use crate::signal::yield_now;
 
 /// The number of images compressed before yielding to the shard's other work.
-const IMAGES_PER_TURN: usize = 4;
+const IMAGES_PER_YIELD: usize = 4;
 
 /// How an update changes a page's index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum UpdateAction {
     Replace,
     /// Update the existing entry, which has this LSN, keeping the blobs that the update does not replace.
     Amend(Lsn),
@@ -30,7 +30,7 @@ pub(super) enum Action {
 #[derive(Debug)]
 pub struct PageUpdate {
     pub(super) page: PageId,
-    pub(super) action: Action,
+    pub(super) action: UpdateAction,
     pub(super) lsn: Lsn,
     pub(super) image: Option<Blob>,
     pub(super) delta: Option<Blob>,
@@ -46,12 +46,12 @@ impl PageUpdate {
 
     /// Creates an update that replaces a page with a blank one, which takes no space except its entry.
     pub fn discard(page: PageId, lsn: Lsn) -> Self {
-        Self { page, action: Action::Replace, lsn, image: None, delta: None }
+        Self { page, action: UpdateAction::Replace, lsn, image: None, delta: None }
     }
 
     /// Creates an update that removes a page from the store.
     pub fn remove(page: PageId) -> Self {
-        Self { action: Action::Remove, ..Self::discard(page, Lsn::ZERO) }
+        Self { action: UpdateAction::Remove, ..Self::discard(page, Lsn::ZERO) }
     }
 
     /// Whether the update writes a delta.
@@ -67,13 +67,13 @@ impl PageUpdate {
 
 /// Updates that have been written but not committed. Must be passed to `commit_staged` or `abandon`.
 #[derive(Debug, Default)]
-pub struct Staged {
+pub struct StagedUpdates {
     /// The staged pages. Each entry has only the blobs that were newly written for it.
-    pub(super) pages: BTreeMap<u64, (Action, Entry)>,
-    pub(super) nodes: Moved,
+    pub(super) pages: BTreeMap<u64, (UpdateAction, PageEntry)>,
+    pub(super) nodes: NodesToMove,
 }
 
-impl Staged {
+impl StagedUpdates {
     /// Whether nothing was staged.
     pub fn is_empty(&self) -> bool {
         self.pages.is_empty() && self.nodes.is_empty()
@@ -90,7 +90,7 @@ impl<D: PageDevice> PageStore<D> {
     pub async fn merge_delta(
         &self,
         page: PageId,
-        entry: Entry,
+        entry: PageEntry,
         new: &[u8],
     ) -> Result<Option<PageUpdate>, StoreError> {
         // A delta is rewritten in full each time, so growing it to `len` in steps of `new` costs `len² / (2 * new)`
@@ -105,14 +105,14 @@ impl<D: PageDevice> PageStore<D> {
             (header.page_id == page && header.prev_page_lsn == before).then_some(header.lsn)
         });
         let Some(lsn) = last else { return Ok(None) };
-        let mut merged = match self.read_part(page, entry.delta).await? {
-            Some(_) if self.has_bug(StoreBug::MergeForgetsOlderRecords) => Vec::new(),
-            Some(delta) => delta.into_contents().ok_or(StoreError::Rot(page))?,
+        let mut merged = match self.read_blob(page, entry.delta).await? {
+            Some(_) if self.has_bug(StoreBug::MergeDropsOlderRecords) => Vec::new(),
+            Some(delta) => delta.into_contents().ok_or(StoreError::Corrupt(page))?,
             None => Vec::new(),
         };
         merged.extend_from_slice(new);
         Ok((merged.len() <= entry.max_delta_bytes()).then(|| PageUpdate {
-            action: Action::Amend(entry.lsn),
+            action: UpdateAction::Amend(entry.lsn),
             delta: Some(Blob::compressed(&merged)),
             ..PageUpdate::discard(page, lsn)
         }))
@@ -122,12 +122,12 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// As [`PageStore::stage_updates`].
-    pub async fn stage(&self, staged: &mut Staged, images: &[Page]) -> Result<(), StoreError> {
+    pub async fn stage(&self, staged: &mut StagedUpdates, images: &[Page]) -> Result<(), StoreError> {
         let mut updates = Vec::with_capacity(images.len());
         for image in images {
             updates.push(PageUpdate::image(image));
-            if updates.len() % IMAGES_PER_TURN == 1 {
-                step_back().await;
+            if updates.len() % IMAGES_PER_YIELD == 1 {
+                yield_now().await;
             }
         }
         self.stage_updates(staged, &updates).await
@@ -137,35 +137,42 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Full` when there is no space. Previously staged updates stay staged.
-    pub async fn stage_updates(&self, staged: &mut Staged, updates: &[PageUpdate]) -> Result<(), StoreError> {
-        self.stage_leaving(SPARE_EXTENTS, staged, updates).await
+    pub async fn stage_updates(
+        &self,
+        staged: &mut StagedUpdates,
+        updates: &[PageUpdate],
+    ) -> Result<(), StoreError> {
+        self.stage_keeping_spare(SPARE_EXTENTS, staged, updates).await
     }
 
     /// Discards staged updates and frees their space.
-    pub fn abandon(&self, staged: Staged) {
+    pub fn abandon(&self, staged: StagedUpdates) {
         self.file
             .extents
             .borrow_mut()
             .release(staged.pages.into_values().flat_map(|(_, entry)| entry.blobs()));
     }
 
-    pub(super) async fn stage_leaving(
+    pub(super) async fn stage_keeping_spare(
         &self,
         spare: usize,
-        staged: &mut Staged,
+        staged: &mut StagedUpdates,
         updates: &[PageUpdate],
     ) -> Result<(), StoreError> {
         self.release_retired();
         let images: Vec<&Blob> = updates.iter().filter_map(|update| update.image.as_ref()).collect();
         let deltas: Vec<&Blob> = updates.iter().filter_map(|update| update.delta.as_ref()).collect();
-        let mut images = self.file.append(Stream::Images, &images, spare).await?.into_iter();
-        let deltas = self.file.append(Stream::Deltas, &deltas, spare).await;
+        let mut images = self.file.append(BlobStream::Images, &images, spare).await?.into_iter();
+        let deltas = self.file.append(BlobStream::Deltas, &deltas, spare).await;
         let mut extents = self.file.extents.borrow_mut();
         let mut deltas = deltas.inspect_err(|_| extents.release(&mut images))?.into_iter();
         for update in updates {
             let image: Option<BlobRef> = update.image.as_ref().and_then(|_| images.next());
-            let entry =
-                Entry { lsn: update.lsn, image, delta: update.delta.as_ref().and_then(|_| deltas.next()) };
+            let entry = PageEntry {
+                lsn: update.lsn,
+                image,
+                delta: update.delta.as_ref().and_then(|_| deltas.next()),
+            };
             if let Some((_, before)) = staged.pages.insert(update.page.get(), (update.action, entry)) {
                 extents.release(before.blobs());
             }

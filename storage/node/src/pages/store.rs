@@ -17,18 +17,18 @@ use redoubt_protocol::SegmentId;
 
 use super::blob::{Blob, BlobRef, Encoding};
 use super::cleaner::Sweep;
-use super::entry::{Entry, List, decode_list};
+use super::entry::{EntryList, PageEntry, decode_list};
 use super::error::StoreError;
-use super::extents::Extents;
+use super::extents::ExtentAllocator;
 use super::file::BlobFile;
-use super::index::{NodeRef, Walk};
-use super::planted::StoreBug;
+use super::index::{NodeRef, TreeWalk};
+use super::injected_bugs::StoreBug;
 use super::superblock::Superblock;
 use crate::lru::Lru;
 use crate::page_work::PageWork;
 
 /// The number of reads that background work keeps in flight.
-pub(crate) const READS_AT_ONCE: usize = 64;
+pub(crate) const MAX_CONCURRENT_READS: usize = 64;
 const MIN_EXTENT_BYTES: usize = 64 << 10;
 const MAX_EXTENT_BYTES: usize = 256 << 10;
 
@@ -53,8 +53,8 @@ pub struct PageCounts {
 }
 
 impl PageCounts {
-    pub(super) fn replace(&mut self, old: Option<Entry>, new: Option<Entry>) {
-        let images = |entry: Option<Entry>| u64::from(entry.is_some_and(|entry| entry.image.is_some()));
+    pub(super) fn replace(&mut self, old: Option<PageEntry>, new: Option<PageEntry>) {
+        let images = |entry: Option<PageEntry>| u64::from(entry.is_some_and(|entry| entry.image.is_some()));
         self.pages = self.pages + u64::from(new.is_some()) - u64::from(old.is_some());
         self.images = self.images + images(new) - images(old);
     }
@@ -66,13 +66,13 @@ pub struct PageStore<D> {
     pub(super) current: RefCell<Superblock>,
     pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
     /// The journal's newest entry for each page. The tree's entry for such a page may refer to freed space.
-    pub(super) journal: RefCell<BTreeMap<u64, Entry>>,
+    pub(super) journal: RefCell<BTreeMap<u64, PageEntry>>,
     /// The cache of index nodes, by file offset.
-    pub(super) nodes: RefCell<Lru<u64, Rc<List>>>,
+    pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
     pub(super) counts: Cell<PageCounts>,
     pub(super) sweep: Cell<Option<Sweep>>,
     /// The commit sequence number at which a sweep last found nothing to move.
-    pub(super) fruitless_at: Cell<Option<u64>>,
+    pub(super) last_empty_sweep: Cell<Option<u64>>,
     /// False once the file system has reported that it does not support holes.
     pub(super) can_punch: Cell<bool>,
     pub(super) bug: Option<StoreBug>,
@@ -80,12 +80,12 @@ pub struct PageStore<D> {
 }
 
 /// A read guard. The blobs that were current when it was created are not overwritten until it is dropped.
-pub struct Reading {
+pub struct StoreReadGuard {
     sequence: u64,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
-impl Drop for Reading {
+impl Drop for StoreReadGuard {
     fn drop(&mut self) {
         let mut readers = self.readers.borrow_mut();
         let count = readers.get_mut(&self.sequence).expect("a reader was counted when it began");
@@ -127,7 +127,7 @@ impl<D: PageDevice> PageStore<D> {
             let rows = rows.ok_or(StoreError::Lost("the table of applied records"))?;
             store.applied.borrow_mut().extend(rows.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)));
         }
-        for blobs in newest.journal.chunks(READS_AT_ONCE) {
+        for blobs in newest.journal.chunks(MAX_CONCURRENT_READS) {
             for list in try_join_all(blobs.iter().map(|blob| store.read_list(*blob))).await? {
                 let list = list.filter(|list| list.iter().all(|(page, _)| PageId::try_new(*page).is_some()));
                 store
@@ -142,17 +142,17 @@ impl<D: PageDevice> PageStore<D> {
 
     fn empty(device: D, store_id: u64, options: StoreOptions) -> Self {
         let extent_bytes = options.extent_bytes.clamp(MIN_EXTENT_BYTES, MAX_EXTENT_BYTES).next_power_of_two();
-        let extents = Extents::new(extent_bytes as u64, device.len_bytes()).into();
+        let extents = ExtentAllocator::new(extent_bytes as u64, device.len_bytes()).into();
         let (unflushed_bytes, is_full) = Default::default();
         Self {
             file: BlobFile { device, store_id, cipher: options.cipher, extents, unflushed_bytes, is_full },
             current: RefCell::default(),
             applied: RefCell::default(),
             journal: RefCell::default(),
-            nodes: Lru::new(options.cached_nodes).into(),
+            node_cache: Lru::new(options.cached_nodes).into(),
             counts: Cell::default(),
             sweep: Cell::default(),
-            fruitless_at: Cell::default(),
+            last_empty_sweep: Cell::default(),
             can_punch: Cell::new(true),
             bug: None,
             readers: Rc::default(),
@@ -169,13 +169,14 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Lost` when a node of the index cannot be read.
     pub async fn page_ids(&self) -> Result<Vec<PageId>, StoreError> {
-        const AT_ONCE: usize = 4096;
+        const BATCH_PAGES: usize = 4096;
         let mut pages: Vec<PageId> = Vec::new();
         loop {
-            let more =
-                self.page_ids_in(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, AT_ONCE).await?;
+            let more = self
+                .page_ids_in(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, BATCH_PAGES)
+                .await?;
             pages.extend(&more);
-            if more.len() < AT_ONCE {
+            if more.len() < BATCH_PAGES {
                 return Ok(pages);
             }
         }
@@ -185,27 +186,27 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Lost` when an index node cannot be read.
-    pub async fn page_ids_in(&self, range: Range<u64>, most: usize) -> Result<Vec<PageId>, StoreError> {
-        Ok(self.scan(range, most).await?.0.into_iter().map(|(page, _)| page).collect())
+    pub async fn page_ids_in(&self, range: Range<u64>, limit: usize) -> Result<Vec<PageId>, StoreError> {
+        Ok(self.scan(range, limit).await?.0.into_iter().map(|(page, _)| page).collect())
     }
 
     /// Returns the first `limit` entries in a range, and the index nodes that were read to find them.
     pub(super) async fn scan(
         &self,
         range: Range<u64>,
-        most: usize,
-    ) -> Result<(Vec<(PageId, Entry)>, Vec<NodeRef>), StoreError> {
-        let _reading = self.begin_reading();
-        let mut entries: List = self
+        limit: usize,
+    ) -> Result<(Vec<(PageId, PageEntry)>, Vec<NodeRef>), StoreError> {
+        let _reading = self.read_guard();
+        let mut entries: EntryList = self
             .journal
             .borrow()
             .range(range.start..)
-            .take(most)
+            .take(limit)
             .map(|(page, entry)| (*page, *entry))
             .collect();
         entries.retain(|(page, _)| *page < range.end);
-        let mut walk = Walk::new(self.current.borrow().tree, range.clone());
-        let (enough, mut visited) = (most.saturating_add(entries.len()), Vec::new());
+        let mut walk = TreeWalk::new(self.current.borrow().tree, range.clone());
+        let (enough, mut visited) = (limit.saturating_add(entries.len()), Vec::new());
         while entries.len() < enough
             && let Some(nodes) = walk.next(self, enough - entries.len()).await?
         {
@@ -218,7 +219,7 @@ impl<D: PageDevice> PageStore<D> {
         entries.sort_by_key(|(page, _)| *page);
         entries.dedup_by_key(|(page, _)| *page);
         Ok((
-            entries.into_iter().take(most).map(|(page, entry)| (PageId::new(page), entry)).collect(),
+            entries.into_iter().take(limit).map(|(page, entry)| (PageId::new(page), entry)).collect(),
             visited,
         ))
     }
@@ -229,14 +230,14 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// Returns the LSN up to which a segment's records are applied to the stored pages, or zero for an unknown segment.
-    pub fn applied(&self, segment: SegmentId) -> Lsn {
+    pub fn applied_lsn(&self, segment: SegmentId) -> Lsn {
         self.applied.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
     /// Whether a tail segment is log-only: its records count as applied because they were trimmed, and its images do
     /// not contain them.
-    pub fn is_bare(&self, segment: SegmentId) -> bool {
-        self.applied.borrow().get(&shed_key(segment)).is_some_and(|shed| *shed >= self.applied(segment))
+    pub fn is_log_only(&self, segment: SegmentId) -> bool {
+        self.applied.borrow().get(&trim_key(segment)).is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
 
     /// Returns the page counts, which are zero until `find_free_space` has run.
@@ -255,12 +256,12 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Corrupt` when the stored data is damaged. That is never reported as a missing page.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
-        self.read_by(PageWork::INLINE, page).await
+        self.read_with(PageWork::INLINE, page).await
     }
 
     /// Like [`PageStore::read`], but uses `work` to decompress the page.
-    pub(crate) async fn read_by(&self, work: &PageWork, page: PageId) -> Result<Option<Page>, StoreError> {
-        let _reading = self.begin_reading();
+    pub(crate) async fn read_with(&self, work: &PageWork, page: PageId) -> Result<Option<Page>, StoreError> {
+        let _reading = self.read_guard();
         let Some(entry) = self.entry(page).await? else { return Ok(None) };
         self.read_entry(work, page, entry).await.map(Some)
     }
@@ -269,19 +270,19 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Lost` when an index node cannot be read.
-    pub async fn entry(&self, page: PageId) -> Result<Option<Entry>, StoreError> {
+    pub async fn entry(&self, page: PageId) -> Result<Option<PageEntry>, StoreError> {
         if let Some(entry) = self.journal.borrow().get(&page.get()) {
             return Ok(Some(*entry));
         }
-        let (_reading, tree) = (self.begin_reading(), self.current.borrow().tree);
+        let (_reading, tree) = (self.read_guard(), self.current.borrow().tree);
         self.descend(tree, 0, page.get()).await
     }
 
     /// Returns a guard that keeps all currently live blobs from being overwritten.
-    pub fn begin_reading(&self) -> Reading {
+    pub fn read_guard(&self) -> StoreReadGuard {
         let sequence = self.sequence();
         *self.readers.borrow_mut().entry(sequence).or_insert(0) += 1;
-        Reading { sequence, readers: Rc::clone(&self.readers) }
+        StoreReadGuard { sequence, readers: Rc::clone(&self.readers) }
     }
 
     /// Frees the blobs made obsolete by commits that are older than all active readers.
@@ -295,25 +296,25 @@ impl<D: PageDevice> PageStore<D> {
         &self,
         work: &PageWork,
         page: PageId,
-        entry: Entry,
+        entry: PageEntry,
     ) -> Result<Page, StoreError> {
-        let (image, delta) = join(self.read_part(page, entry.image), self.read_part(page, entry.delta)).await;
+        let (image, delta) = join(self.read_blob(page, entry.image), self.read_blob(page, entry.delta)).await;
         let (image, delta) = (image?, delta?);
         work.run(move || assemble(page, entry, image, delta)).await
     }
 
     /// Reads a page's image or delta blob, if `at` refers to one.
-    pub(super) async fn read_part(
+    pub(super) async fn read_blob(
         &self,
         page: PageId,
         at: Option<BlobRef>,
     ) -> Result<Option<Blob>, StoreError> {
         let Some(at) = at else { return Ok(None) };
-        self.file.read(at).await?.ok_or(StoreError::Rot(page)).map(Some)
+        self.file.read(at).await?.ok_or(StoreError::Corrupt(page)).map(Some)
     }
 
     /// Reads a list of entries. Returns `None` if it is damaged.
-    pub(super) async fn read_list(&self, at: BlobRef) -> Result<Option<List>, StoreError> {
+    pub(super) async fn read_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
         Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
             Encoding::Slot => self.file.decode_slot_list(&blob.bytes),
             Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
@@ -326,15 +327,16 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Lost` when an index node cannot be read.
     pub async fn find_free_space(&self) -> Result<(), StoreError> {
-        let mut extents = Extents::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
-        let mut mark = |blob: BlobRef| self.file.stretch(blob).map(|_| extents.mark(blob));
+        let mut extents =
+            ExtentAllocator::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
+        let mut mark = |blob: BlobRef| self.file.file_range(blob).map(|_| extents.mark_live(blob));
         let mut counts = PageCounts::default();
-        self.current.borrow().lists().try_for_each(&mut mark)?;
+        self.current.borrow().list_blobs().try_for_each(&mut mark)?;
         for entry in self.journal.borrow().values() {
             counts.replace(None, Some(*entry));
             entry.blobs().try_for_each(&mut mark)?;
         }
-        let mut walk = Walk::new(self.current.borrow().tree, 0..u64::MAX);
+        let mut walk = TreeWalk::new(self.current.borrow().tree, 0..u64::MAX);
         while let Some(nodes) = walk.next(self, usize::MAX).await? {
             let journal = self.journal.borrow();
             for (at, node) in nodes {
@@ -356,14 +358,14 @@ impl<D: PageDevice> PageStore<D> {
 /// Builds the unsealed page from an entry's image and delta.
 pub(super) fn assemble(
     id: PageId,
-    entry: Entry,
+    entry: PageEntry,
     image: Option<Blob>,
     delta: Option<Blob>,
 ) -> Result<Page, StoreError> {
     let Some(image) = image else { return Ok(Page::blank(id, entry.lsn)) };
     let make = || {
         let mut page = Page::from_box(image.into_contents()?.try_into().ok()?);
-        page.unseal(id).ok()?;
+        page.verify_and_clear_checksum(id).ok()?;
         if let Some(delta) = delta {
             for record in records(&delta.into_contents()?) {
                 apply(&mut page, &record.ok()?).ok()?;
@@ -371,10 +373,10 @@ pub(super) fn assemble(
         }
         entry.lsn().is_none_or(|lsn| lsn == page.lsn()).then_some(page)
     };
-    make().ok_or(StoreError::Rot(id))
+    make().ok_or(StoreError::Corrupt(id))
 }
 
 /// Returns the key under which the table of applied LSNs stores the LSN up to which a segment has been trimmed.
-pub(crate) fn shed_key(segment: SegmentId) -> SegmentId {
+pub(crate) fn trim_key(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

@@ -13,9 +13,9 @@ use crate::log::bytes::{u32_at, u64_at};
 
 const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
-const REFS_AT: usize = 64;
+const REFS_OFFSET: usize = 64;
 /// The maximum number of table and journal blobs that a superblock can refer to.
-pub(super) const MAX_REFS: usize = (PAGE_BYTES - REFS_AT) / REF_BYTES;
+pub(super) const MAX_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / REF_BYTES;
 
 /// The root of the store's state as of one commit.
 #[derive(Clone, Debug, Default)]
@@ -45,8 +45,8 @@ impl Superblock {
         out.extend([store_id, self.sequence].map(u64::to_le_bytes).as_flattened());
         out.extend(self.tree.root.map_or([0; REF_BYTES], BlobRef::encode));
         out.extend([&self.table, &self.journal].map(|refs| (refs.len() as u32).to_le_bytes()).as_flattened());
-        out.resize(REFS_AT, 0);
-        out.extend(self.lists().flat_map(BlobRef::encode));
+        out.resize(REFS_OFFSET, 0);
+        out.extend(self.list_blobs().flat_map(BlobRef::encode));
         out.resize(PAGE_BYTES, 0);
         let checksum = crc32c::crc32c(&out[4..]);
         out[..4].copy_from_slice(&checksum.to_le_bytes());
@@ -55,17 +55,17 @@ impl Superblock {
 
     /// Decodes a superblock. Returns `None` if it is damaged or does not belong to this store.
     pub fn decode<D: PageDevice>(bytes: &[u8], file: &BlobFile<D>) -> Option<Self> {
-        if !is_sealed(bytes, MAGIC) || u64_at(bytes, 16) != file.store_id {
+        if !is_valid_slot(bytes, MAGIC) || u64_at(bytes, 16) != file.store_id {
             return None;
         }
         let count = |at: usize| u32_at(bytes, at) as usize;
         let (root, table, journal) = match u32_at(bytes, 8) {
             1 => {
-                let refs = bytes[REFS_AT..].chunks(8).map(|bytes| file.slot_ref(bytes));
+                let refs = bytes[REFS_OFFSET..].chunks(8).map(|bytes| file.slot_ref(bytes));
                 (file.slot_ref(&bytes[32..]), refs.take(count(44)).collect::<Option<_>>()?, Vec::new())
             }
             VERSION => {
-                let mut refs = bytes[REFS_AT..].chunks(REF_BYTES).map(BlobRef::decode);
+                let mut refs = bytes[REFS_OFFSET..].chunks(REF_BYTES).map(BlobRef::decode);
                 let table = refs.by_ref().take(count(48)).collect::<Option<_>>()?;
                 (BlobRef::decode(&bytes[32..]), table, refs.take(count(52)).collect::<Option<_>>()?)
             }
@@ -77,12 +77,12 @@ impl Superblock {
     }
 
     /// Returns the blobs of the table of applied LSNs and of the journal.
-    pub fn lists(&self) -> impl Iterator<Item = BlobRef> {
+    pub fn list_blobs(&self) -> impl Iterator<Item = BlobRef> {
         self.table.iter().chain(&self.journal).copied()
     }
 }
 
 /// Whether `bytes` is a complete slot with this magic number and a valid checksum.
-pub(super) fn is_sealed(bytes: &[u8], magic: &[u8; 4]) -> bool {
+pub(super) fn is_valid_slot(bytes: &[u8], magic: &[u8; 4]) -> bool {
     bytes.len() == PAGE_BYTES && bytes[4..8] == *magic && crc32c::crc32c(&bytes[4..]) == u32_at(bytes, 0)
 }

@@ -2,12 +2,12 @@
 //! the receiver can verify them.
 
 use futures_util::future::join;
-use redoubt_io::{PageDevice, SHIPMENT_BYTES};
+use redoubt_io::{MAX_BULK_READ_BYTES, PageDevice};
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{PageParts, StoredBlob, StoredPage};
 
 use super::blob::{Blob, BlobRef, Encoding};
-use super::entry::Entry;
+use super::entry::PageEntry;
 use super::error::StoreError;
 use super::staging::PageUpdate;
 use super::store::{PageStore, assemble};
@@ -19,24 +19,29 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// As [`PageStore::read`], for the first page that fails.
     pub async fn read_stored(&self, pages: &[PageId], above: Lsn) -> Result<Vec<StoredPage>, StoreError> {
-        let _reading = self.begin_reading();
+        let _reading = self.read_guard();
         let mut entries = Vec::with_capacity(pages.len());
         for page in pages {
-            let is_newer = |entry: &Entry| entry.lsn().is_none_or(|lsn| lsn > above);
+            let is_newer = |entry: &PageEntry| entry.lsn().is_none_or(|lsn| lsn > above);
             entries.extend(self.entry(*page).await?.filter(is_newer).map(|entry| (*page, entry)));
         }
         let mut stored = Vec::with_capacity(entries.len());
-        for entries in entries.chunks(SHIPMENT_BYTES / (2 * PAGE_BYTES)) {
+        for entries in entries.chunks(MAX_BULK_READ_BYTES / (2 * PAGE_BYTES)) {
             let blobs: Vec<BlobRef> = entries.iter().flat_map(|(_, entry)| entry.blobs()).collect();
             let mut blobs = self.file.read_many(&blobs).await?.into_iter();
             for &(page, entry) in entries {
                 let mut part = |at: Option<BlobRef>| {
-                    at.map(|_| blobs.next().flatten().ok_or(StoreError::Rot(page))).transpose()
+                    at.map(|_| blobs.next().flatten().ok_or(StoreError::Corrupt(page))).transpose()
                 };
                 let (image, delta) = (part(entry.image)?, part(entry.delta)?);
                 stored.push(match entry.lsn() {
-                    Some(lsn) => StoredPage { page, lsn, image: image.map(sent), delta: delta.map(sent) },
-                    None => stored_form(assemble(page, entry, image, delta)?),
+                    Some(lsn) => StoredPage {
+                        page,
+                        lsn,
+                        image: image.map(to_wire_blob),
+                        delta: delta.map(to_wire_blob),
+                    },
+                    None => to_stored_page(assemble(page, entry, image, delta)?),
                 });
             }
         }
@@ -50,11 +55,11 @@ impl<D: PageDevice> PageStore<D> {
     pub(crate) async fn read_parts(
         &self,
         page: PageId,
-        entry: Entry,
+        entry: PageEntry,
         later: &[u8],
         lsn: Lsn,
     ) -> Option<Vec<u8>> {
-        let (image, delta) = join(self.read_part(page, entry.image), self.read_part(page, entry.delta)).await;
+        let (image, delta) = join(self.read_blob(page, entry.image), self.read_blob(page, entry.delta)).await;
         let (image, delta) = (image.ok()??, delta.ok()?);
         let delta_if = |is_compressed: bool| match &delta {
             Some(delta) if (delta.encoding == Encoding::Zstd) == is_compressed => &delta.bytes[..],
@@ -66,44 +71,44 @@ impl<D: PageDevice> PageStore<D> {
 }
 
 /// Converts a page to the form in which a store would keep it.
-pub fn stored_form(mut page: Page) -> StoredPage {
-    page.seal(page.page_id());
+pub fn to_stored_page(mut page: Page) -> StoredPage {
+    page.set_checksum(page.page_id());
     let PageUpdate { page, lsn, image, .. } = PageUpdate::image(&page);
-    StoredPage { page, lsn, image: image.map(sent), delta: None }
+    StoredPage { page, lsn, image: image.map(to_wire_blob), delta: None }
 }
 
 /// Returns the sealed page with its delta applied, or `None` if it is damaged.
-pub fn whole_form(stored: &StoredPage) -> Option<Page> {
-    let mut page = checked(stored)?;
-    page.seal(stored.page);
+pub fn to_sealed_page(stored: &StoredPage) -> Option<Page> {
+    let mut page = assemble_and_verify(stored)?;
+    page.set_checksum(stored.page);
     Some(page)
 }
 
 impl PageUpdate {
     /// Creates an update that replaces a page with a peer's copy. Returns `None` if that copy is damaged.
-    pub(crate) fn of_peer(stored: &StoredPage) -> Option<Self> {
+    pub(crate) fn from_peer(stored: &StoredPage) -> Option<Self> {
         if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
             // Release 0.3.0 sends every page uncompressed.
-            return whole_form(stored).as_ref().map(Self::image);
+            return to_sealed_page(stored).as_ref().map(Self::image);
         }
-        checked(stored)?;
-        let [image, delta] = received(stored);
+        assemble_and_verify(stored)?;
+        let [image, delta] = from_wire_blobs(stored);
         Some(Self { image, delta, ..Self::discard(stored.page, stored.lsn) })
     }
 }
 
-fn checked(stored: &StoredPage) -> Option<Page> {
-    match received(stored) {
+fn assemble_and_verify(stored: &StoredPage) -> Option<Page> {
+    match from_wire_blobs(stored) {
         [None, Some(_)] => None,
-        [image, delta] => assemble(stored.page, Entry::at(stored.lsn), image, delta).ok(),
+        [image, delta] => assemble(stored.page, PageEntry::from_lsn(stored.lsn), image, delta).ok(),
     }
 }
 
-fn sent(blob: Blob) -> StoredBlob {
+fn to_wire_blob(blob: Blob) -> StoredBlob {
     StoredBlob { bytes: blob.bytes.into(), is_compressed: blob.encoding == Encoding::Zstd }
 }
 
-fn received(stored: &StoredPage) -> [Option<Blob>; 2] {
+fn from_wire_blobs(stored: &StoredPage) -> [Option<Blob>; 2] {
     [&stored.image, &stored.delta].map(|blob| {
         let StoredBlob { bytes, is_compressed } = blob.as_ref()?;
         Some(Blob {
@@ -120,17 +125,17 @@ mod tests {
     use redoubt_page::{
         Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
     };
-    use redoubt_protocol::served_page;
+    use redoubt_protocol::decode_served_page;
 
     /// Checks the `PageParts` encoding of a page that has an uncompressed delta.
     fn check_parts(stored: &StoredPage) {
         let [image, records] =
             [&stored.image, &stored.delta].map(|blob| &blob.as_ref().expect("stored").bytes[..]);
         let parts = PageParts { lsn: stored.lsn, image, compressed_records: &[], records };
-        let read = |bytes: &[u8]| served_page(Some(stored.page), bytes, decompress);
+        let read = |bytes: &[u8]| decode_served_page(Some(stored.page), bytes, decompress);
         let good = parts.encode().expect("short");
-        assert!(read(&good).is_some_and(|page| Some(page) == checked(stored)));
-        assert!(served_page(Some(PageId::MAX), &good, decompress).is_none());
+        assert!(read(&good).is_some_and(|page| Some(page) == assemble_and_verify(stored)));
+        assert!(decode_served_page(Some(PageId::MAX), &good, decompress).is_none());
         for at in 0..good.len() {
             let mut flipped = good.clone();
             flipped[at] ^= 1;
@@ -153,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delta_counts_in_all_forms() {
+    fn a_delta_is_applied_in_every_page_representation() {
         let (id, before, lsn) = (PageId::new(4), Lsn::new(8), Lsn::new(9));
         let mut page = Page::absent(id);
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
@@ -170,11 +175,13 @@ mod tests {
             flags: RecordFlags::CPL,
         };
         encode_record(&header, ops.as_bytes(), &mut record);
-        let stored = StoredPage { lsn, delta: Some(sent(Blob::plain(record))), ..stored_form(page) };
+        let stored =
+            StoredPage { lsn, delta: Some(to_wire_blob(Blob::plain(record))), ..to_stored_page(page) };
         check_parts(&stored);
-        let update = PageUpdate::of_peer(&stored).expect("sound");
-        let taken = assemble(id, Entry::at(update.lsn), update.image, update.delta).expect("it reads back");
-        for page in [taken, whole_form(&stored).expect("sound")] {
+        let update = PageUpdate::from_peer(&stored).expect("sound");
+        let taken =
+            assemble(id, PageEntry::from_lsn(update.lsn), update.image, update.delta).expect("it reads back");
+        for page in [taken, to_sealed_page(&stored).expect("sound")] {
             assert_eq!((page.lsn(), page.item(0)), (lsn, Some(&b"row"[..])));
         }
     }

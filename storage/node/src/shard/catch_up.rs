@@ -8,24 +8,24 @@ use std::collections::{BTreeMap, VecDeque};
 use redoubt_io::Storage;
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    Append, CatchUpAction, CatchUpEvent, DonationId, FillSource, LocalSegments, Message, NodeId, RequestId,
-    Route, SegmentCore, SegmentId,
+    Append, CatchUpAction, CatchUpEvent, FillSource, LocalSegments, Message, NodeId, RequestId, Route,
+    SegmentCore, SegmentId, TransferId,
 };
 
-use super::donating::ReadAhead;
-use super::listing::KeptListings;
-use super::read_loop::Job;
-use super::receiving::{StagedPages, StagingJob};
-use super::{PEERS, Shard};
+use super::donor::DonorReadAhead;
+use super::listing::ListingCache;
+use super::read_loop::ReadJob;
+use super::receiver::{StagedPages, StagingJob};
+use super::{LOCAL_PEERS, Shard};
 
 /// For each this many protection groups, one more gossip round passes between two publications of the segment statuses.
-const PUBLISHED_GROUPS: u64 = 512;
+const GROUPS_PER_PUBLISH_ROUND: u64 = 512;
 
 /// Buffers for records and pages in transit between the disk and a peer. No protocol decision depends on them.
 #[derive(Default)]
 pub(super) struct TransferBuffers {
-    pub(super) listings: RefCell<KeptListings>,
-    pub(super) read_ahead: RefCell<BTreeMap<DonationId, ReadAhead>>,
+    pub(super) listings: RefCell<ListingCache>,
+    pub(super) read_ahead: RefCell<BTreeMap<TransferId, DonorReadAhead>>,
     pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
     /// The staged pages of incoming transfers, by node slot and segment.
     pub(super) staged: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
@@ -48,7 +48,7 @@ impl<S: Storage> LocalSegments for Shard<S> {
 
     fn route(&self, node: NodeId, pg: PgId) -> Option<Route> {
         match self.log.slot_of(node) {
-            Some(_) => Some(Route::Local(PEERS)),
+            Some(_) => Some(Route::Local(LOCAL_PEERS)),
             None => self.outbound.peer(node, pg).map(Route::Remote),
         }
     }
@@ -57,46 +57,52 @@ impl<S: Storage> LocalSegments for Shard<S> {
 impl<S: Storage> Shard<S> {
     /// Reports an event to `CatchUp`, and performs the resulting actions. `CatchUp::handle` documents the events during
     /// which a segment may be borrowed.
-    pub(super) fn report(&self, event: CatchUpEvent) {
+    pub(super) fn handle_catch_up_event(&self, event: CatchUpEvent) {
         let actions = self.catch_up.borrow_mut().handle(self.handle.now_ms(), event, self);
         for action in actions {
-            self.carry_out(action);
+            self.perform_catch_up_action(action);
         }
     }
 
     /// Runs the catch-up timers. Called at the end of each iteration of the write loop.
     pub(super) fn tick_catch_up(&self) {
-        self.report(CatchUpEvent::Tick);
+        self.handle_catch_up_event(CatchUpEvent::Tick);
         let has_pins = self.catch_up.borrow().has_pins();
-        if has_pins && self.starved.get() && self.may_pins_hold_space() {
-            self.report(CatchUpEvent::OutOfSpace);
+        if has_pins && self.is_waiting_for_space.get() && self.could_unpinning_free_space() {
+            self.handle_catch_up_event(CatchUpEvent::OutOfSpace);
         }
         self.transfers.listings.borrow_mut().expire(self.handle.now_ms());
         self.handle.set_deadline(self.catch_up.borrow().next_deadline());
     }
 
-    fn carry_out(&self, action: CatchUpAction) {
+    fn perform_catch_up_action(&self, action: CatchUpAction) {
         match action {
             CatchUpAction::Send(to, message) => self.outgoing.borrow_mut().push(to, message),
-            CatchUpAction::AskNeighbour(ask) => self.take_message(PEERS, Message::AskGaps(ask)),
-            CatchUpAction::ServePages { to, request } => self.queue_read(Job::Images { to, request }),
+            CatchUpAction::RequestFromNeighbour(ask) => {
+                self.handle_message(LOCAL_PEERS, Message::GapRequest(ask))
+            }
+            CatchUpAction::ServePages { to, request } => self.queue_read(ReadJob::Images { to, request }),
             CatchUpAction::DropReadAhead(id) => {
                 self.transfers.read_ahead.borrow_mut().remove(&id);
             }
             CatchUpAction::PollSegment(segment) => {
                 if let Some((slot, mut core)) = self.segment_mut(segment) {
-                    self.take_outputs(slot, &mut core);
+                    self.process_outputs(slot, &mut core);
                 }
             }
-            CatchUpAction::TryShedding(pg) => self.visit_group(pg, &mut |core| self.shed_if_worth_it(core)),
+            CatchUpAction::TryTrimming(pg) => {
+                self.visit_group(pg, &mut |core| self.schedule_trim_if_useful(core))
+            }
             CatchUpAction::GossipRound(round) => {
-                if round.is_multiple_of(1 + self.nodes[0].by_group.borrow().len() as u64 / PUBLISHED_GROUPS) {
+                if round.is_multiple_of(
+                    1 + self.nodes[0].by_group.borrow().len() as u64 / GROUPS_PER_PUBLISH_ROUND,
+                ) {
                     self.publish_statuses();
                 }
-                self.ask_for_pages(round);
-                self.consider_starting_over();
+                self.request_repair_pages(round);
+                self.reset_if_safe();
             }
-            CatchUpAction::WakeBackground => self.background_wanted.set(),
+            CatchUpAction::WakeBackground => self.background_signal.set(),
         }
     }
 
@@ -117,7 +123,7 @@ impl<S: Storage> Shard<S> {
 
     /// Updates the counters of record bytes received from writers and from peers.
     pub(super) fn count_records(&self, messages: &[Message]) {
-        self.count(|counters| {
+        self.update_counters(|counters| {
             for message in messages {
                 match message {
                     Message::Append(Append { batch: Some(batch), .. }) => {

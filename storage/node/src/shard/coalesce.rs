@@ -11,37 +11,37 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
 
-use super::imaging::{Outcome, Wanted};
 use super::pacing::Priority;
+use super::page_updates::{ImageTarget, UpdateOutcome};
 use super::{Node, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::log::ring::Chunk;
 use crate::pages::error::StoreError;
-use crate::signal::step_back;
-use crate::slice::yield_if_due;
+use crate::signal::yield_now;
 use crate::state::put_store;
+use crate::time_slice::yield_if_due;
 
 /// For each protection group in a chunk, the highest LSN that may be coalesced into images.
-type Limits = BTreeMap<PgId, Lsn>;
+type CoalesceLimits = BTreeMap<PgId, Lsn>;
 
 /// How many images a node in its own process writes per periodic tick when it is idle. The limit exists because it
 /// cannot see whether an engine on the same machine is busy.
-const LEISURE_IMAGES: usize = 1024;
+const IDLE_IMAGES_PER_TICK: usize = 1024;
 
 /// The number of a chunk's index entries examined before yielding to the shard's other work.
-const ENTRIES_PER_TURN: usize = 512;
+const ENTRIES_PER_YIELD: usize = 512;
 
 /// The reason for coalescing a chunk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Urge {
+pub(super) enum CoalesceReason {
     /// The log has reached its coalescing threshold, or is out of space.
-    Room,
+    LogPressure,
     /// Coalescing is optional, and may write up to this many images.
-    Leisure(usize),
+    Opportunistic(usize),
 }
 
 /// The reason why the oldest chunk cannot be coalesced yet.
-pub(super) enum Blocked {
+pub(super) enum CoalesceBlocker {
     /// VDL and the read floor are not known to have reached this LSN.
     Positions(Lsn),
     /// Every segment of a protection group is missing records.
@@ -52,32 +52,32 @@ pub(super) enum Blocked {
 
 /// The state of out-of-order records, which are waiting for a gap to be filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Waiting {
-    Kept,
+pub(super) enum OutOfOrderRecords {
+    Retained,
     /// They were dropped. Any that remain are still waiting for log space, and no part of them is in the chunk.
-    Forgotten,
+    Dropped,
 }
 
 impl<S: Storage> Shard<S> {
     /// Runs background work whenever it is signalled, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
-        self.learn_free_space().await?;
-        self.settle_lost_stores().await?;
-        self.are_stores_settled.set(true);
+        self.find_free_space().await?;
+        self.handle_lost_stores().await?;
+        self.are_stores_checked.set(true);
         while !self.closed.get() {
-            self.background_wanted.wait().await;
-            self.keep_house().await?;
+            self.background_signal.wait().await;
+            self.seal_and_preallocate().await?;
             self.run_staging_jobs().await?;
             self.repair().await?;
-            self.report(CatchUpEvent::BackgroundPassed);
+            self.handle_catch_up_event(CatchUpEvent::BackgroundPassDone);
             self.deliver();
-            self.shed().await?;
-            self.recycle_empty();
+            self.trim_tails().await?;
+            self.recycle_obsolete_chunks();
             self.reclaim_space().await?;
             self.store_filled_pages().await?;
             self.coalesce_if_due().await?;
-            self.shorten_chains().await?;
-            self.scrub_some().await?;
+            self.store_hot_pages().await?;
+            self.scrub_step().await?;
         }
         Ok(())
     }
@@ -85,144 +85,147 @@ impl<S: Storage> Shard<S> {
     /// Coalesces at most one chunk, because a backlog can last as long as a bulk load, and repair must not wait for it
     /// to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
-        let urge = self.take_urge().filter(|_| !self.closed.get());
+        let urge = self.coalesce_reason().filter(|_| !self.closed.get());
         self.reclaim.is_coalescing.set(urge.is_some());
         let Some(urge) = urge else { return Ok(()) };
         if self.coalesce_oldest(urge).await? {
-            self.background_wanted.set();
+            self.background_signal.set();
         } else {
             self.reclaim.is_coalescing.set(false);
-            self.idle_work_left.set((self.handle.nudges(), 0));
+            self.idle_coalesce_budget.set((self.handle.periodic_ticks(), 0));
         }
         Ok(())
     }
 
     /// Writes the indexes of full chunks, and keeps a spare chunk file ready.
-    pub(super) async fn keep_house(&self) -> Result<(), ShardError> {
+    pub(super) async fn seal_and_preallocate(&self) -> Result<(), ShardError> {
         loop {
             self.collect_discards();
             let Some(busy) = self.log.seal_one().await? else { break };
-            let imaged = busy.into_iter().filter(|(page, _)| !self.is_page_of_bare(*page));
-            imaged.for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
-            step_back().await;
+            let imaged = busy.into_iter().filter(|(page, _)| !self.is_in_log_only_segment(*page));
+            imaged.for_each(|(page, records)| self.hot_pages.borrow_mut().add(page, records));
+            yield_now().await;
         }
         // Do not preallocate immediately after startup, when zero-filling a file would delay recovery's flushes.
-        let wants_stock = self.log.is_well_begun() && !self.reclaim.is_disk_low.get();
-        self.log.keep_free(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
+        let wants_stock = self.log.should_prepare_next_chunk() && !self.reclaim.is_disk_low.get();
+        self.log.ensure_free_chunks(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
         Ok(())
     }
 
     /// Determines the free space of every page store, which is required before its first change.
-    pub(super) async fn learn_free_space(&self) -> Result<(), ShardError> {
+    pub(super) async fn find_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
-            if node.knows_space.get() || node.needs_rebuild.get() {
+            if node.is_free_space_known.get() || node.needs_rebuild.get() {
                 continue;
             }
             let store = node.store.borrow().clone();
             match store.find_free_space().await {
-                Ok(()) => node.knows_space.set(true),
-                Err(StoreError::Lost(_)) => self.lose_store(slot),
+                Ok(()) => node.is_free_space_known.set(true),
+                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(())
     }
 
-    fn take_urge(&self) -> Option<Urge> {
+    fn coalesce_reason(&self) -> Option<CoalesceReason> {
         let full = self.log.full_chunk_count();
-        if full > self.lazy_chunks() || full > 0 && self.starved.get() {
-            return Some(Urge::Room);
+        if full > self.coalesce_threshold() || full > 0 && self.is_waiting_for_space.get() {
+            return Some(CoalesceReason::LogPressure);
         }
         // Other users of this disk may need the space. This does not make a tail segment act as a full one, which would
         // take more space.
         if full > 0 && self.reclaim.is_disk_low.get() {
-            return Some(Urge::Leisure(usize::MAX));
+            return Some(CoalesceReason::Opportunistic(usize::MAX));
         }
         // When idle, coalesce so that reads and the next startup have fewer records to apply.
         match self.nodes.len() {
-            _ if full <= 1 || !self.handle.is_quiet() => None,
-            1 => self.leisure_left().map(Urge::Leisure),
-            _ => Some(Urge::Leisure(usize::MAX)),
+            _ if full <= 1 || !self.handle.is_idle() => None,
+            1 => self.remaining_idle_budget().map(CoalesceReason::Opportunistic),
+            _ => Some(CoalesceReason::Opportunistic(usize::MAX)),
         }
     }
 
     /// Returns how many more pages a node that is alone in its shard may write before the next periodic tick.
-    fn leisure_left(&self) -> Option<usize> {
-        let nudges = self.handle.nudges();
-        if self.idle_work_left.get().0 != nudges {
-            self.idle_work_left.set((nudges, LEISURE_IMAGES));
+    fn remaining_idle_budget(&self) -> Option<usize> {
+        let ticks = self.handle.periodic_ticks();
+        if self.idle_coalesce_budget.get().0 != ticks {
+            self.idle_coalesce_budget.set((ticks, IDLE_IMAGES_PER_TICK));
         }
-        Some(self.idle_work_left.get().1).filter(|left| *left > 0)
+        Some(self.idle_coalesce_budget.get().1).filter(|left| *left > 0)
     }
 
     /// Recycles the full chunks whose contents are all stored elsewhere too, such as those left by a short-lived
     /// process. The newest full chunk is kept, in case a node's state at the start of the current generation becomes
     /// corrupt.
-    fn recycle_empty(&self) {
+    fn recycle_obsolete_chunks(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
         for chunk in full {
-            let (lap, is_done) = (chunk.lap, self.is_in_images(&chunk));
+            let (generation, is_done) = (chunk.generation, self.is_fully_coalesced(&chunk));
             drop(chunk);
-            if is_done && self.log.recycle(lap) {
-                self.note_recycled();
+            if is_done && self.log.recycle(generation) {
+                self.on_chunk_recycled();
             }
         }
     }
 
     /// Updates the counters and wakes the write loop after a chunk has been recycled.
-    fn note_recycled(&self) {
-        self.note_room();
+    fn on_chunk_recycled(&self) {
+        self.resume_out_of_order_records();
         let in_use = self.log.chunks().len() as u64;
-        self.count(|counters| {
+        self.update_counters(|counters| {
             counters.chunks_recycled += 1;
             counters.chunks_in_use = in_use;
         });
-        self.write_wanted.set();
+        self.write_signal.set();
     }
 
     /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
-    pub(super) async fn coalesce_oldest(&self, urge: Urge) -> Result<bool, ShardError> {
+    pub(super) async fn coalesce_oldest(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let mut limits = self.limits(&chunk, Waiting::Kept);
-        if matches!(limits, Err(Blocked::Gap)) && self.starved.get() {
-            self.forget_waiting();
-            let is_finished = Some(chunk.lap) < self.unfinished_from.get();
-            limits = self.limits(&chunk, if is_finished { Waiting::Forgotten } else { Waiting::Kept });
+        let mut limits = self.coalesce_limits(&chunk, OutOfOrderRecords::Retained);
+        if matches!(limits, Err(CoalesceBlocker::Gap)) && self.is_waiting_for_space.get() {
+            self.drop_out_of_order_records();
+            let is_finished = Some(chunk.generation) < self.partial_batch_from.get();
+            limits = self.coalesce_limits(
+                &chunk,
+                if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
+            );
         }
         let mut limits = match limits {
             Ok(limits) => limits,
-            Err(Blocked::Positions(lsn)) => {
+            Err(CoalesceBlocker::Positions(lsn)) => {
                 // A newer VDL or read floor is needed. Coalescing is retried once it has been persisted.
                 self.awaits_progress.set(true);
-                self.handle.want_positions(lsn);
-                if self.starved.get() {
-                    self.persist_heard();
+                self.handle.request_positions(lsn);
+                if self.is_waiting_for_space.get() {
+                    self.persist_received_positions();
                 }
                 return Ok(false);
             }
             // Coalescing is retried when the pin is released.
-            Err(Blocked::Pin) => return Ok(false),
-            Err(Blocked::Gap) => {
+            Err(CoalesceBlocker::Pin) => return Ok(false),
+            Err(CoalesceBlocker::Gap) => {
                 self.awaits_progress.set(true);
                 return Ok(false);
             }
         };
-        if !self.leave_out_shed(&chunk, &mut limits, urge) {
+        if !self.exclude_log_only(&chunk, &mut limits, reason) {
             return Ok(false);
         }
-        let most_images = if let Urge::Leisure(most) = urge { most } else { usize::MAX };
-        let (pages, applied) = self.pages_of(&chunk, &limits).await?;
-        let lap = chunk.lap;
+        let most_images = if let CoalesceReason::Opportunistic(most) = reason { most } else { usize::MAX };
+        let (pages, applied) = self.pages_to_coalesce(&chunk, &limits).await?;
+        let generation = chunk.generation;
         drop(chunk);
-        if self.make_images(pages, applied, most_images, Priority::Low).await? == Outcome::NotAll {
+        if self.update_pages(pages, applied, most_images, Priority::Low).await? == UpdateOutcome::Incomplete {
             return Ok(false);
         }
         self.is_store_full.set(false);
-        self.note_switches().await;
-        let is_free = self.log.recycle(lap);
+        self.log_store_commits().await;
+        let is_free = self.log.recycle(generation);
         if is_free {
-            self.note_recycled();
+            self.on_chunk_recycled();
         } else {
             // A read is still using the chunk. The next write triggers a retry.
             self.awaits_progress.set(true);
@@ -231,8 +234,10 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether aborting all page transfers might free space. It does not if writes are merely outpacing coalescing.
-    pub(super) fn may_pins_hold_space(&self) -> bool {
-        let is_pinned = |chunk: &Chunk| matches!(self.limits(chunk, Waiting::Forgotten), Err(Blocked::Pin));
+    pub(super) fn could_unpinning_free_space(&self) -> bool {
+        let is_pinned = |chunk: &Chunk| {
+            matches!(self.coalesce_limits(chunk, OutOfOrderRecords::Dropped), Err(CoalesceBlocker::Pin))
+        };
         self.reclaim.is_disk_low.get()
             || self.is_store_full.get()
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
@@ -240,15 +245,17 @@ impl<S: Storage> Shard<S> {
 
     /// Removes log-only segments, which get no images, from `limits`. Returns whether they have trimmed all their valid
     /// records in the chunk.
-    fn leave_out_shed(&self, chunk: &Chunk, limits: &mut Limits, urge: Urge) -> bool {
+    fn exclude_log_only(&self, chunk: &Chunk, limits: &mut CoalesceLimits, reason: CoalesceReason) -> bool {
         let mut is_shed = true;
-        for (pg, _, high) in
-            chunk.ranges().into_iter().filter(|(pg, ..)| self.is_bare(*pg) && !self.nodes[0].has_retired(*pg))
+        for (pg, _, high) in chunk
+            .lsn_ranges()
+            .into_iter()
+            .filter(|(pg, ..)| self.is_log_only(*pg) && !self.nodes[0].has_retired(*pg))
         {
-            if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.contained(0, pg)) {
+            if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.applied_lsn(0, pg)) {
                 is_shed = false;
-                if urge == Urge::Room {
-                    self.with_lone(pg, SegmentCore::note_no_room);
+                if reason == CoalesceReason::LogPressure {
+                    self.with_single_node_segment(pg, SegmentCore::on_log_full);
                 }
             }
         }
@@ -256,34 +263,34 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Persists newer positions that arrived with records for which there is no space, ahead of those records.
-    fn persist_heard(&self) {
+    fn persist_received_positions(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
-                core.persist_heard();
-                self.take_outputs(slot, core);
+                core.persist_received_positions();
+                self.process_outputs(slot, core);
             }
         }
-        if self.pending.borrow().has_promises() {
-            self.write_wanted.set();
+        if self.pending.borrow().has_urgent_writes() {
+            self.write_signal.set();
         }
     }
 
     /// Drops the out-of-order records. They keep the log full, while filling the gap that they wait for also needs log
     /// space.
-    fn forget_waiting(&self) {
+    fn drop_out_of_order_records(&self) {
         let mut any = false;
         for node in &self.nodes {
-            node.segments.borrow_mut().values_mut().for_each(|core| any |= core.forget_waiting());
+            node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_waiting());
         }
-        self.is_cramped.set(self.is_cramped.get() || any);
+        self.is_rejecting_out_of_order.set(self.is_rejecting_out_of_order.get() || any);
     }
 
     /// Accepts out-of-order records again once half of the log is free.
-    fn note_room(&self) {
-        if self.is_cramped.get() && self.log.chunks_left() >= self.log.full_chunks().len() {
-            self.is_cramped.set(false);
+    fn resume_out_of_order_records(&self) {
+        if self.is_rejecting_out_of_order.get() && self.log.chunks_left() >= self.log.full_chunks().len() {
+            self.is_rejecting_out_of_order.set(false);
             for node in &self.nodes {
-                node.segments.borrow_mut().values_mut().for_each(SegmentCore::set_roomy);
+                node.segments.borrow_mut().values_mut().for_each(SegmentCore::allow_gaps);
             }
         }
     }
@@ -293,23 +300,27 @@ impl<S: Storage> Shard<S> {
     ///
     /// A segment that is behind the other segments in the shard does not block them. It receives their images, and
     /// continues from there.
-    fn limits(&self, chunk: &Chunk, waiting: Waiting) -> Result<Limits, Blocked> {
-        let mut limits = Limits::new();
-        for (pg, _, high) in chunk.ranges() {
-            let Some(best) = self.furthest(pg, high, waiting)? else { continue };
+    fn coalesce_limits(
+        &self,
+        chunk: &Chunk,
+        waiting: OutOfOrderRecords,
+    ) -> Result<CoalesceLimits, CoalesceBlocker> {
+        let mut limits = CoalesceLimits::new();
+        for (pg, _, high) in chunk.lsn_ranges() {
+            let Some(best) = self.highest_scl(pg, high, waiting)? else { continue };
             // Records above this were truncated by a recovery, or were never acknowledged by any node.
             let needed = high.min(best);
             for node in &self.nodes {
-                let Some(known) = self.known_to_stay(node, pg) else { continue };
+                let Some(known) = self.stable_lsn(node, pg) else { continue };
                 if known < needed {
-                    return Err(Blocked::Positions(needed));
+                    return Err(CoalesceBlocker::Positions(needed));
                 }
                 let lowest = limits.entry(pg).or_insert(best);
                 *lowest = (*lowest).min(known);
             }
-            if let Some(pin) = self.pinned(pg) {
+            if let Some(pin) = self.pinned_lsn(pg) {
                 if pin < needed {
-                    return Err(Blocked::Pin);
+                    return Err(CoalesceBlocker::Pin);
                 }
                 limits.entry(pg).and_modify(|lowest| *lowest = (*lowest).min(pin));
             }
@@ -319,29 +330,38 @@ impl<S: Storage> Shard<S> {
 
     /// Returns a protection group's highest SCL among the nodes with usable page stores, or `None` if no node holds the
     /// group. Returns `Gap` if some node has records up to `high` that are beyond all those SCLs.
-    pub(super) fn furthest(&self, pg: PgId, high: Lsn, waiting: Waiting) -> Result<Option<Lsn>, Blocked> {
+    pub(super) fn highest_scl(
+        &self,
+        pg: PgId,
+        high: Lsn,
+        waiting: OutOfOrderRecords,
+    ) -> Result<Option<Lsn>, CoalesceBlocker> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
         for node in self.nodes.iter().filter(|node| !node.has_retired(pg)) {
             let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
-            let waits = core.waiting().take_while(|(first, ..)| waiting == Waiting::Kept && *first <= high);
+            let waits = core
+                .waiting_extents()
+                .take_while(|(first, ..)| waiting == OutOfOrderRecords::Retained && *first <= high);
             top = waits.map(|(_, last, _)| last).fold(top.max(core.scl()), Lsn::max);
             if !node.needs_rebuild.get() {
                 best = best.max(Some(core.scl()));
             }
         }
         match best {
-            _ if top > best.unwrap_or_default() && high > best.unwrap_or_default() => Err(Blocked::Gap),
+            _ if top > best.unwrap_or_default() && high > best.unwrap_or_default() => {
+                Err(CoalesceBlocker::Gap)
+            }
             best => Ok(best),
         }
     }
 
     /// Returns the LSN up to which, by this node's state, no recovery can truncate the group's records and no reader
     /// needs an older page version. Returns `None` if the node takes no part in the group's images.
-    pub(super) fn known_to_stay(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
+    pub(super) fn stable_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
-        if core.is_retired() || core.scl() < self.contained_anywhere(pg) {
+        if core.is_retired() || core.scl() < self.max_applied_lsn(pg) {
             // The segment is behind the images, and serves nothing of the group until it has caught up completely.
             return None;
         }
@@ -352,7 +372,8 @@ impl<S: Storage> Shard<S> {
         // During a recovery no read points remain: reads from older epochs are rejected, and the next writer starts at
         // or above this VDL. Waiting for that writer to raise the floor would deadlock if the space is needed for its
         // own copies. While there is space the floor still applies, because it also retains unarchived log.
-        let is_short = || self.starved.get() || self.log.chunks_left() <= self.log.full_chunks().len();
+        let is_short =
+            || self.is_waiting_for_space.get() || self.log.chunks_left() <= self.log.full_chunks().len();
         let is_recovering = core.control().volume_epoch > core.control().history.epoch();
         Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
@@ -362,15 +383,15 @@ impl<S: Storage> Shard<S> {
     ///
     /// A gap that was filled late, or a repair, puts records with lower LSNs in later chunks. Their pages must be
     /// updated too before the applied LSN can advance.
-    async fn pages_of(
+    async fn pages_to_coalesce(
         &self,
         chunk: &std::rc::Rc<Chunk>,
-        limits: &Limits,
-    ) -> Result<(BTreeMap<PageId, Wanted>, BTreeMap<PgId, Lsn>), ShardError> {
+        limits: &CoalesceLimits,
+    ) -> Result<(BTreeMap<PageId, ImageTarget>, BTreeMap<PgId, Lsn>), ShardError> {
         let mut applied: BTreeMap<PgId, Lsn> = BTreeMap::new();
         let mut pages = BTreeMap::new();
         let mut want = |page: PageId, pg: PgId, needed: Lsn| {
-            let wanted = pages.entry(page).or_insert(Wanted { pg, needed, limit: limits[&pg] });
+            let wanted = pages.entry(page).or_insert(ImageTarget { pg, needed, limit: limits[&pg] });
             wanted.needed = wanted.needed.max(needed);
         };
         let group_of = |page: PageId| self.pg_of(page).filter(|pg| limits.contains_key(pg));
@@ -380,8 +401,8 @@ impl<S: Storage> Shard<S> {
             .map(|pg| (*pg, (0..self.nodes.len()).map(|slot| self.scl_of(slot, *pg)).collect()))
             .collect();
         for (count, entry) in (1_usize..).zip(self.log.entries(chunk).await?) {
-            if count.is_multiple_of(ENTRIES_PER_TURN) {
-                step_back().await;
+            if count.is_multiple_of(ENTRIES_PER_YIELD) {
+                yield_now().await;
             }
             let Some(pg) = group_of(entry.page) else { continue };
             if entry.lsn > limits[&pg] {
@@ -389,29 +410,29 @@ impl<S: Storage> Shard<S> {
                 let is_counted = entry
                     .copies
                     .slots()
-                    .any(|slot| entry.lsn <= scls[&pg][slot] && !self.is_voided(slot, pg, entry.lsn));
+                    .any(|slot| entry.lsn <= scls[&pg][slot] && !self.is_truncated(slot, pg, entry.lsn));
                 assert!(!is_counted, "record {} counts and is above the limit", entry.lsn);
                 continue;
             }
-            if self.is_voided_anywhere(pg, entry.lsn) {
+            if self.is_truncated_on_any_node(pg, entry.lsn) {
                 continue;
             }
             want(entry.page, pg, entry.lsn);
             let last = applied.entry(pg).or_insert(entry.lsn);
             *last = entry.lsn.max(*last);
         }
-        for later in self.log.chunks().into_iter().filter(|later| later.lap > chunk.lap) {
+        for later in self.log.chunks().into_iter().filter(|later| later.generation > chunk.generation) {
             let is_lower = |pg: &PgId, low: Lsn| applied.get(pg).is_some_and(|last| low <= *last);
-            if !later.ranges().iter().any(|(pg, low, _)| is_lower(pg, *low)) {
+            if !later.lsn_ranges().iter().any(|(pg, low, _)| is_lower(pg, *low)) {
                 continue;
             }
-            step_back().await;
+            yield_now().await;
             for (count, entry) in (1_usize..).zip(self.log.entries(&later).await?) {
-                if count.is_multiple_of(ENTRIES_PER_TURN) {
+                if count.is_multiple_of(ENTRIES_PER_YIELD) {
                     yield_if_due().await;
                 }
                 let Some(pg) = group_of(entry.page) else { continue };
-                if is_lower(&pg, entry.lsn) && !self.is_voided_anywhere(pg, entry.lsn) {
+                if is_lower(&pg, entry.lsn) && !self.is_truncated_on_any_node(pg, entry.lsn) {
                     want(entry.page, pg, entry.lsn);
                 }
             }
@@ -429,7 +450,7 @@ impl<S: Storage> Shard<S> {
 
     /// Records the page stores' commit sequence numbers in the log, and waits for that. Required before recycling
     /// records that an older superblock would need.
-    pub(super) async fn note_switches(&self) {
+    pub(super) async fn log_store_commits(&self) {
         if !self.is_running.get() || self.closed.get() {
             // The state at the start of the next generation will record them.
             return;
@@ -438,10 +459,10 @@ impl<S: Storage> Shard<S> {
             let store = node.store.borrow();
             let mut items = Vec::new();
             put_store(&mut items, (store.store_id(), store.sequence()));
-            self.pending.borrow_mut().push_switch(slot, items);
+            self.pending.borrow_mut().push_store_commit(slot, items);
         }
-        self.write_wanted.set();
-        self.switch_noted.wait().await;
+        self.write_signal.set();
+        self.store_commit_logged.wait().await;
     }
 
     pub(super) fn pg_of(&self, page: PageId) -> Option<PgId> {
@@ -451,7 +472,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether a record is in a truncated LSN range according to any node that holds its protection group.
-    pub(super) fn is_voided_anywhere(&self, pg: PgId, lsn: Lsn) -> bool {
-        (0..self.nodes.len()).any(|slot| self.is_voided(slot, pg, lsn))
+    pub(super) fn is_truncated_on_any_node(&self, pg: PgId, lsn: Lsn) -> bool {
+        (0..self.nodes.len()).any(|slot| self.is_truncated(slot, pg, lsn))
     }
 }

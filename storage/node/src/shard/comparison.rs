@@ -11,14 +11,14 @@ use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{CopyReport, Message, Origin, PageCopy, PageReplay, RangeReply, ReadPage, ReadRange};
 
 use super::Shard;
-use super::materialise::MakeError;
+use super::materialise::MaterialiseError;
 use crate::error::ShardError;
 use crate::page_work::PageWork;
-use crate::signal::step_back;
-use crate::slice::yield_if_due;
+use crate::signal::yield_now;
+use crate::time_slice::yield_if_due;
 
 /// The maximum number of pages of one request that are read concurrently.
-const PAGES_AT_ONCE: usize = 4;
+const CONCURRENT_PAGES: usize = 4;
 
 impl<S: Storage> Shard<S> {
     pub(super) async fn report_copies(
@@ -27,28 +27,28 @@ impl<S: Storage> Shard<S> {
         to: Origin,
         range: ReadRange,
     ) -> Result<(), ShardError> {
-        let ReadRange { first, wanted, form, .. } = range;
+        let ReadRange { first, page_mask, form, .. } = range;
         let (pg, mut report, mut last) = (first.to.pg, CopyReport::default(), first.page);
         let replay =
             async |page: PageId| (page, self.replay_own_copy(slot, pg, page, first.read_point).await);
         let mut pages =
-            stream::iter(ReadRange::pages(first.page, wanted)).map(replay).buffered(PAGES_AT_ONCE);
+            stream::iter(ReadRange::pages(first.page, page_mask)).map(replay).buffered(CONCURRENT_PAGES);
         while let Some((page, replayed)) = pages.next().await {
             match replayed {
                 Ok(replay) => report.copies.push(Some(PageCopy::new(replay, form))),
-                Err(rot @ (MakeError::DamagedImage | MakeError::DamagedBlock(_))) => {
-                    self.note_damage(slot, pg, page, rot);
+                Err(rot @ (MaterialiseError::DamagedImage | MaterialiseError::DamagedBlock(_))) => {
+                    self.record_damage(slot, pg, page, rot);
                     report.copies.push(None);
                 }
-                Err(error) => return self.refuse_unmade(slot, to, ReadPage { page, ..first }, error),
+                Err(error) => return self.reject_failed_read(slot, to, ReadPage { page, ..first }, error),
             }
             last = page;
             // Yield to commits and readers.
-            step_back().await;
+            yield_now().await;
         }
         match self.next_stored_page(slot, pg, last).await {
             Ok(next) => report.next_stored = next,
-            Err(error) => return self.refuse_unmade(slot, to, first, error),
+            Err(error) => return self.reject_failed_read(slot, to, first, error),
         }
         let reply = RangeReply { from: first.to, request: first.request, parts: report.encode().into() };
         self.outgoing.borrow_mut().push(to, Message::RangeReply(reply));
@@ -62,27 +62,27 @@ impl<S: Storage> Shard<S> {
         pg: PgId,
         page: PageId,
         upto: Lsn,
-    ) -> Result<PageReplay, MakeError> {
+    ) -> Result<PageReplay, MaterialiseError> {
         let attempt = async || {
             let image = self.stored_image(PageWork::INLINE, slot, page).await?;
             if image.lsn() > upto {
-                return Err(MakeError::NewerImage(image.lsn()));
+                return Err(MaterialiseError::NewerImage(image.lsn()));
             }
             let found = self.find_records(pg, page, image.lsn(), upto).await?;
-            Ok(self.replay_found(PageWork::INLINE, slot, pg, image, &found).await?.0)
+            Ok(self.replay_records_at(PageWork::INLINE, slot, pg, image, &found).await?.0)
         };
         loop {
             yield_if_due().await;
-            let contained = self.contained(slot, pg);
+            let contained = self.applied_lsn(slot, pg);
             let replayed = attempt().await;
             // Check that no records were recycled during the read (README, rule 21).
             if self.nodes[slot].needs_rebuild.get() {
-                return Err(MakeError::LostStore);
+                return Err(MaterialiseError::LostStore);
             }
-            if self.is_bare(pg) {
-                return Err(MakeError::Shed);
+            if self.is_log_only(pg) {
+                return Err(MaterialiseError::Trimmed);
             }
-            if self.contained(slot, pg) == contained {
+            if self.applied_lsn(slot, pg) == contained {
                 return replayed;
             }
         }
@@ -93,10 +93,10 @@ impl<S: Storage> Shard<S> {
         slot: usize,
         pg: PgId,
         after: PageId,
-    ) -> Result<Option<PageId>, MakeError> {
+    ) -> Result<Option<PageId>, MaterialiseError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let next = store.page_ids_in(after.get() + 1..u64::MAX, 1).await;
-        let next = next.map_err(|error| self.store_failed(slot, error))?;
+        let next = next.map_err(|error| self.handle_store_error(slot, error))?;
         Ok(next.first().copied().filter(|page| self.pg_of(*page) == Some(pg)))
     }
 }

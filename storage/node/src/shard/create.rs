@@ -12,7 +12,7 @@ use crate::log::block::MAX_NODES;
 use crate::log::bytes::{u16_at, u32_at, u64_at};
 use crate::log::error::LogError;
 use crate::log::position::LogId;
-use crate::log::ring::{Log, LogShape, MIN_CHUNK_BYTES};
+use crate::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES};
 use crate::lru::Lru;
 use crate::pages::store::PageStore;
 
@@ -86,28 +86,28 @@ impl ShardIdentity {
         Ok(storage.write_control(IDENTITY_NAME, &self.encode()).await?)
     }
 
-    pub(crate) fn shape(&self, options: &ShardOptions) -> LogShape {
+    pub(crate) fn log_config(&self, options: &ShardOptions) -> LogConfig {
         let chunks = options.log_bytes / self.chunk_bytes as u64;
-        LogShape {
+        LogConfig {
             log_id: LogId::new(self.log_id),
             chunk_bytes: self.chunk_bytes,
             max_chunks: u32::try_from(chunks).unwrap_or(u32::MAX).max(RESERVED_CHUNKS as u32 + 2),
             nodes: self.nodes.iter().map(|(node, _)| *node).collect(),
             cached_blocks: options.cached_blocks,
-            fresh_bytes: options.fresh_bytes,
+            tail_cache_bytes: options.tail_cache_bytes,
             cipher: options.cipher,
         }
     }
 
     /// Returns the file name and ID of the page store that the node in `slot` uses.
-    pub(crate) fn store_of(&self, slot: usize) -> (String, u64) {
+    pub(crate) fn store_file_and_id(&self, slot: usize) -> (String, u64) {
         let (keeper, store_id) = self.nodes[slot % self.stores];
-        (pages_name(keeper, store_id), store_id)
+        (store_file_name(keeper, store_id), store_id)
     }
 }
 
 /// The name of a page store's file.
-pub(super) fn pages_name(node: NodeId, store_id: u64) -> String {
+pub(super) fn store_file_name(node: NodeId, store_id: u64) -> String {
     format!("pages/node-{}-{store_id:016x}", node.get())
 }
 
@@ -131,19 +131,19 @@ impl<S: Storage> Shard<S> {
         if ShardIdentity::read(&*storage).await?.is_some() {
             return Err(ShardError::Exists);
         }
-        let log = Log::create(Rc::clone(&storage), identity.shape(&options)).await?;
+        let log = Log::create(Rc::clone(&storage), identity.log_config(&options)).await?;
         let mut nodes = Vec::new();
         for (id, store_id) in &identity.nodes[..identity.stores] {
-            let device = storage.open_pages(&pages_name(*id, *store_id)).await?;
-            let store = PageStore::create(device, *store_id, options.store()).await?;
+            let device = storage.open_pages(&store_file_name(*id, *store_id)).await?;
+            let store = PageStore::create(device, *store_id, options.store_options()).await?;
             let node = Node::new(*id, nodes.len(), store);
-            node.knows_space.set(true);
+            node.is_free_space_known.set(true);
             nodes.push(node);
         }
-        Node::add_sharing(&mut nodes, &identity);
+        Node::add_nodes_sharing_stores(&mut nodes, &identity);
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
-        shard.begin_lap().await?;
-        if !shard.log.keep_free(RESERVED_CHUNKS).await? {
+        shard.begin_generation().await?;
+        if !shard.log.ensure_free_chunks(RESERVED_CHUNKS).await? {
             return Err(LogError::Full.into());
         }
         let identity = shard.identity.borrow().clone();
@@ -176,38 +176,38 @@ impl<S: Storage> Shard<S> {
             reads: Default::default(),
             cache: Lru::new(options.cached_pages).into(),
             damage: Default::default(),
-            mending: Default::default(),
-            sound_peers: Default::default(),
-            start_over_wanted: Default::default(),
+            peer_repairs: Default::default(),
+            healthy_peers: Default::default(),
+            reset_signal: Default::default(),
             reclaim: Default::default(),
             scrub: Default::default(),
-            chains: Default::default(),
+            hot_pages: Default::default(),
             reads_waiting: Default::default(),
-            background_wanted: Default::default(),
+            background_signal: Default::default(),
             has_background_yielded: Default::default(),
-            write_wanted: Default::default(),
+            write_signal: Default::default(),
             is_store_full: Default::default(),
-            disk_full_told_at: Default::default(),
+            disk_full_reported_at: Default::default(),
             prefetched: Default::default(),
             pacing: Default::default(),
             fill_report: Default::default(),
             disk_checked_at: Default::default(),
-            are_stores_settled: Default::default(),
-            starved: Default::default(),
-            unfinished_from: Default::default(),
-            is_cramped: Default::default(),
-            switch_noted: Default::default(),
+            are_stores_checked: Default::default(),
+            is_waiting_for_space: Default::default(),
+            partial_batch_from: Default::default(),
+            is_rejecting_out_of_order: Default::default(),
+            store_commit_logged: Default::default(),
             checkpoint: Default::default(),
             is_running: Default::default(),
             awaits_progress: Default::default(),
             slot_hints: std::array::from_fn(|_| Default::default()),
-            is_shed_due: Default::default(),
-            is_all_trusted: Default::default(),
-            load_awaits: Default::default(),
-            idle_work_left: Default::default(),
+            is_trim_due: Default::default(),
+            are_all_segments_clean: Default::default(),
+            bulk_load_requested_lsn: Default::default(),
+            idle_coalesce_budget: Default::default(),
             closed: Default::default(),
-            #[cfg(feature = "planted-bugs")]
-            planted: Default::default(),
+            #[cfg(feature = "injected-bugs")]
+            injected_bug: Default::default(),
         }
     }
 }
@@ -216,29 +216,29 @@ impl<S: Storage> Node<S> {
     pub(super) fn new(id: NodeId, slot: usize, store: PageStore<S::Pages>) -> Self {
         Self {
             id,
-            keeper: slot,
+            store_owner: slot,
             store: Rc::new(Rc::new(store).into()),
             segments: Default::default(),
             by_group: Default::default(),
-            known_histories: Default::default(),
+            logged_histories: Default::default(),
             needs_rebuild: Default::default(),
-            knows_space: Default::default(),
+            is_free_space_known: Default::default(),
         }
     }
 
     /// Appends the nodes that share a page store with one of the nodes already in `nodes`.
-    pub(super) fn add_sharing(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
+    pub(super) fn add_nodes_sharing_stores(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
         for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.stores) {
             let keeper = &nodes[slot % identity.stores];
             nodes.push(Self {
                 id: *id,
-                keeper: keeper.keeper,
+                store_owner: keeper.store_owner,
                 store: Rc::clone(&keeper.store),
                 segments: Default::default(),
                 by_group: Default::default(),
-                known_histories: Default::default(),
+                logged_histories: Default::default(),
                 needs_rebuild: Rc::clone(&keeper.needs_rebuild),
-                knows_space: Rc::clone(&keeper.knows_space),
+                is_free_space_known: Rc::clone(&keeper.is_free_space_known),
             });
         }
     }
@@ -252,7 +252,7 @@ impl<S: Storage> Node<S> {
 
     /// Adds a segment to the node. It replaces any earlier segment of the same protection group, which the group has
     /// since dropped.
-    pub(super) fn adopt(&self, core: SegmentCore) {
+    pub(super) fn insert_segment(&self, core: SegmentCore) {
         let address = core.control().address;
         let before = self.by_group.borrow_mut().insert(address.pg, address.segment);
         let mut segments = self.segments.borrow_mut();

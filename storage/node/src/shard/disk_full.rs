@@ -2,8 +2,8 @@
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
-    Address, DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, Refusal, Refused, RequestId, USE_RESERVE_FOR,
-    USE_RESERVE_REQUEST,
+    Address, DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, RejectReason, Rejected, RequestId,
+    USE_RESERVE_DURATION, USE_RESERVE_REQUEST,
 };
 
 use super::Shard;
@@ -11,28 +11,30 @@ use super::Shard;
 impl<S: Storage> Shard<S> {
     /// Reports a full disk immediately, and again after every periodic tick for as long as it stays full.
     pub(super) fn report_disk_full(&self) {
-        let nudges = self.handle.nudges();
-        if self.disk_checked_at.replace(Some(nudges)) != Some(nudges) {
-            self.reclaim.is_disk_low.set(self.storage.reserve().is_some_and(|reserve| reserve.is_near()));
+        let ticks = self.handle.periodic_ticks();
+        if self.disk_checked_at.replace(Some(ticks)) != Some(ticks) {
+            self.reclaim
+                .is_disk_low
+                .set(self.storage.reserve().is_some_and(|reserve| reserve.is_space_low()));
             if self.reclaim.is_disk_low.get() {
-                self.tell_writers(DISK_LOW_NOTICE);
+                self.notify_out_of_space(DISK_LOW_NOTICE);
             }
         }
         let is_full = self.log.is_device_full()
             || self.is_store_full.get()
-            || self.starved.get() && self.is_reserve_overdrawn();
-        if !is_full && self.disk_full_told_at.take().is_some() {
+            || self.is_waiting_for_space.get() && self.is_reserve_overdrawn();
+        if !is_full && self.disk_full_reported_at.take().is_some() {
             tracing::info!("the disk has room again");
         }
-        if !is_full || !self.starved.get() || self.is_room_coming() {
+        if !is_full || !self.is_waiting_for_space.get() || self.will_space_be_freed() {
             return;
         }
-        match self.disk_full_told_at.replace(Some(nudges)) {
-            Some(told_at) if told_at == nudges => return,
+        match self.disk_full_reported_at.replace(Some(ticks)) {
+            Some(told_at) if told_at == ticks => return,
             Some(_) => {}
             None => tracing::error!("the disk is full; writes wait until space is freed"),
         }
-        self.tell_writers(DISK_FULL_NOTICE);
+        self.notify_out_of_space(DISK_FULL_NOTICE);
     }
 
     /// Unlocks reserved space if the writer requests it. While it is unlocked, the writer sends only records that free
@@ -40,25 +42,25 @@ impl<S: Storage> Shard<S> {
     ///
     /// The log's own reserve is used first. The disk's reserve may be shared with other nodes, and could run out before
     /// a quorum has stored the records.
-    pub(super) fn open_reserve_if_asked(&self, message: &Message) {
-        if !matches!(message, Message::AskStatus(ask) if ask.request == USE_RESERVE_REQUEST) {
+    pub(super) fn unlock_reserve_if_requested(&self, message: &Message) {
+        if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST) {
             return;
         }
-        let (was_open, now) = (self.is_log_reserve_open(), Some(self.handle.nudges()));
-        if self.reclaim.reserve_asked_at.replace(now) != now
+        let (was_open, now) = (self.is_log_reserve_unlocked(), Some(self.handle.periodic_ticks()));
+        if self.reclaim.reserve_requested_at.replace(now) != now
             && was_open
-            && self.starved.get()
+            && self.is_waiting_for_space.get()
             && let Some(reserve) = self.storage.reserve()
         {
-            reserve.open_for(USE_RESERVE_FOR);
-            self.background_wanted.set();
+            reserve.unlock_for(USE_RESERVE_DURATION);
+            self.background_signal.set();
         }
     }
 
     /// Whether the log's reserve is unlocked, so that records may use most of one reserved chunk.
-    pub(super) fn is_log_reserve_open(&self) -> bool {
-        let asked_at = self.reclaim.reserve_asked_at.get();
-        asked_at.is_some_and(|nudge| self.handle.nudges() < nudge + USE_RESERVE_FOR.as_secs())
+    pub(super) fn is_log_reserve_unlocked(&self) -> bool {
+        let asked_at = self.reclaim.reserve_requested_at.get();
+        asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
     }
 
     /// Whether the page files have used part of the disk's reserve. Records then get no new chunk, not even a free one,
@@ -67,14 +69,16 @@ impl<S: Storage> Shard<S> {
         self.storage.reserve().is_some_and(|reserve| reserve.is_overdrawn())
     }
 
-    fn is_room_coming(&self) -> bool {
+    fn will_space_be_freed(&self) -> bool {
         // Coalescing ends with a write to the log, which may need a free chunk.
         let can_finish = !self.is_store_full.get() && self.log.free_chunks() > 0;
         self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log()
     }
 
-    fn tell_writers(&self, request: RequestId) {
-        self.send_notice(|from| Message::Refused(Refused { from, request, reason: Refusal::OutOfSpace }));
+    fn notify_out_of_space(&self, request: RequestId) {
+        self.send_notice(|from| {
+            Message::Rejected(Rejected { from, request, reason: RejectReason::OutOfSpace })
+        });
     }
 
     /// Sends a notice about the whole shard to all connected senders, using one segment as its source address.
@@ -86,7 +90,7 @@ impl<S: Storage> Shard<S> {
             member.or_else(|| segments.values().next()).map(|core| core.control().address)
         };
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };
-        for origin in self.handle.origins() {
+        for origin in self.handle.connected_senders() {
             self.outgoing.borrow_mut().push(origin, notice(from));
         }
     }

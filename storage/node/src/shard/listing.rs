@@ -16,28 +16,30 @@ use redoubt_protocol::SegmentId;
 use super::Shard;
 use crate::error::ShardError;
 use crate::log::entry::IndexEntry;
-use crate::log::lookup::Found;
+use crate::log::lookup::RecordLocation;
 use crate::log::ring::Chunk;
-use crate::slice;
+use crate::time_slice;
 
 /// A lower bound on the size of a record.
-const LEAST_RECORD_BYTES: usize = 16;
+const MIN_RECORD_BYTES: usize = 16;
 /// The maximum total number of entries, of 48 bytes each, in cached listings. The newest listing is cached regardless
 /// of its length.
-const MAX_KEPT_ENTRIES: usize = 1 << 21;
+const MAX_CACHED_ENTRIES: usize = 1 << 21;
 /// A cached listing is dropped if it has not been used for this long.
-const KEPT_MS: u64 = 6_000;
+const CACHE_TTL_MS: u64 = 6_000;
 
 /// The locations of consecutive records. Their chunks are not recycled while this exists.
-pub(super) struct Listing {
+pub(super) struct RecordListing {
     chunks: Vec<Rc<Chunk>>,
     /// The index entries, each with its chunk's position in `chunks`.
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
-impl Listing {
-    pub(super) fn first(&self) -> Option<Found> {
-        self.entries.front().map(|&(chunk, entry)| Found { chunk: Rc::clone(&self.chunks[chunk]), entry })
+impl RecordListing {
+    pub(super) fn first(&self) -> Option<RecordLocation> {
+        self.entries
+            .front()
+            .map(|&(chunk, entry)| RecordLocation { chunk: Rc::clone(&self.chunks[chunk]), entry })
     }
 
     pub(super) fn advance(&mut self) {
@@ -46,10 +48,10 @@ impl Listing {
 }
 
 /// A listing cached between two requests. It does not keep its chunks from being recycled.
-struct Kept {
+struct CachedListing {
     segment: SegmentId,
     after: Lsn,
-    kept_at_ms: u64,
+    cached_at_ms: u64,
     chunks: Vec<Weak<Chunk>>,
     entries: VecDeque<(usize, IndexEntry)>,
 }
@@ -57,17 +59,23 @@ struct Kept {
 /// The unsent remainders of listings, oldest first. They end at or below the SCL, so no new record can fall within
 /// them.
 #[derive(Default)]
-pub(super) struct KeptListings(VecDeque<Kept>);
+pub(super) struct ListingCache(VecDeque<CachedListing>);
 
-impl KeptListings {
-    pub(super) fn keep(&mut self, segment: SegmentId, after: Lsn, rest: Listing, now_ms: u64) {
+impl ListingCache {
+    pub(super) fn insert(&mut self, segment: SegmentId, after: Lsn, rest: RecordListing, now_ms: u64) {
         if rest.entries.is_empty() {
             return;
         }
         let chunks = rest.chunks.iter().map(Rc::downgrade).collect();
-        self.0.push_back(Kept { segment, after, kept_at_ms: now_ms, chunks, entries: rest.entries });
+        self.0.push_back(CachedListing {
+            segment,
+            after,
+            cached_at_ms: now_ms,
+            chunks,
+            entries: rest.entries,
+        });
         while self.0.len() > 1
-            && self.0.iter().map(|kept| kept.entries.capacity()).sum::<usize>() > MAX_KEPT_ENTRIES
+            && self.0.iter().map(|kept| kept.entries.capacity()).sum::<usize>() > MAX_CACHED_ENTRIES
         {
             self.0.pop_front();
         }
@@ -75,20 +83,20 @@ impl KeptListings {
 
     /// Takes the cached listing that continues after LSN `after`, unless one of its chunks has been recycled. Another
     /// node may have served some of the requests in between.
-    pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<Listing> {
-        let covers = |kept: &Kept| {
+    pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<RecordListing> {
+        let covers = |kept: &CachedListing| {
             kept.segment == segment
                 && kept.after <= after
                 && kept.entries.back().is_some_and(|(_, last)| last.lsn > after)
         };
         let at = (0..self.0.len()).filter(|at| covers(&self.0[*at])).max_by_key(|at| self.0[*at].after)?;
-        let Kept { chunks, mut entries, .. } = self.0.remove(at)?;
+        let CachedListing { chunks, mut entries, .. } = self.0.remove(at)?;
         entries.drain(..entries.partition_point(|(_, entry)| entry.lsn <= after));
-        Some(Listing { chunks: chunks.iter().map(Weak::upgrade).collect::<Option<_>>()?, entries })
+        Some(RecordListing { chunks: chunks.iter().map(Weak::upgrade).collect::<Option<_>>()?, entries })
     }
 
     pub(super) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|kept| now_ms <= kept.kept_at_ms + KEPT_MS);
+        self.0.retain(|kept| now_ms <= kept.cached_at_ms + CACHE_TTL_MS);
     }
 }
 
@@ -102,17 +110,17 @@ impl<S: Storage> Shard<S> {
         pages: &Range<u64>,
         (after, upto): (Lsn, Lsn),
         max_bytes: u32,
-    ) -> Result<Listing, ShardError> {
-        let mut chunks = self.log.chunks_with(pg, after, upto);
-        let low = |chunk: &Rc<Chunk>| chunk.range_of(pg).map_or(Lsn::MAX, |(low, _)| low);
+    ) -> Result<RecordListing, ShardError> {
+        let mut chunks = self.log.chunks_overlapping(pg, after, upto);
+        let low = |chunk: &Rc<Chunk>| chunk.lsn_range(pg).map_or(Lsn::MAX, |(low, _)| low);
         chunks.sort_by_key(low);
-        let enough = max_bytes as usize / LEAST_RECORD_BYTES + 1;
+        let enough = max_bytes as usize / MIN_RECORD_BYTES + 1;
         let is_wanted =
             |entry: &IndexEntry| entry.lsn > after && entry.lsn <= upto && entry.copies.contains(slot);
         let mut entries: Vec<(usize, IndexEntry)> = Vec::new();
         for (at, chunk) in chunks.iter().enumerate() {
             let all = self.log.entries_in(chunk, pages).await?;
-            self.count(|counters| counters.records_listed += all.len() as u64);
+            self.update_counters(|counters| counters.records_listed += all.len() as u64);
             entries.extend(all.into_iter().filter(is_wanted).map(|entry| (at, entry)));
             // The next chunk's first records may sort before some of these.
             let complete_below = chunks.get(at + 1).map_or(Lsn::MAX, low);
@@ -122,8 +130,9 @@ impl<S: Storage> Shard<S> {
             }
         }
         // If a record has several locations, use the newest, because an older one may have been replaced after damage.
-        slice::sort_by_key(&mut entries, |(at, entry)| (entry.lsn, Reverse(chunks[*at].lap))).await;
+        time_slice::sort_by_key(&mut entries, |(at, entry)| (entry.lsn, Reverse(chunks[*at].generation)))
+            .await;
         entries.dedup_by_key(|(_, entry)| entry.lsn);
-        Ok(Listing { chunks, entries: entries.into() })
+        Ok(RecordListing { chunks, entries: entries.into() })
     }
 }

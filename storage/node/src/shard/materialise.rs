@@ -14,43 +14,43 @@ use crate::error::ShardError;
 use crate::log::block::block_bytes;
 use crate::log::entry::IndexEntry;
 use crate::log::error::LogError;
-use crate::log::lookup::{BlockCopy, Found};
-use crate::log::position::Lap;
-use crate::log::ring::CHUNKS_AT_ONCE;
+use crate::log::lookup::{BlockCopy, RecordLocation};
+use crate::log::position::LogGeneration;
+use crate::log::ring::CONCURRENT_CHUNK_READS;
 use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
-use crate::signal::step_back;
+use crate::signal::yield_now;
 
 /// How many bytes of log blocks are read ahead at a time.
-const AHEAD_BYTES: usize = 1 << 20;
+const READ_AHEAD_BYTES: usize = 1 << 20;
 /// Up to this many blocks of a chunk are read individually, rather than with a bulk read.
-const SINGLE_BLOCKS: usize = 8;
+const MAX_INDIVIDUAL_READS: usize = 8;
 /// The number of records applied before yielding to the shard's other work.
-const RECORDS_PER_TURN: usize = 256;
+const RECORDS_PER_YIELD: usize = 256;
 /// Fewer records than this are faster to apply inline than to hand to another thread.
-const MIN_SHARED_RECORDS: usize = 16;
+const MIN_OFFLOADED_RECORDS: usize = 16;
 
 /// The reason why a page could not be materialised from one node's data.
 #[derive(Debug)]
-pub(super) enum MakeError {
+pub(super) enum MaterialiseError {
     /// The node's image is damaged.
     DamagedImage,
     /// The stored image has this LSN, which is above the read point. Either the read is late, or the node has lost its
     /// read floor.
     NewerImage(Lsn),
     /// The node's copy of a block is damaged.
-    DamagedBlock(Box<Found>),
+    DamagedBlock(Box<RecordLocation>),
     /// A record is missing, or cannot be applied.
     BrokenChain,
     /// The node's page store is lost, and is being rebuilt.
     LostStore,
     /// The segment is a tail, and has trimmed its records in the meantime.
-    Shed,
+    Trimmed,
     /// A shard-wide error that is not specific to this page.
     Shard(ShardError),
 }
 
-impl From<ApplyError> for MakeError {
+impl From<ApplyError> for MaterialiseError {
     fn from(_: ApplyError) -> Self {
         Self::BrokenChain
     }
@@ -61,33 +61,33 @@ impl<S: Storage> Shard<S> {
     ///
     /// # Errors
     /// When this node's copies are unusable. Another node's copies may still work.
-    pub(super) async fn make_page(
+    pub(super) async fn materialise_page(
         &self,
         work: &PageWork,
         slot: usize,
         pg: PgId,
         page: PageId,
         upto: Lsn,
-    ) -> Result<Page, MakeError> {
+    ) -> Result<Page, MaterialiseError> {
         loop {
-            let contained = self.contained(slot, pg);
-            let made = self.try_make_page(work, slot, pg, page, upto, contained).await;
+            let contained = self.applied_lsn(slot, pg);
+            let made = self.try_materialise_page(work, slot, pg, page, upto, contained).await;
             // The other nodes continue without a node whose store is lost, and drop records that its old images lack.
             if self.nodes[slot].needs_rebuild.get() {
-                return Err(MakeError::LostStore);
+                return Err(MaterialiseError::LostStore);
             }
-            if self.is_bare(pg) {
-                return Err(MakeError::Shed);
+            if self.is_log_only(pg) {
+                return Err(MaterialiseError::Trimmed);
             }
             // If the applied LSN advanced, the coalesced records may have been recycled during the search, and the page
             // could be missing some. In that case retry from the newer image.
-            if self.contained(slot, pg) == contained {
+            if self.applied_lsn(slot, pg) == contained {
                 let (made, records) = made?;
                 // A page that needed no records is not copied into the cache, because the kernel's page cache has its
                 // image.
                 if records > 0 {
-                    self.note_read(&made, records);
-                    self.remember(page, &made, upto);
+                    self.on_page_materialised(&made, records);
+                    self.cache_page(page, &made, upto);
                 }
                 return Ok(made);
             }
@@ -96,10 +96,10 @@ impl<S: Storage> Shard<S> {
 
     /// Returns the LSN up to which a node's images contain a protection group's records. All later records are in the
     /// log.
-    pub(super) fn contained(&self, slot: usize, pg: PgId) -> Lsn {
+    pub(super) fn applied_lsn(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
         let segment = node.by_group.borrow().get(&pg).copied();
-        segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied(segment))
+        segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied_lsn(segment))
     }
 
     /// Returns the cached page if it can be brought up to `upto`. One older than the applied LSN cannot, because the
@@ -112,16 +112,16 @@ impl<S: Storage> Shard<S> {
             .cloned()
     }
 
-    async fn try_make_page(
+    async fn try_materialise_page(
         &self,
         work: &PageWork,
         slot: usize,
         pg: PgId,
         page: PageId,
         upto: Lsn,
-        contained: Lsn,
-    ) -> Result<(Page, usize), MakeError> {
-        if let Some(cached) = self.cached_page(page, contained, upto) {
+        applied_lsn: Lsn,
+    ) -> Result<(Page, usize), MaterialiseError> {
+        if let Some(cached) = self.cached_page(page, applied_lsn, upto) {
             if cached.complete_to == upto {
                 return Ok((cached.page.clone(), 0));
             }
@@ -135,7 +135,7 @@ impl<S: Storage> Shard<S> {
         let image = self.stored_image(work, slot, page).await?;
         let above = image.lsn();
         if above > upto {
-            return Err(MakeError::NewerImage(above));
+            return Err(MaterialiseError::NewerImage(above));
         }
         self.apply_records(work, slot, pg, image, above, upto).await
     }
@@ -147,24 +147,25 @@ impl<S: Storage> Shard<S> {
         work: &PageWork,
         slot: usize,
         page: PageId,
-    ) -> Result<Page, MakeError> {
+    ) -> Result<Page, MaterialiseError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let image = store.read_by(work, page).await.map_err(|error| self.store_failed(slot, error))?;
+        let image =
+            store.read_with(work, page).await.map_err(|error| self.handle_store_error(slot, error))?;
         Ok(image.unwrap_or_else(|| Page::absent(page)))
     }
 
-    pub(super) fn store_failed(&self, slot: usize, error: StoreError) -> MakeError {
+    pub(super) fn handle_store_error(&self, slot: usize, error: StoreError) -> MaterialiseError {
         match error {
-            StoreError::Rot(_) => MakeError::DamagedImage,
+            StoreError::Corrupt(_) => MaterialiseError::DamagedImage,
             StoreError::Lost(_) => {
-                self.lose_store(slot);
-                MakeError::LostStore
+                self.mark_store_lost(slot);
+                MaterialiseError::LostStore
             }
-            error => MakeError::Shard(error.into()),
+            error => MaterialiseError::Shard(error.into()),
         }
     }
 
-    fn remember(&self, page: PageId, image: &Page, complete_to: Lsn) {
+    fn cache_page(&self, page: PageId, image: &Page, complete_to: Lsn) {
         let mut cache = self.cache.borrow_mut();
         let newer = cache.get(page).is_some_and(|cached| cached.complete_to > complete_to);
         if !newer {
@@ -182,38 +183,38 @@ impl<S: Storage> Shard<S> {
         page: Page,
         above: Lsn,
         upto: Lsn,
-    ) -> Result<(Page, usize), MakeError> {
+    ) -> Result<(Page, usize), MaterialiseError> {
         let found = self.find_records(pg, page.page_id(), above.max(page.lsn()), upto).await?;
-        self.apply_found(work, slot, pg, page, &found).await
+        self.apply_records_at(work, slot, pg, page, &found).await
     }
 
     /// Applies the given records, except truncated ones, and also returns how many were applied.
-    pub(super) async fn apply_found(
+    pub(super) async fn apply_records_at(
         &self,
         work: &PageWork,
         slot: usize,
         pg: PgId,
         page: Page,
-        found: &[Found],
-    ) -> Result<(Page, usize), MakeError> {
-        let (replay, count) = self.replay_found(work, slot, pg, page, found).await?;
-        Ok((replay.finish().ok_or(MakeError::BrokenChain)?, count))
+        found: &[RecordLocation],
+    ) -> Result<(Page, usize), MaterialiseError> {
+        let (replay, count) = self.replay_records_at(work, slot, pg, page, found).await?;
+        Ok((replay.finish().ok_or(MaterialiseError::BrokenChain)?, count))
     }
 
     /// Like `apply_records_at`, but a record that does not apply is not an error.
-    pub(super) async fn replay_found(
+    pub(super) async fn replay_records_at(
         &self,
         work: &PageWork,
         slot: usize,
         pg: PgId,
         page: Page,
-        mut found: &[Found],
-    ) -> Result<(PageReplay, usize), MakeError> {
+        mut found: &[RecordLocation],
+    ) -> Result<(PageReplay, usize), MaterialiseError> {
         let (mut replay, mut count) = (PageReplay::new(page), 0);
-        while work.is_shared() && found.len() >= MIN_SHARED_RECORDS {
+        while work.is_shared() && found.len() >= MIN_OFFLOADED_RECORDS {
             // Keep all locations of one record in the same batch.
-            let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_TURN);
-            let (some, rest) = found.split_at(places.map(<[Found]>::len).sum());
+            let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_YIELD);
+            let (some, rest) = found.split_at(places.map(<[RecordLocation]>::len).sum());
             let (bytes, gathered) = self.gather_records(slot, pg, some).await?;
             let job = move || {
                 for record in records(&bytes) {
@@ -221,7 +222,7 @@ impl<S: Storage> Shard<S> {
                 }
                 Some(replay)
             };
-            replay = work.run(job).await.ok_or(MakeError::BrokenChain)?;
+            replay = work.run(job).await.ok_or(MaterialiseError::BrokenChain)?;
             (count, found) = (count + gathered, rest);
         }
         let apply = |record: &RecordRef<'_>| {
@@ -237,8 +238,8 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         pg: PgId,
-        found: &[Found],
-    ) -> Result<(Vec<u8>, usize), MakeError> {
+        found: &[RecordLocation],
+    ) -> Result<(Vec<u8>, usize), MaterialiseError> {
         let mut bytes = Vec::new();
         let gather = |record: &RecordRef<'_>| {
             bytes.extend_from_slice(record.bytes());
@@ -254,8 +255,8 @@ impl<S: Storage> Shard<S> {
         page: PageId,
         above: Lsn,
         upto: Lsn,
-    ) -> Result<Vec<Found>, MakeError> {
-        self.log.find(pg, page, above, upto).await.map_err(|error| MakeError::Shard(error.into()))
+    ) -> Result<Vec<RecordLocation>, MaterialiseError> {
+        self.log.find(pg, page, above, upto).await.map_err(|error| MaterialiseError::Shard(error.into()))
     }
 
     /// Visits the node's copies of the given records in order, skipping truncated ones, and returns how many were
@@ -264,36 +265,36 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         pg: PgId,
-        found: &[Found],
+        found: &[RecordLocation],
         mut visit: impl FnMut(&RecordRef<'_>) -> Result<(), ApplyError>,
-    ) -> Result<usize, MakeError> {
-        let is_wanted = |lsn: Lsn| !self.is_voided(slot, pg, lsn);
-        let wanted: Vec<&[Found]> =
+    ) -> Result<usize, MaterialiseError> {
+        let is_wanted = |lsn: Lsn| !self.is_truncated(slot, pg, lsn);
+        let wanted: Vec<&[RecordLocation]> =
             found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).filter(|c| is_wanted(c[0].entry.lsn)).collect();
         let count = wanted.len();
         let on_disk =
-            wanted.iter().take_while(|copies| self.log.fresh_record(&copies[0], slot).is_none()).count();
+            wanted.iter().take_while(|copies| self.log.cached_record(&copies[0], slot).is_none()).count();
         let is_unread =
-            |copies: &&[Found]| self.prefetched.borrow().record(copies[0].entry.lsn, slot).is_none();
-        let mut ahead = ReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
+            |copies: &&[RecordLocation]| self.prefetched.borrow().record(copies[0].entry.lsn, slot).is_none();
+        let mut ahead = BlockReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
         for (done, copies) in (1_usize..).zip(wanted) {
-            if done.is_multiple_of(RECORDS_PER_TURN) {
-                step_back().await;
+            if done.is_multiple_of(RECORDS_PER_YIELD) {
+                yield_now().await;
             }
-            if let Some(bytes) = self.log.fresh_record(&copies[0], slot) {
-                let (record, _) = decode_record_prefix(&bytes).map_err(|_| MakeError::BrokenChain)?;
+            if let Some(bytes) = self.log.cached_record(&copies[0], slot) {
+                let (record, _) = decode_record_prefix(&bytes).map_err(|_| MaterialiseError::BrokenChain)?;
                 visit(&record)?;
                 continue;
             }
             if let Some(bytes) = self.prefetched.borrow().record(copies[0].entry.lsn, slot) {
-                let (record, _) = decode_record_prefix(bytes).map_err(|_| MakeError::BrokenChain)?;
+                let (record, _) = decode_record_prefix(bytes).map_err(|_| MaterialiseError::BrokenChain)?;
                 visit(&record)?;
                 continue;
             }
-            let (block, record_at) = self.read_any(slot, copies, &mut ahead).await?;
+            let (block, record_at) = self.read_first_valid_block(slot, copies, &mut ahead).await?;
             let bytes = block.payload().get(record_at..);
             let Some((record, _)) = bytes.and_then(|bytes| decode_record_prefix(bytes).ok()) else {
-                return Err(MakeError::DamagedBlock(Box::new(copies[0].clone())));
+                return Err(MaterialiseError::DamagedBlock(Box::new(copies[0].clone())));
             };
             visit(&record)?;
         }
@@ -302,32 +303,39 @@ impl<S: Storage> Shard<S> {
 
     /// Returns an undamaged block that holds the node's copy of a record, and the record's offset in its payload. Tries
     /// each location, because a damaged one may have been replaced by a newer one.
-    async fn read_any<'a>(
+    async fn read_first_valid_block<'a>(
         &self,
         slot: usize,
-        places: &[Found],
-        ahead: &'a mut ReadAhead,
-    ) -> Result<(&'a BlockCopy, usize), MakeError> {
+        locations: &[RecordLocation],
+        ahead: &'a mut BlockReadAhead,
+    ) -> Result<(&'a BlockCopy, usize), MaterialiseError> {
         let mut undamaged = None;
-        for place in places.iter().filter(|place| place.entry.copies.contains(slot)) {
-            let block = block_of(place, slot);
+        for place in locations.iter().filter(|place| place.entry.copies.contains(slot)) {
+            let block = block_address(place, slot);
             if !ahead.blocks.contains_key(&block) {
-                self.read_block(slot, place, ahead).await.map_err(|error| MakeError::Shard(error.into()))?;
+                self.read_block(slot, place, ahead)
+                    .await
+                    .map_err(|error| MaterialiseError::Shard(error.into()))?;
             }
             if ahead.blocks[&block].is_some() {
-                undamaged = Some((block, place.entry.record_at as usize));
+                undamaged = Some((block, place.entry.record_offset as usize));
                 break;
             }
         }
         let found = undamaged.and_then(|(block, at)| Some((ahead.blocks.get(&block)?.as_deref()?, at)));
-        found.ok_or_else(|| MakeError::DamagedBlock(Box::new(places[0].clone())))
+        found.ok_or_else(|| MaterialiseError::DamagedBlock(Box::new(locations[0].clone())))
     }
 
     /// Reads a block. If it is in the read-ahead plan, also reads the blocks that follow it there.
-    async fn read_block(&self, slot: usize, place: &Found, ahead: &mut ReadAhead) -> Result<(), LogError> {
-        let window = ahead.window(place, slot);
-        let read = async |places: &[Found]| {
-            if places.len() <= SINGLE_BLOCKS {
+    async fn read_block(
+        &self,
+        slot: usize,
+        location: &RecordLocation,
+        ahead: &mut BlockReadAhead,
+    ) -> Result<(), LogError> {
+        let window = ahead.window(location, slot);
+        let read = async |places: &[RecordLocation]| {
+            if places.len() <= MAX_INDIVIDUAL_READS {
                 // Read these through the block cache, because neighbouring pages will need them too.
                 let copies = places.iter().map(|place| self.log.read_copy(&place.chunk, &place.entry, slot));
                 return Ok(join_all(copies).await);
@@ -335,75 +343,79 @@ impl<S: Storage> Shard<S> {
             let entries: Vec<IndexEntry> = places.iter().map(|place| place.entry).collect();
             self.log.read_copies(&places[0].chunk, &entries, slot).await
         };
-        let of_chunks = window.chunk_by(|a, b| a.chunk.lap == b.chunk.lap);
-        let mut reading = stream::iter(of_chunks).map(read).buffered(CHUNKS_AT_ONCE);
+        let of_chunks = window.chunk_by(|a, b| a.chunk.generation == b.chunk.generation);
+        let mut reading = stream::iter(of_chunks).map(read).buffered(CONCURRENT_CHUNK_READS);
         let mut places = window.iter();
         while let Some(copies) = reading.next().await {
             for (copy, place) in copies?.into_iter().zip(&mut places) {
                 let copy = match copy {
                     Ok(copy) => Some(copy),
-                    Err(LogError::Rot) => None,
+                    Err(LogError::Corrupt) => None,
                     Err(error) => return Err(error),
                 };
-                ahead.blocks.insert(block_of(place, slot), copy);
+                ahead.blocks.insert(block_address(place, slot), copy);
             }
         }
         Ok(())
     }
 
     /// Whether a record was truncated by a recovery, according to the node's segment.
-    pub(super) fn is_voided(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
+    pub(super) fn is_truncated(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
         let node = &self.nodes[slot];
         let by_group = node.by_group.borrow();
         let segments = node.segments.borrow();
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
-        core.is_some_and(|core| core.control().history.is_voided(lsn))
+        core.is_some_and(|core| core.control().history.is_truncated(lsn))
     }
 }
 
 /// A block's address: its chunk's generation, and its offset in the chunk.
-type BlockAt = (Lap, usize);
+type BlockAddress = (LogGeneration, usize);
 
-fn block_of(place: &Found, slot: usize) -> BlockAt {
-    (place.chunk.lap, place.entry.block_at(slot))
+fn block_address(location: &RecordLocation, slot: usize) -> BlockAddress {
+    (location.chunk.generation, location.entry.block_offset(slot))
 }
 
 /// Reads the blocks that hold a page's records in batches. A hot page can have thousands of records between two images,
 /// each in a different block.
-struct ReadAhead {
+struct BlockReadAhead {
     /// One record location in each block, in the order in which the blocks are needed.
-    foreseen: Vec<Found>,
+    planned: Vec<RecordLocation>,
     /// The index in `planned` of the first block that has not been read.
     next: usize,
     /// The most recently read blocks, with `None` for those that were damaged.
-    blocks: BTreeMap<BlockAt, Option<Rc<BlockCopy>>>,
+    blocks: BTreeMap<BlockAddress, Option<Rc<BlockCopy>>>,
 }
 
-impl ReadAhead {
+impl BlockReadAhead {
     /// Plans the reads for a sequence of records, each given as its list of locations.
-    fn new<'a>(records: impl Iterator<Item = &'a [Found]>, slot: usize) -> Self {
-        let first = |places: &[Found]| places.iter().find(|place| place.entry.copies.contains(slot)).cloned();
-        let mut foreseen: Vec<Found> = records.filter_map(first).collect();
-        foreseen.dedup_by_key(|place| block_of(place, slot));
-        Self { foreseen, next: 0, blocks: BTreeMap::new() }
+    fn new<'a>(records: impl Iterator<Item = &'a [RecordLocation]>, slot: usize) -> Self {
+        let first = |places: &[RecordLocation]| {
+            places.iter().find(|place| place.entry.copies.contains(slot)).cloned()
+        };
+        let mut planned: Vec<RecordLocation> = records.filter_map(first).collect();
+        planned.dedup_by_key(|place| block_address(place, slot));
+        Self { planned, next: 0, blocks: BTreeMap::new() }
     }
 
     /// Returns the blocks to read when the block at `location` is needed: that one and the next planned ones, grouped
     /// by chunk.
-    fn window(&mut self, place: &Found, slot: usize) -> Vec<Found> {
-        let rest = &self.foreseen[self.next..];
-        let Some(skipped) = rest.iter().position(|next| block_of(next, slot) == block_of(place, slot)) else {
-            return vec![place.clone()];
+    fn window(&mut self, location: &RecordLocation, slot: usize) -> Vec<RecordLocation> {
+        let rest = &self.planned[self.next..];
+        let Some(skipped) =
+            rest.iter().position(|next| block_address(next, slot) == block_address(location, slot))
+        else {
+            return vec![location.clone()];
         };
         self.blocks.clear();
         let mut bytes = 0;
-        let fits = |next: &&Found| {
+        let fits = |next: &&RecordLocation| {
             bytes += block_bytes(next.entry.payload_bytes as usize);
-            bytes <= AHEAD_BYTES
+            bytes <= READ_AHEAD_BYTES
         };
-        let mut window: Vec<Found> = rest[skipped..].iter().take_while(fits).cloned().collect();
+        let mut window: Vec<RecordLocation> = rest[skipped..].iter().take_while(fits).cloned().collect();
         if window.is_empty() {
-            window.push(place.clone());
+            window.push(location.clone());
         }
         self.next += skipped + window.len();
         window

@@ -6,11 +6,11 @@ use crate::inbox::Outbound;
 
 /// Undelivered messages, grouped by destination. There are only a few destinations.
 #[derive(Default)]
-pub struct Outgoing {
-    by_origin: Vec<(Origin, Vec<Message>)>,
+pub struct OutgoingMessages {
+    by_destination: Vec<(Origin, Vec<Message>)>,
 }
 
-impl Outgoing {
+impl OutgoingMessages {
     /// Adds a message.
     #[inline(always)]
     pub fn push(&mut self, to: Origin, message: Message) {
@@ -20,29 +20,29 @@ impl Outgoing {
     #[inline]
     fn messages_to(&mut self, to: Origin) -> &mut Vec<Message> {
         let at = self
-            .by_origin
+            .by_destination
             .iter()
             .position(|(origin, _)| *origin == to)
-            .unwrap_or_else(|| self.add_origin(to));
-        &mut self.by_origin[at].1
+            .unwrap_or_else(|| self.add_destination(to));
+        &mut self.by_destination[at].1
     }
 
     #[cold]
-    fn add_origin(&mut self, to: Origin) -> usize {
-        self.by_origin.push((to, Vec::new()));
-        self.by_origin.len() - 1
+    fn add_destination(&mut self, to: Origin) -> usize {
+        self.by_destination.push((to, Vec::new()));
+        self.by_destination.len() - 1
     }
 
     /// Removes and returns the messages for one destination.
     #[inline]
     pub fn take(&mut self, to: Origin) -> Vec<Message> {
-        let found = self.by_origin.iter_mut().find(|(origin, _)| *origin == to);
+        let found = self.by_destination.iter_mut().find(|(origin, _)| *origin == to);
         found.map(|(_, messages)| std::mem::take(messages)).unwrap_or_default()
     }
 
     /// Delivers all buffered messages.
     pub fn deliver(&mut self, outbound: &dyn Outbound) {
-        for (origin, messages) in &mut self.by_origin {
+        for (origin, messages) in &mut self.by_destination {
             if !messages.is_empty() {
                 outbound.deliver(*origin, messages);
                 messages.clear();

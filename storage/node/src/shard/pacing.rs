@@ -13,7 +13,7 @@ use super::Shard;
 use crate::error::ShardError;
 
 /// How long coalescing runs between two pauses.
-const RUN: Duration = Duration::from_millis(1);
+const RUN_TIME: Duration = Duration::from_millis(1);
 /// The length of a pause while the log is below its coalescing threshold.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// At or above this log fill, in thousandths, coalescing does not pause.
@@ -21,7 +21,7 @@ const UNPACED_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
 const PERIOD: Duration = Duration::from_millis(50);
 /// The CPUs count as contended if the thread waited for one for at least the period divided by this.
-const CONTENDED_FRACTION: u32 = 8;
+const CONTENTION_DIVISOR: u32 = 8;
 
 /// The operating system services that a shard needs to pace its coalescing.
 pub trait Scheduler: Send + Sync {
@@ -61,7 +61,7 @@ impl Pacing {
             let run_queue_time = scheduler.run_queue_time();
             let waited = run_queue_time.saturating_sub(self.run_queue_time);
             self.is_contended = appended_bytes > self.appended_bytes
-                && waited * CONTENDED_FRACTION >= now - self.period_start;
+                && waited * CONTENTION_DIVISOR >= now - self.period_start;
             (self.period_start, self.run_queue_time, self.appended_bytes) =
                 (now, run_queue_time, appended_bytes);
         }
@@ -82,9 +82,9 @@ impl<S: Storage> Shard<S> {
         let room_permille = UNPACED_PERMILLE.saturating_sub(self.log_fill_permille());
         if room_permille > 0 && !self.is_background_urgent() {
             scheduler.sleep(MAX_PAUSE * room_permille.into() / UNPACED_PERMILLE.into()).await;
-            self.keep_house().await?;
+            self.seal_and_preallocate().await?;
         }
-        self.pacing.borrow_mut().run_until = scheduler.now() + RUN;
+        self.pacing.borrow_mut().run_until = scheduler.now() + RUN_TIME;
         Ok(())
     }
 
@@ -94,10 +94,10 @@ impl<S: Storage> Shard<S> {
             || !self.is_running.get()
             || self.reclaim.is_disk_low.get()
             || self.log.is_device_full()
-            || !self.is_all_trusted.get()
+            || !self.are_all_segments_clean.get()
             || !self.transfers.staging_jobs.borrow().is_empty()
-            || self.chains.borrow().is_overdue
-            || !self.mending.borrow().is_empty()
+            || self.hot_pages.borrow().is_overdue
+            || !self.peer_repairs.borrow().is_empty()
             || !self.damage.borrow().is_empty()
     }
 }
@@ -107,9 +107,9 @@ mod tests {
     use super::*;
 
     /// A mock scheduler with a fixed current time and run queue time, in milliseconds.
-    struct At(u64, u64);
+    struct MockScheduler(u64, u64);
 
-    impl Scheduler for At {
+    impl Scheduler for MockScheduler {
         fn now(&self) -> Duration {
             Duration::from_millis(self.0)
         }
@@ -127,12 +127,12 @@ mod tests {
     fn coalescing_pauses_only_while_records_arrive_and_processors_are_contended() {
         let mut pacing = Pacing::default();
         for (case, at, appended_bytes, is_due) in [
-            ("idle processors", At(100, 2), 10, false),
-            ("contention", At(200, 30), 20, true),
-            ("the same period", At(210, 30), 20, true),
-            ("no records", At(300, 80), 20, false),
-            ("records again", At(400, 130), 30, true),
-            ("contention has ended", At(500, 131), 40, false),
+            ("idle processors", MockScheduler(100, 2), 10, false),
+            ("contention", MockScheduler(200, 30), 20, true),
+            ("the same period", MockScheduler(210, 30), 20, true),
+            ("no records", MockScheduler(300, 80), 20, false),
+            ("records again", MockScheduler(400, 130), 30, true),
+            ("contention has ended", MockScheduler(500, 131), 40, false),
         ] {
             assert_eq!(pacing.is_pause_due(&at, appended_bytes), is_due, "{case}");
         }

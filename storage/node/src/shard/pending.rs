@@ -6,18 +6,18 @@ use redoubt_page::PgId;
 use redoubt_protocol::{ControlToken, PersistToken, Positions, RecordBatch, SegmentId, SharedBytes};
 
 use crate::log::block::{BlockKind, MAX_NODES};
+use crate::log::compression::BlockCompressor;
 use crate::log::entry::CopySet;
-use crate::log::packing::Packer;
-use crate::log::ring::{Group, KEPT_CAPACITY};
+use crate::log::ring::{MAX_RETAINED_CAPACITY, WriteGroup};
 
 /// How many queued writes are searched for an identical one from another node.
 const LOOK_BACK: usize = 8;
 
 /// A write requested by segment state machines, and the nodes that share it.
 #[derive(Clone, Debug)]
-pub struct Intent {
+pub struct PendingWrite {
     /// The data to write.
-    pub content: Content,
+    pub content: WriteContent,
     /// The nodes that share the write, by slot.
     pub copies: CopySet,
     /// The segment for each node slot.
@@ -28,7 +28,7 @@ pub struct Intent {
 
 /// The data of a pending log write.
 #[derive(Clone, Debug)]
-pub enum Content {
+pub enum WriteContent {
     /// Records with their positions, or positions alone.
     Records {
         /// The segments' protection group.
@@ -43,24 +43,24 @@ pub enum Content {
         /// The encoded items.
         items: Vec<u8>,
         /// The reason for writing the items.
-        reason: Reason,
+        reason: ItemsReason,
     },
 }
 
 /// The reason for writing node state items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum ItemsReason {
     /// A segment is being created.
     NewSegment,
     /// A segment's control state has changed, and must be persisted.
-    Promise,
+    ControlState,
     /// The page store has committed a new superblock.
-    Switch,
+    StoreCommit,
 }
 
 /// A write that has become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Completed {
+pub enum CompletedWrite {
     /// A new segment's state.
     Created(usize, SegmentId),
     /// Positions of a segment, without records.
@@ -70,15 +70,15 @@ pub enum Completed {
     /// A segment's control state.
     Control(usize, SegmentId, ControlToken),
     /// The record of a commit of a node's page store.
-    Switch(usize),
+    StoreCommit(usize),
 }
 
-impl Completed {
+impl CompletedWrite {
     /// Returns the node's slot, and the segment if the write belongs to one.
     #[inline]
-    pub fn place(&self) -> (usize, SegmentId) {
+    pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
-            Self::Switch(slot) => (slot, SegmentId::new(0)),
+            Self::StoreCommit(slot) => (slot, SegmentId::new(0)),
             Self::Created(slot, segment)
             | Self::Positions(slot, segment, _)
             | Self::Records(slot, segment, _)
@@ -89,31 +89,32 @@ impl Completed {
     /// Whether this completion, which sorts after `other`, implies `other`.
     #[inline]
     pub fn supersedes(&self, other: &Self) -> bool {
-        std::mem::discriminant(self) == std::mem::discriminant(other) && self.place() == other.place()
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+            && self.slot_and_segment() == other.slot_and_segment()
     }
 }
 
 /// The log writes that are still pending. Control writes go first: they are small, and are never blocked by a lack of
 /// space.
 #[derive(Default)]
-pub struct Pending {
+pub struct PendingWrites {
     /// Writes of control state, and of positions without records.
-    promises: VecDeque<Intent>,
+    urgent: VecDeque<PendingWrite>,
     /// Records, with the positions they came with.
-    records: VecDeque<Intent>,
+    records: VecDeque<PendingWrite>,
     /// The writes that an earlier attempt had no space for. They go before other records. Some records of a write may
     /// already be in the log.
-    carried: Load,
-    pub(super) packer: Packer,
+    deferred: WriteBatch,
+    pub(super) compressor: BlockCompressor,
 }
 
 /// Pending writes that are being written together, and their write groups.
 #[derive(Debug, Default)]
-pub struct Load {
+pub struct WriteBatch {
     /// The write groups, in order.
-    pub groups: Vec<Group>,
+    pub groups: Vec<WriteGroup>,
     /// For each write group, the pending write that it completes, if it is that write's last group.
-    completes: Vec<Option<Intent>>,
+    completes: Vec<Option<PendingWrite>>,
     /// How many write groups at the front may use the reserved space that records may not.
     urgent_count: usize,
     /// Whether the start of the first record batch is already in the log.
@@ -121,8 +122,9 @@ pub struct Load {
 }
 
 #[inline]
-fn same_records(intent: &Intent, pg: PgId, batch: Option<&RecordBatch>, positions: &Positions) -> bool {
-    let Content::Records { pg: other_pg, batch: other, positions: other_positions } = &intent.content else {
+fn same_records(intent: &PendingWrite, pg: PgId, batch: Option<&RecordBatch>, positions: &Positions) -> bool {
+    let WriteContent::Records { pg: other_pg, batch: other, positions: other_positions } = &intent.content
+    else {
         return false;
     };
     let same_batch = match (other, batch) {
@@ -133,7 +135,7 @@ fn same_records(intent: &Intent, pg: PgId, batch: Option<&RecordBatch>, position
     *other_pg == pg && same_batch && other_positions == positions
 }
 
-impl Pending {
+impl PendingWrites {
     /// Queues a write of records. An identical write from another node is merged with it into one write group.
     #[inline]
     pub fn push_records(
@@ -146,7 +148,7 @@ impl Pending {
         positions: Positions,
     ) {
         // Positions without records are as small as control writes, and may be exactly what frees space for records.
-        let queue = if batch.is_none() { &mut self.promises } else { &mut self.records };
+        let queue = if batch.is_none() { &mut self.urgent } else { &mut self.records };
         for at in (queue.len().saturating_sub(LOOK_BACK)..queue.len()).rev() {
             let intent = &mut queue[at];
             if intent.copies.contains(slot) && intent.segments[slot] == segment {
@@ -157,85 +159,85 @@ impl Pending {
                 return;
             }
         }
-        let content = Content::Records { pg, batch, positions };
-        queue.push_back(Intent::of(slot, segment, token.get(), content));
+        let content = WriteContent::Records { pg, batch, positions };
+        queue.push_back(PendingWrite::new(slot, segment, token.get(), content));
     }
 
     /// Queues a write of a segment's control state.
     pub fn push_control(&mut self, slot: usize, segment: SegmentId, token: ControlToken, items: Vec<u8>) {
-        let content = Content::Items { items, reason: Reason::Promise };
-        self.promises.push_back(Intent::of(slot, segment, token.get(), content));
+        let content = WriteContent::Items { items, reason: ItemsReason::ControlState };
+        self.urgent.push_back(PendingWrite::new(slot, segment, token.get(), content));
     }
 
     /// Queues a write that records a commit of a node's page store.
-    pub fn push_switch(&mut self, slot: usize, items: Vec<u8>) {
-        let content = Content::Items { items, reason: Reason::Switch };
-        self.promises.push_back(Intent::of(slot, SegmentId::new(0), 0, content));
+    pub fn push_store_commit(&mut self, slot: usize, items: Vec<u8>) {
+        let content = WriteContent::Items { items, reason: ItemsReason::StoreCommit };
+        self.urgent.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
     }
 
     /// Queues a write of a new segment's initial state.
     pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, items: Vec<u8>) {
-        let content = Content::Items { items, reason: Reason::NewSegment };
-        self.promises.push_back(Intent::of(slot, segment, 0, content));
+        let content = WriteContent::Items { items, reason: ItemsReason::NewSegment };
+        self.urgent.push_back(PendingWrite::new(slot, segment, 0, content));
     }
 
     /// Cancels a queued write of records, unless it has already started. A partial write is harmless, because it
     /// belongs to a superseded epoch.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
-        for intent in self.records.iter_mut().chain(&mut self.promises) {
+        for intent in self.records.iter_mut().chain(&mut self.urgent) {
             let names = intent.copies.contains(slot)
                 && intent.segments[slot] == segment
                 && intent.tokens[slot] == token.get()
-                && matches!(intent.content, Content::Records { .. });
+                && matches!(intent.content, WriteContent::Records { .. });
             if names {
                 intent.copies = CopySet::new(intent.copies.get() & !(1 << slot));
             }
         }
         self.records.retain(|intent| !intent.copies.is_empty());
-        self.promises.retain(|intent| !intent.copies.is_empty());
+        self.urgent.retain(|intent| !intent.copies.is_empty());
     }
 
     /// Whether there is nothing to write.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.promises.is_empty() && self.records.is_empty() && self.carried.groups.is_empty()
+        self.urgent.is_empty() && self.records.is_empty() && self.deferred.groups.is_empty()
     }
 
     /// Whether a control or position write is pending. Such writes may use reserved space.
-    pub fn has_promises(&self) -> bool {
-        !self.promises.is_empty() || self.carried.urgent_count > 0
+    pub fn has_urgent_writes(&self) -> bool {
+        !self.urgent.is_empty() || self.deferred.urgent_count > 0
     }
 
     /// Removes all pending writes, and returns them as one batch.
-    pub fn take(&mut self) -> Load {
-        let mut load = std::mem::take(&mut self.carried);
-        if !self.promises.is_empty() {
+    pub fn take(&mut self) -> WriteBatch {
+        let mut load = std::mem::take(&mut self.deferred);
+        if !self.urgent.is_empty() {
             // Control writes keep their order, because a restart uses the last one in the log.
             let mut groups = load.groups.split_off(load.urgent_count);
             let mut completes = load.completes.split_off(load.urgent_count);
-            self.promises.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
+            self.urgent.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
             load.urgent_count = load.groups.len();
             load.groups.append(&mut groups);
             load.completes.append(&mut completes);
         }
         while let Some(intent) = self.records.pop_front() {
-            load.add(intent, &mut self.packer);
+            load.add(intent, &mut self.compressor);
         }
-        self.packer.forget_ahead();
+        self.compressor.clear_precompressed();
         load
     }
 
     /// Puts back the unwritten part of a batch, to be written before other records.
-    pub fn carry(&mut self, load: Load) {
-        assert!(self.carried.groups.is_empty(), "what was carried before was taken first");
-        self.carried = load;
-        self.carried.groups.shrink_to(KEPT_CAPACITY);
-        self.carried.completes.shrink_to(KEPT_CAPACITY);
+    pub fn defer(&mut self, batch: WriteBatch) {
+        assert!(self.deferred.groups.is_empty(), "what was carried before was taken first");
+        self.deferred = batch;
+        self.deferred.groups.shrink_to(MAX_RETAINED_CAPACITY);
+        self.deferred.completes.shrink_to(MAX_RETAINED_CAPACITY);
     }
 }
 
-impl Intent {
-    fn of(slot: usize, segment: SegmentId, token: u64, content: Content) -> Self {
+impl PendingWrite {
+    fn new(slot: usize, segment: SegmentId, token: u64, content: WriteContent) -> Self {
         let mut intent = Self {
             content,
             copies: CopySet::default(),
@@ -253,32 +255,38 @@ impl Intent {
         self.tokens[slot] = token;
     }
 
-    fn group(&self, kind: BlockKind, pg: PgId, positions: Option<Positions>, body: SharedBytes) -> Group {
+    fn group(
+        &self,
+        kind: BlockKind,
+        pg: PgId,
+        positions: Option<Positions>,
+        body: SharedBytes,
+    ) -> WriteGroup {
         let (copies, segments) = (self.copies, self.segments);
-        Group { kind, copies, segments, pg, positions, body, packed: None, record_count: 0 }
+        WriteGroup { kind, copies, segments, pg, positions, body, compressed: None, record_count: 0 }
     }
 }
 
-impl Load {
+impl WriteBatch {
     /// Returns how many write groups at the front may use the reserved space that records may not.
     pub fn urgent_count(&self) -> usize {
         self.urgent_count
     }
 
-    fn add(&mut self, intent: Intent, packer: &mut Packer) {
+    fn add(&mut self, intent: PendingWrite, packer: &mut BlockCompressor) {
         match &intent.content {
-            Content::Items { items, .. } => {
+            WriteContent::Items { items, .. } => {
                 let body = SharedBytes::from(items.clone());
                 self.groups.push(intent.group(BlockKind::Items, PgId::new(0), None, body));
             }
-            Content::Records { pg, batch: None, positions } => {
+            WriteContent::Records { pg, batch: None, positions } => {
                 let body = SharedBytes::from(Vec::new());
                 self.groups.push(intent.group(BlockKind::Records, *pg, Some(*positions), body));
             }
-            Content::Records { pg, batch: Some(batch), positions } => {
-                for (body, record_count, packed) in packer.blocks(batch) {
+            WriteContent::Records { pg, batch: Some(batch), positions } => {
+                for (body, record_count, compressed) in packer.split_and_compress(batch) {
                     let group = intent.group(BlockKind::Records, *pg, Some(*positions), body);
-                    self.groups.push(Group { packed, record_count, ..group });
+                    self.groups.push(WriteGroup { compressed, record_count, ..group });
                 }
             }
         }
@@ -288,7 +296,7 @@ impl Load {
 
     /// Removes the first `count` write groups, which are now durable, and adds the writes that they finish to
     /// `completed`.
-    pub fn complete(&mut self, count: usize, completed: &mut Vec<Completed>) {
+    pub fn complete(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
         if count > self.urgent_count {
             self.is_partly_written = self.completes[count - 1].is_none();
@@ -298,15 +306,21 @@ impl Load {
             for slot in intent.copies.slots() {
                 let (segment, token) = (intent.segments[slot], intent.tokens[slot]);
                 completed.push(match intent.content {
-                    Content::Records { batch: None, .. } => {
-                        Completed::Positions(slot, segment, PersistToken::new(token))
+                    WriteContent::Records { batch: None, .. } => {
+                        CompletedWrite::Positions(slot, segment, PersistToken::new(token))
                     }
-                    Content::Records { .. } => Completed::Records(slot, segment, PersistToken::new(token)),
-                    Content::Items { reason: Reason::NewSegment, .. } => Completed::Created(slot, segment),
-                    Content::Items { reason: Reason::Promise, .. } => {
-                        Completed::Control(slot, segment, ControlToken::new(token))
+                    WriteContent::Records { .. } => {
+                        CompletedWrite::Records(slot, segment, PersistToken::new(token))
                     }
-                    Content::Items { reason: Reason::Switch, .. } => Completed::Switch(slot),
+                    WriteContent::Items { reason: ItemsReason::NewSegment, .. } => {
+                        CompletedWrite::Created(slot, segment)
+                    }
+                    WriteContent::Items { reason: ItemsReason::ControlState, .. } => {
+                        CompletedWrite::Control(slot, segment, ControlToken::new(token))
+                    }
+                    WriteContent::Items { reason: ItemsReason::StoreCommit, .. } => {
+                        CompletedWrite::StoreCommit(slot)
+                    }
                 });
             }
         }
@@ -319,11 +333,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_promise_does_not_overtake_one_that_had_no_room() {
-        let (mut pending, segment) = (Pending::default(), SegmentId::new(1));
+    fn a_control_write_does_not_overtake_a_deferred_one() {
+        let (mut pending, segment) = (PendingWrites::default(), SegmentId::new(1));
         pending.push_control(0, segment, ControlToken::new(1), vec![1]);
         let unwritten = pending.take();
-        pending.carry(unwritten);
+        pending.defer(unwritten);
         pending.push_control(0, segment, ControlToken::new(2), vec![2]);
         let load = pending.take();
         assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
@@ -331,19 +345,24 @@ mod tests {
     }
 
     #[test]
-    fn an_intent_is_partly_written_from_its_first_group_to_its_last() {
-        let (mut pending, segment, pg) = (Pending::default(), SegmentId::new(1), PgId::new(0));
-        let intent = Intent::of(0, segment, 1, Content::Items { items: Vec::new(), reason: Reason::Promise });
+    fn a_write_is_partly_written_between_its_first_and_last_group() {
+        let (mut pending, segment, pg) = (PendingWrites::default(), SegmentId::new(1), PgId::new(0));
+        let intent = PendingWrite::new(
+            0,
+            segment,
+            1,
+            WriteContent::Items { items: Vec::new(), reason: ItemsReason::ControlState },
+        );
         let group = || intent.group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];
-        pending.carry(Load { groups, completes: vec![None, Some(intent)], ..Load::default() });
+        pending.defer(WriteBatch { groups, completes: vec![None, Some(intent)], ..WriteBatch::default() });
         // Each batch starts with a control write.
         for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
-            pending.push_switch(0, vec![1]);
+            pending.push_store_commit(0, vec![1]);
             let mut load = pending.take();
             load.complete(1 + record_groups, &mut Vec::new());
             assert_eq!(load.is_partly_written, expected);
-            pending.carry(load);
+            pending.defer(load);
         }
     }
 }

@@ -11,15 +11,15 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, decode_record_prefix};
 
 use super::Shard;
-use super::imaging::Wanted;
 use super::pacing::Priority;
+use super::page_updates::ImageTarget;
 use crate::error::ShardError;
 use crate::log::block::SECTOR_BYTES;
 use crate::log::entry::IndexEntry;
-use crate::log::lookup::Found;
+use crate::log::lookup::RecordLocation;
 use crate::log::page_hash::PageHash;
 use crate::log::ring::Chunk;
-use crate::slice::{sort_by_number, yield_if_due};
+use crate::time_slice::{radix_sort, yield_if_due};
 
 /// A page counts as scattered if its records are in at least this many blocks.
 const SCATTERED_BLOCKS: usize = 8;
@@ -28,20 +28,20 @@ const SKIPPED_PAGES: usize = 7;
 /// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
 /// The number of record locations processed between two checks of the time slice.
-const PLACES_PER_STEP: usize = 4096;
+const LOCATIONS_PER_STEP: usize = 4096;
 /// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
-const BLOCKS_AT_ONCE: usize = 32;
+const BLOCKS_PER_READ: usize = 32;
 
 /// Records that were read from one node's undamaged copies.
 #[derive(Default)]
-pub(super) struct Prefetched {
+pub(super) struct PrefetchedRecords {
     slot: usize,
     /// Where each record begins in `bytes`, by LSN.
     starts: HashMap<Lsn, usize, PageHash>,
     bytes: Vec<u8>,
 }
 
-impl Prefetched {
+impl PrefetchedRecords {
     /// Returns a slice that starts with the record, if it was prefetched from this node's copy.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
         let start = self.starts.get(&lsn).filter(|_| slot == self.slot)?;
@@ -49,7 +49,7 @@ impl Prefetched {
     }
 
     /// Stores the record at the start of `bytes`, unless it cannot be decoded.
-    fn keep(&mut self, lsn: Lsn, bytes: &[u8]) {
+    fn insert(&mut self, lsn: Lsn, bytes: &[u8]) {
         if let Ok((record, _)) = decode_record_prefix(bytes) {
             self.starts.insert(lsn, self.bytes.len());
             self.bytes.extend_from_slice(record.bytes());
@@ -59,9 +59,9 @@ impl Prefetched {
 
 /// The pages that are coalesced together, and the locations of their scattered records.
 #[derive(Default)]
-struct Batch {
-    pages: Vec<(PageId, Wanted)>,
-    places: Vec<Found>,
+struct PrefetchBatch {
+    pages: Vec<(PageId, ImageTarget)>,
+    locations: Vec<RecordLocation>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -70,18 +70,18 @@ impl<S: Storage> Shard<S> {
     /// them again and handles them.
     pub(super) async fn prefetch_records(
         &self,
-        pages: &mut IntoIter<PageId, Wanted>,
-        mut most_pages: usize,
+        pages: &mut IntoIter<PageId, ImageTarget>,
+        mut max_pages: usize,
         ahead: &[Rc<Chunk>],
         priority: Priority,
-    ) -> Result<Vec<(PageId, Wanted)>, ShardError> {
+    ) -> Result<Vec<(PageId, ImageTarget)>, ShardError> {
         self.prefetched.take();
         let Some(slot) = self.nodes.iter().position(|node| !node.needs_rebuild.get()) else {
             return Ok(pages.collect());
         };
-        let (mut batch, mut misses) = (Batch::default(), 0);
-        while self.has_room(&batch)
-            && most_pages > 0
+        let (mut batch, mut misses) = (PrefetchBatch::default(), 0);
+        while self.has_prefetch_capacity(&batch)
+            && max_pages > 0
             && let Some((page, wanted)) = pages.next()
         {
             yield_if_due().await;
@@ -89,26 +89,27 @@ impl<S: Storage> Shard<S> {
             batch.pages.push((page, wanted));
             let Some(stored) = self.outdated_lsn(slot, page, wanted).await else { continue };
             if let Some(found) = self.scattered_records(slot, page, stored, wanted).await {
-                batch.places.extend(found);
-                most_pages -= 1;
+                batch.locations.extend(found);
+                max_pages -= 1;
             } else {
                 misses += 1;
-                let skipped = if misses > batch.places.len() { SKIPPED_PAGES } else { 0 };
+                let skipped = if misses > batch.locations.len() { SKIPPED_PAGES } else { 0 };
                 batch.pages.extend(pages.by_ref().take(skipped));
             }
         }
         self.add_pages_ahead(slot, &mut batch, ahead, priority).await?;
-        let prefetched = self.read_in_log_order(slot, batch.places, self.prefetch_bytes(), priority).await?;
+        let prefetched =
+            self.read_in_log_order(slot, batch.locations, self.prefetch_bytes(), priority).await?;
         self.prefetched.replace(prefetched);
         Ok(batch.pages)
     }
 
     fn prefetch_bytes(&self) -> usize {
-        self.options.fresh_bytes.max(self.options.prefetch_bytes).max(BYTES_PER_RECORD)
+        self.options.tail_cache_bytes.max(self.options.prefetch_bytes).max(BYTES_PER_RECORD)
     }
 
-    fn has_room(&self, batch: &Batch) -> bool {
-        batch.places.len() < self.prefetch_bytes() / BYTES_PER_RECORD
+    fn has_prefetch_capacity(&self, batch: &PrefetchBatch) -> bool {
+        batch.locations.len() < self.prefetch_bytes() / BYTES_PER_RECORD
     }
 
     /// If the batch has to read more than a chunk's worth of blocks, adds the scattered pages of later chunks.
@@ -116,19 +117,19 @@ impl<S: Storage> Shard<S> {
     async fn add_pages_ahead(
         &self,
         slot: usize,
-        batch: &mut Batch,
+        batch: &mut PrefetchBatch,
         ahead: &[Rc<Chunk>],
         priority: Priority,
     ) -> Result<(), ShardError> {
         let chunk_bytes = self.identity.borrow().chunk_bytes / self.nodes.len();
         let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageHash>::default());
-        let exceeds_chunk = |place: &Found| {
+        let exceeds_chunk = |place: &RecordLocation| {
             if blocks.insert(block_number(place, slot)) {
                 read_bytes += place.entry.payload_bytes as usize;
             }
             read_bytes > chunk_bytes
         };
-        if ahead.is_empty() || !batch.places.iter().any(exceeds_chunk) {
+        if ahead.is_empty() || !batch.locations.iter().any(exceeds_chunk) {
             return Ok(());
         }
         let mut limits = BTreeMap::new();
@@ -137,13 +138,13 @@ impl<S: Storage> Shard<S> {
         let mut examined = 0;
         for chunk in ahead {
             // Examining a page costs only a fraction of reading a block for one record.
-            if !self.has_room(batch) || examined > batch.places.len() {
+            if !self.has_prefetch_capacity(batch) || examined > batch.locations.len() {
                 break;
             }
             let Ok(entries) = self.log.entries(chunk).await else { break };
             for entry in entries.chunk_by(|a, b| a.page == b.page).map(|of_page| of_page[0]) {
                 yield_if_due().await;
-                if !self.has_room(batch) || !seen.insert(entry.page) {
+                if !self.has_prefetch_capacity(batch) || !seen.insert(entry.page) {
                     continue;
                 }
                 examined += 1;
@@ -152,13 +153,13 @@ impl<S: Storage> Shard<S> {
                 else {
                     continue;
                 };
-                let wanted = Wanted { pg, needed: entry.lsn, limit };
+                let wanted = ImageTarget { pg, needed: entry.lsn, limit };
                 if entry.lsn <= limit
                     && let Some(stored) = self.outdated_lsn(slot, entry.page, wanted).await
                     && let Some(found) = self.scattered_records(slot, entry.page, stored, wanted).await
                 {
                     batch.pages.push((entry.page, wanted));
-                    batch.places.extend(found);
+                    batch.locations.extend(found);
                 }
             }
         }
@@ -166,10 +167,10 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns the LSN of the node's stored page, if that page lacks the needed record.
-    async fn outdated_lsn(&self, slot: usize, page: PageId, wanted: Wanted) -> Option<Lsn> {
+    async fn outdated_lsn(&self, slot: usize, page: PageId, target: ImageTarget) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
-        (stored < wanted.needed).then_some(stored)
+        (stored < target.needed).then_some(stored)
     }
 
     /// Returns the locations of the records that a page needs on this node, if they are scattered and not all cached.
@@ -179,15 +180,17 @@ impl<S: Storage> Shard<S> {
         slot: usize,
         page: PageId,
         stored: Lsn,
-        wanted: Wanted,
-    ) -> Option<Vec<Found>> {
-        let mut found = self.log.find(wanted.pg, page, stored, wanted.limit).await.ok()?;
+        target: ImageTarget,
+    ) -> Option<Vec<RecordLocation>> {
+        let mut found = self.log.find(target.pg, page, stored, target.limit).await.ok()?;
         found.retain(|place| place.entry.copies.contains(slot));
-        if self.log.fresh_record(found.first()?, slot).is_some() {
+        if self.log.cached_record(found.first()?, slot).is_some() {
             return None;
         }
-        let blocks = found
-            .chunk_by(|a, b| (a.chunk.lap, a.entry.block_at(slot)) == (b.chunk.lap, b.entry.block_at(slot)));
+        let blocks = found.chunk_by(|a, b| {
+            (a.chunk.generation, a.entry.block_offset(slot))
+                == (b.chunk.generation, b.entry.block_offset(slot))
+        });
         (blocks.count() >= SCATTERED_BLOCKS).then_some(found)
     }
 
@@ -195,31 +198,33 @@ impl<S: Storage> Shard<S> {
     async fn read_in_log_order(
         &self,
         slot: usize,
-        mut places: Vec<Found>,
+        mut locations: Vec<RecordLocation>,
         max_bytes: usize,
         priority: Priority,
-    ) -> Result<Prefetched, ShardError> {
-        let starts = HashMap::with_capacity_and_hasher(places.len(), PageHash::default());
-        let mut prefetched = Prefetched { slot, starts, bytes: Vec::new() };
-        let mut order = Vec::with_capacity(places.len());
-        for some in places.chunks(PLACES_PER_STEP) {
+    ) -> Result<PrefetchedRecords, ShardError> {
+        let starts = HashMap::with_capacity_and_hasher(locations.len(), PageHash::default());
+        let mut prefetched = PrefetchedRecords { slot, starts, bytes: Vec::new() };
+        let mut order = Vec::with_capacity(locations.len());
+        for some in locations.chunks(LOCATIONS_PER_STEP) {
             yield_if_due().await;
             order.extend(some.iter().map(|place| (block_number(place, slot), place)));
         }
-        sort_by_number(&mut order).await;
+        radix_sort(&mut order).await;
         let mut blocks = Vec::new();
         for same in order.chunk_by(|(a, _), (b, _)| a == b) {
             yield_if_due().await;
             blocks.push((same[0].1, same));
         }
-        let of_chunks = blocks.chunk_by(|(a, _), (b, _)| a.chunk.lap == b.chunk.lap);
-        for some in of_chunks.flat_map(|blocks| blocks.chunks(BLOCKS_AT_ONCE)) {
+        let of_chunks = blocks.chunk_by(|(a, _), (b, _)| a.chunk.generation == b.chunk.generation);
+        for some in of_chunks.flat_map(|blocks| blocks.chunks(BLOCKS_PER_READ)) {
             self.pause_if_contended(priority).await?;
             let mut unread = Vec::new();
             for (first, block) in some {
                 yield_if_due().await;
-                let keep_fresh = |(_, place): &(u64, &Found)| {
-                    self.log.fresh_record(place, slot).map(|bytes| prefetched.keep(place.entry.lsn, &bytes))
+                let keep_fresh = |(_, place): &(u64, &RecordLocation)| {
+                    self.log
+                        .cached_record(place, slot)
+                        .map(|bytes| prefetched.insert(place.entry.lsn, &bytes))
                 };
                 if block.iter().try_for_each(keep_fresh).is_none() {
                     unread.push((first.entry, *block));
@@ -233,18 +238,20 @@ impl<S: Storage> Shard<S> {
             for ((_, block), copy) in unread.into_iter().zip(copies) {
                 yield_if_due().await;
                 let Ok(copy) = copy else { continue };
-                for (_, Found { entry, .. }) in block {
-                    prefetched
-                        .keep(entry.lsn, copy.payload().get(entry.record_at as usize..).unwrap_or_default());
+                for (_, RecordLocation { entry, .. }) in block {
+                    prefetched.insert(
+                        entry.lsn,
+                        copy.payload().get(entry.record_offset as usize..).unwrap_or_default(),
+                    );
                 }
             }
             if prefetched.bytes.len() >= max_bytes {
                 break;
             }
         }
-        while !places.is_empty() {
+        while !locations.is_empty() {
             yield_if_due().await;
-            places.truncate(places.len().saturating_sub(PLACES_PER_STEP));
+            locations.truncate(locations.len().saturating_sub(LOCATIONS_PER_STEP));
         }
         Ok(prefetched)
     }
@@ -252,6 +259,6 @@ impl<S: Storage> Shard<S> {
 
 /// Returns a sort key for a log block. The low 32 bits of the generation are enough to distinguish all chunks in the
 /// log at one time.
-fn block_number(place: &Found, slot: usize) -> u64 {
-    place.chunk.lap.get() << 32 | (place.entry.block_at(slot) / SECTOR_BYTES) as u64
+fn block_number(location: &RecordLocation, slot: usize) -> u64 {
+    location.chunk.generation.get() << 32 | (location.entry.block_offset(slot) / SECTOR_BYTES) as u64
 }

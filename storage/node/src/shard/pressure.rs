@@ -6,8 +6,8 @@ use redoubt_io::Storage;
 use redoubt_protocol::log_fill_notice;
 
 use super::{RESERVED_CHUNKS, Shard};
-use crate::signal::step_back;
-use crate::slice::Slicing;
+use crate::signal::yield_now;
+use crate::time_slice::Slicing;
 
 /// The longest pause of the write loop for coalescing, used when the log is full.
 const MAX_PAUSE: Duration = Duration::from_millis(8);
@@ -23,7 +23,7 @@ const REPORTED_CHANGE_PERMILLE: u16 = 20;
 #[derive(Clone, Copy, Default)]
 pub(super) struct FillReport {
     permille: u16,
-    nudges: u64,
+    tick: u64,
 }
 
 impl FillReport {
@@ -33,7 +33,7 @@ impl FillReport {
         match self.permille {
             0 => last.permille > 0,
             permille => {
-                permille.abs_diff(last.permille) >= REPORTED_CHANGE_PERMILLE || self.nudges != last.nudges
+                permille.abs_diff(last.permille) >= REPORTED_CHANGE_PERMILLE || self.tick != last.tick
             }
         }
     }
@@ -43,10 +43,10 @@ impl<S: Storage> Shard<S> {
     /// Returns how full the log is, in thousandths: 0 up to the coalescing threshold plus the chunk being coalesced,
     /// and 1000 when there is no chunk for new records.
     pub fn log_fill_permille(&self) -> u16 {
-        if self.starved.get() {
+        if self.is_waiting_for_space.get() {
             return FULL_PERMILLE;
         }
-        fill_permille(self.log.full_chunk_count(), self.log.chunks_left(), self.lazy_chunks())
+        fill_permille(self.log.full_chunk_count(), self.log.chunks_left(), self.coalesce_threshold())
     }
 
     /// Reports the log fill to writers. It is reported as zero while throttling them would not help, because coalescing
@@ -57,7 +57,7 @@ impl<S: Storage> Shard<S> {
             && !self.is_store_full.get()
             && !self.log.is_device_full();
         let permille = if can_catch_up { self.log_fill_permille() } else { 0 };
-        let report = FillReport { permille, nudges: self.handle.nudges() };
+        let report = FillReport { permille, tick: self.handle.periodic_ticks() };
         if report.is_due_after(self.fill_report.get()) {
             self.fill_report.set(report);
             self.send_notice(|from| log_fill_notice(from, permille));
@@ -66,8 +66,8 @@ impl<S: Storage> Shard<S> {
 
     /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
     /// low, because it may have to wait for positions that a writer has not sent yet.
-    pub(super) fn lazy_chunks(&self) -> usize {
-        self.options.lazy_chunks.min((self.log.full_chunk_count() + self.log.chunks_left()) / 2)
+    pub(super) fn coalesce_threshold(&self) -> usize {
+        self.options.coalesce_threshold_chunks.min((self.log.full_chunk_count() + self.log.chunks_left()) / 2)
     }
 
     /// Pauses the write loop after a write, so that coalescing can use the thread for as long as it has CPU work. Reads
@@ -76,9 +76,9 @@ impl<S: Storage> Shard<S> {
         if !self.is_coalescing_runnable() || self.handle.slicing != Slicing::Time {
             return;
         }
-        let end = Instant::now() + pause(self.log_fill_permille(), written_bytes);
+        let end = Instant::now() + pause_duration(self.log_fill_permille(), written_bytes);
         while self.is_coalescing_runnable() && Instant::now() < end {
-            step_back().await;
+            yield_now().await;
         }
     }
 
@@ -96,7 +96,7 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
 
 /// Returns the length of the pause. It grows quadratically with the fill above `PAUSE_FROM_PERMILLE`, so that a small
 /// backlog barely affects commits.
-fn pause(fill_permille: u16, written_bytes: usize) -> Duration {
+fn pause_duration(fill_permille: u16, written_bytes: usize) -> Duration {
     let fill = f64::from(fill_permille.saturating_sub(PAUSE_FROM_PERMILLE))
         / f64::from(FULL_PERMILLE - PAUSE_FROM_PERMILLE);
     MAX_PAUSE.mul_f64(fill * fill * written_bytes.min(FULL_PAUSE_BYTES) as f64 / FULL_PAUSE_BYTES as f64)
@@ -107,16 +107,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fill_rises_evenly_beyond_the_lazy_share() {
+    fn the_fill_rises_linearly_beyond_the_coalescing_threshold() {
         let fills = [0, 32, 33, 34, 80, 125].map(|full| fill_permille(full, 127 - full, 32));
         assert_eq!(fills, [0, 0, 0, 10, 505, 989]);
         assert_eq!(fill_permille(0, 0, 0), 0);
     }
 
     #[test]
-    fn writers_hear_of_large_changes_at_once_and_of_a_backlog_at_each_nudge() {
-        let is_due = |(permille, nudges), last| {
-            FillReport { permille, nudges }.is_due_after(FillReport { permille: last, nudges: 0 })
+    fn large_changes_are_reported_at_once_and_a_backlog_at_each_tick() {
+        let is_due = |(permille, tick), last| {
+            FillReport { permille, tick }.is_due_after(FillReport { permille: last, tick: 0 })
         };
         assert_eq!(
             [(0, 0), (0, 1), (10, 0), (10, 1), (20, 0)].map(|now| is_due(now, 0)),
@@ -127,10 +127,10 @@ mod tests {
 
     #[test]
     fn the_pause_grows_with_the_fill_and_the_write() {
-        assert_eq!(pause(500, 1 << 20), Duration::ZERO);
-        assert_eq!(pause(1000, 0), Duration::ZERO);
-        assert_eq!(pause(750, 1 << 20), MAX_PAUSE / 4);
-        assert_eq!(pause(1000, FULL_PAUSE_BYTES / 16), MAX_PAUSE / 16);
-        assert_eq!(pause(1000, 1 << 20), MAX_PAUSE);
+        assert_eq!(pause_duration(500, 1 << 20), Duration::ZERO);
+        assert_eq!(pause_duration(1000, 0), Duration::ZERO);
+        assert_eq!(pause_duration(750, 1 << 20), MAX_PAUSE / 4);
+        assert_eq!(pause_duration(1000, FULL_PAUSE_BYTES / 16), MAX_PAUSE / 16);
+        assert_eq!(pause_duration(1000, 1 << 20), MAX_PAUSE);
     }
 }

@@ -4,28 +4,28 @@ use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
-use redoubt_protocol::{Message, Origin, RangeForm, RangeReply, ReadPage, ReadRange, Refusal};
+use redoubt_protocol::{Message, Origin, RangeForm, RangeReply, ReadPage, ReadRange, RejectReason};
 
 use super::Shard;
-use super::read_loop::Job;
-use super::serving::sealed;
+use super::read_loop::ReadJob;
+use super::serving::sealed_bytes;
 use crate::error::ShardError;
-use crate::signal::step_back;
+use crate::signal::yield_now;
 
 /// The maximum number of pages of one range that are read concurrently.
-const PAGES_AT_ONCE: usize = 16;
+const CONCURRENT_PAGES: usize = 16;
 /// The number of pages served before yielding to the network and the write loop, so that commits do not wait for a
 /// scan.
-const PAGES_PER_TURN: u64 = 8;
+const PAGES_PER_YIELD: u64 = 8;
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn ask_range(&self, from: Origin, range: ReadRange) {
+    pub(super) fn admit_range_read(&self, from: Origin, range: ReadRange) {
         let ReadPage { to, request, .. } = range.first;
         let admit =
             |slot: usize| self.nodes[slot].segments.borrow()[&to.segment].admit_range(&range).map(|()| slot);
-        match self.slot_of_segment(to.segment).ok_or(Refusal::UnknownSegment).and_then(admit) {
-            Ok(slot) => self.queue_read(Job::Range { slot, to: from, range }),
-            Err(reason) => self.refuse(from, to, request, reason),
+        match self.slot_of_segment(to.segment).ok_or(RejectReason::UnknownSegment).and_then(admit) {
+            Ok(slot) => self.queue_read(ReadJob::Range { slot, to: from, range }),
+            Err(reason) => self.reject(from, to, request, reason),
         }
         self.deliver();
     }
@@ -40,29 +40,29 @@ impl<S: Storage> Shard<S> {
             // Boxed, so that its size does not add to every read.
             return Box::pin(self.report_copies(slot, to, range)).await;
         }
-        let ReadRange { first, wanted, filter, .. } = range;
+        let ReadRange { first, page_mask, filter, .. } = range;
         let work = &self.handle.work;
         let part_of = async |page| match filter.clone() {
             Some(filter) => {
-                let image = self.make_page(work, slot, first.to.pg, page, first.read_point).await?;
-                Ok(work.run(move || filtered(page, image, &filter)).await)
+                let image = self.materialise_page(work, slot, first.to.pg, page, first.read_point).await?;
+                Ok(work.run(move || apply_row_filter(page, image, &filter)).await)
             }
             None => self.page_to_serve(work, slot, to, ReadPage { page, ..first }).await,
         };
-        let pages = stream::iter(ReadRange::pages(first.page, wanted));
-        let mut pages = pages.map(async |page| (page, part_of(page).await)).buffered(PAGES_AT_ONCE);
-        let whole_pages = if filter.is_some() { 1 } else { wanted.count_ones() as usize };
+        let pages = stream::iter(ReadRange::pages(first.page, page_mask));
+        let mut pages = pages.map(async |page| (page, part_of(page).await)).buffered(CONCURRENT_PAGES);
+        let whole_pages = if filter.is_some() { 1 } else { page_mask.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {
             let part = match made {
                 Ok(part) => part,
-                Err(error) => return self.refuse_unmade(slot, to, ReadPage { page, ..first }, error),
+                Err(error) => return self.reject_failed_read(slot, to, ReadPage { page, ..first }, error),
             };
             parts.extend((part.len() as u16).to_le_bytes());
             parts.extend_from_slice(&part);
             count += 1;
-            if count % PAGES_PER_TURN == 0 {
-                step_back().await;
+            if count % PAGES_PER_YIELD == 0 {
+                yield_now().await;
             }
         }
         self.count_served(count, if filter.is_some() { parts.len() } else { whole_pages * (2 + PAGE_BYTES) });
@@ -72,7 +72,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn count_served(&self, pages: u64, bytes: usize) {
-        self.count(|counters| {
+        self.update_counters(|counters| {
             counters.reads_served += 1;
             counters.pages_served += pages;
             counters.bytes_served += bytes as u64;
@@ -81,7 +81,7 @@ impl<S: Storage> Shard<S> {
 }
 
 /// Returns the rows that pass the filter, or the whole page if the filter cannot be applied to it.
-fn filtered(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
+fn apply_row_filter(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
     let mut rows = Vec::with_capacity(PAGE_BYTES);
-    if filter.run(&image, &mut rows) { rows } else { sealed(page, image) }
+    if filter.run(&image, &mut rows) { rows } else { sealed_bytes(page, image) }
 }

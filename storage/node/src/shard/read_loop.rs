@@ -8,23 +8,23 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES};
 use redoubt_protocol::{
-    Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch, Records,
-    RecordsFor, Refusal, Refused, RequestId, SharedBytes,
+    Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch,
+    RecordRequester, Records, RejectReason, Rejected, RequestId, SharedBytes,
 };
 
 use super::Shard;
-use super::materialise::MakeError;
+use super::materialise::MaterialiseError;
 use crate::error::ShardError;
-use crate::inbox::Work;
+use crate::inbox::ReadWork;
 use crate::log::error::LogError;
-use crate::log::lookup::{BlockCopy, Found};
+use crate::log::lookup::{BlockCopy, RecordLocation};
 use crate::page_work::PageWork;
 
 /// The maximum number of reads in progress.
 const CONCURRENT_READS: usize = 128;
 
 /// A read request that has been accepted and is waiting to be served.
-pub(super) enum Job {
+pub(super) enum ReadJob {
     /// A page as of a read point.
     Page {
         /// The slot of the node that serves the read.
@@ -45,7 +45,7 @@ pub(super) enum Job {
         /// The requester.
         to: Origin,
         /// Who the records are for, which determines the type of the response.
-        answer: RecordsFor,
+        purpose: RecordRequester,
         /// The epochs to include in the response.
         epochs: Epochs,
         /// The start of the LSN range (exclusive).
@@ -65,7 +65,7 @@ pub(super) enum Job {
 }
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn queue_read(&self, job: Job) {
+    pub(super) fn queue_read(&self, job: ReadJob) {
         self.reads.borrow_mut().push_back(job);
         self.reads_waiting.set();
     }
@@ -86,7 +86,7 @@ impl<S: Storage> Shard<S> {
                 running.next().await.unwrap_or(Ok(()))?;
                 continue;
             }
-            let questions = self.handle.questions();
+            let questions = self.handle.next_reads();
             let queued = self.reads_waiting.wait();
             futures_util::pin_mut!(questions, queued);
             let news = select(questions, queued);
@@ -102,21 +102,21 @@ impl<S: Storage> Shard<S> {
                 }
             };
             match news {
-                Some(Either::Left((Work::Messages(messages), _))) => {
-                    messages.into_iter().for_each(|(from, message)| self.ask(from, message));
+                Some(Either::Left((ReadWork::Messages(messages), _))) => {
+                    messages.into_iter().for_each(|(from, message)| self.admit_read(from, message));
                 }
-                Some(Either::Left((Work::Closed, _))) => is_closed = true,
+                Some(Either::Left((ReadWork::Closed, _))) => is_closed = true,
                 Some(Either::Right(_)) | None => {}
             }
         }
     }
 
     /// Passes a read request to its segment, which accepts or rejects it.
-    fn ask(&self, from: Origin, message: Message) {
+    fn admit_read(&self, from: Origin, message: Message) {
         let to = message.address();
         let read = match message {
             Message::ReadPage(read) => read,
-            Message::ReadRange(range) => return self.ask_range(from, range),
+            Message::ReadRange(range) => return self.admit_range_read(from, range),
             _ => return,
         };
         match self.slot_of_segment(to.segment) {
@@ -124,27 +124,27 @@ impl<S: Storage> Shard<S> {
                 let mut segments = self.nodes[slot].segments.borrow_mut();
                 let core = segments.get_mut(&to.segment).expect("the segment was just found");
                 core.on_read(from, read);
-                self.take_outputs(slot, core);
+                self.process_outputs(slot, core);
             }
-            None => self.refuse(from, to, read.request, Refusal::UnknownSegment),
+            None => self.reject(from, to, read.request, RejectReason::UnknownSegment),
         }
         // Send any rejection immediately.
         self.deliver();
     }
 
-    pub(super) fn refuse(&self, to: Origin, from: Address, request: RequestId, reason: Refusal) {
-        self.outgoing.borrow_mut().push(to, Message::Refused(Refused { from, request, reason }));
+    pub(super) fn reject(&self, to: Origin, from: Address, request: RequestId, reason: RejectReason) {
+        self.outgoing.borrow_mut().push(to, Message::Rejected(Rejected { from, request, reason }));
     }
 
-    async fn serve(&self, job: Job) -> Result<(), ShardError> {
+    async fn serve(&self, job: ReadJob) -> Result<(), ShardError> {
         match job {
-            Job::Page { slot, to, read } => self.serve_page(slot, to, read).await?,
-            Job::Records { slot, address, to, answer, epochs, after, upto, max_bytes } => {
-                let batch = self.collect_records(slot, address, answer, (after, upto), max_bytes).await?;
-                self.answer_records(slot, address, to, answer, epochs, (after, batch));
+            ReadJob::Page { slot, to, read } => self.serve_page(slot, to, read).await?,
+            ReadJob::Records { slot, address, to, purpose, epochs, after, upto, max_bytes } => {
+                let batch = self.collect_records(slot, address, purpose, (after, upto), max_bytes).await?;
+                self.send_records(slot, address, to, purpose, epochs, (after, batch));
             }
-            Job::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
-            Job::Images { to, request } => self.serve_images(to, request).await?,
+            ReadJob::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
+            ReadJob::Images { to, request } => self.serve_images(to, request).await?,
         }
         self.deliver();
         Ok(())
@@ -158,30 +158,30 @@ impl<S: Storage> Shard<S> {
                 let reply = PageReply { from: read.to, request: read.request, image: image.into() };
                 self.outgoing.borrow_mut().push(to, Message::PageReply(reply));
             }
-            Err(error) => self.refuse_unmade(slot, to, read, error)?,
+            Err(error) => self.reject_failed_read(slot, to, read, error)?,
         }
         Ok(())
     }
 
-    pub(super) fn refuse_unmade(
+    pub(super) fn reject_failed_read(
         &self,
         slot: usize,
         to: Origin,
         read: ReadPage,
-        error: MakeError,
+        error: MaterialiseError,
     ) -> Result<(), ShardError> {
         let reason = match error {
-            MakeError::Shed => Refusal::NoPages,
-            MakeError::NewerImage(floor) => Refusal::BelowReadFloor { floor },
-            _ => Refusal::Damaged,
+            MaterialiseError::Trimmed => RejectReason::NoPages,
+            MaterialiseError::NewerImage(floor) => RejectReason::BelowReadFloor { floor },
+            _ => RejectReason::Damaged,
         };
         match error {
             // A read error may affect only this location, so just reject the request. The reader will try another node.
-            MakeError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}
-            MakeError::Shard(error) => return Err(error),
-            damage => self.note_damage(slot, read.to.pg, read.page, damage),
+            MaterialiseError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}
+            MaterialiseError::Shard(error) => return Err(error),
+            damage => self.record_damage(slot, read.to.pg, read.page, damage),
         }
-        self.refuse(to, read.to, read.request, reason);
+        self.reject(to, read.to, read.request, reason);
         Ok(())
     }
 
@@ -191,20 +191,20 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         address: Address,
-        answer: RecordsFor,
+        purpose: RecordRequester,
         (after, upto): (Lsn, Lsn),
         max_bytes: u32,
-    ) -> Result<Result<Option<RecordBatch>, Refusal>, ShardError> {
+    ) -> Result<Result<Option<RecordBatch>, RejectReason>, ShardError> {
         let (pages, coalesced) = {
             let segments = self.nodes[slot].segments.borrow();
             let Some(core) = segments.get(&address.segment) else {
-                return Ok(Err(Refusal::UnknownSegment));
+                return Ok(Err(RejectReason::UnknownSegment));
             };
             (core.control().pages(), core.status(RequestId::new(0)).coalesced)
         };
-        let is_for_peer = matches!(answer, RecordsFor::Peer(_));
+        let is_for_peer = matches!(purpose, RecordRequester::Peer(_));
         if is_for_peer && self.is_far_behind(address.pg, after, coalesced) {
-            return Ok(Err(Refusal::RecordsCollected { floor: coalesced }));
+            return Ok(Err(RejectReason::RecordsCollected { floor: coalesced }));
         }
         let kept = is_for_peer.then(|| self.transfers.listings.borrow_mut().take(address.segment, after));
         let mut listing = match kept.flatten() {
@@ -212,32 +212,36 @@ impl<S: Storage> Shard<S> {
             None => self.list_records(slot, address.pg, &pages, (after, upto), max_bytes).await?,
         };
         let mut bytes = Vec::new();
-        let mut block: Option<(Found, Rc<BlockCopy>)> = None;
-        while let Some(Found { chunk, entry }) = listing.first().filter(|found| found.entry.lsn <= upto) {
-            if self.is_voided(slot, address.pg, entry.lsn) {
+        let mut block: Option<(RecordLocation, Rc<BlockCopy>)> = None;
+        while let Some(RecordLocation { chunk, entry }) =
+            listing.first().filter(|found| found.entry.lsn <= upto)
+        {
+            if self.is_truncated(slot, address.pg, entry.lsn) {
                 listing.advance();
                 continue;
             }
             let at_hand = block.as_ref().is_some_and(|(other, _)| {
-                other.chunk.lap == chunk.lap && other.entry.block_at(slot) == entry.block_at(slot)
+                other.chunk.generation == chunk.generation
+                    && other.entry.block_offset(slot) == entry.block_offset(slot)
             });
             if !at_hand {
                 let copy = match self.log.read_copy(&chunk, &entry, slot).await {
                     Ok(copy) => copy,
-                    Err(LogError::Rot | LogError::Unreadable(_)) => {
+                    Err(LogError::Corrupt | LogError::Unreadable(_)) => {
                         let page = entry.page;
-                        let damage = MakeError::DamagedBlock(Box::new(Found { chunk, entry }));
-                        self.note_damage(slot, address.pg, page, damage);
-                        return Ok(Err(Refusal::Damaged));
+                        let damage =
+                            MaterialiseError::DamagedBlock(Box::new(RecordLocation { chunk, entry }));
+                        self.record_damage(slot, address.pg, page, damage);
+                        return Ok(Err(RejectReason::Damaged));
                     }
                     Err(error) => return Err(error.into()),
                 };
-                block = Some((Found { chunk, entry }, copy));
+                block = Some((RecordLocation { chunk, entry }, copy));
             }
             let (_, copy) = block.as_ref().expect("a block was just read");
-            let record = copy.payload().get(entry.record_at as usize..);
+            let record = copy.payload().get(entry.record_offset as usize..);
             let record = record.and_then(|bytes| redoubt_page::decode_record_prefix(bytes).ok());
-            let Some((record, _)) = record else { return Ok(Err(Refusal::Damaged)) };
+            let Some((record, _)) = record else { return Ok(Err(RejectReason::Damaged)) };
             if !bytes.is_empty() && bytes.len() + record.bytes().len() > max_bytes as usize {
                 break;
             }
@@ -247,50 +251,50 @@ impl<S: Storage> Shard<S> {
         if bytes.is_empty() && after >= coalesced {
             return Ok(Ok(None));
         }
-        let batch = RecordBatch::parse(SharedBytes::from(bytes)).map_err(|_| Refusal::Damaged);
+        let batch = RecordBatch::parse(SharedBytes::from(bytes)).map_err(|_| RejectReason::Damaged);
         Ok(match batch {
             Ok(batch) if batch.summary().prev_pg_lsn() <= after => {
                 if is_for_peer {
                     let (last, now_ms) = (batch.summary().last(), self.handle.now_ms());
-                    self.transfers.listings.borrow_mut().keep(address.segment, last, listing, now_ms);
+                    self.transfers.listings.borrow_mut().insert(address.segment, last, listing, now_ms);
                 }
                 Ok(Some(batch))
             }
             // There is a hole before the first record found. Records that have been coalesced may have been recycled.
-            _ if after < coalesced => Err(Refusal::RecordsCollected { floor: coalesced }),
-            _ => Err(Refusal::Damaged),
+            _ if after < coalesced => Err(RejectReason::RecordsCollected { floor: coalesced }),
+            _ => Err(RejectReason::Damaged),
         })
     }
 
-    fn answer_records(
+    fn send_records(
         &self,
         slot: usize,
         address: Address,
         to: Origin,
-        answer: RecordsFor,
+        purpose: RecordRequester,
         epochs: Epochs,
-        found: (Lsn, Result<Option<RecordBatch>, Refusal>),
+        found: (Lsn, Result<Option<RecordBatch>, RejectReason>),
     ) {
         let (after, batch) = found;
-        match (answer, batch) {
-            (RecordsFor::Recovery(request), Err(Refusal::RecordsCollected { .. }))
-                if self.is_bare(address.pg) =>
+        match (purpose, batch) {
+            (RecordRequester::Recovery(request), Err(RejectReason::RecordsCollected { .. }))
+                if self.is_log_only(address.pg) =>
             {
-                self.refuse(to, address, request, Refusal::NoPages);
+                self.reject(to, address, request, RejectReason::NoPages);
             }
-            (RecordsFor::Recovery(request), Ok(batch)) => {
+            (RecordRequester::Recovery(request), Ok(batch)) => {
                 let records = Records { from: address, request, batch };
                 self.outgoing.borrow_mut().push(to, Message::Records(records));
             }
-            (RecordsFor::Recovery(request), Err(reason)) => self.refuse(to, address, request, reason),
-            (RecordsFor::Peer(peer), Ok(Some(batch))) => {
-                self.outgoing.borrow_mut().push(to, Message::Fill(Fill::of_peer(peer, epochs, batch)));
+            (RecordRequester::Recovery(request), Err(reason)) => self.reject(to, address, request, reason),
+            (RecordRequester::Peer(peer), Ok(Some(batch))) => {
+                self.outgoing.borrow_mut().push(to, Message::Fill(Fill::from_peer(peer, epochs, batch)));
             }
-            (RecordsFor::Peer(peer), Err(Refusal::RecordsCollected { .. })) => {
+            (RecordRequester::Peer(peer), Err(RejectReason::RecordsCollected { .. })) => {
                 self.offer_images(slot, to, peer, epochs, (address.segment, after));
             }
             // There is nothing to send. The peer's request will time out.
-            (RecordsFor::Peer(_), _) => {}
+            (RecordRequester::Peer(_), _) => {}
         }
     }
 }

@@ -9,35 +9,35 @@ use std::time::Duration;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId};
-#[cfg(feature = "planted-bugs")]
-use redoubt_protocol::Planted;
+#[cfg(feature = "injected-bugs")]
+use redoubt_protocol::InjectedBug;
 use redoubt_protocol::SegmentId;
 
-use super::materialise::MakeError;
+use super::materialise::MaterialiseError;
 use super::{RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
-use crate::pages::staging::{PageUpdate, Staged};
-use crate::pages::store::{PageStore, shed_key};
-use crate::signal::step_back;
+use crate::pages::staging::{PageUpdate, StagedUpdates};
+use crate::pages::store::{PageStore, trim_key};
+use crate::signal::yield_now;
 
 /// The maximum number of pages discarded or removed in one commit.
-const PAGES_PER_SWITCH: usize = 16 << 10;
+const PAGES_PER_COMMIT: usize = 16 << 10;
 /// The number of index entries looked up before yielding to the shard's other work.
-const PAGES_PER_TURN: usize = 256;
+const PAGES_PER_YIELD: usize = 256;
 /// The maximum number of queued discards. Further ones wait for their chunk to be coalesced, like any other record.
 const MAX_DISCARDS: usize = 4 << 20;
 /// How long a commit that frees space may use the reserve of a full disk.
 const RESERVE_TIME: Duration = Duration::from_secs(1);
 /// A sweep's copies may use at most the free disk space divided by this, because other stores may share the disk.
-const FREE_PER_SWEEP: u64 = 16;
+const SWEEP_SPACE_DIVISOR: u64 = 16;
 
 #[derive(Default)]
-pub(super) struct Reclaim {
+pub(super) struct ReclaimState {
     /// Whether the disk was nearly full at the last periodic tick. If so, no space is held back to save writes.
     pub(super) is_disk_low: Cell<bool>,
     /// The periodic tick at which a writer last reported that records which free space are waiting.
-    pub(super) reserve_asked_at: Cell<Option<u64>>,
+    pub(super) reserve_requested_at: Cell<Option<u64>>,
     /// Whether a chunk is being coalesced, or the next one is about to be.
     pub(super) is_coalescing: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.
@@ -45,17 +45,17 @@ pub(super) struct Reclaim {
     /// Retired segments whose pages are gone.
     emptied: RefCell<BTreeSet<SegmentId>>,
     /// The periodic tick at which the write loop last checked for space to reclaim.
-    looked_at: Cell<u64>,
+    checked_at: Cell<u64>,
     /// The periodic tick and recycled chunk count when reclaiming last started. Failed work is retried only after one
     /// of them has changed.
-    begun_at: Cell<(u64, u64)>,
+    started_at: Cell<(u64, u64)>,
 }
 
 impl<S: Storage> Shard<S> {
     /// Whether the background loop has space to reclaim. Checks at most once per periodic tick.
     pub(super) fn is_reclaim_due(&self) -> bool {
-        let nudges = self.handle.nudges();
-        if self.reclaim.looked_at.replace(nudges) == nudges || !self.are_stores_settled.get() {
+        let ticks = self.handle.periodic_ticks();
+        if self.reclaim.checked_at.replace(ticks) == ticks || !self.are_stores_checked.get() {
             return false;
         }
         self.collect_discards();
@@ -63,13 +63,13 @@ impl<S: Storage> Shard<S> {
             || self.has_surplus_log()
             || self.reclaim.is_disk_low.get() && !self.log.full_chunks().is_empty()
             || self.next_retired().is_some()
-            || self.whole_stores().any(|(_, store)| store.has_surplus() || self.wants_sweep(&store))
+            || self.usable_stores().any(|(_, store)| store.has_surplus_extents() || self.needs_sweep(&store))
     }
 
     /// Performs one step of each kind of space reclamation.
     pub(super) async fn reclaim_space(&self) -> Result<(), ShardError> {
-        let now = (self.handle.nudges(), self.handle.counters().chunks_recycled);
-        let before = self.reclaim.begun_at.replace(now);
+        let now = (self.handle.periodic_ticks(), self.handle.counters().chunks_recycled);
+        let before = self.reclaim.started_at.replace(now);
         if now != before {
             self.store_discards().await?;
             self.remove_retired().await?;
@@ -77,23 +77,23 @@ impl<S: Storage> Shard<S> {
         if now.0 != before.0 {
             while self.has_surplus_log() && self.log.remove_free_file().await? {}
         }
-        for (slot, store) in self.whole_stores() {
+        for (slot, store) in self.usable_stores() {
             if now.0 != before.0 {
-                self.unless_failed(slot, store.punch_holes().await)?;
+                self.tolerate_store_error(slot, store.punch_holes().await)?;
             }
-            let mut is_due = store.is_sweeping() || now != before && self.wants_sweep(&store);
+            let mut is_due = store.is_sweeping() || now != before && self.needs_sweep(&store);
             while is_due && !self.closed.get() {
                 let free_bytes = self.storage.reserve().and_then(|reserve| reserve.free_bytes());
-                let swept = store.sweep_some(free_bytes.unwrap_or(u64::MAX) / FREE_PER_SWEEP).await;
-                for page in self.unless_failed(slot, swept)?.unwrap_or_default() {
-                    let note = |pg| self.note_damage(slot, pg, page, MakeError::DamagedImage);
+                let swept = store.sweep_step(free_bytes.unwrap_or(u64::MAX) / SWEEP_SPACE_DIVISOR).await;
+                for page in self.tolerate_store_error(slot, swept)?.unwrap_or_default() {
+                    let note = |pg| self.record_damage(slot, pg, page, MaterialiseError::DamagedImage);
                     self.pg_of(page).into_iter().for_each(note);
                 }
-                self.keep_house().await?;
+                self.seal_and_preallocate().await?;
                 is_due = store.is_sweep_urgent();
             }
             if store.is_sweeping() {
-                self.background_wanted.set();
+                self.background_signal.set();
             }
         }
         Ok(())
@@ -110,12 +110,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns the page stores that are not lost, each with the slot of its owning node.
-    pub(super) fn whole_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
+    pub(super) fn usable_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
         let whole = self
             .nodes
             .iter()
             .enumerate()
-            .filter(|(slot, node)| node.keeper == *slot && !node.needs_rebuild.get());
+            .filter(|(slot, node)| node.store_owner == *slot && !node.needs_rebuild.get());
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
@@ -131,15 +131,15 @@ impl<S: Storage> Shard<S> {
         {
             left = left.saturating_sub(pages.len());
             let mut is_stored = true;
-            for (slot, store) in self.whole_stores() {
-                let stored = self.with_reserve(async || self.discard_in(&store, pg, &pages).await).await;
-                is_stored &= self.unless_failed(slot, stored)?.is_some();
+            for (slot, store) in self.usable_stores() {
+                let stored = self.with_reserve(async || self.discard_pages(&store, pg, &pages).await).await;
+                is_stored &= self.tolerate_store_error(slot, stored)?.is_some();
             }
             if !is_stored {
                 break;
             }
             self.reclaim.discards.borrow_mut().entry(pg).and_modify(|queue| drop(queue.drain(..pages.len())));
-            self.keep_house().await?;
+            self.seal_and_preallocate().await?;
         }
         Ok(())
     }
@@ -148,46 +148,46 @@ impl<S: Storage> Shard<S> {
     fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
         let mut discards = self.reclaim.discards.borrow_mut();
         discards.retain(|pg, queue| {
-            while queue.front().is_some_and(|(_, lsn)| self.is_discard_void(*pg, *lsn)) {
+            while queue.front().is_some_and(|(_, lsn)| self.is_discard_truncated(*pg, *lsn)) {
                 queue.pop_front();
             }
-            !queue.is_empty() && self.present_limit(*pg).is_some()
+            !queue.is_empty() && self.current_image_limit(*pg).is_some()
         });
         discards.iter().find_map(|(pg, queue)| {
-            let limit = self.present_limit(*pg)?;
-            #[cfg(feature = "planted-bugs")]
-            let limit = if self.planted.get() == Planted::DiscardedEarly { Lsn::MAX } else { limit };
-            let ready = queue.iter().take(PAGES_PER_SWITCH).take_while(|(_, lsn)| *lsn <= limit);
+            let limit = self.current_image_limit(*pg)?;
+            #[cfg(feature = "injected-bugs")]
+            let limit = if self.injected_bug.get() == InjectedBug::DiscardedEarly { Lsn::MAX } else { limit };
+            let ready = queue.iter().take(PAGES_PER_COMMIT).take_while(|(_, lsn)| *lsn <= limit);
             let ready: Vec<_> = ready.copied().collect();
             if ready.is_empty() {
-                self.handle.want_positions(queue.back()?.1);
+                self.handle.request_positions(queue.back()?.1);
             }
             (!ready.is_empty()).then_some((*pg, ready))
         })
     }
 
-    fn is_discard_void(&self, pg: PgId, lsn: Lsn) -> bool {
-        #[cfg(feature = "planted-bugs")]
-        if self.planted.get() == Planted::VoidDiscardStored {
+    fn is_discard_truncated(&self, pg: PgId, lsn: Lsn) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        if self.injected_bug.get() == InjectedBug::TruncatedDiscardStored {
             return false;
         }
-        self.is_voided_anywhere(pg, lsn)
+        self.is_truncated_on_any_node(pg, lsn)
     }
 
-    async fn discard_in(
+    async fn discard_pages(
         &self,
         store: &PageStore<S::Pages>,
         pg: PgId,
         pages: &[(PageId, Lsn)],
     ) -> Result<(), StoreError> {
         // Discards have no blobs, so there is nothing to abandon after an error.
-        let mut staged = Staged::default();
-        for some in pages.chunks(PAGES_PER_TURN) {
-            for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_discard_void(pg, *lsn)) {
+        let mut staged = StagedUpdates::default();
+        for some in pages.chunks(PAGES_PER_YIELD) {
+            for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_discard_truncated(pg, *lsn)) {
                 let stored = match store.entry(page).await?.map_or(Some(Lsn::ZERO), |entry| entry.lsn()) {
                     Some(stored) => stored,
                     None => match store.read(page).await {
-                        Err(StoreError::Rot(_)) => continue,
+                        Err(StoreError::Corrupt(_)) => continue,
                         read => read?.map_or(Lsn::ZERO, |image| image.lsn()),
                     },
                 };
@@ -195,9 +195,9 @@ impl<S: Storage> Shard<S> {
                     store.stage_updates(&mut staged, &[PageUpdate::discard(page, lsn)]).await?;
                 }
             }
-            step_back().await;
+            yield_now().await;
         }
-        if staged.is_empty() { Ok(()) } else { store.switch(staged, &[]).await }
+        if staged.is_empty() { Ok(()) } else { store.commit_staged(staged, &[]).await }
     }
 
     /// Returns a retired segment whose pages can be removed, with its page range. Nodes that share a shard also share
@@ -210,26 +210,26 @@ impl<S: Storage> Shard<S> {
     }
 
     async fn remove_retired(&self) -> Result<(), ShardError> {
-        let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.nudges());
-        while self.handle.nudges() == begun
+        let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.periodic_ticks());
+        while self.handle.periodic_ticks() == begun
             && let Some((segment, range)) = self.next_retired()
         {
             let remove = async || {
-                let pages = store.page_ids_in(range.clone(), PAGES_PER_SWITCH).await?;
+                let pages = store.page_ids_in(range.clone(), PAGES_PER_COMMIT).await?;
                 if pages.is_empty() {
                     self.reclaim.emptied.borrow_mut().insert(segment);
                     return Ok(());
                 }
                 let (mut staged, updates) =
-                    (Staged::default(), pages.iter().copied().map(PageUpdate::remove));
+                    (StagedUpdates::default(), pages.iter().copied().map(PageUpdate::remove));
                 store.stage_updates(&mut staged, &updates.collect::<Vec<_>>()).await?;
                 // Record in the store itself that it lacks pages, in case log corruption loses the record of the
                 // retirement.
-                store.switch(staged, &[(shed_key(segment), store.applied(segment))]).await?;
-                self.count(|counters| counters.pages_removed += pages.len() as u64);
+                store.commit_staged(staged, &[(trim_key(segment), store.applied_lsn(segment))]).await?;
+                self.update_counters(|counters| counters.pages_removed += pages.len() as u64);
                 Ok(())
             };
-            if self.unless_failed(0, self.with_reserve(remove).await)?.is_none() {
+            if self.tolerate_store_error(0, self.with_reserve(remove).await)?.is_none() {
                 break;
             }
         }
@@ -242,24 +242,26 @@ impl<S: Storage> Shard<S> {
     pub(super) fn has_surplus_log(&self) -> bool {
         let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
-        } else if self.handle.is_quiet() {
-            let images = self.whole_stores().map(|(_, store)| store.counts().images).max().unwrap_or(0);
-            self.options.lazy_chunks.min(images as usize * PAGE_BYTES / self.identity.borrow().chunk_bytes)
+        } else if self.handle.is_idle() {
+            let images = self.usable_stores().map(|(_, store)| store.counts().images).max().unwrap_or(0);
+            self.options
+                .coalesce_threshold_chunks
+                .min(images as usize * PAGE_BYTES / self.identity.borrow().chunk_bytes)
         } else {
-            2 * self.options.lazy_chunks + RESERVED_CHUNKS
+            2 * self.options.coalesce_threshold_chunks + RESERVED_CHUNKS
         };
         self.log.free_chunks() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
     }
 
-    fn wants_sweep(&self, store: &PageStore<S::Pages>) -> bool {
-        store.wants_sweep(self.handle.is_quiet() || self.reclaim.is_disk_low.get())
+    fn needs_sweep(&self, store: &PageStore<S::Pages>) -> bool {
+        store.needs_sweep(self.handle.is_idle() || self.reclaim.is_disk_low.get())
     }
 
     /// Runs a change that frees space. If the disk is full, retries it with the disk's reserve unlocked.
     async fn with_reserve(&self, change: impl AsyncFn() -> Result<(), StoreError>) -> Result<(), StoreError> {
         match (change().await, self.storage.reserve()) {
             (Err(StoreError::Full), Some(reserve)) => {
-                reserve.open_for(RESERVE_TIME);
+                reserve.unlock_for(RESERVE_TIME);
                 change().await
             }
             (done, _) => done,
@@ -267,11 +269,15 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Converts a store result to `None` if the store is full or lost, and marks a lost store as such.
-    fn unless_failed<T>(&self, slot: usize, result: Result<T, StoreError>) -> Result<Option<T>, ShardError> {
+    fn tolerate_store_error<T>(
+        &self,
+        slot: usize,
+        result: Result<T, StoreError>,
+    ) -> Result<Option<T>, ShardError> {
         match result {
             Ok(value) => return Ok(Some(value)),
             Err(StoreError::Full) => {}
-            Err(StoreError::Lost(_)) => self.lose_store(slot),
+            Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
             Err(error) => return Err(error.into()),
         }
         Ok(None)

@@ -8,27 +8,27 @@ use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentId, SharedBytes};
 
 use super::Shard;
-use super::create::pages_name;
-use super::materialise::MakeError;
+use super::create::store_file_name;
+use super::materialise::MaterialiseError;
 use crate::error::ShardError;
-use crate::log::boxcar::Part;
+use crate::log::batch_directory::BlockBatch;
 use crate::log::entry::CopySet;
 use crate::log::error::LogError;
-use crate::log::lookup::Found;
+use crate::log::lookup::RecordLocation;
 use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
-use crate::pages::staging::Staged;
+use crate::pages::staging::StagedUpdates;
 use crate::pages::store::PageStore;
 
 /// The number of images copied per batch while a store is rebuilt.
 const COPY_PAGES: usize = 64;
-const LOGGED_DAMAGE: u64 = 100;
+const MAX_DAMAGE_WARNINGS: u64 = 100;
 
 /// Damage not repaired yet.
 #[derive(Default)]
 pub(super) struct Damage {
     images: BTreeSet<(usize, PgId, PageId)>,
-    blocks: Vec<(usize, PgId, Found)>,
+    blocks: Vec<(usize, PgId, RecordLocation)>,
 }
 
 impl Damage {
@@ -39,23 +39,25 @@ impl Damage {
 
 impl<S: Storage> Shard<S> {
     /// Records damage in one node's copies, for the background loop to repair.
-    pub(super) fn note_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MakeError) {
+    pub(super) fn record_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MaterialiseError) {
         // The page is already being repaired from a peer. Recording it again would make the background loop retry
         // endlessly.
-        if self.mending.borrow().contains_key(&page) {
+        if self.peer_repairs.borrow().contains_key(&page) {
             return;
         }
         let file = match &damage {
-            MakeError::DamagedBlock(found) => chunk_name(found.chunk.place),
-            _ => self.identity.borrow().store_of(slot).0,
+            MaterialiseError::DamagedBlock(found) => chunk_name(found.chunk.file_number),
+            _ => self.identity.borrow().store_file_and_id(slot).0,
         };
         let mut noted = self.damage.borrow_mut();
         let is_new = match damage {
-            MakeError::DamagedImage | MakeError::BrokenChain => noted.images.insert((slot, pg, page)),
-            MakeError::DamagedBlock(found) => {
+            MaterialiseError::DamagedImage | MaterialiseError::BrokenChain => {
+                noted.images.insert((slot, pg, page))
+            }
+            MaterialiseError::DamagedBlock(found) => {
                 let known = noted.blocks.iter().any(|(other, _, known)| {
                     *other == slot
-                        && known.chunk.lap == found.chunk.lap
+                        && known.chunk.generation == found.chunk.generation
                         && known.entry.first_sector == found.entry.first_sector
                 });
                 if !known {
@@ -63,19 +65,19 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
-            MakeError::NewerImage(_) | MakeError::Shed => false,
+            MaterialiseError::NewerImage(_) | MaterialiseError::Trimmed => false,
             // A lost store was already counted when it was marked lost.
-            MakeError::LostStore | MakeError::Shard(_) => false,
+            MaterialiseError::LostStore | MaterialiseError::Shard(_) => false,
         };
         drop(noted);
         if is_new {
             // Log the first occurrences, and later ones exponentially less often.
             let count = self.handle.counters().damage_found + 1;
-            if count <= LOGGED_DAMAGE || count.is_power_of_two() {
+            if count <= MAX_DAMAGE_WARNINGS || count.is_power_of_two() {
                 tracing::warn!(node = self.nodes[slot].id.get(), file, %page, count, "a copy is damaged or unreadable");
             }
-            self.count(|counters| counters.damage_found += 1);
-            self.background_wanted.set();
+            self.update_counters(|counters| counters.damage_found += 1);
+            self.background_signal.set();
         }
     }
 
@@ -89,38 +91,38 @@ impl<S: Storage> Shard<S> {
         for (slot, pg, page) in damage.images {
             self.repair_image(slot, pg, page).await?;
         }
-        self.store_given_pages().await?;
-        self.trust_the_repaired();
+        self.store_repair_pages().await?;
+        self.mark_repaired_segments_clean();
         Ok(())
     }
 
     /// Appends a damaged block's records again, for the node that lost them.
-    async fn repair_block(&self, slot: usize, pg: PgId, found: &Found) -> Result<(), ShardError> {
+    async fn repair_block(&self, slot: usize, pg: PgId, found: &RecordLocation) -> Result<(), ShardError> {
         if self.nodes.len() == 1 {
-            return self.want_block_of_peers(pg, found).await;
+            return self.queue_block_peer_repair(pg, found).await;
         }
         for other in found.entry.copies.slots().filter(|other| *other != slot) {
             let copy = match self.log.read_copy(&found.chunk, &found.entry, other).await {
                 Ok(copy) => copy,
-                Err(LogError::Rot | LogError::Unreadable(_)) => continue,
+                Err(LogError::Corrupt | LogError::Unreadable(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            self.append_again(CopySet::new(1 << slot), copy.parts(), copy.payload());
-            self.count(|counters| counters.damage_repaired += 1);
+            self.append_again(CopySet::new(1 << slot), copy.batches(), copy.payload());
+            self.update_counters(|counters| counters.damage_repaired += 1);
             return Ok(());
         }
         Ok(())
     }
 
     /// Queues a block's records to be appended again, for those of `holders` whose segments still need them.
-    pub(super) fn append_again(&self, holders: CopySet, parts: Vec<Part>, payload: &[u8]) {
-        for Part { positions, records, .. } in parts {
+    pub(super) fn append_again(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
+        for BlockBatch { positions, records, .. } in batches {
             let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
                 continue;
             };
             let (pg, first, last) = (batch.summary().pg(), batch.summary().first(), batch.summary().last());
             for (slot, node) in self.nodes.iter().enumerate().filter(|(slot, _)| holders.contains(*slot)) {
-                let is_needed = last > self.contained(slot, pg) && !self.is_voided(slot, pg, first);
+                let is_needed = last > self.applied_lsn(slot, pg) && !self.is_truncated(slot, pg, first);
                 let Some(segment) = node.by_group.borrow().get(&pg).copied().filter(|_| is_needed) else {
                     continue;
                 };
@@ -134,7 +136,7 @@ impl<S: Storage> Shard<S> {
                     Some(batch.clone()),
                     positions,
                 );
-                self.write_wanted.set();
+                self.write_signal.set();
             }
         }
     }
@@ -150,16 +152,16 @@ impl<S: Storage> Shard<S> {
             return Ok(());
         }
         if self.nodes.len() == 1 {
-            self.want_of_peers(pg, page, Lsn::ZERO);
+            self.queue_peer_repair(pg, page, Lsn::ZERO);
         }
         let others = (0..self.nodes.len()).filter(|other| *other != slot);
         for other in others.filter(|other| !self.nodes[*other].needs_rebuild.get()) {
             let peer = Rc::clone(&self.nodes[other].store.borrow());
-            if !self.is_as_new(other, slot) {
+            if !self.is_store_as_recent_as(other, slot) {
                 continue;
             }
             let Ok(Some(mut image)) = peer.read(page).await else { continue };
-            image.seal(page);
+            image.set_checksum(page);
             return self.replace_images(slot, &[image]).await;
         }
         Ok(())
@@ -170,18 +172,18 @@ impl<S: Storage> Shard<S> {
         if images.is_empty() || self.nodes[slot].needs_rebuild.get() {
             return Ok(());
         }
-        let (store, mut staged) = (Rc::clone(&self.nodes[slot].store.borrow()), Staged::default());
+        let (store, mut staged) = (Rc::clone(&self.nodes[slot].store.borrow()), StagedUpdates::default());
         let done = match store.stage(&mut staged, images).await {
-            Ok(()) => store.switch(staged, &[]).await,
+            Ok(()) => store.commit_staged(staged, &[]).await,
             failed => {
                 store.abandon(staged);
                 failed
             }
         };
         match done {
-            Ok(()) => self.count(|counters| counters.damage_repaired += images.len() as u64),
+            Ok(()) => self.update_counters(|counters| counters.damage_repaired += images.len() as u64),
             Err(StoreError::Full) => {}
-            Err(StoreError::Lost(_)) => self.lose_store(slot),
+            Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
             Err(error) => return Err(error.into()),
         }
         Ok(())
@@ -215,18 +217,18 @@ impl<S: Storage> Shard<S> {
         let peer = Rc::clone(&self.nodes[from].store.borrow());
         let mut identity = self.identity.borrow().clone();
         let (id, store_id) = &mut identity.nodes[slot];
-        let old_name = pages_name(*id, *store_id);
+        let old_name = store_file_name(*id, *store_id);
         *store_id = store_id.wrapping_add(1);
-        let name = pages_name(*id, *store_id);
+        let name = store_file_name(*id, *store_id);
         // Remove any file left by an earlier attempt.
         self.storage.remove(&name).await?;
         let device = self.storage.open_pages(&name).await?;
-        let store = PageStore::create(device, *store_id, self.options.store()).await?;
-        let mut staged = Staged::default();
+        let store = PageStore::create(device, *store_id, self.options.store_options()).await?;
+        let mut staged = StagedUpdates::default();
         let mut images: Vec<Page> = Vec::new();
         let pages = peer.page_ids().await;
         if let Err(StoreError::Lost(_)) = pages {
-            self.lose_store(from);
+            self.mark_store_lost(from);
         }
         for page in pages? {
             images.push(self.sealed_image(from, page).await?);
@@ -236,17 +238,18 @@ impl<S: Storage> Shard<S> {
             }
         }
         store.stage(&mut staged, &images).await?;
-        let applied: Vec<_> = self.sharing(slot).flat_map(|(slot, _)| self.applied_at(slot, from)).collect();
-        store.switch(staged, &applied).await?;
+        let applied: Vec<_> =
+            self.nodes_sharing_store(slot).flat_map(|(slot, _)| self.applied_lsns_from(slot, from)).collect();
+        store.commit_staged(staged, &applied).await?;
         identity.write(&*self.storage).await?;
         *self.identity.borrow_mut() = identity;
         *self.nodes[slot].store.borrow_mut() = Rc::new(store);
-        self.note_applied(applied);
+        self.notify_applied(applied);
         self.deliver();
         self.nodes[slot].needs_rebuild.set(false);
-        self.is_all_trusted.set(false);
-        self.nodes[slot].knows_space.set(true);
-        self.count(|counters| counters.damage_repaired += 1);
+        self.are_all_segments_clean.set(false);
+        self.nodes[slot].is_free_space_known.set(true);
+        self.update_counters(|counters| counters.damage_repaired += 1);
         self.count_lost_stores();
         Ok(self.storage.remove(&old_name).await?)
     }
@@ -259,15 +262,15 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             let store = Rc::clone(&self.nodes[slot].store.borrow());
-            if !self.is_as_new(slot, from) {
+            if !self.is_store_as_recent_as(slot, from) {
                 continue;
             }
             match store.read(page).await {
                 Ok(Some(mut image)) => {
-                    image.seal(page);
+                    image.set_checksum(page);
                     return Ok(image);
                 }
-                Ok(None) | Err(StoreError::Rot(_) | StoreError::Lost(_)) => {}
+                Ok(None) | Err(StoreError::Corrupt(_) | StoreError::Lost(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -277,31 +280,31 @@ impl<S: Storage> Shard<S> {
     /// Whether the store of the node in `slot` contains every record that the store of `other` does. Stores commit the
     /// same images, unless one ran out of space or a crash came between their commits. An image from a store that is
     /// behind would lack records that no longer exist anywhere else.
-    fn is_as_new(&self, slot: usize, other: usize) -> bool {
-        let is_as_new = |pg: &PgId| self.stored_to(slot, *pg) >= self.stored_to(other, *pg);
-        self.sharing(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
+    fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
+        let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
+        self.nodes_sharing_store(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
     }
 
     /// Returns the applied LSN that each segment of the node in `slot` has in the store of the node in `from`.
-    fn applied_at(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
+    fn applied_lsns_from(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
         self.nodes[slot]
             .by_group
             .borrow()
             .iter()
-            .map(|(pg, segment)| (*segment, self.stored_to(from, *pg)))
+            .map(|(pg, segment)| (*segment, self.store_applied_lsn(from, *pg)))
             .collect()
     }
 
     /// Returns the LSN up to which a node's store contains a protection group's records, through any of the segments
     /// that share it.
-    pub(super) fn stored_to(&self, slot: usize, pg: PgId) -> Lsn {
-        self.sharing(slot).map(|(slot, _)| self.contained(slot, pg)).fold(Lsn::ZERO, Lsn::max)
+    pub(super) fn store_applied_lsn(&self, slot: usize, pg: PgId) -> Lsn {
+        self.nodes_sharing_store(slot).map(|(slot, _)| self.applied_lsn(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
     /// Marks a segment whose log was damaged as clean again, once it has everything that its peers have and holds the
     /// current epoch's history.
-    fn trust_the_repaired(&self) {
-        if self.is_all_trusted.replace(true) {
+    fn mark_repaired_segments_clean(&self) {
+        if self.are_all_segments_clean.replace(true) {
             return;
         }
         for node in self.nodes.iter().filter(|node| !node.needs_rebuild.get()) {
@@ -317,7 +320,7 @@ impl<S: Storage> Shard<S> {
                         .and_then(|segment| segments.get(segment))
                         .is_some_and(|other| other.scl() > core.scl())
                 });
-                self.is_all_trusted.set(false);
+                self.are_all_segments_clean.set(false);
                 // Peers in other shards cannot be inspected, so compare with the LSN that the writer reports must
                 // exist.
                 let positions = core.persisted_positions();
@@ -326,7 +329,7 @@ impl<S: Storage> Shard<S> {
                 let is_alone = self.nodes.len() == 1 && core.control().membership.members().len() > 1;
                 if is_current && !behind && !core.has_gap() && (is_complete || !is_alone) {
                     core.set_clean(true);
-                    self.count(|counters| counters.damage_repaired += 1);
+                    self.update_counters(|counters| counters.damage_repaired += 1);
                 }
             }
         }

@@ -12,13 +12,13 @@ use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Page, PageId, PgId, decode_record_prefix};
 use redoubt_protocol::{
-    History, Membership, Message, NodeId, Origin, Positions, RequestId, SegmentId, VolumeGeometry,
+    Membership, Message, NodeId, Origin, Positions, RequestId, SegmentId, TruncationHistory, VolumeGeometry,
 };
 
 use super::{Shard, ShardOptions};
 use crate::error::ShardError;
 use crate::inbox::{Outbound, ShardHandle};
-use crate::log::lookup::Found;
+use crate::log::lookup::RecordLocation;
 
 /// Why nothing can be salvaged.
 #[derive(Debug, thiserror::Error)]
@@ -32,83 +32,84 @@ pub enum SalvageError {
 }
 
 /// A shard opened for salvage.
-pub struct Remains<S: Storage>(Rc<Shard<S>>);
+pub struct SalvagedShard<S: Storage>(Rc<Shard<S>>);
 
-struct Unconnected;
+struct NullOutbound;
 
-impl Outbound for Unconnected {
+impl Outbound for NullOutbound {
     fn deliver(&self, _: Origin, messages: &mut Vec<Message>) {
         messages.clear();
     }
 }
 
-impl<S: Storage> Remains<S> {
+impl<S: Storage> SalvagedShard<S> {
     /// Opens a shard without changing its log or its pages.
     ///
     /// # Errors
     /// As [`Shard::open`].
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
         let options = ShardOptions { cipher, ..ShardOptions::default() };
-        let (shard, _) = Shard::load(storage, options, ShardHandle::default(), Box::new(Unconnected)).await?;
+        let (shard, _) =
+            Shard::load(storage, options, ShardHandle::default(), Box::new(NullOutbound)).await?;
         Ok(Self(Rc::new(shard)))
     }
 }
 
 /// One surviving segment.
-struct Source<S: Storage> {
+struct SalvageSegment<S: Storage> {
     shard: Rc<Shard<S>>,
     slot: usize,
     has_pages: bool,
     /// The segment's applied LSN. Its log has the records above this, up to `scl`.
-    contained: Lsn,
+    applied_lsn: Lsn,
     scl: Lsn,
     persisted: Positions,
     segment: SegmentId,
     membership: Arc<Membership>,
     /// Whether there is no sign that the segment has lost a record.
-    is_sound: bool,
+    is_intact: bool,
 }
 
 /// The surviving segments of one protection group, in ascending SCL order.
-struct Group<S: Storage>(Vec<Source<S>>);
+struct SalvageGroup<S: Storage>(Vec<SalvageSegment<S>>);
 
-impl<S: Storage> Group<S> {
+impl<S: Storage> SalvageGroup<S> {
     /// Returns `base`, a segment with pages, followed by the segments whose logs continue from there. A tail segment
     /// may be ahead of the full one.
-    fn chain<'a>(&'a self, base: &'a Source<S>) -> impl Iterator<Item = &'a Source<S>> {
+    fn chain<'a>(&'a self, base: &'a SalvageSegment<S>) -> impl Iterator<Item = &'a SalvageSegment<S>> {
         let mut reached = base.scl;
         std::iter::once(base).chain(self.0.iter().filter(move |next| {
-            let goes_on = next.contained <= reached && reached < next.scl;
+            let goes_on = next.applied_lsn <= reached && reached < next.scl;
             reached = if goes_on { next.scl } else { reached };
             goes_on
         }))
     }
 
-    fn reach_of(&self, base: &Source<S>) -> Option<Lsn> {
+    fn reachable_lsn_from(&self, base: &SalvageSegment<S>) -> Option<Lsn> {
         self.chain(base).last().filter(|_| base.has_pages).map(|last| last.scl)
     }
 
     /// Returns the highest LSN that the group's pages can be brought to, or `None` if no segment has pages.
-    fn reach(&self) -> Option<Lsn> {
-        self.0.iter().filter_map(|base| self.reach_of(base)).max()
+    fn reachable_lsn(&self) -> Option<Lsn> {
+        self.0.iter().filter_map(|base| self.reachable_lsn_from(base)).max()
     }
 
     /// Returns the segments from whose images the highest reachable LSN can be reached.
-    fn bases(&self) -> impl Iterator<Item = &Source<S>> {
-        let reach = self.reach();
-        self.0.iter().rev().filter(move |base| reach.is_some() && self.reach_of(base) == reach)
+    fn bases(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
+        let reach = self.reachable_lsn();
+        self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from(base) == reach)
     }
 
     /// Whether every member of the group is present and intact, and none has evidence of a record above `reach`.
     fn ends_at(&self, reach: Lsn) -> bool {
-        let vouches = |s: &Source<S>| s.is_sound && s.scl.max(s.persisted.pg_tail) <= reach;
+        let vouches = |s: &SalvageSegment<S>| s.is_intact && s.scl.max(s.persisted.pg_tail) <= reach;
         let mut members = self.0.iter().flat_map(|source| source.membership.members());
         members.all(|member| self.0.iter().any(|s| s.segment == member.segment && vouches(s)))
     }
 
     /// Returns the LSN up to which the group is known to have every record.
     fn complete_to(&self, known_durable: Lsn) -> Option<Lsn> {
-        let reach = self.reach()?;
+        let reach = self.reachable_lsn()?;
         // An idle protection group is not sent the VDL.
         if self.ends_at(reach) {
             return Some(reach.max(known_durable));
@@ -125,8 +126,8 @@ impl<S: Storage> Group<S> {
 
 /// A read-only view of a volume, reconstructed from the surviving segments of stopped nodes.
 pub struct Salvage<S: Storage> {
-    groups: BTreeMap<PgId, Group<S>>,
-    history: Arc<History>,
+    groups: BTreeMap<PgId, SalvageGroup<S>>,
+    history: Arc<TruncationHistory>,
     /// The division of the volume's pages into protection groups.
     pub geometry: VolumeGeometry,
     /// The LSN as of which pages are returned, for the protection groups that are complete up to it.
@@ -142,7 +143,7 @@ impl<S: Storage> Salvage<S> {
     ///
     /// # Errors
     /// When they hold no volume, or several.
-    pub async fn survey(shards: &[Remains<S>]) -> Result<Self, SalvageError> {
+    pub async fn survey(shards: &[SalvagedShard<S>]) -> Result<Self, SalvageError> {
         let mut controls = Vec::new();
         for node in shards.iter().flat_map(|shard| &shard.0.nodes) {
             controls.extend(node.segments.borrow().values().map(|core| core.control().clone()));
@@ -153,16 +154,17 @@ impl<S: Storage> Salvage<S> {
             return Err(SalvageError::SeveralVolumes);
         }
         let (history, geometry) = (Arc::clone(&newest.history), newest.geometry);
-        let groups = groups_in(shards, &history);
+        let groups = collect_groups(shards, &history);
         let vdls: Vec<Lsn> =
             groups.values().flat_map(|group| &group.0).map(|source| source.persisted.vdl).collect();
         let known_durable = vdls.iter().copied().max().unwrap_or_default();
         let complete_to =
             groups.values().filter_map(|group| group.complete_to(known_durable)).min().unwrap_or_default();
-        let imaged = groups.values().filter_map(|group| group.bases().map(|base| base.contained).min()).max();
+        let imaged =
+            groups.values().filter_map(|group| group.bases().map(|base| base.applied_lsn).min()).max();
         let mut salvage =
             Self { groups, history, geometry, point: known_durable, known_durable, complete_to };
-        salvage.complete_to = salvage.walk().await;
+        salvage.complete_to = salvage.last_contiguous_lsn().await;
         let consistent =
             vdls.into_iter().filter(|vdl| *vdl <= salvage.complete_to).max().max(salvage.last_cpl().await);
         salvage.point = consistent.filter(|_| consistent >= imaged).unwrap_or(known_durable);
@@ -197,10 +199,10 @@ impl<S: Storage> Salvage<S> {
         newer
     }
 
-    async fn page_from(&self, group: &Group<S>, base: &Source<S>, id: PageId) -> Option<Page> {
+    async fn page_from(&self, group: &SalvageGroup<S>, base: &SalvageSegment<S>, id: PageId) -> Option<Page> {
         let mut page = base.shard.stored_image(crate::PageWork::INLINE, base.slot, id).await.ok()?;
         let mut above = page.lsn();
-        for Source { shard, slot, scl, .. } in group.chain(base) {
+        for SalvageSegment { shard, slot, scl, .. } in group.chain(base) {
             let upto = self.point.min(*scl);
             if above < upto {
                 (page, _) = shard
@@ -215,12 +217,12 @@ impl<S: Storage> Salvage<S> {
 
     /// Follows the log from `complete_to`, and returns the last LSN before the first missing record. LSNs are
     /// consecutive, except for truncated ranges.
-    async fn walk(&self) -> Lsn {
+    async fn last_contiguous_lsn(&self) -> Lsn {
         let (mut held, mut reached) = (Vec::new(), self.complete_to);
         self.for_each_record(reached, Lsn::MAX, |_, found| held.push(found.entry.lsn)).await;
         held.sort_unstable();
         for lsn in held {
-            if lsn.checked_sub(1).map(|before| self.history.clipped(before)) == Some(reached) {
+            if lsn.checked_sub(1).map(|before| self.history.clamp_to_live(before)) == Some(reached) {
                 reached = lsn;
             }
         }
@@ -233,11 +235,11 @@ impl<S: Storage> Salvage<S> {
             (self.complete_to.checked_sub(MAX_MTR_PAGES as u64).unwrap_or_default(), Vec::new());
         self.for_each_record(above, self.complete_to, |source, found| last.push((source, found))).await;
         let mut cpl = None;
-        for (source, Found { chunk, entry }) in last {
+        for (source, RecordLocation { chunk, entry }) in last {
             let Ok(copy) = source.shard.log.read_copy(&chunk, &entry, source.slot).await else { continue };
             let record = copy
                 .payload()
-                .get(entry.record_at as usize..)
+                .get(entry.record_offset as usize..)
                 .and_then(|bytes| decode_record_prefix(bytes).ok());
             if record.is_some_and(|(record, _)| record.header().flags.is_cpl()) {
                 cpl = cpl.max(Some(entry.lsn));
@@ -252,21 +254,21 @@ impl<S: Storage> Salvage<S> {
         &'a self,
         above: Lsn,
         upto: Lsn,
-        mut visit: impl FnMut(&'a Source<S>, Found),
+        mut visit: impl FnMut(&'a SalvageSegment<S>, RecordLocation),
     ) {
         for (pg, group) in &self.groups {
             for source in &group.0 {
-                let upto = upto.min(source.scl).min(group.reach().unwrap_or_default());
-                for chunk in source.shard.log.chunks_with(*pg, above, upto) {
+                let upto = upto.min(source.scl).min(group.reachable_lsn().unwrap_or_default());
+                for chunk in source.shard.log.chunks_overlapping(*pg, above, upto) {
                     for entry in source.shard.log.entries(&chunk).await.unwrap_or_default() {
                         let is_own =
                             entry.copies.contains(source.slot) && self.geometry.pg_of(entry.page) == *pg;
                         if is_own
                             && above < entry.lsn
                             && entry.lsn <= upto
-                            && !self.history.is_voided(entry.lsn)
+                            && !self.history.is_truncated(entry.lsn)
                         {
-                            visit(source, Found { chunk: Rc::clone(&chunk), entry });
+                            visit(source, RecordLocation { chunk: Rc::clone(&chunk), entry });
                         }
                     }
                 }
@@ -275,30 +277,33 @@ impl<S: Storage> Salvage<S> {
     }
 }
 
-fn groups_in<S: Storage>(shards: &[Remains<S>], history: &History) -> BTreeMap<PgId, Group<S>> {
+fn collect_groups<S: Storage>(
+    shards: &[SalvagedShard<S>],
+    history: &TruncationHistory,
+) -> BTreeMap<PgId, SalvageGroup<S>> {
     let mut groups = BTreeMap::new();
-    for Remains(shard) in shards {
+    for SalvagedShard(shard) in shards {
         // Without its page store, it is unknown where a node's log starts.
         for (slot, node) in shard.nodes.iter().enumerate().filter(|(_, node)| !node.needs_rebuild.get()) {
             for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
                 let (pg, Some(scl)) = (core.control().address.pg, core.scl_under(history)) else { continue };
-                let (contained, persisted) = (shard.contained(slot, pg), core.persisted_positions());
-                let unlinked = shard.log.chunks_with(pg, scl, Lsn::MAX);
-                let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.range_of(pg)?.1));
-                let is_sound =
-                    core.status(RequestId::new(0)).clean && lasts.all(|last| history.is_voided(last));
-                let source = Source {
+                let (applied_lsn, persisted) = (shard.applied_lsn(slot, pg), core.persisted_positions());
+                let unlinked = shard.log.chunks_overlapping(pg, scl, Lsn::MAX);
+                let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
+                let is_intact =
+                    core.status(RequestId::new(0)).clean && lasts.all(|last| history.is_truncated(last));
+                let source = SalvageSegment {
                     shard: Rc::clone(shard),
                     slot,
-                    has_pages: !core.is_bare(),
-                    contained,
+                    has_pages: !core.is_log_only(),
+                    applied_lsn,
                     scl,
                     persisted,
                     segment: core.control().address.segment,
                     membership: Arc::clone(&core.control().membership),
-                    is_sound,
+                    is_intact,
                 };
-                groups.entry(pg).or_insert_with(|| Group(Vec::new())).0.push(source);
+                groups.entry(pg).or_insert_with(|| SalvageGroup(Vec::new())).0.push(source);
             }
         }
     }

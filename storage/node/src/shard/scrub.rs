@@ -9,13 +9,13 @@ use redoubt_io::Storage;
 use redoubt_page::PageId;
 
 use super::Shard;
-use super::materialise::MakeError;
+use super::materialise::MaterialiseError;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
-use crate::signal::step_back;
+use crate::signal::yield_now;
 
 /// The maximum number of images of a store that are read before the other background work runs.
-const PAGES_AT_ONCE: u64 = 1024;
+const MAX_PAGES_PER_STEP: u64 = 1024;
 
 /// The progress of the current scrub pass. All stores of a shard hold the same pages.
 #[derive(Clone, Copy, Default)]
@@ -23,28 +23,30 @@ pub(super) struct Scrub {
     /// The next page to read, or `None` before the first step.
     next_page: Option<u64>,
     /// The periodic tick at which the last step ran.
-    nudges: u64,
+    last_tick: u64,
 }
 
 impl<S: Storage> Shard<S> {
     /// Returns how many pages are due to be scrubbed now.
     pub(super) fn pages_to_scrub(&self) -> u64 {
-        let earned = self.stored_pages().saturating_mul(self.handle.nudges() - self.scrub.get().nudges);
+        let earned =
+            self.stored_pages().saturating_mul(self.handle.periodic_ticks() - self.scrub.get().last_tick);
         earned
-            .checked_div(self.options.scrub_nudges)
+            .checked_div(self.options.scrub_period_ticks)
             .filter(|pages| *pages > 0)
-            .map_or(0, |pages| PAGES_AT_ONCE.min(pages + 1))
+            .map_or(0, |pages| MAX_PAGES_PER_STEP.min(pages + 1))
     }
 
-    pub(super) async fn scrub_some(&self) -> Result<(), ShardError> {
+    pub(super) async fn scrub_step(&self) -> Result<(), ShardError> {
         let count = self.pages_to_scrub() as usize;
         if count == 0 {
             return Ok(());
         }
         // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
         // still cover everything.
-        let lap = self.log.chunks().last().map_or(0, |chunk| chunk.lap.get());
-        let first = self.scrub.get().next_page.unwrap_or(lap.wrapping_mul(0x9E37_79B9) % self.stored_pages());
+        let generation = self.log.chunks().last().map_or(0, |chunk| chunk.generation.get());
+        let first =
+            self.scrub.get().next_page.unwrap_or(generation.wrapping_mul(0x9E37_79B9) % self.stored_pages());
         let (stores, mut next_page) = (self.identity.borrow().stores, None);
         for slot in (0..stores).filter(|slot| !self.nodes[*slot].needs_rebuild.get()) {
             let store = Rc::clone(&self.nodes[slot].store.borrow());
@@ -54,11 +56,11 @@ impl<S: Storage> Shard<S> {
                         next_page.into_iter().chain(pages.get(count - 1).map(|last| last.get() + 1)).min();
                     self.scrub_pages(slot, &pages).await?;
                 }
-                Err(StoreError::Lost(_)) => self.lose_store(slot),
+                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
         }
-        self.scrub.set(Scrub { next_page: next_page.or(Some(0)), nudges: self.handle.nudges() });
+        self.scrub.set(Scrub { next_page: next_page.or(Some(0)), last_tick: self.handle.periodic_ticks() });
         Ok(())
     }
 
@@ -66,13 +68,15 @@ impl<S: Storage> Shard<S> {
         let geometry = self.nodes[slot].segments.borrow().values().next().map(|core| core.control().geometry);
         for page in pages {
             match (self.stored_image(crate::PageWork::INLINE, slot, *page).await, geometry) {
-                (Err(MakeError::Shard(error)), _) => return Err(error),
-                (Err(damage), Some(geometry)) => self.note_damage(slot, geometry.pg_of(*page), *page, damage),
+                (Err(MaterialiseError::Shard(error)), _) => return Err(error),
+                (Err(damage), Some(geometry)) => {
+                    self.record_damage(slot, geometry.pg_of(*page), *page, damage)
+                }
                 _ => {}
             }
-            step_back().await;
+            yield_now().await;
         }
-        self.count(|counters| counters.images_scrubbed += pages.len() as u64);
+        self.update_counters(|counters| counters.images_scrubbed += pages.len() as u64);
         Ok(())
     }
 

@@ -8,37 +8,37 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId, RecordRef};
 use redoubt_protocol::{Origin, ReadPage};
 
 use super::Shard;
-use super::materialise::MakeError;
+use super::materialise::MaterialiseError;
 use crate::page_work::PageWork;
 use crate::pages::blob::Encoding;
 
 impl<S: Storage> Shard<S> {
-    /// Returns a page in the format that [`redoubt_protocol::served_page`] decodes.
+    /// Returns a page in the format that [`redoubt_protocol::decode_served_page`] decodes.
     pub(super) async fn page_to_serve(
         &self,
         work: &PageWork,
         slot: usize,
         to: Origin,
         read: ReadPage,
-    ) -> Result<Vec<u8>, MakeError> {
+    ) -> Result<Vec<u8>, MaterialiseError> {
         let (pg, page, upto) = (read.to.pg, read.page, read.read_point);
-        if self.outbound.reads_page_parts(to)
+        if self.outbound.supports_page_parts(to)
             && let Some(parts) = self.page_parts(slot, pg, page, upto).await
         {
-            self.count(|counters| counters.pages_served_in_parts += 1);
+            self.update_counters(|counters| counters.pages_served_in_parts += 1);
             return Ok(parts);
         }
-        Ok(sealed(page, self.make_page(work, slot, pg, page, upto).await?))
+        Ok(sealed_bytes(page, self.materialise_page(work, slot, pg, page, upto).await?))
     }
 
     /// Returns the page's stored form and later records. Returns `None` if it is better materialised on this node, or
     /// on any error, which materialising will then diagnose.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
-        let (contained, store) = (self.contained(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
+        let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         if self.cached_page(page, contained, upto).is_some() {
             return None;
         }
-        let _reading = store.begin_reading();
+        let _reading = store.read_guard();
         let entry = store.entry(page).await.ok()??;
         entry.image.filter(|image| image.encoding == Encoding::Zstd)?;
         let mut lsn = entry.lsn().filter(|lsn| *lsn <= upto)?;
@@ -61,16 +61,16 @@ impl<S: Storage> Shard<S> {
         let parts = store.read_parts(page, entry, &later, lsn).await?;
         // Check that no records were recycled during the read (README, rule 21).
         let is_complete = !self.nodes[slot].needs_rebuild.get()
-            && !self.is_bare(pg)
-            && self.contained(slot, pg) == contained;
+            && !self.is_log_only(pg)
+            && self.applied_lsn(slot, pg) == contained;
         is_complete.then(|| {
-            self.note_records_served(page, records);
+            self.on_records_served(page, records);
             parts
         })
     }
 }
 
-pub(super) fn sealed(page: PageId, mut image: Page) -> Vec<u8> {
-    image.seal(page);
+pub(super) fn sealed_bytes(page: PageId, mut image: Page) -> Vec<u8> {
+    image.set_checksum(page);
     (image.into_box() as Box<[u8]>).into_vec()
 }

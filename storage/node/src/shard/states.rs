@@ -14,25 +14,29 @@ use crate::state::{NodeState, SegmentState, encode_state, put_history};
 /// The approximate size of one segment's state.
 const STATE_BYTES: usize = 400;
 /// Changed states smaller than a chunk divided by this are never worth a checkpoint.
-const LEAST_DIVISOR: usize = 256;
+const MIN_CHECKPOINT_DIVISOR: usize = 256;
 /// Changed states larger than a chunk divided by this always trigger a checkpoint.
-const MOST_DIVISOR: usize = 8;
+const FORCED_CHECKPOINT_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
     /// Returns the encoded parts of every node's current state. First writes a checkpoint if rewriting changed states
     /// in each generation has cost more than the checkpoint would.
-    pub(super) async fn states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
+    pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
         let (states, changed) = self.changed_states();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
         let (room, log_id) =
             (self.identity.borrow().chunk_bytes / STATE_BYTES, self.identity.borrow().log_id);
-        self.checkpoint.borrow_mut().repeated += changed;
-        let has_paid = self.checkpoint.borrow().repeated > 2 * all;
-        if changed <= room / if has_paid { LEAST_DIVISOR } else { MOST_DIVISOR } {
+        self.checkpoint.borrow_mut().states_rewritten += changed;
+        let has_paid = self.checkpoint.borrow().states_rewritten > 2 * all;
+        if changed <= room / if has_paid { MIN_CHECKPOINT_DIVISOR } else { FORCED_CHECKPOINT_DIVISOR } {
             return Ok(states);
         }
         let number = self.checkpoint.borrow().number + 1;
-        let next = Checkpoint { number, nodes: self.nodes.iter().map(whole_state).collect(), repeated: 0 };
+        let next = Checkpoint {
+            number,
+            nodes: self.nodes.iter().map(full_node_state).collect(),
+            states_rewritten: 0,
+        };
         match next.write(&*self.storage, log_id, self.options.cipher).await {
             Ok(()) => *self.checkpoint.borrow_mut() = next,
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
@@ -45,11 +49,11 @@ impl<S: Storage> Shard<S> {
     /// previous generation, so those are added to `states`.
     pub(super) fn carry_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
-            let (mut earlier, mut known) = (node.known_histories.take(), node.known_histories.borrow_mut());
+            let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());
             for history in node.segments.borrow().values().map(|core| &core.control().history) {
                 known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
             }
-            if self.pending.borrow().has_promises() {
+            if self.pending.borrow().has_urgent_writes() {
                 earlier.retain(|epoch, _| !known.contains_key(epoch));
                 earlier.values().for_each(|history| put_history(&mut parts[0], history));
                 known.append(&mut earlier);
@@ -75,7 +79,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-fn whole_state<S: Storage>(node: &Node<S>) -> NodeState {
+fn full_node_state<S: Storage>(node: &Node<S>) -> NodeState {
     let state =
         |core: &SegmentCore| SegmentState { control: core.control().clone(), point: core.restore_point() };
     let segments = node.segments.borrow().iter().map(|(segment, core)| (*segment, state(core))).collect();

@@ -7,38 +7,39 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, Output,
-    Refusal, Refused, RequestId, RestorePoint, SegmentCore, SegmentId,
+    RejectReason, Rejected, RequestId, RestorePoint, SegmentCore, SegmentId,
 };
 
-use super::pending::Completed;
-use super::read_loop::Job;
-use super::receiving::StagingJob;
-use super::{PEERS, RESERVED_CHUNKS, Shard};
+use super::pending::CompletedWrite;
+use super::read_loop::ReadJob;
+use super::receiver::StagingJob;
+use super::{LOCAL_PEERS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
-use crate::inbox::Changes;
-use crate::log::ring::KEPT_CAPACITY;
+use crate::inbox::WriteMessages;
+use crate::log::ring::MAX_RETAINED_CAPACITY;
 use crate::state::{put_history, put_segment};
 
 /// A segment whose initial state is being written to the log.
-pub(super) struct Creation {
+pub(super) struct PendingCreation {
     create: CreateSegment,
     control: ControlState,
-    asked_by: Vec<Origin>,
+    requesters: Vec<Origin>,
 }
 
 impl<S: Storage> Shard<S> {
     /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
-        let (mut changes, mut completed) = (Changes::default(), Vec::new());
-        self.unfinished_from.set(self.log.newest_lap());
+        let (mut changes, mut completed) = (WriteMessages::default(), Vec::new());
+        self.partial_batch_from.set(self.log.newest_generation());
         loop {
             // While records wait for space, no more of them are fetched.
-            let max_bytes = if self.starved.get() { 0 } else { self.bytes_left_to_load(&changes) };
+            let max_bytes =
+                if self.is_waiting_for_space.get() { 0 } else { self.bytes_left_to_fetch(&changes) };
             // Wake up for messages, and also when space is freed or a repair has to be written. Control writes and
             // responses never wait for those.
             let is_open =
                 poll_fn(|context| match self.handle.poll_changes(context, max_bytes, &mut changes) {
-                    Poll::Pending => self.write_wanted.poll_wait(context).map(|()| true),
+                    Poll::Pending => self.write_signal.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
             // Messages fetched during the last write are still written after the handle is closed.
@@ -46,39 +47,39 @@ impl<S: Storage> Shard<S> {
                 break;
             }
             let is_tick = changes.messages.is_empty();
-            self.take_messages(&mut changes);
+            self.handle_messages(&mut changes);
             let appended_before = self.log.appended_bytes();
             if let Err(error) = self.persist(&mut completed, &mut changes).await {
-                self.die();
+                self.fail_all_segments();
                 return Err(error);
             }
             self.tick_catch_up();
             self.report_disk_full();
             self.report_log_fill();
             self.deliver();
-            let is_idle = self.handle.is_quiet() && self.log.full_chunk_count() > 1
-                || is_tick && (self.chains.borrow().has_made() || self.pages_to_scrub() > 0);
-            if self.awaits_progress.take() | self.starved.get() | is_idle {
-                self.background_wanted.set();
+            let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
+                || is_tick && (self.hot_pages.borrow().has_materialised() || self.pages_to_scrub() > 0);
+            if self.awaits_progress.take() | self.is_waiting_for_space.get() | is_idle {
+                self.background_signal.set();
             }
             if self.is_reclaim_due() || self.are_filled_pages_due() {
-                self.background_wanted.set();
+                self.background_signal.set();
             }
             self.pause_for_coalescing((self.log.appended_bytes() - appended_before) as usize).await;
         }
         self.closed.set(true);
-        self.background_wanted.set();
-        self.switch_noted.set();
+        self.background_signal.set();
+        self.store_commit_logged.set();
         Ok(())
     }
 
     /// Returns the maximum size of one write: enough to keep a device busy, but small relative to the log.
-    pub(super) fn load_bytes(&self) -> usize {
+    pub(super) fn max_write_bytes(&self) -> usize {
         (self.identity.borrow().chunk_bytes / 4).min(4 << 20)
     }
 
     /// Stops all segments from acknowledging anything, after the log has failed.
-    fn die(&self) {
+    fn fail_all_segments(&self) {
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(SegmentCore::on_flush_failed);
         }
@@ -87,90 +88,92 @@ impl<S: Storage> Shard<S> {
     /// Delivers the buffered outgoing messages. Those addressed to this shard's own nodes go back into its inbox.
     pub(super) fn deliver(&self) {
         let mut outgoing = self.outgoing.borrow_mut();
-        for message in outgoing.take(PEERS) {
-            if matches!(message, Message::Fill(_) | Message::Images(_) | Message::AskImages(_)) {
-                self.handle.send(PEERS, message);
+        for message in outgoing.take(LOCAL_PEERS) {
+            if matches!(message, Message::Fill(_) | Message::Images(_) | Message::ImageRequest(_)) {
+                self.handle.send(LOCAL_PEERS, message);
             }
         }
         outgoing.deliver(&*self.outbound);
     }
 
-    fn take_messages(&self, changes: &mut Changes) {
+    fn handle_messages(&self, changes: &mut WriteMessages) {
         self.count_records(&changes.messages);
         let mut woken = None;
         for (at, message) in changes.messages.drain(..).enumerate() {
             match message {
-                Message::Append(append) => self.take_append(changes.origins[at], append, &mut woken),
-                message => self.take_message(changes.origins[at], message),
+                Message::Append(append) => self.handle_append(changes.senders[at], append, &mut woken),
+                message => self.handle_message(changes.senders[at], message),
             }
         }
-        changes.origins.clear();
-        changes.messages.shrink_to(KEPT_CAPACITY);
-        changes.origins.shrink_to(KEPT_CAPACITY);
+        changes.senders.clear();
+        changes.messages.shrink_to(MAX_RETAINED_CAPACITY);
+        changes.senders.shrink_to(MAX_RETAINED_CAPACITY);
     }
 
     /// Handles an append. `woken` is the protection group last reported to `CatchUp` in this iteration, which avoids
     /// repeating that for the consecutive copies of a batch.
     #[inline]
-    fn take_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
+    fn handle_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
-            return self.take_message_without_segment(from, Message::Append(append));
+            return self.handle_message_without_segment(from, Message::Append(append));
         };
         let pg = core.control().address.pg;
         if woken.replace(pg) != Some(pg) {
-            self.report(CatchUpEvent::GroupChanged(pg));
+            self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
         }
         core.on_append(from, append);
-        self.take_outputs(slot, &mut core);
+        self.process_outputs(slot, &mut core);
     }
 
-    pub(super) fn take_message(&self, from: Origin, message: Message) {
-        self.open_reserve_if_asked(&message);
+    pub(super) fn handle_message(&self, from: Origin, message: Message) {
+        self.unlock_reserve_if_requested(&message);
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
-            return self.take_message_without_segment(from, message);
+            return self.handle_message_without_segment(from, message);
         };
         let pg = core.control().address.pg;
         match message {
-            Message::Fill(_) => self.report(CatchUpEvent::RecordsReceived),
-            Message::Images(_) => self.report(CatchUpEvent::PagesReceived(pg)),
+            Message::Fill(_) => self.handle_catch_up_event(CatchUpEvent::RecordsReceived),
+            Message::Images(_) => self.handle_catch_up_event(CatchUpEvent::PagesReceived(pg)),
             _ => {}
         }
         // A peer's probe does not count as activity, or peers would keep each other from going idle.
-        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
-            self.report(CatchUpEvent::GroupChanged(pg));
+        if !matches!(message, Message::GapRequest(_) | Message::StatusRequest(_)) {
+            self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
         }
         match message {
-            Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, &core, read),
+            Message::ReadPage(read) if read.read_point == Lsn::MAX => {
+                self.serve_repair_page(slot, from, &core, read)
+            }
             message => core.on_message(from, message),
         }
-        self.take_outputs(slot, &mut core);
+        self.process_outputs(slot, &mut core);
     }
 
     #[cold]
-    fn take_message_without_segment(&self, from: Origin, message: Message) {
+    fn handle_message_without_segment(&self, from: Origin, message: Message) {
         let to = message.address();
         match message {
-            Message::AskHeld(ask) => self.answer_held(from, ask),
+            Message::SegmentLookup(ask) => self.send_held_segment(from, ask),
             Message::CreateSegment(create) if self.is_creation_blocked(&create) => {
-                self.refuse_unknown(from, to)
+                self.reject_unknown_segment(from, to)
             }
             Message::CreateSegment(create) => self.create_segment(from, *create),
-            Message::PageReply(reply) => self.take_page(&reply),
+            Message::PageReply(reply) => self.on_repair_page(&reply),
             Message::Status(status) => {
-                self.note_sound_peer(&status);
-                self.take_peer_status(&status);
+                self.record_healthy_peer(&status);
+                self.on_peer_status(&status);
             }
             // The segment is being created, so ignore the message; the sender will retry. A rejection would start a
             // replacement, which the segment would block once it exists.
             _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
-            message if message.is_to_segment() => self.refuse_unknown(from, to),
+            message if message.is_to_segment() => self.reject_unknown_segment(from, to),
             _ => {}
         }
     }
 
-    fn refuse_unknown(&self, from: Origin, to: Address) {
-        let refused = Refused { from: to, request: RequestId::new(0), reason: Refusal::UnknownSegment };
-        self.outgoing.borrow_mut().push(from, Message::Refused(refused));
+    fn reject_unknown_segment(&self, from: Origin, to: Address) {
+        let refused = Rejected { from: to, request: RequestId::new(0), reason: RejectReason::UnknownSegment };
+        self.outgoing.borrow_mut().push(from, Message::Rejected(refused));
     }
 
     /// Creates a segment on the node named in its membership. It exists, and responds, only once its state is durable.
@@ -178,13 +181,13 @@ impl<S: Storage> Shard<S> {
         let segment = create.to.segment;
         let mut creating = self.creating.borrow_mut();
         if let Some(creation) = creating.iter_mut().find(|creation| creation.create.to.segment == segment) {
-            creation.asked_by.push(from);
+            creation.requesters.push(from);
             return;
         }
         let node = create.membership.member(segment).map(|member| member.node);
         let slot = node.and_then(|node| self.log.slot_of(node));
-        let (Some(slot), Ok(control)) = (slot, ControlState::created(&create)) else {
-            return self.refuse_unknown(from, create.to);
+        let (Some(slot), Ok(control)) = (slot, ControlState::for_new_segment(&create)) else {
+            return self.reject_unknown_segment(from, create.to);
         };
         // A node has one segment per protection group. A segment that the group has dropped is replaced. One that is
         // still a member is not, because both would have pages in one store. Nor is a segment replaced by a request
@@ -195,7 +198,7 @@ impl<S: Storage> Shard<S> {
             let is_member = !core.is_retired() && create.membership.member(held.address.segment).is_some();
             is_member || held.address.segment > segment || held.volume_epoch > create.volume_epoch
         };
-        let is_overtaken = |other: &Creation| {
+        let is_overtaken = |other: &PendingCreation| {
             other.create.to.pg == create.to.pg
                 && other.create.to.segment > segment
                 && other.create.membership.member(other.create.to.segment).map(|member| member.node) == node
@@ -203,11 +206,11 @@ impl<S: Storage> Shard<S> {
         if held.is_some_and(|held| self.nodes[slot].segments.borrow().get(&held).is_some_and(stays))
             || creating.iter().any(is_overtaken)
         {
-            return self.refuse_unknown(from, create.to);
+            return self.reject_unknown_segment(from, create.to);
         }
         let items = self.control_items(slot, &RestorePoint::default(), &control);
         self.pending.borrow_mut().push_new_segment(slot, segment, items);
-        creating.push(Creation { create, control, asked_by: vec![from] });
+        creating.push(PendingCreation { create, control, requesters: vec![from] });
     }
 
     /// Activates a new segment once its state is durable.
@@ -217,17 +220,17 @@ impl<S: Storage> Shard<S> {
         let creation = creating.swap_remove(at.expect("what was persisted was being created"));
         drop(creating);
         let mut core = SegmentCore::restore(creation.control, RestorePoint::default());
-        #[cfg(feature = "planted-bugs")]
-        core.plant(self.planted.get());
-        for from in creation.asked_by {
+        #[cfg(feature = "injected-bugs")]
+        core.inject_bug(self.injected_bug.get());
+        for from in creation.requesters {
             core.on_message(from, Message::CreateSegment(Box::new(creation.create.clone())));
         }
-        self.take_outputs(slot, &mut core);
-        self.nodes[slot].adopt(core);
+        self.process_outputs(slot, &mut core);
+        self.nodes[slot].insert_segment(core);
     }
 
     /// Processes the outputs of a segment's state machine, handling those that need no waiting and queueing the rest.
-    pub(super) fn take_outputs(&self, slot: usize, core: &mut SegmentCore) {
+    pub(super) fn process_outputs(&self, slot: usize, core: &mut SegmentCore) {
         let address = core.control().address;
         while let Some(output) = core.poll_compact_output() {
             match output {
@@ -238,13 +241,13 @@ impl<S: Storage> Shard<S> {
                 CompactOutput::Ack { to, ack } => {
                     self.outgoing.borrow_mut().push(to, Message::AppendAck(ack))
                 }
-                CompactOutput::Other(output) => self.take_output(slot, core, *output),
+                CompactOutput::Other(output) => self.process_output(slot, core, *output),
             }
         }
     }
 
     #[inline(never)]
-    fn take_output(&self, slot: usize, core: &SegmentCore, output: Output) {
+    fn process_output(&self, slot: usize, core: &SegmentCore, output: Output) {
         let address = core.control().address;
         match output {
             Output::PersistRecords { token, batch, positions } => self.pending.borrow_mut().push_records(
@@ -262,18 +265,27 @@ impl<S: Storage> Shard<S> {
             Output::Discard { token } => {
                 self.pending.borrow_mut().discard(slot, address.segment, token);
             }
-            Output::HistoryInForce { .. } => {
+            Output::HistoryInstalled { .. } => {
                 // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
                 // may have.
                 self.cache.borrow_mut().retain(|_, _| false);
-                self.background_wanted.set();
+                self.background_signal.set();
             }
-            Output::ServePage { to, read } => self.queue_read(Job::Page { slot, to, read }),
-            Output::ServeRecords { to, answer, epochs, after, upto, max_bytes } => {
-                self.queue_read(Job::Records { slot, address, to, answer, epochs, after, upto, max_bytes });
+            Output::ServePage { to, read } => self.queue_read(ReadJob::Page { slot, to, read }),
+            Output::ServeRecords { to, requester, epochs, after, upto, max_bytes } => {
+                self.queue_read(ReadJob::Records {
+                    slot,
+                    address,
+                    to,
+                    purpose: requester,
+                    epochs,
+                    after,
+                    upto,
+                    max_bytes,
+                });
             }
             Output::ServeImages { to, offer } => {
-                self.report(CatchUpEvent::PagesRequested { to, request: offer })
+                self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, request: offer })
             }
             Output::StageImages { is_first, pages, upto, images } => {
                 let segment = address.segment;
@@ -291,7 +303,7 @@ impl<S: Storage> Shard<S> {
     fn control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]
-            .known_histories
+            .logged_histories
             .borrow_mut()
             .insert(control.history.epoch(), control.history.clone())
             .is_none()
@@ -303,45 +315,51 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Writes everything that is pending, as far as there is space for it.
-    async fn persist(&self, completed: &mut Vec<Completed>, next: &mut Changes) -> Result<(), ShardError> {
+    async fn persist(
+        &self,
+        completed: &mut Vec<CompletedWrite>,
+        next: &mut WriteMessages,
+    ) -> Result<(), ShardError> {
         // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
         let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
-        let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
-        if !may_go_on && !self.is_log_reserve_open() && !self.make_room(false).await? {
+        let may_go_on =
+            !self.is_waiting_for_space.get() || is_reserve_whole || self.pending.borrow().has_urgent_writes();
+        if !may_go_on && !self.is_log_reserve_unlocked() && !self.try_start_next_chunk(false).await? {
             return Ok(());
         }
-        self.starved.set(false);
+        self.is_waiting_for_space.set(false);
         while !self.pending.borrow().is_empty() {
             let mut load = self.pending.borrow_mut().take();
             // A chunk that was started from the reserve is not for records, because the writes that free space must
             // still fit.
             let wanted = match self.log.free_chunks() {
                 RESERVED_CHUNKS.. => load.groups.len(),
-                1.. if self.is_log_reserve_open() => {
-                    self.log.how_many_leave_room(&load.groups).max(load.urgent_count())
+                1.. if self.is_log_reserve_unlocked() => {
+                    self.log.count_fitting_with_reserve(&load.groups).max(load.urgent_count())
                 }
                 _ => load.urgent_count(),
             };
-            let was_well_begun = self.log.is_well_begun();
+            let was_well_begun = self.log.should_prepare_next_chunk();
             let groups = &load.groups[..wanted];
-            let count = match self.should_pack_ahead(groups) {
-                true => Box::pin(self.append_and_pack_ahead(groups, next)).await?,
+            let count = match self.should_precompress(groups) {
+                true => Box::pin(self.append_and_precompress(groups, next)).await?,
                 false => self.log.append(groups).await?,
             };
-            if self.log.is_well_begun() && !was_well_begun {
-                self.background_wanted.set();
+            if self.log.should_prepare_next_chunk() && !was_well_begun {
+                self.background_signal.set();
             }
-            self.count(|counters| counters.log_writes += u64::from(count > 0));
+            self.update_counters(|counters| counters.log_writes += u64::from(count > 0));
             load.complete(count, completed);
-            if !load.is_partly_written || completed.iter().any(|done| matches!(done, Completed::Records(..)))
+            if !load.is_partly_written
+                || completed.iter().any(|done| matches!(done, CompletedWrite::Records(..)))
             {
-                self.unfinished_from.set(self.log.newest_lap());
+                self.partial_batch_from.set(self.log.newest_generation());
             }
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_count() > 0);
-            self.pending.borrow_mut().carry(load);
-            self.complete(completed);
-            if !is_done && (count == wanted && count > 0 || !self.make_room(is_urgent).await?) {
-                self.starved.set(true);
+            self.pending.borrow_mut().defer(load);
+            self.complete_writes(completed);
+            if !is_done && (count == wanted && count > 0 || !self.try_start_next_chunk(is_urgent).await?) {
+                self.is_waiting_for_space.set(true);
                 break;
             }
         }
@@ -349,23 +367,23 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Notifies the segments' state machines of the writes that are now durable, and processes their outputs.
-    fn complete(&self, completed: &mut Vec<Completed>) {
+    fn complete_writes(&self, completed: &mut Vec<CompletedWrite>) {
         // One flush can complete many writes of a segment. The last implies the others, so only it is acknowledged.
         completed.sort_unstable();
         for at in 0..completed.len() {
-            let (slot, segment) = completed[at].place();
+            let (slot, segment) = completed[at].slot_and_segment();
             if completed.get(at + 1).is_some_and(|next| next.supersedes(&completed[at])) {
                 continue;
             }
             match completed[at] {
-                Completed::Created(..) => {
+                CompletedWrite::Created(..) => {
                     self.finish_creating(slot, segment);
                     continue;
                 }
-                Completed::Switch(slot) => {
+                CompletedWrite::StoreCommit(slot) => {
                     // These are written in node order, so the last node's completes them all.
                     if slot + 1 == self.nodes.len() {
-                        self.switch_noted.set();
+                        self.store_commit_logged.set();
                     }
                     continue;
                 }
@@ -374,28 +392,29 @@ impl<S: Storage> Shard<S> {
             let mut segments = self.nodes[slot].segments.borrow_mut();
             let Some(core) = segments.get_mut(&segment) else { continue };
             match completed[at] {
-                Completed::Positions(_, _, token) => core.on_positions_persisted(token),
-                Completed::Records(_, _, token) => core.on_persisted(token),
-                Completed::Control(_, _, token) => core.on_control_persisted(token),
-                Completed::Created(..) | Completed::Switch(_) => {}
+                CompletedWrite::Positions(_, _, token) => core.on_positions_persisted(token),
+                CompletedWrite::Records(_, _, token) => core.on_persisted(token),
+                CompletedWrite::Control(_, _, token) => core.on_control_persisted(token),
+                CompletedWrite::Created(..) | CompletedWrite::StoreCommit(_) => {}
             }
-            self.take_outputs(slot, core);
+            self.process_outputs(slot, core);
         }
         completed.clear();
-        completed.shrink_to(KEPT_CAPACITY);
+        completed.shrink_to(MAX_RETAINED_CAPACITY);
     }
 
     /// Starts a new generation, unless the remaining chunks are reserved for urgent writes and this is not one. Returns
     /// whether there is space now.
-    async fn make_room(&self, is_urgent: bool) -> Result<bool, ShardError> {
-        self.background_wanted.set();
-        let is_urgent = is_urgent || self.is_log_reserve_open() && self.log.free_chunks() >= RESERVED_CHUNKS;
+    async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
+        self.background_signal.set();
+        let is_urgent =
+            is_urgent || self.is_log_reserve_unlocked() && self.log.free_chunks() >= RESERVED_CHUNKS;
         // The reserve consists of existing files, so that a full device cannot take it away.
         let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
-        if !is_urgent && self.is_reserve_overdrawn() || !self.log.keep_free(wanted).await? {
+        if !is_urgent && self.is_reserve_overdrawn() || !self.log.ensure_free_chunks(wanted).await? {
             return Ok(false);
         }
-        self.begin_lap().await?;
+        self.begin_generation().await?;
         Ok(true)
     }
 }

@@ -3,40 +3,40 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::log::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES};
+use redoubt_node::log::compression::BlockCompressor;
 use redoubt_node::log::entry::CopySet;
 use redoubt_node::log::error::LogError;
-use redoubt_node::log::open::Scanned;
-use redoubt_node::log::packing::Packer;
+use redoubt_node::log::open::ScannedChunk;
 use redoubt_node::log::position::LogId;
-use redoubt_node::log::ring::{Group, Log, LogShape, MIN_CHUNK_BYTES};
+use redoubt_node::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES, WriteGroup};
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch};
 use redoubt_protocol::{BatchBuilder, NodeId, Positions, SegmentId};
 
-use crate::poll::{now, step};
-use crate::seeded::Seeded;
+use crate::poll::{expect_ready, poll_once};
+use crate::rng::XorShiftRng;
 
 const NODES: usize = 6;
 
-fn shape() -> LogShape {
-    LogShape {
+fn log_config() -> LogConfig {
+    LogConfig {
         cipher: None,
         log_id: LogId::new(4711),
         chunk_bytes: MIN_CHUNK_BYTES,
         max_chunks: 12,
         nodes: (0..NODES as u16).map(NodeId::new).collect(),
         cached_blocks: 0,
-        fresh_bytes: 0,
+        tail_cache_bytes: 0,
     }
 }
 
-fn chunk_file(place: u32) -> String {
-    format!("log/chunk-{place:05}")
+fn chunk_file(file_number: u32) -> String {
+    format!("log/chunk-{file_number:05}")
 }
 
 /// Returns a write group of records with LSNs from `first` on, spread round-robin over the pages.
-fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> Group {
+fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGroup {
     let mut builder = BatchBuilder::default();
     for lsn in first..first + count {
         let header = RecordHeader {
@@ -60,14 +60,14 @@ fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> Group {
         pg_tail: Lsn::new(first - 1),
         read_floor: Lsn::ZERO,
     };
-    Group {
+    WriteGroup {
         kind: BlockKind::Records,
         copies: CopySet::new(copies),
         segments: std::array::from_fn(|slot| SegmentId::new(100 + slot as u64)),
         pg: PgId::new(0),
         positions: Some(positions),
         body: batch.bytes().clone(),
-        packed: Packer::default().pack(batch.bytes()),
+        compressed: BlockCompressor::default().compress(batch.bytes()),
         record_count: batch.summary().record_count(),
     }
 }
@@ -76,24 +76,24 @@ fn states() -> Vec<Vec<Vec<u8>>> {
     (0..NODES).map(|slot| vec![vec![slot as u8; 20], vec![slot as u8; 700]]).collect()
 }
 
-fn create(storage: &ForgettingStorage) -> Log<ForgettingStorage> {
-    let log = now(Log::create(Rc::new(storage.clone()), shape())).expect("created");
-    now(log.begin_lap(&states())).expect("begun");
+fn create(storage: &CrashSimStorage) -> Log<CrashSimStorage> {
+    let log = expect_ready(Log::create(Rc::new(storage.clone()), log_config())).expect("created");
+    expect_ready(log.begin_generation(&states())).expect("begun");
     log
 }
 
-fn reopen(storage: &ForgettingStorage) -> (Log<ForgettingStorage>, Vec<Scanned>) {
-    now(Log::open(Rc::new(storage.clone()), shape())).expect("opened")
+fn reopen(storage: &CrashSimStorage) -> (Log<CrashSimStorage>, Vec<ScannedChunk>) {
+    expect_ready(Log::open(Rc::new(storage.clone()), log_config())).expect("opened")
 }
 
 /// Appends write groups of varying size until `count` records are written, starting new generations as chunks fill up.
-fn fill(log: &Log<ForgettingStorage>, first: u64, count: u64) {
+fn fill(log: &Log<CrashSimStorage>, first: u64, count: u64) {
     let (mut next, end) = (first, first + count);
     while next < end {
         let records = (1 + next % 7).min(end - next);
         let wanted = group(next, records, 50 + (next % 900) as usize, 0b11_1111);
-        if now(log.append(std::slice::from_ref(&wanted))).expect("appended") == 0 {
-            now(log.begin_lap(&states())).expect("begun");
+        if expect_ready(log.append(std::slice::from_ref(&wanted))).expect("appended") == 0 {
+            expect_ready(log.begin_generation(&states())).expect("begun");
             continue;
         }
         next += records;
@@ -101,20 +101,20 @@ fn fill(log: &Log<ForgettingStorage>, first: u64, count: u64) {
 }
 
 /// Returns the LSNs of the records that are readable from one node's copies, verifying each record.
-fn readable(log: &Log<ForgettingStorage>, slot: usize) -> BTreeSet<u64> {
+fn readable_lsns(log: &Log<CrashSimStorage>, slot: usize) -> BTreeSet<u64> {
     let mut lsns = BTreeSet::new();
     for page in 0..10 {
         let page = PageId::new(page);
-        for found in now(log.find(PgId::new(0), page, Lsn::ZERO, Lsn::MAX)).expect("found") {
+        for found in expect_ready(log.find(PgId::new(0), page, Lsn::ZERO, Lsn::MAX)).expect("found") {
             if !found.entry.copies.contains(slot) {
                 continue;
             }
-            let copy = match now(log.read_copy(&found.chunk, &found.entry, slot)) {
+            let copy = match expect_ready(log.read_copy(&found.chunk, &found.entry, slot)) {
                 Ok(copy) => copy,
-                Err(LogError::Rot) => continue,
+                Err(LogError::Corrupt) => continue,
                 Err(error) => panic!("{error}"),
             };
-            let bytes = &copy.payload()[found.entry.record_at as usize..];
+            let bytes = &copy.payload()[found.entry.record_offset as usize..];
             let (record, _) = redoubt_page::decode_record_prefix(bytes).expect("a record");
             assert_eq!((record.lsn(), record.page_id()), (found.entry.lsn, page));
             lsns.insert(record.lsn().get());
@@ -123,67 +123,71 @@ fn readable(log: &Log<ForgettingStorage>, slot: usize) -> BTreeSet<u64> {
     lsns
 }
 
-fn all(count: u64) -> BTreeSet<u64> {
+fn lsns_upto(count: u64) -> BTreeSet<u64> {
     (1..=count).collect()
 }
 
 #[test]
 fn records_are_found_while_scanned_and_when_sealed() {
-    let storage = ForgettingStorage::new();
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 1500);
     assert!(log.full_chunks().len() >= 3, "several chunks are full");
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(1500)));
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
     drop(log);
     let (log, scanned) = reopen(&storage);
     assert_eq!(scanned.len(), log.full_chunks().len(), "no index was written");
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(1500)));
-    while now(log.seal_one()).expect("sealed").is_some() {}
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
+    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
     assert_eq!(log.unsealed_chunks(), 0);
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(1500)));
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
     drop(log);
     let (log, scanned) = reopen(&storage);
     assert!(scanned.is_empty(), "every chunk has its index");
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(1500)));
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
 }
 
 /// Uses records like those of a bulk load. However the index was built, it must hold offsets into the uncompressed
 /// records.
 #[test]
-fn packed_records_are_found_like_others() {
-    let storage = ForgettingStorage::new();
+fn compressed_records_are_found_like_others() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     let groups = [group(1, 3, 400, 0b11_1111), group(4, 15, 900, 0b11_1111), group(19, 2, 400, 0b11_1111)];
-    assert_eq!(groups.each_ref().map(|group| group.packed.is_some()), [false, true, false]);
-    assert_eq!(now(log.append(&groups)).expect("appended"), 3);
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(20), "while it is written"));
+    assert_eq!(groups.each_ref().map(|group| group.compressed.is_some()), [false, true, false]);
+    assert_eq!(expect_ready(log.append(&groups)).expect("appended"), 3);
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20), "while it is written"));
     drop(log);
     let (log, scanned) = reopen(&storage);
     assert!(scanned[0].scan.end < 2 * 6 * 8192, "{} bytes are not packed", scanned[0].scan.end);
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(20), "after a scan"));
-    while now(log.seal_one()).expect("sealed").is_some() {}
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20), "after a scan"));
+    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
     drop(log);
     let (log, scanned) = reopen(&storage);
     assert!(scanned.is_empty(), "the chunk has its index");
-    (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(20), "by the index on disk"));
+    (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20), "by the index on disk"));
 }
 
 #[test]
-fn a_damaged_index_is_made_again() {
-    let storage = ForgettingStorage::new();
+fn a_damaged_index_is_rebuilt() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 1500);
-    while now(log.seal_one()).expect("sealed").is_some() {}
+    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
     drop(log);
     // Damage random bytes near the end of the chunks, where the index blocks, summaries and footers are.
-    let mut random = Seeded::new(5);
+    let mut random = XorShiftRng::new(5);
     for round in 0..40 {
         let place = random.below(3) as u32;
         let at = MIN_CHUNK_BYTES as u64 - 1 - random.below(20_000);
         storage.damage(&chunk_file(place), at, &[0x5a]);
         let (log, _) = reopen(&storage);
         for slot in 0..NODES {
-            assert_eq!(readable(&log, slot), all(1500), "round {round}, byte {at} of chunk {place}");
+            assert_eq!(
+                readable_lsns(&log, slot),
+                lsns_upto(1500),
+                "round {round}, byte {at} of chunk {place}"
+            );
         }
     }
 }
@@ -209,11 +213,11 @@ fn blocks_in(bytes: &[u8]) -> Vec<(usize, usize, NodeId)> {
 fn damage_to_any_two_nodes_loses_nothing() {
     for first in 0..NODES {
         for second in first + 1..NODES {
-            let storage = ForgettingStorage::new();
+            let storage = CrashSimStorage::new();
             let log = create(&storage);
             fill(&log, 1, 300);
             drop(log);
-            let bytes = storage.durable(&chunk_file(0)).expect("there");
+            let bytes = storage.durable_contents(&chunk_file(0)).expect("there");
             for (at, len, node) in blocks_in(&bytes) {
                 if [first, second].contains(&usize::from(node.get())) {
                     storage.damage(&chunk_file(0), at as u64, &vec![0x77; len]);
@@ -224,13 +228,13 @@ fn damage_to_any_two_nodes_loses_nothing() {
                 let node = NodeId::new(slot as u16);
                 let chunk = &scanned[0];
                 if slot == first || slot == second {
-                    assert_eq!(readable(&log, slot), all(300), "from the others' copies");
-                    assert!(chunk.scan.has_rot(node, slot, 0), "rot is not a torn tail");
-                    assert!(chunk.scan.state_of(&chunk.bytes, node).is_none());
+                    assert_eq!(readable_lsns(&log, slot), lsns_upto(300), "from the others' copies");
+                    assert!(chunk.scan.has_corruption(node, slot, 0), "rot is not a torn tail");
+                    assert!(chunk.scan.node_state_parts(&chunk.bytes, node).is_none());
                 } else {
-                    assert_eq!(readable(&log, slot), all(300));
-                    assert!(!chunk.scan.has_rot(node, slot, 0));
-                    let state = chunk.scan.state_of(&chunk.bytes, node).expect("whole");
+                    assert_eq!(readable_lsns(&log, slot), lsns_upto(300));
+                    assert!(!chunk.scan.has_corruption(node, slot, 0));
+                    let state = chunk.scan.node_state_parts(&chunk.bytes, node).expect("whole");
                     assert_eq!(state, states()[slot].iter().map(Vec::as_slice).collect::<Vec<_>>());
                 }
             }
@@ -239,31 +243,35 @@ fn damage_to_any_two_nodes_loses_nothing() {
 }
 
 #[test]
-fn a_block_is_rot_only_when_all_its_copies_are_damaged() {
-    let storage = ForgettingStorage::new();
+fn a_block_is_corrupt_only_when_all_its_copies_are_damaged() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 120);
     // Corruption can be distinguished from a torn tail only in blocks that a later batch records as flushed.
-    let flushed = all(120);
+    let flushed = lsns_upto(120);
     fill(&log, 121, 1);
     drop(log);
-    let bytes = storage.durable(&chunk_file(0)).expect("there");
+    let bytes = storage.durable_contents(&chunk_file(0)).expect("there");
     let blocks = blocks_in(&bytes);
-    let mut random = Seeded::new(9);
+    let mut random = XorShiftRng::new(9);
     let header = |at: usize| BlockHeader::decode(&bytes[at..]).expect("a block").0;
     let origins: BTreeSet<u64> =
-        blocks[..blocks.len() - NODES].iter().map(|(at, ..)| header(*at).origin).collect();
+        blocks[..blocks.len() - NODES].iter().map(|(at, ..)| header(*at).copy_layout).collect();
     for origin in origins {
         let copies: Vec<usize> =
-            blocks.iter().map(|(at, ..)| *at).filter(|at| header(*at).origin == origin).collect();
+            blocks.iter().map(|(at, ..)| *at).filter(|at| header(*at).copy_layout == origin).collect();
         for at in &copies {
             let hit = at + random.below(96 + u64::from(header(*at).length)) as usize;
             storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.below(8))]);
             let (log, scanned) = reopen(&storage);
             for slot in 0..NODES {
                 let is_lost = Some(at) == copies.last() && header(*at).holders.contains(slot);
-                assert_eq!(scanned[0].scan.has_rot(NodeId::new(slot as u16), slot, 0), is_lost, "byte {hit}");
-                assert!(is_lost || readable(&log, slot).is_superset(&flushed));
+                assert_eq!(
+                    scanned[0].scan.has_corruption(NodeId::new(slot as u16), slot, 0),
+                    is_lost,
+                    "byte {hit}"
+                );
+                assert!(is_lost || readable_lsns(&log, slot).is_superset(&flushed));
             }
         }
         storage.damage(&chunk_file(0), 0, &bytes);
@@ -272,123 +280,128 @@ fn a_block_is_rot_only_when_all_its_copies_are_damaged() {
 
 #[test]
 fn small_batches_share_a_block_and_two_device_blocks() {
-    let storage = ForgettingStorage::new();
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     let before = reopen(&storage).1.remove(0).scan;
     let groups = Vec::from_iter((1..=8).map(|lsn| group(lsn, 1, 60, 0b11_1111)));
-    assert_eq!(now(log.append(&groups)).expect("appended"), 8);
+    assert_eq!(expect_ready(log.append(&groups)).expect("appended"), 8);
     let (again, scanned) = reopen(&storage);
     assert_eq!(scanned[0].scan.blocks.len() - before.blocks.len(), NODES);
     assert_eq!(scanned[0].scan.end.div_ceil(4096) - before.end.div_ceil(4096), 2);
-    (0..NODES).for_each(|slot| assert_eq!([readable(&log, slot), readable(&again, slot)], [all(8), all(8)]));
+    (0..NODES).for_each(|slot| {
+        assert_eq!([readable_lsns(&log, slot), readable_lsns(&again, slot)], [lsns_upto(8), lsns_upto(8)])
+    });
 }
 
 #[test]
-fn a_torn_tail_is_no_rot_and_costs_nothing_that_was_flushed() {
+fn a_torn_tail_is_not_corruption_and_loses_no_flushed_data() {
     for seed in 0..200 {
-        let storage = ForgettingStorage::new();
+        let storage = CrashSimStorage::new();
         let log = create(&storage);
         fill(&log, 1, 40);
         storage.hold_flushes();
         let groups = [group(41, 5, 300, 0b11_1111), group(46, 9, 700, 0b11_1111)];
         let mut append = Box::pin(log.append(&groups));
-        assert!(step(append.as_mut()).is_pending());
-        assert_eq!(readable(&log, 0), all(40), "what is not durable is not found");
+        assert!(poll_once(append.as_mut()).is_pending());
+        assert_eq!(readable_lsns(&log, 0), lsns_upto(40), "what is not durable is not found");
         drop(append);
         storage.kill(seed);
         let (log, scanned) = reopen(&storage);
         for slot in 0..NODES {
-            let found = readable(&log, slot);
-            assert!(found.is_superset(&all(40)) && found.is_subset(&all(54)), "seed {seed}: {found:?}");
-            assert!(!scanned[0].scan.has_rot(NodeId::new(slot as u16), slot, 0), "seed {seed}");
+            let found = readable_lsns(&log, slot);
+            assert!(
+                found.is_superset(&lsns_upto(40)) && found.is_subset(&lsns_upto(54)),
+                "seed {seed}: {found:?}"
+            );
+            assert!(!scanned[0].scan.has_corruption(NodeId::new(slot as u16), slot, 0), "seed {seed}");
         }
         // Nothing is ever written after a torn tail: the next generation starts in another chunk.
-        now(log.begin_lap(&states())).expect("begun");
+        expect_ready(log.begin_generation(&states())).expect("begun");
         assert_eq!(log.chunks().len(), 2);
     }
 }
 
 #[test]
-fn a_chunk_used_again_shows_nothing_of_its_former_life() {
-    let storage = ForgettingStorage::new();
+fn a_reused_chunk_exposes_no_old_records() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 600);
     let old = log.full_chunks();
-    let place = old[0].place;
-    let lap = old[0].lap;
-    assert!(!log.recycle(lap), "someone may still be reading in it");
+    let place = old[0].file_number;
+    let generation = old[0].generation;
+    assert!(!log.recycle(generation), "someone may still be reading in it");
     drop(old);
-    assert!(log.recycle(lap));
+    assert!(log.recycle(generation));
     // Start a generation in the same file, and stop after one record.
-    now(log.begin_lap(&states())).expect("begun");
-    assert_eq!(log.chunks().last().expect("a chunk").place, place);
+    expect_ready(log.begin_generation(&states())).expect("begun");
+    assert_eq!(log.chunks().last().expect("a chunk").file_number, place);
     fill(&log, 601, 1);
     drop(log);
     let (log, scanned) = reopen(&storage);
     let newest = scanned.last().expect("scanned");
     assert_eq!(newest.scan.blocks.len(), NODES * 3, "two blocks of state and one of records for each");
-    let lsns = readable(&log, 2);
+    let lsns = readable_lsns(&log, 2);
     assert!(lsns.contains(&601) && lsns.contains(&600) && !lsns.contains(&1), "{lsns:?}");
 }
 
 /// Regression test for a crash while a chunk's index is written over the index of its previous generation. Sectors of
 /// both were valid, so records that the old sectors did not list could no longer be found.
 #[test]
-fn a_torn_index_is_not_mixed_with_that_of_an_earlier_lap() {
+fn a_torn_index_is_not_mixed_with_an_earlier_generations_index() {
     for seed in 0..60 {
-        let storage = ForgettingStorage::new();
+        let storage = CrashSimStorage::new();
         let log = create(&storage);
         fill(&log, 1, 600);
-        while now(log.seal_one()).expect("sealed").is_some() {}
-        let oldest = log.full_chunks()[0].lap;
+        while expect_ready(log.seal_one()).expect("sealed").is_some() {}
+        let oldest = log.full_chunks()[0].generation;
         assert!(log.recycle(oldest), "nobody reads in it");
-        now(log.begin_lap(&states())).expect("begun");
-        while now(log.seal_one()).expect("sealed").is_some() {}
+        expect_ready(log.begin_generation(&states())).expect("begun");
+        while expect_ready(log.seal_one()).expect("sealed").is_some() {}
         // Write as many records again, on the same pages, so that the new index is about as long as the old one.
         fill(&log, 601, 600);
-        let known = readable(&log, 0);
+        let known = readable_lsns(&log, 0);
         storage.hold_flushes();
         let mut sealing = Box::pin(log.seal_one());
-        assert!(step(sealing.as_mut()).is_pending());
+        assert!(poll_once(sealing.as_mut()).is_pending());
         drop(sealing);
         storage.kill(seed);
         let (log, _) = reopen(&storage);
-        assert_eq!(readable(&log, 0), known, "seed {seed}");
+        assert_eq!(readable_lsns(&log, 0), known, "seed {seed}");
     }
 }
 
 #[test]
-fn a_failed_flush_kills_the_log() {
-    let storage = ForgettingStorage::new();
+fn a_failed_flush_makes_the_log_unusable() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 10);
-    storage.inject(&chunk_file(0), redoubt_io::forgetting::Fault::Flush);
+    storage.inject(&chunk_file(0), redoubt_io::crash_sim::Fault::Flush);
     let wanted = [group(11, 1, 100, 0b11_1111)];
-    assert!(matches!(now(log.append(&wanted)), Err(LogError::Failed(_))));
-    assert!(matches!(now(log.append(&wanted)), Err(LogError::Dead)), "nothing is tried again");
-    assert!(matches!(now(log.begin_lap(&states())), Err(LogError::Dead)));
-    assert_eq!(readable(&log, 0), all(10));
+    assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::Failed(_))));
+    assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::Dead)), "nothing is tried again");
+    assert!(matches!(expect_ready(log.begin_generation(&states())), Err(LogError::Dead)));
+    assert_eq!(readable_lsns(&log, 0), lsns_upto(10));
 }
 
 #[test]
-fn nodes_with_copies_of_their_own_are_told_apart() {
-    let storage = ForgettingStorage::new();
+fn each_node_sees_only_the_records_written_for_it() {
+    let storage = CrashSimStorage::new();
     let log = create(&storage);
     // Write one record for all nodes, then one for three of them, and later that same record for two others.
     for (first, copies) in [(1, 0b11_1111), (2, 0b01_0101), (2, 0b00_1010)] {
-        assert_eq!(now(log.append(&[group(first, 1, 80, copies)])).expect("appended"), 1);
+        assert_eq!(expect_ready(log.append(&[group(first, 1, 80, copies)])).expect("appended"), 1);
     }
     drop(log);
     let (log, _) = reopen(&storage);
     for slot in 0..NODES {
         let expected = if slot == 5 { 1 } else { 2 };
-        assert_eq!(readable(&log, slot), all(expected), "node {slot}");
+        assert_eq!(readable_lsns(&log, slot), lsns_upto(expected), "node {slot}");
     }
     let counts: [u32; MAX_NODES] = {
-        now(log.begin_lap(&states())).expect("begun");
+        expect_ready(log.begin_generation(&states())).expect("begun");
         let (_, scanned) = reopen(&storage);
         let newest = scanned.last().expect("scanned");
-        newest.scan.counts_before(&newest.bytes).expect("a state is whole")
+        newest.scan.previous_block_counts(&newest.bytes).expect("a state is whole")
     };
     assert_eq!(counts, [4, 4, 4, 4, 4, 3, 0, 0], "two blocks of state, and one per record");
 }

@@ -1,10 +1,10 @@
 //! Tests of the on-disk state: logs and page stores that are written, crashed, damaged and read again, and whole
 //! shards.
 
+mod control_state;
 mod log_bytes;
+mod log_recycling;
 mod nodes;
 mod page_store;
 mod poll;
-mod promises;
-mod round;
-mod seeded;
+mod rng;

@@ -10,22 +10,22 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::log::position::LogId;
-use redoubt_node::log::ring::{Log, LogShape};
+use redoubt_node::log::ring::{Log, LogConfig};
 use redoubt_node::pages::blob::decompress;
-use redoubt_node::{Counters, Outbound, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
+use redoubt_node::{Outbound, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
     apply_op, finish,
 };
 use redoubt_protocol::{
-    Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
-    Images, Member, Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange,
-    RecordBatch, RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
+    Address, Append, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, ImageRequest, Images, Member,
+    Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange, RecordBatch, RequestId,
+    Seal, SegmentId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
-use crate::poll::{now, step};
+use crate::poll::{expect_ready, poll_once};
 
 /// How many nodes there are.
 pub const NODES: u16 = 6;
@@ -33,28 +33,28 @@ const PG: PgId = PgId::new(0);
 const WRITER: Origin = Origin::new(1);
 const OLD_READER: Origin = Origin::new(2);
 
-type Running = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
+type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
 #[derive(Clone, Default)]
-pub struct IntoList(pub Rc<RefCell<Vec<Message>>>);
+pub struct CollectingOutbound(pub Rc<RefCell<Vec<Message>>>);
 
-impl Outbound for IntoList {
+impl Outbound for CollectingOutbound {
     fn deliver(&self, _to: Origin, messages: &mut Vec<Message>) {
         self.0.borrow_mut().append(messages);
     }
 
-    fn reads_page_parts(&self, to: Origin) -> bool {
+    fn supports_page_parts(&self, to: Origin) -> bool {
         to != OLD_READER
     }
 }
 
 /// A test harness with six nodes in one shard, which plays the role of their writer.
-pub struct Nodes {
-    pub storage: ForgettingStorage,
+pub struct ShardHarness {
+    pub storage: CrashSimStorage,
     options: ShardOptions,
     handle: ShardHandle,
-    said: IntoList,
-    running: Running,
+    outbound: CollectingOutbound,
+    running: ShardFuture,
     membership: Arc<Membership>,
     epoch: VolumeEpoch,
     /// The writer's version of every page.
@@ -64,16 +64,16 @@ pub struct Nodes {
     /// The LSN of the last record appended.
     pub last: Lsn,
     /// Whether the writer omits the VDL from its messages.
-    pub is_silent: bool,
+    pub omits_vdl: bool,
     /// The SCL that each segment has acknowledged.
     scls: [Lsn; NODES as usize],
-    heard: Vec<Message>,
+    responses: Vec<Message>,
     /// The error with which the shard stopped, if it has.
-    pub ended: Option<ShardError>,
+    pub exit_error: Option<ShardError>,
 }
 
 /// Returns the slots of all nodes.
-pub fn all() -> Vec<usize> {
+pub fn all_nodes() -> Vec<usize> {
     (0..usize::from(NODES)).collect()
 }
 
@@ -81,20 +81,20 @@ fn address(node: usize) -> Address {
     Address { pg: PG, segment: SegmentId::new(node as u64 + 1) }
 }
 
-impl Nodes {
+impl ShardHarness {
     /// Creates nodes with one protection group of eight pages, and a log of `chunks` chunks of 1 MiB.
-    pub fn new(chunks: u64) -> Nodes {
+    pub fn new(chunks: u64) -> ShardHarness {
         let options = ShardOptions {
             log_bytes: chunks << 20,
             chunk_bytes: 1 << 20,
-            lazy_chunks: 1,
+            coalesce_threshold_chunks: 1,
             // Disable caching, so that every node is read from its own copies.
             cached_pages: 0,
             cached_blocks: 0,
-            fresh_bytes: 0,
+            tail_cache_bytes: 0,
             prefetch_bytes: 1 << 20,
             cached_index_nodes: 4,
-            scrub_nudges: 0,
+            scrub_period_ticks: 0,
             cipher: None,
         };
         let members = (0..NODES).map(|node| Member {
@@ -104,26 +104,26 @@ impl Nodes {
             join_point: Lsn::ZERO,
         });
         let membership = Membership::uniform(MembershipEpoch::new(1), members.collect());
-        let mut nodes = Nodes {
-            storage: ForgettingStorage::new(),
+        let mut nodes = ShardHarness {
+            storage: CrashSimStorage::new(),
             options,
             handle: ShardHandle::new(),
-            said: IntoList::default(),
+            outbound: CollectingOutbound::default(),
             running: Box::pin(async { Ok(()) }),
             membership: Arc::new(membership.expect("six equal members")),
             epoch: VolumeEpoch::new(1),
             pages: BTreeMap::new(),
             records: Vec::new(),
             last: Lsn::ZERO,
-            is_silent: false,
+            omits_vdl: false,
             scls: [Lsn::ZERO; NODES as usize],
-            heard: Vec::new(),
-            ended: None,
+            responses: Vec::new(),
+            exit_error: None,
         };
         nodes.start(true);
-        let history = Arc::new(History::new(VolumeEpoch::ZERO));
-        for node in all() {
-            nodes.tell(Message::CreateSegment(Box::new(CreateSegment {
+        let history = Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
+        for node in all_nodes() {
+            nodes.send(Message::CreateSegment(Box::new(CreateSegment {
                 to: address(node),
                 request: RequestId::new(0),
                 volume: VolumeId::new([3; 16]),
@@ -133,15 +133,15 @@ impl Nodes {
                 membership: Arc::clone(&nodes.membership),
             })));
         }
-        nodes.promise(2, &all());
-        nodes.write_history(&all());
+        nodes.seal(2, &all_nodes());
+        nodes.write_history(&all_nodes());
         nodes
     }
 
     fn start(&mut self, is_new: bool) {
         self.handle = ShardHandle::new();
         let (storage, options, handle) = (Rc::new(self.storage.clone()), self.options, self.handle.clone());
-        let outbound = Box::new(self.said.clone());
+        let outbound = Box::new(self.outbound.clone());
         let identity = ShardIdentity {
             log_id: 5,
             stores: 3,
@@ -155,8 +155,8 @@ impl Nodes {
             };
             shard.run().await
         });
-        self.ended = None;
-        self.go_on();
+        self.exit_error = None;
+        self.run_until_idle();
     }
 
     /// Simulates a crash, and restarts the nodes.
@@ -166,17 +166,17 @@ impl Nodes {
     }
 
     /// Polls the shard until it has nothing left to do.
-    fn go_on(&mut self) {
+    fn run_until_idle(&mut self) {
         // The waker is a no-op, so just poll a few more times than any work can need.
         for _ in 0..300 {
-            if self.ended.is_none()
-                && let Poll::Ready(ended) = step(self.running.as_mut())
+            if self.exit_error.is_none()
+                && let Poll::Ready(ended) = poll_once(self.running.as_mut())
             {
-                self.ended = Some(ended.expect_err("nobody closed the nodes"));
+                self.exit_error = Some(ended.expect_err("nobody closed the nodes"));
             }
         }
-        self.heard = std::mem::take(&mut *self.said.0.borrow_mut());
-        for message in &self.heard {
+        self.responses = std::mem::take(&mut *self.outbound.0.borrow_mut());
+        for message in &self.responses {
             let scl = match message {
                 Message::AppendAck(ack) => ack.scl,
                 Message::HistoryWritten(written) => written.scl,
@@ -187,14 +187,14 @@ impl Nodes {
         }
     }
 
-    fn tell(&mut self, message: Message) {
+    fn send(&mut self, message: Message) {
         self.handle.send(WRITER, message);
-        self.go_on();
+        self.run_until_idle();
     }
 
     /// Returns the shard's counters.
-    pub fn counters(&self) -> Counters {
-        assert!(self.ended.is_none(), "the nodes ended: {:?}", self.ended);
+    pub fn counters(&self) -> ShardCounters {
+        assert!(self.exit_error.is_none(), "the nodes ended: {:?}", self.exit_error);
         self.handle.counters()
     }
 
@@ -211,19 +211,19 @@ impl Nodes {
     }
 
     /// Seals these nodes with a new writer's epoch.
-    pub fn promise(&mut self, epoch: u64, nodes: &[usize]) {
+    pub fn seal(&mut self, epoch: u64, nodes: &[usize]) {
         self.epoch = VolumeEpoch::new(epoch);
         for node in nodes {
             let (to, volume_epoch) = (address(*node), self.epoch);
-            self.tell(Message::Seal(Seal { to, request: RequestId::new(1), volume_epoch }));
+            self.send(Message::Seal(Seal { to, request: RequestId::new(1), volume_epoch }));
         }
     }
 
     /// Writes the current epoch's history, which has no truncated ranges, to these nodes.
     pub fn write_history(&mut self, nodes: &[usize]) {
-        let history = Arc::new(History::new(self.epoch));
+        let history = Arc::new(TruncationHistory::new(self.epoch));
         for node in nodes {
-            self.tell(Message::WriteHistory(WriteHistory {
+            self.send(Message::WriteHistory(WriteHistory {
                 to: address(*node),
                 request: RequestId::new(2),
                 volume_epoch: self.epoch,
@@ -233,7 +233,7 @@ impl Nodes {
     }
 
     fn append(&mut self, nodes: &[usize], has_floor: bool, batch: Option<RecordBatch>) {
-        let vdl = if self.is_silent { Lsn::ZERO } else { self.vdl() };
+        let vdl = if self.omits_vdl { Lsn::ZERO } else { self.vdl() };
         let read_floor = if has_floor { vdl } else { Lsn::ZERO };
         for node in nodes {
             let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
@@ -241,7 +241,7 @@ impl Nodes {
             let append = Append { to, epochs, vdl, pg_tail: vdl, read_floor, batch: batch.clone() };
             self.handle.send(WRITER, Message::Append(append));
         }
-        self.go_on();
+        self.run_until_idle();
     }
 
     /// Appends one record to these nodes that adds `bytes` bytes to a page. Without `has_floor` no read floor is sent,
@@ -260,7 +260,7 @@ impl Nodes {
             self.add_record(0, &Vec::from_iter(noise));
             batch.extend_from_slice(self.records.last().expect("it was added").bytes());
         }
-        self.append(&all(), true, Some(RecordBatch::parse(batch.into()).expect("they are linked")));
+        self.append(&all_nodes(), true, Some(RecordBatch::parse(batch.into()).expect("they are linked")));
     }
 
     fn add_record(&mut self, page: u64, text: &[u8]) {
@@ -290,24 +290,24 @@ impl Nodes {
     }
 
     /// Acts as a recovery: copies the next missing record to each node, and reports `vdl` as durable.
-    pub fn copy(&mut self, vdl: Lsn) {
-        for node in all() {
+    pub fn copy_missing_record(&mut self, vdl: Lsn) {
+        for node in all_nodes() {
             // Records are numbered from one.
             let Some(batch) = self.records.get(self.scl(node).get() as usize).cloned() else { continue };
             let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
             let (to, source) = (address(node), FillSource::Recovery);
-            self.tell(Message::Fill(Fill { to, epochs, source, vdl, pg_tail: vdl, batch }));
+            self.send(Message::Fill(Fill { to, epochs, source, vdl, pg_tail: vdl, batch }));
         }
     }
 
     /// Sends these nodes the current VDL, with a read floor equal to it.
-    pub fn announce(&mut self, nodes: &[usize]) {
+    pub fn send_positions(&mut self, nodes: &[usize]) {
         self.append(nodes, true, None);
     }
 
     /// Makes `peer` request all pages from `node`, as of whatever LSN that node has reached.
     pub fn begin_transfer(&mut self, node: usize, peer: usize) {
-        self.tell(Message::AskImages(AskImages {
+        self.send(Message::ImageRequest(ImageRequest {
             to: address(node),
             from: address(peer).segment,
             epochs: Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) },
@@ -320,17 +320,18 @@ impl Nodes {
     }
 
     /// Reads the latest version of a page from a node, which must serve it, and checks its contents.
-    pub fn check(&mut self, node: usize, page: u64) {
+    pub fn check_page(&mut self, node: usize, page: u64) {
         let page = PageId::new(page);
         let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
         let (to, request) = (address(node), RequestId::new(9));
         let (read_point, pg_tail) = (self.vdl(), self.vdl());
-        self.tell(Message::ReadPage(ReadPage { to, request, epochs, page, read_point, pg_tail }));
-        let reply = self.heard.iter().find(|message| matches!(message, Message::PageReply(_)));
+        self.send(Message::ReadPage(ReadPage { to, request, epochs, page, read_point, pg_tail }));
+        let reply = self.responses.iter().find(|message| matches!(message, Message::PageReply(_)));
         let Some(Message::PageReply(reply)) = reply else {
-            panic!("node {node} does not serve page {page}: {:?} {:?}", self.heard, self.ended);
+            panic!("node {node} does not serve page {page}: {:?} {:?}", self.responses, self.exit_error);
         };
-        let found = redoubt_protocol::served_page(Some(page), &reply.image, decompress).expect("undamaged");
+        let found =
+            redoubt_protocol::decode_served_page(Some(page), &reply.image, decompress).expect("undamaged");
         let expected = &self.pages[&page];
         assert!(
             found == *expected,
@@ -342,8 +343,8 @@ impl Nodes {
 }
 
 #[test]
-fn a_segment_that_is_being_made_is_not_called_unknown() {
-    let mut nodes = Nodes::new(6);
+fn a_segment_being_created_is_not_rejected_as_unknown() {
+    let mut nodes = ShardHarness::new(6);
     let next = |member: &Member| Member { segment: SegmentId::new(member.segment.get() + 100), ..*member };
     let members: Vec<_> = nodes.membership.members().iter().map(next).collect();
     let (to, request) = (Address { pg: PgId::new(1), segment: members[0].segment }, RequestId::new(0));
@@ -353,65 +354,65 @@ fn a_segment_that_is_being_made_is_not_called_unknown() {
         volume: VolumeId::new([3; 16]),
         segment_pages: 8,
         volume_epoch: nodes.epoch,
-        history: Arc::new(History::new(VolumeEpoch::ZERO)),
+        history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
         membership: Arc::new(
             Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members"),
         ),
     };
-    nodes.heard.clear();
+    nodes.responses.clear();
     nodes.handle.send(WRITER, Message::CreateSegment(Box::new(create)));
-    nodes.tell(Message::AskStatus(AskStatus { to, request }));
-    assert!(matches!(nodes.heard[..], [Message::Status(_)]), "{:?}", nodes.heard);
+    nodes.send(Message::StatusRequest(StatusRequest { to, request }));
+    assert!(matches!(nodes.responses[..], [Message::Status(_)]), "{:?}", nodes.responses);
 }
 
 #[test]
-fn a_newest_chunk_that_has_its_index_is_no_damage() {
-    let mut nodes = Nodes::new(6);
-    nodes.put(1, 100, &all(), false);
-    nodes.promise(3, &all());
+fn a_sealed_newest_chunk_is_not_treated_as_damage() {
+    let mut nodes = ShardHarness::new(6);
+    nodes.put(1, 100, &all_nodes(), false);
+    nodes.seal(3, &all_nodes());
     // Simulate a crash after this index was written but before the next generation started.
-    let shape = LogShape {
+    let shape = LogConfig {
         cipher: None,
         log_id: LogId::new(5),
         chunk_bytes: nodes.options.chunk_bytes,
         max_chunks: 6,
         nodes: (0..NODES).map(NodeId::new).collect(),
         cached_blocks: 0,
-        fresh_bytes: 0,
+        tail_cache_bytes: 0,
     };
-    let (log, _) = now(Log::open(Rc::new(nodes.storage.clone()), shape)).expect("opened");
-    assert!(now(log.seal_one()).expect("sealed").is_some());
+    let (log, _) = expect_ready(Log::open(Rc::new(nodes.storage.clone()), shape)).expect("opened");
+    assert!(expect_ready(log.seal_one()).expect("sealed").is_some());
     nodes.restart(0);
-    for node in all() {
-        nodes.tell(Message::AskStatus(AskStatus { to: address(node), request: RequestId::new(0) }));
-        let [Message::Status(status)] = &nodes.heard[..] else { panic!("{:?}", nodes.heard) };
+    for node in all_nodes() {
+        nodes.send(Message::StatusRequest(StatusRequest { to: address(node), request: RequestId::new(0) }));
+        let [Message::Status(status)] = &nodes.responses[..] else { panic!("{:?}", nodes.responses) };
         assert_eq!((status.clean, status.volume_epoch, status.scl), (true, VolumeEpoch::new(3), nodes.last));
     }
 }
 
 #[test]
 fn a_new_group_does_not_replace_one_with_records() {
-    let mut nodes = Nodes::new(6);
-    nodes.put(1, 100, &all(), false);
+    let mut nodes = ShardHarness::new(6);
+    nodes.put(1, 100, &all_nodes(), false);
     let member = Member { segment: SegmentId::new(99), ..nodes.membership.members()[0] };
-    nodes.tell(Message::CreateSegment(Box::new(CreateSegment {
+    nodes.send(Message::CreateSegment(Box::new(CreateSegment {
         to: Address { pg: PG, segment: member.segment },
         request: RequestId::new(0),
         volume: VolumeId::new([3; 16]),
         segment_pages: 8,
         volume_epoch: nodes.epoch.next(),
-        history: Arc::new(History::new(VolumeEpoch::ZERO)),
+        history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
         membership: Arc::new(Membership::uniform(MembershipEpoch::new(1), vec![member]).expect("one member")),
     })));
-    assert!(matches!(nodes.heard[..], [Message::Refused(_)]), "{:?}", nodes.heard);
+    assert!(matches!(nodes.responses[..], [Message::Rejected(_)]), "{:?}", nodes.responses);
 }
 
 #[test]
 fn a_reader_of_an_older_release_gets_whole_pages() {
-    let mut nodes = Nodes::new(12);
-    nodes.put(7, 100, &all(), true);
+    let mut nodes = ShardHarness::new(12);
+    nodes.put(7, 100, &all_nodes(), true);
     while nodes.counters().chunks_recycled == 0 {
-        nodes.put(0, 2500, &all(), true);
+        nodes.put(0, 2500, &all_nodes(), true);
     }
     let (epochs, at) = (Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) }, nodes.vdl());
     let first = ReadPage {
@@ -425,11 +426,11 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
     for from in [WRITER, OLD_READER] {
         for read in [
             Message::ReadPage(first),
-            Message::ReadRange(ReadRange { first, wanted: 1, filter: None, form: RangeForm::Pages }),
+            Message::ReadRange(ReadRange { first, page_mask: 1, filter: None, form: RangeForm::Pages }),
         ] {
             nodes.handle.send(from, read);
-            nodes.go_on();
-            let bytes = match &nodes.heard[..] {
+            nodes.run_until_idle();
+            let bytes = match &nodes.responses[..] {
                 [Message::PageReply(reply)] => reply.image.len(),
                 [Message::RangeReply(reply)] => reply.parts.len() - size_of::<u16>(),
                 other => panic!("{other:?}"),
@@ -440,10 +441,10 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
 }
 
 /// Returns a harness in which node 0 has received the first message of a transfer whose donor has stopped responding.
-fn with_a_stalled_transfer() -> Nodes {
-    let mut nodes = Nodes::new(8);
-    nodes.promise(3, &all());
-    nodes.tell(Message::Images(Images {
+fn with_a_stalled_transfer() -> ShardHarness {
+    let mut nodes = ShardHarness::new(8);
+    nodes.seal(3, &all_nodes());
+    nodes.send(Message::Images(Images {
         to: address(0),
         from: address(1).segment,
         epochs: Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) },
@@ -461,21 +462,21 @@ fn with_a_stalled_transfer() -> Nodes {
 #[test]
 fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
     let mut nodes = with_a_stalled_transfer();
-    nodes.write_history(&all());
-    nodes.put(0, 100, &all()[1..], false);
+    nodes.write_history(&all_nodes());
+    nodes.put(0, 100, &all_nodes()[1..], false);
     for second in 1..=12 {
         nodes.handle.tick(Duration::from_secs(second), Duration::default);
-        nodes.go_on();
+        nodes.run_until_idle();
     }
-    nodes.check(0, 0);
+    nodes.check_page(0, 0);
 }
 
 #[test]
-fn a_question_for_pages_is_repeated_without_gossip() {
+fn a_request_for_pages_is_retried_without_gossip() {
     let mut nodes = with_a_stalled_transfer();
-    let asked = nodes.heard.clone();
-    assert!(matches!(asked[..], [Message::AskImages(_)]), "{asked:?}");
+    let asked = nodes.responses.clone();
+    assert!(matches!(asked[..], [Message::ImageRequest(_)]), "{asked:?}");
     nodes.handle.tick(Duration::from_secs(2), Duration::default);
-    nodes.go_on();
-    assert_eq!(nodes.heard, asked);
+    nodes.run_until_idle();
+    assert_eq!(nodes.responses, asked);
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use redoubt_io::forgetting::{ForgettingPages, ForgettingStorage};
+use redoubt_io::crash_sim::{CrashSimPages, CrashSimStorage};
 use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::error::StoreError;
-use redoubt_node::pages::staging::{PageUpdate, Staged};
+use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
-use redoubt_node::pages::transfer::whole_form;
+use redoubt_node::pages::transfer::to_sealed_page;
 use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, finish};
 use redoubt_protocol::SegmentId;
 
-use crate::poll::step;
-use crate::seeded::Seeded;
+use crate::poll::poll_once;
+use crate::rng::XorShiftRng;
 
 const NAME: &str = "pages";
 const STORE: u64 = 77;
@@ -32,7 +32,7 @@ fn image(page: PageId, version: Lsn) -> Page {
     let item = Op::InsertItem { slot: 0, bytes: text.as_bytes(), shift: true };
     apply_op(&mut image, &item).expect("it fits");
     finish(&mut image, version);
-    image.seal(page);
+    image.set_checksum(page);
     image
 }
 
@@ -40,25 +40,25 @@ fn options(cached_nodes: usize) -> StoreOptions {
     StoreOptions { cached_nodes, ..StoreOptions::default() }
 }
 
-fn place_of(store: &PageStore<ForgettingPages>, page: u64) -> std::ops::Range<usize> {
+fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<usize> {
     let entry = block_on(store.entry(PageId::new(page))).expect("the index is whole");
     let image = entry.and_then(|entry| entry.image).expect("it has an image");
     image.offset as usize..image.offset as usize + usize::from(image.len)
 }
 
-fn open(storage: &ForgettingStorage) -> PageStore<ForgettingPages> {
+fn open(storage: &CrashSimStorage) -> PageStore<CrashSimPages> {
     let device = block_on(storage.open_pages(NAME)).expect("the file is there");
     let store = block_on(PageStore::open(device, STORE, options(4))).expect("a superblock is whole");
     block_on(store.find_free_space()).expect("the index is whole");
     store
 }
 
-fn held(store: &PageStore<ForgettingPages>, known: &Model) -> Model {
-    let mut found = Model { pages: BTreeMap::new(), applied: store.applied(SegmentId::new(9)) };
+fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
+    let mut found = Model { pages: BTreeMap::new(), applied: store.applied_lsn(SegmentId::new(9)) };
     for page in block_on(store.page_ids()).expect("the index is whole") {
         let read = block_on(store.read(page)).expect("undamaged").expect("it has an image");
         let mut expected = image(page, read.lsn());
-        expected.unseal(page).expect("sealed");
+        expected.verify_and_clear_checksum(page).expect("sealed");
         assert!(read == expected, "page {page} is not what was written");
         found.pages.insert(page, read.lsn());
     }
@@ -69,7 +69,7 @@ fn held(store: &PageStore<ForgettingPages>, known: &Model) -> Model {
         let many = block_on(store.read_stored(&asked, above)).expect("undamaged");
         let newer = found.pages.iter().rev().filter(|(_, lsn)| **lsn > above);
         assert!(
-            many.iter().map(whole_form).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
+            many.iter().map(to_sealed_page).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
             "above {above}"
         );
     }
@@ -81,7 +81,7 @@ fn held(store: &PageStore<ForgettingPages>, known: &Model) -> Model {
 }
 
 /// Returns a random page ID. Some are close together, and some so far apart that the index gains levels.
-fn random_page(random: &mut Seeded) -> PageId {
+fn random_page(random: &mut XorShiftRng) -> PageId {
     PageId::new(match random.below(4) {
         0 => random.below(40),
         1 => random.below(4000),
@@ -90,7 +90,7 @@ fn random_page(random: &mut Seeded) -> PageId {
     })
 }
 
-fn change(random: &mut Seeded, model: &Model, version: u64) -> (Vec<Page>, Model) {
+fn change(random: &mut XorShiftRng, model: &Model, version: u64) -> (Vec<Page>, Model) {
     let mut next = model.clone();
     for _ in 0..1 + random.below(8) {
         next.pages.insert(random_page(random), Lsn::new(version));
@@ -101,47 +101,47 @@ fn change(random: &mut Seeded, model: &Model, version: u64) -> (Vec<Page>, Model
 }
 
 fn run(seed: u64) {
-    let (mut random, storage) = (Seeded::new(seed), ForgettingStorage::new());
+    let (mut random, storage) = (XorShiftRng::new(seed), CrashSimStorage::new());
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let mut store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
     let mut model = Model::default();
     for version in 1..30 {
         let (images, next) = change(&mut random, &model, version);
         let applied = [(SegmentId::new(9), next.applied)];
-        let mut staged = Staged::default();
+        let mut staged = StagedUpdates::default();
         for part in images.chunks(7) {
             block_on(store.stage(&mut staged, part)).expect("staged");
         }
-        assert_eq!(held(&store, &next), model, "seed {seed}: what is staged is not seen");
+        assert_eq!(read_model(&store, &next), model, "seed {seed}: what is staged is not seen");
         if random.below(4) > 0 {
-            block_on(store.switch(staged, &applied)).expect("switched");
+            block_on(store.commit_staged(staged, &applied)).expect("switched");
             model = next;
-            assert_eq!(held(&store, &model), model, "seed {seed}: what was switched is seen");
+            assert_eq!(read_model(&store, &model), model, "seed {seed}: what was switched is seen");
             continue;
         }
         // Crash in the middle of the commit: either all of the change or none of it must be there.
         storage.hold_flushes();
-        let mut switch = Box::pin(store.switch(staged, &applied));
+        let mut switch = Box::pin(store.commit_staged(staged, &applied));
         while storage.held_flushes() == 0 {
-            assert!(step(switch.as_mut()).is_pending());
+            assert!(poll_once(switch.as_mut()).is_pending());
         }
         if random.below(2) == 0 {
             storage.release_flushes();
             storage.hold_flushes();
-            assert!(step(switch.as_mut()).is_pending(), "the superblock is flushed after the images");
+            assert!(poll_once(switch.as_mut()).is_pending(), "the superblock is flushed after the images");
         }
         drop(switch);
         storage.kill(seed * 100 + version);
         drop(store);
         store = open(&storage);
-        let found = held(&store, &next);
+        let found = read_model(&store, &next);
         assert!(found == model || found == next, "seed {seed}: a half of version {version} is there");
         model = found;
     }
 }
 
 #[test]
-fn a_switch_is_there_whole_or_not_at_all() {
+fn a_commit_is_atomic() {
     for seed in 0..40 {
         run(seed);
     }
@@ -149,15 +149,15 @@ fn a_switch_is_there_whole_or_not_at_all() {
 
 #[test]
 fn the_file_stops_growing() {
-    let storage = ForgettingStorage::new();
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
     let mut sizes = Vec::new();
     for version in 1..200_u64 {
         let pages = (0..100).map(|page| image(PageId::new(page * 37 % 500), Lsn::new(version)));
-        let mut staged = Staged::default();
+        let mut staged = StagedUpdates::default();
         block_on(store.stage(&mut staged, &pages.collect::<Vec<_>>())).expect("staged");
-        block_on(store.switch(staged, &[])).expect("switched");
+        block_on(store.commit_staged(staged, &[])).expect("switched");
         sizes.push(storage.used_bytes());
     }
     assert!(sizes[197] <= 1 << 20, "{} bytes", sizes[197]);
@@ -165,18 +165,18 @@ fn the_file_stops_growing() {
 }
 
 #[test]
-fn space_is_not_used_again_while_it_is_read() {
-    let storage = ForgettingStorage::new();
+fn space_is_not_reused_while_it_is_being_read() {
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
     let put = |version: u64| {
-        let mut staged = Staged::default();
+        let mut staged = StagedUpdates::default();
         block_on(store.stage(&mut staged, &[image(PageId::new(5), Lsn::new(version))])).expect("staged");
-        block_on(store.switch(staged, &[])).expect("switched");
+        block_on(store.commit_staged(staged, &[])).expect("switched");
     };
     put(1);
     let before = store.live_bytes();
-    let reading = store.begin_reading();
+    let reading = store.read_guard();
     (2..9).for_each(put);
     assert!(store.live_bytes() > before * 6, "old images are kept for the reader");
     drop(reading);
@@ -186,28 +186,28 @@ fn space_is_not_used_again_while_it_is_read() {
 }
 
 #[test]
-fn rot_is_found_and_is_not_absence() {
-    let storage = ForgettingStorage::new();
+fn corruption_is_detected_and_not_reported_as_a_missing_page() {
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
-    let mut staged = Staged::default();
+    let mut staged = StagedUpdates::default();
     let images: Vec<Page> = (0..20).map(|page| image(PageId::new(page), Lsn::new(1))).collect();
     block_on(store.stage(&mut staged, &images)).expect("staged");
-    block_on(store.switch(staged, &[])).expect("switched");
+    block_on(store.commit_staged(staged, &[])).expect("switched");
     // Removing a page writes the journal into the tree.
-    let mut staged = Staged::default();
+    let mut staged = StagedUpdates::default();
     block_on(store.stage_updates(&mut staged, &[PageUpdate::remove(PageId::new(20))])).expect("staged");
-    block_on(store.switch(staged, &[])).expect("switched");
-    let bytes = storage.durable(NAME).expect("there");
+    block_on(store.commit_staged(staged, &[])).expect("switched");
+    let bytes = storage.durable_contents(NAME).expect("there");
     let (mut of_pages, mut of_index) = (0, 0);
     let leaf = bytes.windows(4).rposition(|magic| magic == b"RdLs").expect("there is an index");
-    for at in (0..20).map(|page| place_of(&store, page).start + 3 * page as usize).chain([leaf + 9]) {
+    for at in (0..20).map(|page| image_range(&store, page).start + 3 * page as usize).chain([leaf + 9]) {
         storage.damage(NAME, at as u64, &[bytes[at] ^ 0x10]);
         for page in 0..20 {
             match block_on(store.read(PageId::new(page))) {
                 Ok(Some(read)) => assert_eq!(read.lsn(), Lsn::new(1)),
                 Ok(None) => panic!("damage at {at} makes page {page} absent"),
-                Err(StoreError::Rot(_)) => of_pages += 1,
+                Err(StoreError::Corrupt(_)) => of_pages += 1,
                 Err(StoreError::Lost(_)) => of_index += 1,
                 Err(error) => panic!("{error}"),
             }
@@ -218,31 +218,31 @@ fn rot_is_found_and_is_not_absence() {
 }
 
 #[test]
-fn a_lost_write_is_found() {
-    let storage = ForgettingStorage::new();
+fn a_lost_write_is_detected() {
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
     let put = |page: u64, version: u64| {
-        let mut staged = Staged::default();
+        let mut staged = StagedUpdates::default();
         let image = image(PageId::new(page), Lsn::new(version));
         block_on(store.stage(&mut staged, std::slice::from_ref(&image))).expect("staged");
-        block_on(store.switch(staged, &[])).expect("switched");
-        place_of(&store, page)
+        block_on(store.commit_staged(staged, &[])).expect("switched");
+        image_range(&store, page)
     };
     let old = put(3, 2);
     let new =
         (3..10).map(|version| put(3, version)).find(|new| new.len() == old.len()).expect("one is as long");
-    let bytes = storage.durable(NAME).expect("there");
+    let bytes = storage.durable_contents(NAME).expect("there");
     // Simulate a lost write: the new image's location holds an older, valid image of the same page.
     storage.damage(NAME, new.start as u64, &bytes[old]);
-    assert!(matches!(block_on(store.read(PageId::new(3))), Err(StoreError::Rot(_))));
+    assert!(matches!(block_on(store.read(PageId::new(3))), Err(StoreError::Corrupt(_))));
     let many = block_on(store.read_stored(&[PageId::new(2), PageId::new(3)], Lsn::ZERO));
-    assert!(matches!(many, Err(StoreError::Rot(page)) if page.get() == 3));
+    assert!(matches!(many, Err(StoreError::Corrupt(page)) if page.get() == 3));
 }
 
 #[test]
 fn without_superblocks_a_store_is_lost_and_not_empty() {
-    let storage = ForgettingStorage::new();
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     drop(block_on(PageStore::create(device, STORE, options(0))).expect("created"));
     let open = |store_id: u64| {
@@ -256,18 +256,18 @@ fn without_superblocks_a_store_is_lost_and_not_empty() {
 }
 
 #[test]
-fn a_full_device_leaves_everything_as_it_was() {
-    let storage = ForgettingStorage::new();
+fn a_full_device_leaves_the_store_unchanged() {
+    let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
     let images = |count: u64, version: u64| -> Vec<Page> {
         (0..count).map(|page| image(PageId::new(page * 3000), Lsn::new(version))).collect()
     };
-    let mut staged = Staged::default();
+    let mut staged = StagedUpdates::default();
     block_on(store.stage(&mut staged, &images(20, 1))).expect("staged");
-    block_on(store.switch(staged, &[])).expect("switched");
-    storage.set_capacity_bytes(Some(storage.durable(NAME).expect("there").len() as u64));
-    let mut staged = Staged::default();
+    block_on(store.commit_staged(staged, &[])).expect("switched");
+    storage.set_capacity_bytes(Some(storage.durable_contents(NAME).expect("there").len() as u64));
+    let mut staged = StagedUpdates::default();
     let mut version = 2;
     // At some point either the images or the index nodes that refer to them no longer fit.
     let full = loop {
@@ -275,7 +275,7 @@ fn a_full_device_leaves_everything_as_it_was() {
             Ok(()) => {}
             Err(error) => break error,
         }
-        match block_on(store.switch(std::mem::take(&mut staged), &[])) {
+        match block_on(store.commit_staged(std::mem::take(&mut staged), &[])) {
             Ok(()) => version += 1,
             Err(error) => break error,
         }
@@ -295,24 +295,24 @@ fn a_full_device_leaves_everything_as_it_was() {
         let read = block_on(store.read(PageId::new(page * 3000))).expect("undamaged").expect("present");
         assert!(read.lsn().get() == 1 || read.lsn().get() == version - 1);
     }
-    let mut staged = Staged::default();
+    let mut staged = StagedUpdates::default();
     block_on(store.stage(&mut staged, &images(200, version + 1))).expect("there is room again");
-    block_on(store.switch(staged, &[])).expect("switched");
+    block_on(store.commit_staged(staged, &[])).expect("switched");
     assert!(matches!(block_on(store.read(PageId::new(199 * 3000))), Ok(Some(_))));
 }
 
 #[test]
 fn a_change_costs_the_same_in_a_store_ten_times_as_large() {
     let [small, large] = [20_000, 200_000].map(|pages: u64| {
-        let (storage, mut random) = (ForgettingStorage::new(), Seeded::new(1));
+        let (storage, mut random) = (CrashSimStorage::new(), XorShiftRng::new(1));
         let device = block_on(storage.open_pages(NAME)).expect("created");
         let store = block_on(PageStore::create(device, STORE, options(4096))).expect("created");
         let switch = |pages: &mut dyn Iterator<Item = u64>| {
             let updates: Vec<_> =
                 pages.map(|page| PageUpdate::discard(PageId::new(page), Lsn::MAX)).collect();
-            let mut staged = Staged::default();
+            let mut staged = StagedUpdates::default();
             block_on(store.stage_updates(&mut staged, &updates)).expect("staged");
-            block_on(store.switch(staged, &[])).expect("switched");
+            block_on(store.commit_staged(staged, &[])).expect("switched");
         };
         switch(&mut (0..pages));
         let before = storage.written_bytes();

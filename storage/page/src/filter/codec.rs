@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Comparison, Folding, Role, RowFilter, RowLayout, Test};
+use super::{Comparison, FieldRole, FieldTest, PageAggregation, RowFilter, RowLayout};
 use crate::PageKind;
 
 impl RowFilter {
@@ -10,15 +10,15 @@ impl RowFilter {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend([self.layout.kind.get(), self.layout.header_bytes]);
         out.extend(self.layout.lengths);
-        put_counted(out, &self.wanted);
+        put_length_prefixed(out, &self.field_mask);
         out.push(self.tests.len() as u8);
         for test in &self.tests {
             out.extend(test.field.to_le_bytes());
             out.extend([*test.tags.start(), *test.tags.end(), test.comparison as u8]);
             out.extend([test.passing, test.on_pass, test.on_fail]);
-            put_counted(out, &test.operand);
+            put_length_prefixed(out, &test.operand);
         }
-        if let Some(Folding { flag, roles }) = &self.folding {
+        if let Some(PageAggregation { flag, roles }) = &self.aggregation {
             out.push(*flag);
             out.extend(roles.iter().map(|role| *role as u8));
         }
@@ -29,35 +29,35 @@ impl RowFilter {
         let bytes = &mut bytes;
         let [kind, header_bytes] = take(bytes)?;
         let layout = RowLayout { kind: PageKind::new(kind), header_bytes, lengths: take(bytes)? };
-        let (wanted, [count]) = (take_counted(bytes)?, take(bytes)?);
+        let (wanted, [count]) = (take_length_prefixed(bytes)?, take(bytes)?);
         let tests = (0..count).map(|_| take_test(bytes)).collect::<Option<_>>()?;
         let filter = Self::new(layout, tests, wanted)?;
         let Some((&flag, codes)) = bytes.split_first() else { return Some(filter) };
-        let roles = codes.iter().map(|code| Role::ALL.get(usize::from(*code)).copied());
-        filter.folding(Folding { flag, roles: roles.collect::<Option<_>>()? })
+        let roles = codes.iter().map(|code| FieldRole::ALL.get(usize::from(*code)).copied());
+        filter.with_aggregation(PageAggregation { flag, roles: roles.collect::<Option<_>>()? })
     }
 }
 
-fn take_test(bytes: &mut &[u8]) -> Option<Test> {
+fn take_test(bytes: &mut &[u8]) -> Option<FieldTest> {
     let (field, [low, high, comparison, passing, on_pass, on_fail]) = (take_u16(bytes)?, take(bytes)?);
     let comparison = *Comparison::ALL.get(usize::from(comparison))?;
-    Some(Test {
+    Some(FieldTest {
         field,
         tags: low..=high,
         comparison,
-        operand: take_counted(bytes)?,
+        operand: take_length_prefixed(bytes)?,
         passing,
         on_pass,
         on_fail,
     })
 }
 
-fn put_counted(out: &mut Vec<u8>, bytes: &[u8]) {
+fn put_length_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(bytes.len() as u8);
     out.extend_from_slice(bytes);
 }
 
-fn take_counted(bytes: &mut &[u8]) -> Option<Vec<u8>> {
+fn take_length_prefixed(bytes: &mut &[u8]) -> Option<Vec<u8>> {
     let [length] = take(bytes)?;
     Some(bytes.split_off(..usize::from(length))?.to_vec())
 }

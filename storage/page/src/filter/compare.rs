@@ -2,7 +2,7 @@
 
 use core::cmp::Ordering;
 
-use super::{EQUAL, GREATER, LESS, NULL, Test};
+use super::{EQUAL, FieldTest, GREATER, LESS, NULL};
 
 /// How a field and an operand are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl Comparison {
         [Self::Tag, Self::Signed, Self::Bytes, Self::Padded, Self::Float, Self::Decimal];
 }
 
-impl Test {
+impl FieldTest {
     /// Compares a field with the operand and returns the outcome bit, or `None` if they cannot be compared.
     pub(super) fn outcome(&self, tag: u8, value: &[u8]) -> Option<u8> {
         let operand = self.operand.as_slice();
@@ -35,11 +35,11 @@ impl Test {
             _ if tag == 0 => return Some(NULL),
             _ if !self.tags.contains(&tag) => return None,
             Comparison::Tag => tag.cmp(operand.first()?),
-            Comparison::Signed => signed(value)?.cmp(&signed(operand)?),
+            Comparison::Signed => decode_signed(value)?.cmp(&decode_signed(operand)?),
             Comparison::Bytes => value.cmp(operand),
-            Comparison::Padded => trimmed(value, b' ').cmp(trimmed(operand, b' ')),
-            Comparison::Float => float(value)?.partial_cmp(&float(operand)?)?,
-            Comparison::Decimal => match (decimal(value)?, decimal(operand)?) {
+            Comparison::Padded => trim_padding(value, b' ').cmp(trim_padding(operand, b' ')),
+            Comparison::Float => decode_float(value)?.partial_cmp(&decode_float(operand)?)?,
+            Comparison::Decimal => match (decode_decimal(value)?, decode_decimal(operand)?) {
                 (a @ (-1, ..), b @ (-1, ..)) => b.cmp(&a),
                 (a, b) => a.cmp(&b),
             },
@@ -52,24 +52,24 @@ impl Test {
     }
 }
 
-pub(super) fn signed(bytes: &[u8]) -> Option<i64> {
+pub(super) fn decode_signed(bytes: &[u8]) -> Option<i64> {
     let sign = bytes.last().map_or(0, |last| i64::from(last.cast_signed() >> 7));
     (bytes.len() <= 8).then(|| bytes.iter().rev().fold(sign, |value, byte| value << 8 | i64::from(*byte)))
 }
 
-fn float(bytes: &[u8]) -> Option<f64> {
+fn decode_float(bytes: &[u8]) -> Option<f64> {
     bytes.try_into().ok().map(f64::from_le_bytes)
 }
 
-fn trimmed(bytes: &[u8], padding: u8) -> &[u8] {
+fn trim_padding(bytes: &[u8], padding: u8) -> &[u8] {
     &bytes[..bytes.iter().rposition(|byte| *byte != padding).map_or(0, |last| last + 1)]
 }
 
 /// Decodes the sign, weight and digits of a finite decimal in the short format.
-pub(super) fn decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
+pub(super) fn decode_decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
     let [head @ ..0xf8, weight, digits @ ..] = bytes else { return None };
     let sign = *[1, -1].get(usize::from(head & 7))?;
-    match (weight.cast_signed(), trimmed(digits, 0)) {
+    match (weight.cast_signed(), trim_padding(digits, 0)) {
         (i8::MIN, _) | (_, [0, 0, ..]) => None,
         (_, []) => Some((0, 0, &[])),
         (weight, digits) => Some((sign, weight, digits)),

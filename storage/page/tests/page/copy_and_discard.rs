@@ -5,7 +5,7 @@ use redoubt_page::{
     decode_record, encode_delta, encode_record, finish,
 };
 
-use crate::seeded::Seeded;
+use crate::seeded::SeededRng;
 
 const ID: PageId = PageId::new(5);
 
@@ -24,9 +24,9 @@ fn page_with(item: &[u8]) -> Page {
 }
 
 #[test]
-fn a_copy_gives_the_page_that_an_insertion_gives() {
+fn copying_an_item_gives_the_same_page_as_inserting_it() {
     for seed in 0..2000 {
-        let mut random = Seeded::new(seed);
+        let mut random = SeededRng::new(seed);
         let len = random.below([20, 300, 5000][seed as usize % 3]);
         let source = random.bytes(len);
         let (mut item, mut delta, edits) = (source.clone(), Vec::new(), random.below(4));

@@ -1,19 +1,20 @@
 //! Tests the output of row filters, and that no program or response causes a panic.
 
 use redoubt_page::filter::{
-    COUNTED, Comparison, DROP, Folding, Group, KEEP, LESS, Role, RowFilter, RowLayout, Test,
+    Comparison, DROP, FieldRole, FieldTest, Group, KEEP, LENGTH_PREFIXED, LESS, PageAggregation, RowFilter,
+    RowLayout,
 };
 use redoubt_page::{Op, Page, PageId, PageKind, apply_op};
 
-use crate::seeded::Seeded;
+use crate::seeded::SeededRng;
 
 const KIND: PageKind = PageKind::new(7);
 
 /// A filter that keeps rows whose first field is below five, and omits their second field. Each tag equals its field's
 /// length.
 fn below_five(on_pass: u8) -> Option<RowFilter> {
-    let lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { COUNTED });
-    let test = Test {
+    let lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED });
+    let test = FieldTest {
         field: 0,
         tags: 1..=8,
         comparison: Comparison::Signed,
@@ -43,19 +44,19 @@ const ITEMS: [&[u8]; 6] =
     [&[8, 8, 1, 0xff, 2, 1, 1], &[8, 8, 1, 5], &[8, 8, 0], &[3], &[8, 8, 9, 1, 7], &[8, 8]];
 
 #[test]
-fn rows_go_only_when_they_surely_fail() {
+fn rows_are_dropped_only_if_they_definitely_fail() {
     let (filter, mut rows) = (below_five(KEEP).expect("sound"), Vec::new());
     assert!(!filter.run(&page(&[ITEMS[0], &[8, 8, 4, 1]]), &mut rows), "a field is cut short");
     assert!(!filter.run(&Page::absent(PageId::new(1)), &mut rows));
     assert!(filter.run(&page(&ITEMS), &mut rows));
     let left = page(&[&[8, 8, 1, 0xff, 0], &[0], &[0], &[0], ITEMS[4], ITEMS[5]]);
-    assert!(filter.page_of(PageId::new(1), &rows) == Some(left));
+    assert!(filter.build_page(PageId::new(1), &rows) == Some(left));
     assert_eq!([0, 1].map(below_five), [None, None], "a loop, and a jump beyond the end");
 }
 
 #[test]
-fn damaged_programs_and_answers_never_panic() {
-    let (mut seeded, mut program, page) = (Seeded::new(1), Vec::new(), page(&ITEMS));
+fn damaged_programs_and_responses_never_panic() {
+    let (mut seeded, mut program, page) = (SeededRng::new(1), Vec::new(), page(&ITEMS));
     below_five(KEEP).expect("sound").encode(&mut program);
     assert_eq!(RowFilter::decode(&program), below_five(KEEP));
     for _ in 0..20_000 {
@@ -66,47 +67,48 @@ fn damaged_programs_and_answers_never_panic() {
         let Some(filter) = RowFilter::decode(&bytes).filter(|filter| filter.run(&page, &mut rows)) else {
             continue;
         };
-        assert!(filter.page_of(page.page_id(), &rows).is_some());
+        assert!(filter.build_page(page.page_id(), &rows).is_some());
         rows.insert(seeded.below(rows.len()), seeded.next() as u8);
-        filter.page_of(page.page_id(), &rows);
+        filter.build_page(page.page_id(), &rows);
     }
 }
 
 /// Aggregates rows of one field, and returns each group's synthetic values. A number that is not totalled appears as
 /// its tag.
-fn folded(role: Role, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
+fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
     let layout = RowLayout {
         kind: KIND,
         header_bytes: 0,
-        lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { COUNTED }),
+        lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED }),
     };
-    let filter =
-        RowFilter::new(layout, Vec::new(), vec![1])?.folding(Folding { flag: 2, roles: vec![role] })?;
+    let filter = RowFilter::new(layout, Vec::new(), vec![1])?
+        .with_aggregation(PageAggregation { flag: 2, roles: vec![role] })?;
     let (mut program, mut rows) = (Vec::new(), Vec::new());
     filter.encode(&mut program);
     assert!(RowFilter::decode(&program)?.run(&page_with(&[flags], fields), &mut rows));
-    let page = filter.page_of(PageId::new(1), &rows).filter(Group::are_on)?;
+    let page = filter.build_page(PageId::new(1), &rows).filter(Group::is_aggregated_page)?;
     let stand_ins = |group: Group<&[u8]>| {
-        let value =
-            |at| group.totals.first().map_or(group.row[0].into(), |total| total.stand_in(at, group.count));
+        let value = |at| {
+            group.totals.first().map_or(group.row[0].into(), |total| total.synthetic_value(at, group.count))
+        };
         (0..group.count).map(value).collect()
     };
-    page.items().map(|(_, item)| Group::of(item).map(stand_ins)).collect()
+    page.items().map(|(_, item)| Group::decode(item).map(stand_ins)).collect()
 }
 
 #[test]
 fn groups_keep_count_sum_minimum_and_maximum() {
     let check = |role, fields: &[&[u8]], expect: &[&[i64]]| {
-        assert_eq!(folded(role, 3, fields).expect("folded"), expect);
-        assert_eq!(folded(role, 1, fields), None, "without the flag");
+        assert_eq!(aggregate_rows(role, 3, fields).expect("folded"), expect);
+        assert_eq!(aggregate_rows(role, 1, fields), None, "without the flag");
     };
     check(
-        Role::Signed,
+        FieldRole::Signed,
         &[&[1, 0xfd], &[0], &[1, 9], &[1, 0xfe], &[0], &[1, 0xff], &[1, 0xfe]],
         &[&[-3, 9, -1, -2, -2], &[0, 0]],
     );
-    check(Role::Signed, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
-    check(Role::Key, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
+    check(FieldRole::Signed, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
+    check(FieldRole::Key, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
     // 12.50, -0.01, 20000.00 and 0.00; then 1.0, and NaN.
     let decimals: [&[u8]; 6] = [
         &[9, 6, 0x10, 0, 0, 12, 0x13, 0x88],
@@ -116,12 +118,12 @@ fn groups_keep_count_sum_minimum_and_maximum() {
         &[9, 4, 0x08, 0, 0, 1],
         &[9, 2, 2, 0],
     ];
-    check(Role::Decimal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
+    check(FieldRole::Decimal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
 }
 
 #[test]
-fn any_fields_fold_without_a_panic() {
-    let mut seeded = Seeded::new(2);
+fn aggregating_random_fields_never_panics() {
+    let mut seeded = SeededRng::new(2);
     for _ in 0..20_000 {
         let mut field = || {
             let length = seeded.below(14);
@@ -129,8 +131,8 @@ fn any_fields_fold_without_a_panic() {
             [if length < 9 { vec![length as u8] } else { vec![9, length as u8] }, bytes].concat()
         };
         let fields = [(); 4].map(|()| field());
-        for role in [Role::Signed, Role::Decimal] {
-            let groups = folded(role, 2, &fields.each_ref().map(Vec::as_slice)).expect("folded");
+        for role in [FieldRole::Signed, FieldRole::Decimal] {
+            let groups = aggregate_rows(role, 2, &fields.each_ref().map(Vec::as_slice)).expect("folded");
             assert_eq!(groups.concat().len(), 4);
         }
     }

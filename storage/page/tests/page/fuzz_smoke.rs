@@ -5,12 +5,12 @@ use redoubt_page::{
     Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
 };
 
-use crate::random_ops::Generator;
-use crate::seeded::Seeded;
+use crate::random_ops::OpGenerator;
+use crate::seeded::SeededRng;
 
 /// Generates a valid log for one page, and the page that results from it.
-fn sound_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
-    let mut generator = Generator::new(seed);
+fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
+    let mut generator = OpGenerator::new(seed);
     let (mut page, mut log) = (Page::absent(PageId::new(0)), Vec::new());
     for lsn in (1..=records).map(Lsn::new) {
         let mut ops = OpsBuf::new();
@@ -35,7 +35,7 @@ fn sound_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
     (log, page)
 }
 
-fn mutate(random: &mut Seeded, bytes: &mut Vec<u8>, within: usize) {
+fn mutate(random: &mut SeededRng, bytes: &mut Vec<u8>, within: usize) {
     for _ in 0..=random.below(4) {
         let at = random.below(within.min(bytes.len()));
         match random.below(8) {
@@ -54,8 +54,8 @@ fn mutate(random: &mut Seeded, bytes: &mut Vec<u8>, within: usize) {
 }
 
 #[test]
-fn random_bytes() {
-    let mut random = Seeded::new(1);
+fn random_bytes_never_panic() {
+    let mut random = SeededRng::new(1);
     for _ in 0..20_000 {
         let len = random.below(60);
         let mut bytes = random.bytes(len);
@@ -66,10 +66,10 @@ fn random_bytes() {
 }
 
 #[test]
-fn mutated_logs() {
-    let mut random = Seeded::new(2);
+fn mutated_logs_never_panic() {
+    let mut random = SeededRng::new(2);
     for seed in 0..40 {
-        let (log, _) = sound_input(seed, 60);
+        let (log, _) = valid_input(seed, 60);
         fuzz_decode_and_apply(&log);
         for _ in 0..40 {
             let mut mutated = log.clone();
@@ -80,14 +80,14 @@ fn mutated_logs() {
 }
 
 #[test]
-fn mutated_pages() {
-    let mut random = Seeded::new(3);
+fn mutated_pages_never_panic() {
+    let mut random = SeededRng::new(3);
     for seed in 0..60 {
-        let (_, page) = sound_input(seed, 80);
+        let (_, page) = valid_input(seed, 80);
         for _ in 0..60 {
             // The input is an image with a damaged header or slot array, followed by operations that suit the original
             // page.
-            let mut generator = Generator::new(random.next());
+            let mut generator = OpGenerator::new(random.next());
             let mut ops = OpsBuf::new();
             (0..20).for_each(|_| generator.push_op(&page, &mut ops));
             let mut image = page.bytes().to_vec();

@@ -25,7 +25,7 @@ fn header() -> RecordHeader {
 }
 
 #[test]
-fn operations() {
+fn operation_encoding_is_stable() {
     let check = |op: Op<'_>, expected: Expect| {
         let mut ops = OpsBuf::new();
         ops.push(&op);
@@ -49,7 +49,7 @@ fn operations() {
 }
 
 #[test]
-fn record() {
+fn record_encoding_is_stable() {
     let mut ops = OpsBuf::new();
     ops.push(&Op::InsertItem { slot: 1, bytes: b"abc", shift: false });
     ops.push(&Op::PatchBytes { target: PatchTarget::Special, offset: 8, bytes: b"q" });
@@ -67,7 +67,7 @@ fn record() {
 }
 
 #[test]
-fn page() {
+fn page_encoding_is_stable() {
     let mut page = Page::absent(PageId::new(70_000));
     for op in [
         Op::Initialise { kind: PageKind::new(7), special: b"SPECIAL!" },
@@ -80,7 +80,7 @@ fn page() {
         apply_op(&mut page, &op).expect("the operation fits");
     }
     finish(&mut page, Lsn::new(700));
-    page.seal(PageId::new(70_000));
+    page.set_checksum(PageId::new(70_000));
     expect![[r#"
         49fc7fdc01070000bc02000000000000701101000000000003003400e61ff81f0c00010000000000ea1f020000000000e61f040000000000
         6c6173746265666f726520697466697273745350454349414c21"#]].assert_eq(&format!("{}\n{}", hex(&page.bytes()[..56]), hex(&page.bytes()[8166..])));

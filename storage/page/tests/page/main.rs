@@ -6,5 +6,5 @@ mod fuzz_smoke;
 mod golden;
 mod model;
 mod random_ops;
-mod refusals;
+mod rejections;
 mod seeded;

@@ -13,31 +13,31 @@ pub struct Model {
 
 /// Why the model rejects an operation. It mirrors `ApplyError` without the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ModelError {
     NotInitialised,
     NoSuchSlot,
     SlotUnused,
     SlotInUse,
     NoSpace,
-    PatchOutside,
+    PatchOutOfBounds,
 }
 
-impl Refusal {
-    pub fn of(error: &ApplyError) -> Self {
+impl ModelError {
+    pub fn from_apply_error(error: &ApplyError) -> Self {
         match error {
             ApplyError::NotInitialised => Self::NotInitialised,
             ApplyError::NoSuchSlot { .. } => Self::NoSuchSlot,
             ApplyError::SlotUnused(_) => Self::SlotUnused,
             ApplyError::SlotInUse(_) => Self::SlotInUse,
             ApplyError::NoSpace { .. } => Self::NoSpace,
-            ApplyError::PatchOutside { .. } => Self::PatchOutside,
+            ApplyError::PatchOutOfBounds { .. } => Self::PatchOutOfBounds,
             other => panic!("not expected of a sound page: {other}"),
         }
     }
 }
 
 impl Model {
-    pub fn of(page: &Page) -> Self {
+    pub fn from_page(page: &Page) -> Self {
         let slots = (0..page.slot_count()).map(|slot| page.item(slot).map(<[u8]>::to_vec)).collect();
         Self {
             kind: page.is_initialised().then(|| page.kind().get()),
@@ -52,27 +52,27 @@ impl Model {
         PAGE_BYTES - PAGE_HEADER_BYTES - self.special.len() - self.slots.len() * SLOT_BYTES - items
     }
 
-    pub fn apply(&mut self, op: &Op<'_>) -> Result<(), Refusal> {
+    pub fn apply(&mut self, op: &Op<'_>) -> Result<(), ModelError> {
         match *op {
             Op::Initialise { kind, special } => {
                 *self = Self { kind: Some(kind.get()), special: special.to_vec(), slots: Vec::new() };
                 return Ok(());
             }
             Op::FullImage { bytes } => {
-                *self = Self::of(&Page::from_slice(bytes).expect("an image has a page's length"));
+                *self = Self::from_page(&Page::from_slice(bytes).expect("an image has a page's length"));
                 return Ok(());
             }
             _ => {}
         }
         if self.kind.is_none() {
-            return Err(Refusal::NotInitialised);
+            return Err(ModelError::NotInitialised);
         }
         match *op {
             Op::InsertItem { slot, bytes, shift } => self.insert(usize::from(slot), bytes, shift)?,
             Op::ReplaceItem { slot, bytes } => {
                 let old_len = self.item(slot)?.len();
                 if bytes.len() > old_len + self.free_bytes() {
-                    return Err(Refusal::NoSpace);
+                    return Err(ModelError::NoSpace);
                 }
                 *self.item(slot)? = bytes.to_vec();
             }
@@ -92,12 +92,12 @@ impl Model {
                 let start = usize::from(offset);
                 target
                     .get_mut(start..start + bytes.len())
-                    .ok_or(Refusal::PatchOutside)?
+                    .ok_or(ModelError::PatchOutOfBounds)?
                     .copy_from_slice(bytes);
             }
             Op::TruncateItems { from_slot } => {
                 if usize::from(from_slot) > self.slots.len() {
-                    return Err(Refusal::NoSuchSlot);
+                    return Err(ModelError::NoSuchSlot);
                 }
                 self.slots.truncate(usize::from(from_slot));
             }
@@ -111,16 +111,16 @@ impl Model {
         Ok(())
     }
 
-    fn insert(&mut self, slot: usize, bytes: &[u8], shift: bool) -> Result<(), Refusal> {
+    fn insert(&mut self, slot: usize, bytes: &[u8], shift: bool) -> Result<(), ModelError> {
         if slot > self.slots.len() {
-            return Err(Refusal::NoSuchSlot);
+            return Err(ModelError::NoSuchSlot);
         }
         let reuse = !shift && slot < self.slots.len();
         if reuse && self.slots[slot].is_some() {
-            return Err(Refusal::SlotInUse);
+            return Err(ModelError::SlotInUse);
         }
         if bytes.len() + if reuse { 0 } else { SLOT_BYTES } > self.free_bytes() {
-            return Err(Refusal::NoSpace);
+            return Err(ModelError::NoSpace);
         }
         if reuse {
             self.slots[slot] = Some(bytes.to_vec());
@@ -130,8 +130,8 @@ impl Model {
         Ok(())
     }
 
-    fn item(&mut self, slot: u16) -> Result<&mut Vec<u8>, Refusal> {
-        let item = self.slots.get_mut(usize::from(slot)).ok_or(Refusal::NoSuchSlot)?;
-        item.as_mut().ok_or(Refusal::SlotUnused)
+    fn item(&mut self, slot: u16) -> Result<&mut Vec<u8>, ModelError> {
+        let item = self.slots.get_mut(usize::from(slot)).ok_or(ModelError::NoSuchSlot)?;
+        item.as_mut().ok_or(ModelError::SlotUnused)
     }
 }

@@ -2,27 +2,27 @@
 
 use expect_test::expect;
 use redoubt_page::{
-    Applied, ApplyError, Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PageKind, PatchTarget, PgId, RecordFlags,
-    RecordHeader, apply, apply_op, decode_record, encode_record, finish, page_checksum, records,
+    ApplyError, ApplyOutcome, Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PageKind, PatchTarget, PgId,
+    RecordFlags, RecordHeader, apply, apply_op, decode_record, encode_record, finish, page_checksum, records,
 };
 
-use crate::model::{Model, Refusal};
-use crate::seeded::Seeded;
+use crate::model::{Model, ModelError};
+use crate::seeded::SeededRng;
 
 const PAGE_ID: PageId = PageId::new(12);
 
 /// Generates operations that are mostly valid for a given page. Its parameters vary with the seed, because uniform
 /// weights would never fill a page with tiny items or leave it almost empty.
-pub struct Generator {
-    pub random: Seeded,
+pub struct OpGenerator {
+    pub random: SeededRng,
     item_bytes_max: usize,
     delete_one_in: usize,
     shifts: bool,
 }
 
-impl Generator {
+impl OpGenerator {
     pub fn new(seed: u64) -> Self {
-        let mut random = Seeded::new(seed);
+        let mut random = SeededRng::new(seed);
         Self {
             item_bytes_max: [1, 8, 60, 400, 3000][random.below(5)],
             delete_one_in: [2, 4, 9][random.below(3)],
@@ -80,15 +80,15 @@ impl Generator {
     }
 }
 
-fn apply_like_the_model(page: &mut Page, model: &mut Model, op: &Op<'_>) -> Result<(), Refusal> {
+fn apply_and_compare_with_model(page: &mut Page, model: &mut Model, op: &Op<'_>) -> Result<(), ModelError> {
     let before = page.clone();
     let expected = model.apply(op);
-    let outcome = apply_op(page, op).map_err(|error| Refusal::of(&error));
+    let outcome = apply_op(page, op).map_err(|error| ModelError::from_apply_error(&error));
     assert_eq!(outcome, expected, "{}", redoubt_page::describe_op(op));
     if outcome.is_err() {
         assert!(*page == before, "a refused operation changes nothing");
     }
-    assert_eq!(Model::of(page), *model, "{}", redoubt_page::describe_op(op));
+    assert_eq!(Model::from_page(page), *model, "{}", redoubt_page::describe_op(op));
     assert_eq!(page.validate(), Ok(()), "{}", redoubt_page::describe_op(op));
     if page.is_initialised() {
         assert_eq!(page.reclaimable_free_bytes(), model.free_bytes());
@@ -101,18 +101,18 @@ fn apply_like_the_model(page: &mut Page, model: &mut Model, op: &Op<'_>) -> Resu
 }
 
 #[test]
-fn a_page_is_what_its_operations_say() {
+fn pages_match_the_model() {
     let (mut refused, mut full) = (0, 0);
     for seed in 0..150 {
-        let mut generator = Generator::new(seed);
+        let mut generator = OpGenerator::new(seed);
         let (mut page, mut model) = (Page::absent(PAGE_ID), Model::default());
         for _ in 0..400 {
             let mut ops = OpsBuf::new();
             generator.push_op(&page, &mut ops);
             for op in &ops {
-                match apply_like_the_model(&mut page, &mut model, &op) {
+                match apply_and_compare_with_model(&mut page, &mut model, &op) {
                     Ok(()) => {}
-                    Err(Refusal::NoSpace) => full += 1,
+                    Err(ModelError::NoSpace) => full += 1,
                     Err(_) => refused += 1,
                 }
             }
@@ -123,7 +123,7 @@ fn a_page_is_what_its_operations_say() {
 
 /// Builds records as the writer does: it applies each operation to its own page, then sets the LSN.
 fn write_records(seed: u64, count: u64) -> (Page, Vec<u8>) {
-    let mut generator = Generator::new(seed);
+    let mut generator = OpGenerator::new(seed);
     let mut page = Page::absent(PAGE_ID);
     let mut log = Vec::new();
     let mut ops = OpsBuf::new();
@@ -163,7 +163,7 @@ fn header(lsn: Lsn, prev_page_lsn: Lsn) -> RecordHeader {
 }
 
 #[test]
-fn do_is_redo() {
+fn replaying_records_reproduces_the_written_page() {
     for seed in 0..60 {
         let (written, log) = write_records(seed, 200);
         let mut redone = Page::absent(PAGE_ID);
@@ -173,11 +173,11 @@ fn do_is_redo() {
             assert_eq!(record.header(), &header(record.lsn(), lsn), "the header round trips");
             assert_eq!(decode_record(record.bytes()), Ok(record));
             lsn = record.lsn();
-            assert_eq!(apply(&mut redone, &record), Ok(Applied::Done));
+            assert_eq!(apply(&mut redone, &record), Ok(ApplyOutcome::Done));
             assert_eq!(redone.lsn(), lsn);
             // A duplicate record, as from gossip or after a reconnection, has no effect.
             let before = redone.clone();
-            assert_eq!(apply(&mut redone, &record), Ok(Applied::AlreadyIn));
+            assert_eq!(apply(&mut redone, &record), Ok(ApplyOutcome::AlreadyApplied));
             assert!(redone == before);
         }
         assert!(redone == written, "seed {seed}: the page redone is the page written, to the byte");
@@ -185,13 +185,13 @@ fn do_is_redo() {
 }
 
 #[test]
-fn a_record_left_out_is_noticed() {
+fn a_missing_record_is_detected() {
     let (_, log) = write_records(3, 50);
     let all: Vec<_> = records(&log).map(|record| record.expect("what was encoded decodes")).collect();
     for left_out in 0..all.len() - 1 {
         let mut page = Page::absent(PAGE_ID);
         for record in &all[..left_out] {
-            assert_eq!(apply(&mut page, record), Ok(Applied::Done));
+            assert_eq!(apply(&mut page, record), Ok(ApplyOutcome::Done));
         }
         let before = page.clone();
         let refused = apply(&mut page, &all[left_out + 1]);
@@ -201,7 +201,7 @@ fn a_record_left_out_is_noticed() {
 }
 
 #[test]
-fn a_record_refused_in_its_middle_changes_nothing() {
+fn a_record_that_fails_midway_changes_nothing() {
     let (page, _) = write_records(5, 100);
     let mut ops = OpsBuf::new();
     ops.push(&Op::Compact);
@@ -216,7 +216,7 @@ fn a_record_refused_in_its_middle_changes_nothing() {
 }
 
 #[test]
-fn a_record_whose_last_patch_is_refused_changes_nothing() {
+fn a_record_whose_last_patch_fails_changes_nothing() {
     let mut page = Page::absent(PAGE_ID);
     let insert = |slot, bytes: &'static [u8], shift| Op::InsertItem { slot, bytes, shift };
     let patch = |bytes: &'static [u8]| Op::PatchBytes { target: PatchTarget::Slot(0), offset: 0, bytes };
@@ -233,7 +233,7 @@ fn a_record_whose_last_patch_is_refused_changes_nothing() {
         pair.iter().for_each(|op| ops.push(op));
         encode_record(&header(page.lsn().next(), page.lsn()), ops.as_bytes(), &mut bytes);
         let refused = apply(&mut changed, &decode_record(&bytes).expect("what was encoded decodes"));
-        assert!(matches!(refused, Err(ApplyError::PatchOutside { .. })) && changed == page, "{pair:?}");
+        assert!(matches!(refused, Err(ApplyError::PatchOutOfBounds { .. })) && changed == page, "{pair:?}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! A seeded random number generator (SplitMix64, Steele and others, OOPSLA 2014), so that tests are reproducible.
 
-pub struct Seeded(u64);
+pub struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }

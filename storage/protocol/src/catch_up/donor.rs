@@ -16,15 +16,15 @@ const TIMEOUT_MS: u64 = 3 * RETRY_MS;
 
 /// Identifies a page transfer from one segment to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DonationId {
+pub struct TransferId {
     pg: PgId,
     donor: SegmentId,
     receiver: SegmentId,
 }
 
-impl DonationId {
+impl TransferId {
     /// The transfer that a message belongs to.
-    pub fn of(message: &Images) -> Self {
+    pub fn from_message(message: &Images) -> Self {
         Self { pg: message.to.pg, donor: message.from, receiver: message.to.segment }
     }
 }
@@ -32,7 +32,7 @@ impl DonationId {
 /// The outgoing page transfers of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Donor {
-    donations: BTreeMap<DonationId, Donation>,
+    transfers: BTreeMap<TransferId, OutgoingTransfer>,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ enum DonorState {
 }
 
 #[derive(Debug)]
-struct Donation {
+struct OutgoingTransfer {
     state: DonorState,
     /// The LSN as of which the newest request needs the pages.
     at: Lsn,
@@ -55,22 +55,22 @@ struct Donation {
     /// The first page that was requested as of `at`.
     first_page: PageId,
     /// The destination and the first page of the last message sent.
-    sent: Option<(Origin, PageId)>,
+    last_sent: Option<(Origin, PageId)>,
     /// Counts repeated requests for the last message, which may still be in flight (rule 30).
     resend: Backoff,
 }
 
 impl Donor {
     pub(super) fn is_empty(&self) -> bool {
-        self.donations.is_empty()
+        self.transfers.is_empty()
     }
 
     pub(super) fn pin(&self, pg: PgId) -> Option<Lsn> {
-        self.donations.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pin()).min()
+        self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pin()).min()
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.donations.values().filter_map(Donation::deadline).min()
+        self.transfers.values().filter_map(OutgoingTransfer::deadline).min()
     }
 
     pub(super) fn on_request(
@@ -80,14 +80,17 @@ impl Donor {
         request: Images,
         actions: &mut Vec<CatchUpAction>,
     ) {
-        let donation = self.donations.entry(DonationId::of(&request)).or_insert(Donation::new(&request));
+        let donation = self
+            .transfers
+            .entry(TransferId::from_message(&request))
+            .or_insert(OutgoingTransfer::new(&request));
         let pin = donation.pin();
         if (donation.at, donation.above) != (request.at, request.above) {
             let state = core::mem::replace(&mut donation.state, DonorState::Waiting);
-            *donation = Donation { state, ..Donation::new(&request) };
+            *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
         }
         donation.expires_at_ms = now_ms + TIMEOUT_MS;
-        if donation.should_answer(to, request.first_page) {
+        if donation.should_serve(to, request.first_page) {
             match &mut donation.state {
                 DonorState::Waiting => donation.serve(to, request, actions),
                 DonorState::Reading { .. } => {}
@@ -101,22 +104,22 @@ impl Donor {
 
     /// Restarts the timeout of a transfer to a neighbour. Has no effect if the donor is in another shard.
     pub(super) fn renew(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
-        let id = DonationId { pg: receiver.pg, donor, receiver: receiver.segment };
-        if let Some(donation) = self.donations.get_mut(&id) {
+        let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
+        if let Some(donation) = self.transfers.get_mut(&id) {
             donation.expires_at_ms = now_ms + TIMEOUT_MS;
         }
     }
 
-    pub(super) fn on_sent(&mut self, id: DonationId) {
-        let Some(donation) = self.donations.get_mut(&id) else { return };
+    pub(super) fn on_sent(&mut self, id: TransferId) {
+        let Some(donation) = self.transfers.get_mut(&id) else { return };
         if let DonorState::Reading { at, to, first_page } = donation.state {
-            donation.sent = Some((to, first_page));
+            donation.last_sent = Some((to, first_page));
             donation.state = DonorState::ReadingAhead { at, queued: None };
         }
     }
 
-    pub(super) fn on_serving_ended(&mut self, id: DonationId, actions: &mut Vec<CatchUpAction>) {
-        let Some(donation) = self.donations.get_mut(&id) else { return };
+    pub(super) fn on_serving_ended(&mut self, id: TransferId, actions: &mut Vec<CatchUpAction>) {
+        let Some(donation) = self.transfers.get_mut(&id) else { return };
         let pin = donation.pin();
         let ended = core::mem::replace(&mut donation.state, DonorState::Waiting);
         if let DonorState::ReadingAhead { queued: Some((to, request)), .. } = ended {
@@ -129,7 +132,7 @@ impl Donor {
 
     /// Ends the transfers whose deadline has passed at `now_ms`.
     pub(super) fn expire(&mut self, now_ms: u64, actions: &mut Vec<CatchUpAction>) {
-        self.donations.retain(|id, donation| {
+        self.transfers.retain(|id, donation| {
             let has_expired = donation.deadline().is_some_and(|at_ms| at_ms <= now_ms);
             if has_expired {
                 actions.extend([CatchUpAction::DropReadAhead(*id), CatchUpAction::WakeBackground]);
@@ -139,7 +142,7 @@ impl Donor {
     }
 }
 
-impl Donation {
+impl OutgoingTransfer {
     fn new(request: &Images) -> Self {
         Self {
             state: DonorState::Waiting,
@@ -147,7 +150,7 @@ impl Donation {
             above: request.above,
             expires_at_ms: 0,
             first_page: request.first_page,
-            sent: None,
+            last_sent: None,
             resend: Backoff::default(),
         }
     }
@@ -167,11 +170,11 @@ impl Donation {
 
     /// Whether to serve a request. Repeated requests are served less and less often, except for the first message,
     /// which the receiver may have ignored when it arrived.
-    fn should_answer(&mut self, to: Origin, first_page: PageId) -> bool {
-        if self.sent.take_if(|sent| *sent != (to, first_page)).is_some() {
-            self.resend.on_answer();
+    fn should_serve(&mut self, to: Origin, first_page: PageId) -> bool {
+        if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
+            self.resend.on_response();
         }
-        self.sent.is_none() || first_page <= self.first_page || self.resend.on_tick()
+        self.last_sent.is_none() || first_page <= self.first_page || self.resend.on_tick()
     }
 
     fn serve(&mut self, to: Origin, request: Images, actions: &mut Vec<CatchUpAction>) {

@@ -20,7 +20,7 @@ const IDLE_AFTER_MS: u64 = 3 * PROBE_MS;
 /// The maximum interval between requests that are not expected to return records.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
 /// The number of idle groups that probe at a time.
-const PROBED_GROUPS: usize = 16;
+const GROUPS_PER_PROBE: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Gossip {
@@ -43,9 +43,9 @@ struct RecordRequest {
     /// The retry timer, which counts in units of `CATCH_UP_TICK_MS`.
     backoff: Backoff,
     /// When the segment last had a reason to send a request.
-    wanted_at_ms: u64,
+    last_needed_ms: u64,
     /// The round-robin index that selects the peer. It increases with each retry.
-    turn: u64,
+    peer_index: u64,
 }
 
 impl Gossip {
@@ -81,16 +81,16 @@ impl Gossip {
         let is_probe_due = self.next_probe_ms <= now_ms;
         if is_probe_due {
             self.next_probe_ms = now_ms + PROBE_MS;
-            for pg in local.groups_from(self.next_probed, PROBED_GROUPS) {
+            for pg in local.groups_from(self.next_probed, GROUPS_PER_PROBE) {
                 self.active_until_ms.entry(pg).or_insert(now_ms);
                 self.next_probed = pg;
             }
         }
         self.visit_active(now_ms, local, |gossip, core| {
             invite_donors(core, local, actions);
-            ask_full_segments(now_ms, core, local, actions);
-            if may_ask(core) {
-                let is_probe = is_probe_due && gossip.stands_still(core);
+            send_tail_requests(now_ms, core, local, actions);
+            if may_request(core) {
+                let is_probe = is_probe_due && gossip.is_scl_unchanged(core);
                 if is_probe || is_behind(core) {
                     gossip.request_records(now_ms, core, local, actions);
                 }
@@ -102,7 +102,7 @@ impl Gossip {
 
     /// Called when records have arrived. Segments that still lag send their next request without waiting for the next
     /// round.
-    pub(super) fn continue_after_answer(
+    pub(super) fn continue_after_response(
         &mut self,
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
@@ -111,7 +111,7 @@ impl Gossip {
         let round_ms = self.next_round_ms;
         self.visit_active(round_ms, local, |gossip, core| {
             invite_donors(core, local, actions);
-            if may_ask(core) && is_behind(core) {
+            if may_request(core) && is_behind(core) {
                 gossip.request_records(round_ms, core, local, actions);
             }
         });
@@ -140,7 +140,7 @@ impl Gossip {
 
     /// Whether a segment's SCL is unchanged since its last opportunity to probe. A segment that receives appends need
     /// not probe.
-    fn stands_still(&mut self, core: &SegmentCore) -> bool {
+    fn is_scl_unchanged(&mut self, core: &SegmentCore) -> bool {
         let before = self.probed_scls.insert(core.control().address.segment, core.scl());
         before.is_none_or(|before| before == core.scl())
     }
@@ -153,15 +153,15 @@ impl Gossip {
         actions: &mut Vec<CatchUpAction>,
     ) {
         let request = self.requests.entry(core.control().address.segment).or_default();
-        let Some(turn) = request.take_turn(now_ms, core.scl()) else { return };
-        let peer = peer_in_turn(core, turn, local);
-        let for_gap = peer.and_then(|(_, peer)| core.gap_question(peer));
+        let Some(turn) = request.next_peer_index(now_ms, core.scl()) else { return };
+        let peer = select_peer(core, turn, local);
+        let for_gap = peer.and_then(|(_, peer)| core.gap_request(peer));
         if for_gap.is_none() || !is_behind(core) {
             request.backoff.limit((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
         }
         let Some((origin, peer)) = peer else { return };
-        if let Some(question) = for_gap.or_else(|| core.membership_question(peer)) {
-            actions.push(CatchUpAction::Send(origin, Message::AskGaps(question)));
+        if let Some(question) = for_gap.or_else(|| core.membership_probe(peer)) {
+            actions.push(CatchUpAction::Send(origin, Message::GapRequest(question)));
         }
     }
 }
@@ -169,25 +169,25 @@ impl Gossip {
 impl RecordRequest {
     /// If it is time to request the records after `scl`, returns the round-robin index of the peer to use. After a
     /// response, the same peer is used again at once.
-    fn take_turn(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
-        let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.wanted_at_ms, now_ms));
+    fn next_peer_index(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
+        let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.last_needed_ms, now_ms));
         let is_answered = core::mem::replace(&mut self.scl, scl) != scl;
         if elapsed_ms > IDLE_AFTER_MS {
             self.backoff = Backoff::default();
         }
         if is_answered {
-            self.backoff.on_answer();
+            self.backoff.on_response();
         } else if (0..elapsed_ms / CATCH_UP_TICK_MS).any(|_| self.backoff.on_tick()) {
-            self.turn += 1;
+            self.peer_index += 1;
         } else {
             return None;
         }
-        Some(self.turn)
+        Some(self.peer_index)
     }
 }
 
 /// Selects a connected peer in another shard by round-robin index.
-pub fn peer_in_turn(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
+pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
     let own = core.control().address;
     let mut connected = Vec::new();
     for member in core.control().membership.members().iter().filter(|member| member.segment != own.segment) {
@@ -200,16 +200,16 @@ pub fn peer_in_turn(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) ->
 }
 
 /// Sends a tail segment's requests: for the full segments' positions, and for all pages if it must substitute for one.
-fn ask_full_segments(
+fn send_tail_requests(
     now_ms: u64,
     core: &mut SegmentCore,
     local: &dyn LocalSegments,
     actions: &mut Vec<CatchUpAction>,
 ) {
     if core.is_stuck() {
-        actions.push(CatchUpAction::TryShedding(core.control().address.pg));
+        actions.push(CatchUpAction::TryTrimming(core.control().address.pg));
     }
-    for (by_way_of, question) in core.tail_questions(now_ms) {
+    for (by_way_of, question) in core.tail_requests(now_ms) {
         let route = by_way_of.map(Route::Remote).or_else(|| route_to(core, question.address(), local));
         if let Some(Route::Remote(origin)) = route {
             actions.push(CatchUpAction::Send(origin, question));
@@ -218,7 +218,7 @@ fn ask_full_segments(
 }
 
 /// Whether a segment may request records. It first waits for records being flushed, which may close the gap.
-fn may_ask(core: &SegmentCore) -> bool {
+fn may_request(core: &SegmentCore) -> bool {
     core.unflushed_count() == 0 && !core.is_retired()
 }
 
@@ -232,15 +232,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_request_is_repeated_less_and_less_often() {
+    fn an_outstanding_request_is_retried_with_backoff() {
         let mut request = RecordRequest::default();
         let times_ms = (0..=4_000).step_by(CATCH_UP_TICK_MS as usize);
         let turns: Vec<_> =
-            times_ms.filter_map(|ms| Some((ms, request.take_turn(ms, Lsn::new(7))?))).collect();
+            times_ms.filter_map(|ms| Some((ms, request.next_peer_index(ms, Lsn::new(7))?))).collect();
         assert_eq!(turns, [(0, 0), (200, 1), (600, 2), (1_200, 3), (2_000, 4), (3_200, 5)]);
-        assert_eq!(request.take_turn(4_000, Lsn::new(7)), None, "records for another segment are no reason");
         assert_eq!(
-            request.take_turn(4_000, Lsn::new(8)),
+            request.next_peer_index(4_000, Lsn::new(7)),
+            None,
+            "records for another segment are no reason"
+        );
+        assert_eq!(
+            request.next_peer_index(4_000, Lsn::new(8)),
             Some(5),
             "an answer is followed by the next request"
         );

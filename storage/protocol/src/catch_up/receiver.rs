@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, PageId};
 
-use super::sources::{RetryLimit, Source, Sources};
+use super::sources::{DonorRange, DonorRanges, RetryLimit};
 use crate::ids::{ControlToken, Origin, SegmentId};
-use crate::message::{Address, AskImages, Epochs, FillSource, Images};
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
+use crate::message::{Address, Epochs, FillSource, ImageRequest, Images};
 
 /// No more pages are requested while this many messages are waiting to be staged.
 const MAX_STAGING: u32 = 4;
@@ -27,7 +27,7 @@ pub struct ImageProgress {
 }
 
 /// The state of the receiving segment that the transfer logic needs.
-pub(crate) struct OwnSegment {
+pub(crate) struct ReceivingSegment {
     pub(crate) address: Address,
     /// The epochs to send with requests.
     pub(crate) epochs: Epochs,
@@ -35,20 +35,20 @@ pub(crate) struct OwnSegment {
     pub(crate) scl: Lsn,
     pub(crate) coalesced: Lsn,
     pub(crate) is_tail: bool,
-    pub(crate) must_stand_in: bool,
-    pub(crate) bugs: Bugs,
+    pub(crate) must_substitute: bool,
+    pub(crate) bugs: BugInjection,
 }
 
 /// The action that a segment takes on a message with pages.
-pub(crate) enum Disposition {
+pub(crate) enum PagesAction {
     Ignore,
     /// Send an acknowledgement: the segment already has the records that the pages cover, but the sender may not know
     /// that.
     Acknowledge,
     /// Record that this tail segment is stuck, because the records that it lacks no longer exist.
-    NoteLeftBehind,
+    MarkTailStuck,
     /// Accept the offer, and request the first message again starting from `coalesced`.
-    Request(AskImages),
+    Request(ImageRequest),
     /// Send the requests that are due, because the offer may have changed the set of donors.
     RequestNext,
     /// Stage the pages in this range, and commit if they are the last.
@@ -60,7 +60,7 @@ pub(crate) enum Disposition {
 
 /// The position that a segment reaches when a transfer completes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Target {
+pub(crate) struct TransferTarget {
     /// The VDL as of which the pages are sent.
     pub(crate) at: Lsn,
     /// The group's last record at or below `at`.
@@ -69,8 +69,8 @@ pub(crate) struct Target {
 
 /// A segment's incoming page transfer, if there is one.
 #[derive(Debug, Default)]
-pub(crate) struct Receiver {
-    transfer: Option<Transfer>,
+pub(crate) struct TransferReceiver {
+    transfer: Option<IncomingTransfer>,
     retry_limit: RetryLimit,
 }
 
@@ -87,34 +87,34 @@ enum ReceiverState {
 }
 
 #[derive(Debug)]
-struct Transfer {
+struct IncomingTransfer {
     state: ReceiverState,
-    target: Target,
+    target: TransferTarget,
     /// Pages without a record above this LSN are omitted.
     above: Lsn,
-    behalf: FillSource,
-    sources: Sources,
+    on_behalf_of: FillSource,
+    sources: DonorRanges,
     has_invited: bool,
     /// The sender of the most recent pages, to which the result is acknowledged.
     sender: Origin,
     /// The number of messages that have arrived but are not staged yet.
-    staging: u32,
+    unstaged_messages: u32,
     /// How many page numbers the accepted messages cover. It is counted independently of `sources`, as a cross-check.
     covered_pages: u64,
 }
 
-impl Receiver {
-    pub(crate) fn target(&self) -> Option<Target> {
+impl TransferReceiver {
+    pub(crate) fn target(&self) -> Option<TransferTarget> {
         self.transfer.as_ref().map(|transfer| transfer.target)
     }
 
     /// The target of a transfer that can no longer be abandoned.
-    pub(crate) fn committing_target(&self) -> Option<Target> {
+    pub(crate) fn committing_target(&self) -> Option<TransferTarget> {
         self.transfer.as_ref().filter(|transfer| !transfer.is_open()).map(|transfer| transfer.target)
     }
 
     pub(crate) fn progress(&self) -> Option<ImageProgress> {
-        let Transfer { sources, target, .. } = self.transfer.as_ref()?;
+        let IncomingTransfer { sources, target, .. } = self.transfer.as_ref()?;
         let next_page = sources.first_missing().and_then(PageId::try_new);
         Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
     }
@@ -123,49 +123,50 @@ impl Receiver {
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         let Some(transfer) = self.transfer.as_ref().filter(|t| t.is_open()) else { return Vec::new() };
         let sources = transfer.sources.all().iter();
-        sources.filter(|source| source.unanswered == 0).map(|source| source.segment).collect()
+        sources.filter(|source| source.timeouts == 0).map(|source| source.segment).collect()
     }
 
     /// Handles a message with pages that the segment has validated.
-    pub(crate) fn on_pages(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
+    pub(crate) fn on_pages(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
         let is_first = message.first_page.get() == own.pages.start;
         // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
         if !is_first || !own.is_tail && message.above <= own.coalesced && message.above < own.scl {
-            self.retry_limit.on_answer(message.from);
+            self.retry_limit.on_response(message.from);
         }
-        if is_first && self.take_other_offer(from, message) {
-            return Disposition::RequestNext;
+        if is_first && self.handle_other_offer(from, message) {
+            return PagesAction::RequestNext;
         }
         if !self.transfer.as_ref().is_some_and(|transfer| transfer.continues_with(message)) {
-            if !is_first || !self.wants(own, message) {
+            if !is_first || !self.should_accept_offer(own, message) {
                 return match own.is_tail {
-                    _ if message.pg_tail <= own.scl => Disposition::Acknowledge,
-                    true => Disposition::NoteLeftBehind,
-                    false => Disposition::Ignore,
+                    _ if message.pg_tail <= own.scl => PagesAction::Acknowledge,
+                    true => PagesAction::MarkTailStuck,
+                    false => PagesAction::Ignore,
                 };
             }
-            let transfer = self.transfer.insert(Transfer::new(message, from, own.pages.clone()));
+            let transfer = self.transfer.insert(IncomingTransfer::new(message, from, own.pages.clone()));
             // An offer omits the pages without a record above SCL. But the commit releases the log, which has the only
             // local copy of the records that are not coalesced, so the transfer must include those pages too.
-            if message.above > own.coalesced && !own.bugs.has(Planted::PagesAboveSclSuffice) {
+            if message.above > own.coalesced && !own.bugs.has(InjectedBug::PagesAboveSclSuffice) {
                 transfer.above = own.coalesced;
                 let request = transfer.request(own, message.from, own.pages.start);
-                return request.map_or(Disposition::Ignore, Disposition::Request);
+                return request.map_or(PagesAction::Ignore, PagesAction::Request);
             }
         }
         let open = self.transfer.as_mut().filter(|transfer| transfer.is_open());
-        open.map_or(Disposition::Ignore, |transfer| transfer.accept(own, from, message))
+        open.map_or(PagesAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
     /// Handles a first message during a transfer with invited donors. From a new peer, it shows that the peer has all
     /// records up to the target. From a donor, it means that the donor can no longer serve the target. Returns whether
     /// the transfer continues.
-    fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
+    fn handle_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
-        let is_shared = |t: &&mut Transfer| {
-            t.has_invited && t.behalf == offer.source && !t.sources.are_silent(retry_limit)
+        let is_shared = |t: &&mut IncomingTransfer| {
+            t.has_invited && t.on_behalf_of == offer.source && !t.sources.are_unresponsive(retry_limit)
         };
-        let Some(Transfer { sources, target, above, .. }) = self.transfer.as_mut().filter(is_shared) else {
+        let Some(IncomingTransfer { sources, target, above, .. }) = self.transfer.as_mut().filter(is_shared)
+        else {
             return false;
         };
         match sources.contains(offer.from) {
@@ -178,14 +179,14 @@ impl Receiver {
     }
 
     /// Whether an offer would advance the segment without replacing a better transfer.
-    fn wants(&self, own: &OwnSegment, offer: &Images) -> bool {
+    fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later = offer.at > transfer.target.at && offer.above <= own.coalesced;
-            transfer.is_open() && (is_later || transfer.sources.are_silent(self.retry_limit))
+            transfer.is_open() && (is_later || transfer.sources.are_unresponsive(self.retry_limit))
         });
         if own.is_tail {
             // A tail segment needs all pages. It cannot build on its own images, which it may trim at any time.
-            return own.must_stand_in
+            return own.must_substitute
                 && offer.above == Lsn::ZERO
                 && offer.pg_tail > own.coalesced
                 && is_better;
@@ -194,12 +195,14 @@ impl Receiver {
     }
 
     /// Returns the requests that are due, each with the sender handle of its donor's last message.
-    pub(crate) fn take_requests(&mut self, own: &OwnSegment) -> Vec<(Origin, AskImages)> {
-        let Some(transfer) = self.transfer.as_mut().filter(|t| t.has_room()) else { return Vec::new() };
+    pub(crate) fn take_requests(&mut self, own: &ReceivingSegment) -> Vec<(Origin, ImageRequest)> {
+        let Some(transfer) = self.transfer.as_mut().filter(|t| t.can_request_more()) else {
+            return Vec::new();
+        };
         let due = transfer.sources.take_due();
         // Limit retries of the first message: a donor serves every one, which would fill a slow link (rule 30).
-        let may_ask = |source: &&Source| source.pages.start > own.pages.start || source.unanswered <= 1;
-        let request = |source: &Source| {
+        let may_ask = |source: &&DonorRange| source.pages.start > own.pages.start || source.timeouts <= 1;
+        let request = |source: &DonorRange| {
             Some((source.origin, transfer.request(own, source.segment, source.pages.start)?))
         };
         due.iter().filter(may_ask).filter_map(request).collect()
@@ -208,26 +211,26 @@ impl Receiver {
     /// Returns requests that invite other segments to join a transfer from a peer. They are returned once per transfer.
     pub(crate) fn take_invitations(
         &mut self,
-        own: &OwnSegment,
+        own: &ReceivingSegment,
         full_segments: impl Iterator<Item = SegmentId>,
-    ) -> Vec<AskImages> {
+    ) -> Vec<ImageRequest> {
         // The first message starts the staging, so no other message may overtake it.
-        let is_due = |t: &&mut Transfer| {
-            t.state == ReceiverState::Receiving && !t.has_invited && t.behalf == FillSource::Peer
+        let is_due = |t: &&mut IncomingTransfer| {
+            t.state == ReceiverState::Receiving && !t.has_invited && t.on_behalf_of == FillSource::Peer
         };
         let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
         transfer.has_invited = true;
         full_segments
             .filter(|peer| *peer != own.address.segment && !transfer.sources.contains(*peer))
             .filter_map(|peer| transfer.request(own, peer, 0))
-            .map(|request| AskImages { at: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
+            .map(|request| ImageRequest { at: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
             .collect()
     }
 
     /// Handles expiry of the retry timer: all outstanding requests become due again, and an unresponsive donor is
     /// abandoned.
     pub(crate) fn on_timeout(&mut self) {
-        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.has_room()) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.can_request_more()) {
             transfer.sources.on_timeout(&mut self.retry_limit);
         }
         self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
@@ -243,8 +246,8 @@ impl Receiver {
 
     /// Records that the oldest message has been staged. Returns whether the transfer was waiting for that.
     pub(crate) fn on_staged(&mut self) -> bool {
-        let Some(transfer) = self.transfer.as_mut().filter(|t| t.staging > 0) else { return false };
-        transfer.staging -= 1;
+        let Some(transfer) = self.transfer.as_mut().filter(|t| t.unstaged_messages > 0) else { return false };
+        transfer.unstaged_messages -= 1;
         true
     }
 
@@ -252,12 +255,20 @@ impl Receiver {
     ///
     /// # Panics
     /// Panics if the commit would leave a page older than the position that the segment then reports.
-    pub(crate) fn begin_commit(&mut self, own: &OwnSegment, token: ControlToken) -> Option<Target> {
+    pub(crate) fn begin_commit(
+        &mut self,
+        own: &ReceivingSegment,
+        token: ControlToken,
+    ) -> Option<TransferTarget> {
         let transfer = self.transfer.as_mut()?;
         // Skip the assertion for these injected bugs, so that the simulator must detect them from the pages that it
         // reads.
-        let planted = [Planted::PagesAboveSclSuffice, Planted::ImagesCountInPart, Planted::RangeTakenForAll];
-        if !planted.into_iter().any(|bug| own.bugs.has(bug)) {
+        let bugs = [
+            InjectedBug::PagesAboveSclSuffice,
+            InjectedBug::TransferCommittedEarly,
+            InjectedBug::TransferCommittedAfterOneRange,
+        ];
+        if !bugs.into_iter().any(|bug| own.bugs.has(bug)) {
             transfer.assert_complete(own);
         }
         transfer.state = ReceiverState::Committing(token);
@@ -272,7 +283,7 @@ impl Receiver {
     }
 
     /// Ends a transfer whose commit is durable. Returns its target and the sender to acknowledge.
-    pub(crate) fn take_committed(&mut self) -> Option<(Target, Origin)> {
+    pub(crate) fn take_committed(&mut self) -> Option<(TransferTarget, Origin)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = RetryLimit::default();
         Some((done.target, done.sender))
@@ -283,7 +294,7 @@ impl Receiver {
     }
 
     /// Called when a tail segment has trimmed its records up to `upto`. Ends a transfer of pages that are no newer.
-    pub(crate) fn on_shed(&mut self, upto: Lsn) {
+    pub(crate) fn on_trimmed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.is_open() && transfer.target.pg_tail <= upto);
     }
 
@@ -294,17 +305,17 @@ impl Receiver {
     }
 }
 
-impl Transfer {
+impl IncomingTransfer {
     fn new(offer: &Images, from: Origin, pages: Range<u64>) -> Self {
         Self {
             state: ReceiverState::Requesting,
-            target: Target { at: offer.at, pg_tail: offer.pg_tail },
+            target: TransferTarget { at: offer.at, pg_tail: offer.pg_tail },
             above: offer.above,
-            behalf: offer.source,
-            sources: Sources::new(offer.from, from, pages),
+            on_behalf_of: offer.source,
+            sources: DonorRanges::new(offer.from, from, pages),
             has_invited: false,
             sender: from,
-            staging: 0,
+            unstaged_messages: 0,
             covered_pages: 0,
         }
     }
@@ -314,38 +325,38 @@ impl Transfer {
         matches!(self.state, ReceiverState::Requesting | ReceiverState::Receiving)
     }
 
-    fn has_room(&self) -> bool {
-        self.is_open() && self.staging < MAX_STAGING
+    fn can_request_more(&self) -> bool {
+        self.is_open() && self.unstaged_messages < MAX_STAGING
     }
 
     fn continues_with(&self, message: &Images) -> bool {
         self.sources.contains(message.from)
-            && (self.behalf, self.target.at, self.target.pg_tail, self.above)
+            && (self.on_behalf_of, self.target.at, self.target.pg_tail, self.above)
                 == (message.source, message.at, message.pg_tail, message.above)
     }
 
-    fn accept(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
+    fn accept(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
         let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
         // A message that was not expected is a duplicate.
-        let Some(pages) = self.sources.on_pages(message.from, from, sent) else { return Disposition::Ignore };
-        self.staging += 1;
+        let Some(pages) = self.sources.on_pages(message.from, from, sent) else { return PagesAction::Ignore };
+        self.unstaged_messages += 1;
         self.sender = from;
         self.covered_pages += pages.end - pages.start;
         if self.covered_pages > 0 {
             self.state = ReceiverState::Receiving;
         }
         let is_last = self.sources.first_missing().is_none()
-            || own.bugs.has(Planted::ImagesCountInPart)
-            || own.bugs.has(Planted::RangeTakenForAll) && message.next_page.is_none();
-        Disposition::Stage { pages, is_last }
+            || own.bugs.has(InjectedBug::TransferCommittedEarly)
+            || own.bugs.has(InjectedBug::TransferCommittedAfterOneRange) && message.next_page.is_none();
+        PagesAction::Stage { pages, is_last }
     }
 
-    fn request(&self, own: &OwnSegment, donor: SegmentId, first_page: u64) -> Option<AskImages> {
-        Some(AskImages {
+    fn request(&self, own: &ReceivingSegment, donor: SegmentId, first_page: u64) -> Option<ImageRequest> {
+        Some(ImageRequest {
             to: Address { segment: donor, ..own.address },
             from: own.address.segment,
             epochs: own.epochs,
-            source: self.behalf,
+            source: self.on_behalf_of,
             at: self.target.at,
             pg_tail: self.target.pg_tail,
             above: self.above,
@@ -355,7 +366,7 @@ impl Transfer {
 
     /// Asserts that every page number was covered by a message as of the target, and that no omitted page has a record
     /// that the segment's images lack.
-    fn assert_complete(&self, own: &OwnSegment) {
+    fn assert_complete(&self, own: &ReceivingSegment) {
         let (address, count) = (own.address, own.pages.end - own.pages.start);
         assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
         assert!(
@@ -376,15 +387,15 @@ mod tests {
 
     /// Commits a transfer to a segment of 100 pages whose images end at LSN 5.
     fn commit(above: u64, next_page: Option<u64>) {
-        let own = OwnSegment {
+        let own = ReceivingSegment {
             address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
             epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
             pages: 0..100,
             scl: Lsn::new(9),
             coalesced: Lsn::new(5),
             is_tail: false,
-            must_stand_in: false,
-            bugs: Bugs::default(),
+            must_substitute: false,
+            bugs: BugInjection::default(),
         };
         let message = Images {
             to: own.address,
@@ -398,9 +409,10 @@ mod tests {
             next_page: next_page.map(PageId::new),
             images: PageImages::Stored(Vec::new()),
         };
-        let mut transfer = Transfer::new(&message, Origin::new(1), 0..100);
+        let mut transfer = IncomingTransfer::new(&message, Origin::new(1), 0..100);
         transfer.accept(&own, Origin::new(1), &message);
-        Receiver { transfer: Some(transfer), ..Receiver::default() }.begin_commit(&own, ControlToken::new(1));
+        TransferReceiver { transfer: Some(transfer), ..TransferReceiver::default() }
+            .begin_commit(&own, ControlToken::new(1));
     }
 
     #[test]

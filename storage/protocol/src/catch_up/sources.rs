@@ -7,13 +7,13 @@ use core::ops::Range;
 use crate::ids::{Origin, SegmentId};
 
 /// How many consecutive requests to a sole donor may time out before another donor is sought.
-const MAX_UNANSWERED: u32 = 4;
+const MAX_TIMEOUTS: u32 = 4;
 /// The same limit for one of several donors. It is low because the others retain the page versions only while they get
 /// requests.
-const MAX_UNANSWERED_SHARED: u32 = 1;
+const MAX_TIMEOUTS_SHARED: u32 = 1;
 const MAX_DOUBLINGS: u32 = 16;
 /// The minimum size of a range after a split. For a small segment it is a sixteenth of the segment instead.
-const LEAST_PAGES: u64 = 256;
+const MIN_RANGE_PAGES: u64 = 256;
 
 /// How many requests to a donor may time out. The limit persists across transfers, and doubles whenever a donor
 /// responds after exceeding it (rule 30).
@@ -25,43 +25,43 @@ pub(super) struct RetryLimit {
 }
 
 impl RetryLimit {
-    pub(super) fn on_answer(&mut self, from: SegmentId) {
+    pub(super) fn on_response(&mut self, from: SegmentId) {
         if self.overdue.take_if(|overdue| *overdue == from).is_some() {
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
         }
     }
 
-    fn requests(self) -> u32 {
-        MAX_UNANSWERED << self.doublings
+    fn max_timeouts(self) -> u32 {
+        MAX_TIMEOUTS << self.doublings
     }
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(super) struct DonorRange {
     pub(super) segment: SegmentId,
     pub(super) origin: Origin,
     /// The pages that this donor has yet to send.
     pub(super) pages: Range<u64>,
-    is_asked: bool,
-    pub(super) unanswered: u32,
+    is_requested: bool,
+    pub(super) timeouts: u32,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Sources {
-    sources: Vec<Source>,
+pub(super) struct DonorRanges {
+    sources: Vec<DonorRange>,
     /// Ranges of missing pages that are not assigned to any donor.
     unassigned: Vec<Range<u64>>,
-    least_pages: u64,
+    min_range_pages: u64,
 }
 
-impl Sources {
+impl DonorRanges {
     pub(super) fn new(segment: SegmentId, origin: Origin, pages: Range<u64>) -> Self {
-        let least_pages = (length(&pages) / 16).clamp(1, LEAST_PAGES);
-        let first = Source { segment, origin, pages, is_asked: true, unanswered: 0 };
-        Self { sources: alloc::vec![first], unassigned: Vec::new(), least_pages }
+        let min_range_pages = (length(&pages) / 16).clamp(1, MIN_RANGE_PAGES);
+        let first = DonorRange { segment, origin, pages, is_requested: true, timeouts: 0 };
+        Self { sources: alloc::vec![first], unassigned: Vec::new(), min_range_pages }
     }
 
-    pub(super) fn all(&self) -> &[Source] {
+    pub(super) fn all(&self) -> &[DonorRange] {
         &self.sources
     }
 
@@ -70,7 +70,7 @@ impl Sources {
     }
 
     pub(super) fn add(&mut self, segment: SegmentId, origin: Origin) {
-        self.sources.push(Source { segment, origin, pages: 0..0, is_asked: false, unanswered: 0 });
+        self.sources.push(DonorRange { segment, origin, pages: 0..0, is_requested: false, timeouts: 0 });
     }
 
     pub(super) fn remove(&mut self, segment: SegmentId) {
@@ -86,10 +86,10 @@ impl Sources {
         sent: Range<u64>,
     ) -> Option<Range<u64>> {
         let is_next =
-            |s: &&mut Source| s.segment == segment && s.pages.start == sent.start && !s.pages.is_empty();
+            |s: &&mut DonorRange| s.segment == segment && s.pages.start == sent.start && !s.pages.is_empty();
         let source = self.sources.iter_mut().find(is_next)?;
         source.pages.start = sent.end.clamp(sent.start, source.pages.end);
-        (source.origin, source.is_asked, source.unanswered) = (origin, false, 0);
+        (source.origin, source.is_requested, source.timeouts) = (origin, false, 0);
         Some(sent.start..source.pages.start)
     }
 
@@ -100,14 +100,14 @@ impl Sources {
     }
 
     /// Assigns ranges to idle donors, and returns the donors to send a request to now.
-    pub(super) fn take_due(&mut self) -> Vec<Source> {
+    pub(super) fn take_due(&mut self) -> Vec<DonorRange> {
         let mut due = Vec::new();
         for at in 0..self.sources.len() {
             if self.sources[at].pages.is_empty() {
                 let Some(pages) = self.unassigned.pop().or_else(|| self.split_largest()) else { continue };
                 self.sources[at].pages = pages;
             }
-            if !core::mem::replace(&mut self.sources[at].is_asked, true) {
+            if !core::mem::replace(&mut self.sources[at].is_requested, true) {
                 due.push(self.sources[at].clone());
             }
         }
@@ -117,27 +117,27 @@ impl Sources {
     /// Makes every request due again, and abandons a donor that remains unresponsive.
     pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
         for source in &mut self.sources {
-            source.unanswered += u32::from(core::mem::take(&mut source.is_asked));
+            source.timeouts += u32::from(core::mem::take(&mut source.is_requested));
         }
-        if self.are_silent(*retry_limit) {
+        if self.are_unresponsive(*retry_limit) {
             retry_limit.overdue = self.sources.first().map(|source| source.segment);
         }
-        let limit = if self.sources.len() > 1 { MAX_UNANSWERED_SHARED } else { retry_limit.requests() };
-        if let Some(silent) = self.sources.iter().rfind(|source| source.unanswered > limit) {
+        let limit = if self.sources.len() > 1 { MAX_TIMEOUTS_SHARED } else { retry_limit.max_timeouts() };
+        if let Some(silent) = self.sources.iter().rfind(|source| source.timeouts > limit) {
             self.remove(silent.segment);
         }
     }
 
     /// Whether all donors are unresponsive, so that another peer may restart the transfer.
-    pub(super) fn are_silent(&self, retry_limit: RetryLimit) -> bool {
-        self.sources.iter().all(|source| source.unanswered >= retry_limit.requests())
+    pub(super) fn are_unresponsive(&self, retry_limit: RetryLimit) -> bool {
+        self.sources.iter().all(|source| source.timeouts >= retry_limit.max_timeouts())
     }
 
     fn split_largest(&mut self) -> Option<Range<u64>> {
         let largest =
             self.sources.iter_mut().map(|source| &mut source.pages).max_by_key(|pages| length(pages))?;
         let half = length(largest) / 2;
-        (half >= self.least_pages).then(|| {
+        (half >= self.min_range_pages).then(|| {
             largest.end -= half;
             largest.end..largest.end + half
         })

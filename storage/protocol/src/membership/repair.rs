@@ -7,9 +7,9 @@
 
 use super::*;
 use crate::geometry::QuorumPair;
-use crate::history::History;
-use crate::opening::OpeningCore;
-use crate::recovery::{GroupReports, voters};
+use crate::history::TruncationHistory;
+use crate::recovery_decision::{GroupReports, voters};
+use crate::volume_recovery::RecoveryCore;
 
 /// A recovery waits `timeout_ms` divided by this for slow segments before it repairs without them.
 const GRACE_DIVISOR: u64 = 5;
@@ -18,30 +18,30 @@ const GRACE_DIVISOR: u64 = 5;
 pub(super) struct Repair {
     target: Arc<Membership>,
     pub(super) uncreated: Vec<Member>,
-    pub(super) is_named: bool,
+    pub(super) is_published: bool,
 }
 
 /// The remaining segments of a group that needs repair.
-struct Survey {
+struct GroupHealth {
     /// The segments that accept records.
     present: Vec<SegmentId>,
     /// The present segments that count in a read quorum.
     voters: Vec<SegmentId>,
     /// The absent segments that are no longer waited for.
-    given_up: Vec<SegmentId>,
+    abandoned: Vec<SegmentId>,
     join_point: Lsn,
 }
 
-enum Progress {
+enum RepairProgress {
     Waiting,
     Abandoned,
-    Named(Arc<Membership>),
+    Published(Arc<Membership>),
 }
 
 impl MembershipCore {
     /// Helps a recovery that cannot seal a write quorum: adopts any newer memberships that segments report, and repairs
     /// groups.
-    pub fn tick_opening(&mut self, opening: &mut OpeningCore) {
+    pub fn tick_recovery(&mut self, opening: &mut RecoveryCore) {
         if self.is_deposed || opening.is_sealed() || opening.has_failed() {
             return;
         }
@@ -50,22 +50,22 @@ impl MembershipCore {
                 return;
             }
             self.changes.remove(&pg);
-            self.name(pg, Arc::clone(&newer));
+            self.publish(pg, Arc::clone(&newer));
             self.outputs.push_back(MembershipOutput::Wake(pg, newer));
         }
         let groups: Vec<_> = opening.reports().iter().map(|group| Arc::clone(&group.membership)).collect();
         let mut loads = self.loads(&groups);
         for (pg, group) in (0_u32..).map(PgId::new).zip(opening.reports()) {
-            if let Some(survey) = self.survey_reports(pg, group).filter(|_| opening.has_all_groups()) {
+            if let Some(survey) = self.assess_reports(pg, group).filter(|_| opening.has_all_groups()) {
                 self.begin_repair(pg, &group.membership, &survey, &mut loads);
             }
         }
-        self.order_identities(&groups);
+        self.request_segment_ids(&groups);
         let mut changes = core::mem::take(&mut self.changes);
         changes.retain(|pg, change| match self.step_repair(*pg, change) {
-            Progress::Waiting => true,
-            Progress::Abandoned => false,
-            Progress::Named(target) => {
+            RepairProgress::Waiting => true,
+            RepairProgress::Abandoned => false,
+            RepairProgress::Published(target) => {
                 self.outputs.push_back(MembershipOutput::Wake(*pg, Arc::clone(&target)));
                 opening.change_membership(*pg, Arc::clone(&target));
                 self.finish(*pg, target);
@@ -73,27 +73,31 @@ impl MembershipCore {
             }
         });
         self.changes = changes;
-        opening.hold(!self.changes.is_empty());
+        opening.set_paused(!self.changes.is_empty());
     }
 
     /// Assesses a group from its seal reports. Returns `None` if the recovery need not or may not repair it.
     /// Unresponsive segments are not enough reason (rule 21): the responding ones may be those that an earlier repair
     /// abandoned, and the store may have lost that repair.
-    fn survey_reports(&self, pg: PgId, group: &GroupReports) -> Option<Survey> {
-        let present: Vec<_> = group.reports.iter().filter(|r| r.is_sound()).map(|r| r.from.segment).collect();
+    fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
+        let present: Vec<_> =
+            group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
         let is_given_up = |m: &Member| {
-            self.is_lost(pg, m) || self.is_drained(m.node) || self.bugs.has(Planted::SilenceTakenForLoss)
+            self.is_lost(pg, m)
+                || self.is_drained(m.node)
+                || self.bugs.has(InjectedBug::UnresponsiveTreatedAsLost)
         };
-        let given_up = segments(&group.membership, |m| !present.contains(&m.segment) && is_given_up(m));
+        let abandoned =
+            segments_where(&group.membership, |m| !present.contains(&m.segment) && is_given_up(m));
         let write = group.membership.write();
         let is_due = !self.changes.contains_key(&pg)
-            && self.now_ms >= self.patience_ms / GRACE_DIVISOR
+            && self.now_ms >= self.timeout_ms / GRACE_DIVISOR
             && !write.is_met(|segment| present.contains(&segment))
-            && write.is_met(|segment| present.contains(&segment) || given_up.contains(&segment));
+            && write.is_met(|segment| present.contains(&segment) || abandoned.contains(&segment));
         // The recovery copies the records above this to a write quorum before any new segment can join (rule 8).
         let join_point = voters(group, self.bugs).map(|report| report.chain_base).max()?;
         let voters = voters(group, self.bugs).map(|report| report.from.segment).collect();
-        is_due.then_some(Survey { present, voters, given_up, join_point })
+        is_due.then_some(GroupHealth { present, voters, abandoned, join_point })
     }
 
     /// Starts a repair in an open volume. It supersedes a replacement that lacks its quorum, but not while that may be
@@ -103,17 +107,20 @@ impl MembershipCore {
         writer: &mut WriterCore,
         pg: PgId,
         newest: &Membership,
-        loads: &mut Loads,
+        loads: &mut NodeLoads,
     ) {
-        let is_busy =
-            |change: &Change| change.step == ChangeStep::Naming || matches!(change.kind, Kind::Repair(_));
+        let is_busy = |change: &Change| {
+            change.step == ChangeStep::Publishing || matches!(change.kind, ChangeKind::Repair(_))
+        };
         if self.changes.get(&pg).is_some_and(is_busy) {
             return;
         }
-        let survey = Survey {
-            present: segments(newest, |m| self.is_there(pg, m)),
-            voters: segments(newest, |m| self.is_there(pg, m) && writer.has_joined(pg, m)),
-            given_up: segments(newest, |m| !self.is_there(pg, m) && self.reason_to_leave(pg, m).is_some()),
+        let survey = GroupHealth {
+            present: segments_where(newest, |m| self.is_available(pg, m)),
+            voters: segments_where(newest, |m| self.is_available(pg, m) && writer.has_joined(pg, m)),
+            abandoned: segments_where(newest, |m| {
+                !self.is_available(pg, m) && self.reason_to_leave(pg, m).is_some()
+            }),
             join_point: writer.pgcl(pg).unwrap_or_default(),
         };
         if let Some(target) = self.begin_repair(pg, newest, &survey, loads) {
@@ -125,18 +132,18 @@ impl MembershipCore {
         &mut self,
         pg: PgId,
         base: &Membership,
-        survey: &Survey,
-        loads: &mut Loads,
+        survey: &GroupHealth,
+        loads: &mut NodeLoads,
     ) -> Option<Arc<Membership>> {
         let plans = base
             .alternatives()
             .iter()
-            .filter_map(|pair| Some((pair, self.plan(pg, base, pair, survey, loads)?)));
-        let (pair, moves) =
-            plans.max_by_key(|(pair, _)| survey.present.iter().filter(|s| pair.write.names(**s)).count())?;
-        moves.iter().for_each(|(old, node)| loads.shift(old.node, *node, base.is_full(old.segment)));
-        let identities = (self.take_identities(moves.len() as u64)?..).map(SegmentId::new);
-        let join_point = match self.bugs.has(Planted::RepairedVoteAtOnce) {
+            .filter_map(|pair| Some((pair, self.plan_repair(pg, base, pair, survey, loads)?)));
+        let (pair, moves) = plans
+            .max_by_key(|(pair, _)| survey.present.iter().filter(|s| pair.write.contains(**s)).count())?;
+        moves.iter().for_each(|(old, node)| loads.move_segment(old.node, *node, base.is_full(old.segment)));
+        let identities = (self.take_segment_ids(moves.len() as u64)?..).map(SegmentId::new);
+        let join_point = match self.bugs.has(InjectedBug::RepairedSegmentsVoteEarly) {
             true => Lsn::ZERO,
             false => survey.join_point.max(Lsn::ZERO.next()),
         };
@@ -147,72 +154,72 @@ impl MembershipCore {
         let target = Arc::new(base.repaired(self.highest_epoch(pg, base).next(), pair, &swaps).ok()?);
         let uncreated: Vec<Member> = swaps.iter().map(|(_, new)| *new).collect();
         self.outputs.push_back(MembershipOutput::Repairing(pg, uncreated.clone()));
-        let repair = Repair { target: Arc::clone(&target), uncreated, is_named: false };
-        self.add_change(pg, Kind::Repair(repair), swaps, ChangeStep::Creating);
+        let repair = Repair { target: Arc::clone(&target), uncreated, is_published: false };
+        self.add_change(pg, ChangeKind::Repair(repair), swaps, ChangeStep::Creating);
         Some(target)
     }
 
     /// Chooses the members of one alternative to replace, and their new nodes. Returns `None` unless the alternative
     /// has a read quorum and would regain a write quorum.
-    fn plan(
+    fn plan_repair(
         &self,
         pg: PgId,
         base: &Membership,
         pair: &QuorumPair,
-        survey: &Survey,
-        loads: &Loads,
+        survey: &GroupHealth,
+        loads: &NodeLoads,
     ) -> Option<Vec<(Member, NodeId)>> {
         let mut given_up: Vec<&Member> = survey
-            .given_up
+            .abandoned
             .iter()
-            .filter(|s| pair.write.names(**s))
+            .filter(|s| pair.write.contains(**s))
             .filter_map(|s| base.member(*s))
             .collect();
         // Handle lost segments first, so that a wiped node gets its own segment back.
         given_up.sort_by_key(|member| !self.is_lost(pg, member));
         let (mut moves, mut taken) = (Vec::new(), Vec::new());
         for member in given_up {
-            if let Some(node) = self.destination(pg, base, member, &taken, loads) {
+            if let Some(node) = self.choose_destination(pg, base, member, &taken, loads) {
                 moves.push((*member, node));
                 taken.push(node);
             }
         }
         let will_serve = |s| survey.present.contains(&s) || moves.iter().any(|(old, _)| old.segment == s);
-        let is_readable =
-            pair.read.is_met(|s| survey.voters.contains(&s)) || self.bugs.has(Planted::RepairFromTooFew);
+        let is_readable = pair.read.is_met(|s| survey.voters.contains(&s))
+            || self.bugs.has(InjectedBug::RepairWithoutReadQuorum);
         (is_readable && pair.write.is_met(will_serve)).then_some(moves)
     }
 
     /// Advances a repair: creates the new segments, then publishes the membership (rule 13).
-    fn step_repair(&mut self, pg: PgId, change: &mut Change) -> Progress {
-        let Kind::Repair(repair) = &change.kind else { return Progress::Abandoned };
+    fn step_repair(&mut self, pg: PgId, change: &mut Change) -> RepairProgress {
+        let ChangeKind::Repair(repair) = &change.kind else { return RepairProgress::Abandoned };
         let target = Arc::clone(&repair.target);
-        if repair.is_named {
-            return Progress::Named(target);
+        if repair.is_published {
+            return RepairProgress::Published(target);
         }
         if repair.uncreated.is_empty() {
-            self.name_once(pg, change, target);
-            change.step = ChangeStep::Naming;
-            return Progress::Waiting;
+            self.publish_once(pg, change, target);
+            change.step = ChangeStep::Publishing;
+            return RepairProgress::Waiting;
         }
-        if self.now_ms >= change.begun_ms.saturating_add(self.creation_ms) {
+        if self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms) {
             self.overdue.extend(repair.uncreated.iter().map(|new| (new.node, new.segment)));
             self.failed_at_ms.extend(repair.uncreated.iter().map(|new| (new.node, self.now_ms)));
-            return Progress::Abandoned;
+            return RepairProgress::Abandoned;
         }
         for new in &repair.uncreated {
             let create = CreateSegment {
                 to: Address { pg, segment: new.segment },
-                request: self.new.request,
-                volume: self.new.volume,
-                segment_pages: self.new.segment_pages,
+                request: self.new_segment.request,
+                volume: self.new_segment.volume,
+                segment_pages: self.new_segment.segment_pages,
                 volume_epoch: self.epoch,
-                history: Arc::new(History::new(VolumeEpoch::ZERO)),
+                history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                 membership: Arc::clone(&target),
             };
             self.create(new.node, Box::new(create));
         }
-        Progress::Waiting
+        RepairProgress::Waiting
     }
 
     /// Advances a repair in an open volume. Returns whether it is still in progress.
@@ -223,17 +230,17 @@ impl MembershipCore {
         change: &mut Change,
     ) -> bool {
         match self.step_repair(pg, change) {
-            Progress::Waiting => {}
-            Progress::Abandoned => {
+            RepairProgress::Waiting => {}
+            RepairProgress::Abandoned => {
                 writer.expect_membership(pg, None);
                 return false;
             }
-            Progress::Named(target) if writer.membership(pg) == Some(&target) => {
+            RepairProgress::Published(target) if writer.membership(pg) == Some(&target) => {
                 self.finish(pg, target);
                 return false;
             }
-            Progress::Named(target) => {
-                if core::mem::replace(&mut change.step, ChangeStep::Settling) == ChangeStep::Naming {
+            RepairProgress::Published(target) => {
+                if core::mem::replace(&mut change.step, ChangeStep::Settling) == ChangeStep::Publishing {
                     writer.repair_membership(pg, target);
                     self.wake(writer, pg);
                 }
@@ -243,6 +250,6 @@ impl MembershipCore {
     }
 }
 
-fn segments(membership: &Membership, is_wanted: impl Fn(&Member) -> bool) -> Vec<SegmentId> {
+fn segments_where(membership: &Membership, is_wanted: impl Fn(&Member) -> bool) -> Vec<SegmentId> {
     membership.members().iter().filter(|member| is_wanted(member)).map(|member| member.segment).collect()
 }

@@ -5,8 +5,8 @@
 use super::*;
 
 use crate::catch_up::ImageProgress;
-use crate::catch_up::receiver::{Disposition, OwnSegment, Target};
-use crate::history::History;
+use crate::catch_up::receiver::{PagesAction, ReceivingSegment, TransferTarget};
+use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
 use crate::stored_page::{PageImages, StoredPage};
 use redoubt_page::PageId;
@@ -22,7 +22,7 @@ impl SegmentCore {
         let (at, pg_tail) = (self.persisted.vdl, self.persisted.pg_tail);
         // Pages as of an LSN that the peer has already passed would be of no use to it.
         if !self.clean
-            || self.is_bare()
+            || self.is_log_only()
             || self.links.scl() < pg_tail
             || pg_tail <= above
             || self.admit_fill(epochs, source).is_err()
@@ -31,11 +31,11 @@ impl SegmentCore {
         }
         let Some(first_page) = PageId::try_new(self.durable.pages().start) else { return };
         let ask =
-            AskImages { to: self.durable.address, from, epochs, source, at, pg_tail, above, first_page };
+            ImageRequest { to: self.durable.address, from, epochs, source, at, pg_tail, above, first_page };
         self.serve_images(to, &ask);
     }
 
-    fn serve_images(&mut self, to: Origin, ask: &AskImages) {
+    fn serve_images(&mut self, to: Origin, ask: &ImageRequest) {
         let offer = Images {
             to: Address { pg: self.durable.address.pg, segment: ask.from },
             from: self.durable.address.segment,
@@ -53,9 +53,9 @@ impl SegmentCore {
 
     /// Continues a transfer from the peer's position, or restarts it if page versions as old as the requested LSN may
     /// be gone.
-    pub(super) fn on_ask_images(&mut self, from: Origin, ask: &AskImages) {
+    pub(super) fn on_image_request(&mut self, from: Origin, ask: &ImageRequest) {
         if let Err(reason) = self.admit_fill(ask.epochs, ask.source) {
-            return self.refuse(from, RequestId::new(0), reason);
+            return self.reject(from, RequestId::new(0), reason);
         }
         // In an idle group, the requested LSN may be a later VDL than this segment has received.
         let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.at };
@@ -63,7 +63,7 @@ impl SegmentCore {
         // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
         let is_served = ask.at >= self.coalesced.max(self.collected);
         let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
-        if !self.clean || self.is_bare() || !is_known || !is_served || !is_here {
+        if !self.clean || self.is_log_only() || !is_known || !is_served || !is_here {
             return self.offer(from, ask.from, ask.epochs, ask.source, ask.above);
         }
         self.serve_images(from, ask);
@@ -72,54 +72,55 @@ impl SegmentCore {
     /// Handles page images that replace missing records.
     pub(super) fn on_images(&mut self, from: Origin, message: Images) {
         if let Err(reason) = self.admit_fill(message.epochs, message.source) {
-            return self.refuse(from, RequestId::new(0), reason);
+            return self.reject(from, RequestId::new(0), reason);
         }
-        let Some(images) = message.images.to_stored().filter(|images| self.are_sound(&message, images))
+        let Some(images) =
+            message.images.to_stored().filter(|images| self.are_images_valid(&message, images))
         else {
-            return self.refuse(from, RequestId::new(0), Refusal::BadRecords);
+            return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         };
         if self.out_of_space {
-            return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
+            return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
-        let own = self.own_segment();
+        let own = self.receiving_segment();
         match self.receiver.on_pages(&own, from, &message) {
-            Disposition::Ignore => {}
-            Disposition::Acknowledge => self.send_ack(from),
-            Disposition::NoteLeftBehind => self.note_left_behind(from),
-            Disposition::Request(request) => self.send(from, Message::AskImages(request)),
-            Disposition::RequestNext => self.ask_for_next_images(),
-            Disposition::Stage { pages, is_last } => {
+            PagesAction::Ignore => {}
+            PagesAction::Acknowledge => self.send_ack(from),
+            PagesAction::MarkTailStuck => self.mark_stuck(from),
+            PagesAction::Request(request) => self.send(from, Message::ImageRequest(request)),
+            PagesAction::RequestNext => self.request_next_images(),
+            PagesAction::Stage { pages, is_last } => {
                 let is_first = pages.start == own.pages.start;
                 self.queue(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
                 if is_last {
                     self.commit_images(&own);
                 }
-                self.ask_for_next_images();
+                self.request_next_images();
                 self.check_order();
             }
         }
     }
 
-    fn own_segment(&self) -> OwnSegment {
-        OwnSegment {
+    fn receiving_segment(&self) -> ReceivingSegment {
+        ReceivingSegment {
             address: self.durable.address,
             epochs: Epochs { volume: self.promised.volume_epoch, ..self.durable.epochs() },
             pages: self.durable.pages(),
             scl: self.links.scl(),
             coalesced: self.coalesced,
             is_tail: self.is_tail(),
-            must_stand_in: self.must_stand_in(),
+            must_substitute: self.must_substitute(),
             bugs: self.bugs,
         }
     }
 
     /// Returns requests that invite the other full segments to join a transfer from a peer. They are returned once per
     /// transfer.
-    pub(crate) fn image_invitations(&mut self) -> Vec<AskImages> {
+    pub(crate) fn image_invitations(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving() {
             return Vec::new();
         }
-        let (own, membership) = (self.own_segment(), &self.durable.membership);
+        let (own, membership) = (self.receiving_segment(), &self.durable.membership);
         let members = membership.members().iter().map(|member| member.segment);
         self.receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
     }
@@ -127,14 +128,14 @@ impl SegmentCore {
     /// Reports that the pages of the oldest `StageImages` are staged.
     pub(crate) fn on_images_staged(&mut self) {
         if self.receiver.on_staged() {
-            self.ask_for_next_images();
+            self.request_next_images();
         }
     }
 
-    fn ask_for_next_images(&mut self) {
-        let own = self.own_segment();
+    fn request_next_images(&mut self) {
+        let own = self.receiving_segment();
         for (origin, request) in self.receiver.take_requests(&own) {
-            self.send(origin, Message::AskImages(request));
+            self.send(origin, Message::ImageRequest(request));
         }
     }
 
@@ -154,7 +155,7 @@ impl SegmentCore {
     }
 
     /// Whether the message and its images are valid, as a correct peer would send them.
-    fn are_sound(&self, message: &Images, images: &[StoredPage]) -> bool {
+    fn are_images_valid(&self, message: &Images, images: &[StoredPage]) -> bool {
         let pages = self.durable.pages();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
@@ -162,16 +163,16 @@ impl SegmentCore {
         // Also check a history that is still being flushed, so that LSNs which it truncates do not become the segment's
         // base.
         let histories = [&self.durable.history, &self.promised.history];
-        let is_dead = |lsn| histories.iter().any(|h| h.is_voided(lsn));
+        let is_dead = |lsn| histories.iter().any(|h| h.is_truncated(lsn));
         let voided = is_dead(message.at) || is_dead(message.pg_tail) || message.at == Lsn::MAX;
         in_range && are_inside && !voided && message.pg_tail <= message.at
     }
 
     /// Whether the images being committed include records that this history truncates. A correct peer never sends such
     /// images, because they are as of a VDL.
-    pub(super) fn commits_what_is_voided(&self, history: &History) -> bool {
+    pub(super) fn commits_truncated_records(&self, history: &TruncationHistory) -> bool {
         let target = self.receiver.committing_target();
-        target.is_some_and(|target| history.is_voided(target.pg_tail) || history.is_voided(target.at))
+        target.is_some_and(|target| history.is_truncated(target.pg_tail) || history.is_truncated(target.at))
     }
 
     /// Whether a batch lies above a gap that a page transfer is closing, so that it would only wait. It can be fetched
@@ -189,10 +190,10 @@ impl SegmentCore {
         self.receiver.target().is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
     }
 
-    fn commit_images(&mut self, own: &OwnSegment) {
+    fn commit_images(&mut self, own: &ReceivingSegment) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
-        let Some(Target { at, pg_tail }) = self.receiver.begin_commit(own, token) else { return };
+        let Some(TransferTarget { at, pg_tail }) = self.receiver.begin_commit(own, token) else { return };
         let point = RestorePoint {
             linked: pg_tail,
             persisted_vdl: self.persisted.vdl.max(at),
@@ -206,12 +207,12 @@ impl SegmentCore {
 
     /// Handles expiry of the retry timer, and returns the requests to resend. Each goes to its donor, or to the
     /// accompanying sender handle if a recovery relays the pages.
-    pub(crate) fn image_questions(&mut self) -> Vec<(Option<Origin>, AskImages)> {
+    pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<Origin>, ImageRequest)> {
         self.receiver.on_timeout();
-        let routed = |(origin, ask): (Origin, AskImages)| {
+        let routed = |(origin, ask): (Origin, ImageRequest)| {
             ((ask.source == FillSource::Recovery).then_some(origin), ask)
         };
-        let own = self.own_segment();
+        let own = self.receiving_segment();
         self.receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
@@ -228,18 +229,18 @@ impl SegmentCore {
     /// Reports that the pages and positions of a `CommitImages` have atomically become durable.
     pub(crate) fn on_images_committed(&mut self, token: ControlToken) {
         self.receiver.on_committed(token);
-        self.take_committed_images();
+        self.apply_committed_images();
     }
 
     /// Advances the positions after a commit, once no history is being flushed. A pending history was validated against
     /// the old positions.
-    pub(super) fn take_committed_images(&mut self) {
+    pub(super) fn apply_committed_images(&mut self) {
         let is_settled = self.promised.history == self.durable.history && self.health == Health::Running;
         if !is_settled {
             return;
         }
         let Some((done, sender)) = self.receiver.take_committed() else { return };
-        for positions in [&mut self.heard, &mut self.persisted] {
+        for positions in [&mut self.received, &mut self.persisted] {
             if done.at > positions.vdl {
                 positions.vdl = done.at;
                 positions.pg_tail = done.pg_tail;

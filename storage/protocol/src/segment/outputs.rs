@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::RecordBatch;
 use crate::control::ControlState;
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
 use crate::message::*;
 use crate::stored_page::StoredPage;
@@ -45,7 +45,7 @@ pub struct RestorePoint {
 
 /// The requester of records, which determines the form of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RecordsFor {
+pub enum RecordRequester {
     /// A recovery, which gets one `Records` message with this request ID.
     Recovery(RequestId),
     /// This peer, which gets `Fill` messages from the start of the range on.
@@ -80,9 +80,9 @@ pub enum Output {
     },
     /// A new history is in effect. Remove truncated records from every index, and drop page images above the start of a
     /// truncated range and anything else materialised from such records.
-    HistoryInForce {
+    HistoryInstalled {
         /// The new history.
-        history: Arc<History>,
+        history: Arc<TruncationHistory>,
         /// The SCL under the new history. It may have decreased.
         scl: Lsn,
     },
@@ -101,7 +101,7 @@ pub enum Output {
         /// The requester.
         to: Origin,
         /// The kind of requester, which determines the form of the response.
-        answer: RecordsFor,
+        requester: RecordRequester,
         /// The epochs in effect now.
         epochs: Epochs,
         /// The start of the LSN range, exclusive.

@@ -6,7 +6,7 @@ impl SegmentCore {
     /// Promises an epoch, and responds with a report taken after the promise is flushed (rules 3 and 4).
     pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
         if let Err(reason) = self.check_promise(seal.volume_epoch) {
-            return self.refuse(from, seal.request, reason);
+            return self.reject(from, seal.request, reason);
         }
         if seal.volume_epoch > self.promised.volume_epoch {
             self.first_seal = Some(seal);
@@ -19,11 +19,11 @@ impl SegmentCore {
             let report = self.report(seal.request);
             return self.send(from, Message::SealReport(report.into()));
         }
-        if self.bugs.has(Planted::ReportBeforeSeal) {
+        if self.bugs.has(InjectedBug::ReportBeforeSeal) {
             return self.report_before_seal(from, &seal);
         }
         self.promise_epoch(seal.volume_epoch);
-        self.persist_control(Some((from, seal.request, Then::Seal)));
+        self.persist_control(Some((from, seal.request, ControlReply::Seal)));
         self.check_order();
     }
 
@@ -34,7 +34,7 @@ impl SegmentCore {
     /// its copies of records that are live under the base history would be rejected as truncated.
     pub(super) fn on_write_history(&mut self, from: Origin, write: &WriteHistory) {
         if let Err(reason) = self.admit_history(write) {
-            return self.refuse(from, write.request, reason);
+            return self.reject(from, write.request, reason);
         }
         self.promise_epoch(write.volume_epoch);
         if self.promised.is_superseded_by(&write.history, write.volume_epoch) {
@@ -44,43 +44,43 @@ impl SegmentCore {
         if self.promised == self.durable {
             return self.send_history_written(from, write.request);
         }
-        self.persist_control(Some((from, write.request, Then::History)));
+        self.persist_control(Some((from, write.request, ControlReply::History)));
         self.check_order();
     }
 
-    fn admit_history(&self, write: &WriteHistory) -> Result<(), Refusal> {
+    fn admit_history(&self, write: &WriteHistory) -> Result<(), RejectReason> {
         self.check_promise(write.volume_epoch)?;
         if write.history.epoch() > write.volume_epoch {
-            return Err(Refusal::BadRecords);
+            return Err(RejectReason::BadRecords);
         }
         let newer = self.promised.is_superseded_by(&write.history, write.volume_epoch);
-        let is_too_deep =
-            self.links.can_void(&write.history).is_err() || self.commits_what_is_voided(&write.history);
+        let is_too_deep = self.links.check_can_truncate(&write.history).is_err()
+            || self.commits_truncated_records(&write.history);
         if newer && is_too_deep {
-            return Err(Refusal::HistoryTooDeep { linked: self.links.base() });
+            return Err(RejectReason::HistoryTooDeep { linked: self.links.base() });
         }
         Ok(())
     }
 
-    fn check_promise(&self, epoch: VolumeEpoch) -> Result<(), Refusal> {
+    fn check_promise(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
         let current = self.promised.volume_epoch;
-        if epoch < current { Err(Refusal::Fenced { current }) } else { Ok(()) }
+        if epoch < current { Err(RejectReason::Fenced { current }) } else { Ok(()) }
     }
 
     /// Installs a membership if it is newer.
     pub(super) fn on_write_membership(&mut self, from: Origin, write: &WriteMembership) {
         if let Err(reason) = self.admit_recovery(write.volume_epoch) {
-            return self.refuse(from, write.request, reason);
+            return self.reject(from, write.request, reason);
         }
         if write.membership.epoch() > self.promised.membership_epoch() {
             if self.promised.join_point().is_none() && write.membership.member(write.to.segment).is_some() {
                 // A retired segment cannot rejoin, because its records may be gone (rule 24).
-                return self.refuse(from, write.request, Refusal::UnknownSegment);
+                return self.reject(from, write.request, RejectReason::UnknownSegment);
             }
             self.promised.membership = Arc::clone(&write.membership);
         }
-        let then = (!write.is_notice_of_retirement()).then_some((from, write.request, Then::Membership));
+        let then = (!write.is_retirement_notice()).then_some((from, write.request, ControlReply::Membership));
         if self.promised != self.durable {
             self.persist_control(then);
         } else if then.is_some() {
@@ -90,28 +90,28 @@ impl SegmentCore {
 
     /// Handles a creation request for a segment that exists. It changes nothing, and gets a response once the segment's
     /// state is durable.
-    pub(super) fn on_create_again(&mut self, from: Origin, create: &CreateSegment) {
+    pub(super) fn on_duplicate_create(&mut self, from: Origin, create: &CreateSegment) {
         let same = create.volume == self.durable.volume
             && create.membership.member(create.to.segment)
                 == self.durable.membership.member(create.to.segment)
             && create.to == self.durable.address
             && create.segment_pages == self.durable.geometry.segment_pages();
         if !same {
-            return self.refuse(from, create.request, Refusal::UnknownSegment);
+            return self.reject(from, create.request, RejectReason::UnknownSegment);
         }
         if self.unflushed_control.is_empty() {
             return self.send_status(from, create.request);
         }
-        self.persist_control(Some((from, create.request, Then::Status)));
+        self.persist_control(Some((from, create.request, ControlReply::Status)));
     }
 
-    pub(super) fn persist_control(&mut self, then: Option<(Origin, RequestId, Then)>) {
+    pub(super) fn persist_control(&mut self, reply: Option<(Origin, RequestId, ControlReply)>) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
         let control = self.promised.clone();
         let early_report = None;
         self.queue(Output::PersistControl { token, control: control.clone() });
-        self.unflushed_control.push_back(UnflushedControl { token, control, then, early_report });
+        self.unflushed_control.push_back(UnflushedControl { token, control, reply, early_report });
     }
 
     /// Implements the injected bug `ReportBeforeSeal`.
@@ -120,7 +120,7 @@ impl SegmentCore {
         let mut report = self.report(seal.request);
         report.volume_epoch = seal.volume_epoch;
         self.promised.volume_epoch = seal.volume_epoch;
-        self.persist_control(Some((from, seal.request, Then::Seal)));
+        self.persist_control(Some((from, seal.request, ControlReply::Seal)));
         self.promised = before;
         if let Some(last) = self.unflushed_control.back_mut() {
             last.early_report = Some(report);
@@ -140,34 +140,34 @@ impl SegmentCore {
             let Some(done) = self.unflushed_control.pop_front() else { break };
             let new_history = done.control.history != self.durable.history;
             self.durable = done.control;
-            if self.bugs.has(Planted::ReportBeforeSeal) {
+            if self.bugs.has(InjectedBug::ReportBeforeSeal) {
                 self.promise_epoch(self.durable.volume_epoch.max(self.promised.volume_epoch));
             }
             if new_history {
-                self.put_history_in_force();
+                self.install_history();
             }
             if self.health == Health::LogDead {
                 return;
             }
-            if let Some((from, request, then)) = done.then {
-                self.answer_promise(from, request, then, done.early_report);
+            if let Some((from, request, then)) = done.reply {
+                self.send_control_reply(from, request, then, done.early_report);
             }
         }
-        self.take_committed_images();
+        self.apply_committed_images();
         self.check_order();
     }
 
-    fn put_history_in_force(&mut self) {
+    fn install_history(&mut self) {
         let history = Arc::clone(&self.durable.history);
-        if self.links.can_void(&history).is_err() {
+        if self.links.check_can_truncate(&history).is_err() {
             // The history was valid when it arrived. Since then, records that it truncates were linked at or below the
             // persisted VDL, which a correct history never does. The segment is now unusable and must not respond.
             return self.on_flush_failed();
         }
         self.links.apply_history(&history);
-        for positions in [&mut self.heard, &mut self.persisted] {
-            positions.vdl = history.clipped(positions.vdl);
-            positions.pg_tail = history.clipped(positions.pg_tail);
+        for positions in [&mut self.received, &mut self.persisted] {
+            positions.vdl = history.clamp_to_live(positions.vdl);
+            positions.pg_tail = history.clamp_to_live(positions.pg_tail);
             positions.read_floor = positions.read_floor.min(positions.vdl);
         }
         // There was no record between the last linked one and the old persisted VDL, so nothing is undone.
@@ -176,36 +176,36 @@ impl SegmentCore {
         self.receiver.on_coalesced_lowered(self.coalesced);
         self.collected = self.collected.min(limit);
         let scl = self.links.scl();
-        self.queue(Output::HistoryInForce { history, scl });
+        self.queue(Output::HistoryInstalled { history, scl });
     }
 
-    fn answer_promise(
+    fn send_control_reply(
         &mut self,
         from: Origin,
         request: RequestId,
-        then: Then,
+        then: ControlReply,
         early_report: Option<SealReport>,
     ) {
         match then {
             // A newer promise has superseded this one, so the report would be of no use to the requester.
-            Then::Seal if self.promised.volume_epoch != self.durable.volume_epoch => {
+            ControlReply::Seal if self.promised.volume_epoch != self.durable.volume_epoch => {
                 let current = self.promised.volume_epoch;
-                self.refuse(from, request, Refusal::Fenced { current });
+                self.reject(from, request, RejectReason::Fenced { current });
             }
-            Then::Seal => {
+            ControlReply::Seal => {
                 let report = early_report.unwrap_or_else(|| self.report(request));
                 self.send(from, Message::SealReport(report.into()));
             }
-            Then::History => self.send_history_written(from, request),
-            Then::Membership => self.send_membership_written(from, request),
-            Then::Status => self.send_status(from, request),
+            ControlReply::History => self.send_history_written(from, request),
+            ControlReply::Membership => self.send_membership_written(from, request),
+            ControlReply::Status => self.send_status(from, request),
         }
     }
 
     /// The SCL that the segment would have under a later history, or `None` if that history truncates records that
     /// cannot be undone here.
-    pub fn scl_under(&self, history: &crate::history::History) -> Option<Lsn> {
-        crate::recovery::live_scl(&self.report(RequestId::new(0)), history)
+    pub fn scl_under(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
+        crate::recovery_decision::live_scl(&self.report(RequestId::new(0)), history)
     }
 
     /// The segment's current state, as reported to a recovery.

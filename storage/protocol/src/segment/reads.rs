@@ -10,7 +10,7 @@ impl SegmentCore {
     pub fn on_read(&mut self, from: Origin, read: ReadPage) {
         match self.admit_read(&read) {
             Ok(()) => self.queue(Output::ServePage { to: from, read }),
-            Err(reason) => self.refuse(from, read.request, reason),
+            Err(reason) => self.reject(from, read.request, reason),
         }
     }
 
@@ -20,42 +20,42 @@ impl SegmentCore {
     ///
     /// # Errors
     /// Returns why the requester must try another segment, or must first refresh its epochs.
-    pub fn admit_read(&self, read: &ReadPage) -> Result<(), Refusal> {
+    pub fn admit_read(&self, read: &ReadPage) -> Result<(), RejectReason> {
         match self.admit(read.epochs) {
-            Err(Refusal::NeedHistory { .. }) if self.serves_early(read) => {}
+            Err(RejectReason::NeedHistory { .. }) if self.can_serve_early_read(read) => {}
             admitted => admitted?,
         }
-        if self.is_bare() {
-            return Err(Refusal::NoPages);
+        if self.is_log_only() {
+            return Err(RejectReason::NoPages);
         }
         if !self.clean {
-            return Err(Refusal::Damaged);
+            return Err(RejectReason::Damaged);
         }
         if !self.durable.pages().contains(&read.page.get()) {
-            return Err(Refusal::WrongPage);
+            return Err(RejectReason::WrongPage);
         }
         // Images that replaced records contain no older versions of their pages.
-        let floor = self.heard.read_floor.max(self.collected);
+        let floor = self.received.read_floor.max(self.collected);
         if read.read_point < floor {
-            return Err(Refusal::BelowReadFloor { floor });
+            return Err(RejectReason::BelowReadFloor { floor });
         }
         let scl = self.links.scl();
-        if scl < read.read_point.min(read.pg_tail) && !self.bugs.has(Planted::ReadsBehind) {
-            return Err(Refusal::Behind { scl });
+        if scl < read.read_point.min(read.pg_tail) && !self.bugs.has(InjectedBug::ReadsBehind) {
+            return Err(RejectReason::Behind { scl });
         }
         Ok(())
     }
 
     /// Whether a recovery's base history is enough to serve this read (rule 28). The history that follows may truncate
     /// any record above the group's tail.
-    fn serves_early(&self, read: &ReadPage) -> bool {
+    fn can_serve_early_read(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer, joined, .. } = &self.durable;
         let has_base = *history_writer == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
         let linked = self.links.chain().0.into_iter().map(|run| (run.first, run.last));
-        let mut held = linked.chain(self.waiting().map(|(first, last, _)| (first, last)));
+        let mut held = linked.chain(self.waiting_extents().map(|(first, last, _)| (first, last)));
         let is_in_doubt = read.pg_tail < read.read_point
             && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)
-            && !self.bugs.has(Planted::EarlyReadOfVoided);
+            && !self.bugs.has(InjectedBug::EarlyReadOfTruncated);
         has_base && *joined && !self.is_retired() && !is_in_doubt
     }
 
@@ -63,8 +63,9 @@ impl SegmentCore {
     ///
     /// # Errors
     /// Same as [`SegmentCore::admit_read`].
-    pub fn admit_range(&self, range: &ReadRange) -> Result<(), Refusal> {
-        let page = ReadRange::pages(range.first.page, range.wanted).last().ok_or(Refusal::WrongPage)?;
+    pub fn admit_range(&self, range: &ReadRange) -> Result<(), RejectReason> {
+        let page =
+            ReadRange::pages(range.first.page, range.page_mask).last().ok_or(RejectReason::WrongPage)?;
         self.admit_read(&range.first).and(self.admit_read(&ReadPage { page, ..range.first }))
     }
 
@@ -72,13 +73,13 @@ impl SegmentCore {
         let scl = self.links.scl();
         let admitted = self
             .admit_recovery(fetch.volume_epoch)
-            .and_then(|()| if self.is_retired() { Err(Refusal::UnknownSegment) } else { Ok(()) })
-            .and_then(|()| if fetch.upto > scl { Err(Refusal::Behind { scl }) } else { Ok(()) });
+            .and_then(|()| if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) })
+            .and_then(|()| if fetch.upto > scl { Err(RejectReason::Behind { scl }) } else { Ok(()) });
         match admitted {
-            Err(reason) => self.refuse(from, fetch.request, reason),
+            Err(reason) => self.reject(from, fetch.request, reason),
             Ok(()) => self.queue(Output::ServeRecords {
                 to: from,
-                answer: RecordsFor::Recovery(fetch.request),
+                requester: RecordRequester::Recovery(fetch.request),
                 epochs: self.durable.epochs(),
                 after: fetch.after,
                 upto: fetch.upto,
@@ -87,12 +88,12 @@ impl SegmentCore {
         }
     }
 
-    pub(super) fn on_ask_gaps(&mut self, from: Origin, ask: AskGaps) {
-        if let Some(notice) = self.notice_of_retirement(&ask) {
+    pub(super) fn on_gap_request(&mut self, from: Origin, ask: GapRequest) {
+        if let Some(notice) = self.retirement_notice(&ask) {
             return self.send(from, notice);
         }
         if let Err(reason) = self.admit(ask.epochs) {
-            return self.refuse(from, RequestId::new(0), reason);
+            return self.reject(from, RequestId::new(0), reason);
         }
         let upto = ask.upto.min(self.links.scl());
         if upto <= ask.scl {
@@ -101,7 +102,7 @@ impl SegmentCore {
         }
         self.queue(Output::ServeRecords {
             to: from,
-            answer: RecordsFor::Peer(Address { pg: self.durable.address.pg, segment: ask.from }),
+            requester: RecordRequester::Peer(Address { pg: self.durable.address.pg, segment: ask.from }),
             epochs: self.durable.epochs(),
             after: ask.scl,
             upto,
@@ -112,13 +113,13 @@ impl SegmentCore {
     /// The gossip request to send to a peer, if this segment may send one: for the gap above SCL if one is known, or
     /// else for any records above SCL. `CatchUp` decides when and where to send it. Returns `None` during a page
     /// transfer.
-    pub fn gap_question(&self, peer: Address) -> Option<AskGaps> {
+    pub fn gap_request(&self, peer: Address) -> Option<GapRequest> {
         let epochs = self.durable.epochs();
         self.admit(epochs).ok()?;
         if self.waits_for_images() {
             return None;
         }
-        Some(AskGaps {
+        Some(GapRequest {
             to: peer,
             from: self.durable.address.segment,
             epochs,

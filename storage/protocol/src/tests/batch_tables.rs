@@ -7,13 +7,13 @@ use super::{batch_of, lsn, run_of};
 use crate::batch::{BatchBuilder, BatchError, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 use crate::bytes::SharedBytes;
 
-fn joined(batches: &[RecordBatch]) -> SharedBytes {
+fn concatenated(batches: &[RecordBatch]) -> SharedBytes {
     let bytes: Vec<u8> = batches.iter().flat_map(|b| b.bytes().to_vec()).collect();
     SharedBytes::from(bytes)
 }
 
 #[test]
-fn a_batch_survives_its_bytes() {
+fn a_batch_round_trips() {
     let batch =
         batch_of(3, 4, &[(7, 6, false), (8, 7, true), (11, 10, false), (12, 11, false), (20, 19, true)]);
     let parsed = RecordBatch::parse(batch.bytes().clone()).expect("a batch");
@@ -31,14 +31,14 @@ fn a_batch_survives_its_bytes() {
 }
 
 #[test]
-fn other_bytes_are_refused() {
+fn invalid_batches_are_rejected() {
     let table = [
         (SharedBytes::from(vec![]), BatchError::Empty),
-        (joined(&[run_of(0, 1, 3), run_of(4, 5, 6)]), BatchError::BrokenLink(lsn(5))),
-        (joined(&[run_of(0, 1, 3), run_of(0, 1, 3)]), BatchError::BrokenLink(lsn(1))),
-        (joined(&[run_of(0, 1, 3), batch_of(1, 3, &[(4, 3, true)])]), BatchError::MixedGroups(lsn(4))),
+        (concatenated(&[run_of(0, 1, 3), run_of(4, 5, 6)]), BatchError::BrokenLink(lsn(5))),
+        (concatenated(&[run_of(0, 1, 3), run_of(0, 1, 3)]), BatchError::BrokenLink(lsn(1))),
+        (concatenated(&[run_of(0, 1, 3), batch_of(1, 3, &[(4, 3, true)])]), BatchError::MixedGroups(lsn(4))),
         // The volume chain must not skip a record of the batch itself.
-        (joined(&[run_of(0, 1, 3), batch_of(0, 3, &[(5, 2, true)])]), BatchError::BrokenLink(lsn(5))),
+        (concatenated(&[run_of(0, 1, 3), batch_of(0, 3, &[(5, 2, true)])]), BatchError::BrokenLink(lsn(5))),
         (SharedBytes::from(vec![1; MAX_BATCH_BYTES + 1]), BatchError::TooLong(MAX_BATCH_BYTES + 1)),
     ];
     for (bytes, expected) in table {
@@ -53,7 +53,7 @@ fn other_bytes_are_refused() {
 }
 
 #[test]
-fn parts_are_batches() {
+fn slices_are_valid_batches() {
     let records = [(7, 6, false), (8, 7, true), (11, 10, false), (12, 11, true), (20, 19, true)];
     let batch = batch_of(3, 4, &records);
     for after in 0..=21 {
@@ -73,7 +73,7 @@ fn parts_are_batches() {
 }
 
 #[test]
-fn neighbours_make_one_run() {
+fn consecutive_lsns_form_one_run() {
     let batch = run_of(9, 10, 500);
     let run = LsnRun { prev_volume: lsn(9), first: lsn(10), last: lsn(500) };
     assert_eq!(batch.summary().runs(), [run]);

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::segment_tables::{OTHER, address, append, create, persisted, said, segment};
-use super::{lsn, six};
-use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, DonationId, LocalSegments, Route};
+use super::segment_tables::{OTHER, address, append, complete_flush, create, describe_outputs, segment};
+use super::{lsn, six_members};
+use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, Route, TransferId};
 use crate::control::ControlState;
 use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
 use crate::message::*;
@@ -52,11 +52,11 @@ fn node_process() -> (CatchUp, Shard) {
 /// An embedded shard in which segment 1 is empty, and segment 3 holds records up to 30.
 fn embedded() -> (CatchUp, Shard) {
     let to = Address { segment: SegmentId::new(3), ..address() };
-    let control = ControlState::created(&CreateSegment { to, ..create(3, six(1)) });
+    let control = ControlState::for_new_segment(&CreateSegment { to, ..create(3, six_members(1)) });
     let mut ahead = SegmentCore::restore(control.expect("a member"), RestorePoint::default());
     append(&mut ahead, 0, 1, 30);
-    persisted(&mut ahead, 1);
-    said(&mut ahead);
+    complete_flush(&mut ahead, 1);
+    describe_outputs(&mut ahead);
     (CatchUp::new(3, false), Shard { segments: vec![segment(), ahead].into(), is_connected: false })
 }
 
@@ -88,15 +88,15 @@ fn pages(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images
 
 fn describe(action: CatchUpAction, shard: &Shard) -> String {
     match action {
-        CatchUpAction::Send(to, Message::AskGaps(ask)) => format!("records@{to} above {}", ask.scl),
-        CatchUpAction::Send(to, Message::AskImages(ask)) if ask.at == Lsn::ZERO => format!("invite@{to}"),
-        CatchUpAction::Send(to, Message::AskImages(ask)) => format!("pages@{to} from {}", ask.first_page),
-        CatchUpAction::AskNeighbour(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
+        CatchUpAction::Send(to, Message::GapRequest(ask)) => format!("records@{to} above {}", ask.scl),
+        CatchUpAction::Send(to, Message::ImageRequest(ask)) if ask.at == Lsn::ZERO => format!("invite@{to}"),
+        CatchUpAction::Send(to, Message::ImageRequest(ask)) => format!("pages@{to} from {}", ask.first_page),
+        CatchUpAction::RequestFromNeighbour(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
         CatchUpAction::ServePages { request, .. } => {
             format!("serve {} at {}", request.first_page, request.at)
         }
         CatchUpAction::DropReadAhead(_) => "drop".to_string(),
-        CatchUpAction::PollSegment(_) => said(&mut shard.segments.borrow_mut()[0]),
+        CatchUpAction::PollSegment(_) => describe_outputs(&mut shard.segments.borrow_mut()[0]),
         CatchUpAction::GossipRound(_) => String::new(),
         CatchUpAction::WakeBackground => "wake".to_string(),
         other => format!("{other:?}"),
@@ -104,7 +104,7 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
 }
 
 /// Runs a table. Each row has the time, the step, and the expected actions followed by the resulting pin.
-fn play((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
+fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
     for (row, (now_ms, step, expected)) in table.into_iter().enumerate() {
         let events = match step {
             Step::Event(event) => vec![event],
@@ -115,12 +115,12 @@ fn play((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) 
             Step::Records(after, last) => {
                 let core = &mut shard.segments.borrow_mut()[0];
                 append(core, after, after + 1, last);
-                persisted(core, u64::MAX);
-                said(core);
+                complete_flush(core, u64::MAX);
+                describe_outputs(core);
                 vec![CatchUpEvent::RecordsReceived, CatchUpEvent::GroupChanged(PG)]
             }
         };
-        let mut words = vec![said(&mut shard.segments.borrow_mut()[0])];
+        let mut words = vec![describe_outputs(&mut shard.segments.borrow_mut()[0])];
         for event in events {
             let actions = machine.handle(now_ms, event, &*shard);
             words.extend(actions.into_iter().map(|action| describe(action, shard)));
@@ -132,7 +132,7 @@ fn play((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) 
 }
 
 #[test]
-fn a_gap_is_asked_of_peers_in_turn_and_less_and_less_often() {
+fn a_gap_is_requested_from_peers_round_robin_with_backoff() {
     let table = vec![
         (0, Step::Records(20, 25), ""),
         (200, TICK, "wake, records@4 above 0"),
@@ -148,34 +148,34 @@ fn a_gap_is_asked_of_peers_in_turn_and_less_and_less_often() {
         (60_000, TICK, "records@6 above 15"),
         (60_400, TICK, "records@2 above 15"),
     ];
-    play(&mut node_process(), table);
+    run_table(&mut node_process(), table);
 }
 
 #[test]
 fn an_idle_node_process_probes_and_an_idle_embedded_shard_sleeps() {
     let mut process = node_process();
-    play(
+    run_table(
         &mut process,
         vec![(200, TICK, "records@4 above 0"), (1_600, TICK, ""), (1_800, TICK, "records@5 above 0")],
     );
     assert_eq!(process.0.next_deadline(), Some(2_000));
     let mut shard = embedded();
-    play(&mut shard, vec![(200, TICK, ""), (60_000, TICK, "")]);
+    run_table(&mut shard, vec![(200, TICK, ""), (60_000, TICK, "")]);
     assert_eq!(shard.0.next_deadline(), None);
 }
 
 #[test]
-fn neighbours_are_asked_until_the_group_is_even() {
+fn neighbours_are_queried_until_the_group_is_in_sync() {
     let mut shard = embedded();
     let table = vec![
         (0, Step::Event(CatchUpEvent::GroupChanged(PG)), ""),
-        (0, Step::Event(CatchUpEvent::BackgroundPassed), "neighbour 3 above 0"),
+        (0, Step::Event(CatchUpEvent::BackgroundPassDone), "neighbour 3 above 0"),
         (1_000, TICK, ""),
         (2_000, TICK, "neighbour 3 above 0"),
         (2_000, Step::Records(0, 30), ""),
         (4_000, TICK, "wake"),
     ];
-    play(&mut shard, table);
+    run_table(&mut shard, table);
     assert_eq!(shard.0.next_deadline(), None);
 }
 
@@ -183,7 +183,7 @@ fn neighbours_are_asked_until_the_group_is_even() {
 fn an_embedded_transfer_is_retried_and_then_replaced() {
     let table = vec![
         (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
-        (0, Step::Event(CatchUpEvent::BackgroundPassed), ""),
+        (0, Step::Event(CatchUpEvent::BackgroundPassDone), ""),
         (1_000, TICK, ""),
         (2_000, TICK, "pages@9 from 50"),
         (4_000, TICK, "pages@9 from 50"),
@@ -191,16 +191,16 @@ fn an_embedded_transfer_is_retried_and_then_replaced() {
         (8_000, TICK, "pages@9 from 50"),
         (10_000, TICK, "wake, neighbour 3 above 0"),
     ];
-    play(&mut embedded(), table);
+    run_table(&mut embedded(), table);
 }
 
 #[test]
-fn a_donor_without_a_connection_is_given_up_at_once() {
+fn a_donor_without_a_connection_is_abandoned_at_once() {
     let table = vec![
         (0, Step::Pages(pages(4, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
         (2_000, TICK, "wake, neighbour 3 above 0"),
     ];
-    play(&mut embedded(), table);
+    run_table(&mut embedded(), table);
 }
 
 #[test]
@@ -220,43 +220,43 @@ fn a_transfer_counts_once_its_commit_is_durable() {
         (60_000, committed(2), ""),
         (60_000, committed(1), "ack@2 30"),
     ];
-    play(&mut process, table);
+    run_table(&mut process, table);
     assert!(!process.1.segments.borrow()[0].is_receiving());
 }
 
-fn requested(at: u64, first_page: u64) -> Step {
+fn pages_requested(at: u64, first_page: u64) -> Step {
     Step::Event(CatchUpEvent::PagesRequested { to: OTHER, request: pages(3, at, first_page, None) })
 }
 
-fn sent() -> Step {
-    Step::Event(CatchUpEvent::PagesSent(DonationId::of(&pages(3, 0, 0, None))))
+fn pages_sent() -> Step {
+    Step::Event(CatchUpEvent::PagesSent(TransferId::from_message(&pages(3, 0, 0, None))))
 }
 
-fn ended() -> Step {
-    Step::Event(CatchUpEvent::ServingEnded(DonationId::of(&pages(3, 0, 0, None))))
+fn serving_ended() -> Step {
+    Step::Event(CatchUpEvent::ServingEnded(TransferId::from_message(&pages(3, 0, 0, None))))
 }
 
 #[test]
-fn a_donor_serves_one_message_at_a_time_and_repeats_less_and_less_often() {
+fn a_donor_serves_one_message_at_a_time_and_resends_with_backoff() {
     let table = vec![
-        (0, requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, requested(40, 0), "pin 40"),
-        (0, sent(), "pin 40"),
-        (0, ended(), "pin 40"),
+        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_requested(40, 0), "pin 40"),
+        (0, pages_sent(), "pin 40"),
+        (0, serving_ended(), "pin 40"),
         // The first message is always resent.
-        (0, requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, sent(), "pin 40"),
-        (0, requested(40, 10), "pin 40"),
-        (0, ended(), "serve 10 at 40, pin 40"),
-        (0, sent(), "pin 40"),
-        (0, ended(), "pin 40"),
-        (2_000, requested(40, 10), "serve 10 at 40, pin 40"),
-        (2_000, sent(), "pin 40"),
-        (2_000, ended(), "pin 40"),
-        (4_000, requested(40, 10), "pin 40"),
-        (6_000, requested(40, 10), "serve 10 at 40, pin 40"),
+        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent(), "pin 40"),
+        (0, pages_requested(40, 10), "pin 40"),
+        (0, serving_ended(), "serve 10 at 40, pin 40"),
+        (0, pages_sent(), "pin 40"),
+        (0, serving_ended(), "pin 40"),
+        (2_000, pages_requested(40, 10), "serve 10 at 40, pin 40"),
+        (2_000, pages_sent(), "pin 40"),
+        (2_000, serving_ended(), "pin 40"),
+        (4_000, pages_requested(40, 10), "pin 40"),
+        (6_000, pages_requested(40, 10), "serve 10 at 40, pin 40"),
     ];
-    play(&mut embedded(), table);
+    run_table(&mut embedded(), table);
 }
 
 #[test]
@@ -264,30 +264,30 @@ fn a_pin_lasts_while_pages_are_requested_or_read() {
     let out_of_space = || Step::Event(CatchUpEvent::OutOfSpace);
     let mut shard = embedded();
     let table = vec![
-        (0, requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, sent(), "pin 40"),
+        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent(), "pin 40"),
         // The transfer restarts while pages as of the old LSN are being read.
-        (0, requested(50, 0), "pin 40"),
-        (0, ended(), "serve 0 at 50, wake, pin 50"),
+        (0, pages_requested(50, 0), "pin 40"),
+        (0, serving_ended(), "serve 0 at 50, wake, pin 50"),
         (9_000, TICK, "pin 50"),
         (9_000, out_of_space(), "pin 50"),
-        (9_000, ended(), "pin 50"),
+        (9_000, serving_ended(), "pin 50"),
         (9_000, out_of_space(), "drop, wake"),
-        (9_000, requested(60, 0), "serve 0 at 60, pin 60"),
-        (9_000, ended(), "pin 60"),
+        (9_000, pages_requested(60, 0), "serve 0 at 60, pin 60"),
+        (9_000, serving_ended(), "pin 60"),
         (14_800, TICK, "pin 60"),
     ];
-    play(&mut shard, table);
+    run_table(&mut shard, table);
     assert_eq!(shard.0.next_deadline(), Some(15_000));
-    play(&mut shard, vec![(15_000, TICK, "drop, wake")]);
+    run_table(&mut shard, vec![(15_000, TICK, "drop, wake")]);
 }
 
 #[test]
 fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
     let table = vec![
-        (0, requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, sent(), "pin 40"),
-        (0, ended(), "pin 40"),
+        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent(), "pin 40"),
+        (0, serving_ended(), "pin 40"),
         (0, Step::Pages(pages(3, 40, 0, Some(10))), "stage anew 0, ask@2 0..10 at 40, pin 40"),
         (0, Step::Pages(pages(3, 40, 10, Some(20))), "stage 0, ask@2 0..20 at 40, pin 40"),
         (0, Step::Pages(pages(3, 40, 20, Some(30))), "stage 0, ask@2 0..30 at 40, pin 40"),
@@ -300,5 +300,5 @@ fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
         (64_000, TICK, "pages@9 from 40, pin 40"),
         (68_000, TICK, "pages@9 from 40, drop, wake"),
     ];
-    play(&mut embedded(), table);
+    run_table(&mut embedded(), table);
 }

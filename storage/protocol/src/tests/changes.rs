@@ -9,12 +9,12 @@ use crate::control::ControlState;
 use crate::geometry::{Member, Membership};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::message::{Address, CreateSegment, Images, Message};
-use crate::replacement::{NewSegment, ReplacementCore, ReplacementState};
+use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 
 impl World {
     /// Partitions a recovery from some segments, which the writer that it fences can still reach. The worst case is to
     /// cut it off from the segments that are up to date.
-    pub(crate) fn cut_off_opener(&mut self, opener: usize) {
+    pub(crate) fn partition_recovery(&mut self, recovery: usize) {
         let mode = self.rng.below(10);
         if mode < 3 {
             return;
@@ -33,20 +33,20 @@ impl World {
             }
             let count = if mode >= 6 { most } else { self.rng.below(most + 1) };
             for segment in &order[..count] {
-                let pairs: Vec<_> = self.pairs(Party::Opener(opener), *segment).collect();
+                let pairs: Vec<_> = self.link_directions(Party::Recovery(recovery), *segment).collect();
                 self.blocked.extend(pairs);
             }
-            self.hide_opener(&order[count..]);
+            self.hide_recovery_from_writer(&order[count..]);
         }
     }
 
     /// Keeps the old writer from learning that it is fenced. Its links to the segments that the recovery reaches are
     /// cut, either both ways or only towards the segments.
-    fn hide_opener(&mut self, reached: &[SegmentId]) {
+    fn hide_recovery_from_writer(&mut self, reached: &[SegmentId]) {
         let mode = self.rng.below(4);
         let Some(writer) = self.writers.len().checked_sub(1).filter(|_| mode > 0) else { return };
         for segment in reached {
-            let pairs: Vec<_> = self.pairs(Party::Writer(writer), *segment).collect();
+            let pairs: Vec<_> = self.link_directions(Party::Writer(writer), *segment).collect();
             // The first of a pair is the direction to the segment.
             self.blocked.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
         }
@@ -56,7 +56,11 @@ impl World {
         self.nodes.iter().any(|n| n.address.segment == segment && n.slow)
     }
 
-    fn pairs(&self, party: Party, segment: SegmentId) -> impl Iterator<Item = (Party, Party)> + use<> {
+    fn link_directions(
+        &self,
+        party: Party,
+        segment: SegmentId,
+    ) -> impl Iterator<Item = (Party, Party)> + use<> {
         let at = self.nodes.iter().position(|n| n.address.segment == segment);
         at.into_iter()
             .flat_map(move |at| [(party, Party::Segment(at)), (Party::Segment(at), party)].into_iter())
@@ -109,7 +113,8 @@ impl World {
         let known = Arc::clone(&self.memberships[group]);
         // A writer that did not start the change resumes from the membership in the metadata store.
         let epoch = self.epoch;
-        let begun = self.changing[group].take().filter(|(by, _)| *by == epoch).map(|(_, machine)| machine);
+        let begun =
+            self.replacements[group].take().filter(|(by, _)| *by == epoch).map(|(_, machine)| machine);
         let mut machine = match begun.or_else(|| ReplacementCore::resume(pg, &known)) {
             Some(machine) => machine,
             None => {
@@ -126,15 +131,15 @@ impl World {
             }
         };
         if self.rng.percent(5) {
-            machine.give_up();
+            machine.abandon();
         }
         let step = machine.next_step(&mut self.writers[writer].core).expect("quorums overlap");
-        let is_over = self.carry_out(writer, &mut machine, step);
-        self.changing[group] = (!is_over).then_some((epoch, machine));
+        let is_over = self.execute_step(writer, &mut machine, step);
+        self.replacements[group] = (!is_over).then_some((epoch, machine));
     }
 
     /// Executes one step of a replacement. Returns whether it was the last.
-    pub(crate) fn carry_out(
+    pub(crate) fn execute_step(
         &mut self,
         writer: usize,
         machine: &mut ReplacementCore,
@@ -148,19 +153,19 @@ impl World {
                 let status = made.and_then(|n| n.core.as_ref()).map(|core| core.status(create.request));
                 status.iter().for_each(|status| machine.on_created(status));
             }
-            ReplacementState::Name(next) => {
+            ReplacementState::Publish(next) => {
                 let group = pg.get() as usize;
                 if next.epoch() != self.memberships[group].epoch().next() {
-                    machine.on_overtaken();
+                    machine.on_superseded();
                     return true;
                 }
                 self.memberships[group] = next;
                 self.changes += 1;
-                machine.on_named();
+                machine.on_published();
             }
             ReplacementState::Install(next) => self.install(writer, pg, next),
             ReplacementState::Settling | ReplacementState::Filling => {}
-            ReplacementState::Done(_) | ReplacementState::Overtaken => return true,
+            ReplacementState::Done(_) | ReplacementState::Superseded => return true,
         }
         false
     }
@@ -180,7 +185,7 @@ impl World {
         let segment = SegmentId::new(self.nodes.len() as u64 + 1);
         let (node, zone) = (NodeId::new(segment.get() as u16), Zone::new(0));
         let joining = Member { segment, node, zone, join_point: Lsn::ZERO };
-        let new = NewSegment {
+        let new = NewSegmentParams {
             volume: VolumeId::new([7; 16]),
             segment_pages: SEGMENT_PAGES,
             request: RequestId::new(0),
@@ -193,8 +198,8 @@ impl World {
         if self.nodes.iter().any(|n| n.address == create.to) {
             return;
         }
-        let control = ControlState::created(create).expect("a segment of its membership");
-        self.nodes.push(Node::created(create.to, control));
+        let control = ControlState::for_new_segment(create).expect("a segment of its membership");
+        self.nodes.push(Node::new(create.to, control));
         self.restart(self.nodes.len() - 1);
     }
 
@@ -206,19 +211,19 @@ impl World {
         if self.rng.percent(40) {
             self.nodes[at].pin = None;
         }
-        if limit <= self.nodes[at].disk.images_to {
+        if limit <= self.nodes[at].disk.images_up_to {
             return;
         }
         self.with_node(at, |core| core.on_coalesced(limit));
         self.checkpoint(at);
         let disk = &mut self.nodes[at].disk;
-        disk.images_to = limit;
+        disk.images_up_to = limit;
         disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last() > limit));
     }
 
     /// Sends a peer pages instead of records, in two messages.
     pub(crate) fn send_images(&mut self, at: usize, to: Party, offer: Images) {
-        self.truth.offered_images(&self.nodes[at], &offer);
+        self.truth.check_image_offer(&self.nodes[at], &offer);
         self.nodes[at].pin = Some(self.nodes[at].pin.map_or(offer.at, |pin| pin.min(offer.at)));
         let middle = offer.first_page.get() / SEGMENT_PAGES * SEGMENT_PAGES + SEGMENT_PAGES / 2;
         let next_page = (offer.first_page.get() < middle).then(|| PageId::new(middle));
@@ -230,8 +235,8 @@ impl World {
         let Some((token, point)) = self.nodes[at].image_commits.pop_front() else { return };
         self.nodes[at].disk.checkpoint = point;
         let disk = &mut self.nodes[at].disk;
-        disk.images_to = disk.images_to.max(point.linked);
-        self.imaged += 1;
+        disk.images_up_to = disk.images_up_to.max(point.linked);
+        self.page_transfers += 1;
         self.with_node(at, |core| core.on_images_committed(token));
     }
 

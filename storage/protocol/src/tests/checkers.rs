@@ -7,13 +7,13 @@ use redoubt_page::{Lsn, PgId, VolumeEpoch};
 
 use super::world::{Disk, Node};
 use crate::geometry::Membership;
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::message::{AppendAck, Images, ReadPage};
-use crate::recovery::Decision;
+use crate::recovery_decision::RecoveryDecision;
 use crate::writer::WriterStart;
 
 #[derive(Clone, Copy, Debug)]
-struct Written {
+struct WrittenRecord {
     epoch: VolumeEpoch,
     pg: PgId,
     prev_pg: Lsn,
@@ -21,26 +21,26 @@ struct Written {
 
 /// The ground truth of a test run, against which invariants are checked.
 #[derive(Debug)]
-pub(crate) struct Truth {
+pub(crate) struct GroundTruth {
     /// The VDL of each recovery's first decision, which used the fewest reports.
     first_decisions: BTreeMap<VolumeEpoch, Lsn>,
     per_node_checks: bool,
     /// Every LSN ever allocated, and the writer that allocated it.
-    written: BTreeMap<Lsn, Written>,
+    written: BTreeMap<Lsn, WrittenRecord>,
     /// The last record of each group, as seen by each writer.
     tails: BTreeMap<(VolumeEpoch, PgId), Lsn>,
     cpls: BTreeSet<Lsn>,
     /// The highest LSN acknowledged by each writer.
     acknowledged: BTreeMap<VolumeEpoch, Lsn>,
     /// The VDL and history of each epoch that opened the volume.
-    opened: BTreeMap<VolumeEpoch, (Lsn, Arc<History>)>,
+    opened: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
     pub(crate) decisions: usize,
     pub(crate) served: usize,
 }
 
-impl Truth {
-    pub(crate) fn new(per_node_checks: bool) -> Truth {
-        Truth {
+impl GroundTruth {
+    pub(crate) fn new(per_node_checks: bool) -> GroundTruth {
+        GroundTruth {
             per_node_checks,
             written: BTreeMap::new(),
             tails: BTreeMap::new(),
@@ -61,7 +61,7 @@ impl Truth {
     }
 
     /// Records that a writer allocated LSNs, and checks that no LSN is ever allocated twice, by any writer.
-    pub(crate) fn appended(
+    pub(crate) fn on_appended(
         &mut self,
         epoch: VolumeEpoch,
         cpl: Lsn,
@@ -70,7 +70,7 @@ impl Truth {
         for (lsn, pg) in records {
             let tail = self.tails.entry((epoch, pg)).or_default();
             let prev_pg = core::mem::replace(tail, lsn);
-            let before = self.written.insert(lsn, Written { epoch, pg, prev_pg });
+            let before = self.written.insert(lsn, WrittenRecord { epoch, pg, prev_pg });
             assert!(before.is_none(), "LSN {lsn} was given out by epoch {epoch} and by {before:?}");
         }
         self.cpls.insert(cpl);
@@ -78,11 +78,11 @@ impl Truth {
 
     /// Records that a writer acknowledged everything up to `vdl` to its clients, and checks that no later recovery has
     /// truncated any of it.
-    pub(crate) fn acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) {
+    pub(crate) fn on_acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) {
         assert!(self.cpls.contains(&vdl), "VDL {vdl} is inside a mini-transaction");
         for (later, (recovered, history)) in self.opened.range(epoch.next()..) {
             assert!(
-                vdl <= *recovered && !history.is_voided(vdl),
+                vdl <= *recovered && !history.is_truncated(vdl),
                 "epoch {epoch} acknowledged {vdl} after epoch {later} had opened at {recovered}"
             );
         }
@@ -98,7 +98,7 @@ impl Truth {
     }
 
     /// Checks that a recovery's decision includes everything acknowledged, whether or not that recovery completes.
-    pub(crate) fn decided(&mut self, epoch: VolumeEpoch, decision: &Decision) {
+    pub(crate) fn on_decided(&mut self, epoch: VolumeEpoch, decision: &RecoveryDecision) {
         self.decisions += 1;
         self.first_decisions.insert(epoch, decision.vdl);
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
@@ -114,24 +114,30 @@ impl Truth {
         self.check_nothing_revived(epoch, decision);
     }
 
-    fn check_survives(&self, by: VolumeEpoch, writer: VolumeEpoch, acknowledged: Lsn, history: &History) {
+    fn check_survives(
+        &self,
+        by: VolumeEpoch,
+        writer: VolumeEpoch,
+        acknowledged: Lsn,
+        history: &TruncationHistory,
+    ) {
         let mine = self.written.range(..=acknowledged).filter(|(_, w)| w.epoch == writer);
         for (lsn, _) in mine {
-            assert!(!history.is_voided(*lsn), "recovery {by} voids {lsn}, acknowledged by {writer}");
+            assert!(!history.is_truncated(*lsn), "recovery {by} voids {lsn}, acknowledged by {writer}");
         }
     }
 
     /// Checks that LSNs truncated by a completed recovery stay truncated.
-    fn check_nothing_revived(&self, epoch: VolumeEpoch, decision: &Decision) {
+    fn check_nothing_revived(&self, epoch: VolumeEpoch, decision: &RecoveryDecision) {
         let Some((opened, (_, before))) = self.opened.range(..epoch).next_back() else { return };
         for range in before.ranges() {
             let (first, last) = (range.after.next(), range.upto);
-            let still = decision.history.is_voided(first) && decision.history.is_voided(last);
+            let still = decision.history.is_truncated(first) && decision.history.is_truncated(last);
             assert!(still, "recovery {epoch} revives {first}..{last}, voided by {opened}");
         }
     }
 
-    pub(crate) fn opened(&mut self, start: &WriterStart) {
+    pub(crate) fn on_opened(&mut self, start: &WriterStart) {
         let epoch = start.volume_epoch;
         if let Some((_, (vdl, _))) = self.opened.range(..epoch).next_back() {
             assert!(*vdl <= start.vdl, "VDL fell from {vdl} to {} across a recovery", start.vdl);
@@ -153,46 +159,46 @@ impl Truth {
     }
 
     /// A group's last record at or below `upto` that the history does not truncate.
-    fn tail_at(&self, history: &History, pg: PgId, upto: Lsn) -> Lsn {
+    fn tail_at(&self, history: &TruncationHistory, pg: PgId, upto: Lsn) -> Lsn {
         let mut mine = self.written.range(..=upto).rev().filter(|(_, w)| w.pg == pg);
-        mine.find(|(lsn, _)| !history.is_voided(**lsn)).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
+        mine.find(|(lsn, _)| !history.is_truncated(**lsn)).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
     }
 
     /// Checks that a segment's disk has the complete record chain up to the SCL that it acknowledges.
-    pub(crate) fn acked_by_segment(&self, node: &Node, ack: &AppendAck) {
+    pub(crate) fn check_segment_ack(&self, node: &Node, ack: &AppendAck) {
         if self.per_node_checks {
-            let held = held_on_disk(&node.disk);
+            let held = lsns_on_disk(&node.disk);
             self.check_chain(&held, ack.scl, node);
         }
     }
 
     /// Checks that a segment that offers pages as of an LSN has all records up to it.
-    pub(crate) fn offered_images(&self, node: &Node, offer: &Images) {
+    pub(crate) fn check_image_offer(&self, node: &Node, offer: &Images) {
         // A recovery may never complete, so check the copies against the history of the last one that did.
         let history = self.opened.range(..=offer.epochs.volume).next_back();
         let (_, (_, history)) = history.expect("the first volume was opened");
         let tail = self.tail_at(history, offer.to.pg, offer.at);
         assert_eq!(offer.pg_tail, tail, "{:?} gives images as of {} a wrong end", node.address, offer.at);
-        self.check_chain(&held_on_disk(&node.disk), tail, node);
+        self.check_chain(&lsns_on_disk(&node.disk), tail, node);
     }
 
     fn check_chain(&self, held: &BTreeSet<Lsn>, scl: Lsn, node: &Node) {
         let mut at = scl;
-        while at > node.disk.images_to {
+        while at > node.disk.images_up_to {
             assert!(held.contains(&at), "{:?} counts {at} below SCL {scl}, not on its disk", node.address);
             at = self.written[&at].prev_pg;
         }
     }
 
     /// Checks that a segment that accepts a page read has every record of its group up to the read point.
-    pub(crate) fn served(&mut self, node: &Node, read: &ReadPage) {
+    pub(crate) fn check_served_read(&mut self, node: &Node, read: &ReadPage) {
         self.served += 1;
         let Some((_, history)) = self.opened.get(&read.epochs.volume) else {
             panic!("a read of epoch {}, which never opened, was admitted", read.epochs.volume);
         };
         let mut needed = self.tail_at(history, read.to.pg, read.read_point);
-        let held = held_on_disk(&node.disk);
-        while needed > node.disk.images_to {
+        let held = lsns_on_disk(&node.disk);
+        while needed > node.disk.images_up_to {
             assert!(
                 held.contains(&needed),
                 "{:?} serves a page at {} without record {needed}",
@@ -212,7 +218,7 @@ impl Truth {
             let Some(core) = node.core.as_ref().filter(|_| counts) else { continue };
             let last = self.tail_at(history, node.address.pg, Lsn::MAX);
             assert_eq!(core.scl(), last, "{:?} did not converge under epoch {epoch}", node.address);
-            self.check_chain(&held_on_disk(&node.disk), last, node);
+            self.check_chain(&lsns_on_disk(&node.disk), last, node);
         }
     }
 
@@ -227,7 +233,7 @@ impl Truth {
 }
 
 /// The LSNs of the records in a disk's log.
-fn held_on_disk(disk: &Disk) -> BTreeSet<Lsn> {
+fn lsns_on_disk(disk: &Disk) -> BTreeSet<Lsn> {
     let batches = disk.log.iter().filter_map(|(batch, _)| batch.as_ref());
     let runs = batches.flat_map(|b| b.summary().runs().to_vec());
     runs.flat_map(|r| (r.first.get()..=r.last.get()).map(Lsn::new)).collect()

@@ -4,21 +4,21 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use redoubt_page::filter::{Comparison, DROP, KEEP, RowFilter, RowLayout, Test};
+use redoubt_page::filter::{Comparison, DROP, FieldTest, KEEP, RowFilter, RowLayout};
 use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PageKind, PgId, VolumeEpoch};
 
 use super::rng::Rng;
-use super::{lsn, member, run_of, six};
+use super::{lsn, member, run_of, six_members};
 use crate::batch::LsnRun;
 use crate::bytes::SharedBytes;
 use crate::codec::DecodeError;
 use crate::control::ControlState;
 use crate::fuzz::{fuzz_control_state, fuzz_message};
-use crate::held::{AskHeld, Held, HeldSegment};
-use crate::history::{History, VoidedRange};
+use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::*;
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
+use crate::segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 use crate::stored_page::{PageImages, StoredBlob, StoredPage};
 use crate::wire::{FRAME_HEADER_BYTES, body_length};
 
@@ -34,29 +34,32 @@ fn epoch(raw: u64) -> VolumeEpoch {
     VolumeEpoch::new(raw)
 }
 
-fn history() -> Arc<History> {
-    let range = |after, upto, by| VoidedRange { after: lsn(after), upto: lsn(upto), epoch: epoch(by) };
-    Arc::new(History::from_ranges(epoch(9), vec![range(10, 20, 2), range(30, 40, 5)]).expect("a history"))
+fn history() -> Arc<TruncationHistory> {
+    let range = |after, upto, by| TruncatedRange { after: lsn(after), upto: lsn(upto), epoch: epoch(by) };
+    Arc::new(
+        TruncationHistory::from_ranges(epoch(9), vec![range(10, 20, 2), range(30, 40, 5)])
+            .expect("a history"),
+    )
 }
 
-fn refusals() -> Vec<Refusal> {
+fn reject_reasons() -> Vec<RejectReason> {
     vec![
-        Refusal::Fenced { current: epoch(4) },
-        Refusal::NeedHistory { installed: epoch(3) },
-        Refusal::StaleMembership { current: MembershipEpoch::new(2) },
-        Refusal::NeedMembership { installed: MembershipEpoch::new(1) },
-        Refusal::Behind { scl: lsn(5) },
-        Refusal::BelowReadFloor { floor: lsn(6) },
-        Refusal::UnknownSegment,
-        Refusal::WrongPage,
-        Refusal::BadRecords,
-        Refusal::TooManyGaps,
-        Refusal::LogDead,
-        Refusal::Damaged,
-        Refusal::OutOfSpace,
-        Refusal::RecordsCollected { floor: lsn(8) },
-        Refusal::HistoryTooDeep { linked: lsn(9) },
-        Refusal::NoPages,
+        RejectReason::Fenced { current: epoch(4) },
+        RejectReason::NeedHistory { installed: epoch(3) },
+        RejectReason::StaleMembership { current: MembershipEpoch::new(2) },
+        RejectReason::NeedMembership { installed: MembershipEpoch::new(1) },
+        RejectReason::Behind { scl: lsn(5) },
+        RejectReason::BelowReadFloor { floor: lsn(6) },
+        RejectReason::UnknownSegment,
+        RejectReason::WrongPage,
+        RejectReason::BadRecords,
+        RejectReason::TooManyGaps,
+        RejectReason::LogDead,
+        RejectReason::Damaged,
+        RejectReason::OutOfSpace,
+        RejectReason::RecordsCollected { floor: lsn(8) },
+        RejectReason::HistoryTooDeep { linked: lsn(9) },
+        RejectReason::NoPages,
     ]
 }
 
@@ -65,7 +68,7 @@ fn report() -> SealReport {
         from: address(),
         request: request(),
         volume_epoch: epoch(12),
-        membership: six(1),
+        membership: six_members(1),
         joined: true,
         clean: false,
         history: history(),
@@ -83,7 +86,7 @@ fn report() -> SealReport {
 
 fn messages() -> Vec<Message> {
     let epochs = Epochs { volume: epoch(12), membership: MembershipEpoch::new(2) };
-    let nested = six(1).replacing(SegmentId::new(6), member(7, 100)).expect("a change");
+    let nested = six_members(1).replacing(SegmentId::new(6), member(7, 100)).expect("a change");
     let nested = nested.replacing(SegmentId::new(5), member(8, 120)).expect("a nested change");
     let (to, from) = (address(), address());
     let (request, volume_epoch) = (request(), epoch(12));
@@ -145,8 +148,8 @@ fn messages() -> Vec<Message> {
         }),
         Message::Records(Records { from, request, batch: Some(run_of(0, 1, 2)) }),
         Message::Records(Records { from, request, batch: None }),
-        Message::AskGaps(AskGaps { to, from: SegmentId::new(4), epochs, scl: lsn(3), upto: Lsn::MAX }),
-        Message::AskStatus(AskStatus { to, request }),
+        Message::GapRequest(GapRequest { to, from: SegmentId::new(4), epochs, scl: lsn(3), upto: Lsn::MAX }),
+        Message::StatusRequest(StatusRequest { to, request }),
         Message::Status(Status {
             from,
             request,
@@ -163,7 +166,7 @@ fn messages() -> Vec<Message> {
         }),
     ];
     let (at, pg_tail, above) = (lsn(90), lsn(88), lsn(5));
-    all.push(Message::AskImages(AskImages {
+    all.push(Message::ImageRequest(ImageRequest {
         to,
         from: SegmentId::new(4),
         epochs,
@@ -191,16 +194,16 @@ fn messages() -> Vec<Message> {
         let batch = run_of(9, 10, 12);
         all.push(Message::Fill(Fill { to, epochs, source, vdl: lsn(8), pg_tail: lsn(7), batch }));
     }
-    let refused = |reason| Message::Refused(Refused { from, request, reason });
-    all.extend(refusals().into_iter().map(refused));
+    let refused = |reason| Message::Rejected(Rejected { from, request, reason });
+    all.extend(reject_reasons().into_iter().map(refused));
     all.extend(all.iter().flat_map(longer_forms).collect::<Vec<_>>());
     all.extend(survey_messages());
     all
 }
 
 fn survey_messages() -> [Message; 3] {
-    let ask = AskHeld { to: address(), request: request(), node: NodeId::new(5) };
-    let segment = HeldSegment {
+    let lookup = SegmentLookup { to: address(), request: request(), node: NodeId::new(5) };
+    let segment = SegmentLayoutInfo {
         id: SegmentId::new(4),
         volume: VolumeId::new([7; 16]),
         segment_pages: 1024,
@@ -208,15 +211,15 @@ fn survey_messages() -> [Message; 3] {
         history_epoch: epoch(8),
         joined: true,
         has_records: false,
-        membership: six(1),
+        membership: six_members(1),
     };
-    let held = |segment| Message::Held(Box::new(Held { ask, segment }));
-    [Message::AskHeld(ask), held(None), held(Some(segment))]
+    let held = |segment| Message::SegmentLookupReply(Box::new(SegmentLookupReply { lookup, segment }));
+    [Message::SegmentLookup(lookup), held(None), held(Some(segment))]
 }
 
 fn longer_forms(message: &Message) -> Vec<Message> {
     let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, lengths: [1; 256] };
-    let test = Test {
+    let test = FieldTest {
         field: 2,
         tags: 3..=4,
         comparison: Comparison::Decimal,
@@ -231,7 +234,7 @@ fn longer_forms(message: &Message) -> Vec<Message> {
         Message::ReadPage(first) => {
             use crate::RangeForm::{Digests, Images, Pages};
             [(None, Pages), (Some(filter), Pages), (None, Digests), (None, Images)]
-                .map(|(filter, form)| Message::ReadRange(ReadRange { first, wanted: 5, filter, form }))
+                .map(|(filter, form)| Message::ReadRange(ReadRange { first, page_mask: 5, filter, form }))
                 .into()
         }
         Message::PageReply(PageReply { from, request, .. }) => {
@@ -252,7 +255,7 @@ fn longer_forms(message: &Message) -> Vec<Message> {
 }
 
 #[test]
-fn messages_survive_their_bytes() {
+fn messages_round_trip() {
     let mut kinds = Vec::new();
     for message in messages() {
         let frame = message.to_bytes();
@@ -268,7 +271,7 @@ fn messages_survive_their_bytes() {
 
 /// Other builds depend on the encoding, so these bytes may only change with the protocol version.
 #[test]
-fn bytes_are_what_they_were() {
+fn encoding_matches_golden_bytes() {
     let ack = AppendAck { from: address(), volume_epoch: epoch(12), scl: lsn(0x0a0b) };
     let expected = [
         3, 2, 0, 0, 28, 0, 0, 0, // version, kind, reserved, length
@@ -278,12 +281,12 @@ fn bytes_are_what_they_were() {
     ];
     assert_eq!(Message::AppendAck(ack).to_bytes(), expected);
     let refused =
-        Refused { from: address(), request: request(), reason: Refusal::Fenced { current: epoch(4) } };
+        Rejected { from: address(), request: request(), reason: RejectReason::Fenced { current: epoch(4) } };
     let expected = [
         3, 3, 0, 0, 29, 0, 0, 0, 3, 0, 0, 0, 8, 7, 6, 5, 4, 3, 2, 1, //
         77, 0, 0, 0, 0, 0, 0, 0, 1, 4, 0, 0, 0, 0, 0, 0, 0,
     ];
-    assert_eq!(Message::Refused(refused).to_bytes(), expected);
+    assert_eq!(Message::Rejected(refused).to_bytes(), expected);
 }
 
 /// A short digest (FNV-1a), enough to detect a change in the bytes.
@@ -293,7 +296,7 @@ fn digest(bytes: &[u8]) -> u32 {
 
 /// Checks the kind, length and digest of every message's encoding against golden values.
 #[test]
-fn no_kind_has_changed_its_bytes() {
+fn every_message_kind_matches_its_golden_digest() {
     let found: Vec<(u8, usize, u32)> =
         messages().iter().map(Message::to_bytes).map(|b| (b[1], b.len(), digest(&b))).collect();
     assert_eq!(found[..], GOLDEN[..]);
@@ -314,7 +317,7 @@ fn the_head_and_the_shared_tail_make_the_frame() {
 #[test]
 fn frames_are_checked() {
     let frame = |bytes: &[u8]| Message::decode(&SharedBytes::from(bytes.to_vec())).map(|_| ());
-    let good = Message::AskStatus(AskStatus { to: address(), request: request() }).to_bytes();
+    let good = Message::StatusRequest(StatusRequest { to: address(), request: request() }).to_bytes();
     let changed = |at: usize, to: u8| {
         let mut bytes = good.clone();
         bytes[at] = to;
@@ -337,7 +340,7 @@ fn frames_are_checked() {
 
 /// A message cut off at any point is rejected, even if its length field is adjusted to match.
 #[test]
-fn cut_messages_are_refused() {
+fn truncated_messages_are_rejected() {
     for message in messages() {
         let whole = message.to_bytes();
         let mut bytes = whole.clone();
@@ -379,15 +382,15 @@ fn damaged_messages_never_panic() {
 }
 
 #[test]
-fn control_states_survive_their_bytes() {
+fn control_states_round_trip() {
     let Some(Message::CreateSegment(create)) =
         messages().into_iter().find(|m| matches!(m, Message::CreateSegment(_)))
     else {
         panic!("the table has one")
     };
-    assert!(ControlState::created(&create).is_err(), "the segment is not of the membership");
+    assert!(ControlState::for_new_segment(&create).is_err(), "the segment is not of the membership");
     let to = Address { pg: PgId::new(3), segment: SegmentId::new(7) };
-    let state = ControlState::created(&CreateSegment { to, ..*create.clone() }).expect("a member");
+    let state = ControlState::for_new_segment(&CreateSegment { to, ..*create.clone() }).expect("a member");
     assert!(!state.joined, "a joiner does not count yet");
     let mut bytes = Vec::new();
     state.encode(&mut bytes);
@@ -403,10 +406,10 @@ fn control_states_survive_their_bytes() {
     bytes[0] = 9;
     assert_eq!(ControlState::decode(&bytes), Err(DecodeError::Version(9)));
     let founder = Address { pg: PgId::new(3), segment: SegmentId::new(1) };
-    let state = ControlState::created(&CreateSegment { to: founder, ..*create.clone() });
+    let state = ControlState::for_new_segment(&CreateSegment { to: founder, ..*create.clone() });
     assert!(state.expect("a member").joined, "a founder counts from the start");
     let early = CreateSegment { to: founder, volume_epoch: epoch(8), ..*create };
-    assert!(ControlState::created(&early).is_err(), "a history from the future");
+    assert!(ControlState::for_new_segment(&early).is_err(), "a history from the future");
 }
 
 /// The expected values for `every_message_kind_matches_its_golden_digest`, in the order of `messages`.

@@ -4,8 +4,8 @@ use redoubt_page::PageId;
 
 use super::lsn;
 use super::segment_tables::*;
+use crate::injected_bugs::InjectedBug;
 use crate::message::ReadPage;
-use crate::planted::Planted;
 use crate::segment::SegmentCore;
 
 fn serves(core: &SegmentCore, read_point: u64, pg_tail: u64) -> bool {
@@ -25,15 +25,15 @@ fn serves(core: &SegmentCore, read_point: u64, pg_tail: u64) -> bool {
 fn a_base_history_serves_no_record_above_the_tail() {
     let mut core = segment();
     append(&mut core, 0, 1, 9);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     seal(&mut core, 4);
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     assert!(!serves(&core, 5, 5), "it may have missed a recovery");
     let base = core.control().history.clone();
     write_history(&mut core, 4, &base);
-    control_persisted(&mut core, 2);
+    complete_control_flush(&mut core, 2);
     assert!(serves(&core, 5, 5) && serves(&core, 200, 9));
     assert!(!serves(&core, 200, 5), "6 to 9 were voided");
-    core.plant(Planted::EarlyReadOfVoided);
+    core.inject_bug(InjectedBug::EarlyReadOfTruncated);
     assert!(serves(&core, 200, 5));
 }

@@ -7,17 +7,17 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PgId, VolumeEpoch};
 
 use super::rng::Rng;
-use super::{batch_of, lsn, member, six, some_ops};
+use super::{batch_of, lsn, member, six_members, some_ops};
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::{Membership, VolumeGeometry};
-use crate::history::{History, VoidedRange};
+use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId, SegmentId, VolumeId};
 use crate::message::*;
-use crate::opening::{OpeningCore, OpeningState};
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
 use crate::segment::{Output, RestorePoint, SegmentCore};
+use crate::volume_recovery::{RecoveryCore, RecoveryState};
 use crate::writer::{NewRecord, WriterCore};
 
 /// A random number: usually small, so that values collide, and sometimes near the maximum, to provoke overflow.
@@ -41,14 +41,14 @@ fn any_epochs(rng: &mut Rng) -> Epochs {
     Epochs { volume: any_epoch(rng), membership: MembershipEpoch::new(rng.below(4) as u64) }
 }
 
-fn any_history(rng: &mut Rng) -> Arc<History> {
+fn any_history(rng: &mut Rng) -> Arc<TruncationHistory> {
     loop {
         let mut ranges = Vec::new();
         for _ in 0..rng.below(3) {
             let (after, upto) = (any_lsn(rng), any_lsn(rng));
-            ranges.push(VoidedRange { after, upto, epoch: any_epoch(rng) });
+            ranges.push(TruncatedRange { after, upto, epoch: any_epoch(rng) });
         }
-        if let Ok(history) = History::from_ranges(any_epoch(rng), ranges) {
+        if let Ok(history) = TruncationHistory::from_ranges(any_epoch(rng), ranges) {
             return Arc::new(history);
         }
     }
@@ -56,8 +56,8 @@ fn any_history(rng: &mut Rng) -> Arc<History> {
 
 fn any_membership(rng: &mut Rng) -> Arc<Membership> {
     let joining = member(20 + rng.below(3) as u64, number(rng));
-    let changed = six(1).replacing(SegmentId::new(1 + rng.below(6) as u64), joining);
-    if rng.percent(50) { six(1) } else { Arc::new(changed.expect("a change")) }
+    let changed = six_members(1).replacing(SegmentId::new(1 + rng.below(6) as u64), joining);
+    if rng.percent(50) { six_members(1) } else { Arc::new(changed.expect("a change")) }
 }
 
 fn any_batch(rng: &mut Rng) -> RecordBatch {
@@ -109,16 +109,16 @@ fn any_report(rng: &mut Rng, from: Address, volume_epoch: VolumeEpoch) -> SealRe
     }
 }
 
-fn any_refusal(rng: &mut Rng) -> Refusal {
+fn any_reject_reason(rng: &mut Rng) -> RejectReason {
     match rng.below(8) {
-        0 => Refusal::Fenced { current: any_epoch(rng) },
-        1 => Refusal::NeedHistory { installed: any_epoch(rng) },
-        2 => Refusal::StaleMembership { current: MembershipEpoch::new(number(rng)) },
-        3 => Refusal::NeedMembership { installed: MembershipEpoch::new(number(rng)) },
-        4 => Refusal::LogDead,
-        5 => Refusal::BadRecords,
-        6 => Refusal::OutOfSpace,
-        _ => Refusal::Behind { scl: any_lsn(rng) },
+        0 => RejectReason::Fenced { current: any_epoch(rng) },
+        1 => RejectReason::NeedHistory { installed: any_epoch(rng) },
+        2 => RejectReason::StaleMembership { current: MembershipEpoch::new(number(rng)) },
+        3 => RejectReason::NeedMembership { installed: MembershipEpoch::new(number(rng)) },
+        4 => RejectReason::LogDead,
+        5 => RejectReason::BadRecords,
+        6 => RejectReason::OutOfSpace,
+        _ => RejectReason::Behind { scl: any_lsn(rng) },
     }
 }
 
@@ -177,9 +177,9 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
         }
         9 => {
             let (scl, upto) = (any_lsn(rng), any_lsn(rng));
-            Message::AskGaps(AskGaps { to, from: SegmentId::new(2), epochs, scl, upto })
+            Message::GapRequest(GapRequest { to, from: SegmentId::new(2), epochs, scl, upto })
         }
-        10 => Message::AskImages(AskImages {
+        10 => Message::ImageRequest(ImageRequest {
             to,
             from: SegmentId::new(2),
             epochs,
@@ -190,7 +190,7 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
             first_page: PageId::new(rng.below(120) as u64),
         }),
         11 => any_images(rng, to, epochs),
-        _ => Message::AskStatus(AskStatus { to, request }),
+        _ => Message::StatusRequest(StatusRequest { to, request }),
     }
 }
 
@@ -213,14 +213,14 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
 }
 
 /// A random message from a segment.
-fn any_answer(rng: &mut Rng, epoch: VolumeEpoch) -> Message {
+fn any_response(rng: &mut Rng, epoch: VolumeEpoch) -> Message {
     let (from, request) = (any_address(rng), RequestId::new(rng.below(30) as u64));
     let volume_epoch = if rng.percent(70) { epoch } else { VolumeEpoch::new(1 + rng.below(9) as u64) };
     let history_epoch = if rng.percent(70) { epoch } else { any_epoch(rng) };
     let membership_epoch = MembershipEpoch::new(rng.below(4) as u64);
     match rng.below(7) {
         0 | 1 => Message::AppendAck(AppendAck { from, volume_epoch, scl: any_lsn(rng) }),
-        2 => Message::Refused(Refused { from, request, reason: any_refusal(rng) }),
+        2 => Message::Rejected(Rejected { from, request, reason: any_reject_reason(rng) }),
         3 => Message::HistoryWritten(HistoryWritten {
             from,
             request,
@@ -248,7 +248,7 @@ fn any_answer(rng: &mut Rng, epoch: VolumeEpoch) -> Message {
 }
 
 #[test]
-fn a_segment_takes_anything() {
+fn a_segment_survives_arbitrary_messages() {
     let mut rng = Rng::new(31);
     let (mut linked, mut imaged) = (0, 0);
     for _ in 0..1_500 {
@@ -258,10 +258,10 @@ fn a_segment_takes_anything() {
             volume: VolumeId::new([1; 16]),
             segment_pages: 100,
             volume_epoch: VolumeEpoch::new(2),
-            history: Arc::new(History::new(VolumeEpoch::new(2))),
-            membership: six(1),
+            history: Arc::new(TruncationHistory::new(VolumeEpoch::new(2))),
+            membership: six_members(1),
         };
-        let control = ControlState::created(&create).expect("a member");
+        let control = ControlState::for_new_segment(&create).expect("a member");
         let mut core = SegmentCore::restore(control, RestorePoint::default());
         let (mut logged, mut stored) = (PersistToken::new(0), ControlToken::new(0));
         let (mut committing, mut is_staged) = (None, false);
@@ -292,7 +292,7 @@ fn a_segment_takes_anything() {
                 core.on_images_committed(token);
                 imaged += 1;
             }
-            core.image_questions();
+            core.retry_image_requests();
             core.image_invitations();
         }
         linked += u32::from(core.scl() > Lsn::ZERO);
@@ -302,29 +302,29 @@ fn a_segment_takes_anything() {
 }
 
 #[test]
-fn an_opener_takes_anything_and_so_does_its_writer() {
+fn recovery_and_writer_survive_arbitrary_messages() {
     let mut rng = Rng::new(32);
     let (mut decided, mut opened) = (0, 0);
     for _ in 0..3_000 {
         let epoch = VolumeEpoch::new(7);
-        let mut core = OpeningCore::start(epoch, 100, [six(1)].to_vec());
+        let mut core = RecoveryCore::start(epoch, 100, [six_members(1)].to_vec());
         for segment in 1..=6 {
             let from = Address { pg: PgId::new(0), segment: SegmentId::new(segment) };
             let mut report = any_report(&mut rng, from, epoch);
             if rng.percent(90) {
-                report.membership = six(1);
+                report.membership = six_members(1);
             }
             core.on_message(&Message::SealReport(Box::new(report)));
         }
         decided += u32::from(core.decision().is_some());
         for _ in 0..150 {
-            core.on_message(&any_answer(&mut rng, epoch));
+            core.on_message(&any_response(&mut rng, epoch));
             if rng.percent(10) {
                 core.on_tick();
             }
             while core.poll_output().is_some() {}
         }
-        if *core.state() != OpeningState::Open {
+        if *core.state() != RecoveryState::Open {
             continue;
         }
         opened += 1;
@@ -351,7 +351,7 @@ fn feed_writer(rng: &mut Rng, mut core: WriterCore) {
                     core.append(budget, [record].into_iter(), |_, _| {});
                 }
             }
-            _ => _ = core.on_message(&any_answer(rng, epoch)),
+            _ => _ = core.on_message(&any_response(rng, epoch)),
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::Membership;
 use crate::ids::{ControlToken, PersistToken, SegmentId};
+use crate::injected_bugs::InjectedBug;
 use crate::message::*;
-use crate::planted::Planted;
 use crate::segment::{RestorePoint, SegmentCore};
 
 /// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
@@ -31,7 +31,7 @@ fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
 }
 
 #[test]
-fn images_come_four_messages_at_a_time_and_count_all_at_once() {
+fn images_are_staged_four_messages_at_a_time_and_committed_atomically() {
     let mut core = segment();
     core.on_message(OTHER, images_of(0, Some(1)));
     check(&mut core, "stage anew 8192, ask@2 0..1 at 40");
@@ -40,7 +40,7 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     check(&mut core, "stage 8192, ask@2 0..2 at 40, stage 8192, ask@2 0..3 at 40");
     core.on_message(OTHER, images_of(3, Some(4)));
     check(&mut core, "stage 8192");
-    assert_eq!(core.image_questions(), [], "nothing is asked for while four are put aside");
+    assert_eq!(core.retry_image_requests(), [], "nothing is asked for while four are put aside");
     core.on_images_staged();
     check(&mut core, "ask@2 0..4 at 40");
     (0..3).for_each(|_| core.on_images_staged());
@@ -75,9 +75,9 @@ fn offer(from: u64, above: u64, at: u64) -> Message {
 fn coalesced_to_5_of_9() -> SegmentCore {
     let mut core = segment();
     append(&mut core, 0, 1, 9);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     core.on_coalesced(lsn(5));
-    said(&mut core);
+    describe_outputs(&mut core);
     core
 }
 
@@ -85,23 +85,23 @@ fn coalesced_to_5_of_9() -> SegmentCore {
 fn a_late_first_message_gives_the_next_source_more_time() {
     let mut core = coalesced_to_5_of_9();
     core.on_message(OTHER, offer(3, 9, 40));
-    (0..6).for_each(|_| drop(core.image_questions()));
+    (0..6).for_each(|_| drop(core.retry_image_requests()));
     assert_eq!(core.image_progress(), None);
     core.on_message(WRITER, offer(4, 9, 50));
     core.on_message(OTHER, offer(3, 5, 40));
-    (0..6).for_each(|_| drop(core.image_questions()));
+    (0..6).for_each(|_| drop(core.retry_image_requests()));
     assert_eq!(core.image_progress().map(|progress| progress.at), Some(lsn(50)));
 }
 
 #[test]
-fn a_transfer_brings_every_page_that_is_not_coalesced() {
+fn a_transfer_includes_every_page_that_is_not_coalesced() {
     let mut core = coalesced_to_5_of_9();
     core.on_message(OTHER, offer(3, 9, 40));
     check(&mut core, "ask@2 5..0 at 40");
     core.on_message(OTHER, offer(4, 9, 50));
     check(&mut core, "");
-    assert_eq!((core.image_invitations().len(), core.image_questions().len()), (0, 1));
-    assert_eq!(core.image_questions(), [], "it is repeated only once");
+    assert_eq!((core.image_invitations().len(), core.retry_image_requests().len()), (0, 1));
+    assert_eq!(core.retry_image_requests(), [], "it is repeated only once");
     core.on_coalesced(lsn(7));
     core.on_message(OTHER, offer(3, 5, 40));
     check(&mut core, "stage anew 8192, ask@2 5..1 at 40");
@@ -109,11 +109,11 @@ fn a_transfer_brings_every_page_that_is_not_coalesced() {
     core.on_message(WRITER, offer(4, 9, 50));
     check(&mut core, "ask@1 5..51 at 40");
     core.on_message(WRITER, offer(4, 9, 50));
-    assert_eq!(core.image_questions().len(), 2, "a late offer costs no source");
+    assert_eq!(core.retry_image_requests().len(), 2, "a late offer costs no source");
 }
 
 #[test]
-fn peers_share_the_pages_and_take_over_from_a_silent_one() {
+fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
     let of_helper = |at, first_page, next_page| match images_of(first_page, next_page) {
         Message::Images(images) => Message::Images(Images {
             from: SegmentId::new(4),
@@ -126,7 +126,7 @@ fn peers_share_the_pages_and_take_over_from_a_silent_one() {
     let mut core = segment();
     core.on_message(OTHER, images_of(0, Some(20)));
     core.on_images_staged();
-    said(&mut core);
+    describe_outputs(&mut core);
     assert_eq!((core.image_invitations().len(), core.image_invitations().len()), (4, 0));
     core.on_message(WRITER, of_helper(29, 0, Some(20)));
     check(&mut core, "");
@@ -134,7 +134,7 @@ fn peers_share_the_pages_and_take_over_from_a_silent_one() {
     check(&mut core, "ask@1 0..60 at 40");
     core.on_message(WRITER, of_helper(40, 60, None));
     check(&mut core, "stage 8192, ask@1 0..40 at 40");
-    assert_eq!((core.image_questions().len(), core.image_questions().len()), (2, 1));
+    assert_eq!((core.retry_image_requests().len(), core.retry_image_requests().len()), (2, 1));
     core.on_message(OTHER, images_of(20, Some(45)));
     check(&mut core, "stage 8192, ask@2 0..40 at 40");
     core.on_message(OTHER, images_of(40, Some(70)));
@@ -142,61 +142,61 @@ fn peers_share_the_pages_and_take_over_from_a_silent_one() {
 }
 
 #[test]
-fn what_waits_makes_room_for_what_it_waits_for() {
+fn waiting_records_are_dropped_to_make_space_for_the_gap() {
     let mut core = segment();
     append(&mut core, 5, 6, 9);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     check(&mut core, "log 1: 6..9, ack@1 0");
-    assert!(core.forget_waiting());
-    assert!(!core.forget_waiting(), "there is nothing left");
+    assert!(core.drop_waiting());
+    assert!(!core.drop_waiting(), "there is nothing left");
     append(&mut core, 5, 6, 9);
     check(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
     check(&mut core, "log 2: 1..5, log 3: 6..9");
-    core.set_roomy();
+    core.allow_gaps();
     append(&mut core, 12, 13, 14);
     check(&mut core, "log 4: 13..14");
-    persisted(&mut core, 4);
+    complete_flush(&mut core, 4);
     assert_eq!(core.scl(), lsn(9));
 }
 
 #[test]
-fn a_gap_closes_however_much_waits_behind_it() {
+fn a_gap_closes_even_when_the_waiting_list_is_full() {
     let (mut core, most) = (segment(), crate::links::MAX_WAITING_EXTENTS as u64);
     (10..10 + most).for_each(|record| append(&mut core, record - 1, record, record));
-    persisted(&mut core, most);
-    said(&mut core);
+    complete_flush(&mut core, most);
+    describe_outputs(&mut core);
     append(&mut core, 9 + most, 10 + most, 10 + most);
     append(&mut core, 4, 5, 9);
     check(&mut core, "no@1 TooManyGaps, no@1 TooManyGaps");
     append(&mut core, 0, 1, 4);
-    persisted(&mut core, most + 1);
+    complete_flush(&mut core, most + 1);
     append(&mut core, 4, 5, 9);
-    persisted(&mut core, most + 2);
+    complete_flush(&mut core, most + 2);
     assert_eq!(core.scl(), lsn(9 + most));
 }
 
 #[test]
-fn a_part_of_the_images_is_not_all_of_them() {
-    let said_by = |planted| {
+fn a_partial_transfer_is_not_committed() {
+    let said_by = |bug| {
         let mut core = segment();
-        core.plant(planted);
+        core.inject_bug(bug);
         core.on_message(OTHER, images_of(0, Some(2)));
-        said(&mut core)
+        describe_outputs(&mut core)
     };
-    assert_eq!(said_by(Planted::None), "stage anew 8192, ask@2 0..2 at 40");
-    assert_eq!(said_by(Planted::ImagesCountInPart), "stage anew 8192, commit 1: 30 at 40");
+    assert_eq!(said_by(InjectedBug::None), "stage anew 8192, ask@2 0..2 at 40");
+    assert_eq!(said_by(InjectedBug::TransferCommittedEarly), "stage anew 8192, commit 1: 30 at 40");
 }
 
 #[test]
-fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
+fn an_older_lsn_is_served_until_an_image_passes_it() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     core.on_append(WRITER, append_at(3, 5, None));
     core.on_positions_persisted(PersistToken::new(2));
-    said(&mut core);
+    describe_outputs(&mut core);
     core.offer_images(
         OTHER,
         Address { segment: SegmentId::new(3), ..address() },
@@ -205,18 +205,18 @@ fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
     );
     check(&mut core, "images@2 0..5 at 5 from 0");
     append(&mut core, 5, 6, 9);
-    persisted(&mut core, 3);
+    complete_flush(&mut core, 3);
     let positions = Append { read_floor: lsn(9), ..append_at(3, 9, None) };
     core.on_append(WRITER, positions);
     core.on_positions_persisted(PersistToken::new(4));
-    said(&mut core);
+    describe_outputs(&mut core);
     let ask = |core: &mut SegmentCore| {
         let epochs = core.control().epochs();
         let (from, source) = (SegmentId::new(3), FillSource::Peer);
         let (at, pg_tail, above, first_page) = (lsn(5), lsn(5), Lsn::ZERO, PageId::new(2));
         let to = address();
-        let ask = AskImages { to, from, epochs, source, at, pg_tail, above, first_page };
-        core.on_message(OTHER, Message::AskImages(ask));
+        let ask = ImageRequest { to, from, epochs, source, at, pg_tail, above, first_page };
+        core.on_message(OTHER, Message::ImageRequest(ask));
     };
     ask(&mut core);
     check(&mut core, "images@2 0..5 at 5 from 2");
@@ -226,14 +226,14 @@ fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
 }
 
 #[test]
-fn a_source_that_answers_late_is_given_more_time() {
+fn a_donor_that_responds_late_gets_a_longer_timeout() {
     let mut core = segment();
     let is_committed = |_: &u32| {
         core.on_message(OTHER, images_of(0, Some(1)));
         core.on_images_staged();
-        (0..25).for_each(|_| drop(core.image_questions()));
+        (0..25).for_each(|_| drop(core.retry_image_requests()));
         core.on_message(OTHER, images_of(1, None));
-        said(&mut core).contains("commit")
+        describe_outputs(&mut core).contains("commit")
     };
     assert_eq!((1..10).find(is_committed), Some(4));
 }
@@ -242,20 +242,21 @@ fn tail() -> SegmentCore {
     let members =
         (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
     let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
-    let control = ControlState::created(&create(3, Arc::new(membership))).expect("a member");
+    let control = ControlState::for_new_segment(&create(3, Arc::new(membership))).expect("a member");
     let core = SegmentCore::restore(control, RestorePoint::default());
     assert!(core.is_tail());
     core
 }
 
 #[test]
-fn a_tail_ends_a_transfer_once_it_has_shed_as_far() {
+fn a_tail_ends_a_transfer_once_it_has_trimmed_to_its_target() {
     // Each case has whether the last message has arrived, how far the tail trims, and whether the transfer continues.
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
         let mut core = tail();
-        core.note_no_room();
-        let asks_for_pages =
-            |now_ms| core.tail_questions(now_ms).iter().any(|(_, ask)| matches!(ask, Message::AskImages(_)));
+        core.on_log_full();
+        let asks_for_pages = |now_ms| {
+            core.tail_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
+        };
         assert_eq!([0, 1_600, 1_800, 2_000, 2_200].map(asks_for_pages), [false, false, true, false, true]);
         core.on_message(OTHER, images_of(0, (!is_complete).then_some(1)));
         assert!(core.image_progress().is_some(), "it stands in");

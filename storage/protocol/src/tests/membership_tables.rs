@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use redoubt_page::PgId;
 
 use super::writer_tables::{connect, start, status};
-use super::{member, six};
+use super::{member, six_members};
 use crate::ids::{NodeId, RequestId, VolumeId};
 use crate::membership::*;
 use crate::message::{Message, Status};
-use crate::replacement::NewSegment;
+use crate::replacement::NewSegmentParams;
 use crate::writer::WriterCore;
 
 const PG: PgId = PgId::new(0);
@@ -28,8 +28,11 @@ impl Cluster {
         start.groups.truncate(1);
         let mut writer = WriterCore::open(start);
         (1..=6).for_each(|segment| connect(&mut writer, segment, 9));
-        let new =
-            NewSegment { volume: VolumeId::new([1; 16]), segment_pages: 100, request: RequestId::new(1) };
+        let new = NewSegmentParams {
+            volume: VolumeId::new([1; 16]),
+            segment_pages: 100,
+            request: RequestId::new(1),
+        };
         let mut cluster = Self {
             core: MembershipCore::new(writer.volume_epoch(), new, 10_000),
             writer,
@@ -53,13 +56,13 @@ impl Cluster {
             self.core.tick_writer(&mut self.writer);
             while let Some(request) = self.core.poll_request() {
                 self.requests.push(request.clone());
-                self.core.on_answer(match request {
-                    LayoutRequest::TakeIdentities { count, at_least } => {
-                        LayoutAnswer::Identities(at_least..at_least + count)
+                self.core.on_response(match request {
+                    LayoutRequest::AllocateSegmentIds { count, at_least } => {
+                        LayoutResponse::SegmentIds(at_least..at_least + count)
                     }
-                    LayoutRequest::ReadGroup(_) => LayoutAnswer::Group(1, six(1)),
-                    LayoutRequest::ReadEpoch => LayoutAnswer::Epoch(self.writer.volume_epoch()),
-                    _ => LayoutAnswer::Written,
+                    LayoutRequest::ReadGroup(_) => LayoutResponse::Group(1, six_members(1)),
+                    LayoutRequest::ReadEpoch => LayoutResponse::Epoch(self.writer.volume_epoch()),
+                    _ => LayoutResponse::Written,
                 });
             }
             while let Some(output) = self.core.poll_output() {
@@ -77,7 +80,7 @@ impl Cluster {
 }
 
 #[test]
-fn the_newest_spare_is_taken() {
+fn the_newest_spare_is_chosen() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
     assert_eq!(cluster.nodes_at(0, &[1]), [1, 2, 3, 4, 5, 6]);
     assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 10]);
@@ -95,14 +98,14 @@ fn a_node_that_returns_keeps_its_segment() {
 #[test]
 fn few_segments_of_an_absent_node_are_replaced_at_a_time() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
-    (1..40).for_each(|_| _ = cluster.writer.add_group(six(1)));
+    (1..40).for_each(|_| _ = cluster.writer.add_group(six_members(1)));
     cluster.nodes_at(0, &[1]);
     cluster.nodes_at(REPLACE_AFTER_MS, &[1]);
-    assert_eq!((0..40).filter_map(|pg| cluster.core.change(PgId::new(pg))).count(), 16);
+    assert_eq!((0..40).filter_map(|pg| cluster.core.change_status(PgId::new(pg))).count(), 16);
 }
 
 #[test]
-fn the_time_that_a_writer_is_cut_off_does_not_count() {
+fn time_in_which_the_writer_is_partitioned_does_not_count() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
     cluster.nodes_at(0, &[1, 2, 3, 4, 5, 6, 7]);
     cluster.nodes_at(REPLACE_AFTER_MS, &[1, 2, 3, 4, 5, 6, 7]);
@@ -111,7 +114,7 @@ fn the_time_that_a_writer_is_cut_off_does_not_count() {
 }
 
 #[test]
-fn draining_the_destination_takes_a_move_back() {
+fn draining_the_destination_reverts_a_move() {
     let mut cluster = Cluster::new(&[2, 3, 4, 5, 6, 7], &[]);
     assert_eq!(cluster.nodes_at(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
     cluster.set_pool(&[1, 2, 3, 4, 5, 6], &[]);

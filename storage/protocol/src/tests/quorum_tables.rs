@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch};
 
 use super::rng::Rng;
-use super::{lsn, member, six};
+use super::{lsn, member, six_members};
 use crate::geometry::{Membership, QuorumPair, VolumeGeometry};
 use crate::ids::SegmentId;
 use crate::quorum::{QuorumError, QuorumSet, overlaps};
@@ -19,12 +19,12 @@ fn at_least(k: u8, numbers: &[u64]) -> QuorumSet {
 }
 
 /// Whether the segments whose bits are set meet an expression. Segment n is bit n - 1.
-fn met(quorum: &QuorumSet, subset: u32) -> bool {
+fn is_met_by(quorum: &QuorumSet, subset: u32) -> bool {
     quorum.is_met(|s| subset & 1 << (s.get() - 1) != 0)
 }
 
 #[test]
-fn malformed_expressions_are_refused() {
+fn malformed_expressions_are_rejected() {
     let mut deep = at_least(1, &[1]);
     for _ in 0..8 {
         deep = QuorumSet::And(vec![deep]);
@@ -48,28 +48,28 @@ fn malformed_expressions_are_refused() {
 }
 
 #[test]
-fn a_subset_meets_what_it_should() {
+fn every_subset_meets_the_expected_quorums() {
     let all = [1, 2, 3, 4, 5, 6];
     let tail_write = QuorumSet::Or(vec![at_least(4, &all), at_least(3, &[1, 2, 3])]);
     let tail_read = QuorumSet::And(vec![at_least(3, &all), at_least(1, &[1, 2, 3])]);
     for subset in 0_u32..64 {
         let count = subset.count_ones();
         let full = (subset & 0b111).count_ones();
-        assert_eq!(met(&at_least(4, &all), subset), count >= 4);
-        assert_eq!(met(&tail_write, subset), count >= 4 || full == 3);
-        assert_eq!(met(&tail_read, subset), count >= 3 && full >= 1);
+        assert_eq!(is_met_by(&at_least(4, &all), subset), count >= 4);
+        assert_eq!(is_met_by(&tail_write, subset), count >= 4 || full == 3);
+        assert_eq!(is_met_by(&tail_read, subset), count >= 3 && full >= 1);
     }
 }
 
 /// A brute-force version of `overlaps`: checks that every two sets that meet the two expressions share a segment.
 fn overlaps_by_pairs(first: &QuorumSet, second: &QuorumSet, segments: u32) -> bool {
-    let meeting = |q: &QuorumSet| (0_u32..1 << segments).filter(|s| met(q, *s)).collect::<Vec<_>>();
+    let meeting = |q: &QuorumSet| (0_u32..1 << segments).filter(|s| is_met_by(q, *s)).collect::<Vec<_>>();
     let (firsts, seconds) = (meeting(first), meeting(second));
     firsts.iter().all(|a| seconds.iter().all(|b| a & b != 0))
 }
 
 #[test]
-fn overlap_is_what_pairs_of_subsets_say() {
+fn overlap_agrees_with_brute_force() {
     let all = [1, 2, 3, 4, 5, 6];
     let replaced = [1, 2, 3, 4, 5, 7];
     let nested_write =
@@ -113,7 +113,7 @@ fn overlap_is_checked_when_a_membership_is_made() {
         assert_eq!(make(n, write.clone(), read.clone()), expected, "{n} {write:?} {read:?}");
     }
     let none = Membership::new(MembershipEpoch::new(1), members(1), vec![]);
-    assert_eq!(none, Err(QuorumError::NothingLeft));
+    assert_eq!(none, Err(QuorumError::NoQuorumLeft));
 }
 
 #[test]
@@ -132,20 +132,20 @@ fn uniform_memberships_are_majorities() {
 fn full_and_tail_segments() {
     let members = (1..=6).map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
     let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
-    assert_eq!(membership.write(), six(1).write(), "a commit has four copies");
-    assert!(!met(membership.read(), 0b111_000), "three tails cannot be read from");
+    assert_eq!(membership.write(), six_members(1).write(), "a commit has four copies");
+    assert!(!is_met_by(membership.read(), 0b111_000), "three tails cannot be read from");
     for (failed, is_full) in [(2, true), (5, false)] {
         let next = membership.replacing(SegmentId::new(failed), member(7, 50)).expect("it is replaced");
         assert_eq!([failed, 7].map(|s| next.is_full(SegmentId::new(s))), [is_full; 2]);
     }
-    assert!(membership.has_tails() && !six(1).has_tails());
+    assert!(membership.has_tails() && !six_members(1).has_tails());
 }
 
 /// A record written to ABCF before G replaces F must be seen by every later read quorum. The empty G must not count in
 /// one, or DEG would miss the record.
 #[test]
-fn a_joiner_would_make_reads_miss_writes() {
-    let old = six(1);
+fn counting_a_joining_segment_would_make_reads_miss_writes() {
+    let old = six_members(1);
     let next = old.replacing(SegmentId::new(6), member(7, 100)).expect("one replacement");
     assert_eq!(next.epoch(), MembershipEpoch::new(2));
     let joiner = [SegmentId::new(7)];
@@ -154,14 +154,14 @@ fn a_joiner_would_make_reads_miss_writes() {
     // Writes must reach a quorum of both outcomes, for each of the 128 subsets.
     for subset in 0_u32..128 {
         let (common, f, g) = ((subset & 0b11111).count_ones(), subset >> 5 & 1, subset >> 6 & 1);
-        assert_eq!(met(next.write(), subset), common + f >= 4 && common + g >= 4, "{subset:b}");
-        assert_eq!(met(next.read(), subset), common + f >= 3 || common + g >= 3, "{subset:b}");
+        assert_eq!(is_met_by(next.write(), subset), common + f >= 4 && common + g >= 4, "{subset:b}");
+        assert_eq!(is_met_by(next.read(), subset), common + f >= 3 || common + g >= 3, "{subset:b}");
     }
 }
 
 #[test]
-fn replacements_nest_and_end_either_way() {
-    let old = six(1);
+fn replacements_can_nest_and_complete_or_revert() {
+    let old = six_members(1);
     let one = old.replacing(SegmentId::new(6), member(7, 100)).expect("F by G");
     let two = one.replacing(SegmentId::new(5), member(8, 100)).expect("E by H, nested");
     assert_eq!(two.alternatives().len(), 4, "a four-way and");
@@ -185,30 +185,30 @@ fn replacements_nest_and_end_either_way() {
 
 /// Builds the expected expression, with its segments in the same order as in `found`.
 fn at_least_sorted(k: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
-    let QuorumSet::AtLeast { of, .. } = found else { panic!("one term, not {found:?}") };
-    let mut sorted = of.clone();
+    let QuorumSet::AtLeast { segments, .. } = found else { panic!("one term, not {found:?}") };
+    let mut sorted = segments.clone();
     sorted.sort_unstable();
     assert_eq!(sorted, ids(expected));
-    QuorumSet::AtLeast { k, of: of.clone() }
+    QuorumSet::AtLeast { k, segments: segments.clone() }
 }
 
 #[test]
-fn impossible_changes_are_refused() {
-    let old = six(1);
+fn impossible_changes_are_rejected() {
+    let old = six_members(1);
     let table = [(9, 10), (6, 3)];
     for (failed, joining) in table {
         let changed = old.replacing(SegmentId::new(failed), member(joining, 0));
         assert_eq!(changed, Err(QuorumError::NotReplaceable), "{failed} by {joining}");
     }
-    assert_eq!(old.without(SegmentId::new(1)), Err(QuorumError::NothingLeft));
+    assert_eq!(old.without(SegmentId::new(1)), Err(QuorumError::NoQuorumLeft));
 }
 
 /// Checks `quorum_lsn` against its definition: the highest LSN such that the segments that reached it meet the
 /// expression.
 #[test]
-fn reached_is_the_highest_met() {
+fn quorum_lsn_is_the_highest_lsn_that_meets_the_quorum() {
     let all = [1, 2, 3, 4, 5, 6];
-    let old = six(1);
+    let old = six_members(1);
     let change = old.replacing(SegmentId::new(6), member(7, 0)).expect("a change");
     let nested = change.replacing(SegmentId::new(5), member(8, 0)).expect("a nested change");
     let expressions = [
@@ -228,15 +228,15 @@ fn reached_is_the_highest_met() {
         for quorum in &expressions {
             let is_met = |l: u64| quorum.is_met(|s| scl(s) >= lsn(l));
             let expected = (0..6).rev().find(|l| is_met(*l)).map_or(Lsn::ZERO, lsn);
-            assert_eq!(quorum.reached(scl), expected, "{scls:?} {quorum:?}");
+            assert_eq!(quorum.quorum_lsn(scl), expected, "{scls:?} {quorum:?}");
             let enough = scls.iter().filter(|scl| lsn(**scl) >= expected).count();
-            assert!(quorum.fewest_segments() <= enough, "{scls:?} {quorum:?}");
+            assert!(quorum.min_segments() <= enough, "{scls:?} {quorum:?}");
         }
     }
 }
 
 #[test]
-fn pages_fall_into_groups() {
+fn pages_map_to_groups() {
     assert_eq!(VolumeGeometry::new(0), None);
     let geometry = VolumeGeometry::new(100).expect("a geometry");
     let page = redoubt_page::PageId::new;

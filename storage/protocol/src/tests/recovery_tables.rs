@@ -6,25 +6,25 @@ use alloc::vec;
 use alloc::vec::Vec;
 use redoubt_page::{PgId, VolumeEpoch};
 
-use super::{lsn, member, six};
+use super::{lsn, member, six_members};
 use crate::batch::LsnRun;
 use crate::geometry::Membership;
-use crate::history::{History, VoidedRange};
+use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{RequestId, SegmentId};
 use crate::message::{Address, SealReport};
-use crate::recovery::{Decision, GroupReports, Undecided, decide};
+use crate::recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(9);
 const LIMIT: u64 = 100;
 
-fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<History> {
-    let range = |&(after, upto, by): &(u64, u64, u64)| VoidedRange {
+fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<TruncationHistory> {
+    let range = |&(after, upto, by): &(u64, u64, u64)| TruncatedRange {
         after: lsn(after),
         upto: lsn(upto),
         epoch: VolumeEpoch::new(by),
     };
     let ranges = ranges.iter().map(range).collect();
-    Arc::new(History::from_ranges(VolumeEpoch::new(epoch), ranges).expect("a history"))
+    Arc::new(TruncationHistory::from_ranges(VolumeEpoch::new(epoch), ranges).expect("a history"))
 }
 
 /// Runs of records, each as (previous LSN in the volume, first, last).
@@ -40,7 +40,7 @@ fn report(segment: u64, persisted_vdl: u64, base: u64, runs: &[(u64, u64, u64)],
         from: Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) },
         request: RequestId::new(1),
         volume_epoch: EPOCH,
-        membership: six((segment - 1) / 6 * 6 + 1),
+        membership: six_members((segment - 1) / 6 * 6 + 1),
         joined: true,
         clean: true,
         history: history(1, &[]),
@@ -54,22 +54,22 @@ fn report(segment: u64, persisted_vdl: u64, base: u64, runs: &[(u64, u64, u64)],
 }
 
 fn group(pg: u64, reports: Vec<SealReport>) -> GroupReports {
-    GroupReports { membership: six(pg * 6 + 1), reports }
+    GroupReports { membership: six_members(pg * 6 + 1), reports }
 }
 
-fn decided(groups: &[GroupReports]) -> Decision {
+fn expect_decision(groups: &[GroupReports]) -> RecoveryDecision {
     decide(EPOCH, LIMIT, groups).expect("enough is known")
 }
 
 /// Decides for one group. Each report is (persisted VDL, chain base, last record), and every third record ends an MTR.
-fn decide_one(reports: &[(u64, u64, u64)]) -> Decision {
+fn decide_one(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
     let reports = (1..).zip(reports).map(|(segment, &(persisted, base, last))| {
         let cpls: Vec<u64> = (persisted + 1..=last).filter(|l| l % 3 == 0).collect();
         let runs = [(persisted, persisted + 1, last)];
         let runs = if last > persisted { &runs[..] } else { &[] };
         report(segment, persisted, base, runs, &cpls)
     });
-    decided(&[group(0, reports.collect())])
+    expect_decision(&[group(0, reports.collect())])
 }
 
 #[test]
@@ -88,13 +88,13 @@ fn the_highest_scl_of_a_group_counts() {
         let decision = decide_one(reports);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{reports:?}");
         assert_eq!(decision.tails, [lsn(vdl)], "{reports:?}");
-        let expected = VoidedRange { after: lsn(vdl), upto: lsn(vdl + LIMIT), epoch: EPOCH };
+        let expected = TruncatedRange { after: lsn(vdl), upto: lsn(vdl + LIMIT), epoch: EPOCH };
         assert_eq!(decision.history.ranges(), [expected], "{reports:?}");
     }
 }
 
 /// Four copies of a report, from consecutive segments.
-fn thrice(first: SealReport) -> Vec<SealReport> {
+fn four_copies(first: SealReport) -> Vec<SealReport> {
     let at = first.from.segment.get();
     let copy = |n: u64| SealReport {
         from: Address { segment: SegmentId::new(at + n), ..first.from },
@@ -116,7 +116,7 @@ fn the_volume_chain_is_walked_across_groups() {
     ];
     for (runs, cpls, vcl, vdl, tails) in table {
         let other = report(7, 0, 0, runs, cpls);
-        let decision = decided(&[group(0, thrice(one.clone())), group(1, thrice(other))]);
+        let decision = expect_decision(&[group(0, four_copies(one.clone())), group(1, four_copies(other))]);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{runs:?}");
         assert_eq!(decision.tails, tails.map(lsn), "{runs:?}");
     }
@@ -124,7 +124,7 @@ fn the_volume_chain_is_walked_across_groups() {
 
 /// A VDL that was acknowledged to a writer stays durable, so segments may rely on it before the recovery completes.
 #[test]
-fn what_was_persisted_is_certain_before_the_copies_are() {
+fn the_persisted_vdl_is_final_before_the_copies_finish() {
     // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
     // expected tails at it.
     let one = report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
@@ -134,7 +134,7 @@ fn what_was_persisted_is_certain_before_the_copies_are() {
         (6, 4, &[(6, 7, 8)], [6, 4]),
     ] {
         let other = report(7, persisted, base, runs, &[8]);
-        let decision = decided(&[group(0, thrice(one.clone())), group(1, thrice(other))]);
+        let decision = expect_decision(&[group(0, four_copies(one.clone())), group(1, four_copies(other))]);
         assert_eq!(decision.vdl, lsn(8), "{persisted}");
         assert_eq!(decision.persisted_vdl, lsn(persisted));
         assert_eq!(decision.persisted_tails, tails.map(lsn), "{persisted}");
@@ -143,91 +143,91 @@ fn what_was_persisted_is_certain_before_the_copies_are() {
 
 /// The volume chain continues above a truncated range.
 #[test]
-fn the_chain_crosses_voided_ranges() {
+fn the_chain_crosses_truncated_ranges() {
     let lived = history(2, &[(5, 50, 2)]);
     let with = |mut r: SealReport| {
         r.history = Arc::clone(&lived);
         r
     };
     let one = with(report(1, 0, 0, &[(0, 1, 5), (5, 51, 53)], &[5, 53]));
-    let decision = decided(&[group(0, thrice(one))]);
+    let decision = expect_decision(&[group(0, four_copies(one))]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(53), lsn(53)));
     let expected = [
-        VoidedRange { after: lsn(5), upto: lsn(50), epoch: VolumeEpoch::new(2) },
-        VoidedRange { after: lsn(53), upto: lsn(153), epoch: EPOCH },
+        TruncatedRange { after: lsn(5), upto: lsn(50), epoch: VolumeEpoch::new(2) },
+        TruncatedRange { after: lsn(53), upto: lsn(153), epoch: EPOCH },
     ];
     assert_eq!(decision.history.ranges(), expected);
     // Nothing was written since the last recovery, so the limit counts from the end of the truncated range, not from
     // VDL.
     let quiet = with(report(1, 5, 5, &[], &[]));
-    let decision = decided(&[group(0, thrice(quiet))]);
-    assert_eq!(decision.history.ranges(), [VoidedRange { after: lsn(5), upto: lsn(150), epoch: EPOCH }]);
+    let decision = expect_decision(&[group(0, four_copies(quiet))]);
+    assert_eq!(decision.history.ranges(), [TruncatedRange { after: lsn(5), upto: lsn(150), epoch: EPOCH }]);
 }
 
 /// A segment that missed a recovery still has records that the recovery truncated, including consistency points.
 #[test]
-fn dead_records_of_the_absent_do_not_count() {
+fn truncated_records_of_an_absent_segment_do_not_count() {
     let lived = history(2, &[(5, 50, 2)]);
     let mut absent = report(1, 0, 0, &[(0, 1, 9)], &[5, 8, 9]);
     absent.from.segment = SegmentId::new(6);
     let mut present = report(1, 0, 0, &[(0, 1, 5), (5, 51, 51)], &[5]);
     present.history = Arc::clone(&lived);
-    let mut reports = thrice(present.clone());
+    let mut reports = four_copies(present.clone());
     reports.push(absent.clone());
-    let decision = decided(&[group(0, reports)]);
+    let decision = expect_decision(&[group(0, reports)]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(51), lsn(5)));
     // The same applies if the absent segment has the most live records.
     present.chain.truncate(0);
     (present.scl, present.cpls) = (lsn(0), vec![]);
-    let mut reports = thrice(present);
+    let mut reports = four_copies(present);
     reports.push(absent);
-    let decision = decided(&[group(0, reports.clone())]);
+    let decision = expect_decision(&[group(0, reports.clone())]);
     assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(5), lsn(5), vec![lsn(5)]));
     // It also applies if the volume continues in another group, past the truncated consistency points.
     let mut other = report(7, 0, 0, &[(5, 51, 51)], &[]);
     other.history = Arc::clone(&lived);
-    let decision = decided(&[group(0, reports), group(1, thrice(other))]);
+    let decision = expect_decision(&[group(0, reports), group(1, four_copies(other))]);
     assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
 }
 
 /// The base history has the minimum, over all groups, of each group's highest history epoch.
 #[test]
-fn a_history_that_never_opened_is_not_believed() {
+fn the_history_of_an_incomplete_recovery_is_ignored() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));
-    let groups = |in_second: &Arc<History>| {
-        let mut first = thrice(report(1, 0, 0, &[(0, 11, 15)], &[12, 15]));
+    let groups = |in_second: &Arc<TruncationHistory>| {
+        let mut first = four_copies(report(1, 0, 0, &[(0, 11, 15)], &[12, 15]));
         first.iter_mut().for_each(|r| r.history = Arc::clone(&opened));
         first[1].history = Arc::clone(&unopened);
         (first[1].scl, first[1].cpls) = (lsn(12), vec![lsn(12)]);
         first[1].chain[0].last = lsn(12);
-        let mut second = thrice(report(7, 0, 0, &[], &[]));
+        let mut second = four_copies(report(7, 0, 0, &[], &[]));
         second.iter_mut().for_each(|r| r.history = Arc::clone(in_second));
         // An empty last group is ignored, because writers may have opened the volume without it.
-        let third = thrice(report(13, 0, 0, &[], &[]));
+        let third = four_copies(report(13, 0, 0, &[], &[]));
         [group(0, first), group(1, second), group(2, third)]
     };
-    let decision = decided(&groups(&opened));
+    let decision = expect_decision(&groups(&opened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(2), lsn(15)));
-    assert!(!decision.history.is_voided(lsn(13)));
+    assert!(!decision.history.is_truncated(lsn(13)));
     // Once every group has the history, its recovery may have completed, so it is used.
-    let decision = decided(&groups(&unopened));
+    let decision = expect_decision(&groups(&unopened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(3), lsn(12)));
-    assert!(decision.history.is_voided(lsn(13)));
+    assert!(decision.history.is_truncated(lsn(13)));
 }
 
 #[test]
-fn too_little_is_not_decided() {
-    let whole = || thrice(report(1, 0, 0, &[(0, 1, 3)], &[3]));
+fn insufficient_reports_give_no_decision() {
+    let whole = || four_copies(report(1, 0, 0, &[(0, 1, 3)], &[3]));
     let spoiled = |spoil: fn(&mut SealReport), count: usize| {
         let mut reports = whole();
         reports.iter_mut().take(count).for_each(spoil);
         decide(EPOCH, LIMIT, &[group(0, reports)]).map(|d| d.vdl)
     };
     let pg = PgId::new(0);
-    let few = Err(Undecided::TooFewReports(pg));
-    let contradiction = Err(Undecided::Contradiction(pg));
+    let few = Err(DecisionError::TooFewReports(pg));
+    let contradiction = Err(DecisionError::Contradiction(pg));
     // Four promises are enough for group 0, even if one is from a segment that cannot vote.
-    type Row = (fn(&mut SealReport), usize, Result<u64, Undecided>);
+    type Row = (fn(&mut SealReport), usize, Result<u64, DecisionError>);
     let table: [Row; 9] = [
         (|_| {}, 0, Ok(3)),
         (|r| r.clean = false, 1, Ok(3)),
@@ -245,32 +245,32 @@ fn too_little_is_not_decided() {
     let mut reports = whole();
     reports.truncate(3);
     let three = decide(EPOCH, LIMIT, &[group(0, reports)]);
-    assert_eq!(three, Err(Undecided::TooFewReports(pg)), "group 0 needs a write quorum of promises");
-    let mut second = thrice(report(7, 0, 0, &[], &[]));
+    assert_eq!(three, Err(DecisionError::TooFewReports(pg)), "group 0 needs a write quorum of promises");
+    let mut second = four_copies(report(7, 0, 0, &[], &[]));
     second.truncate(3);
     assert!(decide(EPOCH, LIMIT, &[group(0, whole()), group(1, second.clone())]).is_ok());
     second.truncate(2);
     let two = decide(EPOCH, LIMIT, &[group(0, whole()), group(1, second)]);
-    assert_eq!(two, Err(Undecided::TooFewReports(PgId::new(1))));
+    assert_eq!(two, Err(DecisionError::TooFewReports(PgId::new(1))));
 }
 
 /// Incorrect reports can exhaust the LSN space, so that a new writer could not allocate a single LSN.
 #[test]
-fn the_end_of_the_numbers_is_refused() {
+fn lsn_exhaustion_is_rejected() {
     for (persisted_vdl, decided) in [(u64::MAX - 101, true), (u64::MAX - 100, false), (u64::MAX, false)] {
-        let reports = thrice(report(1, persisted_vdl, 0, &[], &[]));
+        let reports = four_copies(report(1, persisted_vdl, 0, &[], &[]));
         assert_eq!(decide(EPOCH, LIMIT, &[group(0, reports)]).is_ok(), decided, "{persisted_vdl}");
     }
 }
 
 #[test]
-fn a_newer_membership_means_to_start_again() {
+fn a_newer_membership_requires_a_restart() {
     let next: Arc<Membership> =
-        Arc::new(six(1).replacing(SegmentId::new(6), member(20, 0)).expect("a change"));
-    let mut reports = thrice(report(1, 0, 0, &[], &[]));
+        Arc::new(six_members(1).replacing(SegmentId::new(6), member(20, 0)).expect("a change"));
+    let mut reports = four_copies(report(1, 0, 0, &[], &[]));
     reports[2].membership = Arc::clone(&next);
     let decision = decide(EPOCH, LIMIT, &[group(0, reports.clone())]);
-    assert_eq!(decision, Err(Undecided::NewerMembership(PgId::new(0))));
+    assert_eq!(decision, Err(DecisionError::NewerMembership(PgId::new(0))));
     // Once the recovery has the new membership, it needs a read quorum of either outcome, not counting the joining
     // segment.
     let known = GroupReports { membership: next, reports };

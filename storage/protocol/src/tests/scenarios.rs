@@ -7,10 +7,10 @@ use redoubt_page::{PageId, PgId};
 
 use super::world::{Party, SEGMENT_PAGES, World};
 use crate::ids::SegmentId;
+use crate::injected_bugs::InjectedBug;
 use crate::message::Message;
-use crate::opening::OpeningState;
-use crate::planted::Planted;
 use crate::replacement::{ReplacementCore, ReplacementState};
+use crate::volume_recovery::RecoveryState;
 
 /// The segments of group 1.
 const A: usize = 6;
@@ -21,12 +21,12 @@ const E: usize = 10;
 const F: usize = 11;
 
 /// Creates an idle world with one writer that is connected to every segment.
-fn world(planted: Planted) -> World {
-    let mut world = World::new(1, planted, false);
+fn world(bug: InjectedBug) -> World {
+    let mut world = World::new(1, bug, false);
     for node in 0..world.nodes.len() {
         world.pump(0, node);
     }
-    calm(&mut world, &[A, B, C, D, E, F]);
+    run_until_idle(&mut world, &[A, B, C, D, E, F]);
     world
 }
 
@@ -35,7 +35,7 @@ fn may_pass(party: Party, nodes: &[usize]) -> bool {
 }
 
 /// Delivers and flushes all messages for group 0 and for the given nodes of group 1, until there are no more.
-fn calm(world: &mut World, nodes: &[usize]) {
+fn run_until_idle(world: &mut World, nodes: &[usize]) {
     loop {
         let at =
             world.network.iter().position(|(from, to, _)| may_pass(*from, nodes) && may_pass(*to, nodes));
@@ -72,24 +72,24 @@ fn flush(world: &mut World, nodes: &[usize]) {
 
 /// Starts a recovery that reaches only these nodes of group 1, and lets it decide.
 fn take_over(world: &mut World, nodes: &[usize]) {
-    world.start_opener();
+    world.start_recovery();
     world.blocked.clear();
-    calm(world, nodes);
-    tick_openers(world);
+    run_until_idle(world, nodes);
+    tick_recoveries(world);
 }
 
-fn tick_openers(world: &mut World) {
-    for at in 0..world.openers.len() {
-        world.openers[at].core.on_tick();
-        world.drain_opener(at);
+fn tick_recoveries(world: &mut World) {
+    for at in 0..world.recoveries.len() {
+        world.recoveries[at].core.on_tick();
+        world.drain_recovery(at);
     }
 }
 
 /// Makes everything reachable again, so that the volume opens and all segments converge.
 fn finish(world: &mut World) {
     for _ in 0..40 {
-        calm(world, &[A, B, C, D, E, F, 12]);
-        tick_openers(world);
+        run_until_idle(world, &[A, B, C, D, E, F, 12]);
+        tick_recoveries(world);
         let writer = world.writers.len() - 1;
         world.writers[writer].core.on_tick();
         for node in 0..world.nodes.len() {
@@ -97,39 +97,39 @@ fn finish(world: &mut World) {
             world.pump(writer, node);
         }
     }
-    let opened = world.openers.iter().all(|o| *o.core.state() == OpeningState::Open);
-    let states: alloc::vec::Vec<_> = world.openers.iter().map(|o| o.core.state().clone()).collect();
-    assert!(opened, "the volume did not open: {states:?} {:?}", world.openers[0].core.decision());
+    let opened = world.recoveries.iter().all(|o| *o.core.state() == RecoveryState::Open);
+    let states: alloc::vec::Vec<_> = world.recoveries.iter().map(|o| o.core.state().clone()).collect();
+    assert!(opened, "the volume did not open: {states:?} {:?}", world.recoveries[0].core.decision());
     world.truth.check_converged(&world.nodes, &world.memberships);
 }
 
 /// A record is on D, E and F, and in A's queue, when a recovery that reaches A, B and C seals A. If A's flush still
 /// counted, the old writer would have its write quorum without the recovery seeing the record.
-fn flush_completes_after_seal(planted: Planted) {
-    let mut world = world(planted);
+fn flush_completes_after_seal(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
     flush(&mut world, &[D, E, F]);
-    world.start_opener();
+    world.start_recovery();
     world.blocked.clear();
     for node in [A, B, C] {
-        let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(node) && m.0 == Party::Opener(0);
+        let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(node) && m.0 == Party::Recovery(0);
         let at = world.network.iter().position(seal).expect("a seal is under way");
         world.deliver(at, false);
         world.flush_control(node);
     }
-    calm(&mut world, &[B, C]);
-    let report = |m: &(Party, Party, Message)| m.0 == Party::Segment(A) && m.1 == Party::Opener(0);
+    run_until_idle(&mut world, &[B, C]);
+    let report = |m: &(Party, Party, Message)| m.0 == Party::Segment(A) && m.1 == Party::Recovery(0);
     let at = world.network.iter().position(report).expect("A has reported");
     world.deliver(at, false);
-    tick_openers(&mut world);
+    tick_recoveries(&mut world);
     flush(&mut world, &[A]);
-    calm(&mut world, &[A, B, C, D, E, F]);
+    run_until_idle(&mut world, &[A, B, C, D, E, F]);
     finish(&mut world);
 }
 
 /// A, B and C have promised a newer epoch. A restarts, and then the old writer reaches A, D, E and F.
-fn promise_survives_restart(planted: Planted) {
-    let mut world = world(planted);
+fn promise_survives_restart(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[D, E, F]);
     flush(&mut world, &[D, E, F]);
     take_over(&mut world, &[A, B, C]);
@@ -144,48 +144,48 @@ fn promise_survives_restart(planted: Planted) {
             world.deliver(at, false);
         }
     }
-    calm(&mut world, &[D, E, F]);
+    run_until_idle(&mut world, &[D, E, F]);
     finish(&mut world);
 }
 
 /// Like `flush_completes_after_seal`, but A's log is flushed before its promise. A must report its state as of the
 /// durable promise, and must not acknowledge a record that the report omits.
-fn report_is_taken_after_promise(planted: Planted) {
-    let mut world = world(planted);
+fn report_is_taken_after_promise(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
     flush(&mut world, &[D, E, F]);
-    world.start_opener();
+    world.start_recovery();
     world.blocked.clear();
-    let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(A) && m.0 == Party::Opener(0);
+    let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(A) && m.0 == Party::Recovery(0);
     let at = world.network.iter().position(seal).expect("a seal is under way");
     world.deliver(at, false);
     flush(&mut world, &[A]);
     world.flush_control(A);
-    calm(&mut world, &[A, B, C]);
-    tick_openers(&mut world);
-    calm(&mut world, &[A, B, C, D, E, F]);
+    run_until_idle(&mut world, &[A, B, C]);
+    tick_recoveries(&mut world);
+    run_until_idle(&mut world, &[A, B, C, D, E, F]);
     finish(&mut world);
 }
 
 /// A recovery that includes B truncates a record that only A had. Then B receives a copy of it, which A had sent
 /// earlier in response to B's gossip.
-fn late_gossip_revives_nothing(planted: Planted) {
-    let mut world = world(planted);
+fn late_gossip_revives_nothing(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A]);
     flush(&mut world, &[A]);
-    let question = world.nodes[B].core.as_ref().and_then(|c| c.gap_question(world.nodes[A].address));
+    let question = world.nodes[B].core.as_ref().and_then(|c| c.gap_request(world.nodes[A].address));
     let question = question.expect("B may ask");
-    world.with_node(A, |core| core.on_message(Party::Segment(B).origin(), Message::AskGaps(question)));
+    world.with_node(A, |core| core.on_message(Party::Segment(B).origin(), Message::GapRequest(question)));
     world.serve(A);
     let fill = |m: &(Party, Party, Message)| matches!(m.2, Message::Fill(_));
     let at = world.network.iter().position(fill).expect("A answers");
     let late = world.network.remove(at);
     take_over(&mut world, &[B, C, D, E, F]);
     for _ in 0..3 {
-        calm(&mut world, &[B, C, D, E, F]);
-        tick_openers(&mut world);
+        run_until_idle(&mut world, &[B, C, D, E, F]);
+        tick_recoveries(&mut world);
     }
-    assert_eq!(*world.openers[0].core.state(), OpeningState::Open);
+    assert_eq!(*world.recoveries[0].core.state(), RecoveryState::Open);
     world.network.insert(0, late);
     world.deliver(0, false);
     flush(&mut world, &[B]);
@@ -195,13 +195,13 @@ fn late_gossip_revives_nothing(planted: Planted) {
 
 /// A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery reaches only D, E
 /// and G.
-fn joiner_counts_late(planted: Planted) {
-    let mut world = world(planted);
+fn joiner_counts_late(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, B, C, F]);
     flush(&mut world, &[A, B, C, F]);
-    calm(&mut world, &[A, B, C, F]);
+    run_until_idle(&mut world, &[A, B, C, F]);
     let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + F as u64));
-    go_on(&mut world, &mut machine);
+    advance_replacement(&mut world, &mut machine);
     let g = world.nodes.len() - 1;
     take_over(&mut world, &[D, E, g]);
     finish(&mut world);
@@ -210,16 +210,16 @@ fn joiner_counts_late(planted: Planted) {
 /// G is about to replace F, with its join point at the current PGCL. Before the change is installed, A, B, C and F
 /// accept another record. G gets everything up to its join point from D and E, and so votes when the next recovery
 /// reaches these three.
-fn nothing_passes_the_join_point(planted: Planted) {
-    let mut world = world(planted);
+fn nothing_passes_the_join_point(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, B, C, D, E, F]);
     flush(&mut world, &[A, B, C, D, E, F]);
-    calm(&mut world, &[A, B, C, D, E, F]);
+    run_until_idle(&mut world, &[A, B, C, D, E, F]);
     let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + F as u64));
     append_and_deliver(&mut world, 0, &[A, B, C, F]);
     flush(&mut world, &[A, B, C, F]);
-    calm(&mut world, &[A, B, C, F]);
-    assert_eq!(go_on(&mut world, &mut machine), ReplacementState::Settling);
+    run_until_idle(&mut world, &[A, B, C, F]);
+    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::Settling);
     let g = world.nodes.len() - 1;
     for _ in 0..10 {
         for node in [D, E, g] {
@@ -231,7 +231,7 @@ fn nothing_passes_the_join_point(planted: Planted) {
         });
         world.gossip(g);
         world.network.retain(|(_, to, _)| may_pass(*to, &[D, E, g]));
-        calm(&mut world, &[D, E, g]);
+        run_until_idle(&mut world, &[D, E, g]);
         world.writers[0].core.on_tick();
     }
     let joined = world.nodes[g].core.as_ref().is_some_and(|core| core.control().joined);
@@ -242,10 +242,10 @@ fn nothing_passes_the_join_point(planted: Planted) {
 }
 
 /// Advances a replacement as far as it can go without any messages being sent.
-fn go_on(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
+fn advance_replacement(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
     loop {
         let step = machine.next_step(&mut world.writers[0].core).expect("quorums overlap");
-        let is_over = world.carry_out(0, machine, step.clone());
+        let is_over = world.execute_step(0, machine, step.clone());
         if is_over || matches!(step, ReplacementState::Settling | ReplacementState::Filling) {
             return step;
         }
@@ -256,7 +256,7 @@ fn go_on(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
 /// logs do not go back far enough, so G needs pages. A recovery that reaches only E, F and G must wait while G is
 /// empty, and must find everything once G is complete.
 fn wiped_while_two_lag(is_filled: bool) {
-    let mut world = world(Planted::None);
+    let mut world = world(InjectedBug::None);
     let up = [A, B, C, D];
     for node in [E, F] {
         // The writer retains nothing for disconnected segments, so they must get the missing records from their peers.
@@ -266,18 +266,18 @@ fn wiped_while_two_lag(is_filled: bool) {
     for _ in 0..3 {
         append_and_deliver(&mut world, 0, &up);
         flush(&mut world, &up);
-        calm(&mut world, &up);
+        run_until_idle(&mut world, &up);
     }
     // The next batch carries the VDL to the segments, which then have records to coalesce into images.
     append_and_deliver(&mut world, 0, &up);
     flush(&mut world, &up);
-    calm(&mut world, &up);
+    run_until_idle(&mut world, &up);
     let acknowledged = world.writers[0].core.vdl();
     up.iter().for_each(|n| world.trim(*n));
     world.nodes[A].core = None;
     world.nodes[A].log_dead = true;
     let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + A as u64));
-    assert_eq!(go_on(&mut world, &mut machine), ReplacementState::Settling);
+    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::Settling);
     let g = world.nodes.len() - 1;
     if is_filled {
         for _ in 0..40 {
@@ -289,11 +289,11 @@ fn wiped_while_two_lag(is_filled: bool) {
                 !matches!((to, m), (Party::Segment(E | F), Message::Append(_) | Message::Fill(_)))
             });
             world.gossip(g);
-            calm(&mut world, &[B, C, D, E, F, g]);
+            run_until_idle(&mut world, &[B, C, D, E, F, g]);
             world.writers[0].core.on_tick();
         }
-        assert!(world.imaged > 0, "the peers' logs do not reach back");
-        let step = go_on(&mut world, &mut machine);
+        assert!(world.page_transfers > 0, "the peers' logs do not reach back");
+        let step = advance_replacement(&mut world, &mut machine);
         assert_eq!(
             step,
             ReplacementState::Settling,
@@ -303,66 +303,66 @@ fn wiped_while_two_lag(is_filled: bool) {
     }
     world.network.clear();
     take_over(&mut world, &[E, F, g]);
-    tick_openers(&mut world);
-    let decision = world.openers[0].core.decision().cloned();
+    tick_recoveries(&mut world);
+    let decision = world.recoveries[0].core.decision().cloned();
     assert_eq!(decision.is_some(), is_filled, "an empty voter counted, or a full one did not");
     assert!(decision.is_none_or(|d| d.vdl >= acknowledged));
     finish(&mut world);
 }
 
 /// A record is only on D, E and F, and the next recovery reaches only A, B and C.
-fn three_are_no_write_quorum(planted: Planted) {
-    let mut world = world(planted);
+fn three_acks_are_not_a_write_quorum(bug: InjectedBug) {
+    let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[D, E, F]);
     flush(&mut world, &[D, E, F]);
-    calm(&mut world, &[D, E, F]);
+    run_until_idle(&mut world, &[D, E, F]);
     take_over(&mut world, &[A, B, C]);
     finish(&mut world);
 }
 
-fn check(planted: Planted, script: fn(Planted)) {
-    script(Planted::None);
-    let noticed = catch_unwind(AssertUnwindSafe(|| script(planted))).is_err();
-    assert!(noticed, "{planted:?} was not noticed");
+fn check(bug: InjectedBug, script: fn(InjectedBug)) {
+    script(InjectedBug::None);
+    let noticed = catch_unwind(AssertUnwindSafe(|| script(bug))).is_err();
+    assert!(noticed, "{bug:?} was not noticed");
 }
 
 #[test]
 fn a_read_quorum_of_acknowledgements_is_too_few() {
-    check(Planted::AckAtReadQuorum, three_are_no_write_quorum);
+    check(InjectedBug::AckAtReadQuorum, three_acks_are_not_a_write_quorum);
 }
 
 #[test]
 fn flushes_after_a_seal_do_not_count() {
-    check(Planted::EpochCheckedOnlyAtReceipt, flush_completes_after_seal);
+    check(InjectedBug::EpochCheckedOnlyAtReceipt, flush_completes_after_seal);
 }
 
 #[test]
 fn promises_survive_restarts() {
-    check(Planted::VolatileEpoch, promise_survives_restart);
+    check(InjectedBug::VolatileEpoch, promise_survives_restart);
 }
 
 #[test]
 fn reports_are_taken_after_the_promise() {
-    check(Planted::ReportBeforeSeal, report_is_taken_after_promise);
+    check(InjectedBug::ReportBeforeSeal, report_is_taken_after_promise);
 }
 
 #[test]
-fn late_gossip_is_refused() {
-    check(Planted::StaleGossipTaken, late_gossip_revives_nothing);
+fn late_gossip_is_rejected() {
+    check(InjectedBug::StaleGossipAccepted, late_gossip_revives_nothing);
 }
 
 #[test]
-fn a_joiner_does_not_vote() {
-    check(Planted::JoinerCountsEarly, joiner_counts_late);
+fn a_joining_segment_does_not_vote() {
+    check(InjectedBug::JoinerCountsEarly, joiner_counts_late);
 }
 
 #[test]
-fn nothing_is_acknowledged_behind_the_back_of_a_joiner() {
-    check(Planted::JoinPointPassed, nothing_passes_the_join_point);
+fn records_past_the_join_point_need_the_new_write_quorum() {
+    check(InjectedBug::JoinPointPassed, nothing_passes_the_join_point);
 }
 
 #[test]
-fn one_wiped_while_two_lag_loses_nothing() {
+fn wiping_one_segment_while_two_lag_loses_nothing() {
     wiped_while_two_lag(false);
     wiped_while_two_lag(true);
 }

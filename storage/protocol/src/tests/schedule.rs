@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::rng::Rng;
 use super::world::World;
-use crate::opening::OpeningState;
-use crate::planted::Planted;
+use crate::injected_bugs::InjectedBug;
+use crate::volume_recovery::RecoveryState;
 
 /// The probability weight of each kind of step. They are drawn per seed, because uniform weights hide bugs.
 #[derive(Clone, Copy, Debug)]
@@ -138,7 +138,7 @@ fn step(world: &mut World, weights: &Weights) {
         9 => world.kill(node),
         10 => world.restart(node),
         11 => open(world),
-        12 => end_someone(world, writer),
+        12 => kill_writer_or_recovery(world, writer),
         13 if alive => world.read(writer, node),
         14 => world.block(writer, node),
         15 => world.checkpoint(node),
@@ -165,10 +165,10 @@ fn tick(world: &mut World) {
     for writer in &mut world.writers {
         writer.core.on_tick();
     }
-    for at in 0..world.openers.len() {
-        if world.openers[at].alive {
-            world.openers[at].core.on_tick();
-            world.drain_opener(at);
+    for at in 0..world.recoveries.len() {
+        if world.recoveries[at].alive {
+            world.recoveries[at].core.on_tick();
+            world.drain_recovery(at);
         }
     }
     for at in 0..world.nodes.len() {
@@ -186,14 +186,14 @@ fn tick(world: &mut World) {
 
 /// Delays a message for a long time, or releases a delayed one.
 fn delay(world: &mut World) {
-    if world.limbo.len() > 200 || (world.rng.percent(40) && !world.limbo.is_empty()) {
-        let at = world.rng.below(world.limbo.len());
-        let late = world.limbo.swap_remove(at);
+    if world.delayed.len() > 200 || (world.rng.percent(40) && !world.delayed.is_empty()) {
+        let at = world.rng.below(world.delayed.len());
+        let late = world.delayed.swap_remove(at);
         world.network.insert(0, late);
     } else if !world.network.is_empty() {
         let at = world.rng.below(world.network.len());
         let message = world.network.remove(at);
-        world.limbo.push(message);
+        world.delayed.push(message);
     }
 }
 
@@ -201,19 +201,19 @@ fn delay(world: &mut World) {
 /// finish.
 fn open(world: &mut World) {
     let busy = world
-        .openers
+        .recoveries
         .iter()
-        .any(|o| o.alive && !matches!(o.core.state(), OpeningState::Fenced(_) | OpeningState::Open));
+        .any(|o| o.alive && !matches!(o.core.state(), RecoveryState::Fenced(_) | RecoveryState::Open));
     if !busy || world.rng.percent(4) {
-        world.start_opener();
+        world.start_recovery();
     }
 }
 
 /// Kills a writer or the newest recovery.
-fn end_someone(world: &mut World, writer: usize) {
+fn kill_writer_or_recovery(world: &mut World, writer: usize) {
     if world.rng.percent(50) {
         world.writers[writer].alive = false;
-    } else if let Some(opener) = world.openers.last_mut() {
+    } else if let Some(opener) = world.recoveries.last_mut() {
         opener.alive = false;
     }
 }
@@ -222,24 +222,24 @@ fn end_someone(world: &mut World, writer: usize) {
 /// converge.
 fn heal(world: &mut World) {
     world.blocked.clear();
-    let late = core::mem::take(&mut world.limbo);
+    let late = core::mem::take(&mut world.delayed);
     world.network.extend(late);
     for writer in &mut world.writers {
         writer.alive = false;
     }
-    for opener in &mut world.openers {
+    for opener in &mut world.recoveries {
         opener.alive = false;
     }
     for at in 0..world.nodes.len() {
         world.restart(at);
     }
-    world.start_opener();
+    world.start_recovery();
     world.blocked.clear();
-    let last = world.openers.len() - 1;
+    let last = world.recoveries.len() - 1;
     for round in 0.. {
-        assert!(round < 300, "recovery does not finish: {:#?}", world.openers[last].core);
-        calm_round(world, None);
-        if *world.openers[last].core.state() == OpeningState::Open {
+        assert!(round < 300, "recovery does not finish: {:#?}", world.recoveries[last].core);
+        fault_free_round(world, None);
+        if *world.recoveries[last].core.state() == RecoveryState::Open {
             break;
         }
     }
@@ -248,13 +248,13 @@ fn heal(world: &mut World) {
         if round < 8 {
             world.append(writer);
         }
-        calm_round(world, Some(writer));
+        fault_free_round(world, Some(writer));
     }
     world.truth.check_all_acknowledged(world.epoch);
     world.truth.check_converged(&world.nodes, &world.memberships);
 }
 
-fn calm_round(world: &mut World, writer: Option<usize>) {
+fn fault_free_round(world: &mut World, writer: Option<usize>) {
     for node in 0..world.nodes.len() {
         for _ in 0..4 {
             writer.into_iter().for_each(|w| world.pump(w, node));
@@ -275,10 +275,10 @@ fn calm_round(world: &mut World, writer: Option<usize>) {
     for writer in &mut world.writers {
         writer.core.on_tick();
     }
-    for at in 0..world.openers.len() {
-        if world.openers[at].alive {
-            world.openers[at].core.on_tick();
-            world.drain_opener(at);
+    for at in 0..world.recoveries.len() {
+        if world.recoveries[at].alive {
+            world.recoveries[at].core.on_tick();
+            world.drain_recovery(at);
         }
     }
 }
@@ -286,14 +286,14 @@ fn calm_round(world: &mut World, writer: Option<usize>) {
 struct Outcome {
     acknowledged: usize,
     decisions: usize,
-    openings: usize,
+    completed_recoveries: usize,
     served: usize,
     changes: usize,
-    imaged: usize,
+    page_transfers: usize,
 }
 
-fn run(seed: u64, planted: Planted, per_node_checks: bool, steps: usize) -> Outcome {
-    let mut world = World::new(seed, planted, per_node_checks);
+fn run(seed: u64, bug: InjectedBug, per_node_checks: bool, steps: usize) -> Outcome {
+    let mut world = World::new(seed, bug, per_node_checks);
     let weights = Weights::draw(&mut world.rng);
     for _ in 0..steps {
         step(&mut world, &weights);
@@ -303,17 +303,17 @@ fn run(seed: u64, planted: Planted, per_node_checks: bool, steps: usize) -> Outc
             "network {} writers {} openers {:?} {weights:?}",
             world.network.len(),
             world.writers.len(),
-            world.openers.iter().map(|o| o.core.state().clone()).collect::<alloc::vec::Vec<_>>()
+            world.recoveries.iter().map(|o| o.core.state().clone()).collect::<alloc::vec::Vec<_>>()
         );
     }
     heal(&mut world);
     Outcome {
         acknowledged: world.truth.acknowledged_count(),
         decisions: world.truth.decisions,
-        openings: world.writers.len(),
+        completed_recoveries: world.writers.len(),
         served: world.truth.served,
         changes: world.changes,
-        imaged: world.imaged,
+        page_transfers: world.page_transfers,
     }
 }
 
@@ -324,59 +324,66 @@ fn seeds() -> u64 {
 #[test]
 fn schedules_lose_nothing() {
     let first = std::env::var("REDOUBT_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
-    let mut total = Outcome { acknowledged: 0, decisions: 0, openings: 0, served: 0, changes: 0, imaged: 0 };
+    let mut total = Outcome {
+        acknowledged: 0,
+        decisions: 0,
+        completed_recoveries: 0,
+        served: 0,
+        changes: 0,
+        page_transfers: 0,
+    };
     for seed in first..first + seeds() {
         std::println!("seed {seed}");
-        let outcome = run(seed, Planted::None, true, 6_000);
+        let outcome = run(seed, InjectedBug::None, true, 6_000);
         total.acknowledged += outcome.acknowledged;
         total.decisions += outcome.decisions;
-        total.openings += outcome.openings;
+        total.completed_recoveries += outcome.completed_recoveries;
         total.served += outcome.served;
         total.changes += outcome.changes;
-        total.imaged += outcome.imaged;
+        total.page_transfers += outcome.page_transfers;
     }
     std::println!(
         "{} records acknowledged, {} recoveries decided, {} volumes opened, {} reads served, {} membership steps, {} segments given images",
         total.acknowledged,
         total.decisions,
-        total.openings,
+        total.completed_recoveries,
         total.served,
         total.changes,
-        total.imaged
+        total.page_transfers
     );
     // A schedule that makes no progress proves nothing.
     assert!(total.acknowledged as u64 > 20 * seeds() && total.served as u64 > seeds());
-    assert!(total.openings as u64 > 2 * seeds());
-    assert!(total.changes as u64 > 2 * seeds() && total.imaged as u64 > seeds() / 10);
+    assert!(total.completed_recoveries as u64 > 2 * seeds());
+    assert!(total.changes as u64 > 2 * seeds() && total.page_transfers as u64 > seeds() / 10);
 }
 
 /// The first seed at which an injected bug is detected.
-fn caught_after(planted: Planted, per_node_checks: bool, limit: u64) -> Option<u64> {
+fn caught_after(bug: InjectedBug, per_node_checks: bool, limit: u64) -> Option<u64> {
     (1..=limit).find(|seed| {
-        let attempt = AssertUnwindSafe(|| run(*seed, planted, per_node_checks, 6_000));
+        let attempt = AssertUnwindSafe(|| run(*seed, bug, per_node_checks, 6_000));
         catch_unwind(attempt).is_err()
     })
 }
 
 #[test]
-fn planted_bugs_are_noticed() {
+fn injected_bugs_are_detected() {
     let table = [
-        (Planted::AckAtReadQuorum, false),
-        (Planted::SclOverGaps, false),
-        (Planted::AckBeforeFlush, false),
-        (Planted::RecoverMinimum, false),
-        (Planted::HistoryMerged, false),
-        (Planted::HistoryForgotten, false),
-        (Planted::VoidOnlySeen, false),
-        (Planted::ReadsBehind, false),
-        (Planted::VdlIgnoresCpl, false),
+        (InjectedBug::AckAtReadQuorum, false),
+        (InjectedBug::SclOverGaps, false),
+        (InjectedBug::AckBeforeFlush, false),
+        (InjectedBug::RecoverMinimum, false),
+        (InjectedBug::HistoryMerged, false),
+        (InjectedBug::HistoryDropped, false),
+        (InjectedBug::TruncateOnlySeenLsns, false),
+        (InjectedBug::ReadsBehind, false),
+        (InjectedBug::VdlIgnoresCpl, false),
     ];
     let limit = std::env::var("REDOUBT_SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(400);
     let mut missed = alloc::vec::Vec::new();
-    for (planted, per_node_checks) in table {
-        match caught_after(planted, per_node_checks, limit) {
-            Some(seed) => std::println!("{planted:?} noticed at seed {seed}"),
-            None => missed.push(planted),
+    for (bug, per_node_checks) in table {
+        match caught_after(bug, per_node_checks, limit) {
+            Some(seed) => std::println!("{bug:?} noticed at seed {seed}"),
+            None => missed.push(bug),
         }
     }
     assert!(missed.is_empty(), "not noticed: {missed:?}");

@@ -8,14 +8,14 @@ use core::fmt::Write as _;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use super::rng::Rng;
-use super::{lsn, member, run_of, six};
+use super::{lsn, member, run_of, six_members};
 use crate::batch::RecordBatch;
 use crate::control::ControlState;
 use crate::geometry::Membership;
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId, SegmentId, VolumeId};
 use crate::message::*;
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
 use crate::segment::{Output, RestorePoint, SegmentCore};
 
 pub(super) const WRITER: Origin = Origin::new(1);
@@ -37,14 +37,14 @@ pub(super) fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSe
         volume: VolumeId::new([1; 16]),
         segment_pages: 100,
         volume_epoch: epoch(volume_epoch),
-        history: Arc::new(History::new(epoch(volume_epoch))),
+        history: Arc::new(TruncationHistory::new(epoch(volume_epoch))),
         membership,
     }
 }
 
 /// A new segment under volume epoch 3.
 pub(super) fn segment() -> SegmentCore {
-    let control = ControlState::created(&create(3, six(1))).expect("a member");
+    let control = ControlState::for_new_segment(&create(3, six_members(1))).expect("a member");
     SegmentCore::restore(control, RestorePoint::default())
 }
 
@@ -64,7 +64,7 @@ pub(super) fn append(core: &mut SegmentCore, prev: u64, first: u64, last: u64) {
 }
 
 /// Drains the segment's outputs and describes each briefly: `log 1: 5..9`, `control 1`, `ack@1 9`, `no@2 Behind...`.
-pub(super) fn said(core: &mut SegmentCore) -> String {
+pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
     let mut words = String::new();
     while let Some(output) = core.poll_output() {
         let separator = if words.is_empty() { "" } else { ", " };
@@ -77,7 +77,7 @@ pub(super) fn said(core: &mut SegmentCore) -> String {
             }
             Output::PersistControl { token, .. } => write!(words, "{separator}control {token}"),
             Output::Discard { token } => write!(words, "{separator}discard {token}"),
-            Output::HistoryInForce { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
+            Output::HistoryInstalled { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
             Output::ServePage { to, .. } => write!(words, "{separator}page@{to}"),
             Output::ServeRecords { to, after, upto, .. } => {
                 write!(words, "{separator}records@{to} {after}..{upto}")
@@ -94,7 +94,7 @@ pub(super) fn said(core: &mut SegmentCore) -> String {
                 write!(words, "{separator}commit {token}: {} at {}", point.linked, point.persisted_vdl)
             }
             Output::Send { to, message } => {
-                write!(words, "{separator}{}@{to} {}", name(&message), what(&message))
+                write!(words, "{separator}{}@{to} {}", message_name(&message), message_details(&message))
             }
         };
         written.expect("a string takes everything");
@@ -102,41 +102,41 @@ pub(super) fn said(core: &mut SegmentCore) -> String {
     words
 }
 
-fn name(message: &Message) -> &'static str {
+fn message_name(message: &Message) -> &'static str {
     match message {
         Message::AppendAck(_) => "ack",
-        Message::Refused(_) => "no",
+        Message::Rejected(_) => "no",
         Message::SealReport(_) => "report",
         Message::HistoryWritten(_) => "history",
         Message::MembershipWritten(_) => "membership",
         Message::Status(_) => "status",
-        Message::AskImages(_) => "ask",
+        Message::ImageRequest(_) => "ask",
         _ => "something else",
     }
 }
 
-fn what(message: &Message) -> String {
+fn message_details(message: &Message) -> String {
     match message {
         Message::AppendAck(m) => alloc::format!("{}", m.scl),
-        Message::Refused(m) => alloc::format!("{:?}", m.reason),
+        Message::Rejected(m) => alloc::format!("{:?}", m.reason),
         Message::SealReport(m) => alloc::format!("{} of {}", m.scl, m.volume_epoch),
         Message::HistoryWritten(m) => alloc::format!("{} of {}", m.scl, m.history_epoch),
         Message::MembershipWritten(m) => alloc::format!("{}", m.membership_epoch),
         Message::Status(m) => alloc::format!("{}", m.scl),
-        Message::AskImages(m) => alloc::format!("{}..{} at {}", m.above, m.first_page, m.at),
+        Message::ImageRequest(m) => alloc::format!("{}..{} at {}", m.above, m.first_page, m.at),
         _ => String::new(),
     }
 }
 
 pub(super) fn check(core: &mut SegmentCore, expected: &str) {
-    assert_eq!(said(core), expected);
+    assert_eq!(describe_outputs(core), expected);
 }
 
-pub(super) fn persisted(core: &mut SegmentCore, token: u64) {
+pub(super) fn complete_flush(core: &mut SegmentCore, token: u64) {
     core.on_persisted(PersistToken::new(token));
 }
 
-pub(super) fn control_persisted(core: &mut SegmentCore, token: u64) {
+pub(super) fn complete_control_flush(core: &mut SegmentCore, token: u64) {
     core.on_control_persisted(ControlToken::new(token));
 }
 
@@ -145,7 +145,7 @@ pub(super) fn seal(core: &mut SegmentCore, volume_epoch: u64) {
     core.on_message(OTHER, Message::Seal(seal));
 }
 
-pub(super) fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: &History) {
+pub(super) fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: &TruncationHistory) {
     let write = WriteHistory {
         to: address(),
         request: REQUEST,
@@ -163,50 +163,50 @@ fn an_acknowledgement_follows_the_flush() {
     append(&mut core, 5, 6, 9);
     check(&mut core, "log 2: 6..9");
     assert_eq!(core.scl(), Lsn::ZERO);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     check(&mut core, "ack@1 5");
     append(&mut core, 9, 10, 12);
-    persisted(&mut core, 3);
+    complete_flush(&mut core, 3);
     check(&mut core, "log 3: 10..12, ack@1 12");
 }
 
 #[test]
-fn gaps_are_not_counted_over() {
+fn scl_does_not_advance_over_gaps() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 9, 10, 12);
     append(&mut core, 20, 21, 22);
-    persisted(&mut core, 3);
+    complete_flush(&mut core, 3);
     check(&mut core, "log 1: 1..5, log 2: 10..12, log 3: 21..22, ack@1 5");
     assert!(core.has_gap());
-    let question = core.gap_question(address()).expect("it may ask");
+    let question = core.gap_request(address()).expect("it may ask");
     assert_eq!((question.scl, question.upto), (lsn(5), lsn(9)));
     // A peer sends more than the gap. Only the missing records go to the log.
     let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) };
-    core.on_message(OTHER, Message::Fill(Fill::of_peer(address(), epochs, run_of(3, 4, 15))));
+    core.on_message(OTHER, Message::Fill(Fill::from_peer(address(), epochs, run_of(3, 4, 15))));
     check(&mut core, "log 4: 6..9, log 5: 13..15");
-    persisted(&mut core, 5);
+    complete_flush(&mut core, 5);
     check(&mut core, "ack@2 15, ack@1 15");
     append(&mut core, 15, 16, 20);
-    persisted(&mut core, 6);
+    complete_flush(&mut core, 6);
     check(&mut core, "log 6: 16..20, ack@1 22");
     assert!(!core.has_gap());
 }
 
 #[test]
-fn repeated_records_are_answered_not_logged() {
+fn duplicate_records_are_acknowledged_but_not_logged() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 0, 1, 5);
     check(&mut core, "log 1: 1..5, ack@1 0");
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     append(&mut core, 0, 1, 5);
     append(&mut core, 2, 3, 8);
     check(&mut core, "ack@1 5, ack@1 5, log 2: 6..8");
 }
 
 #[test]
-fn contradictions_are_refused() {
+fn conflicting_records_are_rejected() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 8, 9, 10);
@@ -227,15 +227,15 @@ fn contradictions_are_refused() {
 }
 
 #[test]
-fn positions_are_persisted_alone_when_they_are_news() {
+fn positions_without_records_are_persisted_only_if_new() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    persisted(&mut core, 1);
-    said(&mut core);
+    complete_flush(&mut core, 1);
+    describe_outputs(&mut core);
     core.on_append(WRITER, append_at(3, 5, None));
     check(&mut core, "log 2: VDL 5");
     assert_eq!(core.coalesce_limit(), Lsn::ZERO);
-    persisted(&mut core, 2);
+    complete_flush(&mut core, 2);
     check(&mut core, "ack@1 5");
     assert_eq!(core.coalesce_limit(), lsn(5));
     core.on_append(WRITER, append_at(3, 5, None));
@@ -243,19 +243,19 @@ fn positions_are_persisted_alone_when_they_are_news() {
 }
 
 #[test]
-fn a_seal_fences_what_is_not_yet_durable() {
+fn a_seal_fences_records_that_are_not_durable_yet() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     check(&mut core, "log 1: 1..5, log 2: 6..9, ack@1 5");
     seal(&mut core, 4);
     check(&mut core, "discard 2, control 1");
     append(&mut core, 9, 10, 11);
     check(&mut core, "no@1 Fenced { current: VolumeEpoch(4) }");
-    persisted(&mut core, 2);
+    complete_flush(&mut core, 2);
     check(&mut core, "");
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     check(&mut core, "report@2 5 of 4");
     seal(&mut core, 4);
     check(&mut core, "report@2 5 of 4");
@@ -267,25 +267,25 @@ fn a_seal_fences_what_is_not_yet_durable() {
 }
 
 #[test]
-fn an_overtaken_promise_is_not_reported() {
+fn a_superseded_promise_is_not_reported() {
     let mut core = segment();
     seal(&mut core, 4);
     seal(&mut core, 5);
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     check(&mut core, "control 1, control 2, no@2 Fenced { current: VolumeEpoch(5) }");
-    control_persisted(&mut core, 2);
+    complete_control_flush(&mut core, 2);
     check(&mut core, "report@2 0 of 5");
 }
 
 #[test]
-fn reports_tell_the_chain_above_the_persisted_vdl() {
+fn reports_list_the_chain_above_the_persisted_vdl() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     core.on_append(WRITER, append_at(3, 3, Some(run_of(5, 6, 9))));
     append(&mut core, 12, 13, 14);
-    persisted(&mut core, 3);
+    complete_flush(&mut core, 3);
     seal(&mut core, 4);
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     let mut report = None;
     while let Some(output) = core.poll_output() {
         if let Output::Send { message: Message::SealReport(found), .. } = output {
@@ -300,18 +300,19 @@ fn reports_tell_the_chain_above_the_persisted_vdl() {
 }
 
 #[test]
-fn a_history_voids_what_it_says() {
+fn a_history_truncates_the_records_in_its_ranges() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
     append(&mut core, 12, 13, 14);
-    persisted(&mut core, 3);
-    said(&mut core);
-    let history = History::new(epoch(3)).extended(epoch(4), lsn(7), lsn(100)).expect("a history");
+    complete_flush(&mut core, 3);
+    describe_outputs(&mut core);
+    let history =
+        TruncationHistory::new(epoch(3)).with_truncation(epoch(4), lsn(7), lsn(100)).expect("a history");
     write_history(&mut core, 4, &history);
     check(&mut core, "control 1");
     assert_eq!(core.scl(), lsn(9), "nothing happens before it is durable");
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     check(&mut core, "history, SCL 7, history@2 7 of 4");
     assert!(!core.has_gap());
     core.on_append(WRITER, append_at(4, 0, Some(run_of(7, 8, 9))));
@@ -319,7 +320,7 @@ fn a_history_voids_what_it_says() {
     let live = super::batch_of(0, 7, &[(101, 7, true)]);
     core.on_append(WRITER, append_at(4, 0, Some(live)));
     check(&mut core, "log 4: 101..101");
-    write_history(&mut core, 3, &History::new(epoch(3)));
+    write_history(&mut core, 3, &TruncationHistory::new(epoch(3)));
     check(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
     write_history(&mut core, 4, &history);
     check(&mut core, "history@2 7 of 4");
@@ -329,19 +330,20 @@ fn a_history_voids_what_it_says() {
 #[test]
 fn histories_are_ordered_by_their_writer_first() {
     let mut core = segment();
-    let unopened = History::new(epoch(3)).extended(epoch(4), lsn(7), lsn(100)).expect("a history");
-    let (base, last) = (History::new(epoch(3)), History::new(epoch(3)));
-    let last = last.extended(epoch(5), lsn(9), lsn(120)).expect("a history");
+    let unopened =
+        TruncationHistory::new(epoch(3)).with_truncation(epoch(4), lsn(7), lsn(100)).expect("a history");
+    let (base, last) = (TruncationHistory::new(epoch(3)), TruncationHistory::new(epoch(3)));
+    let last = last.with_truncation(epoch(5), lsn(9), lsn(120)).expect("a history");
     // Each case has the writer's epoch, the history that it writes, and the history epoch in effect afterwards.
     let table =
         [(4, &unopened, 4), (5, &base, 3), (5, &unopened, 4), (5, &base, 4), (5, &last, 5), (5, &base, 5)];
     for (at, (writer, history, expected)) in (1..).zip(table) {
         write_history(&mut core, writer, history);
-        control_persisted(&mut core, at);
-        said(&mut core);
+        complete_control_flush(&mut core, at);
+        describe_outputs(&mut core);
         assert_eq!(core.control().history.epoch(), epoch(expected), "row {at}");
     }
-    write_history(&mut core, 5, &History::new(epoch(6)));
+    write_history(&mut core, 5, &TruncationHistory::new(epoch(6)));
     check(&mut core, "no@2 BadRecords");
 }
 
@@ -350,22 +352,22 @@ fn histories_are_ordered_by_their_writer_first() {
 fn positions_do_not_wait_for_the_records_they_came_with() {
     let mut core = segment();
     core.on_append(WRITER, append_at(3, 0, Some(run_of(0, 1, 5))));
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     core.on_append(WRITER, append_at(3, 5, Some(run_of(5, 6, 9))));
     check(&mut core, "log 1: 1..5, ack@1 5, log 2: 6..9");
     assert_eq!(core.coalesce_limit(), lsn(0));
-    core.persist_heard();
-    core.persist_heard();
+    core.persist_received_positions();
+    core.persist_received_positions();
     check(&mut core, "log 3: VDL 5");
     core.on_positions_persisted(PersistToken::new(3));
     check(&mut core, "ack@1 5");
     assert_eq!(core.coalesce_limit(), lsn(5));
-    core.persist_heard();
+    core.persist_received_positions();
     check(&mut core, "");
     // A recovery sends positions with its copies, under its promised epoch.
     seal(&mut core, 4);
-    control_persisted(&mut core, 1);
-    said(&mut core);
+    complete_control_flush(&mut core, 1);
+    describe_outputs(&mut core);
     let fill = Fill {
         to: address(),
         epochs: Epochs { volume: epoch(4), membership: MembershipEpoch::new(1) },
@@ -375,11 +377,11 @@ fn positions_do_not_wait_for_the_records_they_came_with() {
         batch: run_of(5, 6, 9),
     };
     core.on_message(OTHER, Message::Fill(fill.clone()));
-    core.persist_heard();
+    core.persist_received_positions();
     check(&mut core, "log 4: 6..9, log 5: VDL 8");
     core.on_positions_persisted(PersistToken::new(5));
     assert_eq!((core.persisted_positions().vdl, core.persisted_positions().pg_tail), (lsn(8), lsn(7)));
-    said(&mut core);
+    describe_outputs(&mut core);
     core.on_message(OTHER, Message::Fill(Fill { pg_tail: lsn(9), ..fill }));
     check(&mut core, "no@2 BadRecords");
 }
@@ -388,8 +390,8 @@ fn positions_do_not_wait_for_the_records_they_came_with() {
 fn recovery_copies_need_the_promise_only() {
     let mut core = segment();
     seal(&mut core, 4);
-    control_persisted(&mut core, 1);
-    said(&mut core);
+    complete_control_flush(&mut core, 1);
+    describe_outputs(&mut core);
     let fill = |volume: u64, source| Fill {
         to: address(),
         epochs: Epochs { volume: epoch(volume), membership: MembershipEpoch::new(1) },
@@ -408,7 +410,7 @@ fn recovery_copies_need_the_promise_only() {
         core.on_message(OTHER, Message::Fill(fill(volume, source)));
         check(&mut core, expected);
     }
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     check(&mut core, "ack@2 3");
     let fetch = |volume: u64, upto: u64| FetchRecords {
         to: address(),
@@ -429,12 +431,12 @@ fn recovery_copies_need_the_promise_only() {
 }
 
 #[test]
-fn who_may_read() {
+fn reads_are_checked_against_epochs_and_positions() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     core.on_append(WRITER, Append { read_floor: lsn(3), ..append_at(3, 5, None) });
-    persisted(&mut core, 2);
-    said(&mut core);
+    complete_flush(&mut core, 2);
+    describe_outputs(&mut core);
     let epochs = |volume: u64, membership: u64| Epochs {
         volume: epoch(volume),
         membership: MembershipEpoch::new(membership),
@@ -445,13 +447,13 @@ fn who_may_read() {
         // An idle group: the volume has advanced, but this group has not.
         (epochs(3, 1), 7, 900, 5, None),
         (epochs(3, 1), 7, 4, 900, None),
-        (epochs(3, 1), 7, 900, 6, Some(Refusal::Behind { scl: lsn(5) })),
-        (epochs(3, 1), 7, 2, 2, Some(Refusal::BelowReadFloor { floor: lsn(3) })),
-        (epochs(3, 1), 100, 5, 5, Some(Refusal::WrongPage)),
-        (epochs(2, 1), 7, 5, 5, Some(Refusal::Fenced { current: epoch(3) })),
-        (epochs(4, 1), 7, 5, 5, Some(Refusal::NeedHistory { installed: epoch(3) })),
-        (epochs(3, 0), 7, 5, 5, Some(Refusal::StaleMembership { current: MembershipEpoch::new(1) })),
-        (epochs(3, 2), 7, 5, 5, Some(Refusal::NeedMembership { installed: MembershipEpoch::new(1) })),
+        (epochs(3, 1), 7, 900, 6, Some(RejectReason::Behind { scl: lsn(5) })),
+        (epochs(3, 1), 7, 2, 2, Some(RejectReason::BelowReadFloor { floor: lsn(3) })),
+        (epochs(3, 1), 100, 5, 5, Some(RejectReason::WrongPage)),
+        (epochs(2, 1), 7, 5, 5, Some(RejectReason::Fenced { current: epoch(3) })),
+        (epochs(4, 1), 7, 5, 5, Some(RejectReason::NeedHistory { installed: epoch(3) })),
+        (epochs(3, 0), 7, 5, 5, Some(RejectReason::StaleMembership { current: MembershipEpoch::new(1) })),
+        (epochs(3, 2), 7, 5, 5, Some(RejectReason::NeedMembership { installed: MembershipEpoch::new(1) })),
     ];
     for (epochs, page, read_point, pg_tail, refusal) in table {
         let read = ReadPage {
@@ -480,12 +482,12 @@ fn who_may_read() {
 }
 
 #[test]
-fn a_failed_flush_is_the_end() {
+fn a_failed_flush_disables_the_segment() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    said(&mut core);
+    describe_outputs(&mut core);
     core.on_flush_failed();
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     check(&mut core, "");
     assert_eq!(core.scl(), Lsn::ZERO);
     append(&mut core, 0, 1, 5);
@@ -494,45 +496,45 @@ fn a_failed_flush_is_the_end() {
 }
 
 #[test]
-fn a_full_disk_refuses_records_and_keeps_promises() {
+fn a_full_disk_rejects_records_but_still_persists_promises() {
     let mut core = segment();
     core.set_out_of_space(true);
     append(&mut core, 0, 1, 5);
     seal(&mut core, 4);
     check(&mut core, "no@1 OutOfSpace, control 1");
     core.set_out_of_space(false);
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     check(&mut core, "report@2 0 of 4");
 }
 
 #[test]
-fn a_joiner_counts_once_it_has_caught_up() {
-    let next = six(1).replacing(SegmentId::new(6), member(7, 5)).expect("a change");
+fn a_joining_segment_counts_once_it_has_caught_up() {
+    let next = six_members(1).replacing(SegmentId::new(6), member(7, 5)).expect("a change");
     let to = Address { segment: SegmentId::new(7), ..address() };
     let create = CreateSegment { to, ..create(3, Arc::new(next)) };
-    let control = ControlState::created(&create).expect("a member");
+    let control = ControlState::for_new_segment(&create).expect("a member");
     let mut core = SegmentCore::restore(control, RestorePoint::default());
     let send = |core: &mut SegmentCore, prev, first, last| {
         let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(2) };
-        core.on_message(OTHER, Message::Fill(Fill::of_peer(to, epochs, run_of(prev, first, last))));
+        core.on_message(OTHER, Message::Fill(Fill::from_peer(to, epochs, run_of(prev, first, last))));
     };
     send(&mut core, 0, 1, 4);
-    persisted(&mut core, 1);
+    complete_flush(&mut core, 1);
     assert!(!core.status(REQUEST).joined);
     send(&mut core, 4, 5, 5);
-    persisted(&mut core, 2);
+    complete_flush(&mut core, 2);
     check(&mut core, "log 1: 1..4, ack@2 4, log 2: 5..5, ack@2 5, control 1");
     assert!(!core.status(REQUEST).joined, "not before it is durable");
-    control_persisted(&mut core, 1);
+    complete_control_flush(&mut core, 1);
     assert!(core.status(REQUEST).joined);
 }
 
 #[test]
-fn memberships_only_go_forward() {
+fn only_newer_memberships_are_installed() {
     let mut core = segment();
-    let next = six(1).replacing(SegmentId::new(6), member(7, 0)).expect("a change");
+    let next = six_members(1).replacing(SegmentId::new(6), member(7, 0)).expect("a change");
     for (membership, expected) in
-        [(next.clone(), "control 1, membership@2 2"), ((*six(1)).clone(), "membership@2 2")]
+        [(next.clone(), "control 1, membership@2 2"), ((*six_members(1)).clone(), "membership@2 2")]
     {
         let write = WriteMembership {
             to: address(),
@@ -541,7 +543,7 @@ fn memberships_only_go_forward() {
             membership: Arc::new(membership),
         };
         core.on_message(OTHER, Message::WriteMembership(write));
-        control_persisted(&mut core, 1);
+        complete_control_flush(&mut core, 1);
         check(&mut core, expected);
     }
     append(&mut core, 0, 1, 5);
@@ -550,7 +552,7 @@ fn memberships_only_go_forward() {
 
 /// Restoring from any log, in any order and from any restore point, recovers everything that was durable.
 #[test]
-fn restarts_find_what_was_durable() {
+fn a_restart_recovers_all_durable_records() {
     let mut rng = Rng::new(8);
     for _ in 0..300 {
         let mut core = segment();
@@ -579,9 +581,9 @@ fn restarts_find_what_was_durable() {
         }
         assert_eq!(again.status(REQUEST), core.status(REQUEST));
         for core in [&mut core, &mut again] {
-            said(core);
+            describe_outputs(core);
             seal(core, 4);
-            control_persisted(core, 1);
+            complete_control_flush(core, 1);
         }
         let mut reports = vec![];
         for core in [&mut core, &mut again] {

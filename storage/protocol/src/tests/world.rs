@@ -6,22 +6,22 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PageId, PgId, VolumeEpoch};
 
-use super::checkers::Truth;
+use super::checkers::GroundTruth;
 use super::rng::Rng;
-use super::{six, some_ops};
+use super::{six_members, some_ops};
 use crate::batch::RecordBatch;
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::{Membership, VolumeGeometry};
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{Origin, PersistToken, RequestId, VolumeId};
+use crate::injected_bugs::InjectedBug;
 use crate::message::*;
-use crate::opening::{OpeningCore, OpeningState};
-use crate::planted::Planted;
-use crate::recovery::Undecided;
-use crate::refusal::Refusal;
+use crate::recovery_decision::DecisionError;
+use crate::rejection::RejectReason;
 use crate::replacement::ReplacementCore;
-use crate::segment::{Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+use crate::segment::{Output, Positions, RecordRequester, RestorePoint, SegmentCore};
+use crate::volume_recovery::{RecoveryCore, RecoveryState};
 use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart};
 
 pub(crate) const GROUPS: usize = 2;
@@ -33,7 +33,7 @@ pub(crate) const ALLOCATION_LIMIT: u64 = 120;
 pub(crate) enum Party {
     Segment(usize),
     Writer(usize),
-    Opener(usize),
+    Recovery(usize),
 }
 
 impl Party {
@@ -41,16 +41,16 @@ impl Party {
         Origin::new(match self {
             Party::Segment(at) => at as u64,
             Party::Writer(at) => 1_000_000 + at as u64,
-            Party::Opener(at) => 2_000_000 + at as u64,
+            Party::Recovery(at) => 2_000_000 + at as u64,
         })
     }
 
-    fn of(origin: Origin) -> Party {
+    fn from_origin(origin: Origin) -> Party {
         let raw = origin.get();
         match raw / 1_000_000 {
             0 => Party::Segment(raw as usize),
             1 => Party::Writer((raw - 1_000_000) as usize),
-            _ => Party::Opener((raw - 2_000_000) as usize),
+            _ => Party::Recovery((raw - 2_000_000) as usize),
         }
     }
 }
@@ -63,7 +63,7 @@ pub(crate) struct Disk {
     /// The index checkpoint: the restore point from which the log must be read again.
     pub(crate) checkpoint: RestorePoint,
     /// The LSN up to which records are in page images, so that the log need not have them.
-    pub(crate) images_to: Lsn,
+    pub(crate) images_up_to: Lsn,
 }
 
 #[derive(Debug)]
@@ -86,14 +86,14 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn created(address: Address, control: ControlState) -> Node {
+    pub(crate) fn new(address: Address, control: ControlState) -> Node {
         Node {
             address,
             disk: Disk {
                 control,
                 log: Vec::new(),
                 checkpoint: RestorePoint::default(),
-                images_to: Lsn::ZERO,
+                images_up_to: Lsn::ZERO,
             },
             core: None,
             log_writes: VecDeque::new(),
@@ -114,8 +114,8 @@ pub(crate) struct Writer {
 }
 
 #[derive(Debug)]
-pub(crate) struct Opener {
-    pub(crate) core: OpeningCore,
+pub(crate) struct RecoveringWriter {
+    pub(crate) core: RecoveryCore,
     pub(crate) epoch: VolumeEpoch,
     pub(crate) alive: bool,
     pub(crate) decided: bool,
@@ -124,56 +124,56 @@ pub(crate) struct Opener {
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) rng: Rng,
-    pub(crate) planted: Planted,
+    pub(crate) injected_bug: InjectedBug,
     pub(crate) nodes: Vec<Node>,
     pub(crate) writers: Vec<Writer>,
-    pub(crate) openers: Vec<Opener>,
+    pub(crate) recoveries: Vec<RecoveringWriter>,
     pub(crate) memberships: Vec<Arc<Membership>>,
     /// The newest volume epoch handed out.
     pub(crate) epoch: VolumeEpoch,
     pub(crate) network: Vec<(Party, Party, Message)>,
     /// Messages that will arrive very late.
-    pub(crate) limbo: Vec<(Party, Party, Message)>,
+    pub(crate) delayed: Vec<(Party, Party, Message)>,
     pub(crate) blocked: BTreeSet<(Party, Party)>,
-    pub(crate) truth: Truth,
+    pub(crate) truth: GroundTruth,
     /// The number of membership change steps started.
     pub(crate) changes: usize,
     /// For each group, the replacement in progress and its writer's epoch.
-    pub(crate) changing: [Option<(VolumeEpoch, ReplacementCore)>; GROUPS],
+    pub(crate) replacements: [Option<(VolumeEpoch, ReplacementCore)>; GROUPS],
     /// How often a segment received page images instead of records.
-    pub(crate) imaged: usize,
+    pub(crate) page_transfers: usize,
     /// The percentage of mini-transactions that change only the last group.
     last_group_percent: u64,
     next_request: u64,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, planted: Planted, per_node_checks: bool) -> World {
-        let memberships: Vec<Arc<Membership>> = (0..GROUPS).map(|g| six(1 + 6 * g as u64)).collect();
+    pub(crate) fn new(seed: u64, injected_bug: InjectedBug, per_node_checks: bool) -> World {
+        let memberships: Vec<Arc<Membership>> = (0..GROUPS).map(|g| six_members(1 + 6 * g as u64)).collect();
         let epoch = VolumeEpoch::new(1);
-        let history = Arc::new(History::new(epoch));
+        let history = Arc::new(TruncationHistory::new(epoch));
         let mut world = World {
             rng: Rng::new(seed),
-            planted,
+            injected_bug,
             nodes: Vec::new(),
             writers: Vec::new(),
-            openers: Vec::new(),
+            recoveries: Vec::new(),
             memberships,
             epoch,
             network: Vec::new(),
-            limbo: Vec::new(),
+            delayed: Vec::new(),
             blocked: BTreeSet::new(),
-            truth: Truth::new(per_node_checks),
+            truth: GroundTruth::new(per_node_checks),
             changes: 0,
-            changing: [None, None],
-            imaged: 0,
+            replacements: [None, None],
+            page_transfers: 0,
             last_group_percent: 0,
             next_request: 1,
         };
         for (pg, membership) in (0_u32..).zip(world.memberships.clone()) {
             for member in membership.members() {
                 let address = Address { pg: PgId::new(pg), segment: member.segment };
-                let control = ControlState::created(&CreateSegment {
+                let control = ControlState::for_new_segment(&CreateSegment {
                     to: address,
                     request: RequestId::new(0),
                     volume: VolumeId::new([7; 16]),
@@ -183,7 +183,7 @@ impl World {
                     membership: Arc::clone(&membership),
                 })
                 .expect("a founding member");
-                world.nodes.push(Node::created(address, control));
+                world.nodes.push(Node::new(address, control));
             }
         }
         let slow_percent = 10 * world.rng.below(6) as u64;
@@ -207,28 +207,28 @@ impl World {
             max_unacked_bytes: MIN_UNACKED_BYTES,
             max_straggler_bytes: 2_000,
         };
-        world.truth.opened(&start);
+        world.truth.on_opened(&start);
         world.spawn_writer(start);
         world
     }
 
     pub(crate) fn spawn_writer(&mut self, start: WriterStart) {
         let mut core = WriterCore::open(start);
-        core.plant(self.planted);
+        core.inject_bug(self.injected_bug);
         for node in &self.nodes {
             core.on_connected(node.address);
         }
         self.writers.push(Writer { core, alive: true });
     }
 
-    pub(crate) fn start_opener(&mut self) {
+    pub(crate) fn start_recovery(&mut self) {
         self.epoch = self.epoch.next();
-        let mut core = OpeningCore::start(self.epoch, ALLOCATION_LIMIT, self.memberships.clone());
-        core.plant(self.planted);
-        self.openers.push(Opener { core, epoch: self.epoch, alive: true, decided: false });
-        let at = self.openers.len() - 1;
-        self.cut_off_opener(at);
-        self.drain_opener(at);
+        let mut core = RecoveryCore::start(self.epoch, ALLOCATION_LIMIT, self.memberships.clone());
+        core.inject_bug(self.injected_bug);
+        self.recoveries.push(RecoveringWriter { core, epoch: self.epoch, alive: true, decided: false });
+        let at = self.recoveries.len() - 1;
+        self.partition_recovery(at);
+        self.drain_recovery(at);
     }
 
     pub(crate) fn node_at(&self, address: Address) -> usize {
@@ -257,10 +257,10 @@ impl World {
         match to {
             Party::Segment(at) => self.with_node(at, |core| core.on_message(from.origin(), message)),
             Party::Writer(at) => self.deliver_to_writer(at, &message),
-            Party::Opener(at) => {
-                if self.openers[at].alive {
-                    self.openers[at].core.on_message(&message);
-                    self.drain_opener(at);
+            Party::Recovery(at) => {
+                if self.recoveries[at].alive {
+                    self.recoveries[at].core.on_message(&message);
+                    self.drain_recovery(at);
                 }
             }
         }
@@ -274,7 +274,7 @@ impl World {
         assert!(!matches!(event, WriterEvent::Contradiction(_)), "a segment contradicts: {message:?}");
         if event == WriterEvent::VdlAdvanced {
             let core = &self.writers[at].core;
-            self.truth.acknowledged(core.volume_epoch(), core.vdl());
+            self.truth.on_acknowledged(core.volume_epoch(), core.vdl());
         }
     }
 
@@ -291,10 +291,10 @@ impl World {
                 Output::PersistControl { token, control } => {
                     self.nodes[at].control_writes.push_back((token, control));
                 }
-                Output::Discard { .. } | Output::HistoryInForce { .. } => {}
-                Output::ServePage { to: _, read } => self.truth.served(&self.nodes[at], &read),
+                Output::Discard { .. } | Output::HistoryInstalled { .. } => {}
+                Output::ServePage { to: _, read } => self.truth.check_served_read(&self.nodes[at], &read),
                 Output::ServeRecords { .. } => self.nodes[at].serving.push_back(output),
-                Output::ServeImages { to, offer } => self.send_images(at, Party::of(to), offer),
+                Output::ServeImages { to, offer } => self.send_images(at, Party::from_origin(to), offer),
                 Output::StageImages { .. } => {
                     self.nodes[at].core.iter_mut().for_each(SegmentCore::on_images_staged);
                 }
@@ -303,36 +303,36 @@ impl World {
                 }
                 Output::Send { to, message } => {
                     if let Message::AppendAck(ack) = &message {
-                        self.truth.acked_by_segment(&self.nodes[at], ack);
+                        self.truth.check_segment_ack(&self.nodes[at], ack);
                     }
-                    self.send(me, Party::of(to), message);
+                    self.send(me, Party::from_origin(to), message);
                 }
             }
         }
     }
 
-    pub(crate) fn drain_opener(&mut self, at: usize) {
-        while let Some((to, message)) = self.openers[at].core.poll_output() {
+    pub(crate) fn drain_recovery(&mut self, at: usize) {
+        while let Some((to, message)) = self.recoveries[at].core.poll_output() {
             let node = self.node_at(to);
-            self.send(Party::Opener(at), Party::Segment(node), message);
+            self.send(Party::Recovery(at), Party::Segment(node), message);
         }
-        let opener = &mut self.openers[at];
+        let opener = &mut self.recoveries[at];
         if let Some(decision) = opener.core.decision().filter(|_| !opener.decided) {
-            self.truth.decided(opener.epoch, decision);
+            self.truth.on_decided(opener.epoch, decision);
             opener.decided = true;
         }
-        if matches!(opener.core.state(), OpeningState::Stuck(Undecided::NewerMembership(_))) {
+        if matches!(opener.core.state(), RecoveryState::Stuck(DecisionError::NewerMembership(_))) {
             // A real recovery would reread the metadata store and start again.
             opener.alive = false;
-        } else if let OpeningState::Stuck(why) = opener.core.state() {
+        } else if let RecoveryState::Stuck(why) = opener.core.state() {
             panic!("recovery of {:?} is stuck: {why}: {:?}", opener.epoch, opener.core.reports());
         }
-        if opener.alive && *opener.core.state() == OpeningState::Open {
+        if opener.alive && *opener.core.state() == RecoveryState::Open {
             opener.alive = false;
             let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
             let start = opener.core.writer_start(geometry, MIN_UNACKED_BYTES, 2_000);
             let start = start.expect("an open volume has a start");
-            self.truth.opened(&start);
+            self.truth.on_opened(&start);
             self.spawn_writer(start);
         }
     }
@@ -363,7 +363,7 @@ impl World {
         let epoch = core.volume_epoch();
         let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
         let records = numbers.iter().zip(pages).map(|(lsn, page)| (*lsn, geometry.pg_of(*page)));
-        self.truth.appended(epoch, mtr.cpl, records);
+        self.truth.on_appended(epoch, mtr.cpl, records);
     }
 
     /// Makes a writer send to a node, as when their connection has capacity.
@@ -424,7 +424,7 @@ impl World {
 
     /// Reads the records for an accepted request from the log, and sends them.
     pub(crate) fn serve(&mut self, at: usize) {
-        let Some(Output::ServeRecords { to, answer, epochs, after, upto, .. }) =
+        let Some(Output::ServeRecords { to, requester, epochs, after, upto, .. }) =
             self.nodes[at].serving.pop_front()
         else {
             return;
@@ -434,24 +434,26 @@ impl World {
         for _ in 0..16 {
             let batch = linked_part(&disk, after, upto);
             let last = batch.as_ref().map(|b| b.summary().last());
-            let message = match (answer, batch) {
-                (RecordsFor::Recovery(request), None) if after < disk.images_to => {
-                    let reason = Refusal::RecordsCollected { floor: disk.images_to };
-                    Message::Refused(Refused { from, request, reason })
+            let message = match (requester, batch) {
+                (RecordRequester::Recovery(request), None) if after < disk.images_up_to => {
+                    let reason = RejectReason::RecordsCollected { floor: disk.images_up_to };
+                    Message::Rejected(Rejected { from, request, reason })
                 }
-                (RecordsFor::Recovery(request), batch) => Message::Records(Records { from, request, batch }),
-                (RecordsFor::Peer(to), Some(batch)) => Message::Fill(Fill::of_peer(to, epochs, batch)),
-                (RecordsFor::Peer(peer), None) => {
-                    let is_collected = after < disk.images_to;
+                (RecordRequester::Recovery(request), batch) => {
+                    Message::Records(Records { from, request, batch })
+                }
+                (RecordRequester::Peer(to), Some(batch)) => Message::Fill(Fill::from_peer(to, epochs, batch)),
+                (RecordRequester::Peer(peer), None) => {
+                    let is_collected = after < disk.images_up_to;
                     if is_collected {
                         self.with_node(at, |core| core.offer_images(to, peer, epochs, after));
                     }
                     return;
                 }
             };
-            self.send(Party::Segment(at), Party::of(to), message);
-            match (answer, last) {
-                (RecordsFor::Peer(_), Some(last)) if last < upto => after = last,
+            self.send(Party::Segment(at), Party::from_origin(to), message);
+            match (requester, last) {
+                (RecordRequester::Peer(_), Some(last)) if last < upto => after = last,
                 _ => return,
             }
         }
@@ -463,13 +465,15 @@ impl World {
         let peers: Vec<usize> = (0..self.nodes.len()).filter(|n| self.nodes[*n].address.pg == pg).collect();
         let peer = peers[self.rng.below(peers.len())];
         let to = self.nodes[peer].address;
-        if let Some((_, ask)) = self.nodes[at].core.as_mut().and_then(|core| core.image_questions().pop()) {
+        if let Some((_, ask)) =
+            self.nodes[at].core.as_mut().and_then(|core| core.retry_image_requests().pop())
+        {
             let source = self.node_at(ask.to);
-            return self.send(Party::Segment(at), Party::Segment(source), Message::AskImages(ask));
+            return self.send(Party::Segment(at), Party::Segment(source), Message::ImageRequest(ask));
         }
         let Some(core) = self.nodes[at].core.as_ref().filter(|_| peer != at) else { return };
-        if let Some(ask) = core.gap_question(to) {
-            self.send(Party::Segment(at), Party::Segment(peer), Message::AskGaps(ask));
+        if let Some(ask) = core.gap_request(to) {
+            self.send(Party::Segment(at), Party::Segment(peer), Message::GapRequest(ask));
         }
     }
 
@@ -489,7 +493,7 @@ impl World {
         node.pin = None;
         if let Some((_, point)) = node.image_commits.pop_front().filter(|_| control_kept > 0) {
             node.disk.checkpoint = point;
-            node.disk.images_to = point.linked;
+            node.disk.images_up_to = point.linked;
         }
         node.image_commits.clear();
         let address = node.address;
@@ -504,12 +508,12 @@ impl World {
             return;
         }
         let mut control = node.disk.control.clone();
-        if self.planted == Planted::VolatileEpoch {
+        if self.injected_bug == InjectedBug::VolatileEpoch {
             control.volume_epoch = control.history.epoch();
         }
         let checkpoint = node.disk.checkpoint;
         let mut core = SegmentCore::restore(control, checkpoint);
-        core.plant(self.planted);
+        core.inject_bug(self.injected_bug);
         for (batch, positions) in &node.disk.log {
             let needed = batch.as_ref().filter(|b| b.summary().last() > checkpoint.linked);
             core.restore_batch(needed, *positions).expect("the log is sound");
@@ -535,7 +539,7 @@ fn linked_part(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {
         let part = batch.slice(after, upto).filter(|p| p.summary().prev_pg_lsn() == after)?;
-        match history.first_voided_in(part.summary().first(), part.summary().last()) {
+        match history.first_truncated_in(part.summary().first(), part.summary().last()) {
             None => Some(part),
             Some(voided) => part.slice(Lsn::ZERO, voided.checked_sub(1)?),
         }

@@ -6,21 +6,21 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch, records};
 
 use super::rng::Rng;
-use super::{lsn, member, six, some_ops};
+use super::{lsn, member, six_members, some_ops};
 use crate::geometry::VolumeGeometry;
-use crate::history::History;
+use crate::history::TruncationHistory;
 use crate::ids::{RequestId, SegmentId};
 use crate::message::*;
-use crate::refusal::Refusal;
+use crate::rejection::RejectReason;
 use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, Pace, WriterCore, WriterEvent, WriterStart};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 
 /// The initial state of a writer with two groups of 100 pages, recovered at VDL 9 with LSNs 10 to 50 truncated.
 pub(super) fn start() -> WriterStart {
-    let history = History::new(VolumeEpoch::new(1));
-    let history = history.extended(EPOCH, lsn(9), lsn(50)).expect("a history");
-    let group = |first, tail| GroupStart { membership: six(first), tail: lsn(tail) };
+    let history = TruncationHistory::new(VolumeEpoch::new(1));
+    let history = history.with_truncation(EPOCH, lsn(9), lsn(50)).expect("a history");
+    let group = |first, tail| GroupStart { membership: six_members(first), tail: lsn(tail) };
     WriterStart {
         volume_epoch: EPOCH,
         geometry: VolumeGeometry::new(100).expect("a geometry"),
@@ -34,20 +34,20 @@ pub(super) fn start() -> WriterStart {
     }
 }
 
-fn to(segment: u64) -> Address {
+fn address_of(segment: u64) -> Address {
     Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) }
 }
 
 /// Connects a segment that has the history and all records up to `scl`.
 pub(super) fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
-    core.on_connected(to(segment));
-    assert!(matches!(core.poll_send(to(segment)), Some(Message::AskStatus(_))));
+    core.on_connected(address_of(segment));
+    assert!(matches!(core.poll_send(address_of(segment)), Some(Message::StatusRequest(_))));
     core.on_message(&Message::Status(status(segment, scl, 3, 1)));
 }
 
 pub(super) fn status(segment: u64, scl: u64, history: u64, membership: u64) -> Status {
     Status {
-        from: to(segment),
+        from: address_of(segment),
         request: RequestId::new(1),
         volume_epoch: VolumeEpoch::new(history),
         history_epoch: VolumeEpoch::new(history),
@@ -83,7 +83,11 @@ fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
 }
 
 fn ack(core: &mut WriterCore, segment: u64, scl: u64) -> WriterEvent {
-    core.on_message(&Message::AppendAck(AppendAck { from: to(segment), volume_epoch: EPOCH, scl: lsn(scl) }))
+    core.on_message(&Message::AppendAck(AppendAck {
+        from: address_of(segment),
+        volume_epoch: EPOCH,
+        scl: lsn(scl),
+    }))
 }
 
 fn acks(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u64) {
@@ -92,7 +96,7 @@ fn acks(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u6
 
 fn appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
     let mut sent = Vec::new();
-    while let Some(message) = core.poll_send(to(segment)) {
+    while let Some(message) = core.poll_send(address_of(segment)) {
         let Message::Append(append) = message else { panic!("not an append: {message:?}") };
         sent.push(append);
     }
@@ -100,7 +104,7 @@ fn appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
 }
 
 /// The first and last LSN of each batch that is sent to the segment.
-fn ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
+fn sent_ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
     let batches = appends(core, segment).into_iter().filter_map(|a| a.batch);
     batches.map(|b| (b.summary().first().get(), b.summary().last().get())).collect()
 }
@@ -165,10 +169,10 @@ fn four_of_six_are_needed() {
 }
 
 #[test]
-fn acknowledgements_that_do_not_count() {
+fn invalid_acknowledgements_are_not_counted() {
     let mut core = writer();
     append(&mut core, &[1]);
-    let from = to(1);
+    let from = address_of(1);
     let old = AppendAck { from, volume_epoch: VolumeEpoch::new(2), scl: lsn(51) };
     assert_eq!(core.on_ack(&old), WriterEvent::Nothing);
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(lsn(9)));
@@ -220,35 +224,35 @@ fn unacknowledged_bytes_are_limited() {
 }
 
 #[test]
-fn a_batch_fills_until_it_leaves() {
+fn a_batch_fills_until_it_is_sent() {
     let mut core = writer();
     append(&mut core, &[1]);
     append(&mut core, &[2]);
-    assert_eq!(ranges(&mut core, 1), [(51, 52)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(51, 52)]);
     append(&mut core, &[3]);
     append(&mut core, &[4]);
-    assert_eq!(ranges(&mut core, 2), [(51, 52), (53, 54)]);
-    assert_eq!(ranges(&mut core, 1), [(53, 54)]);
-    assert!(!core.has_pending(to(1)) && core.has_pending(to(3)));
+    assert_eq!(sent_ranges(&mut core, 2), [(51, 52), (53, 54)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(53, 54)]);
+    assert!(!core.has_pending(address_of(1)) && core.has_pending(address_of(3)));
 }
 
 #[test]
-fn what_is_lost_is_sent_again() {
+fn lost_batches_are_resent() {
     let mut core = writer();
     append(&mut core, &[1]);
-    assert_eq!(ranges(&mut core, 1), [(51, 51)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(51, 51)]);
     append(&mut core, &[2]);
-    assert_eq!(ranges(&mut core, 1), [(52, 52)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(52, 52)]);
     core.on_tick();
-    assert_eq!(ranges(&mut core, 1), [], "it may still be on its way");
+    assert_eq!(sent_ranges(&mut core, 1), [], "it may still be on its way");
     core.on_tick();
-    assert_eq!(ranges(&mut core, 1), [(51, 51), (52, 52)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(51, 51), (52, 52)]);
     ack(&mut core, 1, 51);
-    core.on_disconnected(to(1));
+    core.on_disconnected(address_of(1));
     append(&mut core, &[3]);
-    assert_eq!(ranges(&mut core, 1), []);
+    assert_eq!(sent_ranges(&mut core, 1), []);
     connect(&mut core, 1, 51);
-    assert_eq!(ranges(&mut core, 1), [(52, 52), (53, 53)], "from above its SCL on");
+    assert_eq!(sent_ranges(&mut core, 1), [(52, 52), (53, 53)], "from above its SCL on");
 }
 
 #[test]
@@ -258,12 +262,12 @@ fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
     (1..=6).for_each(|s| _ = appends(&mut core, s));
     acks(&mut core, 1..=5, 51);
     append(&mut core, &[2]);
-    assert_eq!(ranges(&mut core, 6), [(52, 52)]);
+    assert_eq!(sent_ranges(&mut core, 6), [(52, 52)]);
     (0..2).for_each(|_| core.on_tick());
-    assert_eq!(ranges(&mut core, 6), [], "it lacks 51, which the writer has released");
+    assert_eq!(sent_ranges(&mut core, 6), [], "it lacks 51, which the writer has released");
     ack(&mut core, 6, 51);
     (0..2).for_each(|_| core.on_tick());
-    assert_eq!(ranges(&mut core, 6), [(52, 52)]);
+    assert_eq!(sent_ranges(&mut core, 6), [(52, 52)]);
 }
 
 #[test]
@@ -275,59 +279,74 @@ fn batches_wait_for_slower_segments_within_bounds() {
         (1..=4).for_each(|s| _ = appends(&mut core, s));
         acks(&mut core, 1..=4, 51);
         assert_eq!(core.unacked_bytes(), 0, "they count no longer");
-        assert_eq!(ranges(&mut core, 5), expected, "{max_straggler_bytes}");
+        assert_eq!(sent_ranges(&mut core, 5), expected, "{max_straggler_bytes}");
     }
 }
 
 #[test]
 fn a_segment_that_missed_the_recovery_gets_the_history_first() {
     let mut core = WriterCore::open(start());
-    core.on_connected(to(1));
-    core.poll_send(to(1));
+    core.on_connected(address_of(1));
+    core.poll_send(address_of(1));
     append(&mut core, &[1]);
     // The segment's SCL includes truncated records, so it is ignored for now.
-    assert_eq!(core.on_message(&Message::Status(status(1, 30, 2, 1))), WriterEvent::Wake(to(1)));
+    assert_eq!(core.on_message(&Message::Status(status(1, 30, 2, 1))), WriterEvent::Wake(address_of(1)));
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(Lsn::ZERO));
-    let Some(Message::WriteHistory(write)) = core.poll_send(to(1)) else { panic!("the history is due") };
+    let Some(Message::WriteHistory(write)) = core.poll_send(address_of(1)) else {
+        panic!("the history is due")
+    };
     assert_eq!((write.volume_epoch, write.history.end()), (EPOCH, lsn(50)));
-    assert!(core.poll_send(to(1)).is_none(), "nothing else before it is durable");
+    assert!(core.poll_send(address_of(1)).is_none(), "nothing else before it is durable");
     core.on_tick();
-    assert!(matches!(core.poll_send(to(1)), Some(Message::WriteHistory(_))), "asked again when lost");
+    assert!(matches!(core.poll_send(address_of(1)), Some(Message::WriteHistory(_))), "asked again when lost");
     let written = HistoryWritten {
-        from: to(1),
+        from: address_of(1),
         request: write.request,
         volume_epoch: EPOCH,
         history_epoch: EPOCH,
         scl: lsn(9),
     };
-    assert_eq!(core.on_message(&Message::HistoryWritten(written)), WriterEvent::Wake(to(1)));
-    assert!(matches!(core.poll_send(to(1)), Some(Message::AskStatus(_))));
+    assert_eq!(core.on_message(&Message::HistoryWritten(written)), WriterEvent::Wake(address_of(1)));
+    assert!(matches!(core.poll_send(address_of(1)), Some(Message::StatusRequest(_))));
     core.on_message(&Message::Status(status(1, 9, 3, 1)));
-    assert_eq!(ranges(&mut core, 1), [(51, 51)]);
+    assert_eq!(sent_ranges(&mut core, 1), [(51, 51)]);
 }
 
 #[test]
-fn refusals_are_acted_on() {
-    let refused = |reason| Message::Refused(Refused { from: to(1), request: RequestId::new(0), reason });
+fn rejections_are_handled() {
+    let refused =
+        |reason| Message::Rejected(Rejected { from: address_of(1), request: RequestId::new(0), reason });
     let table = [
         (
-            Refusal::Fenced { current: VolumeEpoch::new(4) },
+            RejectReason::Fenced { current: VolumeEpoch::new(4) },
             WriterEvent::Fenced { by: VolumeEpoch::new(4) },
             false,
         ),
-        (Refusal::Fenced { current: EPOCH }, WriterEvent::Nothing, true),
-        (Refusal::NeedHistory { installed: VolumeEpoch::new(1) }, WriterEvent::Wake(to(1)), true),
-        (Refusal::NeedMembership { installed: MembershipEpoch::new(0) }, WriterEvent::Wake(to(1)), true),
-        (Refusal::LogDead, WriterEvent::SegmentFailed(to(1), Refusal::LogDead), false),
-        (Refusal::UnknownSegment, WriterEvent::SegmentFailed(to(1), Refusal::UnknownSegment), false),
-        (Refusal::BadRecords, WriterEvent::Contradiction(to(1)), true),
-        (Refusal::OutOfSpace, WriterEvent::Nothing, true),
+        (RejectReason::Fenced { current: EPOCH }, WriterEvent::Nothing, true),
+        (
+            RejectReason::NeedHistory { installed: VolumeEpoch::new(1) },
+            WriterEvent::Wake(address_of(1)),
+            true,
+        ),
+        (
+            RejectReason::NeedMembership { installed: MembershipEpoch::new(0) },
+            WriterEvent::Wake(address_of(1)),
+            true,
+        ),
+        (RejectReason::LogDead, WriterEvent::SegmentFailed(address_of(1), RejectReason::LogDead), false),
+        (
+            RejectReason::UnknownSegment,
+            WriterEvent::SegmentFailed(address_of(1), RejectReason::UnknownSegment),
+            false,
+        ),
+        (RejectReason::BadRecords, WriterEvent::Contradiction(address_of(1)), true),
+        (RejectReason::OutOfSpace, WriterEvent::Nothing, true),
     ];
     for (reason, expected, goes_on) in table {
         let mut core = writer();
         append(&mut core, &[1]);
         assert_eq!(core.on_message(&refused(reason)), expected, "{reason}");
-        assert_eq!(core.has_pending(to(1)), goes_on, "{reason}");
+        assert_eq!(core.has_pending(address_of(1)), goes_on, "{reason}");
     }
 }
 
@@ -351,16 +370,16 @@ fn positions_are_announced_without_records() {
 fn a_membership_change_needs_both_write_quorums() {
     let pg = PgId::new(0);
     let mut core = writer();
-    let next = six(1).replacing(SegmentId::new(6), member(20, 9)).expect("a change");
+    let next = six_members(1).replacing(SegmentId::new(6), member(20, 9)).expect("a change");
     core.change_membership(pg, Arc::new(next.clone()));
     let g = Address { pg, segment: SegmentId::new(20) };
     append(&mut core, &[1]);
     for segment in 1..=6 {
-        let sent = core.poll_send(to(segment));
+        let sent = core.poll_send(address_of(segment));
         assert!(matches!(sent, Some(Message::WriteMembership(_))), "{sent:?}");
         if segment != 2 {
             core.on_message(&Message::MembershipWritten(MembershipWritten {
-                from: to(segment),
+                from: address_of(segment),
                 request: RequestId::new(1),
                 membership_epoch: MembershipEpoch::new(2),
             }));
@@ -377,9 +396,9 @@ fn a_membership_change_needs_both_write_quorums() {
     assert_eq!(core.vdl(), lsn(51));
     core.change_membership(pg, Arc::new(next.without(SegmentId::new(6)).expect("complete")));
     for segment in [1, 3, 4, 5] {
-        core.poll_send(to(segment));
+        core.poll_send(address_of(segment));
         core.on_message(&Message::MembershipWritten(MembershipWritten {
-            from: to(segment),
+            from: address_of(segment),
             request: RequestId::new(1),
             membership_epoch: MembershipEpoch::new(3),
         }));
@@ -391,10 +410,10 @@ fn a_membership_change_needs_both_write_quorums() {
 #[test]
 fn a_volume_grows() {
     let mut core = writer();
-    assert_eq!(core.add_group(six(13)), PgId::new(2));
+    assert_eq!(core.add_group(six_members(13)), PgId::new(2));
     (13..=18).for_each(|s| connect(&mut core, s, 0));
     append(&mut core, &[250, 1]);
-    assert_eq!(ranges(&mut core, 13), [(51, 51)]);
+    assert_eq!(sent_ranges(&mut core, 13), [(51, 51)]);
     acks(&mut core, 13..=16, 51);
     acks(&mut core, 1..=4, 52);
     assert_eq!(core.vdl(), lsn(52));
@@ -449,7 +468,8 @@ fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     let check = |core: &mut WriterCore, pace: Pace, expect: [usize; 6], why: &str| {
         let sent = [1, 2, 3, 4, 5, 6].map(|s| {
-            core::iter::from_fn(|| core.is_due(to(s), pace).then(|| core.poll_send(to(s)))?).count()
+            core::iter::from_fn(|| core.is_due(address_of(s), pace).then(|| core.poll_send(address_of(s)))?)
+                .count()
         });
         assert_eq!(sent, expect, "{why}");
     };
@@ -471,7 +491,7 @@ fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
     ack(&mut core, 2, 54);
     append(&mut core, &[1]);
     check(&mut core, Pace::Leading, [0, 1, 1, 1, 1, 0], "a slow one is overtaken");
-    core.on_disconnected(to(3));
+    core.on_disconnected(address_of(3));
     check(&mut core, Pace::Leading, [1, 0, 0, 0, 0, 1], "without a leading quorum everybody is needed");
 }
 
@@ -482,7 +502,9 @@ fn several_batches_go_to_all_segments_and_count_in_order() {
     let commit = |core: &mut WriterCore| {
         append(core, &[1]);
         (1..=6)
-            .filter(|s| core.is_due(to(*s), Pace::Pipelined(3)) && core.poll_send(to(*s)).is_some())
+            .filter(|s| {
+                core.is_due(address_of(*s), Pace::Pipelined(3)) && core.poll_send(address_of(*s)).is_some()
+            })
             .count()
     };
     assert_eq!([(); 4].map(|()| commit(&mut core)), [6, 6, 6, 0]);

@@ -5,7 +5,7 @@ use core::ops::Range;
 
 use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
 
-const FULL: u64 = 1000;
+const MAX_PERMILLE: u64 = 1000;
 /// The range of log usage over which a node slows down writers, in thousandths of the space above the share that it may
 /// fill lazily.
 const LOG_FILL: Range<u64> = 750..950;
@@ -27,17 +27,17 @@ pub struct Pressure {
 impl Pressure {
     fn new(cause: ThrottleCause, lag: u64, range: Range<u64>, min_bytes_per_s: NonZeroU64) -> Option<Self> {
         let above = lag.min(range.end).checked_sub(range.start)?;
-        let permille = (above * FULL).checked_div(range.end - range.start)?;
+        let permille = (above * MAX_PERMILLE).checked_div(range.end - range.start)?;
         (permille > 0).then_some(Self { cause, permille, min_bytes_per_s })
     }
 
     /// The pressure from a node that has reported this log usage.
-    pub fn of_log(fill_permille: u16) -> Option<Self> {
+    pub fn from_log_fill(fill_permille: u16) -> Option<Self> {
         Self::new(ThrottleCause::Coalescing, fill_permille.into(), LOG_FILL, LOG_MIN_BYTES_PER_S)
     }
 
     /// The pressure from a reader that is evicted when it is `max_lag_bytes` behind.
-    pub fn of_reader(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
+    pub fn from_reader_lag(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
         let end = READER_LAG_BYTES.end.min(max_lag_bytes / 2);
         let range = READER_LAG_BYTES.start.min(end / 2)..end;
         Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
@@ -45,7 +45,7 @@ impl Pressure {
 
     /// The pressure from the archive. It starts when half of the archiver's buffers are in use, and peaks at three
     /// quarters.
-    pub fn of_archive(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
+    pub fn from_archive_lag(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
         Self::new(ThrottleCause::Archive, lag_bytes, buffer_bytes / 2..buffer_bytes / 4 * 3, min_bytes_per_s)
     }
 
@@ -64,14 +64,14 @@ impl Pressure {
     /// sessions can fill it too.
     pub(super) fn light_bytes_per_ms(self) -> u32 {
         match self.cause {
-            ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / FULL),
+            ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / MAX_PERMILLE),
             _ => LIGHT_BYTES_PER_MS,
         }
     }
 
     /// Whether light sessions are slowed down too. Only the archive does that, when it is about to lose records.
     pub(super) fn slows_light_sessions(self) -> bool {
-        self.cause == ThrottleCause::Archive && self.permille == FULL
+        self.cause == ThrottleCause::Archive && self.permille == MAX_PERMILLE
     }
 }
 
@@ -80,12 +80,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_falls_gradually_to_its_least() {
+    fn the_rate_falls_gradually_to_its_minimum() {
         let rate = NonZeroU64::new(4 << 20).expect("not zero");
-        let time_us =
-            |lag_mb: u64| Pressure::of_archive(lag_mb << 20, 64 << 20, rate).map(|p| p.time_us(4 << 20));
+        let time_us = |lag_mb: u64| {
+            Pressure::from_archive_lag(lag_mb << 20, 64 << 20, rate).map(|p| p.time_us(4 << 20))
+        };
         assert_eq!([0, 32].map(time_us), [None, None]);
         assert_eq!([36, 40, 48, 640].map(time_us), [62_500, 250_000, 1_000_000, 1_000_000].map(Some));
-        assert_eq!(Pressure::of_archive(1 << 20, 0, rate), None);
+        assert_eq!(Pressure::from_archive_lag(1 << 20, 0, rate), None);
     }
 }

@@ -26,72 +26,76 @@ impl Portion {
 /// threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentWrites {
-    unpaid_bytes: u32,
+    unadmitted_bytes: u32,
     /// The time of the last admission, shifted left by one. The low bit is set if it was within the current
     /// transaction.
-    admitted: u32,
+    last_admission: u32,
 }
 
 impl RecentWrites {
     /// The counters of a session that has written nothing.
-    pub const NONE: Self = Self { unpaid_bytes: 0, admitted: 0 };
+    pub const NONE: Self = Self { unadmitted_bytes: 0, last_admission: 0 };
 
     /// Returns the counters after appending a mini-transaction of `bytes` bytes.
     #[inline]
     #[must_use]
-    pub fn appended(self, bytes: u32) -> Self {
-        Self { unpaid_bytes: self.unpaid_bytes.saturating_add(bytes), ..self }
+    pub fn after_append(self, bytes: u32) -> Self {
+        Self { unadmitted_bytes: self.unadmitted_bytes.saturating_add(bytes), ..self }
     }
 
     /// The number of bytes appended since the last admission.
     #[inline]
-    pub fn unpaid_bytes(self) -> u32 {
-        self.unpaid_bytes
+    pub fn unadmitted_bytes(self) -> u32 {
+        self.unadmitted_bytes
     }
 
     /// Whether the session must request admission in the middle of a transaction.
     #[inline]
     pub fn is_due(self) -> bool {
-        self.unpaid_bytes >= PORTION_BYTES
+        self.unadmitted_bytes >= PORTION_BYTES
     }
 
     /// Whether the session must request admission between two transactions. The threshold is lower there, because the
     /// session holds no locks. A transaction of less than half a portion thus never waits.
     #[inline]
     pub fn is_due_between_transactions(self) -> bool {
-        self.unpaid_bytes >= PORTION_BYTES / 2
+        self.unadmitted_bytes >= PORTION_BYTES / 2
     }
 
     /// The portion for which the session requests admission.
     pub fn portion(self, now_us: u64) -> Portion {
-        let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.admitted >> 1) & TIME_MASK;
-        Portion { bytes: self.unpaid_bytes, elapsed_ms, is_in_large_transaction: self.admitted & 1 == 1 }
+        let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.last_admission >> 1) & TIME_MASK;
+        Portion {
+            bytes: self.unadmitted_bytes,
+            elapsed_ms,
+            is_in_large_transaction: self.last_admission & 1 == 1,
+        }
     }
 
     /// Returns the counters right after an admission.
-    pub fn admitted(now_us: u64) -> Self {
-        Self { unpaid_bytes: 0, admitted: ((now_us / 1000) as u32) << 1 | 1 }
+    pub fn after_admission(now_us: u64) -> Self {
+        Self { unadmitted_bytes: 0, last_admission: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
     /// Returns the counters after a transaction ends. Bytes that still need admission are dropped, or the next
     /// transaction would wait for them while it holds locks.
     #[inline]
     #[must_use]
-    pub fn transaction_ended(self) -> Self {
-        let unpaid_bytes = if self.is_due_between_transactions() { 0 } else { self.unpaid_bytes };
-        Self { unpaid_bytes, admitted: self.admitted & !1 }
+    pub fn after_transaction(self) -> Self {
+        let unadmitted_bytes = if self.is_due_between_transactions() { 0 } else { self.unadmitted_bytes };
+        Self { unadmitted_bytes, last_admission: self.last_admission & !1 }
     }
 
     /// Packs the counters for [`RecentWrites::from_bits`].
     #[inline]
     pub fn to_bits(self) -> u64 {
-        u64::from(self.admitted) << 32 | u64::from(self.unpaid_bytes)
+        u64::from(self.last_admission) << 32 | u64::from(self.unadmitted_bytes)
     }
 
     /// Unpacks the counters. Zero gives [`RecentWrites::NONE`].
     #[inline]
     pub fn from_bits(bits: u64) -> Self {
-        Self { unpaid_bytes: bits as u32, admitted: (bits >> 32) as u32 }
+        Self { unadmitted_bytes: bits as u32, last_admission: (bits >> 32) as u32 }
     }
 }
 
@@ -110,9 +114,9 @@ mod tests {
             (wrap_us - 5_000, true, 10, true),
             (wrap_us - 5_000, true, 100, false),
         ] {
-            let writes = RecentWrites::admitted(admitted_us);
-            let writes = if has_committed { writes.transaction_ended() } else { writes };
-            let writes = RecentWrites::from_bits(writes.appended(PORTION_BYTES).to_bits());
+            let writes = RecentWrites::after_admission(admitted_us);
+            let writes = if has_committed { writes.after_transaction() } else { writes };
+            let writes = RecentWrites::from_bits(writes.after_append(PORTION_BYTES).to_bits());
             let portion = writes.portion(admitted_us + after_ms * 1000);
             assert_eq!(portion.is_heavy(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
         }

@@ -11,7 +11,7 @@ use alloc::collections::VecDeque;
 use redoubt_page::Lsn;
 
 use super::Backlog;
-use crate::planted::{Bugs, Planted};
+use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The target delay while other sessions commit: the greater of a fixed time in microseconds and a multiple of the base
 /// delay.
@@ -74,9 +74,9 @@ impl Window {
     }
 
     /// The window size. A heavy session is admitted while the backlog is at most this.
-    pub(super) fn bytes(&self, now_us: u64, bugs: Bugs) -> u64 {
+    pub(super) fn bytes(&self, now_us: u64, bugs: BugInjection) -> u64 {
         match self.phase {
-            _ if bugs.has(Planted::WindowInBytes) => self.max_bytes,
+            _ if bugs.has(InjectedBug::WindowInBytes) => self.max_bytes,
             Phase::Draining { .. } => 0,
             _ => (self.bytes_per_s.saturating_mul(self.target_us(now_us)) / US_PER_S).min(self.max_bytes),
         }
@@ -98,15 +98,17 @@ impl Window {
     }
 
     /// Records that a session has waited for a commit while another was writing in bulk.
-    pub(super) fn note_commit(&mut self, now_us: u64) {
+    pub(super) fn on_concurrent_commit(&mut self, now_us: u64) {
         self.shared_until_us = now_us + SHARED_FOR_US;
     }
 
     /// Records that a heavy session has appended a portion.
-    pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: Bugs) {
+    pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
         let mut measures_base = self.probes.is_empty();
         match self.phase {
-            Phase::Open { until_us } if now_us >= until_us && !bugs.has(Planted::BaseDelayNeverRenewed) => {
+            Phase::Open { until_us }
+                if now_us >= until_us && !bugs.has(InjectedBug::BaseDelayNeverRenewed) =>
+            {
                 self.phase = Phase::Draining { upto: backlog.last };
                 if backlog.bytes == 0 {
                     self.begin_sampling(now_us);
@@ -157,7 +159,7 @@ impl Window {
         // theirs.
         let Some(probe) = newest else { return };
         match &mut self.phase {
-            Phase::Open { .. } => self.note_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
+            Phase::Open { .. } => self.update_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
             Phase::Draining { upto } if vdl >= *upto => self.begin_sampling(now_us),
             Phase::Draining { .. } => {}
             Phase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base),
@@ -170,7 +172,7 @@ impl Window {
         self.base_us = [self.base_us[1].or(self.base_us[0]), None];
     }
 
-    fn note_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
+    fn update_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
         let measured = bytes * US_PER_S / delay_us;
         // A queue that drained within the target does not rule out a higher rate, and one that missed it does not rule
         // out a lower rate.
@@ -185,9 +187,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_opens_again_whether_the_backlog_is_never_empty_or_always() {
+    fn the_window_reopens_with_and_without_a_backlog() {
         for bytes in [1000, 0] {
-            let (mut window, bugs) = (Window::new(1 << 20), Bugs::default());
+            let (mut window, bugs) = (Window::new(1 << 20), BugInjection::default());
             for step in 1..10 {
                 window.on_portion(step * 1000, Backlog { last: Lsn::new(step), bytes }, bugs);
                 window.on_durable(step * 1000, Lsn::new(step - 1));

@@ -4,23 +4,27 @@ use redoubt_page::filter::RowFilter;
 
 use super::*;
 
-pub(super) fn append(w: &mut Writer<'_>, m: &Append, records: Option<&SharedBytes>) -> Option<SharedBytes> {
-    epochs(w, m.epochs);
+pub(super) fn write_append(
+    w: &mut Encoder<'_>,
+    m: &Append,
+    records: Option<&SharedBytes>,
+) -> Option<SharedBytes> {
+    write_epochs(w, m.epochs);
     [m.vdl, m.pg_tail, m.read_floor].into_iter().for_each(|l| w.lsn(l));
     records.cloned()
 }
 
-pub(super) fn read(w: &mut Writer<'_>, m: &ReadPage) {
+pub(super) fn write_page_request(w: &mut Encoder<'_>, m: &ReadPage) {
     w.u64(m.request.get());
-    epochs(w, m.epochs);
+    write_epochs(w, m.epochs);
     w.u64(m.page.get());
     w.lsn(m.read_point);
     w.lsn(m.pg_tail);
 }
 
-pub(super) fn range(w: &mut Writer<'_>, m: &ReadRange) -> Option<SharedBytes> {
-    read(w, &m.first);
-    w.u64(m.wanted);
+pub(super) fn write_range_request(w: &mut Encoder<'_>, m: &ReadRange) -> Option<SharedBytes> {
+    write_page_request(w, &m.first);
+    w.u64(m.page_mask);
     if m.form != RangeForm::Pages {
         w.bool(m.form == RangeForm::Images);
         return None;
@@ -30,7 +34,7 @@ pub(super) fn range(w: &mut Writer<'_>, m: &ReadRange) -> Option<SharedBytes> {
     Some(program.into())
 }
 
-fn read_head(to: Address, r: &mut Reader<'_>) -> Result<Append, DecodeError> {
+fn read_append_header(to: Address, r: &mut Decoder<'_>) -> Result<Append, DecodeError> {
     Ok(Append {
         to,
         epochs: read_epochs(r)?,
@@ -43,42 +47,50 @@ fn read_head(to: Address, r: &mut Reader<'_>) -> Result<Append, DecodeError> {
 
 pub(super) fn read_append(
     to: Address,
-    r: &mut Reader<'_>,
+    r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    let head = read_head(to, r)?;
+    let head = read_append_header(to, r)?;
     Ok(Message::Append(Append { batch: read_batch(r, body)?, ..head }))
 }
 
 pub(super) fn read_packed(
     to: Address,
-    r: &mut Reader<'_>,
+    r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    Ok(Message::PackedAppend(Box::new(PackedAppend { head: read_head(to, r)?, blocks: read_rest(r, body)? })))
+    Ok(Message::PackedAppend(Box::new(PackedAppend {
+        head: read_append_header(to, r)?,
+        blocks: read_rest(r, body)?,
+    })))
 }
 
-pub(super) fn read_read(to: Address, r: &mut Reader<'_>) -> Result<ReadPage, DecodeError> {
+pub(super) fn read_page_request(to: Address, r: &mut Decoder<'_>) -> Result<ReadPage, DecodeError> {
     let (request, epochs, page) = (r.request()?, read_epochs(r)?, read_page_id(r)?);
     Ok(ReadPage { to, request, epochs, page, read_point: r.lsn()?, pg_tail: r.lsn()? })
 }
 
-pub(super) fn read_range(
+pub(super) fn read_range_request(
     kind: u8,
     to: Address,
-    r: &mut Reader<'_>,
+    r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    let (first, wanted) = (read_read(to, r)?, r.u64()?);
-    if wanted & 1 == 0 {
-        return Err(DecodeError::OutOfRange { field: "wanted pages", value: wanted });
+    let (first, page_mask) = (read_page_request(to, r)?, r.u64()?);
+    if page_mask & 1 == 0 {
+        return Err(DecodeError::OutOfRange { field: "wanted pages", value: page_mask });
     }
     if kind == 27 {
         let form = if r.bool("with images")? { RangeForm::Images } else { RangeForm::Digests };
-        return Ok(Message::ReadRange(ReadRange { first, wanted, filter: None, form }));
+        return Ok(Message::ReadRange(ReadRange { first, page_mask, filter: None, form }));
     }
     let program = read_rest(r, body)?;
     let unsound = DecodeError::OutOfRange { field: "row filter", value: program.len() as u64 };
     let filter = (!program.is_empty()).then(|| RowFilter::decode(&program).map(Arc::new).ok_or(unsound));
-    Ok(Message::ReadRange(ReadRange { first, wanted, filter: filter.transpose()?, form: RangeForm::Pages }))
+    Ok(Message::ReadRange(ReadRange {
+        first,
+        page_mask,
+        filter: filter.transpose()?,
+        form: RangeForm::Pages,
+    }))
 }

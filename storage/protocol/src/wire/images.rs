@@ -6,9 +6,9 @@ use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
 /// The flag in a blob's length field that marks it as compressed.
 const COMPRESSED: u16 = 1 << 15;
 /// The minimum encoded size of a stored page: its ID, LSN and two lengths.
-const LEAST_PAGE_BYTES: usize = 20;
+const MIN_STORED_PAGE_BYTES: usize = 20;
 
-pub(super) fn write(w: &mut Writer<'_>, images: &PageImages) -> Option<SharedBytes> {
+pub(super) fn write(w: &mut Encoder<'_>, images: &PageImages) -> Option<SharedBytes> {
     let pages = match images {
         PageImages::Stored(pages) => pages,
         PageImages::Whole(bytes) => return Some(bytes.clone()),
@@ -28,7 +28,7 @@ pub(super) fn write(w: &mut Writer<'_>, images: &PageImages) -> Option<SharedByt
     None
 }
 
-pub(super) fn read_whole(r: &mut Reader<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+pub(super) fn read_whole(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
     let images = read_rest(r, body)?;
     if !images.len().is_multiple_of(PAGE_BYTES) {
         return Err(DecodeError::OutOfRange { field: "page images length", value: images.len() as u64 });
@@ -36,8 +36,8 @@ pub(super) fn read_whole(r: &mut Reader<'_>, body: &SharedBytes) -> Result<PageI
     Ok(PageImages::Whole(images))
 }
 
-pub(super) fn read_stored(r: &mut Reader<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
-    let count = r.count("stored pages", LEAST_PAGE_BYTES)?;
+pub(super) fn read_stored(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+    let count = r.count("stored pages", MIN_STORED_PAGE_BYTES)?;
     if count > MAX_STORED_PAGES {
         return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
     }
@@ -52,7 +52,7 @@ pub(super) fn read_stored(r: &mut Reader<'_>, body: &SharedBytes) -> Result<Page
     (0..count).map(page).collect::<Result<_, _>>().map(PageImages::Stored)
 }
 
-fn read_blob(r: &mut Reader<'_>, body: &SharedBytes) -> Result<Option<StoredBlob>, DecodeError> {
+fn read_blob(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<StoredBlob>, DecodeError> {
     let head = r.u16()?;
     let (start, len) = (r.position(), usize::from(head & !COMPRESSED));
     if head == COMPRESSED || len > PAGE_BYTES {

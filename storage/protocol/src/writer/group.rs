@@ -21,13 +21,13 @@ pub(super) struct Group {
     survivors: Option<QuorumSet>,
     links: Vec<Link>,
     /// The records that have not been sent yet.
-    open: BatchBuilder,
+    open_batch: BatchBuilder,
     /// The batches that may still have to be sent to some segment, oldest first.
-    kept: VecDeque<RecordBatch>,
+    retained: VecDeque<RecordBatch>,
     /// The sequence number of the oldest retained batch, counted from the writer's start.
     first_seq: u64,
     /// The number of leading batches at or below PGCL, which are retained only for slow segments.
-    covered: usize,
+    covered_batches: usize,
     covered_bytes: u64,
     /// The group's last record.
     last: Lsn,
@@ -36,7 +36,7 @@ pub(super) struct Group {
     tail: Lsn,
     /// An LSN range, exclusive at both ends, in which the group has no record. A read floor within it need not be
     /// announced.
-    idle_stretch: (Lsn, Lsn),
+    idle_range: (Lsn, Lsn),
     pub(super) is_awake: bool,
 }
 
@@ -51,15 +51,15 @@ impl Group {
             pending: None,
             expected: None,
             survivors: None,
-            open: BatchBuilder::default(),
-            kept: VecDeque::new(),
+            open_batch: BatchBuilder::default(),
+            retained: VecDeque::new(),
             first_seq: 0,
-            covered: 0,
+            covered_batches: 0,
             covered_bytes: 0,
             last: start.tail,
             pgcl: start.tail,
             tail: start.tail,
-            idle_stretch: (Lsn::ZERO, Lsn::ZERO),
+            idle_range: (Lsn::ZERO, Lsn::ZERO),
             is_awake: false,
         }
     }
@@ -104,25 +104,25 @@ impl Group {
 
     /// Appends a record to the open batch, and returns its encoded length.
     pub(super) fn push(&mut self, header: &RecordHeader, ops: &[u8]) -> usize {
-        let room_bytes = BATCH_TARGET_BYTES.saturating_sub(self.open.len_bytes());
+        let room_bytes = BATCH_TARGET_BYTES.saturating_sub(self.open_batch.len_bytes());
         if MAX_RECORD_HEADER_BYTES + ops.len() > room_bytes && encoded_len(header, ops.len()) > room_bytes {
             self.close_batch();
         }
-        let before_bytes = self.open.len_bytes();
-        self.open.push(header, ops);
+        let before_bytes = self.open_batch.len_bytes();
+        self.open_batch.push(header, ops);
         self.last = header.lsn;
-        self.open.len_bytes() - before_bytes
+        self.open_batch.len_bytes() - before_bytes
     }
 
     fn close_batch(&mut self) {
-        if let Some(batch) = self.open.take() {
-            self.kept.push_back(batch);
+        if let Some(batch) = self.open_batch.take() {
+            self.retained.push_back(batch);
         }
     }
 
     #[inline]
     fn end_seq(&self) -> u64 {
-        self.first_seq + self.kept.len() as u64
+        self.first_seq + self.retained.len() as u64
     }
 
     pub(super) fn has_pending(&self, segment: SegmentId) -> bool {
@@ -134,10 +134,15 @@ impl Group {
     }
 
     /// A bit mask of the links that have a message due. Two memberships together have fewer than 64 segments.
-    pub(super) fn due_links(&self, pace: Pace, bugs: Bugs, wanted: impl Fn(NodeId) -> bool) -> u64 {
+    pub(super) fn due_links(
+        &self,
+        pace: Pace,
+        bugs: BugInjection,
+        accepts_node: impl Fn(NodeId) -> bool,
+    ) -> u64 {
         let mut due = 0;
         for (at, link) in self.links.iter().enumerate() {
-            if self.link_has_pending(link) && self.link_is_due(link, pace, bugs) && wanted(link.node) {
+            if self.link_has_pending(link) && self.link_is_due(link, pace, bugs) && accepts_node(link.node) {
                 due |= 1 << at;
             }
         }
@@ -150,41 +155,44 @@ impl Group {
 
     #[inline]
     fn link_has_pending(&self, link: &Link) -> bool {
-        let records = link.next_seq < self.end_seq() || !self.open.is_empty() || link.announce || link.probe;
-        if link.is_ready() { records } else { link.has_question() }
+        let records = link.next_seq < self.end_seq()
+            || !self.open_batch.is_empty()
+            || link.must_announce
+            || link.must_probe;
+        if link.is_ready() { records } else { link.has_handshake_request() }
     }
 
-    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace, bugs: Bugs) -> bool {
+    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace, bugs: BugInjection) -> bool {
         self.links.iter().any(|link| link.segment == segment && self.link_is_due(link, pace, bugs))
     }
 
     #[inline]
-    fn link_is_due(&self, link: &Link, pace: Pace, bugs: Bugs) -> bool {
+    fn link_is_due(&self, link: &Link, pace: Pace, bugs: BugInjection) -> bool {
         let is_behind = link.next_seq.max(self.first_seq) < self.end_seq();
         match pace {
-            _ if bugs.has(Planted::TrailersLeftOut)
+            _ if bugs.has(InjectedBug::TrailingSegmentsSkipped)
                 && link.is_ready()
-                && !link.leads
+                && !link.is_leading
                 && self.leaders_suffice() =>
             {
                 false
             }
-            _ if !link.is_ready() || link.announce || link.probe => true,
+            _ if !link.is_ready() || link.must_announce || link.must_probe => true,
             Pace::All => true,
             Pace::Trailing => is_behind,
-            Pace::Leading => (is_behind || self.may_close(1)) && (link.leads || !self.leaders_suffice()),
+            Pace::Leading => (is_behind || self.may_close(1)) && (link.is_leading || !self.leaders_suffice()),
             Pace::Pipelined(batches) => is_behind || self.may_close(batches),
         }
     }
 
     /// Whether the open batch may be sent, if up to `batches` may be in flight.
     fn may_close(&self, batches: usize) -> bool {
-        self.kept.len() - self.covered < batches || self.open.len_bytes() >= BULK_BYTES
+        self.retained.len() - self.covered_batches < batches || self.open_batch.len_bytes() >= BULK_BYTES
     }
 
     /// Whether the leading segments alone can advance PGCL.
     fn leaders_suffice(&self) -> bool {
-        let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.leads && l.is_ready());
+        let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.is_leading && l.is_ready());
         let mut memberships = [&self.membership].into_iter().chain(&self.pending).chain(&self.expected);
         memberships.all(|membership| membership.write().is_met(leads))
     }
@@ -202,20 +210,20 @@ impl Group {
         if !link.is_ready() {
             let newest = self.pending.as_ref().unwrap_or(&self.membership);
             return link
-                .take_question(to, context, newest)
+                .take_handshake_request(to, context, newest)
                 .into_iter()
                 .for_each(|question| send(node, question));
         }
         let batch = self.next_batch(at);
         let link = &mut self.links[at];
-        if batch.is_none() && !link.announce {
-            if core::mem::take(&mut link.probe) {
-                send(node, Message::AskStatus(AskStatus { to, request: context.request }));
+        if batch.is_none() && !link.must_announce {
+            if core::mem::take(&mut link.must_probe) {
+                send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
             }
             return;
         }
-        link.told = Some((context.vdl, context.read_floor));
-        link.announce = false;
+        link.sent_positions = Some((context.vdl, context.read_floor));
+        link.must_announce = false;
         send(
             node,
             Message::Append(Append {
@@ -241,7 +249,7 @@ impl Group {
             // Batches dropped in the meantime are durable on a write quorum, and the segment gets them from its peers.
             link.next_seq = link.next_seq.max(self.first_seq);
             let index = usize::try_from(link.next_seq - self.first_seq).expect("batches fit in memory");
-            let batch = self.kept.get(index)?;
+            let batch = self.retained.get(index)?;
             link.next_seq += 1;
             if batch.summary().last() > link.scl {
                 return Some(batch.clone());
@@ -251,20 +259,20 @@ impl Group {
 
     pub(super) fn on_connected(&mut self, segment: SegmentId) {
         if let Some(link) = self.link(segment) {
-            link.state = LinkState::Asking { sent: false };
+            link.state = LinkState::Querying { sent: false };
         }
     }
 
     pub(super) fn on_disconnected(&mut self, segment: SegmentId) {
         if let Some(link) = self.link(segment) {
             link.state = LinkState::Down;
-            link.ticked = None;
+            link.scl_at_last_tick = None;
         }
     }
 
     pub(super) fn on_tick(&mut self) {
         let (first_seq, last) = (self.first_seq, self.last);
-        let released = self.kept.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
+        let released = self.retained.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
         for link in &mut self.links {
             if link.on_tick() {
                 // Resend from the segment's SCL, since `next_batch` skips what it has. Not if it has a gap that only
@@ -274,59 +282,62 @@ impl Group {
                 }
                 // The writer may no longer have the missing records. Announce positions, so that the segment knows
                 // where to acknowledge once a peer has filled the gap.
-                link.announce |= link.scl < last;
+                link.must_announce |= link.scl < last;
             }
         }
     }
 
     /// Updates `idle_range` before the record `next` is pushed. Logs may also contain truncated records up to
     /// `truncated_upto`.
-    pub(super) fn note_idle_stretch(&mut self, read_floor: Lsn, voided: Lsn, next: Lsn) {
+    pub(super) fn update_idle_range(&mut self, read_floor: Lsn, truncated_upto: Lsn, next: Lsn) {
         if self.last <= read_floor {
-            self.idle_stretch = (self.last.max(voided), next);
+            self.idle_range = (self.last.max(truncated_upto), next);
         }
     }
 
     /// Schedules announcements of the VDL and read floor to the segments that need them. Returns whether the group
     /// stays awake.
-    pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: Bugs) -> bool {
-        let last = if bugs.has(Planted::IdleGroupsTold) { Lsn::MAX } else { self.last };
-        let useful_floor = floor.min(if floor < self.idle_stretch.1 { self.idle_stretch.0 } else { last });
+    pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: BugInjection) -> bool {
+        let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last };
+        let useful_floor = floor.min(if floor < self.idle_range.1 { self.idle_range.0 } else { last });
         let suffices = |known: Option<(Lsn, Lsn)>| {
             known.is_some_and(|known| known.0 >= vdl.min(last) && known.1 >= useful_floor)
         };
         let mut is_awake = floor < last || self.pending.is_some();
         for link in self.links.iter_mut().filter(|link| link.state != LinkState::Down) {
-            let is_told = suffices(link.told);
-            let is_confirmed = suffices(link.confirmed) || is_told && bugs.has(Planted::QuiescentUnconfirmed);
-            link.announce |= !is_told && link.is_ready();
-            link.probe = is_told && !is_confirmed;
-            is_awake |= !link.is_ready() || link.announce || !is_confirmed || link.scl < last;
+            let is_told = suffices(link.sent_positions);
+            let is_confirmed =
+                suffices(link.confirmed_positions) || is_told && bugs.has(InjectedBug::QuiescentUnconfirmed);
+            link.must_announce |= !is_told && link.is_ready();
+            link.must_probe = is_told && !is_confirmed;
+            is_awake |= !link.is_ready() || link.must_announce || !is_confirmed || link.scl < last;
         }
-        if !is_awake && self.open.is_empty() {
+        if !is_awake && self.open_batch.is_empty() {
             // Free the builder, which keeps capacity for a batch as large as the last.
-            self.open = BatchBuilder::default();
+            self.open_batch = BatchBuilder::default();
             self.release_stragglers(0);
-            self.kept.shrink_to_fit();
+            self.retained.shrink_to_fit();
         }
         is_awake
     }
 
     pub(super) fn refresh_positions(&mut self, vdl: Lsn) {
-        self.links.iter_mut().for_each(|link| link.announce |= link.told.is_some_and(|told| told.0 < vdl));
+        self.links
+            .iter_mut()
+            .for_each(|link| link.must_announce |= link.sent_positions.is_some_and(|told| told.0 < vdl));
     }
 
     /// Records the VDL and read floor that a segment has reported. A restart may have lowered them.
-    pub(super) fn take_positions(&mut self, status: &Status) {
+    pub(super) fn update_positions(&mut self, status: &Status) {
         if let Some(link) = self.link(status.from.segment) {
-            link.confirmed =
+            link.confirmed_positions =
                 (status.joined && status.clean).then_some((status.persisted_vdl, status.read_floor));
-            link.told = link.confirmed;
+            link.sent_positions = link.confirmed_positions;
         }
     }
 
     #[inline]
-    pub(super) fn take_scl(&mut self, segment: SegmentId, scl: Lsn) {
+    pub(super) fn update_scl(&mut self, segment: SegmentId, scl: Lsn) {
         if let Some(link) = self.link(segment) {
             link.scl = link.scl.max(scl);
         }
@@ -334,38 +345,38 @@ impl Group {
 
     /// Recomputes PGCL. Returns whether it advanced.
     #[inline]
-    pub(super) fn raise_pgcl(&mut self, bugs: Bugs) -> bool {
+    pub(super) fn raise_pgcl(&mut self, bugs: BugInjection) -> bool {
         // Of a batch's acknowledgements, only the one that completes a quorum can advance PGCL.
         let ahead = self.links.iter().filter(|link| link.scl > self.pgcl).count();
-        (ahead >= self.membership.write().fewest_segments() || bugs.has(Planted::AckAtReadQuorum))
+        (ahead >= self.membership.write().min_segments() || bugs.has(InjectedBug::AckAtReadQuorum))
             && self.evaluate_quorums(bugs)
     }
 
-    fn evaluate_quorums(&mut self, bugs: Bugs) -> bool {
+    fn evaluate_quorums(&mut self, bugs: BugInjection) -> bool {
         let links = &self.links;
         let scl = |s: SegmentId| links.iter().find(|l| l.segment == s).map_or(Lsn::ZERO, |l| l.scl);
-        let mut reached = self.membership.write().reached(scl);
-        let expected = self.expected.iter().filter(|_| !bugs.has(Planted::JoinPointPassed));
+        let mut reached = self.membership.write().quorum_lsn(scl);
+        let expected = self.expected.iter().filter(|_| !bugs.has(InjectedBug::JoinPointPassed));
         for next in self.pending.iter().chain(expected) {
-            reached = reached.min(next.write().reached(scl));
+            reached = reached.min(next.write().quorum_lsn(scl));
         }
-        if bugs.has(Planted::AckAtReadQuorum) {
-            reached = self.membership.read().reached(scl);
+        if bugs.has(InjectedBug::AckAtReadQuorum) {
+            reached = self.membership.read().quorum_lsn(scl);
         }
         if reached <= self.pgcl {
             return false;
         }
-        if bugs.has(Planted::FirstBatchCoversAll) {
-            reached = self.kept.back().map_or(reached, |batch| batch.summary().last());
+        if bugs.has(InjectedBug::FirstBatchCoversAll) {
+            reached = self.retained.back().map_or(reached, |batch| batch.summary().last());
         }
         self.pgcl = reached;
-        self.links.iter_mut().for_each(|l| l.leads = l.scl >= reached);
-        while let Some(batch) = self.kept.get(self.covered) {
+        self.links.iter_mut().for_each(|l| l.is_leading = l.scl >= reached);
+        while let Some(batch) = self.retained.get(self.covered_batches) {
             if batch.summary().last() > reached {
                 break;
             }
             self.covered_bytes += batch.bytes().len() as u64;
-            self.covered += 1;
+            self.covered_batches += 1;
         }
         true
     }
@@ -374,21 +385,21 @@ impl Group {
     /// `max_bytes`.
     #[inline]
     pub(super) fn release_stragglers(&mut self, max_bytes: u64) {
-        while self.covered > 0 {
-            let Some(batch) = self.kept.front() else { break };
+        while self.covered_batches > 0 {
+            let Some(batch) = self.retained.front() else { break };
             let (seq, last) = (self.first_seq, batch.summary().last());
             let awaited = |l: &Link| l.state != LinkState::Down && l.next_seq <= seq && l.scl < last;
             if self.covered_bytes <= max_bytes && self.links.iter().any(awaited) {
                 break;
             }
             self.covered_bytes -= batch.bytes().len() as u64;
-            self.covered -= 1;
+            self.covered_batches -= 1;
             self.first_seq += 1;
-            self.kept.pop_front();
+            self.retained.pop_front();
         }
     }
 
-    pub(super) fn needs_history(&mut self, from: Address) -> WriterEvent {
+    pub(super) fn on_history_missing(&mut self, from: Address) -> WriterEvent {
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if matches!(link.state, LinkState::Down | LinkState::WritingHistory { .. }) {
             return WriterEvent::Nothing;
@@ -398,17 +409,21 @@ impl Group {
     }
 
     /// Records that the history is durable on the segment. Its membership may still have to be queried.
-    pub(super) fn has_history(&mut self, from: Address) -> WriterEvent {
+    pub(super) fn on_history_written(&mut self, from: Address) -> WriterEvent {
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if !matches!(link.state, LinkState::WritingHistory { .. }) {
             return WriterEvent::Nothing;
         }
-        link.state = LinkState::Asking { sent: false };
+        link.state = LinkState::Querying { sent: false };
         WriterEvent::Wake(from)
     }
 
     /// Records that the segment has the history, and has reported this membership epoch.
-    pub(super) fn is_up_to_date(&mut self, from: Address, membership: MembershipEpoch) -> WriterEvent {
+    pub(super) fn on_membership_reported(
+        &mut self,
+        from: Address,
+        membership: MembershipEpoch,
+    ) -> WriterEvent {
         let newest = self.pending.as_ref().unwrap_or(&self.membership).epoch();
         let first_seq = self.first_seq;
         let is_newcomer =
@@ -432,30 +447,30 @@ impl Group {
             link.state = LinkState::Ready;
             link.next_seq = first_seq;
             // In an idle group, nothing else informs the new segment of the positions that it must reach.
-            link.announce |= is_newcomer;
+            link.must_announce |= is_newcomer;
             self.settle_membership();
         }
         WriterEvent::Wake(from)
     }
 
     /// Handles a segment's rejection, according to its reason.
-    pub(super) fn on_refused(&mut self, refused: &Refused) -> WriterEvent {
+    pub(super) fn on_rejected(&mut self, refused: &Rejected) -> WriterEvent {
         let from = refused.from;
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         match refused.reason {
-            Refusal::NeedHistory { .. } => self.needs_history(from),
-            Refusal::NeedMembership { .. } | Refusal::StaleMembership { .. } if link.is_ready() => {
-                link.state = LinkState::Asking { sent: false };
+            RejectReason::NeedHistory { .. } => self.on_history_missing(from),
+            RejectReason::NeedMembership { .. } | RejectReason::StaleMembership { .. } if link.is_ready() => {
+                link.state = LinkState::Querying { sent: false };
                 WriterEvent::Wake(from)
             }
-            Refusal::UnknownSegment
-            | Refusal::LogDead
-            | Refusal::Damaged
-            | Refusal::HistoryTooDeep { .. } => {
+            RejectReason::UnknownSegment
+            | RejectReason::LogDead
+            | RejectReason::Damaged
+            | RejectReason::HistoryTooDeep { .. } => {
                 link.state = LinkState::Down;
                 WriterEvent::SegmentFailed(from, refused.reason)
             }
-            Refusal::BadRecords | Refusal::WrongPage => WriterEvent::Contradiction(from),
+            RejectReason::BadRecords | RejectReason::WrongPage => WriterEvent::Contradiction(from),
             // A later tick resends. The segment has no space right now, or the rejection was for another request.
             _ => WriterEvent::Nothing,
         }

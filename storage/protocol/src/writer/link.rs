@@ -10,7 +10,7 @@ use redoubt_page::MembershipEpoch;
 pub(super) struct SendContext<'a> {
     pub(super) request: RequestId,
     pub(super) volume_epoch: VolumeEpoch,
-    pub(super) history: &'a Arc<History>,
+    pub(super) history: &'a Arc<TruncationHistory>,
     pub(super) vdl: Lsn,
     pub(super) read_floor: Lsn,
 }
@@ -22,7 +22,7 @@ pub(super) enum LinkState {
     /// The segment is not connected, or cannot serve requests.
     Down,
     /// The segment's positions must be queried.
-    Asking { sent: bool },
+    Querying { sent: bool },
     /// The history must be written to the segment.
     WritingHistory { sent: bool },
     /// The membership must be written to the segment.
@@ -43,18 +43,18 @@ pub(super) struct Link {
     /// The sequence number of the next batch to send, counted from the group's first.
     pub(super) next_seq: u64,
     /// Whether the positions must be sent even without records.
-    pub(super) announce: bool,
+    pub(super) must_announce: bool,
     /// The VDL and read floor that the segment should have, unless a message was lost.
-    pub(super) told: Option<(Lsn, Lsn)>,
+    pub(super) sent_positions: Option<(Lsn, Lsn)>,
     /// The VDL and read floor that the segment last reported. `None` while it still needs positions to count in
     /// quorums.
-    pub(super) confirmed: Option<(Lsn, Lsn)>,
+    pub(super) confirmed_positions: Option<(Lsn, Lsn)>,
     /// Whether the segment's positions must be queried.
-    pub(super) probe: bool,
+    pub(super) must_probe: bool,
     /// Whether the segment was among those that last advanced PGCL.
-    pub(super) leads: bool,
+    pub(super) is_leading: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
-    pub(super) ticked: Option<Lsn>,
+    pub(super) scl_at_last_tick: Option<Lsn>,
 }
 
 impl Link {
@@ -66,12 +66,12 @@ impl Link {
             scl: Lsn::ZERO,
             membership_epoch,
             next_seq: 0,
-            announce: false,
-            told: None,
-            confirmed: None,
-            probe: false,
-            leads: true,
-            ticked: None,
+            must_announce: false,
+            sent_positions: None,
+            confirmed_positions: None,
+            must_probe: false,
+            is_leading: true,
+            scl_at_last_tick: None,
         }
     }
 
@@ -82,17 +82,17 @@ impl Link {
 
     /// Whether a handshake request is waiting to be sent.
     #[inline]
-    pub(super) fn has_question(&self) -> bool {
+    pub(super) fn has_handshake_request(&self) -> bool {
         matches!(
             self.state,
-            LinkState::Asking { sent: false }
+            LinkState::Querying { sent: false }
                 | LinkState::WritingHistory { sent: false }
                 | LinkState::WritingMembership { sent: false }
         )
     }
 
     /// Returns the handshake request for the current state, unless it was sent already.
-    pub(super) fn take_question(
+    pub(super) fn take_handshake_request(
         &mut self,
         to: Address,
         context: &SendContext<'_>,
@@ -100,9 +100,9 @@ impl Link {
     ) -> Option<Message> {
         let (request, volume_epoch) = (context.request, context.volume_epoch);
         match &mut self.state {
-            LinkState::Asking { sent } if !*sent => {
+            LinkState::Querying { sent } if !*sent => {
                 *sent = true;
-                Some(Message::AskStatus(AskStatus { to, request }))
+                Some(Message::StatusRequest(StatusRequest { to, request }))
             }
             LinkState::WritingHistory { sent } if !*sent => {
                 *sent = true;
@@ -122,7 +122,7 @@ impl Link {
     /// because the segment is ready but its SCL has not advanced since the last tick.
     pub(super) fn on_tick(&mut self) -> bool {
         match &mut self.state {
-            LinkState::Asking { sent }
+            LinkState::Querying { sent }
             | LinkState::WritingHistory { sent }
             | LinkState::WritingMembership { sent } => {
                 *sent = false;
@@ -130,8 +130,8 @@ impl Link {
             }
             LinkState::Down => false,
             LinkState::Ready => {
-                let stuck = self.ticked == Some(self.scl);
-                self.ticked = if stuck { None } else { Some(self.scl) };
+                let stuck = self.scl_at_last_tick == Some(self.scl);
+                self.scl_at_last_tick = if stuck { None } else { Some(self.scl) };
                 stuck
             }
         }

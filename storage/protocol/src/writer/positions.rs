@@ -24,7 +24,7 @@ impl WriterCore {
     }
 
     /// The truncation history under which this writer allocates LSNs.
-    pub fn history(&self) -> &Arc<History> {
+    pub fn history(&self) -> &Arc<TruncationHistory> {
         &self.history
     }
 
@@ -45,7 +45,7 @@ impl WriterCore {
 
     /// The LSN that the next record will get.
     pub fn next_lsn(&self) -> Lsn {
-        self.next
+        self.next_lsn
     }
 
     /// The read floor: the lowest read point announced to the segments.
@@ -65,7 +65,7 @@ impl WriterCore {
 
     /// The records above VDL.
     pub fn backlog(&self) -> Backlog {
-        Backlog { last: self.last, bytes: self.unacked_bytes }
+        Backlog { last: self.last_lsn, bytes: self.unacked_bytes }
     }
 
     /// The limit on [`WriterCore::unacked_bytes`].
@@ -115,7 +115,9 @@ impl WriterCore {
     pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {
-            s.segment == member.segment && s.ready && member.is_filled(s.scl, &self.history, durable)
+            s.segment == member.segment
+                && s.ready
+                && member.has_reached_join_point(s.scl, &self.history, durable)
         })
     }
 
@@ -127,12 +129,12 @@ impl WriterCore {
 
     /// Asserts the order of the positions: `read floor <= VDL <= VCL < next LSN <= base + limit + 1`.
     pub(super) fn check_order(&self) {
-        let (floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next);
+        let (floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next_lsn);
         assert!(floor <= vdl, "the read floor {floor} is above VDL {vdl}");
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");
         assert!(vcl < next, "VCL {vcl} is not below the next LSN {next}");
         let above = next.records_since(self.allocation_base());
         assert!(above <= self.allocation_limit + 1, "LSN {next} is {above} above the base");
-        assert!(self.last < next, "the last LSN {} is not below the next {next}", self.last);
+        assert!(self.last_lsn < next, "the last LSN {} is not below the next {next}", self.last_lsn);
     }
 }

@@ -9,20 +9,20 @@ use super::*;
 impl WriterCore {
     /// The groups that are not quiescent. No other group has anything to send.
     pub fn awake_groups(&self) -> &[PgId] {
-        &self.awake
+        &self.awake_groups
     }
 
     /// Resends to each segment that has made no progress since the last call, so that lost messages are recovered. Call
     /// this every few round trips.
     pub fn on_tick(&mut self) {
-        self.awake.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
+        self.awake_groups.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
     }
 
     /// Sends the VDL, tail and read floor to the segments that need them, even if no record follows, and requests
     /// confirmation from those that were already sent them. A driver that can lose messages must call this
     /// periodically.
     pub fn announce_positions(&mut self) {
-        self.awake.retain(|pg| {
+        self.awake_groups.retain(|pg| {
             let group = &mut self.groups[pg.get() as usize];
             group.is_awake = group.announce_positions(self.vdl, self.read_floor, self.bugs);
             group.is_awake
@@ -40,7 +40,7 @@ impl WriterCore {
     pub(super) fn wake(&mut self, pg: PgId) -> Option<&mut Group> {
         let group = self.groups.get_mut(pg.get() as usize)?;
         if !core::mem::replace(&mut group.is_awake, true) {
-            self.awake.push(pg);
+            self.awake_groups.push(pg);
         }
         Some(group)
     }

@@ -51,9 +51,9 @@ impl WriterCore {
     }
 
     /// The segments of a group for which `has_pending` and `is_due` are true, on nodes that pass `accepts_node`.
-    pub fn due_segments(&self, pg: PgId, pace: Pace, wanted: impl Fn(NodeId) -> bool) -> DueSegments {
+    pub fn due_segments(&self, pg: PgId, pace: Pace, accepts_node: impl Fn(NodeId) -> bool) -> DueSegments {
         let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
-        DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, wanted)) }
+        DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, accepts_node)) }
     }
 
     /// The segments in `due` for which `has_pending` and `is_due` are still true.

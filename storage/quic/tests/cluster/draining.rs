@@ -15,7 +15,7 @@ use crate::wiped::write;
 fn segments_return_to_a_node_that_they_have_left() {
     let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
     let (mut nodes, mut model, home) = (Nodes::start_with(options), Model::default(), NodeId::new(2));
-    nodes.make(SPARE);
+    nodes.start_empty(SPARE);
     let volume = nodes.create();
     for (from, to) in [(home, SPARE), (SPARE, home)] {
         // Make the logs wrap around, so that the node has page images when it leaves and must be sent images when it
@@ -43,7 +43,7 @@ fn segments_return_to_a_node_that_they_have_left() {
 #[test]
 fn a_zone_may_be_lost_as_soon_as_a_dead_node_is_drained() {
     let (mut nodes, mut model, dead) = (Nodes::start(), Model::default(), NodeId::new(2));
-    nodes.make(SPARE);
+    nodes.start_empty(SPARE);
     let volume = nodes.create();
     volume.wait_durable_blocking(write(&mut model, &volume, 0..40)).expect("durable");
     nodes.kill(dead);

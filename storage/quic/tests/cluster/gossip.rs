@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, eventually};
 
 #[test]
-fn what_a_node_missed_comes_from_peers() {
+fn missed_records_come_from_peers() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
     let volume = nodes.create();

@@ -1,5 +1,7 @@
 //! Tests of a volume on six nodes connected over QUIC, each with its own shard, storage and socket.
 
+mod authentication;
+mod corruption;
 mod draining;
 mod failures;
 mod gossip;
@@ -8,10 +10,8 @@ mod many_groups;
 #[path = "../../../embedded/tests/cluster/model.rs"]
 mod model;
 mod nodes;
-mod rot;
 mod shards;
 mod stale_metadata;
-mod strangers;
 mod tails;
 mod traffic;
 mod wiped;

@@ -9,7 +9,7 @@ use redoubt_protocol::NodeId;
 
 use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, all};
-use crate::wiped::{is_whole, names_on};
+use crate::wiped::{is_caught_up, segment_ids_on_node};
 
 /// Runs one step of the test and prints the resources that it used, summed over all seven members.
 fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
@@ -29,9 +29,9 @@ fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
 }
 
 /// Waits until `condition` holds. It polls infrequently, because a status call visits every group.
-fn wait(what: &str, is_so: impl Fn() -> bool) {
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(300), "not in time: {what}");
         std::thread::park_timeout(Duration::from_millis(500));
     }
@@ -73,19 +73,20 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     assert!((groups / 6..=groups / 3).contains(&share), "one of two shards would have {share} full segments");
     step("a change in every group, until all are idle", || {
         commit(&mut model, &first, 0..groups);
-        wait("groups are quiescent", || first.status().awake_groups < 10);
+        wait_until("groups are quiescent", || first.status().awake_groups < 10);
     });
     step("2,000 commits, all groups", || (0..2000).for_each(|_| commit(&mut model, &first, 0..1)));
 
     let second = step("failover", || take_over(&nodes, &mut model));
-    wait("the first writer is fenced", || first.ended().is_some());
-    let (lost, names) = (NodeId::new(1), names_on(&second, NodeId::new(1)));
+    wait_until("the first writer is fenced", || first.terminal_error().is_some());
+    let (lost, names) = (NodeId::new(1), segment_ids_on_node(&second, NodeId::new(1)));
     nodes.kill(lost);
     let third = step("failover without a node", || take_over(&nodes, &mut model));
     step("repair of that node", || {
-        nodes.make(lost);
-        let is_replaced = || names_on(&third, lost).iter().zip(&names).all(|(new, old)| new != old);
-        wait("it is whole", || is_replaced() && is_whole(&third, lost, third.vdl()));
+        nodes.start_empty(lost);
+        let is_replaced =
+            || segment_ids_on_node(&third, lost).iter().zip(&names).all(|(new, old)| new != old);
+        wait_until("it is whole", || is_replaced() && is_caught_up(&third, lost, third.vdl()));
     });
     all().into_iter().for_each(|node| nodes.kill(node));
     step("start of four killed nodes, one by one", || {
@@ -94,6 +95,6 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     let fourth = step("opening", || take_over(&nodes, &mut model));
     [3, 4].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
     let is_down = |segment: &redoubt_client::SegmentStatus| segment.node.get() <= 2 || !segment.view.ready;
-    wait("only the repaired zone is left", || fourth.status().groups[0].segments.iter().all(is_down));
+    wait_until("only the repaired zone is left", || fourth.status().groups[0].segments.iter().all(is_down));
     step("reading every group", || model.check_all(&fourth, fourth.vdl()));
 }

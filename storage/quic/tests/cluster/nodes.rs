@@ -6,25 +6,27 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redoubt_client::{
-    MemoryMetadata, MetadataStore, Receiver, Transport, Volume, VolumeShape, WriterOptions,
+    MemoryMetadata, MetadataStore, Receiver, Transport, Volume, VolumeParameters, WriterOptions,
 };
 use redoubt_embedded::{ShardPlan, Shards};
-use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
-use redoubt_quic::{Addresses, Admitted, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
+use redoubt_quic::{
+    AddressDirectory, Identity, MemberAllowlist, MemberName, NodeAddress, NodeServer, QuicTransport, tls,
+};
 
 /// The nodes' addresses, which a real cluster keeps in its metadata store.
 #[derive(Clone, Default)]
-pub struct Listening(Arc<Mutex<HashMap<NodeId, NodeAddress>>>);
+pub struct NodeAddresses(Arc<Mutex<HashMap<NodeId, NodeAddress>>>);
 
-impl Listening {
+impl NodeAddresses {
     pub fn set(&self, node: NodeId, address: NodeAddress) {
         self.0.lock().expect("no panic").insert(node, address);
     }
 }
 
-impl Addresses for Listening {
+impl AddressDirectory for NodeAddresses {
     fn address(&self, node: NodeId) -> Option<NodeAddress> {
         self.0.lock().expect("no panic").get(&node).cloned()
     }
@@ -33,12 +35,12 @@ impl Addresses for Listening {
 /// The test cluster's nodes, whether running or stopped.
 pub struct Nodes {
     tls: tempfile::TempDir,
-    pub listening: Listening,
-    pub storages: HashMap<NodeId, ForgettingStorage>,
+    pub listening: NodeAddresses,
+    pub storages: HashMap<NodeId, CrashSimStorage>,
     running: HashMap<NodeId, Shards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
-    pub admitted: Admitted,
+    pub admitted: MemberAllowlist,
     /// The number of shards for the next node that starts.
     pub shards: usize,
     /// Whether the next volume has tail segments. Those of its first group are on nodes 2, 4 and 6.
@@ -78,27 +80,27 @@ impl Nodes {
         tls::issue(tls.path(), &members).expect("certificates");
         let mut nodes = Self {
             tls,
-            listening: Listening::default(),
+            listening: NodeAddresses::default(),
             storages: HashMap::new(),
             running: HashMap::new(),
             metadata: Arc::new(MemoryMetadata::default()),
             options,
-            admitted: Admitted::default(),
+            admitted: MemberAllowlist::default(),
             shards: 1,
             has_tails: false,
             segment_pages: SEGMENT_PAGES,
         };
-        all().into_iter().for_each(|node| nodes.make(node));
+        all().into_iter().for_each(|node| nodes.start_empty(node));
         nodes
     }
 
     pub fn identity(&self, name: MemberName) -> Identity {
-        Identity::load(self.tls.path(), name).expect("it was issued").admitting(self.admitted.clone())
+        Identity::load(self.tls.path(), name).expect("it was issued").with_allowlist(self.admitted.clone())
     }
 
     /// Starts a node on an empty disk.
-    pub fn make(&mut self, node: NodeId) {
-        self.storages.insert(node, ForgettingStorage::new());
+    pub fn start_empty(&mut self, node: NodeId) {
+        self.storages.insert(node, CrashSimStorage::new());
         self.restart(node);
     }
 
@@ -144,7 +146,7 @@ impl Nodes {
     pub fn create(&self) -> Volume {
         let (receiver, transport) = self.connect();
         let zone = |node: NodeId| Zone::new(((node.get() - 1) / 2) as u8);
-        let shape = VolumeShape {
+        let shape = VolumeParameters {
             has_tails: self.has_tails,
             volume: VolumeId::new([7; 16]),
             segment_pages: self.segment_pages,
@@ -166,9 +168,9 @@ impl Nodes {
 }
 
 /// Waits until `condition` holds, for at most a minute.
-pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < deadline, "not within a minute: {what}");
         std::thread::yield_now();
     }

@@ -4,7 +4,7 @@
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::NodeId;
-use redoubt_quic::{Addresses, NodeAddress};
+use redoubt_quic::{AddressDirectory, NodeAddress};
 
 use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, all, eventually};
@@ -17,7 +17,7 @@ fn write(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
     last
 }
 
-fn wait_until_all_have_everything(volume: &Volume) {
+fn wait_until_segments_are_complete(volume: &Volume) {
     eventually("all segments are complete", || {
         let groups = volume.status().groups;
         groups.iter().all(|group| group.segments.iter().all(|s| s.view.ready && s.view.scl >= group.tail))
@@ -35,11 +35,11 @@ fn segments_stay_in_their_shards_whatever_the_count() {
             nodes.kill(node);
             write(&mut model, &volume, groups_before);
             nodes.restart(node);
-            wait_until_all_have_everything(&volume);
+            wait_until_segments_are_complete(&volume);
         }
         let last = write(&mut model, &volume, expect.concat().len() as u64);
         model.check_all(&volume, last);
-        wait_until_all_have_everything(&volume);
+        wait_until_segments_are_complete(&volume);
         eventually("the groups are where they belong", || {
             let held = nodes.shards_of(NodeId::new(1)).iter().map(|shard| shard.statuses());
             held.map(|held| held.iter().map(|status| status.from.pg.get()).collect::<Vec<_>>())
@@ -54,7 +54,7 @@ fn segments_stay_in_their_shards_whatever_the_count() {
 }
 
 #[test]
-fn a_node_takes_nothing_from_who_means_an_earlier_start() {
+fn node_rejects_connections_meant_for_an_earlier_incarnation() {
     let (nodes, mut model) = (Nodes::start(), Model::default());
     let node = NodeId::new(1);
     let real = nodes.listening.address(node).expect("it listens");
@@ -64,11 +64,11 @@ fn a_node_takes_nothing_from_who_means_an_earlier_start() {
     (0..200).for_each(|_| _ = write(&mut model, &volume, 1));
     assert_eq!(nodes.shard(node).counters().writer_record_bytes, 0);
     nodes.listening.set(node, real);
-    wait_until_all_have_everything(&volume);
+    wait_until_segments_are_complete(&volume);
 }
 
 #[test]
-fn more_records_and_reads_at_once_than_windows_and_queues_hold() {
+fn records_and_reads_may_exceed_windows_and_queues() {
     let (nodes, mut model) = (Nodes::start(), Model::default());
     let volume = nodes.create();
     let pages: Vec<PageId> = (0..8000).map(|round| PageId::new(round % 3)).collect();

@@ -19,7 +19,7 @@ fn backup(nodes: &Nodes) -> Arc<dyn MetadataStore> {
 }
 
 #[test]
-fn an_opening_finds_a_group_that_the_store_has_forgotten() {
+fn recovery_finds_a_group_missing_from_the_metadata_store() {
     let (mut nodes, mut model) = (Nodes::start(), Model::default());
     let first = nodes.create();
     nodes.metadata = backup(&nodes);
@@ -31,7 +31,7 @@ fn an_opening_finds_a_group_that_the_store_has_forgotten() {
 }
 
 #[test]
-fn an_epoch_that_the_store_gives_out_again_is_not_used() {
+fn epoch_reissued_by_a_stale_store_is_not_used() {
     let mut nodes = Nodes::start();
     drop(nodes.create());
     let before = backup(&nodes);

@@ -1,6 +1,6 @@
 //! Tests that large batches are sent compressed, and that adjacent pages arrive in one response.
 
-use redoubt_node::Counters;
+use redoubt_node::ShardCounters;
 use redoubt_page::PageId;
 
 use crate::model::Model;
@@ -14,7 +14,7 @@ fn batches_are_packed_and_pages_come_in_ranges() {
     let last = pages.chunks(8).map(|some| model.put(&volume, some, &[7; 2500])).max().expect("some");
     volume.wait_durable_blocking(last).expect("durable");
     assert!(volume.read_pages(&pages, last).iter().all(Result::is_ok));
-    let counters: Counters = all().into_iter().map(|node| nodes.shard(node).counters()).sum();
+    let counters: ShardCounters = all().into_iter().map(|node| nodes.shard(node).counters()).sum();
     assert!(counters.writer_saved_bytes * 2 > counters.writer_record_bytes, "{counters:?}");
     assert_eq!(counters.pages_served, counters.reads_served * SEGMENT_PAGES);
     // The nodes' logs store the blocks as the writer packed them.

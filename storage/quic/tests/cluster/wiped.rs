@@ -14,7 +14,7 @@ pub fn small_logs() -> ShardOptions {
     ShardOptions {
         log_bytes: 12 << 20,
         chunk_bytes: 1 << 20,
-        lazy_chunks: 1,
+        coalesce_threshold_chunks: 1,
         cached_pages: 16,
         ..ShardOptions::default()
     }
@@ -30,7 +30,7 @@ pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -
 }
 
 /// Writes long items until the `watched` node has recycled as many more chunks as its log holds.
-pub fn let_logs_go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
+pub fn write_until_logs_wrap(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
     let recycled = || nodes.shard(watched).counters().chunks_recycled;
     let before = recycled();
     let text = vec![b'x'; 2500];
@@ -46,61 +46,61 @@ pub fn let_logs_go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, watc
     }
 }
 
-fn on(group: &GroupStatus, node: NodeId) -> SegmentStatus {
+fn segment_on_node(group: &GroupStatus, node: NodeId) -> SegmentStatus {
     let mut segments = group.segments.iter();
     segments.rfind(|segment| segment.node == node).expect("a segment on every node").clone()
 }
 
-pub fn names_on(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
-    volume.status().groups.iter().map(|group| on(group, node).view.segment).collect()
+pub fn segment_ids_on_node(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
+    volume.status().groups.iter().map(|group| segment_on_node(group, node).view.segment).collect()
 }
 
 /// Whether no membership change is in progress, and this node's segments have all records up to `upto`.
-pub fn is_whole(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
+pub fn is_caught_up(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     let has_all = |group: &GroupStatus| {
-        let view = on(group, node).view;
+        let view = segment_on_node(group, node).view;
         group.change.is_none() && view.ready && view.scl >= upto.min(group.tail)
     };
     volume.status().groups.iter().all(has_all)
 }
 
 /// Two nodes lag, and one of the up-to-date nodes loses its disk, so it is a quorum member without any data.
-fn one_wiped_while_two_lag(options: ShardOptions, goes_round: bool) {
+fn one_wiped_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     let mut nodes = Nodes::start_with(options);
     let [first, second, fourth, fifth, sixth] = [1, 2, 4, 5, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create();
     let last = write(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
-    let before = names_on(&volume, sixth);
+    let before = segment_ids_on_node(&volume, sixth);
     nodes.kill(fourth);
     nodes.kill(fifth);
-    if goes_round {
-        let_logs_go_round(&mut model, &volume, &nodes, first);
+    if wraps_logs {
+        write_until_logs_wrap(&mut model, &volume, &nodes, first);
     }
     let last = write(&mut model, &volume, 40..140);
     volume.wait_durable_blocking(last).expect("four of six are enough");
     nodes.kill(sixth);
-    nodes.make(sixth);
+    nodes.start_empty(sixth);
     // Three nodes have the acknowledged records. The new segments become the fourth copy once they have caught up.
     let waiting = write(&mut model, &volume, 140..150);
     volume.wait_durable_blocking(waiting).expect("the groups are repaired");
-    assert!(volume.status().groups.iter().all(|group| on(group, sixth).view.scl >= group.tail));
+    assert!(volume.status().groups.iter().all(|group| segment_on_node(group, sixth).view.scl >= group.tail));
     nodes.restart(fourth);
     nodes.restart(fifth);
-    eventually("the new segments are complete", || is_whole(&volume, sixth, waiting));
+    eventually("the new segments are complete", || is_caught_up(&volume, sixth, waiting));
     let status = volume.status();
     assert!(status.groups.iter().all(|group| group.membership_epoch > 1 && group.segments.len() == 6));
-    let after = names_on(&volume, sixth);
+    let after = segment_ids_on_node(&volume, sixth);
     assert!(before.iter().zip(&after).all(|(before, after)| before < after), "{before:?} {after:?}");
     eventually("the new segments vote", || {
         let statuses = nodes.shard(sixth).statuses();
         after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.joined))
     });
     let images = nodes.shard(sixth).counters().peer_images;
-    assert_eq!(images > 0, goes_round, "{images} pages came in the place of records");
+    assert_eq!(images > 0, wraps_logs, "{images} pages came in the place of records");
     // Now every four-of-six quorum must include the new segments, for writing, recovery and reading.
-    eventually("the fifth has everything", || is_whole(&volume, fifth, waiting));
+    eventually("the fifth has everything", || is_caught_up(&volume, fifth, waiting));
     nodes.kill(first);
     nodes.kill(second);
     let last = write(&mut model, &volume, 150..170);
@@ -117,27 +117,27 @@ fn a_wiped_node_while_two_lag_loses_nothing() {
 }
 
 #[test]
-fn a_wiped_node_gets_pages_where_logs_have_gone_round() {
+fn wiped_node_gets_page_images_after_log_wraparound() {
     one_wiped_while_two_lag(small_logs(), true);
 }
 
 #[test]
-fn a_node_that_was_away_for_longer_than_a_log_gets_pages() {
+fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     let mut nodes = Nodes::start_with(small_logs());
     let [first, second, sixth] = [1, 2, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create();
     let last = write(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
-    let before = names_on(&volume, sixth);
+    let before = segment_ids_on_node(&volume, sixth);
     nodes.kill(sixth);
-    let_logs_go_round(&mut model, &volume, &nodes, first);
+    write_until_logs_wrap(&mut model, &volume, &nodes, first);
     let last = write(&mut model, &volume, 40..50);
     volume.wait_durable_blocking(last).expect("durable");
     nodes.restart(sixth);
-    eventually("it has everything", || is_whole(&volume, sixth, last));
+    eventually("it has everything", || is_caught_up(&volume, sixth, last));
     assert!(nodes.shard(sixth).counters().peer_images > 0, "{:?}", nodes.shard(sixth).counters());
-    assert_eq!(names_on(&volume, sixth), before, "what is behind is not lost");
+    assert_eq!(segment_ids_on_node(&volume, sixth), before, "what is behind is not lost");
     nodes.kill(first);
     nodes.kill(second);
     let last = write(&mut model, &volume, 50..60);
@@ -152,21 +152,21 @@ fn a_node_that_was_away_for_longer_than_a_log_gets_pages() {
 
 /// Peers do not send a page that has not changed meanwhile.
 #[test]
-fn a_node_that_gets_pages_keeps_what_only_its_log_had() {
+fn node_receiving_page_images_keeps_changes_held_only_in_its_log() {
     let mut nodes = Nodes::start_with(small_logs());
     nodes.segment_pages = 64;
     let [first, sixth] = [1, 6].map(NodeId::new);
     let (volume, mut model) = (nodes.create(), Model::default());
     let last = model.put(&volume, &[PageId::new(45)], b"written once");
     volume.wait_durable_blocking(last).expect("durable");
-    eventually("it has the record", || is_whole(&volume, sixth, last));
+    eventually("it has the record", || is_caught_up(&volume, sixth, last));
     nodes.kill(sixth);
-    let_logs_go_round(&mut model, &volume, &nodes, first);
+    write_until_logs_wrap(&mut model, &volume, &nodes, first);
     nodes.restart(sixth);
-    eventually("it has caught up", || is_whole(&volume, sixth, Lsn::MAX));
+    eventually("it has caught up", || is_caught_up(&volume, sixth, Lsn::MAX));
     assert!(nodes.shard(sixth).counters().peer_images > 0);
-    let_logs_go_round(&mut model, &volume, &nodes, sixth);
-    eventually("it has everything", || is_whole(&volume, sixth, Lsn::MAX));
+    write_until_logs_wrap(&mut model, &volume, &nodes, sixth);
+    eventually("it has everything", || is_caught_up(&volume, sixth, Lsn::MAX));
     (1..=5).map(NodeId::new).for_each(|node| nodes.kill(node));
     model.check_all(&volume, volume.vdl());
 }

@@ -6,14 +6,14 @@ use super::process::groups_of;
 use super::*;
 
 /// The state that a writer found when it opened the volume.
-pub(super) struct Opened {
-    history: Arc<History>,
+pub(super) struct RecoveredState {
+    history: Arc<TruncationHistory>,
     tails: Vec<Lsn>,
 }
 
-impl Opened {
-    fn keeps(&self, lsn: Lsn, pg: PgId) -> bool {
-        !self.history.is_voided(lsn) && self.tails.get(pg.get() as usize) >= Some(&lsn)
+impl RecoveredState {
+    fn contains(&self, lsn: Lsn, pg: PgId) -> bool {
+        !self.history.is_truncated(lsn) && self.tails.get(pg.get() as usize) >= Some(&lsn)
     }
 }
 
@@ -33,7 +33,7 @@ impl World {
         ensure(stored.counters.volume_epoch > epoch, "a survey leads to a used epoch")
     }
 
-    pub(super) fn note_segments(&mut self, writer: &WriterCore) {
+    pub(super) fn record_used_segments(&mut self, writer: &WriterCore) {
         self.used_segments
             .extend(groups_of(writer).iter().flat_map(|group| group.members()).map(|m| m.segment));
     }
@@ -41,11 +41,11 @@ impl World {
     pub(super) fn check_opened(&mut self, writer: &WriterCore) -> Result<(), String> {
         let (epoch, tails) =
             (writer.volume_epoch(), (0..).map_while(|pg| writer.pg_tail(PgId::new(pg))).collect());
-        self.say(format_args!("epoch {epoch} has opened with {tails:?}"));
-        let opened = Opened { history: Arc::clone(writer.history()), tails };
+        self.trace(format_args!("epoch {epoch} has opened with {tails:?}"));
+        let opened = RecoveredState { history: Arc::clone(writer.history()), tails };
         let mut earlier = self.acknowledged.iter().filter(|(_, (by, _))| *by < epoch);
-        ensure(earlier.all(|(lsn, (_, pg))| opened.keeps(*lsn, *pg)), "an opening loses a commit")?;
-        let is_void = |lsn| opened.history.is_voided(lsn);
+        ensure(earlier.all(|(lsn, (_, pg))| opened.contains(*lsn, *pg)), "an opening loses a commit")?;
+        let is_void = |lsn| opened.history.is_truncated(lsn);
         for (_, before) in self.opened.range(..epoch) {
             ensure(
                 before.history.ranges().iter().all(|r| is_void(r.after.next()) && is_void(r.upto)),
@@ -57,7 +57,7 @@ impl World {
             "an opening loses a group",
         )?;
         self.group_counts.insert(epoch, opened.tails.len());
-        self.note_segments(writer);
+        self.record_used_segments(writer);
         self.opened_at = self.now;
         ensure(self.opened.insert(epoch, opened).is_none(), "two writers have one epoch")
     }
@@ -71,15 +71,15 @@ impl World {
         self.committed_at = self.now;
         ensure(self.acknowledged.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
         ensure(
-            self.opened.range(epoch.next()..).all(|(_, later)| later.keeps(lsn, pg)),
+            self.opened.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
             "a deposed writer commits",
         )
     }
 
     pub(super) fn check_grown(&mut self, writer: &WriterCore) -> Result<(), String> {
         let (epoch, count) = (writer.volume_epoch(), writer.group_count());
-        self.say(format_args!("epoch {epoch} has {count} groups"));
-        self.note_segments(writer);
+        self.trace(format_args!("epoch {epoch} has {count} groups"));
+        self.record_used_segments(writer);
         self.grown_at = self.now;
         self.group_counts.insert(epoch, count);
         ensure(

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, ControlState, CreateSegment, Fill, Held, HeldSegment, Message, NodeId, Origin, Output, ReadPage,
-    RecordBatch, Records, RecordsFor, Refusal, Refused, RequestId, RestorePoint, SegmentCore,
+    Address, ControlState, CreateSegment, Fill, Message, NodeId, Origin, Output, ReadPage, RecordBatch,
+    RecordRequester, Records, RejectReason, Rejected, RequestId, RestorePoint, SegmentCore,
+    SegmentLayoutInfo, SegmentLookupReply,
 };
 
 use crate::rng::Rng;
-use crate::run::Wrong;
+use crate::run::SimBugs;
 
 pub(super) struct Segment {
     pub(super) core: SegmentCore,
@@ -26,24 +27,34 @@ pub(super) struct Node {
 
 impl Node {
     /// Handles a message and returns the responses.
-    pub(super) fn take(&mut self, from: Origin, message: Message, wrong: Wrong) -> Vec<(Origin, Message)> {
+    pub(super) fn handle_message(
+        &mut self,
+        from: Origin,
+        message: Message,
+        bugs: SimBugs,
+    ) -> Vec<(Origin, Message)> {
         let to = message.address();
         match &message {
-            Message::AskHeld(ask) => {
-                let segment = self.segments.get(&to.pg).map(|segment| HeldSegment::of(&segment.core));
-                return vec![(from, Message::Held(Box::new(Held { ask: *ask, segment })))];
+            Message::SegmentLookup(ask) => {
+                let segment =
+                    self.segments.get(&to.pg).map(|segment| SegmentLayoutInfo::from_segment(&segment.core));
+                return vec![(
+                    from,
+                    Message::SegmentLookupReply(Box::new(SegmentLookupReply { lookup: *ask, segment })),
+                )];
             }
-            Message::CreateSegment(create) => self.create(create, wrong),
+            Message::CreateSegment(create) => self.create(create, bugs),
             message if !message.is_to_segment() => return Vec::new(),
             _ => {}
         }
         let Some(segment) = self.segments.get_mut(&to.pg).filter(|held| held.core.control().address == to)
         else {
-            let refused = Refused { from: to, request: RequestId::new(0), reason: Refusal::UnknownSegment };
-            return vec![(from, Message::Refused(refused))];
+            let refused =
+                Rejected { from: to, request: RequestId::new(0), reason: RejectReason::UnknownSegment };
+            return vec![(from, Message::Rejected(refused))];
         };
         segment.core.on_message(from, message);
-        segment.carry_out()
+        segment.process_outputs()
     }
 
     /// Returns each segment's gossip request to a random peer.
@@ -53,24 +64,24 @@ impl Node {
             let to = Address { pg: *pg, segment: peer.segment };
             Some((
                 peer.node,
-                Message::AskGaps(core.gap_question(to).or_else(|| core.membership_question(to))?),
+                Message::GapRequest(core.gap_request(to).or_else(|| core.membership_probe(to))?),
             ))
         };
         self.segments.iter().filter_map(ask).collect()
     }
 
-    fn create(&mut self, create: &CreateSegment, wrong: Wrong) {
+    fn create(&mut self, create: &CreateSegment, bugs: SimBugs) {
         let stays = |segment: &Segment| {
-            let held = HeldSegment::of(&segment.core);
+            let held = SegmentLayoutInfo::from_segment(&segment.core);
             let is_member = !segment.core.is_retired() && create.membership.member(held.id).is_some();
-            held.blocks(create)
+            held.blocks_creation(create)
                 || is_member
                 || held.id >= create.to.segment
                 || held.volume_epoch > create.volume_epoch
         };
         if !self.segments.get(&create.to.pg).is_some_and(stays) {
-            let control = ControlState::created(create).expect("a sound request");
-            let core = planted!(SegmentCore::restore(control, RestorePoint::default()), wrong);
+            let control = ControlState::for_new_segment(create).expect("a sound request");
+            let core = with_injected_bug!(SegmentCore::restore(control, RestorePoint::default()), bugs);
             self.segments.insert(create.to.pg, Segment { core, records: BTreeMap::new() });
         }
     }
@@ -83,7 +94,7 @@ impl Segment {
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))
     }
 
-    fn carry_out(&mut self) -> Vec<(Origin, Message)> {
+    fn process_outputs(&mut self) -> Vec<(Origin, Message)> {
         let mut sent = Vec::new();
         while let Some(output) = self.core.poll_output() {
             match output {
@@ -98,19 +109,19 @@ impl Segment {
                     self.core.on_persisted(token);
                 }
                 Output::PersistControl { token, .. } => self.core.on_control_persisted(token),
-                Output::HistoryInForce { history, .. } => {
-                    self.records.retain(|lsn, _| !history.is_voided(*lsn))
+                Output::HistoryInstalled { history, .. } => {
+                    self.records.retain(|lsn, _| !history.is_truncated(*lsn))
                 }
-                Output::ServeRecords { to, answer, epochs, after, upto, .. } => {
+                Output::ServeRecords { to, requester, epochs, after, upto, .. } => {
                     let wanted = self.records.range(after.next()..=upto);
                     let bytes: Vec<u8> = wanted.flat_map(|(_, one)| one.bytes().iter().copied()).collect();
                     let batch = RecordBatch::parse(bytes.into()).expect("linked records");
                     let from = self.core.control().address;
-                    let message = match answer {
-                        RecordsFor::Recovery(request) => {
+                    let message = match requester {
+                        RecordRequester::Recovery(request) => {
                             Message::Records(Records { from, request, batch: Some(batch) })
                         }
-                        RecordsFor::Peer(peer) => Message::Fill(Fill::of_peer(peer, epochs, batch)),
+                        RecordRequester::Peer(peer) => Message::Fill(Fill::from_peer(peer, epochs, batch)),
                     };
                     sent.push((to, message));
                 }

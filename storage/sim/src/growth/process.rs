@@ -3,18 +3,18 @@
 
 use redoubt_page::{Op, OpsBuf, PageKind};
 use redoubt_protocol::{
-    GrowthCore, GrowthError, LayoutAnswer, MIN_UNACKED_BYTES, MembershipCore, MembershipOutput, NewRecord,
-    NewSegment, NodePool, OpeningCore, OpeningState, SurveyCore, Undecided, VolumeGeometry, VolumeLayout,
-    WriterCore,
+    DecisionError, GrowthCore, GrowthError, LayoutResponse, MIN_UNACKED_BYTES, MembershipCore,
+    MembershipOutput, NewRecord, NewSegmentParams, NodePool, RecoveryCore, RecoveryState, SurveyCore,
+    VolumeGeometry, VolumeLayout, WriterCore,
 };
 
 use super::store::{VOLUME_KEY, counters_in, membership_in};
 use super::*;
 
 const ALLOCATION_LIMIT: u64 = 100;
-const PATIENCE_TICKS: u64 = 100;
-const READ_AFTER_TICKS: u64 = 40;
-const GIVE_UP_TICKS: u64 = 500;
+const MEMBERSHIP_TIMEOUT_TICKS: u64 = 100;
+const EARLY_READS_AFTER_TICKS: u64 = 40;
+const RECOVERY_TIMEOUT_TICKS: u64 = 500;
 /// The growth state machine's clock runs faster than the store's, so that its timeouts expire within a run.
 const GROWTH_MS_PER_TICK: u64 = 100;
 
@@ -23,18 +23,18 @@ pub(super) struct Process {
     pub(super) id: u32,
     pub(super) paused_until: u64,
     pub(super) inbox: Vec<Message>,
-    pub(super) answer: Option<(GrowthStep, StoreAnswer<Value>)>,
-    pub(super) frozen: Option<(u64, StoreBackup<Value>)>,
+    pub(super) store_response: Option<(GrowthStep, StoreResponse<StoredValue>)>,
+    pub(super) frozen: Option<(u64, StoreBackup<StoredValue>)>,
     /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
-    earlier: (VolumeEpoch, usize),
-    begun: u64,
+    previous_writer: (VolumeEpoch, usize),
+    recovery_started_at: u64,
     /// The running survey, with the volume counters that it started from.
     survey: Option<(SurveyCore, VolumeCounters)>,
-    pub(super) opening: Option<OpeningCore>,
+    pub(super) recovery: Option<RecoveryCore>,
     members: Option<MembershipCore>,
     pub(super) writer: Option<WriterCore>,
     pub(super) growth: Option<GrowthCore>,
-    is_asking: bool,
+    is_awaiting_store: bool,
     volume_revision: Option<u64>,
     group_revision: Option<u64>,
     unacknowledged: BTreeMap<Lsn, PgId>,
@@ -47,7 +47,7 @@ pub(super) fn groups_of(writer: &WriterCore) -> Vec<Arc<Membership>> {
 
 fn layout_of(writer: &WriterCore) -> VolumeLayout {
     let groups = groups_of(writer);
-    let next_segment = groups.iter().map(|group| group.last_segment()).max().unwrap_or(0) + 1;
+    let next_segment = groups.iter().map(|group| group.max_segment_id()).max().unwrap_or(0) + 1;
     let counters =
         VolumeCounters { volume_epoch: writer.volume_epoch(), next_segment, groups: groups.len() as u32 };
     VolumeLayout { volume: VOLUME, segment_pages: 1, counters, groups }
@@ -60,43 +60,43 @@ fn connect(writer: &mut WriterCore, pg: PgId) {
 }
 
 impl Process {
-    fn take_messages(&mut self) {
+    fn handle_messages(&mut self) {
         for message in self.inbox.drain(..) {
             self.members.iter_mut().for_each(|members| members.on_message(&message));
             self.growth.iter_mut().for_each(|growth| growth.on_message(&message));
-            match (&mut self.survey, &mut self.opening, &mut self.writer, message) {
-                (Some((survey, _)), .., Message::Held(held)) => survey.on_held(*held),
+            match (&mut self.survey, &mut self.recovery, &mut self.writer, message) {
+                (Some((survey, _)), .., Message::SegmentLookupReply(held)) => survey.on_lookup_reply(*held),
                 (_, Some(opening), _, message) => opening.on_message(&message),
                 (.., Some(writer), message) => _ = writer.on_message(&message),
                 _ => {}
             }
         }
-        let Some((answer, growth)) = self.answer.take().zip(self.growth.as_mut()) else { return };
-        self.is_asking = false;
+        let Some((answer, growth)) = self.store_response.take().zip(self.growth.as_mut()) else { return };
+        self.is_awaiting_store = false;
         match answer {
-            (GrowthStep::ReadVolume, StoreAnswer::Read(found)) => {
+            (GrowthStep::ReadVolume, StoreResponse::Read(found)) => {
                 self.volume_revision = found.as_ref().map(|(revision, _)| *revision);
                 growth.on_volume(counters_in(found.as_ref().map(|(_, value)| value)));
             }
-            (GrowthStep::ReadGroup, StoreAnswer::Read(found)) => {
+            (GrowthStep::ReadGroup, StoreResponse::Read(found)) => {
                 self.group_revision = found.as_ref().map(|(revision, _)| *revision);
                 growth.on_group(membership_in(found.as_ref().map(|(_, value)| value)).as_deref());
             }
             (GrowthStep::ReadVolume | GrowthStep::ReadGroup, _) => {}
-            (_, answer) => growth.on_written(matches!(answer, StoreAnswer::Written(_))),
+            (_, answer) => growth.on_written(matches!(answer, StoreResponse::Written(_))),
         }
     }
 }
 
 impl World {
     pub(super) fn start_process(&mut self) {
-        let stored = self.stored();
+        let stored = self.stored_layout();
         let counters = stored.counters;
-        let survey = planted!(SurveyCore::new(RequestId::new(1), &self.joined, stored), self.wrong);
+        let survey = with_injected_bug!(SurveyCore::new(RequestId::new(1), &self.joined, stored), self.bugs);
         self.last_process += 1;
         self.processes.push(Process {
             id: self.last_process,
-            earlier: self
+            previous_writer: self
                 .group_counts
                 .last_key_value()
                 .map_or_else(Default::default, |(epoch, count)| (*epoch, *count)),
@@ -106,11 +106,11 @@ impl World {
     }
 
     pub(super) fn step(&mut self, process: &mut Process) -> Result<(), String> {
-        process.take_messages();
+        process.handle_messages();
         if self.is_tick() {
             self.tick_members(process)?;
         }
-        match (&process.survey, &process.opening) {
+        match (&process.survey, &process.recovery) {
             (Some(_), _) => self.survey(process)?,
             (_, Some(_)) => self.open(process)?,
             _ => {
@@ -133,48 +133,59 @@ impl World {
         if self.is_tick() {
             survey.on_tick();
         }
-        survey.questions().into_iter().for_each(|ask| self.ask(process.id, ask.node, Message::AskHeld(ask)));
+        survey
+            .poll_lookups()
+            .into_iter()
+            .for_each(|ask| self.send_to_node(process.id, ask.node, Message::SegmentLookup(ask)));
         // Accept tentative results immediately, because safety must not depend on waiting.
         let Some(outcome) = survey.outcome() else { return Ok(()) };
         process.has_ended = true;
         let Some(layout) = outcome.layout.filter(|_| self.counters() == *began_from) else { return Ok(()) };
         let before = self.store.backup();
-        self.correct(layout.correction_of(*began_from), &layout.groups);
+        self.correct_layout(layout.corrected_counters(*began_from), &layout.groups);
         self.set_counters(self.counters().for_next_writer());
-        let stored = self.stored();
-        self.say(format_args!("process {} opens with {:?}", process.id, stored.counters));
-        self.check_surveyed(&stored, process.earlier)?;
-        let new = NewSegment { volume: VOLUME, segment_pages: 1, request: RequestId::new(0) };
-        let mut members =
-            planted!(MembershipCore::new(stored.counters.volume_epoch, new, PATIENCE_TICKS), self.wrong);
+        let stored = self.stored_layout();
+        self.trace(format_args!("process {} opens with {:?}", process.id, stored.counters));
+        self.check_surveyed(&stored, process.previous_writer)?;
+        let new = NewSegmentParams { volume: VOLUME, segment_pages: 1, request: RequestId::new(0) };
+        let mut members = with_injected_bug!(
+            MembershipCore::new(stored.counters.volume_epoch, new, MEMBERSHIP_TIMEOUT_TICKS),
+            self.bugs
+        );
         members.reserve_segments_below(stored.counters.next_segment);
         process.has_ended = stored.groups.contains(&None);
-        process.frozen = self.perhaps_freeze(if stored.groups.len() > process.earlier.1 { 900 } else { 250 });
+        process.frozen =
+            self.maybe_freeze(if stored.groups.len() > process.previous_writer.1 { 900 } else { 250 });
         if let Some((until, _)) = process.frozen {
-            self.hurries_until = until;
+            self.fast_growth_until = until;
             self.backups.push(self.store.backup());
             self.store.restore(before);
         }
         let claim = RequestId::new(self.rng.next() | 1);
-        let opening =
-            planted!(OpeningCore::start_checked(claim, ALLOCATION_LIMIT, &self.joined, stored), self.wrong);
-        (process.survey, process.opening, process.members, process.begun) =
+        let opening = with_injected_bug!(
+            RecoveryCore::start_checked(claim, ALLOCATION_LIMIT, &self.joined, stored),
+            self.bugs
+        );
+        (process.survey, process.recovery, process.members, process.recovery_started_at) =
             (None, Some(opening), Some(members), self.now);
         Ok(())
     }
 
     fn open(&mut self, process: &mut Process) -> Result<(), String> {
-        let Some(opening) = &mut process.opening else { return Ok(()) };
-        if self.now >= process.begun + READ_AFTER_TICKS {
-            opening.want_early_reads();
+        let Some(opening) = &mut process.recovery else { return Ok(()) };
+        if self.now >= process.recovery_started_at + EARLY_READS_AFTER_TICKS {
+            opening.request_early_reads();
         }
         if self.is_tick() {
             opening.on_tick();
         }
-        opening.questions().into_iter().for_each(|ask| self.ask(process.id, ask.node, Message::AskHeld(ask)));
+        opening
+            .poll_lookups()
+            .into_iter()
+            .for_each(|ask| self.send_to_node(process.id, ask.node, Message::SegmentLookup(ask)));
         while let Some((to, message)) = opening.poll_output() {
             if let Some(member) = opening.reports()[to.pg.get() as usize].membership.member(to.segment) {
-                self.ask(process.id, member.node, message);
+                self.send_to_node(process.id, member.node, message);
             }
         }
         if process.writer.is_none() {
@@ -183,57 +194,59 @@ impl World {
             process.writer.iter().try_for_each(|writer| self.check_readable(writer))?;
         }
         match (opening.state(), &mut process.writer) {
-            (OpeningState::Open, Some(writer)) => {
-                opening.hand_over(writer);
+            (RecoveryState::Open, Some(writer)) => {
+                opening.pass_memberships_to(writer);
                 (0..writer.group_count() as u32).for_each(|pg| connect(writer, PgId::new(pg)));
-                process.opening = None;
+                process.recovery = None;
                 self.check_opened(writer)?;
             }
-            (OpeningState::Stuck(Undecided::NewerMembership(_)), _) => {}
-            (OpeningState::Fenced(_) | OpeningState::Stuck(_), _) => process.has_ended = true,
-            _ => process.has_ended = self.now > process.begun + GIVE_UP_TICKS,
+            (RecoveryState::Stuck(DecisionError::NewerMembership(_)), _) => {}
+            (RecoveryState::Fenced(_) | RecoveryState::Stuck(_), _) => process.has_ended = true,
+            _ => process.has_ended = self.now > process.recovery_started_at + RECOVERY_TIMEOUT_TICKS,
         }
         Ok(())
     }
 
     fn tick_members(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(members) = &mut process.members else { return Ok(()) };
-        let active: BTreeMap<_, _> = self.active().into_iter().collect();
+        let active: BTreeMap<_, _> = self.active_nodes().into_iter().collect();
         let spares = self.joined.iter().copied().filter(|(node, _)| !active.contains_key(node)).collect();
         members.set_pool(Some(NodePool {
             active,
             spares,
-            replace_after_ms: process.opening.is_none().then_some(200),
+            replace_after_ms: process.recovery.is_none().then_some(200),
         }));
         let nodes = self.joined.iter().map(|(node, _)| *node);
-        members.observe(self.now - process.begun, nodes.filter(|node| !self.is_up(*node)));
-        match (&mut process.opening, &mut process.writer) {
-            (Some(opening), _) => members.tick_opening(opening),
+        members.observe(self.now - process.recovery_started_at, nodes.filter(|node| !self.is_up(*node)));
+        match (&mut process.recovery, &mut process.writer) {
+            (Some(opening), _) => members.tick_recovery(opening),
             (_, writer) => writer.iter_mut().for_each(|writer| members.tick_writer(writer)),
         }
         while let Some(output) = members.poll_output() {
             match output {
                 MembershipOutput::Create(node, create) => {
-                    self.ask(process.id, node, Message::CreateSegment(create))
+                    self.send_to_node(process.id, node, Message::CreateSegment(create))
                 }
                 MembershipOutput::Wake(..) | MembershipOutput::Done(..) => {}
-                begun => self.say(format_args!("process {}: {begun:?}", process.id)),
+                begun => self.trace(format_args!("process {}: {begun:?}", process.id)),
             }
         }
         while let Some(request) = members.poll_request() {
             let answer = self.execute(request);
             let reserved = members.reserve_segments_below(0);
-            members.on_answer(answer.clone());
+            members.on_response(answer.clone());
             // A store that was rolled back may hand out any segment IDs. Only the IDs that the state machine keeps are
             // checked.
-            if let (LayoutAnswer::Identities(_), Some(growth)) = (&answer, &process.growth) {
-                let is_reserving = process.is_asking || growth.known().next_segment > reserved;
+            if let (LayoutResponse::SegmentIds(_), Some(growth)) = (&answer, &process.growth) {
+                let is_reserving =
+                    process.is_awaiting_store || growth.known_counters().next_segment > reserved;
                 ensure(
-                    is_reserving || members.identities().all(|kept| kept >= growth.known().next_segment),
+                    is_reserving
+                        || members.segment_ids().all(|kept| kept >= growth.known_counters().next_segment),
                     "a repair takes the numbers of a new group",
                 )?;
             }
-            if answer == LayoutAnswer::Failed {
+            if answer == LayoutResponse::Failed {
                 break;
             }
         }
@@ -262,7 +275,7 @@ impl World {
         if self.is_tick() {
             writer.on_tick();
             self.check_reads(writer)?;
-            self.note_segments(writer);
+            self.record_used_segments(writer);
         }
         if self.rng.permille(if self.is_faulty() { 4 } else { 50 }) {
             connect(writer, PgId::new(self.rng.below(count) as u32));
@@ -273,7 +286,7 @@ impl World {
             let (old, new) = (writer.membership(pg).cloned(), writer.newest_membership(pg).cloned());
             for member in old.iter().chain(&new).flat_map(|group| group.members()) {
                 while let Some(message) = writer.poll_send(Address { pg, segment: member.segment }) {
-                    self.ask(process.id, member.node, message);
+                    self.send_to_node(process.id, member.node, message);
                 }
             }
         }
@@ -285,7 +298,7 @@ impl World {
     fn restore_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
-            self.correct(Some(stored.raised_to(known)), groups);
+            self.correct_layout(Some(stored.raised_to(known)), groups);
         }
         stored.volume_epoch <= known.volume_epoch
     }
@@ -295,13 +308,13 @@ impl World {
             return Ok(());
         };
         let permille = match self.is_faulty() {
-            true if self.now < self.hurries_until => 100,
+            true if self.now < self.fast_growth_until => 100,
             true => 8,
             false => 50 * u64::from(self.grown_at < self.opened_at),
         };
         if process.growth.is_none() && self.rng.permille(permille) {
             // Choose the two newest nodes of each zone.
-            let active = self.active();
+            let active = self.active_nodes();
             let is_chosen = |n: &(NodeId, Zone)| {
                 active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2
             };
@@ -309,14 +322,16 @@ impl World {
                 (active.iter().copied().filter(is_chosen).collect(), RequestId::new(self.rng.next()));
             let growth =
                 GrowthCore::new(&layout_of(writer), Arc::clone(writer.history()), request, nodes, false);
-            process.growth = Some(planted!(growth, self.wrong));
+            process.growth = Some(with_injected_bug!(growth, self.bugs));
         }
-        let Some(growth) = process.growth.as_mut().filter(|_| !process.is_asking) else { return Ok(()) };
-        growth.keep_up(writer, members);
+        let Some(growth) = process.growth.as_mut().filter(|_| !process.is_awaiting_store) else {
+            return Ok(());
+        };
+        growth.sync_with_writer(writer, members);
         let (now, step) = (self.now, growth.next_step(self.now * GROWTH_MS_PER_TICK));
         let (tag, key, store) =
             ((process.id, step.clone()), writer.group_count().to_string(), &mut self.store);
-        process.is_asking = !matches!(
+        process.is_awaiting_store = !matches!(
             step,
             GrowthStep::Wait(_) | GrowthStep::Send(_) | GrowthStep::RestoreLayout | GrowthStep::Done(_)
         );
@@ -333,18 +348,24 @@ impl World {
                         && counters.groups as usize >= writer.group_count(),
                     "growth builds on a record that has gone back",
                 )?;
-                store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, Value::Volume(counters));
+                store.compare_and_set(
+                    now,
+                    tag,
+                    VOLUME_KEY,
+                    process.volume_revision,
+                    StoredValue::Volume(counters),
+                );
             }
             GrowthStep::WriteGroup(group) => {
-                store.compare_and_set(now, tag, &key, process.group_revision, Value::Group(group))
+                store.compare_and_set(now, tag, &key, process.group_revision, StoredValue::Group(group))
             }
             GrowthStep::Wait(_) => {}
             GrowthStep::Send(messages) => {
-                process.frozen = self.perhaps_freeze(60);
-                messages.into_iter().for_each(|(node, message)| self.ask(process.id, node, message))
+                process.frozen = self.maybe_freeze(60);
+                messages.into_iter().for_each(|(node, message)| self.send_to_node(process.id, node, message))
             }
             GrowthStep::RestoreLayout => {
-                process.has_ended |= !self.restore_if_behind(growth.known(), &groups_of(writer))
+                process.has_ended |= !self.restore_if_behind(growth.known_counters(), &groups_of(writer))
             }
             GrowthStep::Done(Ok(group)) => {
                 let is_used = |other: &Arc<Membership>| {
@@ -358,7 +379,7 @@ impl World {
             }
             GrowthStep::Done(Err(error)) => {
                 ensure(
-                    error != GrowthError::Overtaken || store.rollbacks() > 0,
+                    error != GrowthError::Conflict || store.rollbacks() > 0,
                     "the newest writer cannot grow",
                 )?;
                 process.growth = None;

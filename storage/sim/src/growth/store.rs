@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use redoubt_protocol::{LayoutAnswer, LayoutRequest, Membership, NodeId, StoredLayout, VolumeCounters, Zone};
+use redoubt_protocol::{
+    LayoutRequest, LayoutResponse, Membership, NodeId, StoredLayout, VolumeCounters, Zone,
+};
 
 use super::World;
 
@@ -11,18 +13,18 @@ pub(super) const VOLUME_KEY: &str = "volume";
 const ACTIVE_KEY: &str = "active";
 
 #[derive(Clone)]
-pub(super) enum Value {
+pub(super) enum StoredValue {
     Volume(VolumeCounters),
     Group(Arc<Membership>),
     Active(Vec<(NodeId, Zone)>),
 }
 
-pub(super) fn counters_in(value: Option<&Value>) -> VolumeCounters {
-    if let Some(Value::Volume(counters)) = value { *counters } else { VolumeCounters::NONE }
+pub(super) fn counters_in(value: Option<&StoredValue>) -> VolumeCounters {
+    if let Some(StoredValue::Volume(counters)) = value { *counters } else { VolumeCounters::NONE }
 }
 
-pub(super) fn membership_in(value: Option<&Value>) -> Option<Arc<Membership>> {
-    if let Some(Value::Group(group)) = value { Some(Arc::clone(group)) } else { None }
+pub(super) fn membership_in(value: Option<&StoredValue>) -> Option<Arc<Membership>> {
+    if let Some(StoredValue::Group(group)) = value { Some(Arc::clone(group)) } else { None }
 }
 
 impl World {
@@ -31,11 +33,11 @@ impl World {
     }
 
     pub(super) fn set_counters(&mut self, counters: VolumeCounters) {
-        self.store.put(VOLUME_KEY, Value::Volume(counters));
+        self.store.put(VOLUME_KEY, StoredValue::Volume(counters));
     }
 
-    pub(super) fn active(&self) -> Vec<(NodeId, Zone)> {
-        if let Some(Value::Active(nodes)) = self.store.peek(ACTIVE_KEY) {
+    pub(super) fn active_nodes(&self) -> Vec<(NodeId, Zone)> {
+        if let Some(StoredValue::Active(nodes)) = self.store.peek(ACTIVE_KEY) {
             nodes.clone()
         } else {
             self.joined[..6].into()
@@ -43,45 +45,49 @@ impl World {
     }
 
     pub(super) fn set_active(&mut self, node: NodeId, is_active: bool) {
-        let before = self.active();
+        let before = self.active_nodes();
         let active = self.joined.iter().filter(|n| if n.0 == node { is_active } else { before.contains(n) });
-        self.store.put(ACTIVE_KEY, Value::Active(active.copied().collect()));
+        self.store.put(ACTIVE_KEY, StoredValue::Active(active.copied().collect()));
     }
 
-    pub(super) fn stored(&self) -> StoredLayout {
+    pub(super) fn stored_layout(&self) -> StoredLayout {
         let counters = self.counters();
         let groups = (0..counters.groups).map(|pg| membership_in(self.store.peek(&pg.to_string())));
-        StoredLayout { counters, active: self.active(), groups: groups.collect() }
+        StoredLayout { counters, active: self.active_nodes(), groups: groups.collect() }
     }
 
-    pub(super) fn correct(&mut self, counters: Option<VolumeCounters>, groups: &[Arc<Membership>]) {
+    pub(super) fn correct_layout(&mut self, counters: Option<VolumeCounters>, groups: &[Arc<Membership>]) {
         for (pg, group) in groups.iter().enumerate() {
-            if membership_in(self.store.peek(&pg.to_string())).is_none_or(|stored| group.corrects(&stored)) {
-                self.store.put(&pg.to_string(), Value::Group(Arc::clone(group)));
+            if membership_in(self.store.peek(&pg.to_string()))
+                .is_none_or(|stored| group.should_replace_stored(&stored))
+            {
+                self.store.put(&pg.to_string(), StoredValue::Group(Arc::clone(group)));
                 group.members().iter().for_each(|member| self.set_active(member.node, true));
             }
         }
         counters.into_iter().for_each(|counters| self.set_counters(counters));
     }
 
-    pub(super) fn execute(&mut self, request: LayoutRequest) -> LayoutAnswer {
+    pub(super) fn execute(&mut self, request: LayoutRequest) -> LayoutResponse {
         let counters = self.counters();
         match request {
-            _ if counters == VolumeCounters::NONE => return LayoutAnswer::Failed,
-            LayoutRequest::TakeIdentities { count, at_least } => {
+            _ if counters == VolumeCounters::NONE => return LayoutResponse::Failed,
+            LayoutRequest::AllocateSegmentIds { count, at_least } => {
                 let first = counters.next_segment.max(at_least);
                 self.set_counters(VolumeCounters { next_segment: first + count, ..counters });
-                return LayoutAnswer::Identities(first..first + count);
+                return LayoutResponse::SegmentIds(first..first + count);
             }
             LayoutRequest::ReadGroup(pg) => {
                 let stored = membership_in(self.store.peek(&pg.to_string()));
-                return stored.map_or(LayoutAnswer::Failed, |stored| LayoutAnswer::Group(0, stored));
+                return stored.map_or(LayoutResponse::Failed, |stored| LayoutResponse::Group(0, stored));
             }
-            LayoutRequest::ReadEpoch => return LayoutAnswer::Epoch(counters.volume_epoch),
-            LayoutRequest::WriteGroup(pg, _, next) => _ = self.store.put(&pg.to_string(), Value::Group(next)),
+            LayoutRequest::ReadEpoch => return LayoutResponse::Epoch(counters.volume_epoch),
+            LayoutRequest::WriteGroup(pg, _, next) => {
+                _ = self.store.put(&pg.to_string(), StoredValue::Group(next))
+            }
             LayoutRequest::Activate(node, _) => self.set_active(node, true),
             LayoutRequest::Deactivate(node) => self.set_active(node, false),
         }
-        LayoutAnswer::Written
+        LayoutResponse::Written
     }
 }

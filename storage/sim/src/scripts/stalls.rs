@@ -4,34 +4,37 @@
 use std::time::Duration;
 
 use redoubt_page::{Lsn, PageId};
-use redoubt_protocol::{Address, AskImages, Epochs, FillSource, Message};
+use redoubt_protocol::{Address, Epochs, FillSource, ImageRequest, Message};
 
-use super::GROUP;
+use super::TARGET_GROUP;
 use crate::party::Party;
 use crate::world::World;
 
 /// The time allowed for catching up, by the host's clock. It covers a transfer's timeout and one more attempt.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(15);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl World {
     /// Stalls a page transfer and checks that the segment still catches up. The simulation relays a neighbour's first
     /// pages to a lagging segment, and drops the requests for more.
     pub(super) fn stall_transfer(&mut self, source: FillSource) {
         // Stop the writer's workload.
-        self.shape.work_us = 1_000_000_000;
-        self.go_on_for(100_000);
-        let group = Vec::from_iter(self.addresses_on(0).into_iter().filter(|to| to.pg == GROUP));
-        let (donor, lagging) = (group[0], group[1 + self.strikes.below(group.len() - 1)]);
-        self.network.loses_records_to = Some(lagging.segment);
+        self.config.mtr_interval_us = 1_000_000_000;
+        self.run_for(100_000);
+        let group = Vec::from_iter(self.addresses_on(0).into_iter().filter(|to| to.pg == TARGET_GROUP));
+        let (donor, lagging) = (group[0], group[1 + self.fault_rng.below(group.len() - 1)]);
+        self.network.drops_records_to = Some(lagging.segment);
         // Retry, because the neighbours may fill the gap before the pages arrive.
         let last = (0..20).find_map(|_| self.begin_transfer(donor, lagging, source));
         let last = last.expect("no transfer begins");
-        let deadline = self.places[0].host.clock() + CAUGHT_UP_WITHIN;
+        let deadline = self.host_states[0].host.clock() + CATCH_UP_TIMEOUT;
         while self.statuses[&lagging.segment].scl < last {
-            assert!(self.places[0].host.clock() < deadline, "{lagging:?} still lags behind its neighbours");
-            self.go_on_for(10_000);
+            assert!(
+                self.host_states[0].host.clock() < deadline,
+                "{lagging:?} still lags behind its neighbours"
+            );
+            self.run_for(10_000);
         }
-        self.network.loses_records_to = None;
+        self.network.drops_records_to = None;
     }
 
     /// Commits records that one segment does not receive, and has a donor offer it pages. Returns the LSN of the last
@@ -39,18 +42,18 @@ impl World {
     fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
         let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
         // Change more pages than fit in one message.
-        let first = self.geometry.pages_of(GROUP).start;
+        let first = self.geometry.pages_of(TARGET_GROUP).start;
         let pages = [0, 1, 2].map(|page| PageId::new(first + page));
         assert!(self.computes[at].append(&pages, 10, &mut self.truth), "an idle writer has no room");
         let last = Lsn::new(self.computes[at].writer.as_ref()?.next_lsn().get() - 1);
-        self.pump(epoch);
+        self.send_writer_messages(epoch);
         let end_us = self.now_us + 1_000_000;
         while self.statuses[&donor.segment].persisted_vdl < last {
             assert!(self.now_us < end_us, "{donor:?} does not learn that {last} is durable");
-            self.go_on_for(1_000);
+            self.run_for(1_000);
         }
         let status = self.statuses[&donor.segment];
-        let ask = AskImages {
+        let ask = ImageRequest {
             to: donor,
             from: lagging.segment,
             epochs: Epochs { volume: status.volume_epoch, membership: status.membership_epoch },
@@ -60,9 +63,9 @@ impl World {
             above: Lsn::ZERO,
             first_page: pages[0],
         };
-        let received = self.places[0].host.counters().peer_images;
-        self.send(Party::Probe(0), Party::Host(0), Message::AskImages(ask));
-        self.go_on_for(30_000);
-        (self.places[0].host.counters().peer_images > received).then_some(last)
+        let received = self.host_states[0].host.counters().peer_images;
+        self.send(Party::Probe(0), Party::Host(0), Message::ImageRequest(ask));
+        self.run_for(30_000);
+        (self.host_states[0].host.counters().peer_images > received).then_some(last)
     }
 }

@@ -6,23 +6,23 @@ use std::io;
 use std::rc::Rc;
 use std::task::Poll;
 
-use redoubt_io::forgetting::{ForgettingPages, ForgettingStorage};
+use redoubt_io::crash_sim::{CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, PageDevice};
 
 #[derive(Default)]
 pub struct Machine {
-    pub storage: ForgettingStorage,
+    pub storage: CrashSimStorage,
     /// The number of modifying operations left before the kill, and the seed for the kill.
     pub kill_after: Cell<Option<(usize, u64)>>,
     pub is_killed: Cell<bool>,
     /// While this is set, reads block.
-    pub holds_reads: Cell<bool>,
+    pub blocks_reads: Cell<bool>,
 }
 
-pub struct Device(pub Rc<Machine>, pub ForgettingPages);
+pub struct Device(pub Rc<Machine>, pub CrashSimPages);
 
 impl Device {
-    fn changed(&self) -> &ForgettingPages {
+    fn before_modification(&self) -> &CrashSimPages {
         match self.0.kill_after.take() {
             Some((0, seed)) => {
                 self.0.storage.kill(seed);
@@ -36,28 +36,28 @@ impl Device {
 
 impl PageDevice for Device {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.changed().write_at(offset, bytes).await
+        self.before_modification().write_at(offset, bytes).await
     }
 
     async fn flush(&self) -> io::Result<()> {
-        self.changed().flush().await
+        self.before_modification().flush().await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        poll_fn(|_| if self.0.holds_reads.get() { Poll::Pending } else { Poll::Ready(()) }).await;
+        poll_fn(|_| if self.0.blocks_reads.get() { Poll::Pending } else { Poll::Ready(()) }).await;
         self.1.read_at(offset, len).await
     }
 
     async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        self.changed().grow(len_bytes).await
+        self.before_modification().grow(len_bytes).await
     }
 
     async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
-        self.changed().punch_hole(offset, len).await
+        self.before_modification().punch_hole(offset, len).await
     }
 
     async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.changed().fill_hole(offset, len).await
+        self.before_modification().fill_hole(offset, len).await
     }
 
     fn len_bytes(&self) -> u64 {

@@ -12,7 +12,7 @@ const FANOUT: u64 = 1016;
 const HEIGHT: u32 = 4;
 
 /// Returns the contents of a store file with the model's pages and randomly placed free slots.
-pub fn file_of(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u8> {
+pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u8> {
     let mut slots = vec![Vec::new(); 2];
     let mut put = |contents: Vec<u8>| {
         slots.resize(slots.len() + usize::from(rng.permille(200)), Vec::new());

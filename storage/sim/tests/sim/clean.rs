@@ -3,20 +3,25 @@
 use std::ops::Range;
 
 use redoubt_protocol::Copies;
-use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
+use redoubt_sim::{Coverage, Options, REQUIRED_EVENTS, Script, Trace, run};
 
 /// The subset of the longer ranges below that `make test` runs.
 #[test]
-fn a_few_seeds_of_each_kind_find_nothing() {
+fn a_few_seeds_of_each_kind_pass() {
     for seed in 0..2 {
         for options in [
             Options::default(),
             Options { has_tails: true, ..Options::default() },
             Options { has_discards: true, has_cold_pages: seed == 0, ..Options::default() },
-            Options { pipelines: true, ..Options::default() },
+            Options { is_pipelined: true, ..Options::default() },
             Options { copies: Copies::One, ..Options::default() },
             Options { copies: Copies::Three, ..Options::default() },
-            Options { shares_log: true, shares_work: seed == 0, has_discards: true, ..Options::default() },
+            Options {
+                shares_log: true,
+                offloads_page_work: seed == 0,
+                has_discards: true,
+                ..Options::default()
+            },
         ] {
             assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}, {options:?}");
         }
@@ -25,20 +30,20 @@ fn a_few_seeds_of_each_kind_find_nothing() {
 }
 
 #[test]
-fn the_first_250_seeds_find_nothing() {
+fn the_first_250_seeds_pass() {
     check_seeds(0..250);
 }
 
 #[test]
-fn the_next_250_seeds_find_nothing() {
+fn the_next_250_seeds_pass() {
     check_seeds(250..500);
 }
 
 #[test]
-fn several_batches_under_way_lose_nothing() {
+fn pipelined_batches_lose_no_data() {
     for seed in 0..40 {
         assert_eq!(
-            run(seed, &Options { pipelines: true, ..Options::default() }, Trace::Off).failure,
+            run(seed, &Options { is_pipelined: true, ..Options::default() }, Trace::Off).failure,
             None,
             "seed {seed}"
         );
@@ -53,7 +58,7 @@ fn reads_go_to_the_best_node() {
 }
 
 #[test]
-fn small_commits_stay_quick_beside_bulk_writers() {
+fn small_commits_stay_fast_during_bulk_writes() {
     for seed in 0..4 {
         assert_eq!(redoubt_sim::run_throttling(seed, Default::default()), Ok(()), "seed {seed}");
     }
@@ -66,14 +71,14 @@ fn check_seeds(seeds: Range<u64>) {
         assert!(outcome.failure.is_none(), "make sim SEED={seed}: {}", outcome.failure.unwrap_or_default());
         total.merge(&outcome.coverage);
     }
-    let absent: Vec<&str> = MUST_HAPPEN.iter().copied().filter(|what| total.count(what) == 0).collect();
+    let absent: Vec<&str> = REQUIRED_EVENTS.iter().copied().filter(|what| total.count(what) == 0).collect();
     assert!(absent.is_empty(), "never happened: {absent:?}");
 }
 
 #[test]
-fn a_seed_is_the_same_run_again() {
+fn a_seed_replays_deterministically() {
     for seed in [3, 8] {
-        let [first, again] = [(); 2].map(|()| run(seed, &Options::default(), Trace::keep(100_000)));
+        let [first, again] = [(); 2].map(|()| run(seed, &Options::default(), Trace::in_memory(100_000)));
         assert_eq!(first.events, again.events, "seed {seed}");
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
     }
@@ -94,7 +99,7 @@ fn tail_segments_lose_nothing() {
 }
 
 #[test]
-fn discards_lose_nothing_else() {
+fn discards_lose_no_other_data() {
     let mut total = Coverage::default();
     for (seed, has_tails) in (0..60).map(|seed| (seed, seed >= 50)) {
         let outcome = run(seed, &Options { has_discards: true, has_tails, ..Options::default() }, Trace::Off);
@@ -107,7 +112,7 @@ fn discards_lose_nothing_else() {
 }
 
 #[test]
-fn one_copy_and_three_lose_nothing() {
+fn volumes_with_one_or_three_copies_lose_no_data() {
     for copies in [Copies::One, Copies::Three] {
         for seed in 0..20 {
             let outcome = run(seed, &Options { copies, ..Options::default() }, Trace::Off);
@@ -124,7 +129,7 @@ fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
             let options = Options {
                 copies,
                 shares_log: true,
-                shares_work: seed % 2 == 0,
+                offloads_page_work: seed % 2 == 0,
                 has_discards: true,
                 ..Options::default()
             };

@@ -1,19 +1,19 @@
 //! Simulations of readers, the writer's lease, archive ownership and the archive's timestamps.
 
-use redoubt_sim::{ClockBug, Wrong, run_clocks, run_leases, run_readers};
+use redoubt_sim::{ClockBug, SimBugs, run_clocks, run_leases, run_readers};
 
 #[test]
-fn nothing_is_found() {
+fn reader_and_lease_seeds_pass() {
     for seed in 0..200 {
-        assert_eq!(run_readers(seed, Wrong::default()), Ok(()), "seed {seed}");
-        assert_eq!(run_leases(seed, Wrong::default()), Ok(()), "seed {seed}");
+        assert_eq!(run_readers(seed, SimBugs::default()), Ok(()), "seed {seed}");
+        assert_eq!(run_leases(seed, SimBugs::default()), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 fn an_archive_has_one_owner() {
     for seed in 0..400 {
-        assert_eq!(redoubt_sim::run_archives(seed, Wrong::default()), Ok(()), "seed {seed}");
+        assert_eq!(redoubt_sim::run_archives(seed, SimBugs::default()), Ok(()), "seed {seed}");
     }
 }
 
@@ -25,13 +25,13 @@ fn restores_and_retention_survive_jumps_of_the_clock() {
 }
 
 #[test]
-fn wrong_uses_of_the_clock_are_caught() {
+fn clock_bugs_are_caught() {
     for (bug, expect) in [
-        (ClockBug::Unmarked, "something expires early"),
-        (ClockBug::FirstLateCommit, "a restore has the wrong commits"),
-        (ClockBug::FirstCrossing, "a restore has the wrong commits"),
-        (ClockBug::WallAge, "something expires early"),
-        (ClockBug::WallAge, "something does not age"),
+        (ClockBug::JumpsNotRecorded, "something expires early"),
+        (ClockBug::StopAtFirstLaterCommit, "a restore has the wrong commits"),
+        (ClockBug::FirstAmbiguousMatchUsed, "a restore has the wrong commits"),
+        (ClockBug::AgeFromWallClock, "something expires early"),
+        (ClockBug::AgeFromWallClock, "something does not age"),
     ] {
         assert!((0..300).any(|seed| run_clocks(seed, Some(bug)) == Err(expect.into())), "{bug:?}");
     }

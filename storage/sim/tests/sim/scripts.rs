@@ -7,30 +7,30 @@ fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option
     let options = Options { script: Some(script), ..Options::default() };
     seeds.into_iter().find_map(|seed| {
         let failure = run(seed, &options, Trace::Off).failure?;
-        Some(format!("redoubt-sim --seed {seed} --script {}: {failure}", script.word()))
+        Some(format!("redoubt-sim --seed {seed} --script {}: {failure}", script.name()))
     })
 }
 
 /// Higher seeds that once found a bug, in which logs filled up with records that no recovery had confirmed.
-const FOUND_SOMETHING_ONCE: [u64; 5] = [62, 133, 200, 308, 355];
+const REGRESSION_SEEDS: [u64; 5] = [62, 133, 200, 308, 355];
 
 /// The subset of the longer ranges below that `make test` runs.
 #[test]
-fn one_seed_of_each() {
+fn one_seed_of_each_script_passes() {
     for script in Script::ALL {
         assert_eq!(first_failure(*script, [0]), None);
     }
 }
 
 #[test]
-fn one_wiped_while_two_lag() {
-    assert_eq!(first_failure(Script::WipedWhileTwoLag, (0..20).chain(FOUND_SOMETHING_ONCE)), None);
+fn survives_one_wiped_node_while_two_lag() {
+    assert_eq!(first_failure(Script::WipedWhileTwoLag, (0..20).chain(REGRESSION_SEEDS)), None);
 }
 
 /// Page images for a peer that is catching up must be read through the disk's bulk read path, so that commits do not
 /// wait behind those reads.
 #[test]
-fn images_for_peers_are_read_by_the_reader_for_peers() {
+fn images_for_peers_use_the_bulk_read_path() {
     let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
     let runs: Vec<_> = (0..8).map(|seed| run(seed, &options, Trace::Off).coverage).collect();
     // How far a segment lags depends on the seed.
@@ -40,79 +40,79 @@ fn images_for_peers_are_read_by_the_reader_for_peers() {
 }
 
 #[test]
-fn three_and_three() {
+fn survives_a_three_three_partition() {
     assert_eq!(first_failure(Script::ThreeAndThree, 0..20), None);
 }
 
 #[test]
-fn sealed_while_slow() {
+fn survives_sealing_a_node_with_a_slow_disk() {
     assert_eq!(first_failure(Script::SealedWhileSlow, 0..20), None);
 }
 
 #[test]
-fn replaced_while_one_pauses() {
+fn survives_a_replacement_while_a_node_is_paused() {
     assert_eq!(first_failure(Script::ReplacedWhileOnePauses, 0..20), None);
 }
 
 #[test]
-fn full_segments_away() {
+fn survives_two_full_segments_being_down() {
     assert_eq!(first_failure(Script::FullSegmentsAway, 0..20), None);
 }
 
 #[test]
-fn away_for_a_round() {
+fn nodes_catch_up_after_the_log_wraps_around() {
     assert_eq!(first_failure(Script::AwayForARound, 0..20), None);
 }
 
 #[test]
-fn stalled_transfers_in_an_embedded_cluster() {
+fn stalled_transfers_resume_in_an_embedded_cluster() {
     for script in Script::EMBEDDED {
         assert_eq!(first_failure(script, 0..6), None);
     }
 }
 
 #[test]
-fn leaders_fall_silent() {
+fn commits_continue_when_leading_segments_stop_responding() {
     assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
 }
 
 #[test]
-fn zone_plus_one_lost() {
+fn survives_the_loss_of_a_zone_plus_one_node() {
     assert_eq!(first_failure(Script::ZonePlusOneLost, 0..20), None);
 }
 
 #[test]
-fn given_up_come_back() {
+fn survives_the_return_of_three_abandoned_nodes() {
     assert_eq!(first_failure(Script::GivenUpComeBack, 0..8), None);
 }
 
 #[test]
-fn deposed_while_replacing() {
+fn survives_a_writer_deposed_during_a_replacement() {
     assert_eq!(first_failure(Script::DeposedWhileReplacing, 0..6), None);
 }
 
 #[test]
-fn too_many_given_up() {
+fn survives_the_return_of_four_abandoned_nodes() {
     assert_eq!(first_failure(Script::TooManyGivenUp, 0..4), None);
 }
 
 #[test]
-fn slow_links_and_disks() {
+fn survives_slow_links_and_disks() {
     assert_eq!(first_failure(Script::SlowLinksAndDisks, 0..6), None);
 }
 
 #[test]
-fn spares_take_over() {
+fn spares_replace_nodes_that_stay_down() {
     assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
 }
 
 /// A run must depend only on its seed. This uses a script that keeps the logs full, a case that once was
 /// nondeterministic.
 #[test]
-fn a_script_is_the_same_run_again() {
+fn a_script_replays_deterministically() {
     let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
     for seed in [0, 1] {
-        let [first, again] = [(); 2].map(|()| run(seed, &options, Trace::keep(200_000)));
+        let [first, again] = [(); 2].map(|()| run(seed, &options, Trace::in_memory(200_000)));
         assert_eq!(first.events, again.events, "seed {seed}");
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
     }

@@ -8,22 +8,24 @@ use rustls::crypto::ring::cipher_suite::{
 };
 
 /// Returns the two ends of a connection that has exchanged `sequence` records.
-fn pair(suite: SupportedCipherSuite, sequence: u64) -> [Records; 2] {
+fn pair(suite: SupportedCipherSuite, sequence: u64) -> [MovableRecordLayer; 2] {
     let keys = |byte: u8| {
         let (key, iv, secret) = ([byte; 16], [byte; 12], vec![byte; suite.tls13().map_or(0, |_| 32)]);
         let keys = serde_json::json!({ "key": key, "iv": iv, "secret": secret, "sequence": sequence });
         serde_json::from_value(keys).expect("keys")
     };
-    [1, 2].map(|end| Records::resume(MovedTls::new(suite, keys(end), keys(3 - end))).expect("they fit"))
+    [1, 2].map(|end| {
+        MovableRecordLayer::resume(MovedTls::new(suite, keys(end), keys(3 - end))).expect("they fit")
+    })
 }
 
-fn moved(records: Records) -> Records {
+fn suspend_and_resume(records: MovableRecordLayer) -> MovableRecordLayer {
     let json = serde_json::to_vec(&records.suspend()).expect("JSON");
-    Records::resume(serde_json::from_slice(&json).expect("the same")).expect("resumed")
+    MovableRecordLayer::resume(serde_json::from_slice(&json).expect("the same")).expect("resumed")
 }
 
-fn receive(records: &mut Records, bytes: &[u8], room: usize) -> Vec<u8> {
-    records.room().extend_from_slice(bytes);
+fn receive(records: &mut MovableRecordLayer, bytes: &[u8], room: usize) -> Vec<u8> {
+    records.receive_buffer().extend_from_slice(bytes);
     let mut space = vec![0; room];
     let mut output = ReadBuf::new(&mut space);
     let _kept_in_ended_by = records.read(&mut output);
@@ -42,7 +44,7 @@ fn a_connection_moves_at_every_byte_of_data_and_of_a_key_update() {
     let mut data = Vec::new();
     for byte in &client.unsent {
         data.extend(receive(&mut server, &[*byte], 2));
-        server = moved(server);
+        server = suspend_and_resume(server);
     }
     assert_eq!(data, b"before it");
     server.write(b"answer").expect("sealed");
@@ -76,7 +78,7 @@ fn a_changed_or_repeated_record_gives_no_data() {
 }
 
 #[test]
-fn records_that_end_a_connection() {
+fn invalid_records_and_fatal_alerts_end_a_connection() {
     let check = |suite, typ, payload: &[u8], expect: Option<AlertDescription>| {
         let [mut client, mut server] = pair(suite, 0);
         client.seal(typ, payload).and_then(|()| client.write(b"data")).expect("sealed");
@@ -134,7 +136,7 @@ fn padding_is_removed() {
 
 #[test]
 fn any_number_of_records_may_carry_no_data() {
-    let check = |suite, send: fn(&mut Records) -> io::Result<()>| {
+    let check = |suite, send: fn(&mut MovableRecordLayer) -> io::Result<()>| {
         let [mut client, mut server] = pair(suite, 0);
         (0..1000).try_for_each(|_| send(&mut client)).and_then(|()| client.write(b"data")).expect("sealed");
         assert_eq!(receive(&mut server, &client.unsent, 99), b"data");
@@ -142,7 +144,7 @@ fn any_number_of_records_may_carry_no_data() {
     };
     check(TLS13, |client| client.seal(ApplicationData, &[]));
     check(TLS12, |client| client.seal(Alert, &[WARNING, 100]));
-    check(TLS13, Records::update_sending_key);
+    check(TLS13, MovableRecordLayer::update_sending_key);
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub fn url() -> String {
 
 pub fn wait_until_serving() {
     for machine in MACHINES {
-        wait_for("etcd serves", || ask(machine, "list", &json!({})));
+        wait_for("etcd serves", || member_request(machine, "list", &json!({})));
     }
 }
 
@@ -25,7 +25,7 @@ impl Site {
         MACHINES.into_iter().filter(|at| Some(*at) != lost).for_each(|at| self.start_member(at, "new"));
         if let Some(machine) = lost {
             wait_for("etcd takes a new member", || {
-                let ask = |method, request| ask(machine % 3 + 1, method, &request);
+                let ask = |method, request| member_request(machine % 3 + 1, method, &request);
                 let (listed, urls) = (ask("list", json!({}))?, json!([peer_url(machine)]));
                 for old in
                     listed["members"].as_array().into_iter().flatten().filter(|old| old["peerURLs"] == urls)
@@ -37,7 +37,7 @@ impl Site {
             // The new member exits immediately if the member that it contacts has not learned of it yet.
             for other in MACHINES.into_iter().filter(|at| *at != machine) {
                 wait_for("etcd's members agree", || {
-                    let lists = [other, machine % 3 + 1].map(|at| ask(at, "list", &json!({})));
+                    let lists = [other, machine % 3 + 1].map(|at| member_request(at, "list", &json!({})));
                     let [own, first] = lists.map(|list| list.map(|list| list["members"].clone()));
                     (own? == first?).then_some(()).ok_or(String::new())
                 });
@@ -98,7 +98,7 @@ fn peer_url(machine: usize) -> String {
     format!("http://{}", address(machine, 2380))
 }
 
-fn ask(machine: usize, method: &str, request: &Value) -> Result<Value, String> {
+fn member_request(machine: usize, method: &str, request: &Value) -> Result<Value, String> {
     let url = format!("http://{}/v3/cluster/member/{method}", address(machine, 2379));
     let answer =
         output(Command::new("curl").args(["-sSfgm10", "--noproxy", "*", &url, "-d", &request.to_string()]))?;

@@ -17,11 +17,11 @@ pub(super) struct Batch {
     /// Whether keys are omitted. Then only the first entry has a span, which is needed to find the leaf again.
     pub(super) omits_keys: bool,
     /// The number of times the batch has been refilled.
-    pub(super) fills: u64,
+    pub(super) generation: u64,
     /// The TIDs for which the caller found no visible row, and which have not yet been checked for being dead.
     pub(super) missing: Vec<Tid>,
     /// The number of TIDs in this batch that have been checked for being dead.
-    pub(super) judged: usize,
+    pub(super) checked_count: usize,
     pub(super) cycle: VacuumCycle,
 }
 
@@ -40,12 +40,12 @@ impl Batch {
         self.tids.clear();
         self.bytes.clear();
         self.spans.clear();
-        self.fills += 1;
+        self.generation += 1;
         self.missing.clear();
-        self.judged = 0;
+        self.checked_count = 0;
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(super) fn allocated_bytes(&self) -> usize {
         (self.tids.capacity() + self.missing.capacity()) * size_of::<Tid>()
             + self.bytes.capacity()
             + self.spans.capacity() * size_of::<Span>()
@@ -71,7 +71,7 @@ impl Batch {
             match single_tid(item) {
                 Some(tid) if self.omits_keys && !self.tids.is_empty() => {
                     self.tids.push(tid);
-                    slots = push_places(&mut self.tids, node, slots, max_entries);
+                    slots = push_single_tids(&mut self.tids, node, slots, max_entries);
                 }
                 Some(tid) => self.push_single(item, tid),
                 None if node.leaf_key(slot).len() > MAX_ENTRY_BYTES => return Some(slot),
@@ -128,7 +128,7 @@ impl Batch {
 
 /// Appends the TIDs of consecutive single-entry items, and returns the remaining slots.
 #[inline(never)]
-fn push_places<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
+fn push_single_tids<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
 where
     Slots: Iterator<Item = u16> + Clone,
 {

@@ -4,8 +4,8 @@
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
 
-use super::{BTreeScan, KeyRange, Next, behind};
-use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
+use super::{BTreeScan, Continuation, KeyRange, prefix_successor};
+use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, key_head};
 use crate::btree::tid_bytes;
 use crate::heap::Direction;
 use crate::tuple::Tid;
@@ -15,10 +15,10 @@ impl KeyRange {
     #[cold]
     pub(super) fn widened(self) -> Self {
         let high = match &self.high {
-            Some(high) if high.len() > HEAD_BYTES => behind(head_of(high)),
+            Some(high) if high.len() > HEAD_BYTES => prefix_successor(key_head(high)),
             short => short.clone(),
         };
-        let low = self.low.as_deref().map(|low| head_of(low).to_vec());
+        let low = self.low.as_deref().map(|low| key_head(low).to_vec());
         Self { low, high, is_empty: self.is_empty, exact: Some(Box::new(self)) }
     }
 
@@ -43,7 +43,7 @@ impl BTreeScan {
         head: &[u8],
         direction: Direction,
         position: Option<&[u8]>,
-    ) -> PgResult<Next> {
+    ) -> PgResult<Continuation> {
         self.batch.clear();
         self.batch.cycle = self.tree.vacuum_cycle();
         let (range, is_forward) = (self.range.exact(), direction == Direction::Forward);
@@ -51,7 +51,7 @@ impl BTreeScan {
             // The scan can encounter a new entry with an earlier head, if its leaf has taken over the range of a
             // deleted leaf.
             if *head <= *self.last_head {
-                return Ok(self.behind_last_head());
+                return Ok(self.after_last_head());
             }
             head.clone_into(&mut self.last_head);
         }
@@ -67,14 +67,14 @@ impl BTreeScan {
             self.batch.extend_spans(self.batch.tids.len(), &key, &[]);
         }
         if is_forward {
-            return Ok(self.behind_last_head());
+            return Ok(self.after_last_head());
         }
         self.batch.tids.reverse();
         self.batch.spans.reverse();
-        Ok(Next::Backward(Some(head.to_vec())))
+        Ok(Continuation::Backward(Some(head.to_vec())))
     }
 
-    fn behind_last_head(&self) -> Next {
-        Next::From(behind(&self.last_head).unwrap_or_else(|| AUXILIARY.to_vec()))
+    fn after_last_head(&self) -> Continuation {
+        Continuation::ForwardFrom(prefix_successor(&self.last_head).unwrap_or_else(|| AUXILIARY.to_vec()))
     }
 }

@@ -5,8 +5,8 @@
 //! from the root. So a column with many distinct values costs about as many pages as a plain scan, and a column with
 //! few costs up to two searches per value.
 
-use super::{BTreeScan, KeyRange, Next, State, behind};
-use crate::btree::node::NONE;
+use super::{BTreeScan, Continuation, KeyRange, State, prefix_successor};
+use crate::btree::node::NO_SIBLING;
 use crate::heap::Direction;
 use redoubt_functions::key::Layout;
 use std::ops::Bound;
@@ -23,19 +23,19 @@ pub struct ColumnFilter {
 /// How to find where a column ends.
 pub enum ColumnEnd {
     /// Each range is a single value, so the column is as long as that value.
-    OfValue,
+    FromValue,
     /// Use the key layout of the column's type, and whether the column is descending. Without a layout, later columns
     /// are not checked.
-    OfType(Option<Layout>, bool),
+    FromType(Option<Layout>, bool),
 }
 
 /// The action taken by [`BTreeScan::skip`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Skip {
+pub enum SkipAction {
     /// Nothing was skipped, because the entry passes the filter.
     None,
     /// Entries were skipped within the current batch.
-    Near,
+    WithinBatch,
     /// The next entry will be searched from the root.
     Search,
 }
@@ -57,8 +57,8 @@ pub(super) fn mismatch<'f>(
             return Some((start, if is_forward { ranges.get(at) } else { ranges[..at].last() }));
         };
         start += match *end {
-            ColumnEnd::OfValue => low.len(),
-            ColumnEnd::OfType(layout, descending) => layout?.column_bytes(descending, rest)?,
+            ColumnEnd::FromValue => low.len(),
+            ColumnEnd::FromType(layout, descending) => layout?.column_bytes(descending, rest)?,
         };
     }
     None
@@ -67,24 +67,27 @@ pub(super) fn mismatch<'f>(
 impl BTreeScan {
     /// Tests the current entry against `filter`. If it fails, skips the following entries that must also fail; the scan
     /// cannot change direction after that.
-    pub fn skip(&mut self, filter: &[ColumnFilter], direction: Direction) -> Skip {
+    pub fn skip(&mut self, filter: &[ColumnFilter], direction: Direction) -> SkipAction {
         let (key, is_forward) = (self.entry().key, direction == Direction::Forward);
-        let Some((start, next)) = mismatch(filter, key, is_forward) else { return Skip::None };
+        let Some((start, next)) = mismatch(filter, key, is_forward) else { return SkipAction::None };
         let prefix = &key[..start];
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();
         // The scan resumes at this key, or below it if scanning backward.
         let bound = match next.map(KeyRange::exact) {
             Some(range) => within(if is_forward { &range.low } else { &range.high }),
-            None if is_forward => behind(prefix).unwrap_or_else(|| self.range.end().to_vec()),
+            None if is_forward => prefix_successor(prefix).unwrap_or_else(|| self.range.end().to_vec()),
             None => prefix.to_vec(),
         };
         let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
-        let passed =
-            entries[self.at..].partition_point(|entry| (bytes[entry.key.clone()] < *bound) == is_forward);
-        self.at += passed;
-        let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
-        if self.at < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
-            return Skip::Near;
+        let passed = entries[self.position..]
+            .partition_point(|entry| (bytes[entry.key.clone()] < *bound) == is_forward);
+        self.position += passed;
+        let is_last = matches!(
+            self.state,
+            State::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+        );
+        if self.position < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
+            return SkipAction::WithinBatch;
         }
         let KeyRange { low, high, .. } = self.range.exact();
         let (low, high) =
@@ -94,6 +97,6 @@ impl BTreeScan {
             high.map_or(Bound::Unbounded, Bound::Excluded),
         );
         self.rescan(rest);
-        if self.range.is_empty { Skip::Near } else { Skip::Search }
+        if self.range.is_empty { SkipAction::WithinBatch } else { SkipAction::Search }
     }
 }

@@ -5,9 +5,9 @@
 //! of workers.
 
 use super::graph::Graph;
-use super::{FINISHED, ROW, VECTOR, entrance_key, hash_of, key, level_of, links_key};
+use super::{FULLY_LINKED, ROW, VECTOR, entry_point_key, hash_vector, key, links_key, node_level};
 use crate::btree::BulkBuilder;
-use crate::nearest::{NO_ROW, Nearest, pieces_of};
+use crate::nearest::{DUMMY_TID, VectorIndex, vector_chunks};
 use crate::tuple::Tid;
 use crate::workers::Workers;
 use redoubt_error::PgResult;
@@ -17,17 +17,17 @@ use std::collections::BTreeMap;
 
 /// A batch is at most the graph's size divided by this, because the nodes in a batch do not find each other as
 /// neighbours.
-const BATCH_PART: usize = 50;
+const BATCH_SIZE_DIVISOR: usize = 50;
 /// The maximum number of nodes in a batch.
-const BATCH_NODES: usize = 1024;
+const MAX_BATCH_NODES: usize = 1024;
 /// The minimum batch size that justifies starting threads.
-const SHARED_BATCH_NODES: usize = 16;
+const MIN_PARALLEL_BATCH_NODES: usize = 16;
 /// The memory overhead of a node, in addition to its coordinates, links and rows.
 const NODE_BYTES: usize = 256;
 
 /// Bulk-loads a new HNSW index. The index must not be used concurrently.
 pub struct GraphBuilder<'a> {
-    index: &'a Nearest,
+    index: &'a VectorIndex,
     m: usize,
     width: usize,
     nodes: BTreeMap<u64, Node>,
@@ -42,14 +42,14 @@ struct Node {
 /// A graph under construction, whose nodes are identified by their indexes in these slices. They are sorted by node
 /// number, so the first has the highest level.
 #[derive(Clone, Copy)]
-struct InMemory<'a> {
+struct InMemoryGraph<'a> {
     class: &'static VectorClass,
     vectors: &'a [&'a [u8]],
     /// The neighbour lists, indexed by node and then level.
     links: &'a [Vec<Vec<u64>>],
 }
 
-impl<'a> Graph for InMemory<'a> {
+impl<'a> Graph for InMemoryGraph<'a> {
     type Vector = &'a [u8];
     type Links = &'a [u64];
 
@@ -65,14 +65,14 @@ impl<'a> Graph for InMemory<'a> {
         Ok(&self.links[node as usize][usize::from(level)])
     }
 
-    fn entrance(&self) -> PgResult<Option<(u64, u8)>> {
+    fn entry_point(&self) -> PgResult<Option<(u64, u8)>> {
         Ok(Some((0, self.links[0].len() as u8 - 1)))
     }
 }
 
 impl<'a> GraphBuilder<'a> {
     /// Creates a builder that may use as much memory as the index's cache.
-    pub fn new(index: &'a Nearest, m: usize, ef_construction: usize) -> Self {
+    pub fn new(index: &'a VectorIndex, m: usize, ef_construction: usize) -> Self {
         Self { index, m, width: ef_construction, nodes: BTreeMap::new(), bytes: 0 }
     }
 
@@ -83,7 +83,7 @@ impl<'a> GraphBuilder<'a> {
 
     /// Adds a row. Rows with equal keys must be added in TID order.
     pub fn add(&mut self, key: &[u8], row: Tid) {
-        let mut number = hash_of(key);
+        let mut number = hash_vector(key);
         while self.nodes.get(&number).is_some_and(|node| node.vector != key) {
             number = number.wrapping_add(1);
         }
@@ -106,13 +106,13 @@ impl<'a> GraphBuilder<'a> {
         let mut tree = BulkBuilder::new(self.index.tree.clone(), Some(100))?;
         let mut add =
             |key: &[u8], row, payload: &[u8]| interrupts::check().and_then(|()| tree.add(key, row, payload));
-        add(&entrance_key(entrance, level_of(entrance, self.m)), NO_ROW, &[])?;
-        numbers.iter().try_for_each(|number| add(&key(FINISHED, *number, &[]), NO_ROW, &[]))?;
+        add(&entry_point_key(entrance, node_level(entrance, self.m)), DUMMY_TID, &[])?;
+        numbers.iter().try_for_each(|number| add(&key(FULLY_LINKED, *number, &[]), DUMMY_TID, &[]))?;
         for (number, levels) in numbers.iter().zip(&links) {
             for (level, links) in (0..).zip(levels) {
                 let payload =
                     Vec::from_iter(links.iter().flat_map(|link| numbers[*link as usize].to_be_bytes()));
-                add(&links_key(*number, level, 0), NO_ROW, &payload)?;
+                add(&links_key(*number, level, 0), DUMMY_TID, &payload)?;
             }
         }
         for (number, node) in &self.nodes {
@@ -120,7 +120,7 @@ impl<'a> GraphBuilder<'a> {
         }
         for (number, node) in &self.nodes {
             let name = key(VECTOR, *number, &[]);
-            pieces_of(&name, &node.vector).try_for_each(|(key, piece)| add(&key, NO_ROW, piece))?;
+            vector_chunks(&name, &node.vector).try_for_each(|(key, piece)| add(&key, DUMMY_TID, piece))?;
         }
         tree.finish()
     }
@@ -128,16 +128,21 @@ impl<'a> GraphBuilder<'a> {
     fn link(&self, numbers: &[u64], workers: Workers) -> PgResult<Vec<Vec<Vec<u64>>>> {
         let (class, m, width) = (self.index.class, self.m, self.width);
         let vectors: Vec<&[u8]> = self.nodes.values().map(|node| &node.vector[..]).collect();
-        let mut links = vec![vec![Vec::new(); usize::from(level_of(numbers[0], m)) + 1]];
+        let mut links = vec![vec![Vec::new(); usize::from(node_level(numbers[0], m)) + 1]];
         while links.len() < numbers.len() {
             let batch = links.len()
-                ..numbers.len().min(links.len() + (links.len() / BATCH_PART).clamp(1, BATCH_NODES));
-            let workers = if batch.len() < SHARED_BATCH_NODES { Workers(0) } else { workers };
-            let graph = InMemory { class, vectors: &vectors, links: &links };
+                ..numbers
+                    .len()
+                    .min(links.len() + (links.len() / BATCH_SIZE_DIVISOR).clamp(1, MAX_BATCH_NODES));
+            let workers = if batch.len() < MIN_PARALLEL_BATCH_NODES { Workers(0) } else { workers };
+            let graph = InMemoryGraph { class, vectors: &vectors, links: &links };
             let own: Vec<Vec<Vec<u64>>> = workers.map(batch.clone(), |node| {
                 let mut graph = graph;
-                let levels = graph.descend(vectors[node], level_of(numbers[node], m), width)?;
-                (0..).zip(levels).map(|(level, candidates)| graph.spread(candidates, level, m)).collect()
+                let levels = graph.descend(vectors[node], node_level(numbers[node], m), width)?;
+                (0..)
+                    .zip(levels)
+                    .map(|(level, candidates)| graph.select_neighbours(candidates, level, m))
+                    .collect()
             })?;
             let mut back: BTreeMap<(u64, u8), Vec<u64>> = BTreeMap::new();
             for (node, levels) in batch.zip(&own) {
@@ -149,7 +154,7 @@ impl<'a> GraphBuilder<'a> {
             }
             let changed = workers.map(back.iter(), |(&(from, level), new)| {
                 let mut graph = graph;
-                graph.limited(from, level, [graph.links(from, level)?, new].concat(), m)
+                graph.prune_links(from, level, [graph.links(from, level)?, new].concat(), m)
             })?;
             for ((from, level), new) in back.into_keys().zip(changed) {
                 links[from as usize][usize::from(level)] = new;
@@ -179,8 +184,8 @@ mod tests {
     #[test]
     fn links_go_in_all_directions_and_then_to_the_nearest() {
         let vectors = Vec::from_iter([50, 51, 52, 53, 54, 55, 56, 57, 58, 0].chunks(1));
-        let mut graph = InMemory { class: &LINE, vectors: &vectors, links: &[] };
-        let mut kept = |level| graph.limited(0, level, (1..10).collect(), 4).expect("no error");
+        let mut graph = InMemoryGraph { class: &LINE, vectors: &vectors, links: &[] };
+        let mut kept = |level| graph.prune_links(0, level, (1..10).collect(), 4).expect("no error");
         assert_eq!(kept(0), [1, 9, 2, 3, 4, 5]);
         assert_eq!(kept(1), [1, 9, 2]);
     }

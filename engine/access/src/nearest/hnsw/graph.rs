@@ -11,7 +11,7 @@ use std::collections::BinaryHeap;
 use std::ops::Deref;
 
 /// The number of upcoming candidates whose links are prefetched when a search reads uncached pages.
-const LINKS_AHEAD: usize = 7;
+const LINK_PREFETCH_COUNT: usize = 7;
 
 pub(super) type Candidate = (Distance, u64);
 
@@ -27,10 +27,10 @@ pub(super) trait Graph {
     fn links(&self, node: u64, level: u8) -> PgResult<Self::Links>;
 
     /// Returns the node at which searches start, and its level.
-    fn entrance(&self) -> PgResult<Option<(u64, u8)>>;
+    fn entry_point(&self) -> PgResult<Option<(u64, u8)>>;
 
     /// Whether vacuum is removing the node. Searches pass through such a node but do not return it.
-    fn is_doomed(&self, _node: u64) -> bool {
+    fn is_being_removed(&self, _node: u64) -> bool {
         false
     }
 
@@ -47,7 +47,7 @@ pub(super) trait Graph {
     /// Returns the `width` nearest nodes on each level from 0 to `top`, or to the graph's highest level if that is
     /// lower.
     fn descend(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
-        let Some((entrance, highest)) = self.entrance()? else { return Ok(Vec::new()) };
+        let Some((entrance, highest)) = self.entry_point()? else { return Ok(Vec::new()) };
         let (mut nearest, mut levels) = (Vec::from_iter(self.candidate(entrance, query)?), Vec::new());
         for level in (0..=highest).rev() {
             nearest = self.search_level(query, nearest, level, if level > top { 1 } else { width })?;
@@ -74,9 +74,9 @@ pub(super) trait Graph {
         {
             interrupts::check()?;
             let links = self.links(next.1, level)?;
-            if std::mem::replace(&mut cold_reads, ColdReads::now()).have_grown() {
+            if std::mem::replace(&mut cold_reads, ColdReads::now()).has_increased() {
                 // The first elements of a binary heap are among its best.
-                let likely_next = open.iter().take(LINKS_AHEAD).map(|candidate| candidate.0.1);
+                let likely_next = open.iter().take(LINK_PREFETCH_COUNT).map(|candidate| candidate.0.1);
                 self.read_ahead(
                     links.iter().copied().filter(|node| !seen.contains(node)),
                     likely_next,
@@ -87,7 +87,7 @@ pub(super) trait Graph {
                 let Some(candidate) = self.candidate(node, query)? else { continue };
                 if best.len() < width || Some(&candidate) < best.peek() {
                     open.push(Reverse(candidate));
-                    if !self.is_doomed(node) {
+                    if !self.is_being_removed(node) {
                         best.push(candidate);
                     }
                 }
@@ -102,7 +102,12 @@ pub(super) trait Graph {
     /// Selects the nearest candidates that lie in different directions: none is nearer to an already selected one than
     /// to the node being linked. The list is then filled to three quarters with the nearest other candidates. That
     /// improves recall, and leaves capacity for back links.
-    fn spread(&mut self, mut candidates: Vec<Candidate>, level: u8, m: usize) -> PgResult<Vec<u64>> {
+    fn select_neighbours(
+        &mut self,
+        mut candidates: Vec<Candidate>,
+        level: u8,
+        m: usize,
+    ) -> PgResult<Vec<u64>> {
         let most = max_links(level, m);
         candidates.sort_unstable();
         let (mut chosen, mut others) = (Vec::<(u64, Self::Vector)>::new(), Vec::new());
@@ -124,16 +129,16 @@ pub(super) trait Graph {
     }
 
     /// Returns the links that a node keeps on a level, pruning `links` if there are too many.
-    fn limited(&mut self, node: u64, level: u8, links: Vec<u64>, m: usize) -> PgResult<Vec<u64>> {
+    fn prune_links(&mut self, node: u64, level: u8, links: Vec<u64>, m: usize) -> PgResult<Vec<u64>> {
         if links.len() <= max_links(level, m) {
             return Ok(links);
         }
-        let own = self.vector(node)?.ok_or_else(crate::nearest::damaged)?;
+        let own = self.vector(node)?.ok_or_else(crate::nearest::corrupt_entry_error)?;
         let candidates = links
             .iter()
             .filter_map(|link| self.candidate(*link, &own).transpose())
             .collect::<PgResult<_>>()?;
-        self.spread(candidates, level, m)
+        self.select_neighbours(candidates, level, m)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Removes the nodes that no longer have rows, concurrently with insertions and searches. See rule 4 of the README.
 
 use super::graph::Graph;
-use super::{Doomed, FINISHED, LINKS, ROW, VECTOR, entrance_key, key, level_of};
+use super::{FULLY_LINKED, LINKS, ROW, RemovalSet, VECTOR, entry_point_key, key, node_level};
 use crate::heap::Direction;
-use crate::nearest::{NO_ROW, Nearest, damaged};
+use crate::nearest::{DUMMY_TID, VectorIndex, corrupt_entry_error};
 use redoubt_error::PgResult;
 use redoubt_functions::extension::NearestMethod;
 use redoubt_functions::interrupts;
@@ -12,18 +12,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Nodes are removed only if at least one in this many is unused, since removal has to read all links.
-const UNUSED_PART: usize = 20;
+const MIN_UNUSED_DIVISOR: usize = 20;
 /// The memory needed per removed node, including its neighbours.
-const DOOMED_BYTES: usize = 128;
+const BYTES_PER_REMOVED_NODE: usize = 128;
 
-impl Nearest {
+impl VectorIndex {
     /// Removes the graph nodes whose rows vacuum has removed, and returns how many. Only that vacuum may call this.
     ///
     /// # Errors
     /// Same as [`VectorIndex::insert`], or an interrupt.
     pub fn remove_unused_nodes(&mut self) -> PgResult<usize> {
         let NearestMethod::Hnsw { m, ef_construction } = self.method else { return Ok(0) };
-        let (most, mut removed) = ((self.cache_bytes / DOOMED_BYTES).max(2), 0);
+        let (most, mut removed) = ((self.cache_bytes / BYTES_PER_REMOVED_NODE).max(2), 0);
         loop {
             let unused = self.unused_nodes(most)?;
             if unused.is_empty() {
@@ -44,40 +44,41 @@ impl Nearest {
     }
 
     /// Returns up to `most` nodes without rows, or none if there are too few to be worth removing.
-    fn unused_nodes(&self, most: usize) -> PgResult<Doomed> {
-        let (mut scan, mut unused, mut last) = (self.scan(&[VECTOR]), Doomed::default(), None);
+    fn unused_nodes(&self, most: usize) -> PgResult<RemovalSet> {
+        let (mut scan, mut unused, mut last) = (self.scan(&[VECTOR]), RemovalSet::default(), None);
         let mut nodes = 0;
         while let Some(entry) = scan.next(Direction::Forward)?.filter(|_| unused.len() < most) {
             interrupts::check()?;
-            let node = node_of(entry.key)?;
+            let node = node_from_key(entry.key)?;
             if last.replace(node) != Some(node) {
                 nodes += 1;
-                unused.extend((!self.has(ROW, node)?).then_some(node));
+                unused.extend((!self.has_entry(ROW, node)?).then_some(node));
             }
         }
-        Ok(if unused.len() * UNUSED_PART < nodes { Doomed::default() } else { unused })
+        Ok(if unused.len() * MIN_UNUSED_DIVISOR < nodes { RemovalSet::default() } else { unused })
     }
 
-    fn remove_nodes(&mut self, unused: Doomed, m: usize, width: usize) -> PgResult<usize> {
+    fn remove_nodes(&mut self, unused: RemovalSet, m: usize, width: usize) -> PgResult<usize> {
         // Once marked, these nodes get no new rows, but some may have gained one since they were checked.
-        let mut confirmed = Doomed::default();
-        for &node in self.doom(unused)?.iter() {
+        let mut confirmed = RemovalSet::default();
+        for &node in self.mark_for_removal(unused)?.iter() {
             interrupts::check()?;
-            if !self.has(ROW, node)? {
-                self.tree.remove(&key(FINISHED, node, &[]), NO_ROW)?;
+            if !self.has_entry(ROW, node)? {
+                self.tree.remove(&key(FULLY_LINKED, node, &[]), DUMMY_TID)?;
                 confirmed.insert(node);
             }
         }
-        let doomed = self.doom(confirmed)?;
+        let doomed = self.mark_for_removal(confirmed)?;
         let (mut scan, mut neighbours) = (self.scan(&[LINKS]), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
             interrupts::check()?;
-            let (node, level) = (node_of(entry.key)?, *entry.key.get(9).ok_or_else(damaged)?);
-            let mut links = super::links_of(entry.payload);
+            let (node, level) =
+                (node_from_key(entry.key)?, *entry.key.get(9).ok_or_else(corrupt_entry_error)?);
+            let mut links = super::decode_links(entry.payload);
             if doomed.contains(&node) {
                 neighbours.extend(links.filter(|link| level == 0 && !doomed.contains(link)));
             } else if links.any(|link| doomed.contains(&link)) {
-                self.bypass_doomed(node, level, m, width)?;
+                self.relink_around_removed(node, level, m, width)?;
             }
         }
         neighbours.sort_unstable();
@@ -91,11 +92,11 @@ impl Nearest {
         }
         for &node in doomed.iter() {
             interrupts::check()?;
-            self.tree.remove(&entrance_key(node, level_of(node, m)), NO_ROW)?;
+            self.tree.remove(&entry_point_key(node, node_level(node, m)), DUMMY_TID)?;
             for kind in [LINKS, VECTOR] {
                 let mut scan = self.scan(&key(kind, node, &[]));
                 while let Some(entry) = scan.next(Direction::Forward)? {
-                    self.tree.remove(entry.key, NO_ROW)?;
+                    self.tree.remove(entry.key, DUMMY_TID)?;
                 }
             }
         }
@@ -103,36 +104,36 @@ impl Nearest {
     }
 
     /// Waits for in-progress insertions, and makes later ones avoid these nodes. The entry point is never marked.
-    fn doom(&mut self, mut nodes: Doomed) -> PgResult<Arc<Doomed>> {
+    fn mark_for_removal(&mut self, mut nodes: RemovalSet) -> PgResult<Arc<RemovalSet>> {
         let mut doomed = self.tree.graph_locks.exclusive();
-        if let Some((entrance, _)) = self.entrance()? {
+        if let Some((entrance, _)) = self.entry_point()? {
             nodes.remove(&entrance);
         }
         *doomed = Arc::new(nodes);
-        self.doomed = doomed.clone();
+        self.being_removed = doomed.clone();
         Ok(doomed.clone())
     }
 
     /// Replaces a node's links to nodes being removed with links to the best nodes reachable through them.
-    fn bypass_doomed(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
+    fn relink_around_removed(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
         let Some(vector) = self.vector(node)? else { return Ok(()) };
         let (mut open, mut seen, mut candidates) =
             (VecDeque::from([node]), FxHashSet::from_iter([node]), Vec::new());
         while let Some(through) = open.pop_front().filter(|_| candidates.len() < 2 * width) {
             interrupts::check()?;
             for link in self.links(through, level)?.into_iter().filter(|link| seen.insert(*link)) {
-                match self.is_doomed(link) {
+                match self.is_being_removed(link) {
                     true => open.push_back(link),
                     false => candidates.extend(self.candidate(link, &vector)?),
                 }
             }
         }
-        let chosen = self.spread(candidates, level, m)?;
+        let chosen = self.select_neighbours(candidates, level, m)?;
         self.add_links(node, level, &chosen, m, true)?;
         chosen.iter().try_for_each(|from| self.add_links(*from, level, &[node], m, false))
     }
 }
 
-fn node_of(key: &[u8]) -> PgResult<u64> {
-    super::last_number(key.get(..9).ok_or_else(damaged)?)
+fn node_from_key(key: &[u8]) -> PgResult<u64> {
+    super::trailing_u64(key.get(..9).ok_or_else(corrupt_entry_error)?)
 }

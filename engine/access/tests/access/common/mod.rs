@@ -18,10 +18,10 @@ pub const NODE: RelNode = RelNode(20_000);
 pub const HOT: UpdateOptions = UpdateOptions {
     key_changed: false,
     indexed_changed: false,
-    insert: InsertOptions { long_values: None, fillfactor: 100, appends: false },
+    insert: InsertOptions { toast: None, fillfactor: 100, append_only: false },
 };
 /// Options for an update that changes a key.
-pub const KEY: UpdateOptions = UpdateOptions { key_changed: true, indexed_changed: true, ..HOT };
+pub const KEY_UPDATE: UpdateOptions = UpdateOptions { key_changed: true, indexed_changed: true, ..HOT };
 
 pub fn desc() -> TupleDesc {
     TupleDesc::new(vec![
@@ -47,7 +47,7 @@ pub fn begin(engine: &Engine) -> Txn {
     engine.txns().begin(&engine.txns().connect(1), Isolation::ReadCommitted)
 }
 
-pub fn all(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<(Tid, i64, i64)> {
+pub fn scan_all(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<(Tid, i64, i64)> {
     let mut scan = HeapScan::new(heap.clone(), snapshot);
     let mut rows = Vec::new();
     while let Some((tid, tuple)) = scan.next(Direction::Forward).unwrap() {
@@ -69,17 +69,17 @@ pub fn insert(heap: &Heap, txn: &Txn, id: i64, amount: i64) -> Tid {
 
 /// Returns the TID and amount of the version visible to `snapshot`, for the row that an index entry for `root` points
 /// to.
-pub fn via_index(heap: &Heap, root: Tid, snapshot: &Snapshot) -> Option<(Tid, i64)> {
+pub fn fetch_via_index(heap: &Heap, root: Tid, snapshot: &Snapshot) -> Option<(Tid, i64)> {
     let mut buf = FetchBuf::default();
     let tid = heap.fetch_from_index(root, snapshot, &mut buf).unwrap()?;
     Some((tid, read(buf.tuple()).1))
 }
 
 /// A small deterministic random number generator, so that runs are repeatable.
-pub struct Dice(pub u64);
+pub struct TestRng(pub u64);
 
-impl Dice {
-    pub fn roll(&mut self, sides: u64) -> u64 {
+impl TestRng {
+    pub fn next_below(&mut self, sides: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;

@@ -1,6 +1,6 @@
 //! Imports into memory the parts of a server's catalogs that the analyzer needs.
 
-use super::Known;
+use super::ServerState;
 use crate::client::Client;
 use redoubt_catalog::rows::CATALOGS;
 use redoubt_catalog::{MemoryCatalog, WriteStore, system_catalog};
@@ -8,10 +8,10 @@ use redoubt_functions::{ArrayValue, DateOrder, Datum, Oid, Settings, types as t}
 use std::sync::Arc;
 
 /// The first OID to import. Rows with lower OIDs exist in every database.
-const FIRST: Oid = 12000;
+const FIRST_IMPORTED_OID: Oid = 12000;
 
 /// The catalogs to import, each with the key that selects the rows not present in every database.
-const SOURCES: &[(&str, &str)] = &[
+const IMPORTED_CATALOGS: &[(&str, &str)] = &[
     ("pg_namespace", "oid"),
     ("pg_class", "oid"),
     ("pg_attribute", "attrelid"),
@@ -39,7 +39,7 @@ const SOURCES: &[(&str, &str)] = &[
 
 /// Reads the catalogs, search path and settings of a session. Returns `None` if they cannot be read, as in a failed
 /// transaction.
-pub fn known(client: &mut Client) -> Option<Known> {
+pub fn read_server_state(client: &mut Client) -> Option<ServerState> {
     let rows = client
         .query("select s::regnamespace::oid from unnest(current_schemas(true)) with ordinality u(s, n) order by n")
         .ok()?;
@@ -48,12 +48,12 @@ pub fn known(client: &mut Client) -> Option<Known> {
     let catalog = MemoryCatalog::new();
     // Deparsed text must qualify all names. The same session is used, because only it sees its uncommitted changes.
     client.query("set search_path = ''").ok()?;
-    for (name, key) in SOURCES {
+    for (name, key) in IMPORTED_CATALOGS {
         import(client, &catalog, name, key)?;
     }
     client.query(&format!("set search_path = {before}")).ok()?;
     let settings = Settings { date_order: date_order(client)?, ..Settings::default() };
-    Some(Known { catalog, path, settings })
+    Some(ServerState { catalog, path, settings })
 }
 
 fn date_order(client: &mut Client) -> Option<DateOrder> {
@@ -70,8 +70,8 @@ fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -
     let system = system_catalog(columns.oid).unwrap();
     let columns = system.columns;
     let shown: Vec<String> =
-        columns.columns.iter().map(|(column, oid)| expression(name, column, *oid)).collect();
-    let mut condition = format!("{key} >= {FIRST}");
+        columns.columns.iter().map(|(column, oid)| column_expression(name, column, *oid)).collect();
+    let mut condition = format!("{key} >= {FIRST_IMPORTED_OID}");
     if name == "pg_depend" {
         condition += " and deptype = 'i' and refclassid = 1259 and classid = 1259";
     }
@@ -93,7 +93,7 @@ fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -
 }
 
 /// The SQL expression that reads a column: its text prefixed with `=`, or an empty string for NULL.
-fn expression(catalog: &str, column: &str, oid: Oid) -> String {
+fn column_expression(catalog: &str, column: &str, oid: Oid) -> String {
     let value = match (catalog, column) {
         ("pg_attrdef", "adbin") => "pg_get_expr(adbin, adrelid)".to_owned(),
         ("pg_constraint", "conbin") => "pg_get_expr(conbin, conrelid)".to_owned(),
@@ -138,7 +138,7 @@ fn parse(text: &str, oid: Oid) -> Datum {
         }
         t::OID_ARRAY | t::INT2_ARRAY | t::CHAR_ARRAY | t::TEXT_ARRAY | t::FLOAT4_ARRAY => {
             let element = element(oid);
-            let elems = items(text).iter().map(|item| parse(item, element)).collect();
+            let elems = array_elements(text).iter().map(|item| parse(item, element)).collect();
             Datum::Array(Arc::new(ArrayValue::from_elems(element, elems)))
         }
         _ => Datum::text(text),
@@ -146,7 +146,7 @@ fn parse(text: &str, oid: Oid) -> Datum {
 }
 
 /// The elements of an array's text.
-fn items(text: &str) -> Vec<String> {
+fn array_elements(text: &str) -> Vec<String> {
     let inner = text.trim_start_matches(|c| c != '{').trim_start_matches('{').trim_end_matches('}');
     if inner.is_empty() {
         return Vec::new();

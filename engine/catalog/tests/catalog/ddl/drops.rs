@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn dependencies_are_those_of_postgresql() {
+fn dependencies_match_postgresql() {
     let expect = "\
 a constraint dom_check -> type s.dom
 a constraint t_b_c_key on table s.t -> column b of table s.t
@@ -54,16 +54,16 @@ n type s.e -> schema s
 n view s.v -> schema s";
     let mut expect: Vec<&str> = expect.lines().collect();
     expect.sort_unstable();
-    assert_eq!(dependencies(&make()), expect);
+    assert_eq!(dependencies(&create_sample_schema()), expect);
 }
 
 #[test]
-fn drops_are_refused_with_postgresqls_words() {
-    let made = make();
+fn drop_errors_match_postgresql() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
-    let drop = |object| ddl.drop_objects(&[object], Behavior::Restrict);
+    let drop = |object| ddl.drop_objects(&[object], DeletionBehavior::Restrict);
     let check = |object, message: &str, detail: Option<&str>, hint: &str| {
-        let error = fails(drop(object), message);
+        let error = assert_fails_with(drop(object), message);
         assert_eq!(error.code(), code::DEPENDENT_OBJECTS_STILL_EXIST);
         assert_eq!(error.fields().detail.as_deref(), detail);
         assert_eq!(error.fields().hint.as_deref(), Some(hint));
@@ -126,23 +126,23 @@ fn drops_are_refused_with_postgresqls_words() {
         None,
         "You can drop type s.u instead.",
     );
-    fails(
+    assert_fails_with(
         drop(ObjectAddress::type_(t::INT4)),
         "cannot drop type integer because it is required by the database system",
     );
-    fails(
+    assert_fails_with(
         drop(ObjectAddress::new(class::PROC, 177)),
         "cannot drop function int4pl(integer,integer) because it is required by the database system",
     );
     // None of the failed drops changed anything.
-    assert_eq!(dependencies(&made), dependencies(&make()));
+    assert_eq!(dependencies(&made), dependencies(&create_sample_schema()));
 }
 
 #[test]
-fn drop_cascade_takes_along_what_depends() {
-    let made = make();
+fn drop_cascade_drops_dependent_objects() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
-    let dropped = ddl.drop_objects(&[ObjectAddress::relation(made.t)], Behavior::Cascade).unwrap();
+    let dropped = ddl.drop_objects(&[ObjectAddress::relation(made.t)], DeletionBehavior::Cascade).unwrap();
     let notice = &dropped.notices[0];
     assert_eq!(notice.message(), "drop cascades to 2 other objects");
     assert_eq!(
@@ -161,11 +161,11 @@ fn drop_cascade_takes_along_what_depends() {
 
 #[test]
 fn dropping_the_schema_leaves_nothing() {
-    let made = make();
+    let made = create_sample_schema();
     let ddl = made.ddl();
     ddl.set_comment(ObjectAddress::column(made.t, 1), Some("first")).unwrap();
     let schema = ObjectAddress::new(class::NAMESPACE, made.schema);
-    let dropped = ddl.drop_objects(&[schema], Behavior::Cascade).unwrap();
+    let dropped = ddl.drop_objects(&[schema], DeletionBehavior::Cascade).unwrap();
     assert_eq!(dropped.notices[0].message(), "drop cascades to 7 other objects");
     let view = made.catalog.view();
     assert!(view.scan::<PgDepend>().unwrap().iter().all(|row| row.objid < 16384));

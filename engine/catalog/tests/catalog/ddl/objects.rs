@@ -3,8 +3,8 @@
 use super::*;
 
 #[test]
-fn a_table_is_put_together() {
-    let made = make();
+fn table_descriptor_has_all_its_parts() {
+    let made = create_sample_schema();
     let table = made.relation(made.t);
     assert_eq!((&*table.name, table.kind, table.class.relnatts, table.class.relchecks), ("t", 'r', 4, 1));
     assert!(table.class.relhasindex && table.class.relhastriggers);
@@ -33,34 +33,37 @@ fn a_table_is_put_together() {
 
 #[test]
 fn names_collide_as_in_postgresql() {
-    let made = make();
+    let made = create_sample_schema();
     let ddl = made.ddl();
     let table =
         |name: &str, columns| NewRelation { columns, ..NewRelation::new('r', made.schema, name, POSTGRES) };
-    let error = fails(ddl.create_relation(&table("t", vec![])), "relation \"t\" already exists");
+    let error = assert_fails_with(ddl.create_relation(&table("t", vec![])), "relation \"t\" already exists");
     assert_eq!(error.code(), code::DUPLICATE_TABLE);
-    let error = fails(ddl.create_relation(&table("e", vec![])), "type \"e\" already exists");
+    let error = assert_fails_with(ddl.create_relation(&table("e", vec![])), "type \"e\" already exists");
     assert!(error.fields().hint.as_deref().unwrap().starts_with("A relation has an associated type"));
-    fails(ddl.create_enum::<&str>(made.schema, "t", POSTGRES, &[]), "type \"t\" already exists");
-    fails(ddl.create_schema("s", POSTGRES, false), "schema \"s\" already exists");
-    fails(ddl.create_schema("pg_x", POSTGRES, false), "unacceptable schema name \"pg_x\"");
+    assert_fails_with(ddl.create_enum::<&str>(made.schema, "t", POSTGRES, &[]), "type \"t\" already exists");
+    assert_fails_with(ddl.create_schema("s", POSTGRES, false), "schema \"s\" already exists");
+    assert_fails_with(ddl.create_schema("pg_x", POSTGRES, false), "unacceptable schema name \"pg_x\"");
     let twice = vec![int("a"), int("a")];
-    fails(ddl.create_relation(&table("x", twice)), "column \"a\" specified more than once");
+    assert_fails_with(ddl.create_relation(&table("x", twice)), "column \"a\" specified more than once");
     let system = vec![int("xmin")];
-    fails(
+    assert_fails_with(
         ddl.create_relation(&table("x", system)),
         "column name \"xmin\" conflicts with a system column name",
     );
     let pseudo = vec![column("a", t::ANYELEMENT, -1, 0)];
-    fails(ddl.create_relation(&table("x", pseudo)), "column \"a\" has pseudo-type anyelement");
-    fails(ddl.add_column(made.t, &int("b")), "column \"b\" of relation \"t\" already exists");
+    assert_fails_with(ddl.create_relation(&table("x", pseudo)), "column \"a\" has pseudo-type anyelement");
+    assert_fails_with(ddl.add_column(made.t, &int("b")), "column \"b\" of relation \"t\" already exists");
     let check = NewConstraint::new('c', made.schema, made.t, "t_pkey");
-    fails(ddl.create_constraint(&check), "constraint \"t_pkey\" for relation \"t\" already exists");
+    assert_fails_with(
+        ddl.create_constraint(&check),
+        "constraint \"t_pkey\" for relation \"t\" already exists",
+    );
 }
 
 #[test]
-fn array_types_give_way() {
-    let made = make();
+fn conflicting_array_types_are_renamed() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
     ddl.create_relation(&NewRelation::new('c', made.schema, "_u", POSTGRES)).unwrap();
     let view = made.catalog.view();
@@ -71,8 +74,8 @@ fn array_types_give_way() {
 }
 
 #[test]
-fn columns_come_and_go() {
-    let made = make();
+fn columns_can_be_added_and_dropped() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
     let missing = redoubt_functions::Datum::Int4(7);
     let attnum =
@@ -81,14 +84,14 @@ fn columns_come_and_go() {
     let table = made.relation(made.t);
     assert!(matches!(table.desc.attrs[4].missing, Some(redoubt_functions::Datum::Int4(7))));
     // The index on the column is dropped without a notice; the table remains.
-    let dropped = ddl.drop_objects(&[ObjectAddress::column(made.t, 4)], Behavior::Restrict).unwrap();
+    let dropped = ddl.drop_objects(&[ObjectAddress::column(made.t, 4)], DeletionBehavior::Restrict).unwrap();
     assert!(dropped.notices.is_empty());
     let table = made.relation(made.t);
     assert!(table.desc.attrs[3].dropped);
     assert_eq!(&*table.desc.attrs[3].name, "........pg.dropped.4........");
     assert_eq!(table.indexes.len(), 2);
-    let error = fails(
-        ddl.drop_objects(&[ObjectAddress::column(made.t, 3)], Behavior::Restrict),
+    let error = assert_fails_with(
+        ddl.drop_objects(&[ObjectAddress::column(made.t, 3)], DeletionBehavior::Restrict),
         "cannot drop column c of table s.t because other objects depend on it",
     );
     assert_eq!(error.fields().detail.as_deref(), Some("view s.v depends on column c of table s.t"));
@@ -103,24 +106,27 @@ fn columns_come_and_go() {
 }
 
 #[test]
-fn enum_labels_find_their_places() {
-    let made = make();
+fn enum_labels_are_inserted_in_order() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
     let labels = || -> Vec<String> {
         let members = made.catalog.view().enum_members(made.e).unwrap();
         members.iter().map(|member| member.enumlabel.to_string()).collect()
     };
-    ddl.add_enum_label(made.e, "z", NewEnumLabel::Last).unwrap();
-    ddl.add_enum_label(made.e, "w", NewEnumLabel::Before("x")).unwrap();
+    ddl.add_enum_label(made.e, "z", EnumLabelPosition::Last).unwrap();
+    ddl.add_enum_label(made.e, "w", EnumLabelPosition::Before("x")).unwrap();
     assert_eq!(labels(), ["w", "x", "y", "z"]);
     for n in 0..60 {
-        ddl.add_enum_label(made.e, &format!("x{n}"), NewEnumLabel::After("x")).unwrap();
+        ddl.add_enum_label(made.e, &format!("x{n}"), EnumLabelPosition::After("x")).unwrap();
         assert_eq!(labels()[1..3], ["x".to_string(), format!("x{n}")]);
     }
     assert_eq!(labels().len(), 64);
-    fails(ddl.add_enum_label(made.e, "x", NewEnumLabel::Last), "enum label \"x\" already exists");
-    fails(
-        ddl.add_enum_label(made.e, "n", NewEnumLabel::After("nil")),
+    assert_fails_with(
+        ddl.add_enum_label(made.e, "x", EnumLabelPosition::Last),
+        "enum label \"x\" already exists",
+    );
+    assert_fails_with(
+        ddl.add_enum_label(made.e, "n", EnumLabelPosition::After("nil")),
         "\"nil\" is not an existing enum label",
     );
     ddl.rename_enum_label(made.e, "w", "first").unwrap();
@@ -133,10 +139,10 @@ fn roles_and_databases() {
     let ddl = Ddl::new(&catalog, PATH);
     let r1 = ddl.create_role(&NewRole::new("r1")).unwrap();
     let r2 = ddl.create_role(&NewRole::new("r2")).unwrap();
-    fails(ddl.create_role(&NewRole::new("r1")), "role \"r1\" already exists");
-    fails(ddl.create_role(&NewRole::new("pg_x")), "role name \"pg_x\" is reserved");
+    assert_fails_with(ddl.create_role(&NewRole::new("r1")), "role \"r1\" already exists");
+    assert_fails_with(ddl.create_role(&NewRole::new("pg_x")), "role name \"pg_x\" is reserved");
     ddl.grant_role(r1, r2, POSTGRES, false).unwrap();
-    fails(ddl.grant_role(r2, r1, POSTGRES, false), "role \"r2\" is a member of role \"r1\"");
+    assert_fails_with(ddl.grant_role(r2, r1, POSTGRES, false), "role \"r2\" is a member of role \"r1\"");
     assert_eq!(catalog.view().roles_of(r2, true).unwrap(), [r2, r1]);
     let table = NewRelation { columns: vec![int("a")], ..NewRelation::new('r', PUBLIC, "rt", r1) };
     let table = ddl.create_relation(&table).unwrap();
@@ -145,12 +151,18 @@ fn roles_and_databases() {
         [redoubt_catalog::acl::AclItem::from_stored(&format!("{r2}=r/{r1}")).unwrap()].into(),
     );
     ddl.set_relation_acl(table, Some(acl)).unwrap();
-    let error = fails(ddl.drop_role(r1), "role \"r1\" cannot be dropped because some objects depend on it");
+    let error = assert_fails_with(
+        ddl.drop_role(r1),
+        "role \"r1\" cannot be dropped because some objects depend on it",
+    );
     assert_eq!(error.fields().detail.as_deref(), Some("owner of table rt\nowner of schema r1"));
-    let error = fails(ddl.drop_role(r2), "role \"r2\" cannot be dropped because some objects depend on it");
+    let error = assert_fails_with(
+        ddl.drop_role(r2),
+        "role \"r2\" cannot be dropped because some objects depend on it",
+    );
     assert_eq!(error.fields().detail.as_deref(), Some("privileges for table rt"));
     let objects = [ObjectAddress::relation(table), ObjectAddress::new(class::NAMESPACE, schema)];
-    ddl.drop_objects(&objects, Behavior::Restrict).unwrap();
+    ddl.drop_objects(&objects, DeletionBehavior::Restrict).unwrap();
     ddl.drop_role(r1).unwrap();
     ddl.drop_role(r2).unwrap();
     assert_eq!(catalog.view().scan::<PgAuthMembers>().unwrap().len(), 3);
@@ -164,16 +176,16 @@ fn roles_and_databases() {
         allow_connections: true,
     };
     let oid = ddl.create_database(&database).unwrap();
-    fails(ddl.create_database(&database), "database \"d\" already exists");
-    fails(ddl.drop_database(1), "cannot drop a template database");
-    fails(ddl.drop_database(5), "cannot drop the currently open database");
+    assert_fails_with(ddl.create_database(&database), "database \"d\" already exists");
+    assert_fails_with(ddl.drop_database(1), "cannot drop a template database");
+    assert_fails_with(ddl.drop_database(5), "cannot drop the currently open database");
     ddl.drop_database(oid).unwrap();
     assert!(catalog.view().database_by_name("d").unwrap().is_none());
 }
 
 #[test]
-fn objects_of_other_kinds() {
-    let made = make();
+fn generic_object_ddl_works() {
+    let made = create_sample_schema();
     let ddl = made.ddl();
     let view = made.catalog.view();
     let function = |name: &str, arguments: Vec<Oid>| NewFunction {
@@ -195,13 +207,16 @@ fn objects_of_other_kinds() {
     let g = ddl.create_function(&function("g", vec![t::INT4, t::TEXT]), None).unwrap();
     let (f, g) = (ObjectAddress::new(class::PROC, f), ObjectAddress::new(class::PROC, g));
     assert_eq!(ddl.describe(f).unwrap(), "function s.f(integer,text)");
-    let error = fails(ddl.rename_object(g, "f"), "function f(integer, text) already exists in schema \"s\"");
+    let error = assert_fails_with(
+        ddl.rename_object(g, "f"),
+        "function f(integer, text) already exists in schema \"s\"",
+    );
     assert_eq!(error.code(), code::DUPLICATE_FUNCTION);
     ddl.move_object(g, PUBLIC).unwrap();
     ddl.rename_object(g, "f").unwrap();
     assert_eq!(ddl.describe(g).unwrap(), "function f(integer,text)");
-    let error = fails(
-        ddl.drop_objects(&[ObjectAddress::type_(made.e)], Behavior::Restrict),
+    let error = assert_fails_with(
+        ddl.drop_objects(&[ObjectAddress::type_(made.e)], DeletionBehavior::Restrict),
         "cannot drop type s.e because other objects depend on it",
     );
     assert_eq!(
@@ -214,7 +229,10 @@ fn objects_of_other_kinds() {
     let role = ddl.create_role(&NewRole::new("owner")).unwrap();
     ddl.change_object_owner(f, role).unwrap();
     assert_eq!(view.proc_by_oid(f.object).unwrap().unwrap().proowner, role);
-    fails(ddl.drop_role(role), "role \"owner\" cannot be dropped because some objects depend on it");
+    assert_fails_with(
+        ddl.drop_role(role),
+        "role \"owner\" cannot be dropped because some objects depend on it",
+    );
 
     let oid = ddl.allocate_oid().unwrap();
     let collation = PgCollation {
@@ -224,11 +242,14 @@ fn objects_of_other_kinds() {
         collowner: role,
         ..(*view.collation_by_oid(950).unwrap().unwrap()).clone()
     };
-    let ties = ObjectTies { namespace: made.schema, owner: role, ..ObjectTies::default() };
+    let ties = ObjectDependencies { namespace: made.schema, owner: role, ..ObjectDependencies::default() };
     ddl.create_object(&collation, oid, &ties).unwrap();
     let collation = ObjectAddress::new(class::COLLATION, oid);
     assert_eq!(ddl.describe(collation).unwrap(), "collation s.mine");
-    fails(ddl.rename_object(collation, "mine"), "collation \"mine\" already exists in schema \"s\"");
-    ddl.drop_objects(&[collation, f, g], Behavior::Restrict).unwrap();
+    assert_fails_with(
+        ddl.rename_object(collation, "mine"),
+        "collation \"mine\" already exists in schema \"s\"",
+    );
+    ddl.drop_objects(&[collation, f, g], DeletionBehavior::Restrict).unwrap();
     ddl.drop_role(role).unwrap();
 }

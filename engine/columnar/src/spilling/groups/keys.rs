@@ -13,7 +13,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 /// Creates the best hash table for keys of the given types.
-pub(super) fn table_of(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
+pub(super) fn new_key_table(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
     Ok(match keys.fields().iter().map(|key| key.data_type()).collect::<Vec<_>>()[..] {
         [] => Box::new(NoKeys),
         [DataType::Int32] => Box::new(IntegerKeys::<Int32Type>::new()),

@@ -5,7 +5,7 @@ use super::table::keys_of;
 use crate::repr::widen;
 use crate::run::BATCH_ROWS;
 use crate::spilling::Exec;
-use crate::spilling::buckets::{Batches, evaluate, without_nulls};
+use crate::spilling::buckets::{BatchStream, evaluate, non_null_keys_mask};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp::eq;
@@ -21,42 +21,42 @@ use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
 /// Marks the end of a hash chain.
-const END: u32 = u32::MAX;
+const CHAIN_END: u32 = u32::MAX;
 /// A search yields after this many rounds.
-const ROUNDS_PER_TURN: usize = 16;
+const ROUNDS_PER_YIELD: usize = 16;
 
-pub(super) fn is_existence(kind: JoinType) -> bool {
+pub(super) fn is_semi_or_anti(kind: JoinType) -> bool {
     matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::RightSemi | JoinType::RightAnti)
 }
 
 /// Hash chains: rows with the same tag, linked in row order.
-struct Chains {
+struct HashChains {
     first: HashMap<u64, u32>,
     next: Vec<AtomicU32>,
 }
 
-impl Chains {
-    fn of(tags: impl DoubleEndedIterator<Item = (u32, u64)>, rows: usize) -> Chains {
+impl HashChains {
+    fn build(tags: impl DoubleEndedIterator<Item = (u32, u64)>, rows: usize) -> HashChains {
         let mut first = HashMap::with_capacity(rows);
-        let mut next: Vec<_> = (0..rows).map(|_| AtomicU32::new(END)).collect();
+        let mut next: Vec<_> = (0..rows).map(|_| AtomicU32::new(CHAIN_END)).collect();
         for (row, tag) in tags.rev() {
-            *next[row as usize].get_mut() = first.insert(tag, row).unwrap_or(END);
+            *next[row as usize].get_mut() = first.insert(tag, row).unwrap_or(CHAIN_END);
         }
-        Chains { first, next }
+        HashChains { first, next }
     }
 
-    fn after(&self, row: u32) -> u32 {
+    fn next_row(&self, row: u32) -> u32 {
         self.next[row as usize].load(Relaxed)
     }
 }
 
 /// The rows and keys of one side of the join.
-struct Side {
+struct KeyedRows {
     rows: RecordBatch,
     keys: Vec<ArrayRef>,
 }
 
-impl Side {
+impl KeyedRows {
     /// Whether the key is a single integer, so that equal tags imply equal keys.
     fn is_exact(&self) -> bool {
         matches!(&self.keys[..], [key] if key.data_type().is_signed_integer())
@@ -71,66 +71,66 @@ impl Side {
                 .zip(widen(&self.keys[0]).values())
                 .for_each(|(tag, key)| *tag = key.cast_unsigned());
         } else {
-            create_hashes(&self.keys, &RandomState::with_seed(END.into()), &mut tags)?;
+            create_hashes(&self.keys, &RandomState::with_seed(CHAIN_END.into()), &mut tags)?;
         }
-        let matchable = without_nulls(&self.keys);
+        let matchable = non_null_keys_mask(&self.keys);
         let can_match =
             move |(row, _): &(u32, u64)| matchable.as_ref().is_none_or(|rows| rows.is_valid(*row as usize));
         Ok((0..tags.len() as u32).zip(tags).filter(can_match))
     }
 }
 
-struct Existence {
+struct SemiAntiJoin {
     join: Exec,
-    table: Side,
-    chains: Chains,
+    build_side: KeyedRows,
+    chains: HashChains,
     /// If the join returns build-side rows, whether each of them has a match.
-    found: Option<Vec<AtomicBool>>,
+    matched: Option<Vec<AtomicBool>>,
     /// The number of probe inputs that have not ended.
-    open: AtomicUsize,
+    active_probes: AtomicUsize,
     time: Time,
 }
 
 /// Returns the output stream for each probe input. If the join returns build-side rows, the last input to end returns
 /// all of them.
-pub(super) fn probe_each(
+pub(super) fn semi_anti_join(
     join: &Exec,
     rows: RecordBatch,
-    probes: Vec<Batches>,
+    probes: Vec<BatchStream>,
     time: Time,
-) -> Result<Vec<Batches>> {
+) -> Result<Vec<BatchStream>> {
     let (described, _timer) = (as_join(join), time.timer());
     let (count, kind) = (rows.num_rows(), *described.join_type());
     if count == 0 && kind != JoinType::RightAnti {
         return Ok(probes.iter().map(|_| stream::empty().boxed()).collect());
     }
-    let table = Side { keys: evaluate(&keys_of(described, 0), &rows)?, rows };
+    let build_side = KeyedRows { keys: evaluate(&keys_of(described, 0), &rows)?, rows };
     let is_left = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti);
-    let shared = Arc::new(Existence {
+    let shared = Arc::new(SemiAntiJoin {
         join: join.clone(),
-        chains: Chains::of(table.tags()?, count),
-        table,
-        found: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
-        open: AtomicUsize::new(probes.len()),
+        chains: HashChains::build(build_side.tags()?, count),
+        build_side,
+        matched: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
+        active_probes: AtomicUsize::new(probes.len()),
         time: time.clone(),
     });
-    let result = |probe: Batches| {
+    let result = |probe: BatchStream| {
         let (probing, ending) = (shared.clone(), shared.clone());
         let probed = probe.try_filter_map(move |batch| probing.clone().probe(batch));
-        let rest = stream::once(async { stream::iter(ending.end()) }).flatten();
+        let rest = stream::once(async { stream::iter(ending.finish_probe()) }).flatten();
         probed.chain(rest).try_filter(|batch| future::ready(batch.num_rows() > 0)).boxed()
     };
     Ok(probes.into_iter().map(result).collect())
 }
 
-impl Existence {
-    fn end(self: Arc<Self>) -> impl Iterator<Item = Result<RecordBatch>> {
-        let is_last = self.open.fetch_sub(1, AcqRel) == 1;
-        let count = self.found.as_ref().filter(|_| is_last).map_or(0, Vec::len);
+impl SemiAntiJoin {
+    fn finish_probe(self: Arc<Self>) -> impl Iterator<Item = Result<RecordBatch>> {
+        let is_last = self.active_probes.fetch_sub(1, AcqRel) == 1;
+        let count = self.matched.as_ref().filter(|_| is_last).map_or(0, Vec::len);
         (0..count).step_by(BATCH_ROWS).map(move |start| {
-            let (found, rows) = (self.found.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
+            let (found, rows) = (self.matched.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
             let matched = BooleanBuffer::collect_bool(rows, |row| found[start + row].load(Relaxed));
-            self.result(&self.table.rows.slice(start, rows), matched)
+            self.result(&self.build_side.rows.slice(start, rows), matched)
         })
     }
 
@@ -145,12 +145,12 @@ impl Existence {
 
     async fn probe(self: Arc<Self>, rows: RecordBatch) -> Result<Option<RecordBatch>> {
         let (join, timer) = (as_join(&self.join), self.time.timer());
-        let probe = Side { keys: evaluate(&keys_of(join, 1), &rows)?, rows };
+        let probe = KeyedRows { keys: evaluate(&keys_of(join, 1), &rows)?, rows };
         let hits =
             probe.tags()?.filter_map(|(row, tag)| Some((row, *self.chains.first.get(&tag)?))).collect();
         timer.done();
         let is_decided = probe.is_exact() && join.filter().is_none();
-        let Some(found) = &self.found else {
+        let Some(found) = &self.matched else {
             let mut matched = vec![false; probe.rows.num_rows()];
             let searched = if is_decided { hits } else { self.search(&probe, 1, hits, &self.chains).await? };
             searched.into_iter().for_each(|(row, _)| matched[row as usize] = true);
@@ -159,13 +159,13 @@ impl Existence {
         let heads = hits.iter().map(|&(row, head)| (row, u64::from(head)));
         if is_decided {
             for (_, head) in heads {
-                self.each_unfound(found, head as u32, |row| found[row as usize].store(true, Relaxed));
+                self.for_each_unmatched(found, head as u32, |row| found[row as usize].store(true, Relaxed));
             }
             return Ok(None);
         }
-        let (candidates, mut askers) = (Chains::of(heads, probe.rows.num_rows()), Vec::new());
+        let (candidates, mut askers) = (HashChains::build(heads, probe.rows.num_rows()), Vec::new());
         for (&head, &first) in &candidates.first {
-            self.each_unfound(found, head as u32, |row| askers.push((row, first)));
+            self.for_each_unmatched(found, head as u32, |row| askers.push((row, first)));
         }
         for askers in askers.chunks(BATCH_ROWS) {
             for (row, _) in self.search(&probe, 0, askers.to_vec(), &candidates).await? {
@@ -177,10 +177,10 @@ impl Existence {
 
     /// Visits the unmatched rows of a chain, and unlinks the matched ones. Threads may do this concurrently, because
     /// any link that they store skips only matched rows.
-    fn each_unfound(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
+    fn for_each_unmatched(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
         let (mut kept, mut row) = (head, head);
-        while row != END {
-            let next = self.chains.after(row);
+        while row != CHAIN_END {
+            let next = self.chains.next_row(row);
             if !found[row as usize].load(Relaxed) {
                 visit(row);
                 kept = row;
@@ -195,35 +195,35 @@ impl Existence {
     /// Each round tries twice as many candidates as the previous one.
     async fn search(
         &self,
-        probe: &Side,
+        probe: &KeyedRows,
         side: usize,
-        mut askers: Vec<(u32, u32)>,
-        candidates: &Chains,
+        mut pending: Vec<(u32, u32)>,
+        candidates: &HashChains,
     ) -> Result<Vec<(u32, u32)>> {
         let (mut matched, mut step, mut rounds) = (Vec::new(), 1, 0);
-        while !askers.is_empty() {
+        while !pending.is_empty() {
             let timer = self.time.timer();
             let (mut places, mut pairs) = (Vec::new(), [Vec::new(), Vec::new()]);
-            for (place, (row, candidate)) in askers.iter_mut().enumerate() {
+            for (place, (row, candidate)) in pending.iter_mut().enumerate() {
                 let end = places.len() + step;
-                while places.len() < end && *candidate != END {
+                while places.len() < end && *candidate != CHAIN_END {
                     places.push(place as u32);
                     pairs[side].push(*row);
                     pairs[1 - side].push(*candidate);
-                    *candidate = candidates.after(*candidate);
+                    *candidate = candidates.next_row(*candidate);
                 }
             }
             let [of_table, of_probe] = pairs;
-            let passing = self.passing(probe, [of_table, of_probe, places].map(UInt32Array::from))?;
+            let passing = self.matching_labels(probe, [of_table, of_probe, places].map(UInt32Array::from))?;
             for place in passing.values().chunk_by(PartialEq::eq).map(|same| same[0] as usize) {
-                matched.push(askers[place]);
-                askers[place].1 = END;
+                matched.push(pending[place]);
+                pending[place].1 = CHAIN_END;
             }
-            askers.retain(|(_, candidate)| *candidate != END);
-            step = (step * 2).min(BATCH_ROWS / askers.len().max(1)).max(1);
+            pending.retain(|(_, candidate)| *candidate != CHAIN_END);
+            step = (step * 2).min(BATCH_ROWS / pending.len().max(1)).max(1);
             timer.done();
             rounds += 1;
-            if rounds % ROUNDS_PER_TURN == 0 {
+            if rounds % ROUNDS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }
@@ -231,11 +231,11 @@ impl Existence {
     }
 
     /// Takes parallel arrays of build rows, probe rows and labels, and returns the labels of the pairs that match.
-    fn passing(&self, probe: &Side, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
+    fn matching_labels(&self, probe: &KeyedRows, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
         let those = |rows: &UInt32Array, wanted: &BooleanArray| -> Result<UInt32Array> {
             Ok(filter(rows, wanted)?.as_primitive().clone())
         };
-        for (left, right) in self.table.keys.iter().zip(&probe.keys).filter(|_| !probe.is_exact()) {
+        for (left, right) in self.build_side.keys.iter().zip(&probe.keys).filter(|_| !probe.is_exact()) {
             let equal = eq(&take(left, &pairs[0], None)?, &take(right, &pairs[1], None)?)?;
             for rows in &mut pairs {
                 *rows = those(rows, &equal)?;
@@ -246,7 +246,7 @@ impl Existence {
             return Ok(labels);
         };
         let column = |&ColumnIndex { index, side }| match side {
-            JoinSide::Left => take(self.table.rows.column(index), &of_table, None),
+            JoinSide::Left => take(self.build_side.rows.column(index), &of_table, None),
             _ => take(probe.rows.column(index), &of_probe, None),
         };
         let columns = condition.column_indices().iter().map(column).collect::<Result<_, _>>()?;

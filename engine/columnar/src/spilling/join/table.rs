@@ -1,10 +1,10 @@
 //! Joins with an in-memory build side, and estimates of the memory that they need.
 
 use super::as_join;
-use super::existence::{is_existence, probe_each};
+use super::existence::{is_semi_or_anti, semi_anti_join};
 use crate::repr::widen;
-use crate::spilling::buckets::{Batches, Bucket};
-use crate::spilling::{Exec, Run, leaf};
+use crate::spilling::buckets::{BatchStream, Bucket};
+use crate::spilling::{Exec, OperatorContext, stream_source};
 use crate::views::compact;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat_batches, max, min};
@@ -24,17 +24,17 @@ pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> 
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Size {
+pub(super) struct BuildSize {
     pub rows: usize,
     column_bytes: usize,
     /// The minimum and maximum key, if the key could be used as an array index.
     bounds: Option<(i64, i64)>,
 }
 
-impl Size {
-    pub(super) fn of(buckets: &[Bucket]) -> Size {
+impl BuildSize {
+    pub(super) fn from_buckets(buckets: &[Bucket]) -> BuildSize {
         let rows = buckets.iter().map(|bucket| bucket.rows).sum();
-        Size { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), bounds: None }
+        BuildSize { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), bounds: None }
     }
 
     /// Estimates the hash table's size, including the index and each row's link to the next row with the same key.
@@ -49,25 +49,25 @@ impl Size {
 }
 
 /// The build-side rows collected so far.
-pub(super) struct Table {
+pub(super) struct BuildBuffer {
     batches: Vec<RecordBatch>,
-    pub size: Size,
+    pub size: BuildSize,
     counter: RecordBatchMemoryCounter,
     /// The single integer key, if there is one, whose bounds are tracked.
     key: Option<PhysicalExprRef>,
 }
 
-impl Table {
-    pub(super) fn new(join: &HashJoinExec) -> Table {
+impl BuildBuffer {
+    pub(super) fn new(join: &HashJoinExec) -> BuildBuffer {
         let key = match join.on() {
-            [(key, _)] if !is_existence(*join.join_type()) => Some(key.clone()),
+            [(key, _)] if !is_semi_or_anti(*join.join_type()) => Some(key.clone()),
             _ => None,
         };
         let is_integer = |key: &PhysicalExprRef| {
             key.data_type(&join.left().schema()).is_ok_and(|data_type| data_type.is_signed_integer())
         };
-        let (size, counter) = (Size::default(), RecordBatchMemoryCounter::new());
-        Table { batches: Vec::new(), size, counter, key: key.filter(is_integer) }
+        let (size, counter) = (BuildSize::default(), RecordBatchMemoryCounter::new());
+        BuildBuffer { batches: Vec::new(), size, counter, key: key.filter(is_integer) }
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
@@ -85,33 +85,35 @@ impl Table {
         Ok(())
     }
 
-    pub(super) fn into_batches(self) -> Batches {
+    pub(super) fn into_batches(self) -> BatchStream {
         stream::iter(self.batches).map(Ok).boxed()
     }
 }
 
-impl Run {
+impl OperatorContext {
     /// Joins each probe input with a build side whose memory has been reserved.
-    pub(super) async fn joined(
+    pub(super) async fn join_with_table(
         &self,
         join: &Exec,
-        table: Batches,
-        probes: Vec<Batches>,
-    ) -> Result<Vec<Batches>> {
+        table: BatchStream,
+        probes: Vec<BatchStream>,
+    ) -> Result<Vec<BatchStream>> {
         let (described, batches) = (as_join(join), table.try_collect().await?);
-        let table = self.whole(&described.left().schema(), batches)?;
-        if is_existence(*described.join_type()) {
-            return probe_each(join, table, probes, self.time());
+        let table = self.concat_and_compact(&described.left().schema(), batches)?;
+        if is_semi_or_anti(*described.join_type()) {
+            return semi_anti_join(join, table, probes, self.compute_time());
         }
         let table = stream::iter([Ok(table)]).boxed();
-        let inputs =
-            vec![leaf(described.left().schema(), vec![table])?, leaf(described.right().schema(), probes)?];
+        let inputs = vec![
+            stream_source(described.left().schema(), vec![table])?,
+            stream_source(described.right().schema(), probes)?,
+        ];
         // Reset the state, or the template node would share its hash table with every copy.
-        self.in_library(&described.builder().reset_state().with_new_children(inputs)?.build()?)
+        self.execute_in_datafusion(&described.builder().reset_state().with_new_children(inputs)?.build()?)
     }
 
-    fn whole(&self, schema: &SchemaRef, batches: Vec<RecordBatch>) -> Result<RecordBatch> {
-        let time = self.time();
+    fn concat_and_compact(&self, schema: &SchemaRef, batches: Vec<RecordBatch>) -> Result<RecordBatch> {
+        let time = self.compute_time();
         let (_timer, whole) = (time.timer(), concat_batches(schema, &batches)?);
         drop(batches);
         let columns = whole.into_parts().1.into_iter().map(compact);

@@ -2,18 +2,18 @@
 
 use super::identity::add_identities;
 use super::inherited_columns::drop_column_of_tree;
-use super::new_column::{Constraints, add_defaults, new_column};
+use super::new_column::{CollectedConstraints, add_defaults, new_column};
 use super::serial::add_serials;
 use crate::ddl::constraints::check_constraint::add_checks;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
 use crate::ddl::constraints::inherited_constraints::drop_constraint_of_tree;
 use crate::ddl::constraints::key_constraint::add_key;
 use crate::ddl::constraints::not_null::{allow_nulls, store_local};
-use crate::ddl::objects::drop::behavior_of;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::objects::drop::to_catalog_behavior;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::rewrite::{RewriteVersions, evaluate, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_check::check_no_nulls;
-use crate::ddl::tables::row_type::check_no_member_of_itself;
+use crate::ddl::tables::row_type::check_not_self_containing;
 use crate::ddl::tables::toast;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr as Analyzed;
@@ -25,7 +25,7 @@ use redoubt_exec::Relations;
 use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree::{ColumnDef, DropBehavior, Expr, Ident};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_generated, with_analysis};
+use redoubt_statement::stored_text::{read_generated, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 
 /// Implements ADD COLUMN. Existing rows are not changed, and read as the default's current value. The table is
@@ -41,11 +41,11 @@ pub(crate) fn add_table_column(
     let name = column.name.as_str();
     if if_not_exists && relation.desc.position(name).is_some() {
         let message = format!("column \"{name}\" of relation \"{}\" already exists, skipping", relation.name);
-        tx.note(code::DUPLICATE_COLUMN, message);
+        tx.send_notice(code::DUPLICATE_COLUMN, message);
         return Ok(());
     }
     let at = relation.desc.len();
-    let mut constraints = Constraints::default();
+    let mut constraints = CollectedConstraints::default();
     let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;
     scope.check_type_usage([new.type_oid])?;
     let has_rows = relation.has_storage() && scope.open(table)?.heap.nblocks() > 0;
@@ -53,31 +53,32 @@ pub(crate) fn add_table_column(
     let has_rows = has_rows && new.generated != 'v';
     let mut computed =
         new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
-    if (has_rows || toast::is_needless(&relation))
+    if (has_rows || toast::has_unneeded_toast_table(&relation))
         && !computed
-        && let Some(expr) = default_of_new(&scope, &new, constraints.defaults.first().map(|(_, raw)| raw))?
+        && let Some(expr) =
+            new_column_default(&scope, &new, constraints.defaults.first().map(|(_, raw)| raw))?
     {
         computed = is_volatile(&expr);
         if has_rows && !computed {
             new.missing = Some(evaluate(&scope, &expr)?).filter(|value| !value.is_null());
         }
     }
-    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
-    crate::ddl::tables::row_type::check_stored_rows_take_null(&scope, &relation, new.type_oid)?;
+    check_not_self_containing(&scope, &relation, new.type_oid)?;
+    crate::ddl::tables::row_type::check_domain_with_stored_row_type(&scope, &relation, new.type_oid)?;
     let may_need_toast =
-        relation.class.reltoastrelid == 0 && scope.catalog().type_info_must(new.type_oid)?.len < 0;
-    let attnum = super::reshape::reshaping(tx, &[table], || {
+        relation.class.reltoastrelid == 0 && scope.catalog().require_type_info(new.type_oid)?.len < 0;
+    let attnum = super::reshape::with_row_type_update(tx, &[table], || {
         Ddl::new(scope.store(), &scope.path).add_column(table, &new)
     })?;
     drop(scope);
     add_serials(tx, table, &constraints.serials, &[])?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
-    crate::ddl::tables::row_type::check_stored_rows_take_default(tx, table, attnum)?;
+    crate::ddl::tables::row_type::check_default_with_stored_row_type(tx, table, attnum)?;
     if has_rows && computed {
         fill_column(tx, table, attnum)?;
     } else if new.not_null && new.missing.is_none() {
-        check_no_nulls(tx, &*current(tx, table)?, name)?;
+        check_no_nulls(tx, &*load_relation(tx, table)?, name)?;
     }
     add_checks(tx, table, &constraints.checks, true)?;
     for spec in &constraints.not_nulls {
@@ -92,7 +93,7 @@ pub(crate) fn add_table_column(
     if computed {
         toast::after_rewrite(tx, table)?;
     }
-    if may_need_toast { toast::settle(tx, table, &[], false) } else { Ok(()) }
+    if may_need_toast { toast::sync_toast_table(tx, table, &[], false) } else { Ok(()) }
 }
 
 /// Rewrites the table to compute a new column's value for each existing row.
@@ -101,14 +102,18 @@ pub(crate) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgRes
     let relation = scope.relation(table)?;
     let attribute = &relation.desc.attrs[attnum as usize - 1];
     let value = match (attribute.generated, relation.default_of(attnum)) {
-        (0, _) => with_analysis(&scope, |context| analyze_column_default(&relation, attnum, context))?,
+        (0, _) => with_analyze_context(&scope, |context| analyze_column_default(&relation, attnum, context))?,
         (_, Some(stored)) => Some(read_generated(&scope, &stored.expression, attribute, &relation)?),
         _ => None,
     };
     let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
     drop(scope);
-    crate::ddl::event_trigger::before_rewrite(tx, &relation, crate::ddl::event_trigger::Reason::NewColumn)?;
-    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], Versions::Latest)?;
+    crate::ddl::event_trigger::before_rewrite(
+        tx,
+        &relation,
+        crate::ddl::event_trigger::RewriteReason::NewColumn,
+    )?;
+    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], RewriteVersions::Latest)?;
     rebuild_indexes(tx, table)
 }
 
@@ -121,7 +126,7 @@ pub(crate) fn drop_column(
     behavior: DropBehavior,
     only: bool,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     if redoubt_catalog::ddl::system_column(name.as_str()).is_some() {
         let message = format!("cannot drop system column \"{}\"", name.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -129,7 +134,7 @@ pub(crate) fn drop_column(
     match column_number(&relation, name) {
         Ok(_) => drop_column_of_tree(tx, table, name, behavior, only),
         Err(error) if if_exists && error.code() == code::UNDEFINED_COLUMN => {
-            tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             Ok(())
         }
         Err(error) => Err(error),
@@ -154,17 +159,17 @@ pub(crate) fn drop_constraint(
         if !if_exists {
             return Err(PgError::new(code::UNDEFINED_OBJECT, message));
         }
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
         return Ok(());
     };
     drop(scope);
     drop_constraint_of_tree(tx, &relation, &constraint, behavior, only)
 }
 
-fn drop_part(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
+fn drop_subobject(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let dropped = crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
-        ddl.drop_objects(&[part], behavior_of(behavior))
+    let dropped = crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+        ddl.drop_objects(&[part], to_catalog_behavior(behavior))
     })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
@@ -177,7 +182,7 @@ pub(crate) fn set_column_default(
     name: &Ident,
     expr: Option<&Expr>,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let attribute = &relation.desc.attrs[attnum as usize - 1];
     let instead = match (attribute.identity, attribute.generated) {
@@ -197,7 +202,7 @@ pub(crate) fn set_column_default(
         return Err(error.hint(format!("Use ALTER TABLE ... ALTER COLUMN ... DROP {word} instead.")));
     }
     if let Some(old) = relation.defaults.iter().find(|default| default.attnum == attnum) {
-        drop_part(tx, ObjectAddress::new(class::ATTRDEF, old.oid), DropBehavior::Restrict)?;
+        drop_subobject(tx, ObjectAddress::new(class::ATTRDEF, old.oid), DropBehavior::Restrict)?;
     }
     match expr {
         Some(expr) => add_defaults(tx, table, &[(attnum as usize - 1, expr.clone())])
@@ -208,7 +213,7 @@ pub(crate) fn set_column_default(
 
 /// Implements SET NOT NULL for the case in which it is only a column flag, not a constraint.
 pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     if relation.is_never_null(attnum) {
         return Ok(());
@@ -221,7 +226,7 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
 /// Implements DROP NOT NULL. Dropping a constraint also drops the children's copies; clearing a plain flag affects only
 /// this table.
 pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     if only {
         crate::ddl::constraints::inherited_constraints::check_may_drop_from_only(tx, &relation)?;
     }
@@ -235,7 +240,11 @@ pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only:
         return Err(PgError::new(code::SYNTAX_ERROR, message));
     }
     if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
-        && current(tx, *parent)?.desc.attrs.iter().any(|column| column.name == name.name && column.not_null)
+        && load_relation(tx, *parent)?
+            .desc
+            .attrs
+            .iter()
+            .any(|column| column.name == name.name && column.not_null)
     {
         let message = format!("column \"{}\" is marked NOT NULL in parent table", name.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -248,7 +257,7 @@ pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only:
 
 /// Returns the expression that gives existing rows their value in a new column: the column's default or else its
 /// type's. `None` means NULL.
-fn default_of_new(
+fn new_column_default(
     scope: &StatementScope<'_>,
     new: &NewColumn,
     raw: Option<&Expr>,
@@ -266,7 +275,7 @@ fn default_of_new(
         missing: None,
         read_as: None,
     };
-    with_analysis(scope, |context| match raw {
+    with_analyze_context(scope, |context| match raw {
         Some(raw) => analyze_default(raw, &attribute, context).map(Some),
         None => analyze_type_default(&attribute, context),
     })

@@ -2,13 +2,13 @@
 
 use super::alter_column::column_number;
 use super::identity::identity_sequence;
-use super::kept_values::{Conversion, conversion, have_same_keys};
 use super::new_column::column_collation;
-use super::recreate::Recreated;
+use super::recreate::ObjectsToRecreate;
+use super::type_compatibility::{Conversion, have_same_keys, required_conversion};
 use crate::ddl::sequences::sequence::redefine_sequence;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
-use crate::ddl::tables::row_type::{check_no_member_of_itself, check_rows_stored_nowhere_else};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::rewrite::{RewriteVersions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::row_type::{check_not_self_containing, check_row_type_not_stored};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{
     analyze_default_as, analyze_generated, analyze_transform, references_of, resolve_type_name,
@@ -22,7 +22,7 @@ use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -42,12 +42,12 @@ struct Change {
 
 impl Change {
     /// Whether the change leaves the column's index keys and operator classes unchanged.
-    fn keeps_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
+    fn preserves_index_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
         let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
         let Some(cast) = &self.cast else { return Ok(false) };
         Ok(old.collation == new.collation
             && have_same_keys(scope, old.type_oid, new.type_oid)?
-            && conversion(scope, cast, self.attnum)? == Conversion::None)
+            && required_conversion(scope, cast, self.attnum)? == Conversion::None)
     }
 }
 
@@ -71,7 +71,7 @@ impl TypeChanges {
             .iter()
             .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
             .collect::<PgResult<Vec<_>>>()
-            .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))))?;
+            .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))))?;
         // A whole-row reference uses the parent's name, which cannot be resolved in its children.
         let mut reads_row = false;
         for (at, table) in trees.concat().into_iter().enumerate() {
@@ -87,29 +87,31 @@ impl TypeChanges {
             reads_row |= change.cast.as_ref().is_some_and(|cast| references_of(cast).columns.contains(&0));
             match self.tables.get_mut(at) {
                 Some((_, changes)) => changes.push(change),
-                None => self.tables.push((current(tx, table)?, vec![change])),
+                None => self.tables.push((load_relation(tx, table)?, vec![change])),
             }
         }
         Ok(true)
     }
 
-    pub(crate) fn carry_out(self, tx: Transaction<'_>) -> PgResult<()> {
+    pub(crate) fn execute(self, tx: Transaction<'_>) -> PgResult<()> {
         if self.tables.is_empty() {
             return Ok(());
         }
-        let mut parts = Recreated::default();
+        let mut parts = ObjectsToRecreate::default();
         for (table, changes) in &self.tables {
             let scope = StatementScope::current(tx)?;
-            changes.iter().try_for_each(|change| parts_on_column(&scope, table, change, &mut parts))?;
+            changes
+                .iter()
+                .try_for_each(|change| collect_column_dependents(&scope, table, change, &mut parts))?;
         }
         parts.drop_all(tx)?;
         self.tables.into_iter().try_for_each(|(table, changes)| convert(tx, &table, changes))?;
-        parts.make_all(tx).map_err(redoubt_analyze::without_position)
+        parts.recreate_all(tx).map_err(redoubt_analyze::without_position)
     }
 }
 
 fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgResult<()> {
-    let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
+    let (scope, relation) = (StatementScope::current(tx)?, load_relation(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
     let mut needed = Conversion::None;
@@ -117,18 +119,18 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         // The same statement may have dropped the column.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
         let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
-        let default = default_as(&scope, &relation, attnum, &new, &shown)?;
+        let default = cast_default(&scope, &relation, attnum, &new, &shown)?;
         let value = cast
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
         let is_stored = !desc.attrs[attnum as usize - 1].is_virtual();
         if is_stored {
-            needed = needed.max(conversion(&scope, &value, attnum)?);
+            needed = needed.max(required_conversion(&scope, &value, attnum)?);
         }
         if needed == Conversion::None
             && let Some(missing) = &desc.attrs[attnum as usize - 1].missing
         {
-            new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
+            new.missing = Some(evaluate(&scope, &substitute_value(value.clone(), missing))?);
         }
         // If one column needs a rewrite, compute all changed columns, so that new rows contain no value of an old type.
         values.extend(is_stored.then_some((attnum, value)));
@@ -137,17 +139,18 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     }
     let rewrites = needed != Conversion::None;
     if rewrites {
-        let versions = if needed == Conversion::Value { Versions::Latest } else { Versions::All };
+        let versions =
+            if needed == Conversion::Value { RewriteVersions::Latest } else { RewriteVersions::All };
         crate::ddl::event_trigger::before_rewrite(
             tx,
             &relation,
-            crate::ddl::event_trigger::Reason::ColumnType,
+            crate::ddl::event_trigger::RewriteReason::ColumnType,
         )?;
         rewrite_table(tx, relation.oid, &values, [&before.desc, &desc], versions)?;
     }
     for (attnum, mut new, default) in adopted {
         new.missing = new.missing.filter(|_| !rewrites);
-        adopt_type(tx, &relation, attnum, &new, default)?;
+        store_new_type(tx, &relation, attnum, &new, default)?;
     }
     if rewrites {
         rebuild_indexes(tx, relation.oid)?;
@@ -165,7 +168,7 @@ fn prepare(
     collation: Option<&ObjectName>,
     using: Option<&Expr>,
 ) -> PgResult<Change> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
     let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
@@ -173,12 +176,12 @@ fn prepare(
         let message = "cannot specify USING when altering type of generated column";
         let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message)
             .detail(format!("Column \"{}\" is a generated column.", name.name));
-        return Err(crate::ddl::revised_position(error.at(Some(name.pos))));
+        return Err(crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))));
     }
-    let new = column_of_type(&scope, &relation, attnum, type_name, collation)?;
+    let new = retyped_column(&scope, &relation, attnum, type_name, collation)?;
     let target = (new.type_oid, new.typmod);
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
-    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
+    check_not_self_containing(&scope, &relation, new.type_oid)?;
     let shape = shape_of(&relation);
     if relation.kind == 'f' && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
@@ -195,19 +198,20 @@ fn prepare(
             Some(Analyzed::Const { value: redoubt_functions::Datum::Null, ty })
         }
         false => {
-            let cast =
-                with_analysis(&scope, |context| analyze_transform(using, attnum, target, &shape, context))?;
-            let cast = cast.ok_or_else(|| no_cast(name, using.is_some(), &shown))?;
+            let cast = with_analyze_context(&scope, |context| {
+                analyze_transform(using, attnum, target, &shape, context)
+            })?;
+            let cast = cast.ok_or_else(|| cannot_cast_error(name, using.is_some(), &shown))?;
             Some(virtual_columns(&scope, &relation)?.expand(cast))
         }
     };
-    check_rows_stored_nowhere_else(&scope, &relation)?;
-    crate::ddl::tables::row_type::check_rows_not_indexed(&scope, &relation)?;
+    check_row_type_not_stored(&scope, &relation)?;
+    crate::ddl::tables::row_type::check_row_type_not_indexed(&scope, &relation)?;
     Ok(Change { attnum, new, cast })
 }
 
 /// Returns the column's definition with its new type.
-fn column_of_type(
+fn retyped_column(
     scope: &StatementScope<'_>,
     relation: &Relation,
     attnum: i16,
@@ -215,7 +219,7 @@ fn column_of_type(
     collation: Option<&ObjectName>,
 ) -> PgResult<NewColumn> {
     let attribute = &relation.attributes[attnum as usize - 1];
-    let (type_oid, typmod) = with_analysis(scope, |context| resolve_type_name(type_name, context))?;
+    let (type_oid, typmod) = with_analyze_context(scope, |context| resolve_type_name(type_name, context))?;
     scope.check_type_usage([type_oid])?;
     let collation = column_collation(scope, type_oid, collation)?;
     let mut new = NewColumn::new(attribute.attname.clone(), type_oid, typmod, collation);
@@ -225,7 +229,7 @@ fn column_of_type(
 }
 
 /// Returns the column's default or generation expression, cast to the new type.
-fn default_as(
+fn cast_default(
     scope: &StatementScope<'_>,
     relation: &Relation,
     attnum: i16,
@@ -237,10 +241,11 @@ fn default_as(
     let column = &with_type(&relation.desc, attnum, new).attrs[attnum as usize - 1];
     if column.generated != 0 {
         let shape = shape_of(relation);
-        return with_analysis(scope, |context| analyze_generated(&raw, column, &shape, context)).map(Some);
+        return with_analyze_context(scope, |context| analyze_generated(&raw, column, &shape, context))
+            .map(Some);
     }
     let target = (new.type_oid, new.typmod);
-    let cast = with_analysis(scope, |context| analyze_default_as(&raw, target, context))?;
+    let cast = with_analyze_context(scope, |context| analyze_default_as(&raw, target, context))?;
     let message =
         format!("default for column \"{}\" cannot be cast automatically to type {shown}", column.name);
     cast.map(Some).ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))
@@ -250,13 +255,13 @@ fn default_as(
 ///
 /// # Errors
 /// `0A000` if an object that cannot be recreated depends on it.
-fn parts_on_column(
+fn collect_column_dependents(
     scope: &StatementScope<'_>,
     relation: &Relation,
     change: &Change,
-    parts: &mut Recreated,
+    parts: &mut ObjectsToRecreate,
 ) -> PgResult<()> {
-    let (attnum, keeps_keys) = (change.attnum, change.keeps_keys(scope, relation)?);
+    let (attnum, keeps_keys) = (change.attnum, change.preserves_index_keys(scope, relation)?);
     let is_kept = |index: &Index| {
         keeps_keys && index.predicate.is_none() && index.columns.iter().all(|column| column.attnum != 0)
     };
@@ -312,7 +317,7 @@ fn parts_on_column(
 }
 
 /// Records the new type in the catalogs: in the column's row, its default and its identity sequence.
-fn adopt_type(
+fn store_new_type(
     tx: Transaction<'_>,
     relation: &Relation,
     attnum: i16,
@@ -350,7 +355,7 @@ fn adopt_type(
     Ok(())
 }
 
-fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
+fn cannot_cast_error(name: &Ident, using: bool, shown: &str) -> PgError {
     let column = &name.name;
     if using {
         let message = format!(
@@ -365,7 +370,7 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
 }
 
 /// Returns a conversion expression with its column reference replaced by a constant.
-fn applied_to(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
+fn substitute_value(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
     redoubt_analyze::visit::rewrite(&mut transform, 0, &mut |node, _| {
         if matches!(node, Analyzed::Var(_)) {
             *node = Analyzed::Const { value: value.clone(), ty: node.ty() };

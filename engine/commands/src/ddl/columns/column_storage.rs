@@ -10,11 +10,11 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
 /// Converts a storage mode's name to its `pg_attribute.attstorage` code.
-pub(crate) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
+pub(crate) fn storage_code(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
     let letter = match &*mode.name.to_ascii_lowercase() {
         "plain" => return Ok('p'),
         "default" if Behavior::ColumnStorageClause.is_on() => {
-            return Ok(scope.catalog().type_must(type_oid)?.typstorage);
+            return Ok(scope.catalog().require_type(type_oid)?.typstorage);
         }
         "external" => 'e',
         "extended" => 'x',
@@ -24,21 +24,21 @@ pub(crate) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
     };
-    check_can_be_long(scope, type_oid, "can only have storage PLAIN").map(|()| letter)
+    check_toastable(scope, type_oid, "can only have storage PLAIN").map(|()| letter)
 }
 
 pub(crate) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, mode: &Ident) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let attnum = column_number(&relation, column)?;
-    let letter = storage(&scope, relation.attributes[attnum as usize - 1].atttypid, mode)?;
+    let letter = storage_code(&scope, relation.attributes[attnum as usize - 1].atttypid, mode)?;
     for index in scope.catalog().indexes_of(&relation)? {
         if let Some(at) = index.columns.iter().position(|key| key.attnum == attnum) {
             ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;
         }
     }
     ddl.change_column(table, attnum, |row| row.attstorage = letter)?;
-    crate::ddl::tables::toast::settle(tx, table, &[], false)
+    crate::ddl::tables::toast::sync_toast_table(tx, table, &[], false)
 }
 
 pub(crate) fn set_compression(
@@ -50,12 +50,12 @@ pub(crate) fn set_compression(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let attnum = column_number(&relation, column)?;
-    let letter = compression(&scope, relation.attributes[attnum as usize - 1].atttypid, Some(method))?;
+    let letter = compression_code(&scope, relation.attributes[attnum as usize - 1].atttypid, Some(method))?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attcompression = letter)
 }
 
 /// Converts a compression method's name to its `pg_attribute.attcompression` code.
-pub(crate) fn compression(
+pub(crate) fn compression_code(
     scope: &StatementScope<'_>,
     type_oid: Oid,
     method: Option<&Ident>,
@@ -63,7 +63,7 @@ pub(crate) fn compression(
     let Some(method) = method.map(Ident::as_str).filter(|method| *method != "default") else {
         return Ok('\0');
     };
-    check_can_be_long(scope, type_oid, "does not support compression")?;
+    check_toastable(scope, type_oid, "does not support compression")?;
     match method {
         "pglz" => Ok('p'),
         "lz4" => Ok('l'),
@@ -91,15 +91,15 @@ pub(crate) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, ot
     .detail(detail))
 }
 
-fn check_can_be_long(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
-    if scope.catalog().type_must(type_oid)?.typstorage != 'p' {
+fn check_toastable(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
+    if scope.catalog().require_type(type_oid)?.typstorage != 'p' {
         return Ok(());
     }
-    let base = scope.catalog().type_must(scope.catalog().base_type(type_oid, -1)?.0)?;
+    let base = scope.catalog().require_type(scope.catalog().base_type(type_oid, -1)?.0)?;
     let input = scope.catalog().proc_by_oid(base.row.typinput)?;
     let is_of_extension =
-        input.is_some_and(|input| redoubt_functions::extension::code(&input.prosrc).is_some());
-    if is_of_extension && !scope.tx.refuses(Leniency::StorageOfPlainTypes) {
+        input.is_some_and(|input| redoubt_functions::extension::lookup_symbol(&input.prosrc).is_some());
+    if is_of_extension && !scope.tx.rejects(Leniency::StorageOfPlainTypes) {
         return Ok(());
     }
     let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;

@@ -4,8 +4,8 @@ use super::alter_column::{column_number, fill_column};
 use super::new_column::add_defaults;
 use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::indexes::index_columns::IndexColumns;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::{locked_children, locked_tree};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritors};
 use crate::ddl::tables::row_check::{check_no_nulls, check_rows_satisfy};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{visit, without_position};
@@ -30,12 +30,12 @@ pub(crate) fn set_expression(
     only: bool,
 ) -> PgResult<()> {
     let mut keys = BTreeSet::new();
-    for (oid, _) in locked_tree(tx, table, only)? {
-        let relation = current(tx, oid)?;
+    for (oid, _) in lock_inheritors(tx, table, only)? {
+        let relation = load_relation(tx, oid)?;
         let attnum = column_number(&relation, name)?;
         let column = &relation.desc.attrs[attnum as usize - 1];
         if column.generated == 0 {
-            return Err(not_generated(&relation, name));
+            return Err(not_generated_error(&relation, name));
         }
         crate::ddl::tables::truncate::check_not_in_use(tx, &relation, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
@@ -45,10 +45,10 @@ pub(crate) fn set_expression(
         keys.extend(lock_foreign_keys(&scope, ObjectAddress::column(oid, attnum))?);
         let ddl = Ddl::new(scope.store(), &scope.path);
         remove_expression(&ddl, &relation, attnum)?;
-        ddl.forget_statistics(ObjectAddress::column(oid, attnum))?;
+        ddl.remove_statistics(ObjectAddress::column(oid, attnum))?;
         add_defaults(tx, oid, &[(attnum as usize - 1, expr.clone())]).map_err(without_position)?;
         if column.is_virtual() && relation.is_never_null(attnum) {
-            check_no_nulls(tx, &*current(tx, oid)?, name.as_str())?;
+            check_no_nulls(tx, &*load_relation(tx, oid)?, name.as_str())?;
         } else if !column.is_virtual() && relation.has_storage() {
             fill_column(tx, oid, attnum)?;
             for check in relation.checks().filter(|check| check.convalidated) {
@@ -81,7 +81,7 @@ fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgRes
             key = whole;
         }
         for table in [key.conrelid, key.confrelid] {
-            crate::ddl::tables::inheritance::tree_locked_in(
+            crate::ddl::tables::inheritance::lock_inheritors_in_mode(
                 scope.tx,
                 table,
                 false,
@@ -101,7 +101,7 @@ fn check_may_redefine(scope: &StatementScope<'_>, table: &Relation, name: &Ident
         None if published.is_empty() => return Ok(()),
         None => " in tables that are part of a publication",
     };
-    Err(not_for_virtual("SET", place, table, name))
+    Err(unsupported_for_virtual_error("SET", place, table, name))
 }
 
 /// Checks that DROP EXPRESSION applies to a whole inheritance tree, not just to part of it.
@@ -111,14 +111,14 @@ pub(crate) fn check_may_drop_expression(
     name: &Ident,
     only: bool,
 ) -> PgResult<()> {
-    if !tx.refuses(Leniency::PartialDropExpression) {
+    if !tx.rejects(Leniency::PartialDropExpression) {
         return Ok(());
     }
-    if only && !locked_children(tx, table)?.is_empty() {
+    if only && !lock_children(tx, table)?.is_empty() {
         let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     if relation.attributes[column_number(&relation, name)? as usize - 1].attinhcount > 0 {
         let message = "cannot drop generation expression from inherited column";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -131,17 +131,22 @@ pub(crate) fn check_may_drop_expression(
 pub(crate) fn remove_expression(ddl: &Ddl<'_>, table: &Relation, attnum: i16) -> PgResult<()> {
     let Some(expression) = table.default_of(attnum) else { return Ok(()) };
     let expression = ObjectAddress::new(class::ATTRDEF, expression.oid);
-    ddl.forget_dependencies(expression, Some(DependencyKind::Internal), None)?;
-    ddl.drop_objects(&[expression], ddl::Behavior::Restrict).map(drop)
+    ddl.delete_dependencies(expression, Some(DependencyKind::Internal), None)?;
+    ddl.drop_objects(&[expression], ddl::DeletionBehavior::Restrict).map(drop)
 }
 
-pub(crate) fn not_generated(table: &Relation, column: &Ident) -> PgError {
+pub(crate) fn not_generated_error(table: &Relation, column: &Ident) -> PgError {
     let kind = Behavior::VirtualColumns.choose("generated", "stored generated");
     let message = format!("column \"{}\" of relation \"{}\" is not a {kind} column", column.name, table.name);
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
-pub(crate) fn not_for_virtual(verb: &str, place: &str, table: &Relation, column: &Ident) -> PgError {
+pub(crate) fn unsupported_for_virtual_error(
+    verb: &str,
+    place: &str,
+    table: &Relation,
+    column: &Ident,
+) -> PgError {
     let message =
         format!("ALTER TABLE / {verb} EXPRESSION is not supported for virtual generated columns{place}");
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
@@ -150,13 +155,13 @@ pub(crate) fn not_for_virtual(verb: &str, place: &str, table: &Relation, column:
     ))
 }
 
-pub(crate) fn has_virtual(table: &Relation, columns: &[i16]) -> bool {
+pub(crate) fn has_virtual_column(table: &Relation, columns: &[i16]) -> bool {
     columns.iter().any(|attnum| *attnum > 0 && table.desc.attrs[*attnum as usize - 1].is_virtual())
 }
 
 /// Fails if any of `columns` is virtual. `what` names the feature that needs stored values, for the error message.
-pub(crate) fn refuse_virtual(table: &Relation, columns: &[i16], what: &str) -> PgResult<()> {
-    if !has_virtual(table, columns) {
+pub(crate) fn reject_virtual_columns(table: &Relation, columns: &[i16], what: &str) -> PgResult<()> {
+    if !has_virtual_column(table, columns) {
         return Ok(());
     }
     Err(PgError::new(
@@ -166,15 +171,23 @@ pub(crate) fn refuse_virtual(table: &Relation, columns: &[i16], what: &str) -> P
 }
 
 impl IndexColumns {
-    pub(crate) fn refuse_virtual(&self, table: &Relation, what: &str) -> PgResult<()> {
-        refuse_virtual(table, &Vec::from_iter(self.columns.iter().map(|column| column.attnum)), what)?;
-        refuse_virtual(table, &self.references.columns, what)
+    pub(crate) fn reject_virtual_columns(&self, table: &Relation, what: &str) -> PgResult<()> {
+        reject_virtual_columns(
+            table,
+            &Vec::from_iter(self.columns.iter().map(|column| column.attnum)),
+            what,
+        )?;
+        reject_virtual_columns(table, &self.references.columns, what)
     }
 }
 
 /// Checks that a new child table's own definition of a column is compatible with whether the inherited column is
 /// generated.
-pub(crate) fn check_own_column(inherited: &NewColumn, own: &NewColumn, has_default: bool) -> PgResult<()> {
+pub(crate) fn check_child_column_generation(
+    inherited: &NewColumn,
+    own: &NewColumn,
+    has_default: bool,
+) -> PgResult<()> {
     let name = &own.name;
     let wrong = |message: String| PgError::new(code::INVALID_COLUMN_DEFINITION, message);
     let specifies =
@@ -200,7 +213,7 @@ pub(crate) fn check_own_column(inherited: &NewColumn, own: &NewColumn, has_defau
 }
 
 /// Checks that a column of an existing table can inherit from `parent`, as far as generation is concerned.
-pub(crate) fn check_adopted_column(parent: &PgAttribute, own: &PgAttribute) -> PgResult<()> {
+pub(crate) fn check_existing_column_generation(parent: &PgAttribute, own: &PgAttribute) -> PgResult<()> {
     let must = match (parent.attgenerated != '\0', own.attgenerated != '\0') {
         (true, false) => "must",
         (false, true) if Behavior::VirtualColumns.is_on() => "must not",
@@ -228,7 +241,7 @@ fn check_same_kind(name: &str, kinds: [char; 2], code: SqlState) -> PgResult<()>
 
 /// Rejects references to NEW's generated columns in a BEFORE trigger's WHEN condition, because they have not been
 /// computed at that point.
-pub(crate) fn check_before_condition(condition: &Analyzed, table: &Relation) -> PgResult<()> {
+pub(crate) fn check_before_trigger_condition(condition: &Analyzed, table: &Relation) -> PgResult<()> {
     let is_new = |expr: &Analyzed| matches!(expr, Analyzed::Param { number: 2, .. });
     let mut detail = None;
     visit::visit(condition, 0, &mut |node, _| {

@@ -3,10 +3,10 @@
 use super::alter_column::column_number;
 use super::serial::{OwnedSequence, make_owned_sequence};
 use crate::ddl::sequences::sequence::redefine_sequence;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::locked_tree;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::lock_inheritors;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_functions::types;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct IdentitySpec {
     /// The column's zero-based position in the table.
-    pub at: usize,
+    pub column_index: usize,
     /// The options for the sequence.
     pub options: Vec<SequenceOption>,
 }
@@ -45,9 +45,15 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
         let (name, options) = spec.split();
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
-        let type_oid = relation.attributes[spec.at].atttypid;
-        let sequence =
-            OwnedSequence { oid: None, at: spec.at, name, options: &options, type_oid, for_identity: true };
+        let type_oid = relation.attributes[spec.column_index].atttypid;
+        let sequence = OwnedSequence {
+            oid: None,
+            column_index: spec.column_index,
+            name,
+            options: &options,
+            type_oid,
+            for_identity: true,
+        };
         make_owned_sequence(&scope, &relation, &sequence)?;
     }
     Ok(())
@@ -59,14 +65,14 @@ pub(crate) fn shares_identities(table: &Relation) -> bool {
 }
 
 /// Runs a change to an identity column and propagates it to the table's partitions. `action` is used in error messages.
-pub(crate) fn with_partitions(
+pub(crate) fn change_identity_in_tree(
     tx: Transaction<'_>,
     table: Oid,
     only: bool,
     action: &str,
     change: impl FnOnce() -> PgResult<()>,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let refusal =
         |of: &str| PgError::new(code::INVALID_TABLE_DEFINITION, format!("cannot {action} column of {of}"));
     if only && shares_identities(&relation) {
@@ -91,7 +97,7 @@ pub(crate) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()>
     if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
         return Ok(());
     }
-    let tree = locked_tree(tx, table, current(tx, table)?.kind != 'p')?;
+    let tree = lock_inheritors(tx, table, load_relation(tx, table)?.kind != 'p')?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     tree.iter().try_for_each(|(oid, _)| ddl.inherit_identities(*oid))
@@ -126,7 +132,7 @@ pub(crate) fn add_identity(
     always: bool,
     options: &[SequenceOption],
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let attribute = &relation.attributes[attnum as usize - 1];
     let unfit = |what: &str| {
@@ -148,8 +154,8 @@ pub(crate) fn add_identity(
         return unfit("already has a default value");
     }
     if shares_identities(&relation) {
-        for (oid, _) in &locked_tree(tx, table, false)?[1..] {
-            let partition = current(tx, *oid)?;
+        for (oid, _) in &lock_inheritors(tx, table, false)?[1..] {
+            let partition = load_relation(tx, *oid)?;
             if partition.default_of(column_number(&partition, name)?).is_some() {
                 let message = format!(
                     "column \"{}\" of relation \"{}\" already has a default value",
@@ -159,8 +165,8 @@ pub(crate) fn add_identity(
             }
         }
     }
-    set_letter(tx, table, attnum, letter(always))?;
-    let spec = IdentitySpec { at: attnum as usize - 1, options: options.to_vec() };
+    set_attidentity(tx, table, attnum, identity_code(always))?;
+    let spec = IdentitySpec { column_index: attnum as usize - 1, options: options.to_vec() };
     add_identities(tx, table, &[spec])
 }
 
@@ -172,14 +178,14 @@ pub(crate) fn set_identity(
     always: Option<bool>,
     options: &[SequenceOption],
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
     let Some(sequence) = identity_sequence(&scope, &relation, attnum)? else {
-        return Err(not_identity(&relation, name));
+        return Err(not_identity_error(&relation, name));
     };
     if let Some(always) = always {
-        set_letter(tx, table, attnum, letter(always))?;
+        set_attidentity(tx, table, attnum, identity_code(always))?;
     }
     if options.is_empty() {
         return Ok(());
@@ -190,23 +196,23 @@ pub(crate) fn set_identity(
 
 /// Implements `ALTER COLUMN ... DROP IDENTITY`.
 pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_exists: bool) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
     let Some(sequence) = identity_sequence(&scope, &relation, attnum)? else {
-        let error = not_identity(&relation, name);
+        let error = not_identity_error(&relation, name);
         if !if_exists {
             return Err(error);
         }
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
         return Ok(());
     };
-    set_letter(tx, table, attnum, '\0')?;
+    set_attidentity(tx, table, attnum, '\0')?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let sequence = ObjectAddress::relation(sequence);
     // Remove the internal dependency first, or the sequence could not be dropped on its own.
-    ddl.forget_dependencies(sequence, Some(DependencyKind::Internal), None)?;
-    ddl.drop_objects(&[sequence], Behavior::Restrict)?;
+    ddl.delete_dependencies(sequence, Some(DependencyKind::Internal), None)?;
+    ddl.drop_objects(&[sequence], DeletionBehavior::Restrict)?;
     // As in PostgreSQL, the dropped sequence is not reported to event triggers.
     if let Some(journal) = &mut *tx.catalog.journal().lock() {
         journal.dropped.retain(|object| object.address != sequence);
@@ -214,14 +220,14 @@ pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_ex
     Ok(())
 }
 
-fn set_letter(tx: Transaction<'_>, table: Oid, attnum: i16, letter: char) -> PgResult<()> {
+fn set_attidentity(tx: Transaction<'_>, table: Oid, attnum: i16, letter: char) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_column(table, attnum, |row| row.attidentity = letter)
 }
 
 /// Returns the `pg_attribute.attidentity` code for ALWAYS or BY DEFAULT.
-pub(crate) fn letter(always: bool) -> char {
+pub(crate) fn identity_code(always: bool) -> char {
     if always { 'a' } else { 'd' }
 }
 
@@ -239,7 +245,7 @@ pub(crate) fn identity_sequence(
     Ok(owned.into_iter().find(|(_, is_identity)| *is_identity).map(|(oid, _)| oid))
 }
 
-fn not_identity(relation: &Relation, name: &Ident) -> PgError {
+fn not_identity_error(relation: &Relation, name: &Ident) -> PgError {
     let message =
         format!("column \"{}\" of relation \"{}\" is not an identity column", name.name, relation.name);
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

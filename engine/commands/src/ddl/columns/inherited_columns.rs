@@ -2,18 +2,18 @@
 
 use super::alter_column::{add_table_column, column_number, fill_column};
 use super::identity::{shares_identities, update_identities};
-use crate::ddl::constraints::not_null::{NotNullSpec, pass_not_null_on};
+use crate::ddl::constraints::not_null::{NotNullSpec, propagate_not_null};
 use crate::ddl::objects::lookup::check_child_owner;
-use crate::ddl::tables::alter_table::current;
-use redoubt_statement::stored_text::copied;
+use crate::ddl::tables::alter_table::load_relation;
+use redoubt_statement::stored_text::copied_expression;
 use redoubt_version::Behavior;
 
-use super::recreate::name_of;
-use crate::ddl::constraints::inherited_constraints::pass_check_on;
+use super::recreate::synthetic_name;
+use crate::ddl::constraints::inherited_constraints::propagate_check;
 use crate::ddl::objects::drop::drop_and_report;
-use crate::ddl::partitions::partition_foreign_key::share_foreign_key;
+use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
 use crate::ddl::partitions::partition_key::check_not_in_key;
-use crate::ddl::tables::inheritance::{locked_children, locked_tree};
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritors};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
 use redoubt_catalog::rows::PgAttribute;
@@ -34,8 +34,8 @@ pub(crate) fn add_column_to_tree(
     if_not_exists: bool,
     only: bool,
 ) -> PgResult<()> {
-    let children = locked_children(tx, table)?;
-    let before = current(tx, table)?;
+    let children = lock_children(tx, table)?;
+    let before = load_relation(tx, table)?;
     if before.class.relispartition {
         let message = "cannot add column to a partition";
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -53,7 +53,7 @@ pub(crate) fn add_column_to_tree(
         return refuse("cannot recursively add identity column to table that has child tables");
     }
     add_table_column(tx, table, column, if_not_exists)?;
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let row = relation.attributes.last().ok_or_else(|| PgError::internal("a column was just added"))?;
     let row = &PgAttribute { attnotnull: relation.has_inheritable_not_null(row.attnum), ..row.clone() };
     let definition = definition_of_column(tx, &relation, row)?;
@@ -63,19 +63,20 @@ pub(crate) fn add_column_to_tree(
     if row.attidentity != '\0' {
         fill_partitions(tx, table, &column.name)?;
     }
-    if let Some(spec) =
-        relation.not_null_constraint(&row.attname).and_then(|own| NotNullSpec::of(&relation, own))
+    if let Some(spec) = relation
+        .not_null_constraint(&row.attname)
+        .and_then(|own| NotNullSpec::from_constraint(&relation, own))
     {
-        pass_not_null_on(tx, table, &spec)?;
+        propagate_not_null(tx, table, &spec)?;
     }
     for check in relation.checks() {
         if !check.connoinherit && before.constraints.iter().all(|known| known.oid != check.oid) {
-            pass_check_on(tx, check, true)?;
+            propagate_check(tx, check, true)?;
         }
     }
     for key in relation.foreign_keys() {
         if before.constraints.iter().all(|known| known.oid != key.oid) {
-            share_foreign_key(tx, table, key.oid, true)?;
+            propagate_foreign_key(tx, table, key.oid, true)?;
         }
     }
     Ok(())
@@ -84,8 +85,8 @@ pub(crate) fn add_column_to_tree(
 /// Fills a new identity column in the existing rows of all partitions.
 fn fill_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
     update_identities(tx, table)?;
-    for (oid, _) in locked_tree(tx, table, false)? {
-        let partition = current(tx, oid)?;
+    for (oid, _) in lock_inheritors(tx, table, false)? {
+        let partition = load_relation(tx, oid)?;
         if partition.has_storage() {
             fill_column(tx, oid, column_number(&partition, column)?)?;
         }
@@ -99,7 +100,7 @@ fn inherit_column(
     row: &PgAttribute,
     definition: &ColumnDef,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     check_child_owner(tx, table)?;
     let known = relation.attributes.iter().find(|own| !own.attisdropped && own.attname == row.attname);
     let name = &row.attname;
@@ -117,12 +118,12 @@ fn inherit_column(
         let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.change_column(table, own.attnum, |own| own.attinhcount += 1)?;
         let message = format!("merging definition of column \"{name}\" for child \"{}\"", relation.name);
-        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
         return Ok(());
     }
-    let children = locked_children(tx, table)?;
+    let children = lock_children(tx, table)?;
     add_table_column(tx, table, definition, false)?;
-    let attnum = current(tx, table)?.attributes.len() as i16;
+    let attnum = load_relation(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
@@ -146,7 +147,7 @@ pub(crate) fn definition_of_column(
     let collation = match catalog.collation_by_oid(row.attcollation)? {
         Some(collation) => {
             let schema = catalog.namespace_by_oid(collation.collnamespace)?;
-            schema.map(|schema| name_of(&schema.nspname, &collation.collname))
+            schema.map(|schema| synthetic_name(&schema.nspname, &collation.collname))
         }
         None => None,
     };
@@ -156,7 +157,7 @@ pub(crate) fn definition_of_column(
         kinds.push(ColumnConstraintKind::NotNull);
     }
     if let Some(default) = table.default_of(row.attnum) {
-        let expr = copied(&default.expression, table.oid)?;
+        let expr = copied_expression(&default.expression, table.oid)?;
         kinds.push(match row.attgenerated {
             '\0' => ColumnConstraintKind::Default(expr),
             kind => ColumnConstraintKind::Generated { expr, stored: kind == 's' },
@@ -184,12 +185,12 @@ pub(crate) fn drop_column_of_tree(
     behavior: DropBehavior,
     only: bool,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     if relation.attributes[column_number(&relation, name)? as usize - 1].attinhcount > 0 {
         let message = format!("cannot drop inherited column \"{}\"", name.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    if only && relation.kind == 'p' && !locked_children(tx, table)?.is_empty() {
+    if only && relation.kind == 'p' && !lock_children(tx, table)?.is_empty() {
         let message = "cannot drop column from only the partitioned table when partitions exist";
         return Err(
             PgError::new(code::INVALID_TABLE_DEFINITION, message).hint("Do not specify the ONLY keyword.")
@@ -207,10 +208,10 @@ fn columns_to_drop(
     only: bool,
     found: &mut Vec<ObjectAddress>,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "drop")?;
-    for child in locked_children(tx, table)? {
+    for child in lock_children(tx, table)? {
         let own = &child.attributes[column_number(&child, name)? as usize - 1];
         if !only && own.attinhcount == 1 && !own.attislocal {
             check_child_owner(tx, child.oid)?;
@@ -243,10 +244,10 @@ pub(crate) fn tree_to_retype(
     name: &Ident,
     only: bool,
 ) -> PgResult<Vec<Oid>> {
-    let tree = locked_tree(tx, table, false)?;
+    let tree = lock_inheritors(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     for (oid, parents) in &tree {
-        let relation = current(tx, *oid)?;
+        let relation = load_relation(tx, *oid)?;
         let attnum = column_number(&relation, name)?;
         check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
         if relation.attributes[attnum as usize - 1].attinhcount > *parents {
@@ -272,7 +273,7 @@ pub(crate) fn rename_column_in_tree(
     new_name: &str,
     only: bool,
 ) -> PgResult<()> {
-    let tree = locked_tree(tx, table, false)?;
+    let tree = lock_inheritors(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     if only && tree.len() > 1 {
         return refuse(format!("inherited column \"{}\" must be renamed in child tables too", name.name));

@@ -16,13 +16,13 @@ use redoubt_sql::tree::{
     ColumnConstraint, ColumnConstraintKind, ColumnDef, Expr, ObjectName, TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// The column constraints and table constraints of a statement, grouped by kind.
 #[derive(Default)]
-pub(crate) struct Constraints {
+pub(crate) struct CollectedConstraints {
     /// Default and generation expressions, each with its column's position.
     pub defaults: Vec<(usize, Expr)>,
     /// The position and integer type of each serial column.
@@ -48,34 +48,34 @@ pub(crate) fn new_column(
     column: &ColumnDef,
     at: usize,
     table: &str,
-    constraints: &mut Constraints,
+    constraints: &mut CollectedConstraints,
 ) -> PgResult<NewColumn> {
     let type_name = column.type_name.as_ref().ok_or_else(|| PgError::internal("a column has a type"))?;
     let serial = serial_type(type_name)?;
     let (type_oid, typmod) = match serial {
         Some(integer) => (integer, -1),
-        None => with_analysis(scope, |context| resolve_type_name(type_name, context))?,
+        None => with_analyze_context(scope, |context| resolve_type_name(type_name, context))?,
     };
     let collation = column_collation(scope, type_oid, column.collation.as_ref())?;
     let mut new = NewColumn::new(column.name.as_str(), type_oid, typmod, collation);
-    new.compression = super::column_storage::compression(scope, type_oid, column.compression.as_ref())?;
+    new.compression = super::column_storage::compression_code(scope, type_oid, column.compression.as_ref())?;
     new.storage = column
         .storage
         .as_ref()
-        .map(|mode| super::column_storage::storage(scope, type_oid, mode))
+        .map(|mode| super::column_storage::storage_code(scope, type_oid, mode))
         .transpose()?;
     new.dimensions = type_name.array_bounds.len() as i32;
-    let mut said = Said { serial: serial.is_some(), ..Said::default() };
+    let mut said = SeenColumnClauses { serial: serial.is_some(), ..SeenColumnClauses::default() };
     for constraint in &column.constraints {
-        said.take(&mut new, column, constraint, at, table, constraints)?;
+        said.add_clause(&mut new, column, constraint, at, table, constraints)?;
     }
-    said.check_exclusive(&new, column, table)?;
+    said.check_single_value_source(&new, column, table)?;
     if let Some(integer) = serial {
         constraints.serials.push((at, integer));
     }
     new.not_null = said.not_null == Some(true) || serial.is_some() || new.identity != '\0';
     if Behavior::NamedNotNull.is_on()
-        && let Some(spec) = not_null::declared_by(column, serial.is_some())?
+        && let Some(spec) = not_null::not_null_from_column_def(column, serial.is_some())?
     {
         if said.not_null == Some(false) {
             return Err(conflicting_null(column, table));
@@ -93,7 +93,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
         let relation = scope.relation(table)?;
         let attribute = &relation.desc.attrs[*at];
         let shape = shape_of(&relation);
-        let expr = with_analysis(&scope, |context| match attribute.generated {
+        let expr = with_analyze_context(&scope, |context| match attribute.generated {
             0 => analyze_default(raw, attribute, context),
             _ => analyze_generated(raw, attribute, &shape, context),
         })?;
@@ -120,10 +120,10 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
 pub(crate) fn column_collation(
     scope: &StatementScope<'_>,
     type_oid: Oid,
-    said: Option<&ObjectName>,
+    specified: Option<&ObjectName>,
 ) -> PgResult<Oid> {
-    let own = scope.catalog().type_info_must(type_oid)?.collation;
-    let Some(name) = said else { return Ok(own) };
+    let own = scope.catalog().require_type_info(type_oid)?.collation;
+    let Some(name) = specified else { return Ok(own) };
     if own == 0 {
         // The parse tree does not record the COLLATE keyword's position; it is usually just before the name.
         let position = name.pos().checked_sub("COLLATE ".len());
@@ -131,27 +131,27 @@ pub(crate) fn column_collation(
         let message = format!("collations are not supported by type {name}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(position));
     }
-    with_analysis(scope, |context| resolve_collation(name, context))
+    with_analyze_context(scope, |context| resolve_collation(name, context))
 }
 
 /// The clauses seen so far in a column definition, used to detect conflicts.
 #[derive(Default)]
-struct Said {
+struct SeenColumnClauses {
     serial: bool,
     not_null: Option<bool>,
     default: bool,
     identity: bool,
 }
 
-impl Said {
-    fn take(
+impl SeenColumnClauses {
+    fn add_clause(
         &mut self,
         new: &mut NewColumn,
         column: &ColumnDef,
         constraint: &ColumnConstraint,
-        at: usize,
+        column_index: usize,
         table: &str,
-        constraints: &mut Constraints,
+        constraints: &mut CollectedConstraints,
     ) -> PgResult<()> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let serial = self.serial;
@@ -162,21 +162,21 @@ impl Said {
             Err(PgError::new(code::SYNTAX_ERROR, message).at(position))
         };
         match &constraint.kind {
-            ColumnConstraintKind::NotNull => self.say(true, column, constraint, table)?,
-            ColumnConstraintKind::Null => self.say(false, column, constraint, table)?,
+            ColumnConstraintKind::NotNull => self.set_nullability(true, column, constraint, table)?,
+            ColumnConstraintKind::Null => self.set_nullability(false, column, constraint, table)?,
             ColumnConstraintKind::Default(expr) => {
                 if self.default || self.serial {
                     return again("default values specified");
                 }
                 self.default = true;
-                constraints.defaults.push((at, expr.clone()));
+                constraints.defaults.push((column_index, expr.clone()));
             }
             ColumnConstraintKind::Generated { expr, stored } => {
                 if new.generated != '\0' {
                     return again("generation clauses specified");
                 }
                 new.generated = if *stored { 's' } else { 'v' };
-                constraints.defaults.push((at, expr.clone()));
+                constraints.defaults.push((column_index, expr.clone()));
             }
             ColumnConstraintKind::Identity { always, options } => {
                 if new.identity != '\0' {
@@ -185,9 +185,9 @@ impl Said {
                 if self.not_null == Some(false) {
                     return Err(conflicting_null(column, table).at(Some(constraint.pos)));
                 }
-                new.identity = super::identity::letter(*always);
+                new.identity = super::identity::identity_code(*always);
                 self.identity = true;
-                constraints.identities.push(IdentitySpec { at, options: options.clone() });
+                constraints.identities.push(IdentitySpec { column_index, options: options.clone() });
             }
             ColumnConstraintKind::Check { expr, no_inherit } => constraints.checks.push(CheckSpec {
                 name,
@@ -218,7 +218,7 @@ impl Said {
     }
 
     /// Checks that a column has at most one of a default, an identity and a generation expression.
-    fn check_exclusive(&self, new: &NewColumn, column: &ColumnDef, table: &str) -> PgResult<()> {
+    fn check_single_value_source(&self, new: &NewColumn, column: &ColumnDef, table: &str) -> PgResult<()> {
         let has_default = self.default || self.serial;
         let both = match (has_default, new.identity != '\0', new.generated != '\0') {
             (true, true, _) => "default and identity",
@@ -237,7 +237,7 @@ impl Said {
         Err(PgError::new(code::SYNTAX_ERROR, message).at(position))
     }
 
-    fn say(
+    fn set_nullability(
         &mut self,
         not_null: bool,
         column: &ColumnDef,
@@ -262,9 +262,9 @@ fn conflicting_null(column: &ColumnDef, table: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message)
 }
 
-impl Constraints {
+impl CollectedConstraints {
     /// Appends the constraints of `other`.
-    pub(crate) fn add(&mut self, other: Constraints) {
+    pub(crate) fn add(&mut self, other: CollectedConstraints) {
         self.defaults.extend(other.defaults);
         self.serials.extend(other.serials);
         self.identities.extend(other.identities);
@@ -275,7 +275,7 @@ impl Constraints {
     }
 
     /// Adds a table constraint.
-    pub(crate) fn take(&mut self, constraint: &TableConstraint) -> PgResult<()> {
+    pub(crate) fn add_table_constraint(&mut self, constraint: &TableConstraint) -> PgResult<()> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let attributes = constraint.attributes;
         match &constraint.kind {

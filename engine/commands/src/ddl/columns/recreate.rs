@@ -4,8 +4,8 @@
 use crate::ddl::constraints::add_constraint::add_constraint;
 use crate::ddl::indexes::create_index::make_index;
 use crate::ddl::tables::replica_identity::set_replica_identity;
-use redoubt_analyze::{TableShape, domain_shape, references_of};
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_analyze::{TableShape, domain_value_table, references_of};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgConstraint, PgDescription};
 use redoubt_catalog::{Index, index_oids};
@@ -17,7 +17,8 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    canonical, copied, definition_of_constraint, definition_of_index, read_over, store_expression,
+    canonical_sql, copied_expression, definition_of_constraint, definition_of_index,
+    read_standalone_expression, store_expression,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -25,17 +26,17 @@ use std::sync::Arc;
 
 /// The constraints and indexes to drop and recreate.
 #[derive(Default)]
-pub(crate) struct Recreated {
+pub(crate) struct ObjectsToRecreate {
     constraints: Vec<(PgConstraint, TableConstraint, Option<Arc<str>>)>,
     indexes: Vec<CreateIndex>,
     /// The original indexes with their comments, for restoring comments and flags on the new ones.
-    marks: Vec<(Arc<Index>, Option<Arc<str>>)>,
+    old_indexes: Vec<(Arc<Index>, Option<Arc<str>>)>,
     /// Domain CHECK constraints. They are not dropped; their SQL is reanalyzed for the new type.
     domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
 
-impl Recreated {
+impl ObjectsToRecreate {
     /// Adds a constraint to be recreated.
     pub(crate) fn add_constraint(&mut self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
         let address = ObjectAddress::new(class::CONSTRAINT, oid);
@@ -49,20 +50,22 @@ impl Recreated {
         })?;
         let Some(row) = scope.catalog().constraint_by_oid(oid)? else { return Ok(()) };
         if row.conrelid == 0 {
-            let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row, &scope.catalog())?;
-            let expr = read_over(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
-            let sql = canonical(scope, &expr, Some(&shape))?;
+            let shape =
+                domain_value_table(&scope.catalog().require_type(row.contypid)?.row, &scope.catalog())?;
+            let expr =
+                read_standalone_expression(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
+            let sql = canonical_sql(scope, &expr, Some(&shape))?;
             self.domain_checks.push((oid, shape, sql));
             return Ok(());
         }
         if row.contype != 'f' {
-            self.note_marks(scope, row.conindid)?;
+            self.save_old_index(scope, row.conindid)?;
         }
         // A derived constraint is dropped and recreated along with its parent.
         if row.conparentid != 0 {
             return self.add_constraint(scope, row.conparentid);
         }
-        let constraint = parsed_constraint(scope, &row)?;
+        let constraint = reparse_constraint(scope, &row)?;
 
         self.constraints.push(((*row).clone(), constraint, comment_on(scope, address)?));
         self.addresses.push(address);
@@ -75,20 +78,20 @@ impl Recreated {
         if self.addresses.contains(&address) {
             return Ok(());
         }
-        self.note_marks(scope, index.oid)?;
+        self.save_old_index(scope, index.oid)?;
         if scope.relation(index.oid)?.class.relispartition {
             return Ok(());
         }
-        let mut create = parsed_index(scope, index)?;
+        let mut create = reparse_index(scope, index)?;
         create.relation.inherit = true;
         self.indexes.push(create);
         self.addresses.push(address);
         Ok(())
     }
 
-    fn note_marks(&mut self, scope: &StatementScope<'_>, index: Oid) -> PgResult<()> {
+    fn save_old_index(&mut self, scope: &StatementScope<'_>, index: Oid) -> PgResult<()> {
         if let Some(found) = scope.catalog().index_by_oid(index)? {
-            self.marks.push((found, comment_on(scope, ObjectAddress::relation(index))?));
+            self.old_indexes.push((found, comment_on(scope, ObjectAddress::relation(index))?));
         }
         Ok(())
     }
@@ -99,25 +102,27 @@ impl Recreated {
         for (row, ..) in &self.constraints {
             tx.lock_relation(&scope, row.conrelid, LockMode::AccessExclusive)?;
         }
-        crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
-            ddl.drop_objects(&self.addresses, Behavior::Restrict)
+        crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+            ddl.drop_objects(&self.addresses, DeletionBehavior::Restrict)
         })?;
         Ok(())
     }
 
     /// Recreates all the collected objects: keys first, then the objects that depend on them.
-    pub(crate) fn make_all(mut self, tx: Transaction<'_>) -> PgResult<()> {
+    pub(crate) fn recreate_all(mut self, tx: Transaction<'_>) -> PgResult<()> {
         self.constraints.sort_by_key(|(row, ..)| match row.contype {
             'p' | 'u' => 0,
             'f' => 2,
             _ => 1,
         });
         // Create the indexes first, because a foreign key may depend on a unique index.
-        self.indexes.iter().try_for_each(|create| tx.recreating(|| make_index(tx, create)).map(drop))?;
+        self.indexes
+            .iter()
+            .try_for_each(|create| tx.while_recreating(|| make_index(tx, create)).map(drop))?;
         for (row, constraint, comment) in &self.constraints {
-            tx.recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
+            tx.while_recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
             if row.contype == 'c' && row.conislocal && row.coninhcount > 0 {
-                crate::ddl::constraints::check_constraint::note_merge(tx, &row.conname);
+                crate::ddl::constraints::check_constraint::report_constraint_merge(tx, &row.conname);
             }
             let scope = StatementScope::current(tx)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
@@ -132,7 +137,7 @@ impl Recreated {
                 ddl.set_comment(ObjectAddress::new(class::CONSTRAINT, made.oid), Some(text))?;
             }
         }
-        for (old, comment) in &self.marks {
+        for (old, comment) in &self.old_indexes {
             let scope = StatementScope::current(tx)?;
             let indexes = scope.catalog().indexes_of(&*scope.relation(old.table)?)?;
             // A partition's index gets a newly generated name, so it may have to be matched by definition.
@@ -159,7 +164,7 @@ impl Recreated {
         }
         for (oid, shape, sql) in &self.domain_checks {
             let scope = StatementScope::current(tx)?;
-            let expr = read_over(&scope, sql, Some(shape))?;
+            let expr = read_standalone_expression(&scope, sql, Some(shape))?;
             let (ddl, text) = (Ddl::new(scope.store(), &scope.path), store_expression(&scope, &expr)?);
             ddl.change_constraint(*oid, |row| row.conbin = Some(text))?;
             crate::ddl::upgrades::bind_texts::add_dependencies(
@@ -173,8 +178,11 @@ impl Recreated {
 }
 
 /// Returns the definition of an index-backed constraint, for creating it on any table with the same columns.
-pub(crate) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
-    let mut constraint = parsed_constraint(scope, row)?;
+pub(crate) fn clone_constraint_definition(
+    scope: &StatementScope<'_>,
+    row: &PgConstraint,
+) -> PgResult<TableConstraint> {
+    let mut constraint = reparse_constraint(scope, row)?;
     if let TableConstraintKind::Exclude { elements, where_clause, .. } = &mut constraint.kind
         && let Some(index) = scope.catalog().index_by_oid(row.conindid)?
     {
@@ -184,8 +192,8 @@ pub(crate) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
 }
 
 /// Returns the definition of an index, for creating it on any table with the same columns.
-pub(crate) fn copied_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
-    let mut create = parsed_index(scope, index)?;
+pub(crate) fn clone_index_definition(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+    let mut create = reparse_index(scope, index)?;
     copy_expressions(index, create.columns.iter_mut(), &mut create.where_clause)?;
     Ok(create)
 }
@@ -199,67 +207,67 @@ fn copy_expressions<'a>(
 ) -> PgResult<()> {
     for ((element, column), attribute) in elements.zip(&index.columns).zip(index.desc.attrs.iter()) {
         let Some(text) = &column.expression else { continue };
-        element.expr = copied(text, index.table)?;
+        element.expr = copied_expression(text, index.table)?;
         if let Expr::Stored(stored) = &mut element.expr {
             stored.column_name = Some(attribute.name.clone());
         }
     }
-    *predicate = index.predicate.as_ref().map(|text| copied(text, index.table)).transpose()?;
+    *predicate = index.predicate.as_ref().map(|text| copied_expression(text, index.table)).transpose()?;
     Ok(())
 }
 
 /// Returns a constraint's definition as ADD CONSTRAINT would specify it, including its name.
-fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
+fn reparse_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
     let text = definition_of_constraint(scope, row)?;
     let name = quote_identifier(&row.conname);
-    let statement = parsed(&format!("ALTER TABLE t ADD CONSTRAINT {name} {text}"))?;
-    let UtilityStatement::AlterTable(alter) = statement else { return Err(unreadable(&text)) };
+    let statement = parse_utility_statement(&format!("ALTER TABLE t ADD CONSTRAINT {name} {text}"))?;
+    let UtilityStatement::AlterTable(alter) = statement else { return Err(reparse_error(&text)) };
     let Some(AlterTableCommand::AddConstraint(mut constraint)) = alter.commands.into_iter().next() else {
-        return Err(unreadable(&text));
+        return Err(reparse_error(&text));
     };
     if let TableConstraintKind::Unique { index, .. } | TableConstraintKind::PrimaryKey { index, .. } =
         &mut constraint.kind
         && let Some(found) = scope.catalog().index_by_oid(row.conindid)?
     {
-        index.tablespace = crate::ddl::databases::tablespace::clause_of(scope, found.oid)?;
-        index.options = found.options.iter().map(|option| option_of(option)).collect();
+        index.tablespace = crate::ddl::databases::tablespace::tablespace_clause(scope, found.oid)?;
+        index.options = found.options.iter().map(|option| parse_stored_option(option)).collect();
     }
     Ok(constraint)
 }
 
 /// Returns an index's definition as a CREATE INDEX statement, including its name.
-fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+fn reparse_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
     let text = definition_of_index(scope, index)?;
-    match parsed(&text)? {
+    match parse_utility_statement(&text)? {
         UtilityStatement::CreateIndex(create) => Ok(CreateIndex {
-            tablespace: crate::ddl::databases::tablespace::clause_of(scope, index.oid)?,
+            tablespace: crate::ddl::databases::tablespace::tablespace_clause(scope, index.oid)?,
             ..create
         }),
-        _ => Err(unreadable(&text)),
+        _ => Err(reparse_error(&text)),
     }
 }
 
-fn parsed(text: &str) -> PgResult<UtilityStatement> {
-    let statement = redoubt_sql::parse(text)?.pop().ok_or_else(|| unreadable(text))?;
+fn parse_utility_statement(text: &str) -> PgResult<UtilityStatement> {
+    let statement = redoubt_sql::parse(text)?.pop().ok_or_else(|| reparse_error(text))?;
     match statement.kind {
         StatementKind::Utility(utility) => Ok(*utility),
-        _ => Err(unreadable(text)),
+        _ => Err(reparse_error(text)),
     }
 }
 
-fn unreadable(text: &str) -> PgError {
+fn reparse_error(text: &str) -> PgError {
     PgError::internal(format!("a definition cannot be read back: {text}"))
 }
 
 /// Converts a stored `name=value` string to a statement option.
-fn option_of(text: &str) -> DefElem {
+fn parse_stored_option(text: &str) -> DefElem {
     let (name, value) = text.split_once('=').unwrap_or((text, "true"));
     let name = Ident { name: name.into(), pos: 0 };
     DefElem { namespace: None, name, value: Some(DefValue::String(value.into())), pos: 0 }
 }
 
 /// Builds the qualified name of an existing relation, with no position in the statement's text.
-pub(crate) fn name_of(schema: &str, relation: &str) -> ObjectName {
+pub(crate) fn synthetic_name(schema: &str, relation: &str) -> ObjectName {
     let part = |name: &str| Ident { name: name.into(), pos: 0 };
     ObjectName { parts: vec![part(schema), part(relation)] }
 }

@@ -1,9 +1,11 @@
 //! Updates stored values of a relation's row type when the relation gains or loses a column. Such a value has the
 //! fields that the type had when it was written, so it must be converted.
 
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
-use crate::ddl::tables::row_type::{constraints_on_text, indexes_of_rows, lock_row_types, stored_columns};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_index, rebuild_indexes, rewrite_rows};
+use crate::ddl::tables::row_type::{
+    constraint_indexes_on_text_form, indexes_on_row_type, lock_row_types, stored_columns,
+};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_error::PgResult;
@@ -15,12 +17,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Runs `change`, which adds columns to these relations, and then converts the stored values of their row types.
-pub(crate) fn reshaping<T>(
+pub(crate) fn with_row_type_update<T>(
     tx: Transaction<'_>,
     relations: &[Oid],
     change: impl FnOnce() -> PgResult<T>,
 ) -> PgResult<T> {
-    let before = relations.iter().map(|oid| current(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
+    let before = relations.iter().map(|oid| load_relation(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
     let result = change()?;
     before.iter().try_for_each(|relation| conform_tables(tx, relation))?;
     Ok(result)
@@ -44,13 +46,13 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     })?;
     for (table, attnum) in stored_columns(&scope, before)? {
         crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
-        Ddl::new(scope.store(), &scope.path).forget_statistics(ObjectAddress::column(table.oid, attnum))?;
+        Ddl::new(scope.store(), &scope.path).remove_statistics(ObjectAddress::column(table.oid, attnum))?;
         tables.insert(table.oid);
     }
     for table in tables {
-        let (desc, shape) = (current(tx, table)?.desc.clone(), &*current(tx, before.oid)?);
-        rewrite_rows(tx, table, [&desc, &desc], Versions::All, |row| {
-            row.iter_mut().for_each(|value| conform(value, shape));
+        let (desc, shape) = (load_relation(tx, table)?.desc.clone(), &*load_relation(tx, before.oid)?);
+        rewrite_rows(tx, table, [&desc, &desc], RewriteVersions::All, |row| {
+            row.iter_mut().for_each(|value| conform_to_row_type(value, shape));
             Ok(())
         })?;
         rebuild_indexes(tx, table)?;
@@ -61,7 +63,7 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
 /// Rebuilds the indexes whose keys are of the row type of a relation whose columns have changed.
 pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let indexes = || indexes_of_rows(&scope, &*scope.relation(relation)?);
+    let indexes = || indexes_on_row_type(&scope, &*scope.relation(relation)?);
     scope.lock_listed(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
@@ -78,7 +80,7 @@ pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResul
 /// Rebuilds the indexes that enforce a constraint on an enum's text form, after one of its labels was renamed.
 pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let indexes = || constraints_on_text(&scope, enum_type);
+    let indexes = || constraint_indexes_on_text_form(&scope, enum_type);
     scope.lock_listed(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
@@ -95,10 +97,10 @@ pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgRe
     Ok(())
 }
 
-fn conform(value: &mut Datum, shape: &Relation) {
+fn conform_to_row_type(value: &mut Datum, shape: &Relation) {
     match value {
         Datum::Array(array) => {
-            Arc::make_mut(array).elems.iter_mut().for_each(|element| conform(element, shape))
+            Arc::make_mut(array).elems.iter_mut().for_each(|element| conform_to_row_type(element, shape))
         }
         Datum::Record(row) if row.type_oid == shape.class.reltype => {
             let fields = shape.desc.attrs.iter().enumerate().map(|(at, column)| {
@@ -110,9 +112,11 @@ fn conform(value: &mut Datum, shape: &Relation) {
                 fields: fields.collect(),
             });
         }
-        Datum::Record(row) => Arc::make_mut(row).fields.iter_mut().for_each(|field| conform(field, shape)),
+        Datum::Record(row) => {
+            Arc::make_mut(row).fields.iter_mut().for_each(|field| conform_to_row_type(field, shape))
+        }
         Datum::Range(range) | Datum::Multirange(range) => {
-            Arc::make_mut(range).bounds_mut().for_each(|bound| conform(bound, shape))
+            Arc::make_mut(range).bounds_mut().for_each(|bound| conform_to_row_type(bound, shape))
         }
         _ => {}
     }

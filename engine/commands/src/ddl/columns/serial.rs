@@ -1,7 +1,7 @@
 //! Serial columns: NOT NULL integer columns whose default is the next value of a sequence that they own.
 
 use super::new_column::add_defaults;
-use crate::ddl::sequences::sequence::{SequenceToMake, make_sequence};
+use crate::ddl::sequences::sequence::{SequenceSpec, make_sequence};
 use crate::ddl::tables::row_check::schema_of;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -37,7 +37,7 @@ pub(crate) fn serial_type(name: &TypeName) -> PgResult<Option<Oid>> {
 pub(crate) struct OwnedSequence<'a> {
     pub oid: Option<Oid>,
     /// The column's zero-based position in the table.
-    pub at: usize,
+    pub column_index: usize,
     /// The sequence's name, if the statement gives one.
     pub name: Option<&'a ObjectName>,
     pub options: &'a [SequenceOption],
@@ -53,12 +53,12 @@ pub(crate) fn add_serials(
     serials: &[(usize, Oid)],
     oids: &[Oid],
 ) -> PgResult<()> {
-    for (number, &(at, type_oid)) in serials.iter().enumerate() {
+    for (number, &(column_index, type_oid)) in serials.iter().enumerate() {
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
         let sequence = OwnedSequence {
             oid: oids.get(number).copied(),
-            at,
+            column_index,
             name: None,
             options: &[],
             type_oid,
@@ -66,8 +66,8 @@ pub(crate) fn add_serials(
         };
         let name = make_owned_sequence(&scope, &relation, &sequence)?;
         let qualified = quote_qualified(Some(&schema_of(tx, &relation)?), &name);
-        let default = next_value(&qualified)?;
-        add_defaults(tx, table, &[(at, default)])?;
+        let default = nextval_expr(&qualified)?;
+        add_defaults(tx, table, &[(column_index, default)])?;
     }
     Ok(())
 }
@@ -78,8 +78,8 @@ pub(crate) fn make_owned_sequence(
     relation: &Relation,
     new: &OwnedSequence<'_>,
 ) -> PgResult<String> {
-    let column = &relation.attributes[new.at].attname;
-    new.name.map_or(Ok(()), |name| scope.check_database_of(name))?;
+    let column = &relation.attributes[new.column_index].attname;
+    new.name.map_or(Ok(()), |name| scope.check_database_qualifier(name))?;
     let schema = new.name.and_then(|name| name.schema());
     let namespace = match schema {
         Some(schema) => scope.schema_named(schema.as_str())?,
@@ -93,7 +93,7 @@ pub(crate) fn make_owned_sequence(
     };
     let (sequence, _) = make_sequence(
         scope,
-        &SequenceToMake {
+        &SequenceSpec {
             oid: new.oid,
             namespace,
             name: &name,
@@ -104,13 +104,13 @@ pub(crate) fn make_owned_sequence(
             for_identity: new.for_identity,
         },
     )?;
-    let owner = Some((relation.oid, new.at as i16 + 1));
+    let owner = Some((relation.oid, new.column_index as i16 + 1));
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.set_sequence_owner_column(sequence, owner, new.for_identity)?;
     Ok(name)
 }
 
 /// Builds the expression `nextval('schema.sequence'::regclass)`.
-fn next_value(sequence: &str) -> PgResult<Expr> {
+fn nextval_expr(sequence: &str) -> PgResult<Expr> {
     redoubt_sql::parse_expression(&format!("pg_catalog.nextval({}::regclass)", quote_literal(sequence)))
 }

@@ -4,9 +4,9 @@ use super::check_constraint::add_checks;
 use super::exclusion_constraint::add_exclusion;
 use super::foreign_key::add_foreign_key;
 use super::key_constraint::add_key;
-use crate::ddl::columns::new_column::Constraints;
-use crate::ddl::partitions::partition_foreign_key::share_foreign_key;
-use crate::ddl::tables::alter_table::current;
+use crate::ddl::columns::new_column::CollectedConstraints;
+use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
+use crate::ddl::tables::alter_table::load_relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
@@ -22,8 +22,8 @@ pub(crate) fn add_constraint(
     constraint: &TableConstraint,
     only: bool,
 ) -> PgResult<()> {
-    let mut constraints = Constraints::default();
-    constraints.take(constraint)?;
+    let mut constraints = CollectedConstraints::default();
+    constraints.add_table_constraint(constraint)?;
     if let [spec] = &constraints.not_nulls[..] {
         return super::not_null::add_not_null(tx, table, spec, only);
     }
@@ -41,7 +41,7 @@ pub(crate) fn add_constraint(
     add_checks(tx, table, &constraints.checks, true).map_err(|error| {
         if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
     })?;
-    let fill = !only || current(tx, table)?.kind != 'p';
+    let fill = !only || load_relation(tx, table)?.kind != 'p';
     for key in &constraints.keys {
         add_key(tx, table, key, fill)?;
     }
@@ -50,7 +50,7 @@ pub(crate) fn add_constraint(
     }
     for key in &constraints.foreign_keys {
         let made = add_foreign_key(tx, table, key, true)?;
-        share_foreign_key(tx, table, made, true)?;
+        propagate_foreign_key(tx, table, made, true)?;
     }
     Ok(())
 }

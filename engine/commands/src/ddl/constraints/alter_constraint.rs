@@ -2,7 +2,7 @@
 
 use super::foreign_key::check_references;
 use super::not_null::set_inheritance;
-use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_descendants;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -24,7 +24,7 @@ pub(crate) fn alter_constraint(
     attributes: ConstraintAttributes,
     only: bool,
 ) -> PgResult<()> {
-    let table = current(tx, table)?;
+    let table = load_relation(tx, table)?;
     if only && table.kind == 'p' && Behavior::AlterConstraintRefusesOnly.is_on() {
         return Err(PgError::new(
             code::INVALID_TABLE_DEFINITION,
@@ -62,7 +62,7 @@ pub(crate) fn alter_constraint(
     if sets_timing {
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
-        for part in with_parts(&scope, row.oid)? {
+        for part in constraint_with_descendants(&scope, row.oid)? {
             ddl.set_deferrability(
                 part.oid,
                 attributes.deferrable == Some(true),
@@ -79,8 +79,11 @@ pub(crate) fn alter_constraint(
 /// Checks the rows of all partitions not yet validated, and marks the foreign key and its derived constraints valid.
 pub(crate) fn validate_foreign_key(tx: Transaction<'_>, key: &PgConstraint) -> PgResult<()> {
     lock_with_partitions(tx, key.conrelid, LockMode::ShareUpdateExclusive)?;
-    for part in with_parts(&StatementScope::current(tx)?, key.oid)?.iter().filter(|part| !part.convalidated) {
-        if part.confrelid == key.confrelid && current(tx, part.conrelid)?.kind != 'p' {
+    for part in constraint_with_descendants(&StatementScope::current(tx)?, key.oid)?
+        .iter()
+        .filter(|part| !part.convalidated)
+    {
+        if part.confrelid == key.confrelid && load_relation(tx, part.conrelid)?.kind != 'p' {
             check_references(tx, part.oid)?;
         }
         let scope = StatementScope::current(tx)?;
@@ -95,7 +98,7 @@ fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> P
     lock_with_partitions(tx, key.confrelid, mode)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    for part in with_parts(&scope, key.oid)? {
+    for part in constraint_with_descendants(&scope, key.oid)? {
         ddl.change_constraint(part.oid, |row| (row.conenforced, row.convalidated) = (enforced, false))?;
         if !enforced {
             for table in [part.conrelid, part.confrelid] {
@@ -117,16 +120,16 @@ fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> P
 
 fn lock_with_partitions(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, mode)?;
-    if current(tx, table)?.kind == 'p' {
+    if load_relation(tx, table)?.kind == 'p' {
         lock_descendants(tx, table, mode)?;
     }
     Ok(())
 }
 
 /// Returns a constraint and all constraints derived from it, parents before children.
-fn with_parts(scope: &StatementScope<'_>, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
+fn constraint_with_descendants(scope: &StatementScope<'_>, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
     let whole = scope.catalog().constraint_by_oid(constraint)?.map(|row| (*row).clone());
-    Ok(whole.into_iter().chain(scope.catalog().constraints_below(constraint)?).collect())
+    Ok(whole.into_iter().chain(scope.catalog().descendant_constraints(constraint)?).collect())
 }
 
 fn check_not_derived(scope: &StatementScope<'_>, table: &Relation, row: &PgConstraint) -> PgResult<()> {

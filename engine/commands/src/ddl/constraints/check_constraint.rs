@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Expr};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{comparable, shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{comparable_sql, shape_of, store_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ fn add_check(
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
     let shape = shape_of(&relation);
-    let expr = with_analysis(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
+    let expr = with_analyze_context(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
     scope.check_expression_types(&spec.expr, &expr)?;
     let references = references_of(&expr);
     let name = match &spec.name {
@@ -93,7 +93,7 @@ fn add_check(
     let enforced = spec.attributes.is_enforced();
     let validate = check && enforced && !spec.attributes.not_valid;
     Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
-        columns: columns_as_named(&expr),
+        columns: referenced_columns_in_order(&expr),
         no_inherit: spec.no_inherit || spec.attributes.no_inherit,
         // A new, empty table satisfies any constraint.
         validated: enforced && (validate || !check),
@@ -123,8 +123,8 @@ fn merge_check(
     let Some(old) = ddl.find_constraint(table.oid, 0, name)? else { return Ok(false) };
     let from_parent = spec.inherited_count > 0;
     let same = old.contype == 'c'
-        && comparable(scope, old.conbin.as_deref().unwrap_or_default(), table)?
-            == comparable(scope, text, table)?;
+        && comparable_sql(scope, old.conbin.as_deref().unwrap_or_default(), table)?
+            == comparable_sql(scope, text, table)?;
     if !same || old.conislocal && !from_parent {
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
@@ -147,7 +147,7 @@ fn merge_check(
             format!("constraint \"{name}\" conflicts with {kind} constraint on relation \"{}\"", table.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
-    note_merge(scope.tx, name);
+    report_constraint_merge(scope.tx, name);
     let validate = enforced && !old.conenforced && !spec.attributes.not_valid;
     if validate {
         check_rows_satisfy(scope.tx, table, name, text)?;
@@ -165,7 +165,7 @@ fn merge_check(
 }
 
 /// Returns the columns that a condition references, in order of first appearance.
-fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
+fn referenced_columns_in_order(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
     let mut columns = Vec::new();
     redoubt_analyze::visit::visit(expr, 0, &mut |node, _| {
         if let redoubt_analyze::query::Expr::Var(var) = node
@@ -180,6 +180,9 @@ fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
 }
 
 /// Sends the notice that a table's constraint was merged with an inherited one.
-pub(crate) fn note_merge(tx: Transaction<'_>, name: &str) {
-    tx.note(code::SUCCESSFUL_COMPLETION, format!("merging constraint \"{name}\" with inherited definition"));
+pub(crate) fn report_constraint_merge(tx: Transaction<'_>, name: &str) {
+    tx.send_notice(
+        code::SUCCESSFUL_COMPLETION,
+        format!("merging constraint \"{name}\" with inherited definition"),
+    );
 }

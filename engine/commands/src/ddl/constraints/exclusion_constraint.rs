@@ -1,7 +1,7 @@
 //! Exclusion constraints: their operators, and the index used to search for conflicting rows.
 
 use crate::ddl::indexes::create_index::{
-    check_column_count, check_indexable, method_lacks, method_of, new_index,
+    check_column_count, check_indexable, method_unsupported_error, new_index, resolve_index_method,
 };
 use crate::ddl::indexes::index_columns::IndexColumns;
 use crate::ddl::partitions::partition_index::{check_key_covers_partitions, fill_new_index};
@@ -16,7 +16,7 @@ use redoubt_sql::tree::{
     TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
@@ -39,20 +39,20 @@ pub(crate) fn add_exclusion(
         let message = "exclusion constraints are not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
     }
-    let create = index_of(constraint, &relation);
+    let create = build_index_statement(constraint, &relation);
     check_column_count(create.columns.len() + create.include.len())?;
     check_columns(&create, &relation)?;
     let name = create.method.as_ref().map_or("btree", Ident::as_str);
     let row = scope.catalog().access_method_by_name(name)?;
-    if row.and_then(|row| IndexMethod::by_oid(row.oid)).is_some_and(|method| !method.gives_rows) {
-        return Err(method_lacks(name, "exclusion constraints"));
+    if row.and_then(|row| IndexMethod::by_oid(row.oid)).is_some_and(|method| !method.supports_index_scan) {
+        return Err(method_unsupported_error(name, "exclusion constraints"));
     }
-    let method = &method_of(&scope, &create)?;
+    let method = &resolve_index_method(&scope, &create)?;
     let columns = IndexColumns::resolve(&scope, &relation, method, &create)?;
-    columns.refuse_virtual(&relation, "unique constraints")?;
+    columns.reject_virtual_columns(&relation, "unique constraints")?;
     let mut operators = Vec::with_capacity(elements.len());
     for ((_, operator), column) in elements.iter().zip(&columns.columns) {
-        operators.push(operator_of(&scope, &relation, operator, column)?);
+        operators.push(resolve_exclusion_operator(&scope, &relation, operator, column)?);
     }
     let name = match &constraint.name {
         Some(name) => name.name.to_string(),
@@ -79,13 +79,13 @@ pub(crate) fn add_exclusion(
         ..NewConstraint::new('x', relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
-    crate::ddl::databases::tablespace::place(tx, index, create.tablespace.as_ref())?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, index, create.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
     if fill || relation.kind == 'p' { fill_new_index(tx, &relation, index, fill) } else { Ok(()) }
 }
 
 /// Builds the CREATE INDEX statement for the constraint's index.
-fn index_of(constraint: &TableConstraint, table: &Relation) -> CreateIndex {
+fn build_index_statement(constraint: &TableConstraint, table: &Relation) -> CreateIndex {
     let TableConstraintKind::Exclude { method, elements, index, where_clause } = &constraint.kind else {
         unreachable!("the caller has looked");
     };
@@ -130,7 +130,7 @@ fn check_columns(create: &CreateIndex, table: &Relation) -> PgResult<()> {
 }
 
 /// Resolves the exclusion operator for one column. It must be commutative and supported by the index's operator family.
-fn operator_of(
+fn resolve_exclusion_operator(
     scope: &StatementScope<'_>,
     table: &Relation,
     name: &OpName,
@@ -140,7 +140,7 @@ fn operator_of(
         Some((_, type_oid, _)) => *type_oid,
         None => table.desc.attrs[column.attnum as usize - 1].type_oid,
     };
-    let operator = with_analysis(scope, |context| resolve_operator(name, type_oid, context))?;
+    let operator = with_analyze_context(scope, |context| resolve_operator(name, type_oid, context))?;
     let catalog = scope.catalog();
     let refuse = |what: String, detail: &str| -> PgResult<Oid> {
         let shown = catalog.reg_name(RegKind::Operator, operator.oid, &scope.path)?.unwrap_or_default();

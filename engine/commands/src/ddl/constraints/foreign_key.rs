@@ -2,8 +2,8 @@
 
 use super::temporal_key::check_periods;
 use crate::ddl::objects::lookup::{check_not_system, lock_existing};
-use crate::ddl::partitions::referenced_partition::refer_to_partitions;
-use crate::ddl::tables::row_check::{qualified, query_latest, schema_of};
+use crate::ddl::partitions::referenced_partition::add_referenced_partitions;
+use crate::ddl::tables::row_check::{qualified_table_name, query_latest, schema_of};
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewForeignKey};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
@@ -31,10 +31,10 @@ pub(crate) struct ForeignKeySpec {
 }
 
 /// The B-tree strategy number for equality.
-const EQUAL: i16 = 3;
+const BT_EQUAL_STRATEGY: i16 = 3;
 
 /// The equality operators for one column of a foreign key and the column that it references.
-struct Equalities {
+struct KeyEqualityOperators {
     referenced_referencing: Oid,
     referenced: Oid,
     referencing: Oid,
@@ -59,7 +59,7 @@ pub(crate) fn add_foreign_key(
     let relation = scope.relation(table)?;
     check_tables(&relation, &referenced)?;
     if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_on() {
-        return Err(impossible(&relation, "add NOT VALID foreign key", &referenced.name)
+        return Err(partitioned_foreign_key_error(&relation, "add NOT VALID foreign key", &referenced.name)
             .detail("This feature is not yet supported on partitioned tables."));
     }
     let columns = key_columns(&relation, &spec.columns)?;
@@ -71,21 +71,21 @@ pub(crate) fn add_foreign_key(
         let message = "number of referencing and referenced columns for foreign key disagree";
         return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
     }
-    let name = name_of_key(&scope.catalog(), &relation, spec)?;
+    let name = choose_foreign_key_name(&scope.catalog(), &relation, spec)?;
     check_generated(&relation, &columns, &spec.references)?;
     let mut foreign = NewForeignKey {
         table: referenced.oid,
         columns: target.clone(),
-        on_update: action_letter(spec.references.on_update),
-        on_delete: action_letter(spec.references.on_delete),
+        on_update: action_code(spec.references.on_update),
+        on_delete: action_code(spec.references.on_delete),
         match_type: if spec.references.match_type == MatchType::Full { 'f' } else { 's' },
-        set_columns: set_columns(&relation, &columns, &spec.references)?,
+        set_columns: on_delete_set_columns(&relation, &columns, &spec.references)?,
         pk_fk_operators: Vec::new(),
         pk_pk_operators: Vec::new(),
         fk_fk_operators: Vec::new(),
     };
     for (own, other) in columns.iter().zip(&target) {
-        let operators = equalities(&scope, &name, &relation, *own, &referenced, *other, &index)?;
+        let operators = find_equality_operators(&scope, &name, &relation, *own, &referenced, *other, &index)?;
         foreign.pk_fk_operators.push(operators.referenced_referencing);
         foreign.pk_pk_operators.push(operators.referenced);
         foreign.fk_fk_operators.push(operators.referencing);
@@ -107,7 +107,7 @@ pub(crate) fn add_foreign_key(
         ..NewConstraint::new('f', relation.namespace, table, name)
     })?;
     ddl.create_action_triggers(constraint)?;
-    refer_to_partitions(tx, constraint)?;
+    add_referenced_partitions(tx, constraint)?;
     ddl.create_check_triggers(constraint)?;
     if validate && relation.kind != 'p' {
         check_references(tx, constraint)?;
@@ -115,7 +115,11 @@ pub(crate) fn add_foreign_key(
     Ok(constraint)
 }
 
-fn name_of_key(catalog: &CatalogView<'_>, table: &Relation, spec: &ForeignKeySpec) -> PgResult<String> {
+fn choose_foreign_key_name(
+    catalog: &CatalogView<'_>,
+    table: &Relation,
+    spec: &ForeignKeySpec,
+) -> PgResult<String> {
     if let Some(name) = &spec.name {
         return Ok(name.to_string());
     }
@@ -188,9 +192,16 @@ pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     let list: Vec<String> = own.iter().map(|attnum| format!("fk.{}", name(table, *attnum))).collect();
     let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();
     let is_set = is_set.join(if row.confmatchtype == 'f' { " OR " } else { " AND " });
-    let select = format!("SELECT {} FROM {}{} fk", list.join(", "), only(table), qualified(scope.tx, table)?);
-    let (other, pairs) =
-        (format!("{}{} pk", only(referenced), qualified(scope.tx, referenced)?), pairs.join(" AND "));
+    let select = format!(
+        "SELECT {} FROM {}{} fk",
+        list.join(", "),
+        only(table),
+        qualified_table_name(scope.tx, table)?
+    );
+    let (other, pairs) = (
+        format!("{}{} pk", only(referenced), qualified_table_name(scope.tx, referenced)?),
+        pairs.join(" AND "),
+    );
     if row.conperiod && !present {
         let (needed, period) = (&list[own.len() - 1], name(referenced, target[own.len() - 1]));
         let covered = format!("SELECT range_agg(pk.{period}) FROM {other} WHERE {pairs}");
@@ -201,7 +212,7 @@ pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
 }
 
 /// Builds the error for an operation on a partitioned table's foreign key that PostgreSQL does not support either.
-pub(crate) fn impossible(table: &Relation, what: &str, referenced: &str) -> PgError {
+pub(crate) fn partitioned_foreign_key_error(table: &Relation, what: &str, referenced: &str) -> PgError {
     let message = format!(
         "cannot {what} on partitioned table \"{}\" referencing relation \"{referenced}\"",
         table.name
@@ -308,7 +319,7 @@ fn referenced_key(
     Err(PgError::new(code::INVALID_FOREIGN_KEY, message))
 }
 
-fn equalities(
+fn find_equality_operators(
     scope: &StatementScope<'_>,
     constraint: &str,
     table: &Relation,
@@ -316,7 +327,7 @@ fn equalities(
     referenced: &Relation,
     other: i16,
     index: &Index,
-) -> PgResult<Equalities> {
+) -> PgResult<KeyEqualityOperators> {
     let catalog = scope.catalog();
     let at = index.columns.iter().position(|column| column.attnum == other);
     let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
@@ -325,7 +336,7 @@ fn equalities(
     let member = referenced
         .exclusion_operators(index.oid)
         .map(|all| catalog.strategy_in_family(all[at], column.opfamily));
-    let strategy = member.transpose()?.flatten().map_or(EQUAL, |member| member.amopstrategy);
+    let strategy = member.transpose()?.flatten().map_or(BT_EQUAL_STRATEGY, |member| member.amopstrategy);
     let (own_attr, other_attr) =
         (&table.desc.attrs[own as usize - 1], &referenced.desc.attrs[other as usize - 1]);
     let refuse = |code, reason: String| {
@@ -357,10 +368,18 @@ fn equalities(
     let across = catalog.family_operator(family, input, own_type, strategy)?;
     let own_own = catalog.family_operator(family, own_type, own_type, strategy)?;
     if across != 0 && own_own != 0 {
-        return Ok(Equalities { referenced_referencing: across, referenced: same, referencing: own_own });
+        return Ok(KeyEqualityOperators {
+            referenced_referencing: across,
+            referenced: same,
+            referencing: own_own,
+        });
     }
     if coerces_implicitly(&catalog, own_type, other_attr.type_oid, input)? {
-        return Ok(Equalities { referenced_referencing: same, referenced: same, referencing: same });
+        return Ok(KeyEqualityOperators {
+            referenced_referencing: same,
+            referenced: same,
+            referencing: same,
+        });
     }
     let type_name = |oid| catalog.format_type(oid, None, &scope.path);
     let (from, to) = (type_name(own_attr.type_oid)?, type_name(other_attr.type_oid)?);
@@ -386,7 +405,7 @@ fn coerces_implicitly(catalog: &CatalogView<'_>, from: Oid, referenced: Oid, inp
     Ok(catalog.cast(from, input)?.is_some_and(|cast| cast.castcontext == 'i'))
 }
 
-fn action_letter(action: ReferentialAction) -> char {
+fn action_code(action: ReferentialAction) -> char {
     match action {
         ReferentialAction::NoAction => 'a',
         ReferentialAction::Restrict => 'r',
@@ -406,7 +425,11 @@ fn check_generated(table: &Relation, columns: &[i16], references: &References) -
         (update, _) if sets(update) || update == ReferentialAction::Cascade => "UPDATE",
         (_, delete) if sets(delete) => "DELETE",
         _ => {
-            return crate::ddl::columns::generated::refuse_virtual(table, columns, "foreign key constraints");
+            return crate::ddl::columns::generated::reject_virtual_columns(
+                table,
+                columns,
+                "foreign key constraints",
+            );
         }
     };
     let message = format!("invalid ON {event} action for foreign key constraint containing generated column");
@@ -414,7 +437,11 @@ fn check_generated(table: &Relation, columns: &[i16], references: &References) -
 }
 
 /// Returns the columns listed in ON DELETE SET NULL or SET DEFAULT.
-fn set_columns(table: &Relation, columns: &[i16], references: &References) -> PgResult<Option<Vec<i16>>> {
+fn on_delete_set_columns(
+    table: &Relation,
+    columns: &[i16],
+    references: &References,
+) -> PgResult<Option<Vec<i16>>> {
     if references.on_delete_columns.is_empty() {
         return Ok(None);
     }

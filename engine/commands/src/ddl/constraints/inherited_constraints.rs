@@ -2,11 +2,11 @@
 
 use super::add_constraint::add_constraint;
 use super::check_constraint::{CheckSpec, add_checks};
-use crate::ddl::objects::drop::behavior_of;
+use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_settings::validate_constraint;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::{locked_children, locked_tree, tree_locked_in};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritors, lock_inheritors_in_mode};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstraint, TableConstraintKind};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::copied;
+use redoubt_statement::stored_text::copied_expression;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
@@ -28,15 +28,19 @@ pub(crate) fn add_constraint_to_tree(
     if let TableConstraintKind::ForeignKey { references, .. } = &constraint.kind
         && only
     {
-        let relation = current(tx, table)?;
+        let relation = load_relation(tx, table)?;
         if relation.kind == 'p' {
             let name = references.table.parts.last().map_or("", |name| name.as_str());
-            return Err(super::foreign_key::impossible(&relation, "use ONLY for foreign key", name));
+            return Err(super::foreign_key::partitioned_foreign_key_error(
+                &relation,
+                "use ONLY for foreign key",
+                name,
+            ));
         }
     }
     let inherited = matches!(constraint.kind, TableConstraintKind::Check { .. })
         && !constraint.attributes.no_inherit
-        && !locked_children(tx, table)?.is_empty();
+        && !lock_children(tx, table)?.is_empty();
     if !inherited {
         return add_constraint(tx, table, constraint, only);
     }
@@ -44,12 +48,12 @@ pub(crate) fn add_constraint_to_tree(
         let message = "constraint must be added to child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    let before = current(tx, table)?;
+    let before = load_relation(tx, table)?;
     add_constraint(tx, table, constraint, only)?;
-    let after = current(tx, table)?;
+    let after = load_relation(tx, table)?;
     let is_new = |row: &PgConstraint| before.constraints.iter().all(|known| known.oid != row.oid);
     match after.checks().find(|row| is_new(row)) {
-        Some(row) => pass_check_on(tx, row, true),
+        Some(row) => propagate_check(tx, row, true),
         // The constraint was merged with an inherited one, which the children already have.
         None => Ok(()),
     }
@@ -57,11 +61,11 @@ pub(crate) fn add_constraint_to_tree(
 
 /// Adds a table's CHECK constraint to its descendants. If `check` is set, their rows are verified, unless the
 /// constraint is NOT VALID.
-pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool) -> PgResult<()> {
+pub(crate) fn propagate_check(tx: Transaction<'_>, row: &PgConstraint, check: bool) -> PgResult<()> {
     let text = row.conbin.as_deref().unwrap_or_default();
     let spec = CheckSpec {
         name: Some(row.conname.clone()),
-        expr: copied(text, row.conrelid)?,
+        expr: copied_expression(text, row.conrelid)?,
         no_inherit: false,
         attributes: ConstraintAttributes {
             not_valid: !row.convalidated,
@@ -71,14 +75,14 @@ pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
         pos: 0,
         inherited_count: 1,
     };
-    for child in locked_children(tx, row.conrelid)? {
+    for child in lock_children(tx, row.conrelid)? {
         check_child_owner(tx, child.oid)?;
         let known = child.checks().any(|own| own.conname == row.conname);
         add_checks(tx, child.oid, std::slice::from_ref(&spec), check)?;
-        let child = current(tx, child.oid)?;
+        let child = load_relation(tx, child.oid)?;
         // If the child already had the constraint, so do its descendants.
         if let Some(own) = child.checks().find(|own| own.conname == row.conname).filter(|_| !known) {
-            pass_check_on(tx, own, check)?;
+            propagate_check(tx, own, check)?;
         }
     }
     Ok(())
@@ -97,11 +101,11 @@ pub(crate) fn drop_constraint_of_tree(
         let message = format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    for part in StatementScope::current(tx)?.catalog().constraints_below(constraint.oid)? {
-        tx.check_no_pending_events(&*current(tx, part.conrelid)?, "ALTER TABLE")?;
+    for part in StatementScope::current(tx)?.catalog().descendant_constraints(constraint.oid)? {
+        tx.check_no_pending_events(&*load_relation(tx, part.conrelid)?, "ALTER TABLE")?;
     }
     if constraint.contype == 'f' {
-        tx.check_no_pending_events(&*current(tx, constraint.confrelid)?, "ALTER TABLE")?;
+        tx.check_no_pending_events(&*load_relation(tx, constraint.confrelid)?, "ALTER TABLE")?;
     }
     if only && constraint.contype == 'c' {
         check_may_drop_from_only(tx, table)?;
@@ -110,8 +114,8 @@ pub(crate) fn drop_constraint_of_tree(
     constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
     // Drop the children's copies explicitly, because no dependency cascades to them.
-    let dropped = crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
-        ddl.drop_objects(&found, behavior_of(behavior))
+    let dropped = crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+        ddl.drop_objects(&found, to_catalog_behavior(behavior))
     })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
@@ -120,7 +124,7 @@ pub(crate) fn drop_constraint_of_tree(
 /// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
 pub(crate) fn check_may_drop_from_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if table.kind != 'p'
-        || !tx.refuses(Leniency::DropFromOnlyPartitioned)
+        || !tx.rejects(Leniency::DropFromOnlyPartitioned)
         || StatementScope::current(tx)?.catalog().children_of(table.oid)?.is_empty()
     {
         return Ok(());
@@ -136,16 +140,16 @@ fn constraints_to_drop(
     found: &mut Vec<ObjectAddress>,
 ) -> PgResult<()> {
     found.push(ObjectAddress::new(class::CONSTRAINT, constraint.oid));
-    let table = current(tx, constraint.conrelid)?;
+    let table = load_relation(tx, constraint.conrelid)?;
     if let Some(column) = table.not_null_column(constraint) {
         super::not_null::allow_nulls(tx, &table, column)?;
     }
     if !constraint.is_inheritable() {
         return Ok(());
     }
-    for child in locked_children(tx, constraint.conrelid)? {
+    for child in lock_children(tx, constraint.conrelid)? {
         // Reload the child, which may have been changed through a sibling in the meantime.
-        let child = current(tx, child.oid)?;
+        let child = load_relation(tx, child.oid)?;
         let own = child.matching_constraint(&table, constraint).ok_or_else(|| {
             let message = format!(
                 "constraint \"{}\" of relation \"{}\" does not exist",
@@ -169,17 +173,17 @@ fn constraints_to_drop(
 
 /// Implements VALIDATE CONSTRAINT for a table and all tables that inherit the constraint.
 pub(crate) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let inherited =
         relation.inheritable_constraints().find(|row| row.conname == name.name && !row.convalidated);
     let Some(row) = inherited else { return validate_constraint(tx, table, name) };
-    let tree = tree_locked_in(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
+    let tree = lock_inheritors_in_mode(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
     if only && tree.len() > 1 {
         let message = "constraint must be validated on child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
     tree.iter().try_for_each(|(oid, _)| {
-        let table = current(tx, *oid)?;
+        let table = load_relation(tx, *oid)?;
         let name = table.matching_constraint(&relation, row).unwrap_or(row).conname.clone();
         validate_constraint(tx, *oid, &Ident { name, pos: 0 })
     })
@@ -194,7 +198,7 @@ pub(crate) fn rename_check_in_tree(
     only: bool,
 ) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
-    let tree = locked_tree(tx, table, false)?;
+    let tree = lock_inheritors(tx, table, false)?;
     if only && tree.len() > 1 {
         return refuse(format!("inherited constraint \"{}\" must be renamed in child tables too", name.name));
     }

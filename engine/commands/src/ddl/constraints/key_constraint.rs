@@ -1,6 +1,6 @@
 //! PRIMARY KEY and UNIQUE constraints, and the indexes that enforce them.
 
-use super::not_null::{NotNullSpec, check_fits_key, pass_not_null_on, store_local};
+use super::not_null::{NotNullSpec, check_supports_primary_key, propagate_not_null, store_local};
 use super::temporal_key;
 use crate::ddl::index_builds::index_build::build_index;
 use crate::ddl::indexes::create_index::{check_column_count, new_index};
@@ -36,7 +36,7 @@ pub(crate) struct KeySpec {
 }
 
 impl KeySpec {
-    fn word(&self) -> &'static str {
+    fn kind_name(&self) -> &'static str {
         if self.primary { "primary key" } else { "unique" }
     }
 
@@ -56,7 +56,7 @@ impl KeySpec {
 ///
 /// # Errors
 /// `42P16` for two primary keys.
-pub(crate) fn settle_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeySpec>> {
+pub(crate) fn deduplicate_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeySpec>> {
     let mut settled: Vec<KeySpec> = Vec::with_capacity(specs.len());
     let (primary, others): (Vec<KeySpec>, Vec<KeySpec>) = specs.into_iter().partition(|spec| spec.primary);
     if let Some(second) = primary.get(1) {
@@ -86,7 +86,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
     if spec.index.existing_index.is_some() {
-        return adopt_index(&scope, &relation, spec);
+        return add_key_using_index(&scope, &relation, spec);
     }
     check_key_columns(&relation, spec, fill)?;
     let period = spec.index.without_overlaps;
@@ -94,7 +94,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         temporal_key::check_key(&scope.catalog(), &relation, spec)?;
     }
     let nullable = match spec.primary {
-        true => require_values(&scope, &relation, &spec.columns)?,
+        true => set_key_columns_not_null(&scope, &relation, &spec.columns)?,
         false => Vec::new(),
     };
     // Reload the table, because setting NOT NULL has changed its descriptor.
@@ -114,7 +114,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
-    crate::ddl::databases::tablespace::place(tx, index, spec.index.tablespace.as_ref())?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, index, spec.index.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
     if relation.kind == 'p' {
         fill_new_index(tx, &relation, index, fill)?;
@@ -126,7 +126,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
 }
 
 /// Marks the columns of a primary key NOT NULL, and returns those that were nullable before.
-fn require_values(
+fn set_key_columns_not_null(
     scope: &StatementScope<'_>,
     table: &Relation,
     columns: &[Ident],
@@ -136,14 +136,14 @@ fn require_values(
     for column in columns {
         // System columns are rejected when the index is created.
         let Some(at) = table.desc.position(column.as_str()) else { continue };
-        check_fits_key(table, column.as_str())?;
+        check_supports_primary_key(table, column.as_str())?;
         if table.desc.attrs[at].not_null || changed.contains(&column.name) {
             continue;
         }
         changed.push(column.name.clone());
         if Behavior::NamedNotNull.is_on() {
-            let stored = store_local(scope.tx, table.oid, &NotNullSpec::plain(&column.name))?;
-            pass_not_null_on(scope.tx, table.oid, &stored)?;
+            let stored = store_local(scope.tx, table.oid, &NotNullSpec::unnamed(&column.name))?;
+            propagate_not_null(scope.tx, table.oid, &stored)?;
         } else {
             ddl.change_column(table.oid, at as i16 + 1, |row| row.attnotnull = true)?;
         }
@@ -152,10 +152,10 @@ fn require_values(
 }
 
 /// Implements USING INDEX: attaches an existing index to the new constraint.
-fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
+fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = usable_index(scope, table, wanted, spec)?;
-    if table.kind == 'p' && scope.tx.refuses(Leniency::PartitionedUsingIndex) {
+    if table.kind == 'p' && scope.tx.rejects(Leniency::PartitionedUsingIndex) {
         let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -171,7 +171,7 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
                 "primary keys cannot use NULLS NOT DISTINCT indexes",
             ));
         }
-        let nullable = require_values(scope, table, &columns)?;
+        let nullable = set_key_columns_not_null(scope, table, &columns)?;
         nullable.iter().try_for_each(|column| check_no_nulls(scope.tx, table, column))?;
     }
     let name = match &spec.name {
@@ -180,7 +180,7 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
                 "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{}\" to \"{name}\"",
                 index.name
             );
-            scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+            scope.tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
             ddl.rename_relation(index.oid, name)?;
             name.clone()
         }
@@ -194,7 +194,7 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
         deferred: spec.attributes.initially_deferred == Some(true),
         ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, table.namespace, table.oid, name)
     })?;
-    ddl.give_index_to_constraint(index.oid, constraint)?;
+    ddl.attach_index_to_constraint(index.oid, constraint)?;
     ddl.change_index(index.oid, |row| {
         row.indisprimary = spec.primary;
         row.indimmediate = !deferrable;
@@ -217,7 +217,8 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
             return Err(PgError::new(code::UNDEFINED_COLUMN, message).at((!altering).then_some(spec.pos)));
         }
         if at < spec.columns.len() && spec.columns[..at].contains(column) {
-            let message = format!("column \"{}\" appears twice in {} constraint", column.name, spec.word());
+            let message =
+                format!("column \"{}\" appears twice in {} constraint", column.name, spec.kind_name());
             return Err(PgError::new(code::DUPLICATE_COLUMN, message).at(Some(spec.pos)));
         }
     }
@@ -228,14 +229,15 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
 fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<(String, NewIndex)> {
     let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
     let method = if spec.index.without_overlaps { GIST } else { BTREE };
-    let columns = IndexColumns::of_constraint(
+    let columns = IndexColumns::for_constraint(
         scope,
         table,
         method,
         &names(&spec.columns),
         &names(&spec.index.include),
     )?;
-    columns.refuse_virtual(table, if spec.primary { "primary keys" } else { "unique constraints" })?;
+    columns
+        .reject_virtual_columns(table, if spec.primary { "primary keys" } else { "unique constraints" })?;
     let catalog = scope.catalog();
     let name = match (&spec.name, spec.primary) {
         (Some(name), _) => name.to_string(),
@@ -262,11 +264,11 @@ fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> Pg
 fn usable_index(
     scope: &StatementScope<'_>,
     table: &Relation,
-    wanted: &Ident,
+    index_name: &Ident,
     spec: &KeySpec,
 ) -> PgResult<Arc<Index>> {
     let catalog = scope.catalog();
-    let name = wanted.as_str();
+    let name = index_name.as_str();
     let index = match catalog.relation_oid(table.namespace, name)? {
         Some(oid) => catalog.index_by_oid(oid)?,
         None => None,

@@ -6,10 +6,10 @@
 
 use super::inherited_constraints::validate_in_tree;
 use crate::ddl::columns::alter_column::column_number;
-use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::objects::lookup::check_child_owner;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::locked_children;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::lock_children;
 use crate::ddl::tables::row_check::check_no_nulls;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, system_column};
@@ -35,19 +35,19 @@ pub(crate) struct NotNullSpec {
 
 /// Whether a table's constraint is defined locally or inherited from a parent.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum ConstraintSource {
     Local,
     Parent,
 }
 
 impl NotNullSpec {
     /// Returns an unnamed constraint with no attributes.
-    pub(crate) fn plain(column: &Arc<str>) -> Self {
+    pub(crate) fn unnamed(column: &Arc<str>) -> Self {
         NotNullSpec { name: None, column: column.clone(), no_inherit: false, not_valid: false }
     }
 
     /// Returns the specification of an existing constraint, or `None` if it is not a NOT NULL constraint.
-    pub(crate) fn of(table: &Relation, row: &PgConstraint) -> Option<Self> {
+    pub(crate) fn from_constraint(table: &Relation, row: &PgConstraint) -> Option<Self> {
         Some(NotNullSpec {
             name: Some(row.conname.clone()),
             column: table.not_null_column(row)?.attname.clone(),
@@ -56,7 +56,7 @@ impl NotNullSpec {
         })
     }
 
-    fn column_in<'r>(&self, table: &'r Relation) -> PgResult<&'r PgAttribute> {
+    fn resolve_column<'r>(&self, table: &'r Relation) -> PgResult<&'r PgAttribute> {
         if system_column(&self.column).is_some() {
             let message = format!("cannot add not-null constraint on system column \"{}\"", self.column);
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -88,8 +88,8 @@ impl NotNullSpec {
 }
 
 /// Returns the NOT NULL constraint that a column definition declares or implies.
-pub(crate) fn declared_by(column: &ColumnDef, is_serial: bool) -> PgResult<Option<NotNullSpec>> {
-    let plain = || NotNullSpec::plain(&column.name.name);
+pub(crate) fn not_null_from_column_def(column: &ColumnDef, is_serial: bool) -> PgResult<Option<NotNullSpec>> {
+    let plain = || NotNullSpec::unnamed(&column.name.name);
     let mut found = is_serial.then(plain);
     for constraint in &column.constraints {
         let spec = match constraint.kind {
@@ -110,7 +110,11 @@ pub(crate) fn declared_by(column: &ColumnDef, is_serial: bool) -> PgResult<Optio
 }
 
 /// Creates a new table's NOT NULL constraints: those declared, those implied by its primary key, and those inherited.
-pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Constraints) -> PgResult<()> {
+pub(crate) fn define_not_nulls(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraints: &CollectedConstraints,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let in_key = constraints.keys.iter().filter(|key| key.primary).flat_map(|key| &key.columns);
@@ -118,7 +122,7 @@ pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Co
     let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some());
     let mut specs: Vec<NotNullSpec> = Vec::new();
     for spec in
-        constraints.not_nulls.iter().cloned().chain(in_key.map(|column| NotNullSpec::plain(&column.name)))
+        constraints.not_nulls.iter().cloned().chain(in_key.map(|column| NotNullSpec::unnamed(&column.name)))
     {
         match specs.iter_mut().find(|known| known.column == spec.column) {
             Some(known) => known.merge(spec, "declaration for not-null constraint")?,
@@ -133,7 +137,7 @@ pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Co
             return Err(PgError::new(code::DATATYPE_MISMATCH, message)
                 .detail("The column has an inherited not-null constraint."));
         }
-        store(tx, &table, spec, Origin::Local, parents as i32)?;
+        store(tx, &table, spec, ConstraintSource::Local, parents as i32)?;
     }
     for column in table.attributes.iter().filter(|column| column.attnotnull) {
         if specs.iter().all(|spec| spec.column != column.attname) {
@@ -148,15 +152,15 @@ fn store(
     tx: Transaction<'_>,
     table: &Relation,
     spec: &NotNullSpec,
-    origin: Origin,
+    origin: ConstraintSource,
     inherited_count: i32,
 ) -> PgResult<NotNullSpec> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, column) = (Ddl::new(scope.store(), &scope.path), spec.column_in(table)?);
+    let (ddl, column) = (Ddl::new(scope.store(), &scope.path), spec.resolve_column(table)?);
     let new = NewConstraint {
         no_inherit: spec.no_inherit,
         validated: !spec.not_valid,
-        is_local: origin == Origin::Local,
+        is_local: origin == ConstraintSource::Local,
         inherited_count,
         ..ddl.new_not_null(table, column, spec.name.clone())?
     };
@@ -170,46 +174,55 @@ fn store(
 /// Adds a constraint to one table. The caller must check the table's rows, and call [`propagate_not_null`] with the
 /// result.
 pub(crate) fn store_local(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<NotNullSpec> {
-    store(tx, &*current(tx, table)?, spec, Origin::Local, 0)
+    store(tx, &*load_relation(tx, table)?, spec, ConstraintSource::Local, 0)
 }
 
 /// Adds a table's new constraint to its descendants.
-pub(crate) fn pass_not_null_on(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<()> {
+pub(crate) fn propagate_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<()> {
     if spec.no_inherit {
         return Ok(());
     }
-    locked_children(tx, table)?.iter().try_for_each(|child| add(tx, child.oid, spec, Origin::Parent))
+    lock_children(tx, table)?
+        .iter()
+        .try_for_each(|child| add_recursively(tx, child.oid, spec, ConstraintSource::Parent))
 }
 
 /// Implements `ADD CONSTRAINT ... NOT NULL`.
 pub(crate) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, only: bool) -> PgResult<()> {
-    let is_new = current(tx, table)?.not_null_constraint(&spec.column).is_none();
-    if only && is_new && !spec.no_inherit && !locked_children(tx, table)?.is_empty() {
-        return Err(needed_in_children());
+    let is_new = load_relation(tx, table)?.not_null_constraint(&spec.column).is_none();
+    if only && is_new && !spec.no_inherit && !lock_children(tx, table)?.is_empty() {
+        return Err(must_add_to_children_error());
     }
-    add(tx, table, spec, Origin::Local)
+    add_recursively(tx, table, spec, ConstraintSource::Local)
 }
 
-fn add(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin) -> PgResult<()> {
+fn add_recursively(
+    tx: Transaction<'_>,
+    table: Oid,
+    spec: &NotNullSpec,
+    origin: ConstraintSource,
+) -> PgResult<()> {
     check_child_owner(tx, table)?;
-    let table = current(tx, table)?;
-    let attnum = spec.column_in(&table)?.attnum;
+    let table = load_relation(tx, table)?;
+    let attnum = spec.resolve_column(&table)?.attnum;
     let Some(old) = table.not_null_constraint(&spec.column) else {
         if !spec.not_valid && !table.is_never_null(attnum) {
             check_no_nulls(tx, &table, &spec.column)?;
         }
-        let stored = store(tx, &table, spec, origin, i32::from(origin == Origin::Parent))?;
-        return pass_not_null_on(tx, table.oid, &stored);
+        let stored = store(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
+        return propagate_not_null(tx, table.oid, &stored);
     };
     if old.connoinherit != spec.no_inherit {
         return Err(
-            inheritance_differs(code::OBJECT_NOT_IN_PREREQUISITE_STATE, &table, old).hint(INHERIT_HINT)
+            no_inherit_mismatch_error(code::OBJECT_NOT_IN_PREREQUISITE_STATE, &table, old).hint(INHERIT_HINT)
         );
     }
     if !spec.not_valid {
         check_valid(&table, &spec.column)?;
     }
-    if let Some(name) = spec.name.as_ref().filter(|name| origin == Origin::Local && **name != old.conname) {
+    if let Some(name) =
+        spec.name.as_ref().filter(|name| origin == ConstraintSource::Local && **name != old.conname)
+    {
         let message = format!(
             "cannot create not-null constraint \"{name}\" on column \"{}\" of table \"{}\"",
             spec.column, table.name
@@ -218,48 +231,64 @@ fn add(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin) -> P
             format!("A not-null constraint named \"{}\" already exists for this column.", old.conname);
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail));
     }
-    add_origin(tx, old, origin)
+    record_constraint_source(tx, old, origin)
 }
 
-fn add_origin(tx: Transaction<'_>, row: &PgConstraint, origin: Origin) -> PgResult<()> {
+fn record_constraint_source(
+    tx: Transaction<'_>,
+    row: &PgConstraint,
+    origin: ConstraintSource,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_constraint(row.oid, |row| match origin {
-        Origin::Local => row.conislocal = true,
-        Origin::Parent => row.coninhcount += 1,
+        ConstraintSource::Local => row.conislocal = true,
+        ConstraintSource::Parent => row.coninhcount += 1,
     })
 }
 
 /// Implements SET NOT NULL. With ONLY on a parent table, the constraint is NO INHERIT.
 pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only: bool) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     column_number(&relation, column)?;
-    let no_inherit = only && !locked_children(tx, table)?.is_empty();
+    let no_inherit = only && !lock_children(tx, table)?.is_empty();
     if no_inherit && relation.kind == 'p' && relation.not_null_constraint(column.as_str()).is_none() {
-        return Err(needed_in_children().hint("Do not specify the ONLY keyword."));
+        return Err(must_add_to_children_error().hint("Do not specify the ONLY keyword."));
     }
-    set(tx, table, &NotNullSpec { no_inherit, ..NotNullSpec::plain(&column.name) }, Origin::Local, only)
+    set_recursively(
+        tx,
+        table,
+        &NotNullSpec { no_inherit, ..NotNullSpec::unnamed(&column.name) },
+        ConstraintSource::Local,
+        only,
+    )
 }
 
 /// Sets NOT NULL on a table and its descendants. Unlike [`add_recursively`], it validates a constraint that already
 /// exists.
-fn set(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin, only: bool) -> PgResult<()> {
+fn set_recursively(
+    tx: Transaction<'_>,
+    table: Oid,
+    spec: &NotNullSpec,
+    origin: ConstraintSource,
+    only: bool,
+) -> PgResult<()> {
     check_child_owner(tx, table)?;
-    let table = current(tx, table)?;
+    let table = load_relation(tx, table)?;
     if let Some(old) = table.not_null_constraint(&spec.column) {
         if old.connoinherit && !only {
-            return Err(inheritance_differs(code::FEATURE_NOT_SUPPORTED, &table, old));
+            return Err(no_inherit_mismatch_error(code::FEATURE_NOT_SUPPORTED, &table, old));
         }
-        add_origin(tx, old, origin)?;
+        record_constraint_source(tx, old, origin)?;
         return validate_in_tree(tx, table.oid, &Ident { name: old.conname.clone(), pos: 0 }, only);
     }
     check_no_nulls(tx, &table, &spec.column)?;
-    let stored = store(tx, &table, spec, origin, i32::from(origin == Origin::Parent))?;
+    let stored = store(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
     if only {
         return Ok(());
     }
-    locked_children(tx, table.oid)?
+    lock_children(tx, table.oid)?
         .iter()
-        .try_for_each(|child| set(tx, child.oid, &stored, Origin::Parent, false))
+        .try_for_each(|child| set_recursively(tx, child.oid, &stored, ConstraintSource::Parent, false))
 }
 
 /// Implements `ALTER CONSTRAINT ... INHERIT` and `NO INHERIT`.
@@ -286,14 +315,14 @@ pub(crate) fn set_inheritance(
     if no_inherit == row.connoinherit {
         return Ok(());
     }
-    let children = locked_children(tx, table.oid)?;
+    let children = lock_children(tx, table.oid)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_constraint(row.oid, |row| row.connoinherit = no_inherit)?;
-    let spec = NotNullSpec { name: Some(name.clone()), ..NotNullSpec::plain(&column.attname) };
+    let spec = NotNullSpec { name: Some(name.clone()), ..NotNullSpec::unnamed(&column.attname) };
     for child in children {
         if !no_inherit {
-            set(tx, child.oid, &spec, Origin::Parent, false)?;
+            set_recursively(tx, child.oid, &spec, ConstraintSource::Parent, false)?;
         } else if let Some(own) = scope.relation(child.oid)?.not_null_constraint(&spec.column) {
             ddl.change_constraint(own.oid, |own| {
                 (own.coninhcount, own.conislocal) = (own.coninhcount - 1, true)
@@ -312,7 +341,7 @@ pub(crate) fn check_valid(table: &Relation, column: &str) -> PgResult<()> {
 }
 
 /// Fails if the column's NOT NULL constraint is NO INHERIT or NOT VALID, and so cannot support a primary key.
-pub(crate) fn check_fits_key(table: &Relation, column: &str) -> PgResult<()> {
+pub(crate) fn check_supports_primary_key(table: &Relation, column: &str) -> PgResult<()> {
     let (name, mark, hint) = match table.not_null_constraint(column) {
         Some(row) if row.connoinherit => (&row.conname, "NO INHERIT", INHERIT_HINT),
         Some(row) if !row.convalidated => (&row.conname, "NOT VALID", VALIDATE_HINT),
@@ -327,18 +356,22 @@ pub(crate) fn check_fits_key(table: &Relation, column: &str) -> PgResult<()> {
 }
 
 /// Checks that the children's columns are already NOT NULL, as a primary key on ONLY the parent requires.
-pub(crate) fn check_children_fit_key(tx: Transaction<'_>, table: Oid, columns: &[Ident]) -> PgResult<()> {
-    let table = current(tx, table)?;
+pub(crate) fn check_children_support_primary_key(
+    tx: Transaction<'_>,
+    table: Oid,
+    columns: &[Ident],
+) -> PgResult<()> {
+    let table = load_relation(tx, table)?;
     for column in
         columns.iter().map(Ident::as_str).filter(|column| table.not_null_constraint(column).is_none())
     {
-        for child in locked_children(tx, table.oid)? {
+        for child in lock_children(tx, table.oid)? {
             if child.not_null_constraint(column).is_none() {
                 let message =
                     format!("column \"{column}\" of table \"{}\" is not marked NOT NULL", child.name);
                 return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
             }
-            check_fits_key(&child, column)?;
+            check_supports_primary_key(&child, column)?;
         }
     }
     Ok(())
@@ -366,11 +399,11 @@ pub(crate) fn allow_nulls(tx: Transaction<'_>, table: &Relation, column: &PgAttr
     Ddl::new(scope.store(), &scope.path).change_column(table.oid, column.attnum, |row| row.attnotnull = false)
 }
 
-fn needed_in_children() -> PgError {
+fn must_add_to_children_error() -> PgError {
     PgError::new(code::INVALID_TABLE_DEFINITION, "constraint must be added to child tables too")
 }
 
-fn inheritance_differs(code: SqlState, table: &Relation, row: &PgConstraint) -> PgError {
+fn no_inherit_mismatch_error(code: SqlState, table: &Relation, row: &PgConstraint) -> PgError {
     let message = format!(
         "cannot change NO INHERIT status of NOT NULL constraint \"{}\" on relation \"{}\"",
         row.conname, table.name

@@ -15,7 +15,7 @@ pub(crate) fn check_key(catalog: &CatalogView<'_>, table: &Relation, spec: &KeyS
     let is_range = match table.desc.position(period) {
         Some(at) => {
             let base = catalog.base_type(table.desc.attrs[at].type_oid, -1)?.0;
-            matches!(catalog.type_must(base)?.row.typtype, 'r' | 'm')
+            matches!(catalog.require_type(base)?.row.typtype, 'r' | 'm')
         }
         None => false,
     };

@@ -3,8 +3,8 @@
 //! A value of such a type is represented as the built-in type that its input function parses, so no other code needs to
 //! know a new representation.
 
-use crate::ddl::objects::definition::{Definition, function_name, needs};
-use crate::ddl::place_for;
+use crate::ddl::creation_target;
+use crate::ddl::objects::definition::{Definition, function_name, requires_value_error};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,16 +20,16 @@ const DEFAULT_COLLATION: Oid = 100;
 /// `pg_proc.oid` of `raw_array_subscript_handler`.
 const RAW_ARRAY_SUBSCRIPT: Oid = 6180;
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_definition(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
 /// The signature required of one of a type's support functions.
-struct Role {
+struct SupportFunctionSpec {
     /// The function's description in error messages.
-    words: &'static str,
+    description: &'static str,
     /// The accepted lists of argument types.
-    forms: Vec<Vec<Oid>>,
+    signatures: Vec<Vec<Oid>>,
     result: Oid,
 }
 
@@ -40,14 +40,16 @@ pub(crate) fn create_base_type(
     name: &ObjectName,
     options: Option<&[DefElem]>,
 ) -> PgResult<()> {
-    if !scope.facts().superuser() {
+    if !scope.session_info().superuser() {
         let message = "must be superuser to create a base type";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
-    let place = place_for(scope, name, Persistence::Permanent)?;
+    let place = creation_target(scope, name, Persistence::Permanent)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let Some(options) = options else {
-        return ddl.create_shell_type(place.namespace, &place.name, scope.facts().user_oid()).map(|_| ());
+        return ddl
+            .create_shell_type(place.namespace, &place.name, scope.session_info().user_oid())
+            .map(|_| ());
     };
     let found = scope.catalog().type_by_name(place.namespace, &place.name)?;
     let Some(shell) = found else {
@@ -60,10 +62,10 @@ pub(crate) fn create_base_type(
         let message = format!("type \"{}\" already exists", place.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
-    let said = Said(Definition::read(scope.tx, options, "type", ATTRIBUTES)?);
+    let said = BaseTypeOptions(Definition::read(scope.tx, options, "type", ATTRIBUTES)?);
     let mut row = shell.row.clone();
-    said.layout(scope, &mut row)?;
-    said.functions(scope, &mut row)?;
+    said.apply_layout(scope, &mut row)?;
+    said.apply_functions(scope, &mut row)?;
     check_layout(&row)?;
     ddl.define_base_type(&row)
 }
@@ -93,10 +95,10 @@ const ATTRIBUTES: &[(&str, &str)] = &[
 ];
 
 /// The attributes given in a base type's definition.
-struct Said<'a>(Definition<'a>);
+struct BaseTypeOptions<'a>(Definition<'a>);
 
-impl Said<'_> {
-    fn storage(&self, row: &mut PgType) -> PgResult<()> {
+impl BaseTypeOptions<'_> {
+    fn apply_storage(&self, row: &mut PgType) -> PgResult<()> {
         if let Some(storage) = self.0.text("storage")? {
             row.typstorage = match storage.to_ascii_lowercase().as_str() {
                 "plain" => 'p',
@@ -109,10 +111,10 @@ impl Said<'_> {
         Ok(())
     }
 
-    fn optional_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+    fn apply_optional_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         use types::{BOOL, BYTEA, CSTRING, CSTRING_ARRAY, INT4, INTERNAL, OID};
         let own = row.oid;
-        for (name, words, forms, result, function) in [
+        for (name, description, signatures, result, function) in [
             (
                 "receive",
                 "type receive",
@@ -130,19 +132,19 @@ impl Said<'_> {
             *function = if option.string().as_deref() == Some("none") {
                 0
             } else {
-                type_function(scope, option, &Role { words, forms, result })?.oid
+                type_function(scope, option, &SupportFunctionSpec { description, signatures, result })?.oid
             };
         }
         let [input, output, receive, send] = [row.typinput, row.typoutput, row.typreceive, row.typsend]
             .map(|oid| scope.catalog().proc_by_oid(oid));
-        check_same_values(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
+        check_same_representation(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
     }
 
     /// Sets all attributes in `row` except the support functions.
-    fn layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+    fn apply_layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
         if let Some(like) = self.0.type_name("like", scope)? {
-            let like = scope.catalog().type_must(like)?;
+            let like = scope.catalog().require_type(like)?;
             (row.typlen, row.typbyval) = (like.typlen, like.typbyval);
             (row.typalign, row.typstorage) = (like.typalign, like.typstorage);
         }
@@ -160,7 +162,7 @@ impl Said<'_> {
         row.typispreferred = self.0.boolean("preferred")?;
         row.typdelim = self.0.text("delimiter")?.and_then(|text| text.chars().next()).unwrap_or(',');
         if let Some(element) = self.0.type_name("element", scope)? {
-            if scope.catalog().type_info_must(element)?.typtype == 'p' {
+            if scope.catalog().require_type_info(element)?.typtype == 'p' {
                 let shown = scope.catalog().format_type(element, None, &scope.path)?;
                 let message = format!("array element type cannot be {shown}");
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message));
@@ -180,31 +182,33 @@ impl Said<'_> {
                 _ => return Err(not_recognized("alignment", &alignment)),
             };
         }
-        self.storage(row)?;
+        self.apply_storage(row)?;
         row.typcollation = if self.0.boolean("collatable")? { DEFAULT_COLLATION } else { 0 };
         Ok(())
     }
 
-    fn functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
-        let missing = |what: &str| invalid(format!("type {what} function must be specified"));
+    fn apply_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+        let missing = |what: &str| invalid_definition(format!("type {what} function must be specified"));
         let required = |name| self.0.get(name).ok_or_else(|| missing(name));
         let (input, output) = (required("input")?, required("output")?);
         let (modin, modout) = (self.0.get("typmod_in"), self.0.get("typmod_out"));
         if modin.is_none() && modout.is_some() {
             let message = "type modifier output function is useless without a type modifier input function";
-            return Err(invalid(message));
+            return Err(invalid_definition(message));
         }
         let own = row.oid;
-        let role = |words, forms, result| Role { words, forms, result };
+        let role = |description, signatures, result| SupportFunctionSpec { description, signatures, result };
         let reading = |first| vec![vec![first], vec![first, types::OID, types::INT4]];
         let input = type_function(scope, input, &role("type input", reading(types::CSTRING), own))?;
         let output = type_function(scope, output, &role("type output", vec![vec![own]], types::CSTRING))?;
         (row.typinput, row.typoutput) = (input.oid, output.oid);
-        self.optional_functions(scope, row)?;
+        self.apply_optional_functions(scope, row)?;
         if row.typelem != 0 && row.typsubscript == 0 {
-            let element = scope.catalog().type_must(row.typelem)?;
+            let element = scope.catalog().require_type(row.typelem)?;
             if row.typlen <= 0 || row.typbyval || element.typlen <= 0 {
-                return Err(invalid("element type cannot be specified without a subscripting function"));
+                return Err(invalid_definition(
+                    "element type cannot be specified without a subscripting function",
+                ));
             }
             row.typsubscript = RAW_ARRAY_SUBSCRIPT;
         }
@@ -216,7 +220,7 @@ impl Said<'_> {
 ///
 /// # Errors
 /// `3F000` if the schema does not exist, or an error from reading the catalogs.
-pub(crate) fn function_with(
+pub(crate) fn find_function_by_signature(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     arguments: &[Oid],
@@ -233,39 +237,43 @@ pub(crate) fn function_with(
 }
 
 /// Looks up and validates a support function named in a type definition.
-fn type_function(scope: &StatementScope<'_>, option: &DefElem, role: &Role) -> PgResult<Arc<PgProc>> {
+fn type_function(
+    scope: &StatementScope<'_>,
+    option: &DefElem,
+    role: &SupportFunctionSpec,
+) -> PgResult<Arc<PgProc>> {
     let name = function_name(option)?;
     let mut found = Vec::new();
-    for form in &role.forms {
-        found.extend(function_with(scope, &name, form)?);
+    for form in &role.signatures {
+        found.extend(find_function_by_signature(scope, &name, form)?);
     }
     let function = match found.as_slice() {
         [] => {
             let arguments =
-                crate::ddl::routines::function_parameters::type_names(scope, &role.forms[0], ", ")?;
+                crate::ddl::routines::function_parameters::type_names(scope, &role.signatures[0], ", ")?;
             let message = format!("function {}({arguments}) does not exist", name.dotted());
             return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
         }
         [only] => only.clone(),
         _ => {
-            let message = format!("{} function {} has multiple matches", role.words, name.dotted());
+            let message = format!("{} function {} has multiple matches", role.description, name.dotted());
             return Err(PgError::new(code::AMBIGUOUS_FUNCTION, message));
         }
     };
     if function.prorettype != role.result {
         let shown = scope.catalog().format_type(role.result, None, &scope.path)?;
-        let message = format!("{} function {} must return type {shown}", role.words, name.dotted());
-        return Err(invalid(message));
+        let message = format!("{} function {} must return type {shown}", role.description, name.dotted());
+        return Err(invalid_definition(message));
     }
     Ok(function)
 }
 
 /// Checks that all of a type's functions operate on the same built-in representation.
-fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
+fn check_same_representation(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
     // An extension's type has its own implementation, identified by its input function.
-    if functions[0]
-        .is_some_and(|input| matches!(extension::code(&input.prosrc), Some(extension::Code::Input(..))))
-    {
+    if functions[0].is_some_and(|input| {
+        matches!(extension::lookup_symbol(&input.prosrc), Some(extension::ExtensionSymbol::Input(..)))
+    }) {
         return Ok(());
     }
     let mut known = None;
@@ -285,7 +293,7 @@ fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
 fn check_layout(row: &PgType) -> PgResult<()> {
     let (length, align) = (row.typlen, row.typalign);
     if length < -2 || length == 0 {
-        return Err(invalid(format!("invalid type internal size {length}")));
+        return Err(invalid_definition(format!("invalid type internal size {length}")));
     }
     if row.typbyval {
         let fitting = match length {
@@ -295,19 +303,19 @@ fn check_layout(row: &PgType) -> PgResult<()> {
             8 => 'd',
             _ => {
                 let message = format!("internal size {length} is invalid for passed-by-value type");
-                return Err(invalid(message));
+                return Err(invalid_definition(message));
             }
         };
         if align != fitting {
-            return Err(invalid(format!(
+            return Err(invalid_definition(format!(
                 "alignment \"{align}\" is invalid for passed-by-value type of size {length}"
             )));
         }
     } else if (length == -1 && !matches!(align, 'i' | 'd')) || (length == -2 && align != 'c') {
-        return Err(invalid(format!("alignment \"{align}\" is invalid for variable-length type")));
+        return Err(invalid_definition(format!("alignment \"{align}\" is invalid for variable-length type")));
     }
     if row.typstorage != 'p' && length != -1 {
-        return Err(invalid("fixed-size types must have storage PLAIN"));
+        return Err(invalid_definition("fixed-size types must have storage PLAIN"));
     }
     Ok(())
 }
@@ -323,9 +331,9 @@ fn internal_length(option: &DefElem) -> PgResult<i16> {
         Err(PgError::new(code::SYNTAX_ERROR, message))
     };
     match &option.value {
-        None => Err(needs(option, "a parameter")),
+        None => Err(requires_value_error(option, "a parameter")),
         Some(DefValue::Integer(length)) => Ok(*length as i16),
-        Some(DefValue::Number(_)) => Err(needs(option, "an integer value")),
+        Some(DefValue::Number(_)) => Err(requires_value_error(option, "an integer value")),
         Some(value) => match value.text() {
             text if text.eq_ignore_ascii_case("variable") => Ok(-1),
             text => refuse(&text),
@@ -339,9 +347,9 @@ pub(crate) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem])
     const CHANGEABLE: [&str; 7] =
         ["storage", "receive", "send", "typmod_in", "typmod_out", "analyze", "subscript"];
     let (scope, address) =
-        crate::ddl::text_search::lock_own(tx, ObjectType::Type, &ObjectRef::named(name.clone()))?;
+        crate::ddl::text_search::lock_owned_object(tx, ObjectType::Type, &ObjectRef::named(name.clone()))?;
     crate::ddl::indexes::operator_class::check_superuser(&scope, "alter a type")?;
-    let old = scope.catalog().type_must(address.object)?;
+    let old = scope.catalog().require_type(address.object)?;
     if !old.typisdefined {
         return Err(PgError::new(
             code::UNDEFINED_OBJECT,
@@ -360,12 +368,13 @@ pub(crate) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem])
             format!("type attribute \"{}\" cannot be changed", fixed.name.name),
         ));
     }
-    let (said, mut row) = (Said(Definition::read(tx, options, "type", ATTRIBUTES)?), old.row.clone());
-    said.storage(&mut row)?;
+    let (said, mut row) =
+        (BaseTypeOptions(Definition::read(tx, options, "type", ATTRIBUTES)?), old.row.clone());
+    said.apply_storage(&mut row)?;
     if row.typstorage == 'p' && old.typstorage != 'p' {
-        return Err(invalid("cannot change type's storage to PLAIN"));
+        return Err(invalid_definition("cannot change type's storage to PLAIN"));
     }
-    said.optional_functions(&scope, &mut row)?;
+    said.apply_optional_functions(&scope, &mut row)?;
     check_layout(&row)?;
     Ddl::new(scope.store(), &scope.path).redefine_base_type(&row)
 }

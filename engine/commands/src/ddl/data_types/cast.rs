@@ -1,11 +1,11 @@
 //! CREATE CAST and DROP CAST (PostgreSQL's `CreateCast`).
 
-use crate::ddl::objects::drop::behavior_of;
+use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::ddl::routines::function_parameters::type_of;
+use crate::ddl::routines::function_parameters::resolve_type_oid;
 use redoubt_catalog::Type;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgCast, PgProc};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Oid, types};
@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-fn wrong(message: impl Into<String>) -> PgError {
+fn invalid_definition(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
@@ -23,16 +23,17 @@ fn wrong(message: impl Into<String>) -> PgError {
 pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let (source, target) = (type_of(&create.source, &scope)?, type_of(&create.target, &scope)?);
+    let (source, target) =
+        (resolve_type_oid(&create.source, &scope)?, resolve_type_oid(&create.target, &scope)?);
     let catalog = scope.catalog();
-    let (from, to) = (catalog.type_must(source)?, catalog.type_must(target)?);
+    let (from, to) = (catalog.require_type(source)?, catalog.require_type(target)?);
     for (info, side, name) in [(&from, "source", &create.source), (&to, "target", &create.target)] {
         if info.typtype == 'p' {
             let message = format!("{side} data type {} is a pseudo-type", name.name.dotted());
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
     }
-    check_may_cast(&scope, source, target)?;
+    check_cast_owner(&scope, source, target)?;
     scope.check_type_usage([source, target])?;
     for (info, side) in [(&from, "source"), (&to, "target")] {
         if info.typtype == 'd' {
@@ -52,7 +53,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     };
     // A cast from a type to itself is allowed only as a length coercion, whose function has more than one argument.
     if source == target && function.as_ref().is_none_or(|function| function.pronargs < 2) {
-        return Err(wrong("source data type and target data type are the same"));
+        return Err(invalid_definition("source data type and target data type are the same"));
     }
     if catalog.cast(source, target)?.is_some() {
         let shown = |oid| catalog.format_type(oid, None, &scope.path);
@@ -63,7 +64,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     for function in function.iter().filter(|_| redoubt_version::Behavior::CastsDependOnCasts.is_on()) {
         for (from, to) in [(source, function.proargtypes[0]), (function.prorettype, target)] {
             if from != to && catalog.cast(from, to)?.is_some() {
-                needs.push(cast_between(&scope, from, to)?);
+                needs.push(find_cast(&scope, from, to)?);
             }
         }
     }
@@ -86,7 +87,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         },
     };
     needs.insert(2, ObjectAddress::new(class::PROC, function));
-    ddl.create_object(&row, row.oid, &ObjectTies { needs: &needs, ..ObjectTies::default() })
+    ddl.create_object(&row, row.oid, &ObjectDependencies { normal: &needs, ..ObjectDependencies::default() })
 }
 
 /// Implements DROP CAST.
@@ -99,25 +100,25 @@ pub fn drop_cast(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let found = type_of(source, &scope)
-        .and_then(|from| Ok((from, type_of(target, &scope)?)))
-        .and_then(|(from, to)| Ok((from, to, cast_between(&scope, from, to)?)));
+    let found = resolve_type_oid(source, &scope)
+        .and_then(|from| Ok((from, resolve_type_oid(target, &scope)?)))
+        .and_then(|(from, to)| Ok((from, to, find_cast(&scope, from, to)?)));
     let (from, to, cast) = match found {
         Err(error) if if_exists && crate::ddl::objects::drop::is_missing(error.code()) => {
-            tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             return Ok(());
         }
         other => other?,
     };
-    check_may_cast(&scope, from, to)?;
+    check_cast_owner(&scope, from, to)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let dropped = ddl.drop_objects(&[cast], behavior_of(behavior))?;
+    let dropped = ddl.drop_objects(&[cast], to_catalog_behavior(behavior))?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }
 
 /// Checks that the current role owns the source or the target type.
-fn check_may_cast(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<()> {
+fn check_cast_owner(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<()> {
     let owns = |oid| check_object_owner(scope, ObjectAddress::type_(oid), false).is_ok();
     if owns(source) || owns(target) {
         return Ok(());
@@ -139,55 +140,56 @@ fn cast_function(
     let found = found.ok_or_else(|| PgError::internal("a function that was found is gone"))?;
     let arguments = &found.proargtypes;
     if !(1..=3).contains(&arguments.len()) {
-        return Err(wrong("cast function must take one to three arguments"));
+        return Err(invalid_definition("cast function must take one to three arguments"));
     }
     if !catalog.is_binary_coercible(source, arguments[0])? {
         let message = "argument of cast function must match or be binary-coercible from source data type";
-        return Err(wrong(message));
+        return Err(invalid_definition(message));
     }
     if arguments.get(1).is_some_and(|oid| *oid != types::INT4) {
-        return Err(wrong("second argument of cast function must be type integer"));
+        return Err(invalid_definition("second argument of cast function must be type integer"));
     }
     if arguments.get(2).is_some_and(|oid| *oid != types::BOOL) {
-        return Err(wrong("third argument of cast function must be type boolean"));
+        return Err(invalid_definition("third argument of cast function must be type boolean"));
     }
     if !catalog.is_binary_coercible(found.prorettype, target)? {
         let message =
             "return data type of cast function must match or be binary-coercible to target data type";
-        return Err(wrong(message));
+        return Err(invalid_definition(message));
     }
     if found.prokind != 'f' {
-        return Err(wrong("cast function must be a normal function"));
+        return Err(invalid_definition("cast function must be a normal function"));
     }
     if found.proretset {
-        return Err(wrong("cast function must not return a set"));
+        return Err(invalid_definition("cast function must not return a set"));
     }
     Ok(found)
 }
 
 /// Checks that a cast WITHOUT FUNCTION is allowed: the user is a superuser and the types are binary-compatible.
 fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()> {
-    if !tx.facts.superuser() {
+    if !tx.session_info.superuser() {
         let message = "must be superuser to create a cast WITHOUT FUNCTION";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
     if (from.typlen, from.typbyval, from.typalign) != (to.typlen, to.typbyval, to.typalign) {
-        return Err(wrong("source and target data types are not physically compatible"));
+        return Err(invalid_definition("source and target data types are not physically compatible"));
     }
     let either = |test: fn(&Type) -> bool| test(from) || test(to);
     if either(|row| row.typtype == 'c') {
-        return Err(wrong("composite data types are not binary-compatible"));
+        return Err(invalid_definition("composite data types are not binary-compatible"));
     }
     if either(|row| row.typtype == 'e') {
-        return Err(wrong("enum data types are not binary-compatible"));
+        return Err(invalid_definition("enum data types are not binary-compatible"));
     }
     if either(|row| row.typelem != 0 && row.typlen == -1) {
-        return Err(wrong("array data types are not binary-compatible"));
+        return Err(invalid_definition("array data types are not binary-compatible"));
     }
     if either(|row| row.typtype == 'd') {
-        return Err(wrong("domain data types must not be marked binary-compatible"));
+        return Err(invalid_definition("domain data types must not be marked binary-compatible"));
     }
-    let kept_as = |found: &Type| if found.info.alike == 0 { found.oid } else { found.info.alike };
+    let kept_as =
+        |found: &Type| if found.info.representation == 0 { found.oid } else { found.info.representation };
     if !can_relabel(kept_as(from), kept_as(to)) {
         let what = "a cast without a function between types that are kept differently";
         return Err(PgError::unsupported(what));
@@ -199,7 +201,7 @@ fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()
 ///
 /// # Errors
 /// `42704` if there is none, or an error from reading the catalogs.
-pub(crate) fn cast_between(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<ObjectAddress> {
+pub(crate) fn find_cast(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
     if let Some(cast) = catalog.cast(source, target)? {
         return Ok(ObjectAddress::new(class::CAST, cast.oid));

@@ -1,11 +1,11 @@
 //! CREATE COLLATION, and REFRESH VERSION for collations and databases.
 
-use crate::ddl::databases::database::no_database;
-use crate::ddl::objects::comment::commented_by_name;
+use crate::ddl::creation_target;
+use crate::ddl::databases::database::undefined_database_error;
+use crate::ddl::objects::comment::resolve_object_by_name;
 use crate::ddl::objects::definition::{Definition, function_name};
-use crate::ddl::place_for;
 use crate::ddl::roles::owner::check_object_owner;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgCollation, PgOpclass};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation::Version;
@@ -26,17 +26,17 @@ pub(crate) fn create(
     if_not_exists: bool,
     options: &[DefElem],
 ) -> PgResult<()> {
-    let place = place_for(scope, name, Persistence::Permanent)?;
-    let definition = read(scope.tx, options)?;
+    let place = creation_target(scope, name, Persistence::Permanent)?;
+    let definition = parse_options(scope.tx, options)?;
     let mut row = match definition.get("from") {
-        Some(source) => named(scope, &function_name(source)?)?,
-        None => described(scope, &definition)?,
+        Some(source) => find_collation(scope, &function_name(source)?)?,
+        None => collation_from_options(scope, &definition)?,
     };
     if row.oid == collation::DEFAULT {
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
     }
     row.collversion = definition.text("version")?.map(Arc::from).or(row.collation()?.version());
-    let (namespace, owner) = (place.namespace, scope.facts().user_oid());
+    let (namespace, owner) = (place.namespace, scope.session_info().user_oid());
     if let Some(found) =
         scope.catalog().collations_by_name(&place.name)?.iter().find(|other| other.collnamespace == namespace)
     {
@@ -46,7 +46,7 @@ pub(crate) fn create(
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
         }
         crate::ddl::extension::check_may_skip(scope, redoubt_catalog::ddl::class::COLLATION, found.oid)?;
-        scope.tx.note(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
+        scope.tx.send_notice(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -58,28 +58,28 @@ pub(crate) fn create(
         collowner: owner,
         ..row
     };
-    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, ..ObjectTies::default() })
+    ddl.create_object(&row, oid, &ObjectDependencies { namespace, owner, ..ObjectDependencies::default() })
 }
 
 /// Returns the collation version selected by `redoubt.collation_version`, if any.
-pub(crate) fn chosen_version(scope: &StatementScope<'_>) -> Option<Version> {
-    Version::of_libc(scope.tx.settings.borrow().text(Parameter::CollationVersion))
+pub(crate) fn configured_version(scope: &StatementScope<'_>) -> Option<Version> {
+    Version::from_libc_name(scope.tx.settings.borrow().text(Parameter::CollationVersion))
 }
 
 /// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
 /// collations.
 fn new_version(scope: &StatementScope<'_>) -> PgResult<Version> {
     let built_in = scope.catalog().collation_by_oid(collation::ENGLISH[0])?;
-    let built_in = built_in.and_then(|row| Version::of_libc(row.collversion.as_deref()?));
-    Ok(chosen_version(scope).or(built_in).unwrap_or(Version::Glibc228))
+    let built_in = built_in.and_then(|row| Version::from_libc_name(row.collversion.as_deref()?));
+    Ok(configured_version(scope).or(built_in).unwrap_or(Version::Glibc228))
 }
 
 pub(crate) fn refresh(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {
-    let row = named(scope, name)?;
+    let row = find_collation(scope, name)?;
     let address = ObjectAddress::new(class::COLLATION, row.oid);
     check_object_owner(scope, address, false)?;
     let version = row.collation()?.version();
-    announce(scope.tx, row.collversion.as_deref(), version.as_deref());
+    report_version_change(scope.tx, row.collversion.as_deref(), version.as_deref());
     Ddl::new(scope.store(), &scope.path).set_object_column(
         address,
         "collversion",
@@ -88,16 +88,16 @@ pub(crate) fn refresh(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult
 }
 
 pub(crate) fn refresh_database(scope: &StatementScope<'_>, name: &str) -> PgResult<()> {
-    let row = scope.catalog().database_by_name(name)?.ok_or_else(|| no_database(name))?;
+    let row = scope.catalog().database_by_name(name)?.ok_or_else(|| undefined_database_error(name))?;
     check_object_owner(scope, ObjectAddress::new(class::DATABASE, row.oid), false)?;
     let version = row.collation()?.version();
-    announce(scope.tx, row.datcollversion.as_deref(), version.as_deref());
+    report_version_change(scope.tx, row.datcollversion.as_deref(), version.as_deref());
     Ddl::new(scope.store(), &scope.path).change_database(row.oid, |row| row.datcollversion = version)
 }
 
 /// Converts a provider's name to its `collprovider` or `datlocprovider` code. `of` is `collation` or `locale`, for the
 /// error message.
-pub(crate) fn provider_named(name: &str, of: &str) -> PgResult<char> {
+pub(crate) fn provider_code(name: &str, of: &str) -> PgResult<char> {
     match name.to_ascii_lowercase().as_str() {
         "libc" => Ok('c'),
         "icu" => Ok('i'),
@@ -109,7 +109,7 @@ pub(crate) fn provider_named(name: &str, of: &str) -> PgResult<char> {
 }
 
 /// Returns the canonical form in which a locale of the `icu` or `builtin` provider is stored.
-pub(crate) fn standard_locale(scope: &StatementScope<'_>, provider: char, name: &str) -> PgResult<Arc<str>> {
+pub(crate) fn canonical_locale(scope: &StatementScope<'_>, provider: char, name: &str) -> PgResult<Arc<str>> {
     if provider == 'b' {
         return collation::builtin_locale(name).map(Arc::from);
     }
@@ -117,7 +117,7 @@ pub(crate) fn standard_locale(scope: &StatementScope<'_>, provider: char, name: 
         return Ok(name.into());
     };
     if tag != name {
-        scope.tx.note(
+        scope.tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
             format!("using standard form \"{tag}\" for ICU locale \"{name}\""),
         );
@@ -156,7 +156,7 @@ pub(crate) fn check_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
 
 /// Rejects a nondeterministic collation for operator classes that compare by code point, because they cannot match
 /// equal strings that differ in their bytes.
-pub(crate) fn check_class_serves(
+pub(crate) fn check_opclass_supports_collation(
     scope: &StatementScope<'_>,
     class: &PgOpclass,
     collation: Oid,
@@ -172,20 +172,21 @@ pub(crate) fn check_class_serves(
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
-fn announce(tx: Transaction<'_>, old: Option<&str>, new: Option<&str>) {
+fn report_version_change(tx: Transaction<'_>, old: Option<&str>, new: Option<&str>) {
     let message = match old == new {
         true => "version has not changed".to_string(),
         false => format!("changing version from {} to {}", old.unwrap_or("none"), new.unwrap_or("none")),
     };
-    tx.note(code::SUCCESSFUL_COMPLETION, message);
+    tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
 }
 
-fn named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<PgCollation> {
-    let row = scope.catalog().collation_by_oid(commented_by_name(scope, class::COLLATION, name)?.object)?;
+fn find_collation(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<PgCollation> {
+    let row =
+        scope.catalog().collation_by_oid(resolve_object_by_name(scope, class::COLLATION, name)?.object)?;
     row.map(Arc::unwrap_or_clone).ok_or_else(|| PgError::internal("a collation that was found is gone"))
 }
 
-fn read<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<'a>> {
+fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<'a>> {
     let conflict = || PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options");
     for (at, option) in options.iter().enumerate() {
         if !OPTIONS.contains(&option.name.as_str())
@@ -210,8 +211,8 @@ fn read<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<
 }
 
 /// Builds a `pg_collation` row from the options, without its OID, name, owner and version.
-fn described(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResult<PgCollation> {
-    let provider = provider_named(definition.text("provider")?.as_deref().unwrap_or("libc"), "collation")?;
+fn collation_from_options(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResult<PgCollation> {
+    let provider = provider_code(definition.text("provider")?.as_deref().unwrap_or("libc"), "collation")?;
     let locale = |name: &str, of: char| match definition.text(name)?.or(definition.text("locale")?) {
         _ if of != provider => Ok(None),
         Some(text) => Ok(Some(Arc::<str>::from(text))),
@@ -221,7 +222,7 @@ fn described(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResul
         )),
     };
     let own_locale = locale("locale", 'i')?.or(locale("locale", 'b')?);
-    let own_locale = own_locale.map(|name| standard_locale(scope, provider, &name)).transpose()?;
+    let own_locale = own_locale.map(|name| canonical_locale(scope, provider, &name)).transpose()?;
     check_rules(provider, definition.text("rules")?.as_deref())?;
     let row = PgCollation {
         oid: 0,

@@ -1,15 +1,15 @@
 //! CREATE and ALTER DOMAIN (PostgreSQL's src/backend/commands/typecmds.c).
 
 use super::domain_rows::{Violation, check_rows_of_domain};
-use super::type_definition::unplaced;
+use super::type_definition::strip_position;
+use crate::ddl::creation_target;
 use crate::ddl::objects::find_object::find_type_object;
-use crate::ddl::place_for;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    analyze_check, analyze_default, domain_shape, references_of, resolve_collation, resolve_type_name,
+    analyze_check, analyze_default, domain_value_table, references_of, resolve_collation, resolve_type_name,
 };
-use redoubt_catalog::ddl::{Behavior, Ddl, NewConstraint, NewDomain, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, NewConstraint, NewDomain, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, types};
@@ -18,7 +18,9 @@ use redoubt_sql::tree::{
     DropBehavior, Expr as RawExpr, Ident, ObjectName, ObjectType, Persistence, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, read_over, store_expression, with_analysis};
+use redoubt_statement::stored_text::{
+    canonical_sql, read_standalone_expression, store_expression, with_analyze_context,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Leniency;
 use std::sync::Arc;
@@ -33,14 +35,15 @@ struct DomainCheck<'a> {
 pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
-    let (base, typmod) = with_analysis(&scope, |context| resolve_type_name(&create.type_name, context))
-        .map_err(crate::ddl::revised_position)?;
+    let place = creation_target(&scope, &create.name, Persistence::Permanent)?;
+    let (base, typmod) =
+        with_analyze_context(&scope, |context| resolve_type_name(&create.type_name, context))
+            .map_err(crate::ddl::keep_position_if_enabled)?;
     let catalog = scope.catalog();
-    let base_type = catalog.type_must(base)?;
+    let base_type = catalog.require_type(base)?;
     if !matches!(base_type.row.typtype, 'b' | 'c' | 'd' | 'e' | 'r' | 'm') {
         let message = format!("\"{}\" is not a valid base type for a domain", create.type_name.name.dotted());
-        return Err(crate::ddl::revised_position(
+        return Err(crate::ddl::keep_position_if_enabled(
             PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
         ));
     }
@@ -50,13 +53,13 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
         if collation == 0 {
             let shown = catalog.format_type(base, None, &scope.path)?;
             let message = format!("collations are not supported by type {shown}");
-            return Err(crate::ddl::revised_position(
+            return Err(crate::ddl::keep_position_if_enabled(
                 PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
             ));
         }
-        collation = with_analysis(&scope, |context| resolve_collation(name, context))?;
+        collation = with_analyze_context(&scope, |context| resolve_collation(name, context))?;
     }
-    let said = Said::read(&create.constraints)?;
+    let said = DomainClauses::read(&create.constraints)?;
     let mut objects = Vec::new();
     let default = match said.default {
         Some(raw) => domain_default(&scope, &place.name, base, typmod, raw, &mut objects)?,
@@ -68,10 +71,10 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
                 let literal = Expr::Const { value, ty };
                 let ty = ColumnType { type_oid: base, typmod, collation };
                 let value = Expr::CoerceViaIo { arg: Box::new(literal), ty, explicit: true };
-                Some((store_expression(&scope, &value)?, canonical(&scope, &value, None)?))
+                Some((store_expression(&scope, &value)?, canonical_sql(&scope, &value, None)?))
             }
             (Some(text), sql) => {
-                objects = references_of(&read_over(&scope, text, None)?).objects;
+                objects = references_of(&read_standalone_expression(&scope, text, None)?).objects;
                 Some((text.clone(), sql.clone().unwrap_or_default()))
             }
             (None, None) => None,
@@ -81,17 +84,17 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     let new = NewDomain {
         name: place.name.as_str().into(),
         namespace: place.namespace,
-        owner: tx.facts.user_oid(),
+        owner: tx.session_info.user_oid(),
         base,
         typmod,
         dimensions: create.type_name.array_bounds.len() as i32,
         collation,
-        not_null: said.null == Some(false),
+        not_null: said.nullable == Some(false),
         default,
     };
     let domain = ddl.create_domain(&new, &objects)?;
     if new.not_null {
-        name_not_null(&scope, domain, said.not_null_name)?;
+        add_named_not_null(&scope, domain, said.not_null_name)?;
     }
     for check in &said.checks {
         add_domain_check(tx, domain, check, true)?;
@@ -99,26 +102,26 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     Ok(())
 }
 
-fn name_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
+fn add_named_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
     if !redoubt_version::Behavior::NamedNotNull.is_on() {
         return Ok(());
     }
-    let (domain, name) = (scope.catalog().type_must(domain)?, name.map(|name| name.name.clone()));
+    let (domain, name) = (scope.catalog().require_type(domain)?, name.map(|name| name.name.clone()));
     Ddl::new(scope.store(), &scope.path).create_domain_not_null(&domain.row, name)
 }
 
 fn set_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
-    if scope.catalog().type_must(domain)?.row.typnotnull {
+    if scope.catalog().require_type(domain)?.row.typnotnull {
         return Ok(());
     }
     check_rows_of_domain(scope.tx, domain, &Violation::Null)?;
-    name_not_null(scope, domain, name)?;
+    add_named_not_null(scope, domain, name)?;
     Ddl::new(scope.store(), &scope.path).change_type(domain, |row| row.typnotnull = true)
 }
 
 fn drop_not_null(ddl: &Ddl<'_>, domain: Oid) -> PgResult<()> {
     if let Some(row) = ddl.view().domain_constraints(domain)?.iter().find(|row| row.contype == 'n') {
-        ddl.drop_objects(&[ObjectAddress::new(class::CONSTRAINT, row.oid)], Behavior::Restrict)?;
+        ddl.drop_objects(&[ObjectAddress::new(class::CONSTRAINT, row.oid)], DeletionBehavior::Restrict)?;
     }
     ddl.change_type(domain, |row| row.typnotnull = false)
 }
@@ -134,7 +137,7 @@ fn domain_default(
 ) -> PgResult<Option<(Arc<str>, Arc<str>)>> {
     let mut attribute = Attribute::new(name, base);
     attribute.typmod = typmod;
-    let expr = with_analysis(scope, |context| analyze_default(raw, &attribute, context))?;
+    let expr = with_analyze_context(scope, |context| analyze_default(raw, &attribute, context))?;
     if matches!(&expr, Expr::Const { value, .. } if value.is_null()) {
         return Ok(None);
     }
@@ -159,21 +162,22 @@ fn add_domain_check(
 ) -> PgResult<(Arc<str>, Arc<str>)> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
-    let row = catalog.type_must(domain)?;
-    let shape = domain_shape(&row.row, &catalog)?;
+    let row = catalog.require_type(domain)?;
+    let shape = domain_value_table(&row.row, &catalog)?;
     let analyzed = |type_oid| {
         let value = redoubt_functions::Attribute { type_oid, ..shape.desc.attrs[0].clone() };
         let shape = redoubt_analyze::TableShape {
             desc: redoubt_functions::TupleDesc::new(vec![value]),
             ..shape.clone()
         };
-        with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)
+        with_analyze_context(&scope, |context| analyze_check(check.expr, &shape, context))
+            .map_err(strip_position)
     };
     // VALUE has the domain's underlying type. Unlike in PostgreSQL, a domain over an enum can use the enum's operators.
     let expr = match analyzed(row.row.typbasetype) {
         Err(error)
             if error.code() == code::UNDEFINED_FUNCTION
-                && !scope.tx.refuses(Leniency::NestedEnumDomainOperators) =>
+                && !scope.tx.rejects(Leniency::NestedEnumDomainOperators) =>
         {
             analyzed(shape.desc.attrs[0].type_oid)
         }
@@ -212,7 +216,7 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
     let address = find_type_object(&scope, ObjectType::Domain, name)?;
     check_object_owner(&scope, address, false)?;
     let domain = address.object;
-    let row = scope.catalog().type_must(domain)?;
+    let row = scope.catalog().require_type(domain)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     match command {
         AlterDomainCommand::SetDefault(raw) => {
@@ -228,11 +232,11 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
         AlterDomainCommand::DropNotNull => drop_not_null(&ddl, domain),
         AlterDomainCommand::AddConstraint(constraint) => {
             let TableConstraintKind::Check { expr } = &constraint.kind else {
-                return Err(not_possible(constraint_word(&constraint.kind)));
+                return Err(unsupported_constraint_error(constraint_kind_name(&constraint.kind)));
             };
             check_attributes(&constraint.attributes)?;
             if constraint.attributes.no_inherit {
-                return Err(no_inherit_refused());
+                return Err(no_inherit_error());
             }
             let name = constraint.name.as_ref().map(|name| name.name.clone());
             let validated = !constraint.attributes.not_valid;
@@ -244,19 +248,19 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
         }
         AlterDomainCommand::DropConstraint { name, if_exists, behavior } => {
             let Some(found) = ddl.find_constraint(0, domain, name.as_str())? else {
-                let message = no_domain_constraint(&scope, domain, name.as_str())?;
+                let message = missing_constraint_message(&scope, domain, name.as_str())?;
                 if !if_exists {
                     return Err(PgError::new(code::UNDEFINED_OBJECT, message));
                 }
-                tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+                tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
                 return Ok(());
             };
             if found.contype == 'n' {
                 return drop_not_null(&ddl, domain);
             }
             let behavior = match behavior {
-                DropBehavior::Restrict => Behavior::Restrict,
-                DropBehavior::Cascade => Behavior::Cascade,
+                DropBehavior::Restrict => DeletionBehavior::Restrict,
+                DropBehavior::Cascade => DeletionBehavior::Cascade,
             };
             let address = ObjectAddress::new(class::CONSTRAINT, found.oid);
             let dropped = ddl.drop_objects(&[address], behavior)?;
@@ -273,7 +277,7 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
     }
 }
 
-fn no_domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<String> {
+fn missing_constraint_message(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<String> {
     let shown = scope.catalog().format_type(domain, None, &scope.path)?;
     Ok(format!("constraint \"{name}\" of domain \"{shown}\" does not exist"))
 }
@@ -282,7 +286,7 @@ fn domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgR
     match Ddl::new(scope.store(), &scope.path).find_constraint(0, domain, name)? {
         Some(found) => Ok(found),
         None => {
-            let message = no_domain_constraint(scope, domain, name)?;
+            let message = missing_constraint_message(scope, domain, name)?;
             Err(PgError::new(code::UNDEFINED_OBJECT, message))
         }
     }
@@ -312,25 +316,25 @@ pub(crate) fn rename_domain_constraint(
 
 /// The default and constraints specified in CREATE DOMAIN.
 #[derive(Default)]
-struct Said<'a> {
+struct DomainClauses<'a> {
     default: Option<&'a RawExpr>,
     /// `Some(true)` for NULL, `Some(false)` for NOT NULL, `None` if neither was specified.
-    null: Option<bool>,
+    nullable: Option<bool>,
     not_null_name: Option<&'a Ident>,
     checks: Vec<DomainCheck<'a>>,
 }
 
-impl<'a> Said<'a> {
-    fn read(constraints: &'a [ColumnConstraint]) -> PgResult<Said<'a>> {
-        let mut said = Said::default();
+impl<'a> DomainClauses<'a> {
+    fn read(constraints: &'a [ColumnConstraint]) -> PgResult<DomainClauses<'a>> {
+        let mut said = DomainClauses::default();
         for constraint in constraints {
-            said.take(constraint)
-                .map_err(|error| crate::ddl::revised_position(error.at(Some(constraint.pos))))?;
+            said.add_clause(constraint)
+                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(constraint.pos))))?;
         }
         Ok(said)
     }
 
-    fn take(&mut self, constraint: &'a ColumnConstraint) -> PgResult<()> {
+    fn add_clause(&mut self, constraint: &'a ColumnConstraint) -> PgResult<()> {
         match &constraint.kind {
             ColumnConstraintKind::Default(expr) => {
                 if self.default.replace(expr).is_some() {
@@ -339,24 +343,24 @@ impl<'a> Said<'a> {
             }
             ColumnConstraintKind::NotNull => {
                 let refuse = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
-                if self.null == Some(false) && redoubt_version::Behavior::NamedNotNull.is_on() {
+                if self.nullable == Some(false) && redoubt_version::Behavior::NamedNotNull.is_on() {
                     return refuse("redundant NOT NULL constraint definition");
                 }
                 if constraint.attributes.no_inherit {
                     return refuse("not-null constraints for domains cannot be marked NO INHERIT");
                 }
                 self.not_null_name = constraint.name.as_ref();
-                self.say_null(false)?;
+                self.set_nullable(false)?;
             }
-            ColumnConstraintKind::Null => self.say_null(true)?,
-            ColumnConstraintKind::Check { no_inherit: true, .. } => return Err(no_inherit_refused()),
+            ColumnConstraintKind::Null => self.set_nullable(true)?,
+            ColumnConstraintKind::Check { no_inherit: true, .. } => return Err(no_inherit_error()),
             ColumnConstraintKind::Check { expr, .. } => {
                 let name = constraint.name.as_ref().map(|name| name.name.clone());
                 self.checks.push(DomainCheck { name, expr });
             }
-            ColumnConstraintKind::Unique(_) => return Err(not_possible("unique")),
-            ColumnConstraintKind::PrimaryKey(_) => return Err(not_possible("primary key")),
-            ColumnConstraintKind::References(_) => return Err(not_possible("foreign key")),
+            ColumnConstraintKind::Unique(_) => return Err(unsupported_constraint_error("unique")),
+            ColumnConstraintKind::PrimaryKey(_) => return Err(unsupported_constraint_error("primary key")),
+            ColumnConstraintKind::References(_) => return Err(unsupported_constraint_error("foreign key")),
             ColumnConstraintKind::Generated { .. } | ColumnConstraintKind::Identity { .. } => {
                 return Err(PgError::new(
                     code::FEATURE_NOT_SUPPORTED,
@@ -367,8 +371,8 @@ impl<'a> Said<'a> {
         Ok(())
     }
 
-    fn say_null(&mut self, null: bool) -> PgResult<()> {
-        match self.null.replace(null) {
+    fn set_nullable(&mut self, null: bool) -> PgResult<()> {
+        match self.nullable.replace(null) {
             Some(before) if before != null => {
                 Err(PgError::new(code::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints"))
             }
@@ -377,7 +381,7 @@ impl<'a> Said<'a> {
     }
 }
 
-fn constraint_word(kind: &TableConstraintKind) -> &'static str {
+fn constraint_kind_name(kind: &TableConstraintKind) -> &'static str {
     match kind {
         TableConstraintKind::Unique { .. } => "unique",
         TableConstraintKind::PrimaryKey { .. } => "primary key",
@@ -386,11 +390,11 @@ fn constraint_word(kind: &TableConstraintKind) -> &'static str {
     }
 }
 
-fn not_possible(word: &str) -> PgError {
+fn unsupported_constraint_error(word: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("{word} constraints not possible for domains"))
 }
 
-fn no_inherit_refused() -> PgError {
+fn no_inherit_error() -> PgError {
     let message = "check constraints for domains cannot be marked NO INHERIT";
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }

@@ -1,6 +1,6 @@
 //! Verifies that existing values of a domain satisfy a new constraint (PostgreSQL's `validateDomainConstraint`).
 
-use crate::ddl::tables::row_check::{any_row_fails, qualified, query_latest, schema_of};
+use crate::ddl::tables::row_check::{any_row_fails, qualified_table_name, query_latest, schema_of};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::has_storage;
 use redoubt_catalog::names::quote_identifier;
@@ -44,7 +44,7 @@ pub(crate) fn check_rows_of_domain(
             continue;
         }
         let attribute = &table.desc.attrs[column.attnum as usize - 1];
-        let (name, from) = (quote_identifier(&attribute.name), qualified(tx, &table)?);
+        let (name, from) = (quote_identifier(&attribute.name), qualified_table_name(tx, &table)?);
         let base = scope.catalog().base_type(attribute.type_oid, -1)?.0;
         let base = scope.catalog().format_type(base, Some(-1), &[11])?;
         let (is_violated, what, code) = match violation {
@@ -90,7 +90,7 @@ fn columns_of_type(
     let catalog = scope.catalog();
     for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(type_oid))? {
         if row.classid == class::TYPE {
-            let dependent = catalog.type_must(row.objid)?;
+            let dependent = catalog.require_type(row.objid)?;
             let through = inside || dependent.row.typtype != 'd';
             columns_of_type(scope, row.objid, through, domain, found)?;
             continue;

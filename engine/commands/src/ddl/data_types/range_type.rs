@@ -1,8 +1,8 @@
 //! CREATE TYPE ... AS RANGE (PostgreSQL's `DefineRange`).
 
-use super::type_definition::unplaced;
-use crate::ddl::indexes::index_columns::class_of;
-use crate::ddl::place_for;
+use super::type_definition::strip_position;
+use crate::ddl::creation_target;
+use crate::ddl::indexes::index_columns::resolve_opclass;
 use redoubt_analyze::{resolve_collation, resolve_type_name};
 use redoubt_catalog::BTREE;
 use redoubt_catalog::ddl::{Ddl, NewRange};
@@ -12,12 +12,12 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, Persistence, TypeName};
 use redoubt_statement::privileges::check_execute;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_version::Behavior;
 
 /// The attributes given in a range type's definition.
 #[derive(Default)]
-struct Definition {
+struct RangeTypeOptions {
     subtype: Option<TypeName>,
     class: Option<ObjectName>,
     collation: Option<ObjectName>,
@@ -26,9 +26,9 @@ struct Definition {
     multirange: Option<ObjectName>,
 }
 
-impl Definition {
-    fn read(options: &[DefElem]) -> PgResult<Definition> {
-        let mut definition = Definition::default();
+impl RangeTypeOptions {
+    fn read(options: &[DefElem]) -> PgResult<RangeTypeOptions> {
+        let mut definition = RangeTypeOptions::default();
         for option in options {
             let place = match option.name.as_str() {
                 "subtype" => {
@@ -51,8 +51,8 @@ impl Definition {
     }
 }
 
-fn set_once<T>(place: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()> {
-    match place.replace(value) {
+fn set_once<T>(slot: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()> {
+    match slot.replace(value) {
         None => Ok(()),
         Some(_) => {
             let message = "conflicting or redundant options";
@@ -88,7 +88,7 @@ pub(crate) fn create_range(
     name: &ObjectName,
     options: &[DefElem],
 ) -> PgResult<()> {
-    let place = place_for(scope, name, Persistence::Permanent)?;
+    let place = creation_target(scope, name, Persistence::Permanent)?;
     let catalog = scope.catalog();
     if let Some(found) = catalog.type_by_name(place.namespace, &place.name)?
         && found.row.typelem == 0
@@ -96,7 +96,7 @@ pub(crate) fn create_range(
         let message = format!("type \"{}\" already exists", place.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
-    let definition = Definition::read(options)?;
+    let definition = RangeTypeOptions::read(options)?;
     let Some(subtype) = &definition.subtype else {
         let message = "type attribute \"subtype\" is required";
         return Err(PgError::new(code::SYNTAX_ERROR, message));
@@ -112,16 +112,16 @@ pub(crate) fn create_range(
                     return Err(PgError::new(code::DUPLICATE_OBJECT, message));
                 }
             }
-            let place = place_for(scope, name, Persistence::Permanent)?;
+            let place = creation_target(scope, name, Persistence::Permanent)?;
             Some((place.namespace, place.name.into()))
         }
     };
     let (subtype, _) =
-        with_analysis(scope, |context| resolve_type_name(subtype, context)).map_err(unplaced)?;
+        with_analyze_context(scope, |context| resolve_type_name(subtype, context)).map_err(strip_position)?;
     if Behavior::ReferencedTypesNeedUsage.is_on() {
         scope.check_type_usage([subtype])?;
     }
-    let info = catalog.type_info_must(subtype)?;
+    let info = catalog.require_type_info(subtype)?;
     if info.typtype == 'p' {
         let shown = catalog.format_type(subtype, None, &scope.path)?;
         let message = format!("range subtype cannot be {shown}");
@@ -139,7 +139,7 @@ pub(crate) fn create_range(
         rngsubtype: subtype,
         rngmultitypid: 0,
         rngcollation: range_collation(scope, definition.collation.as_ref(), info.collation)?,
-        rngsubopc: range_class(scope, definition.class.as_ref(), subtype)?,
+        rngsubopc: range_opclass(scope, definition.class.as_ref(), subtype)?,
         rngcanonical: 0,
         rngsubdiff: match &definition.difference {
             None => 0,
@@ -150,7 +150,7 @@ pub(crate) fn create_range(
     let new = NewRange {
         name: place.name.into(),
         namespace: place.namespace,
-        owner: scope.facts().user_oid(),
+        owner: scope.session_info().user_oid(),
         multirange,
         range,
     };
@@ -182,8 +182,8 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     if !row.properties().is_immutable() {
         return refuse(format!("range subtype diff function {signature} must be immutable"));
     }
-    if !scope.facts().superuser() {
-        check_execute(&catalog, scope.facts().user_oid(), row.oid)?;
+    if !scope.session_info().superuser() {
+        check_execute(&catalog, scope.session_info().user_oid(), row.oid)?;
     }
     Ok(row.oid)
 }
@@ -206,14 +206,16 @@ fn range_collation(scope: &StatementScope<'_>, name: Option<&ObjectName>, of_sub
             let message = "range collation specified but subtype does not support collation";
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
         }
-        Some(name) => with_analysis(scope, |context| resolve_collation(name, context)).map_err(unplaced),
+        Some(name) => {
+            with_analyze_context(scope, |context| resolve_collation(name, context)).map_err(strip_position)
+        }
     }
 }
 
-fn range_class(scope: &StatementScope<'_>, name: Option<&ObjectName>, subtype: Oid) -> PgResult<Oid> {
+fn range_opclass(scope: &StatementScope<'_>, name: Option<&ObjectName>, subtype: Oid) -> PgResult<Oid> {
     if name.is_some() {
-        let class = class_of(scope, BTREE, name, subtype)?;
-        return crate::ddl::indexes::operator_class::check_makes_keys(scope, &class, false)
+        let class = resolve_opclass(scope, BTREE, name, subtype)?;
+        return crate::ddl::indexes::operator_class::check_usable_for_keys(scope, &class, false)
             .map(|()| class.oid);
     }
     if let Some(class) = scope.catalog().default_opclass(BTREE, subtype)? {

@@ -1,12 +1,12 @@
 //! CREATE and DROP TRANSFORM. The functions would be called only by a language handler, and as in PostgreSQL the
 //! handlers for SQL and PL/pgSQL do not use transforms.
 
-use crate::ddl::objects::drop::{behavior_of, is_missing};
+use crate::ddl::objects::drop::{is_missing, to_catalog_behavior};
 use crate::ddl::objects::find_object::find_object;
-use crate::ddl::objects::named_object::row_named;
+use crate::ddl::objects::named_object::find_row_by_name;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::ddl::routines::function_parameters::type_of;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use crate::ddl::routines::function_parameters::resolve_type_oid;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgLanguage, PgProc, PgTransform};
 use redoubt_error::{PgError, PgResult, code};
@@ -23,18 +23,19 @@ pub(crate) fn create(
     [from_sql, to_sql]: &[Option<ObjectRef>; 2],
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let trftype = type_of(&name.type_name, &scope)?;
-    if let kind @ ('p' | 'd') = scope.catalog().type_info_must(trftype)?.typtype {
+    let trftype = resolve_type_oid(&name.type_name, &scope)?;
+    if let kind @ ('p' | 'd') = scope.catalog().require_type_info(trftype)?.typtype {
         let kind = if kind == 'p' { "pseudo-type" } else { "domain" };
         let message = format!("data type {} is a {kind}", name.type_name.name.dotted());
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_object_owner(&scope, ObjectAddress::type_(trftype), false)?;
     scope.check_type_usage([trftype])?;
-    let language: PgLanguage = row_named(&scope, &name.language)?;
+    let language: PgLanguage = find_row_by_name(&scope, &name.language)?;
     scope.check_language_usage(&language)?;
-    let trffromsql = from_sql.as_ref().map_or(Ok(0), |named| function(&scope, named, types::INTERNAL))?;
-    let trftosql = to_sql.as_ref().map_or(Ok(0), |named| function(&scope, named, trftype))?;
+    let trffromsql =
+        from_sql.as_ref().map_or(Ok(0), |named| find_transform_function(&scope, named, types::INTERNAL))?;
+    let trftosql = to_sql.as_ref().map_or(Ok(0), |named| find_transform_function(&scope, named, trftype))?;
     let row = |oid| PgTransform { oid, trftype, trflang: language.oid, trffromsql, trftosql };
     let needs = [
         (class::LANGUAGE, language.oid),
@@ -47,12 +48,16 @@ pub(crate) fn create(
     match look_up(&scope, trftype, &language)? {
         (None, _) => {
             let oid = ddl.allocate_oid()?;
-            ddl.create_object(&row(oid), oid, &ObjectTies { needs: &needs, ..ObjectTies::default() })
+            ddl.create_object(
+                &row(oid),
+                oid,
+                &ObjectDependencies { normal: &needs, ..ObjectDependencies::default() },
+            )
         }
         (Some(old), _) if or_replace => {
             ddl.check_may_replace(old)?;
             ddl.change::<PgTransform>(index::TRANSFORM_OID, old.object, |kept| *kept = row(old.object))?;
-            ddl.forget_dependencies(old, Some(DependencyKind::Normal), None)?;
+            ddl.delete_dependencies(old, Some(DependencyKind::Normal), None)?;
             ddl.record_dependencies(old, &needs, DependencyKind::Normal)
         }
         (Some(_), words) => Err(PgError::new(code::DUPLICATE_OBJECT, format!("{words} already exists"))),
@@ -68,19 +73,24 @@ pub(crate) fn remove(
     let scope = StatementScope::current(tx)?;
     let transform = match find(&scope, name) {
         Err(error) if if_exists && is_missing(error.code()) => {
-            tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             return Ok(());
         }
         other => other?,
     };
     check_object_owner(&scope, transform, false)?;
-    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(&[transform], behavior_of(behavior))?;
+    let dropped =
+        Ddl::new(scope.store(), &scope.path).drop_objects(&[transform], to_catalog_behavior(behavior))?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }
 
 pub(crate) fn find(scope: &StatementScope<'_>, name: &TransformName) -> PgResult<ObjectAddress> {
-    existing(scope, type_of(&name.type_name, scope)?, &row_named(scope, &name.language)?)
+    require_transform(
+        scope,
+        resolve_type_oid(&name.type_name, scope)?,
+        &find_row_by_name(scope, &name.language)?,
+    )
 }
 
 /// Records the types of TRANSFORM FOR TYPE in a new function's `pg_proc` row, and returns their transforms.
@@ -92,15 +102,19 @@ pub(crate) fn apply(
 ) -> PgResult<Vec<ObjectAddress>> {
     let mut transforms = Vec::new();
     for name in types {
-        let named = type_of(name, scope)?;
+        let named = resolve_type_oid(name, scope)?;
         let type_oid = scope.catalog().array_element(named)?.unwrap_or(named);
-        transforms.push(existing(scope, type_oid, language)?);
+        transforms.push(require_transform(scope, type_oid, language)?);
         row.protrftypes.get_or_insert_default().push(type_oid);
     }
     Ok(transforms)
 }
 
-fn existing(scope: &StatementScope<'_>, type_oid: Oid, language: &PgLanguage) -> PgResult<ObjectAddress> {
+fn require_transform(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+    language: &PgLanguage,
+) -> PgResult<ObjectAddress> {
     let (found, words) = look_up(scope, type_oid, language)?;
     found.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("{words} does not exist")))
 }
@@ -119,10 +133,10 @@ fn look_up(
 }
 
 /// Looks up a transform function. The current role must own it, and it must take `internal` and return `result`.
-fn function(scope: &StatementScope<'_>, named: &ObjectRef, result: Oid) -> PgResult<Oid> {
+fn find_transform_function(scope: &StatementScope<'_>, named: &ObjectRef, result: Oid) -> PgResult<Oid> {
     let address = find_object(scope, ObjectType::Function, named)?;
     check_object_owner(scope, address, false)?;
-    check_execute(&scope.catalog(), scope.facts().user_oid(), address.object)?;
+    check_execute(&scope.catalog(), scope.session_info().user_oid(), address.object)?;
     let row: PgProc = scope.catalog().row_by_oid(address.object)?;
     let fault = match row.proargtypes[..] {
         _ if row.prorettype != result => match result {

@@ -3,20 +3,20 @@
 use super::base_type::create_base_type;
 use super::domain::rename_domain_constraint;
 use super::range_type::create_range;
+use crate::ddl::creation_target;
 use crate::ddl::objects::find_object::find_type_object;
-use crate::ddl::place_for;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::role_oid;
 use redoubt_analyze::{resolve_collation, resolve_type_name};
 use redoubt_catalog::acl::{AclObject, Privileges};
-use redoubt_catalog::ddl::{Ddl, NewColumn, NewEnumLabel, NewRelation};
+use redoubt_catalog::ddl::{Ddl, EnumLabelPosition, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     AlterEnum, ColumnDef, CreateType, Ident, ObjectName, ObjectType, Persistence, Rename, RoleSpec,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
@@ -27,11 +27,11 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     match create {
         CreateType::Enum { name, labels } => {
-            let place = place_for(&scope, name, Persistence::Permanent)?;
+            let place = creation_target(&scope, name, Persistence::Permanent)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
-            let oid = ddl.create_enum(place.namespace, &place.name, tx.facts.user_oid(), labels)?;
+            let oid = ddl.create_enum(place.namespace, &place.name, tx.session_info.user_oid(), labels)?;
             if tx.subtransactions() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
-                tx.catalog.note_new_enum(oid);
+                tx.catalog.record_new_enum(oid);
             }
             Ok(())
         }
@@ -42,7 +42,7 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
 }
 
 fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[ColumnDef]) -> PgResult<()> {
-    let place = crate::ddl::place_for_relation(scope, name, Persistence::Permanent)?;
+    let place = crate::ddl::relation_creation_target(scope, name, Persistence::Permanent)?;
     let catalog = scope.catalog();
     if let Some(found) = catalog.type_by_name(place.namespace, &place.name)?
         && found.row.typelem == 0
@@ -50,7 +50,7 @@ fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[Co
         let message = format!("type \"{}\" already exists", place.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
-    let mut relation = NewRelation::new('c', place.namespace, &*place.name, scope.facts().user_oid());
+    let mut relation = NewRelation::new('c', place.namespace, &*place.name, scope.session_info().user_oid());
     for column in columns {
         relation.columns.push(attribute(scope, column)?);
     }
@@ -62,16 +62,16 @@ fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[Co
 fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColumn> {
     let type_name = column.type_name.as_ref();
     let type_name = type_name.ok_or_else(|| PgError::internal("an attribute has a type"))?;
-    let (oid, typmod) =
-        with_analysis(scope, |context| resolve_type_name(type_name, context)).map_err(unplaced)?;
-    let mut collation = scope.catalog().type_info_must(oid)?.collation;
+    let (oid, typmod) = with_analyze_context(scope, |context| resolve_type_name(type_name, context))
+        .map_err(strip_position)?;
+    let mut collation = scope.catalog().require_type_info(oid)?.collation;
     if let Some(name) = &column.collation {
         if collation == 0 {
             let shown = scope.catalog().format_type(oid, None, &scope.path)?;
             let message = format!("collations are not supported by type {shown}");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(name.pos())));
         }
-        collation = with_analysis(scope, |context| resolve_collation(name, context))?;
+        collation = with_analyze_context(scope, |context| resolve_collation(name, context))?;
     }
     let mut new = NewColumn::new(column.name.as_str(), oid, typmod, collation);
     new.dimensions = type_name.array_bounds.len() as i32;
@@ -86,7 +86,7 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
         AlterEnum::AddValue { name, .. } | AlterEnum::RenameValue { name, .. } => name,
     };
     let address = find_type_object(&scope, ObjectType::Type, name)?;
-    let found = scope.catalog().type_must(address.object)?;
+    let found = scope.catalog().require_type(address.object)?;
     if found.row.typtype != 'e' {
         let shown = scope.catalog().format_type(address.object, None, &scope.path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not an enum")));
@@ -104,20 +104,20 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
         AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
             if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
                 let message = format!("enum label \"{label}\" already exists, skipping");
-                tx.note(code::DUPLICATE_OBJECT, message);
+                tx.send_notice(code::DUPLICATE_OBJECT, message);
                 return Ok(());
             }
             let place = match neighbour {
-                None => NewEnumLabel::Last,
-                Some((neighbour, false)) => NewEnumLabel::Before(neighbour),
-                Some((neighbour, true)) => NewEnumLabel::After(neighbour),
+                None => EnumLabelPosition::Last,
+                Some((neighbour, false)) => EnumLabelPosition::Before(neighbour),
+                Some((neighbour, true)) => EnumLabelPosition::After(neighbour),
             };
             ddl.add_enum_label(address.object, label, place)?;
             // If the label can only be rolled back together with its type, no index can outlive it, so it needs no
             // tracking.
             let ends_with_type = tx.subtransactions() == 0 && tx.catalog.is_new_enum(address.object);
             if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
-                tx.catalog.note_new_label(added.oid);
+                tx.catalog.record_new_label(added.oid);
             }
             Ok(())
         }
@@ -126,16 +126,16 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
 
 /// Finds the type named in ALTER TYPE or ALTER DOMAIN and checks that the current role owns it. Rejects a table's row
 /// type, which must be altered through the table.
-fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Oid> {
+fn find_owned_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Oid> {
     let address = find_type_object(scope, object, name)?;
     check_object_owner(scope, address, false)?;
     let catalog = scope.catalog();
-    let found = catalog.type_must(address.object)?;
+    let found = catalog.require_type(address.object)?;
     let shown = catalog.format_type(address.object, None, &scope.path)?;
     let refuse =
         |message: String, hint: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(hint));
     if found.row.typelem != 0 && found.row.typlen == -1 {
-        let element = catalog.type_must(found.row.typelem)?;
+        let element = catalog.require_type(found.row.typelem)?;
         if element.row.typarray == address.object {
             let element = catalog.format_type(found.row.typelem, None, &scope.path)?;
             let hint = format!("You can alter type {element}, which will alter the array type as well.");
@@ -149,7 +149,7 @@ fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -
             return refuse(message, "Use ALTER TABLE instead.".into());
         }
         if scope.tx.lock_relation(scope, relation.oid, LockMode::AccessExclusive)? {
-            return own_type(scope, object, name);
+            return find_owned_type(scope, object, name);
         }
     }
     Ok(address.object)
@@ -177,7 +177,7 @@ pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
 fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = own_type(&scope, object, name)?;
+    let oid = find_owned_type(&scope, object, name)?;
     Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())
 }
 
@@ -191,9 +191,9 @@ pub fn alter_type_owner(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let owner = role_oid(&scope, owner)?;
-    let oid = own_type(&scope, object, name)?;
-    let found = scope.catalog().type_must(oid)?;
-    if let Some(range) = scope.catalog().governing_range(oid)? {
+    let oid = find_owned_type(&scope, object, name)?;
+    let found = scope.catalog().require_type(oid)?;
+    if let Some(range) = scope.catalog().owning_range_type(oid)? {
         let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.path));
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot alter multirange type {}", own?))
             .hint(format!("You can alter type {}, which will alter the multirange type as well.", range?)));
@@ -201,7 +201,7 @@ pub fn alter_type_owner(
     if found.row.typowner == owner {
         return Ok(());
     }
-    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     if Behavior::MultirangesFollowRanges.is_on()
@@ -214,7 +214,7 @@ pub fn alter_type_owner(
 
 /// Checks that an object's new owner has the CREATE privilege on its schema.
 pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, schema: Oid) -> PgResult<()> {
-    if scope.facts().superuser() {
+    if scope.session_info().superuser() {
         return Ok(());
     }
     let catalog = scope.catalog();
@@ -231,10 +231,10 @@ pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, sch
 pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, schema: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = own_type(&scope, object, name)?;
+    let oid = find_owned_type(&scope, object, name)?;
     let schema = scope.schema_named(schema.as_str())?;
     scope.check_may_create_in(schema)?;
-    let found = scope.catalog().type_must(oid)?;
+    let found = scope.catalog().require_type(oid)?;
     if found.row.typnamespace == schema {
         return Ok(());
     }
@@ -252,8 +252,8 @@ fn rename_attribute(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = own_type(&scope, ObjectType::Type, name)?;
-    let found = scope.catalog().type_must(oid)?;
+    let oid = find_owned_type(&scope, ObjectType::Type, name)?;
+    let found = scope.catalog().require_type(oid)?;
     let relation = scope.relation(found.row.typrelid)?;
     let Some(at) = relation.desc.position(old.as_str()) else {
         let message = format!("column \"{}\" does not exist", old.name);
@@ -264,14 +264,14 @@ fn rename_attribute(
         return Err(PgError::new(code::DUPLICATE_COLUMN, message));
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
-    for table in crate::ddl::tables::typed_table::tables_of(tx, &relation, cascade)? {
+    for table in crate::ddl::tables::typed_table::lock_typed_tables(tx, &relation, cascade)? {
         crate::ddl::columns::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
     }
     ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())
 }
 
 /// Returns the error without its position, because PostgreSQL reports none for the parts of a type definition.
-pub(crate) fn unplaced(error: PgError) -> PgError {
+pub(crate) fn strip_position(error: PgError) -> PgError {
     let fields = error.fields();
     let mut plain = PgError::new(fields.code, fields.message.clone());
     if let Some(detail) = &fields.detail {

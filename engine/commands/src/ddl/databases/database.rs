@@ -6,7 +6,7 @@
 
 use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_version};
 use super::tablespace;
-use crate::ddl::roles::role::{denied, role_named, role_oid};
+use crate::ddl::roles::role::{permission_denied, role_named, role_oid};
 use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_catalog::{copy_database, drop_database_storage, set_collation_version};
@@ -21,12 +21,12 @@ use std::time::Duration;
 
 /// How long a statement waits for other sessions to leave a database before it fails (PostgreSQL's
 /// `CountOtherDBBackends`).
-const PATIENCE: Duration = Duration::from_secs(5);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The server's other sessions, which must leave a database before it is copied, renamed or dropped.
 pub trait OtherSessions {
     /// Waits up to `timeout` until no other session is connected to the database. Returns the number that remain.
-    fn wait_until_left(&self, database: Oid, patience: Duration) -> PgResult<usize>;
+    fn wait_for_disconnect(&self, database: Oid, timeout: Duration) -> PgResult<usize>;
     /// Terminates all sessions connected to the database, provided that the current user may terminate each of them.
     fn terminate(&self, database: Oid) -> PgResult<()>;
 }
@@ -36,7 +36,7 @@ pub fn database_lock(database: Oid) -> LockTag {
     LockTag::Object { database: 0, class: class::DATABASE, object: database, sub: 0 }
 }
 
-pub(crate) fn no_database(name: &str) -> PgError {
+pub(crate) fn undefined_database_error(name: &str) -> PgError {
     PgError::new(code::UNDEFINED_DATABASE, format!("database \"{name}\" does not exist"))
 }
 
@@ -47,30 +47,30 @@ pub fn create_database(
     name: &Ident,
     options: &[DefElem],
 ) -> PgResult<()> {
-    tx.check_outside("CREATE DATABASE")?;
+    tx.check_outside_block("CREATE DATABASE")?;
     let options = NewDatabaseOptions::read(options)?;
     tx.ensure_transaction()?;
     let (owner, template) = {
         let scope = StatementScope::current(tx)?;
         let owner = match &options.owner {
             Some(owner) => role_named(&scope, owner)?,
-            None => tx.facts.user_oid(),
+            None => tx.session_info.user_oid(),
         };
         if !may_create_databases(&scope)? {
-            return Err(denied("permission denied to create database".into()));
+            return Err(permission_denied("permission denied to create database".into()));
         }
-        crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+        crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
         (owner, lock_template(tx, options.template.as_deref().unwrap_or("template1"))?)
     };
     if StatementScope::current(tx)?.catalog().database_by_name(name.as_str())?.is_some() {
         let message = format!("database \"{}\" already exists", name.name);
         return Err(PgError::new(code::DUPLICATE_DATABASE, message));
     }
-    wait_until_left(tx, others, template.oid, || {
+    ensure_no_other_sessions(tx, others, template.oid, || {
         format!("source database \"{}\" is being accessed by other users", template.datname)
     })?;
     // The template's sessions have left, but their last commits may not be durable, and so not visible, yet.
-    tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
+    tx.session_info.backend.depend_on(tx.session_info.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
     let is_empty = redoubt_catalog::is_empty_database(scope.store(), template.oid)?;
     let locale = options.locale(&scope, &template, is_empty)?;
@@ -80,9 +80,9 @@ pub fn create_database(
         name: name.as_str().into(),
         owner,
         template: template.oid,
-        connection_limit: options.changes.connection_limit.unwrap_or(-1),
-        is_template: options.changes.is_template.unwrap_or(false),
-        allow_connections: options.changes.allow_connections.unwrap_or(true),
+        connection_limit: options.common.connection_limit.unwrap_or(-1),
+        is_template: options.common.is_template.unwrap_or(false),
+        allow_connections: options.common.allow_connections.unwrap_or(true),
     })?;
     ddl.change_database(oid, |row| {
         (row.datcollate, row.datctype) = (locale.datcollate, locale.datctype);
@@ -90,8 +90,9 @@ pub fn create_database(
         row.datcollversion = locale.datcollversion;
     })?;
     let named = options.tablespace.as_deref().map(|name| Ident { name: name.into(), pos: 0 });
-    let place = named
-        .map_or(Ok(template.dattablespace), |name| tablespace::for_database(&scope, &name, &template))?;
+    let place = named.map_or(Ok(template.dattablespace), |name| {
+        tablespace::resolve_database_tablespace(&scope, &name, &template)
+    })?;
     ddl.set_database_tablespace(oid, place)?;
     redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))?;
     version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
@@ -107,10 +108,10 @@ fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     if !row.datistemplate
-        && !tx.facts.superuser()
-        && !catalog.has_privileges_of(tx.facts.user_oid(), row.datdba)?
+        && !tx.session_info.superuser()
+        && !catalog.has_privileges_of(tx.session_info.user_oid(), row.datdba)?
     {
-        return Err(denied(format!("permission denied to copy database \"{name}\"")));
+        return Err(permission_denied(format!("permission denied to copy database \"{name}\"")));
     }
     Ok(row)
 }
@@ -134,14 +135,14 @@ pub(crate) fn lock_database(
 }
 
 /// Waits briefly until no other session is connected to a database. Fails with `message` if any remain.
-pub(crate) fn wait_until_left(
+pub(crate) fn ensure_no_other_sessions(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
     database: Oid,
     message: impl FnOnce() -> String,
 ) -> PgResult<()> {
-    let left = redoubt_buffer::blocking(|| others.wait_until_left(database, PATIENCE))?;
-    let prepared = tx.facts.shared.engine.txns().prepared_transactions();
+    let left = redoubt_buffer::blocking(|| others.wait_for_disconnect(database, DISCONNECT_TIMEOUT))?;
+    let prepared = tx.session_info.shared.engine.txns().prepared_transactions();
     let detail = match (left, prepared.iter().filter(|info| info.database == database).count()) {
         (0, 0) => return Ok(()),
         (0, 1) => "There is 1 prepared transaction using the database.".to_string(),
@@ -160,14 +161,14 @@ pub fn drop_database(
     if_exists: bool,
     force: bool,
 ) -> PgResult<()> {
-    tx.check_outside("DROP DATABASE")?;
+    tx.check_outside_block("DROP DATABASE")?;
     tx.ensure_transaction()?;
     let Some(row) = lock_database(tx, name.as_str(), LockMode::AccessExclusive)? else {
         if !if_exists {
-            return Err(no_database(name.as_str()));
+            return Err(undefined_database_error(name.as_str()));
         }
         let message = format!("database \"{}\" does not exist, skipping", name.name);
-        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
         return Ok(());
     };
     {
@@ -177,7 +178,7 @@ pub fn drop_database(
     if row.datistemplate {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
-    if row.oid == tx.facts.database {
+    if row.oid == tx.session_info.database {
         return Err(PgError::new(code::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
     if StatementScope::current(tx)?
@@ -192,14 +193,14 @@ pub fn drop_database(
     if force {
         others.terminate(row.oid)?;
     }
-    wait_until_left(tx, others, row.oid, || {
+    ensure_no_other_sessions(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
-    tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
+    tx.session_info.backend.depend_on(tx.session_info.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
     let txns = scope.engine().txns();
     for slot in txns.slots().iter().filter(|slot| slot.definition.database == row.oid) {
-        txns.hold_slot(&slot.definition.name, tx.facts.backend.pid())?.remove()?;
+        txns.acquire_slot(&slot.definition.name, tx.session_info.backend.pid())?.remove()?;
     }
     Ddl::new(scope.store(), &scope.path).drop_database(row.oid)?;
     redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
@@ -211,9 +212,9 @@ pub fn alter_database(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) ->
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let row = scope.catalog().database_by_name(name.as_str())?;
-    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let row = row.ok_or_else(|| undefined_database_error(name.as_str()))?;
     check_database_owner(&scope, &row)?;
-    if row.oid == tx.facts.database && options.allow_connections == Some(false) {
+    if row.oid == tx.session_info.database && options.allow_connections == Some(false) {
         let message = "cannot disallow connections for current database";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
@@ -233,20 +234,20 @@ pub fn rename_database(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let row = lock_database(tx, name.as_str(), LockMode::AccessExclusive)?;
-    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let row = row.ok_or_else(|| undefined_database_error(name.as_str()))?;
     let scope = StatementScope::current(tx)?;
     check_database_owner(&scope, &row)?;
     if !may_create_databases(&scope)? {
-        return Err(denied("permission denied to rename database".into()));
+        return Err(permission_denied("permission denied to rename database".into()));
     }
     if scope.catalog().database_by_name(new_name.as_str())?.is_some() {
         let message = format!("database \"{}\" already exists", new_name.name);
         return Err(PgError::new(code::DUPLICATE_DATABASE, message));
     }
-    if row.oid == tx.facts.database {
+    if row.oid == tx.session_info.database {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
     }
-    wait_until_left(tx, others, row.oid, || {
+    ensure_no_other_sessions(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
@@ -259,23 +260,23 @@ pub fn move_database(
     name: &Ident,
     to: &Ident,
 ) -> PgResult<()> {
-    tx.check_outside("ALTER DATABASE SET TABLESPACE")?;
+    tx.check_outside_block("ALTER DATABASE SET TABLESPACE")?;
     tx.ensure_transaction()?;
     let row = lock_database(tx, name.as_str(), LockMode::AccessExclusive)?;
-    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let row = row.ok_or_else(|| undefined_database_error(name.as_str()))?;
     check_database_owner(&StatementScope::current(tx)?, &row)?;
-    if row.oid == tx.facts.database {
+    if row.oid == tx.session_info.database {
         return Err(PgError::new(
             code::OBJECT_IN_USE,
             "cannot change the tablespace of the currently open database",
         ));
     }
-    wait_until_left(tx, others, row.oid, || {
+    ensure_no_other_sessions(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path)
-        .set_database_tablespace(row.oid, tablespace::for_database(&scope, to, &row)?)
+        .set_database_tablespace(row.oid, tablespace::resolve_database_tablespace(&scope, to, &row)?)
 }
 
 /// Implements `ALTER DATABASE ... OWNER TO`.
@@ -284,27 +285,29 @@ pub fn alter_database_owner(tx: Transaction<'_>, name: &Ident, owner: &RoleSpec)
     let scope = StatementScope::current(tx)?;
     let owner = role_oid(&scope, owner)?;
     let row = scope.catalog().database_by_name(name.as_str())?;
-    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let row = row.ok_or_else(|| undefined_database_error(name.as_str()))?;
     if row.datdba == owner {
         return Ok(());
     }
     check_database_owner(&scope, &row)?;
-    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     if !may_create_databases(&scope)? {
-        return Err(denied("permission denied to change owner of database".into()));
+        return Err(permission_denied("permission denied to change owner of database".into()));
     }
     Ddl::new(scope.store(), &scope.path).change_database_owner(row.oid, owner)
 }
 
 pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase) -> PgResult<()> {
-    if scope.facts().superuser() || scope.catalog().has_privileges_of(scope.facts().user_oid(), row.datdba)? {
+    if scope.session_info().superuser()
+        || scope.catalog().has_privileges_of(scope.session_info().user_oid(), row.datdba)?
+    {
         return Ok(());
     }
-    Err(denied(format!("must be owner of database {}", row.datname)))
+    Err(permission_denied(format!("must be owner of database {}", row.datname)))
 }
 
 /// Whether the current role is an administrator or has CREATEDB.
 fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
-    let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
+    let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
     Ok(row.is_some_and(|row| row.rolcreatedb) || scope.tx.is_administrator()?)
 }

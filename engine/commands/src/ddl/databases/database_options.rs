@@ -1,6 +1,6 @@
 //! The options of CREATE and ALTER DATABASE.
 
-use crate::ddl::data_types::collation::{check_rules, chosen_version, provider_named, standard_locale};
+use crate::ddl::data_types::collation::{canonical_locale, check_rules, configured_version, provider_code};
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
@@ -22,7 +22,7 @@ pub(crate) struct DatabaseOptions {
 /// The options of CREATE DATABASE.
 #[derive(Debug, Default)]
 pub(crate) struct NewDatabaseOptions {
-    pub changes: DatabaseOptions,
+    pub common: DatabaseOptions,
     pub owner: Option<String>,
     pub template: Option<String>,
     pub tablespace: Option<String>,
@@ -44,7 +44,7 @@ fn not_recognized(option: &DefElem) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos))
 }
 
-fn check_once(options: &[DefElem]) -> PgResult<()> {
+fn check_no_duplicates(options: &[DefElem]) -> PgResult<()> {
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|other| other.name.name == option.name.name) {
             let message = "conflicting or redundant options";
@@ -57,13 +57,13 @@ fn check_once(options: &[DefElem]) -> PgResult<()> {
 impl DatabaseOptions {
     /// Parses the options of ALTER DATABASE.
     pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
-        check_once(options)?;
+        check_no_duplicates(options)?;
         let mut read = DatabaseOptions::default();
         for option in options {
             if option.name.as_str() == "tablespace" {
                 return Err(PgError::unsupported("ALTER DATABASE ... TABLESPACE without SET"));
             }
-            if !read.take(option)? {
+            if !read.apply_option(option)? {
                 return Err(not_recognized(option));
             }
         }
@@ -72,7 +72,7 @@ impl DatabaseOptions {
 
     /// Applies one option. Returns false if it is not one of these options. DEFAULT selects the value that applies when
     /// the option is omitted.
-    fn take(&mut self, option: &DefElem) -> PgResult<bool> {
+    fn apply_option(&mut self, option: &DefElem) -> PgResult<bool> {
         let said = option.value.is_some();
         match option.name.as_str() {
             "is_template" if said => self.is_template = Some(option_boolean(option)?),
@@ -100,10 +100,10 @@ impl DatabaseOptions {
 impl NewDatabaseOptions {
     /// Parses the options of CREATE DATABASE.
     pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
-        check_once(options)?;
+        check_no_duplicates(options)?;
         let mut read = NewDatabaseOptions::default();
         for option in options {
-            if read.changes.take(option)? {
+            if read.common.apply_option(option)? {
                 continue;
             }
             let text = option.string();
@@ -119,7 +119,7 @@ impl NewDatabaseOptions {
                 "lc_collate" => read.collate = text.or(read.collate),
                 "lc_ctype" => read.ctype = text.or(read.ctype),
                 "locale_provider" => {
-                    read.provider = text.map(|name| provider_named(&name, "locale")).transpose()?
+                    read.provider = text.map(|name| provider_code(&name, "locale")).transpose()?
                 }
                 "tablespace" => read.tablespace = text,
                 "strategy" => check_strategy(text.as_deref())?,
@@ -181,8 +181,8 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        if is_empty && (chosen_version(scope).is_some() || !has_order_of(&row, template)?) {
-            let version = match chosen_version(scope) {
+        if is_empty && (configured_version(scope).is_some() || !shares_collator(&row, template)?) {
+            let version = match configured_version(scope) {
                 Some(Version::Icu) => Version::Icu,
                 _ if row.datlocprovider == 'i' => Version::IcuAllTypes,
                 chosen => chosen.unwrap_or(Version::Glibc228),
@@ -221,7 +221,7 @@ impl NewDatabaseOptions {
         check_rules(provider, self.icu_rules.as_deref())?;
         match self.icu_locale.as_ref().or(self.builtin_locale.as_ref()).or(self.locale.as_ref()) {
             _ if provider == 'c' => Ok(None),
-            Some(name) => standard_locale(scope, provider, name).map(Some),
+            Some(name) => canonical_locale(scope, provider, name).map(Some),
             None if provider == template.datlocprovider => Ok(template.datlocale.clone()),
             None if Behavior::ExtendedCollations.is_on() => {
                 let option = if provider == 'i' { "ICU_LOCALE" } else { "BUILTIN_LOCALE" };
@@ -237,7 +237,7 @@ impl NewDatabaseOptions {
 
 /// Whether a new database uses the same linguistic collator as its template. If so, it keeps the template's sort order
 /// even if the template is empty.
-fn has_order_of(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
+fn shares_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
     let collator = template.collation()?.collator;
     Ok(collator.is_some() && row.collation()?.collator == collator)
 }
@@ -249,16 +249,19 @@ pub(crate) fn built_in_version(
     row: &PgDatabase,
     template: &PgDatabase,
 ) -> PgResult<Option<Version>> {
-    if has_order_of(row, template)? {
+    if shares_collator(row, template)? {
         return Ok(None);
     }
     let own = row.collation()?.version().filter(|_| row.datlocprovider == 'c');
-    Ok(own.and_then(|name| Version::of_libc(&name)).or(chosen_version(scope)).or(Some(Version::Glibc228)))
+    Ok(own
+        .and_then(|name| Version::from_libc_name(&name))
+        .or(configured_version(scope))
+        .or(Some(Version::Glibc228)))
 }
 
 /// Checks that the encoding, given by name or number, is UTF-8, the only one supported.
-fn check_encoding(said: Option<&str>) -> PgResult<()> {
-    let Some(name) = said else { return Ok(()) };
+fn check_encoding(encoding: Option<&str>) -> PgResult<()> {
+    let Some(name) = encoding else { return Ok(()) };
     let known = Encoding::named(name).map(Encoding::number);
     const UTF8: i32 = 6;
     match (name.parse::<i32>(), known) {
@@ -271,12 +274,12 @@ fn check_encoding(said: Option<&str>) -> PgResult<()> {
 }
 
 /// Checks the STRATEGY option. Only `wal_log` is supported, because pages are always copied through the log.
-fn check_strategy(said: Option<&str>) -> PgResult<()> {
-    match said.map(str::to_ascii_lowercase).as_deref() {
+fn check_strategy(strategy: Option<&str>) -> PgResult<()> {
+    match strategy.map(str::to_ascii_lowercase).as_deref() {
         None | Some("wal_log") => Ok(()),
         Some("file_copy") => Err(PgError::unsupported("STRATEGY FILE_COPY")),
         Some(_) => {
-            let message = format!("invalid create database strategy \"{}\"", said.unwrap_or_default());
+            let message = format!("invalid create database strategy \"{}\"", strategy.unwrap_or_default());
             Err(PgError::new(code::INVALID_PARAMETER_VALUE, message)
                 .hint("Valid strategies are \"wal_log\" and \"file_copy\"."))
         }

@@ -1,8 +1,8 @@
 //! SET and RESET in ALTER DATABASE and ALTER ROLE, which store default settings for new sessions (PostgreSQL's
 //! `pg_db_role_setting.c`).
 
-use super::database::{check_database_owner, lock_database, no_database};
-use crate::ddl::roles::role::{denied, may_create_roles, role_oid};
+use super::database::{check_database_owner, lock_database, undefined_database_error};
+use crate::ddl::roles::role::{may_create_roles, permission_denied, role_oid};
 use crate::options::setting_text;
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::ddl::Ddl;
@@ -26,10 +26,10 @@ pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatem
     tx.ensure_transaction()?;
     // The lock prevents a concurrent DROP DATABASE.
     let row = lock_database(tx, name.as_str(), LockMode::AccessShare)?;
-    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let row = row.ok_or_else(|| undefined_database_error(name.as_str()))?;
     let scope = StatementScope::current(tx)?;
     check_database_owner(&scope, &row)?;
-    keep_setting(&scope, row.oid, 0, setting)
+    store_setting(&scope, row.oid, 0, setting)
 }
 
 /// Implements `ALTER ROLE ... SET` and `RESET`.
@@ -52,41 +52,41 @@ pub fn alter_role_set(
         None => None,
         Some(name) => {
             let row = lock_database(tx, name.as_str(), LockMode::AccessShare)?;
-            Some(row.ok_or_else(|| no_database(name.as_str()))?)
+            Some(row.ok_or_else(|| undefined_database_error(name.as_str()))?)
         }
     };
     let scope = StatementScope::current(tx)?;
     if role.is_none() {
         match &database {
             Some(row) => check_database_owner(&scope, row)?,
-            None if !tx.facts.superuser() => {
-                return Err(denied("must be superuser to alter settings globally".into()));
+            None if !tx.session_info.superuser() => {
+                return Err(permission_denied("must be superuser to alter settings globally".into()));
             }
             None => {}
         }
     }
-    keep_setting(&scope, database.map_or(0, |row| row.oid), role.unwrap_or(0), setting)
+    store_setting(&scope, database.map_or(0, |row| row.oid), role.unwrap_or(0), setting)
 }
 
 fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let row = scope.tx.role_row(scope, role)?;
-    if role != scope.facts().user_oid() || scope.catalog().has_rds_setting(role)? {
+    if role != scope.session_info().user_oid() || scope.catalog().has_rds_setting(role)? {
         crate::ddl::roles::role_authority::check_may_manage(scope, &row, "alter")?;
     }
     if row.rolsuper {
-        return match scope.facts().superuser() {
+        return match scope.session_info().superuser() {
             true => Ok(()),
-            false => Err(denied("must be superuser to alter superusers".into())),
+            false => Err(permission_denied("must be superuser to alter superusers".into())),
         };
     }
-    if !may_create_roles(scope)? && role != scope.facts().user_oid() {
-        return Err(denied("permission denied".into()));
+    if !may_create_roles(scope)? && role != scope.session_info().user_oid() {
+        return Err(permission_denied("permission denied".into()));
     }
     Ok(())
 }
 
 /// Updates the stored `name=value` list for a database and a role. An OID of 0 means all databases or all roles.
-fn keep_setting(
+fn store_setting(
     scope: &StatementScope<'_>,
     database: Oid,
     role: Oid,
@@ -99,16 +99,16 @@ fn keep_setting(
         // As in PostgreSQL, the parameter's name is not validated in this case.
         return Ok(());
     }
-    let kept = changed_settings_list(scope.tx, kept, setting)?;
+    let kept = apply_to_settings_list(scope.tx, kept, setting)?;
     if database == 0 && !RdsRole::is_set_in(&kept) {
-        crate::ddl::roles::rds_roles::check_may_lose_meaning(scope, role)?;
+        crate::ddl::roles::rds_roles::check_may_remove_rds_role(scope, role)?;
     }
     Ddl::new(scope.store(), &scope.path).set_settings(database, role, &kept)
 }
 
 /// Applies a SET or RESET to a `name=value` list, as stored in `pg_db_role_setting` and `pg_proc.proconfig`, and
 /// returns the new list.
-pub(crate) fn changed_settings_list(
+pub(crate) fn apply_to_settings_list(
     tx: Transaction<'_>,
     mut list: Vec<Arc<str>>,
     setting: &SetStatement,
@@ -150,14 +150,14 @@ pub(crate) fn changed_settings_list(
     if let Some(value) = &value {
         known.map_or_else(
             || tx.check_custom_name(name),
-            |parameter| tx.review_stored_setting(parameter, value),
+            |parameter| tx.check_stored_setting(parameter, value),
         )?;
         tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
         crate::unknown_settings::warning(name).into_iter().for_each(|warning| tx.notice(warning));
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
-    if value.is_some() && name.eq_ignore_ascii_case(UNFINISHED_IMPORT) && !tx.facts.superuser() {
-        return Err(denied(format!("permission denied to set parameter \"{name}\"")));
+    if value.is_some() && name.eq_ignore_ascii_case(UNFINISHED_IMPORT) && !tx.session_info.superuser() {
+        return Err(permission_denied(format!("permission denied to set parameter \"{name}\"")));
     }
     let is_it = |assignment: &Arc<str>| {
         // The parameter may be stored under the name that it had before an upgrade.

@@ -1,6 +1,6 @@
 //! CREATE SCHEMA, optionally with embedded statements that create objects in the schema.
 
-use crate::ddl::objects::move_object::check_may_become;
+use crate::ddl::objects::move_object::check_can_set_role;
 use crate::ddl::roles::role::role_oid;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -22,7 +22,7 @@ pub fn create_schema(
     let scope = StatementScope::current(tx)?;
     let owner = match &create.authorization {
         Some(role) => role_oid(&scope, role)?,
-        None => tx.facts.user_oid(),
+        None => tx.session_info.user_oid(),
     };
     let name: Arc<str> = match (&create.name, &create.authorization) {
         (Some(name), _) => name.name.clone(),
@@ -30,13 +30,13 @@ pub fn create_schema(
         (None, _) => tx.role_name(&scope, owner)?,
     };
     check_may_create_in_database(&scope)?;
-    check_may_become(&scope, owner)?;
+    check_can_set_role(&scope, owner)?;
     if create.if_not_exists
         && let Some(found) = scope.catalog().namespace_by_name(&name)?
     {
         Ddl::new(scope.store(), &scope.path)
             .check_may_skip(ObjectAddress::new(class::NAMESPACE, found.oid))?;
-        tx.note(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
+        tx.send_notice(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
         return Ok(());
     }
     let schema = Ddl::new(scope.store(), &scope.path).create_schema(&name, owner, false)?;
@@ -61,8 +61,8 @@ fn create_elements(
         let StatementKind::Utility(utility) = &element.kind else {
             return Err(PgError::internal("an element of a schema is a utility statement"));
         };
-        check_schema_of(utility, name)?;
-        if is_temporary(utility) && tx.refuses(Leniency::TemporarySchemaElements) {
+        check_element_schema(utility, name)?;
+        if is_temporary(utility) && tx.rejects(Leniency::TemporarySchemaElements) {
             let message = "cannot create temporary relation in non-temporary schema";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
@@ -78,23 +78,23 @@ fn create_elements(
         _ => 4,
     });
     tx.txn().advance_command()?;
-    let outer = tx.state.schema_in_making.replace(Some(schema));
+    let outer = tx.state.schema_being_created.replace(Some(schema));
     let result = tx.as_user(owner, || elements.into_iter().try_for_each(run));
-    tx.state.schema_in_making.set(outer);
+    tx.state.schema_being_created.set(outer);
     result
 }
 
 /// Checks that the current role has the CREATE privilege on the database.
 pub(crate) fn check_may_create_in_database(scope: &StatementScope<'_>) -> PgResult<()> {
-    if scope.tx.may_in_database(scope, Privileges::CREATE)? {
+    if scope.tx.has_database_privilege(scope, Privileges::CREATE)? {
         return Ok(());
     }
-    let message = format!("permission denied for database {}", scope.facts().database_name);
+    let message = format!("permission denied for database {}", scope.session_info().database_name);
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
 /// Checks that an embedded statement names no schema other than the one being created.
-fn check_schema_of(utility: &UtilityStatement, name: &str) -> PgResult<()> {
+fn check_element_schema(utility: &UtilityStatement, name: &str) -> PgResult<()> {
     let said: Option<&ObjectName> = match utility {
         UtilityStatement::CreateSequence(create) => Some(&create.name),
         UtilityStatement::CreateTable(create) => Some(&create.name),

@@ -2,12 +2,13 @@
 //! volume.
 
 use crate::ddl::objects::named_object::{
-    bare, check_administrator, check_may_use, is_free, row_named, skipping,
+    check_administrator, check_may_use, check_name_available, find_row_by_name, skip_with_notice,
+    unqualified_ref,
 };
 use crate::ddl::roles::role::role_oid;
-use crate::ddl::tables::storage_options::{tablespace_options, without};
-use crate::ddl::text_search::lock_own;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use crate::ddl::tables::storage_options::{remove_options, tablespace_options};
+use crate::ddl::text_search::lock_owned_object;
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgClass, PgDatabase, PgShdepend, PgTablespace};
 use redoubt_error::{PgError, PgResult, code};
@@ -30,7 +31,7 @@ pub(crate) fn create(
     location: &str,
     options: &[DefElem],
 ) -> PgResult<()> {
-    tx.check_outside("CREATE TABLESPACE")?;
+    tx.check_outside_block("CREATE TABLESPACE")?;
     check_administrator(tx, "create", "a tablespace", name)?;
     // Accept an empty location, because pg_dumpall produces one when it dumps this server.
     if !location.is_empty() && !location.starts_with('/') {
@@ -41,8 +42,8 @@ pub(crate) fn create(
     }
     check_name(name.as_str())?;
     let scope = StatementScope::current(tx)?;
-    let owner = owner.map_or(Ok(tx.facts.user_oid()), |role| role_oid(&scope, role))?;
-    is_free(&scope, class::TABLESPACE, None, name, false)?;
+    let owner = owner.map_or(Ok(tx.session_info.user_oid()), |role| role_oid(&scope, role))?;
+    check_name_available(&scope, class::TABLESPACE, None, name, false)?;
     let (ddl, spcoptions) = (Ddl::new(scope.store(), &scope.path), tablespace_options(None, options)?);
     let row = PgTablespace {
         oid: ddl.allocate_oid()?,
@@ -52,12 +53,12 @@ pub(crate) fn create(
         spcoptions,
     };
     if !location.is_empty() {
-        tx.note(
+        tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
             format!("location \"{location}\" is not used: all tablespaces are on the cluster's volume"),
         );
     }
-    ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })
+    ddl.create_object(&row, row.oid, &ObjectDependencies { owner, ..Default::default() })
 }
 
 pub(crate) fn check_name(name: &str) -> PgResult<()> {
@@ -74,13 +75,13 @@ pub(crate) fn set_options(
     options: &[DefElem],
     reset: bool,
 ) -> PgResult<()> {
-    let (scope, address) = lock_own(tx, ObjectType::Tablespace, &bare(name))?;
+    let (scope, address) = lock_owned_object(tx, ObjectType::Tablespace, &unqualified_ref(name))?;
     if reset && options.iter().any(|option| option.value.is_some()) {
         return Err(PgError::new(code::SYNTAX_ERROR, "RESET must not include values for parameters"));
     }
     let before = scope.catalog().row_by_oid::<PgTablespace>(address.object)?.spcoptions;
     let after = if reset {
-        without(before.as_deref(), options)
+        remove_options(before.as_deref(), options)
     } else {
         tablespace_options(before.as_deref(), options)?
     };
@@ -92,66 +93,75 @@ pub(crate) fn set_options(
 }
 
 pub(crate) fn remove(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgResult<()> {
-    tx.check_outside("DROP TABLESPACE")?;
-    let removed = lock_own(tx, ObjectType::Tablespace, &bare(name)).and_then(|(scope, address)| {
-        let key = [address.class, address.object].map(Datum::Oid);
-        if !scope.catalog().probe::<PgShdepend>(index::SHDEPEND_REFERENCE, &key)?.is_empty() {
-            let message = format!("tablespace \"{}\" is not empty", name.name);
-            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-        let ddl = Ddl::new(scope.store(), &scope.path);
-        ddl.set_comment(address, None)?;
-        ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
-    });
-    skipping(tx, if_exists, removed)
+    tx.check_outside_block("DROP TABLESPACE")?;
+    let removed =
+        lock_owned_object(tx, ObjectType::Tablespace, &unqualified_ref(name)).and_then(|(scope, address)| {
+            let key = [address.class, address.object].map(Datum::Oid);
+            if !scope.catalog().probe::<PgShdepend>(index::SHDEPEND_REFERENCE, &key)?.is_empty() {
+                let message = format!("tablespace \"{}\" is not empty", name.name);
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            ddl.set_comment(address, None)?;
+            ddl.drop_objects(&[address], DeletionBehavior::Restrict).map(drop)
+        });
+    skip_with_notice(tx, if_exists, removed)
 }
 
 /// Assigns a relation to the specified tablespace. If none is specified, uses that of its partitioned parent, or else
 /// `default_tablespace`.
-pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) -> PgResult<()> {
+pub(crate) fn assign_tablespace(
+    tx: Transaction<'_>,
+    relation: Oid,
+    specified: Option<&Ident>,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(relation)?;
     let parent =
         relation.parents.first().filter(|_| relation.class.relispartition).map(|oid| scope.relation(*oid));
     let inherited = parent.transpose()?.map_or(0, |parent| parent.class.reltablespace);
-    let chosen = match said {
-        Some(name) => row_named::<PgTablespace>(&scope, name)?.oid,
+    let chosen = match specified {
+        Some(name) => find_row_by_name::<PgTablespace>(&scope, name)?.oid,
         None if inherited != 0 || relation.persistence == 't' => inherited,
         None => scope
             .catalog()
             .tablespace_by_name(&tx.settings.text(Parameter::DefaultTablespace))?
             .map_or(0, |row| row.oid),
     };
-    let stored = stored(&scope, chosen)?;
+    let stored = to_reltablespace(&scope, chosen)?;
     if stored == relation.class.reltablespace {
         return Ok(());
     }
     if stored != 0 && !tx.state.is_recreating.get() {
-        check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, stored)?;
+        check_may_use(&scope, tx.session_info.user_oid(), class::TABLESPACE, stored)?;
     }
     Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
 }
 
 /// Like [`assign_tablespace`], for a new table. May reject naming the default tablespace for a partitioned table,
 /// because the catalogs cannot distinguish that from naming none.
-pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>) -> PgResult<()> {
-    if let Some(name) = said.filter(|_| tx.refuses(Leniency::PartitionedDefaultTablespace)) {
+pub(crate) fn assign_table_tablespace(
+    tx: Transaction<'_>,
+    table: Oid,
+    specified: Option<&Ident>,
+) -> PgResult<()> {
+    if let Some(name) = specified.filter(|_| tx.rejects(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
         if scope.relation(table)?.kind == 'p'
-            && row_named::<PgTablespace>(&scope, name)?.oid == of_database(&scope)?
+            && find_row_by_name::<PgTablespace>(&scope, name)?.oid == database_tablespace(&scope)?
         {
             let message = "cannot specify default tablespace for partitioned relations";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
     }
-    place(tx, table, said)
+    assign_tablespace(tx, table, specified)
 }
 
 /// Returns the name for a TABLESPACE clause that puts another index in the same tablespace as this one.
-pub(crate) fn clause_of(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
+pub(crate) fn tablespace_clause(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
     let oid = Some(scope.relation(index)?.class.reltablespace)
         .filter(|oid| *oid != 0)
-        .unwrap_or(of_database(scope)?);
+        .unwrap_or(database_tablespace(scope)?);
     Ok(scope.catalog().tablespace_by_oid(oid)?.map(|row| Ident { name: row.spcname.clone(), pos: 0 }))
 }
 
@@ -165,22 +175,25 @@ pub(crate) fn move_all(
     let scope = StatementScope::current(tx)?;
     let owners = owners.iter().map(|role| role_oid(&scope, role)).collect::<PgResult<Vec<_>>>()?;
     let [source, target] =
-        [from, to].map(|name| stored(&scope, row_named::<PgTablespace>(&scope, name)?.oid));
-    let (source, word) = (target.and(source)?, object.tag_words().to_lowercase());
+        [from, to].map(|name| to_reltablespace(&scope, find_row_by_name::<PgTablespace>(&scope, name)?.oid));
+    let (source, word) = (target.and(source)?, object.tag_name().to_lowercase());
     let mut rows = scope.catalog().scan::<PgClass>()?;
     rows.retain(|row| {
         let is_users = !is_built_in(row.oid) && row.relpersistence != 't';
         is_users
             && row.reltablespace == source
-            && redoubt_statement::object_names::kind_word(row.relkind) == word
+            && redoubt_statement::object_names::relkind_name(row.relkind) == word
             && (owners.is_empty() || owners.contains(&row.relowner))
     });
     if rows.is_empty() {
-        tx.note(code::NO_DATA_FOUND, format!("no matching relations in tablespace \"{}\" found", from.name));
+        tx.send_notice(
+            code::NO_DATA_FOUND,
+            format!("no matching relations in tablespace \"{}\" found", from.name),
+        );
     }
     for row in rows {
         crate::ddl::roles::owner::check_object_owner(&scope, ObjectAddress::relation(row.oid), false)?;
-        let tag = LockTag::Relation { database: tx.facts.database, relation: row.oid };
+        let tag = LockTag::Relation { database: tx.session_info.database, relation: row.oid };
         if tx.txn().lock(
             tag,
             LockMode::AccessExclusive,
@@ -191,29 +204,33 @@ pub(crate) fn move_all(
             return Err(PgError::new(code::OBJECT_IN_USE, message));
         }
         if scope.catalog().relation_by_oid(row.oid)?.is_some() {
-            place(tx, row.oid, Some(to))?;
+            assign_tablespace(tx, row.oid, Some(to))?;
         }
     }
     Ok(())
 }
 
 /// Checks that the current role may move relations into a tablespace.
-pub(crate) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
+pub(crate) fn check_may_use_tablespace(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    match stored(&scope, row_named::<PgTablespace>(&scope, name)?.oid)? {
+    match to_reltablespace(&scope, find_row_by_name::<PgTablespace>(&scope, name)?.oid)? {
         0 => Ok(()),
-        other => check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, other),
+        other => check_may_use(&scope, tx.session_info.user_oid(), class::TABLESPACE, other),
     }
 }
 
 /// Resolves and validates the tablespace named for a database that has the relations of `source`.
-pub(crate) fn for_database(scope: &StatementScope<'_>, name: &Ident, source: &PgDatabase) -> PgResult<Oid> {
-    let oid = row_named::<PgTablespace>(scope, name)?.oid;
+pub(crate) fn resolve_database_tablespace(
+    scope: &StatementScope<'_>,
+    name: &Ident,
+    source: &PgDatabase,
+) -> PgResult<Oid> {
+    let oid = find_row_by_name::<PgTablespace>(scope, name)?.oid;
     if oid == source.dattablespace {
         return Ok(oid);
     }
-    check_may_use(scope, scope.facts().user_oid(), class::TABLESPACE, oid)?;
+    check_may_use(scope, scope.session_info().user_oid(), class::TABLESPACE, oid)?;
     if oid == PG_GLOBAL {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
@@ -233,14 +250,17 @@ pub(crate) fn for_database(scope: &StatementScope<'_>, name: &Ident, source: &Pg
 }
 
 /// Returns the current database's default tablespace.
-fn of_database(scope: &StatementScope<'_>) -> PgResult<Oid> {
-    Ok(scope.catalog().database_by_oid(scope.facts().database)?.map_or(PG_DEFAULT, |row| row.dattablespace))
+fn database_tablespace(scope: &StatementScope<'_>) -> PgResult<Oid> {
+    Ok(scope
+        .catalog()
+        .database_by_oid(scope.session_info().database)?
+        .map_or(PG_DEFAULT, |row| row.dattablespace))
 }
 
 /// Returns the `pg_class.reltablespace` value for a tablespace, which is 0 for the database's default.
-fn stored(scope: &StatementScope<'_>, tablespace: Oid) -> PgResult<Oid> {
+fn to_reltablespace(scope: &StatementScope<'_>, tablespace: Oid) -> PgResult<Oid> {
     match tablespace {
-        _ if tablespace == of_database(scope)? => Ok(0),
+        _ if tablespace == database_tablespace(scope)? => Ok(0),
         PG_GLOBAL => Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             "only shared relations can be placed in pg_global tablespace",

@@ -3,14 +3,16 @@
 use super::control::{Control, check_version};
 use super::package::{Package, Source};
 use super::script::{RunUtility, Script};
-use super::{address, install_declared, installed, lasting_schema, owned, with_bound_texts};
+use super::{
+    address, find_installed, find_owned, install_declared, require_permanent_schema, with_bound_texts,
+};
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::role::BOOTSTRAP_SUPERUSER;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectDependencies, class};
 use redoubt_catalog::index_oids::{EXTENSION_OID, NAMESPACE_OID};
 use redoubt_catalog::rows::{PgExtension, PgNamespace};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::Placement;
+use redoubt_extensions::InstallTarget;
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -34,33 +36,34 @@ impl Installation<'_> {
     }
 
     fn install(self, package: &Package, version: Option<&str>) -> PgResult<()> {
-        let version = wanted_version(package, version)?;
-        let path = package.versions.install_path(version).ok_or_else(|| package.no_path(None, version))?;
-        let control = package.control_of(path[0])?;
+        let version = target_version(package, version)?;
+        let path =
+            package.versions.install_path(version).ok_or_else(|| package.no_path_error(None, version))?;
+        let control = package.control_for_version(path[0])?;
         let schema = self.target_schema(package, &control)?;
-        let required = self.required(&control)?;
+        let required = self.resolve_required(&control)?;
         let objects_owner = self.script_user(package, &control, "create")?;
         // The scheduler reads pg_cron's tables as a superuser, so no other role may be able to drop and replace them.
-        let owner = if package.name == "pg_cron" { objects_owner } else { self.tx.facts.user_oid() };
+        let owner = if package.name == "pg_cron" { objects_owner } else { self.tx.session_info.user_oid() };
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
-        if !control.trusted && self.is_for_administrator(package, &control)? {
-            hold_schema(ddl, schema)?;
+        if !control.trusted && self.installs_as_administrator(package, &control)? {
+            protect_schema(ddl, schema)?;
         }
         if let Source::Declared(extension) = package.source {
             install_declared(
                 &scope,
                 extension,
                 package.built_version(version),
-                Placement { schema, owner, objects_owner },
+                InstallTarget { schema, owner, objects_owner },
             )?;
-            let installed = owned(&scope, &package.name)?;
+            let installed = find_owned(&scope, &package.name)?;
             set_version(ddl, &installed, version)?;
             if extension.script().is_empty() {
                 return record_required(ddl, &installed, &required);
             }
             drop(scope);
-            return self.step(package, installed.oid, None, version);
+            return self.run_script(package, installed.oid, None, version);
         }
         let initial =
             Ddl::initial_extension(&package.name).filter(|_| !matches!(package.source, Source::Directory(_)));
@@ -74,19 +77,23 @@ impl Installation<'_> {
             extconfig: None,
             extcondition: None,
         };
-        ddl.create_object(&row, row.oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
+        ddl.create_object(
+            &row,
+            row.oid,
+            &ObjectDependencies { namespace: schema, owner, ..ObjectDependencies::default() },
+        )?;
         match initial {
             Some(oid) => ddl.restore_initial_members(oid)?,
             None => ddl.set_comment(address(&row), control.comment.as_deref())?,
         }
         drop(scope);
-        self.step(package, row.oid, None, path[0])?;
-        path.windows(2).try_for_each(|step| self.step(package, row.oid, Some(step[0]), step[1]))
+        self.run_script(package, row.oid, None, path[0])?;
+        path.windows(2).try_for_each(|step| self.run_script(package, row.oid, Some(step[0]), step[1]))
     }
 
     pub(super) fn update(self, extension: &PgExtension, version: Option<&str>) -> PgResult<()> {
         let (package, from) = (&Package::find(self.tx, &extension.extname)?, &*extension.extversion);
-        let to = wanted_version(package, version)?;
+        let to = target_version(package, version)?;
         let before = PgExtension { extversion: package.built_version(from).into(), ..extension.clone() };
         if to == from {
             let scope = StatementScope::current(self.tx)?;
@@ -96,11 +103,14 @@ impl Installation<'_> {
                 return Ok(());
             }
             let message = format!("version \"{to}\" of extension \"{}\" is already installed", package.name);
-            self.tx.note(code::SUCCESSFUL_COMPLETION, message);
+            self.tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
             return Ok(());
         }
-        let path =
-            package.versions.paths_from(from).remove(to).ok_or_else(|| package.no_path(Some(from), to))?;
+        let path = package
+            .versions
+            .paths_from(from)
+            .remove(to)
+            .ok_or_else(|| package.no_path_error(Some(from), to))?;
         if let Source::Declared(built) = package.source {
             let owner = self.script_user(package, &package.control, "update")?;
             return with_bound_texts(&StatementScope::current(self.tx)?, |ddl| {
@@ -110,13 +120,13 @@ impl Installation<'_> {
                 set_version(ddl, extension, to)
             });
         }
-        path.windows(2).try_for_each(|step| self.step(package, extension.oid, Some(step[0]), step[1]))
+        path.windows(2).try_for_each(|step| self.run_script(package, extension.oid, Some(step[0]), step[1]))
     }
 
     /// Runs one installation or update script, using the control parameters of its target version.
-    fn step(self, package: &Package, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
-        let (tx, control) = (self.tx, package.control_of(to)?);
-        let required = self.required(&control)?;
+    fn run_script(self, package: &Package, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
+        let (tx, control) = (self.tx, package.control_for_version(to)?);
+        let required = self.resolve_required(&control)?;
         let user = self.script_user(package, &control, if from.is_some() { "update" } else { "create" })?;
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
@@ -131,38 +141,41 @@ impl Installation<'_> {
         let file = package.script_name(from, to);
         let text = package.script(&file, &control)?;
         let script = Script::new(&scope, (file, text), &extension, &required)?;
-        if user == tx.facts.user_oid() {
+        if user == tx.session_info.user_oid() {
             // Without USAGE, the search path would skip the schema and the objects would be created as temporary.
             scope.check_schema_usage(extension.extnamespace)?;
         }
         drop(scope);
         let run = || script.run(tx, self.run_utility);
-        if user == tx.facts.user_oid() { run() } else { tx.as_owner(user, run) }
+        if user == tx.session_info.user_oid() { run() } else { tx.as_owner(user, run) }
     }
 
     fn target_schema(self, package: &Package, control: &Control) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
         let named = self.schema.map(|name| scope.schema_named(name)).transpose()?;
         let Some(fixed) = &control.schema else {
-            return lasting_schema(&scope, if named.is_some() { named } else { scope.creation_namespace()? });
+            return require_permanent_schema(
+                &scope,
+                if named.is_some() { named } else { scope.creation_namespace()? },
+            );
         };
         if self.schema.is_some_and(|name| name != fixed) && !self.cascade {
             let message = format!("extension \"{}\" must be installed in schema \"{fixed}\"", package.name);
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         if let Some(found) = scope.catalog().namespace_by_name(fixed)? {
-            return lasting_schema(&scope, Some(found.oid));
+            return require_permanent_schema(&scope, Some(found.oid));
         }
         check_may_create_in_database(&scope)?;
-        Ddl::new(scope.store(), &scope.path).create_schema(fixed, self.tx.facts.user_oid(), false)
+        Ddl::new(scope.store(), &scope.path).create_schema(fixed, self.tx.session_info.user_oid(), false)
     }
 
-    fn required(self, control: &Control) -> PgResult<Vec<PgExtension>> {
+    fn resolve_required(self, control: &Control) -> PgResult<Vec<PgExtension>> {
         control.requires.iter().map(|name| self.require(name)).collect()
     }
 
     fn require(self, name: &str) -> PgResult<PgExtension> {
-        if let Some(found) = installed(&StatementScope::current(self.tx)?, name)? {
+        if let Some(found) = find_installed(&StatementScope::current(self.tx)?, name)? {
             return Ok(found);
         }
         let missing =
@@ -176,27 +189,27 @@ impl Installation<'_> {
                 format!("cyclic dependency detected between extensions \"{name}\" and \"{dependent}\"");
             return Err(PgError::new(code::INVALID_RECURSION, message));
         }
-        self.tx.note(code::SUCCESSFUL_COMPLETION, format!("installing required extension \"{name}\""));
+        self.tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("installing required extension \"{name}\""));
         self.create(name, None)?;
-        installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
+        find_installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
     }
 
     /// Whether the current role may install the extension through the privileges of `rds_superuser`. That excludes
     /// untrusted extensions loaded from files, whose scripts could do anything.
-    fn is_for_administrator(self, package: &Package, control: &Control) -> PgResult<bool> {
+    fn installs_as_administrator(self, package: &Package, control: &Control) -> PgResult<bool> {
         let is_built_in = !matches!(package.source, Source::Directory(_));
         let is_offered = control.trusted || is_built_in && package.name != "file_fdw";
-        Ok(is_offered && !self.tx.facts.superuser() && self.tx.is_administrator()?)
+        Ok(is_offered && !self.tx.session_info.superuser() && self.tx.is_administrator()?)
     }
 
     /// Checks that the current role may run the script, and returns the role that runs it and owns the objects that it
     /// creates.
     fn script_user(self, package: &Package, control: &Control, verb: &str) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
-        if !control.superuser || self.tx.facts.superuser() {
-            return Ok(self.tx.facts.user_oid());
+        if !control.superuser || self.tx.session_info.superuser() {
+            return Ok(self.tx.session_info.user_oid());
         }
-        if self.is_for_administrator(package, control)? {
+        if self.installs_as_administrator(package, control)? {
             return Ok(BOOTSTRAP_SUPERUSER);
         }
         let needed = match check_may_create_in_database(&scope) {
@@ -214,7 +227,7 @@ impl Installation<'_> {
 
 /// Protects a schema that a superuser's script will look up by name. Updating its catalog row prevents its owner from
 /// replacing it concurrently.
-fn hold_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
+fn protect_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
     // In a search path, `$user` refers to a different schema.
     if &*ddl.view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {
@@ -224,9 +237,9 @@ fn hold_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     Ok(())
 }
 
-fn wanted_version<'a>(package: &'a Package, asked: Option<&'a str>) -> PgResult<&'a str> {
+fn target_version<'a>(package: &'a Package, requested: Option<&'a str>) -> PgResult<&'a str> {
     let unknown = || PgError::new(code::INVALID_PARAMETER_VALUE, "version to install must be specified");
-    let version = asked.or(package.control.default_version.as_deref()).ok_or_else(unknown)?;
+    let version = requested.or(package.control.default_version.as_deref()).ok_or_else(unknown)?;
     check_version(version).map(|()| version)
 }
 
@@ -235,7 +248,7 @@ fn set_version(ddl: Ddl<'_>, extension: &PgExtension, version: &str) -> PgResult
 }
 
 fn record_required(ddl: Ddl<'_>, extension: &PgExtension, required: &[PgExtension]) -> PgResult<()> {
-    ddl.forget_dependencies(address(extension), Some(DependencyKind::Normal), Some(class::EXTENSION))?;
+    ddl.delete_dependencies(address(extension), Some(DependencyKind::Normal), Some(class::EXTENSION))?;
     ddl.record_dependencies(
         address(extension),
         &Vec::from_iter(required.iter().map(address)),

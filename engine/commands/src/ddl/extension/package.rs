@@ -2,9 +2,9 @@
 
 use super::control::{Control, ControlFile, check_name};
 use super::versions::Versions;
-use crate::ddl::routines::library::has_functions;
+use crate::ddl::routines::library::is_available_to_extensions;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{Extension, SCRIPTED, Scripted, later_versions};
+use redoubt_extensions::{Extension, SCRIPTED, ScriptedExtension, later_versions};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
@@ -21,14 +21,14 @@ pub struct Package {
     pub versions: Versions,
     pub(super) source: Source,
     /// Maps each version name to the built version that implements it; see [`Package::built_version`].
-    stands_for: Vec<(String, String)>,
+    version_aliases: Vec<(String, String)>,
 }
 
 pub(super) enum Source {
     /// A built-in extension defined by declarations.
     Declared(&'static Extension),
     /// A built-in extension defined by an SQL script.
-    Script(&'static Scripted),
+    Script(&'static ScriptedExtension),
     /// An external extension whose scripts are in this directory.
     Directory(PathBuf),
 }
@@ -44,11 +44,13 @@ impl Package {
             let mut versions = Versions::default();
             let mut built = Vec::from_iter(control.default_version.as_deref());
             built.append(&mut later_versions(name).collect::<Vec<&'static str>>());
-            let stands_for = super::pinned::all_versions(name, &built);
-            stands_for.iter().take(1).for_each(|(first, _)| versions.add(first));
-            stands_for.windows(2).for_each(|step| versions.add(&format!("{}--{}", step[0].0, step[1].0)));
-            control.default_version = stands_for.last().map(|(last, _)| last.clone());
-            return Ok(Package { name: name.into(), control, versions, source, stands_for });
+            let version_aliases = super::version_aliases::all_versions(name, &built);
+            version_aliases.iter().take(1).for_each(|(first, _)| versions.add(first));
+            version_aliases
+                .windows(2)
+                .for_each(|step| versions.add(&format!("{}--{}", step[0].0, step[1].0)));
+            control.default_version = version_aliases.last().map(|(last, _)| last.clone());
+            return Ok(Package { name: name.into(), control, versions, source, version_aliases });
         }
         for home in directories(tx) {
             let file = home.join(format!("{name}.control"));
@@ -58,7 +60,7 @@ impl Package {
             let directory =
                 control.directory.as_ref().map_or(home.clone(), |other| home.join("..").join(other));
             let (mut versions, prefix) = (Versions::default(), format!("{name}--"));
-            stems(&directory, ".sql")?
+            file_stems(&directory, ".sql")?
                 .iter()
                 .filter_map(|stem| stem.strip_prefix(&prefix))
                 .for_each(|script| versions.add(script));
@@ -67,7 +69,7 @@ impl Package {
                 control,
                 versions,
                 source: Source::Directory(directory),
-                stands_for: Vec::new(),
+                version_aliases: Vec::new(),
             });
         }
         Err(not_available(name).detail(format!(
@@ -82,7 +84,7 @@ impl Package {
         let built = Extension::all().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
         let mut names: BTreeSet<String> = built.map(String::from).collect();
         for directory in directories(tx) {
-            names.extend(stems(&directory, ".control").map_err(warn).unwrap_or_default());
+            names.extend(file_stems(&directory, ".control").map_err(warn).unwrap_or_default());
         }
         let usable = |name: &String| match Package::find(tx, name).and_then(Package::with_readable_scripts) {
             Err(error) if error.code() == code::FEATURE_NOT_SUPPORTED => None,
@@ -96,7 +98,7 @@ impl Package {
             self.control.default_version.as_ref().and_then(|version| self.versions.install_path(version));
         let mut from = None;
         for to in path.unwrap_or_default() {
-            self.script(&self.script_name(from.replace(to), to), &self.control_of(to)?)?;
+            self.script(&self.script_name(from.replace(to), to), &self.control_for_version(to)?)?;
         }
         Ok(self)
     }
@@ -105,7 +107,7 @@ impl Package {
     ///
     /// # Errors
     /// Fails if its secondary control file cannot be read.
-    pub fn control_of(&self, version: &str) -> PgResult<Control> {
+    pub fn control_for_version(&self, version: &str) -> PgResult<Control> {
         let Source::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
         let file = directory.join(format!("{}--{version}.control", self.name));
         Ok(read_control(self.control.clone(), &file, ControlFile::Secondary)?
@@ -115,7 +117,7 @@ impl Package {
     /// Returns the version that supplies the objects of `version`. This differs from `version` only for older versions
     /// of a built-in extension.
     pub(super) fn built_version<'a>(&'a self, version: &'a str) -> &'a str {
-        self.stands_for.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
+        self.version_aliases.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
     }
 
     pub(super) fn script_name(&self, from: Option<&str>, to: &str) -> String {
@@ -127,19 +129,22 @@ impl Package {
     pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
         let file = match &self.source {
             Source::Declared(built) => return Ok(built.script()),
-            Source::Script(built) => return Ok(built.script_named(name).into()),
+            Source::Script(built) => return Ok(built.script_for_file(name).into()),
             Source::Directory(directory) => directory.join(name),
         };
-        let bytes = std::fs::read(&file).map_err(|error| unreadable(&file, &error))?;
-        let text =
-            control.encoding.unwrap_or(redoubt_functions::Encoding::UTF8).supported()?.decode(&bytes)?;
+        let bytes = std::fs::read(&file).map_err(|error| read_error(&file, &error))?;
+        let text = control
+            .encoding
+            .unwrap_or(redoubt_functions::Encoding::UTF8)
+            .check_supported()?
+            .decode(&bytes)?;
         let lines =
             text.split_inclusive('\n').map(|line| if line.starts_with("\\echo") { "\n" } else { line });
         let mut text: String = lines.collect();
         if let Some(module) = &control.module_pathname {
             text = text.replace("MODULE_PATHNAME", module);
         }
-        if let Some(library) = libraries(&text).find(|library| !has_functions(library)) {
+        if let Some(library) = libraries(&text).find(|library| !is_available_to_extensions(library)) {
             let detail = format!("It needs the shared library \"{library}\", and none can be loaded.");
             return Err(not_available(&self.name).detail(detail));
         }
@@ -147,7 +152,7 @@ impl Package {
     }
 
     /// Builds the error for a version that no sequence of scripts reaches.
-    pub(super) fn no_path(&self, from: Option<&str>, to: &str) -> PgError {
+    pub(super) fn no_path_error(&self, from: Option<&str>, to: &str) -> PgError {
         let name = &self.name;
         let message = match (&self.source, from) {
             (Source::Directory(_), Some(from)) => {
@@ -173,7 +178,7 @@ fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
         let control = Control::DEFAULT.read(found.control, name, ControlFile::Primary)?;
         return Ok(Some((control, Source::Script(found))));
     }
-    Ok(Extension::named(name).map(|found| {
+    Ok(Extension::by_name(name).map(|found| {
         let control = Control {
             default_version: Some(found.version.into()),
             comment: Some(found.comment.into()),
@@ -211,12 +216,12 @@ fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
 }
 
 /// Returns the names of the files in a directory that end in `suffix`, with the suffix removed.
-fn stems(directory: &Path, ending: &str) -> PgResult<Vec<String>> {
+fn file_stems(directory: &Path, suffix: &str) -> PgResult<Vec<String>> {
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = if_found(directory, entries)?.unwrap_or_default();
     Ok(entries
         .iter()
-        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(ending)?.into()))
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(suffix)?.into()))
         .collect())
 }
 
@@ -228,11 +233,11 @@ fn read_control(base: Control, file: &Path, kind: ControlFile) -> PgResult<Optio
 fn if_found<T>(path: &Path, result: io::Result<T>) -> PgResult<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        other => other.map(Some).map_err(|error| unreadable(path, &error)),
+        other => other.map(Some).map_err(|error| read_error(path, &error)),
     }
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> PgError {
+fn read_error(path: &Path, error: &io::Error) -> PgError {
     PgError::new(code::IO_ERROR, format!("could not read \"{}\": {error}", path.display()))
 }
 

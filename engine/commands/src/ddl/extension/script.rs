@@ -7,7 +7,7 @@ use redoubt_catalog::rows::{PgExtension, PgNamespace};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -38,7 +38,7 @@ impl Script {
     ) -> PgResult<Script> {
         let schema_of = |row: &PgExtension| scope.catalog().row_by_oid::<PgNamespace>(row.extnamespace);
         let schema = schema_of(extension)?.nspname;
-        text = substitute(&text, "@extowner@", &scope.facts().current_user(), "owner")?;
+        text = substitute(&text, "@extowner@", &scope.session_info().current_user(), "owner")?;
         if !extension.extrelocatable {
             text = substitute(&text, "@extschema@", &schema, &format!("\"{}\" schema", extension.extname))?;
         }
@@ -63,15 +63,15 @@ impl Script {
             ("check_function_bodies", "off"),
             ("standard_conforming_strings", "on"),
         ];
-        let statements = redoubt_sql::parse(&self.text).map_err(|error| self.located(error, 0))?;
+        let statements = redoubt_sql::parse(&self.text).map_err(|error| self.add_script_context(error, 0))?;
         let run_one = |statement: &Statement| {
-            *tx.catalog.extension_script().lock() = Some(ExtensionScript::of(self.extension));
+            *tx.catalog.extension_script().lock() = Some(ExtensionScript::new(self.extension));
             let result = self.run_statement(tx, statement, run_utility);
             *tx.catalog.extension_script().lock() = None;
-            result.map_err(|error| self.located(error, statement.text_range.start))
+            result.map_err(|error| self.add_script_context(error, statement.text_range.start))
         };
-        tx.settings.during(&settings, || {
-            redoubt_routines::routine::on_stack(tx, || statements.iter().try_for_each(run_one))
+        tx.settings.with_values(&settings, || {
+            redoubt_routines::routine::with_stack_check(tx, || statements.iter().try_for_each(run_one))
         })
     }
 
@@ -81,7 +81,7 @@ impl Script {
         statement: &Statement,
         run_utility: RunUtility<'_>,
     ) -> PgResult<()> {
-        tx.facts.backend.check_for_interrupts()?;
+        tx.session_info.backend.check_for_interrupts()?;
         if let StatementKind::Utility(utility) = &statement.kind {
             let refuse = |what| {
                 Err(PgError::new(
@@ -98,7 +98,13 @@ impl Script {
             }?;
         } else if let Some(dml) = statement.kind.as_dml() {
             let plan = tx.plan(&dml, &Params::fixed(Vec::new()))?.plan;
-            StatementScope::current(tx)?.run(&plan, &[], Owner::Client, ALL_ROWS, &mut |_| Ok(()))?;
+            StatementScope::current(tx)?.run(
+                &plan,
+                &[],
+                StatementOwner::Client,
+                ALL_ROWS,
+                &mut |_| Ok(()),
+            )?;
         }
         tx.txn().advance_command()?;
         let scope = StatementScope::current(tx)?;
@@ -106,7 +112,7 @@ impl Script {
     }
 
     /// Replaces an error's position with a script line number, because the client does not have the script's text.
-    fn located(&self, error: PgError, statement_at: usize) -> PgError {
+    fn add_script_context(&self, error: PgError, statement_at: usize) -> PgError {
         let before = self.text.bytes().take(error.fields().position.unwrap_or(statement_at));
         let line = 1 + before.filter(|byte| *byte == b'\n').count();
         let error = if error.fields().position.is_some() { without_position(error) } else { error };

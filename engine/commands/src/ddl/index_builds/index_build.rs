@@ -4,15 +4,15 @@
 //! HOT chain and has the newest version's key. If an older version that may still be visible has a different key, the
 //! index is marked `indcheckxmin`, and transactions with older snapshots do not use it.
 
+use super::build_entry::BuildEntry;
 use super::index_gaps::fill_gaps;
-use super::index_nearest::fill_nearest;
-use super::index_pair::Pair;
+use super::index_nearest::fill_vector_index;
 use super::index_postings::Postings;
-use crate::maintenance::{memory_for, workers_for};
+use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, Nearest,
-    RowChain, RowVersions, Tid, TupleRef, deform, gist_position,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowChain,
+    RowVersions, Tid, TupleRef, VectorIndex, deform, gist_position,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{properties, visit};
@@ -20,19 +20,20 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{
-    ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload, find_rival,
+    ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload,
+    find_conflicting_row,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
-use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerContext, PlannerSettings};
-use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
+use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogReader, PlanCatalog, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::{Command, Param, Progress, Shown};
+use redoubt_txn::progress::{Command, Param, Progress, ProgressGuard};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The default fill factor of GiST leaf pages, in percent, as in PostgreSQL.
-const GIST_FILL: u8 = 90;
+const GIST_FILLFACTOR: u8 = 90;
 const PAGE_BYTES: usize = 8192;
 
 /// The number of rows processed between checks for interrupts.
@@ -40,7 +41,7 @@ const ROWS_PER_CHECK: u64 = 1024;
 
 /// The command codes of `pg_stat_progress_create_index`.
 #[derive(Clone, Copy)]
-pub(crate) enum Build {
+pub(crate) enum IndexBuildCommand {
     Create = 1,
     CreateConcurrently,
     Reindex,
@@ -53,9 +54,14 @@ const BUILDING: u32 = 2;
 pub(crate) const WAITING_TO_MARK_DEAD: u32 = 8;
 pub(crate) const WAITING_TO_DROP: u32 = 9;
 
-pub(crate) fn show_build(tx: Transaction<'_>, build: Build, table: Oid, index: Oid) -> Shown {
+pub(crate) fn start_build_progress(
+    tx: Transaction<'_>,
+    build: IndexBuildCommand,
+    table: Oid,
+    index: Oid,
+) -> ProgressGuard {
     let first = [(Param::INDEX_COMMAND, build as u32), (Param::INDEX_RELID, index)];
-    tx.facts.backend.show_progress(Command::CreateIndex, table, &first)
+    tx.session_info.backend.start_progress(Command::CreateIndex, table, &first)
 }
 
 /// Updates the progress counters for one row scanned by an index build or CLUSTER.
@@ -69,16 +75,16 @@ pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
 
 /// The entries for an index, sorted in index order.
 pub(crate) struct SortedKeys {
-    pub(crate) facts: Arc<IndexFacts>,
-    maker: KeyMaker,
-    pub(crate) pairs: ExternalSort<Pair>,
-    counted: Counted,
+    pub(crate) index_info: Arc<IndexInfo>,
+    key_builder: IndexKeyBuilder,
+    pub(crate) entries: ExternalSort<BuildEntry>,
+    scan_stats: BuildScanStats,
 }
 
 impl SortedKeys {
     /// Returns the root TID of the next entry's row.
     pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
-        Ok(self.pairs.next(&mut Pair::key_order)?.map(|pair| pair.tid))
+        Ok(self.entries.next(&mut BuildEntry::key_order)?.map(|pair| pair.tid))
     }
 }
 
@@ -87,25 +93,27 @@ impl SortedKeys {
 /// # Errors
 /// `23505` if a unique index would have duplicates, or an error from evaluating the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    fill_index(tx, table, index, Fill::Whole)
+    fill_index(tx, table, index, FillMode::Whole)
 }
 
 /// Like [`build_index`], for an index that may already have some of its entries.
-pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
     tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
 }
 
-fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
-    let _shown = show_build(tx, Build::Create, table, index);
-    tx.facts.backend.progress.set(Param::INDEX_PHASE, BUILDING);
-    tx.facts.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
+    let _shown = start_build_progress(tx, IndexBuildCommand::Create, table, index);
+    tx.session_info.backend.progress.set(Param::INDEX_PHASE, BUILDING);
+    tx.session_info.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
     let rows = match fill {
-        Fill::Whole => RowVersions::new(heap.clone(), tx.txn()),
-        Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
-        Fill::MissingForAll => RowVersions::made_before(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
+        FillMode::Whole => RowVersions::new(heap.clone(), tx.txn()),
+        FillMode::Missing => RowVersions::visible_to(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
+        FillMode::MissingForAll => {
+            RowVersions::created_before(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
+        }
     };
     let catalog_index = scope.catalog().index_by_oid(index)?;
     let catalog_index = catalog_index.ok_or_else(|| PgError::internal("the new index has gone"))?;
@@ -114,45 +122,45 @@ fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgRe
     };
     let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
     with_sorted_keys(&scope, &relation, index, rows, Some(fill), |ctx, keys| {
-        let (pages, entries) = match &keys.facts.clone().form {
-            IndexForm::Searched(columns) => {
+        let (pages, entries) = match &keys.index_info.clone().form {
+            IndexForm::Gist(columns) => {
                 let tree = scope.engine().gist(catalog_index.node)?;
-                let entries = fill_searched(tx, (&tree, columns), fillfactor, fill, keys)?;
+                let entries = fill_gist(tx, (&tree, columns), fillfactor, fill, keys)?;
                 (tree.nblocks(), entries)
             }
-            &IndexForm::Nearest { method, class, .. } => {
+            &IndexForm::Vector { method, class, .. } => {
                 let tree = scope.engine().btree(catalog_index.node)?;
-                let index = Nearest::new(tree.clone(), method, class, memory_for(tx));
-                let entries = fill_nearest(tx, index, method, fill, keys)?;
+                let index = VectorIndex::new(tree.clone(), method, class, maintenance_memory_bytes(tx));
+                let entries = fill_vector_index(tx, index, method, fill, keys)?;
                 (tree.nblocks(), entries)
             }
-            IndexForm::Summarized(layout) => {
+            IndexForm::Brin(layout) => {
                 let (brin, mut entries) =
                     (Brin { tree: scope.engine().btree(catalog_index.node)?, layout: layout.clone() }, 0);
-                brin.settle(&brin.range_of(0), &layout.empty())?;
-                while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-                    brin.settle(&brin.range_of(pair.tid.block), pair.payload())?;
+                brin.set_summary(&brin.range_for_block(0), &layout.empty())?;
+                while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+                    brin.set_summary(&brin.range_for_block(pair.tid.block), pair.payload())?;
                     count_entry(tx, &mut entries)?;
                 }
                 (brin.tree.nblocks(), entries)
             }
             _ => {
                 let tree = scope.engine().btree(catalog_index.node)?;
-                tree.set_deduplication(keys.facts.deduplicates);
+                tree.set_deduplication(keys.index_info.deduplicates);
                 let entries = match fill {
-                    Fill::Whole => fill_tree(tx, &tree, fillfactor, keys),
-                    Fill::Missing | Fill::MissingForAll => fill_gaps(tx, &heap, &tree, keys),
+                    FillMode::Whole => fill_btree(tx, &tree, fillfactor, keys),
+                    FillMode::Missing | FillMode::MissingForAll => fill_gaps(tx, &heap, &tree, keys),
                 };
-                let entries = entries?.map_err(|tid| duplicate(ctx, &scope, &relation, keys, tid));
+                let entries = entries?.map_err(|tid| duplicate_key_error(ctx, &scope, &relation, keys, tid));
                 (tree.nblocks(), entries?)
             }
         };
-        if !keys.facts.exclusion.is_empty() {
-            let table = scope.open(keys.maker.table)?;
+        if !keys.index_info.exclusion.is_empty() {
+            let table = scope.open(keys.key_builder.table)?;
             let rows = RowVersions::new(table.heap.clone(), tx.txn());
-            check_exclusion(ctx, &table, rows, &mut keys.maker)?;
+            check_exclusion(ctx, &table, rows, &mut keys.key_builder)?;
         }
-        note_built(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.counted)
+        update_build_statistics(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.scan_stats)
     })
 }
 
@@ -166,16 +174,15 @@ pub(crate) fn with_sorted_keys<R>(
     relation: &Relation,
     index: Oid,
     rows: RowVersions<'_>,
-    fill: Option<Fill>,
+    fill: Option<FillMode>,
     with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
 ) -> PgResult<R> {
     let env = scope.env();
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     let wanted = facts.indexes(relation.oid)?.into_iter().find(|facts| facts.oid == index);
     let index_facts =
         wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
-    if fill.is_none()
-        && matches!(&index_facts.form, IndexForm::Searched(columns) if columns[0].curve().is_none())
+    if fill.is_none() && matches!(&index_facts.form, IndexForm::Gist(columns) if columns[0].curve().is_none())
     {
         return Err(PgError::unsupported("CLUSTER by a GiST index"));
     }
@@ -183,30 +190,31 @@ pub(crate) fn with_sorted_keys<R>(
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
     let storage = scope.storage();
-    scope.check_may_compute(&index_facts.predicate)?;
-    let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
+    scope.check_may_evaluate(&index_facts.predicate)?;
+    let mut key_builder = IndexKeyBuilder::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
-    maker.settle_predicate(scope)?;
-    let (mut pairs, workers) =
-        (ExternalSort::new(&storage.work, memory_for(scope.tx)), workers_for(scope.tx));
+    key_builder.evaluate_constant_predicate(scope)?;
+    let (mut entries, workers) =
+        (ExternalSort::new(&storage.work, maintenance_memory_bytes(scope.tx)), maintenance_workers(scope.tx));
     if fill.is_some() {
-        pairs.sort_runs_by(Box::new(move |run: &mut [Pair]| workers.sort(run, Pair::total_order)));
+        entries
+            .sort_runs_by(Box::new(move |run: &mut [BuildEntry]| workers.sort(run, BuildEntry::total_order)));
     }
-    let counted = collect_keys(scope, &ctx, rows, fill, &mut maker, &mut pairs)?;
+    let scan_stats = collect_keys(scope, &ctx, rows, fill, &mut key_builder, &mut entries)?;
     if fill.is_some() {
-        pairs.finish(&mut Pair::order)?;
+        entries.finish(&mut BuildEntry::order)?;
     } else {
-        pairs.finish(&mut Pair::key_order)?;
+        entries.finish(&mut BuildEntry::key_order)?;
     }
-    with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
+    with(&ctx, &mut SortedKeys { index_info: index_facts, key_builder, entries, scan_stats })
 }
 
 /// Fills a GiST index and returns the number of entries.
-fn fill_searched(
+fn fill_gist(
     tx: Transaction<'_>,
     (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
     fillfactor: Option<u8>,
-    fill: Fill,
+    fill: FillMode,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
     // In a concurrent build, the writers visible to the snapshot have inserted their entries by now. Collect those, so
@@ -214,11 +222,11 @@ fn fill_searched(
     let mut search = GistSearch::new(tree.clone(), columns.clone(), Vec::new());
     let mut entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
     entered.sort_unstable();
-    let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILL).clamp(10, 100)) / 100;
+    let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILLFACTOR).clamp(10, 100)) / 100;
     let mut entries = 0_u64;
     let has_curve = columns[0].curve().is_some();
-    let mut builder = (has_curve && fill == Fill::Whole).then(|| GistBuilder::new(tree, columns, spare));
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+    let mut builder = (has_curve && fill == FillMode::Whole).then(|| GistBuilder::new(tree, columns, spare));
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
         match &mut builder {
             Some(builder) => builder.add(pair.payload(), pair.tid)?,
             None if entered.binary_search(&pair.tid).is_ok() => {}
@@ -232,20 +240,21 @@ fn fill_searched(
 }
 
 /// Fills an empty B-tree bottom-up. Returns the number of entries, or the TID of a row with a duplicate key.
-fn fill_tree(
+fn fill_btree(
     tx: Transaction<'_>,
     tree: &Arc<BTree>,
     fillfactor: Option<u8>,
     keys: &mut SortedKeys,
 ) -> PgResult<Result<u64, Tid>> {
     let mut builder = BulkBuilder::new(tree.clone(), fillfactor)?;
-    let mut unique = keys.facts.unique.then(|| Duplicates::new(keys.facts.nulls_not_distinct));
+    let mut unique =
+        keys.index_info.unique.then(|| DuplicateDetector::new(keys.index_info.nulls_not_distinct));
     let mut entries = 0_u64;
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
         if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
             return Ok(Err(pair.tid));
         }
-        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
+        for (tid, payload) in pair.entries(matches!(keys.index_info.form, IndexForm::Gin(_))) {
             builder.add(pair.key(), tid, payload)?;
             if !LongKey::is_auxiliary(pair.key()) {
                 count_entry(tx, &mut entries)?;
@@ -258,12 +267,16 @@ fn fill_tree(
 
 pub(crate) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
     *entries += 1;
-    tx.facts.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
-    if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
+    tx.session_info.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
+    if entries.is_multiple_of(ROWS_PER_CHECK) {
+        tx.session_info.backend.check_for_interrupts()
+    } else {
+        Ok(())
+    }
 }
 
 /// Builds the `23505` error for a row with a duplicate key. If that fails, returns the error that occurred instead.
-fn duplicate(
+fn duplicate_key_error(
     ctx: &ExecContext<'_>,
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -274,29 +287,29 @@ fn duplicate(
         let table = scope.open(relation.oid)?;
         let mut buf = FetchBuf::default();
         table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)?;
-        let text = keys.maker.key_text(ctx, buf.tuple())?;
-        Ok(duplicated(&keys.facts.name, &text).table(&*table.schema, &*relation.name))
+        let text = keys.key_builder.key_text(ctx, buf.tuple())?;
+        Ok(unique_violation(&keys.index_info.name, &text).table(&*table.schema, &*relation.name))
     };
     let told: PgResult<PgError> = tell();
     told.unwrap_or_else(|error| error)
 }
 
 /// Records the sizes of the table and its new index in the catalogs.
-fn note_built(
+fn update_build_statistics(
     scope: &StatementScope<'_>,
     (table, pages): (Oid, u32),
     (index, index_pages, entries): (Oid, u32, u64),
-    counted: &Counted,
+    counted: &BuildScanStats,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    if counted.broken {
+    if counted.has_broken_hot_chain {
         ddl.change_index(index, |row| row.indcheckxmin = true)?;
     }
     ddl.change_relation(index, |row| {
         row.relpages = index_pages as i32;
         row.reltuples = entries as f32;
     })?;
-    ddl.note_in_relation(table, |row| {
+    ddl.update_relation_in_place(table, |row| {
         row.relpages = pages as i32;
         // Leave `reltuples` unknown for an empty table that has never been counted, since it may be about to be loaded.
         if counted.live > 0 || row.reltuples >= 0.0 {
@@ -309,81 +322,83 @@ fn collect_keys(
     scope: &StatementScope<'_>,
     ctx: &ExecContext<'_>,
     mut rows: RowVersions<'_>,
-    fill: Option<Fill>,
-    maker: &mut KeyMaker,
-    keys: &mut ExternalSort<Pair>,
-) -> PgResult<Counted> {
-    let (tx, mut counted) = (scope.tx, Counted { live: 0, broken: false });
-    let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
+    fill: Option<FillMode>,
+    maker: &mut IndexKeyBuilder,
+    keys: &mut ExternalSort<BuildEntry>,
+) -> PgResult<BuildScanStats> {
+    let (tx, mut counted) = (scope.tx, BuildScanStats { live: 0, has_broken_hot_chain: false });
+    let (mut seen, progress) = (0_u64, &tx.session_info.backend.progress);
     // For a BRIN index: the summary of the block range being read.
-    let mut range: Option<Pair> = None;
+    let mut range: Option<BuildEntry> = None;
     let mut postings = match &maker.index.form {
-        IndexForm::Inverted(classes) => Some(Postings::new(classes.clone(), workers_for(tx), memory_for(tx))),
+        IndexForm::Gin(classes) => {
+            Some(Postings::new(classes.clone(), maintenance_workers(tx), maintenance_memory_bytes(tx)))
+        }
         _ => None,
     };
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
         if seen == 0 {
-            scope.check_may_compute(redoubt_statement::privileges::index_expressions(&maker.index))?;
+            scope.check_may_evaluate(redoubt_statement::privileges::index_expressions(&maker.index))?;
         }
         seen += 1;
         if seen.is_multiple_of(ROWS_PER_CHECK) {
-            tx.facts.backend.check_for_interrupts()?;
+            tx.session_info.backend.check_for_interrupts()?;
         }
         counted.live += u64::from(row.live);
         report_scanned(progress, &row);
         let (last, before) = row.versions.split_last().expect("a row has a version");
         // For an inverted index, worker threads extract the keys.
         let needs_key = postings.is_none() || !before.is_empty();
-        let made = if needs_key { maker.key(ctx, tuple_of(last)?, &mut newest)? } else { None };
+        let made = if needs_key { maker.key(ctx, as_tuple(last)?, &mut newest)? } else { None };
         if postings.is_none() {
             maker.payload(&newest, &mut payload)?;
         }
         for version in before {
-            let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
-            counted.broken |= (other, &older) != (made, &newest);
+            let other = maker.key(ctx, as_tuple(version)?, &mut older)?;
+            counted.has_broken_hot_chain |= (other, &older) != (made, &newest);
         }
         if let Some(postings) = &mut postings {
-            if let Some(values) = maker.values(ctx, tuple_of(last)?)? {
+            if let Some(values) = maker.values(ctx, as_tuple(last)?)? {
                 progress.add(Param::INDEX_TUPLES_TOTAL, postings.add(row.root, values, last.len(), keys)?);
             }
             continue;
         }
         let Some(has_null) = made else { continue };
         match &maker.index.form {
-            IndexForm::Summarized(layout) => {
+            IndexForm::Brin(layout) => {
                 let pages = layout.pages_per_range;
                 match range.take() {
                     Some(same) if same.tid.block / pages == row.root.block / pages => {
-                        newest = layout.unite(same.payload(), &newest, false)?
+                        newest = layout.merge_summaries(same.payload(), &newest, false)?
                     }
-                    Some(ended) => keys.push(ended, &mut Pair::order)?,
+                    Some(ended) => keys.push(ended, &mut BuildEntry::order)?,
                     None => {}
                 }
-                range = Some(Pair::new(&[], &newest, row.root, (true, false)));
+                range = Some(BuildEntry::new(&[], &newest, row.root, (true, false)));
             }
             _ => {
                 progress.add(Param::INDEX_TUPLES_TOTAL, 1);
-                if let IndexForm::Searched(columns) = &maker.index.form
+                if let IndexForm::Gist(columns) = &maker.index.form
                     && let Some(position) = gist_position(columns, &newest)
                 {
                     // Sort by position on the curve: make that the key, and move the whole entry to the payload.
                     payload.splice(..0, newest.drain(..));
                     newest.extend(position.to_be_bytes());
                 }
-                let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
-                pair.sort_into(keys, fill == Some(Fill::Whole) && maker.index.is_ordered())?;
+                let pair = BuildEntry::new(&newest, &payload, row.root, (row.live, has_null));
+                pair.sort_into(keys, fill == Some(FillMode::Whole) && maker.index.is_ordered())?;
             }
         }
     }
     progress.add(Param::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
-    range.map(|last| keys.push(last, &mut Pair::order)).transpose()?;
+    range.map(|last| keys.push(last, &mut BuildEntry::order)).transpose()?;
     Ok(counted)
 }
 
 /// Which entries an index build has to add.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fill {
+pub(crate) enum FillMode {
     /// All entries. The index is empty and there are no concurrent writers.
     Whole,
     /// The missing entries for rows visible to a new snapshot. Writers have been inserting entries since the index
@@ -393,21 +408,21 @@ pub(crate) enum Fill {
     MissingForAll,
 }
 
-struct Counted {
+struct BuildScanStats {
     /// The number of live rows.
     live: u64,
     /// Whether the versions in some HOT chain have different keys.
-    broken: bool,
+    has_broken_hot_chain: bool,
 }
 
-pub(crate) fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
+pub(crate) fn as_tuple(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
 }
 
 /// Computes an index's keys from table rows.
-pub(crate) struct KeyMaker {
+pub(crate) struct IndexKeyBuilder {
     table: Oid,
-    index: Arc<IndexFacts>,
+    index: Arc<IndexInfo>,
     desc: TupleDesc,
     /// The number of leading table columns to deform; the later ones are not needed.
     read_columns: usize,
@@ -418,12 +433,12 @@ pub(crate) struct KeyMaker {
     row: Vec<Datum>,
 }
 
-impl KeyMaker {
+impl IndexKeyBuilder {
     pub(crate) fn new(
-        index: Arc<IndexFacts>,
+        index: Arc<IndexInfo>,
         table: &Relation,
         planner: &PlannerContext<'_>,
-    ) -> PgResult<KeyMaker> {
+    ) -> PgResult<IndexKeyBuilder> {
         let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
         let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
             (!exprs.is_empty()).then(|| plan_row(exprs, &table.desc, planner).map(RowEvaluator::new))
@@ -432,14 +447,22 @@ impl KeyMaker {
         let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
         let read_columns = if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
         let desc = table.desc.clone();
-        Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
+        Ok(IndexKeyBuilder {
+            table: table.oid,
+            index,
+            desc,
+            read_columns,
+            predicate,
+            evaluator,
+            row: Vec::new(),
+        })
     }
 
     /// Under `redoubt.strict`, evaluates a predicate that references no column once, before the first row. If it is
     /// true, it is not evaluated again.
-    fn settle_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
+    fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
-            && scope.tx.refuses(Leniency::FailingConstantPredicate)
+            && scope.tx.rejects(Leniency::FailingConstantPredicate)
             && properties::is_immutable(predicate)
             && !visit::any(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
             && matches!(crate::ddl::tables::rewrite::evaluate(scope, predicate)?, Datum::Bool(true))
@@ -461,7 +484,7 @@ impl KeyMaker {
         if !self.load(ctx, tuple)? {
             return Ok(None);
         }
-        let KeyMaker { index, evaluator, row, .. } = self;
+        let IndexKeyBuilder { index, evaluator, row, .. } = self;
         encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
     }
 
@@ -500,7 +523,7 @@ impl KeyMaker {
     /// Formats a row's key as `(a, b)=(1, 2)`.
     fn key_text(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
         self.load(ctx, tuple)?;
-        let KeyMaker { index, evaluator, row, desc, .. } = self;
+        let IndexKeyBuilder { index, evaluator, row, desc, .. } = self;
         let (mut names, mut texts) = (Vec::new(), Vec::new());
         let columns = index.columns[..index.key_columns].iter();
         for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
@@ -518,7 +541,7 @@ impl KeyMaker {
 }
 
 fn column_values<'v>(
-    index: &'v IndexFacts,
+    index: &'v IndexInfo,
     evaluator: Option<&'v RowEvaluator>,
     row: &'v [Datum],
 ) -> impl Iterator<Item = &'v Datum> {
@@ -537,17 +560,17 @@ fn check_exclusion(
     ctx: &ExecContext<'_>,
     table: &OpenTable,
     mut rows: RowVersions<'_>,
-    maker: &mut KeyMaker,
+    maker: &mut IndexKeyBuilder,
 ) -> PgResult<()> {
     let index = maker.index.clone();
     while let Some(row) = rows.next_row()? {
         ctx.storage.txn.backend().check_for_interrupts()?;
-        let newest = tuple_of(row.versions.last().expect("a row has a version"))?;
+        let newest = as_tuple(row.versions.last().expect("a row has a version"))?;
         if !row.live {
             continue;
         }
         let Some(values) = maker.values(ctx, newest)? else { continue };
-        let rival = find_rival(ctx, &index, &table.heap, &values, row.root, &mut |tuple| {
+        let rival = find_conflicting_row(ctx, &index, &table.heap, &values, row.root, &mut |tuple| {
             let found = maker.values(ctx, tuple)?;
             found.ok_or_else(|| PgError::internal("a partial index has a row that its condition leaves out"))
         })?;
@@ -565,30 +588,30 @@ fn check_exclusion(
 }
 
 /// Builds the `23505` error for a duplicate key. The caller adds the table's name.
-fn duplicated(index: &str, key: &str) -> PgError {
+fn unique_violation(index: &str, key: &str) -> PgError {
     PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
         .detail(format!("Key {key} is duplicated."))
         .constraint(index)
 }
 
 /// Detects two live rows with the same key in a sorted stream of entries.
-pub(crate) struct Duplicates {
+pub(crate) struct DuplicateDetector {
     nulls_not_distinct: bool,
     /// The key of the previous live row.
-    before: Option<Vec<u8>>,
+    previous_key: Option<Vec<u8>>,
 }
 
-impl Duplicates {
+impl DuplicateDetector {
     pub(crate) fn new(nulls_not_distinct: bool) -> Self {
-        Duplicates { nulls_not_distinct, before: None }
+        DuplicateDetector { nulls_not_distinct, previous_key: None }
     }
 
     /// Whether an earlier live row has the same key. Keys with NULLs count as duplicates only under NULLS NOT DISTINCT.
-    pub(crate) fn is_duplicate(&mut self, pair: &Pair) -> bool {
+    pub(crate) fn is_duplicate(&mut self, pair: &BuildEntry) -> bool {
         if !pair.live || pair.has_null && !self.nulls_not_distinct {
             return false;
         }
-        let before = self.before.get_or_insert_with(Vec::new);
+        let before = self.previous_key.get_or_insert_with(Vec::new);
         if !before.is_empty() && before == pair.key() {
             return true;
         }

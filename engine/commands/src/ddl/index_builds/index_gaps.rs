@@ -1,10 +1,10 @@
 //! Adds the missing entries to a B-tree while other transactions write to it.
 
+use super::build_entry::BuildEntry;
 use super::index_build::{SortedKeys, count_entry};
-use super::index_pair::Pair;
-use redoubt_access::{BTree, Heap, Inserted, Liveness, Tid, Unique};
+use redoubt_access::{BTree, Heap, IndexInsertResult, Liveness, Tid, UniqueCheckMode};
 use redoubt_error::PgResult;
-use redoubt_plan::facts::{IndexFacts, IndexForm};
+use redoubt_plan::metadata::{IndexForm, IndexInfo};
 use redoubt_statement::transaction::Transaction;
 
 /// Inserts the entries missing from a B-tree that has concurrent writers. Returns the number of entries that it should
@@ -16,10 +16,10 @@ pub(crate) fn fill_gaps(
     keys: &mut SortedKeys,
 ) -> PgResult<Result<u64, Tid>> {
     let mut entries = 0_u64;
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
-            let single = Pair::new(pair.key(), payload, tid, (pair.live, pair.has_null));
-            if !add_entry(tx, heap, tree, &keys.facts, &single)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+        for (tid, payload) in pair.entries(matches!(keys.index_info.form, IndexForm::Gin(_))) {
+            let single = BuildEntry::new(pair.key(), payload, tid, (pair.live, pair.has_null));
+            if !add_entry(tx, heap, tree, &keys.index_info, &single)? {
                 return Ok(Err(tid));
             }
             count_entry(tx, &mut entries)?;
@@ -33,8 +33,8 @@ fn add_entry(
     tx: Transaction<'_>,
     heap: &Heap,
     tree: &BTree,
-    index: &IndexFacts,
-    pair: &Pair,
+    index: &IndexInfo,
+    pair: &BuildEntry,
 ) -> PgResult<bool> {
     if tree.contains(pair.key(), pair.tid)? {
         return Ok(true);
@@ -44,12 +44,12 @@ fn add_entry(
         return insert_unchecked();
     }
     let txn = tx.txn();
-    while let Inserted::Conflict(_) =
-        tree.insert_unique(txn, heap, pair.key(), pair.tid, pair.payload(), Unique::Immediate)?
+    while let IndexInsertResult::Conflict(_) =
+        tree.insert_unique(txn, heap, pair.key(), pair.tid, pair.payload(), UniqueCheckMode::Immediate)?
     {
         match heap.liveness(txn, pair.tid)? {
             Liveness::Live(_) => return Ok(false),
-            Liveness::Undecided(xid, _) => txn.wait_for(xid)?,
+            Liveness::InProgress(xid, _) => txn.wait_for(xid)?,
             // The row has been deleted since, but some snapshots may still see it.
             Liveness::Dead => return insert_unchecked(),
         }

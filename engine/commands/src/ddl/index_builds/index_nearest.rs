@@ -1,17 +1,17 @@
 //! Builds and vacuums HNSW and IVFFlat indexes.
 
-use super::index_build::{Fill, SortedKeys, count_entry};
-use super::index_pair::Pair;
-use crate::maintenance::workers_for;
-use redoubt_access::{GraphBuilder, Nearest};
+use super::build_entry::BuildEntry;
+use super::index_build::{FillMode, SortedKeys, count_entry};
+use crate::maintenance::maintenance_workers;
+use redoubt_access::{GraphBuilder, VectorIndex};
 use redoubt_analyze::query::ColumnType;
 use redoubt_buffer::RelNode;
 use redoubt_catalog::rows::PgOpclass;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{self, Code, NearestMethod};
+use redoubt_functions::extension::{self, ExtensionSymbol, NearestMethod};
 use redoubt_functions::{Oid, types};
-use redoubt_plan::facts::IndexForm;
-use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_plan::metadata::IndexForm;
+use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
@@ -24,8 +24,10 @@ pub(crate) fn check_dimensions(
 ) -> PgResult<()> {
     let catalog = scope.catalog();
     let support = catalog.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
-    let most = match catalog.proc_by_oid(support)?.and_then(|row| extension::code(&row.prosrc)) {
-        Some(Code::Vector(class)) if column.type_oid != types::VARBIT => class.format.max_dimensions,
+    let most = match catalog.proc_by_oid(support)?.and_then(|row| extension::lookup_symbol(&row.prosrc)) {
+        Some(ExtensionSymbol::Vector(class)) if column.type_oid != types::VARBIT => {
+            class.format.max_dimensions
+        }
         _ => {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -44,11 +46,11 @@ pub(crate) fn check_dimensions(
 }
 
 /// Fills a vector index and returns the number of rows indexed.
-pub(crate) fn fill_nearest(
+pub(crate) fn fill_vector_index(
     tx: Transaction<'_>,
-    mut index: Nearest,
+    mut index: VectorIndex,
     method: NearestMethod,
-    fill: Fill,
+    fill: FillMode,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
     let mut entries = 0_u64;
@@ -59,25 +61,26 @@ pub(crate) fn fill_nearest(
                 "ef_construction must be greater than or equal to 2 * m",
             ));
         }
-        NearestMethod::Hnsw { m, ef_construction } if fill == Fill::Whole => {
+        NearestMethod::Hnsw { m, ef_construction } if fill == FillMode::Whole => {
             let mut graph = GraphBuilder::new(&index, m, ef_construction);
             while !graph.is_full()
-                && let Some(pair) = keys.pairs.next(&mut Pair::order)?
+                && let Some(pair) = keys.entries.next(&mut BuildEntry::order)?
             {
                 graph.add(pair.key(), pair.tid);
                 count_entry(tx, &mut entries)?;
             }
-            graph.finish(workers_for(tx))?;
+            graph.finish(maintenance_workers(tx))?;
         }
         NearestMethod::Hnsw { .. } => {}
         NearestMethod::IvfFlat { lists } => {
-            let next =
-                || Some(keys.pairs.next(&mut Pair::order).transpose()?.map(|pair| pair.key().to_vec()));
+            let next = || {
+                Some(keys.entries.next(&mut BuildEntry::order).transpose()?.map(|pair| pair.key().to_vec()))
+            };
             index.train(lists, std::iter::from_fn(next))?;
-            keys.pairs.rewind(&mut Pair::order)?;
+            keys.entries.rewind(&mut BuildEntry::order)?;
         }
     }
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
         index.insert(pair.key(), pair.tid)?;
         count_entry(tx, &mut entries)?;
     }
@@ -89,13 +92,13 @@ pub(crate) fn vacuum_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize
     let indexes = tx.as_owner_of(table, || {
         let scope = StatementScope::current(tx)?;
         let env = scope.env();
-        CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope }.indexes(table)
+        CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope }.indexes(table)
     })?;
     for facts in indexes {
-        if let IndexForm::Nearest { method, class, .. } = facts.form {
-            let tree = tx.facts.shared.engine.btree(RelNode(facts.storage))?;
+        if let IndexForm::Vector { method, class, .. } = facts.form {
+            let tree = tx.session_info.shared.engine.btree(RelNode(facts.storage))?;
             redoubt_buffer::blocking(|| {
-                Nearest::new(tree, method, class, memory_bytes).remove_unused_nodes()
+                VectorIndex::new(tree, method, class, memory_bytes).remove_unused_nodes()
             })?;
         }
     }

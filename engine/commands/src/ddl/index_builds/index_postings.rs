@@ -1,6 +1,6 @@
 //! Groups rows by key during an inverted index build, so that posting lists are sorted rather than single entries.
 
-use super::index_pair::Pair;
+use super::build_entry::BuildEntry;
 use redoubt_access::{Tid, Workers, gin_entries, gin_keys};
 use redoubt_error::PgResult;
 use redoubt_exec::ExternalSort;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The maximum stored size of the rows that one thread processes in a batch.
 const TASK_BYTES: usize = 2 << 20;
 /// The approximate ratio of the memory used by a row's values and keys to its stored size.
-const EXPANSION: usize = 16;
+const MEMORY_EXPANSION_FACTOR: usize = 16;
 
 /// A buffer of rows, in TID order, whose keys have not been extracted yet.
 pub(crate) struct Postings {
@@ -24,7 +24,7 @@ pub(crate) struct Postings {
 
 impl Postings {
     pub(crate) fn new(classes: Arc<[&'static dyn GinClass]>, workers: Workers, memory_bytes: usize) -> Self {
-        let limit_bytes = (memory_bytes / EXPANSION).min(TASK_BYTES * (workers.0 + 1));
+        let limit_bytes = (memory_bytes / MEMORY_EXPANSION_FACTOR).min(TASK_BYTES * (workers.0 + 1));
         Self { classes, workers, rows: Vec::new(), bytes: 0, limit_bytes }
     }
 
@@ -34,7 +34,7 @@ impl Postings {
         row: Tid,
         values: Vec<Datum>,
         stored_bytes: usize,
-        sort: &mut ExternalSort<Pair>,
+        sort: &mut ExternalSort<BuildEntry>,
     ) -> PgResult<usize> {
         self.rows.push((row, values));
         self.bytes += stored_bytes;
@@ -43,12 +43,14 @@ impl Postings {
 
     /// Extracts the buffered rows' keys, adds them to the sort, and returns the number of entries. Each thread
     /// processes consecutive rows, so the posting lists of a key do not overlap.
-    pub(crate) fn flush(&mut self, sort: &mut ExternalSort<Pair>) -> PgResult<usize> {
+    pub(crate) fn flush(&mut self, sort: &mut ExternalSort<BuildEntry>) -> PgResult<usize> {
         let tasks = self.rows.chunks(self.rows.len().div_ceil(self.workers.0 + 1).max(1));
         let mut entries = 0;
-        for pair in self.workers.map(tasks, |rows| lists_of(&self.classes, rows))?.into_iter().flatten() {
+        for pair in
+            self.workers.map(tasks, |rows| build_posting_lists(&self.classes, rows))?.into_iter().flatten()
+        {
             entries += pair.entries(true).count();
-            sort.push(pair, &mut Pair::order)?;
+            sort.push(pair, &mut BuildEntry::order)?;
         }
         self.rows.clear();
         self.bytes = 0;
@@ -56,7 +58,7 @@ impl Postings {
     }
 }
 
-fn lists_of(classes: &[&dyn GinClass], rows: &[(Tid, Vec<Datum>)]) -> PgResult<Vec<Pair>> {
+fn build_posting_lists(classes: &[&dyn GinClass], rows: &[(Tid, Vec<Datum>)]) -> PgResult<Vec<BuildEntry>> {
     let (mut lists, mut keys) = (FxHashMap::<Vec<u8>, (Tid, Vec<Tid>)>::default(), Vec::new());
     for (row, values) in rows {
         interrupts::check()?;
@@ -69,5 +71,8 @@ fn lists_of(classes: &[&dyn GinClass], rows: &[(Tid, Vec<Datum>)]) -> PgResult<V
             }
         }
     }
-    Ok(lists.into_iter().map(|(key, (first, further))| Pair::list(&key, first, &further)).collect())
+    Ok(lists
+        .into_iter()
+        .map(|(key, (first, further))| BuildEntry::posting_list(&key, first, &further))
+        .collect())
 }

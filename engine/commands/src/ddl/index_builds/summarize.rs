@@ -1,14 +1,14 @@
 //! Recomputes the range summaries of a BRIN index without blocking writers.
 
-use super::index_build::{Fill, with_sorted_keys};
-use super::index_pair::Pair;
+use super::build_entry::BuildEntry;
+use super::index_build::{FillMode, with_sorted_keys};
 use redoubt_access::{Brin, RowVersions};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Index;
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
-use redoubt_plan::facts::IndexForm;
-use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_plan::metadata::IndexForm;
+use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
@@ -19,22 +19,22 @@ use redoubt_txn::{LockMode, LockTag, LockWait};
 /// # Errors
 /// Fails if locking, reading or evaluating the index's expressions fails.
 pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) -> PgResult<usize> {
-    let Some(brin) = locked(tx, index)? else { return Ok(0) };
-    let mut ranges = brin.provisional()?;
+    let Some(brin) = lock_and_open_brin(tx, index)? else { return Ok(0) };
+    let mut ranges = brin.provisional_ranges()?;
     ranges.retain(|blocks| block.is_none_or(|block| blocks.contains(&block)));
     tx.as_owner_of(index.table, || {
         let scope = StatementScope::current(tx)?;
         let (table, heap) = (scope.relation(index.table)?, scope.open(index.table)?.heap);
         ranges.iter().try_for_each(|blocks| {
-            tx.facts.backend.check_for_interrupts()?;
-            brin.forget(blocks)?;
+            tx.session_info.backend.check_for_interrupts()?;
+            brin.desummarize(blocks)?;
             let rows = RowVersions::new(heap.clone(), tx.txn()).within(blocks);
-            with_sorted_keys(&scope, &table, index.oid, rows, Some(Fill::Missing), |_, keys| {
+            with_sorted_keys(&scope, &table, index.oid, rows, Some(FillMode::Missing), |_, keys| {
                 let mut all = brin.layout.empty();
-                while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-                    all = brin.layout.unite(&all, pair.payload(), false)?;
+                while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+                    all = brin.layout.merge_summaries(&all, pair.payload(), false)?;
                 }
-                brin.settle(blocks, &all)
+                brin.set_summary(blocks, &all)
             })
         })
     })?;
@@ -46,11 +46,11 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
 /// # Errors
 /// Fails if locking the table or updating the index fails.
 pub fn desummarize_range(tx: Transaction<'_>, index: &Index, block: u32) -> PgResult<()> {
-    locked(tx, index)?.map_or(Ok(()), |brin| brin.forget(&brin.range_of(block)))
+    lock_and_open_brin(tx, index)?.map_or(Ok(()), |brin| brin.desummarize(&brin.range_for_block(block)))
 }
 
 /// Locks the index's table and opens the index. Returns `None` if it was dropped in the meantime or is not valid.
-fn locked(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Brin>> {
+fn lock_and_open_brin(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Brin>> {
     let tag = LockTag::Relation { database: index.database, relation: index.table };
     tx.txn().lock(tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
     let scope = StatementScope::current(tx)?;
@@ -58,10 +58,10 @@ fn locked(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Brin>> {
         return Ok(None);
     }
     let env = scope.env();
-    for facts in (CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope })
+    for facts in (CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope })
         .indexes(index.table)?
     {
-        if let IndexForm::Summarized(layout) = &facts.form
+        if let IndexForm::Brin(layout) = &facts.form
             && facts.oid == index.oid
         {
             return Ok(Some(Brin {

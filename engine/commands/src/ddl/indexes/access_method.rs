@@ -1,10 +1,10 @@
 //! User-defined access methods, which are aliases for the heap or for GiST.
 
-use crate::ddl::event_trigger::{Reason, before_rewrite};
-use crate::ddl::objects::named_object::{check_superuser, is_free, row_named};
+use crate::ddl::event_trigger::{RewriteReason, before_rewrite};
+use crate::ddl::objects::named_object::{check_name_available, check_superuser, find_row_by_name};
 use crate::ddl::routines::handler::{self, find_function};
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::rewrite::{Versions, rebuild_indexes, rewrite_rows};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_indexes, rewrite_rows};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgAm;
@@ -24,10 +24,10 @@ pub(crate) fn create(
 ) -> PgResult<()> {
     check_superuser(tx, "create", "an access method", name)?;
     let scope = StatementScope::current(tx)?;
-    is_free(&scope, class::ACCESS_METHOD, None, name, false)?;
+    check_name_available(&scope, class::ACCESS_METHOD, None, name, false)?;
     let function = find_function(&scope, handler, &[types::INTERNAL])?;
     let (amtype, result) = if for_tables { ('t', "table_am_handler") } else { ('i', "index_am_handler") };
-    if *scope.catalog().type_must(function.prorettype)?.typname != *result {
+    if *scope.catalog().require_type(function.prorettype)?.typname != *result {
         return Err(PgError::new(
             code::WRONG_OBJECT_TYPE,
             format!("function {} must return type {result}", function.proname),
@@ -45,10 +45,10 @@ pub(crate) fn create(
 }
 
 /// Resolves the named table access method, or the session's default if none is named.
-pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgResult<Oid> {
+pub(crate) fn resolve_table_method(scope: &StatementScope<'_>, specified: Option<&Ident>) -> PgResult<Oid> {
     let default =
         Ident { name: (*scope.tx.settings.text(Parameter::DefaultTableAccessMethod)).into(), pos: 0 };
-    let row: PgAm = row_named(scope, said.unwrap_or(&default))?;
+    let row: PgAm = find_row_by_name(scope, specified.unwrap_or(&default))?;
     if row.amtype == 't' {
         return Ok(row.oid);
     }
@@ -62,16 +62,16 @@ pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgR
 pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    let method = for_kind(&scope, relation.kind, name, None)?;
+    let method = method_for_relkind(&scope, relation.kind, name, None)?;
     drop(scope);
     if relation.has_storage() && relation.class.relam != method {
-        before_rewrite(tx, &relation, Reason::AccessMethod)?;
-        rewrite_rows(tx, table, [&current(tx, table)?.desc; 2], Versions::All, |_| Ok(()))?;
+        before_rewrite(tx, &relation, RewriteReason::AccessMethod)?;
+        rewrite_rows(tx, table, [&load_relation(tx, table)?.desc; 2], RewriteVersions::All, |_| Ok(()))?;
         rebuild_indexes(tx, table)?;
     }
     let scope = StatementScope::current(tx)?;
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table));
-    ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
+    ddl.delete_dependencies(address, None, Some(class::ACCESS_METHOD))?;
     ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
     ddl.change_relation(table, |row| row.relam = method)
 }
@@ -85,32 +85,34 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
         return Ok(());
     }
     tx.ensure_transaction()?;
-    for_table(&StatementScope::latest(tx)?, Some(&Ident { name: name.into(), pos: 0 })).map(drop).map_err(
-        |error| {
+    resolve_table_method(&StatementScope::latest(tx)?, Some(&Ident { name: name.into(), pos: 0 }))
+        .map(drop)
+        .map_err(|error| {
             if error.code() != code::UNDEFINED_OBJECT {
                 return error;
             }
             let message = format!("invalid value for parameter \"default_table_access_method\": \"{name}\"");
             PgError::new(code::INVALID_PARAMETER_VALUE, message)
                 .detail(format!("Table access method \"{name}\" does not exist."))
-        },
-    )
+        })
 }
 
 /// Returns the access method for a new or altered relation of the given kind, or 0 if it has none.
-pub(crate) fn for_kind(
+pub(crate) fn method_for_relkind(
     scope: &StatementScope<'_>,
     kind: char,
-    said: Option<&Ident>,
+    specified: Option<&Ident>,
     parent: Option<&Relation>,
 ) -> PgResult<Oid> {
     let inherited = parent.map_or(0, |parent| parent.class.relam);
-    match said.map(Ident::as_str) {
+    match specified.map(Ident::as_str) {
         None if inherited != 0 && kind != 'f' => Ok(inherited),
-        _ if matches!(kind, 'r' | 'm') => for_table(scope, said),
-        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => for_table(scope, said),
+        _ if matches!(kind, 'r' | 'm') => resolve_table_method(scope, specified),
+        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => {
+            resolve_table_method(scope, specified)
+        }
         None => Ok(0),
-        Some("heap") if !scope.tx.refuses(Leniency::PartitionedAccessMethod) => Ok(0),
+        Some("heap") if !scope.tx.rejects(Leniency::PartitionedAccessMethod) => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "specifying a table access method is not supported on a partitioned table",

@@ -3,16 +3,16 @@
 //! This module resolves and checks the objects that the statements name. The steps are in `index_states.rs`.
 
 use super::create_index::{make_index, make_replacement_index};
-use super::index_states::{Operation, TableHeld, mark_index};
+use super::index_states::{Operation, SessionTableLock, update_index_row};
 use super::reindex::tables_to_reindex;
-use crate::ddl::columns::recreate::{copied_index, name_of};
-use crate::ddl::index_builds::index_build::{Build, show_build};
+use crate::ddl::columns::recreate::{clone_index_definition, synthetic_name};
+use crate::ddl::index_builds::index_build::{IndexBuildCommand, start_build_progress};
 use crate::ddl::objects::drop::{check_may_drop, drop_objects};
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::tables::rewrite::rebuild_index;
 use crate::ddl::tables::row_check::schema_of;
-use crate::steps::Steps;
+use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -23,8 +23,8 @@ use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 
 /// Implements CREATE INDEX CONCURRENTLY.
-pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
-    steps.tx().check_outside("CREATE INDEX CONCURRENTLY")?;
+pub fn create_index_concurrently(steps: &mut dyn TransactionSteps, create: &CreateIndex) -> PgResult<()> {
+    steps.tx().check_outside_block("CREATE INDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     let table = lock_existing(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
     if table.kind == 'p' {
@@ -37,14 +37,14 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
     }
 
     let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
-    let _shown = show_build(steps.tx(), Build::CreateConcurrently, table.oid, index);
-    let held = TableHeld::by(steps.tx(), &table)?;
+    let _shown = start_build_progress(steps.tx(), IndexBuildCommand::CreateConcurrently, table.oid, index);
+    let held = SessionTableLock::acquire(steps.tx(), &table)?;
     held.run(steps, index, Operation::Create)
 }
 
 /// Implements DROP INDEX CONCURRENTLY.
-pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement) -> PgResult<()> {
-    steps.tx().check_outside("DROP INDEX CONCURRENTLY")?;
+pub fn drop_index_concurrently(steps: &mut dyn TransactionSteps, statement: &DropStatement) -> PgResult<()> {
+    steps.tx().check_outside_block("DROP INDEX CONCURRENTLY")?;
     let refuse = |what: &str| {
         let message = format!("DROP INDEX CONCURRENTLY does not support {what}");
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
@@ -55,7 +55,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
     }
     steps.tx().ensure_transaction()?;
     let scope = StatementScope::current(steps.tx())?;
-    let found = match redoubt_error::unless_transient(find_object(&scope, statement.object, target))? {
+    let found = match redoubt_error::propagate_transient(find_object(&scope, statement.object, target))? {
         Ok(address) => scope.catalog().index_by_oid(address.object)?,
         Err(_) => None,
     };
@@ -74,7 +74,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
     }
     check_may_drop(&scope, address)?;
     drop(scope);
-    let held = TableHeld::by(steps.tx(), &table)?;
+    let held = SessionTableLock::acquire(steps.tx(), &table)?;
     if StatementScope::current(steps.tx())?.catalog().index_by_oid(index.oid)?.is_none() {
         // Another session dropped the index first.
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
@@ -85,19 +85,19 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
 
 /// Implements the CONCURRENTLY forms of REINDEX.
 pub fn reindex_concurrently(
-    steps: &mut dyn Steps,
+    steps: &mut dyn TransactionSteps,
     kind: ReindexKind,
     name: Option<&ObjectName>,
     options: &[redoubt_sql::tree::DefElem],
 ) -> PgResult<()> {
-    let name = &super::reindex::or_database(steps.tx(), name);
+    let name = &super::reindex::name_or_current_database(steps.tx(), name);
     let options = &crate::ddl::ReindexOptions::read(options)?;
     // Check the tablespace first, because a failure after the build would leave an extra index behind.
     options
         .tablespace
         .iter()
-        .try_for_each(|name| crate::ddl::databases::tablespace::check_may_place(steps.tx(), name))?;
-    steps.tx().check_outside("REINDEX CONCURRENTLY")?;
+        .try_for_each(|name| crate::ddl::databases::tablespace::check_may_use_tablespace(steps.tx(), name))?;
+    steps.tx().check_outside_block("REINDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
         return reindex_all_concurrently(steps, kind, name, options);
@@ -117,7 +117,7 @@ pub fn reindex_concurrently(
         ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
         _ if matches!((kind, found.kind), (ReindexKind::Index, 'I') | (ReindexKind::Table, 'p')) => {
             let mut leaves = Vec::new();
-            for (oid, _) in scope.catalog().tree_of(found.oid)? {
+            for (oid, _) in scope.catalog().all_inheritors(found.oid)? {
                 let part = scope.relation(oid)?;
                 match part.kind {
                     'i' => leaves.push(oid),
@@ -138,10 +138,11 @@ pub fn reindex_concurrently(
         return Err(of_catalogs());
     }
     drop(scope);
-    let indexes = if kind == ReindexKind::Table { replaceable(steps.tx(), &indexes)? } else { indexes };
+    let indexes =
+        if kind == ReindexKind::Table { filter_reindexable(steps.tx(), &indexes)? } else { indexes };
     if indexes.is_empty() && found.has_storage() && found.class.reltoastrelid == 0 {
         let message = format!("table \"{}\" has no indexes that can be reindexed concurrently", found.name);
-        steps.tx().note(code::SUCCESSFUL_COMPLETION, message);
+        steps.tx().send_notice(code::SUCCESSFUL_COMPLETION, message);
     }
     for (at, index) in indexes.into_iter().enumerate() {
         if at > 0 {
@@ -156,7 +157,7 @@ pub fn reindex_concurrently(
 
 /// Reindexes a schema or a database one table at a time, skipping tables dropped in the meantime.
 fn reindex_all_concurrently(
-    steps: &mut dyn Steps,
+    steps: &mut dyn TransactionSteps,
     kind: ReindexKind,
     name: &ObjectName,
     options: &crate::ddl::ReindexOptions,
@@ -169,7 +170,7 @@ fn reindex_all_concurrently(
     for oid in tables.into_iter().filter(|oid| !is_built_in(*oid)) {
         let table = StatementScope::current(steps.tx())?.catalog().relation_by_oid(oid)?;
         let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
-        for index in replaceable(steps.tx(), &indexes)? {
+        for index in filter_reindexable(steps.tx(), &indexes)? {
             replace_index(steps, index)?;
             options.finish(steps.tx(), index)?;
             steps.commit()?;
@@ -181,7 +182,7 @@ fn reindex_all_concurrently(
 
 /// Returns the indexes of a table that can be rebuilt concurrently without being named explicitly, and warns about the
 /// others.
-fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
+fn filter_reindexable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
     let (scope, mut chosen) = (StatementScope::current(tx)?, Vec::new());
     for oid in indexes {
         let Some(index) = scope.catalog().index_by_oid(*oid)? else { continue };
@@ -202,10 +203,10 @@ fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
 
 /// Builds a new copy of an index next to the old one. When it is complete, the two swap storage and the old storage is
 /// dropped.
-fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
+fn replace_index(steps: &mut dyn TransactionSteps, index: Oid) -> PgResult<()> {
     let scope = StatementScope::current(steps.tx())?;
     let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
-    let held = TableHeld::by(steps.tx(), &*scope.relation(old.table)?)?;
+    let held = SessionTableLock::acquire(steps.tx(), &*scope.relation(old.table)?)?;
     drop(scope);
     let scope = StatementScope::current(steps.tx())?;
     // The index may have been dropped while waiting for the lock.
@@ -222,17 +223,17 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
         ));
     }
 
-    let mut create = copied_index(&scope, &old)?;
+    let mut create = clone_index_definition(&scope, &old)?;
     (create.concurrently, create.if_not_exists) = (true, false);
     let name = scope.catalog().choose_relation_name(&old.name, None, "ccnew", table.namespace, false)?;
     create.name = Some(Ident { name: name.into(), pos: 0 });
-    create.relation.name = name_of(&schema_of(steps.tx(), &table)?, &table.name);
+    create.relation.name = synthetic_name(&schema_of(steps.tx(), &table)?, &table.name);
     drop(scope);
     let made = make_replacement_index(steps.tx(), &create)?;
     let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
-    let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
+    let _shown = start_build_progress(steps.tx(), IndexBuildCommand::ReindexConcurrently, table.oid, new);
     // A deferrable uniqueness check must be deferrable in both indexes.
-    mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
+    update_index_row(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
     held.run(steps, new, Operation::Replace(&old))
 }
 

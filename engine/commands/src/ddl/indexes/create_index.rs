@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::CreateIndex;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::transaction::{Transaction, not_from_inside};
+use redoubt_statement::transaction::{Transaction, not_top_level_error};
 use redoubt_txn::LockMode;
 
 /// The maximum number of columns in an index (PostgreSQL's `INDEX_MAX_KEYS`).
@@ -21,7 +21,7 @@ const MAX_INDEX_COLUMNS: usize = 32;
 pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
     if create.concurrently {
         // A top-level CONCURRENTLY statement goes to `concurrent_index.rs`, so this one is nested.
-        return Err(not_from_inside("CREATE INDEX CONCURRENTLY"));
+        return Err(not_top_level_error("CREATE INDEX CONCURRENTLY"));
     }
     tx.ensure_transaction()?;
     let table = lock_existing(tx, &create.relation.name, LockMode::Share)?;
@@ -54,9 +54,9 @@ fn define_index(
 ) -> PgResult<Option<Oid>> {
     let scope = StatementScope::current(tx)?;
     check_column_count(create.columns.len() + create.include.len())?;
-    let method = &method_of(&scope, create)?;
+    let method = &resolve_index_method(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;
-    columns.refuse_virtual(&table, "indexes")?;
+    columns.reject_virtual_columns(&table, "indexes")?;
     let name = match &create.name {
         Some(name) => name.name.to_string(),
         None => {
@@ -66,7 +66,7 @@ fn define_index(
         }
     };
     if create.if_not_exists && scope.catalog().relation_oid(table.namespace, &name)?.is_some() {
-        tx.note(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+        tx.send_notice(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
         return Ok(None);
     }
     let new = NewIndex {
@@ -82,7 +82,7 @@ fn define_index(
         check_key_covers_partitions(&scope, &table, &new, None, "UNIQUE")?;
     }
     let oid = Ddl::new(scope.store(), &scope.path).create_index(&new, None)?;
-    crate::ddl::databases::tablespace::place(tx, oid, create.tablespace.as_ref())?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, oid, create.tablespace.as_ref())?;
     if !create.concurrently {
         fill_new_index(tx, &table, oid, create.relation.inherit)?;
     }
@@ -90,12 +90,15 @@ fn define_index(
 }
 
 /// Resolves a new index's access method and checks that it supports the requested features.
-pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<IndexMethod> {
+pub(crate) fn resolve_index_method(
+    scope: &StatementScope<'_>,
+    create: &CreateIndex,
+) -> PgResult<IndexMethod> {
     // `rtree` is an obsolete name for GiST.
     let name = match create.method.as_ref().map_or("btree", |method| method.as_str()) {
         "rtree" => {
             let message = "substituting access method \"gist\" for obsolete method \"rtree\"";
-            scope.tx.note(code::SUCCESSFUL_COMPLETION, message.into());
+            scope.tx.send_notice(code::SUCCESSFUL_COMPLETION, message.into());
             "gist"
         }
         name => name,
@@ -117,10 +120,10 @@ pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
     let lacks = [
         (create.unique && !method.can_be_unique, "unique indexes"),
         (!create.include.is_empty() && !method.can_include, "included columns"),
-        (create.columns.len() > 1 && !method.can_have_columns, "multicolumn indexes"),
+        (create.columns.len() > 1 && !method.can_be_multicolumn, "multicolumn indexes"),
     ];
     if let Some((_, what)) = lacks.iter().find(|(lacks, _)| *lacks) {
-        return Err(method_lacks(name, what));
+        return Err(method_unsupported_error(name, what));
     }
     match method.kind() {
         None => Err(PgError::unsupported(format!("index access method \"{name}\""))),
@@ -130,7 +133,7 @@ pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
 }
 
 /// Builds PostgreSQL's `0A000` error for a feature that an access method does not support.
-pub(crate) fn method_lacks(name: &str, what: &str) -> PgError {
+pub(crate) fn method_unsupported_error(name: &str, what: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("access method \"{name}\" does not support {what}"))
 }
 

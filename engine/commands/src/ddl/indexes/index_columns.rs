@@ -1,7 +1,7 @@
 //! Resolves an index's columns and expressions, with their collations, operator classes and sort order (PostgreSQL's
 //! `ComputeIndexAttrs`).
 
-use super::create_index::method_lacks;
+use super::create_index::method_unsupported_error;
 use redoubt_analyze::properties::has_varying_cast;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
@@ -16,7 +16,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -55,7 +55,8 @@ impl IndexColumns {
         let mut index = IndexColumns { key_columns: create.columns.len(), ..IndexColumns::default() };
         if let Some(condition) = &create.where_clause {
             let shape = shape_of(table);
-            let expr = with_analysis(scope, |context| analyze_index_predicate(condition, &shape, context))?;
+            let expr =
+                with_analyze_context(scope, |context| analyze_index_predicate(condition, &shape, context))?;
             scope.check_expression_types(condition, &expr)?;
             warn_of_varying_cast(scope, condition, &expr)?;
             index.references.add(references_of(&expr));
@@ -71,7 +72,7 @@ impl IndexColumns {
     }
 
     /// Resolves a constraint's key and included columns by name, with default operator classes and sort order.
-    pub(crate) fn of_constraint(
+    pub(crate) fn for_constraint(
         scope: &StatementScope<'_>,
         table: &Relation,
         method: Oid,
@@ -81,8 +82,8 @@ impl IndexColumns {
         let mut index = IndexColumns { key_columns: keys.len(), ..IndexColumns::default() };
         for name in keys {
             let attnum = column_number(table, name)?;
-            let ty = redoubt_plan::facts::column_type(&table.desc, attnum);
-            let class = class_of(scope, method, None, ty.type_oid)?;
+            let ty = redoubt_plan::metadata::column_type(&table.desc, attnum);
+            let class = resolve_opclass(scope, method, None, ty.type_oid)?;
             index.columns.push(NewIndexColumn {
                 name: name.clone(),
                 attnum,
@@ -95,9 +96,9 @@ impl IndexColumns {
             });
         }
         for name in include {
-            index.columns.push(included(name.clone(), column_number(table, name)?));
+            index.columns.push(included_column(name.clone(), column_number(table, name)?));
         }
-        index.name_columns();
+        index.make_names_unique();
         Ok(index)
     }
 
@@ -110,19 +111,19 @@ impl IndexColumns {
     ) -> PgResult<()> {
         let KeySource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
         let collation = key_collation(scope, element, ty)?;
-        let class = match class_of(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
+        let class = match resolve_opclass(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
             Ok(class) => class,
             Err(error) => {
                 return self.add_key(
                     scope,
                     table,
                     method,
-                    &as_text(scope, method, element, ty)?.ok_or(error)?,
+                    &cast_citext_to_text(scope, method, element, ty)?.ok_or(error)?,
                 );
             }
         };
         if element.opclass.is_some() {
-            super::operator_class::check_makes_keys(scope, &class, true)?;
+            super::operator_class::check_usable_for_keys(scope, &class, true)?;
         }
         if matches!(method.oid, HNSW | IVFFLAT) {
             crate::ddl::index_builds::index_nearest::check_dimensions(
@@ -132,7 +133,7 @@ impl IndexColumns {
                 ty,
             )?;
         }
-        crate::ddl::data_types::collation::check_class_serves(scope, &class, collation)?;
+        crate::ddl::data_types::collation::check_opclass_supports_collation(scope, &class, collation)?;
         if !method.can_order {
             check_no_order(scope, method, element)?;
         }
@@ -145,7 +146,7 @@ impl IndexColumns {
             collation,
             descending,
             nulls_first: element.nulls_first.unwrap_or(descending),
-            options: crate::ddl::tables::storage_options::class_options(&class, &element.opclass_options)?,
+            options: crate::ddl::tables::storage_options::opclass_options(&class, &element.opclass_options)?,
         });
         Ok(())
     }
@@ -159,11 +160,12 @@ impl IndexColumns {
     ) -> PgResult<KeySource> {
         if let Some(name) = plain_column(&element.expr) {
             let attnum = column_number(table, name)?;
-            let ty = redoubt_plan::facts::column_type(&table.desc, attnum);
+            let ty = redoubt_plan::metadata::column_type(&table.desc, attnum);
             return Ok(KeySource { name: name.into(), attnum, expression: None, ty });
         }
         let shape = shape_of(table);
-        let expr = with_analysis(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
+        let expr =
+            with_analyze_context(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
         let (ty, mut expr) = (expr.ty(), expr);
         while let Expr::Collate { arg, .. } = expr {
             expr = *arg;
@@ -179,9 +181,9 @@ impl IndexColumns {
         warn_of_varying_cast(scope, &element.expr, &expr)?;
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        if scope.tx.refuses(Leniency::PseudoTypeIndexKeys)
+        if scope.tx.rejects(Leniency::PseudoTypeIndexKeys)
             && !matches!(element.expr, ast::Expr::Stored(_))
-            && scope.catalog().type_info_must(ty.type_oid)?.typtype == 'p'
+            && scope.catalog().require_type_info(ty.type_oid)?.typtype == 'p'
         {
             let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
             let message = format!("column \"{name}\" has pseudo-type {shown}");
@@ -214,12 +216,12 @@ impl IndexColumns {
         };
         let attnum = column_number(table, name)?;
         let name = unused_name(&self.columns, name);
-        self.columns.push(included(name, attnum));
+        self.columns.push(included_column(name, attnum));
         Ok(())
     }
 
     /// Renames columns as needed so that their names are unique within the index.
-    fn name_columns(&mut self) {
+    fn make_names_unique(&mut self) {
         let mut named: Vec<NewIndexColumn> = Vec::with_capacity(self.columns.len());
         for column in std::mem::take(&mut self.columns) {
             let name = unused_name(&named, &column.name);
@@ -247,16 +249,16 @@ impl IndexColumns {
 
 /// Returns the element cast to `text`, if it is a `citext` and the operator class accepts `text`. PostgreSQL needs no
 /// cast, because it stores both types the same way.
-fn as_text(
+fn cast_citext_to_text(
     scope: &StatementScope<'_>,
     method: &IndexMethod,
     element: &IndexElement,
     ty: ColumnType,
 ) -> PgResult<Option<IndexElement>> {
-    let info = scope.catalog().type_info_must(scope.catalog().base_type(ty.type_oid, -1)?.0)?;
+    let info = scope.catalog().require_type_info(scope.catalog().base_type(ty.type_oid, -1)?.0)?;
     if info.extension.is_none()
         || info.category != 'S'
-        || class_of(scope, method.oid, element.opclass.as_ref(), types::TEXT).is_err()
+        || resolve_opclass(scope, method.oid, element.opclass.as_ref(), types::TEXT).is_err()
     {
         return Ok(None);
     }
@@ -265,7 +267,7 @@ fn as_text(
     Ok(Some(IndexElement { expr, ..element.clone() }))
 }
 
-fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {
+fn included_column(name: Arc<str>, attnum: i16) -> NewIndexColumn {
     NewIndexColumn {
         name,
         attnum,
@@ -301,18 +303,18 @@ pub(crate) fn column_number(table: &Relation, name: &str) -> PgResult<i16> {
 }
 
 /// Returns `base`, with a number appended if a column already has that name (PostgreSQL's `ChooseIndexColumnNames`).
-fn unused_name(columns: &[NewIndexColumn], wanted: &str) -> Arc<str> {
+fn unused_name(columns: &[NewIndexColumn], base: &str) -> Arc<str> {
     let is_free = |name: &str| columns.iter().all(|column| &*column.name != name);
-    if is_free(wanted) {
-        return wanted.into();
+    if is_free(base) {
+        return base.into();
     }
     let numbered = (1..).map(|number: u32| {
         let digits = number.to_string();
-        let mut end = wanted.len().min(redoubt_catalog::ddl::MAX_NAME_BYTES - digits.len());
-        while !wanted.is_char_boundary(end) {
+        let mut end = base.len().min(redoubt_catalog::ddl::MAX_NAME_BYTES - digits.len());
+        while !base.is_char_boundary(end) {
             end -= 1;
         }
-        format!("{}{digits}", &wanted[..end])
+        format!("{}{digits}", &base[..end])
     });
     numbered.into_iter().find(|name| is_free(name)).expect("numbers do not end").into()
 }
@@ -322,7 +324,7 @@ pub(crate) fn key_collation(
     element: &IndexElement,
     ty: ColumnType,
 ) -> PgResult<Oid> {
-    let info = scope.catalog().type_info_must(ty.type_oid)?;
+    let info = scope.catalog().require_type_info(ty.type_oid)?;
     let collatable = info.collation != 0;
     if let Some(name) = &element.collation {
         if !collatable {
@@ -330,7 +332,7 @@ pub(crate) fn key_collation(
             let message = format!("collations are not supported by type {name}");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
-        return with_analysis(scope, |context| resolve_collation(name, context));
+        return with_analyze_context(scope, |context| resolve_collation(name, context));
     }
     if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
         let message = "could not determine which collation to use for index expression";
@@ -347,7 +349,7 @@ fn method_name(scope: &StatementScope<'_>, method: Oid) -> PgResult<Arc<str>> {
 
 /// Rejects ASC, DESC and NULLS FIRST or LAST, for an access method that is not ordered.
 fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &IndexElement) -> PgResult<()> {
-    let refuse = |what| Err(method_lacks(&method_name(scope, method.oid)?, what));
+    let refuse = |what| Err(method_unsupported_error(&method_name(scope, method.oid)?, what));
     if element.direction != SortDirection::Default {
         return refuse("ASC/DESC options");
     }
@@ -358,7 +360,7 @@ fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &In
 }
 
 /// Resolves the operator class of a key column (PostgreSQL's `ResolveOpClass`).
-pub(crate) fn class_of(
+pub(crate) fn resolve_opclass(
     scope: &StatementScope<'_>,
     method: Oid,
     name: Option<&ObjectName>,

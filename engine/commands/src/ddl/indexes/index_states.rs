@@ -5,9 +5,9 @@
 //! state. The crate's README compares these steps with PostgreSQL's.
 
 use crate::ddl::index_builds::index_build::{
-    Fill, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_index,
+    FillMode, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_index,
 };
-use crate::steps::Steps;
+use crate::steps::TransactionSteps;
 use redoubt_access::Engine;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::rows::PgIndex;
@@ -17,7 +17,7 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Param;
-use redoubt_txn::{Backend, LockLife, LockMode, LockTag, LockWait};
+use redoubt_txn::{Backend, LockMode, LockScope, LockTag, LockWait};
 use std::sync::Arc;
 
 /// A concurrent operation on an index.
@@ -31,7 +31,7 @@ pub(crate) enum Operation<'a> {
 
 /// How statements use an index. Each state implies the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum State {
+enum IndexState {
     /// The index is ignored.
     Dead,
     /// An update of the index's columns cannot be heap-only (HOT). A new index starts in this state.
@@ -44,15 +44,15 @@ enum State {
 
 #[derive(Clone, Copy)]
 enum Step<'a> {
-    Raise(State),
+    Raise(IndexState),
     /// Lowers the state, unless a failed command has already left it lower.
-    Lower(State),
+    Lower(IndexState),
     /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
     /// Commits, then waits for all transactions that use the table, including those on readers. The value is the phase
     /// shown in `pg_stat_progress_create_index`.
     WaitForUsers(u32),
-    Fill(Fill),
+    Fill(FillMode),
     ExchangeWith(&'a Index),
     Remove,
 }
@@ -62,29 +62,29 @@ impl<'a> Operation<'a> {
         let build = |fill| {
             [
                 Step::WaitForWriters,
-                Step::Raise(State::Ready),
+                Step::Raise(IndexState::Ready),
                 Step::WaitForWriters,
                 Step::Fill(fill),
-                Step::Raise(State::Valid),
+                Step::Raise(IndexState::Valid),
             ]
         };
         let retire = [
-            Step::Lower(State::Ready),
+            Step::Lower(IndexState::Ready),
             Step::WaitForUsers(WAITING_TO_MARK_DEAD),
-            Step::Lower(State::Dead),
+            Step::Lower(IndexState::Dead),
             Step::WaitForUsers(WAITING_TO_DROP),
             Step::Remove,
         ];
         match self {
-            Operation::Create => build(Fill::Missing).into(),
+            Operation::Create => build(FillMode::Missing).into(),
             Operation::Replace(old) => {
                 // Older snapshots that used the old storage must be able to use the new one, so index their rows too,
                 // unless the expressions might fail on dead rows that the old index never had.
                 let computes = old.predicate.is_some() || old.columns.iter().any(|column| column.attnum == 0);
                 let fill = if old.row.indisvalid && !(computes && old.row.indcheckxmin) {
-                    Fill::MissingForAll
+                    FillMode::MissingForAll
                 } else {
-                    Fill::Missing
+                    FillMode::Missing
                 };
                 [&build(fill)[..], &[Step::ExchangeWith(old)], &retire].concat()
             }
@@ -93,77 +93,84 @@ impl<'a> Operation<'a> {
     }
 }
 
-impl State {
-    fn of(row: &PgIndex) -> State {
+impl IndexState {
+    fn from_row(row: &PgIndex) -> IndexState {
         match (row.indisvalid, row.indisready, row.indislive) {
-            (true, ..) => State::Valid,
-            (_, true, _) => State::Ready,
-            (.., true) => State::Live,
-            _ => State::Dead,
+            (true, ..) => IndexState::Valid,
+            (_, true, _) => IndexState::Ready,
+            (.., true) => IndexState::Live,
+            _ => IndexState::Dead,
         }
     }
 
     fn store(self, row: &mut PgIndex) {
         (row.indislive, row.indisready, row.indisvalid) =
-            (self >= State::Live, self >= State::Ready, self == State::Valid);
+            (self >= IndexState::Live, self >= IndexState::Ready, self == IndexState::Valid);
     }
 }
 
 /// A session-level table lock that blocks other schema changes and VACUUM across several transactions.
-pub(crate) struct TableHeld {
+pub(crate) struct SessionTableLock {
     engine: Arc<Engine>,
     backend: Arc<Backend>,
     table: Oid,
     tag: LockTag,
 }
 
-impl TableHeld {
-    pub(crate) fn by(tx: Transaction<'_>, table: &Relation) -> PgResult<Self> {
-        let (engine, backend) = (tx.facts.shared.engine.clone(), tx.facts.backend.clone());
-        let tag = LockTag::Relation { database: tx.facts.database, relation: table.oid };
+impl SessionTableLock {
+    pub(crate) fn acquire(tx: Transaction<'_>, table: &Relation) -> PgResult<Self> {
+        let (engine, backend) = (tx.session_info.shared.engine.clone(), tx.session_info.backend.clone());
+        let tag = LockTag::Relation { database: tx.session_info.database, relation: table.oid };
         engine.locks().acquire(
             &backend,
             tag,
             LockMode::ShareUpdateExclusive,
-            LockLife::Session,
+            LockScope::Session,
             LockWait::Block,
         )?;
-        Ok(TableHeld { engine, backend, table: table.oid, tag })
+        Ok(SessionTableLock { engine, backend, table: table.oid, tag })
     }
 
     /// Runs all steps of an operation on one of the table's indexes, and leaves the last transaction open. As in
     /// PostgreSQL, a failure leaves an invalid index behind.
-    pub(crate) fn run(&self, steps: &mut dyn Steps, index: Oid, operation: Operation<'_>) -> PgResult<()> {
-        operation.steps().into_iter().try_for_each(|step| self.take(steps, index, step))
+    pub(crate) fn run(
+        &self,
+        steps: &mut dyn TransactionSteps,
+        index: Oid,
+        operation: Operation<'_>,
+    ) -> PgResult<()> {
+        operation.steps().into_iter().try_for_each(|step| self.run_step(steps, index, step))
     }
 
-    fn take(&self, steps: &mut dyn Steps, index: Oid, step: Step<'_>) -> PgResult<()> {
+    fn run_step(&self, steps: &mut dyn TransactionSteps, index: Oid, step: Step<'_>) -> PgResult<()> {
         match step {
-            Step::Raise(state) => mark_index(steps.tx(), index, |row| state.store(row)),
-            Step::Lower(state) => mark_index(steps.tx(), index, |row| state.min(State::of(row)).store(row)),
+            Step::Raise(state) => update_index_row(steps.tx(), index, |row| state.store(row)),
+            Step::Lower(state) => {
+                update_index_row(steps.tx(), index, |row| state.min(IndexState::from_row(row)).store(row))
+            }
             Step::WaitForWriters => self.wait(steps, LockMode::Share, WAITING_FOR_WRITERS),
             Step::WaitForUsers(phase) => self.wait(steps, LockMode::AccessExclusive, phase),
             Step::Fill(fill) => self.fill(steps, index, fill),
-            Step::ExchangeWith(old) => exchange(steps.tx(), old, index),
+            Step::ExchangeWith(old) => swap_storage(steps.tx(), old, index),
             Step::Remove => self.remove(steps.tx(), index),
         }
     }
 
-    fn wait(&self, steps: &mut dyn Steps, mode: LockMode, phase: u32) -> PgResult<()> {
+    fn wait(&self, steps: &mut dyn TransactionSteps, mode: LockMode, phase: u32) -> PgResult<()> {
         self.backend.progress.set(Param::INDEX_PHASE, phase);
         steps.commit()?;
         steps.tx().ensure_transaction()?;
         wait_for_lockers(steps.tx(), self.table, mode)
     }
 
-    fn fill(&self, steps: &mut dyn Steps, index: Oid, fill: Fill) -> PgResult<()> {
+    fn fill(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: FillMode) -> PgResult<()> {
         let Err(error) = fill_index(steps.tx(), self.table, index, fill) else {
-            return mark_index(steps.tx(), index, |row| row.indcheckxmin |= fill == Fill::Missing);
+            return update_index_row(steps.tx(), index, |row| row.indcheckxmin |= fill == FillMode::Missing);
         };
         // The build failed. Lower the state so that writers no longer maintain the index or fail because of it.
         steps.abort();
         steps.tx().ensure_transaction()?;
-        self.take(steps, index, Step::Lower(State::Live))?;
+        self.run_step(steps, index, Step::Lower(IndexState::Live))?;
         steps.commit()?;
         Err(error)
     }
@@ -179,7 +186,7 @@ impl TableHeld {
     }
 }
 
-impl Drop for TableHeld {
+impl Drop for SessionTableLock {
     fn drop(&mut self) {
         self.engine.locks().release_one(&self.backend, self.tag, LockMode::ShareUpdateExclusive);
     }
@@ -188,23 +195,27 @@ impl Drop for TableHeld {
 /// Waits for all transactions that currently hold a lock on the table that conflicts with `mode`. It first waits for
 /// this session's commit to be durable, so later transactions see it.
 pub(crate) fn wait_for_lockers(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<()> {
-    let (engine, backend) = (&tx.facts.shared.engine, &tx.facts.backend);
-    engine.pool().wait_durable(backend.dependency())?;
+    let (engine, backend) = (&tx.session_info.shared.engine, &tx.session_info.backend);
+    engine.pool().wait_durable(backend.dependency_lsn())?;
     engine.locks().wait_for_holders(
         backend,
-        LockTag::Relation { database: tx.facts.database, relation: table },
+        LockTag::Relation { database: tx.session_info.database, relation: table },
         mode,
     )
 }
 
-pub(crate) fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
+pub(crate) fn update_index_row(
+    tx: Transaction<'_>,
+    index: Oid,
+    change: impl FnOnce(&mut PgIndex),
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_index(index, change)
 }
 
 /// Swaps the storage of two indexes, and the flags that describe it. Writers maintain both, so it does not matter which
 /// index they associate with which storage.
-fn exchange(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
+fn swap_storage(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
     // Lock the indexes too, because ALTER INDEX locks only the index and not its table.
     for index in [old.oid, new] {
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::ShareUpdateExclusive)?;
@@ -215,7 +226,7 @@ fn exchange(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
     for (to, from) in [(old, &*new), (&*new, old)] {
         ddl.change_relation(to.oid, |row| row.relfilenode = from.node.0)?;
         ddl.change_index(to.oid, |row| {
-            State::of(&from.row).store(row);
+            IndexState::from_row(&from.row).store(row);
             row.indcheckxmin = from.row.indcheckxmin;
         })?;
     }

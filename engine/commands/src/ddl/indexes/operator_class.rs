@@ -5,23 +5,25 @@
 
 mod members;
 
+use crate::ddl::creation_target;
 use crate::ddl::data_types::collation;
-use crate::ddl::place_for;
-use crate::ddl::routines::function_parameters::type_of;
+use crate::ddl::routines::function_parameters::resolve_type_oid;
 use members::Family;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgOpclass, PgOpfamily};
 use redoubt_catalog::{BTREE, HASH, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{CreateOperatorClass, ObjectName, ObjectRef, OrderingStatement, Persistence};
+use redoubt_sql::tree::{
+    CollationOrOpclassStatement, CreateOperatorClass, ObjectName, ObjectRef, Persistence,
+};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::is_built_in;
 
 /// Executes a DDL statement for a collation, an operator class or an operator family.
-pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> PgResult<()> {
-    use OrderingStatement as S;
+pub fn define_ordering(tx: Transaction<'_>, statement: &CollationOrOpclassStatement) -> PgResult<()> {
+    use CollationOrOpclassStatement as S;
     tx.ensure_transaction()?;
     let scope = &StatementScope::current(tx)?;
     match statement {
@@ -33,26 +35,27 @@ pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> Pg
         S::CreateClass(create) => create_class(scope, create),
         S::CreateFamily(target) => {
             let (namespace, method) = (
-                place_for(scope, &target.name, Persistence::Permanent)?.namespace,
-                method_of(scope, target)?,
+                creation_target(scope, &target.name, Persistence::Permanent)?.namespace,
+                resolve_method(scope, target)?,
             );
             check_superuser(scope, "create an operator family")?;
-            check_unused(scope, class::OPFAMILY, method, namespace, &target.name)?;
+            check_name_unused(scope, class::OPFAMILY, method, namespace, &target.name)?;
             create_family(scope, method, namespace, &target.name).map(drop)
         }
-        S::AddToFamily(target, members) => to_alter(scope, target)?.add(members),
-        S::DropFromFamily(target, members) => to_alter(scope, target)?.remove(members),
+        S::AddToFamily(target, members) => family_to_alter(scope, target)?.add(members),
+        S::DropFromFamily(target, members) => family_to_alter(scope, target)?.remove(members),
     }
 }
 
 /// Finds the operator class or family that a statement names. `catalog` selects which of the two.
 pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef) -> PgResult<ObjectAddress> {
-    named(scope, catalog, method_of(scope, target)?, &target.name).map(|oid| ObjectAddress::new(catalog, oid))
+    find_by_name(scope, catalog, resolve_method(scope, target)?, &target.name)
+        .map(|oid| ObjectAddress::new(catalog, oid))
 }
 
 /// Checks that a B-tree operator class can be used for keys. A user-defined class must have its type's built-in order
 /// or, if `may_be_reversed`, the reverse.
-pub(crate) fn check_makes_keys(
+pub(crate) fn check_usable_for_keys(
     scope: &StatementScope<'_>,
     class: &PgOpclass,
     may_be_reversed: bool,
@@ -60,7 +63,7 @@ pub(crate) fn check_makes_keys(
     if is_built_in(class.oid) || class.opcmethod != BTREE || is_native(scope, class)? {
         return Ok(());
     }
-    let order = scope.catalog().borrowed_order(class.opcfamily, class.opcintype)?;
+    let order = scope.catalog().derived_order(class.opcfamily, class.opcintype)?;
     if order.is_some_and(|order| may_be_reversed || !order.is_reversed) {
         return Ok(());
     }
@@ -74,8 +77,8 @@ struct Method<'a> {
     name: &'a str,
 }
 
-fn method_of<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<Method<'a>> {
-    let name = target.of.as_ref().map_or("", |method| method.last().as_str());
+fn resolve_method<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<Method<'a>> {
+    let name = target.parent.as_ref().map_or("", |method| method.last().as_str());
     let row = scope
         .catalog()
         .access_method_by_name(name)?
@@ -85,11 +88,11 @@ fn method_of<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<
     })
 }
 
-fn word(catalog: Oid) -> &'static str {
+fn object_kind_name(catalog: Oid) -> &'static str {
     if catalog == class::OPCLASS { "operator class" } else { "operator family" }
 }
 
-fn in_schemas(
+fn find_in_schemas(
     scope: &StatementScope<'_>,
     catalog: Oid,
     method: Method<'_>,
@@ -110,15 +113,20 @@ fn in_schemas(
     Ok(schemas.iter().find_map(|schema| found.iter().find(|(own, _)| own == schema)).map(|(_, oid)| *oid))
 }
 
-fn named(scope: &StatementScope<'_>, catalog: Oid, method: Method<'_>, name: &ObjectName) -> PgResult<Oid> {
+fn find_by_name(
+    scope: &StatementScope<'_>,
+    catalog: Oid,
+    method: Method<'_>,
+    name: &ObjectName,
+) -> PgResult<Oid> {
     let schemas = match scope.schema_of(name)? {
         Some(schema) => vec![schema],
         None => scope.path.clone(),
     };
-    in_schemas(scope, catalog, method, &schemas, name)?.ok_or_else(|| {
+    find_in_schemas(scope, catalog, method, &schemas, name)?.ok_or_else(|| {
         let message = format!(
             "{} \"{}\" does not exist for access method \"{}\"",
-            word(catalog),
+            object_kind_name(catalog),
             name.dotted(),
             method.name
         );
@@ -126,19 +134,19 @@ fn named(scope: &StatementScope<'_>, catalog: Oid, method: Method<'_>, name: &Ob
     })
 }
 
-fn check_unused(
+fn check_name_unused(
     scope: &StatementScope<'_>,
     catalog: Oid,
     method: Method<'_>,
     schema: Oid,
     name: &ObjectName,
 ) -> PgResult<()> {
-    if in_schemas(scope, catalog, method, &[schema], name)?.is_none() {
+    if find_in_schemas(scope, catalog, method, &[schema], name)?.is_none() {
         return Ok(());
     }
     let message = format!(
         "{} \"{}\" for access method \"{}\" already exists",
-        word(catalog),
+        object_kind_name(catalog),
         name.last().name,
         method.name
     );
@@ -146,19 +154,19 @@ fn check_unused(
 }
 
 pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
-    if scope.facts().superuser() {
+    if scope.session_info().superuser() {
         Ok(())
     } else {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {action}")))
     }
 }
 
-fn to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
-    let method = method_of(scope, target)?;
+fn family_to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
+    let method = resolve_method(scope, target)?;
     if let Some(schema) = scope.schema_of(&target.name)? {
         scope.check_schema_usage(schema)?;
     }
-    let oid = named(scope, class::OPFAMILY, method, &target.name)?;
+    let oid = find_by_name(scope, class::OPFAMILY, method, &target.name)?;
     check_superuser(scope, "alter an operator family")?;
     Ok(Family { scope, oid, name: &target.name, method, class: None })
 }
@@ -170,7 +178,7 @@ fn create_family(
     name: &ObjectName,
 ) -> PgResult<Oid> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let (oid, owner) = (ddl.allocate_oid()?, scope.facts().user_oid());
+    let (oid, owner) = (ddl.allocate_oid()?, scope.session_info().user_oid());
     let row = PgOpfamily {
         oid,
         opfmethod: method.oid,
@@ -178,20 +186,30 @@ fn create_family(
         opfnamespace: namespace,
         opfowner: owner,
     };
-    let goes_with = &[ObjectAddress::new(class::ACCESS_METHOD, method.oid)];
-    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, goes_with, ..ObjectTies::default() })?;
+    let automatic = &[ObjectAddress::new(class::ACCESS_METHOD, method.oid)];
+    ddl.create_object(
+        &row,
+        oid,
+        &ObjectDependencies { namespace, owner, automatic, ..ObjectDependencies::default() },
+    )?;
     Ok(oid)
 }
 
 fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgResult<()> {
     let name = &create.class.name;
-    let (namespace, method) =
-        (place_for(scope, name, Persistence::Permanent)?.namespace, method_of(scope, &create.class)?);
+    let (namespace, method) = (
+        creation_target(scope, name, Persistence::Permanent)?.namespace,
+        resolve_method(scope, &create.class)?,
+    );
     check_superuser(scope, "create an operator class")?;
-    check_unused(scope, class::OPCLASS, method, namespace, name)?;
-    let input = type_of(&create.input, scope)?;
-    let stored =
-        create.storage.as_ref().map(|name| type_of(name, scope)).transpose()?.filter(|oid| *oid != input);
+    check_name_unused(scope, class::OPCLASS, method, namespace, name)?;
+    let input = resolve_type_oid(&create.input, scope)?;
+    let stored = create
+        .storage
+        .as_ref()
+        .map(|name| resolve_type_oid(name, scope))
+        .transpose()?
+        .filter(|oid| *oid != input);
     if stored.is_some() && matches!(method.oid, BTREE | HASH) {
         let message =
             format!("storage type cannot be different from data type for access method \"{}\"", method.name);
@@ -209,13 +227,14 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         return Err(PgError::new(code::DUPLICATE_OBJECT, message)
             .detail(format!("Operator class \"{}\" already is the default.", other.opcname)));
     }
-    let family = match (&create.family, in_schemas(scope, class::OPFAMILY, method, &[namespace], name)?) {
-        (Some(family), _) => named(scope, class::OPFAMILY, method, family)?,
+    let family = match (&create.family, find_in_schemas(scope, class::OPFAMILY, method, &[namespace], name)?)
+    {
+        (Some(family), _) => find_by_name(scope, class::OPFAMILY, method, family)?,
         (None, Some(namesake)) => namesake,
         (None, None) => create_family(scope, method, namespace, name)?,
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let (oid, owner) = (ddl.allocate_oid()?, scope.facts().user_oid());
+    let (oid, owner) = (ddl.allocate_oid()?, scope.session_info().user_oid());
     let row = PgOpclass {
         oid,
         opcmethod: method.oid,
@@ -227,9 +246,9 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         opcdefault: create.is_default,
         opckeytype: stored.unwrap_or(0),
     };
-    let (needs, goes_with) =
+    let (normal, automatic) =
         (&[input, row.opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
-    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, goes_with, part_of: None })?;
+    ddl.create_object(&row, oid, &ObjectDependencies { namespace, owner, normal, automatic, part_of: None })?;
     Family { scope, oid: family, name: create.family.as_ref().unwrap_or(name), method, class: Some(&row) }
         .add(&create.members)?;
     // A domain is sorted and hashed with its base type's operator class, so its own default class is never used.

@@ -1,10 +1,10 @@
 //! REINDEX: rebuilds indexes from their tables. The new storage replaces the old when the transaction commits.
 
-use crate::ddl::index_builds::index_build::{Build, Fill, fill_index, show_build};
+use crate::ddl::index_builds::index_build::{FillMode, IndexBuildCommand, fill_index, start_build_progress};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::rewrite::rebuild_index;
-use crate::ddl::tables::truncate::in_use;
+use crate::ddl::tables::truncate::in_use_error;
 use crate::options::option_boolean;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgClass;
@@ -26,9 +26,9 @@ pub fn reindex(
 ) -> PgResult<()> {
     let options = &ReindexOptions::read(options)?;
     if options.concurrently {
-        return Err(redoubt_statement::transaction::not_from_inside("REINDEX CONCURRENTLY"));
+        return Err(redoubt_statement::transaction::not_top_level_error("REINDEX CONCURRENTLY"));
     }
-    let name = &or_database(tx, name);
+    let name = &name_or_current_database(tx, name);
     if matches!(kind, ReindexKind::Index | ReindexKind::Table) {
         tx.ensure_transaction()?;
         if crate::ddl::tables::toast::reindex(tx, kind, name, options)? {
@@ -46,17 +46,17 @@ pub fn reindex(
             let scope = StatementScope::current(tx)?;
             check_may_maintain(&scope, &table)?;
             if table.kind == 'p' {
-                tx.check_outside("REINDEX TABLE")?;
+                tx.check_outside_block("REINDEX TABLE")?;
                 return reindex_each(
                     tx,
                     options,
-                    scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid),
+                    scope.catalog().all_inheritors(table.oid)?.into_iter().map(|(oid, _)| oid),
                 );
             }
             reindex_table(tx, options, &table)
         }
         ReindexKind::Schema | ReindexKind::Database | ReindexKind::System => {
-            tx.check_outside(match kind {
+            tx.check_outside_block(match kind {
                 ReindexKind::Schema => "REINDEX SCHEMA",
                 ReindexKind::System => "REINDEX SYSTEM",
                 _ => "REINDEX DATABASE",
@@ -76,12 +76,12 @@ fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::syn
         return lock_existing(tx, name, LockMode::Share);
     }
     check_may_maintain(&scope, &seen)?;
-    lock_existing(tx, name, lock_for(seen.oid))
+    lock_existing(tx, name, reindex_lock_mode(seen.oid))
 }
 
 /// Returns the name given to REINDEX, or the current database's name if there is none.
-pub(crate) fn or_database(tx: Transaction<'_>, name: Option<&ObjectName>) -> ObjectName {
-    let database = redoubt_sql::tree::Ident { name: tx.facts.database_name.clone(), pos: 0 };
+pub(crate) fn name_or_current_database(tx: Transaction<'_>, name: Option<&ObjectName>) -> ObjectName {
+    let database = redoubt_sql::tree::Ident { name: tx.session_info.database_name.clone(), pos: 0 };
     name.cloned().unwrap_or_else(|| ObjectName { parts: vec![database] })
 }
 
@@ -94,9 +94,9 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
     };
     check_may_maintain(&scope, &seen)?;
     if seen.kind == 'I' {
-        tx.check_outside("REINDEX INDEX")?;
+        tx.check_outside_block("REINDEX INDEX")?;
         tx.lock_relation(&scope, index.table, LockMode::Share)?;
-        for (oid, _) in scope.catalog().tree_of(index.oid)? {
+        for (oid, _) in scope.catalog().all_inheritors(index.oid)? {
             if let Some(part) = scope.catalog().index_by_oid(oid)?
                 && scope.relation(oid)?.kind == 'i'
             {
@@ -107,7 +107,7 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         return Ok(());
     }
     // Lock the table too, because queries that use an index lock only its table.
-    tx.lock_relation(&scope, index.table, lock_for(index.table))?;
+    tx.lock_relation(&scope, index.table, reindex_lock_mode(index.table))?;
     if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
         return reindex_index(tx, options, name);
     }
@@ -117,10 +117,13 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
 fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // Lock out running queries, because the index storage that they read is about to be replaced.
-    tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
+    tx.lock_relation(&scope, table.oid, reindex_lock_mode(table.oid))?;
     let table = StatementScope::current(tx)?.relation(table.oid)?;
     if table.indexes.is_empty() {
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
+        tx.send_notice(
+            code::SUCCESSFUL_COMPLETION,
+            format!("table \"{}\" has no indexes to reindex", table.name),
+        );
         return Ok(());
     }
     table.indexes.iter().try_for_each(|index| options.rebuild(tx, table.oid, *index))
@@ -134,7 +137,7 @@ fn reindex_each(
     tables: impl IntoIterator<Item = Oid>,
 ) -> PgResult<()> {
     for oid in tables {
-        tx.lock_relation(&StatementScope::current(tx)?, oid, lock_for(oid))?;
+        tx.lock_relation(&StatementScope::current(tx)?, oid, reindex_lock_mode(oid))?;
         let table = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
         if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
             reindex_table(tx, options, &table)?;
@@ -158,14 +161,15 @@ pub(crate) fn tables_to_reindex(
         ObjectAddress::new(class::NAMESPACE, schema)
     } else if name == scope.database_name() {
         classes.retain(|class| (is_built_in(class.oid)) == (kind == ReindexKind::System));
-        ObjectAddress::new(class::DATABASE, tx.facts.database)
+        ObjectAddress::new(class::DATABASE, tx.session_info.database)
     } else {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "can only reindex the currently open database",
         ));
     };
-    let may_all = tx.facts.superuser() || scope.catalog().maintains_everything(tx.facts.user_oid())?;
+    let may_all =
+        tx.session_info.superuser() || scope.catalog().has_pg_maintain(tx.session_info.user_oid())?;
     if !may_all {
         check_object_owner(&scope, whole, false)?;
     }
@@ -180,7 +184,7 @@ pub(crate) fn tables_to_reindex(
 
 /// Returns the lock mode for reindexing a table. A system catalog's indexes keep their storage, so queries need not be
 /// blocked.
-fn lock_for(table: Oid) -> LockMode {
+fn reindex_lock_mode(table: Oid) -> LockMode {
     if is_system_relation(table) { LockMode::Share } else { LockMode::AccessExclusive }
 }
 
@@ -222,9 +226,9 @@ impl ReindexOptions {
 
     fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
         if tx.is_writing_to(table) {
-            return Err(in_use("REINDEX INDEX", &StatementScope::current(tx)?.relation(index)?.name));
+            return Err(in_use_error("REINDEX INDEX", &StatementScope::current(tx)?.relation(index)?.name));
         }
-        let _shown = show_build(tx, Build::Reindex, table, index);
+        let _shown = start_build_progress(tx, IndexBuildCommand::Reindex, table, index);
         if !is_system_relation(table) {
             rebuild_index(tx, table, index)?;
         } else if self.tablespace.is_some() {
@@ -236,7 +240,7 @@ impl ReindexOptions {
         } else {
             // A system index's storage is located by a fixed number before any catalog can be read, so it cannot be
             // replaced. Only add the missing entries.
-            fill_index(tx, table, index, Fill::Missing)?;
+            fill_index(tx, table, index, FillMode::Missing)?;
         }
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).change_index(index, |row| {
@@ -250,11 +254,11 @@ impl ReindexOptions {
         if let Some(journal) = &mut *tx.catalog.journal().lock() {
             journal.reindexed.push(ObjectAddress::relation(index));
         }
-        self.tablespace
-            .iter()
-            .try_for_each(|name| crate::ddl::databases::tablespace::place(tx, index, Some(name)))?;
+        self.tablespace.iter().try_for_each(|name| {
+            crate::ddl::databases::tablespace::assign_tablespace(tx, index, Some(name))
+        })?;
         if self.verbose {
-            crate::vacuum::inform(tx, format!("index \"{}\" was reindexed", found.name));
+            crate::vacuum::report_info(tx, format!("index \"{}\" was reindexed", found.name));
         }
         Ok(())
     }

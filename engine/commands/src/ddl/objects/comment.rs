@@ -2,7 +2,7 @@
 
 use super::find_object::find_object;
 use super::lookup::lock_existing;
-use crate::ddl::data_types::cast::cast_between;
+use crate::ddl::data_types::cast::find_cast;
 use crate::ddl::roles::owner::{check_object_owner, owner_of};
 use crate::ddl::roles::role::{may_create_roles, role_named};
 use redoubt_analyze::resolve_type_name;
@@ -11,9 +11,9 @@ use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CommentTarget, ObjectName, ObjectRef, ObjectType, TypeName};
-use redoubt_statement::object_names::{not_for, relation_words};
+use redoubt_statement::object_names::{relation_display_name, unsupported_relkind_detail};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
@@ -40,7 +40,7 @@ pub fn comment_on(
             };
             ObjectAddress::new(class::DATABASE, row.oid)
         }
-        _ => address_of(&scope, object, target)?,
+        _ => resolve_comment_target(&scope, object, target)?,
     };
     check_may_comment(&scope, address)?;
     if address.class != class::RELATION
@@ -52,21 +52,21 @@ pub fn comment_on(
 }
 
 /// Resolves the object named in COMMENT or ALTER EXTENSION.
-pub(crate) fn address_of(
+pub(crate) fn resolve_comment_target(
     scope: &StatementScope<'_>,
     object: ObjectType,
     target: &CommentTarget,
 ) -> PgResult<ObjectAddress> {
     Ok(match target {
-        CommentTarget::Object(named) => commented(scope, object, named)?,
-        CommentTarget::Type(name) => commented_type(scope, object, name)?,
+        CommentTarget::Object(named) => resolve_object_target(scope, object, named)?,
+        CommentTarget::Type(name) => resolve_type_target(scope, object, name)?,
         CommentTarget::Cast { source, target } => {
-            let of = |name| with_analysis(scope, |context| resolve_type_name(name, context));
+            let of = |name| with_analyze_context(scope, |context| resolve_type_name(name, context));
             let (from, to) = (of(source)?.0, of(target)?.0);
-            cast_between(scope, from, to)?
+            find_cast(scope, from, to)?
         }
         CommentTarget::DomainConstraint { constraint, domain } => {
-            let domain = commented_type(scope, ObjectType::Domain, domain)?;
+            let domain = resolve_type_target(scope, ObjectType::Domain, domain)?;
             check_object_owner(scope, domain, false)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
             let found = ddl.find_constraint(0, domain.object, constraint.as_str())?;
@@ -86,12 +86,12 @@ pub(crate) fn address_of(
     })
 }
 
-fn commented_type(
+fn resolve_type_target(
     scope: &StatementScope<'_>,
     object: ObjectType,
     name: &TypeName,
 ) -> PgResult<ObjectAddress> {
-    let oid = crate::ddl::routines::function_parameters::type_of(name, scope)?;
+    let oid = crate::ddl::routines::function_parameters::resolve_type_oid(name, scope)?;
     if object == ObjectType::Domain && !crate::ddl::is_domain(scope, oid)? {
         let shown = scope.catalog().format_type(oid, None, &scope.path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a domain")));
@@ -99,22 +99,32 @@ fn commented_type(
     Ok(ObjectAddress::type_(oid))
 }
 
-fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef) -> PgResult<ObjectAddress> {
+fn resolve_object_target(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
     use ObjectType as O;
     let name = &target.name;
     Ok(match object {
         O::Table | O::Index | O::Sequence | O::View | O::MaterializedView | O::ForeignTable => {
-            ObjectAddress::relation(commented_relation(scope.tx, object, name)?.oid)
+            ObjectAddress::relation(resolve_relation_target(scope.tx, object, name)?.oid)
         }
-        O::Column => commented_column(scope.tx, name)?,
-        O::TableConstraint | O::Rule | O::Trigger | O::Policy => commented_part(scope, object, target)?,
+        O::Column => resolve_column_target(scope.tx, name)?,
+        O::TableConstraint | O::Rule | O::Trigger | O::Policy => {
+            resolve_subobject_target(scope, object, target)?
+        }
         O::Role => ObjectAddress::new(class::ROLE, role_named(scope, name.last().as_str())?),
-        O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
+        O::Extension => resolve_object_by_name(scope, class::EXTENSION, name)?,
         other => find_object(scope, other, target)?,
     })
 }
 
-fn commented_relation(tx: Transaction<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Arc<Relation>> {
+fn resolve_relation_target(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+) -> PgResult<Arc<Relation>> {
     let relation = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
     let (what, kinds) = match object {
         ObjectType::Table => ("a table", "rp"),
@@ -131,7 +141,7 @@ fn commented_relation(tx: Transaction<'_>, object: ObjectType, name: &ObjectName
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
 }
 
-fn commented_column(tx: Transaction<'_>, name: &ObjectName) -> PgResult<ObjectAddress> {
+fn resolve_column_target(tx: Transaction<'_>, name: &ObjectName) -> PgResult<ObjectAddress> {
     let [qualifiers @ .., column] = name.parts.as_slice() else {
         return Err(PgError::internal("a name has at least one part"));
     };
@@ -149,18 +159,20 @@ fn commented_column(tx: Transaction<'_>, name: &ObjectName) -> PgResult<ObjectAd
     })?;
     if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
         let message = format!("cannot set comment on relation \"{}\"", relation.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)));
+        return Err(
+            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind))
+        );
     }
     Ok(ObjectAddress::column(relation.oid, attnum))
 }
 
 /// Resolves a constraint, rule, trigger or policy of a relation.
-fn commented_part(
+fn resolve_subobject_target(
     scope: &StatementScope<'_>,
     object: ObjectType,
     target: &ObjectRef,
 ) -> PgResult<ObjectAddress> {
-    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a part of a relation names it"))?;
+    let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a part of a relation names it"))?;
     let relation = lock_existing(scope.tx, of, LockMode::AccessShare)?;
     let name = target.name.last().as_str();
     let (class, word, whose, oid) = match object {
@@ -185,8 +197,8 @@ fn commented_part(
         let message = format!("{word} \"{name}\" for {whose} \"{}\" does not exist", relation.name);
         PgError::new(code::UNDEFINED_OBJECT, message)
     })?;
-    if !scope.facts().superuser()
-        && !scope.catalog().has_privileges_of(scope.facts().user_oid(), relation.owner)?
+    if !scope.session_info().superuser()
+        && !scope.catalog().has_privileges_of(scope.session_info().user_oid(), relation.owner)?
     {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
@@ -196,19 +208,19 @@ fn commented_part(
     Ok(ObjectAddress::new(class, oid))
 }
 
-pub(crate) fn commented_by_name(
+pub(crate) fn resolve_object_by_name(
     scope: &StatementScope<'_>,
     class: Oid,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     let schema = scope.schema_of(name)?;
-    let path = match scope.tx.refuses(Leniency::UnqualifiedTemporaryObjects) {
+    let path = match scope.tx.rejects(Leniency::UnqualifiedTemporaryObjects) {
         true => scope.catalog().routine_path(&scope.path),
         false => scope.path.clone(),
     };
     let found = scope.catalog().object_named(class, schema, &path, name.last().as_str())?;
     let (oid, word) = found;
-    let shown = relation_words(name);
+    let shown = relation_display_name(name);
     let message = match class {
         class::COLLATION => format!("collation \"{shown}\" for encoding \"UTF8\" does not exist"),
         _ => format!("{word} \"{shown}\" does not exist"),
@@ -220,7 +232,7 @@ pub(crate) fn commented_by_name(
 /// Checks that the current role may comment on an object. That requires ownership, or superuser for objects that have
 /// no owner.
 pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
-    if scope.facts().superuser() {
+    if scope.session_info().superuser() {
         return Ok(());
     }
     match object.class {
@@ -230,12 +242,12 @@ pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
                 "SUPERUSER attribute".into()
             } else if !may_create_roles(scope)? {
                 "CREATEROLE attribute".into()
-            } else if !scope.catalog().is_admin_of(scope.facts().user_oid(), role.oid)? {
+            } else if !scope.catalog().is_admin_of(scope.session_info().user_oid(), role.oid)? {
                 format!("ADMIN option on role \"{}\"", role.rolname)
             } else {
                 return Ok(());
             };
-            Err(crate::ddl::roles::role::denied("permission denied".into())
+            Err(crate::ddl::roles::role::permission_denied("permission denied".into())
                 .detail(format!("The current user must have the {needed}.")))
         }
         class::ROLE if may_create_roles(scope)? => Ok(()),
@@ -249,7 +261,7 @@ pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
             let described = scope.catalog().describe_object(object, &scope.path)?;
             let owner = scope.catalog().object_owner(object)?;
             if let Some(owner) = owner
-                && scope.catalog().has_privileges_of(scope.facts().user_oid(), owner)?
+                && scope.catalog().has_privileges_of(scope.session_info().user_oid(), owner)?
             {
                 return Ok(());
             }

@@ -1,6 +1,6 @@
 //! Parses the `(name = value, ...)` attribute lists that define types, aggregates and operators.
 
-use crate::ddl::routines::function_parameters::type_of;
+use crate::ddl::routines::function_parameters::resolve_type_oid;
 use crate::options::option_boolean;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
@@ -49,7 +49,7 @@ impl<'a> Definition<'a> {
 
     pub(crate) fn text(&self, name: &str) -> PgResult<Option<String>> {
         let Some(option) = self.get(name) else { return Ok(None) };
-        option.string().map(Some).ok_or_else(|| needs(option, "a parameter"))
+        option.string().map(Some).ok_or_else(|| requires_value_error(option, "a parameter"))
     }
 
     pub(crate) fn boolean(&self, name: &str) -> PgResult<bool> {
@@ -60,21 +60,22 @@ impl<'a> Definition<'a> {
         match self.get(name).map(|option| (option, &option.value)) {
             None => Ok(0),
             Some((_, Some(DefValue::Integer(value)))) => Ok(*value),
-            Some((option, _)) => Err(needs(option, "an integer value")),
+            Some((option, _)) => Err(requires_value_error(option, "an integer value")),
         }
     }
 
     pub(crate) fn type_name(&self, name: &str, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
-            Some(DefValue::Type(like)) if name == "like" => type_of(like, scope)
+            Some(DefValue::Type(like)) if name == "like" => resolve_type_oid(like, scope)
                 .map(Some)
-                .map_err(|error| crate::ddl::revised_position(error.at(Some(like.pos)))),
-            Some(DefValue::Type(name)) => type_of(name, scope).map(Some),
+                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(like.pos)))),
+            Some(DefValue::Type(name)) => resolve_type_oid(name, scope).map(Some),
             Some(DefValue::String(text)) => {
-                type_of(&TypeName::plain(plain(text, option.pos), Vec::new()), scope).map(Some)
+                resolve_type_oid(&TypeName::plain(unqualified_name(text, option.pos), Vec::new()), scope)
+                    .map(Some)
             }
-            None => Err(needs(option, "a parameter")),
+            None => Err(requires_value_error(option, "a parameter")),
             Some(_) => {
                 let message = format!("argument of {} must be a type name", option.name.name);
                 Err(PgError::new(code::SYNTAX_ERROR, message))
@@ -91,7 +92,7 @@ impl<'a> Definition<'a> {
     pub(crate) fn operator(&self, name: &str) -> PgResult<Option<OpName>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
-            None => Err(needs(option, "a parameter")),
+            None => Err(requires_value_error(option, "a parameter")),
             Some(DefValue::Operator(name)) => Ok(Some(name.clone())),
             Some(other) => Ok(Some(OpName::bare(&other.text()))),
         }
@@ -99,16 +100,16 @@ impl<'a> Definition<'a> {
 }
 
 /// Builds the error for an attribute that lacks the required kind of value.
-pub(crate) fn needs(option: &DefElem, what: &str) -> PgError {
+pub(crate) fn requires_value_error(option: &DefElem, what: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("{} requires {what}", option.name.name))
 }
 
 /// Returns an option's value as a function name (PostgreSQL's `defGetQualifiedName`).
 pub(crate) fn function_name(option: &DefElem) -> PgResult<ObjectName> {
     match &option.value {
-        None => Err(needs(option, "a parameter")),
+        None => Err(requires_value_error(option, "a parameter")),
         Some(DefValue::Type(name)) => Ok(name.name.clone()),
-        Some(DefValue::String(text)) => Ok(plain(text, option.pos)),
+        Some(DefValue::String(text)) => Ok(unqualified_name(text, option.pos)),
         Some(_) => {
             let message = format!("argument of {} must be a name", option.name.name);
             Err(PgError::new(code::SYNTAX_ERROR, message))
@@ -116,6 +117,6 @@ pub(crate) fn function_name(option: &DefElem) -> PgResult<ObjectName> {
     }
 }
 
-fn plain(text: &str, pos: usize) -> ObjectName {
+fn unqualified_name(text: &str, pos: usize) -> ObjectName {
     ObjectName { parts: vec![Ident { name: text.into(), pos }] }
 }

@@ -3,19 +3,19 @@
 
 use super::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::ddl::tables::truncate::{check_storage_not_in_use, in_use};
+use crate::ddl::tables::truncate::{check_storage_not_in_use, in_use_error};
 use redoubt_catalog::WriteStore;
-use redoubt_catalog::ddl::{Behavior, Ddl, Dropped, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DropResult, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::transaction::{Transaction, not_from_inside};
+use redoubt_statement::transaction::{Transaction, not_top_level_error};
 
 /// Implements DROP for objects within a database.
 pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
     if drop.concurrently {
         // A top-level CONCURRENTLY statement goes to `concurrent_index.rs`, so this one is nested.
-        return Err(not_from_inside("DROP INDEX CONCURRENTLY"));
+        return Err(not_top_level_error("DROP INDEX CONCURRENTLY"));
     }
     tx.ensure_transaction()?;
     let mut addresses = Vec::with_capacity(drop.targets.len());
@@ -31,7 +31,7 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
                 let missing = match drop.object {
                     // PostgreSQL words the notice differently from the error.
                     ObjectType::Trigger | ObjectType::Policy => {
-                        match (error.message().rsplit_once("\" for table \""), &target.of) {
+                        match (error.message().rsplit_once("\" for table \""), &target.parent) {
                             (Some((object, _)), Some(table)) => {
                                 let table =
                                     Vec::from_iter(table.parts.iter().map(|part| part.as_str())).join(".");
@@ -41,10 +41,12 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
                         }
                     }
                     ObjectType::Collation => error.message().replace(" for encoding \"UTF8\"", ""),
-                    _ if error.code() == code::UNDEFINED_FUNCTION => missing_as_written(drop.object, target),
+                    _ if error.code() == code::UNDEFINED_FUNCTION => {
+                        missing_routine_message(drop.object, target)
+                    }
                     _ => error.message().to_string(),
                 };
-                tx.note(code::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+                tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
             }
             Err(error) => return Err(error),
         }
@@ -58,16 +60,17 @@ pub(crate) fn drop_and_report(
     objects: &[ObjectAddress],
     behavior: DropBehavior,
 ) -> PgResult<()> {
-    let dropped = drop_unused(scope, |ddl| ddl.drop_objects(objects, behavior_of(behavior)))?;
+    let dropped =
+        drop_checking_not_in_use(scope, |ddl| ddl.drop_objects(objects, to_catalog_behavior(behavior)))?;
     dropped.notices.into_iter().for_each(|notice| scope.tx.notice(notice));
     crate::ddl::columns::reshape::after_drop(scope.tx, &dropped.objects)
 }
 
 /// Runs a drop, and fails if it included a table or index that a query of this session is still using.
-pub(crate) fn drop_unused(
+pub(crate) fn drop_checking_not_in_use(
     scope: &StatementScope<'_>,
-    drop: impl FnOnce(Ddl<'_>) -> PgResult<Dropped>,
-) -> PgResult<Dropped> {
+    drop: impl FnOnce(Ddl<'_>) -> PgResult<DropResult>,
+) -> PgResult<DropResult> {
     let mut used = Vec::new();
     for oid in scope.tx.storage_in_use() {
         used.extend(scope.catalog().relation_by_oid(oid)?);
@@ -75,18 +78,20 @@ pub(crate) fn drop_unused(
     let dropped = drop(Ddl::new(scope.store(), &scope.path))?;
     let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
     match dropped.objects.iter().find_map(find) {
-        Some(used) => Err(in_use(if used.kind == 'i' { "DROP INDEX" } else { "DROP TABLE" }, &used.name)),
+        Some(used) => {
+            Err(in_use_error(if used.kind == 'i' { "DROP INDEX" } else { "DROP TABLE" }, &used.name))
+        }
         None => Ok(dropped),
     }
 }
 
 /// Builds the "does not exist" message for a routine or operator, with the argument types as written in the statement.
-fn missing_as_written(object: ObjectType, target: &ObjectRef) -> String {
+fn missing_routine_message(object: ObjectType, target: &ObjectRef) -> String {
     let types = target.args.iter().flatten().map(|arg| &arg.type_name);
     let types: Vec<String> =
         types.map(|ty| ty.name.dotted() + if ty.array_bounds.is_empty() { "" } else { "[]" }).collect();
     let list = if object == ObjectType::Operator { String::new() } else { format!("({})", types.join(",")) };
-    format!("{} {}{list} does not exist", object.tag_words().to_lowercase(), target.name.dotted())
+    format!("{} {}{list} does not exist", object.tag_name().to_lowercase(), target.name.dotted())
 }
 
 /// Finds and locks the object to drop. The lookup is repeated after locking, because the name may refer to a different
@@ -98,7 +103,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
         let address = find_object(&scope, drop.object, target)?;
         if drop.if_exists
             && address.class == class::PROC
-            && redoubt_catalog::rows::PgProc::gives_way(address.object)
+            && redoubt_catalog::rows::PgProc::is_displaceable(address.object)
         {
             // Treat this built-in function as absent: the script means its own function of that name, which it is about
             // to create.
@@ -111,7 +116,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             if address.class == class::RELATION
                 && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
             {
-                check_storage_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_words()))?;
+                check_storage_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_name()))?;
             }
             return Ok(address);
         }
@@ -119,7 +124,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
         if let Some((_, schema, _)) = crate::ddl::roles::owner::owner_of(&scope, address)?
             && scope.own_temporary_schema() == Some(schema)
         {
-            tx.txn().note_temporary_use();
+            tx.txn().mark_used_temporary();
         }
         scope.store().lock_for_drop(address)?;
         locked = Some(address);
@@ -137,10 +142,10 @@ pub(crate) fn check_may_drop(scope: &StatementScope<'_>, address: ObjectAddress)
 }
 
 /// Converts the parser's CASCADE or RESTRICT to the catalog crate's type.
-pub(crate) fn behavior_of(behavior: DropBehavior) -> Behavior {
+pub(crate) fn to_catalog_behavior(behavior: DropBehavior) -> DeletionBehavior {
     match behavior {
-        DropBehavior::Restrict => Behavior::Restrict,
-        DropBehavior::Cascade => Behavior::Cascade,
+        DropBehavior::Restrict => DeletionBehavior::Restrict,
+        DropBehavior::Cascade => DeletionBehavior::Cascade,
     }
 }
 

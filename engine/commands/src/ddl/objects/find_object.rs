@@ -1,6 +1,6 @@
 //! Resolves the object named in a DROP, ALTER, COMMENT or GRANT.
 
-use super::comment::commented_by_name;
+use super::comment::resolve_object_by_name;
 use crate::ddl::routines::operator::operator_named;
 use crate::ddl::tables::trigger::find_trigger;
 use redoubt_catalog::Type;
@@ -8,7 +8,7 @@ use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, ObjectRef, ObjectType, ParameterMode};
-use redoubt_statement::object_names::kind_word;
+use redoubt_statement::object_names::relkind_name;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
@@ -32,12 +32,12 @@ pub(crate) fn find_object(
         }
         O::Type | O::Domain => find_type_object(scope, object, &target.name),
         O::Function | O::Procedure | O::Routine | O::Aggregate => find_function_object(scope, object, target),
-        O::Collation => commented_by_name(scope, class::COLLATION, &target.name),
+        O::Collation => resolve_object_by_name(scope, class::COLLATION, &target.name),
         O::OperatorClass => crate::ddl::indexes::operator_class::find(scope, class::OPCLASS, target),
         O::OperatorFamily => crate::ddl::indexes::operator_class::find(scope, class::OPFAMILY, target),
         O::Operator => operator_named(scope, target),
-        O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, &target.name),
-        O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
+        O::TextSearchConfiguration => resolve_object_by_name(scope, class::TS_CONFIG, &target.name),
+        O::TextSearchDictionary => resolve_object_by_name(scope, class::TS_DICT, &target.name),
         O::Policy => crate::ddl::tables::policy::find_policy(scope, target),
         O::Trigger => find_trigger(scope, target),
         O::Extension => crate::ddl::extension::find_extension(scope, target.name.last().as_str()),
@@ -69,7 +69,7 @@ fn find_relation_object(
     };
     if !kinds.contains(&relation.kind) {
         let message = format!("\"{}\" is not {} {word}", relation.name, article(word));
-        let actual = kind_word(relation.kind);
+        let actual = relkind_name(relation.kind);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(format!(
             "Use DROP {} to remove {} {actual}.",
             actual.to_uppercase(),
@@ -176,8 +176,12 @@ fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Ve
         }
         let name = &parameter.type_name;
         let shell = crate::ddl::routines::function_parameters::shell_type(name, scope)?;
-        types
-            .push(shell.map_or_else(|| crate::ddl::routines::function_parameters::type_of(name, scope), Ok)?);
+        types.push(
+            shell.map_or_else(
+                || crate::ddl::routines::function_parameters::resolve_type_oid(name, scope),
+                Ok,
+            )?,
+        );
     }
     Ok(types)
 }

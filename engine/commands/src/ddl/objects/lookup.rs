@@ -18,12 +18,12 @@ pub(crate) fn lock_by_name(
     tx: Transaction<'_>,
     name: &ObjectName,
     mode: LockMode,
-    allowed: bool,
+    missing_ok: bool,
 ) -> PgResult<Option<Arc<Relation>>> {
     let mut locked = 0;
     loop {
         let scope = StatementScope::current(tx)?;
-        let found = match allowed {
+        let found = match missing_ok {
             true => scope.find_relation(name)?,
             false => Some(scope.relation_named(name)?),
         };
@@ -50,7 +50,7 @@ pub(crate) fn lock_existing(
 /// refreshed by such a lock, so the caller must take a new one.
 pub(crate) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: LockMode) -> PgResult<bool> {
     let is_shared = redoubt_catalog::system_catalog(address.class).is_some_and(|catalog| catalog.shared);
-    let database = if is_shared { 0 } else { tx.facts.database };
+    let database = if is_shared { 0 } else { tx.session_info.database };
     let tag = LockTag::Object { database, class: address.class, object: address.object, sub: 0 };
     Ok(tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired)
 }
@@ -64,7 +64,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 /// Checks ownership of a child table that ALTER TABLE reaches through its parent, unless
 /// `Leniency::AlterOthersChildren` applies.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !tx.refuses(Leniency::AlterOthersChildren) {
+    if !tx.rejects(Leniency::AlterOthersChildren) {
         return Ok(());
     }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
@@ -82,12 +82,12 @@ pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
 /// Checks that the current role owns a relation or has MAINTAIN on it. For an index, the check applies to its table.
 pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
     let table = scope.catalog().index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
-    if scope.catalog().may_maintain(scope.facts().user_oid(), &scope.relation(table)?.class)? {
+    if scope.catalog().may_maintain(scope.session_info().user_oid(), &scope.relation(table)?.class)? {
         return Ok(());
     }
     if Behavior::MaintainPrivilege.is_on() {
-        let kind = redoubt_statement::object_names::kind_word(relation.kind);
-        return Err(crate::ddl::roles::role::denied(format!(
+        let kind = redoubt_statement::object_names::relkind_name(relation.kind);
+        return Err(crate::ddl::roles::role::permission_denied(format!(
             "permission denied for {kind} {}",
             relation.name
         )));

@@ -42,7 +42,7 @@ pub fn set_schema(
     }
     if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index | O::ForeignTable)
     {
-        return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_words())));
+        return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_name())));
     }
     let found = relation_to_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
     let Some(relation) = found else { return Ok(()) };
@@ -54,7 +54,11 @@ pub fn set_schema(
         );
     }
     if let Some(table) = table_of_sequence(&scope, &relation)? {
-        return Err(linked("cannot move an owned sequence into another schema", &relation, &table));
+        return Err(linked_sequence_error(
+            "cannot move an owned sequence into another schema",
+            &relation,
+            &table,
+        ));
     }
     let schema = scope.schema_named(new_schema)?;
     scope.check_may_create_in(schema)?;
@@ -102,11 +106,11 @@ pub fn alter_owner(
     ) {
         return crate::ddl::text_search::set_owner(tx, object, target, new_owner);
     }
-    if super::named_object::class_of(object).is_some() {
+    if super::named_object::catalog_for_object_type(object).is_some() {
         return super::named_object::set_owner(tx, object, target, new_owner);
     }
     if object != ObjectType::Schema {
-        return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_words())));
+        return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_name())));
     }
     let scope = StatementScope::current(tx)?;
     let oid = scope.schema_named(target.name.last().as_str())?;
@@ -116,7 +120,7 @@ pub fn alter_owner(
         return Ok(());
     }
     check_object_owner(&scope, ObjectAddress::new(class::NAMESPACE, oid), false)?;
-    check_may_become(&scope, owner)?;
+    check_can_set_role(&scope, owner)?;
     check_may_create_in_database(&scope)?;
     Ddl::new(scope.store(), &scope.path).change_schema_owner(oid, owner)
 }
@@ -140,23 +144,27 @@ pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleS
     }
     if let Some(table) = table_of_sequence(&scope, &relation)? {
         let message = format!("cannot change owner of sequence \"{}\"", relation.name);
-        return Err(linked(&message, &relation, &table));
+        return Err(linked_sequence_error(&message, &relation, &table));
     }
-    if !tx.facts.superuser() {
-        check_may_become(&scope, owner)?;
+    if !tx.session_info.superuser() {
+        check_can_set_role(&scope, owner)?;
         // The new owner must have the CREATE privilege on the relation's schema.
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.ok_or_else(|| PgError::internal("a relation's schema has gone"))?;
-        if !scope.role_may_in_schema(owner, &schema, Privileges::CREATE)? {
+        if !scope.role_has_schema_privilege(owner, &schema, Privileges::CREATE)? {
             let message = format!("permission denied for schema {}", schema.nspname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
     }
-    give_relation(&scope, &relation, owner)
+    set_relation_owner(&scope, &relation, owner)
 }
 
 /// Sets the owner of a relation, its indexes and its columns' sequences.
-pub(crate) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, owner: Oid) -> PgResult<()> {
+pub(crate) fn set_relation_owner(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    owner: Oid,
+) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.lock_listed(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
     ddl.change_relation_owner(relation.oid, owner)?;
@@ -166,8 +174,8 @@ pub(crate) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, own
     Ok(())
 }
 
-pub(crate) fn check_may_become(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    if scope.catalog().may_set_role(scope.facts().user_oid(), role)? {
+pub(crate) fn check_can_set_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    if scope.catalog().may_set_role(scope.session_info().user_oid(), role)? {
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;
@@ -192,7 +200,7 @@ fn table_of_sequence(
     owned.map(|row| scope.relation(row.refobjid)).transpose()
 }
 
-fn linked(message: &str, sequence: &Relation, table: &Relation) -> PgError {
+fn linked_sequence_error(message: &str, sequence: &Relation, table: &Relation) -> PgError {
     let detail = format!("Sequence \"{}\" is linked to table \"{}\".", sequence.name, table.name);
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail)
 }

@@ -1,13 +1,13 @@
 //! Code shared by event triggers, publications, foreign data wrappers, servers, statistics objects, tablespaces and
 //! large objects: statement dispatch, lookup by name, and ownership.
 
-use super::comment::commented_by_name;
-use super::move_object::check_may_become;
+use super::comment::resolve_object_by_name;
+use super::move_object::check_can_set_role;
 use crate::ddl::data_types::transform;
 use crate::ddl::databases::tablespace;
 use crate::ddl::roles::role::role_oid;
 use crate::ddl::tables::statistics;
-use crate::ddl::text_search::lock_own;
+use crate::ddl::text_search::lock_owned_object;
 use crate::ddl::views::rule;
 use crate::ddl::{event_trigger, foreign, publication};
 use redoubt_catalog::acl::{AclObject, Privileges};
@@ -21,7 +21,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// Executes a DDL statement for a rule or for one of this module's object types.
-pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgResult<()> {
+pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgResult<()> {
     use ObjectStatement as S;
     tx.ensure_transaction()?;
     match statement {
@@ -47,7 +47,7 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
         }
         S::ImportForeignSchema(import) => foreign::import_schema(tx, import),
         S::Subscription { name, action, options } => {
-            crate::ddl::subscription::statement(tx, name, action, options)
+            crate::ddl::subscription::execute_statement(tx, name, action, options)
         }
         S::CreateAccessMethod { name, for_tables, handler } => {
             crate::ddl::indexes::access_method::create(tx, name, *for_tables, handler)
@@ -72,13 +72,13 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
             transform::create(tx, name, *or_replace, functions)
         }
         S::DropTransform { name, if_exists, behavior } => transform::remove(tx, name, *if_exists, *behavior),
-        S::MoveAll { object, from, owners, to, nowait } => {
+        S::MoveAllInTablespace { object, from, owners, to, nowait } => {
             tablespace::move_all(tx, *object, [from, to], owners, *nowait)
         }
     }
 }
 
-const KINDS: &[(ObjectType, Oid)] = &[
+const OBJECT_CATALOGS: &[(ObjectType, Oid)] = &[
     (ObjectType::AccessMethod, class::ACCESS_METHOD),
     (ObjectType::Conversion, class::CONVERSION),
     (ObjectType::EventTrigger, class::EVENT_TRIGGER),
@@ -94,8 +94,8 @@ const KINDS: &[(ObjectType, Oid)] = &[
     (ObjectType::TextSearchTemplate, class::TS_TEMPLATE),
 ];
 
-pub(crate) fn class_of(object: ObjectType) -> Option<Oid> {
-    KINDS.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
+pub(crate) fn catalog_for_object_type(object: ObjectType) -> Option<Oid> {
+    OBJECT_CATALOGS.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
 }
 
 pub(crate) fn find(
@@ -103,10 +103,10 @@ pub(crate) fn find(
     object: ObjectType,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
-    match class_of(object) {
-        None => Err(PgError::unsupported(format!("{} as the object of a statement", object.tag_words()))),
+    match catalog_for_object_type(object) {
+        None => Err(PgError::unsupported(format!("{} as the object of a statement", object.tag_name()))),
         Some(class::LARGE_OBJECT) => find_large_object(scope, name.last().as_str()),
-        Some(class) => commented_by_name(scope, class, name),
+        Some(class) => resolve_object_by_name(scope, class, name),
     }
 }
 
@@ -115,21 +115,23 @@ pub(crate) fn find_large_object(scope: &StatementScope<'_>, number: &str) -> PgR
     Ok(ObjectAddress::new(class::LARGE_OBJECT, scope.catalog().large_object(oid)?.oid))
 }
 
-pub(crate) fn bare(name: &Ident) -> ObjectRef {
+pub(crate) fn unqualified_ref(name: &Ident) -> ObjectRef {
     ObjectRef::named(ObjectName { parts: vec![name.clone()] })
 }
 
 /// Finds the catalog row of an object that is not in a schema, by name.
-pub(crate) fn row_named<R: redoubt_catalog::rows::CatalogRow>(
+pub(crate) fn find_row_by_name<R: redoubt_catalog::rows::CatalogRow>(
     scope: &StatementScope<'_>,
     name: &Ident,
 ) -> PgResult<R> {
-    scope.catalog().row_by_oid(commented_by_name(scope, R::CATALOG.oid, &bare(name).name)?.object)
+    scope
+        .catalog()
+        .row_by_oid(resolve_object_by_name(scope, R::CATALOG.oid, &unqualified_ref(name).name)?.object)
 }
 
-/// Whether the name is available for a new object. If it is taken, this fails or, with `may_skip`, sends a notice and
-/// returns false.
-pub(crate) fn is_free(
+/// Whether the name is available for a new object. If it is taken, this fails or, with `has_existence_clause`, sends a
+/// notice and returns false.
+pub(crate) fn check_name_available(
     scope: &StatementScope<'_>,
     class: Oid,
     schema: Option<Oid>,
@@ -143,12 +145,12 @@ pub(crate) fn is_free(
         crate::ddl::extension::check_may_skip(scope, class, found)?;
     }
     let error = PgError::new(code::DUPLICATE_OBJECT, format!("{word} \"{}\" already exists", name.name));
-    skipping(scope.tx, may_skip, Err(error)).map(|()| false)
+    skip_with_notice(scope.tx, may_skip, Err(error)).map(|()| false)
 }
 
-/// Implements IF EXISTS and IF NOT EXISTS: with `may_skip`, turns an undefined-object or duplicate-object error into a
-/// notice.
-pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>) -> PgResult<()> {
+/// Implements IF EXISTS and IF NOT EXISTS: with `has_existence_clause`, turns an undefined-object or duplicate-object
+/// error into a notice.
+pub(crate) fn skip_with_notice(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>) -> PgResult<()> {
     match result {
         Err(error)
             if may_skip && [code::UNDEFINED_OBJECT, code::DUPLICATE_OBJECT].contains(&error.code()) =>
@@ -158,7 +160,7 @@ pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>
             } else {
                 code::SUCCESSFUL_COMPLETION
             };
-            tx.note(state, format!("{}, skipping", error.message()));
+            tx.send_notice(state, format!("{}, skipping", error.message()));
             Ok(())
         }
         other => other,
@@ -167,7 +169,7 @@ pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>
 
 /// Checks that the current role is a superuser. `what` is the object type with its article, such as "an event trigger".
 pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
-    if tx.facts.superuser() {
+    if tx.session_info.superuser() {
         return Ok(());
     }
     let word = what.split_once(' ').map_or(what, |(_, word)| word);
@@ -191,7 +193,7 @@ pub(crate) fn owner_of(
         let table = scope.relation(catalog.row_by_oid::<PgRewrite>(address.object)?.ev_class)?;
         return Ok(Some((table.owner, 0, format!("relation {}", table.name))));
     }
-    if KINDS.iter().all(|(_, class)| *class != address.class) {
+    if OBJECT_CATALOGS.iter().all(|(_, class)| *class != address.class) {
         return Ok(None);
     }
     // Only superusers may change objects that have no owner.
@@ -246,18 +248,22 @@ pub(crate) fn set_owner(
     if object == ObjectType::ForeignDataWrapper {
         check_superuser(tx, "change owner of", "a foreign-data wrapper", target.name.last())?;
     }
-    let (scope, address) = lock_own(tx, object, target)?;
+    let (scope, address) = lock_owned_object(tx, object, target)?;
     let new = role_oid(&scope, owner)?;
     let Some((_, schema, _)) = owner_of(&scope, address)?.filter(|(old, ..)| *old != new) else {
         return Ok(());
     };
-    check_may_become(&scope, new)?;
+    check_can_set_role(&scope, new)?;
     crate::ddl::data_types::type_definition::check_owner_may_create(&scope, new, schema)?;
-    give(&scope, address, new)
+    transfer_ownership(&scope, address, new)
 }
 
 /// Changes an object's owner, after checking that the new owner would be allowed to create it.
-pub(crate) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oid) -> PgResult<()> {
+pub(crate) fn transfer_ownership(
+    scope: &StatementScope<'_>,
+    address: ObjectAddress,
+    owner: Oid,
+) -> PgResult<()> {
     let catalog = scope.catalog();
     let reserved = match address.class {
         class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_on() => {
@@ -266,13 +272,14 @@ pub(crate) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oi
         class::SUBSCRIPTION => Some("a subscription"),
         class::EVENT_TRIGGER => Some("an event trigger"),
         class::FOREIGN_DATA_WRAPPER => Some("a foreign-data wrapper"),
-        _ if scope.facts().superuser() => None,
+        _ if scope.session_info().superuser() => None,
         class::FOREIGN_SERVER => {
             let wrapper = catalog.row_by_oid::<PgForeignServer>(address.object)?.srvfdw;
             check_may_use(scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper).map(|()| None)?
         }
         class::PUBLICATION => {
-            let database = catalog.row_by_oid::<redoubt_catalog::rows::PgDatabase>(scope.facts().database)?;
+            let database =
+                catalog.row_by_oid::<redoubt_catalog::rows::PgDatabase>(scope.session_info().database)?;
             let held =
                 catalog.privileges(owner, AclObject::Database, database.datdba, database.datacl.as_ref())?;
             if !held.contains(Privileges::CREATE) {

@@ -1,7 +1,7 @@
 //! `pg_get_object_address`, the inverse of `pg_identify_object_as_address`.
 
-use super::comment::address_of;
-use super::named_object::row_named;
+use super::comment::resolve_comment_target;
+use super::named_object::find_row_by_name;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{
@@ -21,7 +21,7 @@ use redoubt_version::Behavior;
 /// command tags.
 fn object_type(kind: &str) -> PgResult<ObjectType> {
     use ObjectType::*;
-    const TAGGED: &[ObjectType] = &[
+    const TYPES_NAMED_BY_TAG: &[ObjectType] = &[
         AccessMethod,
         Aggregate,
         Cast,
@@ -66,11 +66,11 @@ fn object_type(kind: &str) -> PgResult<ObjectType> {
         "foreign-data wrapper" => ForeignDataWrapper,
         "statistics object" => Statistics,
         _ if kind.ends_with(" column") || matches!(kind, "toast table" | "composite type") => {
-            return Err(invalid(format!("unsupported object type \"{kind}\"")));
+            return Err(invalid_parameter(format!("unsupported object type \"{kind}\"")));
         }
         _ => {
-            let found = TAGGED.iter().find(|object| object.tag_words().to_lowercase() == kind);
-            *found.ok_or_else(|| invalid(format!("unrecognized object type \"{kind}\"")))?
+            let found = TYPES_NAMED_BY_TAG.iter().find(|object| object.tag_name().to_lowercase() == kind);
+            *found.ok_or_else(|| invalid_parameter(format!("unrecognized object type \"{kind}\"")))?
         }
     })
 }
@@ -88,17 +88,18 @@ pub fn object_address(
             return family_member(scope, &kind[..8], names, args);
         }
         "default value" => {
-            let column = named(scope, ObjectType::Column, names, args)?;
+            let column = resolve_named_object(scope, ObjectType::Column, names, args)?;
             let oid = scope.relation(column.object)?.default_of(column.sub as i16).map(|default| default.oid);
             (class::ATTRDEF, oid, format!("default value for column \"{}\"", names.join(".")))
         }
         "user mapping" => {
-            let ([user], [server]) = (exactly(names, "name")?, exactly(args, "argument")?);
+            let ([user], [server]) = (expect_length(names, "name")?, expect_length(args, "argument")?);
             let role =
                 if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
             let mut found = Vec::<PgUserMapping>::new();
             if let Some(role) = role {
-                let key = [role, row_named::<PgForeignServer>(scope, &ident(server))?.oid].map(Datum::Oid);
+                let key =
+                    [role, find_row_by_name::<PgForeignServer>(scope, &ident(server))?.oid].map(Datum::Oid);
                 found = catalog.probe(index::USER_MAPPING_USER, &key)?;
             }
             (
@@ -108,13 +109,13 @@ pub fn object_address(
             )
         }
         "default acl" => {
-            let ([objects], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
+            let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
             let letter = objects.chars().next().unwrap_or(' ');
             if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
-                return Err(invalid(format!("unrecognized default ACL object type \"{letter}\"")));
+                return Err(invalid_parameter(format!("unrecognized default ACL object type \"{letter}\"")));
             }
             let key = (
-                row_named::<PgAuthid>(scope, &ident(user))?.oid,
+                find_row_by_name::<PgAuthid>(scope, &ident(user))?.oid,
                 names.get(1).map_or(Ok(0), |name| scope.schema_named(name))?,
                 letter,
             );
@@ -126,13 +127,13 @@ pub fn object_address(
         }
         "publication relation" | "publication namespace" => {
             if kind == "publication namespace" {
-                exactly::<1>(names, "name")?;
+                expect_length::<1>(names, "name")?;
             }
-            let ([name], names) = (exactly(args, "argument")?, at_least(names, 1)?);
-            let publication = || row_named::<PgPublication>(scope, &ident(name)).map(|row| row.oid);
+            let ([name], names) = (expect_length(args, "argument")?, expect_min_length(names, 1)?);
+            let publication = || find_row_by_name::<PgPublication>(scope, &ident(name)).map(|row| row.oid);
             let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
             if kind == "publication relation" {
-                let table = scope.relation_named(&name_of(names))?.oid;
+                let table = scope.relation_named(&object_name(names))?.oid;
                 (
                     class::PUBLICATION_REL,
                     catalog.published_table(publication()?, table)?.map(|row| row.oid),
@@ -147,22 +148,25 @@ pub fn object_address(
                 )
             }
         }
-        _ => return named(scope, object_type(kind)?, names, args),
+        _ => return resolve_named_object(scope, object_type(kind)?, names, args),
     };
-    existing(class, oid, &what)
+    require_found(class, oid, &what)
 }
 
-fn named(
+fn resolve_named_object(
     scope: &StatementScope<'_>,
     object: ObjectType,
     names: &[&str],
     args: &[&str],
 ) -> PgResult<ObjectAddress> {
     use ObjectType as O;
-    let (name, argument) =
-        (|| exactly(names, "name").map(|[name]| name), || exactly(args, "argument").map(|[arg]| arg));
-    let mut target = ObjectRef::named(name_of(at_least(names, 1)?));
-    let special = |target| address_of(scope, object, &target).map_err(redoubt_analyze::without_position);
+    let (name, argument) = (
+        || expect_length(names, "name").map(|[name]| name),
+        || expect_length(args, "argument").map(|[arg]| arg),
+    );
+    let mut target = ObjectRef::named(object_name(expect_min_length(names, 1)?));
+    let special =
+        |target| resolve_comment_target(scope, object, &target).map_err(redoubt_analyze::without_position);
     match object {
         O::Type => return special(CommentTarget::Type(parse_type_name(name()?)?)),
         O::Cast => {
@@ -184,13 +188,13 @@ fn named(
         O::Database => {
             return Ok(ObjectAddress::new(
                 class::DATABASE,
-                row_named::<PgDatabase>(scope, &ident(name()?))?.oid,
+                find_row_by_name::<PgDatabase>(scope, &ident(name()?))?.oid,
             ));
         }
         O::Extension => {
             return Ok(ObjectAddress::new(
                 class::EXTENSION,
-                row_named::<PgExtension>(scope, &ident(name()?))?.oid,
+                find_row_by_name::<PgExtension>(scope, &ident(name()?))?.oid,
             ));
         }
         O::AccessMethod
@@ -206,20 +210,20 @@ fn named(
         | O::Tablespace => name().map(drop)?,
         O::Function | O::Procedure | O::Aggregate | O::Operator => {
             if object == O::Operator {
-                exactly::<2>(args, "argument")?;
+                expect_length::<2>(args, "argument")?;
             }
             target.args = Some(args.iter().copied().map(parameter).collect::<PgResult<_>>()?);
         }
         O::OperatorClass | O::OperatorFamily => {
-            let (method, name) = at_least(names, 2)?.split_at(1);
-            (target.name, target.of) = (name_of(name), Some(name_of(method)));
+            let (method, name) = expect_min_length(names, 2)?.split_at(1);
+            (target.name, target.parent) = (object_name(name), Some(object_name(method)));
         }
         O::Rule | O::Trigger | O::Policy | O::TableConstraint => {
             let (table, name) = names.split_at(names.len() - 1);
             if table.is_empty() {
                 return Err(PgError::new(code::SYNTAX_ERROR, "must specify relation and object name"));
             }
-            (target.name, target.of) = (name_of(name), Some(name_of(table)));
+            (target.name, target.parent) = (object_name(name), Some(object_name(table)));
         }
         _ => {}
     }
@@ -233,20 +237,23 @@ fn family_member(
     args: &[&str],
 ) -> PgResult<ObjectAddress> {
     let ((family, number), [left, right]) =
-        (at_least(names, 3)?.split_at(names.len() - 1), exactly(args, "argument")?);
-    let (catalog, family) = (scope.catalog(), named(scope, ObjectType::OperatorFamily, family, &[])?);
+        (expect_min_length(names, 3)?.split_at(names.len() - 1), expect_length(args, "argument")?);
+    let (catalog, family) =
+        (scope.catalog(), resolve_named_object(scope, ObjectType::OperatorFamily, family, &[])?);
     let number: i16 = number[0].parse().unwrap_or(0);
-    let type_of = |name| named(scope, ObjectType::Type, &[name], &[]).map(|found| Datum::Oid(found.object));
+    let type_of = |name| {
+        resolve_named_object(scope, ObjectType::Type, &[name], &[]).map(|found| Datum::Oid(found.object))
+    };
     let key = [Datum::Oid(family.object), type_of(left)?, type_of(right)?, Datum::Int2(number)];
     let what =
         format!("{word} {number} ({left}, {right}) of {}", catalog.describe_object(family, &scope.path)?);
     match word {
-        "operator" => existing(
+        "operator" => require_found(
             class::AMOP,
             catalog.probe::<PgAmop>(index::AMOP_FAMILY, &key)?.pop().map(|row| row.oid),
             &what,
         ),
-        _ => existing(
+        _ => require_found(
             class::AMPROC,
             catalog.probe::<PgAmproc>(index::AMPROC_FAMILY, &key)?.pop().map(|row| row.oid),
             &what,
@@ -254,18 +261,18 @@ fn family_member(
     }
 }
 
-fn existing(class: Oid, oid: Option<Oid>, what: &str) -> PgResult<ObjectAddress> {
+fn require_found(class: Oid, oid: Option<Oid>, what: &str) -> PgResult<ObjectAddress> {
     let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("{what} does not exist"));
     Ok(ObjectAddress::new(class, oid.ok_or_else(missing)?))
 }
 
-fn exactly<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
-    list.try_into().map_err(|_| invalid(format!("{of} list length must be exactly {N}")))
+fn expect_length<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
+    list.try_into().map_err(|_| invalid_parameter(format!("{of} list length must be exactly {N}")))
 }
 
-fn at_least<'a>(names: &'a [&'a str], count: usize) -> PgResult<&'a [&'a str]> {
+fn expect_min_length<'a>(names: &'a [&'a str], count: usize) -> PgResult<&'a [&'a str]> {
     if names.len() < count {
-        Err(invalid(format!("name list length must be at least {count}")))
+        Err(invalid_parameter(format!("name list length must be at least {count}")))
     } else {
         Ok(names)
     }
@@ -280,10 +287,10 @@ fn ident(name: &str) -> Ident {
     Ident { name: name.into(), pos: 0 }
 }
 
-fn name_of(parts: &[&str]) -> ObjectName {
+fn object_name(parts: &[&str]) -> ObjectName {
     ObjectName { parts: parts.iter().copied().map(ident).collect() }
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_parameter(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

@@ -12,7 +12,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class, system_column};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ObjectName, ObjectType, Rename};
-use redoubt_statement::object_names::not_for;
+use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -44,13 +44,13 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         }
         O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
         O::Rule => crate::ddl::views::rule::rename(tx, &rename.target, rename.new_name.as_str()),
-        other if super::named_object::class_of(other).is_some() => {
+        other if super::named_object::catalog_for_object_type(other).is_some() => {
             if other == O::Tablespace {
                 crate::ddl::databases::tablespace::check_name(rename.new_name.as_str())?;
             }
             crate::ddl::text_search::rename(tx, other, &rename.target, rename.new_name.as_str())
         }
-        other => Err(PgError::unsupported(format!("ALTER {} RENAME", other.tag_words()))),
+        other => Err(PgError::unsupported(format!("ALTER {} RENAME", other.tag_name()))),
     }
 }
 
@@ -95,10 +95,12 @@ fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let Some(relation) = found else { return Ok(()) };
     if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'i' | 'I' | 'f' | 'p') {
         let message = format!("cannot rename columns of relation \"{}\"", relation.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)));
+        return Err(
+            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind))
+        );
     }
     if relation.class.reloftype != 0 {
-        return crate::ddl::tables::typed_table::refuse("rename column of");
+        return crate::ddl::tables::typed_table::reject_for_typed_table("rename column of");
     }
     if !relation.attributes.iter().any(|a| !a.attisdropped && *a.attname == *old.name) {
         if system_column(old.as_str()).is_some() && !matches!(relation.kind, 'v' | 'i') {
@@ -152,7 +154,7 @@ pub(crate) fn relation_to_alter(
     name: &ObjectName,
     object: ObjectType,
     mode: LockMode,
-    allowed: bool,
+    missing_ok: bool,
 ) -> PgResult<Option<Arc<Relation>>> {
     // Check before locking, so that an unprivileged role cannot queue for the lock and block others.
     let scope = StatementScope::current(tx)?;
@@ -160,9 +162,9 @@ pub(crate) fn relation_to_alter(
         check_alterable(&scope, &seen, object)?;
     }
     drop(scope);
-    let Some(relation) = lock_by_name(tx, name, mode, allowed)? else {
+    let Some(relation) = lock_by_name(tx, name, mode, missing_ok)? else {
         let message = format!("relation \"{}\" does not exist, skipping", name.last().name);
-        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
         return Ok(None);
     };
     let scope = StatementScope::current(tx)?;

@@ -1,17 +1,20 @@
 //! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
 
 use super::partition::{
-    check_default, note_partition, partitions, refuse_foreign_rows, set_default_partition,
+    check_default_partition, check_rows_within_bound, load_partitions, record_partition,
+    set_default_partition,
 };
 use super::partition_bound::{check_new_bound, resolve_bound};
-use super::partition_foreign_key::{disinherit_foreign_keys, inherit_foreign_keys};
+use super::partition_foreign_key::{detach_foreign_keys, inherit_foreign_keys};
 use super::partition_index::inherit_indexes;
-use super::partition_trigger::{disinherit_triggers, inherit_triggers};
-use super::referenced_partition::disinherit_references;
+use super::partition_trigger::{drop_cloned_triggers, inherit_triggers};
+use super::referenced_partition::detach_references;
 use crate::ddl::columns::identity::{shares_identities, update_identities};
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::{adopt_checks, adopt_columns, check_no_row_transitions, locked_tree};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::{
+    check_no_row_transitions, lock_inheritors, merge_columns_into_existing, merge_constraints_into_existing,
+};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
@@ -32,34 +35,34 @@ pub(crate) fn attach_partition(
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     check_attachable(&scope, parent, &table)?;
-    locked_tree(tx, table.oid, false)?;
+    lock_inheritors(tx, table.oid, false)?;
     // Queries on the parent are not blocked. Lock its default partition to wait for those that rely on that partition's
     // current bound.
     if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
-    let others = partitions(&scope, parent)?;
+    let others = load_partitions(&scope, parent)?;
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
     let parent = scope.relation(parent.oid)?;
     check_no_row_transitions(tx, &table, "a partition", "on partitions")?;
-    adopt_columns(&scope, &table, &parent)?;
-    adopt_checks(&scope, &table, &parent)?;
-    note_partition(&scope, table.oid, &parent, &others, &resolved)?;
+    merge_columns_into_existing(&scope, &table, &parent)?;
+    merge_constraints_into_existing(&scope, &table, &parent)?;
+    record_partition(&scope, table.oid, &parent, &others, &resolved)?;
     drop(scope);
-    disown_parts(tx, table.oid)?;
+    mark_as_inherited(tx, table.oid)?;
     update_identities(tx, table.oid)?;
     crate::ddl::tables::foreign_table::check_partition(tx, table.oid, &parent, false)?;
     inherit_indexes(tx, table.oid, &parent)?;
     inherit_triggers(tx, table.oid, parent.oid)?;
     inherit_foreign_keys(tx, table.oid, parent.oid, true)?;
-    let table = current(tx, table.oid)?;
-    refuse_foreign_rows(tx, &table, |name| {
+    let table = load_relation(tx, table.oid)?;
+    check_rows_within_bound(tx, &table, |name| {
         format!("partition constraint of relation \"{name}\" is violated by some row")
     })?;
-    match others.table.default_partition() {
-        Some(default) => check_default(tx, &others.tables[default], true),
+    match others.lookup.default_partition() {
+        Some(default) => check_default_partition(tx, &others.tables[default], true),
         None => Ok(()),
     }
 }
@@ -70,7 +73,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
         let message =
             format!("ALTER action ATTACH PARTITION cannot be performed on relation \"{}\"", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::not_for(table.kind)));
+            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
     }
     if table.class.relispartition {
         return wrong(format!("\"{}\" is already a partition", table.name));
@@ -84,7 +87,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
     if table.kind == 'r' && !scope.catalog().children_of(table.oid)?.is_empty() {
         return wrong("cannot attach inheritance parent as partition".into());
     }
-    if scope.catalog().tree_of(table.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
+    if scope.catalog().all_inheritors(table.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
         return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")
             .detail(format!("\"{}\" is already a child of \"{}\".", parent.name, table.name)));
     }
@@ -128,7 +131,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
 }
 
 /// Marks the columns and constraints that a partition shares with its parent as purely inherited.
-fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+fn mark_as_inherited(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let relation = scope.relation(table)?;
@@ -165,8 +168,8 @@ pub(crate) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResul
 pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     check_is_partition(parent, table)?;
     crate::ddl::tables::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
-    disinherit_triggers(tx, table)?;
-    disinherit_references(tx, table)?;
+    drop_cloned_triggers(tx, table)?;
+    detach_references(tx, table)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
@@ -174,7 +177,7 @@ pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &R
         set_default_partition(&ddl, parent.oid, 0)?;
     }
     ddl.remove_inheritance(table.oid, parent.oid)?;
-    ddl.forget_dependency(ObjectAddress::relation(table.oid), ObjectAddress::relation(parent.oid))?;
+    ddl.delete_dependency(ObjectAddress::relation(table.oid), ObjectAddress::relation(parent.oid))?;
     ddl.change_relation(table.oid, |row| {
         row.relispartition = false;
         row.relpartbound = None;
@@ -187,7 +190,7 @@ pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &R
     }
     table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
     update_identities(tx, table.oid)?;
-    disinherit_foreign_keys(tx, table)
+    detach_foreign_keys(tx, table)
 }
 
 /// Makes an index of a detached partition, and its constraint, independent of the parent's index.
@@ -198,10 +201,10 @@ fn detach_index(ddl: &Ddl<'_>, index: Oid) -> PgResult<()> {
         ddl.change_relation(index, |row| row.relispartition = false)?;
         let constraint = ddl.constraint_of_index(index)?;
         for kind in kinds {
-            ddl.forget_dependencies(ObjectAddress::relation(index), Some(kind), None)?;
+            ddl.delete_dependencies(ObjectAddress::relation(index), Some(kind), None)?;
             if let Some(constraint) = constraint {
                 let address = ObjectAddress::new(class::CONSTRAINT, constraint);
-                ddl.forget_dependencies(address, Some(kind), None)?;
+                ddl.delete_dependencies(address, Some(kind), None)?;
             }
         }
         if let Some(constraint) = constraint {

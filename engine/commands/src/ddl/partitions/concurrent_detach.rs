@@ -3,25 +3,25 @@
 //! detaches it. FINALIZE runs only the second.
 
 use super::attach_partition::{check_is_partition, remove_partition};
-use super::partition::partitions;
+use super::partition::load_partitions;
 use super::referenced_partition::check_not_referenced;
 use crate::ddl::constraints::check_constraint::{CheckSpec, add_checks};
-use crate::ddl::constraints::inherited_constraints::pass_check_on;
+use crate::ddl::constraints::inherited_constraints::propagate_check;
 use crate::ddl::indexes::index_states::wait_for_lockers;
 use crate::ddl::objects::lookup::lock_existing;
 use crate::ddl::objects::rename::relation_to_alter;
 use crate::ddl::tables::row_check::{constraints_imply, schema_of};
-use crate::steps::Steps;
+use crate::steps::TransactionSteps;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, deparse_expr};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgInherits;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_plan::CatalogFacts;
+use redoubt_plan::CatalogReader;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{printing, shape_of};
+use redoubt_statement::stored_text::{canonical_env, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag};
 
@@ -30,14 +30,14 @@ const FINALIZE_HINT: &str =
     "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.";
 
 /// Executes an ALTER TABLE if it is a DETACH PARTITION CONCURRENTLY, and returns whether it was.
-pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResult<bool> {
+pub fn detach_concurrently(steps: &mut dyn TransactionSteps, alter: &AlterTable) -> PgResult<bool> {
     let [command @ AlterTableCommand::DetachPartition { partition, concurrently: true, .. }] =
         &alter.commands[..]
     else {
         return Ok(false);
     };
     let (tx, mode) = (steps.tx(), LockMode::ShareUpdateExclusive);
-    tx.check_outside(STATEMENT)?;
+    tx.check_outside_block(STATEMENT)?;
     tx.ensure_transaction()?;
     let Some(parent) = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
     else {
@@ -45,21 +45,21 @@ pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResul
     };
     crate::ddl::tables::alter_actions::check_kind(command, &parent)?;
     let table = lock_existing(tx, partition, mode)?;
-    mark(tx, &parent, &table)?;
+    mark_detach_pending(tx, &parent, &table)?;
     keep_bound_as_check(tx, &table)?;
     steps.commit()?;
     let tx = steps.tx();
     tx.ensure_transaction()?;
     wait_for_lockers(tx, parent.oid, LockMode::AccessExclusive)?;
-    finish(tx, &parent, &table).map(|()| true)
+    complete_detach(tx, &parent, &table).map(|()| true)
 }
 
 /// Completes a pending detach. The transactions that may use the table as a partition must have ended.
-fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+fn complete_detach(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     let lock_again = |known: &Relation, mode, kind: &str| {
         tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
         let found = StatementScope::current(tx)?.catalog().relation_by_oid(known.oid)?;
-        found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
+        found.ok_or_else(|| prerequisite_error(format!("{kind} \"{}\" was removed concurrently", known.name)))
     };
     let parent = lock_again(parent, LockMode::ShareUpdateExclusive, "partitioned table")?;
     // Lock the referenced tables first, in the same order as cascading actions, which reach the partition until it is
@@ -78,14 +78,16 @@ pub(crate) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &Obj
     let table = lock_existing(tx, name, LockMode::AccessShare)?;
     check_pending(tx, parent, &table)?;
     // Wait only for lock holders that have a snapshot. The others will see the pending-detach mark.
-    let held =
-        (LockTag::Relation { database: tx.facts.database, relation: parent.oid }, LockMode::AccessExclusive);
-    tx.facts
-        .shared
-        .engine
-        .locks()
-        .wait_for_some_holders(&tx.facts.backend, held, &|other| other.xmin().is_some())?;
-    finish(tx, parent, &table)
+    let held = (
+        LockTag::Relation { database: tx.session_info.database, relation: parent.oid },
+        LockMode::AccessExclusive,
+    );
+    tx.session_info.shared.engine.locks().wait_for_some_holders(
+        &tx.session_info.backend,
+        held,
+        &|other| other.xmin().is_some(),
+    )?;
+    complete_detach(tx, parent, &table)
 }
 
 fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
@@ -93,7 +95,7 @@ fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> Pg
     if StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
         return Ok(());
     }
-    Err(not_ready(format!("cannot complete detaching partition \"{}\"", table.name))
+    Err(prerequisite_error(format!("cannot complete detaching partition \"{}\"", table.name))
         .detail("There's no pending concurrent detach."))
 }
 
@@ -102,14 +104,14 @@ pub(crate) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> 
     if !StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
         return Ok(());
     }
-    Err(not_ready(format!("cannot alter partition \"{}\" with an incomplete detach", table.name))
+    Err(prerequisite_error(format!("cannot alter partition \"{}\" with an incomplete detach", table.name))
         .hint(FINALIZE_HINT))
 }
 
 /// Marks an attached partition as pending detach.
-fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
-    if partitions(&StatementScope::current(tx)?, parent)?.table.default_partition().is_some() {
-        return Err(not_ready(
+fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    if load_partitions(&StatementScope::current(tx)?, parent)?.lookup.default_partition().is_some() {
+        return Err(prerequisite_error(
             "cannot detach partitions concurrently when a default partition exists".into(),
         ));
     }
@@ -122,7 +124,7 @@ fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()
             "partition \"{}\" already pending detach in partitioned table \"{schema}.{}\"",
             other.name, parent.name
         );
-        return Err(not_ready(message).hint(FINALIZE_HINT));
+        return Err(prerequisite_error(message).hint(FINALIZE_HINT));
     }
     Ddl::new(scope.store(), &scope.path).change(
         redoubt_catalog::index_oids::INHERITS_RELID,
@@ -138,8 +140,8 @@ fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()
 /// partition. A hash bound refers to the parent, so it is omitted.
 fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let env = printing(&scope);
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let env = canonical_env(&scope);
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
     let mut parts = Vec::new();
     for condition in facts.partition_conditions(table)? {
         match condition {
@@ -167,9 +169,9 @@ fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     after
         .checks()
         .filter(|row| table.checks().all(|old| old.oid != row.oid))
-        .try_for_each(|row| pass_check_on(tx, row, false))
+        .try_for_each(|row| propagate_check(tx, row, false))
 }
 
-fn not_ready(message: String) -> PgError {
+fn prerequisite_error(message: String) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

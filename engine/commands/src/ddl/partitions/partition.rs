@@ -6,11 +6,11 @@ use super::partition_foreign_key::inherit_foreign_keys;
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::inherit_triggers;
 use crate::ddl::columns::inherited_columns::definition_of_column;
-use crate::ddl::columns::new_column::{Constraints, new_column};
+use crate::ddl::columns::new_column::{CollectedConstraints, new_column};
 use crate::ddl::objects::lookup::lock_existing;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::merge_parents::merge_parents;
-use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified, schema_of};
+use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified_table_name, schema_of};
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgPartitionedTable;
@@ -18,7 +18,7 @@ use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::partition::PartitionBound;
-use redoubt_plan::{CatalogFacts, Partitions};
+use redoubt_plan::{CatalogReader, Partitions};
 use redoubt_sql::tree::{self as ast, ColumnDef, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::store_expression;
@@ -73,17 +73,17 @@ pub(crate) fn check_partitioned(tx: Transaction<'_>, parent: &Relation, persiste
 pub(crate) fn columns_of_partition(
     scope: &StatementScope<'_>,
     parent: &Arc<Relation>,
-    said: &[&ColumnDef],
-    constraints: &mut Constraints,
+    column_options: &[&ColumnDef],
+    constraints: &mut CollectedConstraints,
 ) -> PgResult<Vec<NewColumn>> {
-    for (at, column) in said.iter().enumerate() {
-        if said[..at].iter().any(|other| other.name == column.name) {
+    for (at, column) in column_options.iter().enumerate() {
+        if column_options[..at].iter().any(|other| other.name == column.name) {
             let message = format!("column \"{}\" specified more than once", column.name.name);
             return Err(PgError::new(code::DUPLICATE_COLUMN, message));
         }
     }
     let mut columns = merge_parents(scope.tx, std::slice::from_ref(parent), Vec::new(), constraints)?;
-    for column in said {
+    for column in column_options {
         let name = column.name.as_str();
         let Some(at) = columns.iter().position(|known| &*known.name == name) else {
             let message = format!("column \"{name}\" does not exist");
@@ -93,19 +93,23 @@ pub(crate) fn columns_of_partition(
         let row = row.ok_or_else(|| PgError::internal("a partition has a column of its own"))?;
         let mut typed = (*column).clone();
         typed.type_name = definition_of_column(scope.tx, parent, row)?.type_name;
-        let mut own = Constraints::default();
+        let mut own = CollectedConstraints::default();
         let new = new_column(scope, &typed, at, &parent.name, &mut own)?;
         columns[at].not_null |= new.not_null;
         if !own.identities.is_empty() {
             let message = "identity columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if new.generated != '\0' && scope.tx.refuses(Leniency::ChildGenerationExpression) {
+        if new.generated != '\0' && scope.tx.rejects(Leniency::ChildGenerationExpression) {
             let message = "generated columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         if redoubt_version::Behavior::VirtualColumns.is_on() {
-            crate::ddl::columns::generated::check_own_column(&columns[at], &new, !own.defaults.is_empty())?;
+            crate::ddl::columns::generated::check_child_column_generation(
+                &columns[at],
+                &new,
+                !own.defaults.is_empty(),
+            )?;
         }
         if own.defaults.iter().any(|(of, _)| *of == at) {
             constraints.defaults.retain(|(of, _)| *of != at);
@@ -116,19 +120,19 @@ pub(crate) fn columns_of_partition(
 }
 
 /// Makes a new table a partition: checks and stores its bound, and clones the parent's indexes and triggers.
-pub(crate) fn join_parent(
+pub(crate) fn attach_new_partition(
     tx: Transaction<'_>,
     table: Oid,
     name: &str,
     new: &NewPartition<'_>,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let others = partitions(&scope, &new.parent)?;
+    let others = load_partitions(&scope, &new.parent)?;
     let bound = resolve_bound(&scope, &others.key, new.bound)?;
     check_new_bound(&scope, name, &others, &bound, new.bound)?;
-    note_partition(&scope, table, &new.parent, &others, &bound)?;
-    if let Some(default) = others.table.default_partition() {
-        check_default(tx, &others.tables[default], false)?;
+    record_partition(&scope, table, &new.parent, &others, &bound)?;
+    if let Some(default) = others.lookup.default_partition() {
+        check_default_partition(tx, &others.tables[default], false)?;
     }
     drop(scope);
     crate::ddl::tables::foreign_table::check_partition(tx, table, &new.parent, true)?;
@@ -139,14 +143,14 @@ pub(crate) fn join_parent(
 }
 
 /// Returns a table's partitions as currently recorded in the catalogs.
-pub(crate) fn partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
+pub(crate) fn load_partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
     let env = scope.env();
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     facts.partitions_of(&*scope.relation(table.oid)?)
 }
 
 /// Records in the catalogs that a table is a partition.
-pub(crate) fn note_partition(
+pub(crate) fn record_partition(
     scope: &StatementScope<'_>,
     table: Oid,
     parent: &Relation,
@@ -176,34 +180,38 @@ pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> P
 ///
 /// # Errors
 /// `23514` if there is such a row.
-pub(crate) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf: bool) -> PgResult<()> {
+pub(crate) fn check_default_partition(
+    tx: Transaction<'_>,
+    default: &Relation,
+    names_leaf: bool,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // Wait for transactions that have inserted rows which now belong elsewhere, and block new ones.
     tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
     let tree = crate::ddl::tables::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
-    tx.note_narrowed(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
+    tx.record_narrowed_partitions(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
     drop(scope);
-    refuse_foreign_rows(tx, default, |leaf| {
+    check_rows_within_bound(tx, default, |leaf| {
         let name = if names_leaf { leaf } else { &default.name };
         format!("updated partition constraint for default partition \"{name}\" would be violated by some row")
     })
 }
 
 /// Fails if a partition, or any of its subpartitions, has rows outside its bound.
-pub(crate) fn refuse_foreign_rows(
+pub(crate) fn check_rows_within_bound(
     tx: Transaction<'_>,
     partition: &Relation,
     message: impl Fn(&str) -> String,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
     let relation = scope.relation(partition.oid)?;
     // An attached table must also satisfy the bounds of its new ancestors.
     let levels = facts.partition_conditions(&relation)?.len();
     // Check each leaf separately, because in a query over all of them the planner would assume that the new bound
     // holds.
-    for (oid, _) in scope.catalog().tree_of(partition.oid)? {
+    for (oid, _) in scope.catalog().all_inheritors(partition.oid)? {
         let leaf = scope.relation(oid)?;
         if !leaf.has_storage() {
             continue;
@@ -214,7 +222,7 @@ pub(crate) fn refuse_foreign_rows(
             continue;
         }
         let condition = redoubt_analyze::query::Expr::And(bounds);
-        if any_row_fails(tx, &qualified(tx, &leaf)?, &store_expression(&scope, &condition)?)? {
+        if any_row_fails(tx, &qualified_table_name(tx, &leaf)?, &store_expression(&scope, &condition)?)? {
             let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
             return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
         }

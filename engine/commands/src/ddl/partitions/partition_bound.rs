@@ -4,7 +4,7 @@
 use crate::ddl::tables::rewrite::evaluate;
 use redoubt_analyze::analyze_partition_value;
 use redoubt_analyze::query::{ColumnType, Expr};
-use redoubt_analyze::stored::{BoundEnd, StoredBound};
+use redoubt_analyze::stored::{RangeBoundValue, StoredBound};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, io, quote_literal, types};
@@ -12,7 +12,7 @@ use redoubt_plan::Partitions;
 use redoubt_plan::partition::*;
 use redoubt_sql::tree::{self as ast, PartitionBoundKind as Kind};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use std::borrow::Cow;
 
 /// Evaluates a partition's bound according to its parent's partition key.
@@ -26,7 +26,7 @@ pub(crate) fn resolve_bound(
 ) -> PgResult<PartitionBound> {
     let refuse = |message: String| PgError::new(code::INVALID_TABLE_DEFINITION, message);
     let mismatch = || {
-        let message = format!("invalid bound specification for a {} partition", key.strategy.word());
+        let message = format!("invalid bound specification for a {} partition", key.strategy.name());
         refuse(message).at(Some(raw.pos))
     };
     match (&raw.kind, key.strategy) {
@@ -79,27 +79,27 @@ pub(crate) fn resolve_bound(
     }
 }
 
-fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) -> PgResult<Vec<RangeEnd>> {
-    let mut end: Vec<RangeEnd> = Vec::with_capacity(raw.len());
+fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) -> PgResult<Vec<RangeDatum>> {
+    let mut end: Vec<RangeDatum> = Vec::with_capacity(raw.len());
     for (column, raw) in key.columns.iter().zip(raw) {
         let word = match raw {
             ast::Expr::Column(name) if name.parts.len() == 1 && !name.star => name.parts[0].as_str(),
             _ => "",
         };
         let next = match word {
-            "minvalue" => RangeEnd::Min,
-            "maxvalue" => RangeEnd::Max,
+            "minvalue" => RangeDatum::Min,
+            "maxvalue" => RangeDatum::Max,
             _ => match bound_value(scope, column, raw)? {
                 Datum::Null => {
                     let message = "cannot specify NULL in range bound";
                     return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
                 }
-                value => RangeEnd::Value(value),
+                value => RangeDatum::Value(value),
             },
         };
         let unbounded = match (end.last(), &next) {
-            (Some(RangeEnd::Min), RangeEnd::Value(_) | RangeEnd::Max) => Some("MINVALUE"),
-            (Some(RangeEnd::Max), RangeEnd::Value(_) | RangeEnd::Min) => Some("MAXVALUE"),
+            (Some(RangeDatum::Min), RangeDatum::Value(_) | RangeDatum::Max) => Some("MINVALUE"),
+            (Some(RangeDatum::Max), RangeDatum::Value(_) | RangeDatum::Min) => Some("MAXVALUE"),
             _ => None,
         };
         if let Some(word) = unbounded {
@@ -113,7 +113,7 @@ fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) 
 
 fn bound_value(scope: &StatementScope<'_>, column: &PartitionColumn, raw: &ast::Expr) -> PgResult<Datum> {
     let target = (column.type_oid, column.typmod);
-    let value = with_analysis(scope, |context| analyze_partition_value(raw, target, context))?;
+    let value = with_analyze_context(scope, |context| analyze_partition_value(raw, target, context))?;
     let Some(value) = value else {
         let name = scope.catalog().format_type(column.type_oid, None, &scope.path)?;
         let message = format!("specified value cannot be cast to type {name} for column \"{}\"", column.text);
@@ -137,22 +137,22 @@ pub(crate) fn check_new_bound(
     let mut all: Cow<'_, [PartitionBound]> =
         Cow::Owned([&others.bounds[..], std::slice::from_ref(bound)].concat());
     let count = others.bounds.len();
-    let table = PartitionTable::for_key(&scope.env(), &others.key, &mut all, count)?;
+    let table = PartitionLookup::for_key(&scope.env(), &others.key, &mut all, count)?;
     let (types, comparable) = (table.orders(), &all[count]);
     if let PartitionBound::Range { from, to } = bound
         && let PartitionBound::Range { from: low, to: high } = comparable
-        && compare_ends(types, low, high).is_ge()
+        && compare_range_bounds(types, low, high).is_ge()
     {
-        let shown = |end| print_end(scope, &others.key, end);
+        let shown = |end| format_range_bound(scope, &others.key, end);
         let detail = format!(
             "Specified lower bound {} is greater than or equal to upper bound {}.",
             shown(from)?,
             shown(to)?
         );
         let message = format!("empty range bound specified for partition \"{name}\"");
-        return Err(refuse(message).detail(detail).at(position_in(
+        return Err(refuse(message).detail(detail).at(bound_value_position(
             raw,
-            deciding_column(types, low, high).unwrap_or(low.len() - 1),
+            first_differing_column(types, low, high).unwrap_or(low.len() - 1),
             false,
         )));
     }
@@ -174,16 +174,16 @@ pub(crate) fn check_new_bound(
                     known.iter().any(same)
                 }
             });
-            position_in(raw, shared.unwrap_or(0), false)
+            bound_value_position(raw, shared.unwrap_or(0), false)
         }
         // Point the error at the lower bound if the range starts inside the other one, otherwise at the upper bound.
         (PartitionBound::Range { from, to }, PartitionBound::Range { from: start, .. }) => {
-            let is_upper = compare_ends(types, from, start).is_lt();
-            let column = deciding_column(types, if is_upper { to } else { from }, start);
+            let is_upper = compare_range_bounds(types, from, start).is_lt();
+            let column = first_differing_column(types, if is_upper { to } else { from }, start);
             // If the lower bound equals the preceding range's upper bound, they differ only in inclusiveness, which is
             // compared after the last column.
-            let follows = |bound: &PartitionBound| matches!(bound, PartitionBound::Range { to, .. } if compare_ends(types, to, from).is_eq());
-            position_in(
+            let follows = |bound: &PartitionBound| matches!(bound, PartitionBound::Range { to, .. } if compare_range_bounds(types, to, from).is_eq());
+            bound_value_position(
                 raw,
                 column.unwrap_or(if all.iter().any(follows) { from.len() - 1 } else { 0 }),
                 is_upper,
@@ -195,8 +195,8 @@ pub(crate) fn check_new_bound(
 }
 
 /// Returns the first column in which two range bounds differ.
-fn deciding_column(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Option<usize> {
-    (0..types.len()).find(|at| compare_ends(&types[..=*at], a, b).is_ne())
+fn first_differing_column(types: &[ValueOrder], a: &[RangeDatum], b: &[RangeDatum]) -> Option<usize> {
+    (0..types.len()).find(|at| compare_range_bounds(&types[..=*at], a, b).is_ne())
 }
 
 /// Serializes a bound for storage in the catalogs.
@@ -209,11 +209,11 @@ pub(crate) fn store_bound(
         value: value.clone(),
         ty: ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 },
     };
-    let ends = |ends: &[RangeEnd]| -> Vec<BoundEnd> {
+    let ends = |ends: &[RangeDatum]| -> Vec<RangeBoundValue> {
         let each = key.columns.iter().zip(ends).map(|(column, end)| match end {
-            RangeEnd::Min => BoundEnd::Min,
-            RangeEnd::Max => BoundEnd::Max,
-            RangeEnd::Value(value) => BoundEnd::Value(constant(column, value)),
+            RangeDatum::Min => RangeBoundValue::Min,
+            RangeDatum::Max => RangeBoundValue::Max,
+            RangeDatum::Value(value) => RangeBoundValue::Value(constant(column, value)),
         });
         each.collect()
     };
@@ -225,16 +225,20 @@ pub(crate) fn store_bound(
         }
         PartitionBound::Range { from, to } => StoredBound::Range(ends(from), ends(to)),
     };
-    stored.store(scope.catalog())
+    stored.serialize(scope.catalog())
 }
 
-fn print_end(scope: &StatementScope<'_>, key: &PartitionKey, end: &[RangeEnd]) -> PgResult<String> {
+fn format_range_bound(
+    scope: &StatementScope<'_>,
+    key: &PartitionKey,
+    end: &[RangeDatum],
+) -> PgResult<String> {
     let mut texts = Vec::with_capacity(end.len());
     for (column, end) in key.columns.iter().zip(end) {
         texts.push(match end {
-            RangeEnd::Min => "MINVALUE".to_owned(),
-            RangeEnd::Max => "MAXVALUE".to_owned(),
-            RangeEnd::Value(value) => print_value(scope, column, value)?,
+            RangeDatum::Min => "MINVALUE".to_owned(),
+            RangeDatum::Max => "MAXVALUE".to_owned(),
+            RangeDatum::Value(value) => print_value(scope, column, value)?,
         });
     }
     Ok(format!("({})", texts.join(", ")))
@@ -259,7 +263,7 @@ fn print_value(scope: &StatementScope<'_>, column: &PartitionColumn, value: &Dat
 }
 
 /// Returns the position of one of a bound's values in the statement's text.
-fn position_in(raw: &ast::PartitionBound, at: usize, upper: bool) -> Option<usize> {
+fn bound_value_position(raw: &ast::PartitionBound, at: usize, upper: bool) -> Option<usize> {
     let list = match &raw.kind {
         Kind::In(values) => values,
         Kind::Range { from, to } => {

@@ -4,11 +4,11 @@
 //! Rows are checked by their partition's constraint. The action triggers that fire when a referenced row is removed
 //! belong only to the partitioned table's constraint.
 
-use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
+use super::referenced_partition::{add_referenced_partitions, drop_child_constraint, inherit_references};
 use crate::ddl::constraints::alter_constraint::validate_foreign_key;
 use crate::ddl::constraints::foreign_key::check_references;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::{children_locked_in, lock_descendants};
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::{lock_children_in_mode, lock_descendants};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
 use redoubt_catalog::rows::{PgConstraint, PgTrigger};
@@ -27,22 +27,22 @@ pub(crate) fn inherit_foreign_keys(
     parent: Oid,
     check: bool,
 ) -> PgResult<()> {
-    let parent = current(tx, parent)?;
+    let parent = load_relation(tx, parent)?;
     if let Some(key) = parent.foreign_keys().find(|key| key.confrelid == partition) {
         let message = format!(
             "cannot attach table \"{}\" as a partition because it is referenced by foreign key \"{}\"",
-            current(tx, partition)?.name,
+            load_relation(tx, partition)?.name,
             key.conname
         );
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if tx.refuses(Leniency::AttachReferencedPartitions) {
-        let tree = StatementScope::current(tx)?.catalog().tree_of(partition)?;
+    if tx.rejects(Leniency::AttachReferencedPartitions) {
+        let tree = StatementScope::current(tx)?.catalog().all_inheritors(partition)?;
         if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid))
         {
-            return Err(crate::ddl::tables::truncate::in_use(
+            return Err(crate::ddl::tables::truncate::in_use_error(
                 "ALTER TABLE",
-                &current(tx, key.confrelid)?.name,
+                &load_relation(tx, key.confrelid)?.name,
             ));
         }
     }
@@ -53,19 +53,19 @@ pub(crate) fn inherit_foreign_keys(
 }
 
 /// Adds a table's new foreign key to all its partitions.
-pub(crate) fn share_foreign_key(
+pub(crate) fn propagate_foreign_key(
     tx: Transaction<'_>,
     table: Oid,
     constraint: Oid,
     check: bool,
 ) -> PgResult<()> {
-    let table = current(tx, table)?;
+    let table = load_relation(tx, table)?;
     if table.kind != 'p' {
         return Ok(());
     }
     let key = table.foreign_keys().find(|key| key.oid == constraint);
     let key = key.ok_or_else(|| PgError::internal("a table lacks the foreign key that it has got"))?;
-    for partition in children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)? {
+    for partition in lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)? {
         inherit_foreign_key(tx, partition.oid, &table, key, check)?;
     }
     Ok(())
@@ -79,7 +79,7 @@ fn inherit_foreign_key(
     key: &PgConstraint,
     check: bool,
 ) -> PgResult<()> {
-    let table = current(tx, partition)?;
+    let table = load_relation(tx, partition)?;
     // The referenced rows must not change until the partition's constraint is visible to all transactions.
     tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
@@ -88,7 +88,7 @@ fn inherit_foreign_key(
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let columns = columns_in(&table, parent, key.conkey.as_deref())?;
+    let columns = map_attnums(&table, parent, key.conkey.as_deref())?;
     let similar = || table.foreign_keys().filter(|own| has_same_columns(own, key, &columns));
     if let Some(own) = similar().find(|own| own.conparentid == 0 && own.conenforced != key.conenforced) {
         let message = format!(
@@ -97,31 +97,32 @@ fn inherit_foreign_key(
         );
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
-    if let Some(own) = similar().find(|own| is_alike(own, key)) {
-        ddl.drop_key_triggers(own.oid, PgTrigger::acts_for_foreign_key)?;
+    if let Some(own) = similar().find(|own| is_attachable(own, key)) {
+        ddl.drop_key_triggers(own.oid, PgTrigger::is_foreign_key_action)?;
         for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
-            drop_part(&ddl, part.oid)?;
+            drop_child_constraint(&ddl, part.oid)?;
         }
-        belong_to(&ddl, table.oid, own.oid, key.oid)?;
+        set_parent_constraint(&ddl, table.oid, own.oid, key.oid)?;
         return if key.convalidated && !own.convalidated { validate_foreign_key(tx, own) } else { Ok(()) };
     }
     let set_columns = match &key.confdelsetcols {
-        Some(_) => Some(columns_in(&table, parent, key.confdelsetcols.as_deref())?),
+        Some(_) => Some(map_attnums(&table, parent, key.confdelsetcols.as_deref())?),
         None => None,
     };
-    let foreign = NewForeignKey { set_columns, ..reference_of(key) };
-    let made = ddl.create_constraint(&counterpart(&ddl, key, &key.conname, &table, columns, foreign)?)?;
+    let foreign = NewForeignKey { set_columns, ..foreign_key_definition(key) };
+    let made =
+        ddl.create_constraint(&clone_foreign_key(&ddl, key, &key.conname, &table, columns, foreign)?)?;
     ddl.create_check_triggers(made)?;
-    belong_to(&ddl, table.oid, made, key.oid)?;
+    set_parent_constraint(&ddl, table.oid, made, key.oid)?;
     drop(scope);
     if table.kind == 'p' {
-        return share_foreign_key(tx, table.oid, made, check);
+        return propagate_foreign_key(tx, table.oid, made, check);
     }
     if check && key.convalidated { check_references(tx, made) } else { Ok(()) }
 }
 
 /// Makes the inherited foreign keys of a detached partition independent.
-pub(crate) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+pub(crate) fn detach_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     for key in table.foreign_keys().filter(|key| key.conparentid != 0) {
@@ -129,20 +130,20 @@ pub(crate) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> 
         tx.lock_relation(&scope, key.confrelid, LockMode::ShareRowExclusive)?;
         let address = ObjectAddress::new(class::CONSTRAINT, key.oid);
         for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
-            ddl.forget_dependencies(address, Some(kind), None)?;
+            ddl.delete_dependencies(address, Some(kind), None)?;
         }
         ddl.change_constraint(key.oid, |row| {
             (row.conparentid, row.conislocal, row.coninhcount) = (0, true, 0);
         })?;
         ddl.set_parent_triggers(key.oid, 0)?;
         ddl.create_action_triggers(key.oid)?;
-        refer_to_partitions(tx, key.oid)?;
+        add_referenced_partitions(tx, key.oid)?;
     }
     Ok(())
 }
 
 /// Returns a foreign key's referenced table and columns, actions and operators.
-pub(crate) fn reference_of(key: &PgConstraint) -> NewForeignKey {
+pub(crate) fn foreign_key_definition(key: &PgConstraint) -> NewForeignKey {
     NewForeignKey {
         table: key.confrelid,
         columns: key.confkey.clone().unwrap_or_default(),
@@ -157,7 +158,7 @@ pub(crate) fn reference_of(key: &PgConstraint) -> NewForeignKey {
 }
 
 /// Builds a copy of `key` on these columns of a table. It is named `name` unless that is already taken there.
-pub(crate) fn counterpart(
+pub(crate) fn clone_foreign_key(
     ddl: &Ddl<'_>,
     key: &PgConstraint,
     name: &str,
@@ -191,7 +192,11 @@ pub(crate) fn counterpart(
 }
 
 /// Maps a parent's attribute numbers to those of the same columns in a partition.
-pub(crate) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[i16]>) -> PgResult<Vec<i16>> {
+pub(crate) fn map_attnums(
+    table: &Relation,
+    parent: &Relation,
+    columns: Option<&[i16]>,
+) -> PgResult<Vec<i16>> {
     let column = |attno: &i16| {
         let at = table.desc.position(&parent.desc.attrs[*attno as usize - 1].name);
         at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))
@@ -206,7 +211,7 @@ fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> 
 }
 
 /// Whether a partition's foreign key with the same columns can be attached to its parent's.
-fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
+fn is_attachable(own: &PgConstraint, key: &PgConstraint) -> bool {
     own.conparentid == 0
         && (own.convalidated || Behavior::ExtendedPartitioning.is_on())
         && (own.confupdtype, own.confdeltype, own.confmatchtype)
@@ -215,7 +220,7 @@ fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
 }
 
 /// Makes a partition's foreign key a child of the partitioned table's.
-fn belong_to(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> PgResult<()> {
+fn set_parent_constraint(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> PgResult<()> {
     ddl.change_constraint(own, |row| {
         (row.conparentid, row.conislocal, row.coninhcount) = (parent, false, 1);
     })?;

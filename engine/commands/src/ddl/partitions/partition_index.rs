@@ -1,23 +1,23 @@
 //! Indexes on partitioned tables. Each partition has its own index, which is a child of the table's (PostgreSQL's
 //! `DefineIndex` and `AttachPartitionEnsureIndexes`).
 
-use crate::ddl::columns::new_column::Constraints;
-use crate::ddl::columns::recreate::{copied_constraint, copied_index, name_of};
+use crate::ddl::columns::new_column::CollectedConstraints;
+use crate::ddl::columns::recreate::{clone_constraint_definition, clone_index_definition, synthetic_name};
 use crate::ddl::constraints::key_constraint::add_key;
 use crate::ddl::index_builds::index_build::build_index;
 use crate::ddl::indexes::create_index::make_index;
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::children_locked_in;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::lock_children_in_mode;
 use crate::ddl::tables::row_check::schema_of;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewIndex, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::CatalogFacts;
+use redoubt_plan::CatalogReader;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::comparable;
+use redoubt_statement::stored_text::comparable_sql;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -32,7 +32,7 @@ pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Rela
 }
 
 /// Builds a newly created index. On a partitioned table, creates a child index on each partition; without
-/// `with_partitions`, the index instead stays invalid until those are attached.
+/// `change_identity_in_tree`, the index instead stays invalid until those are attached.
 pub(crate) fn fill_new_index(
     tx: Transaction<'_>,
     table: &Relation,
@@ -54,12 +54,12 @@ pub(crate) fn fill_new_index(
     let found = scope.catalog().index_by_oid(index)?;
     let found = found.ok_or_else(|| PgError::internal("the new index has gone"))?;
     drop(scope);
-    for partition in children_locked_in(tx, table.oid, LockMode::Share)? {
+    for partition in lock_children_in_mode(tx, table.oid, LockMode::Share)? {
         inherit_index(tx, partition.oid, &found, true)?;
     }
     // A partition's attached index may be an invalid one left by a failed build.
     let scope = StatementScope::current(tx)?;
-    for (part, _) in scope.catalog().tree_of(index)? {
+    for (part, _) in scope.catalog().all_inheritors(index)? {
         if scope.catalog().index_by_oid(part)?.is_some_and(|part| !part.row.indisvalid) {
             return Ddl::new(scope.store(), &scope.path).change_index(index, |row| row.indisvalid = false);
         }
@@ -99,7 +99,7 @@ pub(crate) fn inherit_index(
         if free
             && is_as_strict
             && (constraint.is_none() || as_key.is_some())
-            && is_alike(&scope, parent, &own)?
+            && indexes_match(&scope, parent, &own)?
         {
             return attach_index(tx, own.oid, parent.oid);
         }
@@ -109,24 +109,24 @@ pub(crate) fn inherit_index(
         Some(constraint) => {
             let row = scope.catalog().constraint_by_oid(constraint)?;
             let row = row.ok_or_else(|| PgError::internal("an index's constraint has gone"))?;
-            let mut raw = copied_constraint(&scope, &row)?;
+            let mut raw = clone_constraint_definition(&scope, &row)?;
             raw.name = None;
-            let mut constraints = Constraints::default();
-            constraints.take(&raw)?;
+            let mut constraints = CollectedConstraints::default();
+            constraints.add_table_constraint(&raw)?;
             drop(scope);
-            let before = current(tx, partition)?.indexes.clone();
+            let before = load_relation(tx, partition)?.indexes.clone();
             for key in &constraints.keys {
                 add_key(tx, partition, key, true)?;
             }
             for exclusion in &constraints.exclusions {
                 crate::ddl::constraints::exclusion_constraint::add_exclusion(tx, partition, exclusion, true)?;
             }
-            current(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
+            load_relation(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
         }
         None => {
-            let mut create = copied_index(&scope, parent)?;
+            let mut create = clone_index_definition(&scope, parent)?;
             create.name = None;
-            create.relation.name = name_of(&schema, &table.name);
+            create.relation.name = synthetic_name(&schema, &table.name);
             create.relation.inherit = true;
             drop(scope);
             make_index(tx, &create)?
@@ -147,7 +147,7 @@ pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgRe
     let ddl = Ddl::new(scope.store(), &scope.path);
     let table = scope.catalog().index_by_oid(index)?;
     let table = table.ok_or_else(|| PgError::internal("the partition's index has gone"))?.table;
-    ddl.add_index_to(index, parent, table)?;
+    ddl.attach_partition_index(index, parent, table)?;
     let (own, other) = (ddl.constraint_of_index(index)?, ddl.constraint_of_index(parent)?);
     if let (Some(own), Some(other)) = (own, other) {
         ddl.change_constraint(own, |row| {
@@ -173,7 +173,7 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     let ddl = Ddl::new(scope.store(), &scope.path);
     let parents = ddl.parents_of(own.oid)?;
     if parents.iter().any(|row| row.inhparent == parent.oid) {
-        return complete_index(tx, parent.oid);
+        return validate_partitioned_index(tx, parent.oid);
     }
     let index_of = |oid: Oid| {
         let found = scope.catalog().index_by_oid(oid)?;
@@ -206,7 +206,7 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     let is_not_null = |attnum: i16| attnum > 0 && table.desc.attrs[attnum as usize - 1].not_null;
     let is_as_strict = !whole.row.indisprimary
         || index.columns[..index.key_columns].iter().all(|column| is_not_null(column.attnum));
-    if !(lacks_key && index.row.indisunique || is_as_strict && is_alike(&scope, &whole, &index)?) {
+    if !(lacks_key && index.row.indisunique || is_as_strict && indexes_match(&scope, &whole, &index)?) {
         return refuse(code::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".into());
     }
     if lacks_key {
@@ -218,12 +218,12 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     }
     drop(scope);
     attach_index(tx, own.oid, parent.oid)?;
-    complete_index(tx, parent.oid)
+    validate_partitioned_index(tx, parent.oid)
 }
 
 /// Marks a partitioned index valid once every partition has a valid child index (PostgreSQL's
 /// `validatePartitionedIndex`).
-fn complete_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+fn validate_partitioned_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
     let mut next = Some(index);
     while let Some(index) = next {
         let scope = StatementScope::current(tx)?;
@@ -257,7 +257,7 @@ pub(crate) fn check_key_covers_partitions(
         return Ok(());
     }
     let env = scope.env();
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     for column in facts.partition_key(table)?.columns {
         if column.attno == 0 {
             let message = format!("unsupported {word} constraint with partition key definition");
@@ -267,12 +267,12 @@ pub(crate) fn check_key_covers_partitions(
         }
         let found = index.columns[..index.key_columns].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation || !scope.tx.refuses(Leniency::UniqueKeyCollation))
+                && (own.collation == column.collation || !scope.tx.rejects(Leniency::UniqueKeyCollation))
         });
         let found = match found {
             Some(at)
                 if exclusion_operators.is_none()
-                    && !has_equality_of(scope, index.columns[at].opclass, &column)? =>
+                    && !equality_matches_partition_key(scope, index.columns[at].opclass, &column)? =>
             {
                 None
             }
@@ -303,7 +303,7 @@ pub(crate) fn check_key_covers_partitions(
 }
 
 /// Whether two indexes on tables with the same columns have equivalent definitions (PostgreSQL's `CompareIndexInfo`).
-fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult<bool> {
+fn indexes_match(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult<bool> {
     let (one, other) = (scope.relation(parent.table)?, scope.relation(own.table)?);
     let name = |table: &Relation, attnum: i16| {
         attnum
@@ -320,7 +320,7 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         });
     let expressions = |index: &Index, table: &Relation| -> PgResult<Vec<_>> {
         let texts = index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate);
-        texts.map(|text| comparable(scope, text, table)).collect()
+        texts.map(|text| comparable_sql(scope, text, table)).collect()
     };
     Ok(columns
         && parent.method == own.method
@@ -333,16 +333,16 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
 }
 
 /// Whether values that are equal under an index's operator class always fall in the same partition.
-fn has_equality_of(
+fn equality_matches_partition_key(
     scope: &StatementScope<'_>,
     class: Oid,
     column: &redoubt_plan::partition::PartitionColumn,
 ) -> PgResult<bool> {
-    const EQUAL: i16 = 3;
+    const BT_EQUAL_STRATEGY: i16 = 3;
     let catalog = scope.catalog();
     let Some(class) = catalog.opclass_by_oid(class)?.filter(|_| column.user_order.is_some()) else {
         return Ok(true);
     };
-    let equality = |family, input| catalog.family_operator(family, input, input, EQUAL);
+    let equality = |family, input| catalog.family_operator(family, input, input, BT_EQUAL_STRATEGY);
     Ok(equality(class.opcfamily, class.opcintype)? == equality(column.family, column.class_type)?)
 }

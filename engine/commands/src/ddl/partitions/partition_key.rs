@@ -1,19 +1,19 @@
 //! PARTITION BY: resolves and stores a table's partition key (PostgreSQL's `ComputePartitionAttrs`).
 
-use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
-use redoubt_analyze::properties::may_be_defined;
+use crate::ddl::indexes::index_columns::{key_collation, plain_column, resolve_opclass};
+use redoubt_analyze::properties::is_valid_in_new_definition;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{Place, References, analyze_expression, references_of, without_position};
+use redoubt_analyze::{ParseExprKind, References, analyze_expression, references_of, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::{PgOpclass, PgPartitionedTable};
 use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::facts::column_type;
+use redoubt_plan::metadata::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     let method = if strategy == PartitionStrategy::Hash { HASH } else { BTREE };
     let mut row = PgPartitionedTable {
         partrelid: table,
-        partstrat: strategy.letter(),
+        partstrat: strategy.partstrat(),
         partnatts: spec.keys.len() as i16,
         partdefid: 0,
         partattrs: Vec::new(),
@@ -58,7 +58,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     let (mut objects, mut columns) = (Vec::new(), Vec::new());
     for (at, element) in spec.keys.iter().enumerate() {
         let part = key_part(&scope, &relation, element)?;
-        if scope.catalog().type_info_must(part.ty.type_oid)?.typtype == 'p' {
+        if scope.catalog().require_type_info(part.ty.type_oid)?.typtype == 'p' {
             let name = scope.catalog().format_type(part.ty.type_oid, None, &scope.path)?;
             let message = format!("partition key column {} has pseudo-type {name}", at + 1);
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -67,8 +67,8 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
             let message = "cannot use constant expression as partition key";
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
-        let opclass = class_of(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
-            .map_err(|error| about_partitions(error, method))?;
+        let opclass = resolve_opclass(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
+            .map_err(|error| with_partition_opclass_hint(error, method))?;
         objects.extend(comparison_member(&scope, &opclass)?);
         let collation = key_collation(&scope, element, part.ty)?;
         objects.push(ObjectAddress::new(class::OPCLASS, opclass.oid));
@@ -152,7 +152,7 @@ fn strategy_of(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
         "hash" => Ok(PartitionStrategy::Hash),
         other => {
             let message = format!("unrecognized partitioning strategy \"{other}\"");
-            Err(crate::ddl::revised_position(
+            Err(crate::ddl::keep_position_if_enabled(
                 PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(spec.pos)),
             ))
         }
@@ -178,8 +178,8 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         return Ok(KeyPart { attnum, expression: None, ty, objects: Vec::new(), columns: vec![attnum] });
     }
     let shape = shape_of(table);
-    let expr = with_analysis(scope, |context| {
-        analyze_expression(&element.expr, Place::PartitionKey, Some(&shape), context)
+    let expr = with_analyze_context(scope, |context| {
+        analyze_expression(&element.expr, ParseExprKind::PartitionKey, Some(&shape), context)
     })
     .map_err(without_position)?;
     let mut ty = expr.ty();
@@ -207,7 +207,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
             (0..table.desc.len()).try_for_each(|at| check_not_generated(table, element, at))?;
         }
     }
-    if !may_be_defined(&expr, &scope.env())? {
+    if !is_valid_in_new_definition(&expr, &scope.env())? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
     }
     let text = store_expression(scope, &expr)?;
@@ -226,7 +226,7 @@ fn check_not_generated(table: &Relation, element: &IndexElement, at: usize) -> P
 }
 
 /// Replaces the hint of a missing-operator-class error, which is worded for indexes, with the one for partition keys.
-fn about_partitions(error: PgError, method: Oid) -> PgError {
+fn with_partition_opclass_hint(error: PgError, method: Oid) -> PgError {
     if error.code() != code::UNDEFINED_OBJECT || !error.message().starts_with("data type ") {
         return error;
     }

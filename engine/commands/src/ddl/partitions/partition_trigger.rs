@@ -1,10 +1,10 @@
 //! Row triggers on partitioned tables. Each partition has its own clone, which is a child of the table's trigger
 //! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
 
-use crate::ddl::objects::drop::behavior_of;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::children_locked_in;
-use crate::ddl::tables::trigger::{condition_references, duplicate};
+use crate::ddl::objects::drop::to_catalog_behavior;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::inheritance::lock_children_in_mode;
+use crate::ddl::tables::trigger::{condition_references, duplicate_trigger_error};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, ObjectAddress, class};
@@ -20,14 +20,14 @@ use redoubt_txn::LockMode;
 
 /// Clones a parent's row triggers to a new partition.
 pub(crate) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
-    let parent = current(tx, parent)?;
+    let parent = load_relation(tx, parent)?;
     let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row() && !trigger.tgisinternal);
     triggers.into_iter().try_for_each(|trigger| inherit_trigger(tx, partition, &parent, trigger))
 }
 
 /// Clones a table's new row trigger to all its partitions.
-pub(crate) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
-    for partition in children_locked_in(tx, parent.oid, LockMode::ShareRowExclusive)? {
+pub(crate) fn propagate_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
+    for partition in lock_children_in_mode(tx, parent.oid, LockMode::ShareRowExclusive)? {
         inherit_trigger(tx, partition.oid, parent, trigger)?;
     }
     Ok(())
@@ -40,9 +40,9 @@ fn inherit_trigger(
     parent: &Relation,
     trigger: &PgTrigger,
 ) -> PgResult<()> {
-    let table = current(tx, partition)?;
+    let table = load_relation(tx, partition)?;
     if table.triggers.iter().any(|own| own.tgname == trigger.tgname) {
-        return Err(duplicate(&trigger.tgname, &table));
+        return Err(duplicate_trigger_error(&trigger.tgname, &table));
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -53,7 +53,7 @@ fn inherit_trigger(
     };
     let columns = trigger.tgattr.iter().map(column).collect::<PgResult<Vec<i16>>>()?;
     let condition =
-        trigger.tgqual.as_ref().map(|text| condition_for(&scope, text, parent, &table)).transpose()?;
+        trigger.tgqual.as_ref().map(|text| translate_condition(&scope, text, parent, &table)).transpose()?;
     let mut depends =
         condition.as_ref().map(|expr| condition_references(expr, table.oid)).unwrap_or_default();
     depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
@@ -80,40 +80,40 @@ fn inherit_trigger(
     ddl.record_dependency(address, whole, DependencyKind::PartitionPrimary)?;
     ddl.record_dependency(address, ObjectAddress::relation(table.oid), DependencyKind::PartitionSecondary)?;
     drop(scope);
-    share_trigger(tx, &table, &own)
+    propagate_trigger(tx, &table, &own)
 }
 
 /// Calls `change` for each clone of a trigger, at all partition levels.
-pub(crate) fn each_counterpart(
+pub(crate) fn for_each_clone(
     tx: Transaction<'_>,
     table: Oid,
     trigger: Oid,
     change: &dyn Fn(&Relation, &PgTrigger) -> PgResult<()>,
 ) -> PgResult<()> {
-    for partition in children_locked_in(tx, table, LockMode::ShareRowExclusive)? {
+    for partition in lock_children_in_mode(tx, table, LockMode::ShareRowExclusive)? {
         let Some(own) = partition.triggers.iter().find(|own| own.tgparentid == trigger) else { continue };
         change(&partition, own)?;
-        each_counterpart(tx, partition.oid, own.oid, change)?;
+        for_each_clone(tx, partition.oid, own.oid, change)?;
     }
     Ok(())
 }
 
 /// Drops the cloned triggers of a detached partition.
-pub(crate) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+pub(crate) fn drop_cloned_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     for trigger in table.triggers.iter().filter(|trigger| trigger.tgparentid != 0 && !trigger.tgisinternal) {
         let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
         for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
-            ddl.forget_dependencies(address, Some(kind), None)?;
+            ddl.delete_dependencies(address, Some(kind), None)?;
         }
-        ddl.drop_objects(&[address], behavior_of(DropBehavior::Restrict))?;
+        ddl.drop_objects(&[address], to_catalog_behavior(DropBehavior::Restrict))?;
     }
     Ok(())
 }
 
 /// Translates the parent trigger's WHEN condition to a partition's row type.
-fn condition_for(
+fn translate_condition(
     scope: &StatementScope<'_>,
     text: &str,
     parent: &Relation,

@@ -3,13 +3,13 @@
 //! Referencing rows are checked against the whole table. For each referenced partition, the key has a child constraint
 //! on the referencing table, whose triggers fire when a row of that partition is removed.
 
-use super::partition_foreign_key::{columns_in, counterpart, reference_of};
+use super::partition_foreign_key::{clone_foreign_key, foreign_key_definition, map_attnums};
 use crate::ddl::constraints::foreign_key::{key_query, key_text};
-use crate::ddl::tables::inheritance::locked_tree;
+use crate::ddl::tables::inheritance::lock_inheritors;
 use crate::ddl::tables::row_check::{query_latest, schema_of};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{
-    Behavior, Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
+    Ddl, DeletionBehavior, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
 };
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::{PgError, PgResult, code};
@@ -20,13 +20,13 @@ use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// Creates a foreign key's child constraints, if the referenced table is partitioned.
-pub(crate) fn refer_to_partitions(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
-    add_parts(tx, constraint, None)
+pub(crate) fn add_referenced_partitions(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
+    add_child_constraints(tx, constraint, None)
 }
 
 /// Creates a child constraint for each referenced partition. Their names are derived from `name`, or else from the
 /// constraint's name.
-fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
+fn add_child_constraints(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let key = scope.catalog().constraint_by_oid(constraint)?;
     let key = key.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
@@ -34,11 +34,11 @@ fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResu
     if referenced.kind != 'p' {
         return Ok(());
     }
-    let partitions = crate::ddl::partitions::partition::partitions(&scope, &referenced)?;
+    let partitions = crate::ddl::partitions::partition::load_partitions(&scope, &referenced)?;
     // The child constraints are numbered in bound order.
-    for partition in partitions.table.in_order().iter().map(|at| &partitions.tables[*at]) {
+    for partition in partitions.lookup.in_order().iter().map(|at| &partitions.tables[*at]) {
         tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
-        refer_to_partition(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
+        add_child_constraint(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
     }
     Ok(())
 }
@@ -46,48 +46,50 @@ fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResu
 /// For each foreign key that references a table, creates the child constraint for the table's new partition.
 pub(crate) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    for key in keys_to(&scope, parent)? {
+    for key in referencing_keys(&scope, parent)? {
         tx.lock_relation(&scope, key.conrelid, LockMode::ShareRowExclusive)?;
-        refer_to_partition(tx, &key, partition, &key.conname)?;
+        add_child_constraint(tx, &key, partition, &key.conname)?;
     }
     Ok(())
 }
 
-fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, name: &str) -> PgResult<()> {
+fn add_child_constraint(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, name: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let (table, partition) = (scope.relation(key.conrelid)?, scope.relation(partition)?);
     let indexes = scope.catalog().children_of(key.conindid)?;
     let index = indexes.iter().map(|row| row.inhrelid).find(|index| partition.indexes.contains(index));
-    let columns = columns_in(&partition, &*scope.relation(key.confrelid)?, key.confkey.as_deref())?;
-    let foreign = NewForeignKey { table: partition.oid, columns, ..reference_of(key) };
+    let columns = map_attnums(&partition, &*scope.relation(key.confrelid)?, key.confkey.as_deref())?;
+    let foreign = NewForeignKey { table: partition.oid, columns, ..foreign_key_definition(key) };
     let part = ddl.create_constraint(&NewConstraint {
         index: index.ok_or_else(|| PgError::internal("a partition lacks its parent's index"))?,
         parent: key.oid,
         is_local: false,
         inherited_count: 1,
-        ..counterpart(&ddl, key, name, &table, key.conkey.clone().unwrap_or_default(), foreign)?
+        ..clone_foreign_key(&ddl, key, name, &table, key.conkey.clone().unwrap_or_default(), foreign)?
     })?;
     let [address, whole] = [part, key.oid].map(|oid| ObjectAddress::new(class::CONSTRAINT, oid));
     ddl.record_dependency(address, whole, DependencyKind::Internal)?;
     ddl.create_action_triggers(part)?;
     ddl.set_parent_triggers(part, key.oid)?;
-    add_parts(tx, part, Some(name))
+    add_child_constraints(tx, part, Some(name))
 }
 
 /// Drops the child constraints that reference a partition being detached.
 ///
 /// # Errors
 /// `23503` if one of its rows is still referenced.
-pub(crate) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
+pub(crate) fn detach_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
     check_not_referenced(tx, partition, LockMode::AccessExclusive)?;
-    for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
+    for part in
+        referencing_keys(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0)
+    {
         // Reject pending trigger events, because the deferred check of a deleted row would be lost with the child
         // constraint's triggers.
-        locked_tree(tx, partition.oid, false)?;
+        lock_inheritors(tx, partition.oid, false)?;
         tx.check_no_pending_events(partition, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
-        drop_part(&Ddl::new(scope.store(), &scope.path), part.oid)?;
+        drop_child_constraint(&Ddl::new(scope.store(), &scope.path), part.oid)?;
     }
     Ok(())
 }
@@ -98,7 +100,9 @@ pub(crate) fn check_not_referenced(
     partition: &Relation,
     mode: LockMode,
 ) -> PgResult<()> {
-    for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
+    for part in
+        referencing_keys(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0)
+    {
         tx.lock_relation(&StatementScope::current(tx)?, part.conrelid, mode)?;
         let scope = StatementScope::current(tx)?;
         if let Some(values) = query_latest(tx, &key_query(&scope, part, true)?, 1)?.first() {
@@ -117,13 +121,13 @@ pub(crate) fn check_not_referenced(
 }
 
 /// Returns the foreign keys that reference a table, including child constraints.
-fn keys_to(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
+fn referencing_keys(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
     Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)
 }
 
 /// Drops a child constraint and its descendants, but not the foreign key that it belongs to.
-pub(crate) fn drop_part(ddl: &Ddl<'_>, part: Oid) -> PgResult<()> {
+pub(crate) fn drop_child_constraint(ddl: &Ddl<'_>, part: Oid) -> PgResult<()> {
     let address = ObjectAddress::new(class::CONSTRAINT, part);
-    ddl.forget_dependencies(address, Some(DependencyKind::Internal), None)?;
-    ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
+    ddl.delete_dependencies(address, Some(DependencyKind::Internal), None)?;
+    ddl.drop_objects(&[address], DeletionBehavior::Restrict).map(drop)
 }

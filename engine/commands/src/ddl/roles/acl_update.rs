@@ -13,10 +13,10 @@ pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult
     if !item.grant_options.is_empty() {
         check_circularity(acl, &item, owner)?;
     }
-    let known = position_or_new(acl, &item);
+    let known = find_or_insert(acl, &item);
     acl[known].privileges = acl[known].privileges.union(item.privileges);
     acl[known].grant_options = acl[known].grant_options.union(item.grant_options);
-    forget_if_empty(acl, known);
+    remove_if_empty(acl, known);
     Ok(())
 }
 
@@ -26,16 +26,16 @@ pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult
 /// # Errors
 /// `2BP01` if such dependent privileges exist and `cascade` is false.
 pub(crate) fn remove(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid, cascade: bool) -> PgResult<()> {
-    let known = position_or_new(acl, &item);
+    let known = find_or_insert(acl, &item);
     let before = acl[known].grant_options;
     acl[known].privileges = acl[known].privileges.minus(item.privileges);
     acl[known].grant_options = before.minus(item.grant_options);
     let lost = before.minus(acl[known].grant_options);
-    forget_if_empty(acl, known);
-    if lost.is_empty() { Ok(()) } else { revoke_further(acl, item.grantee, lost, owner, cascade) }
+    remove_if_empty(acl, known);
+    if lost.is_empty() { Ok(()) } else { revoke_dependent(acl, item.grantee, lost, owner, cascade) }
 }
 
-fn position_or_new(acl: &mut Vec<AclItem>, item: &AclItem) -> usize {
+fn find_or_insert(acl: &mut Vec<AclItem>, item: &AclItem) -> usize {
     let same = |other: &AclItem| (other.grantee, other.grantor) == (item.grantee, item.grantor);
     acl.iter().position(same).unwrap_or_else(|| {
         let none = Privileges::NONE;
@@ -44,20 +44,20 @@ fn position_or_new(acl: &mut Vec<AclItem>, item: &AclItem) -> usize {
     })
 }
 
-fn forget_if_empty(acl: &mut Vec<AclItem>, at: usize) {
+fn remove_if_empty(acl: &mut Vec<AclItem>, at: usize) {
     if acl[at].privileges.is_empty() && acl[at].grant_options.is_empty() {
         acl.remove(at);
     }
 }
 
 /// Returns the grant options that the ACL gives directly to a role.
-fn options_of(acl: &[AclItem], role: Oid) -> Privileges {
+fn grant_options_of(acl: &[AclItem], role: Oid) -> Privileges {
     acl.iter()
         .filter(|item| item.grantee == role)
         .fold(Privileges::NONE, |all, item| all.union(item.grant_options))
 }
 
-fn revoke_further(
+fn revoke_dependent(
     acl: &mut Vec<AclItem>,
     grantor: Oid,
     lost: Privileges,
@@ -68,7 +68,7 @@ fn revoke_further(
     if grantor == owner {
         return Ok(());
     }
-    let lost = lost.minus(options_of(acl, grantor));
+    let lost = lost.minus(grant_options_of(acl, grantor));
     while !lost.is_empty() {
         let depends =
             |item: &AclItem| item.grantor == grantor && !item.privileges.intersection(lost).is_empty();
@@ -96,7 +96,7 @@ fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()
         let held = AclItem { privileges: held.grant_options, ..*held };
         remove(&mut rest, held, owner, true)?;
     }
-    if item.grant_options.minus(options_of(&rest, item.grantor)).is_empty() {
+    if item.grant_options.minus(grant_options_of(&rest, item.grantor)).is_empty() {
         return Ok(());
     }
     Err(PgError::new(
@@ -108,20 +108,20 @@ fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()
 /// Chooses the grantor and returns it with the requested privileges that it may grant. `roles` is the current role
 /// followed by the roles it is a member of. The grantor is the owner if `acts_as_owner`, otherwise the first role that
 /// can grant the most.
-pub(crate) fn grantor_for(
+pub(crate) fn select_best_grantor(
     acl: &Acl,
     owner: Oid,
     roles: &[Oid],
     acts_as_owner: bool,
-    wanted: Privileges,
+    requested: Privileges,
 ) -> (Oid, Privileges) {
     if acts_as_owner {
-        return (owner, wanted);
+        return (owner, requested);
     }
     let mut best = (roles[0], Privileges::NONE);
     for role in roles {
-        let may = options_of(&acl.0, *role).intersection(wanted);
-        if may == wanted {
+        let may = grant_options_of(&acl.0, *role).intersection(requested);
+        if may == requested {
             return (*role, may);
         }
         if may.0.count_ones() > best.1.0.count_ones() {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_granted_on_goes_with_the_option() {
+    fn revoking_a_grant_option_revokes_dependent_grants() {
         let restrict = |acl: &mut Vec<AclItem>, item| remove(acl, item, 10, false);
         let cascade = |acl: &mut Vec<AclItem>, item| remove(acl, item, 10, true);
         check(restrict, "10=r/10 11=rw/10", "11=w/10", "10=r/10 11=r/10");
@@ -182,9 +182,9 @@ mod tests {
     fn the_owners_members_grant_as_the_owner() {
         let acl = Acl(items("10=rw/10 11=r*/10 12=r*w*/10").into());
         let wanted = Privileges::SELECT.union(Privileges::UPDATE);
-        assert_eq!(grantor_for(&acl, 10, &[13, 11], true, wanted), (10, wanted));
-        assert_eq!(grantor_for(&acl, 10, &[13, 11], false, wanted), (11, Privileges::SELECT));
-        assert_eq!(grantor_for(&acl, 10, &[13, 11, 12], false, wanted), (12, wanted));
-        assert_eq!(grantor_for(&acl, 10, &[13], false, wanted), (13, Privileges::NONE));
+        assert_eq!(select_best_grantor(&acl, 10, &[13, 11], true, wanted), (10, wanted));
+        assert_eq!(select_best_grantor(&acl, 10, &[13, 11], false, wanted), (11, Privileges::SELECT));
+        assert_eq!(select_best_grantor(&acl, 10, &[13, 11, 12], false, wanted), (12, wanted));
+        assert_eq!(select_best_grantor(&acl, 10, &[13], false, wanted), (13, Privileges::NONE));
     }
 }

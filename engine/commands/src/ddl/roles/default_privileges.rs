@@ -1,9 +1,9 @@
 //! ALTER DEFAULT PRIVILEGES.
 
 use super::acl_update::{add, remove};
-use super::privilege_names::wanted_privileges;
+use super::privilege_names::parse_privileges;
 use super::role::role_oid;
-use crate::ddl::objects::move_object::check_may_become;
+use crate::ddl::objects::move_object::check_can_set_role;
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
 use redoubt_catalog::ddl::{Ddl, same_items};
 use redoubt_error::{PgError, PgResult, code};
@@ -27,20 +27,20 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
         ObjectType::Schema => ('n', AclObject::Schema),
         ObjectType::Function | ObjectType::Routine => ('f', AclObject::Function),
         other => {
-            let what = format!("ALTER DEFAULT PRIVILEGES ON {}S", other.tag_words());
+            let what = format!("ALTER DEFAULT PRIVILEGES ON {}S", other.tag_name());
             return Err(PgError::unsupported(what));
         }
     };
     if matches!(letter, 'n' | 'L') && !alter.schemas.is_empty() {
-        let kind = grant.object.tag_words();
+        let kind = grant.object.tag_name();
         return Err(invalid(&format!("cannot use IN SCHEMA clause when using GRANT/REVOKE ON {kind}S")));
     }
-    let wanted = wanted_privileges(grant)?;
+    let wanted = parse_privileges(grant)?;
     if !wanted.columns.is_empty() {
         return Err(invalid("default privileges cannot be set for columns"));
     }
     let privileges = if wanted.all { kind.all_for(grant.is_grant) } else { wanted.privileges };
-    if !kind.known().contains(privileges) {
+    if !kind.all_in_any_version().contains(privileges) {
         return Err(invalid("invalid privilege type USAGE for relation"));
     }
     let mut grantees = Vec::with_capacity(grant.grantees.len());
@@ -54,14 +54,16 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     for role in &alter.roles {
         let role = role_oid(&scope, role)?;
         if !Behavior::MembershipsByGrantor.is_on() {
-            check_may_become(&scope, role)?;
-        } else if !scope.catalog().has_privileges_of(tx.facts.user_oid(), role)? {
-            return Err(super::role::denied("permission denied to change default privileges".into()));
+            check_can_set_role(&scope, role)?;
+        } else if !scope.catalog().has_privileges_of(tx.session_info.user_oid(), role)? {
+            return Err(super::role::permission_denied(
+                "permission denied to change default privileges".into(),
+            ));
         }
         roles.push(role);
     }
     if roles.is_empty() {
-        roles.push(tx.facts.user_oid());
+        roles.push(tx.session_info.user_oid());
     }
     let mut schemas = Vec::new();
     for schema in &alter.schemas {
@@ -80,7 +82,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
             };
             let known = ddl.find_default_acl(role, *schema, letter)?;
             let old = known.map_or_else(|| default.clone(), |(_, row)| row.defaclacl);
-            let new = changed(&old, role, privileges, &grantees, alter)?;
+            let new = updated_default_acl(&old, role, privileges, &grantees, alter)?;
             let kept = (!same_items(&new, &default)).then_some(new);
             ddl.set_default_acl(role, *schema, letter, kept)?;
         }
@@ -89,7 +91,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
 }
 
 /// Returns the ACL after applying the change. The grantor is the role that will own the objects.
-fn changed(
+fn updated_default_acl(
     old: &Acl,
     role: Oid,
     privileges: Privileges,

@@ -1,8 +1,8 @@
 //! GRANT and REVOKE on objects (PostgreSQL's src/backend/catalog/aclchk.c).
 
-use super::acl_update::{add, grantor_for, remove};
-use super::privilege_names::{Wanted, kind_words, wanted_privileges};
-use super::role::{denied, role_oid};
+use super::acl_update::{add, remove, select_best_grantor};
+use super::privilege_names::{RequestedPrivileges, object_type_name, parse_privileges};
+use super::role::{permission_denied, role_oid};
 use crate::ddl::objects::find_object::find_object;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
@@ -17,7 +17,7 @@ use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
 
 /// The parameters of a GRANT or REVOKE, with role names resolved.
-struct Change {
+struct AclChange {
     is_grant: bool,
     grantees: Vec<Oid>,
     grant_option: bool,
@@ -25,7 +25,7 @@ struct Change {
 }
 
 /// An object whose ACL is being changed.
-struct Target {
+struct AclTarget {
     name: String,
     kind: AclObject,
     owner: Oid,
@@ -38,7 +38,7 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     if let Some(role) = &grant.granted_by
-        && role_oid(&scope, role)? != tx.facts.user_oid()
+        && role_oid(&scope, role)? != tx.session_info.user_oid()
     {
         let message = "grantor must be current user";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -50,20 +50,20 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
             role => role_oid(&scope, role)?,
         });
     }
-    let change = Change {
+    let change = AclChange {
         is_grant: grant.is_grant,
         grantees,
         grant_option: grant.grant_option,
         cascade: grant.behavior == DropBehavior::Cascade,
     };
-    let wanted = wanted_privileges(grant)?;
+    let wanted = parse_privileges(grant)?;
     let addresses = match &grant.target {
         GrantTarget::Objects(objects) if grant.object == ObjectType::Parameter => {
             return objects.iter().try_for_each(|object| grant_on_parameter(tx, object, &wanted, &change));
         }
         GrantTarget::Objects(objects) => {
             let found: PgResult<Vec<ObjectAddress>> =
-                objects.iter().map(|object| grant_object(&scope, grant.object, object)).collect();
+                objects.iter().map(|object| resolve_grant_target(&scope, grant.object, object)).collect();
             found?
         }
         GrantTarget::AllInSchema(schemas) => all_in_schemas(&scope, grant.object, schemas)?,
@@ -75,7 +75,7 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
                 let row: PgClass = scope.catalog().row_by_oid(address.object)?;
                 grant_on_relation(&scope, row, grant.object, &wanted, &change)?;
             }
-            _ if super::rds_roles::grants_for_owner(&scope, address, wanted.privileges)? => {
+            _ if super::rds_roles::may_grant_as_owner(&scope, address, wanted.privileges)? => {
                 let run = || grant_on_object(&StatementScope::current(tx)?, address, &wanted, &change);
                 tx.as_user(super::role::BOOTSTRAP_SUPERUSER, run)?;
             }
@@ -86,7 +86,7 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
     Ok(())
 }
 
-fn grant_object(
+fn resolve_grant_target(
     scope: &StatementScope<'_>,
     object: ObjectType,
     target: &ObjectRef,
@@ -146,7 +146,7 @@ fn all_in_schemas(
                             _ => false,
                         }
                 };
-                let rows = relations_around(scope, schema)?;
+                let rows = candidate_relations(scope, schema)?;
                 found.extend(rows.iter().filter(|row| fits(row)).map(|row| ObjectAddress::relation(row.oid)));
             }
             _ => {
@@ -172,7 +172,7 @@ fn all_in_schemas(
 /// Returns `pg_class` rows that include all tables, views and sequences of a schema. `pg_class` has no index by schema,
 /// so they are found through their dependencies on the schema. A built-in schema may have relations without that
 /// dependency, so for one the whole catalog is returned.
-fn relations_around(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
+fn candidate_relations(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();
     }
@@ -185,30 +185,30 @@ fn relations_around(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgC
 fn grant_on_relation(
     scope: &StatementScope<'_>,
     row: PgClass,
-    said: ObjectType,
-    wanted: &Wanted,
-    change: &Change,
+    object_type: ObjectType,
+    wanted: &RequestedPrivileges,
+    change: &AclChange,
 ) -> PgResult<()> {
     let is_sequence = row.relkind == 'S';
     let kind = if is_sequence { AclObject::Sequence } else { AclObject::Table };
     let mut privileges = if wanted.all { kind.all_for(change.is_grant) } else { wanted.privileges };
-    if said == ObjectType::Table && !wanted.all {
+    if object_type == ObjectType::Table && !wanted.all {
         if is_sequence && !kind.all().contains(privileges) {
             let message =
                 format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", row.relname);
             warn_of_privileges(scope.tx, code::INVALID_GRANT_OPERATION, message);
             privileges = privileges.intersection(kind.all());
-        } else if !is_sequence && !kind.known().contains(privileges) {
+        } else if !is_sequence && !kind.all_in_any_version().contains(privileges) {
             let message = "invalid privilege type USAGE for table";
             return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
         }
     }
-    let target = Target { name: row.relname.to_string(), kind, owner: row.relowner, acl: row.relacl };
+    let target = AclTarget { name: row.relname.to_string(), kind, owner: row.relowner, acl: row.relacl };
     let ddl = Ddl::new(scope.store(), &scope.path);
     if !privileges.is_empty() {
-        let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
+        let new = updated_acl(scope, &target, None, privileges, wanted.all, change)?;
         ddl.set_relation_acl(row.oid, Some(new))?;
-        ddl.note_granted(ObjectAddress::relation(row.oid))?;
+        ddl.record_extension_privileges(ObjectAddress::relation(row.oid))?;
     }
     if change.is_grant && wanted.columns.is_empty() {
         return Ok(());
@@ -229,15 +229,15 @@ fn grant_on_relation(
         if on_column.is_empty() {
             continue;
         }
-        let own = Target {
+        let own = AclTarget {
             name: column.attname.to_string(),
             kind: AclObject::Column,
             owner: relation.owner,
             acl: column.attacl.clone(),
         };
-        let new = changed_list(scope, &own, Some(&target), on_column, wanted.all, change)?;
+        let new = updated_acl(scope, &own, Some(&target), on_column, wanted.all, change)?;
         ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
-        ddl.note_granted(ObjectAddress::column(relation.oid, column.attnum))?;
+        ddl.record_extension_privileges(ObjectAddress::column(relation.oid, column.attnum))?;
     }
     check_columns_exist(&relation, &system, wanted)
 }
@@ -245,8 +245,8 @@ fn grant_on_relation(
 fn grant_on_object(
     scope: &StatementScope<'_>,
     address: ObjectAddress,
-    wanted: &Wanted,
-    change: &Change,
+    wanted: &RequestedPrivileges,
+    change: &AclChange,
 ) -> PgResult<()> {
     let catalog = scope.catalog();
     let oid = address.object;
@@ -283,7 +283,7 @@ fn grant_on_object(
                 )
                 .hint("Set the privileges of the element type instead."));
             }
-            if catalog.governing_range(oid)?.is_some() {
+            if catalog.owning_range_type(oid)?.is_some() {
                 let message = "cannot set privileges of multirange types";
                 return Err(PgError::new(code::INVALID_GRANT_OPERATION, message)
                     .hint("Set the privileges of the range type instead."));
@@ -298,8 +298,8 @@ fn grant_on_object(
         }
     };
     let privileges = if wanted.all { kind.all() } else { wanted.privileges };
-    let target = Target { name, kind, owner, acl };
-    let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
+    let target = AclTarget { name, kind, owner, acl };
+    let new = updated_acl(scope, &target, None, privileges, wanted.all, change)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     match address.class {
         class::DATABASE => ddl.set_database_acl(oid, Some(new)),
@@ -307,14 +307,14 @@ fn grant_on_object(
         class::TYPE => ddl.set_type_acl(oid, Some(new)),
         _ => ddl.set_object_acl(address, Some(new)),
     }?;
-    ddl.note_granted(address)
+    ddl.record_extension_privileges(address)
 }
 
 fn grant_on_parameter(
     tx: Transaction<'_>,
     object: &ObjectRef,
-    wanted: &Wanted,
-    change: &Change,
+    wanted: &RequestedPrivileges,
+    change: &AclChange,
 ) -> PgResult<()> {
     let name = Vec::from_iter(object.name.parts.iter().map(Ident::as_str)).join(".").to_ascii_lowercase();
     let scope = StatementScope::current(tx)?;
@@ -332,25 +332,26 @@ fn grant_on_parameter(
             row
         }
     };
-    let target = Target { name, kind: AclObject::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
+    let target = AclTarget { name, kind: AclObject::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
     let privileges = if wanted.all { target.kind.all() } else { wanted.privileges };
-    let new = changed_list(&scope, &target, None, privileges, wanted.all, change)?;
+    let new = updated_acl(&scope, &target, None, privileges, wanted.all, change)?;
     ddl.set_object_acl(ObjectAddress::new(class::PARAMETER_ACL, row.oid), Some(new))?;
     tx.txn().advance_command()
 }
 
 /// Returns the ACL after applying the change, using the best grantor that the current role can act as. For a column,
 /// the grant options on its `table` also count.
-fn changed_list(
+fn updated_acl(
     scope: &StatementScope<'_>,
-    target: &Target,
-    table: Option<&Target>,
+    target: &AclTarget,
+    table: Option<&AclTarget>,
     wanted: Privileges,
     all: bool,
-    change: &Change,
+    change: &AclChange,
 ) -> PgResult<Acl> {
-    let current =
-        |target: &Target| target.acl.clone().unwrap_or_else(|| Acl::default_for(target.kind, target.owner));
+    let current = |target: &AclTarget| {
+        target.acl.clone().unwrap_or_else(|| Acl::default_for(target.kind, target.owner))
+    };
     let old = current(target);
     let mut considered = old.0.to_vec();
     if let Some(table) = table {
@@ -358,20 +359,20 @@ fn changed_list(
     }
     let considered = Acl(considered.into());
     let catalog = scope.catalog();
-    let roles = catalog.roles_of(scope.facts().user_oid(), true)?;
-    let as_owner = catalog.has_privileges_of(scope.facts().user_oid(), target.owner)?;
-    let (grantor, may) = grantor_for(&considered, target.owner, &roles, as_owner, wanted);
+    let roles = catalog.roles_of(scope.session_info().user_oid(), true)?;
+    let as_owner = catalog.has_privileges_of(scope.session_info().user_oid(), target.owner)?;
+    let (grantor, may) = select_best_grantor(&considered, target.owner, &roles, as_owner, wanted);
     if may.is_empty() {
         let mut held = Privileges::NONE;
         for item in considered.0.iter().filter(|item| item.grantee == 0 || roles.contains(&item.grantee)) {
             held = held.union(item.privileges).union(item.grant_options);
         }
-        if held.intersection(target.kind.known()).is_empty() {
+        if held.intersection(target.kind.all_in_any_version()).is_empty() {
             let name = match table {
                 Some(table) => format!("column \"{}\" of relation \"{}\"", target.name, table.name),
-                None => format!("{} {}", kind_words(target.kind), target.name),
+                None => format!("{} {}", object_type_name(target.kind), target.name),
             };
-            return Err(denied(format!("permission denied for {name}")));
+            return Err(permission_denied(format!("permission denied for {name}")));
         }
     }
     let name = &target.name;
@@ -388,9 +389,9 @@ fn changed_list(
         ),
     };
     if may.is_empty() {
-        warn_of_privileges(scope.tx, code, format!("{none} for {}", about(table, name)));
+        warn_of_privileges(scope.tx, code, format!("{none} for {}", describe_target(table, name)));
     } else if !all && may != wanted {
-        warn_of_privileges(scope.tx, code, format!("{some} for {}", about(table, name)));
+        warn_of_privileges(scope.tx, code, format!("{some} for {}", describe_target(table, name)));
     }
     let mut items = old.0.to_vec();
     for grantee in &change.grantees {
@@ -418,7 +419,7 @@ fn warn_of_privileges(tx: Transaction<'_>, code: SqlState, message: String) {
     tx.notice(PgError::report(Severity::Warning, code, message));
 }
 
-fn about(table: Option<&Target>, name: &str) -> String {
+fn describe_target(table: Option<&AclTarget>, name: &str) -> String {
     match table {
         Some(table) => format!("column \"{name}\" of relation \"{}\"", table.name),
         None => format!("\"{name}\""),
@@ -428,7 +429,7 @@ fn about(table: Option<&Target>, name: &str) -> String {
 fn check_columns_exist(
     relation: &Relation,
     system: &[redoubt_catalog::rows::PgAttribute],
-    wanted: &Wanted,
+    wanted: &RequestedPrivileges,
 ) -> PgResult<()> {
     for name in wanted.columns.iter().flat_map(|(_, names)| names) {
         let known =

@@ -1,7 +1,7 @@
 //! Role membership: GRANT and REVOKE of roles, and ALTER GROUP.
 
-use super::role::{denied, may_create_roles, role_named, role_oid};
-use super::role_grants::{self, Terms};
+use super::role::{may_create_roles, permission_denied, role_named, role_oid};
+use super::role_grants::{self, RoleGrantOptions};
 use redoubt_catalog::ddl::{Ddl, MembershipOption};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
@@ -19,7 +19,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let grantor = match &grant.granted_by {
         Some(role) => role_oid(&scope, role)?,
-        None => tx.facts.user_oid(),
+        None => tx.session_info.user_oid(),
     };
     let mut members = Vec::with_capacity(grant.grantees.len());
     for grantee in &grant.grantees {
@@ -28,7 +28,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     for role in &grant.roles {
         let role = role_named(&scope, role.as_str())?;
         if Behavior::MembershipsByGrantor.is_on() {
-            let terms = Terms {
+            let terms = RoleGrantOptions {
                 grantor: grant.granted_by.as_ref().map(|_| grantor),
                 admin: grant.admin_option,
                 inherit: grant.inherit_option,
@@ -86,23 +86,23 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
     let scope = StatementScope::current(tx)?;
     let group = role_oid(&scope, group)?;
     if Behavior::MembershipsByGrantor.is_on() {
-        if !scope.catalog().is_admin_of(tx.facts.user_oid(), group)? {
+        if !scope.catalog().is_admin_of(tx.session_info.user_oid(), group)? {
             let who_may = format!(
                 "the ADMIN option on role \"{}\" may add or drop members",
                 tx.role_name(&scope, group)?
             );
-            return Err(redoubt_statement::privileges::denied_to("alter role", &who_may));
+            return Err(redoubt_statement::privileges::permission_denied_to("alter role", &who_may));
         }
     } else if !may_create_roles(&scope)? {
-        return Err(denied("permission denied".into()));
+        return Err(permission_denied("permission denied".into()));
     }
     for member in members {
         let scope = StatementScope::current(tx)?;
         let member = role_oid(&scope, member)?;
         if add {
-            add_member(&scope, group, member, tx.facts.user_oid(), false)?;
+            add_member(&scope, group, member, tx.session_info.user_oid(), false)?;
         } else if Behavior::MembershipsByGrantor.is_on() {
-            role_grants::revoke(tx, group, &[member], Terms::default(), DropBehavior::Restrict)?;
+            role_grants::revoke(tx, group, &[member], RoleGrantOptions::default(), DropBehavior::Restrict)?;
         } else {
             remove_member(&scope, group, member, false, DropBehavior::Restrict)?;
         }
@@ -124,12 +124,12 @@ pub(crate) fn add_member(
             scope.tx,
             role,
             &[member],
-            Terms { admin: admin.then_some(true), ..Terms::default() },
+            RoleGrantOptions { admin: admin.then_some(true), ..RoleGrantOptions::default() },
         );
     }
     check_may_administer(scope, role)?;
-    if grantor != scope.facts().user_oid() && !scope.facts().superuser() {
-        return Err(denied("must be superuser to set grantor".into()));
+    if grantor != scope.session_info().user_oid() && !scope.session_info().superuser() {
+        return Err(permission_denied("must be superuser to set grantor".into()));
     }
     let name = scope.tx.role_name(scope, role)?;
     let member_name = scope.tx.role_name(scope, member)?;
@@ -143,7 +143,7 @@ pub(crate) fn add_member(
     }
     let known = scope.catalog().memberships_of(member)?;
     if known.iter().any(|row| row.roleid == role && (!admin || row.admin_option)) {
-        scope.tx.note(
+        scope.tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
             format!("role \"{member_name}\" is already a member of role \"{name}\""),
         );
@@ -172,16 +172,16 @@ fn remove_member(
 /// Checks that the current role may grant or revoke `role`. A superuser role requires a superuser; other roles require
 /// CREATEROLE or the ADMIN option.
 fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    if scope.facts().superuser() {
+    if scope.session_info().superuser() {
         return Ok(());
     }
     if scope.catalog().is_superuser(role)? {
-        return Err(denied("must be superuser to alter superusers".into()));
+        return Err(permission_denied("must be superuser to alter superusers".into()));
     }
-    super::rds_roles::check_gains_nothing(scope, role, "administer")?;
-    if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.facts().user_oid(), role)? {
+    super::rds_roles::check_no_privilege_escalation(scope, role, "administer")?;
+    if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.session_info().user_oid(), role)? {
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;
-    Err(denied(format!("must have admin option on role \"{name}\"")))
+    Err(permission_denied(format!("must have admin option on role \"{name}\"")))
 }

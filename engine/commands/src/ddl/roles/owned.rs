@@ -4,7 +4,7 @@
 use super::role::role_oid;
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::objects::drop::drop_and_report;
-use crate::ddl::objects::move_object::{check_may_become, give_relation};
+use crate::ddl::objects::move_object::{check_can_set_role, set_relation_owner};
 use redoubt_catalog::acl::{Acl, AclItem};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::index_oids;
@@ -12,34 +12,34 @@ use redoubt_catalog::rows::{PgDefaultAcl, PgShdepend};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DropBehavior, RoleSpec};
-use redoubt_statement::privileges::refusal;
+use redoubt_statement::privileges::versioned_permission_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// The OID of `pg_default_acl_oid_index`.
 const DEFAULT_ACL_OID: Oid = 828;
 /// The `pg_shdepend.deptype` for an object's owner.
-const OWNER: char = 'o';
+const DEPTYPE_OWNER: char = 'o';
 /// The `pg_shdepend.deptype` for a role that appears in an ACL.
-const ACL: char = 'a';
+const DEPTYPE_ACL: char = 'a';
 /// The `pg_shdepend.deptype` for a role that a policy applies to.
-const POLICY: char = 'r';
+const DEPTYPE_POLICY: char = 'r';
 
 /// Implements REASSIGN OWNED.
 pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSpec) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let roles = roles_to_act_for(&scope, roles, "reassign")?;
+    let roles = resolve_and_lock_roles(&scope, roles, "reassign")?;
     let scope = StatementScope::current(tx)?;
     let new_owner = role_oid(&scope, new_role)?;
-    if !scope.catalog().has_privileges_of(tx.facts.user_oid(), new_owner)? {
+    if !scope.catalog().has_privileges_of(tx.session_info.user_oid(), new_owner)? {
         return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
     }
     for role in roles.into_iter().filter(|role| *role != new_owner) {
-        let owned = shared_dependents(&scope, role, OWNER)?;
+        let owned = shared_dependents(&scope, role, DEPTYPE_OWNER)?;
         // Default privileges are not reassigned; only DROP OWNED removes them.
-        for row in owned.iter().filter(|row| object_of(row).class != class::DEFAULT_ACL) {
-            give_object(&scope, object_of(row), new_owner)?;
+        for row in owned.iter().filter(|row| dependent_address(row).class != class::DEFAULT_ACL) {
+            reassign_object(&scope, dependent_address(row), new_owner)?;
         }
     }
     Ok(())
@@ -49,23 +49,23 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
 pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavior) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let roles = roles_to_act_for(&scope, roles, "drop")?;
+    let roles = resolve_and_lock_roles(&scope, roles, "drop")?;
     let scope = StatementScope::current(tx)?;
     let mut dropped = Vec::new();
     for role in roles {
-        for policy in shared_dependents(&scope, role, POLICY)?.iter().map(object_of) {
+        for policy in shared_dependents(&scope, role, DEPTYPE_POLICY)?.iter().map(dependent_address) {
             if !crate::ddl::tables::policy::remove_role(tx, policy, role)? {
                 dropped.push(policy);
             }
         }
-        for row in shared_dependents(&scope, role, ACL)? {
-            revoke_all(&scope, object_of(&row), role)?;
+        for row in shared_dependents(&scope, role, DEPTYPE_ACL)? {
+            revoke_all(&scope, dependent_address(&row), role)?;
         }
-        let owned = shared_dependents(&scope, role, OWNER)?;
+        let owned = shared_dependents(&scope, role, DEPTYPE_OWNER)?;
         dropped.extend(
             owned
                 .iter()
-                .map(object_of)
+                .map(dependent_address)
                 .filter(|object| !matches!(object.class, class::DATABASE | class::TABLESPACE)),
         );
     }
@@ -74,11 +74,11 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
 
 /// Resolves and locks the roles, and checks that the current role has their privileges. It may wait for other commands
 /// on the same roles, so `scope` may be stale afterwards.
-fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
+fn resolve_and_lock_roles(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
     let mut found = Vec::with_capacity(roles.len());
     for role in roles {
         let oid = role_oid(scope, role)?;
-        if !scope.catalog().has_privileges_of(scope.facts().user_oid(), oid)? {
+        if !scope.catalog().has_privileges_of(scope.session_info().user_oid(), oid)? {
             return Err(denied(verb, &scope.tx.role_name(scope, oid)?, "owned by"));
         }
         let address = ObjectAddress::new(class::ROLE, oid);
@@ -103,12 +103,12 @@ fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) 
 fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgResult<Vec<PgShdepend>> {
     let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
     let mut rows = scope.catalog().probe::<PgShdepend>(index_oids::SHDEPEND_REFERENCE, &key)?;
-    rows.retain(|row| row.deptype == kind && (row.dbid == scope.facts().database || row.dbid == 0));
+    rows.retain(|row| row.deptype == kind && (row.dbid == scope.session_info().database || row.dbid == 0));
     Ok(rows)
 }
 
 /// Changes an object's owner. As in PostgreSQL, relations and types skip the checks that OWNER TO performs.
-fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
+fn reassign_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     match object.class {
         class::RELATION => {
@@ -118,10 +118,10 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
             else {
                 return Ok(());
             };
-            if relation.owner == owner { Ok(()) } else { give_relation(scope, &relation, owner) }
+            if relation.owner == owner { Ok(()) } else { set_relation_owner(scope, &relation, owner) }
         }
         class::NAMESPACE => {
-            check_may_become(scope, owner)?;
+            check_can_set_role(scope, owner)?;
             check_may_create_in_database(scope)?;
             ddl.change_schema_owner(object.object, owner)
         }
@@ -139,11 +139,11 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
         // A user mapping refers to its role but is not owned by it.
         class::USER_MAPPING => Ok(()),
         _ => {
-            check_may_become(scope, owner)?;
+            check_can_set_role(scope, owner)?;
             if let Some((_, schema, _)) = super::owner::owner_of(scope, object)? {
                 crate::ddl::data_types::type_definition::check_owner_may_create(scope, owner, schema)?;
             }
-            crate::ddl::objects::named_object::give(scope, object, owner)
+            crate::ddl::objects::named_object::transfer_ownership(scope, object, owner)
         }
     }
 }
@@ -189,13 +189,13 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
     }
 }
 
-fn object_of(row: &PgShdepend) -> ObjectAddress {
+fn dependent_address(row: &PgShdepend) -> ObjectAddress {
     ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid }
 }
 
 fn denied(verb: &str, role: &str, relation: &str) -> PgError {
     let action = format!("{verb} objects");
-    refusal(
+    versioned_permission_error(
         format!("permission denied to {action}"),
         &action,
         &format!("privileges of role \"{role}\" may {action} {relation} it"),

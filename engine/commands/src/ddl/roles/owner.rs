@@ -5,7 +5,7 @@ use redoubt_catalog::index_oids;
 use redoubt_catalog::rows::{PgPolicy, PgTransform, PgTrigger};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_statement::object_names::kind_word;
+use redoubt_statement::object_names::relkind_name;
 use redoubt_statement::scope::StatementScope;
 
 /// Checks that the current role owns the object. With `or_its_schema`, as for DROP, owning its schema also suffices.
@@ -17,12 +17,12 @@ pub(crate) fn check_object_owner(
     address: ObjectAddress,
     or_its_schema: bool,
 ) -> PgResult<()> {
-    if scope.facts().superuser() {
+    if scope.session_info().superuser() {
         return Ok(());
     }
     let Some((owner, schema, words)) = owner_of(scope, address)? else { return Ok(()) };
     let catalog = scope.catalog();
-    let role = scope.facts().user_oid();
+    let role = scope.session_info().user_oid();
     if catalog.has_privileges_of(role, owner)? {
         return Ok(());
     }
@@ -45,7 +45,7 @@ pub(crate) fn owner_of(
     Ok(match address.class {
         class::RELATION => catalog
             .relation_by_oid(oid)?
-            .map(|row| (row.owner, row.namespace, format!("{} {}", kind_word(row.kind), row.name))),
+            .map(|row| (row.owner, row.namespace, format!("{} {}", relkind_name(row.kind), row.name))),
         class::TYPE => match catalog.type_by_oid(oid)? {
             Some(found) => {
                 let shown = catalog.format_type(oid, None, &scope.path)?;

@@ -5,7 +5,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{Grant, Ident, ObjectType};
 
 /// The privileges listed in a GRANT or REVOKE.
-pub(crate) struct Wanted {
+pub(crate) struct RequestedPrivileges {
     /// Whether ALL PRIVILEGES was specified.
     pub all: bool,
     /// The privileges on the objects as a whole.
@@ -14,7 +14,7 @@ pub(crate) struct Wanted {
     pub columns: Vec<(Privileges, Vec<Ident>)>,
 }
 
-const NAMES: &[(&str, Privileges)] = &[
+const PRIVILEGE_NAMES: &[(&str, Privileges)] = &[
     ("insert", Privileges::INSERT),
     ("select", Privileges::SELECT),
     ("update", Privileges::UPDATE),
@@ -37,10 +37,13 @@ const NAMES: &[(&str, Privileges)] = &[
 ///
 /// # Errors
 /// `42601` for an unknown privilege, `0LP01` for one that does not apply to the object type.
-pub(crate) fn wanted_privileges(grant: &Grant) -> PgResult<Wanted> {
-    let mut wanted =
-        Wanted { all: grant.privileges.is_empty(), privileges: Privileges::NONE, columns: Vec::new() };
-    let (allowed, word) = allowed_on(grant.object)?;
+pub(crate) fn parse_privileges(grant: &Grant) -> PgResult<RequestedPrivileges> {
+    let mut wanted = RequestedPrivileges {
+        all: grant.privileges.is_empty(),
+        privileges: Privileges::NONE,
+        columns: Vec::new(),
+    };
+    let (allowed, word) = applicable_privileges(grant.object)?;
     for privilege in &grant.privileges {
         let invalid = |word: &str, place: &str| {
             let message = format!("invalid privilege type {} for {place}", word.to_uppercase());
@@ -48,7 +51,7 @@ pub(crate) fn wanted_privileges(grant: &Grant) -> PgResult<Wanted> {
         };
         let one = match &privilege.name {
             None => Privileges::ALL_COLUMN,
-            Some(name) => named(name)?,
+            Some(name) => privilege_by_name(name)?,
         };
         let shown = privilege.name.as_ref().map_or("all", Ident::as_str);
         if privilege.columns.is_empty() {
@@ -70,18 +73,20 @@ pub(crate) fn wanted_privileges(grant: &Grant) -> PgResult<Wanted> {
     Ok(wanted)
 }
 
-fn named(name: &Ident) -> PgResult<Privileges> {
-    let found = NAMES.iter().find(|(word, _)| *word == name.as_str());
+fn privilege_by_name(name: &Ident) -> PgResult<Privileges> {
+    let found = PRIVILEGE_NAMES.iter().find(|(word, _)| *word == name.as_str());
     found.map(|(_, privileges)| *privileges).ok_or_else(|| {
         PgError::new(code::SYNTAX_ERROR, format!("unrecognized privilege type \"{}\"", name.name))
     })
 }
 
 /// Returns the privileges that apply to an object type, and the type's name for error messages.
-fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
+fn applicable_privileges(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
     Ok(match object {
         // GRANT ON TABLE also accepts sequences.
-        ObjectType::Table => (AclObject::Table.known().union(Privileges::ALL_SEQUENCE), "relation"),
+        ObjectType::Table => {
+            (AclObject::Table.all_in_any_version().union(Privileges::ALL_SEQUENCE), "relation")
+        }
         ObjectType::Sequence => (Privileges::ALL_SEQUENCE, "sequence"),
         ObjectType::Database => (Privileges::ALL_DATABASE, "database"),
         ObjectType::Domain => (Privileges::USAGE, "domain"),
@@ -96,12 +101,12 @@ fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
         ObjectType::ForeignDataWrapper => (Privileges::USAGE, "foreign-data wrapper"),
         ObjectType::ForeignServer => (Privileges::USAGE, "foreign server"),
         ObjectType::LargeObject => (AclObject::LargeObject.all(), "large object"),
-        other => return Err(PgError::unsupported(format!("GRANT ON {}", other.tag_words()))),
+        other => return Err(PgError::unsupported(format!("GRANT ON {}", other.tag_name()))),
     })
 }
 
 /// Returns the name of an object type for error messages.
-pub(crate) fn kind_words(kind: AclObject) -> &'static str {
+pub(crate) fn object_type_name(kind: AclObject) -> &'static str {
     match kind {
         AclObject::Table => "table",
         AclObject::Column => "column",

@@ -2,7 +2,7 @@
 //! (`engine/catalog/src/view/rds_roles.rs`).
 
 use super::membership::add_member;
-use super::role::{BOOTSTRAP_SUPERUSER, denied};
+use super::role::{BOOTSTRAP_SUPERUSER, permission_denied};
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewRole, ObjectAddress, class};
@@ -12,7 +12,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     AlterDefaultPrivileges, AlterTableCommand, RoleOptionKind, RoleSpec, UtilityStatement,
 };
-use redoubt_statement::privileges::denied_to;
+use redoubt_statement::privileges::permission_denied_to;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -33,7 +33,7 @@ const PREDEFINED_ROLES: [&str; 8] = [
 /// Creates the missing RDS roles that an administrator's statement refers to. A new cluster has none of them, so that
 /// its dumps match PostgreSQL's and scripts can create their own.
 pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<()> {
-    for role in needed_roles(statement).into_iter().filter_map(RdsRole::named) {
+    for role in needed_roles(statement).into_iter().filter_map(RdsRole::from_name) {
         tx.ensure_transaction()?;
         let is_missing =
             || StatementScope::current(tx)?.catalog().role_by_name(role.name()).map(|row| row.is_none());
@@ -51,15 +51,19 @@ pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatemen
 
 /// Rejects granting or changing a role if that would let the current role escalate its privileges. These restrictions
 /// are in addition to PostgreSQL's.
-pub(super) fn check_gains_nothing(scope: &StatementScope<'_>, role: Oid, verb: &str) -> PgResult<()> {
-    if scope.facts().superuser() {
+pub(super) fn check_no_privilege_escalation(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    verb: &str,
+) -> PgResult<()> {
+    if scope.session_info().superuser() {
         return Ok(());
     }
-    let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
+    let (catalog, user) = (scope.catalog(), scope.session_info().user_oid());
     let refuse = |who_may: String| {
-        Err(denied_to(&format!("{verb} role \"{}\"", scope.tx.role_name(scope, role)?), &who_may))
+        Err(permission_denied_to(&format!("{verb} role \"{}\"", scope.tx.role_name(scope, role)?), &who_may))
     };
-    if catalog.has_administrators()? && catalog.would_open_server(role, user)? {
+    if catalog.has_administrators()? && catalog.would_grant_server_access(role, user)? {
         return refuse(format!(
             "the SUPERUSER attribute may {verb} roles that lead to a superuser or to the server's files"
         ));
@@ -79,16 +83,20 @@ pub(super) fn check_gains_nothing(scope: &StatementScope<'_>, role: Oid, verb: &
 /// Checks the RDS restrictions for ALTER ROLE and DROP ROLE. Only a superuser may change the RDS roles themselves,
 /// because removing `rds_superuser` would also remove its restrictions.
 pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
-    if !scope.facts().superuser() && scope.catalog().has_rds_setting(role.oid)? {
+    if !scope.session_info().superuser() && scope.catalog().has_rds_setting(role.oid)? {
         let who_may = format!("the SUPERUSER attribute may {verb} the roles of RDS");
-        return Err(denied_to(&format!("{verb} role \"{}\"", role.rolname), &who_may));
+        return Err(permission_denied_to(&format!("{verb} role \"{}\"", role.rolname), &who_may));
     }
-    if role.oid == scope.facts().user_oid() { Ok(()) } else { check_gains_nothing(scope, role.oid, verb) }
+    if role.oid == scope.session_info().user_oid() {
+        Ok(())
+    } else {
+        check_no_privilege_escalation(scope, role.oid, verb)
+    }
 }
 
 /// Checks that a role may be dropped, renamed or lose [`RdsRole::SETTING`]. `rds_superuser` must remain while
 /// non-superusers own event triggers, because only its existence stops those from firing for superusers.
-pub(crate) fn check_may_lose_meaning(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+pub(crate) fn check_may_remove_rds_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     if catalog.rds_role(RdsRole::Superuser)? != Some(role) {
         return Ok(());
@@ -110,22 +118,22 @@ pub(crate) fn check_may_lose_meaning(scope: &StatementScope<'_>, role: Oid) -> P
 pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult<()> {
     if !scope.tx.settings.bool(Parameter::RdsRestrictPasswordCommands)
         || scope.tx.is_administrator()?
-        || scope.catalog().inherits_rds_role(scope.facts().user_oid(), RdsRole::Password)?
+        || scope.catalog().inherits_rds_role(scope.session_info().user_oid(), RdsRole::Password)?
     {
         return Ok(());
     }
-    Err(denied("must be a member of rds_password to alter passwords".into()))
+    Err(permission_denied("must be a member of rds_password to alter passwords".into()))
 }
 
 /// Whether the current role is an administrator who may grant these privileges on the owner's behalf. This is needed
 /// because a superuser owns an extension's objects even if an administrator installed it.
-pub(super) fn grants_for_owner(
+pub(super) fn may_grant_as_owner(
     scope: &StatementScope<'_>,
     object: ObjectAddress,
     privileges: Privileges,
 ) -> PgResult<bool> {
     let catalog = scope.catalog();
-    if scope.facts().superuser() || !scope.tx.is_administrator()? {
+    if scope.session_info().superuser() || !scope.tx.is_administrator()? {
         return Ok(false);
     }
     Ok(match object.class {
@@ -186,7 +194,7 @@ fn create(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
             add_member(&scope, predefined.oid, oid, BOOTSTRAP_SUPERUSER, true)?;
         }
     }
-    tx.note(
+    tx.send_notice(
         code::SUCCESSFUL_COMPLETION,
         format!("created role \"{}\" with its meaning on Amazon RDS", role.name()),
     );

@@ -8,7 +8,7 @@ use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree::{RoleKind, RoleOption, RoleOptionKind as Kind, RoleSpec};
-use redoubt_statement::privileges::refusal;
+use redoubt_statement::privileges::versioned_permission_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -26,14 +26,14 @@ pub fn create_role(
     name: &RoleSpec,
     options: &[RoleOption],
 ) -> PgResult<()> {
-    check_once(options)?;
+    check_no_duplicates(options)?;
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let name = match name {
         RoleSpec::Name(name) => name.as_str(),
-        RoleSpec::Public => return Err(reserved("public")),
+        RoleSpec::Public => return Err(reserved_name_error("public")),
         other => {
-            let message = format!("{} cannot be used as a role name here", words(other));
+            let message = format!("{} cannot be used as a role name here", role_keyword(other));
             return Err(PgError::new(code::RESERVED_NAME, message));
         }
     };
@@ -42,10 +42,10 @@ pub fn create_role(
     apply_role_options(&scope, &mut new.row, options)?;
     check_may_create(&scope, &new.row, options)?;
     let oid = Ddl::new(scope.store(), &scope.path).create_role(&new)?;
-    if Behavior::MembershipsByGrantor.is_on() && !tx.facts.superuser() {
+    if Behavior::MembershipsByGrantor.is_on() && !tx.session_info.superuser() {
         role_grants::grant_to_creator(tx, oid)?;
     }
-    let grantor = tx.facts.user_oid();
+    let grantor = tx.session_info.user_oid();
     for option in options {
         let scope = StatementScope::current(tx)?;
         match &option.kind {
@@ -70,13 +70,13 @@ pub fn create_role(
 
 /// Implements ALTER ROLE with a list of options.
 pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) -> PgResult<()> {
-    check_once(options)?;
+    check_no_duplicates(options)?;
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     if let RoleSpec::Name(name) = role
         && name.as_str().starts_with("pg_")
     {
-        return Err(reserved(name.as_str()).detail("Cannot alter reserved roles."));
+        return Err(reserved_name_error(name.as_str()).detail("Cannot alter reserved roles."));
     }
     let oid = role_oid(&scope, role)?;
     let old = tx.role_row(&scope, oid)?;
@@ -110,12 +110,12 @@ fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleO
         (row.rolbypassrls && !administrator, "bypassrls users"),
     ];
     if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
-        && !scope.facts().superuser()
+        && !scope.session_info().superuser()
     {
-        return Err(denied(format!("must be superuser to create {what}")));
+        return Err(permission_denied(format!("must be superuser to create {what}")));
     }
     if !may_create_roles(scope)? {
-        return Err(denied("permission denied to create role".into()));
+        return Err(permission_denied("permission denied to create role".into()));
     }
     Ok(())
 }
@@ -125,22 +125,22 @@ fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOp
         return role_authority::check_may_alter(scope, old, options);
     }
     let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
-    let (superuser, administrator) = (scope.facts().superuser(), scope.tx.is_administrator()?);
+    let (superuser, administrator) = (scope.session_info().superuser(), scope.tx.is_administrator()?);
     if (old.rolsuper || says(|kind| matches!(kind, Kind::Superuser(_)))) && !superuser {
         let message = "must be superuser to alter superuser roles or change superuser attribute";
-        return Err(denied(message.into()));
+        return Err(permission_denied(message.into()));
     }
     if (old.rolreplication || says(|kind| matches!(kind, Kind::Replication(_)))) && !administrator {
         let message = "must be superuser to alter replication roles or change replication attribute";
-        return Err(denied(message.into()));
+        return Err(permission_denied(message.into()));
     }
     if says(|kind| matches!(kind, Kind::BypassRls(_))) && !administrator {
-        return Err(denied("must be superuser to change bypassrls attribute".into()));
+        return Err(permission_denied("must be superuser to change bypassrls attribute".into()));
     }
-    let own_password = old.oid == scope.facts().user_oid()
+    let own_password = old.oid == scope.session_info().user_oid()
         && options.iter().all(|option| matches!(option.kind, Kind::Password(_)));
     if !may_create_roles(scope)? && !own_password {
-        return Err(denied("permission denied".into()));
+        return Err(permission_denied("permission denied".into()));
     }
     Ok(())
 }
@@ -179,7 +179,7 @@ fn apply_role_options(
                 };
             }
             Kind::SysId(_) => {
-                scope.tx.note(code::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified".into());
+                scope.tx.send_notice(code::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified".into());
             }
             Kind::InRole(_) | Kind::RoleMembers(_) | Kind::Admin(_) => {}
         }
@@ -190,9 +190,9 @@ fn apply_role_options(
 fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
     match text {
         None => Ok(None),
-        Some(text) if crate::scram::is_of_empty_password(text, role) => {
+        Some(text) if crate::scram::is_empty_password(text, role) => {
             let message = "empty string is not a valid password, clearing password";
-            tx.note(code::SUCCESSFUL_COMPLETION, message.into());
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, message.into());
             Ok(None)
         }
         Some(text) => {
@@ -232,7 +232,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
     let scope = StatementScope::current(tx)?;
     if !may_create_roles(&scope)? {
         let who_may = "the CREATEROLE attribute and the ADMIN option on the target roles may drop roles";
-        return Err(refusal("permission denied to drop role", "drop role", who_may));
+        return Err(versioned_permission_error("permission denied to drop role", "drop role", who_may));
     }
     // One role may be the grantor of another's membership, so remove all memberships before dropping any role.
     let mut last = Vec::new();
@@ -249,26 +249,26 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
             if !if_exists {
                 return Err(PgError::new(code::UNDEFINED_OBJECT, message));
             }
-            tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
             continue;
         };
-        if row.oid == tx.facts.user_oid() {
+        if row.oid == tx.session_info.user_oid() {
             return Err(PgError::new(code::OBJECT_IN_USE, "current user cannot be dropped"));
         }
-        if row.oid == tx.facts.session_user_oid() || row.oid == tx.facts.login_oid {
+        if row.oid == tx.session_info.session_user_oid() || row.oid == tx.session_info.login_oid {
             return Err(PgError::new(code::OBJECT_IN_USE, "session user cannot be dropped"));
         }
         role_authority::check_may_manage(&scope, &row, "drop")?;
-        if row.rolsuper && !tx.facts.superuser() {
-            return Err(denied("must be superuser to drop superusers".into()));
+        if row.rolsuper && !tx.session_info.superuser() {
+            return Err(permission_denied("must be superuser to drop superusers".into()));
         }
-        rds_roles::check_may_lose_meaning(&scope, row.oid)?;
+        rds_roles::check_may_remove_rds_role(&scope, row.oid)?;
         role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
         let scope = StatementScope::current(tx)?;
         if !Behavior::MembershipsByGrantor.is_on() {
             Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
         } else if !last.contains(&row.oid) {
-            Ddl::new(scope.store(), &scope.path).end_memberships(row.oid)?;
+            Ddl::new(scope.store(), &scope.path).remove_memberships(row.oid)?;
             last.push(row.oid);
         }
         tx.txn().advance_command()?;
@@ -280,38 +280,40 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
 /// Implements `ALTER ROLE ... RENAME TO`.
 pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str) -> PgResult<()> {
     let row = scope.catalog().role_by_name(name)?;
-    let row = row.ok_or_else(|| undefined(name))?;
-    if row.oid == scope.facts().session_user_oid() {
+    let row = row.ok_or_else(|| undefined_role_error(name))?;
+    if row.oid == scope.session_info().session_user_oid() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
     }
-    if row.oid == scope.facts().user_oid() {
+    if row.oid == scope.session_info().user_oid() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
     }
     if name.starts_with("pg_") {
-        return Err(reserved(name).detail("Role names starting with \"pg_\" are reserved."));
+        return Err(reserved_name_error(name).detail("Role names starting with \"pg_\" are reserved."));
     }
     role_authority::check_may_manage(scope, &row, "rename")?;
-    if row.rolsuper && !scope.facts().superuser() {
-        return Err(denied("must be superuser to rename superusers".into()));
+    if row.rolsuper && !scope.session_info().superuser() {
+        return Err(permission_denied("must be superuser to rename superusers".into()));
     }
     if !may_create_roles(scope)? {
-        return Err(denied("permission denied to rename role".into()));
+        return Err(permission_denied("permission denied to rename role".into()));
     }
     rds_roles::check_may_change_passwords(scope)?;
-    rds_roles::check_may_lose_meaning(scope, row.oid)?;
+    rds_roles::check_may_remove_rds_role(scope, row.oid)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.rename_role(row.oid, new_name)?;
     // An MD5 password hash is salted with the role's name.
     if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5) {
         ddl.change_role(row.oid, |row| row.rolpassword = None)?;
-        scope.tx.note(code::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename".into());
+        scope
+            .tx
+            .send_notice(code::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename".into());
     }
     Ok(())
 }
 
 /// Whether the current role is an administrator or has CREATEROLE.
 pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
-    let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
+    let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
     Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_administrator()?)
 }
 
@@ -322,20 +324,20 @@ pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
 pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<Oid> {
     match role {
         RoleSpec::Name(name) => role_named(scope, name.as_str()),
-        RoleSpec::CurrentRole | RoleSpec::CurrentUser => Ok(scope.facts().user_oid()),
-        RoleSpec::SessionUser => Ok(scope.facts().session_user_oid()),
-        RoleSpec::Public => Err(undefined("public")),
+        RoleSpec::CurrentRole | RoleSpec::CurrentUser => Ok(scope.session_info().user_oid()),
+        RoleSpec::SessionUser => Ok(scope.session_info().session_user_oid()),
+        RoleSpec::Public => Err(undefined_role_error("public")),
     }
 }
 
 /// Returns the OID of the role with this name.
 pub(crate) fn role_named(scope: &StatementScope<'_>, name: &str) -> PgResult<Oid> {
     let row = scope.catalog().role_by_name(name)?;
-    row.map(|row| row.oid).ok_or_else(|| undefined(name))
+    row.map(|row| row.oid).ok_or_else(|| undefined_role_error(name))
 }
 
 /// Checks that no option is repeated. The variants of PASSWORD count as one option.
-fn check_once(options: &[RoleOption]) -> PgResult<()> {
+fn check_no_duplicates(options: &[RoleOption]) -> PgResult<()> {
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|other| discriminant(&other.kind) == discriminant(&option.kind)) {
             let message = "conflicting or redundant options";
@@ -345,7 +347,7 @@ fn check_once(options: &[RoleOption]) -> PgResult<()> {
     Ok(())
 }
 
-fn words(role: &RoleSpec) -> &'static str {
+fn role_keyword(role: &RoleSpec) -> &'static str {
     match role {
         RoleSpec::CurrentRole => "CURRENT_ROLE",
         RoleSpec::CurrentUser => "CURRENT_USER",
@@ -354,14 +356,14 @@ fn words(role: &RoleSpec) -> &'static str {
     }
 }
 
-fn undefined(name: &str) -> PgError {
+fn undefined_role_error(name: &str) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
 
-fn reserved(name: &str) -> PgError {
+fn reserved_name_error(name: &str) -> PgError {
     PgError::new(code::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
 }
 
-pub(crate) fn denied(message: String) -> PgError {
+pub(crate) fn permission_denied(message: String) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
 }

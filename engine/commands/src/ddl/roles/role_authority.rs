@@ -5,16 +5,16 @@ use super::role::may_create_roles;
 use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::PgResult;
 use redoubt_sql::tree::{RoleOption, RoleOptionKind as Kind};
-use redoubt_statement::privileges::denied_to;
+use redoubt_statement::privileges::permission_denied_to;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
 pub(crate) fn check_may_create(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<()> {
     if !may_create_roles(scope)? {
-        return Err(denied_to("create role", "the CREATEROLE attribute may create roles"));
+        return Err(permission_denied_to("create role", "the CREATEROLE attribute may create roles"));
     }
-    match lacking(scope, options)?.iter().find(|(_, is_on)| *is_on) {
-        Some((name, _)) => Err(denied_to(
+    match missing_attributes(scope, options)?.iter().find(|(_, is_on)| *is_on) {
+        Some((name, _)) => Err(permission_denied_to(
             "create role",
             &format!("the {name} attribute may create roles with the {name} attribute"),
         )),
@@ -27,10 +27,10 @@ pub(crate) fn check_may_alter(
     role: &PgAuthid,
     options: &[RoleOption],
 ) -> PgResult<()> {
-    check_superuser_kept(scope, role, "alter", "alter role")?;
-    let lacked = lacking(scope, options)?.first().map(|(name, _)| *name);
+    check_superuser_target(scope, role, "alter", "alter role")?;
+    let lacked = missing_attributes(scope, options)?.first().map(|(name, _)| *name);
     if options.iter().all(|option| matches!(option.kind, Kind::Password(_))) {
-        if role.oid == scope.facts().user_oid() {
+        if role.oid == scope.session_info().user_oid() {
             return Ok(());
         }
         let needed = "the CREATEROLE attribute and the ADMIN option on the role";
@@ -41,7 +41,10 @@ pub(crate) fn check_may_alter(
         check_may_manage(scope, role, "alter")?;
     }
     lacked.map_or(Ok(()), |name| {
-        Err(denied_to("alter role", &format!("the {name} attribute may change the {name} attribute")))
+        Err(permission_denied_to(
+            "alter role",
+            &format!("the {name} attribute may change the {name} attribute"),
+        ))
     })
 }
 
@@ -53,32 +56,38 @@ pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb
         return Ok(());
     }
     let (action, name) = (format!("{verb} role"), &role.rolname);
-    check_superuser_kept(scope, role, verb, &action)?;
-    if may_create_roles(scope)? && scope.catalog().is_admin_of(scope.facts().user_oid(), role.oid)? {
+    check_superuser_target(scope, role, verb, &action)?;
+    if may_create_roles(scope)? && scope.catalog().is_admin_of(scope.session_info().user_oid(), role.oid)? {
         return Ok(());
     }
-    Err(denied_to(
+    Err(permission_denied_to(
         &action,
         &format!("the CREATEROLE attribute and the ADMIN option on role \"{name}\" may {verb} this role"),
     ))
 }
 
 /// Checks that only a superuser operates on a superuser role.
-pub(crate) fn check_superuser_kept(
+pub(crate) fn check_superuser_target(
     scope: &StatementScope<'_>,
     role: &PgAuthid,
     verb: &str,
     action: &str,
 ) -> PgResult<()> {
-    if !role.rolsuper || scope.facts().superuser() {
+    if !role.rolsuper || scope.session_info().superuser() {
         return Ok(());
     }
-    Err(denied_to(action, &format!("the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute")))
+    Err(permission_denied_to(
+        action,
+        &format!("the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute"),
+    ))
 }
 
 /// Returns the attributes that the options set and the current role lacks, most powerful first, with their new values.
-fn lacking(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<Vec<(&'static str, bool)>> {
-    let own = scope.tx.role_row(scope, scope.facts().user_oid())?;
+fn missing_attributes(
+    scope: &StatementScope<'_>,
+    options: &[RoleOption],
+) -> PgResult<Vec<(&'static str, bool)>> {
+    let own = scope.tx.role_row(scope, scope.session_info().user_oid())?;
     let (mut found, is_administrator) = ([None; 4], scope.tx.is_administrator()?);
     for option in options.iter().filter(|_| !own.rolsuper) {
         match option.kind {

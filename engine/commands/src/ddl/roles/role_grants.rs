@@ -4,14 +4,14 @@
 
 use super::membership::DATABASE_OWNER;
 use super::role::BOOTSTRAP_SUPERUSER;
-use super::role_authority::check_superuser_kept;
+use super::role_authority::check_superuser_target;
 use redoubt_catalog::ddl::{Ddl, class};
 use redoubt_catalog::index_oids::AUTH_MEMBERS_ROLE;
 use redoubt_catalog::rows::PgAuthMembers;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::DropBehavior;
-use redoubt_statement::privileges::denied_to;
+use redoubt_statement::privileges::permission_denied_to;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -19,14 +19,14 @@ use redoubt_txn::{LockMode, LockTag, LockWait};
 
 /// The grantor and options specified in a GRANT or REVOKE of a role.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Terms {
+pub(crate) struct RoleGrantOptions {
     pub grantor: Option<Oid>,
     pub admin: Option<bool>,
     pub inherit: Option<bool>,
     pub set: Option<bool>,
 }
 
-impl Terms {
+impl RoleGrantOptions {
     /// Applies the options to a membership row and returns whether anything changed.
     fn apply(self, row: &mut PgAuthMembers) -> bool {
         let old = options_of(row);
@@ -36,7 +36,12 @@ impl Terms {
     }
 }
 
-pub(crate) fn grant(tx: Transaction<'_>, role: Oid, members: &[Oid], terms: Terms) -> PgResult<()> {
+pub(crate) fn grant(
+    tx: Transaction<'_>,
+    role: Oid,
+    members: &[Oid],
+    terms: RoleGrantOptions,
+) -> PgResult<()> {
     if role == DATABASE_OWNER {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -52,7 +57,7 @@ pub(crate) fn grant(tx: Transaction<'_>, role: Oid, members: &[Oid], terms: Term
     let (grantor, mut others) = lock_grants(tx, role, terms, true)?;
     if terms.admin == Some(true) && grantor != BOOTSTRAP_SUPERUSER {
         others.retain(|row| !members.contains(&row.member));
-        remove_unfounded(&mut others, members);
+        remove_dependent_grants(&mut others, members);
         if members.contains(&BOOTSTRAP_SUPERUSER) || !has_admin(&others, grantor) {
             return Err(PgError::new(
                 code::INVALID_GRANT_OPERATION,
@@ -68,20 +73,20 @@ pub(crate) fn revoke(
     tx: Transaction<'_>,
     role: Oid,
     members: &[Oid],
-    terms: Terms,
+    terms: RoleGrantOptions,
     behavior: DropBehavior,
 ) -> PgResult<()> {
     let (grantor, before) = lock_grants(tx, role, terms, false)?;
     let (scope, mut after) = (StatementScope::current(tx)?, before.clone());
     for &member in members {
         match after.iter().position(|row| (row.member, row.grantor) == (member, grantor)) {
-            None => tx.warn(code::WARNING, grant_in_words(&scope, "not", [member, role, grantor])?),
+            None => tx.warn(code::WARNING, describe_grant(&scope, "not", [member, role, grantor])?),
             Some(at) if terms.admin.or(terms.inherit).or(terms.set).is_none() => _ = after.remove(at),
             Some(at) => _ = terms.apply(&mut after[at]),
         }
     }
     let admins: Vec<Oid> = members.iter().copied().filter(|member| has_admin(&before, *member)).collect();
-    if remove_unfounded(&mut after, &admins) && behavior != DropBehavior::Cascade {
+    if remove_dependent_grants(&mut after, &admins) && behavior != DropBehavior::Cascade {
         return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .hint("Use CASCADE to revoke them too."));
     }
@@ -98,15 +103,17 @@ pub(crate) fn revoke(
 
 /// Grants a new role's non-superuser creator ADMIN on it, and the options listed in `createrole_self_grant`.
 pub(crate) fn grant_to_creator(tx: Transaction<'_>, role: Oid) -> PgResult<()> {
-    let user = tx.facts.user_oid();
-    let terms = |admin, inherit, set| Terms {
+    let user = tx.session_info.user_oid();
+    let terms = |admin, inherit, set| RoleGrantOptions {
         grantor: None,
         admin: Some(admin),
         inherit: Some(inherit),
         set: Some(set),
     };
     store(tx, [user, role, BOOTSTRAP_SUPERUSER], terms(true, false, false))?;
-    match ["inherit", "set"].map(|word| tx.settings.borrow().lists(Parameter::CreateroleSelfGrant, word)) {
+    match ["inherit", "set"]
+        .map(|word| tx.settings.borrow().list_includes(Parameter::CreateroleSelfGrant, word))
+    {
         [false, false] => Ok(()),
         [inherit, set] => store(tx, [user, role, user], terms(false, inherit, set)),
     }
@@ -128,7 +135,7 @@ pub(crate) fn lock_role(tx: Transaction<'_>, role: Oid, mode: LockMode) -> PgRes
 fn lock_grants(
     tx: Transaction<'_>,
     role: Oid,
-    terms: Terms,
+    terms: RoleGrantOptions,
     is_grant: bool,
 ) -> PgResult<(Oid, Vec<PgAuthMembers>)> {
     lock_role(tx, role, LockMode::ShareUpdateExclusive)?;
@@ -145,22 +152,23 @@ fn choose_grantor(
     named: Option<Oid>,
     is_grant: bool,
 ) -> PgResult<Oid> {
-    let (catalog, user, row) = (scope.catalog(), scope.facts().user_oid(), scope.tx.role_row(scope, role)?);
+    let (catalog, user, row) =
+        (scope.catalog(), scope.session_info().user_oid(), scope.tx.role_row(scope, role)?);
     let (verb, as_or_by) = if is_grant { ("grant", "as") } else { ("revoke", "granted by") };
     let (action, option) =
         (format!("{verb} role \"{}\"", row.rolname), format!("the ADMIN option on role \"{}\"", row.rolname));
-    check_superuser_kept(scope, &row, verb, &action)?;
-    super::rds_roles::check_gains_nothing(scope, role, "administer")?;
-    let own = match scope.facts().superuser() {
+    check_superuser_target(scope, &row, verb, &action)?;
+    super::rds_roles::check_no_privilege_escalation(scope, role, "administer")?;
+    let own = match scope.session_info().superuser() {
         true => Some(BOOTSTRAP_SUPERUSER),
         false => catalog
             .first_admin(&catalog.roles_of(user, true)?, role)?
             .or(catalog.is_administrator(user)?.then_some(BOOTSTRAP_SUPERUSER)),
     };
-    let own = own.ok_or_else(|| denied_to(&action, &format!("{option} may {verb} this role")))?;
+    let own = own.ok_or_else(|| permission_denied_to(&action, &format!("{option} may {verb} this role")))?;
     let Some(named) = named else { return Ok(own) };
     let (name, action) = (scope.tx.role_name(scope, named)?, format!("{verb} privileges {as_or_by}"));
-    let refusal = denied_to(
+    let refusal = permission_denied_to(
         &format!("{action} role \"{name}\""),
         &format!("privileges of role \"{name}\" may {action} this role"),
     );
@@ -173,7 +181,11 @@ fn choose_grantor(
     Ok(named)
 }
 
-fn store(tx: Transaction<'_>, who @ [member, roleid, grantor]: [Oid; 3], terms: Terms) -> PgResult<()> {
+fn store(
+    tx: Transaction<'_>,
+    who @ [member, roleid, grantor]: [Oid; 3],
+    terms: RoleGrantOptions,
+) -> PgResult<()> {
     lock_role(tx, member, LockMode::AccessShare)?;
     lock_role(tx, grantor, LockMode::AccessShare)?;
     let scope = StatementScope::current(tx)?;
@@ -195,7 +207,7 @@ fn store(tx: Transaction<'_>, who @ [member, roleid, grantor]: [Oid; 3], terms: 
     if terms.apply(&mut row) || row.oid == 0 {
         Ddl::new(scope.store(), &scope.path).store_role_grant(row)?;
     } else {
-        tx.note(code::SUCCESSFUL_COMPLETION, grant_in_words(&scope, "already", who)?);
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, describe_grant(&scope, "already", who)?);
     }
     tx.txn().advance_command()
 }
@@ -210,7 +222,7 @@ fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {
 
 /// Recursively removes the grants made by those of `roles` that no longer have the ADMIN option. Returns whether any
 /// were removed.
-fn remove_unfounded(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
+fn remove_dependent_grants(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
     let (mut pending, count) = (roles.to_vec(), grants.len());
     while let Some(role) = pending.pop() {
         if role != BOOTSTRAP_SUPERUSER && !has_admin(grants, role) {
@@ -220,7 +232,7 @@ fn remove_unfounded(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
     grants.len() < count
 }
 
-fn grant_in_words(scope: &StatementScope<'_>, adverb: &str, who: [Oid; 3]) -> PgResult<String> {
+fn describe_grant(scope: &StatementScope<'_>, adverb: &str, who: [Oid; 3]) -> PgResult<String> {
     let [member, role, grantor] = who.map(|oid| scope.tx.role_name(scope, oid));
     Ok(format!(
         "role \"{}\" has {adverb} been granted membership in role \"{}\" by role \"{}\"",

@@ -1,18 +1,18 @@
 //! CREATE AGGREGATE (PostgreSQL's `DefineAggregate` and `AggregateCreate`).
 
 use super::create_function::{INTERNAL_LANGUAGE, check_may_replace, new_row};
-use super::function_parameters::{Parameters, invalid, type_names};
-use super::operator::operator_between;
+use super::function_parameters::{Parameters, invalid_function_definition, type_names};
+use super::operator::find_exact_operator;
+use crate::ddl::creation_target;
 use crate::ddl::objects::definition::Definition;
-use crate::ddl::place_for;
-use redoubt_analyze::{CalledFunction, is_polymorphic, resolve_function};
+use redoubt_analyze::{ResolvedFunction, is_polymorphic, resolve_function};
 use redoubt_catalog::ddl::{Ddl, NewFunction};
 use redoubt_catalog::rows::{PgAggregate, PgProc};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, io, types};
 use redoubt_sql::tree::{CreateAggregate, CreateFunction, ObjectName, ParameterMode, Persistence};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 
 const ATTRIBUTES: &[(&str, &str)] = &[
@@ -60,14 +60,14 @@ impl Arguments {
     }
 
     /// Returns the argument types that the final function takes after the state.
-    fn finals(&self, extra: bool) -> &[Oid] {
+    fn final_function_args(&self, extra: bool) -> &[Oid] {
         if extra { &self.all } else { &self.all[..self.direct] }
     }
 }
 
 /// The functions of one implementation of an aggregate: the plain one or the moving-aggregate one.
 #[derive(Default)]
-struct Way {
+struct AggregateFunctions {
     transition: Oid,
     inverse: Oid,
     finalizer: Oid,
@@ -78,31 +78,31 @@ struct Way {
 pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
-    let said = Definition::read(tx, &create.definition, "aggregate", ATTRIBUTES)?;
+    let place = creation_target(&scope, &create.name, Persistence::Permanent)?;
+    let definition = Definition::read(tx, &create.definition, "aggregate", ATTRIBUTES)?;
     let mut arguments = Arguments {
         all: Vec::new(),
-        direct: create.direct.unwrap_or(0),
-        kind: if create.direct.is_some() { 'o' } else { 'n' },
+        direct: create.direct_arg_count.unwrap_or(0),
+        kind: if create.direct_arg_count.is_some() { 'o' } else { 'n' },
     };
-    if said.boolean("hypothetical")? {
+    if definition.boolean("hypothetical")? {
         if arguments.kind == 'n' {
-            return Err(invalid("only ordered-set aggregates can be hypothetical"));
+            return Err(invalid_function_definition("only ordered-set aggregates can be hypothetical"));
         }
         arguments.kind = 'h';
     }
-    check_completeness(&said)?;
-    let parameters = self::parameters(&scope, create, &said)?;
+    check_completeness(&definition)?;
+    let parameters = self::parameters(&scope, create, &definition)?;
     arguments.all = parameters.inputs.clone();
-    let state = state_type(&scope, &said, "stype")?;
-    let moving = said.get("mstype").map(|_| state_type(&scope, &said, "mstype")).transpose()?;
-    check_initial(&scope, &said, "initcond", state)?;
+    let state = state_type(&scope, &definition, "stype")?;
+    let moving = definition.get("mstype").map(|_| state_type(&scope, &definition, "mstype")).transpose()?;
+    check_initial_value(&scope, &definition, "initcond", state)?;
     if let Some(moving) = moving {
-        check_initial(&scope, &said, "minitcond", moving)?;
+        check_initial_value(&scope, &definition, "minitcond", moving)?;
     }
     if is_polymorphic(state) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
         let shown = scope.catalog().format_type(state, None, &scope.path)?;
-        return Err(invalid("cannot determine transition data type").detail(format!(
+        return Err(invalid_function_definition("cannot determine transition data type").detail(format!(
             "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, \
              anyenum, anyrange, or anymultirange."
         )));
@@ -111,44 +111,45 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
         let message = "a variadic ordered-set aggregate must use VARIADIC type ANY";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let plain = way(&scope, &said, &arguments, state, "")?;
-    let second = moving.map(|state| way(&scope, &said, &arguments, state, "m")).transpose()?;
+    let plain = resolve_functions(&scope, &definition, &arguments, state, "")?;
+    let second =
+        moving.map(|state| resolve_functions(&scope, &definition, &arguments, state, "m")).transpose()?;
     let second = second.unwrap_or_default();
     if moving.is_some() && second.result != plain.result {
         let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
-        return Err(invalid(format!(
+        return Err(invalid_function_definition(format!(
             "moving-aggregate implementation returns type {}, but plain implementation returns type {}",
             shown(second.result)?,
             shown(plain.result)?
         )));
     }
-    let modify = |name| finalizer_modifies(&said, name, arguments.kind);
+    let modify = |name| finalizer_modifies(&definition, name, arguments.kind);
     let aggregate = PgAggregate {
         aggfnoid: 0,
         aggkind: arguments.kind,
         aggnumdirectargs: arguments.direct as i16,
         aggtransfn: plain.transition,
         aggfinalfn: plain.finalizer,
-        aggcombinefn: combine_function(&scope, &said, state)?,
-        aggserialfn: serial_function(&scope, &said, "serialfunc", types::INTERNAL, types::BYTEA)?,
-        aggdeserialfn: serial_function(&scope, &said, "deserialfunc", types::BYTEA, types::INTERNAL)?,
+        aggcombinefn: combine_function(&scope, &definition, state)?,
+        aggserialfn: serial_function(&scope, &definition, "serialfunc", types::INTERNAL, types::BYTEA)?,
+        aggdeserialfn: serial_function(&scope, &definition, "deserialfunc", types::BYTEA, types::INTERNAL)?,
         aggmtransfn: second.transition,
         aggminvtransfn: second.inverse,
         aggmfinalfn: second.finalizer,
-        aggfinalextra: said.boolean("finalfunc_extra")?,
-        aggmfinalextra: said.boolean("mfinalfunc_extra")?,
+        aggfinalextra: definition.boolean("finalfunc_extra")?,
+        aggmfinalextra: definition.boolean("mfinalfunc_extra")?,
         aggfinalmodify: modify("finalfunc_modify")?,
         aggmfinalmodify: modify("mfinalfunc_modify")?,
-        aggsortop: sort_operator(&scope, &said, &arguments)?,
+        aggsortop: sort_operator(&scope, &definition, &arguments)?,
         aggtranstype: state,
-        aggtransspace: said.integer("sspace")?,
+        aggtransspace: definition.integer("sspace")?,
         aggmtranstype: moving.unwrap_or(0),
-        aggmtransspace: said.integer("msspace")?,
-        agginitval: said.text("initcond")?.map(Into::into),
-        aggminitval: said.text("minitcond")?.map(Into::into),
+        aggmtransspace: definition.integer("msspace")?,
+        agginitval: definition.text("initcond")?.map(Into::into),
+        aggminitval: definition.text("minitcond")?.map(Into::into),
     };
     check_result(&scope, plain.result, &arguments)?;
-    let parallel = match said.text("parallel")?.as_deref() {
+    let parallel = match definition.text("parallel")?.as_deref() {
         None | Some("unsafe") => 'u',
         Some("safe") => 's',
         Some("restricted") => 'r',
@@ -179,27 +180,29 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
 fn parameters(
     scope: &StatementScope<'_>,
     create: &CreateAggregate,
-    said: &Definition<'_>,
+    definition: &Definition<'_>,
 ) -> PgResult<Parameters> {
     let Some(params) = &create.params else {
-        let Some(base) = said.text("basetype")? else {
-            return Err(invalid("aggregate input type must be specified"));
+        let Some(base) = definition.text("basetype")? else {
+            return Err(invalid_function_definition("aggregate input type must be specified"));
         };
         let inputs = match base.eq_ignore_ascii_case("any") {
             true => Vec::new(),
-            false => said.type_name("basetype", scope)?.into_iter().collect(),
+            false => definition.type_name("basetype", scope)?.into_iter().collect(),
         };
         return Ok(Parameters { inputs, ..Parameters::default() });
     };
-    if said.get("basetype").is_some() {
-        return Err(invalid("basetype is redundant with aggregate input type specification"));
+    if definition.get("basetype").is_some() {
+        return Err(invalid_function_definition(
+            "basetype is redundant with aggregate input type specification",
+        ));
     }
     if params.iter().any(|param| param.type_name.setof) {
-        return Err(invalid("aggregates cannot accept set arguments"));
+        return Err(invalid_function_definition("aggregates cannot accept set arguments"));
     }
     let takes = |mode| matches!(mode, ParameterMode::Default | ParameterMode::In | ParameterMode::Variadic);
     if !params.iter().all(|param| takes(param.mode)) {
-        return Err(invalid("aggregates cannot have output arguments"));
+        return Err(invalid_function_definition("aggregates cannot have output arguments"));
     }
     // Parse the parameters as for a procedure, because no result type is declared.
     let like = CreateFunction {
@@ -215,51 +218,62 @@ fn parameters(
     Parameters::read(&like, scope)
 }
 
-fn state_type(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str) -> PgResult<Oid> {
-    let oid = said.type_name(name, scope)?.ok_or_else(|| invalid("aggregate stype must be specified"))?;
-    let is_pseudo = scope.catalog().type_info_must(oid)?.typtype == 'p';
-    if is_pseudo && !is_polymorphic(oid) && !(oid == types::INTERNAL && scope.facts().superuser()) {
+fn state_type(scope: &StatementScope<'_>, definition: &Definition<'_>, name: &str) -> PgResult<Oid> {
+    let oid = definition
+        .type_name(name, scope)?
+        .ok_or_else(|| invalid_function_definition("aggregate stype must be specified"))?;
+    let is_pseudo = scope.catalog().require_type_info(oid)?.typtype == 'p';
+    if is_pseudo && !is_polymorphic(oid) && !(oid == types::INTERNAL && scope.session_info().superuser()) {
         let shown = scope.catalog().format_type(oid, None, &scope.path)?;
-        return Err(invalid(format!("aggregate transition data type cannot be {shown}")));
+        return Err(invalid_function_definition(format!("aggregate transition data type cannot be {shown}")));
     }
     Ok(oid)
 }
 
 /// Checks that required attributes are present and that related ones are specified together.
-fn check_completeness(said: &Definition<'_>) -> PgResult<()> {
+fn check_completeness(definition: &Definition<'_>) -> PgResult<()> {
     for (name, what) in [("stype", "stype"), ("sfunc", "sfunc")] {
-        if said.get(name).is_none() {
-            return Err(invalid(format!("aggregate {what} must be specified")));
+        if definition.get(name).is_none() {
+            return Err(invalid_function_definition(format!("aggregate {what} must be specified")));
         }
     }
-    let is_moving = said.get("mstype").is_some();
+    let is_moving = definition.get("mstype").is_some();
     let needed = ["msfunc", "minvfunc"];
-    if is_moving && let Some(missing) = needed.iter().find(|name| said.get(name).is_none()) {
-        return Err(invalid(format!("aggregate {missing} must be specified when mstype is specified")));
+    if is_moving && let Some(missing) = needed.iter().find(|name| definition.get(name).is_none()) {
+        return Err(invalid_function_definition(format!(
+            "aggregate {missing} must be specified when mstype is specified"
+        )));
     }
     let only_moving = ["msfunc", "minvfunc", "mfinalfunc", "msspace", "minitcond"];
-    if !is_moving && let Some(extra) = only_moving.iter().find(|name| said.get(name).is_some()) {
-        return Err(invalid(format!("aggregate {extra} must not be specified without mstype")));
+    if !is_moving && let Some(extra) = only_moving.iter().find(|name| definition.get(name).is_some()) {
+        return Err(invalid_function_definition(format!(
+            "aggregate {extra} must not be specified without mstype"
+        )));
     }
-    if said.get("serialfunc").is_some() != said.get("deserialfunc").is_some() {
+    if definition.get("serialfunc").is_some() != definition.get("deserialfunc").is_some() {
         let message = "must specify both or neither of serialization and deserialization functions";
-        return Err(invalid(message));
+        return Err(invalid_function_definition(message));
     }
     Ok(())
 }
 
 /// Checks that an initial value is valid input for the state type.
-fn check_initial(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str, state: Oid) -> PgResult<()> {
-    let Some(text) = said.text(name)? else { return Ok(()) };
-    if scope.catalog().type_info_must(state)?.typtype == 'p' {
+fn check_initial_value(
+    scope: &StatementScope<'_>,
+    definition: &Definition<'_>,
+    name: &str,
+    state: Oid,
+) -> PgResult<()> {
+    let Some(text) = definition.text(name)? else { return Ok(()) };
+    if scope.catalog().require_type_info(state)?.typtype == 'p' {
         return Ok(());
     }
     io::input(state, -1, &text, &scope.env()).map(|_| ())
 }
 
 /// Returns the code for how a final function modifies the state: `r` (read-only), `s` (shareable) or `w` (read-write).
-fn finalizer_modifies(said: &Definition<'_>, name: &str, kind: char) -> PgResult<char> {
-    match said.text(name)?.as_deref() {
+fn finalizer_modifies(definition: &Definition<'_>, name: &str, kind: char) -> PgResult<char> {
+    match definition.text(name)?.as_deref() {
         None => Ok(if kind == 'n' { 'r' } else { 'w' }),
         Some("read_only") => Ok('r'),
         Some("shareable") => Ok('s'),
@@ -274,13 +288,13 @@ fn finalizer_modifies(said: &Definition<'_>, name: &str, kind: char) -> PgResult
 fn check_result(scope: &StatementScope<'_>, result: Oid, arguments: &Arguments) -> PgResult<()> {
     if is_polymorphic(result) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
         let shown = scope.catalog().format_type(result, None, &scope.path)?;
-        return Err(invalid("cannot determine result data type").detail(format!(
+        return Err(invalid_function_definition("cannot determine result data type").detail(format!(
             "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, anyenum, \
              anyrange, or anymultirange."
         )));
     }
     if result == types::INTERNAL && !arguments.all.contains(&types::INTERNAL) {
-        return Err(invalid("unsafe use of pseudo-type \"internal\"")
+        return Err(invalid_function_definition("unsafe use of pseudo-type \"internal\"")
             .detail("A function returning \"internal\" must have at least one \"internal\" argument."));
     }
     Ok(())
@@ -301,53 +315,61 @@ fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> P
     }
     if old.aggnumdirectargs != new.aggnumdirectargs {
         let message = "cannot change number of direct arguments of an aggregate function";
-        return Err(invalid(message));
+        return Err(invalid_function_definition(message));
     }
     Ok(())
 }
 
 /// Resolves the functions of one implementation. `prefix` is `m` for the moving-aggregate one.
-fn way(
+fn resolve_functions(
     scope: &StatementScope<'_>,
-    said: &Definition<'_>,
+    definition: &Definition<'_>,
     arguments: &Arguments,
     state: Oid,
     prefix: &str,
-) -> PgResult<Way> {
-    let named = |part: &str| said.function(&format!("{prefix}{part}"));
+) -> PgResult<AggregateFunctions> {
+    let named = |part: &str| definition.function(&format!("{prefix}{part}"));
     let is_moving = prefix == "m";
     let takes: Vec<Oid> = [&[state], arguments.aggregated()].concat();
-    let name = named("sfunc")?.ok_or_else(|| invalid("aggregate sfunc must be specified"))?;
+    let name =
+        named("sfunc")?.ok_or_else(|| invalid_function_definition("aggregate sfunc must be specified"))?;
     let transition = support_function(scope, &name, &takes)?;
     check_returns(scope, &transition, &name, state, "transition")?;
     let initial = if is_moving { "minitcond" } else { "initcond" };
-    if transition.proc.proisstrict && said.get(initial).is_none() {
+    if transition.proc.proisstrict && definition.get(initial).is_none() {
         let first = arguments.aggregated().first();
         let fits = first.map(|oid| scope.catalog().is_binary_coercible(*oid, state)).transpose()?;
         if fits != Some(true) {
-            return Err(invalid(
+            return Err(invalid_function_definition(
                 "must not omit initial value when transition function is strict and transition type is not \
                      compatible with input type",
             ));
         }
     }
-    let mut way = Way { transition: transition.proc.oid, result: state, ..Way::default() };
+    let mut way = AggregateFunctions {
+        transition: transition.proc.oid,
+        result: state,
+        ..AggregateFunctions::default()
+    };
     if is_moving {
-        let name = named("invfunc")?.ok_or_else(|| invalid("aggregate minvfunc must be specified"))?;
+        let name = named("invfunc")?
+            .ok_or_else(|| invalid_function_definition("aggregate minvfunc must be specified"))?;
         let inverse = support_function(scope, &name, &takes)?;
         check_returns(scope, &inverse, &name, state, "inverse transition")?;
         if inverse.proc.proisstrict != transition.proc.proisstrict {
             let message = "strictness of aggregate's forward and inverse transition functions must match";
-            return Err(invalid(message));
+            return Err(invalid_function_definition(message));
         }
         way.inverse = inverse.proc.oid;
     }
     if let Some(name) = named("finalfunc")? {
-        let extra = said.boolean(&format!("{prefix}finalfunc_extra"))?;
-        let takes = [&[state], arguments.finals(extra)].concat();
+        let extra = definition.boolean(&format!("{prefix}finalfunc_extra"))?;
+        let takes = [&[state], arguments.final_function_args(extra)].concat();
         let finalizer = support_function(scope, &name, &takes)?;
         if extra && finalizer.proc.proisstrict {
-            return Err(invalid("final function with extra arguments must not be declared STRICT"));
+            return Err(invalid_function_definition(
+                "final function with extra arguments must not be declared STRICT",
+            ));
         }
         (way.finalizer, way.result) = (finalizer.proc.oid, finalizer.result);
     }
@@ -359,10 +381,10 @@ fn support_function(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     takes: &[Oid],
-) -> PgResult<CalledFunction> {
+) -> PgResult<ResolvedFunction> {
     let signature =
         || -> PgResult<String> { Ok(format!("{}({})", name.dotted(), type_names(scope, takes, ", ")?)) };
-    let found = with_analysis(scope, |context| resolve_function(name, takes, context))?;
+    let found = with_analyze_context(scope, |context| resolve_function(name, takes, context))?;
     let Some(found) = found.filter(|found| found.proc.prokind == 'f') else {
         let message = format!("function {} does not exist", signature()?);
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
@@ -378,14 +400,18 @@ fn support_function(
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
     }
-    redoubt_statement::privileges::check_execute(&scope.catalog(), scope.facts().user_oid(), found.proc.oid)?;
+    redoubt_statement::privileges::check_execute(
+        &scope.catalog(),
+        scope.session_info().user_oid(),
+        found.proc.oid,
+    )?;
     scope.check_type_usage(takes.iter().copied().chain([found.proc.prorettype]))?;
     Ok(found)
 }
 
 fn check_returns(
     scope: &StatementScope<'_>,
-    function: &CalledFunction,
+    function: &ResolvedFunction,
     name: &ObjectName,
     wanted: Oid,
     what: &str,
@@ -398,29 +424,29 @@ fn check_returns(
     Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-fn combine_function(scope: &StatementScope<'_>, said: &Definition<'_>, state: Oid) -> PgResult<Oid> {
-    let Some(name) = said.function("combinefunc")? else { return Ok(0) };
+fn combine_function(scope: &StatementScope<'_>, definition: &Definition<'_>, state: Oid) -> PgResult<Oid> {
+    let Some(name) = definition.function("combinefunc")? else { return Ok(0) };
     let found = support_function(scope, &name, &[state, state])?;
     check_returns(scope, &found, &name, state, "combine")?;
     if state == types::INTERNAL && found.proc.proisstrict {
         let message = "combine function with transition type internal must not be declared STRICT";
-        return Err(invalid(message));
+        return Err(invalid_function_definition(message));
     }
     Ok(found.proc.oid)
 }
 
 fn serial_function(
     scope: &StatementScope<'_>,
-    said: &Definition<'_>,
+    definition: &Definition<'_>,
     part: &str,
     from: Oid,
     to: Oid,
 ) -> PgResult<Oid> {
-    let Some(name) = said.function(part)? else { return Ok(0) };
-    if said.type_name("stype", scope)? != Some(types::INTERNAL) {
+    let Some(name) = definition.function(part)? else { return Ok(0) };
+    if definition.type_name("stype", scope)? != Some(types::INTERNAL) {
         let message = "serialization functions may be specified only when the aggregate transition data type is \
                            internal";
-        return Err(invalid(message));
+        return Err(invalid_function_definition(message));
     }
     let takes: &[Oid] = if part == "serialfunc" { &[from] } else { &[from, types::INTERNAL] };
     let found = support_function(scope, &name, takes)?;
@@ -429,10 +455,16 @@ fn serial_function(
     Ok(found.proc.oid)
 }
 
-fn sort_operator(scope: &StatementScope<'_>, said: &Definition<'_>, arguments: &Arguments) -> PgResult<Oid> {
-    let Some(name) = said.operator("sortop")? else { return Ok(0) };
+fn sort_operator(
+    scope: &StatementScope<'_>,
+    definition: &Definition<'_>,
+    arguments: &Arguments,
+) -> PgResult<Oid> {
+    let Some(name) = definition.operator("sortop")? else { return Ok(0) };
     let [argument] = arguments.all[..] else {
-        return Err(invalid("sort operator can only be specified for single-argument aggregates"));
+        return Err(invalid_function_definition(
+            "sort operator can only be specified for single-argument aggregates",
+        ));
     };
-    operator_between(scope, &name, argument, argument).map(|row| row.oid)
+    find_exact_operator(scope, &name, argument, argument).map(|row| row.oid)
 }

@@ -16,7 +16,11 @@ use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 /// Finds the function that a statement names and checks that the current role owns it.
-fn own_function(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef) -> PgResult<Arc<PgProc>> {
+fn find_owned_function(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<Arc<PgProc>> {
     let address = find_object(scope, object, target)?;
     let row = scope.catalog().proc_by_oid(address.object)?;
     let row = row.ok_or_else(|| PgError::internal("a function that was found is there"))?;
@@ -31,7 +35,7 @@ fn own_function(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectR
 pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let row = own_function(&scope, alter.object, &alter.target)?;
+    let row = find_owned_function(&scope, alter.object, &alter.target)?;
     if row.prokind == 'a' {
         let message = format!("\"{}\" is an aggregate function", row.proname);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -43,7 +47,7 @@ pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()
 }
 
 /// Checks that the schema has no function with this name and these argument types.
-fn check_free(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str) -> PgResult<()> {
+fn check_signature_unused(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     if ddl.find_function(schema, name, &row.proargtypes)?.is_none() {
         return Ok(());
@@ -67,8 +71,8 @@ pub fn rename_function(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let row = own_function(&scope, object, target)?;
-    check_free(&scope, &row, row.pronamespace, new.as_str())?;
+    let row = find_owned_function(&scope, object, target)?;
+    check_signature_unused(&scope, &row, row.pronamespace, new.as_str())?;
     scope.check_may_create_in(row.pronamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_function(row.oid, |row| row.proname = new.name.clone())
@@ -84,18 +88,18 @@ pub fn alter_function_owner(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let owner = role_oid(&scope, owner)?;
-    let row = own_function(&scope, object, target)?;
+    let row = find_owned_function(&scope, object, target)?;
     if row.proowner == owner {
         return Ok(());
     }
-    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     check_owner_may_create(&scope, owner, row.pronamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_function(row.oid, |row| {
         row.proacl = row.proacl.as_ref().map(|acl| acl.with_owner(row.proowner, owner));
         row.proowner = owner;
     })?;
-    ddl.change_owner_note(ObjectAddress::new(class::PROC, row.oid), owner)
+    ddl.change_owner_dependency(ObjectAddress::new(class::PROC, row.oid), owner)
 }
 
 /// Implements `ALTER FUNCTION ... SET SCHEMA`.
@@ -107,13 +111,13 @@ pub fn move_function(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let row = own_function(&scope, object, target)?;
+    let row = find_owned_function(&scope, object, target)?;
     let schema = scope.schema_named(schema.as_str())?;
     scope.check_may_create_in(schema)?;
     if row.pronamespace == schema {
         return Ok(());
     }
-    check_free(&scope, &row, schema, &row.proname)?;
+    check_signature_unused(&scope, &row, schema, &row.proname)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_function(row.oid, |row| row.pronamespace = schema)?;
     let namespace = |oid| ObjectAddress::new(class::NAMESPACE, oid);

@@ -1,10 +1,10 @@
 //! CREATE FUNCTION and CREATE PROCEDURE (PostgreSQL's src/backend/commands/functioncmds.c and pg_proc.c).
 
 use super::function_options::FunctionOptions;
-use super::function_parameters::{Parameters, Use, invalid, type_names};
+use super::function_parameters::{Parameters, TypeUsage, invalid_function_definition, type_names};
 use super::library::check_c_function;
+use crate::ddl::creation_target;
 use crate::ddl::objects::find_object::type_named;
-use crate::ddl::place_for;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::is_polymorphic;
 use redoubt_analyze::{AnalyzeContext, Params, RoutineBody, references_of_query};
@@ -17,7 +17,7 @@ use redoubt_routines::routine::{self, PLPGSQL};
 use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::stored_text::{store_body, with_analysis};
+use redoubt_statement::stored_text::{store_body, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -39,12 +39,12 @@ struct Body {
 pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
+    let place = creation_target(&scope, &create.name, Persistence::Permanent)?;
     let options = FunctionOptions::read(&create.options, create.is_procedure)?;
     let language_name = match (&options.language, &create.sql_body) {
         (Some(language), _) => language.clone(),
         (None, Some(_)) => "sql".into(),
-        (None, None) => return Err(invalid("no language specified")),
+        (None, None) => return Err(invalid_function_definition("no language specified")),
     };
     let language = scope
         .catalog()
@@ -63,9 +63,9 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     )?;
     if makes_shell {
         // A notice about the new shell result type was just sent, so do not send another.
-        parameters.shells.retain(|(used, ..)| *used == Use::Argument);
+        parameters.shells.retain(|(used, ..)| *used == TypeUsage::Argument);
     }
-    note_shells(&scope, &parameters, language.oid)?;
+    report_shell_types(&scope, &parameters, language.oid)?;
 
     check_result(&scope, &parameters)?;
     let kind = if create.is_procedure {
@@ -100,14 +100,14 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     let is_checked =
         tx.settings.bool(Parameter::CheckFunctionBodies) || row.proargtypes.contains(&types::UNKNOWN);
     if (is_plpgsql || language.oid == SQL_LANGUAGE) && is_checked {
-        check_body(tx, &row, is_plpgsql, options.body_begins)?;
+        check_body(tx, &row, is_plpgsql, options.body_offset)?;
     }
     Ok(())
 }
 
 /// Validates a function's body. `offset` is the body's position in the statement, if it appears there verbatim.
 fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Option<usize>) -> PgResult<()> {
-    let checked = redoubt_routines::routine::with_settings_of(tx, row, || {
+    let checked = redoubt_routines::routine::with_function_settings(tx, row, || {
         // The body may call the function itself.
         let scope = StatementScope::current(tx)?;
         if is_plpgsql {
@@ -118,7 +118,7 @@ fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Optio
         }
     });
     checked.map_err(|error| match offset {
-        Some(offset) => error.moved_by(offset),
+        Some(offset) => error.offset_position(offset),
         None if error.fields().position.is_some() => error.in_internal_query(&*row.prosrc),
         None => error,
     })
@@ -143,25 +143,27 @@ fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, lang
     let message = format!("type \"{shown}\" is not yet defined");
     let notice = PgError::report(Severity::Notice, code::UNDEFINED_OBJECT, message);
     scope.tx.notice(notice.detail("Creating a shell type definition."));
-    let place = place_for(scope, &name.name, Persistence::Permanent)?;
+    let place = creation_target(scope, &name.name, Persistence::Permanent)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.create_shell_type(place.namespace, &place.name, scope.facts().user_oid())?;
+    ddl.create_shell_type(place.namespace, &place.name, scope.session_info().user_oid())?;
     scope.tx.txn().advance_command()?;
     Ok(true)
 }
 
 /// Reports shell types in the signature: an error for an SQL function, a notice otherwise.
-fn note_shells(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
+fn report_shell_types(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
     for (used, oid, pos) in &parameters.shells {
         let shown = scope.catalog().format_type(*oid, None, &scope.path)?;
         if language == SQL_LANGUAGE {
-            let does = if *used == Use::Argument { "accept" } else { "return" };
-            return Err(invalid(format!("SQL function cannot {does} shell type {shown}")));
+            let does = if *used == TypeUsage::Argument { "accept" } else { "return" };
+            return Err(invalid_function_definition(format!(
+                "SQL function cannot {does} shell type {shown}"
+            )));
         }
         let pos = Some(*pos).filter(|_| {
-            *used == Use::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_on()
+            *used == TypeUsage::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_on()
         });
-        let used = if *used == Use::Argument { "argument" } else { "return" };
+        let used = if *used == TypeUsage::Argument { "argument" } else { "return" };
         let message = format!("{used} type {shown} is only a shell");
         scope.tx.notice(
             PgError::report(redoubt_error::Severity::Notice, code::WRONG_OBJECT_TYPE, message).at(pos),
@@ -184,7 +186,7 @@ pub(crate) fn new_row(
         oid: 0,
         proname: name.into(),
         pronamespace: namespace,
-        proowner: tx.facts.user_oid(),
+        proowner: tx.session_info.user_oid(),
         prolang: language,
         procost: usual_cost,
         prorows: if parameters.returns_set { 1000.0 } else { 0.0 },
@@ -223,14 +225,16 @@ fn body(
 ) -> PgResult<Body> {
     if let Some(sql) = &create.sql_body {
         if language != SQL_LANGUAGE {
-            return Err(invalid("inline SQL function body only valid for language SQL"));
+            return Err(invalid_function_definition("inline SQL function body only valid for language SQL"));
         }
         if options.body.is_some() {
-            return Err(invalid("duplicate function body specified"));
+            return Err(invalid_function_definition("duplicate function body specified"));
         }
         return sql_body(scope, sql, row);
     }
-    let Some(parts) = &options.body else { return Err(invalid("no function body specified")) };
+    let Some(parts) = &options.body else {
+        return Err(invalid_function_definition("no function body specified"));
+    };
     let first: Arc<str> = parts[0].as_str().into();
     if language == C_LANGUAGE {
         let symbol = match parts.get(1).map(String::as_str) {
@@ -246,7 +250,7 @@ fn body(
             INTERNAL_LANGUAGE => "internal",
             _ => PLPGSQL,
         };
-        return Err(invalid(format!("only one AS item needed for language \"{name}\"")));
+        return Err(invalid_function_definition(format!("only one AS item needed for language \"{name}\"")));
     }
     // Window functions are registered under their SQL name: `window_lag`, `window_lag_with_offset` and so on are all
     // `lag`.
@@ -291,13 +295,15 @@ fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<(
 fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult<Body> {
     if row.proargtypes.iter().any(|oid| is_polymorphic(*oid)) {
         let message = "SQL function with unquoted function body cannot have polymorphic arguments";
-        return Err(invalid(message));
+        return Err(invalid_function_definition(message));
     }
     let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
     loop {
         let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
         let analyze = || {
-            with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))
+            with_analyze_context(scope, |context| {
+                RoutineBody::analyze(sql, AnalyzeContext { params, ..context })
+            })
         };
         let Some(body) = scope.analyze_unlocked(analyze)? else { continue };
         let referenced: Vec<_> =
@@ -345,7 +351,7 @@ pub(crate) fn check_may_replace(
             'p' => "cannot change whether a procedure has output parameters",
             _ => "cannot change return type of existing function",
         };
-        return Err(invalid(message).hint(hint));
+        return Err(invalid_function_definition(message).hint(hint));
     }
     let outputs = |row: &PgProc| -> Vec<(char, Oid, Arc<str>)> {
         let (Some(modes), Some(all)) = (&row.proargmodes, &row.proallargtypes) else { return Vec::new() };
@@ -359,7 +365,7 @@ pub(crate) fn check_may_replace(
         outputs(row).into_iter().map(|(_, oid, name)| (oid, name)).collect()
     };
     if old.prorettype == types::RECORD && row_type(&old) != row_type(new) {
-        return Err(invalid("cannot change return type of existing function")
+        return Err(invalid_function_definition("cannot change return type of existing function")
             .detail("Row type defined by OUT parameters is different.")
             .hint(hint));
     }
@@ -370,11 +376,13 @@ pub(crate) fn check_may_replace(
     for (at, name) in old_names.iter().enumerate().filter(|(_, name)| !name.name.is_empty()) {
         if new_names.get(at).is_none_or(|new| new.name != name.name) {
             let message = format!("cannot change name of input parameter \"{}\"", name.name);
-            return Err(invalid(message).hint(hint));
+            return Err(invalid_function_definition(message).hint(hint));
         }
     }
     if new.pronargdefaults < old.pronargdefaults {
-        return Err(invalid("cannot remove parameter defaults from existing function").hint(hint));
+        return Err(
+            invalid_function_definition("cannot remove parameter defaults from existing function").hint(hint)
+        );
     }
     Ok(())
 }
@@ -389,7 +397,7 @@ fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult
             continue;
         }
         let shown = scope.catalog().format_type(result, None, &scope.path)?;
-        return Err(invalid("cannot determine result data type")
+        return Err(invalid_function_definition("cannot determine result data type")
             .detail(format!("A result of type {shown} requires at least one input of type {named}.")));
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The options of CREATE and ALTER FUNCTION.
 
-use super::function_parameters::invalid;
-use crate::ddl::databases::database_settings::changed_settings_list;
+use super::function_parameters::invalid_function_definition;
+use crate::ddl::databases::database_settings::apply_to_settings_list;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{FunctionOption, FunctionOptionKind as Kind, SetStatement, TypeName};
@@ -16,7 +16,7 @@ pub(crate) struct FunctionOptions<'a> {
     /// The strings of the AS clause.
     pub body: Option<&'a [String]>,
     /// The body's position in the statement, if it appears there verbatim.
-    pub body_begins: Option<usize>,
+    pub body_offset: Option<usize>,
     /// The types in the TRANSFORM FOR TYPE clause.
     pub transforms: &'a [TypeName],
     volatility: Option<char>,
@@ -48,24 +48,24 @@ impl<'a> FunctionOptions<'a> {
             );
             if is_procedure && for_functions_only {
                 let message = "invalid attribute in procedure definition";
-                return Err(invalid(message).at(Some(option.pos)));
+                return Err(invalid_function_definition(message).at(Some(option.pos)));
             }
-            read.take(&option.kind)?;
+            read.add_option(&option.kind)?;
         }
         Ok(read)
     }
 
-    fn take(&mut self, kind: &'a Kind) -> PgResult<()> {
+    fn add_option(&mut self, kind: &'a Kind) -> PgResult<()> {
         match kind {
-            Kind::As(parts, begins) => (self.body, self.body_begins) = (Some(parts.as_slice()), *begins),
+            Kind::As(parts, begins) => (self.body, self.body_offset) = (Some(parts.as_slice()), *begins),
             Kind::Language(name) => self.language = Some(name.to_lowercase()),
             Kind::Volatility(volatility) => self.volatility = Some(*volatility),
             Kind::Strict(strict) => self.strict = Some(*strict),
             Kind::SecurityDefiner(definer) => self.security_definer = Some(*definer),
             Kind::Leakproof(leakproof) => self.leakproof = Some(*leakproof),
             Kind::Window => self.is_window = true,
-            Kind::Cost(text) => self.cost = Some(positive(text, "COST")?),
-            Kind::Rows(text) => self.rows = Some(positive(text, "ROWS")?),
+            Kind::Cost(text) => self.cost = Some(parse_positive(text, "COST")?),
+            Kind::Rows(text) => self.rows = Some(parse_positive(text, "ROWS")?),
             Kind::Support(_) => return Err(PgError::unsupported("SUPPORT functions of users")),
             Kind::Set(setting) => self.settings.push(setting),
             Kind::Parallel(word) => {
@@ -92,7 +92,7 @@ impl<'a> FunctionOptions<'a> {
         row.proparallel = self.parallel.unwrap_or(row.proparallel);
         row.procost = self.cost.unwrap_or(row.procost);
         if let Some(leakproof) = self.leakproof {
-            if leakproof && !tx.facts.superuser() {
+            if leakproof && !tx.session_info.superuser() {
                 let message = "only superuser can define a leakproof function";
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
             }
@@ -106,14 +106,14 @@ impl<'a> FunctionOptions<'a> {
             row.prorows = rows;
         }
         for setting in &self.settings {
-            let list = changed_settings_list(tx, row.proconfig.take().unwrap_or_default(), setting)?;
+            let list = apply_to_settings_list(tx, row.proconfig.take().unwrap_or_default(), setting)?;
             row.proconfig = (!list.is_empty()).then_some(list);
         }
         Ok(())
     }
 }
 
-fn positive(text: &str, what: &str) -> PgResult<f32> {
+fn parse_positive(text: &str, what: &str) -> PgResult<f32> {
     match text.parse::<f32>() {
         Ok(value) if value > 0.0 => Ok(value),
         _ => Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("{what} must be positive"))),

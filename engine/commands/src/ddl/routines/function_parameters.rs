@@ -1,16 +1,17 @@
 //! The parameters and the result of a new function (PostgreSQL's `interpret_function_parameter_list`).
 
-use crate::ddl::data_types::type_definition::unplaced;
+use crate::ddl::data_types::type_definition::strip_position;
 use crate::ddl::objects::find_object::type_named;
 use redoubt_analyze::{
-    AnalyzeContext, Params, Place, analyze_expression, is_polymorphic, references_of, resolve_type_name,
+    AnalyzeContext, Params, ParseExprKind, analyze_expression, is_polymorphic, references_of,
+    resolve_type_name,
 };
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{CreateFunction, ParameterMode, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{store_expression, with_analysis};
+use redoubt_statement::stored_text::{store_expression, with_analyze_context};
 use std::sync::Arc;
 
 /// A routine's parameters and result, in the form stored in `pg_proc`.
@@ -32,12 +33,12 @@ pub(crate) struct Parameters {
     /// The objects that the default expressions reference.
     pub referenced: Vec<ObjectAddress>,
     /// The shell types in the signature, each with its usage and its position in the statement.
-    pub shells: Vec<(Use, Oid, usize)>,
+    pub shells: Vec<(TypeUsage, Oid, usize)>,
 }
 
 /// Whether a type is used for an argument or for the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum TypeUsage {
     Argument,
     Result,
 }
@@ -51,7 +52,7 @@ pub(crate) fn shell_type(name: &TypeName, scope: &StatementScope<'_>) -> PgResul
     Ok(found.filter(|found| !found.typisdefined && name.array_bounds.is_empty()).map(|found| found.oid))
 }
 
-pub(crate) fn invalid(message: impl Into<String>) -> PgError {
+pub(crate) fn invalid_function_definition(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
 }
 
@@ -62,15 +63,15 @@ impl Parameters {
         let mut outputs = Vec::new();
         let mut defaults: Vec<Arc<str>> = Vec::new();
         for parameter in &create.params {
-            let placed = |error: PgError| crate::ddl::revised_position(error.at(Some(parameter.pos)));
-            let invalid = |message| placed(invalid(message));
+            let placed = |error: PgError| crate::ddl::keep_position_if_enabled(error.at(Some(parameter.pos)));
+            let invalid = |message| placed(invalid_function_definition(message));
             if parameter.type_name.setof {
                 return Err(match create.is_procedure {
                     true => invalid("procedures cannot accept set arguments"),
                     false => invalid("functions cannot accept set arguments"),
                 });
             }
-            let oid = read.type_or_shell(&parameter.type_name, Use::Argument, scope)?;
+            let oid = read.type_or_shell(&parameter.type_name, TypeUsage::Argument, scope)?;
             let mode = match parameter.mode {
                 ParameterMode::Default | ParameterMode::In => 'i',
                 ParameterMode::Out => 'o',
@@ -90,7 +91,7 @@ impl Parameters {
                     types::ANY => types::ANY,
                     types::ANYARRAY => types::ANYELEMENT,
                     types::ANYCOMPATIBLEARRAY => types::ANYCOMPATIBLE,
-                    _ => match scope.catalog().type_info_must(oid)? {
+                    _ => match scope.catalog().require_type_info(oid)? {
                         info if info.is_array() => info.elem,
                         _ => return Err(invalid("VARIADIC parameter must be an array")),
                     },
@@ -125,7 +126,7 @@ impl Parameters {
         if !defaults.is_empty() {
             read.defaults = Some(redoubt_catalog::join_expressions(&defaults).into());
         }
-        read.say_result(create, scope, &outputs)?;
+        read.resolve_result_type(create, scope, &outputs)?;
         if names.iter().any(|name| !name.is_empty()) {
             read.names = Some(names);
         }
@@ -137,13 +138,18 @@ impl Parameters {
 
     /// Resolves a type name, allowing a shell type, because a type's I/O functions are created before the type is
     /// complete.
-    fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
+    fn type_or_shell(
+        &mut self,
+        name: &TypeName,
+        used: TypeUsage,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Oid> {
         if let Some(shell) = shell_type(name, scope)? {
             self.shells.push((used, shell, name.pos));
             return Ok(shell);
         }
-        type_of(name, scope).map_err(|error| match used {
-            Use::Argument if error.code() == code::UNDEFINED_OBJECT => {
+        resolve_type_oid(name, scope).map_err(|error| match used {
+            TypeUsage::Argument if error.code() == code::UNDEFINED_OBJECT => {
                 let array = if name.array_bounds.is_empty() { "" } else { "[]" };
                 PgError::new(error.code(), format!("type {}{array} does not exist", name.name.dotted()))
             }
@@ -160,10 +166,14 @@ impl Parameters {
     ) -> PgResult<Arc<str>> {
         let mut expr = match is_polymorphic(oid) {
             // For a polymorphic parameter, the cast depends on the call.
-            true => with_analysis(scope, |context| analyze_expression(raw, Place::Other, None, context))?,
+            true => with_analyze_context(scope, |context| {
+                analyze_expression(raw, ParseExprKind::Other, None, context)
+            })?,
             false => {
                 let attribute = redoubt_functions::Attribute::new("default", oid);
-                with_analysis(scope, |context| redoubt_analyze::analyze_default(raw, &attribute, context))?
+                with_analyze_context(scope, |context| {
+                    redoubt_analyze::analyze_default(raw, &attribute, context)
+                })?
             }
         };
         // An untyped literal gets its type from the other arguments.
@@ -179,7 +189,7 @@ impl Parameters {
         store_expression(scope, &expr)
     }
 
-    fn say_result(
+    fn resolve_result_type(
         &mut self,
         create: &CreateFunction,
         scope: &StatementScope<'_>,
@@ -193,17 +203,19 @@ impl Parameters {
         };
         self.returns_set = create.returns_table || create.returns.as_ref().is_some_and(|name| name.setof);
         let declared = create.returns.as_ref();
-        let declared = declared.map(|name| self.type_or_shell(name, Use::Result, scope)).transpose()?;
+        let declared = declared.map(|name| self.type_or_shell(name, TypeUsage::Result, scope)).transpose()?;
         self.result = match (declared, by_outputs) {
             (Some(declared), Some(required)) if declared != required => {
                 let shown = scope.catalog().format_type(required, None, &scope.path)?;
                 let message = format!("function result type must be {shown} because of OUT parameters");
-                return Err(invalid(message));
+                return Err(invalid_function_definition(message));
             }
             (Some(declared), _) => declared,
             (None, Some(required)) => required,
             (None, None) if create.is_procedure => types::VOID,
-            (None, None) => return Err(invalid("function result type must be specified")),
+            (None, None) => {
+                return Err(invalid_function_definition("function result type must be specified"));
+            }
         };
         Ok(())
     }
@@ -220,7 +232,7 @@ fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgR
             && !(is_output(mode) && is_input(*other_mode))
     });
     if clash && !name.is_empty() {
-        return Err(invalid(format!("parameter name \"{name}\" used more than once")));
+        return Err(invalid_function_definition(format!("parameter name \"{name}\" used more than once")));
     }
     Ok(())
 }
@@ -232,7 +244,7 @@ pub(crate) fn type_names(scope: &StatementScope<'_>, types: &[Oid], separator: &
     Ok(names?.join(separator))
 }
 
-pub(crate) fn type_of(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Oid> {
+pub(crate) fn resolve_type_oid(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Oid> {
     let env = scope.env();
     let context = AnalyzeContext {
         catalog: scope.catalog(),
@@ -241,5 +253,5 @@ pub(crate) fn type_of(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<O
         params: Params::fixed(Vec::new()),
     };
     let single = TypeName { setof: false, ..name.clone() };
-    Ok(resolve_type_name(&single, context).map_err(unplaced)?.0)
+    Ok(resolve_type_name(&single, context).map_err(strip_position)?.0)
 }

@@ -1,11 +1,11 @@
 //! Objects defined in terms of C functions: conversions, languages, and text search parsers and templates. Libraries
 //! cannot be loaded, so each function must be a built-in one that was written for that purpose.
 
-use crate::ddl::data_types::base_type::function_with;
+use crate::ddl::creation_target;
+use crate::ddl::data_types::base_type::find_function_by_signature;
 use crate::ddl::objects::definition::function_name;
-use crate::ddl::objects::named_object::is_free;
-use crate::ddl::place_for;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use crate::ddl::objects::named_object::check_name_available;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids;
 use redoubt_catalog::rows::{CatalogRow, PgConversion, PgLanguage, PgProc, PgTsParser, PgTsTemplate};
 use redoubt_error::{PgError, PgResult, code};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The requirements for one of an object's support functions: its role's name, its argument types, and the suffix that
 /// its symbol must have.
-type Part = (&'static str, &'static [Oid], &'static str);
+type HandlerSpec = (&'static str, &'static [Oid], &'static str);
 
 pub(crate) fn create_conversion(
     tx: Transaction<'_>,
@@ -29,7 +29,7 @@ pub(crate) fn create_conversion(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (namespace, conowner) =
-        (place_for(&scope, name, Persistence::Permanent)?.namespace, tx.facts.user_oid());
+        (creation_target(&scope, name, Persistence::Permanent)?.namespace, tx.session_info.user_oid());
     let encoding = |side, name: &str| {
         Encoding::named(name).ok_or_else(|| {
             PgError::new(code::UNDEFINED_OBJECT, format!("{side} encoding \"{name}\" does not exist"))
@@ -45,7 +45,7 @@ pub(crate) fn create_conversion(
     if others.iter().all(|row| row.conproc != conproc) {
         return Err(PgError::unsupported(format!("converting {pair} by function {}", function.dotted())));
     }
-    is_free(&scope, class::CONVERSION, Some(namespace), name.last(), false)?;
+    check_name_available(&scope, class::CONVERSION, Some(namespace), name.last(), false)?;
     if condefault && others.iter().any(|row| row.condefault && row.connamespace == namespace) {
         return Err(PgError::new(
             code::DUPLICATE_OBJECT,
@@ -73,17 +73,17 @@ pub(crate) fn create_language(
     lanpltrusted: bool,
     functions: &[Option<ObjectName>; 3],
 ) -> PgResult<()> {
-    const PARTS: [Part; 3] = [
+    const HANDLERS: [HandlerSpec; 3] = [
         ("handler", &[], "plpgsql_call_handler"),
         ("inline", &[INTERNAL], "plpgsql_inline_handler"),
         ("validator", &[OID], "plpgsql_validator"),
     ];
-    let scope = as_superuser(tx, "custom procedural language")?;
+    let scope = require_superuser_scope(tx, "custom procedural language")?;
     let mut found = [0; 3];
-    for ((oid, name), part) in found.iter_mut().zip(functions).zip(&PARTS) {
-        *oid = name.as_ref().map_or(Ok(0), |name| function_for(&scope, name, part))?;
+    for ((oid, name), part) in found.iter_mut().zip(functions).zip(&HANDLERS) {
+        *oid = name.as_ref().map_or(Ok(0), |name| resolve_handler(&scope, name, part))?;
     }
-    let ([lanplcallfoid, laninline, lanvalidator], lanowner) = (found, tx.facts.user_oid());
+    let ([lanplcallfoid, laninline, lanvalidator], lanowner) = (found, tx.session_info.user_oid());
     let new = PgLanguage {
         oid: 0,
         lanname: name.name.clone(),
@@ -97,7 +97,7 @@ pub(crate) fn create_language(
     };
     let Some(old) = scope.catalog().language_by_name(name.as_str())?.filter(|old| or_replace && old.lanispl)
     else {
-        is_free(&scope, class::LANGUAGE, None, name, false)?;
+        check_name_available(&scope, class::LANGUAGE, None, name, false)?;
         return create(&scope, (0, lanowner), &found, |oid| PgLanguage { oid, ..new });
     };
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::LANGUAGE, old.oid));
@@ -105,7 +105,7 @@ pub(crate) fn create_language(
     ddl.change(index_oids::LANGUAGE_OID, old.oid, |row| {
         *row = PgLanguage { oid: old.oid, lanowner: old.lanowner, lanacl: old.lanacl.clone(), ..new }
     })?;
-    ddl.forget_dependencies(address, None, Some(class::PROC))?;
+    ddl.delete_dependencies(address, None, Some(class::PROC))?;
     ddl.record_dependencies(
         address,
         &found.map(|oid| ObjectAddress::new(class::PROC, oid)),
@@ -114,18 +114,18 @@ pub(crate) fn create_language(
 }
 
 pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const PARTS: [Part; 5] = [
+    const HANDLERS: [HandlerSpec; 5] = [
         ("headline", &[INTERNAL, INTERNAL, TSQUERY], "prsd_headline"),
         ("start", &[INTERNAL, INT4], "prsd_start"),
         ("gettoken", &[INTERNAL; 3], "prsd_nexttoken"),
         ("end", &[INTERNAL], "prsd_end"),
         ("lextypes", &[INTERNAL], "prsd_lextype"),
     ];
-    let scope = as_superuser(tx, "text search parsers")?;
+    let scope = require_superuser_scope(tx, "text search parsers")?;
     let (prsname, prsnamespace) =
-        (name.last().name.clone(), place_for(&scope, name, Persistence::Permanent)?.namespace);
+        (name.last().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
     let found @ [prsheadline, prsstart, prstoken, prsend, prslextype] =
-        methods(&scope, "parser", options, &PARTS)?;
+        resolve_handlers(&scope, "parser", options, &HANDLERS)?;
     create(&scope, (prsnamespace, 0), &found, |oid| PgTsParser {
         oid,
         prsname,
@@ -139,11 +139,12 @@ pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[D
 }
 
 pub(crate) fn create_template(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const PARTS: [Part; 2] = [("init", &[INTERNAL], "_init"), ("lexize", &[INTERNAL; 4], "_lexize")];
-    let scope = as_superuser(tx, "text search templates")?;
+    const HANDLERS: [HandlerSpec; 2] =
+        [("init", &[INTERNAL], "_init"), ("lexize", &[INTERNAL; 4], "_lexize")];
+    let scope = require_superuser_scope(tx, "text search templates")?;
     let (tmplname, tmplnamespace) =
-        (name.last().name.clone(), place_for(&scope, name, Persistence::Permanent)?.namespace);
-    let found @ [tmplinit, tmpllexize] = methods(&scope, "template", options, &PARTS)?;
+        (name.last().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
+    let found @ [tmplinit, tmpllexize] = resolve_handlers(&scope, "template", options, &HANDLERS)?;
     create(&scope, (tmplnamespace, 0), &found, |oid| PgTsTemplate {
         oid,
         tmplname,
@@ -159,7 +160,7 @@ pub(crate) fn find_function(
     arguments: &[Oid],
 ) -> PgResult<Arc<PgProc>> {
     let shown = super::function_parameters::type_names(scope, arguments, ", ")?;
-    function_with(scope, name, arguments)?.ok_or_else(|| {
+    find_function_by_signature(scope, name, arguments)?.ok_or_else(|| {
         PgError::new(code::UNDEFINED_FUNCTION, format!("function {}({shown}) does not exist", name.dotted()))
     })
 }
@@ -172,19 +173,23 @@ pub(crate) fn create<R: CatalogRow>(
     row: impl FnOnce(Oid) -> R,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let (oid, needs) = (
+    let (oid, normal) = (
         ddl.allocate_oid()?,
         &Vec::from_iter(functions.iter().map(|oid| ObjectAddress::new(class::PROC, *oid))),
     );
-    ddl.create_object(&row(oid), oid, &ObjectTies { namespace, owner, needs, ..ObjectTies::default() })
+    ddl.create_object(
+        &row(oid),
+        oid,
+        &ObjectDependencies { namespace, owner, normal, ..ObjectDependencies::default() },
+    )
 }
 
 /// Resolves the function for each handler from the options. Only the first handler is optional.
-fn methods<const N: usize>(
+fn resolve_handlers<const N: usize>(
     scope: &StatementScope<'_>,
     what: &str,
     options: &[DefElem],
-    parts: &[Part; N],
+    parts: &[HandlerSpec; N],
 ) -> PgResult<[Oid; N]> {
     let mut found = [0; N];
     for option in options {
@@ -195,7 +200,7 @@ fn methods<const N: usize>(
             )
         };
         let at = parts.iter().position(|(name, ..)| *name == option.name.as_str()).ok_or_else(unknown)?;
-        found[at] = function_for(scope, &function_name(option)?, &parts[at])?;
+        found[at] = resolve_handler(scope, &function_name(option)?, &parts[at])?;
     }
     match parts.iter().zip(found).skip(1).find(|(_, oid)| *oid == 0) {
         Some(((name, ..), _)) => Err(PgError::new(
@@ -206,10 +211,10 @@ fn methods<const N: usize>(
     }
 }
 
-fn function_for(
+fn resolve_handler(
     scope: &StatementScope<'_>,
     name: &ObjectName,
-    (part, arguments, symbol): &Part,
+    (part, arguments, symbol): &HandlerSpec,
 ) -> PgResult<Oid> {
     let found = find_function(scope, name, arguments)?;
     if found.prosrc.ends_with(symbol) {
@@ -219,7 +224,7 @@ fn function_for(
     }
 }
 
-fn as_superuser<'s>(tx: Transaction<'s>, what: &str) -> PgResult<StatementScope<'s>> {
+fn require_superuser_scope<'s>(tx: Transaction<'s>, what: &str) -> PgResult<StatementScope<'s>> {
     let scope = StatementScope::current(tx)?;
     crate::ddl::indexes::operator_class::check_superuser(&scope, &format!("create {what}")).map(|()| scope)
 }

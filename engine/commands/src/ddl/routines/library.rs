@@ -6,7 +6,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// The libraries that CREATE FUNCTION can name.
-const WITH_FUNCTIONS: &[&str] = &[
+const FUNCTION_LIBRARIES: &[&str] = &[
     "amcheck",
     "autoinc",
     "aws_s3",
@@ -29,7 +29,7 @@ const WITH_FUNCTIONS: &[&str] = &[
 
 /// Implements LOAD.
 pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
-    if !tx.facts.superuser() {
+    if !tx.session_info.superuser() {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             format!("access to library \"{library}\" is not allowed"),
@@ -60,7 +60,7 @@ pub fn no_label_provider(provider: Option<&str>) -> PgError {
 }
 
 pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    check_built_in(library, WITH_FUNCTIONS)?;
+    check_built_in(library, FUNCTION_LIBRARIES)?;
     if !redoubt_routines::routine::is_library_trigger(symbol)
         && scope.tx.host.function(symbol).is_none()
         && scope.tx.host.set_function(symbol).is_none()
@@ -75,8 +75,8 @@ pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
 
 /// Whether an extension's script may name this library. `refint` is excluded because its cascading differs from
 /// PostgreSQL's.
-pub(crate) fn has_functions(library: &str) -> bool {
-    check_built_in(library, WITH_FUNCTIONS).is_ok() && check_built_in(library, &["refint"]).is_err()
+pub(crate) fn is_available_to_extensions(library: &str) -> bool {
+    check_built_in(library, FUNCTION_LIBRARIES).is_ok() && check_built_in(library, &["refint"]).is_err()
 }
 
 fn check_built_in(library: &str, known: &[&str]) -> PgResult<()> {

@@ -1,9 +1,9 @@
 //! CREATE, ALTER and DROP OPERATOR (PostgreSQL's operatorcmds.c).
 
-use super::function_parameters::{invalid, type_names, type_of};
-use crate::ddl::data_types::base_type::function_with;
+use super::function_parameters::{invalid_function_definition, resolve_type_oid, type_names};
+use crate::ddl::creation_target;
+use crate::ddl::data_types::base_type::find_function_by_signature;
 use crate::ddl::objects::definition::Definition;
-use crate::ddl::place_for;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::ddl::{Ddl, NewOperator, ObjectAddress, OperatorKey, class};
 use redoubt_catalog::rows::{PgOperator, PgProc};
@@ -39,53 +39,53 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
     let scope = StatementScope::current(tx)?;
     let mut parts = create.name.schema.clone();
     parts.push(redoubt_sql::tree::Ident { name: create.name.symbol.clone(), pos: create.pos });
-    let place = place_for(&scope, &ObjectName { parts }, Persistence::Permanent)?;
-    let said = Definition::read(tx, &create.definition, "operator", ATTRIBUTES)?;
+    let place = creation_target(&scope, &ObjectName { parts }, Persistence::Permanent)?;
+    let attributes = Definition::read(tx, &create.definition, "operator", ATTRIBUTES)?;
     for side in ["leftarg", "rightarg"] {
-        if let Some(DefElem { value: Some(DefValue::Type(name)), .. }) = said.get(side)
+        if let Some(DefElem { value: Some(DefValue::Type(name)), .. }) = attributes.get(side)
             && name.setof
         {
-            return Err(invalid("SETOF type not allowed for operator argument"));
+            return Err(invalid_function_definition("SETOF type not allowed for operator argument"));
         }
     }
-    let Some(function) = said.function("function")? else {
-        return Err(invalid("operator function must be specified"));
+    let Some(function) = attributes.function("function")? else {
+        return Err(invalid_function_definition("operator function must be specified"));
     };
     let (left, right) =
-        (said.type_name("leftarg", &scope)?.unwrap_or(0), said.type_name("rightarg", &scope)?);
+        (attributes.type_name("leftarg", &scope)?.unwrap_or(0), attributes.type_name("rightarg", &scope)?);
     let Some(right) = right else {
         return Err(match left {
-            0 => invalid("operator argument types must be specified"),
-            _ => invalid("operator right argument type must be specified")
+            0 => invalid_function_definition("operator argument types must be specified"),
+            _ => invalid_function_definition("operator right argument type must be specified")
                 .detail("Postfix operators are not supported."),
         });
     };
     let arguments: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
     scope.check_type_usage(arguments.iter().copied())?;
     let function = exact_function(&scope, &function, &arguments)?;
-    redoubt_statement::privileges::check_execute(&scope.catalog(), tx.facts.user_oid(), function.oid)?;
+    redoubt_statement::privileges::check_execute(&scope.catalog(), tx.session_info.user_oid(), function.oid)?;
     scope.check_type_usage([function.prorettype])?;
-    let restrict = said.function("restrict")?;
-    let join = said.function("join")?;
+    let restrict = attributes.function("restrict")?;
+    let join = attributes.function("join")?;
     let row = PgOperator {
         oid: 0,
         oprname: place.name.as_str().into(),
         oprnamespace: place.namespace,
-        oprowner: tx.facts.user_oid(),
+        oprowner: tx.session_info.user_oid(),
         oprkind: if left == 0 { 'l' } else { 'b' },
-        oprcanmerge: said.boolean("merges")? || said.get("sorts").is_some(),
-        oprcanhash: said.boolean("hashes")?,
+        oprcanmerge: attributes.boolean("merges")? || attributes.get("sorts").is_some(),
+        oprcanhash: attributes.boolean("hashes")?,
         oprleft: left,
         oprright: right,
         oprresult: function.prorettype,
         oprcom: 0,
         oprnegate: 0,
         oprcode: function.oid,
-        oprrest: restrict.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0),
-        oprjoin: join.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
+        oprrest: restrict.map(|name| find_estimator(&scope, &name, false)).transpose()?.unwrap_or(0),
+        oprjoin: join.map(|name| find_estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
     };
-    let (commutator, negator) = (said.operator("commutator")?, said.operator("negator")?);
-    check_kind(&row, commutator.is_some(), negator.is_some())?;
+    let (commutator, negator) = (attributes.operator("commutator")?, attributes.operator("negator")?);
+    check_properties(&row, commutator.is_some(), negator.is_some())?;
     let key = |name: OpName, left, right| -> PgResult<OperatorKey> {
         operator_key(&scope, &name, left, right, place.namespace)
     };
@@ -114,9 +114,11 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
         };
         match option.name.as_str() {
             "restrict" => {
-                restrict = name()?.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0);
+                restrict = name()?.map(|name| find_estimator(&scope, &name, false)).transpose()?.unwrap_or(0);
             }
-            "join" => join = name()?.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
+            "join" => {
+                join = name()?.map(|name| find_estimator(&scope, &name, true)).transpose()?.unwrap_or(0)
+            }
             "commutator" | "negator" | "hashes" | "merges" if Behavior::AlterOperatorLinks.is_on() => {}
             "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes"
             | "merges" => {
@@ -131,19 +133,26 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
     }
     let mut row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
     add_properties(&scope, &Definition::read(tx, options, "operator", ATTRIBUTES)?, &mut row)?;
-    check_kind(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
+    check_properties(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
     Ddl::new(scope.store(), &scope.path).alter_operator(&row)
 }
 
 /// Sets an operator's commutator, negator, HASHES and MERGES. Plans may rely on these, so each can be set only once.
-fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut PgOperator) -> PgResult<()> {
-    let fixed =
-        |name| invalid(format!("operator attribute \"{name}\" cannot be changed if it has already been set"));
+fn add_properties(
+    scope: &StatementScope<'_>,
+    attributes: &Definition<'_>,
+    row: &mut PgOperator,
+) -> PgResult<()> {
+    let fixed = |name| {
+        invalid_function_definition(format!(
+            "operator attribute \"{name}\" cannot be changed if it has already been set"
+        ))
+    };
     for (name, link, left, right) in [
         ("commutator", &mut row.oprcom, row.oprright, row.oprleft),
         ("negator", &mut row.oprnegate, row.oprleft, row.oprright),
     ] {
-        let Some(named) = said.operator(name)? else { continue };
+        let Some(named) = attributes.operator(name)? else { continue };
         let key = operator_key(scope, &named, left, right, row.oprnamespace)?;
         let found = Ddl::new(scope.store(), &scope.path).find_operator(&key)?;
         let Some(other) = found.filter(|other| other.oprcode != 0) else {
@@ -153,7 +162,7 @@ fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut P
         };
         check_object_owner(scope, ObjectAddress::new(class::OPERATOR, other.oid), false)?;
         if name == "negator" && other.oid == row.oid {
-            return Err(invalid("operator cannot be its own negator"));
+            return Err(invalid_function_definition("operator cannot be its own negator"));
         }
         if ![0, other.oid].contains(link) {
             return Err(fixed(name));
@@ -161,17 +170,18 @@ fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut P
         *link = other.oid;
     }
     for (name, flag) in [("merges", &mut row.oprcanmerge), ("hashes", &mut row.oprcanhash)] {
-        if *flag && said.get(name).is_some() && !said.boolean(name)? {
+        if *flag && attributes.get(name).is_some() && !attributes.boolean(name)? {
             return Err(fixed(name));
         }
-        *flag |= said.boolean(name)?;
+        *flag |= attributes.boolean(name)?;
     }
     Ok(())
 }
 
 /// Checks that only binary or Boolean operators have the properties that require this.
-fn check_kind(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
-    let refuse = |who: &str, what: &str| Err(invalid(format!("only {who} operators can {what}")));
+fn check_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
+    let refuse =
+        |who: &str, what: &str| Err(invalid_function_definition(format!("only {who} operators can {what}")));
     if row.oprleft == 0 {
         if commutator {
             return refuse("binary", "have commutators");
@@ -215,7 +225,7 @@ pub(crate) fn exact_function(
     name: &ObjectName,
     arguments: &[Oid],
 ) -> PgResult<Arc<PgProc>> {
-    if let Some(found) = function_with(scope, name, arguments)? {
+    if let Some(found) = find_function_by_signature(scope, name, arguments)? {
         return Ok(found);
     }
     let arguments = type_names(scope, arguments, ", ")?;
@@ -224,7 +234,7 @@ pub(crate) fn exact_function(
 }
 
 /// Finds a restriction or join selectivity estimator function.
-fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgResult<Oid> {
+fn find_estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgResult<Oid> {
     use types::{INT2, INT4, INTERNAL, OID};
     let (what, forms): (&str, &[&[Oid]]) = match join {
         false => ("restriction", &[&[INTERNAL, OID, INTERNAL, INT4]]),
@@ -233,7 +243,7 @@ fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgRes
     let mut found = None;
     for form in forms {
         found = match found {
-            None => function_with(scope, name, form)?,
+            None => find_function_by_signature(scope, name, form)?,
             found => found,
         };
     }
@@ -245,7 +255,7 @@ fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgRes
         return Ok(found.oid);
     }
     let message = format!("{what} estimator function {} must return type double precision", name.dotted());
-    Err(invalid(message))
+    Err(invalid_function_definition(message))
 }
 
 /// Identifies an operator named as a commutator or negator: an existing one, or else a future one, by default in the
@@ -286,7 +296,7 @@ pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> 
     for (side, argument) in sides.iter_mut().zip(target.args.iter().flatten()) {
         let name = &argument.type_name.name;
         let is_none = name.parts.len() == 1 && name.last().as_str() == "none";
-        *side = if is_none { 0 } else { type_of(&argument.type_name, scope)? };
+        *side = if is_none { 0 } else { resolve_type_oid(&argument.type_name, scope)? };
     }
     let [left, right] = sides;
     if right == 0 {
@@ -295,14 +305,14 @@ pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> 
     }
     let (symbol, schema) = target.name.parts.split_last().expect("a name has parts");
     let name = OpName { schema: schema.to_vec(), symbol: symbol.name.clone() };
-    operator_between(scope, &name, left, right).map(|row| ObjectAddress::new(class::OPERATOR, row.oid))
+    find_exact_operator(scope, &name, left, right).map(|row| ObjectAddress::new(class::OPERATOR, row.oid))
 }
 
 /// Finds the operator with this name and exactly these operand types. `left` is 0 for a prefix operator.
 ///
 /// # Errors
 /// `42883` if there is none.
-pub(crate) fn operator_between(
+pub(crate) fn find_exact_operator(
     scope: &StatementScope<'_>,
     name: &OpName,
     left: Oid,

@@ -1,9 +1,9 @@
 //! CREATE and ALTER SEQUENCE.
 
-use super::sequence_options::{Definition, define};
-use crate::ddl::place_for_relation;
+use super::sequence_options::{SequenceDefinition, define};
+use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::sequence::{ROW, SequenceRow};
+use crate::sequence::{SEQUENCE_ROW_TID, SequenceRow};
 use redoubt_access::{FetchBuf, InsertOptions};
 use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
 use redoubt_catalog::Relation;
@@ -12,8 +12,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{AlterSequence, CreateSequence, ObjectName, SequenceOption, TypeName};
-use redoubt_statement::object_names::cannot_open;
-use redoubt_statement::object_names::relation_words;
+use redoubt_statement::object_names::cannot_open_error;
+use redoubt_statement::object_names::relation_display_name;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -21,7 +21,7 @@ use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// The definition of a sequence to create, for CREATE SEQUENCE or for a serial or identity column.
-pub(crate) struct SequenceToMake<'a> {
+pub(crate) struct SequenceSpec<'a> {
     pub oid: Option<Oid>,
     pub namespace: Oid,
     pub name: &'a str,
@@ -38,17 +38,20 @@ pub(crate) struct SequenceToMake<'a> {
 pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for_relation(&scope, &create.name, create.persistence)?;
+    let place = relation_creation_target(&scope, &create.name, create.persistence)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
-        tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+        tx.send_notice(
+            code::DUPLICATE_TABLE,
+            format!("relation \"{}\" already exists, skipping", place.name),
+        );
         return Ok(());
     }
-    let new = SequenceToMake {
+    let new = SequenceSpec {
         oid: None,
         namespace: place.namespace,
         name: &place.name,
-        owner: tx.facts.user_oid(),
+        owner: tx.session_info.user_oid(),
         persistence: place.persistence,
         options: &create.options,
         type_oid: types::INT8,
@@ -66,9 +69,9 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
 /// column, the caller must record the ownership with [`Ddl::set_sequence_owner_column`].
 pub(crate) fn make_sequence(
     scope: &StatementScope<'_>,
-    new: &SequenceToMake<'_>,
+    new: &SequenceSpec<'_>,
 ) -> PgResult<(Oid, Option<ObjectName>)> {
-    let Definition { parameters, row, owned_by } =
+    let SequenceDefinition { parameters, row, owned_by } =
         define(new.options, None, new.type_oid, new.for_identity, |name| sequence_type(scope, name))?;
     let mut relation = NewRelation::new('S', new.namespace, new.name, new.owner);
     relation.persistence = new.persistence;
@@ -85,7 +88,7 @@ pub(crate) fn make_sequence(
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
     let tid =
         scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
-    assert_eq!(tid, ROW, "a sequence's row is the first of its storage");
+    assert_eq!(tid, SEQUENCE_ROW_TID, "a sequence's row is the first of its storage");
     Ok(())
 }
 
@@ -94,13 +97,13 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     if alter.if_exists && scope.find_relation(&alter.name)?.is_none() {
-        let name = relation_words(&alter.name);
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
+        let name = relation_display_name(&alter.name);
+        tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
         return Ok(());
     }
     let sequence = scope.relation_named(&alter.name)?;
     if sequence.kind != 'S' {
-        return Err(cannot_open(&sequence.name, sequence.kind, "is not a sequence"));
+        return Err(cannot_open_error(&sequence.name, sequence.kind, "is not a sequence"));
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
     if tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)? {
@@ -149,9 +152,9 @@ pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) 
 fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
     let heap = scope.heap_of(sequence)?;
     let mut found = FetchBuf::default();
-    if !heap.fetch_any(ROW, &mut found)? {
+    if !heap.fetch_any(SEQUENCE_ROW_TID, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::damaged_data(message));
+        return Err(PgError::data_corrupted(message));
     }
     SequenceRow::read(found.tuple())
 }
@@ -198,7 +201,7 @@ fn owning_column(
     if !matches!(table.kind, 'r' | 'f' | 'v' | 'p') {
         let message = format!("sequence cannot be owned by relation \"{}\"", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::not_for(table.kind)));
+            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
     }
     let unfit = |what: &str| {
         let message = format!("sequence must {what} as table it is linked to");

@@ -9,7 +9,7 @@ use redoubt_sql::tree::{ObjectName, SequenceOption, SequenceOptionKind as Kind, 
 
 /// A sequence's definition after the options are applied.
 #[derive(Clone, Debug)]
-pub(crate) struct Definition {
+pub(crate) struct SequenceDefinition {
     pub parameters: PgSequence,
     /// The sequence's data row, if it must be rewritten.
     pub row: Option<SequenceRow>,
@@ -19,7 +19,7 @@ pub(crate) struct Definition {
 
 /// The options as given in the statement. Each may appear at most once.
 #[derive(Default)]
-struct Said<'a> {
+struct RawSequenceOptions<'a> {
     type_oid: Option<Oid>,
     increment: Option<&'a str>,
     cycle: Option<bool>,
@@ -42,20 +42,20 @@ pub(crate) fn define(
     type_oid: Oid,
     for_identity: bool,
     mut resolve: impl FnMut(&TypeName) -> PgResult<Oid>,
-) -> PgResult<Definition> {
-    let mut said = collect(options, &mut resolve)?;
+) -> PgResult<SequenceDefinition> {
+    let mut raw = collect(options, &mut resolve)?;
     let is_new = old.is_none();
     if is_new {
-        said.type_oid.get_or_insert(type_oid);
+        raw.type_oid.get_or_insert(type_oid);
     }
     let (mut of, mut row) = match old {
         Some((parameters, row)) => (parameters.clone(), row),
-        None => (blank(), SequenceRow::starting_at(1)),
+        None => (default_parameters(), SequenceRow::starting_at(1)),
     };
     let (mut reset_max, mut reset_min) = (false, false);
-    if let Some(type_oid) = said.type_oid {
-        let Some(bounds) = bounds(type_oid) else {
-            return Err(invalid(if for_identity {
+    if let Some(type_oid) = raw.type_oid {
+        let Some(bounds) = type_bounds(type_oid) else {
+            return Err(invalid_parameter(if for_identity {
                 "identity column type must be smallint, integer, or bigint".into()
             } else {
                 "sequence type must be smallint, integer, or bigint".into()
@@ -63,64 +63,64 @@ pub(crate) fn define(
         };
         if !is_new {
             // Limits that were the old type's minimum or maximum become the new type's.
-            let old = self::bounds(of.seqtypid).unwrap_or(bounds);
+            let old = self::type_bounds(of.seqtypid).unwrap_or(bounds);
             reset_max = of.seqmax == old.1;
             reset_min = of.seqmin == old.0;
         }
         of.seqtypid = type_oid;
     }
-    let (type_min, type_max) = bounds(of.seqtypid).expect("a sequence's type is an integer's");
-    if let Some(text) = said.increment {
-        of.seqincrement = number(text)?;
+    let (type_min, type_max) = type_bounds(of.seqtypid).expect("a sequence's type is an integer's");
+    if let Some(text) = raw.increment {
+        of.seqincrement = parse_bigint(text)?;
         if of.seqincrement == 0 {
-            return Err(invalid("INCREMENT must not be zero".into()));
+            return Err(invalid_parameter("INCREMENT must not be zero".into()));
         }
         row.log_cnt = 0;
     }
-    if let Some(cycle) = said.cycle {
+    if let Some(cycle) = raw.cycle {
         of.seqcycle = cycle;
         row.log_cnt = 0;
     }
     let ascending = of.seqincrement > 0;
-    match said.max {
-        Some(Some(text)) => of.seqmax = number(text)?,
+    match raw.max {
+        Some(Some(text)) => of.seqmax = parse_bigint(text)?,
         None if !is_new && !reset_max => {}
         _ => of.seqmax = if ascending || reset_max { type_max } else { -1 },
     }
-    match said.min {
-        Some(Some(text)) => of.seqmin = number(text)?,
+    match raw.min {
+        Some(Some(text)) => of.seqmin = parse_bigint(text)?,
         None if !is_new && !reset_min => {}
         _ => of.seqmin = if !ascending || reset_min { type_min } else { 1 },
     }
-    if said.max.is_some() || said.min.is_some() || reset_max || reset_min {
+    if raw.max.is_some() || raw.min.is_some() || reset_max || reset_min {
         row.log_cnt = 0;
     }
     check_bounds(&of, type_min, type_max)?;
-    match said.start {
-        Some(text) => of.seqstart = number(text)?,
+    match raw.start {
+        Some(text) => of.seqstart = parse_bigint(text)?,
         None if is_new => of.seqstart = if ascending { of.seqmin } else { of.seqmax },
         None => {}
     }
-    within("START", of.seqstart, &of)?;
-    match said.restart {
-        Some(text) => row = SequenceRow::starting_at(text.map_or(Ok(of.seqstart), number)?),
+    check_within_bounds("START", of.seqstart, &of)?;
+    match raw.restart {
+        Some(text) => row = SequenceRow::starting_at(text.map_or(Ok(of.seqstart), parse_bigint)?),
         None if is_new => row = SequenceRow::starting_at(of.seqstart),
         None => {}
     }
-    within("RESTART", row.last_value, &of)?;
-    if let Some(text) = said.cache {
-        of.seqcache = number(text)?;
+    check_within_bounds("RESTART", row.last_value, &of)?;
+    if let Some(text) = raw.cache {
+        of.seqcache = parse_bigint(text)?;
         if of.seqcache <= 0 {
-            return Err(invalid(format!("CACHE ({}) must be greater than zero", of.seqcache)));
+            return Err(invalid_parameter(format!("CACHE ({}) must be greater than zero", of.seqcache)));
         }
         row.log_cnt = 0;
     }
     let only_owner = options.iter().all(|option| matches!(option.kind, Kind::OwnedBy(_)));
     let row = (is_new || !only_owner).then_some(row);
-    Ok(Definition { parameters: of, row, owned_by: said.owned_by.cloned() })
+    Ok(SequenceDefinition { parameters: of, row, owned_by: raw.owned_by.cloned() })
 }
 
-fn blank() -> PgSequence {
+fn default_parameters() -> PgSequence {
     PgSequence {
         seqrelid: 0,
         seqtypid: types::INT8,
@@ -136,8 +136,8 @@ fn blank() -> PgSequence {
 fn collect<'a>(
     options: &'a [SequenceOption],
     resolve: &mut dyn FnMut(&TypeName) -> PgResult<Oid>,
-) -> PgResult<Said<'a>> {
-    let mut said = Said::default();
+) -> PgResult<RawSequenceOptions<'a>> {
+    let mut said = RawSequenceOptions::default();
     for option in options {
         let fresh = match &option.kind {
             Kind::As(name) => said.type_oid.replace(resolve(name)?).is_none(),
@@ -171,22 +171,25 @@ fn check_bounds(of: &PgSequence, type_min: i64, type_max: i64) -> PgResult<()> {
     for (word, value) in [("MAXVALUE", of.seqmax), ("MINVALUE", of.seqmin)] {
         if !(type_min..=type_max).contains(&value) {
             let message = format!("{word} ({value}) is out of range for sequence data type {type_name}");
-            return Err(invalid(message));
+            return Err(invalid_parameter(message));
         }
     }
     if of.seqmin >= of.seqmax {
         let (min, max) = (of.seqmin, of.seqmax);
-        return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+        return Err(invalid_parameter(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
     }
     Ok(())
 }
 
-fn within(word: &str, value: i64, of: &PgSequence) -> PgResult<()> {
+fn check_within_bounds(word: &str, value: i64, of: &PgSequence) -> PgResult<()> {
     if value < of.seqmin {
-        return Err(invalid(format!("{word} value ({value}) cannot be less than MINVALUE ({})", of.seqmin)));
+        return Err(invalid_parameter(format!(
+            "{word} value ({value}) cannot be less than MINVALUE ({})",
+            of.seqmin
+        )));
     }
     if value > of.seqmax {
-        return Err(invalid(format!(
+        return Err(invalid_parameter(format!(
             "{word} value ({value}) cannot be greater than MAXVALUE ({})",
             of.seqmax
         )));
@@ -194,7 +197,7 @@ fn within(word: &str, value: i64, of: &PgSequence) -> PgResult<()> {
     Ok(())
 }
 
-fn bounds(type_oid: Oid) -> Option<(i64, i64)> {
+fn type_bounds(type_oid: Oid) -> Option<(i64, i64)> {
     match type_oid {
         types::INT2 => Some((i64::from(i16::MIN), i64::from(i16::MAX))),
         types::INT4 => Some((i64::from(i32::MIN), i64::from(i32::MAX))),
@@ -203,7 +206,7 @@ fn bounds(type_oid: Oid) -> Option<(i64, i64)> {
     }
 }
 
-fn number(text: &str) -> PgResult<i64> {
+fn parse_bigint(text: &str) -> PgResult<i64> {
     let plain = text.strip_prefix('+').unwrap_or(text);
     plain.parse().map_err(|_| {
         let digits = plain.strip_prefix('-').unwrap_or(plain);
@@ -216,6 +219,6 @@ fn number(text: &str) -> PgResult<i64> {
     })
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_parameter(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

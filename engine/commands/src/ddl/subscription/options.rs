@@ -13,10 +13,13 @@ impl<'a> Options<'a> {
     pub(super) fn read(options: &'a [DefElem], known: &[&str]) -> PgResult<Self> {
         for (at, option) in options.iter().enumerate() {
             if !known.contains(&option.name.as_str()) {
-                return Err(syntax(format!("unrecognized subscription parameter: \"{}\"", option.name.name)));
+                return Err(syntax_error(format!(
+                    "unrecognized subscription parameter: \"{}\"",
+                    option.name.name
+                )));
             }
             if Options(&options[..at]).find(option.name.as_str()).is_some() {
-                return Err(syntax("conflicting or redundant options".into()).at(Some(option.pos)));
+                return Err(syntax_error("conflicting or redundant options".into()).at(Some(option.pos)));
             }
         }
         Ok(Options(options))
@@ -28,19 +31,20 @@ impl<'a> Options<'a> {
 
     pub(super) fn text(&self, name: &str) -> PgResult<Option<String>> {
         self.find(name)
-            .map(|option| option.string().ok_or_else(|| syntax(format!("{name} requires a parameter"))))
+            .map(|option| option.string().ok_or_else(|| syntax_error(format!("{name} requires a parameter"))))
             .transpose()
     }
 
     /// Whether CREATE SUBSCRIPTION should perform the action that the option `name` controls. The action needs a
     /// connection; `lacks_slot` means that it also needs a slot and there is none.
-    pub(super) fn step(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
-        let excluded = |by| Err(syntax(format!("{by} and {name} = true are mutually exclusive options")));
+    pub(super) fn is_action_enabled(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
+        let excluded =
+            |by| Err(syntax_error(format!("{by} and {name} = true are mutually exclusive options")));
         match (self.flag(name)?, self.flag("connect")? != Some(false)) {
             (Some(true), false) => excluded("connect = false"),
             (Some(true), true) if lacks_slot => excluded("slot_name = NONE"),
             (None, true) if lacks_slot => {
-                Err(syntax(format!("subscription with slot_name = NONE must also set {name} = false")))
+                Err(syntax_error(format!("subscription with slot_name = NONE must also set {name} = false")))
             }
             (given, connects) => Ok(given.unwrap_or(connects)),
         }
@@ -68,7 +72,9 @@ impl<'a> Options<'a> {
         match self.text("slot_name")?.as_deref() {
             None => {}
             Some("none") if row.subenabled => {
-                return Err(super::unfit("cannot set slot_name = NONE for enabled subscription"));
+                return Err(super::prerequisite_error(
+                    "cannot set slot_name = NONE for enabled subscription",
+                ));
             }
             Some("none") => row.subslotname = None,
             Some(name) => {
@@ -93,10 +99,10 @@ fn streaming(option: &DefElem) -> PgResult<char> {
         Ok(is_on) => Ok(if is_on { 't' } else { 'f' }),
         Err(error) if !Behavior::ParallelStreaming.is_on() => Err(error),
         Err(_) if option.string().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
-        Err(_) => Err(syntax("streaming requires a Boolean value or \"parallel\"".into())),
+        Err(_) => Err(syntax_error("streaming requires a Boolean value or \"parallel\"".into())),
     }
 }
 
-fn syntax(message: String) -> PgError {
+fn syntax_error(message: String) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message)
 }

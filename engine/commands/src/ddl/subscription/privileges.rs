@@ -16,7 +16,7 @@ pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
     if scope.tx.is_administrator()? || !Behavior::UnprivilegedSubscriptions.is_on() {
         return super::check_administrator(scope.tx, "create subscriptions");
     }
-    if !scope.catalog().has_privileges_of(scope.facts().user_oid(), PG_CREATE_SUBSCRIPTION)? {
+    if !scope.catalog().has_privileges_of(scope.session_info().user_oid(), PG_CREATE_SUBSCRIPTION)? {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "permission denied to create subscription")
             .detail(
                 "Only roles with privileges of the \"pg_create_subscription\" role may create subscriptions.",
@@ -26,7 +26,7 @@ pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
 }
 
 pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<()> {
-    if row.subpasswordrequired || tx.facts.superuser() {
+    if row.subpasswordrequired || tx.session_info.superuser() {
         return Ok(());
     }
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "password_required=false is superuser-only").hint(

@@ -1,8 +1,8 @@
 //! Connects to a subscription's publisher and queries it.
 
 use super::privileges::{connection_info, needs_password, password_required};
-use crate::ddl::columns::recreate::name_of;
-use crate::remote::Remote;
+use crate::ddl::columns::recreate::synthetic_name;
+use crate::remote::RemoteConnection;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
@@ -17,7 +17,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Opens a replication connection to the publisher.
-pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bool) -> PgResult<Remote> {
+pub fn connect(
+    tx: Transaction<'_>,
+    row: &PgSubscription,
+    owner_is_superuser: bool,
+) -> PgResult<RemoteConnection> {
     if !Behavior::UnprivilegedSubscriptions.is_on() {
         // The owner may no longer be an administrator.
         super::check_administrator(tx, "connect to a publisher")?;
@@ -37,7 +41,7 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
     }
     let parameters = [("replication", "database"), ("application_name", &*row.subname)];
-    let remote = Remote::connect(tx, &info, &parameters).map_err(|error| {
+    let remote = RemoteConnection::connect(tx, &info, &parameters).map_err(|error| {
         if error.code() != code::CONNECTION_FAILURE {
             return error;
         }
@@ -53,7 +57,10 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
 }
 
 /// Like [`connect`], for use within a statement.
-pub(super) fn connect_in(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<Remote> {
+pub(super) fn connect_in_statement(
+    scope: &StatementScope<'_>,
+    row: &PgSubscription,
+) -> PgResult<RemoteConnection> {
     connect(scope.tx, row, scope.catalog().is_superuser(row.subowner)?)
 }
 
@@ -64,7 +71,7 @@ pub fn name_list(row: &PgSubscription) -> String {
 
 /// Finds and locks the local table that receives the rows of the publisher's table with this name.
 pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode) -> PgResult<Arc<Relation>> {
-    let table = crate::ddl::objects::lookup::lock_existing(tx, &name_of(schema, name), mode)?;
+    let table = crate::ddl::objects::lookup::lock_existing(tx, &synthetic_name(schema, name), mode)?;
     if matches!(table.kind, 'r' | 'p') {
         return crate::ddl::objects::lookup::check_not_system(&table).map(|()| table);
     }
@@ -75,9 +82,9 @@ pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode
 }
 
 /// Updates the subscription's table list to match the tables that are currently published.
-pub(super) fn take_tables(
+pub(super) fn refresh_tables(
     scope: &StatementScope<'_>,
-    remote: &mut Remote,
+    remote: &mut RemoteConnection,
     row: &PgSubscription,
     copies: bool,
 ) -> PgResult<()> {
@@ -108,11 +115,15 @@ pub(super) fn take_tables(
 }
 
 /// Warns if the publisher uses a different collation version, because its rows may then violate constraints here.
-pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> PgResult<()> {
+pub(super) fn check_collation_version(
+    scope: &StatementScope<'_>,
+    remote: &mut RemoteConnection,
+) -> PgResult<()> {
     let Some(own) = scope.catalog().collation(collation::DEFAULT)?.version() else { return Ok(()) };
     let query =
         "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
-    let theirs = remote.query(query)?.texts::<1>()?.pop().and_then(|[name]| Version::of_server(&name));
+    let theirs =
+        remote.query(query)?.texts::<1>()?.pop().and_then(|[name]| Version::from_remote_version(&name));
     if let Some(theirs) = theirs.map(Version::name).filter(|theirs| *theirs != &*own) {
         let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
         scope.tx.notice(
@@ -130,7 +141,7 @@ pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> Pg
 /// may include replicated rows.
 fn check_origins(
     tx: Transaction<'_>,
-    remote: &mut Remote,
+    remote: &mut RemoteConnection,
     row: &PgSubscription,
     copies: bool,
 ) -> PgResult<()> {

@@ -4,7 +4,7 @@
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{AlterTableCommand as C, TableConstraintKind, TriggerState};
-use redoubt_statement::object_names::not_for;
+use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
@@ -48,7 +48,7 @@ pub(crate) fn pass_of(command: &C) -> Pass {
 }
 
 /// Returns the lock mode that a subcommand needs.
-pub(crate) fn lock_of(command: &C) -> LockMode {
+pub(crate) fn required_lock_mode(command: &C) -> LockMode {
     match command {
         C::DetachPartition { concurrently, finalize, .. } if *concurrently || *finalize => {
             LockMode::ShareUpdateExclusive
@@ -82,7 +82,7 @@ pub(crate) fn lock_of(command: &C) -> LockMode {
 /// # Errors
 /// `42809` if it does not.
 pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
-    let (name, kinds) = described(command);
+    let (name, kinds) = name_and_relkinds(command);
     if kinds.is_empty() || kinds.contains(relation.kind) {
         return match relation.kind {
             'f' => super::foreign_table::check_command(command),
@@ -114,11 +114,11 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
         _ => {}
     }
     let message = format!("ALTER action {name} cannot be performed on relation \"{}\"", relation.name);
-    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)))
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind)))
 }
 
 /// Returns a subcommand's name for messages, and the relation kinds that it applies to. An empty list means all kinds.
-pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
+pub(crate) fn name_and_relkinds(command: &C) -> (&'static str, &'static str) {
     match command {
         C::AddColumn { .. } => ("ADD COLUMN", "rpfc"),
         C::DropColumn { .. } => ("DROP COLUMN", "rpfc"),

@@ -1,11 +1,11 @@
 //! ALTER TABLE subcommands for storage parameters, statistics targets and persistence, as well as VALIDATE CONSTRAINT
 //! and DROP EXPRESSION.
 
-use super::alter_table::current;
+use super::alter_table::load_relation;
 use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
-use super::storage_options::{column_options, index_options, table_options, without};
+use super::storage_options::{column_options, index_options, remove_options, table_options};
 use crate::ddl::columns::alter_column::column_number;
-use crate::ddl::columns::generated::{not_for_virtual, not_generated, remove_expression};
+use crate::ddl::columns::generated::{not_generated_error, remove_expression, unsupported_for_virtual_error};
 use crate::ddl::constraints::alter_constraint::validate_foreign_key;
 use crate::ddl::objects::move_object::lock_owned_sequences;
 use crate::ddl::views::view::view_options;
@@ -22,7 +22,7 @@ const MAX_STATISTICS_TARGET: i32 = 10_000;
 
 /// Implements VALIDATE CONSTRAINT, which checks the existing rows.
 pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let found = relation.constraints.iter().find(|row| *row.conname == *name.name);
     let Some(constraint) = found else {
         let message =
@@ -68,19 +68,19 @@ pub(crate) fn drop_expression(
     name: &Ident,
     if_exists: bool,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     match relation.attributes[attnum as usize - 1].attgenerated {
         's' => {}
-        'v' => return Err(not_for_virtual("DROP", "", &relation, name)),
+        'v' => return Err(unsupported_for_virtual_error("DROP", "", &relation, name)),
         _ if if_exists => {
-            tx.note(
+            tx.send_notice(
                 code::SUCCESSFUL_COMPLETION,
-                format!("{}, skipping", not_generated(&relation, name).message()),
+                format!("{}, skipping", not_generated_error(&relation, name).message()),
             );
             return Ok(());
         }
-        _ => return Err(not_generated(&relation, name)),
+        _ => return Err(not_generated_error(&relation, name)),
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -96,7 +96,7 @@ pub(crate) fn set_statistics_target(
     number: Option<i32>,
     target: i32,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let is_index = matches!(relation.kind, 'i' | 'I');
     if !is_index && name.is_none() {
         let message = "cannot refer to non-index column by number";
@@ -161,7 +161,7 @@ pub(crate) fn set_column_options(
     let relation = scope.relation(table)?;
     let attnum = column_number(&relation, name)?;
     let before = relation.attributes[attnum as usize - 1].attoptions.as_deref();
-    let after = if reset { without(before, options) } else { column_options(before, options)? };
+    let after = if reset { remove_options(before, options) } else { column_options(before, options)? };
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attoptions = after)
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn set_relation_options(
     options: &[DefElem],
     reset: bool,
 ) -> PgResult<()> {
-    let relation = current(tx, relation)?;
+    let relation = load_relation(tx, relation)?;
     let scope = StatementScope::current(tx)?;
     let before = relation.class.reloptions.as_deref();
     let after = match (reset, relation.kind) {
@@ -181,15 +181,15 @@ pub(crate) fn set_relation_options(
                 let message = "RESET must not include values for parameters";
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             }
-            without(before, options)
+            remove_options(before, options)
         }
         (false, 'i' | 'I') => index_options(relation.class.relam, before, options)?,
         (false, 'v') => {
-            let checked = checks_rows(options);
+            let checked = has_check_option(options);
             if checked {
                 check_updatable(&scope, &relation)?;
             }
-            let mut all = without(before, options).unwrap_or_default();
+            let mut all = remove_options(before, options).unwrap_or_default();
             all.extend(view_options(options, None)?);
             Some(all)
         }
@@ -200,7 +200,7 @@ pub(crate) fn set_relation_options(
     };
     if matches!(relation.kind, 'r' | 'm') {
         // Touch the table's change counters so that autovacuum reconsiders it, since its thresholds may have changed.
-        tx.count_changes(relation.oid, redoubt_exec::Changes::default());
+        tx.count_changes(relation.oid, redoubt_exec::ChangeCounts::default());
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(relation.oid, |row| row.reloptions = after)
@@ -209,7 +209,7 @@ pub(crate) fn set_relation_options(
 /// Checks that a view is automatically updatable, as WITH CHECK OPTION requires.
 fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> {
     let query = redoubt_statement::stored_text::read_query(scope, view)?;
-    match redoubt_analyze::not_updatable(&query) {
+    match redoubt_analyze::not_updatable_reason(&query) {
         None => Ok(()),
         Some(reason) => {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";
@@ -221,7 +221,7 @@ fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> 
 /// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because the log is the database. Only
 /// the catalog entries change, and with them which tables may reference each other.
 pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let word = if persistence == 'p' { "logged" } else { "unlogged" };
     if relation.persistence == 't' {
         let message =
@@ -265,6 +265,6 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
 }
 
 /// Whether the options include `check_option`.
-fn checks_rows(options: &[DefElem]) -> bool {
+fn has_check_option(options: &[DefElem]) -> bool {
     options.iter().any(|option| option.name.as_str() == "check_option")
 }

@@ -1,11 +1,11 @@
 //! ALTER TABLE, and the subcommands that ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
 
 use super::alter_actions::Pass;
-use super::alter_actions::{check_kind, described, lock_of, pass_of};
+use super::alter_actions::{check_kind, name_and_relkinds, pass_of, required_lock_mode};
 use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
-use super::inheritance::{add_parent, locked_tree, remove_parent, tree_locked_in};
+use super::inheritance::{add_parent, lock_inheritors, lock_inheritors_in_mode, remove_parent};
 use super::policy::set_row_security;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
@@ -16,7 +16,7 @@ use crate::ddl::columns::alter_column::{
 };
 use crate::ddl::columns::alter_type::TypeChanges;
 use crate::ddl::columns::column_storage;
-use crate::ddl::columns::identity::{add_identity, drop_identity, set_identity, with_partitions};
+use crate::ddl::columns::identity::{add_identity, change_identity_in_tree, drop_identity, set_identity};
 use crate::ddl::columns::inherited_columns::add_column_to_tree;
 use crate::ddl::constraints::alter_constraint::alter_constraint;
 use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
@@ -34,14 +34,14 @@ use redoubt_sql::tree::{
     AlterTable, AlterTableCommand, Ident, ObjectType, TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::transaction::{Transaction, not_from_inside};
+use redoubt_statement::transaction::{Transaction, not_top_level_error};
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
 /// Executes the subcommands of an ALTER TABLE.
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     tx.ensure_transaction()?;
-    let mode = alter.commands.iter().map(lock_of).max().unwrap_or(LockMode::AccessExclusive);
+    let mode = alter.commands.iter().map(required_lock_mode).max().unwrap_or(LockMode::AccessExclusive);
     let found = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     if alter.object == ObjectType::Index && !matches!(relation.kind, 'i' | 'I') {
@@ -66,8 +66,11 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
     commands.sort_by_key(|command| pass_of(command));
-    let typed =
-        if relation.kind == 'c' { typed_table::tables_of(tx, &relation, alter.cascade)? } else { Vec::new() };
+    let typed = if relation.kind == 'c' {
+        typed_table::lock_typed_tables(tx, &relation, alter.cascade)?
+    } else {
+        Vec::new()
+    };
     let (only, roots) = (!alter.relation.inherit, [&[relation.oid][..], &typed].concat());
     let (mut types, mut others) = (TypeChanges::default(), Vec::new());
     for command in commands {
@@ -76,24 +79,26 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
         }
     }
     let run = |command: &&AlterTableCommand| {
-        alter_one(tx, &relation, command, only)?;
-        typed.iter().try_for_each(|table| alter_one(tx, &*current(tx, *table)?, command, false))
+        execute_subcommand(tx, &relation, command, only)?;
+        typed
+            .iter()
+            .try_for_each(|table| execute_subcommand(tx, &*load_relation(tx, *table)?, command, false))
     };
     let (drops, rest) = others.split_at(others.partition_point(|command| pass_of(command) == Pass::Drop));
     drops.iter().try_for_each(run)?;
-    types.carry_out(tx)?;
+    types.execute(tx)?;
     rest.iter().try_for_each(run)?;
     // ADD COLUMN takes care of the TOAST table itself.
     let only_adds = alter.commands.iter().all(|command| pass_of(command) == Pass::AddColumn);
     if mode == LockMode::AccessExclusive && !only_adds {
-        super::toast::settle(tx, relation.oid, &[], false)
+        super::toast::sync_toast_table(tx, relation.oid, &[], false)
     } else {
         Ok(())
     }
 }
 
 /// Executes one subcommand. With `only`, the table's descendants are left unchanged where possible.
-fn alter_one(
+fn execute_subcommand(
     tx: Transaction<'_>,
     relation: &Relation,
     command: &AlterTableCommand,
@@ -130,27 +135,33 @@ fn alter_one(
         C::AttachPartition { partition, bound: None } if relation.kind == 'I' => {
             attach_named_index(tx, relation, partition)
         }
-        C::DetachPartition { concurrently: true, .. } => Err(not_from_inside(concurrent_detach::STATEMENT)),
+        C::DetachPartition { concurrently: true, .. } => {
+            Err(not_top_level_error(concurrent_detach::STATEMENT))
+        }
         C::DetachPartition { partition, finalize: true, .. } => finalize_detach(tx, relation, partition),
         C::DetachPartition { partition, .. } => detach_partition(tx, relation, partition),
         C::Inherit(parent) => add_parent(tx, relation, parent),
         C::NoInherit(parent) => remove_parent(tx, relation, parent),
         C::SetDefault { name, expr } => {
-            in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, Some(expr)))
+            for_each_in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, Some(expr)))
         }
-        C::DropDefault { name } => in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None)),
+        C::DropDefault { name } => {
+            for_each_in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None))
+        }
         C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
         C::DropExpression { name, if_exists } => {
             crate::ddl::columns::generated::check_may_drop_expression(tx, oid, name, only)?;
-            in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
+            for_each_in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
-        C::SetStatistics { name, number, target } => tree_locked_in(tx, oid, only, lock_of(command))?
-            .into_iter()
-            .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target)),
+        C::SetStatistics { name, number, target } => {
+            lock_inheritors_in_mode(tx, oid, only, required_lock_mode(command))?
+                .into_iter()
+                .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
+        }
         C::AlterType { .. } => {
             let mut again = TypeChanges::default();
             again.add(tx, &[oid], command, only)?;
-            again.carry_out(tx)
+            again.execute(tx)
         }
         C::OwnerTo(role) => change_owner(tx, oid, role),
         C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
@@ -158,12 +169,12 @@ fn alter_one(
         C::SetOptions(options) | C::ResetOptions(options) => {
             let reset = matches!(command, C::ResetOptions(_));
             set_relation_options(tx, oid, options, reset)?;
-            super::toast::settle(tx, oid, options, reset)
+            super::toast::sync_toast_table(tx, oid, options, reset)
         }
         // Rows never have OIDs, so there is nothing to do.
         C::SetWithoutOids => Ok(()),
         C::SetStorage { name, storage } => {
-            in_tree(tx, oid, only, |oid| column_storage::set_storage(tx, oid, name, storage))
+            for_each_in_tree(tx, oid, only, |oid| column_storage::set_storage(tx, oid, name, storage))
         }
         other => alter_property(tx, oid, other, only),
     }
@@ -173,7 +184,7 @@ fn alter_one(
 fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
     use AlterTableCommand as C;
     match command {
-        C::SetTablespace(name) => crate::ddl::databases::tablespace::place(tx, oid, Some(name)),
+        C::SetTablespace(name) => crate::ddl::databases::tablespace::assign_tablespace(tx, oid, Some(name)),
         C::SetCompression { name, method } => column_storage::set_compression(tx, oid, name, method),
         C::ForeignOptions { column, options } => {
             foreign_table::set_options(tx, oid, column.as_ref(), options)
@@ -185,26 +196,30 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::AlterConstraint { name, inherit, attributes } => {
             alter_constraint(tx, oid, name, *inherit, *attributes, only)
         }
-        C::DropNotNull { name } => {
-            in_tree(tx, oid, only || Behavior::NamedNotNull.is_on(), |oid| drop_not_null(tx, oid, name, only))
-        }
+        C::DropNotNull { name } => for_each_in_tree(tx, oid, only || Behavior::NamedNotNull.is_on(), |oid| {
+            drop_not_null(tx, oid, name, only)
+        }),
         C::AddIdentity { name, always, options } => {
-            with_partitions(tx, oid, only, "add identity to a", || {
+            change_identity_in_tree(tx, oid, only, "add identity to a", || {
                 add_identity(tx, oid, name, *always, options)
             })
         }
-        C::SetIdentity { name, always, options } => with_partitions(tx, oid, only, "change identity", || {
-            set_identity(tx, oid, name, *always, options)
-        }),
-        C::DropIdentity { name, if_exists } => with_partitions(tx, oid, only, "drop identity from a", || {
-            drop_identity(tx, oid, name, *if_exists)
-        }),
+        C::SetIdentity { name, always, options } => {
+            change_identity_in_tree(tx, oid, only, "change identity", || {
+                set_identity(tx, oid, name, *always, options)
+            })
+        }
+        C::DropIdentity { name, if_exists } => {
+            change_identity_in_tree(tx, oid, only, "drop identity from a", || {
+                drop_identity(tx, oid, name, *if_exists)
+            })
+        }
         C::NotOf => typed_table::set_type(tx, oid, None),
         C::Rule { name, state } => {
-            crate::ddl::views::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state)
+            crate::ddl::views::rule::enable(tx, &*load_relation(tx, oid)?, name.as_str(), *state)
         }
         C::SetAccessMethod(name) => crate::ddl::indexes::access_method::set(tx, oid, name.as_ref()),
-        C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
+        C::Trigger { name, state } => enable_triggers(tx, &*load_relation(tx, oid)?, name, *state, only),
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
         C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
         C::SetWithoutCluster => set_clustered(tx, oid, None),
@@ -212,18 +227,18 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
         C::SetLogged => set_persistence(tx, oid, 'p'),
         C::SetUnlogged => set_persistence(tx, oid, 'u'),
-        other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", described(other).0))),
+        other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", name_and_relkinds(other).0))),
     }
 }
 
 /// Calls `change` for a table and, unless `only` is set, for all its descendants.
-fn in_tree(
+fn for_each_in_tree(
     tx: Transaction<'_>,
     table: Oid,
     only: bool,
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
-    locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| {
+    lock_inheritors(tx, table, only)?.iter().try_for_each(|(oid, _)| {
         crate::ddl::objects::lookup::check_child_owner(tx, *oid)?;
         change(*oid)
     })
@@ -234,12 +249,12 @@ fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: boo
     if Behavior::NamedNotNull.is_on() {
         return not_null::set_not_null(tx, table, name, only);
     }
-    in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
-    if !only || current(tx, table)?.kind != 'p' {
+    for_each_in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
+    if !only || load_relation(tx, table)?.kind != 'p' {
         return Ok(());
     }
-    in_tree(tx, table, false, |oid| {
-        let partition = current(tx, oid)?;
+    for_each_in_tree(tx, table, false, |oid| {
+        let partition = load_relation(tx, oid)?;
         if partition.desc.attrs.iter().any(|column| column.name == name.name && column.not_null) {
             return Ok(());
         }
@@ -261,13 +276,13 @@ fn add_constraint_with_not_null(
 ) -> PgResult<()> {
     if Behavior::NamedNotNull.is_on() {
         if only && let TableConstraintKind::PrimaryKey { columns, .. } = &constraint.kind {
-            not_null::check_children_fit_key(tx, table, columns)?;
+            not_null::check_children_support_primary_key(tx, table, columns)?;
         }
         return add_constraint_to_tree(tx, table, constraint, only);
     }
-    let had_key = current(tx, table)?.primary_key.is_some();
+    let had_key = load_relation(tx, table)?.primary_key.is_some();
     add_constraint_to_tree(tx, table, constraint, only)?;
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let indexes = StatementScope::current(tx)?.catalog().indexes_of(&relation)?;
     let Some(key) = indexes.iter().find(|index| index.row.indisprimary && !had_key) else { return Ok(()) };
     key.columns[..key.key_columns].iter().try_for_each(|column| {
@@ -277,6 +292,6 @@ fn add_constraint_with_not_null(
 }
 
 /// Loads a relation's current definition.
-pub(crate) fn current(tx: Transaction<'_>, relation: Oid) -> PgResult<std::sync::Arc<Relation>> {
+pub(crate) fn load_relation(tx: Transaction<'_>, relation: Oid) -> PgResult<std::sync::Arc<Relation>> {
     StatementScope::current(tx)?.relation(relation)
 }

@@ -1,20 +1,22 @@
 //! CREATE TABLE.
 
-use super::like::{AfterLike, finish_like, take_like};
+use super::like::{PendingLikeObjects, expand_like_clause, finish_like};
 use super::merge_parents::{lock_parents, merge_parents};
 use super::storage_options::table_options;
 use super::typed_table;
 use crate::ddl::columns::identity::add_identities;
-use crate::ddl::columns::new_column::{Constraints, add_defaults, new_column};
+use crate::ddl::columns::new_column::{CollectedConstraints, add_defaults, new_column};
 use crate::ddl::columns::serial::add_serials;
 use crate::ddl::constraints::check_constraint::add_checks;
 use crate::ddl::constraints::exclusion_constraint::add_exclusion;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
-use crate::ddl::constraints::key_constraint::{add_key, settle_keys};
+use crate::ddl::constraints::key_constraint::{add_key, deduplicate_keys};
 use crate::ddl::indexes::access_method;
-use crate::ddl::partitions::partition::{NewPartition, columns_of_partition, join_parent, lock_partitioned};
+use crate::ddl::partitions::partition::{
+    NewPartition, attach_new_partition, columns_of_partition, lock_partitioned,
+};
 use crate::ddl::partitions::partition_key::set_partition_key;
-use crate::ddl::place_for_relation;
+use crate::ddl::relation_creation_target;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -37,10 +39,13 @@ pub(crate) fn make_table(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_of(&scope, create)?;
+    let place = table_creation_target(&scope, create)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
-        tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+        tx.send_notice(
+            code::DUPLICATE_TABLE,
+            format!("relation \"{}\" already exists, skipping", place.name),
+        );
         return Ok(());
     }
     if !create.inherits.is_empty() && create.partition_by.is_some() {
@@ -53,7 +58,7 @@ pub(crate) fn make_table(
         }
         None => None,
     };
-    let (mut constraints, mut after) = (Constraints::default(), AfterLike::default());
+    let (mut constraints, mut after) = (CollectedConstraints::default(), PendingLikeObjects::default());
     let mut columns = Vec::with_capacity(create.elements.len());
     let mut said = Vec::new();
     for element in &create.elements {
@@ -62,9 +67,9 @@ pub(crate) fn make_table(
             TableElement::Column(column) => {
                 columns.push(new_column(&scope, column, columns.len(), &place.name, &mut constraints)?);
             }
-            TableElement::Constraint(constraint) => constraints.take(constraint)?,
+            TableElement::Constraint(constraint) => constraints.add_table_constraint(constraint)?,
             TableElement::Like(like) => {
-                take_like(tx, like, kind, &mut columns, &mut constraints, &mut after)?;
+                expand_like_clause(tx, like, kind, &mut columns, &mut constraints, &mut after)?;
             }
         }
     }
@@ -76,14 +81,14 @@ pub(crate) fn make_table(
         columns = columns_of_partition(&scope, &partition.parent, &said, &mut constraints)?;
     }
 
-    let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.facts.user_oid());
+    let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.session_info.user_oid());
     if let Some(of) = create.of_type.as_ref().map(|name| typed_table::lock_type(tx, name)).transpose()? {
         columns = typed_table::columns_of(&scope, &of, &said, &mut constraints)?;
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;
     let parent = partition.as_ref().map(|partition| &*partition.parent);
-    relation.method = access_method::for_kind(&scope, kind, create.access_method.as_ref(), parent)?;
+    relation.method = access_method::method_for_relkind(&scope, kind, create.access_method.as_ref(), parent)?;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
     check_definition(create, place.persistence)?;
@@ -96,16 +101,16 @@ pub(crate) fn make_table(
     for (at, parent) in parents.iter().enumerate() {
         ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
     }
-    tx.state.temporary.at_commit(table, create.on_commit);
+    tx.state.temporary.register_on_commit(table, create.on_commit);
     if let Some(spec) = &create.partition_by {
         set_partition_key(tx, table, spec)?;
     }
     if let Some(partition) = &partition {
-        join_parent(tx, table, &place.name, partition)?;
+        attach_new_partition(tx, table, &place.name, partition)?;
     }
-    place_rows(tx, table, create, kind)?;
+    apply_storage_settings(tx, table, create, kind)?;
     add_serials(tx, table, &constraints.serials, &sequences)?;
-    add_parts(tx, table, &place.name, constraints, &after)?;
+    add_defaults_and_constraints(tx, table, &place.name, constraints, &after)?;
     finish_like(tx, table, after)
 }
 
@@ -124,12 +129,12 @@ fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
 }
 
 /// Adds a new, empty table's identities, defaults and constraints.
-fn add_parts(
+fn add_defaults_and_constraints(
     tx: Transaction<'_>,
     table: Oid,
     name: &str,
-    constraints: Constraints,
-    like: &AfterLike,
+    constraints: CollectedConstraints,
+    like: &PendingLikeObjects,
 ) -> PgResult<()> {
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
@@ -137,7 +142,7 @@ fn add_parts(
     if Behavior::NamedNotNull.is_on() {
         crate::ddl::constraints::not_null::define_not_nulls(tx, table, &constraints)?;
     }
-    for key in settle_keys(constraints.keys, name)? {
+    for key in deduplicate_keys(constraints.keys, name)? {
         add_key(tx, table, &key, false)?;
     }
     for exclusion in &constraints.exclusions {
@@ -151,22 +156,25 @@ fn add_parts(
 }
 
 /// Applies a new table's storage settings: a foreign table's column options, the TOAST table and the tablespace.
-fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
+fn apply_storage_settings(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
     for element in &create.elements {
         if let TableElement::Column(column) = element {
             super::foreign_table::set_options(tx, table, Some(&column.name), &column.options)?;
         }
     }
-    super::toast::settle(tx, table, &create.options, false)?;
+    super::toast::sync_toast_table(tx, table, &create.options, false)?;
     if kind == 'f' {
         Ok(())
     } else {
-        crate::ddl::databases::tablespace::place_table(tx, table, create.tablespace.as_ref())
+        crate::ddl::databases::tablespace::assign_table_tablespace(tx, table, create.tablespace.as_ref())
     }
 }
 
-fn place_of(scope: &StatementScope<'_>, create: &CreateTable) -> PgResult<crate::ddl::Place> {
-    place_for_relation(scope, &create.name, create.persistence).map_err(|error| {
+fn table_creation_target(
+    scope: &StatementScope<'_>,
+    create: &CreateTable,
+) -> PgResult<crate::ddl::CreationTarget> {
+    relation_creation_target(scope, &create.name, create.persistence).map_err(|error| {
         // Only the error for `pg_catalog` has a detail, and PostgreSQL reports no position for it.
         if error.fields().detail.is_some() { error } else { error.at(Some(create.name.pos())) }
     })

@@ -5,7 +5,7 @@
 //! directly into the heap, because a new table has no indexes or constraints and is invisible to other transactions.
 
 use super::storage_options::table_options;
-use crate::ddl::place_for_relation;
+use crate::ddl::relation_creation_target;
 use crate::ddl::views::materialized_view::create_materialized_view;
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::ColumnType;
@@ -19,16 +19,16 @@ use redoubt_plan::explain::Measurements;
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DmlStatement, Execute, Ident, IntoClause, OnCommit,
 };
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 /// The EXPLAIN ANALYZE settings and results for the query that fills a new relation.
-pub struct Explained {
+pub struct ExplainCapture {
     /// Whether to time the plan nodes.
     pub timing: bool,
     /// The query's plan and its measurements, set once it has run.
@@ -40,9 +40,9 @@ pub struct Explained {
 pub fn create_table_as(
     tx: Transaction<'_>,
     create: &CreateTableAs,
-    bound: Bound<'_>,
-    explained: Option<&mut Explained>,
-    bind: impl FnOnce(&Execute) -> PgResult<(Planned, Vec<Datum>)>,
+    bound: BoundParams<'_>,
+    explained: Option<&mut ExplainCapture>,
+    bind: impl FnOnce(&Execute) -> PgResult<(PlannedStatement, Vec<Datum>)>,
 ) -> PgResult<String> {
     const TAG: &str = "CREATE TABLE AS";
     tx.ensure_transaction()?;
@@ -52,7 +52,7 @@ pub fn create_table_as(
         check_no_parameters(tx, create, bound)?;
         return create_materialized_view(tx, create, explained);
     }
-    if relation_is_there(tx, create)? {
+    if skip_if_exists(tx, create)? {
         return Ok(TAG.into());
     }
     let (planned, values) = match &create.source {
@@ -72,26 +72,26 @@ pub fn create_table_as(
     let scope = StatementScope::current(tx)?;
     let (relation, target) = (scope.relation(table)?, scope.open(table)?);
     let mut buffer = InsertBuffer::new(&target.heap, tx.txn(), target.insert_options().appending());
-    let _reuse = redoubt_access::compression::Reuse::begin();
+    let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
     let may_gather = redoubt_exec::is_self_contained(&planned.plan, &scope)?;
-    let rows = fill_from(tx, table, &planned, &values, before, explained, &mut |row| {
+    let rows = fill_from_plan(tx, table, &planned, &values, before, explained, &mut |row| {
         buffer.push(&relation.desc, row)?;
         if !may_gather {
             buffer.flush()?;
         }
         scope.log_row(table, None, Some(row))
     })?;
-    tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
+    tx.count_changes(table, redoubt_exec::ChangeCounts::inserted(rows));
     buffer.flush()?;
     Ok(format!("SELECT {rows}"))
 }
 
 /// Whether the relation already exists and IF NOT EXISTS applies, in which case a notice is sent. Fails if it exists
 /// without IF NOT EXISTS.
-pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
+pub fn skip_if_exists(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
     let into = &create.into;
     let scope = StatementScope::current(tx)?;
-    let place = place_for_relation(&scope, &into.name, into.persistence)?;
+    let place = relation_creation_target(&scope, &into.name, into.persistence)?;
     if scope.catalog().relation_oid(place.namespace, &place.name)?.is_none() {
         return Ok(false);
     }
@@ -102,51 +102,53 @@ pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResul
         ));
     }
     crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
-    tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+    tx.send_notice(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
     Ok(true)
 }
 
-fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> PgResult<Oid> {
+fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &PlannedStatement) -> PgResult<Oid> {
     let found = planned.plan.columns.iter().map(|column| (column.name.clone(), column.ty));
     let columns = new_columns(&into.columns, found)?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for_relation(&scope, &into.name, into.persistence)?;
+    let place = relation_creation_target(&scope, &into.name, into.persistence)?;
     if into.on_commit != OnCommit::None && place.persistence != 't' {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.facts.user_oid());
+    let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.session_info.user_oid());
     relation.persistence = place.persistence;
     relation.columns = columns;
-    relation.method = crate::ddl::indexes::access_method::for_table(&scope, into.access_method.as_ref())?;
+    relation.method =
+        crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
-    super::toast::settle(tx, table, &into.options, false)?;
-    crate::ddl::databases::tablespace::place(tx, table, into.tablespace.as_ref())?;
-    tx.state.temporary.at_commit(table, into.on_commit);
+    super::toast::sync_toast_table(tx, table, &into.options, false)?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, table, into.tablespace.as_ref())?;
+    tx.state.temporary.register_on_commit(table, into.on_commit);
     Ok(table)
 }
 
 /// Runs a plan, passes each row to `store`, and returns the number of rows. The target table is marked as in use while
 /// it runs.
-pub(crate) fn fill_from(
+pub(crate) fn fill_from_plan(
     tx: Transaction<'_>,
     table: Oid,
-    planned: &Planned,
+    planned: &PlannedStatement,
     params: &[Datum],
     snapshot: Option<redoubt_txn::Snapshot>,
-    explained: Option<&mut Explained>,
+    explained: Option<&mut ExplainCapture>,
     store: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let mut audit = tx.audit_plan(&planned.plan, None, Bound::numbered(&planned.param_types, params))?;
+    let mut audit =
+        tx.audit_plan(&planned.plan, None, BoundParams::numbered(&planned.param_types, params))?;
     let mut statement = match &explained {
-        Some(explained) => tx.start_measured(&planned.plan, params, Owner::Inner, explained.timing),
-        None => tx.start_new(&planned.plan, params, Owner::Inner),
+        Some(explained) => tx.start_measured(&planned.plan, params, StatementOwner::Nested, explained.timing),
+        None => tx.start_new(&planned.plan, params, StatementOwner::Nested),
     };
-    statement.fills(table);
+    statement.set_target_table(table);
     if let Some(snapshot) = snapshot {
         statement.read_as_of(snapshot);
     }
@@ -157,7 +159,7 @@ pub(crate) fn fill_from(
     redoubt_buffer::blocking(|| {
         statement.fetch(&scope, ALL_ROWS, &mut |values| {
             values.clone_into(&mut row);
-            row.iter_mut().try_for_each(|value| value.conform(&env))?;
+            row.iter_mut().try_for_each(|value| value.upgrade_composites(&env))?;
             store(&row)
         })?;
         if let Some(explained) = explained {
@@ -191,12 +193,14 @@ pub(crate) fn new_columns(
 
 /// Rejects parameters and transition tables in a materialized view's query, because it is run again when they no longer
 /// exist.
-fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound<'_>) -> PgResult<()> {
+fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: BoundParams<'_>) -> PgResult<()> {
     let (CreateTableAsSource::Query(query), [_, ..]) = (&create.source, bound.types) else { return Ok(()) };
     let (scope, select) = (StatementScope::current(tx)?, DmlStatement::Select(query.clone()));
     let is_valid = |params| {
-        with_analysis(&scope, |context| analyze_statement(&select, AnalyzeContext { params, ..context }))
-            .is_ok()
+        with_analyze_context(&scope, |context| {
+            analyze_statement(&select, AnalyzeContext { params, ..context })
+        })
+        .is_ok()
     };
     if is_valid(Params::default()) || !is_valid(bound.params()) {
         return Ok(());

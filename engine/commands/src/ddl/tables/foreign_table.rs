@@ -1,6 +1,6 @@
 //! The parts of CREATE and ALTER that are specific to foreign tables.
 
-use crate::ddl::foreign::{options_under, usable_server};
+use crate::ddl::foreign::{apply_server_option_changes, usable_server};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgForeignTable;
@@ -32,7 +32,7 @@ pub(crate) fn create(
     super::create_table::make_table(tx, create, 'f', |table| {
         let scope = StatementScope::current(tx)?;
         let (ddl, ftserver) = (Ddl::new(scope.store(), &scope.path), usable_server(&scope, server)?);
-        let ftoptions = options_under(&scope, ftserver, class::FOREIGN_TABLE, None, options)?;
+        let ftoptions = apply_server_option_changes(&scope, ftserver, class::FOREIGN_TABLE, None, options)?;
         ddl.insert(&PgForeignTable { ftrelid: table, ftserver, ftoptions })?;
         let server = ObjectAddress::new(class::FOREIGN_SERVER, ftserver);
         ddl.record_dependency(ObjectAddress::relation(table), server, DependencyKind::Normal)
@@ -55,13 +55,14 @@ pub(crate) fn set_options(
     super::alter_actions::check_kind(&command, &relation)?;
     let row = scope.catalog().foreign_table(table)?;
     let Some(column) = column else {
-        let options = options_under(&scope, row.ftserver, class::FOREIGN_TABLE, row.ftoptions, changes)?;
+        let options =
+            apply_server_option_changes(&scope, row.ftserver, class::FOREIGN_TABLE, row.ftoptions, changes)?;
         return ddl
             .change::<PgForeignTable>(index::FOREIGN_TABLE_RELID, table, |row| row.ftoptions = options);
     };
     let attnum = crate::ddl::columns::alter_column::column_number(&relation, column)?;
     let before = relation.attributes[attnum as usize - 1].attfdwoptions.clone();
-    let options = options_under(&scope, row.ftserver, class::ATTRIBUTE, before, changes)?;
+    let options = apply_server_option_changes(&scope, row.ftserver, class::ATTRIBUTE, before, changes)?;
     ddl.change_column(table, attnum, |row| row.attfdwoptions = options)
 }
 
@@ -96,7 +97,7 @@ pub(crate) fn check_partition(
             format!("Partitioned table \"{name}\" contains unique indexes."),
         ),
         false if parent.foreign_keys().next().is_none() => return Ok(()),
-        false => return refuse("foreign key", 0).map_err(redoubt_analyze::without_position),
+        false => return reject_constraint("foreign key", 0).map_err(redoubt_analyze::without_position),
     };
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
 }
@@ -111,9 +112,9 @@ pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
 
 fn check_column(column: &ColumnDef) -> PgResult<()> {
     column.constraints.iter().try_for_each(|constraint| match constraint.kind {
-        ColumnConstraintKind::PrimaryKey(_) => refuse("primary key", constraint.pos),
-        ColumnConstraintKind::Unique(_) => refuse("unique", constraint.pos),
-        ColumnConstraintKind::References(_) => refuse("foreign key", constraint.pos),
+        ColumnConstraintKind::PrimaryKey(_) => reject_constraint("primary key", constraint.pos),
+        ColumnConstraintKind::Unique(_) => reject_constraint("unique", constraint.pos),
+        ColumnConstraintKind::References(_) => reject_constraint("foreign key", constraint.pos),
         _ => Ok(()),
     })
 }
@@ -126,10 +127,10 @@ fn check_constraint(constraint: &TableConstraint) -> PgResult<()> {
         TableConstraintKind::ForeignKey { .. } => "foreign key",
         TableConstraintKind::Exclude { .. } => "exclusion",
     };
-    refuse(kind, constraint.pos)
+    reject_constraint(kind, constraint.pos)
 }
 
-fn refuse(kind: &str, position: usize) -> PgResult<()> {
+fn reject_constraint(kind: &str, position: usize) -> PgResult<()> {
     let message = format!("{kind} constraints are not supported on foreign tables");
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)))
 }

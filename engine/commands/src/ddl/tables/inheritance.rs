@@ -1,7 +1,7 @@
 //! `ALTER TABLE ... INHERIT` and `NO INHERIT` (PostgreSQL's `ATExecAddInherit` and `ATExecDropInherit`), and locking of
 //! the descendants that a change to a table affects.
 
-use super::merge_parents::{check_parent, named_twice};
+use super::merge_parents::{check_parent, duplicate_parent_error};
 use super::truncate::check_not_in_use;
 use crate::ddl::objects::lookup::lock_existing;
 use redoubt_catalog::Relation;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::comparable;
+use redoubt_statement::stored_text::comparable_sql;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
@@ -18,12 +18,12 @@ use std::sync::Arc;
 
 /// Locks a table's descendants exclusively, and returns the table and its descendants, each with its number of parents
 /// in that set. With `only`, returns just the table.
-pub(crate) fn locked_tree(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
-    tree_locked_in(tx, table, only, LockMode::AccessExclusive)
+pub(crate) fn lock_inheritors(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
+    lock_inheritors_in_mode(tx, table, only, LockMode::AccessExclusive)
 }
 
 /// Like [`lock_inheritors`], with a given lock mode.
-pub(crate) fn tree_locked_in(
+pub(crate) fn lock_inheritors_in_mode(
     tx: Transaction<'_>,
     table: Oid,
     only: bool,
@@ -43,7 +43,7 @@ pub(crate) fn tree_locked_in(
 /// Locks all descendants of an already locked table. Returns the tree as it is once the locks are held, because tables
 /// may be attached or detached further down during a wait.
 pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
-    lock_tree(tx, mode, |scope| scope.catalog().tree_of(table))
+    lock_tree(tx, mode, |scope| scope.catalog().all_inheritors(table))
 }
 
 /// Like [`lock_descendants`], for the part of a tree that `list` returns. The root must come first.
@@ -58,12 +58,12 @@ pub(crate) fn lock_tree(
 }
 
 /// Locks a table's direct children exclusively and returns them.
-pub(crate) fn locked_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc<Relation>>> {
-    children_locked_in(tx, table, LockMode::AccessExclusive)
+pub(crate) fn lock_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc<Relation>>> {
+    lock_children_in_mode(tx, table, LockMode::AccessExclusive)
 }
 
 /// Like [`lock_children`], with a given lock mode.
-pub(crate) fn children_locked_in(
+pub(crate) fn lock_children_in_mode(
     tx: Transaction<'_>,
     table: Oid,
     mode: LockMode,
@@ -91,24 +91,28 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot inherit from a partition"));
     }
     check_parent(&scope, &parent, child.persistence)?;
-    if scope.catalog().tree_of(child.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
+    if scope.catalog().all_inheritors(child.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
         return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")
             .detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
     }
     let child = scope.relation(child.oid)?;
     if child.parents.contains(&parent.oid) {
-        return Err(named_twice(&parent));
+        return Err(duplicate_parent_error(&parent));
     }
     check_no_row_transitions(tx, &child, "an inheritance child", "in inheritance hierarchies")?;
-    adopt_columns(&scope, &child, &parent)?;
-    adopt_checks(&scope, &child, &parent)?;
+    merge_columns_into_existing(&scope, &child, &parent)?;
+    merge_constraints_into_existing(&scope, &child, &parent)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let last = ddl.parents_of(child.oid)?.iter().map(|row| row.inhseqno).max().unwrap_or(0);
     ddl.add_inheritance(child.oid, parent.oid, last + 1, false)
 }
 
 /// Checks that the child already has the parent's columns, and marks them as inherited.
-pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
+pub(crate) fn merge_columns_into_existing(
+    scope: &StatementScope<'_>,
+    child: &Relation,
+    parent: &Relation,
+) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
         let name = &row.attname;
@@ -131,11 +135,12 @@ pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
                 Behavior::NotNullMismatchNamesChild.choose(format!(" \"{}\"", child.name), String::new());
             return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
         }
-        crate::ddl::columns::generated::check_adopted_column(row, own)?;
+        crate::ddl::columns::generated::check_existing_column_generation(row, own)?;
         if row.attgenerated != '\0'
-            && scope.tx.refuses(Leniency::ChildGenerationExpression)
+            && scope.tx.rejects(Leniency::ChildGenerationExpression)
             && let (Some(ours), Some(theirs)) = (child.default_of(own.attnum), parent.default_of(row.attnum))
-            && comparable(scope, &ours.expression, child)? != comparable(scope, &theirs.expression, parent)?
+            && comparable_sql(scope, &ours.expression, child)?
+                != comparable_sql(scope, &theirs.expression, parent)?
         {
             return mismatch(format!(
                 "column \"{name}\" in child table has a conflicting generation expression"
@@ -147,7 +152,11 @@ pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
 }
 
 /// Checks that the child already has the parent's CHECK and NOT NULL constraints, and marks them as inherited.
-pub(crate) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
+pub(crate) fn merge_constraints_into_existing(
+    scope: &StatementScope<'_>,
+    child: &Relation,
+    parent: &Relation,
+) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     for row in parent.inheritable_constraints() {
         let name = &row.conname;
@@ -157,8 +166,8 @@ pub(crate) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent:
         };
         let (name, mut conflict) = (&own.conname, None);
         if row.contype == 'c'
-            && comparable(scope, own.conbin.as_deref().unwrap_or_default(), child)?
-                != comparable(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
+            && comparable_sql(scope, own.conbin.as_deref().unwrap_or_default(), child)?
+                != comparable_sql(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
         {
             let message = format!(
                 "child table \"{}\" has different definition for check constraint \"{name}\"",
@@ -213,7 +222,7 @@ pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &Object
             })?;
         }
     }
-    ddl.forget_dependency(ObjectAddress::relation(child.oid), ObjectAddress::relation(parent.oid))
+    ddl.delete_dependency(ObjectAddress::relation(child.oid), ObjectAddress::relation(parent.oid))
 }
 
 fn check_may_change_parents(child: &Relation) -> PgResult<()> {
@@ -236,7 +245,7 @@ pub(crate) fn check_no_row_transitions(
 ) -> PgResult<()> {
     let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row());
     let found = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some());
-    let Some(trigger) = found.filter(|_| tx.refuses(Leniency::ChildTransitionTables)) else { return Ok(()) };
+    let Some(trigger) = found.filter(|_| tx.rejects(Leniency::ChildTransitionTables)) else { return Ok(()) };
     let message =
         format!("trigger \"{}\" prevents table \"{}\" from becoming {role}", trigger.tgname, child.name);
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)

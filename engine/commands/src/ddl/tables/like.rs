@@ -1,11 +1,13 @@
 //! `CREATE TABLE ... (LIKE source INCLUDING ...)`: copies a table's columns and the requested related objects
 //! (PostgreSQL's `transformTableLikeClause` and `expandTableLikeClause`).
 
-use super::alter_table::current;
+use super::alter_table::load_relation;
 use super::row_check::schema_of;
 use crate::ddl::columns::identity::{IdentitySpec, identity_owner, identity_sequence};
-use crate::ddl::columns::new_column::Constraints;
-use crate::ddl::columns::recreate::{comment_on, copied_constraint, copied_index, name_of};
+use crate::ddl::columns::new_column::CollectedConstraints;
+use crate::ddl::columns::recreate::{
+    clone_constraint_definition, clone_index_definition, comment_on, synthetic_name,
+};
 use crate::ddl::constraints::check_constraint::CheckSpec;
 use crate::ddl::constraints::not_null::NotNullSpec;
 use crate::ddl::indexes::create_index::make_index;
@@ -19,16 +21,16 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     ConstraintAttributes, CreateIndex, LikeClause, LikeOption, SequenceOption, SequenceOptionKind as Kind,
 };
-use redoubt_statement::object_names::{kind_word, not_for};
+use redoubt_statement::object_names::{relkind_name, unsupported_relkind_detail};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{copied, read_expression};
+use redoubt_statement::stored_text::{copied_expression, read_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// The objects from LIKE clauses that must be added after the new table is created.
 #[derive(Default)]
-pub(crate) struct AfterLike {
+pub(crate) struct PendingLikeObjects {
     /// The tables whose statistics objects are copied, each with whether to copy their comments too.
     statistics: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
@@ -39,26 +41,26 @@ pub(crate) struct AfterLike {
 }
 
 /// Adds the columns of a LIKE clause to those of a new table.
-pub(crate) fn take_like(
+pub(crate) fn expand_like_clause(
     tx: Transaction<'_>,
     like: &LikeClause,
     kind: char,
     columns: &mut Vec<NewColumn>,
-    constraints: &mut Constraints,
-    after: &mut AfterLike,
+    constraints: &mut CollectedConstraints,
+    after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
     let source = lock_existing(tx, &like.source, LockMode::AccessShare)
         .map_err(|error| error.at(Some(like.source.pos())))?;
     let scope = StatementScope::current(tx)?;
     check_like_source(&scope, &source, like)?;
-    let mut including = included(like);
+    let mut including = effective_options(like);
     if kind == 'f' {
         use LikeOption::{Compression, Identity, Indexes, Storage};
         including.retain(|option| !matches!(option, Compression | Identity | Indexes | Storage));
     }
     // Dropped columns leave no gaps in the new table.
     for row in source.attributes.iter().filter(|row| !row.attisdropped) {
-        let at = columns.len();
+        let column_index = columns.len();
         let mut new = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
         new.not_null = row.attnotnull;
         new.storage = including.contains(&LikeOption::Storage).then_some(row.attstorage);
@@ -72,7 +74,7 @@ pub(crate) fn take_like(
                 scope.check_referenced_types(&references_of(&expr).objects)?;
             }
             new.generated = row.attgenerated;
-            constraints.defaults.push((at, copied(&default.expression, source.oid)?));
+            constraints.defaults.push((column_index, copied_expression(&default.expression, source.oid)?));
         }
         if including.contains(&LikeOption::Identity)
             && let (owner, attnum) = identity_owner(&scope, &source, row.attnum)?
@@ -80,7 +82,7 @@ pub(crate) fn take_like(
         {
             new.identity = row.attidentity;
             let options = sequence_options(&*scope.relation(sequence)?);
-            constraints.identities.push(IdentitySpec { at, options });
+            constraints.identities.push(IdentitySpec { column_index, options });
         }
         if including.contains(&LikeOption::Comments)
             && let Some(text) = comment_on(&scope, ObjectAddress::column(source.oid, row.attnum))?
@@ -90,7 +92,7 @@ pub(crate) fn take_like(
         columns.push(new);
     }
     for row in &source.constraints {
-        let Some(spec) = NotNullSpec::of(&source, row) else { continue };
+        let Some(spec) = NotNullSpec::from_constraint(&source, row) else { continue };
         constraints.not_nulls.push(spec);
         if including.contains(&LikeOption::Comments)
             && let Some(text) = comment_on(&scope, ObjectAddress::new(class::CONSTRAINT, row.oid))?
@@ -99,13 +101,13 @@ pub(crate) fn take_like(
         }
     }
     if including.contains(&LikeOption::Constraints) {
-        take_checks(&scope, &source, &including, constraints, after)?;
+        copy_checks(&scope, &source, &including, constraints, after)?;
     }
     if including.contains(&LikeOption::Statistics) {
         after.statistics.push((source.clone(), including.contains(&LikeOption::Comments)));
     }
     if including.contains(&LikeOption::Indexes) {
-        take_indexes(&scope, &source, &including, after)?;
+        copy_indexes(&scope, &source, &including, after)?;
     }
     Ok(())
 }
@@ -114,23 +116,23 @@ fn check_like_source(scope: &StatementScope<'_>, source: &Relation, like: &LikeC
     if !matches!(source.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
         let message = format!("relation \"{}\" is invalid in LIKE clause", source.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(not_for(source.kind))
+            .detail(unsupported_relkind_detail(source.kind))
             .at(Some(like.source.pos())));
     }
-    let held = scope.catalog().privileges_on_relation(scope.facts().user_oid(), source)?;
-    if !held.contains(Privileges::SELECT) && !scope.facts().superuser() {
-        let message = format!("permission denied for {} {}", kind_word(source.kind), source.name);
+    let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), source)?;
+    if !held.contains(Privileges::SELECT) && !scope.session_info().superuser() {
+        let message = format!("permission denied for {} {}", relkind_name(source.kind), source.name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
     Ok(())
 }
 
-fn take_checks(
+fn copy_checks(
     scope: &StatementScope<'_>,
     source: &Relation,
     including: &[LikeOption],
-    constraints: &mut Constraints,
-    after: &mut AfterLike,
+    constraints: &mut CollectedConstraints,
+    after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
     for row in source.checks() {
         let text = row.conbin.as_deref().unwrap_or_default();
@@ -145,7 +147,7 @@ fn take_checks(
         }
         constraints.checks.push(CheckSpec {
             name: Some(row.conname.clone()),
-            expr: copied(text, source.oid)?,
+            expr: copied_expression(text, source.oid)?,
             no_inherit: row.connoinherit,
             attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
@@ -161,11 +163,11 @@ fn take_checks(
     Ok(())
 }
 
-fn take_indexes(
+fn copy_indexes(
     scope: &StatementScope<'_>,
     source: &Relation,
     including: &[LikeOption],
-    after: &mut AfterLike,
+    after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     for index in scope.catalog().indexes_of(source)? {
@@ -179,12 +181,12 @@ fn take_indexes(
         };
         match constraint {
             Some(row) => {
-                let mut constraint = copied_constraint(scope, &row)?;
+                let mut constraint = clone_constraint_definition(scope, &row)?;
                 constraint.name = None;
                 after.keys.push((constraint, comment));
             }
             None => {
-                let mut create = copied_index(scope, &index)?;
+                let mut create = clone_index_definition(scope, &index)?;
                 create.name = None;
                 after.indexes.push((create, comment));
             }
@@ -194,11 +196,11 @@ fn take_indexes(
 }
 
 /// Adds the indexes, statistics objects and comments that LIKE clauses requested.
-pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> PgResult<()> {
-    let relation = current(tx, table)?;
+pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: PendingLikeObjects) -> PgResult<()> {
+    let relation = load_relation(tx, table)?;
     let schema = schema_of(tx, &relation)?;
     for (mut create, comment) in after.indexes {
-        create.relation.name = name_of(&schema, &relation.name);
+        create.relation.name = synthetic_name(&schema, &relation.name);
         let made = make_index(tx, &create)?;
         if let (Some(oid), Some(text)) = (made, comment) {
             self::comment(tx, ObjectAddress::relation(oid), &text)?;
@@ -212,7 +214,7 @@ pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> 
         let attnum = crate::ddl::indexes::index_columns::column_number(&relation, &name)?;
         self::comment(tx, ObjectAddress::column(table, attnum), &text)?;
     }
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     for (name, text) in after.constraint_comments {
         if let Some(row) = relation.constraints.iter().find(|row| row.conname == name) {
             self::comment(tx, ObjectAddress::new(class::CONSTRAINT, row.oid), &text)?;
@@ -227,7 +229,7 @@ fn comment(tx: Transaction<'_>, object: ObjectAddress, text: &str) -> PgResult<(
 }
 
 /// Returns the LIKE options in effect. Later options override earlier ones.
-fn included(like: &LikeClause) -> Vec<LikeOption> {
+fn effective_options(like: &LikeClause) -> Vec<LikeOption> {
     const ALL: [LikeOption; 9] = [
         LikeOption::Comments,
         LikeOption::Compression,
@@ -267,11 +269,11 @@ fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
 
 /// Adds the copied key constraints. They come after the table's own keys, and before foreign keys, which may reference
 /// them.
-pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &AfterLike) -> PgResult<()> {
+pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &PendingLikeObjects) -> PgResult<()> {
     for (key, text) in &after.keys {
         crate::ddl::constraints::add_constraint::add_constraint(tx, table, key, false)
             .map_err(redoubt_analyze::without_position)?;
-        if let Some((index, text)) = current(tx, table)?.indexes.last().zip(text.as_ref()) {
+        if let Some((index, text)) = load_relation(tx, table)?.indexes.last().zip(text.as_ref()) {
             comment(tx, ObjectAddress::relation(*index), text)?;
         }
     }

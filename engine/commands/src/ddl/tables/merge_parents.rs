@@ -1,7 +1,7 @@
 //! `CREATE TABLE ... INHERITS`: merges the parents' columns and constraints with the new table's own (PostgreSQL's
 //! `MergeAttributes`).
 
-use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::constraints::check_constraint::CheckSpec;
 use crate::ddl::objects::lookup::{check_not_system, lock_existing};
 use crate::ddl::roles::owner::check_object_owner;
@@ -11,20 +11,20 @@ use redoubt_catalog::rows::PgAttribute;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{comparable, copied};
+use redoubt_statement::stored_text::{comparable_sql, copied_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// A column being merged from several definitions.
-struct Merged {
+struct MergedColumn {
     column: NewColumn,
-    default: Inherited,
+    default: InheritedDefault,
 }
 
 /// The default or generation expression that a column inherits from its parents.
 #[derive(Clone)]
-enum Inherited {
+enum InheritedDefault {
     None,
     /// The expression, with its canonical SQL for comparison.
     Expression(Box<redoubt_sql::tree::Expr>, Arc<str>),
@@ -45,7 +45,7 @@ pub(crate) fn lock_parents(
     for name in names {
         let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
         if parents.iter().any(|known| known.oid == parent.oid) {
-            return Err(named_twice(&parent));
+            return Err(duplicate_parent_error(&parent));
         }
         parents.push(parent);
     }
@@ -87,7 +87,7 @@ pub(crate) fn merge_parents(
     tx: Transaction<'_>,
     parents: &[Arc<Relation>],
     own: Vec<NewColumn>,
-    constraints: &mut Constraints,
+    constraints: &mut CollectedConstraints,
 ) -> PgResult<Vec<NewColumn>> {
     for (at, column) in own.iter().enumerate() {
         if own[..at].iter().any(|other| other.name == column.name) {
@@ -96,14 +96,15 @@ pub(crate) fn merge_parents(
         }
     }
     let scope = StatementScope::current(tx)?;
-    let mut merged: Vec<Merged> = Vec::new();
+    let mut merged: Vec<MergedColumn> = Vec::new();
     for parent in parents {
         for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
             let stored = match parent.default_of(row.attnum).map(|default| &default.expression) {
-                Some(text) => {
-                    Inherited::Expression(copied(text, parent.oid)?.into(), comparable(&scope, text, parent)?)
-                }
-                None => Inherited::None,
+                Some(text) => InheritedDefault::Expression(
+                    copied_expression(text, parent.oid)?.into(),
+                    comparable_sql(&scope, text, parent)?,
+                ),
+                None => InheritedDefault::None,
             };
             let row = &PgAttribute { attnotnull: parent.has_inheritable_not_null(row.attnum), ..row.clone() };
             merge_inherited(&scope, &mut merged, row, stored)?;
@@ -117,19 +118,22 @@ pub(crate) fn merge_parents(
             Some(known) => {
                 let has_default = constraints.defaults.iter().any(|(of, _)| *of == at)
                     || constraints.serials.iter().any(|(of, _)| *of == at);
-                merge_own(&scope, &mut merged[known], column, (at, known), has_default)?;
+                merge_local(&scope, &mut merged[known], column, (at, known), has_default)?;
             }
-            None => merged.push(Merged { column, default: Inherited::None }),
+            None => merged.push(MergedColumn { column, default: InheritedDefault::None }),
         }
     }
     constraints.defaults.iter_mut().for_each(|(at, _)| *at = places[*at]);
     constraints.serials.iter_mut().for_each(|(at, _)| *at = places[*at]);
-    constraints.identities.iter_mut().for_each(|identity| identity.at = places[identity.at]);
+    constraints
+        .identities
+        .iter_mut()
+        .for_each(|identity| identity.column_index = places[identity.column_index]);
     for (at, column) in merged.iter().enumerate() {
         match &column.default {
-            Inherited::None => {}
-            Inherited::Expression(raw, _) => constraints.defaults.push((at, (**raw).clone())),
-            Inherited::Conflict => return Err(conflicting_defaults(&column.column)),
+            InheritedDefault::None => {}
+            InheritedDefault::Expression(raw, _) => constraints.defaults.push((at, (**raw).clone())),
+            InheritedDefault::Conflict => return Err(conflicting_defaults(&column.column)),
         }
     }
     let checks = inherited_checks(&scope, parents)?;
@@ -140,9 +144,9 @@ pub(crate) fn merge_parents(
 /// Merges a parent's column into the list.
 fn merge_inherited(
     scope: &StatementScope<'_>,
-    merged: &mut Vec<Merged>,
+    merged: &mut Vec<MergedColumn>,
     row: &PgAttribute,
-    default: Inherited,
+    default: InheritedDefault,
 ) -> PgResult<()> {
     let Some(known) = merged.iter_mut().find(|known| known.column.name == row.attname) else {
         let mut column = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
@@ -151,12 +155,12 @@ fn merge_inherited(
         column.storage = Some(row.attstorage);
         column.compression = row.attcompression;
         (column.is_local, column.inherited_count) = (false, 1);
-        merged.push(Merged { column, default });
+        merged.push(MergedColumn { column, default });
         return Ok(());
     };
     let name = &row.attname;
     let message = format!("merging multiple inherited definitions of column \"{name}\"");
-    scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+    scope.tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
     let column = &mut known.column;
     check_same_type(scope, column, (row.atttypid, row.atttypmod, row.attcollation), "inherited column")?;
     check_same_storage(column, row.attstorage, "inherited column")?;
@@ -168,12 +172,12 @@ fn merge_inherited(
     column.inherited_count += 1;
     column.not_null |= row.attnotnull;
     let default = match (&known.default, default) {
-        (known, Inherited::None) => known.clone(),
-        (Inherited::None, new) => new,
-        (Inherited::Expression(_, old), Inherited::Expression(_, new)) if *old == new => {
+        (known, InheritedDefault::None) => known.clone(),
+        (InheritedDefault::None, new) => new,
+        (InheritedDefault::Expression(_, old), InheritedDefault::Expression(_, new)) if *old == new => {
             known.default.clone()
         }
-        _ => Inherited::Conflict,
+        _ => InheritedDefault::Conflict,
     };
     known.default = default;
     Ok(())
@@ -181,11 +185,11 @@ fn merge_inherited(
 
 /// Merges one of the table's own columns with an inherited column of the same name. `positions` are its position as
 /// written and its final position.
-fn merge_own(
+fn merge_local(
     scope: &StatementScope<'_>,
-    merged: &mut Merged,
+    merged: &mut MergedColumn,
     own: NewColumn,
-    places: (usize, usize),
+    positions: (usize, usize),
     has_default: bool,
 ) -> PgResult<()> {
     let name = &own.name;
@@ -194,7 +198,7 @@ fn merge_own(
         code::SUCCESSFUL_COMPLETION,
         format!("merging column \"{name}\" with inherited definition"),
     );
-    if places.0 != places.1 {
+    if positions.0 != positions.1 {
         let message = format!("moving and merging column \"{name}\" with inherited definition");
         notice = PgError::report(redoubt_error::Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
             .detail("User-specified column moved to the position of the inherited column.");
@@ -205,7 +209,7 @@ fn merge_own(
     if let Some(storage) = own.storage {
         check_same_storage(column, storage, "column")?;
     }
-    crate::ddl::columns::generated::check_own_column(column, &own, has_default)?;
+    crate::ddl::columns::generated::check_child_column_generation(column, &own, has_default)?;
     crate::ddl::columns::column_storage::merge_compression(column, own.compression)?;
     column.is_local = true;
     column.not_null |= own.not_null;
@@ -214,7 +218,7 @@ fn merge_own(
         column.generated = own.generated;
     }
     if has_default {
-        merged.default = Inherited::None;
+        merged.default = InheritedDefault::None;
     }
     Ok(())
 }
@@ -224,7 +228,7 @@ fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> Pg
     let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
     for row in parents.iter().flat_map(|parent| parent.checks()).filter(|row| !row.connoinherit) {
         let stored = row.conbin.as_deref().unwrap_or_default();
-        let text = comparable(scope, stored, &*scope.relation(row.conrelid)?)?;
+        let text = comparable_sql(scope, stored, &*scope.relation(row.conrelid)?)?;
         let known = found.iter_mut().find(|(_, spec)| spec.name.as_ref() == Some(&row.conname));
         if let Some((known, spec)) = known {
             if *known != text {
@@ -240,7 +244,7 @@ fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> Pg
         }
         let spec = CheckSpec {
             name: Some(row.conname.clone()),
-            expr: copied(stored, row.conrelid)?,
+            expr: copied_expression(stored, row.conrelid)?,
             no_inherit: false,
             attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
@@ -310,7 +314,7 @@ fn conflicting_defaults(column: &NewColumn) -> PgError {
 }
 
 /// Builds the `42P07` error for a parent that is inherited more than once.
-pub(crate) fn named_twice(parent: &Relation) -> PgError {
+pub(crate) fn duplicate_parent_error(parent: &Relation) -> PgError {
     let message = format!("relation \"{}\" would be inherited from more than once", parent.name);
     PgError::new(code::DUPLICATE_TABLE, message)
 }

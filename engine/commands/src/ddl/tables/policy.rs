@@ -2,7 +2,7 @@
 
 use crate::ddl::objects::lookup::{check_not_system, check_owner, lock_existing};
 use crate::ddl::roles::role::role_oid;
-use redoubt_analyze::{Place, analyze_condition, references_of_policy};
+use redoubt_analyze::{ParseExprKind, analyze_condition, references_of_policy};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids::POLICY_OID;
 use redoubt_catalog::rows::{PgClass, PgPolicy};
@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_expression, shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{read_expression, shape_of, store_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()>
         polqual: None,
         polwithcheck: None,
     };
-    take_clauses(&scope, &table, policy, &mut row)?;
+    apply_clauses(&scope, &table, policy, &mut row)?;
     ddl.insert(&row)?;
     record_dependencies(&scope, &table, &row)
 }
@@ -47,7 +47,7 @@ pub fn alter_policy(tx: Transaction<'_>, policy: &Policy) -> PgResult<()> {
     let (scope, table) = lock_table(tx, &policy.target)?;
     let mut row = policy_named(&table, &policy.target)?.clone();
     check_clauses(policy, row.polcmd, "only USING expression allowed for SELECT, DELETE")?;
-    take_clauses(&scope, &table, policy, &mut row)?;
+    apply_clauses(&scope, &table, policy, &mut row)?;
     record_dependencies(&scope, &table, &row)?;
     Ddl::new(scope.store(), &scope.path).change(POLICY_OID, row.oid, |old| *old = row)
 }
@@ -93,7 +93,7 @@ pub(crate) fn remove_role(tx: Transaction<'_>, policy: ObjectAddress, role: Oid)
 }
 
 pub(crate) fn table_name(target: &ObjectRef) -> PgResult<&ObjectName> {
-    target.of.as_ref().ok_or_else(|| PgError::internal("a policy is named with its table"))
+    target.parent.as_ref().ok_or_else(|| PgError::internal("a policy is named with its table"))
 }
 
 fn lock_table<'a>(tx: Transaction<'a>, target: &ObjectRef) -> PgResult<(StatementScope<'a>, Arc<Relation>)> {
@@ -135,7 +135,7 @@ fn check_clauses(policy: &Policy, command: char, no_new_rows: &str) -> PgResult<
 }
 
 /// Stores the statement's roles and conditions in `row`, leaving unspecified ones unchanged.
-fn take_clauses(
+fn apply_clauses(
     scope: &StatementScope<'_>,
     table: &Relation,
     policy: &Policy,
@@ -157,8 +157,8 @@ fn take_clauses(
         *text = loop {
             let scope = &StatementScope::current(scope.tx)?;
             let analyze = || {
-                with_analysis(scope, |context| {
-                    analyze_condition(raw, Place::Policy, "POLICY", &shape, context)
+                with_analyze_context(scope, |context| {
+                    analyze_condition(raw, ParseExprKind::Policy, "POLICY", &shape, context)
                 })
                 .map_err(redoubt_analyze::without_position)
             };
@@ -181,7 +181,7 @@ fn record_dependencies(scope: &StatementScope<'_>, table: &Relation, row: &PgPol
         needs.extend(references_of_policy(&read_expression(scope, text, table)?, table.oid));
     }
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::POLICY, row.oid));
-    ddl.forget_dependencies(address, None, None)?;
+    ddl.delete_dependencies(address, None, None)?;
     ddl.record_dependency(address, ObjectAddress::relation(table.oid), DependencyKind::Auto)?;
     ddl.record_dependencies(address, &needs, DependencyKind::Normal)?;
     ddl.record_policy_roles(address, &row.polroles)

@@ -1,7 +1,7 @@
 //! `ALTER TABLE ... REPLICA IDENTITY`, which sets how logical replication identifies a changed row (PostgreSQL's
 //! `ATExecReplicaIdentity`).
 
-use super::alter_table::current;
+use super::alter_table::load_relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
@@ -15,7 +15,7 @@ pub(crate) fn set_replica_identity(
     table: Oid,
     identity: &ReplicaIdentity,
 ) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     let scope = StatementScope::current(tx)?;
     let (letter, chosen) = match identity {
         ReplicaIdentity::Default => ('d', None),

@@ -1,20 +1,22 @@
 //! Table rewrites. Every row is read from the old storage, converted, and written to new storage, which replaces the
 //! old when the transaction commits. The indexes are then rebuilt (PostgreSQL's `ATRewriteTable`).
 
-use super::alter_table::current;
+use super::alter_table::load_relation;
 use super::row_check::schema_of;
-use super::row_type::check_rows_stored_nowhere_else;
+use super::row_type::check_row_type_not_stored;
 use super::truncate::check_not_scanned;
-use crate::ddl::index_builds::index_build::{build_index, tuple_of};
-use redoubt_access::{Direction, HeapScan, InsertBuffer, Rewrite, RowVersions, TupleRef, deform, form_tuple};
+use crate::ddl::index_builds::index_build::{as_tuple, build_index};
+use redoubt_access::{
+    Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersions, TupleRef, deform, form_tuple,
+};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid, TupleDesc};
-use redoubt_plan::facts::{PlannerContext, PlannerSettings};
-use redoubt_plan::{CatalogFacts, plan_row};
+use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogReader, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -22,7 +24,7 @@ use redoubt_txn::progress::Param;
 
 /// Which row versions a table rewrite copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Versions {
+pub(crate) enum RewriteVersions {
     /// Only the latest versions, as new rows. As in PostgreSQL, the table then looks empty to older snapshots. Deleted
     /// rows are skipped because converting them could fail or have side effects.
     Latest,
@@ -45,11 +47,11 @@ pub(crate) fn evaluator(
     desc: &TupleDesc,
 ) -> PgResult<RowEvaluator> {
     let env = scope.env();
-    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     let settings = PlannerSettings::default();
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
-    scope.check_may_compute(exprs)?;
+    scope.check_may_evaluate(exprs)?;
     Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
 }
 
@@ -63,10 +65,10 @@ pub(crate) fn rewrite_table(
     table: Oid,
     values: &[(i16, Expr)],
     descs: [&TupleDesc; 2],
-    versions: Versions,
+    versions: RewriteVersions,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    check_rows_stored_nowhere_else(&scope, &*scope.relation(table)?)?;
+    check_row_type_not_stored(&scope, &*scope.relation(table)?)?;
     let exprs: Vec<Expr> = values.iter().map(|(_, expr)| with_tableoid(expr.clone(), table)).collect();
     let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
     scope.with_executor(|context| {
@@ -98,14 +100,14 @@ pub(crate) fn rewrite_rows(
     tx: Transaction<'_>,
     table: Oid,
     descs: [&TupleDesc; 2],
-    versions: Versions,
+    versions: RewriteVersions,
     change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     // Partitioned tables and composite types store no rows themselves.
-    if !current(tx, table)?.has_storage() {
+    if !load_relation(tx, table)?.has_storage() {
         return Ok(());
     }
-    check_not_scanned(tx, &*current(tx, table)?, "ALTER TABLE")?;
+    check_not_scanned(tx, &*load_relation(tx, table)?, "ALTER TABLE")?;
     redoubt_buffer::blocking(|| move_rows(tx, table, descs, versions, change))
 }
 
@@ -113,7 +115,7 @@ fn move_rows(
     tx: Transaction<'_>,
     table: Oid,
     [before, desc]: [&TupleDesc; 2],
-    versions: Versions,
+    versions: RewriteVersions,
     mut change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
@@ -124,7 +126,7 @@ fn move_rows(
     let heap = scope.new_heap_for(table)?;
     let (mut row, mut tuple) = (Vec::with_capacity(desc.len()), Vec::new());
     let mut convert = |found: TupleRef<'_>, is_live: bool, tuple: &mut Vec<u8>| {
-        tx.facts.backend.check_for_interrupts()?;
+        tx.session_info.backend.check_for_interrupts()?;
         row.clear();
         deform(found, before, before.len(), &mut row)?;
         change(&mut row)?;
@@ -134,7 +136,7 @@ fn move_rows(
         form_tuple(desc, &row, tuple)
     };
     match versions {
-        Versions::Latest => {
+        RewriteVersions::Latest => {
             let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
             let mut buffer = InsertBuffer::new(&heap, tx.txn(), options);
             while let Some((_, found)) = scan.next(Direction::Forward)? {
@@ -143,14 +145,14 @@ fn move_rows(
             }
             buffer.flush()?;
         }
-        Versions::All => {
+        RewriteVersions::All => {
             let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
-            let mut rewrite = Rewrite::new(&heap, tx.txn(), options);
+            let mut rewrite = HeapRewrite::new(&heap, tx.txn(), options);
             while let Some(chain) = rows.next_row()? {
                 for (at, bytes) in chain.versions.iter().enumerate() {
-                    let found = tuple_of(bytes)?;
+                    let found = as_tuple(bytes)?;
                     convert(found, chain.live && at + 1 == chain.versions.len(), &mut tuple)?;
-                    rewrite.insert(chain.place_of(at), found, &mut tuple)?;
+                    rewrite.insert(chain.version_tid(at), found, &mut tuple)?;
                 }
             }
             rewrite.finish()?;
@@ -183,7 +185,7 @@ fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row:
 /// # Errors
 /// `23505` if a unique index would have duplicates.
 pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    let relation = current(tx, table)?;
+    let relation = load_relation(tx, table)?;
     if relation.kind == 'p' {
         return Ok(());
     }
@@ -202,7 +204,7 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
             tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
             Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
         }
-        tx.facts.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
+        tx.session_info.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
     }
     Ok(())
 }

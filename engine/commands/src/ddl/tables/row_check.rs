@@ -8,16 +8,16 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
-use redoubt_statement::executor::Origin;
-use redoubt_statement::in_use::Owner;
+use redoubt_statement::executor_choice::StatementOrigin;
+use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 
 /// Runs an internal query against the latest snapshot and returns up to `limit` rows. Names in the text must be
 /// qualified unless they are in `pg_catalog`.
 pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
-    run_latest(tx, &|_| parsed(text), limit)
+    run_latest(tx, &|_| parse_internal_query(text), limit)
 }
 
 /// Calls a function with arguments of exactly its declared types. Its name is formatted and resolved under one
@@ -26,14 +26,14 @@ pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str)
     let call = |scope: &StatementScope<'_>| {
         let row: PgProc = scope.catalog().row_by_oid(function)?;
         let name = scope.catalog().quote_in_schema(Some(row.pronamespace), &row.proname)?;
-        parsed(&format!("SELECT {name}({arguments})"))
+        parse_internal_query(&format!("SELECT {name}({arguments})"))
     };
     run_latest(tx, &call, 1).map(drop)
 }
 
 /// Whether a stored condition is false for any current row of a FROM item.
 pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
-    let mut dml = parsed(&format!("SELECT 1 FROM {from}"))?;
+    let mut dml = parse_internal_query(&format!("SELECT 1 FROM {from}"))?;
     if let DmlStatement::Select(query) = &mut dml
         && let QueryBody::Select(select) = &mut query.body
     {
@@ -43,7 +43,7 @@ pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) ->
     Ok(!run_latest(tx, &|_| Ok(dml.clone()), 1)?.is_empty())
 }
 
-pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
+pub(crate) fn parse_internal_query(text: &str) -> PgResult<DmlStatement> {
     let statements = redoubt_sql::parse(text)?;
     let [statement] = statements.as_slice() else {
         return Err(PgError::internal("an internal query is one statement"));
@@ -60,9 +60,13 @@ fn run_latest(
     let (scope, planned) = loop {
         let mut scope = StatementScope::latest(tx)?;
         scope.path = vec![PG_CATALOG];
-        scope.validates = true;
-        let planned =
-            tx.plan_under(&scope, &statement(&scope)?, &Params::fixed(Vec::new()), Origin::Server)?;
+        scope.is_validating = true;
+        let planned = tx.plan_in_scope(
+            &scope,
+            &statement(&scope)?,
+            &Params::fixed(Vec::new()),
+            StatementOrigin::Server,
+        )?;
         // Partitions of a referenced table may not be locked yet.
         if !scope.lock_unlocked_tables(&planned.plan)? {
             break (scope, planned);
@@ -71,7 +75,7 @@ fn run_latest(
     scope.check_may_call(&planned.guarded_functions)?;
     let mut rows = Vec::new();
     redoubt_buffer::blocking(|| {
-        scope.run(&planned.plan, &[], Owner::Inner, limit as u64, &mut |row| {
+        scope.run(&planned.plan, &[], StatementOwner::Nested, limit as u64, &mut |row| {
             rows.push(row.to_vec());
             Ok(())
         })
@@ -86,7 +90,7 @@ fn run_latest(
 pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
     let text = format!(
         "SELECT 1 FROM ONLY {} WHERE {} IS NOT DISTINCT FROM NULL",
-        qualified(tx, table)?,
+        qualified_table_name(tx, table)?,
         quote_identifier(column)
     );
     // Constraints on a foreign table are assumed to hold.
@@ -115,7 +119,7 @@ fn valid_checks(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<An
     let mut known = Vec::new();
     for row in table.checks().filter(|row| row.convalidated) {
         let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
-            context.catalog.table_rules(table.oid)
+            context.catalog.table_write_info(table.oid)
         })?;
         for (_, check) in rules.checks.iter().filter(|(name, _)| **name == *row.conname) {
             add_conjuncts(check.clone(), &mut known);
@@ -146,8 +150,8 @@ pub(crate) fn constraints_imply(
             })
     };
     let conditions = Vec::from_iter(&known);
-    let select = parsed("SELECT")?;
-    let (query, _) = with_analysis(scope, |context| analyze_statement(&select, context))?;
+    let select = parse_internal_query("SELECT")?;
+    let (query, _) = with_analyze_context(scope, |context| analyze_statement(&select, context))?;
     scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
         parts.iter().try_fold(true, |all, part| {
             Ok(all
@@ -170,7 +174,9 @@ pub(crate) fn check_rows_satisfy(
     constraint: &str,
     condition: &str,
 ) -> PgResult<()> {
-    if table.kind == 'f' || !any_row_fails(tx, &format!("ONLY {}", qualified(tx, table)?), condition)? {
+    if table.kind == 'f'
+        || !any_row_fails(tx, &format!("ONLY {}", qualified_table_name(tx, table)?), condition)?
+    {
         return Ok(());
     }
     let message =
@@ -181,7 +187,7 @@ pub(crate) fn check_rows_satisfy(
 }
 
 /// Returns a table's quoted, schema-qualified name.
-pub(crate) fn qualified(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
+pub(crate) fn qualified_table_name(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
     Ok(quote_qualified(Some(&schema_of(tx, table)?), &table.name))
 }
 

@@ -2,13 +2,13 @@
 //! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
 
 use crate::ddl::objects::lookup::lock_object;
-use redoubt_analyze::properties::printed_types;
+use redoubt_analyze::properties::types_cast_to_text;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_over, shape_of};
+use redoubt_statement::stored_text::{read_standalone_expression, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -18,18 +18,18 @@ use std::collections::BTreeSet;
 ///
 /// # Errors
 /// `0A000` if there is such a column, including one of an array or domain of the row type.
-pub(crate) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+pub(crate) fn check_row_type_not_stored(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
     Err(row_type_in_use(table, &other, attnum as usize - 1))
 }
 
 /// Rejects changing a column's type if an index of another table stores the table's row type.
-pub(crate) fn check_rows_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    if !scope.tx.refuses(Leniency::RetypeIndexedRowType) {
+pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    if !scope.tx.rejects(Leniency::RetypeIndexedRowType) {
         return Ok(());
     }
-    let types = users_of(scope, table)?.types;
-    for index in indexes_of_rows(scope, table)?.iter().filter(|index| index.table != table.oid) {
+    let types = row_type_dependents(scope, table)?.types;
+    for index in indexes_on_row_type(scope, table)?.iter().filter(|index| index.table != table.oid) {
         if let Some(at) = index.columns.iter().position(|column| types.contains(&column.type_oid)) {
             return Err(row_type_in_use(table, &*scope.relation(index.oid)?, at));
         }
@@ -39,22 +39,26 @@ pub(crate) fn check_rows_not_indexed(scope: &StatementScope<'_>, table: &Relatio
 
 /// Rejects a default for a new column if the table's row type is stored in other tables, because those values would not
 /// get it.
-pub(crate) fn check_stored_rows_take_default(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
-    if !tx.refuses(Leniency::DefaultInStoredRowType) {
+pub(crate) fn check_default_with_stored_row_type(
+    tx: Transaction<'_>,
+    table: Oid,
+    attnum: i16,
+) -> PgResult<()> {
+    if !tx.rejects(Leniency::DefaultInStoredRowType) {
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     let is_stored = table.has_storage() && !table.desc.attrs[attnum as usize - 1].is_virtual();
     if is_stored && table.default_of(attnum).is_some() {
-        check_rows_stored_nowhere_else(&scope, &table)?;
+        check_row_type_not_stored(&scope, &table)?;
     }
     Ok(())
 }
 
 fn row_type_in_use(table: &Relation, other: &Relation, at: usize) -> PgError {
     let (what, used) = (
-        redoubt_statement::object_names::kind_word(table.kind),
+        redoubt_statement::object_names::relkind_name(table.kind),
         if table.kind == 'c' { "it" } else { "its row type" },
     );
     let column = &other.attributes[at].attname;
@@ -67,20 +71,20 @@ fn row_type_in_use(table: &Relation, other: &Relation, at: usize) -> PgError {
 
 /// Checks that a new column's domain allows NULL if the table's row type is stored in other tables, because those
 /// values get NULL for the column.
-pub(crate) fn check_stored_rows_take_null(
+pub(crate) fn check_domain_with_stored_row_type(
     scope: &StatementScope<'_>,
     table: &Relation,
     type_oid: Oid,
 ) -> PgResult<()> {
     if !table.has_storage()
-        || scope.catalog().type_info_must(type_oid)?.typtype != 'd'
+        || scope.catalog().require_type_info(type_oid)?.typtype != 'd'
         || stored_columns(scope, table)?.is_empty()
     {
         return Ok(());
     }
     match scope.env().check_domain(type_oid, &Datum::Null) {
         Err(error) if [code::NOT_NULL_VIOLATION, code::CHECK_VIOLATION].contains(&error.code()) => {
-            check_rows_stored_nowhere_else(scope, table)
+            check_row_type_not_stored(scope, table)
         }
         other => other,
     }
@@ -91,7 +95,11 @@ pub(crate) fn check_stored_rows_take_null(
 pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     loop {
         let mut any_new = false;
-        for oid in users_of(&StatementScope::current(tx)?, table)?.types.into_iter().filter(|oid| *oid != 0) {
+        for oid in row_type_dependents(&StatementScope::current(tx)?, table)?
+            .types
+            .into_iter()
+            .filter(|oid| *oid != 0)
+        {
             any_new |= lock_object(tx, ObjectAddress::type_(oid), LockMode::Exclusive)?;
         }
         if !any_new {
@@ -105,15 +113,15 @@ pub(crate) fn stored_columns(
     scope: &StatementScope<'_>,
     table: &Relation,
 ) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
-    Ok(users_of(scope, table)?.columns)
+    Ok(row_type_dependents(scope, table)?.columns)
 }
 
 /// Returns the indexes with an expression whose type is or contains `table`'s row type.
-pub(crate) fn indexes_of_rows(
+pub(crate) fn indexes_on_row_type(
     scope: &StatementScope<'_>,
     table: &Relation,
 ) -> PgResult<Vec<std::sync::Arc<Index>>> {
-    let (users, mut found) = (users_of(scope, table)?, Vec::new());
+    let (users, mut found) = (row_type_dependents(scope, table)?, Vec::new());
     for oid in users.relations {
         found.extend(scope.catalog().index_by_oid(oid)?.filter(|index| {
             index.columns.iter().any(|column| column.attnum == 0 && users.types.contains(&column.type_oid))
@@ -123,11 +131,12 @@ pub(crate) fn indexes_of_rows(
 }
 
 /// Returns the unique and exclusion indexes that depend on the text form of a type, or of types that contain it.
-pub(crate) fn constraints_on_text(
+pub(crate) fn constraint_indexes_on_text_form(
     scope: &StatementScope<'_>,
     type_oid: Oid,
 ) -> PgResult<Vec<std::sync::Arc<Index>>> {
-    let (Users { columns, mut relations, types }, mut found) = (users_of_type(scope, type_oid)?, Vec::new());
+    let (TypeDependents { columns, mut relations, types }, mut found) =
+        (type_dependents(scope, type_oid)?, Vec::new());
     relations.extend(columns.iter().flat_map(|(table, _)| table.indexes.iter().copied()));
     for oid in relations {
         let index = scope.catalog().index_by_oid(oid)?;
@@ -136,8 +145,9 @@ pub(crate) fn constraints_on_text(
         };
         let mut prints = false;
         for text in index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate) {
-            let expr = read_over(scope, text, Some(&shape_of(&*scope.relation(index.table)?)))?;
-            prints |= printed_types(&expr).any(|printed| types.contains(&printed));
+            let expr =
+                read_standalone_expression(scope, text, Some(&shape_of(&*scope.relation(index.table)?)))?;
+            prints |= types_cast_to_text(&expr).any(|printed| types.contains(&printed));
         }
         found.extend(prints.then_some(index));
     }
@@ -145,19 +155,19 @@ pub(crate) fn constraints_on_text(
 }
 
 /// The objects that depend on a row type, directly or through other types and functions.
-struct Users {
+struct TypeDependents {
     columns: Vec<(std::sync::Arc<Relation>, i16)>,
     relations: BTreeSet<Oid>,
     types: BTreeSet<Oid>,
 }
 
-fn users_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Users> {
-    let mut users = users_of_type(scope, table.class.reltype)?;
+fn row_type_dependents(scope: &StatementScope<'_>, table: &Relation) -> PgResult<TypeDependents> {
+    let mut users = type_dependents(scope, table.class.reltype)?;
     users.relations.extend(table.indexes.iter().copied());
     Ok(users)
 }
 
-fn users_of_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Users> {
+fn type_dependents(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<TypeDependents> {
     let mut relations = BTreeSet::new();
     let (ddl, mut open) = (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(type_oid)]);
     let (mut seen, mut found) = (BTreeSet::from([0]), Vec::new());
@@ -185,14 +195,14 @@ fn users_of_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Users> {
             _ => {}
         }
     }
-    Ok(Users { columns: found, relations, types: seen })
+    Ok(TypeDependents { columns: found, relations, types: seen })
 }
 
 /// Rejects a column whose type contains its own table's row type.
 ///
 /// # Errors
 /// `42P16` if it does.
-pub(crate) fn check_no_member_of_itself(
+pub(crate) fn check_not_self_containing(
     scope: &StatementScope<'_>,
     table: &Relation,
     type_oid: Oid,

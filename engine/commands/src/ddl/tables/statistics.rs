@@ -1,14 +1,14 @@
 //! CREATE and ALTER STATISTICS.
 
-use crate::ddl::columns::recreate::{comment_on, name_of};
+use crate::ddl::columns::recreate::{comment_on, synthetic_name};
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::objects::named_object::{is_free, skipping};
+use crate::ddl::objects::named_object::{check_name_available, skip_with_notice};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    Place, analyze_expression, references_of, references_of_policy, visit, without_position,
+    ParseExprKind, analyze_expression, references_of, references_of_policy, visit, without_position,
 };
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgStatisticExt;
 use redoubt_catalog::{BTREE, join_expressions, split_expressions};
@@ -17,7 +17,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, CreateStatistics, Ident, ObjectName, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    as_sql, copied, read_expression, shape_of, store_expression, with_analysis,
+    as_sql, copied_expression, read_expression, shape_of, store_expression, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -32,15 +32,21 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
     if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
         let message = format!("cannot define statistics for relation \"{}\"", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::not_for(table.kind)));
+            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
     }
     check_owner(&scope, &table)?;
     let name = match &create.name {
         Some(name) => name.clone(),
         None => choose_name(&scope, &table, &create.keys)?,
     };
-    let namespace = crate::ddl::place_for(&scope, &name, ast::Persistence::Permanent)?.namespace;
-    if !is_free(&scope, class::STATISTIC_EXT, Some(namespace), name.last(), create.if_not_exists)? {
+    let namespace = crate::ddl::creation_target(&scope, &name, ast::Persistence::Permanent)?.namespace;
+    if !check_name_available(
+        &scope,
+        class::STATISTIC_EXT,
+        Some(namespace),
+        name.last(),
+        create.if_not_exists,
+    )? {
         return Ok(None);
     }
     if create.keys.len() > MAX_KEYS {
@@ -55,15 +61,15 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
         scope.check_expression_types(raw, &key)?;
         goes_with.extend(references_of_policy(&key, table.oid));
         match key {
-            Expr::Var(var) => push_new(&mut stxkeys, var.attno, "column name")?,
-            _ => push_new(&mut texts, store_expression(&scope, &key)?, "expression")?,
+            Expr::Var(var) => push_unique(&mut stxkeys, var.attno, "column name")?,
+            _ => push_unique(&mut texts, store_expression(&scope, &key)?, "expression")?,
         }
     }
     stxkeys.sort_unstable();
     goes_with.extend(stxkeys.is_empty().then_some(ObjectAddress::relation(table.oid)));
     let (goes_with, needs): (Vec<_>, Vec<_>) =
         goes_with.into_iter().partition(|part| part.object == table.oid);
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
     let row = PgStatisticExt {
         oid: ddl.allocate_oid()?,
         stxrelid: table.oid,
@@ -78,7 +84,7 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
     ddl.create_object(
         &row,
         row.oid,
-        &ObjectTies { namespace, owner, needs: &needs, goes_with: &goes_with, part_of: None },
+        &ObjectDependencies { namespace, owner, normal: &needs, automatic: &goes_with, part_of: None },
     )?;
     Ok(Some(row.oid))
 }
@@ -93,7 +99,7 @@ fn choose_name(scope: &StatementScope<'_>, table: &Relation, keys: &[ast::Expr])
     let name = catalog.choose_name(&table.name, Some(&words.join("_")), "stat", |name| {
         Ok(catalog.object_named(class::STATISTIC_EXT, Some(table.namespace), &[], name)?.0.is_none())
     })?;
-    Ok(name_of(&super::row_check::schema_of(scope.tx, table)?, &name))
+    Ok(synthetic_name(&super::row_check::schema_of(scope.tx, table)?, &name))
 }
 
 pub(crate) fn set_target(
@@ -103,15 +109,18 @@ pub(crate) fn set_target(
     target: i32,
 ) -> PgResult<()> {
     let target = super::alter_settings::statistics_target(tx, target)?;
-    let found =
-        crate::ddl::text_search::lock_own(tx, ObjectType::Statistics, &ObjectRef::named(name.clone()));
+    let found = crate::ddl::text_search::lock_owned_object(
+        tx,
+        ObjectType::Statistics,
+        &ObjectRef::named(name.clone()),
+    );
     let changed = found.and_then(|(scope, address)| {
         let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.change::<PgStatisticExt>(index::STATISTIC_EXT_OID, address.object, |row| {
             row.stxstattarget = target
         })
     });
-    skipping(tx, if_exists, changed)
+    skip_with_notice(tx, if_exists, changed)
 }
 
 /// Copies a table's statistics objects, for `LIKE ... INCLUDING STATISTICS`.
@@ -133,8 +142,8 @@ pub(crate) fn copy_all(
             name: None,
             if_not_exists: false,
             kinds: kinds.map(|(word, _)| Ident { name: (*word).into(), pos: 0 }).collect(),
-            keys: texts.iter().map(|text| copied(text, source.oid)).collect::<PgResult<_>>()?,
-            table: name_of(&schema, &table.name),
+            keys: texts.iter().map(|text| copied_expression(text, source.oid)).collect::<PgResult<_>>()?,
+            table: synthetic_name(&schema, &table.name),
         };
         if let Some(oid) = create(tx, &copy)?.filter(|_| with_comments) {
             let [old, new] = [row.oid, oid].map(|oid| ObjectAddress::new(class::STATISTIC_EXT, oid));
@@ -187,8 +196,8 @@ fn analyzed_key(
     {
         crate::ddl::indexes::index_columns::column_number(table, name.as_str())?;
     }
-    let key = with_analysis(scope, |context| {
-        analyze_expression(raw, Place::IndexExpression, Some(&shape_of(table)), context)
+    let key = with_analyze_context(scope, |context| {
+        analyze_expression(raw, ParseExprKind::IndexExpression, Some(&shape_of(table)), context)
     })?;
     if visit::any(&key, &mut |node, _| matches!(node, Expr::Var(var) if var.attno <= 0)) {
         return Err(PgError::new(
@@ -196,7 +205,10 @@ fn analyzed_key(
             "statistics creation on system columns is not supported",
         ));
     }
-    if crate::ddl::columns::generated::has_virtual(table, &redoubt_analyze::references_of(&key).columns) {
+    if crate::ddl::columns::generated::has_virtual_column(
+        table,
+        &redoubt_analyze::references_of(&key).columns,
+    ) {
         let message = "statistics creation on virtual generated columns is not supported";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -240,7 +252,7 @@ fn kinds(create: &CreateStatistics, has_expressions: bool) -> PgResult<Vec<char>
     Ok(chosen.chain(has_expressions.then_some('e')).collect())
 }
 
-fn push_new<T: PartialEq>(keys: &mut Vec<T>, key: T, what: &str) -> PgResult<()> {
+fn push_unique<T: PartialEq>(keys: &mut Vec<T>, key: T, what: &str) -> PgResult<()> {
     if keys.contains(&key) {
         return Err(PgError::new(
             code::DUPLICATE_COLUMN,

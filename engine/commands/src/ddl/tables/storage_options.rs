@@ -21,7 +21,7 @@ enum Kind {
 
 const CLEANUP: Kind = Kind::OneOf(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"]);
 
-const TABLE: &[(&str, Kind)] = &[
+const TABLE_OPTIONS: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Int(10, 100)),
     ("toast_tuple_target", Kind::Int(128, 8160)),
     ("parallel_workers", Kind::Int(0, 1024)),
@@ -46,7 +46,7 @@ const TABLE: &[(&str, Kind)] = &[
     ("log_autovacuum_min_duration", Kind::Int(-1, i32::MAX as i64)),
 ];
 
-const ADDED_TABLE: &[(&str, Kind)] = &[
+const NEWER_TABLE_OPTIONS: &[(&str, Kind)] = &[
     ("autovacuum_vacuum_max_threshold", Kind::Int(-1, i32::MAX as i64)),
     ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
 ];
@@ -71,7 +71,8 @@ const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 /// Whether a table parameter also applies to TOAST tables.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
-        || Behavior::VacuumCapParameters.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
+        || Behavior::VacuumCapParameters.is_on()
+            && NEWER_TABLE_OPTIONS.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
 
@@ -83,7 +84,11 @@ pub(crate) fn table_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    merged(before, options, &[TABLE, Behavior::VacuumCapParameters.choose(ADDED_TABLE, &[])].concat())
+    merge_options(
+        before,
+        options,
+        &[TABLE_OPTIONS, Behavior::VacuumCapParameters.choose(NEWER_TABLE_OPTIONS, &[])].concat(),
+    )
 }
 
 /// Rejects storage parameters on a partitioned table, which has no storage.
@@ -104,7 +109,7 @@ pub(crate) fn index_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    let known = match redoubt_catalog::IndexMethod::behind(method) {
+    let known = match redoubt_catalog::IndexMethod::implementation_oid(method) {
         HASH | SPGIST => FILL_OPTION,
         BRIN => BRIN_OPTIONS,
         HNSW => &[("m", Kind::Int(2, 100)), ("ef_construction", Kind::Int(4, 1000))],
@@ -112,13 +117,17 @@ pub(crate) fn index_options(
         BLOOM => {
             let names = Vec::from_iter((1..=32).map(|column| format!("col{column}")));
             let columns = names.iter().map(|name| (name.as_str(), Kind::Int(1, 4095)));
-            return merged(before, options, &Vec::from_iter(columns.chain([("length", Kind::Int(1, 4096))])));
+            return merge_options(
+                before,
+                options,
+                &Vec::from_iter(columns.chain([("length", Kind::Int(1, 4096))])),
+            );
         }
         GIN => GIN_OPTIONS,
         GIST => GIST_OPTIONS,
         _ => BTREE_OPTIONS,
     };
-    merged(before, options, known)
+    merge_options(before, options, known)
 }
 
 /// Returns a column's `attoptions`.
@@ -130,11 +139,11 @@ pub(crate) fn column_options(
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     const DISTINCT: Kind = Kind::Real(-1.0, f64::MAX);
-    merged(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
+    merge_options(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
 }
 
 /// Returns `reloptions` with the given parameters removed.
-pub(crate) fn without(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
+pub(crate) fn remove_options(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
     let gone = |option: &str| {
         options.iter().any(|reset| reset.namespace.is_none() && has_name(option, reset.name.as_str()))
     };
@@ -147,12 +156,12 @@ fn has_name(option: &str, name: &str) -> bool {
     option.strip_prefix(name).is_some_and(|rest| rest.starts_with('='))
 }
 
-fn merged(
+fn merge_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
     known: &[(&str, Kind)],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    let mut all = without(before, options).unwrap_or_default();
+    let mut all = remove_options(before, options).unwrap_or_default();
     let mut given: Vec<&str> = Vec::new();
     for option in options {
         let name = option.name.as_str();
@@ -238,7 +247,7 @@ pub(crate) fn tablespace_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     const COST: Kind = Kind::Real(0.0, f64::MAX);
     const READS: Kind = Kind::Int(0, 1000);
-    merged(
+    merge_options(
         before,
         options,
         &[
@@ -265,11 +274,12 @@ pub(crate) fn toast_options(
     let set = own.iter().filter(|_| !reset).map(|option| {
         format!("{}={}", option.name.name, option.string().as_deref().unwrap_or("true")).into()
     });
-    Some(Vec::from_iter(without(before, &own).into_iter().flatten().chain(set))).filter(|all| !all.is_empty())
+    Some(Vec::from_iter(remove_options(before, &own).into_iter().flatten().chain(set)))
+        .filter(|all| !all.is_empty())
 }
 
 /// Returns the `attoptions` of an index column: the parameters of its operator class.
-pub(crate) fn class_options(
+pub(crate) fn opclass_options(
     class: &redoubt_catalog::rows::PgOpclass,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
@@ -290,7 +300,7 @@ pub(crate) fn class_options(
             ));
         }
     };
-    let all = merged(None, options, known)?;
+    let all = merge_options(None, options, known)?;
     let is_odd = |option: &DefElem| {
         option.string().and_then(|text| text.parse::<u32>().ok()).is_some_and(|bytes| bytes % 4 != 0)
     };

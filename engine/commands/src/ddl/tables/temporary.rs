@@ -1,8 +1,8 @@
 //! Drops and truncates temporary objects: for ON COMMIT, for DISCARD TEMP, and after a crash.
 
-use super::truncate::{empty, referencing};
-use crate::ddl::objects::drop::drop_unused;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use super::truncate::{referencing_tables, truncate_storage};
+use crate::ddl::objects::drop::drop_checking_not_in_use;
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
@@ -16,7 +16,7 @@ use redoubt_statement::transaction::Transaction;
 ///
 /// # Errors
 /// Fails if dropping a table or writing pages fails.
-pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
+pub fn run_on_commit_actions(tx: Transaction<'_>) -> PgResult<()> {
     let actions = tx.state.temporary.on_commit.borrow().clone();
     if actions.is_empty() || tx.txn.get().is_none() {
         return Ok(());
@@ -33,14 +33,14 @@ pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
                 left.push((table, action));
                 // A partitioned table has no rows of its own, and its partitions have their own ON COMMIT actions.
                 if relation.has_storage() && scope.open(relation.oid)?.heap.nblocks() > 0 {
-                    empty(tx, relation.oid)?;
+                    truncate_storage(tx, relation.oid)?;
                 }
             }
         }
     }
     if !dropped.is_empty() {
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).drop_objects(&dropped, Behavior::Cascade)?;
+        Ddl::new(scope.store(), &scope.path).drop_objects(&dropped, DeletionBehavior::Cascade)?;
     }
     *tx.state.temporary.on_commit.borrow_mut() = left;
     Ok(())
@@ -52,7 +52,7 @@ fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> P
     for (oid, _) in actions.iter().filter(|(_, action)| *action == OnCommit::DeleteRows) {
         let scope = StatementScope::current(tx)?;
         let Some(table) = scope.catalog().relation_by_oid(*oid)? else { continue };
-        for other in referencing(&scope, &table)? {
+        for other in referencing_tables(&scope, &table)? {
             if is_emptied(other) {
                 continue;
             }
@@ -76,18 +76,19 @@ pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
     let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
-    let dropped = drop_unused(&scope, |ddl| ddl.drop_dependents(schema, Behavior::Cascade))?;
+    let dropped =
+        drop_checking_not_in_use(&scope, |ddl| ddl.drop_dependents(schema, DeletionBehavior::Cascade))?;
     crate::ddl::columns::reshape::after_drop(tx, &dropped.objects)
 }
 
 /// Drops the contents of every temporary schema in the database.
-pub fn sweep_schemas(tx: Transaction<'_>) -> PgResult<()> {
+pub fn clean_temporary_schemas(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let schemas = scope.catalog().scan::<PgNamespace>()?;
     for schema in schemas.iter().filter(|schema| schema.nspname.starts_with(PREFIX)) {
         let address = ObjectAddress::new(class::NAMESPACE, schema.oid);
         let ddl = Ddl::new(scope.store(), &scope.path);
-        let dropped = ddl.drop_dependents(address, Behavior::Cascade)?;
+        let dropped = ddl.drop_dependents(address, DeletionBehavior::Cascade)?;
         if !dropped.objects.is_empty() {
             let objects = dropped.objects.len();
             tracing::info!(schema = &*schema.nspname, objects, "dropped what a crash had left");

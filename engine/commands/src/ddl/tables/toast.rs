@@ -1,7 +1,7 @@
 //! TOAST tables. A table's TOASTed values are stored in a fork of its own storage. The TOAST table only represents that
 //! fork in the catalogs, so that tools can query its size and `pg_dump` can find its parameters.
 
-use super::alter_table::current;
+use super::alter_table::load_relation;
 use super::storage_options::toast_options;
 use crate::ddl::ReindexOptions;
 use crate::ddl::objects::lookup::check_may_maintain;
@@ -16,11 +16,16 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
 /// PostgreSQL creates a TOAST table for a table whose rows can be longer than this.
-const SHORT_ROW_BYTES: i64 = 2000;
+const TOAST_THRESHOLD_BYTES: i64 = 2000;
 
 /// Creates a table's TOAST table if it needs one, keeps its persistence and access method in sync with the table's, and
 /// sets or resets the `toast.` options.
-pub(crate) fn settle(tx: Transaction<'_>, table: Oid, options: &[DefElem], reset: bool) -> PgResult<()> {
+pub(crate) fn sync_toast_table(
+    tx: Transaction<'_>,
+    table: Oid,
+    options: &[DefElem],
+    reset: bool,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let (persistence, method) = (table.persistence, table.class.relam);
@@ -38,22 +43,22 @@ pub(crate) fn settle(tx: Transaction<'_>, table: Oid, options: &[DefElem], reset
         }
         return ddl.change_relation(old.oid, |row| (row.relpersistence, row.relam, row.reloptions) = new);
     }
-    if !matches!(table.kind, 'r' | 'm') || !can_be_long(&table) {
+    if !matches!(table.kind, 'r' | 'm') || !needs_toast_table(&table) {
         return Ok(());
     }
     ddl.create_toast_table(&table, toast_options(None, options, reset))
 }
 
 /// Whether a table has a TOAST table that a new table with its columns would not get.
-pub(crate) fn is_needless(table: &Relation) -> bool {
-    table.class.reltoastrelid != 0 && !table.is_built_in() && !can_be_long(table)
+pub(crate) fn has_unneeded_toast_table(table: &Relation) -> bool {
+    table.class.reltoastrelid != 0 && !table.is_built_in() && !needs_toast_table(table)
 }
 
 /// Drops an unneeded TOAST table if a rewrite has left it empty.
 pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
-    if is_needless(&table) && scope.overflow_blocks_of(&table)? == 0 {
+    if has_unneeded_toast_table(&table) && scope.overflow_blocks_of(&table)? == 0 {
         // Hide the drop from event triggers, because the user did not request it.
         let journal = tx.catalog.journal().lock().take();
         let dropped = Ddl::new(scope.store(), &scope.path).drop_toast_table(&table);
@@ -93,23 +98,23 @@ pub(crate) fn reindex(
     if options.concurrently && named.is_built_in() {
         return refuse("cannot reindex system catalogs concurrently".into());
     }
-    let index = current(tx, named.indexes.first().copied().unwrap_or(named.oid))?;
+    let index = load_relation(tx, named.indexes.first().copied().unwrap_or(named.oid))?;
     if options.tablespace.is_some() {
         return refuse(format!("cannot move system relation \"{}\"", index.name));
     }
     let heap = StatementScope::current(tx)?.open(owner)?.heap;
-    redoubt_buffer::blocking(|| heap.verify_pieces(tx.txn(), true))?;
+    redoubt_buffer::blocking(|| heap.verify_toast_chunks(tx.txn(), true))?;
     options.finish(tx, index.oid).map(|()| true)
 }
 
-fn can_be_long(table: &Relation) -> bool {
+fn needs_toast_table(table: &Relation) -> bool {
     let columns = table.attributes.iter().filter(|column| !column.attisdropped && column.attlen < 0);
     let may_leave = columns.clone().any(|column| column.attstorage != 'p');
     let most_bytes = columns.map(|column| match (column.atttypid, i64::from(column.atttypmod)) {
         (types::VARCHAR | types::BPCHAR, letters @ 0..) => letters * 4,
         (types::NUMERIC, modifier @ 0..) => (modifier >> 16) / 2,
         (types::BIT | types::VARBIT, bits @ 0..) => bits / 8,
-        _ => SHORT_ROW_BYTES,
+        _ => TOAST_THRESHOLD_BYTES,
     });
-    may_leave && most_bytes.sum::<i64>() >= SHORT_ROW_BYTES
+    may_leave && most_bytes.sum::<i64>() >= TOAST_THRESHOLD_BYTES
 }

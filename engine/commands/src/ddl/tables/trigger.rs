@@ -1,10 +1,10 @@
 //! CREATE TRIGGER, and renaming, enabling and disabling triggers (PostgreSQL's src/backend/commands/trigger.c).
 
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::partitions::partition_trigger::{each_counterpart, share_trigger};
-use crate::ddl::tables::inheritance::children_locked_in;
+use crate::ddl::partitions::partition_trigger::{for_each_clone, propagate_trigger};
+use crate::ddl::tables::inheritance::lock_children_in_mode;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{DeparseContext, deparse_over_rows, references_of, visit};
+use redoubt_analyze::{DeparseContext, deparse_with_row_params, references_of, visit};
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, ObjectAddress, class};
 use redoubt_catalog::rows::{PgProc, PgTrigger};
@@ -15,14 +15,14 @@ use redoubt_sql::tree::{
     CreateTrigger, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget, TriggerTiming,
 };
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
-use redoubt_statement::stored_text::{printing, store_expression};
+use redoubt_statement::stored_text::{canonical_env, store_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_definition(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
@@ -46,7 +46,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     let (condition, mut depends) = match &create.condition {
         None => (None, Vec::new()),
         Some(raw) => {
-            let (text, depends) = condition(&scope, create, raw, &table, tgtype)?;
+            let (text, depends) = analyze_trigger_condition(&scope, create, raw, &table, tgtype)?;
             (Some(text), depends)
         }
     };
@@ -83,7 +83,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     row.oid = ddl.create_trigger(&row, &depends)?;
     drop(scope);
     match table.kind == 'p' && create.for_each_row {
-        true => share_trigger(tx, &table, &row),
+        true => propagate_trigger(tx, &table, &row),
         false => Ok(()),
     }
 }
@@ -91,8 +91,8 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
 /// Checks that the current role has the TRIGGER privilege on the table.
 fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::objects::lookup::check_not_system(table)?;
-    let held = scope.catalog().privileges_on_relation(scope.facts().user_oid(), table)?;
-    if scope.facts().superuser() || held.contains(Privileges::TRIGGER) {
+    let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), table)?;
+    if scope.session_info().superuser() || held.contains(Privileges::TRIGGER) {
         return Ok(());
     }
     let word = if table.kind == 'v' { "view" } else { "table" };
@@ -171,34 +171,34 @@ pub(crate) fn trigger_function(
         let message = format!("function {}() does not exist", name.dotted());
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
     };
-    redoubt_statement::privileges::check_execute(&scope.catalog(), scope.facts().user_oid(), row.oid)?;
+    redoubt_statement::privileges::check_execute(&scope.catalog(), scope.session_info().user_oid(), row.oid)?;
     if row.prorettype != result {
         let result = scope.catalog().format_type(result, None, &scope.path)?;
-        return Err(invalid(format!("function {} must return type {result}", name.dotted())));
+        return Err(invalid_definition(format!("function {} must return type {result}", name.dotted())));
     }
     Ok(row)
 }
 
 /// Finds the trigger that a statement names together with its table.
 pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
-    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
+    let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = scope.relation_named(of)?;
     let name = target.name.last();
     match table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) {
         Some(trigger) => Ok(ObjectAddress::new(class::TRIGGER, trigger.oid)),
-        None => Err(no_trigger(name.as_str(), &table)),
+        None => Err(undefined_trigger_error(name.as_str(), &table)),
     }
 }
 
 /// Implements `ALTER TRIGGER ... RENAME TO`.
 pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: &str) -> PgResult<()> {
-    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
+    let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = lock_existing(tx, of, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     let name = target.name.last();
     let Some(trigger) = table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) else {
-        return Err(no_trigger(name.as_str(), &table));
+        return Err(undefined_trigger_error(name.as_str(), &table));
     };
     if trigger.tgparentid != 0 {
         let parent = table.parents.first().map(|parent| scope.relation(*parent)).transpose()?;
@@ -209,14 +209,14 @@ pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: 
     }
     let rename = |table: &Relation, trigger: &PgTrigger| {
         if table.triggers.iter().any(|other| *other.tgname == *new_name) {
-            return Err(duplicate(new_name, table));
+            return Err(duplicate_trigger_error(new_name, table));
         }
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.change_trigger(trigger.oid, |row| row.tgname = new_name.into())
     };
     rename(&table, trigger)?;
-    each_counterpart(tx, table.oid, trigger.oid, &rename)
+    for_each_clone(tx, table.oid, trigger.oid, &rename)
 }
 
 /// Implements `ALTER TABLE ... ENABLE TRIGGER` and its variants. With `only`, partitions are left unchanged.
@@ -233,8 +233,8 @@ pub(crate) fn enable_triggers(
         // The table's owner may enable a deferrable key's recheck trigger, but not disable it.
         let is_tolerated = matches!(target, TriggerTarget::All)
             && trigger.rechecks_key()
-            && !tx.facts.superuser()
-            && !tx.refuses(Leniency::OwnerSwitchesAllTriggers);
+            && !tx.session_info.superuser()
+            && !tx.rejects(Leniency::OwnerSwitchesAllTriggers);
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
             TriggerTarget::All => !is_tolerated || letter == 'O' && trigger.tgenabled != 'A',
@@ -243,14 +243,14 @@ pub(crate) fn enable_triggers(
         if !wanted {
             continue;
         }
-        if trigger.tgisinternal && !tx.facts.superuser() && !is_tolerated {
+        if trigger.tgisinternal && !tx.session_info.superuser() && !is_tolerated {
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
         chosen.push(trigger.oid);
     }
     match target {
-        TriggerTarget::Named(name) if chosen.is_empty() => Err(no_trigger(name.as_str(), table)),
+        TriggerTarget::Named(name) if chosen.is_empty() => Err(undefined_trigger_error(name.as_str(), table)),
         _ => set_enabled(tx, table.oid, chosen, letter, only),
     }
 }
@@ -274,19 +274,19 @@ fn set_enabled(
         return Ok(());
     }
     triggers.sort_unstable();
-    for partition in children_locked_in(tx, table, LockMode::ShareRowExclusive)? {
+    for partition in lock_children_in_mode(tx, table, LockMode::ShareRowExclusive)? {
         let own = partition.triggers.iter().filter(|own| triggers.binary_search(&own.tgparentid).is_ok());
         set_enabled(tx, partition.oid, own.map(|own| own.oid).collect(), letter, false)?;
     }
     Ok(())
 }
 
-fn no_trigger(name: &str, table: &Relation) -> PgError {
+fn undefined_trigger_error(name: &str, table: &Relation) -> PgError {
     let message = format!("trigger \"{name}\" for table \"{}\" does not exist", table.name);
     PgError::new(code::UNDEFINED_OBJECT, message)
 }
 
-pub(crate) fn duplicate(name: &str, table: &Relation) -> PgError {
+pub(crate) fn duplicate_trigger_error(name: &str, table: &Relation) -> PgError {
     let message = format!("trigger \"{name}\" for relation \"{}\" already exists", table.name);
     PgError::new(code::DUPLICATE_OBJECT, message)
 }
@@ -338,7 +338,7 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
         }
         _ => {
             let message = format!("relation \"{name}\" cannot have triggers");
-            let detail = redoubt_statement::object_names::not_for(table.kind);
+            let detail = redoubt_statement::object_names::unsupported_relkind_detail(table.kind);
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
         }
     }
@@ -347,7 +347,7 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
 /// Checks that a new trigger may replace an existing one with the same name.
 fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) -> PgResult<()> {
     if !create.or_replace {
-        return Err(duplicate(&old.tgname, table));
+        return Err(duplicate_trigger_error(&old.tgname, table));
     }
     if old.tgisinternal || old.tgparentid != 0 {
         let message = format!(
@@ -378,7 +378,9 @@ fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgR
             .hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
         }
         if create.timing != TriggerTiming::After {
-            return Err(invalid("transition table name can only be specified for an AFTER trigger"));
+            return Err(invalid_definition(
+                "transition table name can only be specified for an AFTER trigger",
+            ));
         }
         if tgtype & Event::Truncate as i16 != 0 {
             return refuse("TRUNCATE triggers with transition tables are not supported");
@@ -392,22 +394,24 @@ fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgR
         let other = if transition.is_new { Event::Delete } else { Event::Insert };
         if tgtype & other as i16 != 0 {
             let events = if transition.is_new { "an INSERT or UPDATE" } else { "a DELETE or UPDATE" };
-            return Err(invalid(format!("{word} TABLE can only be specified for {events} trigger")));
+            return Err(invalid_definition(format!(
+                "{word} TABLE can only be specified for {events} trigger"
+            )));
         }
         let slot = &mut names[usize::from(transition.is_new)];
         if slot.is_some() {
-            return Err(invalid(format!("{word} TABLE cannot be specified multiple times")));
+            return Err(invalid_definition(format!("{word} TABLE cannot be specified multiple times")));
         }
         *slot = Some(transition.name.name.clone());
     }
     if names[0].is_some() && names[0] == names[1] {
-        return Err(invalid("OLD TABLE name and NEW TABLE name cannot be the same"));
+        return Err(invalid_definition("OLD TABLE name and NEW TABLE name cannot be the same"));
     }
     Ok(names)
 }
 
 /// Analyzes the WHEN condition, and returns its stored form and the objects that it references.
-fn condition(
+fn analyze_trigger_condition(
     scope: &StatementScope<'_>,
     create: &CreateTrigger,
     raw: &redoubt_sql::tree::Expr,
@@ -425,8 +429,8 @@ fn condition(
     visit::visit(&expr, 0, &mut |node, _| {
         let (Expr::Param { number, .. }, false) = (node, is_final) else { return true };
         let is_new = number.is_multiple_of(2);
-        let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
-        let refuse = |message: &str| Some(invalid(message).at(written));
+        let written = create.row_references.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
+        let refuse = |message: &str| Some(invalid_definition(message).at(written));
         error = match (create.for_each_row, is_new) {
             (false, _) => refuse("statement trigger's WHEN condition cannot reference column values"),
             (true, true) if tgtype & Event::Delete as i16 != 0 => {
@@ -446,16 +450,16 @@ fn condition(
         is_final = error.as_ref().is_some_and(|error| {
             error.code() == code::FEATURE_NOT_SUPPORTED
                 || needs_row(&expr, *number)
-                || scope.tx.refuses(Leniency::MissingRowInTriggerCondition)
+                || scope.tx.rejects(Leniency::MissingRowInTriggerCondition)
         });
         true
     });
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before && scope.tx.refuses(Leniency::EarlyGeneratedColumns) {
-        let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
-        crate::ddl::columns::generated::check_before_condition(&expr, table)
+    if create.timing == TriggerTiming::Before && scope.tx.rejects(Leniency::EarlyGeneratedColumns) {
+        let written = create.row_references.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
+        crate::ddl::columns::generated::check_before_trigger_condition(&expr, table)
             .map_err(|error| error.at(written))?;
     }
     let references = condition_references(&expr, table.oid);
@@ -486,10 +490,10 @@ fn needs_row(condition: &Expr, row: usize) -> bool {
 
 /// Deparses a trigger condition to canonical SQL.
 pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
-    let printing = printing(scope);
+    let printing = canonical_env(scope);
     let context =
         DeparseContext { catalog: scope.catalog(), env: &printing, path: &[PG_CATALOG], pretty: false };
-    Ok(deparse_over_rows(expr, ROWS, context)?.into())
+    Ok(deparse_with_row_params(expr, ROWS, context)?.into())
 }
 
 /// Returns the objects that a condition references, including the table's columns.
@@ -512,12 +516,17 @@ fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) 
     if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
         check_replaceable(create, old, table)?;
         // Only writers fire a trigger or its clones, so it is enough to block those.
-        super::inheritance::tree_locked_in(tx, table.oid, table.kind != 'p', LockMode::ShareRowExclusive)?;
+        super::inheritance::lock_inheritors_in_mode(
+            tx,
+            table.oid,
+            table.kind != 'p',
+            LockMode::ShareRowExclusive,
+        )?;
         let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
         Ddl::new(scope.store(), &scope.path).drop_unlocked(old)?;
     }
     if create.or_replace && create.for_each_row && table.kind == 'p' {
-        super::inheritance::children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)?
+        super::inheritance::lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)?
             .iter()
             .try_for_each(|partition| drop_replaced(tx, create, partition))?;
     }

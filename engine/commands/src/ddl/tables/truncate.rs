@@ -10,12 +10,12 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Fired;
+use redoubt_exec::TriggerFiring;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, RelationName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{LockMode, Write};
+use redoubt_txn::{LockMode, WriteTarget};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -44,18 +44,18 @@ pub fn truncate(
                 .hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
         }
         tables.push(table.clone());
-        add_inheriting(tx, &table, only, &mut tables)?;
+        add_descendants(tx, &table, only, &mut tables)?;
     }
     match behavior {
         DropBehavior::Cascade => add_referencing(tx, &mut tables)?,
-        DropBehavior::Restrict => refuse_referencing(tx, &tables)?,
+        DropBehavior::Restrict => check_no_outside_references(tx, &tables)?,
     }
     fire_truncate(tx, &tables, TriggerTiming::Before)?;
     let cascades = matches!(behavior, DropBehavior::Cascade);
     crate::postgres_fdw::truncate(&StatementScope::current(tx)?, &tables, cascades, restart_identity)?;
     for table in tables.iter().filter(|table| table.kind != 'f') {
-        empty(tx, table.oid)?;
-        tx.txn().note_write(table.table_id(), Write::Table)?;
+        truncate_storage(tx, table.oid)?;
+        tx.txn().record_serializable_write(table.table_id(), WriteTarget::Table)?;
         if restart_identity {
             restart_sequences_of(tx, table)?;
         }
@@ -69,12 +69,12 @@ fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerT
     let event = TriggerEvent::Truncate;
     for table in tables {
         let fires = |trigger: &&Arc<PgTrigger>| {
-            trigger.fires() && trigger.is_for(event) && trigger.timing() == timing
+            trigger.is_enabled_user_trigger() && trigger.fires_on(event) && trigger.timing() == timing
         };
         for trigger in table.triggers.iter().filter(fires) {
             tx.txn().advance_command()?;
-            let fired = Fired::new(trigger, event);
-            if fired.applies(&StatementScope::current(tx)?)? {
+            let fired = TriggerFiring::new(trigger, event);
+            if fired.should_fire(&StatementScope::current(tx)?)? {
                 tx.fire_trigger(&fired)?;
             }
         }
@@ -98,7 +98,7 @@ fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
 fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     match table.kind {
         'r' | 'p' => {}
-        'f' => scope.catalog().check_foreign_changes(table, "truncate")?,
+        'f' => scope.catalog().check_foreign_table_writable(table, "truncate")?,
         _ => {
             let message = format!("\"{}\" is not a table", table.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -106,8 +106,8 @@ fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
     }
     check_not_system(table)?;
     let catalog = scope.catalog();
-    let held = catalog.privileges_on_relation(scope.facts().user_oid(), table)?;
-    if !scope.facts().superuser() && held.intersection(Privileges::TRUNCATE).is_empty() {
+    let held = catalog.privileges_on_relation(scope.session_info().user_oid(), table)?;
+    if !scope.session_info().superuser() && held.intersection(Privileges::TRUNCATE).is_empty() {
         let message = format!("permission denied for table {}", table.name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
@@ -125,7 +125,7 @@ fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
 }
 
 /// Adds a table's descendants to the list to truncate. The privilege on the parent is sufficient.
-fn add_inheriting(
+fn add_descendants(
     tx: Transaction<'_>,
     table: &Relation,
     only: bool,
@@ -136,7 +136,7 @@ fn add_inheriting(
     }
     let tree = super::inheritance::lock_tree(tx, LockMode::AccessExclusive, |scope| {
         let mut reached = Vec::new();
-        for member in scope.catalog().tree_of(table.oid)? {
+        for member in scope.catalog().all_inheritors(table.oid)? {
             let child = scope.relation(member.0)?;
             // Skip other sessions' temporary tables, which this session cannot access.
             if child.persistence != 't' || scope.own_temporary_schema() == Some(child.namespace) {
@@ -165,14 +165,14 @@ fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgRe
     let mut done = 0;
     while done < tables.len() {
         let scope = StatementScope::current(tx)?;
-        let mut referencing = self::referencing(&scope, &tables[done])?;
+        let mut referencing = self::referencing_tables(&scope, &tables[done])?;
         done += 1;
         referencing.retain(|oid| tables.iter().all(|table| table.oid != *oid));
         for oid in referencing {
             tx.lock_relation(&scope, oid, LockMode::AccessExclusive)?;
             let table = StatementScope::current(tx)?.relation(oid)?;
             let message = format!("truncate cascades to table \"{}\"", table.name);
-            tx.note(code::SUCCESSFUL_COMPLETION, message);
+            tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
             check_truncatable(tx, &table)?;
             tables.push(table);
         }
@@ -181,12 +181,12 @@ fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgRe
 }
 
 /// Implements RESTRICT: checks that every table that references a listed table is also listed.
-fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
+fn check_no_outside_references(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // A table without triggers has no enforced foreign key referencing it, and unenforced ones do not prevent
     // truncation.
     for table in tables.iter().filter(|table| table.class.relhastriggers || table.kind == 'p') {
-        for oid in referencing(&scope, table)? {
+        for oid in referencing_tables(&scope, table)? {
             if tables.iter().any(|known| known.oid == oid) {
                 continue;
             }
@@ -204,11 +204,11 @@ fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult
 }
 
 /// Returns the tables that have foreign keys to a table, in OID order.
-pub(crate) fn referencing(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
+pub(crate) fn referencing_tables(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
     for row in Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)? {
         match scope.relation(row.conrelid)?.kind {
-            'p' => found.extend(scope.catalog().tree_of(row.conrelid)?.iter().map(|(oid, _)| *oid)),
+            'p' => found.extend(scope.catalog().all_inheritors(row.conrelid)?.iter().map(|(oid, _)| *oid)),
             _ => found.push(row.conrelid),
         }
     }
@@ -218,7 +218,7 @@ pub(crate) fn referencing(scope: &StatementScope<'_>, table: &Relation) -> PgRes
 }
 
 /// Gives a table and its indexes new, empty storage.
-pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+pub(crate) fn truncate_storage(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     if !relation.has_storage() {
@@ -240,9 +240,9 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 /// called the function making the change.
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
     if tx.is_in_use(table.oid) {
-        return Err(in_use(statement, &table.name));
+        return Err(in_use_error(statement, &table.name));
     }
-    if tx.refuses(Leniency::DdlUnderInnerQuery) {
+    if tx.rejects(Leniency::DdlUnderInnerQuery) {
         check_not_scanned(tx, table, statement)?;
     }
     tx.check_no_pending_events(table, statement)
@@ -261,11 +261,15 @@ pub(crate) fn check_storage_not_in_use(
 
 /// Checks that no unfinished query of this session is using a table's or index's storage.
 pub(crate) fn check_not_scanned(tx: Transaction<'_>, relation: &Relation, statement: &str) -> PgResult<()> {
-    if tx.storage_in_use().contains(&relation.oid) { Err(in_use(statement, &relation.name)) } else { Ok(()) }
+    if tx.storage_in_use().contains(&relation.oid) {
+        Err(in_use_error(statement, &relation.name))
+    } else {
+        Ok(())
+    }
 }
 
 /// Builds the `55006` error for a relation that active queries are using.
-pub(crate) fn in_use(statement: &str, relation: &str) -> PgError {
+pub(crate) fn in_use_error(statement: &str, relation: &str) -> PgError {
     let message = format!(
         "cannot {statement} \"{relation}\" because it is being used by active queries in this session"
     );

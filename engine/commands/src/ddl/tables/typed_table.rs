@@ -1,6 +1,6 @@
 //! Typed tables, whose columns are the attributes of a composite type and change only when the type does.
 
-use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::columns::new_column::CollectedConstraints;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::NewColumn;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{AlterTableCommand, ColumnDef, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
@@ -17,13 +17,13 @@ use std::sync::Arc;
 /// Locks the relation that holds a composite type's attributes against changes, and returns it.
 pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
-    let found = with_analysis(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
-    let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::revised_position)?.0);
+    let found = with_analyze_context(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
+    let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::keep_position_if_enabled)?.0);
     let Some(relation) =
-        catalog.relation_by_oid(catalog.type_must(oid)?.typrelid)?.filter(|found| found.kind == 'c')
+        catalog.relation_by_oid(catalog.require_type(oid)?.typrelid)?.filter(|found| found.kind == 'c')
     else {
         let shown = catalog.format_type(oid, None, &scope.path)?;
-        if catalog.type_must(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
+        if catalog.require_type(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("type {shown} is the row type of another table"),
@@ -35,18 +35,18 @@ pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Re
     };
     scope.check_type_usage([oid])?;
     tx.lock_relation(&scope, relation.oid, LockMode::AccessShare)?;
-    super::alter_table::current(tx, relation.oid)
+    super::alter_table::load_relation(tx, relation.oid)
 }
 
 /// Returns a typed table's columns: the type's attributes, with the statement's column options applied.
 pub(crate) fn columns_of(
     scope: &StatementScope<'_>,
     of: &Arc<Relation>,
-    said: &[&ColumnDef],
-    constraints: &mut Constraints,
+    column_options: &[&ColumnDef],
+    constraints: &mut CollectedConstraints,
 ) -> PgResult<Vec<NewColumn>> {
     use redoubt_sql::tree::ColumnConstraintKind as Kind;
-    for constraint in said.iter().flat_map(|column| &column.constraints) {
+    for constraint in column_options.iter().flat_map(|column| &column.constraints) {
         let what = match constraint.kind {
             Kind::Identity { .. } => "identity",
             Kind::Generated { .. } => "generated",
@@ -57,7 +57,8 @@ pub(crate) fn columns_of(
             format!("{what} columns are not supported on typed tables"),
         ));
     }
-    let columns = crate::ddl::partitions::partition::columns_of_partition(scope, of, said, constraints)?;
+    let columns =
+        crate::ddl::partitions::partition::columns_of_partition(scope, of, column_options, constraints)?;
     Ok(columns.into_iter().map(|column| NewColumn { is_local: true, inherited_count: 0, ..column }).collect())
 }
 
@@ -81,7 +82,7 @@ pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>)
     }
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table.oid));
     let new = of.map_or(0, |of| of.class.reltype);
-    ddl.forget_dependency(address, ObjectAddress::type_(table.class.reloftype))?;
+    ddl.delete_dependency(address, ObjectAddress::type_(table.class.reloftype))?;
     ddl.record_dependency(address, ObjectAddress::type_(new), DependencyKind::Normal)?;
     ddl.change_relation(table.oid, |row| row.reloftype = new)
 }
@@ -111,7 +112,7 @@ fn check_same_columns(table: &Relation, of: &Relation) -> PgResult<()> {
 }
 
 /// Locks and returns the typed tables that a change to a composite type must be applied to.
-pub(crate) fn tables_of(tx: Transaction<'_>, of: &Relation, cascade: bool) -> PgResult<Vec<Oid>> {
+pub(crate) fn lock_typed_tables(tx: Transaction<'_>, of: &Relation, cascade: bool) -> PgResult<Vec<Oid>> {
     let (scope, mut tables) = (StatementScope::current(tx)?, Vec::new());
     for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(of.class.reltype))? {
         if (row.classid, row.objsubid) != (class::RELATION, 0)
@@ -135,17 +136,17 @@ pub(crate) fn tables_of(tx: Transaction<'_>, of: &Relation, cascade: bool) -> Pg
 }
 
 pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
-    refuse(match command {
+    reject_for_typed_table(match command {
         AlterTableCommand::AddColumn { .. } => "add column to",
         AlterTableCommand::DropColumn { .. } => "drop column from",
         AlterTableCommand::AlterType { name, .. } => {
-            return refuse("alter column type of")
-                .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))));
+            return reject_for_typed_table("alter column type of")
+                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))));
         }
         _ => return Ok(()),
     })
 }
 
-pub(crate) fn refuse(what: &str) -> PgResult<()> {
+pub(crate) fn reject_for_typed_table(what: &str) -> PgResult<()> {
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot {what} typed table")))
 }

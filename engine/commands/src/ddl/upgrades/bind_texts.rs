@@ -3,9 +3,9 @@
 
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    AnalyzeContext, Place, RoutineBody, Rule, TableShape, analyze_default, analyze_expression,
-    analyze_for_names, analyze_generated, analyze_parameter_defaults, domain_shape, references_of_query,
-    stored,
+    AnalyzeContext, ParseExprKind, RoutineBody, Rule, TableShape, analyze_default, analyze_expression,
+    analyze_for_names, analyze_generated, analyze_parameter_defaults, domain_value_table,
+    references_of_query, stored,
 };
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
 use redoubt_catalog::rows::{
@@ -17,7 +17,7 @@ use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{analysis_under, shape_of, store_expression};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context_in_path};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::analyze_when;
 use redoubt_version::is_built_in;
@@ -37,11 +37,11 @@ pub fn bind_texts(tx: Transaction<'_>, first: Oid) -> PgResult<bool> {
         first,
         is_complete: Cell::new(true),
     };
-    binder.routines()?;
-    binder.defaults_and_checks()?;
-    binder.conditions()?;
-    binder.indexes_and_partitions()?;
-    binder.rules()?;
+    binder.bind_routines()?;
+    binder.bind_defaults_and_checks()?;
+    binder.bind_conditions()?;
+    binder.bind_indexes_and_partitions()?;
+    binder.bind_rules()?;
     Ok(binder.is_complete.get())
 }
 
@@ -69,7 +69,7 @@ struct Binder<'a> {
 }
 
 /// One definition stored as SQL text.
-struct Text<'a> {
+struct SqlDefinition<'a> {
     binder: &'a Binder<'a>,
     holder: ObjectAddress,
     sql: &'a str,
@@ -80,7 +80,7 @@ struct Text<'a> {
 
 /// The search path that formats 2 and 3 used to resolve a definition's names at run time.
 #[derive(Clone, Copy, PartialEq)]
-enum Path {
+enum LegacySearchPath {
     Catalog,
     /// `pg_catalog` and the relation's own schema. Used for views and column defaults.
     OwnSchema,
@@ -88,21 +88,21 @@ enum Path {
 
 /// Whether an error is caused by the definition rather than by the server. Most error classes count, because a domain
 /// constant runs checks that may raise any error.
-fn is_of_definition(error: &PgError) -> bool {
+fn is_definition_error(error: &PgError) -> bool {
     !error.is_transient()
         && !matches!(error.class(), ErrorClass::ObjectNotInPrerequisiteState | ErrorClass::InternalError)
 }
 
 impl Binder<'_> {
     /// Calls `bind` if the definition exists and is SQL text. `table` is the table that it belongs to, or 0.
-    fn each(
+    fn bind_if_sql(
         &self,
         holder: (Oid, Oid),
         table: Oid,
         sql: Option<&str>,
-        bind: impl FnMut(&Text<'_>) -> PgResult<()>,
+        bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        self.each_under(Path::Catalog, holder, table, sql, bind)
+        self.bind_if_sql_with_path(LegacySearchPath::Catalog, holder, table, sql, bind)
     }
 
     /// Returns the schemas of the `=` operators that a definition depends on. SQL cannot qualify the operator in USING,
@@ -116,13 +116,13 @@ impl Binder<'_> {
         Ok(schemas)
     }
 
-    fn each_under(
+    fn bind_if_sql_with_path(
         &self,
-        path: Path,
+        path: LegacySearchPath,
         (class, oid): (Oid, Oid),
         table: Oid,
         sql: Option<&str>,
-        mut bind: impl FnMut(&Text<'_>) -> PgResult<()>,
+        mut bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let Some(sql) = sql.filter(|sql| oid >= self.first && !is_stored_tree(sql)) else { return Ok(()) };
         let holder = ObjectAddress::new(class, oid);
@@ -130,20 +130,21 @@ impl Binder<'_> {
         // Prefer the path under which rows were indexed, routed and checked, because another schema may have a
         // better-matching overload.
         let used: Vec<Oid> =
-            [PG_CATALOG].into_iter().chain(schema.filter(|_| path == Path::OwnSchema)).collect();
+            [PG_CATALOG].into_iter().chain(schema.filter(|_| path == LegacySearchPath::OwnSchema)).collect();
         let mut wider = [used.clone(), self.equality_schemas(holder)?].concat();
-        let mut attempt =
-            |path: &[Oid], only_recorded| bind(&Text { binder: self, holder, sql, path, only_recorded });
+        let mut attempt = |path: &[Oid], only_recorded| {
+            bind(&SqlDefinition { binder: self, holder, sql, path, only_recorded })
+        };
         let mut result = attempt(&wider, wider != used);
-        if wider != used && result.as_ref().is_err_and(is_of_definition) {
+        if wider != used && result.as_ref().is_err_and(is_definition_error) {
             result = attempt(&used, false);
         }
         wider.extend(schema);
-        if result.as_ref().is_err_and(is_of_definition) {
+        if result.as_ref().is_err_and(is_definition_error) {
             result = attempt(&wider, false);
         }
         match result {
-            Err(error) if is_of_definition(&error) => {
+            Err(error) if is_definition_error(&error) => {
                 let object = self.ddl.describe(holder)?;
                 tracing::warn!(object, error = error.message(), "a definition cannot be read and stays SQL");
                 self.is_complete.set(false);
@@ -153,30 +154,30 @@ impl Binder<'_> {
         }
     }
 
-    fn routines(&self) -> PgResult<()> {
+    fn bind_routines(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgProc>()? {
-            self.each((class::PROC, row.oid), 0, row.proargdefaults.as_deref(), |text| {
-                let defaults = text.analyzed(|context| analyze_parameter_defaults(&row, context))?;
-                text.set("proargdefaults", text.stored(&defaults)?)
+            self.bind_if_sql((class::PROC, row.oid), 0, row.proargdefaults.as_deref(), |text| {
+                let defaults = text.analyze_with(|context| analyze_parameter_defaults(&row, context))?;
+                text.set("proargdefaults", text.store_expressions(&defaults)?)
             })?;
-            self.each((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
-                let Some(body) = text.analyzed(|context| RoutineBody::read(&row, context))? else {
+            self.bind_if_sql((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
+                let Some(body) = text.analyze_with(|context| RoutineBody::read(&row, context))? else {
                     return Ok(());
                 };
-                text.needs(
+                text.record_dependencies(
                     body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect(),
                 )?;
-                text.set("prosqlbody", body.store(self.scope.catalog())?)
+                text.set("prosqlbody", body.serialize(self.scope.catalog())?)
             })?;
         }
         Ok(())
     }
 
-    fn defaults_and_checks(&self) -> PgResult<()> {
+    fn bind_defaults_and_checks(&self) -> PgResult<()> {
         let catalog = self.scope.catalog();
         for row in catalog.scan::<PgType>()? {
-            self.each((class::TYPE, row.oid), 0, row.typdefaultbin.as_deref(), |text| {
-                text.set("typdefaultbin", text.over(None)?)
+            self.bind_if_sql((class::TYPE, row.oid), 0, row.typdefaultbin.as_deref(), |text| {
+                text.set("typdefaultbin", text.bind_expressions(None)?)
             })?;
         }
         for row in catalog
@@ -186,21 +187,31 @@ impl Binder<'_> {
         {
             let table = self.scope.relation(row.adrelid)?;
             let column = &table.desc.attrs[row.adnum as usize - 1];
-            let path = if column.generated == 0 { Path::OwnSchema } else { Path::Catalog };
-            self.each_under(path, (class::ATTRDEF, row.oid), row.adrelid, Some(&row.adbin), |text| {
-                let raw = parse_expression(text.sql)?;
-                let expr = text.analyzed(|context| match column.generated {
-                    0 => analyze_default(&raw, column, context),
-                    _ => analyze_generated(&raw, column, &shape_of(&table), context),
-                })?;
-                text.set("adbin", text.stored(&[expr])?)
-            })?;
+            let path =
+                if column.generated == 0 { LegacySearchPath::OwnSchema } else { LegacySearchPath::Catalog };
+            self.bind_if_sql_with_path(
+                path,
+                (class::ATTRDEF, row.oid),
+                row.adrelid,
+                Some(&row.adbin),
+                |text| {
+                    let raw = parse_expression(text.sql)?;
+                    let expr = text.analyze_with(|context| match column.generated {
+                        0 => analyze_default(&raw, column, context),
+                        _ => analyze_generated(&raw, column, &shape_of(&table), context),
+                    })?;
+                    text.set("adbin", text.store_expressions(&[expr])?)
+                },
+            )?;
         }
         for row in catalog.scan::<PgConstraint>()? {
-            self.each((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
+            self.bind_if_sql((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
                 let stored = match row.conrelid {
-                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row, &catalog)?))?,
-                    table => text.over_table(table)?,
+                    0 => text.bind_expressions(Some(&domain_value_table(
+                        &catalog.require_type(row.contypid)?.row,
+                        &catalog,
+                    )?))?,
+                    table => text.bind_for_table(table)?,
                 };
                 text.set("conbin", stored)
             })?;
@@ -208,10 +219,12 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn conditions(&self) -> PgResult<()> {
+    fn bind_conditions(&self) -> PgResult<()> {
         let catalog = self.scope.catalog();
         let bind = |holder, table, column: &str, sql: Option<Arc<str>>| {
-            self.each(holder, table, sql.as_deref(), |text| text.set(column, text.over_table(table)?))
+            self.bind_if_sql(holder, table, sql.as_deref(), |text| {
+                text.set(column, text.bind_for_table(table)?)
+            })
         };
         for row in catalog.scan::<PgPolicy>()? {
             bind((class::POLICY, row.oid), row.polrelid, "polqual", row.polqual)?;
@@ -224,30 +237,33 @@ impl Binder<'_> {
             bind((class::PUBLICATION_REL, row.oid), row.prrelid, "prqual", row.prqual)?;
         }
         for row in catalog.scan::<PgTrigger>()? {
-            self.each((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
+            self.bind_if_sql((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
                 let (table, raw) = (self.scope.relation(row.tgrelid)?, parse_expression(text.sql)?);
-                text.set("tgqual", text.stored(&[analyze_when(&raw, &table, &self.scope.env(), text.path)?])?)
+                text.set(
+                    "tgqual",
+                    text.store_expressions(&[analyze_when(&raw, &table, &self.scope.env(), text.path)?])?,
+                )
             })?;
         }
         Ok(())
     }
 
-    fn indexes_and_partitions(&self) -> PgResult<()> {
+    fn bind_indexes_and_partitions(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgIndex>()? {
             let (index, table) = (row.indexrelid, row.indrelid);
-            self.each((class::RELATION, index), table, row.indexprs.as_deref(), |text| {
-                let stored = text.over_table(table)?;
+            self.bind_if_sql((class::RELATION, index), table, row.indexprs.as_deref(), |text| {
+                let stored = text.bind_for_table(table)?;
                 self.ddl.change_index(index, |row| row.indexprs = Some(stored))
             })?;
-            self.each((class::RELATION, index), table, row.indpred.as_deref(), |text| {
-                let stored = text.over_table(table)?;
+            self.bind_if_sql((class::RELATION, index), table, row.indpred.as_deref(), |text| {
+                let stored = text.bind_for_table(table)?;
                 self.ddl.change_index(index, |row| row.indpred = Some(stored))
             })?;
         }
         for row in self.scope.catalog().scan::<PgPartitionedTable>()? {
             let (table, mut known) = (row.partrelid, None);
-            self.each((class::RELATION, table), table, row.partexprs.as_deref(), |text| {
-                let stored = Some(text.over_table(table)?);
+            self.bind_if_sql((class::RELATION, table), table, row.partexprs.as_deref(), |text| {
+                let stored = Some(text.bind_for_table(table)?);
                 self.ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
                     row.partexprs = stored
                 })
@@ -256,79 +272,96 @@ impl Binder<'_> {
                 self.scope.catalog().children_of(table)?.iter().filter(|child| child.inhrelid >= self.first)
             {
                 let child = self.scope.relation(child.inhrelid)?;
-                self.each((class::RELATION, child.oid), 0, child.class.relpartbound.as_deref(), |text| {
-                    let all = match known.take() {
-                        Some(all) => all,
-                        None => crate::ddl::partitions::partition::partitions(
-                            self.scope,
-                            &*self.scope.relation(table)?,
-                        )?,
-                    };
-                    let all: &redoubt_plan::Partitions = known.insert(all);
-                    let Some(at) = all.tables.iter().position(|one| one.oid == child.oid) else {
-                        return Ok(());
-                    };
-                    text.set(
-                        "relpartbound",
-                        crate::ddl::partitions::partition_bound::store_bound(
-                            self.scope,
-                            &all.key,
-                            &all.bounds[at],
-                        )?,
-                    )
-                })?;
+                self.bind_if_sql(
+                    (class::RELATION, child.oid),
+                    0,
+                    child.class.relpartbound.as_deref(),
+                    |text| {
+                        let all = match known.take() {
+                            Some(all) => all,
+                            None => crate::ddl::partitions::partition::load_partitions(
+                                self.scope,
+                                &*self.scope.relation(table)?,
+                            )?,
+                        };
+                        let all: &redoubt_plan::Partitions = known.insert(all);
+                        let Some(at) = all.tables.iter().position(|one| one.oid == child.oid) else {
+                            return Ok(());
+                        };
+                        text.set(
+                            "relpartbound",
+                            crate::ddl::partitions::partition_bound::store_bound(
+                                self.scope,
+                                &all.key,
+                                &all.bounds[at],
+                            )?,
+                        )
+                    },
+                )?;
             }
         }
         Ok(())
     }
 
-    fn rules(&self) -> PgResult<()> {
+    fn bind_rules(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgRewrite>()? {
-            let path = if row.ev_type == '1' { Path::OwnSchema } else { Path::Catalog };
-            self.each_under(path, (class::REWRITE, row.oid), row.ev_class, Some(&row.ev_action), |text| {
-                if row.ev_type == '1' {
-                    let query =
-                        text.analyzed(|context| analyze_for_names(&parse_stored_query(text.sql)?, context))?;
-                    text.needs(references_of_query(&query))?;
-                    return text.set("ev_action", stored::store_view(&query, self.scope.catalog())?);
-                }
-                let table = self.scope.relation(row.ev_class)?;
-                let rule = text.analyzed(|context| Rule::read(&row, &table, context))?;
-                let texts = crate::ddl::views::rule::texts_of(self.scope, &rule, &table)?;
-                text.needs(rule.references(table.oid))?;
-                self.ddl.change::<PgRewrite>(index_oids::REWRITE_OID, row.oid, |row| {
-                    (row.ev_qual, row.ev_action) = texts
-                })
-            })?;
+            let path =
+                if row.ev_type == '1' { LegacySearchPath::OwnSchema } else { LegacySearchPath::Catalog };
+            self.bind_if_sql_with_path(
+                path,
+                (class::REWRITE, row.oid),
+                row.ev_class,
+                Some(&row.ev_action),
+                |text| {
+                    if row.ev_type == '1' {
+                        let query = text.analyze_with(|context| {
+                            analyze_for_names(&parse_stored_query(text.sql)?, context)
+                        })?;
+                        text.record_dependencies(references_of_query(&query))?;
+                        return text.set("ev_action", stored::serialize_view(&query, self.scope.catalog())?);
+                    }
+                    let table = self.scope.relation(row.ev_class)?;
+                    let rule = text.analyze_with(|context| Rule::read(&row, &table, context))?;
+                    let texts = crate::ddl::views::rule::texts_of(self.scope, &rule, &table)?;
+                    text.record_dependencies(rule.references(table.oid))?;
+                    self.ddl.change::<PgRewrite>(index_oids::REWRITE_OID, row.oid, |row| {
+                        (row.ev_qual, row.ev_action) = texts
+                    })
+                },
+            )?;
         }
         Ok(())
     }
 }
 
-impl Text<'_> {
-    fn analyzed<T>(&self, analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>) -> PgResult<T> {
-        analysis_under(self.binder.scope, self.path, analyze)
+impl SqlDefinition<'_> {
+    fn analyze_with<T>(&self, analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>) -> PgResult<T> {
+        with_analyze_context_in_path(self.binder.scope, self.path, analyze)
     }
 
-    fn over_table(&self, table: Oid) -> PgResult<Arc<str>> {
-        self.over(Some(&shape_of(&*self.binder.scope.relation(table)?)))
+    fn bind_for_table(&self, table: Oid) -> PgResult<Arc<str>> {
+        self.bind_expressions(Some(&shape_of(&*self.binder.scope.relation(table)?)))
     }
 
     /// Analyzes the definition's expressions against `shape` and returns their stored form.
-    fn over(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
+    fn bind_expressions(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
         let read = |sql: &Arc<str>| {
-            self.analyzed(|context| analyze_expression(&parse_expression(sql)?, Place::Other, shape, context))
+            self.analyze_with(|context| {
+                analyze_expression(&parse_expression(sql)?, ParseExprKind::Other, shape, context)
+            })
         };
-        self.stored(&split_expressions(self.sql).iter().map(read).collect::<PgResult<Vec<_>>>()?)
+        self.store_expressions(&split_expressions(self.sql).iter().map(read).collect::<PgResult<Vec<_>>>()?)
     }
 
-    fn stored(&self, exprs: &[Expr]) -> PgResult<Arc<str>> {
-        self.needs(exprs.iter().flat_map(|expr| redoubt_analyze::references_of_policy(expr, 0)).collect())?;
+    fn store_expressions(&self, exprs: &[Expr]) -> PgResult<Arc<str>> {
+        self.record_dependencies(
+            exprs.iter().flat_map(|expr| redoubt_analyze::references_of_policy(expr, 0)).collect(),
+        )?;
         let texts = exprs.iter().map(|expr| store_expression(self.binder.scope, expr));
         Ok(join_expressions(&texts.collect::<PgResult<Vec<_>>>()?).into())
     }
 
-    fn needs(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
+    fn record_dependencies(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
         if self.only_recorded {
             let known = self.binder.ddl.dependencies_of(self.holder)?;
             let is_new = |need: &ObjectAddress| {

@@ -8,8 +8,8 @@ mod results;
 
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    DeparseContext, RoutineBody, Rule, deparse_over_rows, deparse_query, domain_shape, references_of_policy,
-    references_of_query, stored,
+    DeparseContext, RoutineBody, Rule, deparse_query, deparse_with_row_params, domain_value_table,
+    references_of_policy, references_of_query, stored,
 };
 use redoubt_catalog::ddl::{ObjectAddress, PG_CATALOG, class};
 use redoubt_catalog::rows::*;
@@ -22,7 +22,10 @@ use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::{is_stored_tree, parse_expression};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::{Flag, Parameter};
-use redoubt_statement::stored_text::{analysis_under, canonical, printing, read_over, read_query, shape_of};
+use redoubt_statement::stored_text::{
+    canonical_env, canonical_sql, read_query, read_standalone_expression, shape_of,
+    with_analyze_context_in_path,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
@@ -33,7 +36,7 @@ const PATH: &[Oid] = &[PG_CATALOG];
 
 /// The catalogs that contain definitions. Each entry has the catalog, the object class of its first column, and the
 /// column with the table's OID.
-const HOLDERS: &[(Oid, Oid, Option<&str>)] = &[
+const DEFINITION_CATALOGS: &[(Oid, Oid, Option<&str>)] = &[
     (class::PROC, class::PROC, None),
     (class::TYPE, class::TYPE, None),
     (class::ATTRDEF, class::ATTRDEF, Some("adrelid")),
@@ -57,7 +60,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
     let mut blockers = upgrade.convert_rows(scope.store())?;
     blockers.extend(results::blockers(&scope, upgrade)?);
     let mut before = BTreeMap::new();
-    for holder in holders(&scope, |holder| holder.is_affected(upgrade))? {
+    for holder in scan_definition_rows(&scope, |holder| holder.is_affected(upgrade))? {
         match holder.read(&scope, upgrade) {
             Ok(meaning) => _ = before.insert(holder.object, (holder, meaning)),
             Err(error) => blockers.push(holder.blocker(&scope, error.message())?),
@@ -66,7 +69,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
     for (holder, meaning) in before.values() {
         scope.store().update(holder.catalog, holder.id, &holder.row, &meaning.as_sql)?;
     }
-    blockers.extend(upgrade.apply_facts(scope.store())?);
+    blockers.extend(upgrade.apply_initial_data(scope.store())?);
     blockers.extend(removed_settings(&scope)?);
     for is_bound in [false, true] {
         if before.is_empty() || is_bound && !blockers.is_empty() {
@@ -75,7 +78,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
         if is_bound {
             crate::ddl::bind_texts(tx, FIRST_NORMAL_OID)?;
         }
-        for holder in holders(&scope, |holder| {
+        for holder in scan_definition_rows(&scope, |holder| {
             !is_built_in(holder.object.object) && before.contains_key(&holder.object)
         })? {
             let reason = match holder.read(&scope, upgrade) {
@@ -94,7 +97,9 @@ fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     let mut blockers = Vec::new();
     for row in scope.catalog().scan::<PgProc>()? {
         for (name, _) in row.proconfig.iter().flatten().filter_map(|setting| setting.split_once('=')) {
-            if !name.contains('.') && Parameter::by_name(name).is_none_or(|found| found.is(Flag::NoReset)) {
+            if !name.contains('.')
+                && Parameter::by_name(name).is_none_or(|found| found.has_flag(Flag::NoReset))
+            {
                 let function =
                     scope.catalog().describe_object(ObjectAddress::new(class::PROC, row.oid), PATH)?;
                 blockers.push(format!(
@@ -107,7 +112,7 @@ fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
 }
 
 /// A catalog row that contains stored definitions.
-struct Holder {
+struct DefinitionRow {
     catalog: &'static SystemCatalog,
     id: RowId,
     row: Vec<Datum>,
@@ -117,7 +122,7 @@ struct Holder {
 
 /// A summary of a catalog row's definitions, for comparing them before and after the upgrade.
 #[derive(Default)]
-struct Meaning {
+struct DefinitionSummary {
     /// The catalog row, with its definitions deparsed to SQL.
     as_sql: Vec<Datum>,
     references: BTreeSet<ObjectAddress>,
@@ -127,22 +132,27 @@ struct Meaning {
     results: Vec<(Arc<str>, Oid)>,
 }
 
-fn holders(scope: &StatementScope<'_>, is_wanted: impl Fn(&Holder) -> bool) -> PgResult<Vec<Holder>> {
+fn scan_definition_rows(
+    scope: &StatementScope<'_>,
+    is_wanted: impl Fn(&DefinitionRow) -> bool,
+) -> PgResult<Vec<DefinitionRow>> {
     let mut found = Vec::new();
-    for (catalog, class, table) in HOLDERS {
+    for (catalog, class, table) in DEFINITION_CATALOGS {
         let catalog = system_catalog(*catalog).ok_or_else(|| PgError::internal("unknown catalog"))?;
         let table = table.map(|name| catalog.column(name));
         scope.store().scan(catalog, &mut |id, row| {
             let (object, table) =
                 (ObjectAddress::new(*class, row[0].as_oid()?), table.map_or(Ok(0), |at| row[at].as_oid())?);
-            found.extend(Some(Holder { catalog, id, row: row.to_vec(), object, table }).filter(&is_wanted));
+            found.extend(
+                Some(DefinitionRow { catalog, id, row: row.to_vec(), object, table }).filter(&is_wanted),
+            );
             Ok(())
         })?;
     }
     Ok(found)
 }
 
-impl Holder {
+impl DefinitionRow {
     /// Returns the row's definitions, each with the name of its column.
     fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.catalog.columns.columns.iter().zip(&self.row).filter_map(|((name, type_oid), value)| match value
@@ -154,9 +164,9 @@ impl Holder {
 
     fn is_affected(&self, upgrade: &MajorUpgrade) -> bool {
         self.texts().filter(|(_, text)| is_stored_tree(text)).any(|(_, text)| {
-            stored::objects_in(text)
+            stored::referenced_objects(text)
                 .chain([ObjectAddress::relation(self.table)])
-                .any(|object| upgrade.changes(object))
+                .any(|object| upgrade.changes_object(object))
         })
     }
 
@@ -167,9 +177,11 @@ impl Holder {
         Ok(format!("{}: {reason}", scope.catalog().describe_object(object, PATH)?))
     }
 
-    fn read(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Meaning> {
-        let (env, mut meaning) =
-            (printing(scope), Meaning { as_sql: self.row.clone(), ..Meaning::default() });
+    fn read(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<DefinitionSummary> {
+        let (env, mut meaning) = (
+            canonical_env(scope),
+            DefinitionSummary { as_sql: self.row.clone(), ..DefinitionSummary::default() },
+        );
         let printer = || DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
         for (column, text) in self.texts() {
             let sql = match column {
@@ -177,11 +189,13 @@ impl Holder {
                 "ev_action" => self.read_rule(scope, printer(), &mut meaning)?,
                 "prosqlbody" => {
                     let row = PgProc::from_datums(&self.row)?;
-                    let Some(body) = analysis_under(scope, PATH, |context| RoutineBody::read(&row, context))?
+                    let Some(body) = with_analyze_context_in_path(scope, PATH, |context| {
+                        RoutineBody::read(&row, context)
+                    })?
                     else {
                         continue;
                     };
-                    if upgrade.changes(ObjectAddress::type_(row.prorettype))
+                    if upgrade.changes_object(ObjectAddress::type_(row.prorettype))
                         && body.statements.last().is_some_and(|(query, _)| query.target_list.len() > 1)
                     {
                         return Err(PgError::new(
@@ -202,14 +216,14 @@ impl Holder {
                         PATH,
                     )?;
                     meaning.references.extend(references_of_policy(&expr, 0));
-                    deparse_over_rows(&expr, ROWS, printer())?
+                    deparse_with_row_params(&expr, ROWS, printer())?
                 }
                 _ => self.read_expressions(scope, text, &mut meaning)?,
             };
             meaning.as_sql[self.catalog.column(column)] = Datum::text(sql);
         }
         for used in meaning.references.iter().filter(|used| used.class == class::RELATION && used.sub > 0) {
-            if upgrade.changes(ObjectAddress::relation(used.object)) {
+            if upgrade.changes_object(ObjectAddress::relation(used.object)) {
                 let relation = scope.relation(used.object)?;
                 let column = relation.desc.attrs.get(used.sub as usize - 1);
                 meaning.columns.extend(column.map(|column| (used.object, column.name.clone())));
@@ -222,7 +236,7 @@ impl Holder {
         &self,
         scope: &StatementScope<'_>,
         printer: DeparseContext<'_>,
-        meaning: &mut Meaning,
+        meaning: &mut DefinitionSummary,
     ) -> PgResult<String> {
         let (row, table) = (PgRewrite::from_datums(&self.row)?, scope.relation(self.table)?);
         if row.ev_type == '1' {
@@ -237,7 +251,7 @@ impl Holder {
             meaning.references.extend(references_of_query(&query));
             return deparse_query(&query, Some(&names), printer);
         }
-        let rule = analysis_under(scope, PATH, |context| Rule::read(&row, &table, context))?;
+        let rule = with_analyze_context_in_path(scope, PATH, |context| Rule::read(&row, &table, context))?;
         meaning.references.extend(rule.references(table.oid));
         let (condition, actions) = printer.rule_parts(&rule, &table)?;
         if let Some(condition) = condition {
@@ -250,28 +264,28 @@ impl Holder {
         &self,
         scope: &StatementScope<'_>,
         text: &str,
-        meaning: &mut Meaning,
+        meaning: &mut DefinitionSummary,
     ) -> PgResult<String> {
         let catalog = scope.catalog();
         let shape = match (self.table, self.object.class) {
             (0, class::CONSTRAINT) => {
-                let domain = catalog.type_must(PgConstraint::from_datums(&self.row)?.contypid)?;
-                Some(domain_shape(&domain.row, &catalog)?)
+                let domain = catalog.require_type(PgConstraint::from_datums(&self.row)?.contypid)?;
+                Some(domain_value_table(&domain.row, &catalog)?)
             }
             (0, _) => None,
             (table, _) => Some(shape_of(&*scope.relation(table)?)),
         };
         let mut printed = Vec::new();
         for text in split_expressions(text) {
-            let expr: Expr = read_over(scope, &text, shape.as_ref())?;
+            let expr: Expr = read_standalone_expression(scope, &text, shape.as_ref())?;
             meaning.references.extend(references_of_policy(&expr, self.table));
-            printed.push(canonical(scope, &expr, shape.as_ref())?);
+            printed.push(canonical_sql(scope, &expr, shape.as_ref())?);
         }
         Ok(join_expressions(&printed))
     }
 }
 
-impl Meaning {
+impl DefinitionSummary {
     /// Describes how `now` differs from this summary, or returns `None` if it does not.
     fn difference(
         &self,

@@ -6,10 +6,10 @@ use redoubt_catalog::rows::{PgClass, PgPartitionedTable, PgRewrite};
 use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
-use redoubt_plan::CatalogFacts;
-use redoubt_plan::partition::{FORMAT_4_HASH, HASHES_OF_JSONB};
+use redoubt_plan::CatalogReader;
+use redoubt_plan::partition::{FORMAT_4_HASH, JSONB_HASH_FUNCTIONS};
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
-use redoubt_statement::older_formats::{Migration, type_holds};
+use redoubt_statement::older_formats::{Migration, type_contains};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::stored_text::read_query;
@@ -78,7 +78,7 @@ fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
             '1' => read_query(&scope, &*scope.relation(rule.ev_class)?)?.target_list,
             _ => Vec::new(),
         };
-        let text = stored::in_envelope(&rule.ev_action, &targets);
+        let text = stored::wrap_in_envelope(&rule.ev_action, &targets);
         if text != rule.ev_action {
             Ddl::new(scope.store(), &scope.path).change::<PgRewrite>(
                 index_oids::REWRITE_OID,
@@ -128,12 +128,12 @@ fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize, Oid)>> {
     let scope = StatementScope::current(tx)?;
     let (catalog, env, mut found) = (scope.catalog(), scope.env(), Vec::new());
-    let facts = CatalogFacts { view: catalog, env: &env, path: &scope.path, host: &scope };
+    let facts = CatalogReader { view: catalog, env: &env, path: &scope.path, host: &scope };
     for (at, column) in facts.partition_key(&*scope.relation(table)?)?.columns.iter().enumerate() {
         if let Some((_, function)) =
             redoubt_plan::PlanCatalog::extended_hash(&facts, column.family, column.class_type)?
-            && catalog.proc_by_oid(function)?.is_some_and(|row| HASHES_OF_JSONB.contains(&&*row.prosrc))
-            && type_holds(&scope, column.type_oid, types::JSONB)?
+            && catalog.proc_by_oid(function)?.is_some_and(|row| JSONB_HASH_FUNCTIONS.contains(&&*row.prosrc))
+            && type_contains(&scope, column.type_oid, types::JSONB)?
         {
             found.push((at, column.class_type));
         }
@@ -146,7 +146,7 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     let scope = StatementScope::current(tx)?;
     let schema = match scope.catalog().namespace_by_name(SCHEMA)? {
         Some(found) if scope.catalog().is_superuser(found.nspowner)? => found.oid,
-        _ => Ddl::new(scope.store(), &scope.path).create_schema(SCHEMA, tx.facts.user_oid(), false)?,
+        _ => Ddl::new(scope.store(), &scope.path).create_schema(SCHEMA, tx.session_info.user_oid(), false)?,
     };
     let unknown = || PgError::internal(format!("type {class_type} has no hash of format 4"));
     let name = &redoubt_functions::builtin_type(class_type).ok_or_else(unknown)?.name;
@@ -172,7 +172,7 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
         let StatementKind::Utility(utility) = statement.kind else { return Err(unknown()) };
         match &*utility {
             UtilityStatement::CreateFunction(create) => crate::ddl::create_function(tx, create)?,
-            UtilityStatement::Ordering(create) => crate::ddl::define_ordering(tx, create)?,
+            UtilityStatement::CollationOrOpclass(create) => crate::ddl::define_ordering(tx, create)?,
             _ => return Err(unknown()),
         }
     }

@@ -6,17 +6,18 @@
 //! rows are inserted in the query's order, as by INSERT. The stored rows and each of the four sorts use up to
 //! `work_mem` before spilling to temporary files.
 
-use crate::ddl::tables::create_table_as::fill_from;
+use crate::ddl::tables::create_table_as::fill_from_plan;
 use redoubt_access::{Direction, FetchBuf, Heap, HeapScan, Tid, deform, form_tuple};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_refreshed_row};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_refresh_insert};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{
-    Changes, ExecContext, ExternalSort, Feed, Relations, RowSource, Sortable, TupleStore, Work,
+    BulkInsert, ChangeCounts, ExecContext, ExternalSort, Relations, RowSource, Sortable, TupleStore,
+    WorkLimits,
 };
 use redoubt_functions::{Datum, RecordValue, TupleDesc, interrupts, io, types};
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::Planned;
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{Isolation, LockWait, Txn};
@@ -31,22 +32,26 @@ pub(super) struct NewRows {
 }
 
 /// The rows to insert into and delete from a view.
-pub(super) struct Difference {
+pub(super) struct RefreshDiff {
     rows: TupleStore,
     /// The view's rows to delete, sorted by TID.
-    gone: Sort,
+    removed: Sort,
     /// The entries of `rows` to insert, sorted by row number.
     added: Sort,
 }
 
 impl NewRows {
     /// Runs the view's query and collects its rows.
-    pub(super) fn of(tx: Transaction<'_>, view: &Relation, planned: &Planned) -> PgResult<NewRows> {
+    pub(super) fn from_query(
+        tx: Transaction<'_>,
+        view: &Relation,
+        planned: &PlannedStatement,
+    ) -> PgResult<NewRows> {
         let work = StatementScope::current(tx)?.storage().work;
         let (mut rows, mut by_digest) = (TupleStore::new(&work, view.desc.len()), Sort::by_digest(&work));
         let (mut place, mut tuple) = (0, Vec::new());
-        fill_from(tx, view.oid, planned, &[], None, None, &mut |row| {
-            by_digest.push(Entry::of(&view.desc, row, place, &mut tuple)?)?;
+        fill_from_plan(tx, view.oid, planned, &[], None, None, &mut |row| {
+            by_digest.push(Entry::from_row(&view.desc, row, place, &mut tuple)?)?;
             place += 1;
             rows.push_result(&work, row.iter().cloned())
         })?;
@@ -58,31 +63,31 @@ impl NewRows {
     /// # Errors
     /// `21000` if two new rows are identical and have no NULLs, `40001` if the transaction sees outdated rows of the
     /// view.
-    pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<Difference> {
+    pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<RefreshDiff> {
         let NewRows { mut rows, by_digest: mut new } = self;
         let scope = StatementScope::current(tx)?;
         let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work);
-        let (mut gone, mut added) = (Sort::by_place(&work), Sort::by_place(&work));
+        let (mut removed, mut added) = (Sort::by_position(&work), Sort::by_position(&work));
         let duplicate = redoubt_buffer::blocking(|| {
             let mut old = Sort::by_digest(&work);
             // Replace the rows that this transaction cannot see, or its own later queries would miss them.
             let may_stay =
                 tx.txn().isolation() == Isolation::ReadCommitted || sees_latest_rows(&heap, tx.txn())?;
-            add_old_rows(&heap, tx.txn(), &view.desc, if may_stay { &mut old } else { &mut gone })?;
-            merge(&mut old, &mut new, &mut gone, &mut added)
+            add_old_rows(&heap, tx.txn(), &view.desc, if may_stay { &mut old } else { &mut removed })?;
+            merge(&mut old, &mut new, &mut removed, &mut added)
         })?;
         match duplicate {
             Some(place) => Err(duplicate_row(&scope, view, rows.row(place as usize)?)?),
-            None => Ok(Difference { rows, gone, added }),
+            None => Ok(RefreshDiff { rows, removed, added }),
         }
     }
 }
 
-impl Difference {
+impl RefreshDiff {
     /// Applies the changes to the view. Deletions come first, because they free the keys of changed rows.
     pub(super) fn apply(mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let txn = tx.txn();
-        self.delete_gone(tx, view)?;
+        self.delete_removed(tx, view)?;
         txn.advance_command()?;
         if !self.added.is_empty {
             self.added.finish()?;
@@ -91,14 +96,14 @@ impl Difference {
         txn.advance_command().map(drop)
     }
 
-    fn delete_gone(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+    fn delete_removed(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let scope = StatementScope::current(tx)?;
         let (heap, mut fetched, mut row) = (scope.open(view.oid)?.heap, FetchBuf::default(), Vec::new());
-        self.gone.finish()?;
-        while let Some(entry) = self.gone.next()? {
-            let tid = tid_at(entry.place);
+        self.removed.finish()?;
+        while let Some(entry) = self.removed.next()? {
+            let tid = decode_tid(entry.position);
             heap.delete(tx.txn(), tid, LockWait::Block)?;
-            tx.count_changes(view.oid, Changes::deleted(1));
+            tx.count_changes(view.oid, ChangeCounts::deleted(1));
             if scope.logs_rows_of(view.oid)? && heap.fetch_any(tid, &mut fetched)? {
                 row.clear();
                 deform(fetched.tuple(), &view.desc, view.desc.len(), &mut row)?;
@@ -113,7 +118,7 @@ impl Difference {
         let env = scope.env();
         let params = Params::fixed(view.desc.attrs.iter().map(|column| column.type_oid).collect());
         let analysis = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        let (query, settings) = (analyze_refreshed_row(view, analysis)?, tx.planner_settings());
+        let (query, settings) = (analyze_refresh_insert(view, analysis)?, tx.planner_settings());
         let plan =
             tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy(query, None, context))?;
         let plan = Arc::new(plan);
@@ -123,28 +128,28 @@ impl Difference {
         tx.lock_tables(&scope, &plan)?;
         let storage = scope.storage();
         let context = ExecContext { env: &env, storage: &storage };
-        let feed = Feed::new(plan.clone(), (0..view.desc.len()).collect())?;
-        let mut statement = tx.start_new(&plan, &[], Owner::Inner);
-        statement.lend(|execution| feed.run(execution, &context, self))?;
+        let feed = BulkInsert::new(plan.clone(), (0..view.desc.len()).collect())?;
+        let mut statement = tx.start_new(&plan, &[], StatementOwner::Nested);
+        statement.with_execution(|execution| feed.run(execution, &context, self))?;
         statement.finish(&scope).map(drop)
     }
 }
 
-impl RowSource for Difference {
+impl RowSource for RefreshDiff {
     fn reads_earlier_rows(&self) -> bool {
         false
     }
 
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
         let Some(entry) = self.added.next()? else { return Ok(None) };
-        params.extend_from_slice(self.rows.row(entry.place as usize)?);
-        Ok(Some(entry.place))
+        params.extend_from_slice(self.rows.row(entry.position as usize)?);
+        Ok(Some(entry.position))
     }
 
     /// Does nothing, because a query's rows have no line numbers for an error to report.
-    fn blame(&mut self, _: u64) {}
+    fn set_error_line(&mut self, _: u64) {}
 
-    fn all_stored(&mut self) {}
+    fn on_all_rows_stored(&mut self) {}
 }
 
 /// Adds the view's current rows to a sort. The view's lock blocks writers, so the latest snapshot sees all its live
@@ -155,7 +160,7 @@ fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Sort) 
     while let Some((tid, found)) = scan.next(Direction::Forward)? {
         row.clear();
         deform(found, desc, desc.len(), &mut row)?;
-        sort.push(Entry::of(desc, &row, place_of(tid), &mut tuple)?)?;
+        sort.push(Entry::from_row(desc, &row, encode_tid(tid), &mut tuple)?)?;
     }
     Ok(())
 }
@@ -170,7 +175,7 @@ fn merge(old: &mut Sort, new: &mut Sort, gone: &mut Sort, added: &mut Sort) -> P
         if let Some(first) =
             before.replace(entry).filter(|first| first.digest == entry.digest && !entry.has_null)
         {
-            duplicate = Some(duplicate.map_or(first.place, |known| known.min(first.place)));
+            duplicate = Some(duplicate.map_or(first.position, |known| known.min(first.position)));
         }
         while let Some(unpaired) = next_old.filter(|other| other.digest < entry.digest) {
             gone.push(unpaired)?;
@@ -224,12 +229,12 @@ fn sees_latest_rows(heap: &Arc<Heap>, txn: &Txn) -> PgResult<bool> {
     }
 }
 
-fn place_of(tid: Tid) -> u64 {
+fn encode_tid(tid: Tid) -> u64 {
     u64::from(tid.block) << u16::BITS | u64::from(tid.slot)
 }
 
-fn tid_at(place: u64) -> Tid {
-    Tid::new((place >> u16::BITS) as u32, place as u16)
+fn decode_tid(position: u64) -> Tid {
+    Tid::new((position >> u16::BITS) as u32, position as u16)
 }
 
 /// The sort entry for one row.
@@ -237,14 +242,18 @@ fn tid_at(place: u64) -> Tid {
 struct Entry {
     digest: [u8; 32],
     /// The encoded TID of an old row, or the row number of a new one.
-    place: u64,
+    position: u64,
     has_null: bool,
 }
 
 impl Entry {
-    fn of(desc: &TupleDesc, row: &[Datum], place: u64, tuple: &mut Vec<u8>) -> PgResult<Entry> {
+    fn from_row(desc: &TupleDesc, row: &[Datum], position: u64, tuple: &mut Vec<u8>) -> PgResult<Entry> {
         form_tuple(desc, row, tuple)?;
-        Ok(Entry { digest: Sha256::digest(&tuple).into(), place, has_null: row.iter().any(Datum::is_null) })
+        Ok(Entry {
+            digest: Sha256::digest(&tuple).into(),
+            position,
+            has_null: row.iter().any(Datum::is_null),
+        })
     }
 }
 
@@ -253,7 +262,7 @@ impl Sortable for Entry {
 
     fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
         out.extend(self.digest);
-        out.extend(self.place.to_le_bytes());
+        out.extend(self.position.to_le_bytes());
         out.push(u8::from(self.has_null));
         Ok(())
     }
@@ -262,7 +271,7 @@ impl Sortable for Entry {
         let damaged = || PgError::new(code::DATA_CORRUPTED, "a row's digest in a temporary file is damaged");
         let (digest, rest) = bytes.split_first_chunk().ok_or_else(damaged)?;
         let (place, has_null) = rest.split_first_chunk().ok_or_else(damaged)?;
-        Ok(Entry { digest: *digest, place: u64::from_le_bytes(*place), has_null: has_null != [0] })
+        Ok(Entry { digest: *digest, position: u64::from_le_bytes(*place), has_null: has_null != [0] })
     }
 
     fn bytes(&self) -> usize {
@@ -278,17 +287,17 @@ struct Sort {
 }
 
 impl Sort {
-    fn by_digest(work: &Work) -> Sort {
-        Sort::new(work, |a, b| Ok((&a.digest, a.place).cmp(&(&b.digest, b.place))))
+    fn by_digest(work: &WorkLimits) -> Sort {
+        Sort::new(work, |a, b| Ok((&a.digest, a.position).cmp(&(&b.digest, b.position))))
     }
 
-    fn by_place(work: &Work) -> Sort {
-        Sort::new(work, |a, b| Ok(a.place.cmp(&b.place)))
+    fn by_position(work: &WorkLimits) -> Sort {
+        Sort::new(work, |a, b| Ok(a.position.cmp(&b.position)))
     }
 
-    fn new(work: &Work, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
+    fn new(work: &WorkLimits, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
         // The query did not request these sorts, so apply the temporary file limit for stored results.
-        let work = &Work { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
+        let work = &WorkLimits { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
         Sort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 

@@ -4,27 +4,27 @@
 use super::concurrent_refresh::NewRows;
 use super::view::{lock_referenced, uses_temporary};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
-use crate::ddl::place_for_relation;
-use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
+use crate::ddl::relation_creation_target;
+use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::create_table_as::{ExplainCapture, fill_from_plan, new_columns, skip_if_exists};
 use crate::ddl::tables::rewrite::{evaluate, rebuild_indexes};
-use crate::ddl::tables::row_check::qualified;
+use crate::ddl::tables::row_check::qualified_table_name;
 use crate::ddl::tables::storage_options::table_options;
-use crate::ddl::tables::truncate::{check_storage_not_in_use, empty};
+use crate::ddl::tables::truncate::{check_storage_not_in_use, truncate_storage};
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{Params, analyze_statement, references_of, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{Changes, Relations};
+use redoubt_exec::{ChangeCounts, Relations};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_expression, store_view, with_analysis};
+use redoubt_statement::stored_text::{read_expression, store_view, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{LockMode, Write};
+use redoubt_txn::{LockMode, WriteTarget};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -32,11 +32,11 @@ use std::sync::Arc;
 pub(crate) fn create_materialized_view(
     tx: Transaction<'_>,
     create: &CreateTableAs,
-    explained: Option<&mut Explained>,
+    explained: Option<&mut ExplainCapture>,
 ) -> PgResult<String> {
     const TAG: &str = "CREATE MATERIALIZED VIEW";
     let into = &create.into;
-    if relation_is_there(tx, create)? {
+    if skip_if_exists(tx, create)? {
         return Ok(TAG.into());
     }
     let CreateTableAsSource::Query(raw) = &create.source else {
@@ -45,7 +45,7 @@ pub(crate) fn create_materialized_view(
     let dml = DmlStatement::Select(raw.clone());
     let query: Query = loop {
         let scope = StatementScope::current(tx)?;
-        let analyze = || with_analysis(&scope, |context| analyze_statement(&dml, context));
+        let analyze = || with_analyze_context(&scope, |context| analyze_statement(&dml, context));
         let Some((query, _)) = scope.analyze_unlocked(analyze)? else { continue };
         if !lock_referenced(&scope, &references_of_query(&query))? {
             break query;
@@ -62,17 +62,18 @@ pub(crate) fn create_materialized_view(
     let columns =
         new_columns(&into.columns, shown.iter().map(|entry| (entry.name.clone(), entry.expr.ty())))?;
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
-    let place = place_for_relation(&scope, &into.name, into.persistence)?;
-    let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.facts.user_oid());
+    let place = relation_creation_target(&scope, &into.name, into.persistence)?;
+    let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.session_info.user_oid());
     relation.columns = columns;
-    relation.method = crate::ddl::indexes::access_method::for_table(&scope, into.access_method.as_ref())?;
+    relation.method =
+        crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
     let text = store_view(&scope, &query, &names)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let view = ddl.create_relation(&relation)?;
-    crate::ddl::tables::toast::settle(tx, view, &into.options, false)?;
-    crate::ddl::databases::tablespace::place(tx, view, create.into.tablespace.as_ref())?;
+    crate::ddl::tables::toast::sync_toast_table(tx, view, &into.options, false)?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, view, create.into.tablespace.as_ref())?;
     ddl.set_view_query(view, &text, &references)?;
     drop(scope);
     if !create.with_data {
@@ -104,11 +105,11 @@ pub fn refresh_materialized_view(
     drop(scope);
     if concurrently {
         check_concurrent_refresh(tx, &view, with_data)?;
-        return tx.as_owner_of(view.oid, || write_changes(tx, &view));
+        return tx.as_owner_of(view.oid, || refresh_concurrently(tx, &view));
     }
     set_populated(tx, view.oid, with_data)?;
     if !with_data {
-        return empty(tx, view.oid);
+        return truncate_storage(tx, view.oid);
     }
     refill(tx, view.oid, false, None).map(|_| ())
 }
@@ -120,22 +121,22 @@ fn refill(
     tx: Transaction<'_>,
     view: Oid,
     logs_rows: bool,
-    explained: Option<&mut Explained>,
+    explained: Option<&mut ExplainCapture>,
 ) -> PgResult<u64> {
     tx.as_owner_of(view, || {
-        let relation = current(tx, view)?;
+        let relation = load_relation(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
         let (old, heap) = (scope.open(view)?, scope.new_heap_for(view)?);
-        let _reuse = redoubt_access::compression::Reuse::begin();
+        let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
         let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
-        let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
+        let rows = fill_from_plan(tx, view, &planned, &[], None, explained, &mut |row| {
             buffer.push(&relation.desc, row)?;
             if logs_rows { scope.log_row(view, None, Some(row)) } else { Ok(()) }
         })?;
         buffer.flush()?;
-        tx.count_changes(view, Changes::inserted(rows));
-        tx.txn().note_write(relation.table_id(), Write::Table)?;
+        tx.count_changes(view, ChangeCounts::inserted(rows));
+        tx.txn().record_serializable_write(relation.table_id(), WriteTarget::Table)?;
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).adopt_storage(view, heap.node())?;
         rebuild_indexes(tx, view)?;
@@ -154,22 +155,23 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
             "CONCURRENTLY and WITH NO DATA options cannot be used together",
         ));
     }
-    if has_key(tx, view)? {
+    if has_usable_unique_index(tx, view)? {
         return Ok(());
     }
-    let message = format!("cannot refresh materialized view \"{}\" concurrently", qualified(tx, view)?);
+    let message =
+        format!("cannot refresh materialized view \"{}\" concurrently", qualified_table_name(tx, view)?);
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."))
 }
 
 /// Refreshes a view by deleting obsolete rows and inserting new ones, so that readers are not blocked.
-fn write_changes(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+fn refresh_concurrently(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query's functions may read the view, so leave it unchanged until the query has finished.
-    let new_rows = NewRows::of(tx, view, &plan_of_view(tx, view)?)?;
+    let new_rows = NewRows::from_query(tx, view, &plan_of_view(tx, view)?)?;
     // Reload the view, because the query may have dropped its unique index.
-    let view = current(tx, view.oid)?;
+    let view = load_relation(tx, view.oid)?;
     let difference = new_rows.compare_with(tx, &view)?;
-    if !has_key(tx, &view)? {
+    if !has_usable_unique_index(tx, &view)? {
         let name = Behavior::LostRefreshKeyNamesView.choose(format!(" \"{}\"", view.name), String::new());
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -179,7 +181,7 @@ fn write_changes(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     redoubt_buffer::blocking(|| difference.apply(tx, &view))
 }
 
-fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
+fn has_usable_unique_index(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
     let indexes = StatementScope::current(tx)?.catalog().indexes_of(view)?;
     for index in indexes
         .iter()
@@ -207,7 +209,7 @@ fn is_always_true(scope: &StatementScope<'_>, predicate: &Expr) -> PgResult<bool
     }
 }
 
-fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {
+fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<PlannedStatement> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
     tx.plan(&dml, &Params::fixed(Vec::new()))
 }

@@ -2,7 +2,7 @@
 
 use super::view::lock_referenced;
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::tables::row_check::{qualified, query_latest};
+use crate::ddl::tables::row_check::{qualified_table_name, query_latest};
 use redoubt_analyze::query::{CommandType, TargetEntry};
 use redoubt_analyze::{DeparseContext, Rule};
 use redoubt_catalog::Relation;
@@ -12,9 +12,9 @@ use redoubt_catalog::rows::PgRewrite;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
-use redoubt_statement::object_names::not_for;
+use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{printing, store_view, with_analysis};
+use redoubt_statement::stored_text::{canonical_env, store_view, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     let table = lock_table(tx, &create.relation)?;
     let (scope, rule, references) = loop {
         let scope = StatementScope::current(tx)?;
-        let analyze = || with_analysis(&scope, |context| Rule::analyze(create, &table, context));
+        let analyze = || with_analyze_context(&scope, |context| Rule::analyze(create, &table, context));
         let Some(rule) = scope.analyze_unlocked(analyze)? else { continue };
         let references = rule.references(table.oid);
         if !lock_referenced(&scope, &references)? {
@@ -61,7 +61,7 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     ddl.change(index::REWRITE_OID, old.oid, |new| {
         *new = PgRewrite { oid: old.oid, ev_enabled: old.ev_enabled, ..row }
     })?;
-    ddl.forget_dependencies(address, Some(DependencyKind::Normal), None)?;
+    ddl.delete_dependencies(address, Some(DependencyKind::Normal), None)?;
     ddl.record_dependencies(address, &references, DependencyKind::Normal)
 }
 
@@ -71,9 +71,9 @@ pub(crate) fn texts_of(
     rule: &Rule,
     table: &Relation,
 ) -> PgResult<(Arc<str>, Arc<str>)> {
-    let env = printing(scope);
+    let env = canonical_env(scope);
     DeparseContext { catalog: scope.catalog(), env: &env, path: env.path, pretty: false }
-        .rule_texts(rule, table)
+        .serialize_rule(rule, table)
 }
 
 pub(crate) fn find(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
@@ -85,10 +85,10 @@ pub(crate) fn rename(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgR
     let table = lock_table(tx, crate::ddl::tables::policy::table_name(target)?)?;
     let rule = rule_named(&table, target.name.last().as_str())?;
     if rule_named(&table, name).is_ok() {
-        return Err(duplicate(&table, name));
+        return Err(duplicate_rule_error(&table, name));
     }
     if rule.ev_type == ON_SELECT {
-        return Err(invalid("renaming an ON SELECT rule is not allowed".into()));
+        return Err(invalid_definition("renaming an ON SELECT rule is not allowed".into()));
     }
     check_name(&table, name)?;
     change(tx, rule.oid, |row| row.rulename = name.into())
@@ -107,10 +107,10 @@ fn lock_table(tx: Transaction<'_>, name: &redoubt_sql::tree::ObjectName) -> PgRe
     let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
     match table.kind {
         'r' | 'p' | 'v' => check_owner(&StatementScope::current(tx)?, &table).map(|()| table),
-        'm' => Err(refusal("rules on materialized views are not supported")),
+        'm' => Err(not_supported_error("rules on materialized views are not supported")),
         kind => {
             let message = format!("relation \"{}\" cannot have rules", table.name);
-            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(kind)))
+            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(kind)))
         }
     }
 }
@@ -126,9 +126,12 @@ fn rule_named<'t>(table: &'t Relation, name: &str) -> PgResult<&'t PgRewrite> {
 
 fn check_name(table: &Relation, name: &str) -> PgResult<()> {
     if name == RETURN_RULE {
-        return Err(invalid(format!("non-view rule for \"{}\" must not be named \"{name}\"", table.name)));
+        return Err(invalid_definition(format!(
+            "non-view rule for \"{}\" must not be named \"{name}\"",
+            table.name
+        )));
     }
-    if rule_named(table, name).is_ok() { Err(duplicate(table, name)) } else { Ok(()) }
+    if rule_named(table, name).is_ok() { Err(duplicate_rule_error(table, name)) } else { Ok(()) }
 }
 
 fn check_returning(
@@ -139,16 +142,16 @@ fn check_returning(
 ) -> PgResult<()> {
     let mut lists = rule.queries().map(|query| &query.returning).filter(|list| !list.is_empty());
     let Some(list) = lists.next() else { return Ok(()) };
-    Err(refusal(match () {
+    Err(not_supported_error(match () {
         () if create.condition.is_some() => "RETURNING lists are not supported in conditional rules",
         () if !create.instead => "RETURNING lists are not supported in non-INSTEAD rules",
         () if lists.next().is_some() => "cannot have multiple RETURNING lists in a rule",
-        () => return check_row(scope, list, table, false),
+        () => return check_result_list(scope, list, table, false),
     }))
 }
 
 /// Checks that a target list matches the relation's row type.
-fn check_row(
+fn check_result_list(
     scope: &StatementScope<'_>,
     list: &[TargetEntry],
     table: &Relation,
@@ -160,15 +163,17 @@ fn check_row(
     };
     let mut columns = table.desc.attrs.iter();
     for (entry, number) in list.iter().filter(|entry| !entry.junk).zip(1..) {
-        let column = columns.next().ok_or_else(|| invalid(format!("{whole} has too many entries")))?;
+        let column =
+            columns.next().ok_or_else(|| invalid_definition(format!("{whole} has too many entries")))?;
         if column.dropped {
-            return Err(refusal(match selects {
+            return Err(not_supported_error(match selects {
                 true => "cannot convert relation containing dropped columns to view",
                 false => "cannot create a RETURNING list for a relation containing dropped columns",
             }));
         }
-        let differs =
-            |what| invalid(format!("{one} {number} has different {what} from column \"{}\"", column.name));
+        let differs = |what| {
+            invalid_definition(format!("{one} {number} has different {what} from column \"{}\"", column.name))
+        };
         if selects && entry.name != column.name {
             return Err(differs("column name").detail(format!("{short} is named \"{}\".", entry.name)));
         }
@@ -182,7 +187,7 @@ fn check_row(
             return Err(differs(if same_type { "size" } else { "type" }).detail(detail));
         }
     }
-    columns.next().map_or(Ok(()), |_| Err(invalid(format!("{whole} has too few entries"))))
+    columns.next().map_or(Ok(()), |_| Err(invalid_definition(format!("{whole} has too few entries"))))
 }
 
 /// Handles an ON SELECT rule. Older dumps create a view that is part of a dependency cycle as a table first, and then
@@ -195,22 +200,24 @@ fn define_view(
 ) -> PgResult<()> {
     if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_on() {
         let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(table.kind)));
+        return Err(
+            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(table.kind))
+        );
     }
     let query = match rule.actions.len() {
         0 => {
-            return Err(
-                refusal("INSTEAD NOTHING rules on SELECT are not implemented").hint("Use views instead.")
-            );
+            return Err(not_supported_error("INSTEAD NOTHING rules on SELECT are not implemented")
+                .hint("Use views instead."));
         }
         1 => rule.queries().find(|query| create.instead && query.command == CommandType::Select),
-        _ => return Err(refusal("multiple actions for rules on SELECT are not implemented")),
+        _ => return Err(not_supported_error("multiple actions for rules on SELECT are not implemented")),
     };
-    let query = query.ok_or_else(|| refusal("rules on SELECT must have action INSTEAD SELECT"))?;
+    let query =
+        query.ok_or_else(|| not_supported_error("rules on SELECT must have action INSTEAD SELECT"))?;
     if create.condition.is_some() {
-        return Err(refusal("event qualifications are not implemented for rules on SELECT"));
+        return Err(not_supported_error("event qualifications are not implemented for rules on SELECT"));
     }
-    check_row(scope, &query.target_list, table, true)?;
+    check_result_list(scope, &query.target_list, table, true)?;
     if table.kind == 'v' && !create.or_replace {
         return Err(PgError::new(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -218,7 +225,10 @@ fn define_view(
         ));
     }
     if create.name.as_str() != RETURN_RULE {
-        return Err(invalid(format!("view rule for \"{}\" must be named \"{RETURN_RULE}\"", table.name)));
+        return Err(invalid_definition(format!(
+            "view rule for \"{}\" must be named \"{RETURN_RULE}\"",
+            table.name
+        )));
     }
     let names: Vec<_> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
     let (text, ddl) = (store_view(scope, query, &names)?, Ddl::new(scope.store(), &scope.path));
@@ -238,7 +248,8 @@ fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
             format!("cannot convert {what} \"{}\" to a view", table.name),
         ));
     }
-    let rows = query_latest(scope.tx, &format!("SELECT FROM ONLY {}", qualified(scope.tx, table)?), 1)?;
+    let rows =
+        query_latest(scope.tx, &format!("SELECT FROM ONLY {}", qualified_table_name(scope.tx, table)?), 1)?;
     let reason = match () {
         () if !rows.is_empty() => "is not empty",
         () if !table.triggers.is_empty() => "has triggers",
@@ -253,17 +264,17 @@ fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
 }
 
-fn duplicate(table: &Relation, name: &str) -> PgError {
+fn duplicate_rule_error(table: &Relation, name: &str) -> PgError {
     PgError::new(
         code::DUPLICATE_OBJECT,
         format!("rule \"{name}\" for relation \"{}\" already exists", table.name),
     )
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_definition(message: String) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
-fn refusal(message: &str) -> PgError {
+fn not_supported_error(message: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }

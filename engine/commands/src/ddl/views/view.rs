@@ -1,7 +1,7 @@
 //! CREATE VIEW (PostgreSQL's src/backend/commands/view.c). A view's query is stored as the canonical text of its
 //! analyzed tree, with every name qualified, and is read back whenever the view is used.
 
-use crate::ddl::place_for_relation;
+use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{Query, TargetEntry};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, references_of_query};
@@ -31,7 +31,9 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
     let query = loop {
         let scope = StatementScope::current(tx)?;
-        let Some(query) = scope.analyze_unlocked(|| analyzed(&scope, raw.clone()))? else { continue };
+        let Some(query) = scope.analyze_unlocked(|| analyze_view_query(&scope, raw.clone()))? else {
+            continue;
+        };
         // The referenced relations must not be renamed or dropped before the view's dependencies are recorded. If a new
         // lock was taken, it may have involved a wait after which names resolve differently, so analyze again.
         if !lock_referenced(&scope, &references_of_query(&query))? {
@@ -42,7 +44,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     let columns = view_columns(&scope, create, &query)?;
     let options = view_options(&create.options, create.check_option)?;
     if options.iter().any(|option| option.starts_with("check_option="))
-        && let Some(reason) = redoubt_analyze::not_updatable(&query)
+        && let Some(reason) = redoubt_analyze::not_updatable_reason(&query)
     {
         let message = "WITH CHECK OPTION is supported only on automatically updatable views";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(reason));
@@ -52,13 +54,13 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     scope.check_referenced_types(&references)?;
     let mut persistence = create.persistence;
     if persistence != Persistence::Temporary && uses_temporary(&scope, &references)? {
-        tx.note(
+        tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
             format!("view \"{}\" will be a temporary view", create.name.last().name),
         );
         persistence = Persistence::Temporary;
     }
-    let place = place_for_relation(&scope, &create.name, persistence)?;
+    let place = relation_creation_target(&scope, &create.name, persistence)?;
     let existing = match create.or_replace {
         true => {
             let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
@@ -77,7 +79,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
             view.oid
         }
         None => {
-            let owner = tx.facts.user_oid();
+            let owner = tx.session_info.user_oid();
             let mut relation = NewRelation::new('v', place.namespace, &*place.name, owner);
             relation.columns = columns.clone();
             relation.persistence = place.persistence;
@@ -167,12 +169,14 @@ fn replace_view(
     let ddl = Ddl::new(scope.store(), &scope.path);
     for column in &columns[view.attributes.len()..] {
         scope.check_type_usage([column.type_oid])?;
-        crate::ddl::columns::reshape::reshaping(scope.tx, &[view.oid], || ddl.add_column(view.oid, column))?;
+        crate::ddl::columns::reshape::with_row_type_update(scope.tx, &[view.oid], || {
+            ddl.add_column(view.oid, column)
+        })?;
     }
     ddl.change_relation(view.oid, |class| class.reloptions = options)
 }
 
-fn analyzed(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> PgResult<Query> {
+fn analyze_view_query(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> PgResult<Query> {
     let env = scope.env();
     let params = Params::fixed(Vec::new());
     let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
@@ -211,7 +215,7 @@ fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) 
         };
         let ty = entry.expr.ty();
         let type_oid: Oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
-        let collatable = scope.catalog().type_info_must(type_oid)?.collation != 0;
+        let collatable = scope.catalog().require_type_info(type_oid)?.collation != 0;
         if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
             let message = format!("could not determine which collation to use for view column \"{name}\"");
             return Err(PgError::new(code::INDETERMINATE_COLLATION, message)

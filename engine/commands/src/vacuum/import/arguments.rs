@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 /// The accepted argument names, each with its type.
-type Known = &'static [(&'static str, Oid)];
+type ArgumentSpecs = &'static [(&'static str, Oid)];
 
 pub(super) struct Arguments<'a> {
     tx: Transaction<'a>,
@@ -18,7 +18,7 @@ pub(super) struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    pub(super) fn in_order(env: &StatementEnv<'a>, known: Known, args: &[Datum]) -> Self {
+    pub(super) fn from_positional(env: &StatementEnv<'a>, known: ArgumentSpecs, args: &[Datum]) -> Self {
         let values = known.iter().map(|(name, _)| *name).zip(args.iter().cloned()).collect();
         Arguments { tx: env.tx, values, has_skipped: Cell::new(false) }
     }
@@ -26,7 +26,7 @@ impl<'a> Arguments<'a> {
     pub(super) fn from_pairs(
         env: &StatementEnv<'a>,
         context: &CallContext<'_>,
-        known: Known,
+        known: ArgumentSpecs,
         args: &[Datum],
     ) -> PgResult<Self> {
         let resolved = |oid: &Oid| if *oid == types::UNKNOWN { types::TEXT } else { *oid };
@@ -37,18 +37,18 @@ impl<'a> Arguments<'a> {
             _ => args.iter().zip(context.arg_types.iter().map(resolved)).collect(),
         };
         let (pairs, []) = typed.as_chunks() else {
-            return Err(invalid("variadic arguments must be name/value pairs")
+            return Err(invalid_parameter("variadic arguments must be name/value pairs")
                 .hint("Provide an even number of variadic arguments that can be divided into pairs."));
         };
         let mismatch = |what: String, found, wanted| -> PgResult<PgError> {
             let [found, wanted] = [found, wanted].map(|oid| env.catalog.format_type(oid, None, env.path));
-            Ok(invalid(format!("{what} has type {}, expected type {}", found?, wanted?)))
+            Ok(invalid_parameter(format!("{what} has type {}, expected type {}", found?, wanted?)))
         };
-        let mut given = Self::in_order(env, known, &[]);
+        let mut given = Self::from_positional(env, known, &[]);
         for (at, &[(name, name_type), (value, value_type)]) in pairs.iter().enumerate() {
             let place = format!("name at variadic position {}", 2 * at + 1);
             if name.is_null() {
-                return Err(invalid(format!("{place} is null")));
+                return Err(invalid_parameter(format!("{place} is null")));
             }
             if name_type != types::TEXT {
                 return Err(mismatch(place, name_type, types::TEXT)?);
@@ -57,7 +57,7 @@ impl<'a> Arguments<'a> {
             let taken = match known.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
                 // Ignore `version`, because statistics have the same meaning in all versions so far.
                 _ if value.is_null() || name.eq_ignore_ascii_case("version") => None,
-                None => given.skip(invalid(format!("unrecognized argument name: \"{name}\""))),
+                None => given.skip(invalid_parameter(format!("unrecognized argument name: \"{name}\""))),
                 Some(&(name, wanted)) if wanted == value_type => Some((name, value.clone())),
                 Some(&(_, wanted)) => {
                     given.skip(mismatch(format!("argument \"{name}\""), value_type, wanted)?)
@@ -73,7 +73,7 @@ impl<'a> Arguments<'a> {
     }
 
     pub(super) fn required(&self, name: &str) -> PgResult<&Datum> {
-        self.get(name).ok_or_else(|| invalid(format!("argument \"{name}\" must not be null")))
+        self.get(name).ok_or_else(|| invalid_parameter(format!("argument \"{name}\" must not be null")))
     }
 
     /// Whether all of the given related arguments are present. Warns if only one of a pair is.
@@ -81,7 +81,7 @@ impl<'a> Arguments<'a> {
         let (there, missing): (Vec<&str>, _) =
             one.into_iter().chain(other).partition(|name| self.get(name).is_some());
         if let ([there], [missing]) = (&there[..], &missing[..]) {
-            self.skip::<()>(invalid(format!(
+            self.skip::<()>(invalid_parameter(format!(
                 "argument \"{missing}\" must be specified when argument \"{there}\" is specified"
             )));
         }
@@ -90,7 +90,7 @@ impl<'a> Arguments<'a> {
 
     /// Converts an argument that is a number or an array of numbers to a `stanumbers` value.
     pub(super) fn numbers(&self, name: &str) -> Option<Datum> {
-        let wrong = |how| self.skip(invalid(format!("argument \"{name}\" {how}")));
+        let wrong = |how| self.skip(invalid_parameter(format!("argument \"{name}\" {how}")));
         let value = self.get(name)?;
         match value.as_array() {
             Ok(array) if array.dims.len() != 1 => wrong("must not be a multidimensional array"),
@@ -116,10 +116,12 @@ impl<'a> Arguments<'a> {
             let texts = io::input(types::TEXT_ARRAY, -1, self.required(name)?.as_str()?, &env)?;
             let texts = texts.as_array()?;
             if texts.dims.len() != 1 {
-                return Err(invalid(format!("\"{name}\" must be a one-dimensional array")));
+                return Err(invalid_parameter(format!("\"{name}\" must be a one-dimensional array")));
             }
             let value = |text: &Datum| match text {
-                Datum::Null => Err(invalid(format!("\"{name}\" array must not contain null values"))),
+                Datum::Null => {
+                    Err(invalid_parameter(format!("\"{name}\" array must not contain null values")))
+                }
                 text => io::input(type_oid, typmod, text.as_str()?, &env),
             };
             texts.elems.iter().map(value).collect::<PgResult<Vec<_>>>()
@@ -137,12 +139,12 @@ impl<'a> Arguments<'a> {
         None
     }
 
-    pub(super) fn all_taken(&self) -> Datum {
+    pub(super) fn all_accepted(&self) -> Datum {
         Datum::Bool(!self.has_skipped.get())
     }
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> PgError {
+pub(super) fn invalid_parameter(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 

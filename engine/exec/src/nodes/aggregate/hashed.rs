@@ -4,7 +4,7 @@
 //! Once the tables are full, no new groups are created. Rows of other groups are spilled to files, partitioned by the
 //! hash of their keys, and aggregated after the groups in memory have been returned (PostgreSQL's nodeAgg.c).
 
-use super::spilled::{Part, Spilled};
+use super::spilled::{AggregateSpill, SpilledBatch};
 use super::{aggregation, write_groupings};
 use crate::aggregates::CallState;
 use crate::exec::Exec;
@@ -19,7 +19,7 @@ use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::node::KeyEquality;
 use redoubt_plan::{NodeId, Plan, Slot, SlotSet};
 
-pub(crate) struct HashedState {
+pub(crate) struct HashAggregateState {
     child: PlanState,
     groups: HashedGroups,
 }
@@ -27,23 +27,23 @@ pub(crate) struct HashedState {
 /// The hash tables of an aggregate node. Grouping sets are numbered here by their index among the hashed sets.
 pub(super) struct HashedGroups {
     id: NodeId,
-    tables: Option<Vec<Table>>,
+    tables: Option<Vec<GroupHashTable>>,
     /// The table and group to return next.
-    at: (usize, usize),
-    held: Option<Reservation>,
+    position: (usize, usize),
+    reservation: Option<Reservation>,
     /// The spilled rows of groups that did not fit in memory.
-    spilled: Option<Box<Spilled>>,
+    spill: Option<Box<AggregateSpill>>,
     /// The peak memory use in bytes, and the number of batches aggregated.
-    peak: usize,
-    parts: u64,
+    peak_bytes: usize,
+    batch_count: u64,
 }
 
 /// The hash table of one grouping set.
-struct Table {
+struct GroupHashTable {
     /// The keys of the grouping set.
     keys: Vec<(Slot, KeyEquality)>,
     index: HashTable<(u64, u32)>,
-    groups: usize,
+    group_count: usize,
     /// For each group in turn, its keys followed by its carried columns.
     values: Vec<Datum>,
     width: usize,
@@ -51,9 +51,9 @@ struct Table {
     states: Vec<CallState>,
 }
 
-impl HashedState {
+impl HashAggregateState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        HashedState { child, groups: HashedGroups::new(id) }
+        HashAggregateState { child, groups: HashedGroups::new(id) }
     }
 
     /// Aggregates the whole input.
@@ -62,7 +62,7 @@ impl HashedState {
         let sets = self.groups.start(x);
         while self.child.next(x)? {
             for set in 0..sets {
-                self.groups.take_in(x, node, set, 0)?;
+                self.groups.add_row(x, node, set, 0)?;
             }
         }
         self.groups.finish(x)
@@ -71,24 +71,32 @@ impl HashedState {
 
 impl HashedGroups {
     pub(super) fn new(id: NodeId) -> Self {
-        HashedGroups { id, tables: None, at: (0, 0), held: None, spilled: None, peak: 0, parts: 1 }
+        HashedGroups {
+            id,
+            tables: None,
+            position: (0, 0),
+            reservation: None,
+            spill: None,
+            peak_bytes: 0,
+            batch_count: 1,
+        }
     }
 
     /// Creates the empty hash tables and returns their number.
     pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
         let node = aggregation(x, self.id);
         let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed.len());
-        self.tables = Some((0..sets).map(|set| Table::new(node, set)).collect());
-        self.held = Some(x.ctx.storage.work.reserve());
+        self.tables = Some((0..sets).map(|set| GroupHashTable::new(node, set)).collect());
+        self.reservation = Some(x.ctx.storage.work.reserve());
         sets
     }
 
     /// Ends the input phase, after all rows have been added.
     pub(super) fn finish(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        if let Some(spilled) = &mut self.spilled {
-            spilled.close_parts()?;
+        if let Some(spilled) = &mut self.spill {
+            spilled.finish_pass()?;
         }
-        self.note(x);
+        self.record_stats(x);
         Ok(())
     }
 
@@ -98,52 +106,52 @@ impl HashedGroups {
         let node = aggregation(x, self.id);
         loop {
             let tables = self.tables.as_mut().expect("built");
-            let Some(table) = tables.get_mut(self.at.0) else {
-                if self.next_part(x)? {
+            let Some(table) = tables.get_mut(self.position.0) else {
+                if self.next_batch(x)? {
                     continue;
                 }
                 return Ok(false);
             };
-            let (set, group) = self.at;
-            if group >= table.groups {
-                self.at = (set + 1, 0);
+            let (set, group) = self.position;
+            if group >= table.group_count {
+                self.position = (set + 1, 0);
                 continue;
             }
-            self.at.1 += 1;
-            deliver(x, node, set, table, group)?;
+            self.position.1 += 1;
+            emit_group(x, node, set, table, group)?;
             return Ok(true);
         }
     }
 
     /// Adds the current row to its group in one grouping set, or spills it if there is no memory for a new group.
     #[inline(always)]
-    pub(super) fn take_in<'a>(
+    pub(super) fn add_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a Aggregation,
         set: usize,
         depth: u32,
     ) -> PgResult<()> {
-        let held = self.held.as_mut().expect("set before rows come");
+        let held = self.reservation.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
         let work = &x.ctx.storage.work;
         let hash =
             hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full =
-            || held.bytes() > work.hash_bytes || self.spilled.as_ref().is_some_and(|rows| rows.is_open());
+            || held.bytes() > work.hash_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled());
         let group = match table.find(x, hash)? {
             Some(group) => group,
             // The first group is always admitted, so that every pass makes progress.
-            None if !is_full() || table.groups == 0 || !Spilled::can_divide(depth) => {
+            None if !is_full() || table.group_count == 0 || !AggregateSpill::can_repartition(depth) => {
                 table.add(x, node, hash, held)?
             }
             None => {
-                let spilled = match &mut self.spilled {
+                let spilled = match &mut self.spill {
                     Some(spilled) => spilled,
-                    None => self.spilled.insert(Box::new(Spilled::new(work, x, node.child)?)),
+                    None => self.spill.insert(Box::new(AggregateSpill::new(work, x, node.child)?)),
                 };
-                return spilled.put(x, set, depth, hash);
+                return spilled.spill_row(x, set, depth, hash);
             }
         };
         for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
@@ -153,43 +161,52 @@ impl HashedGroups {
     }
 
     /// Aggregates the next spilled batch. Returns false if there is none.
-    fn next_part(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let Some(mut part) = self.spilled.as_mut().and_then(|spilled| spilled.next_part()) else {
+    fn next_batch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let Some(mut part) = self.spill.as_mut().and_then(|spilled| spilled.next_batch()) else {
             return Ok(false);
         };
         let node = aggregation(x, self.id);
         let tables = self.tables.as_mut().expect("built");
-        tables.iter_mut().enumerate().for_each(|(set, table)| *table = Table::new(node, set));
-        self.held.as_mut().expect("built").clear();
-        self.at = (part.set, 0);
-        self.parts += 1;
-        let Part { set, depth, .. } = part;
-        while self.spilled.as_mut().expect("parts are there").load(x, &mut part)? {
+        tables.iter_mut().enumerate().for_each(|(set, table)| *table = GroupHashTable::new(node, set));
+        self.reservation.as_mut().expect("built").clear();
+        self.position = (part.set, 0);
+        self.batch_count += 1;
+        let SpilledBatch { set, depth, .. } = part;
+        while self.spill.as_mut().expect("parts are there").load(x, &mut part)? {
             x.ctx.check_for_interrupts()?;
-            self.take_in(x, node, set, depth + 1)?;
+            self.add_row(x, node, set, depth + 1)?;
         }
         self.finish(x)?;
         Ok(true)
     }
 
-    fn note(&mut self, x: &mut Exec<'_>) {
-        self.peak = self.peak.max(self.held.as_ref().map_or(0, Reservation::bytes));
-        let (batches, kib) = (self.parts, (self.peak as u64).div_ceil(1024));
-        let disk_kib = self.spilled.as_ref().map_or(0, |spilled| spilled.disk_kib());
-        x.note(self.id, |stats| stats.detail = Some(NodeDetail::Groups { batches, kib, disk_kib }));
+    fn record_stats(&mut self, x: &mut Exec<'_>) {
+        self.peak_bytes = self.peak_bytes.max(self.reservation.as_ref().map_or(0, Reservation::bytes));
+        let (batches, kib) = (self.batch_count, (self.peak_bytes as u64).div_ceil(1024));
+        let disk_kib = self.spill.as_ref().map_or(0, |spilled| spilled.disk_kib());
+        x.update_stats(self.id, |stats| {
+            stats.detail = Some(NodeDetail::HashAggregate { batches, kib, disk_kib })
+        });
     }
 }
 
-impl Table {
+impl GroupHashTable {
     fn new(node: &Aggregation, set: usize) -> Self {
         let keys = node
             .keys
             .iter()
             .enumerate()
-            .filter(|(at, _)| members(node, set).is_none_or(|members| members[*at]));
+            .filter(|(at, _)| set_members(node, set).is_none_or(|members| members[*at]));
         let keys = Vec::from_iter(keys.map(|(_, key)| (key.slot, key.equality.clone())));
         let width = keys.len() + node.carried.len();
-        Table { keys, index: HashTable::new(), groups: 0, values: Vec::new(), width, states: Vec::new() }
+        GroupHashTable {
+            keys,
+            index: HashTable::new(),
+            group_count: 0,
+            values: Vec::new(),
+            width,
+            states: Vec::new(),
+        }
     }
 
     /// Finds the current row's group.
@@ -218,18 +235,18 @@ impl Table {
     ) -> PgResult<usize> {
         /// The overhead per group: its hash table entry and its share of the vectors' spare capacity.
         const FIXED_BYTES: usize = 18 + 96;
-        let (group, start) = (self.groups, self.values.len());
+        let (group, start) = (self.group_count, self.values.len());
         self.values.extend(self.keys.iter().map(|(slot, _)| x.get(*slot).clone()));
         self.values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
         self.states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
-        self.groups += 1;
+        self.group_count += 1;
         self.index.insert_unique(hash, (hash, group as u32), |&(hash, _)| hash);
         held.add(FIXED_BYTES + row_bytes(&self.values[start..]) + node.calls.len() * size_of::<CallState>())?;
         Ok(group)
     }
 }
 
-impl Node for HashedState {
+impl Node for HashAggregateState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.groups.tables.is_none() {
             self.build(x)?;
@@ -251,19 +268,19 @@ impl Node for HashedState {
 }
 
 /// Returns which keys belong to a hashed grouping set, or `None` if there are no grouping sets.
-fn members(node: &Aggregation, set: usize) -> Option<&[bool]> {
+fn set_members(node: &Aggregation, set: usize) -> Option<&[bool]> {
     node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed[set].0])
 }
 
 /// Writes a group's keys and results to their slots.
-fn deliver<'a>(
+fn emit_group<'a>(
     x: &mut Exec<'a>,
     node: &'a Aggregation,
     set: usize,
-    table: &mut Table,
+    table: &mut GroupHashTable,
     group: usize,
 ) -> PgResult<()> {
-    let members = members(node, set);
+    let members = set_members(node, set);
     let mut values = table.values[group * table.width..].iter();
     for (at, slot) in node.key_outs.iter().enumerate() {
         let in_set = members.is_none_or(|members| members[at]);

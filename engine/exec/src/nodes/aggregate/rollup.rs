@@ -21,19 +21,19 @@ use redoubt_plan::{NodeId, Slot, SlotSet};
 pub(crate) struct RollupState {
     id: NodeId,
     child: PlanState,
-    run: Option<Run>,
+    progress: Option<RollupProgress>,
 }
 
 /// The progress of one scan through the phases.
-struct Run {
-    round: usize,
+struct RollupProgress {
+    phase: usize,
     /// The sorted input of this phase. `None` in the first phase.
-    source: Option<Rows>,
+    source: Option<PhaseInput>,
     /// The sort that collects the input of the next phase.
-    sink: Option<Rows>,
+    sink: Option<PhaseInput>,
     hashed: HashedGroups,
     /// The open groups of the phase's smallest sets, smallest set first.
-    open: Vec<Group>,
+    open: Vec<OpenGroup>,
     /// A row that has been read but not yet added to any group, with the number of leading keys it shares with the
     /// previous row.
     pending: Option<(Vec<Datum>, usize)>,
@@ -41,67 +41,67 @@ struct Run {
     done: bool,
 }
 
-struct Rows {
+struct PhaseInput {
     slots: Vec<Slot>,
     sort: ExternalSort<SortedRow>,
 }
 
-struct Group {
+struct OpenGroup {
     set: usize,
     keys: Vec<Datum>,
     carried: Vec<Datum>,
     states: Box<[CallState]>,
-    held: Reservation,
+    reservation: Reservation,
 }
 
 impl RollupState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        RollupState { id, child, run: None }
+        RollupState { id, child, progress: None }
     }
 }
 
 impl Node for RollupState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (id, node) = (self.id, aggregation(x, self.id));
-        let run = self.run.get_or_insert_with(|| Run::new(x, id));
-        while let Some(round) = sets_of(node).sorted.get(run.round) {
+        let run = self.progress.get_or_insert_with(|| RollupProgress::new(x, id));
+        while let Some(round) = grouping_sets(node).sorted.get(run.phase) {
             let has_ended = run
                 .open
                 .last()
                 .zip(run.pending.as_ref())
                 .is_some_and(|(group, (_, shared))| group.keys.len() > *shared);
             if !run.done && !has_ended {
-                run.read(x, node, &mut self.child)?;
+                run.read_until_group_end(x, node, &mut self.child)?;
             }
             match run.open.pop() {
-                Some(group) => return group.deliver(x, node, &round.keys).map(|()| true),
-                None => run.next_round(x, node)?,
+                Some(group) => return group.emit(x, node, &round.keys).map(|()| true),
+                None => run.next_phase(x, node)?,
             }
         }
         run.hashed.next_group(x)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.run = None;
+        self.progress = None;
         self.child.rescan(x, changed)
     }
 }
 
-impl Run {
-    fn new(x: &Exec<'_>, id: NodeId) -> Run {
-        let (sink, mut hashed) = (Rows::for_round(x, aggregation(x, id), 1), HashedGroups::new(id));
+impl RollupProgress {
+    fn new(x: &Exec<'_>, id: NodeId) -> RollupProgress {
+        let (sink, mut hashed) = (PhaseInput::for_phase(x, aggregation(x, id), 1), HashedGroups::new(id));
         hashed.start(x);
-        Run { round: 0, source: None, sink, hashed, open: Vec::new(), pending: None, done: false }
+        RollupProgress { phase: 0, source: None, sink, hashed, open: Vec::new(), pending: None, done: false }
     }
 
-    fn next_round(&mut self, x: &mut Exec<'_>, node: &Aggregation) -> PgResult<()> {
-        if self.round == 0 && !sets_of(node).hashed.is_empty() {
+    fn next_phase(&mut self, x: &mut Exec<'_>, node: &Aggregation) -> PgResult<()> {
+        if self.phase == 0 && !grouping_sets(node).hashed.is_empty() {
             self.hashed.finish(x)?;
         }
-        (self.round, self.done) = (self.round + 1, false);
-        self.source = std::mem::replace(&mut self.sink, Rows::for_round(x, node, self.round + 1));
+        (self.phase, self.done) = (self.phase + 1, false);
+        self.source = std::mem::replace(&mut self.sink, PhaseInput::for_phase(x, node, self.phase + 1));
         let Some(rows) = &mut self.source else { return Ok(()) };
-        let keys = &sets_of(node).sorted[self.round].sort;
+        let keys = &grouping_sets(node).sorted[self.phase].sort;
         rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
     }
 
@@ -112,57 +112,62 @@ impl Run {
         node: &'a Aggregation,
         child: &mut PlanState,
     ) -> PgResult<bool> {
-        let sets = sets_of(node);
-        if let Some(Rows { slots, sort }) = &mut self.source {
+        let sets = grouping_sets(node);
+        if let Some(PhaseInput { slots, sort }) = &mut self.source {
             x.ctx.check_for_interrupts()?;
-            let keys = &sets.sorted[self.round].sort;
+            let keys = &sets.sorted[self.phase].sort;
             let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
             row.load(x, slots);
         } else if child.next(x)? {
             for set in 0..sets.hashed.len() {
-                self.hashed.take_in(x, node, set, 0)?;
+                self.hashed.add_row(x, node, set, 0)?;
             }
         } else {
             return Ok(false);
         }
-        if let Some(Rows { slots, sort }) = &mut self.sink {
-            let keys = &sets.sorted[self.round + 1].sort;
-            let row = SortedRow::of(x, sort_prefix(x, keys), slots);
+        if let Some(PhaseInput { slots, sort }) = &mut self.sink {
+            let keys = &sets.sorted[self.phase + 1].sort;
+            let row = SortedRow::from_slots(x, sort_prefix(x, keys), slots);
             sort.push(row, &mut |a, b| compare_rows(x, keys, a, b))?;
         }
         Ok(true)
     }
 
     /// Reads and aggregates rows until a group ends.
-    fn read<'a>(&mut self, x: &mut Exec<'a>, node: &'a Aggregation, child: &mut PlanState) -> PgResult<()> {
-        let round = &sets_of(node).sorted[self.round];
+    fn read_until_group_end<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a Aggregation,
+        child: &mut PlanState,
+    ) -> PgResult<()> {
+        let round = &grouping_sets(node).sorted[self.phase];
         let keys = round.keys.iter().map(|key| &node.keys[*key]);
         match self.pending.take() {
-            Some((row, _)) => x.write_live(child.id(), row),
+            Some((row, _)) => x.restore_live_slots(child.id(), row),
             None => self.done = !self.fetch(x, node, child)?,
         }
         // The empty grouping set has a group even if there are no rows.
         let closed = round.sets.iter().rev().skip(self.open.len());
         for &(set, width) in closed.filter(|(_, width)| !self.done || *width == 0) {
-            self.open.push(Group {
+            self.open.push(OpenGroup {
                 set,
                 keys: keys.clone().take(width).map(|key| x.get(key.slot).clone()).collect(),
                 carried: node.carried.iter().map(|(from, _)| x.get(*from).clone()).collect(),
                 states: new_states(&node.calls, x),
-                held: x.ctx.storage.work.reserve(),
+                reservation: x.ctx.storage.work.reserve(),
             });
         }
         while !self.done {
             for group in &mut self.open {
                 for (call, state) in node.calls.iter().zip(group.states.iter_mut()) {
-                    x.accumulate(call, state, &mut group.held)?;
+                    x.accumulate(call, state, &mut group.reservation)?;
                 }
             }
             self.done = !self.fetch(x, node, child)?;
             let Some(last) = self.open.last().filter(|_| !self.done) else { break };
             for (shared, (key, value)) in keys.clone().zip(&last.keys).enumerate() {
                 if !same_key(x, &key.equality, x.get(key.slot), value)? {
-                    self.pending = Some((x.read_live(child.id()), shared));
+                    self.pending = Some((x.save_live_slots(child.id()), shared));
                     return Ok(());
                 }
             }
@@ -171,21 +176,21 @@ impl Run {
     }
 }
 
-impl Rows {
+impl PhaseInput {
     /// Creates the sort for a phase. Returns `None` after the last phase.
-    fn for_round(x: &Exec<'_>, node: &Aggregation, round: usize) -> Option<Rows> {
-        let (keys, work) = (&sets_of(node).sorted.get(round)?.sort, &x.ctx.storage.work);
-        Some(Rows {
+    fn for_phase(x: &Exec<'_>, node: &Aggregation, round: usize) -> Option<PhaseInput> {
+        let (keys, work) = (&grouping_sets(node).sorted.get(round)?.sort, &x.ctx.storage.work);
+        Some(PhaseInput {
             slots: stored_slots(x, keys, node.child),
             sort: ExternalSort::new(work, work.sort_bytes),
         })
     }
 }
 
-impl Group {
+impl OpenGroup {
     /// Writes the group's keys and results to their slots. `order` lists the indices of its phase's keys.
-    fn deliver<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
-        let sets = sets_of(node);
+    fn emit<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
+        let sets = grouping_sets(node);
         node.key_outs.iter().for_each(|slot| x.set(*slot, Datum::Null));
         order.iter().zip(self.keys).for_each(|(key, value)| x.set(node.key_outs[*key], value));
         node.carried.iter().zip(self.carried).for_each(|((_, slot), value)| x.set(*slot, value));
@@ -197,6 +202,6 @@ impl Group {
     }
 }
 
-fn sets_of(node: &Aggregation) -> &GroupingSets {
+fn grouping_sets(node: &Aggregation) -> &GroupingSets {
     node.sets.as_ref().expect("the node has grouping sets")
 }

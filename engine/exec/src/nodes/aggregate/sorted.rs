@@ -10,7 +10,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::aggregate::{AggStrategy, Aggregation};
 use redoubt_plan::{NodeId, Plan, SlotSet};
 
-pub(crate) struct SortedState {
+pub(crate) struct SortedAggregateState {
     id: NodeId,
     child: PlanState,
     /// A copy of the next group's first row. It must be saved because finalising the current group, and evaluating
@@ -22,13 +22,13 @@ pub(crate) struct SortedState {
     done: bool,
 }
 
-impl SortedState {
+impl SortedAggregateState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        SortedState { id, child, pending: None, values: Vec::new(), states: Vec::new(), done: false }
+        SortedAggregateState { id, child, pending: None, values: Vec::new(), states: Vec::new(), done: false }
     }
 }
 
-impl Node for SortedState {
+impl Node for SortedAggregateState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.done {
             return Ok(false);
@@ -37,7 +37,7 @@ impl Node for SortedState {
         let plain = node.strategy == AggStrategy::Plain;
         let mut found = true;
         match self.pending.take() {
-            Some(row) => x.write_live(self.child.id(), row),
+            Some(row) => x.restore_live_slots(self.child.id(), row),
             None => found = self.child.next(x)?,
         }
         if !found {
@@ -58,7 +58,7 @@ impl Node for SortedState {
             if !self.child.next(x)? {
                 (found, self.done) = (false, true);
             } else if !same_group(x, node, &values)? {
-                self.pending = Some(x.read_live(self.child.id()));
+                self.pending = Some(x.save_live_slots(self.child.id()));
                 break;
             }
         }

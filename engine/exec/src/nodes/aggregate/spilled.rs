@@ -1,81 +1,81 @@
 //! Spilled input rows of hash aggregation, for groups that did not fit in memory.
 
 use crate::exec::Exec;
-use crate::spill::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
+use crate::spill::block_file::{BLOCK_BYTES, BlockFile, RecordStream, StreamCursor};
 use crate::spill::row_format::RowFormat;
-use crate::spill::{Reservation, Work};
+use crate::spill::{Reservation, WorkLimits};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, Slot};
 
 /// The range for the number of hash bits used in one partitioning pass.
-const BITS: std::ops::RangeInclusive<u32> = 2..=5;
+const PARTITION_BITS: std::ops::RangeInclusive<u32> = 2..=5;
 /// The maximum depth of recursive partitioning. By then, a batch contains only rows with equal hashes.
 const MAX_DEPTH: u32 = 10;
 
 /// The spilled batches that are waiting to be aggregated, and those still being written.
-pub(super) struct Spilled {
+pub(super) struct AggregateSpill {
     file: BlockFile,
     format: RowFormat,
     /// The input slots that are saved for each row.
     slots: Box<[Slot]>,
     bits: u32,
     /// For each grouping set, the batches being written.
-    open: Vec<Option<Vec<Stream>>>,
+    open: Vec<Option<Vec<RecordStream>>>,
     depth: u32,
-    waiting: Vec<Part>,
-    held: Reservation,
+    pending: Vec<SpilledBatch>,
+    reservation: Reservation,
     scratch: Vec<u8>,
     row: Vec<Datum>,
 }
 
 /// A spilled batch: rows of one grouping set whose key hashes have some bits in common.
-pub(super) struct Part {
+pub(super) struct SpilledBatch {
     pub set: usize,
     pub depth: u32,
-    stream: Stream,
-    cursor: Cursor,
+    stream: RecordStream,
+    cursor: StreamCursor,
 }
 
-impl Spilled {
-    pub(super) fn new(work: &Work, x: &Exec<'_>, child: NodeId) -> PgResult<Self> {
+impl AggregateSpill {
+    pub(super) fn new(work: &WorkLimits, x: &Exec<'_>, child: NodeId) -> PgResult<Self> {
         // The write buffers should take only a small part of the memory.
         let streams = (work.hash_bytes / (4 * BLOCK_BYTES)).max(1);
-        Ok(Spilled {
+        Ok(AggregateSpill {
             file: BlockFile::new(work)?,
             format: RowFormat::default(),
             slots: x.plan.nodes[child.index()].live.clone(),
-            bits: streams.ilog2().clamp(*BITS.start(), *BITS.end()),
+            bits: streams.ilog2().clamp(*PARTITION_BITS.start(), *PARTITION_BITS.end()),
             open: Vec::new(),
             depth: 0,
-            waiting: Vec::new(),
-            held: work.reserve(),
+            pending: Vec::new(),
+            reservation: work.reserve(),
             scratch: Vec::new(),
             row: Vec::new(),
         })
     }
 
     /// Whether the rows of a batch at this depth can be partitioned further.
-    pub(super) fn can_divide(depth: u32) -> bool {
+    pub(super) fn can_repartition(depth: u32) -> bool {
         depth < MAX_DEPTH
     }
 
     /// Whether the current pass has spilled any row.
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn has_spilled(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
 
     /// Spills the current row.
-    pub(super) fn put(&mut self, x: &Exec<'_>, set: usize, depth: u32, hash: u64) -> PgResult<()> {
+    pub(super) fn spill_row(&mut self, x: &Exec<'_>, set: usize, depth: u32, hash: u64) -> PgResult<()> {
         self.depth = depth;
         if self.open.len() <= set {
             self.open.resize_with(set + 1, || None);
         }
         if self.open[set].is_none() {
             let mut streams = Vec::new();
-            streams.resize_with(1 << self.bits, Stream::default);
+            streams.resize_with(1 << self.bits, RecordStream::default);
             self.open[set] = Some(streams);
-            self.held.add(BLOCK_BYTES << self.bits)?;
+            self.reservation.add(BLOCK_BYTES << self.bits)?;
         }
         let streams = self.open[set].as_mut().expect("just opened");
         // Remix the hash, since the hash table uses its bits directly.
@@ -87,26 +87,31 @@ impl Spilled {
     }
 
     /// Ends the current pass, and queues its batches to be read.
-    pub(super) fn close_parts(&mut self) -> PgResult<()> {
+    pub(super) fn finish_pass(&mut self) -> PgResult<()> {
         for (set, streams) in self.open.iter_mut().enumerate() {
             for mut stream in streams.take().into_iter().flatten() {
                 if stream.records() > 0 {
                     stream.seal(&mut self.file)?;
-                    self.waiting.push(Part { set, depth: self.depth, stream, cursor: Cursor::default() });
+                    self.pending.push(SpilledBatch {
+                        set,
+                        depth: self.depth,
+                        stream,
+                        cursor: StreamCursor::default(),
+                    });
                 }
             }
         }
-        self.held.clear();
+        self.reservation.clear();
         Ok(())
     }
 
     /// Removes and returns the next batch to aggregate.
-    pub(super) fn next_part(&mut self) -> Option<Part> {
-        self.waiting.pop()
+    pub(super) fn next_batch(&mut self) -> Option<SpilledBatch> {
+        self.pending.pop()
     }
 
     /// Loads a batch's next row into its slots. Returns false at the end.
-    pub(super) fn load(&mut self, x: &mut Exec<'_>, part: &mut Part) -> PgResult<bool> {
+    pub(super) fn load(&mut self, x: &mut Exec<'_>, part: &mut SpilledBatch) -> PgResult<bool> {
         let Some(bytes) = part.cursor.next(&mut self.file, &part.stream, true)? else { return Ok(false) };
         self.row.clear();
         self.format.read(bytes, self.slots.len(), &mut self.row)?;

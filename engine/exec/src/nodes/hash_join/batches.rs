@@ -5,26 +5,26 @@
 //! PostgreSQL's nodeHash.c, the number of batches doubles whenever one turns out too large, and rows only ever move to
 //! later batches.
 
-use crate::spill::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
+use crate::spill::block_file::{BLOCK_BYTES, BlockFile, RecordStream, StreamCursor};
 use crate::spill::row_format::RowFormat;
-use crate::spill::{Reservation, Work};
+use crate::spill::{Reservation, WorkLimits};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 
 /// The spill files of all batches. The first batch is never written out.
-pub(super) struct Batches {
+pub(super) struct JoinBatches {
     file: BlockFile,
     format: RowFormat,
-    inner: Vec<Stream>,
-    outer: Vec<Stream>,
+    inner: Vec<RecordStream>,
+    outer: Vec<RecordStream>,
     current: usize,
     /// The read position in the current batch's outer rows.
-    cursor: Cursor,
+    cursor: StreamCursor,
     /// Whether the number of batches may still be doubled. Cleared when doubling fails to split the table, as when all
     /// rows have the same hash.
-    pub grows: bool,
+    pub can_grow: bool,
     /// The memory reserved for write buffers.
-    held: Reservation,
+    reservation: Reservation,
     scratch: Vec<u8>,
 }
 
@@ -35,17 +35,17 @@ pub(super) enum Side {
     Outer,
 }
 
-impl Batches {
-    pub(super) fn new(work: &Work) -> PgResult<Self> {
-        Ok(Batches {
+impl JoinBatches {
+    pub(super) fn new(work: &WorkLimits) -> PgResult<Self> {
+        Ok(JoinBatches {
             file: BlockFile::new(work)?,
             format: RowFormat::default(),
-            inner: vec![Stream::default()],
-            outer: vec![Stream::default()],
+            inner: vec![RecordStream::default()],
+            outer: vec![RecordStream::default()],
             current: 0,
-            cursor: Cursor::default(),
-            grows: true,
-            held: work.reserve(),
+            cursor: StreamCursor::default(),
+            can_grow: true,
+            reservation: work.reserve(),
             scratch: Vec::new(),
         })
     }
@@ -61,36 +61,36 @@ impl Batches {
     }
 
     /// Returns the table size from which doubling the batches is worth the extra write buffers.
-    pub(super) fn worth_bytes(&self) -> usize {
+    pub(super) fn min_bytes_to_split(&self) -> usize {
         self.count() * 4 * BLOCK_BYTES
     }
 
     /// Doubles the number of batches.
     pub(super) fn double(&mut self) -> PgResult<()> {
         let count = self.count() * 2;
-        self.inner.resize_with(count, Stream::default);
-        self.outer.resize_with(count, Stream::default);
-        self.held.set(count * 2 * BLOCK_BYTES)
+        self.inner.resize_with(count, RecordStream::default);
+        self.outer.resize_with(count, RecordStream::default);
+        self.reservation.set(count * 2 * BLOCK_BYTES)
     }
 
     /// Whether a row with this hash belongs to the current batch.
     pub(super) fn is_current(&self, hash: u64) -> bool {
-        self.part_of(hash) == self.current
+        self.batch_for_hash(hash) == self.current
     }
 
-    fn part_of(&self, hash: u64) -> usize {
+    fn batch_for_hash(&self, hash: u64) -> usize {
         // Remix the hash, since the hash table uses its bits directly.
         (hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as usize & (self.count() - 1)
     }
 
     /// Writes a row to the file of its batch.
-    pub(super) fn put<'d>(
+    pub(super) fn spill_row<'d>(
         &mut self,
         side: Side,
         hash: u64,
         values: impl IntoIterator<Item = &'d Datum>,
     ) -> PgResult<()> {
-        let part = self.part_of(hash);
+        let part = self.batch_for_hash(hash);
         assert!(part > self.current, "rows move to later parts only");
         self.scratch.clear();
         self.scratch.extend(hash.to_le_bytes());
@@ -103,9 +103,9 @@ impl Batches {
     pub(super) fn advance(&mut self) -> PgResult<bool> {
         loop {
             // Blocks that were read have been freed already, and unread ones are not needed.
-            self.inner[self.current] = Stream::default();
-            self.outer[self.current] = Stream::default();
-            self.cursor = Cursor::default();
+            self.inner[self.current] = RecordStream::default();
+            self.outer[self.current] = RecordStream::default();
+            self.cursor = StreamCursor::default();
             self.current += 1;
             if self.current == self.count() {
                 self.current -= 1;
@@ -118,14 +118,14 @@ impl Batches {
     }
 
     /// Takes the current batch's inner rows, so that they can be read while the number of batches changes.
-    pub(super) fn take_inner(&mut self) -> (Stream, Cursor) {
-        (std::mem::take(&mut self.inner[self.current]), Cursor::default())
+    pub(super) fn take_inner(&mut self) -> (RecordStream, StreamCursor) {
+        (std::mem::take(&mut self.inner[self.current]), StreamCursor::default())
     }
 
     /// Reads a batch's next inner row, of `width` keys and values, into `row`. Returns its hash.
     pub(super) fn next_inner(
         &mut self,
-        (stream, cursor): &mut (Stream, Cursor),
+        (stream, cursor): &mut (RecordStream, StreamCursor),
         width: usize,
         row: &mut Vec<Datum>,
     ) -> PgResult<Option<u64>> {

@@ -4,8 +4,8 @@ use crate::exec::Exec;
 use crate::index_key::{encode_column, key_type};
 use redoubt_access::KeyRange;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Env, Oid, neighbours, types};
-use redoubt_plan::facts::{IndexColumn, IndexFacts};
+use redoubt_functions::{Datum, Env, Oid, cross_type_bounds, types};
+use redoubt_plan::metadata::{IndexColumn, IndexInfo};
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use std::ops::{Bound, Range};
 
@@ -23,17 +23,17 @@ pub(super) struct ColumnRange {
     /// If not empty, the column must equal one of these values (NULL for IS NULL). They are in ascending order.
     points: Vec<Range<usize>>,
     /// The bounds of the range, in index order. In a descending column the greater values come first.
-    first: Option<End>,
-    last: Option<End>,
+    first: Option<ColumnBound>,
+    last: Option<ColumnBound>,
     not_null: bool,
     /// Whether the range is wider than some condition, so that rows need a recheck.
-    is_loose: bool,
+    is_lossy: bool,
     /// Whether no value satisfies the conditions.
     pub is_empty: bool,
 }
 
 #[derive(Clone, Copy)]
-struct End {
+struct ColumnBound {
     start: usize,
     value_end: usize,
     /// The end offset, including the keys of the following columns in a row comparison.
@@ -46,13 +46,13 @@ impl ColumnRange {
     pub(super) fn compute<'a>(
         &mut self,
         x: &mut Exec<'a>,
-        index: &IndexFacts,
+        index: &IndexInfo,
         at: usize,
         conditions: &'a [IndexCondition],
     ) -> PgResult<usize> {
         self.bytes.clear();
         self.points.clear();
-        (self.first, self.last, self.not_null, self.is_loose, self.is_empty) = Default::default();
+        (self.first, self.last, self.not_null, self.is_lossy, self.is_empty) = Default::default();
         let mut used = 0;
         for condition in conditions.iter().filter(|condition| condition.column == at) {
             self.restrict(x, &index.columns[at..], condition)?;
@@ -67,15 +67,15 @@ impl ColumnRange {
 
     /// Whether the points alone, or else the bounds, express all of the conditions.
     pub(super) fn is_exact(&self) -> bool {
-        !self.is_loose && (self.points.is_empty() || !self.not_null)
+        !self.is_lossy && (self.points.is_empty() || !self.not_null)
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(super) fn allocated_bytes(&self) -> usize {
         self.bytes.capacity() + self.points.capacity() * size_of::<Range<usize>>()
     }
 
     /// Sets `range` to the keys that start with `prefix` and lie between the bounds.
-    pub(super) fn bound(
+    pub(super) fn fill_key_range(
         &mut self,
         prefix: &[u8],
         column: &IndexColumn,
@@ -93,7 +93,7 @@ impl ColumnRange {
     fn append_bound(
         &mut self,
         prefix: &[u8],
-        end: Option<End>,
+        end: Option<ColumnBound>,
         column: &IndexColumn,
         has_nulls: bool,
     ) -> PgResult<Bound<Range<usize>>> {
@@ -136,12 +136,12 @@ impl ColumnRange {
             }
             IndexTest::Compare { strategy, value, .. } => {
                 let mut further = Vec::new();
-                self.is_loose |= !condition.further.is_empty();
-                for (column, value) in columns[1..].iter().zip(&condition.further) {
+                self.is_lossy |= !condition.following_values.is_empty();
+                for (column, value) in columns[1..].iter().zip(&condition.following_values) {
                     let value = x.value(value)?;
-                    match fit(column, value, EQUAL, env) {
-                        Fitted::Same => encode_column(column, value, &mut further)?,
-                        Fitted::Value(value) => encode_column(column, &value, &mut further)?,
+                    match coerce_to_column(column, value, EQUAL, env) {
+                        CoercedValue::Unchanged => encode_column(column, value, &mut further)?,
+                        CoercedValue::Value(value) => encode_column(column, &value, &mut further)?,
                         _ => break,
                     }
                 }
@@ -149,21 +149,21 @@ impl ColumnRange {
             }
         }
         if known > 0 || self.points.len() > 1 {
-            self.keep_common_points(known);
+            self.intersect_points(known);
         }
         self.is_empty |= self.points.is_empty();
         Ok(())
     }
 
     fn add_equals(&mut self, column: &IndexColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
-        match fit(column, value, EQUAL, env) {
-            Fitted::Same => self.add_point(column, value),
-            Fitted::Value(value) => self.add_point(column, &value),
-            Fitted::Around(values) => {
-                self.is_loose = true;
+        match coerce_to_column(column, value, EQUAL, env) {
+            CoercedValue::Unchanged => self.add_point(column, value),
+            CoercedValue::Value(value) => self.add_point(column, &value),
+            CoercedValue::Neighbours(values) => {
+                self.is_lossy = true;
                 values.iter().try_for_each(|value| self.add_point(column, value))
             }
-            Fitted::Nothing | Fitted::Everything => Ok(()),
+            CoercedValue::NeverTrue | CoercedValue::AlwaysTrue => Ok(()),
         }
     }
 
@@ -177,7 +177,7 @@ impl ColumnRange {
     /// Sorts the last condition's points, and intersects them with the first `known` points, from earlier conditions,
     /// if there are any.
     #[inline(never)]
-    fn keep_common_points(&mut self, known: usize) {
+    fn intersect_points(&mut self, known: usize) {
         let key = |point: &Range<usize>| &self.bytes[point.clone()];
         let earlier = Vec::from_iter(self.points.drain(..known));
         self.points.sort_unstable_by_key(key);
@@ -194,13 +194,13 @@ impl ColumnRange {
         env: &dyn Env,
     ) -> PgResult<()> {
         self.not_null = true;
-        match fit(column, value, strategy, env) {
-            Fitted::Nothing => self.is_empty = true,
-            Fitted::Everything => {}
-            Fitted::Same => self.narrow(column, strategy, value, further)?,
-            Fitted::Value(value) => self.narrow(column, strategy, &value, further)?,
-            Fitted::Around(values) => {
-                self.is_loose = true;
+        match coerce_to_column(column, value, strategy, env) {
+            CoercedValue::NeverTrue => self.is_empty = true,
+            CoercedValue::AlwaysTrue => {}
+            CoercedValue::Unchanged => self.narrow(column, strategy, value, further)?,
+            CoercedValue::Value(value) => self.narrow(column, strategy, &value, further)?,
+            CoercedValue::Neighbours(values) => {
+                self.is_lossy = true;
                 match strategy {
                     LESS | AT_MOST => self.narrow(column, AT_MOST, &values[values.len() - 1], &[])?,
                     _ => self.narrow(column, AT_LEAST, &values[0], &[])?,
@@ -222,45 +222,56 @@ impl ColumnRange {
         });
         if is_tighter {
             self.bytes.extend_from_slice(further);
-            *end = Some(End { start, value_end, end: self.bytes.len(), inclusive });
+            *end = Some(ColumnBound { start, value_end, end: self.bytes.len(), inclusive });
         }
         Ok(())
     }
 }
 
 /// A comparison value coerced to the column's type.
-enum Fitted {
+enum CoercedValue {
     /// The value already has the column's type.
-    Same,
+    Unchanged,
     Value(Datum),
     /// The value's [`neighbours`] in the column's type, which may match more rows.
-    Around(Vec<Datum>),
+    Neighbours(Vec<Datum>),
     /// The comparison is false for every value.
-    Nothing,
+    NeverTrue,
     /// The comparison is true for every non-NULL value.
-    Everything,
+    AlwaysTrue,
 }
 
 /// Coerces a comparison value to the column's type. An integer of another width is converted, or found to be outside
 /// the column's range.
 #[inline(always)]
-fn fit(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn Env) -> Fitted {
+fn coerce_to_column(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn Env) -> CoercedValue {
     let wide = match (value, column.class_type) {
-        (Datum::Int4(_), types::INT4) | (Datum::Int8(_), types::INT8) => return Fitted::Same,
-        (Datum::Null, _) => return Fitted::Nothing,
+        (Datum::Int4(_), types::INT4) | (Datum::Int8(_), types::INT8) => return CoercedValue::Unchanged,
+        (Datum::Null, _) => return CoercedValue::NeverTrue,
         (Datum::Int2(value), _) => i64::from(*value),
         (Datum::Int4(value), _) => i64::from(*value),
         (Datum::Int8(value), _) => *value,
-        _ => return neighbours(value, key_type(column), env).map_or(Fitted::Same, Fitted::Around),
+        _ => {
+            return cross_type_bounds(value, key_type(column), env)
+                .map_or(CoercedValue::Unchanged, CoercedValue::Neighbours);
+        }
     };
-    let Some((low, high)) = integer_range(key_type(column)) else { return Fitted::Same };
+    let Some((low, high)) = integer_range(key_type(column)) else { return CoercedValue::Unchanged };
     if wide < low {
-        return if matches!(strategy, AT_LEAST | GREATER) { Fitted::Everything } else { Fitted::Nothing };
+        return if matches!(strategy, AT_LEAST | GREATER) {
+            CoercedValue::AlwaysTrue
+        } else {
+            CoercedValue::NeverTrue
+        };
     }
     if wide > high {
-        return if matches!(strategy, LESS | AT_MOST) { Fitted::Everything } else { Fitted::Nothing };
+        return if matches!(strategy, LESS | AT_MOST) {
+            CoercedValue::AlwaysTrue
+        } else {
+            CoercedValue::NeverTrue
+        };
     }
-    Fitted::Value(match key_type(column) {
+    CoercedValue::Value(match key_type(column) {
         types::INT2 => Datum::Int2(wide as i16),
         types::INT4 => Datum::Int4(wide as i32),
         _ => Datum::Int8(wide),

@@ -17,12 +17,12 @@ impl IndexScanState {
     ) -> PgResult<bool> {
         if !self.started {
             self.open_table(x, node)?;
-            let (OpenIndex::Nearest(index), IndexTest::Compare { value, .. }) =
-                (x.ctx.storage.open_for_entries(&node.index)?, &node.conditions[0].test)
+            let (OpenIndex::Vector(index), IndexTest::Compare { value, .. }) =
+                (x.ctx.storage.open_for_insert(&node.index)?, &node.conditions[0].test)
             else {
                 return Err(PgError::internal("a scan by distance has no value to start from"));
             };
-            x.ctx.storage.index_locks(node.scan.relid, &node.index)?.all();
+            x.ctx.storage.index_locks(node.scan.relid, &node.index)?.lock_all();
             let (width, iterative, limit) = match method {
                 NearestMethod::Hnsw { .. } => {
                     ("hnsw.ef_search", "hnsw.iterative_scan", "hnsw.max_scan_tuples")
@@ -41,13 +41,13 @@ impl IndexScanState {
         let (search, table) =
             self.nearest.as_mut().zip(self.table.as_ref()).expect("both are made at the start");
         while let Some(root) = search.next_tid()? {
-            self.tally.returned += 1;
+            self.counters.returned += 1;
             x.ctx.check_for_interrupts()?;
             if let Some(tid) =
                 table.table.heap.fetch_partial_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
             {
-                self.tally.fetched += 1;
-                table.deliver(&node.scan, tid, self.buf.tuple(), x)?;
+                self.counters.fetched += 1;
+                table.load_row(&node.scan, tid, self.buf.tuple(), x)?;
                 return Ok(true);
             }
         }

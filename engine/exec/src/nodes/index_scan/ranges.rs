@@ -1,13 +1,13 @@
 //! The B-tree key ranges that a search has to read.
 
-use super::KEPT_BYTES;
+use super::MAX_RETAINED_BYTES;
 use super::column_range::ColumnRange;
 use crate::exec::Exec;
 use crate::index_key::hash_code;
 use redoubt_access::KeyRange;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
+use redoubt_plan::metadata::{IndexColumn, IndexForm, IndexInfo, SupportFunction};
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use redoubt_txn::Isolation;
 use std::ops::Bound::Included;
@@ -18,7 +18,7 @@ use std::ops::Range;
 pub(crate) struct KeyRanges {
     all: Vec<KeyRange>,
     /// The indices of the ranges that have not been read yet.
-    left: Range<usize>,
+    remaining: Range<usize>,
     are_exact: bool,
     column: ColumnRange,
     /// All combinations of values of the leading equality columns, concatenated.
@@ -32,17 +32,17 @@ impl KeyRanges {
     pub(crate) fn compute<'a>(
         &mut self,
         x: &mut Exec<'a>,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &'a [IndexCondition],
     ) -> PgResult<()> {
         self.clear();
         self.prefixes.clear();
         self.prefix_ends.clear();
         self.are_exact = index.is_ordered();
-        if let IndexForm::Hashed(functions) = &index.form {
+        if let IndexForm::Hash(functions) = &index.form {
             for code in hash_codes(x, functions, &index.columns[0], conditions)? {
                 let key = &code.to_be_bytes()[..];
-                add(&mut self.all, &mut self.left).set(Included(key), Included(key));
+                push_range(&mut self.all, &mut self.remaining).set(Included(key), Included(key));
             }
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl KeyRanges {
             self.are_exact &= self.column.is_exact();
             // A wider range would also be a wider predicate lock.
             if self.column.points().len() > 1
-                && redoubt_plan::skips_among(self.prefix_ends.len() + 1, self.column.points().len())
+                && redoubt_plan::uses_skipping(self.prefix_ends.len() + 1, self.column.points().len())
                 && x.ctx.storage.txn.isolation() != Isolation::Serializable
             {
                 break;
@@ -72,10 +72,12 @@ impl KeyRanges {
         }
         self.are_exact &= unused == 0;
         for at in 0..self.prefix_ends.len() + 1 {
-            let (prefix, range) =
-                (prefix_at(&self.prefixes, &self.prefix_ends, at), add(&mut self.all, &mut self.left));
+            let (prefix, range) = (
+                prefix_at(&self.prefixes, &self.prefix_ends, at),
+                push_range(&mut self.all, &mut self.remaining),
+            );
             match bounded {
-                Some(column) => self.column.bound(prefix, column, range)?,
+                Some(column) => self.column.fill_key_range(prefix, column, range)?,
                 None => range.set(Included(prefix), Included(prefix)),
             }
             self.are_exact &= !range.is_widened();
@@ -108,27 +110,28 @@ impl KeyRanges {
     }
 
     /// Returns the ranges that have not been read yet.
-    pub(crate) fn left(&self) -> &[KeyRange] {
-        &self.all[self.left.clone()]
+    pub(crate) fn remaining(&self) -> &[KeyRange] {
+        &self.all[self.remaining.clone()]
     }
 
     /// Returns the next range. The caller may swap it with any other range.
-    pub(crate) fn take(&mut self) -> Option<&mut KeyRange> {
-        self.left.next().map(|at| &mut self.all[at])
+    pub(crate) fn take_next(&mut self) -> Option<&mut KeyRange> {
+        self.remaining.next().map(|at| &mut self.all[at])
     }
 
     pub(crate) fn reverse(&mut self) {
-        self.all[self.left.clone()].reverse();
+        self.all[self.remaining.clone()].reverse();
     }
 
     pub(crate) fn clear(&mut self) {
-        self.left = 0..0;
+        self.remaining = 0..0;
     }
 
     /// Frees the buffers if they are large.
     pub(crate) fn reset(&mut self) {
-        let ranges: usize = self.all.iter().map(|range| size_of::<KeyRange>() + range.held_bytes()).sum();
-        if ranges + self.prefixes.capacity() + self.column.held_bytes() > KEPT_BYTES {
+        let ranges: usize =
+            self.all.iter().map(|range| size_of::<KeyRange>() + range.allocated_bytes()).sum();
+        if ranges + self.prefixes.capacity() + self.column.allocated_bytes() > MAX_RETAINED_BYTES {
             *self = Self::default();
         }
     }
@@ -136,7 +139,7 @@ impl KeyRanges {
 
 /// Appends a range, reusing an old one if possible, for the caller to set.
 #[inline]
-fn add<'r>(all: &'r mut Vec<KeyRange>, left: &mut Range<usize>) -> &'r mut KeyRange {
+fn push_range<'r>(all: &'r mut Vec<KeyRange>, left: &mut Range<usize>) -> &'r mut KeyRange {
     if all.len() == left.end {
         all.push(KeyRange::all());
     }

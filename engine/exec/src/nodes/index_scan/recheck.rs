@@ -9,19 +9,19 @@ use redoubt_plan::{NodeId, Slot};
 
 /// Whether the current search rechecks the index conditions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::nodes) enum Recheck {
+pub(in crate::nodes) enum RecheckMode {
     Needed,
-    Spared,
+    Skipped,
     /// The recheck could be skipped, but `redoubt.verify_plans` runs it anyway.
     Verified,
 }
 
-impl Recheck {
-    pub(in crate::nodes) fn of(exact: &Option<ExactSearch>, are_ranges_exact: bool) -> Self {
+impl RecheckMode {
+    pub(in crate::nodes) fn for_search(exact: &Option<ExactSearch>, are_ranges_exact: bool) -> Self {
         match exact.as_ref().filter(|_| are_ranges_exact) {
-            None => Recheck::Needed,
-            Some(exact) if exact.is_verified => Recheck::Verified,
-            Some(_) => Recheck::Spared,
+            None => RecheckMode::Needed,
+            Some(exact) if exact.is_verified => RecheckMode::Verified,
+            Some(_) => RecheckMode::Skipped,
         }
     }
 
@@ -33,7 +33,7 @@ impl Recheck {
         exact: &'p Option<ExactSearch>,
     ) -> &'p [(i16, Slot)] {
         match (self, exact) {
-            (Recheck::Spared, Some(exact)) => &exact.columns,
+            (RecheckMode::Skipped, Some(exact)) => &exact.columns,
             _ => scan.before_filter(),
         }
     }
@@ -47,14 +47,14 @@ impl Recheck {
         conditions: &'a Filter,
         (scan, exact): (&ScanColumns, &Option<ExactSearch>),
     ) -> PgResult<bool> {
-        if self == Recheck::Spared {
+        if self == RecheckMode::Skipped {
             return Ok(true);
         }
         let holds = x.run(&conditions.program)?;
-        if self == Recheck::Verified {
-            verify(x, holds, scan, Recheck::Spared.columns(scan, exact))?;
+        if self == RecheckMode::Verified {
+            verify(x, holds, scan, RecheckMode::Skipped.columns(scan, exact))?;
         }
-        x.note(id, |stats| stats.recheck_filtered += u64::from(!holds));
+        x.update_stats(id, |stats| stats.recheck_filtered += u64::from(!holds));
         Ok(holds)
     }
 }

@@ -5,14 +5,14 @@ use super::column_range::ColumnRange;
 use crate::exec::Exec;
 use redoubt_access::{ColumnEnd, ColumnFilter, KeyRange};
 use redoubt_error::PgResult;
-use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 
 /// Recomputes `filter`, leaving it empty if the key ranges are exact. Clears `ranges` if no entry can match.
 #[inline]
-pub(in crate::nodes) fn skip_filter<'a>(
+pub(in crate::nodes) fn compute_skip_filter<'a>(
     x: &mut Exec<'a>,
-    index: &IndexFacts,
+    index: &IndexInfo,
     conditions: &'a [IndexCondition],
     ranges: &mut KeyRanges,
     filter: &mut Vec<ColumnFilter>,
@@ -26,7 +26,7 @@ pub(in crate::nodes) fn skip_filter<'a>(
 
 fn column_filters<'a>(
     x: &mut Exec<'a>,
-    index: &IndexFacts,
+    index: &IndexInfo,
     conditions: &'a [IndexCondition],
     ranges: &mut KeyRanges,
 ) -> PgResult<Vec<ColumnFilter>> {
@@ -47,7 +47,7 @@ fn column_filters<'a>(
     for (at, column) in index.columns[..=last].iter().enumerate() {
         let mut between = KeyRange::all();
         range.compute(x, index, at, conditions)?;
-        range.bound(&[], column, &mut between)?;
+        range.fill_key_range(&[], column, &mut between)?;
         if range.is_empty || between.is_empty() {
             ranges.clear();
             break;
@@ -55,10 +55,10 @@ fn column_filters<'a>(
         filter.push(if range.points().len() == 0 {
             ColumnFilter {
                 ranges: vec![between],
-                end: ColumnEnd::OfType(column.key_layout(), column.descending),
+                end: ColumnEnd::FromType(column.key_layout(), column.descending),
             }
         } else {
-            ColumnFilter { ranges: range.points().map(KeyRange::prefix).collect(), end: ColumnEnd::OfValue }
+            ColumnFilter { ranges: range.points().map(KeyRange::prefix).collect(), end: ColumnEnd::FromValue }
         });
     }
     Ok(filter)

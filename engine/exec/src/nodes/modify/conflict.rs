@@ -3,18 +3,20 @@
 //! The arbiter indexes are checked first. If none contains the key, the row is inserted. If one of them has gained the
 //! key in the meantime, the row is removed again and the process restarts (PostgreSQL's speculative insertion).
 
-use super::change::{concurrent, copy_row, form_successor, self_modified, update_lock_mode};
-use super::{Target, deliver_system, exclusion, index_entries, insert};
-use crate::RowPlaces;
+use super::update_delete::{
+    check_self_modified, copy_row, form_updated_tuple, serialization_failure, update_lock_mode,
+};
+use super::{TargetTable, exclusion, index_entries, insert, set_returning_system_columns};
+use crate::RowTids;
 use crate::context::OpenIndex;
+use crate::counters::ChangeCounts;
 use crate::exec::Exec;
-use crate::referential::{Change, row_changed};
+use crate::referential::{RowChangeKind, row_changed};
 use crate::table::{deform_into, system_column};
-use crate::tally::Changes;
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_plan::facts::TriggerEvent;
+use redoubt_plan::metadata::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
 use redoubt_txn::{Isolation, LockWait, RowAction};
 
@@ -23,11 +25,11 @@ pub(super) fn insert<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     conflict: &'a Conflict,
-    target: &mut Target,
+    target: &mut TargetTable,
 ) -> PgResult<bool> {
     loop {
         x.ctx.check_for_interrupts()?;
-        if let Some(other) = find(x, node, conflict, target)? {
+        if let Some(other) = find_conflict(x, node, conflict, target)? {
             match &conflict.update {
                 None => {
                     check_visible(x, target, other)?;
@@ -39,34 +41,34 @@ pub(super) fn insert<'a>(
                 },
             }
         }
-        let speculation = x.ctx.storage.txn.speculate()?;
-        let tid = insert::store(x, node, target)?;
+        let speculation = x.ctx.storage.txn.begin_speculative_insertion()?;
+        let tid = insert::insert_into_heap(x, node, target)?;
         match index_entries::insert_all(
             x,
             node,
             target,
-            RowPlaces { new: tid, ..RowPlaces::NONE },
+            RowTids { new: tid, ..RowTids::NONE },
             Some(&conflict.arbiters),
         )? {
             None => {
                 drop(speculation);
-                insert::inserted(x, node, target, tid)?;
+                insert::after_insert(x, node, target, tid)?;
                 return Ok(true);
             }
-            Some(index_entries::Refused) => {
-                x.count_changes(&target.table.table.heap, Changes::deleted(1));
-                target.table.table.heap.retract(x.ctx.storage.txn, tid)?;
+            Some(index_entries::IndexConflict) => {
+                x.count_changes(&target.table.table.heap, ChangeCounts::deleted(1));
+                target.table.table.heap.abort_speculative(x.ctx.storage.txn, tid)?;
             }
         }
     }
 }
 
 /// Finds a live row with the new row's key in an arbiter index.
-fn find<'a>(
+fn find_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     conflict: &Conflict,
-    target: &mut Target,
+    target: &mut TargetTable,
 ) -> PgResult<Option<Tid>> {
     for (at, index) in node.indexes.iter().enumerate() {
         let excludes = !index.index.exclusion.is_empty();
@@ -86,20 +88,20 @@ fn find<'a>(
             continue;
         }
         if excludes {
-            while let Some(rival) = exclusion::find(x, node, index, target, Tid::INVALID)? {
-                match rival.undecided {
+            while let Some(conflicting) = exclusion::find_conflict(x, node, index, target, Tid::INVALID)? {
+                match conflicting.in_progress_xid {
                     Some(xid) => {
                         let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                        txn.at_row(heap.row_wait(rival.tid, RowAction::Exclude), || {
+                        txn.with_row_wait(heap.row_wait(conflicting.tid, RowAction::Exclude), || {
                             txn.wait_for_insertion(xid)
                         })?;
                     }
-                    None => return Ok(Some(rival.tid)),
+                    None => return Ok(Some(conflicting.tid)),
                 }
             }
             continue;
         }
-        if let Some(found) = find_equal(x, node, target, at)? {
+        if let Some(found) = find_unique_conflict(x, node, target, at)? {
             return Ok(Some(found));
         }
     }
@@ -108,28 +110,28 @@ fn find<'a>(
 
 /// Finds a live row with the new row's key in a unique index, waiting for in-progress transactions that affect the
 /// outcome.
-fn find_equal<'a>(
+fn find_unique_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
-    target: &Target,
+    target: &TargetTable,
     at: usize,
 ) -> PgResult<Option<Tid>> {
     let (txn, heap, index) = (x.ctx.storage.txn, &target.table.table.heap, &node.indexes[at]);
     let OpenIndex::BTree(tree) = &target.indexes[at] else { return Ok(None) };
-    while let Some((tid, undecided)) = tree.find_rival(txn, heap, &target.key, Tid::INVALID)? {
+    while let Some((tid, undecided)) = tree.find_conflict_nowait(txn, heap, &target.key, Tid::INVALID)? {
         if index.index.columns.iter().any(|column| column.attno == 0) {
             // PostgreSQL evaluates the index expressions for each row that it finds here, and their side effects are
             // observable.
             let mut buf = FetchBuf::default();
             if heap.fetch_any(tid, &mut buf)? {
-                exclusion::columns_of(x, node, index, &target.table.desc, buf.tuple())?;
+                exclusion::index_values_for_tuple(x, node, index, &target.table.desc, buf.tuple())?;
             }
         }
         match undecided {
             None => return Ok(Some(tid)),
             Some(xid) => {
                 let row = heap.row_wait(tid, RowAction::Insert { index_file: None });
-                txn.at_row(row, || txn.wait_for_insertion(xid))?;
+                txn.with_row_wait(row, || txn.wait_for_insertion(xid))?;
             }
         }
     }
@@ -137,7 +139,7 @@ fn find_equal<'a>(
 }
 
 /// Fails at REPEATABLE READ and above if the conflicting row is not visible to the snapshot.
-fn check_visible(x: &Exec<'_>, target: &Target, tid: Tid) -> PgResult<()> {
+fn check_visible(x: &Exec<'_>, target: &TargetTable, tid: Tid) -> PgResult<()> {
     let txn = x.ctx.storage.txn;
     if txn.isolation() == Isolation::ReadCommitted {
         return Ok(());
@@ -149,7 +151,7 @@ fn check_visible(x: &Exec<'_>, target: &Target, tid: Tid) -> PgResult<()> {
     }
     // A row that this command itself inserted still counts as a conflict.
     let own = heap.fetch_any(tid, &mut buf)? && txn.is_own(buf.tuple().xmin());
-    if own { Ok(()) } else { Err(concurrent("update")) }
+    if own { Ok(()) } else { Err(serialization_failure("update")) }
 }
 
 /// Performs DO UPDATE. Returns `None` if the row was changed or deleted concurrently, in which case the insertion must
@@ -158,7 +160,7 @@ fn update_existing<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     update: &'a ConflictUpdate,
-    target: &mut Target,
+    target: &mut TargetTable,
     tid: Tid,
 ) -> PgResult<Option<bool>> {
     let txn = x.ctx.storage.txn;
@@ -166,11 +168,11 @@ fn update_existing<'a>(
     let mode = update_lock_mode(node, &update.assigned);
     match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.locked)? {
         TmResult::Ok => {}
-        TmResult::Invisible | TmResult::SelfModified { .. } => return Err(twice()),
+        TmResult::Invisible | TmResult::SelfModified { .. } => return Err(affected_twice_error()),
         TmResult::Updated { .. } | TmResult::Deleted { .. }
             if txn.isolation() != Isolation::ReadCommitted =>
         {
-            return Err(concurrent("update"));
+            return Err(serialization_failure("update"));
         }
         TmResult::Updated { .. } | TmResult::Deleted { .. } => return Ok(None),
         TmResult::WouldBlock => unreachable!("the lock is waited for"),
@@ -180,7 +182,7 @@ fn update_existing<'a>(
     copy_row(x, node.new_row, update.excluded, count);
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
     deform_into(target.locked.tuple(), &target.table.desc, &target.old_columns, &mut x.frame)?;
-    super::returned::deliver_old(x, node, Some((tid, target.locked.tuple().into())));
+    super::returning::set_old_columns(x, node, Some((tid, target.locked.tuple().into())));
     for &(attno, slot) in &update.system {
         let value = system_column(attno, node.relid, tid, target.locked.tuple().into());
         x.set(slot, value);
@@ -193,56 +195,62 @@ fn update_existing<'a>(
     x.check_policies(node, CheckedRow::Conflicting)?;
     x.run(&update.set)?;
     // A WITH query or a function in SET may have changed the row. Then no trigger fires for it.
-    if x.has_before_row(node, TriggerEvent::Update)
+    if x.has_before_row_trigger(node, TriggerEvent::Update)
         && let TmResult::SelfModified { cmax } =
             heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut FetchBuf::default())?
     {
-        return self_modified(node, cmax, txn.command()).map(|()| Some(false));
+        return check_self_modified(node, cmax, txn.command()).map(|()| Some(false));
     }
     copy_row(x, old, node.new_row, count);
     for &(attno, slot) in &update.assigned {
         let value = x.get(slot).clone();
         x.set(node.new_row.plus(attno as usize - 1), value);
     }
-    replace(x, node, target, tid).map(Some)
+    update_locked_row(x, node, target, tid).map(Some)
 }
 
 /// Replaces a locked row with the new row. Returns false if a trigger skips the update.
-fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid: Tid) -> PgResult<bool> {
-    if !x.before_row(node, TriggerEvent::Update, tid)? {
+fn update_locked_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+    tid: Tid,
+) -> PgResult<bool> {
+    if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
         return Ok(false);
     }
     x.run(&node.generated)?;
     // `shown` is set only for rows that were routed here from a partitioned table.
-    if !node.shown.is_empty() && !x.belongs_to_partition(node)? {
+    if !node.error_columns.is_empty() && !x.belongs_to_partition(node)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }
-    let options = form_successor(x, node, &target.table, target.locked.tuple().into(), &mut target.tuple)?;
+    let options =
+        form_updated_tuple(x, node, &target.table, target.locked.tuple().into(), &mut target.tuple)?;
     let heap = &target.table.table.heap;
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
     match updated.result {
         TmResult::Ok => {}
         TmResult::SelfModified { cmax } => {
-            return self_modified(node, cmax, x.ctx.storage.txn.command()).map(|()| false);
+            return check_self_modified(node, cmax, x.ctx.storage.txn.command()).map(|()| false);
         }
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
-    x.count_changes(heap, Changes::update(updated.hot, updated.tid.block != tid.block));
+    x.count_changes(heap, ChangeCounts::update(updated.hot, updated.tid.block != tid.block));
     if !updated.hot {
-        index_entries::insert_all(x, node, target, RowPlaces { old: tid, new: updated.tid }, None)?;
+        index_entries::insert_all(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
     }
     row_changed(
         x,
         node,
-        Change::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.locked.tuple().xmin() },
+        RowChangeKind::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.locked.tuple().xmin() },
     )?;
-    deliver_system(x, node, updated.tid, &target.tuple)?;
+    set_returning_system_columns(x, node, updated.tid, &target.tuple)?;
     Ok(true)
 }
 
 /// Returns the `21000` error for affecting a row twice.
-fn twice() -> PgError {
+fn affected_twice_error() -> PgError {
     PgError::new(
         code::CARDINALITY_VIOLATION,
         "ON CONFLICT DO UPDATE command cannot affect row a second time",

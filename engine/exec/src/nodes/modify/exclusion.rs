@@ -1,10 +1,10 @@
 //! Checks a new row against exclusion constraints.
 
-use super::Target;
-use super::index_entries::{Refused, check_later, values};
-use crate::exclusion::{Rival, find_rival};
+use super::TargetTable;
+use super::index_entries::{IndexConflict, index_values, queue_deferred_check};
+use crate::exclusion::{ConflictingRow, find_conflicting_row};
 use crate::exec::Exec;
-use crate::referential::conflicting;
+use crate::referential::exclusion_violation;
 use crate::table::deform_into;
 use redoubt_access::{Tid, TupleRef};
 use redoubt_error::PgResult;
@@ -13,22 +13,22 @@ use redoubt_plan::Slot;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 
 /// Finds a row, other than `own`, that conflicts with the new row, whose index columns must have been computed.
-pub(super) fn find<'a>(
+pub(super) fn find_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     index: &'a IndexMaintenance,
-    target: &Target,
+    target: &TargetTable,
     own: Tid,
-) -> PgResult<Option<Rival>> {
-    let values = values(x, index);
+) -> PgResult<Option<ConflictingRow>> {
+    let values = index_values(x, index);
     let (heap, desc) = (target.table.table.heap.clone(), target.table.desc.clone());
     let ctx = x.ctx;
-    let read = &mut |tuple: TupleRef<'_>| columns_of(x, node, index, &desc, tuple);
-    find_rival(ctx, &index.index, &heap, &values, own, read)
+    let read = &mut |tuple: TupleRef<'_>| index_values_for_tuple(x, node, index, &desc, tuple);
+    find_conflicting_row(ctx, &index.index, &heap, &values, own, read)
 }
 
 /// Computes the index's columns for an existing row. This uses the new row's slots, which are restored afterwards.
-pub(super) fn columns_of<'a>(
+pub(super) fn index_values_for_tuple<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     index: &'a IndexMaintenance,
@@ -54,20 +54,28 @@ pub(super) fn check<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     index: &'a IndexMaintenance,
-    target: &Target,
+    target: &TargetTable,
     own: Tid,
     arbitrates: bool,
-) -> PgResult<Option<Refused>> {
-    while let Some(rival) = find(x, node, index, target, own)? {
-        match rival.undecided {
-            _ if arbitrates => return Ok(Some(Refused)),
-            _ if !index.index.immediate => return check_later(x, node, index, own).map(|()| None),
+) -> PgResult<Option<IndexConflict>> {
+    while let Some(conflicting) = find_conflict(x, node, index, target, own)? {
+        match conflicting.in_progress_xid {
+            _ if arbitrates => return Ok(Some(IndexConflict)),
+            _ if !index.index.immediate => return queue_deferred_check(x, node, index, own).map(|()| None),
             Some(xid) => {
                 let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                txn.at_row(heap.row_wait(rival.tid, redoubt_txn::RowAction::Exclude), || txn.wait_for(xid))?;
+                txn.with_row_wait(heap.row_wait(conflicting.tid, redoubt_txn::RowAction::Exclude), || {
+                    txn.wait_for(xid)
+                })?;
             }
             None => {
-                return Err(conflicting(x.ctx, &node.rules, &index.index, &values(x, index), &rival.values)?);
+                return Err(exclusion_violation(
+                    x.ctx,
+                    &node.write_info,
+                    &index.index,
+                    &index_values(x, index),
+                    &conflicting.values,
+                )?);
             }
         }
     }

@@ -1,16 +1,16 @@
 //! Modifies a foreign table's rows, one at a time. Its constraints are checked by the remote side.
 
-use super::returned;
+use super::returning;
 use crate::exec::Exec;
 use crate::foreign::{ForeignChange, permission_for};
-use crate::referential::{Change, row_changed};
+use crate::referential::{RowChangeKind, row_changed};
 use redoubt_access::Tid;
-use redoubt_access::value::Values;
+use redoubt_access::value::ValueReader;
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::NodeKind;
-use redoubt_plan::facts::TriggerEvent;
+use redoubt_plan::metadata::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Xid;
 
@@ -28,53 +28,54 @@ pub(super) fn change_row<'a>(
     if matches!(&x.plan.nodes[node.child.index()].kind, NodeKind::ForeignScan(scan) if scan.direct_command().is_some())
     {
         // The remote server has already changed the row.
-        returned::deliver_unstored(x, node);
+        returning::set_unstored_system_columns(x, node);
         return Ok(true);
     }
     let (event, change, checked) = match operation {
         CommandType::Insert => {
-            (TriggerEvent::Insert, Change::Inserted(Tid::INVALID), Some(CheckedRow::Inserted))
+            (TriggerEvent::Insert, RowChangeKind::Inserted(Tid::INVALID), Some(CheckedRow::Inserted))
         }
         CommandType::Update => (
             TriggerEvent::Update,
-            Change::Updated { tid: Tid::INVALID, old_tid: Tid::INVALID, old_xmin: Xid::INVALID },
+            RowChangeKind::Updated { tid: Tid::INVALID, old_tid: Tid::INVALID, old_xmin: Xid::INVALID },
             Some(CheckedRow::Updated),
         ),
-        _ => (TriggerEvent::Delete, Change::Deleted(Tid::INVALID), None),
+        _ => (TriggerEvent::Delete, RowChangeKind::Deleted(Tid::INVALID), None),
     };
-    returned::clear_old(x, node);
-    let place = if event == TriggerEvent::Insert { [Datum::Null, Datum::Null] } else { unpack(x, node)? };
-    if !x.before_row(node, event, Tid::INVALID)? {
+    returning::clear_old(x, node);
+    let remote_row_id =
+        if event == TriggerEvent::Insert { [Datum::Null, Datum::Null] } else { unpack(x, node)? };
+    if !x.fire_before_row(node, event, Tid::INVALID)? {
         return Ok(false);
     }
     let mut written = vec![
         checked.is_some()
-            && (event == TriggerEvent::Insert || x.has_before_row(node, event));
-        node.rules.desc.len()
+            && (event == TriggerEvent::Insert || x.has_before_row_trigger(node, event));
+        node.write_info.desc.len()
     ];
     if let Some(checked) = checked {
         x.run(&node.generated)?;
         x.check_policies(node, checked)?;
-        x.check_partition(node, &node.rules.relation.name)?;
+        x.check_partition(node, &node.write_info.relation.name)?;
         node.assigned.iter().for_each(|(attno, _)| written[*attno as usize - 1] = true);
     }
-    let returns = node.shows_rows() || node.has_triggers();
+    let needs_returning = node.reads_modified_rows() || node.has_triggers();
     let stored = x.ctx.storage.relations.change_foreign(&ForeignChange {
         relid: node.relid,
         user: permission_for(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
         operation,
-        place,
-        row: &x.whole_row(node, node.new_row)?,
+        remote_row_id,
+        row: &x.detoasted_row(node, node.new_row)?,
         written,
         ignores_conflicts: node.conflict.is_some(),
-        is_moving: x.is_moving,
-        returns,
+        is_moved_row: x.is_moving_row,
+        needs_returning,
     })?;
     let Some(stored) = stored else { return Ok(false) };
-    if returns {
+    if needs_returning {
         x.set_row(node.new_row, &stored);
     }
-    returned::deliver_unstored(x, node);
+    returning::set_unstored_system_columns(x, node);
     row_changed(x, node, change).map(|()| true)
 }
 
@@ -83,8 +84,8 @@ pub(super) fn change_row<'a>(
 fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
     let (ctid, old) = node.ctid.zip(node.old_row).expect("UPDATE and DELETE keep the old row");
     let packed = x.get(ctid).clone();
-    let mut values = Values::new(packed.as_bytes()?);
-    for at in 0..node.rules.desc.len() {
+    let mut values = ValueReader::new(packed.as_bytes()?);
+    for at in 0..node.write_info.desc.len() {
         let value = values.read()?;
         x.set(old.plus(at), value.clone());
         x.set(node.new_row.plus(at), value);
@@ -93,6 +94,6 @@ fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
         let value = x.get(slot).clone();
         x.set(node.new_row.plus(attno as usize - 1), value);
     }
-    returned::deliver_old(x, node, None);
+    returning::set_old_columns(x, node, None);
     Ok([values.read()?, values.read()?])
 }

@@ -1,15 +1,15 @@
 //! Batches the GIN entries of many rows and inserts them in key order, so that each leaf is found, latched and logged
 //! only once.
 
-use super::Target;
+use super::TargetTable;
 use crate::context::OpenIndex;
 use crate::exec::Exec;
 use redoubt_access::{Tid, gin_entries};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
-use redoubt_plan::facts::TriggerTiming;
+use redoubt_plan::metadata::TriggerTiming;
 use redoubt_plan::modify::ModifyTable;
-use redoubt_txn::Write;
+use redoubt_txn::WriteTarget;
 use std::ops::Range;
 
 /// A batch is flushed when it reaches this size, which is too small to need memory accounting.
@@ -19,10 +19,10 @@ const MAX_BYTES: usize = 512 * 1024;
 #[derive(Default)]
 pub(super) struct GinBatch {
     keys: Vec<u8>,
-    entries: Vec<Entry>,
+    entries: Vec<PendingGinEntry>,
 }
 
-struct Entry {
+struct PendingGinEntry {
     /// The position of the index among the target's indexes.
     index: usize,
     key: Range<usize>,
@@ -31,8 +31,8 @@ struct Entry {
 
 impl GinBatch {
     /// Returns a batch if the target has a GIN index and no trigger that runs between its rows.
-    pub(super) fn of(node: &ModifyTable, target: &Target) -> Option<GinBatch> {
-        let mut triggers = node.rules.triggers.iter();
+    pub(super) fn for_target(node: &ModifyTable, target: &TargetTable) -> Option<GinBatch> {
+        let mut triggers = node.write_info.triggers.iter();
         let is_of_use = target.indexes.iter().any(|index| matches!(index, OpenIndex::Gin(_)))
             && triggers.all(|trigger| trigger.timing() == TriggerTiming::After && trigger.tgqual.is_none());
         is_of_use.then(GinBatch::default)
@@ -40,7 +40,11 @@ impl GinBatch {
 
     pub(super) fn add(&mut self, index: usize, keys: &[u8], tid: Tid) {
         for key in gin_entries(keys) {
-            self.entries.push(Entry { index, key: self.keys.len()..self.keys.len() + key.len(), tid });
+            self.entries.push(PendingGinEntry {
+                index,
+                key: self.keys.len()..self.keys.len() + key.len(),
+                tid,
+            });
             self.keys.extend_from_slice(key);
         }
     }
@@ -50,11 +54,11 @@ impl GinBatch {
     }
 }
 
-impl Target {
+impl TargetTable {
     /// Inserts the pending GIN entries. This must happen before anything can see their rows.
     pub(super) fn flush_gin_batch(&mut self, x: &Exec<'_>, node: &ModifyTable) -> PgResult<()> {
         let Some(GinBatch { keys, entries }) = &mut self.gin_batch else { return Ok(()) };
-        let (heap, key) = (&self.table.table.heap, |entry: &Entry| &keys[entry.key.clone()]);
+        let (heap, key) = (&self.table.table.heap, |entry: &PendingGinEntry| &keys[entry.key.clone()]);
         entries.sort_by_key(|entry| (entry.index, key(entry)));
         for own in entries.chunk_by(|a, b| a.index == b.index) {
             let OpenIndex::Gin(tree) = &self.indexes[own[0].index] else {
@@ -63,8 +67,8 @@ impl Target {
             let mut rest = own;
             while let Some(first) = rest.first() {
                 x.ctx.check_for_interrupts()?;
-                let count =
-                    tree.insert_neighbours(rest.iter().map(|entry| (key(entry), entry.tid, &[][..])), false)?;
+                let count = tree
+                    .insert_batch_on_leaf(rest.iter().map(|entry| (key(entry), entry.tid, &[][..])), false)?;
                 if count == 0 {
                     tree.insert_row(heap, key(first), first.tid, &[])?;
                 }
@@ -72,7 +76,10 @@ impl Target {
             }
             let storage = RelNode(node.indexes[own[0].index].index.storage);
             for equal in own.chunk_by(|a, b| key(a) == key(b)) {
-                x.ctx.storage.txn.note_write(heap.table(), Write::Key(storage, key(&equal[0])))?;
+                x.ctx
+                    .storage
+                    .txn
+                    .record_serializable_write(heap.table(), WriteTarget::Key(storage, key(&equal[0])))?;
             }
         }
         keys.clear();

@@ -1,21 +1,21 @@
 //! Inserts the index entries for new row versions, and checks uniqueness.
 
-use super::{Target, exclusion};
-use crate::RowPlaces;
+use super::{TargetTable, exclusion};
+use crate::RowTids;
 use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
-use crate::referential::{Event, Source, duplicate};
-use redoubt_access::{Inserted, NewEntry, Tid, Unique, gin_entries};
+use crate::referential::{EventSource, RowEvent, unique_violation};
+use redoubt_access::{IndexInsertResult, NewEntry, Tid, UniqueCheckMode, gin_entries};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
-use redoubt_txn::Write;
+use redoubt_txn::WriteTarget;
 
 /// Indicates that an index found a conflict, as an ON CONFLICT arbiter reports.
-pub(super) struct Refused;
+pub(super) struct IndexConflict;
 
 /// Inserts the new row's entries into all indexes. A duplicate in an arbiter index (one of `arbiters`, or any unique
 /// index if that is empty) is returned to the caller; in other indexes it is an error. `places` has the TIDs of the new
@@ -23,10 +23,10 @@ pub(super) struct Refused;
 pub(super) fn insert_all<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
-    target: &mut Target,
-    places: RowPlaces,
+    target: &mut TargetTable,
+    places: RowTids,
     arbiters: Option<&[usize]>,
-) -> PgResult<Option<Refused>> {
+) -> PgResult<Option<IndexConflict>> {
     let arbitrates =
         |at: usize| arbiters.is_some_and(|arbiters| arbiters.is_empty() || arbiters.contains(&at));
     let (tid, mut refused) = (places.new, None);
@@ -36,17 +36,17 @@ pub(super) fn insert_all<'a>(
         make_payload(x, index, &key, &mut payload)?;
         let waits = !arbitrates(at);
         let entry = NewEntry { key: &key, tid, payload: &payload, replaced: places.old };
-        let entered = enter(x, index, target, at, entry, has_null, waits);
+        let entered = insert_entry(x, index, target, at, entry, has_null, waits);
         (target.key, target.payload) = (key, payload);
         match entered? {
-            Some(Refused) if arbitrates(at) => refused = Some(Refused),
-            Some(Refused) => met_duplicate(x, node, index, tid)?,
+            Some(IndexConflict) if arbitrates(at) => refused = Some(IndexConflict),
+            Some(IndexConflict) => handle_duplicate(x, node, index, tid)?,
             None => {}
         }
         if !index.index.exclusion.is_empty()
             && exclusion::check(x, node, index, target, tid, arbitrates(at))?.is_some()
         {
-            refused = Some(Refused);
+            refused = Some(IndexConflict);
         }
     }
     Ok(refused)
@@ -54,21 +54,22 @@ pub(super) fn insert_all<'a>(
 
 /// Inserts a row's key and payload into one index, and reports a duplicate in a unique index. Unless `waits` is set and
 /// the constraint is not deferrable, the entry is inserted regardless, and a possible duplicate is reported too.
-pub(super) fn enter(
+pub(super) fn insert_entry(
     x: &Exec<'_>,
     index: &IndexMaintenance,
-    target: &mut Target,
+    target: &mut TargetTable,
     at: usize,
     entry: NewEntry<'_>,
     has_null: bool,
     waits: bool,
-) -> PgResult<Option<Refused>> {
+) -> PgResult<Option<IndexConflict>> {
     let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
     let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-    let note = |key| txn.note_write(heap.table(), Write::Key(RelNode(facts.storage), key));
-    let mut inserted = Inserted::Done;
+    let note =
+        |key| txn.record_serializable_write(heap.table(), WriteTarget::Key(RelNode(facts.storage), key));
+    let mut inserted = IndexInsertResult::Done;
     match &mut target.indexes[at] {
-        OpenIndex::Nearest(index) => index.insert(key, tid)?,
+        OpenIndex::Vector(index) => index.insert(key, tid)?,
         OpenIndex::Gist(tree, columns) => tree.insert(columns, &[key, payload].concat(), tid, 0)?,
         OpenIndex::Brin(brin) => brin.add(tid, key)?,
         OpenIndex::Gin(_) if let Some(batch) = &mut target.gin_batch => {
@@ -84,37 +85,38 @@ pub(super) fn enter(
             return Ok(None);
         }
         OpenIndex::BTree(tree) if !facts.unique || has_null && !facts.nulls_not_distinct => {
-            tree.insert_near(Some(heap), entry, &mut target.leaf_hints[at])?;
+            tree.insert_with_hint(Some(heap), entry, &mut target.leaf_hints[at])?;
         }
         OpenIndex::BTree(tree) => {
-            let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };
-            inserted = tree.insert_unique_near(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
+            let unique =
+                if facts.immediate && waits { UniqueCheckMode::Immediate } else { UniqueCheckMode::Deferred };
+            inserted = tree.insert_unique_with_hint(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
         }
     }
     // Record the write for a duplicate too, so that a transaction that searched for the key earlier gets a
     // serialization failure and retries.
     note(key)?;
     Ok(match inserted {
-        Inserted::Done => None,
-        Inserted::PerhapsDuplicate | Inserted::Conflict(_) => Some(Refused),
+        IndexInsertResult::Done => None,
+        IndexInsertResult::PossibleDuplicate | IndexInsertResult::Conflict(_) => Some(IndexConflict),
     })
 }
 
 /// Handles a duplicate in a unique index. It is an error unless the constraint is deferrable.
-pub(super) fn met_duplicate(
+pub(super) fn handle_duplicate(
     x: &mut Exec<'_>,
     node: &ModifyTable,
     index: &IndexMaintenance,
     tid: Tid,
 ) -> PgResult<()> {
     if index.index.immediate {
-        return Err(duplicate(x.ctx, &node.rules, &index.index, &values(x, index))?);
+        return Err(unique_violation(x.ctx, &node.write_info, &index.index, &index_values(x, index))?);
     }
-    check_later(x, node, index, tid)
+    queue_deferred_check(x, node, index, tid)
 }
 
 /// Queues a recheck for a new row that may violate a deferrable constraint.
-pub(super) fn check_later(
+pub(super) fn queue_deferred_check(
     x: &mut Exec<'_>,
     node: &ModifyTable,
     index: &IndexMaintenance,
@@ -122,15 +124,15 @@ pub(super) fn check_later(
 ) -> PgResult<()> {
     // Replicated changes arrive row by row, and the publisher has checked their final result. A constraint from an
     // earlier release has no trigger.
-    let (relations, mut triggers) = (&x.ctx.storage.relations, node.rules.relation.triggers.iter());
+    let (relations, mut triggers) = (&x.ctx.storage.relations, node.write_info.relation.triggers.iter());
     let trigger = triggers.find(|trigger| trigger.rechecks_key() && trigger.tgconstrindid == index.index.oid);
     if trigger.map_or_else(|| relations.is_replica(), |trigger| !relations.is_enabled(trigger)) {
         return Ok(());
     }
-    let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
-    let places = RowPlaces { old: Tid::INVALID, new: tid };
+    let (source, new) = (EventSource::Index(index.index.oid), Some(index_values(x, index)));
+    let tids = RowTids { old: Tid::INVALID, new: tid };
     let user = x.ctx.storage.relations.user();
-    x.note_event(Event { rules: node.rules.clone(), source, user, places, old: None, new })
+    x.queue_event(RowEvent { rules: node.write_info.clone(), source, user, tids, old: None, new })
 }
 
 /// Builds the new row's key for an index, and returns whether any key column is NULL. Returns `None` if the index has
@@ -162,6 +164,6 @@ pub(super) fn make_payload(
 }
 
 /// Returns the new row's values for an index's columns. [`make_key`] must have computed them.
-pub(super) fn values(x: &Exec<'_>, index: &IndexMaintenance) -> Vec<Datum> {
+pub(super) fn index_values(x: &Exec<'_>, index: &IndexMaintenance) -> Vec<Datum> {
     index.columns.iter().map(|slot| x.get(*slot).clone()).collect()
 }

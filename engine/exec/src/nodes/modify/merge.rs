@@ -1,6 +1,6 @@
 //! MERGE: for each row of the join of source and target, executes the first WHEN clause that applies.
 
-use super::{ModifyTableState, Target, finish_action, modify_table};
+use super::{ModifyTableState, TargetTable, finish_action, modify_table};
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use crate::recheck::Candidate;
@@ -13,7 +13,7 @@ use redoubt_plan::modify::{MergeWhen, ModifyTable};
 
 /// The reason why MERGE could not change a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missed {
+pub(super) enum MergeFailure {
     /// The row was updated concurrently, and its newest version is now in the slots.
     Changed,
     /// The row was deleted or no longer matches.
@@ -24,7 +24,7 @@ impl ModifyTableState {
     /// Processes the child's rows up to the next one that RETURNING outputs. Returns false at the end.
     pub(super) fn next_merged<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         loop {
-            self.match_kind = if std::mem::take(&mut self.has_lone_source) {
+            self.match_kind = if std::mem::take(&mut self.has_unmatched_source) {
                 MatchKind::NotMatchedByTarget
             } else if self.next_source_row(x)? {
                 match_kind(x, node)?
@@ -32,7 +32,7 @@ impl ModifyTableState {
                 return Ok(false);
             };
             let action = self.merge(x, node)?;
-            x.note(self.id, |stats| count_action(stats, action));
+            x.update_stats(self.id, |stats| count_action(stats, action));
             if let Some(action) = action
                 && finish_action(x, node, action)?
             {
@@ -43,7 +43,7 @@ impl ModifyTableState {
 
     /// Loads the newest version of a row of `table`, and returns whether some clause may still apply to it. If it no
     /// longer matches, it and the source row are each processed as unmatched. A row that had no match never gains one.
-    pub(super) fn match_again<'a>(
+    pub(super) fn recheck_match<'a>(
         &mut self,
         x: &mut Exec<'a>,
         table: &'a ModifyTable,
@@ -51,31 +51,38 @@ impl ModifyTableState {
         newest: &FetchBuf,
     ) -> PgResult<bool> {
         let node = modify_table(x, self.id);
-        let joined = x.read_live(node.child);
+        let joined = x.save_live_slots(node.child);
         self.original.get_or_insert_with(|| joined.clone());
         if self.match_kind == MatchKind::Matched {
-            let newer = vec![Candidate::version(node.range, table.relid, tid, newest)];
+            let newer = vec![Candidate::from_version(node.range, table.relid, tid, newest)];
             if !x.recheck(node.child, &node.recheck, newer, &mut self.original)? {
                 return Ok(false);
             }
             if match_kind(x, node)? == MatchKind::Matched {
                 return Ok(true);
             }
-            x.write_live(node.child, joined);
-            (self.match_kind, self.has_lone_source) = (MatchKind::NotMatchedBySource, true);
+            x.restore_live_slots(node.child, joined);
+            (self.match_kind, self.has_unmatched_source) = (MatchKind::NotMatchedBySource, true);
         }
         x.replace_version(node.child, &node.recheck, table.range, (tid, newest)).map(|()| true)
     }
 
     /// Performs a clause's action on the table that the row is in, or is routed to.
-    fn act<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
+    fn perform_action<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        action: CommandType,
+    ) -> PgResult<bool> {
         match (&node.routing, &node.tree) {
-            _ if node.rules.relation.kind == 'v' => super::view::instead_of_row(x, node, action),
-            _ if node.rules.relation.kind == 'f' => super::foreign::change_row(x, node, action),
-            (Some(routing), _) if action == CommandType::Insert => self.place_row(x, node, routing),
+            _ if node.write_info.relation.kind == 'v' => {
+                super::view::fire_instead_of_triggers(x, node, action)
+            }
+            _ if node.write_info.relation.kind == 'f' => super::foreign::change_row(x, node, action),
+            (Some(routing), _) if action == CommandType::Insert => self.route_and_insert(x, node, routing),
             (_, Some(tree)) if action != CommandType::Insert => self.change_in_tree(x, node, tree, action),
             _ => {
-                let mut target = self.target.take().map_or_else(|| Target::open(x, node), Ok)?;
+                let mut target = self.target.take().map_or_else(|| TargetTable::open(x, node), Ok)?;
                 let changed = self.change_row(x, node, &mut target, action);
                 self.target = Some(target);
                 changed
@@ -87,28 +94,28 @@ impl ModifyTableState {
     fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<Option<CommandType>> {
         loop {
             let Some(when) = clause_for(x, node, self.match_kind)? else { return Ok(None) };
-            self.missed = None;
+            self.merge_failure = None;
             let changed = match when.command {
                 MergeCommand::Nothing => false,
                 MergeCommand::Insert => {
-                    new_row(x, node, when)?;
-                    self.act(x, node, CommandType::Insert)?
+                    build_inserted_row(x, node, when)?;
+                    self.perform_action(x, node, CommandType::Insert)?
                 }
                 MergeCommand::Update => {
                     x.check_policies(node, CheckedRow::MatchedForUpdate)?;
                     x.run(&when.set)?;
-                    self.act(x, node, CommandType::Update)?
+                    self.perform_action(x, node, CommandType::Update)?
                 }
                 MergeCommand::Delete => {
                     x.check_policies(node, CheckedRow::MatchedForDelete)?;
-                    self.act(x, node, CommandType::Delete)?
+                    self.perform_action(x, node, CommandType::Delete)?
                 }
             };
-            match self.missed {
+            match self.merge_failure {
                 None => return Ok(when.command.as_command().filter(|_| changed)),
-                Some(Missed::Changed) => {}
-                Some(Missed::Gone) => {
-                    self.has_lone_source |= self.match_kind == MatchKind::Matched;
+                Some(MergeFailure::Changed) => {}
+                Some(MergeFailure::Gone) => {
+                    self.has_unmatched_source |= self.match_kind == MatchKind::Matched;
                     return Ok(None);
                 }
             }
@@ -131,7 +138,7 @@ fn count_action(stats: &mut NodeStats, action: Option<CommandType>) {
 }
 
 /// Returns the `21000` error for affecting a row twice.
-pub(super) fn twice() -> PgError {
+pub(super) fn affected_twice_error() -> PgError {
     PgError::new(code::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
         .hint("Ensure that not more than one source row matches any one target row.")
 }
@@ -165,9 +172,9 @@ fn clause_for<'a>(
 }
 
 /// Builds the row that an INSERT clause inserts.
-fn new_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, when: &'a MergeWhen) -> PgResult<()> {
+fn build_inserted_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, when: &'a MergeWhen) -> PgResult<()> {
     x.run(&when.set)?;
-    for at in 0..node.rules.desc.len() {
+    for at in 0..node.write_info.desc.len() {
         x.set(node.new_row.plus(at), Datum::Null);
     }
     for &(attno, slot) in &when.assigned {

@@ -1,13 +1,13 @@
 //! Routes the rows of a partitioned table to their partitions.
 
-use super::tree::copy;
-use super::{ModifyTableState, Target, finish_row, insert};
+use super::tree::copy_slots;
+use super::{ModifyTableState, TargetTable, finish_row, insert};
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
-use redoubt_plan::modify::{ModifyTable, Router, RouterPlace, Routing};
+use redoubt_plan::modify::{ModifyTable, Router, RouterTarget, Routing};
 use redoubt_plan::partition::{HASH_SEED, combine_hashes};
 use redoubt_version::Leniency;
 
@@ -31,7 +31,7 @@ impl ModifyTableState {
             {
                 continue;
             }
-            if self.place_row(x, node, routing)? && finish_row(x, node)? {
+            if self.route_and_insert(x, node, routing)? && finish_row(x, node)? {
                 check_system_columns(x, node, routing, None)?;
                 return Ok(true);
             }
@@ -39,44 +39,44 @@ impl ModifyTableState {
     }
 
     /// Inserts the new row into its partition. Returns false if a trigger or ON CONFLICT skipped it.
-    pub(super) fn place_row<'a>(
+    pub(super) fn route_and_insert<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         routing: &'a Routing,
     ) -> PgResult<bool> {
-        place_row(x, node, routing, &mut self.leaves)
+        route_and_insert(x, node, routing, &mut self.leaves)
     }
 }
 
 /// Like [`ModifyTableState::route_and_insert`], with the open partitions passed in `leaves`.
-pub(super) fn place_row<'a>(
+pub(super) fn route_and_insert<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     routing: &'a Routing,
-    leaves: &mut Vec<Option<Box<Target>>>,
+    leaves: &mut Vec<Option<Box<TargetTable>>>,
 ) -> PgResult<bool> {
     // The table may itself be a partition.
     x.check_partition(node, &routing.router.name)?;
     leaves.resize_with(routing.leaves.len(), || None);
     let at = find_leaf(x, &routing.router)?;
     let leaf = &routing.leaves[at];
-    if leaf.node.rules.relation.kind == 'f' {
-        copy(x, &leaf.given);
+    if leaf.node.write_info.relation.kind == 'f' {
+        copy_slots(x, &leaf.input_slots);
         return super::foreign::change_row(x, &leaf.node, CommandType::Insert)
-            .inspect(|_| copy(x, &leaf.returned));
+            .inspect(|_| copy_slots(x, &leaf.returned));
     }
     let mut target = match leaves[at].take() {
         Some(target) => target,
         None => {
             x.enter_table(&leaf.node);
-            Target::open(x, &leaf.node)?
+            TargetTable::open(x, &leaf.node)?
         }
     };
-    copy(x, &leaf.given);
+    copy_slots(x, &leaf.input_slots);
     let inserted = insert::insert(x, &leaf.node, &mut target)?;
     leaves[at] = Some(target);
-    copy(x, &leaf.returned);
+    copy_slots(x, &leaf.returned);
     Ok(inserted)
 }
 
@@ -92,13 +92,13 @@ pub(super) fn check_system_columns<'a>(
     /// The attribute numbers of the system columns in the tuple header, `cmax` to `xmin`.
     const IN_HEADER: std::ops::RangeInclusive<i16> = -5..=-2;
     if !node.returning_system.iter().any(|(attno, _)| IN_HEADER.contains(attno))
-        || !x.ctx.env.refuses(Leniency::RoutedSystemColumns)
+        || !x.ctx.env.rejects(Leniency::RoutedSystemColumns)
     {
         return Ok(());
     }
     let is_alike = |partition: &ModifyTable| {
         let [own, whole] =
-            [partition, node].map(|table| table.rules.desc.attrs.iter().map(|column| &column.name));
+            [partition, node].map(|table| table.write_info.desc.attrs.iter().map(|column| &column.name));
         own.eq(whole)
     };
     if from.is_some_and(is_alike) || !is_alike(&routing.leaves[find_leaf(x, &routing.router)?].node) {
@@ -112,18 +112,18 @@ pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResul
     loop {
         x.run(&router.program)?;
         let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-        key.iter_mut().try_for_each(|value| value.conform(x.ctx.env))?;
-        let hash = hash_of(x, router, &key)?;
-        match router.table.route(x.ctx.env, &key, hash)?.map(|place| &router.places[place]) {
-            Some(RouterPlace::Leaf(at)) => return Ok(*at),
-            Some(RouterPlace::Further(further)) => router = further,
-            None => return Err(no_partition(x, router, &key)),
+        key.iter_mut().try_for_each(|value| value.upgrade_composites(x.ctx.env))?;
+        let hash = partition_hash(x, router, &key)?;
+        match router.lookup.route(x.ctx.env, &key, hash)?.map(|place| &router.targets[place]) {
+            Some(RouterTarget::Leaf(at)) => return Ok(*at),
+            Some(RouterTarget::Subpartitioned(further)) => router = further,
+            None => return Err(no_partition_error(x, router, &key)),
         }
     }
 }
 
 /// Computes the partition hash of a key, ignoring NULLs (`compute_partition_hash_value`).
-fn hash_of(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
+fn partition_hash(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
     let mut all = 0;
     for (column, value) in router.keys.iter().zip(key).filter(|(_, value)| !value.is_null()) {
         let Some((function, site)) = &column.hash else { return Ok(0) };
@@ -134,7 +134,7 @@ fn hash_of(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
 }
 
 /// Returns the `23514` error for a row that fits no partition.
-fn no_partition(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
+fn no_partition_error(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
     let names: Vec<&str> = router.keys.iter().map(|key| &*key.text).collect();
     let text = |(column, value): (&redoubt_plan::modify::RouterKey, &Datum)| match value {
         Datum::Null => "null".to_owned(),

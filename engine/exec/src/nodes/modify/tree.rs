@@ -1,6 +1,6 @@
 //! UPDATE, DELETE and MERGE on an inheritance tree. Each row is changed in the table that contains it.
 
-use super::{ModifyTableState, Target, finish_row};
+use super::{ModifyTableState, TargetTable, finish_row};
 use crate::exec::Exec;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
@@ -35,36 +35,36 @@ impl ModifyTableState {
         self.tables.resize_with(tree.tables.len(), || None);
         let at = table_of_row(x, tree)?;
         let table = &tree.tables[at];
-        if table.node.rules.relation.kind == 'f' {
+        if table.node.write_info.relation.kind == 'f' {
             if self.foreign_tables.insert(at) {
                 x.enter_table(&table.node);
             }
             return super::foreign::change_row(x, &table.node, operation)
-                .inspect(|_| copy(x, &table.returned));
+                .inspect(|_| copy_slots(x, &table.returned));
         }
         let mut target = match self.tables[at].take() {
             Some(target) => target,
             None => {
                 x.enter_table(&table.node);
-                Target::open(x, &table.node)?
+                TargetTable::open(x, &table.node)?
             }
         };
         let changed = self.change_row(x, &table.node, &mut target, operation)?;
         self.tables[at] = Some(target);
-        if x.is_moving {
-            copy(x, &table.returned);
+        if x.is_moving_row {
+            copy_slots(x, &table.returned);
             let routing = node.routing.as_ref();
             let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
-            let arrived = self.place_row(x, node, routing)?;
-            x.is_moving = false;
+            let arrived = self.route_and_insert(x, node, routing)?;
+            x.is_moving_row = false;
             if arrived {
                 super::routing::check_system_columns(x, node, routing, Some(&table.node))?;
             }
             crate::referential::row_moved(x, node, &table.node, arrived)?;
             return Ok(arrived);
         }
-        if changed && node.shows_rows() {
-            copy(x, &table.returned);
+        if changed && node.reads_modified_rows() {
+            copy_slots(x, &table.returned);
         }
         Ok(changed)
     }
@@ -79,7 +79,7 @@ pub(super) fn table_of_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
 }
 
 /// Copies values between pairs of slots.
-pub(super) fn copy(x: &mut Exec<'_>, pairs: &[(Slot, Slot)]) {
+pub(super) fn copy_slots(x: &mut Exec<'_>, pairs: &[(Slot, Slot)]) {
     for (from, to) in pairs {
         let value = x.get(*from).clone();
         x.set(*to, value);

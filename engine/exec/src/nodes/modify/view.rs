@@ -1,18 +1,18 @@
 //! Modifies a view through its INSTEAD OF triggers.
 
-use super::{ModifyTableState, finish_row, returned};
+use super::{ModifyTableState, finish_row, returning};
 use crate::exec::Exec;
-use crate::triggers::Fired;
+use crate::triggers::TriggerFiring;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
+use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::ModifyTable;
 
 impl ModifyTableState {
     pub(super) fn next_in_view<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         while self.child.next(x)? {
-            if instead_of_row(x, node, node.operation)? && finish_row(x, node)? {
+            if fire_instead_of_triggers(x, node, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
@@ -23,7 +23,11 @@ impl ModifyTableState {
 
 /// Passes the current row through the INSTEAD OF triggers in turn. Returns whether it counts as changed, which it does
 /// unless a trigger returned NULL.
-pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) -> PgResult<bool> {
+pub(super) fn fire_instead_of_triggers(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    action: CommandType,
+) -> PgResult<bool> {
     let event = match action {
         CommandType::Insert => TriggerEvent::Insert,
         CommandType::Update => TriggerEvent::Update,
@@ -33,20 +37,20 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: Comma
         Some(Datum::Record(row)) => Some(&row.fields[..]),
         _ => None,
     };
-    let mut row = old.unwrap_or(&x.whole_row(node, node.new_row)?).to_vec();
+    let mut row = old.unwrap_or(&x.detoasted_row(node, node.new_row)?).to_vec();
     for &(attno, slot) in node.assigned.iter().filter(|_| action == CommandType::Update) {
         row[attno as usize - 1] = x.get(slot).clone();
     }
     let (relations, has_new) = (x.ctx.storage.relations, event != TriggerEvent::Delete);
-    for trigger in &node.rules.triggers {
+    for trigger in &node.write_info.triggers {
         if trigger.timing() != TriggerTiming::InsteadOf
-            || !trigger.is_for(event)
+            || !trigger.fires_on(event)
             || !relations.is_enabled(trigger)
         {
             continue;
         }
         let new = has_new.then_some(&row[..]);
-        match relations.fire(&Fired { old, new, ..Fired::new(trigger, event) })? {
+        match relations.fire(&TriggerFiring { old, new, ..TriggerFiring::new(trigger, event) })? {
             None => return Ok(false),
             Some(returned) if has_new => row = returned,
             Some(_) => {}
@@ -55,11 +59,11 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: Comma
     match old.map(<[_]>::to_vec).zip(node.old_row) {
         Some((old, first)) => {
             x.set_row(first, &old);
-            returned::deliver_old(x, node, None);
+            returning::set_old_columns(x, node, None);
         }
-        None => returned::clear_old(x, node),
+        None => returning::clear_old(x, node),
     }
-    returned::deliver_unstored(x, node);
+    returning::set_unstored_system_columns(x, node);
     x.set_row(node.new_row, &row);
     Ok(true)
 }

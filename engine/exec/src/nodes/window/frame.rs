@@ -1,7 +1,7 @@
 //! Window frames: the rows of the partition that a row's functions operate on.
 
 use super::Partition;
-use super::functions::Window;
+use super::functions::WindowContext;
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_analyze::query::{FrameExclude, FrameMode};
@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, ScalarFn};
 use redoubt_plan::program::SiteId;
 use redoubt_plan::window::Bound;
 
-impl<'a> Window<'a, '_> {
+impl<'a> WindowContext<'a, '_> {
     /// Returns the start and exclusive end of a row's frame, before EXCLUDE is applied.
     pub(super) fn frame(
         &self,
@@ -43,14 +43,14 @@ impl<'a> Window<'a, '_> {
                 }
             }
             (_, FrameMode::Rows) => {
-                let at = shifted(row, offset, preceding);
+                let at = offset_position(row, offset, preceding);
                 // The end is one past the last row.
                 let at = if start { at } else { at + 1 };
                 at.clamp(0, rows as i64) as usize
             }
             (_, FrameMode::Groups) => {
                 let groups = partition.group_starts.len() - 1;
-                let at = shifted(partition.group_of[row] as usize, offset, preceding);
+                let at = offset_position(partition.group_of[row] as usize, offset, preceding);
                 let at = if start { at } else { at + 1 };
                 partition.group_starts[at.clamp(0, groups as i64) as usize]
             }
@@ -126,7 +126,7 @@ impl<'a> Window<'a, '_> {
 }
 
 /// Returns the position at `offset` from `from`, saturating at the limits of `i64`.
-fn shifted(from: usize, offset: &Datum, preceding: bool) -> i64 {
+fn offset_position(from: usize, offset: &Datum, preceding: bool) -> i64 {
     let Datum::Int8(offset) = offset else { return from as i64 };
     // One less than the maximum, so that the end of a frame can be one past it.
     let limit = i64::MAX - 1;

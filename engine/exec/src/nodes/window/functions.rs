@@ -1,6 +1,6 @@
 //! Computes the results of window functions for one row.
 
-use super::{Partition, Running};
+use super::{Partition, RunningAggregate};
 use crate::aggregates::CallState;
 use crate::exec::Exec;
 use redoubt_analyze::query::FrameExclude;
@@ -9,17 +9,17 @@ use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::aggregate::AggCall;
 use redoubt_plan::program::{Program, Step};
-use redoubt_plan::window::{BuiltinWindow, WindowFunction, Windowing};
+use redoubt_plan::window::{BuiltinWindow, WindowAgg, WindowFunction};
 
 /// The context for computing a row's window functions.
-pub(super) struct Window<'a, 's> {
-    pub node: &'a Windowing,
+pub(super) struct WindowContext<'a, 's> {
+    pub node: &'a WindowAgg,
     pub slots: &'s [Slot],
     pub offsets: &'s (Datum, Datum),
 }
 
 /// Whether a function depends on the frame.
-pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
+pub(super) fn uses_frame(function: &WindowFunction) -> bool {
     match function {
         WindowFunction::Aggregate(_) => true,
         WindowFunction::Extension { .. } => false,
@@ -29,17 +29,22 @@ pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
     }
 }
 
-impl<'a> Window<'a, '_> {
+impl<'a> WindowContext<'a, '_> {
     /// Returns the exclusive end of the rows that this row's functions read, apart from its frame.
-    pub(super) fn reach(&self, x: &mut Exec<'a>, partition: &mut Partition, row: usize) -> PgResult<usize> {
+    pub(super) fn rows_needed(
+        &self,
+        x: &mut Exec<'a>,
+        partition: &mut Partition,
+        row: usize,
+    ) -> PgResult<usize> {
         use BuiltinWindow::{CumeDist, Lag, Lead, Ntile, PercentRank};
         let mut ahead = 0;
         for call in &self.node.calls {
             if matches!(call.function, WindowFunction::Extension { .. }) {
                 return Ok(usize::MAX);
             }
-            let WindowFunction::Builtin { kind, each, args, .. } = &call.function else { continue };
-            match (kind, each.get(1)) {
+            let WindowFunction::Builtin { kind, arg_programs, args, .. } = &call.function else { continue };
+            match (kind, arg_programs.get(1)) {
                 (Lead, None) => ahead = ahead.max(1),
                 // A computed offset might have a different value when it is evaluated again.
                 (Lag | Lead, Some(offset))
@@ -86,9 +91,9 @@ impl<'a> Window<'a, '_> {
             Some(running) if !excludes && running.from == from && running.upto <= to => running,
             used => {
                 if let Some(used) = used {
-                    used.state.release(&mut partition.held)?;
+                    used.state.release(&mut partition.reservation)?;
                 }
-                Running { state: CallState::new(aggregate, x), from, upto: from }
+                RunningAggregate { state: CallState::new(aggregate, x), from, upto: from }
             }
         };
         while running.upto < to {
@@ -99,9 +104,9 @@ impl<'a> Window<'a, '_> {
             }
             x.ctx.check_for_interrupts()?;
             partition.rows.load(x, self.slots, at)?;
-            x.accumulate(aggregate, &mut running.state, &mut partition.held)?;
+            x.accumulate(aggregate, &mut running.state, &mut partition.reservation)?;
         }
-        let value = x.result(aggregate, &mut running.state)?;
+        let value = x.current_result(aggregate, &mut running.state)?;
         partition.aggregates[call] = Some(running);
         Ok(value)
     }
@@ -121,7 +126,7 @@ impl<'a> Window<'a, '_> {
             partition.rows.load(x, self.slots, row)?;
             x.run(program)?;
             let values = Vec::from_iter((0..usize::from(count)).map(|at| x.get(args.plus(at)).clone()));
-            redoubt_functions::memory::keep_row(&mut rows, &values)?;
+            redoubt_functions::memory::push_row_checked(&mut rows, &values)?;
         }
         Ok(rows)
     }
@@ -136,7 +141,7 @@ impl<'a> Window<'a, '_> {
         row: usize,
         frame: (usize, usize),
     ) -> PgResult<Datum> {
-        let WindowFunction::Builtin { kind, program, each, args, .. } = function else {
+        let WindowFunction::Builtin { kind, program, arg_programs, args, .. } = function else {
             unreachable!("aggregates are computed elsewhere")
         };
         let (peers_start, peers_end) = partition.peers(row);
@@ -149,19 +154,19 @@ impl<'a> Window<'a, '_> {
             BuiltinWindow::PercentRank => Datum::Float8(peers_start as f64 / (rows - 1) as f64),
             BuiltinWindow::CumeDist => Datum::Float8(peers_end as f64 / rows as f64),
             BuiltinWindow::Ntile => self.ntile(x, partition, call, program, *args, row)?,
-            BuiltinWindow::Lag => self.offset_row(x, partition, each, *args, row, -1)?,
-            BuiltinWindow::Lead => self.offset_row(x, partition, each, *args, row, 1)?,
+            BuiltinWindow::Lag => self.lag_or_lead(x, partition, arg_programs, *args, row, -1)?,
+            BuiltinWindow::Lead => self.lag_or_lead(x, partition, arg_programs, *args, row, 1)?,
             BuiltinWindow::FirstValue => {
                 let found = (frame.0..frame.1).find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, &each[0], *args, found)?
+                self.value_at(x, partition, &arg_programs[0], *args, found)?
             }
             BuiltinWindow::LastValue => {
                 let found = (frame.0..frame.1).rev().find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, &each[0], *args, found)?
+                self.value_at(x, partition, &arg_programs[0], *args, found)?
             }
             BuiltinWindow::NthValue => {
                 partition.rows.load(x, self.slots, row)?;
-                x.run(&each[1])?;
+                x.run(&arg_programs[1])?;
                 let nth = match x.get(args.plus(1)) {
                     Datum::Int4(nth) => *nth,
                     _ => return Ok(Datum::Null),
@@ -177,7 +182,7 @@ impl<'a> Window<'a, '_> {
                     FrameExclude::NoOthers => (frame.0..frame.1).nth(nth as usize - 1),
                     _ => included.nth(nth as usize - 1),
                 };
-                self.value_at(x, partition, &each[0], *args, found)?
+                self.value_at(x, partition, &arg_programs[0], *args, found)?
             }
         })
     }
@@ -198,7 +203,7 @@ impl<'a> Window<'a, '_> {
     }
 
     /// Computes LAG or LEAD.
-    fn offset_row(
+    fn lag_or_lead(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,

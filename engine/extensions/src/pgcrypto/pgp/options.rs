@@ -1,40 +1,40 @@
 //! The options of `pgp_sym_encrypt`, and OpenPGP's algorithm IDs.
 
 use crate::pgcrypto::cipher::{Cipher, aes, blowfish, cast5, triple_des};
-use crate::pgcrypto::failure;
+use crate::pgcrypto::pgcrypto_error;
 use redoubt_error::{PgError, PgResult};
 
 pub(super) struct Algorithm {
     pub number: u8,
     names: &'static [&'static str],
     pub key_bytes: usize,
-    pub keyed: fn(&[u8]) -> Box<dyn Cipher>,
+    pub with_key: fn(&[u8]) -> Box<dyn Cipher>,
 }
 
 static CIPHERS: [Algorithm; 6] = [
-    Algorithm { number: 7, names: &["aes", "aes128"], key_bytes: 16, keyed: aes },
-    Algorithm { number: 8, names: &["aes192"], key_bytes: 24, keyed: aes },
-    Algorithm { number: 9, names: &["aes256"], key_bytes: 32, keyed: aes },
-    Algorithm { number: 4, names: &["bf", "blowfish"], key_bytes: 16, keyed: blowfish },
-    Algorithm { number: 2, names: &["3des"], key_bytes: 24, keyed: triple_des },
-    Algorithm { number: 3, names: &["cast5"], key_bytes: 16, keyed: cast5 },
+    Algorithm { number: 7, names: &["aes", "aes128"], key_bytes: 16, with_key: aes },
+    Algorithm { number: 8, names: &["aes192"], key_bytes: 24, with_key: aes },
+    Algorithm { number: 9, names: &["aes256"], key_bytes: 32, with_key: aes },
+    Algorithm { number: 4, names: &["bf", "blowfish"], key_bytes: 16, with_key: blowfish },
+    Algorithm { number: 2, names: &["3des"], key_bytes: 24, with_key: triple_des },
+    Algorithm { number: 3, names: &["cast5"], key_bytes: 16, with_key: cast5 },
 ];
 
 pub(super) const DIGESTS: [(u8, &str); 5] =
     [(2, "sha1"), (1, "md5"), (8, "sha256"), (9, "sha384"), (10, "sha512")];
 
 impl Algorithm {
-    pub(super) fn numbered(number: u8) -> PgResult<&'static Algorithm> {
+    pub(super) fn by_number(number: u8) -> PgResult<&'static Algorithm> {
         CIPHERS.iter().find(|cipher| cipher.number == number).ok_or_else(unknown_cipher)
     }
 
-    fn named(name: &str) -> PgResult<&'static Algorithm> {
+    fn by_name(name: &str) -> PgResult<&'static Algorithm> {
         CIPHERS.iter().find(|cipher| cipher.names.contains(&name)).ok_or_else(unknown_cipher)
     }
 }
 
 fn unknown_cipher() -> PgError {
-    failure("Unsupported cipher algorithm")
+    pgcrypto_error("Unsupported cipher algorithm")
 }
 
 /// The options that can be checked with `expect-NAME` when decrypting, as (option name, name used in notices).
@@ -56,7 +56,7 @@ pub(super) struct Options {
     pub convert_crlf: bool,
     pub unicode: bool,
     /// Whether the password encrypts a random session key instead of encrypting the data directly.
-    pub session_key: bool,
+    pub uses_session_key: bool,
     pub s2k_cipher: Option<&'static Algorithm>,
     pub s2k_mode: u8,
     pub s2k_digest: u8,
@@ -76,7 +76,7 @@ impl Options {
             compression_level: 6,
             convert_crlf: false,
             unicode: false,
-            session_key: false,
+            uses_session_key: false,
             s2k_cipher: None,
             s2k_mode: 3,
             s2k_digest: DIGESTS[0].0,
@@ -85,7 +85,7 @@ impl Options {
             expected: [None; EXPECTABLE.len()],
         };
         for option in text.to_ascii_lowercase().split_terminator(',') {
-            let (name, value) = option.split_once('=').ok_or_else(illegal)?;
+            let (name, value) = option.split_once('=').ok_or_else(illegal_argument_error)?;
             options.set(name.trim(), value.trim())?;
         }
         Ok(options)
@@ -93,8 +93,8 @@ impl Options {
 
     /// Returns a notice text for each `expect-` option that differs from `found`, the options that the message was
     /// encrypted with.
-    pub(super) fn surprises(&self, found: &Options) -> impl Iterator<Item = String> {
-        EXPECTABLE.iter().zip(self.expected).zip(found.expectable()).filter_map(
+    pub(super) fn mismatches(&self, found: &Options) -> impl Iterator<Item = String> {
+        EXPECTABLE.iter().zip(self.expected).zip(found.expectable_values()).filter_map(
             |(((_, name), expected), got)| {
                 let expected = expected.filter(|expected| *expected != got)?;
                 Some(format!("pgp_decrypt: unexpected {name}: expected {expected} got {got}"))
@@ -102,13 +102,13 @@ impl Options {
         )
     }
 
-    fn expectable(&self) -> [usize; EXPECTABLE.len()] {
+    fn expectable_values(&self) -> [usize; EXPECTABLE.len()] {
         [
             self.cipher.number.into(),
             self.s2k_mode.into(),
             self.s2k_count,
             self.s2k_digest.into(),
-            self.session_key.into(),
+            self.uses_session_key.into(),
             self.is_unprotected.into(),
             self.compression.into(),
             self.unicode.into(),
@@ -118,15 +118,15 @@ impl Options {
     fn set(&mut self, name: &str, value: &str) -> PgResult<()> {
         if let Some(at) = EXPECTABLE.iter().position(|known| name.strip_prefix("expect-") == Some(known.0)) {
             let other = Options::parse(&format!("{}={value}", EXPECTABLE[at].0))?;
-            self.expected[at] = Some(other.expectable()[at]);
+            self.expected[at] = Some(other.expectable_values()[at]);
             return Ok(());
         }
         match (name, value.parse::<usize>()) {
-            ("cipher-algo", _) => self.cipher = Algorithm::named(value)?,
-            ("s2k-cipher-algo", _) => self.s2k_cipher = Some(Algorithm::named(value)?),
+            ("cipher-algo", _) => self.cipher = Algorithm::by_name(value)?,
+            ("s2k-cipher-algo", _) => self.s2k_cipher = Some(Algorithm::by_name(value)?),
             ("s2k-digest-algo", _) => {
                 let digest = DIGESTS.iter().find(|digest| digest.1 == value);
-                self.s2k_digest = digest.ok_or_else(|| failure("Unsupported digest algorithm"))?.0;
+                self.s2k_digest = digest.ok_or_else(|| pgcrypto_error("Unsupported digest algorithm"))?.0;
             }
             ("s2k-mode", Ok(mode @ (0 | 1 | 3))) => self.s2k_mode = mode as u8,
             ("s2k-count", Ok(count @ 1024..=65_011_712)) if self.s2k_mode == 3 => self.s2k_count = count,
@@ -134,15 +134,15 @@ impl Options {
             ("compress-level", Ok(level @ 0..=9)) => self.compression_level = level as u8,
             ("convert-crlf", Ok(flag)) => self.convert_crlf = flag != 0,
             ("unicode-mode", Ok(flag)) => self.unicode = flag != 0,
-            ("sess-key", Ok(flag)) => self.session_key = flag != 0,
+            ("sess-key", Ok(flag)) => self.uses_session_key = flag != 0,
             ("disable-mdc", Ok(flag)) => self.is_unprotected = flag != 0,
             ("debug", _) => return Err(PgError::unsupported("the option debug of OpenPGP functions")),
-            _ => return Err(illegal()),
+            _ => return Err(illegal_argument_error()),
         }
         Ok(())
     }
 }
 
-fn illegal() -> PgError {
-    failure("Illegal argument to function")
+fn illegal_argument_error() -> PgError {
+    pgcrypto_error("Illegal argument to function")
 }

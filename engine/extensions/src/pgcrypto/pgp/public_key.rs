@@ -1,9 +1,9 @@
 //! Version 4 OpenPGP keys (RSA and Elgamal), and the encryption of session keys with them.
 
 use super::options::Algorithm;
-use super::{corrupt, feedback, take, take_key, take_number, take_packet};
+use super::{cfb, corrupt_data_error, derive_key, take, take_number, take_packet};
 use crate::calls::random_bytes;
-use crate::pgcrypto::failure;
+use crate::pgcrypto::pgcrypto_error;
 use crypto_bigint::modular::{BoxedMontyForm, BoxedMontyParams};
 use crypto_bigint::{BoxedUint, Odd};
 use redoubt_error::{PgError, PgResult};
@@ -14,7 +14,7 @@ const PUBLIC_KEY: u8 = 6;
 const SECRET_SUBKEY: u8 = 7;
 const PUBLIC_SUBKEY: u8 = 14;
 /// Packet tags that are ignored in key data: signature, marker, trust, user ID, user attribute and comment.
-const IGNORED: [u8; 6] = [2, 10, 12, 13, 17, 61];
+const IGNORED_TAGS: [u8; 6] = [2, 10, 12, 13, 17, 61];
 const ELGAMAL: u8 = 16;
 const MIN_ELGAMAL_BITS: u32 = 1024;
 /// The maximum size of a number in a key. Exponentiation cannot be cancelled, and its time is cubic in this size.
@@ -34,41 +34,42 @@ pub(super) struct Key {
 
 impl Key {
     /// Extracts the encryption subkey from a transferable key, which must contain exactly one.
-    pub(super) fn of(mut data: &[u8]) -> PgResult<Key> {
+    pub(super) fn parse(mut data: &[u8]) -> PgResult<Key> {
         let (mut found, mut primary_keys) = (None, 0);
         while !data.is_empty() {
             match take_packet(&mut data)? {
                 (PUBLIC_KEY | SECRET_KEY, _) if primary_keys > 0 => {
-                    return Err(failure("Several keys given - pgcrypto does not handle keyring"));
+                    return Err(pgcrypto_error("Several keys given - pgcrypto does not handle keyring"));
                 }
                 (PUBLIC_KEY | SECRET_KEY, _) => primary_keys += 1,
                 (tag @ (PUBLIC_SUBKEY | SECRET_SUBKEY), body) => {
-                    if let Some(key) = Key::of_packet(&body, tag == SECRET_SUBKEY)?
+                    if let Some(key) = Key::from_packet(&body, tag == SECRET_SUBKEY)?
                         && found.replace(key).is_some()
                     {
-                        return Err(failure("Several subkeys not supported"));
+                        return Err(pgcrypto_error("Several subkeys not supported"));
                     }
                 }
-                (tag, _) if IGNORED.contains(&tag) => {}
-                _ => return Err(failure("Unexpected packet in key data")),
+                (tag, _) if IGNORED_TAGS.contains(&tag) => {}
+                _ => return Err(pgcrypto_error("Unexpected packet in key data")),
             }
         }
-        found.ok_or_else(|| failure("No encryption key found"))
+        found.ok_or_else(|| pgcrypto_error("No encryption key found"))
     }
 
     /// Parses a subkey packet. Returns `None` for a signing-only key.
-    fn of_packet(body: &[u8], is_secret: bool) -> PgResult<Option<Key>> {
+    fn from_packet(body: &[u8], is_secret: bool) -> PgResult<Option<Key>> {
         let mut rest = body;
         let &[4, _, _, _, _, algorithm] = take(&mut rest, 6)? else {
-            return Err(failure("Only V4 key packets are supported"));
+            return Err(pgcrypto_error("Only V4 key packets are supported"));
         };
         let count = match algorithm {
             1 | 2 => 2,
             ELGAMAL => 3,
             3 | 17 => return Ok(None),
-            _ => return Err(failure("Unknown public-key encryption algorithm")),
+            _ => return Err(pgcrypto_error("Unknown public-key encryption algorithm")),
         };
-        let mut public: Vec<BoxedUint> = (0..count).map(|_| take_big(&mut rest)).collect::<PgResult<_>>()?;
+        let mut public: Vec<BoxedUint> =
+            (0..count).map(|_| take_big_integer(&mut rest)).collect::<PgResult<_>>()?;
         let modulus = Odd::new(public.remove(0)).into_option().filter(|modulus| modulus.bit_width() > 1);
         let modulus = BoxedMontyParams::new_vartime(modulus.ok_or_else(math_failed)?);
         let hashed = &body[..body.len() - rest.len()];
@@ -78,13 +79,13 @@ impl Key {
     }
 
     /// Encrypts a session key to this public key, and returns the body of the session key packet.
-    pub(super) fn seal(&self, cipher: &Algorithm, key: &[u8]) -> PgResult<Vec<u8>> {
+    pub(super) fn encrypt_session_key(&self, cipher: &Algorithm, key: &[u8]) -> PgResult<Vec<u8>> {
         if self.secret.is_some() {
-            return Err(failure("Refusing to encrypt with secret key"));
+            return Err(pgcrypto_error("Refusing to encrypt with secret key"));
         }
         let (modulus, secret) = (self.modulus.modulus(), [&[0, cipher.number], key, &checksum(key)].concat());
         if self.algorithm == ELGAMAL && modulus.bit_width() < MIN_ELGAMAL_BITS {
-            return Err(failure("Elgamal keys must be at least 1024 bits long"));
+            return Err(pgcrypto_error("Elgamal keys must be at least 1024 bits long"));
         }
         let modulus_bytes = modulus.bit_width().div_ceil(8) as usize;
         let padding_bytes = modulus_bytes.checked_sub(secret.len() + 2).filter(|bytes| *bytes >= 8);
@@ -110,19 +111,19 @@ impl Key {
     }
 
     /// Decrypts the body of a session key packet, and returns the cipher algorithm and the session key.
-    pub(super) fn open(
+    pub(super) fn decrypt_session_key(
         &self,
         mut body: &[u8],
         password: Option<&str>,
     ) -> PgResult<(&'static Algorithm, Vec<u8>)> {
         let exponent = self.secret_exponent(password)?;
-        let [3, id @ .., algorithm] = take(&mut body, 10)? else { return Err(corrupt()) };
+        let [3, id @ .., algorithm] = take(&mut body, 10)? else { return Err(corrupt_data_error()) };
         if id != self.id && id != [0; 8] || (*algorithm == ELGAMAL) != (self.algorithm == ELGAMAL) {
             return Err(wrong_key());
         }
-        let mut message = self.residue(&take_big(&mut body)?).pow(&exponent);
+        let mut message = self.residue(&take_big_integer(&mut body)?).pow(&exponent);
         if self.algorithm == ELGAMAL {
-            message = self.residue(&take_big(&mut body)?)
+            message = self.residue(&take_big_integer(&mut body)?)
                 * message.invert().into_option().ok_or_else(math_failed)?;
         }
         let bytes = message.retrieve().to_be_bytes_trimmed_vartime();
@@ -134,9 +135,9 @@ impl Key {
             return Err(wrong_key());
         }
         if key.len() > 32 {
-            return Err(failure("Session key too big"));
+            return Err(pgcrypto_error("Session key too big"));
         }
-        Ok((Algorithm::numbered(*number)?, key.to_vec()))
+        Ok((Algorithm::by_number(*number)?, key.to_vec()))
     }
 
     /// Reduces a number modulo this key's modulus. Arithmetic on the result takes constant time.
@@ -146,28 +147,30 @@ impl Key {
 
     /// Returns the secret exponent: d for RSA, x for Elgamal.
     fn secret_exponent(&self, password: Option<&str>) -> PgResult<BoxedUint> {
-        let mut rest = self.secret.as_deref().ok_or_else(|| failure("Cannot decrypt with public key"))?;
+        let mut rest =
+            self.secret.as_deref().ok_or_else(|| pgcrypto_error("Cannot decrypt with public key"))?;
         let usage = take(&mut rest, 1)?[0];
         let plain = match usage {
             0 => rest.to_vec(),
             254 | 255 => {
-                let password = password.ok_or_else(|| failure("Need password for secret key"))?;
-                let algorithm = Algorithm::numbered(take(&mut rest, 1)?[0])?;
-                let cipher = (algorithm.keyed)(&take_key(&mut rest, password, algorithm.key_bytes)?);
+                let password = password.ok_or_else(|| pgcrypto_error("Need password for secret key"))?;
+                let algorithm = Algorithm::by_number(take(&mut rest, 1)?[0])?;
+                let cipher = (algorithm.with_key)(&derive_key(&mut rest, password, algorithm.key_bytes)?);
                 let iv = take(&mut rest, cipher.block_bytes())?;
-                feedback(&*cipher, iv, rest, false)
+                cfb(&*cipher, iv, rest, false)
             }
-            _ => return Err(failure("Corrupt key packet")),
+            _ => return Err(pgcrypto_error("Corrupt key packet")),
         };
         let check_bytes = if usage == 254 { 20 } else { 2 };
-        let (mut numbers, check) = plain.split_at(plain.len().checked_sub(check_bytes).ok_or_else(corrupt)?);
+        let (mut numbers, check) =
+            plain.split_at(plain.len().checked_sub(check_bytes).ok_or_else(corrupt_data_error)?);
         let is_sound =
             if usage == 254 { Sha1::digest(numbers)[..] == *check } else { checksum(numbers) == check };
-        if is_sound { take_big(&mut numbers) } else { Err(corrupt()) }
+        if is_sound { take_big_integer(&mut numbers) } else { Err(corrupt_data_error()) }
     }
 }
 
-fn take_big(input: &mut &[u8]) -> PgResult<BoxedUint> {
+fn take_big_integer(input: &mut &[u8]) -> PgResult<BoxedUint> {
     match take_number(input, 2)? {
         bits @ ..=MAX_NUMBER_BITS => take(input, bits.div_ceil(8)).map(from_bytes),
         _ => Err(PgError::unsupported(format!("an OpenPGP key of more than {MAX_NUMBER_BITS} bits"))),
@@ -192,9 +195,9 @@ fn nonzero_bytes(count: usize) -> PgResult<Vec<u8>> {
 }
 
 fn wrong_key() -> PgError {
-    failure("Wrong key")
+    pgcrypto_error("Wrong key")
 }
 
 fn math_failed() -> PgError {
-    failure("Math operation failed")
+    pgcrypto_error("Math operation failed")
 }

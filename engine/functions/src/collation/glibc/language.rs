@@ -21,7 +21,7 @@ pub(crate) struct Language {
 
 impl Language {
     /// Returns the properties of a locale such as `de_DE`.
-    pub(in crate::collation) fn of(locale: &str, release: Release) -> Language {
+    pub(in crate::collation) fn for_locale(locale: &str, release: Release) -> Language {
         let (language, is_old) = (locale.split('_').next().unwrap_or(locale), release == Release::V2_26);
         let alphabet = match language {
             "es" if is_old && !matches!(locale, "es_US" | "es_EC") => "und",
@@ -44,14 +44,14 @@ impl Language {
         Language { release, alphabet, has_backward_accents, has_upper_case_first }
     }
 
-    pub(super) fn is_old(self) -> bool {
+    pub(super) fn is_before_2_28(self) -> bool {
         self.release == Release::V2_26
     }
 
     /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored
     /// in comparisons.
     pub(super) fn repertoire(self) -> &'static str {
-        if self.is_old() && self.alphabet != "th" {
+        if self.is_before_2_28() && self.alphabet != "th" {
             r"[[\p{L}\p{N}\p{M}&&\p{Age=5.1}&&[
                 0-z\xAA-\xFF\u0100-\u017F\u01C4-\u021F\u0224-\u0233\u1E00-\u1E9B\u1EA0-\u1EF9
                 ƁƆƇƈƊƎƏƐƓƕƘƙƟƠơƢƣƯưƳƴƵƶƷƿɓɔɖɗəɛɠɵʒ

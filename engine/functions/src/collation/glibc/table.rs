@@ -1,6 +1,6 @@
 //! A language's collation elements, with their weights encoded as bytes. The table is computed on first use.
 
-use super::weights::{Accent, HAN, Letter, Weigher, Weights};
+use super::weights::{Accent, HAN, Letter, WeightCalculator, Weights};
 use super::{Language, Release};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use regex_syntax::hir::{Class, HirKind};
@@ -24,13 +24,13 @@ const MARK: u8 = 0x5D;
 const OLD_UNKNOWN: u8 = 0x5E;
 const OLD_CONTROL: u8 = 0x5F;
 /// The lowest byte value in a letter's weight.
-const FIRST_BYTE: u8 = 2;
+const MIN_WEIGHT_BYTE: u8 = 2;
 /// A placeholder for the case weight of letters that have only a first-level weight.
 const NO_CASE: u8 = 1;
 
 /// A weight on the fourth level.
 #[derive(Clone, Default)]
-pub(super) enum Fourth {
+pub(super) enum FourthLevelWeight {
     #[default]
     None,
     /// The weight of a letter that the first three levels identify.
@@ -48,11 +48,11 @@ pub(super) struct Element {
     /// The ranks of the element's accents; 0 means no accent.
     pub accents: SmallVec<[u16; 4]>,
     pub cases: SmallVec<[u8; 8]>,
-    pub fourth: Fourth,
+    pub fourth: FourthLevelWeight,
     /// Whether the element's accents are compared from the end of the string.
     pub is_backward: bool,
     /// Whether the element can be reconstructed from its weights.
-    pub is_readable: bool,
+    pub is_decodable: bool,
     /// Whether the element appears in a contraction at a position other than the last.
     may_continue: bool,
 }
@@ -69,29 +69,33 @@ pub(crate) struct Table {
     /// The length of a letter's weight, by its first byte.
     letter_bytes: [u8; 256],
     /// The decodable letters, by first-level weight and case.
-    readable: FxHashMap<(u32, u8), char>,
+    decodable_letters: FxHashMap<(u32, u8), char>,
     punctuation: Vec<char>,
 }
 
 impl Table {
     pub(crate) fn new(language: Language) -> Table {
-        let punctuation = if language.is_old() { OLD_PUNCTUATION } else { PUNCTUATION };
-        let unknown = Fourth::Lower(smallvec![if language.is_old() { OLD_UNKNOWN } else { UNKNOWN }]);
+        let punctuation = if language.is_before_2_28() { OLD_PUNCTUATION } else { PUNCTUATION };
+        let unknown = FourthLevelWeight::Lower(smallvec![if language.is_before_2_28() {
+            OLD_UNKNOWN
+        } else {
+            UNKNOWN
+        }]);
         let mut table = Table {
             release: language.release,
             elements: vec![Element { fourth: unknown, is_backward: true, ..Element::default() }],
             by_char: vec![0; 128],
             contractions: FxHashMap::default(),
             letter_bytes: [1; 256],
-            readable: FxHashMap::default(),
+            decodable_letters: FxHashMap::default(),
             punctuation: punctuation.chars().collect(),
         };
         let weighed = match language.alphabet {
-            "ja" => in_listed_order(japanese_characters()),
-            "ko" => in_listed_order('\u{1}'..='\u{FFFF}'),
+            "ja" => weights_in_listed_order(japanese_characters()),
+            "ko" => weights_in_listed_order('\u{1}'..='\u{FFFF}'),
             _ => weigh_all(language),
         };
-        let letters = table.number_letters(&weighed);
+        let letters = table.assign_letter_bytes(&weighed);
         let accents =
             weighed.iter().flat_map(|(_, weights)| weights.accents.iter().chain(&weights.second_accent));
         let accents: Vec<&Accent> = BTreeSet::from_iter(accents).into_iter().collect();
@@ -108,7 +112,7 @@ impl Table {
         }
         if matches!(language.alphabet, "ja" | "ko") {
             let letter =
-                if language.alphabet == "ja" { smallvec![FIRST_BYTE] } else { smallvec![u8::MAX; 3] };
+                if language.alphabet == "ja" { smallvec![MIN_WEIGHT_BYTE] } else { smallvec![u8::MAX; 3] };
             table.elements[0] = Element { letters: letter, ..Element::default() };
         }
         table
@@ -116,16 +120,16 @@ impl Table {
 
     /// Assigns byte strings to the first-level weights: one byte for ASCII letters and digits, and for other letters
     /// two bytes, or three once the two-byte values are used up.
-    fn number_letters<'w>(
+    fn assign_letter_bytes<'w>(
         &mut self,
         weighed: &'w [(String, Weights)],
     ) -> BTreeMap<&'w Letter, SmallVec<[u8; 8]>> {
-        const VALUES: usize = 256 - FIRST_BYTE as usize;
+        const VALUES: usize = 256 - MIN_WEIGHT_BYTE as usize;
         let letters_of = |(_, weights): &'w (String, Weights)| &weights.letters;
         let short: BTreeSet<_> =
             weighed.iter().filter(|(text, _)| text.len() == 1).flat_map(letters_of).collect();
-        let (mut lead, mut used) = (FIRST_BYTE, VALUES);
-        let digit = |value: usize| FIRST_BYTE + (value % VALUES) as u8;
+        let (mut lead, mut used) = (MIN_WEIGHT_BYTE, VALUES);
+        let digit = |value: usize| MIN_WEIGHT_BYTE + (value % VALUES) as u8;
         let number = |letter: &'w Letter| {
             let is_short = short.contains(letter);
             if lead < u8::MAX && (is_short || used >= VALUES) {
@@ -150,8 +154,8 @@ impl Table {
         let is_single = text.len() == first.len_utf8();
         if letter_count == 0 {
             let listed = self.punctuation.iter().position(|listed| *listed == first);
-            element.is_readable = listed.is_some();
-            element.fourth = Fourth::Lower(match listed {
+            element.is_decodable = listed.is_some();
+            element.fourth = FourthLevelWeight::Lower(match listed {
                 Some(at) => smallvec![FIRST_PUNCTUATION + at as u8],
                 None => self.unlisted_weight(first, element.accents.first().copied()),
             });
@@ -159,18 +163,21 @@ impl Table {
             let is_plain = letter_count == 1 && matches!(element.accents[..], [] | [0]);
             if is_single && is_plain && second_accent.is_none() {
                 let case = element.cases.first().copied().unwrap_or(NO_CASE);
-                element.is_readable =
-                    *self.readable.entry((number(&element.letters), case)).or_insert(first) == first;
+                element.is_decodable =
+                    *self.decodable_letters.entry((bytes_to_u32(&element.letters), case)).or_insert(first)
+                        == first;
             }
             element.fourth = match second_accent {
-                Some(rank) => Fourth::Lower(ranked(CONTROL, rank)),
+                Some(rank) => FourthLevelWeight::Lower(ranked_weight(CONTROL, rank)),
                 // A space that sorts as a letter has weights only on the first and fourth levels.
-                None if first == ' ' && element.cases.is_empty() => Fourth::Lower(smallvec![BLANK]),
-                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => {
-                    Fourth::None
+                None if first == ' ' && element.cases.is_empty() => {
+                    FourthLevelWeight::Lower(smallvec![BLANK])
                 }
-                None if element.is_readable || is_plain && !is_single => Fourth::Common,
-                None => Fourth::Variant,
+                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => {
+                    FourthLevelWeight::None
+                }
+                None if element.is_decodable || is_plain && !is_single => FourthLevelWeight::Common,
+                None => FourthLevelWeight::Variant,
             };
         }
         self.elements.push(element);
@@ -189,8 +196,8 @@ impl Table {
     fn unlisted_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
         let class = match (self.release, accent) {
             (Release::V2_26, _) if c.is_control() => OLD_CONTROL,
-            (Release::V2_28, Some(rank)) => return ranked(MARK, rank),
-            (Release::V2_28, None) if Weigher::is_control(c) => CONTROL,
+            (Release::V2_28, Some(rank)) => return ranked_weight(MARK, rank),
+            (Release::V2_28, None) if WeightCalculator::is_control(c) => CONTROL,
             _ => SYMBOL,
         };
         [class].into_iter().chain(c.to_string().bytes()).collect()
@@ -244,8 +251,11 @@ impl Table {
         let (bytes, rest) =
             letters.split_at_checked(self.letter_bytes[usize::from(*letters.first()?)].into())?;
         *letters = rest;
-        let letter = number(bytes);
-        self.readable.get(&(letter, NO_CASE)).or_else(|| self.readable.get(&(letter, cases.next()?))).copied()
+        let letter = bytes_to_u32(bytes);
+        self.decodable_letters
+            .get(&(letter, NO_CASE))
+            .or_else(|| self.decodable_letters.get(&(letter, cases.next()?)))
+            .copied()
     }
 
     /// Returns the punctuation character that has this one-byte fourth-level weight.
@@ -254,31 +264,34 @@ impl Table {
     }
 }
 
-fn number(bytes: &[u8]) -> u32 {
+fn bytes_to_u32(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
 }
 
-fn ranked(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
+fn ranked_weight(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
     smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
 }
 
 /// Computes the weights of all of a language's elements.
 fn weigh_all(language: Language) -> Vec<(String, Weights)> {
     let (weigher, mut known) =
-        (Weigher::new(language), BTreeSet::from_iter(characters(language.repertoire())));
-    if language.is_old() {
+        (WeightCalculator::new(language), BTreeSet::from_iter(characters(language.repertoire())));
+    if language.is_before_2_28() {
         known.extend(characters(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
         known.extend(OLD_PUNCTUATION.chars());
     }
     let weigh = |c: char| match c {
-        _ if language.is_old() && (c != ' ' || language.alphabet != "pl") && OLD_PUNCTUATION.contains(c) => {
+        _ if language.is_before_2_28()
+            && (c != ' ' || language.alphabet != "pl")
+            && OLD_PUNCTUATION.contains(c) =>
+        {
             Weights { is_backward: true, ..Weights::default() }
         }
         _ => weigher.weigh(&c.to_string()),
     };
     let mut all: Vec<_> = known.iter().map(|c| (c.to_string(), weigh(*c))).collect();
     let mut contractions = Vec::new();
-    if !language.is_old() {
+    if !language.is_before_2_28() {
         // A character that the language treats as a separate letter may also be written as a base letter and a
         // combining mark.
         for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN.contains(&c))) {
@@ -308,7 +321,7 @@ fn weigh_all(language: Language) -> Vec<(String, Weights)> {
 }
 
 /// Returns the sequences of Latin letters that a language treats as one letter, in lower, title and upper case.
-fn digraphs(weigher: &Weigher) -> impl Iterator<Item = String> {
+fn digraphs(weigher: &WeightCalculator) -> impl Iterator<Item = String> {
     let pairs = ('a'..='z').flat_map(|a| ('a'..='z').map(move |b| format!("{a}{b}")));
     let hungarian = weigher.is_one_letter("dz") && weigher.is_one_letter("zs");
     let all = pairs.chain(["dž".to_owned()]).chain(hungarian.then(|| "dzs".to_owned()));
@@ -326,7 +339,7 @@ fn characters(class: &str) -> Vec<char> {
 }
 
 /// Builds a single-level order in which characters sort as listed.
-fn in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, Weights)> {
+fn weights_in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, Weights)> {
     let mut positions = BTreeMap::new();
     for (at, c) in (0_u32..).zip(characters) {
         positions.entry(c).or_insert(at);

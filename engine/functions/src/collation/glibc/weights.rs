@@ -46,7 +46,7 @@ pub(super) struct Weights {
 }
 
 /// Computes the weights of elements for one language.
-pub(super) struct Weigher {
+pub(super) struct WeightCalculator {
     language: Language,
     tailored: CollatorBorrowed<'static>,
     root: CollatorBorrowed<'static>,
@@ -57,10 +57,10 @@ pub(super) struct Weigher {
     upper_case: u8,
 }
 
-impl Weigher {
-    pub(super) fn new(language: Language) -> Weigher {
+impl WeightCalculator {
+    pub(super) fn new(language: Language) -> WeightCalculator {
         let root = collator("und");
-        let mut weigher = Weigher {
+        let mut weigher = WeightCalculator {
             language,
             // Use the root order for Russian: ICU's Russian orders scripts differently from glibc, and the language has
             // no additional letters.
@@ -93,23 +93,23 @@ impl Weigher {
     pub(super) fn weigh(&self, text: &str) -> Weights {
         let first = text.chars().next().unwrap_or_default();
         if HAN.contains(&first) {
-            return Weights { letters: vec![self.han(first)], ..Weights::default() };
+            return Weights { letters: vec![self.han_weight(first)], ..Weights::default() };
         }
         let mut weights = match first {
             // In these languages a space sorts before all letters and digits.
             ' ' if self.language.alphabet == "pl"
-                || self.language.alphabet == "es" && !self.language.is_old() =>
+                || self.language.alphabet == "es" && !self.language.is_before_2_28() =>
             {
                 return Weights { letters: vec![(0, Vec::new())], ..Weights::default() };
             }
-            _ if self.language.is_old() => self.old(text, first),
-            _ => self.decomposed(text),
+            _ if self.language.is_before_2_28() => self.weights_before_2_28(text, first),
+            _ => self.decomposed_weights(text),
         };
         let script = weights.letters.first().map_or(0, |letter| letter.0);
         weights.is_backward = match script {
             _ if weights.letters.is_empty() => true,
-            0 | 1 if self.language.is_old() => script == 1 || self.language.has_backward_accents,
-            _ if self.language.is_old() => script == 4,
+            0 | 1 if self.language.is_before_2_28() => script == 1 || self.language.has_backward_accents,
+            _ if self.language.is_before_2_28() => script == 4,
             0 => true,
             2 => self.language.has_backward_accents,
             _ => false,
@@ -117,7 +117,7 @@ impl Weigher {
         let is_moved = |text| self.first_level(text) != first_level(&self.root, text);
         weights.is_tailored =
             script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
-        if self.language.has_upper_case_first || self.language.is_old() && script == 4 {
+        if self.language.has_upper_case_first || self.language.is_before_2_28() && script == 4 {
             // Upper case comes first.
             match weights.cases.first_mut() {
                 Some(case) if first.is_uppercase() => *case = COMMON,
@@ -132,7 +132,7 @@ impl Weigher {
     /// Applies language-specific reordering: Czech sorts digits after the Latin letters, and Ukrainian sorts Cyrillic
     /// before them.
     fn reorder(&self, (script, bytes): &mut Letter) {
-        let is_old = self.language.is_old();
+        let is_old = self.language.is_before_2_28();
         match self.language.alphabet {
             "cs" if self.ascii[..10].contains(bytes) => {
                 *script = if is_old { 0 } else { 2 };
@@ -143,9 +143,12 @@ impl Weigher {
         }
     }
 
-    fn han(&self, c: char) -> Letter {
+    fn han_weight(&self, c: char) -> Letter {
         match self.language.alphabet {
-            "zh" => (if self.language.is_old() { LAST_SCRIPT } else { 1 }, self.first_level(&c.to_string())),
+            "zh" => (
+                if self.language.is_before_2_28() { LAST_SCRIPT } else { 1 },
+                self.first_level(&c.to_string()),
+            ),
             _ => (LAST_SCRIPT, c.to_string().into_bytes()),
         }
     }
@@ -163,16 +166,18 @@ impl Weigher {
     fn script_by_key(&self, text: &str, root_key: &[u8]) -> u8 {
         match self.script_starts.iter().filter(|start| start[..] <= *root_key).count() as u8 {
             0 => 0,
-            _ if self.language.is_old() => text.chars().next().map_or(0, Language::old_script_position),
+            _ if self.language.is_before_2_28() => {
+                text.chars().next().map_or(0, Language::old_script_position)
+            }
             started => started + 1,
         }
     }
 
     /// Returns the weights of a character's decomposition, unless the language treats the character as a separate
     /// letter.
-    fn decomposed(&self, text: &str) -> Weights {
+    fn decomposed_weights(&self, text: &str) -> Weights {
         let parts = DecomposingNormalizerBorrowed::new_nfkd().normalize(text);
-        let mut whole = self.whole(text);
+        let mut whole = self.undecomposed_weights(text);
         if matches!(text, "ſ" | "ŀ" | "Ŀ") || matches!(text, "ð" | "Ð" | "ґ" | "Ґ") && whole.accents.len() > 1
         {
             whole.accents = vec![Accent::new(), LIGATURE.into()];
@@ -184,7 +189,7 @@ impl Weigher {
             return whole;
         }
         let mut joined = Weights::default();
-        for part in parts.chars().map(|part| self.whole(&part.to_string())) {
+        for part in parts.chars().map(|part| self.undecomposed_weights(&part.to_string())) {
             joined.letters.extend(part.letters);
             joined.accents.extend(part.accents);
             joined.cases.extend(part.cases);
@@ -203,9 +208,9 @@ impl Weigher {
         joined
     }
 
-    fn whole(&self, text: &str) -> Weights {
+    fn undecomposed_weights(&self, text: &str) -> Weights {
         if let Some(at) = EXTENDERS.find(text) {
-            return letter((0, vec![1, at as u8]), COMMON);
+            return letter_weights((0, vec![1, at as u8]), COMMON);
         }
         let [first, second, third] = levels(&self.tailored, text);
         let case = match third.first() {
@@ -252,17 +257,20 @@ impl Weigher {
 
     /// Returns an element's weights before glibc 2.28, when each letter had one weight per level and some letters
     /// sorted in different positions.
-    fn old(&self, text: &str, first: char) -> Weights {
+    fn weights_before_2_28(&self, text: &str, first: char) -> Weights {
         let case = if first.is_uppercase() { self.upper_case } else { COMMON };
-        let after =
-            |other: &str| letter((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case);
+        let after = |other: &str| {
+            letter_weights((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case)
+        };
         let variant = |base: &str, accent: &[u8]| Weights {
             accents: vec![accent.to_vec()],
-            ..letter((self.script(base), self.first_level(base)), case)
+            ..letter_weights((self.script(base), self.first_level(base)), case)
         };
         let stroke = |base| variant(base, &self.accent('\u{338}'));
         match (&*text.to_lowercase(), self.language.alphabet) {
-            ("\u{A0}", _) => return letter((Language::old_script_position(first), Vec::new()), COMMON),
+            ("\u{A0}", _) => {
+                return letter_weights((Language::old_script_position(first), Vec::new()), COMMON);
+            }
             ("ё", _) => return after("є"),
             ("ї", _) => return after("і"),
             ("ѓ", "ru") => return after("д"),
@@ -272,7 +280,9 @@ impl Weigher {
             ("ؤ", _) => return after("ه"),
             ("ى", _) => return variant("ي", &SPECIAL_FORM),
             ("ئ", _) => return after("ے"),
-            _ if ('א'..='ת').contains(&first) => return letter((self.script(text), text.into()), COMMON),
+            _ if ('א'..='ת').contains(&first) => {
+                return letter_weights((self.script(text), text.into()), COMMON);
+            }
             ("ŀ", _) => return variant("l", &self.accent('\u{307}')),
             ("ș", "und") => return variant("s", &self.accent('\u{327}')),
             ("ț", "und") => return variant("t", &self.accent('\u{327}')),
@@ -292,7 +302,7 @@ impl Weigher {
             ("ŧ", "und") => return stroke("t"),
             _ => {}
         }
-        let mut weights = self.decomposed(text);
+        let mut weights = self.decomposed_weights(text);
         let mut marks: Vec<Accent> =
             weights.accents.iter().filter(|mark| !mark.is_empty()).cloned().collect();
         marks.sort_by_key(|mark| *mark == self.accent('\u{323}'));
@@ -319,7 +329,7 @@ impl Weigher {
     }
 }
 
-fn letter(letter: Letter, case: u8) -> Weights {
+fn letter_weights(letter: Letter, case: u8) -> Weights {
     Weights { letters: vec![letter], accents: vec![Accent::new()], cases: vec![case], ..Weights::default() }
 }
 

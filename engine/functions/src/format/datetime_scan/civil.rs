@@ -1,10 +1,10 @@
 //! Assembles parsed fields into a calendar date and a time of day.
 
-use super::{Read, bad_format};
+use super::{ParsedFields, bad_format};
 use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
 use redoubt_error::PgResult;
 
-pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
+pub(super) fn set_clock(read: &ParsedFields, civil: &mut CivilTime) -> PgResult<()> {
     if read.seconds_of_day != 0 {
         civil.hour = read.seconds_of_day / 3600;
         civil.minute = read.seconds_of_day / 60 % 60;
@@ -17,7 +17,7 @@ pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
             *field = value;
         }
     }
-    if read.twelve {
+    if read.is_12_hour_clock {
         if !(1..=12).contains(&civil.hour) {
             let message = format!("hour \"{}\" is invalid for the 12-hour clock", civil.hour);
             return Err(bad_format(message).hint("Use the 24-hour clock, or give an hour between 1 and 12."));
@@ -33,7 +33,7 @@ pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
 
 /// Sets the year. If a century was given, a two-digit year is a year of that century (the 21st is 2001 to 2100).
 /// Returns `None` if the year overflows.
-pub(super) fn set_year(read: &Read, civil: &mut CivilTime) -> Option<()> {
+pub(super) fn set_year(read: &ParsedFields, civil: &mut CivilTime) -> Option<()> {
     let signed = |value: i32| if read.bc { -i64::from(value) } else { i64::from(value) };
     let century = signed(read.century);
     let year = match read.year {

@@ -1,11 +1,11 @@
 //! Names of months and days in the language of `lc_time`.
 
-use super::{Read, Scanner, set};
+use super::{ParsedFields, Scanner, set};
 use crate::collation::Collation;
 use crate::format::picture::{Field, FieldPiece};
 use redoubt_error::PgResult;
 
-impl Read {
+impl ParsedFields {
     /// Parses a localized month or day name: the first of `names` that the text starts with, preferring an exact match
     /// of case.
     pub(super) fn local_name(

@@ -1,22 +1,22 @@
 //! Date and time parsing by format picture as the SQL standard defines it: every character has to match, and the
 //! picture's fields determine the result type (PostgreSQL's `parse_datetime`).
 
-use super::{Moment, bad_format, moment};
+use super::{ParsedDateTime, bad_format, parse_with_picture};
 use crate::format::picture::{Field, Piece, cached_datetime_pieces};
 use crate::{CallContext, Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
 /// Whether a picture contains date, time and zone fields.
 #[derive(Clone, Copy, Default)]
-struct Parts {
+struct PictureComponents {
     date: bool,
     time: bool,
     zone: bool,
 }
 
-impl Parts {
-    fn of(pieces: &[Piece]) -> Parts {
-        let mut parts = Parts::default();
+impl PictureComponents {
+    fn from_pieces(pieces: &[Piece]) -> PictureComponents {
+        let mut parts = PictureComponents::default();
         for piece in pieces {
             let Piece::Field(piece) = piece else { continue };
             match piece.field {
@@ -47,8 +47,9 @@ impl Parts {
 pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResult<(Datum, i32)> {
     let pieces = cached_datetime_pieces(picture)?;
     check_separators(picture)?;
-    let parts = Parts::of(&pieces);
-    let Moment { civil, east_s, precision } = moment(text, picture, true, &CallContext::new(env))?;
+    let parts = PictureComponents::from_pieces(&pieces);
+    let ParsedDateTime { civil, east_s, precision } =
+        parse_with_picture(text, picture, true, &CallContext::new(env))?;
     let precision = precision.map_or(-1, |digits| digits as i32);
     let out_of_range =
         |what: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("{what} out of range"));
@@ -87,7 +88,7 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
 
 /// Whether a picture contains a time zone field.
 pub(crate) fn has_zone(picture: &str) -> PgResult<bool> {
-    cached_datetime_pieces(picture).map(|pieces| Parts::of(&pieces).zone)
+    cached_datetime_pieces(picture).map(|pieces| PictureComponents::from_pieces(&pieces).zone)
 }
 
 /// Checks that, outside quotes, a picture uses only the separators that the SQL standard allows.

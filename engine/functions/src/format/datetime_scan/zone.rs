@@ -1,16 +1,16 @@
 //! The fields that give a time zone: TZ, OF, TZH and TZM.
 
-use super::{Read, Scanner, bad_format, set};
+use super::{ParsedFields, Scanner, bad_format, set};
 use crate::datetime::calendar::CivilTime;
 use crate::datetime::zone::{MAX_ABBREVIATION, NamedZone};
 use crate::format::picture::{Field, FieldPiece};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-impl Read {
+impl ParsedFields {
     /// Parses an OF or TZ field. OF is hours with optional minutes. TZ is the same, or else the longest zone
     /// abbreviation that the text starts with.
-    pub(super) fn whole_zone(
+    pub(super) fn parse_zone(
         &mut self,
         piece: &FieldPiece,
         s: &mut Scanner<'_>,
@@ -24,7 +24,7 @@ impl Read {
         }
         let letters = s.rest.bytes().take(MAX_ABBREVIATION).take_while(u8::is_ascii_alphabetic).count();
         if piece.field == Field::Tz && letters > 0 {
-            let prefix = |len| Some((len, NamedZone::abbreviated(&s.rest[..len], s.session_zone)?));
+            let prefix = |len| Some((len, NamedZone::from_abbreviation(&s.rest[..len], s.session_zone)?));
             let Some((len, zone)) = (1..=letters).rev().find_map(prefix) else {
                 return Err(bad_format(format!("invalid value \"{}\" for \"{name}\"", s.rest))
                     .detail("Time zone abbreviation is not recognized."));
@@ -54,17 +54,17 @@ impl Read {
                 self.zone_sign = if c == '-' { -1 } else { 1 };
                 s.next();
             }
-            _ => self.zone_sign = if extra > 0 && s.before == Some('-') { -1 } else { 1 },
+            _ => self.zone_sign = if extra > 0 && s.previous_char == Some('-') { -1 } else { 1 },
         }
         set(&mut self.zone_hours, s.integer(2, slurp, name)?.0, name)
     }
 }
 
 /// Returns the zone offset in seconds east of UTC, if the text has a zone.
-pub(super) fn east_s(read: &Read, civil: &CivilTime, text: &str) -> PgResult<Option<i32>> {
+pub(super) fn zone_offset_east(read: &ParsedFields, civil: &CivilTime, text: &str) -> PgResult<Option<i32>> {
     const MAX_HOURS: i32 = 15;
     if read.zone_sign == 0 {
-        return Ok(read.named_zone.as_ref().map(|zone| -zone.west_at_local(civil)));
+        return Ok(read.named_zone.as_ref().map(|zone| -zone.offset_west_at_local(civil)));
     }
     if !(0..=MAX_HOURS).contains(&read.zone_hours) || !(0..60).contains(&read.zone_minutes) {
         let message = format!("time zone displacement out of range: \"{text}\"");

@@ -1,7 +1,7 @@
 //! Conversion from one encoding to another, character by character.
 
 use super::recoding::{base_in_mule, euc_to_shift_jis, from_mule, shift_jis_to_euc, to_mule};
-use super::tables::{Shape, bytes_of, code_of};
+use super::tables::{ByteStructure, bytes_of, code_of};
 use super::{Encoding, no_equivalent};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 pub struct Converter {
     from: Encoding,
     to: Encoding,
-    shape: Shape,
+    shape: ByteStructure,
     route: Route,
 }
 
@@ -70,13 +70,17 @@ impl Converter {
     fn first_unit<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
         // When converting MULE_INTERNAL to a single-byte encoding, anything outside that character set is reported as
         // having no equivalent, without being validated first.
-        if matches!(self.route, Route::FromMule(base) if base.longest_bytes() == 1)
+        if matches!(self.route, Route::FromMule(base) if base.max_char_bytes() == 1)
             && let Some(own @ [0x80..=0xFF, ..]) = bytes.get(..self.shape.length(bytes))
         {
             return Ok(own);
         }
         let own = self.from.first_character(self.shape, bytes)?;
-        if self.shape == Shape::Utf8 && self.to.is_converted() && !own.is_ascii() && own.len() < bytes.len() {
+        if self.shape == ByteStructure::Utf8
+            && self.to.needs_conversion()
+            && !own.is_ascii()
+            && own.len() < bytes.len()
+        {
             let pairs = self.to.table()?.pairs.iter().map(|(_, pair)| pair.as_bytes());
             for pair in pairs.filter(|pair| pair.starts_with(own)) {
                 if pair[own.len()..] == *self.from.first_character(self.shape, &bytes[own.len()..])? {
@@ -119,7 +123,7 @@ fn by_unicode(
         return Some(());
     }
     text.clear();
-    match from.is_converted() {
+    match from.needs_conversion() {
         true => from.table().ok()?.read(own, text)?,
         false => text.push_str(std::str::from_utf8(own).ok()?),
     }

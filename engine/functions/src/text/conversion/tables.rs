@@ -10,16 +10,16 @@ use rustc_hash::FxHashMap;
 use std::ops::RangeInclusive;
 
 /// The description of one of PostgreSQL's encodings.
-pub(super) struct Known {
+pub(super) struct EncodingInfo {
     pub name: &'static str,
     /// Alternative names, in lower case and without punctuation.
     pub aliases: &'static [&'static str],
-    pub longest_bytes: u8,
-    pub form: Form,
+    pub max_char_bytes: u8,
+    pub form: TableSource,
 }
 
 /// The source of an encoding's character table.
-pub(super) enum Form {
+pub(super) enum TableSource {
     /// The bytes are treated as UTF-8, without conversion.
     Unconverted,
     /// A part of ISO 8859, by its WHATWG label. 0x80 to 0x9F are control characters.
@@ -38,7 +38,7 @@ pub(super) enum Form {
 
 /// The byte structure of an encoding's characters: their length and the allowed bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum ByteStructure {
     Single,
     /// Two bytes from 0xA1 to 0xFE.
     Euc,
@@ -57,33 +57,34 @@ pub(super) enum Shape {
 
 /// The differences between PostgreSQL's table and the WHATWG one. A code is a character's bytes as a big-endian number.
 pub(super) struct Differences {
-    shape: Shape,
+    shape: ByteStructure,
     unassigned: &'static [RangeInclusive<u32>],
     /// Ranges of codes that are mapped differently, each with the character of its first code.
     assigned: &'static [(RangeInclusive<u32>, char)],
     /// Ranges of characters that are encoded starting at the given code, regardless of how those codes are decoded.
-    written: &'static [(RangeInclusive<char>, u32)],
+    encode_overrides: &'static [(RangeInclusive<char>, u32)],
 }
 
-const PLAIN: Differences = Differences { shape: Shape::Single, unassigned: &[], assigned: &[], written: &[] };
+const PLAIN: Differences =
+    Differences { shape: ByteStructure::Single, unassigned: &[], assigned: &[], encode_overrides: &[] };
 const WIN1255: Differences = Differences { unassigned: &[0xCA..=0xCA], ..PLAIN };
 const KOI8U: Differences =
     Differences { assigned: &[(0xAE..=0xAE, '\u{255D}'), (0xBE..=0xBE, '\u{256C}')], ..PLAIN };
 const EUC_KR: Differences =
-    Differences { shape: Shape::Euc, assigned: &[(0xA2E8..=0xA2E8, '\u{327E}')], ..PLAIN };
+    Differences { shape: ByteStructure::Euc, assigned: &[(0xA2E8..=0xA2E8, '\u{327E}')], ..PLAIN };
 const UHC: Differences = Differences {
-    shape: Shape::Double,
+    shape: ByteStructure::Double,
     assigned: &[(0xA2E8..=0xA2E8, '\u{327E}'), (0xC9A1..=0xC9FE, '\u{E000}'), (0xFEA1..=0xFEFE, '\u{E05E}')],
     ..PLAIN
 };
 const EUC_CN: Differences = Differences {
-    shape: Shape::Euc,
+    shape: ByteStructure::Euc,
     unassigned: &[0xA2A1..=0xA2AA, 0xA2E3..=0xA2E3, 0xA6D9..=0xA6F5, 0xA8BB..=0xA8C0],
     assigned: &[(0xA1A4..=0xA1A4, '\u{30FB}'), (0xA1AA..=0xA1AA, '\u{2015}')],
-    written: &[],
+    encode_overrides: &[],
 };
 const GBK: Differences = Differences {
-    shape: Shape::Double,
+    shape: ByteStructure::Double,
     unassigned: &[
         0xA2E3..=0xA2E3,
         0xA3A0..=0xA3A0,
@@ -96,18 +97,18 @@ const GBK: Differences = Differences {
         0xFE50..=0xFEA0,
     ],
     assigned: &[],
-    written: &[('€'..='€', 0x80)],
+    encode_overrides: &[('€'..='€', 0x80)],
 };
 /// IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG table, and so are not supported.
 const EUC_JP: Differences = Differences {
-    shape: Shape::EucJp,
+    shape: ByteStructure::EucJp,
     unassigned: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
     assigned: &[(0x8FA2C3..=0x8FA2C3, '\u{FFE4}')],
-    written: &[('¦'..='¦', 0x8FA2C3)],
+    encode_overrides: &[('¦'..='¦', 0x8FA2C3)],
 };
 const SJIS: Differences = Differences {
-    shape: Shape::ShiftJis,
-    written: &[
+    shape: ByteStructure::ShiftJis,
+    encode_overrides: &[
         ('¢'..='£', 0x8191),
         ('¥'..='¥', 0x5C),
         ('¬'..='¬', 0x81CA),
@@ -123,7 +124,7 @@ const SJIS: Differences = Differences {
     ..PLAIN
 };
 const BIG5: Differences = Differences {
-    shape: Shape::Double,
+    shape: ByteStructure::Double,
     unassigned: &[0x8740..=0xA0FE, 0xA3C0..=0xA3E1, 0xC7FD..=0xC8FE, 0xF9DD..=0xFEFE],
     assigned: &[
         (0xA145..=0xA145, '\u{2022}'),
@@ -159,11 +160,11 @@ const BIG5: Differences = Differences {
         (0xC7E9..=0xC7F2, '\u{2460}'),
         (0xC7F3..=0xC7FC, '\u{2474}'),
     ],
-    written: &[('\u{FFFD}'..='\u{FFFD}', 0xA15A)],
+    encode_overrides: &[('\u{FFFD}'..='\u{FFFD}', 0xA15A)],
 };
 /// PostgreSQL implements the 2000 version of GB18030, and WHATWG the 2022 version.
 const GB18030: Differences = Differences {
-    shape: Shape::Gb18030,
+    shape: ByteStructure::Gb18030,
     assigned: &[
         (0xA3A0..=0xA3A0, '\u{E5E5}'),
         (0xA6D9..=0xA6DF, '\u{E78D}'),
@@ -182,9 +183,9 @@ const GB18030: Differences = Differences {
     ..PLAIN
 };
 const EUC_JIS_2004: Differences =
-    Differences { shape: Shape::EucJp, written: &[('\u{80}'..='\u{9F}', 0x80)], ..PLAIN };
+    Differences { shape: ByteStructure::EucJp, encode_overrides: &[('\u{80}'..='\u{9F}', 0x80)], ..PLAIN };
 const SHIFT_JIS_2004: Differences = Differences {
-    shape: Shape::ShiftJis,
+    shape: ByteStructure::ShiftJis,
     unassigned: &[],
     assigned: &[
         (0x8150..=0x8150, '\u{FFE3}'),
@@ -192,7 +193,7 @@ const SHIFT_JIS_2004: Differences = Differences {
         (0x818F..=0x818F, '\u{FFE5}'),
         (0x81B0..=0x81B0, '~'),
     ],
-    written: &[('¥'..='¥', 0x5C), ('‾'..='‾', 0x7E)],
+    encode_overrides: &[('¥'..='¥', 0x5C), ('‾'..='‾', 0x7E)],
 };
 
 /// A byte pair that is invalid in every multibyte encoding.
@@ -202,107 +203,121 @@ const GB18030_BASIC_CODES: u32 = 39_420;
 /// The index of GB18030's four-byte code for U+10000. The supplementary planes follow without a gap.
 const GB18030_FIRST_SUPPLEMENTARY: u32 = 189_000;
 
-const fn known(name: &'static str, aliases: &'static [&'static str], longest_bytes: u8, form: Form) -> Known {
-    Known { name, aliases, longest_bytes, form }
+const fn encoding_info(
+    name: &'static str,
+    aliases: &'static [&'static str],
+    max_char_bytes: u8,
+    form: TableSource,
+) -> EncodingInfo {
+    EncodingInfo { name, aliases, max_char_bytes, form }
 }
 
 /// All encodings, indexed by their number in `pg_database.encoding`.
-pub(super) static KNOWN: [Known; 42] = [
-    known("SQL_ASCII", &[], 1, Form::Unconverted),
-    known("EUC_JP", &[], 3, Form::Web("euc-jp", &EUC_JP)),
-    known("EUC_CN", &[], 2, Form::Web("gbk", &EUC_CN)),
-    known("EUC_KR", &[], 3, Form::Web("euc-kr", &EUC_KR)),
-    known("EUC_TW", &[], 4, Form::Missing),
-    known("EUC_JIS_2004", &[], 3, Form::Jis2004(&EUC_JIS_2004)),
-    known("UTF8", &["unicode"], 4, Form::Unconverted),
-    known("MULE_INTERNAL", &[], 4, Form::Mule),
-    known("LATIN1", &["iso88591"], 1, Form::Iso("iso-8859-1")),
-    known("LATIN2", &["iso88592"], 1, Form::Iso("iso-8859-2")),
-    known("LATIN3", &["iso88593"], 1, Form::Iso("iso-8859-3")),
-    known("LATIN4", &["iso88594"], 1, Form::Iso("iso-8859-4")),
-    known("LATIN5", &["iso88599"], 1, Form::Iso("iso-8859-9")),
-    known("LATIN6", &["iso885910"], 1, Form::Iso("iso-8859-10")),
-    known("LATIN7", &["iso885913"], 1, Form::Iso("iso-8859-13")),
-    known("LATIN8", &["iso885914"], 1, Form::Iso("iso-8859-14")),
-    known("LATIN9", &["iso885915"], 1, Form::Iso("iso-8859-15")),
-    known("LATIN10", &["iso885916"], 1, Form::Iso("iso-8859-16")),
-    known("WIN1256", &["windows1256"], 1, Form::Web("windows-1256", &PLAIN)),
-    known(
+pub(super) static ENCODINGS: [EncodingInfo; 42] = [
+    encoding_info("SQL_ASCII", &[], 1, TableSource::Unconverted),
+    encoding_info("EUC_JP", &[], 3, TableSource::Web("euc-jp", &EUC_JP)),
+    encoding_info("EUC_CN", &[], 2, TableSource::Web("gbk", &EUC_CN)),
+    encoding_info("EUC_KR", &[], 3, TableSource::Web("euc-kr", &EUC_KR)),
+    encoding_info("EUC_TW", &[], 4, TableSource::Missing),
+    encoding_info("EUC_JIS_2004", &[], 3, TableSource::Jis2004(&EUC_JIS_2004)),
+    encoding_info("UTF8", &["unicode"], 4, TableSource::Unconverted),
+    encoding_info("MULE_INTERNAL", &[], 4, TableSource::Mule),
+    encoding_info("LATIN1", &["iso88591"], 1, TableSource::Iso("iso-8859-1")),
+    encoding_info("LATIN2", &["iso88592"], 1, TableSource::Iso("iso-8859-2")),
+    encoding_info("LATIN3", &["iso88593"], 1, TableSource::Iso("iso-8859-3")),
+    encoding_info("LATIN4", &["iso88594"], 1, TableSource::Iso("iso-8859-4")),
+    encoding_info("LATIN5", &["iso88599"], 1, TableSource::Iso("iso-8859-9")),
+    encoding_info("LATIN6", &["iso885910"], 1, TableSource::Iso("iso-8859-10")),
+    encoding_info("LATIN7", &["iso885913"], 1, TableSource::Iso("iso-8859-13")),
+    encoding_info("LATIN8", &["iso885914"], 1, TableSource::Iso("iso-8859-14")),
+    encoding_info("LATIN9", &["iso885915"], 1, TableSource::Iso("iso-8859-15")),
+    encoding_info("LATIN10", &["iso885916"], 1, TableSource::Iso("iso-8859-16")),
+    encoding_info("WIN1256", &["windows1256"], 1, TableSource::Web("windows-1256", &PLAIN)),
+    encoding_info(
         "WIN1258",
         &["abc", "tcvn", "tcvn5712", "vscii", "windows1258"],
         1,
-        Form::Web("windows-1258", &PLAIN),
+        TableSource::Web("windows-1258", &PLAIN),
     ),
-    known("WIN866", &["alt", "windows866"], 1, Form::Web("ibm866", &PLAIN)),
-    known("WIN874", &["windows874"], 1, Form::Web("windows-874", &PLAIN)),
-    known("KOI8R", &["koi8"], 1, Form::Web("koi8-r", &PLAIN)),
-    known("WIN1251", &["win", "windows1251"], 1, Form::Web("windows-1251", &PLAIN)),
-    known("WIN1252", &["windows1252"], 1, Form::Web("windows-1252", &PLAIN)),
-    known("ISO_8859_5", &[], 1, Form::Iso("iso-8859-5")),
-    known("ISO_8859_6", &[], 1, Form::Iso("iso-8859-6")),
-    known("ISO_8859_7", &[], 1, Form::Iso("iso-8859-7")),
-    known("ISO_8859_8", &[], 1, Form::Iso("iso-8859-8")),
-    known("WIN1250", &["windows1250"], 1, Form::Web("windows-1250", &PLAIN)),
-    known("WIN1253", &["windows1253"], 1, Form::Web("windows-1253", &PLAIN)),
-    known("WIN1254", &["windows1254"], 1, Form::Web("windows-1254", &PLAIN)),
-    known("WIN1255", &["windows1255"], 1, Form::Web("windows-1255", &WIN1255)),
-    known("WIN1257", &["windows1257"], 1, Form::Web("windows-1257", &PLAIN)),
-    known("KOI8U", &[], 1, Form::Web("koi8-u", &KOI8U)),
-    known("SJIS", &["shiftjis", "mskanji", "win932", "windows932"], 2, Form::Web("shift_jis", &SJIS)),
-    known("BIG5", &["win950", "windows950"], 2, Form::Web("big5", &BIG5)),
-    known("GBK", &["win936", "windows936"], 2, Form::Web("gbk", &GBK)),
-    known("UHC", &["win949", "windows949"], 2, Form::Web("euc-kr", &UHC)),
-    known("GB18030", &[], 4, Form::Web("gb18030", &GB18030)),
-    known("JOHAB", &[], 3, Form::Missing),
-    known("SHIFT_JIS_2004", &[], 2, Form::Jis2004(&SHIFT_JIS_2004)),
+    encoding_info("WIN866", &["alt", "windows866"], 1, TableSource::Web("ibm866", &PLAIN)),
+    encoding_info("WIN874", &["windows874"], 1, TableSource::Web("windows-874", &PLAIN)),
+    encoding_info("KOI8R", &["koi8"], 1, TableSource::Web("koi8-r", &PLAIN)),
+    encoding_info("WIN1251", &["win", "windows1251"], 1, TableSource::Web("windows-1251", &PLAIN)),
+    encoding_info("WIN1252", &["windows1252"], 1, TableSource::Web("windows-1252", &PLAIN)),
+    encoding_info("ISO_8859_5", &[], 1, TableSource::Iso("iso-8859-5")),
+    encoding_info("ISO_8859_6", &[], 1, TableSource::Iso("iso-8859-6")),
+    encoding_info("ISO_8859_7", &[], 1, TableSource::Iso("iso-8859-7")),
+    encoding_info("ISO_8859_8", &[], 1, TableSource::Iso("iso-8859-8")),
+    encoding_info("WIN1250", &["windows1250"], 1, TableSource::Web("windows-1250", &PLAIN)),
+    encoding_info("WIN1253", &["windows1253"], 1, TableSource::Web("windows-1253", &PLAIN)),
+    encoding_info("WIN1254", &["windows1254"], 1, TableSource::Web("windows-1254", &PLAIN)),
+    encoding_info("WIN1255", &["windows1255"], 1, TableSource::Web("windows-1255", &WIN1255)),
+    encoding_info("WIN1257", &["windows1257"], 1, TableSource::Web("windows-1257", &PLAIN)),
+    encoding_info("KOI8U", &[], 1, TableSource::Web("koi8-u", &KOI8U)),
+    encoding_info(
+        "SJIS",
+        &["shiftjis", "mskanji", "win932", "windows932"],
+        2,
+        TableSource::Web("shift_jis", &SJIS),
+    ),
+    encoding_info("BIG5", &["win950", "windows950"], 2, TableSource::Web("big5", &BIG5)),
+    encoding_info("GBK", &["win936", "windows936"], 2, TableSource::Web("gbk", &GBK)),
+    encoding_info("UHC", &["win949", "windows949"], 2, TableSource::Web("euc-kr", &UHC)),
+    encoding_info("GB18030", &[], 4, TableSource::Web("gb18030", &GB18030)),
+    encoding_info("JOHAB", &[], 3, TableSource::Missing),
+    encoding_info("SHIFT_JIS_2004", &[], 2, TableSource::Jis2004(&SHIFT_JIS_2004)),
 ];
 
-impl Form {
+impl TableSource {
     pub(super) fn ascii_aliases(&self) -> Vec<(char, char)> {
-        let (Form::Web(_, differences) | Form::Jis2004(differences)) = self else { return Vec::new() };
-        let written = differences.written.iter().flat_map(|(run, first)| run.clone().zip(*first..));
+        let (TableSource::Web(_, differences) | TableSource::Jis2004(differences)) = self else {
+            return Vec::new();
+        };
+        let written = differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..));
         written.filter_map(|(c, code)| Some((c, char::from_u32(code).filter(char::is_ascii)?))).collect()
     }
 
-    pub(super) fn shape(&self) -> Option<Shape> {
+    pub(super) fn shape(&self) -> Option<ByteStructure> {
         match self {
-            Form::Unconverted => Some(Shape::Utf8),
-            Form::Iso(_) => Some(Shape::Single),
-            Form::Web(_, differences) | Form::Jis2004(differences) => Some(differences.shape),
-            Form::Mule => Some(Shape::Mule),
-            Form::Missing => None,
+            TableSource::Unconverted => Some(ByteStructure::Utf8),
+            TableSource::Iso(_) => Some(ByteStructure::Single),
+            TableSource::Web(_, differences) | TableSource::Jis2004(differences) => Some(differences.shape),
+            TableSource::Mule => Some(ByteStructure::Mule),
+            TableSource::Missing => None,
         }
     }
 }
 
-impl Shape {
+impl ByteStructure {
     /// Returns the length of the character that these bytes begin with, which may exceed the bytes available.
     pub(super) fn length(self, bytes: &[u8]) -> usize {
         match (self, bytes) {
-            (_, [0..=0x7F, ..]) | (Shape::Single, _) | (Shape::ShiftJis, [0xA1..=0xDF, ..]) => 1,
-            (Shape::Utf8, [first, ..]) => crate::io::binary::utf8_sequence_len(*first),
-            (Shape::EucJp, [0x8F, ..]) | (Shape::Mule, [0x90..=0x9B, ..]) => 3,
-            (Shape::Gb18030, [_, b'0'..=b'9', ..]) | (Shape::Mule, [0x9C | 0x9D, ..]) => 4,
-            (Shape::Mule, [0x80 | 0x8E..=0xFF, ..]) => 1,
+            (_, [0..=0x7F, ..])
+            | (ByteStructure::Single, _)
+            | (ByteStructure::ShiftJis, [0xA1..=0xDF, ..]) => 1,
+            (ByteStructure::Utf8, [first, ..]) => crate::io::binary::utf8_sequence_len(*first),
+            (ByteStructure::EucJp, [0x8F, ..]) | (ByteStructure::Mule, [0x90..=0x9B, ..]) => 3,
+            (ByteStructure::Gb18030, [_, b'0'..=b'9', ..]) | (ByteStructure::Mule, [0x9C | 0x9D, ..]) => 4,
+            (ByteStructure::Mule, [0x80 | 0x8E..=0xFF, ..]) => 1,
             _ => 2,
         }
     }
 
     /// Whether the bytes are one well-formed non-ASCII character.
-    pub(super) fn admits(self, bytes: &[u8]) -> bool {
+    pub(super) fn is_well_formed(self, bytes: &[u8]) -> bool {
         let are_high = |bytes: &[u8]| bytes.iter().all(|byte| (0xA1..=0xFE).contains(byte));
         match (self, bytes) {
             _ if bytes.len() != self.length(bytes) => false,
-            (Shape::Utf8, [0x80..=0xFF, ..]) => std::str::from_utf8(bytes).is_ok(),
-            (Shape::Mule, _) => !bytes.iter().any(u8::is_ascii),
-            (Shape::Gb18030, _) => matches!(
+            (ByteStructure::Utf8, [0x80..=0xFF, ..]) => std::str::from_utf8(bytes).is_ok(),
+            (ByteStructure::Mule, _) => !bytes.iter().any(u8::is_ascii),
+            (ByteStructure::Gb18030, _) => matches!(
                 bytes,
                 [0x81..=0xFE, 0x40..=0x7E | 0x80..=0xFE] | [0x81..=0xFE, _, 0x81..=0xFE, b'0'..=b'9']
             ),
-            (Shape::EucJp, [0x8E, second]) => (0xA1..=0xDF).contains(second),
-            (Shape::EucJp, [0x8F, rest @ ..]) => are_high(rest),
-            (Shape::Euc | Shape::EucJp, _) => are_high(bytes),
-            (Shape::ShiftJis, [first, second]) => {
+            (ByteStructure::EucJp, [0x8E, second]) => (0xA1..=0xDF).contains(second),
+            (ByteStructure::EucJp, [0x8F, rest @ ..]) => are_high(rest),
+            (ByteStructure::Euc | ByteStructure::EucJp, _) => are_high(bytes),
+            (ByteStructure::ShiftJis, [first, second]) => {
                 matches!((first, second), (0x81..=0x9F | 0xE0..=0xFC, 0x40..=0x7E | 0x80..=0xFC))
             }
             _ => !bytes.contains(&0) && *bytes != NO_CHARACTER,
@@ -312,7 +327,7 @@ impl Shape {
 
 /// The mappings between one encoding's non-ASCII codes and Unicode, in both directions.
 pub(super) struct Table {
-    pub shape: Shape,
+    pub shape: ByteStructure,
     characters: FxHashMap<u32, char>,
     codes: FxHashMap<char, u32>,
     /// Codes that map to two Unicode characters, such as a letter and its accent.
@@ -328,14 +343,14 @@ pub(super) fn bytes_of(code: u32) -> impl Iterator<Item = u8> {
 }
 
 impl Table {
-    pub(super) fn of(form: &Form) -> Option<Table> {
+    pub(super) fn from_source(form: &TableSource) -> Option<Table> {
         const ISO: Differences = Differences { assigned: &[(0x80..=0x9F, '\u{80}')], ..PLAIN };
         let of_web = |label: &str| encoding_rs::Encoding::for_label(label.as_bytes());
         let (web, differences) = match form {
-            Form::Iso(label) => (Some(of_web(label)?), &ISO),
-            Form::Web(label, differences) => (Some(of_web(label)?), *differences),
-            Form::Jis2004(differences) => (None, *differences),
-            Form::Unconverted | Form::Mule | Form::Missing => return None,
+            TableSource::Iso(label) => (Some(of_web(label)?), &ISO),
+            TableSource::Web(label, differences) => (Some(of_web(label)?), *differences),
+            TableSource::Jis2004(differences) => (None, *differences),
+            TableSource::Unconverted | TableSource::Mule | TableSource::Missing => return None,
         };
         let (shape, mut pairs) = (differences.shape, Vec::new());
         let mut characters = match web {
@@ -352,7 +367,7 @@ impl Table {
                 codes.insert(c, code);
             }
         }
-        codes.extend(differences.written.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
+        codes.extend(differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
         Some(Table { shape, characters, codes, pairs })
     }
 
@@ -378,7 +393,7 @@ impl Table {
         }
         let c = text.chars().next()?;
         let code = match u32::from(c).checked_sub(0x10000) {
-            Some(offset) if self.shape == Shape::Gb18030 => {
+            Some(offset) if self.shape == ByteStructure::Gb18030 => {
                 gb18030_code(GB18030_FIRST_SUPPLEMENTARY + offset)
             }
             _ => *self.codes.get(&c)?,
@@ -394,10 +409,12 @@ fn gb18030_code(number: u32) -> u32 {
 }
 
 fn web_characters(web: &'static encoding_rs::Encoding, differences: &Differences) -> FxHashMap<u32, char> {
-    let is_gb18030 = differences.shape == Shape::Gb18030;
+    let is_gb18030 = differences.shape == ByteStructure::Gb18030;
     let read = |code: u32| {
         let bytes = &code.to_be_bytes()[code.leading_zeros() as usize / 8..];
-        if !differences.shape.admits(bytes) || differences.unassigned.iter().any(|run| run.contains(&code)) {
+        if !differences.shape.is_well_formed(bytes)
+            || differences.unassigned.iter().any(|run| run.contains(&code))
+        {
             return None;
         }
         let c = web.decode_without_bom_handling_and_without_replacement(bytes)?.parse::<char>().ok()?;
@@ -407,8 +424,11 @@ fn web_characters(web: &'static encoding_rs::Encoding, differences: &Differences
     (0x80..=0xFF).chain(0x8100..=0xFEFE).chain(0x8FA1A1..=0x8FFEFE).chain(long).filter_map(read).collect()
 }
 
-fn jis_2004_characters(shape: Shape, pairs: &mut Vec<(u32, &'static str)>) -> Option<FxHashMap<u32, char>> {
-    let own = |code: u32| if shape == Shape::ShiftJis { euc_to_shift_jis(code) } else { Some(code) };
+fn jis_2004_characters(
+    shape: ByteStructure,
+    pairs: &mut Vec<(u32, &'static str)>,
+) -> Option<FxHashMap<u32, char>> {
+    let own = |code: u32| if shape == ByteStructure::ShiftJis { euc_to_shift_jis(code) } else { Some(code) };
     let mut characters = FxHashMap::default();
     for line in include_str!("euc_jis_2004.txt").lines() {
         let (first, text) = line.split_once([' ', '+'])?;

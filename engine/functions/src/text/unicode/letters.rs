@@ -8,7 +8,7 @@ use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
 use std::sync::OnceLock;
 
-static KNOWN: CharSet = CharSet::new(r"\p{Any}");
+static ASSIGNED_CHARS: CharSet = CharSet::new(r"\p{Any}");
 static ASSIGNED: CharSet = CharSet::new(r"\p{Assigned}");
 static ALPHABETIC: CharSet = CharSet::new(r"\p{Alphabetic}");
 static ALPHANUMERIC: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
@@ -28,14 +28,14 @@ impl CharSet {
         CharSet { definition, classes: [OnceLock::new(), OnceLock::new()] }
     }
 
-    fn of(&self, letters: Letters) -> &ClassUnicode {
+    fn class_for(&self, letters: CtypeRules) -> &ClassUnicode {
         self.classes[usize::from(letters.is_builtin())].get_or_init(|| class_of(self.definition, letters))
     }
 }
 
 /// The character classification and case mapping rules of a locale (`LC_CTYPE`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub enum Letters {
+pub enum CtypeRules {
     /// Only ASCII characters are letters: the locales `C` and `POSIX`.
     Ascii,
     /// `C.UTF-8`: case mapping converts each character to one character, regardless of its neighbours.
@@ -46,25 +46,29 @@ pub enum Letters {
     BuiltinStandard,
 }
 
-impl Letters {
+impl CtypeRules {
     /// Returns the rules of the current database.
-    pub fn of_database(env: &dyn Env) -> Letters {
+    pub fn for_database(env: &dyn Env) -> CtypeRules {
         env.settings().collation.letters
     }
 
     pub(crate) fn is_builtin(self) -> bool {
-        matches!(self, Letters::BuiltinPosix | Letters::BuiltinStandard)
+        matches!(self, CtypeRules::BuiltinPosix | CtypeRules::BuiltinStandard)
     }
 
     pub(crate) fn is_assigned(self, c: char) -> bool {
-        c.is_ascii() || contains(ASSIGNED.of(self), c)
+        c.is_ascii() || contains(ASSIGNED.class_for(self), c)
     }
 
     /// Applies a case mapping to a text, skipping characters whose upper or lower case is not in the supported Unicode
     /// version.
-    pub(crate) fn map_known(self, text: &str, map: fn(&str) -> String) -> String {
+    pub(crate) fn map_case(self, text: &str, map: fn(&str) -> String) -> String {
         let is_newer = |c: char| {
-            !c.is_ascii() && !c.to_lowercase().chain(c.to_uppercase()).all(|c| contains(KNOWN.of(self), c))
+            !c.is_ascii()
+                && !c
+                    .to_lowercase()
+                    .chain(c.to_uppercase())
+                    .all(|c| contains(ASSIGNED_CHARS.class_for(self), c))
         };
         let runs = text.split_inclusive(is_newer).map(|run| {
             let known = run.trim_end_matches(is_newer);
@@ -74,15 +78,15 @@ impl Letters {
     }
 
     pub(crate) fn lower(self, c: char) -> char {
-        if self == Letters::Ascii || c.is_ascii() {
+        if self == CtypeRules::Ascii || c.is_ascii() {
             return c.to_ascii_lowercase();
         }
         // Only the dotted capital I maps to more than one character: an i, and a combining dot that is dropped.
-        if_known(self, c, c.to_lowercase().next())
+        mapping_if_supported(self, c, c.to_lowercase().next())
     }
 
     pub(crate) fn upper(self, c: char) -> char {
-        if self == Letters::Ascii || c.is_ascii() {
+        if self == CtypeRules::Ascii || c.is_ascii() {
             return c.to_ascii_uppercase();
         }
         let mut full = c.to_uppercase();
@@ -94,43 +98,43 @@ impl Letters {
             _ if full.len() == 1 => full.next(),
             _ => None,
         };
-        if_known(self, c, single)
+        mapping_if_supported(self, c, single)
     }
 
     /// Converts a text to lower case, as SQL's `lower` does.
     pub fn lower_text(self, text: &str) -> String {
         match self {
-            Letters::Ascii => text.to_ascii_lowercase(),
+            CtypeRules::Ascii => text.to_ascii_lowercase(),
             _ => text.chars().map(|c| self.lower(c)).collect(),
         }
     }
 
     pub(crate) fn upper_text(self, text: &str) -> String {
         match self {
-            Letters::Ascii => text.to_ascii_uppercase(),
+            CtypeRules::Ascii => text.to_ascii_uppercase(),
             _ => text.chars().map(|c| self.upper(c)).collect(),
         }
     }
 
     /// Whether a character is a letter or a digit.
     pub fn is_alphanumeric(self, c: char) -> bool {
-        let set = if self == Letters::BuiltinPosix { &ALPHABETIC } else { &ALPHANUMERIC };
-        c.is_ascii_alphanumeric() || self != Letters::Ascii && contains(set.of(self), c)
+        let set = if self == CtypeRules::BuiltinPosix { &ALPHABETIC } else { &ALPHANUMERIC };
+        c.is_ascii_alphanumeric() || self != CtypeRules::Ascii && contains(set.class_for(self), c)
     }
 
     /// Returns the characters of a class that may have another case.
-    pub(crate) fn cased_in(self, class: &ClassUnicode) -> Vec<char> {
-        if self == Letters::Ascii {
+    pub(crate) fn cased_chars_in(self, class: &ClassUnicode) -> Vec<char> {
+        if self == CtypeRules::Ascii {
             return class.iter().flat_map(|range| range.start().max('A')..=range.end().min('z')).collect();
         }
         let mut cased = class.clone();
-        cased.intersect(CASED.of(self));
+        cased.intersect(CASED.class_for(self));
         cased.iter().flat_map(|range| range.start()..=range.end()).collect()
     }
 }
 
 /// Builds a character class from the contents of a bracket expression, limited to the supported Unicode version.
-pub(crate) fn class_of(set: &'static str, letters: Letters) -> ClassUnicode {
+pub(crate) fn class_of(set: &'static str, letters: CtypeRules) -> ClassUnicode {
     if letters.is_builtin() {
         return class_in(set, BUILTIN_UNICODE);
     }
@@ -156,7 +160,7 @@ fn contains(class: &ClassUnicode, c: char) -> bool {
     ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
 }
 
-fn if_known(letters: Letters, c: char, other: Option<char>) -> char {
-    let known = KNOWN.of(letters);
+fn mapping_if_supported(letters: CtypeRules, c: char, other: Option<char>) -> char {
+    let known = ASSIGNED_CHARS.class_for(letters);
     other.filter(|other| *other != c && contains(known, c) && contains(known, *other)).unwrap_or(c)
 }

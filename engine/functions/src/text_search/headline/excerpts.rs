@@ -1,13 +1,13 @@
 //! Chooses the tokens that a headline shows: covers are shortened or extended to fit the limits, and those with the
 //! most query matches are picked.
 
-use super::{Kind, Limits, Piece};
+use super::{HeadlineToken, Kind, Limits};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 pub(super) struct Excerpts<'a> {
-    pieces: &'a [Piece<'a>],
+    pieces: &'a [HeadlineToken<'a>],
     limits: Limits,
     /// Prefix sums: the number of words before each token and before the end. `hits_before` does the same for query
     /// matches.
@@ -16,13 +16,18 @@ pub(super) struct Excerpts<'a> {
 }
 
 impl<'a> Excerpts<'a> {
-    pub(super) fn new(pieces: &'a [Piece<'a>], limits: Limits) -> Self {
-        let sums = |counts: fn(&Piece<'a>) -> bool| {
+    pub(super) fn new(pieces: &'a [HeadlineToken<'a>], limits: Limits) -> Self {
+        let sums = |counts: fn(&HeadlineToken<'a>) -> bool| {
             let mut sums = vec![0];
             pieces.iter().for_each(|piece| sums.push(sums[sums.len() - 1] + usize::from(counts(piece))));
             sums
         };
-        Excerpts { pieces, limits, words_before: sums(Piece::is_word), hits_before: sums(Piece::is_hit) }
+        Excerpts {
+            pieces,
+            limits,
+            words_before: sums(HeadlineToken::is_word),
+            hits_before: sums(HeadlineToken::is_hit),
+        }
     }
 
     /// Returns, for each token, whether it is shown.
@@ -32,16 +37,17 @@ impl<'a> Excerpts<'a> {
             self.show_fragments(covers, &mut shown);
             return shown;
         }
-        let best = covers.iter().map(|cover| (self.fitted(cover), cover)).min_by_key(|(excerpt, cover)| {
-            Reverse((excerpt.end >= cover.end, self.hits(excerpt), self.is_good_edge(excerpt.end - 1)))
-        });
+        let best =
+            covers.iter().map(|cover| (self.fit_cover(cover), cover)).min_by_key(|(excerpt, cover)| {
+                Reverse((excerpt.end >= cover.end, self.hits(excerpt), self.is_good_edge(excerpt.end - 1)))
+            });
         shown[best.map_or(0..self.forward(0, self.limits.min_words), |(excerpt, _)| excerpt)].fill(true);
         shown
     }
 
     /// Fits a cover to the limits as the only excerpt. It is extended at its end, and at its start only if the text
     /// ends too soon.
-    fn fitted(&self, cover: &Range<usize>) -> Range<usize> {
+    fn fit_cover(&self, cover: &Range<usize>) -> Range<usize> {
         let Limits { min_words, max_words, .. } = self.limits;
         let (least, most) = (self.forward(cover.start, min_words), self.forward(cover.start, max_words));
         if self.words(cover) >= max_words {
@@ -75,7 +81,7 @@ impl<'a> Excerpts<'a> {
         let mut left = self.limits.max_fragments;
         for fragment in fragments {
             if left > 0 && !shown[fragment.range.clone()].contains(&true) {
-                let widened = self.widened(&fragment, shown);
+                let widened = self.extend_fragment(&fragment, shown);
                 shown[widened].fill(true);
                 left -= 1;
             }
@@ -96,7 +102,7 @@ impl<'a> Excerpts<'a> {
     }
 
     /// Extends a fragment with its spare words: up to half of them before it, and the others after it.
-    fn widened(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
+    fn extend_fragment(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
         let (Range { start, end }, spare) = (fragment.range.clone(), fragment.spare_words);
         let is_free = |at: &usize| !shown[*at] || self.pieces[*at].is_repeat;
         let farthest = |outwards: &mut dyn Iterator<Item = usize>| {

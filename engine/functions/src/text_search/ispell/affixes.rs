@@ -1,6 +1,6 @@
 //! Affix files, in Ispell's format and in Hunspell's.
 
-use crate::text::unicode::Letters;
+use crate::text::unicode::CtypeRules;
 use crate::text_search::files::malformed;
 use redoubt_error::PgResult;
 use regex_automata::meta::Regex;
@@ -10,30 +10,30 @@ use std::sync::OnceLock;
 pub(super) type Flag = u64;
 
 /// Bit flags for the positions in a compound word at which a word or an affix may appear.
-pub(super) type Places = u8;
-pub(super) const ALONE: Places = 1;
-pub(super) const FIRST: Places = 2;
-pub(super) const MIDDLE: Places = 4;
-pub(super) const LAST: Places = 8;
-const INSIDE: Places = FIRST | MIDDLE | LAST;
+pub(super) type CompoundPositions = u8;
+pub(super) const ALONE: CompoundPositions = 1;
+pub(super) const FIRST: CompoundPositions = 2;
+pub(super) const MIDDLE: CompoundPositions = 4;
+pub(super) const LAST: CompoundPositions = 8;
+const INSIDE: CompoundPositions = FIRST | MIDDLE | LAST;
 // Further compound flags, which are not positions.
-const ONLY_INSIDE: Places = 16;
-const PERMITTED: Places = 32;
-const FORBIDDEN: Places = 64;
+const ONLY_INSIDE: CompoundPositions = 16;
+const PERMITTED: CompoundPositions = 32;
+const FORBIDDEN: CompoundPositions = 64;
 
 pub(super) struct Affix {
     pub flag: Flag,
     /// The text that the affix removes from the stem.
     pub stripped: String,
     /// Whether the affix can be combined with one at the other end of the word (the cross product flag).
-    pub crosses: bool,
-    pub places: Places,
+    pub is_cross_product: bool,
+    pub positions: CompoundPositions,
     condition: String,
     compiled: OnceLock<Option<Regex>>,
 }
 
 impl Affix {
-    pub(super) fn suits(&self, stem: &str) -> bool {
+    pub(super) fn applies_to(&self, stem: &str) -> bool {
         self.compiled
             .get_or_init(|| Regex::new(&self.condition).ok())
             .as_ref()
@@ -54,7 +54,7 @@ pub(super) struct Affixes {
     /// The prefixes, and in the next field the suffixes, keyed by the text that they add.
     pub prefixes: FxHashMap<String, Vec<Affix>>,
     pub suffixes: FxHashMap<String, Vec<Affix>>,
-    pub compounding: FxHashMap<Flag, Places>,
+    pub compounding: FxHashMap<Flag, CompoundPositions>,
     notation: Notation,
     /// The flag sets defined by AF lines, by number. The first entry means no flags.
     aliases: Vec<String>,
@@ -66,7 +66,7 @@ struct Group {
     is_suffix: bool,
     flag: Flag,
     crosses: bool,
-    marks: Places,
+    marks: CompoundPositions,
 }
 
 impl Affixes {
@@ -144,20 +144,28 @@ impl Affixes {
         Ok(())
     }
 
-    fn add(&mut self, Group { is_suffix, flag, crosses, marks }: Group, parts: [&str; 3]) -> PgResult<()> {
-        let [condition, stripped, added] = parts.map(|part| Letters::Unicode.lower_text(part));
+    fn add(
+        &mut self,
+        Group { is_suffix, flag, crosses: is_cross_product, marks }: Group,
+        parts: [&str; 3],
+    ) -> PgResult<()> {
+        let [condition, stripped, added] = parts.map(|part| CtypeRules::Unicode.lower_text(part));
         let condition = if is_suffix { format!("{condition}$") } else { format!("^{condition}") };
         regex_syntax::parse(&condition)
             .map_err(|_| malformed(format!("invalid affix condition \"{}\"", parts[0])))?;
         // A suffix may always end a compound, and a prefix may always start one, as for any word.
         let (table, outside) =
             if is_suffix { (&mut self.suffixes, LAST) } else { (&mut self.prefixes, FIRST) };
-        let places = if marks & FORBIDDEN == 0 { places(marks) | outside } else { places(marks) & ALONE };
+        let positions = if marks & FORBIDDEN == 0 {
+            allowed_positions(marks) | outside
+        } else {
+            allowed_positions(marks) & ALONE
+        };
         table.entry(added).or_default().push(Affix {
             flag,
             stripped,
-            crosses,
-            places,
+            is_cross_product,
+            positions,
             condition,
             compiled: OnceLock::new(),
         });
@@ -183,16 +191,16 @@ impl Affixes {
         flags.ok_or_else(|| malformed(format!("invalid affix flag \"{written}\"")))
     }
 
-    pub(super) fn places_of_word(&self, flags: &[Flag]) -> Places {
-        places(self.marks(flags) & !PERMITTED)
+    pub(super) fn word_positions(&self, flags: &[Flag]) -> CompoundPositions {
+        allowed_positions(self.marks(flags) & !PERMITTED)
     }
 
-    fn marks(&self, flags: &[Flag]) -> Places {
+    fn marks(&self, flags: &[Flag]) -> CompoundPositions {
         flags.iter().filter_map(|flag| self.compounding.get(flag)).fold(0, |all, marks| all | marks)
     }
 }
 
-fn places(marks: Places) -> Places {
+fn allowed_positions(marks: CompoundPositions) -> CompoundPositions {
     let anywhere = marks & INSIDE == 0 && marks & (ONLY_INSIDE | PERMITTED) != 0;
     (if anywhere { INSIDE } else { marks & INSIDE }) | if marks & ONLY_INSIDE == 0 { ALONE } else { 0 }
 }

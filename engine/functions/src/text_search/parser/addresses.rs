@@ -1,6 +1,6 @@
 //! Hosts, URLs, e-mail addresses and file names. All are ASCII.
 
-use super::{Found, Kind, Tokens};
+use super::{Kind, TokenMatch, Tokens};
 
 /// A scanned host name: runs of letters and digits separated by a single `.`, `-` or `_`.
 struct Labels {
@@ -10,7 +10,7 @@ struct Labels {
 }
 
 impl Tokens<'_> {
-    pub(super) fn address(&mut self) -> Option<Found> {
+    pub(super) fn address(&mut self) -> Option<TokenMatch> {
         if self.at < self.no_host_before {
             return None;
         }
@@ -21,7 +21,8 @@ impl Tokens<'_> {
         self.no_host_before = labels.end;
         let host_end = labels.host_end?;
         let in_url = |c: char| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(c);
-        let Some(end) = self.behind(host_end, "/").and_then(|at| self.some(at, in_url)) else {
+        let Some(end) = self.after_prefix(host_end, "/").and_then(|at| self.skip_at_least_one(at, in_url))
+        else {
             return Some((Kind::Host, host_end));
         };
         self.parts.extend([(Kind::Host, host_end), (Kind::UrlPath, end)]);
@@ -29,15 +30,15 @@ impl Tokens<'_> {
     }
 
     /// Scans an `@` followed by a host.
-    pub(super) fn email(&self, at: usize) -> Option<Found> {
-        Some((Kind::Email, self.labels(self.behind(at, "@")?)?.host_end?))
+    pub(super) fn email(&self, at: usize) -> Option<TokenMatch> {
+        Some((Kind::Email, self.labels(self.after_prefix(at, "@")?)?.host_end?))
     }
 
     fn labels(&self, start: usize) -> Option<Labels> {
         if self.digits(start).and_then(|end| self.exponent(end)).is_some() {
             return None;
         }
-        let label = |at| self.some(at, |c| c.is_ascii_alphanumeric());
+        let label = |at| self.skip_at_least_one(at, |c| c.is_ascii_alphanumeric());
         let (mut end, mut host_end) = (label(start)?, None);
         while let joint @ (b'.' | b'-' | b'_') = self.byte(end)
             && let Some(further) = label(end + 1)
@@ -45,7 +46,7 @@ impl Tokens<'_> {
             let name = &self.text.as_bytes()[end + 1..further];
             end = further;
             if joint == b'.' && name.len() > 1 && name.iter().all(u8::is_ascii_alphabetic) {
-                host_end = self.behind(end, ":").and_then(|at| self.digits(at)).or(Some(end));
+                host_end = self.after_prefix(end, ":").and_then(|at| self.digits(at)).or(Some(end));
             }
         }
         Some(Labels { end, host_end })
@@ -53,7 +54,7 @@ impl Tokens<'_> {
 
     /// Scans a file path whose first `/`, `.` or `~` is at `start`, which is either the start of the token or the end
     /// of a word.
-    pub(super) fn file(&mut self, start: usize) -> Option<Found> {
+    pub(super) fn file(&mut self, start: usize) -> Option<TokenMatch> {
         let (mut at, mut is_whole) = match self.byte(start) {
             b'/' => (start, false),
             b'.' if start > self.at => (self.file_name(start + 1)?, true),
@@ -74,7 +75,7 @@ impl Tokens<'_> {
 
     /// Scans one path component. Returns its end and whether a path may end with it.
     fn path_step(&self, at: usize) -> Option<(usize, bool)> {
-        if let Some(end) = self.behind(at, "..") {
+        if let Some(end) = self.after_prefix(at, "..") {
             return self.char(end).is_none_or(|c| c == '/' || self.is_space(c)).then_some((end, true));
         }
         let name = at + usize::from(matches!(self.byte(at), b'.' | b'~'));
@@ -83,7 +84,7 @@ impl Tokens<'_> {
 
     fn file_name(&self, start: usize) -> Option<usize> {
         let in_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-        let piece = |at| (self.byte(at) != b'-').then(|| self.some(at, in_name))?;
-        std::iter::successors(piece(start), |end| piece(self.behind(*end, ".")?)).last()
+        let piece = |at| (self.byte(at) != b'-').then(|| self.skip_at_least_one(at, in_name))?;
+        std::iter::successors(piece(start), |end| piece(self.after_prefix(*end, ".")?)).last()
     }
 }

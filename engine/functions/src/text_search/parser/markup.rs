@@ -5,11 +5,11 @@ use super::Tokens;
 impl Tokens<'_> {
     pub(super) fn entity(&self) -> Option<usize> {
         let end = match self.text.as_bytes()[self.at + 1..] {
-            [b'#', b'x' | b'X', ..] => self.some(self.at + 3, |c| c.is_ascii_hexdigit()),
+            [b'#', b'x' | b'X', ..] => self.skip_at_least_one(self.at + 3, |c| c.is_ascii_hexdigit()),
             [b'#', ..] => self.digits(self.at + 2),
             _ => self.xml_name(self.at + 1),
         };
-        self.behind(end?, ";")
+        self.after_prefix(end?, ";")
     }
 
     pub(super) fn tag(&mut self) -> Option<usize> {
@@ -21,7 +21,7 @@ impl Tokens<'_> {
         };
         let name_end = self.xml_name(name_start)?;
         if !self.char(name_end).is_some_and(|c| c == '>' || self.is_space(c)) {
-            return self.behind(name_end, "/>");
+            return self.after_prefix(name_end, "/>");
         }
         let name = &self.text[name_start..name_end];
         if name.eq_ignore_ascii_case("script") || name.eq_ignore_ascii_case("style") {
@@ -32,7 +32,7 @@ impl Tokens<'_> {
 
     fn xml_name(&self, at: usize) -> Option<usize> {
         self.char(at).filter(|c| c.is_ascii_alphabetic() || ":_".contains(*c))?;
-        self.some(at, |c| self.is_alphanumeric(c) || ":_.-".contains(c))
+        self.skip_at_least_one(at, |c| self.is_alphanumeric(c) || ":_.-".contains(c))
     }
 
     fn comment(&mut self, at: usize) -> Option<usize> {
@@ -43,11 +43,12 @@ impl Tokens<'_> {
 
     fn attributes(&self, mut at: usize) -> Option<usize> {
         loop {
-            at = self
-                .end_of(at, |c| c.is_ascii_alphanumeric() || "=-_#/:.&?%~".contains(c) || self.is_space(c));
+            at = self.end_of_run(at, |c| {
+                c.is_ascii_alphanumeric() || "=-_#/:.&?%~".contains(c) || self.is_space(c)
+            });
             match self.char(at)? {
                 quote @ ('"' | '\'') => at = self.quoted(at + 1, quote)?,
-                _ => return self.behind(at, ">"),
+                _ => return self.after_prefix(at, ">"),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! XPath's functions and conversions.
 
-use super::{Evaluator, Focus, Value, failure};
+use super::{EvalContext, Evaluator, Value, failure};
 use crate::xml::tree::{Item, Kind};
 use redoubt_error::{PgError, PgResult};
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ impl Evaluator<'_> {
         match value {
             Value::Nodes(items) => items.first().map(|item| self.document.string(*item)).unwrap_or_default(),
             Value::Bool(value) => value.to_string(),
-            Value::Number(number) => text_of(*number),
+            Value::Number(number) => number_to_string(*number),
             Value::Text(text) => text.clone(),
         }
     }
@@ -19,11 +19,11 @@ impl Evaluator<'_> {
         match value {
             Value::Bool(value) => (*value).into(),
             Value::Number(number) => *number,
-            _ => number_of(&self.string(value)),
+            _ => string_to_number(&self.string(value)),
         }
     }
 
-    pub(super) fn call(&self, name: &str, args: &[Value], focus: Focus) -> PgResult<Value> {
+    pub(super) fn call(&self, name: &str, args: &[Value], focus: EvalContext) -> PgResult<Value> {
         let here = Value::Nodes(vec![focus.item]);
         let arg = |at: usize| args.get(at).unwrap_or(&here);
         let (text, number) = (|at| self.string(arg(at)), |at| self.number(arg(at)));
@@ -67,7 +67,10 @@ impl Evaluator<'_> {
             ("lang", 1) => Value::Bool(self.is_in_language(focus.item, &text(0))),
             ("number", 0 | 1) => Value::Number(number(0)),
             ("sum", 1) => Value::Number(
-                arg(0).nodes()?.iter().fold(0.0, |sum, item| sum + number_of(&self.document.string(*item))),
+                arg(0)
+                    .nodes()?
+                    .iter()
+                    .fold(0.0, |sum, item| sum + string_to_number(&self.document.string(*item))),
             ),
             ("floor", 1) => Value::Number(number(0).floor()),
             ("ceiling", 1) => Value::Number(number(0).ceil()),
@@ -78,7 +81,10 @@ impl Evaluator<'_> {
     }
 
     fn is_in_language(&self, item: Item, wanted: &str) -> bool {
-        let attributes = self.document.upward(item.at).flat_map(|at| self.document.own(at, Kind::Attribute));
+        let attributes = self
+            .document
+            .self_and_ancestors(item.at)
+            .flat_map(|at| self.document.attached_nodes(at, Kind::Attribute));
         let found = attributes.map(|at| &self.document.nodes[at]).find(|node| node.name == "xml:lang");
         found.is_some_and(|node| {
             (node.value.to_ascii_lowercase() + "-").starts_with(&(wanted.to_ascii_lowercase() + "-"))
@@ -86,14 +92,14 @@ impl Evaluator<'_> {
     }
 }
 
-pub(super) fn number_of(text: &str) -> f64 {
+pub(super) fn string_to_number(text: &str) -> f64 {
     let text = text.trim_ascii();
     let is_decimal = text.trim_start_matches('-').starts_with(|c| matches!(c, '0'..='9' | '.'));
     text.parse().ok().filter(|_| is_decimal).unwrap_or(f64::NAN)
 }
 
 /// Formats a number with fifteen digits, using an exponent in the same cases as PostgreSQL.
-fn text_of(number: f64) -> String {
+fn number_to_string(number: f64) -> String {
     let scientific = format!("{number:.14e}");
     let Some((digits, exponent)) = scientific.split_once('e') else {
         return scientific.replace("inf", "Infinity");

@@ -71,7 +71,7 @@ const NODE_TYPES: [(&str, Option<Kind>); 4] = [
 ];
 
 pub(in crate::xml) fn parse(text: &str) -> PgResult<Expr> {
-    crate::memory::claim(text.len().saturating_mul(size_of::<Step>()))?;
+    crate::memory::check_allocation(text.len().saturating_mul(size_of::<Step>()))?;
     let mut parser = Parser { rest: text.trim_ascii_start(), depth: 0 };
     let expr = parser.chain(0).filter(|_| parser.rest.is_empty());
     let detail = if parser.depth > MAX_NESTING { "Recursion limit exceeded" } else { "Invalid expression" };

@@ -11,7 +11,7 @@ pub struct ServerError {
 }
 
 /// A query's result: rows of text values, with NULL as `None`, or an error.
-pub type Answer = Result<Vec<Vec<Option<String>>>, ServerError>;
+pub type QueryResult = Result<Vec<Vec<Option<String>>>, ServerError>;
 
 /// One connection.
 pub struct Client {
@@ -31,17 +31,17 @@ impl Client {
         let mut packet = ((body.len() + 4) as i32).to_be_bytes().to_vec();
         packet.extend(body);
         client.write.write_all(&packet).unwrap();
-        client.answer().expect("the reference server accepts the connection");
+        client.read_result().expect("the reference server accepts the connection");
         client
     }
 
     /// Runs one query.
-    pub fn query(&mut self, sql: &str) -> Answer {
+    pub fn query(&mut self, sql: &str) -> QueryResult {
         self.pipeline(&[sql.to_owned()]).pop().expect("one answer per query")
     }
 
     /// Runs queries one after the other without waiting in between.
-    pub fn pipeline(&mut self, queries: &[String]) -> Vec<Answer> {
+    pub fn pipeline(&mut self, queries: &[String]) -> Vec<QueryResult> {
         let mut answers = Vec::with_capacity(queries.len());
         for chunk in queries.chunks(50) {
             let mut packet = Vec::new();
@@ -53,7 +53,7 @@ impl Client {
             }
             self.write.write_all(&packet).unwrap();
             for _ in chunk {
-                answers.push(self.answer());
+                answers.push(self.read_result());
             }
         }
         answers
@@ -68,7 +68,7 @@ impl Client {
         (head[0], body)
     }
 
-    fn answer(&mut self) -> Answer {
+    fn read_result(&mut self) -> QueryResult {
         let mut rows = Vec::new();
         let mut error = None;
         loop {

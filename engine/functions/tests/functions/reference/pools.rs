@@ -313,7 +313,7 @@ fn composites(type_oid: u32) -> Vec<&'static str> {
 }
 
 /// Returns additional inputs, many of them malformed, that are used only to test input functions.
-pub fn hostile(type_oid: u32) -> Vec<&'static str> {
+pub fn edge_case_inputs(type_oid: u32) -> Vec<&'static str> {
     match type_oid {
         types::BOOL => vec!["tr", "yes", "o", "of", "ON", " 1 ", "2", "", "truee", "fals"],
         types::INT2 | types::INT4 | types::INT8 | types::OID => vec![

@@ -6,7 +6,7 @@
 
 use super::columns::{all_columns, column, is_column, substitute};
 use super::inputs::keys_of;
-use super::{Layout, Line, Role, Source, is_append};
+use super::{ColumnSource, Layout, Line, LineRole, is_append};
 use crate::explain::range_of;
 use crate::node::{NodeId, NodeKind, children};
 use crate::planner::prep::copies::{self, ColumnUses};
@@ -18,15 +18,15 @@ use redoubt_error::PgResult;
 
 /// The output that a parent requests from a line.
 #[derive(Clone)]
-pub(super) struct Request {
+pub(super) struct OutputRequest {
     pub row: Vec<Expr>,
-    pub fit: Fit,
+    pub fit: RowFit,
     /// Below a join, the columns that the query level returns. They come first, in this order.
     pub leading: Option<Vec<Expr>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(super) enum RowFit {
     /// The row is stored or sent, so it must have no extra columns.
     Exact,
     /// Like `Exact`, but for one member table of a Merge Append, which is shown as computing its values before any
@@ -35,12 +35,12 @@ pub(super) enum Fit {
     /// The parent selects the columns that it needs, so a scan may return all of its columns.
     Loose,
     /// The parent is the scan node of this subquery.
-    Scanned(usize),
+    SubqueryScan(usize),
 }
 
-impl Request {
-    pub(super) fn new(row: Vec<Expr>, fit: Fit) -> Self {
-        Request { row, fit, leading: None }
+impl OutputRequest {
+    pub(super) fn new(row: Vec<Expr>, fit: RowFit) -> Self {
+        OutputRequest { row, fit, leading: None }
     }
 }
 
@@ -58,7 +58,7 @@ impl<'a> Layout<'a> {
         if is_assignment && let [Expr::Row { fields, .. }] = &row[..] {
             row = fields.clone();
         }
-        self.add_level(self.whole(node), row)
+        self.add_level(self.full_stage(node), row)
     }
 
     /// Returns the node's last projection. For a Material or Offload node that was added after planning, returns that
@@ -73,44 +73,46 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn whole(&self, node: NodeId) -> Stage<'a> {
+    fn full_stage(&self, node: NodeId) -> Stage<'a> {
         Stage { node, projections: &self.plan.nodes[node.index()].output }
     }
 
     fn add_level(&mut self, stage: Stage<'a>, mut row: Vec<Expr>) -> PgResult<usize> {
-        self.extend_row(&mut row, self.kept_by(stage));
-        let top = self.add_stage(stage, Request::new(row, Fit::Exact))?;
+        self.extend_row(&mut row, self.visible_junk_columns(stage));
+        let top = self.add_stage(stage, OutputRequest::new(row, RowFit::Exact))?;
         self.lines[top].starts_level = true;
         Ok(top)
     }
 
     /// Returns the node's junk columns, unless they stay within a subquery.
-    fn kept_by(&self, stage: Stage<'a>) -> Vec<Expr> {
+    fn visible_junk_columns(&self, stage: Stage<'a>) -> Vec<Expr> {
         if stage.projections.iter().any(Projection::ends_subquery) {
             Vec::new()
         } else {
-            self.bookkeeping(stage.node)
+            self.junk_columns(stage.node)
         }
     }
 
-    fn add_stage(&mut self, stage: Stage<'a>, request: Request) -> PgResult<usize> {
+    fn add_stage(&mut self, stage: Stage<'a>, request: OutputRequest) -> PgResult<usize> {
         redoubt_functions::interrupts::check()?;
         let Some((last, projections)) = stage.projections.split_last() else {
-            return self.add_projecting(stage.node, request);
+            return self.add_node_with_result(stage.node, request);
         };
         let (below, targets) = (Stage { projections, ..stage }, last.targets());
         match last.kind {
             ProjectionKind::Row => self.add_stage(below, request),
             ProjectionKind::Computed(range) => self.add_inlined(below, request, range, targets),
             ProjectionKind::Subquery { range, is_plain: true }
-                if request.fit != Fit::Scanned(range)
+                if request.fit != RowFit::SubqueryScan(range)
                     && !would_grow_too_large(&request.row, range, &targets) =>
             {
                 self.add_inlined(below, request, range, targets)
             }
-            ProjectionKind::Subquery { range, .. } if self.takes_as_is(&request, range, &targets, below) => {
+            ProjectionKind::Subquery { range, .. }
+                if self.needs_no_projection(&request, range, &targets, below) =>
+            {
                 let top = self.add_level(below, targets.clone())?;
-                self.define(range, self.origin(top), Source::Values(targets));
+                self.define_source(range, self.computing_line(top), ColumnSource::Values(targets));
                 Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
@@ -124,33 +126,40 @@ impl<'a> Layout<'a> {
                     return Ok(top);
                 }
                 let top = self.add_subquery_scan(below, request.row, range, targets)?;
-                self.define(result, top, Source::Values(all_columns(self.plan, range)));
+                self.define_source(result, top, ColumnSource::Values(all_columns(self.plan, range)));
                 Ok(top)
             }
         }
     }
 
     /// Whether a subquery's row satisfies a request without a projection.
-    fn takes_as_is(&self, request: &Request, range: usize, targets: &[Expr], stage: Stage<'a>) -> bool {
+    fn needs_no_projection(
+        &self,
+        request: &OutputRequest,
+        range: usize,
+        targets: &[Expr],
+        stage: Stage<'a>,
+    ) -> bool {
         let is_in_place = |(at, expr): (usize, &Expr)| match expr {
             Expr::Var(var) => var.rt == range && usize::try_from(var.attno) == Ok(at + 1),
             _ => matches!(expr, Expr::Const { .. }) && *expr == targets[at],
         };
         let is_exact = request.row.len() == targets.len() && request.row.iter().enumerate().all(is_in_place);
-        request.fit == Fit::Scanned(range)
-            || (is_exact || takes_any_row(request, range)) && self.kept_by(stage).is_empty()
+        request.fit == RowFit::SubqueryScan(range)
+            || (is_exact || accepts_extra_columns(request, range))
+                && self.visible_junk_columns(stage).is_empty()
     }
 
     fn add_inlined(
         &mut self,
         stage: Stage<'a>,
-        mut request: Request,
+        mut request: OutputRequest,
         range: usize,
         values: Vec<Expr>,
     ) -> PgResult<usize> {
         request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
-        let top = self.add_stage(stage, Request { leading: None, ..request })?;
-        self.define(range, self.origin(top), Source::Values(values));
+        let top = self.add_stage(stage, OutputRequest { leading: None, ..request })?;
+        self.define_source(range, self.computing_line(top), ColumnSource::Values(values));
         Ok(top)
     }
 
@@ -161,15 +170,15 @@ impl<'a> Layout<'a> {
         range: usize,
         targets: Vec<Expr>,
     ) -> PgResult<usize> {
-        let at = self.open_line(stage.node, Role::SubqueryScan(range), row);
-        self.define(range, at, Source::Scan(range));
+        let at = self.open_line(stage.node, LineRole::SubqueryScan(range), row);
+        self.define_source(range, at, ColumnSource::Scan(range));
         let input = self.add_level(stage, targets)?;
         Ok(self.close_line(at, vec![input]))
     }
 
     /// Adds a node's line, below a Result line if it computes values that the corresponding PostgreSQL node cannot
     /// compute.
-    fn add_projecting(&mut self, node: NodeId, request: Request) -> PgResult<usize> {
+    fn add_node_with_result(&mut self, node: NodeId, request: OutputRequest) -> PgResult<usize> {
         let plan = self.plan;
         let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
         let is_own = |expr: &Expr| matches!(expr, Expr::Var(var) if Some(var.rt) == own);
@@ -181,7 +190,7 @@ impl<'a> Layout<'a> {
                     matches!(expr, Expr::Const { .. } | Expr::Param { .. })
                         || self.find(&keys, expr).is_some()
                 };
-                request.fit != Fit::Member && !computed.all(is_given)
+                request.fit != RowFit::Member && !computed.all(is_given)
             }
             NodeKind::ProjectSet(_) => self.columns_of(computed).iter().any(is_own),
             _ => is_append(kind) && computed.next().is_some() && !self.appends_partitions(node),
@@ -191,8 +200,8 @@ impl<'a> Layout<'a> {
         }
         let mut columns = self.supplied_with(node, &[], self.columns_of(&request.row));
         columns.sort_by_key(|column| !is_own(column));
-        let at = self.open_line(node, Role::Result, request.row);
-        let input = self.add_node(node, Request::new(columns, Fit::Exact))?;
+        let at = self.open_line(node, LineRole::Result, request.row);
+        let input = self.add_node(node, OutputRequest::new(columns, RowFit::Exact))?;
         Ok(self.close_line(at, vec![input]))
     }
 
@@ -202,35 +211,35 @@ impl<'a> Layout<'a> {
         let kind = &self.plan.nodes[node.index()].kind;
         match range_of(kind) {
             Some(item) => matches!(self.plan.ranges[item].kind, RangeKind::Relation { relkind: 'p', .. }),
-            None => !self.items_below(node, true).is_empty(),
+            None => !self.parents_scanned_below(node, true).is_empty(),
         }
     }
 
     /// Returns the inheritance parents whose member tables a subtree scans, within one query level.
-    fn items_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
+    fn parents_scanned_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
         let mut items = Vec::new();
         for child in children(&self.plan.nodes[node.index()].kind) {
             let below = &self.plan.nodes[child.index()];
             let ends_level = below.output.iter().any(Projection::ends_subquery);
             if !ends_level && (enters_groups || !matches!(below.kind, NodeKind::Aggregate(_))) {
                 items.extend(below.kind.scanned_range().and_then(|range| self.plan.ranges[range].parent));
-                items.extend(self.items_below(child, enters_groups));
+                items.extend(self.parents_scanned_below(child, enters_groups));
             }
         }
         items
     }
 
-    fn add_node(&mut self, node: NodeId, mut request: Request) -> PgResult<usize> {
+    fn add_node(&mut self, node: NodeId, mut request: OutputRequest) -> PgResult<usize> {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
-        let passes_on = self.passes_on(kind, &request.row);
+        let passes_on = self.is_pass_through(kind, &request.row);
         if passes_on || is_append(kind) {
             self.extend_row(&mut request.row, keys_of(kind));
         }
         let row = self.scanned_row(kind, &request).unwrap_or_else(|| request.row.clone());
-        let at = self.open_line(node, Role::Node, row);
-        self.lines[at].passes_on = passes_on;
-        self.define_own(node, at);
+        let at = self.open_line(node, LineRole::Node, row);
+        self.lines[at].is_pass_through = passes_on;
+        self.define_node_columns(node, at);
         let requests = self.requests(node, request, passes_on);
         let removed = self.removed;
         let inputs = children(kind)
@@ -238,43 +247,43 @@ impl<'a> Layout<'a> {
             .zip(requests)
             .filter(|(child, _)| removed.get(child.index()) != Some(&true));
         let inputs = inputs
-            .map(|(child, request)| self.add_stage(self.whole(child), request))
+            .map(|(child, request)| self.add_stage(self.full_stage(child), request))
             .collect::<PgResult<_>>()?;
         Ok(self.close_line(at, inputs))
     }
 
     /// Records the columns that a node produces.
-    fn define_own(&mut self, node: NodeId, at: usize) {
+    fn define_node_columns(&mut self, node: NodeId, at: usize) {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let is_table = |range: &usize| matches!(plan.ranges[*range].kind, RangeKind::Relation { .. });
         match range_of(kind).filter(|range| !is_append(kind) || is_table(range)) {
             Some(range) => {
                 for shown in [range].into_iter().chain(plan.ranges[range].parent) {
-                    self.define(shown, at, Source::Scan(range));
+                    self.define_source(shown, at, ColumnSource::Scan(range));
                 }
             }
             None if let NodeKind::ForeignScan(scan) = kind => {
                 scan.source
                     .tables()
                     .into_iter()
-                    .for_each(|range| self.define(range, at, Source::Scan(range)));
+                    .for_each(|range| self.define_source(range, at, ColumnSource::Scan(range)));
             }
             None if is_append(kind) => {
-                for item in self.items_below(node, false) {
-                    self.define(item, at, Source::Scan(item));
+                for item in self.parents_scanned_below(node, false) {
+                    self.define_source(item, at, ColumnSource::Scan(item));
                 }
             }
             None => {}
         }
         if let Some((range, values)) = self.computed_values(node) {
-            self.define(range, at, Source::Values(values));
+            self.define_source(range, at, ColumnSource::Values(values));
         }
     }
 
     /// Returns all columns of a scan, if its parent selects the ones that it needs.
-    fn scanned_row(&self, kind: &NodeKind, request: &Request) -> Option<Vec<Expr>> {
-        let range = kind.scanned_range().filter(|range| takes_any_row(request, *range))?;
+    fn scanned_row(&self, kind: &NodeKind, request: &OutputRequest) -> Option<Vec<Expr>> {
+        let range = kind.scanned_range().filter(|range| accepts_extra_columns(request, *range))?;
         let entry = &self.plan.ranges[range];
         let has_gaps = match &entry.kind {
             RangeKind::Relation { desc, .. } => desc.attrs.iter().any(|column| column.dropped),
@@ -291,17 +300,17 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn define(&mut self, range: usize, at: usize, source: Source) {
+    fn define_source(&mut self, range: usize, at: usize, source: ColumnSource) {
         self.sources.entry(range).or_default().entry(at).or_insert(source);
     }
 
-    fn open_line(&mut self, node: NodeId, role: Role, row: Vec<Expr>) -> usize {
+    fn open_line(&mut self, node: NodeId, role: LineRole, row: Vec<Expr>) -> usize {
         let at = self.lines.len();
         self.lines.push(Line {
             node,
             role,
             row,
-            passes_on: false,
+            is_pass_through: false,
             inputs: Vec::new(),
             parent: None,
             end: at + 1,
@@ -323,11 +332,11 @@ impl<'a> Layout<'a> {
 fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     let mut uses = ColumnUses::new(range);
     row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count(node)));
-    uses.exceed(values, copies::MAX_ADDED_NODES)
+    uses.exceeds_limit(values, copies::MAX_ADDED_NODES)
 }
 
 /// Whether the request is satisfied by any row that contains the ordinary columns of a range-table entry.
-fn takes_any_row(request: &Request, range: usize) -> bool {
-    matches!(request.fit, Fit::Loose | Fit::Scanned(_))
+fn accepts_extra_columns(request: &OutputRequest, range: usize) -> bool {
+    matches!(request.fit, RowFit::Loose | RowFit::SubqueryScan(_))
         && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))
 }

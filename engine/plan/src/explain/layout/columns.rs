@@ -39,14 +39,14 @@ impl Layout<'_> {
             if let Expr::Var(var) = node
                 && var.kind() != AttributeKind::Presence
             {
-                columns.push(self.of_item(var));
+                columns.push(self.to_parent_var(var));
             }
             true
         });
     }
 
     /// Translates a column of an inheritance child to the corresponding column of the parent named in FROM.
-    fn of_item(&self, var: &Var) -> Var {
+    fn to_parent_var(&self, var: &Var) -> Var {
         let ranges = &self.plan.ranges;
         let Some(item) = ranges.get(var.rt).and_then(|range| range.parent) else { return *var };
         let AttributeKind::Column(at) = var.kind() else { return Var { rt: item, ..*var } };
@@ -129,8 +129,8 @@ impl Layout<'_> {
 
     /// Returns the first entry of a row that is equivalent to `value`.
     pub(in crate::explain) fn find<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
-        let wanted = self.essence(value);
-        row.iter().find(|entry| match (&self.essence(entry), &wanted) {
+        let wanted = self.normalize(value);
+        row.iter().find(|entry| match (&self.normalize(entry), &wanted) {
             (Expr::Var(own), Expr::Var(other)) => (own.rt, own.attno) == (other.rt, other.attno),
             (own, other) => own == other,
         })
@@ -138,13 +138,13 @@ impl Layout<'_> {
 
     /// Normalizes an expression for comparison: expresses it in terms of FROM items, and strips relabelings and COLLATE
     /// from its top.
-    fn essence(&self, expr: &Expr) -> Expr {
+    fn normalize(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         replace_vars(&mut expr, &mut |var| match (&self.plan.ranges.get(var.rt)?.kind, var.kind()) {
             (RangeKind::Computed(values), AttributeKind::Column(at)) => {
-                self.essence_of_column((var.rt, at), values.get(at)?)
+                self.normalize_column((var.rt, at), values.get(at)?)
             }
-            _ => Some(Expr::Var(self.of_item(var))),
+            _ => Some(Expr::Var(self.to_parent_var(var))),
         });
         while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {
             expr = *arg;
@@ -154,14 +154,14 @@ impl Layout<'_> {
 
     /// Normalizes a computed column. Returns `None`, so that it stays a column, if it is a constant or its expansion is
     /// too large.
-    fn essence_of_column(&self, column: (usize, usize), value: &Expr) -> Option<Expr> {
-        if let Some(known) = self.essences.borrow().get(&column) {
+    fn normalize_column(&self, column: (usize, usize), value: &Expr) -> Option<Expr> {
+        if let Some(known) = self.normalized_columns.borrow().get(&column) {
             return known.clone();
         }
         let essence = (!matches!(value, Expr::Const { .. }))
-            .then(|| self.essence(value))
+            .then(|| self.normalize(value))
             .filter(|essence| copies::size(essence) <= copies::size(value) + MAX_COLUMN_GROWTH_NODES);
-        self.essences.borrow_mut().insert(column, essence.clone());
+        self.normalized_columns.borrow_mut().insert(column, essence.clone());
         essence
     }
 }

@@ -1,6 +1,6 @@
 //! The columns that each kind of node requests from its inputs.
 
-use super::build::{Fit, Request};
+use super::build::{OutputRequest, RowFit};
 use super::columns::{all_columns, column, is_column, substitute, subtree};
 use super::{Layout, is_append, subplan_of};
 use crate::modify::{MarkedRow, ModifyTable, SourceMark};
@@ -15,7 +15,7 @@ const TABLEOID: i16 = -6;
 impl Layout<'_> {
     /// Whether a node is shown as returning its input's row unchanged. A node that skips rows does not evaluate
     /// expressions for them, so it shows those expressions itself.
-    pub(super) fn passes_on(&self, kind: &NodeKind, row: &[Expr]) -> bool {
+    pub(super) fn is_pass_through(&self, kind: &NodeKind, row: &[Expr]) -> bool {
         use NodeKind as K;
         match kind {
             K::Limit(limit) if limit.offset.is_none() => true,
@@ -28,18 +28,24 @@ impl Layout<'_> {
     }
 
     /// Returns one request for each input of a node.
-    pub(super) fn requests(&self, id: NodeId, mut request: Request, passes_on: bool) -> Vec<Request> {
+    pub(super) fn requests(
+        &self,
+        id: NodeId,
+        mut request: OutputRequest,
+        passes_on: bool,
+    ) -> Vec<OutputRequest> {
         let kind = &self.plan.nodes[id.index()].kind;
         let inputs = children(kind);
         match kind {
             NodeKind::Offload { .. } => vec![request],
             _ if passes_on || is_append(kind) => {
-                self.extend_row(&mut request.row, self.bookkeeping(id));
-                let fit = if matches!(kind, NodeKind::MergeAppend(_)) { Fit::Member } else { Fit::Exact };
-                vec![Request { fit, ..request }; inputs.len()]
+                self.extend_row(&mut request.row, self.junk_columns(id));
+                let fit =
+                    if matches!(kind, NodeKind::MergeAppend(_)) { RowFit::Member } else { RowFit::Exact };
+                vec![OutputRequest { fit, ..request }; inputs.len()]
             }
             NodeKind::SubqueryScan { range, .. } => {
-                vec![Request::new(all_columns(self.plan, *range), Fit::Scanned(*range))]
+                vec![OutputRequest::new(all_columns(self.plan, *range), RowFit::SubqueryScan(*range))]
             }
             NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) => {
                 self.join_requests(id, &inputs, request)
@@ -51,18 +57,18 @@ impl Layout<'_> {
                 let leading = Some(self.columns_of(&row));
                 let identity = [TABLEOID, CTID].map(|attno| column(self.plan, modify.range, attno));
                 row.extend(identity.into_iter().filter(|_| modify.tree.is_some()));
-                vec![Request { row, fit: Fit::Exact, leading }]
+                vec![OutputRequest { row, fit: RowFit::Exact, leading }]
             }
             NodeKind::BitmapHeapScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {
-                vec![Request::new(Vec::new(), Fit::Exact); inputs.len()]
+                vec![OutputRequest::new(Vec::new(), RowFit::Exact); inputs.len()]
             }
             _ => {
                 let is_kept =
                     matches!(kind, NodeKind::Window(_) | NodeKind::Limit(_) | NodeKind::LockRows(_));
-                let fit = if is_kept { Fit::Exact } else { Fit::Loose };
+                let fit = if is_kept { RowFit::Exact } else { RowFit::Loose };
                 inputs
                     .iter()
-                    .map(|input| Request::new(self.input_row(id, *input, &request.row), fit))
+                    .map(|input| OutputRequest::new(self.input_row(id, *input, &request.row), fit))
                     .collect()
             }
         }
@@ -85,7 +91,7 @@ impl Layout<'_> {
 
     /// Returns the requests for a join's inputs. Columns are grouped by FROM item: first those that the query level
     /// returns, then those used in conditions.
-    fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: Request) -> Vec<Request> {
+    fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: OutputRequest) -> Vec<OutputRequest> {
         let node = &self.plan.nodes[id.index()];
         let leading = request.leading.unwrap_or_else(|| self.columns_of(&request.row));
         let mut read = Vec::from_iter(conditions_of(node));
@@ -99,7 +105,7 @@ impl Layout<'_> {
         });
         let each = |input: &NodeId| {
             let row = self.supplied_by(*input, columns.clone());
-            Request { row, fit: Fit::Loose, leading: Some(leading.clone()) }
+            OutputRequest { row, fit: RowFit::Loose, leading: Some(leading.clone()) }
         };
         inputs.iter().map(each).collect()
     }
@@ -121,10 +127,10 @@ impl Layout<'_> {
 
     /// Returns the junk columns in the output row of a query level's top node: row marks, or the flag of a set
     /// operation.
-    pub(super) fn bookkeeping(&self, node: NodeId) -> Vec<Expr> {
+    pub(super) fn junk_columns(&self, node: NodeId) -> Vec<Expr> {
         match &self.plan.nodes[node.index()].kind {
             NodeKind::Limit(limit) if self.plan.nodes[limit.child.index()].output.is_empty() => {
-                self.bookkeeping(limit.child)
+                self.junk_columns(limit.child)
             }
             NodeKind::LockRows(lock) => {
                 let mut marks = Vec::from_iter(&lock.recheck.marks);
@@ -142,7 +148,7 @@ impl Layout<'_> {
     }
 
     fn mark_columns(&self, mark: &SourceMark) -> Vec<Expr> {
-        let row = if matches!(mark.row, MarkedRow::Place(_)) { CTID } else { 0 };
+        let row = if matches!(mark.row, MarkedRow::Ctid(_)) { CTID } else { 0 };
         let is_tree = self.plan.ranges.iter().any(|range| range.parent == Some(mark.range));
         [row]
             .into_iter()
@@ -165,7 +171,7 @@ impl Layout<'_> {
             return row;
         }
         row.extend(self.assigned_subplans(&row));
-        let is_table = modify.tree.is_none() && modify.rules.relation.kind != 'v';
+        let is_table = modify.tree.is_none() && modify.write_info.relation.kind != 'v';
         let others = modify.recheck.marks.iter().filter(|mark| mark.range != modify.range);
         let mut read = Vec::from_iter(projection.hidden.iter().map(|(_, expr)| expr.clone()));
         read.extend(others.flat_map(|mark| self.mark_columns(mark)));
@@ -219,7 +225,7 @@ fn conditions_of(node: &PlanNode) -> impl Iterator<Item = &Expr> {
             (scan.remote.as_ref().map_or(&[][..], |query| &query.value_exprs[..]), None)
         }
         NodeKind::TidScan(scan) => (&scan.exprs, None),
-        NodeKind::Result { once, .. } => (&[], once.as_ref()),
+        NodeKind::Result { one_time_filter, .. } => (&[], one_time_filter.as_ref()),
         _ => (&[], None),
     };
     keys.iter().chain(condition.into_iter().chain(&node.filter).flat_map(|filter| &filter.exprs))

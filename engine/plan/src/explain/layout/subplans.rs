@@ -4,7 +4,7 @@
 //! level in the order written, an inner one before the one that contains it. A value passed between two of them takes a
 //! parameter number too, even if it is shown by name.
 
-use super::{Attached, Label, Layout, Role, subplan_of};
+use super::{Attachment, Layout, LineRole, SubPlanLabel, subplan_of};
 use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
@@ -13,7 +13,7 @@ use redoubt_error::PgResult;
 use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
-struct Progress {
+struct NumberingState {
     /// The subplans shown so far. A subplan that several lines call is shown at the first.
     shown: HashSet<SubPlanId>,
     params: usize,
@@ -22,24 +22,24 @@ struct Progress {
 impl Layout<'_> {
     /// Adds all subplans and WITH queries to the statement's own lines.
     pub(super) fn add_attached(&mut self) -> PgResult<()> {
-        let (plan, mut progress) = (self.plan, Progress::default());
+        let (plan, mut progress) = (self.plan, NumberingState::default());
         for (at, cte) in plan.ctes.iter().enumerate() {
             let Some(cte) = cte else { continue };
             let kind = &plan.nodes[cte.root.index()].kind;
             let top = self.add_root(cte.root, false)?;
-            self.attach(0, Attached::Cte(at), top);
+            self.attach(0, Attachment::Cte(at), top);
             // The working table, the row recheck and the stored result each take a parameter number.
             progress.params += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
             self.add_subplans(top, &[], &mut progress)?;
             progress.params += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
-            self.numbered.push(top);
+            self.subplan_roots.push(top);
         }
         self.add_subplans(0, &[], &mut progress)
     }
 
     /// Adds the subplans of a tree of lines. `passed` lists the outer columns that this tree itself receives.
-    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) -> PgResult<()> {
-        let (plan, mut calls) = (self.plan, self.calls(root));
+    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut NumberingState) -> PgResult<()> {
+        let (plan, mut calls) = (self.plan, self.subplan_calls(root));
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
         for &(id, at) in &calls {
             let level = levels.entry(id).or_insert(at);
@@ -50,28 +50,28 @@ impl Layout<'_> {
         for (id, at) in calls {
             let subplan = &plan.subplans[id.index()];
             let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
-            let is_init = subplan.init || subplan.is_kept && from_caller == 0;
+            let is_init = subplan.init || subplan.caches_result && from_caller == 0;
             let top = self.add_root(subplan.root, subplan.assigned_columns > 0)?;
             match is_init {
-                true => self.attach(levels[&id], Attached::InitPlan(id), top),
-                false => self.attach(at, Attached::SubPlan(id), top),
+                true => self.attach(levels[&id], Attachment::InitPlan(id), top),
+                false => self.attach(at, Attachment::SubPlan(id), top),
             }
             progress.params += from_caller;
             self.add_subplans(top, &subplan.outer_columns, progress)?;
-            self.numbered.push(top);
+            self.subplan_roots.push(top);
             let first = progress.params;
             progress.params += (subplan.assigned_columns + subplan.tests.len()).max(usize::from(is_init));
             self.labels[id.index()] =
-                Label { number: self.numbered.len(), is_init, params: first..progress.params };
+                SubPlanLabel { number: self.subplan_roots.len(), is_init, params: first..progress.params };
         }
         Ok(())
     }
 
     /// Returns the subplans of a tree of lines, each with the line that calls it. Calls in output rows come first,
     /// because a row may show a value at a different line than its node's.
-    fn calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
+    fn subplan_calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
         let (lines, mut calls) = (root..self.lines[root].end, Vec::new());
-        for at in lines.clone().filter(|at| self.computes(*at)) {
+        for at in lines.clone().filter(|at| self.computes_output(*at)) {
             for expr in &self.lines[at].row {
                 visit::visit(expr, 0, &mut |node, _| {
                     calls.extend(subplan_of(self.plan, node).map(|id| (id, at)));
@@ -79,13 +79,13 @@ impl Layout<'_> {
                 });
             }
         }
-        for at in lines.filter(|at| self.lines[*at].role == Role::Node) {
+        for at in lines.filter(|at| self.lines[*at].role == LineRole::Node) {
             calls.extend(self.plan.nodes[self.lines[at].node.index()].subplans.iter().map(|id| (*id, at)));
         }
         calls
     }
 
-    fn attach(&mut self, line: usize, attached: Attached, root: usize) {
+    fn attach(&mut self, line: usize, attached: Attachment, root: usize) {
         self.lines[root].parent = Some(line);
         self.lines[line].attached.push((attached, root));
     }

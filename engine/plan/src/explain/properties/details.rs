@@ -22,22 +22,24 @@ impl Explainer<'_> {
         let mut list = Properties::new();
         match &node.kind {
             NodeKind::IndexScan(scan) => {
-                let prefix = self.own_prefix(scan.scan.range);
+                let prefix = self.scan_prefix(scan.scan.range);
                 self.index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.range)?;
                 self.index_condition(&mut list, "Order By", &scan.order_by, scan.scan.range)?;
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {
-                let prefix = self.own_prefix(scan.scan.range);
+                let prefix = self.scan_prefix(scan.scan.range);
                 self.condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
-                removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| stats.recheck_filtered);
+                add_rows_removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| {
+                    stats.recheck_filtered
+                });
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapIndexScan(scan) => {
                 self.index_condition(&mut list, "Index Cond", &scan.exprs, scan.range)?;
             }
             NodeKind::TidScan(scan) => {
-                let prefix = self.own_prefix(scan.scan.range);
+                let prefix = self.scan_prefix(scan.scan.range);
                 self.condition(&mut list, "TID Cond", &scan.exprs, prefix)?;
                 self.filter(&mut list, node, prefix, stats)?;
             }
@@ -46,61 +48,66 @@ impl Explainer<'_> {
                     let mut text = sample.method.name().to_owned();
                     for (word, expr) in [" (", " REPEATABLE ("].into_iter().zip(&sample.exprs) {
                         text += word;
-                        text += &self.printer().condition(std::slice::from_ref(expr), Prefix::ByPlan)?;
+                        text += &self
+                            .printer()
+                            .condition(std::slice::from_ref(expr), Prefix::IfMultipleRelations)?;
                         text.push(')');
                     }
                     list.push(("Sampling", Property::Text(text)));
                 }
-                self.filter(&mut list, node, self.own_prefix(scan.scan.range), stats)?;
+                self.filter(&mut list, node, self.scan_prefix(scan.scan.range), stats)?;
             }
             NodeKind::ForeignScan(scan) => {
-                let prefix = scan.table.as_ref().map_or(Prefix::ByPlan, |table| self.own_prefix(table.range));
+                let prefix = scan
+                    .table
+                    .as_ref()
+                    .map_or(Prefix::IfMultipleRelations, |table| self.scan_prefix(table.range));
                 self.filter(&mut list, node, prefix, stats)?;
                 list.extend(self.foreign_details(scan)?);
             }
             NodeKind::FunctionScan(scan) => {
                 list.extend(self.function_calls(scan)?);
-                self.filter(&mut list, node, self.own_prefix(scan.range), stats)?
+                self.filter(&mut list, node, self.scan_prefix(scan.range), stats)?
             }
             NodeKind::ValuesScan(ValuesScan { range, .. })
             | NodeKind::TuplestoreScan(TuplestoreScan { range, .. })
             | NodeKind::CteScan(CteScan { range, .. })
             | NodeKind::WorkTableScan(CteScan { range, .. }) => {
-                self.filter(&mut list, node, self.own_prefix(*range), stats)?
+                self.filter(&mut list, node, self.scan_prefix(*range), stats)?
             }
             // PostgreSQL names the subquery here.
             NodeKind::SubqueryScan { .. } => self.filter(&mut list, node, Prefix::Always, stats)?,
-            NodeKind::Result { once, .. } => {
-                let once = once.iter().flat_map(|once| &once.exprs).cloned().collect::<Vec<_>>();
-                self.condition(&mut list, "One-Time Filter", &once, Prefix::ByPlan)?;
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+            NodeKind::Result { one_time_filter, .. } => {
+                let once = one_time_filter.iter().flat_map(|once| &once.exprs).cloned().collect::<Vec<_>>();
+                self.condition(&mut list, "One-Time Filter", &once, Prefix::IfMultipleRelations)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::NestedLoop(join) => {
                 self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::MergeJoin(join) => {
-                self.condition(&mut list, "Merge Cond", &join.exprs, Prefix::ByPlan)?;
+                self.condition(&mut list, "Merge Cond", &join.exprs, Prefix::IfMultipleRelations)?;
                 self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::HashJoin(join) => {
-                self.condition(&mut list, "Hash Cond", &join.exprs, Prefix::ByPlan)?;
+                self.condition(&mut list, "Hash Cond", &join.exprs, Prefix::IfMultipleRelations)?;
                 self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Aggregate(aggregation) => {
                 self.group_properties(&mut list, aggregation)?;
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Memoize { keys, .. } => {
-                let keys = keys.iter().map(|key| self.printer().expr(&key.expr, Prefix::ByPlan));
+                let keys = keys.iter().map(|key| self.printer().expr(&key.expr, Prefix::IfMultipleRelations));
                 list.push(("Cache Key", Property::List(keys.collect::<PgResult<_>>()?)));
                 list.push(("Cache Mode", Property::Text("binary".to_owned())));
             }
             NodeKind::Group { keys, .. } => {
                 list.push(("Group Key", self.group_key_list(keys)?));
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Sort { keys, .. }
             | NodeKind::MergeAppend(MergeAppend { keys, is_disjoint: false, .. }) => {
@@ -108,10 +115,10 @@ impl Explainer<'_> {
             }
             NodeKind::Window(window) => self.window_properties(&mut list, node, window, stats)?,
             NodeKind::ModifyTable(modify) => self.modify_properties(&mut list, modify)?,
-            _ => self.filter(&mut list, node, Prefix::ByPlan, stats)?,
+            _ => self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?,
         }
         if let Some(detail) = stats.and_then(|stats| stats.detail) {
-            measured(&mut list, detail);
+            add_node_detail(&mut list, detail);
         }
         Ok(list)
     }
@@ -121,7 +128,7 @@ impl Explainer<'_> {
             return Ok(None);
         }
         let name =
-            if scan.functions[0].expr.is_table_form() { "Table Function Call" } else { "Function Call" };
+            if scan.functions[0].expr.is_table_func() { "Table Function Call" } else { "Function Call" };
         let calls = scan.functions.iter().map(|function| self.printer().expr(&function.expr, Prefix::Always));
         Ok(Some((name, Property::Text(calls.collect::<PgResult<Vec<_>>>()?.join(", ")))))
     }
@@ -134,7 +141,7 @@ impl Explainer<'_> {
         exprs: &[Expr],
         range: usize,
     ) -> PgResult<()> {
-        let mut exprs = Vec::from_iter(exprs.iter().map(with_truth_value));
+        let mut exprs = Vec::from_iter(exprs.iter().map(as_boolean_equality));
         for call in exprs.iter_mut().flat_map(|expr| match expr {
             Expr::Call(call) => std::slice::from_mut(&mut **call),
             Expr::RowCompare { calls, .. } => calls,
@@ -152,7 +159,7 @@ impl Explainer<'_> {
                 call.args.reverse();
             }
         }
-        self.condition(list, name, &exprs, self.own_prefix(range))
+        self.condition(list, name, &exprs, self.scan_prefix(range))
     }
 
     fn condition(
@@ -177,7 +184,7 @@ impl Explainer<'_> {
     ) -> PgResult<()> {
         let Some(filter) = &node.filter else { return Ok(()) };
         self.condition(list, "Filter", &filter.exprs, prefix)?;
-        removed(list, "Rows Removed by Filter", stats, |stats| stats.filtered);
+        add_rows_removed(list, "Rows Removed by Filter", stats, |stats| stats.filtered);
         Ok(())
     }
 
@@ -188,8 +195,8 @@ impl Explainer<'_> {
         stats: Option<NodeStats>,
     ) -> PgResult<()> {
         let Some(filter) = condition else { return Ok(()) };
-        self.condition(list, "Join Filter", &filter.exprs, Prefix::ByPlan)?;
-        removed(list, "Rows Removed by Join Filter", stats, |stats| stats.join_filtered);
+        self.condition(list, "Join Filter", &filter.exprs, Prefix::IfMultipleRelations)?;
+        add_rows_removed(list, "Rows Removed by Join Filter", stats, |stats| stats.join_filtered);
         Ok(())
     }
 
@@ -208,13 +215,14 @@ impl Explainer<'_> {
 
     /// Prints grouping keys as they appear in the input's output row.
     pub(super) fn group_key_list(&self, keys: &[GroupKey]) -> PgResult<Property> {
-        let printer = Printer { at: self.layout.lines[self.at].inputs[0], ..self.printer() };
+        let printer = Printer { line_index: self.layout.lines[self.line_index].inputs[0], ..self.printer() };
         Ok(Property::List(keys.iter().map(|key| printer.key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
     /// Prints a sort key as the first entry of the output row that has its value, ignoring collations.
     fn sort_key(&self, key: &SortKey) -> PgResult<String> {
-        self.printer().key(self.layout.find(&self.layout.lines[self.at].row, &key.expr).unwrap_or(&key.expr))
+        self.printer()
+            .key(self.layout.find(&self.layout.lines[self.line_index].row, &key.expr).unwrap_or(&key.expr))
     }
 
     fn sort_key_list(&self, keys: &[SortKey]) -> PgResult<Property> {
@@ -256,11 +264,13 @@ impl Explainer<'_> {
 }
 
 /// Rewrites the condition `flag` as `flag = true`, which is how an index searches for it.
-fn with_truth_value(condition: &Expr) -> Expr {
-    let table = TruthTable::of(condition);
+fn as_boolean_equality(condition: &Expr) -> Expr {
+    let table = TruthTable::from_condition(condition);
     let column = table.operand;
     let is_boolean_key = matches!(column, Expr::Var(_)) || !std::ptr::eq(column, condition);
-    let Some(value) = table.as_value_of(column).filter(|_| is_boolean_key) else { return condition.clone() };
+    let Some(value) = table.equivalent_key_value(column).filter(|_| is_boolean_key) else {
+        return condition.clone();
+    };
     let args = vec![column.clone(), Expr::Const { value: Datum::Bool(value), ty: BOOL_TYPE }];
     let mut shown =
         collated_call(|_, _| Err(PgError::internal("this call is only shown")), "booleq", args, BOOL_TYPE);
@@ -271,49 +281,52 @@ fn with_truth_value(condition: &Expr) -> Expr {
 }
 
 /// Adds the measurements that are specific to one kind of node.
-fn measured(list: &mut Properties, detail: NodeDetail) {
+fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
     match detail {
         NodeDetail::Sort { method, kib, disk } => {
             let place = if disk { "Disk" } else { "Memory" };
             list.push(("", Property::Line(format!("Sort Method: {method}  {place}: {kib}kB"))));
-            list.push(("Sort Method", Property::Word(method)));
-            list.push(("Sort Space Used", Property::Part(kib)));
-            list.push(("Sort Space Type", Property::Word(place)));
+            list.push(("Sort Method", Property::StructuredWord(method)));
+            list.push(("Sort Space Used", Property::StructuredCount(kib)));
+            list.push(("Sort Space Type", Property::StructuredWord(place)));
         }
         NodeDetail::Pushdown { pages, aggregated, kib } => {
             let folded = if aggregated > 0 { format!(" aggregated={aggregated}") } else { String::new() };
             list.push(("", Property::Line(format!("Storage Pushdown: pages={pages} sent={kib}kB{folded}"))));
-            list.push(("Pushdown Aggregated Pages", Property::Part(aggregated)));
-            list.extend([("Pushdown Pages", Property::Part(pages)), ("Pushdown Sent", Property::Part(kib))]);
+            list.push(("Pushdown Aggregated Pages", Property::StructuredCount(aggregated)));
+            list.extend([
+                ("Pushdown Pages", Property::StructuredCount(pages)),
+                ("Pushdown Sent", Property::StructuredCount(kib)),
+            ]);
         }
         NodeDetail::Hash { buckets, batches, kib } => {
             let line = format!("Buckets: {buckets}  Batches: {batches}  Memory Usage: {kib}kB");
             list.push(("", Property::Line(line)));
-            list.push(("Hash Buckets", Property::Part(buckets)));
-            list.push(("Original Hash Buckets", Property::Part(buckets)));
-            list.push(("Hash Batches", Property::Part(batches)));
-            list.push(("Original Hash Batches", Property::Part(batches)));
-            list.push(("Peak Memory Usage", Property::Part(kib)));
+            list.push(("Hash Buckets", Property::StructuredCount(buckets)));
+            list.push(("Original Hash Buckets", Property::StructuredCount(buckets)));
+            list.push(("Hash Batches", Property::StructuredCount(batches)));
+            list.push(("Original Hash Batches", Property::StructuredCount(batches)));
+            list.push(("Peak Memory Usage", Property::StructuredCount(kib)));
         }
-        NodeDetail::Groups { batches, kib, disk_kib } => {
+        NodeDetail::HashAggregate { batches, kib, disk_kib } => {
             let mut line = format!("Batches: {batches}  Memory Usage: {kib}kB");
             if batches > 1 {
                 line.push_str(&format!("  Disk Usage: {disk_kib}kB"));
             }
             list.push(("", Property::Line(line)));
-            list.push(("HashAgg Batches", Property::Part(batches)));
-            list.push(("Peak Memory Usage", Property::Part(kib)));
-            list.push(("Disk Usage", Property::Part(disk_kib)));
+            list.push(("HashAgg Batches", Property::StructuredCount(batches)));
+            list.push(("Peak Memory Usage", Property::StructuredCount(kib)));
+            list.push(("Disk Usage", Property::StructuredCount(disk_kib)));
         }
         NodeDetail::Cache(CacheCounts { hits, misses, evictions, overflows, peak_kib }) => {
             let line =
                 format!("Hits: {hits}  Misses: {misses}  Evictions: {evictions}  Overflows: {overflows}");
             list.push(("", Property::Line(format!("{line}  Memory Usage: {peak_kib}kB"))));
-            list.push(("Cache Hits", Property::Part(hits)));
-            list.push(("Cache Misses", Property::Part(misses)));
-            list.push(("Cache Evictions", Property::Part(evictions)));
-            list.push(("Cache Overflows", Property::Part(overflows)));
-            list.push(("Peak Memory Usage", Property::Part(peak_kib)));
+            list.push(("Cache Hits", Property::StructuredCount(hits)));
+            list.push(("Cache Misses", Property::StructuredCount(misses)));
+            list.push(("Cache Evictions", Property::StructuredCount(evictions)));
+            list.push(("Cache Overflows", Property::StructuredCount(overflows)));
+            list.push(("Peak Memory Usage", Property::StructuredCount(peak_kib)));
         }
         NodeDetail::Readers(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),
@@ -327,10 +340,10 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             if exact + lossy > 0 {
                 list.push(("", Property::Line(line)));
             }
-            list.push(("Exact Heap Blocks", Property::Part(exact)));
-            list.push(("Lossy Heap Blocks", Property::Part(lossy)));
+            list.push(("Exact Heap Blocks", Property::StructuredCount(exact)));
+            list.push(("Lossy Heap Blocks", Property::StructuredCount(lossy)));
         }
-        NodeDetail::Merged(counts) => merged_rows(list, counts),
+        NodeDetail::Merged(counts) => add_merge_counts(list, counts),
         NodeDetail::Conflicts { inserted, conflicting } => {
             list.push(("Tuples Inserted", Property::Count(inserted)));
             list.push(("Conflicting Tuples", Property::Count(conflicting)));
@@ -338,17 +351,17 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
     }
 }
 
-fn merged_rows(list: &mut Properties, counts: [u64; 4]) {
+fn add_merge_counts(list: &mut Properties, counts: [u64; 4]) {
     let done =
         ["inserted", "updated", "deleted", "skipped"].into_iter().zip(counts).filter(|(_, count)| *count > 0);
     let words = Vec::from_iter(done.map(|(word, count)| format!("{word}={count}")));
     list.push(("", Property::Line(format!("Tuples: {}", words.join(" ")))));
     let names = ["Tuples Inserted", "Tuples Updated", "Tuples Deleted", "Tuples Skipped"];
-    list.extend(names.into_iter().zip(counts.map(Property::Part)));
+    list.extend(names.into_iter().zip(counts.map(Property::StructuredCount)));
 }
 
 /// Adds the number of rows per loop that a condition removed, unless it is zero.
-fn removed(
+fn add_rows_removed(
     list: &mut Properties,
     name: &'static str,
     stats: Option<NodeStats>,
@@ -375,20 +388,20 @@ impl Explainer<'_> {
         &self,
         list: &mut Properties,
         node: &PlanNode,
-        window: &crate::window::Windowing,
+        window: &crate::window::WindowAgg,
         stats: Option<NodeStats>,
     ) -> PgResult<()> {
         let Some(definition) = self.window_definition(window)? else {
-            self.filter(list, node, Prefix::ByPlan, stats)?;
+            self.filter(list, node, Prefix::IfMultipleRelations, stats)?;
             return self.run_condition(list, window);
         };
         list.push(definition);
         self.run_condition(list, window)?;
-        self.filter(list, node, Prefix::ByPlan, stats)
+        self.filter(list, node, Prefix::IfMultipleRelations, stats)
     }
 
-    fn run_condition(&self, list: &mut Properties, window: &crate::window::Windowing) -> PgResult<()> {
+    fn run_condition(&self, list: &mut Properties, window: &crate::window::WindowAgg) -> PgResult<()> {
         let Some(condition) = &window.run_condition else { return Ok(()) };
-        self.condition(list, "Run Condition", &condition.exprs, Prefix::ByPlan)
+        self.condition(list, "Run Condition", &condition.exprs, Prefix::IfMultipleRelations)
     }
 }

@@ -1,13 +1,13 @@
 //! Prints the definition of a window for EXPLAIN.
 
 use super::{Explainer, Prefix, Property};
-use crate::window::{BuiltinWindow as B, WindowFunction, Windowing};
+use crate::window::{BuiltinWindow as B, WindowAgg, WindowFunction};
 use redoubt_analyze::query::{FrameBound, FrameExclude, FrameMode};
 use redoubt_error::PgResult;
 use redoubt_functions::quote_identifier;
 
 impl Explainer<'_> {
-    pub(super) fn window_definition(&self, window: &Windowing) -> PgResult<Option<(&'static str, Property)>> {
+    pub(super) fn window_definition(&self, window: &WindowAgg) -> PgResult<Option<(&'static str, Property)>> {
         if !redoubt_version::Behavior::RevisedExplain.is_on() {
             return Ok(None);
         }
@@ -26,7 +26,7 @@ impl Explainer<'_> {
         )))
     }
 
-    fn frame(&self, window: &Windowing) -> PgResult<Option<String>> {
+    fn frame(&self, window: &WindowAgg) -> PgResult<Option<String>> {
         let ignores_frame = |function: &WindowFunction| {
             matches!(
                 function,
@@ -42,9 +42,13 @@ impl Explainer<'_> {
         let bound = |bound: &FrameBound| -> PgResult<String> {
             Ok(match bound {
                 FrameBound::UnboundedPreceding => "UNBOUNDED PRECEDING".into(),
-                FrameBound::Preceding(offset) => self.printer().expr(offset, Prefix::ByPlan)? + " PRECEDING",
+                FrameBound::Preceding(offset) => {
+                    self.printer().expr(offset, Prefix::IfMultipleRelations)? + " PRECEDING"
+                }
                 FrameBound::CurrentRow => "CURRENT ROW".into(),
-                FrameBound::Following(offset) => self.printer().expr(offset, Prefix::ByPlan)? + " FOLLOWING",
+                FrameBound::Following(offset) => {
+                    self.printer().expr(offset, Prefix::IfMultipleRelations)? + " FOLLOWING"
+                }
                 FrameBound::UnboundedFollowing => "UNBOUNDED FOLLOWING".into(),
             })
         };

@@ -84,7 +84,7 @@ impl Clause {
 
     /// If the clause can be a join key between these two sides, returns whether its left operand belongs to the outer
     /// side. Otherwise returns `None`.
-    pub(crate) fn joins(&self, outer: &RelSet, inner: &RelSet) -> Option<bool> {
+    pub(crate) fn left_is_outer(&self, outer: &RelSet, inner: &RelSet) -> Option<bool> {
         if self.left.is_empty() || self.right.is_empty() {
             return None;
         }

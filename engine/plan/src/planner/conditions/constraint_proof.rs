@@ -1,7 +1,7 @@
 //! Proves that a table's existing constraints imply another constraint.
 
 use crate::builder::Builder;
-use crate::facts::PlannerContext;
+use crate::metadata::PlannerContext;
 use crate::planner::LevelPlanner;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;

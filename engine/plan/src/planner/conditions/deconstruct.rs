@@ -25,7 +25,7 @@ pub(crate) enum JoinItem {
 }
 
 /// The result of deconstructing one subtree of the join tree.
-struct Scope {
+struct SubtreeInfo {
     rels: RelSet,
     /// The relations of the subtree that take part in inner joins.
     inner_joined: RelSet,
@@ -33,7 +33,7 @@ struct Scope {
 }
 
 /// The position of a condition in the join tree.
-struct Place<'s> {
+struct QualContext<'s> {
     scope: &'s RelSet,
     /// For an outer join's own condition, the relations that are needed to perform that join.
     outer_scope: Option<&'s RelSet>,
@@ -47,15 +47,15 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn deconstruct(&mut self, tree: JoinTree) -> PgResult<Vec<JoinItem>> {
         let scope = self.deconstruct_node(tree, false)?;
         for clause in self.implied_restrictions()? {
-            self.place_clause(clause);
+            self.attach_clause(clause);
         }
-        self.carry_constants()?;
+        self.propagate_constants()?;
         Ok(scope.items)
     }
 
-    fn deconstruct_node(&mut self, tree: JoinTree, below_outer: bool) -> PgResult<Scope> {
+    fn deconstruct_node(&mut self, tree: JoinTree, below_outer: bool) -> PgResult<SubtreeInfo> {
         match tree {
-            JoinTree::Rel(range) => Ok(Scope {
+            JoinTree::Rel(range) => Ok(SubtreeInfo {
                 rels: RelSet::single(range),
                 inner_joined: RelSet::new(),
                 items: vec![JoinItem::Rel(range)],
@@ -72,8 +72,8 @@ impl LevelPlanner<'_, '_> {
         items: Vec<JoinTree>,
         quals: Vec<Expr>,
         below_outer: bool,
-    ) -> PgResult<Scope> {
-        let mut scope = Scope { rels: RelSet::new(), inner_joined: RelSet::new(), items: Vec::new() };
+    ) -> PgResult<SubtreeInfo> {
+        let mut scope = SubtreeInfo { rels: RelSet::new(), inner_joined: RelSet::new(), items: Vec::new() };
         let single = items.len() == 1;
         for item in items {
             let inner = self.deconstruct_node(item, below_outer)?;
@@ -85,7 +85,7 @@ impl LevelPlanner<'_, '_> {
             scope.inner_joined = scope.rels.clone();
         }
         for qual in quals {
-            let place = Place { scope: &scope.rels, outer_scope: None, preserved: None, below_outer };
+            let place = QualContext { scope: &scope.rels, outer_scope: None, preserved: None, below_outer };
             self.distribute(qual, &place)?;
         }
         Ok(scope)
@@ -107,7 +107,7 @@ impl LevelPlanner<'_, '_> {
         right: JoinTree,
         quals: Vec<Expr>,
         below_outer: bool,
-    ) -> PgResult<Scope> {
+    ) -> PgResult<SubtreeInfo> {
         let (left_below, right_below) = match join {
             JoinType::Inner | JoinType::Semi => (below_outer, below_outer),
             JoinType::Left | JoinType::Anti => (below_outer, true),
@@ -129,7 +129,7 @@ impl LevelPlanner<'_, '_> {
         }
         if join == JoinType::Inner {
             for qual in quals {
-                let place = Place { scope: &rels, outer_scope: None, preserved: None, below_outer };
+                let place = QualContext { scope: &rels, outer_scope: None, preserved: None, below_outer };
                 self.distribute(qual, &place)?;
             }
         } else {
@@ -145,7 +145,7 @@ impl LevelPlanner<'_, '_> {
             self.append_items(&mut items, left.items, limit);
             self.append_items(&mut items, right.items, limit);
         }
-        Ok(Scope { rels, inner_joined, items })
+        Ok(SubtreeInfo { rels, inner_joined, items })
     }
 
     fn special_join(
@@ -168,9 +168,9 @@ impl LevelPlanner<'_, '_> {
             _ => None,
         };
         for qual in quals {
-            self.distribute(qual, &Place { scope: &scope, outer_scope, preserved, below_outer })?;
+            self.distribute(qual, &QualContext { scope: &scope, outer_scope, preserved, below_outer })?;
         }
-        self.special.push(info);
+        self.special_joins.push(info);
         Ok(())
     }
 
@@ -257,7 +257,7 @@ impl LevelPlanner<'_, '_> {
     /// Adds the relations of lower outer joins that this join does not commute with.
     fn widen_minimum(&self, info: &mut SpecialJoin, mentioned: &RelSet, strict: &RelSet) {
         let semi_or_anti = |join| matches!(join, JoinType::Semi | JoinType::Anti);
-        for other in &self.special {
+        for other in &self.special_joins {
             let all = other.left.union(&other.right);
             if other.join == JoinType::Full {
                 if info.left.overlaps(&all) {
@@ -322,7 +322,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Attaches one condition at the lowest point where it may be tested.
-    fn distribute(&mut self, qual: Expr, place: &Place<'_>) -> PgResult<()> {
+    fn distribute(&mut self, qual: Expr, place: &QualContext<'_>) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let mentioned = self.local_relids(&qual);
         if !mentioned.is_subset_of(place.scope) {
@@ -337,7 +337,7 @@ impl LevelPlanner<'_, '_> {
             } else if volatile && !place.scope.is_empty() || place.below_outer {
                 required = place.scope.clone();
             } else {
-                self.constants.push(qual);
+                self.constant_quals.push(qual);
                 return Ok(());
             }
             constant = !volatile;
@@ -371,7 +371,7 @@ impl LevelPlanner<'_, '_> {
         {
             return Ok(());
         }
-        self.place_clause(clause);
+        self.attach_clause(clause);
         Ok(())
     }
 
@@ -381,7 +381,7 @@ impl LevelPlanner<'_, '_> {
         let mut delayed = false;
         loop {
             let mut grown = false;
-            for join in &mut self.special {
+            for join in &mut self.special_joins {
                 let needs = required.overlaps(&join.min_right)
                     || (join.join == JoinType::Full && required.overlaps(&join.min_left));
                 if !needs || join.join == JoinType::Semi {
@@ -404,7 +404,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Attaches a clause to its relation, or to all relations that it joins.
-    pub(crate) fn place_clause(&mut self, clause: Rc<Clause>) {
+    pub(crate) fn attach_clause(&mut self, clause: Rc<Clause>) {
         match clause.required.singleton() {
             Some(rel) => {
                 if let Some(base) = self.bases.get_mut(&rel)

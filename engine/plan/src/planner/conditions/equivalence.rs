@@ -9,7 +9,7 @@ pub(crate) mod key;
 
 use super::clause::{Clause, Equality};
 use crate::equal::same;
-use crate::facts::operator_call;
+use crate::metadata::operator_call;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
@@ -25,7 +25,7 @@ pub(crate) struct EquivalenceClass {
     /// The B-tree families whose equality holds between the members.
     pub families: Vec<Oid>,
     pub collation: Oid,
-    pub members: Vec<Member>,
+    pub members: Vec<EquivalenceMember>,
     /// The clauses that the class was built from.
     pub sources: Vec<Rc<Clause>>,
     /// The join clauses derived from the class, each with the indexes of its two members.
@@ -47,7 +47,7 @@ pub(crate) struct EquivalenceClass {
 
 /// A member of an equivalence class.
 #[derive(Clone, Debug)]
-pub(crate) struct Member {
+pub(crate) struct EquivalenceMember {
     pub expr: Expr,
     pub relids: RelSet,
     pub constant: bool,
@@ -73,7 +73,7 @@ impl EquivalenceClass {
         }
     }
 
-    fn add_member(&mut self, member: Member) {
+    fn add_member(&mut self, member: EquivalenceMember) {
         self.relids.add(&member.relids);
         self.has_constant |= member.constant;
         self.members.push(member);
@@ -81,12 +81,12 @@ impl EquivalenceClass {
 
     /// Returns the member that equals this expression. A constant below an outer join is ignored, because above the
     /// join it keeps its value where the other members are NULL.
-    pub(crate) fn member_for(&self, expr: &Expr) -> Option<&Member> {
+    pub(crate) fn member_for(&self, expr: &Expr) -> Option<&EquivalenceMember> {
         self.members.iter().find(|member| !(member.constant && self.below_outer) && same(&member.expr, expr))
     }
 
     /// A member computed from these relations alone, for sorting a path by the class.
-    pub(crate) fn member_within(&self, relids: &RelSet) -> Option<&Member> {
+    pub(crate) fn member_within(&self, relids: &RelSet) -> Option<&EquivalenceMember> {
         self.members.iter().find(|member| !member.constant && member.relids.is_subset_of(relids))
     }
 }
@@ -117,7 +117,7 @@ impl LevelPlanner<'_, '_> {
         let relids = self.local_relids(expr);
         // Columns of outer query levels count as constants here, because they do not change while this level runs.
         let constant = relids.is_empty() && !volatile;
-        class.add_member(Member { expr: expr.clone(), relids, constant, type_oid });
+        class.add_member(EquivalenceMember { expr: expr.clone(), relids, constant, type_oid });
         self.classes.push(class);
         Ok(self.classes.len() - 1)
     }
@@ -158,13 +158,13 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         }
         let families = equality.families.clone();
-        let left_member = self.member(left, equality.left_type);
-        let right_member = self.member(right, equality.right_type);
+        let left_member = self.make_member(left, equality.left_type);
+        let right_member = self.make_member(right, equality.right_type);
         if below_outer && (self.may_stay_non_null(&left_member) || self.may_stay_non_null(&right_member)) {
             return Ok(false);
         }
         // A shared constant does not make columns equal across an outer join.
-        let find = |member: &Member| match below_outer && member.constant {
+        let find = |member: &EquivalenceMember| match below_outer && member.constant {
             true => None,
             false => self.find_class(&member.expr, &families, collation),
         };
@@ -198,15 +198,15 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can.
     /// Sorting by it then does not sort by the other members.
-    fn may_stay_non_null(&self, member: &Member) -> bool {
+    fn may_stay_non_null(&self, member: &EquivalenceMember) -> bool {
         let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.locals.contains(var.rt));
         !member.constant && !crate::planner::inspect::yields_null(&member.expr, &is_local)
     }
 
-    fn member(&self, expr: &Expr, type_oid: Oid) -> Member {
+    fn make_member(&self, expr: &Expr, type_oid: Oid) -> EquivalenceMember {
         let relids = self.local_relids(expr);
         let constant = relids.is_empty();
-        Member { expr: expr.clone(), relids, constant, type_oid }
+        EquivalenceMember { expr: expr.clone(), relids, constant, type_oid }
     }
 
     fn merge_classes(&mut self, into: usize, from: usize) {
@@ -256,7 +256,7 @@ impl LevelPlanner<'_, '_> {
             // An equality between two constants is also a condition. Below outer joins it must remove only that side's
             // rows, so a column is compared with both constants instead.
             let are_constants = self.classes[class].members[index].constant;
-            let is_gate = are_constants && self.special.is_empty();
+            let is_gate = are_constants && self.special_joins.is_empty();
             let other = variable.filter(|_| are_constants && !is_gate).unwrap_or(constant);
             let Some(clause) = self.equality_clause(class, index, other)? else {
                 self.classes[class].broken.set(true);
@@ -266,7 +266,7 @@ impl LevelPlanner<'_, '_> {
             if is_gate {
                 let mut condition = clause.expr.clone();
                 self.builder.fold(&mut condition)?;
-                self.constants.push(condition);
+                self.constant_quals.push(condition);
             } else {
                 implied.push(clause);
             }

@@ -3,20 +3,20 @@
 
 use super::clause::{Clause, conjuncts, operator_of};
 use super::equivalence::strip_relabel;
-use super::implied::order_of_values;
+use super::implication::order_of_values;
 use crate::equal::same;
-use crate::facts::{ConstraintExclusion, Rewrite};
+use crate::metadata::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
-use crate::planner::path::index_paths::over_range;
+use crate::planner::path::index_paths::map_to_range;
 use crate::range::RangeKind;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, unless_transient};
-use redoubt_functions::collation::nests_loose_domain;
+use redoubt_error::{PgResult, propagate_transient};
+use redoubt_functions::collation::contains_loose_domain;
 use redoubt_functions::{Datum, interrupts};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -35,7 +35,7 @@ const MAX_COMBINED: usize = 4;
 const MAX_COMPARED: usize = 16;
 
 /// A condition that is known to hold for every row.
-struct Known {
+struct KnownCondition {
     expr: Expr,
     /// Whether the condition is always true. Otherwise it may also be NULL.
     never_null: bool,
@@ -44,7 +44,7 @@ struct Known {
 impl LevelPlanner<'_, '_> {
     /// Whether constraint exclusion applies to a table outside any inheritance tree. A branch of UNION ALL counts as a
     /// partition.
-    pub(crate) fn excludes_lone_tables(&self) -> bool {
+    pub(crate) fn excludes_standalone_tables(&self) -> bool {
         match self.builder.ctx.settings.constraint_exclusion {
             ConstraintExclusion::On => true,
             ConstraintExclusion::Partition => {
@@ -54,7 +54,7 @@ impl LevelPlanner<'_, '_> {
                 };
                 self.demand.is_branch
                     && self.from.singleton().is_some_and(is_local)
-                    && self.builder.allows(Rewrite::EmptyRelations)
+                    && self.builder.is_enabled(Rewrite::EmptyRelations)
             }
             ConstraintExclusion::Off => false,
         }
@@ -66,13 +66,13 @@ impl LevelPlanner<'_, '_> {
         let setting = self.builder.ctx.settings.constraint_exclusion;
         let parent = self.builder.ranges[range].parent;
         let is_partition = parent.is_some_and(|parent| self.builder.is_partitioned(parent));
-        if clauses.iter().any(|clause| inspect::never_holds(&clause.expr)) {
+        if clauses.iter().any(|clause| inspect::is_false_or_null(&clause.expr)) {
             return Ok(true);
         }
         let looked_at = match setting {
             ConstraintExclusion::On => true,
             _ if is_partition => self.builder.ctx.settings.enable_partition_pruning,
-            ConstraintExclusion::Partition => parent.is_some() || self.excludes_lone_tables(),
+            ConstraintExclusion::Partition => parent.is_some() || self.excludes_standalone_tables(),
             ConstraintExclusion::Off => false,
         };
         let BaseKind::Table { relid, .. } = self.bases[&range].kind else { return Ok(false) };
@@ -87,39 +87,39 @@ impl LevelPlanner<'_, '_> {
         for clause in clauses.iter().filter(|clause| !properties::is_volatile(&clause.expr)) {
             if is_cheap(&clause.expr) || constraints.iter().any(|own| limits_values(&own.expr, &clause.expr))
             {
-                conjuncts(self.spelled_out(&clause.expr)?, &mut wanted);
+                conjuncts(self.expand_array_ops(&clause.expr)?, &mut wanted);
             }
         }
         let mut known = Vec::new();
         for constraint in constraints {
             let mut parts = Vec::new();
-            conjuncts(over_range(&constraint.expr, range), &mut parts);
+            conjuncts(map_to_range(&constraint.expr, range), &mut parts);
             parts.retain(|part| self.holds_for_stored_rows(part));
             for part in parts {
-                let expr = self.spelled_out(&part)?;
-                if self.has_other_hash(&expr, &wanted)? {
+                let expr = self.expand_array_ops(&part)?;
+                if self.is_refuted_by_hash_bound(&expr, &wanted)? {
                     return Ok(true);
                 }
-                known.push(Known { expr, never_null: constraint.never_null });
+                known.push(KnownCondition { expr, never_null: constraint.never_null });
             }
         }
         // Conditions may contradict each other as well.
         let compared = wanted.iter().filter(|expr| is_cheap(expr)).take(MAX_COMPARED);
-        known.extend(compared.map(|expr| Known { expr: expr.clone(), never_null: true }));
-        self.contradict(&known, &wanted, 0, MAX_DEPTH)
+        known.extend(compared.map(|expr| KnownCondition { expr: expr.clone(), never_null: true }));
+        self.conditions_contradict(&known, &wanted, 0, MAX_DEPTH)
     }
 
     /// Whether a constraint that rows once passed must still be true for them. `expires > now()`, for example, need not
     /// be.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
-            |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
-        matches!(properties::keeps_its_value(constraint, self.builder.ctx.env), Ok(true))
+            |var: &Var| matches!(contains_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
+        matches!(properties::is_reproducible(constraint, self.builder.ctx.env), Ok(true))
             && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 
     /// Whether a hash partition cannot contain the key values that the conditions require.
-    fn has_other_hash(&mut self, known: &Expr, wanted: &[Expr]) -> PgResult<bool> {
+    fn is_refuted_by_hash_bound(&mut self, known: &Expr, wanted: &[Expr]) -> PgResult<bool> {
         let Expr::Call(call) = known else { return Ok(false) };
         if call.proc_oid != SATISFIES_HASH {
             return Ok(false);
@@ -129,13 +129,14 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         };
         // A user's CHECK constraint may call this function with any table's OID.
-        let Ok(facts) = unless_transient(catalog.partition_facts(parent))? else { return Ok(false) };
+        let Ok(facts) = propagate_transient(catalog.partition_info(parent))? else { return Ok(false) };
         let mut call = call.clone();
         // The key arguments come after the table, the modulus and the remainder.
         for (arg, column) in call.args.iter_mut().skip(3).zip(&facts.key.columns) {
             let ty = arg.ty();
-            if let Some(value) =
-                wanted.iter().find_map(|condition| TruthTable::of(condition).as_value_of(arg))
+            if let Some(value) = wanted
+                .iter()
+                .find_map(|condition| TruthTable::from_condition(condition).equivalent_key_value(arg))
             {
                 *arg = Expr::Const { value: Datum::Bool(value), ty };
                 continue;
@@ -151,7 +152,7 @@ impl LevelPlanner<'_, '_> {
                 if catalog.strategy(operator, column.family)?.is_none() {
                     continue;
                 }
-                given = self.comparison(condition)?.filter(|found| {
+                given = self.as_comparison(condition)?.filter(|found| {
                     found.strategy == EQUAL
                         && found.order.type_oid == ty.type_oid
                         && found.order.collator.is_none_or(|collator| collator.deterministic)
@@ -170,7 +171,13 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether the known conditions contradict the query's conditions. Expands the ORs from index `first` on.
-    fn contradict(&self, known: &[Known], wanted: &[Expr], first: usize, depth: usize) -> PgResult<bool> {
+    fn conditions_contradict(
+        &self,
+        known: &[KnownCondition],
+        wanted: &[Expr],
+        first: usize,
+        depth: usize,
+    ) -> PgResult<bool> {
         for fact in known {
             interrupts::check()?;
             if self.refutes(&fact.expr, fact.never_null, wanted)? {
@@ -192,7 +199,7 @@ impl LevelPlanner<'_, '_> {
             for arm in arms {
                 others.truncate(shared);
                 conjuncts(arm.clone(), &mut others);
-                if !self.contradict(known, &others, next, depth - 1)? {
+                if !self.conditions_contradict(known, &others, next, depth - 1)? {
                     possible = true;
                     break;
                 }
@@ -239,7 +246,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn is_contradiction(&self, known: &Expr, never_null: bool, wanted: &Expr) -> PgResult<bool> {
-        if TruthTable::of(wanted).refutes(TruthTable::of(known), never_null) {
+        if TruthTable::from_condition(wanted).refutes(TruthTable::from_condition(known), never_null) {
             return Ok(true);
         }
         if let Expr::IsNull { arg, negated: false, row: false } = wanted
@@ -260,8 +267,8 @@ impl LevelPlanner<'_, '_> {
         if self.are_negations(known, wanted)? {
             return Ok(true);
         }
-        let Some(b) = self.comparison(wanted)? else { return Ok(false) };
-        let Some(a) = self.comparison(known)? else { return Ok(false) };
+        let Some(b) = self.as_comparison(wanted)? else { return Ok(false) };
+        let Some(a) = self.as_comparison(known)? else { return Ok(false) };
         if a.family != b.family || !same(&a.column, &b.column) {
             return Ok(false);
         }
@@ -284,23 +291,23 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the condition with `x = ANY ('{...}')` expanded to an OR.
-    fn spelled_out(&self, expr: &Expr) -> PgResult<Expr> {
+    fn expand_array_ops(&self, expr: &Expr) -> PgResult<Expr> {
         Ok(match expr {
             Expr::And(parts) => {
-                Expr::And(parts.iter().map(|part| self.spelled_out(part)).collect::<PgResult<_>>()?)
+                Expr::And(parts.iter().map(|part| self.expand_array_ops(part)).collect::<PgResult<_>>()?)
             }
             Expr::Or(parts) => {
-                Expr::Or(parts.iter().map(|part| self.spelled_out(part)).collect::<PgResult<_>>()?)
+                Expr::Or(parts.iter().map(|part| self.expand_array_ops(part)).collect::<PgResult<_>>()?)
             }
-            Expr::Not(part) => Expr::Not(Box::new(self.spelled_out(part)?)),
+            Expr::Not(part) => Expr::Not(Box::new(self.expand_array_ops(part)?)),
             Expr::ScalarArrayOp { call, any } => {
-                self.elements_of(call, *any)?.unwrap_or_else(|| expr.clone())
+                self.expand_array_elements(call, *any)?.unwrap_or_else(|| expr.clone())
             }
             other => other.clone(),
         })
     }
 
-    fn elements_of(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+    fn expand_array_elements(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
         let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
         let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
         // Constraints are not folded, and `varchar IN (...)` casts its whole array.
@@ -363,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strategies_exclude_exactly_what_cannot_be() {
+    fn strategies_exclude_matches_brute_force() {
         let holds = |strategy: u8, x: i32, bound: i32| match strategy {
             1 => x < bound,
             2 => x <= bound,

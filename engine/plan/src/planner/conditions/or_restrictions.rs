@@ -4,9 +4,9 @@
 //! extracted parts must be leakproof and not volatile.
 
 use super::clause::Clause;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
-use crate::planner::prep::pushdown::{Pushed, Source, is_plain_union_all, push_down};
+use crate::planner::prep::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
@@ -21,16 +21,17 @@ impl LevelPlanner<'_, '_> {
     fn implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
         let movable = base.join_clauses.iter().filter(|clause| clause.pushed_down && !clause.delayed);
         let ors = movable.filter(|clause| {
-            matches!(clause.expr, Expr::Or(_)) && self.builder.allows(Rewrite::OrRestrictions)
+            matches!(clause.expr, Expr::Or(_)) && self.builder.is_enabled(Rewrite::OrRestrictions)
         });
-        ors.filter_map(|or| Some((or.clone(), self.implied_for(base.range, &or.expr)?))).collect()
+        ors.filter_map(|or| Some((or.clone(), self.extract_restriction(base.range, &or.expr)?))).collect()
     }
 
     /// Pushes the restrictions that ORs imply into the branches of a UNION ALL, before it is planned.
     pub(crate) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
         for (or, implied) in self.implied_by_ors(base) {
             if is_plain_union_all(query)
-                && push_down(self.builder, query, base.range, &implied, Source::Join)? != Pushed::Nowhere
+                && push_down(self.builder, query, base.range, &implied, ConditionSource::Join)?
+                    != PushdownResult::Nowhere
             {
                 base.pushed_ors.push(or.serial);
             }
@@ -51,7 +52,7 @@ impl LevelPlanner<'_, '_> {
                 // Adjust the OR's selectivity, so that the join's row estimate does not change.
                 or.selectivity.set((self.clause_selectivity(&or)? / selectivity).min(1.0));
                 if is_table {
-                    self.place_clause(Rc::new(clause));
+                    self.attach_clause(Rc::new(clause));
                 }
             }
         }
@@ -60,13 +61,16 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the restriction that a condition implies for one relation. It uses only parts that cannot fail, because
     /// they are evaluated for rows that the whole condition would not see.
-    fn implied_for(&self, range: usize, expr: &Expr) -> Option<Expr> {
+    fn extract_restriction(&self, range: usize, expr: &Expr) -> Option<Expr> {
         match expr {
-            Expr::Or(arms) => {
-                arms.iter().map(|arm| self.implied_for(range, arm)).collect::<Option<_>>().map(Expr::Or)
-            }
+            Expr::Or(arms) => arms
+                .iter()
+                .map(|arm| self.extract_restriction(range, arm))
+                .collect::<Option<_>>()
+                .map(Expr::Or),
             Expr::And(parts) => {
-                let mut own: Vec<_> = parts.iter().filter_map(|part| self.implied_for(range, part)).collect();
+                let mut own: Vec<_> =
+                    parts.iter().filter_map(|part| self.extract_restriction(range, part)).collect();
                 if own.len() > 1 { Some(Expr::And(own)) } else { own.pop() }
             }
             _ => {

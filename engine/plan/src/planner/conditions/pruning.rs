@@ -6,14 +6,14 @@
 use super::clause::Clause;
 use super::equivalence::strip_relabel;
 use crate::builder::Builder;
-use crate::facts::{PartitionFacts, TreeTable};
+use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
 use crate::planner::inspect;
 use crate::planner::level::Level;
 use crate::planner::path::Path;
-use crate::planner::path::index_paths::over_range;
+use crate::planner::path::index_paths::map_to_range;
 use crate::planner::plan::sublink::outer_columns;
-use crate::prune::{Choice, Comparison, EQUAL, KeyTest, Pruning, Search};
+use crate::prune::{BoundSearch, Comparison, EQUAL, KeyTest, PruneNode, Pruning};
 use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
@@ -34,9 +34,9 @@ impl Builder<'_> {
         range: usize,
         relid: Oid,
         clauses: &[Rc<Clause>],
-    ) -> PgResult<Vec<TreeTable>> {
-        let facts = self.ctx.catalog.partition_facts(relid)?;
-        let mut finder = Finder::new(self, range, clauses, &is_constant);
+    ) -> PgResult<Vec<MemberTable>> {
+        let facts = self.ctx.catalog.partition_info(relid)?;
+        let mut finder = KeyTestFinder::new(self, range, clauses, &is_constant);
         let key = finder.key(&facts, 0)?;
         let awaits_value = |clause: &Rc<Clause>| {
             has_parameter(&clause.expr) && visit::any(&clause.expr, &mut |node, _| Some(node) == key.as_ref())
@@ -53,10 +53,10 @@ impl Builder<'_> {
         let tests = finder.tests(&facts)?;
         let values: Vec<Datum> = finder.operands.into_iter().filter_map(constant).cloned().collect();
         let mut leaves = Vec::new();
-        for place in
-            (Search { facts: &facts, values: &values, is_unknown: &[], env: self.ctx.env }).places(&tests)?
+        for place in (BoundSearch { info: &facts, values: &values, is_unknown: &[], env: self.ctx.env })
+            .matching_partitions(&tests)?
         {
-            match &facts.partitions[facts.table.in_order()[place]] {
+            match &facts.partitions[facts.lookup.in_order()[place]] {
                 table if table.relkind == 'p' => {
                     leaves.extend(self.partitions_for(range, table.relid, clauses)?)
                 }
@@ -68,18 +68,23 @@ impl Builder<'_> {
 
     /// Returns how many of a partitioned table's `scans` run for one outer row. If the join conditions fix the key,
     /// only those of one partition do.
-    pub(crate) fn scans_under(&self, item: usize, joins: &[Rc<Clause>], scans: usize) -> PgResult<usize> {
+    pub(crate) fn scans_per_outer_row(
+        &self,
+        item: usize,
+        joins: &[Rc<Clause>],
+        scans: usize,
+    ) -> PgResult<usize> {
         let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else {
             return Ok(scans);
         };
         let (facts, own) =
-            (self.ctx.catalog.partition_facts(relid)?, crate::planner::relset::RelSet::single(item));
+            (self.ctx.catalog.partition_info(relid)?, crate::planner::relset::RelSet::single(item));
         let is_outer = |_: &Call, operand: &Expr| {
             !inspect::mentions(operand, &own)
                 && !properties::is_volatile(operand)
                 && !visit::any(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
-        let tests = Finder::new(self, item, joins, &is_outer).tests(&facts)?;
+        let tests = KeyTestFinder::new(self, item, joins, &is_outer).tests(&facts)?;
         let is_given = |column: usize| {
             tests.iter().any(|test| matches!(test, KeyTest::Compare(test) if test.column == column && test.strategy == EQUAL))
         };
@@ -92,7 +97,7 @@ impl Builder<'_> {
 
     /// Builds the run-time pruning for the scans of a table's partitions, if more values are known when they start.
     /// `joins` are the join conditions that all the scans test.
-    pub(crate) fn pruning(
+    pub(crate) fn runtime_pruning(
         &mut self,
         level: &Level,
         item: usize,
@@ -108,7 +113,7 @@ impl Builder<'_> {
         };
         let Some(children) = scans.iter().enumerate().map(table).collect() else { return Ok(None) };
         let varies = |node: &Expr| match node {
-            Expr::Var(var) => level.locals.contains(var.rt) && !scans[0].outer.contains(var.rt),
+            Expr::Var(var) => level.locals.contains(var.rt) && !scans[0].required_outer.contains(var.rt),
             Expr::SubLink(link) => {
                 !matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
                     || !outer_columns(&link.query).is_empty()
@@ -120,71 +125,71 @@ impl Builder<'_> {
                 && !properties::is_volatile(operand)
                 && !visit::any(operand, &mut |node, _| varies(node))
         };
-        let mut finder = Finder::new(self, item, &clauses, &is_known);
-        let root = finder.choice(relid, &children)?;
-        let Finder { operands, has_unknown: true, .. } = finder else { return Ok(None) };
-        let is_late = operands.iter().map(|operand| needs_rows(operand)).collect();
-        let is_tried = operands.iter().map(|operand| may_be_tried(operand)).collect();
-        let mark = self.trail_mark();
+        let mut finder = KeyTestFinder::new(self, item, &clauses, &is_known);
+        let root = finder.pruning_tree(relid, &children)?;
+        let KeyTestFinder { operands, has_unknown: true, .. } = finder else { return Ok(None) };
+        let needs_outer_row = operands.iter().map(|operand| needs_rows(operand)).collect();
+        let is_speculative = operands.iter().map(|operand| is_safe_to_speculate(operand)).collect();
+        let mark = self.subplan_mark();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
         self.name_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, is_late, is_tried, root })))
+        Ok(Some(Box::new(Pruning { operands, needs_outer_row, is_speculative, root })))
     }
 }
 
 /// Finds the partition key tests among the conditions on one FROM item.
-struct Finder<'f, 'c> {
+struct KeyTestFinder<'f, 'c> {
     builder: &'f Builder<'f>,
     range: usize,
     clauses: &'c [Rc<Clause>],
     /// Decides whether an operator call with this operand can be used for pruning.
-    is_known: &'f dyn Fn(&Call, &Expr) -> bool,
+    is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     operands: Vec<&'c Expr>,
     /// Whether some test cannot be evaluated at planning time.
     has_unknown: bool,
 }
 
-impl<'f, 'c> Finder<'f, 'c> {
+impl<'f, 'c> KeyTestFinder<'f, 'c> {
     fn new(
         builder: &'f Builder<'f>,
         range: usize,
         clauses: &'c [Rc<Clause>],
-        is_known: &'f dyn Fn(&Call, &Expr) -> bool,
+        is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     ) -> Self {
-        Finder { builder, range, clauses, is_known, operands: Vec::new(), has_unknown: false }
+        KeyTestFinder { builder, range, clauses, is_usable, operands: Vec::new(), has_unknown: false }
     }
 
     /// Builds the pruning tree of a partitioned table. `children` maps each leaf partition to the index of its scan.
-    fn choice(&mut self, relid: Oid, children: &HashMap<Oid, usize>) -> PgResult<Choice> {
-        let facts = self.builder.ctx.catalog.partition_facts(relid)?;
-        let mut partitions = Vec::with_capacity(facts.partitions.len());
-        for table in facts.table.in_order().iter().map(|at| &facts.partitions[*at]) {
+    fn pruning_tree(&mut self, relid: Oid, children: &HashMap<Oid, usize>) -> PgResult<PruneNode> {
+        let info = self.builder.ctx.catalog.partition_info(relid)?;
+        let mut partitions = Vec::with_capacity(info.partitions.len());
+        for table in info.lookup.in_order().iter().map(|at| &info.partitions[*at]) {
             partitions.push(match table.relkind {
-                'p' => self.choice(table.relid, children)?,
-                _ => Choice::Child(children.get(&table.relid).copied()),
+                'p' => self.pruning_tree(table.relid, children)?,
+                _ => PruneNode::Child(children.get(&table.relid).copied()),
             });
         }
-        Ok(Choice::Among { tests: self.tests(&facts)?, facts, partitions })
+        Ok(PruneNode::Partitioned { tests: self.tests(&info)?, info, partitions })
     }
 
     /// Returns one key column as an expression over the FROM item, or `None` if pruning is disabled.
-    fn key(&self, facts: &PartitionFacts, column: usize) -> PgResult<Option<Expr>> {
+    fn key(&self, facts: &PartitionInfo, column: usize) -> PgResult<Option<Expr>> {
         let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
         let mut key = facts.key.columns[column].expr.clone();
-        crate::planner::over_columns(&mut key, &facts.desc, desc);
+        crate::planner::map_columns_by_name(&mut key, &facts.desc, desc);
         self.builder.fold_key(&mut key)?;
         Ok(self
             .builder
             .ctx
             .settings
             .enable_partition_pruning
-            .then(|| strip_relabel(&over_range(&key, self.range)).clone()))
+            .then(|| strip_relabel(&map_to_range(&key, self.range)).clone()))
     }
 
-    fn tests(&mut self, facts: &PartitionFacts) -> PgResult<Vec<KeyTest>> {
+    fn tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<KeyTest>> {
         let (mut keys, mut tests) = (Vec::new(), Vec::new());
         for (at, column) in facts.key.columns.iter().enumerate() {
-            if column.tells_partition(self.builder.ctx.env)? {
+            if column.determines_partition(self.builder.ctx.env)? {
                 keys.extend(self.key(facts, at)?.map(|key| (at, key)));
             }
         }
@@ -202,7 +207,7 @@ impl<'f, 'c> Finder<'f, 'c> {
 
     fn add(
         &mut self,
-        facts: &PartitionFacts,
+        facts: &PartitionInfo,
         keys: &[(usize, Expr)],
         condition: &'c Expr,
         tests: &mut Vec<KeyTest>,
@@ -234,17 +239,18 @@ impl<'f, 'c> Finder<'f, 'c> {
 
     fn column_test(
         &mut self,
-        facts: &PartitionFacts,
+        facts: &PartitionInfo,
         column: usize,
         key: &Expr,
         condition: &'c Expr,
     ) -> PgResult<Option<KeyTest>> {
         if facts.key.columns[column].family == BOOL_BTREE_FAMILY {
-            let (all, table) = ([Some(false), Some(true), None], TruthTable::of(condition));
+            let (all, table) = ([Some(false), Some(true), None], TruthTable::from_condition(condition));
             let is = |value: Option<bool>| {
                 vec![KeyTest::Is { column, value: value.map_or(Datum::Null, Datum::Bool) }]
             };
-            let arms = Vec::from_iter(all.into_iter().filter(|value| table.admits(key, *value)).map(is));
+            let arms =
+                Vec::from_iter(all.into_iter().filter(|value| table.can_be_true_for(key, *value)).map(is));
             if arms.len() < all.len() {
                 return Ok(Some(KeyTest::Or(arms)));
             }
@@ -263,7 +269,7 @@ impl<'f, 'c> Finder<'f, 'c> {
 
     fn comparison(
         &mut self,
-        facts: &PartitionFacts,
+        facts: &PartitionInfo,
         at: usize,
         key: &Expr,
         call: &'c Call,
@@ -275,14 +281,14 @@ impl<'f, 'c> Finder<'f, 'c> {
             return Ok(None);
         };
         let side = call.args.iter().position(|arg| strip_relabel(arg) == key);
-        let Some(side) = side.filter(|side| (self.is_known)(call, &call.args[1 - side])) else {
+        let Some(side) = side.filter(|side| (self.is_usable)(call, &call.args[1 - side])) else {
             return Ok(None);
         };
         let (ctx, column) = (self.builder.ctx, &facts.key.columns[at]);
         // The condition on another column may prevent all rows from reaching an operand that fails.
         let is_hashed_with_others =
             facts.key.strategy == PartitionStrategy::Hash && facts.key.columns.len() > 1;
-        if (at > 0 || is_hashed_with_others) && !may_be_tried(&call.args[1 - side]) {
+        if (at > 0 || is_hashed_with_others) && !is_safe_to_speculate(&call.args[1 - side]) {
             return Ok(None);
         }
         let members = ctx.catalog.btree_members(oid)?;
@@ -337,7 +343,7 @@ fn needs_rows(operand: &Expr) -> bool {
 
 /// Whether an operand can be evaluated speculatively: it can fail only in built-in code that leaves nothing to roll
 /// back.
-fn may_be_tried(operand: &Expr) -> bool {
+fn is_safe_to_speculate(operand: &Expr) -> bool {
     let is_harmless = |call: &Call| {
         let is_pure = call.properties.is_immutable() && call.function.is_some();
         call.is_safe_to_try() || is_pure && call.arg_types.iter().copied().all(is_built_in)

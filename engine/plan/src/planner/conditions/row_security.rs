@@ -6,7 +6,7 @@ use crate::builder::Builder;
 use crate::modify::ModifyTable;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
-use crate::planner::plan::modify::Target;
+use crate::planner::plan::modify::ModifyTarget;
 use crate::planner::plan::modify_tree::TABLEOID;
 use crate::planner::prep::common_conjuncts::canonical_conjuncts;
 use crate::planner::relset::RelSet;
@@ -31,7 +31,7 @@ impl LevelPlanner<'_, '_> {
             for expr in conjuncts {
                 let clause =
                     self.make_clause(expr, true, false, Some(RelSet::single(range)), RelSet::new())?;
-                self.place_clause(Rc::new(Clause { security_level: Some(level), ..clause }));
+                self.attach_clause(Rc::new(Clause { security_level: Some(level), ..clause }));
             }
         }
         Ok(())
@@ -39,7 +39,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns a test of whether a clause may be evaluated on a table's rows before they have passed its security
     /// conditions.
-    pub(crate) fn may_go_first(&self, range: usize) -> impl Fn(&Clause) -> bool {
+    pub(crate) fn may_precede_security_quals(&self, range: usize) -> impl Fn(&Clause) -> bool {
         let table = self.builder.ranges[range].parent.unwrap_or(range);
         let first = self.bases[&table].restrictions.iter().filter_map(|known| known.security_level).min();
         move |clause| {
@@ -50,7 +50,7 @@ impl LevelPlanner<'_, '_> {
 
 impl Builder<'_> {
     /// Returns a clause's rank in a filter that has security conditions. Clauses of equal rank are ordered by cost.
-    pub(crate) fn security_turn(&self, clause: &Clause, cost: f64) -> usize {
+    pub(crate) fn security_rank(&self, clause: &Clause, cost: f64) -> usize {
         let is_cheap = cost < CHEAP_OPERATORS * self.ctx.settings.cpu_operator_cost;
         if is_cheap && self.is_leakproof(&clause.expr) {
             0
@@ -70,7 +70,7 @@ impl Builder<'_> {
     pub(crate) fn add_policy_checks(
         &mut self,
         root: &mut ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         checks: &[PolicyCheck<Expr>],
     ) -> PgResult<()> {
         for check in checks {
@@ -90,15 +90,17 @@ impl Builder<'_> {
     fn add_policy_check(
         &mut self,
         node: &mut ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         check: &PolicyCheck<Expr>,
     ) -> PgResult<()> {
         let (row, mut condition) = (check.row, check.condition.clone());
         match (row, node.old_row) {
             (CheckedRow::Inserted | CheckedRow::Updated, _) => {
-                self.over_slots(&mut condition, node, target, node.new_row)?
+                self.map_to_row_slots(&mut condition, node, target, node.new_row)?
             }
-            (CheckedRow::Conflicting, Some(old)) => self.over_slots(&mut condition, node, target, old)?,
+            (CheckedRow::Conflicting, Some(old)) => {
+                self.map_to_row_slots(&mut condition, node, target, old)?
+            }
             (CheckedRow::Conflicting, None) => {
                 return Err(PgError::internal("ON CONFLICT DO UPDATE keeps the old row"));
             }
@@ -115,17 +117,17 @@ impl Builder<'_> {
     }
 
     /// Rewrites a condition on the statement's target to read a row of the node's table from the slots `first`.
-    fn over_slots(
+    fn map_to_row_slots(
         &mut self,
         condition: &mut Expr,
         node: &ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         first: RowSlots,
     ) -> PgResult<()> {
-        let range = self.row_range(target.range, target.new_row, target.desc.len());
+        let range = self.add_row_range(target.range, target.new_row, target.desc.len());
         for (attno, column) in (1..).zip(target.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {
             let at = node
-                .rules
+                .write_info
                 .desc
                 .position(&column.name)
                 .ok_or_else(|| PgError::internal("a table lacks a column"))?;

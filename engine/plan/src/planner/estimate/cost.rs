@@ -2,7 +2,7 @@
 //! that the plans are alike.
 
 use crate::builder::Builder;
-use crate::facts::{PlannerSettings, RelationSize};
+use crate::metadata::{PlannerSettings, RelationSize};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::Path;
@@ -58,14 +58,14 @@ fn numeric_width(typmod: i32) -> i32 {
 /// Estimates the pages and rows of a table, like `estimate_rel_size`.
 pub(crate) fn table_size(size: &RelationSize, width: i32) -> (f64, f64) {
     let mut pages = f64::from(size.pages);
-    if size.pages < 10 && size.known_tuples < 0.0 {
+    if size.pages < 10 && size.reltuples < 0.0 {
         pages = 10.0;
     }
     if pages == 0.0 {
         return (0.0, 0.0);
     }
-    let density = if size.known_pages > 0 && size.known_tuples >= 0.0 {
-        f64::from(size.known_tuples) / f64::from(size.known_pages)
+    let density = if size.relpages > 0 && size.reltuples >= 0.0 {
+        f64::from(size.reltuples) / f64::from(size.relpages)
     } else {
         let tuple_bytes = f64::from(width + TUPLE_OVERHEAD_BYTES);
         ((PAGE_BYTES - PAGE_HEADER_BYTES) / tuple_bytes).floor()
@@ -260,7 +260,7 @@ impl Builder<'_> {
                 let hashed = if *any { "=" } else { "<>" };
                 if elements > 8.0
                     && matches!(call.args[1], Expr::Const { .. })
-                    && crate::planner::plan::sublink::symbol(call) == hashed
+                    && crate::planner::plan::sublink::operator_symbol(call) == hashed
                 {
                     return Ok(Cost {
                         startup: elements * self.ctx.settings.cpu_operator_cost,

@@ -15,26 +15,25 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn element_selectivity(&self, call: &Call) -> PgResult<Option<f64>> {
         let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
         let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
-        let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
+        let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let Some(stats) = facts.and_then(|facts| facts.stats).filter(|stats| !stats.elements.is_empty())
         else {
             return Ok(None);
         };
         let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(None) };
         let listed = &stats.elements;
-        let unlisted = unlisted_share(listed);
+        let unlisted = rare_element_frequency(listed);
         let share = match value {
             Datum::TsQuery(query) => query.selectivity(&|word, is_prefix| {
                 let fits = |text: &str| if is_prefix { text.starts_with(word) } else { text == word };
                 let fitting = listed.iter().filter(|(lexeme, _)| lexeme.as_str().is_ok_and(fits));
-                any_of(fitting.map(|(_, share)| *share)).max(unlisted)
+                probability_of_any(fitting.map(|(_, share)| *share)).max(unlisted)
             }),
-            Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.code_name()) => {
-                let shares = array
-                    .elems
-                    .iter()
-                    .map(|wanted| listed_share(listed, array.elem_type, wanted).unwrap_or(unlisted));
-                if proc.code_name() == contains { shares.product() } else { any_of(shares) }
+            Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.native_name()) => {
+                let shares = array.elems.iter().map(|wanted| {
+                    common_element_frequency(listed, array.elem_type, wanted).unwrap_or(unlisted)
+                });
+                if proc.native_name() == contains { shares.product() } else { probability_of_any(shares) }
             }
             _ => return Ok(None),
         };
@@ -49,19 +48,19 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let (1, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
-        let Some(facts) = self.column_facts(column)? else { return Ok(None) };
+        let Some(facts) = self.column_stat_data(column)? else { return Ok(None) };
         let Some(stats) = facts.stats.filter(|stats| !stats.elements.is_empty()) else { return Ok(None) };
         let element_type = self.builder.ctx.env.type_info(facts.type_oid)?.map_or(0, |info| info.elem);
         if value.is_null() || element_type != call.args[0].ty().type_oid {
             return Ok(None);
         }
-        let share = listed_share(&stats.elements, element_type, value)
-            .unwrap_or_else(|| unlisted_share(&stats.elements));
+        let share = common_element_frequency(&stats.elements, element_type, value)
+            .unwrap_or_else(|| rare_element_frequency(&stats.elements));
         Ok(Some((1.0 - stats.null_fraction) * if any { share } else { 1.0 - share }))
     }
 }
 
-fn listed_share(listed: &[(Datum, f64)], element_type: Oid, wanted: &Datum) -> Option<f64> {
+fn common_element_frequency(listed: &[(Datum, f64)], element_type: Oid, wanted: &Datum) -> Option<f64> {
     if wanted.is_null() {
         return Some(0.0);
     }
@@ -71,10 +70,10 @@ fn listed_share(listed: &[(Datum, f64)], element_type: Oid, wanted: &Datum) -> O
         .map(|at| listed[at].1)
 }
 
-fn unlisted_share(listed: &[(Datum, f64)]) -> f64 {
+fn rare_element_frequency(listed: &[(Datum, f64)]) -> f64 {
     listed.iter().map(|(_, share)| share / 2.0).fold(MAX_UNLISTED, f64::min)
 }
 
-fn any_of(shares: impl Iterator<Item = f64>) -> f64 {
+fn probability_of_any(shares: impl Iterator<Item = f64>) -> f64 {
     1.0 - shares.map(|share| 1.0 - share).product::<f64>()
 }

@@ -1,7 +1,7 @@
 //! The costs of index scans (`cost_index`, `genericcostestimate` and `btcostestimate`).
 
 use super::cost::{Cost, clamp_rows};
-use crate::facts::{IndexFacts, IndexForm, PlannerSettings};
+use crate::metadata::{IndexForm, IndexInfo, PlannerSettings};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::{BaseRel, LevelPlanner};
 use crate::planner::path::{IndexClause, IndexClauseTest};
@@ -51,7 +51,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn index_cost(
         &self,
         base: &BaseRel,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &[IndexClause],
         loops: f64,
     ) -> PgResult<IndexCost> {
@@ -59,18 +59,20 @@ impl LevelPlanner<'_, '_> {
         let index_pages = f64::from(index.pages.max(1));
         let mut index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
         if index.predicate.is_some() {
-            let share = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, &[])?))?;
+            let share =
+                self.selectivity(&Expr::And(self.unimplied_predicate_parts(base.range, index, &[])?))?;
             index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
         }
         let (bounds, scans) = if index.is_ordered() {
-            self.bounding(base.range, index, conditions)?
+            self.boundary_conditions(base.range, index, conditions)?
         } else {
-            searching(conditions)
+            all_search_conditions(conditions)
         };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
-        let indexed = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, conditions)?))?;
+        let indexed =
+            self.selectivity(&Expr::And(self.unimplied_predicate_parts(base.range, index, conditions)?))?;
         let selectivity = self.clauses_selectivity(&all)? * indexed;
-        if let IndexForm::Summarized(layout) = &index.form {
+        if let IndexForm::Brin(layout) = &index.form {
             return self.brin_cost(base, index, conditions, (layout.pages_per_range, selectivity));
         }
         let whole_key = index.unique && equality_columns(&bounds) == index.key_columns && scans == 1.0;
@@ -101,13 +103,10 @@ impl LevelPlanner<'_, '_> {
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
         let correlation = match index.form {
             // As in PostgreSQL, a hash code leads directly to its page, without a descent cost.
-            IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
-            IndexForm::Ordered => self.index_correlation(base, index)?,
-            IndexForm::Searched(_)
-            | IndexForm::Summarized(_)
-            | IndexForm::Nearest { .. }
-            | IndexForm::Bloom(_) => 0.0,
-            IndexForm::Inverted(ref classes) => {
+            IndexForm::Hash(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
+            IndexForm::Btree => self.index_correlation(base, index)?,
+            IndexForm::Gist(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } | IndexForm::Bloom(_) => 0.0,
+            IndexForm::Gin(ref classes) => {
                 // Each key costs as much as one scan. Without any key, the whole table is read.
                 let lookups = self.gin_lookups(classes, conditions)?;
                 let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
@@ -146,7 +145,7 @@ impl LevelPlanner<'_, '_> {
     fn brin_cost(
         &self,
         base: &BaseRel,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &[IndexClause],
         (pages_per_range, selectivity): (u32, f64),
     ) -> PgResult<IndexCost> {
@@ -192,7 +191,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The correlation between the index's order and the table's, from the first column's statistics.
-    fn index_correlation(&self, base: &BaseRel, index: &IndexFacts) -> PgResult<f64> {
+    fn index_correlation(&self, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
         let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
         let stats = self.statistics(base.range, first.attno, false)?;
         let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
@@ -211,7 +210,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn index_scan_cost(
         &self,
         base: &BaseRel,
-        index: &IndexFacts,
+        index: &IndexInfo,
         cost: &IndexCost,
         filter: &[Rc<Clause>],
         (index_only, loops): (bool, f64),
@@ -247,15 +246,15 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Like [`LevelPlanner::boundary_conditions`], for an index that searches by all its conditions at once.
-fn searching(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
+fn all_search_conditions(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
-        IndexClauseTest::AnyOf { array, .. } => Some(elements(array).max(1.0)),
+        IndexClauseTest::AnyOf { array, .. } => Some(element_count(array).max(1.0)),
         _ => None,
     });
     (conditions.iter().collect(), lists.product())
 }
 
-fn elements(array: &Expr) -> f64 {
+fn element_count(array: &Expr) -> f64 {
     super::cost::array_length(array)
 }
 

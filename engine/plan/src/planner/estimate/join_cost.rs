@@ -2,7 +2,7 @@
 
 use super::cost::{Cost, clamp_rows, rescan_cost, sort_cost, spill_pages};
 use super::join_size::MatchFactors;
-use crate::facts::PlannerSettings;
+use crate::metadata::PlannerSettings;
 use crate::planner::path::Path;
 
 /// The overhead of a hash table entry in addition to its row, as PostgreSQL counts it.
@@ -14,7 +14,7 @@ pub(crate) struct JoinCosting<'c> {
     /// The cost of the conditions that are not join keys.
     pub quals: Cost,
     /// The match estimates, if the inner scan stops at the first match.
-    pub single: Option<MatchFactors>,
+    pub single_match: Option<MatchFactors>,
     /// Whether the inner path finds its rows through an index on the join's columns.
     pub indexed: bool,
 }
@@ -31,7 +31,7 @@ pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path)
     }
     let inner_run = inner.total - inner.startup;
     let rescan_run = rescan.total - rescan.startup;
-    let tuples = match costing.single {
+    let tuples = match costing.single_match {
         None => {
             run += inner_run;
             if outer_rows > 1.0 {
@@ -121,7 +121,7 @@ pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &P
         None => 0.1,
         Some(distinct) => (1.0 / distinct.max(1.0).min(virtual_buckets)).clamp(1.0e-6, 1.0),
     };
-    let tuples = match costing.single {
+    let tuples = match costing.single_match {
         None => {
             run += hash.key_cost * outer_rows * clamp_rows(inner_rows * bucket_share) * 0.5;
             hash.key_matches

@@ -70,8 +70,8 @@ impl LevelPlanner<'_, '_> {
                 let joins_to = |partner: usize| {
                     let clause_of = |attno: i16| {
                         clauses.iter().position(|clause| {
-                            self.equates(clause, |var| var.rt == base.range && var.attno == attno)
-                                && self.equates(clause, |var| var.rt == partner)
+                            self.equates_column(clause, |var| var.rt == base.range && var.attno == attno)
+                                && self.equates_column(clause, |var| var.rt == partner)
                         })
                     };
                     key.iter().map(|column| clause_of(column.attno)).collect::<Option<BTreeSet<_>>>()
@@ -85,7 +85,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a clause equates a column that satisfies the predicate with something else.
-    fn equates(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
+    fn equates_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
         match (clause.class, clause.equality.as_ref().and(clause.sides())) {
             (Some(class), _) => {
@@ -105,7 +105,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<f64> {
         let mut product = 1.0;
         for clause in clauses {
-            let side = clause.joins(outer, inner);
+            let side = clause.left_is_outer(outer, inner);
             product *= match (&clause.equality, clause.sides(), side) {
                 (Some(_), Some((left, right)), Some(left_is_outer)) => {
                     let (outer, inner) = if left_is_outer { (left, right) } else { (right, left) };
@@ -125,7 +125,7 @@ impl LevelPlanner<'_, '_> {
     fn semi_equality(&self, outer: &Expr, inner: &Expr, inner_rows: f64) -> PgResult<f64> {
         let known = |expr: &Expr| -> PgResult<bool> {
             Ok(self
-                .column_facts(strip_relabel(expr))?
+                .column_stat_data(strip_relabel(expr))?
                 .is_some_and(|facts| facts.unique || facts.stats.is_some_and(|stats| stats.distinct != 0.0)))
         };
         let (outer_distinct, stats) = self.distinct_values(outer)?;

@@ -4,13 +4,13 @@
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::Call;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum};
 
 /// A histogram with this many bounds is a large enough sample to be trusted fully.
 const TRUSTED_BOUNDS: f64 = 100.0;
 /// The minimum selectivity, for a pattern that matches none of the histogram bounds.
-const RARE: f64 = 0.0001;
+const MIN_SELECTIVITY: f64 = 0.0001;
 
 impl LevelPlanner<'_, '_> {
     /// Estimates the selectivity of a pattern operator. `default` is the selectivity to assume where statistics are
@@ -18,7 +18,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
         let (side, pattern) = self.compared_value(call)?;
         let column = strip_relabel(&call.args[side]);
-        let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
+        let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let (Some(stats), Some(function), Some(pattern)) = (
             facts.and_then(|facts| facts.stats),
             call.function.filter(|_| call.properties.is_immutable() || call.is_safe_to_try()),
@@ -32,17 +32,18 @@ impl LevelPlanner<'_, '_> {
         let mut args = [pattern.clone(), pattern];
         let mut matches = |value: &Datum| {
             args[side] = value.clone();
-            let answer = unless_transient(function(&context, &args))?.ok();
+            let answer = propagate_transient(function(&context, &args))?.ok();
             PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
         };
         let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);
-        for (value, share) in &stats.common {
+        for (value, share) in &stats.most_common {
             matching += share * matches(value)?;
             rest -= share;
         }
         let bounds = stats.histogram.len().max(1) as f64;
         let sampled = stats.histogram.iter().map(matches).sum::<PgResult<f64>>()? / bounds;
-        matching += rest.max(0.0) * sampled.max(default * (1.0 - bounds / TRUSTED_BOUNDS)).max(RARE);
+        matching +=
+            rest.max(0.0) * sampled.max(default * (1.0 - bounds / TRUSTED_BOUNDS)).max(MIN_SELECTIVITY);
         Ok(if negated { 1.0 - stats.null_fraction - matching } else { matching })
     }
 }

@@ -3,7 +3,7 @@
 //! This follows PostgreSQL's clausesel.c and selfuncs.c, and uses their default constants where there are no
 //! statistics.
 
-use crate::facts::ColumnStats;
+use crate::metadata::ColumnStats;
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
@@ -37,7 +37,7 @@ fn range_selectivity(function: &str) -> f64 {
 }
 
 /// A column of a base table with its statistics.
-pub(crate) struct ColumnFacts {
+pub(crate) struct ColumnStatData {
     pub stats: Option<Arc<ColumnStats>>,
     /// The number of rows of the column's relation.
     pub tuples: f64,
@@ -51,7 +51,7 @@ impl LevelPlanner<'_, '_> {
     /// The selectivity of a list of conjuncts. Lower and upper bounds on the same column are estimated together as a
     /// range.
     pub(crate) fn clauses_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<f64> {
-        match self.joint_selectivity(clauses)? {
+        match self.extended_selectivity(clauses)? {
             Some(share) => Ok(share),
             None => self.independent_selectivity(
                 clauses.iter().map(|clause| (&clause.expr, self.clause_selectivity(clause))),
@@ -68,7 +68,7 @@ impl LevelPlanner<'_, '_> {
         let mut ranges: Vec<(Expr, Option<f64>, Option<f64>)> = Vec::new();
         for (expr, selectivity) in conjuncts {
             let selectivity = selectivity?;
-            match self.range_end(expr)? {
+            match self.as_range_bound(expr)? {
                 Some((column, lower)) => {
                     let slot =
                         match ranges.iter_mut().find(|(known, _, _)| crate::equal::same(known, &column)) {
@@ -98,13 +98,14 @@ impl LevelPlanner<'_, '_> {
         if lower == DEFAULT_INEQ || upper == DEFAULT_INEQ {
             return Ok(DEFAULT_RANGE_INEQ);
         }
-        let nulls = self.column_facts(column)?.and_then(|facts| facts.stats).map_or(0.0, |s| s.null_fraction);
+        let nulls =
+            self.column_stat_data(column)?.and_then(|facts| facts.stats).map_or(0.0, |s| s.null_fraction);
         let between = lower + upper - 1.0 + nulls;
         Ok(if between <= 0.0 { if between < -0.01 { DEFAULT_RANGE_INEQ } else { 1.0e-10 } } else { between })
     }
 
     /// If the expression bounds a column by a constant, returns the column and whether it is a lower bound.
-    fn range_end(&self, expr: &Expr) -> PgResult<Option<(Expr, bool)>> {
+    fn as_range_bound(&self, expr: &Expr) -> PgResult<Option<(Expr, bool)>> {
         let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
         let Some(facts) = self.builder.ctx.catalog.operator(operator)? else { return Ok(None) };
         let greater = match facts.restrict_estimator.as_deref() {
@@ -158,12 +159,12 @@ impl LevelPlanner<'_, '_> {
                 sum
             }
             Expr::Not(arg) => 1.0 - self.selectivity(arg)?,
-            Expr::Var(_) => match self.column_facts(expr)? {
+            Expr::Var(_) => match self.column_stat_data(expr)? {
                 Some(facts) => equal_selectivity(&facts, Some(&Datum::Bool(true))),
                 None => 0.5,
             },
             Expr::IsNull { arg, negated, .. } => {
-                let nulls = match self.column_facts(arg)?.and_then(|facts| facts.stats) {
+                let nulls = match self.column_stat_data(arg)?.and_then(|facts| facts.stats) {
                     Some(stats) => stats.null_fraction,
                     None => DEFAULT_UNKNOWN,
                 };
@@ -240,7 +241,7 @@ impl LevelPlanner<'_, '_> {
                 .ctx
                 .catalog
                 .proc(call.proc_oid)?
-                .map_or(DEFAULT_INEQ, |proc| range_selectivity(proc.code_name())),
+                .map_or(DEFAULT_INEQ, |proc| range_selectivity(proc.native_name())),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
             "networksel" | "matchingjoinsel" => 0.010,
@@ -250,19 +251,22 @@ impl LevelPlanner<'_, '_> {
 
     fn null_fraction(&self, left: &Expr, right: &Expr) -> PgResult<f64> {
         let column = if self.local_relids(left).is_empty() { right } else { left };
-        Ok(self.column_facts(column)?.and_then(|facts| facts.stats).map_or(0.0, |stats| stats.null_fraction))
+        Ok(self
+            .column_stat_data(column)?
+            .and_then(|facts| facts.stats)
+            .map_or(0.0, |stats| stats.null_fraction))
     }
 
     fn equality_selectivity(&self, call: &Call) -> PgResult<f64> {
         let (side, value) = self.compared_value(call)?;
-        let facts = self.column_facts(&call.args[side])?;
+        let facts = self.column_stat_data(&call.args[side])?;
         Ok(facts.map_or(DEFAULT_EQ, |facts| equal_selectivity(&facts, value.as_ref())))
     }
 
     fn inequality_selectivity(&self, call: &Call, greater: bool, or_equal: bool) -> PgResult<f64> {
         let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(DEFAULT_INEQ) };
         let (column, greater) = (&call.args[side], greater == (side == 0));
-        let Some(facts) = self.column_facts(column)? else { return Ok(DEFAULT_INEQ) };
+        let Some(facts) = self.column_stat_data(column)? else { return Ok(DEFAULT_INEQ) };
         if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
             let below = ((f64::from(place.block) + 0.5) / self.bases[&var.rt].pages.max(1.0)).min(1.0);
             return Ok(if greater { 1.0 - below } else { below });
@@ -284,7 +288,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(share);
         }
         let mut call = call.clone();
-        if let Some(value) = self.builder.estimated(&call.args[1])? {
+        if let Some(value) = self.builder.estimate_value(&call.args[1])? {
             call.args[1] = Expr::Const { value, ty: call.args[1].ty() };
         }
         let (call, elements) = (&call, super::cost::array_length(&call.args[1]));
@@ -320,8 +324,8 @@ impl LevelPlanner<'_, '_> {
 
     /// The number of distinct values of an expression (`get_variable_numdistinct`).
     pub(crate) fn distinct_values(&self, expr: &Expr) -> PgResult<(f64, Option<Arc<ColumnStats>>)> {
-        let Some(facts) = self.column_facts(expr)? else { return Ok((DEFAULT_NUM_DISTINCT, None)) };
-        Ok((distinct_of(&facts), facts.stats))
+        let Some(facts) = self.column_stat_data(expr)? else { return Ok((DEFAULT_NUM_DISTINCT, None)) };
+        Ok((distinct_count(&facts), facts.stats))
     }
 
     /// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
@@ -336,8 +340,11 @@ impl LevelPlanner<'_, '_> {
             return Ok(known.clone());
         }
         let catalog = self.builder.ctx.catalog;
-        let found =
-            if of_tree { catalog.tree_stats(relid, attno)? } else { catalog.column_stats(relid, attno)? };
+        let found = if of_tree {
+            catalog.inherited_stats(relid, attno)?
+        } else {
+            catalog.column_stats(relid, attno)?
+        };
         self.builder.statistics.borrow_mut().insert((range, attno), found.clone());
         Ok(found)
     }
@@ -354,7 +361,7 @@ impl LevelPlanner<'_, '_> {
         let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
         let stats = match (&self.builder.ranges[column.rt].kind, &sub.kind) {
             (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
-                self.builder.ctx.catalog.tree_stats(*relid, column.attno)?
+                self.builder.ctx.catalog.inherited_stats(*relid, column.attno)?
             }
             (RangeKind::Relation { .. }, _) if column.attno > 0 => {
                 self.statistics(column.rt, column.attno, false)?
@@ -374,13 +381,18 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Statistics of a plain column of this level.
-    pub(crate) fn column_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
+    pub(crate) fn column_stat_data(&self, expr: &Expr) -> PgResult<Option<ColumnStatData>> {
         let expr = if let Expr::Placeholder { value, .. } = expr { value } else { expr };
-        let Expr::Var(var) = strip_casts(expr) else { return self.expression_facts(expr) };
+        let Expr::Var(var) = strip_casts(expr) else { return self.expression_stat_data(expr) };
         let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;
-        let mut facts =
-            ColumnFacts { stats: None, tuples: base.tuples, unique: false, type_oid: var.type_oid, is_bool };
+        let mut facts = ColumnStatData {
+            stats: None,
+            tuples: base.tuples,
+            unique: false,
+            type_oid: var.type_oid,
+            is_bool,
+        };
         match &base.kind {
             BaseKind::Tree { .. } => facts.stats = self.statistics(var.rt, var.attno, true)?,
             BaseKind::Subquery(planned) => {
@@ -421,7 +433,7 @@ fn constant_selectivity(expr: &Expr) -> f64 {
     }
 }
 
-fn distinct_of(facts: &ColumnFacts) -> f64 {
+fn distinct_count(facts: &ColumnStatData) -> f64 {
     if facts.unique {
         return facts.tuples.max(1.0);
     }
@@ -434,53 +446,56 @@ fn distinct_of(facts: &ColumnFacts) -> f64 {
 }
 
 /// The selectivity of `column = value`, where the value may be unknown.
-fn equal_selectivity(facts: &ColumnFacts, value: Option<&Datum>) -> f64 {
+fn equal_selectivity(facts: &ColumnStatData, value: Option<&Datum>) -> f64 {
     if matches!(value, Some(Datum::Null)) {
         return 0.0;
     }
     if facts.unique && facts.tuples >= 1.0 {
         return 1.0 / facts.tuples;
     }
-    let Some(stats) = &facts.stats else { return 1.0 / distinct_of(facts) };
-    let common_share: f64 = stats.common.iter().map(|(_, share)| share).sum();
-    let distinct = distinct_of(facts);
+    let Some(stats) = &facts.stats else { return 1.0 / distinct_count(facts) };
+    let common_share: f64 = stats.most_common.iter().map(|(_, share)| share).sum();
+    let distinct = distinct_count(facts);
     let Some(value) = value else {
         let even = (1.0 - stats.null_fraction) / distinct.max(1.0);
-        let most = stats.common.first().map_or(1.0, |(_, share)| *share);
+        let most = stats.most_common.first().map_or(1.0, |(_, share)| *share);
         return even.min(most);
     };
 
-    if let Some((_, share)) =
-        stats.common.iter().find(|(common, _)| order(facts, common, value).is_some_and(Ordering::is_eq))
+    if let Some((_, share)) = stats
+        .most_common
+        .iter()
+        .find(|(common, _)| compare_with_constant(facts, common, value).is_some_and(Ordering::is_eq))
     {
         return *share;
     }
-    let others = distinct - stats.common.len() as f64;
+    let others = distinct - stats.most_common.len() as f64;
     let rest = (1.0 - common_share - stats.null_fraction).clamp(0.0, 1.0);
     let even = if others > 1.0 { rest / others } else { rest };
-    stats.common.last().map_or(even, |(_, share)| even.min(*share))
+    stats.most_common.last().map_or(even, |(_, share)| even.min(*share))
 }
 
 /// The selectivity of `column < value` (or `>`), from the most common values and the histogram.
 fn histogram_selectivity(
     stats: &ColumnStats,
-    facts: &ColumnFacts,
+    facts: &ColumnStatData,
     value: &Datum,
     greater: bool,
     or_equal: bool,
 ) -> f64 {
-    let same_kind = |other: &Datum| order(facts, other, value).is_some();
+    let same_kind = |other: &Datum| compare_with_constant(facts, other, value).is_some();
     if value.is_null()
-        || !stats.histogram.iter().chain(stats.common.iter().map(|(v, _)| v)).take(1).all(same_kind)
+        || !stats.histogram.iter().chain(stats.most_common.iter().map(|(v, _)| v)).take(1).all(same_kind)
     {
         return DEFAULT_INEQ;
     }
     let below = |other: &Datum| {
-        order(facts, other, value).is_some_and(|order| order.is_lt() || order.is_eq() && greater != or_equal)
+        compare_with_constant(facts, other, value)
+            .is_some_and(|order| order.is_lt() || order.is_eq() && greater != or_equal)
     };
-    let common_share: f64 = stats.common.iter().map(|(_, share)| share).sum();
+    let common_share: f64 = stats.most_common.iter().map(|(_, share)| share).sum();
     let common_passing: f64 = stats
-        .common
+        .most_common
         .iter()
         .filter(|(other, _)| if greater { !below(other) } else { below(other) })
         .map(|(_, share)| share)
@@ -498,7 +513,7 @@ fn histogram_selectivity(
         };
         let share = if greater { 1.0 - share } else { share };
         share.clamp(0.0001, 0.9999)
-    } else if stats.common.is_empty() {
+    } else if stats.most_common.is_empty() {
         return DEFAULT_INEQ;
     } else {
         0.5
@@ -509,13 +524,13 @@ fn histogram_selectivity(
 
 /// Returns the relative position of a value between two bounds, from 0 to 1.
 fn interpolate(low: &Datum, value: &Datum, high: &Datum) -> f64 {
-    match (scalar(low), scalar(value), scalar(high)) {
+    match (to_scalar(low), to_scalar(value), to_scalar(high)) {
         (Some(low), Some(value), Some(high)) if high > low => ((value - low) / (high - low)).clamp(0.0, 1.0),
         _ => 0.5,
     }
 }
 
-fn scalar(value: &Datum) -> Option<f64> {
+fn to_scalar(value: &Datum) -> Option<f64> {
     const MICROSECONDS_PER_DAY: f64 = 86_400e6;
     Some(match value {
         Datum::Int2(v) => f64::from(*v),
@@ -532,14 +547,14 @@ fn scalar(value: &Datum) -> Option<f64> {
 }
 
 /// Compares a value from the statistics with a constant, which may be of a related type.
-fn order(facts: &ColumnFacts, known: &Datum, value: &Datum) -> Option<Ordering> {
+fn compare_with_constant(facts: &ColumnStatData, known: &Datum, value: &Datum) -> Option<Ordering> {
     match (known, value) {
         (Datum::Array(a), Datum::Array(b)) if a.elem_type != b.elem_type => None,
         (Datum::Record(a), Datum::Record(b)) if a.type_oid != b.type_oid => None,
         _ if std::mem::discriminant(known) == std::mem::discriminant(value) => {
             Some(compare::cmp(facts.type_oid, known, value))
         }
-        _ => scalar(known)?.partial_cmp(&scalar(value)?),
+        _ => to_scalar(known)?.partial_cmp(&to_scalar(value)?),
     }
 }
 

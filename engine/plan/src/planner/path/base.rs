@@ -7,7 +7,7 @@ use crate::planner::estimate::cost::{self, Cost, clamp_rows};
 use crate::planner::inspect::may_have_effects;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path, PathKey, PathKind};
-use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::planner::prep::pushdown::{PushdownResult, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
@@ -69,7 +69,7 @@ impl LevelPlanner<'_, '_> {
             RteKind::Cte { index, self_reference, outer, .. } => {
                 let (mut number, work_table) = (*index, *self_reference);
                 if !work_table {
-                    number = self.builder.store_for(number, outer.clone())?;
+                    number = self.builder.cte_plan_for(number, outer.clone())?;
                     self.builder.ranges[range].kind = crate::range::RangeKind::Cte(number);
                 }
                 BaseKind::Cte { number, work_table }
@@ -92,17 +92,17 @@ impl LevelPlanner<'_, '_> {
             if !is_barrier || self.builder.is_leakproof(&clause.expr) {
                 let source = self.source_of(&clause);
                 match push_down(self.builder, &mut query, range, &clause.expr, source)? {
-                    Pushed::Wholly => continue,
+                    PushdownResult::Wholly => continue,
                     // The branches that received the condition already include it in their estimates.
-                    Pushed::Partly => clause.selectivity.set(1.0),
-                    Pushed::Nowhere => {}
+                    PushdownResult::Partly => clause.selectivity.set(1.0),
+                    PushdownResult::Nowhere => {}
                 }
             }
             base.restrictions.push(clause);
         }
         self.push_down_ors(base, &mut query)?;
         for clause in std::mem::take(&mut base.restrictions) {
-            if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {
+            if !self.builder.push_run_condition(&mut query, range, &clause.expr)? {
                 base.restrictions.push(clause);
             }
         }
@@ -112,17 +112,17 @@ impl LevelPlanner<'_, '_> {
                 self.builder.repeatable_unions.insert(range);
             }
             if base.lateral.is_empty() || is_plain_union_all(&query) {
-                base.unplanned = self.keep_for_joins(&query).filter(|_| !is_barrier);
+                base.saved_subquery = self.save_for_parameterization(&query).filter(|_| !is_barrier);
             }
             if !base.lateral.is_empty() {
                 base.cache_keys = crate::planner::plan::sublink::outer_columns(&query);
             }
         }
-        if !self.extremes.is_empty() && may_have_effects(&mut query) {
-            self.extremes.clear();
+        if !self.min_max_aggs.is_empty() && may_have_effects(&mut query) {
+            self.min_max_aggs.clear();
         }
-        if !self.extremes.is_empty() && !is_barrier && is_plain_union_all(&query) {
-            base.unplanned = self.keep_unplanned(&query);
+        if !self.min_max_aggs.is_empty() && !is_barrier && is_plain_union_all(&query) {
+            base.saved_subquery = self.save_subquery(&query);
         }
         let demand = if base.lateral.is_empty() { self.demand_on(base, &query)? } else { Default::default() };
         self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
@@ -180,7 +180,7 @@ impl LevelPlanner<'_, '_> {
                     columns.iter().filter(|ty| ty.type_oid != 0).map(|ty| cost::type_width(*ty)).sum();
                 (base.pages, base.tuples) = cost::table_size(size, row_width);
                 if size.pages > 0 {
-                    self.builder.has_pages.set(true);
+                    self.builder.has_nonempty_table.set(true);
                     let visible = f64::from(size.all_visible_pages.max(0)) / f64::from(size.pages);
                     base.all_visible_fraction = visible.min(1.0);
                 }
@@ -210,7 +210,7 @@ impl LevelPlanner<'_, '_> {
                     unreachable!()
                 };
                 for function in functions {
-                    base.tuples = base.tuples.max(self.set_rows(&function.call)?);
+                    base.tuples = base.tuples.max(self.function_rows(&function.call)?);
                 }
             }
             BaseKind::Unopened => {}
@@ -225,13 +225,13 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// How many rows a FROM function is expected to return.
-    pub(crate) fn set_rows(&self, call: &Expr) -> PgResult<f64> {
+    pub(crate) fn function_rows(&self, call: &Expr) -> PgResult<f64> {
         let Expr::Call(call) = call else { return Ok(1.0) };
         if !call.returns_set {
             return Ok(1.0);
         }
         let Some(facts) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
-        if facts.code_name().starts_with("generate_series")
+        if facts.native_name().starts_with("generate_series")
             && let Some(rows) = series_rows(&call.args)
         {
             return Ok(clamp_rows(rows));
@@ -242,7 +242,7 @@ impl LevelPlanner<'_, '_> {
         {
             return Ok(clamp_rows(*rows as f64));
         }
-        if facts.code_name().ends_with("_unnest") && call.args.len() == 1 {
+        if facts.native_name().ends_with("_unnest") && call.args.len() == 1 {
             return Ok(clamp_rows(cost::array_length(&call.args[0])));
         }
         Ok(clamp_rows(facts.rows))
@@ -257,8 +257,8 @@ impl LevelPlanner<'_, '_> {
         }
         let clauses = self.bases[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
-        if by_itself && self.excludes_lone_tables() && self.is_excluded(range, &clauses)? {
-            let nothing = self.no_rows(range);
+        if by_itself && self.excludes_standalone_tables() && self.is_excluded(range, &clauses)? {
+            let nothing = self.empty_path(range);
             self.bases.get_mut(&range).expect("registered").paths = vec![nothing];
             return Ok(());
         }
@@ -269,7 +269,7 @@ impl LevelPlanner<'_, '_> {
             Some(_) => self.hinted_scan_paths(range, &clauses)?,
             None => self.scan_paths(range, &clauses)?,
         };
-        self.note_open_conditions(range, &paths)?;
+        self.record_generic_safe_scans(range, &paths)?;
         self.bases.get_mut(&range).expect("registered").paths = paths;
         Ok(())
     }
@@ -282,7 +282,7 @@ impl LevelPlanner<'_, '_> {
         let base = &self.bases[&range];
         match &base.kind {
             BaseKind::Table { .. } => {
-                self.add(&mut paths, self.seq_scan(range, clauses)?);
+                self.add_path(&mut paths, self.seq_scan(range, clauses)?);
                 // TABLESAMPLE samples the table's blocks, so it cannot use an index.
                 if self.builder.ranges[range].sample.is_some() {
                     return Ok(paths);
@@ -298,9 +298,9 @@ impl LevelPlanner<'_, '_> {
                 for sub in &planned.paths {
                     let order = self.outer_order(range, &planned.level, &sub.order)?;
                     let path = self.subquery_scan(range, &planned.level, sub, clauses, order)?;
-                    self.add(&mut paths, path);
+                    self.add_path(&mut paths, path);
                 }
-                self.add_driven_subquery(range, clauses, &mut paths)?;
+                self.add_parameterized_subquery(range, clauses, &mut paths)?;
             }
             BaseKind::Function => {
                 let kind = PathKind::Function { range, clauses: clauses.to_vec() };
@@ -328,8 +328,8 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Adds a path to a list with `add_path`. Startup cost counts if this level does not fetch all rows.
-    pub(crate) fn add(&self, paths: &mut Vec<Rc<Path>>, path: Path) {
-        path::add_path(paths, Rc::new(path), self.fraction > 0.0);
+    pub(crate) fn add_path(&self, paths: &mut Vec<Rc<Path>>, path: Path) {
+        path::add_path(paths, Rc::new(path), self.tuple_fraction > 0.0);
     }
 
     pub(crate) fn seq_scan(&self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
@@ -344,7 +344,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path {
             kind: PathKind::SeqScan { range, clauses: clauses.to_vec() },
             relids: RelSet::single(range),
-            outer: base.lateral.clone(),
+            required_outer: base.lateral.clone(),
             rows: base.rows,
             startup,
             total: startup + run,
@@ -370,7 +370,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Rc::new(Path {
             kind,
             relids: RelSet::single(range),
-            outer: base.lateral.clone(),
+            required_outer: base.lateral.clone(),
             rows: base.rows,
             startup,
             total: startup + run,
@@ -403,7 +403,7 @@ impl LevelPlanner<'_, '_> {
                 clauses: clauses.to_vec(),
             },
             relids: RelSet::single(range),
-            outer: base.lateral.clone(),
+            required_outer: base.lateral.clone(),
             rows: base.rows,
             startup: cost.startup,
             total: cost.total,
@@ -422,7 +422,7 @@ impl LevelPlanner<'_, '_> {
         let used = self.builder.used_columns(range);
         let mut result = Vec::new();
         for key in order {
-            if let Some(wanted) = self.as_wanted_key(range, level, key) {
+            if let Some(wanted) = self.matching_query_key(range, level, key) {
                 self.push_key(&mut result, wanted);
                 continue;
             }

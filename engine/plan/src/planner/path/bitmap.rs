@@ -3,8 +3,8 @@
 
 use super::order::DISABLE_COST;
 use crate::equal::same;
-use crate::facts::{IndexFacts, IndexForm};
 use crate::hints::Methods;
+use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, conjuncts};
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::estimate::index_cost::pages_fetched;
@@ -30,17 +30,17 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let loops = self.driven_loops(clauses.iter());
+        let loops = self.enclosing_loop_count(clauses.iter());
         if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, loops)? {
-            self.add(paths, self.bitmap_heap(range, &bitmap, clauses, loops)?);
+            self.add_path(paths, self.bitmap_heap(range, &bitmap, clauses, loops)?);
         }
         if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_joins(range)? {
             return Ok(());
         }
-        for outer in self.drivers(range) {
-            let joins = self.clauses_under(range, &outer)?;
-            if let Some(path) = self.driven_bitmap(range, &joins, &outer)? {
-                self.add(paths, path);
+        for outer in self.outer_sets(range) {
+            let joins = self.parameterized_clauses(range, &outer)?;
+            if let Some(path) = self.parameterized_bitmap(range, &joins, &outer)? {
+                self.add_path(paths, path);
             }
         }
         Ok(())
@@ -56,15 +56,15 @@ impl LevelPlanner<'_, '_> {
         Ok(self.movable_joins(range).any(|join| needs_bitmap(&join)))
     }
 
-    fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexFacts>> {
+    fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexInfo>> {
         let base = &self.bases[&range];
         base.indexes
             .iter()
-            .filter(move |index| index.valid && (index.gives_bitmaps_only() || base.is_hinted_to_bitmaps()))
+            .filter(move |index| index.valid && (index.is_bitmap_only() || base.is_hinted_to_bitmaps()))
     }
 
     /// Returns a bitmap scan parameterized by other relations, if the join conditions need one.
-    pub(crate) fn driven_bitmap(
+    pub(crate) fn parameterized_bitmap(
         &mut self,
         range: usize,
         joins: &[Rc<Clause>],
@@ -78,7 +78,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let all = [&self.bases[&range].restrictions[..], joins].concat();
-        let loops = self.loops_under(outer);
+        let loops = self.loop_count(outer);
         let bitmap = self.best_bitmap(range, &all, &all, loops)?;
         let is_driven = |expr: &Expr| self.local_relids(expr).overlaps(outer);
         let Some(bitmap) = bitmap.filter(|bitmap| bitmap.exprs.iter().any(is_driven)) else {
@@ -86,7 +86,7 @@ impl LevelPlanner<'_, '_> {
         };
         let path = self.bitmap_heap(range, &bitmap, &all, loops)?;
         let rows = clamp_rows(path.rows * self.clauses_selectivity(joins)?);
-        Ok(Some(Path { outer: outer.union(&path.outer), rows, ..path }))
+        Ok(Some(Path { required_outer: outer.union(&path.required_outer), rows, ..path }))
     }
 
     /// Returns the best bitmap for a conjunction. `all` lists every condition that is known to hold at that point.
@@ -126,11 +126,11 @@ impl LevelPlanner<'_, '_> {
             // Without a condition the whole index is read.
             let is_whole_of_use = || {
                 clauses.len() == all.len()
-                    && matches!(index.form, IndexForm::Ordered | IndexForm::Searched(_))
+                    && matches!(index.form, IndexForm::Btree | IndexForm::Gist(_))
                     && (index.predicate.is_some()
                         || !self.builder.ctx.settings.enable_indexscan
-                            && self.wanted_order.is_empty()
-                            && self.covers(range, index, all, &[]))
+                            && self.query_order.is_empty()
+                            && self.is_covering_index(range, index, all, &[]))
             };
             if (!conditions.is_empty() || is_whole_of_use()) && self.predicate_holds(range, index, all)? {
                 found.push(Rc::new(self.index_bitmap(range, index, conditions, loops)?));
@@ -142,7 +142,7 @@ impl LevelPlanner<'_, '_> {
     fn index_bitmap(
         &self,
         range: usize,
-        index: &Arc<IndexFacts>,
+        index: &Arc<IndexInfo>,
         conditions: Vec<IndexClause>,
         loops: f64,
     ) -> PgResult<BitmapPath> {
@@ -156,7 +156,7 @@ impl LevelPlanner<'_, '_> {
         }
         // Lossy pages also contain rows outside the index's predicate, so it must be rechecked.
         if base.restrictions.iter().all(|clause| clause.security_level.is_none()) {
-            exprs.extend(self.predicate_beyond(range, index, &conditions)?);
+            exprs.extend(self.unimplied_predicate_parts(range, index, &conditions)?);
         }
         Ok(BitmapPath {
             total: cost.total,
@@ -316,14 +316,14 @@ impl LevelPlanner<'_, '_> {
         let mut guaranteed = Vec::new();
         bitmap.clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
-            let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)));
+            let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)));
             if self.implies(&certain, &clause.expr)? {
                 guaranteed.push(clause.clone());
             }
         }
         let tested = |clause: &&Rc<Clause>| {
             guaranteed.iter().any(|known| Rc::ptr_eq(known, clause))
-                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr) && !bitmap.derives(expr))
+                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr) && !bitmap.is_derived(expr))
         };
         Ok(Path {
             kind: PathKind::BitmapHeap {
@@ -333,7 +333,7 @@ impl LevelPlanner<'_, '_> {
                 tested: guaranteed,
             },
             relids: RelSet::single(range),
-            outer: base.lateral.clone(),
+            required_outer: base.lateral.clone(),
             rows: base.rows,
             startup,
             total,

@@ -30,21 +30,21 @@ impl Builder<'_> {
     /// Returns the number of the CTE plan that a reference to a WITH query reads. Rewrites change only the reference's
     /// `inputs`, not the definition. In them an outer column may have become a grouping key, or a column of the row
     /// being written.
-    pub(crate) fn store_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
+    pub(crate) fn cte_plan_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
         if inputs.is_empty() || self.ctes[number].changes_data() {
             return self.plan_cte(number).map(|()| number);
         }
         if let Some(definition) = self.ctes[number].definition.take() {
-            let places = self.places_of(&definition.query);
+            let original_positions = self.range_positions(&definition.query);
             self.ctes[number].correlated =
-                Some(Box::new(CorrelatedCte { definition, places, stores: Vec::new() }));
+                Some(Box::new(CorrelatedCte { definition, original_positions, variants: Vec::new() }));
         }
         let unused = self.ctes.len();
         let known = self.ctes[number].correlated.as_mut().expect("its first reference has made it");
-        if let Some((_, store)) = known.stores.iter().find(|(over, _)| *over == inputs) {
+        if let Some((_, store)) = known.variants.iter().find(|(over, _)| *over == inputs) {
             return Ok(*store);
         }
-        let (mut cte, places) = (known.definition.clone(), known.places.clone());
+        let (mut cte, places) = (known.definition.clone(), known.original_positions.clone());
         let written = outer_columns(&cte.query);
         visit::rewrite_query(&mut cte.query, 0, &mut |node, _| {
             let Expr::Var(var) = *node else { return true };
@@ -54,22 +54,22 @@ impl Builder<'_> {
             }
             false
         });
-        let store = if known.stores.is_empty() { number } else { unused };
-        known.stores.push((inputs, store));
+        let store = if known.variants.is_empty() { number } else { unused };
+        known.variants.push((inputs, store));
         self.ctes.extend((store == unused).then(CteState::default));
-        self.restore_places(&places);
-        self.plan_store(number, store, cte).map(|()| store)
+        self.restore_range_positions(&places);
+        self.plan_cte_variant(number, store, cte).map(|()| store)
     }
 
     /// Plans a WITH query, at its first use.
     fn plan_cte(&mut self, number: usize) -> PgResult<()> {
         let Some(cte) = self.ctes[number].definition.take() else { return Ok(()) };
-        self.plan_store(number, number, cte)
+        self.plan_cte_variant(number, number, cte)
     }
 
     /// Plans a WITH query as the CTE plan `store`. All plans of a recursive query use the working table of its
     /// `number`.
-    fn plan_store(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
+    fn plan_cte_variant(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
         let query = *cte.query;
         let command = query.command;
         if command != CommandType::Select {
@@ -83,7 +83,7 @@ impl Builder<'_> {
         let path = path::cheapest_total(&planned.paths)
             .cloned()
             .ok_or_else(|| PgError::internal("failed to find a path for a WITH query"))?;
-        let root = self.create(&planned.level, &path)?;
+        let root = self.create_plan(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
         let state = &mut self.ctes[store];
         (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
@@ -92,7 +92,7 @@ impl Builder<'_> {
     }
 
     /// Plans the data-modifying WITH queries that nothing reads, because they must still run.
-    pub(crate) fn plan_unread_changes(&mut self) -> PgResult<()> {
+    pub(crate) fn plan_unread_modifying_ctes(&mut self) -> PgResult<()> {
         for number in 0..self.ctes.len() {
             if self.ctes[number].changes_data() {
                 self.plan_cte(number)?;

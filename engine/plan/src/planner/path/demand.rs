@@ -5,8 +5,8 @@
 //! and conditions above have removed any rows. A key that can fail is therefore passed down only through levels that
 //! remove no rows.
 
-use crate::facts::Rewrite;
-use crate::planner::conditions::equivalence::{Member, strip_relabel};
+use crate::metadata::Rewrite;
+use crate::planner::conditions::equivalence::{EquivalenceMember, strip_relabel};
 use crate::planner::inspect;
 use crate::planner::level::{BaseRel, Level, LevelPlanner};
 use crate::planner::path::{PathKey, SortItem};
@@ -33,7 +33,7 @@ pub(crate) struct Demand {
 impl Demand {
     /// Returns this demand, without its order if that would change which rows the query's LIMIT selects or their side
     /// effects.
-    pub(crate) fn accepted_by(&self, query: &mut Query) -> Demand {
+    pub(crate) fn applicable_to(&self, query: &mut Query) -> Demand {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
         if self.order.is_empty() || is_cut || inspect::may_have_effects(query) {
             return Demand { order: Vec::new(), ..*self };
@@ -46,24 +46,24 @@ impl LevelPlanner<'_, '_> {
     /// Returns this level's demand on the subquery of a base relation. The relation's conditions must already be pushed
     /// down.
     pub(crate) fn demand_on(&self, base: &BaseRel, subquery: &Query) -> PgResult<Demand> {
-        let (fraction, order) = match &self.extremes[..] {
+        let (fraction, order) = match &self.min_max_aggs[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
-            _ => (self.fraction, &self.wanted_order[..]),
+            _ => (self.tuple_fraction, &self.query_order[..]),
         };
         let (reads_all, is_union) = (self.query.has_aggs && order.is_empty(), is_plain_union_all(subquery));
         if fraction == 0.0 && !is_union || reads_all {
             return Ok(Demand::default());
         }
-        let takes_expressions = is_union && self.builder.allows(Rewrite::OrderedAppend);
+        let takes_expressions = is_union && self.builder.is_enabled(Rewrite::OrderedAppend);
         let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
-        let order = self.keys_over(order, base.range)?.into_iter().take_while(|key| {
+        let order = self.computable_keys(order, base.range)?.into_iter().take_while(|key| {
             is_column(&key.expr) || takes_expressions && (takes_all_rows || !has_failing_part(&key.expr))
         });
         Ok(Demand { fraction, range: base.range, order: order.collect(), is_branch: false })
     }
 
     /// Returns the leading keys of an order that the subquery at `range` can compute.
-    pub(crate) fn keys_over(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
+    pub(crate) fn computable_keys(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
         let known =
             order.iter().take_while(|key| self.classes[key.class].member_within(&own).is_some()).count();
@@ -75,32 +75,39 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn demanded_order(&mut self) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         for SortItem { expr, descending, nulls_first, operator } in self.demand.order.clone() {
-            let Some(own) = computed_from(&expr, self.demand.range, &self.query.target_list) else { break };
+            let Some(own) = substitute_targets(&expr, self.demand.range, &self.query.target_list) else {
+                break;
+            };
             if inspect::returns_set(&own) || has_failing_part(&expr) && !self.keeps_scanned_rows() {
                 break;
             }
             let key =
                 SortGroup { target: 0, descending, nulls_first, sort_operator: operator, eq_operator: 0 };
-            let Some(key) = self.path_key(&own.under(expr.ty().collation), &key)? else { break };
+            let Some(key) = self.path_key(&own.with_collation(expr.ty().collation), &key)? else { break };
             self.push_key(&mut order, key);
         }
         Ok(order)
     }
 
     /// Returns the key of the query order whose expression equals `key` of the subquery at `range`.
-    pub(super) fn as_wanted_key(&self, range: usize, subquery: &Level, key: &PathKey) -> Option<PathKey> {
+    pub(super) fn matching_query_key(
+        &self,
+        range: usize,
+        subquery: &Level,
+        key: &PathKey,
+    ) -> Option<PathKey> {
         let inner = &subquery.classes[key.class];
-        let is_inner_key = |member: &Member| {
+        let is_inner_key = |member: &EquivalenceMember| {
             member.relids.singleton() == Some(range)
                 && !is_column(&member.expr)
-                && computed_from(&member.expr, range, &subquery.targets).is_some_and(|value| {
+                && substitute_targets(&member.expr, range, &subquery.targets).is_some_and(|value| {
                     is_movable(&value)
                         && inner
                             .member_for(&value)
                             .is_some_and(|own| !own.constant && own.type_oid == member.type_oid)
                 })
         };
-        let wanted = self.wanted_order.iter().find(|wanted| {
+        let wanted = self.query_order.iter().find(|wanted| {
             let class = &self.classes[wanted.class];
             (wanted.family, class.collation) == (key.family, inner.collation)
                 && class.members.iter().any(is_inner_key)
@@ -116,7 +123,7 @@ impl LevelPlanner<'_, '_> {
 
 /// Rewrites a key over `range` in terms of the subquery's target expressions. Returns `None` if it reads the whole row
 /// or a column of another type, or if it would grow too large.
-fn computed_from(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
+fn substitute_targets(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
     if copies::would_grow_too_large(key, range, targets) {
         return None;
     }

@@ -2,8 +2,8 @@
 //!
 //! As in PostgreSQL, the other side's volatile calls are then not made.
 
-use crate::facts::Rewrite;
 use crate::join::JoinType;
+use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::conjuncts;
 use crate::planner::inspect;
 use crate::planner::level::{LevelPlanner, SpecialJoin};
@@ -15,22 +15,22 @@ use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
     /// Whether FROM contains an empty relation that makes the whole join empty.
-    pub(super) fn needs_empty_relation(&self) -> bool {
+    pub(super) fn is_join_empty(&self) -> bool {
         let does_without = |special: &SpecialJoin, range: usize| match special.join {
             JoinType::Semi => false,
             JoinType::Left | JoinType::Anti => special.right.contains(range),
             _ => special.left.contains(range) || special.right.contains(range),
         };
-        self.builder.allows(Rewrite::EmptyRelations)
+        self.builder.is_enabled(Rewrite::EmptyRelations)
             && self.from.iter().any(|range| {
                 has_no_rows(&self.bases[&range].paths)
-                    && !self.special.iter().any(|special| does_without(special, range))
+                    && !self.special_joins.iter().any(|special| does_without(special, range))
             })
     }
 
     /// Removes the empty branches of a UNION ALL, each given by its paths. At least one branch is kept.
     pub(super) fn drop_empty_branches(&self, branches: &mut Vec<Vec<Rc<Path>>>) {
-        if !self.builder.allows(Rewrite::EmptyRelations) {
+        if !self.builder.is_enabled(Rewrite::EmptyRelations) {
             return;
         }
         if branches.iter().all(|paths| has_no_rows(paths)) {
@@ -42,8 +42,8 @@ impl LevelPlanner<'_, '_> {
 
     /// Without grouping keys, copies the parts of HAVING that have no aggregate into WHERE. They have the same value
     /// for all rows, and the copy can avoid reading any.
-    pub(super) fn gate_by_having(&mut self) {
-        let is_wanted = self.query.group_by.is_empty() && self.builder.allows(Rewrite::EmptyRelations);
+    pub(super) fn copy_having_to_where(&mut self) {
+        let is_wanted = self.query.group_by.is_empty() && self.builder.is_enabled(Rewrite::EmptyRelations);
         let Some(having) = self.query.having.as_ref().filter(|_| is_wanted) else { return };
         let mut gates = Vec::new();
         conjuncts(having.clone(), &mut gates);
@@ -70,7 +70,7 @@ fn has_no_rows(paths: &[Rc<Path>]) -> bool {
 
 fn is_empty(path: &Path) -> bool {
     match &path.kind {
-        PathKind::Result { conditions } => conditions.iter().any(inspect::never_holds),
+        PathKind::Result { conditions } => conditions.iter().any(inspect::is_false_or_null),
         PathKind::Subquery { sub, .. }
         | PathKind::SetLeaf { sub, .. }
         | PathKind::Compute { sub, .. }

@@ -28,7 +28,8 @@ impl LevelPlanner<'_, '_> {
         if !computed.is_empty() {
             let (with_keys, range) = self.compute(paths, computed)?;
             paths = with_keys;
-            parts = parts.into_iter().map(|part| self.computing(part, range)).collect::<PgResult<_>>()?;
+            parts =
+                parts.into_iter().map(|part| self.add_projection(part, range)).collect::<PgResult<_>>()?;
             let replaced =
                 inputs.iter_mut().zip(&group_by).filter(|(input, _)| !matches!(input, Expr::Var(_)));
             for (at, (input, key)) in replaced.enumerate() {
@@ -44,7 +45,7 @@ impl LevelPlanner<'_, '_> {
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
-        if let Some(remote) = self.grouped_remotely(&spec)? {
+        if let Some(remote) = self.remote_grouping_path(&spec)? {
             // Always prefer the remote grouping, because there are never more groups to fetch than rows.
             return Ok(vec![remote]);
         }
@@ -52,7 +53,7 @@ impl LevelPlanner<'_, '_> {
             Some(_) => self.grouping_sets_paths(&paths, &spec, &targets)?,
             None => self.group_paths(paths, &spec, order.as_deref())?,
         };
-        if let Some(path) = self.extremes_path(&spec)? {
+        if let Some(path) = self.min_max_path(&spec)? {
             // Prefer this path at similar cost, because it reads a single row even if the estimates are wrong.
             let others = std::mem::replace(&mut result, vec![Rc::new(path)]);
             others.into_iter().for_each(|other| path::add_path(&mut result, other, false));
@@ -212,7 +213,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
                 Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
-                other => outputs.iter().position(|output| stands_for(output, other, depth)),
+                other => outputs.iter().position(|output| matches_group_key(output, other, depth)),
             };
             match found {
                 Some(index) => {
@@ -233,7 +234,7 @@ impl LevelPlanner<'_, '_> {
                 if matches!(node, Expr::Aggregate(aggregate) if aggregate.levels_up == depth) {
                     return false;
                 }
-                if keys.iter().any(|key| stands_for(key, node, depth)) {
+                if keys.iter().any(|key| matches_group_key(key, node, depth)) {
                     return false;
                 }
                 if let Expr::Var(var) = node {
@@ -262,22 +263,22 @@ impl LevelPlanner<'_, '_> {
         let ordered_input = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         if spec.keys.is_empty() {
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Plain, &costs, Vec::new())?;
-            self.add(&mut result, path);
+            self.add_path(&mut result, path);
             return Ok(result);
         }
         let may_hash = !ordered_input && self.keys_hashable(&spec.keys)?;
         // Constant keys need no sort, and DataFusion runs a sorted grouping only together with its sort.
-        let hashes_constants = may_hash && self.builder.ctx.settings.groups_subqueries;
+        let hashes_constants = may_hash && self.builder.ctx.settings.decorrelates_aggregates;
         if let Some(order) = order.filter(|order| !(order.is_empty() && hashes_constants)) {
-            for input in self.in_order(&paths, order, 0.0)? {
+            for input in self.ordered_paths(&paths, order, 0.0)? {
                 let kept = input.order.clone();
                 let path = self.aggregate_path(&input, spec, AggStrategy::Sorted, &costs, kept)?;
-                self.add(&mut result, path);
+                self.add_path(&mut result, path);
             }
         }
         if may_hash {
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Hashed, &costs, Vec::new())?;
-            self.add(&mut result, path);
+            self.add_path(&mut result, path);
         }
         Ok(result)
     }
@@ -323,7 +324,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path {
             kind,
             relids: RelSet::single(spec.range),
-            outer: sub.outer.clone(),
+            required_outer: sub.required_outer.clone(),
             rows: clamp_rows(groups * selectivity),
             startup: cost.startup + having.startup,
             total: cost.total + having.startup + having.total * groups,
@@ -402,7 +403,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path {
             kind: PathKind::Distinct { sub: sub.clone(), keys },
             relids: sub.relids.clone(),
-            outer: sub.outer.clone(),
+            required_outer: sub.required_outer.clone(),
             rows: groups,
             startup: cost.startup,
             total: cost.total,
@@ -416,7 +417,7 @@ impl LevelPlanner<'_, '_> {
         let mut columns: Vec<(usize, Expr)> = Vec::new();
         let mut factor: f64 = 1.0;
         for expr in exprs {
-            let expr = self.underlying(expr);
+            let expr = self.expand_computed_columns(expr);
             if expr.ty().type_oid == redoubt_functions::types::BOOL && !matches!(expr, Expr::Var(_)) {
                 factor *= 2.0;
                 continue;
@@ -430,7 +431,7 @@ impl LevelPlanner<'_, '_> {
         let relations: RelSet = columns.iter().map(|(range, _)| *range).collect();
         for relation in relations.iter() {
             let keys = columns.iter().filter(|(range, _)| *range == relation).map(|(_, key)| key);
-            let estimates = self.combinations(relation, keys.collect())?;
+            let estimates = self.distinct_counts(relation, keys.collect())?;
             let mut distinct = estimates.iter().product();
             if let Some(base) = self.bases.get(&relation) {
                 distinct = restrict_distinct(distinct, &estimates, base.tuples, base.rows);
@@ -441,7 +442,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Expands the computed columns of an expression down to base columns.
-    fn underlying(&self, expr: &Expr) -> Expr {
+    fn expand_computed_columns(&self, expr: &Expr) -> Expr {
         let mut result = expr.clone();
         for _ in 0..8 {
             let mut changed = false;
@@ -462,7 +463,7 @@ impl LevelPlanner<'_, '_> {
 
 /// Whether a grouping key's value may replace an expression. A subquery shares only columns with its outer query, so
 /// its `random()` or `$1` does not match a key that looks the same.
-fn stands_for(key: &Expr, expr: &Expr, depth: usize) -> bool {
+fn matches_group_key(key: &Expr, expr: &Expr, depth: usize) -> bool {
     key == expr
         && (depth == 0
             || !properties::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))

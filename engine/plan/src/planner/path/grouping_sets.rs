@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 /// One way to compute all grouping sets.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Passes {
+pub(crate) struct GroupingPasses {
     pub sorted: Vec<Chain>,
     /// The hashed sets, as (set number, keys).
     pub hashed: Vec<(usize, Vec<usize>)>,
@@ -27,9 +27,9 @@ pub(crate) struct Passes {
     pub sort_operators: Vec<Oid>,
 }
 
-impl Passes {
+impl GroupingPasses {
     /// Returns the passes in which every sortable set is sorted.
-    fn all_sorted(query: &Query) -> PgResult<Passes> {
+    fn all_sorted(query: &Query) -> PgResult<GroupingPasses> {
         let sets = query.grouping_sets.as_deref().unwrap_or_default();
         let sort_operators = Vec::from_iter(query.group_by.iter().map(|key| key.sort_operator));
         let (sortable, others): (Vec<usize>, Vec<usize>) =
@@ -37,11 +37,11 @@ impl Passes {
         let as_key = |sort: &SortGroup| query.group_by.iter().position(|key| key.target == sort.target);
         let sorted = chains(sets, sortable, &Vec::from_iter(query.sort.iter().map_while(as_key)))?;
         let hashed = others.into_iter().map(|set| (set, sets[set].clone())).collect();
-        Ok(Passes { sorted, hashed, sort_operators })
+        Ok(GroupingPasses { sorted, hashed, sort_operators })
     }
 
     /// Returns a copy with the chosen chains hashed. Empty sets need neither a hash table nor an order.
-    fn hashing(&self, chosen: impl Iterator<Item = usize>) -> Passes {
+    fn with_hashed_chains(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
         let mut passes = self.clone();
         for at in chosen {
             let chain = &mut passes.sorted[at];
@@ -71,12 +71,12 @@ impl Passes {
 /// Returns the input order that saves the grouping a sort.
 pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
-        Some(_) => numbered(query, Passes::all_sorted(query)?.first_keys()),
+        Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.first_keys()),
         None => query.group_by.clone(),
     })
 }
 
-fn numbered(query: &Query, keys: &[usize]) -> Vec<SortGroup> {
+fn group_keys_at(query: &Query, keys: &[usize]) -> Vec<SortGroup> {
     keys.iter().map(|key| query.group_by[*key]).collect()
 }
 
@@ -90,31 +90,31 @@ impl LevelPlanner<'_, '_> {
         targets: &[TargetEntry],
     ) -> PgResult<Vec<Rc<Path>>> {
         let Some(cheapest) = path::cheapest_total(paths) else { return Ok(paths.to_vec()) };
-        let all_sorted = Passes::all_sorted(&self.query)?;
-        let first_keys = numbered(&self.query, all_sorted.first_keys());
+        let all_sorted = GroupingPasses::all_sorted(&self.query)?;
+        let first_keys = group_keys_at(&self.query, all_sorted.first_keys());
         let order = self.order_of(&first_keys, targets)?.unwrap_or_default();
         let mut groups = Vec::new();
         for set in spec.sets.iter().flatten() {
             let keys = Vec::from_iter(set.iter().map(|key| spec.keys[*key].expr.clone()));
             groups.push(self.estimate_groups(&keys, cheapest.rows)?);
         }
-        let room = self.hash_room(spec, cheapest)
+        let room = self.max_hashed_groups(spec, cheapest)
             - all_sorted.hashed.iter().map(|(set, _)| groups[*set]).sum::<f64>();
         let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
 
         let further = Vec::from_iter(hashable.iter().copied().filter(|(at, _)| *at > 0));
-        let mut mixed = all_sorted.hashing(fitting(further, room).into_iter());
+        let mut mixed = all_sorted.with_hashed_chains(chains_that_fit(further, room).into_iter());
         mixed.hashed.reverse();
         let mut ways = Vec::new();
-        for input in self.in_order(paths, &order, 0.0)? {
+        for input in self.ordered_paths(paths, &order, 0.0)? {
             if mixed.sorted.len() < all_sorted.sorted.len() {
                 ways.push((input.clone(), mixed.clone()));
             }
             ways.push((input, all_sorted.clone()));
         }
         let count = all_sorted.sorted.len();
-        if !path::order_satisfies(&cheapest.order, &order) && fitting(hashable, room).len() == count {
-            ways.push((cheapest.clone(), all_sorted.hashing(0..count)));
+        if !path::order_satisfies(&cheapest.order, &order) && chains_that_fit(hashable, room).len() == count {
+            ways.push((cheapest.clone(), all_sorted.with_hashed_chains(0..count)));
         }
         let mut result = Vec::new();
         for (input, passes) in ways {
@@ -125,14 +125,14 @@ impl LevelPlanner<'_, '_> {
                 spec: spec.clone(),
                 strategy: spec.passes.strategy(),
             };
-            self.add(&mut result, Path { order, ..self.grouped_path(kind, &input, &spec, cost)? });
+            self.add_path(&mut result, Path { order, ..self.grouped_path(kind, &input, &spec, cost)? });
         }
         Ok(result)
     }
 
     /// Returns the number of groups that fit in the memory for hash tables. It is unlimited if sorts are disabled, and
     /// the tables then spill.
-    fn hash_room(&self, spec: &AggregateSpec, input: &Path) -> f64 {
+    fn max_hashed_groups(&self, spec: &AggregateSpec, input: &Path) -> f64 {
         const ENTRY_BYTES: f64 = 56.0;
         let settings = self.builder.ctx.settings;
         let group_bytes =
@@ -144,7 +144,7 @@ impl LevelPlanner<'_, '_> {
     /// The chains that may be hashed, each with its number of groups.
     fn hashable_chains(
         &self,
-        passes: &Passes,
+        passes: &GroupingPasses,
         spec: &AggregateSpec,
         targets: &[TargetEntry],
         groups: &[f64],
@@ -153,7 +153,7 @@ impl LevelPlanner<'_, '_> {
         let sorts = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         let mut found = Vec::new();
         for (at, chain) in passes.sorted.iter().enumerate() {
-            if !sorts && self.hashable(&numbered(&self.query, &chain.keys), targets)? {
+            if !sorts && self.hashable(&group_keys_at(&self.query, &chain.keys), targets)? {
                 found.push((at, chain.sets.iter().map(|(set, _)| groups[*set]).sum::<f64>()));
             }
         }
@@ -205,7 +205,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Selects as many chains as fit in the given number of groups. Each saves one sort, so the smallest are chosen.
-fn fitting(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
+fn chains_that_fit(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
     chains.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {
         room -= groups;

@@ -2,7 +2,7 @@
 //! pattern or the first and last address of a network. The condition remains as a filter.
 
 use super::index_paths::matches_column;
-use crate::facts::IndexFacts;
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::*;
@@ -25,7 +25,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn bounds_of(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         column: usize,
         clause: &Clause,
     ) -> PgResult<Vec<Rc<Clause>>> {

@@ -1,12 +1,12 @@
 //! Builds index scan paths (PostgreSQL's src/backend/optimizer/path/indxpath.c).
 
-use super::drivers::with_pairs;
 use super::order::DISABLE_COST;
+use super::parameterization::with_pairs;
 use crate::equal::same;
-use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts, Rewrite};
 use crate::hints::Methods;
+use crate::metadata::{IndexColumn, IndexForm, IndexInfo, OperatorInfo, Rewrite};
 use crate::planner::conditions::clause::{Clause, operator_of};
-use crate::planner::conditions::equivalence::key::have_one_order;
+use crate::planner::conditions::equivalence::key::are_directly_comparable;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect;
@@ -34,16 +34,16 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let indexes: Vec<Arc<IndexFacts>> = self.bases[&range].indexes.clone();
-        for index in indexes.iter().filter(|index| index.valid && !index.gives_bitmaps_only()) {
+        let indexes: Vec<Arc<IndexInfo>> = self.bases[&range].indexes.clone();
+        for index in indexes.iter().filter(|index| index.valid && !index.is_bitmap_only()) {
             if !self.bases[&range].may_scan(index) || !self.predicate_holds(range, index, clauses)? {
                 continue;
             }
             if let Some(path) = self.nearest_path(range, index, clauses)? {
-                self.add(paths, path);
+                self.add_path(paths, path);
             }
             let own = self.match_clauses(range, index, clauses)?;
-            let unsettled = self.unsettled(range, index, clauses)?;
+            let unsettled = self.remaining_restrictions(range, index, clauses)?;
             let clauses = unsettled.as_deref().unwrap_or(clauses);
             self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
             // The members of an inheritance tree are parameterized together, through their parent.
@@ -51,7 +51,7 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             let joins = self.joining_clauses(range, index)?;
-            self.add_driven_scans(range, index, &own, &joins, clauses, paths)?;
+            self.add_parameterized_scans(range, index, &own, &joins, clauses, paths)?;
         }
         Ok(())
     }
@@ -59,11 +59,11 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn predicate_holds(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         clauses: &[Rc<Clause>],
     ) -> PgResult<bool> {
         let Some(predicate) = &index.predicate else { return Ok(true) };
-        let mut predicate = over_range(predicate, range);
+        let mut predicate = map_to_range(predicate, range);
         self.builder.fold_condition(&mut predicate)?;
         let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
         self.implies(&conditions, &predicate)
@@ -73,11 +73,11 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn match_clauses(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<IndexClause>> {
         let mut found = Vec::new();
-        let may_go_first = self.may_go_first(range);
+        let may_go_first = self.may_precede_security_quals(range);
         for column in 0..index.key_columns {
             for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause)) {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
@@ -108,13 +108,14 @@ impl LevelPlanner<'_, '_> {
     fn match_clause(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         column: usize,
         clause: &Rc<Clause>,
     ) -> PgResult<Option<IndexClauseTest>> {
         let column = &index.columns[column];
         if column.class_type == redoubt_functions::types::BOOL
-            && let Some(value) = TruthTable::of(&clause.expr).as_value_of(&self.indexed_expr(range, column))
+            && let Some(value) = TruthTable::from_condition(&clause.expr)
+                .equivalent_key_value(&self.indexed_expr(range, column))
         {
             let Some(strategy) = self.builder.ctx.catalog.strategy(BOOL_EQUALS, column.family)? else {
                 return Ok(None);
@@ -142,10 +143,10 @@ impl LevelPlanner<'_, '_> {
                     return Ok(None);
                 }
                 let strategy =
-                    self.strategy(index, column, call, oid)?.filter(|found| index.searches_list(*found));
+                    self.strategy(index, column, call, oid)?.filter(|found| index.can_search_array(*found));
                 strategy.map(|strategy| IndexClauseTest::AnyOf { strategy, array: call.args[1].clone() })
             }
-            Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.searches_nulls() => {
+            Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.can_search_nulls() => {
                 Some(if *negated { IndexClauseTest::NotNull } else { IndexClauseTest::IsNull })
             }
             _ => None,
@@ -154,7 +155,7 @@ impl LevelPlanner<'_, '_> {
 
     fn compare_test(
         &self,
-        index: &IndexFacts,
+        index: &IndexInfo,
         column: &IndexColumn,
         call: &Call,
         operator: redoubt_functions::Oid,
@@ -168,22 +169,24 @@ impl LevelPlanner<'_, '_> {
     /// number.
     pub(crate) fn strategy(
         &self,
-        index: &IndexFacts,
+        index: &IndexInfo,
         column: &IndexColumn,
         call: &Call,
         operator: redoubt_functions::Oid,
     ) -> PgResult<Option<u8>> {
-        let is_sorted = matches!(index.form, IndexForm::Ordered | IndexForm::Summarized(_));
-        if operator == 0 || !self.builder.index_serves(column, is_sorted, operator, call.input_collation)? {
+        let is_sorted = matches!(index.form, IndexForm::Btree | IndexForm::Brin(_));
+        if operator == 0
+            || !self.builder.index_supports_collation(column, is_sorted, operator, call.input_collation)?
+        {
             return Ok(None);
         }
         // Only an ordered index needs operands of the key's type. For other indexes, the operator family defines the
         // valid combinations.
-        let fits = |facts: Arc<OperatorFacts>| {
+        let fits = |facts: Arc<OperatorInfo>| {
             [facts.left_type, facts.right_type].into_iter().all(|declared| {
                 fits_key(column, declared)
-                    || self.builder.allows(Rewrite::CrossTypeIndex)
-                        && redoubt_functions::has_neighbours([column.class_type, declared])
+                    || self.builder.is_enabled(Rewrite::CrossTypeIndex)
+                        && redoubt_functions::has_cross_type_bounds([column.class_type, declared])
             })
         };
         if index.is_ordered() && !self.builder.ctx.catalog.operator(operator)?.is_some_and(fits) {
@@ -209,7 +212,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Clauses that join the table with others and that the index can test, those that follow from
     /// equivalence classes included.
-    pub(crate) fn joining_clauses(&mut self, range: usize, index: &IndexFacts) -> PgResult<Vec<IndexClause>> {
+    pub(crate) fn joining_clauses(&mut self, range: usize, index: &IndexInfo) -> PgResult<Vec<IndexClause>> {
         let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
         let mut found = self.match_clauses(range, index, &joins)?;
         for column in 0..index.key_columns {
@@ -220,7 +223,7 @@ impl LevelPlanner<'_, '_> {
                 if known
                     || !clause.relids.contains(range)
                     || clause.relids.len() < 2
-                    || !self.may_go_first(range)(&clause)
+                    || !self.may_precede_security_quals(range)(&clause)
                 {
                     continue;
                 }
@@ -268,10 +271,10 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Adds the parameterized scans of an index, one for each set of outer relations that some clauses need.
-    fn add_driven_scans(
+    fn add_parameterized_scans(
         &mut self,
         range: usize,
-        index: &Arc<IndexFacts>,
+        index: &Arc<IndexInfo>,
         own: &[IndexClause],
         joins: &[IndexClause],
         restrictions: &[Rc<Clause>],
@@ -292,24 +295,24 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn add_index_scans(
         &mut self,
         range: usize,
-        index: &Arc<IndexFacts>,
+        index: &Arc<IndexInfo>,
         conditions: &[IndexClause],
         restrictions: &[Rc<Clause>],
         outer: RelSet,
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        if index.gives_bitmaps_only() {
+        if index.is_bitmap_only() {
             return Ok(());
         }
-        let index_only = self.covers(range, index, restrictions, conditions);
-        if let Some(order) = self.searched_distance(range, index)?.filter(|_| outer.is_empty()) {
-            let wanted = self.wanted_order[..1].to_vec();
+        let index_only = self.is_covering_index(range, index, restrictions, conditions);
+        if let Some(order) = self.gist_distance_order(range, index)?.filter(|_| outer.is_empty()) {
+            let wanted = self.query_order[..1].to_vec();
             let mut path =
                 self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;
             if let PathKind::IndexScan { by_distance, .. } = &mut path.kind {
                 *by_distance = Some(order.into());
             }
-            self.add(paths, path);
+            self.add_path(paths, path);
         }
         // Without skip scans, PostgreSQL does not use the order of a B-tree that has an array condition on a later
         // column. An unordered index leaves array conditions to a bitmap scan or to the filter.
@@ -341,7 +344,7 @@ impl LevelPlanner<'_, '_> {
                 (backward, index_only),
                 useful,
             )?;
-            self.add(paths, path);
+            self.add_path(paths, path);
         }
         Ok(())
     }
@@ -350,7 +353,7 @@ impl LevelPlanner<'_, '_> {
     fn index_scan(
         &self,
         range: usize,
-        index: &Arc<IndexFacts>,
+        index: &Arc<IndexInfo>,
         conditions: &[IndexClause],
         restrictions: &[Rc<Clause>],
         outer: &RelSet,
@@ -364,7 +367,7 @@ impl LevelPlanner<'_, '_> {
         let mut filter: Vec<Rc<Clause>> =
             restrictions.iter().filter(|clause| !tested(clause)).cloned().collect();
         let mut rows = base.rows;
-        let mut loops = self.driven_loops(conditions.iter().map(|condition| &condition.clause));
+        let mut loops = self.enclosing_loop_count(conditions.iter().map(|condition| &condition.clause));
         if !outer.is_empty() {
             let allowed = outer.union(&RelSet::single(range));
             let movable = base.join_clauses.iter().filter(|clause| {
@@ -383,11 +386,11 @@ impl LevelPlanner<'_, '_> {
                 .cloned()
                 .collect();
             rows = clamp_rows(base.rows * self.clauses_selectivity(&joins)?);
-            loops = self.loops_under(outer);
+            loops = self.loop_count(outer);
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
-        let unread = self.unread(range, index, restrictions, conditions);
+        let unread = self.unneeded_columns(range, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
         let kind = PathKind::IndexScan {
             fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
@@ -407,7 +410,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path {
             kind,
             relids: RelSet::single(range),
-            outer: outer.union(&base.lateral),
+            required_outer: outer.union(&base.lateral),
             rows,
             startup: cost.startup,
             total: cost.total,
@@ -417,28 +420,29 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns how often a scan parameterized by these relations is expected to run.
-    pub(crate) fn loops_under(&self, outer: &RelSet) -> f64 {
+    pub(crate) fn loop_count(&self, outer: &RelSet) -> f64 {
         let rows = outer.iter().filter_map(|range| self.bases.get(&range)).map(|other| other.rows);
         rows.reduce(f64::min).map_or(1.0, |rows| rows.max(1.0))
     }
 
     /// Whether an index-only scan is possible: the index contains every referenced column of the table.
-    pub(crate) fn covers(
+    pub(crate) fn is_covering_index(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         restrictions: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> bool {
         if !self.bases[&range]
             .allows(Methods::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
-            || !(0..index.columns.len()).any(|at| index.returns(at))
+            || !(0..index.columns.len()).any(|at| index.can_return(at))
         {
             return false;
         }
-        let unread = self.unread(range, index, restrictions, conditions);
-        let is_held =
-            |attno| (0..index.columns.len()).any(|at| index.columns[at].attno == attno && index.returns(at));
+        let unread = self.unneeded_columns(range, index, restrictions, conditions);
+        let is_held = |attno| {
+            (0..index.columns.len()).any(|at| index.columns[at].attno == attno && index.can_return(at))
+        };
         self.builder
             .used_columns(range)
             .iter()
@@ -448,7 +452,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the expression or table column that an index column stores.
     fn indexed_expr(&self, range: usize, column: &IndexColumn) -> Expr {
         match &column.expr {
-            Some(expr) => over_range(expr, range),
+            Some(expr) => map_to_range(expr, range),
             None => {
                 let ty = self.builder.ranges[range].columns[column.attno as usize - 1];
                 crate::builder::column_var(range, column.attno, ty)
@@ -460,7 +464,7 @@ impl LevelPlanner<'_, '_> {
     fn index_order(
         &mut self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &[IndexClause],
         backward: bool,
     ) -> PgResult<Vec<PathKey>> {
@@ -504,8 +508,8 @@ impl LevelPlanner<'_, '_> {
 
     /// The part of an order that the query can use: for its own order, or for merging.
     fn useful_order(&self, order: &[PathKey]) -> Vec<PathKey> {
-        let wanted = order.iter().zip(&self.wanted_order).take_while(|(have, want)| have == want).count();
-        let helps = wanted == self.wanted_order.len() || self.builder.ctx.settings.enable_incremental_sort;
+        let wanted = order.iter().zip(&self.query_order).take_while(|(have, want)| have == want).count();
+        let helps = wanted == self.query_order.len() || self.builder.ctx.settings.enable_incremental_sort;
         let merging = order
             .iter()
             .take_while(|key| {
@@ -519,14 +523,14 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Converts an operator family's strategy number to the numbering that scans of this index use.
-fn scan_strategy(index: &IndexFacts, strategy: i16) -> Option<u8> {
+fn scan_strategy(index: &IndexInfo, strategy: i16) -> Option<u8> {
     match &index.form {
-        IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
-        IndexForm::Nearest { .. } => None,
+        IndexForm::Btree | IndexForm::Brin(_) => u8::try_from(strategy).ok(),
+        IndexForm::Vector { .. } => None,
         // A hash family has one operator.
-        IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
+        IndexForm::Hash(_) | IndexForm::Bloom(_) => Some(EQUAL),
         // Each family has its own strategy numbers.
-        IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
+        IndexForm::Gist(_) | IndexForm::Gin(_) => u8::try_from(strategy).ok(),
     }
 }
 
@@ -535,7 +539,7 @@ pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     let expr = strip_relabel(expr);
     match &column.expr {
         None => matches!(expr, Expr::Var(var) if var.rt == range && var.attno == column.attno),
-        Some(indexed) => same(strip_relabel(&over_range(indexed, range)), expr),
+        Some(indexed) => same(strip_relabel(&map_to_range(indexed, range)), expr),
     }
 }
 
@@ -545,13 +549,13 @@ fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
     let types = [column.class_type, declared];
     // A user-defined base type joins a family by using the functions of a built-in type.
-    have_one_order(types)
+    are_directly_comparable(types)
         || matches!(types, [TEXT, NAME] | [NAME, TEXT])
         || redoubt_functions::builtin_type(declared).is_none()
 }
 
 /// Rewrites an index expression, which refers to range-table entry 0, to refer to `range`.
-pub(crate) fn over_range(expr: &Expr, range: usize) -> Expr {
+pub(crate) fn map_to_range(expr: &Expr, range: usize) -> Expr {
     let mut expr = expr.clone();
     inspect::replace_vars(&mut expr, &mut |var| (var.rt == 0).then(|| Expr::Var(Var { rt: range, ..*var })));
     expr

@@ -5,9 +5,9 @@
 //! its own range-table entry, for EXPLAIN and for its indexes. Its columns share the parent's slots.
 
 use crate::builder::ChildColumns;
-use crate::facts::{Rewrite, TreeTable, column_type};
+use crate::metadata::{MemberTable, Rewrite, column_type};
 use crate::planner::conditions::clause::Clause;
-use crate::planner::conditions::equivalence::Member;
+use crate::planner::conditions::equivalence::EquivalenceMember;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
@@ -39,7 +39,7 @@ impl LevelPlanner<'_, '_> {
         };
         let members: Option<Vec<_>> =
             tables.as_ref().map(|tables| tables.iter().map(|table| table.relid).collect());
-        self.builder.ctx.catalog.open_ahead(members.as_deref().unwrap_or(&[relid]))?;
+        self.builder.ctx.catalog.prefetch_relations(members.as_deref().unwrap_or(&[relid]))?;
         match tables {
             Some(tables) => {
                 let members = tables.into_iter().map(|table| self.add_member(range, local, table));
@@ -52,7 +52,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Registers one member table as a base relation that takes no part in the join search.
-    fn add_member(&mut self, parent: usize, local: usize, table: TreeTable) -> PgResult<usize> {
+    fn add_member(&mut self, parent: usize, local: usize, table: MemberTable) -> PgResult<usize> {
         let range = self.builder.ranges.len();
         let item = &self.builder.ranges[parent];
         let RangeKind::Relation { desc, .. } = &item.kind else {
@@ -85,7 +85,7 @@ impl LevelPlanner<'_, '_> {
         let used = used.into_iter().filter_map(|attno| columns.child_attno(attno)).collect();
         self.builder.ranges.push(entry);
         self.builder.local_index.push(local);
-        self.builder.used.insert(range, used);
+        self.builder.referenced_columns.insert(range, used);
         self.builder.inherited.insert(range, columns);
         self.locals.insert(range);
         let size = self.builder.ctx.catalog.relation_size(table.relid)?;
@@ -119,7 +119,8 @@ impl LevelPlanner<'_, '_> {
         if rows > 0.0 {
             base.width = (widths / rows).round() as i32;
         }
-        let paths = if live.is_empty() { vec![self.no_rows(range)] } else { self.tree_paths(range, &live)? };
+        let paths =
+            if live.is_empty() { vec![self.empty_path(range)] } else { self.tree_paths(range, &live)? };
         self.bases.get_mut(&range).expect("registered").paths = paths;
         self.divide_table(range, &live)
     }
@@ -128,19 +129,19 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
         let mut paths = Vec::new();
         self.append_cheapest(range, live, &mut paths)?;
-        if self.builder.allows(Rewrite::OrderedAppend) {
+        if self.builder.is_enabled(Rewrite::OrderedAppend) {
             self.append_ordered(range, live, &mut paths)?;
         }
-        self.append_driven(range, live, &mut paths)?;
+        self.append_parameterized(range, live, &mut paths)?;
         Ok(paths)
     }
 
     /// Returns a path that produces no rows.
-    pub(crate) fn no_rows(&self, range: usize) -> Rc<Path> {
+    pub(crate) fn empty_path(&self, range: usize) -> Rc<Path> {
         Rc::new(Path {
             kind: PathKind::Result { conditions: vec![crate::planner::prep::fold::bool_const(false)] },
             relids: RelSet::single(range),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows: 0.0,
             startup: 0.0,
             total: 0.0,
@@ -154,12 +155,13 @@ impl LevelPlanner<'_, '_> {
     fn add_member_classes(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         for class in 0..self.classes.len() {
             // A tree is planned again for each `min` and `max`.
-            let is_added =
-                |known: &Member| members.first().is_some_and(|first| known.relids.contains(*first));
+            let is_added = |known: &EquivalenceMember| {
+                members.first().is_some_and(|first| known.relids.contains(*first))
+            };
             if self.classes[class].volatile || self.classes[class].members.iter().any(is_added) {
                 continue;
             }
-            let own: Vec<Member> = self.classes[class]
+            let own: Vec<EquivalenceMember> = self.classes[class]
                 .members
                 .iter()
                 .filter(|member| member.relids.singleton() == Some(range))
@@ -167,9 +169,9 @@ impl LevelPlanner<'_, '_> {
                 .collect();
             for &member in members {
                 for known in &own {
-                    let expr = self.builder.over_member(&known.expr, range, member);
+                    let expr = self.builder.map_to_member(&known.expr, range, member);
                     let relids = RelSet::single(member);
-                    self.classes[class].members.push(Member { expr, relids, ..known.clone() });
+                    self.classes[class].members.push(EquivalenceMember { expr, relids, ..known.clone() });
                 }
             }
         }
@@ -185,7 +187,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Rc<Clause>>> {
         let mut own = Vec::with_capacity(clauses.len());
         for clause in clauses {
-            let expr = self.builder.over_member(&clause.expr, range, member);
+            let expr = self.builder.map_to_member(&clause.expr, range, member);
             let mut copy = self.make_clause(
                 expr,
                 clause.pushed_down,
@@ -206,11 +208,14 @@ impl LevelPlanner<'_, '_> {
             let best = path::cheapest_total(&self.bases[member].paths);
             children.push(best.cloned().ok_or_else(no_path)?);
         }
-        self.add(paths, self.appended(range, children, RelSet::new(), Vec::new(), Vec::new()));
-        if self.fraction > 0.0 {
+        self.add_path(paths, self.append_path(range, children, RelSet::new(), Vec::new(), Vec::new()));
+        if self.tuple_fraction > 0.0 {
             let quick = live.iter().map(|member| path::cheapest_startup(&self.bases[member].paths).cloned());
             if let Some(children) = quick.collect::<Option<Vec<_>>>() {
-                self.add(paths, self.appended(range, children, RelSet::new(), Vec::new(), Vec::new()));
+                self.add_path(
+                    paths,
+                    self.append_path(range, children, RelSet::new(), Vec::new(), Vec::new()),
+                );
             }
         }
         Ok(())
@@ -221,7 +226,7 @@ impl LevelPlanner<'_, '_> {
     fn append_ordered(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
         let mut orders: Vec<Vec<PathKey>> = Vec::new();
         for path in live.iter().flat_map(|member| &self.bases[member].paths) {
-            if !path.order.is_empty() && path.outer.is_empty() && !orders.contains(&path.order) {
+            if !path.order.is_empty() && path.required_outer.is_empty() && !orders.contains(&path.order) {
                 orders.push(path.order.clone());
             }
         }
@@ -232,7 +237,7 @@ impl LevelPlanner<'_, '_> {
                     let known = &self.bases[member].paths;
                     let fitting: Vec<Rc<Path>> = known
                         .iter()
-                        .filter(|path| path.outer.is_empty() && order_satisfies(&path.order, &order))
+                        .filter(|path| path.required_outer.is_empty() && order_satisfies(&path.order, &order))
                         .cloned()
                         .collect();
                     let cheapest = if by_startup { path::cheapest_startup } else { path::cheapest_total };
@@ -240,16 +245,16 @@ impl LevelPlanner<'_, '_> {
                         Some(path) => path.clone(),
                         None => {
                             let best = path::cheapest_total(known).cloned().ok_or_else(no_path)?;
-                            self.sorted(&best, &order, 0.0)?
+                            self.sort_path(&best, &order, 0.0)?
                         }
                     };
                     children.push(child);
                 }
                 let path = match self.are_disjoint_by(range, live, &order[0])? {
-                    true => self.appended_in_order(range, children, order.clone())?,
-                    false => self.merged(range, children, order.clone())?,
+                    true => self.ordered_append_path(range, children, order.clone())?,
+                    false => self.merge_append_path(range, children, order.clone())?,
                 };
-                self.add(paths, path);
+                self.add_path(paths, path);
             }
         }
         Ok(())
@@ -262,32 +267,33 @@ impl LevelPlanner<'_, '_> {
         else {
             return Ok(false);
         };
-        let facts = self.builder.ctx.catalog.partition_facts(*relid)?;
+        let facts = self.builder.ctx.catalog.partition_info(*relid)?;
         let ([column], crate::partition::PartitionStrategy::Range) =
             (&facts.key.columns[..], facts.key.strategy)
         else {
             return Ok(false);
         };
         let mut expr = column.expr.clone();
-        over_columns(&mut expr, &facts.desc, desc);
+        map_columns_by_name(&mut expr, &facts.desc, desc);
         let (expr, class) =
-            (super::index_paths::over_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
-        let is_key =
-            |member: &Member| member.expr == *crate::planner::conditions::equivalence::strip_relabel(&expr);
+            (super::index_paths::map_to_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
+        let is_key = |member: &EquivalenceMember| {
+            member.expr == *crate::planner::conditions::equivalence::strip_relabel(&expr)
+        };
         // The default partition and subpartitions have no position of their own among the bounds.
         let mut bounded =
-            facts.table.in_order().iter().filter(|at| Some(**at) != facts.table.default_partition());
+            facts.lookup.in_order().iter().filter(|at| Some(**at) != facts.lookup.default_partition());
         let is_next = |member: &usize| {
             bounded.any(|at| matches!(self.bases[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
         };
         Ok((key.family, class.collation) == (column.family, column.collation)
             && class.members.iter().any(is_key)
-            && column.tells_partition(self.builder.ctx.env)?
+            && column.determines_partition(self.builder.ctx.env)?
             && live.iter().all(is_next))
     }
 
     /// Builds a path that appends the sorted paths of disjoint range partitions in order.
-    fn appended_in_order(
+    fn ordered_append_path(
         &self,
         range: usize,
         mut children: Vec<Rc<Path>>,
@@ -300,29 +306,34 @@ impl LevelPlanner<'_, '_> {
         let startup = children.iter().map(|child| child.startup).sum();
         let keys = self.sort_items(&order, &RelSet::single(range))?;
         let kind = PathKind::MergeAppend { children: children.clone(), item: range, keys, is_disjoint: true };
-        Ok(Path { kind, startup, ..self.appended(range, children, RelSet::new(), order, Vec::new()) })
+        Ok(Path { kind, startup, ..self.append_path(range, children, RelSet::new(), order, Vec::new()) })
     }
 
     /// Adds parameterized Append paths, where an index of some member table can use the parameters.
-    fn append_driven(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
-        for outer in super::drivers::with_pairs(&self.drivers(range)) {
-            let tested = self.clauses_under(range, &outer)?;
+    fn append_parameterized(
+        &mut self,
+        range: usize,
+        live: &[usize],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        for outer in super::parameterization::with_pairs(&self.outer_sets(range)) {
+            let tested = self.parameterized_clauses(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
             for &member in live {
                 let joins = self.clauses_of_member(&tested, range, member)?;
-                let (child, by_index) = self.driven_scan(member, &joins, &outer)?;
+                let (child, by_index) = self.parameterized_scan(member, &joins, &outer)?;
                 children.push(child);
                 indexed |= by_index;
             }
             if indexed {
-                let scans = self.builder.scans_under(range, &tested, live.len())? as f64;
+                let scans = self.builder.scans_per_outer_row(range, &tested, live.len())? as f64;
                 let most =
                     |of: fn(&Path) -> f64| scans * children.iter().map(|child| of(child)).fold(0.0, f64::max);
                 let (rows, total) = (most(|child| child.rows), most(|child| child.total));
-                let all = self.appended(range, children, outer, Vec::new(), tested);
+                let all = self.append_path(range, children, outer, Vec::new(), tested);
                 let is_pruned = scans < live.len() as f64 && total < all.total;
-                self.add(
+                self.add_path(
                     paths,
                     if is_pruned { Path { rows: rows.min(all.rows), total, ..all } } else { all },
                 );
@@ -332,11 +343,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a member table has a parameterized index scan without a cost penalty.
-    pub(crate) fn has_enabled_driven_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
-        for outer in super::drivers::with_pairs(&self.drivers(range)) {
-            let tested = self.clauses_under(range, &outer)?;
+    pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
+        for outer in super::parameterization::with_pairs(&self.outer_sets(range)) {
+            let tested = self.parameterized_clauses(range, &outer)?;
             let joins = self.clauses_of_member(&tested, range, member)?;
-            let (scan, by_index) = self.driven_scan(member, &joins, &outer)?;
+            let (scan, by_index) = self.parameterized_scan(member, &joins, &outer)?;
             if by_index && scan.startup < super::order::DISABLE_COST {
                 return Ok(true);
             }
@@ -346,7 +357,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the cheapest scan of a member table that also tests these join conditions, and whether it uses an index
     /// for them.
-    fn driven_scan(
+    fn parameterized_scan(
         &mut self,
         member: usize,
         joins: &[Rc<Clause>],
@@ -372,11 +383,11 @@ impl LevelPlanner<'_, '_> {
                 self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;
             }
         }
-        paths.extend(self.driven_bitmap(member, joins, outer)?.map(Rc::new));
-        self.bases[&member].note_hinted_scans(&paths);
+        paths.extend(self.parameterized_bitmap(member, joins, outer)?.map(Rc::new));
+        self.bases[&member].mark_hint_if_followed(&paths);
         let indexed = paths.iter().min_by(|a, b| a.total.total_cmp(&b.total)).cloned();
         let mut whole = self.seq_scan(member, &clauses)?;
-        whole.outer = outer.clone();
+        whole.required_outer = outer.clone();
         whole.rows = clamp_rows(self.bases[&member].rows * self.clauses_selectivity(joins)?);
         Ok(match indexed {
             Some(path) if path.total <= whole.total => (path, true),
@@ -385,7 +396,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Builds an Append path (`cost_append`).
-    pub(crate) fn appended(
+    pub(crate) fn append_path(
         &self,
         range: usize,
         children: Vec<Rc<Path>>,
@@ -400,7 +411,7 @@ impl LevelPlanner<'_, '_> {
         let own = if single { 0.0 } else { 0.5 * self.builder.ctx.settings.cpu_tuple_cost * rows };
         Path {
             relids: RelSet::single(range),
-            outer: outer.union(&self.bases[&range].lateral),
+            required_outer: outer.union(&self.bases[&range].lateral),
             rows,
             startup: children[0].startup,
             total: run + own,
@@ -411,14 +422,14 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Builds a Merge Append path (`cost_merge_append`).
-    pub(crate) fn merged(
+    pub(crate) fn merge_append_path(
         &self,
         range: usize,
         children: Vec<Rc<Path>>,
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         if children.len() == 1 {
-            return Ok(self.appended(range, children, RelSet::new(), order, Vec::new()));
+            return Ok(self.append_path(range, children, RelSet::new(), order, Vec::new()));
         }
         let settings = self.builder.ctx.settings;
         let comparison = 2.0 * settings.cpu_operator_cost;
@@ -430,7 +441,7 @@ impl LevelPlanner<'_, '_> {
         let keys = self.sort_items(&order, &RelSet::single(range))?;
         Ok(Path {
             relids: RelSet::single(range),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows,
             startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),
             total: startup + run + children.iter().map(|child| child.total).sum::<f64>(),
@@ -443,7 +454,7 @@ impl LevelPlanner<'_, '_> {
 
 impl crate::builder::Builder<'_> {
     /// Rewrites an expression over an inheritance parent to refer to one of its member tables.
-    pub(crate) fn over_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
+    pub(crate) fn map_to_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
         let mut expr = expr.clone();
         let columns = &self.inherited[&member];
         inspect::replace_vars(&mut expr, &mut |var| {
@@ -462,7 +473,7 @@ fn no_path() -> PgError {
 }
 
 /// Rewrites an expression over one table (range-table entry 0) for another table, matching columns by name.
-pub(crate) fn over_columns(expr: &mut Expr, from: &TupleDesc, to: &TupleDesc) {
+pub(crate) fn map_columns_by_name(expr: &mut Expr, from: &TupleDesc, to: &TupleDesc) {
     inspect::replace_vars(expr, &mut |var| {
         let name = &from.attrs.get(var.attno.checked_sub(1)? as usize)?.name;
         let attno = to.position(name)? as i16 + 1;

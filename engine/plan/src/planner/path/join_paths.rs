@@ -9,7 +9,7 @@ mod nested_loop;
 
 use self::candidates::Candidates;
 use super::hinted::joins::JoinMethods;
-use super::joining::LegalJoin;
+use super::join_search::LegalJoin;
 use super::order::DISABLE_COST;
 use crate::join::JoinType;
 use crate::planner::conditions::clause::Clause;
@@ -24,7 +24,7 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// One ordered pair of inputs to be joined.
-struct Pair<'s> {
+struct JoinPair<'s> {
     join: JoinType,
     outer: &'s RelSet,
     inner: &'s RelSet,
@@ -32,7 +32,7 @@ struct Pair<'s> {
     outer_paths: Vec<Rc<Path>>,
     inner_paths: Vec<Rc<Path>>,
     /// The relations outside the join that the two inputs refer to laterally.
-    outside: RelSet,
+    outside_lateral: RelSet,
     /// For a full join, the relations that its inputs refer to laterally. It cannot use a nested loop, so its hash or
     /// merge join is repeated for each of their rows.
     lateral: RelSet,
@@ -163,7 +163,7 @@ impl LevelPlanner<'_, '_> {
         let disabled = if settings.enable_hashagg { 0.0 } else { DISABLE_COST };
         Ok(Some(Rc::new(Path {
             relids: sub.relids.clone(),
-            outer: sub.outer.clone(),
+            required_outer: sub.required_outer.clone(),
             rows: groups,
             startup: cost.startup + disabled,
             total: cost.total + disabled,
@@ -225,16 +225,16 @@ impl LevelPlanner<'_, '_> {
         } else {
             None
         };
-        let outside = self.lateral_of(&joined);
-        let pair = Pair {
+        let outside_lateral = self.lateral_of(&joined);
+        let pair = JoinPair {
             join,
             outer,
             inner,
             joined: &joined,
             outer_paths,
             inner_paths,
-            lateral: if join == JoinType::Full { outside.clone() } else { RelSet::new() },
-            outside,
+            lateral: if join == JoinType::Full { outside_lateral.clone() } else { RelSet::new() },
+            outside_lateral,
             clauses: own,
             filter,
             rows,
@@ -245,7 +245,7 @@ impl LevelPlanner<'_, '_> {
         };
         let paths =
             std::mem::take(&mut self.join_rels.get_mut(&joined).expect("made before its paths").paths);
-        let mut found = Candidates { paths, startup_counts: self.fraction > 0.0 };
+        let mut found = Candidates { paths, startup_counts: self.tuple_fraction > 0.0 };
         self.merge_with_sorts(&pair, &mut found)?;
         self.nested_loops(&pair, &mut found)?;
         self.hash_joins(&pair, &mut found)?;
@@ -287,7 +287,7 @@ impl LevelPlanner<'_, '_> {
 
     fn join_path(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         clauses: Vec<Rc<Clause>>,
@@ -307,7 +307,7 @@ impl LevelPlanner<'_, '_> {
         base.is_some_and(|base| matches!(base.kind, BaseKind::Table { .. } | BaseKind::Tree { .. }))
     }
 
-    fn hash_joins(&self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
+    fn hash_joins(&self, pair: &JoinPair<'_>, found: &mut Candidates) -> PgResult<()> {
         let keys: Vec<Rc<Clause>> =
             pair.clauses.iter().filter(|clause| is_hash_key(pair, clause)).cloned().collect();
         if keys.is_empty() {
@@ -316,7 +316,7 @@ impl LevelPlanner<'_, '_> {
         let Some(inner) = path::cheapest_under(&pair.inner_paths, &pair.lateral) else { return Ok(()) };
         let mut outers: Vec<&Rc<Path>> = Vec::new();
         outers.extend(path::cheapest_under(&pair.outer_paths, &pair.lateral));
-        if self.fraction > 0.0 {
+        if self.tuple_fraction > 0.0 {
             outers.extend(path::cheapest_startup(&pair.outer_paths));
         }
         outers.dedup_by(|a, b| Rc::ptr_eq(a, b));
@@ -328,14 +328,14 @@ impl LevelPlanner<'_, '_> {
 
     fn hash_join(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         keys: &[Rc<Clause>],
         found: &mut Candidates,
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
-        let needed = outer.outer.union(&inner.outer);
+        let needed = outer.required_outer.union(&inner.required_outer);
         let least = PathSummary {
             startup: outer.startup + inner.total,
             total: outer.total + inner.total,
@@ -346,9 +346,9 @@ impl LevelPlanner<'_, '_> {
         if found.rules_out(&least) {
             return Ok(());
         }
-        let rest = without(&pair.clauses, keys);
+        let rest = clauses_except(&pair.clauses, keys);
         let quals = self.clauses_cost(rest.iter().chain(&pair.filter))?;
-        let charged = if settings.filters_probes { &keys[..1] } else { keys };
+        let charged = if settings.has_runtime_join_filters { &keys[..1] } else { keys };
         let key_cost = self.clauses_cost(charged)?.total;
         let hash = HashCosting {
             keys: charged.len() as f64,
@@ -357,10 +357,11 @@ impl LevelPlanner<'_, '_> {
             key_matches: self.key_matches(outer, inner, keys)?,
             anti: pair.join == JoinType::Anti,
         };
-        let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
+        let costing = JoinCosting { settings, quals, single_match: pair.factors, indexed: false };
         let mut cost = if settings.hashes_smaller_side && pair.join.hashes_outer(outer.rows, inner.rows) {
             let hash = HashCosting { key_cost: 0.0, key_matches: outer.rows, ..hash };
-            let turned = join_cost::hash_join(&JoinCosting { single: None, ..costing }, &hash, inner, outer);
+            let turned =
+                join_cost::hash_join(&JoinCosting { single_match: None, ..costing }, &hash, inner, outer);
             Cost { startup: turned.total, ..turned }
         } else {
             join_cost::hash_join(&costing, &hash, outer, inner)
@@ -369,19 +370,19 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+        found.consider(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
             PathKind::Hash { join: self.join_path(pair, outer, inner, rest), keys: keys.to_vec() }
         });
         Ok(())
     }
 
     /// Returns the highest known number of distinct values among the inner keys.
-    fn inner_distinct(&self, pair: &Pair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
+    fn inner_distinct(&self, pair: &JoinPair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
         let mut best: Option<f64> = None;
         for clause in keys {
             let Some((left, right)) = clause.sides() else { continue };
-            let inner = if clause.joins(pair.outer, pair.inner) == Some(true) { right } else { left };
-            let known = self.column_facts(inner)?.is_some_and(|facts| {
+            let inner = if clause.left_is_outer(pair.outer, pair.inner) == Some(true) { right } else { left };
+            let known = self.column_stat_data(inner)?.is_some_and(|facts| {
                 facts.unique || facts.is_bool || facts.stats.is_some() || facts.tuples < 200.0
             });
             if known {
@@ -406,12 +407,12 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-fn without(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {
+fn clauses_except(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {
     clauses.iter().filter(|clause| !keys.iter().any(|key| Rc::ptr_eq(key, clause))).cloned().collect()
 }
 
 /// Returns the join clauses that a parameterized path tests itself.
-fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
+fn enforced_clauses(path: &Path) -> Vec<Rc<Clause>> {
     match &path.kind {
         PathKind::IndexScan { conditions, filter, .. } => conditions
             .iter()
@@ -428,14 +429,14 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
         | PathKind::Function { clauses, .. }
         | PathKind::Values { clauses, .. }
         | PathKind::Cte { clauses, .. } => clauses.clone(),
-        PathKind::Remote(remote) => [&remote.sent[..], &remote.filter[..]].concat(),
+        PathKind::Remote(remote) => [&remote.pushed_clauses[..], &remote.filter[..]].concat(),
         PathKind::Append { tested, .. } | PathKind::TidScan { conditions: tested, .. } => tested.clone(),
-        PathKind::Material(sub) | PathKind::Memoize { sub, .. } => tested_inside(sub),
+        PathKind::Material(sub) | PathKind::Memoize { sub, .. } => enforced_clauses(sub),
         _ => Vec::new(),
     }
 }
 
-fn is_hash_key(pair: &Pair<'_>, clause: &Clause) -> bool {
-    clause.joins(pair.outer, pair.inner).is_some()
+fn is_hash_key(pair: &JoinPair<'_>, clause: &Clause) -> bool {
+    clause.left_is_outer(pair.outer, pair.inner).is_some()
         && clause.equality.as_ref().is_some_and(|equality| equality.hashable)
 }

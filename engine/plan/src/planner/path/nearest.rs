@@ -2,12 +2,12 @@
 
 use super::index_paths::matches_column;
 use super::order::DISABLE_COST;
-use crate::facts::{IndexFacts, IndexForm};
 use crate::hints::Methods;
+use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::estimate::index_cost::IndexCost;
 use crate::planner::level::LevelPlanner;
-use crate::planner::path::{ByDistance, Path, PathKind};
+use crate::planner::path::{DistanceOrder, Path, PathKind};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_error::PgResult;
@@ -17,11 +17,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The default of `hnsw.ef_search`.
-const USUAL_CANDIDATES: f64 = 40.0;
+const DEFAULT_EF_SEARCH: f64 = 40.0;
 
 /// For a distance function that GiST indexes support, returns the argument positions that may be the indexed column,
 /// and the strategy number.
-fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
+fn gist_distance_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
     let sides = match function {
         "point_distance" => 0..2,
         "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist" | "int4_dist"
@@ -43,14 +43,14 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn nearest_path(
         &self,
         range: usize,
-        index: &Arc<IndexFacts>,
+        index: &Arc<IndexInfo>,
         filter: &[Rc<Clause>],
     ) -> PgResult<Option<Path>> {
-        let IndexForm::Nearest { method, operator, .. } = index.form else { return Ok(None) };
-        let Some(order) = self.wanted_distance(range, index, operator) else { return Ok(None) };
+        let IndexForm::Vector { method, operator, .. } = index.form else { return Ok(None) };
+        let Some(order) = self.vector_distance_order(range, index, operator) else { return Ok(None) };
         let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
         let compared = match method {
-            NearestMethod::Hnsw { m, .. } => USUAL_CANDIDATES * m as f64,
+            NearestMethod::Hnsw { m, .. } => DEFAULT_EF_SEARCH * m as f64,
             NearestMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
         };
         let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
@@ -72,24 +72,24 @@ impl LevelPlanner<'_, '_> {
                 unread: Vec::new(),
             },
             relids: RelSet::single(range),
-            outer: base.lateral.clone(),
+            required_outer: base.lateral.clone(),
             rows: base.rows,
             startup: cost.startup,
             total: cost.total,
             width: base.width,
-            order: self.wanted_order.clone(),
+            order: self.query_order.clone(),
         }))
     }
 
     /// Returns the distance that the query orders by, if the vector index may be used. The index may miss rows, so it
     /// serves only queries with a LIMIT in which no row's value depends on other rows.
-    fn wanted_distance(&self, range: usize, index: &IndexFacts, operator: Oid) -> Option<ByDistance> {
-        let (query, [key]) = (&self.query, &self.wanted_order[..]) else { return None };
+    fn vector_distance_order(&self, range: usize, index: &IndexInfo, operator: Oid) -> Option<DistanceOrder> {
+        let (query, [key]) = (&self.query, &self.query_order[..]) else { return None };
         let combines_rows = query.has_aggs
             || !query.group_by.is_empty()
             || !query.windows.is_empty()
             || query.distinct.is_some()
-            || self.special.iter().any(|join| join.min_right.contains(range));
+            || self.special_joins.iter().any(|join| join.min_right.contains(range));
         if query.limit_count.is_none() || combines_rows || key.descending || key.nulls_first {
             return None;
         }
@@ -97,7 +97,7 @@ impl LevelPlanner<'_, '_> {
             let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
             let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
             let from = &call.args[1 - column];
-            (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| ByDistance {
+            (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| DistanceOrder {
                 distance: member.expr.clone(),
                 from: from.clone(),
                 column: 0,
@@ -107,16 +107,20 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the first key of the query order, if it is a distance that a GiST index supports.
-    pub(crate) fn searched_distance(&self, range: usize, index: &IndexFacts) -> PgResult<Option<ByDistance>> {
-        let (IndexForm::Searched(classes), [key, ..]) = (&index.form, &self.wanted_order[..]) else {
+    pub(crate) fn gist_distance_order(
+        &self,
+        range: usize,
+        index: &IndexInfo,
+    ) -> PgResult<Option<DistanceOrder>> {
+        let (IndexForm::Gist(classes), [key, ..]) = (&index.form, &self.query_order[..]) else {
             return Ok(None);
         };
         for member in self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first) {
             let Some((call, _)) = operator_of(&member.expr) else { continue };
             let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { continue };
-            let function = proc.code_name();
+            let function = proc.native_name();
             let own = || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(function)?)));
-            let Some((sides, strategy)) = searched_operands(function).or_else(own) else { continue };
+            let Some((sides, strategy)) = gist_distance_operands(function).or_else(own) else { continue };
             for side in sides {
                 let column = index.columns.iter().zip(classes.iter()).position(|(column, class)| {
                     (class.has_distance() || class.distance_strategy(function).is_some())
@@ -127,7 +131,7 @@ impl LevelPlanner<'_, '_> {
                     && self.local_relids(from).is_empty()
                     && !properties::is_volatile(from)
                 {
-                    return Ok(Some(ByDistance {
+                    return Ok(Some(DistanceOrder {
                         distance: member.expr.clone(),
                         from: from.clone(),
                         column,

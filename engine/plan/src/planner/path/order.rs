@@ -1,7 +1,7 @@
 //! Sort orders: converts ORDER BY and grouping lists to canonical path keys, and sorts paths by them.
 
 use crate::join::JoinType;
-use crate::planner::conditions::equivalence::Member;
+use crate::planner::conditions::equivalence::EquivalenceMember;
 use crate::planner::estimate::cost;
 use crate::planner::level::{LevelPlanner, SpecialJoin};
 use crate::planner::path::{self, Path, PathKey, PathKind, SortItem, order_satisfies};
@@ -74,7 +74,7 @@ impl LevelPlanner<'_, '_> {
                     .find(|member| {
                         member.relids.is_subset_of(relids) && self.is_computed_column(&member.expr)
                     })
-                    .or_else(|| class.members.iter().find(|member| self.is_shown(member, relids)))
+                    .or_else(|| class.members.iter().find(|member| self.is_member_available(member, relids)))
                     .or_else(|| class.member_within(relids))
                     .ok_or_else(|| PgError::internal("could not find pathkey item to sort"))?;
                 let strategy = if key.descending { 5 } else { 1 };
@@ -85,7 +85,7 @@ impl LevelPlanner<'_, '_> {
                     expr: self
                         .builder
                         .key_operand(member.expr.clone(), member.type_oid)?
-                        .under(class.collation),
+                        .with_collation(class.collation),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
                     operator,
@@ -96,13 +96,13 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a member can be computed from the output of a join of these relations. A semi join does not output the
     /// columns of its right side.
-    fn is_shown(&self, member: &Member, relids: &RelSet) -> bool {
+    fn is_member_available(&self, member: &EquivalenceMember, relids: &RelSet) -> bool {
         let hides = |join: &SpecialJoin| {
             join.join == JoinType::Semi
                 && join.right.overlaps(&member.relids)
                 && !relids.is_subset_of(&join.right)
         };
-        !member.constant && member.relids.is_subset_of(relids) && !self.special.iter().any(hides)
+        !member.constant && member.relids.is_subset_of(relids) && !self.special_joins.iter().any(hides)
     }
 
     fn is_computed_column(&self, expr: &Expr) -> bool {
@@ -112,7 +112,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the path itself if it has this order, or else with a sort on top. `limit` is the number of rows needed,
     /// or 0 for all.
-    pub(crate) fn sorted(&self, sub: &Rc<Path>, order: &[PathKey], limit: f64) -> PgResult<Rc<Path>> {
+    pub(crate) fn sort_path(&self, sub: &Rc<Path>, order: &[PathKey], limit: f64) -> PgResult<Rc<Path>> {
         if order_satisfies(&sub.order, order) {
             return Ok(sub.clone());
         }
@@ -129,7 +129,7 @@ impl LevelPlanner<'_, '_> {
                 presorted: 0,
             },
             relids: sub.relids.clone(),
-            outer: sub.outer.clone(),
+            required_outer: sub.required_outer.clone(),
             rows: sub.rows,
             startup: sub.total + cost.startup,
             total: sub.total + cost.total,
@@ -140,7 +140,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the paths that produce a relation's rows in an order: those that already have it, a sort of the cheapest
     /// one, and incremental sorts of those that have its leading keys.
-    pub(crate) fn in_order(
+    pub(crate) fn ordered_paths(
         &self,
         paths: &[Rc<Path>],
         order: &[PathKey],
@@ -151,15 +151,15 @@ impl LevelPlanner<'_, '_> {
             if order_satisfies(&path.order, order)
                 || cheapest.is_some_and(|cheapest| Rc::ptr_eq(path, cheapest))
             {
-                found.push(self.sorted(path, order, limit)?);
+                found.push(self.sort_path(path, order, limit)?);
             }
-            found.extend(self.sorted_incrementally(path, order, limit)?);
+            found.extend(self.incremental_sort_path(path, order, limit)?);
         }
         Ok(found)
     }
 
     /// Returns an incremental sort of a path that is already sorted by some, but not all, of the leading keys.
-    pub(crate) fn sorted_incrementally(
+    pub(crate) fn incremental_sort_path(
         &self,
         sub: &Rc<Path>,
         order: &[PathKey],
@@ -179,7 +179,7 @@ impl LevelPlanner<'_, '_> {
         let startup = sub.startup + (sub.total - sub.startup) / groups + group.startup;
         let total = sub.total + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
         let kind = |sub| PathKind::Sort { sub, keys, presorted };
-        Ok(Some(super::finish::over(sub, startup, total, sub.rows, order.to_vec(), kind)))
+        Ok(Some(super::upper::wrap_path(sub, startup, total, sub.rows, order.to_vec(), kind)))
     }
 
     /// Adds a range-table entry for values that a lower node computes. Each new column joins the equivalence classes of
@@ -195,7 +195,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Like `new_computed_range`, but the columns join no equivalence class.
     pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
-        let range = self.builder.computed_range(values);
+        let range = self.builder.add_computed_range(values);
         self.locals.insert(range);
         range
     }
@@ -208,7 +208,7 @@ impl LevelPlanner<'_, '_> {
             let Some(member) = class.member_for(stripped) else { continue };
             let type_oid = member.type_oid;
             class.relids.add(&relids);
-            class.members.push(crate::planner::conditions::equivalence::Member {
+            class.members.push(crate::planner::conditions::equivalence::EquivalenceMember {
                 expr: alias.clone(),
                 relids: relids.clone(),
                 constant: false,

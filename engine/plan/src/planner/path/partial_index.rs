@@ -1,7 +1,7 @@
 //! Uses the predicate of a partial index to simplify the conditions of its scans.
 
-use super::index_paths::over_range;
-use crate::facts::IndexFacts;
+use super::index_paths::map_to_range;
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::{Clause, conjuncts};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::IndexClause;
@@ -12,13 +12,13 @@ use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
     /// The parts of the predicate that do not follow from the conditions of a scan.
-    pub(crate) fn predicate_beyond(
+    pub(crate) fn unimplied_predicate_parts(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &[IndexClause],
     ) -> PgResult<Vec<Expr>> {
-        let Some(mut predicate) = index.predicate.as_ref().map(|predicate| over_range(predicate, range))
+        let Some(mut predicate) = index.predicate.as_ref().map(|predicate| map_to_range(predicate, range))
         else {
             return Ok(Vec::new());
         };
@@ -34,19 +34,19 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the restrictions that the index's predicate does not imply, or `None` if all must be tested. All must be
     /// if rows are locked or modified, because a recheck may see a row version that is not in the index.
-    pub(crate) fn unsettled(
+    pub(crate) fn remaining_restrictions(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         restrictions: &[Rc<Clause>],
     ) -> PgResult<Option<Vec<Rc<Clause>>>> {
-        let may_recheck = self.builder.rechecks
+        let may_recheck = self.builder.may_recheck_rows
             || self.query.command != CommandType::Select
             || !self.query.row_marks.is_empty();
-        if index.predicate.is_none() || index.gives_bitmaps_only() || may_recheck {
+        if index.predicate.is_none() || index.is_bitmap_only() || may_recheck {
             return Ok(None);
         }
-        let (predicate, mut left) = (self.predicate_beyond(range, index, &[])?, Vec::new());
+        let (predicate, mut left) = (self.unimplied_predicate_parts(range, index, &[])?, Vec::new());
         for clause in restrictions {
             left.extend((!self.implies(&Vec::from_iter(&predicate), &clause.expr)?).then(|| clause.clone()));
         }
@@ -54,10 +54,10 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the columns that are read only by restrictions that the index's predicate implies.
-    pub(crate) fn unread(
+    pub(crate) fn unneeded_columns(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         unsettled: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> Vec<i16> {

@@ -7,8 +7,8 @@
 mod grouping;
 mod join;
 
-use super::index_paths::over_range;
-use crate::facts::{PartitionFacts, TreeTable};
+use super::index_paths::map_to_range;
+use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
@@ -25,18 +25,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A relation divided into two or more parts, which together contain each of its rows exactly once.
-pub(crate) struct Partitioned {
+pub(crate) struct PartitionedRel {
     /// The partition keys, ordered by FROM item.
-    keys: Vec<Key>,
+    keys: Vec<PartKey>,
     parts: Vec<Part>,
 }
 
 /// The partition key of one FROM item of a relation. Unless the item is null-extended in a row, this key determines the
 /// row's part.
 #[derive(Clone)]
-struct Key {
+struct PartKey {
     item: usize,
-    facts: Arc<PartitionFacts>,
+    info: Arc<PartitionInfo>,
     /// The key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
     /// The part of each partition, in the order of the bounds. `None` for a partition that contributes no rows.
@@ -66,55 +66,55 @@ impl LevelPlanner<'_, '_> {
             _ => None,
         }));
         let mut parts = Vec::new();
-        for at in key.facts.table.in_order() {
+        for at in key.info.lookup.in_order() {
             let mut members = Vec::new();
-            self.each_leaf(&key.facts.partitions[*at], &mut |relid| members.extend(by_table.get(&relid)))?;
+            self.each_leaf(&key.info.partitions[*at], &mut |relid| members.extend(by_table.get(&relid)))?;
             key.part_of.push((!members.is_empty()).then_some(parts.len()));
             if !members.is_empty() {
                 parts.push(Part { rel: self.rel_of_members(item, &members)?, members });
             }
         }
         if parts.len() > 1 {
-            self.partitioned.insert(RelSet::single(item), Rc::new(Partitioned { keys: vec![key], parts }));
+            self.partitioned.insert(RelSet::single(item), Rc::new(PartitionedRel { keys: vec![key], parts }));
         }
         Ok(())
     }
 
     /// Returns a FROM item's partition key, if rows whose keys are equal under its operator families are certain to be
     /// in the same partition.
-    fn partition_key(&self, item: usize) -> PgResult<Option<Key>> {
+    fn partition_key(&self, item: usize) -> PgResult<Option<PartKey>> {
         let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[item].kind else {
             return Ok(None);
         };
         let ctx = self.builder.ctx;
-        let (facts, mut exprs) = (ctx.catalog.partition_facts(*relid)?, Vec::new());
-        for column in &facts.key.columns {
+        let (info, mut exprs) = (ctx.catalog.partition_info(*relid)?, Vec::new());
+        for column in &info.key.columns {
             let mut expr = column.expr.clone();
-            crate::planner::over_columns(&mut expr, &facts.desc, desc);
-            let mut expr = over_range(&expr, item);
+            crate::planner::map_columns_by_name(&mut expr, &info.desc, desc);
+            let mut expr = map_to_range(&expr, item);
             self.builder.fold(&mut expr)?;
             // Bounds are compared in the type's own order.
-            let has_its_order = facts.key.strategy == PartitionStrategy::Hash
+            let has_its_order = info.key.strategy == PartitionStrategy::Hash
                 || is_built_in(column.family)
                 || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
             // A key such as `coalesce(a, 0)` is not NULL in a null-extended row, which may be in any part.
             let outlives_row = self.nullable.contains(item)
                 && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
-            if !has_its_order || outlives_row || !column.tells_partition(ctx.env)? {
+            if !has_its_order || outlives_row || !column.determines_partition(ctx.env)? {
                 return Ok(None);
             }
             exprs.push(strip_relabel(&expr).clone());
         }
-        Ok(Some(Key { item, facts, exprs, part_of: Vec::new() }))
+        Ok(Some(PartKey { item, info, exprs, part_of: Vec::new() }))
     }
 
-    fn each_leaf(&self, table: &TreeTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
+    fn each_leaf(&self, table: &MemberTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
         if table.relkind != 'p' {
             visit(table.relid);
             return Ok(());
         }
-        let facts = self.builder.ctx.catalog.partition_facts(table.relid)?;
-        facts.table.in_order().iter().try_for_each(|at| self.each_leaf(&facts.partitions[*at], visit))
+        let facts = self.builder.ctx.catalog.partition_info(table.relid)?;
+        facts.lookup.in_order().iter().try_for_each(|at| self.each_leaf(&facts.partitions[*at], visit))
     }
 
     fn rel_of_members(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
@@ -123,15 +123,15 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether an operator and collation test the same equality as a column of the partition key.
-    fn is_equality_of(&self, key: &Key, column: usize, operator: Oid, collation: Oid) -> PgResult<bool> {
-        let column = &key.facts.key.columns[column];
+    fn is_equality_of(&self, key: &PartKey, column: usize, operator: Oid, collation: Oid) -> PgResult<bool> {
+        let column = &key.info.key.columns[column];
         Ok(self.builder.same_equality(column.collation, collation)
             && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
     }
 
     /// Returns the paths that append the rows of all these parts. They cannot be merged, because a join or grouping
     /// expects its input slots not to be overwritten between rows.
-    fn reunited(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
+    fn append_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);
             let items = relids.intersection(&self.from);
@@ -140,11 +140,11 @@ impl LevelPlanner<'_, '_> {
                 relids,
                 rows,
                 width,
-                ..self.appended(item, children, RelSet::new(), Vec::new(), Vec::new())
+                ..self.append_path(item, children, RelSet::new(), Vec::new(), Vec::new())
             }
         };
         let choices = [path::cheapest_total, path::cheapest_startup];
-        let choices = choices[..if self.fraction > 0.0 { 2 } else { 1 }].iter();
+        let choices = choices[..if self.tuple_fraction > 0.0 { 2 } else { 1 }].iter();
         choices
             .filter_map(|choose| parts.iter().map(|paths| choose(paths).cloned()).collect())
             .map(appended)

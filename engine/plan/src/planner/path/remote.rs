@@ -19,8 +19,8 @@ use crate::planner::level::LevelPlanner;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
-use deparse::{Deparser, if_sent};
-use estimate::RemoteWork;
+use deparse::{Deparser, if_shippable};
+use estimate::RemoteEstimate;
 use redoubt_analyze::properties::can_fail;
 use redoubt_analyze::query::{CommandType, Expr, Perms};
 use redoubt_analyze::visit;
@@ -52,10 +52,10 @@ pub(crate) struct RemotePath {
     /// The LIMIT and OFFSET clauses, including their keywords.
     pub limits: Vec<Sql>,
     /// The clauses of a table's scan that the remote server tests.
-    pub sent: Vec<Rc<Clause>>,
+    pub pushed_clauses: Vec<Rc<Clause>>,
     pub filter: Vec<Rc<Clause>>,
     pub local_having: Vec<Expr>,
-    work: RemoteWork,
+    work: RemoteEstimate,
 }
 
 impl RemotePath {
@@ -65,7 +65,7 @@ impl RemotePath {
         Sql::new("")
             .list("", &self.targets, ", ")
             .text(" FROM ")
-            .then(&self.from)
+            .append(&self.from)
             .list(" WHERE ", &self.conditions, " AND ")
             .list(" GROUP BY ", &keys, ", ")
             .list(" HAVING ", &self.having, " AND ")
@@ -78,7 +78,7 @@ impl RemotePath {
     pub(crate) fn is_extensible(&self) -> bool {
         self.filter.is_empty()
             && self.local_having.is_empty()
-            && self.sent.iter().all(|clause| clause.security_level.is_none())
+            && self.pushed_clauses.iter().all(|clause| clause.security_level.is_none())
     }
 
     pub(crate) fn deparser<'d>(&'d self, builder: &'d Builder<'d>, locals: &'d RelSet) -> Deparser<'d> {
@@ -113,9 +113,9 @@ impl LevelPlanner<'_, '_> {
         (base.rows, base.tuples) = (whole.rows, base.tuples.max(whole.rows));
         let mut paths = Vec::new();
         self.add_remote_path(&mut paths, whole)?;
-        for outer in if is_parameterized { self.drivers(range) } else { Vec::new() } {
-            let all = [clauses, &self.clauses_under(range, &outer)?[..]].concat();
-            self.add(&mut paths, self.remote_scan(range, &all, &outer)?);
+        for outer in if is_parameterized { self.outer_sets(range) } else { Vec::new() } {
+            let all = [clauses, &self.parameterized_clauses(range, &outer)?[..]].concat();
+            self.add_path(&mut paths, self.remote_scan(range, &all, &outer)?);
         }
         Ok(Some(paths))
     }
@@ -128,7 +128,7 @@ impl LevelPlanner<'_, '_> {
             true => self.locals.difference(outer),
             false => self.locals.clone(),
         };
-        let may_go_first = self.may_go_first(range);
+        let may_go_first = self.may_precede_security_quals(range);
         let with_cost =
             clauses.iter().map(|clause| Ok((self.builder.expr_cost(&clause.expr)?.total, clause)));
         let mut by_cost = with_cost.collect::<PgResult<Vec<_>>>()?;
@@ -137,30 +137,30 @@ impl LevelPlanner<'_, '_> {
             // A filter tests cheap conditions first, and a query may rely on one of them to keep another from failing.
             let is_guarded = !remote.filter.is_empty()
                 && visit::any(&clause.expr, &mut |node, _| can_fail(node) && mentions(node, &remote.tables));
-            match if_sent(remote.deparser(self.builder, &locals).expr(&clause.expr))? {
+            match if_shippable(remote.deparser(self.builder, &locals).expr(&clause.expr))? {
                 Some(sql) if may_go_first(clause) && !is_guarded => {
                     remote.conditions.push(sql);
-                    remote.sent.push(clause.clone());
+                    remote.pushed_clauses.push(clause.clone());
                 }
                 _ => remote.filter.push(clause.clone()),
             }
         }
         let base = &self.bases[&range];
         let settings = self.builder.ctx.settings;
-        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteWork {
-            rows: clamp_rows(base.tuples * self.clauses_selectivity(&remote.sent)?),
+        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+            rows: clamp_rows(base.tuples * self.clauses_selectivity(&remote.pushed_clauses)?),
             startup: 0.0,
             total: base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost,
         });
-        Ok(Path { outer: outer.union(&base.lateral), ..self.remote_path(remote, base.width)? })
+        Ok(Path { required_outer: outer.union(&base.lateral), ..self.remote_path(remote, base.width)? })
     }
 
     /// Adds a remote scan or join to the paths of its relation, and records it in `remote_rels` for the steps above.
     fn add_remote_path(&mut self, paths: &mut Vec<Rc<Path>>, path: Rc<Path>) -> PgResult<()> {
         self.remote_rels.insert(path.relids.clone(), path.clone());
-        super::add_path(paths, path.clone(), self.fraction > 0.0);
-        if let Some(sorted) = self.sorted_remotely(&path, &self.wanted_order)? {
-            super::add_path(paths, sorted, self.fraction > 0.0);
+        super::add_path(paths, path.clone(), self.tuple_fraction > 0.0);
+        if let Some(sorted) = self.remote_sort_path(&path, &self.query_order)? {
+            super::add_path(paths, sorted, self.tuple_fraction > 0.0);
         }
         Ok(())
     }
@@ -169,7 +169,7 @@ impl LevelPlanner<'_, '_> {
     fn remote_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
         let path = self.remote_rels.get(relids)?;
         let PathKind::Remote(remote) = &path.kind else { return None };
-        (remote.is_extensible() && path.outer.is_empty()).then_some((path, &**remote))
+        (remote.is_extensible() && path.required_outer.is_empty()).then_some((path, &**remote))
     }
 }
 
@@ -180,7 +180,7 @@ impl Builder<'_> {
     }
 
     /// Returns the command that modifies the rows of a scanned table, if any.
-    pub(crate) fn command_on(&self, range: usize) -> Option<CommandType> {
+    pub(crate) fn modifying_command(&self, range: usize) -> Option<CommandType> {
         let item = self.ranges[range].parent.unwrap_or(range);
         self.scanned_targets.iter().find(|(target, _)| *target == item).map(|(_, command)| *command)
     }
@@ -202,16 +202,17 @@ impl Builder<'_> {
             having: Vec::new(),
             order: Vec::new(),
             limits: Vec::new(),
-            sent: Vec::new(),
+            pushed_clauses: Vec::new(),
             filter: Vec::new(),
             local_having: Vec::new(),
-            work: RemoteWork::default(),
+            work: RemoteEstimate::default(),
         })
     }
 
     fn may_change_foreign_table(&self) -> PgResult<bool> {
         for table in &self.permissions {
-            if ![Perms::INSERT, Perms::UPDATE, Perms::DELETE].iter().any(|write| table.perms.has(*write)) {
+            if ![Perms::INSERT, Perms::UPDATE, Perms::DELETE].iter().any(|write| table.perms.contains(*write))
+            {
                 continue;
             }
             if table.relkind != 'r' || self.ctx.catalog.inheritance_tree(table.relid)?.is_some() {

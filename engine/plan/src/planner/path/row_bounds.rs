@@ -1,7 +1,7 @@
 //! Converts a row comparison into a bound on several columns of a B-tree.
 
 use super::index_paths::matches_column;
-use crate::facts::IndexFacts;
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest};
@@ -18,7 +18,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn row_bound(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         first: usize,
         clause: &Rc<Clause>,
     ) -> PgResult<Option<IndexClause>> {
@@ -59,6 +59,6 @@ impl LevelPlanner<'_, '_> {
             }
         };
         let test = IndexClauseTest::Compare { strategy: [written, commuted][side], value: values.remove(0) };
-        Ok(Some(IndexClause { column: first, clause, test, further: values, derived }))
+        Ok(Some(IndexClause { column: first, clause, test, following_values: values, derived }))
     }
 }

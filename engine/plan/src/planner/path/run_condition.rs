@@ -3,9 +3,9 @@
 //! `find_window_run_conditions`).
 
 use crate::builder::Builder;
-use crate::facts::operator_call;
+use crate::metadata::operator_call;
 use crate::planner::level::LevelPlanner;
-use crate::planner::prep::pushdown::target_of;
+use crate::planner::prep::pushdown::target_index;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -13,11 +13,11 @@ use redoubt_functions::{Datum, Oid};
 const ROW_NUMBER: Oid = 3100;
 const RANK: Oid = 3101;
 const DENSE_RANK: Oid = 3102;
-const RANKS: [Oid; 3] = [ROW_NUMBER, RANK, DENSE_RANK];
+const RANK_FUNCTIONS: [Oid; 3] = [ROW_NUMBER, RANK, DENSE_RANK];
 /// The OIDs of `percent_rank`, `cume_dist` and `ntile`, which need the size of the partition.
-const SHARES: [Oid; 3] = [3103, 3104, 3105];
+const DISTRIBUTION_FUNCTIONS: [Oid; 3] = [3103, 3104, 3105];
 /// The OIDs of `count(*)` and `count("any")`.
-const COUNTS: [Oid; 2] = [2803, 2147];
+const COUNT_FUNCTIONS: [Oid; 2] = [2803, 2147];
 const INTEGER_OPS: Oid = 1976;
 const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
@@ -26,7 +26,12 @@ const AT_LEAST: u8 = 4;
 impl Builder<'_> {
     /// Adds a condition on a subquery's column as a run condition of the window that computes it. Returns whether the
     /// original condition can be dropped.
-    pub(crate) fn stop_window_by(&self, query: &mut Query, range: usize, condition: &Expr) -> PgResult<bool> {
+    pub(crate) fn push_run_condition(
+        &self,
+        query: &mut Query,
+        range: usize,
+        condition: &Expr,
+    ) -> PgResult<bool> {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some() || query.distinct.is_some();
         let Expr::Call(call) = condition else { return Ok(false) };
         let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
@@ -35,7 +40,7 @@ impl Builder<'_> {
             [Expr::Const { .. } | Expr::Param { .. }, Expr::Var(var)] => (var, false),
             _ => return Ok(false),
         };
-        let Some(target) = target_of(query, var.attno).filter(|_| var.rt == range && !is_cut) else {
+        let Some(target) = target_index(query, var.attno).filter(|_| var.rt == range && !is_cut) else {
             return Ok(false);
         };
         let Expr::WindowFunc(function) = &query.target_list[target].expr else { return Ok(false) };
@@ -44,7 +49,7 @@ impl Builder<'_> {
         let Some(member) = members.iter().find(|member| member.family == INTEGER_OPS) else {
             return Ok(false);
         };
-        let (rises, falls) = trend(function, window);
+        let (rises, falls) = monotonicity(function, window);
         let (left_gains, left_loses) = if is_left { (rises, falls) } else { (falls, rises) };
         if (member.strategy > EQUAL || left_gains) && (member.strategy < EQUAL || left_loses) {
             window.run_conditions.push((target, condition.clone()));
@@ -71,12 +76,12 @@ pub(crate) struct RankLimit {
 
 impl RankLimit {
     /// The fraction of the rows that is assumed to be needed if the bound is a parameter.
-    pub(crate) const GUESSED_SHARE: f64 = 0.1;
+    pub(crate) const DEFAULT_FRACTION: f64 = 0.1;
 
     /// Returns the fraction of `rows` that is read, if they form `groups` peer groups.
-    pub(crate) fn share(self, rows: f64, groups: f64) -> f64 {
+    pub(crate) fn fraction(self, rows: f64, groups: f64) -> f64 {
         let share = match (self.rank, self.function) {
-            (None, _) => Self::GUESSED_SHARE,
+            (None, _) => Self::DEFAULT_FRACTION,
             (Some(rank), DENSE_RANK) => rank / groups,
             (Some(rank), RANK) => rank / rows + 1.0 / groups,
             (Some(rank), _) => rank / rows,
@@ -91,8 +96,8 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn rank_limit(&self) -> Option<RankLimit> {
         let [window] = &self.query.windows[..] else { return None };
         let reads_all = |call: &WindowFunc| {
-            SHARES.contains(&call.proc_oid)
-                || !RANKS.contains(&call.proc_oid)
+            DISTRIBUTION_FUNCTIONS.contains(&call.proc_oid)
+                || !RANK_FUNCTIONS.contains(&call.proc_oid)
                     && (window.order_by.is_empty() || window.frame.end == FrameBound::UnboundedFollowing)
         };
         if !window.partition_by.is_empty() || self.window_calls(0).iter().any(reads_all) {
@@ -111,21 +116,21 @@ impl LevelPlanner<'_, '_> {
                 _ => None,
             });
             let limit = RankLimit { function: function.proc_oid, rank: rank.map(|rank| rank.max(1.0)) };
-            RANKS.contains(&function.proc_oid).then_some(limit)
+            RANK_FUNCTIONS.contains(&function.proc_oid).then_some(limit)
         });
         limits.min_by_key(|limit| limit.rank.map_or(u64::MAX, |rank| rank as u64))
     }
 }
 
 /// Returns whether a function's value never decreases, and whether it never increases, within a partition.
-fn trend(function: &WindowFunc, window: &WindowClause) -> (bool, bool) {
+fn monotonicity(function: &WindowFunc, window: &WindowClause) -> (bool, bool) {
     let frame = &window.frame;
-    let counts_frame = COUNTS.contains(&function.proc_oid)
+    let counts_frame = COUNT_FUNCTIONS.contains(&function.proc_oid)
         && function.filter.is_none()
         && frame.exclude == FrameExclude::NoOthers
         && function.args.iter().all(|arg| matches!(arg, Expr::Const { .. }));
     match counts_frame {
-        false => (RANKS.contains(&function.proc_oid), false),
+        false => (RANK_FUNCTIONS.contains(&function.proc_oid), false),
         true if window.order_by.is_empty() && frame.mode == FrameMode::Range => (true, true),
         true => (frame.start == FrameBound::UnboundedPreceding, frame.end == FrameBound::UnboundedFollowing),
     }

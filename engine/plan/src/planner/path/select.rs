@@ -18,28 +18,28 @@ use rustc_hash::FxHashMap;
 use std::rc::Rc;
 
 impl<'p, 'a> LevelPlanner<'p, 'a> {
-    pub(crate) fn new(builder: &'p mut Builder<'a>, query: Query, fraction: f64) -> Self {
+    pub(crate) fn new(builder: &'p mut Builder<'a>, query: Query, tuple_fraction: f64) -> Self {
         LevelPlanner {
             builder,
             query,
-            fraction,
+            tuple_fraction,
             bases: FxHashMap::default(),
             locals: RelSet::new(),
             from: RelSet::new(),
             nullable: RelSet::new(),
-            much_copied: Vec::new(),
+            heavily_referenced: Vec::new(),
             too_large_to_copy: RelSet::new(),
-            witnesses: RelSet::new(),
-            special: Vec::new(),
+            presence_rels: RelSet::new(),
+            special_joins: Vec::new(),
             classes: Vec::new(),
-            constants: Vec::new(),
+            constant_quals: Vec::new(),
             lateral: Vec::new(),
-            wanted_order: Vec::new(),
+            query_order: Vec::new(),
             clause_count: 0,
-            searched: RelSet::new(),
+            search_rels: RelSet::new(),
             join_hints: None,
-            extremes: Vec::new(),
-            extreme_scans: Vec::new(),
+            min_max_aggs: Vec::new(),
+            min_max_scans: Vec::new(),
             demand: Default::default(),
             join_rels: FxHashMap::default(),
             remote_rels: FxHashMap::default(),
@@ -51,9 +51,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
         crate::planner::prep::grouping_keys::refer_to_keys(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
-        crate::planner::prep::prepare::empty_having(&mut self.query);
+        crate::planner::prep::prepare::simplify_degenerate_grouping(&mut self.query);
         crate::planner::prep::pushdown::having_to_where(self.builder, &mut self.query)?;
-        self.gate_by_having();
+        self.copy_having_to_where();
         self.limit_fraction();
         let tree = self.prepare_tree()?;
         let paths = self.plan_from(tree)?;
@@ -69,30 +69,30 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.add_security_quals(range)?;
         }
         let items = self.deconstruct(tree)?;
-        self.check_driving_conditions()?;
-        self.wanted_order = self.order_wanted()?;
+        self.check_pushed_join_conditions()?;
+        self.query_order = self.compute_query_order()?;
         self.add_outer_join_keys()?;
-        self.extremes = self.find_extremes()?;
+        self.min_max_aggs = self.find_min_max_aggs()?;
         for range in self.from.clone().iter() {
             self.open_base(range)?;
         }
         let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
-        if self.needs_empty_relation() {
-            self.constants.push(crate::planner::prep::fold::bool_const(false));
+        if self.is_join_empty() {
+            self.constant_quals.push(crate::planner::prep::fold::bool_const(false));
         }
-        self.extreme_scans = self.plan_extreme_scans()?;
-        self.note_open_limit(&paths);
-        if self.constants.is_empty() || self.from.is_empty() {
+        self.min_max_scans = self.plan_min_max_scans()?;
+        self.check_parameterized_limit(&paths);
+        if self.constant_quals.is_empty() || self.from.is_empty() {
             return Ok(paths);
         }
         // Partitionwise parts and remote queries do not test these conditions.
         self.remote_rels.clear();
         self.partitioned.clear();
-        let conditions = std::mem::take(&mut self.constants);
+        let conditions = std::mem::take(&mut self.constant_quals);
         let cost = self.exprs_cost(&conditions)?;
         // If a condition is always false, no rows need to be read.
-        if conditions.iter().any(inspect::never_holds) {
-            self.constants = vec![crate::planner::prep::fold::bool_const(false)];
+        if conditions.iter().any(inspect::is_false_or_null) {
+            self.constant_quals = vec![crate::planner::prep::fold::bool_const(false)];
             let mut empty = self.empty_result()?;
             let path = Rc::get_mut(&mut empty).expect("the path was just made");
             (path.relids, path.rows, path.total) = (paths[0].relids.clone(), 0.0, 0.0);
@@ -100,18 +100,21 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             path.width = paths[0].width;
             return Ok(vec![empty]);
         }
-        Ok(paths.into_iter().map(|sub| gate(sub, conditions.clone(), cost.startup + cost.total)).collect())
+        Ok(paths
+            .into_iter()
+            .map(|sub| gating_path(sub, conditions.clone(), cost.startup + cost.total))
+            .collect())
     }
 
     /// Returns the path of a query without FROM: one row, if the conditions are true.
     fn empty_result(&mut self) -> PgResult<Rc<Path>> {
-        let conditions = std::mem::take(&mut self.constants);
+        let conditions = std::mem::take(&mut self.constant_quals);
         let cost = self.exprs_cost(&conditions)?;
         let startup = cost.startup + cost.total;
         Ok(Rc::new(Path {
             kind: PathKind::Result { conditions },
             relids: RelSet::new(),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows: 1.0,
             startup,
             total: startup + self.builder.ctx.settings.cpu_tuple_cost,
@@ -129,7 +132,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(_) => None,
         };
         if let Some(limit) = self.rank_limit() {
-            self.fraction = combine_fractions(self.fraction, limit.rank.unwrap_or(RankLimit::GUESSED_SHARE));
+            self.tuple_fraction =
+                combine_fractions(self.tuple_fraction, limit.rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
         }
         let query = &self.query;
         if query.limit_count.is_none() && query.limit_offset.is_none() {
@@ -145,7 +149,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             (Some(None), _) => None,
         };
         if let Some(wanted) = wanted {
-            self.fraction = combine_fractions(self.fraction, wanted);
+            self.tuple_fraction = combine_fractions(self.tuple_fraction, wanted);
         }
     }
 
@@ -164,7 +168,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 
     /// The order that the steps above the joins could use: grouping, else windows, else DISTINCT,
     /// else ORDER BY.
-    fn order_wanted(&mut self) -> PgResult<Vec<crate::planner::path::PathKey>> {
+    fn compute_query_order(&mut self) -> PgResult<Vec<crate::planner::path::PathKey>> {
         let targets = self.query.target_list.clone();
         let query = &self.query;
         let keys = if query.has_aggs || !query.group_by.is_empty() {
@@ -207,7 +211,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             row_marks: query.row_marks,
             from: self.from.clone(),
             locals: self.locals.clone(),
-            witnesses: self.witnesses.clone(),
+            presence_rels: self.presence_rels.clone(),
         };
         PlannedLevel { level: Rc::new(level), paths }
     }
@@ -220,7 +224,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
         let tree = prepare::join_tree(jointree);
         let mut tree = self.pull_up(tree)?;
-        if self.builder.ctx.settings.groups_subqueries {
+        if self.builder.ctx.settings.decorrelates_aggregates {
             self.join_grouped_subqueries(&mut tree)?;
         }
         self.remove_useless_joins(&mut tree)?;
@@ -232,7 +236,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// Removes the references to columns of tables and UNION ALL that only dropped subquery outputs read, so that an
     /// index may cover the remaining columns.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
-        let Builder { ranges, used, local_index, narrowed_unions, .. } = &mut *self.builder;
+        let Builder { ranges, referenced_columns, local_index, narrowed_unions, .. } = &mut *self.builder;
         if self.query.command != CommandType::Select
             || !ranges.iter().any(|range| matches!(range.kind, RangeKind::Subquery))
         {
@@ -247,7 +251,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             narrowed.insert(range);
             // An earlier plan of this level may still be chosen, and it then needs the union's earlier list of columns.
             if !narrowed_unions.contains(range) {
-                used.entry(range).or_default().retain(|attno| *attno <= 0);
+                referenced_columns.entry(range).or_default().retain(|attno| *attno <= 0);
             }
             if is_union {
                 narrowed_unions.insert(range);
@@ -258,7 +262,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
                 && var.attno > 0
                 && narrowed.contains(var.rt)
             {
-                used.entry(var.rt).or_default().insert(var.attno);
+                referenced_columns.entry(var.rt).or_default().insert(var.attno);
             }
             true
         };
@@ -268,10 +272,10 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 }
 
 /// Puts conditions that are tested only once on top of a path.
-pub(super) fn gate(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
+pub(super) fn gating_path(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
     Rc::new(Path {
         relids: sub.relids.clone(),
-        outer: sub.outer.clone(),
+        required_outer: sub.required_outer.clone(),
         rows: sub.rows,
         startup: sub.startup + cost,
         total: sub.total + cost,

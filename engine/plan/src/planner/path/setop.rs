@@ -7,7 +7,7 @@ use super::demand::Demand;
 use super::order::DISABLE_COST;
 use crate::aggregate::AggStrategy;
 use crate::builder::Builder;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::node::{NodeId, NodeKind, RecursiveUnion, SetOperationNode};
 use crate::planner::estimate::cost::{self, AggregateCosts, Cost, clamp_rows};
 use crate::planner::level::LevelPlanner;
@@ -39,10 +39,10 @@ impl LevelPlanner<'_, '_> {
             let early: Vec<usize> = (0..every.len())
                 .filter(|&at| !matches!(self.query.target_list[at].expr, Expr::Var(_)))
                 .collect();
-            paths = self.compute_at(paths, &early)?;
+            paths = self.compute_selected_targets(paths, &early)?;
             paths = self.plan_sort(paths)?;
         }
-        let paths = self.plan_end(paths)?;
+        let paths = self.plan_locks_and_limit(paths)?;
         Ok(self.finish_level(paths))
     }
 
@@ -54,7 +54,7 @@ impl LevelPlanner<'_, '_> {
                 union_children(tree, *all, &mut leaves);
                 let children: Vec<Rc<Path>> =
                     leaves.into_iter().map(|leaf| self.set_path(leaf, result)).collect::<PgResult<_>>()?;
-                let appended = self.append(children, result);
+                let appended = self.set_append_path(children, result);
                 if *all { Ok(appended) } else { self.distinct_rows(appended, keys, result) }
             }
             SetOperation::Node { op, all, left, right, keys, .. } => {
@@ -72,9 +72,9 @@ impl LevelPlanner<'_, '_> {
         } else {
             self.order_of(&self.query.sort.clone(), &self.query.target_list.clone())?.unwrap_or_default()
         };
-        self.wanted_order.clone_from(&order);
-        let keys = self.keys_over(&order, result)?;
-        let demand = Demand { fraction: self.fraction, range: result, order: keys, is_branch: true };
+        self.query_order.clone_from(&order);
+        let keys = self.computable_keys(&order, result)?;
+        let demand = Demand { fraction: self.tuple_fraction, range: result, order: keys, is_branch: true };
         let (mut leaves, mut branches, mut paths) = (Vec::new(), Vec::new(), Vec::new());
         union_children(tree, true, &mut leaves);
         for leaf in leaves {
@@ -84,19 +84,24 @@ impl LevelPlanner<'_, '_> {
         if branches.len() == 1 {
             return Ok(branches.remove(0));
         }
-        for fraction in std::iter::once(0.0).chain((self.fraction > 0.0).then_some(self.fraction)) {
+        for fraction in std::iter::once(0.0).chain((self.tuple_fraction > 0.0).then_some(self.tuple_fraction))
+        {
             let children = branches.iter().map(|paths| cheapest(paths, fraction)).collect::<PgResult<_>>()?;
-            path::add_path(&mut paths, self.append(children, result), true);
+            path::add_path(&mut paths, self.set_append_path(children, result), true);
         }
         let order = &order[..demand.order.len()];
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
         if self.builder.ctx.settings.enable_indexscan
-            && self.builder.allows(Rewrite::OrderedAppend)
+            && self.builder.is_enabled(Rewrite::OrderedAppend)
             && branches.iter().flatten().any(has_order)
         {
-            let sorted =
-                branches.iter().map(|paths| cheapest(&self.in_order(paths, order, 0.0)?, self.fraction));
-            self.add(&mut paths, self.merged(result, sorted.collect::<PgResult<_>>()?, order.to_vec())?);
+            let sorted = branches
+                .iter()
+                .map(|paths| cheapest(&self.ordered_paths(paths, order, 0.0)?, self.tuple_fraction));
+            self.add_path(
+                &mut paths,
+                self.merge_append_path(result, sorted.collect::<PgResult<_>>()?, order.to_vec())?,
+            );
         }
         Ok(paths)
     }
@@ -117,7 +122,7 @@ impl LevelPlanner<'_, '_> {
             };
             leaves.push(Rc::new(Path {
                 relids: RelSet::single(result),
-                outer: RelSet::new(),
+                required_outer: RelSet::new(),
                 rows: sub.rows,
                 startup: sub.startup,
                 total: sub.total,
@@ -129,13 +134,13 @@ impl LevelPlanner<'_, '_> {
         Ok(leaves)
     }
 
-    pub(crate) fn append(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
+    pub(crate) fn set_append_path(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
         let run: f64 = children.iter().map(|child| child.total).sum();
         let settings = self.builder.ctx.settings;
         Rc::new(Path {
             relids: RelSet::single(result),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows,
             startup: children.first().map_or(0.0, |child| child.startup),
             // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5.
@@ -198,22 +203,22 @@ impl LevelPlanner<'_, '_> {
             }
             candidates.push(Rc::new(Path {
                 relids: sub.relids.clone(),
-                outer: RelSet::new(),
+                required_outer: RelSet::new(),
                 rows: groups,
                 startup: cost.startup,
                 total: cost.total,
                 width: sub.width,
                 order: Vec::new(),
-                kind: PathKind::Distinct { sub: sub.clone(), keys: items(&keys) },
+                kind: PathKind::Distinct { sub: sub.clone(), keys: to_sort_items(&keys) },
             }));
         }
         if let Some(order) = order {
-            let sorted = self.sorted(&sub, &order, 0.0)?;
+            let sorted = self.sort_path(&sub, &order, 0.0)?;
             let unique_keys = self.sort_items(&order, &sorted.relids)?;
             let total = sorted.total + settings.cpu_operator_cost * sorted.rows * keys.len() as f64;
             candidates.push(Rc::new(Path {
                 relids: sub.relids.clone(),
-                outer: RelSet::new(),
+                required_outer: RelSet::new(),
                 rows: groups,
                 startup: sorted.startup,
                 total,
@@ -238,42 +243,37 @@ impl LevelPlanner<'_, '_> {
         let flag_expr = Expr::Const { value: Datum::Int4(0), ty: flag_type };
         let flag = self.new_computed_range(vec![flag_expr])?;
         let (left_rows, right_rows) = (left.rows, right.rows);
-        let mark =
-            |sub: Rc<Path>, value: i32| {
-                super::finish::over(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| {
-                    PathKind::Flag { sub, range: flag, value }
-                })
-            };
+        let mark = |sub: Rc<Path>, value: i32| {
+            super::upper::wrap_path(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| {
+                PathKind::Flag { sub, range: flag, value }
+            })
+        };
         // For INTERSECT the smaller input goes first, so that only its groups are stored.
         let children = if op == SetOp::Intersect && right_rows < left_rows {
             vec![mark(right, 0), mark(left, 1)]
         } else {
             vec![mark(left, 0), mark(right, 1)]
         };
-        let appended = self.append(children, result);
+        let appended = self.set_append_path(children, result);
         let keys = self.set_keys(keys, result);
         let order = self.set_order(&keys)?;
         let groups = if op == SetOp::Except { left_rows } else { left_rows.min(right_rows) };
         let settings = self.builder.ctx.settings;
         let per_row = settings.cpu_operator_cost * appended.rows * keys.len() as f64;
-        let node = |sub: Rc<Path>, hashed: bool, keys: Vec<SortItem>, order: Vec<PathKey>| {
-            let startup = if hashed { sub.total + per_row } else { sub.startup };
-            let total = sub.total + per_row;
-            super::finish::over(&sub, startup, total, clamp_rows(groups), order, |sub| PathKind::SetOp {
-                sub,
-                op,
-                all,
-                hashed,
-                keys,
-                flag,
-            })
-        };
+        let node =
+            |sub: Rc<Path>, hashed: bool, keys: Vec<SortItem>, order: Vec<PathKey>| {
+                let startup = if hashed { sub.total + per_row } else { sub.startup };
+                let total = sub.total + per_row;
+                super::upper::wrap_path(&sub, startup, total, clamp_rows(groups), order, |sub| {
+                    PathKind::SetOp { sub, op, all, hashed, keys, flag }
+                })
+            };
         let mut candidates = Vec::new();
         if self.set_hashable(&keys)? && (settings.enable_hashagg || order.is_none()) {
-            candidates.push(node(appended.clone(), true, items(&keys), Vec::new()));
+            candidates.push(node(appended.clone(), true, to_sort_items(&keys), Vec::new()));
         }
         if let Some(order) = order {
-            let sorted = self.sorted(&appended, &order, 0.0)?;
+            let sorted = self.sort_path(&appended, &order, 0.0)?;
             let keys = self.sort_items(&order, &sorted.relids)?;
             candidates.push(node(sorted, false, keys, order));
         }
@@ -303,13 +303,13 @@ impl LevelPlanner<'_, '_> {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement recursive UNION")
                     .detail("All column datatypes must be hashable."));
             }
-            Some(items(&keys))
+            Some(to_sort_items(&keys))
         };
         let rows = start.rows + 10.0 * step.rows;
         let total = start.total + 10.0 * step.total + self.builder.ctx.settings.cpu_tuple_cost * rows;
         let path = Rc::new(Path {
             relids: RelSet::single(tree_result),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows,
             startup: start.startup,
             total,
@@ -332,14 +332,14 @@ impl Builder<'_> {
     pub(crate) fn create_set_operation(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
             PathKind::SetLeaf { level, sub, range, result } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 self.set_leaf_columns(child, level, *result)?;
                 let kind = ProjectionKind::Branch { range: *range, result: *result };
                 self.describe_row(child, kind, junk_targets(&level.targets));
                 Ok(child)
             }
             PathKind::Flag { sub, range, value } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let slot = self.column(*range, 1);
                 let ty = self.ranges[*range].columns[0];
                 let flag = Expr::Const { value: Datum::Int4(*value), ty };
@@ -348,10 +348,10 @@ impl Builder<'_> {
                 Ok(child)
             }
             PathKind::SetOp { sub, op, all, hashed, keys, flag } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 let flag = self.column(*flag, 1);
-                Ok(self.node(NodeKind::SetOp(SetOperationNode {
+                Ok(self.add_node(NodeKind::SetOp(SetOperationNode {
                     child,
                     op: *op,
                     all: *all,
@@ -361,16 +361,17 @@ impl Builder<'_> {
                 })))
             }
             PathKind::RecursiveUnion { start, step, cte, result, columns, distinct } => {
-                let start = self.create(level, start)?;
-                let step = self.create(level, step)?;
+                let non_recursive_term = self.create_plan(level, start)?;
+                let recursive_term = self.create_plan(level, step)?;
                 let columns = (1..=*columns as i16).map(|attno| self.column(*result, attno)).collect();
-                let distinct = distinct.as_ref().map(|keys| self.group_keys(start, keys)).transpose()?;
-                let work = self.work_slot(*cte);
-                Ok(self.node(NodeKind::RecursiveUnion(RecursiveUnion {
-                    start,
-                    step,
+                let distinct =
+                    distinct.as_ref().map(|keys| self.group_keys(non_recursive_term, keys)).transpose()?;
+                let work_table_slot = self.work_slot(*cte);
+                Ok(self.add_node(NodeKind::RecursiveUnion(RecursiveUnion {
+                    non_recursive_term,
+                    recursive_term,
                     cte: *cte,
-                    work,
+                    work_table_slot,
                     columns,
                     distinct,
                 })))
@@ -415,7 +416,7 @@ fn union_children<'t>(tree: &'t SetOperation, all: bool, leaves: &mut Vec<&'t Se
     }
 }
 
-fn items(keys: &[(SortGroup, Expr)]) -> Vec<SortItem> {
+fn to_sort_items(keys: &[(SortGroup, Expr)]) -> Vec<SortItem> {
     keys.iter()
         .map(|(key, expr)| SortItem {
             expr: expr.clone(),

@@ -1,8 +1,8 @@
 //! Estimates which conditions bound a B-tree scan, and how many searches it makes, including for skip scans.
 
-use super::index_paths::over_range;
+use super::index_paths::map_to_range;
 use crate::builder::column_var;
-use crate::facts::{IndexColumn, IndexFacts};
+use crate::metadata::{IndexColumn, IndexInfo};
 use crate::planner::estimate::cost::array_length;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest};
@@ -13,7 +13,7 @@ use redoubt_version::Behavior;
 
 /// The minimum selectivity of a skipped column's range. For a narrower range, the number of values in it cannot be
 /// estimated.
-const MIN_SKIPPED_SHARE: f64 = 0.005;
+const MIN_SKIPPED_SELECTIVITY: f64 = 0.005;
 
 /// The searches per leaf page of a skip scan. It moves on to the next leaf when that is close, so it searches for only
 /// a fraction of them.
@@ -21,7 +21,7 @@ const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
 
 /// Whether an array condition forms so many combinations with the preceding columns that the scan skips through its
 /// values instead of searching for each.
-pub fn skips_among(prefixes: usize, values: usize) -> bool {
+pub fn uses_skipping(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
 }
@@ -30,17 +30,17 @@ impl IndexColumn {
     /// Returns how the column's values are delimited in a B-tree's keys. Only a column that has a layout can be
     /// skipped.
     pub fn key_layout(&self) -> Option<Layout> {
-        Layout::of(self.class_type, self.collator.is_some())
+        Layout::for_type(self.class_type, self.collator.is_some())
     }
 }
 
 impl LevelPlanner<'_, '_> {
     /// Returns the conditions that bound a B-tree scan, and its number of searches. A column without an equality is
     /// treated as the list of its values, unless that needs more searches than the index has pages.
-    pub(crate) fn bounding<'c>(
+    pub(crate) fn boundary_conditions<'c>(
         &self,
         range: usize,
-        index: &IndexFacts,
+        index: &IndexInfo,
         conditions: &'c [IndexClause],
     ) -> PgResult<(Vec<&'c IndexClause>, f64)> {
         let (mut bounds, mut searches, mut skipped) = (Vec::new(), 1.0, 1.0);
@@ -52,7 +52,7 @@ impl LevelPlanner<'_, '_> {
                     IndexClauseTest::Compare { strategy, .. } => *strategy == 3,
                     IndexClauseTest::AnyOf { array, .. } => {
                         let values = array_length(array).max(1.0);
-                        searches = match skips_among(searches as usize, values as usize) {
+                        searches = match uses_skipping(searches as usize, values as usize) {
                             true => {
                                 (searches * values).min(searches + f64::from(index.pages) * SEARCHES_PER_PAGE)
                             }
@@ -91,7 +91,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let (distinct, statistics) = self.distinct_values(&match &column.expr {
-            Some(expr) => over_range(expr, range),
+            Some(expr) => map_to_range(expr, range),
             None => {
                 column_var(range, column.attno, self.builder.ranges[range].columns[column.attno as usize - 1])
             }
@@ -100,7 +100,7 @@ impl LevelPlanner<'_, '_> {
             conditions.iter().map(|condition| condition.clause.clone()),
         ))?;
         let is_known =
-            (statistics.is_some() || column.class_type == types::BOOL) && share >= MIN_SKIPPED_SHARE;
+            (statistics.is_some() || column.class_type == types::BOOL) && share >= MIN_SKIPPED_SELECTIVITY;
         // Without a bound, one more search finds the first value.
         Ok(is_known.then(|| (distinct * share).round().max(1.0) + f64::from(conditions.is_empty())))
     }

@@ -2,14 +2,14 @@
 //! 5)`. The index tests the implied condition, and the call remains as a filter.
 
 use super::index_paths::matches_column;
-use crate::facts::IndexColumn;
+use crate::metadata::IndexColumn;
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Datum;
-use redoubt_functions::extension::{self, Code, Operand, SelectivityFn};
+use redoubt_functions::extension::{self, ExtensionSymbol, Operand, SelectivityFn};
 use redoubt_version::is_built_in;
 use std::rc::Rc;
 
@@ -44,21 +44,22 @@ impl LevelPlanner<'_, '_> {
             visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)));
         let (mut known, mut not_null) = (Vec::new(), 1.0);
         for arg in &call.args[..2] {
-            let stats = self.column_facts(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
+            let stats = self.column_stat_data(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
             not_null *= stats.as_ref().map_or(1.0, |stats| 1.0 - stats.null_fraction);
-            known.push((self.builder.estimated(arg)?, stats));
+            known.push((self.builder.estimate_value(arg)?, stats));
         }
         let operands = [0, 1].map(|side| match &known[side] {
             (Some(value), _) if !value.is_null() => Operand::Value(value),
             (_, Some(stats)) => Operand::Summary(&stats.summary),
             _ => Operand::Unknown,
         });
-        let share = match call.args.get(2).map(|distance| self.builder.estimated(distance)).transpose()? {
-            None => estimator(operands, 0.0),
-            Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
-            Some(_) => estimator([Operand::Unknown; 2], 0.0),
-        };
-        Ok(unless_transient(share)?
+        let share =
+            match call.args.get(2).map(|distance| self.builder.estimate_value(distance)).transpose()? {
+                None => estimator(operands, 0.0),
+                Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
+                Some(_) => estimator([Operand::Unknown; 2], 0.0),
+            };
+        Ok(propagate_transient(share)?
             .ok()
             .filter(|share| !share.is_nan())
             .map(|share| share.clamp(0.0, 1.0) * not_null))
@@ -71,8 +72,8 @@ impl LevelPlanner<'_, '_> {
             _ => catalog.implied_conditions(call, 0)?.first().and_then(operator_of).map(|(_, oid)| oid),
         };
         let facts = operator.map(|oid| catalog.operator(oid)).transpose()?.flatten();
-        Ok(match facts.and_then(|facts| extension::code(facts.restrict_estimator.as_deref()?)) {
-            Some(Code::Selectivity(estimator)) => Some(estimator),
+        Ok(match facts.and_then(|facts| extension::lookup_symbol(facts.restrict_estimator.as_deref()?)) {
+            Some(ExtensionSymbol::Selectivity(estimator)) => Some(estimator),
             _ => None,
         })
     }

@@ -25,7 +25,7 @@ const COMPARISONS: [(Oid, [TidTest; 2]); 5] = [
     (2802, [TidTest::AtLeast, TidTest::AtMost]),
 ];
 
-type Tests = Vec<(Expr, TidTest)>;
+type TidTests = Vec<(Expr, TidTest)>;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the scans that conditions on ctid allow, those of joins included.
@@ -35,7 +35,7 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let reads_ctid = self.builder.used.get(&range).is_some_and(|used| used.contains(&CTID));
+        let reads_ctid = self.builder.referenced_columns.get(&range).is_some_and(|used| used.contains(&CTID));
         if !reads_ctid || matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
         {
             return Ok(());
@@ -43,9 +43,9 @@ impl LevelPlanner<'_, '_> {
         let bound = |clause: &Rc<Clause>| {
             Some((self.tid_test(range, &clause.expr).filter(|found| found.1.is_bound())?, clause.clone()))
         };
-        let (bounds, conditions): (Tests, Vec<_>) = clauses.iter().filter_map(bound).unzip();
+        let (bounds, conditions): (TidTests, Vec<_>) = clauses.iter().filter_map(bound).unzip();
         if !bounds.is_empty() {
-            self.add(paths, self.tid_path(range, bounds, conditions, clauses)?);
+            self.add_path(paths, self.tid_path(range, bounds, conditions, clauses)?);
         }
         let mut joins = Vec::new();
         if self.from.len() > 1 && self.builder.ranges[range].parent.is_none() {
@@ -62,7 +62,7 @@ impl LevelPlanner<'_, '_> {
                 *paths = vec![path.into()];
                 break;
             }
-            self.add(paths, path);
+            self.add_path(paths, path);
         }
         Ok(())
     }
@@ -70,7 +70,7 @@ impl LevelPlanner<'_, '_> {
     fn tid_path(
         &self,
         range: usize,
-        tids: Tests,
+        tids: TidTests,
         conditions: Vec<Rc<Clause>>,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Path> {
@@ -107,7 +107,7 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::TidScan { range, tids, conditions, filter },
             relids,
             rows: if outer.is_empty() { base.rows } else { base.rows.min(count) },
-            outer: outer.union(&base.lateral),
+            required_outer: outer.union(&base.lateral),
             startup,
             total: startup + reading + (settings.cpu_tuple_cost + quals.total) * count,
             width: base.width,
@@ -123,7 +123,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the only TIDs at which a condition can be true, and the part of the condition that determines them.
-    fn tids_of(&self, range: usize, expr: &Expr) -> Option<(Tests, Expr)> {
+    fn tids_of(&self, range: usize, expr: &Expr) -> Option<(TidTests, Expr)> {
         if let (Some(row), RangeKind::Relation { relid, .. }) =
             (expr.current_of(), &self.builder.ranges[range].kind)
         {

@@ -33,7 +33,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         early.retain(|&at| !inspect::has_window(&self.query.target_list[at].expr));
-        self.compute_at(paths, &early)
+        self.compute_selected_targets(paths, &early)
     }
 
     /// Windows that some function uses, in the order to compute them: those with more keys first,
@@ -110,7 +110,7 @@ impl LevelPlanner<'_, '_> {
         );
         let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
         let partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
-        let share = self.share_read(&paths, &ordering)?;
+        let share = self.fraction_read(&paths, &ordering)?;
         let range = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
@@ -137,23 +137,23 @@ impl LevelPlanner<'_, '_> {
         // As in PostgreSQL, a window sorts incrementally wherever it can.
         for path in &paths {
             let is_cheapest = path::cheapest_total(&paths).is_some_and(|cheapest| Rc::ptr_eq(path, cheapest));
-            let sorted = match self.sorted_incrementally(path, &order, 0.0)? {
+            let sorted = match self.incremental_sort_path(path, &order, 0.0)? {
                 Some(sorted) => sorted,
                 None if is_cheapest || path::order_satisfies(&path.order, &order) => {
-                    self.sorted(path, &order, 0.0)?
+                    self.sort_path(path, &order, 0.0)?
                 }
                 None => continue,
             };
-            self.add(&mut result, self.window_path(&sorted, &spec, share)?);
+            self.add_path(&mut result, self.window_path(&sorted, &spec, share)?);
         }
         Ok(result)
     }
 
     /// Returns the fraction of its input that a window with this order reads.
-    fn share_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
+    fn fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
         let (Some(limit), Some(input)) = (self.rank_limit(), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
-        Ok(limit.share(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
+        Ok(limit.fraction(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
     }
 
     /// Returns a window's name. Unnamed windows are numbered in the order in which they are computed.
@@ -205,7 +205,7 @@ impl LevelPlanner<'_, '_> {
         let width: i32 = spec.calls.iter().map(|call| cost::type_width(call.ty)).sum();
         Ok(Path {
             relids: sub.relids.union(&RelSet::single(spec.range)),
-            outer: sub.outer.clone(),
+            required_outer: sub.required_outer.clone(),
             rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
             startup: sub.startup,
             total: sub.startup + (sub.total - sub.startup + per_row * sub.rows) * share,

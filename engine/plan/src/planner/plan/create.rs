@@ -5,10 +5,10 @@
 
 mod aggregate;
 mod append;
-mod extremes;
 mod foreign;
 mod index;
 mod join;
+mod min_max;
 mod scan;
 mod window;
 
@@ -29,7 +29,7 @@ use std::rc::Rc;
 
 impl Builder<'_> {
     /// Creates the plan subtree for a path of a query level.
-    pub(crate) fn create(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
+    pub(crate) fn create_plan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         redoubt_functions::interrupts::check_periodically()?;
         let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
         let id = self.create_node(level, path)?;
@@ -46,13 +46,13 @@ impl Builder<'_> {
     fn create_node(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
             PathKind::Result { conditions } => {
-                let once = self.filter(conditions)?;
-                Ok(self.node(NodeKind::Result { child: None, once }))
+                let one_time_filter = self.compile_filter(conditions)?;
+                Ok(self.add_node(NodeKind::Result { child: None, one_time_filter }))
             }
             PathKind::Gate { sub, conditions } => {
-                let child = Some(self.create(level, sub)?);
-                let once = self.filter(conditions)?;
-                Ok(self.node(NodeKind::Result { child, once }))
+                let child = Some(self.create_plan(level, sub)?);
+                let once = self.compile_filter(conditions)?;
+                Ok(self.add_node(NodeKind::Result { child, one_time_filter: once }))
             }
             PathKind::SeqScan { .. }
             | PathKind::IndexScan { .. }
@@ -62,7 +62,7 @@ impl Builder<'_> {
             | PathKind::Function { .. }
             | PathKind::Values { .. }
             | PathKind::Cte { .. } => {
-                self.note_chosen_scan(path);
+                self.check_chosen_scan(path);
                 self.create_scan(level, path)
             }
             PathKind::Remote(remote) => self.create_remote_scan(level, remote),
@@ -70,11 +70,11 @@ impl Builder<'_> {
                 self.create_join(level, path)
             }
             PathKind::Material(sub) => {
-                let child = self.create(level, sub)?;
-                Ok(self.node(NodeKind::Material(child)))
+                let child = self.create_plan(level, sub)?;
+                Ok(self.add_node(NodeKind::Material(child)))
             }
             PathKind::Memoize { sub, keys, first_row_only } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let item = |expr: &Expr| SortItem {
                     expr: expr.clone(),
                     descending: false,
@@ -82,25 +82,25 @@ impl Builder<'_> {
                     operator: 0,
                 };
                 let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
-                Ok(self.node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
+                Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
             }
             PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
             PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),
             PathKind::Sort { sub, keys, presorted } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let mut keys = self.sort_keys(child, keys)?;
                 keys[..*presorted].iter_mut().for_each(|key| key.presorted = true);
-                Ok(self.node(NodeKind::Sort { child, keys, bound: None }))
+                Ok(self.add_node(NodeKind::Sort { child, keys, bound: None }))
             }
             PathKind::Unique { sub, keys } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
-                Ok(self.node(NodeKind::Unique { child, keys }))
+                Ok(self.add_node(NodeKind::Unique { child, keys }))
             }
             PathKind::Distinct { .. } | PathKind::Aggregate { .. } | PathKind::Group { .. } => {
                 self.create_aggregate(level, path)
             }
-            PathKind::Extremes { firsts, spec } => self.create_extremes(level, firsts, spec),
+            PathKind::MinMax { first_row_paths, spec } => self.create_min_max(level, first_row_paths, spec),
             PathKind::Window { sub, spec } => self.create_window(level, sub, spec),
             PathKind::Limit { sub, offset, count, ties, with_ties } => {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(ties))
@@ -114,7 +114,7 @@ impl Builder<'_> {
             | PathKind::Flag { .. }
             | PathKind::RecursiveUnion { .. } => self.create_set_operation(level, path),
             PathKind::LockRows { sub } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 self.create_lock_rows(level, child)
             }
         }
@@ -129,11 +129,11 @@ impl Builder<'_> {
         let mut wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
         // A literal that became a parameter must fail its cast before a sequence is advanced, as a folded literal does.
         if self.writes && wanted.iter().any(|(expr, _)| properties::is_volatile(expr)) {
-            wanted.sort_by_key(|(expr, _)| !is_of_parameters(expr));
+            wanted.sort_by_key(|(expr, _)| !depends_only_on_parameters(expr));
         }
         let program = self.compile_all_into(wanted.iter().map(|(expr, slot)| (expr, *slot)))?;
         if wanted.iter().any(|(expr, _)| !matches!(expr, Expr::Var(_))) {
-            self.compute_above_tree(node);
+            self.add_result_above_tree(node);
         }
         self.nodes[node.index()].project.append(program);
         Ok(())
@@ -141,7 +141,7 @@ impl Builder<'_> {
 
     /// Like [`Builder::project`], for the output row of a query level, which EXPLAIN shows.
     pub(crate) fn project_row(&mut self, node: NodeId, mut outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
-        let mark = self.trail_mark();
+        let mark = self.subplan_mark();
         self.project(node, &outputs)?;
         self.name_subplans(outputs.iter_mut().map(|(expr, _)| expr), mark);
         self.node_mut(node).output.push(Projection::new(ProjectionKind::Row, outputs));
@@ -149,7 +149,7 @@ impl Builder<'_> {
     }
 
     fn create_compute(&mut self, level: &Level, sub: &Path, range: usize) -> PgResult<NodeId> {
-        let child = self.create(level, sub)?;
+        let child = self.create_plan(level, sub)?;
         let crate::range::RangeKind::Computed(exprs) = self.ranges[range].kind.clone() else {
             return Err(PgError::internal("a projection computes a computed range"));
         };
@@ -164,7 +164,7 @@ impl Builder<'_> {
     }
 
     fn create_project_set(&mut self, level: &Level, sub: &Path, range: usize) -> PgResult<NodeId> {
-        let child = self.create(level, sub)?;
+        let child = self.create_plan(level, sub)?;
         let crate::range::RangeKind::Computed(exprs) = self.ranges[range].kind.clone() else {
             return Err(PgError::internal("a projection computes a computed range"));
         };
@@ -173,7 +173,7 @@ impl Builder<'_> {
             let out = self.column(range, index as i16 + 1);
             calls.push(self.set_call(expr, out)?);
         }
-        Ok(self.node(NodeKind::ProjectSet(ProjectSet { child, calls })))
+        Ok(self.add_node(NodeKind::ProjectSet(ProjectSet { child, calls })))
     }
 
     fn create_limit(
@@ -183,7 +183,7 @@ impl Builder<'_> {
         (offset, count): (&Option<Expr>, &Option<Expr>),
         ties: Option<&Vec<SortItem>>,
     ) -> PgResult<NodeId> {
-        let child = self.create(level, sub)?;
+        let child = self.create_plan(level, sub)?;
         if count.is_none()
             && matches!(offset, Some(Expr::Const { value: redoubt_functions::Datum::Int8(0), .. }))
         {
@@ -202,9 +202,9 @@ impl Builder<'_> {
                 true => Value { program: Default::default(), slot: value.slot },
                 false => value.clone(),
             };
-            *bound = Some(Bound { count: shared(count), offset: offset.as_ref().map(shared) });
+            *bound = Some(SortBound { count: shared(count), offset: offset.as_ref().map(shared) });
         }
-        Ok(self.node(NodeKind::Limit(Limit { child, offset, count, ties })))
+        Ok(self.add_node(NodeKind::Limit(Limit { child, offset, count, ties })))
     }
 
     /// Returns the slot of an expression over a node's rows. That is a column's own slot, or else one that the node
@@ -231,7 +231,7 @@ impl Builder<'_> {
                     type_oid: self.base_type(item.expr.ty().type_oid)?,
                     descending: item.descending,
                     nulls_first: item.nulls_first,
-                    less: self.special_less(item)?,
+                    less: self.non_default_less(item)?,
                     collator: self.sort_collator(&item.expr, item.operator)?,
                     expr: item.expr.clone(),
                     operator: item.operator,
@@ -241,7 +241,10 @@ impl Builder<'_> {
     }
 
     /// Returns the `<` function for a sort by an operator class other than the type's default.
-    fn special_less(&mut self, item: &SortItem) -> PgResult<Option<(redoubt_functions::ScalarFn, SiteId)>> {
+    fn non_default_less(
+        &mut self,
+        item: &SortItem,
+    ) -> PgResult<Option<(redoubt_functions::ScalarFn, SiteId)>> {
         let type_oid = item.expr.ty().type_oid;
         let catalog = self.ctx.catalog;
         let family = catalog.default_btree_family(type_oid)?;
@@ -252,7 +255,7 @@ impl Builder<'_> {
         }
         let operator = catalog.btree_operator(member.family, 1, member.left_type, member.left_type)?;
         let function = self.operator_function(operator)?;
-        let site = self.site(crate::program::CallSite {
+        let site = self.add_call_site(crate::program::CallSite {
             arg_types: [type_oid, type_oid].into(),
             result_type: redoubt_functions::types::BOOL,
             result_desc: None,
@@ -296,19 +299,19 @@ impl Builder<'_> {
         let is_secured = clauses.iter().any(|clause| clause.security_level.is_some());
         for clause in clauses {
             let cost = self.expr_cost(&clause.expr)?.total;
-            let turn = if is_secured { self.security_turn(clause, cost) } else { 0 };
+            let turn = if is_secured { self.security_rank(clause, cost) } else { 0 };
             exprs.push(((turn, cost), clause.expr.clone()));
         }
         exprs.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let mut exprs: Vec<Expr> = exprs.into_iter().map(|(_, expr)| expr).collect();
-        if self.allows(crate::facts::Rewrite::BooleanFolding) {
+        if self.is_enabled(crate::metadata::Rewrite::BooleanFolding) {
             exprs.iter_mut().for_each(crate::planner::prep::fold::booleans::drop_comparisons);
         }
-        self.filter(&exprs)
+        self.compile_filter(&exprs)
     }
 }
 
-fn is_of_parameters(expr: &Expr) -> bool {
+fn depends_only_on_parameters(expr: &Expr) -> bool {
     !redoubt_analyze::visit::any(expr, &mut |node, _| match node {
         Expr::Call(call) => !call.properties.is_immutable(),
         _ => !matches!(node, Expr::Param { .. } | Expr::Const { .. } | Expr::Relabel { .. }),

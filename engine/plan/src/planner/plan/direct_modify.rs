@@ -1,18 +1,18 @@
 //! An UPDATE or DELETE of a foreign table that the remote server runs as one statement.
 
-use super::modify::Target;
+use super::modify::ModifyTarget;
 use crate::builder::Builder;
-use crate::facts::TriggerEvent;
 use crate::foreign::RemoteColumn;
+use crate::metadata::TriggerEvent;
 use crate::node::{Estimate, NodeId, NodeKind};
 use crate::planner::inspect;
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
-use crate::planner::path::remote::deparse::{NotSent, Sent, if_sent, require};
+use crate::planner::path::remote::deparse::{NotShippable, ShipResult, if_shippable, require};
 use crate::planner::path::remote::sql::Sql;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
-use redoubt_analyze::query::{CommandType, Returned};
+use redoubt_analyze::query::{CommandType, ReturningRelation};
 use redoubt_error::PgResult;
 use redoubt_functions::types::{TEXT, VARCHAR};
 
@@ -23,8 +23,8 @@ impl Builder<'_> {
         &mut self,
         level: &Level,
         path: &Path,
-        target: &Target,
-        returned: &[(usize, Returned)],
+        target: &ModifyTarget,
+        returned: &[(usize, ReturningRelation)],
     ) -> PgResult<Option<NodeId>> {
         let PathKind::Remote(remote) = &path.kind else { return Ok(None) };
         let is_read =
@@ -32,7 +32,7 @@ impl Builder<'_> {
         if returned.iter().any(|(range, _)| is_read(*range)) {
             return Ok(None);
         }
-        let Some(sql) = if_sent(self.direct_statement(level, remote, target))? else { return Ok(None) };
+        let Some(sql) = if_shippable(self.direct_statement(level, remote, target))? else { return Ok(None) };
         let range = target.range;
         let indexes = if level.returning.is_empty() { Vec::new() } else { self.live_columns(range) };
         let names = Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column(range, *index))));
@@ -41,23 +41,25 @@ impl Builder<'_> {
         query.columns = indexes.into_iter().map(column).collect();
         let mut scan = self.foreign_scan(remote.source.clone())?;
         (scan.table, scan.remote) = (None, Some(query));
-        let id = self.node(NodeKind::ForeignScan(scan));
+        let id = self.add_node(NodeKind::ForeignScan(scan));
         self.node_mut(id).estimate =
             Estimate { startup: path.startup, total: path.total, rows: path.rows, width: path.width };
         Ok(Some(id))
     }
 
-    fn direct_statement(&self, level: &Level, remote: &RemotePath, target: &Target) -> Sent {
+    fn direct_statement(&self, level: &Level, remote: &RemotePath, target: &ModifyTarget) -> ShipResult {
         require(remote.is_extensible() && remote.tables.singleton() == Some(target.range))?;
-        let rules = &target.rules;
-        let (words, event) = match self.command_on(target.range) {
+        let rules = &target.write_info;
+        let (words, event) = match self.modifying_command(target.range) {
             Some(CommandType::Delete) => ("DELETE FROM ", TriggerEvent::Delete),
-            Some(CommandType::Update) if rules.generated.is_empty() && rules.partition.is_empty() => {
+            Some(CommandType::Update)
+                if rules.generated.is_empty() && rules.partition_constraint.is_empty() =>
+            {
                 ("UPDATE ", TriggerEvent::Update)
             }
-            _ => return Err(NotSent::Local),
+            _ => return Err(NotShippable::Local),
         };
-        require(!rules.triggers.iter().any(|trigger| trigger.is_row() && trigger.is_for(event)))?;
+        require(!rules.triggers.iter().any(|trigger| trigger.is_row() && trigger.fires_on(event)))?;
         let deparser = remote.deparser(self, &level.locals);
         let mut assignments = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
@@ -65,13 +67,15 @@ impl Builder<'_> {
             let value = match deparser.is_value(&entry.expr) {
                 true => Sql::value(&entry.expr),
                 // The remote column may be of an enum, to which computed text cannot be assigned.
-                false if matches!(entry.expr.ty().type_oid, TEXT | VARCHAR) => return Err(NotSent::Local),
+                false if matches!(entry.expr.ty().type_oid, TEXT | VARCHAR) => {
+                    return Err(NotShippable::Local);
+                }
                 false => deparser.expr(&entry.expr)?,
             };
             let column = &remote.options.columns[entry.target_attno as usize - 1];
-            assignments.push(Sql::new(format!("{column} = ")).then(&value));
+            assignments.push(Sql::new(format!("{column} = ")).append(&value));
         }
-        let sql = Sql::new(words).then(&remote.from).list(" SET ", &assignments, ", ");
+        let sql = Sql::new(words).append(&remote.from).list(" SET ", &assignments, ", ");
         Ok(sql.list(" WHERE ", &remote.conditions, " AND "))
     }
 }

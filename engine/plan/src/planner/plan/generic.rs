@@ -2,7 +2,7 @@
 //! knew the parameter values.
 
 use crate::builder::Builder;
-use crate::facts::IndexFacts;
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::pruning::has_parameter;
 use crate::planner::level::{BaseKind, LevelPlanner};
@@ -17,7 +17,7 @@ const SMALL_COST: f64 = 50.0;
 
 impl LevelPlanner<'_, '_> {
     /// If a table's conditions have parameters, records which of its scans perform well for any parameter values.
-    pub(crate) fn note_open_conditions(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
+    pub(crate) fn record_generic_safe_scans(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
         let (base, settings) = (&self.bases[&range], self.builder.ctx.settings);
         let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
         let whole_cost = base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost;
@@ -30,15 +30,15 @@ impl LevelPlanner<'_, '_> {
         }
         let mut suitable = Vec::new();
         for path in paths {
-            suitable.extend(self.suits_any_values(range, path)?.then(|| path.clone()));
+            suitable.extend(self.is_generic_safe(range, path)?.then(|| path.clone()));
         }
-        self.builder.scans_for_any_values.entry(range).or_default().extend(suitable);
+        self.builder.generic_safe_scans.entry(range).or_default().extend(suitable);
         Ok(())
     }
 
     /// Whether a scan performs well for any parameter values: it reads few rows at worst, or only rows that the query
     /// needs, in the order needed.
-    fn suits_any_values(&self, range: usize, path: &Path) -> PgResult<bool> {
+    fn is_generic_safe(&self, range: usize, path: &Path) -> PgResult<bool> {
         let (index, conditions, filter) = match &path.kind {
             PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
             PathKind::BitmapHeap { bitmap, filter, .. } => match &bitmap.kind {
@@ -48,20 +48,20 @@ impl LevelPlanner<'_, '_> {
             PathKind::TidScan { .. } => return Ok(true),
             _ => return Ok(self.all_pages() * self.builder.ctx.settings.seq_page_cost <= SMALL_COST),
         };
-        if !path.outer.is_empty() {
+        if !path.required_outer.is_empty() {
             // A filter with a parameter may be so selective that the join should have started from this table.
             return Ok(!filter.iter().any(|clause| has_parameter(&clause.expr))
-                && self.most_rows(range, index, conditions)? <= 1.0);
+                && self.worst_case_rows(range, index, conditions)? <= 1.0);
         }
         let streams = matches!(path.kind, PathKind::IndexScan { .. })
-            && order_satisfies(&path.order, &self.wanted_order);
-        let is_exact = self.from.len() == 1 && filter.is_empty() && (self.fraction == 0.0 || streams);
-        Ok(is_exact || self.most_rows(range, index, conditions)? <= FEW_ROWS)
+            && order_satisfies(&path.order, &self.query_order);
+        let is_exact = self.from.len() == 1 && filter.is_empty() && (self.tuple_fraction == 0.0 || streams);
+        Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= FEW_ROWS)
     }
 
     /// Returns the number of rows that the equalities on an index's leading columns select for their most common
     /// values.
-    fn most_rows(&self, range: usize, index: &IndexFacts, conditions: &[IndexClause]) -> PgResult<f64> {
+    fn worst_case_rows(&self, range: usize, index: &IndexInfo, conditions: &[IndexClause]) -> PgResult<f64> {
         let mut rows = self.bases[&range].tuples;
         for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
             let is_equality = |condition: &&IndexClause| {
@@ -71,7 +71,7 @@ impl LevelPlanner<'_, '_> {
             };
             let Some(equality) = conditions.iter().find(is_equality) else { return Ok(rows) };
             let stats = if column.attno > 0 { self.statistics(range, column.attno, false)? } else { None };
-            let most_common = stats.and_then(|stats| stats.common.first().map(|(_, share)| *share));
+            let most_common = stats.and_then(|stats| stats.most_common.first().map(|(_, share)| *share));
             rows *= self.clause_selectivity(&equality.clause)?.max(most_common.unwrap_or(0.0));
         }
         Ok(if index.unique { 1.0 } else { rows })
@@ -79,19 +79,19 @@ impl LevelPlanner<'_, '_> {
 
     /// Marks the plan as parameter-sensitive if a LIMIT over many rows is a parameter, which is only estimated as a
     /// tenth of the rows.
-    pub(crate) fn note_open_limit(&mut self, paths: &[Rc<Path>]) {
+    pub(crate) fn check_parameterized_limit(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
             || self.rank_limit().is_some_and(|limit| limit.rank.is_none());
-        self.builder.guesses_values |=
+        self.builder.is_parameter_sensitive |=
             is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > FEW_ROWS);
     }
 }
 
 impl Builder<'_> {
     /// Marks the plan as parameter-sensitive if a chosen scan does not perform well for all parameter values.
-    pub(crate) fn note_chosen_scan(&mut self, scan: &Path) {
-        let suitable = scan.relids.singleton().and_then(|range| self.scans_for_any_values.get(&range));
-        self.guesses_values |=
+    pub(crate) fn check_chosen_scan(&mut self, scan: &Path) {
+        let suitable = scan.relids.singleton().and_then(|range| self.generic_safe_scans.get(&range));
+        self.is_parameter_sensitive |=
             suitable.is_some_and(|paths| !paths.iter().any(|path| std::ptr::eq(&**path, scan)));
     }
 }

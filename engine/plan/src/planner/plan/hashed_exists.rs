@@ -6,9 +6,9 @@
 
 use super::sublink::simplify_exists;
 use crate::builder::Builder;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::planner::path::{self, Path};
-use crate::planner::prep::uncorrelated_exists::uncorrelated;
+use crate::planner::prep::uncorrelated_exists::decorrelate;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -26,15 +26,16 @@ const LOOK_UP_COST: f64 = 25.0;
 impl Builder<'_> {
     /// Returns the hashed form of an EXISTS subquery, if it has one and that is cheaper.
     pub(crate) fn hashed_exists(&mut self, link: &SubLink) -> PgResult<Option<Expr>> {
-        if link.kind != SubLinkKind::Exists || !self.allows(Rewrite::HashedExists) {
+        if link.kind != SubLinkKind::Exists || !self.is_enabled(Rewrite::HashedExists) {
             return Ok(None);
         }
         let mut written = link.query.clone();
         simplify_exists(&mut written);
-        let Some((query, tests)) = uncorrelated(self, written.clone(), self.expression_rows)? else {
+        let Some((query, tests)) = decorrelate(self, written.clone(), self.expression_rows)? else {
             return Ok(None);
         };
-        let (correlated, uncorrelated) = (self.trial(written, 1.0)?, self.trial(query.clone(), 0.0)?);
+        let (correlated, uncorrelated) =
+            (self.trial_paths(written, 1.0)?, self.trial_paths(query.clone(), 0.0)?);
         let (Some(each), Some(whole), Some(all)) = (
             path::cheapest_fractional(&correlated, 1.0),
             path::cheapest_total(&correlated),
@@ -69,10 +70,10 @@ impl Builder<'_> {
     }
 
     /// Plans a query only for its costs, and restores the builder's state afterwards.
-    pub(crate) fn trial(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
-        let (places, rows) = (self.places_of(&query), self.expression_rows);
+    pub(crate) fn trial_paths(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
+        let (places, rows) = (self.range_positions(&query), self.expression_rows);
         let planned = self.plan_level(query, fraction)?;
-        self.restore_places(&places);
+        self.restore_range_positions(&places);
         self.expression_rows = rows;
         Ok(planned.paths)
     }

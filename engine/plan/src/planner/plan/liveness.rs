@@ -14,27 +14,27 @@ use crate::aggregate::{AggCall, Aggregation};
 use crate::foreign::ForeignScan;
 use crate::join::{HashJoin, MergeJoin};
 use crate::node::*;
-use crate::program::{Program, Step, StoredPart, Value};
+use crate::program::{AssignmentTarget, Program, Step, Value};
 use crate::scan::{FunctionScan, IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow, ValuesScan};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{SubPlanId, SubPlanKind};
-use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
+use crate::window::{Bound as FrameBound, WindowAgg, WindowFunction};
 use redoubt_error::PgResult;
 
 /// The slots that one node reads and writes, excluding its children.
 #[derive(Default, Clone)]
-struct Effect {
+struct SlotEffects {
     reads: SlotSet,
     writes: SlotSet,
     calls: Vec<SubPlanId>,
     /// For a node with a filter, the slots that it reads before its projection.
-    tested: Option<SlotSet>,
+    filter_reads: Option<SlotSet>,
 }
 
 /// Fills in `live` and `external` of every node and subplan. The `fixed` slots hold constants and parameters, so
 /// reading them creates no dependency.
 pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
-    let mut pass = Pass {
+    let mut pass = LivenessPass {
         fixed,
         effects: vec![None; plan.nodes.len()],
         subtree: vec![None; plan.nodes.len()],
@@ -47,13 +47,13 @@ pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgRe
     if verifies { pass.verify() } else { Ok(()) }
 }
 
-struct Pass<'p> {
+struct LivenessPass<'p> {
     plan: &'p mut Plan,
     fixed: &'p SlotSet,
     /// The effects of each node by itself.
-    effects: Vec<Option<Effect>>,
+    effects: Vec<Option<SlotEffects>>,
     /// The effects of each node's whole subtree.
-    subtree: Vec<Option<Effect>>,
+    subtree: Vec<Option<SlotEffects>>,
     /// The slots that each subplan reads from outside.
     subplan_reads: Vec<Option<SlotSet>>,
     /// The slots that are tested with IS NULL.
@@ -62,7 +62,7 @@ struct Pass<'p> {
     skips_null_tests: bool,
 }
 
-impl Pass<'_> {
+impl LivenessPass<'_> {
     fn run(&mut self) {
         let ctes: Vec<(usize, NodeId)> = self
             .plan
@@ -72,20 +72,20 @@ impl Pass<'_> {
             .filter_map(|(at, cte)| Some((at, cte.as_ref()?.root)))
             .collect();
         for &(_, root) in &ctes {
-            self.up(root);
+            self.collect_effects(root);
         }
         let root = self.plan.root;
-        self.up(root);
+        self.collect_effects(root);
         for at in 0..self.plan.subplans.len() {
             self.subplan(at);
         }
         let visible = (0..self.plan.columns.len()).map(|at| self.plan.first_column.plus(at)).collect();
-        self.down(root, &visible);
+        self.propagate_live_slots(root, &visible);
         for (at, root) in ctes {
             let columns = self.plan.ctes[at].as_ref().expect("listed").columns.iter().copied().collect();
             let external = self.external(root);
             self.plan.ctes[at].as_mut().expect("listed").external = external;
-            self.down(root, &columns);
+            self.propagate_live_slots(root, &columns);
         }
         for at in 0..self.plan.subplans.len() {
             let (root, mut wanted) = (self.plan.subplans[at].root, SlotSet::new());
@@ -96,12 +96,12 @@ impl Pass<'_> {
             }
             let external = self.subplan_reads[at].clone().unwrap_or_default();
             self.plan.subplans[at].external = external;
-            self.down(root, &wanted);
+            self.propagate_live_slots(root, &wanted);
         }
         dependents::annotate(self.plan, &self.effects);
-        self.postpone_long_values();
+        self.defer_toasted_values();
         self.trim_scans();
-        self.find_only_sent();
+        self.find_output_only_columns();
     }
 
     /// Returns the slots that a subplan reads from outside, including those of the left operands of its comparisons.
@@ -110,9 +110,9 @@ impl Pass<'_> {
             return known.clone();
         }
         let root = self.plan.subplans[at].root;
-        self.up(root);
+        self.collect_effects(root);
         let mut inside = self.subtree[root.index()].clone().expect("just computed");
-        let mut own = Effect::default();
+        let mut own = SlotEffects::default();
         let subplan = std::mem::replace(&mut self.plan.subplans[at].kind, SubPlanKind::Exists);
         match &subplan {
             SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
@@ -145,14 +145,14 @@ impl Pass<'_> {
     }
 
     /// Computes the effects of a subtree.
-    fn up(&mut self, node: NodeId) {
+    fn collect_effects(&mut self, node: NodeId) {
         if self.subtree[node.index()].is_some() {
             return;
         }
         let own = self.node_effect(node);
         let mut all = own.clone();
         for child in children(&self.plan.nodes[node.index()].kind) {
-            self.up(child);
+            self.collect_effects(child);
             let inner = self.subtree[child.index()].as_ref().expect("just computed");
             all.reads.union_with(&inner.reads);
             all.writes.union_with(&inner.writes);
@@ -164,7 +164,7 @@ impl Pass<'_> {
     }
 
     /// Records, for each node of a subtree, the slots that are needed above it.
-    fn down(&mut self, node: NodeId, wanted: &SlotSet) {
+    fn propagate_live_slots(&mut self, node: NodeId, wanted: &SlotSet) {
         let effect = self.subtree[node.index()].as_ref().expect("computed");
         let mut live = wanted.clone();
         live.intersect_with(&effect.writes);
@@ -189,17 +189,17 @@ impl Pass<'_> {
         }
         let written = |child: NodeId| &self.subtree[child.index()].as_ref().expect("computed").writes;
         match &mut self.plan.nodes[node.index()].kind {
-            NodeKind::Aggregate(node) => node.carry(&below, written(node.child)),
+            NodeKind::Aggregate(node) => node.carry_columns(&below, written(node.child)),
             NodeKind::LockRows(node) => node.recheck.written = written(node.child).clone(),
             NodeKind::ModifyTable(node) => node.recheck.written = written(node.child).clone(),
             _ => {}
         }
         for child in children {
-            self.down(child, &below);
+            self.propagate_live_slots(child, &below);
         }
     }
 
-    fn program(&mut self, program: &Program, effect: &mut Effect) {
+    fn program(&mut self, program: &Program, effect: &mut SlotEffects) {
         for step in &program.steps {
             if let Step::IsNull { arg, .. } = step {
                 self.null_tested.insert(*arg);
@@ -211,18 +211,18 @@ impl Pass<'_> {
         }
     }
 
-    fn value(&mut self, value: &Value, effect: &mut Effect) {
+    fn value(&mut self, value: &Value, effect: &mut SlotEffects) {
         self.program(&value.program, effect);
         effect.reads.insert(value.slot);
     }
 
-    fn filter(&mut self, filter: &Option<Filter>, effect: &mut Effect) {
+    fn filter(&mut self, filter: &Option<Filter>, effect: &mut SlotEffects) {
         if let Some(filter) = filter {
             self.program(&filter.program, effect);
         }
     }
 
-    fn step(&mut self, step: &Step, effect: &mut Effect) {
+    fn step(&mut self, step: &Step, effect: &mut SlotEffects) {
         let mut read = |slot: Slot| {
             effect.reads.insert(slot);
         };
@@ -285,7 +285,7 @@ impl Pass<'_> {
             Step::Store(op) => {
                 read(op.old);
                 read(op.new);
-                if let StoredPart::Subscript { indexes, .. } = &op.part {
+                if let AssignmentTarget::Subscript { indexes, .. } = &op.part {
                     indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten().for_each(read);
                 }
                 Some(op.out)
@@ -308,8 +308,8 @@ impl Pass<'_> {
         }
     }
 
-    fn node_effect(&mut self, node: NodeId) -> Effect {
-        let mut effect = Effect::default();
+    fn node_effect(&mut self, node: NodeId) -> SlotEffects {
+        let mut effect = SlotEffects::default();
         let placeholder = NodeKind::BitmapAnd(Vec::new());
         let mut kind = std::mem::replace(&mut self.plan.nodes[node.index()].kind, placeholder);
         let filter = self.plan.nodes[node.index()].filter.take();
@@ -329,16 +329,16 @@ impl Pass<'_> {
         }
         self.kind_effect(&kind, &mut effect);
         self.filter(&filter, &mut effect);
-        effect.tested = filter.as_ref().map(|_| effect.reads.clone());
+        effect.filter_reads = filter.as_ref().map(|_| effect.reads.clone());
         self.program(&project, &mut effect);
         let slot = &mut self.plan.nodes[node.index()];
         (slot.kind, slot.filter, slot.project) = (kind, filter, project);
         effect
     }
 
-    fn kind_effect(&mut self, kind: &NodeKind, effect: &mut Effect) {
+    fn kind_effect(&mut self, kind: &NodeKind, effect: &mut SlotEffects) {
         match kind {
-            NodeKind::Result { once, .. } => self.filter(once, effect),
+            NodeKind::Result { one_time_filter, .. } => self.filter(one_time_filter, effect),
             NodeKind::ProjectSet(node) => node.calls.iter().for_each(|call| self.set_call(call, effect)),
             NodeKind::SeqScan(node) => {
                 scan_writes(&node.scan, effect);
@@ -376,14 +376,14 @@ impl Pass<'_> {
                 // scans.
                 if let Some(Some(cte)) = self.plan.ctes.get(node.cte) {
                     let root = cte.root;
-                    self.up(root);
+                    self.collect_effects(root);
                     let external = self.external(root);
                     effect.reads.union_with(&external);
                 }
             }
             NodeKind::WorkTableScan(node) => {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
-                effect.reads.extend(node.work);
+                effect.reads.extend(node.work_table_slot);
             }
             NodeKind::NestedLoop(node) => self.filter(&node.condition, effect),
             NodeKind::MergeJoin(node) => self.merge_join(node, effect),
@@ -410,7 +410,7 @@ impl Pass<'_> {
             }
             NodeKind::RecursiveUnion(node) => {
                 effect.reads.extend(node.columns.iter().copied());
-                effect.writes.insert(node.work);
+                effect.writes.insert(node.work_table_slot);
             }
             NodeKind::Aggregate(node) => self.aggregation(node, effect),
             NodeKind::Window(node) => self.windowing(node, effect),
@@ -429,7 +429,7 @@ impl Pass<'_> {
         }
     }
 
-    fn foreign_scan(&mut self, node: &ForeignScan, effect: &mut Effect) {
+    fn foreign_scan(&mut self, node: &ForeignScan, effect: &mut SlotEffects) {
         node.table.iter().for_each(|table| scan_writes(table, effect));
         let Some(query) = &node.remote else { return };
         query.values.iter().for_each(|value| self.value(value, effect));
@@ -437,7 +437,7 @@ impl Pass<'_> {
         effect.writes.extend(query.columns.iter().filter_map(|column| column.slot));
     }
 
-    fn values_scan(&mut self, node: &ValuesScan, effect: &mut Effect) {
+    fn values_scan(&mut self, node: &ValuesScan, effect: &mut SlotEffects) {
         effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
         for row in &node.rows {
             if let ValuesRow::Computed(program) = row {
@@ -446,7 +446,7 @@ impl Pass<'_> {
         }
     }
 
-    fn function_scan(&mut self, node: &FunctionScan, effect: &mut Effect) {
+    fn function_scan(&mut self, node: &FunctionScan, effect: &mut SlotEffects) {
         for function in &node.functions {
             match &function.call {
                 ScanCall::Set(call) => self.set_call(call, effect),
@@ -457,24 +457,24 @@ impl Pass<'_> {
         effect.writes.extend(node.ordinality);
     }
 
-    fn merge_append(&mut self, node: &MergeAppend, effect: &mut Effect) {
+    fn merge_append(&mut self, node: &MergeAppend, effect: &mut SlotEffects) {
         effect.reads.extend(node.slots.iter().flatten().copied());
         self.pruning(node.pruning.as_deref(), effect);
     }
 
-    fn pruning(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut Effect) {
+    fn pruning(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut SlotEffects) {
         pruning.iter().flat_map(|pruning| &pruning.operands).for_each(|value| self.value(value, effect));
     }
 
-    fn set_call(&mut self, call: &SetCall, effect: &mut Effect) {
+    fn set_call(&mut self, call: &SetCall, effect: &mut SlotEffects) {
         self.program(&call.program, effect);
         effect.reads.extend((0..call.count).map(|at| call.args.plus(at as usize)));
         effect.writes.insert(call.out);
     }
 
-    fn conditions(&mut self, conditions: &[IndexCondition], effect: &mut Effect) {
+    fn conditions(&mut self, conditions: &[IndexCondition], effect: &mut SlotEffects) {
         for condition in conditions {
-            condition.further.iter().for_each(|value| self.value(value, effect));
+            condition.following_values.iter().for_each(|value| self.value(value, effect));
             match &condition.test {
                 IndexTest::Compare { value, .. } => self.value(value, effect),
                 IndexTest::AnyOf { array, .. } => self.value(array, effect),
@@ -483,7 +483,7 @@ impl Pass<'_> {
         }
     }
 
-    fn merge_join(&mut self, node: &MergeJoin, effect: &mut Effect) {
+    fn merge_join(&mut self, node: &MergeJoin, effect: &mut SlotEffects) {
         for key in &node.keys {
             self.value(&key.outer, effect);
             self.value(&key.inner, effect);
@@ -491,12 +491,12 @@ impl Pass<'_> {
         self.filter(&node.condition, effect);
     }
 
-    fn hash_join(&mut self, node: &HashJoin, effect: &mut Effect) {
+    fn hash_join(&mut self, node: &HashJoin, effect: &mut SlotEffects) {
         node.keys.iter().for_each(|key| self.value(&key.outer, effect));
         self.filter(&node.condition, effect);
     }
 
-    fn aggregate_call(&mut self, call: &AggCall, effect: &mut Effect) {
+    fn aggregate_call(&mut self, call: &AggCall, effect: &mut SlotEffects) {
         call.filter.iter().for_each(|filter| self.value(filter, effect));
         self.program(&call.program, effect);
         effect.reads.extend(call.inputs.iter().copied());
@@ -506,7 +506,7 @@ impl Pass<'_> {
         effect.writes.insert(call.out);
     }
 
-    fn aggregation(&mut self, node: &Aggregation, effect: &mut Effect) {
+    fn aggregation(&mut self, node: &Aggregation, effect: &mut SlotEffects) {
         effect.reads.extend(node.keys.iter().map(|key| key.slot));
         effect.reads.extend(node.carried.iter().map(|(from, _)| *from));
         // A value that stays in its own slot may be a column of an outer query, so it must not count as written here.
@@ -519,7 +519,7 @@ impl Pass<'_> {
         }
     }
 
-    fn windowing(&mut self, node: &Windowing, effect: &mut Effect) {
+    fn windowing(&mut self, node: &WindowAgg, effect: &mut SlotEffects) {
         self.filter(&node.run_condition, effect);
         effect.reads.extend(node.partition.iter().chain(&node.order).map(|key| key.slot));
         effect.reads.extend(node.order_keys.iter().map(|key| key.slot));
@@ -542,7 +542,7 @@ impl Pass<'_> {
     }
 }
 
-fn scan_writes(scan: &ScanColumns, effect: &mut Effect) {
+fn scan_writes(scan: &ScanColumns, effect: &mut SlotEffects) {
     effect.writes.extend(scan.columns.iter().chain(&scan.system).map(|(_, slot)| *slot));
     effect.writes.extend(scan.whole_row);
 }

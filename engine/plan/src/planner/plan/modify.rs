@@ -2,7 +2,7 @@
 
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
-use crate::facts::{IndexColumn, IndexFacts, TableRules, column_type};
+use crate::metadata::{IndexColumn, IndexInfo, TableWriteInfo, column_type};
 use crate::modify::*;
 use crate::node::{Estimate, NodeId, NodeKind, OutputColumn};
 use crate::planner::TopPlan;
@@ -20,11 +20,11 @@ use redoubt_functions::{Datum, Oid, TupleDesc};
 use std::sync::Arc;
 
 /// The target of a DML statement.
-pub(crate) struct Target {
+pub(crate) struct ModifyTarget {
     pub range: usize,
     pub relid: Oid,
     pub desc: TupleDesc,
-    pub rules: Arc<TableRules>,
+    pub write_info: Arc<TableWriteInfo>,
     /// The range-table entry whose columns are the new row.
     pub new_range: usize,
     pub new_row: Slot,
@@ -34,9 +34,9 @@ impl Builder<'_> {
     /// Plans a DML statement. `sets_tag` says that its row count goes into the command tag.
     pub(crate) fn plan_modify(&mut self, mut query: Query, sets_tag: bool) -> PgResult<TopPlan> {
         self.writes = true;
-        self.rechecks |= query.command != CommandType::Insert;
+        self.may_recheck_rows |= query.command != CommandType::Insert;
         let operation = query.command;
-        let target = self.target_of(&query)?;
+        let target = self.modify_target(&query)?;
         self.scanned_targets.extend((operation != CommandType::Insert).then_some((target.range, operation)));
         self.fill_targets(&mut query, &target)?;
         self.fold_query(&mut query)?;
@@ -56,7 +56,7 @@ impl Builder<'_> {
             true => self.create_direct_modify(&planned.level, &path, &target, &returned)?,
             false => None,
         };
-        let child = direct.map_or_else(|| self.create(&planned.level, &path), Ok)?;
+        let child = direct.map_or_else(|| self.create_plan(&planned.level, &path), Ok)?;
         let estimate = self.nodes[child.index()].estimate;
         let returning = !planned.level.returning.is_empty();
         let mut node = ModifyTable { returning, sets_tag, ..ModifyTable::new(&target, child, operation) };
@@ -76,15 +76,15 @@ impl Builder<'_> {
             node.tree = Some(Box::new(self.target_tree(&node, &target)?));
             if operation == CommandType::Merge && !self.is_partitioned(target.range) {
                 // New rows go into the parent itself.
-                self.compile_rules(&mut node, &target)?;
+                self.compile_row_checks(&mut node, &target)?;
             }
         } else if self.is_partitioned(target.range) {
             node.condition = self.copy_filter(target.new_range)?;
         } else if operation != CommandType::Delete {
-            self.compile_rules(&mut node, &target)?;
+            self.compile_row_checks(&mut node, &target)?;
         }
-        if self.is_partitioned(target.range) && self.may_place_rows(&node, &target)? {
-            node.partition = self.partition_filter(&target)?;
+        if self.is_partitioned(target.range) && self.needs_routing(&node, &target)? {
+            node.partition_check = self.partition_filter(&target)?;
             let row = if operation == CommandType::Insert { &planned.level.targets[..] } else { &[] };
             node.routing = Some(Box::new(self.routing(&node, &target, row)?));
         }
@@ -103,14 +103,14 @@ impl Builder<'_> {
 
     /// Compiles the WHEN clauses of MERGE over the join's output. All UPDATE actions assign the same set of columns,
     /// and a column that a clause does not mention gets its old value.
-    fn merge_whens(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
+    fn merge_whens(&mut self, node: &mut ModifyTable, target: &ModifyTarget, level: &Level) -> PgResult<()> {
         let steps = &level.merge;
         if steps.iter().any(|step| step.kind == MatchKind::NotMatchedBySource) {
             node.has_source = Some(self.compile(&level.targets[0].expr)?);
         }
         // A view's rows come from its query.
         let scanned = match level.targets.last().map(|row| &row.expr) {
-            Some(Expr::Var(row)) if target.rules.relation.kind == 'v' => row.rt,
+            Some(Expr::Var(row)) if target.write_info.relation.kind == 'v' => row.rt,
             _ => target.range,
         };
         let updates = steps.iter().filter(|step| step.command == MergeCommand::Update);
@@ -148,12 +148,12 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn target_of(&mut self, query: &Query) -> PgResult<Target> {
+    fn modify_target(&mut self, query: &Query) -> PgResult<ModifyTarget> {
         let range = query.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
         self.target_at(range)
     }
 
-    pub(crate) fn target_at(&mut self, range: usize) -> PgResult<Target> {
+    pub(crate) fn target_at(&mut self, range: usize) -> PgResult<ModifyTarget> {
         let RangeKind::Relation { relid, relkind, desc } = self.ranges[range].kind.clone() else {
             return Err(PgError::internal("the target of DML is no table"));
         };
@@ -168,14 +168,14 @@ impl Builder<'_> {
                 ));
             }
         }
-        let rules = self.ctx.catalog.table_rules(relid)?;
+        let write_info = self.ctx.catalog.table_write_info(relid)?;
         let new_row = self.new_slots(desc.len());
-        let new_range = self.row_range(range, new_row, desc.len());
-        Ok(Target { range, relid, desc, rules, new_range, new_row })
+        let new_range = self.add_row_range(range, new_row, desc.len());
+        Ok(ModifyTarget { range, relid, desc, write_info, new_range, new_row })
     }
 
     /// Adds a range-table entry whose columns are in the given slots, such as the new row or EXCLUDED.
-    pub(crate) fn row_range(&mut self, like: usize, first: Slot, count: usize) -> usize {
+    pub(crate) fn add_row_range(&mut self, like: usize, first: Slot, count: usize) -> usize {
         let range = self.ranges.len();
         let template = &self.ranges[like];
         self.ranges.push(PlanRange {
@@ -194,7 +194,12 @@ impl Builder<'_> {
     }
 
     /// Makes the child node compute its values into the ModifyTable node's slots.
-    fn connect_source(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
+    fn connect_source(
+        &mut self,
+        node: &mut ModifyTable,
+        target: &ModifyTarget,
+        level: &Level,
+    ) -> PgResult<()> {
         let child = node.child;
         if node.operation == CommandType::Insert {
             let mut outputs: Vec<(Expr, Slot)> = level
@@ -207,7 +212,8 @@ impl Builder<'_> {
             outputs.sort_by_key(|(expr, _)| properties::is_volatile(expr) || !properties::is_immutable(expr));
             return self.project_row(child, outputs);
         }
-        let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');
+        let view_row =
+            level.targets.iter().rfind(|entry| entry.junk && target.write_info.relation.kind == 'v');
         node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
         // DELETE returns the row as it was.
         node.old_row = Some(RowSlots(if node.operation == CommandType::Delete {
@@ -233,20 +239,24 @@ impl Builder<'_> {
     }
 
     /// Compiles generated columns, CHECK constraints and index expressions over the new row.
-    pub(crate) fn compile_rules(&mut self, node: &mut ModifyTable, target: &Target) -> PgResult<()> {
-        let rules = target.rules.clone();
+    pub(crate) fn compile_row_checks(
+        &mut self,
+        node: &mut ModifyTable,
+        target: &ModifyTarget,
+    ) -> PgResult<()> {
+        let rules = target.write_info.clone();
         node.condition = self.copy_filter(target.new_range)?;
-        node.partition = self.partition_filter(target)?;
+        node.partition_check = self.partition_filter(target)?;
         for (attno, expr) in &rules.generated {
             let column = &target.desc.attrs[*attno as usize - 1];
             if column.is_virtual() && column.not_null {
-                let value = self.over_own_row(expr, target)?;
-                node.required.push((*attno, self.compile(&value)?));
+                let value = self.map_to_new_row(expr, target)?;
+                node.not_null_virtuals.push((*attno, self.compile(&value)?));
             }
             let expr = match column.is_virtual() {
                 // A virtual column is stored as NULL, even if a trigger assigned it a value.
                 true => Expr::Const { value: Datum::Null, ty: expr.ty() },
-                false => self.over_own_row(expr, target)?,
+                false => self.map_to_new_row(expr, target)?,
             };
             let slot = target.new_row.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
@@ -258,11 +268,11 @@ impl Builder<'_> {
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
         for (name, expr) in &rules.checks {
-            let expr = self.over_own_row(expr, target)?;
+            let expr = self.map_to_new_row(expr, target)?;
             node.checks.push((name.clone(), self.compile(&expr)?));
         }
         for index in rules.indexes.iter().filter(|index| index.live) {
-            note_columns(index, &mut node.indexed, &mut node.referable);
+            mark_index_columns(index, &mut node.indexed, &mut node.referenceable);
         }
         for index in rules.indexes.iter().filter(|index| index.ready) {
             let mut program = Program::default();
@@ -271,7 +281,7 @@ impl Builder<'_> {
                 columns.push(match &column.expr {
                     None => target.new_row.plus(column.attno as usize - 1),
                     Some(expr) => {
-                        let expr = self.over_row(expr, target.new_range)?;
+                        let expr = self.map_to_row(expr, target.new_range)?;
                         let value = self.compile(&expr)?;
                         program.append(value.program);
                         value.slot
@@ -281,7 +291,7 @@ impl Builder<'_> {
             let predicate = match &index.predicate {
                 None => None,
                 Some(expr) => {
-                    let expr = self.over_row(expr, target.new_range)?;
+                    let expr = self.map_to_row(expr, target.new_range)?;
                     Some(self.compile(&expr)?)
                 }
             };
@@ -291,36 +301,36 @@ impl Builder<'_> {
     }
 
     /// Compiles the partition constraint over the new row.
-    pub(crate) fn partition_filter(&mut self, target: &Target) -> PgResult<Option<Value>> {
-        let condition = match target.rules.partition.as_slice() {
+    pub(crate) fn partition_filter(&mut self, target: &ModifyTarget) -> PgResult<Option<Value>> {
+        let condition = match target.write_info.partition_constraint.as_slice() {
             [] => return Ok(None),
             [only] => only.clone(),
             several => Expr::And(several.to_vec()),
         };
-        let condition = self.over_row(&condition, target.new_range)?;
+        let condition = self.map_to_row(&condition, target.new_range)?;
         self.compile(&condition).map(Some)
     }
 
     /// Compiles the WHERE condition of COPY FROM over the new row.
     fn copy_filter(&mut self, new_range: usize) -> PgResult<Option<Value>> {
         let Some(condition) = self.copy_condition.take() else { return Ok(None) };
-        let condition = self.over_row(&condition, new_range)?;
+        let condition = self.map_to_row(&condition, new_range)?;
         self.compile(&condition).map(Some)
     }
 
     /// Like [`Builder::map_to_row`], for an expression that may read `tableoid`.
-    fn over_own_row(&mut self, expr: &Expr, target: &Target) -> PgResult<Expr> {
+    fn map_to_new_row(&mut self, expr: &Expr, target: &ModifyTarget) -> PgResult<Expr> {
         let mut expr = expr.clone();
         crate::planner::inspect::replace_vars(&mut expr, &mut |var| {
             let ty = ColumnType { type_oid: var.type_oid, typmod: var.typmod, collation: var.collation };
             (var.rt == 0 && var.attno == TABLEOID)
                 .then(|| Expr::Const { value: Datum::Oid(target.relid), ty })
         });
-        self.over_row(&expr, target.new_range)
+        self.map_to_row(&expr, target.new_range)
     }
 
     /// Rewrites an expression over a table's row (range-table entry 0) to refer to `range`, and folds it.
-    pub(crate) fn over_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
+    pub(crate) fn map_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
         self.replace_row(&mut expr, 0, range);
         self.fold(&mut expr)?;
@@ -352,7 +362,7 @@ impl Builder<'_> {
         &mut self,
         conflict: OnConflict,
         item: usize,
-        target: &Target,
+        target: &ModifyTarget,
         node: &mut ModifyTable,
     ) -> PgResult<Conflict> {
         let arbiters = conflict
@@ -365,7 +375,7 @@ impl Builder<'_> {
                     .ok_or_else(|| PgError::internal("ON CONFLICT names an unknown index"))
             })
             .collect::<PgResult<Vec<usize>>>()?;
-        let arbiters = with_twins(&arbiters, &node.indexes);
+        let arbiters = with_equivalent_indexes(&arbiters, &node.indexes);
         if !conflict.do_update {
             return Ok(Conflict { arbiters, update: None });
         }
@@ -373,9 +383,9 @@ impl Builder<'_> {
         let excluded = self.new_slots(count);
         let old_row = self.new_slots(count);
         node.old_row = Some(RowSlots(old_row));
-        let excluded_range = self.row_range(target.range, excluded, count);
+        let excluded_range = self.add_row_range(target.range, excluded, count);
         self.ranges[excluded_range].alias = "excluded".into();
-        let old_range = self.row_range(target.range, old_row, count);
+        let old_range = self.add_row_range(target.range, old_row, count);
         let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
             if let Some(range) = conflict.excluded_rt {
                 builder.replace_row(&mut expr, range, excluded_range);
@@ -388,7 +398,7 @@ impl Builder<'_> {
             Some(expr) => {
                 let mut conjuncts = Vec::new();
                 crate::planner::conditions::clause::conjuncts(rewrite(self, expr.clone())?, &mut conjuncts);
-                self.filter(&conjuncts)?
+                self.compile_filter(&conjuncts)?
             }
         };
         let (mut assigned, mut values) = (Vec::new(), Vec::new());
@@ -409,7 +419,9 @@ impl Builder<'_> {
         let mut found: Vec<(i16, Slot)> = self
             .columns
             .iter()
-            .filter(|((of, attno), _)| *of == range && AttributeKind::of(*attno) == AttributeKind::System)
+            .filter(|((of, attno), _)| {
+                *of == range && AttributeKind::from_attno(*attno) == AttributeKind::System
+            })
             .map(|((_, attno), slot)| (*attno, *slot))
             .collect();
         found.sort_unstable();
@@ -421,14 +433,14 @@ impl Builder<'_> {
         &mut self,
         mut node: ModifyTable,
         returning: Vec<TargetEntry>,
-        returned: &[(usize, Returned)],
-        target: &Target,
+        returned: &[(usize, ReturningRelation)],
+        target: &ModifyTarget,
         estimate: Estimate,
     ) -> PgResult<TopPlan> {
         let visible: Vec<TargetEntry> = returning.into_iter().filter(|entry| !entry.junk).collect();
         let first_column = self.new_slots(visible.len());
         let mut columns = Vec::with_capacity(visible.len());
-        let (mark, mut output) = (self.trail_mark(), Vec::with_capacity(visible.len()));
+        let (mark, mut output) = (self.subplan_mark(), Vec::with_capacity(visible.len()));
         let mut program = Program::default();
         for (at, entry) in visible.into_iter().enumerate() {
             let ty = entry.expr.ty();
@@ -445,13 +457,13 @@ impl Builder<'_> {
         node.returning_system = self.system_columns(target.new_range);
         for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
             table.node.returning_system = node.returning_system.clone();
-            table.node.returned = node.returned.for_table(&target.desc, &table.node.rules.desc);
+            table.node.returned = node.returned.for_table(&target.desc, &table.node.write_info.desc);
         }
         for leaf in node.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
             leaf.node.returning_system = node.returning_system.clone();
-            leaf.node.returned = node.returned.for_table(&target.desc, &leaf.node.rules.desc);
+            leaf.node.returned = node.returned.for_table(&target.desc, &leaf.node.write_info.desc);
         }
-        let id = self.node(NodeKind::ModifyTable(Box::new(node)));
+        let id = self.add_node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);
         slot.project = program;
         slot.output.extend((!output.is_empty()).then(|| Projection::new(ProjectionKind::Row, output)));
@@ -485,7 +497,7 @@ impl Builder<'_> {
             });
         }
         let recheck = self.mark_rows(level, child);
-        Ok(self.node(NodeKind::LockRows(LockRows { child, locks, recheck })))
+        Ok(self.add_node(NodeKind::LockRows(LockRows { child, locks, recheck })))
     }
 }
 
@@ -503,7 +515,7 @@ fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
 }
 
 /// Marks the columns that an index depends on.
-fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]) {
+fn mark_index_columns(index: &IndexInfo, indexed: &mut [bool], referable: &mut [bool]) {
     let mut note = |expr: &Expr| {
         crate::planner::inspect::each_var(expr, &mut |var| match var.attno {
             0 => indexed.fill(true),
@@ -523,17 +535,17 @@ fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]
 
 /// Returns the arbiter indexes, plus any index that enforces the same constraint as one of them. REINDEX CONCURRENTLY
 /// temporarily keeps such a duplicate, and a concurrent insert may reach it first.
-fn with_twins(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
+fn with_equivalent_indexes(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
     let is_twin = |at: usize, of: usize| {
-        !indexes[at].index.valid && enforce_same(&indexes[at].index, &indexes[of].index)
+        !indexes[at].index.valid && enforce_same_constraint(&indexes[at].index, &indexes[of].index)
     };
     (0..indexes.len()).filter(|&at| arbiters.iter().any(|&of| at == of || is_twin(at, of))).collect()
 }
 
 /// Whether both are unique indexes that reject the same rows at the same time.
-fn enforce_same(one: &IndexFacts, other: &IndexFacts) -> bool {
+fn enforce_same_constraint(one: &IndexInfo, other: &IndexInfo) -> bool {
     let kind =
-        |index: &IndexFacts| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);
+        |index: &IndexInfo| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);
     let key = |column: &IndexColumn| (column.attno, column.text.clone(), column.family, column.collation);
     one.unique
         && kind(one) == kind(other)

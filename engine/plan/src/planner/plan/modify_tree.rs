@@ -1,9 +1,9 @@
 //! Plans UPDATE and DELETE of inheritance trees, in which each table has its own columns, indexes and constraints.
 
-use super::modify::Target;
-use super::routing::{same_columns, shown_columns};
+use super::modify::ModifyTarget;
+use super::routing::{common_column_slots, error_columns};
 use crate::builder::Builder;
-use crate::facts::TriggerEvent;
+use crate::metadata::TriggerEvent;
 use crate::modify::{ModifyTable, TargetTree, TreeMembers, TreeTarget};
 use crate::range::RangeKind;
 use crate::slot::RowSlots;
@@ -30,10 +30,10 @@ impl Builder<'_> {
     }
 
     /// Builds the modification of each member table that the plan reads.
-    pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &Target) -> PgResult<TargetTree> {
+    pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &ModifyTarget) -> PgResult<TargetTree> {
         let tableoid = self.column(target.range, TABLEOID);
         let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
-        let moves = self.is_partitioned(target.range) && self.may_place_rows(root, target)?;
+        let moves = self.is_partitioned(target.range) && self.needs_routing(root, target)?;
         let mut targets = Vec::with_capacity(tables.len());
         for (range, _) in tables {
             if self.nodes.iter().any(|node| crate::explain::range_of(&node.kind) == Some(range)) {
@@ -50,7 +50,7 @@ impl Builder<'_> {
 
     /// Whether a statement needs tuple routing: it inserts rows, assigns to a partition key column at any level, or
     /// fires triggers that may do so.
-    pub(crate) fn may_place_rows(&mut self, node: &ModifyTable, target: &Target) -> PgResult<bool> {
+    pub(crate) fn needs_routing(&mut self, node: &ModifyTable, target: &ModifyTarget) -> PgResult<bool> {
         match node.operation {
             CommandType::Insert => Ok(true),
             CommandType::Merge if node.merge.iter().any(|when| when.command == MergeCommand::Insert) => {
@@ -58,18 +58,18 @@ impl Builder<'_> {
             }
             CommandType::Update | CommandType::Merge => {
                 // If the target is itself a partition, rows must also stay within its own bound.
-                Ok(!target.rules.partition.is_empty()
+                Ok(!target.write_info.partition_constraint.is_empty()
                     || self.assigns_key(target.relid, node, target)?
-                    || self.has_rows_changed(target.range)?)
+                    || self.has_before_update_triggers(target.range)?)
             }
             _ => Ok(false),
         }
     }
 
     /// Whether a member table has BEFORE UPDATE row triggers, which may change the new rows.
-    fn has_rows_changed(&mut self, item: usize) -> PgResult<bool> {
+    fn has_before_update_triggers(&mut self, item: usize) -> PgResult<bool> {
         for (_, table) in self.tree_members(item).into_iter().flat_map(|members| members.tables) {
-            let rules = self.ctx.catalog.table_rules(table)?;
+            let rules = self.ctx.catalog.table_write_info(table)?;
             if rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update)) {
                 return Ok(true);
             }
@@ -77,8 +77,8 @@ impl Builder<'_> {
         Ok(false)
     }
 
-    fn assigns_key(&self, table: Oid, node: &ModifyTable, target: &Target) -> PgResult<bool> {
-        let facts = self.ctx.catalog.partition_facts(table)?;
+    fn assigns_key(&self, table: Oid, node: &ModifyTable, target: &ModifyTarget) -> PgResult<bool> {
+        let facts = self.ctx.catalog.partition_info(table)?;
         let mut found = false;
         for column in &facts.key.columns {
             crate::planner::inspect::each_var(&column.expr, &mut |var| {
@@ -97,27 +97,27 @@ impl Builder<'_> {
     fn tree_target(
         &mut self,
         root: &ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         range: usize,
         moves: bool,
     ) -> PgResult<TreeTarget> {
         let own = self.target_at(range)?;
         let mut node = ModifyTable::for_table(&own, root);
-        node.shown = shown_columns(&target.desc, &own);
+        node.error_columns = error_columns(&target.desc, &own);
         let columns = &self.inherited[&range];
         for (attno, slot) in &root.assigned {
             let attno = columns.child_attno(*attno);
             node.assigned.push((attno.ok_or_else(|| PgError::internal("a table lacks a column"))?, *slot));
         }
-        let returned = match root.shows_rows() || moves {
-            true => same_columns(&own.desc, own.new_row, &target.desc, target.new_row),
+        let returned = match root.reads_modified_rows() || moves {
+            true => common_column_slots(&own.desc, own.new_row, &target.desc, target.new_row),
             false => Vec::new(),
         };
         if root.operation != CommandType::Delete {
             node.old_row = Some(RowSlots(self.new_slots(own.desc.len())));
-            self.compile_rules(&mut node, &own)?;
+            self.compile_row_checks(&mut node, &own)?;
             if !moves {
-                node.partition = None;
+                node.partition_check = None;
             }
         }
         Ok(TreeTarget { node, returned })

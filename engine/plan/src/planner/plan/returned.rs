@@ -1,15 +1,19 @@
 //! Slots for RETURNING's OLD, NEW and `merge_action()`.
 
-use super::modify::Target;
+use super::modify::ModifyTarget;
 use crate::builder::{Builder, column_var};
 use crate::modify::ReturnedSlots;
 use crate::planner::inspect;
-use redoubt_analyze::if_present;
-use redoubt_analyze::query::{Expr, Query, Returned, RteKind};
+use redoubt_analyze::null_unless_present;
+use redoubt_analyze::query::{Expr, Query, ReturningRelation, RteKind};
 use redoubt_functions::TupleDesc;
 
 impl Builder<'_> {
-    pub(crate) fn returned_ranges(&self, query: &Query, target: &Target) -> Vec<(usize, Returned)> {
+    pub(crate) fn returned_ranges(
+        &self,
+        query: &Query,
+        target: &ModifyTarget,
+    ) -> Vec<(usize, ReturningRelation)> {
         let entries = (target.range - self.local_index[target.range]..).zip(&query.rtable);
         let ranges = entries.filter_map(|(range, entry)| match entry.kind {
             RteKind::Returned(row) => Some((range, row)),
@@ -19,29 +23,33 @@ impl Builder<'_> {
     }
 
     /// Expands whole-row references to OLD and NEW into rows of their columns.
-    pub(crate) fn expand_returned_rows(&self, expr: &mut Expr, returned: &[(usize, Returned)]) {
+    pub(crate) fn expand_returned_rows(&self, expr: &mut Expr, returned: &[(usize, ReturningRelation)]) {
         inspect::replace_vars(expr, &mut |var| {
             returned.iter().find(|(range, _)| (*range, 0) == (var.rt, var.attno))?;
             let columns = (1..).zip(&self.ranges[var.rt].columns);
             let fields = columns.map(|(attno, ty)| column_var(var.rt, attno, *ty)).collect();
-            Some(if_present(var.rt, 0, Expr::Row { fields, ty: Expr::Var(*var).ty(), names: Vec::new() }))
+            Some(null_unless_present(
+                var.rt,
+                0,
+                Expr::Row { fields, ty: Expr::Var(*var).ty(), names: Vec::new() },
+            ))
         });
     }
 
     /// Returns the slots that the compiled RETURNING list reads.
     pub(crate) fn returned_slots(
         &mut self,
-        returned: &[(usize, Returned)],
-        target: &Target,
+        returned: &[(usize, ReturningRelation)],
+        target: &ModifyTarget,
     ) -> ReturnedSlots {
         let mut slots = ReturnedSlots::default();
         for &(range, row) in returned {
             let own = self.columns.iter().filter(|((of, _), _)| *of == range);
             for (attno, slot) in Vec::from_iter(own.map(|((_, attno), slot)| (*attno, *slot))) {
                 match row {
-                    Returned::Old => slots.old.push((attno, slot)),
-                    Returned::New => slots.new.push((self.column(target.new_range, attno), slot)),
-                    Returned::MergeAction => slots.action = Some(slot),
+                    ReturningRelation::Old => slots.old.push((attno, slot)),
+                    ReturningRelation::New => slots.new.push((self.column(target.new_range, attno), slot)),
+                    ReturningRelation::MergeAction => slots.action = Some(slot),
                 }
             }
         }

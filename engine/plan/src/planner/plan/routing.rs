@@ -1,11 +1,11 @@
 //! Plans tuple routing: finding a row's partition, and inserting the row there (PostgreSQL's
 //! src/backend/executor/execPartition.c).
 
-use super::modify::Target;
+use super::modify::ModifyTarget;
 use crate::builder::Builder;
-use crate::facts::PartitionFacts;
-use crate::facts::TriggerEvent;
-use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterPlace, Routing};
+use crate::metadata::PartitionInfo;
+use crate::metadata::TriggerEvent;
+use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterTarget, Routing};
 use crate::program::{CallSite, Program};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{RowSlots, Slot};
@@ -20,7 +20,7 @@ impl Builder<'_> {
     pub(crate) fn routing(
         &mut self,
         root: &ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         row: &[TargetEntry],
     ) -> PgResult<Routing> {
         let mut leaves = Vec::new();
@@ -31,25 +31,25 @@ impl Builder<'_> {
     fn router(
         &mut self,
         root: &ModifyTable,
-        target: &Target,
+        target: &ModifyTarget,
         relid: Oid,
         row: &[TargetEntry],
         leaves: &mut Vec<RoutedTable>,
     ) -> PgResult<Router> {
-        let facts = self.ctx.catalog.partition_facts(relid)?;
-        let PartitionFacts { name, desc, key, .. } = &*facts;
-        let (partitions, table) = match self.only_partition(&facts, target, row) {
-            Some(at) => (&facts.partitions[at..=at], facts.table.of_one()),
-            None => (&facts.partitions[..], facts.table.clone()),
+        let facts = self.ctx.catalog.partition_info(relid)?;
+        let PartitionInfo { name, desc, key, .. } = &*facts;
+        let (partitions, lookup) = match self.only_partition(&facts, target, row) {
+            Some(at) => (&facts.partitions[at..=at], facts.lookup.with_single_partition()),
+            None => (&facts.partitions[..], facts.lookup.clone()),
         };
-        self.ctx.catalog.open_ahead(&Vec::from_iter(partitions.iter().map(|table| table.relid)))?;
+        self.ctx.catalog.prefetch_relations(&Vec::from_iter(partitions.iter().map(|table| table.relid)))?;
         let mut program = Program::default();
         let mut keys = Vec::with_capacity(key.columns.len());
         for column in &key.columns {
             let mut expr = column.expr.clone();
             // The key refers to this table's own columns, but rows arrive in the layout of the statement's target.
-            crate::planner::over_columns(&mut expr, desc, &target.desc);
-            let expr = self.over_row(&expr, target.new_range)?;
+            crate::planner::map_columns_by_name(&mut expr, desc, &target.desc);
+            let expr = self.map_to_row(&expr, target.new_range)?;
             let value = self.compile(&expr)?;
             program.append(value.program);
             let hash = match key.strategy {
@@ -65,25 +65,34 @@ impl Builder<'_> {
                 hash,
             });
         }
-        let mut places = Vec::with_capacity(partitions.len());
+        let mut targets = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            places.push(match partition.relkind {
-                'p' => {
-                    RouterPlace::Further(Box::new(self.router(root, target, partition.relid, row, leaves)?))
-                }
+            targets.push(match partition.relkind {
+                'p' => RouterTarget::Subpartitioned(Box::new(self.router(
+                    root,
+                    target,
+                    partition.relid,
+                    row,
+                    leaves,
+                )?)),
                 _ => {
                     let leaf = self.routed_table(root, target, partition.clone())?;
                     leaves.push(leaf);
-                    RouterPlace::Leaf(leaves.len() - 1)
+                    RouterTarget::Leaf(leaves.len() - 1)
                 }
             });
         }
-        Ok(Router { relid, name: name.clone(), program, keys, table, places })
+        Ok(Router { relid, name: name.clone(), program, keys, lookup, targets })
     }
 
     /// Returns the partition that all rows go to, if their key is constant. The other partitions then need not be
     /// opened or locked.
-    fn only_partition(&self, facts: &PartitionFacts, target: &Target, row: &[TargetEntry]) -> Option<usize> {
+    fn only_partition(
+        &self,
+        facts: &PartitionInfo,
+        target: &ModifyTarget,
+        row: &[TargetEntry],
+    ) -> Option<usize> {
         if facts.key.strategy == crate::partition::PartitionStrategy::Hash
             || facts.key.columns.iter().any(|column| column.user_order.is_some())
         {
@@ -98,7 +107,7 @@ impl Builder<'_> {
             match value {
                 Expr::Const { value, .. } => {
                     key.push(value.clone());
-                    key.last_mut()?.conform(self.ctx.env).ok()?;
+                    key.last_mut()?.upgrade_composites(self.ctx.env).ok()?;
                 }
                 _ if crate::planner::conditions::pruning::has_parameter(value)
                     && properties::is_immutable(value)
@@ -110,14 +119,14 @@ impl Builder<'_> {
             self.prunable_partitions.update(|count| count + facts.partitions.len());
             return None;
         }
-        facts.table.find(&key, 0)
+        facts.lookup.find(&key, 0)
     }
 
     /// Adds ON CONFLICT to each partition, using the partition's own parts of the arbiter indexes.
     pub(crate) fn route_conflicts(
         &mut self,
         conflict: &OnConflict,
-        target: &Target,
+        target: &ModifyTarget,
         routing: &mut Routing,
     ) -> PgResult<()> {
         for leaf in &mut routing.leaves {
@@ -133,19 +142,19 @@ impl Builder<'_> {
             if clause.arbiter_indexes.len() != conflict.arbiter_indexes.len() {
                 return Err(PgError::internal("invalid arbiter index list"));
             }
-            let rules = node.rules.clone();
-            let own = Target {
+            let write_info = node.write_info.clone();
+            let own = ModifyTarget {
                 range: node.range,
                 relid: node.relid,
-                desc: rules.desc.clone(),
-                new_range: self.row_range(node.range, node.new_row.0, rules.desc.len()),
+                desc: write_info.desc.clone(),
+                new_range: self.add_row_range(node.range, node.new_row.0, write_info.desc.len()),
                 new_row: node.new_row.0,
-                rules,
+                write_info,
             };
             if conflict.do_update {
                 renumber_clause(&mut clause, target, &own.desc)?;
                 // The updated row may no longer belong to this partition.
-                node.partition = self.partition_filter(&own)?;
+                node.partition_check = self.partition_filter(&own)?;
             }
             node.conflict = Some(self.conflict(clause, target.range, &own, node)?);
         }
@@ -159,7 +168,7 @@ impl Builder<'_> {
         let function = self.ctx.catalog.extended_hash(column.family, column.class_type)?;
         let (function, proc_oid) = function
             .ok_or_else(|| PgError::unsupported("partitioning by hash codes of a type without them"))?;
-        let site = self.site(CallSite {
+        let site = self.add_call_site(CallSite {
             arg_types: [column.type_oid, types::INT8].into(),
             result_type: types::INT8,
             result_desc: None,
@@ -175,15 +184,15 @@ impl Builder<'_> {
     fn routed_table(
         &mut self,
         root: &ModifyTable,
-        target: &Target,
-        partition: crate::facts::TreeTable,
+        target: &ModifyTarget,
+        partition: crate::metadata::MemberTable,
     ) -> PgResult<RoutedTable> {
         let range = self.ranges.len();
         let entry = PlanRange {
             alias: partition_alias(self, target.range),
             column_names: partition.desc.attrs.iter().map(|attr| attr.name.clone()).collect(),
             columns: (1..=partition.desc.len() as i16)
-                .map(|attno| crate::facts::column_type(&partition.desc, attno))
+                .map(|attno| crate::metadata::column_type(&partition.desc, attno))
                 .collect(),
             kind: RangeKind::Relation {
                 relid: partition.relid,
@@ -198,18 +207,18 @@ impl Builder<'_> {
         let own = self.target_at(range)?;
         let mut node = ModifyTable::for_table(&own, root);
         node.operation = CommandType::Insert;
-        self.compile_rules(&mut node, &own)?;
-        node.shown = shown_columns(&target.desc, &own);
+        self.compile_row_checks(&mut node, &own)?;
+        node.error_columns = error_columns(&target.desc, &own);
         // Routing has already checked the partition constraint, unless a trigger changes the row afterwards.
-        if !own.rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
-            node.partition = None;
+        if !own.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
+            node.partition_check = None;
         }
-        let given = same_columns(&target.desc, target.new_row, &own.desc, own.new_row);
-        let returned = match root.shows_rows() {
-            true => given.iter().map(|(from, to)| (*to, *from)).collect(),
+        let input_slots = common_column_slots(&target.desc, target.new_row, &own.desc, own.new_row);
+        let returned = match root.reads_modified_rows() {
+            true => input_slots.iter().map(|(from, to)| (*to, *from)).collect(),
             false => Vec::new(),
         };
-        Ok(RoutedTable { node, given, returned })
+        Ok(RoutedTable { node, input_slots, returned })
     }
 }
 
@@ -218,7 +227,7 @@ fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
 }
 
 /// Returns the slots and types of a member table's row, in the column order of the statement's target.
-pub(crate) fn shown_columns(target: &TupleDesc, own: &Target) -> Vec<(Slot, Oid)> {
+pub(crate) fn error_columns(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot, Oid)> {
     let columns = target.attrs.iter().filter(|column| !column.dropped);
     let place = |column: &redoubt_functions::Attribute| {
         Some((own.new_row.plus(own.desc.position(&column.name)?), column.type_oid))
@@ -227,7 +236,7 @@ pub(crate) fn shown_columns(target: &TupleDesc, own: &Target) -> Vec<(Slot, Oid)
 }
 
 /// Rewrites DO UPDATE, which refers to the columns of the statement's target, to refer to a partition's columns.
-fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) -> PgResult<()> {
+fn renumber_clause(clause: &mut OnConflict, target: &ModifyTarget, own: &TupleDesc) -> PgResult<()> {
     let place = |attno: i16| {
         let name = &target.desc.attrs.get(attno.checked_sub(1)? as usize)?.name;
         own.position(name).map(|at| at as i16 + 1)
@@ -276,7 +285,12 @@ fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) ->
 }
 
 /// Pairs of slots of the columns that two rows have in common.
-pub(crate) fn same_columns(from: &TupleDesc, first: Slot, to: &TupleDesc, other: Slot) -> Vec<(Slot, Slot)> {
+pub(crate) fn common_column_slots(
+    from: &TupleDesc,
+    first: Slot,
+    to: &TupleDesc,
+    other: Slot,
+) -> Vec<(Slot, Slot)> {
     let columns = from.attrs.iter().enumerate().filter(|(_, column)| !column.dropped);
     let pair = |(at, column): (usize, &redoubt_functions::Attribute)| {
         Some((first.plus(at), other.plus(to.position(&column.name)?)))
@@ -286,11 +300,11 @@ pub(crate) fn same_columns(from: &TupleDesc, first: Slot, to: &TupleDesc, other:
 
 impl ModifyTable {
     /// Returns the node for one member table, with the statement-level settings of the tree's `root`.
-    pub(crate) fn for_table(own: &Target, root: &ModifyTable) -> ModifyTable {
+    pub(crate) fn for_table(own: &ModifyTarget, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,
             old_row: Some(RowSlots(own.new_row)),
-            named: Some(root.rules.clone()),
+            root_write_info: Some(root.write_info.clone()),
             returning: root.returning,
             sets_tag: root.sets_tag,
             ..ModifyTable::new(own, root.child, root.operation)
@@ -298,7 +312,7 @@ impl ModifyTable {
     }
 
     /// A node with nothing compiled yet.
-    pub(crate) fn new(own: &Target, child: crate::node::NodeId, operation: CommandType) -> ModifyTable {
+    pub(crate) fn new(own: &ModifyTarget, child: crate::node::NodeId, operation: CommandType) -> ModifyTable {
         ModifyTable {
             child,
             operation,
@@ -308,20 +322,20 @@ impl ModifyTable {
             new_row: RowSlots(own.new_row),
             old_row: None,
             assigned: Vec::new(),
-            rules: own.rules.clone(),
-            named: None,
+            write_info: own.write_info.clone(),
+            root_write_info: None,
             generated: Program::default(),
-            required: Vec::new(),
+            not_null_virtuals: Vec::new(),
             condition: None,
             reads_earlier_rows: false,
-            partition: None,
+            partition_check: None,
             checks: Vec::new(),
             view_checks: Vec::new(),
             policy_checks: Vec::new(),
             indexes: Vec::new(),
             indexed: vec![false; own.desc.len()],
             unread: Vec::new(),
-            referable: vec![false; own.desc.len()],
+            referenceable: vec![false; own.desc.len()],
             conflict: None,
             merge: Vec::new(),
             has_source: None,
@@ -331,7 +345,7 @@ impl ModifyTable {
             sets_tag: false,
             recheck: Default::default(),
             tree: None,
-            shown: Vec::new(),
+            error_columns: Vec::new(),
             routing: None,
         }
     }

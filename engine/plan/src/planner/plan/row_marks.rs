@@ -22,7 +22,7 @@ type Scan = (NodeId, usize);
 
 /// The position of a node relative to the outer and anti joins above it.
 #[derive(Clone, Copy, PartialEq)]
-enum Side {
+enum JoinSide {
     Preserved,
     Nullable,
     /// Preserved within a nullable side. Only the marked row may be used, because a recheck hides the matches of any
@@ -30,8 +30,8 @@ enum Side {
     Fixed,
 }
 
-impl Side {
-    fn of_input(self, kind: &NodeKind, place: usize) -> Side {
+impl JoinSide {
+    fn for_input(self, kind: &NodeKind, place: usize) -> JoinSide {
         let join = match kind {
             NodeKind::NestedLoop(node) => node.join,
             NodeKind::HashJoin(node) => node.join,
@@ -40,10 +40,10 @@ impl Side {
         };
         match (self, join, place) {
             (_, JoinType::Inner | JoinType::Semi, _) => self,
-            (Side::Fixed, ..) | (_, JoinType::Full, _) => Side::Fixed,
-            (_, JoinType::Left | JoinType::Anti, 1) | (_, JoinType::Right, 0) => Side::Nullable,
-            (Side::Nullable, ..) => Side::Fixed,
-            (Side::Preserved, ..) => Side::Preserved,
+            (JoinSide::Fixed, ..) | (_, JoinType::Full, _) => JoinSide::Fixed,
+            (_, JoinType::Left | JoinType::Anti, 1) | (_, JoinType::Right, 0) => JoinSide::Nullable,
+            (JoinSide::Nullable, ..) => JoinSide::Fixed,
+            (JoinSide::Preserved, ..) => JoinSide::Preserved,
         }
     }
 }
@@ -54,16 +54,17 @@ impl Builder<'_> {
         let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
         let mut searchable = RelSet::new();
         // MERGE acts once for each row of its source, so the marked rows must not be replaced.
-        let mut open = vec![(input, if level.merge.is_empty() { Side::Preserved } else { Side::Fixed })];
+        let mut open =
+            vec![(input, if level.merge.is_empty() { JoinSide::Preserved } else { JoinSide::Fixed })];
         while let Some((id, side)) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
-            let Some(range) = kind.scanned_range().filter(|_| !self.is_run_again(level, kind)) else {
+            let Some(range) = kind.scanned_range().filter(|_| !self.is_rerun_by_recheck(level, kind)) else {
                 let inputs = children(kind).into_iter().enumerate();
-                open.extend(inputs.map(|(place, input)| (input, side.of_input(kind, place))));
+                open.extend(inputs.map(|(place, input)| (input, side.for_input(kind, place))));
                 continue;
             };
             items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range));
-            if side != Side::Fixed && self.repeatable_unions.contains(range) {
+            if side != JoinSide::Fixed && self.repeatable_unions.contains(range) {
                 searchable.insert(range);
             }
         }
@@ -77,7 +78,7 @@ impl Builder<'_> {
     /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins
     /// and filters. PostgreSQL pulls those up even below an outer join. The subquery's own FROM items are marked
     /// instead.
-    fn is_run_again(&self, level: &Level, kind: &NodeKind) -> bool {
+    fn is_rerun_by_recheck(&self, level: &Level, kind: &NodeKind) -> bool {
         let &NodeKind::SubqueryScan { child, range } = kind else { return false };
         let top = &self.nodes[child.index()];
         let may_be_volatile = |expr: &Expr| match expr {
@@ -90,7 +91,7 @@ impl Builder<'_> {
         {
             return false;
         }
-        matches!(top.kind, NodeKind::Result { child: None, once: None })
+        matches!(top.kind, NodeKind::Result { child: None, one_time_filter: None })
             || level.rtable[self.local_index[range]].lateral && self.only_joins(child)
     }
 
@@ -126,7 +127,7 @@ impl Builder<'_> {
             return SourceMark {
                 range: item,
                 table,
-                row: MarkedRow::Place(self.column(item, CTID)),
+                row: MarkedRow::Ctid(self.column(item, CTID)),
                 is_searchable,
             };
         }

@@ -4,7 +4,7 @@
 //! outer columns are the ones that the calling node provides.
 
 use crate::builder::Builder;
-use crate::facts::operator_call;
+use crate::metadata::operator_call;
 use crate::node::{NodeId, NodeKind};
 use crate::planner::path;
 use crate::planner::relset::RelSet;
@@ -21,23 +21,23 @@ impl Builder<'_> {
     /// The plan of a subquery in an expression. An expression may be compiled several times: as an index condition and
     /// as its recheck, or for each partition. All of them get the same plan, and so see the same value.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        let key = self.over_parents(link);
+        let key = self.map_to_parent_columns(link);
         let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
         let id = match planned.find(|(known, _)| *known == key) {
             Some((_, id)) => *id,
             None => {
-                let id = self.plan_sublink_anew(link)?;
+                let id = self.plan_sublink_uncached(link)?;
                 self.planned_sublinks.entry(link.identity).or_default().push((key, id));
                 id
             }
         };
-        self.trails.last_mut().expect("there is always a level").push(id);
+        self.compiled_subplans.last_mut().expect("there is always a level").push(id);
         Ok(id)
     }
 
     /// Returns the subquery with the columns of partitions and child tables replaced by those of their parent, whose
     /// slots they share.
-    fn over_parents(&self, link: &SubLink) -> SubLink {
+    fn map_to_parent_columns(&self, link: &SubLink) -> SubLink {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node
@@ -59,27 +59,27 @@ impl Builder<'_> {
         link
     }
 
-    fn plan_sublink_anew(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
+    fn plan_sublink_uncached(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
         // Pull-up moves the range-table entries of this copy of the query. Restore them afterwards, because another
         // copy starts from the original positions.
-        let places = self.places_of(&link.query);
-        self.trails.push(Vec::new());
+        let places = self.range_positions(&link.query);
+        self.compiled_subplans.push(Vec::new());
         let rows = std::mem::take(&mut self.expression_rows);
         let planned = self.plan_sublink_level(link);
         self.expression_rows = rows;
-        self.trails.pop();
-        self.restore_places(&places);
+        self.compiled_subplans.pop();
+        self.restore_range_positions(&places);
         planned
     }
 
     /// Returns each range-table entry of a query and its nested queries, with its index in its own level's range table.
-    pub(crate) fn places_of(&self, query: &Query) -> Vec<(usize, usize)> {
+    pub(crate) fn range_positions(&self, query: &Query) -> Vec<(usize, usize)> {
         let mut inside = RelSet::new();
         own_ranges(query, &mut inside);
         inside.iter().map(|range| (range, self.local_index[range])).collect()
     }
 
-    pub(crate) fn restore_places(&mut self, places: &[(usize, usize)]) {
+    pub(crate) fn restore_range_positions(&mut self, places: &[(usize, usize)]) {
         places.iter().for_each(|&(range, place)| self.local_index[range] = place);
     }
 
@@ -103,7 +103,7 @@ impl Builder<'_> {
             path::cheapest_fractional(&planned.paths, fraction)
         };
         let path = best.cloned().ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
-        let root = self.create(&planned.level, &path)?;
+        let root = self.create_plan(&planned.level, &path)?;
         if link.kind == SubLinkKind::Exists {
             self.limit_remote_scan_to_one_row(root);
         }
@@ -114,7 +114,7 @@ impl Builder<'_> {
         if is_volatile && correlated {
             self.read_outer_keys(root, &link.query)?;
         }
-        let root = if is_read_again && !correlated { self.keeping_rows(root, is_volatile) } else { root };
+        let root = if is_read_again && !correlated { self.materialize_node(root, is_volatile) } else { root };
         let assigned_columns = match link.query.target_list.first().map(|entry| &entry.expr) {
             Some(Expr::Row { fields, .. }) if link.assignment.is_some() => fields.len(),
             _ => 0,
@@ -130,7 +130,7 @@ impl Builder<'_> {
             kind,
             external: SlotSet::new(),
             init: simple && !correlated,
-            is_kept: false,
+            caches_result: false,
             dependents: Default::default(),
             is_repeatable,
             assigned_columns,
@@ -158,7 +158,7 @@ impl Builder<'_> {
     }
 
     /// Returns a node that computes the child's rows only once, adding a Material node if necessary.
-    pub(crate) fn keeping_rows(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
+    pub(crate) fn materialize_node(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
         let node = self.node_mut(child);
         let estimate = node.estimate;
         let has_them = matches!(
@@ -172,7 +172,7 @@ impl Builder<'_> {
         if !is_volatile && (has_them || !self.ctx.settings.enable_material) {
             return child;
         }
-        let material = self.node(NodeKind::Material(child));
+        let material = self.add_node(NodeKind::Material(child));
         self.node_mut(material).estimate = estimate;
         material
     }
@@ -209,7 +209,7 @@ impl Builder<'_> {
     ) -> PgResult<SubPlanKind> {
         // The left sides are computed once per evaluation; the comparisons read their slots.
         let lefts: Vec<Expr> = link.tests.iter().map(|test| test.left.clone()).collect();
-        let range = self.computed_range(lefts.clone());
+        let range = self.add_computed_range(lefts.clone());
         let left_slots: Vec<Slot> =
             (0..lefts.len()).map(|index| self.column(range, index as i16 + 1)).collect();
         let left = self.compile_all_into(lefts.iter().zip(left_slots.iter().copied()))?;
@@ -237,13 +237,13 @@ impl Builder<'_> {
         for (call, &column) in conditions.iter().zip(columns) {
             let mut expr = Expr::Call(Box::new(call.clone()));
             crate::planner::inspect::replace_case_test(&mut expr, &mut |ty| {
-                let range = self.computed_range(vec![Expr::CaseTest(ty)]);
+                let range = self.add_computed_range(vec![Expr::CaseTest(ty)]);
                 self.columns.insert((range, 1), column);
                 self.computed_var(range, 0)
             });
             calls.push(expr);
         }
-        let test = match symbol(&conditions[0]) {
+        let test = match operator_symbol(&conditions[0]) {
             _ if calls.len() == 1 => calls.remove(0),
             "<>" => Expr::Or(calls),
             "<" => self.row_order(calls, RowCompareOp::Less)?,
@@ -272,7 +272,7 @@ impl Builder<'_> {
             let Some(Expr::Call(equality)) =
                 operator_call(catalog, equal, left, right, call.input_collation)?
             else {
-                return Err(redoubt_analyze::not_a_row_comparison(symbol(&call)));
+                return Err(redoubt_analyze::row_comparison_error(operator_symbol(&call)));
             };
             equalities.push(*equality);
             calls.push(*call);
@@ -285,7 +285,7 @@ impl Builder<'_> {
     fn keys_test(&mut self, conditions: Vec<Call>, keys: &[HashedKey]) -> PgResult<Value> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (mut call, key) in conditions.into_iter().zip(keys) {
-            let range = self.computed_range(vec![Expr::CaseTest(call.args[1].ty())]);
+            let range = self.add_computed_range(vec![Expr::CaseTest(call.args[1].ty())]);
             self.columns.insert((range, 1), key.right);
             call.args[1] = self.computed_var(range, 0);
             calls.push(Expr::Call(Box::new(call)));
@@ -343,7 +343,7 @@ pub(crate) fn simplify_exists(query: &mut Query) {
     if !plain {
         return;
     }
-    if !query.limit_count.as_ref().is_none_or(lets_a_row_pass) {
+    if !query.limit_count.as_ref().is_none_or(is_nonzero_limit) {
         return;
     }
     query.limit_count = None;
@@ -354,11 +354,11 @@ pub(crate) fn simplify_exists(query: &mut Query) {
 }
 
 /// Whether a LIMIT is known not to be zero. Its casts are not folded yet.
-fn lets_a_row_pass(limit: &Expr) -> bool {
+fn is_nonzero_limit(limit: &Expr) -> bool {
     const INT4_TO_INT8: Oid = 481;
     match limit {
         Expr::Const { value, .. } => matches!(value, Datum::Null | Datum::Int4(1..) | Datum::Int8(1..)),
-        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8 => lets_a_row_pass(&cast.args[0]),
+        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8 => is_nonzero_limit(&cast.args[0]),
         _ => false,
     }
 }
@@ -438,7 +438,7 @@ fn own_ranges(query: &Query, into: &mut RelSet) {
     });
 }
 
-pub(crate) fn symbol(call: &Call) -> &str {
+pub(crate) fn operator_symbol(call: &Call) -> &str {
     match &call.form {
         CallForm::Operator { symbol, .. } => symbol,
         _ => "",

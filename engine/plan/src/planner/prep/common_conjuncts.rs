@@ -22,7 +22,7 @@ fn canonical(expr: Expr) -> Expr {
 
 /// Builds the OR of these arms, with their common conjuncts factored out in front.
 fn factor(args: Vec<Expr>) -> Expr {
-    let mut arms: Vec<Vec<Expr>> = args.into_iter().map(arm).collect();
+    let mut arms: Vec<Vec<Expr>> = args.into_iter().map(arm_conjuncts).collect();
     // The shortest arm has the fewest candidates.
     let Some(shortest) = (0..arms.len()).min_by_key(|index| arms[*index].len()) else {
         return Expr::Or(Vec::new());
@@ -37,16 +37,16 @@ fn factor(args: Vec<Expr>) -> Expr {
     arms.iter_mut().for_each(|arm| arm.retain(|condition| !contains(&common, condition)));
     // An arm with no remaining conditions is always true, which makes the OR redundant.
     if arms.iter().all(|arm| !arm.is_empty()) {
-        common.push(Expr::Or(arms.into_iter().map(joined).collect()));
+        common.push(Expr::Or(arms.into_iter().map(conjunction).collect()));
     }
-    joined(common)
+    conjunction(common)
 }
 
 /// Returns the conjuncts of an arm. Unlike [`conjuncts`], it keeps constants, because an arm that is always true must
 /// remain.
-fn arm(expr: Expr) -> Vec<Expr> {
+fn arm_conjuncts(expr: Expr) -> Vec<Expr> {
     match expr {
-        Expr::And(args) => args.into_iter().flat_map(arm).collect(),
+        Expr::And(args) => args.into_iter().flat_map(arm_conjuncts).collect(),
         other => vec![other],
     }
 }
@@ -55,7 +55,7 @@ fn contains(list: &[Expr], expr: &Expr) -> bool {
     list.iter().any(|other| same(other, expr))
 }
 
-fn joined(mut conditions: Vec<Expr>) -> Expr {
+fn conjunction(mut conditions: Vec<Expr>) -> Expr {
     if conditions.len() == 1 { conditions.remove(0) } else { Expr::And(conditions) }
 }
 
@@ -69,7 +69,7 @@ mod tests {
     fn parse(text: &str) -> Expr {
         let arms: Vec<Expr> = text
             .split('|')
-            .map(|arm| joined(arm.split('&').map(|name| column(name.trim())).collect()))
+            .map(|arm| conjunction(arm.split('&').map(|name| column(name.trim())).collect()))
             .collect();
         if arms.len() == 1 { arms.into_iter().next().expect("one arm") } else { Expr::Or(arms) }
     }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_arms_have_in_common() {
+    fn common_conjuncts_are_factored_out() {
         let check = |text: &str, expect: &str| {
             let mut list = Vec::new();
             canonical_conjuncts(parse(text), &mut list);

@@ -4,22 +4,22 @@
 //! The values must not be volatile. They must not contain an aggregate of an outer query either, because its
 //! `levels_up` would become wrong.
 
-use super::pullup::{has_level_up, lone_value};
+use super::pullup::{has_outer_aggregate, scalar_function_call};
 use crate::builder::Builder;
-use crate::facts::Rewrite;
 use crate::flatten::any_level;
+use crate::metadata::Rewrite;
 use crate::planner::inspect::returns_set;
 use crate::planner::path::base::empty_query;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CommandType, Expr, Query, RangeTblEntry, RteKind, TargetEntry};
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::types;
 
 impl Builder<'_> {
     /// Converts the single-row FROM items of a query to subqueries. The query must already be folded.
-    pub(super) fn make_constants_subqueries(&self, query: &mut Query) {
-        let takes_values = query.command == CommandType::Select && self.allows(Rewrite::ValuesPullup);
+    pub(super) fn convert_constant_relations(&self, query: &mut Query) {
+        let takes_values = query.command == CommandType::Select && self.is_enabled(Rewrite::ValuesPullup);
         for entry in &mut query.rtable {
             let Some(row) = only_row(entry, takes_values) else { continue };
             let target_list =
@@ -44,7 +44,7 @@ impl Builder<'_> {
                 && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
             {
                 let mut folded = entry.expr.clone();
-                if unless_transient(self.fold(&mut folded))?.is_ok() {
+                if propagate_transient(self.fold(&mut folded))?.is_ok() {
                     entry.expr = folded;
                 }
             }
@@ -54,14 +54,14 @@ impl Builder<'_> {
 }
 
 /// Whether some level reads VALUES of one row.
-pub(crate) fn has_lone_values(query: &mut Query) -> bool {
+pub(crate) fn has_single_row_values(query: &mut Query) -> bool {
     let is_lone = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Values(rows) if rows.len() == 1);
     any_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))
 }
 
 /// Returns the only row of a VALUES list, or of a function that was folded to a constant.
 fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
-    let row = match (&entry.kind, lone_value(entry)) {
+    let row = match (&entry.kind, scalar_function_call(entry)) {
         (RteKind::Values(rows), _) if takes_values && rows.len() == 1 => &rows[0][..],
         (_, Some(value @ Expr::Const { ty, .. })) if ty.type_oid != types::RECORD => {
             std::slice::from_ref(value)
@@ -69,12 +69,14 @@ fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
         _ => return None,
     };
     let fits = row.iter().map(Expr::ty).eq(entry.columns.iter().copied());
-    let stays = |value: &Expr| properties::is_volatile(value) || has_level_up(value) || calls_routine(value);
+    let stays = |value: &Expr| {
+        properties::is_volatile(value) || has_outer_aggregate(value) || calls_user_function(value)
+    };
     (fits && !row.iter().any(stays)).then_some(row)
 }
 
 /// Whether a value calls a user-defined function, which may be expensive. VALUES calls it once, but after pull-up it
 /// would be called for each row and each use.
-fn calls_routine(value: &Expr) -> bool {
-    visit::any(value, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
+fn calls_user_function(value: &Expr) -> bool {
+    visit::any(value, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
 }

@@ -57,7 +57,7 @@ impl ColumnUses {
     }
 
     /// Whether the second and later copies of some column, or of the whole row, would add more than `limit` nodes.
-    pub(crate) fn exceed<'a>(&self, values: impl IntoIterator<Item = &'a Expr>, limit: usize) -> bool {
+    pub(crate) fn exceeds_limit<'a>(&self, values: impl IntoIterator<Item = &'a Expr>, limit: usize) -> bool {
         let exceeds = |uses: usize, nodes: usize| uses.saturating_sub(1).saturating_mul(nodes) > limit;
         values.into_iter().enumerate().any(|(at, value)| {
             let uses = self.columns.get(at).unwrap_or(&0) + self.whole_rows;
@@ -75,5 +75,5 @@ pub(crate) fn columns_of(targets: &[TargetEntry]) -> impl Iterator<Item = &Expr>
 pub(crate) fn would_grow_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
     let mut uses = ColumnUses::new(range);
     visit::visit(expr, 0, &mut |node, _| uses.count(node));
-    uses.exceed(columns_of(targets), MAX_ADDED_NODES)
+    uses.exceeds_limit(columns_of(targets), MAX_ADDED_NODES)
 }

@@ -7,11 +7,11 @@
 //! A volatile argument must still be computed exactly once.
 
 use crate::builder::Builder;
-use crate::facts::{PlannerContext, SqlBody};
+use crate::metadata::{PlannerContext, SqlBody};
 use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
-use redoubt_analyze::visit::{self, put_argument};
+use redoubt_analyze::visit::{self, substitute_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -62,7 +62,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     let value = if simple {
         let mut targets = body.query.target_list;
         let mut value = targets.swap_remove(0).expr;
-        visit::rewrite(&mut value, 0, &mut |node, depth| put_argument(node, depth, &call.args));
+        visit::rewrite(&mut value, 0, &mut |node, depth| substitute_argument(node, depth, &call.args));
         value
     } else {
         let mut query = body.query;
@@ -71,7 +71,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
             let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
             query.limit_count = Some(Expr::Const { value: Datum::Int8(1), ty });
         }
-        visit::rewrite_query(&mut query, 1, &mut |node, depth| put_argument(node, depth, &call.args));
+        visit::rewrite_query(&mut query, 1, &mut |node, depth| substitute_argument(node, depth, &call.args));
         Expr::SubLink(Box::new(SubLink {
             identity: Default::default(),
             kind: SubLinkKind::Expr,
@@ -81,12 +81,12 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
             assignment: None,
         }))
     };
-    let mut value = value.labelled(call.ty);
+    let mut value = value.relabeled(call.ty);
     // If folding fails for constant arguments, keep the call, so that the function reports the error with its context.
-    if simple && call.properties.is_immutable() && fails_at_once(call, &mut value, ctx)? {
+    if simple && call.properties.is_immutable() && fails_when_folded(call, &mut value, ctx)? {
         return Ok(None);
     }
-    Ok(Some(if needs_guard { guarded(value, call) } else { value }))
+    Ok(Some(if needs_guard { with_null_guard(value, call) } else { value }))
 }
 
 /// Whether at least `depth` inlinable calls are nested inside one another.
@@ -140,7 +140,7 @@ fn is_strict_in(value: &Expr, params: usize) -> bool {
 }
 
 /// Wraps a value in `CASE WHEN any argument is null THEN NULL ELSE value END`.
-fn guarded(value: Expr, call: &Call) -> Expr {
+fn with_null_guard(value: Expr, call: &Call) -> Expr {
     let tests: Vec<Expr> = call
         .args
         .iter()
@@ -156,11 +156,11 @@ fn guarded(value: Expr, call: &Call) -> Expr {
     Expr::Case { arg: None, whens: vec![(condition, nothing)], otherwise: Box::new(value), ty: call.ty }
 }
 
-fn fails_at_once(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
+fn fails_when_folded(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
     let is_constant =
         |arg| !visit::any(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
     if !call.args.iter().all(is_constant) {
         return Ok(false);
     }
-    Ok(redoubt_error::unless_transient(Builder::new(ctx).fold(value))?.is_err())
+    Ok(redoubt_error::propagate_transient(Builder::new(ctx).fold(value))?.is_err())
 }

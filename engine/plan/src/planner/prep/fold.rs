@@ -9,12 +9,12 @@ pub(crate) mod booleans;
 pub(crate) mod rows;
 
 use crate::builder::Builder;
-use crate::facts::IndexFacts;
+use crate::metadata::IndexInfo;
 use crate::planner::inspect::replace_case_test;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{ArrayValue, CallContext, Datum, builtin_type, io, types};
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ impl Builder<'_> {
         self.fold_node(expr)?;
         // The subexpression that determined the collation may have been removed.
         if expr.ty().collation != collation {
-            *expr = std::mem::replace(expr, bool_const(false)).under(collation);
+            *expr = std::mem::replace(expr, bool_const(false)).with_collation(collation);
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Builder<'_> {
     /// unchanged if folding fails or reduces it to a column or constant.
     pub(crate) fn fold_key(&self, key: &mut Expr) -> PgResult<()> {
         let mut folded = key.clone();
-        if unless_transient(self.fold(&mut folded))?.is_ok()
+        if propagate_transient(self.fold(&mut folded))?.is_ok()
             && !matches!(folded, Expr::Var(_) | Expr::Const { .. })
         {
             *key = folded;
@@ -102,7 +102,7 @@ impl Builder<'_> {
     }
 
     /// Returns a table's indexes, with their key expressions folded by `fold_key`.
-    pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexFacts>>> {
+    pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexInfo>>> {
         let mut indexes = self.ctx.catalog.indexes(relid)?;
         for index in
             indexes.iter_mut().filter(|index| index.columns.iter().any(|column| column.expr.is_some()))
@@ -131,7 +131,7 @@ impl Builder<'_> {
             Expr::Relabel { arg, ty, .. } => match &**arg {
                 Expr::Const { value, .. }
                     if !self.ctx.catalog.has_constraints(ty.type_oid)?
-                        && self.is_plain_label(ty.type_oid)? =>
+                        && self.relabels_without_conversion(ty.type_oid)? =>
                 {
                     let value = crate::relabel::relabel(value.clone(), ty.type_oid);
                     Some(Expr::Const { value, ty: *ty })
@@ -165,7 +165,7 @@ impl Builder<'_> {
             Expr::ScalarArrayOp { call, any }
                 if call.args.iter().all(|arg| matches!(arg, Expr::Const { .. })) =>
             {
-                self.fold_list(call, *any)?
+                self.fold_array_op(call, *any)?
             }
             Expr::IsNull { arg, negated, row: false } => match &**arg {
                 Expr::Const { value, .. } => Some(bool_const(value.is_null() != *negated)),
@@ -181,7 +181,7 @@ impl Builder<'_> {
             Expr::Array { elements, element_type, multidim: false, ty } => {
                 fold_array(elements, *element_type, *ty)
             }
-            Expr::ScalarArrayOp { call, .. } => fold_null_list(call),
+            Expr::ScalarArrayOp { call, .. } => fold_null_array_op(call),
             _ => None,
         };
         if let Some(folded) = folded {
@@ -203,7 +203,7 @@ impl Builder<'_> {
     /// Simplifies a condition, and returns whether anything changed.
     fn simplify_condition(&self, condition: &mut Expr) -> PgResult<bool> {
         if let Expr::Or(arms) = condition
-            && let Some(list) = self.as_list(arms)?
+            && let Some(list) = self.or_to_array_op(arms)?
         {
             *condition = list;
             return Ok(true);
@@ -226,7 +226,7 @@ impl Builder<'_> {
     }
 
     /// Rewrites a long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
-    fn as_list(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
+    fn or_to_array_op(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
         const MIN_ARMS: usize = 16;
         let Some((first, operator)) =
             arms.get(MIN_ARMS - 1).and_then(crate::planner::conditions::clause::operator_of)
@@ -243,8 +243,8 @@ impl Builder<'_> {
         let (Some(values), Some(type_oid)) = (values, self.ctx.catalog.array_type(element.type_oid)?) else {
             return Ok(None);
         };
-        let is_equality =
-            crate::planner::plan::sublink::symbol(first) == "=" && !properties::is_volatile(&first.args[0]);
+        let is_equality = crate::planner::plan::sublink::operator_symbol(first) == "="
+            && !properties::is_volatile(&first.args[0]);
         let array =
             fold_array(&values, element.type_oid, ColumnType { type_oid, ..element }).filter(|_| is_equality);
         Ok(array.map(|array| Expr::ScalarArrayOp {
@@ -264,14 +264,14 @@ impl Builder<'_> {
             (_, Some((call, operator))) if call.function.is_some() => {
                 let negator = self.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.negator);
                 let (left, right) = (call.args[0].clone(), call.args[1].clone());
-                crate::facts::operator_call(self.ctx.catalog, negator, left, right, call.input_collation)?
+                crate::metadata::operator_call(self.ctx.catalog, negator, left, right, call.input_collation)?
             }
             _ => fold_not(condition),
         })
     }
 
     /// Whether a constant can be relabelled to this type without the conversion that a user-defined base type may need.
-    fn is_plain_label(&self, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
+    fn relabels_without_conversion(&self, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
         Ok(builtin_type(type_oid).is_some()
             || self.ctx.env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd'))
     }
@@ -290,7 +290,7 @@ impl Builder<'_> {
     }
 
     /// Folds `constant op ANY|ALL (constant)`.
-    fn fold_list(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+    fn fold_array_op(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
         if is_null_const(&call.args[1]) {
             return Ok(Some(Expr::Const { value: Datum::Null, ty: BOOL_TYPE }));
         }
@@ -342,8 +342,8 @@ impl Builder<'_> {
             return Ok((null && !call.properties.is_volatile())
                 .then(|| Expr::Const { value: Datum::Null, ty: call.ty }));
         }
-        let is_fixed =
-            call.properties.is_immutable() || !call.properties.is_volatile() && self.folds_stable.get();
+        let is_fixed = call.properties.is_immutable()
+            || !call.properties.is_volatile() && self.folds_stable_functions.get();
         if !is_fixed || call.ty.type_oid == types::RECORD {
             return Ok(None);
         }
@@ -374,7 +374,7 @@ impl Builder<'_> {
             return Ok(Some(Expr::Const { value: Datum::Null, ty }));
         }
         // The constraints of a domain may call a user's functions.
-        let is_estimated = self.folds_stable.get()
+        let is_estimated = self.folds_stable_functions.get()
             && (builtin_type(ty.type_oid).is_some()
                 || self.ctx.env.type_info(ty.type_oid)?.is_some_and(|info| info.typtype == 'e'));
         if !(is_estimated || properties::is_immutable_cast(from.type_oid, ty.type_oid)) {
@@ -383,7 +383,7 @@ impl Builder<'_> {
         let mut text = Vec::new();
         io::output(value, from.type_oid, self.ctx.env, &mut text)?;
         let text = String::from_utf8_lossy(&text);
-        match unless_transient(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
+        match propagate_transient(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
             Err(_) if !(fails_early(from.type_oid) && fails_early(ty.type_oid)) => Ok(None),
             value => Ok(Some(Expr::Const { value: value?, ty })),
         }
@@ -391,7 +391,7 @@ impl Builder<'_> {
 
     fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
         if let Expr::SqlValue { function, ty } = *expr
-            && self.folds_stable.get()
+            && self.folds_stable_functions.get()
             && let Some(value) = self.current_value(function)?
         {
             *expr = Expr::Const { value, ty };
@@ -517,7 +517,7 @@ fn is_null_const(expr: &Expr) -> bool {
 }
 
 /// Folds `value op ANY|ALL (array)` if one side is NULL.
-fn fold_null_list(call: &Call) -> Option<Expr> {
+fn fold_null_array_op(call: &Call) -> Option<Expr> {
     // An empty array determines the result even if the other side is NULL.
     let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
         if !array.elems.is_empty());

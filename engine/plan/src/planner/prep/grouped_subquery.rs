@@ -5,8 +5,8 @@
 //! the subquery may be volatile or able to fail.
 
 use crate::builder::{Builder, column_var};
-use crate::facts::IndexColumn;
 use crate::join::JoinType;
+use crate::metadata::IndexColumn;
 use crate::planner::conditions::clause::{conjuncts, operator_of};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
@@ -26,16 +26,16 @@ const LESS: u8 = 1;
 const EQUAL: u8 = 3;
 
 /// A subquery that has been rewritten to return one row per key.
-struct Grouped {
+struct GroupedSubquery {
     /// The rewritten query. Its columns are the keys, followed by the inputs of the value.
     query: Query,
     /// For each key, its equality with an outer column, and the index of the argument that is the key.
     links: Vec<(Call, usize)>,
-    value: Value,
+    value: SubqueryResult,
 }
 
 /// How the subquery's result for one key is obtained.
-enum Value {
+enum SubqueryResult {
     /// An expression over aggregates, each of which is an output column.
     Aggregates(Expr),
     /// Whether there is a row.
@@ -62,20 +62,20 @@ impl LevelPlanner<'_, '_> {
                 let is_of_rows =
                     !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
                 if is_of_rows && done.is_ok() {
-                    done = self.join_in(node, tree, &mut known);
+                    done = self.join_subqueries_in(node, tree, &mut known);
                 }
                 !is_of_rows && !matches!(node, Expr::SubLink(_))
             });
         }
         self.query.target_list = targets;
         if !matches!(tree, JoinTree::From { .. }) {
-            *tree = JoinTree::From { items: vec![take(tree)], quals: Vec::new() };
+            *tree = JoinTree::From { items: vec![take_tree(tree)], quals: Vec::new() };
         }
         super::prepare::reduce_outer_joins(tree);
         done
     }
 
-    fn join_in_conditions(&mut self, tree: &mut JoinTree, known: &mut Vec<Joined>) -> PgResult<()> {
+    fn join_in_conditions(&mut self, tree: &mut JoinTree, known: &mut Vec<JoinedSubquery>) -> PgResult<()> {
         let mut quals = match tree {
             JoinTree::Rel(_) => return Ok(()),
             JoinTree::From { items, quals } => {
@@ -87,22 +87,29 @@ impl LevelPlanner<'_, '_> {
                 return self.join_in_conditions(right, &mut Vec::new());
             }
         };
-        quals.iter_mut().try_for_each(|qual| self.join_in(qual, tree, known))?;
+        quals.iter_mut().try_for_each(|qual| self.join_subqueries_in(qual, tree, known))?;
         match tree {
             JoinTree::From { quals: own, .. } => *own = quals,
-            joined => *joined = JoinTree::From { items: vec![take(joined)], quals },
+            joined => *joined = JoinTree::From { items: vec![take_tree(joined)], quals },
         }
         Ok(())
     }
 
     /// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
-    fn join_in(&mut self, expr: &mut Expr, tree: &mut JoinTree, known: &mut Vec<Joined>) -> PgResult<()> {
+    fn join_subqueries_in(
+        &mut self,
+        expr: &mut Expr,
+        tree: &mut JoinTree,
+        known: &mut Vec<JoinedSubquery>,
+    ) -> PgResult<()> {
         let mut done = Ok(());
         visit::rewrite(expr, 0, &mut |node, _| {
             let Expr::SubLink(link) = node else { return done.is_ok() };
             if !known.iter().any(|(known, _)| known == &**link) {
-                match self.builder.grouped(link, &tree.relids()) {
-                    Ok(grouped) => known.extend(grouped.map(|it| ((**link).clone(), self.join(it, tree)))),
+                match self.builder.as_grouped_subquery(link, &tree.relids()) {
+                    Ok(grouped) => {
+                        known.extend(grouped.map(|it| ((**link).clone(), self.join_grouped(it, tree))))
+                    }
                     Err(error) => done = Err(error),
                 }
             }
@@ -114,10 +121,14 @@ impl LevelPlanner<'_, '_> {
         done
     }
 
-    fn join(&mut self, Grouped { query, links, value }: Grouped, tree: &mut JoinTree) -> Expr {
+    fn join_grouped(
+        &mut self,
+        GroupedSubquery { query, links, value }: GroupedSubquery,
+        tree: &mut JoinTree,
+    ) -> Expr {
         let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
         let range = self.add_subquery(query, &columns, "EXPR_subquery");
-        self.builder.used.insert(range, (1..=columns.len() as i16).collect());
+        self.builder.referenced_columns.insert(range, (1..=columns.len() as i16).collect());
         let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
         let first_key = next.clone().next().expect("a subquery is linked by a key");
         let linked = links.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
@@ -125,11 +136,13 @@ impl LevelPlanner<'_, '_> {
             Expr::Call(Box::new(call))
         });
         let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
-        *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take(tree)), right, quals };
+        *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take_tree(tree)), right, quals };
         let mut value = match value {
-            Value::Aggregates(value) => value,
-            Value::Exists => return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false },
-            Value::Unique => return next.next().expect("the value has a column"),
+            SubqueryResult::Aggregates(value) => value,
+            SubqueryResult::Exists => {
+                return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false };
+            }
+            SubqueryResult::Unique => return next.next().expect("the value has a column"),
         };
         visit::rewrite(&mut value, 0, &mut |node, _| {
             let Expr::Aggregate(aggregate) = node else { return true };
@@ -147,7 +160,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// A subquery that was converted to a join, and the expression that replaces it.
-type Joined = (SubLink, Expr);
+type JoinedSubquery = (SubLink, Expr);
 
 /// Returns the targets that a query groups by. The list is empty if another expression could repeat one of their
 /// subqueries, because the two must stay equal.
@@ -164,12 +177,16 @@ fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
     if is_repeated { Vec::new() } else { keys }
 }
 
-fn take(tree: &mut JoinTree) -> JoinTree {
+fn take_tree(tree: &mut JoinTree) -> JoinTree {
     std::mem::replace(tree, JoinTree::Rel(0))
 }
 
 impl Builder<'_> {
-    fn grouped(&mut self, link: &SubLink, available: &RelSet) -> PgResult<Option<Grouped>> {
+    fn as_grouped_subquery(
+        &mut self,
+        link: &SubLink,
+        available: &RelSet,
+    ) -> PgResult<Option<GroupedSubquery>> {
         let (outer, mut query) = (outer_ranges(&link.query), link.query.clone());
         match link.kind {
             SubLinkKind::Exists => simplify_exists(&mut query),
@@ -177,13 +194,17 @@ impl Builder<'_> {
             _ => return Ok(None),
         }
         let has_its_targets = query.target_list.len() == usize::from(link.kind == SubLinkKind::Expr);
-        if !has_its_targets || !is_over_tables(&query) || outer.is_empty() || !outer.is_subset_of(available) {
+        if !has_its_targets
+            || !reads_only_tables(&query)
+            || outer.is_empty()
+            || !outer.is_subset_of(available)
+        {
             return Ok(None);
         }
         self.fold_query(&mut query)?;
         let target = query.target_list.pop().map(|entry| entry.expr);
         let links = self.group_by_links(&mut query, &outer)?;
-        let Some(value) = self.value_of(target, &mut query)? else { return Ok(None) };
+        let Some(value) = self.add_result_columns(target, &mut query)? else { return Ok(None) };
         if links.is_empty()
             || !outer_ranges(&query).is_empty()
             || visit::any_in_query(&query, &mut |node, _| properties::can_fail(node) || properties::calls_volatile(node))
@@ -193,7 +214,7 @@ impl Builder<'_> {
             return Ok(None);
         }
         self.grouped_subqueries.push(link.query.jointree.items.clone());
-        Ok(Some(Grouped { query, links, value }))
+        Ok(Some(GroupedSubquery { query, links, value }))
     }
 
     /// Removes the equalities with outer columns from a query without targets. Their inner operands become its output
@@ -202,7 +223,7 @@ impl Builder<'_> {
         let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
         query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
         for condition in conditions {
-            match self.key_of(&condition, outer, links.len())? {
+            match self.as_correlation_key(&condition, outer, links.len())? {
                 Some((call, side, key)) => {
                     query.target_list.push(column(call.args[side].clone()));
                     query.group_by.push(key);
@@ -217,13 +238,17 @@ impl Builder<'_> {
 
     /// Appends the columns that a subquery's target needs after its key columns, and returns how its result is
     /// obtained.
-    fn value_of(&self, target: Option<Expr>, query: &mut Query) -> PgResult<Option<Value>> {
-        let Some(target) = target else { return Ok((!query.has_aggs).then_some(Value::Exists)) };
+    fn add_result_columns(
+        &self,
+        target: Option<Expr>,
+        query: &mut Query,
+    ) -> PgResult<Option<SubqueryResult>> {
+        let Some(target) = target else { return Ok((!query.has_aggs).then_some(SubqueryResult::Exists)) };
         if !query.has_aggs {
             let is_unique = self.has_unique_keys(query)?;
             query.group_by.clear();
             query.target_list.push(column(target));
-            return Ok(is_unique.then_some(Value::Unique));
+            return Ok(is_unique.then_some(SubqueryResult::Unique));
         }
         visit::visit(&target, 0, &mut |node, _| {
             let is_aggregate = matches!(node, Expr::Aggregate(_));
@@ -231,7 +256,7 @@ impl Builder<'_> {
             !is_aggregate
         });
         let has_subquery = visit::any(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
-        Ok((!has_subquery && !properties::is_volatile(&target)).then_some(Value::Aggregates(target)))
+        Ok((!has_subquery && !properties::is_volatile(&target)).then_some(SubqueryResult::Aggregates(target)))
     }
 
     /// Whether a query reads one table, in which no two rows have equal targets.
@@ -269,7 +294,7 @@ impl Builder<'_> {
 
     /// If a condition equates an inner column with an outer one, returns the call, the index of the inner operand, and
     /// the grouping key for it as target number `target`.
-    fn key_of<'e>(
+    fn as_correlation_key<'e>(
         &self,
         condition: &'e Expr,
         outer: &RelSet,
@@ -305,7 +330,7 @@ impl Builder<'_> {
 }
 
 /// Whether a query only filters, joins and perhaps aggregates tables.
-fn is_over_tables(query: &Query) -> bool {
+fn reads_only_tables(query: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| {
         let is_own = matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'p' | 'm', .. } | RteKind::Join);
         is_own && entry.sample.is_none()

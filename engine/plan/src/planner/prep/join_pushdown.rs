@@ -5,9 +5,9 @@
 //! subquery groups rows.
 
 use super::pullup::{from_ranges, is_plain};
-use super::pushdown::{Pushed, Source, is_plain_union_all, over_targets, push_down};
+use super::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down, substitute_targets};
 use crate::builder::Builder;
-use crate::facts::IndexColumn;
+use crate::metadata::IndexColumn;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::path::cte::is_union_all;
@@ -29,7 +29,7 @@ pub(crate) struct JoinCondition<'a> {
 
 /// Returns a copy of the subquery at `range` with some of these conditions pushed into it, or `None` if none can be
 /// pushed.
-pub(crate) fn with_joins<'a>(
+pub(crate) fn with_join_conditions<'a>(
     builder: &Builder<'_>,
     written: &Query,
     range: usize,
@@ -42,11 +42,12 @@ pub(crate) fn with_joins<'a>(
         || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
     let (mut query, mut has_moved) = (written.clone(), false);
     for JoinCondition { expr, is_equality } in joins {
-        if is_simple && tests_bare_columns(expr, &RelSet::single(range))
+        if is_simple && tests_plain_columns(expr, &RelSet::single(range))
             || is_equality
             || builder.is_leakproof(expr)
         {
-            has_moved |= push_down(builder, &mut query, range, expr, Source::Join)? != Pushed::Nowhere;
+            has_moved |= push_down(builder, &mut query, range, expr, ConditionSource::Join)?
+                != PushdownResult::Nowhere;
         }
     }
     Ok(has_moved.then_some(query))
@@ -62,7 +63,7 @@ impl Builder<'_> {
             }
             for column in columns {
                 let family = self.ctx.catalog.default_btree_family(column.type_oid)?;
-                if !self.keeps_groups_whole(condition, &Expr::Var(column), &[family]) {
+                if !self.is_constant_within_groups(condition, &Expr::Var(column), &[family]) {
                     return Ok(false);
                 }
             }
@@ -79,19 +80,19 @@ impl Builder<'_> {
         let from = from_ranges(query);
         let is_constant = |node: &Expr| {
             matches!(node, Expr::Var(var) if var.rt == range)
-                && !inspect::mentions(&over_targets(node, range, query), &from)
+                && !inspect::mentions(&substitute_targets(node, range, query), &from)
         };
         if visit::any(condition, &mut |node, _| is_constant(node))
             && visit::any(condition, &mut |node, _| properties::can_fail(node))
         {
             return Ok(false);
         }
-        let condition = over_targets(condition, range, query);
+        let condition = substitute_targets(condition, range, query);
         let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
         let partitions = query.windows.iter().flat_map(|window| &window.partition_by);
         for key in distinct.chain(partitions).chain(&query.group_by) {
             let families = self.ctx.catalog.btree_families(key.eq_operator)?;
-            if !self.keeps_groups_whole(&condition, &query.target_list[key.target].expr, &families) {
+            if !self.is_constant_within_groups(&condition, &query.target_list[key.target].expr, &families) {
                 return Ok(false);
             }
         }
@@ -99,7 +100,7 @@ impl Builder<'_> {
     }
 
     /// Whether a condition has the same result for all key values that these operator families consider equal.
-    fn keeps_groups_whole(&self, condition: &Expr, key: &Expr, families: &[Oid]) -> bool {
+    fn is_constant_within_groups(&self, condition: &Expr, key: &Expr, families: &[Oid]) -> bool {
         let compares_alike = |call: &Call| {
             self.families_of(call).is_ok_and(|own| own.iter().any(|family| families.contains(family)))
                 && self.same_equality(call.input_collation, key.ty().collation)
@@ -126,7 +127,7 @@ impl Builder<'_> {
             }
             found = match self.is_indexed(node, &|_| Ok(true)) {
                 Ok(true) => return false,
-                Ok(false) if is_suspect(node) => self.is_search(node).map(|is_search| !is_search),
+                Ok(false) if is_suspect(node) => self.is_searchable_test(node).map(|is_search| !is_search),
                 other => other,
             };
             true
@@ -136,7 +137,7 @@ impl Builder<'_> {
 
     /// Whether a node is a comparison, or a test that an index on its operand supports. Such operators accept any
     /// stored value.
-    fn is_search(&self, node: &Expr) -> PgResult<bool> {
+    fn is_searchable_test(&self, node: &Expr) -> PgResult<bool> {
         let (Expr::Call(call) | Expr::ScalarArrayOp { call, .. }) = node else { return Ok(false) };
         if !call.properties.is_native || call.args.len() < 2 {
             return Ok(false);
@@ -192,10 +193,10 @@ impl Builder<'_> {
 }
 
 /// Whether a condition tests the columns of these relations directly, without computing anything from them first.
-fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
+fn tests_plain_columns(condition: &Expr, of: &RelSet) -> bool {
     let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
     match condition {
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_plain_columns(part, of)),
         Expr::Call(call) => call.args.iter().all(is_bare),
         Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
         Expr::IsNull { arg, .. } => is_bare(arg),
@@ -208,7 +209,7 @@ mod tests {
     use super::*;
     use crate::planner::fixture::with_query;
 
-    fn enters(select: &str, operator: &str, value: &str) -> bool {
+    fn is_pushed_down(select: &str, operator: &str, value: &str) -> bool {
         const ROWS: &str = "(VALUES (1), (2))";
         let sql =
             format!("SELECT FROM ({select} i FROM {ROWS} t(i)) s, {ROWS} o(i) WHERE s.i {operator} {value}");
@@ -218,16 +219,21 @@ mod tests {
             else {
                 unreachable!("the statement is written so")
             };
-            Ok(with_joins(builder, inner, range, [JoinCondition { expr, is_equality: operator == "=" }])?
-                .is_some())
+            Ok(with_join_conditions(
+                builder,
+                inner,
+                range,
+                [JoinCondition { expr, is_equality: operator == "=" }],
+            )?
+            .is_some())
         })
     }
 
     #[test]
-    fn an_outer_value_that_can_fail_enters_only_where_a_join_would_compute_it() {
-        assert!(enters("SELECT", "<", "1 / o.i"));
-        assert!(enters("SELECT DISTINCT", "=", "1 / o.i"));
-        assert!(enters("SELECT DISTINCT", "<", "o.i"));
-        assert!(!enters("SELECT DISTINCT", "<", "1 / o.i"));
+    fn fallible_outer_value_is_pushed_only_if_a_join_would_compute_it() {
+        assert!(is_pushed_down("SELECT", "<", "1 / o.i"));
+        assert!(is_pushed_down("SELECT DISTINCT", "=", "1 / o.i"));
+        assert!(is_pushed_down("SELECT DISTINCT", "<", "o.i"));
+        assert!(!is_pushed_down("SELECT DISTINCT", "<", "1 / o.i"));
     }
 }

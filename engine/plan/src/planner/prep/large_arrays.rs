@@ -2,7 +2,7 @@
 //! `x IN (SELECT ...)`, which becomes a join that can use temporary files.
 
 use crate::builder::Builder;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::planner::path;
 use crate::planner::plan::sublink::outer_ranges;
 use redoubt_analyze::properties;
@@ -19,10 +19,10 @@ impl Builder<'_> {
     pub(crate) fn join_large_arrays(&mut self, condition: &mut Expr) -> PgResult<()> {
         match condition {
             Expr::And(parts) => return parts.iter_mut().try_for_each(|part| self.join_large_arrays(part)),
-            Expr::ScalarArrayOp { call, any: true } if self.allows(Rewrite::SublinkJoins) => {
+            Expr::ScalarArrayOp { call, any: true } if self.is_enabled(Rewrite::SublinkJoins) => {
                 let Some(link) = as_subquery(call) else { return Ok(()) };
                 if self.hashable_tests(&link.tests)?
-                    && path::cheapest_total(&self.trial(link.query.clone(), 0.0)?)
+                    && path::cheapest_total(&self.trial_paths(link.query.clone(), 0.0)?)
                         .is_some_and(|path| path.rows >= MIN_ROWS)
                 {
                     *condition = Expr::SubLink(Box::new(link));

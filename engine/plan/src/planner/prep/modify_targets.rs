@@ -1,8 +1,8 @@
 //! Completes the target list of INSERT, UPDATE and DELETE with a value for each written column, and the row's location.
 
 use crate::builder::Builder;
-use crate::facts::column_type;
-use crate::planner::plan::modify::Target;
+use crate::metadata::column_type;
+use crate::planner::plan::modify::ModifyTarget;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -10,7 +10,7 @@ use redoubt_functions::Datum;
 
 impl Builder<'_> {
     /// Completes the target list: defaults for DEFAULT and for columns left out of an INSERT.
-    pub(crate) fn fill_targets(&mut self, query: &mut Query, target: &Target) -> PgResult<()> {
+    pub(crate) fn fill_targets(&mut self, query: &mut Query, target: &ModifyTarget) -> PgResult<()> {
         self.fill_values_defaults(query, target)?;
         for entry in &mut query.target_list {
             if let Expr::SetToDefault(ty) = entry.expr {
@@ -38,14 +38,14 @@ impl Builder<'_> {
                     origin: (0, 0),
                 });
             }
-        } else if target.rules.relation.kind != 'v' {
+        } else if target.write_info.relation.kind != 'v' {
             let is_source = |item: &FromItem| contains_range(item, target.range);
             if !query.jointree.items.iter().any(is_source) {
                 query.jointree.items.insert(0, FromItem::Rte(target.range));
             }
-            query.target_list.push(junk(system_var(target.range, -1)));
+            query.target_list.push(junk_target(system_var(target.range, -1)));
             // Mark ctid as referenced, which rules out an index-only scan.
-            self.used.entry(target.range).or_default().insert(-1);
+            self.referenced_columns.entry(target.range).or_default().insert(-1);
         }
         if let Some(conflict) = &mut query.on_conflict {
             for entry in &mut conflict.set {
@@ -58,7 +58,7 @@ impl Builder<'_> {
     }
 
     /// Replaces DEFAULT inside VALUES lists by the default of the column that the value goes to.
-    fn fill_values_defaults(&mut self, query: &mut Query, target: &Target) -> PgResult<()> {
+    fn fill_values_defaults(&mut self, query: &mut Query, target: &ModifyTarget) -> PgResult<()> {
         let mut destinations: Vec<(usize, usize, i16)> = Vec::new();
         for entry in &query.target_list {
             if let Expr::Var(var) = &entry.expr
@@ -84,7 +84,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn default_of(&self, target: &Target, attno: i16, ty: ColumnType) -> PgResult<Expr> {
+    fn default_of(&self, target: &ModifyTarget, attno: i16, ty: ColumnType) -> PgResult<Expr> {
         let found = self.ctx.catalog.column_default(target.relid, attno)?;
         Ok(found.unwrap_or(Expr::Const { value: Datum::Null, ty }))
     }
@@ -102,6 +102,6 @@ fn system_var(range: usize, attno: i16) -> Expr {
     crate::builder::column_var(range, attno, ty)
 }
 
-fn junk(expr: Expr) -> TargetEntry {
+fn junk_target(expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: "ctid".into(), junk: true, target_attno: 0, origin: (0, 0) }
 }

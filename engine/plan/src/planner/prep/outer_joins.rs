@@ -3,10 +3,10 @@
 //!
 //! Neither the conditions nor a removed subquery may be volatile.
 
-use crate::facts::Rewrite;
 use crate::join::JoinType;
+use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::{Clause, operator_of};
-use crate::planner::conditions::equivalence::{Member, strip_relabel};
+use crate::planner::conditions::equivalence::{EquivalenceMember, strip_relabel};
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
 use crate::planner::relset::RelSet;
@@ -24,18 +24,18 @@ const EQUAL: u8 = 3;
 impl LevelPlanner<'_, '_> {
     /// Propagates constants to the nullable side. In `a LEFT JOIN b ON a.x = b.y WHERE a.x = 5`, only rows with `b.y =
     /// 5` can match.
-    pub(crate) fn carry_constants(&mut self) -> PgResult<()> {
-        if self.special.is_empty() {
+    pub(crate) fn propagate_constants(&mut self) -> PgResult<()> {
+        if self.special_joins.is_empty() {
             return Ok(());
         }
         let clauses = self.from.iter().flat_map(|range| &self.bases[&range].join_clauses);
         let mut clauses: Vec<Rc<Clause>> = clauses.filter(|clause| !clause.pushed_down).cloned().collect();
         clauses.sort_by_key(|clause| clause.serial);
         clauses.dedup_by_key(|clause| clause.serial);
-        clauses.iter().try_for_each(|clause| self.carry_constant(clause))
+        clauses.iter().try_for_each(|clause| self.propagate_constant(clause))
     }
 
-    fn carry_constant(&mut self, clause: &Clause) -> PgResult<()> {
+    fn propagate_constant(&mut self, clause: &Clause) -> PgResult<()> {
         let (Some(equality), Some((call, _))) = (&clause.equality, clause.operator()) else { return Ok(()) };
         let (left, right) = (strip_relabel(&call.args[0]), strip_relabel(&call.args[1]));
         // Only plain columns qualify. Other expressions may be non-NULL after a lower join has set their columns to
@@ -44,14 +44,14 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let nullable = clause.relids.difference(&clause.outer_relids);
-        let (outer, inner, type_oid) = match clause.joins(&clause.outer_relids, &nullable) {
+        let (outer, inner, type_oid) = match clause.left_is_outer(&clause.outer_relids, &nullable) {
             Some(true) => (left, right, equality.right_type),
             Some(false) => (right, left, equality.left_type),
             None => return Ok(()),
         };
         // A LATERAL reference may name a relation that is on neither side.
         if !self
-            .special
+            .special_joins
             .iter()
             .any(|join| join.left == clause.outer_relids && nullable.is_subset_of(&join.right))
         {
@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
         else {
             return Ok(());
         };
-        let column = Member { expr: inner.clone(), relids: nullable, constant: false, type_oid };
+        let column = EquivalenceMember { expr: inner.clone(), relids: nullable, constant: false, type_oid };
         let columns = members(inner).cloned().unwrap_or_else(|| vec![column]);
         if columns.iter().any(|member| member.constant) {
             return Ok(());
@@ -80,8 +80,8 @@ impl LevelPlanner<'_, '_> {
 
     fn restrict_to(
         &mut self,
-        column: Member,
-        constant: &Member,
+        column: EquivalenceMember,
+        constant: &EquivalenceMember,
         family: Oid,
         collation: Oid,
     ) -> PgResult<()> {
@@ -89,14 +89,14 @@ impl LevelPlanner<'_, '_> {
             self.builder.ctx.catalog.btree_operator(family, EQUAL, column.type_oid, constant.type_oid)?;
         if let Some(expr) = self.operator_expr(operator, column.expr, constant.expr.clone(), collation)? {
             let clause = self.make_clause(expr, true, false, None, RelSet::new())?;
-            self.place_clause(Rc::new(clause));
+            self.attach_clause(Rc::new(clause));
         }
         Ok(())
     }
 
     /// Removes the left joins that neither add rows nor supply a column, which are common in views.
     pub(crate) fn remove_useless_joins(&self, tree: &mut JoinTree) -> PgResult<()> {
-        if self.builder.rechecks || !self.query.row_marks.is_empty() || !has_left_join(tree) {
+        if self.builder.may_recheck_rows || !self.query.row_marks.is_empty() || !has_left_join(tree) {
             return Ok(());
         }
         let mut mentions = vec![0; self.builder.ranges.len()];
@@ -107,21 +107,21 @@ impl LevelPlanner<'_, '_> {
             true
         });
         super::pullup::each_qual(tree, &mut |qual| inspect::each_var(qual, &mut |var| mentions[var.rt] += 1));
-        if self.builder.allows(Rewrite::AntiJoins) {
+        if self.builder.is_enabled(Rewrite::AntiJoins) {
             self.find_anti_joins(tree, &mut mentions);
         }
-        if self.builder.allows(Rewrite::JoinRemoval) {
-            self.remove_below(tree, &mut mentions)?;
+        if self.builder.is_enabled(Rewrite::JoinRemoval) {
+            self.remove_joins_in(tree, &mut mentions)?;
         }
         Ok(())
     }
 
     /// Removes the useless left joins of a subtree. `mentions` counts the references to each relation.
-    fn remove_below(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
+    fn remove_joins_in(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
         match tree {
             JoinTree::Rel(_) => Ok(()),
             JoinTree::From { items, .. } => {
-                items.iter_mut().try_for_each(|item| self.remove_below(item, mentions))
+                items.iter_mut().try_for_each(|item| self.remove_joins_in(item, mentions))
             }
             JoinTree::Join { join, left, right, quals } => {
                 let mut own = Vec::new();
@@ -135,28 +135,28 @@ impl LevelPlanner<'_, '_> {
                 if *join == JoinType::Left
                     && tables.iter().all(is_unread)
                     && inner_conditions(right, &mut inside)
-                    && self.matches_once(tables, &inside)?
+                    && self.matches_at_most_once(tables, &inside)?
                 {
                     own.into_iter().for_each(|range| mentions[range] -= 1);
                     *tree = std::mem::replace(&mut **left, JoinTree::Rel(0));
-                    return self.remove_below(tree, mentions);
+                    return self.remove_joins_in(tree, mentions);
                 }
-                self.remove_below(right, mentions)?;
-                self.remove_below(left, mentions)
+                self.remove_joins_in(right, mentions)?;
+                self.remove_joins_in(left, mentions)
             }
         }
     }
 
     /// Whether the conditions select at most one row from the join of these tables, because each in turn is found by a
     /// unique key.
-    fn matches_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
+    fn matches_at_most_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
         if conditions.iter().any(properties::is_volatile) {
             return Ok(false);
         }
         while !open.is_empty() {
             let mut found = RelSet::new();
             for range in open.iter() {
-                if self.has_key_given(range, &open, conditions)? {
+                if self.is_unique_key_fixed(range, &open, conditions)? {
                     found.insert(range);
                 }
             }
@@ -168,9 +168,9 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    fn has_key_given(&self, range: usize, open: &RelSet, conditions: &[Expr]) -> PgResult<bool> {
+    fn is_unique_key_fixed(&self, range: usize, open: &RelSet, conditions: &[Expr]) -> PgResult<bool> {
         if let RteKind::Subquery(query) = &self.query.rtable[self.builder.local_index[range]].kind {
-            return self.has_group_given(range, query, open, conditions);
+            return self.is_group_key_fixed(range, query, open, conditions);
         }
         let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.builder.ranges[range].kind else {
             return Ok(false);
@@ -183,7 +183,7 @@ impl LevelPlanner<'_, '_> {
             let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
             for column in &index.columns[..index.key_columns] {
                 given = given
-                    && self.is_given(
+                    && self.is_column_fixed(
                         (range, column.attno),
                         (column.family, column.collation),
                         open,
@@ -199,7 +199,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the conditions fix all keys of a subquery that has one row per key of its DISTINCT or GROUP BY, and no
     /// side effects.
-    fn has_group_given(
+    fn is_group_key_fixed(
         &self,
         range: usize,
         query: &Query,
@@ -224,7 +224,12 @@ impl LevelPlanner<'_, '_> {
                 (&query.target_list[key.target], self.builder.ctx.catalog.btree_families(key.sort_operator)?);
             let attno = query.target_list[..=key.target].iter().filter(|entry| !entry.junk).count() as i16;
             let Some(&family) = families.first().filter(|_| !target.junk) else { return Ok(false) };
-            if !self.is_given((range, attno), (family, target.expr.ty().collation), open, conditions)? {
+            if !self.is_column_fixed(
+                (range, attno),
+                (family, target.expr.ty().collation),
+                open,
+                conditions,
+            )? {
                 return Ok(false);
             }
         }
@@ -232,7 +237,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a condition equates a key column with something that does not depend on the `open` relations.
-    fn is_given(
+    fn is_column_fixed(
         &self,
         (range, attno): (usize, i16),
         (family, collation): (Oid, Oid),

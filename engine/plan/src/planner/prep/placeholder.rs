@@ -42,25 +42,26 @@ pub(super) fn folded(presence: &Expr, value: &Expr) -> Option<Expr> {
 }
 
 /// Returns a relation that contributes to every row of a query, to carry the presence column. A full join has none.
-pub(crate) fn witness_of(query: &Query) -> Option<usize> {
-    fn of_item(item: &FromItem) -> Option<usize> {
+pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
+    fn find_in_item(item: &FromItem) -> Option<usize> {
         match item {
             FromItem::Rte(range) => Some(*range),
             FromItem::Join { kind, left, right, .. } => match kind {
-                JoinKind::Inner => of_item(left).or_else(|| of_item(right)),
-                JoinKind::Left => of_item(left),
-                JoinKind::Right => of_item(right),
+                JoinKind::Inner => find_in_item(left).or_else(|| find_in_item(right)),
+                JoinKind::Left => find_in_item(left),
+                JoinKind::Right => find_in_item(right),
                 JoinKind::Full => None,
             },
         }
     }
-    query.jointree.items.iter().find_map(of_item)
+    query.jointree.items.iter().find_map(find_in_item)
 }
 
 impl LevelPlanner<'_, '_> {
     pub(crate) fn fits_placeholder(&self, value: &Expr) -> bool {
         let max_cost = MAX_OPERATORS * self.builder.ctx.settings.cpu_operator_cost;
-        !super::pullup::has_level_up(value) && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
+        !super::pullup::has_outer_aggregate(value)
+            && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
     }
 
     /// Records the columns of a pulled-up subquery's relations that now have too many copies.
@@ -77,20 +78,20 @@ impl LevelPlanner<'_, '_> {
         visit::visit_query(&self.query, 0, &mut count);
         super::pullup::each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
         copies.retain(|_, count| *count > MAX_COPIES);
-        self.much_copied.extend(copies.into_keys());
+        self.heavily_referenced.extend(copies.into_keys());
     }
 
     /// Replaces placeholders by their values wherever no outer join can have null-extended their presence relation yet.
     /// Indexes and estimates need the plain value. So does that relation's own scan, which sets its presence column
     /// only after testing its conditions.
     pub(crate) fn unwrap_placeholders(&mut self, tree: &mut JoinTree) {
-        if self.witnesses.is_empty() {
+        if self.presence_rels.is_empty() {
             return;
         }
-        let mut present = self.witnesses.clone();
+        let mut present = self.presence_rels.clone();
         unwrap_in_tree(tree, &mut present);
         visit::rewrite_query(&mut self.query, 0, &mut |node, _| unwrap(node, &present));
-        self.witnesses = self.witnesses.difference(&present);
+        self.presence_rels = self.presence_rels.difference(&present);
     }
 }
 
@@ -134,7 +135,7 @@ impl Builder<'_> {
         let passes_on =
             matches!(path.kind, PathKind::Material(_) | PathKind::Memoize { .. } | PathKind::Distinct { .. });
         if let Some(witness) =
-            path.relids.singleton().filter(|range| level.witnesses.contains(*range) && !passes_on)
+            path.relids.singleton().filter(|range| level.presence_rels.contains(*range) && !passes_on)
         {
             let step = Step::Copy {
                 from: self.constant(Datum::Bool(true)),

@@ -10,7 +10,7 @@ use redoubt_analyze::visit;
 
 /// Simplifies a query with HAVING but without GROUP BY or aggregates. It returns one row of constants if the condition
 /// holds, so its FROM list is dropped (`create_degenerate_grouping_paths` in PostgreSQL's planner.c).
-pub(crate) fn empty_having(query: &mut Query) {
+pub(crate) fn simplify_degenerate_grouping(query: &mut Query) {
     if query.having.is_none() || !query.group_by.is_empty() || query.grouping_sets.is_some() {
         return;
     }

@@ -10,8 +10,8 @@ use super::common_conjuncts::canonical_conjuncts;
 use super::copies::{self, ColumnUses};
 use super::placeholder;
 use super::prepare::join_tree;
-use crate::facts::Rewrite;
 use crate::join::JoinType;
+use crate::metadata::Rewrite;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
 use crate::planner::path::base::empty_query;
@@ -28,7 +28,7 @@ impl LevelPlanner<'_, '_> {
     /// Pulls up the subqueries that can be joined directly instead of being run separately.
     pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
         let tree = self.pull_up_sublinks(tree, &RelSet::new());
-        self.builder.make_constants_subqueries(&mut self.query);
+        self.builder.convert_constant_relations(&mut self.query);
         // Keep the whole tree in one place, so that substitutions reach all of it.
         let mut holder = tree;
         self.pull_up_subqueries(&mut holder)?;
@@ -39,8 +39,8 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the call of a FROM item that is a single function that does not return a set.
-    pub(crate) fn lone_value(&self, range: usize) -> Option<&Expr> {
-        lone_value(&self.query.rtable[self.builder.local_index[range]])
+    pub(crate) fn scalar_function_call(&self, range: usize) -> Option<&Expr> {
+        scalar_function_call(&self.query.rtable[self.builder.local_index[range]])
     }
 
     /// Adds a subquery as a range-table entry of this level.
@@ -57,7 +57,7 @@ impl LevelPlanner<'_, '_> {
             parent: None,
         });
         self.builder.local_index.push(self.query.rtable.len());
-        self.query.rtable.push(own_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
+        self.query.rtable.push(synthetic_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
         range
     }
 
@@ -79,7 +79,7 @@ impl LevelPlanner<'_, '_> {
             super::prepare::reduce_outer_joins(tree);
             self.unwrap_placeholders(tree);
             if let Some(range) = self.join_by_lateral_conditions(tree, &tree.relids()) {
-                self.dissolve(tree, range)?;
+                self.pull_up_subquery(tree, range)?;
             } else if self.find_simple(tree, false, false, None).is_none() {
                 return Ok(());
             }
@@ -87,7 +87,7 @@ impl LevelPlanner<'_, '_> {
                 if self.would_copy_too_much(range, Some(&mut *tree)) {
                     self.too_large_to_copy.insert(range);
                 } else {
-                    self.dissolve(tree, range)?;
+                    self.pull_up_subquery(tree, range)?;
                 }
             }
             self.unwrap_placeholders(tree);
@@ -116,7 +116,7 @@ impl LevelPlanner<'_, '_> {
                 .is_some();
         let limit =
             if is_in_long_chain { copies::MAX_ADDED_NODES_IN_LONG_CHAIN } else { copies::MAX_ADDED_NODES };
-        uses.exceed(copies::columns_of(&query.target_list), limit)
+        uses.exceeds_limit(copies::columns_of(&query.target_list), limit)
     }
 
     /// Finds a `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that becomes simple when its conditions on the left
@@ -129,7 +129,7 @@ impl LevelPlanner<'_, '_> {
             }
             JoinTree::Join { join, left, right, quals } => {
                 if let (JoinType::Left, &JoinTree::Rel(range)) = (*join, &**right)
-                    && self.builder.allows(Rewrite::LateralPullup)
+                    && self.builder.is_enabled(Rewrite::LateralPullup)
                     && let Some(lateral) = self.take_lateral_conditions(range, &left.relids(), level)
                 {
                     quals.extend(lateral);
@@ -155,13 +155,13 @@ impl LevelPlanner<'_, '_> {
         query.jointree.quals = Some(Expr::And(own));
         // Columns that read the left side become placeholders.
         let targets = std::mem::take(&mut query.target_list);
-        if outer_ranges(query).overlaps(level) || lateral.iter().any(has_level_up) {
+        if outer_ranges(query).overlaps(level) || lateral.iter().any(has_outer_aggregate) {
             return None;
         }
         query.target_list = targets;
         entry.lateral = false;
         let written = std::mem::replace(&mut self.query.rtable[local], entry);
-        if !self.is_simple(range, true) || self.would_copy_too_much(range, None) {
+        if !self.is_simple_subquery(range, true) || self.would_copy_too_much(range, None) {
             self.query.rtable[local] = written;
             return None;
         }
@@ -188,7 +188,7 @@ impl LevelPlanner<'_, '_> {
         for mut qual in std::mem::take(quals) {
             self.builder.fold_condition(&mut qual)?;
             // Drop the conditions after a false one, because they may rely on it, as in `n <> 0 AND 1 / n > x`.
-            let is_last = inspect::never_holds(&qual);
+            let is_last = inspect::is_false_or_null(&qual);
             canonical_conjuncts(qual, quals);
             if is_last {
                 break;
@@ -226,9 +226,9 @@ impl LevelPlanner<'_, '_> {
                 && tree.relids().iter().any(is_table));
         match tree {
             JoinTree::Rel(range) => {
-                let pulled = self.is_simple(*range, nullable)
+                let pulled = self.is_simple_subquery(*range, nullable)
                     && !(fixed && self.has_no_from(*range))
-                    && !within.is_some_and(|join| self.refers_beyond(*range, join));
+                    && !within.is_some_and(|join| self.refers_outside_join(*range, join));
                 pulled.then_some(*range)
             }
             JoinTree::From { items, .. } => {
@@ -249,7 +249,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a LATERAL subquery refers to relations outside a join. After pull-up, the join's conditions would refer
     /// to them too.
-    fn refers_beyond(&self, range: usize, join: &JoinTree) -> bool {
+    fn refers_outside_join(&self, range: usize, join: &JoinTree) -> bool {
         let entry = &self.query.rtable[self.builder.local_index[range]];
         matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
     }
@@ -262,13 +262,13 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a subquery may be pulled up (PostgreSQL's `is_simple_subquery`).
-    fn is_simple(&self, range: usize, nullable: bool) -> bool {
+    fn is_simple_subquery(&self, range: usize, nullable: bool) -> bool {
         let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
         if entry.security_barrier
             || self.too_large_to_copy.contains(range)
-            || !is_plain_but_for_locks(query)
+            || !is_plain_ignoring_locks(query)
             || !(query.row_marks.is_empty() || is_locked_here)
             || !query.sort.is_empty()
             || query.limit_count.is_some()
@@ -276,7 +276,7 @@ impl LevelPlanner<'_, '_> {
         {
             return false;
         }
-        if !query.ctes.is_empty() || reads_correlated_store(query) || entry.lateral && nullable {
+        if !query.ctes.is_empty() || reads_correlated_cte(query) || entry.lateral && nullable {
             return false;
         }
         if entry.lateral && has_outer_condition(query) {
@@ -298,10 +298,11 @@ impl LevelPlanner<'_, '_> {
         // With grouping sets the value must remain a column, because it becomes NULL in the sets that do not group by
         // it.
         let may_compute = !has_sets
-            && !self.much_copied.contains(&(range, 0))
+            && !self.heavily_referenced.contains(&(range, 0))
             && (!nullable
-                || self.builder.allows(Rewrite::Placeholders) && placeholder::witness_of(query).is_some());
-        if !may_compute && (used.contains(&0) || self.witnesses.contains(range)) {
+                || self.builder.is_enabled(Rewrite::Placeholders)
+                    && placeholder::presence_relation(query).is_some());
+        if !may_compute && (used.contains(&0) || self.presence_rels.contains(range)) {
             return false;
         }
         let mut seen = Vec::new();
@@ -320,7 +321,7 @@ impl LevelPlanner<'_, '_> {
                 return false;
             }
             seen.push(&target.expr);
-            let may_compute = may_compute && !self.much_copied.contains(&(range, attno));
+            let may_compute = may_compute && !self.heavily_referenced.contains(&(range, attno));
             if !(self.is_column_of(&target.expr, &from) || may_compute && self.fits_placeholder(&target.expr))
             {
                 return false;
@@ -330,7 +331,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Replaces a subquery by its FROM and WHERE, and its columns by their expressions.
-    fn dissolve(&mut self, tree: &mut JoinTree, range: usize) -> PgResult<()> {
+    fn pull_up_subquery(&mut self, tree: &mut JoinTree, range: usize) -> PgResult<()> {
         self.builder.ctx.env.check_interrupts()?;
         let local = self.builder.local_index[range];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
@@ -342,11 +343,13 @@ impl LevelPlanner<'_, '_> {
         self.query.row_marks.append(&mut query.row_marks);
         crate::planner::path::cte::drop_unused_targets(&mut query, &self.builder.used_columns(range));
         self.builder.fold_query(&mut query)?;
-        self.builder.make_constants_subqueries(&mut query);
+        self.builder.convert_constant_relations(&mut query);
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
-        let (from, witness) =
-            (from_ranges(&query), placeholder::witness_of(&query).filter(|_| is_nullable(tree, range)));
+        let (from, witness) = (
+            from_ranges(&query),
+            placeholder::presence_relation(&query).filter(|_| is_nullable(tree, range)),
+        );
         let is_column =
             Vec::from_iter(witness.iter().flat_map(|_| &values).map(|value| self.is_column_of(value, &from)));
         let inner = join_tree(std::mem::take(&mut query.jointree));
@@ -362,7 +365,7 @@ impl LevelPlanner<'_, '_> {
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
         let names = &self.builder.ranges[range].column_names;
-        let witnesses = &mut self.witnesses;
+        let witnesses = &mut self.presence_rels;
         let mut replace = |var: &Var| {
             let value = match var.kind() {
                 _ if var.rt != range => return None,
@@ -408,10 +411,10 @@ impl LevelPlanner<'_, '_> {
 fn has_outer_condition(query: &Query) -> bool {
     let own = from_ranges(query);
     let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
-    query.jointree.items.iter().any(|item| speaks_of_others(item, &own, has_lateral, false))
+    query.jointree.items.iter().any(|item| has_outer_refs(item, &own, has_lateral, false))
 }
 
-fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer: bool) -> bool {
+fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer: bool) -> bool {
     let FromItem::Join { kind, left, right, quals, .. } = item else { return below_outer && has_lateral };
     let below_outer = below_outer || *kind != JoinKind::Inner;
     let mut found = false;
@@ -419,16 +422,16 @@ fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_oute
         inspect::each_var(quals, &mut |var| found |= !own.contains(var.rt));
     }
     found
-        || speaks_of_others(left, own, has_lateral, below_outer)
-        || speaks_of_others(right, own, has_lateral, below_outer)
+        || has_outer_refs(left, own, has_lateral, below_outer)
+        || has_outer_refs(right, own, has_lateral, below_outer)
 }
 
 /// Whether a query has only FROM, WHERE and a target list. The caller checks LIMIT, DISTINCT and ORDER BY itself.
 pub(crate) fn is_plain(query: &Query) -> bool {
-    is_plain_but_for_locks(query) && query.row_marks.is_empty()
+    is_plain_ignoring_locks(query) && query.row_marks.is_empty()
 }
 
-fn is_plain_but_for_locks(query: &Query) -> bool {
+fn is_plain_ignoring_locks(query: &Query) -> bool {
     query.command == CommandType::Select
         && query.set_operation.is_none()
         && !query.has_aggs
@@ -442,12 +445,12 @@ fn is_plain_but_for_locks(query: &Query) -> bool {
 
 /// Whether the query reads a working table, or a materialized WITH query that depends on an outer row. Such a result is
 /// kept only while this query's own scan runs.
-pub(crate) fn reads_changing_store(query: &Query) -> bool {
+pub(crate) fn reads_varying_cte(query: &Query) -> bool {
     query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
-        || reads_correlated_store(query)
+        || reads_correlated_cte(query)
 }
 
-fn reads_correlated_store(query: &Query) -> bool {
+fn reads_correlated_cte(query: &Query) -> bool {
     fn reads(inner: &Query, query: &Query) -> bool {
         inner.rtable.iter().any(|entry| match &entry.kind {
             RteKind::Cte { outer, .. } => outer
@@ -465,7 +468,7 @@ fn reads_correlated_store(query: &Query) -> bool {
 }
 
 /// Whether the expression contains an aggregate or GROUPING of an outer query level.
-pub(crate) fn has_level_up(expr: &Expr) -> bool {
+pub(crate) fn has_outer_aggregate(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
@@ -533,7 +536,7 @@ pub(crate) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
     }
 }
 
-pub(super) fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
+pub(super) fn scalar_function_call(entry: &RangeTblEntry) -> Option<&Expr> {
     let RteKind::Function { functions, .. } = &entry.kind else { return None };
     if let [only] = &functions[..]
         && !inspect::returns_set(&only.call)
@@ -545,7 +548,7 @@ pub(super) fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
 }
 
 /// Builds a range-table entry that the planner adds to a query.
-pub(crate) fn own_entry(
+pub(crate) fn synthetic_entry(
     kind: RteKind,
     alias: &str,
     column_names: Vec<Arc<str>>,

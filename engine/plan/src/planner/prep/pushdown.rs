@@ -5,7 +5,7 @@
 //! requirements (`join_pushdown.rs`).
 
 use crate::builder::Builder;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::conjuncts;
 use crate::planner::inspect;
 use redoubt_analyze::properties;
@@ -17,7 +17,7 @@ use redoubt_version::Behavior;
 
 /// How far a condition was pushed into a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pushed {
+pub(crate) enum PushdownResult {
     Nowhere,
     /// Only some branches of a UNION ALL test the condition.
     Partly,
@@ -26,7 +26,7 @@ pub(crate) enum Pushed {
 
 /// The origin of a condition that is pushed down.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum ConditionSource {
     /// A condition on the subquery alone.
     Restriction,
     /// A join with other relations.
@@ -39,18 +39,22 @@ pub(crate) fn push_down(
     query: &mut Query,
     range: usize,
     condition: &Expr,
-    source: Source,
-) -> PgResult<Pushed> {
+    source: ConditionSource,
+) -> PgResult<PushdownResult> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
     // DataFusion cannot run a subquery in every position that it could end up in, and has no index to benefit from the
     // pushdown.
     let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
-    let moves = builder.allows(Rewrite::SubqueryPushdown)
+    let moves = builder.is_enabled(Rewrite::SubqueryPushdown)
         && is_repeatable(condition)
-        && !(builder.ctx.settings.groups_subqueries && has_subquery())
-        && !super::pullup::has_level_up(condition);
-    if moves { push_into(builder, query, range, &columns, condition, source) } else { Ok(Pushed::Nowhere) }
+        && !(builder.ctx.settings.decorrelates_aggregates && has_subquery())
+        && !super::pullup::has_outer_aggregate(condition);
+    if moves {
+        push_into(builder, query, range, &columns, condition, source)
+    } else {
+        Ok(PushdownResult::Nowhere)
+    }
 }
 
 fn push_into(
@@ -59,26 +63,26 @@ fn push_into(
     range: usize,
     columns: &[i16],
     condition: &Expr,
-    source: Source,
-) -> PgResult<Pushed> {
+    source: ConditionSource,
+) -> PgResult<PushdownResult> {
     redoubt_functions::interrupts::check_periodically()?;
     if !would_grow_too_large(query, range, condition)
-        && accepts(query, columns)
+        && accepts_pushdown(query, columns)
         && !(merges_rows(query) && may_split_groups(builder, condition)?)
-        && (source == Source::Restriction || builder.may_test_inside(query, range, condition)?)
+        && (source == ConditionSource::Restriction || builder.may_test_inside(query, range, condition)?)
     {
         insert(query, range, condition);
-        return Ok(Pushed::Wholly);
+        return Ok(PushdownResult::Wholly);
     }
-    let mut pushed = Pushed::Nowhere;
+    let mut pushed = PushdownResult::Nowhere;
     if is_plain_union_all(query) {
         let types = types_of(query, columns);
         for entry in &mut query.rtable {
             if let RteKind::Subquery(branch) = &mut entry.kind
                 && types_of(branch, columns) == types
-                && push_into(builder, branch, range, columns, condition, source)? != Pushed::Nowhere
+                && push_into(builder, branch, range, columns, condition, source)? != PushdownResult::Nowhere
             {
-                pushed = Pushed::Partly;
+                pushed = PushdownResult::Partly;
             }
         }
     }
@@ -103,7 +107,8 @@ pub(crate) fn is_plain_union_all(query: &Query) -> bool {
 }
 
 fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
-    let type_of = |attno: &i16| target_of(query, *attno).map(|at| query.target_list[at].expr.ty().type_oid);
+    let type_of =
+        |attno: &i16| target_index(query, *attno).map(|at| query.target_list[at].expr.ty().type_oid);
     columns.iter().map(type_of).collect()
 }
 
@@ -134,7 +139,7 @@ pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgRes
             other => matches!(other, Expr::Grouping { .. }),
         });
         let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition)?;
-        add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
+        add_conjunct(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
     Ok(())
 }
@@ -144,7 +149,7 @@ fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
     let mut failure = None;
     let found = visit::any(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
-            || visit::own_calls(node).any(|call| {
+            || visit::direct_calls(node).any(|call| {
                 has_other_equality(builder, node, call).unwrap_or_else(|error| {
                     failure = Some(error);
                     true
@@ -216,25 +221,25 @@ fn is_repeatable(expr: &Expr) -> bool {
 }
 
 /// Returns the index of an output column in the target list, or `None` for the whole row.
-pub(crate) fn target_of(query: &Query, attno: i16) -> Option<usize> {
+pub(crate) fn target_index(query: &Query, attno: i16) -> Option<usize> {
     let mut shown = (0..query.target_list.len()).filter(|at| !query.target_list[*at].junk);
     shown.nth(usize::try_from(attno - 1).ok()?)
 }
 
 /// Whether the query can test a condition over these output columns itself.
-fn accepts(query: &Query, columns: &[i16]) -> bool {
+fn accepts_pushdown(query: &Query, columns: &[i16]) -> bool {
     if query.limit_count.is_some() || query.limit_offset.is_some() || query.grouping_sets.is_some() {
         return false;
     }
     let Some(operation) = &query.set_operation else {
         return columns
             .iter()
-            .all(|attno| target_of(query, *attno).is_some_and(|at| accepts_target(query, at)));
+            .all(|attno| target_index(query, *attno).is_some_and(|at| accepts_target(query, at)));
     };
     !has_except(operation)
         && query.rtable.iter().all(|entry| match &entry.kind {
             RteKind::Subquery(leaf) => {
-                accepts(leaf, columns) && types_of(leaf, columns) == types_of(query, columns)
+                accepts_pushdown(leaf, columns) && types_of(leaf, columns) == types_of(query, columns)
             }
             _ => true,
         })
@@ -269,21 +274,21 @@ fn insert(query: &mut Query, range: usize, condition: &Expr) {
         }
         return;
     }
-    let condition = over_targets(condition, range, query);
-    add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
+    let condition = substitute_targets(condition, range, query);
+    add_conjunct(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
 }
 
 /// Rewrites a condition over `range` in terms of the query's target expressions.
-pub(super) fn over_targets(condition: &Expr, range: usize, query: &Query) -> Expr {
+pub(super) fn substitute_targets(condition: &Expr, range: usize, query: &Query) -> Expr {
     let mut condition = condition.clone();
     inspect::replace_vars(&mut condition, &mut |var| {
-        let target = target_of(query, var.attno).filter(|_| var.rt == range)?;
+        let target = target_index(query, var.attno).filter(|_| var.rt == range)?;
         Some(query.target_list[target].expr.clone())
     });
     condition
 }
 
-fn add(conditions: &mut Option<Expr>, condition: Expr) {
+fn add_conjunct(conditions: &mut Option<Expr>, condition: Expr) {
     *conditions = Some(match conditions.take() {
         Some(known) => Expr::And(vec![known, condition]),
         None => condition,

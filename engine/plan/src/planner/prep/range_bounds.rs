@@ -4,7 +4,7 @@
 
 use super::fold::bool_const;
 use crate::builder::Builder;
-use crate::facts::{Rewrite, operator_call};
+use crate::metadata::{Rewrite, operator_call};
 use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, ColumnType, Expr, SqlValueFunction};
@@ -34,7 +34,7 @@ impl Builder<'_> {
         let compares_alike = is_pattern_family(family)
             || family == catalog.default_btree_family(type_oid)?
                 && (collation == 0 || self.is_by_code_point(collation));
-        if !self.allows(Rewrite::RangeBounds)
+        if !self.is_enabled(Rewrite::RangeBounds)
             || !compares_alike
             || value.ty().type_oid != type_oid
             || builtin_type(type_oid).is_none()

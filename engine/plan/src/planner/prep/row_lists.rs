@@ -3,12 +3,12 @@
 //!
 //! The equalities and the casts of the values must be immutable.
 
-use super::pullup::own_entry;
+use super::pullup::synthetic_entry;
 use crate::builder::column_var;
 use crate::planner::conditions::clause::operator_of;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::path::base::empty_query;
-use crate::planner::plan::sublink::symbol;
+use crate::planner::plan::sublink::operator_symbol;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use std::sync::Arc;
@@ -44,8 +44,9 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
         matches!(strip_relabel(expr), Expr::Var(var)
             if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
     };
-    let equality =
-        |test| operator_of(test).filter(|(call, _)| symbol(call) == "=" && call.properties.is_immutable());
+    let equality = |test| {
+        operator_of(test).filter(|(call, _)| operator_symbol(call) == "=" && call.properties.is_immutable())
+    };
     let models: Vec<_> = first.iter().map(equality).collect::<Option<_>>()?;
     if !models.iter().all(|(call, _)| is_of_table(&call.args[0])) {
         return None;
@@ -65,7 +66,7 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
         let (left, column) = (call.args[0].clone(), Expr::CaseTest(call.args[1].ty()));
         SubLinkTest { call: Call { args: vec![left.clone(), column], ..Call::clone(call) }, left }
     };
-    let (query, tests) = (values(rows, &columns), models.iter().map(test).collect());
+    let (query, tests) = (values_query(rows, &columns), models.iter().map(test).collect());
     Some(SubLink {
         identity: Default::default(),
         kind: SubLinkKind::Any,
@@ -89,7 +90,7 @@ fn is_value(expr: &Expr) -> bool {
     }
 }
 
-fn values(rows: Vec<Vec<Expr>>, columns: &[ColumnType]) -> Query {
+fn values_query(rows: Vec<Vec<Expr>>, columns: &[ColumnType]) -> Query {
     let names: Vec<Arc<str>> = (1..=columns.len()).map(|number| format!("column{number}").into()).collect();
     let target = |(attno, (name, ty)): (i16, (&Arc<str>, &ColumnType))| TargetEntry {
         expr: column_var(0, attno, *ty),
@@ -100,7 +101,7 @@ fn values(rows: Vec<Vec<Expr>>, columns: &[ColumnType]) -> Query {
     };
     Query {
         target_list: (1..).zip(names.iter().zip(columns)).map(target).collect(),
-        rtable: vec![own_entry(RteKind::Values(rows), "*VALUES*", names, columns)],
+        rtable: vec![synthetic_entry(RteKind::Values(rows), "*VALUES*", names, columns)],
         jointree: FromExpr { items: vec![FromItem::Rte(0)], quals: None },
         ..empty_query()
     }

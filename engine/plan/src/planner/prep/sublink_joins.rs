@@ -4,13 +4,13 @@
 
 use super::common_conjuncts::canonical_conjuncts;
 use super::prepare::join_tree;
-use super::pullup::{has_level_up, is_plain, reads_changing_store};
+use super::pullup::{has_outer_aggregate, is_plain, reads_varying_cte};
 use crate::builder::column_var;
-use crate::facts::Rewrite;
 use crate::join::JoinType;
+use crate::metadata::Rewrite;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
-use crate::planner::plan::sublink::{outer_ranges, simplify_exists, symbol};
+use crate::planner::plan::sublink::{operator_symbol, outer_ranges, simplify_exists};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -18,42 +18,42 @@ use redoubt_analyze::query::*;
 impl LevelPlanner<'_, '_> {
     /// Converts the subqueries in a tree's conditions to joins. `lateral_rels` are the relations of this level outside
     /// the tree that it may refer to laterally.
-    pub(crate) fn pull_up_sublinks(&mut self, tree: JoinTree, beside: &RelSet) -> JoinTree {
+    pub(crate) fn pull_up_sublinks(&mut self, tree: JoinTree, lateral_rels: &RelSet) -> JoinTree {
         match tree {
             JoinTree::Rel(range) => JoinTree::Rel(range),
             JoinTree::From { items, quals } => {
-                let items = items.into_iter().map(|item| self.pull_up_sublinks(item, beside)).collect();
-                self.sublinks_over(JoinTree::From { items, quals: Vec::new() }, quals, beside)
+                let items = items.into_iter().map(|item| self.pull_up_sublinks(item, lateral_rels)).collect();
+                self.attach_quals(JoinTree::From { items, quals: Vec::new() }, quals, lateral_rels)
             }
             JoinTree::Join { join: JoinType::Inner, left, right, quals } => {
-                let left = Box::new(self.pull_up_sublinks(*left, beside));
-                let right = Box::new(self.pull_up_sublinks(*right, beside));
+                let left = Box::new(self.pull_up_sublinks(*left, lateral_rels));
+                let right = Box::new(self.pull_up_sublinks(*right, lateral_rels));
                 let bare = JoinTree::Join { join: JoinType::Inner, left, right, quals: Vec::new() };
-                self.sublinks_over(bare, quals, beside)
+                self.attach_quals(bare, quals, lateral_rels)
             }
             JoinTree::Join { join, left, right, quals } => {
-                let left = self.pull_up_sublinks(*left, beside);
-                self.special_join_over(join, (left, *right), quals, beside)
+                let left = self.pull_up_sublinks(*left, lateral_rels);
+                self.build_special_join(join, (left, *right), quals, lateral_rels)
             }
         }
     }
 
     /// Builds a join other than an inner one. Subqueries in its condition that refer only to the right side are joined
     /// on that side. For a semi join, the same applies to the left side.
-    fn special_join_over(
+    fn build_special_join(
         &mut self,
         join: JoinType,
         (mut left, right): (JoinTree, JoinTree),
         mut quals: Vec<Expr>,
-        beside: &RelSet,
+        lateral_rels: &RelSet,
     ) -> JoinTree {
-        let mut right = self.pull_up_sublinks(right, beside);
-        let (available, others) = (right.relids(), beside.union(&left.relids()));
+        let mut right = self.pull_up_sublinks(right, lateral_rels);
+        let (available, others) = (right.relids(), lateral_rels.union(&left.relids()));
         for qual in std::mem::take(&mut quals) {
-            if join == JoinType::Semi && !inspect::mentions(&qual, &available.union(beside)) {
-                match self.sublink_join(qual, &left.relids(), beside) {
+            if join == JoinType::Semi && !inspect::mentions(&qual, &available.union(lateral_rels)) {
+                match self.sublink_join(qual, &left.relids(), lateral_rels) {
                     Ok((join, inner, quals)) => {
-                        left = self.special_join_over(join, (left, inner), quals, beside)
+                        left = self.build_special_join(join, (left, inner), quals, lateral_rels)
                     }
                     Err(qual) => quals.push(*qual),
                 }
@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
             }
             match self.sublink_join(qual, &available, &others) {
                 Ok((join, inner, quals)) => {
-                    right = self.special_join_over(join, (right, inner), quals, &others)
+                    right = self.build_special_join(join, (right, inner), quals, &others)
                 }
                 Err(qual) => quals.push(*qual),
             }
@@ -74,12 +74,14 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Attaches conditions to a tree, converting the suitable subqueries among them to joins with it.
-    fn sublinks_over(&mut self, mut tree: JoinTree, quals: Vec<Expr>, beside: &RelSet) -> JoinTree {
+    fn attach_quals(&mut self, mut tree: JoinTree, quals: Vec<Expr>, lateral_rels: &RelSet) -> JoinTree {
         let available = tree.relids();
         let mut rest = Vec::new();
         for qual in quals {
-            match self.sublink_join(qual, &available, beside) {
-                Ok((join, right, quals)) => tree = self.special_join_over(join, (tree, right), quals, beside),
+            match self.sublink_join(qual, &available, lateral_rels) {
+                Ok((join, right, quals)) => {
+                    tree = self.build_special_join(join, (tree, right), quals, lateral_rels)
+                }
                 Err(qual) => rest.push(*qual),
             }
         }
@@ -97,7 +99,7 @@ impl LevelPlanner<'_, '_> {
         &mut self,
         qual: Expr,
         available: &RelSet,
-        beside: &RelSet,
+        lateral_rels: &RelSet,
     ) -> Result<(JoinType, JoinTree, Vec<Expr>), Box<Expr>> {
         let (link, negated) = match &qual {
             Expr::SubLink(link) => (link, false),
@@ -108,9 +110,9 @@ impl LevelPlanner<'_, '_> {
             _ => return Err(Box::new(qual)),
         };
         let converted = match link.kind {
-            _ if !self.builder.allows(Rewrite::SublinkJoins) => None,
+            _ if !self.builder.is_enabled(Rewrite::SublinkJoins) => None,
             // The join would be inside the tree, where the rows of these outside relations are not available.
-            _ if outer_ranges(&link.query).overlaps(beside) => None,
+            _ if outer_ranges(&link.query).overlaps(lateral_rels) => None,
             SubLinkKind::Exists => self.exists_join(link, available),
             SubLinkKind::Any if !negated => self.any_join(link, available),
             _ => None,
@@ -124,7 +126,8 @@ impl LevelPlanner<'_, '_> {
     /// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not depend on this level.
     fn any_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
         // A join's conditions are combined with AND, which matches a row comparison only for `=`.
-        let is_conjunction = link.tests.len() == 1 || link.tests.iter().all(|test| symbol(&test.call) == "=");
+        let is_conjunction =
+            link.tests.len() == 1 || link.tests.iter().all(|test| operator_symbol(&test.call) == "=");
         if !is_conjunction || outer_ranges(&link.query).overlaps(available) {
             return None;
         }
@@ -146,7 +149,7 @@ impl LevelPlanner<'_, '_> {
             inspect::replace_case_test(&mut expr, &mut |_| {
                 column_var(range, index as i16 + 1, columns[index])
             });
-            self.builder.used.entry(range).or_default().insert(index as i16 + 1);
+            self.builder.referenced_columns.entry(range).or_default().insert(index as i16 + 1);
             quals.push(expr);
         }
         Some((JoinTree::Rel(range), quals))
@@ -155,7 +158,7 @@ impl LevelPlanner<'_, '_> {
     /// Converts `EXISTS (SELECT ... FROM ... WHERE ...)` to a join, if only its WHERE refers to this level.
     fn exists_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
         let mut query = link.query.clone();
-        if !query.ctes.is_empty() || reads_changing_store(&query) {
+        if !query.ctes.is_empty() || reads_varying_cte(&query) {
             return None;
         }
         simplify_exists(&mut query);
@@ -167,7 +170,7 @@ impl LevelPlanner<'_, '_> {
         if query.jointree.items.is_empty() || outer_ranges(&query).overlaps(available) {
             return None;
         }
-        if properties::is_volatile(&condition) || has_level_up(&condition) {
+        if properties::is_volatile(&condition) || has_outer_aggregate(&condition) {
             return None;
         }
         let mut mentioned = RelSet::new();

@@ -3,14 +3,14 @@
 //! The subquery must not be volatile. As in PostgreSQL it may be able to fail, except that for few outer rows it must
 //! not fail in one of the common ways.
 
-use super::pullup::{has_level_up, is_plain, reads_changing_store};
+use super::pullup::{has_outer_aggregate, is_plain, reads_varying_cte};
 use crate::builder::Builder;
-use crate::facts::operator_call;
+use crate::metadata::operator_call;
 use crate::planner::conditions::clause::{conjuncts, operator_of};
 use crate::planner::inspect;
 use crate::planner::plan::sublink::outer_ranges;
 use crate::planner::relset::RelSet;
-use redoubt_analyze::properties::{self, Failure};
+use redoubt_analyze::properties::{self, FailureMode};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -21,7 +21,7 @@ const FEW_ROWS: f64 = 20.0;
 
 /// Removes the equalities that link a query to the outer row. Returns the remaining query, and those equalities as the
 /// tests of an IN.
-pub(crate) fn uncorrelated(
+pub(crate) fn decorrelate(
     builder: &Builder<'_>,
     mut query: Query,
     outer_rows: f64,
@@ -31,16 +31,16 @@ pub(crate) fn uncorrelated(
         && query.target_list.is_empty()
         && query.limit_count.is_none()
         && !properties::is_volatile_query(&query)
-        && !reads_changing_store(&query);
+        && !reads_varying_cte(&query);
     let Some(condition) =
-        query.jointree.quals.take().filter(|condition| is_simple && !has_level_up(condition))
+        query.jointree.quals.take().filter(|condition| is_simple && !has_outer_aggregate(condition))
     else {
         return Ok(None);
     };
     let (mut conditions, mut rest, mut tests) = (Vec::new(), Vec::new(), Vec::new());
     conjuncts(condition, &mut conditions);
     for condition in conditions {
-        let Some((test, expr)) = link_of(builder, &condition, &outer)? else {
+        let Some((test, expr)) = as_correlation_test(builder, &condition, &outer)? else {
             rest.push(condition);
             continue;
         };
@@ -55,24 +55,28 @@ pub(crate) fn uncorrelated(
     }
     query.jointree.quals = Some(Expr::And(rest));
     // A plan for DataFusion must not fail where the row executor's plan would have used an index.
-    let (is_for_few, is_columnar) = (outer_rows <= FEW_ROWS, builder.ctx.settings.groups_subqueries);
+    let (is_for_few, is_columnar) = (outer_rows <= FEW_ROWS, builder.ctx.settings.decorrelates_aggregates);
     let may_fail = (is_for_few || is_columnar)
         && visit::any_in_query(&query, &mut |node, depth| {
-            may_rely_on_link(node, depth) || !is_columnar && casts_document(node)
+            may_fail_on_other_rows(node, depth) || !is_columnar && casts_jsonb_column(node)
         });
     let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.hashable_tests(&tests)?;
     Ok(is_hashable.then_some((query, tests)))
 }
 
 /// If a condition compares an outer value with an inner one, returns it as a test of IN, together with the inner value.
-fn link_of(builder: &Builder<'_>, condition: &Expr, outer: &RelSet) -> PgResult<Option<(SubLinkTest, Expr)>> {
+fn as_correlation_test(
+    builder: &Builder<'_>,
+    condition: &Expr,
+    outer: &RelSet,
+) -> PgResult<Option<(SubLinkTest, Expr)>> {
     let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
     let is_own = |expr: &Expr| !inspect::mentions(expr, outer);
     let is_outer = |expr: &Expr| {
         !is_own(expr)
             && !visit::any(expr, &mut |node, depth| match node {
                 Expr::Var(var) => !outer.contains(var.rt),
-                other => matches!(other, Expr::SubLink(_)) || may_rely_on_link(other, depth),
+                other => matches!(other, Expr::SubLink(_)) || may_fail_on_other_rows(other, depth),
             })
     };
     let (outer, own, operator) = match &call.args[..] {
@@ -98,13 +102,13 @@ fn link_of(builder: &Builder<'_>, condition: &Expr, outer: &RelSet) -> PgResult<
 
 /// Whether a node parses, expands or divides by a column. That often succeeds only for the rows that match the outer
 /// row, whereas hashing would evaluate it for all rows.
-fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
+fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
         Expr::Call(call) if call.returns_set => has_column(node),
         Expr::Call(call) => {
             // A user-defined operator may also be a division.
-            let may_divide = call.properties.failure == Failure::Division
+            let may_divide = call.properties.failure == FailureMode::Division
                 || !call.properties.is_native && matches!(call.form, CallForm::Operator { .. });
             may_divide && call.args.last().is_some_and(has_column)
         }
@@ -113,7 +117,7 @@ fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
 }
 
 /// Whether a node casts a `jsonb` column, which may likewise fail for rows that do not match the outer row.
-fn casts_document(node: &Expr) -> bool {
+fn casts_jsonb_column(node: &Expr) -> bool {
     matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
         && has_column(node)
 }
@@ -128,27 +132,31 @@ mod tests {
     use crate::planner::fixture::with_query;
 
     /// How many equalities become tests of the IN.
-    fn links(condition: &str, outer_rows: f64) -> Option<usize> {
+    fn count_correlation_tests(condition: &str, outer_rows: f64) -> Option<usize> {
         const ROWS: &str = "(VALUES (1, 'a'::text), (2, 'b'))";
         let sql = format!("SELECT EXISTS (SELECT FROM {ROWS} t(i, x) WHERE {condition}) FROM {ROWS} o(i, x)");
         with_query(&sql, |builder, query| {
             let Expr::SubLink(link) = &query.target_list[0].expr else { unreachable!("it is written so") };
-            Ok(uncorrelated(builder, link.query.clone(), outer_rows)?.map(|(_, tests)| tests.len()))
+            Ok(decorrelate(builder, link.query.clone(), outer_rows)?.map(|(_, tests)| tests.len()))
         })
     }
 
     #[test]
-    fn only_equalities_may_link() {
-        assert_eq!(links("t.i = o.i AND o.x = t.x AND t.i / 2 > 0", 1.0), Some(2));
-        assert_eq!(links("t.i = o.i AND o.x < t.x", 1.0), None);
-        assert_eq!(links("t.i = o.i AND t.i < random()", 1.0), None);
+    fn only_equality_correlations_are_converted() {
+        assert_eq!(count_correlation_tests("t.i = o.i AND o.x = t.x AND t.i / 2 > 0", 1.0), Some(2));
+        assert_eq!(count_correlation_tests("t.i = o.i AND o.x < t.x", 1.0), None);
+        assert_eq!(count_correlation_tests("t.i = o.i AND t.i < random()", 1.0), None);
     }
 
     #[test]
-    fn what_commonly_fails_is_hashed_only_for_many_rows() {
+    fn fallible_conditions_are_hashed_only_for_many_rows() {
         for value in ["t.x::int", "1 / t.i", "mod(1, t.i)"] {
             let condition = format!("t.i = o.i AND {value} > 0");
-            assert_eq!([1.0, 1000.0].map(|rows| links(&condition, rows)), [None, Some(1)], "{value}");
+            assert_eq!(
+                [1.0, 1000.0].map(|rows| count_correlation_tests(&condition, rows)),
+                [None, Some(1)],
+                "{value}"
+            );
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Replaces virtual generated columns by their expressions before planning, so that no scan of either executor sees
 //! them.
 
-use crate::facts::PlannerContext;
+use crate::metadata::PlannerContext;
 use crate::planner::inspect;
 use crate::planner::plan::modify_tree::TABLEOID;
 use redoubt_analyze::query::*;
-use redoubt_analyze::{VirtualColumns, if_present, visit};
+use redoubt_analyze::{VirtualColumns, null_unless_present, visit};
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, Oid};
 use redoubt_version::Behavior;
@@ -52,9 +52,9 @@ fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColum
             TABLEOID if is_excluded => Expr::Const { value: Datum::Oid(relid), ty },
             _ => Expr::Var(Var { attno, type_oid, typmod, collation, ..var }),
         };
-        let Some(mut value) = columns.value(var.attno, node.ty(), &stored) else { return false };
+        let Some(mut value) = columns.column_expr(var.attno, node.ty(), &stored) else { return false };
         if has_sets || may_lack_row && !inspect::yields_null(&value, &|_| true) {
-            value = if_present(rt, depth, value);
+            value = null_unless_present(rt, depth, value);
         }
         // A key of grouping sets must not equal any other expression. Referring to the column's stored NULL makes this
         // one unique.

@@ -1,9 +1,9 @@
 //! Reads GML simple features. Links may only refer to elements in the same document.
 
-use crate::calls::{error, paced};
+use crate::calls::{error, interruptible};
 use crate::formats::is_closed;
 use crate::formats::xml::{Element, position, tuples};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use crate::spatial;
 use crate::types::valid_srid;
 use redoubt_error::{PgError, PgResult};
@@ -11,17 +11,17 @@ use redoubt_functions::{Env, interrupts, memory};
 use std::collections::HashMap;
 
 /// The maximum factor by which following links may expand a document.
-const MAX_GROWTH: usize = 16;
+const MAX_LINK_EXPANSION: usize = 16;
 
 pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
-    memory::claim(16 * text.len())?;
-    let root = Element::read(text, "http://www.opengis.net/gml").ok_or_else(invalid)?;
+    memory::check_allocation(16 * text.len())?;
+    let root = Element::read(text, "http://www.opengis.net/gml").ok_or_else(invalid_gml_error)?;
     let mut reader = Reader {
         env,
         srid: valid_srid(srid, env),
         dims: Dims::XYZ,
         targets: HashMap::new(),
-        budget: MAX_GROWTH * text.len(),
+        budget: MAX_LINK_EXPANSION * text.len(),
     };
     let mut pending = vec![&root];
     while let Some(element) = pending.pop() {
@@ -32,7 +32,7 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
                 .and_modify(|twice| *twice = None)
                 .or_insert(Some(element));
         }
-        pending.extend(paced(&element.children));
+        pending.extend(interruptible(&element.children));
     }
     let shape = reader.shape(&root, Scope::default())?;
     Ok(Geometry { srid: reader.srid, dims: if shape.is_empty() { Dims::XY } else { reader.dims }, shape })
@@ -60,11 +60,11 @@ impl<'a> Reader<'a> {
     /// Follows an element's link, if it has one, and records its spatial reference system in the scope.
     fn enter(&mut self, element: &'a Element, mut scope: Scope) -> PgResult<(&'a Element, Scope)> {
         interrupts::check()?;
-        scope.depth = deeper(scope.depth).map_err(|_| invalid())?;
+        scope.depth = member_depth(scope.depth).map_err(|_| invalid_gml_error())?;
         self.budget = self
             .budget
             .checked_sub(1 + element.children.iter().map(|child| 1 + child.text.len()).sum::<usize>())
-            .ok_or_else(invalid)?;
+            .ok_or_else(invalid_gml_error)?;
         if let Some(name) = element.attribute("srsName") {
             let is_urn = ["urn:ogc:def:crs:EPSG:", "urn:x-ogc:def:crs:EPSG:", "urn:EPSG:geographicCRS:"]
                 .iter()
@@ -85,14 +85,14 @@ impl<'a> Reader<'a> {
             .attribute("interpolation")
             .is_some_and(|how| how != if element.name == "LineStringSegment" { "linear" } else { "planar" })
         {
-            return Err(invalid());
+            return Err(invalid_gml_error());
         }
         let Some(link) = element.attribute("href") else { return Ok((element, scope)) };
         let target = link
             .strip_prefix('#')
             .filter(|_| element.attribute("type") == Some("simple"))
             .and_then(|id| *self.targets.get(&(&*element.name, id))?);
-        self.enter(target.ok_or_else(invalid)?, scope)
+        self.enter(target.ok_or_else(invalid_gml_error)?, scope)
     }
 
     fn shape(&mut self, element: &'a Element, scope: Scope) -> PgResult<Shape> {
@@ -115,11 +115,11 @@ impl<'a> Reader<'a> {
                 Kind::GeometryCollection,
                 &["pointMember", "lineStringMember", "polygonMember", "geometryMember", "geometryMembers"],
             ),
-            _ => return Err(invalid()),
+            _ => return Err(invalid_gml_error()),
         };
         let mut members = self.members(element, holders, scope)?;
         let shape = match (&*element.name, kind) {
-            ("Curve", _) => joined(members, self.dims),
+            ("Curve", _) => join_segments(members, self.dims),
             ("Surface", _) => members.pop().filter(|patch| members.is_empty() && patch.kind() == kind),
             ("LinearRing", _) => {
                 let ring = self.path(element, scope)?;
@@ -151,7 +151,7 @@ impl<'a> Reader<'a> {
             }
             _ => Some(Shape::Collection(kind, members)),
         };
-        shape.ok_or_else(invalid)
+        shape.ok_or_else(invalid_gml_error)
     }
 
     fn members(&mut self, element: &'a Element, holders: &[&str], scope: Scope) -> PgResult<Vec<Shape>> {
@@ -161,14 +161,14 @@ impl<'a> Reader<'a> {
 
     fn path(&mut self, element: &'a Element, scope: Scope) -> PgResult<Vec<Coord>> {
         let mut path = Vec::new();
-        for child in paced(&element.children) {
+        for child in interruptible(&element.children) {
             if matches!(&*child.name, "pointProperty" | "pointRep") {
-                let point = child.children_named(&["Point"]).pop().ok_or_else(invalid)?;
-                path.push(self.shape(point, scope)?.coords().next().ok_or_else(invalid)?);
+                let point = child.children_named(&["Point"]).pop().ok_or_else(invalid_gml_error)?;
+                path.push(self.shape(point, scope)?.coords().next().ok_or_else(invalid_gml_error)?);
                 continue;
             }
             let mut part = Vec::new();
-            for (at, dims) in positions(child).ok_or_else(invalid)? {
+            for (at, dims) in positions(child).ok_or_else(invalid_gml_error)? {
                 self.dims.z &= dims.z;
                 part.push(if scope.is_latitude_first { Coord { x: at.y, y: at.x, ..at } } else { at });
             }
@@ -194,7 +194,7 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
                 .parse()
                 .ok()
                 .filter(|count| (2..=3).contains(count))?;
-            let words = Vec::from_iter(paced(element.text.split_whitespace()));
+            let words = Vec::from_iter(interruptible(element.text.split_whitespace()));
             if words.len() % count != 0 || element.name == "pos" && words.len() != count {
                 return None;
             }
@@ -220,14 +220,14 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
             let usual = |letter| {
                 marks.iter().position(|mark| *mark == letter).map_or(letter, |at| [' ', ',', '.'][at])
             };
-            tuples(&String::from_iter(paced(element.text.trim().chars()).map(usual)))
+            tuples(&String::from_iter(interruptible(element.text.trim().chars()).map(usual)))
         }
         _ => Some(Vec::new()),
     }
 }
 
 /// Joins segments into one line. Each segment must start where the previous one ends.
-fn joined(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
+fn join_segments(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
     let mut path: Vec<Coord> = Vec::new();
     for segment in segments {
         let Shape::LineString(next) = segment else { return None };
@@ -240,6 +240,6 @@ fn joined(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
     (!path.is_empty()).then_some(Shape::LineString(path))
 }
 
-fn invalid() -> PgError {
+fn invalid_gml_error() -> PgError {
     error("the text is not a geometry in GML")
 }

@@ -3,8 +3,8 @@
 use super::require;
 use crate::calls::error;
 use crate::model::{Geometry, Kind};
-use crate::planar::buffer::{self as outline, Cap, Join, Side, Style};
-use crate::planar::convert::flat_result;
+use crate::planar::buffer::{self as outline, BufferStyle, Cap, Join, Side};
+use crate::planar::convert::result_2d;
 use crate::planar::parts::Parts;
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -32,8 +32,8 @@ pub fn define(x: &mut Definition) {
 /// Implements `ST_Buffer`. `options` is a string such as `quad_segs=4 endcap=flat`.
 fn buffer(g: &Geometry, radius: f64, options: &str) -> PgResult<Geometry> {
     require(radius.is_finite(), "the width is infinite or NaN")?;
-    let area = outline::buffer(&Parts::of(&g.shape)?, radius, style(options)?)?;
-    Ok(flat_result(g.srid, Parts::of_polygons(area).shape_or_empty(Kind::Polygon)))
+    let area = outline::buffer(&Parts::from_shape(&g.shape)?, radius, parse_style(options)?)?;
+    Ok(result_2d(g.srid, Parts::from_polygons(area).shape_or_empty(Kind::Polygon)))
 }
 
 pub fn offset_curve(g: Geometry, width: f64, options: &str) -> PgResult<Geometry> {
@@ -41,15 +41,15 @@ pub fn offset_curve(g: Geometry, width: f64, options: &str) -> PgResult<Geometry
         return Ok(g);
     }
     require(width.is_finite(), "the width is infinite or NaN")?;
-    let (parts, style) = (Parts::of(&g.shape)?, style(options)?);
+    let (parts, style) = (Parts::from_shape(&g.shape)?, parse_style(options)?);
     require(!parts.lines.is_empty(), "only lines have offset curves")?;
     let curves: Vec<_> =
         parts.lines.iter().map(|line| outline::offset_curve(line, width, style)).collect::<PgResult<_>>()?;
-    Ok(flat_result(g.srid, Parts::of_lines(curves.concat()).shape_or_empty(Kind::LineString)))
+    Ok(result_2d(g.srid, Parts::from_lines(curves.concat()).shape_or_empty(Kind::LineString)))
 }
 
-fn style(options: &str) -> PgResult<Style> {
-    let mut style = Style::default();
+fn parse_style(options: &str) -> PgResult<BufferStyle> {
+    let mut style = BufferStyle::default();
     for option in options.split_whitespace() {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         let invalid =

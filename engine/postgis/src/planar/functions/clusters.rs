@@ -4,64 +4,71 @@ use super::{check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, error, gather, guard, result_array};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::MAX_COORDINATE;
-use crate::planar::distance::{nearest_pair, span};
+use crate::planar::distance::{nearest_pair, pair_distance};
 use crate::planar::graph::{BoxTree, UnionFind, box_tree};
 use crate::planar::kmeans::kmeans;
-use crate::planar::parts::{Indexed, Parts};
-use crate::planar::segments::widened;
+use crate::planar::parts::{IndexedShape, Parts};
+use crate::planar::segments::expand_bbox;
 use crate::{gathered, scalar};
 use geo::Centroid;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
-use redoubt_functions::extension::Code;
+use redoubt_functions::extension::ExtensionSymbol;
 use redoubt_functions::{ArrayValue, CallContext, Datum, FinalFn, ScalarFn, interrupts};
 use rustc_hash::FxHashMap;
 
 pub fn define(x: &mut Definition) {
-    let of_array: ScalarFn = scalar!(ctx, |all: Geometries, reach: Option<f64>| connected(ctx, all.0, reach));
+    let of_array: ScalarFn =
+        scalar!(ctx, |all: Geometries, reach: Option<f64>| cluster_within(ctx, all.0, reach));
     let of_rows: FinalFn = gathered!(ctx, |rows| {
-        connected(ctx, Geometries::of_rows(rows)?.0, rows.first().map_or(Ok(None), |row| argument(row, 1))?)
+        cluster_within(
+            ctx,
+            Geometries::from_rows(rows)?.0,
+            rows.first().map_or(Ok(None), |row| argument(row, 1))?,
+        )
     });
     for (name, reach) in [("st_clusterintersecting", ""), ("st_clusterwithin", ", float8")] {
         x.function(&format!("{name}(geometry[]{reach}) geometry[]"), of_array);
         let signature = format!("{name}(geometry{reach}) geometry[]");
         aggregate(x, &signature, ("pgis_cluster_transfn", gather), ("pgis_cluster_finalfn", of_rows));
     }
-    let by_density = Code::Window(|rows| guard(|| by_density(rows)));
+    let by_density = ExtensionSymbol::Window(|rows| guard(|| cluster_dbscan(rows)));
     x.declare("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
         .called_on_null();
-    let by_means = Code::Window(|rows| guard(|| by_means(rows)));
+    let by_means = ExtensionSymbol::Window(|rows| guard(|| cluster_kmeans(rows)));
     x.declare("st_clusterkmeans(geom geometry, k int4, max_radius float8 = NULL) int4", Some(by_means))
         .called_on_null();
 }
 
 struct Neighbourhood {
-    members: Vec<Indexed>,
+    members: Vec<IndexedShape>,
     tree: BoxTree,
-    reach: f64,
+    max_distance: f64,
 }
 
 impl Neighbourhood {
-    fn new(members: impl Iterator<Item = PgResult<Parts>>, reach: f64) -> PgResult<Neighbourhood> {
-        require(reach >= 0.0, "the distance within a cluster is negative or NULL")?;
-        let members: Vec<Indexed> = members.map(|parts| parts.map(Indexed::new)).collect::<PgResult<_>>()?;
-        Ok(Neighbourhood { tree: box_tree(&members), members, reach })
+    fn new(members: impl Iterator<Item = PgResult<Parts>>, max_distance: f64) -> PgResult<Neighbourhood> {
+        require(max_distance >= 0.0, "the distance within a cluster is negative or NULL")?;
+        let members: Vec<IndexedShape> =
+            members.map(|parts| parts.map(IndexedShape::new)).collect::<PgResult<_>>()?;
+        Ok(Neighbourhood { tree: box_tree(&members), members, max_distance })
     }
 
     /// Returns the members whose bounding boxes are within `max_distance` of this member's, including the member
     /// itself.
     fn candidates(&self, member: usize) -> impl Iterator<Item = usize> {
         let own = Some(&self.members[member]).filter(|own| own.vertices > 0);
-        let found = own.map(|own| self.tree.locate_in_envelope_intersecting(widened(own.window, self.reach)));
+        let found = own
+            .map(|own| self.tree.locate_in_envelope_intersecting(expand_bbox(own.bbox, self.max_distance)));
         found.into_iter().flatten().map(|found| found.data)
     }
 
     fn are_near(&self, a: usize, b: usize) -> PgResult<bool> {
         let (a, b) = (&self.members[a], &self.members[b]);
-        if self.reach == 0.0 {
+        if self.max_distance == 0.0 {
             a.intersects(b)
         } else {
-            Ok(nearest_pair(a, b)?.is_some_and(|pair| span(pair) <= self.reach))
+            Ok(nearest_pair(a, b)?.is_some_and(|pair| pair_distance(pair) <= self.max_distance))
         }
     }
 
@@ -96,7 +103,7 @@ impl Neighbourhood {
 }
 
 /// Returns a function that renumbers labels from 0, in order of first appearance.
-fn numbering() -> impl FnMut(usize) -> usize {
+fn label_renumberer() -> impl FnMut(usize) -> usize {
     let mut numbers = FxHashMap::default();
     move |label| {
         let next = numbers.len();
@@ -104,7 +111,11 @@ fn numbering() -> impl FnMut(usize) -> usize {
     }
 }
 
-fn connected(ctx: &CallContext<'_>, all: Vec<Geometry>, reach: Option<f64>) -> PgResult<Option<ArrayValue>> {
+fn cluster_within(
+    ctx: &CallContext<'_>,
+    all: Vec<Geometry>,
+    reach: Option<f64>,
+) -> PgResult<Option<ArrayValue>> {
     check_one_srid(&all, "ST_ClusterWithin")?;
     let Some((srid, dims)) =
         all.first().map(|one| one.srid).zip(all.iter().map(|one| one.dims).reduce(|a, b| a.union(b)))
@@ -112,9 +123,10 @@ fn connected(ctx: &CallContext<'_>, all: Vec<Geometry>, reach: Option<f64>) -> P
         return Ok(None);
     };
     let labels =
-        Neighbourhood::new(all.iter().map(|one| Parts::of(&one.shape)), reach.unwrap_or(0.0))?.labels(1)?;
+        Neighbourhood::new(all.iter().map(|one| Parts::from_shape(&one.shape)), reach.unwrap_or(0.0))?
+            .labels(1)?;
     let mut clusters: Vec<Vec<Shape>> = Vec::new();
-    for (number, member) in labels.into_iter().flatten().map(numbering()).zip(all) {
+    for (number, member) in labels.into_iter().flatten().map(label_renumberer()).zip(all) {
         clusters.resize(clusters.len().max(number + 1), Vec::new());
         clusters[number].push(member.shape);
     }
@@ -124,21 +136,21 @@ fn connected(ctx: &CallContext<'_>, all: Vec<Geometry>, reach: Option<f64>) -> P
 }
 
 fn parts_of_row(row: &[Datum]) -> PgResult<Parts> {
-    argument::<Option<Geometry>>(row, 0)?.map_or(Ok(Parts::default()), |g| Parts::of(&g.shape))
+    argument::<Option<Geometry>>(row, 0)?.map_or(Ok(Parts::default()), |g| Parts::from_shape(&g.shape))
 }
 
-fn by_density(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
+fn cluster_dbscan(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(first) = rows.first() else { return Ok(Vec::new()) };
     let (reach, least): (Option<f64>, Option<i32>) = (argument(first, 1)?, argument(first, 2)?);
     let members = Neighbourhood::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
     let least = usize::try_from(least.unwrap_or(-1)).map_err(|_| error("minpoints is negative or NULL"))?;
     let labels =
         members.labels(least)?.into_iter().zip(rows).map(|(label, row)| label.filter(|_| !row[0].is_null()));
-    let mut number = numbering();
+    let mut number = label_renumberer();
     Ok(labels.map(|label| label.map_or(Datum::Null, |label| Datum::Int4(number(label) as i32))).collect())
 }
 
-fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
+fn cluster_kmeans(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(first) = rows.first() else { return Ok(Vec::new()) };
     let Some(wanted) = argument::<Option<i32>>(first, 1)?.filter(|k| *k > 0) else {
         return Ok(vec![Datum::Null; rows.len()]);
@@ -149,7 +161,7 @@ fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let centers: Vec<_> = centers.collect::<PgResult<_>>()?;
     let radius = argument::<Option<f64>>(first, 2)?.filter(|radius| *radius > 0.0).unwrap_or(f64::INFINITY);
     let labels = kmeans(&Vec::from_iter(centers.iter().flatten().copied()), wanted as usize, radius)?;
-    let mut numbers = labels.into_iter().map(numbering());
+    let mut numbers = labels.into_iter().map(label_renumberer());
     let results =
         centers.iter().map(|center| center.and_then(|_| numbers.next()).map_or(-1, |number| number as i32));
     Ok(results.map(Datum::Int4).collect())
@@ -158,7 +170,7 @@ fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
 /// Returns the point that represents a geometry in k-means: its centroid, or the center of its bounding box if it has
 /// Z. The weight is in M. It is 1, except for a point that has its own M.
 fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
-    let centroid = Parts::of(&g.shape)?.into_geo().centroid();
+    let centroid = Parts::from_shape(&g.shape)?.into_geo().centroid();
     let Some((centroid, bounds)) = centroid.zip(g.shape.bounds()) else { return Ok(None) };
     let center = if g.dims.z { bounds.min.zip(bounds.max, f64::midpoint) } else { centroid.0.into() };
     let weight = if g.dims.m && g.kind() == Kind::Point { bounds.min.m } else { 1.0 };

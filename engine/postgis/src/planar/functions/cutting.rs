@@ -1,17 +1,21 @@
 //! Functions that cut a geometry into pieces: by another geometry, by a box, or by vertex count.
 
 use super::linear::{Ordinate, clip_to_range};
-use super::overlays::overlay_at;
+use super::overlays::overlay_with_optional_grid;
 use super::{PAIR, require};
 use crate::boxes::{Bounds, BoxValue};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
-use crate::planar::convert::{dimension, flat, interpolate, length_2d, path, result_from};
+use crate::planar::convert::{
+    dimension, interpolate, length_2d, result_with_input_z, to_line_string, to_path,
+};
 use crate::planar::graph::faces;
 use crate::planar::hulls::interior_point;
 use crate::planar::overlay::{Operation, dissolve, overlay};
-use crate::planar::parts::{Indexed, Parts};
-use crate::planar::segments::{Window, by_position, fraction_on, magnitude, segment_tree, widened, window};
+use crate::planar::parts::{IndexedShape, Parts};
+use crate::planar::segments::{
+    BBox, bbox_from_corners, compare_positions, expand_bbox, fraction_on, magnitude, segment_tree,
+};
 use crate::{scalar, set};
 use geo::LineString;
 use redoubt_error::PgResult;
@@ -34,35 +38,37 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_wrapx(geom geometry, wrap float8, move float8) geometry",
-        scalar!(|g: Geometry, at: f64, by: f64| wrapped(g, at, by)),
+        scalar!(|g: Geometry, at: f64, by: f64| wrap_x(g, at, by)),
     );
-    x.set_function(
+    x.set_returning_function(
         "st_subdivide(geom geometry, maxvertices int4 = 256, gridsize float8 = -1.0) setof geometry",
         set!(|g: Geometry, most: i32, grid: Option<f64>| subdivide(&g, most, grid)?),
     );
 }
 
 /// Clips `parts` to a box. No part changes its dimension, and lines are not noded.
-pub fn clip(parts: &Parts, to: Window, grid: Option<f64>) -> PgResult<Parts> {
-    let Some(own) = parts.window().filter(|own| own.intersects(&to)) else { return Ok(Parts::default()) };
+pub fn clip(parts: &Parts, to: BBox, grid: Option<f64>) -> PgResult<Parts> {
+    let Some(own) = parts.bbox().filter(|own| own.intersects(&to)) else { return Ok(Parts::default()) };
     // Shrink the clip box first, because one that is much larger than the geometry would lose precision.
-    let near = widened(own, own.perimeter_value() + grid.unwrap_or(0.0).max(0.0));
-    let to = Window::from_corners(near.min_point(&to.lower()), near.min_point(&to.upper()));
-    let across = |line: &LineString| clip_to_range(&path(line), Ordinate::X, [to.lower()[0], to.upper()[0]]);
+    let near = expand_bbox(own, own.perimeter_value() + grid.unwrap_or(0.0).max(0.0));
+    let to = BBox::from_corners(near.min_point(&to.lower()), near.min_point(&to.upper()));
+    let across =
+        |line: &LineString| clip_to_range(&to_path(line), Ordinate::X, [to.lower()[0], to.upper()[0]]);
     let upward = |line: Vec<Coord>| clip_to_range(&line, Ordinate::Y, [to.lower()[1], to.upper()[1]]);
     let pieces = parts.lines.iter().flat_map(across).flat_map(upward).filter(|line| line.len() > 1);
-    let mut clipped = Parts::of_lines(pieces.map(|line| flat(&line)).collect());
+    let mut clipped = Parts::from_lines(pieces.map(|line| to_line_string(&line)).collect());
     clipped.points.extend(parts.points.iter().filter(|at| to.contains_point(&(**at).into())));
     if !parts.polygons.is_empty() {
-        let area = Parts::of_polygons(parts.polygons.clone());
-        clipped.polygons = overlay_at(&area, &Parts::of_window(to), Operation::Intersection, grid)?.polygons;
+        let area = Parts::from_polygons(parts.polygons.clone());
+        clipped.polygons =
+            overlay_with_optional_grid(&area, &Parts::from_bbox(to), Operation::Intersection, grid)?.polygons;
     }
     Ok(clipped)
 }
 
 fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geometry> {
-    let (parts, to) = (Parts::of(&g.shape)?, window(bounds.min.into(), bounds.max.into()));
-    if parts.window().is_none_or(|own| to.contains_envelope(&own)) {
+    let (parts, to) = (Parts::from_shape(&g.shape)?, bbox_from_corners(bounds.min.into(), bounds.max.into()));
+    if parts.bbox().is_none_or(|own| to.contains_envelope(&own)) {
         return Ok(g);
     }
     let mut clipped = clip(&parts, to, None)?;
@@ -74,26 +80,27 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
         clipped.lines.extend(pieces.map(|piece| LineString(piece.to_vec())));
     }
     for polygon in &mut clipped.polygons {
-        polygon.exterior_mut(start_at_least);
+        polygon.exterior_mut(rotate_to_smallest_vertex);
     }
-    result_from(&[&g], clipped.shape_or_empty(g.kind()))
+    result_with_input_z(&[&g], clipped.shape_or_empty(g.kind()))
 }
 
 /// Rotates a ring so that it starts at its smallest vertex. The result is not closed.
-fn start_at_least(LineString(ring): &mut LineString) {
+fn rotate_to_smallest_vertex(LineString(ring): &mut LineString) {
     ring.pop();
-    let least = (0..ring.len()).min_by(|a, b| by_position(&ring[*a], &ring[*b]));
+    let least = (0..ring.len()).min_by(|a, b| compare_positions(&ring[*a], &ring[*b]));
     ring.rotate_left(least.unwrap_or(0));
 }
 
 fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometry>> {
     require(most >= 5, "maxvertices must be 5 or more")?;
-    let (parts, mut pieces) = (Parts::of(&g.shape)?, Vec::new());
+    let (parts, mut pieces) = (Parts::from_shape(&g.shape)?, Vec::new());
     let highest = parts.dimension().unwrap_or(0);
-    let mut pending: Vec<(Parts, usize)> = singles(parts.only(highest)).rev().map(|one| (one, 0)).collect();
+    let mut pending: Vec<(Parts, usize)> =
+        split_into_components(parts.only_dimension(highest)).rev().map(|one| (one, 0)).collect();
     while let Some((piece, halvings)) = pending.pop() {
         interrupts::check()?;
-        let Some(whole) = piece.window() else { continue };
+        let Some(whole) = piece.bbox() else { continue };
         if piece.coords().count() <= most as usize
             || halvings == MAX_HALVINGS
             || whole.lower() == whole.upper()
@@ -101,39 +108,41 @@ fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometr
             pieces.push(piece.shape_or_empty(g.kind()));
             continue;
         }
-        for half in halves(piece, whole, grid)?.into_iter().rev() {
-            pending.extend(singles(half).rev().map(|one| (one, halvings + 1)));
+        for half in split_in_half(piece, whole, grid)?.into_iter().rev() {
+            pending.extend(split_into_components(half).rev().map(|one| (one, halvings + 1)));
         }
     }
-    let all = result_from(&[g], Shape::Collection(Kind::GeometryCollection, pieces))?;
+    let all = result_with_input_z(&[g], Shape::Collection(Kind::GeometryCollection, pieces))?;
     Ok(match &all.shape {
         Shape::Collection(_, pieces) if pieces.len() == 1 && pieces[0].kind() == g.kind() => vec![g.clone()],
-        Shape::Collection(_, pieces) => pieces.iter().map(|piece| all.with(piece.clone())).collect(),
+        Shape::Collection(_, pieces) => pieces.iter().map(|piece| all.with_shape(piece.clone())).collect(),
         _ => vec![all],
     })
 }
 
 /// Splits `Parts` into one item per polygon, one per line, and one for all points.
-fn singles(Parts { points, lines, polygons }: Parts) -> impl DoubleEndedIterator<Item = Parts> {
-    let polygons = polygons.into_iter().map(|one| Parts::of_polygons(vec![one]));
-    polygons.chain(lines.into_iter().map(|one| Parts::of_lines(vec![one]))).chain([Parts::of_points(points)])
+fn split_into_components(Parts { points, lines, polygons }: Parts) -> impl DoubleEndedIterator<Item = Parts> {
+    let polygons = polygons.into_iter().map(|one| Parts::from_polygons(vec![one]));
+    polygons
+        .chain(lines.into_iter().map(|one| Parts::from_lines(vec![one])))
+        .chain([Parts::from_points(points)])
 }
 
 /// Splits a piece in two. Polygons are cut across the longer side of their bounding box, at the most central vertex.
 /// Lines and points are divided by vertex count.
-fn halves(mut piece: Parts, whole: Window, grid: Option<f64>) -> PgResult<[Parts; 2]> {
+fn split_in_half(mut piece: Parts, whole: BBox, grid: Option<f64>) -> PgResult<[Parts; 2]> {
     let (low, high) = (whole.lower(), whole.upper());
     let axis = usize::from(high[1] - low[1] >= high[0] - low[0]);
     let along = |at: &geo::Coord| [at.x, at.y][axis];
     if let Some(LineString(line)) = piece.lines.first() {
         let middle = line.len() / 2;
         return Ok(
-            [&line[..=middle], &line[middle..]].map(|half| Parts::of_lines(vec![half.to_vec().into()]))
+            [&line[..=middle], &line[middle..]].map(|half| Parts::from_lines(vec![half.to_vec().into()]))
         );
     }
     if piece.polygons.is_empty() {
         piece.points.sort_by(|a, b| along(a).total_cmp(&along(b)));
-        let second = Parts::of_points(piece.points.split_off(piece.points.len() / 2));
+        let second = Parts::from_points(piece.points.split_off(piece.points.len() / 2));
         return Ok([piece, second]);
     }
     let center = whole.center()[axis];
@@ -141,18 +150,18 @@ fn halves(mut piece: Parts, whole: Window, grid: Option<f64>) -> PgResult<[Parts
     let cut = inner.min_by(|a, b| (a - center).abs().total_cmp(&(b - center).abs())).unwrap_or(center);
     let half = |from: [f64; 2], mut to: [f64; 2]| {
         to[axis] = cut;
-        clip(&piece, Window::from_corners(from, to), grid)
+        clip(&piece, BBox::from_corners(from, to), grid)
     };
     Ok([half(low, high)?, half(high, low)?])
 }
 
 fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     g.check_same_srid(blade, "ST_Split")?;
-    let cutting = Parts::of(&blade.shape)?;
-    let (edges, mut pieces) = (Parts::of_lines(cutting.paths().cloned().collect()), Vec::new());
+    let cutting = Parts::from_shape(&blade.shape)?;
+    let (edges, mut pieces) = (Parts::from_lines(cutting.paths().cloned().collect()), Vec::new());
     let by = dimension(&blade.shape).filter(|_| blade.kind() < Kind::GeometryCollection);
     for leaf in g.shape.leaves() {
-        let parts = Parts::of(leaf)?;
+        let parts = Parts::from_shape(leaf)?;
         match (leaf, by) {
             (Shape::LineString(line), _) if length_2d(line) == 0.0 => pieces.push(leaf.clone()),
             (Shape::LineString(line), Some(0)) => pieces.extend(split_at_points(line, &cutting.points)),
@@ -170,14 +179,14 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
         }
     }
     let pieces = Shape::Collection(Kind::GeometryCollection, pieces);
-    if by == Some(0) { Ok(g.with(pieces)) } else { result_from(&[g], pieces) }
+    if by == Some(0) { Ok(g.with_shape(pieces)) } else { result_with_input_z(&[g], pieces) }
 }
 
 /// Implements `ST_WrapX`: moves the parts to the left of the X coordinate `at` to the right by `by`. If `by` is
 /// negative, moves the parts on the right to the left instead.
-fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
+fn wrap_x(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
-    if let Some(kind) = g.shape.kind_outside(&[]) {
+    if let Some(kind) = g.shape.find_unsupported_kind(&[]) {
         return Err(error(format!("a {} cannot be wrapped", kind.name())));
     }
     let mut shift = |piece: &mut Shape| {
@@ -193,10 +202,10 @@ fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     if let Shape::Collection(kind, members) = g.shape {
         let members: Vec<_> = members
             .into_iter()
-            .map(|shape| wrapped(Geometry { shape, ..g }, at, by))
+            .map(|shape| wrap_x(Geometry { shape, ..g }, at, by))
             .collect::<PgResult<_>>()?;
         g.dims.m = members.iter().all(|member| member.dims.m);
-        let kind = if members.iter().all(|member| kind.admits(member.kind())) {
+        let kind = if members.iter().all(|member| kind.can_contain(member.kind())) {
             kind
         } else {
             Kind::GeometryCollection
@@ -208,22 +217,22 @@ fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     }
     let margin = max.x - min.x;
     let blade = Shape::LineString(vec![Coord::xy(at, min.y - margin), Coord::xy(at, max.y + margin)]);
-    let mut pieces = split(&g, &g.with(blade))?;
+    let mut pieces = split(&g, &g.with_shape(blade))?;
     pieces.shape.edit_leaves(&mut shift);
-    result_from(&[&pieces], dissolve(Parts::of(&pieces.shape)?)?.shape_or_empty(g.kind()))
+    result_with_input_z(&[&pieces], dissolve(Parts::from_shape(&pieces.shape)?)?.shape_or_empty(g.kind()))
 }
 
 fn split_area(area: Parts, blade: &Parts) -> PgResult<Vec<Shape>> {
-    let lines = dissolve(Parts::of_lines(area.rings().chain(&blade.lines).cloned().collect()))?.lines;
-    let area = Indexed::new(area);
-    let faces = singles(Parts::of_polygons(faces(&lines)?));
+    let lines = dissolve(Parts::from_lines(area.rings().chain(&blade.lines).cloned().collect()))?.lines;
+    let area = IndexedShape::new(area);
+    let faces = split_into_components(Parts::from_polygons(faces(&lines)?));
     let inside = faces.filter(|face| interior_point(face).is_some_and(|at| area.area_covers(at)));
     Ok(inside.flat_map(|face| face.members()).collect())
 }
 
 /// Splits a line at the given points. A point counts as being on the line if it is within rounding error of it.
 fn split_at_points(line: &[Coord], points: &[geo::Coord]) -> Vec<Shape> {
-    let flat = [flat(line)];
+    let flat = [to_line_string(line)];
     let (tree, slack) = (segment_tree(&flat), (magnitude(&flat) * f64::EPSILON).powi(2));
     let place = |at: &geo::Coord| {
         let first = tree.locate_within_distance((*at).into(), slack).min_by_key(|segment| segment.index)?;

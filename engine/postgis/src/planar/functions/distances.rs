@@ -1,15 +1,15 @@
 //! SQL functions for the distances between two geometries, and for their closest and farthest points.
 
-use super::predicates::with_twin;
+use super::predicates::declare_with_unindexed_variant;
 use super::{PAIR, require};
 use crate::calls::notice;
 use crate::model::{Coord, Dims, Geometry, Shape};
-use crate::planar::convert::{distance_2d, flat_result, point, straightened};
-use crate::planar::distance::{self as plane, Pair, samples, span};
+use crate::planar::convert::{distance_2d, linearize_if_curved, point, result_2d};
+use crate::planar::distance::{self as plane, Pair, pair_distance, samples};
 use crate::planar::parts::Parts;
 use crate::planar::prepared::{Operand, of_operands};
-use crate::planar::segments::{gap, window};
-use crate::planar::{arcs, check_vertices, claim_vertices, distance_3d as space, is_in_range};
+use crate::planar::segments::{bbox_distance, bbox_from_corners};
+use crate::planar::{arcs, check_vertices, distance_3d as space, is_in_range, reserve_vertex_memory};
 use crate::scalar;
 
 use redoubt_error::PgResult;
@@ -18,26 +18,30 @@ use redoubt_functions::Env;
 
 pub fn define(x: &mut Definition) {
     x.function(&format!("st_distance({PAIR}) float8"), of_operands!(|a, b| distance(a, b)));
-    with_twin(x, &format!("st_maxdistance({PAIR}) float8"), of_operands!(|a, b| farthest(a, b)?.map(span)));
-    with_twin(
+    declare_with_unindexed_variant(
+        x,
+        &format!("st_maxdistance({PAIR}) float8"),
+        of_operands!(|a, b| farthest(a, b)?.map(pair_distance)),
+    );
+    declare_with_unindexed_variant(
         x,
         &format!("st_dwithin({PAIR}, float8) bool"),
         of_operands!(|a, b, limit: f64| is_within(a, b, limit)),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         &format!("st_dfullywithin({PAIR}, float8) bool"),
-        of_operands!(|a, b, limit: f64| at_most(farthest(a, b)?.map(span), limit)),
+        of_operands!(|a, b, limit: f64| is_within_limit(farthest(a, b)?.map(pair_distance), limit)),
     );
     x.function(
         &format!("st_closestpoint({PAIR}) geometry"),
-        of_operands!(|a, b| nearest(a, b)?.map(|pair| flat_result(a.stored.srid, point(pair[0])))),
+        of_operands!(|a, b| nearest(a, b)?.map(|pair| result_2d(a.stored.srid, point(pair[0])))),
     );
     x.function(
         &format!("st_shortestline({PAIR}) geometry"),
         of_operands!(|a, b| nearest(a, b)?.map(|pair| line(a.stored.srid, pair))),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         &format!("st_longestline({PAIR}) geometry"),
         of_operands!(|a, b| farthest(a, b)?.map(|pair| line(a.stored.srid, pair))),
@@ -54,11 +58,15 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_minimumclearance(geometry) float8",
-        scalar!(|g: Geometry| plane::clearance(Parts::of(&g.shape)?)?.map_or(f64::INFINITY, span)),
+        scalar!(|g: Geometry| plane::clearance(Parts::from_shape(&g.shape)?)?
+            .map_or(f64::INFINITY, pair_distance)),
     );
     x.function(
         "st_minimumclearanceline(geometry) geometry",
-        scalar!(|g: Geometry| line(g.srid, plane::clearance(Parts::of(&g.shape)?)?.into_iter().flatten())),
+        scalar!(|g: Geometry| line(
+            g.srid,
+            plane::clearance(Parts::from_shape(&g.shape)?)?.into_iter().flatten()
+        )),
     );
     define_3d(x);
 }
@@ -71,42 +79,46 @@ fn define_3d(x: &mut Definition) {
     );
     x.function(
         &format!("st_3dmaxdistance({PAIR}) float8"),
-        scalar!(ctx, |a: Geometry, b: Geometry| in_space(ctx.env, &a, &b, farthest_pair)?.map(space::span)),
+        scalar!(ctx, |a: Geometry, b: Geometry| search_3d(ctx.env, &a, &b, farthest_pair)?
+            .map(space::pair_distance_3d)),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         &format!("st_3dintersects({PAIR}) bool"),
         scalar!(ctx, |a: Geometry, b: Geometry| distance_3d(ctx.env, &a, &b)? == Some(0.0)),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         &format!("st_3ddwithin({PAIR}, float8) bool"),
-        scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| at_most(distance_3d(ctx.env, &a, &b)?, limit)),
+        scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| is_within_limit(
+            distance_3d(ctx.env, &a, &b)?,
+            limit
+        )),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         &format!("st_3ddfullywithin({PAIR}, float8) bool"),
         scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| {
-            at_most(in_space(ctx.env, &a, &b, farthest_pair)?.map(space::span), limit)
+            is_within_limit(search_3d(ctx.env, &a, &b, farthest_pair)?.map(space::pair_distance_3d), limit)
         }),
     );
     x.function(
         &format!("st_3dclosestpoint({PAIR}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            in_space(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point(pair[0])))
+            search_3d(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point(pair[0])))
         }),
     );
     x.function(
         &format!("st_3dshortestline({PAIR}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            in_space(ctx.env, &a, &b, nearest_pair)?
+            search_3d(ctx.env, &a, &b, nearest_pair)?
                 .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
     x.function(
         &format!("st_3dlongestline({PAIR}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            in_space(ctx.env, &a, &b, farthest_pair)?
+            search_3d(ctx.env, &a, &b, farthest_pair)?
                 .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
@@ -114,12 +126,12 @@ fn define_3d(x: &mut Definition) {
 
 /// Implements `ST_Distance`. Returns `None` if either operand is empty or is a point with non-finite coordinates.
 fn distance(a: Operand, b: Operand) -> PgResult<Option<f64>> {
-    Ok(nearest(a, b)?.map(span).filter(|distance| distance.is_finite()))
+    Ok(nearest(a, b)?.map(pair_distance).filter(|distance| distance.is_finite()))
 }
 
 /// Implements `ST_3DDistance`.
 fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
-    Ok(in_space(env, a, b, space::nearest_pair)?.map(space::span))
+    Ok(search_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d))
 }
 
 fn nearest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
@@ -147,53 +159,54 @@ fn farthest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
 fn is_within(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, "ST_DWithin")?;
     if let (Some(a), Some(b)) = (a.stored.point(), b.stored.point()) {
-        return at_most(Some(distance_2d(a, b)), limit);
+        return is_within_limit(Some(distance_2d(a, b)), limit);
     }
     let [first, second] =
-        [a, b].map(|of| of.stored.bounds().map(|own| window(own.min.into(), own.max.into())));
-    Ok(at_most(first.zip(second).map(|(a, b)| gap(&a, &b)), limit)? && at_most(distance(a, b)?, limit)?)
+        [a, b].map(|of| of.stored.bounds().map(|own| bbox_from_corners(own.min.into(), own.max.into())));
+    Ok(is_within_limit(first.zip(second).map(|(a, b)| bbox_distance(&a, &b)), limit)?
+        && is_within_limit(distance(a, b)?, limit)?)
 }
 
-fn at_most(distance: Option<f64>, limit: f64) -> PgResult<bool> {
+fn is_within_limit(distance: Option<f64>, limit: f64) -> PgResult<bool> {
     require(limit >= 0.0 || limit.is_nan(), "the distance is negative")?;
     Ok(distance.is_some_and(|distance| distance <= limit))
 }
 
 fn line(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
-    flat_result(srid, Shape::LineString(ends.into_iter().map(Coord::from).collect()))
+    result_2d(srid, Shape::LineString(ends.into_iter().map(Coord::from).collect()))
 }
 
 /// Returns the number of parts that each segment is divided into for the densification `fraction`, or `None` if either
 /// geometry is empty.
-fn steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
+fn densification_steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
     a.stored.check_same_srid(&b.stored, function)?;
     require(fraction > 0.0 && fraction <= 1.0, "the fraction must be above 0 and at most 1")?;
     Ok((!a.stored.is_empty() && !b.stored.is_empty()).then_some(fraction.recip().round() as usize))
 }
 
 fn hausdorff(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
-    let Some(steps) = steps(a, b, fraction, "ST_HausdorffDistance")? else { return Ok(None) };
+    let Some(steps) = densification_steps(a, b, fraction, "ST_HausdorffDistance")? else { return Ok(None) };
     plane::hausdorff(&a.prepared()?.indexed, &b.prepared()?.indexed, steps).map(Some)
 }
 
 fn frechet(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
-    let Some(steps) = steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
+    let Some(steps) = densification_steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
     let sampled = |of: Operand| -> PgResult<Vec<geo::Coord>> {
         let indexed = &of.prepared()?.indexed;
         check_vertices(indexed.vertices.saturating_mul(steps))?;
-        claim_vertices(indexed.vertices * steps)?;
+        reserve_vertex_memory(indexed.vertices * steps)?;
         Ok(samples(&indexed.parts, steps).collect())
     };
     Ok(Some(plane::frechet(&sampled(a)?, &sampled(b)?)))
 }
 
-type Search = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
+type PairSearch = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
 
 /// Runs a 3D search for a pair of points. A geometry without Z is assumed to be at the Z of the point found on the
 /// other geometry.
-fn in_space(env: &dyn Env, a: &Geometry, b: &Geometry, search: Search) -> PgResult<Option<space::Pair>> {
+fn search_3d(env: &dyn Env, a: &Geometry, b: &Geometry, search: PairSearch) -> PgResult<Option<space::Pair>> {
     a.check_same_srid(b, "ST_3DDistance")?;
-    let (mut first, mut second) = (straightened(&a.shape)?, straightened(&b.shape)?);
+    let (mut first, mut second) = (linearize_if_curved(&a.shape)?, linearize_if_curved(&b.shape)?);
     if a.dims.z && b.dims.z {
         return search(&first, &second);
     }

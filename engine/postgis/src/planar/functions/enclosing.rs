@@ -1,17 +1,17 @@
 //! SQL functions for the hulls, rectangles and circles that enclose a geometry, and for its inscribed circle.
 
 use super::require;
-use super::triangles::mesh;
-use crate::calls::paced;
+use super::triangles::build_triangulation;
+use crate::calls::interruptible;
 use crate::model::{Coord, Geometry, Kind, Shape};
-use crate::planar::concave::eroded;
-use crate::planar::convert::{flat_result, point, result_from};
+use crate::planar::concave::concave_hull_by_erosion;
+use crate::planar::convert::{point, result_2d, result_with_input_z};
 use crate::planar::distance::nearest_on_outline;
 use crate::planar::hulls::{bounding_circle, convex_hull, farthest_inside, sites};
 use crate::planar::overlay::union_polygons;
-use crate::planar::parts::{Indexed, Parts};
+use crate::planar::parts::{IndexedShape, Parts};
 use crate::planar::segments::distance;
-use crate::planar::{check_limit, check_vertices, claim_vertices};
+use crate::planar::{check_limit, check_vertices, reserve_vertex_memory};
 use crate::scalar;
 use geo::{MinimumRotatedRect, Polygon};
 use redoubt_error::PgResult;
@@ -30,25 +30,28 @@ pub fn define(x: &mut Definition) {
         "st_convexhull(geometry) geometry",
         scalar!(|g: Geometry| match g.is_empty() {
             true => Ok(g),
-            false => result_from(&[&g], convex_hull(&Parts::of(&g.shape)?).shape_or_empty(g.kind())),
+            false => result_with_input_z(
+                &[&g],
+                convex_hull(&Parts::from_shape(&g.shape)?).shape_or_empty(g.kind())
+            ),
         }),
     );
     x.function(
         "st_concavehull(param_geom geometry, param_pctconvex float8, param_allow_holes bool = false) geometry",
         scalar!(|g: Geometry, ratio: f64, allow_holes: bool| {
-            let hull = concave_hull(Parts::of(&g.shape)?, ratio, allow_holes)?;
-            result_from(&[&g], hull.shape_or_empty(Kind::Polygon))
+            let hull = concave_hull(Parts::from_shape(&g.shape)?, ratio, allow_holes)?;
+            result_with_input_z(&[&g], hull.shape_or_empty(Kind::Polygon))
         }),
     );
     x.function("st_orientedenvelope(geometry) geometry", scalar!(|g: Geometry| oriented_envelope(&g)));
     x.function(
         "st_minimumboundingcircle(inputgeom geometry, segs_per_quarter int4 = 48) geometry",
-        scalar!(|g: Geometry, segments: i32| flat_result(g.srid, polygon_around_circle(&g, segments)?)),
+        scalar!(|g: Geometry, segments: i32| result_2d(g.srid, polygon_around_circle(&g, segments)?)),
     );
     x.function(
         "st_minimumboundingradius(geometry, out center geometry, out radius float8) record",
         scalar!(ctx, |g: Geometry| {
-            let (center, radius) = bounding_circle(&Parts::of(&g.shape)?)?.unzip();
+            let (center, radius) = bounding_circle(&Parts::from_shape(&g.shape)?)?.unzip();
             circle_row(ctx, &g, &[("center", center)], radius.unwrap_or(0.0))
         }),
     );
@@ -67,7 +70,7 @@ fn circle_row(
     let (mut columns, mut fields) = (Vec::new(), Vec::new());
     for &(name, at) in points {
         columns.push(Attribute::new(name, ctx.arg_type(0)?));
-        fields.push(flat_result(of.srid, Shape::Point(at.map(Coord::from))).into_datum()?);
+        fields.push(result_2d(of.srid, Shape::Point(at.map(Coord::from))).into_datum()?);
     }
     columns.push(Attribute::new("radius", types::FLOAT8));
     fields.push(Datum::Float8(radius));
@@ -80,23 +83,23 @@ fn concave_hull(parts: Parts, ratio: f64, allow_holes: bool) -> PgResult<Parts> 
     if ratio == 1.0 || convex.polygons.is_empty() {
         return Ok(convex);
     }
-    let hull = eroded(&mesh(sites)?, ratio, allow_holes)?;
+    let hull = concave_hull_by_erosion(&build_triangulation(sites)?, ratio, allow_holes)?;
     let united = union_polygons(hull.into_iter().chain(parts.polygons).collect())?;
     let filled = |one: Polygon| if allow_holes { one } else { Polygon::new(one.into_inner().0, Vec::new()) };
-    Ok(Parts::of_polygons(united.into_iter().map(filled).collect()))
+    Ok(Parts::from_polygons(united.into_iter().map(filled).collect()))
 }
 
 fn oriented_envelope(g: &Geometry) -> PgResult<Geometry> {
-    let mut hull = convex_hull(&Parts::of(&g.shape)?);
+    let mut hull = convex_hull(&Parts::from_shape(&g.shape)?);
     check_limit(hull.coords().count(), MAX_HULL_CORNERS, "corners of a convex hull")?;
     hull.polygons = hull.polygons.iter().filter_map(MinimumRotatedRect::minimum_rotated_rect).collect();
-    Ok(flat_result(g.srid, hull.shape_or_empty(Kind::Polygon)))
+    Ok(result_2d(g.srid, hull.shape_or_empty(Kind::Polygon)))
 }
 
 /// Approximates the minimum bounding circle by a polygon. The polygon's sides are tangent to the circle, so that it
 /// covers the geometry.
 fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape> {
-    let Some((center, radius)) = bounding_circle(&Parts::of(&g.shape)?)? else {
+    let Some((center, radius)) = bounding_circle(&Parts::from_shape(&g.shape)?)? else {
         return Ok(Shape::Point(None));
     };
     if radius == 0.0 {
@@ -105,20 +108,20 @@ fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape
     require(quadrant_segments > 0, "segs_per_quarter must be 1 or more")?;
     let sides = 4 * quadrant_segments as usize;
     check_vertices(sides)?;
-    claim_vertices(sides)?;
+    reserve_vertex_memory(sides)?;
     let step = TAU / sides as f64;
     let corner = |index: usize| {
         center + geo::Coord::from((index as f64 * step).sin_cos()) * (radius / (step / 2.0).cos())
     };
-    Ok(Shape::Polygon(vec![paced(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
+    Ok(Shape::Polygon(vec![interruptible(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
 }
 
 /// Computes the maximum inscribed circle. For points and lines, this is the largest empty circle whose center is in
 /// their convex hull.
 fn inscribed_circle(ctx: &CallContext<'_>, g: &Geometry) -> PgResult<Datum> {
-    let own = Indexed::new(Parts::of(&g.shape)?);
+    let own = IndexedShape::new(Parts::from_shape(&g.shape)?);
     let hull = (own.parts.polygons.is_empty() || own.parts.is_mixed())
-        .then(|| Indexed::new(convex_hull(&own.parts)));
+        .then(|| IndexedShape::new(convex_hull(&own.parts)));
     let center = farthest_inside(hull.as_ref().unwrap_or(&own), &own)?;
     let nearest = center.and_then(|center| nearest_on_outline(&own, center));
     let radius = center.zip(nearest).map_or(0.0, |(center, nearest)| distance(center, nearest));

@@ -3,14 +3,14 @@
 use super::buffers::offset_curve;
 use super::measures::length_3d;
 use super::{PAIR, require};
-use crate::calls::{error, notice, progress};
+use crate::calls::{count_steps, error, notice};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
-    distance_2d, interpolate, length_2d, line_of, narrowest, point, point_of, total,
+    distance_2d, expect_line, expect_point, interpolate, length_2d, point, simplest_shape, total,
 };
 use crate::planar::distance_3d::{self as space, minus};
 use crate::planar::segments::fraction_on;
-use crate::planar::{check_vertices, claim_vertices};
+use crate::planar::{check_vertices, reserve_vertex_memory};
 use crate::scalar;
 use geo::Line;
 use redoubt_error::PgResult;
@@ -92,14 +92,15 @@ pub enum Ordinate {
 }
 
 impl Ordinate {
-    fn of(self, at: Coord) -> f64 {
-        progress(1);
+    fn value_at(self, at: Coord) -> f64 {
+        count_steps(1);
         [at.x, at.y, at.z, at.m][self as usize]
     }
 
     /// Returns the point on the segment from `from` to `to` at which this ordinate equals `value`.
-    fn reaching(self, value: f64, from: Coord, to: Coord) -> Coord {
-        let mut at = interpolate(from, to, (value - self.of(from)) / (self.of(to) - self.of(from)));
+    fn point_with_value(self, value: f64, from: Coord, to: Coord) -> Coord {
+        let mut at =
+            interpolate(from, to, (value - self.value_at(from)) / (self.value_at(to) - self.value_at(from)));
         *[&mut at.x, &mut at.y, &mut at.z, &mut at.m][self as usize] = value;
         at
     }
@@ -107,13 +108,13 @@ impl Ordinate {
 
 /// Returns the sections of a path in which an ordinate is within a range. Some of them may be single points.
 pub fn clip_to_range(path: &[Coord], ordinate: Ordinate, [low, high]: [f64; 2]) -> Vec<Vec<Coord>> {
-    let is_inside = |at: Coord| (low..=high).contains(&ordinate.of(at));
+    let is_inside = |at: Coord| (low..=high).contains(&ordinate.value_at(at));
     let mut pieces =
         Vec::from_iter(path.first().filter(|first| is_inside(**first)).map(|first| vec![*first]));
     for ends in path.windows(2) {
-        let (from, to) = (ordinate.of(ends[0]), ordinate.of(ends[1]));
+        let (from, to) = (ordinate.value_at(ends[0]), ordinate.value_at(ends[1]));
         if from.max(to) >= low && from.min(to) <= high {
-            let at_limit = |value: f64| ordinate.reaching(value.max(low).min(high), ends[0], ends[1]);
+            let at_limit = |value: f64| ordinate.point_with_value(value.max(low).min(high), ends[0], ends[1]);
             if !is_inside(ends[0]) {
                 pieces.push(vec![at_limit(from)]);
             }
@@ -126,33 +127,33 @@ pub fn clip_to_range(path: &[Coord], ordinate: Ordinate, [low, high]: [f64; 2]) 
     pieces
 }
 
-type Length = fn(&[Coord]) -> f64;
+type LengthFn = fn(&[Coord]) -> f64;
 
 /// A non-empty path with an increasing measure at each vertex.
-struct Ruler<'a> {
+struct MeasuredPath<'a> {
     path: &'a [Coord],
-    marks: Vec<f64>,
+    measures: Vec<f64>,
 }
 
-impl Ruler<'_> {
-    fn by_length(path: &[Coord], length: Length) -> Ruler<'_> {
-        let mut marks = vec![0.0];
+impl MeasuredPath<'_> {
+    fn by_length(path: &[Coord], length: LengthFn) -> MeasuredPath<'_> {
+        let mut measures = vec![0.0];
         for (index, ends) in path.windows(2).enumerate() {
-            marks.push(marks[index] + length(ends));
+            measures.push(measures[index] + length(ends));
         }
-        Ruler { path, marks }
+        MeasuredPath { path, measures }
     }
 
     fn end(&self) -> f64 {
-        self.marks[self.marks.len() - 1]
+        self.measures[self.measures.len() - 1]
     }
 
-    fn at(&self, mark: f64) -> Coord {
-        match self.marks.partition_point(|own| *own <= mark) {
-            next if next == 0 || mark <= self.marks[0] => self.path[0],
+    fn point_at(&self, mark: f64) -> Coord {
+        match self.measures.partition_point(|own| *own <= mark) {
+            next if next == 0 || mark <= self.measures[0] => self.path[0],
             next if next == self.path.len() => self.path[next - 1],
             next => {
-                let (from, to) = (self.marks[next - 1], self.marks[next]);
+                let (from, to) = (self.measures[next - 1], self.measures[next]);
                 interpolate(self.path[next - 1], self.path[next], (mark - from) / (to - from))
             }
         }
@@ -167,15 +168,16 @@ fn point_or_line(path: Vec<Coord>) -> Shape {
     if let [only] = path[..] { point(only) } else { Shape::LineString(path) }
 }
 
-fn points_along(g: &Geometry, fraction: f64, repeat: bool, length: Length) -> PgResult<Geometry> {
+fn points_along(g: &Geometry, fraction: f64, repeat: bool, length: LengthFn) -> PgResult<Geometry> {
     check_fraction(fraction)?;
-    let ruler = Ruler::by_length(line_of(g, "points are interpolated only along a linestring")?, length);
+    let ruler =
+        MeasuredPath::by_length(expect_line(g, "points are interpolated only along a linestring")?, length);
     let count = if repeat && fraction > 0.0 { fraction.recip() as usize } else { 1 };
     check_vertices(count)?;
-    claim_vertices(count)?;
+    reserve_vertex_memory(count)?;
     let steps = (1..=count).filter(|_| !ruler.path.is_empty());
-    Ok(g.with(narrowest(
-        steps.map(|step| point(ruler.at(step as f64 * fraction * ruler.end()))).collect(),
+    Ok(g.with_shape(simplest_shape(
+        steps.map(|step| point(ruler.point_at(step as f64 * fraction * ruler.end()))).collect(),
         Kind::Point,
     )))
 }
@@ -190,26 +192,26 @@ fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
     )?;
     let (whole, mut before, mut pieces) = (total(g.shape.paths().map(length_2d)), 0.0, Vec::new());
     for path in g.shape.paths().filter(|path| !path.is_empty()) {
-        let mut ruler = Ruler::by_length(path, length_2d);
-        ruler.marks.iter_mut().for_each(|mark| *mark += before);
+        let mut ruler = MeasuredPath::by_length(path, length_2d);
+        ruler.measures.iter_mut().for_each(|mark| *mark += before);
         let (from, to) = (from * whole, to * whole);
         if to >= before && from <= ruler.end() {
-            let inner = path.iter().zip(&ruler.marks).filter(|(_, mark)| from < **mark && **mark < to);
-            let mut piece = vec![ruler.at(from)];
-            piece.extend(inner.map(|(at, _)| *at).chain([ruler.at(to)]));
+            let inner = path.iter().zip(&ruler.measures).filter(|(_, mark)| from < **mark && **mark < to);
+            let mut piece = vec![ruler.point_at(from)];
+            piece.extend(inner.map(|(at, _)| *at).chain([ruler.point_at(to)]));
             piece.dedup();
             pieces.push(point_or_line(piece));
         }
         before = ruler.end();
     }
     let is_single = g.kind() == Kind::LineString || pieces.is_empty();
-    Ok(if is_single { pieces.pop() } else { Some(Shape::collect(pieces)) }.map(|shape| g.with(shape)))
+    Ok(if is_single { pieces.pop() } else { Some(Shape::collect(pieces)) }.map(|shape| g.with_shape(shape)))
 }
 
 /// Returns the first point on the line that is closest to `at`, and the fraction of the line's length that precedes it.
 fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f64, Coord)>> {
-    let path = line_of(line, &format!("{function} searches only a linestring"))?;
-    let Some(target) = point_of(at, &format!("{function} searches only for a point"))? else {
+    let path = expect_line(line, &format!("{function} searches only a linestring"))?;
+    let Some(target) = expect_point(at, &format!("{function} searches only for a point"))? else {
         return Ok(None);
     };
     line.check_same_srid(at, function)?;
@@ -230,10 +232,10 @@ fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
     require(is_line, "ST_AddMeasure takes only linestrings")?;
     // For a line of zero length, interpolate the measures by vertex index instead.
     let has_length = g.shape.paths().any(|path| length_2d(path) > 0.0);
-    let length: Length = if has_length { length_2d } else { |path| path.len().saturating_sub(1) as f64 };
+    let length: LengthFn = if has_length { length_2d } else { |path| path.len().saturating_sub(1) as f64 };
     let (whole, mut before) = (total(g.shape.paths().map(length)), 0.0);
     g.shape.edit_paths(|path| {
-        for (mark, at) in Ruler::by_length(path, length).marks.into_iter().zip(path.iter_mut()) {
+        for (mark, at) in MeasuredPath::by_length(path, length).measures.into_iter().zip(path.iter_mut()) {
             at.m = from + (to - from) * (before + mark) / whole;
         }
         before += length(path);
@@ -253,18 +255,18 @@ fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
             let at = if from.m == to.m {
                 interpolate(from, to, 0.5)
             } else {
-                Ordinate::M.reaching(measure, from, to)
+                Ordinate::M.point_with_value(measure, from, to)
             };
             let aside = if from.same_xy(to) { 0.0 } else { offset / distance_2d(from, to) };
             found.push(Coord { x: at.x - (to.y - from.y) * aside, y: at.y + (to.x - from.x) * aside, ..at });
         }
     }
     found.dedup();
-    Ok(g.with(Shape::Collection(Kind::MultiPoint, found.into_iter().map(point).collect())))
+    Ok(g.with_shape(Shape::Collection(Kind::MultiPoint, found.into_iter().map(point).collect())))
 }
 
 fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgResult<Geometry> {
-    if let Some(kind) = g.shape.kind_outside(&[Kind::Triangle, Kind::Tin, Kind::PolyhedralSurface]) {
+    if let Some(kind) = g.shape.find_unsupported_kind(&[Kind::Triangle, Kind::Tin, Kind::PolyhedralSurface]) {
         return Err(error(format!("a {} cannot be cut to a range of Z or M", kind.name())));
     }
     let stretches = |path: &[Coord]| clip_to_range(path, ordinate, [from.min(to), from.max(to)]);
@@ -291,8 +293,8 @@ fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgRes
         }
     }
     let kind = g.shape.leaves().next().map_or(g.kind(), |leaf| leaf.kind().multi());
-    let fits = pieces.iter().all(|piece| kind.admits(piece.kind()));
-    Ok(g.with(Shape::Collection(if fits { kind } else { Kind::GeometryCollection }, pieces)))
+    let fits = pieces.iter().all(|piece| kind.can_contain(piece.kind()));
+    Ok(g.with_shape(Shape::Collection(if fits { kind } else { Kind::GeometryCollection }, pieces)))
 }
 
 fn is_trajectory(env: &dyn Env, g: &Geometry) -> bool {
@@ -313,24 +315,25 @@ fn is_trajectory(env: &dyn Env, g: &Geometry) -> bool {
 
 /// Returns the first time at which two trajectories are closest, and their distance at that time.
 fn closest_approach(a: &Geometry, b: &Geometry) -> PgResult<Option<(f64, f64)>> {
-    fn timed(g: &Geometry) -> PgResult<Ruler<'_>> {
+    fn as_trajectory(g: &Geometry) -> PgResult<MeasuredPath<'_>> {
         require(g.dims.m, "Both input geometries must have a measure dimension")?;
-        let path = line_of(g, "a trajectory must be a linestring")?;
+        let path = expect_line(g, "a trajectory must be a linestring")?;
         require(path.len() > 1, "a trajectory needs two points or more")?;
-        Ok(Ruler { path, marks: path.iter().map(|at| at.m).collect() })
+        Ok(MeasuredPath { path, measures: path.iter().map(|at| at.m).collect() })
     }
-    let (a, b) = (timed(a)?, timed(b)?);
-    let shared = a.marks[0].max(b.marks[0])..=a.end().min(b.end());
+    let (a, b) = (as_trajectory(a)?, as_trajectory(b)?);
+    let shared = a.measures[0].max(b.measures[0])..=a.end().min(b.end());
     let mut times: Vec<f64> =
-        a.marks.iter().chain(&b.marks).copied().filter(|time| shared.contains(time)).collect();
+        a.measures.iter().chain(&b.measures).copied().filter(|time| shared.contains(time)).collect();
     times.sort_by(|a, b| {
-        progress(1);
+        count_steps(1);
         a.total_cmp(b)
     });
     let nearest = times.windows(2).map(|ends| {
-        let apart = [ends[0], ends[1]].map(|time| Coord { m: time, ..minus(a.at(time), b.at(time)) });
+        let apart =
+            [ends[0], ends[1]].map(|time| Coord { m: time, ..minus(a.point_at(time), b.point_at(time)) });
         let least = interpolate(apart[0], apart[1], space::fraction_on(apart, Coord::default()));
-        (least.m, space::span([least, Coord::default()]))
+        (least.m, space::pair_distance_3d([least, Coord::default()]))
     });
     Ok(nearest.min_by(|a, b| a.1.total_cmp(&b.1)))
 }

@@ -5,12 +5,13 @@ use crate::boxes::circle_through;
 use crate::calls::error;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
-    dimension, distance_2d, flat_result, interpolate, length_2d, point, point_of, result_from, total,
+    dimension, distance_2d, expect_point, interpolate, length_2d, point, result_2d, result_with_input_z,
+    total,
 };
-use crate::planar::distance_3d::{span, weighted_mean};
+use crate::planar::distance_3d::{pair_distance_3d, weighted_mean};
 use crate::planar::hulls::interior_point;
 use crate::planar::parts::Parts;
-use crate::planar::segments::turn;
+use crate::planar::segments::orientation;
 use crate::scalar;
 use geo::{Area, Centroid, Orientation};
 use redoubt_error::PgResult;
@@ -25,7 +26,7 @@ pub fn define(x: &mut Definition) {
         x.function(
             &format!("st_area{suffix}(geometry) float8"),
             scalar!(|g: Geometry| total(
-                Parts::unchecked(&g.shape)?.polygons.iter().map(Area::unsigned_area)
+                Parts::from_shape_unchecked(&g.shape)?.polygons.iter().map(Area::unsigned_area)
             )),
         );
         x.function(
@@ -66,15 +67,15 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_centroid(geometry) geometry",
         scalar!(|g: Geometry| {
-            let center = Parts::unchecked(&g.shape)?.into_geo().centroid();
-            center.map_or(g.with(Shape::Point(None)), |center| flat_result(g.srid, point(center.0)))
+            let center = Parts::from_shape_unchecked(&g.shape)?.into_geo().centroid();
+            center.map_or(g.with_shape(Shape::Point(None)), |center| result_2d(g.srid, point(center.0)))
         }),
     );
     x.function("st_pointonsurface(geometry) geometry", scalar!(|g: Geometry| point_on_surface(&g)));
     x.function(
         "st_pointinsidecircle(geometry, float8, float8, float8) bool",
         scalar!(|g: Geometry, x: f64, y: f64, radius: f64| {
-            point_of(&g, ONLY_POINTS).ok().flatten().map(|at| distance_2d(at, Coord::xy(x, y)) < radius)
+            expect_point(&g, ONLY_POINTS).ok().flatten().map(|at| distance_2d(at, Coord::xy(x, y)) < radius)
         }),
     );
     x.function(
@@ -91,16 +92,16 @@ pub fn define(x: &mut Definition) {
 }
 
 pub fn length_3d(path: &[Coord]) -> f64 {
-    total(path.windows(2).map(|ends| span([ends[0], ends[1]])))
+    total(path.windows(2).map(|ends| pair_distance_3d([ends[0], ends[1]])))
 }
 
 /// Returns the total length of a shape's lines if `dimension_filter` is 1, or of its rings if it is 2.
-fn length(shape: &Shape, wanted: usize, straight: fn(&[Coord]) -> f64) -> f64 {
+fn length(shape: &Shape, dimension_filter: usize, straight: fn(&[Coord]) -> f64) -> f64 {
     match shape {
         Shape::Collection(Kind::GeometryCollection, members) => {
-            total(members.iter().map(|member| length(member, wanted, straight)))
+            total(members.iter().map(|member| length(member, dimension_filter, straight)))
         }
-        _ if dimension(shape) != Some(wanted) => 0.0,
+        _ if dimension(shape) != Some(dimension_filter) => 0.0,
         _ => total(shape.leaves().map(|leaf| match leaf {
             Shape::CircularString(path) => {
                 total(path.windows(3).step_by(2).map(|arc| arc_length([arc[0], arc[1], arc[2]])))
@@ -113,7 +114,7 @@ fn length(shape: &Shape, wanted: usize, straight: fn(&[Coord]) -> f64) -> f64 {
 fn arc_length(arc @ [start, middle, end]: [Coord; 3]) -> f64 {
     let Some((center, radius)) = circle_through(arc) else { return distance_2d(start, end) };
     let clockwise = angle(azimuth(center, start), azimuth(center, end)).unwrap_or(0.0);
-    let is_clockwise = turn(start.into(), middle.into(), end.into()) == Orientation::Clockwise;
+    let is_clockwise = orientation(start.into(), middle.into(), end.into()) == Orientation::Clockwise;
     radius * if is_clockwise { clockwise } else { TAU - clockwise }
 }
 
@@ -122,7 +123,7 @@ fn azimuth(from: Coord, to: Coord) -> Option<f64> {
 }
 
 fn azimuth_between(a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
-    let ends = point_of(a, ONLY_POINTS)?.zip(point_of(b, ONLY_POINTS)?);
+    let ends = expect_point(a, ONLY_POINTS)?.zip(expect_point(b, ONLY_POINTS)?);
     a.check_same_srid(b, "ST_Azimuth")?;
     ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("an empty point has no direction"))
 }
@@ -134,11 +135,11 @@ fn angle(from: Option<f64>, to: Option<f64>) -> Option<f64> {
 
 fn point_on_surface(g: &Geometry) -> PgResult<Geometry> {
     if g.is_empty() {
-        return Ok(g.with(Shape::Point(None)));
+        return Ok(g.with_shape(Shape::Point(None)));
     }
-    let parts = Parts::of(&g.shape)?;
+    let parts = Parts::from_shape(&g.shape)?;
     let found = Shape::Point(interior_point(&parts).map(Coord::from));
-    if parts.polygons.is_empty() { result_from(&[g], found) } else { Ok(flat_result(g.srid, found)) }
+    if parts.polygons.is_empty() { result_with_input_z(&[g], found) } else { Ok(result_2d(g.srid, found)) }
 }
 
 /// Computes the geometric median with Weiszfeld's algorithm, using Vardi and Zhang's modification to step away from an
@@ -152,18 +153,19 @@ fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool
     require(points.iter().all(|one| one.1 > 0.0), "a weight in M is negative")?;
     let result = |at| Geometry { srid: g.srid, dims: Dims { m: false, ..g.dims }, shape: Shape::Point(at) };
     let Some(bounds) = g.shape.bounds().filter(|_| !points.is_empty()) else { return Ok(result(None)) };
-    let tolerance = tolerance.unwrap_or(span([bounds.min, bounds.max]) * 1e-8);
+    let tolerance = tolerance.unwrap_or(pair_distance_3d([bounds.min, bounds.max]) * 1e-8);
     let mut center = weighted_mean(points.iter().copied()).0;
     for _ in 0..rounds {
         interrupts::check()?;
-        let pulls = points.iter().map(|(at, weight)| (*at, weight / span([*at, center])));
+        let pulls = points.iter().map(|(at, weight)| (*at, weight / pair_distance_3d([*at, center])));
         let (target, pull) = weighted_mean(pulls.filter(|one| one.1.is_finite()));
-        let held = total(points.iter().filter(|one| span([one.0, center]) == 0.0).map(|one| one.1));
-        let step = span([center, target]) - held / pull;
+        let held =
+            total(points.iter().filter(|one| pair_distance_3d([one.0, center]) == 0.0).map(|one| one.1));
+        let step = pair_distance_3d([center, target]) - held / pull;
         if step <= tolerance || step.is_nan() {
             return Ok(result(Some(center)));
         }
-        center = interpolate(center, target, step / span([center, target]));
+        center = interpolate(center, target, step / pair_distance_3d([center, target]));
     }
     require(
         !must_converge,

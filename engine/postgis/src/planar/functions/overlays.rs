@@ -4,14 +4,14 @@ use super::{PAIR, check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, gather};
 use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
-use crate::planar::convert::{KINDS, dimension, narrowest, result_from};
+use crate::planar::convert::{KIND_BY_DIMENSION, dimension, result_with_input_z, simplest_shape};
 use crate::planar::graph::{faces, merge_lines};
 use crate::planar::overlay::{
     Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid, union_polygons,
 };
 use crate::planar::parts::Parts;
 use crate::planar::repair::build_area;
-use crate::planar::segments::{key, midpoint, segment_tree};
+use crate::planar::segments::{coord_key, midpoint, segment_tree};
 use crate::planar::validity::are_simple;
 use crate::types::valid_srid;
 use crate::{gathered, scalar};
@@ -25,23 +25,27 @@ pub fn define(x: &mut Definition) {
     use Operation::{Difference, Intersection, SymmetricDifference, Union};
     x.function(
         &format!("st_intersection({PAIR}, gridsize float8 = -1) geometry"),
-        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Intersection, grid)),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Intersection, grid)),
     );
     x.function(
         &format!("st_difference({PAIR}, gridsize float8 = -1.0) geometry"),
-        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Difference, grid)),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Difference, grid)),
     );
-    let either: ScalarFn =
-        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, SymmetricDifference, grid));
+    let either: ScalarFn = scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(
+        &a,
+        &b,
+        SymmetricDifference,
+        grid
+    ));
     x.function(&format!("st_symdifference({PAIR}, gridsize float8 = -1.0) geometry"), either);
     x.function(&format!("st_symmetricdifference({PAIR}) geometry"), either);
     let united: FinalFn = gathered!(_, |rows| {
-        union_all(Geometries::of_rows(rows)?.0, rows.first().map_or(Ok(None), |row| argument(row, 1))?)
+        union_all(Geometries::from_rows(rows)?.0, rows.first().map_or(Ok(None), |row| argument(row, 1))?)
     });
     for grid in ["", ", gridsize float8"] {
         x.function(
             &format!("st_union({PAIR}{grid}) geometry"),
-            scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Union, grid)),
+            scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Union, grid)),
         );
         let signature = format!("st_union(geometry{grid}) geometry");
         aggregate(x, &signature, ("pgis_union_transfn", gather), ("pgis_union_finalfn", united));
@@ -71,7 +75,7 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_reduceprecision(geom geometry, gridsize float8) geometry",
         scalar!(|g: Geometry, grid: f64| if grid > 0.0 {
-            result_from(&[&g], reduced(&g.shape, grid)?)
+            result_with_input_z(&[&g], reduce_precision(&g.shape, grid)?)
         } else {
             Ok(g)
         }),
@@ -84,21 +88,26 @@ fn define_for_lines(x: &mut Definition) {
         "st_node(g geometry) geometry",
         scalar!(|g: Geometry| {
             require(dimension(&g.shape) == Some(1), "ST_Node takes only lines")?;
-            result_from(&[&g], noded(Parts::of(&g.shape)?.only(1))?.shape_or_empty(Kind::MultiLineString))
+            result_with_input_z(
+                &[&g],
+                node_lines(Parts::from_shape(&g.shape)?.only_dimension(1))?
+                    .shape_or_empty(Kind::MultiLineString),
+            )
         }),
     );
     for directed in ["", ", bool"] {
         x.function(
             &format!("st_linemerge(geometry{directed}) geometry"),
             scalar!(|g: Geometry, directed: Option<bool>| {
-                let merged =
-                    Parts::of_lines(merge_lines(&Parts::of(&g.shape)?.lines, directed == Some(true), |_| {
-                        false
-                    }));
+                let merged = Parts::from_lines(merge_lines(
+                    &Parts::from_shape(&g.shape)?.lines,
+                    directed == Some(true),
+                    |_| false,
+                ));
                 if g.is_empty() {
                     Ok(g)
                 } else {
-                    result_from(&[&g], merged.shape_or_empty(Kind::GeometryCollection))
+                    result_with_input_z(&[&g], merged.shape_or_empty(Kind::GeometryCollection))
                 }
             }),
         );
@@ -108,14 +117,16 @@ fn define_for_lines(x: &mut Definition) {
         x,
         "st_polygonize(geometry) geometry",
         ("pgis_polygonize_transfn", gather),
-        ("pgis_polygonize_finalfn", gathered!(_, |rows| polygonize(&Geometries::of_rows(rows)?.0))),
+        ("pgis_polygonize_finalfn", gathered!(_, |rows| polygonize(&Geometries::from_rows(rows)?.0))),
     );
     x.function(
         "st_buildarea(geometry) geometry",
         scalar!(|g: Geometry| {
-            let area =
-                Parts::of_polygons(build_area(&Vec::from_iter(Parts::of(&g.shape)?.paths().cloned()))?);
-            (g.is_empty() || !area.is_empty()).then(|| result_from(&[&g], area.shape_or_empty(Kind::Polygon)))
+            let area = Parts::from_polygons(build_area(&Vec::from_iter(
+                Parts::from_shape(&g.shape)?.paths().cloned(),
+            ))?);
+            (g.is_empty() || !area.is_empty())
+                .then(|| result_with_input_z(&[&g], area.shape_or_empty(Kind::Polygon)))
         }),
     );
     x.function(
@@ -124,23 +135,36 @@ fn define_for_lines(x: &mut Definition) {
     );
     x.function(
         "st_bdpolyfromtext(text, int4) geometry",
-        scalar!(ctx, |text: &str, srid: i32| bounded_by(text, valid_srid(srid, ctx.env), Kind::Polygon)),
+        scalar!(ctx, |text: &str, srid: i32| polygon_from_boundary_text(
+            text,
+            valid_srid(srid, ctx.env),
+            Kind::Polygon
+        )),
     );
     x.function(
         "st_bdmpolyfromtext(text, int4) geometry",
-        scalar!(ctx, |text: &str, srid: i32| bounded_by(text, valid_srid(srid, ctx.env), Kind::MultiPolygon)),
+        scalar!(ctx, |text: &str, srid: i32| polygon_from_boundary_text(
+            text,
+            valid_srid(srid, ctx.env),
+            Kind::MultiPolygon
+        )),
     );
 }
 
 /// Computes an overlay, on a fixed-precision grid if `grid` is positive.
-pub fn overlay_at(a: &Parts, b: &Parts, operation: Operation, grid: Option<f64>) -> PgResult<Parts> {
+pub fn overlay_with_optional_grid(
+    a: &Parts,
+    b: &Parts,
+    operation: Operation,
+    grid: Option<f64>,
+) -> PgResult<Parts> {
     match grid {
         Some(size) if size > 0.0 => overlay_on_grid(a, b, operation, size),
         _ => overlay(a, b, operation),
     }
 }
 
-fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -> PgResult<Geometry> {
+fn binary_overlay(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -> PgResult<Geometry> {
     let (of_a, of_b) = (dimension(&a.shape), dimension(&b.shape));
     let (function, dimension, if_b_is_empty, if_a_is_empty) = match operation {
         Operation::Intersection => ("ST_Intersection", of_a.min(of_b), b, a),
@@ -152,20 +176,29 @@ fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -
     let Some((a_bounds, b_bounds)) = a.shape.bounds().zip(b.shape.bounds()) else {
         return Ok(if b.is_empty() { if_b_is_empty } else { if_a_is_empty }.clone());
     };
-    let (first, second, empty) =
-        (operand(a, operation)?, operand(b, operation)?, KINDS[dimension.unwrap_or(0)]);
+    let (first, second, empty) = (
+        overlay_operand(a, operation)?,
+        overlay_operand(b, operation)?,
+        KIND_BY_DIMENSION[dimension.unwrap_or(0)],
+    );
     let keeps_both = matches!(operation, Operation::Union | Operation::SymmetricDifference);
     if keeps_both && !a_bounds.intersects(&b_bounds) && grid.is_none_or(|size| size < 0.0) {
-        return result_from(&[a, b], narrowest([first.members(), second.members()].concat(), empty));
+        return result_with_input_z(
+            &[a, b],
+            simplest_shape([first.members(), second.members()].concat(), empty),
+        );
     }
-    result_from(&[a, b], overlay_at(&first, &second, operation, grid)?.shape_or_empty(empty))
+    result_with_input_z(
+        &[a, b],
+        overlay_with_optional_grid(&first, &second, operation, grid)?.shape_or_empty(empty),
+    )
 }
 
 /// Converts a geometry to an overlay operand, merging the members of a collection because they may overlap. For an
 /// intersection only polygons are merged: a union bends lines at their crossings, and the intersection would then miss
 /// geometries that only touch them.
-fn operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
-    let parts = Parts::of(&g.shape)?;
+fn overlay_operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
+    let parts = Parts::from_shape(&g.shape)?;
     match operation {
         _ if g.kind() < Kind::GeometryCollection => Ok(parts),
         Operation::Intersection => Ok(Parts { polygons: union_polygons(parts.polygons)?, ..parts }),
@@ -175,35 +208,35 @@ fn operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
 
 fn parts_of_all(all: &[Geometry]) -> PgResult<Parts> {
     let mut parts = Parts::default();
-    all.iter().try_for_each(|one| Parts::of(&one.shape).map(|own| parts.append(own)))?;
+    all.iter().try_for_each(|one| Parts::from_shape(&one.shape).map(|own| parts.append(own)))?;
     Ok(parts)
 }
 
 fn union_all(all: Vec<Geometry>, grid: Option<f64>) -> PgResult<Option<Geometry>> {
     check_one_srid(&all, "ST_Union")?;
     if all.iter().all(Geometry::is_empty) {
-        return Ok(all.iter().max_by_key(|g| g.kind()).map(|g| g.with(Shape::empty(g.kind()))));
+        return Ok(all.iter().max_by_key(|g| g.kind()).map(|g| g.with_shape(Shape::empty(g.kind()))));
     }
     let mut parts = parts_of_all(&all)?;
-    let empty = KINDS[parts.dimension().unwrap_or(0)];
+    let empty = KIND_BY_DIMENSION[parts.dimension().unwrap_or(0)];
     parts = dissolve(parts)?;
     if let Some(size) = grid.filter(|size| *size > 0.0) {
         parts = overlay_on_grid(&parts, &Parts::default(), Operation::Union, size)?;
     }
     let mut members = parts.members();
     members.sort_by_key(|member| member.kind() != Kind::Point);
-    result_from(&Vec::from_iter(&all), narrowest(members, empty)).map(Some)
+    result_with_input_z(&Vec::from_iter(&all), simplest_shape(members, empty)).map(Some)
 }
 
 /// Reduces a shape's precision to a grid. Polygons are kept valid; points and lines are only rounded.
-fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
+fn reduce_precision(shape: &Shape, size: f64) -> PgResult<Shape> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
         let mut members: Vec<Shape> =
-            members.iter().map(|member| reduced(member, size)).collect::<PgResult<_>>()?;
+            members.iter().map(|member| reduce_precision(member, size)).collect::<PgResult<_>>()?;
         members.retain(|member| !member.is_empty());
         return Ok(Shape::Collection(Kind::GeometryCollection, members));
     }
-    let mut parts = Parts::of(shape)?;
+    let mut parts = Parts::from_shape(shape)?;
     parts = match parts.polygons.is_empty() {
         true => rounded_to_grid(&parts, size),
         false => overlay_on_grid(&parts, &Parts::default(), Operation::Union, size)?,
@@ -212,22 +245,22 @@ fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
 }
 
 /// Nodes a set of lines. The results are split only where the lines end or branch.
-fn noded(parts: Parts) -> PgResult<Parts> {
+fn node_lines(parts: Parts) -> PgResult<Parts> {
     let ends = parts.lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten();
-    let ends = FxHashSet::from_iter(ends.map(|at| key(*at)));
-    Ok(Parts::of_lines(merge_lines(&dissolve(parts)?.lines, false, |at| ends.contains(&key(at)))))
+    let ends = FxHashSet::from_iter(ends.map(|at| coord_key(*at)));
+    Ok(Parts::from_lines(merge_lines(&dissolve(parts)?.lines, false, |at| ends.contains(&coord_key(at)))))
 }
 
-fn bounded_by(text: &str, srid: i32, kind: Kind) -> PgResult<Option<Geometry>> {
+fn polygon_from_boundary_text(text: &str, srid: i32, kind: Kind) -> PgResult<Option<Geometry>> {
     let lines = Geometry { srid, ..wkt::read(text)? };
     require(lines.kind() == Kind::MultiLineString, "Input is not a MultiLinestring")?;
-    let area = Parts::of_polygons(build_area(&Parts::of(&lines.shape)?.lines)?);
+    let area = Parts::from_polygons(build_area(&Parts::from_shape(&lines.shape)?.lines)?);
     let shape = if kind == Kind::Polygon { area.shape_or_empty(kind) } else { area.collection(kind) };
     require(
         shape.kind() == kind,
         "Input returns more then a single polygon, try using BdMPolyFromText instead",
     )?;
-    (lines.is_empty() || !area.is_empty()).then(|| result_from(&[&lines], shape)).transpose()
+    (lines.is_empty() || !area.is_empty()).then(|| result_with_input_z(&[&lines], shape)).transpose()
 }
 
 fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {
@@ -239,22 +272,22 @@ fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {
             polygons.push(face);
         }
     }
-    let shape = Parts::of_polygons(polygons).collection(Kind::GeometryCollection);
-    (!all.is_empty()).then(|| result_from(&Vec::from_iter(all), shape)).transpose()
+    let shape = Parts::from_polygons(polygons).collection(Kind::GeometryCollection);
+    (!all.is_empty()).then(|| result_with_input_z(&Vec::from_iter(all), shape)).transpose()
 }
 
 fn shared_paths(a: &Geometry, b: &Geometry) -> PgResult<Geometry> {
     a.check_same_srid(b, "ST_SharedPaths")?;
     require([a, b].iter().all(|g| dimension(&g.shape) == Some(1)), "ST_SharedPaths takes only lines")?;
-    let other = Parts::of(&b.shape)?;
+    let other = Parts::from_shape(&b.shape)?;
     let tree = segment_tree(&other.lines);
     let runs_along = |path: &LineString| {
         let own = Line::new(path[0], path[1]);
         tree.nearest_neighbor(midpoint(own).into())
             .is_some_and(|found| found.line.delta().dot_product(own.delta()) > 0.0)
     };
-    let shared = overlay(&Parts::of(&a.shape)?, &other, Operation::Intersection)?.lines;
+    let shared = overlay(&Parts::from_shape(&a.shape)?, &other, Operation::Intersection)?.lines;
     let (along, against) = shared.into_iter().partition(runs_along);
-    let both = [along, against].map(|lines| Parts::of_lines(lines).collection(Kind::MultiLineString));
-    result_from(&[a, b], Shape::Collection(Kind::GeometryCollection, both.into()))
+    let both = [along, against].map(|lines| Parts::from_lines(lines).collection(Kind::MultiLineString));
+    result_with_input_z(&[a, b], Shape::Collection(Kind::GeometryCollection, both.into()))
 }

@@ -4,12 +4,12 @@
 use super::{PAIR, require};
 use crate::calls::error;
 use crate::model::Geometry;
-use crate::planar::convert::{flat, line_of};
+use crate::planar::convert::{expect_line, to_line_string};
 use crate::planar::matrix::BoundaryRule;
-use crate::planar::parts::{Indexed, Parts};
+use crate::planar::parts::{IndexedShape, Parts};
 use crate::planar::prepared::{Operand, Prepared, of_operands};
 use crate::planar::relate;
-use crate::planar::segments::{turn, window};
+use crate::planar::segments::{bbox_from_corners, orientation};
 use crate::scalar;
 use geo::coordinate_position::CoordPos;
 use geo::relate::IntersectionMatrix;
@@ -19,21 +19,21 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::{ScalarFn, interrupts};
 
 pub fn define(x: &mut Definition) {
-    use Inclusion::{Contains, Covers, Properly};
+    use Inclusion::{Contains, ContainsProperly, Covers};
     let all: [(&str, ScalarFn); 10] = [
         ("intersects", of_operands!(|a, b| intersects(a, b, "ST_Intersects"))),
         ("contains", of_operands!(|a, b| includes(a, b, Contains, "ST_Contains"))),
         ("within", of_operands!(|a, b| includes(b, a, Contains, "ST_Within"))),
         ("covers", of_operands!(|a, b| includes(a, b, Covers, "ST_Covers"))),
         ("coveredby", of_operands!(|a, b| includes(b, a, Covers, "ST_CoveredBy"))),
-        ("containsproperly", of_operands!(|a, b| includes(a, b, Properly, "ST_ContainsProperly"))),
+        ("containsproperly", of_operands!(|a, b| includes(a, b, ContainsProperly, "ST_ContainsProperly"))),
         ("touches", of_operands!(|a, b| intersects(a, b, "ST_Touches")? && relate(a, b)?.is_touches())),
         ("crosses", of_operands!(|a, b| intersects(a, b, "ST_Crosses")? && relate(a, b)?.is_crosses())),
         ("overlaps", of_operands!(|a, b| intersects(a, b, "ST_Overlaps")? && relate(a, b)?.is_overlaps())),
         ("equals", of_operands!(|a, b| equals(a, b))),
     ];
     for (name, code) in all {
-        with_twin(x, &format!("st_{name}({PAIR}) bool"), code);
+        declare_with_unindexed_variant(x, &format!("st_{name}({PAIR}) bool"), code);
     }
     x.function(&format!("st_disjoint({PAIR}) bool"), of_operands!(|a, b| !intersects(a, b, "ST_Disjoint")?));
     for rule in ["", ", int4"] {
@@ -57,7 +57,7 @@ pub fn define(x: &mut Definition) {
         "st_relatematch(text, text) bool",
         scalar!(|matrix: &str, pattern: &str| matches(matrix, pattern)),
     );
-    with_twin(
+    declare_with_unindexed_variant(
         x,
         "st_linecrossingdirection(line1 geometry, line2 geometry) int4",
         scalar!(|a: Geometry, b: Geometry| crossing_direction(&a, &b)),
@@ -65,7 +65,7 @@ pub fn define(x: &mut Definition) {
 }
 
 /// Declares a function, and a variant with a leading underscore in its name that does not use an index.
-pub fn with_twin(x: &mut Definition, signature: &str, code: ScalarFn) {
+pub fn declare_with_unindexed_variant(x: &mut Definition, signature: &str, code: ScalarFn) {
     x.function(signature, code);
     x.function(&format!("_{signature}"), code);
 }
@@ -74,7 +74,7 @@ pub fn with_twin(x: &mut Definition, signature: &str, code: ScalarFn) {
 enum Inclusion {
     Covers,
     Contains,
-    Properly,
+    ContainsProperly,
 }
 
 fn intersects(a: Operand, b: Operand, function: &str) -> PgResult<bool> {
@@ -102,7 +102,7 @@ fn includes(a: Operand, b: Operand, inclusion: Inclusion, function: &str) -> PgR
     Ok(match inclusion {
         Inclusion::Covers => matrix.is_covers(),
         Inclusion::Contains => matrix.is_contains(),
-        Inclusion::Properly => matrix.is_contains_properly(),
+        Inclusion::ContainsProperly => matrix.is_contains_properly(),
     })
 }
 
@@ -123,8 +123,8 @@ fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgRe
     if area.first_covered(inner.parts.first_vertices(), false)?.is_some() {
         return Ok(Some(false));
     }
-    if area.outlines_meet(inner)? {
-        let cannot = inclusion == Inclusion::Properly
+    if area.outlines_intersect(inner)? {
+        let cannot = inclusion == Inclusion::ContainsProperly
             || area.first_covered(inner.parts.coords().copied(), false)?.is_some();
         return Ok(cannot.then_some(false));
     }
@@ -171,13 +171,13 @@ fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
 fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
     const ONLY_LINES: &str = "ST_LineCrossingDirection takes only linestrings";
     a.check_same_srid(b, "ST_LineCrossingDirection")?;
-    line_of(a, ONLY_LINES)?;
-    let (crossed, mut crossings) = (Indexed::new(Parts::of(&a.shape)?), Vec::new());
-    for (index, step) in flat(line_of(b, ONLY_LINES)?).lines().enumerate() {
+    expect_line(a, ONLY_LINES)?;
+    let (crossed, mut crossings) = (IndexedShape::new(Parts::from_shape(&a.shape)?), Vec::new());
+    for (index, step) in to_line_string(expect_line(b, ONLY_LINES)?).lines().enumerate() {
         interrupts::check()?;
-        crossed.any_segment(window(step.start, step.end), |own| {
+        crossed.any_segment(bbox_from_corners(step.start, step.end), |own| {
             // A segment includes its start but not its end.
-            let side_of_end = |of: Line, other: Line| turn(of.start, of.end, other.end);
+            let side_of_end = |of: Line, other: Line| orientation(of.start, of.end, other.end);
             let sides = [side_of_end(own.line, step), side_of_end(step, own.line)];
             if !sides.contains(&Orientation::Collinear) && own.line.intersects(&step) {
                 crossings.push((index, own.index, if sides[0] == Orientation::Clockwise { 1 } else { -1 }));

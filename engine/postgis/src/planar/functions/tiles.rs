@@ -3,14 +3,14 @@
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{aggregate, argument, error, guard, progress};
+use crate::calls::{aggregate, argument, count_steps, error, guard};
 use crate::model::{Geometry, Kind, Shape};
-use crate::planar::convert::{flat_result, point};
+use crate::planar::convert::{point, result_2d};
 use crate::planar::overlay::{Operation, overlay_on_grid};
 use crate::planar::parts::Parts;
-use crate::planar::segments::{Window, by_position};
+use crate::planar::segments::{BBox, compare_positions};
 use crate::planar::simplify::simplify;
-use crate::planar::validity::find_flaw;
+use crate::planar::validity::find_violation;
 use crate::scalar;
 use geo::Orient;
 use geo::orient::Direction;
@@ -47,7 +47,7 @@ pub fn define(x: &mut Definition) {
         "st_asmvtgeom(geom geometry, bounds box2d, extent int4 = 4096, buffer int4 = 256, clip_geom bool = true) geometry",
         scalar!(|g: Option<Geometry>, bounds: Option<BoxValue>, extent: Option<i32>, buffer: Option<i32>, clips: Option<bool>| {
             let margin = (clips != Some(false)).then_some(buffer.unwrap_or(DEFAULT_BUFFER));
-            g.map(|g| in_tile(g, bounds, extent.unwrap_or(DEFAULT_EXTENT).into(), margin.map(f64::from)))
+            g.map(|g| to_tile_geometry(g, bounds, extent.unwrap_or(DEFAULT_EXTENT).into(), margin.map(f64::from)))
         }),
     )
     .called_on_null();
@@ -66,7 +66,7 @@ pub fn define(x: &mut Definition) {
 
 /// Transforms a geometry into tile coordinates, in which Y increases downwards. Returns `None` if nothing remains of
 /// it.
-fn in_tile(
+fn to_tile_geometry(
     g: Geometry,
     bounds: Option<BoxValue>,
     extent: f64,
@@ -83,43 +83,44 @@ fn in_tile(
     };
     let whole =
         |at: geo::Coord| geo::Coord { x: at.x.round_ties_even() + 0.0, y: at.y.round_ties_even() + 0.0 };
-    let frame = margin.map(|margin| Window::from_corners([-margin; 2], [extent + margin; 2]));
+    let frame = margin.map(|margin| BBox::from_corners([-margin; 2], [extent + margin; 2]));
     if let Shape::Point(Some(at)) = g.shape {
         let at = whole(scaled(at.into()));
         return Ok(frame
             .is_none_or(|frame| frame.contains_point(&at.into()))
-            .then(|| flat_result(g.srid, point(at))));
+            .then(|| result_2d(g.srid, point(at))));
     }
-    let mut parts = highest(Parts::of(&g.shape)?).map(scaled);
-    let is_speck = |own: Window| (0..2).all(|axis| own.upper()[axis] - own.lower()[axis] < 0.5);
-    if parts.points.is_empty() && parts.window().is_none_or(is_speck) {
+    let mut parts = highest_dimension_parts(Parts::from_shape(&g.shape)?).map(scaled);
+    let is_speck = |own: BBox| (0..2).all(|axis| own.upper()[axis] - own.lower()[axis] < 0.5);
+    if parts.points.is_empty() && parts.bbox().is_none_or(is_speck) {
         return Ok(None);
     }
-    parts = Parts::of(&simplify(&parts.map(whole).collection(Kind::GeometryCollection), 0.0, false)?)?;
-    parts = match frame.filter(|frame| parts.window().is_some_and(|own| !frame.contains_envelope(&own))) {
+    parts =
+        Parts::from_shape(&simplify(&parts.map(whole).collection(Kind::GeometryCollection), 0.0, false)?)?;
+    parts = match frame.filter(|frame| parts.bbox().is_some_and(|own| !frame.contains_envelope(&own))) {
         Some(frame) => clip(&parts, frame, Some(1.0))?.map(whole),
-        None if parts.polygons.is_empty() || find_flaw(&parts, false)?.is_none() => parts,
+        None if parts.polygons.is_empty() || find_violation(&parts, false)?.is_none() => parts,
         None => overlay_on_grid(&parts, &Parts::default(), Operation::Union, 1.0)?,
     };
-    parts.points.sort_by(by_position);
+    parts.points.sort_by(compare_positions);
     parts.points.dedup();
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
     parts.lines.retain(|line| line.0.len() > 1);
     parts.polygons.iter_mut().for_each(|polygon| *polygon = polygon.orient(Direction::Default));
-    Ok((!parts.is_empty()).then(|| flat_result(g.srid, parts.shape_or_empty(g.kind()))))
+    Ok((!parts.is_empty()).then(|| result_2d(g.srid, parts.shape_or_empty(g.kind()))))
 }
 
 /// Keeps only the parts of the highest dimension, because a feature has a single geometry type.
-fn highest(parts: Parts) -> Parts {
+fn highest_dimension_parts(parts: Parts) -> Parts {
     let dimension = parts.dimension().unwrap_or(0);
-    parts.only(dimension)
+    parts.only_dimension(dimension)
 }
 
 fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResult<()> {
     let record =
         argument::<Option<&RecordValue>>(row, 0).map_err(|_| error("ST_AsMVT aggregates only rows"))?;
     let Some(record) = record else { return Ok(()) };
-    guard(|| state.get_or_make(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add(ctx.env, record))
+    guard(|| state.get_or_init(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add(ctx.env, record))
 }
 
 #[derive(Clone)]
@@ -134,8 +135,8 @@ struct Layer {
     /// The property columns, as (column index, key index). A `jsonb` column has no key index, because it supplies its
     /// own keys.
     properties: Vec<(usize, Option<u32>)>,
-    keys: Numbered<String>,
-    values: Numbered<TileValue>,
+    keys: InternTable<String>,
+    values: InternTable<TileValue>,
 }
 
 impl Layer {
@@ -145,7 +146,7 @@ impl Layer {
         require(extent > 0, "the extent of a tile must be 1 or more")?;
         let (geometry_name, id_name) = (text(3)?, text(4)?);
         let (mut geometry_column, mut id_column, mut properties) = (None, None, Vec::new());
-        let mut keys = Numbered::new(|out, key: &String| put_bytes(out, tag::KEY, key.as_bytes()));
+        let mut keys = InternTable::new(|out, key: &String| put_bytes(out, tag::KEY, key.as_bytes()));
         for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.dropped) {
             let is_geometry = env.type_name(column.type_oid, -1)?.rsplit('.').next() == Some("geometry");
             let is_integer = [types::INT2, types::INT4, types::INT8].contains(&column.type_oid);
@@ -156,7 +157,7 @@ impl Layer {
             } else {
                 properties.push((
                     index,
-                    (column.type_oid != types::JSONB).then(|| keys.number(column.name.to_string())),
+                    (column.type_oid != types::JSONB).then(|| keys.intern(column.name.to_string())),
                 ));
             }
         }
@@ -175,7 +176,7 @@ impl Layer {
             id_column,
             properties,
             keys,
-            values: Numbered::new(|out, value: &TileValue| {
+            values: InternTable::new(|out, value: &TileValue| {
                 put_message(out, tag::VALUE, &tile::Value::from(value.clone()))
             }),
         })
@@ -196,16 +197,16 @@ impl Layer {
                 (Datum::Null, _) => {}
                 (field, Some(key)) => {
                     let value = property(env, field, &record.desc.attrs[column])?;
-                    feature.tags.extend([key, self.values.number(value)]);
+                    feature.tags.extend([key, self.values.intern(value)]);
                 }
                 (field, None) => {
                     let Jsonb::Object(members) = <&Jsonb>::from_datum(field)? else { continue };
                     for (name, member) in members {
-                        let key = self.keys.number(name.to_string());
+                        let key = self.keys.intern(name.to_string());
                         feature.tags.extend(
                             json_property(member)
                                 .into_iter()
-                                .flat_map(|value| [key, self.values.number(value)]),
+                                .flat_map(|value| [key, self.values.intern(value)]),
                         );
                     }
                 }
@@ -216,7 +217,7 @@ impl Layer {
     }
 
     fn tile(&self) -> PgResult<Vec<u8>> {
-        memory::claim(2 * self.grown_bytes())?;
+        memory::check_allocation(2 * self.heap_bytes())?;
         let (mut head, mut tail, mut tile) = (Vec::new(), Vec::new(), Vec::new());
         if !self.features.is_empty() {
             put_bytes(&mut head, tag::NAME, self.name.as_bytes());
@@ -234,7 +235,7 @@ impl InternalState for Layer {
         Box::new(self.clone())
     }
 
-    fn grown_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.features.len() + self.keys.bytes() + self.values.bytes()
     }
 }
@@ -252,7 +253,7 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
         feature.geometry.extend([MOVE_TO_POINT, zigzag(at.x as i32), zigzag(at.y as i32)]);
         return Ok(());
     }
-    let parts = highest(Parts::of(shape)?);
+    let parts = highest_dimension_parts(Parts::from_shape(shape)?);
     require(parts.coords().all(fits), "ST_AsMVT: a coordinate is too large for a tile")?;
     *feature = parts.into_geo().to_mvt_unscaled().map_err(|reason| error(format!("ST_AsMVT: {reason}")))?;
     Ok(())
@@ -260,19 +261,19 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
 
 /// A table of distinct items, each of which is numbered and encoded when it is first added.
 #[derive(Clone)]
-struct Numbered<T> {
+struct InternTable<T> {
     numbers: FxHashMap<T, u32>,
     encoded: Vec<u8>,
     encode: fn(&mut Vec<u8>, &T),
 }
 
-impl<T: Eq + Hash> Numbered<T> {
+impl<T: Eq + Hash> InternTable<T> {
     fn new(encode: fn(&mut Vec<u8>, &T)) -> Self {
-        Numbered { numbers: FxHashMap::default(), encoded: Vec::new(), encode }
+        InternTable { numbers: FxHashMap::default(), encoded: Vec::new(), encode }
     }
 
-    fn number(&mut self, item: T) -> u32 {
-        progress(1);
+    fn intern(&mut self, item: T) -> u32 {
+        count_steps(1);
         let next = self.numbers.len() as u32;
         *self.numbers.entry(item).or_insert_with_key(|item| {
             (self.encode)(&mut self.encoded, item);

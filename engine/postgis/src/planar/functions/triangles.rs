@@ -2,16 +2,17 @@
 
 use super::cutting::clip;
 use super::require;
-use crate::calls::{error, paced};
+use crate::calls::{error, interruptible};
 use crate::model::{Coord, Geometry, Kind, Shape};
-use crate::planar::convert::{flat_result, result_from};
+use crate::planar::convert::{result_2d, result_with_input_z};
 use crate::planar::hulls::{convex_hull, sites};
 use crate::planar::noding::node;
-use crate::planar::parts::{Indexed, Parts};
+use crate::planar::parts::{IndexedShape, Parts};
 use crate::planar::segments::{
-    Paced, Window, by_position, edge_key, key, segments, site_tree, turn, widened,
+    BBox, Interruptible, compare_positions, coord_key, edge_key, expand_bbox, orientation, segments,
+    site_tree,
 };
-use crate::planar::{check_limit, check_vertices, claim_vertices};
+use crate::planar::{check_limit, check_vertices, reserve_vertex_memory};
 use crate::scalar;
 use geo::{Area, Line, LineString, Orientation, Triangle};
 use redoubt_error::{PgError, PgResult};
@@ -30,11 +31,14 @@ const MAX_BULK_SITES: usize = 1000;
 pub fn define(x: &mut Definition) {
     x.function(
         "st_delaunaytriangles(g1 geometry, tolerance float8 = 0.0, flags int4 = 0) geometry",
-        scalar!(|g: Geometry, tolerance: f64, form: i32| result_from(&[&g], delaunay(&g, tolerance, form)?)),
+        scalar!(|g: Geometry, tolerance: f64, form: i32| result_with_input_z(
+            &[&g],
+            delaunay(&g, tolerance, form)?
+        )),
     );
     x.function(
         "st_triangulatepolygon(g1 geometry) geometry",
-        scalar!(|g: Geometry| result_from(&[&g], polygons(&triangulate_area(&g)?))),
+        scalar!(|g: Geometry| result_with_input_z(&[&g], polygons(&triangulate_area(&g)?))),
     );
     let arguments = "g1 geometry, tolerance float8 = 0.0, extend_to geometry = NULL";
     x.function(
@@ -70,52 +74,51 @@ fn edges(triangles: &[Triangle]) -> Vec<Line> {
     let mut seen = FxHashSet::default();
     let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
     sides
-        .map(
-            |side| {
-                if by_position(&side.start, &side.end).is_lt() {
-                    side
-                } else {
-                    Line::new(side.end, side.start)
-                }
-            },
-        )
+        .map(|side| {
+            if compare_positions(&side.start, &side.end).is_lt() {
+                side
+            } else {
+                Line::new(side.end, side.start)
+            }
+        })
         .collect()
 }
 
 /// Builds the Delaunay triangulation of distinct sites. It is empty if they are collinear. A sample is bulk-loaded, and
 /// the rest are inserted in rounds that double the size, with nearby sites inserted consecutively (Amenta, Choi and
 /// Rote, 2003).
-pub fn mesh(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
+pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
-    claim_vertices(sites.len())?;
+    reserve_vertex_memory(sites.len())?;
     let is_sampled = sites.len() > MAX_BULK_SITES;
     if is_sampled {
-        sites.sort_by_cached_key(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(key(*at)));
+        sites.sort_by_cached_key(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(coord_key(*at)));
     }
-    let is_aside = |at: &usize| turn(sites[0], sites[1], sites[*at]) != Orientation::Collinear;
+    let is_aside = |at: &usize| orientation(sites[0], sites[1], sites[*at]) != Orientation::Collinear;
     let Some(aside) = (2..sites.len()).find(is_aside) else { return Ok(DelaunayTriangulation::new()) };
     if is_sampled {
         sites.swap(2, aside);
     }
     let mut count = sites.len().min(MAX_BULK_SITES);
-    let mut mesh = DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(refused)?;
+    let mut mesh =
+        DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(triangulation_error)?;
     while count < sites.len() {
-        for Paced(site) in site_tree(sites[count..].iter().take(count).copied()) {
+        for Interruptible(site) in site_tree(sites[count..].iter().take(count).copied()) {
             interrupts::check()?;
-            mesh.insert(geo::Coord::from(site)).map_err(refused)?;
+            mesh.insert(geo::Coord::from(site)).map_err(triangulation_error)?;
         }
         count *= 2;
     }
     Ok(mesh)
 }
 
-fn refused(reason: InsertionError) -> PgError {
+fn triangulation_error(reason: InsertionError) -> PgError {
     error("could not triangulate these coordinates").detail(reason.to_string())
 }
 
 fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
     let from_least = |mut corners: [geo::Coord; 3]| {
-        let least = (0..3).min_by(|a, b| by_position(&corners[*a], &corners[*b]));
+        let least = (0..3).min_by(|a, b| compare_positions(&corners[*a], &corners[*b]));
         corners.rotate_left(least.unwrap_or(0));
         Triangle::from(corners)
     };
@@ -123,7 +126,7 @@ fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
 }
 
 fn polygons(triangles: &[Triangle]) -> Shape {
-    Parts::of_polygons(paced(triangles).map(|one| one.to_polygon()).collect())
+    Parts::from_polygons(interruptible(triangles).map(|one| one.to_polygon()).collect())
         .collection(Kind::GeometryCollection)
 }
 
@@ -144,31 +147,35 @@ fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
 }
 
 fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
-    let sites = spaced_sites(&Parts::of(&g.shape)?, tolerance)?;
-    let triangles = triangles(&mesh(sites.clone())?);
+    let sites = spaced_sites(&Parts::from_shape(&g.shape)?, tolerance)?;
+    let triangles = triangles(&build_triangulation(sites.clone())?);
     match form {
         0 => Ok(polygons(&triangles)),
         1 => {
             let lines =
                 if triangles.is_empty() { LineString(sites).lines().collect() } else { edges(&triangles) };
-            Ok(Parts::of_lines(lines.into_iter().map(Into::into).collect()).collection(Kind::MultiLineString))
+            Ok(Parts::from_lines(lines.into_iter().map(Into::into).collect())
+                .collection(Kind::MultiLineString))
         }
         2 => {
             let ring = |one: &Triangle| one.to_array().into_iter().cycle().take(4).map(Coord::from).collect();
-            Ok(Shape::Collection(Kind::Tin, paced(&triangles).map(ring).map(Shape::Triangle).collect()))
+            Ok(Shape::Collection(
+                Kind::Tin,
+                interruptible(&triangles).map(ring).map(Shape::Triangle).collect(),
+            ))
         }
         _ => Err(error(format!("flags is {form}, but must be 0 for polygons, 1 for lines or 2 for a TIN"))),
     }
 }
 
 fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
-    let area = Indexed::new(Parts::of(&g.shape)?.only(2));
-    let outline = Parts::of_lines(node(&Vec::from_iter(area.parts.rings().cloned()))?);
-    let mut mesh = ConstrainedDelaunayTriangulation::from(mesh(sites(&outline))?);
-    let vertices: FxHashMap<_, _> = mesh.vertices().map(|at| (key(*at.data()), at.fix())).collect();
+    let area = IndexedShape::new(Parts::from_shape(&g.shape)?.only_dimension(2));
+    let outline = Parts::from_lines(node(&Vec::from_iter(area.parts.rings().cloned()))?);
+    let mut mesh = ConstrainedDelaunayTriangulation::from(build_triangulation(sites(&outline))?);
+    let vertices: FxHashMap<_, _> = mesh.vertices().map(|at| (coord_key(*at.data()), at.fix())).collect();
     for side in segments(&outline.lines).filter(|_| !vertices.is_empty()) {
         interrupts::check()?;
-        mesh.add_constraint(vertices[&key(side.line.start)], vertices[&key(side.line.end)]);
+        mesh.add_constraint(vertices[&coord_key(side.line.start)], vertices[&coord_key(side.line.end)]);
     }
     let mut all = triangles(&mesh);
     all.retain(|one| {
@@ -183,30 +190,31 @@ fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind:
     let tolerance = tolerance
         .filter(|given| *given >= 0.0)
         .ok_or_else(|| error("Tolerance must be a positive number."))?;
-    let parts = Parts::of(&g.shape)?;
+    let parts = Parts::from_shape(&g.shape)?;
     let mut sites = spaced_sites(&parts, tolerance)?;
-    let Some(own) = parts.window().filter(|_| sites.len() > 1) else {
-        return Ok(flat_result(g.srid, Shape::empty(Kind::GeometryCollection)));
+    let Some(own) = parts.bbox().filter(|_| sites.len() > 1) else {
+        return Ok(result_2d(g.srid, Shape::empty(Kind::GeometryCollection)));
     };
-    let size = |of: Window| (of.upper()[0] - of.lower()[0]).max(of.upper()[1] - of.lower()[1]);
-    let asked = extent.map(|extent| Parts::of(&extent.shape)).transpose()?.and_then(|parts| parts.window());
-    let frame = widened(own, size(own)).merged(&asked.unwrap_or(own));
-    sites.extend(Parts::of_window(widened(frame, 4.0 * size(frame))).coords().take(4));
-    let (mesh, mut all, mut seen) = (mesh(sites)?, Parts::default(), FxHashSet::default());
+    let size = |of: BBox| (of.upper()[0] - of.lower()[0]).max(of.upper()[1] - of.lower()[1]);
+    let asked =
+        extent.map(|extent| Parts::from_shape(&extent.shape)).transpose()?.and_then(|parts| parts.bbox());
+    let frame = expand_bbox(own, size(own)).merged(&asked.unwrap_or(own));
+    sites.extend(Parts::from_bbox(expand_bbox(frame, 4.0 * size(frame))).coords().take(4));
+    let (mesh, mut all, mut seen) = (build_triangulation(sites)?, Parts::default(), FxHashSet::default());
     for site in mesh.vertices().filter(|site| own.contains_point(&(*site.data()).into())) {
         interrupts::check()?;
         let centers =
             site.out_edges().filter_map(|edge| edge.face().as_inner()).map(|face| face.circumcenter());
-        let mut cell =
-            convex_hull(&Parts::of_points(centers.map(|at| (at.x, at.y).into()).collect())).only(2);
+        let mut cell = convex_hull(&Parts::from_points(centers.map(|at| (at.x, at.y).into()).collect()))
+            .only_dimension(2);
         if kind == Kind::MultiLineString {
             let sides = cell.segments().map(|side| side.line).filter(|side| seen.insert(edge_key(*side)));
-            cell = Parts::of_lines(sides.map(Into::into).collect());
+            cell = Parts::from_lines(sides.map(Into::into).collect());
         }
-        let is_inside = cell.window().is_some_and(|own| frame.contains_envelope(&own));
+        let is_inside = cell.bbox().is_some_and(|own| frame.contains_envelope(&own));
         all.append(if is_inside { cell } else { clip(&cell, frame, None)? });
     }
-    Ok(flat_result(g.srid, all.collection(kind)))
+    Ok(result_2d(g.srid, all.collection(kind)))
 }
 
 fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometry>> {
@@ -216,18 +224,18 @@ fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometr
         return Ok(None);
     }
     check_vertices(count)?;
-    claim_vertices(count)?;
+    reserve_vertex_memory(count)?;
     let (mut whole, mut areas_before) = (0.0, Vec::new());
     for triangle in &triangles {
         areas_before.push(whole);
         whole += triangle.unsigned_area();
     }
-    let points = paced(0..count).map(|index| {
+    let points = interruptible(0..count).map(|index| {
         let hash = |draw: u8| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, index, draw));
         let [which, u, v] = [0, 1, 2].map(|draw| hash(draw) as f64 / u64::MAX as f64);
         let [a, b, c] =
             triangles[areas_before.partition_point(|before| *before <= which * whole) - 1].to_array();
         a + (b - a) * u.max(v) + (c - b) * u.min(v)
     });
-    Ok(Some(flat_result(g.srid, Parts::of_points(points.collect()).collection(Kind::MultiPoint))))
+    Ok(Some(result_2d(g.srid, Parts::from_points(points.collect()).collection(Kind::MultiPoint))))
 }

@@ -3,15 +3,16 @@
 use crate::calls::{error, notice, result_row};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{
-    KINDS, dimension, flat_result, line_of, narrowest, point, result_from, straightened,
+    KIND_BY_DIMENSION, dimension, expect_line, linearize_if_curved, point, result_2d, result_with_input_z,
+    simplest_shape,
 };
 use crate::planar::hulls::sites;
 use crate::planar::is_in_range;
 use crate::planar::parts::Parts;
-use crate::planar::repair::{by_linework, by_structure, collapsed};
+use crate::planar::repair::{collapsed_position, repair_by_linework, repair_by_structure};
 use crate::planar::segments::without_repeats;
 use crate::planar::simplify::map_paths;
-use crate::planar::validity::{Flaw, are_simple, find_flaw};
+use crate::planar::validity::{Violation, are_simple, find_violation};
 use crate::scalar;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
@@ -27,28 +28,28 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_isvalid(geometry) bool",
         scalar!(ctx, |g: Geometry| {
-            let found = located_flaw(&g, 0)?;
-            let report = |(reason, at)| format!("{reason} around ({})", place(&at, 17));
+            let found = invalidity_with_location(&g, 0)?;
+            let report = |(reason, at)| format!("{reason} around ({})", format_location(&at, 17));
             found.map(|found| notice(ctx.env, report(found))).is_none()
         }),
     );
     x.function(
         "st_isvalid(geometry, int4) bool",
-        scalar!(|g: Geometry, flags: i32| flaw(&g.shape, flags)?.is_none()),
+        scalar!(|g: Geometry, flags: i32| check_validity(&g.shape, flags)?.is_none()),
     );
     x.function(
         "st_isvalidreason(geometry) text",
-        scalar!(|g: Geometry| located_flaw(&g, 0)?
-            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", place(&at, 15)))),
+        scalar!(|g: Geometry| invalidity_with_location(&g, 0)?
+            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", format_location(&at, 15)))),
     );
     x.function(
         "st_isvalidreason(geometry, int4) text",
-        scalar!(|g: Geometry, flags: i32| flaw(&g.shape, flags)?.map_or(VALID, |found| found.0)),
+        scalar!(|g: Geometry, flags: i32| check_validity(&g.shape, flags)?.map_or(VALID, |found| found.0)),
     );
     x.function(
         "st_isvaliddetail(geom geometry, flags int4 = 0) valid_detail",
         scalar!(ctx, |g: Geometry, flags: i32| {
-            let (reason, at) = located_flaw(&g, flags)?.unzip();
+            let (reason, at) = invalidity_with_location(&g, flags)?.unzip();
             result_row(ctx, vec![Datum::Bool(reason.is_none()), reason.into_datum()?, at.into_datum()?])
         }),
     );
@@ -57,13 +58,16 @@ pub fn define(x: &mut Definition) {
     for arguments in ["geometry", "geom geometry, params text"] {
         x.function(
             &format!("st_makevalid({arguments}) geometry"),
-            scalar!(|g: Geometry, options: Option<&str>| make_valid(g, method(options.unwrap_or(""))?)),
+            scalar!(|g: Geometry, options: Option<&str>| make_valid(
+                g,
+                parse_repair_options(options.unwrap_or(""))?
+            )),
         );
     }
 }
 
 /// Formats the ordinates of a location with `digits` significant digits.
-fn place(at: &Geometry, digits: usize) -> String {
+fn format_location(at: &Geometry, digits: usize) -> String {
     let text = |value: f64| {
         let decimals = (digits as f64 - 1.0 - value.abs().log10().floor()).clamp(1.0, 340.0) as usize;
         format!("{value:.decimals$}").trim_end_matches('0').trim_end_matches('.').to_lowercase()
@@ -73,19 +77,19 @@ fn place(at: &Geometry, digits: usize) -> String {
 
 /// Returns the reason why a geometry is invalid, and the location. The location is a point with the geometry's Z, but
 /// without its SRID.
-fn located_flaw(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
-    let Some((reason, at)) = flaw(&g.shape, flags)? else { return Ok(None) };
+fn invalidity_with_location(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
+    let Some((reason, at)) = check_validity(&g.shape, flags)? else { return Ok(None) };
     let place = match g.shape.coords().all(|own| is_in_range(own.into())) {
-        true => Geometry { srid: 0, ..result_from(&[g], point(at))? },
-        false => flat_result(0, point(at)),
+        true => Geometry { srid: 0, ..result_with_input_z(&[g], point(at))? },
+        false => result_2d(0, point(at)),
     };
     Ok(Some((reason, place)))
 }
 
-fn flaw(shape: &Shape, flags: i32) -> PgResult<Option<Flaw>> {
+fn check_validity(shape: &Shape, flags: i32) -> PgResult<Option<Violation>> {
     if let Shape::Collection(Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface, members) = shape
     {
-        return members.iter().find_map(|member| flaw(member, flags).transpose()).transpose();
+        return members.iter().find_map(|member| check_validity(member, flags).transpose()).transpose();
     }
     if let Some(at) = shape.coords().find(|at| !(at.x.is_finite() && at.y.is_finite())) {
         return Ok(Some(("Invalid Coordinate", at.into())));
@@ -94,14 +98,14 @@ fn flaw(shape: &Shape, flags: i32) -> PgResult<Option<Flaw>> {
     if let Some(open) = rings.find(|ring| matches!(ring, [first, .., last] if !first.same_xy(*last))) {
         return Ok(Some(("Ring does not end where it begins", open[0].into())));
     }
-    find_flaw(&Parts::of(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
+    find_violation(&Parts::from_shape(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
 }
 
 fn is_simple(shape: &Shape) -> PgResult<bool> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
         return members.iter().try_fold(true, |so_far, member| Ok(so_far && is_simple(member)?));
     }
-    let parts = Parts::of(shape)?;
+    let parts = Parts::from_shape(shape)?;
     match parts.dimension() {
         Some(0) => Ok(sites(&parts).len() == parts.points.len()),
         Some(1) => are_simple(&parts.lines),
@@ -112,18 +116,18 @@ fn is_simple(shape: &Shape) -> PgResult<bool> {
 }
 
 fn is_ring(g: &Geometry) -> PgResult<bool> {
-    let line = g.with(straightened(&g.shape)?.into_owned());
-    let path = line_of(&line, "ST_IsRing takes only a single line")?;
+    let line = g.with_shape(linearize_if_curved(&g.shape)?.into_owned());
+    let path = expect_line(&line, "ST_IsRing takes only a single line")?;
     Ok(path[0].same_xy(path[path.len() - 1]) && is_simple(&line.shape)?)
 }
 
 #[derive(Clone, Copy)]
-struct Method {
+struct RepairOptions {
     by_structure: bool,
     keep_collapsed: bool,
 }
 
-fn method(options: &str) -> PgResult<Method> {
+fn parse_repair_options(options: &str) -> PgResult<RepairOptions> {
     let (mut by_structure, mut keep_collapsed) = (false, false);
     for option in options.to_lowercase().split_whitespace() {
         match option.split_once('=') {
@@ -136,11 +140,11 @@ fn method(options: &str) -> PgResult<Method> {
             }
         }
     }
-    Ok(Method { by_structure, keep_collapsed: keep_collapsed || !by_structure })
+    Ok(RepairOptions { by_structure, keep_collapsed: keep_collapsed || !by_structure })
 }
 
-fn make_valid(g: Geometry, method: Method) -> PgResult<Geometry> {
-    if flaw(&g.shape, 0)?.is_none() {
+fn make_valid(g: Geometry, method: RepairOptions) -> PgResult<Geometry> {
+    if check_validity(&g.shape, 0)?.is_none() {
         return Ok(g);
     }
     let mut finite = map_paths(&g.shape, &mut |path, _| {
@@ -151,33 +155,40 @@ fn make_valid(g: Geometry, method: Method) -> PgResult<Geometry> {
             *at = at.filter(|at| is_in_range((*at).into()));
         }
     });
-    let valid = repaired(&finite, method)?;
-    result_from(&[&g.with(finite)], valid)
+    let valid = repair(&finite, method)?;
+    result_with_input_z(&[&g.with_shape(finite)], valid)
 }
 
-fn repaired(shape: &Shape, method: Method) -> PgResult<Shape> {
+fn repair(shape: &Shape, method: RepairOptions) -> PgResult<Shape> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
-        let members = members.iter().map(|member| repaired(member, method));
+        let members = members.iter().map(|member| repair(member, method));
         return Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?));
     }
     if dimension(shape) == Some(0) {
         return Ok(shape.clone());
     }
-    let mut parts = Parts::of(shape)?;
-    if find_flaw(&parts, false)?.is_some() {
+    let mut parts = Parts::from_shape(shape)?;
+    if find_violation(&parts, false)?.is_some() {
         parts = match (parts.polygons.is_empty(), method.by_structure) {
             (true, _) => Parts {
-                points: parts.lines.iter().filter_map(collapsed).filter(|_| method.keep_collapsed).collect(),
+                points: parts
+                    .lines
+                    .iter()
+                    .filter_map(collapsed_position)
+                    .filter(|_| method.keep_collapsed)
+                    .collect(),
                 lines: parts.lines.iter().map(without_repeats).filter(|line| line.0.len() > 1).collect(),
                 polygons: Vec::new(),
             },
-            (false, true) => by_structure(&parts.polygons, method.keep_collapsed)?,
-            (false, false) => by_linework(&parts)?,
+            (false, true) => repair_by_structure(&parts.polygons, method.keep_collapsed)?,
+            (false, false) => repair_by_linework(&parts)?,
         };
     }
     let order = if dimension(shape) == Some(2) { [2, 1, 0] } else { [0, 1, 2] };
-    let groups = order.map(|dimension| parts.clone().only(dimension).shape_or_empty(KINDS[dimension]));
-    let valid = narrowest(groups.into_iter().filter(|group| !group.is_empty()).collect(), shape.kind());
-    let stays_multi = matches!(shape, Shape::Collection(..)) && KINDS.contains(&valid.kind());
+    let groups = order.map(|dimension| {
+        parts.clone().only_dimension(dimension).shape_or_empty(KIND_BY_DIMENSION[dimension])
+    });
+    let valid = simplest_shape(groups.into_iter().filter(|group| !group.is_empty()).collect(), shape.kind());
+    let stays_multi = matches!(shape, Shape::Collection(..)) && KIND_BY_DIMENSION.contains(&valid.kind());
     Ok(if stays_multi { Shape::collect(vec![valid]) } else { valid })
 }

@@ -2,10 +2,10 @@
 
 use super::Compiler;
 use super::scope::Scope;
-use crate::plpgsql::expression::Form;
-use crate::plpgsql::extra_checks::severity_of;
-use crate::plpgsql::holds::type_of_value;
+use crate::plpgsql::expression::FragmentKind;
+use crate::plpgsql::extra_checks::extra_check_severity;
 use crate::plpgsql::program::*;
+use crate::plpgsql::variable_types::variable_type_for;
 use redoubt_analyze::{resolve_type_name, without_position};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Attribute, types};
@@ -19,8 +19,8 @@ impl Compiler<'_> {
     fn check_shadowing(&self, name: &redoubt_sql::tree::Ident) -> PgResult<()> {
         let is_taken =
             || self.scopes.iter().flat_map(|scope| &scope.names).any(|(known, _)| *known == name.name);
-        match severity_of(self.scope.tx, "shadowed_variables") {
-            Some(severity) if self.source.is_checked() && is_taken() => {
+        match extra_check_severity(self.scope.tx, "shadowed_variables") {
+            Some(severity) if self.source.is_validating() && is_taken() => {
                 let finding = PgError::report(
                     severity,
                     code::DUPLICATE_ALIAS,
@@ -30,7 +30,7 @@ impl Compiler<'_> {
                 if severity == redoubt_error::Severity::Error {
                     return Err(finding);
                 }
-                self.warn(self.written.place(finding));
+                self.warn(self.original.with_original_position(finding));
                 Ok(())
             }
             _ => Ok(()),
@@ -41,16 +41,16 @@ impl Compiler<'_> {
         let id = self.new_id();
         let label = block.label.as_ref().map(|label| label.name.clone());
         self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
-        let mut initial = Vec::new();
+        let mut initializers = Vec::new();
         for declaration in &block.declarations {
             if let Some((slot, default)) = self.declaration(declaration)? {
-                initial.push((slot, declaration.line, default));
+                initializers.push((slot, declaration.line, default));
             }
         }
         let body = self.statements(&block.body)?;
         let handlers = block.handlers.as_ref().map(|handlers| self.handlers(handlers)).transpose()?;
         self.scopes.pop();
-        Ok(Block { id, initial, body, handlers })
+        Ok(Block { id, initializers, body, handlers })
     }
 
     /// Compiles a declaration. Returns the new variable's slot and its default, or `None` for an alias.
@@ -74,7 +74,7 @@ impl Compiler<'_> {
                 .declared_cursor(&declaration.name, *scroll, parameters, query)
                 .map(|slot| Some((slot, None))),
             DeclarationKind::Variable { constant, data_type, collation, not_null, default } => {
-                self.looks_up |= matches!(data_type, DeclaredType::TypeOf(_));
+                self.depends_on_catalog |= matches!(data_type, DeclaredType::TypeOf(_));
                 let mut ty = self.declared_type(data_type, &name)?;
                 if let Some(collation) = collation {
                     let env = self.scope.env();
@@ -92,7 +92,7 @@ impl Compiler<'_> {
                 }
                 // Compile the default first, so that it only sees the variables declared before this one.
                 let default = default.as_ref().map(|default| self.value(default)).transpose()?;
-                let slot = self.add(name, ty, true);
+                let slot = self.add_variable(name, ty, true);
                 self.variables[slot].constant = *constant;
                 self.variables[slot].not_null = not_null.is_some();
                 Ok(Some((slot, default)))
@@ -114,12 +114,12 @@ impl Compiler<'_> {
         for (parameter, data_type) in parameters {
             self.check_shadowing(parameter)?;
             let ty = self.declared_type(data_type, parameter.as_str())?;
-            slots.push(self.add(parameter.name.clone(), ty, true));
+            slots.push(self.add_variable(parameter.name.clone(), ty, true));
         }
-        let query = self.expression(query, Form::Statement);
+        let query = self.expression(query, FragmentKind::Statement);
         self.scopes.pop();
         self.cursors.push(DeclaredCursor { scroll, parameters: slots, query: query? });
-        let slot = self.add_value(name.as_str(), types::REFCURSOR)?;
+        let slot = self.add_predefined_variable(name.as_str(), types::REFCURSOR)?;
         self.variables[slot].cursor = Some(self.cursors.len() - 1);
         Ok(slot)
     }
@@ -137,12 +137,12 @@ impl Compiler<'_> {
                 }
                 let env = scope.env();
                 let (type_oid, typmod) = resolve_type_name(name, self.context(&env))?;
-                if catalog.type_info_must(type_oid)?.typtype == 'p' {
+                if catalog.require_type_info(type_oid)?.typtype == 'p' {
                     let shown = catalog.format_type(type_oid, None, &scope.path)?;
                     let message = format!("variable \"{variable}\" has pseudo-type {shown}");
                     return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
                 }
-                type_of_value(&catalog, type_oid, typmod)
+                variable_type_for(&catalog, type_oid, typmod)
             }
             DeclaredType::RowType(name) => {
                 let relation = scope.relation_named(name).map_err(without_position)?;
@@ -150,10 +150,10 @@ impl Compiler<'_> {
                     let message = format!("relation \"{}\" does not have a composite type", relation.name);
                     return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
                 }
-                type_of_value(&catalog, relation.class.reltype, -1)
+                variable_type_for(&catalog, relation.class.reltype, -1)
             }
             DeclaredType::TypeOf(name) => {
-                self.type_like(name).map_err(|error| self.missing_type(name, error))
+                self.resolve_percent_type(name).map_err(|error| self.missing_type_error(name, error))
             }
             DeclaredType::ArrayOf(element) => self.array_of(self.declared_type(element, variable)?, variable),
         }
@@ -168,7 +168,7 @@ impl Compiler<'_> {
         let catalog = self.scope.catalog();
         match catalog.array_type(ty.type_oid)? {
             Some(type_oid) => Ok(VariableType::Value(redoubt_analyze::query::ColumnType { type_oid, ..ty })),
-            None if catalog.type_info_must(ty.type_oid)?.elem != 0 => Ok(element),
+            None if catalog.require_type_info(ty.type_oid)?.elem != 0 => Ok(element),
             None => {
                 let shown = catalog.format_type(ty.type_oid, None, &self.scope.path)?;
                 Err(PgError::new(
@@ -180,7 +180,7 @@ impl Compiler<'_> {
     }
 
     /// Resolves `variable%TYPE` or `table.column%TYPE`.
-    fn type_like(&self, name: &ObjectName) -> PgResult<VariableType> {
+    fn resolve_percent_type(&self, name: &ObjectName) -> PgResult<VariableType> {
         let reference = VariableRef { parts: name.parts.clone() };
         if let Some((slot, taken)) = self.find_variable(&reference) {
             let ty = &self.variables[slot].ty;
@@ -213,7 +213,7 @@ impl Compiler<'_> {
 
     /// Adjusts the error for a `%TYPE` that refers to a missing object. PostgreSQL 15 treats the reference as a type
     /// name, and reports a syntax error.
-    fn missing_type(&self, name: &ObjectName, error: PgError) -> PgError {
+    fn missing_type_error(&self, name: &ObjectName, error: PgError) -> PgError {
         let missing =
             [code::UNDEFINED_OBJECT, code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE, code::UNDEFINED_SCHEMA];
         if Behavior::MissingTypeSourceMessages.is_on() || !missing.contains(&error.code()) {
@@ -228,8 +228,8 @@ impl Compiler<'_> {
     }
 
     fn type_of_column(&self, column: &Attribute) -> PgResult<VariableType> {
-        Ok(match type_of_value(&self.scope.catalog(), column.type_oid, column.typmod)? {
-            VariableType::Value(ty) => VariableType::Value(ty.under(column.collation)),
+        Ok(match variable_type_for(&self.scope.catalog(), column.type_oid, column.typmod)? {
+            VariableType::Value(ty) => VariableType::Value(ty.with_collation(column.collation)),
             row => row,
         })
     }
@@ -237,8 +237,8 @@ impl Compiler<'_> {
     fn handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {
         let id = self.new_id();
         self.scopes.push(Scope { id, label: None, is_loop: false, names: Vec::new() });
-        let sqlstate = self.add_value("sqlstate", types::TEXT)?;
-        let sqlerrm = self.add_value("sqlerrm", types::TEXT)?;
+        let sqlstate = self.add_predefined_variable("sqlstate", types::TEXT)?;
+        let sqlerrm = self.add_predefined_variable("sqlerrm", types::TEXT)?;
         for slot in [sqlstate, sqlerrm] {
             self.variables[slot].constant = true;
         }
@@ -246,7 +246,7 @@ impl Compiler<'_> {
         for handler in handlers {
             let mut caught = Vec::new();
             for condition in &handler.conditions {
-                caught.extend(conditions_named(condition)?);
+                caught.extend(resolve_condition(condition)?);
             }
             list.push((caught, self.statements(&handler.body)?));
         }
@@ -256,16 +256,16 @@ impl Compiler<'_> {
 }
 
 /// Returns the error codes that a condition matches. A condition name may have several.
-pub(super) fn conditions_named(condition: &ast::Condition) -> PgResult<Vec<Caught>> {
+pub(super) fn resolve_condition(condition: &ast::Condition) -> PgResult<Vec<HandlerCondition>> {
     let name = match condition {
-        ast::Condition::Code(state) => return Ok(vec![Caught::Code(SqlState::new(state))]),
+        ast::Condition::Code(state) => return Ok(vec![HandlerCondition::Code(SqlState::new(state))]),
         ast::Condition::Name(name) => name,
     };
     if name.as_str() == "others" {
-        return Ok(vec![Caught::Others]);
+        return Ok(vec![HandlerCondition::Others]);
     }
-    let found: Vec<Caught> =
-        crate::plpgsql::conditions::codes_named(name.as_str()).map(Caught::Code).collect();
+    let found: Vec<HandlerCondition> =
+        crate::plpgsql::conditions::codes_for_name(name.as_str()).map(HandlerCondition::Code).collect();
     if found.is_empty() {
         let message = format!("unrecognized exception condition \"{}\"", name.as_str());
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));

@@ -86,16 +86,16 @@ impl Compiler<'_> {
         if self.is_row(&target) {
             let message = format!("\"{}\" is not a scalar variable", reference.dotted());
             let refusal = PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos()));
-            self.rely_on(Leniency::DiagnosticsIntoRow, refusal)?;
+            self.require_leniency(Leniency::DiagnosticsIntoRow, refusal)?;
         }
         Ok(target)
     }
 
     /// Returns `error` if `redoubt.strict` disables `leniency`. Otherwise records that the function depends on it, so
     /// that the compiled function is not reused in strict mode.
-    pub(super) fn rely_on(&self, leniency: Leniency, refusal: PgError) -> PgResult<()> {
+    pub(super) fn require_leniency(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
         self.leniency.set(Some(leniency));
-        if self.scope.tx.refuses(leniency) { Err(refusal) } else { Ok(()) }
+        if self.scope.tx.rejects(leniency) { Err(error) } else { Ok(()) }
     }
 
     pub(super) fn is_row(&self, target: &Target) -> bool {

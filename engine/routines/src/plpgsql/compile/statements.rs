@@ -1,15 +1,15 @@
 //! Compiles PL/pgSQL statements.
 
 use super::Compiler;
-use super::declarations::conditions_named;
+use super::declarations::resolve_condition;
 use super::scope::Scope;
-use crate::plpgsql::expression::Form;
+use crate::plpgsql::expression::FragmentKind;
 use crate::plpgsql::program::*;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
-use redoubt_sql::plpgsql::tree::{self as ast, Fragment, Over, StatementKind as K, VariableRef};
+use redoubt_sql::plpgsql::tree::{self as ast, Fragment, LoopSource, StatementKind as K, VariableRef};
 use redoubt_sql::tree::Ident;
 use std::sync::Arc;
 
@@ -21,14 +21,14 @@ impl Compiler<'_> {
     fn statement(&mut self, statement: &ast::Statement) -> PgResult<Statement> {
         self.line.set(statement.line);
         let kind = match &statement.kind {
-            K::Block(block) => Kind::Block(self.block(block)?),
-            K::Assign { target, whole, value } => {
+            K::Block(block) => StatementOp::Block(self.block(block)?),
+            K::Assign { target, statement: whole, value_offset } => {
                 let mut path = Vec::with_capacity(target.path.len());
                 let mut parts = target.variable.parts.clone();
                 let mut steps = target.path.iter().peekable();
                 // The leading fields of the path may be a block label and a variable name, so resolve them as part of
                 // the name.
-                while let Some(ast::Step::Field(field)) = steps.peek() {
+                while let Some(ast::TargetStep::Field(field)) = steps.peek() {
                     parts.push(field.clone());
                     steps.next();
                 }
@@ -36,52 +36,54 @@ impl Compiler<'_> {
                     path.push(self.step(step)?);
                 }
                 let target = self.target_with(&VariableRef { parts }, path)?;
-                let value = self.expression(whole, Form::Assignment(*value))?;
-                Kind::Assign { plain_type: target.plain_type(&self.variables), target, value }
+                let value = self.expression(whole, FragmentKind::Assignment(*value_offset))?;
+                StatementOp::Assign { plain_type: target.plain_type(&self.variables), target, value }
             }
             K::If { branches, otherwise } => {
-                Kind::If { branches: self.branches(branches)?, otherwise: self.statements(otherwise)? }
+                StatementOp::If { branches: self.branches(branches)?, otherwise: self.statements(otherwise)? }
             }
             K::Case { subject, branches, otherwise } => {
                 self.case(subject.as_ref(), branches, otherwise.as_deref())?
             }
-            K::Loop { label, body } => Kind::Loop(self.looped(label.as_ref(), body, Vec::new())?),
+            K::Loop { label, body } => StatementOp::Loop(self.loop_body(label.as_ref(), body, Vec::new())?),
             K::While { label, condition, body } => {
-                Kind::While(self.value(condition)?, self.looped(label.as_ref(), body, Vec::new())?)
+                StatementOp::While(self.value(condition)?, self.loop_body(label.as_ref(), body, Vec::new())?)
             }
-            K::For { label, targets, over, body } => self.for_loop(label.as_ref(), targets, over, body)?,
-            K::Foreach { label, targets, slice, array, body } => Kind::Foreach {
+            K::For { label, targets, source, body } => {
+                self.for_loop(label.as_ref(), targets, source, body)?
+            }
+            K::Foreach { label, targets, slice, array, body } => StatementOp::Foreach {
                 target: self.targets(targets)?,
                 slice: *slice,
                 array: self.value(array)?,
-                body: self.looped(label.as_ref(), body, Vec::new())?,
+                body: self.loop_body(label.as_ref(), body, Vec::new())?,
             },
-            K::Exit { is_continue, label, condition } => Kind::Exit {
+            K::Exit { is_continue, label, condition } => StatementOp::Exit {
                 to: self.exit_target(label.as_ref(), *is_continue, statement.pos)?,
                 is_continue: *is_continue,
                 condition: condition.as_ref().map(|condition| self.value(condition)).transpose()?,
             },
-            K::Return(value) => self.returned(value.as_ref(), statement)?,
-            K::ReturnNext(value) => self.returned_next(value.as_ref(), statement)?,
+            K::Return(value) => self.return_statement(value.as_ref(), statement)?,
+            K::ReturnNext(value) => self.return_next_statement(value.as_ref(), statement)?,
             K::ReturnQuery(query) => {
                 self.check_returns_set("RETURN QUERY", statement.pos)?;
-                Kind::ReturnRows(Rows::Query(self.expression(query, Form::Statement)?))
+                StatementOp::ReturnRows(QuerySource::Query(self.expression(query, FragmentKind::Statement)?))
             }
             K::ReturnQueryExecute { query, using } => {
                 self.check_returns_set("RETURN QUERY", statement.pos)?;
-                Kind::ReturnRows(Rows::Execute(self.value(query)?, self.values(using)?))
+                StatementOp::ReturnRows(QuerySource::Execute(self.value(query)?, self.values(using)?))
             }
-            K::Raise(raise) => Kind::Raise(self.raise(raise)?),
+            K::Raise(raise) => StatementOp::Raise(self.raise(raise)?),
             K::Assert { condition, message } => {
                 let message = message.as_ref().map(|message| self.value(message)).transpose()?;
-                Kind::Assert(self.value(condition)?, message)
+                StatementOp::Assert(self.value(condition)?, message)
             }
-            K::Perform(value) => Kind::Perform(self.expression(value, Form::Perform)?),
-            K::Sql { query, into } => Kind::Sql {
-                query: self.expression(query, Form::Statement)?,
+            K::Perform(value) => StatementOp::Perform(self.expression(value, FragmentKind::Perform)?),
+            K::Sql { query, into } => StatementOp::Sql {
+                query: self.expression(query, FragmentKind::Statement)?,
                 into: into.as_ref().map(|into| self.destination(into)).transpose()?,
             },
-            K::Execute { query, into, using } => Kind::Execute {
+            K::Execute { query, into, using } => StatementOp::Execute {
                 query: self.value(query)?,
                 using: self.values(using)?,
                 into: into.as_ref().map(|into| self.destination(into)).transpose()?,
@@ -89,31 +91,31 @@ impl Compiler<'_> {
             K::GetDiagnostics { stacked, items } => {
                 let items: PgResult<_> =
                     items.iter().map(|(target, item)| Ok((self.scalar_target(target)?, *item))).collect();
-                Kind::GetDiagnostics { stacked: *stacked, items: items? }
+                StatementOp::GetDiagnostics { stacked: *stacked, items: items? }
             }
-            K::Open { cursor, what } => self.open(cursor, what)?,
-            K::Fetch { cursor, direction, is_move, into } => Kind::Fetch {
+            K::Open { cursor, source: what } => self.open(cursor, what)?,
+            K::Fetch { cursor, direction, is_move, into } => StatementOp::Fetch {
                 cursor: self.cursor(cursor)?,
                 direction: self.direction(direction)?,
                 is_move: *is_move,
                 into: self.targets(into)?,
             },
-            K::Close(cursor) => Kind::Close(self.cursor(cursor)?),
-            K::Commit { chain } => Kind::EndTransaction { commit: true, chain: *chain },
-            K::Rollback { chain } => Kind::EndTransaction { commit: false, chain: *chain },
-            K::Null => Kind::Null,
+            K::Close(cursor) => StatementOp::Close(self.cursor(cursor)?),
+            K::Commit { chain } => StatementOp::EndTransaction { commit: true, chain: *chain },
+            K::Rollback { chain } => StatementOp::EndTransaction { commit: false, chain: *chain },
+            K::Null => StatementOp::Null,
         };
         Ok(Statement { line: statement.line, name: kind.name(), kind })
     }
 
-    fn step(&self, step: &ast::Step) -> PgResult<Step> {
+    fn step(&self, step: &ast::TargetStep) -> PgResult<Step> {
         let bound = |bound: &Option<Fragment>| {
             let bound = bound.as_ref().map(|bound| self.value(bound)).transpose();
             bound.map(|bound| bound.map(Box::new))
         };
         Ok(match step {
-            ast::Step::Field(name) => Step::Field(name.name.clone()),
-            ast::Step::Subscript { slice, lower, upper } => {
+            ast::TargetStep::Field(name) => Step::Field(name.name.clone()),
+            ast::TargetStep::Subscript { slice, lower, upper } => {
                 Step::Subscript { slice: *slice, lower: bound(lower)?, upper: bound(upper)? }
             }
         })
@@ -136,15 +138,15 @@ impl Compiler<'_> {
         subject: Option<&Fragment>,
         branches: &[ast::Branch],
         otherwise: Option<&[ast::Statement]>,
-    ) -> PgResult<Kind> {
+    ) -> PgResult<StatementOp> {
         let Some(subject) = subject else {
             let otherwise = otherwise.map(|statements| self.statements(statements)).transpose()?;
-            return Ok(Kind::Case { subject: None, branches: self.branches(branches)?, otherwise });
+            return Ok(StatementOp::Case { subject: None, branches: self.branches(branches)?, otherwise });
         };
         let value = self.value(subject)?;
         let name: Arc<str> = format!("__Case__Variable_{}__", self.variables.len() + 1).into();
         // The variable has the type of the tested value, which is only known at run time.
-        let slot = self.add(name.clone(), VariableType::Tested, true);
+        let slot = self.add_variable(name.clone(), VariableType::CaseValue, true);
         let mut compared = Vec::with_capacity(branches.len());
         for branch in branches {
             let text = format!("\"{name}\" IN ({})", branch.condition.text);
@@ -154,11 +156,11 @@ impl Compiler<'_> {
             compared.push((condition, self.statements(&branch.body)?));
         }
         let otherwise = otherwise.map(|statements| self.statements(statements)).transpose()?;
-        Ok(Kind::Case { subject: Some((slot, value)), branches: compared, otherwise })
+        Ok(StatementOp::Case { subject: Some((slot, value)), branches: compared, otherwise })
     }
 
     /// Compiles a loop's body, in a scope that contains the loop's own variables.
-    fn looped(
+    fn loop_body(
         &mut self,
         label: Option<&Ident>,
         body: &[ast::Statement],
@@ -169,26 +171,26 @@ impl Compiler<'_> {
         self.scopes.push(Scope { id, label, is_loop: true, names });
         let statements = self.statements(body);
         self.scopes.pop();
-        Ok(Loop { id, body: statements?, commits: ends_transactions(body) })
+        Ok(Loop { id, body: statements?, may_end_transaction: may_end_transaction(body) })
     }
 
     fn for_loop(
         &mut self,
         label: Option<&Ident>,
         targets: &[VariableRef],
-        over: &Over,
+        over: &LoopSource,
         body: &[ast::Statement],
-    ) -> PgResult<Kind> {
+    ) -> PgResult<StatementOp> {
         match over {
-            Over::Integers { reverse, from, to, by } => {
+            LoopSource::Integers { reverse, from, to, by } => {
                 let (from, to) = (self.value(from)?, self.value(to)?);
                 let by = by.as_ref().map(|by| self.value(by)).transpose()?.map(Box::new);
                 let name = targets[0].parts[0].name.clone();
                 let (target, names) = self.loop_variable(name, VariableType::Value(INT4));
-                let body = self.looped(label, body, names)?;
-                Ok(Kind::ForIntegers { target, reverse: *reverse, from, to, by, body })
+                let body = self.loop_body(label, body, names)?;
+                Ok(StatementOp::ForIntegers { target, reverse: *reverse, from, to, by, body })
             }
-            Over::Cursor { cursor, arguments } => {
+            LoopSource::Cursor { cursor, arguments } => {
                 let slot = self.cursor(cursor)?;
                 let fail =
                     |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(cursor.pos())));
@@ -198,16 +200,20 @@ impl Compiler<'_> {
                 if self.variables[slot].cursor.is_none() {
                     return fail("cursor FOR loop must use a bound cursor variable");
                 }
-                let arguments = self.arguments(slot, arguments.as_deref(), cursor)?;
+                let arguments = self.cursor_arguments(slot, arguments.as_deref(), cursor)?;
                 let name = targets[0].parts[0].name.clone();
                 let (target, names) = self.loop_variable(name, VariableType::Record);
-                let body = self.looped(label, body, names)?;
-                Ok(Kind::ForCursor { target, cursor: slot, arguments, body })
+                let body = self.loop_body(label, body, names)?;
+                Ok(StatementOp::ForCursor { target, cursor: slot, arguments, body })
             }
-            Over::Query(_) | Over::Execute { .. } => {
+            LoopSource::Query(_) | LoopSource::Execute { .. } => {
                 let rows = match over {
-                    Over::Execute { query, using } => Rows::Execute(self.value(query)?, self.values(using)?),
-                    Over::Query(query) => Rows::Query(self.expression(query, Form::Statement)?),
+                    LoopSource::Execute { query, using } => {
+                        QuerySource::Execute(self.value(query)?, self.values(using)?)
+                    }
+                    LoopSource::Query(query) => {
+                        QuerySource::Query(self.expression(query, FragmentKind::Statement)?)
+                    }
                     _ => unreachable!("the others were met before"),
                 };
                 if let [only] = targets
@@ -217,14 +223,14 @@ impl Compiler<'_> {
                     return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(only.pos())));
                 }
                 let targets = self.targets(targets)?;
-                Ok(Kind::ForRows { targets, rows, body: self.looped(label, body, Vec::new())? })
+                Ok(StatementOp::ForRows { targets, rows, body: self.loop_body(label, body, Vec::new())? })
             }
         }
     }
 
     /// Declares a variable that is only visible in a loop's body.
     fn loop_variable(&mut self, name: Arc<str>, ty: VariableType) -> (Slot, Vec<(Arc<str>, Slot)>) {
-        let slot = self.add(name.clone(), ty, false);
+        let slot = self.add_variable(name.clone(), ty, false);
         (slot, vec![(name, slot)])
     }
 
@@ -242,7 +248,7 @@ impl Compiler<'_> {
     }
 
     /// Compiles the arguments of a cursor, in the declared order of its parameters.
-    fn arguments(
+    fn cursor_arguments(
         &self,
         slot: Slot,
         arguments: Option<&[ast::Argument]>,
@@ -263,7 +269,7 @@ impl Compiler<'_> {
         let mut list = String::new();
         for (value, parameter) in values.iter_mut().zip(declared) {
             list += if list.is_empty() { "" } else { ", " };
-            value.origin.form = Form::Argument(list.len());
+            value.origin.form = FragmentKind::Argument(list.len());
             list += &value.origin.text;
             if arguments.iter().any(|argument| argument.name.is_some()) {
                 list += &format!(" AS {}", quote_identifier(&self.variables[*parameter].name));
@@ -316,26 +322,26 @@ impl Compiler<'_> {
         Ok(values.into_iter().flatten().collect())
     }
 
-    fn open(&self, reference: &VariableRef, what: &ast::Opened) -> PgResult<Kind> {
+    fn open(&self, reference: &VariableRef, what: &ast::OpenSource) -> PgResult<StatementOp> {
         let cursor = self.cursor(reference)?;
         let bound = self.variables[cursor].cursor.is_some();
         let fail = |message: String| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         match what {
-            ast::Opened::Declared { arguments } if bound => Ok(Kind::OpenDeclared {
+            ast::OpenSource::Declared { arguments } if bound => Ok(StatementOp::OpenDeclared {
                 cursor,
-                arguments: self.arguments(cursor, arguments.as_deref(), reference)?,
+                arguments: self.cursor_arguments(cursor, arguments.as_deref(), reference)?,
             }),
-            ast::Opened::Declared { .. } => fail("syntax error, expected \"FOR\"".into()),
+            ast::OpenSource::Declared { .. } => fail("syntax error, expected \"FOR\"".into()),
             _ if bound => {
                 fail(format!("cursor \"{}\" is bound to a query already", self.variables[cursor].name))
             }
-            ast::Opened::Query { scroll, query } => {
-                let rows = Rows::Query(self.expression(query, Form::Statement)?);
-                Ok(Kind::OpenRows { cursor, scroll: *scroll, rows })
+            ast::OpenSource::Query { scroll, query } => {
+                let rows = QuerySource::Query(self.expression(query, FragmentKind::Statement)?);
+                Ok(StatementOp::OpenRows { cursor, scroll: *scroll, rows })
             }
-            ast::Opened::Execute { scroll, query, using } => {
-                let rows = Rows::Execute(self.value(query)?, self.values(using)?);
-                Ok(Kind::OpenRows { cursor, scroll: *scroll, rows })
+            ast::OpenSource::Execute { scroll, query, using } => {
+                let rows = QuerySource::Execute(self.value(query)?, self.values(using)?);
+                Ok(StatementOp::OpenRows { cursor, scroll: *scroll, rows })
             }
         }
     }
@@ -356,7 +362,7 @@ impl Compiler<'_> {
     }
 
     fn returns_set(&self) -> bool {
-        self.source.row.is_some_and(|row| row.proretset)
+        self.source.proc_row.is_some_and(|row| row.proretset)
     }
 
     fn check_returns_set(&self, statement: &str, pos: usize) -> PgResult<()> {
@@ -367,8 +373,12 @@ impl Compiler<'_> {
         Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(pos)))
     }
 
-    fn returned(&self, value: Option<&Fragment>, statement: &ast::Statement) -> PgResult<Kind> {
-        let is_procedure = self.source.row.is_some_and(|row| row.prokind == 'p');
+    fn return_statement(
+        &self,
+        value: Option<&Fragment>,
+        statement: &ast::Statement,
+    ) -> PgResult<StatementOp> {
+        let is_procedure = self.source.proc_row.is_some_and(|row| row.prokind == 'p');
         let refused = if self.returns_set() {
             Some("RETURN cannot have a parameter in function returning set")
         } else if is_procedure && self.outputs.is_empty() {
@@ -385,8 +395,8 @@ impl Compiler<'_> {
                 let error = PgError::new(code::DATATYPE_MISMATCH, message).at(Some(value.pos));
                 Err(if self.returns_set() { error.hint("Use RETURN NEXT or RETURN QUERY.") } else { error })
             }
-            (Some(value), None) => Ok(Kind::Return(Some(self.value(value)?))),
-            (None, Some(_)) => Ok(Kind::Return(None)),
+            (Some(value), None) => Ok(StatementOp::Return(Some(self.value(value)?))),
+            (None, Some(_)) => Ok(StatementOp::Return(None)),
             (None, None) => {
                 let end = statement.pos + "return".len();
                 let at = self.source.text[end..].find(';').map_or(end, |offset| end + offset);
@@ -397,22 +407,26 @@ impl Compiler<'_> {
     }
 
     fn returns_void(&self) -> bool {
-        self.source.row.is_none() || matches!(self.source.result, types::VOID | types::EVENT_TRIGGER)
+        self.source.proc_row.is_none() || matches!(self.source.result, types::VOID | types::EVENT_TRIGGER)
     }
 
-    fn returned_next(&self, value: Option<&Fragment>, statement: &ast::Statement) -> PgResult<Kind> {
+    fn return_next_statement(
+        &self,
+        value: Option<&Fragment>,
+        statement: &ast::Statement,
+    ) -> PgResult<StatementOp> {
         self.check_returns_set("RETURN NEXT", statement.pos)?;
         match value {
             Some(value) if !self.outputs.is_empty() => {
                 let message = "RETURN NEXT cannot have a parameter in function with OUT parameters";
                 Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(value.pos)))
             }
-            Some(value) => Ok(Kind::ReturnNext(Some(self.value(value)?))),
+            Some(value) => Ok(StatementOp::ReturnNext(Some(self.value(value)?))),
             None if self.outputs.is_empty() => {
                 let message = "RETURN NEXT must have a parameter";
                 Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(statement.pos)))
             }
-            None => Ok(Kind::ReturnNext(None)),
+            None => Ok(StatementOp::ReturnNext(None)),
         }
     }
 
@@ -424,8 +438,8 @@ impl Compiler<'_> {
                     ast::Condition::Name(name) => name.as_str().to_string(),
                     ast::Condition::Code(state) => state.clone(),
                 };
-                match conditions_named(condition)?[..] {
-                    [Caught::Code(state), ..] => Some((state, shown)),
+                match resolve_condition(condition)?[..] {
+                    [HandlerCondition::Code(state), ..] => Some((state, shown)),
                     _ => {
                         let message = format!("unrecognized exception condition \"{shown}\"");
                         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
@@ -436,8 +450,8 @@ impl Compiler<'_> {
         let options: PgResult<Vec<_>> =
             raise.options.iter().map(|(option, value)| Ok((*option, self.value(value)?))).collect();
         Ok(Raise {
-            level: raise.level.unwrap_or(ast::Level::Exception),
-            again: raise.is_again() && raise.level.is_none(),
+            level: raise.level.unwrap_or(ast::RaiseLevel::Exception),
+            is_reraise: raise.is_reraise() && raise.level.is_none(),
             condition,
             message: raise.message.clone(),
             arguments: self.values(&raise.arguments)?,
@@ -449,9 +463,9 @@ impl Compiler<'_> {
 const INT4: ColumnType = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
 
 /// Whether any of the statements may end the transaction, either directly or through a CALL or DO.
-fn ends_transactions(statements: &[ast::Statement]) -> bool {
+fn may_end_transaction(statements: &[ast::Statement]) -> bool {
     let in_branches =
-        |branches: &[ast::Branch]| branches.iter().any(|branch| ends_transactions(&branch.body));
+        |branches: &[ast::Branch]| branches.iter().any(|branch| may_end_transaction(&branch.body));
     statements.iter().any(|statement| match &statement.kind {
         K::Commit { .. } | K::Rollback { .. } => true,
         K::Sql { query, .. } => {
@@ -460,15 +474,15 @@ fn ends_transactions(statements: &[ast::Statement]) -> bool {
             word.eq_ignore_ascii_case("call") || word.eq_ignore_ascii_case("do")
         }
         K::Block(block) => {
-            ends_transactions(&block.body)
-                || block.handlers.iter().flatten().any(|handler| ends_transactions(&handler.body))
+            may_end_transaction(&block.body)
+                || block.handlers.iter().flatten().any(|handler| may_end_transaction(&handler.body))
         }
-        K::If { branches, otherwise } => in_branches(branches) || ends_transactions(otherwise),
+        K::If { branches, otherwise } => in_branches(branches) || may_end_transaction(otherwise),
         K::Case { branches, otherwise, .. } => {
-            in_branches(branches) || otherwise.as_deref().is_some_and(ends_transactions)
+            in_branches(branches) || otherwise.as_deref().is_some_and(may_end_transaction)
         }
         K::Loop { body, .. } | K::While { body, .. } | K::For { body, .. } | K::Foreach { body, .. } => {
-            ends_transactions(body)
+            may_end_transaction(body)
         }
         _ => false,
     })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// The syntactic role of an SQL fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum FragmentKind {
     /// An expression.
     Value,
     /// An assignment, with the byte offset at which its right-hand side starts.
@@ -21,37 +21,37 @@ pub(crate) enum Form {
 
 /// The SQL fragment that an error comes from.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct SqlOrigin {
     /// The fragment's text, as it was written.
     pub text: Arc<str>,
-    pub form: Form,
+    pub form: FragmentKind,
 }
 
-impl Origin {
+impl SqlOrigin {
     /// Returns the context line that describes the fragment in an error.
-    pub fn described(&self) -> String {
+    pub fn context_line(&self) -> String {
         let what = match self.form {
-            Form::Value | Form::Argument(_) => {
+            FragmentKind::Value | FragmentKind::Argument(_) => {
                 Behavior::PlpgsqlExpressionContext.choose("PL/pgSQL expression", "SQL expression")
             }
-            Form::Assignment(_) => "PL/pgSQL assignment",
-            Form::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
-            Form::Statement => "SQL statement",
+            FragmentKind::Assignment(_) => "PL/pgSQL assignment",
+            FragmentKind::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
+            FragmentKind::Statement => "SQL statement",
         };
         format!("{what} \"{}\"", self.text)
     }
 
     /// Adds this fragment to an error. If the error has a position, the fragment becomes its internal query, because
     /// the client did not send this text. Otherwise it is added as context.
-    pub fn blame(&self, error: PgError) -> PgError {
+    pub fn annotate_error(&self, error: PgError) -> PgError {
         if error.fields().position.is_none() {
-            return error.context(self.described());
+            return error.context(self.context_line());
         }
         match self.form {
-            Form::Perform => {
-                error.moved_by("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
+            FragmentKind::Perform => {
+                error.offset_position("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
             }
-            Form::Argument(at) => error.moved_by(at).in_internal_query(&*self.text),
+            FragmentKind::Argument(at) => error.offset_position(at).in_internal_query(&*self.text),
             _ => error.in_internal_query(&*self.text),
         }
     }

@@ -1,7 +1,7 @@
 //! Simple expressions, which only read variables and are evaluated without the executor.
 
-use super::{Expression, Input, Kept, Ready, Value};
-use crate::plpgsql::linked::is_self_contained;
+use super::{Expression, Input, PlanKind, PreparedPlan, Value};
+use crate::plpgsql::activation::is_self_contained;
 use crate::plpgsql::machine::Machine;
 use crate::plpgsql::program::Slot;
 use parking_lot::Mutex;
@@ -11,17 +11,17 @@ use redoubt_catalog::Dependencies;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_plan::{RowProgram, plan_row};
-use redoubt_statement::plan_cache::Circumstances;
+use redoubt_statement::plan_cache::PlanConditions;
 use redoubt_statement::privileges::{check_execute, guarded_functions};
 use redoubt_statement::row_types::RowTypes;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
 /// An analyzed expression that only reads variables.
-pub(super) struct Simple {
+pub(super) struct SimpleExpression {
     /// The conditions under which the analysis remains valid. `None` if other sessions were changing the catalogs, in
     /// which case it is used only once.
-    made_under: Option<Circumstances>,
+    validity: Option<PlanConditions>,
     row_types: RowTypes,
     expr: Expr,
     /// The input variables, described as the columns of the row that the expression is evaluated on.
@@ -30,96 +30,103 @@ pub(super) struct Simple {
     /// Whether the result depends on nothing but the expression's variables.
     is_immutable: bool,
     /// The called functions that need an EXECUTE privilege check, because not every role may call them.
-    guarded: Vec<Oid>,
+    guarded_functions: Vec<Oid>,
     /// Whether the expression needs no snapshot, privilege check or lock, and can be cached.
     is_self_contained: bool,
     program: Mutex<Option<(Arc<RowProgram>, Dependencies)>>,
     /// If the expression is `array_append(variable, element)`, the variable's slot and the element as a separate
     /// expression.
-    appends: Option<(Slot, Box<Simple>)>,
+    array_append: Option<(Slot, Box<SimpleExpression>)>,
 }
 
 impl Expression {
     /// Evaluates the expression if it is simple. Returns `None` if it needs the executor.
     pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
-        self.simple(machine)?.map(|simple| self.compute(&simple, self.number, machine)).transpose()
+        self.as_simple(machine)?.map(|simple| self.compute(&simple, self.program_index, machine)).transpose()
     }
 
     /// If the expression appends an element to the array variable in `slot`, evaluates and returns that element.
-    pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
-        let number = self.number + 1;
-        if machine.is_ready(number)? {
-            let output = machine.run_ready(number).map_err(|error| self.blame_position(error))?;
+    pub fn eval_appended_element(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        let number = self.program_index + 1;
+        if machine.is_verified(number)? {
+            let output = machine.run_verified(number).map_err(|error| self.annotate_program_error(error))?;
             return Ok(Some(machine.take_output(output)));
         }
-        if let Some(Ready { plan: Kept::Simple(simple), .. }) = &*self.ready.lock()
+        if let Some(PreparedPlan { plan: PlanKind::Simple(simple), .. }) = &*self.prepared.lock()
             && simple.element_for(slot).is_none()
         {
             return Ok(None);
         }
-        let Some(simple) = self.simple(machine)? else { return Ok(None) };
+        let Some(simple) = self.as_simple(machine)? else { return Ok(None) };
         simple.element_for(slot).map(|element| self.compute(element, number, machine)).transpose()
     }
 
     /// Returns the expression's simple form, if it has one, analyzing it again if necessary. Afterwards the machine has
     /// either no scope or one that is recent enough to evaluate the expression in.
-    fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
-        let mut known = match &*self.ready.lock() {
-            Some(Ready { plan: Kept::Query(..) | Kept::Evicted(_), shapes })
-                if self.fits(machine, shapes) =>
+    fn as_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
+        let mut known = match &*self.prepared.lock() {
+            Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), shapes })
+                if self.matches_shapes(machine, shapes) =>
             {
                 return Ok(None);
             }
-            Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
+            Some(PreparedPlan { plan: PlanKind::Simple(simple), shapes })
+                if self.matches_shapes(machine, shapes) =>
+            {
                 Some(simple.clone())
             }
             _ => None,
         };
         if let Some(simple) = &known {
             let scope = match (simple.is_self_contained, simple.is_immutable) {
-                (true, _) => machine.fresh_access()?,
-                (false, true) => machine.kept_access()?,
-                (false, false) => machine.new_access()?,
+                (true, _) => machine.fresh_scope()?,
+                (false, true) => machine.cached_scope()?,
+                (false, false) => machine.new_scope()?,
             };
-            if !simple.made_under.as_ref().is_some_and(|made_under| made_under.hold(&scope)) {
+            if !simple.validity.as_ref().is_some_and(|made_under| made_under.are_unchanged(&scope)) {
                 known = None;
             }
         }
         if known.is_none() {
-            let scope = machine.new_access()?;
-            known = self.analyze_simple(machine, &scope).map_err(|error| self.blame(error))?;
+            let scope = machine.new_scope()?;
+            known = self.analyze_simple(machine, &scope).map_err(|error| self.annotate_error(error))?;
         }
         let Some(simple) = known else { return Ok(None) };
-        if !simple.row_types.is_empty() && machine.kept_access()?.await_row_types(&simple.row_types)? {
-            machine.forget_scope();
-            return self.simple(machine);
+        if !simple.row_types.is_empty() && machine.cached_scope()?.await_row_types(&simple.row_types)? {
+            machine.invalidate_scope();
+            return self.as_simple(machine);
         }
-        if simple.made_under.is_none() {
+        if simple.validity.is_none() {
             // Discard the scope, so that the next analysis runs in a newer one and can be cached.
-            machine.forget_scope();
+            machine.invalidate_scope();
         }
         Ok(Some(simple))
     }
 
-    fn compute(&self, simple: &Simple, number: usize, machine: &mut Machine<'_>) -> PgResult<Value> {
-        let scope = machine.kept_access()?;
-        for function in &simple.guarded {
-            check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
+    fn compute(
+        &self,
+        simple: &SimpleExpression,
+        number: usize,
+        machine: &mut Machine<'_>,
+    ) -> PgResult<Value> {
+        let scope = machine.cached_scope()?;
+        for function in &simple.guarded_functions {
+            check_execute(&scope.catalog(), machine.caller.tx.session_info.user_oid(), *function)?;
         }
-        let program = simple.program(&scope).map_err(|error| self.blame(error))?;
+        let program = simple.program(&scope).map_err(|error| self.annotate_error(error))?;
         let variables = self.inputs.iter().map(|input| input.slot);
         machine.link(number, &program, simple.ty, variables.clone());
         if program.columns > self.inputs.len() {
             let values = self.values(machine);
-            machine.own_columns(number).clone_from_slice(&values[self.inputs.len()..]);
+            machine.extra_input_slots(number).clone_from_slice(&values[self.inputs.len()..]);
         } else if simple.is_self_contained && !program.plan.checks_domains {
-            machine.mark(number, &scope, variables);
+            machine.mark_verified(number, &scope, variables);
         }
         let computed = machine.run_linked(number, &scope);
         if !simple.is_immutable && !simple.is_self_contained {
-            machine.forget_scope();
+            machine.invalidate_scope();
         }
-        computed.map_err(|error| self.blame_position(error))
+        computed.map_err(|error| self.annotate_program_error(error))
     }
 
     /// Analyzes the expression, and caches and returns it if it is simple.
@@ -127,7 +134,7 @@ impl Expression {
         &self,
         machine: &Machine<'_>,
         scope: &StatementScope<'_>,
-    ) -> PgResult<Option<Arc<Simple>>> {
+    ) -> PgResult<Option<Arc<SimpleExpression>>> {
         let (env, recording) = (scope.env(), scope.catalog().record());
         let params = self.params(machine);
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
@@ -136,7 +143,7 @@ impl Expression {
             return Ok(None);
         }
         let row_types = scope.row_types_of(&mut query)?;
-        let made_under = Circumstances::recorded(scope, recording);
+        let made_under = PlanConditions::recorded(scope, recording);
         let guarded = guarded_functions(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
         let is_immutable = properties::is_immutable(&expr);
@@ -153,31 +160,31 @@ impl Expression {
         let row = TupleDesc::new(
             self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
         );
-        let simple_of = |expr: &Expr, appends| Simple {
-            made_under: made_under.clone(),
+        let simple_of = |expr: &Expr, array_append| SimpleExpression {
+            validity: made_under.clone(),
             row_types: row_types.clone(),
             expr: expr.clone(),
             row: row.clone(),
             ty: expr.ty(),
             is_immutable,
-            guarded: guarded.clone(),
+            guarded_functions: guarded.clone(),
             is_self_contained,
             program: Mutex::default(),
-            appends,
+            array_append,
         };
-        let appends = appended(&expr).and_then(|(input, element)| {
+        let appends = match_array_append(&expr).and_then(|(input, element)| {
             Some((self.inputs.get(input)?.slot, Box::new(simple_of(element, None))))
         });
         let simple = Arc::new(simple_of(&expr, appends));
-        let plan = Kept::Simple(simple.clone());
-        *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+        let plan = PlanKind::Simple(simple.clone());
+        *self.prepared.lock() = Some(PreparedPlan { shapes: self.shapes(machine), plan });
         Ok(Some(simple))
     }
 }
 
-impl Simple {
-    fn element_for(&self, slot: Slot) -> Option<&Simple> {
-        self.appends.as_ref().filter(|(array, _)| *array == slot).map(|(_, element)| &**element)
+impl SimpleExpression {
+    fn element_for(&self, slot: Slot) -> Option<&SimpleExpression> {
+        self.array_append.as_ref().filter(|(array, _)| *array == slot).map(|(_, element)| &**element)
     }
 
     fn program(&self, scope: &StatementScope<'_>) -> PgResult<Arc<RowProgram>> {
@@ -219,7 +226,7 @@ fn is_simple(query: &Query) -> bool {
 
 /// If `expr` is `array_append(variable, element)` or `variable || element`, returns the variable's index among the
 /// inputs, and the element.
-fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
+fn match_array_append(expr: &Expr) -> Option<(usize, &Expr)> {
     /// The `pg_proc.oid` of `array_append`.
     const ARRAY_APPEND: Oid = 378;
     let Expr::Call(call) = expr else { return None };

@@ -1,28 +1,30 @@
 //! `refint`: referential integrity enforced by triggers. The other tables and their columns are given as SQL text.
 
-use super::Fired;
-use crate::routine::deeper;
+use super::TriggerCall;
+use crate::routine::run_nested_call;
 use redoubt_analyze::equal::same_datum;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, RecordValue};
-use redoubt_statement::in_use::Owner;
-use redoubt_statement::run::Bound;
+use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// `check_primary_key(column, ..., table, column, ...)`: checks that the row's key exists in the referenced table,
 /// unless the key contains a NULL.
-pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
-    let arguments = fired.occasion.trigger.arguments();
-    if arguments.len() < 3 || arguments.len().is_multiple_of(2) || fired.occasion.new.is_null() {
-        return Err(fired.wrong("a new row, its columns, a table and as many of its columns were expected"));
+pub(super) fn check_primary_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let arguments = fired.trigger_data.trigger.arguments();
+    if arguments.len() < 3 || arguments.len().is_multiple_of(2) || fired.trigger_data.new.is_null() {
+        return Err(
+            fired.usage_error("a new row, its columns, a table and as many of its columns were expected")
+        );
     }
     let (own, other) = arguments.split_at(arguments.len() / 2);
-    let (key, table) = (Key::of(fired, &row, own)?, &other[0]);
+    let (key, table) = (Key::from_row(fired, &row, own)?, &other[0]);
     if !key.has_null() && key.run(fired, &format!("select 1 from {table}"), &other[1..])? == 0 {
-        let name = &fired.occasion.trigger.tgname;
+        let name = &fired.trigger_data.trigger.tgname;
         return Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, "tuple references non-existent key")
             .detail(format!("Trigger \"{name}\" found tuple referencing non-existent key in \"{table}\".")));
     }
@@ -32,10 +34,11 @@ pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResu
 /// `check_foreign_key(tables, action, column, ..., table, column, ..., ...)`: handles the referencing rows when a key
 /// is deleted or updated. The action either rejects the change (`restrict`), applies it to those rows too (`cascade`),
 /// or sets their keys to NULL (`setnull`).
-pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
-    let (arguments, name) = (fired.occasion.trigger.arguments(), &fired.occasion.trigger.tgname);
-    let misfit = || fired.wrong("an old row, a number of tables, an action and their keys were expected");
-    let ([tables, action, keys @ ..], Datum::Record(old)) = (&arguments[..], &fired.occasion.old) else {
+pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let (arguments, name) = (fired.trigger_data.trigger.arguments(), &fired.trigger_data.trigger.tgname);
+    let misfit =
+        || fired.usage_error("an old row, a number of tables, an action and their keys were expected");
+    let ([tables, action, keys @ ..], Datum::Record(old)) = (&arguments[..], &fired.trigger_data.old) else {
         return Err(misfit());
     };
     let tables = usize::from(tables.parse::<u16>().map_err(|_| misfit())?);
@@ -44,8 +47,8 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
         return Err(misfit());
     }
     let (own, others) = keys.split_at(width);
-    let (key, new_key) = (Key::of(fired, old, own)?, Key::of(fired, &row, own)?);
-    let stays = !fired.occasion.new.is_null()
+    let (key, new_key) = (Key::from_row(fired, old, own)?, Key::from_row(fired, &row, own)?);
+    let stays = !fired.trigger_data.new.is_null()
         && (0..width).all(|at| same_datum(key.types[at], &key.values[at], &new_key.values[at]));
     let deletes = !key.has_null() && cascade_deletes(fired);
     if stays || key.has_null() {
@@ -60,12 +63,12 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
             "setnull" => {
                 (format!("update {table} set {} = null", columns.join(" = null, ")), Some("set to null"))
             }
-            _ => return Err(fired.wrong(&format!("invalid action {action}"))),
+            _ => return Err(fired.usage_error(&format!("invalid action {action}"))),
         };
         let count = bound.run(fired, &command, columns)?;
         if let Some(outcome) = outcome {
             let message = format!("{name}: {count} tuple(s) of {table} are {outcome}");
-            fired.caller.tx.note(code::SUCCESSFUL_COMPLETION, message);
+            fired.caller.tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
         } else if count > 0 {
             let message = format!("\"{name}\": tuple is referenced in \"{table}\"");
             return Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, message));
@@ -76,8 +79,8 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
 
 /// Whether `cascade` deletes the referencing rows rather than updating them to the new key. In PostgreSQL 15, a trigger
 /// that first fired for a DELETE keeps deleting for the rest of the session, and the regression suite expects that.
-fn cascade_deletes(fired: &Fired<'_, '_>) -> bool {
-    let (trigger, is_delete) = (&fired.occasion.trigger, fired.occasion.new.is_null());
+fn cascade_deletes(fired: &TriggerCall<'_, '_>) -> bool {
+    let (trigger, is_delete) = (&fired.trigger_data.trigger, fired.trigger_data.new.is_null());
     let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
     let began = *began_with_delete.entry((trigger.tgrelid, trigger.tgname.to_string())).or_insert(is_delete);
     is_delete || began && !Behavior::RefintCascadesByEvent.is_on()
@@ -91,8 +94,8 @@ struct Key {
 }
 
 impl Key {
-    fn of(fired: &Fired<'_, '_>, row: &RecordValue, columns: &[String]) -> PgResult<Key> {
-        let (table, mut key) = (fired.occasion.table, Key { types: Vec::new(), values: Vec::new() });
+    fn from_row(fired: &TriggerCall<'_, '_>, row: &RecordValue, columns: &[String]) -> PgResult<Key> {
+        let (table, mut key) = (fired.trigger_data.table, Key { types: Vec::new(), values: Vec::new() });
         for name in columns {
             let Some(at) = table.desc.position(name) else {
                 let message = format!("there is no attribute \"{name}\" in relation \"{}\"", table.name);
@@ -118,13 +121,15 @@ impl Key {
 
     /// Runs `command` on the rows whose `columns` equal this key, and returns their number. A SELECT stops at the first
     /// row.
-    fn run(&self, fired: &Fired<'_, '_>, command: &str, columns: &[String]) -> PgResult<u64> {
+    fn run(&self, fired: &TriggerCall<'_, '_>, command: &str, columns: &[String]) -> PgResult<u64> {
         let tests = columns.iter().zip(1..).map(|(column, number)| format!("{column} = ${number} "));
         let (tx, text) = (fired.caller.tx, format!("{command} where {}", Vec::from_iter(tests).join("and ")));
-        let function = fired.scope.catalog().row_by_oid(fired.occasion.trigger.tgfoid)?;
-        deeper(tx, &function, || self.execute(tx, &text)).map_err(|error| match error.fields().position {
-            Some(_) => error.in_internal_query(&text),
-            None => error.context(format!("SQL statement \"{text}\"")),
+        let function = fired.scope.catalog().row_by_oid(fired.trigger_data.trigger.tgfoid)?;
+        run_nested_call(tx, &function, || self.execute(tx, &text)).map_err(|error| {
+            match error.fields().position {
+                Some(_) => error.in_internal_query(&text),
+                None => error.context(format!("SQL statement \"{text}\"")),
+            }
         })
     }
 
@@ -138,11 +143,14 @@ impl Key {
             let (env, params) = (scope.env(), Params::fixed(self.types.clone()));
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
             let (query, params) = analyze_statement(&dml, context)?;
-            tx.plan_by_rows(scope, query, &params)
+            tx.plan_for_row_executor(scope, query, &params)
         })?;
-        let mut audit =
-            tx.audit_plan(&planned.plan, Some(text), Bound::numbered(&planned.param_types, &self.values))?;
-        let count = look()?.run(&planned.plan, &self.values, Owner::Inner, 1, &mut |_| Ok(()))?;
+        let mut audit = tx.audit_plan(
+            &planned.plan,
+            Some(text),
+            BoundParams::numbered(&planned.param_types, &self.values),
+        )?;
+        let count = look()?.run(&planned.plan, &self.values, StatementOwner::Nested, 1, &mut |_| Ok(()))?;
         audit.finish(count);
         Ok(count)
     }

@@ -1,13 +1,13 @@
 //! Provides the bodies of SQL functions that could be inlined into their callers. `engine/statement/src/inline.rs`
 //! decides whether they are.
 
-use super::{Action, BodyStatement, SQL_LANGUAGE, SqlFunction, check_result, in_body};
-use crate::routine::cache::CallShape;
-use crate::routine::result::Shape;
-use crate::routine::search_path::body_path;
+use super::{Action, BodyStatement, SQL_LANGUAGE, SqlFunction, check_result, with_body_as_internal_query};
+use crate::routine::cache::CallSignature;
+use crate::routine::result::ResultShape;
+use crate::routine::search_path::fixed_search_path;
 use redoubt_analyze::query::{Call, ColumnType, CommandType, Query};
 use redoubt_analyze::{AnalyzeContext, analyze_statement};
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{Attribute, TupleDesc};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_statement::env::StatementEnv;
@@ -31,7 +31,7 @@ pub fn body_to_inline(
     {
         return Ok(None);
     }
-    let shape = CallShape {
+    let shape = CallSignature {
         function: row.oid,
         arguments: call.arg_types.clone(),
         result: call.ty.type_oid,
@@ -45,7 +45,7 @@ pub fn body_to_inline(
         if !matches!(**dml, DmlStatement::Select(_) | DmlStatement::Stored(_)) {
             return Ok(None);
         }
-        let path = body_path(&row);
+        let path = fixed_search_path(&row);
         let context = || AnalyzeContext {
             catalog: env.catalog,
             env,
@@ -56,19 +56,20 @@ pub fn body_to_inline(
         if query.command != CommandType::Select || query.rewritten.is_some() {
             return Ok(None);
         }
-        if call.returns_set && matches!(function.shape, Shape::AnyRow) {
+        if call.returns_set && matches!(function.shape, ResultShape::AnyRow) {
             let defined = columns.iter().map(|ty| Attribute::new("", ty.type_oid).with_typmod(ty.typmod));
             let desc = TupleDesc::new(Vec::from_iter(defined));
             // If the columns do not match, do not inline. The error is raised when the function is called.
             let converted = function.convert_result(&mut query, &function.shape, Some(&desc), context());
-            return Ok(unless_transient(converted)?.ok().map(|_| query));
+            return Ok(propagate_transient(converted)?.ok().map(|_| query));
         }
         if call.returns_set || query.is_expression() {
-            check_result(&mut query, &function.shape, &function.declared, context())?;
+            check_result(&mut query, &function.shape, &function.result_type_name, context())?;
         }
         Ok(Some(query))
     });
     analyzed.map_err(|error| {
-        in_body(error, &row).context(format!("SQL function \"{}\" during inlining", row.proname))
+        with_body_as_internal_query(error, &row)
+            .context(format!("SQL function \"{}\" during inlining", row.proname))
     })
 }

@@ -1,6 +1,6 @@
 //! Generates the XML Schema of a mapped object.
 
-use super::{Content, Mapping, Object};
+use super::{Content, MappedObject, Mapping};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, Oid, types};
 
@@ -10,7 +10,7 @@ const ZONE: &str = r"(\+|-)\p{Nd}{2}:\p{Nd}{2}";
 const REPEATED: &str = " minOccurs=\"0\" maxOccurs=\"unbounded\"";
 
 impl Mapping<'_> {
-    pub(super) fn schema(&self, object: &Object) -> PgResult<String> {
+    pub(super) fn schema(&self, object: &MappedObject) -> PgResult<String> {
         let mut out = String::from("<xsd:schema\n    xmlns:xsd=\"http://www.w3.org/2001/XMLSchema\"");
         if !self.namespace.is_empty() {
             out += &format!(
@@ -29,7 +29,7 @@ impl Mapping<'_> {
                 .map(|member| element(&self.element_name(member), &self.object_type(member), occurs) + "/>");
             out += &complex_type(&format!("name=\"{own}\""), group, each);
         } else {
-            let row_type = dotted("RowType", &object.path);
+            let row_type = dotted_name("RowType", &object.path);
             let occurs = if self.nulls { " nillable=\"true\"" } else { " minOccurs=\"0\"" };
             let each = object
                 .columns
@@ -51,18 +51,18 @@ impl Mapping<'_> {
         Ok(out + &element(&self.element_name(object), &own, "") + "/>\n\n</xsd:schema>")
     }
 
-    fn object_type(&self, object: &Object) -> String {
+    fn object_type(&self, object: &MappedObject) -> String {
         let kind = match object.path.len() {
             1 => "CatalogType",
             2 => "SchemaType",
             _ if self.forest => "RowType",
             _ => "TableType",
         };
-        dotted(kind, &object.path)
+        dotted_name(kind, &object.path)
     }
 
     /// Defines each column type once, followed by the base types of any domains among them.
-    fn column_types(&self, object: &Object) -> PgResult<String> {
+    fn column_types(&self, object: &MappedObject) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {
             used.extend(object.columns.iter().map(|(_, oid)| *oid));
@@ -142,7 +142,7 @@ impl Mapping<'_> {
                     .catalog()
                     .type_by_oid(oid)?
                     .ok_or_else(|| PgError::internal("a column's type has gone"))?;
-                return Ok(dotted(
+                return Ok(dotted_name(
                     if row.typtype == 'd' { "Domain" } else { "UDT" },
                     &self.path(row.typnamespace, &row.typname)?,
                 ));
@@ -154,7 +154,7 @@ impl Mapping<'_> {
     }
 }
 
-fn dotted(kind: &str, path: &[String]) -> String {
+fn dotted_name(kind: &str, path: &[String]) -> String {
     path.iter().fold(kind.to_owned(), |name, part| name + "." + part)
 }
 

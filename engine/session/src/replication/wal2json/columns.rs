@@ -5,12 +5,12 @@ use super::options::JsonOptions;
 use crate::replication::decoding::logged_type;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, io, types};
-use redoubt_statement::changes::format::{Column, ColumnDetails, TypeNames};
+use redoubt_statement::change_log::format::{Column, ColumnDetails, TypeNames};
 use redoubt_statement::env::StatementEnv;
 
 /// The kinds of column list within a change.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Part {
+pub(super) enum ColumnListKind {
     Row,
     Identity,
     PrimaryKey,
@@ -27,7 +27,7 @@ enum Property {
     Default,
 }
 
-impl Part {
+impl ColumnListKind {
     /// Returns the properties of this kind of list in output order, with their JSON names.
     fn properties(self, is_version_2: bool) -> &'static [(Property, &'static str)] {
         use Property::{Default, Name, Optional, Position, Type, TypeOid, Value};
@@ -41,10 +41,10 @@ impl Part {
             (Default, "default"),
         ];
         match self {
-            Part::Row if is_version_2 => VERSION_2,
-            Part::Identity if is_version_2 => &VERSION_2[..4],
-            Part::PrimaryKey if is_version_2 => &VERSION_2[..3],
-            Part::Row => &[
+            ColumnListKind::Row if is_version_2 => VERSION_2,
+            ColumnListKind::Identity if is_version_2 => &VERSION_2[..4],
+            ColumnListKind::PrimaryKey if is_version_2 => &VERSION_2[..3],
+            ColumnListKind::Row => &[
                 (Name, "columnnames"),
                 (Type, "columntypes"),
                 (TypeOid, "columntypeoids"),
@@ -53,10 +53,10 @@ impl Part {
                 (Default, "columndefaults"),
                 (Value, "columnvalues"),
             ],
-            Part::Identity => {
+            ColumnListKind::Identity => {
                 &[(Name, "keynames"), (Type, "keytypes"), (TypeOid, "keytypeoids"), (Value, "keyvalues")]
             }
-            Part::PrimaryKey => &[(Name, "pknames"), (Type, "pktypes")],
+            ColumnListKind::PrimaryKey => &[(Name, "pknames"), (Type, "pktypes")],
         }
     }
 }
@@ -72,12 +72,12 @@ pub(super) struct ColumnWriter<'a> {
 
 impl ColumnWriter<'_> {
     /// Adds a column list to a change's JSON members.
-    pub(super) fn add(&self, change: &mut Members, part: Part, row: &[Datum]) -> PgResult<()> {
+    pub(super) fn add(&self, change: &mut Members, part: ColumnListKind, row: &[Datum]) -> PgResult<()> {
         let (is_version_2, layout) = (self.options.is_version_2, self.layout);
         let places = (0..row.len()).filter(|at| match part {
-            Part::Row => true,
-            Part::Identity => self.columns[*at].is_key && (is_version_2 || !row[*at].is_null()),
-            Part::PrimaryKey => self.details[*at].is_primary,
+            ColumnListKind::Row => true,
+            ColumnListKind::Identity => self.columns[*at].is_key && (is_version_2 || !row[*at].is_null()),
+            ColumnListKind::PrimaryKey => self.details[*at].is_primary,
         });
         let properties =
             part.properties(is_version_2).iter().filter(|(property, _)| self.includes(*property));
@@ -89,9 +89,9 @@ impl ColumnWriter<'_> {
             };
             let objects: Vec<_> = places.map(object).collect::<PgResult<_>>()?;
             let name = match part {
-                Part::Row => "columns",
-                Part::Identity => "identity",
-                Part::PrimaryKey => "pk",
+                ColumnListKind::Row => "columns",
+                ColumnListKind::Identity => "identity",
+                ColumnListKind::PrimaryKey => "pk",
             };
             change.add(name, layout.array(objects.into_iter()));
             return Ok(());
@@ -108,9 +108,9 @@ impl ColumnWriter<'_> {
             arrays.add(name, layout.array(items.into_iter()));
         }
         match part {
-            Part::Row => change.0.extend(arrays.0),
-            Part::Identity => change.add("oldkeys", layout.object(3, &arrays)),
-            Part::PrimaryKey => {
+            ColumnListKind::Row => change.0.extend(arrays.0),
+            ColumnListKind::Identity => change.add("oldkeys", layout.object(3, &arrays)),
+            ColumnListKind::PrimaryKey => {
                 arrays.add_if(!self.options.include.types, "pktypes", || "[]");
                 change.add("pk", layout.object(3, &arrays));
             }

@@ -4,7 +4,7 @@ use crate::replication::{boolean, invalid};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::replication::Options;
-use redoubt_statement::changes::format::Table;
+use redoubt_statement::change_log::format::Table;
 
 const ACTIONS: [(&str, u8); 4] = [("insert", b'I'), ("update", b'U'), ("delete", b'D'), ("truncate", b'T')];
 
@@ -61,7 +61,7 @@ impl JsonOptions {
             ..JsonOptions::default()
         };
         for (name, value) in list {
-            match options.switch(name) {
+            match options.boolean_option(name) {
                 Some(switch) => *switch = boolean(name, value)?,
                 None => options.set(name, value.as_deref())?,
             }
@@ -69,7 +69,7 @@ impl JsonOptions {
         Ok(options)
     }
 
-    pub(super) fn wants_table(&self, table: &Table) -> bool {
+    pub(super) fn includes_table(&self, table: &Table) -> bool {
         let matches = |[schema, name]: &TablePattern| {
             schema.as_deref().is_none_or(|schema| *schema == *table.schema)
                 && name.as_deref().is_none_or(|name| *name == *table.name)
@@ -77,12 +77,12 @@ impl JsonOptions {
         self.added_tables.iter().any(matches) && !self.filtered_tables.iter().any(matches)
     }
 
-    pub(super) fn wants_prefix(&self, prefix: &str) -> bool {
+    pub(super) fn includes_prefix(&self, prefix: &str) -> bool {
         let is_in = |list: &[String]| list.iter().any(|listed| listed == prefix);
         (self.added_prefixes.is_empty() || is_in(&self.added_prefixes)) && !is_in(&self.filtered_prefixes)
     }
 
-    fn switch(&mut self, name: &str) -> Option<&mut bool> {
+    fn boolean_option(&mut self, name: &str) -> Option<&mut bool> {
         Some(match name {
             "include-column-positions" => &mut self.include.column_positions,
             "include-default" => &mut self.include.default,
@@ -117,8 +117,10 @@ impl JsonOptions {
             "filter-origins" => self.filtered_origins = list(name, text, |item| item.parse().ok())?,
             "filter-tables" => self.filtered_tables = list(name, text, table_pattern)?,
             "format-version" => {
-                let version: i32 =
-                    text.trim().parse().map_err(|_| unreadable(code::INVALID_PARAMETER_VALUE, name, text))?;
+                let version: i32 = text
+                    .trim()
+                    .parse()
+                    .map_err(|_| parse_error(code::INVALID_PARAMETER_VALUE, name, text))?;
                 if !(1..=2).contains(&version) {
                     let limit = if version > 2 { "2 or lower" } else { "1 or higher" };
                     let message =
@@ -141,7 +143,7 @@ impl JsonOptions {
     }
 }
 
-fn unreadable(code: SqlState, name: &str, text: &str) -> PgError {
+fn parse_error(code: SqlState, name: &str, text: &str) -> PgError {
     PgError::new(code, format!("could not parse value \"{text}\" for parameter \"{name}\""))
 }
 
@@ -156,7 +158,7 @@ fn list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> PgResult
         words.next().filter(|_| words.next().is_none()).and_then(&read)
     };
     let items: Option<_> = text.split(unless_escaped(|c| c == ',')).map(item).collect();
-    items.ok_or_else(|| unreadable(code::INVALID_NAME, name, text))
+    items.ok_or_else(|| parse_error(code::INVALID_NAME, name, text))
 }
 
 fn table_pattern(item: &str) -> Option<TablePattern> {

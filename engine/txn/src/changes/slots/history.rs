@@ -5,12 +5,12 @@ use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
 use serde::{Deserialize, Serialize};
 
-use super::{HeldSlot, Record};
+use super::{AcquiredSlot, Record};
 use crate::TxnManager;
 
 /// A slot's information about other branches of the volume. The field names are part of the on-disk format.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct History {
+pub(super) struct BranchHistory {
     /// The LSN up to which commits are shared with another branch, if no client has been admitted since the branch.
     branch_lsn: Option<u64>,
     /// The LSN at which the source of this volume had stopped, if no client has been admitted since.
@@ -27,9 +27,9 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn branch_slots(&self) -> PgResult<()> {
+    pub fn mark_slots_branched(&self) -> PgResult<()> {
         let end = self.space().pool().vdl();
-        self.mark_slots(|history| {
+        self.update_slot_histories(|history| {
             history.branch_lsn.get_or_insert(end.get());
             history.is_accepted = false;
         })
@@ -40,11 +40,11 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn continue_slots(&self, lsn: Lsn) -> PgResult<()> {
-        self.mark_slots(|history| history.stop_lsn = history.stop_lsn.or(Some(lsn.get())))
+    pub fn mark_slots_source_stopped(&self, lsn: Lsn) -> PgResult<()> {
+        self.update_slot_histories(|history| history.stop_lsn = history.stop_lsn.or(Some(lsn.get())))
     }
 
-    fn mark_slots(&self, mark: impl Fn(&mut History)) -> PgResult<()> {
+    fn update_slot_histories(&self, mark: impl Fn(&mut BranchHistory)) -> PgResult<()> {
         let (space, mut written) = (self.space(), Lsn::ZERO);
         for slot in self.inner.changes.state.lock().slots.values_mut() {
             mark(&mut slot.history);
@@ -56,7 +56,7 @@ impl TxnManager {
     }
 }
 
-impl HeldSlot {
+impl AcquiredSlot {
     /// Admits a client that has received all commits before `start`. Zero means that the client relies on the slot's
     /// position.
     ///
@@ -66,17 +66,17 @@ impl HeldSlot {
         let history = self.slot().history;
         if start == Lsn::ZERO && history.branch_lsn.is_some() && !history.is_accepted {
             return Err(self
-                .refusal("Its client names no position, and may have changes that this cluster does not have.".into())
+                .other_branch_error("Its client names no position, and may have changes that this cluster does not have.".into())
                 .hint("Make the slot and its client's copy anew. To read on anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
         }
         if !self.has_position(start, history)? {
-            self.set_history(History { foreign_lsn: Some(start.get()), ..history })?;
+            self.set_history(BranchHistory { foreign_lsn: Some(start.get()), ..history })?;
             let (high, low) = (start.get() >> 32, start.get() as u32);
             return Err(self
-                .refusal(format!("The client's position {high:X}/{low:X} is not in this cluster's history."))
+                .other_branch_error(format!("The client's position {high:X}/{low:X} is not in this cluster's history."))
                 .hint("Drop the subscription, or the slot and the client's stored position, and copy the tables anew."));
         }
-        self.set_history(History { foreign_lsn: history.foreign_lsn, ..History::default() })
+        self.set_history(BranchHistory { foreign_lsn: history.foreign_lsn, ..BranchHistory::default() })
     }
 
     /// Allows a client that supplies no position to continue reading, whichever branch it has followed.
@@ -85,10 +85,10 @@ impl HeldSlot {
     /// Returns any error from the volume.
     pub fn accept_branch(&self) -> PgResult<()> {
         let history = self.slot().history;
-        self.set_history(History { is_accepted: history.branch_lsn.is_some(), ..history })
+        self.set_history(BranchHistory { is_accepted: history.branch_lsn.is_some(), ..history })
     }
 
-    fn has_position(&self, start: Lsn, history: History) -> PgResult<bool> {
+    fn has_position(&self, start: Lsn, history: BranchHistory) -> PgResult<bool> {
         let is_after_stop =
             history.stop_lsn.is_some_and(|lsn| start > Lsn::new(lsn).max(self.confirmed_lsn()).next());
         if is_after_stop || history.foreign_lsn == Some(start.get()) {
@@ -109,12 +109,12 @@ impl HeldSlot {
         Ok(false)
     }
 
-    fn set_history(&self, history: History) -> PgResult<()> {
+    fn set_history(&self, history: BranchHistory) -> PgResult<()> {
         let before = std::mem::replace(&mut self.slot().history, history);
         if before == history { Ok(()) } else { self.save() }
     }
 
-    fn refusal(&self, detail: String) -> PgError {
+    fn other_branch_error(&self, detail: String) -> PgError {
         let message = format!(
             "replication slot \"{}\" cannot continue from another branch of the cluster's history",
             self.definition.name

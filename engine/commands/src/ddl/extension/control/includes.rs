@@ -26,14 +26,14 @@ pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec
         let included = match &*line.name.to_ascii_lowercase() {
             "include_if_exists" if !named.exists() => continue,
             "include" | "include_if_exists" => vec![named],
-            "include_dir" => files_in(&named).map_err(|error| unreadable("directory", &named, &error))?,
+            "include_dir" => files_in(&named).map_err(|error| open_error("directory", &named, &error))?,
             _ => {
                 all.push(line);
                 continue;
             }
         };
         for path in included {
-            let bytes = fs::read(&path).map_err(|error| unreadable("file", &path, &error))?;
+            let bytes = fs::read(&path).map_err(|error| open_error("file", &path, &error))?;
             all.extend(assignments(&String::from_utf8_lossy(&bytes), &path, depth + 1)?);
         }
     }
@@ -50,7 +50,7 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(names.iter().map(|name| directory.join(name)).filter(|path| !path.is_dir()).collect())
 }
 
-fn unreadable(kind: &str, path: &Path, error: &io::Error) -> PgError {
+fn open_error(kind: &str, path: &Path, error: &io::Error) -> PgError {
     let code = if error.kind() == io::ErrorKind::NotFound { code::UNDEFINED_FILE } else { code::IO_ERROR };
     PgError::new(code, format!("could not open configuration {kind} \"{}\": {error}", path.display()))
 }

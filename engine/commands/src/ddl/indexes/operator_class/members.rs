@@ -1,10 +1,10 @@
 //! The operators and support functions of an operator family.
 
-use super::{Method, named};
+use super::{Method, find_by_name};
 use crate::ddl::objects::find_object::find_object;
-use crate::ddl::routines::function_parameters::type_of;
-use crate::ddl::routines::operator::operator_between;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use crate::ddl::routines::function_parameters::resolve_type_oid;
+use crate::ddl::routines::operator::find_exact_operator;
+use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
 use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
@@ -27,7 +27,7 @@ pub(super) struct Family<'a, 's> {
 
 /// Identifies a member within its family, by kind, strategy or support number, and operand types.
 #[derive(Clone, Copy, PartialEq)]
-struct Slot {
+struct FamilyMemberKey {
     is_operator: bool,
     number: i16,
     operands: [Oid; 2],
@@ -35,7 +35,7 @@ struct Slot {
 
 impl Family<'_, '_> {
     pub(super) fn add(&self, members: &[FamilyMember]) -> PgResult<()> {
-        let mut found: Vec<(Slot, Oid)> = Vec::new();
+        let mut found: Vec<(FamilyMemberKey, Oid)> = Vec::new();
         for (member, object) in members.iter().filter_map(|member| Some((member, member.object.as_ref()?))) {
             let number = self.number(member)?;
             let (oid, operands) = if member.is_operator {
@@ -43,10 +43,12 @@ impl Family<'_, '_> {
             } else {
                 self.function(member, object)?
             };
-            let slot = Slot { is_operator: member.is_operator, number, operands };
+            let slot = FamilyMemberKey { is_operator: member.is_operator, number, operands };
             if found.iter().any(|(known, _)| *known == slot) {
-                let (word, operands) = (word(slot.is_operator), self.shown(operands)?);
-                return Err(invalid(format!("{word} number {number} for {operands} appears more than once")));
+                let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(operands)?);
+                return Err(invalid_definition(format!(
+                    "{word} number {number} for {operands} appears more than once"
+                )));
             }
             found.push((slot, oid));
         }
@@ -56,23 +58,28 @@ impl Family<'_, '_> {
     pub(super) fn remove(&self, members: &[FamilyMember]) -> PgResult<()> {
         let mut addresses = Vec::new();
         for member in members {
-            let slot = Slot {
+            let slot = FamilyMemberKey {
                 is_operator: member.is_operator,
                 number: self.number(member)?,
                 operands: self.operands(member)?.unwrap_or_default(),
             };
-            match self.occupant(slot)? {
+            match self.existing_member(slot)? {
                 Some(address) => addresses.push(address),
                 None => {
-                    return Err(PgError::new(code::UNDEFINED_OBJECT, self.about(slot, "does not exist")?));
+                    return Err(PgError::new(
+                        code::UNDEFINED_OBJECT,
+                        self.member_message(slot, "does not exist")?,
+                    ));
                 }
             }
         }
-        Ddl::new(self.scope.store(), &self.scope.path).drop_objects(&addresses, Behavior::Restrict).map(drop)
+        Ddl::new(self.scope.store(), &self.scope.path)
+            .drop_objects(&addresses, DeletionBehavior::Restrict)
+            .map(drop)
     }
 
     fn number(&self, member: &FamilyMember) -> PgResult<i16> {
-        let most = match (IndexMethod::behind(self.method.oid), member.is_operator) {
+        let most = match (IndexMethod::implementation_oid(self.method.oid), member.is_operator) {
             (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_on() => 6,
             (BTREE, _) => 5,
             (HASH | BLOOM, true) => 1,
@@ -83,9 +90,9 @@ impl Family<'_, '_> {
             (_, false) => 3,
         };
         i16::try_from(member.number).ok().filter(|number| (1..=most).contains(number)).ok_or_else(|| {
-            invalid(format!(
+            invalid_definition(format!(
                 "invalid {} number {}, must be between 1 and {most}",
-                word(member.is_operator),
+                member_kind_name(member.is_operator),
                 member.number
             ))
         })
@@ -94,8 +101,10 @@ impl Family<'_, '_> {
     fn operands(&self, member: &FamilyMember) -> PgResult<Option<[Oid; 2]>> {
         match &member.types[..] {
             [] => Ok(None),
-            [both] => Ok(Some([type_of(both, self.scope)?; 2])),
-            [left, right] => Ok(Some([type_of(left, self.scope)?, type_of(right, self.scope)?])),
+            [both] => Ok(Some([resolve_type_oid(both, self.scope)?; 2])),
+            [left, right] => {
+                Ok(Some([resolve_type_oid(left, self.scope)?, resolve_type_oid(right, self.scope)?]))
+            }
             _ => Err(PgError::new(code::SYNTAX_ERROR, "one or two argument types must be specified")),
         }
     }
@@ -107,19 +116,19 @@ impl Family<'_, '_> {
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         };
         let (symbol, schema) = object.name.parts.split_last().expect("a name has parts");
-        let row = operator_between(
+        let row = find_exact_operator(
             self.scope,
             &OpName { schema: schema.to_vec(), symbol: symbol.name.clone() },
             left,
             right,
         )?;
         if member.sort_family.is_none() && row.oprresult != types::BOOL {
-            return Err(invalid("index search operators must return boolean"));
+            return Err(invalid_definition("index search operators must return boolean"));
         }
         if member.sort_family.is_some()
             && !IndexMethod::by_oid(self.method.oid).is_some_and(|method| method.can_order_by_operator)
         {
-            return Err(invalid(format!(
+            return Err(invalid_definition(format!(
                 "access method \"{}\" does not support ordering operators",
                 self.method.name
             )));
@@ -146,24 +155,27 @@ impl Family<'_, '_> {
             _ => self.class.map(|class| [class.opcintype; 2]),
         };
         let message = "associated data types must be specified for index support function";
-        Ok((row.oid, said.or(implied).ok_or_else(|| invalid(message))?))
+        Ok((row.oid, said.or(implied).ok_or_else(|| invalid_definition(message))?))
     }
 
-    fn store(&self, slot: Slot, object: Oid, member: &FamilyMember) -> PgResult<()> {
+    fn store(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
         let ddl = Ddl::new(self.scope.store(), &self.scope.path);
-        if let Some(occupant) = self.occupant(slot)? {
-            if !self.has_only_new_class()? || self.scope.tx.refuses(Leniency::LeftoverFamilyMembers) {
-                return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
+        if let Some(occupant) = self.existing_member(slot)? {
+            if !self.has_only_new_class()? || self.scope.tx.rejects(Leniency::LeftoverFamilyMembers) {
+                return Err(PgError::new(
+                    code::DUPLICATE_OBJECT,
+                    self.member_message(slot, "already exists")?,
+                ));
             }
             // The member was left behind by a dropped class. Replace it, so that unlike in PostgreSQL the class can be
             // recreated.
-            ddl.drop_objects(&[occupant], Behavior::Restrict)?;
+            ddl.drop_objects(&[occupant], DeletionBehavior::Restrict)?;
         }
         let btree = Method { oid: BTREE, name: "btree" };
         let sort_family = member
             .sort_family
             .as_ref()
-            .map(|name| named(self.scope, class::OPFAMILY, btree, name))
+            .map(|name| find_by_name(self.scope, class::OPFAMILY, btree, name))
             .transpose()?;
         let used = [
             ObjectAddress::new(if slot.is_operator { class::OPERATOR } else { class::PROC }, object),
@@ -171,12 +183,12 @@ impl Family<'_, '_> {
             ObjectAddress::new(class::OPFAMILY, self.oid),
         ];
         let ties = match self.class {
-            Some(whole) if self.is_required(whole, slot, object)? => ObjectTies {
-                needs: &used[..2],
+            Some(whole) if self.is_required(whole, slot, object)? => ObjectDependencies {
+                normal: &used[..2],
                 part_of: Some(ObjectAddress::new(class::OPCLASS, whole.oid)),
-                ..ObjectTies::default()
+                ..ObjectDependencies::default()
             },
-            _ => ObjectTies { goes_with: &used, ..ObjectTies::default() },
+            _ => ObjectDependencies { automatic: &used, ..ObjectDependencies::default() },
         };
         let (oid, [left, right]) = (ddl.allocate_oid()?, slot.operands);
         if !slot.is_operator {
@@ -205,9 +217,9 @@ impl Family<'_, '_> {
     }
 
     /// Whether a member is essential to its class. Other members belong to the family and can be dropped from it.
-    fn is_required(&self, class: &PgOpclass, slot: Slot, object: Oid) -> PgResult<bool> {
+    fn is_required(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
         let is_own_type = slot.operands == [class.opcintype; 2];
-        Ok(match (IndexMethod::behind(self.method.oid), slot.is_operator) {
+        Ok(match (IndexMethod::implementation_oid(self.method.oid), slot.is_operator) {
             (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH,
             (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
             (GIST | GIN | SPGIST, true) => false,
@@ -227,7 +239,7 @@ impl Family<'_, '_> {
             .all(|row| row.oid == new.oid || (row.opcfamily, row.opcintype) != (self.oid, new.opcintype)))
     }
 
-    fn occupant(&self, slot: Slot) -> PgResult<Option<ObjectAddress>> {
+    fn existing_member(&self, slot: FamilyMemberKey) -> PgResult<Option<ObjectAddress>> {
         let (catalog, place) = (self.scope.catalog(), (slot.number, slot.operands));
         Ok(if slot.is_operator {
             let rows = catalog.operators_of_family(self.oid)?;
@@ -243,16 +255,19 @@ impl Family<'_, '_> {
     }
 
     fn proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
-        self.scope.catalog().proc_by_oid(oid)?.ok_or_else(|| invalid("index operators must not be shells"))
+        self.scope
+            .catalog()
+            .proc_by_oid(oid)?
+            .ok_or_else(|| invalid_definition("index operators must not be shells"))
     }
 
-    fn shown(&self, operands: [Oid; 2]) -> PgResult<String> {
+    fn format_operands(&self, operands: [Oid; 2]) -> PgResult<String> {
         let [left, right] = operands.map(|oid| self.scope.catalog().format_type(oid, None, &self.scope.path));
         Ok(format!("({},{})", left?, right?))
     }
 
-    fn about(&self, slot: Slot, fact: &str) -> PgResult<String> {
-        let (word, operands) = (word(slot.is_operator), self.shown(slot.operands)?);
+    fn member_message(&self, slot: FamilyMemberKey, fact: &str) -> PgResult<String> {
+        let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(slot.operands)?);
         Ok(format!("{word} {}{operands} {fact} in operator family \"{}\"", slot.number, self.name.dotted()))
     }
 }
@@ -265,37 +280,41 @@ fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) 
         (BTREE, 2) => ("sort support functions", (1, "one argument"), (types::VOID, "void")),
         (BTREE, 3) => ("in_range functions", (5, "five arguments"), (types::BOOL, "boolean")),
         (BTREE, 4) if is_cross_type => {
-            return Err(invalid(format!("{kind}equal image functions must not be cross-type")));
+            return Err(invalid_definition(format!("{kind}equal image functions must not be cross-type")));
         }
         (BTREE, 4) => ("equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
         (BTREE, 6) if is_cross_type => {
-            return Err(invalid("btree skip support functions must not be cross-type"));
+            return Err(invalid_definition("btree skip support functions must not be cross-type"));
         }
         (BTREE, 6) => ("btree skip support functions", (1, "one argument"), (types::VOID, "void")),
         (HASH, 1) => ("hash function 1", (1, "one argument"), (types::INT4, "integer")),
         (HASH, 2) => ("hash function 2", (2, "two arguments"), (types::INT8, "bigint")),
         (BTREE | HASH, _) if is_cross_type => {
-            return Err(invalid(
+            return Err(invalid_definition(
                 "left and right associated data types for operator class options parsing functions must match",
             ));
         }
         (BTREE | HASH, _) if row.prorettype != types::VOID || row.proargtypes != [types::INTERNAL] => {
-            return Err(invalid("invalid operator class options parsing function").hint(
+            return Err(invalid_definition("invalid operator class options parsing function").hint(
                 "Valid signature of operator class options parsing function is (internal) RETURNS void.",
             ));
         }
         _ => return Ok(()),
     };
     if row.pronargs != count {
-        return Err(invalid(format!("{kind}{what} must have {takes}")));
+        return Err(invalid_definition(format!("{kind}{what} must have {takes}")));
     }
-    if row.prorettype == result { Ok(()) } else { Err(invalid(format!("{kind}{what} must return {gives}"))) }
+    if row.prorettype == result {
+        Ok(())
+    } else {
+        Err(invalid_definition(format!("{kind}{what} must return {gives}")))
+    }
 }
 
-fn word(is_operator: bool) -> &'static str {
+fn member_kind_name(is_operator: bool) -> &'static str {
     if is_operator { "operator" } else { "function" }
 }
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_definition(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }

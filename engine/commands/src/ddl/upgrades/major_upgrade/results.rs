@@ -1,7 +1,7 @@
 //! Immutable functions whose results differ between versions. A lookup would miss the rows that were indexed or
 //! partitioned by the old results.
 
-use super::{Holder, holders};
+use super::{DefinitionRow, scan_definition_rows};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{stored, visit};
 use redoubt_catalog::ddl::class;
@@ -9,13 +9,13 @@ use redoubt_catalog::{MajorUpgrade, split_expressions};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_over, shape_of};
+use redoubt_statement::stored_text::{read_standalone_expression, shape_of};
 use redoubt_version::Behavior;
 
 /// `date_part` and `extract` for intervals. Only their result for `quarter` differs.
 const INTERVAL_FIELD: &[Oid] = &[1172, 6204];
 
-const REVISED: &[(Behavior, &[Oid])] = &[
+const CHANGED_FUNCTIONS: &[(Behavior, &[Oid])] = &[
     // `width_bucket` with bounds, and powers of `numeric`.
     (Behavior::RevisedArithmetic, &[320, 2170, 1738, 1739, 2169]),
     // `normalize` and `is_normalized`.
@@ -27,18 +27,21 @@ const REVISED: &[(Behavior, &[Oid])] = &[
 
 /// Reports the indexes and partition keys that call one of the changed functions.
 pub(super) fn blockers(scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
-    let is_revised =
-        |oid: Oid| REVISED.iter().any(|(behavior, oids)| oids.contains(&oid) && upgrade.gains(*behavior));
-    let is_suspect = |holder: &Holder| {
+    let is_revised = |oid: Oid| {
+        CHANGED_FUNCTIONS.iter().any(|(behavior, oids)| oids.contains(&oid) && upgrade.introduces(*behavior))
+    };
+    let is_suspect = |holder: &DefinitionRow| {
         holder.object.class == class::RELATION
-            && holder.texts().any(|(_, text)| stored::objects_in(text).any(|used| is_revised(used.object)))
+            && holder
+                .texts()
+                .any(|(_, text)| stored::referenced_objects(text).any(|used| is_revised(used.object)))
     };
     let mut blockers = Vec::new();
-    for holder in holders(scope, is_suspect)? {
+    for holder in scan_definition_rows(scope, is_suspect)? {
         let table = scope.relation(holder.table)?;
         let (shape, mut function) = (shape_of(&table), None);
         for text in holder.texts().flat_map(|(_, text)| split_expressions(text)) {
-            visit::visit(&read_over(scope, &text, Some(&shape))?, 0, &mut |node, _| {
+            visit::visit(&read_standalone_expression(scope, &text, Some(&shape))?, 0, &mut |node, _| {
                 if let Expr::Call(call) = node
                     && is_revised(call.proc_oid)
                     && (!INTERVAL_FIELD.contains(&call.proc_oid) || may_be_quarter(&call.args[0]))

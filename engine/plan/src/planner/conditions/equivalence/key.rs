@@ -52,7 +52,7 @@ impl Builder<'_> {
             return Ok(expr);
         }
         let collation = self.ctx.env.type_info(declared)?.map_or(0, |info| info.collation);
-        let ty = ColumnType { type_oid: declared, typmod: -1, collation }.under(own.collation);
+        let ty = ColumnType { type_oid: declared, typmod: -1, collation }.with_collation(own.collation);
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit: false })
     }
 
@@ -72,8 +72,9 @@ impl Builder<'_> {
         let facts = self.ctx.catalog.operator(operator)?.ok_or_else(lost)?;
         let compared =
             [self.compared_type(facts.left_type, left)?, self.compared_type(facts.right_type, right)?];
-        let function =
-            (compared[0] != compared[1]).then(|| self.key_test(operator, compared, collation)).transpose()?;
+        let function = (compared[0] != compared[1])
+            .then(|| self.key_comparison_call(operator, compared, collation))
+            .transpose()?;
         Ok(KeyEquality {
             type_oid: compared[0],
             function,
@@ -82,7 +83,7 @@ impl Builder<'_> {
     }
 
     /// Returns the function and call site of a built-in operator that compares two keys.
-    pub(crate) fn key_test(
+    pub(crate) fn key_comparison_call(
         &mut self,
         operator: Oid,
         compared: [Oid; 2],
@@ -97,12 +98,12 @@ impl Builder<'_> {
             proc_oid: 0,
             name: "".into(),
         };
-        Ok((self.operator_function(operator)?, self.site(site)))
+        Ok((self.operator_function(operator)?, self.add_call_site(site)))
     }
 }
 
 /// Whether values of two types of an operator family can be ordered against each other without calling an operator.
-pub(crate) fn have_one_order([left, right]: [Oid; 2]) -> bool {
+pub(crate) fn are_directly_comparable([left, right]: [Oid; 2]) -> bool {
     let is_integer = |type_oid| matches!(type_oid, types::INT2 | types::INT4 | types::INT8);
     left == right || is_integer(left) && is_integer(right)
 }

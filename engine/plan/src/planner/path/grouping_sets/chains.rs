@@ -21,7 +21,7 @@ pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usiz
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
     let members = Vec::from_iter(chosen.iter().map(|set| RelSet::from_iter(sets[*set].iter().copied())));
-    let matching = Matching::of(&members)?;
+    let matching = Matching::compute(&members)?;
     let mut lists: Vec<Vec<usize>> = (0..chosen.len())
         .filter(|at| matching.subset[*at].is_none())
         .map(|least| {
@@ -57,23 +57,23 @@ struct Matching {
     subset: Vec<Option<usize>>,
     superset: Vec<Option<usize>>,
     /// The sets that are already matched with a superset.
-    taken: RelSet,
+    matched: RelSet,
     /// The sets reached by failed searches. No later search can succeed through them.
     dead_ends: RelSet,
     /// For each set, the set from which the last search reached it.
-    wanted_by: Vec<usize>,
+    reached_from: Vec<usize>,
 }
 
 impl Matching {
     /// Computes the matching of sets that are sorted by ascending size. There are at most thousands, so their numbers
     /// are kept in bitmaps and no pairwise comparison is needed.
-    fn of(sets: &[RelSet]) -> PgResult<Matching> {
+    fn compute(sets: &[RelSet]) -> PgResult<Matching> {
         let mut matching = Matching {
             subset: vec![None; sets.len()],
             superset: vec![None; sets.len()],
-            taken: RelSet::new(),
+            matched: RelSet::new(),
             dead_ends: RelSet::new(),
-            wanted_by: vec![0; sets.len()],
+            reached_from: vec![0; sets.len()],
         };
         let (mut earlier, mut last_copies) = (RelSet::new(), BTreeMap::new());
         let mut with_key: BTreeMap<usize, RelSet> = BTreeMap::new();
@@ -98,14 +98,14 @@ impl Matching {
         let mut reached = self.dead_ends.clone();
         let mut queue = VecDeque::from([start]);
         while let Some(set) = queue.pop_front() {
-            let free = subsets[set].difference(&self.taken).iter().next();
+            let free = subsets[set].difference(&self.matched).iter().next();
             if let Some(free) = free {
-                self.wanted_by[free] = set;
-                self.take(free);
+                self.reached_from[free] = set;
+                self.apply_augmenting_path(free);
                 return;
             }
             for subset in subsets[set].difference(&reached).iter() {
-                self.wanted_by[subset] = set;
+                self.reached_from[subset] = set;
                 queue.extend(self.superset[subset]);
             }
             reached.add(&subsets[set]);
@@ -115,11 +115,11 @@ impl Matching {
 
     /// Applies an augmenting path: matches the free subset with the set that reached it, that set's former subset with
     /// the next, and so on.
-    fn take(&mut self, free: usize) {
-        self.taken.insert(free);
+    fn apply_augmenting_path(&mut self, free: usize) {
+        self.matched.insert(free);
         let mut next = Some(free);
         while let Some(subset) = next {
-            let set = self.wanted_by[subset];
+            let set = self.reached_from[subset];
             self.superset[subset] = Some(set);
             next = self.subset[set].replace(subset);
         }

@@ -1,13 +1,13 @@
 //! Hints for the joins of one query level: methods, order and row counts.
 
-use crate::facts::PlannerSettings;
-use crate::hints::{Correction, Hint, HintKind, Methods};
+use crate::hints::{Hint, HintKind, Methods, RowCorrection};
+use crate::metadata::PlannerSettings;
 use crate::planner::conditions::deconstruct::JoinItem;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, JoinPath, Path, PathKind};
 use crate::planner::relset::RelSet;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(crate) struct JoinHints {
     /// The join method hints, keyed by the tables of the join.
     methods: FxHashMap<RelSet, Arc<Hint>>,
-    caches: FxHashMap<RelSet, Arc<Hint>>,
+    memoize: FxHashMap<RelSet, Arc<Hint>>,
     order: Option<JoinOrder>,
     rows: Vec<RowsRule>,
 }
@@ -33,7 +33,7 @@ struct JoinOrder {
 struct RowsRule {
     hint: Arc<Hint>,
     tables: RelSet,
-    correction: Correction,
+    correction: RowCorrection,
     /// The factor by which the hint changed the estimate of its own join.
     factor: Option<f64>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct JoinMethods {
 }
 
 impl JoinMethods {
-    fn of(settings: &PlannerSettings) -> JoinMethods {
+    fn from_settings(settings: &PlannerSettings) -> JoinMethods {
         JoinMethods {
             nested_loop: settings.enable_nestloop,
             hash: settings.enable_hashjoin,
@@ -79,7 +79,8 @@ impl JoinHints {
             allowed.hash = methods.allows(is_forced, Methods::HASH_JOIN, allowed.hash);
             allowed.merge = methods.allows(is_forced, Methods::MERGE_JOIN, allowed.merge);
         }
-        if let Some(&HintKind::Memoize { is_allowed, .. }) = self.caches.get(&joined).map(|hint| &hint.kind) {
+        if let Some(&HintKind::Memoize { is_allowed, .. }) = self.memoize.get(&joined).map(|hint| &hint.kind)
+        {
             allowed.memoize = Some(is_allowed);
         }
         if self.order.as_ref().is_some_and(|order| order.forbids(outer, inner)) {
@@ -103,7 +104,7 @@ impl JoinHints {
         let Some(rule) = self.rows.iter_mut().find(|rule| rule.tables == joined) else { return rows };
         let corrected = clamp_rows(rule.correction.apply(rows));
         rule.factor = Some(corrected / rows);
-        rule.hint.note_use();
+        rule.hint.mark_used();
         corrected
     }
 
@@ -129,20 +130,20 @@ impl JoinHints {
     }
 
     /// Marks the hints that a path follows as used.
-    fn note_uses(&self, best: &Path) {
+    fn mark_used_hints(&self, best: &Path) {
         let joins = joins_in(best);
         for (method, join) in &joins {
             let joined = join.outer.relids.union(&join.inner.relids);
             if let Some(hint) = self.methods.get(&joined)
                 && matches!(hint.kind, HintKind::Join { methods, .. } if methods.contains(*method))
             {
-                hint.note_use();
+                hint.mark_used();
             }
             let is_cached = matches!(join.inner.kind, PathKind::Memoize { .. });
-            if let Some(hint) = self.caches.get(&joined)
+            if let Some(hint) = self.memoize.get(&joined)
                 && matches!(hint.kind, HintKind::Memoize { is_allowed, .. } if is_allowed == is_cached)
             {
-                hint.note_use();
+                hint.mark_used();
             }
         }
         let Some(order) = &self.order else { return };
@@ -150,7 +151,7 @@ impl JoinHints {
             joins.iter().any(|(_, join)| join.outer.relids == *outer && join.inner.relids == *inner)
         };
         if order.joins.iter().all(|[a, b]| is_made(a, b) || !order.is_directed && is_made(b, a)) {
-            order.hint.note_use();
+            order.hint.mark_used();
         }
     }
 }
@@ -183,7 +184,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the join methods that settings and hints allow for a pair of inputs.
     #[inline]
     pub(crate) fn join_methods(&self, outer: &RelSet, inner: &RelSet) -> JoinMethods {
-        let enabled = JoinMethods::of(self.builder.ctx.settings);
+        let enabled = JoinMethods::from_settings(self.builder.ctx.settings);
         self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict(enabled, outer, inner))
     }
 
@@ -203,10 +204,10 @@ impl LevelPlanner<'_, '_> {
         loop {
             let has_order = self.join_hints.as_ref().is_some_and(|hints| hints.order.is_some());
             let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
-            let best = path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction).cloned();
+            let best = path::cheapest_fractional(&self.join_rels[&set].paths, self.tuple_fraction).cloned();
             let (Some(hints), Some(best)) = (&mut self.join_hints, best) else { return Ok(set) };
             if !hints.drop_unfollowed(&best) {
-                hints.note_uses(&best);
+                hints.mark_used_hints(&best);
                 return Ok(set);
             }
             // All paths of a join had the penalty, which masked the cost differences of the joins above it. Search
@@ -219,7 +220,7 @@ impl LevelPlanner<'_, '_> {
     /// rest, and the search then restarts without the hint.
     fn join_in_order(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
-        if let Ok(set) = unless_transient(self.join_list(items))?
+        if let Ok(set) = propagate_transient(self.join_list(items))?
             && path::cheapest_total(&self.join_rels[&set].paths).is_some()
         {
             return Ok(set);
@@ -240,7 +241,7 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             // No other relation can be joined first, so paths parameterized by other relations are worth keeping.
-            self.searched = left.union(&right);
+            self.search_rels = left.union(&right);
             let mut made = Vec::new();
             self.try_join(&left, &right, &mut made)?;
             if let Some(joined) = made.pop() {
@@ -273,11 +274,11 @@ impl LevelPlanner<'_, '_> {
                 }
                 HintKind::Rows { correction, .. } => {
                     let factor =
-                        if let Correction::Multiply(factor) = correction { Some(*factor) } else { None };
+                        if let RowCorrection::Multiply(factor) = correction { Some(*factor) } else { None };
                     found.rows.push(RowsRule { hint: hint.clone(), tables, correction: *correction, factor });
                 }
                 HintKind::Memoize { .. } => {
-                    found.caches.insert(tables, hint.clone());
+                    found.memoize.insert(tables, hint.clone());
                 }
                 _ => {
                     found.methods.insert(tables, hint.clone());
@@ -301,7 +302,7 @@ impl LevelPlanner<'_, '_> {
                 ranges.push(range);
                 continue;
             };
-            hint.note_error(format!("Relation name \"{name}\" is {fault}."));
+            hint.record_error(format!("Relation name \"{name}\" is {fault}."));
             return None;
         }
         Some(ranges)

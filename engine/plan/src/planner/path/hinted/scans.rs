@@ -1,13 +1,13 @@
 //! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its member tables.
 
-use crate::facts::IndexFacts;
 use crate::hints::{Hint, HintKind, IndexNames, Methods};
+use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
 use crate::planner::path::Path;
 use crate::planner::path::order::DISABLE_COST;
 use crate::range::RangeKind;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Oid;
 use redoubt_functions::extension::regex_is_match;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ impl BaseRel {
 
     /// Whether hints allow scanning an index. A forbidden index is still used for estimates and to prove uniqueness.
     #[inline]
-    pub(crate) fn may_scan(&self, index: &IndexFacts) -> bool {
+    pub(crate) fn may_scan(&self, index: &IndexInfo) -> bool {
         !self.disabled_indexes.contains(&index.oid)
             && self.scan_rule.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
     }
@@ -47,11 +47,11 @@ impl BaseRel {
     }
 
     /// Returns whether one of these scans follows the relation's hint, and if so marks the hint as used.
-    pub(crate) fn note_hinted_scans(&self, paths: &[Rc<Path>]) -> bool {
+    pub(crate) fn mark_hint_if_followed(&self, paths: &[Rc<Path>]) -> bool {
         let Some(rule) = &self.scan_rule else { return false };
         let is_followed = paths.iter().any(|path| path.startup < DISABLE_COST);
         if is_followed {
-            rule.hint.note_use();
+            rule.hint.mark_used();
         }
         is_followed
     }
@@ -68,12 +68,12 @@ impl LevelPlanner<'_, '_> {
         self.resolve_scan_hints(range)?;
         let paths = self.scan_paths(range, clauses)?;
         let base = &self.bases[&range];
-        if base.scan_rule.is_none() || base.note_hinted_scans(&paths) {
+        if base.scan_rule.is_none() || base.mark_hint_if_followed(&paths) {
             return Ok(paths);
         }
         // The parameterized scans of an inheritance child are not among these paths.
         if let Some(parent) = self.builder.ranges[range].parent
-            && self.has_enabled_driven_scan(parent, range)?
+            && self.has_enabled_parameterized_scan(parent, range)?
         {
             return Ok(paths);
         }
@@ -104,7 +104,7 @@ impl LevelPlanner<'_, '_> {
                 HintKind::DisableIndex { table, indexes } if **table == *entry.alias => {
                     disabled = self.named_indexes(range, hint, indexes)?.unwrap_or_default();
                     if !disabled.is_empty() {
-                        hint.note_use();
+                        hint.mark_used();
                     }
                 }
                 _ => {}
@@ -125,10 +125,10 @@ impl LevelPlanner<'_, '_> {
                     self.index_names(range, index)?.iter().any(|own| names.iter().any(|name| **name == **own))
                 }
                 IndexNames::Patterns(patterns) => {
-                    match unless_transient(any_match(patterns, &self.index_names(range, index)?))? {
+                    match propagate_transient(any_match(patterns, &self.index_names(range, index)?))? {
                         Ok(is_match) => is_match,
                         Err(error) => {
-                            hint.note_error(error.message().into());
+                            hint.record_error(error.message().into());
                             return Ok(None);
                         }
                     }
@@ -141,7 +141,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the name of an index and, for a partition or child table, the names of the corresponding indexes of its
     /// ancestors.
-    fn index_names(&self, range: usize, index: &IndexFacts) -> PgResult<Vec<Arc<str>>> {
+    fn index_names(&self, range: usize, index: &IndexInfo) -> PgResult<Vec<Arc<str>>> {
         let (catalog, mut names) = (self.builder.ctx.catalog, vec![index.name.clone()]);
         let Some(columns) = self.builder.inherited.get(&range) else { return Ok(names) };
         for parent in catalog.index_parents(index.oid)? {

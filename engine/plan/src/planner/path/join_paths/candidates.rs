@@ -18,22 +18,27 @@ impl Candidates {
             let starts_later = self.startup_counts && old.startup > least.startup * path::FUZZ;
             !starts_later
                 && old.rows <= least.rows
-                && old.outer.is_subset_of(least.outer)
+                && old.required_outer.is_subset_of(least.outer)
                 && path::order_satisfies(&old.order, order)
         })
     }
 
     /// Builds and adds a join path, unless an existing path dominates it.
-    pub(super) fn offer(&mut self, pair: &Pair<'_>, new: &PathSummary<'_>, kind: impl FnOnce() -> PathKind) {
+    pub(super) fn consider(
+        &mut self,
+        pair: &JoinPair<'_>,
+        new: &PathSummary<'_>,
+        kind: impl FnOnce() -> PathKind,
+    ) {
         let mut outcomes =
-            self.paths.iter().map(|old| path::match_paths(new, &old.summary(), self.startup_counts));
+            self.paths.iter().map(|old| path::compare_paths(new, &old.summary(), self.startup_counts));
         if outcomes.find(|kept| *kept != (true, true)) == Some((true, false)) {
             return;
         }
         let built = Path {
             kind: kind(),
             relids: pair.joined.clone(),
-            outer: new.outer.clone(),
+            required_outer: new.outer.clone(),
             rows: new.rows,
             startup: new.startup,
             total: new.total,

@@ -5,7 +5,7 @@
 
 use super::*;
 use crate::planner::inspect;
-use crate::planner::path::finish;
+use crate::planner::path::upper;
 use redoubt_analyze::properties;
 
 /// The highest expected miss ratio for which a cache is used. The number of distinct keys is only an estimate, so the
@@ -29,17 +29,17 @@ pub(super) struct CacheKeys {
 impl LevelPlanner<'_, '_> {
     /// Returns the inner path under a Memoize node, with the cost of an average scan. `keys` caches the keys for the
     /// pair's other outer paths.
-    pub(super) fn memoized(
+    pub(super) fn memoize_path(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         outer: &Path,
         inner: &Rc<Path>,
         keys: &mut Option<CacheKeys>,
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
-        let may_recheck = self.builder.rechecks || !self.query.row_marks.is_empty();
+        let may_recheck = self.builder.may_recheck_rows || !self.query.row_marks.is_empty();
         let is_allowed = pair.methods.memoize.unwrap_or(settings.enable_memoize);
-        if !is_allowed || may_recheck || !inner.outer.overlaps(pair.outer) || outer.rows < 2.0 {
+        if !is_allowed || may_recheck || !inner.required_outer.overlaps(pair.outer) || outer.rows < 2.0 {
             return Ok(None);
         }
         if keys.is_none() {
@@ -56,10 +56,10 @@ impl LevelPlanner<'_, '_> {
         let total = inner.total * misses + settings.cpu_tuple_cost + settings.cpu_operator_cost * inner.rows;
         let kind =
             |sub| PathKind::Memoize { sub, keys: keys.exprs.clone(), first_row_only: keys.first_row_only };
-        Ok(Some(finish::over(inner, startup, total, inner.rows, Vec::new(), kind)))
+        Ok(Some(upper::wrap_path(inner, startup, total, inner.rows, Vec::new(), kind)))
     }
 
-    fn cache_keys(&self, pair: &Pair<'_>, inner: &Path) -> PgResult<CacheKeys> {
+    fn cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let mut keys = match inner.kind {
             PathKind::Subquery { range, .. } => {
                 CacheKeys { exprs: self.bases[&range].cache_keys.clone(), ..CacheKeys::default() }
@@ -73,16 +73,16 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The outer columns that a table's scan reads, if they have statistics.
-    fn scan_cache_keys(&self, pair: &Pair<'_>, inner: &Path) -> PgResult<CacheKeys> {
+    fn scan_cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let (true, Some(range)) = (self.is_table(inner), inner.relids.singleton()) else {
             return Ok(CacheKeys::default());
         };
-        let (base, tested) = (&self.bases[&range], tested_inside(inner));
+        let (base, tested) = (&self.bases[&range], enforced_clauses(inner));
         // Only complete results are cached, and these joins stop the inner scan early.
         let stops_early = matches!(pair.join, JoinType::Semi | JoinType::Anti)
-            || pair.single_match && !without(&pair.clauses, &tested).is_empty();
+            || pair.single_match && !clauses_except(&pair.clauses, &tested).is_empty();
         if stops_early
-            || !inner.outer.is_subset_of(pair.outer)
+            || !inner.required_outer.is_subset_of(pair.outer)
             || !base.lateral.is_empty()
             || tested.iter().chain(&base.restrictions).any(|clause| properties::is_volatile(&clause.expr))
         {
@@ -98,7 +98,7 @@ impl LevelPlanner<'_, '_> {
         }
         for key in &keys {
             if self
-                .column_facts(key)?
+                .column_stat_data(key)?
                 .is_none_or(|facts| facts.stats.is_none_or(|stats| stats.distinct == 0.0))
             {
                 return Ok(CacheKeys::default());

@@ -1,7 +1,7 @@
 //! Merge join paths: the choice of sort orders for the inputs, and their costs.
 
 use super::*;
-use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
+use crate::planner::conditions::equivalence::key::{EQUAL, LESS, are_directly_comparable};
 use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
@@ -14,9 +14,9 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
         let may_hash = self.builder.ctx.settings.enable_hashjoin;
         let merged = self
-            .special
+            .special_joins
             .iter()
-            .filter(|join| !may_hash || join.join == JoinType::Full && self.fraction > 0.0);
+            .filter(|join| !may_hash || join.join == JoinType::Full && self.tuple_fraction > 0.0);
         let clauses =
             merged.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
         for clause in Vec::from_iter(clauses.cloned()) {
@@ -32,18 +32,18 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Adds merge joins of the cheapest inputs, with sorts where needed.
-    pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
+    pub(super) fn merge_with_sorts(&mut self, pair: &JoinPair<'_>, found: &mut Candidates) -> PgResult<()> {
         let mergeable: Vec<Rc<Clause>> = pair
             .clauses
             .iter()
             .filter(|clause| {
-                clause.joins(pair.outer, pair.inner).is_some()
+                clause.left_is_outer(pair.outer, pair.inner).is_some()
                     && clause.equality.as_ref().is_some_and(|equality| !equality.families.is_empty())
             })
             .cloned()
             .collect();
         // A right or full merge join can test only its keys, and conditions that are constant for all rows.
-        let rest = without(&pair.clauses, &mergeable);
+        let rest = clauses_except(&pair.clauses, &mergeable);
         let constant = rest.iter().all(|clause| clause.relids.is_empty());
         // A full join without keys compares all pairs of rows. Only a merge join can then find the unmatched ones.
         let everything = pair.join == JoinType::Full && mergeable.is_empty();
@@ -78,15 +78,19 @@ impl LevelPlanner<'_, '_> {
             self.merge_join(pair, &outer, &inner, &rotated, found)?;
         }
         // Inputs that are in a useful order already.
-        for outer in pair.outer_paths.iter().filter(|path| path.outer.is_empty() && !path.order.is_empty()) {
+        for outer in
+            pair.outer_paths.iter().filter(|path| path.required_outer.is_empty() && !path.order.is_empty())
+        {
             let usable = keys_in_order(&keys, &outer.order);
             if !usable.is_empty() {
-                for inner in pair.inner_paths.iter().filter(|path| path.outer.is_empty()) {
+                for inner in pair.inner_paths.iter().filter(|path| path.required_outer.is_empty()) {
                     self.merge_join(pair, outer, inner, &usable, found)?;
                 }
             }
         }
-        for inner in pair.inner_paths.iter().filter(|path| path.outer.is_empty() && !path.order.is_empty()) {
+        for inner in
+            pair.inner_paths.iter().filter(|path| path.required_outer.is_empty() && !path.order.is_empty())
+        {
             let usable = keys_in_order(&keys, &inner.order);
             if !usable.is_empty() {
                 self.merge_join(pair, &outer, inner, &usable, found)?;
@@ -96,14 +100,14 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the sort key that a mergeable clause requires of both inputs.
-    fn merge_key(&mut self, pair: &Pair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
+    fn merge_key(&mut self, pair: &JoinPair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
         let Some((left, right)) = clause.sides() else { return Ok(None) };
         let Some(equality) = &clause.equality else { return Ok(None) };
         let collation = clause.collation();
         let family = equality.families[0];
-        let left_is_outer = clause.joins(pair.outer, pair.inner) == Some(true);
+        let left_is_outer = clause.left_is_outer(pair.outer, pair.inner) == Some(true);
         let (outer, types) = (if left_is_outer { left } else { right }, equality.types(left_is_outer));
-        if !have_one_order(types)
+        if !are_directly_comparable(types)
             && (equality.hashable || !self.merges_by_operators(pair, clause, family, types)?)
         {
             return Ok(None);
@@ -113,7 +117,7 @@ impl LevelPlanner<'_, '_> {
             None => self.class_for_sort(outer, (family, types[0]), collation)?,
         };
         let class = self.canonical_class(class);
-        let wanted = self.wanted_order.iter().find(|key| key.class == class);
+        let wanted = self.query_order.iter().find(|key| key.class == class);
         let (descending, nulls_first) =
             wanted.map_or((false, false), |key| (key.descending, key.nulls_first));
         Ok(Some(PathKey { class, family, descending, nulls_first }))
@@ -124,7 +128,7 @@ impl LevelPlanner<'_, '_> {
     /// uses them.
     fn merges_by_operators(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         clause: &Clause,
         family: Oid,
         [outer, inner]: [Oid; 2],
@@ -139,7 +143,7 @@ impl LevelPlanner<'_, '_> {
 
     fn merge_join(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         keys: &[(PathKey, Rc<Clause>)],
@@ -160,7 +164,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
-        let needed = outer.outer.union(&inner.outer);
+        let needed = outer.required_outer.union(&inner.required_outer);
         let key_matches = self.key_matches(outer, inner, clauses())?;
         let least = PathSummary {
             startup: inner.startup + if sort_outer { outer.total } else { outer.startup },
@@ -187,7 +191,7 @@ impl LevelPlanner<'_, '_> {
             skip_mark_restore: (pair.single_match || matches!(pair.join, JoinType::Semi | JoinType::Anti))
                 && rest().next().is_none(),
         };
-        let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
+        let costing = JoinCosting { settings, quals, single_match: pair.factors, indexed: false };
         let (mut cost, materialize) = join_cost::merge_join(&costing, &merge, outer, inner);
         let sorts = f64::from(u8::from(sort_outer) + u8::from(sort_inner));
         if !settings.enable_sort && sorts > 0.0 {
@@ -198,7 +202,7 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+        found.consider(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
             PathKind::Merge {
                 join: self.join_path(pair, outer, inner, rest().cloned().collect()),
                 keys: clauses().cloned().collect(),
@@ -213,12 +217,15 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the inner rows are in the order of the keys. A clause that is in no class, such as an outer join's, has a
     /// key of its outer side only.
-    fn has_inner_order(&self, pair: &Pair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
+    fn has_inner_order(&self, pair: &JoinPair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
         let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, clause) in keys {
             let Some((left, right)) = clause.sides() else { return false };
-            let side =
-                strip_relabel(if clause.joins(pair.outer, pair.inner) == Some(true) { right } else { left });
+            let side = strip_relabel(if clause.left_is_outer(pair.outer, pair.inner) == Some(true) {
+                right
+            } else {
+                left
+            });
             let class = match self.classes[key.class].member_for(side) {
                 Some(_) => Some(key.class),
                 None => self

@@ -15,32 +15,32 @@ struct InnerSide<'p> {
 }
 
 impl LevelPlanner<'_, '_> {
-    pub(super) fn nested_loops(&self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
+    pub(super) fn nested_loops(&self, pair: &JoinPair<'_>, found: &mut Candidates) -> PgResult<()> {
         if matches!(pair.join, JoinType::Right | JoinType::Full) {
             return Ok(());
         }
         let settings = self.builder.ctx.settings;
         let material = path::cheapest_total(&pair.inner_paths)
-            .filter(|inner| settings.enable_material && !keeps_rows(inner))
-            .map(|inner| materialised(settings, inner));
+            .filter(|inner| settings.enable_material && !materializes_output(inner))
+            .map(|inner| material_path(settings, inner));
         let can_hash = pair.methods.hash && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         let inners = pair.inner_paths.iter().chain(&material);
         let mut sides =
             Vec::from_iter(inners.map(|path| InnerSide { path, untested: None, cache_keys: None }));
-        for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
+        for outer in pair.outer_paths.iter().filter(|outer| !outer.required_outer.overlaps(pair.inner)) {
             for side in &mut sides {
                 let inner = side.path;
                 // Every underestimate ends up as a single row. Hashing or materializing the inner side costs almost
                 // nothing if the estimate is right, and avoids a quadratic join if it is wrong.
-                let is_risky = outer.outer.is_empty()
-                    && inner.outer.is_empty()
-                    && (self.is_doubtful(outer)
-                        || self.is_doubtful(inner)
+                let is_risky = outer.required_outer.is_empty()
+                    && inner.required_outer.is_empty()
+                    && (self.has_unreliable_low_estimate(outer)
+                        || self.has_unreliable_low_estimate(inner)
                         || outer.rows < FEW_ROWS && !self.is_table(inner));
                 if is_risky
                     && (can_hash
                         || material.is_some()
-                            && !keeps_rows(inner)
+                            && !materializes_output(inner)
                             && !matches!(inner.kind, PathKind::Values { .. }))
                 {
                     continue;
@@ -53,13 +53,13 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a join path that is parameterized by further relations is worth keeping. Those relations can usually be
     /// joined first instead, and keeping every such path makes planning many times slower.
-    fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
+    fn is_worth_keeping(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
         if needed.is_empty() {
             return true;
         }
-        let (joined, needed) = (pair.joined, needed.difference(&pair.outside));
-        let is_partly_met = inner.outer.overlaps(pair.outer);
-        if needed.is_empty() || inner.outer.overlaps(&needed) {
+        let (joined, needed) = (pair.joined, needed.difference(&pair.outside_lateral));
+        let is_partly_met = inner.required_outer.overlaps(pair.outer);
+        if needed.is_empty() || inner.required_outer.overlaps(&needed) {
             return needed.is_empty() || is_partly_met;
         }
         let comes_later = |join: &SpecialJoin| {
@@ -67,29 +67,30 @@ impl LevelPlanner<'_, '_> {
                 && !joined.overlaps(&join.min_left)
                 && !needed.overlaps(&join.min_right)
         };
-        !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
+        !needed.overlaps(&self.search_rels) || self.special_joins.iter().any(comes_later)
     }
 
     /// Whether a path is estimated at few rows, by an unreliable estimate such as that of a join or subquery.
-    fn is_doubtful(&self, path: &Path) -> bool {
+    fn has_unreliable_low_estimate(&self, path: &Path) -> bool {
         path.rows < FEW_ROWS
             && !self.is_table(path)
-            && !matches!(path.kind, PathKind::Function { range, .. } if self.lone_value(range).is_some())
+            && !matches!(path.kind, PathKind::Function { range, .. } if self.scalar_function_call(range).is_some())
     }
 
     fn nested_loop(
         &self,
-        pair: &Pair<'_>,
+        pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         side: &mut InnerSide<'_>,
         found: &mut Candidates,
     ) -> PgResult<()> {
         let plain = side.path;
-        let needed = outer.outer.union(&plain.outer.difference(pair.outer));
+        let needed = outer.required_outer.union(&plain.required_outer.difference(pair.outer));
         if !self.is_worth_keeping(pair, plain, &needed) {
             return Ok(());
         }
-        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, plain)? };
+        let rows =
+            if needed.is_empty() { pair.rows } else { self.parameterized_join_rows(pair, outer, plain)? };
         let settings = self.builder.ctx.settings;
         // Each outer row after the first costs at least this much, for any inner side and even with a cache.
         let per_row = settings.cpu_tuple_cost.min(cost::rescan_cost(settings, plain).startup);
@@ -103,28 +104,30 @@ impl LevelPlanner<'_, '_> {
         if found.rules_out(&least) {
             return Ok(());
         }
-        let memoized = self.memoized(pair, outer, plain, &mut side.cache_keys)?;
+        let memoized = self.memoize_path(pair, outer, plain, &mut side.cache_keys)?;
         let inner = memoized.as_ref().unwrap_or(plain);
-        let clauses = &*side.untested.get_or_insert_with(|| without(&pair.clauses, &tested_inside(plain)));
+        let clauses =
+            &*side.untested.get_or_insert_with(|| clauses_except(&pair.clauses, &enforced_clauses(plain)));
         let quals = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
-        let indexed =
-            clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
-        let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
+        let indexed = clauses.is_empty()
+            && !inner.required_outer.is_empty()
+            && !matches!(inner.kind, PathKind::Memoize { .. });
+        let costing = JoinCosting { settings, quals, single_match: pair.factors, indexed };
         let mut cost = join_cost::nested_loop(&costing, outer, inner);
         if !pair.methods.nested_loop {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+        found.consider(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
             PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone()))
         });
         Ok(())
     }
 
     /// Estimates the rows of a join whose inputs are parameterized.
-    fn rows_under(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
+    fn parameterized_join_rows(&self, pair: &JoinPair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
         let rows = (outer.rows, inner.rows);
-        let tested = tested_inside(inner);
+        let tested = enforced_clauses(inner);
         let clauses: Vec<Rc<Clause>> = pair
             .clauses
             .iter()
@@ -137,14 +140,14 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Whether a path stores its rows, so that a rescan costs no more than reading them.
-fn keeps_rows(path: &Path) -> bool {
+fn materializes_output(path: &Path) -> bool {
     matches!(
         path.kind,
         PathKind::Material(_) | PathKind::Cte { .. } | PathKind::Sort { .. } | PathKind::Function { .. }
     )
 }
 
-fn materialised(settings: &crate::facts::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
+fn material_path(settings: &crate::metadata::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
     let cost = cost::material_cost(settings, sub);
-    path::finish::over(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
+    path::upper::wrap_path(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
 }

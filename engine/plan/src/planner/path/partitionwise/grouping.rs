@@ -64,8 +64,8 @@ impl LevelPlanner<'_, '_> {
             )?);
         }
         let grouped = Vec::from_iter(grouped.iter().map(Vec::as_slice));
-        for path in self.reunited(&grouped, rows_of(paths)) {
-            self.add(paths, path);
+        for path in self.append_parts(&grouped, rows_of(paths)) {
+            self.add_path(paths, path);
         }
         Ok(())
     }

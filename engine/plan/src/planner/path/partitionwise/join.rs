@@ -5,10 +5,10 @@ use crate::join::JoinType;
 use crate::partition::PartitionColumn;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
-use crate::planner::path::joining::LegalJoin;
+use crate::planner::path::join_search::LegalJoin;
 
 /// The numbers of the left and right parts that are joined with each other.
-type Group = [Vec<usize>; 2];
+type PartGroup = [Vec<usize>; 2];
 
 impl LevelPlanner<'_, '_> {
     /// Adds the paths that join two sets part by part.
@@ -22,14 +22,17 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         };
         let (sides, join, joined) = ([&*left, &*right], legal.join(), sets[0].union(sets[1]));
-        let groups =
-            groups_of(sides.map(|side| side.parts.len()), &self.meeting_parts(sides, join, clauses)?, join);
+        let groups = group_parts(
+            sides.map(|side| side.parts.len()),
+            &self.overlapping_parts(sides, join, clauses)?,
+            join,
+        );
         if groups.len() < 2 {
             return Ok(());
         }
         let keys = keys_of_join(sides, &groups, join);
         // Another pair of sets may have made the same parts.
-        let is_alike = |known: &&Rc<Partitioned>| {
+        let is_alike = |known: &&Rc<PartitionedRel>| {
             known
                 .keys
                 .iter()
@@ -37,7 +40,7 @@ impl LevelPlanner<'_, '_> {
                 .eq(keys.iter().map(|key| (key.item, &key.part_of)))
         };
         let known = self.partitioned.get(&joined).filter(is_alike).cloned();
-        let input_rows = |group: &Group| -> f64 {
+        let input_rows = |group: &PartGroup| -> f64 {
             sides
                 .iter()
                 .zip(group)
@@ -65,12 +68,12 @@ impl LevelPlanner<'_, '_> {
             parts.push(Part { rel, members: Vec::new() });
         }
         let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
-        for path in self.reunited(&paths, rows) {
+        for path in self.append_parts(&paths, rows) {
             let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
-            path::add_path(&mut rel.paths, Rc::new(path), self.fraction > 0.0);
+            path::add_path(&mut rel.paths, Rc::new(path), self.tuple_fraction > 0.0);
         }
         if known.is_some() || !self.partitioned.contains_key(&joined) {
-            self.partitioned.insert(joined, Rc::new(Partitioned { keys, parts }));
+            self.partitioned.insert(joined, Rc::new(PartitionedRel { keys, parts }));
         }
         Ok(())
     }
@@ -83,7 +86,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Combines some parts of a relation into one.
-    fn rel_of_parts(&mut self, of: &Partitioned, numbers: &[usize]) -> PgResult<JoinRel> {
+    fn rel_of_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
             return Ok(only.rel.clone());
@@ -93,26 +96,26 @@ impl LevelPlanner<'_, '_> {
             return self.rel_of_members(of.keys[0].item, &members);
         }
         let rows = parts.iter().map(|part| part.rel.rows).sum();
-        let paths = self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
+        let paths = self.append_parts(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
 
     /// Returns the pairs of a left and a right part whose rows may match. The list is empty unless the join equates two
     /// partition keys.
-    fn meeting_parts(
+    fn overlapping_parts(
         &self,
-        sides: [&Partitioned; 2],
+        sides: [&PartitionedRel; 2],
         join: JoinType,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<(usize, usize)>> {
         let decides_match =
             |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.pushed_down;
         let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
-        let part = |key: &Key, partition| key.part_of[key.facts.table.place_of(partition)];
+        let part = |key: &PartKey, partition| key.part_of[key.info.lookup.position_of(partition)];
         for left in &sides[0].keys {
             for right in &sides[1].keys {
                 if self.are_equated(left, right, &clauses)?
-                    && let Some(pairs) = left.facts.table.meeting(&right.facts.table)
+                    && let Some(pairs) = left.info.lookup.overlapping_pairs(&right.info.lookup)
                 {
                     return Ok(pairs
                         .into_iter()
@@ -125,9 +128,9 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether two partition keys are compatible, and these clauses equate all their columns.
-    fn are_equated(&self, left: &Key, right: &Key, clauses: &[Rc<Clause>]) -> PgResult<bool> {
+    fn are_equated(&self, left: &PartKey, right: &PartKey, clauses: &[Rc<Clause>]) -> PgResult<bool> {
         let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
-        let (one, other) = (&left.facts.key, &right.facts.key);
+        let (one, other) = (&left.info.key, &right.info.key);
         if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind))
         {
             return Ok(false);
@@ -148,7 +151,7 @@ impl LevelPlanner<'_, '_> {
 /// Groups the left and right parts so that the two parts of each pair are in the same group. A part without a partner
 /// is left out, unless the join preserves its rows. It then joins a neighbouring group, because a join sets to NULL
 /// only the columns that its other side scans.
-fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<Group> {
+fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<PartGroup> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {
         partners[0][left].push(right);
@@ -164,7 +167,7 @@ fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Ve
             group_of[side][part] = Some(groups.len());
             open.extend(partners[side][part].drain(..).map(|partner| (1 - side, partner)));
         }
-        groups.push(Group::default());
+        groups.push(PartGroup::default());
     }
     let preserved = [!matches!(join, JoinType::Inner | JoinType::Semi), join == JoinType::Full];
     for (side, group_of) in group_of.into_iter().enumerate() {
@@ -182,7 +185,7 @@ fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Ve
 }
 
 /// Returns the partition keys of the sides that the join outputs, mapped to the join's own parts.
-fn keys_of_join(sides: [&Partitioned; 2], groups: &[Group], join: JoinType) -> Vec<Key> {
+fn keys_of_join(sides: [&PartitionedRel; 2], groups: &[PartGroup], join: JoinType) -> Vec<PartKey> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
     let mut keys = Vec::new();
     for (side, input) in sides[..delivered].iter().enumerate() {

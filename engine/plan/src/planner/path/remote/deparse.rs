@@ -18,31 +18,31 @@ pub(super) const CORE_OIDS: std::ops::Range<Oid> = 1..10_000;
 const MAX_DEPTH: usize = 100;
 
 /// The reason why an expression was not deparsed.
-pub(crate) enum NotSent {
+pub(crate) enum NotShippable {
     /// The expression must be evaluated locally.
     Local,
     Failed(PgError),
 }
 
-impl From<PgError> for NotSent {
+impl From<PgError> for NotShippable {
     fn from(error: PgError) -> Self {
-        NotSent::Failed(error)
+        NotShippable::Failed(error)
     }
 }
 
-pub(crate) type Sent<T = Sql> = Result<T, NotSent>;
+pub(crate) type ShipResult<T = Sql> = Result<T, NotShippable>;
 
 /// Converts [`NotShippable::Local`] to `None`, and passes real errors on.
-pub(crate) fn if_sent<T>(result: Sent<T>) -> PgResult<Option<T>> {
+pub(crate) fn if_shippable<T>(result: ShipResult<T>) -> PgResult<Option<T>> {
     match result {
         Ok(sent) => Ok(Some(sent)),
-        Err(NotSent::Local) => Ok(None),
-        Err(NotSent::Failed(error)) => Err(error),
+        Err(NotShippable::Local) => Ok(None),
+        Err(NotShippable::Failed(error)) => Err(error),
     }
 }
 
-pub(crate) fn require(condition: bool) -> Sent<()> {
-    if condition { Ok(()) } else { Err(NotSent::Local) }
+pub(crate) fn require(condition: bool) -> ShipResult<()> {
+    if condition { Ok(()) } else { Err(NotShippable::Local) }
 }
 
 /// Deparses expressions for one position in a remote query.
@@ -64,7 +64,7 @@ pub(crate) struct Deparser<'d> {
 }
 
 impl Deparser<'_> {
-    pub(crate) fn expr(mut self, expr: &Expr) -> Sent {
+    pub(crate) fn expr(mut self, expr: &Expr) -> ShipResult {
         redoubt_functions::interrupts::check_periodically()?;
         self.depth += 1;
         require(self.depth <= MAX_DEPTH)?;
@@ -88,7 +88,7 @@ impl Deparser<'_> {
             Expr::Call(call) if matches!(call.form, CallForm::Operator { .. }) => {
                 let operator = self.operator(call)?;
                 match &self.arguments(call)?[..] {
-                    [only] => open.text(&operator).then(only),
+                    [only] => open.text(&operator).append(only),
                     both => open.list("", both, &operator),
                 }
             }
@@ -103,33 +103,33 @@ impl Deparser<'_> {
             Expr::NullIf { equality, .. } => Sql::new("NULLIF(").list("", &self.arguments(equality)?, ", "),
             Expr::And(args) => open.list("", &self.conditional().all(args)?, " AND "),
             Expr::Or(args) => open.list("", &self.conditional().all(args)?, " OR "),
-            Expr::Not(arg) => open.text("NOT ").then(&self.expr(arg)?),
+            Expr::Not(arg) => open.text("NOT ").append(&self.expr(arg)?),
             Expr::IsNull { arg, negated, row: false } => {
-                open.then(&self.expr(arg)?).text(&format!(" IS {}NULL", not(*negated)))
+                open.append(&self.expr(arg)?).text(&format!(" IS {}NULL", not(*negated)))
             }
             Expr::BooleanTest { arg, value, negated } => {
                 let word = value.map_or("UNKNOWN", |value| if value { "TRUE" } else { "FALSE" });
-                open.then(&self.expr(arg)?).text(&format!(" IS {}{word}", not(*negated)))
+                open.append(&self.expr(arg)?).text(&format!(" IS {}{word}", not(*negated)))
             }
             Expr::Coalesce { args, .. } => {
                 Sql::new("COALESCE(").list("", &self.conditional().all(args)?, ", ")
             }
             Expr::Case { arg, whens, otherwise, .. } => {
-                open.then(&self.conditional().case(arg.as_deref(), whens, otherwise)?)
+                open.append(&self.conditional().case(arg.as_deref(), whens, otherwise)?)
             }
             Expr::Array { elements, .. } => {
                 open.text("ARRAY[").list("", &self.all(elements)?, ", ").text("]").text(&cast)
             }
             Expr::Subscript { arg, indexes, slice: false, .. } => {
-                let [(None, Some(index))] = &indexes[..] else { return Err(NotSent::Local) };
-                open.text("(").then(&self.expr(arg)?).text(")[").then(&self.expr(index)?).text("]")
+                let [(None, Some(index))] = &indexes[..] else { return Err(NotShippable::Local) };
+                open.text("(").append(&self.expr(arg)?).text(")[").append(&self.expr(index)?).text("]")
             }
-            _ => return Err(NotSent::Local),
+            _ => return Err(NotShippable::Local),
         };
         Ok(sql.text(")"))
     }
 
-    pub(crate) fn all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> Sent<Vec<Sql>> {
+    pub(crate) fn all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> ShipResult<Vec<Sql>> {
         exprs.into_iter().map(|expr| self.expr(expr)).collect()
     }
 
@@ -154,7 +154,13 @@ impl Deparser<'_> {
     }
 
     /// Writes an item of ORDER BY. Only a type's default order is sent.
-    pub(super) fn sort_key(self, expr: &Expr, operator: Oid, descending: bool, nulls_first: bool) -> Sent {
+    pub(super) fn sort_key(
+        self,
+        expr: &Expr,
+        operator: Oid,
+        descending: bool,
+        nulls_first: bool,
+    ) -> ShipResult {
         let catalog = self.builder.ctx.catalog;
         let family = catalog.default_btree_family(expr.ty().type_oid)?;
         require(CORE_OIDS.contains(&family))?;
@@ -171,7 +177,7 @@ impl Deparser<'_> {
 
     /// Deparses a value whose sort order matters. Two servers may disagree on the order of a linguistic collation, but
     /// not on that of "C".
-    fn ordered(self, expr: &Expr, collation: Oid) -> Sent {
+    fn ordered(self, expr: &Expr, collation: Oid) -> ShipResult {
         // The strings inside `jsonb` compare by the database's collation.
         require(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
         if matches!(expr, Expr::Var(var) if var.type_oid == types::BOOL && self.tables.contains(var.rt)) {
@@ -181,11 +187,11 @@ impl Deparser<'_> {
             return self.expr(expr);
         }
         require(self.builder.is_by_code_point(collation))?;
-        Ok(Sql::new("(").then(&self.expr(expr)?).text(" COLLATE \"C\")"))
+        Ok(Sql::new("(").append(&self.expr(expr)?).text(" COLLATE \"C\")"))
     }
 
-    fn column(self, var: &Var) -> Sent {
-        let AttributeKind::Column(index) = var.kind() else { return Err(NotSent::Local) };
+    fn column(self, var: &Var) -> ShipResult {
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
         if let RangeKind::Computed(values) = &self.builder.ranges[var.rt].kind
             && self.locals.contains(var.rt)
         {
@@ -204,7 +210,7 @@ impl Deparser<'_> {
             }
             types::NUMERIC | types::TIMESTAMP | types::TIMESTAMPTZ if var.typmod >= 0 => {
                 let rounded = redoubt_functions::builtin_type_name(var.type_oid, Some(var.typmod))?;
-                format!("{name}::{}", rounded.ok_or(NotSent::Local)?)
+                format!("{name}::{}", rounded.ok_or(NotShippable::Local)?)
             }
             _ => name + &cast,
         }))
@@ -212,10 +218,12 @@ impl Deparser<'_> {
 
     /// Writes a number or a time that is compared with a constant or a parameter.
     /// The column gets no cast, so that a remote index on `integer` serves a column that is declared as `bigint`.
-    fn search_arguments(self, args: &[Expr]) -> Sent<Vec<Sql>> {
+    fn search_arguments(self, args: &[Expr]) -> ShipResult<Vec<Sql>> {
         use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
-        let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else { return Err(NotSent::Local) };
-        let AttributeKind::Column(index) = var.kind() else { return Err(NotSent::Local) };
+        let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {
+            return Err(NotShippable::Local);
+        };
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
         require(matches!(
             var.type_oid,
             INT2 | INT4 | INT8 | NUMERIC | FLOAT4 | FLOAT8 | DATE | TIMESTAMP | TIMESTAMPTZ
@@ -230,36 +238,36 @@ impl Deparser<'_> {
     }
 
     /// Returns an operator's name with a space on each side.
-    fn operator(self, call: &Call) -> Sent<String> {
-        let CallForm::Operator { oid, .. } = call.form else { return Err(NotSent::Local) };
-        Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotSent::Local)?.name))
+    fn operator(self, call: &Call) -> ShipResult<String> {
+        let CallForm::Operator { oid, .. } = call.form else { return Err(NotShippable::Local) };
+        Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::Local)?.name))
     }
 
     /// Deparses a function call. Casts are written as calls too, because an explicit cast would truncate a string that
     /// an assignment rejects.
-    fn function(self, call: &Call) -> Sent {
+    fn function(self, call: &Call) -> ShipResult {
         let mut args = self.arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {
-            *last = Sql::new("VARIADIC ").then(last);
+            *last = Sql::new("VARIADIC ").append(last);
         }
         Ok(self.function_name(call.proc_oid)?.text("(").list("", &args, ", ").text(")"))
     }
 
-    fn function_name(self, oid: Oid) -> Sent {
-        let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotSent::Local)?;
+    fn function_name(self, oid: Oid) -> ShipResult {
+        let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::Local)?;
         require(CORE_OIDS.contains(&oid) && function.properties.is_immutable())?;
         Ok(Sql::new(quoted(&function.name)))
     }
 
     /// Writes the arguments of a call, if the remote server has its function and would use an equivalent collation.
-    fn arguments(self, call: &Call) -> Sent<Vec<Sql>> {
+    fn arguments(self, call: &Call) -> ShipResult<Vec<Sql>> {
         let collation = call.input_collation;
         require(CORE_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set)?;
         require(self.builder.is_deterministic(collation))?;
         if let CallForm::Operator { oid, symbol } = &call.form {
             require(CORE_OIDS.contains(oid))?;
             if matches!(&**symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
-                && let Some(args) = if_sent(self.search_arguments(&call.args))?
+                && let Some(args) = if_shippable(self.search_arguments(&call.args))?
             {
                 return Ok(args);
             }
@@ -291,7 +299,7 @@ impl Deparser<'_> {
         has_column && agrees
     }
 
-    fn case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> Sent {
+    fn case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShipResult {
         // The tested value is repeated in each arm, so it must be small.
         require(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
         let mut sql = Sql::new("CASE");
@@ -300,12 +308,13 @@ impl Deparser<'_> {
             if let Some(tested) = tested {
                 inspect::replace_case_test(&mut condition, &mut |_| tested.clone());
             }
-            sql = sql.text(" WHEN ").then(&self.expr(&condition)?).text(" THEN ").then(&self.expr(result)?);
+            sql =
+                sql.text(" WHEN ").append(&self.expr(&condition)?).text(" THEN ").append(&self.expr(result)?);
         }
-        Ok(sql.text(" ELSE ").then(&self.expr(otherwise)?).text(" END"))
+        Ok(sql.text(" ELSE ").append(&self.expr(otherwise)?).text(" END"))
     }
 
-    fn aggregate(self, call: &Aggregate) -> Sent {
+    fn aggregate(self, call: &Aggregate) -> ShipResult {
         let name = &*call.name;
         let is_ordered_set = call.direct_args > 0 || name == "mode";
         // Some aggregates of JSON count as immutable, although they print times in the session's zone.
@@ -317,10 +326,10 @@ impl Deparser<'_> {
             true => self.ordered(arg, arg.ty().collation),
             false => self.expr(arg),
         };
-        let args = call.args.iter().map(argument).collect::<Sent<Vec<_>>>()?;
+        let args = call.args.iter().map(argument).collect::<ShipResult<Vec<_>>>()?;
         let order = (call.order_by.iter())
             .map(|key| self.sort_key(&key.expr, key.sort_operator, key.descending, key.nulls_first))
-            .collect::<Sent<Vec<_>>>()?;
+            .collect::<ShipResult<Vec<_>>>()?;
         let sql = self
             .function_name(call.proc_oid)?
             .text(if args.is_empty() { "(*" } else { "(" })
@@ -331,8 +340,8 @@ impl Deparser<'_> {
 }
 
 /// Returns `::type` for a type that every server has, and whose text form does not depend on the server.
-pub(super) fn cast_to(type_oid: Oid) -> Sent<String> {
-    let info = builtin_type(type_oid).filter(|_| CORE_OIDS.contains(&type_oid)).ok_or(NotSent::Local)?;
+pub(super) fn cast_to(type_oid: Oid) -> ShipResult<String> {
+    let info = builtin_type(type_oid).filter(|_| CORE_OIDS.contains(&type_oid)).ok_or(NotShippable::Local)?;
     let element = info.name.trim_start_matches('_');
     let is_local = element.starts_with("reg") || element.starts_with("pg_");
     require(matches!(info.typtype, 'b' | 'r' | 'm'))?;

@@ -1,7 +1,7 @@
 //! Cost estimates for remote queries.
 
 use super::RemotePath;
-use super::deparse::{cast_to, if_sent};
+use super::deparse::{cast_to, if_shippable};
 use crate::foreign::RemoteStatement;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The row count and costs of a query on the remote server, excluding the transfer of the rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct RemoteWork {
+pub(super) struct RemoteEstimate {
     pub rows: f64,
     pub startup: f64,
     pub total: f64,
@@ -26,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         let per_row = remote.options.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
         Ok(Path {
             relids: remote.tables.clone(),
-            outer: RelSet::new(),
+            required_outer: RelSet::new(),
             rows: clamp_rows(remote.work.rows * self.clauses_selectivity(&remote.filter)?),
             startup: once + remote.work.startup,
             total: once + remote.work.total + per_row * remote.work.rows,
@@ -37,7 +37,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Runs EXPLAIN for a scan or a join on the remote server, if `use_remote_estimate` is on.
-    pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteWork>> {
+    pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteEstimate>> {
         if !remote.options.uses_remote_estimate {
             return Ok(None);
         }
@@ -49,24 +49,27 @@ impl LevelPlanner<'_, '_> {
                 texts.push(std::mem::take(&mut text));
             } else {
                 // The remote planner treats the result of a subquery as an unknown value.
-                text +=
-                    &format!("(SELECT NULL{})", if_sent(cast_to(expr.ty().type_oid))?.unwrap_or_default());
+                text += &format!(
+                    "(SELECT NULL{})",
+                    if_shippable(cast_to(expr.ty().type_oid))?.unwrap_or_default()
+                );
             }
             text += following;
         }
         texts.push(text);
         let statement = RemoteStatement { texts: &texts, values, uses_cursor: false, is_plain_scan: false };
-        let line = self.builder.ctx.catalog.remote_value(remote.options.relid, remote.user, statement)?;
+        let line =
+            self.builder.ctx.catalog.query_remote_value(remote.options.relid, remote.user, statement)?;
         let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
         parse_estimate(&line).map(Some).ok_or_else(invalid)
     }
 }
 
 /// Parses the costs and row count in the first line of EXPLAIN's output.
-fn parse_estimate(line: &str) -> Option<RemoteWork> {
+fn parse_estimate(line: &str) -> Option<RemoteEstimate> {
     let number = |text: &str| text.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
     let (startup, rest) = line.rsplit_once("(cost=")?.1.split_once("..")?;
     let (total, rest) = rest.split_once(" rows=")?;
     let rows = clamp_rows(number(rest.split_once(' ')?.0)?);
-    Some(RemoteWork { rows, startup: number(startup)?, total: number(total)? })
+    Some(RemoteEstimate { rows, startup: number(startup)?, total: number(total)? })
 }

@@ -1,7 +1,7 @@
 //! GROUP BY, aggregates and HAVING on a remote server.
 
 use super::RemotePath;
-use super::deparse::{CORE_OIDS, Deparser, Sent, if_sent, require};
+use super::deparse::{CORE_OIDS, Deparser, ShipResult, if_shippable, require};
 use super::join::MAX_TARGETS;
 use crate::foreign::ForeignSource;
 use crate::planner::estimate::cost::Cost;
@@ -12,9 +12,9 @@ use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
     /// Makes the path that groups the level's rows remotely, if one server has them all.
-    pub(crate) fn grouped_remotely(&self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Rc<Path>>> {
+    pub(crate) fn remote_grouping_path(&self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Rc<Path>>> {
         let Some((input, remote)) = self.remote_rel(&self.from) else { return Ok(None) };
-        let Some(grouped) = if_sent(self.remote_grouping(remote, spec))? else { return Ok(None) };
+        let Some(grouped) = if_shippable(self.remote_grouping(remote, spec))? else { return Ok(None) };
         let settings = self.builder.ctx.settings;
         let grouping = remote.work.rows * settings.cpu_operator_cost * grouped.targets.len() as f64;
         let startup = remote.options.startup_cost + remote.work.total + grouping;
@@ -23,7 +23,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(Rc::new(self.grouped_path(kind, input, spec, Cost { startup, total })?)))
     }
 
-    fn remote_grouping(&self, input: &RemotePath, spec: &AggregateSpec) -> Sent<RemotePath> {
+    fn remote_grouping(&self, input: &RemotePath, spec: &AggregateSpec) -> ShipResult<RemotePath> {
         let count = spec.keys.len() + spec.calls.len();
         require(spec.sets.is_none() && spec.carried.is_empty() && spec.groupings.is_empty())?;
         require((1..=MAX_TARGETS).contains(&count))?;
@@ -40,11 +40,11 @@ impl LevelPlanner<'_, '_> {
             source: ForeignSource::Aggregate(spec.range, Box::new(input.source.clone())),
             targets: deparser.all(&results)?,
             group_keys: spec.keys.len(),
-            sent: Vec::new(),
+            pushed_clauses: Vec::new(),
             ..input.clone()
         };
         // The conditions are sent together or not at all, because one may prevent another from failing.
-        match if_sent(deparser.all(&spec.having))? {
+        match if_shippable(deparser.all(&spec.having))? {
             Some(conditions) => grouped.having = conditions,
             None => grouped.local_having = spec.having.clone(),
         }

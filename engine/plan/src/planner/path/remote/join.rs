@@ -1,8 +1,8 @@
 //! Joins of tables on one remote server.
 
-use super::deparse::{NotSent, Sent, if_sent, require};
+use super::deparse::{NotShippable, ShipResult, if_shippable, require};
 use super::sql::Sql;
-use super::{RemotePath, RemoteWork};
+use super::{RemoteEstimate, RemotePath};
 use crate::foreign::ForeignSource;
 use crate::join::JoinType;
 use crate::planner::conditions::clause::Clause;
@@ -32,7 +32,7 @@ impl LevelPlanner<'_, '_> {
         if self.remote_rels.contains_key(&joined) || !self.needs_only_columns_of(&joined) {
             return Ok(());
         }
-        let Some(remote) = if_sent(self.remote_join(sides, join, clauses))? else { return Ok(()) };
+        let Some(remote) = if_shippable(self.remote_join(sides, join, clauses))? else { return Ok(()) };
         let path = Rc::new(self.remote_path(remote, self.join_rels[&joined].width)?);
         let mut paths = self.join_rels[&joined].paths.clone();
         self.add_remote_path(&mut paths, path)?;
@@ -45,15 +45,20 @@ impl LevelPlanner<'_, '_> {
     fn needs_only_columns_of(&self, tables: &RelSet) -> bool {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
-            && self.from.iter().all(|range| self.builder.command_on(range).is_none())
-            && !self.witnesses.overlaps(tables)
+            && self.from.iter().all(|range| self.builder.modifying_command(range).is_none())
+            && !self.presence_rels.overlaps(tables)
             && columns.len() <= MAX_TARGETS
             && columns.iter().all(|attno| *attno > 0)
     }
 
-    fn remote_join(&self, sides: [&RelSet; 2], join: JoinType, clauses: &[Rc<Clause>]) -> Sent<RemotePath> {
+    fn remote_join(
+        &self,
+        sides: [&RelSet; 2],
+        join: JoinType,
+        clauses: &[Rc<Clause>],
+    ) -> ShipResult<RemotePath> {
         let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_rel(side)) else {
-            return Err(NotSent::Local);
+            return Err(NotShippable::Local);
         };
         require((left.options.server, left.user) == (right.options.server, right.user))?;
         // A side's own conditions may go into ON unless the join preserves that side's rows.
@@ -62,29 +67,30 @@ impl LevelPlanner<'_, '_> {
             JoinType::Inner => (" INNER JOIN ", both, Vec::new()),
             JoinType::Left => (" LEFT JOIN ", right.conditions.clone(), left.conditions.clone()),
             JoinType::Full if both.is_empty() => (" FULL JOIN ", Vec::new(), Vec::new()),
-            _ => return Err(NotSent::Local),
+            _ => return Err(NotShippable::Local),
         };
         let mut remote = RemotePath {
             source: ForeignSource::Join(join, Box::new([left.source.clone(), right.source.clone()])),
             tables: left.tables.union(&right.tables),
             options: if right.options.uses_remote_estimate { &right.options } else { &left.options }.clone(),
             conditions,
-            sent: Vec::new(),
+            pushed_clauses: Vec::new(),
             ..left.clone()
         };
         let (mut has_key, mut may_fail) = (false, false);
         for clause in clauses {
             let is_inner = join == JoinType::Inner;
-            let sent = if_sent(remote.deparser(self.builder, &self.locals).expr(&clause.expr))?;
+            let sent = if_shippable(remote.deparser(self.builder, &self.locals).expr(&clause.expr))?;
             may_fail |= sent.is_some() && visit::any(&clause.expr, &mut |node, _| can_fail(node));
             match sent {
                 Some(sql) if is_inner || !clause.pushed_down => {
-                    has_key |= clause.equality.is_some() && clause.joins(sides[0], sides[1]).is_some();
+                    has_key |=
+                        clause.equality.is_some() && clause.left_is_outer(sides[0], sides[1]).is_some();
                     on.push(sql);
                 }
                 Some(sql) => remote.conditions.push(sql),
                 None if is_inner || clause.pushed_down => remote.filter.push(clause.clone()),
-                None => return Err(NotSent::Local),
+                None => return Err(NotShippable::Local),
             }
         }
         // A local condition may be needed to prevent a remote one from failing.
@@ -93,12 +99,16 @@ impl LevelPlanner<'_, '_> {
         if on.is_empty() {
             on.push(Sql::new("true"));
         }
-        remote.from =
-            Sql::new("(").then(&left.from).text(words).then(&right.from).list(" ON ", &on, " AND ").text(")");
+        remote.from = Sql::new("(")
+            .append(&left.from)
+            .text(words)
+            .append(&right.from)
+            .list(" ON ", &on, " AND ")
+            .text(")");
         // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.
         let (left, right) = (left.work, right.work);
         let rows = if has_key { left.rows.max(right.rows) } else { clamp_rows(left.rows * right.rows) };
-        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteWork {
+        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
             rows,
             startup: left.startup + right.startup,
             total: left.total + right.total + rows * self.builder.ctx.settings.cpu_operator_cost,

@@ -1,11 +1,11 @@
 //! ORDER BY, LIMIT and OFFSET on a remote server.
 
 use super::RemotePath;
-use super::deparse::{NotSent, Sent, if_sent, require};
+use super::deparse::{NotShippable, ShipResult, if_shippable, require};
 use super::sql::Sql;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
-use crate::planner::path::finish::over;
+use crate::planner::path::upper::wrap_path;
 use crate::planner::path::{Path, PathKey, PathKind};
 use crate::range::RangeKind;
 use redoubt_analyze::properties::is_volatile;
@@ -15,8 +15,8 @@ use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
     /// Returns a path with ORDER BY in its remote query, if it has such a query and all keys can be sent.
-    pub(crate) fn sorted_remotely(&self, path: &Rc<Path>, order: &[PathKey]) -> PgResult<Option<Rc<Path>>> {
-        if_sent(self.extend_remote(path, &|scan, remote| {
+    pub(crate) fn remote_sort_path(&self, path: &Rc<Path>, order: &[PathKey]) -> PgResult<Option<Rc<Path>>> {
+        if_shippable(self.extend_remote(path, &|scan, remote| {
             let mut classes = order.iter().map(|key| &self.classes[self.canonical_class(key.class)]);
             require(!order.is_empty() && remote.order.is_empty())?;
             require(classes.all(|class| !class.volatile && class.member_within(&path.relids).is_some()))?;
@@ -37,14 +37,14 @@ impl LevelPlanner<'_, '_> {
             }
             // This is less than any local sort costs, because the remote server may have an index.
             let total = scan.total + scan.rows * self.builder.ctx.settings.cpu_operator_cost;
-            Ok(over(scan, scan.startup, total, scan.rows, order.to_vec(), |_| {
+            Ok(wrap_path(scan, scan.startup, total, scan.rows, order.to_vec(), |_| {
                 PathKind::Remote(Box::new(sorted))
             }))
         }))
     }
 
     /// Moves a Limit into the remote query below it. Returns the path unchanged if that is not possible.
-    pub(crate) fn limited_remotely(&self, limit: Rc<Path>) -> PgResult<Rc<Path>> {
+    pub(crate) fn push_limit_to_remote(&self, limit: Rc<Path>) -> PgResult<Rc<Path>> {
         let PathKind::Limit { sub, offset, count, with_ties: false, .. } = &limit.kind else {
             return Ok(limit);
         };
@@ -55,34 +55,36 @@ impl LevelPlanner<'_, '_> {
                 let Some(expr) = expr else { continue };
                 limited
                     .limits
-                    .push(Sql::new(word).then(&remote.deparser(self.builder, &self.locals).expr(expr)?));
+                    .push(Sql::new(word).append(&remote.deparser(self.builder, &self.locals).expr(expr)?));
             }
             let kind = |_| PathKind::Remote(Box::new(limited));
-            Ok(over(scan, limit.startup, limit.total, limit.rows, scan.order.clone(), kind))
+            Ok(wrap_path(scan, limit.startup, limit.total, limit.rows, scan.order.clone(), kind))
         });
-        Ok(if_sent(moved)?.unwrap_or(limit))
+        Ok(if_shippable(moved)?.unwrap_or(limit))
     }
 
     /// Applies `extend` to the remote query of a path. The query may be below local steps that do not remove any rows.
     fn extend_remote(
         &self,
         path: &Rc<Path>,
-        extend: &impl Fn(&Rc<Path>, &RemotePath) -> Sent<Rc<Path>>,
-    ) -> Sent<Rc<Path>> {
+        extend: &impl Fn(&Rc<Path>, &RemotePath) -> ShipResult<Rc<Path>>,
+    ) -> ShipResult<Rc<Path>> {
         match &path.kind {
             PathKind::Remote(remote) => extend(path, remote),
             PathKind::Compute { sub, range } => {
                 let sub = self.extend_remote(sub, extend)?;
                 let kind = &self.builder.ranges[*range].kind;
                 require(matches!(kind, RangeKind::Computed(values) if !values.iter().any(is_volatile)))?;
-                Ok(self.computing(vec![sub], *range)?.remove(0))
+                Ok(self.add_projection(vec![sub], *range)?.remove(0))
             }
             // The remote query takes the locks, so this node skips no row.
             PathKind::LockRows { sub } => {
                 let sub = self.extend_remote(sub, extend)?;
-                Ok(over(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| PathKind::LockRows { sub }))
+                Ok(wrap_path(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| PathKind::LockRows {
+                    sub,
+                }))
             }
-            _ => Err(NotSent::Local),
+            _ => Err(NotShippable::Local),
         }
     }
 }

@@ -25,7 +25,7 @@ impl Sql {
         self
     }
 
-    pub(crate) fn then(self, other: &Sql) -> Sql {
+    pub(crate) fn append(self, other: &Sql) -> Sql {
         let mut sql = self.text(&other.texts[0]);
         sql.texts.extend_from_slice(&other.texts[1..]);
         sql.values.extend_from_slice(&other.values);
@@ -35,6 +35,6 @@ impl Sql {
     /// Appends the prefix and the items, or nothing if there are no items.
     pub(crate) fn list(self, prefix: &str, items: &[Sql], separator: &str) -> Sql {
         let words = std::iter::once(prefix).chain(std::iter::repeat(separator));
-        items.iter().zip(words).fold(self, |sql, (item, word)| sql.text(word).then(item))
+        items.iter().zip(words).fold(self, |sql, (item, word)| sql.text(word).append(item))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::aggregate::*;
 use crate::builder::Builder;
-use crate::facts::AggregateFacts;
+use crate::metadata::AggregateInfo;
 use crate::node::{KeyEquality, NodeId, NodeKind, SortKey};
 use crate::planner::level::Level;
 use crate::planner::path::{AggregateSpec, Path, PathKind, SortItem};
@@ -17,11 +17,11 @@ impl Builder<'_> {
     pub(super) fn create_aggregate(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
             PathKind::Distinct { sub, keys } => {
-                let child = self.create(level, sub)?;
+                let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 // The input is exhausted before the first group is returned, so its slots can be reused.
                 let key_outs = keys.iter().map(|key| key.slot).collect();
-                Ok(self.node(NodeKind::Aggregate(Aggregation {
+                Ok(self.add_node(NodeKind::Aggregate(Aggregation {
                     child,
                     strategy: AggStrategy::Hashed,
                     keys,
@@ -46,7 +46,7 @@ impl Builder<'_> {
         spec: &AggregateSpec,
         strategy: AggStrategy,
     ) -> PgResult<NodeId> {
-        let child = self.create(level, sub)?;
+        let child = self.create_plan(level, sub)?;
         let keys = self.group_keys(child, &spec.keys)?;
         let mut column = 0;
         let mut next = |builder: &mut Self| {
@@ -63,7 +63,7 @@ impl Builder<'_> {
         for call in &spec.calls {
             let out = next(self);
             let mut call = self.aggregate_call(call, out)?;
-            if spec.sets.is_some() && shows_each_evaluation(&call.expr) {
+            if spec.sets.is_some() && has_observable_evaluation(&call.expr) {
                 // Compute the inputs once, in the child. Each grouping set consumes the row separately, possibly later
                 // and from a spill file.
                 self.node_mut(child).project.append(take_input_program(&mut call));
@@ -85,10 +85,10 @@ impl Builder<'_> {
                 self.frame[slot.index()] = Datum::Int4(0);
             }
         }
-        let having = self.filter(&spec.having)?;
+        let having = self.compile_filter(&spec.having)?;
         let aggregation =
             Aggregation { child, strategy, keys, key_outs, carried, calls, sets, groups: spec.groups };
-        let id = self.node(NodeKind::Aggregate(aggregation));
+        let id = self.add_node(NodeKind::Aggregate(aggregation));
         self.node_mut(id).filter = having;
         Ok(id)
     }
@@ -107,20 +107,20 @@ impl Builder<'_> {
         let mut sorted = Vec::new();
         for chain in &spec.passes.sorted {
             let sort = self.sort_keys(child, &Vec::from_iter(chain.keys.iter().map(item)))?;
-            sorted.push(SortedRound { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
+            sorted.push(SortedPass { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
         }
         Ok(GroupingSets { sets: members, sorted, hashed: spec.passes.hashed.clone(), groupings })
     }
 
     /// Compiles an aggregate call.
     pub(super) fn aggregate_call(&mut self, call: &Aggregate, out: Slot) -> PgResult<AggCall> {
-        let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
-        self.aggregate_call_by(&facts, call, out)
+        let facts = self.aggregate_info(call.proc_oid, &call.name)?;
+        self.compile_aggregate_call(&facts, call, out)
     }
 
-    fn aggregate_call_by(
+    fn compile_aggregate_call(
         &mut self,
-        facts: &AggregateFacts,
+        facts: &AggregateInfo,
         call: &Aggregate,
         out: Slot,
     ) -> PgResult<AggCall> {
@@ -147,7 +147,7 @@ impl Builder<'_> {
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 collator: self.sort_collator(&key.expr, key.sort_operator)?,
-                less: self.special_less(&crate::planner::path::SortItem {
+                less: self.non_default_less(&crate::planner::path::SortItem {
                     expr: key.expr.clone(),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
@@ -175,7 +175,7 @@ impl Builder<'_> {
         Ok(compiled)
     }
 
-    fn aggregate_facts(&self, proc: Oid, name: &str) -> PgResult<std::sync::Arc<AggregateFacts>> {
+    fn aggregate_info(&self, proc: Oid, name: &str) -> PgResult<std::sync::Arc<AggregateInfo>> {
         self.ctx
             .catalog
             .aggregate(proc)?
@@ -211,7 +211,7 @@ impl Builder<'_> {
 
     fn transition(
         &mut self,
-        facts: &AggregateFacts,
+        facts: &AggregateInfo,
         call: &Aggregate,
         arg_types: &[Oid],
         args: Slot,
@@ -254,7 +254,7 @@ impl Builder<'_> {
     }
 
     /// Resolves a polymorphic state type to the actual type.
-    fn state_type(&self, facts: &AggregateFacts, result: Oid, arg_types: &[Oid]) -> PgResult<Oid> {
+    fn state_type(&self, facts: &AggregateInfo, result: Oid, arg_types: &[Oid]) -> PgResult<Oid> {
         let first = arg_types.first().copied().unwrap_or(result);
         Ok(match facts.transition_type {
             declared if !redoubt_analyze::is_polymorphic(declared) => declared,
@@ -287,7 +287,7 @@ impl Builder<'_> {
                 Transition::Scalar(function)
             }
         };
-        let site = self.site(CallSite {
+        let site = self.add_call_site(CallSite {
             arg_types: site_types.into(),
             result_type: state_type,
             result_desc: None,
@@ -301,7 +301,7 @@ impl Builder<'_> {
 
     fn finalizer(
         &mut self,
-        facts: &AggregateFacts,
+        facts: &AggregateInfo,
         call: &Aggregate,
         compiled: &AggCall,
     ) -> PgResult<Option<Finalizer>> {
@@ -328,7 +328,7 @@ impl Builder<'_> {
             arg_types.insert(0, compiled.state_type);
             proc_oid = facts.final_proc;
         }
-        let site = self.site(CallSite {
+        let site = self.add_call_site(CallSite {
             arg_types: arg_types.into(),
             result_type: call.ty.type_oid,
             result_desc: None,
@@ -371,13 +371,13 @@ impl Builder<'_> {
             levels_up: 0,
             position: call.position,
         };
-        let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
+        let facts = self.aggregate_info(call.proc_oid, &call.name)?;
         // The arguments are computed again when a row leaves the frame.
         let repeatable = !call.args.iter().chain(&call.filter).any(properties::is_volatile);
         let Some(moving) = facts.moving.as_ref().filter(|_| moves && repeatable) else {
-            return self.aggregate_call_by(&facts, &aggregate, out);
+            return self.compile_aggregate_call(&facts, &aggregate, out);
         };
-        let mut compiled = self.aggregate_call_by(&moving.forward, &aggregate, out)?;
+        let mut compiled = self.compile_aggregate_call(&moving.forward, &aggregate, out)?;
         compiled.inverse = Some(self.transition_function(
             (&moving.inverse, moving.inverse_proc),
             &call.name,
@@ -391,9 +391,9 @@ impl Builder<'_> {
 
 /// Whether the number of evaluations of an aggregate's inputs is observable. DataFusion, which rereads the rows for
 /// each grouping set, never runs such a call.
-fn shows_each_evaluation(call: &Expr) -> bool {
+fn has_observable_evaluation(call: &Expr) -> bool {
     properties::is_volatile(call)
-        || visit::any(call, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
+        || visit::any(call, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
 }
 
 /// Removes and returns the steps of a call that compute its FILTER and, for rows that pass it, its arguments and sort

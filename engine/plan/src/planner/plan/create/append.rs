@@ -6,7 +6,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, SortItem};
 use crate::prune::Pruning;
-use crate::scan::ItemRow;
+use crate::scan::ParentRowMap;
 use crate::slot::Slot;
 use redoubt_error::PgResult;
 use std::collections::HashMap;
@@ -26,17 +26,19 @@ impl Builder<'_> {
         joins: &[Rc<Clause>],
     ) -> PgResult<NodeId> {
         if let ([only], Some(item)) = (children, item) {
-            let child = self.create(level, only)?;
+            let child = self.create_plan(level, only)?;
             if !self.is_partitioned(item) {
-                self.alone.push(child);
+                self.single_child_scans.push(child);
             }
             return Ok(child);
         }
         let (children, pruning) = match item {
             Some(item) => self.create_members(level, children, item, joins)?,
-            None => (children.iter().map(|child| self.create(level, child)).collect::<PgResult<_>>()?, None),
+            None => {
+                (children.iter().map(|child| self.create_plan(level, child)).collect::<PgResult<_>>()?, None)
+            }
         };
-        Ok(self.node(NodeKind::Append { children, range: item, pruning }))
+        Ok(self.add_node(NodeKind::Append { children, range: item, pruning }))
     }
 
     /// Creates the scans of a FROM item's member tables, and the run-time pruning among them.
@@ -47,8 +49,8 @@ impl Builder<'_> {
         item: usize,
         joins: &[Rc<Clause>],
     ) -> PgResult<(Vec<NodeId>, Option<Box<Pruning>>)> {
-        let children = scans.iter().map(|scan| self.create(level, scan)).collect::<PgResult<_>>()?;
-        let pruning = self.pruning(level, item, scans, joins)?;
+        let children = scans.iter().map(|scan| self.create_plan(level, scan)).collect::<PgResult<_>>()?;
+        let pruning = self.runtime_pruning(level, item, scans, joins)?;
         Ok((children, pruning))
     }
 
@@ -67,7 +69,7 @@ impl Builder<'_> {
             let member = path.relids.singleton().filter(|member| self.inherited.contains_key(member));
             let own = keys.iter().map(|key| {
                 let expr = match member {
-                    Some(member) => self.over_member(&key.expr, item, member),
+                    Some(member) => self.map_to_member(&key.expr, item, member),
                     None => key.expr.clone(),
                 };
                 SortItem { expr, ..key.clone() }
@@ -82,7 +84,7 @@ impl Builder<'_> {
         for (key, item) in order.iter_mut().zip(keys) {
             key.expr = item.expr.clone();
         }
-        Ok(self.node(NodeKind::MergeAppend(MergeAppend {
+        Ok(self.add_node(NodeKind::MergeAppend(MergeAppend {
             is_disjoint,
             children: inputs,
             range: item,
@@ -94,7 +96,7 @@ impl Builder<'_> {
 
     /// Inserts a Result node to compute expressions over the rows of an inheritance tree, as PostgreSQL does. The new
     /// upper node keeps the number `id`.
-    pub(super) fn compute_above_tree(&mut self, id: NodeId) {
+    pub(super) fn add_result_above_tree(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let item = match &node.kind {
             NodeKind::Append { range, .. } => *range,
@@ -102,23 +104,29 @@ impl Builder<'_> {
             _ => None,
         };
         // The scans of a partitioned table compute such expressions themselves.
-        let is_tree = item.is_some_and(|item| !self.is_partitioned(item)) || self.alone.contains(&id);
+        let is_tree =
+            item.is_some_and(|item| !self.is_partitioned(item)) || self.single_child_scans.contains(&id);
         if !is_tree || !node.project.steps.is_empty() {
             return;
         }
         let estimate = node.estimate;
-        let result = self.node(NodeKind::Result { child: None, once: None });
+        let result = self.add_node(NodeKind::Result { child: None, one_time_filter: None });
         self.nodes.swap(id.index(), result.index());
         let upper = self.node_mut(id);
-        upper.kind = NodeKind::Result { child: Some(result), once: None };
+        upper.kind = NodeKind::Result { child: Some(result), one_time_filter: None };
         upper.estimate = estimate;
     }
 }
 
 /// Returns the conversion of a member table's whole row to the parent's row type, if the whole row is referenced.
-pub(super) fn item_row(inherited: &ChildColumns, columns: &ColumnsByRange) -> Option<Arc<ItemRow>> {
+pub(super) fn parent_row_mapping(
+    inherited: &ChildColumns,
+    columns: &ColumnsByRange,
+) -> Option<Arc<ParentRowMap>> {
     let read = columns.get(&inherited.parent)?.iter().any(|(attno, _)| *attno == 0);
-    read.then(|| Arc::new(ItemRow { desc: inherited.desc.clone(), attnos: inherited.attnos.clone().into() }))
+    read.then(|| {
+        Arc::new(ParentRowMap { desc: inherited.desc.clone(), attnos: inherited.attnos.clone().into() })
+    })
 }
 
 /// Returns the columns that a member table's scan produces: the parent's referenced columns under the member's

@@ -15,12 +15,12 @@ use redoubt_error::PgResult;
 impl Builder<'_> {
     /// Describes a foreign scan, without a remote query.
     pub(crate) fn foreign_scan(&self, source: ForeignSource) -> PgResult<Box<ForeignScan>> {
-        let (table, target_of) = match source {
-            ForeignSource::Table(range) => (Some(self.scan_of(range)?), self.command_on(range)),
+        let (table, modifying_command) = match source {
+            ForeignSource::Table(range) => (Some(self.scan_of(range)?), self.modifying_command(range)),
             _ => (None, None),
         };
         let relids = source.tables().into_iter().map(|range| self.scanned_table(range)).collect();
-        Ok(Box::new(ForeignScan { source, relids, table, target_of, remote: None }))
+        Ok(Box::new(ForeignScan { source, relids, table, modifying_command, remote: None }))
     }
 
     pub(super) fn create_remote_scan(&mut self, level: &Level, path: &RemotePath) -> PgResult<NodeId> {
@@ -33,8 +33,8 @@ impl Builder<'_> {
         query.is_plain_scan = matches!(path.source, ForeignSource::Table(_))
             && path.order.is_empty()
             && !query.value_exprs.iter().any(has_column);
-        if self.rechecks && query.value_exprs.iter().any(has_column) {
-            query.recheck = self.clause_filter(&path.sent)?;
+        if self.may_recheck_rows && query.value_exprs.iter().any(has_column) {
+            query.recheck = self.clause_filter(&path.pushed_clauses)?;
         }
         let filter = match path.source {
             ForeignSource::Aggregate(range, _) => {
@@ -42,11 +42,11 @@ impl Builder<'_> {
                     let slot = Some(self.column(range, index as i16 + 1));
                     query.columns.push(RemoteColumn { range, index, slot });
                 }
-                self.filter(&path.local_having)?
+                self.compile_filter(&path.local_having)?
             }
             _ => self.clause_filter(&path.filter)?,
         };
-        let id = self.node(NodeKind::ForeignScan(scan));
+        let id = self.add_node(NodeKind::ForeignScan(scan));
         self.node_mut(id).filter = filter;
         Ok(id)
     }
@@ -68,7 +68,7 @@ impl Builder<'_> {
     /// Compiles the values of a remote statement.
     pub(crate) fn remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
         let Sql { texts, values: mut value_exprs } = sql;
-        let mark = self.trail_mark();
+        let mark = self.subplan_mark();
         let values = value_exprs.iter().map(|expr| self.compile(expr)).collect::<PgResult<_>>()?;
         self.name_subplans(&mut value_exprs, mark);
         let (columns, value_reads) = Default::default();
@@ -102,7 +102,7 @@ impl Builder<'_> {
             let Some(query) = &mut scan.remote else { continue };
             let mut names = Vec::from_iter(columns.iter().map(|it| self.remote_column(it.range, it.index)));
             query.columns.extend(columns);
-            if scan.target_of.is_some() {
+            if scan.modifying_command.is_some() {
                 // Rows of different remote partitions may have the same ctid.
                 names.push("tableoid, ctid".into());
             } else if query.columns.is_empty() {
@@ -117,7 +117,7 @@ impl Builder<'_> {
         let mut columns = Vec::new();
         if let Some(table) = &scan.table {
             let mut indexes = self.live_columns(table.range);
-            if scan.target_of.is_none() && table.whole_row.is_none() {
+            if scan.modifying_command.is_none() && table.whole_row.is_none() {
                 indexes.retain(|index| table.columns.iter().any(|(attno, _)| *attno as usize == index + 1));
             }
             columns.extend(indexes.into_iter().map(|index| RemoteColumn {
@@ -138,7 +138,7 @@ impl Builder<'_> {
     }
 
     fn locking_clause(&self, level: &Level, range: usize) -> String {
-        if self.command_on(range).is_some() {
+        if self.modifying_command(range).is_some() {
             return " FOR UPDATE".into();
         }
         let item = self.ranges[range].parent.unwrap_or(range);

@@ -2,7 +2,7 @@
 
 use crate::builder::Builder;
 use crate::equal::same;
-use crate::facts::{IndexColumn, IndexFacts, IndexForm};
+use crate::metadata::{IndexColumn, IndexForm, IndexInfo};
 use crate::node::{Estimate, Filter, NodeId, NodeKind};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
@@ -38,7 +38,7 @@ impl Builder<'_> {
         if let Some(order) = by_distance {
             let (origin, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
             order_by.push(order.distance.clone());
-            if let IndexForm::Searched(_) = index.form {
+            if let IndexForm::Gist(_) = index.form {
                 distance = Some(Box::new(Distance {
                     column: order.column,
                     strategy: order.strategy,
@@ -47,7 +47,7 @@ impl Builder<'_> {
                 }));
             } else {
                 let test = IndexTest::Compare { strategy: 1, value: origin, type_oid };
-                tests.push(IndexCondition { column: 0, test, further: Vec::new() });
+                tests.push(IndexCondition { column: 0, test, following_values: Vec::new() });
             }
         }
         let mut recheck = self.recheck(conditions)?;
@@ -56,13 +56,13 @@ impl Builder<'_> {
             recheck.program = Filter::default().program;
         }
         let scan = self.scan_of(*range)?;
-        let id = self.node(NodeKind::IndexScan(IndexScan {
+        let id = self.add_node(NodeKind::IndexScan(IndexScan {
             scan,
             index: index.clone(),
             conditions: tests,
             recheck,
             exact: self.exact_search(index, conditions),
-            wanted_entries: None,
+            expected_entries: None,
             backward: *backward,
             fetched_rows: *fetched_rows,
             index_only: *index_only,
@@ -82,8 +82,8 @@ impl Builder<'_> {
         filter: &[Rc<Clause>],
     ) -> PgResult<NodeId> {
         let child = self.create_bitmap(range, bitmap)?;
-        let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)).cloned());
-        let recheck = self.filter(&exact)?.unwrap_or_default();
+        let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)).cloned());
+        let recheck = self.compile_filter(&exact)?.unwrap_or_default();
         let filter = self.clause_filter(filter)?;
         let scan = self.scan_of(range)?;
         let exact = match &bitmap.kind {
@@ -94,7 +94,8 @@ impl Builder<'_> {
             }
             _ => None,
         };
-        let id = self.node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck, exact }));
+        let id =
+            self.add_node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck, exact }));
         self.node_mut(id).filter = filter;
         Ok(id)
     }
@@ -117,7 +118,7 @@ impl Builder<'_> {
                 (NodeKind::BitmapIndexScan(scan), 0.0)
             }
         };
-        let id = self.node(kind);
+        let id = self.add_node(kind);
         self.node_mut(id).estimate = Estimate { startup, total: bitmap.total, rows: bitmap.rows, width: 0 };
         Ok(id)
     }
@@ -145,16 +146,19 @@ impl Builder<'_> {
                     IndexClauseTest::IsNull => IndexTest::IsNull,
                     IndexClauseTest::NotNull => IndexTest::NotNull,
                 };
-                let further =
-                    condition.further.iter().map(|value| self.compile(value)).collect::<PgResult<_>>()?;
-                Ok(IndexCondition { column: condition.column, test, further })
+                let following_values = condition
+                    .following_values
+                    .iter()
+                    .map(|value| self.compile(value))
+                    .collect::<PgResult<_>>()?;
+                Ok(IndexCondition { column: condition.column, test, following_values })
             })
             .collect()
     }
 
     /// Returns an `ExactSearch` if the index keys alone decide the conditions. Its columns are filled in by the
     /// liveness pass.
-    fn exact_search(&self, index: &IndexFacts, conditions: &[IndexClause]) -> Option<ExactSearch> {
+    fn exact_search(&self, index: &IndexInfo, conditions: &[IndexClause]) -> Option<ExactSearch> {
         // Built-in indexes are excluded, because catalog rows may be updated in place.
         let is_exact = index.is_ordered()
             && !is_built_in(index.oid)
@@ -162,7 +166,7 @@ impl Builder<'_> {
         let is_repeatable = |expr: &Expr| {
             !visit::any(expr, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
-                    || visit::own_calls(node)
+                    || visit::direct_calls(node)
                         .any(|call| !call.properties.is_native || !call.properties.is_immutable())
             })
         };
@@ -174,7 +178,7 @@ impl Builder<'_> {
     /// Compiles the index conditions as a filter on the row, for rows found through a lossy or outdated entry.
     pub(super) fn recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
         let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
-        Ok(self.filter(&exprs)?.unwrap_or_default())
+        Ok(self.compile_filter(&exprs)?.unwrap_or_default())
     }
 }
 

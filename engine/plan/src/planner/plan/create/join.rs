@@ -4,7 +4,7 @@ use crate::builder::Builder;
 use crate::join::*;
 use crate::node::{Estimate, NodeId, NodeKind, SortKey};
 use crate::planner::conditions::clause::Clause;
-use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
+use crate::planner::conditions::equivalence::key::{EQUAL, LESS, are_directly_comparable};
 use crate::planner::estimate::cost::sort_cost;
 use crate::planner::level::Level;
 use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
@@ -30,23 +30,23 @@ impl Builder<'_> {
     }
 
     fn create_nested_loop(&mut self, level: &Level, join: &JoinPath) -> PgResult<NodeId> {
-        let outer = self.create(level, &join.outer)?;
+        let outer = self.create_plan(level, &join.outer)?;
         let loops = self.expression_loops;
         if !matches!(join.inner.kind, PathKind::Material(_)) {
             self.expression_loops *= join.outer.rows;
         }
-        let mut inner = self.create(level, &join.inner)?;
+        let mut inner = self.create_plan(level, &join.inner)?;
         self.expression_loops = loops;
         // VALUES is evaluated at each scan, but every outer row must see the same rows.
         if let PathKind::Values { range, .. } = join.inner.kind
-            && join.inner.outer.is_empty()
+            && join.inner.required_outer.is_empty()
             && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
             && rows.iter().flatten().any(properties::is_volatile)
         {
-            inner = self.keeping_rows(inner, true);
+            inner = self.materialize_node(inner, true);
         }
         let condition = self.clause_filter(&join.clauses)?;
-        let id = self.node(NodeKind::NestedLoop(NestedLoop {
+        let id = self.add_node(NodeKind::NestedLoop(NestedLoop {
             outer,
             inner,
             join: join.join,
@@ -59,16 +59,16 @@ impl Builder<'_> {
     }
 
     fn create_hash_join(&mut self, level: &Level, join: &JoinPath, keys: &[Rc<Clause>]) -> PgResult<NodeId> {
-        let outer = self.create(level, &join.outer)?;
-        let inner = self.create(level, &join.inner)?;
-        let hash = self.node(NodeKind::Hash(inner));
+        let outer = self.create_plan(level, &join.outer)?;
+        let inner = self.create_plan(level, &join.inner)?;
+        let hash = self.add_node(NodeKind::Hash(inner));
         let estimate = self.nodes[inner.index()].estimate;
         self.nodes[hash.index()].estimate = Estimate { startup: estimate.total, ..estimate };
         let mut hash_keys = Vec::with_capacity(keys.len());
         for clause in keys {
             let (outer_expr, inner_expr) = key_sides(clause, join)?;
             let equality = clause.equality.as_ref().expect("hash keys are equalities");
-            let left_is_outer = clause.joins(&join.outer.relids, &join.inner.relids) == Some(true);
+            let left_is_outer = clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(true);
             let declared = equality.types(left_is_outer);
             let outer_type = self.compared_type(declared[0], outer_expr.ty().type_oid)?;
             let inner_type = self.compared_type(declared[1], inner_expr.ty().type_oid)?;
@@ -86,7 +86,7 @@ impl Builder<'_> {
             });
         }
         let condition = self.clause_filter(&join.clauses)?;
-        let id = self.node(NodeKind::HashJoin(HashJoin {
+        let id = self.add_node(NodeKind::HashJoin(HashJoin {
             outer,
             inner: hash,
             join: join.join,
@@ -108,7 +108,7 @@ impl Builder<'_> {
         order: &[PathKey],
         (sort_outer, sort_inner, materialize): (bool, bool, bool),
     ) -> PgResult<NodeId> {
-        let mut outer = self.create(level, &join.outer)?;
+        let mut outer = self.create_plan(level, &join.outer)?;
         let mut inner_keys = Vec::with_capacity(keys.len());
         let mut outer_keys = Vec::with_capacity(keys.len());
         for (clause, key) in keys.iter().zip(order) {
@@ -118,19 +118,19 @@ impl Builder<'_> {
             } else {
                 clause.collation()
             };
-            outer_keys.push(outer_expr.clone().under(collation));
-            inner_keys.push(inner_expr.clone().under(collation));
+            outer_keys.push(outer_expr.clone().with_collation(collation));
+            inner_keys.push(inner_expr.clone().with_collation(collation));
         }
         if sort_outer {
             outer = self.sort_by(outer, &outer_keys, order)?;
         }
-        let mut inner = self.create(level, &join.inner)?;
+        let mut inner = self.create_plan(level, &join.inner)?;
         if sort_inner {
             inner = self.sort_by(inner, &inner_keys, order)?;
         }
         if materialize {
             let child = inner;
-            inner = self.node(NodeKind::Material(child));
+            inner = self.add_node(NodeKind::Material(child));
             self.nodes[inner.index()].estimate = self.nodes[child.index()].estimate;
         }
         let mut merge_keys = Vec::with_capacity(keys.len());
@@ -148,7 +148,7 @@ impl Builder<'_> {
             });
         }
         let condition = self.clause_filter(&join.clauses)?;
-        let id = self.node(NodeKind::MergeJoin(MergeJoin {
+        let id = self.add_node(NodeKind::MergeJoin(MergeJoin {
             outer,
             inner,
             join: join.join,
@@ -184,7 +184,7 @@ impl Builder<'_> {
                 operator: 0,
             });
         }
-        let id = self.node(NodeKind::Sort { child, keys, bound: None });
+        let id = self.add_node(NodeKind::Sort { child, keys, bound: None });
         let input = self.nodes[child.index()].estimate;
         let cost = sort_cost(self.ctx.settings, input.rows, input.width, 0.0);
         self.nodes[id.index()].estimate =
@@ -200,13 +200,14 @@ impl Builder<'_> {
         family: Oid,
     ) -> PgResult<Option<[(ScalarFn, SiteId); 2]>> {
         let equality = clause.equality.as_ref().expect("merge keys are equalities");
-        let types = equality.types(clause.joins(&join.outer.relids, &join.inner.relids) == Some(true));
-        if have_one_order(types) {
+        let types =
+            equality.types(clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(true));
+        if are_directly_comparable(types) {
             return Ok(None);
         }
         let mut test = |strategy| {
             let operator = self.ctx.catalog.btree_operator(family, strategy, types[0], types[1])?;
-            self.key_test(operator, types, clause.collation())
+            self.key_comparison_call(operator, types, clause.collation())
         };
         Ok(Some([test(LESS)?, test(EQUAL)?]))
     }
@@ -215,7 +216,7 @@ impl Builder<'_> {
 /// A join key with its outer operand on the left, as EXPLAIN shows it.
 fn outer_first(clause: &Clause, join: &JoinPath) -> Expr {
     let mut expr = clause.expr.clone();
-    if clause.joins(&join.outer.relids, &join.inner.relids) == Some(false)
+    if clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(false)
         && let Expr::Call(call) = &mut expr
     {
         call.args.swap(0, 1);
@@ -227,7 +228,7 @@ fn outer_first(clause: &Clause, join: &JoinPath) -> Expr {
 fn key_sides<'c>(clause: &'c Clause, join: &JoinPath) -> PgResult<(&'c Expr, &'c Expr)> {
     let (left, right) =
         clause.sides().ok_or_else(|| PgError::internal("a join key is not a binary operator"))?;
-    match clause.joins(&join.outer.relids, &join.inner.relids) {
+    match clause.left_is_outer(&join.outer.relids, &join.inner.relids) {
         Some(true) => Ok((left, right)),
         Some(false) => Ok((right, left)),
         None => Err(PgError::internal("a join key does not join its inputs")),

@@ -1,6 +1,6 @@
 //! Scan nodes.
 
-use super::append::{ColumnsByRange, item_row, member_columns};
+use super::append::{ColumnsByRange, member_columns, parent_row_mapping};
 use crate::builder::Builder;
 use crate::foreign::ForeignSource;
 use crate::node::{NodeId, NodeKind, SetCall};
@@ -34,7 +34,7 @@ impl Builder<'_> {
                         scan: self.scan_of(*range)?,
                     }),
                 };
-                let id = self.node(kind);
+                let id = self.add_node(kind);
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
@@ -59,37 +59,37 @@ impl Builder<'_> {
                 {
                     equality.args.reverse();
                 }
-                let id = self.node(NodeKind::TidScan(TidScan { scan, tids: places, exprs }));
+                let id = self.add_node(NodeKind::TidScan(TidScan { scan, tids: places, exprs }));
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
             PathKind::Values { range, clauses } => {
                 let id = self.values_scan(level, *range)?;
-                self.whole_row(id, *range)?;
+                self.project_whole_row(id, *range)?;
                 let filter = self.clause_filter(clauses)?;
                 self.filter_after_projection(id, *range, filter)
             }
             PathKind::Function { range, clauses } => {
                 let id = self.function_scan(level, *range)?;
-                self.whole_row(id, *range)?;
+                self.project_whole_row(id, *range)?;
                 let filter = self.clause_filter(clauses)?;
                 self.filter_after_projection(id, *range, filter)
             }
             PathKind::Cte { range, clauses } => {
                 let id = self.cte_scan(*range)?;
-                self.whole_row(id, *range)?;
+                self.project_whole_row(id, *range)?;
                 let filter = self.clause_filter(clauses)?;
                 self.filter_after_projection(id, *range, filter)
             }
             PathKind::Subquery { range, level: inner, sub, clauses } => {
-                let child = self.create(inner, sub)?;
-                self.subquery_columns(child, inner, *range, only_joins(sub))?;
-                self.whole_row(child, *range)?;
-                if clauses.is_empty() && !self.rechecks {
+                let child = self.create_plan(inner, sub)?;
+                self.subquery_columns(child, inner, *range, has_no_upper_steps(sub))?;
+                self.project_whole_row(child, *range)?;
+                if clauses.is_empty() && !self.may_recheck_rows {
                     return Ok(child);
                 }
                 let filter = self.clause_filter(clauses)?;
-                let id = self.node(NodeKind::SubqueryScan { child, range: *range });
+                let id = self.add_node(NodeKind::SubqueryScan { child, range: *range });
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
@@ -131,14 +131,14 @@ impl Builder<'_> {
             self.node_mut(id).filter = filter;
             return Ok(id);
         }
-        let above = self.node(NodeKind::SubqueryScan { child: id, range });
+        let above = self.add_node(NodeKind::SubqueryScan { child: id, range });
         self.node_mut(above).filter = filter;
         Ok(above)
     }
 
     /// Adds a projection that builds the whole row of a FROM item other than a table, if it is referenced.
-    fn whole_row(&mut self, node: NodeId, range: usize) -> PgResult<()> {
-        if !self.used.get(&range).is_some_and(|used| used.contains(&0)) {
+    fn project_whole_row(&mut self, node: NodeId, range: usize) -> PgResult<()> {
+        if !self.referenced_columns.get(&range).is_some_and(|used| used.contains(&0)) {
             return Ok(());
         }
         let fields: Vec<Expr> = self.ranges[range]
@@ -166,7 +166,7 @@ impl Builder<'_> {
         only_joins: bool,
     ) -> PgResult<()> {
         let is_plain = only_joins
-            && !self.hiding.contains(range)
+            && !self.security_barriers.contains(range)
             && !level.targets.iter().any(|entry| entry.junk || is_volatile(&entry.expr));
         let (mut outputs, mut hidden) = (Vec::new(), Vec::new());
         let visible: Vec<&TargetEntry> = level.targets.iter().filter(|entry| !entry.junk).collect();
@@ -208,7 +208,7 @@ impl Builder<'_> {
         let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind else {
             return Err(PgError::internal("a values scan needs VALUES"));
         };
-        let mut columns = self.wanted_columns(range);
+        let mut columns = self.referenced_column_slots(range);
         for index in 0..self.ranges[range].columns.len() {
             if columns.iter().all(|(wanted, _)| *wanted != index)
                 && rows.iter().any(|row| is_volatile(&row[index]))
@@ -235,11 +235,15 @@ impl Builder<'_> {
                 }
             });
         }
-        Ok(self.node(NodeKind::ValuesScan(ValuesScan { range, rows: scan_rows, columns: columns.into() })))
+        Ok(self.add_node(NodeKind::ValuesScan(ValuesScan {
+            range,
+            rows: scan_rows,
+            columns: columns.into(),
+        })))
     }
 
     /// Returns the referenced columns of a range-table entry, as (index from 0, slot).
-    fn wanted_columns(&mut self, range: usize) -> Vec<(usize, Slot)> {
+    fn referenced_column_slots(&mut self, range: usize) -> Vec<(usize, Slot)> {
         let used = self.used_columns(range);
         let all = used.contains(&0);
         (0..self.ranges[range].columns.len())
@@ -254,11 +258,11 @@ impl Builder<'_> {
             RangeKind::WorkTable(number) => (number, true),
             _ => return Err(PgError::internal("a CTE scan needs a CTE")),
         };
-        let columns = self.wanted_columns(range).into();
+        let columns = self.referenced_column_slots(range).into();
         let name = self.ranges[range].alias.clone();
-        let work = work_table.then(|| self.work_slot(cte));
-        let scan = CteScan { range, cte, columns, name, work };
-        Ok(self.node(if work_table { NodeKind::WorkTableScan(scan) } else { NodeKind::CteScan(scan) }))
+        let work_table_slot = work_table.then(|| self.work_slot(cte));
+        let scan = CteScan { range, cte, columns, name, work_table_slot };
+        Ok(self.add_node(if work_table { NodeKind::WorkTableScan(scan) } else { NodeKind::CteScan(scan) }))
     }
 
     fn function_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
@@ -267,10 +271,10 @@ impl Builder<'_> {
             return Err(PgError::internal("a function scan needs functions"));
         };
         if let Some(rows) = functions[0].call.transition_rows() {
-            let (rows, columns) = (self.compile(rows)?, self.wanted_columns(range).into());
-            return Ok(self.node(NodeKind::TuplestoreScan(TuplestoreScan { range, rows, columns })));
+            let (rows, columns) = (self.compile(rows)?, self.referenced_column_slots(range).into());
+            return Ok(self.add_node(NodeKind::TuplestoreScan(TuplestoreScan { range, rows, columns })));
         }
-        let wanted: HashMap<usize, Slot> = self.wanted_columns(range).into_iter().collect();
+        let wanted: HashMap<usize, Slot> = self.referenced_column_slots(range).into_iter().collect();
         let mut next_column = 0;
         let mut scan_functions = Vec::with_capacity(functions.len());
         for function in functions {
@@ -295,13 +299,13 @@ impl Builder<'_> {
             };
             if returned == types::RECORD && self.call_sites.len() > first_site {
                 // The last call site is that of the call itself, since its arguments were compiled first.
-                let desc = described(names, &function.columns);
+                let desc = expected_row_desc(names, &function.columns);
                 self.call_sites.last_mut().expect("a call was compiled").result_desc = Some(desc);
             }
             // User-defined functions may return rows of any type, whereas those of built-in functions are known.
             let unknown = matches!(call, ScanCall::Scalar(_))
                 || matches!(&function.call, Expr::Call(call) if !is_built_in(call.proc_oid));
-            let expected = match unknown && returned == types::RECORD {
+            let expected_types = match unknown && returned == types::RECORD {
                 true => function.columns.iter().map(|column| column.type_oid).collect(),
                 false => Box::default(),
             };
@@ -309,7 +313,7 @@ impl Builder<'_> {
                 call,
                 columns,
                 composite,
-                expected,
+                expected_types,
                 expr: function.call.clone(),
                 volatile: is_volatile(&function.call),
                 correlated: redoubt_analyze::visit::any(&function.call, &mut |node, _| {
@@ -319,7 +323,11 @@ impl Builder<'_> {
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
 
-        Ok(self.node(NodeKind::FunctionScan(FunctionScan { range, functions: scan_functions, ordinality })))
+        Ok(self.add_node(NodeKind::FunctionScan(FunctionScan {
+            range,
+            functions: scan_functions,
+            ordinality,
+        })))
     }
 
     /// Compiles a call of a set-returning function.
@@ -333,9 +341,9 @@ impl Builder<'_> {
         let program = self.compile_all_into(pairs)?;
         let proc = self.ctx.catalog.proc(call.proc_oid)?;
         let function =
-            proc.as_ref().map(|proc| proc.symbol()).or(expr.is_table_form().then_some(&*call.name));
+            proc.as_ref().map(|proc| proc.symbol()).or(expr.is_table_func().then_some(&*call.name));
         let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
-        let site = self.site(CallSite {
+        let site = self.add_call_site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,
             result_desc: None,
@@ -360,7 +368,7 @@ impl Builder<'_> {
     pub(crate) fn fill_scans(&mut self) {
         let mut by_range = ColumnsByRange::new();
         for (&(range, attno), &slot) in &self.columns {
-            match AttributeKind::of(attno) {
+            match AttributeKind::from_attno(attno) {
                 AttributeKind::Presence => {}
                 AttributeKind::Column(_) | AttributeKind::WholeRow | AttributeKind::System => {
                     by_range.entry(range).or_default().push((attno, slot));
@@ -386,7 +394,7 @@ impl Builder<'_> {
             let columns = match self.inherited.get(&scan.range) {
                 Some(inherited) => {
                     own = member_columns(inherited, scan.range, &by_range);
-                    scan.as_item = item_row(inherited, &by_range);
+                    scan.parent_row = parent_row_mapping(inherited, &by_range);
                     &own
                 }
                 None => match by_range.get(&scan.range) {
@@ -397,7 +405,7 @@ impl Builder<'_> {
             scan.columns = columns.iter().filter(|(attno, _)| *attno > 0).copied().collect();
             scan.system = columns
                 .iter()
-                .filter(|(attno, _)| AttributeKind::of(*attno) == AttributeKind::System)
+                .filter(|(attno, _)| AttributeKind::from_attno(*attno) == AttributeKind::System)
                 .copied()
                 .collect();
             scan.whole_row = columns.iter().find(|(attno, _)| *attno == 0).map(|(_, slot)| *slot);
@@ -409,7 +417,7 @@ impl Builder<'_> {
 }
 
 /// Whether a query level ends with its scans and joins, or is a UNION ALL.
-fn only_joins(path: &Path) -> bool {
+fn has_no_upper_steps(path: &Path) -> bool {
     if let PathKind::Remote(remote) = &path.kind {
         return remote.targets.is_empty() && remote.limits.is_empty();
     }
@@ -422,7 +430,7 @@ fn only_joins(path: &Path) -> bool {
             | PathKind::Distinct { .. }
             | PathKind::Aggregate { .. }
             | PathKind::Group { .. }
-            | PathKind::Extremes { .. }
+            | PathKind::MinMax { .. }
             | PathKind::Window { .. }
             | PathKind::Limit { .. }
             | PathKind::SetOp { .. }
@@ -431,7 +439,7 @@ fn only_joins(path: &Path) -> bool {
 }
 
 /// Builds the descriptor of the row that a function in FROM is expected to return.
-fn described(names: &[Arc<str>], columns: &[ColumnType]) -> TupleDesc {
+fn expected_row_desc(names: &[Arc<str>], columns: &[ColumnType]) -> TupleDesc {
     let attr = |(name, column): (&Arc<str>, &ColumnType)| Attribute {
         collation: column.collation,
 

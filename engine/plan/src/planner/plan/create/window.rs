@@ -9,12 +9,12 @@ use crate::slot::Slot;
 use crate::window::*;
 use redoubt_analyze::query::{Expr, FrameBound, FrameExclude, FrameMode, WindowFunc};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{self, Code};
+use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{ScalarFn, types};
 
 impl Builder<'_> {
     pub(super) fn create_window(&mut self, level: &Level, sub: &Path, spec: &WindowSpec) -> PgResult<NodeId> {
-        let child = self.create(level, sub)?;
+        let child = self.create_plan(level, sub)?;
         let partition = self.group_keys(child, &spec.partition)?;
         let order = self.group_keys(child, &spec.order)?;
         let order_keys = self.sort_keys(child, &spec.order)?;
@@ -33,8 +33,8 @@ impl Builder<'_> {
             let out = self.column(spec.range, index as i16 + 1);
             calls.push(self.window_call(call, out, moves)?);
         }
-        let (run_condition, is_top) = (self.filter(&spec.run_conditions)?, spec.is_top);
-        let id = self.node(NodeKind::Window(Windowing {
+        let (run_condition, is_top) = (self.compile_filter(&spec.run_conditions)?, spec.is_top);
+        let id = self.add_node(NodeKind::Window(WindowAgg {
             name: spec.name.clone(),
             bounds: Box::new([spec.frame.start.clone(), spec.frame.end.clone()]),
             run_condition,
@@ -47,7 +47,7 @@ impl Builder<'_> {
             frame,
             calls,
         }));
-        self.node_mut(id).filter = self.filter(&spec.filter)?;
+        self.node_mut(id).filter = self.compile_filter(&spec.filter)?;
         Ok(id)
     }
 
@@ -100,7 +100,7 @@ impl Builder<'_> {
         })?;
         let function =
             catalog.function(&source).ok_or_else(|| PgError::unsupported(format!("function {source}")))?;
-        let site = self.site(CallSite {
+        let site = self.add_call_site(CallSite {
             arg_types: [key_type, key_type, offset, types::BOOL, types::BOOL].into(),
             result_type: types::BOOL,
             result_desc: None,
@@ -124,13 +124,15 @@ impl Builder<'_> {
         let proc = self.ctx.catalog.proc(call.proc_oid)?.ok_or_else(unsupported)?;
         let args = self.new_slots(call.args.len());
         let each = call.args.iter().enumerate().map(|(index, arg)| self.compile_into(arg, args.plus(index)));
-        let each: Box<[Program]> = each.collect::<PgResult<_>>()?;
+        let arg_programs: Box<[Program]> = each.collect::<PgResult<_>>()?;
         let mut program = Program::default();
-        each.iter().for_each(|part| program.append(part.clone()));
+        arg_programs.iter().for_each(|part| program.append(part.clone()));
         let count = call.args.len() as u16;
-        let function = match (builtin_window(&proc.source), extension::code(&proc.source)) {
-            (Some(kind), _) => WindowFunction::Builtin { kind, program, each, args, count },
-            (_, Some(Code::Window(code))) => WindowFunction::Extension { code, program, args, count },
+        let function = match (builtin_window(&proc.source), extension::lookup_symbol(&proc.source)) {
+            (Some(kind), _) => WindowFunction::Builtin { kind, program, arg_programs, args, count },
+            (_, Some(ExtensionSymbol::Window(code))) => {
+                WindowFunction::Extension { code, program, args, count }
+            }
             _ => return Err(unsupported()),
         };
         Ok(WindowCall { function, out, result_type, expr })

@@ -4,7 +4,7 @@
 //! correlated subquery. The supplier resets the results that depend on the slot. A rescan resets nothing, because one
 //! result may have several readers that start at different times.
 
-use super::{Effect, children};
+use super::{SlotEffects, children};
 use crate::node::{NodeKind, Plan};
 use crate::program::Step;
 use crate::slot::SlotSet;
@@ -12,7 +12,7 @@ use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
 
 /// Fills in `subplans`, `caches_result` and `dependents`.
-pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
+pub(super) fn annotate(plan: &mut Plan, effects: &[Option<SlotEffects>]) {
     if plan.subplans.is_empty() && plan.ctes.is_empty() {
         return;
     }
@@ -29,7 +29,7 @@ pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
     for (subplan, arguments) in plan.subplans.iter_mut().zip(&arguments) {
         let is_value =
             matches!(subplan.kind, SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. });
-        subplan.is_kept = subplan.init || is_value && arguments.as_ref().is_some_and(SlotSet::is_empty);
+        subplan.caches_result = subplan.init || is_value && arguments.as_ref().is_some_and(SlotSet::is_empty);
     }
     for (at, arguments) in arguments.into_iter().enumerate() {
         // The left side of IN is not passed to the subquery.
@@ -95,7 +95,7 @@ fn left_calls(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
 fn supplied_by(kind: &NodeKind) -> SlotSet {
     match kind {
         NodeKind::NestedLoop(join) => join.params.clone(),
-        NodeKind::RecursiveUnion(union) => SlotSet::from_iter([union.work]),
+        NodeKind::RecursiveUnion(union) => SlotSet::from_iter([union.work_table_slot]),
         _ => SlotSet::new(),
     }
 }
@@ -106,7 +106,7 @@ fn dependents(plan: &Plan, slots: &SlotSet) -> Dependents {
         return found;
     }
     for (at, subplan) in (0..).zip(&plan.subplans) {
-        let keeps = subplan.is_kept || matches!(subplan.kind, SubPlanKind::HashedAny { .. });
+        let keeps = subplan.caches_result || matches!(subplan.kind, SubPlanKind::HashedAny { .. });
         if keeps && plan.nodes[subplan.root.index()].external.intersects(slots) {
             found.subplans.push(SubPlanId(at));
         }

@@ -1,39 +1,41 @@
 //! Defers reading TOASTed values until a row has passed its scan's filter and any LIMIT. Until then the slot holds only
 //! the value's location. Values that are only tested for NULL are never read.
 
-use super::Pass;
-use crate::facts::Rewrite;
+use super::LivenessPass;
+use crate::metadata::Rewrite;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
 
-impl Pass<'_> {
+impl LivenessPass<'_> {
     /// Fills in `deferred` of scans and `deferred_fetches` of nodes.
-    pub(super) fn postpone_long_values(&mut self) {
+    pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
             return;
         }
-        self.leave_null_tested();
+        self.defer_null_tested_columns();
         for at in 0..self.plan.nodes.len() {
             if let NodeKind::Limit(limit) = &self.plan.nodes[at].kind
                 && let (child, None) = (limit.child, &limit.ties)
                 && let (Some(below), None) = (&self.subtree[child.index()], &self.plan.nodes[at].filter)
             {
-                self.plan.nodes[at].completes = postpone(self.plan, child, &below.reads, false);
+                self.plan.nodes[at].deferred_fetches =
+                    defer_unread_columns(self.plan, child, &below.reads, false);
             }
         }
         for (at, effect) in self.effects.iter().enumerate() {
-            if let Some(tested) = effect.as_ref().and_then(|effect| effect.tested.as_ref())
+            if let Some(tested) = effect.as_ref().and_then(|effect| effect.filter_reads.as_ref())
                 && self.plan.nodes[at].kind.table_scan_mut().is_some()
             {
-                self.plan.nodes[at].completes = postpone(self.plan, NodeId(at as u32), tested, false);
+                self.plan.nodes[at].deferred_fetches =
+                    defer_unread_columns(self.plan, NodeId(at as u32), tested, false);
             }
         }
     }
 
     /// Defers permanently the columns that are only tested for NULL.
-    fn leave_null_tested(&mut self) {
+    fn defer_null_tested_columns(&mut self) {
         let mut unread = SlotSet::new();
         for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
             let types = &self.plan.ranges[scan.range].columns;
@@ -51,8 +53,8 @@ impl Pass<'_> {
         self.skips_null_tests = true;
         for at in 0..self.plan.nodes.len() {
             let phases = self.phases(at);
-            unread.subtract(&phases.making.reads);
-            unread.subtract(&phases.delivering.reads);
+            unread.subtract(&phases.producing.reads);
+            unread.subtract(&phases.finishing.reads);
         }
         self.skips_null_tests = false;
         // The output of the top node of a query or subquery is read outside of any node.
@@ -62,19 +64,20 @@ impl Pass<'_> {
             unread.subtract(&plan.nodes[root.index()].live.iter().copied().collect());
         }
         for scan in plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
-            scan.late
+            scan.deferred
                 .extend(scan.columns.iter().map(|(_, slot)| *slot).filter(|slot| unread.contains(*slot)));
         }
     }
 }
 
 /// Defers the columns that a subtree passes through without reading and that are not deferred yet. Returns their slots.
-fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
+fn defer_unread_columns(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
     if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {
         let slots = scan.columns.iter().map(|(_, slot)| *slot);
-        let late = Vec::from_iter(slots.filter(|slot| !read.contains(*slot) && !scan.late.contains(*slot)));
-        scan.late.extend(late.iter().copied());
+        let late =
+            Vec::from_iter(slots.filter(|slot| !read.contains(*slot) && !scan.deferred.contains(*slot)));
+        scan.deferred.extend(late.iter().copied());
         return late;
     }
     let is_sorted = is_sorted || matches!(kind, NodeKind::Sort { .. });
@@ -97,7 +100,7 @@ fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec
     // Partitions share their slots.
     inputs
         .into_iter()
-        .flat_map(|input| postpone(plan, input, read, is_sorted))
+        .flat_map(|input| defer_unread_columns(plan, input, read, is_sorted))
         .collect::<SlotSet>()
         .iter()
         .collect()

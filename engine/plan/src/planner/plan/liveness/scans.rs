@@ -1,17 +1,17 @@
 //! Finds data that scans need not read: most columns of rows that fail the filter, columns needed only for a recheck,
 //! and index entries beyond a LIMIT.
 
-use super::{Effect, Pass};
-use crate::facts::Rewrite;
+use super::{LivenessPass, SlotEffects};
+use crate::metadata::Rewrite;
 use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
 use crate::scan::{ScanColumns, SplitColumns};
 use redoubt_functions::{builtin_type, io};
 
 /// Decoding this many fixed-length values costs more than a second pass over the row. So does a single variable-length
 /// value.
-const WORTH_SPLITTING: usize = 4;
+const MIN_SPLIT_COLUMNS: usize = 4;
 
-impl Pass<'_> {
+impl LivenessPass<'_> {
     /// Fills in `split`, the `columns` of exact searches, and `expected_entries`.
     pub(super) fn trim_scans(&mut self) {
         for at in 0..self.plan.nodes.len() {
@@ -31,7 +31,7 @@ impl Pass<'_> {
     }
 
     /// Fills in `output_only` of the scan that produces the result rows.
-    pub(super) fn find_only_sent(&mut self) {
+    pub(super) fn find_output_only_columns(&mut self) {
         let plan = &mut *self.plan;
         if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::LateValues) {
             return;
@@ -45,13 +45,13 @@ impl Pass<'_> {
         for &(attno, slot) in &scan.columns {
             let is_text = types.get(attno as usize - 1).is_some_and(|ty| io::is_verbatim(ty.type_oid));
             if is_text && result.contains(&slot.index()) && !all.reads.contains(slot) {
-                scan.only_sent.insert(slot);
+                scan.output_only.insert(slot);
             }
         }
     }
 
     fn split_columns(&mut self, at: usize) {
-        let Some(Effect { tested: Some(tested), .. }) = &self.effects[at] else { return };
+        let Some(SlotEffects { filter_reads: Some(tested), .. }) = &self.effects[at] else { return };
         let scan = match &mut self.plan.nodes[at].kind {
             NodeKind::SeqScan(node) if node.sample.is_none() => &mut node.scan,
             NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => &mut node.scan,
@@ -67,7 +67,7 @@ impl Pass<'_> {
                 .and_then(|ty| builtin_type(ty.type_oid))
                 .is_some_and(|info| info.len > 0)
         };
-        if rest.len() >= WORTH_SPLITTING || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
+        if rest.len() >= MIN_SPLIT_COLUMNS || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
             scan.split = Some(Box::new(SplitColumns { tested: tested.into(), rest: rest.into() }));
         }
     }
@@ -82,7 +82,7 @@ impl Pass<'_> {
             _ => unreachable!("only these have a recheck"),
         };
         if let Some(exact) = exact {
-            let (mut tested, mut used) = (Effect::default(), Effect::default());
+            let (mut tested, mut used) = (SlotEffects::default(), SlotEffects::default());
             if self.plan.read_only && self.effects[at].is_some() {
                 self.program(&recheck.program, &mut tested);
                 self.filter(&filter, &mut used);
@@ -123,8 +123,8 @@ impl Plan {
     /// Whether some result columns are [output-only](ScanColumns::output_only). This stays correct after nodes have
     /// been added.
     #[inline]
-    pub fn has_only_sent(&self) -> bool {
-        self.result_scan().is_some_and(|(_, scan)| !scan.only_sent.is_empty())
+    pub fn has_output_only_columns(&self) -> bool {
+        self.result_scan().is_some_and(|(_, scan)| !scan.output_only.is_empty())
     }
 }
 
@@ -132,7 +132,7 @@ impl Plan {
 fn expect_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
     let inputs = match &mut plan.nodes[id.index()].kind {
         NodeKind::IndexScan(scan) => {
-            scan.wanted_entries = Some((scan.fetched_rows * fraction).round() as usize);
+            scan.expected_entries = Some((scan.fetched_rows * fraction).round() as usize);
             return;
         }
         NodeKind::NestedLoop(join) => vec![join.outer],

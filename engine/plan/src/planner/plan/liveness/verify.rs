@@ -7,7 +7,7 @@ mod order;
 #[cfg(test)]
 mod tests;
 
-use super::{Effect, Pass, children};
+use super::{LivenessPass, SlotEffects, children};
 use crate::modify::Recheck;
 use crate::node::{NodeId, NodeKind, Plan};
 use crate::slot::{Slot, SlotSet};
@@ -18,20 +18,20 @@ use redoubt_functions::Datum;
 /// A node's slot effects, split into its two phases.
 pub(super) struct Phases {
     /// The effects of producing a row from the rows of its inputs.
-    pub making: Effect,
+    pub producing: SlotEffects,
     /// The effects of its filter and projection.
-    pub delivering: Effect,
+    pub finishing: SlotEffects,
 }
 
 struct Verifier<'p> {
     plan: &'p Plan,
     phases: Vec<Phases>,
-    subtrees: &'p [Option<Effect>],
+    subtrees: &'p [Option<SlotEffects>],
     /// The slots whose values depend on a row.
     variable: SlotSet,
 }
 
-impl Pass<'_> {
+impl LivenessPass<'_> {
     pub(super) fn verify(&mut self) -> PgResult<()> {
         let phases = Vec::from_iter((0..self.plan.nodes.len()).map(|at| self.phases(at)));
         let plan = &*self.plan;
@@ -58,47 +58,50 @@ impl Pass<'_> {
     }
 
     pub(super) fn phases(&mut self, at: usize) -> Phases {
-        let (mut making, mut delivering) = Default::default();
+        let (mut producing, mut finishing) = Default::default();
         let node = &mut self.plan.nodes[at];
         let (filter, project) = (node.filter.clone(), node.project.clone());
         let kind = std::mem::replace(&mut node.kind, NodeKind::BitmapAnd(Vec::new()));
         if let NodeKind::HashJoin(join) = &kind {
-            join.keys.iter().for_each(|key| self.value(&key.inner, &mut making));
+            join.keys.iter().for_each(|key| self.value(&key.inner, &mut producing));
         }
-        self.kind_effect(&kind, &mut making);
+        self.kind_effect(&kind, &mut producing);
         self.plan.nodes[at].kind = kind;
-        self.filter(&filter, &mut delivering);
-        self.program(&project, &mut delivering);
-        Phases { making, delivering }
+        self.filter(&filter, &mut finishing);
+        self.program(&project, &mut finishing);
+        Phases { producing, finishing }
     }
 }
 
 impl Verifier<'_> {
     fn query(&self, root: NodeId, outer: &SlotSet, columns: &[Slot]) -> PgResult<()> {
-        self.require(root, columns.iter().copied(), &self.supplied(root, outer)?)
+        self.require(root, columns.iter().copied(), &self.supplied_slots(root, outer)?)
     }
 
     /// Returns the slots that hold valid values once a node has returned a row, given the slots supplied from outside.
-    fn supplied(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
-        let (node, Phases { making, delivering }) = (&self.plan.nodes[id.index()], &self.phases[id.index()]);
+    fn supplied_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let (node, Phases { producing, finishing }) =
+            (&self.plan.nodes[id.index()], &self.phases[id.index()]);
         let mut slots = self.inputs(id, outer)?;
-        slots.union_with(&making.writes);
-        self.require(id, making.reads.iter(), &slots)?;
+        slots.union_with(&producing.writes);
+        self.require(id, producing.reads.iter(), &slots)?;
         match &node.kind {
             NodeKind::Aggregate(aggregation) => {
                 slots = outer.clone();
-                slots.union_with(&making.writes);
+                slots.union_with(&producing.writes);
                 slots.extend(aggregation.key_outs.iter().copied());
                 slots.extend(aggregation.carried.iter().map(|(_, to)| *to));
             }
-            NodeKind::LockRows(locking) => self.marks(locking.child, &locking.recheck)?,
-            NodeKind::ModifyTable(change) if change.ctid.is_some() && change.rules.relation.kind != 'v' => {
-                self.marks(change.child, &change.recheck)?;
+            NodeKind::LockRows(locking) => self.check_row_marks(locking.child, &locking.recheck)?,
+            NodeKind::ModifyTable(change)
+                if change.ctid.is_some() && change.write_info.relation.kind != 'v' =>
+            {
+                self.check_row_marks(change.child, &change.recheck)?;
             }
             _ => {}
         }
-        slots.union_with(&delivering.writes);
-        self.require(id, delivering.reads.iter(), &slots)?;
+        slots.union_with(&finishing.writes);
+        self.require(id, finishing.reads.iter(), &slots)?;
         Ok(slots)
     }
 
@@ -107,21 +110,23 @@ impl Verifier<'_> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
             _ if is_empty(kind) => Ok(self.variable.clone()),
-            NodeKind::NestedLoop(join) => self.supplied(join.inner, &self.supplied(join.outer, outer)?),
+            NodeKind::NestedLoop(join) => {
+                self.supplied_slots(join.inner, &self.supplied_slots(join.outer, outer)?)
+            }
             // A bounded sort reads the volatile count that its Limit has computed.
             NodeKind::Limit(limit) => {
                 let mut outer = outer.clone();
-                outer.union_with(&self.phases[id.index()].making.writes);
-                let mut all = self.kept(limit.child, &outer)?;
+                outer.union_with(&self.phases[id.index()].producing.writes);
+                let mut all = self.slots_after_buffering(limit.child, &outer)?;
                 all.union_with(&outer);
                 Ok(all)
             }
             NodeKind::Append { .. } | NodeKind::MergeAppend(_) | NodeKind::RecursiveUnion(_) => {
                 let (mut outer, mut common, mut keys) =
                     (outer.clone(), self.variable.clone(), SlotSet::new());
-                outer.union_with(&self.phases[id.index()].making.writes);
+                outer.union_with(&self.phases[id.index()].producing.writes);
                 for (at, child) in children(kind).into_iter().enumerate() {
-                    let own = self.supplied(child, &outer)?;
+                    let own = self.supplied_slots(child, &outer)?;
                     if let NodeKind::MergeAppend(merge) = kind {
                         self.require(id, merge.slots[at].iter().copied(), &own)?;
                         keys.extend(merge.slots[at].iter().copied());
@@ -134,7 +139,7 @@ impl Verifier<'_> {
             _ => {
                 let mut all = outer.clone();
                 for child in children(kind) {
-                    all.union_with(&self.kept(child, outer)?);
+                    all.union_with(&self.slots_after_buffering(child, outer)?);
                 }
                 Ok(all)
             }
@@ -142,8 +147,8 @@ impl Verifier<'_> {
     }
 
     /// Returns the slots of a node's row that remain valid after the row is buffered.
-    fn kept(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
-        let mut slots = self.supplied(id, outer)?;
+    fn slots_after_buffering(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let mut slots = self.supplied_slots(id, outer)?;
         let mut dropped = self.subtrees[id.index()].as_ref().expect("computed").writes.clone();
         dropped.subtract(&self.plan.nodes[id.index()].live.iter().copied().collect());
         slots.subtract(&dropped);
@@ -151,21 +156,21 @@ impl Verifier<'_> {
     }
 
     /// Checks that a recheck reaches only marked scans, through nodes that process each row independently.
-    fn marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
+    fn check_row_marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
             _ if recheck.marked_range(self.plan, id).is_some() => Ok(()),
-            NodeKind::SubqueryScan { child, .. } => self.marks(*child, recheck),
+            NodeKind::SubqueryScan { child, .. } => self.check_row_marks(*child, recheck),
             _ if kind.scanned_range().is_some() => Err(invalid(id, "has no row mark")),
             NodeKind::Aggregate(aggregation) if aggregation.calls.is_empty() => {
-                self.marks(aggregation.child, recheck)
+                self.check_row_marks(aggregation.child, recheck)
             }
             NodeKind::Aggregate(_)
             | NodeKind::Window(_)
             | NodeKind::Limit(_)
             | NodeKind::SetOp(_)
             | NodeKind::LockRows(_) => Err(invalid(id, "cannot be rechecked")),
-            _ => children(kind).into_iter().try_for_each(|child| self.marks(child, recheck)),
+            _ => children(kind).into_iter().try_for_each(|child| self.check_row_marks(child, recheck)),
         }
     }
 
@@ -191,7 +196,7 @@ impl Verifier<'_> {
 /// Whether a node replaces relations that are known to have no rows.
 fn is_empty(kind: &NodeKind) -> bool {
     let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
-    matches!(kind, NodeKind::Result { child: None, once: Some(once) } if once.exprs.iter().any(is_false))
+    matches!(kind, NodeKind::Result { child: None, one_time_filter: Some(once) } if once.exprs.iter().any(is_false))
 }
 
 fn invalid(node: NodeId, fault: &str) -> PgError {

@@ -28,9 +28,10 @@ fn without_comparison(condition: &Expr) -> Option<Expr> {
     else {
         return None;
     };
-    let wanted = TruthTable::of(condition);
-    let is_equivalent =
-        |bare: &Expr| wanted.implies(TruthTable::of(bare)) && TruthTable::of(bare).implies(wanted);
+    let wanted = TruthTable::from_condition(condition);
+    let is_equivalent = |bare: &Expr| {
+        wanted.implies(TruthTable::from_condition(bare)) && TruthTable::from_condition(bare).implies(wanted)
+    };
     let negation = super::fold_not(operand).unwrap_or_else(|| Expr::Not(Box::new(operand.clone())));
     [operand.clone(), negation]
         .into_iter()

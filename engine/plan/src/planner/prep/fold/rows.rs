@@ -5,7 +5,7 @@
 //! function. It must not be a key of grouping sets either, because such a key becomes NULL while its columns do not.
 
 use crate::builder::Builder;
-use crate::facts::Rewrite;
+use crate::metadata::Rewrite;
 use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{ColumnType, Expr, Query};
@@ -21,7 +21,8 @@ impl Builder<'_> {
         names: &[Arc<str>],
         ty: ColumnType,
     ) -> PgResult<Option<Expr>> {
-        let Some(mut values) = super::constants(fields).filter(|_| self.allows(Rewrite::RowFolding)) else {
+        let Some(mut values) = super::constants(fields).filter(|_| self.is_enabled(Rewrite::RowFolding))
+        else {
             return Ok(None);
         };
         let desc = self.row_desc(fields, names, ty)?;
@@ -75,7 +76,7 @@ impl Builder<'_> {
                 .get(field as usize - 1)
                 .filter(|value| matches!(value, Expr::Var(_)) && value.ty() == ty)
                 .cloned(),
-            Expr::IsNull { negated, .. } if self.allows(Rewrite::RowFolding) => {
+            Expr::IsNull { negated, .. } if self.is_enabled(Rewrite::RowFolding) => {
                 let desc = self.row_desc(fields, names, *row_type)?;
                 let live = fields.iter().zip(desc.attrs.iter()).filter(|(_, attr)| !attr.dropped);
                 let mut tests = Vec::from_iter(live.map(|(field, _)| Expr::IsNull {

@@ -1,12 +1,12 @@
 //! Tests of which conditions are pushed into which subqueries.
 
-use super::{Pushed, Source, push_down};
+use super::{ConditionSource, PushdownResult, push_down};
 use crate::planner::fixture::with_query;
 use redoubt_analyze::query::{FromItem, RteKind};
 
 /// The subquery `s` reads `t`. The condition may also name `o`, which has the same columns.
 #[track_caller]
-fn check(subquery: &str, condition: &str, source: Source, expect: Pushed) {
+fn check(subquery: &str, condition: &str, source: ConditionSource, expect: PushdownResult) {
     const ROWS: &str = "(VALUES (1, 1.0, 'a'::text, interval '1 day'))";
     let subquery = subquery.replace("FROM t", &format!("FROM {ROWS} t(i, n, x, d)"));
     let sql = format!("SELECT FROM ({subquery}) s, {ROWS} o(i, n, x, d) WHERE {condition}");
@@ -22,40 +22,55 @@ fn check(subquery: &str, condition: &str, source: Source, expect: Pushed) {
 }
 
 #[test]
-fn a_restriction_moves_if_it_is_over_the_keys_and_not_volatile() {
+fn restriction_is_pushed_if_on_keys_and_not_volatile() {
     let latest = "SELECT DISTINCT ON (i) * FROM t";
-    check(latest, "s.i + 1 = 2", Source::Restriction, Pushed::Wholly);
-    check(latest, "s.n = 2", Source::Restriction, Pushed::Nowhere);
-    check(latest, "s.i < random()", Source::Restriction, Pushed::Nowhere);
-    check("SELECT * FROM t LIMIT 1", "s.i = 1", Source::Restriction, Pushed::Nowhere);
+    check(latest, "s.i + 1 = 2", ConditionSource::Restriction, PushdownResult::Wholly);
+    check(latest, "s.n = 2", ConditionSource::Restriction, PushdownResult::Nowhere);
+    check(latest, "s.i < random()", ConditionSource::Restriction, PushdownResult::Nowhere);
+    check("SELECT * FROM t LIMIT 1", "s.i = 1", ConditionSource::Restriction, PushdownResult::Nowhere);
 }
 
 #[test]
-fn a_joins_condition_must_not_be_able_to_fail() {
+fn join_condition_is_not_pushed_if_it_can_fail() {
     let distinct = "SELECT DISTINCT i, x, x::int AS parsed FROM t";
-    check(distinct, "s.i = o.i + 1", Source::Join, Pushed::Wholly);
-    check(distinct, "lower(s.x) = o.x", Source::Join, Pushed::Wholly);
-    check(distinct, "s.x LIKE 'a%' OR s.i::numeric * 2.0 = o.n", Source::Join, Pushed::Wholly);
-    check(distinct, "s.x::int = o.i", Source::Join, Pushed::Nowhere);
-    check(distinct, "s.parsed = o.i", Source::Join, Pushed::Nowhere);
-    check(distinct, "s.i + 1 = o.i", Source::Join, Pushed::Nowhere);
-    check("SELECT 0 AS i FROM t", "100 / s.i = o.i", Source::Join, Pushed::Nowhere);
-    check(distinct, "o.x LIKE s.x", Source::Join, Pushed::Nowhere);
-    check("SELECT i FROM t UNION ALL SELECT x::int FROM t", "s.i = o.i", Source::Join, Pushed::Partly);
+    check(distinct, "s.i = o.i + 1", ConditionSource::Join, PushdownResult::Wholly);
+    check(distinct, "lower(s.x) = o.x", ConditionSource::Join, PushdownResult::Wholly);
+    check(
+        distinct,
+        "s.x LIKE 'a%' OR s.i::numeric * 2.0 = o.n",
+        ConditionSource::Join,
+        PushdownResult::Wholly,
+    );
+    check(distinct, "s.x::int = o.i", ConditionSource::Join, PushdownResult::Nowhere);
+    check(distinct, "s.parsed = o.i", ConditionSource::Join, PushdownResult::Nowhere);
+    check(distinct, "s.i + 1 = o.i", ConditionSource::Join, PushdownResult::Nowhere);
+    check("SELECT 0 AS i FROM t", "100 / s.i = o.i", ConditionSource::Join, PushdownResult::Nowhere);
+    check(distinct, "o.x LIKE s.x", ConditionSource::Join, PushdownResult::Nowhere);
+    check(
+        "SELECT i FROM t UNION ALL SELECT x::int FROM t",
+        "s.i = o.i",
+        ConditionSource::Join,
+        PushdownResult::Partly,
+    );
 }
 
 #[test]
-fn a_joins_condition_must_not_split_groups() {
+fn join_condition_is_not_pushed_if_it_splits_groups() {
     for subquery in [
         "SELECT DISTINCT ON (i, n, d) * FROM t",
         "SELECT *, rank() OVER (PARTITION BY i, n, d) FROM t",
         "SELECT i, n, d FROM t GROUP BY 1, 2, 3",
         "SELECT * FROM t INTERSECT SELECT * FROM t",
     ] {
-        check(subquery, "s.n = o.n OR s.d < o.d OR s.n IS NULL", Source::Join, Pushed::Wholly);
-        check(subquery, "s.i::text = o.x", Source::Join, Pushed::Wholly);
-        check(subquery, "s.n::text = o.x", Source::Join, Pushed::Nowhere);
-        check(subquery, "s.d::text = o.x", Source::Join, Pushed::Nowhere);
+        check(
+            subquery,
+            "s.n = o.n OR s.d < o.d OR s.n IS NULL",
+            ConditionSource::Join,
+            PushdownResult::Wholly,
+        );
+        check(subquery, "s.i::text = o.x", ConditionSource::Join, PushdownResult::Wholly);
+        check(subquery, "s.n::text = o.x", ConditionSource::Join, PushdownResult::Nowhere);
+        check(subquery, "s.d::text = o.x", ConditionSource::Join, PushdownResult::Nowhere);
     }
-    check("SELECT n::text FROM t GROUP BY t.n", "s.n = o.x", Source::Join, Pushed::Nowhere);
+    check("SELECT n::text FROM t GROUP BY t.n", "s.n = o.x", ConditionSource::Join, PushdownResult::Nowhere);
 }

@@ -18,19 +18,21 @@ use redoubt_error::PgResult;
 use std::collections::HashMap;
 
 /// A sort key, as (slot, descending, NULLs first).
-type Key = (Slot, bool, bool);
+type OrderKey = (Slot, bool, bool);
 
 /// The order that a node requires of one input.
-struct Need {
+struct RequiredOrder {
     input: NodeId,
-    keys: Vec<Key>,
+    keys: Vec<OrderKey>,
     /// Whether equal rows only have to be adjacent, in any order.
     is_grouping: bool,
 }
 
 pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     let needs = Vec::from_iter(
-        plan.nodes.iter().flat_map(|node| needs(&node.kind).into_iter().map(move |need| (node, need))),
+        plan.nodes
+            .iter()
+            .flat_map(|node| required_orders(&node.kind).into_iter().map(move |need| (node, need))),
     );
     // Provably empty scans and joins are not in the plan, nor are the equalities that they would have tested. The
     // equalities and the order of a remote query appear only in its text.
@@ -38,8 +40,8 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     if needs.is_empty() || plan.nodes.iter().any(|node| is_opaque(&node.kind)) {
         return Ok(());
     }
-    let classes = Classes::of(plan);
-    for (node, Need { input, keys, is_grouping }) in needs {
+    let classes = SlotClasses::from_plan(plan);
+    for (node, RequiredOrder { input, keys, is_grouping }) in needs {
         // A branch of UNION ALL may compute a key that another copies into the same slot.
         let computes =
             plan.nodes[input.index()].project.steps.iter().any(|step| !matches!(step, Step::Copy { .. }));
@@ -48,7 +50,7 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
         }
         let Some(order) = order_of(plan, input) else { continue };
         let outer = &node.external;
-        let (keys, order) = (classes.deciding(&keys, outer), classes.deciding(&order, outer));
+        let (keys, order) = (classes.significant_keys(&keys, outer), classes.significant_keys(&order, outer));
         let is_met = order.get(..keys.len()).is_some_and(|leading| match is_grouping {
             true => keys.iter().all(|key| leading.iter().any(|own| own.0 == key.0)),
             false => leading == keys,
@@ -60,13 +62,13 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     Ok(())
 }
 
-fn sort_key(key: &SortKey) -> Key {
+fn sort_key(key: &SortKey) -> OrderKey {
     (key.slot, key.descending, key.nulls_first)
 }
 
-fn needs(kind: &NodeKind) -> Vec<Need> {
-    let sorted = |input, keys| Need { input, keys, is_grouping: false };
-    let grouped = |input, keys: &[GroupKey]| Need {
+fn required_orders(kind: &NodeKind) -> Vec<RequiredOrder> {
+    let sorted = |input, keys| RequiredOrder { input, keys, is_grouping: false };
+    let grouped = |input, keys: &[GroupKey]| RequiredOrder {
         input,
         keys: keys.iter().map(|key| (key.slot, false, false)).collect(),
         is_grouping: true,
@@ -116,7 +118,7 @@ fn needs(kind: &NodeKind) -> Vec<Need> {
 }
 
 /// Returns the order of a node's rows, or `None` if it has at most one row or an order that slots cannot express.
-fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<Key>> {
+fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<OrderKey>> {
     let kind = &plan.nodes[id.index()].kind;
     match kind {
         NodeKind::Sort { keys, .. } => Some(keys.iter().map(sort_key).collect()),
@@ -148,7 +150,7 @@ fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<Key>> {
     }
 }
 
-fn index_order(scan: &IndexScan) -> Option<Vec<Key>> {
+fn index_order(scan: &IndexScan) -> Option<Vec<OrderKey>> {
     let columns = &scan.index.columns[..if scan.index.is_ordered() { scan.index.key_columns } else { 0 }];
     if scan.index.predicate.is_some() || columns.iter().any(|column| column.attno == 0) {
         return None;
@@ -161,7 +163,7 @@ fn index_order(scan: &IndexScan) -> Option<Vec<Key>> {
 }
 
 /// Slots that may hold equal values, as a union-find forest.
-struct Classes {
+struct SlotClasses {
     parents: Vec<Slot>,
     /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
     columns: HashMap<(usize, i16), Slot>,
@@ -171,9 +173,9 @@ struct Classes {
     constant: SlotSet,
 }
 
-impl Classes {
-    fn of(plan: &Plan) -> Classes {
-        let mut classes = Classes {
+impl SlotClasses {
+    fn from_plan(plan: &Plan) -> SlotClasses {
+        let mut classes = SlotClasses {
             parents: (0..plan.frame.len() as u32).map(Slot).collect(),
             columns: plan.column_slots.clone(),
             plain: SlotSet::new(),
@@ -289,7 +291,7 @@ impl Classes {
     }
 
     /// Maps an order to classes, omitting those that are repeated, computed, constant, or supplied by the `outer` row.
-    fn deciding(&self, order: &[Key], outer: &SlotSet) -> Vec<Key> {
+    fn significant_keys(&self, order: &[OrderKey], outer: &SlotSet) -> Vec<OrderKey> {
         let is_left_out = |slot: &Slot| {
             !self.plain.contains(*slot) || self.constant.contains(*slot) || outer.contains(*slot)
         };

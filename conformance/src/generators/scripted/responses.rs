@@ -1,0 +1,113 @@
+//! Compares the two servers' responses to a request.
+
+use crate::raw_client::Message;
+
+/// The maximum length of a line in a report.
+const SHOWN_BYTES: usize = 200;
+
+/// The reason why a case failed.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    /// The class of the failure, which must stay the same while a script is minimized.
+    pub kind: String,
+    pub report: String,
+}
+
+impl Failure {
+    pub(super) fn new(kind: &str, detail: &str) -> Failure {
+        Failure { kind: kind.into(), report: format!("{kind}: {detail}") }
+    }
+}
+
+/// One protocol message as text.
+struct Line {
+    /// The message's type, with the SQLSTATE of an error.
+    kind: String,
+    contents: String,
+    /// The message text of an error, which is reported but not compared.
+    error_text: String,
+}
+
+pub(super) fn error_in(answer: &[Message]) -> Option<&Message> {
+    answer.iter().find(|message| message.kind == b'E')
+}
+
+/// Fails with the first difference between PostgreSQL's and Redoubt's responses.
+pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failure> {
+    let (theirs, ours) = (lines(theirs), lines(ours));
+    let differ = |(a, b): (&Line, &Line)| (&a.kind, &a.contents) != (&b.kind, &b.contents);
+    // Each response ends with its only ReadyForQuery, so neither is a prefix of the other.
+    let Some(at) = theirs.iter().zip(&ours).position(differ) else { return Ok(()) };
+    let shown = |line: &Line| format!("{} {:.SHOWN_BYTES$}{}", line.kind, line.contents, line.error_text);
+    let (theirs, ours) = (&theirs[at], &ours[at]);
+    Err(Failure {
+        kind: format!("{} against {}", theirs.kind, ours.kind),
+        report: format!(
+            "message {} differs: PostgreSQL: {}; Redoubt: {}",
+            at + 1,
+            shown(theirs),
+            shown(ours)
+        ),
+    })
+}
+
+/// Converts a response to comparable lines. A server may compute rows before it sends them, so a result's notices are
+/// moved before its rows. If a result ends in an error, its rows and their description are omitted.
+fn lines(answer: &[Message]) -> Vec<Line> {
+    let (mut lines, mut result) = (Vec::new(), Vec::new());
+    for message in answer {
+        match message.kind {
+            b'S' => {}
+            b'T' | b'D' => result.push(line(message)),
+            b'N' => lines.push(line(message)),
+            b'E' => {
+                result.clear();
+                lines.push(line(message));
+            }
+            _ => lines.extend(result.drain(..).chain([line(message)])),
+        }
+    }
+    lines
+}
+
+fn line(message: &Message) -> Line {
+    let field = |name| message.field(name).unwrap_or_default();
+    let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
+    let (kind, contents) = match message.kind {
+        b'E' => {
+            return Line {
+                kind: format!("error {}", field(b'C')),
+                contents: String::new(),
+                error_text: field(b'M'),
+            };
+        }
+        b'N' => ("notice", message.error()),
+        b'D' => {
+            let values = message.values().into_iter().map(|value| value.map_or_else(|| "NULL".into(), text));
+            ("row", Vec::from_iter(values).join("|"))
+        }
+        b'T' => ("RowDescription", columns(&message.body)),
+        b'C' => ("CommandComplete", text(message.body.strip_suffix(b"\0").unwrap_or(&message.body))),
+        b'1' => ("ParseComplete", String::new()),
+        b'2' => ("BindComplete", String::new()),
+        b'3' => ("CloseComplete", String::new()),
+        b's' => ("PortalSuspended", String::new()),
+        b'Z' => ("ReadyForQuery", text(&message.body)),
+        other => ("message", format!("{} {}", other as char, text(&message.body))),
+    };
+    Line { kind: kind.into(), contents, error_text: String::new() }
+}
+
+/// Formats the name, type and format of each column in a RowDescription. OIDs of tables and user-defined types are
+/// ignored, because they differ between servers.
+fn columns(body: &[u8]) -> String {
+    const FIRST_USER_OID: u32 = 16384;
+    let (mut rest, mut columns) = (&body[2..], Vec::new());
+    while let Some(end) = rest.iter().position(|byte| *byte == 0) {
+        let Some((fields, after)) = rest[end + 1..].split_first_chunk::<18>() else { break };
+        let type_oid = u32::from_be_bytes([fields[6], fields[7], fields[8], fields[9]]).min(FIRST_USER_OID);
+        columns.push(format!("{} of type {type_oid} in format {}", rest[..end].escape_ascii(), fields[17]));
+        rest = after;
+    }
+    columns.join(", ")
+}

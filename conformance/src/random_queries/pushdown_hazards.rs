@@ -1,0 +1,61 @@
+//! Generates joins with subqueries that merge or filter out rows. The join condition may distinguish equal keys, and
+//! may fail on the filtered rows, so the result changes if it is pushed into the subquery.
+//!
+//! The plan determines which of several equal values represents a group. But `sought` contains each variant once, and
+//! no result shows the variant.
+
+use super::RandomQueries;
+use super::nesting::SETTINGS;
+use super::views::FAVOUR_LOOKUPS;
+
+/// SQL that creates the tables. It runs after [`super::TABLES`].
+pub const PUSHDOWN_TABLES: &str = include_str!("hiding.sql");
+
+/// FROM clauses that select the entries whose `given` is a number.
+const NUMBERS: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
+    |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
+    |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
+
+/// Subqueries that return the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
+const SUBQUERIES: &[&str] = &[
+    "SELECT DISTINCT @, given, {0|source} FROM <numbers>",
+    "SELECT DISTINCT ON (@) @, given, id FROM {entries|<numbers>} ORDER BY @, id DESC",
+    "SELECT DISTINCT ON (@, given) @, given, id FROM <numbers> ORDER BY @, given, id {|DESC}",
+    "SELECT @, given, {row_number()|count(*)|lag(id)} OVER (PARTITION BY @{|, given} ORDER BY id) FROM <numbers>",
+    "SELECT * FROM (SELECT @, given, rank() OVER (PARTITION BY @ ORDER BY id DESC) n FROM entries) r WHERE n {= 1|<= 2}",
+    "SELECT @, given, {0|count(*)|max(id)} FROM <numbers> GROUP BY {@, given|@, ROLLUP (given)}",
+    "SELECT @, given, 0 FROM entries GROUP BY @, given{ HAVING min(source) > 0|, source HAVING source > (SELECT 0)}",
+    "SELECT @, given, 0 FROM <numbers> {UNION|INTERSECT|INTERSECT ALL|EXCEPT} SELECT @, given, 0 FROM entries WHERE source = 2",
+    "SELECT @, given, 0 FROM entries {EXCEPT|EXCEPT ALL} SELECT @, given, 0 FROM entries WHERE source {= 0|< 2}",
+    "SELECT @, given, 0 FROM entries INTERSECT {|ALL} SELECT @, given, 0 FROM <numbers>",
+];
+
+const EQUAL: &str = "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = ANY (ARRAY[w.@])}";
+const IDENTICAL: &str =
+    "{s.key::text = w.@::text|s.key = w.@ AND {s.key::text = w.@::text|concat(s.key) = concat(w.@)}}";
+const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
+/// Forces EXISTS to become a join. Otherwise the condition applies to the subquery alone, and PostgreSQL pushes it down
+/// too.
+const AS_JOIN: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
+
+impl RandomQueries {
+    /// Returns a join with such a subquery, preceded by SET LOCAL commands.
+    pub fn pushdown_hazard_query(&mut self) -> String {
+        let settings = if self.dice.chance(50) { FAVOUR_LOOKUPS } else { *self.dice.pick(SETTINGS) };
+        let [one, other] = [(); 2].map(|()| self.dice.pick(SUBQUERIES).replace("<numbers>", NUMBERS));
+        let subquery = match self.dice.below(6) {
+            0 => format!("(({one}) UNION ALL ({other})) s (key, given, n)"),
+            _ => format!("({one}) s (key, given, n)"),
+        };
+        let query = match self.dice.below(6) {
+            0 => format!("SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL}{CAST}"),
+            1 => format!(
+                "{AS_JOIN} SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL}{CAST})"
+            ),
+            2 => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {EQUAL}{CAST}"),
+            _ => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {IDENTICAL}{CAST}"),
+        };
+        let key = *self.dice.pick(&["class", "name", "amount", "span", "doc"]);
+        format!("{} {}", settings.replace("SET", "SET LOCAL"), self.dice.expand(&query).replace('@', key))
+    }
+}

@@ -1,0 +1,176 @@
+//! Tests that points in time of a TPC-B run with DDL, vacuum, growth and writer kills are restored and cloned exactly.
+
+use crate::{
+    DataDir, archive_folder, clone, count, query_clone, query_restored, redoubt, restore, start, verify,
+    wait_until,
+};
+use redoubt_conformance::members::{is_running, kill_9, pid};
+use redoubt_conformance::{Server, pgbench};
+use std::process::{Command, Stdio};
+
+const HISTORY: &str = "SELECT count(*) FROM pgbench_history";
+const CHECK: &str = "
+    SELECT max(n), count(*) FROM marks;
+    SELECT count(DISTINCT sum) FROM (SELECT sum(abalance) FROM pgbench_accounts
+        UNION ALL SELECT sum(tbalance) FROM pgbench_tellers UNION ALL SELECT sum(bbalance) FROM pgbench_branches
+        UNION ALL SELECT coalesce(sum(delta), 0) FROM pgbench_history) sums;
+    SELECT min(n), count(*) FROM passing;
+    UPDATE pgbench_accounts SET abalance = 0 WHERE aid % 9973 = 0";
+
+/// A restore target, recorded while the clients were running.
+struct RecordedPoint {
+    target: [String; 2],
+    /// The numbers of transactions that were seen just before and just after this point.
+    history: std::ops::RangeInclusive<u64>,
+}
+
+pub(crate) fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
+    let mut command = Command::new(pgbench());
+    command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
+    command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
+    command
+}
+
+fn record_point(server: &Server, n: usize) -> RecordedPoint {
+    let history = || server.psql(HISTORY).parse::<u64>().expect("a number");
+    server.psql(&format!(
+        "DROP TABLE IF EXISTS passing; CREATE TABLE passing AS
+         SELECT {n} AS n, sha512(random()::text::bytea) FROM generate_series(1, 6000)"
+    ));
+    server.psql("VACUUM pgbench_tellers, pgbench_branches");
+    let before = history() + 20;
+    wait_until("pgbench goes on", || history() >= before);
+    let (option, function) = [
+        ("--name", format!("'point {n}' FROM pg_create_restore_point('point {n}')")),
+        ("--lsn", "pg_current_wal_lsn()".into()),
+        ("--time", "clock_timestamp()".into()),
+    ][n % 3]
+        .clone();
+    server.psql(&format!("INSERT INTO marks VALUES ({n})"));
+    let value = server.psql(&format!("SELECT {function}; DELETE FROM marks"));
+    RecordedPoint { target: [option.into(), value], history: before..=history() }
+}
+
+fn kill_writer(server: Server, is_embedded: bool) {
+    if is_embedded {
+        server.kill();
+    } else {
+        let nodes: Vec<u32> =
+            (1..=6).map(|n| pid(&server.dir, &format!("node-{n}")).parse().expect("a number")).collect();
+        kill_9(&server.dir, "writer");
+        server.stop();
+        wait_until("the nodes end", || !nodes.iter().any(|pid| is_running(*pid)));
+    }
+}
+
+fn env_number(variable: &str) -> Option<usize> {
+    std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
+}
+
+/// Checks three points in time for each writer. `make moments` checks more, at random times in a longer run.
+fn check(mode: &[&str], writers: usize) {
+    let wanted = env_number("BACKUP_MOMENTS").unwrap_or(3 * writers);
+    let longest_pause_ms = (env_number("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
+    let home = DataDir::new("moments");
+    // The log after a restore point is archived by the next writer, which reads it from the nodes.
+    let settings = [
+        mode,
+        &["restart_after_crash=off"],
+        &["archive_timeout=1h", "redoubt.archive_size=1TB", "redoubt.archive_head_lag=1MB"],
+    ]
+    .concat();
+    let mut server = start(&home.0, &[&settings[..], &["--segment-pages=1024"]].concat());
+    assert!(pgbench_command(&server, &["-i"]).status().expect("pgbench runs").success());
+    server.psql("CREATE TABLE marks (n int)");
+    let mut moments = Vec::new();
+    for writer in 1..=writers {
+        let mut clients =
+            pgbench_command(&server, &["-n", "-c", "3", "-T", "86400"]).spawn().expect("pgbench runs");
+        moments.push(record_point(&server, moments.len()));
+        redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+        while moments.len() < wanted * writer / writers {
+            server.psql(&format!("SELECT pg_sleep(random() * {longest_pause_ms} / 1000)"));
+            moments.push(record_point(&server, moments.len()));
+        }
+        kill_writer(server, mode.is_empty());
+        clients.wait().expect("pgbench ends");
+        server = start(&home.0, &settings);
+    }
+    let last = server.psql(HISTORY);
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!((count(&home.0, "windows"), count(&home.0, "base_backups")), (1, writers + 1));
+    for (n, RecordedPoint { target, history }) in moments.iter().enumerate() {
+        let answer = query_restored(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}"));
+        assert_eq!(query_clone(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}")), answer);
+        let (checks, found) = answer.rsplit_once('\n').expect("several answers");
+        assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target:?}");
+        assert!(history.contains(&found.parse().expect("a number")), "{target:?}: {found} of {history:?}");
+    }
+    assert_eq!(query_restored(&home.0, mode, HISTORY), last);
+    verify(&home.0).expect("a sound archive");
+}
+
+#[test]
+fn embedded() {
+    check(&[], 3);
+}
+
+#[test]
+fn with_processes() {
+    check(&["--processes"], 1);
+}
+
+#[test]
+fn changes_without_a_commit_can_be_restored_by_time() {
+    const SETTINGS: [&str; 6] = [
+        "--copies=1",
+        "wal_level=logical",
+        "max_prepared_transactions=1",
+        "autovacuum=off",
+        "archive_timeout=1h",
+        "redoubt.archive_head_lag=64kB",
+    ];
+    const STATE: &str = "
+        SELECT last_value, reltuples, ARRAY(SELECT gid FROM pg_prepared_xacts) FROM q, pg_class WHERE relname = 't';
+        SELECT count(pg_replication_slot_advance(slot_name, confirmed_flush_lsn)) FROM pg_replication_slots;
+        SELECT slot_name, (SELECT count(*) FROM pg_logical_slot_peek_changes(slot_name, NULL, NULL)) FROM pg_replication_slots";
+    let (home, restored) = (DataDir::new("uncommitted"), DataDir::new("restored"));
+    let server = start(&home.0, &SETTINGS);
+    server.psql("CREATE SEQUENCE q; CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
+    // Without the sleeps, the first two changes would share a time mark from the last 100 ms.
+    let moments = [
+        "SELECT pg_sleep(0.1); ANALYZE t",
+        "SELECT pg_sleep(0.1); SELECT nextval('q'), nextval('q')",
+        "SELECT setval('q', 1)",
+        "BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'",
+        "ROLLBACK PREPARED 'p'",
+        "SELECT pg_create_logical_replication_slot('s', 'test_decoding')",
+        "SELECT pg_logical_emit_message(false, 'prefix', 'text')",
+        "SELECT pg_logical_slot_get_changes('s', NULL, NULL)",
+        "SELECT pg_drop_replication_slot('s')",
+    ]
+    .map(|change| {
+        let (state, time) = (server.psql(STATE), server.psql("SELECT clock_timestamp()"));
+        server.psql(change);
+        assert_ne!(server.psql(STATE), state, "{change}");
+        (change, time, state)
+    });
+    // Clones must skip a checkpoint that is too late, even though its last commit is early enough.
+    server.psql("SELECT count(setval('q', n)) FROM generate_series(1, 20000) n; SELECT pg_switch_wal()");
+    let heads = archive_folder(&home.0).join("head");
+    wait_until("there is a checkpoint", || {
+        let mut heads = std::fs::read_dir(&heads).into_iter().flatten().flatten();
+        heads.any(|head| head.path().join("index").read_dir().is_ok_and(|mut all| all.next().is_some()))
+    });
+    for (change, time, state) in &moments {
+        let cloned = clone(&home.0, &["--copies=1", "--time", time]);
+        assert_eq!(start(&cloned.0, &SETTINGS).psql(STATE), *state, "{change}");
+    }
+    let ((_, first, _), (_, time, state)) = (&moments[1], &moments[4]);
+    let said = restore(&home.0, &["--copies=1", "--time", time], &restored.0).expect("restored");
+    assert_eq!(start(&restored.0, &SETTINGS).psql(STATE), *state);
+    let last_commit = said.split_once("committed at ").and_then(|(_, rest)| rest.get(..29)).expect("a time");
+    assert_eq!(server.psql(&format!("SELECT timestamptz '{last_commit}' < '{first}'")), "t");
+    redoubt(&["backtrack", "--time", time], &home.0).expect("backtracked");
+    assert_eq!(server.psql(STATE), *state);
+}

@@ -1,0 +1,39 @@
+//! Tests that an imported `en_US.UTF-8` database keeps its sort order.
+
+use super::{Servers, uri};
+use crate::replication::Postgres;
+use crate::{Client, local};
+
+const PEOPLE: &str = "
+    CREATE TABLE pairs (a text, b text, CHECK (a < b)); INSERT INTO pairs VALUES ('joan', 'jo_z');
+    CREATE TABLE people (w text PRIMARY KEY);
+    INSERT INTO people SELECT DISTINCT format(form, first, last, n)
+    FROM unnest('{ann,Ann,Anne-Marie,Émile,jo,Zoë}'::text[]) first, unnest('{de Wit,Dean,Müller,O''Neil,_x}'::text[]) last,
+         unnest('{1,11,1-1,12}'::text[]) n, unnest('{%s %s,%s.%s%s@example.com,/home/%s/%3$s_%2$s.txt,%3$s%1$s}'::text[]) form";
+
+#[test]
+fn the_sort_order_is_selected_and_verified() {
+    let (mut servers, mut admin, _) = Servers::start_with(Postgres::with_english(), "--postgres-version=15");
+    admin.run("CREATE DATABASE english TEMPLATE template0 LOCALE 'en_US.UTF-8'");
+    let mut old = Client::connect_at(local(servers.postgres.target.port), "english").expect("a session");
+    old.run(PEOPLE);
+    servers.source = uri(servers.postgres.target.port, "english");
+    servers.target = uri(servers.redoubt.port, "english");
+    servers.succeeds(&["--check"], &["No problems found"]);
+
+    // Set the collation version that RDS would report. The library still sorts as before.
+    admin.run("UPDATE pg_database SET datcollversion = '2.26-59.amzn2' WHERE datname = 'english'");
+    servers.succeeds(&["--check"], &["warning: the target sorts text differently"]);
+
+    admin.run("UPDATE pg_database SET datcollversion = NULL WHERE datname = 'english'");
+    servers.succeeds(&[], &[]);
+    let mut new = Client::connect_at(local(servers.redoubt.port), "english").expect("a session");
+    new.check("SELECT datcollversion FROM pg_database WHERE datname = 'english'", "glibc-2.28");
+    for query in [
+        "SELECT string_agg(w, '|' ORDER BY w) FROM people",
+        "SELECT string_agg(w, '|' ORDER BY w DESC) FROM people WHERE w BETWEEN '1-1' AND 'ann.de'",
+        "SELECT min(w) || max(w) FROM people",
+    ] {
+        new.check(query, &old.run(query));
+    }
+}

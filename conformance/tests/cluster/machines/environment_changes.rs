@@ -1,0 +1,148 @@
+//! Tests that members survive changes in their environment: etcd's space, certificates and passwords, their own
+//! addresses and clocks, and spare nodes.
+
+use super::joining::make_certificates;
+use super::loopback::{LoopbackCluster, assert_fails_with};
+use crate::{local, wait};
+use redoubt_conformance::{ShiftedClock, metrics, unused_port};
+
+/// Starts etcd, a node and a writer. Returns a function that waits until the writer's metric shows whether etcd accepts
+/// writes.
+fn start(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
+    site.zones = "a";
+    site.start("etcd");
+    let url = format!("{}://{}", if site.has_tls { "etcds" } else { "etcd" }, local(site.etcd_port()));
+    let token = site.run(&format!("cluster init --copies 1 --segment-pages 1024 --metadata {url}"));
+    site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
+    let port = unused_port();
+    site.arguments = format!("-credoubt.metrics_address={}", local(port));
+    site.start("n1 i1");
+    site.arguments.clear();
+    site.sql("CREATE TABLE IF NOT EXISTS t ()");
+    move |is_writable| {
+        wait("the metric", || metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
+    }
+}
+
+fn add_reader(site: &mut LoopbackCluster) {
+    site.start("i2");
+    wait("it follows", || site.sql("SELECT count(*) FROM pg_stat_replication") == "1");
+}
+
+fn switch_over(site: &LoopbackCluster) {
+    wait("a switchover", || site.run("ctl failover -D i1").is_ok());
+    site.sql("INSERT INTO t DEFAULT VALUES");
+}
+
+#[test]
+fn a_full_etcd_is_reported_and_the_writer_keeps_running() {
+    let mut site = LoopbackCluster::new();
+    let wait_for_metric = start(&mut site);
+    add_reader(&mut site);
+    let alarm = |action| {
+        let request = format!(r#"{{"action": "{action}", "alarm": "NOSPACE", "memberID": "1"}}"#);
+        site.etcd_request("maintenance/alarm", &request).expect(action)
+    };
+    alarm("ACTIVATE");
+    for command in ["ctl failover -D i1", "ctl upgrade -D i1"] {
+        assert_fails_with(site.run(command), "space exceeded");
+    }
+    site.try_sql(1, "INSERT INTO t DEFAULT VALUES").expect("the writer stays");
+    wait_for_metric(false);
+    alarm("DEACTIVATE");
+    wait_for_metric(true);
+    switch_over(&site);
+}
+
+#[test]
+fn renewed_certificates_for_etcd_are_read() {
+    let mut site = LoopbackCluster::new();
+    make_certificates(&site);
+    site.has_tls = true;
+    let files = [
+        ("REDOUBT_ETCD_CACERT", "ca.pem"),
+        ("REDOUBT_ETCD_CERT", "client.pem"),
+        ("REDOUBT_ETCD_KEY", "client.key"),
+    ];
+    site.environment.extend(files.map(|(variable, file)| (variable, file.into())));
+    let wait_for_metric = start(&mut site);
+    add_reader(&mut site);
+    site.stop("etcd");
+    wait_for_metric(false);
+    make_certificates(&site);
+    site.start("etcd");
+    wait_for_metric(true);
+    switch_over(&site);
+}
+
+#[test]
+fn etcd_passwords_can_be_set_before_etcd_requires_them_and_changed_later() {
+    let mut site = LoopbackCluster::new();
+    site.environment.insert("REDOUBT_ETCD_USER", "root:old".into());
+    let wait_for_metric = start(&mut site);
+    for (method, request) in [
+        ("user/add", r#"{"name": "root", "password": "new"}"#),
+        ("user/grant", r#"{"user": "root", "role": "root"}"#),
+        ("enable", "{}"),
+    ] {
+        site.etcd_request(&format!("auth/{method}"), request).expect(method);
+    }
+    wait_for_metric(false);
+    site.environment.insert("REDOUBT_ETCD_USER", "root:new".into());
+    site.run("cluster rebuild -D i1").and(site.run("cluster rebuild -D n1")).expect("stored");
+    wait_for_metric(true);
+    add_reader(&mut site);
+    switch_over(&site);
+}
+
+#[test]
+fn members_restart_at_other_addresses() {
+    let mut site = LoopbackCluster::new();
+    let _metric = start(&mut site);
+    site.environment.clear();
+    for (arguments, address) in [
+        ("", "127.0.0.1"),
+        ("--advertise 127.0.0.2", "127.0.0.2"),
+        ("--advertise localhost", "127.0.0.1"),
+        ("", "127.0.0.1"),
+    ] {
+        site.stop("i1 n1");
+        // Pretend that the members last ran at an address that this machine does not have.
+        site.shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
+            .expect("edited");
+        site.arguments = arguments.into();
+        site.start("n1 i1");
+        site.sql("INSERT INTO t DEFAULT VALUES");
+        assert!(site.log("n1").rsplit("listen=").next().is_some_and(|last| last.starts_with(address)));
+    }
+    site.stop("i1 n1");
+    assert_fails_with(site.run("node -D n1 --advertise 192.0.2.77"), "does not have the address");
+}
+
+#[test]
+fn a_stopped_spare_does_not_block_a_volume_with_one_copy() {
+    let mut site = LoopbackCluster::new();
+    let _metric = start(&mut site);
+    site.start("n2");
+    site.stop("n2 i1");
+    site.start("i1");
+    site.sql("CREATE TABLE IF NOT EXISTS grown WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 1100)");
+    site.start("n2");
+    for command in ["add 2", "drain 1", "remove 1"] {
+        site.run(&format!("ctl node {command} -D i1")).expect(command);
+    }
+    site.stop("i1");
+    site.start("i1");
+    assert_eq!(site.sql("SELECT count(*) FROM grown"), "1100");
+}
+
+#[test]
+fn a_member_whose_clock_is_ahead_revokes_no_join_token() {
+    let mut site = LoopbackCluster::initialised();
+    site.start("n1");
+    site.stop("n1");
+    site.clock.insert(ShiftedClock::unshifted()).shift(30 * 86_400);
+    site.start("n1");
+    site.clock = None;
+    site.start("n2");
+}

@@ -1,0 +1,87 @@
+//! Tests that text, `citext` and `jsonb` keep the sort order that they had in format 6 (`upgrade/orders.sql`).
+
+use crate::upgrade::unpack;
+use redoubt_conformance::{Server, project_path, scratch_dir};
+
+const ICU_ORDER: &str = "_zone,de Wit,Dean,émile,Zoe";
+/// A query that shows whether the database, its built-in collation and a new collation sort like ICU or like glibc.
+const IS_ICU: &str = r#"CREATE COLLATION IF NOT EXISTS later (locale = 'en_US.UTF-8');
+    SELECT '_z'::text < 'a', '_z' < 'a' COLLATE "en_US", '_z' < 'a' COLLATE later"#;
+
+/// Runs SQL and returns psql's output, including any warnings and errors.
+fn psql_output(server: &Server, database: &str, sql: &str) -> String {
+    let output = server.psql_command().args(["-qAt", "-d", database, "-c", sql]).output().expect("psql runs");
+    String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim().into()
+}
+
+fn assert_old_orders(server: &Server, database: &str) {
+    for (column, expected) in [
+        ("w", ICU_ORDER),
+        ("named", ICU_ORDER),
+        ("built_in", ICU_ORDER),
+        ("c", "_zone,de Wit,Dean,Zoe,émile"),
+        ("j", "Dean,Zoe,_zone,de Wit,émile"),
+    ] {
+        for plan in ["enable_sort", "enable_indexscan"] {
+            let sql = format!("SET {plan} = off; SELECT w FROM words ORDER BY {column}");
+            assert_eq!(psql_output(server, database, &sql).replace('\n', ","), expected, "{sql}");
+        }
+        let sql = format!("INSERT INTO words TABLE words ON CONFLICT ({column}) DO NOTHING RETURNING w");
+        assert_eq!(psql_output(server, database, &sql), "", "{sql}");
+    }
+    let rewritten = "UPDATE pairs SET a = a; UPDATE by_text SET k = k; UPDATE by_citext SET k = k; UPDATE by_jsonb SET k = k;
+        SELECT count(*) FROM by_text t, by_citext c, by_jsonb j WHERE t.k = '_zone' AND c.k = 'É' AND j.k = '\"Z\"'";
+    assert_eq!(psql_output(server, database, rewritten), "1");
+    assert_eq!(psql_output(server, database, IS_ICU), "t|t|t");
+}
+
+#[test]
+fn old_sort_orders_are_kept_in_a_directory_and_in_copies_of_its_databases() {
+    let server = Server::start(&unpack("format-6-orders"));
+    let refresh = "SET client_min_messages = warning; ALTER DATABASE english REFRESH COLLATION VERSION;
+        ALTER COLLATION german REFRESH VERSION";
+    assert_eq!(psql_output(&server, "english", refresh), "");
+    for sql in [
+        "CREATE DATABASE copied TEMPLATE english",
+        "CREATE DATABASE still_unfilled TEMPLATE unfilled",
+        "CREATE DATABASE fresh TEMPLATE template0 LOCALE 'en_US.UTF-8'",
+    ] {
+        server.psql(sql);
+    }
+    let mut psql = server.psql_command();
+    psql.args(["-qc", "SET redoubt.collation_version = 'glibc-2.28'"]);
+    assert!(
+        psql.args(["-c", "CREATE DATABASE chosen TEMPLATE unfilled"]).status().expect("psql runs").success()
+    );
+    assert_eq!(psql_output(&server, "chosen", IS_ICU), "f|f|f");
+    let other = server.try_psql("CREATE DATABASE wrong TEMPLATE english COLLATION_VERSION 'glibc-2.28'");
+    assert!(other.is_err_and(|error| error.contains("incompatible")));
+    assert_old_orders(&server, "english");
+    assert_old_orders(&server, "copied");
+    assert_eq!(psql_output(&server, "still_unfilled", IS_ICU), "t|t|t");
+    assert_eq!(psql_output(&server, "fresh", IS_ICU), "f|f|f");
+    assert_eq!(server.psql("UPDATE built_in SET w = w; SELECT min(w) FROM built_in"), "_z");
+    assert_eq!(
+        psql_output(&server, "swedish", "SELECT min(c), (SELECT j FROM words ORDER BY j LIMIT 1) FROM words"),
+        "Z|\"Z\""
+    );
+    server.assert_integrity();
+}
+
+#[test]
+fn old_sort_orders_are_restored_from_a_dump_with_the_hinted_setting() {
+    let server = Server::start(&scratch_dir("dumped-orders").join("data"));
+    let restore = |version: &str| {
+        let mut psql = server.psql_command();
+        psql.env("PGOPTIONS", format!("-c redoubt.collation_version={version}"))
+            .args(["-vON_ERROR_STOP=1", "-f"]);
+        let output =
+            psql.arg(project_path("conformance/upgrade/format-6-orders.dump")).output().expect("psql runs");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    let error = restore("auto");
+    assert!(error.contains("redoubt.collation_version set to icu4x-2.4"), "{error}");
+    server.psql("DROP DATABASE english");
+    assert_eq!(restore("icu4x-2.4"), "");
+    assert_old_orders(&server, "english");
+}

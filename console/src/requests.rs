@@ -1,0 +1,222 @@
+//! The console's API requests, and the SQL queries that serve them.
+
+use crate::history::{Dimension, Period, StatementKey, TopSql, Viewer, now_s};
+use crate::logins::Login;
+use crate::{Console, HttpError, Operation, RequestOutcome};
+use axum::http::StatusCode;
+use redoubt_error::{PgError, code};
+use redoubt_wire::{AuthProof, ClientInfo, DirectSession};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::time::Instant;
+
+/// The settings of console sessions. `search_path` is fixed so that a database's owner cannot choose which functions a
+/// superuser's console calls.
+const SETTINGS: &[(&str, &str)] = &[
+    ("application_name", "console"),
+    ("search_path", "pg_catalog"),
+    ("statement_timeout", "10s"),
+    ("redoubt.executor", "row"),
+];
+
+const ABOUT: &str = "
+    SELECT current_user AS role, current_setting('redoubt.instance') AS instance, pg_is_in_recovery() AS is_reader,
+        current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
+        current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
+
+/// A privilege: the column of [`ABOUT`] that tests for it, and a description of who has it, for error messages.
+type RequiredPrivilege = (&'static str, &'static str);
+const MONITOR: RequiredPrivilege = ("may_monitor", "a member of pg_monitor");
+const OPERATOR: RequiredPrivilege = ("may_operate", "a superuser");
+
+/// Selects the roles whose statements the current user may see, by the same rule as `pg_stat_activity`.
+const VIEWER: &str = "
+    SELECT sees_all, (SELECT json_object_agg(oid, datname) FROM pg_database) AS databases,
+        (SELECT json_object_agg(oid, rolname) FROM pg_roles WHERE sees_all OR pg_has_role(oid, 'USAGE')) AS roles
+    FROM pg_has_role('pg_read_all_stats', 'USAGE') sees_all";
+
+const DATABASES: &str = "
+    SELECT datname AS name FROM pg_database WHERE datallowconn AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
+
+const TABLES: &str = "
+    SELECT nspname AS schema, relname AS name, nullif(reltuples, -1) AS rows, pg_table_size(c.oid) AS table_bytes,
+        pg_indexes_size(c.oid) AS index_bytes, pg_total_relation_size(c.oid) AS bytes
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'm') AND nspname !~ '^(pg_|information_schema$)'
+    ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
+
+const INDEXES: &str = "
+    SELECT schemaname AS schema, indexrelname AS name, relname AS table, idx_scan AS scans,
+        pg_relation_size(indexrelid) AS bytes
+    FROM pg_stat_user_indexes WHERE schemaname !~ '^pg_' ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
+
+const SESSIONS: &str = "
+    SELECT pid, usename AS role, datname AS database, application_name, state, query, query_start::text,
+        wait_event_type || ':' || wait_event AS wait, extract(epoch FROM now() - xact_start) AS transaction_s,
+        CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers, session_bytes
+    FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
+    WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
+
+/// Cancels a statement. It matches on `query_start` because the session may have started another statement while the
+/// user was confirming.
+const CANCEL: &str =
+    "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2";
+
+#[derive(Deserialize)]
+#[serde(tag = "ask", rename_all = "snake_case")]
+pub(crate) enum ApiRequest {
+    LogIn {
+        user: String,
+        database: String,
+        password: String,
+    },
+    LogOut,
+    About,
+    Load {
+        #[serde(flatten)]
+        period: Period,
+        by: Option<Dimension>,
+        #[serde(flatten)]
+        top: TopSql,
+    },
+    Events,
+    Plan {
+        usesysid: u32,
+        datid: u32,
+        query_id: String,
+        plan: u32,
+    },
+    Databases,
+    Sizes {
+        database: String,
+    },
+    Format {
+        query: String,
+    },
+    Sessions,
+    Cancel {
+        pid: i32,
+        query_start: String,
+    },
+    Terminate {
+        pid: i32,
+    },
+    #[serde(untagged)]
+    Operate(Operation),
+}
+
+impl Console {
+    pub(crate) fn handle(
+        &self,
+        visitor: &ClientInfo,
+        ticket: &str,
+        request: ApiRequest,
+    ) -> Result<RequestOutcome, HttpError> {
+        let session = |database: Option<&str>| self.session(visitor, ticket, database);
+        let value = match request {
+            ApiRequest::LogIn { user, database, password } => {
+                let direct = self
+                    .host
+                    .log_in(visitor, &user, &database, AuthProof::Password(&password), SETTINGS)
+                    .map_err(http_error)?;
+                direct.session.log_connection();
+                Ok(self
+                    .logins
+                    .add(Login { user, database, credential: direct.credential, since: Instant::now() })
+                    .into())
+            }
+            ApiRequest::LogOut => Ok(self.logins.remove(ticket).into()),
+            ApiRequest::About => query_session_info(&mut session(None)?),
+            ApiRequest::Load { period, by, top } => {
+                let viewer = viewer(session(None)?)?;
+                self.history
+                    .report(&viewer, &period, by.unwrap_or(Dimension::Wait), &top, now_s())
+                    .map_err(http_error)
+            }
+            ApiRequest::Events => {
+                require(&query_session_info(&mut session(None)?)?, MONITOR)?;
+                Ok(self.history.events.list())
+            }
+            ApiRequest::Plan { usesysid, datid, query_id, plan } => {
+                let viewer = viewer(session(None)?)?;
+                let id =
+                    query_id.parse().map_err(|_| (StatusCode::BAD_REQUEST, "invalid query_id".into()))?;
+                Ok(self
+                    .history
+                    .plan(&viewer, StatementKey(usesysid, datid, id), plan)
+                    .map_err(http_error)?
+                    .into())
+            }
+            ApiRequest::Databases => select(&mut session(None)?, DATABASES, &[]),
+            ApiRequest::Sizes { database } => {
+                let there =
+                    &mut session(Some(&database)).map_err(|(_, reason)| (StatusCode::FORBIDDEN, reason))?;
+                Ok(json!({ "tables": select(there, TABLES, &[])?, "indexes": select(there, INDEXES, &[])? }))
+            }
+            ApiRequest::Format { query } => session(None).map(|_| crate::format::format_sql(&query).into()),
+            ApiRequest::Sessions => select(&mut session(None)?, SESSIONS, &[]),
+            ApiRequest::Cancel { pid, query_start } => {
+                select(&mut session(None)?, CANCEL, &[pid.to_string(), query_start])
+            }
+            ApiRequest::Terminate { pid } => {
+                select(&mut session(None)?, "SELECT pg_terminate_backend($1)", &[pid.to_string()])
+            }
+            ApiRequest::Operate(operation) => {
+                let about = query_session_info(&mut session(None)?)?;
+                let only_reads = matches!(operation, Operation::Status | Operation::Backups);
+                require(&about, if only_reads { MONITOR } else { OPERATOR })?;
+                if !only_reads {
+                    tracing::info!(role = about["role"].as_str(), ?operation, "asked for in the console");
+                }
+                return Ok(RequestOutcome::Permitted(operation));
+            }
+        };
+        value.map(RequestOutcome::Done)
+    }
+
+    fn session(
+        &self,
+        visitor: &ClientInfo,
+        ticket: &str,
+        database: Option<&str>,
+    ) -> Result<DirectSession, HttpError> {
+        let login = self.logins.find(ticket).ok_or((StatusCode::UNAUTHORIZED, "Please log in.".into()))?;
+        let (database, proof) =
+            (database.unwrap_or(&login.database), AuthProof::EarlierLogin(login.credential));
+        self.host
+            .log_in(visitor, &login.user, database, proof, SETTINGS)
+            .inspect(|direct| direct.session.mark_as_observer())
+            .inspect_err(|error| {
+                if error.code() == code::INVALID_PASSWORD {
+                    self.logins.remove(ticket);
+                }
+            })
+            .map_err(http_error)
+    }
+}
+
+fn query_session_info(session: &mut DirectSession) -> Result<Value, HttpError> {
+    Ok(select(session, ABOUT, &[])?[0].take())
+}
+
+fn require(about: &Value, (right, who): RequiredPrivilege) -> Result<(), HttpError> {
+    if about[right] == true { Ok(()) } else { Err((StatusCode::FORBIDDEN, format!("must be {who}"))) }
+}
+
+fn viewer(mut session: DirectSession) -> Result<Viewer, HttpError> {
+    serde_json::from_value(select(&mut session, VIEWER, &[])?[0].take())
+        .map_err(|error| (StatusCode::CONFLICT, error.to_string()))
+}
+
+fn select(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, HttpError> {
+    session.exchange(|session| session.select_json(query, parameters)).map_err(http_error)
+}
+
+fn http_error(error: PgError) -> HttpError {
+    let status = match error.code() {
+        code::INVALID_PASSWORD | code::INVALID_AUTHORIZATION_SPECIFICATION => StatusCode::UNAUTHORIZED,
+        code::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,
+        _ => StatusCode::CONFLICT,
+    };
+    (status, error.message().into())
+}

@@ -1,0 +1,78 @@
+//! Synthetic rows that replace the rows that storage has pre-aggregated (decision 19). They have the same keys, count,
+//! sums, minimums and maximums, so the aggregates above the scan need no special handling.
+
+use std::ops::Range;
+
+use redoubt_error::PgResult;
+use redoubt_page::Page;
+use redoubt_page::filter::Group;
+
+use crate::tuple::HEADER_BYTES;
+use crate::value::{self, ValueReader};
+
+/// The synthetic rows of one page.
+#[derive(Default)]
+pub(super) struct SyntheticRows {
+    bytes: Vec<u8>,
+    rows: Vec<Range<usize>>,
+}
+
+impl SyntheticRows {
+    /// If the page holds pre-aggregated groups, generates the rows for the groups in the one-based `slots`, and repeats
+    /// each slot once per row.
+    pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
+        self.bytes.clear();
+        self.rows.clear();
+        if !Group::is_aggregated_page(page) {
+            return Ok(());
+        }
+        for slot in std::mem::take(slots) {
+            let group =
+                page.item(slot - 1).and_then(Group::decode).filter(|group| group.row.len() >= HEADER_BYTES);
+            let group = group.ok_or_else(|| value::corrupt_value_error("a group of rows"))?;
+            self.add(&group)?;
+            slots.resize(self.rows.len(), slot);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn get(&self, at: usize) -> Option<&[u8]> {
+        self.rows.get(at).map(|row| &self.bytes[row.clone()])
+    }
+
+    fn add(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
+        // For each total, collect its field and the bytes between that field and the previous total's.
+        let (mut parts, mut copied) = (Vec::new(), 0);
+        let (mut values, mut field, mut end) =
+            (ValueReader::new(&group.row[HEADER_BYTES..]), 0, HEADER_BYTES);
+        for total in &group.totals {
+            for _ in field..u32::from(total.field) {
+                end += values.raw()?.len();
+            }
+            let first = values.raw()?;
+            parts.push((&group.row[copied..end], first, total));
+            (field, end) = (u32::from(total.field) + 1, end + first.len());
+            copied = end;
+        }
+        let mut row = 0..0;
+        for at in 0..group.count {
+            if at == 0 || !parts.is_empty() {
+                let start = self.bytes.len();
+                for (before, first, total) in &parts {
+                    self.bytes.extend_from_slice(before);
+                    value::filter::put_with_same_type(
+                        first,
+                        total.synthetic_value(at, group.count),
+                        total.scale(),
+                        &mut self.bytes,
+                    )?;
+                }
+                self.bytes.extend_from_slice(&group.row[copied..]);
+                row = start..self.bytes.len();
+            }
+            self.rows.push(row.clone());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Toasts an oversized row: its values are compressed and then moved to the overflow fork, largest first.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use redoubt_error::PgResult;
+use redoubt_txn::Txn;
+
+use crate::compression;
+use crate::heap::overflow::{
+    StoredToastPointer, TOAST_POINTER_BYTES, is_toasted, raw_values, toast_pointers_by_column,
+};
+use crate::heap::{Heap, MAX_TUPLE_BYTES};
+use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external};
+use crate::value::compressed;
+
+/// Rows up to this length are stored unchanged, so that four fit on a page, as in PostgreSQL.
+pub(super) const TOAST_THRESHOLD_BYTES: usize = 2032;
+/// The target row size when there are no [`ToastOptions`]. Catalog rows may be overwritten in place, so they are
+/// toasted only at a larger size.
+const CATALOG_TARGET_BYTES: usize = 4000;
+/// Smaller values are left unchanged in any row that fits on a page, because moving them saves little.
+const MIN_VALUE_BYTES: usize = 64;
+/// A larger value is moved out of line however well it compresses, so that scans and updates need not read it.
+const MAX_INLINE_UNCOMPRESSED_BYTES: usize = 4000;
+
+/// A table's settings for storing large values.
+#[derive(Clone, Debug)]
+pub struct ToastOptions {
+    /// `attstorage` and `attcompression` of each column.
+    pub columns: Arc<[(char, char)]>,
+    /// The compression method for columns that do not specify one.
+    pub default_method: char,
+    /// `toast_tuple_target`: the size to which an oversized row is reduced.
+    pub target_bytes: Option<usize>,
+}
+
+impl ToastOptions {
+    /// Returns whether a column's values stay inline in any row that fits on a page, and their compression method, if
+    /// any.
+    fn column_strategy(&self, column: usize) -> (bool, Option<char>) {
+        let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
+        let method = if method == '\0' { self.default_method } else { method };
+        (matches!(storage, 'p' | 'm'), matches!(storage, 'x' | 'm').then_some(method))
+    }
+}
+
+/// The result of toasting a row, with the out-of-line values to delete if the row is stored (`unreferenced`) or is not
+/// (`created`).
+#[derive(Default)]
+pub(super) struct ToastResult {
+    /// The row with TOAST pointers and compressed values, or `None` if it is stored unchanged.
+    pub(super) row: Option<Vec<u8>>,
+    /// The out-of-line values that were stored for the row.
+    pub(super) created: Vec<StoredToastPointer>,
+    /// The out-of-line values of the replaced version that the new row does not point to.
+    pub(super) unreferenced: Vec<StoredToastPointer>,
+}
+
+impl Heap {
+    /// Toasts `row` if necessary. `old` is the version that it replaces, whose stored values are reused where they are
+    /// unchanged.
+    #[inline]
+    pub(super) fn toast_row(
+        &self,
+        txn: &Txn,
+        row: &[u8],
+        old: Option<&[u8]>,
+        wanted: Option<&ToastOptions>,
+    ) -> PgResult<ToastResult> {
+        let is_plain = old.is_none()
+            && row.len() <= TOAST_THRESHOLD_BYTES
+            && TupleRef::new(row).is_some_and(|row| !row.has_flag(mask::EXTERNAL));
+        if is_plain || self.is_overflow {
+            return Ok(ToastResult::default());
+        }
+        self.toast_row_slow(txn, row, old, wanted)
+    }
+
+    #[inline(never)]
+    fn toast_row_slow(
+        &self,
+        txn: &Txn,
+        row: &[u8],
+        old: Option<&[u8]>,
+        wanted: Option<&ToastOptions>,
+    ) -> PgResult<ToastResult> {
+        let old_references = old.map(toast_pointers_by_column).transpose()?.unwrap_or_default();
+        let is_passed_on =
+            toast_pointers_by_column(row)?.iter().all(|passed| old_references.contains(passed));
+        assert!(is_passed_on, "a new row has only references of the version that it replaces");
+        let mut result = ToastResult::default();
+        if row.len() > TOAST_THRESHOLD_BYTES {
+            let values = raw_values(row)?.into_iter().map(Cow::Borrowed).collect();
+            let old = old.map(raw_values).transpose()?.unwrap_or_default();
+            let mut draft =
+                RowToaster { heap: self, txn, values, old, bytes: row.len(), created: Vec::new() };
+            draft.shrink_to_target(wanted)?;
+            result.row = (draft.bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
+            result.created = draft.created;
+        }
+        let kept = toast_pointers_by_column(result.row.as_deref().unwrap_or(row))?;
+        result.unreferenced =
+            old_references.into_iter().filter(|old| !kept.contains(old)).map(|(_, old)| old).collect();
+        Ok(result)
+    }
+}
+
+/// A row in the process of being toasted. Every step makes it smaller.
+struct RowToaster<'a> {
+    heap: &'a Heap,
+    txn: &'a Txn,
+    values: Vec<Cow<'a, [u8]>>,
+    /// The stored values of the version that the row replaces.
+    old: Vec<&'a [u8]>,
+    bytes: usize,
+    created: Vec<StoredToastPointer>,
+}
+
+impl<'a> RowToaster<'a> {
+    fn shrink_to_target(&mut self, wanted: Option<&ToastOptions>) -> PgResult<()> {
+        let rule = |at: usize| wanted.map_or((false, None), |wanted| wanted.column_strategy(at));
+        let target = wanted
+            .map_or(CATALOG_TARGET_BYTES, |wanted| wanted.target_bytes.unwrap_or(TOAST_THRESHOLD_BYTES));
+        let target = target.min(MAX_TUPLE_BYTES);
+        for (stays, limit) in [(false, target), (true, MAX_TUPLE_BYTES)] {
+            let mut columns = Vec::from_iter(0..self.values.len());
+            columns.retain(|&at| self.values[at].len() >= MIN_VALUE_BYTES && rule(at).0 == stays);
+            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            for &at in &columns {
+                if self.bytes <= target {
+                    return Ok(());
+                }
+                let is_huge = !stays && self.values[at].len() > MAX_INLINE_UNCOMPRESSED_BYTES;
+                self.compress(at, rule(at).1)?;
+                // This value must move out of line anyway, and then the others may not need compressing.
+                if is_huge || self.values[at].len() > limit {
+                    self.move_out_of_line(at)?;
+                }
+            }
+            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            for at in columns {
+                if self.bytes > limit {
+                    self.move_out_of_line(at)?;
+                }
+            }
+        }
+        if self.bytes > MAX_TUPLE_BYTES { self.move_out_short_values(&|at| rule(at).0) } else { Ok(()) }
+    }
+
+    /// Makes a row with many small values fit on a page. The columns that prefer inline storage are moved last.
+    fn move_out_short_values(&mut self, stays: &dyn Fn(usize) -> bool) -> PgResult<()> {
+        let mut columns = Vec::from_iter(0..self.values.len());
+        columns.retain(|&at| self.values[at].len() > TOAST_POINTER_BYTES);
+        columns.sort_by_key(|&at| (stays(at), Reverse(self.values[at].len())));
+        for at in columns {
+            if self.bytes > MAX_TUPLE_BYTES {
+                // An update keeps the stored value of a column that it has not changed.
+                self.compress(at, None)?;
+                self.move_out_of_line(at)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces a value with the compressed form that it was read in, or with the old version's stored form of it. If
+    /// there is neither, compresses it.
+    fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
+        let (value, old) = (&*self.values[at], self.old.get(at).copied().unwrap_or_default());
+        let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());
+        let own = if is_longer { None } else { self.heap.stored_form(old)? };
+        let read =
+            method.map_or(Ok(None), |method| compression::find_cached(value, own.as_deref(), method))?;
+        let is_unchanged = match (own.as_deref(), read.as_deref()) {
+            (Some(own), Some(read)) => own == read,
+            (Some(own), None) => compression::stored_equals(own, value)?,
+            (None, _) => false,
+        };
+        if is_unchanged {
+            self.replace(at, old.into());
+        } else if let Some(form) = read.or_else(|| compression::compress(value, method?)) {
+            self.replace(at, compressed::encode(&form).into());
+        }
+        Ok(())
+    }
+
+    fn move_out_of_line(&mut self, at: usize) -> PgResult<()> {
+        let value = &*self.values[at];
+        if value.len() > TOAST_POINTER_BYTES {
+            let reference =
+                self.heap.store_toast_value(self.txn, compressed::decode(value).unwrap_or(value))?;
+            self.created.push(reference);
+            self.replace(at, reference.encode().to_vec().into());
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, at: usize, value: Cow<'a, [u8]>) {
+        self.bytes = self.bytes - self.values[at].len() + value.len();
+        self.values[at] = value;
+    }
+
+    fn to_row(&self, header: &[u8]) -> Vec<u8> {
+        let mut row = Vec::with_capacity(self.bytes);
+        row.extend_from_slice(header);
+        self.values.iter().for_each(|value| row.extend_from_slice(value));
+        set_external(&mut row, self.values.iter().any(|value| is_toasted(value)));
+        row
+    }
+}

@@ -1,0 +1,75 @@
+//! Keeps statements working that rely on how releases up to 0.5.0 treated the columns that USING merges.
+//!
+//! The legacy rules of those releases differed from PostgreSQL's in two ways:
+//!
+//! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that
+//!   side.
+//! - An inner join chose the side of a merged column by type alone, without the type's modifier.
+//!
+//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the legacy rules only if that fails
+//! and the two sets of rules made different choices for it.
+
+use crate::analyzer::Analyzer;
+use redoubt_error::{ErrorClass, PgError, PgResult};
+use redoubt_version::Leniency;
+
+/// Which rules the analyzer applies to merged columns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum UsingRules {
+    /// No statement is being analyzed.
+    #[default]
+    Idle,
+    /// PostgreSQL's rules apply, and the legacy rules would have made the same choices so far.
+    Current,
+    /// PostgreSQL's rules apply, and the legacy rules would have made a different choice.
+    CurrentDiverged,
+    /// The legacy rules of releases up to 0.5.0 apply.
+    Legacy,
+}
+
+impl Analyzer<'_> {
+    /// Analyzes a statement or a subquery. At the top level, a failure may be retried with the legacy rules.
+    #[inline(never)] // The frames of nested subqueries must not hold two results.
+    pub(crate) fn with_legacy_using_fallback<T>(
+        &mut self,
+        analyze: impl Fn(&mut Self) -> PgResult<T>,
+    ) -> PgResult<T> {
+        if self.using_rules != UsingRules::Idle {
+            return analyze(self);
+        }
+        let unsettled = self.params.can_infer_types().then(|| self.params.clone());
+        self.using_rules = UsingRules::Current;
+        let mut result = analyze(self);
+        if self.using_rules == UsingRules::CurrentDiverged
+            && result.as_ref().is_err_and(is_syntax_or_access_error)
+            && !self.env.rejects(Leniency::SideForMergedColumn)
+        {
+            if let Some(params) = unsettled {
+                self.params = params;
+            }
+            self.using_rules = UsingRules::Legacy;
+            let second = analyze(self);
+            if !second.as_ref().is_err_and(is_syntax_or_access_error) {
+                result = second;
+            }
+        }
+        self.using_rules = UsingRules::Idle;
+        result
+    }
+
+    /// Returns the choice of the active rules, and records whether the other rules would have chosen differently.
+    pub(crate) fn choose_by_using_rules<T: PartialEq>(&mut self, current: T, legacy: T) -> T {
+        match self.using_rules {
+            UsingRules::Legacy => return legacy,
+            UsingRules::Current if current != legacy => self.using_rules = UsingRules::CurrentDiverged,
+            _ => {}
+        }
+        current
+    }
+}
+
+/// Whether the error is a syntax error or access rule violation, as opposed to a cancellation or lock timeout, for
+/// example.
+fn is_syntax_or_access_error(error: &PgError) -> bool {
+    error.class() == ErrorClass::SyntaxOrAccessRule
+}

@@ -1,0 +1,175 @@
+//! Hash aggregation when some call's state cannot be serialised. When memory is exhausted, the table keeps its existing
+//! groups, and the rows of all other groups are spilled to buckets in their original order. Each bucket is then
+//! aggregated separately in the same way.
+
+use super::distinct::DistinctSpills;
+use super::{BUCKETS, GroupTable, as_aggregate, split_batch};
+use crate::spilling::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
+use crate::spilling::{OperatorContext, with_reservation};
+use arrow::array::{BooleanArray, RecordBatch};
+use arrow::compute::{filter_record_batch, not};
+use datafusion_common::hash_utils::{RandomState, create_hashes};
+use datafusion_common::{Result, resources_err};
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_physical_plan::metrics::Time;
+use futures_util::{StreamExt, TryStreamExt, future, stream};
+use hashbrown::HashSet;
+use std::sync::Arc;
+
+const SEED: u64 = 0x6b6e_6f77_6e00_0000;
+
+pub(super) fn execute(input: BatchStream, run: OperatorContext) -> BatchStream {
+    stream::once(results(input, run)).try_flatten().boxed()
+}
+
+/// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
+/// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
+async fn results(input: BatchStream, run: OperatorContext) -> Result<BatchStream> {
+    let time = run.compute_time();
+    let (groups, mut waiting) = AggregationPass::new(&run, &time, 0)?.aggregate_input(input).await?;
+    if waiting.is_empty() {
+        return Ok(groups);
+    }
+    let file = BucketWriter::single(run.context.runtime_env(), run.node.schema(), time.clone());
+    file.add(groups, 0).await?;
+    while let Some((bucket, level)) = waiting.pop() {
+        let (groups, more) = AggregationPass::new(&run, &time, level)?.aggregate_input(bucket.read()).await?;
+        file.add(groups, 0).await?;
+        waiting.extend(more);
+    }
+    file.into_batches()
+}
+
+/// One pass over an input, with its hash table.
+struct AggregationPass {
+    operator: OperatorContext,
+    table: GroupTable,
+    distinct_spills: DistinctSpills,
+    row_spec: BucketSpec,
+    /// The number of times the input has been partitioned.
+    level: u64,
+    /// The key hash of each group, recorded while new groups are accepted. A later group with one of these hashes also
+    /// stays in memory.
+    hashes: Vec<u64>,
+    memory: MemoryReservation,
+}
+
+impl AggregationPass {
+    fn new(run: &OperatorContext, time: &Time, level: u64) -> Result<AggregationPass> {
+        let (groups, mut table) = (as_aggregate(&run.node), GroupTable::new(&run.node)?);
+        for (call, _) in &mut table.calls {
+            call.update_batch(&[], &[], None, table.keys.len())?;
+        }
+        let row_spec = BucketSpec {
+            env: run.context.runtime_env(),
+            schema: groups.input().schema(),
+            keys: groups.group_expr().input_exprs(),
+            spreads_nulls: false,
+            time: time.clone(),
+        };
+        let memory = MemoryConsumer::new("groups").register(run.context.memory_pool());
+        let distinct_spills = DistinctSpills::default();
+        Ok(AggregationPass {
+            operator: run.clone(),
+            table,
+            distinct_spills,
+            row_spec,
+            level,
+            hashes: Vec::new(),
+            memory,
+        })
+    }
+
+    /// Returns the results of the groups that fit in memory, and buckets with the other groups' rows, each with its
+    /// level.
+    async fn aggregate_input(mut self, mut input: BatchStream) -> Result<(BatchStream, Vec<(Bucket, u64)>)> {
+        let mut others = Vec::new();
+        while let Some(batch) = input.try_next().await? {
+            if !self.add_with_new_groups(&batch)? {
+                others = self.spill_new_groups(input).await?;
+                break;
+            }
+        }
+        self.distinct_spills.finish(&mut self.table).await?;
+        let timer = self.row_spec.time.timer();
+        let all = self.table.take_results(&self.operator.node)?;
+        timer.done();
+        self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
+        let others = others.into_iter().filter(|bucket| bucket.rows > 0);
+        let others = others.map(|bucket| (bucket, self.level + 1)).collect();
+        Ok((with_reservation(split_batch(all), Arc::new(self.memory)), others))
+    }
+
+    /// Adds a batch, creating groups as needed. Returns whether there is memory for more groups.
+    fn add_with_new_groups(&mut self, batch: &RecordBatch) -> Result<bool> {
+        let timer = self.row_spec.time.timer();
+        self.table.add_rows(as_aggregate(&self.operator.node), batch)?;
+        if self.hashes.len() < self.table.keys.len() {
+            self.hashes.resize(self.table.keys.len(), 0);
+            for (group, hash) in self.table.group_indices.iter().zip(self.hashes_of(batch)?) {
+                self.hashes[*group] = hash;
+            }
+        }
+        timer.done();
+        self.try_reserve_table()
+    }
+
+    /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
+    fn try_reserve_table(&mut self) -> Result<bool> {
+        if self.bytes() <= self.operator.small_table_bytes() {
+            self.memory.resize(self.bytes());
+            return Ok(true);
+        }
+        if self.operator.try_reserve_table(&self.memory, self.bytes()) {
+            return Ok(true);
+        }
+        self.distinct_spills.spill(&self.operator, &mut self.table)?;
+        Ok(self.operator.try_reserve_table(&self.memory, self.bytes()))
+    }
+
+    /// Returns the table's size, including the set of hashes that spilling would need.
+    fn bytes(&self) -> usize {
+        self.table.bytes() + 3 * size_of_val(&*self.hashes)
+    }
+
+    /// Processes the rest of the input without creating new groups, and returns the spilled rows.
+    async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<Bucket>> {
+        let known: HashSet<u64> = self.hashes.iter().copied().collect();
+        // This much is granted even if memory is exhausted.
+        let granted_bytes = 2 * self.bytes() + self.operator.small_table_bytes();
+        self.memory.resize(self.bytes());
+        let (buckets, buffer_bytes) =
+            (BucketWriter::new(self.row_spec.clone(), self.level, BUCKETS), self.operator.buffer_bytes());
+        let others = rest.map(|batch| self.add_to_existing_groups(&batch?, &known, granted_bytes));
+        buckets.add(others.try_filter(|batch| future::ready(batch.num_rows() > 0)), buffer_bytes).await?;
+        buckets.finish()
+    }
+
+    /// Adds the rows that belong to existing groups, and returns the other rows.
+    fn add_to_existing_groups(
+        &mut self,
+        batch: &RecordBatch,
+        known: &HashSet<u64>,
+        granted_bytes: usize,
+    ) -> Result<RecordBatch> {
+        let timer = self.row_spec.time.timer();
+        let are_known: Vec<_> = self.hashes_of(batch)?.iter().map(|hash| known.contains(hash)).collect();
+        let are_known = BooleanArray::from(are_known);
+        self.table.add_rows(as_aggregate(&self.operator.node), &filter_record_batch(batch, &are_known)?)?;
+        let others = filter_record_batch(batch, &not(&are_known)?)?;
+        timer.done();
+        if !self.try_reserve_table()? && self.memory.try_resize(self.bytes()).is_err() {
+            if self.bytes() > granted_bytes {
+                return resources_err!("The values that an aggregate collects do not fit in memory.");
+            }
+            self.memory.resize(self.bytes());
+        }
+        Ok(others)
+    }
+
+    fn hashes_of(&self, batch: &RecordBatch) -> Result<Vec<u64>> {
+        let mut hashes = vec![0; batch.num_rows()];
+        create_hashes(&evaluate(&self.row_spec.keys, batch)?, &RandomState::with_seed(SEED), &mut hashes)?;
+        Ok(hashes)
+    }
+}

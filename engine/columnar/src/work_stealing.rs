@@ -1,0 +1,96 @@
+//! Assigns a scan's row groups to its partitions, with work stealing. Each partition starts with an equal range. When
+//! it finishes, it takes half of the longest remaining range, since the matching rows may be clustered and a core may
+//! be busy with other work.
+
+use parking_lot::Mutex;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The range of row groups that each partition has not yet started. Initialised when the first partition starts.
+#[derive(Clone, Default)]
+pub(crate) struct ScanRanges {
+    remaining: Arc<Mutex<Vec<Range<u32>>>>,
+    started: Arc<Mutex<Vec<usize>>>,
+}
+
+/// One partition's handle to its range of row groups.
+#[derive(Clone)]
+pub(crate) struct PartitionRange {
+    ranges: ScanRanges,
+    partition: usize,
+}
+
+/// Splits a range into `parts` equal pieces and returns the one with index `part`.
+pub(crate) fn split_range(all: &Range<u32>, part: usize, parts: usize) -> Range<u32> {
+    let bound = |at: usize| all.start + (all.len() * at / parts) as u32;
+    bound(part)..bound(part + 1)
+}
+
+impl ScanRanges {
+    /// Returns a partition's range, or `None` if that partition has already been started.
+    pub(crate) fn start_partition(
+        &self,
+        all: &Range<u32>,
+        partition: usize,
+        partitions: usize,
+    ) -> Option<PartitionRange> {
+        let (mut runs, mut started) = (self.remaining.lock(), self.started.lock());
+        if started.contains(&partition) {
+            return None;
+        }
+        started.push(partition);
+        if runs.is_empty() {
+            runs.extend((0..partitions).map(|part| split_range(all, part, partitions)));
+        }
+        Some(PartitionRange { ranges: self.clone(), partition })
+    }
+}
+
+impl PartitionRange {
+    /// Returns the rest of this partition's range or, if it is empty, a range stolen from another. Returns `None` at
+    /// the end.
+    pub(crate) fn remaining_or_steal(&self) -> Option<Range<u32>> {
+        let mut runs = self.ranges.remaining.lock();
+        if runs[self.partition].is_empty() {
+            let longest = runs.iter_mut().max_by_key(|run| run.len())?;
+            let taken = longest.end - longest.len() as u32 / 2..longest.end;
+            longest.end = taken.start;
+            runs[self.partition] = taken;
+        }
+        Some(runs[self.partition].clone()).filter(|run| !run.is_empty())
+    }
+
+    /// Reserves the next row group of the range. Returns false if there is none.
+    pub(crate) fn reserve_next(&self) -> bool {
+        self.ranges.remaining.lock()[self.partition].next().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `turns` lists the order in which partitions read a row group. A partition that has ended gets no more.
+    fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
+        let shares = ScanRanges::default();
+        let runs: Vec<PartitionRange> =
+            (0..partitions).map(|at| shares.start_partition(&all, at, partitions).unwrap()).collect();
+        assert!(shares.start_partition(&all, 0, partitions).is_none(), "a second run would have no rows");
+        let next = |turn: char| {
+            let run = &runs[turn.to_digit(10).unwrap() as usize];
+            run.remaining_or_steal()
+                .filter(|_| run.reserve_next())
+                .map_or("-".into(), |rest| rest.start.to_string())
+        };
+        assert_eq!(turns.chars().map(next).collect::<Vec<_>>().join(" "), expect);
+    }
+
+    #[test]
+    fn each_row_group_is_read_once_and_idle_partitions_steal_work() {
+        check(0..4, 2, "010101", "0 2 1 3 - -");
+        check(0..8, 2, "0000000011", "0 1 2 3 6 7 5 - 4 -");
+        check(10..19, 3, "2221220111000", "16 17 18 13 12 15 10 14 - - 11 - -");
+        check(0..1, 2, "011", "- 0 -");
+        check(0..0, 1, "0", "-");
+    }
+}

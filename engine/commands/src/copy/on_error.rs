@@ -1,0 +1,63 @@
+//! `ON_ERROR ignore`: counts and skips rows with a value that is invalid for its column's type.
+
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Env;
+
+const REASON: &str = "due to data type incompatibility";
+
+/// The value of the LOG_VERBOSITY option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verbosity {
+    Silent,
+    /// Emit one notice with the number of skipped rows.
+    Default,
+    /// Also emit a notice for each skipped row.
+    Verbose,
+}
+
+impl Verbosity {
+    pub(super) fn keywords() -> &'static [(&'static str, Verbosity)] {
+        let all: &[_] = &[("silent", Self::Silent), ("default", Self::Default), ("verbose", Self::Verbose)];
+        redoubt_version::Behavior::CopySilentVerbosity.choose(all, &all[1..])
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct SkippedRows {
+    /// The value of the REJECT_LIMIT option.
+    limit: Option<u64>,
+    verbosity: Verbosity,
+    skipped: u64,
+}
+
+impl SkippedRows {
+    pub(super) fn new(limit: Option<u64>, verbosity: Verbosity) -> SkippedRows {
+        SkippedRows { limit, verbosity, skipped: 0 }
+    }
+
+    /// Counts a skipped row. `location` describes its line, column and value.
+    pub(super) fn skip(&mut self, table: &str, location: &str, env: &dyn Env) -> PgResult<()> {
+        self.skipped += 1;
+        if self.verbosity == Verbosity::Verbose {
+            env.notice(
+                notice(format!("skipping row {REASON} at {location}")).context(format!("COPY {table}")),
+            );
+        }
+        let Some(limit) = self.limit.filter(|limit| self.skipped > *limit) else { return Ok(()) };
+        Err(PgError::new(
+            code::INVALID_TEXT_REPRESENTATION,
+            format!("skipped more than REJECT_LIMIT ({limit}) rows {REASON}"),
+        ))
+    }
+
+    pub(super) fn report(&self, env: &dyn Env) {
+        if self.skipped > 0 && self.verbosity != Verbosity::Silent {
+            let rows = if self.skipped == 1 { "row was" } else { "rows were" };
+            env.notice(notice(format!("{} {rows} skipped {REASON}", self.skipped)));
+        }
+    }
+}
+
+fn notice(message: String) -> PgError {
+    PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
+}

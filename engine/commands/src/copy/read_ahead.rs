@@ -1,0 +1,193 @@
+//! Read-ahead for COPY FROM. Lines are read in chunks so that worker threads can convert them to tuples while the
+//! session stores earlier ones. Lines are returned in their original order, followed by the error or end of input that
+//! stopped the reading.
+
+use super::fields::Fields;
+use super::lines::Lines;
+use super::tuple_builder::CopyTupleBuilder;
+use redoubt_error::{PgError, PgResult, Severity};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, LazyLock};
+
+/// A chunk is full at this many bytes or at `CHUNK_LINES` lines. A line longer than this is not put in a chunk.
+const CHUNK_BYTES: usize = 128 << 10;
+const CHUNK_LINES: usize = 4096;
+/// The limit on the tuple data built for one chunk; the session converts the remaining lines. Tuples can be far longer
+/// than their lines, as with `char(n)`.
+const MAX_CHUNK_TUPLE_BYTES: usize = 16 * CHUNK_BYTES;
+/// The number of chunks queued per worker.
+const QUEUED_CHUNKS: usize = 3;
+/// A worker's stack size. It equals a session's, because `json` is parsed recursively.
+const STACK_BYTES: usize = 16 << 20;
+
+/// The number of workers that may still be started, across all sessions. The limit is one per core.
+static FREE_WORKERS: LazyLock<AtomicUsize> =
+    LazyLock::new(|| AtomicUsize::new(std::thread::available_parallelism().map_or(1, usize::from)));
+
+pub(super) struct CopyReadAhead {
+    builder: Arc<CopyTupleBuilder>,
+    workers: Vec<Worker>,
+    /// For each chunk in progress, oldest first, the index of its worker.
+    in_progress: VecDeque<usize>,
+    chunk: Chunk,
+    /// The number of lines of `chunk` returned so far.
+    lines_returned: usize,
+    /// The result of [`Lines::advance`] after the last chunk: an error, the end of input, or a line too long for a
+    /// chunk.
+    final_result: Option<PgResult<bool>>,
+}
+
+/// A line that was read ahead.
+pub(super) struct Line<'a> {
+    pub number: u64,
+    pub text: &'a str,
+    pub tuple: Option<&'a [u8]>,
+}
+
+impl CopyReadAhead {
+    /// Starts up to `workers` worker threads. With none, the session converts each chunk itself.
+    pub(super) fn new(former: CopyTupleBuilder, workers: usize) -> CopyReadAhead {
+        let builder = Arc::new(former);
+        let workers = (0..workers).map_while(|_| Worker::start(builder.clone())).collect();
+        CopyReadAhead {
+            builder,
+            workers,
+            in_progress: VecDeque::new(),
+            chunk: Chunk::default(),
+            lines_returned: 0,
+            final_result: None,
+        }
+    }
+
+    /// Returns the current line, or `None` if it was not read ahead and must be taken from [`Lines`].
+    pub(super) fn line(&self) -> Option<Line<'_>> {
+        let entry = &self.chunk.entries[self.lines_returned.checked_sub(1)?];
+        let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
+        Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
+    }
+
+    /// Moves to the next line, like [`Lines::advance`].
+    pub(super) fn advance(&mut self, lines: &mut Lines<'_>) -> PgResult<bool> {
+        while self.lines_returned == self.chunk.entries.len() {
+            self.lines_returned = 0;
+            self.chunk.entries.clear();
+            if let Some(stop) = self.final_result.take_if(|_| self.in_progress.is_empty()) {
+                return stop;
+            }
+            self.chunk = self.next_chunk(lines)?;
+        }
+        self.lines_returned += 1;
+        Ok(true)
+    }
+
+    fn next_chunk(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+        let failed = || PgError::internal("a worker of COPY has failed");
+        while self.final_result.is_none() && self.in_progress.len() < QUEUED_CHUNKS * self.workers.len() {
+            let worker = self.in_progress.back().map_or(0, |last| (last + 1) % self.workers.len());
+            let chunk = self.read(lines)?;
+            self.workers[worker].chunks.send(chunk).map_err(|_| failed())?;
+            self.in_progress.push_back(worker);
+        }
+        match self.in_progress.pop_front() {
+            Some(worker) => {
+                redoubt_buffer::blocking(|| self.workers[worker].results.recv()).map_err(|_| failed())
+            }
+            None => {
+                let chunk = self.read(lines)?;
+                Ok(redoubt_functions::interrupts::hold_interrupts(|| chunk.build_tuples(&self.builder)))
+            }
+        }
+    }
+
+    /// Reads a chunk, reusing the buffers of the last consumed one.
+    fn read(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+        let mut chunk = std::mem::take(&mut self.chunk);
+        chunk.text.clear();
+        while self.final_result.is_none()
+            && chunk.text.len() < CHUNK_BYTES
+            && chunk.entries.len() < CHUNK_LINES
+        {
+            match lines.advance() {
+                Ok(true) if lines.line().len() <= CHUNK_BYTES => {
+                    let start = chunk.text.len();
+                    chunk.text.push_str(lines.text()?);
+                    chunk.entries.push(Entry {
+                        number: lines.number,
+                        text: start..chunk.text.len(),
+                        tuple: None,
+                    });
+                }
+                // These errors are not about the data, so report them at once rather than after earlier rows, which may
+                // wait for a lock.
+                Err(error)
+                    if redoubt_txn::Interrupt::is_cancellation(&error)
+                        || error.code() == redoubt_error::code::OUT_OF_MEMORY
+                        || error.fields().severity != Severity::Error =>
+                {
+                    return Err(error);
+                }
+                stop => self.final_result = Some(stop),
+            }
+        }
+        Ok(chunk)
+    }
+}
+
+#[derive(Default)]
+struct Chunk {
+    entries: Vec<Entry>,
+    text: String,
+    tuples: Vec<u8>,
+}
+
+struct Entry {
+    number: u64,
+    text: Range<usize>,
+    tuple: Option<Range<usize>>,
+}
+
+impl Chunk {
+    fn build_tuples(mut self, former: &CopyTupleBuilder) -> Chunk {
+        let (env, mut fields, mut tuple) = (former.env(), Fields::default(), Vec::new());
+        self.tuples.clear();
+        for entry in &mut self.entries {
+            let (start, line) = (self.tuples.len(), &self.text[entry.text.clone()]);
+            if start < MAX_CHUNK_TUPLE_BYTES && former.build(line, &mut fields, &env, &mut tuple).is_some() {
+                self.tuples.extend_from_slice(&tuple);
+                entry.tuple = Some(start..self.tuples.len());
+            }
+        }
+        self
+    }
+}
+
+/// A thread that converts chunks to tuples. Dropping this stops the thread after its current chunk.
+struct Worker {
+    chunks: Sender<Chunk>,
+    results: Receiver<Chunk>,
+}
+
+impl Worker {
+    fn start(former: Arc<CopyTupleBuilder>) -> Option<Worker> {
+        if !redoubt_functions::memory::can_map_stack(STACK_BYTES) {
+            return None;
+        }
+        FREE_WORKERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).ok()?;
+        let ((chunks, given), (done, results)) = (channel::<Chunk>(), channel());
+        let worker = Worker { chunks, results };
+        let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(STACK_BYTES);
+        let delegation = redoubt_functions::interrupts::WorkerContext::without_interrupts();
+        let form = move |chunk: Chunk| delegation.run(|| chunk.build_tuples(&former));
+        thread.spawn(move || given.iter().all(|chunk| done.send(form(chunk)).is_ok())).ok()?;
+        Some(worker)
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        FREE_WORKERS.fetch_add(1, Ordering::Relaxed);
+    }
+}

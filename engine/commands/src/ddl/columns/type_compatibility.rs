@@ -1,0 +1,113 @@
+//! Determines which column type changes leave the stored values and the index keys unchanged (PostgreSQL's
+//! `ATColumnChangeRequiresRewrite` and `CheckIndexCompatible`).
+
+use redoubt_analyze::query::{Call, Expr};
+use redoubt_error::PgResult;
+use redoubt_functions::{Env, Oid, types};
+use redoubt_statement::scope::StatementScope;
+
+/// The OIDs of the functions that apply the type modifiers of `varchar` and `varbit`.
+const LENGTH_COERCIONS: [Oid; 2] = [669, 1687];
+/// The OIDs of the functions that apply the precision of `timestamp`, `timestamptz`, `time` and `timetz`.
+const PRECISION_COERCIONS: [Oid; 4] = [1961, 1967, 1968, 1969];
+const MAX_PRECISION: i32 = 6;
+const NUMERIC_LENGTH: Oid = 1703;
+const INTERVAL_LENGTH: Oid = 1200;
+/// The casts between `timestamp` and `timestamptz`.
+const TIME_ZONE_CASTS: [Oid; 2] = [2027, 2028];
+const CITEXT_CASTS: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"];
+const CASTS_FROM_CITEXT: &str = "citext:citext_to_";
+
+/// The effect of a type change on a column's stored values, ordered from least to most work.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Conversion {
+    /// The stored values can be read as the new type without change.
+    None,
+    /// The values are the same but are stored differently. PostgreSQL needs no rewrite in this case.
+    Representation,
+    /// The values must be computed or checked.
+    Value,
+}
+
+/// Returns the kind of conversion needed to give a column the values that `transform` computes.
+pub(crate) fn required_conversion(
+    scope: &StatementScope<'_>,
+    transform: &Expr,
+    attnum: i16,
+) -> PgResult<Conversion> {
+    let stored_as = |expr: &Expr| -> PgResult<Oid> {
+        let base = scope.catalog().require_type_info(base_type_of(scope, expr.ty().type_oid)?)?;
+        Ok(if base.representation == 0 { base.oid } else { base.representation })
+    };
+    let is_from_citext = |call: &Call| -> PgResult<bool> {
+        Ok(scope
+            .catalog()
+            .proc_by_oid(call.proc_oid)?
+            .is_some_and(|row| row.prosrc.starts_with(CASTS_FROM_CITEXT)))
+    };
+    let (own, argument) = match transform {
+        Expr::Var(var) if var.attno == attnum => return Ok(Conversion::None),
+        // An `integer` and an `oid` are stored with different tags, as may be the types of a user's cast.
+        Expr::Relabel { arg, ty, .. } if !has_constraints(scope, ty.type_oid)? => {
+            match redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?) {
+                true => (Conversion::None, &**arg),
+                false => (Conversion::Representation, &**arg),
+            }
+        }
+        Expr::Call(call) if is_noop_coercion(scope, call)? => (Conversion::None, &call.args[0]),
+        Expr::Call(call) if is_from_citext(call)? => (Conversion::Representation, &call.args[0]),
+        _ => return Ok(Conversion::Value),
+    };
+    Ok(own.max(required_conversion(scope, argument, attnum)?))
+}
+
+/// Whether two types have the same index keys, operator classes and equality.
+pub(crate) fn have_same_keys(scope: &StatementScope<'_>, old: Oid, new: Oid) -> PgResult<bool> {
+    let key_type = |type_oid| {
+        base_type_of(scope, type_oid).map(|base| match base {
+            types::VARCHAR => types::TEXT,
+            types::CIDR => types::INET,
+            other => other,
+        })
+    };
+    Ok(key_type(old)? == key_type(new)?)
+}
+
+fn base_type_of(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Oid> {
+    Ok(scope.catalog().base_type(type_oid, -1)?.0)
+}
+
+fn is_noop_coercion(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
+    let Some(value) = call.args.first() else { return Ok(false) };
+    let (old, new) = (value.ty().typmod, call.ty.typmod);
+    let has_more_room = (0..=new).contains(&old);
+    Ok(match call.proc_oid {
+        // The scale is in the low 16 bits of the type modifier.
+        NUMERIC_LENGTH => has_more_room && old as u16 == new as u16,
+        INTERVAL_LENGTH => new >= 0 && interval_resolution(new) >= interval_resolution(old),
+        oid if PRECISION_COERCIONS.contains(&oid) => has_more_room || new == MAX_PRECISION,
+        oid if LENGTH_COERCIONS.contains(&oid) => has_more_room,
+        // After these last two kinds of cast, stored values keep their old tags; see `ReadAs`.
+        oid if TIME_ZONE_CASTS.contains(&oid) => {
+            scope.env().settings().timezone.constant_offset_s() == Some(0)
+        }
+        oid => scope.catalog().proc_by_oid(oid)?.is_some_and(|row| CITEXT_CASTS.contains(&&*row.prosrc)),
+    })
+}
+
+/// Returns the smallest field and the number of fractional second digits that an interval's type modifier allows. A
+/// greater result means a finer resolution.
+fn interval_resolution(typmod: i32) -> (Option<usize>, i32) {
+    /// The bit numbers of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the modifier's high 16 bits.
+    const FIELD_BITS: [u32; 6] = [2, 1, 3, 10, 11, 12];
+    (FIELD_BITS.iter().rposition(|bit| typmod & (1 << (16 + bit)) != 0), (typmod & 0xffff).min(MAX_PRECISION))
+}
+
+/// Whether a type is a domain with constraints, either its own or those of an underlying domain.
+fn has_constraints(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
+    let row = &scope.catalog().require_type(type_oid)?.row;
+    Ok(row.typtype == 'd'
+        && (row.typnotnull
+            || !scope.catalog().domain_constraints(type_oid)?.is_empty()
+            || has_constraints(scope, row.typbasetype)?))
+}

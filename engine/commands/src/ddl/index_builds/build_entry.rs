@@ -1,0 +1,174 @@
+//! Index entries in the form used for sorting during an index build. They spill to temporary files if they do not fit
+//! in memory.
+
+use redoubt_access::{BTree, LongKey, Tid};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExternalSort, Sortable};
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+
+/// An index entry being sorted: a row's key, payload and TID.
+#[derive(Clone)]
+pub(crate) struct BuildEntry {
+    /// The key's first eight bytes as a big-endian number, which decides most comparisons.
+    prefix: u64,
+    bytes: SmallVec<[u8; 16]>,
+    key_bytes: u32,
+    pub tid: Tid,
+    pub live: bool,
+    /// Whether any key column is NULL.
+    pub has_null: bool,
+}
+
+/// The size of an entry's header in a temporary file: the TID, two flags and the key's length.
+const HEADER_BYTES: usize = 12;
+
+impl BuildEntry {
+    pub(crate) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
+        let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(payload);
+        Self::from_bytes(bytes, key.len(), tid, (live, has_null))
+    }
+
+    /// Adds this entry to a sort. With `as_stored`, a long key is split into the entries that a B-tree stores for it,
+    /// and only its digest entry is checked for duplicates.
+    pub(crate) fn sort_into(self, sort: &mut ExternalSort<BuildEntry>, as_stored: bool) -> PgResult<()> {
+        let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
+            return sort.push(self, &mut BuildEntry::order);
+        };
+        for (key, payload) in long.parts(self.tid) {
+            sort.push(BuildEntry::new(&key, &payload, self.tid, (false, false)), &mut BuildEntry::order)?;
+        }
+        sort.push(
+            BuildEntry::new(&long.digest(), &[], self.tid, (self.live, self.has_null)),
+            &mut BuildEntry::order,
+        )
+    }
+
+    /// Creates the posting list for one key of an inverted index. The TIDs after the first are stored as the payload.
+    pub(crate) fn posting_list(key: &[u8], first: Tid, rest: &[Tid]) -> Self {
+        let mut places = Vec::with_capacity(6 * rest.len());
+        for tid in rest {
+            places.extend(tid.block.to_le_bytes());
+            places.extend(tid.slot.to_le_bytes());
+        }
+        Self::new(key, &places, first, (true, false))
+    }
+
+    /// Returns the TID and payload of each index entry that this represents. `is_list` says whether
+    /// [`BuildEntry::posting_list`] created it.
+    pub(crate) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
+        let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
+        let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {
+            Tid::new(u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]))
+        };
+        std::iter::once(self.tid).chain(places.as_chunks().0.iter().map(tid)).map(move |tid| (tid, payload))
+    }
+
+    fn from_bytes(
+        bytes: SmallVec<[u8; 16]>,
+        key_bytes: usize,
+        tid: Tid,
+        (live, has_null): (bool, bool),
+    ) -> Self {
+        let mut first = [0; 8];
+        let shared = key_bytes.min(8);
+        first[..shared].copy_from_slice(&bytes[..shared]);
+        // Longer keys have already been rejected, so the cast cannot truncate.
+        BuildEntry {
+            prefix: u64::from_be_bytes(first),
+            bytes,
+            key_bytes: key_bytes as u32,
+            tid,
+            live,
+            has_null,
+        }
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.bytes[..self.key_bytes as usize]
+    }
+
+    pub(crate) fn payload(&self) -> &[u8] {
+        &self.bytes[self.key_bytes as usize..]
+    }
+
+    /// Compares in B-tree order: by key, then by TID.
+    pub(crate) fn order(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
+        Ok(BuildEntry::total_order(a, b))
+    }
+
+    #[inline]
+    pub(crate) fn total_order(a: &BuildEntry, b: &BuildEntry) -> Ordering {
+        // Short keys with equal prefixes differ at most in trailing zeros.
+        let rest = || {
+            if a.key_bytes.max(b.key_bytes) <= 8 {
+                a.key_bytes.cmp(&b.key_bytes)
+            } else {
+                a.key().cmp(b.key())
+            }
+        };
+        a.prefix.cmp(&b.prefix).then_with(|| rest().then(a.tid.cmp(&b.tid)))
+    }
+
+    pub(crate) fn key_order(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
+        Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())))
+    }
+}
+
+impl super::index_build::SortedKeys {
+    /// Returns the first row whose key duplicates an earlier row's.
+    pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
+        let mut seen = super::index_build::DuplicateDetector::new(nulls_not_distinct);
+        while let Some(pair) = self.entries.next(&mut BuildEntry::order)? {
+            redoubt_functions::interrupts::check()?;
+            if seen.is_duplicate(pair) {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first row whose entry is missing from a B-tree.
+    pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
+        while let Some(pair) = self.entries.next(&mut BuildEntry::order)? {
+            redoubt_functions::interrupts::check()?;
+            if !tree.contains(pair.key(), pair.tid)? {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Sortable for BuildEntry {
+    type Format = ();
+
+    fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
+        out.extend(self.tid.block.to_le_bytes());
+        out.extend(self.tid.slot.to_le_bytes());
+        out.extend([u8::from(self.live), u8::from(self.has_null)]);
+        out.extend(self.key_bytes.to_le_bytes());
+        out.extend_from_slice(&self.bytes);
+        Ok(())
+    }
+
+    fn read((): &(), bytes: &[u8]) -> PgResult<Self> {
+        let damaged = || PgError::new(code::DATA_CORRUPTED, "an index entry in a temporary file is damaged");
+        let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
+        let [b0, b1, b2, b3, s0, s1, live, has_null, k0, k1, k2, k3] = *header;
+        let tid = Tid::new(u32::from_le_bytes([b0, b1, b2, b3]), u16::from_le_bytes([s0, s1]));
+        let key_bytes = u32::from_le_bytes([k0, k1, k2, k3]) as usize;
+        if key_bytes > rest.len() {
+            return Err(damaged());
+        }
+        Ok(Self::from_bytes(SmallVec::from_slice(rest), key_bytes, tid, (live != 0, has_null != 0)))
+    }
+
+    fn bytes(&self) -> usize {
+        /// The allocator's overhead per allocation.
+        const ALLOCATION_OVERHEAD_BYTES: usize = 16;
+        if self.bytes.spilled() { ALLOCATION_OVERHEAD_BYTES + self.bytes.len() } else { 0 }
+    }
+}

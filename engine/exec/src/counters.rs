@@ -1,0 +1,154 @@
+//! The counts of rows read and changed that the executor reports to the statistics system.
+
+use crate::exec::Exec;
+use redoubt_access::Heap;
+use redoubt_buffer::{Count, RelKey, RelNode, Relation};
+use redoubt_error::PgResult;
+use redoubt_version::Behavior;
+use rustc_hash::FxHashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The numbers of rows changed in one table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeCounts {
+    /// Rows inserted.
+    pub inserted: u64,
+    /// Rows updated.
+    pub updated: u64,
+    /// The updates that needed no new index entries (HOT updates).
+    pub hot_updated: u64,
+    /// The updates whose new version is on another page.
+    pub new_page_updated: u64,
+    /// Rows deleted.
+    pub deleted: u64,
+    /// The dead versions that updates have pruned.
+    pub pruned: u64,
+}
+
+impl ChangeCounts {
+    /// Returns the counts for this many inserted rows.
+    pub fn inserted(inserted: u64) -> Self {
+        ChangeCounts { inserted, ..Self::default() }
+    }
+
+    /// Returns the counts for this many deleted rows.
+    pub fn deleted(deleted: u64) -> Self {
+        ChangeCounts { deleted, ..Self::default() }
+    }
+
+    pub(crate) fn update(is_hot: bool, on_new_page: bool) -> Self {
+        ChangeCounts {
+            updated: 1,
+            hot_updated: is_hot.into(),
+            new_page_updated: on_new_page.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the net change in the table's row count.
+    pub fn growth(&self) -> i64 {
+        self.inserted.cast_signed() - self.deleted.cast_signed()
+    }
+}
+
+impl std::ops::AddAssign for ChangeCounts {
+    fn add_assign(&mut self, more: ChangeCounts) {
+        self.inserted += more.inserted;
+        self.updated += more.updated;
+        self.hot_updated += more.hot_updated;
+        self.new_page_updated += more.new_page_updated;
+        self.deleted += more.deleted;
+        self.pruned += more.pruned;
+    }
+}
+
+impl Exec<'_> {
+    pub(crate) fn count_changes(&self, heap: &Heap, changes: ChangeCounts) {
+        let changes = ChangeCounts { pruned: heap.take_pruned_count().into(), ..changes };
+        self.ctx.storage.relations.count_changes(heap.table().relation, changes);
+    }
+}
+
+/// A transaction's scan counters for one table or index.
+#[derive(Clone, Copy, Default)]
+pub struct ScanCounts {
+    /// See [`Count::Scans`].
+    pub scans: u64,
+    /// See [`Count::Returned`].
+    pub returned: u64,
+    /// See [`Count::Fetched`].
+    pub fetched: u64,
+}
+
+/// The counters of a transaction's finished scans, by storage number. Scan nodes keep a reference, because they have no
+/// context when they end.
+#[derive(Clone, Default)]
+pub struct TransactionScans(Arc<Mutex<FxHashMap<u32, ScanCounts>>>);
+
+impl TransactionScans {
+    /// Returns the counters for one table or index.
+    pub fn for_storage(&self, storage: RelNode) -> ScanCounts {
+        self.lock().get(&storage.0).copied().unwrap_or_default()
+    }
+
+    /// Clears all counters, retaining capacity for `retained` relations.
+    pub fn clear(&self, retained: usize) {
+        let mut all = self.lock();
+        all.clear();
+        if all.capacity() > 2 * retained {
+            all.shrink_to(retained);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, FxHashMap<u32, ScanCounts>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The counters of one scan node. They are added to the relation's statistics when a run ends, so that each row costs
+/// only a non-atomic addition.
+#[derive(Default)]
+pub(crate) struct NodeScanCounters {
+    relation: Option<Arc<Relation>>,
+    transaction: Option<(TransactionScans, u32)>,
+    pub scans: u64,
+    pub returned: u64,
+    pub fetched: u64,
+}
+
+impl NodeScanCounters {
+    pub(crate) fn new(x: &Exec<'_>, storage: u32) -> PgResult<Self> {
+        let relation = x.ctx.storage.engine.space().relation(RelKey::main(RelNode(storage)))?;
+        let transaction = Some((x.ctx.storage.relations.scans(), storage));
+        Ok(NodeScanCounters { relation, transaction, scans: 0, returned: 0, fetched: 0 })
+    }
+
+    /// Adds the counts to the relation's and the transaction's statistics, and resets them.
+    pub(crate) fn flush(&mut self) {
+        if self.scans | self.returned | self.fetched == 0 {
+            return;
+        }
+        if let Some(relation) = &self.relation {
+            relation.reads.record(Count::Scans, self.scans);
+            if self.scans > 0 && Behavior::DetailedStatistics.is_on() {
+                relation.reads.record_scan_time(redoubt_functions::timestamp::now_us());
+            }
+            relation.reads.record(Count::Returned, self.returned);
+            relation.reads.record(Count::Fetched, self.fetched);
+        }
+        if let Some((scans, storage)) = &self.transaction {
+            let mut all = scans.lock();
+            let own = all.entry(*storage).or_default();
+            own.scans += self.scans;
+            own.returned += self.returned;
+            own.fetched += self.fetched;
+        }
+        (self.scans, self.returned, self.fetched) = (0, 0, 0);
+    }
+}
+
+impl Drop for NodeScanCounters {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}

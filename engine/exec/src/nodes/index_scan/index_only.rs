@@ -1,0 +1,120 @@
+//! Index-only scans, which return rows from index entries whose heap blocks are all-visible.
+//!
+//! The visibility map is checked after the entry has been read. In between, vacuum may have removed the entry and its
+//! row and marked the block all-visible. So the check is valid only if no block of the table was marked since the leaf
+//! was read ([`redoubt_access::Heap::visibility_map_generation`]). PostgreSQL instead blocks vacuum by keeping the leaf
+//! pinned.
+
+use crate::index_key::{columns_in_key, decode_entry};
+use redoubt_access::{Heap, IndexEntry, VisibilityMapPin};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_plan::Slot;
+use redoubt_plan::metadata::IndexInfo;
+use redoubt_plan::scan::IndexScan;
+use redoubt_txn::{ReadTarget, Snapshot};
+
+/// The state of an index-only scan.
+pub(super) struct IndexOnlyState {
+    /// The slot for each index column that is needed, up to the last such column.
+    slots: Vec<Option<Slot>>,
+    /// See [`columns_in_key`].
+    in_key: usize,
+    /// The leaf that entries currently come from, and the table's visibility mark count from before it was read.
+    leaf: u64,
+    marks: u64,
+    /// The last block checked and whether it is all-visible. Valid only for the current leaf.
+    last_block: Option<(u32, bool)>,
+    map: VisibilityMapPin,
+    /// The number of rows that had to be fetched from the heap.
+    pub heap_fetches: u64,
+}
+
+impl IndexOnlyState {
+    /// Creates the state for an index-only scan. Returns `None` for other scans, and if a column is needed that the
+    /// index cannot return.
+    pub(super) fn new(node: &IndexScan) -> Option<Self> {
+        if !node.index_only || !node.scan.system.is_empty() || node.scan.whole_row.is_some() {
+            return None;
+        }
+        Some(IndexOnlyState {
+            slots: index_column_slots(node, &node.scan.columns)?,
+            in_key: columns_in_key(&node.index),
+            leaf: u64::MAX,
+            marks: 0,
+            last_block: None,
+            map: VisibilityMapPin::default(),
+            heap_fetches: 0,
+        })
+    }
+
+    /// Sets which of the scan's columns are returned from now on.
+    pub(super) fn set_columns(&mut self, node: &IndexScan, columns: &[(i16, Slot)]) {
+        self.slots = index_column_slots(node, columns).expect("the index has all the scan's columns");
+    }
+
+    pub(super) fn needs_keys(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    /// Whether the last entry's block is all-visible.
+    pub(super) fn is_block_visible(&self) -> bool {
+        matches!(self.last_block, Some((_, true)))
+    }
+
+    pub(super) fn reset(&mut self) {
+        (self.map, self.heap_fetches) = (VisibilityMapPin::default(), 0);
+    }
+
+    /// Clears the per-leaf state, because the scan restarts and numbers its leaves from the beginning.
+    pub(super) fn restart(&mut self) {
+        (self.leaf, self.last_block) = (u64::MAX, None);
+    }
+
+    /// Records that an entry was read from `leaf`. `marks` is the table's visibility mark count from before the read.
+    pub(super) fn record_entry_read(&mut self, leaf: u64, marks: u64) {
+        if self.leaf != leaf {
+            (self.leaf, self.marks, self.last_block) = (leaf, marks, None);
+        }
+    }
+
+    /// Writes the row's columns from the index entry into their slots. Returns false if the row must be fetched from
+    /// the heap.
+    pub(super) fn load_from_entry(
+        &mut self,
+        heap: &Heap,
+        snapshot: &Snapshot,
+        index: &IndexInfo,
+        entry: &IndexEntry<'_>,
+        frame: &mut [Datum],
+    ) -> PgResult<bool> {
+        let block = entry.tid.block;
+        let visible = match self.last_block {
+            Some((known, visible)) if known == block => visible,
+            _ => {
+                let mut visible = heap.is_all_visible_cached(block, &mut self.map)?;
+                if visible && let Some(reader) = snapshot.serializable_reader(heap.table()) {
+                    reader.lock(ReadTarget::Page(heap.node(), block));
+                    // A transaction that changed the block before the predicate lock was taken has cleared its
+                    // all-visible bit.
+                    visible = heap.is_all_visible_cached(block, &mut self.map)?;
+                }
+                visible &= heap.visibility_map_generation() == self.marks;
+                self.last_block = Some((block, visible));
+                visible
+            }
+        };
+        Ok(visible && decode_entry(index, self.in_key, entry, &self.slots, frame)?)
+    }
+}
+
+fn index_column_slots(node: &IndexScan, columns: &[(i16, Slot)]) -> Option<Vec<Option<Slot>>> {
+    let (index, mut slots) = (&node.index, Vec::new());
+    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.unread.contains(attno)) {
+        let at =
+            (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.can_return(*at))?;
+        slots.resize(slots.len().max(at + 1), None);
+        slots[at] = Some(slot);
+    }
+    Some(slots)
+}

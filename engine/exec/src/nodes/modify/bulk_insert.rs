@@ -1,0 +1,441 @@
+//! Bulk insertion of rows from an external source, for COPY FROM.
+//!
+//! The plan is an INSERT of one row of parameters. Its input is run once per row, and each row is checked as in any
+//! INSERT. Rows are then written to the heap and indexes in batches, so that a page is latched and logged once for all
+//! the rows that go to it.
+
+use super::formed_rows::FormedRows;
+use super::gin_batch::GinBatch;
+use super::routing::route_and_insert;
+use super::{TargetTable, exclusion, index_entries, modify_table};
+use crate::context::{ExecContext, OpenIndex};
+use crate::counters::ChangeCounts;
+use crate::exec::{Exec, Execution};
+use crate::interpret::is_true;
+use crate::node::PlanState;
+use crate::referential::{RowChangeKind, row_changed};
+use crate::table::deform_into;
+use redoubt_access::{Heap, IndexPrefetcher, InsertOptions, NewEntry, Tid, TupleRef, form_tuple};
+use redoubt_buffer::{ReadAhead, RelKey, RelNode};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
+use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
+use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
+use redoubt_txn::progress::Param;
+use redoubt_txn::{WriteTarget, Xid};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The maximum number of rows in a batch (PostgreSQL's MAX_BUFFERED_TUPLES).
+const BATCH_ROWS: usize = 1000;
+/// The maximum size of a batch in bytes (PostgreSQL's MAX_BUFFERED_BYTES).
+const BATCH_BYTES: usize = 65_535;
+
+/// The source of the rows to insert.
+pub trait RowSource {
+    /// Whether producing a row may read previously inserted rows.
+    fn reads_earlier_rows(&self) -> bool;
+
+    /// Appends the next row's parameters to the empty `params`, and returns its line number, or `None` at the end.
+    ///
+    /// # Errors
+    /// Fails if the row is invalid.
+    fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>>;
+
+    /// Returns the current row as a heap tuple, instead of as parameters. Allowed only if
+    /// [`BulkInsert::accepts_formed_rows`]. The source must check NOT NULL for its own columns, and leave the others
+    /// NULL.
+    fn formed_row(&self) -> Option<&[u8]> {
+        None
+    }
+
+    /// Attributes an error to a previously read line, whose text is no longer available.
+    fn set_error_line(&mut self, line: u64);
+
+    /// Called when all rows have been stored. Later errors are not attributed to any line.
+    fn on_all_rows_stored(&mut self);
+}
+
+/// An INSERT whose rows come from a [`RowSource`].
+#[derive(Debug)]
+pub struct BulkInsert {
+    plan: Arc<Plan>,
+    columns: Vec<usize>,
+    freezes: bool,
+}
+
+impl BulkInsert {
+    /// Takes the plan of a single INSERT whose values for the columns at these positions are parameters.
+    ///
+    /// # Errors
+    /// `XX000` for any other plan.
+    pub fn new(plan: Arc<Plan>, columns: Vec<usize>) -> PgResult<BulkInsert> {
+        match &plan.nodes[plan.root.index()].kind {
+            NodeKind::ModifyTable(node) if node.conflict.is_none() && !node.reads_modified_rows() => {
+                Ok(BulkInsert { plan, columns, freezes: false })
+            }
+            _ => Err(PgError::internal("only a plain INSERT can be fed")),
+        }
+    }
+
+    /// Enables COPY FREEZE. Nothing else that the session has started may still read the table.
+    pub fn with_freeze(self, freezes: bool) -> BulkInsert {
+        BulkInsert { freezes, ..self }
+    }
+
+    /// Whether rows go unchanged into a single table, with nothing that modifies or filters them.
+    pub fn accepts_formed_rows(&self) -> bool {
+        let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
+        node.write_info.relation.kind == 'r'
+            && node.condition.is_none()
+            && node.write_info.generated.is_empty()
+            && node.write_info.triggers.iter().all(|trigger| {
+                trigger.timing() != TriggerTiming::Before || !trigger.fires_on(TriggerEvent::Insert)
+            })
+    }
+
+    /// Inserts all rows of the source, using a new execution of the plan, and returns their number.
+    ///
+    /// # Errors
+    /// Returns any error from the source or from inserting the rows.
+    pub fn run(
+        &self,
+        execution: &mut Execution,
+        ctx: &ExecContext<'_>,
+        source: &mut dyn RowSource,
+    ) -> PgResult<u64> {
+        execution.drive_to_end(ctx, |x, _| self.insert_all(x, source))
+    }
+
+    fn insert_all(&self, x: &mut Exec<'_>, source: &mut dyn RowSource) -> PgResult<u64> {
+        let (plan, ctx) = (x.plan, x.ctx);
+        let node = modify_table(x, plan.root);
+        let mut child = PlanState::new(plan, node.child);
+        x.fire_before_statement(node)?;
+        if node.routing.is_some() || matches!(node.write_info.relation.kind, 'v' | 'f') {
+            return insert_row_by_row(x, node, &mut child, source);
+        }
+        let mut target = TargetTable::open(x, node)?;
+        target.gin_batch = GinBatch::for_target(node, &target);
+        // Freezing would erase the command IDs that a trigger's queries rely on, and the transaction ID that a foreign
+        // key check does.
+        let freezes = self.freezes && !has_insert_trigger(node);
+        let mut batch = InsertBatch {
+            freezes,
+            appends: is_new_storage(x, &target.table.table.heap),
+            ..InsertBatch::default()
+        };
+        let mut params = Vec::new();
+        let formed = FormedRows::new(node, &self.columns);
+        loop {
+            ctx.check_for_interrupts()?;
+            params.clear();
+            let Some(line) = source.next_row(&mut params)? else { break };
+            let desc = &target.table.desc;
+            if let Some(tuple) = source.formed_row() {
+                formed.complete(x, &mut child, &target, tuple, batch.next_tuple())?;
+            } else {
+                if !compute_row(x, node, &mut child, &mut params)?
+                    || !x.fire_before_row(node, TriggerEvent::Insert, Tid::INVALID)?
+                {
+                    continue;
+                }
+                x.run(&node.generated)?;
+                x.check_row(node, &target.table.table)?;
+                form_tuple(desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple())?;
+            }
+            batch.push(x, node, &mut target, line)?;
+            ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
+            // Rows that a trigger or a default expression might read must be stored first.
+            if batch.is_full()
+                || node.reads_earlier_rows
+                || source.reads_earlier_rows()
+                || x.has_before_row_trigger(node, TriggerEvent::Insert)
+            {
+                batch.flush(x, node, &mut target, source)?;
+            }
+        }
+        batch.flush(x, node, &mut target, source)?;
+        source.on_all_rows_stored();
+        x.run_events()?;
+        Ok(x.processed)
+    }
+}
+
+/// Whether this transaction has created or truncated the table.
+fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
+    let creator = x.ctx.storage.engine.space().creator(RelKey::main(heap.node()));
+    x.ctx.storage.txn.is_own(Xid::new(creator))
+}
+
+/// A batch of checked rows that are waiting to be inserted. The vectors are reused from batch to batch.
+#[derive(Default)]
+struct InsertBatch {
+    rows: usize,
+    bytes: usize,
+    /// The tuple buffers, of which the first `rows` are in use.
+    tuples: Vec<Vec<u8>>,
+    lines: Vec<u64>,
+    /// The index keys and payloads of all rows, concatenated.
+    key_bytes: Vec<u8>,
+    /// One entry per row and index. `None` where a partial index excludes the row.
+    keys: Vec<Option<BatchedKey>>,
+    tids: Vec<Tid>,
+    ahead: ReadAhead,
+    appends: bool,
+    freezes: bool,
+}
+
+/// The location of one index key and its payload in `key_bytes`, and whether any key column is NULL.
+struct BatchedKey {
+    key: Range<usize>,
+    payload: Range<usize>,
+    has_null: bool,
+}
+
+impl InsertBatch {
+    fn is_full(&self) -> bool {
+        self.rows == BATCH_ROWS || self.bytes >= BATCH_BYTES
+    }
+
+    fn next_tuple(&mut self) -> &mut Vec<u8> {
+        if self.tuples.len() == self.rows {
+            self.tuples.push(Vec::new());
+        }
+        &mut self.tuples[self.rows]
+    }
+
+    /// Adds the row formed in [`InsertBatch::next_tuple`], whose indexed columns must be in their slots.
+    fn push<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        line: u64,
+    ) -> PgResult<()> {
+        self.bytes += self.tuples[self.rows].len();
+        let TargetTable { key, payload, .. } = target;
+        for index in &node.indexes {
+            let Some(has_null) = index_entries::make_key(x, index, key)? else {
+                self.keys.push(None);
+                continue;
+            };
+            index_entries::make_payload(x, index, key, payload)?;
+            let start = self.key_bytes.len();
+            let end = start + key.len();
+            self.key_bytes.extend_from_slice(key);
+            self.key_bytes.extend_from_slice(payload);
+            self.keys.push(Some(BatchedKey {
+                key: start..end,
+                payload: end..self.key_bytes.len(),
+                has_null,
+            }));
+        }
+        self.lines.push(line);
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Inserts B-tree entries for as many rows, starting at `first`, as certainly belong on one leaf. Returns their
+    /// number.
+    fn insert_leaf_run(
+        &self,
+        x: &Exec<'_>,
+        index: &IndexMaintenance,
+        target: &TargetTable,
+        at: usize,
+        first: usize,
+    ) -> PgResult<usize> {
+        let facts = &index.index;
+        let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion.is_empty()) else {
+            return Ok(0);
+        };
+        let entries = (first..self.rows).map_while(|row| {
+            let BatchedKey { key, payload, .. } = self.keys[row * target.indexes.len() + at].as_ref()?;
+            Some((&self.key_bytes[key.clone()], self.tids[row], &self.key_bytes[payload.clone()]))
+        });
+        let count = tree.insert_batch_on_leaf(entries.clone(), facts.unique)?;
+        for (key, ..) in entries.take(count) {
+            x.ctx.storage.txn.record_serializable_write(
+                target.table.table.heap.table(),
+                WriteTarget::Key(RelNode(facts.storage), key),
+            )?;
+        }
+        Ok(count)
+    }
+
+    /// Starts prefetching the index leaves for a range of rows.
+    #[cold]
+    fn read_ahead(&mut self, target: &TargetTable, rows: Range<usize>) {
+        let (mut lookups, mut added) = (IndexPrefetcher::default(), 0);
+        while added < rows.len() && !lookups.is_full() {
+            let keys = &self.keys[(rows.start + added) * target.indexes.len()..];
+            for (index, made) in
+                target.indexes.iter().zip(keys).filter_map(|(index, key)| Some((index, key.as_ref()?)))
+            {
+                super::prefetch::add_for_key(index, &self.key_bytes[made.key.clone()], None, &mut lookups);
+            }
+            added += 1;
+        }
+        self.ahead.end_window_after(added);
+        lookups.start();
+    }
+
+    /// Inserts the batch's rows into the heap and the indexes.
+    fn flush<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        source: &mut dyn RowSource,
+    ) -> PgResult<()> {
+        let heap = target.table.table.heap.clone();
+        self.tids.clear();
+        let rows = &mut self.tuples[..self.rows];
+        let options = InsertOptions { append_only: self.appends, ..target.insert_options() };
+        let insert = if self.freezes { Heap::multi_insert_frozen } else { Heap::multi_insert };
+        insert(&heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
+        x.count_changes(&heap, ChangeCounts::inserted(self.rows as u64));
+        // For each index, the first row that has no entry yet.
+        let mut next = vec![0; node.indexes.len()];
+        for row in 0..self.rows {
+            if let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool()) {
+                self.read_ahead(target, row..self.rows.min(row + window));
+            }
+            for (at, index) in node.indexes.iter().enumerate() {
+                let made = &self.keys[row * node.indexes.len() + at];
+                let Some(BatchedKey { key, payload, has_null }) = made else { continue };
+                if next[at] <= row {
+                    let entered = self.insert_leaf_run(x, index, target, at, row);
+                    next[at] = row + entered.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                }
+                if next[at] > row {
+                    continue;
+                }
+                let entry = NewEntry::new(
+                    &self.key_bytes[key.clone()],
+                    self.tids[row],
+                    &self.key_bytes[payload.clone()],
+                );
+                let entered = index_entries::insert_entry(x, index, target, at, entry, *has_null, true);
+                match entered {
+                    Ok(None) if index.index.exclusion.is_empty() => {}
+                    Ok(None) => {
+                        load(x, node, target, &self.tuples[row])?;
+                        x.run(&index.program)?;
+                        let checked = exclusion::check(x, node, index, target, self.tids[row], false);
+                        checked.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                    }
+                    Ok(Some(_)) => {
+                        load(x, node, target, &self.tuples[row])?;
+                        x.run(&index.program)?;
+                        let met = index_entries::handle_duplicate(x, node, index, self.tids[row]);
+                        met.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                    }
+                    Err(error) => {
+                        source.set_error_line(self.lines[row]);
+                        return Err(error);
+                    }
+                }
+            }
+            if x.ctx.storage.txn.logs_changes() || has_insert_trigger(node) {
+                load(x, node, target, &self.tuples[row])?;
+                row_changed(x, node, RowChangeKind::Inserted(self.tids[row]))?;
+            }
+        }
+        target.flush_gin_batch(x, node)?;
+        if node.sets_tag {
+            x.processed += self.rows as u64;
+        }
+        (self.rows, self.bytes) = (0, 0);
+        self.lines.clear();
+        self.key_bytes.clear();
+        self.keys.clear();
+        Ok(())
+    }
+}
+
+/// Loads a row of the batch back into the new row's slots.
+fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &TargetTable, tuple: &[u8]) -> PgResult<()> {
+    deform_into(as_tuple_ref(tuple)?, &target.table.desc, &new_row_slots(node, |_| true), &mut x.frame)
+}
+
+pub(super) fn as_tuple_ref(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
+    TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))
+}
+
+/// Returns the attribute numbers and new-row slots of the selected columns.
+pub(super) fn new_row_slots(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
+    (0..node.write_info.desc.len())
+        .filter(|at| is_wanted(*at))
+        .map(|at| (at as i16 + 1, node.new_row.plus(at)))
+        .collect()
+}
+
+/// Computes the new row from parameters and defaults. Returns false if the WHERE clause rejects it.
+pub(super) fn compute_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    child: &mut PlanState,
+    params: &mut Vec<Datum>,
+) -> PgResult<bool> {
+    for (slot, value) in x.plan.params.iter().zip(params.drain(..)) {
+        if let Some(slot) = slot {
+            x.set(*slot, value);
+        }
+    }
+    child.rescan(x, &SlotSet::new())?;
+    if !child.next(x)? {
+        return Err(PgError::internal("a row of parameters is always one row"));
+    }
+    let Some(condition) = &node.condition else { return Ok(true) };
+    let passes = is_true(x.value(condition)?);
+    x.ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_EXCLUDED, usize::from(!passes));
+    Ok(passes)
+}
+
+/// Inserts rows one at a time. Used for partitioned tables, views with triggers, and foreign tables.
+fn insert_row_by_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+
+    child: &mut PlanState,
+    source: &mut dyn RowSource,
+) -> PgResult<u64> {
+    let (mut leaves, mut params) = (Vec::new(), Vec::new());
+    loop {
+        x.ctx.check_for_interrupts()?;
+        params.clear();
+        x.ctx.storage.txn.backend().progress.set(Param::COPY_TUPLES_PROCESSED, x.processed);
+        if source.next_row(&mut params)?.is_none() {
+            break;
+        }
+        if !compute_row(x, node, child, &mut params)? {
+            continue;
+        }
+        let counts = match &node.routing {
+            Some(routing) => route_and_insert(x, node, routing, &mut leaves)?,
+            None if node.write_info.relation.kind == 'f' => {
+                super::foreign::change_row(x, node, node.operation)?
+            }
+            // COPY counts a row whatever the trigger returns.
+            None => super::view::fire_instead_of_triggers(x, node, node.operation).map(|_| true)?,
+        };
+        if counts && node.sets_tag {
+            x.processed += 1;
+        }
+    }
+    source.on_all_rows_stored();
+    x.run_events()?;
+    Ok(x.processed)
+}
+
+/// Whether a user trigger or a foreign key fires for inserted rows.
+fn has_insert_trigger(node: &ModifyTable) -> bool {
+    node.write_info
+        .relation
+        .triggers
+        .iter()
+        .any(|trigger| trigger.fires_on(TriggerEvent::Insert) && !trigger.rechecks_key())
+}

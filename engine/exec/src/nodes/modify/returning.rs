@@ -1,0 +1,59 @@
+//! Sets the values of OLD, NEW and `merge_action()` for RETURNING.
+
+use crate::exec::Exec;
+use crate::table::system_column;
+use redoubt_access::{PartialTuple, Tid};
+use redoubt_analyze::query::CommandType;
+use redoubt_functions::Datum;
+use redoubt_plan::modify::ModifyTable;
+
+/// Sets the OLD columns to NULL before an insert. A row moved from another partition keeps its old values.
+pub(super) fn clear_old(x: &mut Exec<'_>, node: &ModifyTable) {
+    if !x.is_moving_row {
+        node.returned.old.iter().for_each(|(_, slot)| x.set(*slot, Datum::Null));
+    }
+}
+
+/// Sets the OLD columns from the existing row in the node's slots. `version` is `None` for views and foreign tables.
+pub(super) fn set_old_columns(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    version: Option<(Tid, PartialTuple<'_>)>,
+) {
+    let Some(first) = node.old_row else { return };
+    for &(attno, slot) in &node.returned.old {
+        let value = match (usize::try_from(attno - 1), version) {
+            (Ok(at), _) => x.get(first.plus(at)).clone(),
+            (_, Some((tid, tuple))) => system_column(attno, node.relid, tid, tuple),
+            (_, None) => unstored_system_column(node, attno),
+        };
+        x.set(slot, value);
+    }
+}
+
+pub(super) fn set_new_columns(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) {
+    for &(from, to) in &node.returned.new {
+        let value = if action == CommandType::Delete { Datum::Null } else { x.get(from).clone() };
+        x.set(to, value);
+    }
+    if let Some(slot) = node.returned.action {
+        let word = match action {
+            CommandType::Insert => "INSERT",
+            CommandType::Update => "UPDATE",
+            _ => "DELETE",
+        };
+        x.set(slot, Datum::text(word));
+    }
+}
+
+/// Sets the system columns for a changed row of a view or foreign table.
+pub(super) fn set_unstored_system_columns(x: &mut Exec<'_>, node: &ModifyTable) {
+    for &(attno, slot) in &node.returning_system {
+        x.set(slot, unstored_system_column(node, attno));
+    }
+}
+
+fn unstored_system_column(node: &ModifyTable, attno: i16) -> Datum {
+    const TABLEOID: i16 = -6;
+    if attno == TABLEOID { Datum::Oid(node.relid) } else { Datum::Null }
+}

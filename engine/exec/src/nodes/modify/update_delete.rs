@@ -1,0 +1,433 @@
+//! Updates and deletes rows, including the READ COMMITTED handling of rows that were changed concurrently.
+
+use super::merge::MergeFailure;
+use super::{
+    ModifyTableState, TargetTable, index_entries, modify_table, set_returning_system_columns,
+    set_system_columns_from_tuple, target_tid,
+};
+use crate::RowTids;
+use crate::counters::ChangeCounts;
+use crate::exec::Exec;
+use crate::recheck::Candidate;
+use crate::referential::{RowChangeKind, row_changed};
+use crate::table::TableReader;
+use redoubt_access::{FetchBuf, Heap, PartialTuple, RowQueue, Tid, TmResult, UpdateOptions};
+use redoubt_analyze::query::{CheckedRow, CommandType};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_plan::Slot;
+use redoubt_plan::metadata::TriggerEvent;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::slot::RowSlots;
+use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
+
+/// What to do with a row that could not be changed.
+enum FailureAction {
+    /// Leave the row unchanged.
+    Skip,
+    /// Retry with this version of the row, whose values are now in the slots.
+    Retry(Tid),
+}
+
+impl ModifyTableState {
+    /// Updates the child's current row.
+    pub(super) fn update<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+    ) -> PgResult<bool> {
+        let mut tid = target_tid(x, node)?;
+        loop {
+            match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Update)? {
+                None => {}
+                Some(FailureAction::Skip) => return Ok(false),
+                Some(FailureAction::Retry(newer)) => {
+                    tid = newer;
+                    continue;
+                }
+            }
+            self.fetch_old(x, node, target, tid)?;
+            if !self.build_updated_row(x, node, target, tid)? {
+                return Ok(false);
+            }
+            if node.root_write_info.is_some() && !x.belongs_to_partition(node)? {
+                match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
+                    None => {}
+                    Some(FailureAction::Skip) => return Ok(false),
+                    Some(FailureAction::Retry(newer)) => {
+                        tid = newer;
+                        continue;
+                    }
+                }
+                if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
+                    return Ok(false);
+                }
+                let heap = &target.table.table.heap;
+                let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
+                if result == TmResult::Ok {
+                    crosscheck(x, heap, tid)?;
+                    x.count_changes(heap, ChangeCounts::deleted(1));
+                    x.is_moving_row = true;
+                    row_changed(x, node, RowChangeKind::MovedAway(tid))?;
+                    return Ok(true);
+                }
+                match self.handle_failure(x, node, heap, queue, result)? {
+                    FailureAction::Skip => return Ok(false),
+                    FailureAction::Retry(newer) => tid = newer,
+                }
+                continue;
+            }
+            let options = form_updated_tuple(x, node, &target.table, target.old.tuple(), &mut target.tuple)?;
+            let heap = &target.table.table.heap;
+            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, options.lock_mode());
+            let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
+            if updated.result == TmResult::Ok {
+                drop(queue);
+                crosscheck(x, heap, tid)?;
+                x.count_changes(heap, ChangeCounts::update(updated.hot, updated.tid.block != tid.block));
+                if !updated.hot {
+                    index_entries::insert_all(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
+                }
+                let old_xmin = target.old.tuple().mvcc_header().xmin;
+                row_changed(x, node, RowChangeKind::Updated { tid: updated.tid, old_tid: tid, old_xmin })?;
+                set_returning_system_columns(x, node, updated.tid, &target.tuple)?;
+                return Ok(true);
+            }
+            match self.handle_failure(x, node, heap, queue, updated.result)? {
+                FailureAction::Skip => return Ok(false),
+                FailureAction::Retry(newer) => tid = newer,
+            }
+        }
+    }
+
+    /// Deletes the child's current row.
+    pub(super) fn delete<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+    ) -> PgResult<bool> {
+        let mut tid = target_tid(x, node)?;
+        loop {
+            match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
+                None => {}
+                Some(FailureAction::Skip) => return Ok(false),
+                Some(FailureAction::Retry(newer)) => {
+                    tid = newer;
+                    continue;
+                }
+            }
+            if x.has_before_row_trigger(node, TriggerEvent::Delete) {
+                self.fetch_old(x, node, target, tid)?;
+                if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
+                    return Ok(false);
+                }
+            }
+            let heap = &target.table.table.heap;
+            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+            let result = heap.delete_in_queue(&mut queue, LockWait::Block)?;
+            if result == TmResult::Ok {
+                drop(queue);
+                crosscheck(x, heap, tid)?;
+                x.count_changes(heap, ChangeCounts::deleted(1));
+                if node.returning
+                    || node.has_triggers()
+                    || !node.write_info.referenced_by.is_empty()
+                    || x.ctx.storage.txn.logs_changes()
+                    || node.write_info.relation.is_built_in()
+                {
+                    self.fetch_old(x, node, target, tid)?;
+                }
+                row_changed(x, node, RowChangeKind::Deleted(tid))?;
+                // MERGE has slots for both the old and the new row, and returns the old one here.
+                if let Some(old) = node.old_row.filter(|old| node.returning && *old != node.new_row) {
+                    copy_row(x, old, node.new_row, target.table.desc.len());
+                }
+                if node.returning {
+                    set_system_columns_from_tuple(x, node, tid, target.old.tuple());
+                }
+                return Ok(true);
+            }
+            match self.handle_failure(x, node, heap, queue, result)? {
+                FailureAction::Skip => return Ok(false),
+                FailureAction::Retry(newer) => tid = newer,
+            }
+        }
+    }
+
+    /// Locks a row before its BEFORE triggers fire, so that they never fire for a version other than the one that gets
+    /// changed. Returns `None` if `tid` is that version, or if there are no such triggers.
+    fn lock_for_triggers<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        tid: Tid,
+        event: TriggerEvent,
+    ) -> PgResult<Option<FailureAction>> {
+        if !x.has_before_row_trigger(node, event) {
+            return Ok(None);
+        }
+        let mode = if event == TriggerEvent::Delete {
+            RowLockMode::Update
+        } else {
+            update_lock_mode(node, &node.assigned)
+        };
+        let heap = &target.table.table.heap;
+        let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, mode);
+        match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
+            TmResult::Ok => Ok(None),
+            // PostgreSQL's message says "updated" for both events here.
+            TmResult::SelfModified { cmax }
+                if node.operation == CommandType::Delete && cmax != x.ctx.storage.txn.command() =>
+            {
+                Err(already_modified("updated"))
+            }
+            other => self.handle_failure(x, node, heap, queue, other).map(Some),
+        }
+    }
+
+    /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::unread`] columns are not
+    /// fetched.
+    fn fetch_old(
+        &self,
+        x: &mut Exec<'_>,
+        node: &ModifyTable,
+        target: &mut TargetTable,
+        tid: Tid,
+    ) -> PgResult<()> {
+        let (heap, desc) = (&target.table.table.heap, &target.table.desc);
+        if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
+            return Err(PgError::data_corrupted(format!("there is no row at {tid}")));
+        }
+        node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
+        x.deform_partial((heap, desc), target.old.tuple(), &target.old_columns, &|_| true)?;
+        super::returning::set_old_columns(x, node, Some((tid, target.old.tuple())));
+        Ok(())
+    }
+
+    /// Builds the new row from the old one and the assigned columns. Returns false if a trigger skips the update.
+    fn build_updated_row<'a>(
+        &self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        tid: Tid,
+    ) -> PgResult<bool> {
+        let old = node.old_row.expect("UPDATE keeps the old row");
+        copy_row(x, old, node.new_row, target.table.desc.len());
+        for &(attno, slot) in &node.assigned {
+            let value = x.get(slot).clone();
+            x.set(node.new_row.plus(attno as usize - 1), value);
+        }
+        if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
+            return Ok(false);
+        }
+        recompute_generated(x, node)?;
+        Ok(true)
+    }
+
+    /// Decides what to do with a row that was modified concurrently. For MERGE, records the reason and skips the row,
+    /// so that the WHEN clauses are evaluated again.
+    fn handle_failure<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        heap: &Heap,
+        queue: RowQueue<'_>,
+        result: TmResult,
+    ) -> PgResult<FailureAction> {
+        let next = self.resolve_failure(x, node, heap, queue, result)?;
+        if node.operation != CommandType::Merge {
+            return Ok(next);
+        }
+        self.merge_failure = Some(if matches!(next, FailureAction::Retry(_)) {
+            MergeFailure::Changed
+        } else {
+            MergeFailure::Gone
+        });
+        Ok(FailureAction::Skip)
+    }
+
+    fn resolve_failure<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        heap: &Heap,
+        queue: RowQueue<'_>,
+        result: TmResult,
+    ) -> PgResult<FailureAction> {
+        let txn = x.ctx.storage.txn;
+        match result {
+            TmResult::Ok | TmResult::WouldBlock => unreachable!("the change waits until it is done"),
+            TmResult::Invisible => Err(PgError::internal("attempted to change an invisible tuple")),
+            TmResult::SelfModified { cmax }
+                if node.operation == CommandType::Merge && cmax == txn.command() =>
+            {
+                Err(super::merge::affected_twice_error())
+            }
+            TmResult::SelfModified { cmax } => {
+                check_self_modified(node, cmax, txn.command()).map(|()| FailureAction::Skip)
+            }
+            TmResult::Deleted { .. } if txn.isolation() == Isolation::ReadCommitted => {
+                Ok(FailureAction::Skip)
+            }
+            TmResult::Deleted { .. } => Err(serialization_failure("delete")),
+            TmResult::Updated { .. } if txn.isolation() != Isolation::ReadCommitted => {
+                Err(serialization_failure("update"))
+            }
+            TmResult::Updated { .. } => {
+                let mut newest = FetchBuf::default();
+                let locked = heap.lock_latest_in_queue(queue, LockWait::Block, &mut newest)?;
+                match locked.result {
+                    TmResult::Ok => self.recheck_row(x, node, locked.tid, &newest),
+                    TmResult::SelfModified { cmax }
+                        if node.operation == CommandType::Merge && cmax == txn.command() =>
+                    {
+                        Err(super::merge::affected_twice_error())
+                    }
+                    TmResult::SelfModified { cmax } => {
+                        check_self_modified(node, cmax, txn.command()).map(|()| FailureAction::Skip)
+                    }
+                    TmResult::Deleted { .. } => Ok(FailureAction::Skip),
+                    other => {
+                        Err(PgError::internal(format!("unexpected outcome of locking a row: {other:?}")))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Rechecks the statement's conditions against the row's newest version, whose values replace the row in the slots.
+    fn recheck_row<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        tid: Tid,
+        newest: &FetchBuf,
+    ) -> PgResult<FailureAction> {
+        let root = modify_table(x, self.id);
+        let holds = if root.operation == CommandType::Merge {
+            self.recheck_match(x, node, tid, newest)?
+        } else {
+            let newer = vec![Candidate::from_version(root.range, node.relid, tid, newest)];
+            x.recheck(root.child, &root.recheck, newer, &mut self.original)?
+        };
+        Ok(if holds { FailureAction::Retry(tid) } else { FailureAction::Skip })
+    }
+}
+
+/// Checks the new row, forms its tuple in `out`, and returns which kinds of columns differ from the old row.
+pub(super) fn form_updated_tuple<'a, 't>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    table: &'t TableReader,
+    old: PartialTuple<'_>,
+    out: &mut Vec<u8>,
+) -> PgResult<UpdateOptions<'t>> {
+    x.check_policies(node, CheckedRow::Updated)?;
+    x.check_row(node, &table.table)?;
+    let values = (0..table.desc.len()).map(|at| x.get(node.new_row.plus(at)));
+    table.table.heap.form_updated_tuple(&table.desc, values, out)?;
+    let new = super::bulk_insert::as_tuple_ref(out)?.into();
+    let differs = |columns: &[bool]| -> PgResult<bool> {
+        let Some(last) = columns.iter().rposition(|is_marked| *is_marked) else { return Ok(false) };
+        Ok(!old.same_columns(new, &node.write_info.desc, &columns[..=last])?)
+    };
+    let indexed_changed = differs(&node.indexed)?;
+    Ok(UpdateOptions {
+        // Every column that a foreign key can reference is indexed.
+        key_changed: indexed_changed && differs(&node.referenceable)?,
+        indexed_changed,
+        insert: table.table.insert_options(),
+    })
+}
+
+/// Whether the values of a changed row can have no further effect: on a result, a trigger or an index conflict.
+pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
+    let is_indexed = |&(attno, _): &(i16, Slot)| node.indexed.get(attno as usize - 1) == Some(&true);
+    node.operation != CommandType::Merge
+        && !node.returning
+        && !node.has_triggers()
+        && !node.assigned.iter().any(is_indexed)
+}
+
+/// Checks a row against the crosscheck snapshot. A foreign key action finds the latest rows, but above READ COMMITTED
+/// it may change only those that the transaction can see.
+fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
+    match &x.crosscheck {
+        Some(snapshot)
+            if !heap.fetch(
+                tid,
+                &snapshot.at_command(x.ctx.storage.snapshot.command()),
+                &mut FetchBuf::default(),
+            )? =>
+        {
+            Err(serialization_failure("update"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Computes an updated row's generated columns. One that depends on settings keeps its old value unless its inputs may
+/// have changed.
+#[inline]
+fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
+    x.run(&node.generated)?;
+    for (attno, inputs) in &node.write_info.mutable_generated {
+        if let Some(old) = node.old_row
+            && !node.assigned.iter().any(|(column, _)| inputs.contains(column))
+            && !node.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update))
+        {
+            let value = x.get(old.plus(*attno as usize - 1)).clone();
+            x.set(node.new_row.plus(*attno as usize - 1), value);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the lock mode to use before a row's new values are known, assuming that every assigned column changes.
+pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> RowLockMode {
+    let assigns_key = assigned.iter().any(|(attno, _)| node.referenceable[*attno as usize - 1]);
+    if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
+}
+
+/// Accepts a row that this command has already changed through another joined row, so that it is skipped. Fails if a
+/// later command changed it.
+pub(super) fn check_self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
+    if cmax == command {
+        return Ok(());
+    }
+    let what = match node.operation {
+        CommandType::Delete => "deleted",
+        CommandType::Merge => "updated or deleted",
+        _ => "updated",
+    };
+    Err(already_modified(what))
+}
+
+fn already_modified(what: &str) -> PgError {
+    PgError::new(
+        code::TRIGGERED_DATA_CHANGE_VIOLATION,
+        format!("tuple to be {what} was already modified by an operation triggered by the current command"),
+    )
+    .hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+}
+
+/// Returns the `40001` error for a concurrent update or delete.
+pub(super) fn serialization_failure(what: &str) -> PgError {
+    PgError::new(
+        code::T_R_SERIALIZATION_FAILURE,
+        format!("could not serialize access due to concurrent {what}"),
+    )
+}
+
+/// Copies the columns of a row from one range of slots to another.
+pub(super) fn copy_row(x: &mut Exec<'_>, from: RowSlots, to: RowSlots, count: usize) {
+    for at in 0..count {
+        let value: Datum = x.get(from.plus(at)).clone();
+        x.set(to.plus(at), value);
+    }
+}

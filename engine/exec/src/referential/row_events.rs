@@ -1,0 +1,217 @@
+//! Creates the events for a row change: at most one per trigger, in order of trigger name.
+
+use super::{EventSource, RowEvent, foreign_key_for_trigger};
+use crate::exec::Exec;
+use crate::triggers::{RowTids, convert_row_layout};
+use redoubt_access::{Tid, value};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, TupleDesc, compare};
+use redoubt_plan::metadata::{ForeignKey, PgTrigger, TableWriteInfo, TriggerEvent};
+use redoubt_plan::modify::ModifyTable;
+use redoubt_txn::Xid;
+use std::sync::Arc;
+
+/// The kind of change made to a row.
+#[derive(Clone, Copy)]
+pub(crate) enum RowChangeKind {
+    /// The row was inserted at this TID.
+    Inserted(Tid),
+    /// The row's new version is at `tid`. The previous one, at `old_tid`, was created by `old_xmin`.
+    Updated { tid: Tid, old_tid: Tid, old_xmin: Xid },
+    /// The row at this TID was deleted.
+    Deleted(Tid),
+    /// The row was moved from this partition to another. A call to [`row_moved`] follows.
+    MovedAway(Tid),
+}
+
+/// The old and new values that an event carries.
+type EventValues = (Option<Vec<Datum>>, Option<Vec<Datum>>);
+
+/// Records a changed row, whose values are in the node's slots, and queues its events.
+pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: RowChangeKind) -> PgResult<()> {
+    let (event, places) = match change {
+        RowChangeKind::Inserted(new) => (TriggerEvent::Insert, RowTids { new, ..RowTids::NONE }),
+        RowChangeKind::Updated { tid, old_tid, .. } => {
+            (TriggerEvent::Update, RowTids { old: old_tid, new: tid })
+        }
+        RowChangeKind::Deleted(old) | RowChangeKind::MovedAway(old) => {
+            (TriggerEvent::Delete, RowTids { old, ..RowTids::NONE })
+        }
+    };
+    if node.has_triggers() {
+        x.capture_transition_row(node, event)?;
+    }
+    let storage = x.ctx.storage;
+    if storage.txn.logs_changes() || node.write_info.relation.is_built_in() {
+        let (old, new) = x.event_rows(node, event)?;
+        storage.relations.log_change(node.write_info.relid, old.as_deref(), new.as_deref())?;
+    }
+    for trigger in &node.write_info.relation.triggers {
+        if !trigger.fires_on(event) || trigger.rechecks_key() || !storage.relations.is_enabled(trigger) {
+            continue;
+        }
+        let key = foreign_key_for_trigger(&node.write_info, trigger);
+        if key.is_none() && !x.should_queue_after_row(node, trigger, event, places)? {
+            continue;
+        }
+        let columns =
+            key.map(|key| if trigger.checks_foreign_key() { &key.columns } else { &key.referenced_columns });
+        let (old, new) = x.partly_detoasted_event_rows(node, event, &|attno| {
+            columns.is_none_or(|all| all.contains(&attno))
+        })?;
+        let (old, new) = (old.as_deref(), new.as_deref());
+        let values = match (key, change) {
+            (None, _) => Some((old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
+            (Some(key), _) if trigger.checks_foreign_key() => {
+                // The check of the previous version may still be pending, and will pass because that version is dead.
+                let unchecked =
+                    matches!(change, RowChangeKind::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
+                referencing_event_values(key, old.filter(|_| !unchecked), new)?
+            }
+            (Some(_), RowChangeKind::MovedAway(_)) if trigger.tgparentid != 0 => None,
+            (Some(key), _) => referenced_event_values(key, old, new)?,
+        };
+        queue_trigger_event(x, &node.write_info, trigger, places, values)?;
+    }
+    Ok(())
+}
+
+/// Queues the events for a row that has left the partition `from`. For foreign keys that reference `root`, the table
+/// named in the statement, this is an update, or a delete if a trigger prevented the insertion.
+pub(crate) fn row_moved(
+    x: &mut Exec<'_>,
+    root: &ModifyTable,
+    from: &ModifyTable,
+    arrived: bool,
+) -> PgResult<()> {
+    if from.write_info.referenced_by.is_empty() {
+        return Ok(());
+    }
+    check_no_intermediate_reference(x, &root.write_info, &from.write_info)?;
+    let event = if arrived { TriggerEvent::Update } else { TriggerEvent::Delete };
+    let old = x
+        .event_rows(from, TriggerEvent::Delete)?
+        .0
+        .map(|old| convert_row_layout(&old, &from.write_info.desc, &root.write_info.desc));
+    for trigger in root.write_info.relation.triggers.iter().filter(|trigger| trigger.is_foreign_key_action())
+    {
+        if trigger.fires_on(event) && x.ctx.storage.relations.is_enabled(trigger) {
+            let new = x.event_rows(root, TriggerEvent::Insert)?.1.filter(|_| arrived);
+            let Some(key) = foreign_key_for_trigger(&root.write_info, trigger) else { continue };
+            let values = referenced_event_values(key, old.as_deref(), new.as_deref())?;
+            queue_trigger_event(x, &root.write_info, trigger, RowTids::NONE, values)?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a foreign key references a table between `root` and `leaf`, since its action would never run.
+fn check_no_intermediate_reference(
+    x: &Exec<'_>,
+    root: &TableWriteInfo,
+    leaf: &TableWriteInfo,
+) -> PgResult<()> {
+    let mut parent = leaf.relation.parents.first().copied();
+    while let Some(oid) = parent.filter(|oid| *oid != root.relid) {
+        let Some(rules) = x.ctx.storage.relations.table_rules(oid)? else { break };
+        let between = &rules.relation;
+        if between.triggers.iter().any(|trigger| trigger.is_foreign_key_action() && trigger.tgparentid == 0) {
+            let (name, root) = (&between.name, &root.relation.name);
+            let message = "cannot move tuple across partitions when a non-root ancestor of the source partition \
+                           is directly referenced in a foreign key";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .detail(format!(
+                    "A foreign key points to ancestor \"{name}\" but not the root ancestor \"{root}\"."
+                ))
+                .hint(format!("Consider defining the foreign key on table \"{root}\".")));
+        }
+        parent = between.parents.first().copied();
+    }
+    Ok(())
+}
+
+fn queue_trigger_event(
+    x: &mut Exec<'_>,
+    rules: &Arc<TableWriteInfo>,
+    trigger: &PgTrigger,
+    tids: RowTids,
+    values: Option<EventValues>,
+) -> PgResult<()> {
+    let Some((old, new)) = values else { return Ok(()) };
+    let (source, user) = (EventSource::Trigger(trigger.oid), x.ctx.storage.relations.user());
+    x.queue_event(RowEvent { rules: rules.clone(), source, user, tids, old, new })
+}
+
+/// Returns the key that a referencing row must be checked for, unless it is unchanged or exempt because of NULLs.
+fn referencing_event_values(
+    key: &ForeignKey,
+    old: Option<&[Datum]>,
+    new: Option<&[Datum]>,
+) -> PgResult<Option<EventValues>> {
+    let (Some(new), columns) = (new, &key.columns) else { return Ok(None) };
+    let nulls = select_columns(new, columns).filter(|value| value.is_null()).count();
+    let exempt = if key.match_full { nulls == columns.len() } else { nulls > 0 };
+    if exempt {
+        return Ok(None);
+    }
+    // Values that are equal in their own type may differ in the referenced one.
+    if let Some(old) = old
+        && same_values(&key.definition.desc, columns, old, new)
+        && (key.referenced_condition.is_none() || are_binary_equal(columns, old, new)?)
+    {
+        return Ok(None);
+    }
+    Ok(Some((None, Some(select_columns(new, columns).cloned().collect()))))
+}
+
+/// Returns the key that a referenced row no longer has, if any. A key with a NULL cannot be referenced.
+fn referenced_event_values(
+    key: &ForeignKey,
+    old: Option<&[Datum]>,
+    new: Option<&[Datum]>,
+) -> PgResult<Option<EventValues>> {
+    let columns = &key.referenced_columns;
+    let Some(old) = old.filter(|old| !select_columns(old, columns).any(Datum::is_null)) else {
+        return Ok(None);
+    };
+    if let Some(new) = new
+        && same_values(&key.referenced_definition.desc, columns, old, new)
+        && are_binary_equal(columns, old, new)?
+    {
+        return Ok(None);
+    }
+    let values = |row| select_columns(row, columns).cloned().collect();
+    Ok(Some((Some(values(old)), new.map(values))))
+}
+
+fn select_columns<'r>(row: &'r [Datum], columns: &'r [i16]) -> impl Iterator<Item = &'r Datum> {
+    columns.iter().map(|attno| &row[*attno as usize - 1])
+}
+
+/// Whether two rows are equal in these columns, treating NULLs as equal.
+fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
+    columns.iter().map(|attno| *attno as usize - 1).all(|at| match (&old[at], &new[at]) {
+        (Datum::Null, Datum::Null) => true,
+        (Datum::Null, _) | (_, Datum::Null) => false,
+        (old, new) => compare::eq(desc.attrs[at].type_oid, old, new),
+    })
+}
+
+/// Whether equal columns also have the same representation. A change from 1.0 to 1.00 cascades.
+fn are_binary_equal(columns: &[i16], old: &[Datum], new: &[Datum]) -> PgResult<bool> {
+    let stored = |datum: &Datum| {
+        let mut bytes = Vec::new();
+        redoubt_error::propagate_transient(value::encode(datum, &mut bytes).map(|()| bytes)).map(Result::ok)
+    };
+    for pair in select_columns(old, columns).zip(select_columns(new, columns)) {
+        let is_alike = match pair {
+            (Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Uuid(_), _) => true,
+            (Datum::Text(old), Datum::Text(new)) => old == new,
+            (old, new) => stored(old)? == stored(new)?,
+        };
+        if !is_alike {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,136 @@
+//! The GiST operator class for `cube`, an R-tree.
+//!
+//! A key is one byte with the smallest number of dimensions among the values it covers, followed by the sides of their
+//! bounding box. A query is one byte with the strategy number, followed by the operand.
+
+use super::value::{Cube, Metric, Side};
+use redoubt_error::PgResult;
+use redoubt_functions::extension::FromDatum;
+use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Oid, Penalty};
+
+const OVERLAPS: i16 = 3;
+const EQUALS: i16 = 6;
+const CONTAINS: i16 = 7;
+const CONTAINED: i16 = 8;
+const BOUND: i16 = DISTANCE_STRATEGY;
+const TAXICAB: i16 = DISTANCE_STRATEGY + 1;
+const EUCLIDEAN: i16 = DISTANCE_STRATEGY + 2;
+const CHEBYSHEV: i16 = DISTANCE_STRATEGY + 3;
+
+pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
+    (OVERLAPS, "&&", "cube"),
+    (EQUALS, "=", "cube"),
+    (CONTAINS, "@>", "cube"),
+    (CONTAINED, "<@", "cube"),
+    (BOUND, "~>", "int4"),
+    (TAXICAB, "<#>", "cube"),
+    (EUCLIDEAN, "<->", "cube"),
+    (CHEBYSHEV, "<=>", "cube"),
+];
+
+#[derive(Debug)]
+pub(super) struct CubeGistClass;
+
+impl GistClass for CubeGistClass {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        let mut cube = Cube::from_datum(value)?;
+        for side in &mut cube.0 {
+            *side = if side.has_nan() {
+                Side(f64::NEG_INFINITY, f64::INFINITY)
+            } else {
+                Side(side.low(), side.high())
+            };
+        }
+        write(cube.0.len() as u8, cube, out);
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        let operand = if strategy == BOUND {
+            Cube::point(&[value.as_int4()?.into()])
+        } else {
+            Cube::from_datum(value)?
+        };
+        write(strategy as u8, operand, out);
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], _: bool) -> bool {
+        let ((dimensions, key), (_, query)) = (read(key), read(query));
+        match strategy {
+            OVERLAPS => key.zip_sides(&query).all(|(a, b)| a.overlaps(b)),
+            EQUALS | CONTAINS => key.contains(&query),
+            // Containment ignores the dimensions that the value does not have, whatever the query's bounds are there.
+            CONTAINED => key.zip_sides(&query).take(dimensions.into()).all(|(a, b)| a.overlaps(b)),
+            _ => true,
+        }
+    }
+
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let (a, b) = (read(key), read(other));
+        key.clear();
+        write(a.0.min(b.0), a.1.union(&b.1), key);
+    }
+
+    /// Computes the penalty from side lengths rather than volume, because a volume is 0 if one dimension is flat and
+    /// overflows if there are many dimensions.
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        let (key, added) = (read(key).1, read(added).1);
+        key.zip_sides(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {
+            (
+                growth + (key.0 - added.0).max(0.0) + (added.1 - key.1).max(0.0),
+                size + (key.1 - key.0).max(0.0),
+            )
+        })
+    }
+
+    /// Splits at the median of the dimension in which the box centres are most widely spread.
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        let cubes = Vec::from_iter(keys.iter().map(|key| read(key).1));
+        let centre = |cube: &Cube, at| cube.side(at).0.midpoint(cube.side(at).1);
+        let spread = |at| {
+            let centres = cubes.iter().map(|cube| centre(cube, at)).filter(|centre| centre.is_finite());
+            centres.clone().fold(f64::MIN, f64::max) - centres.fold(f64::MAX, f64::min)
+        };
+        let dimensions = cubes.iter().map(|cube| cube.0.len()).max().unwrap_or(0);
+        let widest = (0..dimensions).max_by(|a, b| spread(*a).total_cmp(&spread(*b))).unwrap_or(0);
+        let mut order = Vec::from_iter(0..keys.len());
+        order.sort_by(|a, b| centre(&cubes[*a], widest).total_cmp(&centre(&cubes[*b], widest)));
+        let mut is_second = vec![false; keys.len()];
+        order[keys.len() / 2..].iter().for_each(|at| is_second[*at] = true);
+        is_second
+    }
+
+    fn has_distance(&self) -> bool {
+        true
+    }
+
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let ((_, key), (strategy, query)) = (read(key), read(query));
+        let metric = match i16::from(strategy) {
+            TAXICAB => Metric::Taxicab,
+            EUCLIDEAN => Metric::Euclidean,
+            CHEBYSHEV => Metric::Chebyshev,
+            _ => {
+                let number = query.side(0).0;
+                let side = key.side((number.abs() - 1.0) as usize / 2);
+                return if number < 0.0 { -side.high() } else { side.low() };
+            }
+        };
+        super::distance(metric, &key, &query)
+    }
+
+    fn stores_values(&self, _: Oid) -> bool {
+        true
+    }
+}
+
+fn write(first: u8, cube: Cube, out: &mut Vec<u8>) {
+    out.push(first);
+    out.extend(cube.0.into_iter().flat_map(Side::to_bytes));
+}
+
+fn read(bytes: &[u8]) -> (u8, Cube) {
+    let (first, sides) = bytes.split_first().unwrap_or((&0, &[]));
+    (*first, Cube::from_bytes(sides))
+}

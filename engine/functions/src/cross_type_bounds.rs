@@ -1,0 +1,59 @@
+//! Converts a value to search bounds of another type in the same B-tree operator family, for scanning an index of that
+//! type.
+
+use crate::datetime::calendar::USECS_PER_DAY;
+use crate::datetime::compare::date_as_timestamp;
+use crate::datetime::date;
+use crate::datetime::timestamp::{EARLY, LATE, is_infinite, local_to_utc, to_unix_seconds};
+use crate::timezone::Zone;
+use crate::types::{DATE, FLOAT4, FLOAT8, TIMESTAMP, TIMESTAMPTZ};
+use crate::{Datum, Env, Oid};
+
+/// Whether [`cross_type_bounds`] converts between two types.
+pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
+    [&[FLOAT4, FLOAT8][..], &[DATE, TIMESTAMP, TIMESTAMPTZ]]
+        .iter()
+        .any(|family| types.iter().all(|type_oid| family.contains(type_oid)))
+}
+
+/// Returns one or more values of `type_oid`, in ascending order, that include all values equal to `value`. No value
+/// before the first is greater than `value`, and no value after the last is less. Returns `None` if the value needs no
+/// conversion.
+pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
+    let locals_us = match (type_oid, value) {
+        (FLOAT4, Datum::Float8(wide)) => return Some(vec![Datum::Float4(*wide as f32)]),
+        (FLOAT8, Datum::Float4(narrow)) => return Some(vec![Datum::Float8(f64::from(*narrow))]),
+        (TIMESTAMP | TIMESTAMPTZ, Datum::Date(days)) => vec![date_as_timestamp(*days)],
+        (DATE | TIMESTAMPTZ, Datum::Timestamp(us)) => vec![*us],
+        (DATE | TIMESTAMP, Datum::TimestampTz(us)) => local_times(*us, &env.settings().timezone),
+        _ => return None,
+    };
+    let converted = locals_us.into_iter().map(|us| match (type_oid, us) {
+        (DATE, EARLY) => Datum::Date(date::EARLY),
+        (DATE, LATE) => Datum::Date(date::LATE),
+        (DATE, _) => Datum::Date(us.div_euclid(USECS_PER_DAY) as i32),
+        (TIMESTAMP, _) => Datum::Timestamp(us),
+        _ => Datum::TimestampTz(local_to_utc(us, &env.settings().timezone).unwrap_or(if us < 0 {
+            EARLY
+        } else {
+            LATE
+        })),
+    });
+    Some(converted.collect())
+}
+
+/// Returns the local time of a `timestamptz` under each offset that the zone has near it. Around a clock change, local
+/// times are not monotonic.
+fn local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
+    const SECONDS_PER_DAY: i64 = 86_400;
+    if is_infinite(moment_us) {
+        return vec![moment_us];
+    }
+    let offsets_s =
+        (-2..=2).map(|days| zone.at(to_unix_seconds(moment_us) + days * SECONDS_PER_DAY).offset_s);
+    let mut times_us =
+        Vec::from_iter(offsets_s.map(|offset_s| moment_us.saturating_add(i64::from(offset_s) * 1_000_000)));
+    times_us.sort_unstable();
+    times_us.dedup();
+    times_us
+}

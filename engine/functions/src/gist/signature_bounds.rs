@@ -1,0 +1,83 @@
+//! A GiST class whose keys are a signature followed by bounds, for searches that bounds alone cannot narrow.
+
+use super::bounds::BoundsClass;
+use super::terms::TermsClass;
+use crate::{Datum, Env, GistClass, Penalty};
+use parking_lot::Mutex;
+use redoubt_error::PgResult;
+
+/// The largest signature that fits into an entry together with the bounds.
+const MAX_SIGNATURE_BYTES: usize = 1700;
+
+/// Combines a bounds class with a term signature. Only the bounds determine where an entry is inserted. A query is the
+/// length of the bounds query, the bounds query, and the terms query.
+#[derive(Debug)]
+pub(super) struct SignatureBounds {
+    bounds: &'static BoundsClass,
+    terms: &'static dyn GistClass,
+    signature_bytes: usize,
+}
+
+impl SignatureBounds {
+    /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
+    pub(super) fn class(
+        bounds: &'static BoundsClass,
+        terms: &'static TermsClass,
+        bytes: usize,
+    ) -> Option<&'static dyn GistClass> {
+        static CLASSES: Mutex<Vec<&SignatureBounds>> = Mutex::new(Vec::new());
+        let (mut made, signature_bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
+        let is_it = |made: &&&SignatureBounds| {
+            std::ptr::eq(made.bounds, bounds) && made.signature_bytes == signature_bytes
+        };
+        if let Some(known) = made.iter().find(is_it) {
+            return Some(*known);
+        }
+        let terms = terms.with_signature(signature_bytes)?;
+        let new = &*Box::leak(Box::new(SignatureBounds { bounds, terms, signature_bytes }));
+        made.push(new);
+        Some(new)
+    }
+
+    fn parts<'k>(&self, key: &'k [u8]) -> (&'k [u8], &'k [u8]) {
+        key.split_at_checked(self.signature_bytes).unwrap_or_default()
+    }
+}
+
+impl GistClass for SignatureBounds {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        self.terms.compress(value, out)?;
+        self.bounds.compress(value, out)
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        let mut of_bounds = Vec::new();
+        self.bounds.query(value, strategy, env, &mut of_bounds)?;
+        out.push(u8::try_from(of_bounds.len()).expect("bounds are cut"));
+        out.extend(of_bounds);
+        self.terms.query(value, strategy, env, out)
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
+        let (signature, bounds) = self.parts(key);
+        let (of_bounds, of_terms) = query[1..].split_at(query[0].into());
+        self.bounds.consistent(bounds, strategy, of_bounds, is_leaf)
+            && self.terms.consistent(signature, strategy, of_terms, is_leaf)
+    }
+
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let (signature, other_bounds) = self.parts(other);
+        let mut bounds = key.split_off(self.signature_bytes.min(key.len()));
+        self.terms.union_with(key, signature);
+        self.bounds.union_with(&mut bounds, other_bounds);
+        key.extend(bounds);
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        self.bounds.penalty(self.parts(key).1, self.parts(added).1)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        self.bounds.pick_split(&Vec::from_iter(keys.iter().map(|key| self.parts(key).1)))
+    }
+}

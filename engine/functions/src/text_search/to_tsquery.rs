@@ -1,0 +1,269 @@
+//! `to_tsquery` and related functions, which build queries by passing words through a configuration's dictionaries
+//! (PostgreSQL's `to_tsany.c`, `tsquery.c` and `tsquery_cleanup.c`).
+
+use crate::args::{OidArg, builtins};
+use crate::text::is_c_space;
+use crate::text_search::operand::Operand;
+use crate::text_search::text::DocumentReader;
+use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery, parent_height};
+use crate::{CallContext, Oid};
+use redoubt_error::{PgError, PgResult, Severity, code};
+
+/// A query tree that may still contain stop words. A stop word is dropped later, but still occupies a position in a
+/// phrase.
+enum DraftQuery {
+    Stop,
+    Word(QueryWord),
+    /// Negation. The last field of each operator variant is its height.
+    Not(Operand<DraftQuery>, usize),
+    Join(Join, Operand<DraftQuery>, Operand<DraftQuery>, usize),
+}
+
+impl DraftQuery {
+    fn height(&self) -> usize {
+        if let DraftQuery::Not(_, height) | DraftQuery::Join(.., height) = self { *height } else { 0 }
+    }
+}
+
+/// Returns the height of an operator over an operand of this height, and reserves memory for the stack needed to
+/// traverse it, which the allocator does not count.
+fn reserve_parent_level(operand_height: usize) -> PgResult<usize> {
+    const LEVEL_BYTES: usize = 512;
+    let height = parent_height(operand_height)?;
+    if height.is_multiple_of(crate::memory::STEP_BYTES / LEVEL_BYTES) {
+        crate::memory::check_allocation(height * LEVEL_BYTES)?;
+    }
+    Ok(height)
+}
+
+fn join(join: Join, left: DraftQuery, right: DraftQuery) -> PgResult<DraftQuery> {
+    let height = reserve_parent_level(left.height().max(right.height()))?;
+    Ok(DraftQuery::Join(join, left.into(), right.into(), height))
+}
+
+fn append(made: &mut Option<DraftQuery>, by: Join, more: DraftQuery) -> PgResult<()> {
+    *made = Some(match made.take() {
+        Some(left) => join(by, left, more)?,
+        None => more,
+    });
+    Ok(())
+}
+
+fn not(operand: DraftQuery) -> PgResult<DraftQuery> {
+    let height = reserve_parent_level(operand.height())?;
+    Ok(DraftQuery::Not(operand.into(), height))
+}
+
+/// Converts a piece of text to a query: its lexemes in order, joined with the operator `by`.
+fn lexize_operand(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgResult<DraftQuery> {
+    let (mut made, mut last) = (None, 0);
+    DocumentReader::new(ctx, config)?.read(&word.text, |token| {
+        let mut found = None;
+        for reading in token.forms.chunk_by(|a, b| a.variant == b.variant) {
+            let mut all = None;
+            for form in reading {
+                let part = QueryWord {
+                    text: form.text.as_str().into(),
+                    prefix: word.prefix || form.prefix,
+                    ..*word
+                };
+                append(&mut all, Join::And, DraftQuery::Word(part))?;
+            }
+            append(&mut found, Join::Or, all.unwrap_or(DraftQuery::Stop))?;
+        }
+        let Some(found) = found else { return Ok(()) };
+        // Stop words between two lexemes add to the phrase distance.
+        let by = if by == Join::And { by } else { Join::Phrase(token.at - last) };
+        last = token.at;
+        append(&mut made, by, found)
+    })?;
+    Ok(made.unwrap_or(DraftQuery::Stop))
+}
+
+/// Replaces each word of a query with its lexemes.
+#[recursive::recursive]
+fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<DraftQuery> {
+    match node {
+        Node::Word(word) => lexize_operand(ctx, config, word, Join::Phrase(1)),
+        Node::Not(operand) => not(expand(ctx, config, operand)?),
+        Node::Join(by, left, right) => join(*by, expand(ctx, config, left)?, expand(ctx, config, right)?),
+    }
+}
+
+/// A subquery with its stop words removed, and the phrase distance that the removed words add on its left and right.
+struct CleanedQuery {
+    node: Option<Node>,
+    left_gap: u16,
+    right_gap: u16,
+}
+
+#[recursive::recursive]
+fn remove_stop_words(draft: DraftQuery) -> CleanedQuery {
+    let (by, left, right) = match draft {
+        DraftQuery::Stop => return CleanedQuery { node: None, left_gap: 0, right_gap: 0 },
+        DraftQuery::Word(word) => {
+            return CleanedQuery { node: Some(Node::Word(word)), left_gap: 0, right_gap: 0 };
+        }
+        DraftQuery::Not(operand, _) => {
+            let inner = remove_stop_words(operand.into_inner());
+            return CleanedQuery { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
+        }
+        DraftQuery::Join(by, left, right, _) => {
+            (by, remove_stop_words(left.into_inner()), remove_stop_words(right.into_inner()))
+        }
+    };
+    let distance = if let Join::Phrase(distance) = by { Some(distance) } else { None };
+    let sum = |a: u16, b, c| a.saturating_add(b).saturating_add(c);
+    match (left.node, right.node) {
+        (None, None) => {
+            let grown = match distance {
+                Some(distance) => sum(left.left_gap, distance, right.left_gap),
+                None => left.left_gap.max(right.left_gap),
+            };
+            CleanedQuery { node: None, left_gap: grown, right_gap: grown }
+        }
+        (None, Some(node)) => {
+            let left_gap =
+                distance.map_or(right.left_gap, |distance| sum(left.left_gap, distance, right.left_gap));
+            CleanedQuery { node: Some(node), left_gap, right_gap: right.right_gap }
+        }
+        (Some(node), None) => {
+            let right_gap =
+                distance.map_or(left.right_gap, |distance| sum(left.right_gap, distance, right.right_gap));
+            CleanedQuery { node: Some(node), left_gap: left.left_gap, right_gap }
+        }
+        (Some(a), Some(b)) => match distance {
+            Some(distance) => {
+                let by = Join::Phrase(sum(distance, left.right_gap, right.left_gap));
+                let node = Some(Node::Join(by, a.into(), b.into()));
+                CleanedQuery { node, left_gap: left.left_gap, right_gap: right.right_gap }
+            }
+            None => {
+                CleanedQuery { node: Some(Node::Join(by, a.into(), b.into())), left_gap: 0, right_gap: 0 }
+            }
+        },
+    }
+}
+
+fn finish_query(ctx: &CallContext<'_>, draft: DraftQuery) -> TsQuery {
+    let node = remove_stop_words(draft).node;
+    if node.is_none() {
+        let message = "text-search query contains only stop words or doesn't contain lexemes, ignored";
+        ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+    }
+    TsQuery(node)
+}
+
+fn to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    match crate::text_search::tsquery::parse(text, ctx.env)?.0 {
+        Some(node) => Ok(finish_query(ctx, expand(ctx, config.0, &node)?)),
+        None => Ok(TsQuery(None)),
+    }
+}
+
+fn plain(text: &str) -> QueryWord {
+    QueryWord { text: text.into(), weights: 0, prefix: false }
+}
+
+fn plainto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain(text), Join::And)?))
+}
+
+fn phraseto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain(text), Join::Phrase(1))?))
+}
+
+/// `websearch_to_tsquery`: parses web search syntax, with words, `"phrases"`, `or`, and `-` for negation. It never
+/// raises a syntax error.
+fn websearch_to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    let mut search = WebSearch { ctx, config: config.0, rest: text };
+    Ok(match search.alternatives()? {
+        Some(draft) => finish_query(ctx, draft),
+        None => finish_query(ctx, DraftQuery::Stop),
+    })
+}
+
+struct WebSearch<'a, 'c> {
+    ctx: &'c CallContext<'c>,
+    config: Oid,
+    rest: &'a str,
+}
+
+fn is_skipped(c: char) -> bool {
+    is_c_space(c) || matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
+}
+
+impl WebSearch<'_, '_> {
+    fn alternatives(&mut self) -> PgResult<Option<DraftQuery>> {
+        let Some(mut left) = self.conjunction()? else { return Ok(None) };
+        while self.consume_or() {
+            // Some text follows the `or`, although it may contain no lexemes.
+            let right = self.conjunction()?.unwrap_or(DraftQuery::Stop);
+            left = join(Join::Or, left, right)?;
+        }
+        Ok(Some(left))
+    }
+
+    fn conjunction(&mut self) -> PgResult<Option<DraftQuery>> {
+        let Some(mut left) = self.operand()? else { return Ok(None) };
+        while !self.is_at_or() {
+            let Some(right) = self.operand()? else { break };
+            left = join(Join::And, left, right)?;
+        }
+        Ok(Some(left))
+    }
+
+    /// Parses an optionally negated word or phrase. Returns `None` at the end of the input.
+    fn operand(&mut self) -> PgResult<Option<DraftQuery>> {
+        let rest = self.rest.trim_start_matches(|c: char| is_skipped(c) || c == '-');
+        let negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
+        self.rest = rest;
+        (0..negations)
+            .try_fold(self.word_or_phrase()?, |operand, _| not(operand.unwrap_or(DraftQuery::Stop)).map(Some))
+    }
+
+    fn word_or_phrase(&mut self) -> PgResult<Option<DraftQuery>> {
+        let text;
+        if let Some(rest) = self.rest.strip_prefix('"') {
+            let end = rest.find('"');
+            text = &rest[..end.unwrap_or(rest.len())];
+            self.rest = end.map_or("", |end| &rest[end + 1..]);
+        } else {
+            let ends = |c: char| is_skipped(c) || c == '"';
+            // A colon also ends a word, unless it is the first character.
+            let end = self.rest.char_indices().find(|(at, c)| ends(*c) || (*c == ':' && *at > 0));
+            let end = end.map_or(self.rest.len(), |(at, _)| at);
+            if end == 0 {
+                return Ok(None);
+            }
+            (text, self.rest) = self.rest.split_at(end);
+        }
+        lexize_operand(self.ctx, self.config, &plain(text), Join::Phrase(1)).map(Some)
+    }
+
+    /// Whether the next word is `or`, with more text after it.
+    fn is_at_or(&self) -> bool {
+        let rest = self.rest.trim_start_matches(is_skipped);
+        let Some(behind) = rest.get(..2).filter(|word| word.eq_ignore_ascii_case("or")).map(|_| &rest[2..])
+        else {
+            return false;
+        };
+        let continues = |c: char| c == '-' || c == '_' || c.is_alphanumeric() || !c.is_ascii();
+        !behind.starts_with(continues) && behind.chars().skip(1).any(|c| !is_c_space(c))
+    }
+
+    fn consume_or(&mut self) -> bool {
+        let is_or = self.is_at_or();
+        if is_or {
+            self.rest = &self.rest.trim_start_matches(is_skipped)[2..];
+        }
+        is_or
+    }
+}
+
+builtins! {
+    "to_tsquery_byid" = to_tsquery: (ctx, 2);
+    "plainto_tsquery_byid" = plainto_tsquery: (ctx, 2);
+    "phraseto_tsquery_byid" = phraseto_tsquery: (ctx, 2);
+    "websearch_to_tsquery_byid" = websearch_to_tsquery: (ctx, 2);
+}

@@ -1,0 +1,151 @@
+//! Reads foreign key definitions from the catalogs.
+
+use super::CatalogReader;
+use crate::metadata::{ForeignAction, ForeignKey, IndexInfo};
+use redoubt_catalog::Relation;
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::collation::for_equality;
+use redoubt_functions::{Attribute, Oid, quote_identifier, types};
+use std::sync::Arc;
+
+impl CatalogReader<'_> {
+    /// Returns all foreign keys that reference this table, in OID order.
+    pub(super) fn referencing_keys(&self, relation: &Relation) -> PgResult<Vec<Arc<ForeignKey>>> {
+        // Each foreign key has triggers on the referenced table, as in PostgreSQL.
+        let mut constraints: Vec<_> = relation
+            .triggers
+            .iter()
+            .filter(|trigger| trigger.tgisinternal)
+            .map(|trigger| trigger.tgconstraint)
+            .collect();
+        constraints.sort_unstable();
+        constraints.dedup();
+        let mut keys = Vec::new();
+        for oid in constraints.into_iter().filter(|oid| *oid != 0) {
+            let Some(constraint) = self.view.constraint_by_oid(oid)? else { continue };
+            if constraint.contype == 'f' && constraint.confrelid == relation.oid {
+                keys.push(Arc::new(self.foreign_key(&constraint)?));
+            }
+        }
+        Ok(keys)
+    }
+
+    pub(super) fn foreign_key(&self, row: &PgConstraint) -> PgResult<ForeignKey> {
+        let table = self.relation(row.conrelid)?;
+        let referenced = self.relation(row.confrelid)?;
+        let index = self.view.index_by_oid(row.conindid)?.ok_or_else(|| {
+            PgError::internal(format!("foreign key {} has no index on the table it refers to", row.conname))
+        })?;
+        let index = Arc::new(self.index_info(&referenced, &index)?);
+        let (own, other) = (attributes(&table, &row.conkey), attributes(&referenced, &row.confkey));
+        let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
+            let is_searchable = index.valid && referenced.kind != 'p' && !row.conperiod;
+            if is_searchable && self.are_index_keys(&index, row, &other, given)? {
+                return Ok(None);
+            }
+            self.key_condition(operators, &other, given, SearchedTable::Referenced).map(Some)
+        };
+        Ok(ForeignKey {
+            referencing_condition: self.key_condition(
+                &row.conpfeqop,
+                &other,
+                &own,
+                SearchedTable::Referencing,
+            )?,
+            referenced_condition: lookup(&row.conpfeqop, &own)?,
+            same_key_condition: lookup(&row.conppeqop, &other)?,
+            oid: row.oid,
+            name: row.conname.clone(),
+            table: row.conrelid,
+            table_name: table.name.clone(),
+            table_schema: self.schema_name(table.namespace)?,
+            is_partitioned: table.kind == 'p',
+            columns: row.conkey.clone().unwrap_or_default(),
+            referenced: row.confrelid,
+            referenced_name: referenced.name.clone(),
+            referenced_schema: self.schema_name(referenced.namespace)?,
+            referenced_is_partitioned: referenced.kind == 'p',
+            referenced_columns: row.confkey.clone().unwrap_or_default(),
+            referenced_definition: referenced.clone(),
+            definition: table.clone(),
+            index,
+            on_delete: action(row.confdeltype),
+            on_update: action(row.confupdtype),
+            delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),
+            has_period: row.conperiod,
+            match_full: row.confmatchtype == 'f',
+        })
+    }
+
+    /// Builds the SQL condition that compares the key columns of the searched table with parameters of the other
+    /// table's column types.
+    fn key_condition(
+        &self,
+        operators: &Option<Vec<Oid>>,
+        referenced: &[&Attribute],
+        referencing: &[&Attribute],
+        searched: SearchedTable,
+    ) -> PgResult<String> {
+        let mut parts = Vec::new();
+        for (at, operator) in operators.iter().flatten().enumerate() {
+            let (left, right, parameter) = (referenced[at], referencing[at], format!("${}", at + 1));
+            let (left_text, right_text) = match searched {
+                SearchedTable::Referenced => (quote_identifier(&left.name).to_string(), parameter),
+                SearchedTable::Referencing => (parameter, quote_identifier(&right.name).to_string()),
+            };
+            parts.push(self.view.key_comparison(*operator, (&left_text, left), (&right_text, right))?);
+        }
+        Ok(parts.join(" AND "))
+    }
+
+    /// Whether values of the `given` columns can be used directly as search keys of the index, ignoring differences in
+    /// integer width.
+    fn are_index_keys(
+        &self,
+        index: &IndexInfo,
+        row: &PgConstraint,
+        referenced: &[&Attribute],
+        given: &[&Attribute],
+    ) -> PgResult<bool> {
+        let representation = |column: &Attribute| -> PgResult<Oid> {
+            Ok(match self.view.base_type(column.type_oid, -1)?.0 {
+                types::INT2 | types::INT4 => types::INT8,
+                types::VARCHAR => types::TEXT,
+                other => other,
+            })
+        };
+        for ((attno, referenced), given) in row.confkey.iter().flatten().zip(referenced).zip(given) {
+            let Some(column) = index.columns.iter().find(|column| column.attno == *attno) else {
+                return Ok(false);
+            };
+            let compares_alike = column.collation == referenced.collation
+                || for_equality(self.env, column.collation)? == for_equality(self.env, referenced.collation)?;
+            if !compares_alike || representation(referenced)? != representation(given)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Which of a foreign key's two tables a condition searches.
+#[derive(Clone, Copy)]
+enum SearchedTable {
+    Referenced,
+    Referencing,
+}
+
+fn attributes<'r>(table: &'r Relation, columns: &Option<Vec<i16>>) -> Vec<&'r Attribute> {
+    columns.iter().flatten().map(|attno| &table.desc.attrs[*attno as usize - 1]).collect()
+}
+
+fn action(code: char) -> ForeignAction {
+    match code {
+        'r' => ForeignAction::Restrict,
+        'c' => ForeignAction::Cascade,
+        'n' => ForeignAction::SetNull,
+        'd' => ForeignAction::SetDefault,
+        _ => ForeignAction::NoAction,
+    }
+}

@@ -1,0 +1,74 @@
+//! Collects the constraints, indexes, generated columns and triggers that apply when a table's rows are modified.
+
+use super::CatalogReader;
+use crate::metadata::TableWriteInfo;
+use redoubt_analyze::{
+    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, find_retyped_field, references_of,
+};
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult};
+use redoubt_version::Leniency;
+use std::sync::Arc;
+
+impl CatalogReader<'_> {
+    pub(super) fn build_write_info(&self, relation: &Relation) -> PgResult<TableWriteInfo> {
+        let shape = self.table_shape(relation);
+        let mut rules = TableWriteInfo {
+            relid: relation.oid,
+            relation: self.relation(relation.oid)?,
+            desc: relation.desc.clone(),
+            indexes: Vec::new(),
+            checks: Vec::new(),
+            retyped_field: None,
+            partition_constraint: self.partition_conditions(relation)?,
+            generated: Vec::new(),
+            mutable_generated: Vec::new(),
+            foreign_keys: Vec::new(),
+            referenced_by: Vec::new(),
+            triggers: relation
+                .triggers
+                .iter()
+                .filter(|trigger| trigger.is_enabled_user_trigger())
+                .cloned()
+                .collect(),
+        };
+        // The indexes of a partitioned table have no entries.
+        for index in self.view.indexes_of(relation)?.into_iter().filter(|_| relation.kind != 'p') {
+            rules.indexes.push(Arc::new(self.index_info(relation, &index)?));
+        }
+        for check in relation.checks().filter(|row| row.conenforced) {
+            let text = check.conbin.as_deref().unwrap_or_default();
+            let raw = redoubt_sql::parse_expression(text)?;
+            rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
+            if rules.retyped_field.is_none() && self.env.rejects(Leniency::RetypedRowInCheck) {
+                rules.retyped_field = find_retyped_field(&raw, &shape, self.analyze_context())?;
+            }
+        }
+        let virtuals = VirtualColumns::load(relation, self.analyze_context())?;
+        rules.checks = rules.checks.into_iter().map(|(name, check)| (name, virtuals.expand(check))).collect();
+        for (at, attribute) in relation.desc.attrs.iter().enumerate() {
+            if attribute.generated == 0 || attribute.dropped {
+                continue;
+            }
+            let attno = at as i16 + 1;
+            let default = relation.default_of(attno).ok_or_else(|| {
+                PgError::internal(format!("generated column {} has no expression", attribute.name))
+            })?;
+            let raw = redoubt_sql::parse_expression(&default.expression)?;
+            let expr = analyze_generated(&raw, attribute, &shape, self.analyze_context())?;
+            if !attribute.is_virtual() && ends_in_mutable_cast(&expr) {
+                rules.mutable_generated.push((attno, references_of(&expr).columns));
+            }
+            rules.generated.push((attno, expr));
+        }
+        for constraint in relation.foreign_keys().filter(|row| row.conenforced) {
+            rules.foreign_keys.push(Arc::new(self.foreign_key(constraint)?));
+        }
+        rules.referenced_by = self.referencing_keys(relation)?;
+        Ok(rules)
+    }
+
+    pub(super) fn schema_name(&self, oid: redoubt_functions::Oid) -> PgResult<Arc<str>> {
+        Ok(self.view.namespace_by_oid(oid)?.map_or_else(|| "".into(), |row| row.nspname.clone()))
+    }
+}

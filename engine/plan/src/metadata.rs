@@ -1,0 +1,600 @@
+//! The catalog and session information that the planner uses.
+//!
+//! The planner accesses the catalog only through [`PlanCatalog`]. It can therefore be tested with mock tables, and
+//! everything that it looked up is part of the plan. A plan stays valid as long as the catalog version it was made
+//! under.
+
+use crate::foreign::{RemoteStatement, RemoteTable};
+use crate::partition::{PartitionKey, PartitionLookup};
+use redoubt_analyze::properties::{Properties, has_varying_cast};
+use redoubt_analyze::query::{Call, Expr, Query};
+pub use redoubt_catalog::rows::PgTrigger;
+pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{NearestMethod, VectorClass};
+use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
+use std::sync::Arc;
+
+mod column_stats;
+mod expressions;
+mod settings;
+
+pub use column_stats::ColumnStats;
+pub use expressions::{column_type, operator_call};
+pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
+
+/// How big a relation is.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RelationSize {
+    /// The current number of pages.
+    pub pages: u32,
+    /// `pg_class.relpages` at the last VACUUM or ANALYZE.
+    pub relpages: i32,
+    /// `pg_class.reltuples`, -1 if never counted.
+    pub reltuples: f32,
+    /// `pg_class.relallvisible`.
+    pub all_visible_pages: i32,
+}
+
+/// One column of an index.
+#[derive(Clone, Debug)]
+pub struct IndexColumn {
+    /// Attribute number of a plain column, 0 for an expression.
+    pub attno: i16,
+    /// The expression (its `Var`s name range-table entry 0), when `attno` is 0.
+    pub expr: Option<Expr>,
+    /// The expression as SQL text, for messages.
+    pub text: Option<Arc<str>>,
+    /// Type of the key as the operator class stores it.
+    pub type_oid: Oid,
+    /// Operator family of the column's operator class; 0 for an included column.
+    pub family: Oid,
+    /// The operator class's declared input type.
+    pub class_type: Oid,
+    /// Collation.
+    pub collation: Oid,
+    /// The collator that orders the column's strings, or `None` for code point order.
+    pub collator: Option<&'static redoubt_functions::collation::Collator>,
+    /// Whether the column is sorted in descending order.
+    pub descending: bool,
+    /// Whether NULLs sort first.
+    pub nulls_first: bool,
+}
+
+/// A support function of an operator family, and its `pg_proc.oid`, by which a language's handler finds it.
+pub type SupportFunction = (ScalarFn, Oid);
+
+/// How an index organizes its values, which depends on its access method.
+#[derive(Clone, Debug)]
+pub enum IndexForm {
+    /// A btree index, ordered by the values' memory-comparable encoding.
+    Btree,
+    /// A hash index, ordered by hash code. Holds the operator family's hash functions, by argument type.
+    Hash(Arc<[(Oid, SupportFunction)]>),
+    /// A gist index, in which a key covers several values. Holds the operator classes of the key columns.
+    Gist(Arc<[&'static dyn GistClass]>),
+    /// A gin index, which splits values into keys and lists the rows of each key. Holds the operator classes of the
+    /// columns.
+    Gin(Arc<[&'static dyn GinClass]>),
+    /// An hnsw or ivfflat index, which finds vectors by their distance from a value.
+    Vector {
+        /// The access method, hnsw or ivfflat, with its parameters.
+        method: NearestMethod,
+        /// The column's operator class.
+        class: &'static VectorClass,
+        /// The distance operator.
+        operator: Oid,
+    },
+    /// A brin index, which stores a summary such as the minimum and maximum of each block range. The layout gives the
+    /// blocks per range.
+    Brin(Arc<redoubt_functions::brin::BrinLayout>),
+    /// A bloom index, which stores a signature per row in which each column sets some bits.
+    Bloom(Arc<crate::bloom::BloomLayout>),
+}
+
+/// The operator of an exclusion constraint for one key column. Two rows conflict if the operators of all columns return
+/// true.
+#[derive(Clone, Debug)]
+pub struct ExclusionOperator {
+    /// Its strategy number in the column's operator family, if the index can search by it.
+    pub strategy: Option<i16>,
+    /// Its function.
+    pub function: SupportFunction,
+    /// The type of the values that it compares.
+    pub type_oid: Oid,
+}
+
+/// The information about an index that is needed to plan scans and to maintain it.
+#[derive(Clone, Debug)]
+pub struct IndexInfo {
+    /// `pg_class.oid` of the index.
+    pub oid: Oid,
+    /// Its name.
+    pub name: Arc<str>,
+    /// The file number of the index's storage.
+    pub storage: u32,
+    /// How the index organizes its values.
+    pub form: IndexForm,
+    /// Key columns, then included ones.
+    pub columns: Vec<IndexColumn>,
+    /// The number of key columns at the start of `columns`.
+    pub key_columns: usize,
+    /// Whether the index is UNIQUE.
+    pub unique: bool,
+    /// The storage parameter `deduplicate_items`.
+    pub deduplicates: bool,
+    /// NULLS NOT DISTINCT.
+    pub nulls_not_distinct: bool,
+    /// An exclusion constraint's operators, one for each key column; none for other indexes.
+    pub exclusion: Vec<ExclusionOperator>,
+    /// For a WITHOUT OVERLAPS key, the names of the period column and its table. Such a key is enforced through
+    /// `exclusion`, not `unique`.
+    pub period: Option<(Arc<str>, Arc<str>)>,
+    /// Whether the index backs a PRIMARY KEY.
+    pub primary: bool,
+    /// Whether the constraint is checked as each row is changed. False for the index of a DEFERRABLE constraint.
+    pub immediate: bool,
+    /// Whether queries may use the index (`indisvalid`).
+    pub valid: bool,
+    /// Whether writes must maintain the index (`indisready`).
+    pub ready: bool,
+    /// Whether updates of the indexed columns must not be heap-only (`indislive`). This applies even before the index
+    /// is maintained.
+    pub live: bool,
+    /// The predicate of a partial index (`Var`s name range-table entry 0).
+    pub predicate: Option<Expr>,
+    /// The number of pages.
+    pub pages: u32,
+    /// The number of entries, or -1 if unknown.
+    pub tuples: f64,
+    /// Levels above the leaves, if known.
+    pub height: u32,
+}
+
+impl IndexInfo {
+    /// Whether a setting or DDL can change the index entries that a row should have.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read.
+    pub fn has_varying_cast(&self, env: &dyn Env) -> PgResult<bool> {
+        let mut exprs = self.columns.iter().flat_map(|column| &column.expr).chain(&self.predicate);
+        exprs.try_fold(false, |found, expr| Ok(found || has_varying_cast(expr, env)?))
+    }
+
+    /// Whether an index-only scan can return the values of a column.
+    pub fn can_return(&self, column: usize) -> bool {
+        match &self.form {
+            IndexForm::Gist(classes) => {
+                classes.get(column).is_none_or(|class| class.stores_values(self.columns[column].class_type))
+            }
+            _ => self.is_ordered(),
+        }
+    }
+
+    /// Whether entries are stored in value order, so that the index supports range scans and sorted output.
+    pub fn is_ordered(&self) -> bool {
+        matches!(self.form, IndexForm::Btree)
+    }
+
+    /// Whether NULLs are indexed and can be searched for.
+    pub fn can_search_nulls(&self) -> bool {
+        matches!(self.form, IndexForm::Btree | IndexForm::Gist(_) | IndexForm::Brin(_))
+    }
+
+    /// Whether the index can search for `column op ANY (array)` with this strategy.
+    pub fn can_search_array(&self, strategy: u8) -> bool {
+        if self.is_ordered() { strategy == 3 } else { !matches!(self.form, IndexForm::Bloom(_)) }
+    }
+
+    /// Whether the index supports only bitmap scans.
+    pub fn is_bitmap_only(&self) -> bool {
+        matches!(self.form, IndexForm::Gin(_) | IndexForm::Brin(_) | IndexForm::Bloom(_))
+    }
+}
+
+/// A member table of an inheritance tree, or a partition.
+#[derive(Clone, Debug)]
+pub struct MemberTable {
+    /// `pg_class.oid`.
+    pub relid: Oid,
+    /// `pg_class.relkind`.
+    pub relkind: char,
+    /// Its columns.
+    pub desc: TupleDesc,
+}
+
+/// The information about a partitioned table that is needed to find a row's partition.
+#[derive(Clone, Debug)]
+pub struct PartitionInfo {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its columns.
+    pub desc: TupleDesc,
+    /// The partition key.
+    pub key: PartitionKey,
+    /// Its partitions.
+    pub partitions: Vec<MemberTable>,
+    /// The partitions' bounds. It identifies partitions by their index in `partitions`.
+    pub lookup: PartitionLookup,
+}
+
+/// A condition that all rows of a table satisfy, over range-table entry 0.
+#[derive(Clone, Debug)]
+pub struct TableConstraint {
+    /// The condition.
+    pub expr: Expr,
+    /// Whether the condition is true for every row. Otherwise it may also be NULL, as a CHECK constraint may.
+    pub never_null: bool,
+}
+
+/// The parts of a `pg_proc` row that the planner needs.
+#[derive(Clone, Debug)]
+pub struct ProcInfo {
+    /// Name.
+    pub name: Arc<str>,
+    /// C symbol of a built-in.
+    pub source: Arc<str>,
+    /// `pg_language` name: `internal`, `c`, `sql`, `plpgsql`.
+    pub language: Arc<str>,
+    /// Estimated cost in `cpu_operator_cost` units.
+    pub cost: f64,
+    /// Estimated rows of a set-returning function.
+    pub rows: f64,
+    /// Whether the function is strict: it returns NULL if any argument is NULL.
+    pub strict: bool,
+    /// The function's volatility and related properties.
+    pub properties: Properties,
+    /// Declared result type.
+    pub result_type: Oid,
+    /// Name of the planner support function, if any.
+    pub support: Option<Arc<str>>,
+}
+
+impl ProcInfo {
+    /// Returns the name of the function's native implementation, without the extension name and argument types. Empty
+    /// for a user-defined function.
+    pub(crate) fn native_name(&self) -> &str {
+        let symbol = if self.properties.is_native { self.symbol() } else { "" };
+        let symbol = symbol.split_once('(').map_or(symbol, |(name, _)| name);
+        symbol.split_once(':').map_or(symbol, |(_, name)| name)
+    }
+
+    /// The C symbol to call it by: its own, or that of its language's call handler.
+    pub fn symbol(&self) -> &str {
+        match &*self.language {
+            "internal" | "c" => &self.source,
+            "sql" => "fmgr_sql",
+            "plpgsql" => "plpgsql_call_handler",
+            _ => "",
+        }
+    }
+}
+
+/// A function in language SQL whose body is one SELECT.
+#[derive(Clone, Debug)]
+pub struct SqlBody {
+    /// The body. Its `Expr::Param`s are the function's arguments.
+    pub query: Query,
+    /// Whether the function is STRICT.
+    pub strict: bool,
+}
+
+/// The parts of a `pg_operator` row that the planner needs.
+#[derive(Clone, Debug)]
+pub struct OperatorInfo {
+    /// The operator's symbol.
+    pub name: Arc<str>,
+    /// Left operand type.
+    pub left_type: Oid,
+    /// Right operand type.
+    pub right_type: Oid,
+    /// Implementing function.
+    pub proc_oid: Oid,
+    /// `a op b` = `b commutator a`; 0 if none.
+    pub commutator: Oid,
+    /// `not (a op b)` = `a negator b`; 0 if none.
+    pub negator: Oid,
+    /// May be used to hash-join.
+    pub can_hash: bool,
+    /// May be used to merge-join.
+    pub can_merge: bool,
+    /// Name of the restriction estimator (`eqsel`), if any.
+    pub restrict_estimator: Option<Arc<str>>,
+    /// Name of the join estimator, if any.
+    pub join_estimator: Option<Arc<str>>,
+}
+
+/// An operator's membership in a B-tree operator family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BtreeMember {
+    /// The family.
+    pub family: Oid,
+    /// The strategy number: 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+    pub strategy: u8,
+    /// Left operand type.
+    pub left_type: Oid,
+    /// Right operand type.
+    pub right_type: Oid,
+}
+
+/// `pg_aggregate` with the functions it names resolved.
+#[derive(Clone, Debug)]
+pub struct AggregateInfo {
+    /// `prosrc` of the transition function.
+    pub transition: Arc<str>,
+    /// The OID of the transition function, which a language handler needs.
+    pub transition_proc: Oid,
+    /// Whether the transition function is strict.
+    pub transition_strict: bool,
+    /// The actual result type of the transition function.
+    pub transition_type: Oid,
+    /// `prosrc` of the final function, if any.
+    pub finalizer: Option<Arc<str>>,
+    /// The OID of the final function.
+    pub final_proc: Oid,
+    /// Whether the final function is strict.
+    pub final_strict: bool,
+    /// Whether the final function takes dummy NULLs for the aggregated arguments.
+    pub final_extra: bool,
+    /// `agginitval`, in the transition type's text form.
+    pub initial: Option<Arc<str>>,
+    /// `aggkind`: 'n'ormal, 'o'rdered-set, 'h'ypothetical-set.
+    pub kind: char,
+    /// The sort operator that makes it a MIN or MAX; 0 if none.
+    pub sort_operator: Oid,
+    /// The moving-aggregate implementation, if there is one.
+    pub moving: Option<Box<MovingAggregateInfo>>,
+}
+
+/// The moving-window form of an aggregate.
+#[derive(Clone, Debug)]
+pub struct MovingAggregateInfo {
+    /// The forward transition function and the final function.
+    pub forward: AggregateInfo,
+    /// The symbol of the inverse transition function, which removes a row from the state.
+    pub inverse: Arc<str>,
+    /// The OID of the inverse transition function.
+    pub inverse_proc: Oid,
+}
+
+/// The constraints, indexes, generated columns and triggers that apply when a table's rows are modified.
+#[derive(Clone, Debug)]
+pub struct TableWriteInfo {
+    /// `pg_class.oid` of the table.
+    pub relid: Oid,
+    /// The descriptor.
+    pub desc: TupleDesc,
+    /// Its indexes, in `pg_index` order of creation.
+    pub indexes: Vec<Arc<IndexInfo>>,
+    /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
+    /// entry 0.
+    pub checks: Vec<(Arc<str>, Expr)>,
+    /// The old and new type of a field that [`redoubt_analyze::find_retyped_field`] found in the checks. Only set if
+    /// `redoubt.strict` rejects such checks.
+    pub retyped_field: Option<[Oid; 2]>,
+    /// For a partition, its partition constraint, which refers to range-table entry 0.
+    pub partition_constraint: Vec<Expr>,
+    /// Stored generated columns, over range-table entry 0.
+    pub generated: Vec<(i16, Expr)>,
+    /// The stored generated columns whose values depend on settings, each with the columns that it reads.
+    pub mutable_generated: Vec<(i16, Vec<i16>)>,
+    /// Foreign keys of this table.
+    pub foreign_keys: Vec<Arc<ForeignKey>>,
+    /// Foreign keys of other tables (or this one) that refer to it.
+    pub referenced_by: Vec<Arc<ForeignKey>>,
+    /// The triggers that fire, in the order of their names.
+    pub triggers: Vec<Arc<PgTrigger>>,
+    /// The table's catalog entry, including its constraints and their internal triggers.
+    pub relation: Arc<Relation>,
+}
+
+/// The action on referencing rows when the referenced row is deleted or updated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForeignAction {
+    /// NO ACTION: checked at the end of the statement (or when deferred constraints are).
+    NoAction,
+    /// RESTRICT: checked at once.
+    Restrict,
+    /// CASCADE.
+    Cascade,
+    /// SET NULL.
+    SetNull,
+    /// SET DEFAULT.
+    SetDefault,
+}
+
+/// A FOREIGN KEY constraint.
+#[derive(Clone, Debug)]
+pub struct ForeignKey {
+    /// `pg_constraint.oid`.
+    pub oid: Oid,
+    /// Name.
+    pub name: Arc<str>,
+    /// The referencing table.
+    pub table: Oid,
+    /// The referencing table's name, for messages.
+    pub table_name: Arc<str>,
+    /// The referencing table's schema name.
+    pub table_schema: Arc<str>,
+    /// Whether the referencing table is partitioned. Its partitions have their own constraints, but only this one
+    /// performs the referential actions.
+    pub is_partitioned: bool,
+    /// The referencing columns.
+    pub columns: Vec<i16>,
+    /// The referenced table.
+    pub referenced: Oid,
+    /// The referenced table's name.
+    pub referenced_name: Arc<str>,
+    /// The referenced table's schema name.
+    pub referenced_schema: Arc<str>,
+    /// Whether the referenced table is partitioned, in which case `index` has no entries.
+    pub referenced_is_partitioned: bool,
+    /// The referenced columns.
+    pub referenced_columns: Vec<i16>,
+    /// The definition of the referenced table when this struct was built. It may change, because the table is not
+    /// locked until the key is enforced.
+    pub referenced_definition: Arc<Relation>,
+    /// The definition of the referencing table when this struct was built.
+    pub definition: Arc<Relation>,
+    /// The unique index on the referenced columns.
+    pub index: Arc<IndexInfo>,
+    /// The SQL condition that finds the rows which refer to the key `$1`, `$2`, ...
+    pub referencing_condition: String,
+    /// The SQL condition that finds the referenced row from values of the referencing columns. `None` if they can be
+    /// looked up directly in `index`.
+    pub referenced_condition: Option<String>,
+    /// Like `referenced_condition`, but for values of the referenced columns.
+    pub same_key_condition: Option<String>,
+    /// ON DELETE.
+    pub on_delete: ForeignAction,
+    /// ON UPDATE.
+    pub on_update: ForeignAction,
+    /// Columns that ON DELETE SET NULL/DEFAULT sets; empty for all.
+    pub delete_set_columns: Vec<i16>,
+    /// MATCH FULL, as opposed to SIMPLE.
+    pub match_full: bool,
+    /// Whether the last column is a PERIOD, for which the conditions test only for overlap.
+    pub has_period: bool,
+}
+
+/// The planner's interface to the catalog. Every method may read catalog pages, and fails if that fails.
+pub trait PlanCatalog {
+    /// The size of a relation now and at its last ANALYZE.
+    #[allow(missing_docs)]
+    fn relation_size(&self, relid: Oid) -> PgResult<RelationSize>;
+    /// Prefetches these tables and their indexes, whose sizes will be needed shortly.
+    fn prefetch_relations(&self, _tables: &[Oid]) -> PgResult<()> {
+        Ok(())
+    }
+    /// Describes a foreign table, if its wrapper is `postgres_fdw`.
+    fn remote_table(&self, relid: Oid) -> PgResult<Option<RemoteTable>>;
+    /// Runs a statement on a foreign table's server, with the user mapping of `user`, and returns its first value.
+    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
+    /// The relation's indexes, in order of OID.
+    fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexInfo>>>;
+    /// Returns a table and its inheritance descendants in scan order, or `None` if it has no descendants.
+    fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<MemberTable>>> {
+        let _ = relid;
+        Ok(None)
+    }
+    /// Returns the key and the partitions of a partitioned table.
+    fn partition_info(&self, relid: Oid) -> PgResult<Arc<PartitionInfo>> {
+        Err(PgError::internal(format!("table {relid} is not partitioned")))
+    }
+    /// The name of a table or an index.
+    fn relation_name(&self, relid: Oid) -> PgResult<Arc<str>>;
+    /// Returns the partitioned indexes that an index is attached to, nearest first.
+    fn index_parents(&self, index: Oid) -> PgResult<Vec<Oid>> {
+        let _ = index;
+        Ok(Vec::new())
+    }
+    /// The function that makes 64-bit hash codes of a type's values in a hash operator family.
+    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+        let _ = (family, type_oid);
+        Ok(None)
+    }
+    /// Returns the conditions that all rows of a table satisfy.
+    fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {
+        let _ = relid;
+        Ok(Vec::new())
+    }
+    /// Whether a type is a domain with constraints.
+    fn has_constraints(&self, type_oid: Oid) -> PgResult<bool>;
+
+    /// The type of arrays of a type, if it has one.
+    fn array_type(&self, element: Oid) -> PgResult<Option<Oid>>;
+
+    /// Looks up a function.
+    fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcInfo>>>;
+    /// The implementation of an internal function, session functions included, by C symbol.
+    fn function(&self, source: &str) -> Option<ScalarFn>;
+    /// The implementation of an internal set-returning function, by C symbol.
+    fn set_function(&self, source: &str) -> Option<SrfFn> {
+        redoubt_functions::set_returning(source)
+    }
+    /// Returns the analyzed body of a SQL-language function that may replace a call with these argument types, or
+    /// `None` if there is none.
+    fn sql_body(&self, oid: Oid, arg_types: &[Oid]) -> PgResult<Option<SqlBody>> {
+        let _ = (oid, arg_types);
+        Ok(None)
+    }
+    /// Looks up an operator.
+    fn operator(&self, oid: Oid) -> PgResult<Option<Arc<OperatorInfo>>>;
+    /// The B-tree families that an operator belongs to.
+    fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
+
+    /// Returns the function by which a B-tree family compares values of a type, if it is user-defined.
+    fn user_comparison(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+        Ok(None)
+    }
+    /// Returns all B-tree families of an operator, including that of `*=`, which joins cannot use.
+    fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
+    /// Returns an operator's strategy number in an operator family of any access method. Returns `None` if it is not a
+    /// member, or if no index can evaluate it.
+    fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
+        let members = self.btree_members(operator)?;
+        let member = members.iter().find(|member| member.family == family);
+        Ok(member.map(|member| i16::from(member.strategy)))
+    }
+    /// Returns operator conditions that are true whenever this call is true. Their left operand is the call's argument
+    /// `side` (0 or 1).
+    fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>>;
+    /// The operator of a family with this strategy and these operand types, 0 if none.
+    fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid>;
+    /// The default B-tree family of a type (through domains and binary-compatible types), 0 if none.
+    fn default_btree_family(&self, type_oid: Oid) -> PgResult<Oid>;
+    /// Whether a B-tree family orders by code point under every collation.
+    fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
+        Ok(redoubt_functions::collation::is_pattern_family(family))
+    }
+    /// The B-tree family and the collation that order the bounds of a range type.
+    fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;
+    /// The C symbol of a family's `in_range` support function for this column and offset type.
+    fn in_range(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
+        let _ = (family, type_oid, offset);
+        Ok(None)
+    }
+    /// Whether values of a type can be hashed, its elements' or columns' included.
+    fn is_hashable(&self, type_oid: Oid) -> PgResult<bool> {
+        let _ = type_oid;
+        Ok(true)
+    }
+    /// Looks up an aggregate.
+    fn aggregate(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateInfo>>>;
+    /// Returns the constraints, indexes and triggers that apply when the table's rows are modified.
+    fn table_write_info(&self, relid: Oid) -> PgResult<Arc<TableWriteInfo>>;
+    /// The expressions of a table's virtual columns.
+    fn virtual_columns(&self, relid: Oid) -> PgResult<redoubt_analyze::VirtualColumns>;
+    /// Returns the default of a column, coerced to its type. `None` means NULL.
+    fn column_default(&self, relid: Oid, attno: i16) -> PgResult<Option<Expr>>;
+    /// Statistics of a column over a whole inheritance tree, if ANALYZE has gathered any.
+    fn inherited_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
+        let _ = (relid, attno);
+        Ok(None)
+    }
+    /// Statistics of a column, if ANALYZE has gathered any.
+    fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>>;
+    /// Returns the data of a table's extended statistics objects.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read.
+    fn extended_stats(
+        &self,
+        relid: Oid,
+        inherited: bool,
+    ) -> PgResult<Vec<crate::extended_stats::ExtendedStats>>;
+}
+
+/// The inputs of one planner run, other than the query.
+pub struct PlannerContext<'a> {
+    /// Catalog.
+    pub catalog: &'a dyn PlanCatalog,
+    /// Session, for evaluating constant calls.
+    pub env: &'a dyn Env,
+    /// Settings.
+    pub settings: &'a PlannerSettings,
+    /// The values of `$n` for a custom plan, or `None` for a generic plan.
+    pub params: Option<&'a [Datum]>,
+    /// The fraction of rows that a cursor is expected to fetch, or 0 for all rows.
+    pub tuple_fraction: f64,
+}

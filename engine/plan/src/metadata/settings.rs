@@ -1,0 +1,168 @@
+//! The session settings that affect the planner.
+
+/// The settings that steer planning, with PostgreSQL's names and defaults.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct PlannerSettings {
+    pub seq_page_cost: f64,
+    pub random_page_cost: f64,
+    pub cpu_tuple_cost: f64,
+    pub cpu_index_tuple_cost: f64,
+    pub cpu_operator_cost: f64,
+    /// `effective_cache_size`, in pages.
+    pub effective_cache_size_pages: f64,
+    /// `work_mem`, in kilobytes.
+    pub work_mem_kb: i64,
+    pub hash_mem_multiplier: f64,
+    pub cursor_tuple_fraction: f64,
+    pub from_collapse_limit: usize,
+    pub join_collapse_limit: usize,
+    /// Planning fails if [`crate::Plan::prunable_partitions`] exceeds this limit. This is not a user setting.
+    pub max_prunable_partitions: usize,
+    pub enable_seqscan: bool,
+    pub enable_indexscan: bool,
+    pub enable_indexonlyscan: bool,
+    pub enable_bitmapscan: bool,
+    pub enable_tidscan: bool,
+    pub enable_sort: bool,
+    pub enable_hashagg: bool,
+    pub enable_nestloop: bool,
+    pub enable_material: bool,
+    /// `enable_memoize`.
+    pub enable_memoize: bool,
+    /// `enable_incremental_sort`.
+    pub enable_incremental_sort: bool,
+    pub enable_mergejoin: bool,
+    pub enable_hashjoin: bool,
+    /// Whether partitions that cannot contain matching rows are skipped.
+    pub enable_partition_pruning: bool,
+    pub enable_partitionwise_join: bool,
+    pub enable_partitionwise_aggregate: bool,
+    pub constraint_exclusion: ConstraintExclusion,
+    /// Whether correlated aggregate subqueries are converted to joins with a grouped subquery where possible.
+    pub decorrelates_aggregates: bool,
+    /// Whether scans discard the rows that have no match in a join's hash table, so that the cost of a probe does not
+    /// depend on the number of keys.
+    pub has_runtime_join_filters: bool,
+    /// Whether semi and anti joins build their hash table from the smaller side.
+    pub hashes_smaller_side: bool,
+    pub rewrites: Rewrites,
+    /// Whether a WITH query over tables is inlined at each of several references, unless it is declared MATERIALIZED.
+    pub inlines_shared_ctes: bool,
+    /// `redoubt.verify_plans`.
+    pub verifies_plans: bool,
+    /// `redoubt.recheck_all_rows`.
+    pub rechecks_all_rows: bool,
+    /// `redoubt.always_look_ahead`.
+    pub always_looks_ahead: bool,
+    /// `redoubt.batch_rows`.
+    pub batch_rows: usize,
+    /// The statement's hints. This is not a user setting.
+    pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
+}
+
+/// An optional transformation that does not change a query's result. Each has a setting `redoubt.enable_*`, whose
+/// description explains it.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub enum Rewrite {
+    AntiJoins,
+    BooleanFolding,
+    CrossTypeIndex,
+    DistinctLimit,
+    EmptyRelations,
+    FunctionInlining,
+    HashedExists,
+    JoinRemoval,
+    LateValues,
+    LateralPullup,
+    MinMax,
+    OrRestrictions,
+    OrderedAppend,
+    ParameterizedSubqueries,
+    Placeholders,
+    RangeBounds,
+    RowFolding,
+    RowListJoins,
+    SublinkJoins,
+    SubqueryPushdown,
+    ValuesPullup,
+}
+
+/// The set of enabled rewrites.
+#[derive(Clone, Copy, Debug)]
+pub struct Rewrites(u32);
+
+impl Rewrites {
+    /// All rewrites, which is the default.
+    pub const ALL: Rewrites = Rewrites(u32::MAX);
+
+    /// Returns this set without one rewrite.
+    #[must_use]
+    pub fn without(self, rewrite: Rewrite) -> Rewrites {
+        Rewrites(self.0 & !(1 << rewrite as u32))
+    }
+
+    /// Whether a rewrite is enabled.
+    pub fn contains(self, rewrite: Rewrite) -> bool {
+        self.0 & (1 << rewrite as u32) != 0
+    }
+}
+
+/// The setting `constraint_exclusion`: which tables' constraints are compared with a query's conditions in order to
+/// skip their scans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConstraintExclusion {
+    /// No tables.
+    Off,
+    /// Tables in inheritance trees and in branches of UNION ALL.
+    Partition,
+    /// All tables.
+    On,
+}
+
+impl Default for PlannerSettings {
+    fn default() -> Self {
+        PlannerSettings {
+            seq_page_cost: 1.0,
+            random_page_cost: 4.0,
+            cpu_tuple_cost: 0.01,
+            cpu_index_tuple_cost: 0.005,
+            cpu_operator_cost: 0.0025,
+            effective_cache_size_pages: 524_288.0,
+            work_mem_kb: 4096,
+            hash_mem_multiplier: 2.0,
+            cursor_tuple_fraction: 0.1,
+            from_collapse_limit: 8,
+            join_collapse_limit: 8,
+            max_prunable_partitions: usize::MAX,
+            enable_seqscan: true,
+            enable_indexscan: true,
+            enable_indexonlyscan: true,
+            enable_bitmapscan: true,
+            enable_tidscan: true,
+            enable_sort: true,
+            enable_hashagg: true,
+            enable_nestloop: true,
+            enable_material: true,
+            enable_memoize: true,
+            enable_incremental_sort: true,
+            enable_mergejoin: true,
+            enable_hashjoin: true,
+            enable_partition_pruning: true,
+            enable_partitionwise_join: false,
+            enable_partitionwise_aggregate: false,
+            constraint_exclusion: ConstraintExclusion::Partition,
+            decorrelates_aggregates: false,
+            has_runtime_join_filters: false,
+            hashes_smaller_side: false,
+            rewrites: Rewrites::ALL,
+            inlines_shared_ctes: false,
+            verifies_plans: false,
+            rechecks_all_rows: false,
+            always_looks_ahead: false,
+            batch_rows: 1024,
+            hints: None,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Evaluates the values that selectivity estimators compare with statistics.
+
+use crate::builder::Builder;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::level::{BaseKind, LevelPlanner};
+use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
+use redoubt_analyze::visit;
+use redoubt_error::{PgResult, propagate_transient};
+use redoubt_functions::{CallContext, Datum, ScalarFn};
+
+impl Builder<'_> {
+    /// Returns the current value of an expression of constants and built-in stable functions. It may be used only for
+    /// estimates.
+    pub(crate) fn estimate_value(&self, expr: &Expr) -> PgResult<Option<Datum>> {
+        if let Expr::Const { value, .. } = strip_relabel(expr) {
+            return Ok(Some(value.clone()));
+        }
+        if visit::any(expr, &mut |node, _| {
+            matches!(node, Expr::Var(_) | Expr::Param { .. } | Expr::SubLink(_))
+        }) {
+            return Ok(None);
+        }
+        let mut expr = expr.clone();
+        self.folds_stable_functions.set(true);
+        let folded = self.fold(&mut expr);
+        self.folds_stable_functions.set(false);
+        Ok(match (propagate_transient(folded)?.ok(), strip_relabel(&expr)) {
+            (Some(()), Expr::Const { value, .. }) => Some(value.clone()),
+            _ => None,
+        })
+    }
+
+    /// Returns the implementation of a call that may be evaluated at planning time: an immutable one or, for an
+    /// estimate, a stable one that is safe to try.
+    pub(crate) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
+        if call.properties.is_immutable() || !call.is_safe_to_try() {
+            return Ok(call.function.filter(|_| call.properties.is_immutable()));
+        }
+        let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
+        Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
+    }
+
+    /// Evaluates `CURRENT_DATE` and similar SQL value functions, at full precision.
+    pub(crate) fn current_value(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
+        let now = Datum::TimestampTz(self.ctx.env.transaction_timestamp_us());
+        let (source, args) = match function {
+            SqlValueFunction::CurrentTimestamp => return Ok(Some(now)),
+            SqlValueFunction::CurrentDate => ("timestamptz_date", &[now][..]),
+            SqlValueFunction::LocalTimestamp => ("timestamptz_timestamp", &[now][..]),
+            SqlValueFunction::CurrentUser => ("current_user", &[][..]),
+            _ => return Ok(None),
+        };
+        self.ctx.catalog.function(source).map(|call| call(&CallContext::new(self.ctx.env), args)).transpose()
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a
+    /// policy hides rows, only a leakproof operator gets the value, because the estimate could reveal those rows.
+    pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
+        let side = usize::from(self.local_relids(&call.args[0]).is_empty());
+        let is_hidden = visit::any(
+            &call.args[side],
+            &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)),
+        );
+        if is_hidden && !call.properties.is_leakproof {
+            return Ok((side, None));
+        }
+        Ok((side, self.builder.estimate_value(&call.args[1 - side])?))
+    }
+
+    /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
+    pub(crate) fn has_hidden_rows(&self, var: &Var) -> bool {
+        let inner = self.bases.get(&var.rt).and_then(|base| match &base.kind {
+            BaseKind::Subquery(planned) => Some(&planned.level.from),
+            _ => None,
+        });
+        self.hides_rows(var.rt) || inner.is_some_and(|from| from.overlaps(&self.builder.security_barriers))
+    }
+
+    pub(crate) fn hides_rows(&self, range: usize) -> bool {
+        self.builder.security_barriers.contains(self.builder.ranges[range].parent.unwrap_or(range))
+    }
+}

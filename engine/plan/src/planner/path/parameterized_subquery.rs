@@ -1,0 +1,223 @@
+//! Parameterized paths of subqueries that are not pulled up, especially UNION ALL. For each candidate set of outer
+//! relations, the subquery is planned again with the join conditions pushed into it, so that each outer row finds its
+//! matches by index.
+//!
+//! The subquery must not be volatile. `prep/join_pushdown.rs` lists the requirements for the conditions.
+
+use super::demand::Demand;
+use crate::flatten::any_level;
+use crate::metadata::Rewrite;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::inspect;
+use crate::planner::level::{BaseRel, LevelPlanner, PlannedLevel};
+use crate::planner::path::{self, Path};
+use crate::planner::prep::join_pushdown::{JoinCondition, with_join_conditions};
+use crate::planner::prep::pushdown::ConditionSource;
+use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
+use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// A subquery that costs less is not worth planning again.
+const MIN_COST: f64 = 40.0;
+/// If a scan costs less than `MIN_COST` and returns fewer rows than this, it is not worth parameterizing by a further
+/// relation.
+const FEW_ROWS: f64 = 20.0;
+/// Only this many relations, those with the fewest rows, are tried as outer relations, first alone and then in pairs.
+const MAX_OUTER_CANDIDATES: usize = 4;
+/// The number of plans that is tried for every subquery that costs at least `MIN_COST`.
+const MIN_PLANS: usize = 2;
+/// One more plan is tried for each multiple of this cost per range-table entry, so that planning stays a small part of
+/// the subquery's cost.
+const COST_PER_PLAN: f64 = 25.0;
+/// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
+const MAX_NESTING: usize = 2;
+/// The factor by which the join conditions must reduce the cost, since the number of outer rows is only an estimate.
+const MIN_GAIN: f64 = 3.0;
+
+/// A copy of a subquery from before pull-up moved its range-table entries.
+#[derive(Debug)]
+pub(crate) struct SavedSubquery {
+    pub query: Query,
+    positions: Vec<(usize, usize)>,
+}
+
+/// The state of a subquery while it is planned again with join conditions pushed into it.
+pub(crate) struct Replanning {
+    /// The outer relations that supply its parameters.
+    outer: RelSet,
+    /// The estimated number of outer rows.
+    loops: f64,
+    /// Whether a pushed condition can now fail, in which case the plan must not be used.
+    can_fail: bool,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Whether a joined subquery may run more or less often than once without changing the result.
+    pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
+        // Other materialized WITH queries run only once, however often they are read.
+        let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
+        self.from.len() > 1
+            && !base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr))
+            && !properties::is_volatile_query(query)
+            && !any_level(query, |level| {
+                !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
+            })
+    }
+
+    pub(crate) fn save_for_parameterization(&self, query: &Query) -> Option<Box<SavedSubquery>> {
+        let may_be_driven = self.builder.is_enabled(Rewrite::ParameterizedSubqueries)
+            && !query.has_aggs
+            && self.builder.ctx.settings.enable_nestloop;
+        if may_be_driven { self.save_subquery(query) } else { None }
+    }
+
+    pub(crate) fn save_subquery(&self, query: &Query) -> Option<Box<SavedSubquery>> {
+        let is_kept = self.builder.replanning.len() < MAX_NESTING;
+        is_kept.then(|| {
+            Box::new(SavedSubquery { query: query.clone(), positions: self.builder.range_positions(query) })
+        })
+    }
+
+    /// Adds the parameterized scans of a subquery. The join still tests its conditions.
+    pub(crate) fn add_parameterized_subquery(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let kept = &mut self.bases.get_mut(&range).expect("registered").saved_subquery;
+        let Some(unplanned) = kept.take_if(|_| self.from.len() > 1) else {
+            return Ok(());
+        };
+        let lateral = self.bases[&range].lateral.clone();
+        let whole = path::cheapest_under(paths, &lateral).map_or(0.0, |path| path.total);
+        if whole < MIN_COST {
+            return Ok(());
+        }
+        let places = self.builder.range_positions(&unplanned.query);
+        let affordable = (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
+        let mut plans_left = affordable.saturating_add(MIN_PLANS);
+        for required_outer in self.subquery_outer_sets(range) {
+            let is_served = |path: &Rc<Path>| {
+                path.required_outer.is_subset_of(&required_outer)
+                    && path.total < MIN_COST
+                    && path.rows < FEW_ROWS
+            };
+            if plans_left == 0 || paths.iter().any(is_served) {
+                continue;
+            }
+            let joins = self.parameterized_clauses(range, &required_outer)?;
+            let Some(query) =
+                with_join_conditions(self.builder, &unplanned.query, range, conditions_on(range, &joins))?
+            else {
+                continue;
+            };
+            plans_left -= 1;
+            let mut planned = self.replan(range, &unplanned, query, &required_outer, &Demand::default())?;
+            // If a non-equality condition made the plan unusable, retry with the equalities alone.
+            let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
+            if planned.is_none()
+                && keys.len() < joins.len()
+                && let Some(query) =
+                    with_join_conditions(self.builder, &unplanned.query, range, conditions_on(range, &keys))?
+            {
+                planned = self.replan(range, &unplanned, query, &required_outer, &Demand::default())?;
+            }
+            if let Some(planned) = planned
+                && let Some(sub) = path::cheapest_total(&planned.paths)
+                && sub.total * MIN_GAIN < whole
+            {
+                let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
+                self.add_path(paths, Path { required_outer, rows: sub.rows.min(scan.rows), ..scan });
+                // The rows now depend on the join's columns too.
+                self.bases.get_mut(&range).expect("registered").cache_keys.clear();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the candidate sets of outer relations, most promising first. A LATERAL subquery already runs once per
+    /// row of the relations that it refers to.
+    fn subquery_outer_sets(&self, range: usize) -> Vec<RelSet> {
+        let lateral = &self.bases[&range].lateral;
+        if !lateral.is_empty() {
+            return vec![lateral.clone()];
+        }
+        let mut singles = self.outer_sets(range);
+        singles.sort_by(|a, b| self.loop_count(a).total_cmp(&self.loop_count(b)));
+        singles.truncate(MAX_OUTER_CANDIDATES);
+        let mut drivers = super::parameterization::with_pairs(&singles);
+        drivers.sort_by_key(|outer| !singles.contains(outer));
+        drivers
+    }
+
+    /// Plans a copy of the subquery that contains conditions on `outer`. Returns `None` if that plan must not be used.
+    pub(super) fn replan(
+        &mut self,
+        range: usize,
+        unplanned: &SavedSubquery,
+        query: Query,
+        outer: &RelSet,
+        demand: &Demand,
+    ) -> PgResult<Option<PlannedLevel>> {
+        let (places, loops) = (self.builder.range_positions(&unplanned.query), self.loop_count(outer));
+        self.builder.restore_range_positions(&unplanned.positions);
+        self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
+        let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range), demand)?;
+        let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
+        // All alternative plans must leave the range-table entries at the same positions, since any of them may be
+        // chosen.
+        let is_alike = self.builder.range_positions(&unplanned.query) == places;
+        self.builder.restore_range_positions(&places);
+        Ok((is_alike && !can_fail).then_some(planned))
+    }
+
+    /// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
+    pub(super) fn source_of(&self, restriction: &Clause) -> ConditionSource {
+        let is_driving = |around: &Replanning| inspect::mentions(&restriction.expr, &around.outer);
+        if self.builder.replanning.iter().any(is_driving) {
+            ConditionSource::Join
+        } else {
+            ConditionSource::Restriction
+        }
+    }
+
+    /// Checks again whether the pushed join conditions can fail, now that pull-up has replaced their columns by
+    /// expressions.
+    pub(super) fn check_pushed_join_conditions(&mut self) -> PgResult<()> {
+        for at in 0..self.builder.replanning.len() {
+            for clause in
+                self.bases.values().flat_map(|base| base.restrictions.iter().chain(&base.join_clauses))
+            {
+                if inspect::mentions(&clause.expr, &self.builder.replanning[at].outer)
+                    && self.builder.can_fail_on(&clause.expr, &clause.relids)?
+                {
+                    self.builder.replanning[at].can_fail = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how often an index search by these conditions runs because an enclosing subquery is parameterized. Later
+    /// runs find pages in the cache.
+    pub(crate) fn enclosing_loop_count<'c>(
+        &self,
+        conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone,
+    ) -> f64 {
+        let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
+        self.builder
+            .replanning
+            .iter()
+            .filter(|around| drives(&around.outer))
+            .map(|around| around.loops)
+            .product()
+    }
+}
+
+fn conditions_on(range: usize, joins: &[Rc<Clause>]) -> impl Iterator<Item = JoinCondition<'_>> {
+    let own = joins.iter().filter(move |join| join.relids.contains(range));
+    own.map(|join| JoinCondition { expr: &join.expr, is_equality: join.equality.is_some() })
+}

@@ -1,0 +1,126 @@
+//! Simplification by repeatedly removing the vertex whose corner has the smallest area (Visvalingam and Whyatt, 1993).
+//! `geo`'s version ignores Z, does not report the areas, and cannot restrict removals to one side of a ring.
+
+use super::convert::to_path;
+use super::distance_3d::triangle_area;
+use super::noding::node;
+use super::parts::{interior_on_left, reversed_if, rings};
+use super::segments::{BBox, Interruptible, Site, orientation, site_tree};
+use crate::calls::count_steps;
+use crate::model::Coord;
+use geo::{LineString, Orientation, Polygon};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::RTree;
+use std::collections::BTreeSet;
+
+/// Returns each vertex's effective area, which is the largest threshold at which the vertex is kept. It is infinite for
+/// the end points and for the last remaining vertices.
+pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f64>> {
+    let (mut corners, mut areas) = (Corners::new(path), vec![f64::INFINITY; path.len()]);
+    (0..path.len()).for_each(|at| corners.enqueue(at));
+    while corners.count > least_vertices
+        && let Some(at) = corners.pop_smallest()
+    {
+        interrupts::check()?;
+        if at != 0 && at != path.len() - 1 {
+            (areas[at], corners.least_area) = (corners.areas[at], corners.areas[at]);
+            corners.remove(at);
+        }
+    }
+    Ok(areas)
+}
+
+/// Simplifies polygons to about `fraction` of their vertices, such that the results cover the input if `is_outer` is
+/// true, and are covered by it otherwise.
+pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgResult<Vec<Polygon>> {
+    let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left(polygon)));
+    // After the rings are noded, only a vertex can obstruct the removal of a corner.
+    let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
+    all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
+    let mut vertices = site_tree(all.iter().flatten().copied());
+    for (ring, given) in all.iter_mut().zip(polygons.iter().flat_map(rings)) {
+        let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
+        *ring = remove_left_turns(ring, wanted, &mut vertices)?;
+        ring.close();
+        // A ring with zero area may collapse, and then its WKT could not be parsed again.
+        if ring.0.len() < 4 {
+            ring.clone_from(given);
+        }
+    }
+    let mut all = all.into_iter();
+    let hull =
+        |old: &Polygon| Some(Polygon::new(all.next()?, all.by_ref().take(old.interiors().len()).collect()));
+    Ok(polygons.iter().filter_map(hull).collect())
+}
+
+/// Removes left-turning corners from an open ring, except for corners whose triangle contains another of `vertices`.
+fn remove_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Site>) -> PgResult<LineString> {
+    let path = to_path(ring);
+    let (mut corners, mut kept, mut before) = (Corners::new(&path), BTreeSet::from_iter(0..path.len()), 0);
+    // Repeat, because removing a corner may unblock another one.
+    while std::mem::replace(&mut before, corners.count) != corners.count {
+        kept.iter().for_each(|at| corners.enqueue(*at));
+        while corners.count > wanted
+            && let Some(at) = corners.pop_smallest()
+        {
+            interrupts::check()?;
+            let (b, [a, c]) = (ring[at], corners.neighbours[at].map(|other| ring[other]));
+            let holds = |other: &&Site| {
+                [(a, b), (b, c), (c, a)]
+                    .iter()
+                    .all(|side| orientation(side.0, side.1, other.0.into()) != Orientation::Clockwise)
+            };
+            let window = BBox::from_points(&[a, b, c].map(|at| [at.x, at.y]));
+            if orientation(a, b, c) != Orientation::Clockwise
+                && vertices.locate_in_envelope(window).filter(holds).nth(3).is_none()
+            {
+                vertices.remove(&Interruptible([b.x, b.y]));
+                corners.remove(at);
+                kept.remove(&at);
+            }
+        }
+    }
+    Ok(kept.into_iter().map(|at| ring[at]).collect())
+}
+
+/// A circular list of vertices, with a priority queue ordered by the area of each vertex's corner.
+struct Corners<'a> {
+    path: &'a [Coord],
+    count: usize,
+    neighbours: Vec<[usize; 2]>,
+    areas: Vec<f64>,
+    least_area: f64,
+    /// Entries of (area bits, vertex index). The bits of positive floats sort in numeric order.
+    queue: BTreeSet<(u64, usize)>,
+}
+
+impl Corners<'_> {
+    fn new(path: &[Coord]) -> Corners<'_> {
+        let count = path.len();
+        let neighbours = (0..count).map(|at| [(at + count - 1) % count, (at + 1) % count]).collect();
+        Corners { path, count, neighbours, areas: vec![0.0; count], least_area: 0.0, queue: BTreeSet::new() }
+    }
+
+    fn enqueue(&mut self, at: usize) {
+        count_steps(1);
+        let [before, after] = self.neighbours[at];
+        self.queue.remove(&(self.areas[at].to_bits(), at));
+        let area = triangle_area([at, before, after].map(|at| self.path[at]));
+        // A corner whose area is NaN, because its Z is unknown, is never removed.
+        self.areas[at] = if area.is_nan() { f64::INFINITY } else { area.max(self.least_area) };
+        self.queue.insert((self.areas[at].to_bits(), at));
+    }
+
+    fn pop_smallest(&mut self) -> Option<usize> {
+        self.queue.pop_first().map(|(_, at)| at)
+    }
+
+    fn remove(&mut self, at: usize) {
+        let [before, after] = self.neighbours[at];
+        (self.neighbours[before][1], self.neighbours[after][0]) = (after, before);
+        self.count -= 1;
+        self.enqueue(before);
+        self.enqueue(after);
+    }
+}

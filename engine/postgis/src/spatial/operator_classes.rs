@@ -1,0 +1,182 @@
+//! The operator classes: GiST R-trees over [`Extent`]s, which also back the SP-GiST and BRIN classes.
+//!
+//! A key is the minimum and maximum on each axis, as little-endian `real`s.
+
+use super::extent::{Extent, greatest_axis, partition_at_median};
+use super::operators::{BOX_OPERATORS, OVERLAPS, box_operator_holds, may_hold_inside};
+use super::spheroid::Spheroid;
+use crate::stored::{StoredGeometry, hilbert};
+use redoubt_catalog::{BRIN, GIST, SPGIST};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{ExtensionSymbol, FromDatum};
+use redoubt_functions::{Curve, Datum, Env, GistClass, Oid, Penalty};
+
+const DISTANCE: i16 = 13;
+const BOX_DISTANCE: i16 = 14;
+const TRAJECTORY_DISTANCE: i16 = 20;
+/// A factor that keeps a lower bound below the exact distance, even if that was rounded differently.
+const LOWER_BOUND_FACTOR: f64 = 1.0 - 1e-9;
+
+#[derive(Debug)]
+struct RTreeClass<const N: usize> {
+    extent: fn(&Datum) -> PgResult<Extent<N>>,
+    is_geography: bool,
+    /// The distance operators, as (strategy number, operator, function).
+    distances: &'static [(i16, &'static str, &'static str)],
+}
+
+static XY: RTreeClass<2> = RTreeClass {
+    extent: Extent::from_geometry,
+    is_geography: false,
+    distances: &[
+        (DISTANCE, "<->", "geometry_distance_centroid"),
+        (BOX_DISTANCE, "<#>", "geometry_distance_box"),
+    ],
+};
+static XYZ: RTreeClass<3> = RTreeClass { extent: Extent::from_geometry, is_geography: false, distances: &[] };
+static XYZM: RTreeClass<4> = RTreeClass {
+    extent: Extent::from_geometry,
+    is_geography: false,
+    distances: &[
+        (DISTANCE, "<<->>", "geometry_distance_centroid_nd"),
+        (TRAJECTORY_DISTANCE, "|=|", "geometry_distance_cpa"),
+    ],
+};
+static GEOGRAPHY: RTreeClass<3> = RTreeClass {
+    extent: Extent::from_geography,
+    is_geography: true,
+    distances: &[(DISTANCE, "<->", "geography_distance_knn")],
+};
+
+pub fn define(x: &mut Definition) {
+    XY.define(x, GIST, "gist_geometry_ops_2d");
+    XY.define(x, SPGIST, "spgist_geometry_ops_2d");
+    XY.define(x, BRIN, "brin_geometry_inclusion_ops_2d");
+    XYZ.define(x, SPGIST, "spgist_geometry_ops_3d");
+    XYZM.define(x, GIST, "gist_geometry_ops_nd");
+    XYZM.define(x, SPGIST, "spgist_geometry_ops_nd");
+    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_3d");
+    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_4d");
+    GEOGRAPHY.define(x, GIST, "gist_geography_ops");
+    GEOGRAPHY.define(x, SPGIST, "spgist_geography_ops_nd");
+    GEOGRAPHY.define(x, BRIN, "brin_geography_inclusion_ops");
+}
+
+impl<const N: usize> RTreeClass<N> {
+    fn define(&'static self, x: &mut Definition, method: Oid, name: &str) {
+        let (support, type_name) =
+            (format!("{name}_consistent"), if self.is_geography { "geography" } else { "geometry" });
+        x.declare(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(self)));
+        let class = x.operator_class(name, method, type_name, vec![(1, support)]);
+        class.is_default = N == 2 || self.is_geography;
+        if self.is_geography {
+            class.operators.push((OVERLAPS, "&&", type_name));
+        } else {
+            let own = BOX_OPERATORS.iter().filter(|operator| operator.axes == N);
+            class.operators.extend(own.map(|operator| (operator.strategy, operator.name, type_name)));
+        }
+        if method != BRIN {
+            class
+                .operators
+                .extend(self.distances.iter().map(|&(strategy, name, _)| (strategy, name, type_name)));
+        }
+    }
+}
+
+impl<const N: usize> GistClass for RTreeClass<N> {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        (self.extent)(value).map(|extent| extent.write(out))
+    }
+
+    /// Encodes a query. For a distance strategy, the key is followed by the sphere's radius or by the number of axes to
+    /// measure.
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        self.compress(value, out)?;
+        match strategy {
+            DISTANCE if self.is_geography => out.extend(
+                Spheroid::for_srid(env, StoredGeometry::from_datum(value)?.srid)?.radius().to_le_bytes(),
+            ),
+            DISTANCE | BOX_DISTANCE => out.push(N as u8),
+            TRAJECTORY_DISTANCE => out.push(2),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
+        let (key, query) = (Extent::<N>::read(key), Extent::read(query));
+        if is_leaf { box_operator_holds(key, strategy, query) } else { may_hold_inside(key, strategy, query) }
+    }
+
+    fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let both = Extent::<N>::read(key).union(Extent::read(other));
+        key.clear();
+        both.write(key);
+    }
+
+    /// Computes the penalty from side lengths, because a volume is 0 if any side is. Empty values are kept in separate
+    /// subtrees from the others.
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        let (key, added) = (Extent::<N>::read(key), Extent::read(added));
+        let [before, after] =
+            [key, key.union(added)].map(|extent| extent.lengths().iter().sum::<f64>().powi(2));
+        (if key.is_empty() == added.is_empty() { (after - before).abs() } else { f64::MAX }, before)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        let mut centers = Vec::from_iter(keys.iter().map(|key| Extent::<N>::read(key).center()).enumerate());
+        let (half, mut is_second) =
+            (partition_at_median(&mut centers, |(_, center)| *center), vec![false; keys.len()]);
+        centers[half..].iter().for_each(|(at, _)| is_second[*at] = true);
+        is_second
+    }
+
+    fn distance_strategy(&self, function: &str) -> Option<i16> {
+        self.distances.iter().find(|(.., own)| *own == function).map(|(strategy, ..)| *strategy)
+    }
+
+    fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let over = |axes| Extent::<N>::read(key).distance(Extent::read(query), axes);
+        LOWER_BOUND_FACTOR
+            * match query.last_chunk::<8>() {
+                Some(radius) if self.is_geography => {
+                    2.0 * (over(N) / 2.0).min(1.0).asin() * f64::from_le_bytes(*radius)
+                }
+                Some([.., axes]) => over(usize::from(*axes)),
+                None => 0.0,
+            }
+    }
+
+    fn curve(&self) -> Option<Curve> {
+        Some(if self.is_geography { spherical_curve_position } else { planar_curve_position })
+    }
+}
+
+/// Returns a key's position on a space-filling curve. The extent of the data is not known in advance, so the plane is
+/// divided into nested squares, each 16 times as wide as the previous one and each with its own curve. A curve over the
+/// raw floating-point bits would produce long, thin nodes near the axes.
+fn planar_curve_position(key: &[u8]) -> u64 {
+    let extent = Extent::<2>::read(key);
+    let [x, y] = extent.center();
+    let square = (x.abs().max(y.abs()) as f32).to_bits() >> 25;
+    let half_width = 2_f64.powi(4 * square as i32 - 123);
+    if extent.is_empty() { u64::MAX } else { hilbert_position(square, [x / half_width, y / half_width]) }
+}
+
+/// Returns a geography key's position on a space-filling curve. There is one curve for each face of the cube around the
+/// sphere.
+fn spherical_curve_position(key: &[u8]) -> u64 {
+    let center = Extent::<3>::read(key).center();
+    let axis = greatest_axis(center);
+    hilbert_position(
+        axis as u32 + 3 * u32::from(center[axis] < 0.0),
+        [1, 2].map(|next| center[(axis + next) % 3] / center[axis]),
+    )
+}
+
+/// Returns the Hilbert curve position of a point with ordinates between -1 and 1, within one of 64 squares.
+fn hilbert_position(square: u32, at: [f64; 2]) -> u64 {
+    let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
+    u64::from(square) << 58 | hilbert(x, y) >> 6
+}

@@ -1,0 +1,274 @@
+//! Activations: the programs for a function's expressions and casts, linked to its variables and reused across calls. A
+//! single check validates all self-contained programs at once; see the README.
+
+use super::expression::{Value, VariableShape};
+use super::machine::Machine;
+use super::program::{Function, Slot};
+use redoubt_analyze::properties::Effect;
+use redoubt_analyze::query::{Call, ColumnType, Expr};
+use redoubt_analyze::visit;
+use redoubt_catalog::CatalogState;
+use redoubt_error::PgResult;
+use redoubt_exec::LinkedProgram;
+use redoubt_functions::{Datum, Oid, Settings, TupleDesc};
+use redoubt_plan::RowProgram;
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::is_built_in;
+use std::sync::Arc;
+
+/// The maximum number of idle activations that a function caches. Only a recursive function has more than one.
+const MAX_IDLE_ACTIVATIONS: usize = 32;
+/// The generation of a program that must be validated individually. Real generations start after this value.
+const NO_GENERATION: u64 = 0;
+/// The value of `Machine::verified_generation` while the activation's stamp may be out of date.
+pub(super) const UNVERIFIED: u64 = u64::MAX;
+
+/// The source and target of a cast, each as (type, type modifier).
+pub(super) type CastKey = ((Oid, i32), (Oid, i32));
+
+/// The storage and linked programs for one call of a function, which later calls reuse.
+#[derive(Default)]
+pub(super) struct Activation {
+    /// The variables, followed by the programs' working slots. During a call they are moved into the `Machine`.
+    values: Vec<Datum>,
+    /// The linked programs: first those of the expressions, by program index, then those of the casts.
+    programs: Vec<Option<Box<ActivationProgram>>>,
+    casts: Vec<CastKey>,
+    /// The environment in which the programs of the current generation were validated.
+    stamp: Option<EnvironmentStamp>,
+    generation: u64,
+    /// For each row variable, the descriptor of the query row that was last assigned to it.
+    pub row_descs: Vec<Option<TupleDesc>>,
+}
+
+struct ActivationProgram {
+    program: LinkedProgram,
+    ty: ColumnType,
+    /// The types that the program was compiled for, for those variables whose type can change.
+    shapes: Vec<(Slot, VariableShape)>,
+    generation: u64,
+}
+
+/// A record of everything that determines the meaning of an expression, apart from the types of its variables.
+struct EnvironmentStamp {
+    catalogs: CatalogState,
+    search_path: Arc<[String]>,
+    user: Oid,
+    formats: Arc<Settings>,
+}
+
+impl EnvironmentStamp {
+    /// Captures the stamp of an environment. Returns `None` if other sessions have changed the catalogs since the
+    /// environment's scope was created.
+    fn capture(env: &StatementEnv<'_>) -> Option<EnvironmentStamp> {
+        let (catalogs, settings) = (env.catalog.state()?, env.tx.settings);
+        let (search_path, formats) = (settings.search_path(), settings.formats());
+        Some(EnvironmentStamp { catalogs, search_path, user: env.session_info.user_oid(), formats })
+    }
+
+    fn matches(&self, env: &StatementEnv<'_>) -> bool {
+        let settings = env.tx.settings.borrow();
+        let search_path = settings.search_path();
+        env.catalog.state() == Some(self.catalogs)
+            && self.user == env.session_info.user_oid()
+            && Arc::ptr_eq(&self.formats, settings.formats())
+            && (Arc::ptr_eq(&self.search_path, search_path) || self.search_path == *search_path)
+    }
+}
+
+impl Function {
+    /// Returns an idle or new activation and its value slots, with all variables set to NULL.
+    pub(super) fn activate(&self) -> (Box<Activation>, Vec<Datum>) {
+        let idle = self.idle_activations.lock().pop();
+        let mut activation = idle.unwrap_or_else(|| {
+            let values = vec![Datum::Null; self.variables.len()];
+            let programs = (0..self.program_count).map(|_| None).collect();
+            Box::new(Activation { values, programs, ..Activation::default() })
+        });
+        let values = std::mem::take(&mut activation.values);
+        (activation, values)
+    }
+
+    /// Returns an activation and its value slots to the function's cache, for reuse by a later call.
+    pub(super) fn deactivate(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
+        values[..self.variables.len()].iter_mut().for_each(|value| value.set(Datum::Null));
+        activation.values = values;
+        let mut idle = self.idle_activations.lock();
+        if idle.len() < MAX_IDLE_ACTIVATIONS {
+            idle.push(activation);
+        }
+    }
+}
+
+impl Activation {
+    /// Returns the index of a cast's program, allocating one if necessary.
+    pub fn cast_program_index(&mut self, key: CastKey) -> usize {
+        let first = self.programs.len() - self.casts.len();
+        first
+            + self.casts.iter().position(|known| *known == key).unwrap_or_else(|| {
+                self.casts.push(key);
+                self.programs.push(None);
+                self.casts.len() - 1
+            })
+    }
+
+    #[inline(always)]
+    fn linked_program(&mut self, number: usize) -> &mut ActivationProgram {
+        self.programs[number].as_mut().expect("the program was linked")
+    }
+}
+
+impl Machine<'_> {
+    /// Whether a program is self-contained and still valid, so that it can be run with [`Machine::run_verified`].
+    #[inline(always)]
+    pub fn is_verified(&mut self, number: usize) -> PgResult<bool> {
+        match &self.activation.programs[number] {
+            Some(linked)
+                if linked.generation == self.verified_generation.get() && linked.shapes.is_empty() =>
+            {
+                Ok(true)
+            }
+            Some(linked) if linked.generation != NO_GENERATION => self.reverify(number),
+            _ => Ok(false),
+        }
+    }
+
+    #[inline(never)]
+    fn reverify(&mut self, number: usize) -> PgResult<bool> {
+        let generation = self.activation.generation;
+        let fits = self.activation.programs[number].as_ref().is_some_and(|linked| {
+            linked.generation == generation
+                && linked.shapes.iter().all(|(slot, shape)| shape.matches(self, *slot))
+        });
+        if !fits || self.verified_generation.get() == generation {
+            return Ok(fits);
+        }
+        self.verified_env = self.caller_env_if_current();
+        let holds = match self.verified_env {
+            Some(env) => self.stamp_matches(env),
+            None => {
+                let scope = self.cached_scope()?;
+                self.stamp_matches(&scope.env())
+            }
+        };
+        if holds {
+            self.verified_generation.set(generation);
+        }
+        Ok(holds)
+    }
+
+    fn stamp_matches(&self, env: &StatementEnv<'_>) -> bool {
+        self.activation.stamp.as_ref().is_some_and(|stamp| stamp.matches(env))
+    }
+
+    /// Runs a program for which `is_verified` returned true. Returns the slot that holds its result until `take_output`
+    /// is called, and the result type.
+    #[inline(always)]
+    pub fn run_verified(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
+        let linked = self.activation.linked_program(number);
+        let output = match self.verified_env {
+            Some(env) => linked.program.run(&mut self.values, env)?,
+            None => {
+                let scope = self.scope.as_ref().expect("the stamp was verified in a scope");
+                run_in_scope(&mut linked.program, &mut self.values, scope)?
+            }
+        };
+        Ok((output, linked.ty))
+    }
+
+    /// Runs a program that has been validated in `scope`.
+    pub fn run_linked(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
+        let linked = self.activation.linked_program(number);
+        let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
+        Ok(self.take_output(output))
+    }
+
+    #[inline]
+    pub fn take_output(&mut self, (slot, ty): (Slot, ColumnType)) -> Value {
+        Value { datum: std::mem::replace(&mut self.values[slot], Datum::Null), ty }
+    }
+
+    /// Returns the slots for those input columns of a program that are not variables.
+    pub fn extra_input_slots(&mut self, number: usize) -> &mut [Datum] {
+        &mut self.values[self.activation.linked_program(number).program.own_columns()]
+    }
+
+    /// Links a program whose first columns are `variables`, and stores it at index `number`. Does nothing if it is
+    /// already there.
+    pub fn link(
+        &mut self,
+        number: usize,
+        source: &Arc<RowProgram>,
+        ty: ColumnType,
+        variables: impl Iterator<Item = Slot>,
+    ) {
+        let place = &mut self.activation.programs[number];
+        if place.as_ref().is_none_or(|linked| !Arc::ptr_eq(linked.program.source(), source)) {
+            let replaced = place.take().map(|linked| linked.program);
+            let program =
+                LinkedProgram::new(source.clone(), &Vec::from_iter(variables), &mut self.values, replaced);
+            *place = Some(Box::new(ActivationProgram {
+                program,
+                ty,
+                shapes: Vec::new(),
+                generation: NO_GENERATION,
+            }));
+        }
+    }
+
+    /// Records that a self-contained program is valid in the cached scope. No user code may have run since that scope
+    /// was created.
+    pub fn mark_verified(
+        &mut self,
+        number: usize,
+        scope: &StatementScope<'_>,
+        variables: impl Iterator<Item = Slot>,
+    ) {
+        let env = scope.env();
+        if !self.stamp_matches(&env) {
+            let Some(stamp) = EnvironmentStamp::capture(&env) else { return };
+            self.activation.stamp = Some(stamp);
+            self.activation.generation += 1;
+        }
+        let shapes = variables.map(|slot| (slot, VariableShape::from_variable(self, slot)));
+        let shapes = shapes.filter(|(_, shape)| !matches!(shape, VariableShape::Fixed)).collect();
+        let generation = self.activation.generation;
+        let linked = self.activation.linked_program(number);
+        (linked.shapes, linked.generation) = (shapes, generation);
+        self.verified_generation.set(generation);
+        self.verified_env = None;
+        self.is_scope_fresh.set(true);
+    }
+}
+
+/// Whether an expression runs no user code, has no side effects and reads no table, so that it needs no snapshot.
+pub(super) fn is_self_contained(expr: &Expr) -> bool {
+    !visit::any(expr, &mut |node, _| match node {
+        // A cast to a user-defined type may check the constraints of a domain.
+        Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
+        _ => !visit::direct_calls(node).all(is_self_contained_call),
+    })
+}
+
+fn is_self_contained_call(call: &Call) -> bool {
+    /// The OIDs of `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`,
+    /// `jsonb_build_object` and `to_jsonb`. These are only STABLE rather than IMMUTABLE because they convert their
+    /// arguments to text.
+    const TEXT_CONVERTING: [Oid; 8] = [2003, 2004, 3059, 3155, 3176, 3200, 3273, 3787];
+    // Those that are written in SQL use a cast to text, which for a user-defined type may call a user-defined function.
+    let may_cast = call.function.is_none() && !call.arg_types.iter().copied().all(is_built_in);
+    let reads_no_table = call.properties.is_immutable()
+        || matches!(call.properties.effect, Effect::ReadsSettings | Effect::Independent)
+        || TEXT_CONVERTING.contains(&call.proc_oid) && !may_cast;
+    call.proc_oid != 0 && is_built_in(call.proc_oid) && reads_no_table
+}
+
+#[inline(never)]
+fn run_in_scope(
+    program: &mut LinkedProgram,
+    values: &mut [Datum],
+    scope: &StatementScope<'_>,
+) -> PgResult<Slot> {
+    program.run(values, &scope.env())
+}

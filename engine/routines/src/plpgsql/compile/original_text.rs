@@ -1,0 +1,83 @@
+//! Maps positions back to the original text of a body. With `standard_conforming_strings` off, the compiler reads a
+//! rewritten, longer text in which string constants with backslash escapes are marked as escape strings.
+
+use redoubt_error::{PgError, PgResult};
+use redoubt_sql::lexer::BackslashSettings;
+use redoubt_sql::plpgsql::tree::Fragment;
+use std::borrow::Cow;
+
+pub(super) struct OriginalBody<'a> {
+    pub text: &'a str,
+    escaped_literals: Vec<EscapedLiteral>,
+}
+
+/// A string constant that was marked as an escape string.
+struct EscapedLiteral {
+    /// The offsets of the constant's opening quote in the original text and in the rewritten text.
+    original_offset: usize,
+    rewritten_offset: usize,
+    warning: PgError,
+}
+
+impl<'a> OriginalBody<'a> {
+    /// Scans a body for escapes. Returns the position mapping, and the rewritten text to compile.
+    pub fn rewrite(
+        text: &'a str,
+        escapes_in_plain_strings: bool,
+    ) -> PgResult<(OriginalBody<'a>, Cow<'a, str>)> {
+        let mut escaped_literals = Vec::new();
+        let read = BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }.standardize(
+            text,
+            |warning, rewritten_offset| {
+                escaped_literals.push(EscapedLiteral {
+                    original_offset: warning.fields().position.unwrap_or(0),
+                    rewritten_offset,
+                    warning,
+                });
+            },
+        )?;
+        Ok((OriginalBody { text, escaped_literals }, read))
+    }
+
+    /// Converts the position of an error or warning from the rewritten text to the original text.
+    pub fn with_original_position(&self, report: PgError) -> PgError {
+        if self.escaped_literals.is_empty() {
+            return report;
+        }
+        let position = report.fields().position.map(|at| self.original_position(at));
+        redoubt_analyze::without_position(report).at(position)
+    }
+
+    /// Returns the warnings for the constants in a range of the rewritten text. Their positions refer to the original
+    /// text.
+    pub fn warnings(&self, from: usize, bytes: usize) -> impl Iterator<Item = PgError> {
+        let within = self
+            .escaped_literals
+            .iter()
+            .filter(move |marked| (from..from + bytes).contains(&marked.rewritten_offset));
+        within.map(|marked| marked.warning.clone())
+    }
+
+    /// Returns the warnings for the constants in an SQL fragment. They quote the fragment, and their positions refer to
+    /// it.
+    pub fn fragment_warnings(&self, piece: &Fragment) -> Vec<PgError> {
+        let quoting = |warning: PgError| {
+            let from = self.original_position(piece.pos);
+            let text = self.text.get(from..self.original_position(piece.pos + piece.text.len()))?;
+            let position = warning.fields().position?.checked_sub(from);
+            Some(redoubt_analyze::without_position(warning).at(position).in_internal_query(text))
+        };
+        self.warnings(piece.pos, piece.text.len()).filter_map(quoting).collect()
+    }
+
+    /// Converts an offset in the rewritten text to one in the original text. An offset inside an inserted marker maps
+    /// to the constant's quote.
+    fn original_position(&self, read_at: usize) -> usize {
+        let (before, after) = self
+            .escaped_literals
+            .split_at(self.escaped_literals.partition_point(|marked| marked.rewritten_offset <= read_at));
+        let at =
+            before.last().map_or(read_at, |last| last.original_offset + (read_at - last.rewritten_offset));
+        after.first().map_or(at, |next| at.min(next.original_offset))
+    }
+}

@@ -1,0 +1,46 @@
+//! Reports errors that indicate corrupted stored data to the server.
+//!
+//! These are the errors created by [`PgError::data_corrupted`] and [`PgError::index_corrupted`]. Pages that storage
+//! cannot deliver are detected where they are read.
+
+use redoubt_error::PgError;
+use std::sync::OnceLock;
+
+/// A callback that receives the error, and the database name if it is known.
+pub type Observer = fn(&PgError, Option<&str>);
+
+static OBSERVER: OnceLock<Observer> = OnceLock::new();
+
+/// Sets the process-wide observer. Later calls have no effect.
+pub fn set_observer(observer: Observer) {
+    OBSERVER.get_or_init(|| observer);
+}
+
+/// Passes an error that ended a statement or a background task to the observer, if it indicates corruption.
+pub(crate) fn report_if_corruption(error: &PgError, database: Option<&str>) {
+    if error.fields().is_corruption
+        && let Some(observer) = OBSERVER.get()
+    {
+        observer(error, database);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use parking_lot::Mutex;
+    use redoubt_error::code;
+
+    #[test]
+    fn only_errors_about_stored_data_are_observed() {
+        const DATABASE: Option<&str> = Some("observed");
+        static SEEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
+        set_observer(|error, database| {
+            SEEN.lock().extend((database == DATABASE).then(|| error.message().into()))
+        });
+        report_if_corruption(&PgError::data_corrupted("row").context("in a function"), DATABASE);
+        report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), DATABASE);
+        report_if_corruption(&PgError::index_corrupted("key"), DATABASE);
+        assert_eq!(*SEEN.lock(), ["row", "key"]);
+    }
+}

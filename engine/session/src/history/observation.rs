@@ -1,0 +1,123 @@
+//! The data that the sampler passes to the console's history each second. Constants are redacted from all texts.
+
+use super::{HistoryKey, Latencies, plan_lines, redact};
+use crate::activity::Activity;
+use crate::autovacuum::USER;
+use crate::{Instance, Session};
+use redoubt_error::PgResult;
+use redoubt_plan::Plan;
+use redoubt_sql::lexer::MAX_IDENTIFIER_BYTES;
+use redoubt_statement::scope::StatementScope;
+use rustc_hash::{FxBuildHasher, FxHashMap};
+use std::hash::BuildHasher;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A callback that receives each observation. It runs on the sampler's thread and must not block.
+pub type Observer = Box<dyn FnMut(&Instance, Observation) + Send>;
+
+/// One sample of the active sessions, and the counts accumulated since the previous sample.
+#[derive(Default)]
+pub struct Observation {
+    /// The active sessions.
+    pub sessions: Vec<ObservedSession>,
+    /// The statements of the active sessions, and those that have finished since the previous sample.
+    pub statements: FxHashMap<HistoryKey, ObservedStatement>,
+    /// The number of transactions committed.
+    pub commits: u64,
+    /// The number of responses that waited for a write quorum.
+    pub commit_waits: u64,
+    /// The total time of the waits for a write quorum.
+    pub commit_wait_us: u64,
+    /// The latencies of successful statements.
+    pub latencies: Latencies,
+    /// The number of failed statements.
+    pub errors: u64,
+    /// The number of statements that failed because of a deadlock.
+    pub deadlocks: u64,
+    /// The number of client sessions, including idle ones.
+    pub connections: u64,
+}
+
+/// An active session.
+pub struct ObservedSession {
+    /// The statement that the session is running.
+    pub statement: HistoryKey,
+    /// `wait_event_type` and `wait_event`.
+    pub wait: Option<(&'static str, &'static str)>,
+    /// `application_name`.
+    pub application: String,
+    /// The client's address, or `None` for a Unix-domain socket or a worker.
+    pub client: Option<IpAddr>,
+}
+
+/// A statement's statistics for the interval between two samples.
+#[derive(Default)]
+pub struct ObservedStatement {
+    /// The statement's text, with constants redacted.
+    pub text: Arc<str>,
+    /// The number of successful calls.
+    pub calls: u64,
+    /// The total time of the calls, including planning and the wait for a write quorum.
+    pub time_us: u64,
+    /// Rows returned or changed.
+    pub rows: u64,
+    /// The statement's plan, if the statement was sampled, is new, or was requested with [`Instance::request_plan`].
+    pub plan: Option<ObservedPlan>,
+}
+
+/// A captured plan, for [`Instance::print_plan`]. Dropping it needs a stack as large as a session's.
+pub struct ObservedPlan(pub(super) Arc<Plan>);
+
+impl Observation {
+    pub(super) fn add(&mut self, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
+        let name = &seen.application_name;
+        let (application, client) = (
+            name[..name.floor_char_boundary(MAX_IDENTIFIER_BYTES)].into(),
+            seen.client_address.map(|(host, _)| host),
+        );
+        self.sessions.push(ObservedSession { statement, wait: seen.wait, application, client });
+        let plan = &mut self.statement(statement, text).plan;
+        *plan = seen.plan.clone().map(ObservedPlan).or(plan.take());
+    }
+
+    pub(super) fn statement(&mut self, statement: HistoryKey, text: &Arc<str>) -> &mut ObservedStatement {
+        let new = || ObservedStatement { text: text.clone(), ..ObservedStatement::default() };
+        self.statements.entry(statement).or_insert_with(new)
+    }
+}
+
+impl Instance {
+    /// Makes the statement's next call capture its plan for an observation.
+    pub fn request_plan(&self, statement: &HistoryKey) {
+        self.calls.request_plan(statement);
+    }
+
+    /// Returns a hash of the plan that ignores the estimates, and the plan's text. Returns `None` if its database no
+    /// longer exists.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read, or if an object used by the plan no longer exists.
+    pub fn print_plan(
+        self: &Arc<Self>,
+        of: &HistoryKey,
+        plan: &ObservedPlan,
+    ) -> PgResult<Option<(u64, String)>> {
+        let Some(mut session) = Session::start_worker(self, USER, of.database)? else { return Ok(None) };
+        session.begin_work();
+        // The database's default isolation level may wait for other transactions, or be rejected on a reader.
+        session.tx().start_transaction("read committed")?;
+        let lines = StatementScope::current(session.tx()).and_then(|scope| plan_lines(&scope.env(), &plan.0));
+        session.commit()?;
+        let lines = lines?;
+        let shape = Vec::from_iter(lines.iter().map(|line| redact::split_estimates(line).0));
+        Ok(Some((FxBuildHasher.hash_one(shape), lines.join("\n"))))
+    }
+}
+
+impl Session {
+    /// Excludes this session from observations, so that viewing the history does not add to it.
+    pub fn mark_as_observer(&self) {
+        self.registration.activity.lock().is_observer = true;
+    }
+}

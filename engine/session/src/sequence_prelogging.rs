@@ -1,0 +1,184 @@
+//! Pre-logs sequence values, so that a transaction that only calls `nextval` rarely waits for the log (decision 16).
+//!
+//! Every `nextval` changes the sequence's row. If the sequence is in the volume's list of pre-logged sequences, the row
+//! also reserves the next `log_cnt` values, which the next writer skips. A response then only waits for the first log
+//! record of its reservation.
+
+use parking_lot::Mutex;
+use redoubt_access::sequence_list::{self, ENTRIES, Sequence};
+use redoubt_access::{Engine, TableId};
+use redoubt_buffer::{FreeingSpaceGuard, RelKey, RelNode, Space};
+use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow};
+use redoubt_error::PgResult;
+use redoubt_page::Lsn;
+use rustc_hash::FxHashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The number of a session's commits that wait for the log before it adds a sequence to the list. Occasional use
+/// therefore leaves no gap after a crash.
+const WAITS_BEFORE_LISTING: u8 = 2;
+
+/// Tracks a session's use of sequences that are not pre-logged, to decide when to add one to the list.
+#[derive(Default)]
+pub(crate) struct PreloggingCandidate {
+    /// The last such sequence that the session took a value from, and the `local_xid` of that transaction.
+    pub(crate) last: Option<(Sequence, u32)>,
+    waits: u8,
+}
+
+impl PreloggingCandidate {
+    /// Called at commit. Returns the sequence to add to the list, if any. A transaction that has written data is
+    /// ignored, since it waits for the log anyway.
+    pub(crate) fn take(&mut self, local_xid: u32, has_written: bool) -> Option<Sequence> {
+        let (sequence, _) =
+            self.last.take().filter(|(_, taken_in)| *taken_in == local_xid && !has_written)?;
+        self.waits = self.waits.saturating_add(1);
+        (self.waits > WAITS_BEFORE_LISTING).then_some(sequence)
+    }
+}
+
+/// The writer's list of pre-logged sequences.
+#[derive(Default)]
+pub(crate) struct PreloggedSequences {
+    is_recovered: AtomicBool,
+    /// Locked while the list in the volume is changed.
+    list: Mutex<List>,
+    /// Locked while page latches are held. A sequence is added after its list entry is in the log, and removed before
+    /// that entry is overwritten.
+    reservations: Mutex<Reservations>,
+}
+
+#[derive(Default)]
+struct List {
+    added: usize,
+    is_closed: bool,
+}
+
+#[derive(Default)]
+struct Reservations {
+    last_number: u64,
+    current: FxHashMap<RelNode, Reservation>,
+}
+
+struct Reservation {
+    entry: usize,
+    number: u64,
+    /// The LSN of a log record that establishes the reservation.
+    lsn: Option<Lsn>,
+}
+
+impl PreloggedSequences {
+    /// Skips the values that the previous writer may have handed out, unless that has already been done. A reader
+    /// defers this until its promotion.
+    pub(crate) fn recover(&self, engine: &Engine) -> PgResult<()> {
+        if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
+            return Ok(());
+        }
+        let (_list, _even_on_a_full_disk) = (self.list.lock(), FreeingSpaceGuard::begin());
+        if !self.is_recovered.load(Ordering::Acquire) {
+            let listed = sequence_list::read(engine.space())?;
+            for sequence in &listed {
+                let TableId { database, relation } = sequence.table;
+                skip_reserved(*sequence, engine).map_err(|error| {
+                    error
+                        .detail(format!("Sequence {relation} of database {database} could not be recovered."))
+                })?;
+            }
+            if !listed.is_empty() {
+                sequence_list::clear(engine.space())?;
+            }
+            self.is_recovered.store(true, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Adds a sequence to the list, unless another session is changing the list. If the list is full, the oldest entry
+    /// is replaced.
+    pub(crate) fn add(&self, space: &Space, sequence: Sequence) -> PgResult<()> {
+        let Some(mut list) = self.list.try_lock() else { return Ok(()) };
+        if list.is_closed
+            || self.reservations.lock().current.contains_key(&sequence.node)
+            || space.relation(RelKey::main(sequence.node))?.is_none()
+        {
+            return Ok(());
+        }
+        let entry = list.added % ENTRIES;
+        self.reservations.lock().current.retain(|_, reservation| reservation.entry != entry);
+        sequence_list::set(space, entry, sequence)?;
+        list.added += 1;
+        let Reservations { last_number, current } = &mut *self.reservations.lock();
+        *last_number += 1;
+        current.insert(sequence.node, Reservation { entry, number: *last_number, lsn: None });
+        Ok(())
+    }
+
+    /// Returns the number of the reservation that a change belongs to, if the sequence is in the list. Called with the
+    /// row's page latched. `taken_from` is the old row, or `None` if the new row was set explicitly.
+    pub(crate) fn reserve(
+        &self,
+        sequence: Sequence,
+        taken_from: Option<SequenceRow>,
+        new: SequenceRow,
+    ) -> Option<u64> {
+        let Reservations { last_number, current } = &mut *self.reservations.lock();
+        let reservation = current.get_mut(&sequence.node)?;
+        let covers = |old: SequenceRow| {
+            new.log_cnt < old.log_cnt && last_reserved(sequence, old) == last_reserved(sequence, new)
+        };
+        if !taken_from.is_some_and(covers) {
+            *last_number += 1;
+            (reservation.number, reservation.lsn) = (*last_number, None);
+        }
+        Some(reservation.number)
+    }
+
+    /// Returns the LSN that must be durable before the change at `lsn`, which belongs to reservation `number`, can be
+    /// reported.
+    pub(crate) fn required_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
+        match self.reservations.lock().current.get_mut(&node) {
+            Some(reservation) if reservation.number == number => *reservation.lsn.get_or_insert(lsn),
+            _ => lsn,
+        }
+    }
+
+    /// Empties the list permanently, so that a clean shutdown leaves no gaps.
+    pub(crate) fn close(&self, space: &Space) -> PgResult<()> {
+        let mut list = self.list.lock();
+        list.is_closed = true;
+        self.reservations.lock().current.clear();
+        if std::mem::take(&mut list.added) > 0 {
+            space.pool().wait_durable(sequence_list::clear(space)?)?;
+        }
+        Ok(())
+    }
+}
+
+impl crate::Instance {
+    /// On a new writer, skips the sequence values that the previous writer may have handed out.
+    ///
+    /// # Errors
+    /// Fails if a page cannot be read or written. Each `nextval` then retries the recovery.
+    pub fn recover_sequences(&self) -> PgResult<()> {
+        self.prelogged_sequences.recover(&self.shared.engine)
+    }
+}
+
+/// Returns the last value reserved by a row. `log_cnt` includes no value beyond the sequence's bounds, so the sum fits
+/// even if the product overflows.
+fn last_reserved(sequence: Sequence, row: SequenceRow) -> i64 {
+    row.last_value.wrapping_add(row.log_cnt.wrapping_mul(sequence.increment))
+}
+
+fn skip_reserved(sequence: Sequence, engine: &Engine) -> PgResult<()> {
+    if engine.space().relation(RelKey::main(sequence.node))?.is_some() {
+        engine.heap(sequence.node, sequence.table)?.modify_in_place(
+            SEQUENCE_ROW_TID,
+            MAX_ROW_BYTES,
+            |old| {
+                let row = SequenceRow::read(old)?;
+                SequenceRow { last_value: last_reserved(sequence, row), log_cnt: 0, ..row }.form().map(Some)
+            },
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! The thread-safe state that a session shares with its connection while a statement runs: interrupts, termination,
+//! wait events and resource usage.
+
+use crate::history::calls::SessionCalls;
+use crate::instance::SharedWaker;
+use crate::instance::statistics::Total;
+use parking_lot::Mutex;
+use redoubt_buffer::{SessionWrites, Usage, WaitEvent, WaitEventSlot};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts::Interruptible;
+use redoubt_functions::memory::{Account, AccountOwner};
+use redoubt_txn::{Interrupt, Interrupts};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// A handle to a session that any thread may use.
+#[derive(Clone)]
+pub struct SessionHandle(Arc<Shared>);
+
+struct Shared {
+    interrupts: Arc<Interrupts>,
+    /// `client_connection_check_interval`. Zero disables the check.
+    client_check_interval: Mutex<Duration>,
+    terminated: AtomicBool,
+    wait: WaitEventSlot,
+    writes: SessionWrites,
+    used: Mutex<Usage>,
+    total: Mutex<Total>,
+    calls: Mutex<SessionCalls>,
+    memory: Arc<Account>,
+}
+
+/// The interface through which the memory limit interrupts or wakes a session.
+struct MemoryOwner {
+    interrupts: Arc<Interrupts>,
+    waker: SharedWaker,
+}
+
+impl MemoryOwner {
+    fn raise(&self, interrupt: Interrupt) {
+        self.interrupts.raise(interrupt);
+        self.waker.lock().iter().for_each(|wake| wake());
+    }
+}
+
+impl AccountOwner for MemoryOwner {
+    fn interrupt(&self) {
+        self.raise(Interrupt::OutOfMemory);
+    }
+
+    fn clear_interrupt(&self) {
+        self.interrupts.clear(Interrupt::OutOfMemory);
+    }
+
+    fn terminate(&self) {
+        self.raise(Interrupt::SessionMemoryExceeded);
+    }
+
+    fn wake(&self) -> bool {
+        self.waker.lock().as_ref().inspect(|wake| wake()).is_some()
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.interrupts.is_pending()
+    }
+}
+
+impl Interruptible for Shared {
+    fn check(&self) -> PgResult<()> {
+        self.interrupts.check()
+    }
+}
+
+impl SessionHandle {
+    pub(crate) fn new(interrupts: Arc<Interrupts>, waker: SharedWaker) -> SessionHandle {
+        SessionHandle(Arc::new(Shared {
+            memory: Account::new(Box::new(MemoryOwner { interrupts: interrupts.clone(), waker })),
+            interrupts,
+            client_check_interval: Mutex::default(),
+            terminated: AtomicBool::new(false),
+            wait: WaitEventSlot::default(),
+            writes: SessionWrites::default(),
+            used: Mutex::default(),
+            total: Mutex::default(),
+            calls: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn set_client_check_interval(&self, interval: Duration) {
+        *self.0.client_check_interval.lock() = interval;
+    }
+
+    pub(crate) fn raise(&self, interrupt: Interrupt) {
+        let is_end = matches!(
+            interrupt,
+            Interrupt::Terminate | Interrupt::RecoveryConflict | Interrupt::TransactionTimeout
+        );
+        self.0.terminated.fetch_or(is_end, Ordering::SeqCst);
+        self.0.interrupts.raise(interrupt);
+    }
+
+    /// Runs a closure as the session's work: the session's interrupts are visible to the functions that it calls, and
+    /// its memory and writes are charged to the session.
+    pub fn run_in_session<T>(self, run: impl FnOnce() -> T) -> T {
+        let before = Usage::thread_totals();
+        let heeded = || redoubt_functions::interrupts::with_interrupts(self.0.clone(), run);
+        let result =
+            self.0.writes.charge(|| self.0.memory.run_statement(|| self.0.wait.with_current_thread(heeded)));
+        self.0.used.lock().add_since(&before);
+        result
+    }
+
+    /// Returns the session's memory account.
+    #[inline]
+    pub fn memory(&self) -> &Arc<Account> {
+        &self.0.memory
+    }
+
+    /// Returns the cell in which the session publishes its current wait event.
+    pub fn wait_state(&self) -> &WaitEventSlot {
+        &self.0.wait
+    }
+
+    /// Returns and resets the usage accumulated by [`SessionHandle::run_in_session`].
+    pub(crate) fn take_usage(&self) -> Usage {
+        std::mem::take(&mut self.0.used.lock())
+    }
+
+    /// Returns this session's own cumulative statistics.
+    pub(crate) fn total(&self) -> &Mutex<Total> {
+        &self.0.total
+    }
+
+    pub(crate) fn calls(&self) -> &Mutex<SessionCalls> {
+        &self.0.calls
+    }
+
+    /// Reports that the client closed its connection during a statement that has run for `running_for`. Interrupts the
+    /// statement once the check interval has passed.
+    pub fn report_client_disconnect(&self, running_for: Duration) {
+        let check_after = self.0.client_check_interval.lock();
+        if !check_after.is_zero() && running_for >= *check_after {
+            self.raise(Interrupt::ClientGone);
+        }
+    }
+
+    /// Aborts the statement to free its thread, if it is waiting for a lock or sleeping. Returns whether it was.
+    pub fn reclaim_waiting_thread(&self) -> bool {
+        self.0.interrupts.raise_if_waiting(Interrupt::OutOfThreads)
+    }
+
+    /// Aborts the statement to free its thread, whatever it is doing. If it is blocked on a client that does not read,
+    /// the session is terminated.
+    pub fn reclaim_thread(&self) {
+        let is_stuck = self.0.wait.get() == Some(WaitEvent::ClientWrite);
+        self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
+    }
+
+    /// Whether the session has been told to terminate, in which case a client that does not read is not waited for.
+    pub fn is_terminated(&self) -> bool {
+        self.0.terminated.load(Ordering::SeqCst)
+    }
+}

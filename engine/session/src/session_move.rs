@@ -1,0 +1,308 @@
+//! Moves a session between two transactions: an instance that steps down exports its state, and the next instance
+//! resumes it.
+//!
+//! A moved session must behave exactly as before, or else it is closed. Each struct with session state is therefore
+//! destructured by a pattern without `..`, in its `export_for_move` or `check_may_move`. A new field does not compile
+//! until it is handled in one of these ways:
+//!
+//! 1. It is exported. Its serialized form needs a default, because earlier releases do not send it.
+//! 2. It prevents the move, and the session is closed with a reason for the operator. `docs/production.md` lists those
+//!    reasons.
+//! 3. It is ignored, with a comment that explains why no client can notice: it is a cache, it ends with a transaction,
+//!    or it belongs to the instance.
+
+mod login;
+mod statements;
+
+use crate::CancelSecret;
+use crate::activity::{Activity, MovedActivity};
+use crate::advisory::MovedLock;
+use crate::instance::Instance;
+use crate::session::Session;
+use login::MovedLogin;
+use redoubt_buffer::RelNode;
+use redoubt_commands::sequence::UsedSequence;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use redoubt_page::Lsn;
+use redoubt_routines::routine::MovedRoutines;
+use redoubt_statement::block::State;
+use redoubt_statement::session_move::MovedState;
+use redoubt_statement::settings::{MovedSettings, Parameter};
+use serde::{Deserialize, Serialize};
+use statements::MovedStatement;
+use std::sync::Arc;
+
+/// All session state that the client can observe.
+#[derive(Serialize, Deserialize)]
+pub struct MovedSession {
+    #[serde(flatten)]
+    login: MovedLogin,
+    cancel_key: (i32, CancelSecret),
+    /// Each setting's name and value, and whether it came from SET. This field and the next two are only used if
+    /// `details` is absent.
+    settings: Vec<(String, String, bool)>,
+    /// Like `settings`, for Redoubt's and extensions' parameters that have not been set. Another release may not know
+    /// them.
+    #[serde(default)]
+    defaults: Vec<(String, String, bool)>,
+    /// The names of the custom parameters among `settings`. Any user could set them, but a library on the next instance
+    /// may define them.
+    #[serde(default)]
+    custom_names: Vec<String>,
+    session_user: String,
+    role: String,
+    statements: Vec<MovedStatement>,
+    channels: Vec<String>,
+    /// Each sequence's OID, storage node and `currval`.
+    sequences: Vec<(Oid, u32, i64)>,
+    last_sequence: Option<Oid>,
+    #[serde(default)]
+    has_loaded_auto_explain: bool,
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    advisory_locks: Vec<MovedLock>,
+    details: Option<MovedDetails>,
+}
+
+/// Session state that release 0.5.0 and earlier do not send.
+#[derive(Serialize, Deserialize)]
+struct MovedDetails {
+    settings: MovedSettings,
+    state: MovedState,
+    routines: MovedRoutines,
+    activity: MovedActivity,
+    log_lines: u64,
+    cached_values: Vec<CachedValues>,
+}
+
+/// The values that a session has preallocated from a sequence with CACHE.
+#[derive(Serialize, Deserialize)]
+struct CachedValues {
+    sequence: Oid,
+    node: u32,
+    last: i64,
+    cached: i64,
+    increment: i64,
+}
+
+impl MovedSession {
+    /// Whether the session listens on any channel, and so needs the notifications that are sent before it arrives.
+    pub fn is_listening(&self) -> bool {
+        !self.channels.is_empty()
+    }
+
+    /// Whether the session holds advisory locks, and so needs advisory locks to be frozen on the target instance.
+    pub fn holds_locks(&self) -> bool {
+        !self.advisory_locks.is_empty()
+    }
+
+    /// Returns the session's process ID on the instance that it left.
+    pub fn process_id(&self) -> i32 {
+        self.cancel_key.0
+    }
+
+    /// See [`Session::name`].
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
+    let host = activity.client_address.map_or("[local]".into(), |(address, _)| address.to_string());
+    format!("pid {process_id} {:?} from {host}", activity.application_name)
+}
+
+impl Session {
+    /// Whether no transaction or statement is in progress.
+    pub fn is_between_transactions(&self) -> bool {
+        self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
+    }
+
+    /// Returns a name that identifies the session to an operator: process ID, application and client address.
+    pub fn name(&self) -> String {
+        name(self.process_id(), &self.registration.activity.lock())
+    }
+
+    /// Returns the LSN that must be durable before the session moves. Its next statement must see every acknowledged
+    /// commit, and must not get the same sequence value twice.
+    pub fn required_lsn_for_move(&self) -> Lsn {
+        self.info.backend.lsn_for_migration().max(self.instance.last_asynchronous_commit())
+    }
+
+    /// Releases the session's advisory locks and adds them to its exported state, once the instance is frozen. Returns
+    /// whether the session holds no other locks.
+    pub fn export_locks(&self, moved: &mut MovedSession) -> bool {
+        moved.advisory_locks = self.release_advisory_locks_for_move();
+        !self.has_session_locks()
+    }
+
+    /// Exports the state of a session that is between transactions, or returns the reason why it cannot move.
+    /// [`Session::export_locks`] must be called afterwards.
+    pub fn export_for_move(&mut self) -> Result<MovedSession, &'static str> {
+        self.check_may_move()?;
+        let state = self.state.export_for_move()?;
+        self.apply_reloaded_settings();
+        let statements =
+            self.export_statements().map_err(|_| "its prepared statements could not be checked")?;
+        let settings = self.settings.borrow().export_for_move();
+        let (values, custom_names) = settings.without_sources();
+        let (cancel_key, activity) = self.registration.export_for_move();
+        let (used, last_sequence) = self.sequences.borrow().export_for_move();
+        let (mut sequences, mut cached_values) = (Vec::new(), Vec::new());
+        for (sequence, UsedSequence { node: RelNode(node), current, last, cached, increment }) in used {
+            sequences.extend(current.map(|current| (sequence, node, current)));
+            cached_values.push(CachedValues { sequence, node, last, cached, increment });
+        }
+        let (routines, log_lines) = (self.routines.export_for_move(), self.log_context.export_for_move());
+        let channels = self.instance.notifications.channels(self.process_id());
+        Ok(MovedSession {
+            login: MovedLogin::export_for_move(&self.info, &self.parameters),
+            cancel_key,
+            settings: values,
+            defaults: Vec::new(),
+            custom_names,
+            session_user: self.settings.text(Parameter::SessionAuthorization).to_owned(),
+            role: self.settings.text(Parameter::Role).to_owned(),
+            statements,
+            channels: channels.iter().map(Arc::to_string).collect(),
+            sequences,
+            last_sequence,
+            has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
+            name: self.name(),
+            advisory_locks: Vec::new(),
+            details: Some(MovedDetails { settings, state, routines, activity, log_lines, cached_values }),
+        })
+    }
+
+    fn check_may_move(&self) -> Result<(), &'static str> {
+        let Session {
+            // These fields are exported, to the extent defined by their own export methods.
+            parameters: _,
+            info: _,
+            state: _,
+            registration: _,
+            settings: _,
+            seen_reloads: _,
+            prepared: _,
+            sequences: _,
+            routines: _,
+            log_context: _,
+            // These fields can prevent the move, which closes the session.
+            replication,
+            cursors,
+            origin,
+            foreign,
+            // Caches and counters that only save work.
+            catalog: _,
+            unnamed_statement_cache: _,
+            transaction_statement_cache: _,
+            prelogging_candidate: _,
+            unsent_temporary_commits: _,
+            // These fields only matter during a statement or a transaction.
+            block: _,
+            txn: _,
+            portals: _,
+            failed_portals: _,
+            portal_formats: _,
+            notify_actions: _,
+            large_objects: _,
+            space_freeing_xid: _,
+            planning: _,
+            long_text: _,
+            statement_timer: _,
+            transaction_timer: _,
+            // These fields are set again by the next instance, or only matter at login.
+            instance: _,
+            notices: _,
+            has_client: _,
+            may_have_login_triggers: _,
+        } = self;
+        let ties = [
+            (replication.is_some(), "replication connection"),
+            (!cursors.borrow().is_empty(), "cursor WITH HOLD"),
+            (self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id())), "replication slot"),
+            (origin.borrow().is_some(), "replication origin"),
+        ];
+        ties.into_iter().try_for_each(|(is_tied, reason)| if is_tied { Err(reason) } else { Ok(()) })?;
+        foreign.check_may_move()
+    }
+
+    /// Resumes a moved session. Its user must still be allowed to connect and to assume its role.
+    ///
+    /// # Errors
+    /// Fails if [`Session::start`] or SET ROLE fails.
+    pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
+        let MovedSession {
+            login,
+            cancel_key,
+            settings,
+            mut defaults,
+            custom_names,
+            session_user,
+            role,
+            statements,
+            channels,
+            sequences,
+            last_sequence,
+            has_loaded_auto_explain,
+            name: _,
+            advisory_locks,
+            details,
+        } = moved;
+        let mut session =
+            Session::start_as(instance, login.start(details.is_some()), false, Some(cancel_key))?;
+        // Release 0.4.0 sends no manifest, without which the next instance does not avoid the process ids in use.
+        if details.is_some() && session.process_id() != cancel_key.0 {
+            return Err(PgError::unsupported("moving a session whose process ID is in use"));
+        }
+        // The client has already received the notices from its login.
+        session.notices = Default::default();
+        let superuser = session.info.login_superuser;
+        if let Some(details) = &details {
+            session.settings.get_mut().restore_moved(&details.settings, &instance.settings(), superuser)?;
+        } else {
+            defaults.retain(|(name, ..)| session.settings.show(name).is_ok());
+            defaults.extend(settings);
+            session.settings.get_mut().restore_without_sources(&defaults, &custom_names, superuser)?;
+        }
+        session.apply_timeouts();
+        // The session's default isolation level may wait for other transactions, and a reader may reject it.
+        session.tx().start_transaction("read committed")?;
+        if let Some(login_role) = details.as_ref().map(|details| details.settings.login_role.as_str()) {
+            session.tx().authorize_role_change(Parameter::Role, Some(login_role))?;
+            session.settings.set_internal(Parameter::Role, login_role);
+        }
+        session.tx().set_session_authorization(Some(&session_user), false)?;
+        session.tx().set_role(Some(&role), false)?;
+        login.check_same(&session.info)?;
+        session.restore_statements(statements)?;
+        session.commit()?;
+        for (sequence, node, value) in sequences {
+            session.sequences.get_mut().entry(sequence, RelNode(node)).current = Some(value);
+        }
+        session.sequences.get_mut().last = last_sequence;
+        session.state.has_loaded_auto_explain.set(has_loaded_auto_explain);
+        if let Some(details) = details {
+            session.restore_details(details);
+        }
+        session.report_resumed();
+        session.reacquire_advisory_locks(&advisory_locks)?;
+        session.restore_channels(&channels);
+        Ok(session)
+    }
+
+    fn restore_details(&mut self, details: MovedDetails) {
+        let MovedDetails { settings, state, routines, activity, log_lines, cached_values } = details;
+        self.settings.get_mut().restore_reports(&settings);
+        self.state.restore_moved(state);
+        self.routines.restore_moved(routines);
+        self.registration.activity.lock().restore_moved(activity);
+        self.log_context.continue_after(log_lines);
+        for CachedValues { sequence, node, last, cached, increment } in cached_values {
+            let known = self.sequences.get_mut().entry(sequence, RelNode(node));
+            (known.last, known.cached, known.increment) = (last, cached, increment);
+        }
+    }
+}

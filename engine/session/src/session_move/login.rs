@@ -1,0 +1,102 @@
+//! The identity and client address of a session that moves to another instance.
+
+use crate::session::SessionStart;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct MovedLogin {
+    parameters: Vec<(String, String)>,
+    system_user: Option<String>,
+    client_address: Option<(IpAddr, u16)>,
+    server_address: Option<(IpAddr, u16)>,
+    encryption: Option<MovedEncryption>,
+    /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
+    /// objects since the login.
+    identity: [Oid; 3],
+    /// Release 0.5.0 sends neither this field nor the next.
+    session_user_oid: Option<Oid>,
+    login_superuser: Option<bool>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct MovedEncryption(#[serde(with = "EncryptionJson")] EncryptionInfo);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "EncryptionInfo")]
+struct EncryptionJson {
+    version: String,
+    cipher: String,
+    certificate: Option<[String; 2]>,
+    serial: Option<Vec<u8>>,
+    attributes: [Vec<(String, String)>; 2],
+    extensions: Vec<(String, String, bool)>,
+}
+
+impl MovedLogin {
+    pub(super) fn export_for_move(facts: &SessionInfo, parameters: &[(String, String)]) -> Self {
+        let SessionInfo {
+            database,
+            login_oid,
+            login_superuser,
+            users,
+            client_address,
+            server_address,
+            system_user,
+            encryption,
+            // The database name is among the parameters.
+            database_name: _,
+            // See `Backend::required_lsn_for_move`.
+            backend: _,
+            // These fields belong to this instance.
+            shared: _,
+            txns: _,
+            // Each statement sets these fields.
+            transaction_timestamp_us: _,
+            statement_timestamp_us: _,
+        } = facts;
+        // The names are stored as settings. Whether the current user is a superuser is looked up again.
+        let Users { session_user_oid, user_oid, session_user: _, current_user: _, superuser: _ } =
+            *users.borrow();
+        Self {
+            parameters: parameters.to_vec(),
+            system_user: system_user.clone(),
+            client_address: *client_address,
+            server_address: *server_address,
+            encryption: encryption.as_deref().cloned().map(MovedEncryption),
+            identity: [*database, *login_oid, user_oid],
+            session_user_oid: Some(session_user_oid),
+            login_superuser: Some(*login_superuser),
+        }
+    }
+
+    /// Returns the login request for the next instance. With `ignores_role_setting`, the currently stored `role`
+    /// setting is not applied.
+    pub(super) fn start(&self, ignores_role_setting: bool) -> SessionStart {
+        SessionStart {
+            parameters: self.parameters.clone(),
+            client_address: self.client_address,
+            server_address: self.server_address,
+            system_user: self.system_user.clone(),
+            encryption: self.encryption.as_ref().map(|encryption| encryption.0.clone()),
+            ignores_role_setting,
+            ..SessionStart::default()
+        }
+    }
+
+    /// Checks that the names still refer to the same database and the same roles.
+    pub(super) fn check_same(&self, facts: &SessionInfo) -> PgResult<()> {
+        if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
+            || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())
+        {
+            return Err(PgError::unsupported("moving a session whose role has been replaced"));
+        }
+        if self.login_superuser.is_some_and(|was_superuser| was_superuser != facts.login_superuser) {
+            return Err(PgError::unsupported("moving a session whose role has gained or lost SUPERUSER"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! Replaces literals in a parse tree with parameters, where they serve only as values: comparisons in WHERE,
+//! assignments in SET, rows of INSERT ... VALUES, and LIMIT counts.
+//!
+//! A literal that the walk does not reach is left in place, which is always correct. In GROUP BY and ORDER BY a number
+//! may be a column position, and equal expressions must stay equal. Patterns and function arguments remain constants so
+//! that the planner can use them.
+
+use crate::normalise::{LiteralKind, LiteralToken};
+use crate::tree::*;
+
+/// The literal that supplies a parameter's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LiteralParam {
+    /// An index into the statement's literals.
+    pub literal: usize,
+    /// Whether the preceding minus sign is part of the value.
+    pub is_negative: bool,
+}
+
+/// Replaces literals with parameters and returns the replaced literals, `$1` first. `literals` must come from the text
+/// of `statement`.
+pub fn parameterize_literals(statement: &mut DmlStatement, literals: &[LiteralToken]) -> Vec<LiteralParam> {
+    let mut parameterizer = Parameterizer { literals, params: Vec::new() };
+    parameterizer.statement(statement);
+    parameterizer.params
+}
+
+/// The kinds of literal that may become parameters in a given context. Subqueries do not inherit the mode.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LiteralMode {
+    Nothing,
+    Numbers,
+    /// Numbers and strings. Used where the context gives a string exactly one type.
+    All,
+}
+
+struct Parameterizer<'a> {
+    literals: &'a [LiteralToken],
+    params: Vec<LiteralParam>,
+}
+
+impl Parameterizer<'_> {
+    fn statement(&mut self, statement: &mut DmlStatement) {
+        match statement {
+            DmlStatement::Select(query) => self.query(query),
+            DmlStatement::Insert(insert) => {
+                match &mut insert.source {
+                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => {
+                        self.expr_list(rows.iter_mut().flatten(), LiteralMode::All)
+                    }
+                    Some(query) => self.query(query),
+                    None => {}
+                }
+                if let Some(OnConflict { update: Some(update), .. }) = &mut insert.on_conflict {
+                    self.assignments(&mut update.set);
+                    self.sources_and_where(&mut [], &mut update.where_clause);
+                }
+            }
+            DmlStatement::Update(update) => {
+                self.assignments(&mut update.set);
+                self.sources_and_where(&mut update.from, &mut update.where_clause);
+            }
+            DmlStatement::Delete(delete) => {
+                self.sources_and_where(&mut delete.using, &mut delete.where_clause)
+            }
+            DmlStatement::Merge(_) | DmlStatement::Stored(_) => {}
+        }
+    }
+
+    fn assignments(&mut self, set: &mut [Assignment]) {
+        for Assignment::Single { value, .. } | Assignment::Multiple { source: value, .. } in set {
+            self.expr(value, LiteralMode::All);
+        }
+    }
+
+    fn query(&mut self, query: &mut Query) {
+        query.with.iter_mut().flat_map(|with| &mut with.ctes).for_each(|cte| self.statement(&mut cte.query));
+        match &mut query.body {
+            QueryBody::Select(select) => {
+                let may_be_repeated = !select.group_by.is_empty()
+                    || matches!(select.distinct, Some(Distinct::On(_)))
+                    || query
+                        .order_by
+                        .iter()
+                        .any(|key| !matches!(key.expr, Expr::Column(_) | Expr::Literal { .. }));
+                if !may_be_repeated {
+                    self.expr_list(
+                        select.targets.iter_mut().map(|target| &mut target.expr),
+                        LiteralMode::Nothing,
+                    );
+                }
+                self.sources_and_where(&mut select.from, &mut select.where_clause);
+            }
+            QueryBody::SetOp(operation) => {
+                self.query(&mut operation.left);
+                self.query(&mut operation.right);
+            }
+            QueryBody::Values { .. } => {}
+        }
+        self.expr_list(query.limit.count.iter_mut().chain(&mut query.limit.offset), LiteralMode::Numbers);
+    }
+
+    fn sources_and_where(&mut self, from: &mut [TableRef], where_clause: &mut Option<Expr>) {
+        from.iter_mut().for_each(|table| self.table(table));
+        self.conditions(where_clause, LiteralMode::Numbers);
+    }
+
+    fn table(&mut self, table: &mut TableRef) {
+        match table {
+            TableRef::Subquery { query, .. } => self.query(query),
+            TableRef::Join(join) => {
+                self.table(&mut join.left);
+                self.table(&mut join.right);
+                self.expr_list(&mut join.on, LiteralMode::Nothing);
+            }
+            TableRef::Relation { .. } | TableRef::Function(_) => {}
+        }
+    }
+
+    /// Replaces literals in conditions, except constant ones: the planner must be able to drop the expressions they
+    /// guard, which might fail if evaluated.
+    fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mode: LiteralMode) {
+        self.expr_list(exprs.into_iter().filter(|expr| !is_constant(expr)), mode);
+    }
+
+    fn expr_list<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mode: LiteralMode) {
+        for expr in exprs {
+            self.expr(expr, mode);
+        }
+    }
+
+    fn expr(&mut self, expr: &mut Expr, mode: LiteralMode) {
+        let numbers = mode.min(LiteralMode::Numbers);
+        let compared = if mode == LiteralMode::Nothing { mode } else { LiteralMode::All };
+        match expr {
+            Expr::Literal { value, pos } => {
+                let least =
+                    if matches!(value, Literal::String(_)) { LiteralMode::All } else { LiteralMode::Numbers };
+                if mode >= least
+                    && let Some(param) = self.find_token(value, *pos)
+                {
+                    self.params.push(param);
+                    *expr = Expr::Param { number: self.params.len() as u32, pos: *pos };
+                }
+            }
+            Expr::Op(op) => {
+                let compares = matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
+                self.expr_list(
+                    op.left.iter_mut().chain([&mut op.right]),
+                    if compares { compared } else { numbers },
+                );
+            }
+            Expr::And { args, .. } | Expr::Or { args, .. } => self.conditions(args, numbers),
+            Expr::Not { arg, .. } | Expr::IsNull { arg, .. } | Expr::BooleanTest { arg, .. } => {
+                self.conditions([&mut **arg], numbers)
+            }
+            // The first operand of IN and BETWEEN is compared several times, so a string there might be coerced to
+            // several types.
+            Expr::In { arg, list, .. } => {
+                self.expr(arg, numbers);
+                self.expr_list(list, compared);
+            }
+            Expr::Between(between) => {
+                self.expr(&mut between.arg, numbers);
+                self.expr_list([&mut between.low, &mut between.high], compared);
+            }
+            Expr::ScalarArrayOp(op) => {
+                self.expr(&mut op.left, numbers);
+                self.expr(&mut op.right, LiteralMode::Nothing);
+            }
+            Expr::Cast { arg, type_name, .. } if type_name.interval_typmod.is_none() => self.expr(arg, mode),
+            Expr::Row { fields, .. } => self.expr_list(fields, mode),
+            Expr::Case(case) => {
+                let is_over_column = case.arg.as_ref().is_some_and(|arg| !is_constant(arg));
+                for when in &mut case.whens {
+                    if is_over_column || !is_constant(&when.condition) {
+                        self.expr(&mut when.condition, numbers);
+                    }
+                    self.expr(&mut when.result, numbers);
+                }
+                self.expr_list(&mut case.otherwise, numbers);
+            }
+            Expr::SubLink(link) => self.query(&mut link.query),
+            Expr::Coalesce { args, .. } | Expr::MinMax { args, .. } => {
+                self.expr_list(args, LiteralMode::Nothing)
+            }
+            Expr::Call(call) => {
+                self.expr_list(call.args.iter_mut().map(|arg| &mut arg.value), LiteralMode::Nothing)
+            }
+            _ => {}
+        }
+    }
+
+    /// Finds the source token of a literal. Returns `None` if the parser synthesized the literal or folded it from more
+    /// tokens, as in `-(5)`.
+    fn find_token(&self, value: &Literal, pos: usize) -> Option<LiteralParam> {
+        let literal = self.literals.partition_point(|token| token.pos < pos);
+        let token = self.literals.get(literal)?;
+        let is_negative = token.minus_pos == Some(pos);
+        let is_same_kind = matches!(
+            (value, token.kind),
+            (Literal::Integer(_), LiteralKind::Int4(_))
+                | (Literal::Number(_), LiteralKind::Int8(_) | LiteralKind::Numeric)
+                | (Literal::String(_), LiteralKind::String)
+        );
+        (is_same_kind && (is_negative || token.pos == pos)).then_some(LiteralParam { literal, is_negative })
+    }
+}
+
+/// Whether the planner may be able to fold the expression to a constant.
+fn is_constant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal { .. } => true,
+        Expr::Op(op) => is_constant(&op.right) && op.left.as_ref().is_none_or(is_constant),
+        Expr::ScalarArrayOp(op) => is_constant(&op.left) && is_constant(&op.right),
+        Expr::Cast { arg, .. } | Expr::Collate { arg, .. } => is_constant(arg),
+        Expr::In { arg, list, .. } => is_constant(arg) && list.iter().any(is_constant),
+        Expr::Between(between) => {
+            is_constant(&between.arg) && (is_constant(&between.low) || is_constant(&between.high))
+        }
+        Expr::Row { fields: args, .. }
+        | Expr::Array { elements: args, .. }
+        | Expr::Coalesce { args, .. }
+        | Expr::MinMax { args, .. } => args.iter().all(is_constant),
+        Expr::Call(call) => !call.args.is_empty() && call.args.iter().all(|arg| is_constant(&arg.value)),
+        _ => false,
+    }
+}

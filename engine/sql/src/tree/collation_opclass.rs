@@ -1,0 +1,61 @@
+//! Statements on collations, operator classes and operator families.
+
+#![allow(missing_docs)] // Fields bear the grammar's own names; types and variants are documented.
+
+use super::{DefElem, Ident, ObjectName, ObjectRef, TypeName};
+
+/// A statement on a collation, operator class or operator family. Classes and families are named with their access
+/// method.
+#[derive(Clone, Debug)]
+pub enum CollationOrOpclassStatement {
+    /// CREATE COLLATION. `FROM other` is represented as an option.
+    CreateCollation {
+        name: ObjectName,
+        if_not_exists: bool,
+        options: Vec<DefElem>,
+    },
+    RefreshCollation(ObjectName),
+    RefreshDatabase(Ident),
+    CreateClass(Box<CreateOperatorClass>),
+    CreateFamily(ObjectRef),
+    AddToFamily(ObjectRef, Vec<FamilyMember>),
+    DropFromFamily(ObjectRef, Vec<FamilyMember>),
+}
+
+/// CREATE OPERATOR CLASS.
+#[derive(Clone, Debug)]
+pub struct CreateOperatorClass {
+    pub class: ObjectRef,
+    pub is_default: bool,
+    pub input: TypeName,
+    pub family: Option<ObjectName>,
+    pub members: Vec<FamilyMember>,
+    pub storage: Option<TypeName>,
+}
+
+/// `OPERATOR n ...` or `FUNCTION n ...`.
+#[derive(Clone, Debug)]
+pub struct FamilyMember {
+    pub is_operator: bool,
+    pub number: i32,
+    /// The operand types, if specified.
+    pub types: Vec<TypeName>,
+    /// The operator or function. `None` for DROP.
+    pub object: Option<ObjectRef>,
+    /// FOR ORDER BY.
+    pub sort_family: Option<ObjectName>,
+}
+
+impl CollationOrOpclassStatement {
+    /// The command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::CreateCollation { .. } => "CREATE COLLATION",
+            Self::RefreshCollation(_) => "ALTER COLLATION",
+            Self::RefreshDatabase(_) => "ALTER DATABASE",
+            Self::CreateClass(_) => "CREATE OPERATOR CLASS",
+            Self::CreateFamily(_) => "CREATE OPERATOR FAMILY",
+            Self::AddToFamily(..) | Self::DropFromFamily(..) => "ALTER OPERATOR FAMILY",
+        }
+    }
+}

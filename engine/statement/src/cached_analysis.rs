@@ -1,0 +1,268 @@
+//! The cached query tree of a prepared statement, which outlives its plans.
+//!
+//! Analysis evaluates constants: `'now'`, times according to `TimeZone`, and dates according to `DateStyle`. They keep
+//! their values when the statement is replanned for other parameter values or settings.
+//!
+//! An evicted tree is rebuilt exactly as it was: with the original format settings, and without checking USAGE on its
+//! schemas. A tree is not evicted if rebuilding could give a different result, because its analysis read the current
+//! time or another setting, or checked a domain constraint.
+
+use crate::env::StatementEnv;
+use crate::run::PlannedStatement;
+use crate::scope::{StatementScope, analyze_context};
+use crate::settings::{Parameter, zone_by_name};
+use parking_lot::Mutex;
+use redoubt_analyze::query::Query;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
+use redoubt_catalog::Dependencies;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::locale::{Locale, Locales};
+use redoubt_functions::{
+    DateOrder, Datum, IntervalStyle, Oid, Settings as FormatSettings, detect_relative_times,
+};
+use redoubt_sql::tree::DmlStatement;
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// The most recent analysis of a prepared statement.
+#[derive(Default)]
+pub struct CachedAnalysis {
+    last: Mutex<Option<Arc<AnalyzedStatement>>>,
+    /// The format settings for the first analysis of a statement whose session moved here from another instance. The
+    /// session's own settings may have changed by then.
+    moved_formats: Option<Arc<FormatSettings>>,
+}
+
+struct AnalyzedStatement {
+    catalogs: Option<Dependencies>,
+    path: Vec<Oid>,
+    /// Whether `session_replication_role` was `replica`, which determines the rules that apply.
+    is_replica: bool,
+    is_strict: bool,
+    /// The role whose USAGE privilege on the referenced schemas was checked.
+    role: Oid,
+    /// Whether the tree is valid only for `role`, because of row security. This is determined during planning.
+    is_for_one_role: AtomicBool,
+    /// The query tree. Empty after an eviction.
+    query: OnceLock<Box<Query>>,
+    param_types: Vec<Oid>,
+    /// The parameters that were passed to analysis, or `None` if the analysis cannot be repeated.
+    params: Option<Params>,
+    formats: Arc<FormatSettings>,
+    /// The time at which a relative constant such as `'now'` was evaluated, if the statement has one.
+    evaluated_at_us: Option<i64>,
+}
+
+/// The time and settings under which a statement's constants were evaluated. When the session moves, the other instance
+/// needs them to reproduce the same values.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub struct ConstantContext {
+    dated_us: Option<i64>,
+    timezone: String,
+    date_order: DateOrder,
+    interval_style: IntervalStyle,
+    array_nulls: bool,
+    #[serde(default)]
+    monetary: Locale,
+    /// Whether the analysis stays valid after SET ROLE.
+    serves_all_roles: bool,
+}
+
+impl ConstantContext {
+    fn new(formats: &FormatSettings, dated_us: Option<i64>) -> Self {
+        let FormatSettings { date_order, interval_style, array_nulls, .. } = *formats;
+        let timezone = formats.timezone.name().to_string();
+        let monetary = formats.locales.monetary;
+        Self {
+            dated_us,
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            monetary,
+            serves_all_roles: false,
+        }
+    }
+}
+
+impl CachedAnalysis {
+    /// Plans the statement, using the parameter values if they are given. Takes no locks.
+    pub fn plan(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        values: &[Datum],
+    ) -> PgResult<PlannedStatement> {
+        let analyzed = self.analyze(scope, statement, params)?;
+        let kept = analyzed.query(scope, statement)?;
+        let query = || {
+            let mut query = kept.clone();
+            visit::params_to_constants(&mut query, values);
+            query
+        };
+        let planned =
+            scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || {
+                Ok(query())
+            })?;
+        analyzed.is_for_one_role.store(planned.only_for_user.is_some(), Ordering::Relaxed);
+        Ok(planned)
+    }
+
+    /// Whether the cached analysis is still valid, so that the next plan would use it.
+    pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
+        self.last.lock().as_ref().is_some_and(|kept| kept.is_valid(scope))
+    }
+
+    /// Drops the query tree, if it can be rebuilt identically.
+    pub fn evict(&mut self) {
+        let Some(kept) = self.last.get_mut().as_mut().and_then(Arc::get_mut) else { return };
+        if kept.params.is_some() && kept.query.take().is_some() {
+            kept.catalogs.iter_mut().for_each(Dependencies::intern);
+        }
+    }
+
+    /// Returns the context of the last analysis, for moving the session. Returns `None` if a new analysis under the
+    /// `current` formats would give the constants the same values.
+    pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
+        let CachedAnalysis { last, moved_formats } = self;
+        let last = last.lock().clone();
+        let context = match &last {
+            Some(kept) => ConstantContext::new(&kept.formats, kept.evaluated_at_us),
+            None => ConstantContext::new(moved_formats.as_ref()?, None),
+        };
+        let serves_all_roles = last.is_some_and(|kept| !kept.is_for_one_role.load(Ordering::Relaxed));
+        (context != ConstantContext::new(current, None))
+            .then_some(ConstantContext { serves_all_roles, ..context })
+    }
+
+    /// Whether there is a cached analysis that is no longer valid.
+    pub fn is_outdated(&self, scope: &StatementScope<'_>) -> bool {
+        self.last.lock().as_ref().is_some_and(|kept| !kept.is_valid(scope))
+    }
+
+    /// Creates the cache for a statement whose session moved here from another instance. The statement is analyzed on
+    /// first use, with these format settings.
+    pub fn for_moved_statement(formats: Arc<FormatSettings>) -> Self {
+        Self { last: Mutex::default(), moved_formats: Some(formats) }
+    }
+
+    /// Analyzes a statement whose session moved here, reproducing the `context` of its original analysis.
+    ///
+    /// # Errors
+    /// Returns any error from analysis.
+    pub fn restore_moved(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        context: ConstantContext,
+    ) -> PgResult<()> {
+        let ConstantContext {
+            dated_us,
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            monetary,
+            serves_all_roles,
+        } = context;
+        let timezone = zone_by_name(&timezone).ok_or_else(|| {
+            PgError::unsupported(format!("moving a statement with time zone \"{timezone}\""))
+        })?;
+        let current = FormatSettings::clone(&scope.tx.settings.formats());
+        let locales = Locales { monetary, ..current.locales };
+        let formats = Arc::new(FormatSettings {
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            locales,
+            ..current
+        });
+        let clock = &scope.tx.session_info.transaction_timestamp_us;
+        let now_us = clock.replace(dated_us.unwrap_or(clock.get()));
+        let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
+        let analyzed = scope.tx.without_notices(|| self.analyze_in(scope, &env, formats, statement, params));
+        clock.set(now_us);
+        analyzed?.is_for_one_role.store(!serves_all_roles, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn analyze(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+    ) -> PgResult<Arc<AnalyzedStatement>> {
+        if let Some(kept) = self.last.lock().as_ref().filter(|kept| kept.is_valid(scope)) {
+            return Ok(kept.clone());
+        }
+        if let Some(formats) = self.moved_formats.as_ref().filter(|_| self.last.lock().is_none()) {
+            let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
+            return self.analyze_in(scope, &env, formats.clone(), statement, params);
+        }
+        self.analyze_in(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
+    }
+
+    /// Analyzes the statement in `env` and caches the result. `formats` must be the format settings of `env`.
+    fn analyze_in(
+        &self,
+        scope: &StatementScope<'_>,
+        env: &StatementEnv<'_>,
+        formats: Arc<FormatSettings>,
+        statement: &DmlStatement,
+        params: &Params,
+    ) -> PgResult<Arc<AnalyzedStatement>> {
+        let recording = scope.catalog().record();
+        let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, env) };
+        let has_read_session = &scope.tx.state.has_read_session;
+        let outer = has_read_session.replace(false);
+        let (result, is_dated) = detect_relative_times(|| analyze_statement(statement, context));
+        let is_repeatable = !is_dated && !has_read_session.get();
+        has_read_session.update(|inner| inner || outer);
+        let (query, found) = result?;
+        let analyzed = AnalyzedStatement {
+            catalogs: recording.finish(),
+            path: scope.path.clone(),
+            is_replica: is_replica(scope),
+            is_strict: scope.tx.settings.bool(Parameter::Strict),
+            role: scope.session_info().user_oid(),
+            is_for_one_role: AtomicBool::new(true),
+            query: Box::new(query).into(),
+            param_types: found.types().to_vec(),
+            params: is_repeatable.then(|| params.clone()),
+            formats,
+            evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
+        };
+        Ok(self.last.lock().insert(Arc::new(analyzed)).clone())
+    }
+}
+
+impl AnalyzedStatement {
+    fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
+        let is_strict = scope.tx.settings.bool(Parameter::Strict);
+        (&self.path, self.is_replica, self.is_strict) == (&scope.path, is_replica(scope), is_strict)
+            && (self.role == scope.session_info().user_oid() || !self.is_for_one_role.load(Ordering::Relaxed))
+            && self.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuse_if_valid(catalogs))
+    }
+
+    /// Returns the query tree, rebuilding it if it was evicted. The analysis must still be valid.
+    fn query(&self, scope: &StatementScope<'_>, statement: &DmlStatement) -> PgResult<&Query> {
+        if let Some(query) = self.query.get() {
+            return Ok(query);
+        }
+        let params = self.params.clone().expect("only what can be repeated is evicted");
+        let env = StatementEnv { formats: Some(self.formats.clone()), ..scope.env() };
+        // USAGE is checked only for lookups that use the scope's own search path object. This is a copy, so the check
+        // is skipped.
+        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &self.path, params };
+        let (query, _) = scope.tx.without_notices(|| analyze_statement(statement, context))?;
+        Ok(self.query.get_or_init(|| Box::new(query)))
+    }
+}
+
+fn is_replica(scope: &StatementScope<'_>) -> bool {
+    &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica"
+}

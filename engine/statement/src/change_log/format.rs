@@ -1,0 +1,244 @@
+//! The format of the change log. A change is a sequence of values in their stored encoding, the first of which gives
+//! its kind. A transaction logs a description of each table before changing it, so decoding needs no historical
+//! catalogs.
+
+use redoubt_access::value::{ValueReader, encode};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
+use std::sync::Arc;
+
+/// A value that can be encoded in the change log. Field order is part of the volume's on-disk format.
+pub trait ChangeEncoding: Sized {
+    /// Appends the encoded value to `out`.
+    fn write(&self, out: &mut Vec<u8>) -> PgResult<()>;
+    /// Decodes a value from `from`.
+    fn read(from: &mut ValueReader<'_>) -> PgResult<Self>;
+}
+
+macro_rules! logged_as {
+    ($($type:ty: $variant:ident),*) => {$(
+        impl ChangeEncoding for $type {
+            fn write(&self, out: &mut Vec<u8>) -> PgResult<()> {
+                encode(&Datum::$variant(self.clone()), out)
+            }
+
+            fn read(from: &mut ValueReader<'_>) -> PgResult<Self> {
+                if let Datum::$variant(value) = from.read()? { Ok(value) } else { Err(corrupt_change_error()) }
+            }
+        }
+    )*};
+}
+logged_as!(bool: Bool, u8: Char, i32: Int4, Oid: Oid, Arc<str>: Text, Arc<[u8]>: Bytea);
+
+macro_rules! logged_structs {
+    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone)]
+        pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
+
+        impl ChangeEncoding for $name {
+            fn write(&self, out: &mut Vec<u8>) -> PgResult<()> {
+                $(self.$field.write(out)?;)*
+                Ok(())
+            }
+
+            fn read(from: &mut ValueReader<'_>) -> PgResult<Self> {
+                Ok(Self { $($field: ChangeEncoding::read(from)?,)* })
+            }
+        }
+    )*};
+}
+
+/// The output plugin that needs [`ColumnDetails`].
+pub const DETAILED_PLUGIN: &str = "wal2json";
+/// The other output plugin, besides `wal2json`, that outputs materialized views.
+pub const TEXT_PLUGIN: &str = "test_decoding";
+
+/// The change kinds. The kind is the first value of each change.
+pub mod kind {
+    /// A [`Description`](super::Description) follows. If the database has a slot that uses
+    /// [`DETAILED_PLUGIN`](super::DETAILED_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails) follows that.
+    pub const DESCRIPTION: u8 = b'R';
+    /// A [`RowChange`](super::RowChange) follows.
+    pub const ROW: u8 = b'W';
+    /// A [`Truncation`](super::Truncation) follows.
+    pub const TRUNCATION: u8 = b'T';
+    /// A [`Message`](super::Message) follows.
+    pub const MESSAGE: u8 = b'M';
+    /// The OID of a replication origin or subscription follows, and then a change made by that origin, with its own
+    /// kind.
+    pub const ORIGIN: u8 = b'G';
+    /// Like `ORIGIN`, but without the OID. Written by formats up to 4.
+    pub const REPLAYED: u8 = b'O';
+}
+
+logged_structs! {
+    /// The description of a table at the time it was changed.
+    Description {
+        /// The table itself, followed by the ancestors under whose names it is published.
+        tables: Vec<Table>,
+        /// The publications that include the table.
+        publications: Vec<Membership>,
+    }
+
+    /// A table's name and columns.
+    Table {
+        /// `pg_class.oid`.
+        oid: Oid,
+        /// The schema name.
+        schema: Arc<str>,
+        /// The table name.
+        name: Arc<str>,
+        /// `pg_class.relreplident`.
+        identity: u8,
+        /// The columns, excluding dropped ones.
+        columns: Vec<Column>,
+    }
+
+    /// A column of a described table.
+    Column {
+        /// The column name.
+        name: Arc<str>,
+        /// The column's type.
+        type_oid: Oid,
+        /// The type's modifier.
+        typmod: i32,
+        /// The column's collation.
+        collation: Oid,
+        /// Whether the column is part of the replica identity.
+        is_key: bool,
+        /// Whether this is a generated column.
+        is_generated: bool,
+        /// Set if the type is not built in. Values of such types are logged as text.
+        user_type: Option<UserType>,
+    }
+
+    /// The names of a user-defined type, which may have been altered or dropped by the time its values are decoded.
+    UserType {
+        /// The type's name as `format_type` prints it.
+        shown: Arc<str>,
+        /// The schema of the type, or of a domain's base type.
+        schema: Arc<str>,
+        /// The name of the type, or of a domain's base type.
+        name: Arc<str>,
+    }
+
+    /// Additional information about a column of the described table.
+    ColumnDetails {
+        /// `pg_attribute.attnum`.
+        position: i32,
+        /// Whether the column may be NULL.
+        is_nullable: bool,
+        /// Whether the column is part of the primary key.
+        is_primary: bool,
+        /// The column's default, as SQL.
+        default: Option<Arc<str>>,
+        /// The column's declared type.
+        own_type: TypeNames,
+        /// If the declared type is a domain, its immediate base type.
+        base_type: Option<TypeNames>,
+    }
+
+    /// A type's names at the time of the change.
+    TypeNames {
+        /// `pg_type.oid`.
+        oid: Oid,
+        /// `pg_type.typnamespace`.
+        namespace: Oid,
+        /// `pg_type.typname`.
+        name: Arc<str>,
+        /// The formatted name with its modifier, for a search path that includes the type's schema.
+        visible: Arc<str>,
+        /// The formatted name with its modifier, for any other search path.
+        qualified: Arc<str>,
+    }
+
+    /// The terms on which a publication includes a table.
+    Membership {
+        /// The publication's name.
+        publication: Arc<str>,
+        /// The published actions: a subset of the letters I, U, D and T.
+        actions: Arc<str>,
+        /// The table under whose name the changes are published.
+        shown_as: Oid,
+        /// The row filter, as SQL.
+        filter: Option<Arc<str>>,
+        /// The published columns, or `None` for all except generated columns.
+        columns: Option<Vec<Arc<str>>>,
+    }
+
+    /// An insert, update or delete.
+    RowChange {
+        /// The table's OID.
+        table: Oid,
+        /// The old row's replica identity, with NULL in the other columns. `None` for an update that does not change
+        /// the key.
+        old: Option<Vec<Datum>>,
+        /// The new row.
+        new: Option<Vec<Datum>>,
+        /// The action: `I` insert, `U` update or `D` delete.
+        action: u8,
+    }
+
+    /// A TRUNCATE.
+    Truncation {
+        /// The tables' OIDs.
+        tables: Vec<Oid>,
+        /// CASCADE.
+        cascades: bool,
+        /// RESTART IDENTITY.
+        restarts: bool,
+    }
+
+    /// The arguments of a `pg_logical_emit_message` call.
+    Message {
+        /// The message prefix.
+        prefix: Arc<str>,
+        /// The message content.
+        content: Arc<[u8]>,
+    }
+}
+
+/// Encodes a change for the log, prefixed with its kind.
+pub fn encode_change(kind: u8, change: &impl ChangeEncoding) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(256);
+    kind.write(&mut bytes)?;
+    change.write(&mut bytes).map(|()| bytes)
+}
+
+/// Builds the `XX001` error for a corrupt change.
+pub fn corrupt_change_error() -> PgError {
+    PgError::data_corrupted("a change in the log of logical replication is damaged")
+}
+
+impl ChangeEncoding for Datum {
+    fn write(&self, out: &mut Vec<u8>) -> PgResult<()> {
+        encode(self, out)
+    }
+
+    fn read(from: &mut ValueReader<'_>) -> PgResult<Self> {
+        from.read()
+    }
+}
+
+impl<T: ChangeEncoding> ChangeEncoding for Option<T> {
+    fn write(&self, out: &mut Vec<u8>) -> PgResult<()> {
+        self.is_some().write(out)?;
+        self.iter().try_for_each(|value| value.write(out))
+    }
+
+    fn read(from: &mut ValueReader<'_>) -> PgResult<Self> {
+        bool::read(from)?.then(|| T::read(from)).transpose()
+    }
+}
+
+impl<T: ChangeEncoding> ChangeEncoding for Vec<T> {
+    fn write(&self, out: &mut Vec<u8>) -> PgResult<()> {
+        (self.len() as i32).write(out)?;
+        self.iter().try_for_each(|value| value.write(out))
+    }
+
+    fn read(from: &mut ValueReader<'_>) -> PgResult<Self> {
+        (0..i32::read(from)?).map(|_| T::read(from)).collect()
+    }
+}

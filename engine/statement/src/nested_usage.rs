@@ -1,0 +1,53 @@
+//! Measures the resource usage of statements inside routines, for `pg_stat_statements.track = all`.
+
+use crate::transaction::Transaction;
+use redoubt_buffer::Usage;
+use redoubt_plan::Plan;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+/// The time and resources that one statement used.
+#[derive(Default)]
+pub struct StatementUsage {
+    /// Time in the executor.
+    pub time: Duration,
+    /// Block accesses and redo generated.
+    pub usage: Usage,
+    /// Time in the planner, if the plan was newly built.
+    pub planning: Option<Duration>,
+}
+
+/// Returns the time span in which a plan was built. Only the first call returns it, so a cached plan is counted once.
+pub fn take_planning(plan: &Plan) -> Option<Range<Instant>> {
+    plan.planning_period.lock().ok()?.take()
+}
+
+/// Measures a nested statement, if the session tracks nested statements.
+pub struct NestedMeter(Option<Box<StatementUsage>>);
+
+impl NestedMeter {
+    /// Starts measuring a statement.
+    pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedMeter {
+        NestedMeter(tx.host.counts_nested().then(|| {
+            let planning = plan.and_then(take_planning).map(|span| span.end - span.start);
+            Box::new(StatementUsage { planning, ..StatementUsage::default() })
+        }))
+    }
+
+    /// Runs and measures one part of the statement. The routine's work between parts is not counted.
+    pub fn measure<T>(&mut self, part: impl FnOnce() -> T) -> T {
+        let Some(spent) = &mut self.0 else { return part() };
+        let (began, before) = (Instant::now(), Usage::thread_totals());
+        let result = part();
+        spent.time += began.elapsed();
+        spent.usage += Usage::thread_totals() - before;
+        result
+    }
+
+    /// Reports the usage of a statement that completed successfully.
+    pub fn finish(self, tx: Transaction<'_>, rows: u64, text: impl FnOnce() -> String) {
+        if let Some(spent) = self.0 {
+            tx.host.count_nested(&text(), rows, &spent);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Chooses between a statement's generic plan and a custom plan for its parameter values.
+//!
+//! A generic plan's estimated cost is unreliable: a range between parameters is assumed to select a fixed fraction of
+//! the table, however large the table is. So an expensive generic plan is used only provisionally, and is checked
+//! against trial custom plans.
+
+use super::CachedPlan;
+use crate::run::PlannedStatement;
+use redoubt_plan::{NodeKind, Plan, PlanNode};
+use std::mem::discriminant;
+
+/// Generic plans are used for statements that read up to this many partitions.
+pub(crate) const MAX_PARTITIONS: usize = 8;
+/// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
+pub const FIRST_CUSTOM_PLANS: u64 = 5;
+/// A custom plan is tried again once in this many executions, since parameter values change. If it is beneficial, this
+/// many more are tried.
+const TRIAL_PERIOD: u64 = 64;
+/// The assumed planning cost per range table entry.
+const PLANNING_COST: f64 = 5.0;
+/// Planning cost is negligible if it is less than this fraction of a statement's cost.
+const NEGLIGIBLE_SHARE: f64 = 0.01;
+
+/// Statistics about the custom plans built in place of a generic plan.
+#[derive(Clone, Copy)]
+pub(super) struct CustomPlanStats {
+    count: u64,
+    /// The total cost of the custom plans, including planning cost.
+    total_cost: f64,
+    /// The number of further custom plans to build even if none is beneficial.
+    trials_left: u64,
+    executions_since_trial: u64,
+}
+
+impl Default for CustomPlanStats {
+    fn default() -> Self {
+        CustomPlanStats {
+            count: 0,
+            total_cost: 0.0,
+            trials_left: FIRST_CUSTOM_PLANS,
+            executions_since_trial: 0,
+        }
+    }
+}
+
+/// Precomputed cost properties of a generic plan, which every execution checks.
+pub(super) struct GenericPlanCost {
+    is_always_expensive: bool,
+    has_negligible_planning_cost: bool,
+}
+
+impl GenericPlanCost {
+    pub(super) fn from_plan(generic: &PlannedStatement) -> GenericPlanCost {
+        GenericPlanCost {
+            is_always_expensive: generic.is_always_expensive(),
+            has_negligible_planning_cost: generic.has_negligible_planning_cost(),
+        }
+    }
+}
+
+impl CachedPlan {
+    /// Whether this execution of a prepared statement should use a custom plan.
+    pub fn prefers_custom_plan(&self) -> bool {
+        let guess_loses = |CustomPlanStats { count, total_cost, .. }| {
+            count < FIRST_CUSTOM_PLANS || total_cost / (count as f64) < self.planned.cost()
+        };
+        self.generic_cost.is_always_expensive
+            || self.is_trial_due()
+            || self.planned.plan.is_parameter_sensitive && guess_loses(*self.custom.lock())
+    }
+
+    /// Whether this execution should build a trial custom plan to see if it is beneficial.
+    pub fn is_trial_due(&self) -> bool {
+        self.generic_cost.has_negligible_planning_cost && {
+            let mut made = self.custom.lock();
+            made.executions_since_trial += 1;
+            made.trials_left > 0 || made.executions_since_trial >= TRIAL_PERIOD
+        }
+    }
+
+    /// Records a custom plan that was built in place of this generic plan.
+    pub fn record_custom_plan(&self, custom: &PlannedStatement) {
+        let generic = &self.planned.plan;
+        // A single scan whose estimate is not a guess reads only the requested rows. If those are few, any such plan is
+        // good enough.
+        let may_gain = generic.is_parameter_sensitive
+            || count_scans(generic) > 1
+            || custom.has_negligible_planning_cost();
+        let pays = may_gain && !have_same_shape(generic, &custom.plan);
+        let mut made = self.custom.lock();
+        made.count += 1;
+        made.total_cost += custom.cost() + custom.planning_cost();
+        made.trials_left = if pays { TRIAL_PERIOD } else { made.trials_left.saturating_sub(1) };
+        made.executions_since_trial = 0;
+    }
+}
+
+impl PlannedStatement {
+    /// Whether the plan reads many partitions that the parameter values might prune.
+    pub fn reads_many_partitions(&self) -> bool {
+        self.plan.prunable_partitions > MAX_PARTITIONS
+    }
+
+    /// Whether this generic plan can never replace the custom plan that a client expects for an unprepared statement.
+    pub fn requires_custom_plan(&self) -> bool {
+        self.plan.is_parameter_sensitive || self.is_always_expensive()
+    }
+
+    /// Whether the plan is expensive for all parameter values.
+    fn is_always_expensive(&self) -> bool {
+        let reads_table = |node: &PlanNode| matches!(node.kind, NodeKind::SeqScan(_));
+        self.reads_many_partitions()
+            || self.has_negligible_planning_cost() && self.plan.nodes.iter().any(reads_table)
+    }
+
+    fn has_negligible_planning_cost(&self) -> bool {
+        self.planning_cost() < self.cost() * NEGLIGIBLE_SHARE
+    }
+
+    fn planning_cost(&self) -> f64 {
+        PLANNING_COST * self.plan.ranges.len().max(1) as f64
+    }
+
+    /// Returns the plan's total estimated cost, counting one run of each subquery.
+    fn cost(&self) -> f64 {
+        let Plan { root, subplans, ctes, nodes, .. } = &*self.plan;
+        let others =
+            subplans.iter().map(|subplan| subplan.root).chain(ctes.iter().flatten().map(|cte| cte.root));
+        others.chain([*root]).map(|root| nodes[root.index()].estimate.total).sum()
+    }
+}
+
+fn count_scans(plan: &Plan) -> usize {
+    plan.nodes.iter().filter_map(|node| node.kind.scanned_range()).count()
+}
+
+/// Whether two plans of a statement have the same nodes and indexes, and the same number of expression steps per row.
+fn have_same_shape(one: &Plan, other: &Plan) -> bool {
+    let shape = |node: &PlanNode| {
+        let index = match &node.kind {
+            NodeKind::IndexScan(scan) => Some((scan.index.oid, scan.conditions.len())),
+            NodeKind::BitmapIndexScan(scan) => Some((scan.index.oid, scan.conditions.len())),
+            _ => None,
+        };
+        let tests = node.filter.as_ref().map(|filter| filter.program.steps.len());
+        (discriminant(&node.kind), node.kind.scanned_range(), index, tests, node.project.steps.len())
+    };
+    one.nodes.iter().map(shape).eq(other.nodes.iter().map(shape))
+}

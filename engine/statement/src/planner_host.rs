@@ -1,0 +1,100 @@
+//! Provides the planner with information that is not in the catalogs: relation sizes and function implementations.
+
+use crate::older_formats::{Migration, may_have_old_keys};
+use crate::scope::StatementScope;
+use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
+use redoubt_catalog::{Index, Relation, index_oids};
+use redoubt_error::PgResult;
+use redoubt_exec::ForeignRead;
+use redoubt_functions::{Oid, ScalarFn, SrfFn};
+use redoubt_plan::foreign::RemoteStatement;
+use redoubt_plan::{PlannerCache, PlannerHost, SampledTable};
+use std::cell::Ref;
+use std::sync::Arc;
+
+impl PlannerHost for StatementScope<'_> {
+    fn cache(&self) -> Ref<'_, PlannerCache> {
+        Ref::map(self.tx.state.statements.borrow(), |cache| &cache.planner_cache)
+    }
+
+    fn sampled_stats(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+        self.catalog_sample(relation)
+    }
+
+    fn prefetch_relations(&self, tables: &[Oid]) -> PgResult<()> {
+        let (space, mut nodes) = (self.engine().space(), Vec::new());
+        for table in tables {
+            let Some(table) = self.catalog().relation_by_oid(*table)? else { continue };
+            if table.has_storage()
+                && space.relation_if_open(redoubt_buffer::RelKey::main(table.node)).is_none()
+            {
+                nodes.push(table.node);
+                for index in &table.indexes {
+                    nodes.extend(self.catalog().index_by_oid(*index)?.map(|index| index.node));
+                }
+            }
+        }
+        if !nodes.is_empty() {
+            // Two blocks cover an index's meta page, or all of a tiny relation.
+            space.open_ahead(nodes, 2);
+        }
+        Ok(())
+    }
+
+    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
+        let (read, mut first) =
+            (ForeignRead { relid, user, statement: Some(statement), modifying_command: None }, None);
+        redoubt_exec::Relations::read_foreign(self, &read, &mut None, &mut |row| {
+            if let (None, [value]) = (&first, row) {
+                first = Some(value.as_str()?.to_owned());
+            }
+            Ok(())
+        })?;
+        Ok(first.unwrap_or_default())
+    }
+
+    fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
+        self.blocks_of(relation)
+    }
+
+    fn index_size(&self, index: &Index) -> PgResult<(u32, u32)> {
+        let tree = index.open(self.engine())?;
+        Ok((tree.nblocks(), u32::from(tree.height()?)))
+    }
+
+    fn are_constraints_valid_for_snapshot(&self, table: &Relation) -> PgResult<bool> {
+        let then = self.snapshot.lsn();
+        if self.store().lsn() <= then || self.catalog().state().is_some_and(|now| now.version <= then) {
+            return Ok(true);
+        }
+        let class: Vec<PgClass> = self.probe_at_snapshot(index_oids::CLASS_OID, table.oid)?;
+        let columns: Vec<PgAttribute> = self.probe_at_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
+        let constraints: Vec<PgConstraint> =
+            self.probe_at_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
+        let was_not_null = |attnum: i16| columns.iter().any(|old| old.attnum == attnum && old.attnotnull);
+        let was_valid = |oid: Oid| constraints.iter().any(|old| old.oid == oid && old.convalidated);
+        Ok(class.iter().all(|old| old.relpartbound == table.class.relpartbound)
+            && table.attributes.iter().all(|row| !row.attnotnull || was_not_null(row.attnum))
+            && table.constraints.iter().all(|row| !row.convalidated || was_valid(row.oid)))
+    }
+
+    fn is_index_valid_for_snapshot(&self, index: &Index) -> PgResult<bool> {
+        Ok(self.store().is_index_usable(index, &self.snapshot)? && !may_have_old_keys(self, index)?)
+    }
+
+    fn uses_format_4_partition_hash(&self) -> bool {
+        Migration::JsonbPartitions.is_pending(self.engine())
+    }
+
+    fn sees_detaching_partition(&self, partition: Oid) -> PgResult<bool> {
+        Ok(!self.for_constraint && self.sees_attached(partition)?)
+    }
+
+    fn function(&self, source: &str) -> Option<ScalarFn> {
+        self.tx.host.function(source)
+    }
+
+    fn set_function(&self, source: &str) -> Option<SrfFn> {
+        self.tx.host.set_function(source)
+    }
+}

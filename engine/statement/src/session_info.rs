@@ -1,0 +1,148 @@
+//! Information about the server, the database and the user, which is constant while a statement runs.
+
+use crate::statement_metrics::StatementMetrics;
+use crate::statistics::counters::TableCounters;
+use crate::temporary::TemporaryNumbers;
+use redoubt_access::Engine;
+use redoubt_catalog::Catalog;
+use redoubt_functions::Oid;
+use redoubt_txn::Backend;
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The session information that is available to functions. It is constant while a statement runs.
+pub struct SessionInfo {
+    /// The state shared by all sessions.
+    pub shared: Arc<SharedState>,
+    /// The engine's transaction manager, with a reference count for this session.
+    pub txns: redoubt_txn::TxnManager,
+    /// The transaction layer's view of the connection.
+    pub backend: Arc<Backend>,
+    /// `pg_database.oid` of the database.
+    pub database: Oid,
+    /// The database name.
+    pub database_name: Arc<str>,
+    /// OID of the user that connected.
+    pub login_oid: Oid,
+    /// Whether the login user was a superuser at connection time.
+    pub login_superuser: bool,
+    /// The session user and the current user.
+    pub users: RefCell<Users>,
+    /// Address and port the client connects from.
+    pub client_address: Option<(IpAddr, u16)>,
+    /// The server address and port on which the connection was accepted.
+    pub server_address: Option<(IpAddr, u16)>,
+    /// `SYSTEM_USER`: the authentication method and the identity that it proved.
+    pub system_user: Option<String>,
+    /// The TLS details, if the connection is encrypted.
+    pub encryption: Option<Box<EncryptionInfo>>,
+    /// Start of the transaction, microseconds since 2000-01-01 UTC.
+    pub transaction_timestamp_us: Cell<i64>,
+    /// The time at which the statement arrived, in microseconds since 2000-01-01 UTC.
+    pub statement_timestamp_us: i64,
+}
+
+/// The TLS details of a connection, as shown by `pg_stat_ssl` and `sslinfo`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EncryptionInfo {
+    /// The protocol's version.
+    pub version: String,
+    /// The cipher suite's name.
+    pub cipher: String,
+    /// The subject and issuer of the client's certificate, if it presented one.
+    pub certificate: Option<[String; 2]>,
+    /// The certificate's serial number, most significant byte first.
+    pub serial: Option<Vec<u8>>,
+    /// The attributes of the certificate's subject and of its issuer, as short names and values.
+    pub attributes: [Vec<(String, String)>; 2],
+    /// The certificate's extensions: name, value, and whether each is critical.
+    pub extensions: Vec<(String, String, bool)>,
+}
+
+/// The session user and the current user. A security-definer function changes the current user while it runs.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Users {
+    /// The user that connected, or the one set by SET SESSION AUTHORIZATION.
+    pub session_user: Arc<str>,
+    /// The OID of the session user.
+    pub session_user_oid: Oid,
+    /// The current user, whose privileges are checked: the session user, or the role set by SET ROLE.
+    pub current_user: Arc<str>,
+    /// The OID of the current user.
+    pub user_oid: Oid,
+    /// Whether the current user is a superuser.
+    pub superuser: bool,
+}
+
+impl Users {
+    /// Returns the users of a new session, where both are the login role.
+    pub fn at_login(name: Arc<str>, oid: Oid, superuser: bool) -> Users {
+        Users {
+            session_user: name.clone(),
+            session_user_oid: oid,
+            current_user: name,
+            user_oid: oid,
+            superuser,
+        }
+    }
+}
+
+impl SessionInfo {
+    /// Returns the name of `session_user`.
+    pub fn session_user(&self) -> Arc<str> {
+        self.users.borrow().session_user.clone()
+    }
+
+    /// The OID of `session_user`.
+    pub fn session_user_oid(&self) -> Oid {
+        self.users.borrow().session_user_oid
+    }
+
+    /// Returns the name of `current_user`, whose privileges are checked.
+    pub fn current_user(&self) -> Arc<str> {
+        self.users.borrow().current_user.clone()
+    }
+
+    /// The OID of `current_user`.
+    #[inline]
+    pub fn user_oid(&self) -> Oid {
+        self.users.borrow().user_oid
+    }
+
+    /// Whether the current user is a superuser.
+    #[inline]
+    pub fn superuser(&self) -> bool {
+        self.users.borrow().superuser
+    }
+}
+
+/// The state shared by the statements of all sessions.
+pub struct SharedState {
+    /// The storage engine: tables, indexes and transactions.
+    pub engine: Arc<Engine>,
+    /// The caches of the catalogs.
+    pub catalog: Arc<Catalog>,
+    /// The per-table modification counters.
+    pub counters: TableCounters,
+    /// The metrics of statements and transactions.
+    pub metrics: StatementMetrics,
+    /// The cluster's other instances, among which queries can be divided.
+    pub peers: std::sync::OnceLock<Arc<redoubt_columnar::Peers>>,
+    /// The assignment of temporary schema numbers to sessions.
+    pub(crate) temporary_numbers: TemporaryNumbers,
+}
+
+impl SharedState {
+    /// Creates the shared state for an open engine.
+    pub fn new(engine: Arc<Engine>, catalog: Arc<Catalog>) -> Arc<SharedState> {
+        Arc::new(SharedState {
+            engine,
+            catalog,
+            counters: TableCounters::default(),
+            metrics: StatementMetrics::new(),
+            peers: Default::default(),
+            temporary_numbers: TemporaryNumbers::default(),
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Exports and restores this crate's state when a session moves to another instance. The rules are in
+//! `engine/session/src/session_move.rs`.
+
+use crate::transaction::StatementState;
+use redoubt_functions::random::Prng;
+use serde::{Deserialize, Serialize};
+
+/// The part of a [`StatementState`] that is transferred when a session moves.
+#[derive(Serialize, Deserialize)]
+pub struct MovedState {
+    random: Prng,
+    has_loaded_plpgsql: bool,
+    #[serde(default)]
+    has_loaded_hint_plan: bool,
+    /// The last statement ID in the audit log.
+    audited_statements: u64,
+}
+
+impl StatementState {
+    /// Exports the state for a move. Must be called between transactions.
+    ///
+    /// # Errors
+    /// Returns the reason why the session cannot move.
+    pub fn export_for_move(&self) -> Result<MovedState, &'static str> {
+        let StatementState {
+            random,
+            has_loaded_plpgsql,
+            has_loaded_hint_plan,
+            audit,
+            temporary,
+            triggers,
+            // The session exports this itself, in the field where earlier releases expect it.
+            has_loaded_auto_explain: _,
+            // The roles are resolved again from the settings, and must come out the same.
+            roles: _,
+            // Caches.
+            statements: _,
+            executions: _,
+            open_tables: _,
+            internal_plans: _,
+            domain_checks: _,
+            described_tables: _,
+            path: _,
+            used_row_types: _,
+            // These are specific to this instance.
+            listed_buffers: _,
+            work_space: _,
+            // These do not outlive a statement or transaction.
+            client_text: _,
+            definer_depth: _,
+            is_restricted_for_other_owner: _,
+            is_recreating: _,
+            plan_only_depth: _,
+            suppressed_notice: _,
+            has_read_session: _,
+            call_depth: _,
+            running: _,
+            is_in_executor: _,
+            tables_in_maintenance: _,
+            transaction_stats: _,
+            schema_being_created: _,
+        } = self;
+        temporary.check_may_move()?;
+        triggers.check_may_move()?;
+        Ok(MovedState {
+            random: random.borrow().clone(),
+            has_loaded_plpgsql: has_loaded_plpgsql.get(),
+            has_loaded_hint_plan: has_loaded_hint_plan.get(),
+            audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().export_for_move()),
+        })
+    }
+
+    /// Restores the state that another instance exported.
+    pub fn restore_moved(&mut self, moved: MovedState) {
+        let MovedState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } = moved;
+        self.random.replace(random);
+        self.has_loaded_plpgsql.set(has_loaded_plpgsql);
+        self.has_loaded_hint_plan.set(has_loaded_hint_plan);
+        if let Some(audit) = &mut self.audit {
+            audit.get_mut().restore_moved(audited_statements);
+        }
+    }
+}

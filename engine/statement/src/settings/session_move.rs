@@ -1,0 +1,309 @@
+//! Transfers a session's settings when the session moves to another instance.
+//!
+//! Values that came from the login or from SET are transferred, with their source and their reset value. All other
+//! values belong to the server. The new instance has its own, which the session takes on as it would in a reload.
+
+use super::checks::{check_context, unrecognized};
+use super::value::{Value, show_raw};
+use super::{Context, Flag, Parameter, Settings, Source, UNSET, is_custom, table};
+use redoubt_error::{PgError, PgResult};
+use serde::{Deserialize, Serialize};
+
+/// The session-specific settings that are transferred in a move.
+#[derive(Serialize, Deserialize)]
+pub struct MovedSettings {
+    parameters: Vec<MovedSetting>,
+    /// All custom parameters, since even one without a value is visible to SHOW.
+    custom: Vec<MovedSetting>,
+    /// The role that RESET ROLE restores.
+    pub login_role: String,
+    /// The reported parameters whose current values have been sent to the client.
+    known_to_client: Vec<(String, String)>,
+    reported_path: Option<String>,
+}
+
+/// One transferred setting. `value` or `reset` is `None` if it comes from the server's configuration.
+#[derive(Serialize, Deserialize)]
+struct MovedSetting {
+    name: String,
+    value: Option<(String, Source)>,
+    reset: Option<(String, Source)>,
+}
+
+impl MovedSettings {
+    /// Converts to the form that an earlier release passes to [`Settings::restore_without_sources`]: the values, and
+    /// the names of the custom parameters.
+    pub fn without_sources(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
+        let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
+            let (text, source) = setting.value.clone()?;
+            Some((setting.name.clone(), text, source == Source::Session))
+        });
+        (values.collect(), self.custom.iter().map(|setting| setting.name.clone()).collect())
+    }
+}
+
+impl Settings {
+    /// Exports the settings for a move. Must be called between transactions.
+    pub fn export_for_move(&self) -> MovedSettings {
+        let Settings {
+            values,
+            reset,
+            custom,
+            custom_reset,
+            reported,
+            reported_path,
+            // This does not outlive a transaction.
+            undo: _,
+            // These are derived from the values.
+            formats: _,
+            search_path: _,
+            combinations: _,
+            // This concerns the server's configuration files.
+            ignored: _,
+        } = self;
+        let parameters =
+            table::ALL.iter().filter(|parameter| self.is_transferred(**parameter)).map(|parameter| {
+                let (name, index) = (parameter.definition().name.to_owned(), *parameter as usize);
+                MovedSetting {
+                    name,
+                    value: session_value_text(&values[index]),
+                    reset: session_value_text(&reset[index]),
+                }
+            });
+        let custom = custom.iter().filter(|(name, _)| self.assignable_parameter(name).is_none()).map(
+            |(name, value)| {
+                let reset = custom_reset.get(name).and_then(session_value_text);
+                MovedSetting { name: name.clone(), value: session_value_text(value), reset }
+            },
+        );
+        let is_pending = |name: &str| reported.iter().any(|parameter| parameter.definition().name == name);
+        let known_to_client = self.all_reports().into_iter().filter(|(name, _)| !is_pending(name));
+        MovedSettings {
+            parameters: parameters
+                .filter(|setting| setting.value.is_some() || setting.reset.is_some())
+                .collect(),
+            custom: custom.collect(),
+            login_role: show_raw(&reset[Parameter::Role as usize].0),
+            known_to_client: known_to_client.map(|(name, value)| (name.to_owned(), value)).collect(),
+            reported_path: reported_path.clone(),
+        }
+    }
+
+    /// Replaces the settings of a new login with those of the moved session. `server` has the server settings that the
+    /// login started from.
+    ///
+    /// # Errors
+    /// Fails if this instance does not know a parameter or rejects its value.
+    pub fn restore_moved(
+        &mut self,
+        moved: &MovedSettings,
+        server: &Settings,
+        superuser: bool,
+    ) -> PgResult<()> {
+        // Undo this login's values, because ALTER ROLE and ALTER DATABASE apply only to later logins. The parameters of
+        // a newly loaded library are an exception.
+        for &parameter in table::ALL {
+            let (name, index) = (parameter.definition().name, parameter as usize);
+            if is_session_source(self.reset[index].1)
+                && self.is_transferred(parameter)
+                && moved.custom.iter().all(|setting| setting.name != name)
+            {
+                self.reset[index] = server.reset[index].clone();
+                self.values[index] = server.reset[index].clone();
+            }
+        }
+        self.custom.clone_from(&server.custom);
+        self.custom_reset.clone_from(&server.custom_reset);
+        for setting in &moved.parameters {
+            match self.assignable_parameter(&setting.name) {
+                Some(parameter) => self.restore_parameter(parameter, setting)?,
+                None => self.restore_custom(setting)?,
+            }
+        }
+        for setting in &moved.custom {
+            match (self.assignable_parameter(&setting.name), &setting.value) {
+                (None, _) => self.restore_custom(setting)?,
+                // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
+                (Some(parameter), Some((text, Source::Session))) => {
+                    if let Ok(value) =
+                        check_context(parameter, superuser).and_then(|()| self.check(parameter, text))
+                    {
+                        self.values[parameter as usize] = (value, Source::Session);
+                    }
+                }
+                (Some(_), _) => {}
+            }
+        }
+        self.refresh_base();
+        Ok(())
+    }
+
+    /// Like [`Settings::restore_moved`], for settings exported by release 0.5.0 or earlier: names, values, and whether
+    /// each came from SET.
+    ///
+    /// # Errors
+    /// Same as [`Settings::restore_moved`]. Also fails if the source of a value cannot be inferred.
+    pub fn restore_without_sources(
+        &mut self,
+        values: &[(String, String, bool)],
+        custom_names: &[String],
+        superuser: bool,
+    ) -> PgResult<()> {
+        for (name, text, was_set) in values {
+            if custom_names.contains(name) {
+                // Those releases mark every custom value as coming from SET. If the login gives the same value, keep
+                // the login's source.
+                if !self.show(name).is_ok_and(|shown| shown == *text) {
+                    let _refused = self.set(name, Some(text), false, 0, superuser);
+                }
+            } else if *was_set {
+                self.set(name, Some(text), false, 0, true)?;
+            } else if self.show(name)? != *text {
+                match self
+                    .assignable_parameter(name)
+                    .map(|parameter| (parameter, self.reset[parameter as usize].1))
+                {
+                    // The session had not yet applied a configuration reload.
+                    Some((parameter, Source::ConfigurationFile | Source::CommandLine)) => {
+                        self.queue_report(parameter)
+                    }
+                    // The setting has since been removed from a file or from a role. Only the former would apply to the
+                    // session, and the two cannot be told apart.
+                    Some((_, Source::Default)) | None => {
+                        return Err(PgError::unsupported(format!("moving \"{name}\" without its source")));
+                    }
+                    // ALTER ROLE or ALTER DATABASE has run since the login.
+                    Some((_, source)) => self.set_base(name, text, source)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Finishes a move by queuing reports for exactly those parameters whose current values the client does not have.
+    pub fn restore_reports(&mut self, moved: &MovedSettings) {
+        let is_known = |parameter: Parameter| {
+            let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
+            moved.known_to_client.iter().any(|known| known.0 == name && known.1 == value)
+        };
+        let all = table::ALL
+            .iter()
+            .copied()
+            .filter(|parameter| parameter.has_flag(Flag::Report) && parameter.exists());
+        self.reported = all.filter(|parameter| !is_known(*parameter)).collect();
+        self.reported_path.clone_from(&moved.reported_path);
+    }
+
+    /// Whether a parameter is transferred in a move. The role settings are not, since they need their own checks, nor
+    /// are transaction modes, which end with the transaction.
+    fn is_transferred(&self, parameter: Parameter) -> bool {
+        let definition = parameter.definition();
+        !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)
+            && (!parameter.has_flag(Flag::NoResetAll) || parameter == Parameter::Seed)
+            && self.assignable_parameter(definition.name) == Some(parameter)
+    }
+
+    fn restore_parameter(&mut self, parameter: Parameter, setting: &MovedSetting) -> PgResult<()> {
+        if !self.is_transferred(parameter) {
+            return Err(PgError::unsupported(format!("moving \"{}\"", setting.name)));
+        }
+        let index = parameter as usize;
+        if let Some((text, source)) = &setting.reset {
+            self.reset[index] = (self.check(parameter, text)?, *source);
+        }
+        self.values[index] = match &setting.value {
+            Some((text, source)) => (self.check(parameter, text)?, *source),
+            None => self.reset[index].clone(),
+        };
+        Ok(())
+    }
+
+    fn restore_custom(&mut self, MovedSetting { name, value, reset }: &MovedSetting) -> PgResult<()> {
+        if !is_custom(name) {
+            return Err(unrecognized(name));
+        }
+        let as_value = |(text, source): (String, Source)| (Value::Text(text), source);
+        self.custom_reset.extend(reset.clone().map(|reset| (name.clone(), as_value(reset))));
+        let value = value.clone().map(as_value).or_else(|| self.custom_reset.get(name).cloned());
+        self.custom.insert(name.clone(), value.unwrap_or(UNSET));
+        Ok(())
+    }
+}
+
+/// Whether a value from this source belongs to the session, and not to the server.
+fn is_session_source(source: Source) -> bool {
+    !matches!(source, Source::Default | Source::ConfigurationFile | Source::CommandLine)
+}
+
+fn session_value_text((value, source): &(Value, Source)) -> Option<(String, Source)> {
+    is_session_source(*source).then(|| match value {
+        // SHOW rounds to six digits.
+        Value::Real(number) => (number.to_string(), *source),
+        other => (show_raw(other), *source),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Source::{ConfigurationFile, User};
+
+    fn with_base_values(mut settings: Settings, values: &[(&str, &str, Source)]) -> Settings {
+        for (name, value, source) in values {
+            settings.set_base(name, value, *source).expect("a valid value");
+        }
+        settings
+    }
+
+    fn row(settings: &Settings, name: &str) -> String {
+        let (value, reset, source) = settings.row(Parameter::by_name(name).expect(name));
+        format!("{value}, {reset}, {}", source.as_str())
+    }
+
+    #[test]
+    fn session_values_move_and_others_come_from_the_new_server() {
+        let mut old = with_base_values(
+            Settings::default(),
+            &[
+                ("synchronous_commit", "off", ConfigurationFile),
+                ("work_mem", "1MB", User),
+                ("my.a", "1", User),
+            ],
+        );
+        for (name, value) in [("work_mem", "2MB"), ("my.a", "2"), ("random_page_cost", "1.23456789")] {
+            old.set(name, Some(value), false, 0, false).expect(name);
+        }
+        old.set("my.named", None, false, 0, false).expect("custom");
+        old.end_level(0, true);
+        let server = with_base_values(Settings::default(), &[("DateStyle", "German", ConfigurationFile)]);
+        let mut new =
+            with_base_values(server.clone(), &[("lock_timeout", "1s", User), ("my.later", "1", User)]);
+        let moved = old.export_for_move();
+        new.restore_moved(&moved, &server, false).expect("restored");
+        new.restore_reports(&moved);
+        assert_eq!(row(&new, "synchronous_commit"), "on, on, default");
+        assert_eq!(row(&new, "work_mem"), "2048, 1024, session");
+        assert_eq!(row(&new, "lock_timeout"), "0, 0, default");
+        assert_eq!(new.real(Parameter::by_name("random_page_cost").expect("known")), 1.23456789);
+        assert_eq!(new.take_reports(), [("DateStyle", "German, DMY".to_owned())]);
+        new.reset_all(0, &[]);
+        assert_eq!(
+            ["my.a", "my.named", "my.later"].map(|name| new.show(name).ok()),
+            [Some("1".to_owned()), Some(String::new()), None]
+        );
+    }
+
+    #[test]
+    fn sources_are_inferred_for_an_earlier_release() {
+        let check = |login: &[(&str, &str, Source)], was_set: bool, expect: Option<&str>| {
+            let mut new = with_base_values(Settings::default(), login);
+            let values = [("synchronous_commit".to_owned(), "off".to_owned(), was_set)];
+            let restored = new.restore_without_sources(&values, &[], false).ok();
+            assert_eq!(restored.map(|()| row(&new, "synchronous_commit")).as_deref(), expect);
+        };
+        check(&[], true, Some("off, on, session"));
+        check(&[("synchronous_commit", "on", ConfigurationFile)], false, Some("on, on, configuration file"));
+        check(&[("synchronous_commit", "on", User)], false, Some("off, off, user"));
+        check(&[], false, None);
+    }
+}

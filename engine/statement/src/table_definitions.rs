@@ -1,0 +1,193 @@
+//! Detects changes to the table definitions that a plan relies on, for a plan that waits to start while other
+//! statements run: that of a bound portal, or of a cursor that changes rows. Its tables are not yet in use, so the
+//! session's own DDL may change them.
+
+use crate::in_use::{named_tables, plans_of, written_tables};
+use crate::run::PlannedStatement;
+use crate::running::changes_rows;
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_analyze::query::Perms;
+use redoubt_buffer::RelNode;
+use redoubt_catalog::rows::{PgAttribute, PgTrigger};
+use redoubt_catalog::{CatalogView, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::{NodeKind, Plan};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A snapshot of the definitions of a plan's tables.
+pub struct TableDefinitions {
+    tables: BTreeMap<Oid, Option<Definition>>,
+    /// The column names of those tables and of the plan's row types. The plan does not depend on them, but the meaning
+    /// of the statement's text does.
+    column_names: BTreeMap<Oid, Vec<Arc<str>>>,
+}
+
+struct Definition {
+    storage: RelNode,
+    /// The table's columns, with `None` for a dropped column.
+    columns: Vec<Option<Column>>,
+    attachments: Attachments,
+}
+
+/// A table's indexes, constraints, triggers and related partitions.
+#[derive(PartialEq)]
+struct Attachments {
+    /// The indexes, each with its storage number.
+    indexes: Vec<(Oid, Option<RelNode>)>,
+    /// The constraint OIDs, sorted.
+    constraints: Vec<Oid>,
+    /// The triggers, in firing order.
+    triggers: Vec<Trigger>,
+    /// The table's children and ancestors, with their partition bounds. A default partition's siblings determine its
+    /// bound, so they are included too.
+    related_tables: Vec<(Oid, Option<Arc<str>>)>,
+}
+
+/// A column's type, type modifier, collation, NOT NULL flag and generation expression.
+type Column = (Oid, i32, Oid, bool, Option<Arc<str>>);
+
+/// A trigger's OID, function, event bits, enabled state, and deferrable and initially deferred flags.
+type Trigger = (Oid, Oid, i16, char, bool, bool);
+
+fn column(table: &Relation, row: &PgAttribute) -> Option<Column> {
+    let generation =
+        table.defaults.iter().find(|default| default.attnum == row.attnum && row.attgenerated != '\0');
+    let generation = generation.map(|default| default.expression.clone());
+    (!row.attisdropped).then_some((row.atttypid, row.atttypmod, row.attcollation, row.attnotnull, generation))
+}
+
+fn trigger(row: &PgTrigger) -> Trigger {
+    (row.oid, row.tgfoid, row.tgtype, row.tgenabled, row.tgdeferrable, row.tginitdeferred)
+}
+
+fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
+    let indexes = plans_of(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
+        NodeKind::IndexScan(scan) => Some(scan.index.oid),
+        NodeKind::BitmapIndexScan(scan) => Some(scan.index.oid),
+        _ => None,
+    });
+    indexes.collect()
+}
+
+impl Definition {
+    fn read(catalog: &CatalogView<'_>, table: &Relation, is_named: bool) -> PgResult<Definition> {
+        let mut indexes = Vec::new();
+        for index in &table.indexes {
+            indexes.push((*index, catalog.relation_by_oid(*index)?.map(|index| index.node)));
+        }
+        let mut constraints = Vec::from_iter(table.constraints.iter().map(|row| row.oid));
+        constraints.sort_unstable();
+        let mut family = Vec::from_iter(catalog.all_children_of(table.oid)?.iter().map(|row| row.inhrelid));
+        let mut links =
+            Vec::from_iter(table.parents.iter().filter(|_| is_named).map(|parent| (table.oid, *parent)));
+        while let Some((child, parent)) = links.pop() {
+            family.extend([child, parent]);
+            let Some(parent) = catalog.relation_by_oid(parent)? else { continue };
+            if parent.partitioned.as_ref().is_some_and(|row| row.partdefid == child) {
+                family.extend(catalog.all_children_of(parent.oid)?.iter().map(|row| row.inhrelid));
+            }
+            links.extend(parent.parents.iter().map(|above| (parent.oid, *above)));
+        }
+        let with_bound = |oid: Oid| {
+            let member = catalog.relation_by_oid(oid)?;
+            PgResult::Ok((oid, member.and_then(|member| member.class.relpartbound.clone())))
+        };
+        let attachments = Attachments {
+            indexes,
+            constraints,
+            triggers: table.triggers.iter().map(|row| trigger(row)).collect(),
+            related_tables: family.into_iter().map(with_bound).collect::<PgResult<_>>()?,
+        };
+        Ok(Definition {
+            storage: table.node,
+            columns: table.attributes.iter().map(|row| column(table, row)).collect(),
+            attachments,
+        })
+    }
+
+    /// Whether a plan built for this definition is still correct for `now`. Dropped columns are harmless, and so are
+    /// new ones unless the plan stores rows. A plan finds new storage when it runs, but a query's snapshot may see no
+    /// rows there.
+    fn is_compatible_with(&self, now: &Definition, stores_rows: bool, is_query: bool) -> bool {
+        self.attachments == now.attachments
+            && (!is_query || self.storage == now.storage)
+            && (!stores_rows || self.columns.len() == now.columns.len())
+            && self.columns.iter().zip(&now.columns).all(|(old, new)| new.is_none() || old == new)
+    }
+}
+
+impl TableDefinitions {
+    /// Reads the current definitions of the plan's tables.
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be read.
+    pub fn capture(tx: Transaction<'_>, plan: &Plan) -> PgResult<TableDefinitions> {
+        let scope = StatementScope::latest(tx)?;
+        let (catalog, mut definitions) = (scope.catalog(), BTreeMap::new());
+        // A partition's ancestors matter only if the statement names the partition directly. Otherwise its root is
+        // among the tables.
+        let named = Vec::from_iter(plans_of(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
+        for oid in plans_of(plan).flat_map(|plan| named_tables(plan).chain(written_tables(plan))) {
+            let table = catalog.relation_by_oid(oid)?;
+            let definition = table.map(|table| Definition::read(&catalog, &table, named.contains(&oid)));
+            definitions.insert(oid, definition.transpose()?);
+        }
+        if !changes_rows(plan) {
+            // Replanning would lose a query's snapshot, so compare only what the query reads.
+            let scanned = scanned_indexes(plan);
+            for Definition { attachments, .. } in definitions.values_mut().flatten() {
+                attachments.indexes.retain(|(index, _)| scanned.contains(index));
+                attachments.constraints.clear();
+                attachments.triggers.clear();
+            }
+        }
+        let mut column_names = BTreeMap::new();
+        for oid in definitions.keys().chain(plans_of(plan).flat_map(|plan| &plan.row_types)) {
+            let Some(relation) = catalog.relation_by_oid(*oid)? else { continue };
+            column_names.insert(*oid, relation.attributes.iter().map(|row| row.attname.clone()).collect());
+        }
+        Ok(TableDefinitions { tables: definitions, column_names })
+    }
+
+    /// If the tables have changed so that `old` is no longer correct, calls `plan_again` and returns the new plan.
+    ///
+    /// # Errors
+    /// Any error from planning. `55000` or `42804` if the statement's text may now refer to different tables or
+    /// columns.
+    pub fn replace_if_outdated(
+        &self,
+        tx: Transaction<'_>,
+        old: &Plan,
+        plan_again: impl FnOnce() -> PgResult<PlannedStatement>,
+    ) -> PgResult<Option<PlannedStatement>> {
+        let current = TableDefinitions::capture(tx, old)?;
+        let stores_rows = plans_of(old)
+            .flat_map(|plan| &plan.permissions)
+            .any(|used| used.perms.0 & Perms::INSERT.0 != 0 || !used.modified.is_empty());
+        let fits = |pair: (&Option<Definition>, &Option<Definition>)| match pair {
+            (Some(before), Some(now)) => before.is_compatible_with(now, stores_rows, !changes_rows(old)),
+            (before, _) => before.is_none(),
+        };
+        if self.tables.values().zip(current.tables.values()).all(fits) {
+            return Ok(None);
+        }
+        let keeps_names = |(oid, names): (&Oid, &Vec<Arc<str>>)| {
+            current.column_names.get(oid).is_none_or(|now| now.starts_with(names))
+        };
+        if !self.column_names.iter().all(keeps_names) {
+            let message = "a column of the statement has been dropped or renamed since its portal was opened";
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+        let new = plan_again()?;
+        let tables = |plan: &Plan| Vec::from_iter(plan.permissions.iter().map(|used| used.relid));
+        let now = tables(&new.plan);
+        if tables(old).iter().any(|table| !now.contains(table)) {
+            let message = "a table of the statement has been replaced since its portal was opened";
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Ok(Some(new))
+    }
+}

@@ -1,0 +1,63 @@
+//! The memory and temporary file limits of a session's statements, derived from its settings.
+
+use crate::settings::{Parameter, Settings};
+use crate::transaction::Transaction;
+use redoubt_exec::{WorkLimits, WorkSpace};
+use redoubt_version::Leniency;
+use std::path::PathBuf;
+
+/// Returns the directory for temporary files. The files are unlinked right after they are created.
+pub(crate) fn directory(settings: &Settings) -> PathBuf {
+    match settings.text(Parameter::DataDirectory) {
+        "" => std::env::temp_dir(),
+        directory => PathBuf::from(directory).join(settings.text(Parameter::InstanceName)).join("pgsql_tmp"),
+    }
+}
+
+/// Removes temporary files left by a server that crashed before unlinking them.
+pub fn remove_leftover_files(settings: &Settings) {
+    if settings.text(Parameter::DataDirectory).is_empty() {
+        return;
+    }
+    let directory = directory(settings);
+    if let Err(error) = WorkSpace::remove_leftover_files(&directory) {
+        tracing::warn!(directory = %directory.display(), %error, "temporary files could not be removed");
+    }
+}
+
+/// Creates the temporary file space of a new session.
+pub(crate) fn new_work_space(settings: &Settings, process_id: i32) -> WorkSpace {
+    WorkSpace::new(directory(settings), process_id)
+}
+
+impl Transaction<'_> {
+    /// Returns the memory and temporary file limits for a statement that starts now.
+    #[inline]
+    pub fn work_limits(self) -> WorkLimits {
+        let settings = self.settings.borrow();
+        let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;
+        let hash_bytes = sort_bytes as f64 * settings.real(Parameter::HashMemMultiplier);
+        let file_bytes = u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
+        let statement_bytes = settings.int(Parameter::StatementMemory) as u64 * 1024;
+        let memory_bytes = match settings.int(Parameter::MemoryLimit) {
+            0 => u64::MAX,
+            kib => kib as u64 * 1024,
+        };
+        WorkLimits {
+            sort_bytes,
+            hash_bytes: hash_bytes.min(usize::MAX as f64) as usize,
+            row_set_bytes: (statement_bytes / 2).min(memory_bytes / 8),
+            statement_bytes,
+            file_bytes,
+            result_file_bytes: file_bytes.and_then(|limit| self.result_file_bytes(limit, memory_bytes)),
+            space: self.state.work_space.clone(),
+        }
+    }
+
+    /// Returns the limit for result files. Release 0.5.0 kept results in memory, so the limit must allow anything that
+    /// would have fit there.
+    #[cold]
+    fn result_file_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
+        (!self.rejects(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))
+    }
+}

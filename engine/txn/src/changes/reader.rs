@@ -1,0 +1,137 @@
+//! Reads the change log in commit order, and each commit's changes in the order in which they were made.
+
+use std::sync::Arc;
+
+use redoubt_buffer::fields::{u32_at, u64_at};
+use redoubt_buffer::{Access, Lsn, Relation};
+use redoubt_error::PgResult;
+use redoubt_page::Page;
+
+use super::ring::{self, ChangeLogPosition, Item, LoggedCommit, corrupt_log_error, links};
+use super::{Cursor, FRAME_BYTES, SlotDefinition, slots};
+use crate::{TxnManager, Xid, XidState};
+
+/// The end of the change log at some point in time. All commits before it are durable.
+#[derive(Clone, Copy)]
+pub struct LogEnd {
+    pub(super) cursor: Cursor,
+    /// The commits before the cursor end at or before this LSN, and all others start above it.
+    pub lsn: Lsn,
+}
+
+/// One change of a committed transaction.
+pub struct LoggedChange<'a> {
+    /// The LSN of the change.
+    pub lsn: Lsn,
+    /// The bytes passed to [`crate::Txn::log_change`].
+    pub bytes: &'a [u8],
+}
+
+/// Reads one database's commits. It takes no lock, and holds only one change in memory.
+pub struct ChangeReader {
+    txns: TxnManager,
+    relation: Arc<Relation>,
+    slot: SlotDefinition,
+    pub(super) cursor: Cursor,
+}
+
+impl ChangeReader {
+    pub(super) fn new(txns: TxnManager, slot: SlotDefinition, cursor: Cursor) -> PgResult<Self> {
+        Ok(Self { relation: txns.space().existing_relation(ring::KEY)?, txns, slot, cursor })
+    }
+
+    /// Returns the next commit before `end`, unless it ends after `up_to`.
+    ///
+    /// # Errors
+    /// `55000` if it has been overwritten, or an error from the volume.
+    pub fn next_commit(&mut self, end: &LogEnd, up_to: Lsn) -> PgResult<Option<LoggedCommit>> {
+        let mut place = self.cursor.place;
+        while place < end.cursor.place {
+            let commit;
+            (commit, place) = self.with_page(place, |page| {
+                Ok(match place.slot < page.slot_count() {
+                    true => (
+                        Item::read(page, place.slot)?.commit,
+                        ChangeLogPosition { slot: place.slot + 1, ..place },
+                    ),
+                    false => {
+                        (None, ChangeLogPosition { page: place.page + 1, block: links(page)?.1, slot: 0 })
+                    }
+                })
+            })?;
+            let Some(commit) = commit else { continue };
+            if commit.end_lsn() > up_to {
+                return Ok(None);
+            }
+            self.cursor = Cursor { place, first_page: commit.first_page };
+            if commit.database == self.slot.database {
+                return Ok(Some(commit));
+            }
+        }
+        self.cursor = end.cursor;
+        Ok(None)
+    }
+
+    /// Calls `take` for each change of the commit that was just returned, except those of aborted subtransactions.
+    ///
+    /// # Errors
+    /// Same as [`ChangeReader::next_commit`], or an error from `take`.
+    pub fn read_changes(&self, mut take: impl FnMut(LoggedChange<'_>) -> PgResult<()>) -> PgResult<()> {
+        let mut place = ChangeLogPosition { slot: self.cursor.place.slot - 1, ..self.cursor.place };
+        let mut pieces = vec![place];
+        while let Some(previous) = self.with_page(place, |page| Ok(Item::read(page, place.slot)?.previous))? {
+            if previous >= place {
+                return Err(corrupt_log_error());
+            }
+            place = previous;
+            pieces.push(place);
+        }
+        let (mut buffer, mut fate, mut total_bytes) = (Vec::new(), (Xid::INVALID, true), 0);
+        for place in pieces.into_iter().rev() {
+            self.with_page(place, |page| {
+                Item::read(page, place.slot).map(|item| buffer.extend_from_slice(item.changes))
+            })?;
+            let mut done = 0;
+            while let Some((frame, rest)) = buffer[done..].split_at_checked(FRAME_BYTES)
+                && let Some(bytes) = rest.get(..u32_at(frame, 0) as usize)
+            {
+                let by = Xid::new(u64_at(frame, 4));
+                if by != fate.0 {
+                    fate = (by, matches!(self.txns.state_blocking(by)?, XidState::Committed(_)));
+                }
+                if fate.1 {
+                    take(LoggedChange { lsn: Lsn::new(u64_at(frame, 12)), bytes })?;
+                }
+                done += FRAME_BYTES + bytes.len();
+            }
+            buffer.drain(..done);
+            total_bytes += done as u64;
+        }
+        if !buffer.is_empty() {
+            return Err(corrupt_log_error());
+        }
+        self.txns.update_slot_statistics(&self.slot.name, |counted| {
+            counted.transactions += 1;
+            counted.bytes += total_bytes;
+        })
+    }
+
+    fn with_page<T>(&self, place: ChangeLogPosition, read: impl FnOnce(&Page) -> PgResult<T>) -> PgResult<T> {
+        const AHEAD_BLOCKS: u32 = 32;
+        let space = self.txns.space();
+        if space.pin_cached(&self.relation, place.block).is_none() {
+            // Pages that are adjacent in the ring are usually adjacent in the relation, and fragments are also followed
+            // backwards.
+            let first = place.block - place.block % AHEAD_BLOCKS;
+            let blocks = first..first.saturating_add(AHEAD_BLOCKS).min(self.relation.nblocks());
+            space.read_ahead(&self.relation, blocks, Access::Once);
+        }
+        let pin = space.pin_for(&self.relation, place.block, Access::Once)?;
+        let page = pin.read();
+        if links(&page)?.0 == place.page {
+            read(&page)
+        } else {
+            Err(slots::slot_invalidated_error(&self.slot.name))
+        }
+    }
+}

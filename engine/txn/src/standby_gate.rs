@@ -1,0 +1,97 @@
+//! Transactions on a standby. The writer is not aware of a standby, so it retains no row versions for it and sends it
+//! no locks. Records are therefore applied only while no session holds a snapshot or a table lock, and commit status
+//! comes only from the status pages.
+
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+use redoubt_buffer::{Lsn, ReservedLimit, blocking};
+
+use crate::backend::Backend;
+use crate::manager::{Inner, TxnManager};
+use crate::xid::Xid;
+
+const OPEN: u8 = 0;
+/// Only transactions that have already begun may take snapshots.
+const DRAINING: u8 = 1;
+/// Only backends that already hold a snapshot may take another.
+const CLOSED: u8 = 2;
+/// The initial interval for polling running transactions. Sessions do not signal the end of a transaction, because that
+/// would add overhead on every server.
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
+
+/// Blocks new snapshots while a standby applies records. It is always open on a writer and on its read replicas.
+#[derive(Default)]
+pub(crate) struct SnapshotGate {
+    is_standby: AtomicBool,
+    state: AtomicU8,
+    /// Held whenever the gate is not open, so that backends can wait on it.
+    closed_lock: Mutex<()>,
+}
+
+impl SnapshotGate {
+    /// Waits until the backend may take a snapshot, and returns its locked list of snapshots.
+    #[inline]
+    pub(crate) fn wait_for_admission<'a>(&self, backend: &'a Backend) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
+        loop {
+            let kept = backend.lock_snapshots_for_add();
+            let state = self.state.load(Ordering::SeqCst);
+            if state == OPEN || !kept.is_empty() || state == DRAINING && backend.held.lock().has_relation() {
+                return kept;
+            }
+            drop(kept);
+            blocking(|| drop(self.closed_lock.lock()));
+        }
+    }
+}
+
+impl Inner {
+    /// On a standby, returns the first transaction ID for which a missing commit on the status pages does not imply an
+    /// abort. Aborts are not logged, so a standby can infer them only where its primary has truncated the status pages.
+    pub(crate) fn first_in_doubt(&self) -> Option<Xid> {
+        self.gate.is_standby.load(Ordering::Relaxed).then(|| self.status.first_untruncated_xid())
+    }
+}
+
+impl TxnManager {
+    /// Switches this manager to standby mode. Must be called before the first snapshot.
+    pub fn begin_standby(&self) {
+        self.inner.gate.is_standby.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a transaction that appears aborted here may still be running on the primary.
+    pub fn is_in_doubt(&self, xid: Xid) -> bool {
+        self.inner.first_in_doubt().is_some_and(|first| xid >= first)
+    }
+
+    /// Runs `apply` once the running transactions have ended. New transactions wait in the meantime.
+    ///
+    /// # Errors
+    /// Returns the process IDs of the transactions that did not end within `timeout`. In that case `apply` was not run.
+    pub fn run_between_transactions<T>(
+        &self,
+        timeout: Duration,
+        apply: impl FnOnce() -> T,
+    ) -> Result<T, Vec<i32>> {
+        let (inner, begun) = (&self.inner, Instant::now());
+        let _bar = inner.gate.closed_lock.lock();
+        inner.gate.state.store(DRAINING, Ordering::SeqCst);
+        while !self.pids_in_transaction().is_empty() && begun.elapsed() < timeout {
+            std::thread::park_timeout(INITIAL_POLL_INTERVAL.max(begun.elapsed() / 4));
+        }
+        inner.gate.state.store(CLOSED, Ordering::SeqCst);
+        let in_the_way = self.pids_in_transaction();
+        let applied = in_the_way.is_empty().then(apply).ok_or(in_the_way);
+        for end in [&inner.next_xid, &inner.settled_watermark] {
+            end.store(inner.space.reserved_limit(ReservedLimit::Xid), Ordering::Release);
+        }
+        inner.gate.state.store(OPEN, Ordering::SeqCst);
+        applied
+    }
+
+    fn pids_in_transaction(&self) -> Vec<i32> {
+        let is_busy = |backend: &Backend| backend.xmin().is_some() || backend.held.lock().has_relation();
+        self.backends().iter().filter(|backend| is_busy(backend)).map(|backend| backend.pid()).collect()
+    }
+}

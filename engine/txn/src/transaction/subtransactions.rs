@@ -1,0 +1,129 @@
+//! Subtransactions and the assignment of their IDs.
+//!
+//! IDs ascend in the order in which a transaction's levels get them, and a parent gets its ID first. So the IDs of a
+//! subtransaction and its descendants are all those from its own ID on.
+
+use std::sync::atomic::Ordering;
+
+use redoubt_error::{PgError, PgResult, code};
+
+use super::{Level, State, SubId, Txn};
+use crate::manager::too_many_subtransactions;
+use crate::status::fits_one_commit;
+use crate::xid::Xid;
+
+impl Txn {
+    /// Assigns an ID to each open level that has none, and returns the innermost level's ID.
+    #[cold]
+    pub(super) fn assign_xids(&self, for_writing: bool) -> PgResult<Xid> {
+        let mut state = self.state.lock();
+        let numbered = state.levels.iter().rposition(|level| level.xid.is_some()).map_or(0, |at| at + 1);
+        for at in numbered..state.levels.len() {
+            state.levels[at].xid = Some(self.next_own_xid(&mut state)?);
+        }
+        if for_writing {
+            let levels = state.levels.iter_mut().rev();
+            levels.take_while(|level| !level.may_write).for_each(|level| level.may_write = true);
+        }
+        let innermost = state.levels.last().expect("an ended transaction has no number to give");
+        self.make_current(innermost);
+        Ok(innermost.xid.expect("every level has a number now"))
+    }
+
+    /// Returns the lowest spare ID, or else a newly assigned one.
+    fn next_own_xid(&self, state: &mut State) -> PgResult<Xid> {
+        if state.spare_xids > 0 {
+            state.spare_xids -= 1;
+            return Ok(state.xids[state.xids.len() - 1 - state.spare_xids]);
+        }
+        let (inner, top) = (&self.txns.inner, self.backend.top_xid());
+        if top.is_some_and(|top| {
+            !fits_one_commit(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())
+        }) {
+            return Err(too_many_subtransactions());
+        }
+        let xid = inner.assign_xid(self.backend.id())?;
+        if top.is_none() {
+            self.backend.top_xid.store(xid.get(), Ordering::Release);
+            inner.changes.begin(&self.backend);
+        }
+        if let Some(serial) = state.serial() {
+            inner.conflicts.lock().add_xid(&serial, xid);
+        }
+        state.xids.push(xid);
+        Ok(xid)
+    }
+
+    fn make_current(&self, level: &Level) {
+        let xid = level.xid.filter(|_| level.may_write);
+        self.current_xid.store(xid.map_or(0, Xid::get), Ordering::Relaxed);
+    }
+
+    /// Starts a subtransaction inside the innermost one.
+    ///
+    /// # Errors
+    /// `54000` after 2^32 - 2 subtransactions.
+    pub fn begin_sub(&self) -> PgResult<SubId> {
+        let mut state = self.state.lock();
+        let parent = state.levels.last().expect("the transaction has not ended").xid;
+        let sub = SubId(state.next_sub);
+        state.next_sub = state.next_sub.checked_add(1).ok_or_else(|| {
+            let message = "cannot have more than 2^32-1 subtransactions in a transaction";
+            PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
+        })?;
+        state.levels.push(Level { sub, xid: None, may_write: false });
+        self.depth.fetch_add(1, Ordering::Relaxed);
+        self.current_xid.store(0, Ordering::Relaxed);
+        drop(state);
+        // The row locks of earlier subtransactions must pass to the parent before a spare ID is reused. Doing so here,
+        // rather than when they commit, moves each lock only once when many nested savepoints are released together.
+        if let Some(parent) = parent {
+            self.txns.inner.row_locks.merge_into(&self.backend, parent);
+        }
+        Ok(sub)
+    }
+
+    /// Commits the innermost subtransaction, passing its changes and locks to its parent.
+    ///
+    /// # Panics
+    /// If there is no subtransaction.
+    pub fn commit_sub(&self) {
+        let mut state = self.state.lock();
+        let ended = self.pop_level(&mut state);
+        // A spare ID remains running, so the waiters for its row locks keep waiting.
+        state.spare_xids += usize::from(ended.xid.is_some() && !ended.may_write);
+        drop(state);
+        self.txns.inner.locks.reassign_to_parent(&self.backend, self.nesting());
+    }
+
+    /// Rolls back the innermost subtransaction, aborting its changes and releasing its locks.
+    ///
+    /// # Panics
+    /// If there is no subtransaction.
+    pub fn abort_sub(&self) {
+        let mut state = self.state.lock();
+        let mut failed = Vec::new();
+        if let Some(first) = self.pop_level(&mut state).xid {
+            // The spare IDs are aborted too, since a transaction may be waiting for one because of a lock that is
+            // released here.
+            let kept = state.xids.partition_point(|&xid| xid < first);
+            (failed, state.spare_xids) = (state.xids.split_off(kept), 0);
+        }
+        drop(state);
+        let inner = &self.txns.inner;
+        failed.iter().for_each(|&xid| inner.table.set_aborted(xid));
+        if let Some(&first) = failed.first() {
+            inner.row_locks.release_from(&self.backend, first, inner);
+        }
+        inner.locks.release_above(&self.backend, self.nesting());
+        inner.locks.wake_transaction_waiters(&failed);
+    }
+
+    fn pop_level(&self, state: &mut State) -> Level {
+        assert!(state.levels.len() > 1, "there is no subtransaction to end");
+        let ended = state.levels.pop().expect("the length was checked");
+        self.depth.fetch_sub(1, Ordering::Relaxed);
+        self.make_current(state.levels.last().expect("the length was checked"));
+        ended
+    }
+}

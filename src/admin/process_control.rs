@@ -1,0 +1,125 @@
+//! `redoubt stop` and `reload`: sends signals to the processes that run in a data directory.
+
+use crate::admin::status::Status;
+use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::process_discovery::{self, Process, ProcessKind};
+use crate::datadir::settings;
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Error, Result};
+use redoubt_quic::MemberName;
+use redoubt_session::settings::Settings;
+use redoubt_version::PostgresVersion;
+use rustix::process::Signal;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Stops all processes of a directory, including those started by hand. Even if `waits` is false, it waits for each
+/// process that depends on one that is signalled later.
+pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
+    let (mut processes, begun) = (find_processes(dir)?, Instant::now());
+    leave_writer_to_server(dir, &mut processes);
+    if is_immediate {
+        processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
+    }
+    let last_signalled =
+        processes.iter().map(|process| process.kind).rfind(|kind| *kind != ProcessKind::Supervised);
+    for stage in processes.chunk_by(|a, b| a.kind == b.kind) {
+        for process in stage.iter().filter(|process| process.kind != ProcessKind::Supervised) {
+            process.signal(Signal::TERM)?;
+        }
+        if !waits && Some(stage[0].kind) >= last_signalled {
+            break;
+        }
+        while let Some(left) = stage.iter().find(|process| process.is_alive()) {
+            if begun.elapsed() > limit {
+                return Err(Error::Unavailable(format!(
+                    "process {} has not stopped within {} s; run this again, or kill it with --mode immediate",
+                    left.pid,
+                    limit.as_secs()
+                )));
+            }
+            std::thread::park_timeout(POLL_INTERVAL);
+        }
+    }
+    Ok(())
+}
+
+/// Leaves it to `redoubt start` to stop a manually added instance that is now the writer. If that instance were stopped
+/// earlier, it would resign and expect a successor.
+fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
+    if processes.iter().any(|process| process.kind == ProcessKind::Server) {
+        let writers = process_discovery::processes(&dir.join(MemberName::Writer.to_string()));
+        for process in processes.iter_mut().filter(|process| process.is_added_instance()) {
+            if writers.iter().any(|writer| writer.pid == process.pid) {
+                process.kind = ProcessKind::Supervised;
+            }
+        }
+        processes.sort_by_key(|process| process.kind);
+    }
+}
+
+/// Makes the instances reload their configuration. Fails if the directory's configuration files do not load. `limit` is
+/// how long to wait for a server that is still starting.
+pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
+    let (mut servers, begun) = (find_processes(dir)?, Instant::now());
+    servers.retain(|process| process.kind <= ProcessKind::Server);
+    if servers.is_empty() {
+        return Err("only storage nodes run here, and they read their settings when they start".into());
+    }
+    // The signal would kill a server of release 0.5.0 or earlier that is still starting.
+    while !servers.iter().all(|server| server.has_handler_for(Signal::HUP)) {
+        if begun.elapsed() > limit {
+            return Err(Error::Unavailable(
+                "the server is still starting; try again when it is ready".into(),
+            ));
+        }
+        std::thread::park_timeout(POLL_INTERVAL);
+    }
+    servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
+    let status = Status::query_dir(dir).unwrap_or_default();
+    let loaded = load_settings(dir, &status);
+    loaded.context("the server keeps its present settings")?.iter().for_each(settings::warn_of_unknown);
+    for name in status.pending_restart(dir) {
+        tracing::warn!("parameter \"{name}\" cannot be changed without restarting the server");
+    }
+    Ok(())
+}
+
+/// Returns the settings that the directory's server would have after a reload, or `None` if no server is running. Only
+/// for command-line use, because it sets this process's PostgreSQL version.
+pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settings>> {
+    let server =
+        process_discovery::processes(dir).into_iter().rfind(|process| process.kind <= ProcessKind::Server);
+    let Some(server) = server else { return Ok(None) };
+    let start =
+        ServerOptions { directory: dir.into(), settings: server.settings(), ..ServerOptions::default() };
+    let load = |version: PostgresVersion| {
+        version.make_current();
+        settings::reload(&start).map(|(settings, _)| Some(settings))
+    };
+    match status.any_writer().and_then(|writer| PostgresVersion::from_major(writer.postgres_version?)) {
+        Some(version) => load(version),
+        // Only a writer reports its version, so try them all.
+        None => PostgresVersion::ALL.into_iter().map(load).reduce(Result::or).expect("there are versions"),
+    }
+}
+
+fn find_processes(dir: &Path) -> Result<Vec<Process>> {
+    if directory::examine(dir, Mode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
+        return Err(Error::NoCluster(dir.into()));
+    }
+    let processes = process_discovery::processes(dir);
+    if !processes.is_empty() {
+        return Ok(processes);
+    }
+    Topology::detect(dir)?;
+    if process_discovery::is_running(dir) {
+        return Err(
+            "the server's process cannot be seen from here; run this as its user, in its container".into()
+        );
+    }
+    Err(Error::no_server_running(dir))
+}

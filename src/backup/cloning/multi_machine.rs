@@ -1,0 +1,198 @@
+//! Clones that span several machines. The parent's archive retains the clone's point in time: with a retention hold and
+//! a published origin for an on-demand clone, and with a snapshot otherwise. Each instance builds its own `origin` from
+//! that before it starts.
+
+use super::{ORIGIN_DIR, State};
+use crate::backup::branch::{self, SourceHistory};
+use crate::backup::offline::NewVolume;
+use crate::backup::reservation::{self, Reservation};
+use crate::backup::{archiving, restore};
+use crate::datadir::joining::Machine;
+use crate::datadir::members::Cluster;
+use crate::datadir::shared_config;
+use crate::datadir::topology::DataDirectory;
+use crate::error::{Context, Result};
+use crate::progress;
+use redoubt_archive::{Archive, CatalogSource, HoldRef, ObjectKind, Origin, RestoreTarget};
+use redoubt_buffer::pages_in_use;
+use redoubt_client::MetadataStore;
+use redoubt_page::{Lsn, PageId};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::path::Path;
+
+/// The prefix of the name of a clone's snapshot or hold. The clone's cluster ID follows it.
+const SNAPSHOT_PREFIX: &str = "clone-";
+
+/// The description of a clone's origin in the metadata store.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SharedOrigin {
+    archive: String,
+    /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or is read on demand.
+    snapshot: Option<String>,
+    /// The retention hold of an on-demand clone, until it is released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    held: Option<HoldRef>,
+    lsn: u64,
+    pub(super) state: State,
+}
+
+/// Creates the clone's volume, which must be reserved for the instance in `data`. Can be repeated for the same point in
+/// time.
+pub(super) fn create_volume(
+    archive: &Archive,
+    is_snapshot: bool,
+    origin: &Origin,
+    data: &DataDirectory,
+    machine: &Machine,
+    state: State,
+    source: SourceHistory,
+) -> Result<()> {
+    let dir = data.path();
+    if !shared_config::is_declared(dir)? {
+        shared_config::publish_unchecked(dir)?;
+    }
+    let (place, lsn) = (archive.location().absolute().to_string(), origin.lsn());
+    let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.store()?);
+    let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
+    reservation::fill_reserved_volume(data, &place, new, |volume| {
+        let held = origin.publish(&dir.join(ORIGIN_DIR), &name)?;
+        let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
+        let shared = SharedOrigin { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
+        if shared.held.is_none() {
+            shared.create_snapshot(archive)?;
+        }
+        progress::step("origin-shared");
+        let former = Reservation::read(&metadata)?.origin;
+        Reservation::set_origin(&metadata, &shared)?;
+        former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
+        volume.set_origin_lsn(Some(lsn))?;
+        volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
+        // Write page 0, so that the volume is not mistaken for an empty one.
+        origin.fill(volume, 1, &mut |_, _| ())?;
+        progress::step("volume-filled");
+        volume.attach_origin(&super::origin_opener(dir))?;
+        branch::open(volume, source)
+    })?;
+    if let Err(error) = release_other_holds(archive, &name, &metadata) {
+        tracing::warn!(%error, "an earlier attempt may have left a hold; redoubt ctl backup list shows it");
+    }
+    Ok(())
+}
+
+/// Returns whether this is the name of a snapshot that was created for a clone.
+pub(crate) fn is_clone_snapshot(snapshot: &str) -> bool {
+    snapshot
+        .strip_prefix(SNAPSHOT_PREFIX)
+        .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
+}
+
+/// Builds an instance's local origin, if the volume needs one and the instance does not have it yet.
+pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
+    let (dir, shared) = (&cluster.directory, Reservation::read(&*cluster.metadata()?)?.origin);
+    let (folder, unfinished) = (dir.join(ORIGIN_DIR), dir.join("unfinished-origin"));
+    let is_missing = |shared: &SharedOrigin| shared.state != State::Detached && !shared.exists_in(&folder);
+    let Some(shared) = shared.filter(is_missing) else { return Ok(()) };
+    let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
+    shared.create_in(&unfinished).context("the clone's origin")?;
+    // An existing origin is damaged, or belongs to an attempt that another has superseded.
+    Origin::abandon(&folder)?;
+    let _absent = fs::remove_dir_all(&folder);
+    fs::rename(unfinished, folder)?;
+    Ok(File::open(dir)?.sync_all()?)
+}
+
+/// Deletes an instance's local origin once any writer has detached the volume.
+pub(crate) fn remove_detached_origin(dir: &Path, reservation: &Reservation) {
+    if reservation.origin.as_ref().is_some_and(|shared| shared.state == State::Detached) {
+        let _absent_or_tried_again = fs::remove_dir_all(dir.join(ORIGIN_DIR));
+    }
+}
+
+/// Updates the clone's state. A detached clone stays detached, and its snapshot is dropped.
+pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<()> {
+    let changed = Reservation::change_origin(metadata, |origin| {
+        origin
+            .iter_mut()
+            .filter(|shared| shared.state != State::Detached)
+            .for_each(|shared| shared.state = state.clone());
+    })?;
+    if let Some(shared) = changed.filter(|_| *state == State::Detached)
+        && let Err(error) = shared.drop_snapshot()
+    {
+        tracing::warn!(%error, snapshot = shared.snapshot, "the parent's snapshot is no longer needed, but was not dropped");
+    }
+    Ok(())
+}
+
+/// Releases a detached clone's retention hold, if it still has one.
+pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
+    let Some(held) = Reservation::read(metadata)?.origin.and_then(|shared| shared.held) else {
+        return Ok(());
+    };
+    progress::step("clone-detached");
+    held.release().context(format!("hold {} is no longer needed, but was not released", held.time().0))?;
+    Reservation::change_origin(metadata, |origin| origin.iter_mut().for_each(|shared| shared.held = None))
+        .map(drop)
+}
+
+/// Releases the retention holds of earlier attempts to create this clone. Its volume now exists, so the metadata store
+/// will never refer to another hold.
+fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
+    let reservation = Reservation::read(metadata)?;
+    if !reservation.has_data(metadata)? {
+        return Ok(());
+    }
+    let kept = reservation.origin.and_then(|shared| shared.held).map(|held| held.time());
+    for hold in archive.holds()? {
+        if hold.clone.as_deref() == Some(name) && Some(hold.time) != kept {
+            archive.release_hold(hold.time)?;
+        }
+    }
+    Ok(())
+}
+
+impl SharedOrigin {
+    /// Creates or re-creates the clone's snapshot, if it uses one.
+    fn create_snapshot(&self, archive: &Archive) -> Result<()> {
+        let lsn = Lsn::new(self.lsn);
+        if let Some(name) = &self.snapshot {
+            self.drop_snapshot()?;
+            // A snapshot consists of whole archive objects.
+            let last =
+                archive.catalog.of_kind(ObjectKind::Log).find(|log| log.after < lsn && lsn <= log.upto);
+            archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
+        }
+        Ok(self.open()?.plan(&RestoreTarget::Lsn(lsn)).map(drop)?)
+    }
+
+    fn exists_in(&self, folder: &Path) -> bool {
+        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.is_attached(folder))
+    }
+
+    fn create_in(&self, folder: &Path) -> Result<()> {
+        if let Some(held) = &self.held {
+            return Ok(held.attach(folder)?);
+        }
+        let archive = self.open()?;
+        let plan = archive.plan(&RestoreTarget::Lsn(Lsn::new(self.lsn)))?;
+        Ok(Origin::create(&archive, &plan, restore::commit_time, folder, &mut |_, _| ()).map(drop)?)
+    }
+
+    fn open(&self) -> Result<Archive> {
+        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
+        Ok(match &self.snapshot {
+            Some(name) => archive.snapshot(name)?,
+            None => archive,
+        })
+    }
+
+    fn drop_snapshot(&self) -> Result<()> {
+        let Some(name) = &self.snapshot else { return Ok(()) };
+        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
+        if archive.snapshots()?.contains(name) {
+            archive.drop_snapshot(name)?;
+        }
+        Ok(())
+    }
+}

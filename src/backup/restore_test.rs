@@ -1,0 +1,186 @@
+//! Schedules and runs the writer's restore tests (`ctl backup drill`). Their results are kept in the metadata store for
+//! the next writer.
+
+use crate::backup::{location, update_json};
+use crate::datadir::permissions;
+use crate::error::{Context, Error, Result};
+use crate::instance::reports::ArchivePoint;
+use parking_lot::Mutex;
+use redoubt_archive::{
+    ArchiveError, ArchiveRequest, Archiver, Location, PointInTime, RestoreTest, RestoreTestReport, Time,
+};
+use redoubt_client::{MetadataError, Volume};
+use redoubt_page::Lsn;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+const KEY: &str = "archive-drill";
+const SCRATCH: &str = "drill.tmp";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A writer starts no scheduled restore test during this time after startup, while its caches are cold.
+const WARM_UP: Duration = Duration::from_secs(300);
+/// While sessions are waiting on the write throttle, a scheduled restore test pauses for this multiple of the time that
+/// it works.
+const PAUSE_MULTIPLE_UNDER_THROTTLE: u32 = 10;
+/// A failed restore test is retried after this time at the latest.
+const RETRY_AFTER: Duration = Duration::from_secs(3600);
+
+/// The JSON output of `redoubt ctl backup drill --json`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RestoreTestSummary {
+    pub(crate) proven: ArchivePoint,
+    pub(crate) pages: u64,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The stored results of the restore tests of one archive folder.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    folder: Option<String>,
+    /// The LSN and time that the last successful test verified.
+    proven: Option<(u64, i64)>,
+    /// When the last test ended. `error` is why it failed.
+    ended_us: i64,
+    pub(super) error: Option<String>,
+}
+
+impl Record {
+    pub(super) fn verified_point(&self) -> Option<PointInTime> {
+        self.proven.map(|(lsn, time_us)| PointInTime { lsn: Lsn::new(lsn), time: Time(time_us) })
+    }
+}
+
+/// Runs the writer's restore tests, on a schedule and on request.
+pub(super) struct RestoreTester {
+    volume: Volume,
+    archiver: Archiver,
+    directory: PathBuf,
+    /// Returns the current setting for the interval between tests. Zero disables scheduled tests.
+    pub(super) interval: Box<dyn Fn() -> Duration + Send + Sync>,
+    record: Mutex<Record>,
+    /// Held while a test is running.
+    run_lock: Mutex<()>,
+}
+
+impl RestoreTester {
+    pub(super) fn start(
+        volume: &Volume,
+        archiver: &Archiver,
+        directory: &Path,
+        interval: impl Fn() -> Duration + Send + Sync + 'static,
+    ) -> Result<Arc<Self>> {
+        let drills = Arc::new(Self {
+            volume: volume.clone(),
+            archiver: archiver.clone(),
+            directory: directory.into(),
+            interval: Box::new(interval),
+            record: Mutex::default(),
+            run_lock: Mutex::default(),
+        });
+        let scheduled = Arc::clone(&drills);
+        let thread = thread::Builder::new().name("redoubt-drill".into());
+        thread.spawn(move || scheduled.run_schedule()).map_err(Error::Threads)?;
+        Ok(drills)
+    }
+
+    /// Returns the results for the current archive folder. Results for another folder are ignored.
+    pub(super) fn record(&self) -> Record {
+        let (record, folder) = (self.record.lock().clone(), location::folder_from_file(&self.directory));
+        if record.folder == folder { record } else { Record::default() }
+    }
+
+    /// Runs a restore test, after waiting for any in progress. With `is_paced`, it uses the storage nodes and the
+    /// object store only half of the time.
+    pub(super) fn run(&self, is_paced: bool) -> Result<RestoreTestSummary> {
+        let _turn = self.run_lock.lock();
+        let mut proof = self.verify_archive(is_paced);
+        let _absent = fs::remove_dir_all(self.directory.join(SCRATCH));
+        self.volume.terminal_error().map_or(Ok(()), Err)?;
+        if let Err(Error::Archive(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))) = proof
+            && self.archiver.wait_for(ArchiveRequest::Renew).is_ok()
+        {
+            proof = proof.context("the archive is unsound, so a full base backup is being made");
+        }
+        let record = Record {
+            folder: location::folder_from_file(&self.directory),
+            proven: proof
+                .as_ref()
+                .ok()
+                .map(|proof| (proof.at.lsn.get(), proof.at.time.0))
+                .or(self.record().proven),
+            ended_us: Time::now().0,
+            error: proof.as_ref().err().map(ToString::to_string),
+        };
+        if let Err(error) = self.update(|stored| stored.clone_from(&record)) {
+            tracing::warn!(%error, "the next writer will not know of this drill");
+        }
+        *self.record.lock() = record;
+        let RestoreTestReport { at, pages, warnings } = proof
+            .inspect_err(|error| tracing::error!(target: "event::backup", %error, "a drill has failed"))?;
+        tracing::info!(target: "event::backup", %at, pages, "a drill has proven the archive");
+        Ok(RestoreTestSummary { proven: at.into(), pages, warnings })
+    }
+
+    fn verify_archive(&self, is_paced: bool) -> Result<RestoreTestReport> {
+        let lsn = self.archiver.wait_for(ArchiveRequest::Flush)?;
+        let folder = location::last_folder(&self.directory).ok_or("the archive's location is not noted")?;
+        let (folder, scratch) = (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH));
+        permissions::create(&scratch).context(scratch.display())?;
+        let drill = RestoreTest {
+            volume: &self.volume,
+            archiver: &self.archiver,
+            folder: &folder,
+            scratch: &scratch,
+            pages_in_use: redoubt_buffer::pages_in_use,
+        };
+        let mut rested = Instant::now();
+        Ok(drill.run(lsn, &mut |_, _| {
+            if is_paced {
+                let is_throttled = self.volume.throttle_status().cause.is_some();
+                let multiple = if is_throttled { PAUSE_MULTIPLE_UNDER_THROTTLE } else { 1 };
+                thread::park_timeout(rested.elapsed().min(POLL_INTERVAL) * multiple);
+                rested = Instant::now();
+            }
+        })?)
+    }
+
+    fn run_schedule(&self) {
+        let (started, turn) = (Instant::now(), self.run_lock.lock());
+        let _of_an_interrupted_one = fs::remove_dir_all(self.directory.join(SCRATCH));
+        *self.record.lock() = self.update(|_| ()).unwrap_or_default();
+        drop(turn);
+        while self.volume.terminal_error().is_none() {
+            if self.is_due(started) {
+                let _recorded = self.run(true);
+            }
+            thread::park_timeout(POLL_INTERVAL);
+        }
+    }
+
+    fn is_due(&self, started: Instant) -> bool {
+        let interval = (self.interval)();
+        if interval.is_zero() || started.elapsed() < interval.min(WARM_UP) || self.run_lock.is_locked() {
+            return false;
+        }
+        let record = self.record();
+        // If the clock jumps in either direction, the next test runs early.
+        let since = Time::now()
+            .0
+            .checked_sub(record.ended_us)
+            .and_then(|us| us.try_into().ok())
+            .map(Duration::from_micros);
+        since.is_none_or(|since| {
+            since >= if record.error.is_some() { interval.min(RETRY_AFTER) } else { interval }
+        })
+    }
+
+    fn update(&self, change: impl Fn(&mut Record)) -> Result<Record, MetadataError> {
+        update_json(self.volume.follow(0, || ()).metadata(), KEY, |record| {
+            change(record);
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! Checks that this machine sees the same archive that the writer writes to. The same path may be a different disk on
+//! each machine.
+//!
+//! The check looks for the writer's newest object, whose name contains an LSN, an epoch and a time that no other
+//! archive has.
+
+use super::{Command, Recipient};
+use crate::backup::archiving::ArchiverSocketRequest;
+use crate::backup::location;
+use crate::error::{Error, Result};
+use redoubt_archive::{Location, ObjectName, PgLsn, has_object, record_departure};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+const REQUEST_TIMEOUT: Option<Duration> = Some(Duration::from_secs(5));
+/// The first interval between checks, used after startup and after a change. It then doubles up to the maximum.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Returns a message if the archive visible from here is not the one that the directory's running cluster writes.
+/// Returns `None` if it is, or if that cannot be determined.
+pub(crate) fn stale_archive_problem(dir: &Path) -> Option<String> {
+    let (folder, newest) = newest_object(dir)?;
+    matches!(has_object(&folder, &newest), Ok(false)).then(|| stale_archive_message(&folder, &newest))
+}
+
+/// Starts a thread on an instance of a multi-machine cluster that checks periodically, and reports problems to the log
+/// and to the writer.
+pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
+    let (dir, mut pause, mut misses) = (dir.to_owned(), MIN_CHECK_INTERVAL, 0_u32);
+    let watch = move || {
+        loop {
+            thread::park_timeout(pause);
+            pause = MAX_CHECK_INTERVAL.min(pause * 2);
+            let Some((folder, newest)) = newest_object(&dir) else { continue };
+            let problem = match has_object(&folder, &newest) {
+                Ok(true) => None,
+                Ok(false) => Some(stale_archive_message(&folder, &newest)),
+                Err(error) => Some(error.to_string()),
+            };
+            misses = problem.as_ref().map_or(0, |_| misses.saturating_add(1));
+            if misses == 1 {
+                // The writer may have just switched to another folder.
+                pause = MIN_CHECK_INTERVAL;
+                continue;
+            }
+            if let Some(problem) = &problem {
+                if misses == 2 {
+                    tracing::warn!("this instance does not see the writer's archive: {problem}");
+                }
+                // Mark the local archive as abandoned, so that a restore from it warns even after the cluster is gone.
+                let _tried_again = record_departure(&folder, newest.epoch);
+            }
+            let view = ArchiverSocketRequest::View { instance: instance.clone(), problem };
+            let _told_again = request_archiver::<()>(&dir, &view);
+        }
+    };
+    thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
+}
+
+/// Sends a request to the archiver without resuming a paused cluster.
+fn request_archiver<A: serde::de::DeserializeOwned>(
+    dir: &Path,
+    question: &ArchiverSocketRequest,
+) -> Result<A> {
+    Command::Request {
+        to: Recipient::Archiver,
+        request: serde_json::to_value(question)?,
+        limit: REQUEST_TIMEOUT,
+    }
+    .run(dir)
+}
+
+fn newest_object(dir: &Path) -> Option<(Location, ObjectName)> {
+    let newest = request_archiver::<Option<ObjectName>>(dir, &ArchiverSocketRequest::NewestObject).ok()??;
+    Some((Location::parse(&location::last_folder(dir)?, dir).ok()?, newest))
+}
+
+fn stale_archive_message(folder: &Location, newest: &ObjectName) -> String {
+    format!(
+        "\"{folder}\" is stale: it lacks what the writer has archived at LSN {}; redoubt.archive_location must be a place that all machines share",
+        PgLsn(newest.upto)
+    )
+}

@@ -1,0 +1,150 @@
+//! The requests with which a reader warms its caches. Before a switchover and at its first start, it asks the writer
+//! for its list of cached pages. After an absence, it asks which pages have changed.
+//!
+//! This is only an optimisation: after any failure or timeout, the reader just has colder caches.
+
+use super::link::{Link, Request};
+use super::state::State;
+use super::stream::{self, ToReader};
+use crate::instance::caches::{self, ChangedPages, Upstream};
+use parking_lot::Mutex;
+use redoubt_buffer::{Access, BufferPool};
+use redoubt_client::Volume;
+use redoubt_page::{Lsn, PageId};
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+/// The longest that warming may delay a switchover.
+const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for the writer's page list. A reader whose replay is paused never receives it.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the writer may take to scan its log for the changed pages.
+const CHANGES_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A reader's pending cache-warming requests, and the threads that wait for the writer's responses.
+#[derive(Default)]
+pub(super) struct CacheWarmer {
+    is_list_request_pending: AtomicBool,
+    waiting: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
+    lineage: Mutex<Option<u64>>,
+    /// The LSN after which changed pages are needed, until that request has been sent. It is sent once per process
+    /// start.
+    pending_changes_request: Mutex<Option<u64>>,
+    changes_waiter: Mutex<Option<mpsc::Sender<ChangedPages>>>,
+}
+
+impl CacheWarmer {
+    /// Starts a new lineage unless there is one already. A promoted reader continues its lineage.
+    pub(super) fn begin_lineage(&self) {
+        let mut lineage = self.lineage.lock();
+        *lineage = lineage.or_else(|| getrandom::u64().ok());
+    }
+
+    pub(super) fn on_stream(&self, lineage: Option<u64>) {
+        *self.lineage.lock() = lineage;
+    }
+
+    pub(super) fn take_changes_request(&self) -> Option<u64> {
+        self.pending_changes_request.lock().take()
+    }
+
+    pub(super) fn on_changes(&self, encoded: Option<&[u8]>) {
+        if let Some((verifier, changes)) =
+            self.changes_waiter.lock().take().zip(encoded.and_then(decode_changes))
+        {
+            let _gave_up = verifier.send(changes);
+        }
+    }
+
+    fn request_list(&self) -> mpsc::Receiver<(BufferPool, String)> {
+        let (tell, told) = mpsc::channel();
+        self.waiting.lock().push(tell);
+        self.is_list_request_pending.store(true, Ordering::Release);
+        told
+    }
+
+    /// Returns whether the next report should request the page list, and clears the flag.
+    pub(super) fn take_list_request(&self) -> bool {
+        self.is_list_request_pending.swap(false, Ordering::AcqRel)
+    }
+
+    pub(super) fn on_list(&self, pool: &BufferPool, list: &[u8]) {
+        for waiter in self.waiting.lock().drain(..) {
+            let _gave_up = waiter.send((pool.clone(), String::from_utf8_lossy(list).into_owned()));
+        }
+    }
+
+    /// Blocks until this reader has loaded the writer's cached pages, as many as fit in its own buffer pool.
+    pub(super) fn run(&self) {
+        let (begun, told) = (Instant::now(), self.request_list());
+        let Ok((pool, list)) = told.recv_timeout(LIST_TIMEOUT) else { return };
+        let pages = caches::decode(&list, pool.capacity_pages());
+        for some in pages.chunks(caches::PREWARM_BATCH_PAGES).take_while(|_| begun.elapsed() < WARMUP_TIMEOUT)
+        {
+            pool.fetch_ahead(some, Access::Once);
+        }
+    }
+}
+
+impl Upstream for State {
+    fn lineage(&self) -> Option<u64> {
+        *self.warming.lineage.lock()
+    }
+
+    fn changes_since(&self, after: Lsn) -> Option<ChangedPages> {
+        let (tell, told) = mpsc::channel();
+        *self.warming.changes_waiter.lock() = Some(tell);
+        *self.warming.pending_changes_request.lock() = Some(after.get());
+        told.recv_timeout(CHANGES_TIMEOUT).ok()
+    }
+
+    fn cached_pages(&self) -> Option<String> {
+        let (begun, told) = (Instant::now(), self.warming.request_list());
+        while self.writer_volume.get().is_none()
+            && !self.is_stopping.load(Ordering::SeqCst)
+            && begun.elapsed() < WARMUP_TIMEOUT
+        {
+            if let Ok((_, list)) = told.recv_timeout(WARMUP_TIMEOUT / 100) {
+                return Some(list);
+            }
+        }
+        None
+    }
+}
+
+/// Builds the writer's response to a reader whose file cache is current as of `after`.
+pub(super) fn changes_message(volume: &Volume, after: Lsn) -> Vec<u8> {
+    let changes = caches::changes_since(volume, after);
+    let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);
+    stream::encode(
+        &ToReader::Changes { are_known: changes.is_some() },
+        &Vec::from_iter(numbers.flat_map(u64::to_le_bytes)),
+    )
+}
+
+fn decode_changes(encoded: &[u8]) -> Option<ChangedPages> {
+    let pairs = encoded.as_chunks::<8>().0.as_chunks::<2>().0.iter().map(|pair| pair.map(u64::from_le_bytes));
+    pairs.map(|[page, lsn]| Some((PageId::try_new(page)?, Lsn::new(lsn)))).collect()
+}
+
+/// Handles [`super::link::RouterMessage::Warm`], and responds with this instance's ID.
+pub(super) fn handle_warm_request(state: &Arc<State>, mut asker: UnixStream) {
+    let warmed = state.clone();
+    state.spawn("redoubt-warming", move || {
+        warmed.warming.run();
+        let _gave_up = asker.write_all(&warmed.admission.id.to_le_bytes());
+        Ok(())
+    });
+}
+
+/// Makes a reader warm its caches. The router chooses the reader unless one is given. Returns its ID.
+pub(super) fn warm_reader(directory: &Path, reader: Option<u16>) -> io::Result<u16> {
+    let (link, (mut ours, theirs), mut id) = (Link::connect(directory)?, UnixStream::pair()?, [0; 2]);
+    link.send(&Request::Warm { reader }, &[theirs.into()])?;
+    ours.set_read_timeout(Some(WARMUP_TIMEOUT + LIST_TIMEOUT))?;
+    ours.read_exact(&mut id).map(|()| u16::from_le_bytes(id))
+}

@@ -1,0 +1,116 @@
+//! Waits for a cluster member. The timeout applies to the time without progress, so a member that is merely slow never
+//! fails a command.
+
+use crate::error::{Error, Result};
+use redoubt_session::cluster::{Member, Role};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How long an awaited member may show no progress.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the user is reminded of the wait. Only a person can tell a member that is alive but stuck from a slow one.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+/// How often progress is checked.
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The most runs of a member that count as progress: the one that is stopping, the next, and one retry. A member that
+/// keeps crashing is not making progress.
+const MAX_RUNS: usize = 3;
+
+/// A member's run ID, and a number that changes while that process is making progress.
+pub(crate) type ProgressMark = (u64, u64);
+
+/// The last progress value seen for each run ID.
+#[derive(Default)]
+struct ProgressTracker(BTreeMap<u64, u64>);
+
+impl ProgressTracker {
+    fn observe(&mut self, (run, mark): ProgressMark) -> bool {
+        self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_RUNS
+    }
+}
+
+/// Polls `look` until it returns a value. Fails if `sign` shows no progress for [`STALL_TIMEOUT`]. `awaited` describes
+/// the wait, such as "node-1 to catch up". The caller must be safe to kill during the wait.
+pub(crate) fn wait<T>(
+    awaited: &str,
+    sign: impl Fn() -> Option<ProgressMark>,
+    look: impl Fn() -> Option<T>,
+) -> Result<T> {
+    let late = || {
+        format!("gave up waiting for {awaited}: no progress for {} s; see its log", STALL_TIMEOUT.as_secs())
+    };
+    poll(STALL_TIMEOUT, awaited, sign, look).ok_or_else(|| Error::Unavailable(late()))
+}
+
+/// Like [`wait`], but with the given timeout, after which it returns `None`.
+pub(crate) fn poll<T>(
+    limit: Duration,
+    awaited: &str,
+    sign: impl Fn() -> Option<ProgressMark>,
+    look: impl Fn() -> Option<T>,
+) -> Option<T> {
+    let ([begun, mut worked, mut looked, mut told], mut signs) =
+        ([Instant::now(); 4], ProgressTracker::default());
+    loop {
+        if let Some(found) = look() {
+            return Some(found);
+        }
+        if looked.elapsed() >= PROGRESS_CHECK_INTERVAL {
+            looked = Instant::now();
+            if sign().is_some_and(|sign| signs.observe(sign)) {
+                worked = looked;
+            } else if looked - worked >= limit {
+                return None;
+            }
+            if looked - told >= REMINDER_INTERVAL {
+                told = looked;
+                let waited_s = (looked - begun).as_secs();
+                tracing::warn!(
+                    "still waiting for {awaited} after {waited_s} s; it is safe to interrupt this"
+                );
+            }
+        }
+        std::thread::park_timeout(POLL_INTERVAL);
+    }
+}
+
+pub(crate) fn heartbeat_progress(member: &Member) -> ProgressMark {
+    (member.run, member.at_us.cast_unsigned())
+}
+
+/// Returns the progress mark of an instance that has no role yet.
+pub(crate) fn starting_instance_progress(members: &[Member]) -> Option<ProgressMark> {
+    members.iter().find(|member| member.role == Role::Starting).map(heartbeat_progress)
+}
+
+/// Returns a fresh progress mark for a process that has just responded.
+pub(crate) fn progress_now(run: u64) -> ProgressMark {
+    (run, redoubt_session::cluster::now_us().cast_unsigned())
+}
+
+/// Returns a local process's CPU time as its progress mark, since a process does not respond while it restarts.
+pub(crate) fn cpu_time_progress(pid: u32) -> Option<ProgressMark> {
+    /// The number of fields between the command name and `utime` and `stime`.
+    const FIELDS_BEFORE: usize = 11;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE).take(2);
+    Some((pid.into(), times.flat_map(str::parse::<u64>).sum()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_needs_a_changed_mark_within_few_runs() {
+        let check = |seen: &[ProgressMark], expect: bool| {
+            let mut signs = ProgressTracker::default();
+            assert_eq!(seen.iter().fold(false, |_, sign| signs.observe(*sign)), expect, "{seen:?}");
+        };
+        check(&[(1, 5), (1, 6)], true);
+        check(&[(1, 5), (1, 5)], false);
+        check(&[(1, 5), (2, 0), (2, 1)], true);
+        check(&[(1, 5), (2, 0), (3, 0), (4, 0), (4, 1)], false);
+    }
+}

@@ -1,0 +1,179 @@
+//! The instance's end of its link to the router: sends heartbeats, and dispatches the router's messages to the threads
+//! that handle them.
+
+use super::feed::{Event, EventChannel};
+use super::link::{Request, RouterMessage};
+use super::state::{RestartReason, State};
+use crate::error::Result;
+use redoubt_wire::{ConnectionAddresses, SecretBytes};
+use std::io::{self, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+/// How long a failed instance may take to end its sessions. Some may be waiting for unresponsive storage.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// The role that the instance is to take next.
+pub(super) enum Assignment {
+    Follow(Arc<UnixStream>),
+    Lead(WriterAssignment),
+}
+
+/// The contents of [`RouterMessage::WriterAssignment`], and the channel of the feed's events from then on.
+pub(super) struct WriterAssignment {
+    pub(super) readers: Vec<u64>,
+    pub(super) events: EventChannel,
+}
+
+/// A [`RouterMessage::Client`] together with its attached files.
+struct Client {
+    files: Vec<OwnedFd>,
+    ends: Option<ConnectionAddresses>,
+    router: Option<u16>,
+}
+
+/// Starts the threads that send heartbeats and handle the router's messages. Returns the channel of role assignments,
+/// which closes when the link does.
+pub(super) fn start(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
+    let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
+    let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
+    state.spawn("redoubt-lease", move || {
+        let mut failed_for = Duration::ZERO;
+        while failed_for < SHUTDOWN_TIMEOUT {
+            if matches!(*beating.restart_reason.borrow(), Some(RestartReason::Failed(_))) {
+                failed_for += beating.heartbeat_interval();
+            } else {
+                beating.heartbeat();
+            }
+            std::thread::park_timeout(beating.heartbeat_interval());
+        }
+        tracing::error!(reason = ?*beating.restart_reason.borrow(), "this instance has failed and did not start again in time");
+        std::process::exit(1)
+    });
+    state.spawn("redoubt-clients", move || {
+        clients.into_iter().for_each(|client| accept_client(&admitting, client));
+        Ok(())
+    });
+    state.spawn("redoubt-orders", move || dispatch_messages(&listening, &assign, &admit));
+    assignments
+}
+
+fn dispatch_messages(
+    state: &Arc<State>,
+    assign: &mpsc::Sender<Assignment>,
+    admit: &mpsc::Sender<Client>,
+) -> Result<()> {
+    let (feed, events) = mpsc::channel();
+    let mut events = Some((feed.clone(), events));
+    let mut followed = CurrentStream(None);
+    // A channel's receiver is gone only when the instance is shutting down.
+    loop {
+        let (order, mut files) = state.link.receive().map_err(|_| "the router has closed its link")?;
+        let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
+        let instance = state.server.get().map(|(instance, _)| instance);
+        match order {
+            RouterMessage::Renewed { sent_ms, fenced_epoch } => {
+                state.fenced_epoch.store(fenced_epoch, Ordering::Release);
+                state.renewed_ms.store(sent_ms, Ordering::Release);
+            }
+            RouterMessage::Members(members) => state.update_members(members),
+            RouterMessage::Lead { readers } => {
+                followed.switch_to(None);
+                let events = events.take().ok_or("it was appointed twice")?;
+                drop(assign.send(Assignment::Lead(WriterAssignment { readers, events })));
+            }
+            RouterMessage::Follow => {
+                let stream = Arc::new(stream()?);
+                followed.switch_to(Some(stream.clone()));
+                drop(assign.send(Assignment::Follow(stream)));
+            }
+            RouterMessage::Feed { reader } => drop(feed.send(Event::Connected(reader, stream()?))),
+            RouterMessage::Release { reader } => drop(feed.send(Event::Released(reader))),
+            RouterMessage::Tasks => instance
+                .zip(stream().ok())
+                .into_iter()
+                .for_each(|(instance, socket)| instance.run_tasks(socket)),
+            RouterMessage::Warm => {
+                stream().into_iter().for_each(|asker| super::cache_warming::handle_warm_request(state, asker))
+            }
+            RouterMessage::StepDown => state.request_restart(RestartReason::StepDown),
+            RouterMessage::Offer => state.send_to_router(&Request::Ready),
+            RouterMessage::Client { ends, router } => drop(admit.send(Client { files, ends, router })),
+            RouterMessage::Drain { router } => drain(state, router),
+            RouterMessage::Cancel { pid, secret } => {
+                instance.into_iter().for_each(|instance| instance.cancel_local(pid, secret))
+            }
+            // Only request the reload: the instance may still be starting, and a reload may block on the metadata
+            // store, which lease renewals must not.
+            RouterMessage::Reload => crate::signals::request_reload(),
+            RouterMessage::Refused(reason) => tracing::warn!(%reason, "the router has refused a promotion"),
+            RouterMessage::Admitted(_)
+            | RouterMessage::Promoted(_)
+            | RouterMessage::Dialed { .. }
+            | RouterMessage::Waking => {}
+        }
+    }
+}
+
+/// The current replication stream. Replacing it shuts down the previous one, because a deposed writer may never close
+/// it.
+struct CurrentStream(Option<Arc<UnixStream>>);
+
+impl CurrentStream {
+    fn switch_to(&mut self, next: Option<Arc<UnixStream>>) {
+        let _closed_already =
+            std::mem::replace(&mut self.0, next).map(|stream| stream.shutdown(Shutdown::Both));
+    }
+}
+
+impl Drop for CurrentStream {
+    fn drop(&mut self) {
+        self.switch_to(None);
+    }
+}
+
+fn drain(state: &State, router: Option<u16>) {
+    let is_any_left = state.server.get().is_some_and(|(_, host)| host.drain(router));
+    if router.is_none() && !is_any_left {
+        state.send_to_router(&Request::Drained);
+    }
+}
+
+fn accept_client(state: &State, Client { files, ends, router }: Client) {
+    let mut files = files.into_iter();
+    let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
+    let host = host.with_router(router);
+    let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
+    if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume(socket, &session)) {
+        tracing::warn!(%error, "a session of the writer before could not be continued");
+    }
+}
+
+/// Hands a session to the router, to be delivered to the next writer.
+pub(super) fn hand_over_session(state: &State, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
+    state.link.send(&Request::Session, &[socket, to_memory_file(session)?])
+}
+
+/// Writes a serialised session to an in-memory file, because it may not fit in a packet.
+pub(crate) fn to_memory_file(session: &[u8]) -> io::Result<OwnedFd> {
+    let mut file = std::fs::File::from(rustix::fs::memfd_create("session", rustix::fs::MemfdFlags::CLOEXEC)?);
+    file.write_all(session)?;
+    Ok(file.into())
+}
+
+pub(crate) fn read_memory_file(file: &OwnedFd) -> io::Result<SecretBytes> {
+    let file = std::fs::File::from(file.try_clone()?);
+    let mut session = SecretBytes::from(vec![0; file.metadata()?.len() as usize]);
+    file.read_exact_at(&mut session, 0).map(|()| session)
+}
+
+/// Reads the file for the last time and zeroes it, so that the keys in it can be neither recovered nor reused.
+pub(crate) fn read_and_zero_file(file: OwnedFd) -> io::Result<SecretBytes> {
+    let session = read_memory_file(&file)?;
+    std::fs::File::from(file).write_all_at(&vec![0; session.len()], 0).map(|()| session)
+}

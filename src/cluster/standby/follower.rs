@@ -1,0 +1,418 @@
+//! The state shared by a standby's threads, and the thread that receives the log from the primary's archive.
+
+use super::StandbyStatus;
+use crate::backup::archiving::ENGINE_EPOCH;
+use crate::backup::reservation::Reservation;
+use crate::backup::{cloning, restore};
+use crate::datadir::directory::{self, Mode};
+use crate::datadir::requests::RequestConnection;
+use crate::datadir::topology::DataDirectory;
+use crate::datadir::{disk_space, metadata};
+use crate::error::{Context, Error, Result};
+use crate::instance::dry_run;
+use crate::signals;
+use parking_lot::{Condvar, Mutex};
+use redoubt_archive::{ArchiveError, ArchivedPrimaryState, Location, LogMirror, Origin, PgLsn, Time};
+use redoubt_buffer::backtrack_start_lsn;
+use redoubt_page::{Lsn, PageId};
+use redoubt_session::cluster::{
+    Cluster, ClusterStatus, Member, Receiver, Role, WaitCondition, cpu_percent, now_us,
+};
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How often the archive is polled for new objects.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest poll interval while no new objects arrive. The interval is a tenth of the time since the last one.
+const MAX_IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest poll interval while the archive is failing. The interval is a tenth of the time since the last success,
+/// and at least [`RETRY_AFTER`].
+const MAX_FAILING_POLL_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How often a persistent failure is logged.
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The base of the time after which a promotion that allows data loss gives up on an archive that delivers nothing.
+const FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// That timeout is extended by this multiple of [`State::response_time`], because a poll in progress must finish first,
+/// and objects take longer than listings.
+const FINAL_FETCH_RESPONSE_FACTOR: u32 = 4;
+/// The cap on that timeout. The last poll may have spanned a hung mount or a frozen process, and then does not reflect
+/// the archive's speed.
+const MAX_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The origin is saved after this many objects, however small they are, which bounds the replay at startup.
+const OBJECTS_PER_SAVE: u64 = 4096;
+
+/// Why a standby stops serving.
+pub(super) enum StopReason {
+    Stop,
+    /// The primary was backtracked or upgraded, so all in-memory state is invalid.
+    Restart,
+    Promote {
+        /// When the primary was stopped, if the archive records a clean stop and has been received completely.
+        stopped_at: Option<Time>,
+        is_verified: bool,
+        call: Option<RequestConnection>,
+    },
+}
+
+/// The state of a standby that follows its primary's archive, shared by its threads.
+pub(super) struct ArchiveFollower {
+    pub(super) origin: Arc<Origin>,
+    pub(super) mirror: LogMirror,
+    /// The LSN that new snapshots see.
+    visible_lsn: AtomicU64,
+    replayed_objects: AtomicU64,
+    pub(super) source: Location,
+    directory: PathBuf,
+    /// The mode of the volume that a promotion will create.
+    mode: Mode,
+    /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. They accept pages
+    /// of no other LSN.
+    promoting_at: Option<Lsn>,
+    state: Mutex<State>,
+    changed: Condvar,
+    this: Weak<Self>,
+}
+
+#[derive(Default)]
+struct State {
+    status: ClusterStatus,
+    /// Since when received objects have been waiting to be replayed.
+    behind_since_us: Option<i64>,
+    /// When the archive was last read to its end.
+    last_synced_us: i64,
+    /// The primary's state, as the archive showed it at that time.
+    primary: Option<ArchivedPrimaryState>,
+    /// The longest wait for data during the last poll of the archive.
+    response_time: Duration,
+    error: Option<String>,
+    stop_reason: Option<StopReason>,
+}
+
+fn engine_us(time: Time) -> i64 {
+    time.0 - ENGINE_EPOCH.0
+}
+
+impl ArchiveFollower {
+    pub(super) fn start(
+        directory: &DataDirectory,
+        origin: Arc<Origin>,
+        mirror: LogMirror,
+        source: Location,
+        port: u16,
+    ) -> Result<Arc<Self>> {
+        let mut promoting_at = None;
+        if let Some(machine) = directory.machine() {
+            let store = machine.store()?;
+            promoting_at =
+                Reservation::read(&store)?.started_restore_lsn(&store)?.filter(|lsn| *lsn == origin.lsn());
+        }
+        if promoting_at.is_some() {
+            tracing::warn!(
+                "a promotion was interrupted; nothing is replayed until redoubt ctl promote has finished it"
+            );
+        }
+        // Until the archive responds, nothing is known beyond the last local object.
+        let known_at = mirror.last().time.max(origin.last_commit().unwrap_or(ENGINE_EPOCH));
+        let mut state = State { last_synced_us: engine_us(known_at), ..State::default() };
+        state.status.own =
+            Member { id: 1, pid: std::process::id(), port, role: Role::Reader, ..Member::default() };
+        state.status.last_commit_us = origin.last_commit().map(engine_us);
+        let following = Arc::new_cyclic(|this| Self {
+            visible_lsn: origin.lsn().get().into(),
+            replayed_objects: AtomicU64::new(0),
+            origin,
+            mirror,
+            source,
+            directory: directory.path().into(),
+            mode: directory.mode(),
+            promoting_at,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            this: this.clone(),
+        });
+        let receiving = following.clone();
+        thread::Builder::new().name("redoubt-receive".into()).spawn(move || receiving.receive_loop())?;
+        Ok(following)
+    }
+
+    pub(super) fn visible_lsn(&self) -> Lsn {
+        Lsn::new(self.visible_lsn.load(Ordering::Acquire))
+    }
+
+    /// Makes the origin's current state visible to new snapshots. `time` is the time of the object just applied.
+    pub(super) fn make_visible(&self, time: Time) {
+        let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit());
+        self.update(|state| {
+            self.visible_lsn.store(lsn.get(), Ordering::Release);
+            state.behind_since_us = (self.mirror.last().upto > lsn).then_some(engine_us(time));
+            state.status.last_commit_us = last_commit.map(engine_us);
+        });
+    }
+
+    /// Saves the origin if a save is due. Call this after each replayed object.
+    pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
+        let count = self.replayed_objects.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
+            self.origin.save()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn replayable_end(&self) -> Lsn {
+        self.promoting_at.unwrap_or_else(|| self.mirror.replayable_end())
+    }
+
+    /// Advances the origin as far as it can be replayed. No engine may be running.
+    pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
+        let end = self.replayable_end();
+        while self.origin.lsn() < end {
+            let (name, content) = self.mirror.next()?;
+            self.origin.advance(&name, &content, restore::commit_time)?;
+            self.make_visible(name.time);
+            self.save_if_due()?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::catch_up`], but also waits for more log while the origin is in the middle of a backtrack. Releases
+    /// up to 0.4.0 could leave it in that state.
+    pub(super) fn catch_up_until_consistent(&self) -> Result<()> {
+        self.catch_up()?;
+        while self.is_within_backtrack()? {
+            tracing::info!("waiting for the rest of the primary's backtrack");
+            self.wait_for_log();
+            self.catch_up()?;
+        }
+        Ok(())
+    }
+
+    fn is_within_backtrack(&self) -> Result<bool> {
+        Ok(backtrack_start_lsn(&self.origin.page(PageId::new(0))?)?.is_some())
+    }
+
+    /// Waits until there is log to replay and replay is not paused. Returns false if the standby is stopping.
+    pub(super) fn wait_for_log(&self) -> bool {
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| {
+            state.stop_reason.is_none()
+                && (state.status.pause.confirm_pause() || self.replayable_end() <= self.visible_lsn())
+        });
+        state.stop_reason.is_none()
+    }
+
+    /// Stops the standby. If this is called more than once, the first reason is kept.
+    pub(super) fn request_stop(&self, end: StopReason) {
+        self.update(|state| state.stop_reason = state.stop_reason.take().or(Some(end)));
+        signals::stop();
+    }
+
+    pub(super) fn take_stop_reason(&self) -> StopReason {
+        self.state.lock().stop_reason.replace(StopReason::Stop).unwrap_or(StopReason::Stop)
+    }
+
+    pub(super) fn begin_promotion(&self, allow_data_loss: bool, call: Option<RequestConnection>) {
+        let stopped_at =
+            self.receive_remaining_log(allow_data_loss).and_then(|primary| match primary.is_stopped {
+                true if self.promoting_at.is_some_and(|lsn| lsn < self.mirror.replayable_end()) => {
+                    Err("the primary has gone on since this promotion was begun".into())
+                }
+                true => Ok(primary.complete_at),
+                false => Err("the primary has not been stopped cleanly".into()),
+            });
+        let checked = match stopped_at {
+            Err(doubt) if !allow_data_loss => Err(Error::MayLoseData(Box::new(doubt))),
+            stopped_at => self.check_promotion(allow_data_loss).map(|()| stopped_at.ok()),
+        };
+        match (checked, call) {
+            (Ok(stopped_at), call) => {
+                self.request_stop(StopReason::Promote { stopped_at, is_verified: !allow_data_loss, call })
+            }
+            (Err(error), Some(call)) => call.respond_with_error(error),
+            (Err(error), None) => tracing::error!(%error, "the promotion has failed"),
+        }
+    }
+
+    /// Re-reads the data directory for a promotion, because the metadata store's address may have been corrected since
+    /// startup.
+    pub(super) fn read_directory(&self) -> Result<DataDirectory> {
+        DataDirectory::for_start(&self.directory, self.mode)
+    }
+
+    /// Checks that a promotion can succeed, before any session is ended.
+    fn check_promotion(&self, is_emergency: bool) -> Result<()> {
+        if self.origin.lsn() > self.mirror.replayable_end() {
+            return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
+        }
+        dry_run::run().context("the standby is not stopped")?;
+        let data = self.read_directory()?;
+        // A mere estimate must not block an emergency promotion. An interrupted attempt's files are removed, which
+        // frees space for the next.
+        if !is_emergency && !directory::has_volume(&self.directory) {
+            disk_space::check_new_volume(&data, 0)?;
+        }
+        if let Some(machine) = data.machine() {
+            metadata::check_writable(&machine.connect()?)?;
+        }
+        if !is_emergency {
+            self.origin
+                .verify()
+                .context("the standby lacks pages, and should be made anew")
+                .map_err(|error| Error::MayLoseData(Box::new(error)))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn standby_status(&self) -> StandbyStatus {
+        let (own, received) = (self.status().own, self.mirror.last().upto);
+        let primary = self.state.lock().primary;
+        StandbyStatus {
+            complete_at: primary.map(|primary| primary.complete_at.to_string()),
+            replayed: cloning::recovery_point(&self.origin),
+            pid: own.pid,
+            port: own.port,
+            lag_ms: own.lag_us / 1000,
+            archive: self.source.to_string(),
+            received_lsn: PgLsn(received).to_string(),
+            error: self.state.lock().error.clone(),
+        }
+    }
+
+    fn receive_remaining_log(&self, may_give_up: bool) -> Result<ArchivedPrimaryState> {
+        let ((done, wait), this) = (mpsc::channel(), self.this.upgrade().expect("it lives"));
+        thread::Builder::new().spawn(move || drop(done.send(this.receive(may_give_up))))?;
+        loop {
+            let before = self.mirror.last();
+            let patience = final_fetch_timeout(self.state.lock().response_time);
+            match wait.recv_timeout(patience) {
+                Ok(received) => return received,
+                Err(mpsc::RecvTimeoutError::Timeout) if !may_give_up || self.mirror.last() != before => {}
+                Err(_) => return Err("the archive does not answer".into()),
+            }
+        }
+    }
+
+    fn receive_loop(&self) {
+        let mut logged: Option<Instant> = None;
+        let (mut news, mut worked) = (Instant::now(), Instant::now());
+        while self.state.lock().stop_reason.is_none() {
+            let (begun, before) = (Instant::now(), self.mirror.last());
+            match self.receive(false) {
+                Err(error) if logged.is_none_or(|at| at.elapsed() >= ERROR_LOG_INTERVAL) => {
+                    tracing::error!(%error, "the primary's archive cannot be followed; reads go on");
+                    logged = Some(Instant::now());
+                }
+                Ok(_) if logged.take().is_some() => {
+                    tracing::info!("the primary's archive is followed again")
+                }
+                _ => {}
+            }
+            // Each poll lists the whole archive directory, which may be large.
+            let rest = if self.mirror.last() == before { begun.elapsed() * 2 } else { Duration::ZERO };
+            news = if rest.is_zero() { Instant::now() } else { news };
+            worked = if logged.is_none() { Instant::now() } else { worked };
+            thread::park_timeout(match logged {
+                Some(_) => (worked.elapsed() / 10).clamp(RETRY_AFTER, MAX_FAILING_POLL_INTERVAL),
+                None => rest.max(news.elapsed() / 10).clamp(POLL_INTERVAL, MAX_IDLE_POLL_INTERVAL),
+            });
+        }
+    }
+
+    fn receive(&self, is_last_call: bool) -> Result<ArchivedPrimaryState> {
+        let note = |state: &mut State| {
+            let last = self.mirror.last();
+            let (received_lsn, sent_us) = (last.upto.get(), engine_us(last.time));
+            let start_lsn = state.status.receiver.map_or(last.after.get(), |receiver| receiver.start_lsn);
+            state.status.receiver =
+                Some(Receiver { start_lsn, received_lsn, sent_us, received_us: now_us() });
+            state.behind_since_us =
+                state.behind_since_us.or((last.upto > self.visible_lsn()).then_some(sent_us));
+        };
+        let (begun_us, was_backtracking) = (now_us(), self.mirror.ends_in_backtrack());
+        let (answered, answer_time) = (Cell::new(Instant::now()), Cell::new(Duration::ZERO));
+        let time_answer =
+            || answer_time.set(answer_time.get().max(answered.replace(Instant::now()).elapsed()));
+        let on_object = || {
+            time_answer();
+            self.update(note);
+        };
+        let received = self.mirror.receive(is_last_call, on_object).map_err(Error::from);
+        time_answer();
+        if self.mirror.ends_in_backtrack() && !was_backtracking {
+            tracing::info!("the primary is being backtracked; replay waits until that has ended");
+        }
+        let mut state = self.state.lock();
+        state.error = received.as_ref().err().map(Error::to_string);
+        if let Ok(primary) = received {
+            (state.last_synced_us, state.primary, state.response_time) =
+                (begun_us, Some(primary), answer_time.get());
+        }
+        received
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state.lock());
+        self.changed.notify_all();
+    }
+}
+
+/// To its sessions, a standby looks like a reader whose writer cannot be contacted.
+impl Cluster for ArchiveFollower {
+    fn status(&self) -> ClusterStatus {
+        let (state, at_us) = (self.state.lock(), now_us());
+        let silent = state.primary.filter(|primary| primary.is_overdue(Time::now()));
+        let doubts = [
+            state.behind_since_us,
+            Some(state.last_synced_us),
+            silent.map(|primary| engine_us(primary.complete_at)),
+        ];
+        let lag_us = at_us.abs_diff(doubts.into_iter().flatten().fold(at_us, i64::min));
+        let cpu_percent = Some(cpu_percent());
+        let own = Member { lsn: self.visible_lsn().get(), lag_us, at_us, cpu_percent, ..state.status.own };
+        ClusterStatus { members: vec![own.clone()], own, ..state.status.clone() }
+    }
+
+    fn request_promotion(&self) {
+        let this = self.this.upgrade().expect("it lives");
+        if let Err(error) = thread::Builder::new().spawn(move || this.begin_promotion(true, None)) {
+            tracing::error!(%error, "the promotion has failed");
+        }
+    }
+
+    fn forward_cancel(&self, _: i32, _: redoubt_session::CancelSecret) {}
+
+    fn request_catch_up(&self) -> Option<WaitCondition> {
+        None
+    }
+
+    fn pause_replay(&self, is_wanted: bool) {
+        self.update(|state| state.status.pause.set_requested(is_wanted));
+    }
+
+    fn wait(&self, goal: WaitCondition, patience: Duration) -> bool {
+        let is_reached = || matches!(goal, WaitCondition::Visible(lsn) if self.visible_lsn() >= lsn);
+        self.changed.wait_while_for(&mut self.state.lock(), |_| !is_reached(), patience);
+        is_reached()
+    }
+}
+
+fn final_fetch_timeout(answer_time: Duration) -> Duration {
+    MAX_FINAL_FETCH_TIMEOUT.min(FINAL_FETCH_TIMEOUT + FINAL_FETCH_RESPONSE_FACTOR * answer_time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, final_fetch_timeout};
+
+    #[test]
+    fn an_earlier_hang_does_not_delay_an_emergency_promotion() {
+        for (answer_s, patience_s) in [(0, 2), (3, 14), (3600, 60)] {
+            assert_eq!(final_fetch_timeout(Duration::from_secs(answer_s)).as_secs(), patience_s);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! A standby's engine: a reader engine on top of the origin. The log is applied to it between transactions.
+
+use super::follower::{ArchiveFollower, StopReason};
+use crate::backup::restore;
+use crate::datadir::options::ServerOptions;
+use crate::error::Result;
+use crate::instance::caches::CacheContext;
+use crate::instance::server::{BoundServer, Server};
+use redoubt_access::Engine;
+use redoubt_archive::ObjectName;
+use redoubt_buffer::{AppendedRange, Budget, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_catalog::Catalog;
+use redoubt_client::CloneOrigin;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, records};
+use redoubt_session::settings::Parameter;
+use redoubt_session::{Durability, Instance};
+use redoubt_txn::TxnOutcomes;
+use redoubt_version::PostgresVersion;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// How long new transactions are first blocked while replay waits for older ones to end. The time doubles with each
+/// attempt, up to [`MAX_BLOCK_TIME`].
+const INITIAL_BLOCK_TIME: Duration = Duration::from_millis(10);
+const MAX_BLOCK_TIME: Duration = Duration::from_millis(320);
+
+/// The replay thread, which exits when the standby stops.
+pub(super) type ReplayThread = JoinHandle<Result<()>>;
+
+struct Replay {
+    follower: Arc<ArchiveFollower>,
+    engine: Arc<Engine>,
+    catalog: Arc<Catalog>,
+    instance: Arc<Instance>,
+}
+
+pub(super) fn build_server(
+    front: BoundServer,
+    start: &ServerOptions,
+    following: &Arc<ArchiveFollower>,
+) -> Result<(Server, ReplayThread)> {
+    let (pages, catalog) = (front.settings.int(Parameter::SharedBuffers) as usize, Catalog::new());
+    let by_status_pages = TxnOutcomes { settled: u64::MAX, ..TxnOutcomes::default() };
+    let volume = crate::instance::damage::watch_reads(following.clone());
+    let engine = Engine::open_reader(volume, pages, &by_status_pages)?;
+    engine.txns().begin_standby();
+    let server = front.assemble(
+        start,
+        &CacheContext { directory: &start.directory, writer_volume: Arc::default(), upstream: None },
+        &engine,
+        catalog.clone(),
+        Box::new(StandbyDurability(following.clone())),
+    )?;
+    server.instance.join_cluster(following.clone());
+    crate::instance::checks::serve(start, &server.instance, None);
+    let replay = Replay { follower: following.clone(), engine, catalog, instance: server.instance.clone() };
+    let run = move || replay.run();
+    Ok((server, thread::Builder::new().name("redoubt-replay".into()).spawn(run)?))
+}
+
+impl Replay {
+    fn run(&self) -> Result<()> {
+        // Since when there has been log waiting to be replayed.
+        let (following, mut behind) = (&self.follower, None);
+        while following.wait_for_log() {
+            let (name, content) = following.mirror.next()?;
+            if records(&content).flatten().any(|record| begins_backtrack(&record)) {
+                tracing::warn!("the primary was backtracked; starting again");
+                following.request_stop(StopReason::Restart);
+                break;
+            }
+            self.apply_when_possible(&name, &content, *behind.get_or_insert_with(Instant::now));
+            behind = behind.filter(|_| following.mirror.last().upto > following.visible_lsn());
+            following.save_if_due()?;
+        }
+        Ok(())
+    }
+
+    /// Applies an object once no transaction is running. Conflicting sessions are ended when
+    /// `max_standby_archive_delay` has passed since `behind`.
+    fn apply_when_possible(&self, name: &ObjectName, content: &[u8], behind: Instant) {
+        let apply = || {
+            if let Err(error) = self.apply(name, content) {
+                // No session may see a partly applied object. Nothing durable has changed.
+                tracing::error!(%error, "the primary's log cannot be applied; stopping");
+                std::process::exit(1);
+            }
+        };
+        let mut patience = INITIAL_BLOCK_TIME;
+        while self.follower.wait_for_log()
+            && let Err(in_the_way) = self.engine.txns().run_between_transactions(patience, apply)
+        {
+            let delay_ms = self.instance.settings().int(Parameter::MaxStandbyArchiveDelay);
+            if (0..=behind.elapsed().as_millis() as i64).contains(&delay_ms) {
+                self.instance.terminate_conflicting_sessions(&in_the_way);
+            } else {
+                thread::park_timeout(patience * 2);
+            }
+            patience = MAX_BLOCK_TIME.min(patience * 2);
+        }
+    }
+
+    fn apply(&self, name: &ObjectName, content: &[u8]) -> Result<()> {
+        // Advance the origin first: a page that is being fetched may be ahead of the buffer pool, but must never be
+        // behind it.
+        self.follower.origin.advance(name, content, restore::commit_time)?;
+        let mut changed = Vec::new();
+        self.engine
+            .pool()
+            .replay(content, name.upto, |records| changed.extend(records.iter().map(RecordRef::page_id)))?;
+        changed.sort_unstable();
+        changed.dedup();
+        self.engine.after_replay(&changed)?;
+        if redoubt_catalog::postgres_version(&self.engine)? != Some(PostgresVersion::current()) {
+            tracing::warn!("the primary was upgraded; starting again");
+            // No session may interpret the new catalogs as those of the old version.
+            self.instance.shut_down();
+            self.follower.request_stop(StopReason::Restart);
+            return Ok(());
+        }
+        self.catalog.invalidate(name.upto);
+        self.follower.make_visible(name.time);
+        Ok(())
+    }
+}
+
+/// Stops the standby when replay ends, so that it does not keep serving as if it were still replaying.
+impl Drop for Replay {
+    fn drop(&mut self) {
+        self.follower.request_stop(StopReason::Stop);
+    }
+}
+
+fn begins_backtrack(record: &RecordRef<'_>) -> bool {
+    record.page_id() == PageId::new(0) && matches!(record.ops().next(), Some(Op::FullImage { .. }))
+}
+
+fn read_only_error<T>() -> PgResult<T> {
+    Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery"))
+}
+
+impl PageVolume for ArchiveFollower {
+    fn read_page(&self, id: PageId, _: Lsn) -> PgResult<Page> {
+        blocking(|| CloneOrigin::page(&*self.origin, id)).map_err(report_volume_error)
+    }
+
+    fn reserve(&self, _: u32, _: u32) -> PgResult<Budget> {
+        read_only_error()
+    }
+
+    fn append(&self, _: Budget, _: &mut [PageChange], _: &mut dyn FnMut(usize, Lsn)) -> AppendedRange {
+        unreachable!("a standby gives no budgets")
+    }
+
+    fn vdl(&self) -> Lsn {
+        self.visible_lsn()
+    }
+
+    fn wait_durable_blocking(&self, _: Lsn) -> PgResult<()> {
+        read_only_error()
+    }
+
+    /// Does nothing, because a standby keeps only one version of each page.
+    fn set_read_floor(&self, _: Lsn) {}
+
+    fn reserve_pages(&self, _: PageId) -> PgResult<()> {
+        read_only_error()
+    }
+}
+
+/// The [`Durability`] of a standby: everything that is visible is already durable.
+struct StandbyDurability(Arc<ArchiveFollower>);
+
+impl Durability for StandbyDurability {
+    fn vdl(&self) -> Lsn {
+        self.0.visible_lsn()
+    }
+
+    fn wait(&self, _: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {
+        Box::pin(std::future::ready(read_only_error()))
+    }
+}

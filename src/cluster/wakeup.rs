@@ -1,0 +1,54 @@
+//! Resumes a paused cluster for commands that need a writer, just as a client connection would.
+
+use super::link::{Link, Request, RouterMessage};
+use super::progress_wait;
+use crate::datadir::requests;
+use crate::error::{Error, Result};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// A guard that keeps the cluster from pausing while it lives.
+pub(crate) struct AwakeGuard {
+    _link: Option<Link>,
+}
+
+impl AwakeGuard {
+    /// Resumes the cluster in `dir` and waits for a writer, if the cluster is running and can pause. Any other cluster
+    /// is left as it is. Without a `limit`, waits for as long as an instance is starting.
+    pub(crate) fn acquire(dir: &Path, limit: Option<Duration>) -> Result<Self> {
+        let link = Link::connect(dir).ok();
+        let sign = || {
+            if limit.is_some() {
+                None
+            } else {
+                progress_wait::starting_instance_progress(&super::members(dir).ok()??)
+            }
+        };
+        let awake = || match link.as_ref().map(is_waking) {
+            Some(Ok(true)) => None,
+            Some(Err(error)) if requests::is_timeout(&error) => Some(Err(Error::NoResponse("the router"))),
+            _ => Some(Ok(())),
+        };
+        progress_wait::poll(
+            limit.unwrap_or(progress_wait::STALL_TIMEOUT),
+            "the paused cluster to wake",
+            sign,
+            awake,
+        )
+        .ok_or_else(|| {
+            Error::Unavailable("the paused cluster starts no writer; its log says why".into())
+        })??;
+        Ok(Self { _link: link })
+    }
+}
+
+/// Sends `Wake` and then `Status`, and returns whether the cluster is still resuming. Only `Status` gets a response if
+/// there is nothing to wait for, or if the router is of an earlier release.
+fn is_waking(link: &Link) -> io::Result<bool> {
+    [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
+    match link.receive::<RouterMessage>()?.0 {
+        RouterMessage::Waking => link.receive::<RouterMessage>().map(|_| true),
+        _ => Ok(false),
+    }
+}

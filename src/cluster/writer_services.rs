@@ -1,0 +1,119 @@
+//! The services that run only on the writer, in every topology.
+
+use crate::backup::{archiving, branch, cloning};
+use crate::datadir::control::ControlSocket;
+use crate::datadir::options::ServerOptions;
+use crate::error::{Context, Error, Result};
+use crate::instance::copies::CopyChecker;
+use crate::instance::reclaimer::Reclaimer;
+use crate::instance::reload;
+use crate::instance::reports::{EmbeddedNodes, WriterStatus};
+use crate::instance::storage::Storage;
+use redoubt_access::Engine;
+use redoubt_session::Instance;
+use redoubt_session::settings::Parameter;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The running services of a writer.
+pub(crate) struct WriterServices {
+    storage: Storage,
+    control: ControlSocket,
+    reclaimer: Reclaimer,
+    copies: Arc<CopyChecker>,
+}
+
+impl WriterServices {
+    /// Cleans up after the previous writer and starts the services. No session may be writing yet.
+    pub(crate) fn start(
+        storage: Storage,
+        engine: &Arc<Engine>,
+        instance: &Arc<Instance>,
+        start: &ServerOptions,
+        home: &Path,
+    ) -> Result<Self> {
+        let (volume, zones, io_method) =
+            (storage.volume.clone(), storage.zones.clone(), storage.io_method.clone());
+        let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
+        volume.set_disk_full_timeout(std::time::Duration::from_secs(patience_s));
+        track_commit_timestamps(engine, instance)?;
+        branch::mark_if_new(engine, instance)?;
+        if let Err(error) = instance.recover_sequences() {
+            tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
+        }
+        let swept = if volume.is_recovering() {
+            instance.reserve_orphaned_temporary_schemas()
+        } else {
+            instance.drop_orphaned_temporary_objects()
+        };
+        if let Err(error) = swept {
+            tracing::warn!(
+                error = error.message(),
+                "temporary tables that a crash has left were not dropped"
+            );
+        }
+        // Snapshots see a commit only once it is durable, and each step must see the previous one.
+        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        migrate(instance)?;
+        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        instance.start_autovacuum().map_err(Error::Threads)?;
+        instance.start_subscriptions().map_err(Error::Threads)?;
+        instance.start_cron().map_err(Error::Threads)?;
+        if instance.cluster().is_some() {
+            reload::adopt_archive_settings(start, instance);
+        }
+        archiving::start(&volume, instance, &start.directory)?;
+        cloning::start_maintenance(&volume, engine.pool(), &start.directory)?;
+        crate::instance::catalog_copy::serve(home, engine);
+        let copies = CopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
+        crate::instance::checks::serve(start, instance, Some(Arc::downgrade(&copies)));
+        let (port, nodes) = (instance.settings().int(Parameter::Port), storage.nodes.clone());
+        Ok(Self {
+            storage,
+            copies,
+            reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
+            control: ControlSocket::serve(home, move || WriterStatus {
+                io_method: io_method.clone(),
+                embedded_nodes: nodes.as_deref().map(EmbeddedNodes::collect),
+                origin_error: cloning::last_error(),
+                ..WriterStatus::collect(&volume, &zones, port as u16, archiving::current_status())
+            }),
+        })
+    }
+
+    /// Stops the services. Call this after all sessions have ended.
+    pub(crate) fn stop(self) -> Result<()> {
+        drop(self.control);
+        drop(self.copies);
+        self.reclaimer.stop();
+        // A clean stop must flush the asynchronous commits to the log.
+        self.storage.volume.send_buffered();
+        archiving::stop(redoubt_archive::StopReason::ClusterShutdown);
+        (self.storage.stop)()
+    }
+}
+
+/// Applies `track_commit_timestamp`. If it is off, damaged timestamps do not prevent the writer from starting.
+fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
+    let settings = instance.settings();
+    let is_on = settings.bool(Parameter::TrackCommitTimestamp);
+    let kept_xids = is_on.then(|| settings.int(Parameter::AutovacuumFreezeMaxAge) as u64);
+    match engine.txns().track_commit_timestamps(kept_xids) {
+        Err(error) if !is_on => {
+            tracing::warn!(error = error.message(), "old commit timestamps were not discarded");
+            Ok(())
+        }
+        tracked => tracked.context("track_commit_timestamp is on"),
+    }
+}
+
+/// Migrates the catalog definitions on a thread with a session's stack size, which was enough for them when they were
+/// created.
+fn migrate(instance: &Arc<Instance>) -> Result<()> {
+    let (instance, thread) =
+        (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
+    let bound = thread.spawn(move || instance.migrate()).map_err(Error::Threads)?.join();
+    bound
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        .context("the catalogs could not be migrated")
+}

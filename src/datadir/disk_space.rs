@@ -1,0 +1,68 @@
+//! Checks for enough free disk space before an operation begins. The amounts are estimates, and other processes may use
+//! the space in the meantime, so the operation must still handle a full disk.
+
+use crate::datadir::copies;
+use crate::datadir::directory::Mode;
+use crate::datadir::topology::DataDirectory;
+use crate::error::Result;
+use redoubt_node::ShardOptions;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The number of files that a storage node's log cycles through when its disk is nearly full.
+const LOG_FILES: u64 = 3;
+/// If this environment variable is `off`, a lack of space is only logged. A file system may compress data, or grow on
+/// demand.
+const CHECK_VARIABLE: &str = "REDOUBT_ROOM_CHECK";
+
+/// Fails unless each directory's disk has the given number of bytes free beyond its reserve. Amounts on the same disk
+/// are added up.
+pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
+    for (dir, _) in needs.iter().filter(|(_, bytes)| *bytes > 0) {
+        let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
+        let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
+        // If the file system does not report its free space, proceed.
+        let Ok(missing_bytes @ 1..) = redoubt_archive::bytes_to_free(dir, needed_bytes) else { continue };
+        let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
+        let lack = format!("not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more");
+        if std::env::var_os(CHECK_VARIABLE).is_none_or(|value| value != "off") {
+            return Err(format!("{lack}, or set {CHECK_VARIABLE}=off to try anyway").into());
+        }
+        tracing::warn!("{lack}");
+    }
+    Ok(())
+}
+
+pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
+    one.metadata().is_ok_and(|one| other.metadata().is_ok_and(|other| one.dev() == other.dev()))
+}
+
+/// Estimates the space that the storage nodes in a directory need for a new volume whose pages compress to
+/// `estimate_compressed_bytes`.
+pub(crate) fn new_volume_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
+    node_bytes(dir, packed_bytes, u64::MAX)
+}
+
+/// Estimates the space that the storage nodes need to write pages that compress to `estimate_compressed_bytes` to their
+/// existing volume.
+pub(crate) fn page_write_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
+    node_bytes(dir, packed_bytes, packed_bytes)
+}
+
+/// Runs [`check`] for just a new volume.
+pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
+    check(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])
+}
+
+/// Estimates the space that the local storage nodes need. It is zero in a multi-machine cluster, whose nodes are
+/// elsewhere.
+fn node_bytes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
+    if dir.machine().is_some() {
+        return Ok(0);
+    }
+    let copies = copies::configured(dir.path(), None)?;
+    let logs = if dir.mode() == Mode::Processes { copies.count() as u64 } else { 1 };
+    let most_bytes = logs * LOG_FILES * ShardOptions::default().chunk_bytes as u64;
+    Ok(packed_bytes * copies.zones() as u64
+        + logged_bytes.saturating_mul(copies.count() as u64).min(most_bytes))
+}

@@ -1,0 +1,173 @@
+//! Finds the processes of a directory's members through `/proc`: those that run a member's command and hold one of the
+//! directory's locks. PID files are not trusted, because they may be stale, or copied from a directory whose server is
+//! running.
+
+use crate::datadir::requests;
+use crate::error::{Context, Result};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::{self, File, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The lock file of a [`redoubt_io::DirectoryLock`].
+const LOCK_FILE: &str = ".lock";
+
+/// The kinds of member process, in the order in which they are stopped. Engines need their storage nodes until they
+/// exit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProcessKind {
+    /// A writer or reader that was started by hand.
+    Engine,
+    /// The `redoubt start` process.
+    Server,
+    /// A member that `redoubt start` supervises, and that stops with it.
+    Supervised,
+    /// A storage node that was started on its own.
+    Node,
+}
+
+pub(crate) struct Process {
+    pub(crate) pid: Pid,
+    pub(crate) kind: ProcessKind,
+    arguments: Vec<String>,
+    /// The process's start time, which distinguishes it from a later process with the same PID.
+    start_ticks: u64,
+}
+
+/// Opens the lock file, so that this member can be found before it holds a lock, such as while it waits for etcd or a
+/// backtrack. The effect lasts while the result lives.
+pub(crate) fn make_discoverable(dir: &Path) -> Option<File> {
+    File::options().write(true).open(dir.join(LOCK_FILE)).ok()
+}
+
+/// Returns the directory's member processes that this user can see, sorted by kind.
+pub(crate) fn processes(dir: &Path) -> Vec<Process> {
+    // A writer that has fenced another has locked only its PID file.
+    let files = member_dirs(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]);
+    let locks =
+        Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
+    let pids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+    let members = pids.filter_map(Pid::from_raw).filter_map(Process::from_pid);
+    let mut found = Vec::from_iter(members.filter(|process| process.holds_any(&locks)));
+    found.sort_by_key(|process| process.kind);
+    found
+}
+
+/// Returns whether any member is running. A member in another container can be detected only by its sockets.
+pub(crate) fn is_running(dir: &Path) -> bool {
+    let listens = |folder: PathBuf| {
+        ["owner", "control", "standby"]
+            .iter()
+            .any(|socket| requests::has_listener(requests::connect(&folder, socket)))
+    };
+    member_dirs(dir).any(listens) || !processes(dir).is_empty()
+}
+
+impl Process {
+    /// Sends a signal to the process. Does nothing if it has exited.
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        match self.is_alive().then(|| kill_process(self.pid, signal)) {
+            None | Some(Ok(()) | Err(Errno::SRCH)) => Ok(()),
+            Some(Err(error)) => {
+                Err(std::io::Error::from(error)).context(format!("could not signal process {}", self.pid))
+            }
+        }
+    }
+
+    /// Returns whether the process is still running, and so still has its locks and ports.
+    pub(crate) fn is_alive(&self) -> bool {
+        start_ticks(self.pid) == Some(self.start_ticks)
+    }
+
+    /// Returns whether the process has a handler for a signal. Assumes that it does if the system does not report this.
+    pub(crate) fn has_handler_for(&self, signal: Signal) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+        mask.is_none_or(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
+    }
+
+    /// Returns whether the process was started by hand with `redoubt reader`. It may be the writer by now.
+    pub(crate) fn is_added_instance(&self) -> bool {
+        let command = self.arguments.iter().find(|word| !word.starts_with('-'));
+        self.kind == ProcessKind::Engine && command.is_some_and(|command| command == "reader")
+    }
+
+    /// Returns the settings given with `-c` on the process's command line.
+    pub(crate) fn settings(&self) -> Vec<String> {
+        let (mut words, mut settings) = (self.arguments.iter(), Vec::new());
+        while let Some(word) = words.next() {
+            match word.strip_prefix("-c") {
+                Some("") => settings.extend(words.next().cloned()),
+                attached => {
+                    settings.extend(attached.map(|setting| setting.trim_start_matches('=').to_owned()))
+                }
+            }
+        }
+        settings
+    }
+
+    fn from_pid(pid: Pid) -> Option<Self> {
+        let (start_ticks, line) = (start_ticks(pid)?, fs::read(format!("/proc/{pid}/cmdline")).ok()?);
+        let arguments = Vec::from_iter(String::from_utf8_lossy(&line).split('\0').skip(1).map(String::from));
+        let has = |option| arguments.iter().any(|word| word.split('=').next() == Some(option));
+        let kind = match arguments.iter().find(|word| !word.starts_with('-'))?.as_str() {
+            "node" | "writer" | "reader" if has("--owned") => ProcessKind::Supervised,
+            "node" => ProcessKind::Node,
+            "writer" | "reader" => ProcessKind::Engine,
+            "start" if has("--node") => ProcessKind::Node,
+            "start" if has("--writer") => ProcessKind::Engine,
+            "start" => ProcessKind::Server,
+            _ => return None,
+        };
+        Some(Self { pid, kind, arguments, start_ticks })
+    }
+
+    /// Returns whether the process has one of `files` open for writing, or locked. Paths differ between containers, so
+    /// they are compared only to tell hard links apart.
+    fn holds_any(&self, files: &[(PathBuf, Metadata)]) -> bool {
+        entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
+            let Ok(open) = descriptor.metadata() else { return false };
+            files.iter().any(|(path, file)| {
+                (file.dev(), file.ino()) == (open.dev(), open.ino())
+                    && (file.is_dir()
+                        || file.nlink() == 1
+                        || descriptor.read_link().is_ok_and(|target| target == *path))
+                    && is_writable_or_locked(&descriptor)
+            })
+        })
+    }
+}
+
+/// Returns whether a descriptor is writable or locked. Merely being open is not enough: other programs, such as backup
+/// tools, also have a `start` command and may read the file.
+fn is_writable_or_locked(descriptor: &Path) -> bool {
+    let details = descriptor.with_file_name("../fdinfo").join(descriptor.file_name().unwrap_or_default());
+    descriptor.symlink_metadata().is_ok_and(|link| !link.permissions().readonly())
+        || fs::read_to_string(details).is_ok_and(|details| details.contains("\nlock:"))
+}
+
+/// Returns a process's start time, or `None` once it has exited. Its main thread may be a zombie before its other
+/// threads have exited.
+fn start_ticks(pid: Pid) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());
+    let (state, threads, started) = (*fields.first()?, *fields.get(17)?, fields.get(19)?);
+    started.parse().ok().filter(|_| state != "Z" || threads != "1")
+}
+
+/// Returns the directory and its members' subdirectories. Any other subdirectory may belong to another cluster.
+pub(crate) fn member_dirs(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_own = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        ["volume", "origin", "writer", "node-", "instance-"]
+            .contains(&name.trim_end_matches(char::is_numeric))
+    };
+    std::iter::once(dir.to_owned()).chain(entries(dir).filter(is_own))
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}

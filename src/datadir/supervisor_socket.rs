@@ -1,0 +1,55 @@
+//! The socket on which the supervisor, `redoubt start`, accepts requests from other commands.
+
+use crate::datadir::requests::{self, RequestConnection};
+use crate::error::{Error, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+pub(crate) const SOCKET: &str = "owner";
+/// The file that a command locks while it has exclusive use of the volume. A server starts only when it is unlocked.
+pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Requests a [`SupervisorInfo`].
+    Describe,
+    /// Stops the cluster, responds, and then restarts the cluster.
+    Suspend,
+    /// Does a startup dry run, and fails if the cluster could not restart.
+    Rehearse,
+    /// Requests the version of the binary that members would now start from. Fails if that binary is incompatible with
+    /// the cluster.
+    CheckBinary,
+    /// If `run` is the supervisor's run ID, makes it restart from the installed binary while its members keep running.
+    Upgrade { run: u64 },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct SupervisorInfo {
+    pub(crate) pid: u32,
+    /// The supervisor's run ID. See [`crate::program::run_id`].
+    #[serde(default)]
+    pub(crate) run: u64,
+    /// The path of the binary that members are started from.
+    pub(crate) binary: PathBuf,
+    /// The first line of `redoubt formats --all`.
+    pub(crate) formats: String,
+    /// The settings given on the command line.
+    pub(crate) settings: Vec<String>,
+    /// For a single-machine cluster with a router: the instances that should be running now. Empty while the cluster is
+    /// paused.
+    pub(crate) instances: Option<BTreeSet<u16>>,
+}
+
+/// Returns whether a `redoubt start` is running in a directory and is not stopping.
+pub(crate) fn is_listening(directory: &Path) -> bool {
+    requests::has_listener(requests::connect(directory, SOCKET))
+}
+
+/// Sends a request to the `redoubt start` that is running in a directory.
+pub(crate) fn request<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
+    let call = RequestConnection::open(directory, SOCKET)
+        .map_err(|error| Error::connect_failed("server", directory, error))?;
+    call.request(request, matches!(request, Request::Describe).then_some(requests::RESPONSE_TIMEOUT))
+}

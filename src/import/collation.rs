@@ -1,0 +1,121 @@
+//! Collation order: detects which glibc collation version the source uses, and checks that the target sorts the
+//! source's values the same way.
+
+use super::check::Finding;
+use super::connection::Connection;
+use super::database::Locale;
+use crate::error::Result;
+use redoubt_functions::collation::Version;
+use redoubt_functions::quote_literal;
+use std::collections::BTreeSet;
+
+/// Lists the collations of user columns that do not sort by code point, other than the database's default.
+const NAMED_COLLATIONS: &str = "
+    SELECT o.oid, o.oid::regcollation, CASE collprovider WHEN 'i' THEN 'icu' ELSE 'libc' END,
+        coalesce(j ->> 'colllocale', j ->> 'colliculocale', collcollate)
+    FROM pg_collation o, to_jsonb(o) j
+    WHERE collisdeterministic AND (collprovider = 'i' OR collprovider = 'c' AND strpos(collcollate, '_') > 0)
+      AND o.oid IN (SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384)";
+/// The sample size for each collation: the number of columns, largest tables first, and the number of values per
+/// column.
+const SAMPLED_COLUMNS: usize = 100;
+const SAMPLED_VALUES: usize = 200;
+
+/// Returns the glibc version whose order a database's `libc` collations use, if it can be determined.
+pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Version>> {
+    let [version, of_others] = server.row(
+        "SELECT to_jsonb(d) ->> 'datcollversion',
+             (SELECT collversion FROM pg_collation WHERE collprovider = 'c' AND collversion IS NOT NULL ORDER BY oid LIMIT 1)
+         FROM pg_database d WHERE datname = current_database()",
+    )?;
+    if let Some(version) = Version::from_remote_version(&version) {
+        return Ok(Some(version));
+    }
+    if matches!(Locale::read(server)?, Locale::Libc { collate, .. } if collate.contains('_')) {
+        let is_old = server.is_true("'11'::text < '1-1'")?;
+        return Ok(Some(if is_old { Version::Glibc226 } else { Version::Glibc228 }));
+    }
+    Ok(Version::from_remote_version(&of_others))
+}
+
+/// Makes the databases and collations that this target session creates use the source's collation version.
+pub(super) fn adopt_source_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
+    let Some(version) = detect_glibc_version(source)? else { return Ok(()) };
+    target.run(&format!(
+        "SELECT set_config(name, '{}', false) FROM pg_settings WHERE name = 'redoubt.collation_version'",
+        version.name()
+    ))
+}
+
+/// Returns a warning for each collation under which the two servers sort a sample of the source's values differently.
+/// `exists` is whether `target` is connected to the target database.
+pub(super) fn compare(
+    source: &mut Connection,
+    target: &mut Connection,
+    exists: bool,
+) -> Result<Vec<Finding>> {
+    if !exists {
+        adopt_source_version(source, target)?;
+    }
+    // For each collation: its OID and name on the source, and the SQL that creates it and its name on the target.
+    let mut collations = Vec::new();
+    let (own, default) = (Locale::read(source)?, "\"default\"".to_owned());
+    if !exists && own.is_linguistic() {
+        let made = own.closest_supported_by(target).test_collation_sql();
+        collations.push(("100".to_owned(), default, made, "redoubt_import.locale"));
+    } else if exists && (own.is_linguistic() || Locale::read(target)?.is_linguistic()) {
+        collations.push(("100".to_owned(), default, "SELECT".to_owned(), "\"default\""));
+    }
+    for [oid, name, provider, locale] in source.rows(NAMED_COLLATIONS)? {
+        let locale = quote_literal(&locale);
+        let made = format!(
+            "CREATE SCHEMA redoubt_import_order;
+             CREATE COLLATION redoubt_import_order.locale (provider = {provider}, locale = {locale})"
+        );
+        collations.push((oid, name, made, "redoubt_import_order.locale"));
+    }
+    let mut findings = Vec::new();
+    for (oid, name, made, on_target) in collations {
+        let values = sample(source, &oid)?;
+        let expected = sorted(source, &values, &name)?;
+        target.run("BEGIN")?;
+        let found = target.run(&made).and_then(|()| sorted(target, &values, on_target));
+        target.run("ROLLBACK")?;
+        // The dry run reports any collation that the target cannot create.
+        let Ok(found) = found else { continue };
+        if let Some((first, second)) = expected.iter().zip(&found).find(|(a, b)| a != b) {
+            findings.push(Finding::Warning(format!(
+                "the target sorts text differently under the collation {name}: {} comes before {} only on the source",
+                quote_literal(first),
+                quote_literal(second)
+            )));
+        }
+    }
+    Ok(findings)
+}
+
+/// Samples the values of the columns that use a collation, from about ten pages of each table.
+fn sample(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> {
+    let columns = source.rows(&format!(
+        "SELECT c.oid::regclass, quote_ident(attname), 1000.0 / greatest(relpages, 10)
+         FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+         WHERE relkind = 'r' AND relpersistence <> 't' AND c.oid >= 16384 AND attnum > 0 AND NOT attisdropped
+           AND attcollation = {collation}
+         ORDER BY relpages DESC, c.oid, attnum LIMIT {SAMPLED_COLUMNS}"
+    ))?;
+    let mut values = BTreeSet::new();
+    for [table, column, percent] in columns {
+        let read = source.column(&format!(
+            "SELECT left({column}::text, 200) FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})
+             WHERE {column} IS NOT NULL LIMIT {SAMPLED_VALUES}"
+        ));
+        // Other checks report any table that cannot be read.
+        values.extend(read.unwrap_or_default());
+    }
+    Ok(values)
+}
+
+fn sorted(server: &mut Connection, values: &BTreeSet<String>, collation: &str) -> Result<Vec<String>> {
+    let list = values.iter().map(|value| quote_literal(value)).collect::<Vec<_>>().join(", ");
+    server.column(&format!("SELECT v FROM unnest(ARRAY[{list}]::text[]) v ORDER BY v COLLATE {collation}"))
+}

@@ -1,0 +1,99 @@
+//! PostGIS's companion extensions, which container images and providers install by default. The target lacks them, so
+//! any that is unused is excluded.
+//!
+//! Any other extension was installed deliberately, and may be called only from the application.
+
+use super::connection::Connection;
+use super::schema::Entry;
+use crate::error::Result;
+use std::collections::BTreeSet;
+
+const COMPANIONS: [&str; 6] = [
+    "postgis_topology",
+    "postgis_tiger_geocoder",
+    "postgis_raster",
+    "postgis_sfcgal",
+    "address_standardizer",
+    "address_standardizer_data_us",
+];
+/// Generates the queries that check for users' rows in the configuration tables of the extension `$extension`.
+const USER_ROW_CHECKS: &str = "
+    SELECT format('EXISTS (SELECT FROM %s %s)', relid::regclass, condition)
+    FROM pg_extension e, unnest(extconfig, extcondition) wanted (relid, condition), pg_class c
+    WHERE e.oid = $extension AND c.oid = relid AND relkind = 'r'";
+/// Lists the names whose use implies the extension: its schema, if it has its own, and the names that only its
+/// functions have.
+const IDENTIFYING_NAMES: &str = "
+    SELECT nspname || '.' FROM pg_extension e, pg_namespace n
+    WHERE e.oid = $extension AND n.oid = extnamespace AND nspname IN ('topology', 'tiger');
+    SELECT lower(proname) || '(' FROM pg_proc p
+        LEFT JOIN pg_depend ON classid = p.tableoid AND objid = p.oid AND deptype = 'e' AND refobjid = $extension
+    GROUP BY 1 HAVING count(objid) = count(*)";
+
+/// Returns the entry names of the unused companion extensions. Objects in `excluded` do not count as uses, and an
+/// extension for which `is_substituted` is true is already on the target.
+pub(super) fn find(
+    source: &mut Connection,
+    target: &mut Connection,
+    entries: &[Entry],
+    excluded: &BTreeSet<String>,
+    is_substituted: impl Fn(&String) -> bool,
+) -> Result<BTreeSet<String>> {
+    let (mut left_out, mut unused) = (BTreeSet::new(), BTreeSet::new());
+    for entry in entries {
+        if excluded.contains(&entry.name) || entry.depends_on(&left_out) {
+            left_out.insert(entry.id);
+        }
+    }
+    // Go in reverse order, because one extension may depend on another.
+    for extension in entries.iter().rev() {
+        let Some(name) = extension.name.strip_prefix("EXTENSION ").filter(|name| COMPANIONS.contains(name))
+        else {
+            continue;
+        };
+        let is_available = format!("EXISTS (SELECT FROM pg_available_extensions WHERE name = '{name}')");
+        if left_out.contains(&extension.id)
+            || is_substituted(&extension.name)
+            || target.is_true(&is_available)?
+        {
+            continue;
+        }
+        let others = entries.iter().filter(|entry| !left_out.contains(&entry.id));
+        if !is_used(source, extension, others)? {
+            left_out.insert(extension.id);
+            unused.insert(extension.name.clone());
+        }
+    }
+    Ok(unused)
+}
+
+fn is_used<'a>(
+    source: &mut Connection,
+    extension: &Entry,
+    others: impl Iterator<Item = &'a Entry>,
+) -> Result<bool> {
+    let about = |query: &str| query.replace("$extension", &extension.oid.to_string());
+    let names = source.column(&about(IDENTIFYING_NAMES))?;
+    for entry in others.filter(|entry| !matches!(&*entry.kind, "COMMENT" | "ACL")) {
+        let is_routine = matches!(&*entry.kind, "FUNCTION" | "PROCEDURE");
+        if entry.dependencies.contains(&extension.id) || is_routine && mentions(&entry.sql, &names) {
+            return Ok(true);
+        }
+    }
+    // If a table cannot be read, assume that it has rows.
+    Ok(source
+        .column(&about(USER_ROW_CHECKS))?
+        .iter()
+        .any(|has_rows| source.is_true(has_rows).unwrap_or(true)))
+}
+
+/// Returns whether `sql` mentions one of `names`, each of which ends with the `.` or `(` that follows it. This text
+/// search is needed because routine bodies have no recorded dependencies.
+fn mentions(sql: &str, names: &[String]) -> bool {
+    let sql = sql.to_lowercase().replace('"', "");
+    let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
+    sql.match_indices(['.', '(']).any(|(at, sign)| {
+        let word = sql[..at].trim_end().rsplit(|c| !is_in_word(c)).next().unwrap_or_default();
+        names.iter().any(|name| name.strip_suffix(sign) == Some(word))
+    })
+}

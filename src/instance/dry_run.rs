@@ -1,0 +1,96 @@
+//! Checks that a running server could restart. It read its files and keys long ago, and keeps its current settings when
+//! a reload fails. So the check runs a new process from the installed binary, with the same command line and
+//! environment, which does everything that a start does before touching the volume.
+
+use crate::datadir::directory::{DirectoryState, Mode};
+use crate::datadir::options::ServerOptions;
+use crate::datadir::topology::Topology;
+use crate::datadir::{encryption, settings};
+use crate::error::{Context, Result};
+use crate::instance::{server, web};
+use crate::program;
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_version::PostgresVersion;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+use std::sync::OnceLock;
+
+/// The ports that this process was started with, which a dry run will find in use.
+static OWN_PORTS: OnceLock<Vec<u16>> = OnceLock::new();
+
+pub(crate) fn record_ports(settings: &Settings) {
+    OWN_PORTS.get_or_init(|| listen_sockets(settings).iter().flatten().map(SocketAddr::port).collect());
+}
+
+/// Does a dry run of this process's next start, in a child process.
+pub(crate) fn run() -> Result<()> {
+    let ports = OWN_PORTS.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
+    let output = Command::new(program::binary()?).args(std::env::args_os().skip(1)).args(ports).output();
+    let output = output.context("it could not start again")?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let (said, status) = (String::from_utf8_lossy(&output.stderr), output.status.to_string());
+    let reason = said.lines().find_map(|line| line.strip_prefix("redoubt: ")).unwrap_or(&status);
+    Err(format!("it could not start again: {reason}").into())
+}
+
+/// Performs the dry run's checks, in the child process.
+pub(crate) fn check(start: &ServerOptions, own_ports: &[u16]) -> Result<()> {
+    let (settings, _) =
+        settings::load(&ServerOptions { segment_pages: None, ..start.clone() }, &DirectoryState::Cluster)?;
+    settings::shard_options(&settings)?;
+    settings::choose_io_method(&settings)?;
+    if !matches!(
+        Topology::detect(&start.directory)?,
+        Topology::Processes | Topology::Standby(Mode::Processes, _)
+    ) {
+        settings::check_no_scaling(&settings)?;
+    }
+    for socket in listen_sockets(&settings)? {
+        let port = if own_ports.contains(&socket.port()) { 0 } else { socket.port() };
+        TcpListener::bind((socket.ip(), port)).context(format!("could not bind {socket}"))?;
+    }
+    Ok(())
+}
+
+/// Performs the dry run's checks for a storage node.
+pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
+    let settings = settings::load_for_node(dir, arguments)?;
+    settings::shard_options(&settings)?;
+    settings::choose_io_method(&settings)?;
+    encryption::cipher_of(dir).map(drop)
+}
+
+/// Checks that a directory's settings and access rules load under this PostgreSQL version. Only for commands that run
+/// no sessions. Certificates are not checked: they are never archived, and a command line may name others.
+pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVersion) -> Result<()> {
+    let start =
+        ServerOptions { directory: dir.into(), settings: arguments.into(), ..ServerOptions::default() };
+    let before = PostgresVersion::current();
+    version.make_current();
+    let loaded = settings::load_settings(&start, true)
+        .and_then(|settings| settings::load_rules(dir, &settings, None, true));
+    before.make_current();
+    loaded.map(drop)
+}
+
+fn listen_sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
+    let (ports, mut sockets) = ([Parameter::Port, Parameter::DataApiPort], Vec::new());
+    // For `*`, a start succeeds even without IPv6.
+    for address in
+        server::listen_addresses(settings)?.into_iter().filter(|at| at.is_ipv4() || !at.is_unspecified())
+    {
+        sockets.extend(ports.map(|port| SocketAddr::new(address, settings.int(port) as u16)));
+    }
+    for parameter in [Parameter::MetricsAddress, Parameter::ConsoleAddress] {
+        let (name, text) = (parameter.definition().name, settings.text(parameter));
+        if !text.is_empty() {
+            sockets
+                .push(text.parse().map_err(|_| format!("{name}: \"{text}\" is not an address with a port"))?);
+        }
+    }
+    sockets.extend(web::writer_console(settings)?);
+    Ok(sockets)
+}

@@ -1,0 +1,57 @@
+//! Keeps a machine's instance stopped while a restore or a backtrack has reserved the volume.
+
+use crate::backup::cloning::multi_machine;
+use crate::backup::location;
+use crate::backup::reservation::{POLL_INTERVAL, Reservation};
+use crate::datadir::members::Cluster;
+use crate::datadir::supervisor_socket::{self, Request};
+use crate::error::{Error, Result};
+use redoubt_client::MetadataStore;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+/// Waits until the volume is not reserved, then starts a thread that restarts this process whenever it is reserved
+/// again. Returns the reservation record from when the volume was free. After an upgrade that record is passed as
+/// `known`, and the instance is already running.
+pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<Option<Reservation>> {
+    let mut watch = Watch { dir: dir.into(), metadata: None };
+    let mut seen = known.or_else(|| watch.read());
+    if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
+        tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
+    }
+    while seen.as_ref().is_some_and(|seen| seen.purpose.is_some()) {
+        thread::park_timeout(POLL_INTERVAL);
+        seen = watch.read().or(seen);
+    }
+    let free = seen.clone();
+    let run = move || {
+        loop {
+            thread::park_timeout(POLL_INTERVAL);
+            if let Some(now) = watch.read()
+                && (now.serial > seen.get_or_insert(now.clone()).serial || now.purpose.is_some())
+            {
+                let _tried_again = supervisor_socket::request::<()>(&watch.dir, &Request::Suspend);
+            }
+        }
+    };
+    thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(|_| free).map_err(Error::Threads)
+}
+
+struct Watch {
+    dir: PathBuf,
+    metadata: Option<Arc<dyn MetadataStore>>,
+}
+
+impl Watch {
+    /// Reads the reservation. Returns `None` while the store is failing, which the router reports. Also writes the
+    /// archive's location to the directory, for a restore after the metadata is lost.
+    fn read(&mut self) -> Option<Reservation> {
+        self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
+        let metadata = self.metadata.as_deref()?;
+        let reservation = Reservation::read(metadata).ok()?;
+        location::folder_from_metadata(metadata).inspect(|folder| location::write_file(&self.dir, folder));
+        multi_machine::remove_detached_origin(&self.dir, &reservation);
+        Some(reservation)
+    }
+}

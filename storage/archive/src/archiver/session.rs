@@ -1,0 +1,536 @@
+//! An archive session: the archiver's work from one listing of the store until the next failure.
+
+mod scrub;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use redoubt_client::{RECORD_RANGE_BYTES, RecordRange};
+use redoubt_crypto::KeyId;
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::Stamp;
+
+use super::{ArchiveRequest, HEARTBEAT, POLL_INTERVAL, PendingRequest, StopReason, Worker};
+use crate::ArchivedConfigFiles;
+use crate::base_backup::{Manifest, PART_PAGES, RunningBackup};
+use crate::error::{ArchiveError, Result};
+use crate::holds;
+use crate::merge;
+use crate::name::{ObjectKind, ObjectName};
+use crate::origin::head::{self, HeadUpdater};
+use crate::owner::Heartbeat;
+use crate::ownership::OwnedFolder;
+use crate::parallel::parallel_map;
+use crate::point_in_time::{PgLsn, PointInTime, Time};
+use crate::retention::{ArchiveLimits, orphans};
+pub(super) use scrub::Scrub;
+
+/// Maintenance of the whole catalog runs at this interval, and whenever the archive has grown by a fixed fraction of
+/// its size limit.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
+const MAINTENANCE_RUNS_PER_LIMIT: u32 = 32;
+/// How many objects of a full base backup are read back before an incremental backup is based on it.
+const CHECKED_PARTS: usize = 64;
+/// How many log objects are archived between two checks for objects to merge.
+const MERGE_EVERY: u64 = 16;
+/// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
+/// there is a backlog.
+const MAX_BATCHES_PER_OBJECT: usize = 4;
+/// Log objects keep growing only while an upload finishes within this time.
+const FAST_UPLOAD_TIME: Duration = Duration::from_secs(1);
+/// The polling interval during a backlog, when throttled writes rarely wake the archiver.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct ArchiveSession<'a> {
+    worker: &'a Worker,
+    folder: OwnedFolder,
+    /// The end of the archived log.
+    end: PointInTime,
+    /// The start of the restore window that extends to `end`.
+    window_start: Option<PointInTime>,
+    backup: Option<RunningBackup>,
+    files: Option<ArchivedConfigFiles>,
+    /// The master key of all objects needed to restore the latest state, once the running base backup has finished.
+    key: Option<KeyId>,
+    head: HeadUpdater,
+    /// The count of archived objects at which to check for objects to merge next.
+    merge_at: u64,
+    unmergeable: BTreeSet<ObjectName>,
+    /// How many record batches the next log object may contain.
+    max_batches: usize,
+    /// Whether the catalog includes the image objects that no manifest refers to.
+    has_listed_orphans: bool,
+    /// When the log was last flushed. `last_maintenance` is the time of the last maintenance run and the archive's size
+    /// then.
+    last_flush: Instant,
+    last_maintenance: (Instant, u64),
+    /// When the last heartbeat was sent.
+    last_heartbeat: Instant,
+}
+
+impl<'a> ArchiveSession<'a> {
+    pub(super) fn begin(worker: &'a Worker) -> Result<Self> {
+        let commit_time = worker.host.commit_time();
+        let folder = OwnedFolder::acquire(&worker.location, &worker.follower, worker.identity, commit_time)?;
+        worker.status.lock().busy_since = Some(Instant::now());
+        worker.host.record_folder(&folder.name)?;
+        let OwnedFolder { store, catalog, .. } = &folder;
+        store.clear_incoming()?;
+        let (window, unfinished) = (catalog.windows().pop(), catalog.unfinished_base());
+        let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.to));
+        let end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
+        let files = catalog.of_kind(ObjectKind::Files).next_back().and_then(|name| store.get_json(name).ok());
+        let mut newest = [ObjectKind::Files, ObjectKind::Base]
+            .into_iter()
+            .filter_map(|kind| catalog.of_kind(kind).next_back());
+        let is_current = |name: &ObjectName| {
+            name.kind == ObjectKind::Base && unfinished.is_some()
+                || store.has_current_key(name).unwrap_or(true)
+        };
+        let key = store.current_key()?.filter(|_| newest.all(is_current));
+        let (window_start, now) =
+            (window.filter(|window| window.to.lsn == end.lsn).map(|window| window.from), Instant::now());
+        let mut shift = Self {
+            worker,
+            head: HeadUpdater::new(store.location.clone(), commit_time),
+            folder,
+            end,
+            window_start,
+            backup: None,
+            merge_at: 0,
+            unmergeable: BTreeSet::new(),
+            max_batches: 1,
+            has_listed_orphans: false,
+            files,
+            key,
+            last_flush: now,
+            last_maintenance: (now, 0),
+            last_heartbeat: now,
+        };
+        if let Some((name, _)) = unfinished {
+            tracing::info!(parts_done = name.part, "resuming a base backup");
+            shift.resume_backup(name)?;
+        }
+        let flushed = shift.flush();
+        // The store may be full, so free space even if the flush failed.
+        if matches!(flushed, Err(ArchiveError::Store { .. })) && worker.location.directory().is_some() {
+            let _in_vain = head::remove_all_except(&shift.folder.store, &[]);
+        }
+        flushed.and(shift.run_maintenance(&worker.host.limits()))?;
+        worker.host.on_caught_up();
+        tracing::info!(archive = %shift.folder.store.location, up_to = %PgLsn(shift.end.lsn), "archiving");
+        Ok(shift)
+    }
+
+    /// Performs all work that is due. Returns how long to wait before the next call.
+    pub(super) fn poll(&mut self, requests: &mut Vec<PendingRequest>) -> Result<Duration> {
+        let (limits, begun) = (self.worker.host.limits(), Instant::now());
+        self.worker.renew_throttle();
+        self.now()?;
+        if self.key != self.folder.store.current_key()? {
+            (self.key, self.backup) = (self.folder.store.current_key()?, None);
+            self.renew()?;
+        }
+        if self.last_flush.elapsed() >= limits.interval || self.has_backlog() {
+            self.flush_if_changed()?;
+        }
+        if self.last_heartbeat.elapsed() >= HEARTBEAT {
+            self.send_heartbeat(false)?;
+        }
+        if self.last_maintenance.0.elapsed() >= maintenance_interval(&limits)
+            || self.folder.catalog.bytes()
+                >= self.last_maintenance.1 + limits.size_bytes / u64::from(MAINTENANCE_RUNS_PER_LIMIT)
+        {
+            self.run_maintenance(&limits)?;
+        }
+        if self.window_start.is_none()
+            || requests.iter().any(|(request, _)| matches!(request, ArchiveRequest::FullBase))
+        {
+            self.begin_full_backup()?;
+        } else if requests.iter().any(|(request, _)| request.is_base_backup()) {
+            self.begin_base_backup(&limits)?;
+        }
+        self.worker.is_backup_running.set(self.backup.is_some());
+        self.copy_part(&limits)?;
+        if self.window_start.is_some() {
+            let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
+            self.head.poll(&limits, &self.folder.catalog, are_writers_waiting);
+        }
+        self.publish_status();
+        self.complete_requests(requests)?;
+        let look = if self.has_backlog() {
+            BACKLOG_POLL_INTERVAL.saturating_sub(begun.elapsed())
+        } else {
+            self.merge_log()?;
+            self.scrub(&limits)?.min(POLL_INTERVAL)
+        };
+        Ok(match (&self.backup, self.window_start) {
+            (_, None) => Duration::ZERO,
+            // While an older base backup is usable, leave the storage nodes half of their time for other work.
+            (Some(_), _) => begun.elapsed().min(look),
+            (None, _) => limits.interval.saturating_sub(self.last_flush.elapsed()).min(look),
+        })
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.worker.follower.retained_bytes() >= RECORD_RANGE_BYTES
+    }
+
+    /// Archives the remaining log before the writer stops, including asynchronous commits.
+    pub(super) fn finish(&mut self, stop: StopReason) -> Result<()> {
+        self.worker.follower.wait_for_appended()?;
+        self.flush()?;
+        if stop == StopReason::ClusterShutdown {
+            self.folder.put(ObjectName { part: 1, ..self.new_name(ObjectKind::Log) }, &[])?;
+        }
+        self.publish_status();
+        self.send_heartbeat(stop != StopReason::Resign)
+    }
+
+    fn send_heartbeat(&mut self, is_last: bool) -> Result<()> {
+        let now = self.now()?;
+        if now.lsn == self.end.lsn {
+            self.end.time = Time(now.time_us);
+        }
+        self.last_heartbeat = Instant::now();
+        let heartbeat = Heartbeat { lsn: self.end.lsn.get(), time_us: self.end.time.0, is_last };
+        self.folder.update_owner(|owner| owner.heartbeat = heartbeat)
+    }
+
+    /// Responds to the pending requests that can be completed. No response is sent before a base backup exists to
+    /// restore from.
+    fn complete_requests(&mut self, requests: &mut Vec<PendingRequest>) -> Result<()> {
+        let is_copying = self.backup.is_some();
+        let is_due = |(request, _): &PendingRequest| !(is_copying && request.is_base_backup());
+        if self.window_start.is_some() && requests.iter().any(is_due) {
+            self.worker.follower.wait_for_appended()?;
+            self.flush()?;
+            self.publish_status();
+        }
+        while let (Some(at), Some(_)) = (requests.iter().position(is_due), self.window_start) {
+            if let ArchiveRequest::Point(point) = &requests[at].0 {
+                self.folder.put(self.new_name(ObjectKind::Point), point.as_bytes())?;
+                tracing::info!("restore point \"{point}\" created at {}", PgLsn(self.end.lsn));
+            }
+            if matches!(requests[at].0, ArchiveRequest::Claim) {
+                self.folder.update_owner(|owner| owner.record.departure = None)?;
+            }
+            if matches!(requests[at].0, ArchiveRequest::Renew) {
+                self.renew()?;
+            }
+            let _cancelled = requests.remove(at).1.send(Ok(self.end.lsn));
+        }
+        Ok(())
+    }
+
+    fn publish_status(&self) {
+        let mut status = self.worker.status.lock();
+        (status.restorable_from, status.archived) = (self.window_start, self.end);
+        (status.bytes, status.error) = (self.folder.catalog.bytes(), None);
+    }
+
+    fn flush_if_changed(&mut self) -> Result<()> {
+        let now = self.now()?;
+        if now.lsn > self.end.lsn {
+            return self.flush();
+        }
+        (self.last_flush, self.end.time) = (Instant::now(), Time(now.time_us));
+        self.archive_config_files()
+    }
+
+    /// Archives all durable log. If there are no new records, writes an empty log object to record that.
+    fn flush(&mut self) -> Result<()> {
+        self.last_flush = Instant::now();
+        let now = self.now()?;
+        self.flush_to(now)?;
+        self.archive_config_files()
+    }
+
+    /// Reads the clock, and records any clock jumps in the archived log.
+    fn now(&mut self) -> Result<Stamp> {
+        let (now, clock) = (self.worker.read_clock(), &self.worker.clock);
+        let owed = || clock.borrow().next_pending_stamp();
+        while let Some(stamp) = owed() {
+            if stamp.lsn >= self.end.lsn {
+                self.flush_to(stamp)?;
+            }
+            clock.borrow_mut().on_archived();
+        }
+        Ok(now)
+    }
+
+    /// Returns the latest clock reading that no unarchived clock jump precedes. Does not access the store.
+    fn last_safe_stamp(&self) -> Stamp {
+        let now = self.worker.read_clock();
+        self.worker.clock.borrow().next_pending_stamp().unwrap_or(now)
+    }
+
+    fn flush_to(&mut self, stamp: Stamp) -> Result<()> {
+        let (time, vdl) = (Time(stamp.time_us), stamp.lsn);
+        loop {
+            let begun = Instant::now();
+            let Some(stretch) = self.next_records(vdl)? else {
+                self.skip_to(vdl)?;
+                continue;
+            };
+            let time = if stretch.upto == vdl { time } else { self.end.time };
+            let name = ObjectName { upto: stretch.upto, time, ..self.new_name(ObjectKind::Log) };
+            self.folder.put(name, &stretch.records)?;
+            self.end = name.end();
+            self.worker.pin.on_archived(name.upto);
+            self.head.on_log(&stretch.records);
+            self.worker.follower.release_up_to(name.upto);
+            self.worker.renew_throttle();
+            let quick_bytes = if begun.elapsed() < FAST_UPLOAD_TIME { stretch.records.len() } else { 0 };
+            self.max_batches = (quick_bytes / RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
+            let mut status = self.worker.status.lock();
+            status.archived_count += 1;
+            status.busy_since = Some(Instant::now());
+            status.last_archived = Some((name, Time::now()));
+            if name.upto == vdl {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the records for the next log object, or `None` if its first records are no longer available.
+    fn next_records(&self, vdl: Lsn) -> Result<Option<RecordRange>> {
+        let Some(mut all) = self.worker.follower.records(self.end.lsn, vdl)? else { return Ok(None) };
+        while all.upto < vdl
+            && all.records.len() < self.max_batches * RECORD_RANGE_BYTES
+            && let Some(more) = self.worker.follower.records(all.upto, vdl)?
+        {
+            all.records.reserve_exact(more.records.len());
+            all.records.extend(more.records);
+            all.upto = more.upto;
+        }
+        Ok(Some(all))
+    }
+
+    /// Records a gap up to `vdl`, because the next records are no longer available anywhere.
+    fn skip_to(&mut self, vdl: Lsn) -> Result<()> {
+        self.folder.put(ObjectName { upto: vdl, ..self.new_name(ObjectKind::Gap) }, &[])?;
+        tracing::warn!(
+            after = %self.end,
+            "records were gone before they were archived; later moments can be restored from the end of a new base backup on"
+        );
+        self.worker.status.lock().gap_count += 1;
+        (self.end.lsn, self.window_start, self.backup) = (vdl, None, None);
+        Ok(())
+    }
+
+    /// Performs at most one merge, so that new records are not delayed for long.
+    fn merge_log(&mut self) -> Result<()> {
+        let count = self.worker.status.lock().archived_count;
+        if count < self.merge_at {
+            return Ok(());
+        }
+        let Some((run, level)) = merge::next_run(&self.folder.catalog, &self.unmergeable) else {
+            self.merge_at = count + MERGE_EVERY;
+            return Ok(());
+        };
+        match merge::merge(&self.folder.store, &run, level).and_then(|merged| self.folder.put_merged(&merged))
+        {
+            Ok(()) => {}
+            Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+            Err(error) => {
+                tracing::warn!(%error, "some objects of the log are not merged");
+                self.unmergeable.extend(run);
+                self.merge_at = count + MERGE_EVERY;
+            }
+        }
+        Ok(())
+    }
+
+    fn archive_config_files(&mut self) -> Result<()> {
+        let files = self.worker.host.config_files();
+        if self.files.as_ref() != Some(&files) {
+            self.folder.put_json(self.new_name(ObjectKind::Files), &files)?;
+            self.files = Some(files);
+        }
+        Ok(())
+    }
+
+    /// See [`ArchiveRequest::Renew`].
+    fn renew(&mut self) -> Result<()> {
+        self.files = None;
+        self.flush()?;
+        self.begin_full_backup()
+    }
+
+    fn begin_base_backup(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        if self.backup.is_some() {
+            return Ok(());
+        }
+        // An incremental backup finds its changed pages in the archived log.
+        self.flush_if_changed()?;
+        let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
+        let name = ObjectName {
+            parent: limits.choose_parent(&self.folder.catalog, parts, Time::now()),
+            ..self.new_name(ObjectKind::Base)
+        };
+        // After a key rotation, the old key must not be needed for longer than the retention time.
+        let is_usable = name
+            .parent_images(0)
+            .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
+        if is_usable && self.default_if_unreadable(self.is_parent_valid(&name))? {
+            self.resume_backup(name)
+        } else {
+            self.begin_full_backup()
+        }
+    }
+
+    fn is_parent_valid(&self, base: &ObjectName) -> Result<bool> {
+        let parent = base.full_backup();
+        let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
+        let (store, parts) = (&self.folder.store, (first..parent.part).chain(0..first).take(CHECKED_PARTS));
+        for read in parallel_map(&parts.collect::<Vec<_>>(), |part| store.get(&parent.images(*part))) {
+            self.worker.status.lock().damaged_count +=
+                u64::from(matches!(read, Err(ArchiveError::Damaged { .. })));
+            read?;
+        }
+        // The catalog takes these names from the manifest, so list the store to check that the objects still exist.
+        let listed = store.list_from(ObjectKind::Images, parent.after)?;
+        Ok(parent.possible_images().all(|images| listed.contains(&images)))
+    }
+
+    /// Turns a read error into the default value, so that the caller falls back from an incremental to a full base
+    /// backup. Store errors from a bucket are passed on, because it may only be throttling.
+    fn default_if_unreadable<T: Default>(&self, read: Result<T>) -> Result<T> {
+        read.or_else(|error| {
+            if matches!(error, ArchiveError::Store { .. }) && self.folder.store.location.directory().is_none()
+            {
+                return Err(error);
+            }
+            tracing::error!(%error, "an incremental base backup is not possible; making a full one");
+            Ok(T::default())
+        })
+    }
+
+    /// Starts a full base backup unless one is running. Abandons a running incremental backup.
+    fn begin_full_backup(&mut self) -> Result<()> {
+        match &self.backup {
+            Some(copying) if copying.name.parent.is_none() => Ok(()),
+            _ => self.resume_backup(self.new_name(ObjectKind::Base)),
+        }
+    }
+
+    /// Starts or resumes a base backup at part `name.part`.
+    fn resume_backup(&mut self, name: ObjectName) -> Result<()> {
+        let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
+        self.backup = match name.parent {
+            None => Some(RunningBackup::full(name, pages)),
+            Some(_) => self.default_if_unreadable(RunningBackup::incremental(name, pages, store, catalog))?,
+        };
+        if self.backup.is_none() { self.begin_full_backup() } else { Ok(()) }
+    }
+
+    fn pages_in_use(&self) -> Result<u64> {
+        Ok(self.worker.host.pages_in_use(&self.worker.follower.read_pages(&[PageId::new(0)])?[0]))
+    }
+
+    fn copy_part(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        let Some(copying) = &mut self.backup else { return Ok(()) };
+        if !copying.is_scanned() {
+            let goes_on = copying.scan(&self.folder.store, &self.folder.catalog);
+            return if self.default_if_unreadable(goes_on)? { Ok(()) } else { self.begin_full_backup() };
+        }
+        let Some((name, content, highest)) =
+            copying.next_part(&self.worker.follower, &self.folder.catalog)?
+        else {
+            return self.finish_base_backup(limits);
+        };
+        // Archive the log first, so that a writer that resumes this backup has that log, and therefore these page
+        // versions, in its history.
+        if highest > self.end.lsn {
+            self.flush()?;
+        }
+        self.folder.put(name, &content)
+    }
+
+    fn finish_base_backup(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        // Here the clock is read last, so that no commit in the pages is later than that time.
+        let (upto, time) = (self.worker.volume.vdl(), Time::now());
+        self.flush()?;
+        let Some(copying) = self.backup.take() else { return Ok(()) };
+        let (format_version, segment_pages) =
+            (self.worker.host.format_version(), self.worker.follower.segment_pages());
+        let (name, contents) =
+            copying.finish(Manifest { format_version, segment_pages }, &self.folder.catalog);
+        let name = ObjectName { upto, time, ..name };
+        self.folder.put_json(name, &contents)?;
+        self.window_start.get_or_insert(name.end());
+        self.run_maintenance(limits)?;
+        let (bytes, from) = (self.folder.catalog.base_bytes(&name), self.window_start.unwrap_or_default());
+        tracing::info!(target: "event::backup", bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
+        if self.folder.catalog.bytes() > limits.size_bytes {
+            tracing::warn!(
+                bytes = self.folder.catalog.bytes(),
+                "redoubt.archive_size is too small for this volume, and is exceeded"
+            );
+        }
+        Ok(())
+    }
+
+    /// Deletes expired objects, and starts a base backup if one is due.
+    fn run_maintenance(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        let checked = self.folder.check_listing();
+        if matches!(checked, Ok(false)) {
+            return Err(self
+                .folder
+                .store
+                .location
+                .store_error("its log has changed unexpectedly, and is listed again"));
+        }
+        let expired =
+            self.expire(limits).and_then(|()| self.folder.save_listing(self.new_name(ObjectKind::Listing)));
+        self.last_maintenance = (Instant::now(), self.folder.catalog.bytes());
+        if limits.is_base_due(&self.folder.catalog, self.last_safe_stamp()) {
+            self.begin_base_backup(limits)?;
+        }
+        let error = match expired.and(checked).and(self.worker.scrub.borrow().outcome()) {
+            Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+            reviewed => reviewed.err().map(|error| error.to_string()),
+        };
+        let mut status = self.worker.status.lock();
+        if let (Some(error), None) = (&error, &status.maintenance_error) {
+            tracing::error!(error, "old objects cannot be deleted or read back; archiving goes on");
+        }
+        status.maintenance_error = error;
+        Ok(())
+    }
+
+    fn expire(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        loop {
+            let mut others: Vec<_> = self.backup.iter().map(|copying| copying.name).collect();
+            if !orphans(&self.folder.catalog, &others).is_empty() {
+                others.extend(holds::expire(&self.folder.store)?);
+            }
+            let unused = orphans(&self.folder.catalog, &others);
+            self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;
+            self.folder.garbage.clear();
+            let expired = limits.expired_objects(&self.folder.catalog, self.last_safe_stamp());
+            if expired.is_empty() {
+                return Ok(());
+            }
+            if !self.has_listed_orphans {
+                self.folder.catalog.merge_from(self.folder.store.list_kinds(&[ObjectKind::Images])?);
+                self.has_listed_orphans = true;
+            }
+            self.folder.delete(&expired)?;
+            self.window_start =
+                self.window_start.and(self.folder.catalog.windows().pop()).map(|window| window.from);
+        }
+    }
+
+    /// Returns a new, unique object name positioned at the end of the archived log.
+    fn new_name(&self, kind: ObjectKind) -> ObjectName {
+        let serial = self.worker.serial.replace(self.worker.serial.get() + 1);
+        let (PointInTime { lsn, time }, epoch) = (self.end, self.worker.volume.volume_epoch());
+        ObjectName { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time, parent: None }
+    }
+}
+
+fn maintenance_interval(limits: &ArchiveLimits) -> Duration {
+    MAINTENANCE_INTERVAL.min(limits.retention / MAINTENANCE_RUNS_PER_LIMIT)
+}

@@ -1,0 +1,275 @@
+//! The scrub reads back every object of the archive, its heads and its snapshots at a limited rate, and replaces
+//! damaged objects.
+//!
+//! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. It starts at a random
+//! name, so that short-lived writers together still cover the whole archive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::{ArchiveSession, maintenance_interval};
+use crate::base_backup::{page_ids_of_part, read_images};
+use crate::catalog::Catalog;
+use crate::error::{ArchiveError, Result};
+use crate::name::{ObjectKind, ObjectName};
+use crate::origin::head;
+use crate::retention::ArchiveLimits;
+use crate::snapshot;
+use crate::store::Store;
+
+/// The minimum size charged for a request, so that the rate limit also bounds the number of requests.
+const MIN_REQUEST_BYTES: u64 = 64 << 10;
+/// After a pass, the scrub pauses for this multiple of the pass's duration, up to a day.
+const PAUSE_FACTOR: u32 = 20;
+const MAX_PAUSE: Duration = Duration::from_secs(86_400);
+
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Folder {
+    #[default]
+    Archive,
+    Snapshot(String),
+    /// The head of this base backup.
+    Head(ObjectName),
+}
+
+/// The scrub's progress. It is preserved across archive sessions.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    /// The folders that this pass has not listed yet. `objects` holds the remaining objects of the current folder, with
+    /// their sizes.
+    folders: Vec<Folder>,
+    folder: Folder,
+    objects: Vec<(ObjectName, u64)>,
+    /// When the last step ended, measured from the archiver's start, and the bytes charged for it.
+    last_step: (Duration, u64),
+    pass_bytes: u64,
+    unrepaired: BTreeMap<Folder, BTreeSet<ObjectName>>,
+    /// The error that prevented an object or folder from being read in this pass.
+    error: Option<ArchiveError>,
+}
+
+impl Scrub {
+    pub(super) fn outcome(&self) -> Result<()> {
+        self.error.clone().map_or(Ok(()), Err)
+    }
+
+    fn next_step_time(&self, limits: &ArchiveLimits) -> Duration {
+        let time_for = |bytes: u64| Duration::from_secs_f64(bytes as f64 / limits.scrub_bytes_per_s as f64);
+        let rest = match self.objects.is_empty() && self.folders.is_empty() {
+            true if self.error.is_some() => maintenance_interval(limits),
+            true => (time_for(self.pass_bytes) * PAUSE_FACTOR).clamp(maintenance_interval(limits), MAX_PAUSE),
+            false => Duration::ZERO,
+        };
+        self.last_step.0 + time_for(self.last_step.1) + rest
+    }
+}
+
+impl ArchiveSession<'_> {
+    /// Reads one object or one listing if a step is due. Returns the time until the next step.
+    pub(super) fn scrub(&mut self, limits: &ArchiveLimits) -> Result<Duration> {
+        let worker = self.worker;
+        let scrub = &mut *worker.scrub.borrow_mut();
+        if limits.scrub_bytes_per_s == 0 {
+            scrub.error = None;
+            return Ok(Duration::MAX);
+        }
+        if scrub.next_step_time(limits) <= worker.started.elapsed() {
+            let (object, begun) = (scrub.objects.pop(), Instant::now());
+            let step = match object {
+                Some((name, _)) => self.scrub_object(scrub, name),
+                None => self.list_next_folder(scrub),
+            };
+            let bytes = object.map_or(0, |(_, bytes)| bytes);
+            // Leave half of a slow link's time for archiving the log.
+            scrub.last_step = (worker.started.elapsed() + begun.elapsed(), bytes.max(MIN_REQUEST_BYTES));
+            scrub.pass_bytes += scrub.last_step.1;
+            match step {
+                Ok(()) => worker.status.lock().scrubbed_bytes += bytes,
+                Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+                Err(error) => scrub.error = Some(error),
+            }
+        }
+        scrub
+            .unrepaired
+            .entry(Folder::Archive)
+            .or_default()
+            .retain(|name| self.folder.catalog.contains(name));
+        worker.status.lock().unrepaired_count =
+            scrub.unrepaired.values().map(|names| names.len() as u64).sum();
+        Ok(scrub.next_step_time(limits).saturating_sub(worker.started.elapsed()))
+    }
+
+    fn list_next_folder(&self, scrub: &mut Scrub) -> Result<()> {
+        let Some(folder) = scrub.folders.pop() else {
+            (scrub.pass_bytes, scrub.error) = (0, None);
+            let snapshots = self.folder.store.folders(snapshot::FOLDER)?;
+            let heads = self.folder.catalog.of_kind(ObjectKind::Base).copied().map(Folder::Head);
+            scrub.folders =
+                rotate_randomly(snapshots.into_iter().map(Folder::Snapshot).chain(heads).collect());
+            scrub.folders.push(Folder::Archive);
+            scrub.unrepaired.retain(|folder, _| scrub.folders.contains(folder));
+            return Ok(());
+        };
+        let Some(store) = self.store_of(&folder)? else { return Ok(()) };
+        let catalog = match folder {
+            Folder::Archive => self.folder.catalog.clone(),
+            Folder::Head(_) => store.list_kinds(&head::KINDS)?,
+            Folder::Snapshot(_) => self.list_snapshot(&store)?,
+        };
+        scrub.unrepaired.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
+        scrub.objects =
+            rotate_randomly(catalog.names().map(|name| (*name, catalog.object_bytes(name))).collect());
+        scrub.folder = folder;
+        Ok(())
+    }
+
+    /// Returns the objects that a snapshot should contain. No manifest lists its log objects, so a hole in its log is
+    /// replaced by the archive's objects that would fill it.
+    fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
+        let mut catalog = store.list_by_manifests()?;
+        catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
+        let Some(base) = catalog.of_kind(ObjectKind::Base).next().copied() else { return Ok(catalog) };
+        for (after, upto) in catalog.holes() {
+            let log = self.folder.catalog.log_from(after).filter(|log| log.upto > after && log.after < upto);
+            let cut = |log: &ObjectName| match log.merge_level() {
+                0 => *log,
+                _ => ObjectName {
+                    after: after.max(log.after),
+                    upto: upto.min(log.upto),
+                    part: 0,
+                    time: base.time,
+                    ..*log
+                },
+            };
+            catalog.extend(log.map(cut).filter(|log| log.upto <= upto).map(|log| (log, 0)));
+        }
+        let lost = |(after, upto)| (ObjectName { kind: ObjectKind::Log, after, upto, part: 0, ..base }, 0);
+        catalog.extend(catalog.holes().into_iter().map(lost));
+        Ok(catalog)
+    }
+
+    fn scrub_object(&mut self, scrub: &mut Scrub, name: ObjectName) -> Result<()> {
+        let Some(store) = self.store_of(&scrub.folder)? else { return Ok(()) };
+        let is_snapshot = match scrub.folder {
+            Folder::Head(base) => return self.scrub_head(&store, base, &name),
+            Folder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
+            Folder::Archive => false,
+            Folder::Snapshot(_) => true,
+        };
+        let unrepaired = scrub.unrepaired.entry(scrub.folder.clone()).or_default();
+        let error = match store.check(&name) {
+            Err(error @ ArchiveError::Damaged { .. }) => error,
+            checked => return checked.map(|()| unrepaired.retain(|other| *other != name)),
+        };
+        if !is_snapshot {
+            // If the disk is unmounted, every object appears to be missing.
+            self.folder.confirm_ownership()?;
+        } else if !store.has(&name)? && !self.list_snapshot(&store)?.contains(&name) {
+            // The snapshot was dropped or recreated after it was listed.
+            return Ok(());
+        }
+        if unrepaired.insert(name) {
+            self.record_damage(&store, &error);
+        }
+        let sound = match is_snapshot.then(|| self.folder.store.get(&name)).and_then(Result::ok) {
+            None => self.read_from_volume(&name)?,
+            sound => sound,
+        };
+        match (sound, is_snapshot) {
+            (Some(content), true) => drop(store.put(&name, &content)?),
+            (Some(content), false) => self.folder.rewrite(name, &content)?,
+            (None, false) if self.is_needed_for_latest(&name) => {
+                tracing::warn!(%name, "the volume no longer has what the object held; making a full base backup");
+                self.backup = None;
+                return self.renew();
+            }
+            (None, _) => return Ok(()),
+        }
+        store.check(&name)?;
+        tracing::info!(target: "event::backup", archive = %store.location, %name, "a damaged object was replaced");
+        unrepaired.remove(&name);
+        self.worker.status.lock().repaired_count += 1;
+        Ok(())
+    }
+
+    /// Checks one object of a head. A damaged head is removed unless a clone has a hold on it. The newest head is
+    /// rebuilt from the log.
+    fn scrub_head(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
+        match head.get(name) {
+            Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
+                self.folder.confirm_ownership()?;
+                self.record_damage(head, &error);
+                self.head.on_damage(base, *name);
+                Ok(())
+            }
+            // The head's maintenance thread may delete objects at any time.
+            Ok(_) | Err(ArchiveError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn record_damage(&self, store: &Store, error: &ArchiveError) {
+        tracing::error!(target: "event::backup", archive = %store.location, %error, "the scrub has found damage");
+        self.worker.status.lock().damaged_count += 1;
+    }
+
+    /// Rebuilds a damaged object's content from the volume. Returns `None` unless the result is valid for every restore
+    /// that used the original.
+    fn read_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
+        let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
+        Ok(match name.kind {
+            // Only objects in this folder are known to belong to this volume's history.
+            _ if !catalog.contains(name) => None,
+            ObjectKind::Gap => Some(Vec::new()),
+            ObjectKind::Log if follower.is_durable(name.upto) => {
+                let (mut records, mut last) = (Vec::new(), name.after);
+                while last < name.upto {
+                    let Some(stretch) = follower.records(last, name.upto)? else { return Ok(None) };
+                    records.extend(stretch.records);
+                    last = stretch.upto;
+                }
+                Some(records)
+            }
+            ObjectKind::Images => {
+                // A base backup may contain page versions from any LSN up to its end.
+                let base = catalog.of_kind(ObjectKind::Base).find(|base| base.images(name.part) == *name);
+                let (content, highest) =
+                    read_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?))?;
+                (highest <= base.unwrap_or(name).upto).then_some(content)
+            }
+            ObjectKind::Files if catalog.of_kind(ObjectKind::Files).next_back() == Some(name) => {
+                self.files.as_ref().map(|files| serde_json::to_vec(files).expect("texts are JSON"))
+            }
+            _ => None,
+        })
+    }
+
+    /// Whether an object is needed to restore the latest state, once the running base backup has finished.
+    fn is_needed_for_latest(&self, name: &ObjectName) -> bool {
+        let newest = self.folder.catalog.of_kind(ObjectKind::Base).next_back();
+        self.backup.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {
+            ObjectKind::Images => {
+                [base.images(name.part), base.full_backup().images(name.part)].contains(name)
+            }
+            ObjectKind::Log => name.upto > base.after,
+            _ => name == base,
+        })
+    }
+
+    fn store_of(&self, folder: &Folder) -> Result<Option<Store>> {
+        let archive = &self.folder.store;
+        match folder {
+            Folder::Archive => Ok(Some(archive.clone())),
+            Folder::Snapshot(name) => {
+                Store::open_if_exists(archive.location.join(snapshot::FOLDER).join(name))
+            }
+            Folder::Head(base) => Store::open_if_exists(head::location(&archive.location, base)),
+        }
+    }
+}
+
+fn rotate_randomly<T>(mut items: Vec<T>) -> Vec<T> {
+    let start = getrandom::u64().unwrap_or(0) as usize % items.len().max(1);
+    items.rotate_left(start);
+    items
+}

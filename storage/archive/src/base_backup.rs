@@ -1,0 +1,200 @@
+//! Base backups. Each page is copied as of the time it is read, and the log written during the backup makes the copies
+//! consistent. An incremental backup reads and stores only the pages changed since its parent, a full backup, started.
+
+use std::collections::BTreeMap;
+
+use redoubt_client::Follower;
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Catalog;
+use crate::error::{Result, damaged};
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
+use crate::replay::records_above;
+use crate::store::Store;
+
+/// Pages per part of a backup. Image object `n` holds the initialised pages of the range that starts at `n *
+/// PART_PAGES`.
+pub(crate) const PART_PAGES: u64 = 512;
+/// The number of pages per read request.
+pub(crate) const READ_PAGES: usize = 32;
+/// The number of log objects scanned per iteration of the archiver.
+const SCAN_OBJECTS: usize = 16;
+
+/// The format and geometry with which a restored volume is created.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The format of the data directory.
+    pub format_version: u32,
+    /// Pages in each segment.
+    pub segment_pages: u64,
+}
+
+/// The content of an [`ObjectKind::Base`] object. Format 3 wrote only `manifest`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BaseBackupContents {
+    #[serde(flatten)]
+    pub(crate) manifest: Manifest,
+    /// The image objects of the backup and of its parent, with their sizes.
+    pub(crate) objects: Option<Vec<(ObjectName, u64)>>,
+    /// For an incremental backup, the pages that it contains.
+    pub(crate) changed: Option<PageSet>,
+}
+
+impl BaseBackupContents {
+    /// Returns the backup's image objects in order of parts. Pages in a later object replace those in an earlier one.
+    pub(crate) fn images(&self, base: &ObjectName) -> Vec<ObjectName> {
+        match &self.objects {
+            Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
+            None => base.possible_images().collect(),
+        }
+    }
+}
+
+/// A set of page numbers, stored as one bitmap for each non-empty part.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
+
+impl PageSet {
+    fn insert(&mut self, page: u64) {
+        self.0.entry(page / PART_PAGES).or_default()[(page % PART_PAGES / 64) as usize] |= 1 << (page % 64);
+    }
+
+    fn contains(&self, page: u64) -> bool {
+        let bitmap = self.0.get(&(page / PART_PAGES));
+        bitmap.is_some_and(|bitmap| bitmap[(page % PART_PAGES / 64) as usize] & 1 << (page % 64) != 0)
+    }
+
+    fn count(&self) -> u64 {
+        self.0.values().flatten().map(|word| u64::from(word.count_ones())).sum()
+    }
+}
+
+/// A base backup in progress.
+pub(crate) struct RunningBackup {
+    /// The backup's name, without its final end LSN and time. The parts below `name.part` are finished.
+    pub(crate) name: ObjectName,
+    /// The number of pages to copy. Pages added during the backup are fully covered by the log.
+    page_count: u64,
+    /// For an incremental backup, the pages changed between the start of its parent and `scanned`.
+    changed: Option<PageSet>,
+    scanned: Lsn,
+}
+
+impl RunningBackup {
+    pub(crate) fn full(name: ObjectName, page_count: u64) -> Self {
+        Self { name, page_count, changed: None, scanned: name.after }
+    }
+
+    /// Starts an incremental backup from the changed-page set of the newest base backup. Returns `None` if that set is
+    /// not available.
+    pub(crate) fn incremental(
+        name: ObjectName,
+        page_count: u64,
+        store: &Store,
+        catalog: &Catalog,
+    ) -> Result<Option<Self>> {
+        let newest = catalog
+            .of_kind(ObjectKind::Base)
+            .next_back()
+            .filter(|base| Some(base.as_parent()) == name.parent);
+        let Some(newest) = newest else { return Ok(None) };
+        let changed = match newest.parent {
+            Some(_) => store.get_json::<BaseBackupContents>(newest)?.changed,
+            None => Some(PageSet::default()),
+        };
+        Ok(changed.is_some().then_some(Self { name, page_count, changed, scanned: newest.after }))
+    }
+
+    /// Whether the log scan has finished, so that the set of pages to copy is known.
+    pub(crate) fn is_scanned(&self) -> bool {
+        self.scanned >= self.name.after
+    }
+
+    /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false after a gap,
+    /// or when a third of the pages have changed. Freed pages count as changed, so that a large dropped table
+    /// eventually leaves the archive.
+    pub(crate) fn scan(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
+        let (from, changed) = (self.scanned, self.changed.get_or_insert_default());
+        let is_needed = |log: &&ObjectName| log.after.max(from) < log.upto.min(self.name.after);
+        let log: Vec<_> = catalog.log_from(from).filter(is_needed).take(SCAN_OBJECTS).collect();
+        for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
+            for record in records_above(name, &content?, self.scanned)? {
+                changed.insert(record.page_id().get());
+            }
+            self.scanned = name.upto;
+        }
+        Ok(self.scanned > from && changed.count() <= self.page_count / 3)
+    }
+
+    /// Returns the name, content and highest page LSN of the next image object, or `None` after the last.
+    pub(crate) fn next_part(
+        &mut self,
+        follower: &Follower,
+        catalog: &Catalog,
+    ) -> Result<Option<(ObjectName, Vec<u8>, Lsn)>> {
+        let is_due = |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.images(*part));
+        let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(None) };
+        let is_wanted = |page: &u64| {
+            self.changed.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
+        };
+        let ids: Vec<_> =
+            (part * PART_PAGES..(part + 1) * PART_PAGES).filter(is_wanted).map(PageId::new).collect();
+        let (content, highest) = read_images(follower, &ids)?;
+        self.name.part = part + 1;
+        Ok(Some((self.name.images(part), content, highest)))
+    }
+
+    /// Returns the backup's name, without its end LSN and time, and the content of its manifest object.
+    pub(crate) fn finish(self, manifest: Manifest, catalog: &Catalog) -> (ObjectName, BaseBackupContents) {
+        let name = ObjectName { part: self.part_count(), ..self.name };
+        let objects =
+            name.possible_images().filter(|images| images.parent.is_none() || self.has_part(images.part));
+        let objects = Some(objects.map(|images| (images, catalog.object_bytes(&images))).collect());
+        (name, BaseBackupContents { manifest, objects, changed: self.changed })
+    }
+
+    fn has_part(&self, part: u64) -> bool {
+        self.changed.as_ref().is_none_or(|changed| changed.0.contains_key(&part))
+    }
+
+    fn part_count(&self) -> u64 {
+        let changed = self.changed.iter().filter_map(|changed| changed.0.keys().next_back());
+        changed
+            .map(|part| part + 1)
+            .fold(self.page_count.div_ceil(PART_PAGES), u64::max)
+            .max(self.name.full_backup().part)
+    }
+}
+
+/// Reads the current versions of these pages. Returns the content of an image object and the highest page LSN in it.
+pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
+    let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
+    for ids in ids.chunks(READ_PAGES) {
+        for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
+            highest = highest.max(page.lsn());
+            page.set_checksum(page.page_id());
+            content.extend_from_slice(page.bytes());
+        }
+    }
+    Ok((content, highest))
+}
+
+/// Returns the page IDs of a part, in a volume that uses `page_count` pages.
+pub(crate) fn page_ids_of_part(part: u64, page_count: u64) -> Vec<PageId> {
+    (part * PART_PAGES..page_count.min((part + 1) * PART_PAGES)).map(PageId::new).collect()
+}
+
+/// Parses and verifies the pages in an image object. They are returned still sealed.
+pub(crate) fn parse_images(name: &ObjectName, content: &[u8]) -> Result<Vec<Page>> {
+    let check = |image| {
+        let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
+        page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
+        if page.page_id().get() / PART_PAGES != name.part {
+            return Err(damaged(name, format!("page {} does not belong there", page.page_id())));
+        }
+        Ok(page)
+    };
+    content.chunks(PAGE_BYTES).map(check).collect()
+}

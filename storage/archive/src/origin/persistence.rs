@@ -1,0 +1,101 @@
+//! Makes an origin's current state durable. New objects are written first, then the index that lists them, and then the
+//! old objects are deleted.
+
+use std::collections::BTreeSet;
+
+use redoubt_page::PAGE_BYTES;
+
+use super::Origin;
+use crate::base_backup::PART_PAGES;
+use crate::error::Result;
+use crate::name::{ObjectKind, ObjectName};
+use crate::parallel::parallel_map;
+use crate::point_in_time::Time;
+
+/// When a part has this many objects, its newest change objects are merged.
+const MAX_OBJECTS: usize = 16;
+/// When a part's changes reach this size, they are applied to its page images, which are no larger.
+const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
+
+impl Origin {
+    /// Saves the origin, so that it reopens at its current LSN. Pages can be read concurrently.
+    ///
+    /// # Errors
+    /// When the directory cannot be written, or an object is damaged. Nothing is lost in that case.
+    pub fn save(&self) -> Result<()> {
+        let index = self.checkpoint()?;
+        let needed: BTreeSet<_> = self.state.lock().index.objects().chain([index]).collect();
+        let is_needed = |name: &ObjectName| {
+            needed.contains(name) || name.kind == ObjectKind::Log && name.upto >= index.upto
+        };
+        let all = self.store.list_kinds(&[
+            ObjectKind::Index,
+            ObjectKind::Images,
+            ObjectKind::Changes,
+            ObjectKind::Log,
+        ])?;
+        self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
+    }
+
+    /// Saves the origin without deleting old objects. Returns the name of the new index, whose `serial` is the time of
+    /// the last commit or time mark.
+    pub(super) fn checkpoint(&self) -> Result<ObjectName> {
+        let (mut index, lsn, changed) = {
+            let state = self.state.lock();
+            (state.index.clone(), state.lsn, state.unsaved.keys().copied().collect::<Vec<_>>())
+        };
+        let name = ObjectName {
+            kind: ObjectKind::Index,
+            after: lsn,
+            upto: lsn,
+            time: Time::now(),
+            ..ObjectName::default()
+        };
+        let save = |part: &u64| {
+            let objects = index.parts.get(part).cloned().unwrap_or_default();
+            Ok((*part, self.save_part(ObjectName { part: *part, ..name }, objects)?))
+        };
+        let saved = parallel_map(&changed, save).collect::<Result<Vec<_>>>()?;
+        index.parts.extend(saved);
+        let name = ObjectName {
+            serial: index.last_commit_us.max(index.last_change_us).unwrap_or(0).max(0).cast_unsigned(),
+            ..name
+        };
+        self.store.put_json(&name, &index)?;
+        let mut state = self.state.lock();
+        state.index = index;
+        state.unsaved.clear();
+        Ok(name)
+    }
+
+    /// Saves a part's unsaved records, and returns its new list of objects. The `serial` of a new object is the size of
+    /// its content.
+    fn save_part(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
+        let (mut kind, mut content) = (ObjectKind::Changes, self.state.lock().unsaved[&name.part].clone());
+        let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);
+        if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
+            >= MAX_CHANGES_BYTES
+        {
+            let pages = self.assemble(name.part, &std::mem::take(&mut objects), &content)?;
+            (kind, content) =
+                (ObjectKind::Images, pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat());
+        } else if objects.len() >= MAX_OBJECTS {
+            let newer = objects.split_off(first_to_merge(&objects));
+            content = [self.get_all(&newer)?.concat(), content].concat();
+        }
+        let name = ObjectName { kind, serial: content.len() as u64, ..name };
+        self.store.put(&name, &content)?;
+        objects.push(name);
+        Ok(objects)
+    }
+}
+
+/// Returns the index of the first change object to merge. An object larger than a quarter of all later ones is left
+/// alone, so that a record is not rewritten in every merge.
+fn first_to_merge(objects: &[ObjectName]) -> usize {
+    let later_bytes =
+        |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);
+    let is_small =
+        |at: &usize| objects[*at].kind == ObjectKind::Changes && objects[*at].serial <= later_bytes(*at) / 4;
+    (0..MAX_OBJECTS / 2).find(is_small).unwrap_or(MAX_OBJECTS / 2)
+}

@@ -1,0 +1,77 @@
+//! Verifies an origin by reading its objects, which may be hard links that have never been read since they were
+//! written.
+
+use std::path::Path;
+
+use super::Origin;
+use crate::error::{ArchiveError, Result};
+use crate::name::ObjectKind;
+use crate::parallel::parallel_map;
+use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
+
+impl Origin {
+    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries without the head, and then with
+    /// older base backups.
+    ///
+    /// # Errors
+    /// When a store fails, or the target cannot be reached with undamaged objects.
+    pub fn create_verified(
+        archive: &Archive,
+        plan: &RestorePlan,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
+        Self::create_checked(
+            archive,
+            plan.clone().on_demand(false),
+            commit_time,
+            directory,
+            progress,
+            Self::verify,
+        )
+    }
+
+    /// Creates an origin that passes `check`. If an object is damaged, retries without the head, and then with older
+    /// base backups.
+    pub(super) fn create_checked(
+        archive: &Archive,
+        mut plan: RestorePlan,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+        check: impl Fn(&Self) -> Result<()>,
+    ) -> Result<Self> {
+        let mut uses_head = true;
+        loop {
+            let made = Self::create_from(archive, &plan, uses_head, commit_time, directory, progress);
+            match made.and_then(|origin| check(&origin).map(|()| origin)) {
+                Err(ref error @ ArchiveError::Damaged { ref name, .. })
+                    if name.kind != ObjectKind::Log && (uses_head || plan.bases.len() > 1) =>
+                {
+                    tracing::warn!("{error}; reading from further back");
+                    Self::abandon(directory)?;
+                    let _not_made_yet = std::fs::remove_dir_all(directory);
+                    if !std::mem::take(&mut uses_head) {
+                        plan.bases.pop();
+                    }
+                }
+                made => return made,
+            }
+        }
+    }
+
+    /// Reads every object. The origin may advance concurrently.
+    ///
+    /// # Errors
+    /// When an object is damaged or missing.
+    pub fn verify(&self) -> Result<()> {
+        let objects: Vec<_> = self.state.lock().index.objects().collect();
+        parallel_map(&objects, |name| match self.get_all(&[*name]) {
+            // A concurrent save has replaced the object, and read it in doing so.
+            Err(_) if !self.state.lock().index.parts[&name.part].contains(name) => Ok(()),
+            read => read.map(drop),
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! The saved listing: one object that names all older log objects, so that startup, cloning and backtracking need to
+//! list only the newer ones. See README, rule 15.
+
+use redoubt_page::Lsn;
+
+use super::OwnedFolder;
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::merge;
+use crate::name::{ObjectKind, ObjectName};
+use crate::store::Store;
+
+const KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::Times];
+/// The number of objects that one list request to a bucket returns.
+const LIST_PAGE_OBJECTS: usize = 1000;
+/// A new listing is saved when it would be longer by one part in this many, or by `LIST_PAGE_OBJECTS`.
+const GROWTH_DIVISOR: usize = 8;
+const MIN_NEW_OBJECTS: usize = 4;
+
+/// Returns the catalog, without old orphaned images, and the name `saved` if that listing could be read.
+pub(crate) fn list(store: &Store, saved: Option<ObjectName>) -> Result<(Catalog, Option<ObjectName>)> {
+    let mut catalog = store.list_by_manifests()?;
+    let read = |name: ObjectName| Some((name, store.get_json::<Vec<(ObjectName, u64)>>(&name).ok()?));
+    let (saved, objects) = saved.and_then(read).unzip();
+    catalog.extend(objects.into_iter().flatten());
+    for kind in KINDS {
+        catalog.merge_from(store.list_from(kind, saved.map_or(Lsn::ZERO, |saved| saved.after))?);
+    }
+    Ok((catalog, saved))
+}
+
+impl OwnedFolder {
+    /// Saves a new listing if one is due. Its epoch and serial number are taken from `name`.
+    pub(crate) fn save_listing(&mut self, name: ObjectName) -> Result<()> {
+        let Some(end) = merge::settled_end(&self.catalog).filter(|_| self.garbage.is_empty()) else {
+            return Ok(());
+        };
+        let objects =
+            KINDS.iter().flat_map(|kind| self.catalog.of_kind(*kind)).filter(|name| name.after < end);
+        let objects: Vec<_> = objects.map(|name| (*name, self.catalog.object_bytes(name))).collect();
+        let saved = objects.iter().filter(|(name, _)| self.is_in_listing(name)).count();
+        if objects.len() - saved < (saved / GROWTH_DIVISOR).clamp(MIN_NEW_OBJECTS, LIST_PAGE_OBJECTS) {
+            return Ok(());
+        }
+        self.confirm_ownership()?;
+        self.store
+            .delete(&Vec::from_iter(self.store.list_kinds(&[ObjectKind::Listing])?.names().copied()))?;
+        let name = ObjectName { after: end, upto: end, ..name };
+        // A write that reports failure may still have taken effect.
+        self.listing = Some(name);
+        self.store.put_json(&name, &objects)?;
+        self.update_owner(|owner| owner.listing = Some(name))
+    }
+
+    /// Compares a random range of the saved listing with the store. If they differ, deletes the listing and returns
+    /// false.
+    pub(crate) fn check_listing(&mut self) -> Result<bool> {
+        let saved: Vec<ObjectName> =
+            self.catalog.of_kind(ObjectKind::Log).filter(|log| self.is_in_listing(log)).copied().collect();
+        // With chunks of half a list page, one request also reveals unexpected objects between the expected ones.
+        let mut stretches = saved.chunks(LIST_PAGE_OBJECTS / 2);
+        let lot = getrandom::u64().unwrap_or(0) as usize % stretches.len().max(1);
+        let Some(expected) = stretches.nth(lot) else { return Ok(true) };
+        let listed = self.store.list_limited(ObjectKind::Log, expected[0].after, LIST_PAGE_OBJECTS)?;
+        let is_known = |log: &ObjectName| self.catalog.contains(log) || self.garbage.contains(log);
+        let mut is_right = listed.names().filter(|log| self.is_in_listing(log)).all(is_known);
+        for log in expected.iter().filter(|log| !listed.contains(log)) {
+            is_right = is_right && self.store.has(log)?;
+        }
+        if !is_right {
+            self.invalidate_listing(expected)?;
+        }
+        Ok(is_right)
+    }
+
+    /// Deletes the saved listing if it covers any of these objects. Must be called before they are written or deleted.
+    pub(super) fn invalidate_listing(&mut self, changed: &[ObjectName]) -> Result<()> {
+        if changed.iter().any(|name| self.is_in_listing(name)) {
+            self.store.delete(self.listing.as_slice())?;
+            self.listing = None;
+        }
+        Ok(())
+    }
+
+    fn is_in_listing(&self, name: &ObjectName) -> bool {
+        KINDS.contains(&name.kind) && self.listing.is_some_and(|listing| name.after < listing.after)
+    }
+}

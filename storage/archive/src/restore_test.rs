@@ -1,0 +1,178 @@
+//! The restore test (drill): reads the archive as a new machine would, and compares every page at one LSN with the
+//! running volume.
+//!
+//! Holding the read floor at that LSN for hours would fill the nodes' logs, so the volume is read at its current state.
+//! A page that has not changed since that LSN must equal the archived page. A page that has changed must equal the
+//! archived page with the later log applied.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
+use std::path::Path;
+
+use redoubt_client::Volume;
+use redoubt_page::{Lsn, Page, PageId, apply};
+
+use crate::archiver::{ArchiveRequest, Archiver};
+use crate::base_backup::{PART_PAGES, READ_PAGES, page_ids_of_part};
+use crate::error::{ArchiveError, Result, damaged};
+use crate::location::Location;
+use crate::name::ObjectKind;
+use crate::origin::Origin;
+use crate::pages::ScratchPages;
+use crate::point_in_time::{PgLsn, PointInTime, Time};
+use crate::replay::records_above;
+use crate::restore::{
+    Archive, CatalogSource, MISSING_CONFIG_FILES_MESSAGE, Progress, RestorePlan, RestoreTarget,
+};
+use crate::store::{Store, check_free_space};
+use crate::verify::describe_hole;
+
+/// The inputs of a restore test.
+pub struct RestoreTest<'a> {
+    /// The volume, as opened by its writer.
+    pub volume: &'a Volume,
+    /// The volume's archiver. The test does not rely on any of its cached state.
+    pub archiver: &'a Archiver,
+    /// The volume's folder in the archive.
+    pub folder: &'a Location,
+    /// An empty directory for the log since the last base backup, and for the pages that change meanwhile.
+    pub scratch: &'a Path,
+    /// Returns the number of pages that a volume has used, given its page 0.
+    pub pages_in_use: fn(&Page) -> u64,
+}
+
+/// The result of a successful restore test.
+#[derive(Clone, Debug)]
+pub struct RestoreTestReport {
+    /// The point in time at which the restored pages matched the volume's.
+    pub at: PointInTime,
+    /// The number of pages compared.
+    pub pages: u64,
+    /// Problems noticed in older parts of the archive, which the test does not read.
+    pub warnings: Vec<String>,
+}
+
+/// Pages that have changed in the volume since the LSN under test.
+struct PagesChangedSinceTarget {
+    archived: ScratchPages,
+    /// The LSN and checksum that each page had when it was read from the volume.
+    expected: BTreeMap<PageId, (Lsn, u64)>,
+}
+
+impl RestoreTest<'_> {
+    /// Tests a restore to `lsn`. The archiver must have flushed up to `lsn`.
+    ///
+    /// # Errors
+    /// `Damaged` or `Inconsistent` when the archive is faulty. Any other error means that the test was inconclusive.
+    pub fn run(&self, lsn: Lsn, progress: Progress<'_>) -> Result<RestoreTestReport> {
+        let (time, store) = (Time::now(), Store::open_with_current_key(self.folder.clone())?);
+        let archive = Archive::from_store(store, CatalogSource::Store)?;
+        let plan =
+            archive.plan(&RestoreTarget::Lsn(lsn)).map_err(|error| archive.unrestorable_error(&error))?;
+        match self.compare(&archive, &plan, progress) {
+            Err(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))
+                if archive.has_expired(&plan)? =>
+            {
+                Err(ArchiveError::Refused(
+                    "its base backup has expired meanwhile; raise the archive's limits".into(),
+                ))
+            }
+            pages => {
+                let warnings = archive.catalog.holes().into_iter().map(describe_hole).collect();
+                Ok(RestoreTestReport { at: PointInTime { lsn, time }, pages: pages?, warnings })
+            }
+        }
+    }
+
+    fn compare(&self, archive: &Archive, plan: &RestorePlan, progress: Progress<'_>) -> Result<u64> {
+        plan.files.ok_or_else(|| ArchiveError::Inconsistent(MISSING_CONFIG_FILES_MESSAGE.into()))?;
+        archive.config_files(plan)?;
+        let past = Origin::create_temporary(archive, plan, false, |_| None, self.scratch, progress)?;
+        let (follower, page_count) =
+            (self.volume.follow(0, || ()), (self.pages_in_use)(&past.page(PageId::new(0))?));
+        let mut changed =
+            PagesChangedSinceTarget { archived: ScratchPages::new(self.scratch)?, expected: BTreeMap::new() };
+        let parts = past.part_count().max(page_count.div_ceil(PART_PAGES));
+        for part in 0..parts {
+            check_free_space(self.scratch).map_err(|error| ArchiveError::Scratch(error.to_string()))?;
+            let mut archived: BTreeMap<_, _> =
+                past.read_part(part)?.into_iter().map(|page| (page.page_id(), page)).collect();
+            for ids in page_ids_of_part(part, page_count.max(1)).chunks(READ_PAGES) {
+                for (id, mut present) in ids.iter().zip(follower.read_pages(ids)?) {
+                    let mut archived = archived.remove(id).unwrap_or_else(|| Page::absent(*id));
+                    archived.set_checksum(*id);
+                    present.set_checksum(*id);
+                    if present.lsn() > plan.upto {
+                        changed.archived.write(&archived)?;
+                        changed.expected.insert(*id, (present.lsn(), checksum(&present)));
+                    } else if present.bytes() != archived.bytes() {
+                        return Err(page_mismatch_error(*id, plan.upto));
+                    }
+                }
+            }
+            progress(part + 1, parts);
+        }
+        if !changed.expected.is_empty() {
+            self.archiver.wait_for(ArchiveRequest::Flush)?;
+            changed.compare(&Archive::from_store(archive.store.clone(), CatalogSource::Store)?, plan.upto)?;
+        }
+        Ok(page_count)
+    }
+}
+
+impl PagesChangedSinceTarget {
+    /// Applies the log after `last` to each page, up to the version read from the volume, and compares the two.
+    fn compare(mut self, archive: &Archive, mut last: Lsn) -> Result<()> {
+        for name in archive.catalog.log_from(last) {
+            if name.upto == last || self.expected.is_empty() {
+                continue;
+            }
+            for record in records_above(name, &archive.store.get(name)?, last)? {
+                let id = record.page_id();
+                let Some(&(lsn, expected)) = self.expected.get(&id) else { continue };
+                let page = self.archived.page_mut(id)?;
+                apply(page, &record).map_err(|error| damaged(name, error))?;
+                if page.lsn() == lsn {
+                    page.set_checksum(id);
+                    if checksum(page) != expected {
+                        return Err(page_mismatch_error(id, lsn));
+                    }
+                    self.expected.remove(&id);
+                }
+            }
+            last = name.upto;
+        }
+        self.expected.first_key_value().map_or(Ok(()), |(id, (lsn, _))| Err(page_mismatch_error(*id, *lsn)))
+    }
+}
+
+impl Archive {
+    fn unrestorable_error(&self, error: &ArchiveError) -> ArchiveError {
+        ArchiveError::Inconsistent(
+            self.catalog.holes().pop().map_or_else(|| error.to_string(), describe_hole),
+        )
+    }
+
+    fn has_expired(&self, plan: &RestorePlan) -> Result<bool> {
+        Ok(self
+            .store
+            .list_kinds(&[ObjectKind::Base])?
+            .names()
+            .next()
+            .is_some_and(|oldest| *oldest > plan.base()))
+    }
+}
+
+/// Hashes a sealed page. A CRC would be nearly useless here, because the page contains its own CRC.
+fn checksum(sealed: &Page) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(sealed.bytes());
+    hasher.finish()
+}
+
+fn page_mismatch_error(id: PageId, lsn: Lsn) -> ArchiveError {
+    ArchiveError::Inconsistent(format!(
+        "page {id} of the archive differs from the volume's at LSN {}",
+        PgLsn(lsn)
+    ))
+}

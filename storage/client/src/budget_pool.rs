@@ -1,0 +1,77 @@
+//! A pool of append budgets that are reserved in advance, so that a small mini-transaction takes the writer's lock only
+//! to append.
+//!
+//! The budgets themselves are protected by that lock. An atomic counter tracks how many are still available.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use redoubt_protocol::Budget;
+
+use crate::core::WriteState;
+
+/// The target number of available budgets in the pool.
+const POOL_SIZE: usize = 32;
+/// The size of each budget, which is enough to change a row or an index entry, or to commit.
+const BUDGET_RECORDS: u32 = 4;
+const BUDGET_BYTES: u32 = 16 << 10;
+
+/// The number of pooled budgets that are still available.
+#[derive(Default)]
+pub(crate) struct BudgetPool(AtomicUsize);
+
+impl BudgetPool {
+    /// Tries to reserve a pooled budget without locking. On success, the caller takes the budget when it next holds the
+    /// lock.
+    pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
+        records <= BUDGET_RECORDS
+            && bytes <= BUDGET_BYTES
+            && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
+    }
+
+    /// Reserves a budget outside the pool. Returns `None` if too many records are not durable yet or the disks are
+    /// full.
+    pub(crate) fn reserve(&self, writing: &mut WriteState, records: u32, bytes: u32) -> Option<Budget> {
+        if !writing.disk_full.allows_append(writing.writer.unacked_bytes()) {
+            return None;
+        }
+        writing.writer.reserve(records, bytes.into()).or_else(|| {
+            self.release(writing);
+            writing.writer.reserve(records, bytes.into())
+        })
+    }
+
+    /// Refills the pool once half of it is used, as far as the writer's limits and the disks allow.
+    pub(crate) fn refill(&self, WriteState { pooled_budgets, writer, disk_full, .. }: &mut WriteState) {
+        if self.0.load(Ordering::Acquire) <= POOL_SIZE / 2 && disk_full.allows_all_appends() {
+            let before = pooled_budgets.len();
+            pooled_budgets.extend(
+                (0..POOL_SIZE / 2).map_while(|_| writer.reserve(BUDGET_RECORDS, BUDGET_BYTES.into())),
+            );
+            self.0.fetch_add(pooled_budgets.len() - before, Ordering::AcqRel);
+        }
+    }
+
+    /// Returns the available budgets to the writer. Used when capacity is low, so that every reservation is checked
+    /// individually.
+    pub(crate) fn release(&self, WriteState { pooled_budgets, writer, .. }: &mut WriteState) {
+        let claimed = pooled_budgets.len() - self.0.swap(0, Ordering::AcqRel);
+        pooled_budgets.drain(claimed..).for_each(|budget| writer.release(budget));
+    }
+}
+
+/// The budget behind a reservation: its own, or one from the pool.
+#[derive(Debug)]
+pub(crate) enum ReservedBudget {
+    Owned(Budget),
+    Pooled,
+}
+
+impl ReservedBudget {
+    #[inline]
+    pub(crate) fn into_budget(self, writing: &mut WriteState) -> Budget {
+        match self {
+            Self::Owned(budget) => budget,
+            Self::Pooled => writing.pooled_budgets.pop().expect("there is a budget for each claim"),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Page inheritance for clones. A clone's nodes store only the pages that it has changed. It reads the others from its
+//! origin, the archived volume that it was cloned from.
+//!
+//! A clone's LSNs start above the origin's, so a page's LSN shows which of the two it comes from. The first record for
+//! an inherited page is a full image with no predecessor, so the nodes need no special handling for clones.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::RwLock;
+use redoubt_page::{Lsn, Page, PageId};
+
+use crate::error::{MetadataError, VolumeError};
+use crate::metadata::MetadataStore;
+use crate::read_only::ReadOnlyVolume;
+use crate::reads::PageSource;
+use crate::volume::Volume;
+
+/// The metadata key that stores the LSN of the clone's origin. The value is zero once the clone no longer needs its
+/// origin.
+const ORIGIN_LSN_KEY: &str = "origin";
+
+/// The pages of a clone's origin: another volume as of one consistency point.
+pub trait CloneOrigin: Send + Sync {
+    /// The LSN of the consistency point at which the clone was made.
+    fn lsn(&self) -> Lsn;
+    /// Reads a page, which may be absent (never written). Blocks.
+    ///
+    /// # Errors
+    /// Fails if the page cannot be read.
+    fn page(&self, page: PageId) -> Result<Page, VolumeError>;
+    /// Like `page`, but does not log a failure.
+    fn try_page(&self, page: PageId) -> Option<Page> {
+        self.page(page).ok()
+    }
+}
+
+/// A callback that opens a clone's origin. It is only called for a volume that has one.
+pub type OpenOrigin<'a> = &'a dyn Fn() -> Result<Arc<dyn CloneOrigin>, String>;
+
+#[derive(Default)]
+pub(crate) struct Inheritance {
+    origin: RwLock<Option<Arc<dyn CloneOrigin>>>,
+    lsn: AtomicU64,
+    metadata: OnceLock<Arc<dyn MetadataStore>>,
+}
+
+impl std::fmt::Debug for Inheritance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Inheritance").field(&self.lsn).finish()
+    }
+}
+
+impl Inheritance {
+    pub(crate) fn lsn(&self) -> Lsn {
+        Lsn::new(self.lsn.load(Ordering::Acquire))
+    }
+
+    /// Returns the page read from the nodes, or the origin's page if the nodes have never stored it.
+    pub(crate) fn or_inherited(&self, page: Page) -> Result<Page, VolumeError> {
+        let Some(origin) = (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() else {
+            return Ok(page);
+        };
+        if let Some(inherited) = origin.try_page(page.page_id()) {
+            return Ok(inherited);
+        }
+        // Another instance may have detached the clone and deleted the origin. In that case the page was never written.
+        if self.metadata.get().is_some_and(|metadata| matches!(stored_lsn(&**metadata), Ok(Some(0)))) {
+            *self.origin.write() = None;
+            return Ok(page);
+        }
+        origin.page(page.page_id())
+    }
+
+    fn open(&self, metadata: &Arc<dyn MetadataStore>, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
+        let lsn = stored_lsn(&**self.metadata.get_or_init(|| metadata.clone()))?.unwrap_or(0);
+        if lsn > 0 {
+            let origin = open().map_err(VolumeError::Unavailable)?;
+            if origin.lsn().get() != lsn {
+                return Err(VolumeError::Unavailable(format!(
+                    "its origin is at LSN {}, not {lsn}",
+                    origin.lsn()
+                )));
+            }
+            *self.origin.write() = Some(origin);
+            self.lsn.store(lsn, Ordering::Release);
+        }
+        Ok(())
+    }
+}
+
+fn stored_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError> {
+    let Some(stored) = metadata.read(ORIGIN_LSN_KEY)? else { return Ok(None) };
+    Ok(Some(u64::from_le_bytes(
+        stored.value.try_into().map_err(|_| MetadataError::Damaged(ORIGIN_LSN_KEY.into()))?,
+    )))
+}
+
+impl Volume {
+    /// Attaches a clone to its origin. Must be called on every volume before any page is read.
+    ///
+    /// # Errors
+    /// Fails if the volume needs an origin and `open` fails or returns one at a different LSN.
+    pub fn attach_origin(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
+        self.core.reads.inheritance.open(&self.core.metadata, open)
+    }
+
+    /// The LSN of the clone's origin, or `None` if the volume does not read from one.
+    pub fn origin_lsn(&self) -> Option<Lsn> {
+        Some(self.core.reads.inheritance.lsn()).filter(|lsn| *lsn > Lsn::ZERO)
+    }
+
+    /// The LSN below which no instance or follower reads any more, even if it has not been sent to the nodes yet.
+    pub fn lowest_read_point(&self) -> Lsn {
+        self.core.read_floor()
+    }
+
+    /// Durably records the LSN of the origin that the volume needs, if any, and releases the current origin.
+    ///
+    /// # Errors
+    /// Fails if the metadata store fails.
+    pub fn set_origin_lsn(&self, lsn: Option<Lsn>) -> Result<(), VolumeError> {
+        let (metadata, inheritance) = (&self.core.metadata, &self.core.reads.inheritance);
+        let revision = metadata.read(ORIGIN_LSN_KEY)?.map(|stored| stored.revision);
+        metadata.compare_and_set(ORIGIN_LSN_KEY, revision, &lsn.map_or(0, Lsn::get).to_le_bytes())?;
+        *inheritance.origin.write() = None;
+        inheritance.lsn.store(0, Ordering::Release);
+        Ok(())
+    }
+}
+
+impl ReadOnlyVolume {
+    /// Attaches a clone to its origin, like [`Volume::attach_origin`].
+    ///
+    /// # Errors
+    /// Same as [`Volume::attach_origin`].
+    pub fn attach_origin(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
+        self.reads().inheritance.open(&self.metadata, open)
+    }
+}

@@ -1,0 +1,146 @@
+//! The most recently appended records of all groups, in LSN order, retained in memory for log followers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
+use redoubt_protocol::Pressure;
+
+use crate::follower::{RECORD_RANGE_BYTES, RecordRange};
+use crate::throttle::Backpressure;
+use crate::volume::PendingRecord;
+
+/// The approximate unit in which records are allocated, copied under the volume's lock, and freed.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// One follower's requirements.
+pub(crate) struct FollowerState {
+    /// The follower needs the records above this LSN.
+    pub(crate) after: Lsn,
+    /// The maximum number of bytes to retain for the follower.
+    pub(crate) limit_bytes: usize,
+    /// The read floor must stay at or below this LSN.
+    pub(crate) floor: Lsn,
+    /// How the follower slows down writers, and when that expires.
+    pub(crate) backpressure: Option<(Backpressure, Instant)>,
+    pub(crate) waker: Box<dyn Fn() + Send>,
+}
+
+/// The recently appended records that are retained for followers. Empty while there are no followers.
+#[derive(Default)]
+pub(crate) struct LogTail {
+    pub(crate) followers: BTreeMap<u64, FollowerState>,
+    /// The read points of the page comparisons in progress. They pin the read floor as followers do.
+    pub(crate) comparison_read_points: Vec<Lsn>,
+    chunks: VecDeque<Chunk>,
+    bytes: usize,
+    /// The total number of bytes ever appended.
+    appended_bytes: u64,
+    bytes_since_wakeup: usize,
+}
+
+/// A buffer of complete mini-transactions.
+struct Chunk {
+    after: Lsn,
+    /// The total number of bytes appended before this chunk.
+    offset_bytes: u64,
+    records: Vec<u8>,
+    /// For each mini-transaction, the LSN of its last record and its end offset in `records`.
+    ends: Vec<(Lsn, usize)>,
+}
+
+impl Chunk {
+    fn last_lsn(&self) -> Lsn {
+        self.ends.last().map_or(self.after, |(lsn, _)| *lsn)
+    }
+
+    /// The last consistency point at or below `lsn`, and its end offset in `records`.
+    fn end_at(&self, lsn: Lsn) -> (Lsn, usize) {
+        let count = self.ends.partition_point(|(end, _)| *end <= lsn);
+        self.ends[..count].last().copied().unwrap_or((self.after, 0))
+    }
+}
+
+impl LogTail {
+    /// Adds a mini-transaction whose first LSN is `first` and which follows the record `last`.
+    pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
+        if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
+            self.trim();
+            let (records, ends) = (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
+            self.chunks.push_back(Chunk { after: last, offset_bytes: self.appended_bytes, records, ends });
+        }
+        let chunk = self.chunks.back_mut().expect("there is one now");
+        let (before_bytes, mut lsn) = (chunk.records.len(), first);
+        for (at, record) in records.iter().enumerate() {
+            let header = RecordHeader {
+                lsn,
+                page_id: record.page,
+                pg: PgId::new((record.page.get() / segment_pages) as u32),
+                prev_pg_lsn: last,
+                prev_page_lsn: record.prev_page_lsn,
+                prev_volume_lsn: last,
+                flags: if at + 1 == records.len() { RecordFlags::CPL } else { RecordFlags::NONE },
+            };
+            encode_record(&header, record.ops.as_bytes(), &mut chunk.records);
+            (last, lsn) = (lsn, lsn.next());
+        }
+        chunk.ends.push((last, chunk.records.len()));
+        let bytes = chunk.records.len() - before_bytes;
+        self.bytes += bytes;
+        self.appended_bytes += bytes as u64;
+        self.bytes_since_wakeup += bytes;
+        if self.bytes_since_wakeup >= RECORD_RANGE_BYTES {
+            self.bytes_since_wakeup = 0;
+            self.followers.values().for_each(|wants| (wants.waker)());
+        }
+    }
+
+    /// The backpressure from each follower that is lagging.
+    pub(crate) fn pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
+        self.followers.values().filter_map(move |wants| {
+            match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
+                Backpressure::Archive(rate) => Pressure::from_archive_lag(
+                    self.bytes_above(wants.after) as u64,
+                    wants.limit_bytes as u64,
+                    rate,
+                ),
+                Backpressure::Measured(pressure) => Some(pressure),
+            }
+        })
+    }
+
+    /// Drops the chunks that no follower needs. The chunk being filled is retained as long as there are followers.
+    pub(crate) fn trim(&mut self) {
+        while self.chunks.len() > usize::from(!self.followers.is_empty()) {
+            let oldest = &self.chunks[0];
+            if self
+                .followers
+                .values()
+                .any(|wants| wants.after < oldest.last_lsn() && self.bytes <= wants.limit_bytes)
+            {
+                break;
+            }
+            self.bytes -= oldest.records.len();
+            self.chunks.pop_front();
+        }
+    }
+
+    /// The approximate number of bytes retained above `after`.
+    pub(crate) fn bytes_above(&self, after: Lsn) -> usize {
+        let first = self.chunks.partition_point(|chunk| chunk.last_lsn() <= after);
+        self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
+    }
+
+    /// Extends a range with the records of one chunk, up to `upto`. Returns whether any were added.
+    pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn) -> bool {
+        let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.upto);
+        let Some(chunk) = self.chunks.get(at) else { return false };
+        let ((after, start), (upto, end)) = (chunk.end_at(stretch.upto), chunk.end_at(upto));
+        let goes_on = after == stretch.upto && upto > after;
+        if goes_on {
+            stretch.records.extend_from_slice(&chunk.records[start..end]);
+            stretch.upto = upto;
+        }
+        goes_on
+    }
+}

@@ -1,0 +1,152 @@
+//! A local copy of the metadata that cannot be rebuilt from the segments. A cluster member never trusts a store that is
+//! older than its copy.
+//!
+//! A store reuses revisions after it is restored, so each value carries its own version in a trailer. A value without a
+//! trailer comes from an earlier release and has version zero.
+
+use std::cmp::Reverse;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::UNIX_EPOCH;
+
+use crate::error::MetadataError;
+use crate::metadata::{MetadataStore, RevisedValue};
+
+/// The keys that are mirrored. The others need no copy: the layout is rebuilt from the segments, and roles and
+/// addresses are announced again.
+pub const MIRRORED_KEYS: &[&str] =
+    &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
+
+const TRAILER_PREFIX: &str = "\n#version ";
+const TRAILER_BYTES: usize = TRAILER_PREFIX.len() + 16 + 1 + 16;
+
+/// A value's change count and the time of its last change. If two values have the same count, the later one was derived
+/// from a stale value and ranks lower.
+type Version = (u64, Reverse<u64>);
+
+/// A metadata store together with this cluster member's local copy of it.
+pub struct MirroredMetadata {
+    store: Box<dyn MetadataStore>,
+    copy: Box<dyn MetadataStore>,
+    is_copy_failing: AtomicBool,
+}
+
+impl MirroredMetadata {
+    /// Wraps `store` and `copy` without reading either.
+    pub fn new(store: Box<dyn MetadataStore>, copy: Box<dyn MetadataStore>) -> Self {
+        Self { store, copy, is_copy_failing: AtomicBool::new(false) }
+    }
+
+    /// Returns the newest value that this member has seen, without contacting the store.
+    ///
+    /// # Errors
+    /// Fails if the copy cannot be read or has missed a change.
+    pub fn read_copy(&self, key: &str) -> Result<Option<Vec<u8>>, MetadataError> {
+        if self.is_copy_failing.load(Ordering::Relaxed) {
+            return Err(MetadataError::Failed("this member's copy is out of date".into()));
+        }
+        Ok(self.copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
+    }
+
+    /// For every mirrored key, updates the store or the copy to the newer of their two values.
+    ///
+    /// # Errors
+    /// Fails if the store fails.
+    pub fn synchronize(&self) -> Result<(), MetadataError> {
+        MIRRORED_KEYS.iter().try_for_each(|key| self.read_newest(key).map(drop))
+    }
+
+    /// Returns the newer of the store's and the copy's value, including its trailer, and updates the other.
+    fn read_newest(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+        loop {
+            // Read the copy first, so that a healthy store never appears to be the older one.
+            let (copied, stored) = (self.copy.read(key).ok().flatten(), self.store.read(key)?);
+            let [copy_version, store_version] =
+                [&copied, &stored].map(|found| found.as_ref().map(version_of));
+            let Some(RevisedValue { value, .. }) = copied.clone().filter(|_| copy_version > store_version)
+            else {
+                if let Some(stored) = &stored
+                    && copied.is_none_or(|copied| copied.value != stored.value)
+                {
+                    self.update_copy(key, stored);
+                }
+                return Ok(stored);
+            };
+            match self.store.compare_and_set(key, stored.map(|stored| stored.revision), &value) {
+                Ok(revision) => {
+                    tracing::warn!(
+                        key,
+                        "a stale or lost record of the metadata was restored from this member's copy"
+                    );
+                    return Ok(Some(RevisedValue { revision, value }));
+                }
+                Err(MetadataError::Conflict) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Saves a value in the local copy. A failure is only logged, because the store has the value and the next read
+    /// retries.
+    fn update_copy(&self, key: &str, stored: &RevisedValue) {
+        let attempt = || match self.copy.read(key)? {
+            Some(copied) if version_of(&copied) > version_of(stored) => Ok(copied.revision),
+            copied => self.copy.compare_and_set(key, copied.map(|copied| copied.revision), &stored.value),
+        };
+        let kept = std::iter::repeat_with(attempt).find(|kept| *kept != Err(MetadataError::Conflict));
+        let error = kept.and_then(Result::err);
+        if let (false, Some(error)) = (self.is_copy_failing.swap(error.is_some(), Ordering::Relaxed), error) {
+            tracing::warn!(%error, "this member cannot keep its copy of the metadata");
+        }
+    }
+}
+
+impl MetadataStore for MirroredMetadata {
+    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+        if !MIRRORED_KEYS.contains(&key) {
+            return self.store.read(key);
+        }
+        Ok(self
+            .read_newest(key)?
+            .map(|found| RevisedValue { value: without_version(&found.value).to_vec(), ..found }))
+    }
+
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+        match keys.iter().any(|key| MIRRORED_KEYS.contains(&key.as_str())) {
+            true => keys.iter().map(|key| self.read(key)).collect(),
+            false => self.store.read_range(keys),
+        }
+    }
+
+    fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
+        if !MIRRORED_KEYS.contains(&key) {
+            return self.store.compare_and_set(key, expected, value);
+        }
+        let before = self.read_newest(key)?;
+        if before.as_ref().map(|before| before.revision) != expected {
+            return Err(MetadataError::Conflict);
+        }
+        let changes = before.map_or(0, |before| version_of(&before).0).saturating_add(1);
+        let time_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let value = [value, format!("{TRAILER_PREFIX}{changes:016x} {time_us:016x}").as_bytes()].concat();
+        let revision = self.store.compare_and_set(key, expected, &value)?;
+        self.update_copy(key, &RevisedValue { revision, value });
+        Ok(revision)
+    }
+}
+
+/// Strips the version trailer from the stored bytes of a mirrored value.
+pub fn without_version(stored: &[u8]) -> &[u8] {
+    split_trailer(stored).map_or(stored, |(value, _)| value)
+}
+
+fn version_of(stored: &RevisedValue) -> Version {
+    split_trailer(&stored.value).map_or((0, Reverse(0)), |(_, version)| version)
+}
+
+fn split_trailer(stored: &[u8]) -> Option<(&[u8], Version)> {
+    let (value, trailer) = stored.split_last_chunk::<TRAILER_BYTES>()?;
+    let (changes, time_us) =
+        std::str::from_utf8(trailer).ok()?.strip_prefix(TRAILER_PREFIX)?.split_once(' ')?;
+    let number = |digits| u64::from_str_radix(digits, 16).ok();
+    Some((value, (number(changes)?, Reverse(number(time_us)?))))
+}

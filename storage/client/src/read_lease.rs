@@ -1,0 +1,51 @@
+//! Drives the read lease: supplies its clock, and lets sessions read the lease's age without a lock.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use redoubt_protocol::{ReadLease, RequestId, Status, WriterCore};
+
+/// Set in the IDs of lease confirmation requests. The lower bits hold the time at which the request was sent.
+const CONFIRM_REQUEST: u64 = 1 << 59;
+
+pub(crate) struct LeaseConfirmation {
+    opened_at: Instant,
+    lease: Mutex<ReadLease>,
+    /// The ID of the latest request that a quorum has responded to, or 0 if there is none.
+    confirmed_request: AtomicU64,
+}
+
+impl LeaseConfirmation {
+    pub(crate) fn new() -> Self {
+        Self { opened_at: Instant::now(), lease: Mutex::default(), confirmed_request: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn next_request_id(&self) -> RequestId {
+        RequestId::new(CONFIRM_REQUEST | self.opened_at.elapsed().as_millis() as u64)
+    }
+
+    pub(crate) fn on_status(&self, status: &Status, writer: &WriterCore) {
+        let request = status.request.get();
+        let Some(membership) = writer.membership(status.from.pg).filter(|_| request & CONFIRM_REQUEST != 0)
+        else {
+            return;
+        };
+        let (mut lease, asked_ms) = (self.lease.lock(), request & !CONFIRM_REQUEST);
+        lease.on_response(
+            status.from.segment,
+            asked_ms,
+            status.volume_epoch,
+            writer.volume_epoch(),
+            membership,
+        );
+        self.confirmed_request
+            .store(lease.confirmed_ms().map_or(0, |ms| CONFIRM_REQUEST | ms), Ordering::Release);
+    }
+
+    pub(crate) fn age(&self) -> Duration {
+        Duration::from_millis(
+            self.next_request_id().get().saturating_sub(self.confirmed_request.load(Ordering::Acquire)),
+        )
+    }
+}

@@ -1,0 +1,379 @@
+//! Creates and opens volumes, by driving the protocol's `RecoveryCore`.
+
+mod progress;
+mod recovery;
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{
+    Copies, Message, NodeId, TruncatedRange, TruncationHistory, VolumeCounters, VolumeGeometry, VolumeId,
+    VolumeLayout, WriterCore, Zone,
+};
+
+use crate::core::VolumeCore;
+use crate::error::{MetadataError, OpenError, VolumeError};
+use crate::growth::{Growth, read_volume};
+use crate::membership::{self, MembershipDriver};
+use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+use crate::placement::Placement;
+use crate::read_only::ReadOnlyVolume;
+use crate::transport::{DrainOptions, Transport};
+use crate::volume::Volume;
+use recovery::Recovery;
+
+/// The maximum number of times that recovery restarts after it was given stale metadata.
+const MAX_RETRIES: usize = 4;
+
+/// The parameters with which a volume is created. They never change.
+#[derive(Clone, Debug)]
+pub struct VolumeParameters {
+    /// The volume's random, unique ID.
+    pub volume: VolumeId,
+    /// The number of pages in each segment.
+    pub segment_pages: u64,
+    /// How many LSNs may be allocated above the allocation base.
+    pub allocation_limit: u64,
+    /// Zero, unless the volume will be filled with another volume's pages. In that case its own LSNs start far above
+    /// this one.
+    pub base_lsn: Lsn,
+    /// The nodes on which every protection group has a segment, and their zones.
+    pub nodes: Vec<(NodeId, Zone)>,
+    /// Whether to use tail segments, so that only one segment per zone stores page images. Requires nodes with their
+    /// own shards.
+    pub has_tails: bool,
+    /// The number of segments in each group. `nodes` must span exactly the zones that this requires.
+    pub copies: Copies,
+}
+
+/// Limits on the records that a writer keeps in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct WriterOptions {
+    /// The maximum number of bytes of records above VDL.
+    pub max_unacked_bytes: u64,
+    /// The maximum number of bytes that are retained for slower segments after a write quorum has acknowledged them.
+    pub max_straggler_bytes: u64,
+}
+
+impl Default for WriterOptions {
+    fn default() -> Self {
+        Self { max_unacked_bytes: 32 << 20, max_straggler_bytes: 64 << 20 }
+    }
+}
+
+/// Options for opening a volume.
+#[derive(Clone, Debug, Default)]
+pub struct OpenOptions {
+    /// The writer's limits.
+    pub writer: WriterOptions,
+    /// The nodes that have joined the cluster. This need not include the nodes listed in the volume record.
+    pub nodes: Vec<(NodeId, Zone)>,
+    /// If set, `open` returns during a slow recovery as soon as pages can be read, and recovery continues in the
+    /// background. Commits wait for it to finish and also for this duration, the read lease that unreachable segments
+    /// may have granted to the previous writer.
+    pub early_reads: Option<Duration>,
+}
+
+impl From<WriterOptions> for OpenOptions {
+    fn from(writer: WriterOptions) -> Self {
+        Self { writer, ..Self::default() }
+    }
+}
+
+/// The handle through which a transport delivers messages from the nodes. Its clones share one state. It is created
+/// before the volume, because nodes already respond during recovery.
+#[derive(Clone, Default)]
+pub struct Receiver {
+    shared: Arc<ReceiverShared>,
+}
+
+#[derive(Default)]
+struct ReceiverShared {
+    /// Set once the volume is open. From then on, messages are delivered to it.
+    core: OnceLock<Arc<VolumeCore>>,
+    /// On a reader, the read-only volume that receives the responses to its page reads, even after promotion.
+    reader: OnceLock<Arc<ReadOnlyVolume>>,
+    startup_messages: Mutex<VecDeque<Message>>,
+    arrived: Condvar,
+    failure: Mutex<Option<String>>,
+    /// Nodes that the transport has no connection to.
+    unreachable: Arc<Mutex<HashSet<NodeId>>>,
+}
+
+impl Receiver {
+    /// Creates a receiver for a volume that is about to be opened.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub(crate) fn attach_reader(
+        &self,
+        make: impl FnOnce(Arc<Mutex<HashSet<NodeId>>>) -> ReadOnlyVolume,
+    ) -> Arc<ReadOnlyVolume> {
+        Arc::clone(self.shared.reader.get_or_init(|| Arc::new(make(Arc::clone(&self.shared.unreachable)))))
+    }
+
+    /// Delivers received messages and leaves the vector empty. Does not block for long.
+    pub fn deliver(&self, messages: &mut Vec<Message>) {
+        if let Some(reader) = self.shared.reader.get() {
+            messages.retain(|message| !reader.handle_response(message));
+        }
+        if let Some(core) = self.shared.core.get() {
+            if !core.is_recovering.load(Ordering::Acquire) {
+                core.handle_messages(messages);
+                messages.clear();
+                return;
+            }
+            messages.retain(|message| !core.handle_during_recovery(message));
+        }
+        // Drop these notices. They are not responses to the recovery, and the nodes repeat them.
+        messages.retain(|message| {
+            !crate::disk_full::is_disk_low_notice(message)
+                && redoubt_protocol::reported_log_fill(message).is_none()
+        });
+        self.shared.startup_messages.lock().extend(messages.drain(..));
+        self.shared.arrived.notify_all();
+    }
+
+    /// Passes the outgoing messages to `send`, under the volume's lock. Returns whether some were left because of
+    /// `max_bytes`.
+    pub fn drain_outgoing(&self, load: DrainOptions<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
+        self.shared.core.get().is_some_and(|core| {
+            !core.is_recovering.load(Ordering::Acquire) && core.drain_outgoing(load, send)
+        })
+    }
+
+    /// The lowest read point that may still be requested.
+    pub fn read_floor(&self) -> Lsn {
+        self.shared.core.get().map_or(Lsn::ZERO, |core| core.read_floor())
+    }
+
+    /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
+    /// until then.
+    pub fn request_positions(&self, lsn: Lsn) {
+        if let Some(core) = self.shared.core.get() {
+            core.request_positions(lsn);
+        }
+    }
+
+    /// Reports that a connection to a node is established. It may be a new one, so messages in flight on an earlier
+    /// connection count as lost.
+    pub fn on_connected(&self, node: NodeId) {
+        self.shared.unreachable.lock().remove(&node);
+        if let Some(core) = self.shared.core.get() {
+            core.set_reachable(node, true);
+        }
+    }
+
+    /// Reports that there is no connection to a node.
+    pub fn on_disconnected(&self, node: NodeId) {
+        self.shared.unreachable.lock().insert(node);
+        if let Some(core) = self.shared.core.get() {
+            core.set_reachable(node, false);
+        }
+    }
+
+    /// Announces positions that have advanced, checks whether this writer is fenced, and, with `resend`, resends
+    /// messages that made no progress. A transport must call this every few round trips if it can lose messages, or if
+    /// its nodes only learn positions from messages.
+    pub fn tick(&self, resend: bool) {
+        if let Some(core) = self.shared.core.get() {
+            core.tick(resend);
+        }
+    }
+
+    /// Reports that the nodes are permanently gone. All threads that wait for the volume get an error.
+    pub fn fail(&self, reason: String) {
+        *self.shared.failure.lock() = Some(reason.clone());
+        self.shared.arrived.notify_all();
+        if let Some(core) = self.shared.core.get() {
+            core.terminate(VolumeError::Unavailable(reason));
+        }
+    }
+
+    /// Cancels an `open` that has not returned yet, and every later one.
+    pub fn cancel_open(&self) {
+        if self.shared.core.get().is_none() {
+            self.fail("the opening was cancelled".into());
+        }
+    }
+
+    /// Passes the currently unreachable nodes to `core`. Call this after `core` is published, because later changes are
+    /// reported to it directly.
+    fn sync_unreachable(&self, core: &VolumeCore) {
+        self.shared.unreachable.lock().iter().for_each(|node| core.set_reachable(*node, false));
+    }
+
+    /// Waits for a message until the deadline.
+    pub(crate) fn recv_until(&self, deadline: Instant) -> Option<Message> {
+        let mut early = self.shared.startup_messages.lock();
+        loop {
+            if let Some(message) = early.pop_front() {
+                return Some(message);
+            }
+            if self.shared.failure.lock().is_some() {
+                return None;
+            }
+            if self.shared.arrived.wait_until(&mut early, deadline).timed_out() {
+                return early.pop_front();
+            }
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.shared.failure.lock().clone()
+    }
+}
+
+impl Volume {
+    /// Creates a volume with one protection group, and opens it.
+    ///
+    /// # Errors
+    /// Returns `Exists` if there is a volume already. Also fails if the nodes or the metadata store do not respond.
+    pub fn create(
+        shape: &VolumeParameters,
+        options: WriterOptions,
+        metadata: Arc<dyn MetadataStore>,
+        transport: Arc<dyn Transport>,
+        receiver: &Receiver,
+    ) -> Result<Self, OpenError> {
+        let record = VolumeRecord {
+            volume: shape.volume,
+            segment_pages: shape.segment_pages,
+            allocation_limit: shape.allocation_limit,
+            volume_epoch: VolumeEpoch::new(1),
+            next_segment: 1,
+            groups: 0,
+            nodes: shape.nodes.clone(),
+        };
+        match metadata.compare_and_set(VOLUME_KEY, None, &record.encode()) {
+            Ok(_) => {}
+            // An earlier attempt that failed before creating its first group has left only this record.
+            Err(MetadataError::Conflict) => {
+                let (left, _) = read_volume(&*metadata).map_err(into_open_error)?;
+                if left.groups > 0 || left.nodes != record.nodes {
+                    return Err(OpenError::Exists);
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+        create_first_group(shape, &*metadata, &*transport, receiver)?;
+        Self::open(options, metadata, transport, receiver)
+    }
+
+    /// Whether recovery is still running in the background, in which case nothing can become durable yet.
+    pub fn is_recovering(&self) -> bool {
+        self.core.is_recovering.load(Ordering::Acquire)
+    }
+
+    /// Opens a volume: acquires the next epoch, seals the segments, finds the end of the log and truncates the rest.
+    /// There is no redo replay.
+    ///
+    /// # Errors
+    /// Fails if there is no volume, another writer opens it with a newer epoch, or too few segments respond.
+    pub fn open(
+        options: impl Into<OpenOptions>,
+        metadata: Arc<dyn MetadataStore>,
+        transport: Arc<dyn Transport>,
+        receiver: &Receiver,
+    ) -> Result<Self, OpenError> {
+        let (options, mut retries): (OpenOptions, _) = (options.into(), 0..MAX_RETRIES);
+        let (record, changes, recovery) = loop {
+            let record = acquire_next_epoch(&*metadata)?;
+            let changes = MembershipDriver::new(&record);
+            let mut recovery =
+                Recovery::begin(&record, &options, metadata.clone(), transport.clone(), receiver.clone())?;
+            match recovery.run(&changes, options.early_reads.is_some()) {
+                Ok(()) => break (record, changes, recovery),
+                Err(error) if recovery.failed_on_stale_metadata() && retries.next().is_some() => {
+                    tracing::warn!(%error, "the opening begins again");
+                    Self::verify_layout(&options.nodes, &*metadata, &*transport, receiver)?;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        let WriterOptions { max_unacked_bytes, max_straggler_bytes } = options.writer;
+        let geometry = VolumeGeometry::new(record.segment_pages)
+            .ok_or_else(|| MetadataError::Damaged("the volume's segments have no pages".into()))?;
+        let start = recovery.machine.writer_start(geometry, max_unacked_bytes, max_straggler_bytes);
+        let writer = WriterCore::open(start.expect("the volume is readable"));
+        let core = Arc::new(VolumeCore::new(writer, &record, transport, metadata, changes));
+        core.is_recovering.store(!recovery.is_done(), Ordering::SeqCst);
+        if receiver.shared.core.set(Arc::clone(&core)).is_err() {
+            panic!("a receiver serves one volume");
+        }
+        receiver.sync_unreachable(&core);
+        if let Some(reason) = receiver.failure() {
+            core.terminate(VolumeError::Unavailable(reason));
+        }
+        core.notify_transport();
+        match recovery.is_done() {
+            true => membership::start(&core),
+            false => {
+                recovery.finish_in_background(Arc::clone(&core), options.early_reads.unwrap_or_default())?
+            }
+        }
+        Ok(Self::new(core))
+    }
+}
+
+/// A volume that branches off another skips this many LSNs, so that any LSN shows which of the two it belongs to.
+const BRANCH_GAP_LSNS: u64 = 1 << 40;
+
+/// Creates the segments of group 0 and records the group in the metadata store.
+fn create_first_group(
+    &VolumeParameters { base_lsn, has_tails, copies, .. }: &VolumeParameters,
+    metadata: &dyn MetadataStore,
+    transport: &dyn Transport,
+    receiver: &Receiver,
+) -> Result<(), OpenError> {
+    let (record, _) = read_volume(metadata).map_err(into_open_error)?;
+    let skipped = (base_lsn > Lsn::ZERO).then_some(TruncatedRange {
+        after: Lsn::ZERO,
+        upto: Lsn::new(base_lsn.get().saturating_add(BRANCH_GAP_LSNS)),
+        epoch: VolumeEpoch::ZERO,
+    });
+    let history = TruncationHistory::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
+    let history = Arc::new(history.expect("one range is in order"));
+    let counters = VolumeCounters { groups: 0, ..record.counters() };
+    let layout = VolumeLayout {
+        volume: record.volume,
+        segment_pages: record.segment_pages,
+        counters,
+        groups: Vec::new(),
+    };
+    let wait = |deadline| match (receiver.recv_until(deadline), receiver.failure()) {
+        (Some(Message::Rejected(refused)), _) => Err(VolumeError::Unavailable(refused.reason.to_string())),
+        (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
+        (message, None) => Ok(Vec::from_iter(message)),
+    };
+    let grow =
+        || {
+            Ok(Growth::begin(metadata, &layout, history, &mut Placement::default(), copies, has_tails)?
+                .run(metadata, transport, &layout, |_| (), wait)??)
+        };
+    grow().map(drop).map_err(into_open_error)
+}
+
+/// Durably acquires the next volume epoch. This must happen before the epoch is used.
+fn acquire_next_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, OpenError> {
+    let stored = metadata.read(VOLUME_KEY)?.ok_or(OpenError::Absent)?;
+    let mut record = VolumeRecord::decode(&stored.value)?;
+    VolumeCounters { volume_epoch: record.volume_epoch, next_segment: record.next_segment, .. } =
+        record.counters().for_next_writer();
+    metadata.compare_and_set(VOLUME_KEY, Some(stored.revision), &record.encode())?;
+    Ok(record)
+}
+
+fn into_open_error(error: VolumeError) -> OpenError {
+    match error {
+        VolumeError::Metadata(error) => error.into(),
+        VolumeError::Fenced { by } => OpenError::Superseded { by },
+        VolumeError::Unavailable(reason) => OpenError::Unavailable(reason),
+        error => OpenError::Unavailable(error.to_string()),
+    }
+}

@@ -1,0 +1,69 @@
+//! Detects whether recovery is making progress. A fixed timeout would not do, because copying to a long-absent node can
+//! take arbitrarily long.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::{Message, SegmentId};
+
+/// How often a slow recovery logs its progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct ProgressTracker {
+    /// Each segment's progress: its SCL, and the page that it has requested since reaching that SCL.
+    positions: HashMap<SegmentId, (Lsn, Option<PageId>)>,
+    /// When any segment last made progress.
+    pub(super) advanced_at: Instant,
+    reported_at: Instant,
+}
+
+impl ProgressTracker {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { positions: HashMap::new(), advanced_at: now, reported_at: now }
+    }
+
+    /// Records the progress that a message shows. A repeated response does not count as progress.
+    pub(super) fn on_message(&mut self, message: &Message, now: Instant) {
+        let (segment, scl, page) = match message {
+            Message::SealReport(report) => (report.from.segment, report.scl, None),
+            Message::AppendAck(ack) => (ack.from.segment, ack.scl, None),
+            Message::ImageRequest(ask) => (ask.from, Lsn::ZERO, Some(ask.first_page)),
+            _ => return,
+        };
+        let before = self.positions.get(&segment).copied();
+        let scl = scl.max(before.unwrap_or_default().0);
+        if before < Some((scl, page)) {
+            self.positions.insert(segment, (scl, page));
+            self.advanced_at = now;
+            if now >= self.reported_at + REPORT_INTERVAL {
+                self.reported_at = now;
+                tracing::info!(segment = segment.get(), %scl, page = page.map(PageId::get), "the volume is being recovered");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::{PgId, VolumeEpoch};
+    use redoubt_protocol::{Address, AppendAck};
+
+    #[test]
+    fn only_a_higher_position_counts_as_progress() {
+        let mut now = Instant::now();
+        let mut headway = ProgressTracker::new(now);
+        for (segment, scl, is_news) in
+            [(1, 5, true), (1, 5, false), (2, 3, true), (1, 4, false), (1, 6, true)]
+        {
+            now += Duration::from_secs(20);
+            let from = Address { pg: PgId::new(0), segment: SegmentId::new(segment) };
+            headway.on_message(
+                &Message::AppendAck(AppendAck { from, volume_epoch: VolumeEpoch::ZERO, scl: Lsn::new(scl) }),
+                now,
+            );
+            assert_eq!(headway.advanced_at == now, is_news);
+        }
+    }
+}

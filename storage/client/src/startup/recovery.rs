@@ -1,0 +1,234 @@
+//! Sends and receives the messages of `RecoveryCore`: on the thread that opens the volume, or on a background thread
+//! once early reads have begun.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use redoubt_page::{PgId, VolumeEpoch};
+use redoubt_protocol::{
+    DecisionError, Message, NodeId, RecoveryCore, RecoveryState, RequestId, SegmentId, StoredLayout,
+};
+
+use super::progress::ProgressTracker;
+use super::{OpenOptions, Receiver};
+use crate::core::VolumeCore;
+use crate::error::{OpenError, VolumeError};
+use crate::growth::read_groups;
+use crate::layout::resend_interval;
+use crate::membership::{self, MembershipDriver};
+use crate::metadata::{MetadataStore, VolumeRecord};
+use crate::transport::Transport;
+
+/// If recovery takes longer than this, reads are allowed to begin early.
+const EARLY_READS_AFTER: Duration = Duration::from_secs(4);
+/// How long recovery waits without progress before it reports the volume as unavailable.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One attempt to open a volume, under one epoch.
+pub(super) struct Recovery {
+    pub(super) machine: RecoveryCore,
+    epoch: VolumeEpoch,
+    metadata: Arc<dyn MetadataStore>,
+    transport: Arc<dyn Transport>,
+    receiver: Receiver,
+    nodes: HashMap<SegmentId, NodeId>,
+    progress: ProgressTracker,
+    tick_interval: Duration,
+    next_tick: Instant,
+}
+
+impl Recovery {
+    pub(super) fn begin(
+        record: &VolumeRecord,
+        options: &OpenOptions,
+        metadata: Arc<dyn MetadataStore>,
+        transport: Arc<dyn Transport>,
+        receiver: Receiver,
+    ) -> Result<Self, OpenError> {
+        let groups: Vec<_> = read_groups(&*metadata, record.groups)?.into_iter().map(Some).collect();
+        if groups.is_empty() {
+            return Err(OpenError::Absent);
+        }
+        let stored = StoredLayout { counters: record.counters(), active: record.nodes.clone(), groups };
+        // Leave the highest bits clear, because they identify the component that owns a request ID.
+        let claim = RequestId::new(RandomState::new().hash_one(0) >> 10 | 1);
+        let machine = RecoveryCore::start_checked(claim, record.allocation_limit, &options.nodes, stored);
+        let (nodes, now, epoch) = (segment_nodes(&machine), Instant::now(), record.volume_epoch);
+        Ok(Self {
+            machine,
+            epoch,
+            metadata,
+            transport,
+            receiver,
+            nodes,
+            progress: ProgressTracker::new(now),
+            tick_interval: resend_interval(record.groups),
+            next_tick: now + resend_interval(record.groups),
+        })
+    }
+
+    /// Runs until the volume is open. With `has_early_reads`, a slow recovery returns as soon as pages can be read.
+    pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
+        let begun = Instant::now();
+        while !self.machine.is_readable() {
+            if reads_early && begun.elapsed() >= EARLY_READS_AFTER {
+                self.machine.request_early_reads();
+            }
+            self.step(changes)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the attempt failed because the metadata store's contents were stale.
+    pub(super) fn failed_on_stale_metadata(&self) -> bool {
+        [RecoveryState::Fenced(self.epoch), RecoveryState::Stuck(DecisionError::OtherGroups)]
+            .contains(self.machine.state())
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        *self.machine.state() == RecoveryState::Open
+    }
+
+    /// Continues recovery on a background thread while the volume serves reads, and enables writes at the end.
+    pub(super) fn finish_in_background(
+        mut self,
+        core: Arc<VolumeCore>,
+        read_lease: Duration,
+    ) -> Result<(), OpenError> {
+        tracing::warn!("the volume serves reads, and commits wait: {}", describe_stall(&self.machine));
+        let (tell, told) = mpsc::channel::<()>();
+        let finish = move || {
+            let _no_growth = core.growth.lock();
+            drop(tell);
+            match self.finish(&core, read_lease) {
+                Ok(()) => self.enable_writes(&core),
+                Err(OpenError::Superseded { by }) => core.terminate(VolumeError::Fenced { by }),
+                Err(error) => core.terminate(VolumeError::Unavailable(error.to_string())),
+            }
+        };
+        let spawned = std::thread::Builder::new().name("redoubt-opening".into()).spawn(finish);
+        spawned.map_err(|error| OpenError::Unavailable(format!("no thread for the recovery: {error}")))?;
+        let _has_locked = told.recv();
+        Ok(())
+    }
+
+    fn finish(&mut self, core: &VolumeCore, read_lease: Duration) -> Result<(), OpenError> {
+        let mut sealed_at = Instant::now();
+        self.machine.defer_history(true);
+        while !self.is_done() {
+            let was_sealed = self.machine.is_sealed();
+            if let Some(error) = core.waiters.terminal_error() {
+                return Err(super::into_open_error(error));
+            } else if !was_sealed {
+                // Do not time out, because another attempt would wait for the same nodes.
+                self.progress.advanced_at = Instant::now();
+            }
+            self.step(&core.membership_changes)?;
+            match was_sealed {
+                true => self.machine.defer_history(sealed_at.elapsed() < read_lease),
+                false => sealed_at = Instant::now(),
+            }
+        }
+        Ok(())
+    }
+
+    fn enable_writes(&self, core: &Arc<VolumeCore>) {
+        let mut writing = core.write_state.lock();
+        self.machine.pass_memberships_to(&mut writing.writer);
+        (0..writing.writer.group_count() as u32).for_each(|pg| writing.connect_group(PgId::new(pg)));
+        drop(writing);
+        core.is_recovering.store(false, Ordering::SeqCst);
+        self.receiver.sync_unreachable(core);
+        self.transport.notify_outgoing();
+        membership::start(core);
+        tracing::info!("the volume has its write quorum");
+    }
+
+    /// Sends the pending messages, then processes either the received messages or a tick.
+    fn step(&mut self, changes: &MembershipDriver) -> Result<(), OpenError> {
+        let Self { machine, transport, receiver, .. } = self;
+        let outputs = std::iter::from_fn(|| machine.poll_output());
+        transport.send_all(
+            outputs.filter_map(|(to, message)| Some((*self.nodes.get(&to.segment)?, message))).collect(),
+        );
+        machine
+            .poll_lookups()
+            .into_iter()
+            .for_each(|ask| transport.send(ask.node, Message::SegmentLookup(ask)));
+        match machine.state() {
+            RecoveryState::Fenced(by) => return Err(OpenError::Superseded { by: *by }),
+            // The next tick adopts the newer membership.
+            RecoveryState::Stuck(DecisionError::NewerMembership(_)) => {}
+            RecoveryState::Stuck(undecided) => return Err(undecided.clone().into()),
+            _ => {}
+        }
+        let is_late = self.progress.advanced_at.elapsed() >= STALL_TIMEOUT;
+        if let Some(reason) = receiver.failure().or_else(|| is_late.then(|| describe_stall(machine))) {
+            return Err(OpenError::Unavailable(reason));
+        }
+        match receiver.recv_until(self.next_tick) {
+            Some(message) => {
+                let messages = Vec::from_iter(
+                    [message].into_iter().chain(receiver.shared.startup_messages.lock().drain(..)),
+                );
+                for message in &messages {
+                    self.progress.on_message(message, Instant::now());
+                    changes.on_message(message);
+                }
+                machine.on_messages(&messages);
+            }
+            None => {
+                machine.on_tick();
+                let unreachable = receiver.shared.unreachable.lock().clone();
+                if changes.tick_recovery(machine, &unreachable, &*self.metadata, &**transport) {
+                    (self.nodes, self.progress.advanced_at) = (segment_nodes(machine), Instant::now());
+                }
+                self.next_tick = Instant::now() + self.tick_interval;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl VolumeCore {
+    /// Handles the messages that concern reads while recovery continues. Returns whether the recovery does not need the
+    /// message.
+    pub(super) fn handle_during_recovery(&self, message: &Message) -> bool {
+        if let Message::Status(status) = message {
+            let writing = self.write_state.lock();
+            self.confirmation.on_status(status, &writing.writer);
+            if status.volume_epoch > writing.writer.volume_epoch() {
+                drop(writing);
+                self.terminate(VolumeError::Fenced { by: status.volume_epoch });
+            }
+        }
+        self.handle_response(message) || self.waiters.terminal_error().is_some()
+    }
+}
+
+fn segment_nodes(opening: &RecoveryCore) -> HashMap<SegmentId, NodeId> {
+    let members = opening.reports().into_iter().flat_map(|group| group.membership.members());
+    members.map(|member| (member.segment, member.node)).collect()
+}
+
+/// Describes what a stalled recovery is waiting for, and what the operator can do about it.
+fn describe_stall(opening: &RecoveryCore) -> String {
+    let Some((pg, group)) = opening.groups_without_quorum().next() else {
+        return format!("recovery stands at {:?}", opening.state());
+    };
+    let votes =
+        |segment| group.reports.iter().any(|r| r.from.segment == segment && r.joined && r.is_healthy());
+    let missing = group.membership.members().iter().filter(|member| !votes(member.segment));
+    let missing: Vec<String> = missing.map(|member| member.node.to_string()).collect();
+    let remedy = match group.membership.read().is_met(votes) {
+        true => "start them with empty disks, or add other nodes and drain these (redoubt ctl node)",
+        false => "restore a backup, or see redoubt salvage",
+    };
+    format!(
+        "recovery stands at Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
+        missing.join(", ")
+    )
+}

@@ -1,0 +1,87 @@
+//! The in-process transport. Messages are passed directly to a shard, and a shard pulls record batches when it is ready
+//! to write them.
+
+use std::sync::Arc;
+
+use redoubt_client::{DrainOptions, Receiver, Transport};
+use redoubt_node::{BatchSource, Outbound, Placement, ShardHandle};
+use redoubt_page::Lsn;
+use redoubt_protocol::{Message, NodeId, Origin, Pace};
+
+use crate::shards::Shards;
+
+/// The one writer of an embedded cluster.
+pub(crate) const WRITER: Origin = Origin::new(1);
+
+/// Delivers a writer's messages to the shards, each of which holds a part of every node.
+pub(crate) struct ShardTransport {
+    shards: Vec<ShardHandle>,
+    placement: Placement,
+}
+
+impl Transport for ShardTransport {
+    fn send(&self, _node: NodeId, message: Message) {
+        // The shard finds the node by the segment that the message names.
+        self.shards[self.placement.shard_of(message.address().pg)].send(WRITER, message);
+    }
+
+    fn send_reads(&self, mut reads: Vec<(NodeId, Message)>) {
+        let shard_of = |read: &Message| self.placement.shard_of(read.address().pg);
+        while let Some(shard) = reads.first().map(|(_, read)| shard_of(read)) {
+            let own = reads.extract_if(.., |(_, read)| shard_of(read) == shard);
+            self.shards[shard].send_reads(WRITER, own.map(|(_, read)| read));
+        }
+    }
+
+    fn notify_outgoing(&self) {
+        self.shards.iter().for_each(|shard| shard.notify_batches_ready(WRITER));
+    }
+}
+
+/// The source from which a shard pulls the volume's queued batches.
+struct VolumeBatchSource {
+    receiver: Receiver,
+    shard: usize,
+    placement: Placement,
+}
+
+impl BatchSource for VolumeBatchSource {
+    fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
+        let wanted = |_, pg| self.placement.shard_of(pg) == self.shard;
+        // All copies go into one write, and the shard pulls the next batches when the previous write is done.
+        let load = DrainOptions { accepts: &wanted, pace: Pace::All, max_bytes };
+        self.receiver.drain_outgoing(load, &mut |_, message| messages.push(message))
+    }
+
+    fn read_floor(&self) -> Lsn {
+        self.receiver.read_floor()
+    }
+
+    fn request_positions(&self, lsn: Lsn) {
+        self.receiver.request_positions(lsn);
+    }
+}
+
+/// Delivers the shards' responses to the volume.
+pub(crate) struct VolumeOutbound {
+    pub(crate) receiver: Receiver,
+}
+
+impl Outbound for VolumeOutbound {
+    fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
+        assert_eq!(to, WRITER, "an embedded cluster has one writer");
+        self.receiver.deliver(messages);
+    }
+}
+
+/// Connects a volume's receiver to the shards.
+pub(crate) fn connect(shards: &Shards, receiver: &Receiver) -> Arc<ShardTransport> {
+    let placement = shards.placement();
+    for (shard, handle) in shards.handles().iter().enumerate() {
+        handle.set_batch_source(
+            WRITER,
+            Arc::new(VolumeBatchSource { receiver: receiver.clone(), shard, placement: placement.clone() }),
+        );
+    }
+    Arc::new(ShardTransport { shards: shards.handles().to_vec(), placement })
+}

@@ -1,0 +1,133 @@
+//! Tests that followers receive the complete log in order, both from memory and from the nodes.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use redoubt_client::{
+    Backpressure, DeferredThrottle, Follower, SessionWrites, ThrottleCause, Volume, is_throttle_due,
+};
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_page::{Lsn, Page, PageId, apply, records};
+
+use crate::model::{Model, small_options};
+
+fn write(model: &mut Model, volume: &Volume, rounds: u64) {
+    for round in 0..rounds {
+        let last = model.put(volume, &[round % 7, 20 + round % 30].map(PageId::new), &[round as u8; 900]);
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+}
+
+/// Rebuilds all pages from the whole log. Returns `None` if part of the log is no longer available.
+fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
+    let (mut pages, mut last) = (BTreeMap::new(), Lsn::ZERO);
+    while last < upto {
+        let stretch = follower.records(last, upto).expect("the nodes answer")?;
+        for record in records(&stretch.records).map(|record| record.expect("a record")) {
+            assert_eq!(record.header().prev_volume_lsn, last);
+            let page = pages.entry(record.page_id()).or_insert_with(|| Page::absent(record.page_id()));
+            apply(page, &record).expect("it applies");
+            last = record.lsn();
+        }
+        assert_eq!(last, stretch.upto);
+    }
+    Some(pages)
+}
+
+/// Writes until a follower's backpressure throttles this thread, and checks that `release` ends the throttling.
+fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Backpressure)) {
+    const LIMIT_BYTES: usize = 1 << 20;
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
+    let (follower, mut model) = (volume.follow(LIMIT_BYTES, || {}), Model::default());
+    let backpressure = Backpressure::Archive(NonZeroU64::MIN);
+    follower.set_backpressure(Some(backpressure), Duration::from_secs(3600));
+    let session = SessionWrites::default();
+    let mut wait = session.charge(|| {
+        loop {
+            assert!(follower.retained_bytes() < LIMIT_BYTES, "the follower loses records");
+            write(&mut model, &volume, 1);
+            let Some(mut wait) = is_throttle_due().then(|| volume.request_admission()).flatten() else {
+                continue;
+            };
+            // A session also waits while the base delay is measured.
+            while !wait.wait_briefly() {
+                if volume.throttle_status().waited_us[ThrottleCause::Archive as usize] > 0 {
+                    return wait;
+                }
+            }
+        }
+    });
+    assert!(!is_throttle_due(), "the debt is the session's, and not the thread's");
+    session.charge(|| {
+        assert!(!wait.wait_briefly() && follower.retained_bytes() > LIMIT_BYTES / 2);
+        let deferred = DeferredThrottle::begin();
+        assert!(!is_throttle_due());
+        drop(deferred);
+        assert!(is_throttle_due(), "it pays afterwards");
+        release(&follower, volume.vdl(), backpressure);
+        assert!((0..5).any(|_| wait.wait_briefly()) && !is_throttle_due());
+    });
+}
+
+#[test]
+fn a_throttle_ends_when_the_follower_catches_up_fails_or_hangs() {
+    check_throttle_ends(|follower, vdl, _| follower.release_up_to(vdl));
+    check_throttle_ends(|follower, _, _| follower.set_backpressure(None, Duration::from_secs(3600)));
+    check_throttle_ends(|follower, _, old| follower.set_backpressure(Some(old), Duration::ZERO));
+}
+
+#[test]
+fn try_reserve_fails_for_a_writer_that_bypasses_the_throttle() {
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
+    let mut model = Model::default();
+    while volume.try_reserve(1, 100).expect("not fenced").is_some() {
+        assert!(volume.status().redo_bytes < 2 << 20, "the fast path ignores the throttle");
+        write(&mut model, &volume, 1);
+    }
+    drop(volume.reserve(1, 100).expect("it is admitted"));
+    assert!(volume.try_reserve(1, 100).expect("not fenced").is_some());
+}
+
+#[test]
+fn the_log_is_followed_across_groups_and_writers() {
+    let (storage, mut model) = (CrashSimStorage::new(), Model::default());
+    let options = EmbeddedOptions { base_lsn: Lsn::new(1 << 40), ..small_options() };
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    write(&mut model, &volume, 20);
+    assert!(volume.vdl() > options.base_lsn);
+    cluster.shutdown().expect("a clean end");
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    let follower = volume.follow(0, || {});
+    let held = follower.pin_read_floor(volume.vdl());
+    write(&mut model, &volume, 150);
+    model.check_all(&volume, held);
+    assert!(follower.retained_bytes() < 150 << 10);
+    let first = *model.mtrs.keys().find(|cpl| **cpl > held).expect("there were more");
+    let stretch = follower.records(held, first).expect("the nodes answer").expect("it is held");
+    assert_eq!(records(&stretch.records).next().expect("one").expect("sound").header().prev_volume_lsn, held);
+    assert_eq!(stretch.upto, first);
+}
+
+#[test]
+fn records_come_from_the_nodes_or_from_memory_or_are_gone() {
+    let mut model = Model::default();
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
+    let forgetful = volume.follow(0, || {});
+    let keeping = volume.follow(64 << 20, || {});
+    write(&mut model, &volume, 1000);
+    assert!(replay(&keeping, volume.vdl()) == Some(model.newest));
+    drop(keeping);
+    assert!(replay(&forgetful, volume.vdl()).is_none());
+
+    let mut model = Model::default();
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
+    write(&mut model, &volume, 40);
+    assert!(replay(&volume.follow(0, || {}), volume.vdl()) == Some(model.newest));
+}

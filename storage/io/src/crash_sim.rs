@@ -1,0 +1,500 @@
+//! In-memory storage that simulates crashes: data that was not flushed when the machine is killed may be lost, kept or
+//! torn.
+//!
+//! It models the kernel and the device itself, not a defensive wrapper around them, and guarantees no more than they
+//! do:
+//!
+//! - A flush covers the writes that completed before it began, even if it takes long (see
+//!   [`CrashSimStorage::hold_flushes`]).
+//! - For every unflushed 512-byte sector, a kill uses its seed to pick any version written since the last flush, the
+//!   previously flushed version, or a mixture of two consecutive versions torn inside the sector.
+//! - After a failed flush, the next flush succeeds and reads still return the written data, but that data is lost at
+//!   the next kill (Rebello and others, "Can Applications Recover from fsync Failures?", USENIX ATC 2020). A portable
+//!   file would reject further operations; here, code that continues loses acknowledged data, which a test can detect.
+
+mod image;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_channel::oneshot;
+
+use crate::buffer::IoBuf;
+use crate::device::{LogDevice, PageDevice, Storage};
+use crate::names::check_name;
+use image::SimulatedFile;
+use image::SplitMix64;
+
+/// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Fault {
+    /// A write. The first half of its bytes is still written, except to a control file, which is unchanged.
+    Write,
+    /// A flush. Its data is lost, although the file appears clean afterwards.
+    Flush,
+    /// A read.
+    Read,
+}
+
+/// The storage of one simulated machine. Clones share it. It survives [`CrashSimStorage::kill`], but its open devices
+/// do not.
+#[derive(Clone, Debug, Default)]
+pub struct CrashSimStorage {
+    disk: Arc<Mutex<Disk>>,
+}
+
+/// An open log of a [`CrashSimStorage`]. Clones share it.
+#[derive(Clone, Debug)]
+pub struct CrashSimLog(Handle);
+
+/// An open page file of a [`CrashSimStorage`]. Clones share it.
+#[derive(Clone, Debug)]
+pub struct CrashSimPages(Handle);
+
+impl CrashSimStorage {
+    /// Creates an empty storage with unlimited capacity.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Simulates a crash. Open devices fail from now on, and operations in progress never succeed. `seed` determines
+    /// what remains of unflushed data, and whether a control file being replaced has its old or new contents. Injected
+    /// faults and held flushes are cleared; the capacity limit stays.
+    pub fn kill(&self, seed: u64) {
+        self.disk().kill(seed);
+    }
+
+    /// Makes the next operation of this kind on this file fail.
+    pub fn inject(&self, name: &str, fault: Fault) {
+        self.disk().faults.insert((name.to_owned(), fault));
+    }
+
+    /// Simulates a bad sector: every read that includes this byte fails with EIO until it is rewritten. Persists across
+    /// a kill.
+    pub fn inject_bad_sector(&self, name: &str, offset: u64) {
+        self.disk().bad_sectors.push((name.to_owned(), offset));
+    }
+
+    /// Limits the total size of logs and page files; control files use reserved space. A limit below the current usage
+    /// only prevents growth.
+    pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
+        self.disk().capacity_bytes = capacity_bytes;
+    }
+
+    /// Pauses flushes and control file writes: they start, but do not complete until they are released.
+    pub fn hold_flushes(&self) {
+        self.disk().is_holding = true;
+    }
+
+    /// Returns the number of flushes and control file writes that are paused.
+    pub fn held_flushes(&self) -> usize {
+        self.disk().held.len()
+    }
+
+    /// Completes the paused operations in the order in which they started, and stops pausing new ones.
+    pub fn release_flushes(&self) {
+        let mut disk = self.disk();
+        disk.is_holding = false;
+        let held = std::mem::take(&mut disk.held);
+        let done: Vec<_> =
+            held.into_iter().map(|(change, sender)| (disk.make_durable(change), sender)).collect();
+        // Sending wakes tasks, which may re-enter this storage on the same thread.
+        drop(disk);
+        for (result, sender) in done {
+            let _ = sender.send(result);
+        }
+    }
+
+    /// Silently overwrites stored bytes, to simulate bit rot or a misdirected write.
+    ///
+    /// # Panics
+    /// When there is no such log or page file, or the range lies outside it.
+    pub fn damage(&self, name: &str, offset: u64, bytes: &[u8]) {
+        let mut disk = self.disk();
+        let Some(&Entry::File(id)) = disk.names.get(name) else { panic!("no file {name:?} to damage") };
+        disk.images.get_mut(&id).expect("a named file has an image").damage(offset, bytes);
+    }
+
+    /// Returns the contents that a log or page file would have after losing all unflushed data, or `None` if the file
+    /// does not exist.
+    pub fn durable_contents(&self, name: &str) -> Option<Vec<u8>> {
+        let disk = self.disk();
+        match disk.names.get(name) {
+            Some(Entry::File(id)) => disk.images.get(id).map(SimulatedFile::durable),
+            _ => None,
+        }
+    }
+
+    /// How many flushes of logs and page files have succeeded so far.
+    pub fn flush_count(&self) -> u64 {
+        self.disk().flush_count
+    }
+
+    /// Returns the total length of logs and page files, excluding holes.
+    pub fn used_bytes(&self) -> u64 {
+        self.disk().used_bytes()
+    }
+
+    /// The bytes written to logs and page files so far.
+    pub fn written_bytes(&self) -> u64 {
+        self.disk().written_bytes
+    }
+
+    /// The bytes read from logs and page files so far.
+    pub fn read_bytes(&self) -> u64 {
+        self.disk().read_bytes
+    }
+
+    fn disk(&self) -> MutexGuard<'_, Disk> {
+        // Poisoning can be ignored: a test that panics while holding the lock fails anyway.
+        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn open(&self, name: &str, new_len_bytes: u64) -> io::Result<Handle> {
+        check_name(name)?;
+        let mut disk = self.disk();
+        let image = match disk.names.get(name) {
+            Some(Entry::File(id)) => *id,
+            Some(Entry::Control(_)) => return Err(wrong_kind(name)),
+            None => disk.create(name, new_len_bytes)?,
+        };
+        Ok(Handle { storage: self.clone(), image, boot: disk.boot })
+    }
+
+    /// Starts a flush or control file write, and waits for its release if flushes are held.
+    async fn persist(&self, begin: impl FnOnce(&mut Disk) -> io::Result<PendingSync>) -> io::Result<()> {
+        let receiver = {
+            let mut disk = self.disk();
+            let change = begin(&mut disk)?;
+            if !disk.is_holding {
+                return disk.make_durable(change);
+            }
+            let (sender, receiver) = oneshot::channel();
+            disk.held.push((change, sender));
+            receiver
+        };
+        receiver.await.unwrap_or_else(|_| Err(killed()))
+    }
+}
+
+impl Storage for CrashSimStorage {
+    type Log = CrashSimLog;
+    type Pages = CrashSimPages;
+
+    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<CrashSimLog> {
+        self.open(name, len_bytes).map(CrashSimLog)
+    }
+
+    async fn open_pages(&self, name: &str) -> io::Result<CrashSimPages> {
+        self.open(name, 0).map(CrashSimPages)
+    }
+
+    async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        check_name(name)?;
+        self.persist(|disk| {
+            if matches!(disk.names.get(name), Some(Entry::File(_))) {
+                return Err(wrong_kind(name));
+            }
+            disk.take_fault(name, Fault::Write)?;
+            Ok(PendingSync::Control { name: name.to_owned(), bytes: bytes.to_vec() })
+        })
+        .await
+    }
+
+    async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        check_name(name)?;
+        let mut disk = self.disk();
+        disk.take_fault(name, Fault::Read)?;
+        match disk.names.get(name) {
+            None => Ok(None),
+            Some(Entry::Control(bytes)) => Ok(Some(bytes.clone())),
+            Some(Entry::File(_)) => Err(wrong_kind(name)),
+        }
+    }
+
+    async fn remove(&self, name: &str) -> io::Result<()> {
+        check_name(name)?;
+        self.disk().names.remove(name);
+        Ok(())
+    }
+
+    async fn names(&self) -> io::Result<Vec<String>> {
+        Ok(self.disk().names.keys().cloned().collect())
+    }
+}
+
+impl LogDevice for CrashSimLog {
+    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.0.write(offset, &bytes)
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        self.0.flush().await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        self.0.read(offset, len)
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.0.len_bytes()
+    }
+}
+
+impl PageDevice for CrashSimPages {
+    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.0.write(offset, &bytes)
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        self.0.flush().await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        self.0.read(offset, len)
+    }
+
+    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        self.0.grow(len_bytes)
+    }
+
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.0.punch_hole(offset, len)
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.0.fill_hole(offset, len)
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.0.len_bytes()
+    }
+}
+
+/// An open file, valid only until the next simulated crash.
+#[derive(Clone, Debug)]
+struct Handle {
+    storage: CrashSimStorage,
+    image: u64,
+    boot: u64,
+}
+
+impl Handle {
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.with_fault(Fault::Write, |disk, id, fault| {
+            disk.fill_hole(id, offset, bytes.len() as u64)?;
+            disk.written_bytes += bytes.len() as u64;
+            let at = disk.next_time();
+            let image = disk.image(id);
+            if !image.contains(offset, bytes.len()) {
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, "write beyond the end"));
+            }
+            let written = if fault.is_err() { bytes.len() / 2 } else { bytes.len() };
+            image.write(at, offset, &bytes[..written]);
+            let (name, range) = (disk.images[&id].name(), offset..offset + written as u64);
+            disk.bad_sectors.retain(|(file, at)| file != name || !range.contains(at));
+            fault
+        })
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        let begin = |disk: &mut Disk| {
+            disk.check_boot(self.boot)?;
+            let (image, up_to) = (self.image, disk.next_time());
+            let name = disk.image(image).name().to_owned();
+            if let Err(error) = disk.take_fault(&name, Fault::Flush) {
+                disk.image(image).lose_unflushed();
+                return Err(error);
+            }
+            Ok(PendingSync::Flush { image, up_to })
+        };
+        self.storage.persist(begin).await
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        self.with_fault(Fault::Read, |disk, id, fault| {
+            fault?;
+            let (name, range) = (disk.images[&id].name(), offset..offset.saturating_add(len as u64));
+            if disk.bad_sectors.iter().any(|(file, at)| file == name && range.contains(at)) {
+                return Err(rustix::io::Errno::IO.into());
+            }
+            disk.read_bytes += len as u64;
+            let bytes = disk.image(id).read(offset, len);
+            bytes
+                .map(IoBuf::from_slice)
+                .ok_or_else(|| io::Error::new(io::ErrorKind::UnexpectedEof, "read beyond the end"))
+        })
+    }
+
+    fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        self.with_fault(Fault::Write, |disk, id, fault| {
+            fault?;
+            let at = disk.next_time();
+            let added_bytes = len_bytes.saturating_sub(disk.image(id).len_bytes());
+            disk.check_capacity(added_bytes)?;
+            if added_bytes > 0 {
+                disk.image(id).grow(at, len_bytes);
+            }
+            Ok(())
+        })
+    }
+
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.with_fault(Fault::Write, |disk, id, fault| {
+            let at = disk.next_time();
+            fault.map(|()| disk.image(id).punch_hole(at, offset, len)).map(|()| true)
+        })
+    }
+
+    fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.with_fault(Fault::Write, |disk, id, fault| fault.and_then(|()| disk.fill_hole(id, offset, len)))
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.storage.disk().images.get(&self.image).map_or(0, SimulatedFile::len_bytes)
+    }
+
+    /// Runs an operation on this file, passing it the injected fault of this kind, if there is one.
+    fn with_fault<T>(
+        &self,
+        fault: Fault,
+        operate: impl FnOnce(&mut Disk, u64, io::Result<()>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut disk = self.storage.disk();
+        disk.check_boot(self.boot)?;
+        let name = disk.image(self.image).name().to_owned();
+        let fault = disk.take_fault(&name, fault);
+        operate(&mut disk, self.image, fault)
+    }
+}
+
+#[derive(Debug)]
+enum Entry {
+    File(u64),
+    Control(Vec<u8>),
+}
+
+/// A flush or control file write that has started but is not durable yet.
+#[derive(Debug)]
+enum PendingSync {
+    Flush { image: u64, up_to: u64 },
+    Control { name: String, bytes: Vec<u8> },
+}
+
+#[derive(Debug, Default)]
+struct Disk {
+    names: BTreeMap<String, Entry>,
+    /// File contents by number rather than by name, because a removed file stays usable through open handles until the
+    /// next kill.
+    images: BTreeMap<u64, SimulatedFile>,
+    next_image: u64,
+    /// How often the machine was killed.
+    boot: u64,
+    /// A logical clock that orders writes and flushes.
+    time: u64,
+    capacity_bytes: Option<u64>,
+    faults: BTreeSet<(String, Fault)>,
+    bad_sectors: Vec<(String, u64)>,
+    is_holding: bool,
+    held: Vec<(PendingSync, oneshot::Sender<io::Result<()>>)>,
+    flush_count: u64,
+    written_bytes: u64,
+    read_bytes: u64,
+}
+
+impl Disk {
+    fn next_time(&mut self) -> u64 {
+        self.time += 1;
+        self.time
+    }
+
+    fn image(&mut self, id: u64) -> &mut SimulatedFile {
+        self.images.get_mut(&id).expect("a handle of this boot has an image")
+    }
+
+    fn check_boot(&self, boot: u64) -> io::Result<()> {
+        if boot == self.boot { Ok(()) } else { Err(killed()) }
+    }
+
+    fn take_fault(&mut self, name: &str, fault: Fault) -> io::Result<()> {
+        if self.faults.is_empty() || !self.faults.remove(&(name.to_owned(), fault)) {
+            return Ok(());
+        }
+        Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()))
+    }
+
+    fn fill_hole(&mut self, id: u64, offset: u64, len: u64) -> io::Result<()> {
+        self.check_capacity(self.images[&id].hole_bytes(offset, len))?;
+        self.image(id).fill_hole(offset, len);
+        Ok(())
+    }
+
+    fn used_bytes(&self) -> u64 {
+        let named = self.names.values().filter_map(|entry| match entry {
+            Entry::File(id) => self.images.get(id).map(SimulatedFile::used_bytes),
+            Entry::Control(_) => None,
+        });
+        named.sum()
+    }
+
+    fn check_capacity(&self, added_bytes: u64) -> io::Result<()> {
+        let needed_bytes = || self.used_bytes().saturating_add(added_bytes);
+        if added_bytes > 0
+            && self.capacity_bytes.is_some_and(|capacity_bytes| needed_bytes() > capacity_bytes)
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, name: &str, len_bytes: u64) -> io::Result<u64> {
+        self.check_capacity(len_bytes)?;
+        self.next_image += 1;
+        self.images.insert(self.next_image, SimulatedFile::new(name, len_bytes));
+        self.names.insert(name.to_owned(), Entry::File(self.next_image));
+        Ok(self.next_image)
+    }
+
+    fn make_durable(&mut self, change: PendingSync) -> io::Result<()> {
+        match change {
+            PendingSync::Flush { image, up_to } => {
+                self.image(image).flush(up_to);
+                self.flush_count += 1;
+            }
+            PendingSync::Control { name, bytes } => {
+                self.names.insert(name, Entry::Control(bytes));
+            }
+        }
+        Ok(())
+    }
+
+    fn kill(&mut self, seed: u64) {
+        let mut random = SplitMix64::new(seed);
+        self.boot += 1;
+        // Dropping the senders fails the operations in progress.
+        for (change, _) in std::mem::take(&mut self.held) {
+            if matches!(change, PendingSync::Control { .. }) && random.below(2) == 0 {
+                let _ = self.make_durable(change);
+            }
+        }
+        let named: BTreeSet<u64> = self
+            .names
+            .values()
+            .filter_map(|entry| if let Entry::File(id) = entry { Some(*id) } else { None })
+            .collect();
+        self.images.retain(|id, _| named.contains(id));
+        let now = self.time;
+        self.images.values_mut().for_each(|image| image.kill(&mut random, now));
+        self.faults.clear();
+        self.is_holding = false;
+    }
+}
+
+fn killed() -> io::Error {
+    io::Error::other("the machine was killed")
+}
+
+fn wrong_kind(name: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is a file of another kind"))
+}

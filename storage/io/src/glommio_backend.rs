@@ -1,0 +1,88 @@
+//! The glommio backend for file I/O over io_uring: `redoubt.io_method=glommio`.
+//!
+//! A log's aligned writes and reads use direct I/O from the shard's thread, and the flush after a write is a separate
+//! `fdatasync` on the same ring. There is no queue, second thread or lock between a batch and the device. Page files
+//! and unaligned log reads use the page cache. A cached page is read with `preadv2`, which is faster than the ring.
+//!
+//! Creating and growing files, and control files, are left to the portable storage: they are rare, and glommio's own
+//! way of growing a file on each write costs milliseconds.
+
+mod file;
+mod probe;
+mod waker;
+mod watch;
+
+use std::cell::Cell;
+use std::io;
+use std::time::Duration;
+
+use glommio::{Latency, LocalExecutor, LocalExecutorBuilder, Placement, Shares};
+
+pub(crate) use file::GlommioFile;
+pub(crate) use probe::{io_uring_unavailable_reason, unavailable_reason};
+pub(crate) use watch::GlommioWatch;
+
+/// The registered (pinned) memory of one executor, in bytes. glommio's default is 10 MiB for each of three rings. A
+/// larger batch uses ordinary memory.
+const IO_MEMORY_BYTES: usize = 512 << 10;
+/// The number of in-flight operations that a ring can hold. A shard has one write and a few page reads.
+const RING_DEPTH: usize = 64;
+/// The executor's preemption interval, chosen so that the timer never fires. If it fires after the reactor has made the
+/// task ready but before the task runs, glommio 0.9 runs no task, loses track of the ready one, and sleeps
+/// (`LocalExecutor::run` and `run_task_queues`). The wake-up, whatever its source, is then lost until another event
+/// occurs. With only one task, preemption is not needed.
+const NO_PREEMPTION: Duration = Duration::from_secs(1 << 30);
+
+thread_local! {
+    /// Whether this thread is inside [`drive`].
+    static IN_EXECUTOR: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread is running a glommio executor, so that glommio files can be opened.
+pub(crate) fn is_in_executor() -> bool {
+    IN_EXECUTOR.get()
+}
+
+/// Runs a future to completion on a glommio executor on this thread.
+///
+/// # Errors
+/// When the kernel denies the io_uring.
+pub(crate) fn drive<F>(future: F) -> io::Result<F::Output>
+where
+    F: Future + 'static,
+    F::Output: 'static,
+{
+    let executor = executor()?;
+    let _inside = ExecutorGuard::enter();
+    executor.run(async move {
+        // Only for a task queue with a latency bound does glommio always deliver a wake-up from another thread as a
+        // ring event, even if the executor appears to be awake.
+        let latency = Latency::Matters(NO_PREEMPTION);
+        let queue = glommio::executor().create_task_queue(Shares::default(), latency, "shard");
+        let output = glommio::spawn_local_into(waker::run(future), queue).map_err(io::Error::from)?.await;
+        waker::yield_to_reactor().await;
+        Ok(output)
+    })
+}
+
+fn executor() -> io::Result<LocalExecutor> {
+    let builder = LocalExecutorBuilder::new(Placement::Unbound).name("redoubt-ring");
+    let builder = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(NO_PREEMPTION);
+    builder.make().map_err(io::Error::from)
+}
+
+/// A guard that marks this thread as running an executor until it is dropped, including by a panic.
+struct ExecutorGuard;
+
+impl ExecutorGuard {
+    fn enter() -> Self {
+        assert!(!IN_EXECUTOR.replace(true), "one executor runs on a thread at a time");
+        Self
+    }
+}
+
+impl Drop for ExecutorGuard {
+    fn drop(&mut self) {
+        IN_EXECUTOR.set(false);
+    }
+}

@@ -1,0 +1,118 @@
+//! Inline polling: a thread that wakes a sleeping event loop only to wait for it can poll the loop's future itself. The
+//! thread is then said to be lent to the loop.
+//!
+//! A single commit is then written, flushed and acknowledged on its session's thread. The future is not `Send`, because
+//! its parts share `Rc`s and `Cell`s. They are still used by only one thread at a time: meanwhile the loop's own thread
+//! is between two operations on a mutex, and touches only its io_uring, which the lent thread does not use. The future
+//! must not leave shared state in a thread-local. This crate has two such thread-locals: the current ring, which is
+//! restored after polling, and watched sockets, which disable lending.
+
+use std::cell::{Cell, RefCell};
+use std::ptr::NonNull;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::event_loop::LoopWaker;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LendingPhase {
+    None,
+    /// The thread is inside `lend_thread`, and available to the event loop that it wakes.
+    Offered,
+    /// The thread is polling another thread's future.
+    Lent {
+        may_write: bool,
+    },
+}
+
+thread_local! {
+    static PHASE: Cell<LendingPhase> = const { Cell::new(LendingPhase::None) };
+    static BORROWER: RefCell<Option<Arc<LoopWaker>>> = const { RefCell::new(None) };
+}
+
+/// Calls `wake`. If that wakes a future that is sleeping on an idle io_uring, the future is polled on this thread, for
+/// at most one write and flush. The caller must hold no locks, and `wake` must not block.
+pub fn lend_thread(wake: impl FnOnce()) {
+    /// A drop guard that delivers the wake-up to the event loop, even after a panic.
+    struct FinishGuard;
+    impl Drop for FinishGuard {
+        fn drop(&mut self) {
+            if let Some(doorbell) = BORROWER.take() {
+                PHASE.set(LendingPhase::Lent { may_write: true });
+                doorbell.poll_on_this_thread();
+            }
+            PHASE.set(LendingPhase::None);
+        }
+    }
+    assert!(PHASE.get() == LendingPhase::None, "a thread is lent once at a time");
+    PHASE.set(LendingPhase::Offered);
+    let _finish = FinishGuard;
+    wake();
+}
+
+/// Reserves this thread to poll an event loop's future, if the thread is inside `lend_thread`. Returns whether it was
+/// reserved.
+pub(crate) fn borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
+    PHASE.get() == LendingPhase::Offered
+        && BORROWER.with_borrow_mut(|borrower| {
+            Arc::ptr_eq(borrower.get_or_insert_with(|| Arc::clone(loop_waker)), loop_waker)
+        })
+}
+
+/// Whether this thread is polling another thread's future.
+pub(crate) fn is_lent() -> bool {
+    matches!(PHASE.get(), LendingPhase::Lent { .. })
+}
+
+/// Uses up the one write that a lent thread may perform. Returns false if the thread is not lent or has already
+/// written.
+pub(crate) fn take_write_permit() -> bool {
+    is_lent()
+        && PHASE.replace(LendingPhase::Lent { may_write: false }) == LendingPhase::Lent { may_write: true }
+}
+
+/// The slot in which a sleeping event loop publishes the function that polls its future.
+#[derive(Default)]
+pub(crate) struct PollSlot(Mutex<Option<PollPointer>>);
+
+struct PollPointer(NonNull<dyn FnMut() -> bool>);
+
+// SAFETY: see the module documentation. The slot's mutex orders every use after the owner's earlier accesses and before
+// its later ones.
+#[expect(unsafe_code, reason = "a future changes threads as a whole")]
+unsafe impl Send for PollPointer {}
+
+#[expect(unsafe_code, reason = "another thread calls a function on this one's stack")]
+impl PollSlot {
+    /// Lets other threads call `poll` while `sleep` runs. Returns only after any such call has finished.
+    ///
+    /// # Safety
+    /// `sleep` must not access anything that `poll` accesses, and `poll` must not access anything that is bound to a
+    /// thread.
+    pub(crate) unsafe fn share<T>(&self, poll: &mut dyn FnMut() -> bool, sleep: impl FnOnce() -> T) -> T {
+        struct ClearSlotGuard<'a>(&'a PollSlot);
+        impl Drop for ClearSlotGuard<'_> {
+            fn drop(&mut self) {
+                *self.0.lock() = None;
+            }
+        }
+        // SAFETY: only the lifetime changes, and the pointer is withdrawn before the borrow ends, also in a panic.
+        let pointer = unsafe {
+            std::mem::transmute::<NonNull<dyn FnMut() -> bool + '_>, NonNull<dyn FnMut() -> bool>>(
+                poll.into(),
+            )
+        };
+        let _withdraw = ClearSlotGuard(self);
+        *self.lock() = Some(PollPointer(pointer));
+        sleep()
+    }
+
+    /// Calls the published poll function. Returns false if there is none.
+    pub(crate) fn call(&self) -> bool {
+        // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only call.
+        self.lock().as_mut().is_some_and(|pointer| unsafe { pointer.0.as_mut()() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<PollPointer>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,96 @@
+//! The payload of a block of records: a directory, followed by batches from any number of protection groups (the boxcar
+//! of SIGMOD 2018, section 2.2). The directory lists every holder's segment, so any copy of the block is valid for all
+//! holders.
+
+use std::ops::Range;
+
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{Positions, SegmentId};
+
+use super::block::{BlockHeader, MAX_NODES};
+use super::bytes::u64_at;
+use super::ring::WriteGroup;
+
+/// In formats 2 and 3, a block has one batch, preceded by four 8-byte positions.
+const OLD_DIRECTORY_BYTES: usize = 32;
+
+/// One batch of records within a block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockBatch {
+    /// Each holder's segment, indexed by node slot.
+    pub segments: [SegmentId; MAX_NODES],
+    /// The positions that were sent with the records.
+    pub positions: Positions,
+    /// The byte range of the records in the uncompressed payload. Empty if the batch carries only positions.
+    pub records: Range<usize>,
+}
+
+/// Appends the directory of these batches.
+pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend([0; size_of::<u16>()]);
+    let mut put_number = |mut number: u64| {
+        while number >= 0x80 {
+            out.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        out.push(number as u8);
+    };
+    for group in groups {
+        let Positions { volume_epoch, vdl, pg_tail, read_floor } =
+            group.positions.expect("records have positions");
+        let (vdl, mut before) = (vdl.get(), 0);
+        [group.body.len() as u64, volume_epoch.get(), vdl, vdl ^ pg_tail.get(), vdl ^ read_floor.get()]
+            .into_iter()
+            .for_each(&mut put_number);
+        for segment in group.copies.slots().map(|slot| group.segments[slot].get()) {
+            put_number(segment ^ std::mem::replace(&mut before, segment));
+        }
+    }
+    let len_bytes = u16::try_from(out.len() - start).expect("a block has few batches");
+    out[start..][..size_of::<u16>()].copy_from_slice(&len_bytes.to_le_bytes());
+}
+
+/// Returns the offset at which the records start in a payload.
+pub(super) fn records_offset(header: &BlockHeader, payload: &[u8]) -> usize {
+    match header.holders.is_empty() {
+        true => OLD_DIRECTORY_BYTES,
+        false => payload.first_chunk().map_or(0, |bytes| u16::from_le_bytes(*bytes).into()),
+    }
+}
+
+/// Decodes the batches of an uncompressed payload. Returns `None` if it is malformed.
+pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockBatch>> {
+    let mut at = records_offset(header, payload);
+    let directory = payload.get(..at)?;
+    if header.holders.is_empty() {
+        let positions = positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
+        let segments = [SegmentId::new(header.copy_layout); MAX_NODES];
+        return Some(vec![BlockBatch { segments, positions, records: at..payload.len() }]);
+    }
+    let (mut rest, mut parts) = (directory.get(size_of::<u16>()..)?, Vec::new());
+    while !rest.is_empty() {
+        let mut next = || read_leb128(&mut rest);
+        let (end, epoch, vdl) = (at.checked_add(next()? as usize)?, next()?, next()?);
+        let positions = positions([epoch, vdl, vdl ^ next()?, vdl ^ next()?]);
+        let (mut segments, mut segment) = ([SegmentId::new(0); MAX_NODES], 0);
+        for slot in header.holders.slots() {
+            segment ^= next()?;
+            segments[slot] = SegmentId::new(segment);
+        }
+        parts.push(BlockBatch { segments, positions, records: at..end });
+        at = end;
+    }
+    (at == payload.len()).then_some(parts)
+}
+
+fn positions([epoch, lsns @ ..]: [u64; 4]) -> Positions {
+    let [vdl, pg_tail, read_floor] = lsns.map(Lsn::new);
+    Positions { volume_epoch: VolumeEpoch::new(epoch), vdl, pg_tail, read_floor }
+}
+
+/// Reads an unsigned LEB128 integer from the front of `bytes`.
+fn read_leb128(bytes: &mut &[u8]) -> Option<u64> {
+    let digits = bytes.split_off(..=bytes.iter().position(|byte| *byte < 0x80)?)?;
+    Some(digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
+}

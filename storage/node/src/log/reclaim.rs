@@ -1,0 +1,40 @@
+//! Log operations for reclaiming disk space.
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PageId, PgId};
+
+use super::error::LogError;
+use super::ring::{ChunkIndex, Log, chunk_name};
+
+impl<S: Storage> Log<S> {
+    /// Takes the discard records that have been added to unsealed chunks since the last call.
+    pub fn take_discards(&self) -> Vec<(PgId, PageId, Lsn)> {
+        let mut discards = Vec::new();
+        for chunk in &self.ring.borrow().chunks {
+            if let ChunkIndex::Open(index) = &mut *chunk.index.borrow_mut() {
+                discards.append(&mut index.discards);
+            }
+        }
+        discards
+    }
+
+    /// Removes the free file with the highest number. Returns whether a file was removed.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub async fn remove_free_file(&self) -> Result<bool, LogError> {
+        let place = {
+            let mut ring = self.ring.borrow_mut();
+            // A task that is creating a file may be about to add this same file.
+            let Some(place) = ring.free.iter().max().copied().filter(|_| ring.growing_count == 0) else {
+                return Ok(false);
+            };
+            ring.free.retain(|free| *free != place);
+            place
+        };
+        self.storage.remove(&chunk_name(place)).await.map_err(LogError::Failed)?;
+        // The file's number can be reused only after the removal.
+        self.ring.borrow_mut().devices.remove(&place);
+        Ok(true)
+    }
+}

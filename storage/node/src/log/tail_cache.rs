@@ -1,0 +1,143 @@
+//! An in-memory cache of the most recently appended records.
+//!
+//! Log writes bypass the page cache, so without this cache the whole log would be read back from the device, one block
+//! at a time.
+
+use std::collections::VecDeque;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId, record_summaries};
+
+use super::entry::IndexEntry;
+use super::position::LogGeneration;
+use super::ring::{Log, WriteGroup};
+
+/// The number of buffers that the cache is divided into. When all are full, the oldest is reused.
+const BUFFERS: usize = 8;
+/// The minimum buffer size. A small cache uses fewer buffers instead.
+const MIN_BUFFER_BYTES: usize = 2048;
+/// A record of at least this size is assumed to fill its page. A bulk load may use two such records per page.
+const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
+/// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
+const MAX_LOAD_RECORDS: u32 = 64;
+/// A bulk load's pages are stored once this many newer buffers have been started. Smaller loads leave their pages to
+/// normal coalescing.
+const DUE_AFTER_BUFFERS: usize = 3;
+/// This many of the oldest buffers are skipped, because they could be reused before their pages are materialised.
+const EXPIRING_BUFFERS: usize = 1;
+
+/// A page filled by a bulk load, and the record that filled it.
+#[derive(Clone, Copy, Debug)]
+pub struct FilledPage {
+    /// The page's protection group.
+    pub pg: PgId,
+    /// The page.
+    pub page: PageId,
+    /// The LSN of the record that filled the page.
+    pub lsn: Lsn,
+}
+
+pub(super) struct TailCache {
+    buffer_bytes: usize,
+    max_buffers: usize,
+    /// The buffers, newest first.
+    buffers: VecDeque<Buffer>,
+}
+
+#[derive(Default)]
+struct Buffer {
+    records: Vec<u8>,
+    /// For each batch, in ascending order: its generation, first sector and payload offset, and its offset in
+    /// `records`.
+    blocks: Vec<((LogGeneration, u32, u32), usize)>,
+    /// The filled pages that `take_filled_pages` has not returned yet.
+    filled: Vec<FilledPage>,
+}
+
+impl Buffer {
+    /// Whether the buffer consists mostly of page-filling records. Occasional index page splits among ordinary changes
+    /// do not count as a bulk load.
+    fn is_bulk_load(&self) -> bool {
+        self.filled.len() * PAGE_BYTES * 2 > self.records.len()
+    }
+}
+
+impl TailCache {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        let max_buffers = (max_bytes / MIN_BUFFER_BYTES).clamp(2, BUFFERS);
+        Self { buffer_bytes: max_bytes / max_buffers, max_buffers, buffers: [Buffer::default()].into() }
+    }
+
+    /// Caches the records of a durable batch.
+    pub(super) fn add(
+        &mut self,
+        generation: LogGeneration,
+        first_sector: u32,
+        records_at: u32,
+        group: &WriteGroup,
+    ) {
+        let records = &group.body[..];
+        if records.is_empty() || records.len() > self.buffer_bytes {
+            return;
+        }
+        if self.buffers[0].records.len() + records.len() > self.buffer_bytes {
+            let mut next = self.buffers.remove(self.max_buffers - 1).unwrap_or_default();
+            next.records.clear();
+            next.blocks.clear();
+            next.filled.clear();
+            self.buffers.push_front(next);
+        }
+        let buffer = &mut self.buffers[0];
+        buffer.records.reserve_exact(self.buffer_bytes - buffer.records.len());
+        buffer.blocks.push(((generation, first_sector, records_at), buffer.records.len()));
+        buffer.records.extend_from_slice(records);
+        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_LOAD_RECORDS {
+            let filling =
+                record_summaries(records).filter(|record| record.len_bytes >= PAGE_FILLING_RECORD_BYTES);
+            let headers = filling.map(|record| record.header);
+            buffer.filled.extend(headers.map(|header| FilledPage {
+                pg: header.pg,
+                page: header.page_id,
+                lsn: header.lsn,
+            }));
+        }
+    }
+
+    /// Returns a slice that starts with the entry's record, if the record is still cached.
+    pub(super) fn record(&self, generation: LogGeneration, entry: &IndexEntry) -> Option<&[u8]> {
+        let wanted = (generation, entry.first_sector, entry.record_offset);
+        let buffer = self
+            .buffers
+            .iter()
+            .find(|buffer| buffer.blocks.first().is_some_and(|(first, _)| *first <= wanted))?;
+        let next = buffer.blocks.partition_point(|(batch, _)| *batch <= wanted);
+        let ((found_lap, sector, records_at), start) = buffer.blocks[next - 1];
+        let end = buffer.blocks.get(next).map_or(buffer.records.len(), |(_, start)| *start);
+        let record =
+            buffer.records[start..end].get(entry.record_offset.checked_sub(records_at)? as usize..)?;
+        ((found_lap, sector) == (generation, entry.first_sector) && !record.is_empty()).then_some(record)
+    }
+
+    /// Returns the index of the oldest buffer whose pages should be stored now.
+    fn next_buffer_to_store(&self) -> Option<usize> {
+        (DUE_AFTER_BUFFERS..self.buffers.len().min(BUFFERS - EXPIRING_BUFFERS))
+            .rfind(|at| self.buffers[*at].is_bulk_load())
+    }
+}
+
+impl<S: Storage> Log<S> {
+    /// The last of the pages that [`Log::take_filled_pages`] would return.
+    pub fn last_filled_page(&self) -> Option<FilledPage> {
+        let fresh = self.tail_cache.borrow();
+        fresh.buffers[fresh.next_buffer_to_store()?].filled.last().copied()
+    }
+
+    /// Takes the next pages of a bulk load whose records are about to be evicted from the cache.
+    pub fn take_filled_pages(&self) -> Vec<FilledPage> {
+        let mut fresh = self.tail_cache.borrow_mut();
+        fresh
+            .next_buffer_to_store()
+            .map(|at| std::mem::take(&mut fresh.buffers[at].filled))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,248 @@
+//! The page store's commit: one superblock write makes all staged updates current.
+//!
+//! New entries are appended to the journal. When it gets long, a checkpoint writes them all into the tree, so a leaf is
+//! written once for many commits.
+
+use futures_util::future::try_join_all;
+use redoubt_io::PageDevice;
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::SegmentId;
+
+use super::blob::{Blob, BlobRef};
+use super::entry::{EntryList, PageEntry, encode_list};
+use super::error::StoreError;
+use super::extents::BlobStream;
+use super::index::{Edit, FANOUT, NodesToMove};
+use super::injected_bugs::StoreBug;
+use super::staging::{StagedUpdates, UpdateAction};
+use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
+use super::superblock::{MAX_REFS, Superblock};
+use crate::signal::yield_now;
+
+/// The maximum number of entries in one journal blob.
+const JOURNAL_BLOB_ENTRIES: usize = 512;
+/// A checkpoint is due when the journal exceeds this many blobs. This bounds the store's memory use, and how much is
+/// read when it is opened.
+const MAX_JOURNAL_BLOBS: usize = 256;
+/// The maximum number of segments in one blob of the table of applied LSNs.
+const TABLE_BLOB_ENTRIES: usize = 2048;
+/// The number of entries copied before yielding to the shard's other work.
+const ENTRIES_PER_YIELD: usize = 4096;
+
+/// The blobs that a commit in progress has written, apart from the staged ones, and those that it makes obsolete.
+#[derive(Default)]
+pub(super) struct CommitBlobs {
+    pub written: Vec<BlobRef>,
+    pub obsolete: Vec<BlobRef>,
+}
+
+impl<D: PageDevice> PageStore<D> {
+    /// Commits the staged updates, together with the segments' new applied LSNs. They are durable on return.
+    ///
+    /// # Errors
+    /// `Full` when there is no space for the index, in which case no page is changed. `FlushFailed`, after which the
+    /// store must not be used.
+    pub async fn commit_staged(
+        &self,
+        staged: StagedUpdates,
+        applied: &[(SegmentId, Lsn)],
+    ) -> Result<(), StoreError> {
+        self.release_retired();
+        self.file.ensure_spare_extents().await?;
+        let mut change = CommitBlobs::default();
+        let prepared = async {
+            self.migrate_index().await?;
+            let (edits, counts) = self.resolve(&staged, &mut change).await?;
+            let mut next = self.current.borrow().clone();
+            self.write_table(&mut next, applied, &mut change).await?;
+            self.write_index(&mut next, &edits, &staged.nodes, &mut change).await?;
+            Ok((next, edits, counts))
+        };
+        let (next, edits, counts) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                self.undo(change);
+                self.abandon(staged);
+                return Err(error);
+            }
+        };
+        self.install_superblock(next, change).await?;
+        // There is no await from here on, so readers see the tree, journal and table change atomically.
+        if self.current.borrow().journal.is_empty() {
+            self.journal.borrow_mut().clear();
+        } else {
+            self.journal.borrow_mut().extend(non_removals(&edits));
+        }
+        self.applied.borrow_mut().extend(applied.iter().copied());
+        self.counts.set(counts);
+        Ok(())
+    }
+
+    /// Writes the next superblock. If that fails nothing is freed, because it may have reached the disk anyway.
+    pub(super) async fn install_superblock(
+        &self,
+        mut next: Superblock,
+        change: CommitBlobs,
+    ) -> Result<(), StoreError> {
+        next.sequence += 1;
+        self.file.ensure_spare_extents().await?;
+        if !self.has_bug(StoreBug::SuperblockBeforeFlush) {
+            self.file.flush().await?;
+        }
+        self.file.write_superblock((next.sequence % 2) as u32, &next.encode(self.store_id())).await?;
+        self.file.flush().await?;
+        self.file.extents.borrow_mut().retire(next.sequence, change.obsolete);
+        *self.current.borrow_mut() = next;
+        self.release_retired();
+        Ok(())
+    }
+
+    pub(super) fn undo(&self, change: CommitBlobs) {
+        let is_wrong = self.has_bug(StoreBug::FailedCommitFreesLiveBlobs);
+        self.file.extents.borrow_mut().release(if is_wrong { change.obsolete } else { change.written });
+    }
+
+    pub(super) async fn append_lists(
+        &self,
+        lists: Vec<Blob>,
+        change: &mut CommitBlobs,
+    ) -> Result<Vec<BlobRef>, StoreError> {
+        let written = self.file.append(BlobStream::Index, &lists.iter().collect::<Vec<_>>(), 0).await?;
+        written.iter().for_each(|blob| self.node_cache.borrow_mut().remove(blob.offset));
+        change.written.extend(&written);
+        Ok(written)
+    }
+
+    /// Returns the new entries of the staged pages, and the store's page counts after they are committed.
+    async fn resolve(
+        &self,
+        staged: &StagedUpdates,
+        change: &mut CommitBlobs,
+    ) -> Result<(Vec<Edit>, PageCounts), StoreError> {
+        let (mut edits, mut counts) = (Vec::with_capacity(staged.pages.len()), self.counts.get());
+        let mut rest = staged.pages.iter();
+        while rest.len() > 0 {
+            let entries =
+                rest.clone().take(MAX_CONCURRENT_READS).map(|(page, _)| self.entry(PageId::new(*page)));
+            for (old, (page, (action, own))) in try_join_all(entries).await?.into_iter().zip(&mut rest) {
+                let new = match action {
+                    UpdateAction::Replace => Some(*own),
+                    UpdateAction::Remove => None,
+                    UpdateAction::Amend(lsn) => {
+                        let old =
+                            old.filter(|old| old.lsn == *lsn).expect("an amended entry has not changed");
+                        Some(PageEntry {
+                            image: own.image.or(old.image),
+                            delta: own.delta.or(old.delta),
+                            ..*own
+                        })
+                    }
+                };
+                let goes = |blob: &BlobRef| new.iter().flat_map(PageEntry::blobs).all(|kept| kept != *blob);
+                change.obsolete.extend(old.iter().flat_map(PageEntry::blobs).filter(goes));
+                counts.replace(old, new);
+                edits.push((*page, new));
+            }
+            yield_now().await;
+        }
+        Ok((edits, counts))
+    }
+
+    async fn write_table(
+        &self,
+        next: &mut Superblock,
+        applied: &[(SegmentId, Lsn)],
+        change: &mut CommitBlobs,
+    ) -> Result<(), StoreError> {
+        if applied.is_empty() && !next.table.iter().any(|blob| self.is_in_victim(*blob)) {
+            return Ok(());
+        }
+        let mut all = self.applied.borrow().clone();
+        all.extend(applied.iter().copied());
+        let rows: EntryList =
+            all.into_iter().map(|(segment, lsn)| (segment.get(), PageEntry::from_lsn(lsn))).collect();
+        change.obsolete.append(&mut next.table);
+        next.table =
+            self.append_lists(rows.chunks(TABLE_BLOB_ENTRIES).map(encode_list).collect(), change).await?;
+        Ok(())
+    }
+
+    async fn write_index(
+        &self,
+        next: &mut Superblock,
+        edits: &[Edit],
+        moved: &NodesToMove,
+        change: &mut CommitBlobs,
+    ) -> Result<(), StoreError> {
+        let blobs = next.journal.len() + edits.len().div_ceil(JOURNAL_BLOB_ENTRIES);
+        let can_journal = next.table.len() + blobs <= MAX_REFS
+            && edits.iter().all(|(_, entry)| entry.is_some())
+            && self.move_journal(next, change).await?;
+        // A journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a small tree.
+        let most_blobs = ((self.counts.get().pages / (4 * FANOUT)) as usize).clamp(4, MAX_JOURNAL_BLOBS);
+        if !can_journal || blobs > most_blobs {
+            let (written, superfluous) = (change.written.len(), change.obsolete.len());
+            match self.checkpoint(next, edits, moved, change).await {
+                // On a full disk, let the journal keep growing, because these edits may be the ones that free space.
+                Err(StoreError::Full) if can_journal => self.undo(CommitBlobs {
+                    written: change.written.split_off(written),
+                    obsolete: change.obsolete.split_off(superfluous),
+                }),
+                done => return done,
+            }
+        }
+        for some in edits.chunks(ENTRIES_PER_YIELD) {
+            let entries: EntryList = non_removals(some).collect();
+            let lists = entries.chunks(JOURNAL_BLOB_ENTRIES).map(encode_list).collect();
+            next.journal.extend(self.append_lists(lists, change).await?);
+        }
+        let leaves = self.rewrite_level(next.tree, 1, &[], moved, change).await?;
+        next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
+        Ok(())
+    }
+
+    /// Copies the journal's blobs out of the cleaner's victim extents. Returns whether they were undamaged.
+    async fn move_journal(
+        &self,
+        next: &mut Superblock,
+        change: &mut CommitBlobs,
+    ) -> Result<bool, StoreError> {
+        let moving: Vec<&mut BlobRef> =
+            next.journal.iter_mut().filter(|at| self.is_in_victim(**at)).collect();
+        let read = try_join_all(moving.iter().map(|at| self.file.read(**at))).await?;
+        let Some(blobs) = read.into_iter().collect() else { return Ok(false) };
+        for (at, copy) in moving.into_iter().zip(self.append_lists(blobs, change).await?) {
+            change.obsolete.push(std::mem::replace(at, copy));
+        }
+        Ok(true)
+    }
+
+    /// Writes the journal's entries and the edits into the tree.
+    async fn checkpoint(
+        &self,
+        next: &mut Superblock,
+        edits: &[Edit],
+        moved: &NodesToMove,
+        change: &mut CommitBlobs,
+    ) -> Result<(), StoreError> {
+        let mut all: Vec<Edit> = Vec::with_capacity(self.journal.borrow().len() + edits.len());
+        let (mut edits, mut from) = (edits.iter().copied().peekable(), Some(0));
+        while let Some(first) = from.take() {
+            for (page, entry) in self.journal.borrow().range(first..).take(ENTRIES_PER_YIELD) {
+                all.extend(std::iter::from_fn(|| edits.next_if(|(edited, _)| edited < page)));
+                all.push(edits.next_if(|(edited, _)| edited == page).unwrap_or((*page, Some(*entry))));
+                from = Some(page + 1);
+            }
+            yield_now().await;
+        }
+        all.extend(edits);
+        let leaves = self.rewrite_level(next.tree, 1, &all, moved, change).await?;
+        next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
+        change.obsolete.append(&mut next.journal);
+        Ok(())
+    }
+}
+
+fn non_removals(edits: &[Edit]) -> impl Iterator<Item = (u64, PageEntry)> {
+    edits.iter().filter_map(|(page, entry)| Some((*page, (*entry)?)))
+}

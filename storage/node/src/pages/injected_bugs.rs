@@ -1,0 +1,32 @@
+//! Deliberate bugs in the page store, which the simulator must detect.
+
+use super::store::PageStore;
+
+/// A bug to inject. It takes effect only in builds with the `injected-bugs` feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreBug {
+    /// A merged delta has only the new records.
+    MergeDropsOlderRecords,
+    /// The superblock is written before the blobs that it refers to are flushed.
+    SuperblockBeforeFlush,
+    /// The cleaner drops a page that it cannot read.
+    CleanerDropsCorruptPage,
+    /// A commit that runs out of space frees the blobs that it would have replaced.
+    FailedCommitFreesLiveBlobs,
+    /// Space is freed although a reader may still look at it.
+    ReadersIgnored,
+    /// The old index is freed before the new one is current.
+    MigrationFreesEarly,
+}
+
+impl<D> PageStore<D> {
+    /// Injects a bug into this store, or removes it.
+    #[cfg(feature = "injected-bugs")]
+    pub fn inject_bug(&mut self, bug: Option<StoreBug>) {
+        self.bug = bug;
+    }
+
+    pub(super) fn has_bug(&self, bug: StoreBug) -> bool {
+        cfg!(feature = "injected-bugs") && self.bug == Some(bug)
+    }
+}

@@ -1,0 +1,44 @@
+//! Writes images of the pages that a bulk load fills while their records are still in memory, so that nothing has to be
+//! read back when their chunk is coalesced. Pages that miss this chance are coalesced normally.
+
+use std::collections::BTreeMap;
+
+use redoubt_io::Storage;
+
+use super::Shard;
+use super::pacing::Priority;
+use super::page_updates::ImageTarget;
+use crate::error::ShardError;
+use crate::log::tail_cache::FilledPage;
+
+impl<S: Storage> Shard<S> {
+    /// Whether a bulk load has filled pages that are ready to be stored, with their records within the coalescing
+    /// limit.
+    pub(super) fn are_filled_pages_due(&self) -> bool {
+        let Some(last) = self.log.last_filled_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
+            return false;
+        };
+        let is_ready = self.current_image_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
+        // Request a position update, because a protection group that the load has moved past gets no further batch that
+        // would carry one.
+        if !is_ready && self.bulk_load_requested_lsn.replace(last.lsn) != last.lsn {
+            self.handle.request_positions(last.lsn);
+        }
+        is_ready
+    }
+
+    pub(super) async fn store_filled_pages(&self) -> Result<(), ShardError> {
+        if !self.are_filled_pages_due() || self.closed.get() {
+            return Ok(());
+        }
+        let mut limits = BTreeMap::new();
+        let with_limit = |FilledPage { pg, page, lsn }| {
+            let limit = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
+            (lsn <= limit).then_some((page, ImageTarget { pg, needed: lsn, limit }))
+        };
+        let pages = self.log.take_filled_pages().into_iter().filter_map(with_limit).collect();
+        self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Low).await?;
+        self.background_signal.set();
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! Sends page images to a peer that is too far behind to catch up from this node's log.
+//!
+//! `CatchUp` decides when a message is served, and holds the pin. The read loop materialises the pages here, one
+//! message ahead.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_protocol::{
+    Address, CatchUpEvent, Epochs, Images, Message, Origin, PageImages, SegmentId, StoredPage, TransferId,
+};
+
+use super::Shard;
+use super::materialise::MaterialiseError;
+use crate::error::ShardError;
+use crate::log::changed::ChangedPages;
+use crate::pages::error::StoreError;
+use crate::pages::transfer::to_stored_page;
+
+/// The maximum number of pages in a message. It is also limited to an eighth of the page cache's size.
+const MAX_MESSAGE_PAGES: usize = 128;
+/// The maximum number of pages in a message that need log records applied, which is much slower than reading an image.
+const MAX_MATERIALISED_PAGES: usize = 32;
+/// How many pages are materialised concurrently, since each waits for its image and records to be read.
+const CONCURRENT_PAGES: usize = 16;
+/// The maximum number of stored pages examined for one message.
+const MAX_SCANNED_PAGES: usize = 1024;
+/// A segment that is missing records from more than this many chunks is sent pages, even if the log still has all the
+/// records. A frequently changed page is then sent only once.
+const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
+
+/// Data that was read ahead for an outgoing page transfer.
+#[derive(Default)]
+pub(super) struct DonorReadAhead {
+    /// The message after the one that was sent last.
+    message: Option<Images>,
+    /// An LSN, and the next pages that have records in the log, up to that LSN, which are not in their images yet.
+    in_log: Option<(Lsn, Rc<ChangedPages>)>,
+}
+
+impl<S: Storage> Shard<S> {
+    /// Offers page images to a peer that requested records which are no longer in the log.
+    pub(super) fn offer_images(
+        &self,
+        slot: usize,
+        to: Origin,
+        peer: Address,
+        epochs: Epochs,
+        requested: (SegmentId, Lsn),
+    ) {
+        let (segment, above) = requested;
+        let mut segments = self.nodes[slot].segments.borrow_mut();
+        let Some(core) = segments.get_mut(&segment) else { return };
+        core.offer_images(to, peer, epochs, above);
+        self.process_outputs(slot, core);
+    }
+
+    /// Whether a peer that is missing the records above `above` should be sent pages instead, because the already
+    /// coalesced records span many chunks, even though they are still in the log.
+    pub(super) fn is_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
+        above < coalesced
+            && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
+    }
+
+    /// Sends a message of pages, and prepares the next one while it is in transit.
+    pub(super) async fn serve_images(&self, to: Origin, request: Images) -> Result<(), ShardError> {
+        let id = TransferId::from_message(&request);
+        if let Some(slot) = self.slot_of_segment(request.from) {
+            self.send_and_read_ahead(slot, to, request).await?;
+        }
+        self.handle_catch_up_event(CatchUpEvent::ServingEnded(id));
+        Ok(())
+    }
+
+    async fn send_and_read_ahead(&self, slot: usize, to: Origin, request: Images) -> Result<(), ShardError> {
+        let ahead = self.with_read_ahead(&request, |ahead| ahead.message.take());
+        let position = |message: &Images| (message.at, message.above, message.first_page);
+        let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {
+            Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..request.clone() }),
+            None => self.make_message(slot, request.clone()).await?,
+        };
+        let Some(message) = made.filter(|_| !self.is_log_only(request.to.pg)) else { return Ok(()) };
+        let next_page = message.next_page;
+        self.outgoing.borrow_mut().push(to, Message::Images(message));
+        self.handle_catch_up_event(CatchUpEvent::PagesSent(TransferId::from_message(&request)));
+        self.deliver();
+        if let Some(first_page) = next_page {
+            let next = self.make_message(slot, Images { first_page, ..request.clone() }).await?;
+            self.with_read_ahead(&request, |ahead| ahead.message = next);
+        }
+        Ok(())
+    }
+
+    fn with_read_ahead<T>(&self, request: &Images, change: impl FnOnce(&mut DonorReadAhead) -> T) -> T {
+        change(self.transfers.read_ahead.borrow_mut().entry(TransferId::from_message(request)).or_default())
+    }
+
+    async fn make_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
+        let made = self.collect_images(slot, &offer).await?;
+        Ok(made.map(|(images, next_page)| Images { images: PageImages::Stored(images), next_page, ..offer }))
+    }
+
+    /// Returns the images for one message, and the page at which the next message starts. Returns `None` if they are
+    /// damaged or no longer available at the requested LSN; the peer then retries or uses another donor.
+    async fn collect_images(
+        &self,
+        slot: usize,
+        offer: &Images,
+    ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
+        let (pg, node) = (offer.to.pg, &self.nodes[slot]);
+        let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control().pages().end) else {
+            return Ok(None);
+        };
+        let changed = self.changed_in_log(slot, offer, end).await?;
+        let (in_log, known_end) = (&changed.pages, changed.range.end);
+        let store = Rc::clone(&node.store.borrow());
+        let first = offer.first_page.get();
+        let stored = match store.page_ids_in(first..known_end, MAX_SCANNED_PAGES).await {
+            Ok(stored) => stored,
+            Err(StoreError::Lost(_)) => {
+                self.mark_store_lost(slot);
+                return Ok(None);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let full = stored.last().filter(|_| stored.len() == MAX_SCANNED_PAGES);
+        let stop = full.map_or(known_end, |last| last.get() + 1);
+        let mut pages = stored;
+        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
+        pages.sort();
+        pages.dedup();
+        let most_pages = (self.options.cached_pages / 8).clamp(1, MAX_MESSAGE_PAGES);
+        let mut images = Vec::with_capacity(most_pages.min(pages.len()));
+        let (mut made_count, mut rest) = (0, &pages[..]);
+        while let Some(next) = rest.first() {
+            let room = most_pages - images.len();
+            if room == 0 || made_count == MAX_MATERIALISED_PAGES {
+                return Ok(Some((images, Some(*next))));
+            }
+            let may_be_made = |page: &&PageId| {
+                made_count += usize::from(in_log.contains(page));
+                made_count <= MAX_MATERIALISED_PAGES
+            };
+            let (some, later) = rest.split_at(rest.iter().take(room).take_while(may_be_made).count());
+            made_count = made_count.min(MAX_MATERIALISED_PAGES);
+            let made = self.read_transfer_pages(slot, offer, some, in_log).await;
+            // Images may have advanced past the transfer's LSN while it was not pinned.
+            if self.applied_lsn(slot, pg) > offer.at {
+                return Ok(None);
+            }
+            let made = match made {
+                Ok(made) => made,
+                Err((_, MaterialiseError::Shard(error))) => return Err(error),
+                Err((page, damage)) => {
+                    self.record_damage(slot, pg, page, damage);
+                    return Ok(None);
+                }
+            };
+            images.extend(made);
+            rest = later;
+        }
+        Ok(Some((images, (stop < end).then(|| PageId::new(stop)))))
+    }
+
+    /// Returns the pages that the receiver is missing, in order, as of an LSN that no image has passed. Pages without
+    /// records in the log are read together through the bulk read path. An error includes the page that caused it.
+    async fn read_transfer_pages(
+        &self,
+        slot: usize,
+        offer: &Images,
+        pages: &[PageId],
+        in_log: &BTreeSet<PageId>,
+    ) -> Result<Vec<StoredPage>, (PageId, MaterialiseError)> {
+        let stored: Vec<PageId> = pages.iter().filter(|page| !in_log.contains(page)).copied().collect();
+        let store = Rc::clone(&self.nodes[slot].store.borrow());
+        let mut images = match store.read_stored(&stored, offer.above).await {
+            Ok(read) => read,
+            Err(StoreError::Corrupt(page)) => return Err((page, MaterialiseError::DamagedImage)),
+            Err(StoreError::Lost(_)) => {
+                self.mark_store_lost(slot);
+                return Err((pages[0], MaterialiseError::LostStore));
+            }
+            Err(error) => return Err((pages[0], MaterialiseError::Shard(error.into()))),
+        };
+        let work = &self.handle.work;
+        let make = async |page: &PageId| {
+            let made = self
+                .materialise_page(work, slot, offer.to.pg, *page, offer.at)
+                .await
+                .map_err(|error| (*page, error))?;
+            Ok(if made.lsn() > offer.above {
+                Some(work.run(move || to_stored_page(made)).await)
+            } else {
+                None
+            })
+        };
+        let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
+        let made: Vec<Option<StoredPage>> = logged.map(make).buffered(CONCURRENT_PAGES).try_collect().await?;
+        images.extend(made.into_iter().flatten());
+        images.sort_by_key(|image| image.page);
+        Ok(images)
+    }
+
+    /// Returns the pages with records above the applied LSN and at or below the transfer's LSN, starting at the offer's
+    /// first page. Looks up enough for several messages.
+    async fn changed_in_log(
+        &self,
+        slot: usize,
+        offer: &Images,
+        end: u64,
+    ) -> Result<Rc<ChangedPages>, ShardError> {
+        let (pg, first) = (offer.to.pg, offer.first_page.get());
+        let known = self.with_read_ahead(offer, |ahead| ahead.in_log.clone());
+        if let Some((_, known)) = known.filter(|(at, known)| *at == offer.at && known.range.contains(&first))
+        {
+            return Ok(known);
+        }
+        let (contained, most) =
+            (self.applied_lsn(slot, pg), (self.options.cached_pages / 4).clamp(1, MAX_SCANNED_PAGES));
+        let chunks = self.log.chunks_overlapping(pg, contained, offer.at);
+        let found = self.log.changed_pages(chunks, first..end, most, |entry| {
+            entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
+        });
+        let pages = Rc::new(found.await?);
+        self.with_read_ahead(offer, |ahead| ahead.in_log = Some((offer.at, Rc::clone(&pages))));
+        Ok(pages)
+    }
+
+    /// Returns the lowest LSN pinned by any outgoing page transfer of a protection group. Images must stay at or below
+    /// it.
+    pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
+        self.catch_up.borrow().pin(pg)
+    }
+}

@@ -1,0 +1,176 @@
+//! Writes images of frequently changed (hot) pages early.
+//!
+//! A page's records stay only in the log until its oldest chunk is coalesced, which may be gigabytes later. For most
+//! pages that is a few records. Some pages are changed by every transaction, and their first read after a restart would
+//! have to collect and apply hundreds of thousands. So the records of hot pages are counted as chunks fill up, and a
+//! page with many gets an image at that time. The records stay in the log.
+//!
+//! A page also gets an image when a second read has had to apply its records, if there were a few dozen of them or
+//! there are hardly any writes.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, Page, PageId, PgId};
+
+use super::Shard;
+use super::coalesce::OutOfOrderRecords;
+use super::pacing::Priority;
+use super::page_updates::ImageTarget;
+use crate::error::ShardError;
+use crate::log::page_hash::PageHash;
+
+/// A page with this many records above its image gets a new image.
+const LONG_CHAIN: u32 = 512;
+/// With this many records, a page's image is urgent, and coalescing does not pause before it.
+const OVERDUE_CHAIN: u32 = 16 * LONG_CHAIN;
+/// While writes are arriving, a read must apply at least this many records to justify storing an image. Fewer are
+/// cheaper to apply again.
+const MIN_READ_CHAIN: usize = 32;
+/// Pages materialised by reads are stored once this many have accumulated, or at the next periodic tick.
+const IMAGE_BATCH_PAGES: usize = 1024;
+
+/// Tracks hot pages, and the number of records that each has had since its last image. It contains only pages with
+/// records in the log, which bounds its size.
+#[derive(Debug, Default)]
+pub(super) struct HotPages {
+    records: HashMap<PageId, u32, PageHash>,
+    /// The pages whose record chain has reached `LONG_CHAIN`.
+    long: Vec<PageId>,
+    /// Whether any page's record chain has reached [`OVERDUE_CHAIN`].
+    pub(super) is_overdue: bool,
+    /// Pages that a read has applied records to since their last image.
+    read_once: HashSet<PageId, PageHash>,
+    /// The pages materialised by a second such read, which only need to be stored as images.
+    materialised: BTreeMap<PageId, Page>,
+}
+
+impl HotPages {
+    /// Adds to a page's record count.
+    pub(super) fn add(&mut self, page: PageId, records: u32) {
+        let counted = self.records.entry(page).or_insert(0);
+        let was_long = *counted >= LONG_CHAIN;
+        *counted = counted.saturating_add(records);
+        self.is_overdue |= *counted >= OVERDUE_CHAIN;
+        if *counted >= LONG_CHAIN && !was_long {
+            self.long.push(page);
+        }
+    }
+
+    pub(super) fn has_materialised(&self) -> bool {
+        !self.materialised.is_empty()
+    }
+
+    /// Takes the page as materialised by a read, if its LSN makes it usable as the new image.
+    pub(super) fn take_materialised(&mut self, page: PageId, target: ImageTarget) -> Option<Page> {
+        self.materialised.remove(&page).filter(|made| (target.needed..=target.limit).contains(&made.lsn()))
+    }
+
+    /// Stops tracking a page, because it has a new image.
+    pub(super) fn remove(&mut self, page: PageId) {
+        self.records.remove(&page);
+        self.read_once.remove(&page);
+    }
+
+    /// Takes the pages with long record chains, and resets their counts.
+    fn take_long_chains(&mut self) -> Vec<PageId> {
+        let mut long = std::mem::take(&mut self.long);
+        self.is_overdue = false;
+        // Skip the pages that have since got an image.
+        long.retain(|page| self.records.remove(page).is_some_and(|records| records >= LONG_CHAIN));
+        long
+    }
+}
+
+impl<S: Storage> Shard<S> {
+    /// Records that a read applied `records` records to a page. If that is many, schedules an image so that the next
+    /// read need not.
+    pub(super) fn on_page_materialised(&self, image: &Page, records: usize) {
+        let page = image.page_id();
+        self.update_counters(|counters| counters.records_applied += records as u64);
+        if records >= LONG_CHAIN as usize {
+            self.hot_pages.borrow_mut().add(page, records as u32);
+            self.background_signal.set();
+        } else if records >= MIN_READ_CHAIN || !self.handle.has_recent_writes() {
+            let mut chains = self.hot_pages.borrow_mut();
+            if !chains.read_once.insert(page) && chains.materialised.len() < 2 * IMAGE_BATCH_PAGES {
+                chains.materialised.insert(page, image.clone());
+            }
+            if chains.materialised.len() >= IMAGE_BATCH_PAGES {
+                self.background_signal.set();
+            }
+        }
+    }
+
+    /// Whether a read that needs this many records will lead to a new image, so that the page must be materialised on
+    /// this node.
+    pub(super) fn should_apply_for_read(&self, page: PageId, records: usize) -> bool {
+        records >= MIN_READ_CHAIN
+            || self.hot_pages.borrow().read_once.contains(&page) && !self.handle.has_recent_writes()
+    }
+
+    /// Records that a page's reader was sent `records` records to apply itself.
+    pub(super) fn on_records_served(&self, page: PageId, records: usize) {
+        self.update_counters(|counters| counters.records_applied += records as u64);
+        if records > 0 && !self.handle.has_recent_writes() {
+            self.hot_pages.borrow_mut().read_once.insert(page);
+        }
+    }
+
+    /// Writes images of the pages with long record chains, up to the coalescing limit.
+    pub(super) async fn store_hot_pages(&self) -> Result<(), ShardError> {
+        let long = self.hot_pages.borrow_mut().take_long_chains();
+        let made: Vec<(PageId, Lsn)> =
+            self.hot_pages.borrow().materialised.iter().map(|(page, made)| (*page, made.lsn())).collect();
+        if long.is_empty() && made.is_empty() {
+            return Ok(());
+        }
+        let mut limits = BTreeMap::new();
+        let with_limit = |(page, needed): (PageId, Lsn)| {
+            let pg = self.pg_of(page)?;
+            let limit = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
+            Some((page, ImageTarget { pg, needed: needed.min(limit), limit }))
+        };
+        let pages: BTreeMap<PageId, ImageTarget> = made
+            .iter()
+            .copied()
+            .chain(long.into_iter().map(|page| (page, Lsn::MAX)))
+            .filter_map(with_limit)
+            .collect();
+        // It does not matter here if the images cannot be written, because the log still has the records.
+        self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Normal).await?;
+        made.iter().for_each(|(page, _)| drop(self.hot_pages.borrow_mut().materialised.remove(page)));
+        Ok(())
+    }
+
+    /// Returns the highest LSN that a protection group's images may contain now, or `None` if no node can write images
+    /// for it.
+    pub(super) fn current_image_limit(&self, pg: PgId) -> Option<Lsn> {
+        let held = self
+            .highest_scl(pg, Lsn::ZERO, OutOfOrderRecords::Retained)
+            .ok()?
+            .filter(|_| !self.is_log_only(pg))?;
+        let known = self.nodes.iter().filter_map(|node| self.stable_lsn(node, pg)).min()?;
+        Some(held.min(known).min(self.pinned_lsn(pg).unwrap_or(Lsn::MAX)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_chain_is_reported_once_until_the_next_image() {
+        let (mut chains, page) = (HotPages::default(), PageId::new(7));
+        chains.add(page, LONG_CHAIN - 1);
+        assert!(chains.take_long_chains().is_empty());
+        chains.add(page, 1);
+        chains.add(page, LONG_CHAIN);
+        assert_eq!(chains.take_long_chains(), [page]);
+        assert!(chains.take_long_chains().is_empty());
+        chains.add(page, LONG_CHAIN);
+        chains.remove(page);
+        chains.add(page, 1);
+        assert!(chains.take_long_chains().is_empty(), "what its image contains does not count");
+    }
+}

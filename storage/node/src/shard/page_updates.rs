@@ -1,0 +1,460 @@
+//! Brings pages up to date in every store of the shard, by writing either a new image or a delta.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, Page, PageId, PgId};
+use redoubt_protocol::{SegmentCore, SegmentId};
+
+use super::materialise::MaterialiseError;
+use super::pacing::Priority;
+use super::{Node, Shard};
+use crate::error::ShardError;
+use crate::page_work::PageWork;
+use crate::pages::error::StoreError;
+use crate::pages::staging::{PageUpdate, StagedUpdates};
+use crate::pages::store::MAX_CONCURRENT_READS;
+use crate::signal::yield_now;
+use crate::time_slice::yield_if_due;
+
+/// Updates are written to the stores when they reach this size, or `STAGE_PAGES` pages.
+const STAGE_BYTES: usize = 128 << 10;
+const STAGE_PAGES: usize = 1024;
+/// A page with more new records than this gets an image instead of a delta.
+const MAX_DELTA_RECORDS: usize = 32;
+/// The task yields to the shard's other work after each image compressed inline, and otherwise after this many pages.
+const PAGES_PER_YIELD: usize = 8;
+
+/// While coalescing a chunk, pages with scattered records in up to this many later chunks may be updated too.
+const LOOK_AHEAD_CHUNKS: usize = 16;
+/// At or above this log fill, in thousandths, coalescing does not look ahead, because commits may be waiting for the
+/// chunk.
+const MAX_FILL_TO_LOOK_AHEAD: u16 = 950;
+
+/// The result of writing page images.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UpdateOutcome {
+    /// Every node with a usable store has all the updates.
+    Complete,
+    /// Space or the image budget ran out, or a page has no undamaged copy. The records are still needed.
+    Incomplete,
+}
+
+/// The LSN range that a page's stored image should reach.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ImageTarget {
+    pub pg: PgId,
+    /// An existing image is sufficient if it contains the record with this LSN.
+    pub needed: Lsn,
+    /// A new image includes all records up to this LSN.
+    pub limit: Lsn,
+}
+
+/// The state of one pass of writing page updates to the stores.
+struct UpdatePass {
+    /// The staged updates of each node, or `None` if its store is lost or owned by another node.
+    staged: Vec<Option<StagedUpdates>>,
+    updates: Vec<PageUpdate>,
+    bytes: usize,
+    /// How many more pages may be updated in this pass.
+    images_left: usize,
+    /// Whether some page has no undamaged copy.
+    has_unrecoverable_page: bool,
+}
+
+impl<S: Storage> Shard<S> {
+    /// Brings these pages up to their limits on every node, and records the applied LSNs in the same commit. After
+    /// `max_images` updates it commits those, and leaves the rest for later. It continues past pages that cannot be
+    /// materialised, so that one pass finds all damage and the next has only those pages left.
+    pub(super) async fn update_pages(
+        &self,
+        pages: BTreeMap<PageId, ImageTarget>,
+        applied: BTreeMap<PgId, Lsn>,
+        max_images: usize,
+        priority: Priority,
+    ) -> Result<UpdateOutcome, ShardError> {
+        let has_store = |(slot, node): (usize, &Node<S>)| {
+            (node.store_owner == slot && !node.needs_rebuild.get()).then(StagedUpdates::default)
+        };
+        let mut imaging = UpdatePass {
+            staged: self.nodes.iter().enumerate().map(has_store).collect(),
+            updates: Vec::new(),
+            bytes: 0,
+            images_left: max_images,
+            has_unrecoverable_page: false,
+        };
+        // Only the first batch looks ahead. It has space for that only if it is also the last, so no page is updated
+        // twice.
+        let is_for_room = !applied.is_empty()
+            && max_images == usize::MAX
+            && self.log_fill_permille() < MAX_FILL_TO_LOOK_AHEAD
+            && !self.reclaim.is_disk_low.get()
+            && !self.is_store_full.get();
+        let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
+            LOOK_AHEAD_CHUNKS
+        } else {
+            0
+        }));
+        let (mut pages, mut outcome) = (pages.into_iter(), UpdateOutcome::Complete);
+        while outcome == UpdateOutcome::Complete && imaging.images_left > 0 && pages.len() > 0 {
+            let batch = self
+                .prefetch_records(&mut pages, imaging.images_left, &std::mem::take(&mut ahead), priority)
+                .await?;
+            let made = self.update_batch(batch, &mut imaging, priority).await;
+            self.prefetched.take();
+            outcome = made?;
+        }
+        if outcome == UpdateOutcome::Complete {
+            outcome = self.stage(&mut imaging).await?;
+        }
+        if outcome == UpdateOutcome::Incomplete {
+            for (node, staged) in self.nodes.iter().zip(imaging.staged) {
+                staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
+            }
+            return Ok(outcome);
+        }
+        if imaging.images_left == 0 || imaging.has_unrecoverable_page {
+            return self
+                .commit_stores(imaging.staged, &BTreeMap::new())
+                .await
+                .map(|_| UpdateOutcome::Incomplete);
+        }
+        self.commit_stores(imaging.staged, &applied).await
+    }
+
+    /// Computes the updates for a batch of pages, and stages them whenever enough have accumulated.
+    async fn update_batch(
+        &self,
+        pages: Vec<(PageId, ImageTarget)>,
+        pass: &mut UpdatePass,
+        priority: Priority,
+    ) -> Result<UpdateOutcome, ShardError> {
+        let mut outcome = UpdateOutcome::Complete;
+        let make = async |(page, wanted)| {
+            // Otherwise all pages queued behind one that waits for the device would be processed without yielding.
+            yield_if_due().await;
+            (page, self.compute_update(page, wanted).await)
+        };
+        let work = &self.handle.work;
+        let compress = async |(page, made): (PageId, Result<ComputedUpdate, ShardError>)| {
+            Ok::<_, ShardError>((page, made?.compressed(work, page).await))
+        };
+        let mut making = stream::iter(pages)
+            .map(make)
+            .buffered(MAX_CONCURRENT_READS)
+            .map(compress)
+            .buffered(work.concurrency())
+            .enumerate();
+        while outcome == UpdateOutcome::Complete
+            && pass.images_left > 0
+            && let Some((count, made)) = making.next().await
+        {
+            let (page, made) = made?;
+            if matches!(made, ComputedUpdate::Image(_)) && !work.is_shared()
+                || count.is_multiple_of(PAGES_PER_YIELD)
+            {
+                yield_now().await;
+                self.pause_if_contended(priority).await?;
+            }
+            pass.has_unrecoverable_page |= matches!(made, ComputedUpdate::Unrecoverable);
+            let (ComputedUpdate::Image(update) | ComputedUpdate::Delta(update)) = made else { continue };
+            self.hot_pages.borrow_mut().remove(page);
+            self.idle_coalesce_budget.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
+            pass.images_left -= 1;
+            pass.bytes += update.stored_bytes();
+            pass.updates.push(update);
+            if pass.bytes >= STAGE_BYTES || pass.updates.len() == STAGE_PAGES {
+                outcome = self.stage(pass).await?;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Computes the update that brings a page to its limit, unless all stores are already up to date. Uses the first
+    /// node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to date does
+    /// not imply that the others are: a crash may have come between their commits, or one may have been full.
+    async fn compute_update(&self, page: PageId, target: ImageTarget) -> Result<ComputedUpdate, ShardError> {
+        let ImageTarget { pg, limit, .. } = target;
+        let mut any_damage = false;
+        for slot in 0..self.nodes.len() {
+            if self.nodes[slot].needs_rebuild.get() || !self.has_records_upto(slot, pg, limit) {
+                continue;
+            }
+            // If the stores differ, one may be ahead of this node's, and only a full image at the limit can safely
+            // replace its page.
+            let made = if !any_damage && self.is_same_in_all_stores(page).await? {
+                self.compute_update_from(slot, page, target).await
+            } else {
+                self.image_from(slot, page, target).await.map(ComputedUpdate::Image)
+            };
+            match made {
+                // This store was lost meanwhile, so the others were not compared with it.
+                Ok(_) if self.nodes[slot].needs_rebuild.get() => any_damage = true,
+                Ok(made) => return Ok(made),
+                Err(MaterialiseError::Shard(error)) => return Err(error),
+                Err(damage) => {
+                    any_damage = true;
+                    self.record_damage(slot, pg, page, damage);
+                }
+            }
+        }
+        self.update_counters(|counters| counters.damage_unrepairable += 1);
+        Ok(ComputedUpdate::Unrecoverable)
+    }
+
+    /// Whether a node's segment has every record of a protection group up to `upto`.
+    fn has_records_upto(&self, slot: usize, pg: PgId, upto: Lsn) -> bool {
+        let node = &self.nodes[slot];
+        let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
+        let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
+        core.is_some_and(|core| {
+            // `upto` may be another group's LSN, above this one's last record.
+            let positions = core.persisted_positions();
+            core.scl() >= upto || positions.vdl >= upto && core.scl() >= positions.pg_tail
+        })
+    }
+
+    /// Whether all usable stores have the same image and delta for a page.
+    async fn is_same_in_all_stores(&self, page: PageId) -> Result<bool, ShardError> {
+        let mut known = None;
+        for (slot, store) in self.usable_stores() {
+            match store.entry(page).await.map(|entry| entry.map(|entry| entry.fingerprint())) {
+                Ok(fingerprint) if *known.get_or_insert(fingerprint) == fingerprint => {}
+                Ok(_) => return Ok(false),
+                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Computes a page's update from one node, for stores that agree on the page. The old image is read only if a new
+    /// one is needed.
+    async fn compute_update_from(
+        &self,
+        slot: usize,
+        page: PageId,
+        target: ImageTarget,
+    ) -> Result<ComputedUpdate, MaterialiseError> {
+        let (store, failed) =
+            (Rc::clone(&self.nodes[slot].store.borrow()), |error| self.handle_store_error(slot, error));
+        let entry = store.entry(page).await.map_err(failed)?.unwrap_or_default();
+        let stored = match entry.lsn() {
+            Some(lsn) => lsn,
+            None => self.stored_image(&self.handle.work, slot, page).await?.lsn(),
+        };
+        if stored >= target.needed {
+            return Ok(ComputedUpdate::UpToDate);
+        }
+        if let Some(made) = self.hot_pages.borrow_mut().take_materialised(page, target) {
+            return Ok(ComputedUpdate::Image(made));
+        }
+        let found = self.find_records(target.pg, page, stored, target.limit).await?;
+        if found.len() <= MAX_DELTA_RECORDS && entry.max_delta_bytes() > 0 {
+            let (records, _) = self.gather_records(slot, target.pg, &found).await?;
+            if let Some(update) = store.merge_delta(page, entry, &records).await.map_err(failed)? {
+                return Ok(ComputedUpdate::Delta(update));
+            }
+        }
+        let image = self.stored_image(&self.handle.work, slot, page).await?;
+        let (image, count) = self.apply_records_at(&self.handle.work, slot, target.pg, image, &found).await?;
+        Ok(if count > 0 { ComputedUpdate::Image(image) } else { ComputedUpdate::UpToDate })
+    }
+
+    /// Materialises the page at the target's limit from one node's image and records.
+    async fn image_from(
+        &self,
+        slot: usize,
+        page: PageId,
+        target: ImageTarget,
+    ) -> Result<Page, MaterialiseError> {
+        let image = self.stored_image(&self.handle.work, slot, page).await?;
+        Ok(self.apply_records(&self.handle.work, slot, target.pg, image, Lsn::ZERO, target.limit).await?.0)
+    }
+
+    /// Stages the pending updates in all stores, where they stay invisible until the commit.
+    async fn stage(&self, pass: &mut UpdatePass) -> Result<UpdateOutcome, ShardError> {
+        let updates = &std::mem::take(&mut pass.updates);
+        pass.bytes = 0;
+        if updates.is_empty() {
+            return Ok(UpdateOutcome::Complete);
+        }
+        let work = self.nodes.iter().zip(&mut pass.staged).map(async |(node, staged)| {
+            let store = Rc::clone(&node.store.borrow());
+            let Some(staged) = staged else { return Ok(0) };
+            store.stage_updates(staged, updates).await.map(|()| 1)
+        });
+        let (outcome, done) = self.combine_store_results(join_all(work).await)?;
+        let stores: u64 = done.into_iter().flatten().sum();
+        let deltas = updates.iter().filter(|update| update.is_delta()).count() as u64;
+        self.update_counters(|counters| {
+            counters.images_written += stores * (updates.len() as u64 - deltas);
+            counters.deltas_written += stores * deltas;
+        });
+        self.seal_and_preallocate().await?;
+        Ok(outcome)
+    }
+
+    /// Commits the staged updates in every node's store.
+    async fn commit_stores(
+        &self,
+        staged: Vec<Option<StagedUpdates>>,
+        applied: &BTreeMap<PgId, Lsn>,
+    ) -> Result<UpdateOutcome, ShardError> {
+        let contained: BTreeMap<PgId, Lsn> =
+            applied.keys().map(|pg| (*pg, self.max_applied_lsn(*pg))).collect();
+        let work = self.nodes.iter().zip(staged).map(|(node, staged)| {
+            let store = node.store.borrow().clone();
+            // A store that was lost meanwhile may lack the images that the deltas build on.
+            let staged = staged.filter(|_| !node.needs_rebuild.get());
+            let applied: Vec<_> = self
+                .nodes_sharing_store(node.store_owner)
+                .flat_map(|(_, node)| node.newly_applied(applied, &contained))
+                .collect();
+            async move {
+                match staged {
+                    Some(staged) if !staged.is_empty() || !applied.is_empty() => {
+                        store.commit_staged(staged, &applied).await?;
+                        Ok(applied)
+                    }
+                    _ => Ok(Vec::new()),
+                }
+            }
+        });
+        let (outcome, done) = self.combine_store_results(join_all(work).await)?;
+        done.into_iter().flatten().for_each(|applied| self.notify_applied(applied));
+        self.deliver();
+        Ok(outcome)
+    }
+
+    /// Notifies segments of the LSNs that their durable images now contain, whether from their own records or from
+    /// another node's.
+    pub(super) fn notify_applied(&self, applied: Vec<(SegmentId, Lsn)>) {
+        for (segment, lsn) in applied {
+            let Some(slot) = self.slot_of_segment(segment) else { continue };
+            let mut segments = self.nodes[slot].segments.borrow_mut();
+            let Some(core) = segments.get_mut(&segment) else { continue };
+            core.on_coalesced(lsn);
+            self.process_outputs(slot, core);
+        }
+        if !self.pending.borrow().is_empty() {
+            self.write_signal.set();
+        }
+    }
+
+    /// Returns a protection group's highest applied LSN on any node. The log may have dropped records up to it, so a
+    /// segment whose SCL is lower cannot be completed from the remaining log.
+    pub(super) fn max_applied_lsn(&self, pg: PgId) -> Lsn {
+        let whole = self.nodes.iter().filter(|node| !node.needs_rebuild.get());
+        let contained = whole.filter_map(|node| {
+            let segment = node.by_group.borrow().get(&pg).copied()?;
+            Some(node.store.borrow().applied_lsn(segment))
+        });
+        contained.max().unwrap_or(Lsn::ZERO)
+    }
+
+    /// Combines the results of an operation on all nodes' stores. Nodes are independent: one store being full or lost
+    /// does not affect the others.
+    fn combine_store_results<T>(
+        &self,
+        results: Vec<Result<T, StoreError>>,
+    ) -> Result<(UpdateOutcome, Vec<Option<T>>), ShardError> {
+        let mut outcome = UpdateOutcome::Complete;
+        let mut done = Vec::with_capacity(results.len());
+        for (slot, result) in results.into_iter().enumerate() {
+            done.push(match result {
+                Ok(value) => Some(value),
+                Err(StoreError::Full) => {
+                    self.is_store_full.set(true);
+                    outcome = UpdateOutcome::Incomplete;
+                    None
+                }
+                Err(StoreError::Lost(_)) => {
+                    self.mark_store_lost(slot);
+                    None
+                }
+                Err(error) => return Err(error.into()),
+            });
+        }
+        Ok((outcome, done))
+    }
+
+    /// Marks a node's page store as lost. The node serves no pages until the store has been rebuilt.
+    pub(super) fn mark_store_lost(&self, slot: usize) {
+        let node = &self.nodes[slot];
+        if node.needs_rebuild.replace(true) {
+            return;
+        }
+        let file = self.identity.borrow().store_file_and_id(slot).0;
+        let remedy = if self.nodes.len() > 1 {
+            "it is made anew"
+        } else {
+            "its segments are replaced once the other nodes can do without them"
+        };
+        tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
+        // During startup, leave this decision to `handle_lost_stores`.
+        for (_, node) in self.nodes_sharing_store(slot).filter(|_| self.are_stores_checked.get()) {
+            node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
+        }
+        self.update_counters(|counters| counters.damage_found += 1);
+        self.count_lost_stores();
+        self.background_signal.set();
+    }
+
+    pub(super) fn count_lost_stores(&self) {
+        let lost = self.nodes[..self.identity.borrow().stores]
+            .iter()
+            .filter(|node| node.needs_rebuild.get())
+            .count() as u64;
+        self.update_counters(|counters| counters.stores_lost = lost);
+    }
+}
+
+/// The update computed for a page.
+enum ComputedUpdate<Image = Page> {
+    Image(Image),
+    Delta(PageUpdate),
+    /// The stores are already up to date.
+    UpToDate,
+    /// Every node's copies are damaged.
+    Unrecoverable,
+}
+
+impl ComputedUpdate {
+    async fn compressed(self, work: &PageWork, page: PageId) -> ComputedUpdate<PageUpdate> {
+        match self {
+            Self::Image(mut image) => {
+                let job = move || {
+                    image.set_checksum(page);
+                    PageUpdate::image(&image)
+                };
+                ComputedUpdate::Image(work.run(job).await)
+            }
+            Self::Delta(update) => ComputedUpdate::Delta(update),
+            Self::UpToDate => ComputedUpdate::UpToDate,
+            Self::Unrecoverable => ComputedUpdate::Unrecoverable,
+        }
+    }
+}
+
+impl<S: Storage> Node<S> {
+    /// Returns the new applied LSN of each of the node's segments for which it advances. `contained` is each protection
+    /// group's previous highest applied LSN on any node.
+    fn newly_applied(
+        &self,
+        applied: &BTreeMap<PgId, Lsn>,
+        contained: &BTreeMap<PgId, Lsn>,
+    ) -> Vec<(SegmentId, Lsn)> {
+        let (store, by_group, segments) =
+            (self.store.borrow(), self.by_group.borrow(), self.segments.borrow());
+        let newer = |(pg, lsn): (&PgId, &Lsn)| {
+            let segment = *by_group.get(pg)?;
+            let is_adrift = segments.get(&segment)?.scl() < contained[pg];
+            (!is_adrift && *lsn > store.applied_lsn(segment)).then_some((segment, *lsn))
+        };
+        applied.iter().filter_map(newer).collect()
+    }
+}

@@ -1,0 +1,125 @@
+//! Repair from other shards: a node that is alone in its shard requests the pages that it cannot materialise from its
+//! peers.
+//!
+//! A peer's page replaces a damaged image, and also the page's records in a damaged block, because records below an
+//! image are never read. It contains nothing that a recovery could truncate, and is stored as the image once the local
+//! coalescing limit reaches its LSN.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, Page, PageId, PgId};
+use redoubt_protocol::{
+    Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, decode_served_page, select_peer,
+};
+
+use super::Shard;
+use super::read_loop::ReadJob;
+use crate::error::ShardError;
+use crate::log::lookup::RecordLocation;
+use crate::pages::blob::decompress;
+use crate::pages::error::StoreError;
+
+/// The maximum number of pages per gossip round that are requested or waiting to be stored.
+const MAX_PAGES_PER_ROUND: usize = 128;
+
+/// The pages that are being repaired from peers.
+pub(super) type PeerRepairs = BTreeMap<PageId, PageRepair>;
+
+pub(super) struct PageRepair {
+    pg: PgId,
+    /// The peer's page must contain every record up to this LSN.
+    needed: Lsn,
+    /// The sealed page received from a peer, and the LSN up to which it is complete.
+    received: Option<(Page, Lsn)>,
+}
+
+impl<S: Storage> Shard<S> {
+    pub(super) fn queue_peer_repair(&self, pg: PgId, page: PageId, needed: Lsn) {
+        let mut mending = self.peer_repairs.borrow_mut();
+        let wanted = mending.entry(page).or_insert(PageRepair { pg, needed, received: None });
+        wanted.needed = wanted.needed.max(needed);
+    }
+
+    /// Queues a repair from peers for every page that has a record in a block.
+    pub(super) async fn queue_block_peer_repair(
+        &self,
+        pg: PgId,
+        block: &RecordLocation,
+    ) -> Result<(), ShardError> {
+        let geometry = self.with_single_node_segment(pg, |core| core.control().geometry);
+        for entry in self.log.entries(&block.chunk).await? {
+            let pg = geometry.map_or(pg, |geometry| geometry.pg_of(entry.page));
+            if entry.first_sector == block.entry.first_sector && !self.is_truncated(0, pg, entry.lsn) {
+                self.queue_peer_repair(pg, entry.page, entry.lsn);
+            }
+        }
+        Ok(())
+    }
+
+    /// Requests the damaged pages from this round's peers. The request ID carries the LSN up to which the response must
+    /// be complete.
+    pub(super) fn request_repair_pages(&self, round: u64) {
+        let (by_group, segments) = (self.nodes[0].by_group.borrow(), self.nodes[0].segments.borrow());
+        for (page, wanted) in self.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
+            let Some(core) = by_group.get(&wanted.pg).and_then(|segment| segments.get(segment)) else {
+                continue;
+            };
+            if wanted.received.is_some() {
+                self.background_signal.set();
+            } else if let Some((origin, to)) = select_peer(core, round, self) {
+                let pg_tail = wanted.needed.max(self.applied_lsn(0, wanted.pg));
+                let (request, epochs) = (RequestId::new(pg_tail.get()), core.control().epochs());
+                let read = ReadPage { to, request, epochs, page: *page, read_point: Lsn::MAX, pg_tail };
+                self.outgoing.borrow_mut().push(origin, Message::ReadPage(read));
+            }
+        }
+    }
+
+    /// Sends a peer a page as of the highest LSN that cannot be truncated. If the request cannot be served, the peer
+    /// tries another node.
+    pub(super) fn serve_repair_page(&self, slot: usize, to: Origin, core: &SegmentCore, read: ReadPage) {
+        let read_point = core.coalesce_limit();
+        if read_point >= read.pg_tail && core.admit_read(&read).is_ok() {
+            self.queue_read(ReadJob::Page { slot, to, read: ReadPage { read_point, ..read } });
+        }
+    }
+
+    pub(super) fn on_repair_page(&self, reply: &PageReply) {
+        let Some(mut image) = decode_served_page(None, &reply.image, decompress) else { return };
+        if let Some(wanted) = self.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
+            image.set_checksum(image.page_id());
+            wanted.received.get_or_insert((image, Lsn::new(reply.request.get())));
+            self.background_signal.set();
+        }
+    }
+
+    /// Stores the pages received from peers as images, where the coalescing limit allows it.
+    pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
+        if self.peer_repairs.borrow().is_empty() {
+            return Ok(());
+        }
+        let mut ready = Vec::new();
+        self.peer_repairs.borrow_mut().retain(|_, wanted| {
+            // The log may have dropped records since the page was requested.
+            wanted.received.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
+            let given = wanted
+                .received
+                .take_if(|(image, _)| self.current_image_limit(wanted.pg) >= Some(image.lsn()));
+            let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_log_only(wanted.pg);
+            ready.extend(given.map(|(image, _)| image));
+            !is_done && !self.is_truncated(0, wanted.pg, wanted.needed)
+        });
+        let (store, mut images) = (Rc::clone(&self.nodes[0].store.borrow()), Vec::new());
+        for image in ready {
+            match store.read(image.page_id()).await {
+                Ok(own) if own.as_ref().map_or(Lsn::ZERO, Page::lsn) >= image.lsn() => {}
+                Ok(_) | Err(StoreError::Corrupt(_)) => images.push(image),
+                Err(StoreError::Lost(_)) => self.mark_store_lost(0),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.replace_images(0, &images).await
+    }
+}

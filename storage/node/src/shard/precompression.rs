@@ -1,0 +1,91 @@
+//! An embedded shard compresses the next records of a bulk load while the device writes the previous ones.
+//!
+//! The messages are only fetched and compressed here. The segments receive them, in order, in the write loop's next
+//! iteration.
+
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+use redoubt_io::Storage;
+use redoubt_protocol::{Message, RecordBatch};
+
+use super::{RESERVED_CHUNKS, Shard};
+use crate::inbox::WriteMessages;
+use crate::log::compression::split_batch;
+use crate::log::error::LogError;
+use crate::log::ring::WriteGroup;
+use crate::signal::yield_now;
+
+/// A write with this many compressed blocks is assumed to be part of a bulk load. Ordinary commits are better left to
+/// accumulate in one batch.
+const MIN_BULK_LOAD_BLOCKS: usize = 4;
+/// The number of blocks compressed before yielding to check for I/O completion.
+const BLOCKS_PER_YIELD: usize = 8;
+
+impl<S: Storage> Shard<S> {
+    /// Whether to compress the next records during this write. Not over a network, where the writer compresses them,
+    /// and not when the log is nearly full, because each fetch then needs the newest positions (rule 7).
+    #[inline]
+    pub(super) fn should_precompress(&self, groups: &[WriteGroup]) -> bool {
+        groups.len() >= MIN_BULK_LOAD_BLOCKS
+            && self.nodes.len() > 1
+            && groups.iter().filter(|group| group.compressed.is_some()).count() >= MIN_BULK_LOAD_BLOCKS
+            && self.log.chunks_left() > RESERVED_CHUNKS + 1
+            && !self.reclaim.is_disk_low.get()
+            && !self.log.is_device_full()
+    }
+
+    /// How many more bytes of records may be fetched for the next write.
+    #[inline]
+    pub(super) fn bytes_left_to_fetch(&self, next: &WriteMessages) -> usize {
+        self.max_write_bytes().saturating_sub(batches(&next.messages).map(|batch| batch.bytes().len()).sum())
+    }
+
+    /// Appends to the log. Messages that arrive meanwhile are added to `next`, and their records are compressed.
+    pub(super) async fn append_and_precompress(
+        &self,
+        groups: &[WriteGroup],
+        next: &mut WriteMessages,
+    ) -> Result<usize, LogError> {
+        let (append, packing) = (pin!(self.log.append(groups)), pin!(self.precompress(next)));
+        let Either::Left((appended, _)) = select(append, packing).await;
+        appended
+    }
+
+    async fn precompress(&self, next: &mut WriteMessages) -> Infallible {
+        // Yield twice, because the event loop submits the write only after every second poll.
+        yield_now().await;
+        yield_now().await;
+        loop {
+            let (known, max_bytes) = (next.messages.len(), self.bytes_left_to_fetch(next));
+            if max_bytes == 0 || !poll_fn(|context| self.handle.poll_changes(context, max_bytes, next)).await
+            {
+                return pending().await;
+            }
+            // Wake the write loop, so that it does not wait for what was just taken from the inbox, even if that was
+            // only a tick.
+            self.write_signal.set();
+            if next.messages.len() == known {
+                return pending().await;
+            }
+            let mut distinct: Vec<_> = batches(&next.messages[known..]).collect();
+            distinct.dedup_by(|a, b| a.shares_bytes_with(b));
+            for (count, (body, _)) in (1_usize..).zip(distinct.into_iter().flat_map(split_batch)) {
+                self.pending.borrow_mut().compressor.precompress(body);
+                if count.is_multiple_of(BLOCKS_PER_YIELD) {
+                    yield_now().await;
+                }
+            }
+            yield_now().await;
+        }
+    }
+}
+
+fn batches(messages: &[Message]) -> impl Iterator<Item = &RecordBatch> {
+    messages.iter().filter_map(|message| match message {
+        Message::Append(append) => append.batch.as_ref(),
+        _ => None,
+    })
+}

@@ -1,0 +1,301 @@
+//! Stores the pages that a peer sends instead of records.
+//!
+//! The background loop verifies and stages them, one message at a time. A single page store commit then makes them all
+//! current, together with the segment's new position. Until then they are invisible, and a restart discards them.
+
+use futures_util::stream::{self, StreamExt};
+use redoubt_io::Storage;
+use redoubt_page::Lsn;
+use redoubt_protocol::{Address, CatchUpEvent, ControlToken, RequestId, SegmentId, StoredPage};
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::Shard;
+use crate::error::ShardError;
+use crate::page_work::PageWork;
+use crate::pages::error::StoreError;
+use crate::pages::staging::{PageUpdate, StagedUpdates};
+use crate::signal::yield_now;
+
+/// The number of pages verified before yielding to the shard's other work.
+const PAGES_PER_YIELD: usize = 16;
+
+/// An operation on received pages, requested by a segment's state machine. Jobs run in order.
+pub(super) enum StagingJob {
+    /// Stage these pages.
+    Stage {
+        /// The receiving node's slot.
+        slot: usize,
+        /// The receiving segment.
+        segment: SegmentId,
+        /// Whether this starts a new transfer, so that previously staged pages are dropped.
+        is_first: bool,
+        /// The range of page numbers to keep.
+        pages: Range<u64>,
+        /// The highest LSN that any of the pages may have.
+        upto: Lsn,
+        /// The pages.
+        images: Vec<StoredPage>,
+    },
+    /// Commit the staged pages.
+    Commit {
+        /// The receiving node's slot.
+        slot: usize,
+        /// The receiving segment.
+        segment: SegmentId,
+        /// The token to report when the commit is durable.
+        token: ControlToken,
+        /// The LSN up to which the pages contain the segment's records.
+        linked: Lsn,
+    },
+}
+
+/// The pages staged so far by an incoming transfer.
+pub(super) struct StagedPages {
+    /// The ID of the page store that they are staged in.
+    store_id: u64,
+    staged: StagedUpdates,
+}
+
+impl<S: Storage> Shard<S> {
+    pub(super) fn queue_staging(&self, job: StagingJob) {
+        self.transfers.staging_jobs.borrow_mut().push_back(job);
+        self.background_signal.set();
+    }
+
+    /// Runs the staging jobs that are queued now. Jobs that arrive meanwhile wait until the other background work has
+    /// run.
+    pub(super) async fn run_staging_jobs(&self) -> Result<(), ShardError> {
+        let count = self.transfers.staging_jobs.borrow().len();
+        for _ in 0..count {
+            let Some(job) = self.transfers.staging_jobs.borrow_mut().pop_front() else { break };
+            match job {
+                StagingJob::Stage { slot, segment, is_first, pages, upto, images } => {
+                    if is_first {
+                        self.drop_staged(slot, segment);
+                        let store_id = self.nodes[slot].store.borrow().store_id();
+                        self.transfers.staged.borrow_mut().insert(
+                            (slot, segment),
+                            StagedPages { store_id, staged: StagedUpdates::default() },
+                        );
+                    }
+                    let updates = verify_received_pages(&self.handle.work, images, pages, upto).await;
+                    self.stage_received(slot, segment, updates).await?;
+                }
+                StagingJob::Commit { slot, segment, token, linked } => {
+                    self.commit_staged(slot, segment, token, linked).await?;
+                }
+            }
+        }
+        self.drop_orphaned_staging();
+        Ok(())
+    }
+
+    /// Takes a segment's staged pages. Returns `None` if its store has been replaced since they were staged.
+    fn take_staged(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
+        let StagedPages { store_id, staged } = self.transfers.staged.borrow_mut().remove(&(slot, segment))?;
+        let node = &self.nodes[slot];
+        let is_usable = !node.needs_rebuild.get() && node.is_free_space_known.get();
+        (is_usable && node.store.borrow().store_id() == store_id).then_some(staged)
+    }
+
+    fn drop_staged(&self, slot: usize, segment: SegmentId) {
+        if let Some(staged) = self.take_staged(slot, segment) {
+            self.nodes[slot].store.borrow().abandon(staged);
+        }
+    }
+
+    /// Stages received pages. `updates` is `None` if they were damaged, which aborts the transfer.
+    async fn stage_received(
+        &self,
+        slot: usize,
+        segment: SegmentId,
+        updates: Option<Vec<PageUpdate>>,
+    ) -> Result<(), ShardError> {
+        let Some(mut staged) = self.take_staged(slot, segment) else {
+            return self.abort_transfer(slot, segment, None);
+        };
+        let Some(updates) = updates else {
+            self.update_counters(|counters| counters.damage_found += 1);
+            return self.abort_transfer(slot, segment, Some(staged));
+        };
+        let store = Rc::clone(&self.nodes[slot].store.borrow());
+        let count = updates.len() as u64;
+        match store.stage_updates(&mut staged, &updates).await {
+            Ok(()) => {}
+            Err(StoreError::Full) => return self.abort_transfer(slot, segment, Some(staged)),
+            Err(error) => return Err(error.into()),
+        }
+        self.update_counters(|counters| counters.peer_images += count);
+        self.transfers
+            .staged
+            .borrow_mut()
+            .insert((slot, segment), StagedPages { store_id: store.store_id(), staged });
+        self.report_segment_event(slot, segment, CatchUpEvent::PagesStaged);
+        self.deliver();
+        Ok(())
+    }
+
+    /// Returns the LSN up to which the store contains a segment's records. Returns `None` if the store may lack pages
+    /// that a transfer omits, because the segment is retired or the store was rebuilt from one that was behind.
+    fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
+        let segments = self.nodes[slot].segments.borrow();
+        let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
+        Some(self.store_applied_lsn(slot, status.from.pg)).filter(|stored_to| *stored_to >= status.coalesced)
+    }
+
+    /// Commits the staged pages, together with the segment's new applied LSN.
+    async fn commit_staged(
+        &self,
+        slot: usize,
+        segment: SegmentId,
+        token: ControlToken,
+        linked: Lsn,
+    ) -> Result<(), ShardError> {
+        let Some(mut staged) = self.take_staged(slot, segment) else {
+            return self.abort_transfer(slot, segment, None);
+        };
+        let store = Rc::clone(&self.nodes[slot].store.borrow());
+        let Some(stored_to) = self.transfer_base_lsn(slot, segment) else {
+            return self.abort_transfer(slot, segment, Some(staged));
+        };
+        if stored_to > linked {
+            // A node that shares the store has advanced it further, and the log may have dropped the records in
+            // between.
+            store.abandon(std::mem::take(&mut staged));
+        }
+        match store.commit_staged(staged, &[(segment, linked.max(store.applied_lsn(segment)))]).await {
+            Ok(()) => {}
+            Err(StoreError::Full) => return self.abort_transfer(slot, segment, None),
+            Err(StoreError::Lost(_)) => {
+                self.mark_store_lost(slot);
+                return self.abort_transfer(slot, segment, None);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        // Log the commit first, so that the segment never reports a position that a lost commit would undo (rule 11).
+        self.log_store_commits().await;
+        if let Some(core) = self.nodes[slot].segments.borrow_mut().get_mut(&segment) {
+            core.set_log_only(store.is_log_only(segment));
+        }
+        self.report_segment_event(slot, segment, |address| CatchUpEvent::PagesCommitted(address, token));
+        self.write_signal.set();
+        self.background_signal.set();
+        self.deliver();
+        Ok(())
+    }
+
+    fn abort_transfer(
+        &self,
+        slot: usize,
+        segment: SegmentId,
+        staged: Option<StagedUpdates>,
+    ) -> Result<(), ShardError> {
+        if let Some(staged) = staged {
+            self.nodes[slot].store.borrow().abandon(staged);
+        }
+        self.report_segment_event(slot, segment, CatchUpEvent::StagingFailed);
+        Ok(())
+    }
+
+    /// Reports a catch-up event for a segment, unless the segment has been replaced meanwhile.
+    fn report_segment_event(
+        &self,
+        slot: usize,
+        segment: SegmentId,
+        event: impl FnOnce(Address) -> CatchUpEvent,
+    ) {
+        let address = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address);
+        if let Some(address) = address {
+            self.handle_catch_up_event(event(address));
+        }
+    }
+
+    /// Drops the staged pages of transfers whose donor stopped responding, or whose segment was removed.
+    pub(super) fn drop_orphaned_staging(&self) {
+        let is_wanted = |(slot, segment): &(usize, SegmentId)| {
+            let segments = self.nodes[*slot].segments.borrow();
+            segments.get(segment).is_some_and(|core| core.is_receiving())
+        };
+        let unwanted: Vec<(usize, SegmentId)> =
+            self.transfers.staged.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
+        unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged(slot, segment));
+    }
+}
+
+/// Verifies a message's pages, and returns updates for those in `pages`. Returns `None` unless all are valid, in
+/// ascending order, not before the range, and not newer than `upto`.
+async fn verify_received_pages(
+    work: &PageWork,
+    images: Vec<StoredPage>,
+    pages: Range<u64>,
+    upto: Lsn,
+) -> Option<Vec<PageUpdate>> {
+    let is_in_place = |image: &StoredPage| image.page.get() >= pages.start && image.lsn <= upto;
+    if !images.is_sorted_by(|a, b| a.page < b.page) || !images.iter().all(is_in_place) {
+        return None;
+    }
+    // Pages beyond the range are verified too, because only that confirms their page numbers.
+    let wanted = images.partition_point(|image| image.page.get() < pages.end);
+    let mut updates = Vec::with_capacity(images.len());
+    let check = |image: StoredPage| work.run(move || PageUpdate::from_peer(&image));
+    let mut checked = stream::iter(images).map(check).buffered(work.concurrency());
+    while let Some(update) = checked.next().await {
+        updates.push(update?);
+        if updates.len().is_multiple_of(PAGES_PER_YIELD) {
+            yield_now().await;
+        }
+    }
+    updates.truncate(wanted);
+    Some(updates)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pages::transfer::{to_sealed_page, to_stored_page};
+    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, finish};
+    use redoubt_protocol::StoredBlob;
+
+    fn page(number: u64, lsn: u64) -> StoredPage {
+        let mut page = Page::absent(PageId::new(number));
+        apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
+        finish(&mut page, Lsn::new(lsn));
+        to_stored_page(page)
+    }
+
+    #[test]
+    fn received_pages_must_be_valid_ascending_and_in_range() {
+        let whole = *to_sealed_page(&page(4, 9)).expect("sound").bytes();
+        let mut damaged = whole;
+        damaged[5000] ^= 1;
+        let blob =
+            |bytes: &[u8], is_compressed| Some(StoredBlob { bytes: bytes.to_vec().into(), is_compressed });
+        let with = |image, delta| [StoredPage { image, delta, ..page(4, 9) }];
+        let check = |images: &[StoredPage], taken: Option<usize>, why: &str| {
+            let found = redoubt_io::block_on(verify_received_pages(
+                PageWork::INLINE,
+                images.to_vec(),
+                3..6,
+                Lsn::new(10),
+            ));
+            assert_eq!(found.map(|pages| pages.len()), taken, "{why}");
+        };
+        check(&[], Some(0), "none at all");
+        check(&[page(3, 9), page(5, 10)], Some(2), "as they should be");
+        check(&with(blob(&whole, false), None), Some(1), "not compressed");
+        check(&with(None, None), Some(1), "discarded");
+        check(&[page(5, 9), page(6, 9)], Some(1), "another source's");
+        check(&[page(5, 9), page(3, 9)], None, "falling");
+        check(&[page(3, 9), page(3, 9)], None, "twice the same");
+        check(&[page(2, 9)], None, "below the range");
+        check(&[page(3, 11)], None, "newer than the point");
+        check(&[StoredPage { lsn: Lsn::new(9), ..page(3, 11) }], None, "newer than it says");
+        check(&[StoredPage { page: PageId::new(6), ..page(3, 9) }], None, "under another number");
+        check(&with(blob(&damaged, false), None), None, "not what was sent");
+        check(&with(blob(&whole[..4000], false), None), None, "half a page");
+        check(&with(blob(&whole, true), None), None, "no zstd");
+        check(&with(page(4, 9).image, blob(b"nonsense", false)), None, "a damaged delta");
+        check(&with(None, blob(b"nonsense", false)), None, "a delta alone");
+    }
+}

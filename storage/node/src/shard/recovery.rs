@@ -1,0 +1,425 @@
+//! Opens a shard, recovering its state from the newest generation of its log and the superblocks of its page stores.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::Lsn;
+use redoubt_protocol::{
+    Address, CatchUpEvent, ControlState, NodeId, RecordBatch, RequestId, RestorePoint, SegmentCore,
+    SegmentId, SharedBytes,
+};
+
+use super::coalesce::CoalesceReason;
+use super::create::store_file_name;
+use super::{Node, Shard, ShardIdentity, ShardOptions};
+use crate::checkpoint::Checkpoint;
+use crate::error::ShardError;
+use crate::inbox::{Outbound, ShardHandle};
+use crate::log::batch_directory::decode_batches;
+use crate::log::block::BlockKind;
+use crate::log::open::ScannedChunk;
+use crate::log::position::LogGeneration;
+use crate::log::ring::Log;
+use crate::pages::error::StoreError;
+use crate::pages::store::PageStore;
+use crate::state::{MISSING_HISTORY, NodeState, SegmentState};
+
+/// A node's state, as far as it could be recovered from the log.
+pub(crate) struct RecoveredNode {
+    pub(crate) state: NodeState,
+    /// Whether some of the node's flushed data is unreadable.
+    has_corruption: bool,
+    /// The log generation that the node's state was read from. `None` if no generation has its complete state: the node
+    /// has then lost its control state, and holds no segments.
+    pub(crate) state_generation: Option<LogGeneration>,
+}
+
+impl<S: Storage> Shard<S> {
+    /// Opens a shard. Nothing is replayed: images, indexes and positions are used as they are, and volume recovery
+    /// decides which of the newest records are valid.
+    ///
+    /// # Errors
+    /// `Absent`, or when the storage fails or is so damaged that no node's state can be read.
+    pub async fn open(
+        storage: Rc<S>,
+        options: ShardOptions,
+        handle: ShardHandle,
+        outbound: Box<dyn Outbound>,
+    ) -> Result<Self, ShardError> {
+        let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
+        shard.check_sole_copies()?;
+        shard.free_chunk_for_startup(oldest_needed).await?;
+        shard.begin_generation().await?;
+        shard.handle_lost_stores().await?;
+        shard.publish_statuses();
+        Ok(shard)
+    }
+
+    /// Reads a shard's state from disk. Also returns the oldest log generation that holds part of that state.
+    pub(super) async fn load(
+        storage: Rc<S>,
+        options: ShardOptions,
+        handle: ShardHandle,
+        outbound: Box<dyn Outbound>,
+    ) -> Result<(Self, LogGeneration), ShardError> {
+        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
+        let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
+        let checkpoint = Checkpoint::read(&*storage, identity.log_id, options.cipher).await?;
+        let mut memories = Vec::new();
+        for (slot, (id, _)) in identity.nodes.iter().enumerate() {
+            memories.push(recover_node_state(&log, &mut scanned, &checkpoint, *id, slot).await?);
+        }
+        let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.state_generation).min() else {
+            return Err(ShardError::Unusable("no node's memory can be read".into()));
+        };
+        restore_lost_control_state(&mut memories, &identity);
+        let mut nodes = Vec::new();
+        for slot in 0..identity.stores {
+            nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
+        }
+        Node::add_nodes_sharing_stores(&mut nodes, &identity);
+        scan_tails(&log, &mut scanned, &nodes, &memories).await?;
+        for (slot, (node, memory)) in nodes.iter().zip(&memories).enumerate() {
+            restore_segments(&scanned, node, slot, memory);
+        }
+        let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
+        for node in &shard.nodes {
+            node.by_group
+                .borrow()
+                .keys()
+                .for_each(|pg| shard.handle_catch_up_event(CatchUpEvent::GroupChanged(*pg)));
+        }
+        shard.checkpoint.replace(checkpoint);
+        scanned.iter().for_each(|chunk| shard.replace_lost_copies(chunk));
+        Ok((shard, oldest_needed))
+    }
+
+    /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new generation
+    /// would hide the loss from the next startup.
+    fn check_sole_copies(&self) -> Result<(), ShardError> {
+        let [node] = self.nodes.as_slice() else { return Ok(()) };
+        let segments = node.segments.borrow();
+        let vdl = segments.values().map(|core| core.persisted_positions().vdl).max().unwrap_or_default();
+        let is_sole =
+            |core: &&SegmentCore| core.control().membership.members().len() == 1 && !core.is_retired();
+        let is_damaged = |core: &SegmentCore| {
+            let (pg, history) = (core.control().address.pg, &core.control().history);
+            let unlinked = self.log.chunks_overlapping(pg, core.scl(), vdl);
+            let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
+            node.needs_rebuild.get()
+                || !core.status(RequestId::new(0)).clean
+                || core.scl() < core.persisted_positions().pg_tail
+                || lasts.any(|last| last <= vdl && !history.is_truncated(last))
+        };
+        if segments.values().filter(is_sole).any(is_damaged) {
+            return Err(ShardError::Unusable(
+                "the only copy is damaged; restore a backup, or salvage it".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Queues the records of blocks that have lost copies to be written again, ahead of any new records.
+    fn replace_lost_copies(&self, chunk: &ScannedChunk) {
+        let blocks = chunk.scan.blocks.chunk_by(|a, b| a.offset == b.offset).map(|holders| &holders[0]);
+        let mut rotten = 0;
+        for block in blocks.filter(|block| block.lacks_copies) {
+            // Missing copies in the last write may just be a torn write, not corruption.
+            rotten += u64::from(block.header.flushed < chunk.scan.flushed);
+            if block.header.kind == BlockKind::Records
+                && let Some(contents) = block.contents(&chunk.bytes)
+            {
+                self.append_again(
+                    block.header.holders,
+                    decode_batches(&block.header, &contents).unwrap_or_default(),
+                    &contents,
+                );
+            }
+        }
+        if rotten > 0 {
+            tracing::warn!(
+                lap = chunk.generation.get(),
+                blocks = rotten,
+                "copies in the log are damaged, and are written again"
+            );
+            self.update_counters(|counters| {
+                counters.damage_found += rotten;
+                counters.damage_repaired += rotten;
+            });
+        }
+    }
+
+    /// Marks the segments of nodes with a lost page store as not clean. A shared store is first rebuilt, before any
+    /// request is served, because a recovery might find no quorum without all the nodes that share it.
+    pub(super) async fn handle_lost_stores(&self) -> Result<(), ShardError> {
+        if self.identity.borrow().stores < self.nodes.len() {
+            self.rebuild_lost_stores().await?;
+        }
+        for node in self.nodes.iter().filter(|node| node.needs_rebuild.get()) {
+            node.segments.borrow_mut().values_mut().for_each(|core| core.set_clean(false));
+        }
+        Ok(())
+    }
+
+    /// Frees space so that a new generation can be started. Chunks from generation `keep` on hold the nodes' state, and
+    /// must stay until then.
+    async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
+        let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
+        for chunk in self.log.full_chunks() {
+            let (generation, is_done) = (chunk.generation, may_go(&chunk) && self.is_fully_coalesced(&chunk));
+            drop(chunk);
+            if is_done {
+                self.log.recycle(generation);
+            }
+        }
+        while self.log.chunks_left() == 0 {
+            self.find_free_space().await?;
+            let oldest = self.log.full_chunks().into_iter().next();
+            if !oldest.is_some_and(|chunk| may_go(&chunk))
+                || !self.coalesce_oldest(CoalesceReason::LogPressure).await?
+            {
+                return Err(ShardError::Unusable("its log is full and nothing can be freed".into()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every record of a chunk is contained in durable images on every node.
+    pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
+        chunk.lsn_ranges().iter().all(|(pg, _, high)| {
+            self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.has_retired(*pg)).all(|node| {
+                let segment = node.by_group.borrow().get(pg).copied();
+                segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= *high)
+            })
+        })
+    }
+}
+
+/// Recovers a node's state from the newest generation that has all of it, plus the changes logged since.
+pub(crate) async fn recover_node_state<S: Storage>(
+    log: &Log<S>,
+    scanned: &mut Vec<ScannedChunk>,
+    checkpoint: &Checkpoint,
+    node: NodeId,
+    slot: usize,
+) -> Result<RecoveredNode, ShardError> {
+    let (mut has_corruption, mut chunks) = (false, log.chunks());
+    // A chunk is sealed concurrently with the start of the next generation, so the newest state may be in a chunk that
+    // was not scanned.
+    let since = loop {
+        let Some(chunk) = chunks.pop() else {
+            return Ok(RecoveredNode {
+                state: NodeState::default(),
+                has_corruption: true,
+                state_generation: None,
+            });
+        };
+        let at = scanned.partition_point(|other| other.generation < chunk.generation);
+        if scanned.get(at).is_none_or(|other| other.generation != chunk.generation) {
+            scanned.insert(at, log.rescan(&chunk).await?);
+        }
+        if scanned[at].scan.node_state_parts(&scanned[at].bytes, node).is_some() {
+            break at;
+        }
+        // In an unsealed chunk, the missing state may just be a torn write.
+        has_corruption |= chunk.is_sealed();
+    };
+    let mut state = NodeState::default();
+    for at in since..scanned.len() {
+        let chunk = &scanned[at];
+        let counts = scanned.get(at + 1).and_then(|next| next.scan.previous_block_counts(&next.bytes));
+        has_corruption |= chunk.scan.has_corruption(node, slot, counts.map_or(0, |counts| counts[slot]));
+        if at == since {
+            for part in chunk.scan.node_state_parts(&chunk.bytes, node).unwrap_or_default() {
+                state.apply_items(part)?;
+            }
+            if state.checkpoint > checkpoint.number {
+                return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
+            }
+            for (segment, kept) in checkpoint.nodes.get(slot).iter().flat_map(|node| &node.segments) {
+                state.segments.entry(*segment).or_insert_with(|| kept.clone());
+            }
+        }
+        for block in chunk.scan.blocks_of(node) {
+            if block.header.kind == BlockKind::Items {
+                // A history is written once per generation. A torn write may lose it but keep an item that refers to
+                // it.
+                let may_be_torn = block.header.flushed == chunk.scan.flushed;
+                let taken = state.apply_items(&chunk.bytes[block.payload.clone()]);
+                has_corruption |= taken.is_err_and(|error| error != MISSING_HISTORY || !may_be_torn);
+            }
+        }
+    }
+    // The checkpoint may still contain a segment that a newer one of the same protection group has replaced.
+    let newest: BTreeMap<_, _> =
+        state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
+    state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
+    Ok(RecoveredNode { state, has_corruption, state_generation: Some(scanned[since].generation) })
+}
+
+/// Restores the control state that nodes have lost from the other nodes in the shard.
+///
+/// Only log corruption causes such a loss, and the node does not vote until it has been repaired. But it would still
+/// acknowledge and reject requests based on its recovered epochs, so they must not be older than those it had promised.
+/// Anything that a quorum promised is known to enough of the other nodes, and nothing depends on a promise that no
+/// quorum made.
+fn restore_lost_control_state(recovered: &mut [RecoveredNode], identity: &ShardIdentity) {
+    if !recovered.iter().any(|memory| memory.has_corruption) {
+        return;
+    }
+    let is_sound = |memory: &&RecoveredNode| !memory.has_corruption;
+    let known: Vec<SegmentState> = match recovered.iter().filter(is_sound).count() {
+        0 => recovered.iter().flat_map(|memory| memory.state.segments.values().cloned()).collect(),
+        _ => {
+            let sound = recovered.iter().filter(is_sound);
+            sound.flat_map(|memory| memory.state.segments.values().cloned()).collect()
+        }
+    };
+    for (memory, (id, _)) in recovered.iter_mut().zip(&identity.nodes) {
+        if !memory.has_corruption {
+            continue;
+        }
+        for peer in &known {
+            let members = peer.control.membership.members();
+            let Some(own) = members.iter().find(|member| member.node == *id) else { continue };
+            let address = Address { segment: own.segment, ..peer.control.address };
+            let told =
+                SegmentState { control: ControlState { address, ..peer.control.clone() }, point: peer.point };
+            let state = memory.state.segments.entry(own.segment).or_insert_with(|| told.clone());
+            if state.control.volume_epoch < told.control.volume_epoch {
+                state.control.volume_epoch = told.control.volume_epoch;
+            }
+        }
+    }
+}
+
+/// Opens a node's page store. If the store is lost, creates an empty placeholder.
+async fn open_node<S: Storage>(
+    storage: &S,
+    identity: &ShardIdentity,
+    slot: usize,
+    recovered: &[RecoveredNode],
+    options: &ShardOptions,
+) -> Result<Node<S>, ShardError> {
+    let (id, store_id) = identity.nodes[slot];
+    let device = storage.open_pages(&store_file_name(id, store_id)).await?;
+    let opened = PageStore::open(device, store_id, options.store_options()).await;
+    let known = recovered.iter().skip(slot).step_by(identity.stores).map(|memory| memory.state.store);
+    let known_sequence =
+        known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
+    match opened {
+        Ok(store) if Some(store.sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
+        Ok(_) | Err(StoreError::Lost(_)) => {
+            // This is only a placeholder. The real replacement is copied from a peer's store, under a new ID.
+            let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
+            let store = PageStore::create(device, store_id, options.store_options()).await?;
+            let node = Node::new(id, slot, store);
+            node.needs_rebuild.set(true);
+            Ok(node)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Scans the parts of sealed chunks that hold records above a segment's restore point, and adds them to `scanned`.
+async fn scan_tails<S: Storage>(
+    log: &Log<S>,
+    scanned: &mut Vec<ScannedChunk>,
+    nodes: &[Node<S>],
+    recovered: &[RecoveredNode],
+) -> Result<(), ShardError> {
+    let mut wanted = BTreeMap::new();
+    for (node, memory) in nodes.iter().zip(recovered) {
+        for (segment, state) in &memory.state.segments {
+            let linked = adjust_restore_point(state.point, node.store.borrow().applied_lsn(*segment)).linked;
+            for chunk in log.chunks_overlapping(state.control.address.pg, linked, Lsn::MAX) {
+                let (_, above) = wanted.entry(chunk.generation).or_insert((chunk, linked));
+                *above = linked.min(*above);
+            }
+        }
+    }
+    for (lap, (chunk, above)) in wanted {
+        if let Err(at) = scanned.binary_search_by_key(&lap, |other| other.generation) {
+            scanned.insert(at, log.rescan_above(&chunk, above).await?);
+        }
+    }
+    Ok(())
+}
+
+/// Restores the state machines of a node's segments from its recovered state and the records in the log.
+fn restore_segments<S: Storage>(
+    scanned: &[ScannedChunk],
+    node: &Node<S>,
+    slot: usize,
+    recovered: &RecoveredNode,
+) {
+    let mut cores = BTreeMap::new();
+    for (segment, state) in &recovered.state.segments {
+        let applied = node.store.borrow().applied_lsn(*segment);
+        let point = adjust_restore_point(state.point, applied);
+        let core = SegmentCore::restore(state.control.clone(), point);
+        cores.insert(*segment, RestoringSegment { core, applied, is_valid: !recovered.has_corruption });
+    }
+    for chunk in scanned.iter() {
+        restore_records(&mut cores, chunk, node.id, slot);
+    }
+    for RestoringSegment { mut core, applied, is_valid } in cores.into_values() {
+        core.on_coalesced(applied.min(core.coalesce_limit()));
+        core.set_clean(is_valid);
+        core.set_log_only(node.store.borrow().is_log_only(core.control().address.segment));
+        while core.poll_output().is_some() {}
+        node.insert_segment(core);
+    }
+}
+
+/// A segment's state machine while its records are being restored from the log.
+struct RestoringSegment {
+    core: SegmentCore,
+    /// The LSN up to which the segment's records are in page images.
+    applied: Lsn,
+    /// Whether everything read so far was valid.
+    is_valid: bool,
+}
+
+/// Adjusts a restore point to the page store's applied LSN, which may be newer than the start of the generation.
+fn adjust_restore_point(point: RestorePoint, applied: Lsn) -> RestorePoint {
+    if applied <= point.linked {
+        // Only a store that was lost can have an applied LSN below the collected one.
+        return RestorePoint { coalesced: applied, collected: point.collected.min(applied), ..point };
+    }
+    RestorePoint {
+        linked: applied,
+        persisted_vdl: point.persisted_vdl.max(applied),
+        pg_tail: point.pg_tail.max(applied),
+        coalesced: applied,
+        // The images may have come from a page transfer, in which case no older page versions exist.
+        collected: applied,
+        ..point
+    }
+}
+
+/// Feeds one node's records in a chunk to the state machines of its segments, in log order.
+fn restore_records(
+    cores: &mut BTreeMap<SegmentId, RestoringSegment>,
+    chunk: &ScannedChunk,
+    node: NodeId,
+    slot: usize,
+) {
+    for block in chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
+        let contents = block.contents(&chunk.bytes).unwrap_or_default();
+        let Some(parts) = decode_batches(&block.header, &contents) else {
+            cores.values_mut().for_each(|restoring| restoring.is_valid = false);
+            continue;
+        };
+        for part in parts {
+            let Some(RestoringSegment { core, is_valid, .. }) = cores.get_mut(&part.segments[slot]) else {
+                continue;
+            };
+            let records = Some(&contents[part.records]).filter(|records| !records.is_empty());
+            let batch =
+                records.map(|records| RecordBatch::parse(SharedBytes::from(records.to_vec()))).transpose();
+            *is_valid &= batch.is_ok_and(|batch| core.restore_batch(batch.as_ref(), part.positions).is_ok());
+        }
+    }
+}

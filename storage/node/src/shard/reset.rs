@@ -1,0 +1,76 @@
+//! Resets a shard whose only page store is lost to an empty shard. The writer then replaces its segments, as after the
+//! loss of a disk.
+//!
+//! Until the reset the shard still accepts records, so it waits until every protection group has a write quorum without
+//! it.
+
+use std::collections::BTreeSet;
+
+use redoubt_io::Storage;
+use redoubt_protocol::{Address, Message, RequestId, SegmentCore, SegmentId, Status, StatusRequest};
+
+use super::Shard;
+use super::create::IDENTITY_NAME;
+use crate::error::ShardError;
+
+/// The peers that have reported being undamaged since the last gossip round.
+pub(super) type HealthyPeers = BTreeSet<SegmentId>;
+
+impl<S: Storage> Shard<S> {
+    fn has_lost_all_pages(&self) -> bool {
+        matches!(self.nodes.as_slice(), [node] if node.needs_rebuild.get())
+    }
+
+    pub(super) fn record_healthy_peer(&self, status: &Status) {
+        if status.clean && self.has_lost_all_pages() {
+            self.healthy_peers.borrow_mut().insert(status.from.segment);
+        }
+    }
+
+    /// Called in every gossip round. Signals a reset if the peers' responses to the last round allow it, and otherwise
+    /// requests their statuses again.
+    pub(super) fn reset_if_safe(&self) {
+        if !self.has_lost_all_pages() {
+            return;
+        }
+        let (sound, segments) = (self.healthy_peers.take(), self.nodes[0].segments.borrow());
+        let is_spared =
+            |core: &SegmentCore| core.control().membership.write().is_met(|peer| sound.contains(&peer));
+        if segments.values().filter(|core| !core.is_retired()).all(is_spared) {
+            return self.reset_signal.set();
+        }
+        for control in segments.values().map(SegmentCore::control) {
+            let Address { pg, segment: own } = control.address;
+            for peer in control.membership.members().iter().filter(|member| member.segment != own) {
+                let Some(origin) = self.outbound.peer(peer.node, pg) else { continue };
+                let ask =
+                    StatusRequest { to: Address { pg, segment: peer.segment }, request: RequestId::new(0) };
+                self.outgoing.borrow_mut().push(origin, Message::StatusRequest(ask));
+            }
+        }
+    }
+
+    /// Replaces this shard with an empty one. A crash leaves either this shard with its store lost, or no shard.
+    pub(super) async fn reset(self) -> Result<Self, ShardError> {
+        let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
+        drop((log, nodes));
+        let mut identity = identity.into_inner();
+        tracing::warn!(
+            node = identity.nodes[0].0.get(),
+            "a shard without pages is emptied; its segments are replaced"
+        );
+        let names = storage.names().await?;
+        let within = |folder| names.iter().map(String::as_str).filter(move |name| name.starts_with(folder));
+        for name in within("pages/").chain([IDENTITY_NAME]).chain(within("log/")) {
+            storage.remove(name).await?;
+        }
+        identity.log_id = identity.log_id.wrapping_add(1);
+        identity.nodes[0].1 = identity.nodes[0].1.wrapping_add(1);
+        let shard = Self::create(storage, identity, options, handle, outbound).await?;
+        #[cfg(feature = "injected-bugs")]
+        shard.inject_bug(self.injected_bug.get());
+        shard.update_counters(|counters| counters.damage_repaired += 1);
+        shard.publish_statuses();
+        Ok(shard)
+    }
+}

@@ -1,0 +1,28 @@
+//! Looks up which segment of a protection group a node holds.
+
+use redoubt_io::Storage;
+use redoubt_page::PgId;
+use redoubt_protocol::{
+    CreateSegment, Message, NodeId, Origin, SegmentLayoutInfo, SegmentLookup, SegmentLookupReply,
+};
+
+use super::Shard;
+
+impl<S: Storage> Shard<S> {
+    pub(super) fn send_held_segment(&self, from: Origin, lookup: SegmentLookup) {
+        let held = SegmentLookupReply { lookup, segment: self.held_segment(lookup.node, lookup.to.pg) };
+        self.outgoing.borrow_mut().push(from, Message::SegmentLookupReply(Box::new(held)));
+    }
+
+    /// Whether creating the segment would replace one that must be kept.
+    pub(super) fn is_creation_blocked(&self, create: &CreateSegment) -> bool {
+        let member = create.membership.member(create.to.segment);
+        let held = member.and_then(|member| self.held_segment(member.node, create.to.pg));
+        held.is_some_and(|held| held.blocks_creation(create))
+    }
+
+    fn held_segment(&self, node: NodeId, pg: PgId) -> Option<SegmentLayoutInfo> {
+        let node = &self.nodes[self.log.slot_of(node)?];
+        node.segments.borrow().get(node.by_group.borrow().get(&pg)?).map(SegmentLayoutInfo::from_segment)
+    }
+}

@@ -1,0 +1,109 @@
+//! Trims tail segments, which drop old records without coalescing them into images. The segment's state machine decides
+//! which records (`storage/protocol`, `segment/tail.rs`).
+//!
+//! Only a node that is alone in its shard does this. Nodes that share a shard write their images together.
+
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_protocol::{CatchUpEvent, SegmentCore, SegmentId, Status};
+
+use super::Shard;
+use crate::error::ShardError;
+use crate::pages::error::StoreError;
+use crate::pages::staging::StagedUpdates;
+use crate::pages::store::trim_key;
+
+impl<S: Storage> Shard<S> {
+    /// Runs `act` on the segment of a protection group, if the shard has only one node.
+    pub(super) fn with_single_node_segment<T>(
+        &self,
+        pg: PgId,
+        act: impl FnOnce(&mut SegmentCore) -> T,
+    ) -> Option<T> {
+        let [node] = self.nodes.as_slice() else { return None };
+        let mut segments = node.segments.borrow_mut();
+        let core = segments.get_mut(node.by_group.borrow().get(&pg)?)?;
+        let done = act(core);
+        if core.is_stuck() {
+            self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
+        }
+        Some(done)
+    }
+
+    pub(super) fn is_log_only(&self, pg: PgId) -> bool {
+        self.with_single_node_segment(pg, |core| core.is_log_only()) == Some(true)
+    }
+
+    pub(super) fn is_in_log_only_segment(&self, page: PageId) -> bool {
+        let geometry = self.nodes[0].segments.borrow().values().next().map(|core| core.control().geometry);
+        geometry.is_some_and(|geometry| self.is_log_only(geometry.pg_of(page)))
+    }
+
+    pub(super) fn on_peer_status(&self, status: &Status) {
+        self.with_single_node_segment(status.from.pg, |core| {
+            core.on_peer_status(status);
+            self.schedule_trim_if_useful(core);
+        });
+    }
+
+    pub(super) fn schedule_trim_if_useful(&self, core: &SegmentCore) {
+        if self.trim_target(core).is_some() {
+            self.is_trim_due.set(true);
+            self.background_signal.set();
+        }
+    }
+
+    /// Trims tail segments by durably advancing their applied LSNs. Their chunks are then recycled like coalesced ones.
+    pub(super) async fn trim_tails(&self) -> Result<(), ShardError> {
+        let [node] = self.nodes.as_slice() else { return Ok(()) };
+        if !self.is_trim_due.take() {
+            return Ok(());
+        }
+        let shed: Vec<(SegmentId, Lsn)> = node
+            .segments
+            .borrow()
+            .iter()
+            .filter_map(|(id, core)| Some((*id, self.trim_target(core)?)))
+            .collect();
+        if shed.is_empty() || node.needs_rebuild.get() {
+            return Ok(());
+        }
+        let set_bare = |is_bare: &dyn Fn(SegmentId) -> bool| {
+            for (id, _) in &shed {
+                node.segments.borrow_mut().entry(*id).and_modify(|core| core.set_log_only(is_bare(*id)));
+            }
+        };
+        set_bare(&|_| true);
+        let entries: Vec<_> =
+            shed.iter().flat_map(|&(id, upto)| [(id, upto), (trim_key(id), upto)]).collect();
+        let store = Rc::clone(&node.store.borrow());
+        match store.commit_staged(StagedUpdates::default(), &entries).await {
+            Ok(()) => {
+                self.is_store_full.set(false);
+                self.log_store_commits().await;
+                self.notify_applied(shed);
+                self.drop_orphaned_staging();
+                self.deliver();
+            }
+            Err(StoreError::Full) => {
+                self.is_store_full.set(true);
+                self.is_trim_due.set(true);
+                set_bare(&|id| store.is_log_only(id));
+            }
+            Err(StoreError::Lost(_)) => self.mark_store_lost(0),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    /// Returns the LSN to trim a segment to, if trimming is worthwhile. It costs flushes, so it waits until a chunk is
+    /// full or the segment cannot proceed without it.
+    fn trim_target(&self, core: &SegmentCore) -> Option<Lsn> {
+        let (upto, pg) = (core.trimmable_lsn()?, core.control().address.pg);
+        let contained = self.applied_lsn(0, pg);
+        let highest = self.log.full_chunks().iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1)).max();
+        (upto > contained && (core.is_stuck() || highest > Some(contained))).then_some(upto)
+    }
+}

@@ -1,0 +1,223 @@
+//! Tests of log recycling when some nodes are behind others. Each test describes the wrong read or the stall that it
+//! guards against.
+
+use redoubt_io::Storage;
+use redoubt_io::crash_sim::Fault;
+
+use crate::nodes::{ShardHarness, all_nodes};
+use crate::poll::expect_ready;
+
+/// An item size at which a chunk holds about sixty records, with six copies each.
+const LONG_ITEM_BYTES: usize = 2500;
+
+/// Regression test. A recovery wrote its history to five of six nodes, so the sixth could not accept records. The chunk
+/// was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later records.
+#[test]
+fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
+    let mut nodes = ShardHarness::new(12);
+    let five = &all_nodes()[..5];
+    nodes.seal(3, &all_nodes());
+    nodes.write_history(five);
+    nodes.put(7, 100, five, false);
+    for n in 0..200 {
+        nodes.put(n % 3, LONG_ITEM_BYTES, five, true);
+    }
+    nodes.send_positions(five);
+    assert_eq!(nodes.counters().chunks_recycled, 0);
+    five.iter().for_each(|node| nodes.check_page(*node, 7));
+    // The sixth node receives the history and catches up from its neighbours, and the log is recycled.
+    nodes.write_history(&[5]);
+    nodes.send_positions(&all_nodes());
+    for n in 0..200 {
+        nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+    }
+    nodes.send_positions(&all_nodes());
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    for node in all_nodes() {
+        [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
+    }
+}
+
+/// Regression test for a crash between the commits of two page stores. The first store had the newer images, so none
+/// were written when the chunk was coalesced again. The other store was marked as containing them too, and the records
+/// were dropped.
+#[test]
+fn a_store_that_missed_a_commit_gets_the_images() {
+    check_after_restart(with_a_missed_commit());
+}
+
+/// The lost store is copied from node 1's store, which is behind it.
+#[test]
+fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
+    let nodes = with_a_missed_commit();
+    let store = store_file(&nodes, 0);
+    let len_bytes = nodes.storage.durable_contents(&store).expect("it exists").len();
+    nodes.storage.damage(&store, 0, &vec![0x77; len_bytes]);
+    assert_ne!(store_file(&check_after_restart(nodes), 0), store);
+}
+
+fn store_file(nodes: &ShardHarness, node: usize) -> String {
+    let names = expect_ready(nodes.storage.names()).expect("names are known");
+    names.into_iter().find(|name| name.starts_with(&format!("pages/node-{node}-"))).expect("it has a store")
+}
+
+fn with_a_missed_commit() -> ShardHarness {
+    let mut nodes = ShardHarness::new(12);
+    nodes.put(7, 100, &all_nodes(), false);
+    while nodes.counters().chunks_in_use < 3 {
+        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    // Node 1's commit fails while the others succeed.
+    nodes.storage.inject(&store_file(&nodes, 1), Fault::Flush);
+    nodes.send_positions(&all_nodes());
+    nodes.send_positions(&all_nodes());
+    assert!(nodes.exit_error.is_some(), "no store was switched");
+    nodes
+}
+
+fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
+    nodes.restart(1);
+    nodes.seal(3, &all_nodes());
+    nodes.write_history(&all_nodes());
+    for n in 0..400 {
+        nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+    }
+    nodes.send_positions(&all_nodes());
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    for node in all_nodes() {
+        [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
+    }
+    nodes
+}
+
+/// The log is full, one node lacks the oldest chunk's records, and the positions that would free that chunk are queued
+/// behind records. Writes that are waiting for space must not block those that free it.
+#[test]
+fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
+    let mut nodes = ShardHarness::new(6);
+    let five = &all_nodes()[..5];
+    nodes.seal(3, &all_nodes());
+    nodes.write_history(five);
+    // None of these records may be coalesced, and the sixth node receives none of them.
+    nodes.put(7, 100, five, false);
+    for n in 0..600 {
+        nodes.put(n % 3, LONG_ITEM_BYTES, five, false);
+    }
+    let durable = nodes.scl(0);
+    assert!(durable < nodes.last, "the log is full");
+    nodes.write_history(&[5]);
+    assert!(nodes.scl(5) < durable, "the sixth is behind");
+    // The records are durable on five nodes, and the writer now reports that to all.
+    for _ in 0..40 {
+        nodes.send_positions(&all_nodes());
+    }
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    for node in all_nodes() {
+        assert_eq!(nodes.scl(node), nodes.last, "node {node}");
+    }
+    nodes.send_positions(&all_nodes());
+    for node in all_nodes() {
+        [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
+    }
+}
+
+/// The log is full, and the positions that would free it arrive only with records, for which there is no space. A
+/// writer that has records to send does not send positions separately.
+#[test]
+fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
+    let mut nodes = ShardHarness::new(6);
+    nodes.omits_vdl = true;
+    while nodes.scl(0) == nodes.last {
+        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    nodes.omits_vdl = false;
+    for _ in 0..40 {
+        // The effects of one iteration are handled in the next.
+        nodes.put(3, 10, &all_nodes(), true);
+    }
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    assert_eq!(nodes.scl(0), nodes.last);
+}
+
+/// Regression test. The log is full of records that a write quorum has, no writer is left to report that, and a
+/// recovery has more records to copy. Nothing could be coalesced, so the copies waited for space forever.
+#[test]
+fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
+    let mut nodes = ShardHarness::new(6);
+    nodes.omits_vdl = true;
+    while nodes.scl(0) == nodes.last {
+        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    let durable = nodes.scl(0);
+    for _ in 0..40 {
+        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    nodes.restart(1);
+    nodes.seal(3, &all_nodes());
+    for _ in 0..60 {
+        nodes.copy_missing_record(durable);
+    }
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    assert_eq!(nodes.scl(0), nodes.last);
+}
+
+/// The oldest chunk holds records that are waiting for a gap to be filled, and the gap's own records fill the rest of
+/// the log. The next of those, which is waiting for space, must not keep that chunk from being recycled.
+#[test]
+fn a_gap_longer_than_the_log_is_filled() {
+    let mut nodes = ShardHarness::new(6);
+    (0..400).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &[], true));
+    (0..100).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    for _ in 0..1000 {
+        nodes.copy_missing_record(nodes.vdl());
+        nodes.send_positions(&all_nodes());
+    }
+    assert_eq!(nodes.scl(0), nodes.last, "{:?}", nodes.counters());
+    (0..3).for_each(|page| nodes.check_page(0, page));
+}
+
+/// The start of the batch must be kept, because the whole batch is acknowledged once its end is written.
+#[test]
+fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
+    let mut nodes = ShardHarness::new(6);
+    nodes.put(0, LONG_ITEM_BYTES, &all_nodes(), true);
+    nodes.put_batch(400, LONG_ITEM_BYTES);
+    (0..20).for_each(|_| nodes.send_positions(&all_nodes()));
+    let counters = nodes.counters();
+    assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
+}
+
+/// Peers that have no space for the pages restart their transfers repeatedly. The LSN pinned by their first attempt
+/// must not block coalescing, and with it the space that a DROP frees.
+#[test]
+fn a_restarted_transfer_releases_its_old_pin() {
+    let mut nodes = ShardHarness::new(12);
+    (0..3).for_each(|page| nodes.put(page, LONG_ITEM_BYTES, &all_nodes(), true));
+    let peers = [1, 2];
+    peers.iter().for_each(|peer| nodes.begin_transfer(0, *peer));
+    (0..250).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    for peer in peers {
+        assert_eq!(nodes.counters().chunks_recycled, 0, "peer {peer} needs the old point");
+        nodes.begin_transfer(0, peer);
+        nodes.send_positions(&all_nodes());
+    }
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    (0..3).for_each(|page| nodes.check_page(0, page));
+}
+
+/// A long bulk load keeps the log full. Transfers would never finish if that alone restarted them.
+#[test]
+fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
+    let mut nodes = ShardHarness::new(12);
+    (0..150).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), false));
+    let chunks_before = nodes.counters().chunks_in_use;
+    nodes.begin_transfer(0, 1);
+    while nodes.scl(0) == nodes.last {
+        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
+    assert!((1..=chunks_before).contains(&nodes.counters().chunks_recycled), "{:?}", nodes.counters());
+    (0..400).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
+    assert_eq!(nodes.scl(0), nodes.last);
+}

@@ -1,0 +1,239 @@
+//! The metadata store requests of a membership change. Any request may fail and still take effect, even much later.
+//!
+//! A membership is published in four steps (rule 22): read the group's revision, check the volume epoch,
+//! compare-and-set, and check the epoch again. The first check prevents a deposed writer from overwriting its
+//! successor's membership. The second proves that every later recovery will read this membership, because a recovery
+//! acquires its epoch first.
+
+use super::*;
+use crate::ids::Zone;
+
+/// How many groups are compared with the store per `timeout_ms`.
+const AUDITS_PER_TIMEOUT: u64 = 10;
+
+/// A request to the metadata store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LayoutRequest {
+    /// Allocate segment IDs. The response is `SegmentIds`.
+    AllocateSegmentIds {
+        /// The number of IDs to allocate.
+        count: u64,
+        /// The lowest acceptable ID. A store that was rolled back would otherwise hand out some IDs again.
+        at_least: u64,
+    },
+    /// Read a group's membership. The response is `Group`.
+    ReadGroup(PgId),
+    /// Read the newest volume epoch. The response is `Epoch`.
+    ReadEpoch,
+    /// Replace the group's membership if it is at this revision. The response is `Written`.
+    WriteGroup(PgId, u64, Arc<Membership>),
+    /// Make a spare node active. The response is `Written`.
+    Activate(NodeId, Zone),
+    /// Make an active node a spare. The response is `Written`.
+    Deactivate(NodeId),
+}
+
+/// The result of a [`LayoutRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LayoutResponse {
+    /// Segment IDs that were allocated exclusively to this requester.
+    SegmentIds(Range<u64>),
+    /// A group's revision and membership.
+    Group(u64, Arc<Membership>),
+    /// The newest volume epoch that any writer has acquired.
+    Epoch(VolumeEpoch),
+    /// The write succeeded.
+    Written,
+    /// A conflict, an error or a timeout.
+    Failed,
+}
+
+#[derive(Debug)]
+pub(super) enum StoreJob {
+    Single(LayoutRequest),
+    Publish(PgId, Arc<Membership>, PublishStage),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PublishStage {
+    Read,
+    CheckBefore { revision: u64 },
+    Write { revision: u64 },
+    CheckAfter,
+}
+
+impl MembershipCore {
+    /// The next request to the metadata store. Returns `None` until the previous result was passed to `on_response`.
+    pub fn poll_request(&mut self) -> Option<LayoutRequest> {
+        let job = self.jobs.front().filter(|_| !self.is_request_outstanding && !self.is_deposed)?;
+        self.is_request_outstanding = true;
+        Some(match job {
+            StoreJob::Single(request) => request.clone(),
+            StoreJob::Publish(pg, _, PublishStage::Read) => LayoutRequest::ReadGroup(*pg),
+            StoreJob::Publish(_, _, PublishStage::CheckBefore { .. } | PublishStage::CheckAfter) => {
+                LayoutRequest::ReadEpoch
+            }
+            StoreJob::Publish(pg, next, PublishStage::Write { revision }) => {
+                LayoutRequest::WriteGroup(*pg, *revision, Arc::clone(next))
+            }
+        })
+    }
+
+    /// Handles the result of the last request.
+    pub fn on_response(&mut self, answer: LayoutResponse) {
+        self.is_request_outstanding = false;
+        match (self.jobs.pop_front(), answer) {
+            (Some(StoreJob::Publish(pg, next, stage)), answer) => {
+                self.continue_publishing(pg, next, stage, answer)
+            }
+            // A store that was rolled back may meanwhile have given the same IDs to `GrowthCore`.
+            (_, LayoutResponse::SegmentIds(identities)) if identities.start >= self.lowest_unreserved() => {
+                self.reserve_segments_below(identities.end);
+                self.segment_ids = identities;
+            }
+            (Some(StoreJob::Single(LayoutRequest::Activate(node, zone))), LayoutResponse::Written) => {
+                self.pool.iter_mut().for_each(|pool| _ = pool.active.insert(node, zone));
+                self.activated.insert(node);
+            }
+            (Some(StoreJob::Single(LayoutRequest::Deactivate(node))), LayoutResponse::Written) => {
+                self.pool.iter_mut().for_each(|pool| _ = pool.active.remove(&node));
+                self.activated.remove(&node);
+            }
+            // Retry the activation, or the segment would be moved off the inactive node again. Ticks retry the other
+            // requests.
+            (Some(job @ StoreJob::Single(LayoutRequest::Activate(..))), _) => self.jobs.push_front(job),
+            _ => {}
+        }
+    }
+
+    fn continue_publishing(
+        &mut self,
+        pg: PgId,
+        next: Arc<Membership>,
+        stage: PublishStage,
+        answer: LayoutResponse,
+    ) {
+        let stage = match (stage, answer) {
+            (_, LayoutResponse::Epoch(newest))
+                if newest > self.epoch && !self.bugs.has(InjectedBug::DeposedWriterPublishes) =>
+            {
+                self.is_deposed = true;
+                return;
+            }
+            (PublishStage::Read, LayoutResponse::Group(_, stored)) if stored == next => {
+                PublishStage::CheckAfter
+            }
+            (PublishStage::Read, LayoutResponse::Group(revision, _)) => {
+                PublishStage::CheckBefore { revision }
+            }
+            (PublishStage::CheckBefore { revision }, LayoutResponse::Epoch(_)) => {
+                PublishStage::Write { revision }
+            }
+            (PublishStage::Write { .. }, LayoutResponse::Written) => PublishStage::CheckAfter,
+            (PublishStage::Write { .. }, _) if self.bugs.has(InjectedBug::TimeoutTreatedAsPublished) => {
+                PublishStage::CheckAfter
+            }
+            (PublishStage::CheckAfter, LayoutResponse::Epoch(_)) => return self.on_published(pg),
+            _ => PublishStage::Read,
+        };
+        self.jobs.push_front(StoreJob::Publish(pg, next, stage));
+    }
+
+    fn on_published(&mut self, pg: PgId) {
+        // A change waits for the group's last job. An earlier job may have been an audit.
+        let is_last =
+            !self.jobs.iter().any(|job| matches!(job, StoreJob::Publish(other, ..) if *other == pg));
+        let waiting =
+            self.changes.get_mut(&pg).filter(|change| is_last && change.step == ChangeStep::Publishing);
+        match waiting.map(|change| &mut change.kind) {
+            Some(ChangeKind::Replacement(core)) => core.on_published(),
+            Some(ChangeKind::Repair(repair)) => repair.is_published = true,
+            None => {}
+        }
+    }
+
+    pub(super) fn publish(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
+    }
+
+    /// Publishes a change's next membership, unless that is in progress. A spare node is activated once it has created
+    /// its segment.
+    pub(super) fn publish_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
+        for (_, Member { node, zone, .. }) in
+            change.swaps.iter().filter(|_| change.step == ChangeStep::Creating)
+        {
+            if self
+                .pool
+                .as_ref()
+                .is_some_and(|pool| pool.spares.contains_key(node) && !pool.active.contains_key(node))
+            {
+                self.request(LayoutRequest::Activate(*node, *zone));
+            }
+        }
+        if change.step != ChangeStep::Publishing {
+            self.publish(pg, next);
+        }
+    }
+
+    pub(super) fn request(&mut self, request: LayoutRequest) {
+        if !self.jobs.iter().any(|job| matches!(job, StoreJob::Single(queued) if *queued == request)) {
+            self.jobs.push_back(StoreJob::Single(request));
+        }
+    }
+
+    /// The IDs that the next tick may assign to new segments.
+    pub fn segment_ids(&self) -> Range<u64> {
+        self.segment_ids.clone()
+    }
+
+    fn lowest_unreserved(&self) -> u64 {
+        if self.bugs.has(InjectedBug::RepairReusesSegmentIds) { 0 } else { self.next_segment }
+    }
+
+    /// Takes `count` segment IDs and returns the first, or `None` until the store has allocated them.
+    pub(super) fn take_segment_ids(&mut self, count: u64) -> Option<u64> {
+        let first = self.segment_ids.start;
+        if first + count > self.segment_ids.end {
+            self.segment_ids_needed += count;
+            return None;
+        }
+        self.segment_ids.start += count;
+        Some(first)
+    }
+
+    /// Requests the segment IDs that this tick lacked. Unused IDs are discarded, because a node treats the higher of
+    /// two IDs as the later segment.
+    pub(super) fn request_segment_ids(&mut self, groups: &[Arc<Membership>]) {
+        self.segment_ids = 0..0;
+        let count = core::mem::take(&mut self.segment_ids_needed);
+        let is_ordered = self
+            .jobs
+            .iter()
+            .any(|job| matches!(job, StoreJob::Single(LayoutRequest::AllocateSegmentIds { .. })));
+        if count > 0 && !is_ordered {
+            let joining = self.changes.values().flat_map(|change| &change.swaps).map(|(_, member)| member);
+            let highest =
+                groups.iter().flat_map(|group| group.members()).chain(joining).map(|m| m.segment.get()).max();
+            self.request(LayoutRequest::AllocateSegmentIds {
+                count,
+                at_least: highest.unwrap_or(0).saturating_add(1).max(self.lowest_unreserved()),
+            });
+        }
+    }
+
+    /// Republishes the groups' memberships round-robin, because readers rely on the store. This only reads, unless a
+    /// deposed writer's request took effect late or the store was rolled back.
+    pub(super) fn audit(&mut self, writer: &WriterCore) {
+        let (last, at_ms) = self.last_audit;
+        let is_due = self.now_ms >= at_ms + self.timeout_ms / AUDITS_PER_TIMEOUT;
+        if is_due && self.pool.is_some() && self.jobs.is_empty() {
+            let next = (last + 1) % writer.group_count().max(1) as u32;
+            self.last_audit = (next, self.now_ms);
+            let pg = PgId::new(next);
+            if let Some(membership) = writer.newest_membership(pg).filter(|_| !self.changes.contains_key(&pg))
+            {
+                self.publish(pg, Arc::clone(membership));
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Decides which segments leave their nodes, and where they go. A segment never changes its zone.
+
+use super::*;
+use crate::ids::Zone;
+
+/// The nodes that may store segments. Any other node that has segments is being drained.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodePool {
+    /// The active nodes, which share their zone's segments.
+    pub active: BTreeMap<NodeId, Zone>,
+    /// The spare nodes, which become active to replace a node that stays unreachable.
+    pub spares: BTreeMap<NodeId, Zone>,
+    /// How long a node may be unreachable before its segments are replaced. `None` means forever.
+    pub replace_after_ms: Option<u64>,
+}
+
+/// The number of tail and full segments on each node, as they will be once the changes in progress are complete.
+#[derive(Debug, Default)]
+pub(super) struct NodeLoads(BTreeMap<NodeId, [i64; 2]>);
+
+impl NodeLoads {
+    pub(super) fn move_segment(&mut self, from: NodeId, to: NodeId, is_full: bool) {
+        self.add(from, is_full, -1);
+        self.add(to, is_full, 1);
+    }
+
+    fn add(&mut self, node: NodeId, is_full: bool, count: i64) {
+        self.0.entry(node).or_default()[usize::from(is_full)] += count;
+    }
+
+    fn count_of_kind(&self, node: NodeId, is_full: bool) -> i64 {
+        self.0.get(&node).map_or(0, |kinds| kinds[usize::from(is_full)])
+    }
+
+    fn total(&self, node: NodeId) -> i64 {
+        self.count_of_kind(node, false) + self.count_of_kind(node, true)
+    }
+}
+
+impl MembershipCore {
+    pub(super) fn loads(&self, groups: &[Arc<Membership>]) -> NodeLoads {
+        let mut loads = NodeLoads::default();
+        for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
+            let swaps = self.changes.get(&pg).map_or(&[][..], |change| &change.swaps);
+            for member in group.members() {
+                let is_full = group.is_full(member.segment);
+                loads.add(member.node, is_full, 1);
+                match swaps.iter().find(|(leaving, _)| *leaving == member.segment) {
+                    Some((_, new)) if group.member(new.segment).is_none() => {
+                        loads.move_segment(member.node, new.node, is_full)
+                    }
+                    Some(_) => loads.add(member.node, is_full, -1),
+                    None => {}
+                }
+            }
+        }
+        loads
+    }
+
+    pub(super) fn is_drained(&self, node: NodeId) -> bool {
+        self.pool.as_ref().is_some_and(|pool| !pool.active.contains_key(&node))
+    }
+
+    fn is_unreachable_too_long(&self, node: NodeId) -> bool {
+        self.pool
+            .as_ref()
+            .and_then(|pool| pool.replace_after_ms)
+            .is_some_and(|ms| self.is_unreachable_for(node, ms))
+    }
+
+    fn has_failed_recently(&self, node: NodeId) -> bool {
+        self.failed_at_ms.get(&node).is_some_and(|at_ms| self.now_ms < at_ms + 4 * self.timeout_ms)
+    }
+
+    pub(super) fn reason_to_leave(&self, pg: PgId, member: &Member) -> Option<ChangeReason> {
+        (self.is_lost(pg, member).then_some(ChangeReason::Lost))
+            .or(self.is_unreachable_too_long(member.node).then_some(ChangeReason::Away))
+            .or(self.is_drained(member.node).then_some(ChangeReason::Drained))
+    }
+
+    /// Chooses the node for a member's replacement: the same node if it has lost the segment, or else the least loaded
+    /// active node, or else a spare.
+    pub(super) fn choose_destination(
+        &self,
+        pg: PgId,
+        group: &Membership,
+        leaving: &Member,
+        taken: &[NodeId],
+        loads: &NodeLoads,
+    ) -> Option<NodeId> {
+        let is_free = |node: &NodeId| {
+            let holds_one = group.members().iter().any(|m| m.node == *node && !self.is_lost(pg, m));
+            !holds_one && !taken.contains(node) && !self.is_unreachable_for(*node, 0)
+        };
+        let Some(pool) = &self.pool else { return Some(leaving.node).filter(is_free) };
+        let spares = pool.spares.iter().filter(|_| self.is_unreachable_too_long(leaving.node));
+        let in_zone = pool.active.iter().chain(spares).filter(|(_, zone)| **zone == leaving.zone);
+        in_zone.map(|(node, _)| *node).filter(is_free).min_by_key(|node| {
+            // Always prefer the newest spare: one is enough to replace one node, and an older one may have been drained
+            // because of a fault.
+            let spare = self.is_drained(*node).then_some(core::cmp::Reverse(*node));
+            (self.has_failed_recently(*node), *node != leaving.node, spare, loads.total(*node))
+        })
+    }
+
+    /// Moves a segment if two active nodes of a zone differ by more than one segment, choosing the kind in which they
+    /// differ most. Only fully healthy groups take part, because a change makes the write quorum harder to meet.
+    pub(super) fn rebalance(
+        &mut self,
+        writer: &mut WriterCore,
+        groups: &[Arc<Membership>],
+        loads: &mut NodeLoads,
+    ) {
+        let Some(pool) = self.pool.as_ref().filter(|_| self.may_begin(ChangeReason::Rebalanced)) else {
+            return;
+        };
+        let is_short = |(node, zone): &(&NodeId, &Zone)| {
+            pool.active.iter().any(|(other, of)| of == *zone && loads.total(*other) > loads.total(**node) + 1)
+                && !self.is_unreachable_for(**node, 0)
+                && !self.has_failed_recently(**node)
+                && (!self.activated.contains(node) || loads.total(**node) > 0)
+        };
+        let mut moves = Vec::new();
+        for (&to, zone) in pool.active.iter().filter(is_short) {
+            for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
+                let serves = |m: &Member| {
+                    m.node != to
+                        && self.is_available(pg, m)
+                        && !self.is_drained(m.node)
+                        && writer.has_joined(pg, m)
+                };
+                if self.changes.contains_key(&pg) || !group.members().iter().all(serves) {
+                    continue;
+                }
+                for from in group.members().iter().filter(|member| member.zone == *zone) {
+                    let is_full = group.is_full(from.segment);
+                    let excess = loads.total(from.node) - loads.total(to);
+                    let of_kind = loads.count_of_kind(from.node, is_full) - loads.count_of_kind(to, is_full);
+                    moves.extend((excess > 1).then_some(((excess, of_kind, is_full), pg, *from, to)));
+                }
+            }
+        }
+        if let Some(((.., is_full), pg, from, to)) = moves.into_iter().max_by_key(|(gain, ..)| *gain) {
+            loads.move_segment(from.node, to, is_full);
+            self.begin_replacement(writer, pg, from, to, ChangeReason::Rebalanced);
+        }
+    }
+
+    /// Deactivates a node that is still unreachable and has no segments left, so that it gets no new groups and returns
+    /// as a spare. Also deactivates a spare that turned out not to be needed.
+    pub(super) fn release_absent_nodes(&mut self, loads: &NodeLoads, per_zone: usize) {
+        let Some(NodePool { active, .. }) = &self.pool else { return };
+        let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {
+            (self.is_unreachable_too_long(**node) || self.activated.contains(node))
+                && !loads.0.contains_key(node)
+                && active.values().filter(|other| other == zone).count() > per_zone
+        };
+        if let Some((&node, _)) = active.iter().find(is_dispensable) {
+            self.request(LayoutRequest::Deactivate(node));
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Decides the state of a volume after a crash, as pure functions of its sealed segments' reports.
+//!
+//! There is no redo replay. Recovery finds the last consistency point up to which no record is missing, copies the
+//! records that only a few segments have, and truncates everything above (SIGMOD 2017, section 4.3; SIGMOD 2018,
+//! section 2.4). The design's numbered steps are cited below as "step n".
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PgId, VolumeEpoch};
+
+use crate::batch::LsnRun;
+use crate::geometry::Membership;
+use crate::history::TruncationHistory;
+use crate::ids::SegmentId;
+use crate::injected_bugs::{BugInjection, InjectedBug};
+use crate::message::SealReport;
+
+/// The seal reports of one protection group.
+#[derive(Clone, Debug)]
+pub struct GroupReports {
+    /// The membership that the recovery uses.
+    pub membership: Arc<Membership>,
+    /// At most one report per segment, all with the recovery's epoch.
+    pub reports: Vec<SealReport>,
+}
+
+/// The result of a recovery, which depends only on the reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveryDecision {
+    /// The LSN up to which no record of the volume is missing.
+    pub vcl: Lsn,
+    /// The highest consistency point at or below VCL.
+    pub vdl: Lsn,
+    /// The history under which the reports are interpreted, and which the new history extends.
+    pub base_history: Arc<TruncationHistory>,
+    /// The history to write: the base history, plus every LSN above VDL that any writer could have allocated.
+    pub history: Arc<TruncationHistory>,
+    /// The highest read floor that any segment persisted. No lower read point can be served.
+    pub read_floor: Lsn,
+    /// For each protection group, its last record at or below VDL.
+    pub tails: Vec<Lsn>,
+    /// The highest VDL that any segment persisted. A writer has seen everything up to it acknowledged, so it stays
+    /// durable whatever happens to this recovery. In contrast, `vdl` is only certain once the copies are on write
+    /// quorums.
+    pub persisted_vdl: Lsn,
+    /// For each protection group, its last record at or below `persisted_vdl`.
+    pub persisted_tails: Vec<Lsn>,
+}
+
+/// Why no recovery decision can be made.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecisionError {
+    /// Too few undamaged voters of this group have reported.
+    #[error("protection group {0} has too few clean reports")]
+    TooFewReports(PgId),
+    /// A segment has a newer membership than the recovery's. `MembershipCore` makes the recovery adopt it.
+    #[error("protection group {0} has a newer membership than recovery started with")]
+    NewerMembership(PgId),
+    /// The reports contradict each other or themselves, so nothing may be written based on them.
+    #[error("the reports of protection group {0} contradict each other")]
+    Contradiction(PgId),
+    /// The nodes store different groups than the recovery started with. It must restart with a new survey.
+    #[error("the storage nodes hold other protection groups than recovery started with")]
+    OtherGroups,
+}
+
+/// The quorum of group 0 that must have promised the epoch before a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequiredPromises {
+    WriteQuorum,
+    /// A read quorum, which is enough for early reads (rule 28).
+    ReadQuorum,
+}
+
+/// A voter's report, with its SCL under the base history.
+#[derive(Clone, Debug)]
+struct VoterReport<'a> {
+    report: &'a SealReport,
+    scl: Lsn,
+}
+
+/// Decides the volume's recovered state (steps 3, 4 and 6).
+///
+/// # Errors
+/// Fails if more reports are needed, or the reports are inconsistent.
+pub fn decide(
+    epoch: VolumeEpoch,
+    allocation_limit: u64,
+    groups: &[GroupReports],
+) -> Result<RecoveryDecision, DecisionError> {
+    decide_with(epoch, allocation_limit, groups, RequiredPromises::WriteQuorum, BugInjection::default())
+}
+
+pub(crate) fn decide_with(
+    epoch: VolumeEpoch,
+    allocation_limit: u64,
+    groups: &[GroupReports],
+    promises: RequiredPromises,
+    bugs: BugInjection,
+) -> Result<RecoveryDecision, DecisionError> {
+    for (pg, group) in with_pg_ids(groups) {
+        check_group(pg, group, epoch, promises, bugs)?;
+    }
+    let base = base_history(groups, epoch, bugs);
+    let mut voices = Vec::with_capacity(groups.len());
+    for (pg, group) in with_pg_ids(groups) {
+        voices.push(best_report(pg, group, &base, bugs)?);
+    }
+    let all_voters = || groups.iter().flat_map(|g| voters(g, bugs));
+    let persisted = all_voters().map(|r| base.clamp_to_live(r.persisted_vdl)).max().unwrap_or(Lsn::ZERO);
+    let (vcl, vdl) = find_vcl_and_vdl(persisted, &voices);
+    let tails_at = |vdl| -> Result<Vec<Lsn>, DecisionError> {
+        with_pg_ids(groups).zip(&voices).map(|((pg, _), voice)| tail_at(pg, voice, vdl)).collect()
+    };
+    let (tails, persisted_tails) = (tails_at(vdl)?, tails_at(persisted)?);
+    let limit_from = vdl.max(base.end());
+    let upto = limit_from.checked_add(allocation_limit).filter(|upto| *upto < Lsn::MAX);
+    // Only incorrect reports can exhaust the LSN space.
+    let mut upto = upto.ok_or(DecisionError::Contradiction(PgId::new(0)))?;
+    if bugs.has(InjectedBug::TruncateOnlySeenLsns) {
+        upto = all_voters().map(|r| r.scl).max().unwrap_or(Lsn::ZERO).max(limit_from).next();
+    }
+    let history =
+        base.with_truncation(epoch, vdl, upto).map_err(|_| DecisionError::Contradiction(PgId::new(0)))?;
+    let read_floor = all_voters().map(|r| r.read_floor).max().unwrap_or(Lsn::ZERO).min(vdl);
+    let history = Arc::new(history);
+    let persisted_vdl = persisted;
+    Ok(RecoveryDecision {
+        vcl,
+        vdl,
+        base_history: base,
+        history,
+        read_floor,
+        tails,
+        persisted_vdl,
+        persisted_tails,
+    })
+}
+
+fn with_pg_ids(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupReports)> {
+    (0_u32..).map(PgId::new).zip(groups)
+}
+
+/// The reports that count: those of members that have reached their join point and can read back their data.
+pub(crate) fn voters(group: &GroupReports, bugs: BugInjection) -> impl Iterator<Item = &SealReport> {
+    let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
+    let joined = move |r: &&SealReport| r.joined || bugs.has(InjectedBug::JoinerCountsEarly);
+    group.reports.iter().filter(is_member).filter(joined).filter(|r| r.is_healthy())
+}
+
+impl SealReport {
+    /// Whether the segment can read back what it reports: it is neither damaged nor retired.
+    pub fn is_healthy(&self) -> bool {
+        self.clean && self.membership.member(self.from.segment).is_some()
+    }
+}
+
+/// Checks that enough of a group's segments have reported: a read quorum of voters. Group 0 also needs promises from a
+/// write quorum, so that two recoveries cannot both pass (step 2).
+fn check_group(
+    pg: PgId,
+    group: &GroupReports,
+    epoch: VolumeEpoch,
+    promises: RequiredPromises,
+    bugs: BugInjection,
+) -> Result<(), DecisionError> {
+    if group.reports.iter().any(|r| r.volume_epoch != epoch || r.from.pg != pg) {
+        return Err(DecisionError::Contradiction(pg));
+    }
+    if group.reports.iter().any(|r| r.membership.epoch() > group.membership.epoch())
+        && !bugs.has(InjectedBug::StaleMembershipTrusted)
+    {
+        return Err(DecisionError::NewerMembership(pg));
+    }
+    let votes = |s: SegmentId| voters(group, bugs).any(|r| r.from.segment == s);
+    let promised = |s: SegmentId| group.reports.iter().any(|r| r.from.segment == s);
+    let enough = group.membership.read().is_met(votes)
+        && (pg != PgId::new(0)
+            || promises == RequiredPromises::ReadQuorum
+            || group.membership.write().is_met(promised));
+    if enough { Ok(()) } else { Err(DecisionError::TooFewReports(pg)) }
+}
+
+/// Chooses the base history (step 6): the one whose epoch is the minimum, over all groups, of each group's highest
+/// history epoch. A newer one was written by a recovery that never completed, because completion needs a write quorum
+/// of every group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
+fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
+    let highest = |g: &GroupReports| voters(g, bugs).map(|r| r.history.epoch()).max();
+    // Ignore an empty last group, because writers may have opened the volume without it.
+    let is_empty =
+        |g| voters(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(InjectedBug::AbandonedHistoryTrusted);
+    let witnesses = match groups {
+        [others @ .., last] if !others.is_empty() && is_empty(last) => others,
+        all => all,
+    };
+    let e = witnesses.iter().filter_map(highest).min().unwrap_or(VolumeEpoch::ZERO);
+    let all = || groups.iter().flat_map(|g| voters(g, bugs)).map(|r| &r.history);
+    if bugs.has(InjectedBug::HistoryDropped) {
+        return Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
+    }
+    if bugs.has(InjectedBug::HistoryMerged) {
+        return Arc::new(merged_history(all(), epoch));
+    }
+    let found = all().find(|h| h.epoch() == e);
+    found.map_or_else(|| Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)), Arc::clone)
+}
+
+/// The union of all ranges in all reports. Only used by the injected bug `HistoryMerged`.
+fn merged_history<'a>(
+    all: impl Iterator<Item = &'a Arc<TruncationHistory>>,
+    epoch: VolumeEpoch,
+) -> TruncationHistory {
+    let mut ranges: Vec<_> = all.flat_map(|h| h.ranges().iter().copied()).collect();
+    ranges.sort_by_key(|r| (r.after, core::cmp::Reverse(r.upto)));
+    let mut union = TruncationHistory::new(VolumeEpoch::ZERO);
+    for (at, range) in ranges.iter().enumerate() {
+        let number = VolumeEpoch::new(epoch.get().min(at as u64 + 1));
+        union = union.with_truncation(number, range.after, range.upto).unwrap_or(union);
+    }
+    union
+}
+
+/// Chooses the report that represents a group (step 3): the one with the **highest** SCL. Every acknowledged record is
+/// on a write quorum, which intersects these voters, so the highest SCL covers them all. A lower one would lose
+/// acknowledged commits (rule 9).
+fn best_report<'a>(
+    pg: PgId,
+    group: &'a GroupReports,
+    base: &TruncationHistory,
+    bugs: BugInjection,
+) -> Result<VoterReport<'a>, DecisionError> {
+    let heard = voters(group, bugs).filter_map(|report| {
+        is_report_consistent(report).then_some(())?;
+        Some(VoterReport { report, scl: live_scl(report, base)? })
+    });
+    let chosen = if bugs.has(InjectedBug::RecoverMinimum) {
+        heard.min_by_key(|v| v.scl)
+    } else {
+        heard.max_by_key(|v| v.scl)
+    };
+    chosen.ok_or(DecisionError::Contradiction(pg))
+}
+
+/// Whether a report's positions are consistent with each other. The report comes from the network and is not trusted.
+fn is_report_consistent(report: &SealReport) -> bool {
+    let runs_link = report.chain.windows(2).all(|w| w[1].prev_volume >= w[0].last);
+    let starts = report.chain.first().is_none_or(|r| r.first > report.persisted_vdl);
+    let ends = report.chain.last().map_or(report.chain_base, |r| r.last);
+    let cpls_inside = report.cpls.iter().all(|c| report.chain.iter().any(|r| r.first <= *c && *c <= r.last));
+    let base_below = report.chain_base <= report.persisted_vdl;
+    runs_link && starts && cpls_inside && base_below && ends == report.scl
+}
+
+/// A report's SCL under the base history, which may be newer than the segment's own. Its records from the first
+/// truncated one on do not count. Returns `None` if even its chain base is truncated.
+pub(crate) fn live_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
+    if base.is_truncated(report.chain_base) {
+        return None;
+    }
+    let mut scl = report.chain_base;
+    for run in &report.chain {
+        match base.first_truncated_in(run.first, run.last) {
+            None => scl = run.last,
+            Some(voided) if voided > run.first => return voided.checked_sub(1),
+            Some(_) => return Some(scl),
+        }
+    }
+    Some(scl)
+}
+
+/// Follows the volume's record chain from the highest persisted VDL (step 4). VCL is where the chain breaks, and VDL is
+/// the last consistency point up to there.
+fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn) {
+    let runs_of = |v: &VoterReport<'_>| -> Vec<LsnRun> {
+        let live = v.report.chain.iter().filter(|r| r.first <= v.scl);
+        live.map(|r| LsnRun { last: r.last.min(v.scl), ..*r }).collect()
+    };
+    let mut runs: Vec<LsnRun> = voices.iter().flat_map(runs_of).collect();
+    runs.sort_unstable_by_key(|r| r.first);
+    let mut vcl = persisted_vdl;
+    for run in runs.iter().filter(|r| r.last > persisted_vdl) {
+        if run.first > vcl && run.prev_volume != vcl {
+            break;
+        }
+        vcl = vcl.max(run.last);
+    }
+    // A report under an older history may list truncated consistency points, namely those above its live SCL.
+    let cpls = voices.iter().flat_map(|v| v.report.cpls.iter().filter(|c| **c <= v.scl));
+    let vdl = cpls.copied().filter(|c| *c > persisted_vdl && *c <= vcl).max().unwrap_or(persisted_vdl);
+    (vcl, vdl)
+}
+
+/// A group's last record at or below VDL.
+fn tail_at(pg: PgId, voice: &VoterReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
+    if voice.report.persisted_vdl > vdl {
+        return Err(DecisionError::Contradiction(pg));
+    }
+    let below = voice.report.chain.iter().rev().find(|r| r.first <= vdl);
+    Ok(below.map_or(voice.report.chain_base, |r| r.last.min(vdl).min(voice.scl)))
+}

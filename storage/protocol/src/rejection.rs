@@ -1,0 +1,113 @@
+//! The reasons for which a segment rejects a request. Each carries the information that the requester needs for its
+//! next step.
+
+use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
+
+use crate::ids::RequestId;
+use crate::message::{Address, Message, Rejected};
+
+/// The request ID of an unsolicited rejection that reports that the node's disk has no space for its records.
+pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
+/// The request ID of an unsolicited rejection that reports a nearly full disk, so that the writer keeps few records in
+/// flight.
+pub const DISK_LOW_NOTICE: RequestId = RequestId::new(1 << 55);
+/// The ID of a status request that also lets the node use its disk reserve, because records that free space are
+/// waiting.
+pub const USE_RESERVE_REQUEST: RequestId = RequestId::new(1 << 55 | 1);
+/// How long one such request keeps the disk reserve open.
+pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
+
+/// Why a segment rejects a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RejectReason {
+    /// The segment has promised a newer volume epoch, so the requester is permanently fenced.
+    #[error("fenced: volume epoch {current} has been promised")]
+    Fenced {
+        /// The newest epoch that the segment has promised.
+        current: VolumeEpoch,
+    },
+    /// The history of the request's epoch is not durable on the segment yet, and must be written first.
+    #[error("the history of this volume epoch is not installed; that of epoch {installed} is")]
+    NeedHistory {
+        /// The epoch of the history that is durable on the segment.
+        installed: VolumeEpoch,
+    },
+    /// The requester's membership has been superseded.
+    #[error("membership epoch {current} has replaced the one asked under")]
+    StaleMembership {
+        /// The segment's newest membership epoch.
+        current: MembershipEpoch,
+    },
+    /// The requester's membership is not durable on the segment yet, and must be written first.
+    #[error("this membership is not installed; that of epoch {installed} is")]
+    NeedMembership {
+        /// The epoch of the membership that is durable on the segment.
+        installed: MembershipEpoch,
+    },
+    /// The segment lacks records up to the requested LSN. Another segment has them.
+    #[error("complete only up to {scl}")]
+    Behind {
+        /// The segment's SCL.
+        scl: Lsn,
+    },
+    /// Page versions as old as the read point may have been garbage-collected.
+    #[error("the read point is below the read floor {floor}")]
+    BelowReadFloor {
+        /// The lowest read point that is still served.
+        floor: Lsn,
+    },
+    /// The node does not have this segment. That never means an empty segment, because segments are created before they
+    /// are used.
+    #[error("no such segment here")]
+    UnknownSegment,
+    /// The page lies outside the segment's range.
+    #[error("the page lies in another protection group")]
+    WrongPage,
+    /// The records conflict with the segment's or are truncated, which indicates a fault in the requester.
+    #[error("the records contradict the segment's")]
+    BadRecords,
+    /// The records leave a gap, and too many such records are already waiting. The missing records must arrive first.
+    #[error("too many records wait for a gap to close")]
+    TooManyGaps,
+    /// A flush failed, so the segment's log is unusable and the segment must be rebuilt from its peers.
+    #[error("the segment's log is dead after a failed flush")]
+    LogDead,
+    /// Records or pages that were durable cannot be read back.
+    #[error("damaged on media")]
+    Damaged,
+    /// The disk is full. Service resumes when space is freed.
+    #[error("out of space")]
+    OutOfSpace,
+    /// The requested records have been garbage-collected. Their changes are in the pages.
+    #[error("records at or below {floor} have been collected")]
+    RecordsCollected {
+        /// The highest LSN that has been garbage-collected.
+        floor: Lsn,
+    },
+    /// A tail segment has trimmed the requested data, and has no pages to offer instead.
+    #[error("a tail segment keeps no pages")]
+    NoPages,
+    /// The history truncates records that this segment no longer tracks individually, so the segment must be rebuilt.
+    #[error("the history voids records at or below {linked}, which can no longer be undone here")]
+    HistoryTooDeep {
+        /// The LSN up to which records are no longer tracked individually.
+        linked: Lsn,
+    },
+}
+
+/// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 mark
+/// responses to writers' and readers' reads, so releases up to 0.5.0 drop it as an unexpected read response.
+const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 60 | 1 << 55;
+
+/// Creates a notice of how full a node's log is, in thousandths: 0 up to the share that it may fill lazily, and 1000
+/// when there is no space for records.
+pub fn log_fill_notice(from: Address, permille: u16) -> Message {
+    let request = RequestId::new(LOG_FILL_NOTICE | u64::from(permille));
+    Message::Rejected(Rejected { from, request, reason: RejectReason::OutOfSpace })
+}
+
+/// The log usage that a message reports, if it is a [`log_fill_notice`].
+pub fn reported_log_fill(message: &Message) -> Option<u16> {
+    let Message::Rejected(refused) = message else { return None };
+    u16::try_from(refused.request.get() ^ LOG_FILL_NOTICE).ok()
+}

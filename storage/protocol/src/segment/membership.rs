@@ -1,0 +1,65 @@
+//! A segment's membership in its group: when it starts to count in quorums, and when it is retired.
+
+use super::*;
+
+impl WriteMembership {
+    /// Whether this is a peer's notice, in response to gossip, that the segment was removed. It is the only membership
+    /// that a peer may send, and gets no response.
+    pub fn is_retirement_notice(&self) -> bool {
+        self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
+    }
+}
+
+impl SegmentCore {
+    /// Whether the segment has been removed from its group. It then never serves anything again, and its node need not
+    /// keep its records. It still reports the membership that removed it (rule 24).
+    pub fn is_retired(&self) -> bool {
+        self.durable.join_point().is_none()
+    }
+
+    /// The request that a segment sends to a peer instead of `gap_request` while it waits for a recovery, to learn
+    /// whether it has been removed from the group.
+    pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
+        let (from, epochs) = (self.durable.address.segment, self.durable.epochs());
+        let is_waiting = self.durable.history.epoch() < epochs.volume && !self.is_retired();
+        is_waiting.then_some(GapRequest { to: peer, from, epochs, scl: self.scl(), upto: self.scl() })
+    }
+
+    /// The response to a peer that is not aware that it has been replaced.
+    pub(super) fn retirement_notice(&self, ask: &GapRequest) -> Option<Message> {
+        let membership = &self.durable.membership;
+        (ask.epochs.membership < membership.epoch() && membership.member(ask.from).is_none()).then(|| {
+            Message::WriteMembership(WriteMembership {
+                to: Address { segment: ask.from, ..self.durable.address },
+                request: RequestId::new(0),
+                volume_epoch: ask.epochs.volume,
+                membership: Arc::clone(membership),
+            })
+        })
+    }
+
+    /// Marks a replacement segment as joined once it has everything that was durable at its join point (rule 8). Not
+    /// during a recovery: more records may have become durable without it, and those are only on a write quorum of its
+    /// membership once the history arrives.
+    #[inline]
+    pub(super) fn join_if_reached(&mut self) {
+        if !self.promised.joined {
+            self.try_to_join();
+        }
+    }
+
+    #[cold]
+    fn try_to_join(&mut self) {
+        let control = &self.promised;
+        if self.health == Health::LogDead || self.durable.history.epoch() < control.volume_epoch {
+            return;
+        }
+        let durable = self.writer.map(|_| (self.received.vdl, self.received.pg_tail));
+        let own = control.membership.member(control.address.segment);
+        if own.is_some_and(|own| own.has_reached_join_point(self.links.scl(), &self.durable.history, durable))
+        {
+            self.promised.joined = true;
+            self.persist_control(None);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Looks up which segment of a protection group a node stores. This is the only request that needs no metadata.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use redoubt_page::{Lsn, VolumeEpoch};
+
+use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::geometry::Membership;
+use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
+use crate::message::{Address, CreateSegment, Message};
+use crate::segment::SegmentCore;
+
+/// A request for the segment that a node stores of a group. It changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentLookup {
+    /// The group, with segment ID zero.
+    pub to: Address,
+    /// The request ID, echoed in the response.
+    pub request: RequestId,
+    /// The node to query. Several nodes may share a shard.
+    pub node: NodeId,
+}
+
+/// The response to a [`SegmentLookup`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentLookupReply {
+    /// The request that this responds to.
+    pub lookup: SegmentLookup,
+    /// The node's segment of the requested group, if it has one.
+    pub segment: Option<SegmentLayoutInfo>,
+}
+
+/// A segment's durable information about the volume's layout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentLayoutInfo {
+    /// The segment's ID.
+    pub id: SegmentId,
+    /// The volume that the segment belongs to.
+    pub volume: VolumeId,
+    /// The number of pages in each segment.
+    pub segment_pages: u64,
+    /// The newest volume epoch that the segment has promised.
+    pub volume_epoch: VolumeEpoch,
+    /// The epoch of the segment's truncation history.
+    pub history_epoch: VolumeEpoch,
+    /// Whether the segment has reached its join point.
+    pub joined: bool,
+    /// Whether the segment has received any record.
+    pub has_records: bool,
+    /// The membership of the segment's group.
+    pub membership: Arc<Membership>,
+}
+
+impl SegmentLayoutInfo {
+    /// Describes a segment.
+    pub fn from_segment(core: &SegmentCore) -> Self {
+        let (control, status) = (core.control(), core.status(RequestId::new(0)));
+        Self {
+            id: control.address.segment,
+            volume: control.volume,
+            segment_pages: control.geometry.segment_pages(),
+            volume_epoch: control.volume_epoch,
+            history_epoch: status.history_epoch,
+            joined: control.joined,
+            has_records: status.highest_received.max(status.scl) > Lsn::ZERO,
+            membership: Arc::clone(&control.membership),
+        }
+    }
+
+    /// Whether the node must reject a request to replace this segment with one of a new group. A new group may only
+    /// replace the empty leftovers of an earlier attempt. Any other such request is delayed or based on stale metadata.
+    pub fn blocks_creation(&self, create: &CreateSegment) -> bool {
+        let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
+        create.membership.epoch().get() == 1 && (self.has_records || !is_later)
+    }
+}
+
+impl SegmentLookup {
+    pub(crate) fn encode(&self, w: &mut Encoder<'_>) {
+        w.u64(self.request.get());
+        w.u16(self.node.get());
+    }
+
+    pub(crate) fn decode(to: Address, r: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { to, request: r.request()?, node: NodeId::new(r.u16()?) })
+    }
+}
+
+impl SegmentLookupReply {
+    pub(crate) fn encode(&self, w: &mut Encoder<'_>) {
+        self.lookup.encode(w);
+        w.bool(self.segment.is_some());
+        let Some(segment) = &self.segment else { return };
+        w.u64(segment.id.get());
+        w.bytes(&segment.volume.get());
+        w.u64(segment.segment_pages);
+        w.u64(segment.volume_epoch.get());
+        w.u64(segment.history_epoch.get());
+        w.bool(segment.joined);
+        w.bool(segment.has_records);
+        w.membership(&segment.membership);
+    }
+
+    pub(crate) fn decode(to: Address, r: &mut Decoder<'_>) -> Result<Message, DecodeError> {
+        let lookup = SegmentLookup::decode(to, r)?;
+        let segment = match r.bool("has a segment")? {
+            false => None,
+            true => Some(SegmentLayoutInfo {
+                id: r.segment()?,
+                volume: r.volume()?,
+                segment_pages: r.u64()?,
+                volume_epoch: r.volume_epoch()?,
+                history_epoch: r.volume_epoch()?,
+                joined: r.bool("joined")?,
+                has_records: r.bool("has records")?,
+                membership: Arc::new(r.membership()?),
+            }),
+        };
+        Ok(Message::SegmentLookupReply(Box::new(Self { lookup, segment })))
+    }
+}

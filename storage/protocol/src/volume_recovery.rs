@@ -1,0 +1,581 @@
+//! The recovery state machine: seal the segments, decide the VDL, copy missing records, truncate the rest, and open the
+//! volume.
+//!
+//! The driver acquires the next volume epoch from the metadata store (step 1), connects to every segment, and carries
+//! messages. Everything else is decided here and in `recovery_decision`. Every message is idempotent, and `on_tick`
+//! resends it until there is a response.
+
+mod copy_pacing;
+mod early_reads;
+mod progress;
+mod sealing;
+mod verification;
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
+
+use crate::geometry::{Membership, VolumeGeometry};
+use crate::ids::{RequestId, SegmentId};
+use crate::injected_bugs::BugInjection;
+#[cfg(any(test, feature = "injected-bugs"))]
+use crate::injected_bugs::InjectedBug;
+use crate::message::*;
+use crate::recovery_decision::{
+    DecisionError, GroupReports, RecoveryDecision, RequiredPromises, decide_with, live_scl,
+};
+use crate::rejection::RejectReason;
+use crate::writer::{GroupStart, WriterStart};
+use copy_pacing::CopyPacer;
+
+/// The phase of a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecoveryState {
+    /// Promises and reports are being collected from the segments.
+    Sealing,
+    /// Records up to the recovered VDL are being copied to a write quorum of every group.
+    Copying,
+    /// The new history is being written to a write quorum of every group.
+    Truncating,
+    /// Recovery is complete, and a writer may start.
+    Open,
+    /// Another recovery has a newer epoch, or may have the same one.
+    Fenced(VolumeEpoch),
+    /// The reports do not allow a decision. `MembershipCore::tick_recovery` resolves the `NewerMembership` case.
+    Stuck(DecisionError),
+}
+
+/// The recovery's view of one segment.
+#[derive(Debug)]
+struct SegmentProgress {
+    segment: SegmentId,
+    /// The segment's SCL under the base history. Unknown until it has reported or has stored that history.
+    scl: Option<Lsn>,
+    /// The epoch of the segment's history.
+    history_epoch: VolumeEpoch,
+    membership_epoch: MembershipEpoch,
+    clean: bool,
+    /// Whether the segment has stored a history from this recovery.
+    serves_reads: bool,
+    transfer: CopyPacer,
+    /// The tick at which the segment was last sent a seal.
+    sealed_at: Option<usize>,
+}
+
+#[derive(Debug)]
+struct GroupProgress {
+    reports: GroupReports,
+    segments: Vec<SegmentProgress>,
+}
+
+/// The state machine that recovers and opens a volume for a new writer.
+#[derive(Debug)]
+pub struct RecoveryCore {
+    epoch: VolumeEpoch,
+    allocation_limit: u64,
+    groups: Vec<GroupProgress>,
+    state: RecoveryState,
+    decision: Option<RecoveryDecision>,
+    is_sealed: bool,
+    is_paused: bool,
+    has_progressed: bool,
+    check: Option<verification::Verification>,
+    early_reads_requested: bool,
+    /// Whether early reads have begun. The decision is then final, even if sealing is not complete.
+    has_early_reads: bool,
+    is_history_deferred: bool,
+    next_request: u64,
+    ticks: usize,
+    outputs: VecDeque<(Address, Message)>,
+    bugs: BugInjection,
+}
+
+impl RecoveryCore {
+    /// Starts recovering the volume with these groups, under an epoch that was never used before. `allocation_limit` is
+    /// the volume's own (see `LSN_ALLOCATION_LIMIT`).
+    ///
+    /// # Panics
+    /// Panics if there is no group.
+    pub fn start(
+        epoch: VolumeEpoch,
+        allocation_limit: u64,
+        memberships: Vec<Arc<Membership>>,
+    ) -> RecoveryCore {
+        let mut core = Self::new(epoch, allocation_limit, memberships);
+        core.send_pending_requests();
+        core
+    }
+
+    fn new(epoch: VolumeEpoch, allocation_limit: u64, memberships: Vec<Arc<Membership>>) -> RecoveryCore {
+        assert!(!memberships.is_empty(), "a volume has at least one protection group");
+        let groups = memberships.into_iter().map(|membership| GroupProgress {
+            segments: membership.members().iter().map(|m| SegmentProgress::new(m.segment)).collect(),
+            reports: GroupReports { membership, reports: Vec::new() },
+        });
+        RecoveryCore {
+            epoch,
+            allocation_limit,
+            groups: groups.collect(),
+            state: RecoveryState::Sealing,
+            decision: None,
+            is_sealed: false,
+            is_paused: false,
+            has_progressed: false,
+            check: None,
+            early_reads_requested: false,
+            has_early_reads: false,
+            is_history_deferred: false,
+            next_request: 1,
+            ticks: 0,
+            outputs: VecDeque::new(),
+            bugs: BugInjection::default(),
+        }
+    }
+
+    /// Injects a bug, for tests that must detect it.
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
+    }
+
+    /// The next message to send, and its destination.
+    pub fn poll_output(&mut self) -> Option<(Address, Message)> {
+        self.outputs.pop_front()
+    }
+
+    /// The current phase of the recovery.
+    pub fn state(&self) -> &RecoveryState {
+        &self.state
+    }
+
+    /// The reports collected so far for each group, for traces and for diagnosing a stuck recovery.
+    pub fn reports(&self) -> Vec<&GroupReports> {
+        self.groups.iter().map(|g| &g.reports).collect()
+    }
+
+    /// The recovery decision, once it has been made.
+    pub fn decision(&self) -> Option<&RecoveryDecision> {
+        self.decision.as_ref()
+    }
+
+    /// Resends every request that has no response yet. Call this periodically. Until the next tick a decision waits for
+    /// all segments' reports, and after that quorums suffice.
+    pub fn on_tick(&mut self) {
+        self.ticks += 1;
+        self.survey().into_iter().for_each(|survey| survey.on_tick());
+        self.check_groups();
+        self.try_early_reads();
+        if self.state == RecoveryState::Sealing {
+            self.try_decide();
+        } else if self.state == RecoveryState::Copying && !self.is_sealed {
+            self.continue_copying();
+        }
+        for candidate in self.groups.iter_mut().flat_map(|g| &mut g.segments) {
+            candidate.transfer.on_tick();
+        }
+        self.send_pending_requests();
+    }
+
+    fn dispatch_message(&mut self, message: &Message) {
+        match message {
+            Message::SealReport(report) => self.on_report(report),
+            Message::HistoryWritten(written) => self.on_history_written(written),
+            Message::MembershipWritten(written) => self.on_membership_written(written),
+            Message::SegmentLookupReply(held) => self.on_lookup_reply(held),
+            Message::Records(records) => self.on_records(records),
+            Message::AppendAck(ack) => self.on_copied(ack),
+            Message::Rejected(refused) => self.on_rejected(refused),
+            Message::Images(images) => self.relay(images.to, images.epochs, message),
+            Message::ImageRequest(ask) => self.relay(ask.to, ask.epochs, message),
+            _ => {}
+        }
+    }
+
+    /// Handles a rejection. A seal is only rejected because of a newer epoch. Any other request is retried by a tick,
+    /// possibly at another segment.
+    fn on_rejected(&mut self, refused: &Rejected) {
+        if let RejectReason::RecordsCollected { .. } = refused.reason {
+            return self.request_images(refused);
+        }
+        let RejectReason::Fenced { current } = refused.reason else { return };
+        if current > self.epoch && self.state != RecoveryState::Open {
+            self.state = RecoveryState::Fenced(current);
+            self.outputs.clear();
+        }
+    }
+
+    /// Requests pages for a copy target, because the source's log no longer has the records that the target lacks.
+    fn request_images(&mut self, refused: &Rejected) {
+        let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
+        let membership = group.reports.membership.epoch();
+        // Leave the request outstanding: another, slower source may still have the records.
+        let Some(candidate) = group.segment_for_request(refused.request) else { return };
+        let Some(above) = candidate.scl.filter(|_| self.state == RecoveryState::Copying) else { return };
+        candidate.transfer.expect_images();
+        let ask = ImageRequest {
+            to: refused.from,
+            from: candidate.segment,
+            epochs: Epochs { volume: self.epoch, membership },
+            source: FillSource::Recovery,
+            at: Lsn::ZERO,
+            pg_tail: Lsn::ZERO,
+            above,
+            first_page: redoubt_page::PageId::new(0),
+        };
+        self.outputs.push_back((refused.from, Message::ImageRequest(ask)));
+    }
+
+    /// Relays a page transfer message. Like records, pages go between segments through the recovery, because the
+    /// segments know only each other's IDs.
+    fn relay(&mut self, to: Address, epochs: Epochs, message: &Message) {
+        if self.state != RecoveryState::Copying || epochs.volume != self.epoch {
+            return;
+        }
+        let Some(group) = self.groups.get_mut(to.pg.get() as usize) else { return };
+        let Some(candidate) = group.segment_mut(to.segment) else { return };
+        if matches!(message, Message::Images(_)) {
+            candidate.transfer.on_images();
+        }
+        self.outputs.push_back((to, message.clone()));
+    }
+
+    fn on_report(&mut self, report: &SealReport) {
+        let (epoch, is_contested) = (self.epoch, self.is_contested_by(report));
+        let base = self.decision.as_ref().map(|d| Arc::clone(&d.base_history));
+        let Some(group) = self.groups.get_mut(report.from.pg.get() as usize) else { return };
+        let known = group.reports.reports.iter().any(|r| r.from == report.from);
+        if report.volume_epoch != epoch || known {
+            return;
+        }
+        let Some(candidate) = group.segment_mut(report.from.segment) else { return };
+        if is_contested {
+            self.state = RecoveryState::Fenced(epoch);
+            return self.outputs.clear();
+        }
+        candidate.history_epoch = report.history.epoch();
+        candidate.membership_epoch = report.membership.epoch();
+        candidate.clean = report.is_healthy();
+        candidate.scl = base.and_then(|base| live_scl(report, &base));
+        group.reports.reports.push(report.clone());
+        if report.from.pg == PgId::new(0) {
+            self.check_groups();
+        }
+        self.has_progressed = true;
+    }
+
+    fn everyone_reported(&self) -> bool {
+        self.groups.iter().all(|g| g.reports.reports.len() == g.segments.len())
+    }
+
+    fn try_decide(&mut self) {
+        if self.decide(RequiredPromises::WriteQuorum) {
+            self.continue_copying();
+        }
+    }
+
+    /// Tries to make the recovery decision. Returns whether the reports allowed one.
+    fn decide(&mut self, promises: RequiredPromises) -> bool {
+        let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
+        match decide_with(self.epoch, self.allocation_limit, &reports, promises, self.bugs) {
+            Ok(decision) => {
+                for group in &mut self.groups {
+                    group.apply_base_history(&decision);
+                }
+                self.decision = Some(decision);
+                self.state = RecoveryState::Copying;
+                return true;
+            }
+            Err(DecisionError::TooFewReports(_)) => {}
+            Err(undecided) => self.state = RecoveryState::Stuck(undecided),
+        }
+        false
+    }
+
+    fn continue_copying(&mut self) {
+        if !self.try_end_sealing() {
+            if self.has_early_reads && self.state == RecoveryState::Copying {
+                self.send_copies();
+            }
+            return;
+        }
+        let Some(decision) = &self.decision else { return };
+        let copied = self.groups.iter().zip(&decision.tails).all(|(g, tail)| g.is_copied(*tail));
+        if self.state == RecoveryState::Copying && copied {
+            self.state = RecoveryState::Truncating;
+        }
+        self.send_pending_requests();
+    }
+
+    /// Sends the requests of the current phase that have no response yet.
+    fn send_pending_requests(&mut self) {
+        match self.state {
+            RecoveryState::Sealing => self.send_seals(),
+            RecoveryState::Copying if !self.is_sealed => {
+                self.send_seals();
+                self.send_memberships();
+                if self.has_early_reads {
+                    self.send_copies();
+                }
+            }
+            RecoveryState::Copying => {
+                self.resend_seals();
+                self.send_copies();
+            }
+            RecoveryState::Truncating if self.is_history_deferred => {}
+            RecoveryState::Truncating => self.send_histories(),
+            RecoveryState::Open | RecoveryState::Fenced(_) | RecoveryState::Stuck(_) => {}
+        }
+    }
+
+    fn send_seals(&mut self) {
+        let volume_epoch = self.epoch;
+        for to in self.addresses_where(|g, c| !g.has_reported(c.segment) && c.sealed_at != Some(self.ticks)) {
+            if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
+                candidate.sealed_at = Some(self.ticks);
+            }
+            let request =
+                self.check.as_ref().map(|check| check.seal_request).unwrap_or_else(|| self.next_request_id());
+            self.outputs.push_back((to, Message::Seal(Seal { to, request, volume_epoch })));
+        }
+    }
+
+    /// Copies missing records to the segments that lack them (step 5, rule 11).
+    fn send_copies(&mut self) {
+        let Some(decision) = self.decision.clone() else { return };
+        let base = decision.base_history.epoch();
+        // The new segments of a repair receive nothing until sealing is complete (rule 20).
+        let may_get = |g: &GroupProgress, segment| {
+            g.reports.reports.iter().any(|r| r.from.segment == segment && (r.joined || self.is_sealed))
+        };
+        for to in self.addresses_where(|g, c| may_get(g, c.segment) && !c.transfer.is_busy && c.clean) {
+            let group = &self.groups[to.pg.get() as usize];
+            let tail = decision.tails[to.pg.get() as usize];
+            let Some(candidate) = group.segments.iter().find(|c| c.segment == to.segment) else {
+                continue;
+            };
+            let CopyPacer { request: mut open_request, max_bytes, retries, .. } = candidate.transfer;
+            let message = match candidate.scl {
+                scl if candidate.history_epoch < base
+                    || self.has_early_reads && !candidate.serves_reads
+                    || (candidate.history_epoch > base && scl < Some(tail)) =>
+                {
+                    // Install the base history first. Either the segment missed earlier writers and must drop what they
+                    // truncated, or it has the history of a recovery that never completed and would reject the records
+                    // which that one truncated.
+                    let request = self.next_request_id();
+                    let history = Arc::clone(&decision.base_history);
+                    let volume_epoch = self.epoch;
+                    (to, Message::WriteHistory(WriteHistory { to, request, volume_epoch, history }))
+                }
+                Some(scl) if scl < tail => {
+                    let Some(source) = group.copy_source(tail, base, retries) else { continue };
+                    let from = Address { pg: to.pg, segment: source };
+                    let request = *open_request.get_or_insert_with(|| self.next_request_id());
+                    let fetch = FetchRecords {
+                        to: from,
+                        request,
+                        volume_epoch: self.epoch,
+                        after: scl,
+                        upto: tail,
+                        max_bytes,
+                    };
+                    (from, Message::FetchRecords(fetch))
+                }
+                _ => continue,
+            };
+            if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
+                (candidate.transfer.is_busy, candidate.transfer.request) = (true, open_request);
+            }
+            self.outputs.push_back(message);
+        }
+    }
+
+    /// Resends seals to the segments that have not reported, because they can serve as copy targets.
+    fn resend_seals(&mut self) {
+        if self.ticks > 0 {
+            self.send_seals();
+        }
+    }
+
+    /// Sends the new history to the segments that lack it (step 6, rule 11).
+    fn send_histories(&mut self) {
+        let Some(history) = self.decision.as_ref().map(|d| Arc::clone(&d.history)) else { return };
+        let volume_epoch = self.epoch;
+        for to in self.addresses_where(|_, c| c.history_epoch < volume_epoch) {
+            let request = self.next_request_id();
+            let history = Arc::clone(&history);
+            let write = WriteHistory { to, request, volume_epoch, history };
+            self.outputs.push_back((to, Message::WriteHistory(write)));
+        }
+    }
+
+    fn addresses_where(&self, wanted: impl Fn(&GroupProgress, &SegmentProgress) -> bool) -> Vec<Address> {
+        let mut found = Vec::new();
+        for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
+            let wanted = group.segments.iter().filter(|c| wanted(group, c));
+            found.extend(wanted.map(|c| Address { pg, segment: c.segment }));
+        }
+        found
+    }
+
+    fn on_records(&mut self, records: &Records) {
+        let Some(batch) = records.batch.clone().filter(|_| self.state == RecoveryState::Copying) else {
+            return;
+        };
+        let Some(group) = self.groups.get_mut(records.from.pg.get() as usize) else { return };
+        let Some(candidate) = group.segment_for_request(records.request) else { return };
+        candidate.transfer.request = None;
+        let to = Address { segment: candidate.segment, ..records.from };
+        let Some(decision) = &self.decision else { return };
+        let membership = group.reports.membership.epoch();
+        let fill = Fill {
+            to,
+            epochs: Epochs { volume: self.epoch, membership },
+            source: FillSource::Recovery,
+            vdl: decision.persisted_vdl,
+            pg_tail: decision.persisted_tails[to.pg.get() as usize],
+            batch,
+        };
+        self.outputs.push_back((to, Message::Fill(fill)));
+    }
+
+    /// Handles a segment's acknowledgement of copied records.
+    fn on_copied(&mut self, ack: &AppendAck) {
+        if ack.volume_epoch != self.epoch || self.state != RecoveryState::Copying {
+            return;
+        }
+        let Some(base) = self.decision.as_ref().map(|d| d.base_history.epoch()) else { return };
+        let Some(group) = self.groups.get_mut(ack.from.pg.get() as usize) else { return };
+        let Some(candidate) = group.segment_mut(ack.from.segment) else { return };
+        // An SCL reported before the segment has the base history may include truncated records.
+        if candidate.history_epoch < base {
+            return;
+        }
+        // An acknowledgement without progress is a duplicate. Requesting again at once would loop until the current
+        // flush finishes.
+        if candidate.scl < Some(ack.scl) {
+            candidate.scl = Some(ack.scl);
+            candidate.transfer.on_progress();
+            self.has_progressed = true;
+        }
+    }
+
+    fn on_history_written(&mut self, written: &HistoryWritten) {
+        let epoch = self.epoch;
+        let Some(group) = self.groups.get_mut(written.from.pg.get() as usize) else { return };
+        if written.volume_epoch != epoch {
+            return;
+        }
+        let Some(candidate) = group.segment_mut(written.from.segment) else { return };
+        if !core::mem::replace(&mut candidate.serves_reads, true) && self.has_early_reads {
+            candidate.transfer.is_busy = false;
+        }
+        // Once the segment has this recovery's history, a response about the base history is stale.
+        if written.history_epoch != candidate.history_epoch && candidate.history_epoch < epoch {
+            candidate.history_epoch = written.history_epoch;
+            candidate.scl = Some(written.scl);
+            candidate.transfer.on_progress();
+        }
+        self.has_progressed = true;
+    }
+
+    fn open_if_truncated(&mut self) {
+        let epoch = self.epoch;
+        let voided = self.groups.iter().all(|g| {
+            let has = |s: SegmentId| g.segments.iter().any(|c| c.segment == s && c.history_epoch == epoch);
+            g.reports.membership.write().is_met(has)
+        });
+        if voided {
+            self.state = RecoveryState::Open;
+            self.outputs.clear();
+        }
+    }
+
+    fn next_request_id(&mut self) -> RequestId {
+        let request = RequestId::new(self.next_request);
+        self.next_request += 1;
+        request
+    }
+
+    /// The new writer's initial state, once the volume is readable (step 7). The writer must not send anything before
+    /// the state is `Open`.
+    pub fn writer_start(
+        &self,
+        geometry: VolumeGeometry,
+        max_unacked_bytes: u64,
+        max_straggler_bytes: u64,
+    ) -> Option<WriterStart> {
+        let decision = self.decision.as_ref().filter(|_| self.is_readable())?;
+        let groups = self.groups.iter().zip(&decision.tails).map(|(group, tail)| GroupStart {
+            membership: Arc::clone(&group.reports.membership),
+            tail: *tail,
+        });
+        Some(WriterStart {
+            volume_epoch: self.epoch,
+            geometry,
+            history: Arc::clone(&decision.history),
+            vdl: decision.vdl,
+            read_floor: decision.read_floor,
+            groups: groups.collect(),
+            allocation_limit: self.allocation_limit,
+            max_unacked_bytes,
+            max_straggler_bytes,
+        })
+    }
+}
+
+impl SegmentProgress {
+    fn new(segment: SegmentId) -> SegmentProgress {
+        SegmentProgress {
+            segment,
+            scl: None,
+            history_epoch: VolumeEpoch::ZERO,
+            membership_epoch: MembershipEpoch::default(),
+            clean: false,
+            serves_reads: false,
+            transfer: CopyPacer::new(),
+            sealed_at: None,
+        }
+    }
+}
+
+impl GroupProgress {
+    fn segment_mut(&mut self, segment: SegmentId) -> Option<&mut SegmentProgress> {
+        self.segments.iter_mut().find(|c| c.segment == segment)
+    }
+
+    /// The segment for which this request is fetching records.
+    fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
+        self.segments.iter_mut().find(|c| c.transfer.request == Some(request))
+    }
+
+    fn has_reported(&self, segment: SegmentId) -> bool {
+        self.reports.reports.iter().any(|r| r.from.segment == segment)
+    }
+
+    /// Recomputes each segment's SCL from its report, under the decision's base history.
+    fn apply_base_history(&mut self, decision: &RecoveryDecision) {
+        for candidate in &mut self.segments {
+            let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);
+            candidate.scl = report.and_then(|r| live_scl(r, &decision.base_history));
+        }
+    }
+
+    /// Whether a write quorum has all records up to `tail`.
+    fn is_copied(&self, tail: Lsn) -> bool {
+        let has = |s: SegmentId| {
+            self.segments.iter().any(|c| c.segment == s && c.clean && c.scl.is_some_and(|l| l >= tail))
+        };
+        self.reports.membership.write().is_met(has)
+    }
+
+    /// Chooses a segment to copy from that has all records up to `tail`. Each attempt picks a different one.
+    fn copy_source(&self, tail: Lsn, base: VolumeEpoch, attempt: usize) -> Option<SegmentId> {
+        let holds =
+            |c: &&SegmentProgress| c.clean && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail);
+        let mut holders: Vec<SegmentId> = self.segments.iter().filter(holds).map(|c| c.segment).collect();
+        holders.sort_by_key(|segment| !self.reports.membership.is_full(*segment));
+        holders.get(attempt.checked_rem(holders.len())?).copied()
+    }
+}

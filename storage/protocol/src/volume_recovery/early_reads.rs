@@ -1,0 +1,55 @@
+//! Serving reads while a recovery lacks a write quorum (rule 28).
+//!
+//! A read quorum is enough for the recovery decision. The recovery copies the records that it found to that entire
+//! quorum, so that any write quorum seen by a later recovery has them too, and installs the base history. It truncates
+//! nothing, and its writer sends nothing.
+
+use super::*;
+use crate::injected_bugs::InjectedBug;
+use crate::writer::WriterCore;
+
+impl RecoveryCore {
+    /// Requests reads before the volume is fully open. Once its decision is made, the recovery then fails rather than
+    /// change it.
+    pub fn request_early_reads(&mut self) {
+        self.early_reads_requested = true;
+    }
+
+    /// Whether pages can be read as of the recovered VDL.
+    pub fn is_readable(&self) -> bool {
+        let Some(decision) = &self.decision else { return false };
+        let serves = |(group, tail): (&GroupProgress, &Lsn)| {
+            group.has_read_quorum(self.bugs, |c| {
+                c.serves_reads && (c.scl >= Some(*tail) || self.bugs.has(InjectedBug::ReadBeforeCopied))
+            })
+        };
+        match self.state {
+            RecoveryState::Open => true,
+            RecoveryState::Copying | RecoveryState::Truncating => {
+                self.has_early_reads && self.groups.iter().zip(&decision.tails).all(serves)
+            }
+            _ => false,
+        }
+    }
+
+    /// Defers writing the new history. A previous writer that has a read lease from the unreachable segments must stop
+    /// serving before the first commit.
+    pub fn defer_history(&mut self, is_held: bool) {
+        self.is_history_deferred = is_held;
+    }
+
+    /// Passes the final memberships to a writer that started early and has sent nothing yet.
+    pub fn pass_memberships_to(&self, writer: &mut WriterCore) {
+        for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
+            writer.reset_membership(pg, Arc::clone(&group.reports.membership));
+        }
+    }
+
+    pub(super) fn try_early_reads(&mut self) {
+        let is_due = self.early_reads_requested && !self.has_early_reads && self.has_all_groups();
+        if !is_due || !matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying) {
+            return;
+        }
+        self.has_early_reads = self.is_sealed || self.decide(RequiredPromises::ReadQuorum);
+    }
+}

@@ -1,0 +1,23 @@
+//! Handles responses in batches, because checking whether a recovery can proceed involves all groups.
+
+use super::*;
+
+impl RecoveryCore {
+    /// Handles a message from a segment.
+    pub fn on_message(&mut self, message: &Message) {
+        self.on_messages(core::slice::from_ref(message));
+    }
+
+    /// Handles messages that arrived together.
+    pub fn on_messages(&mut self, messages: &[Message]) {
+        messages.iter().for_each(|message| self.dispatch_message(message));
+        let has_news = core::mem::take(&mut self.has_progressed);
+        match self.state {
+            _ if !has_news => {}
+            RecoveryState::Sealing if self.everyone_reported() => self.try_decide(),
+            RecoveryState::Copying => self.continue_copying(),
+            RecoveryState::Truncating => self.open_if_truncated(),
+            _ => {}
+        }
+    }
+}

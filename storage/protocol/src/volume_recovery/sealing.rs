@@ -1,0 +1,132 @@
+//! Completion of the sealing phase. Until then a recovery truncates nothing, and can adopt another membership unless it
+//! is serving reads.
+
+use super::*;
+use crate::injected_bugs::InjectedBug;
+use crate::recovery_decision::voters;
+
+impl RecoveryCore {
+    /// Whether this recovery's memberships are final, and it has begun to act on its decision.
+    pub fn is_sealed(&self) -> bool {
+        self.is_sealed
+    }
+
+    /// The groups for which no write quorum, or no read quorum of voters, has reported.
+    pub fn groups_without_quorum(&self) -> impl Iterator<Item = (PgId, &GroupReports)> {
+        let short =
+            (0_u32..).map(PgId::new).zip(&self.groups).filter(|(_, group)| !group.is_sealed(self.bugs));
+        short.map(|(pg, group)| (pg, &group.reports))
+    }
+
+    /// A membership that some segment has reported and that is newer than this recovery's.
+    pub(crate) fn newer_membership(&self) -> Option<(PgId, Arc<Membership>)> {
+        (0_u32..).map(PgId::new).zip(&self.groups).find_map(|(pg, GroupProgress { reports: group, .. })| {
+            let newest = group.reports.iter().map(|report| &report.membership).max_by_key(|m| m.epoch())?;
+            let is_newer = newest.epoch() > group.membership.epoch()
+                && !self.bugs.has(InjectedBug::StaleMembershipTrusted);
+            is_newer.then(|| (pg, Arc::clone(newest)))
+        })
+    }
+
+    /// Continues under a membership that segments have reported. Returns whether that is possible.
+    pub(crate) fn adopt_membership(&mut self, pg: PgId, membership: Arc<Membership>) -> bool {
+        if self.has_early_reads {
+            self.state = RecoveryState::Stuck(DecisionError::OtherGroups);
+            return false;
+        }
+        self.reset_survey();
+        self.change_membership(pg, membership);
+        true
+    }
+
+    /// Whether this recovery has failed permanently.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.state, RecoveryState::Fenced(_) | RecoveryState::Stuck(DecisionError::OtherGroups))
+    }
+
+    /// Continues under another membership, and repeats the decision. The reports of the remaining segments stay valid.
+    pub(crate) fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
+        assert!(!self.is_sealed, "an opener keeps the memberships that it has acted on");
+        let group = &mut self.groups[pg.get() as usize];
+        group.reports.reports.retain(|report| membership.member(report.from.segment).is_some());
+        group.segments.retain(|candidate| membership.member(candidate.segment).is_some());
+        for member in membership.members() {
+            if group.segment_mut(member.segment).is_none() {
+                group.segments.push(SegmentProgress::new(member.segment));
+            }
+        }
+        group.reports.membership = membership;
+        if !self.has_failed() && !self.has_early_reads {
+            (self.state, self.decision) = (RecoveryState::Sealing, None);
+        }
+    }
+
+    /// Pauses or resumes the recovery. It must not act while a repair may be being published.
+    pub(crate) fn set_paused(&mut self, is_held: bool) {
+        self.is_paused = is_held;
+    }
+
+    /// Completes the sealing phase if every group allows it (rule 23). Returns whether it is complete.
+    pub(super) fn try_end_sealing(&mut self) -> bool {
+        if !self.is_sealed {
+            match self.newer_membership() {
+                Some((pg, _)) => self.state = RecoveryState::Stuck(DecisionError::NewerMembership(pg)),
+                None if self.is_paused
+                    || !self.has_all_groups()
+                    || self.groups_without_quorum().next().is_some() => {}
+                // Decide again from write quorums, which include any record that an earlier recovery has served to
+                // reads (rule 28).
+                None => self.is_sealed = self.has_early_reads || self.decide(RequiredPromises::WriteQuorum),
+            }
+        }
+        self.is_sealed
+    }
+
+    /// Sends the membership to the segments that have reported an older one.
+    pub(super) fn send_memberships(&mut self) {
+        let lacks = |g: &GroupProgress, c: &SegmentProgress| {
+            g.has_reported(c.segment) && c.membership_epoch < g.reports.membership.epoch()
+        };
+        for to in self.addresses_where(lacks) {
+            let membership = Arc::clone(&self.groups[to.pg.get() as usize].reports.membership);
+            let write =
+                WriteMembership { to, request: self.next_request_id(), volume_epoch: self.epoch, membership };
+            self.outputs.push_back((to, Message::WriteMembership(write)));
+        }
+    }
+
+    pub(super) fn on_membership_written(&mut self, written: &MembershipWritten) {
+        let Some(group) = self.groups.get_mut(written.from.pg.get() as usize) else { return };
+        let Some(candidate) = group.segment_mut(written.from.segment) else { return };
+        candidate.membership_epoch = candidate.membership_epoch.max(written.membership_epoch);
+        self.has_progressed |= self.state == RecoveryState::Copying && !self.is_sealed;
+    }
+}
+
+impl GroupProgress {
+    /// Whether a write quorum has promised the epoch, and a read quorum of voters has the membership.
+    fn is_sealed(&self, bugs: BugInjection) -> bool {
+        let GroupReports { membership, reports } = &self.reports;
+        let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.clean);
+        // A store that was rolled back may have published two memberships with the same epoch.
+        let is_rival =
+            |r: &&SealReport| r.membership.epoch() == membership.epoch() && r.membership != *membership;
+        let holds = |c: &SegmentProgress| {
+            c.membership_epoch >= membership.epoch()
+                && reports.iter().filter(is_rival).all(|r| r.from.segment != c.segment)
+        };
+        membership.write().is_met(is_sound) && self.has_read_quorum(bugs, holds)
+    }
+
+    /// Whether the voters for which `counts` is true form a read quorum.
+    pub(super) fn has_read_quorum(
+        &self,
+        bugs: BugInjection,
+        counts: impl Fn(&SegmentProgress) -> bool,
+    ) -> bool {
+        self.reports.membership.read().is_met(|segment| {
+            self.segments.iter().any(|c| c.segment == segment && counts(c))
+                && voters(&self.reports, bugs).any(|report| report.from.segment == segment)
+        })
+    }
+}

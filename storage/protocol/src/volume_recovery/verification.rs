@@ -1,0 +1,114 @@
+//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (rule 25), and
+//! that it has every group (rule 27).
+
+use super::*;
+use crate::ids::{NodeId, Zone};
+use crate::injected_bugs::InjectedBug;
+use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
+use crate::survey::{StoredLayout, SurveyCore};
+
+/// How many ticks a survey with a tentative result waits for the remaining nodes.
+const STRAGGLER_TICKS: usize = 2;
+
+#[derive(Debug)]
+pub(super) struct Verification {
+    /// The request ID used for all of this recovery's seals.
+    pub(super) seal_request: RequestId,
+    nodes: Vec<(NodeId, Zone)>,
+    stored: StoredLayout,
+    /// The layout survey in progress, and the tick at which it began.
+    survey: Option<(SurveyCore, usize)>,
+    survey_count: u64,
+    has_passed: bool,
+}
+
+impl RecoveryCore {
+    /// Like [`RecoveryCore::start`], for a volume that can grow and a store that may have been rolled back. `stored`
+    /// has the recovery's epoch, `seal_request` is a random non-zero number, and `nodes` lists all nodes that have
+    /// joined the cluster.
+    ///
+    /// # Panics
+    /// Panics if there is no group.
+    pub fn start_checked(
+        seal_request: RequestId,
+        allocation_limit: u64,
+        nodes: &[(NodeId, Zone)],
+        stored: StoredLayout,
+    ) -> Self {
+        let groups = stored.groups.iter().map_while(Clone::clone).collect();
+        let mut core = Self::new(stored.counters.volume_epoch, allocation_limit, groups);
+        core.check = Some(Verification {
+            seal_request,
+            nodes: nodes.into(),
+            stored,
+            survey: None,
+            survey_count: 0,
+            has_passed: false,
+        });
+        core.send_pending_requests();
+        core
+    }
+
+    /// The segment lookups to send to nodes, in addition to the messages from [`RecoveryCore::poll_output`].
+    pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
+        self.survey().map(SurveyCore::poll_lookups).unwrap_or_default()
+    }
+
+    /// Whether the volume is known to have no other groups.
+    pub fn has_all_groups(&self) -> bool {
+        self.check.as_ref().is_none_or(|check| check.has_passed)
+            || self.bugs.has(InjectedBug::NoSurveyAfterSealing)
+    }
+
+    /// Whether a voter may have promised this epoch to another recovery.
+    pub(super) fn is_contested_by(&self, report: &SealReport) -> bool {
+        let is_foreign = self.check.as_ref().is_some_and(|check| check.seal_request != report.request);
+        is_foreign && report.joined && !self.is_sealed && !self.bugs.has(InjectedBug::EpochShared)
+    }
+
+    pub(super) fn survey(&mut self) -> Option<&mut SurveyCore> {
+        self.check.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
+    }
+
+    /// Discards the survey after a membership change, because the sealed segments may not be those that an earlier
+    /// writer uses.
+    pub(super) fn reset_survey(&mut self) {
+        if let Some(check) = &mut self.check {
+            (check.survey, check.has_passed) = (None, false);
+        }
+    }
+
+    pub(super) fn on_lookup_reply(&mut self, held: &SegmentLookupReply) {
+        if let Some(survey) = self.survey() {
+            survey.on_lookup_reply(held.clone());
+            self.check_groups();
+        }
+    }
+
+    /// Surveys the end of the volume for further groups, once a read quorum of group 0 is sealed. After that, no
+    /// earlier writer can finish adding a group.
+    pub(super) fn check_groups(&mut self) {
+        let is_running = matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying);
+        if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {
+            return;
+        }
+        let Some(check) = &mut self.check else { return };
+        let own = || self.groups.iter().map(|group| Arc::clone(&group.reports.membership));
+        let (survey, begun) = check.survey.get_or_insert_with(|| {
+            check.survey_count += 1;
+            let request = RequestId::new(check.seal_request.get().wrapping_add(check.survey_count));
+            let stored = StoredLayout { groups: own().map(Some).collect(), ..check.stored.clone() };
+            (SurveyCore::from_last_group(request, &check.nodes, stored, self.bugs), self.ticks)
+        });
+        match survey.confirms_stored_groups(self.ticks >= *begun + STRAGGLER_TICKS) {
+            None => {}
+            Some(false) => self.state = RecoveryState::Stuck(DecisionError::OtherGroups),
+            Some(true) => {
+                (check.survey, check.has_passed) = (None, true);
+                if self.state == RecoveryState::Copying {
+                    self.continue_copying();
+                }
+            }
+        }
+    }
+}

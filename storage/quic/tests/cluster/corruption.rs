@@ -1,0 +1,139 @@
+//! Tests that a node with its own shard repairs corrupt data on its disk from its peers.
+
+use redoubt_client::Volume;
+use redoubt_io::{Storage, block_on};
+use redoubt_node::ShardOptions;
+use redoubt_node::image_offsets;
+use redoubt_page::{PAGE_BYTES, PageId};
+use redoubt_protocol::NodeId;
+
+use crate::model::Model;
+use crate::nodes::{Nodes, all, eventually};
+use crate::wiped::{is_caught_up, segment_ids_on_node, write};
+
+const DAMAGED_NODE: NodeId = NodeId::new(3);
+
+/// Writes until the damaged node has coalesced `chunks` more chunks into images, and has all records.
+fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
+    let recycled = || nodes.shard(DAMAGED_NODE).counters().chunks_recycled;
+    let (wanted, mut round) = (recycled() + chunks, 0_u64);
+    eventually("its log goes round", || {
+        round += 1;
+        let last = model.put(volume, &[round % 16, 16 + round % 13].map(PageId::new), &[round as u8; 2500]);
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+        model.prune_below(last);
+        // Let the node keep up. If it fell too far behind, it would be sent all pages anyway.
+        eventually("it keeps up", || {
+            let groups = volume.status().groups;
+            groups.iter().all(|g| g.segments.iter().all(|s| s.view.scl.get() + 100 > g.tail.get()))
+                || round < 60
+        });
+        recycled() >= wanted
+    });
+}
+
+/// Starts nodes with small logs and almost no caching.
+fn start() -> Nodes {
+    let small = ShardOptions {
+        log_bytes: 24 << 20,
+        chunk_bytes: 1 << 20,
+        coalesce_threshold_chunks: 2,
+        ..ShardOptions::default()
+    };
+    Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, tail_cache_bytes: 1024, ..small })
+}
+
+/// Makes the damaged node's image of every eighth page unreadable, and returns their number.
+fn damage_images(nodes: &Nodes) -> usize {
+    let storage = &nodes.storages[&DAMAGED_NODE];
+    // The node's page store stops changing once the log is within its window.
+    eventually("it has made its images", || nodes.shard(DAMAGED_NODE).counters().chunks_in_use <= 3);
+    let names = block_on(storage.names()).expect("names");
+    let file = names.iter().find(|name| name.starts_with("pages/")).expect("a store");
+    let mut images = block_on(image_offsets(storage, file)).expect("a whole index");
+    images.retain(|(page, _)| page.get().is_multiple_of(8));
+    images.iter().for_each(|(_, at)| storage.inject_bad_sector(file, *at));
+    images.len()
+}
+
+#[test]
+fn damaged_pages_do_not_need_a_repair_pass_each() {
+    const PAGES: u64 = 256;
+    let nodes = start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    let change_all = |model: &mut Model| {
+        for page in (0..PAGES).map(PageId::new) {
+            // This change is too long for a delta. With a delta, the image would not be read.
+            model.put(&volume, &[page], &[7; 200]);
+        }
+    };
+    change_all(&mut model);
+    write_until_recycled(&mut model, &volume, &nodes, 4);
+    damage_images(&nodes);
+    let before = nodes.shard(DAMAGED_NODE).counters().images_written;
+    change_all(&mut model);
+    eventually("all are repaired", || {
+        write_until_recycled(&mut model, &volume, &nodes, 1);
+        nodes.shard(DAMAGED_NODE).counters().damage_repaired >= PAGES / 8
+    });
+    let counters = nodes.shard(DAMAGED_NODE).counters();
+    assert!(counters.images_written - before < 8 * PAGES, "{before} images, and then {counters:?}");
+}
+
+#[test]
+fn images_and_blocks_are_replaced_by_pages_of_peers() {
+    let mut nodes = start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    write_until_recycled(&mut model, &volume, &nodes, 2);
+    let storage = nodes.storages[&DAMAGED_NODE].clone();
+    let (images, mut blocks) = (damage_images(&nodes), 0);
+    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("log/")) {
+        storage.damage(name, (64 << 10) + 100, &[0x77; 8192]);
+        storage.inject_bad_sector(name, (128 << 10) + 100);
+        blocks += 1;
+    }
+    assert!(images >= 4 && blocks >= 3, "{images} images, {blocks} blocks");
+    write_until_recycled(&mut model, &volume, &nodes, 5);
+    let counters = nodes.shard(DAMAGED_NODE).counters();
+    assert!(counters.damage_repaired >= 4 && counters.peer_images == 0, "{counters:?}");
+    eventually("all have all", || {
+        volume
+            .status()
+            .groups
+            .iter()
+            .all(|group| group.segments.iter().all(|segment| segment.view.scl >= group.tail))
+    });
+    all().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
+    model.check_all(&volume, volume.vdl());
+}
+
+#[test]
+fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
+    let mut nodes = start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    write_until_recycled(&mut model, &volume, &nodes, 2);
+    write(&mut model, &volume, 0..10);
+    let (before, away) = (segment_ids_on_node(&volume, DAMAGED_NODE), [5, 6].map(NodeId::new));
+    away.into_iter().chain([DAMAGED_NODE]).for_each(|node| nodes.kill(node));
+    let storage = nodes.storages[&DAMAGED_NODE].clone();
+    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("pages/")) {
+        storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]);
+    }
+    nodes.restart(DAMAGED_NODE);
+    // Keep the node as one of the last four running nodes, for long enough that it checks its peers many times.
+    let (begun, mut last) = (std::time::Instant::now(), volume.vdl());
+    while begun.elapsed().as_secs() < 2 {
+        last = write(&mut model, &volume, 0..1);
+        eventually("records are durable", || volume.status().vdl >= last);
+    }
+    assert_eq!(nodes.shard(DAMAGED_NODE).counters().stores_lost, 1);
+    away.into_iter().for_each(|node| nodes.restart(node));
+    eventually("its segments are replaced", || {
+        segment_ids_on_node(&volume, DAMAGED_NODE).iter().all(|name| !before.contains(name))
+            && is_caught_up(&volume, DAMAGED_NODE, last)
+    });
+    assert_eq!(nodes.shard(DAMAGED_NODE).counters().stores_lost, 0);
+    all().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
+    model.check_all(&volume, last);
+}

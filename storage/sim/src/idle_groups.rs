@@ -1,0 +1,44 @@
+//! Checks idle protection groups. After the faults stop, all groups but the first become idle. They must learn that
+//! their records are durable even though position updates are lost, and must then receive nothing from a writer that
+//! keeps committing.
+
+use redoubt_page::{PageId, PgId};
+
+use crate::party::Party;
+use crate::world::World;
+
+/// Enough time for the read floor to reach the VDL, and for the segments to confirm it.
+const SETTLE_US: u64 = 1_000_000;
+
+impl World {
+    pub(crate) fn check_idle_groups(&mut self) {
+        let at = self.computes.len() - 1;
+        let epoch = self.computes[at].epoch;
+        self.config.retained_read_points = 1;
+        self.network.drops_position_updates = true;
+        self.append_to_every_group();
+        self.run_until(self.now_us + SETTLE_US);
+        self.network.drops_position_updates = false;
+        self.run_until(self.now_us + SETTLE_US);
+        let mut idle = self.undamaged_members();
+        idle.retain(|member| member.pg > PgId::new(0));
+        for status in idle.iter().map(|member| self.statuses[&member.segment]) {
+            assert!(
+                status.persisted_vdl.min(status.read_floor) >= status.scl,
+                "an idle segment cannot free its log: {status:?}"
+            );
+        }
+        self.network.traffic_log = Some(Vec::new());
+        for _ in 0..20 {
+            assert!(self.computes[at].append(&[PageId::new(0)], 10, &mut self.truth), "there is room");
+            self.send_writer_messages(epoch);
+            self.run_until(self.now_us + 10_000);
+        }
+        for (from, to) in self.network.traffic_log.take().unwrap_or_default() {
+            assert!(
+                from != Party::Compute(epoch) || !idle.contains(&to),
+                "an idle segment is sent messages: {to:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Tests that every injected bug is caught by a specific range of seeds. Without this, passing seeds would prove
+//! little.
+
+use std::ops::Range;
+
+use redoubt_protocol::InjectedBug;
+use redoubt_sim::{FlushBug, Options, Script, SimBugs, Trace, run, run_leases, run_readers};
+
+/// The first of the seeds that pass in `tests/sim/clean.rs`.
+const SEEDS: Range<u64> = 0..40;
+/// The seeds of each script that pass in `tests/sim/scripts.rs`.
+const SCRIPT_SEEDS: Range<u64> = 0..20;
+
+/// Returns the first seed in the range that fails with the given bugs injected. No seed in these ranges fails without
+/// them.
+fn first_failing_seed(bugs: SimBugs, script: Option<Script>, mut seeds: Range<u64>) -> Option<u64> {
+    let options = Options { bugs, script, ..Options::default() };
+    seeds.find(|seed| run(*seed, &options, Trace::Off).failure.is_some())
+}
+
+#[test]
+fn page_store_bugs_are_caught() {
+    use redoubt_node::pages::injected_bugs::StoreBug::*;
+    for bug in [
+        MergeDropsOlderRecords,
+        SuperblockBeforeFlush,
+        CleanerDropsCorruptPage,
+        FailedCommitFreesLiveBlobs,
+        ReadersIgnored,
+        MigrationFreesEarly,
+    ] {
+        assert!(SEEDS.into_iter().any(|seed| redoubt_sim::run_store(seed, Some(bug)).is_err()), "{bug:?}");
+    }
+}
+
+#[test]
+fn discard_bugs_are_caught() {
+    for bug in [InjectedBug::DiscardedEarly, InjectedBug::TruncatedDiscardStored] {
+        let bugs = SimBugs { protocol: bug, flush: FlushBug::None };
+        let options = Options { bugs, has_discards: true, ..Options::default() };
+        let found = SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
+        println!("{bug:?}: {found:?}");
+        assert!(found.is_some(), "{bug:?} is not caught");
+    }
+}
+
+#[test]
+fn a_pipelining_bug_is_caught() {
+    let bugs = SimBugs { protocol: InjectedBug::FirstBatchCoversAll, flush: FlushBug::None };
+    let options = Options { bugs, is_pipelined: true, ..Options::default() };
+    assert!(SEEDS.into_iter().any(|seed| run(seed, &options, Trace::Off).failure.is_some()));
+}
+
+#[test]
+fn read_balancing_bugs_are_caught() {
+    for bug in [InjectedBug::SlowNodeNeverProbed, InjectedBug::ReadQueueIgnored] {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        assert!(redoubt_sim::run_read_balancing(0, wrong).is_err(), "{bug:?} is not caught");
+    }
+}
+
+#[test]
+fn throttling_bugs_are_caught() {
+    for bug in [
+        InjectedBug::WindowInBytes,
+        InjectedBug::BaseDelayNeverRenewed,
+        InjectedBug::LightSessionsThrottled,
+        InjectedBug::PressureIgnored,
+    ] {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        assert!(redoubt_sim::run_throttling(0, wrong).is_err(), "{bug:?} is not caught");
+    }
+}
+
+#[test]
+fn state_machine_bugs_are_caught() {
+    let by_chance = [
+        InjectedBug::SclOverGaps,
+        InjectedBug::AckBeforeFlush,
+        InjectedBug::VolatileEpoch,
+        InjectedBug::RecoverMinimum,
+        InjectedBug::HistoryMerged,
+        InjectedBug::HistoryDropped,
+        InjectedBug::StaleGossipAccepted,
+        InjectedBug::TruncateOnlySeenLsns,
+        InjectedBug::ReadsBehind,
+        InjectedBug::VdlIgnoresCpl,
+    ];
+    // These bugs need several faults to coincide.
+    let by_scripts = [
+        (InjectedBug::AckAtReadQuorum, Script::ThreeAndThree),
+        (InjectedBug::ReportBeforeSeal, Script::SealedWhileSlow),
+        (InjectedBug::EpochCheckedOnlyAtReceipt, Script::SealedWhileSlow),
+        (InjectedBug::JoinerCountsEarly, Script::WipedWhileTwoLag),
+        (InjectedBug::TransferCommittedEarly, Script::WipedWhileTwoLag),
+        (InjectedBug::JoinPointPassed, Script::ReplacedWhileOnePauses),
+        (InjectedBug::TrailingSegmentsSkipped, Script::LeadersFallSilent),
+        (InjectedBug::TrimAfterOneFullSegment, Script::FullSegmentsAway),
+        (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsAway),
+    ];
+    let by_scripts = by_scripts.map(|(bug, script)| (bug, Some(script)));
+    let mut missed = Vec::new();
+    for (bug, script) in by_chance.map(|bug| (bug, None)).into_iter().chain(by_scripts) {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let seed = first_failing_seed(wrong, script, if script.is_some() { SCRIPT_SEEDS } else { SEEDS });
+        println!("{bug:?} ({script:?}): seed {seed:?}");
+        missed.extend(seed.is_none().then_some(bug));
+    }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
+}
+
+#[test]
+fn a_bug_in_transfers_from_several_peers_is_caught() {
+    let wrong = SimBugs { protocol: InjectedBug::TransferCommittedAfterOneRange, flush: FlushBug::None };
+    let scripts = [Script::ZonePlusOneLost, Script::WipedWhileTwoLag, Script::SparesTakeOver];
+    let found = scripts
+        .into_iter()
+        .find_map(|script| Some((script, first_failing_seed(wrong, Some(script), SCRIPT_SEEDS)?)));
+    println!("{found:?}");
+    assert!(found.is_some());
+}
+
+#[test]
+fn a_transfer_that_omits_pages_in_the_receivers_log_is_caught() {
+    let wrong = SimBugs { protocol: InjectedBug::PagesAboveSclSuffice, flush: FlushBug::None };
+    assert!(first_failing_seed(wrong, Some(Script::AwayForARound), SCRIPT_SEEDS).is_some());
+}
+
+#[test]
+fn stalled_transfers_in_an_embedded_cluster_are_caught() {
+    for (bug, script) in [
+        (InjectedBug::EmbeddedRequestNotRepeated, Script::EmbeddedRequestLost),
+        (InjectedBug::EmbeddedTransferNotRestarted, Script::EmbeddedDonorGone),
+    ] {
+        let bugs = SimBugs { protocol: bug, flush: FlushBug::None };
+        let options = Options { bugs, script: Some(script), ..Options::default() };
+        let found = (0..6).find_map(|seed| run(seed, &options, Trace::Off).failure);
+        assert!(found.as_ref().is_some_and(|failure| failure.contains("still lags")), "{bug:?}: {found:?}");
+    }
+}
+
+#[test]
+fn repair_bugs_are_caught() {
+    for (bug, script) in [
+        (InjectedBug::RepairedSegmentsVoteEarly, Script::ZonePlusOneLost),
+        (InjectedBug::TimeoutTreatedAsPublished, Script::ZonePlusOneLost),
+        (InjectedBug::DeposedWriterPublishes, Script::DeposedWhileReplacing),
+        (InjectedBug::RepairWithoutReadQuorum, Script::TooManyGivenUp),
+        (InjectedBug::UnresponsiveTreatedAsLost, Script::GivenUpComeBack),
+        (InjectedBug::StaleMembershipTrusted, Script::GivenUpComeBack),
+    ] {
+        let options = Options {
+            bugs: SimBugs { protocol: bug, flush: FlushBug::None },
+            script: Some(script),
+            ..Options::default()
+        };
+        let found =
+            SCRIPT_SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
+        println!("{bug:?}: {found:?}");
+        assert!(found.is_some(), "{bug:?} is not caught");
+    }
+}
+
+#[test]
+fn archive_ownership_bugs_are_caught() {
+    for (bug, expect) in [
+        (InjectedBug::ArchiveTakenByCopy, "a copy owns its original's folder"),
+        (InjectedBug::ArchiveListedBeforeSeal, "a confirmed object is void"),
+        (InjectedBug::ArchiveSealIgnored, "a confirmed object is void"),
+        (InjectedBug::ArchiveUnfenced, "a folder mixes two histories"),
+        (InjectedBug::ArchiveLsnTrusted, "a folder mixes two histories"),
+        (InjectedBug::ArchiveLeftSilently, "a folder is left without a note"),
+        (InjectedBug::ArchiveRollbackIgnored, "a cluster's log is not in its folder"),
+    ] {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let seed = (0..400).find(|seed| redoubt_sim::run_archives(*seed, wrong) == Err(expect.into()));
+        println!("{bug:?}: seed {seed:?}");
+        assert!(seed.is_some(), "{bug:?} is not caught");
+    }
+}
+
+#[test]
+fn growth_and_survey_bugs_are_caught() {
+    let mut missed = Vec::new();
+    for bug in [
+        InjectedBug::LostResponseTreatedAsFailure,
+        InjectedBug::DeposedWriterGrows,
+        InjectedBug::GrowthTrustsStaleStore,
+        InjectedBug::GroupCountedWithoutQuorum,
+        InjectedBug::SurveyStopsAtStoredCount,
+        InjectedBug::SurveyKeepsStoredEpoch,
+        InjectedBug::SurveyEndsEarly,
+        InjectedBug::AbandonedHistoryTrusted,
+        InjectedBug::AbandonedGroupKept,
+        InjectedBug::NoSurveyAfterSealing,
+        InjectedBug::GrowthUnconfirmed,
+        InjectedBug::GrowthHiddenOnSpares,
+        InjectedBug::EpochShared,
+        InjectedBug::ReadBeforeCopied,
+        InjectedBug::RepairReusesSegmentIds,
+    ] {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let found = (0..400).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
+        println!("{bug:?}: {found:?}");
+        missed.extend(found.is_none().then_some(bug));
+    }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
+}
+
+#[test]
+fn idle_groups_get_no_messages_and_idling_bugs_are_caught() {
+    let failure = |bug| {
+        let options = Options {
+            bugs: SimBugs { protocol: bug, flush: FlushBug::None },
+            checks_idle_groups: true,
+            ..Options::default()
+        };
+        (0..10).find_map(|seed| run(seed, &options, Trace::Off).failure).unwrap_or_default()
+    };
+    assert_eq!(failure(InjectedBug::None), "");
+    assert!(failure(InjectedBug::IdleGroupsNotified).contains("an idle segment is sent messages"));
+    assert!(failure(InjectedBug::QuiescentUnconfirmed).contains("an idle segment cannot free its log"));
+}
+
+#[test]
+fn flush_bugs_are_caught() {
+    for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
+        let wrong = SimBugs { protocol: InjectedBug::None, flush };
+        assert!(
+            first_failing_seed(wrong, None, SEEDS).is_some(),
+            "{flush:?} is not caught by seeds {SEEDS:?}"
+        );
+    }
+}
+
+#[test]
+fn reader_and_lease_bugs_are_caught() {
+    let check = |bug, expect: &str| {
+        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let mut found = SEEDS.filter_map(|seed| run_readers(seed, wrong).and(run_leases(seed, wrong)).err());
+        assert!(found.any(|found| found == expect), "{bug:?} is not caught");
+    };
+    check(InjectedBug::PartialMtrVisible, "a reader shows half a mini-transaction");
+    check(InjectedBug::AppliedAboveVdl, "a reader shows what is not durable");
+    check(InjectedBug::RecordsDroppedDuringFetch, "a reader's page is of another time");
+    check(InjectedBug::ReaderFloorsIgnored, "a reader reads below the floor");
+    check(InjectedBug::VacuumBeforeBarrier, "a reader's snapshot has lost rows");
+    check(InjectedBug::NoBarrierAtStart, "a reader's snapshot has lost rows");
+    check(InjectedBug::OldAppointmentObeyed, "a sound writer is deposed");
+    check(InjectedBug::AppointedWithoutResponse, "two instances lead in one term");
+    check(InjectedBug::DeposedWithoutChallenge, "a sound writer is deposed");
+    check(InjectedBug::ReadLeaseNotAwaited, "an instance answers that is not the writer");
+    check(InjectedBug::ConfirmedUnderAnyEpoch, "an instance answers that is not the writer");
+    check(InjectedBug::ConfirmedByOldResponses, "an instance answers that is not the writer");
+    check(InjectedBug::LeaseCutShort, "an instance answers that is not the writer");
+    check(InjectedBug::DeposedLeaseRenewed, "an instance answers that is not the writer");
+}

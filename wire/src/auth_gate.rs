@@ -1,0 +1,116 @@
+//! The server's authentication configuration (rules and certificate), which is replaced on reload, and the limit on
+//! clients that have not authenticated yet.
+
+use crate::hba::HbaRules;
+use crate::tls::Tls;
+use parking_lot::{Mutex, RwLock};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// A snapshot of the authentication configuration.
+#[derive(Default)]
+pub struct AuthRules {
+    /// `pg_hba.conf`.
+    pub hba: HbaRules,
+    /// The TLS configuration, if `ssl` is on.
+    pub tls: Option<Tls>,
+    /// `pg_ident.conf`.
+    pub ident: crate::IdentMaps,
+    /// Looks up the secret that signs authentication tokens, if any token has been issued. May block.
+    pub token_secret: Option<Box<dyn Fn() -> Option<String> + Send + Sync>>,
+}
+
+/// Holds a server's current authentication rules, and limits the number of clients that have not authenticated yet.
+pub struct AuthGate {
+    rules: RwLock<Arc<AuthRules>>,
+    pending: Mutex<PendingClients>,
+    limit: usize,
+}
+
+/// The clients that have connected but not authenticated yet, oldest first.
+#[derive(Default)]
+struct PendingClients {
+    waiting: VecDeque<(u64, Arc<Notify>)>,
+    next: u64,
+}
+
+impl AuthGate {
+    /// Creates a gate that allows at most `limit` unauthenticated clients at a time.
+    pub fn new(rules: AuthRules, limit: usize) -> Arc<AuthGate> {
+        assert!(limit > 0, "somebody must be able to connect");
+        Arc::new(AuthGate { rules: RwLock::new(Arc::new(rules)), pending: Mutex::default(), limit })
+    }
+
+    /// Returns the current rules. A client keeps using the rules that were current at its first packet.
+    pub fn rules(&self) -> Arc<AuthRules> {
+        self.rules.read().clone()
+    }
+
+    /// Replaces the rules for clients that connect from now on.
+    pub fn replace(&self, rules: AuthRules) {
+        *self.rules.write() = Arc::new(rules);
+    }
+
+    /// Registers an unauthenticated client. If the limit is exceeded, the client that has waited longest is evicted. A
+    /// flood of silent connections therefore evicts its own connections, not the clients that go on to authenticate.
+    pub fn register_client(self: &Arc<Self>) -> PendingClient {
+        let eviction = Arc::new(Notify::new());
+        let mut lobby = self.pending.lock();
+        let number = lobby.next;
+        lobby.next += 1;
+        lobby.waiting.push_back((number, eviction.clone()));
+        if lobby.waiting.len() > self.limit
+            && let Some((_, oldest)) = lobby.waiting.pop_front()
+        {
+            oldest.notify_one();
+        }
+        drop(lobby);
+        PendingClient { gate: self.clone(), number, eviction }
+    }
+}
+
+/// An unauthenticated client's registration, which is released when this is dropped.
+pub struct PendingClient {
+    gate: Arc<AuthGate>,
+    number: u64,
+    eviction: Arc<Notify>,
+}
+
+impl PendingClient {
+    /// Completes when this client is evicted in favour of a newer one.
+    pub async fn wait_for_eviction(&self) {
+        self.eviction.notified().await;
+    }
+}
+
+impl Drop for PendingClient {
+    fn drop(&mut self) {
+        let mut lobby = self.gate.pending.lock();
+        if let Ok(at) = lobby.waiting.binary_search_by_key(&self.number, |(number, _)| *number) {
+            lobby.waiting.remove(at);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn longest_waiting_client_is_evicted() {
+        let door = AuthGate::new(AuthRules::default(), 2);
+        let left = |visit: &PendingClient| visit.wait_for_eviction().now_or_never().is_some();
+        let first = door.register_client();
+        let second = door.register_client();
+        assert!(!left(&first) && !left(&second));
+        drop(second);
+        let third = door.register_client();
+        assert!(!left(&first));
+        let fourth = door.register_client();
+        assert!(left(&first) && !left(&third) && !left(&fourth));
+        drop(first);
+        assert_eq!(door.pending.lock().waiting.len(), 2);
+    }
+}

@@ -1,0 +1,375 @@
+//! Takes an accepted socket to a session: the startup packets, encryption, and authentication.
+
+use crate::auth_gate::{AuthGate, AuthRules};
+use crate::connection::Connection;
+use crate::credentials::{AuthProof, ClientInfo, authorization_error};
+use crate::encode::{message, put_report};
+use crate::frame::violation;
+use crate::handover::{HandoverHandle, Transport};
+use crate::hba::{ConnectionOrigin, Method, Rule};
+use crate::sasl::{SCRAM, SCRAM_PLUS, ScramExchange, ScramResponse, Secret};
+use crate::socket::Socket;
+use crate::startup::{
+    InitialRequest, LONG_SECRET_MINOR, StartupPacket, TlsAvailability, connection_lost, read_initial_request,
+};
+use crate::tls::{HANDSHAKE_RECORD, Tls, TlsSocket};
+use bytes::{Buf, BufMut, BytesMut};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Encoding;
+use redoubt_session::{Instance, LoginSecret, Session, scram};
+use redoubt_version::Behavior;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+
+/// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
+const SASL_MESSAGE_BYTES: usize = 1024;
+/// AuthenticationCleartextPassword.
+const CLEARTEXT_PASSWORD: i32 = 3;
+/// AuthenticationMD5Password.
+const MD5_PASSWORD: i32 = 5;
+/// AuthenticationSASL, AuthenticationSASLContinue and AuthenticationSASLFinal.
+const SASL_START: i32 = 10;
+const SASL_CONTINUE: i32 = 11;
+const SASL_FINAL: i32 = 12;
+
+/// An authenticated client, with any unread input that followed its last authentication message.
+struct AuthenticatedClient<S> {
+    stream: S,
+    input: BytesMut,
+    session: Session,
+}
+
+/// An authenticated client on either a plain or an encrypted stream.
+enum EstablishedClient {
+    Plain(Box<AuthenticatedClient<Socket>>),
+    Encrypted(Box<AuthenticatedClient<TlsSocket>>),
+}
+
+/// Serves one accepted stream until it ends. Errors are reported to the client rather than returned, because the caller
+/// could do nothing about them.
+pub(crate) async fn serve(
+    socket: Socket,
+    client_info: ClientInfo,
+    instance: Arc<Instance>,
+    gate: Arc<AuthGate>,
+    ticket: HandoverHandle,
+) {
+    let origin = client_info.origin;
+    let limit = Duration::from_secs(instance.authentication_timeout_s());
+    let logged_id = instance.log_connection_received(origin.peer());
+    let rules = gate.rules();
+    let visit = gate.register_client();
+    let entered = tokio::select! {
+        entered = tokio::time::timeout(limit, establish_session(socket.clone(), client_info, logged_id, &instance, &rules)) => entered,
+        () = visit.wait_for_eviction() => {
+            tracing::warn!(?origin, "a client that had not said who it is gave way to others");
+            return;
+        }
+    };
+    drop(visit);
+    match entered {
+        Ok(Some(EstablishedClient::Plain(guest))) => guest.run_connection(&socket, instance, ticket).await,
+        Ok(Some(EstablishedClient::Encrypted(guest))) => {
+            guest.run_connection(&socket, instance, ticket).await
+        }
+        // Like PostgreSQL, close without a message when the authentication timeout expires, because the client has not
+        // identified itself.
+        Ok(None) | Err(_) => {}
+    }
+}
+
+impl<S: Transport> AuthenticatedClient<S> {
+    async fn run_connection(self, socket: &Socket, instance: Arc<Instance>, ticket: HandoverHandle) {
+        socket.attach_session(&self.session);
+        let mut connection = Connection::new(self.stream, self.input, self.session, instance, ticket);
+        if connection.finish_startup().await {
+            connection.run().await;
+        }
+    }
+}
+
+async fn establish_session(
+    stream: Socket,
+    client_info: ClientInfo,
+    logged_id: Option<i32>,
+    instance: &Arc<Instance>,
+    rules: &AuthRules,
+) -> Option<EstablishedClient> {
+    let origin = client_info.origin;
+    let mut input = BytesMut::with_capacity(8192);
+    // TLS is offered only on TCP connections.
+    let offered = rules.tls.as_ref().filter(|_| matches!(origin, ConnectionOrigin::Host { .. }));
+    let encryption = if offered.is_some() { TlsAvailability::Offered } else { TlsAvailability::Refused };
+    // This buffer holds the first byte so that it can be peeked at. All later reads bypass it.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let is_direct =
+        Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD];
+    let opening = if is_direct {
+        Ok(InitialRequest::Tls)
+    } else {
+        read_initial_request(&mut stream, &mut input, encryption).await
+    };
+    let (Ok(InitialRequest::Tls), Some(tls)) = (&opening, offered) else {
+        let door = LoginContext { client_info, logged_id, instance, rules, tls: None };
+        let session = door.handle_request(&mut stream, &mut input, opening).await?;
+        return Some(EstablishedClient::Plain(Box::new(AuthenticatedClient {
+            stream: stream.into_inner(),
+            input,
+            session,
+        })));
+    };
+    assert!(input.is_empty(), "nothing that was said in the clear counts as said under encryption");
+    let (visitor, mut stream) = match Box::pin(tls.accept_session(stream, origin, is_direct)).await {
+        Ok(accepted) => accepted,
+        Err(error) => {
+            tracing::info!(?origin, %error, "could not accept SSL connection");
+            return None;
+        }
+    };
+    let opening = read_initial_request(&mut stream, &mut input, TlsAvailability::AlreadyActive).await;
+    let door = LoginContext { client_info: visitor, logged_id, instance, rules, tls: Some(tls) };
+    let session = door.handle_request(&mut stream, &mut input, opening).await?;
+    Some(EstablishedClient::Encrypted(Box::new(AuthenticatedClient { stream, input, session })))
+}
+
+/// The state of a connection between its startup packet and the start of its session.
+struct LoginContext<'a> {
+    client_info: ClientInfo,
+    logged_id: Option<i32>,
+    instance: &'a Arc<Instance>,
+    rules: &'a AuthRules,
+    tls: Option<&'a Tls>,
+}
+
+impl LoginContext<'_> {
+    /// Handles the connection's initial request. Returns a session if one was requested and authentication succeeded.
+    async fn handle_request<S>(
+        self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        request: PgResult<InitialRequest>,
+    ) -> Option<Session>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let (instance, logged_id, peer) = (self.instance, self.logged_id, self.client_info.origin.peer());
+        let entered = match request {
+            Ok(InitialRequest::Disconnected | InitialRequest::Tls) => return None,
+            Ok(InitialRequest::Cancel { pid, secret }) => {
+                self.instance.cancel(pid, secret);
+                return None;
+            }
+            Ok(InitialRequest::Start(packet)) => self.start(stream, input, packet).await,
+            Err(error) => Err(error),
+        };
+        match entered {
+            Ok(session) => Some(session),
+            Err(error) => {
+                if error.code() != code::CONNECTION_FAILURE {
+                    instance.log(logged_id, peer, &error.clone().with_severity(Severity::Fatal));
+                }
+                reject_client(stream, &error).await;
+                None
+            }
+        }
+    }
+
+    async fn start<S>(
+        self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        mut packet: StartupPacket,
+    ) -> PgResult<Session>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        if let Some(answer) = packet.negotiate() {
+            stream.write_all(&answer).await.map_err(connection_lost)?;
+        }
+        let rule = self.matching_rule(&packet)?;
+        let method = rule.method;
+        let user = packet.get("user").unwrap_or_default();
+        let mut system_user = self.client_info.system_user(method, user);
+        if matches!(method, Method::Token | Method::Password | Method::Ldap) {
+            send_auth_request(stream, CLEARTEXT_PASSWORD, b"").await?;
+            let said = read_response(stream, input).await?;
+            if let Some(directory) = &rule.directory {
+                let password = said.strip_suffix(b"\0").unwrap_or(&said[..]);
+                let name = Box::pin(directory.authenticate(self.instance, user, password)).await?;
+                system_user = self.client_info.system_user(method, &name);
+            } else {
+                let said = String::from_utf8_lossy(&said);
+                let password = said.trim_end_matches('\0');
+                self.rules.check_proof(self.instance, rule, user, AuthProof::Password(password))?;
+            }
+        } else if method.needs_secret() {
+            let found = self.instance.login_secret(user)?;
+            match &found.md5 {
+                Some(hash) if method == Method::Md5 => challenge_md5(stream, input, user, hash).await?,
+                _ => self.scram(stream, input, user, found).await?,
+            }
+        }
+        let mut start = self.client_info.session_start(packet.parameters, system_user);
+        start.logged_pid = self.logged_id;
+        let mut session = Session::start(self.instance, start)?;
+        if packet.minor >= LONG_SECRET_MINOR {
+            session.use_long_cancel_secret()?;
+        }
+        Ok(session)
+    }
+
+    /// Applies `pg_hba.conf`.
+    fn matching_rule(&self, packet: &StartupPacket) -> PgResult<&Rule> {
+        let user = packet.get("user").filter(|user| !user.is_empty()).ok_or_else(|| {
+            authorization_error("no PostgreSQL user name specified in startup packet".into())
+        })?;
+        let database = packet.get("database").filter(|name| !name.is_empty()).unwrap_or(user);
+        self.rules.check_access(self.instance, &self.client_info, user, database)
+    }
+
+    /// Authenticates the client with SCRAM.
+    async fn scram<S>(
+        &self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        user: &str,
+        found: LoginSecret,
+    ) -> PgResult<()>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let binding = self.tls.and_then(Tls::binding).map(<[u8]>::to_vec);
+        let mut offer = Vec::new();
+        for mechanism in binding.iter().map(|_| SCRAM_PLUS).chain([SCRAM]) {
+            offer.extend_from_slice(mechanism.as_bytes());
+            offer.push(0);
+        }
+        offer.push(0);
+        send_auth_request(stream, SASL_START, &offer).await?;
+
+        let mut response = read_response(stream, input).await?;
+        let (mechanism, initial) = read_initial(&mut response)?;
+        let secret = Secret { verifier: found.verifier, doomed: found.failure_reason.is_some() };
+        let mut exchange = ScramExchange::start(&mechanism, secret, binding)?;
+        let mut said = match initial {
+            Some(said) => said,
+            None => {
+                send_auth_request(stream, SASL_CONTINUE, b"").await?;
+                read_response(stream, input).await?
+            }
+        };
+        loop {
+            match exchange.process_message(&said)? {
+                ScramResponse::Continue(text) => {
+                    send_auth_request(stream, SASL_CONTINUE, text.as_bytes()).await?
+                }
+                ScramResponse::Success(text) => {
+                    return send_auth_request(stream, SASL_FINAL, text.as_bytes()).await;
+                }
+                ScramResponse::Failure => return Err(wrong_password(user, found.failure_reason)),
+            }
+            said = read_response(stream, input).await?;
+        }
+    }
+}
+
+/// Runs MD5 authentication: the client must send the hash of the stored password hash and a salt.
+async fn challenge_md5<S>(stream: &mut S, input: &mut BytesMut, user: &str, hash: &str) -> PgResult<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut salt = [0; 4];
+    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
+    send_auth_request(stream, MD5_PASSWORD, &salt).await?;
+    let said = read_response(stream, input).await?;
+    let expected = scram::md5(hash, &salt) + "\0";
+    if crate::token::secrets_match(expected.as_bytes(), &said) {
+        Ok(())
+    } else {
+        Err(wrong_password(user, None))
+    }
+}
+
+/// Logs the reason why password authentication failed, and returns a generic error, because the client must not learn
+/// the reason.
+pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
+    let reason = reason.unwrap_or("the proof does not fit the password");
+    tracing::warn!(user, reason, "password authentication failed");
+    let message = format!("password authentication failed for user \"{user}\"");
+    PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message).routine("auth_failed")
+}
+
+/// Sends the error and closes the stream. It does not matter if the client has already disconnected.
+pub(crate) async fn reject_client<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
+    if stream.write_all(&encode_fatal_error(error)).await.is_ok() {
+        let _closed = stream.shutdown().await;
+    }
+}
+
+fn encode_fatal_error(error: &PgError) -> BytesMut {
+    let mut buffer = BytesMut::new();
+    let fatal = error.clone().with_severity(Severity::Fatal);
+    message(&mut buffer, b'E', |body| put_report(body, &fatal, "", Encoding::UTF8));
+    buffer
+}
+
+/// Returns the encoded `57P03` error that is sent to a client when no instance can serve it.
+pub fn unavailable_response(reason: &str) -> Vec<u8> {
+    encode_fatal_error(&PgError::new(code::CANNOT_CONNECT_NOW, reason)).to_vec()
+}
+
+/// Sends an authentication request.
+async fn send_auth_request<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, data: &[u8]) -> PgResult<()> {
+    let mut buffer = BytesMut::new();
+    message(&mut buffer, b'R', |body| {
+        body.put_i32(request);
+        body.put_slice(data);
+    });
+    stream.write_all(&buffer).await.map_err(connection_lost)?;
+    stream.flush().await.map_err(connection_lost)
+}
+
+/// Reads the body of the client's next message, which must be a short password or SASL response.
+async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> PgResult<BytesMut> {
+    loop {
+        if let Some(kind) = input.first().filter(|kind| **kind != b'p') {
+            return Err(violation(&format!("expected SASL response, got message type {kind}")));
+        }
+        if let Some(&[_, a, b, c, d]) = input.first_chunk::<5>() {
+            let length = i32::from_be_bytes([a, b, c, d]);
+            if !(4..=SASL_MESSAGE_BYTES as i32 + 4).contains(&length) {
+                return Err(violation("invalid message length"));
+            }
+            let total = length as usize + 1;
+            if input.len() >= total {
+                let mut response = input.split_to(total);
+                response.advance(5);
+                return Ok(response);
+            }
+        }
+        // Read no more than the longest allowed message.
+        let room = (SASL_MESSAGE_BYTES + 5).saturating_sub(input.len()).max(1);
+        let mut limited = (&mut *stream).take(room as u64);
+        if limited.read_buf(input).await.map_err(connection_lost)? == 0 {
+            return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into()));
+        }
+    }
+}
+
+/// Parses a SASLInitialResponse into the mechanism and the client's first message, which is absent if the client waits
+/// for a challenge.
+fn read_initial(body: &mut BytesMut) -> PgResult<(String, Option<BytesMut>)> {
+    let short = || violation("insufficient data left in message");
+    let end =
+        body.iter().position(|byte| *byte == 0).ok_or_else(|| violation("invalid string in message"))?;
+    let mechanism = String::from_utf8_lossy(&body.split_to(end)).into_owned();
+    body.advance(1);
+    let length = body.try_get_i32().map_err(|_| short())?;
+    let message = match usize::try_from(length) {
+        Err(_) if length == -1 => None,
+        Ok(length) if length <= body.len() => Some(body.split_to(length)),
+        _ => return Err(short()),
+    };
+    if body.is_empty() { Ok((mechanism, message)) } else { Err(violation("invalid message format")) }
+}

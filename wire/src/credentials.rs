@@ -1,0 +1,301 @@
+//! Applies the authentication rules to one client, regardless of its protocol.
+
+use crate::auth_gate::AuthRules;
+use crate::certificate::{DistinguishedName, serial, subject_and_issuer};
+use crate::hba::{CertificateRule, ConnectionOrigin, ConnectionRequest, METHODS, Method, Rule};
+use crate::ident::RequestedRole;
+use crate::tls::version_and_cipher;
+use crate::token;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_session::scram;
+use redoubt_session::{EncryptionInfo, Instance, LoginSecret, SessionStart};
+use rustls::ServerConnection;
+
+/// What is known about a client from its connection: its address, TLS details and operating system user.
+#[derive(Clone)]
+pub struct ClientInfo {
+    /// The client's transport and address.
+    pub origin: ConnectionOrigin,
+    encryption: Option<EncryptionInfo>,
+    subject: Option<DistinguishedName>,
+    /// The user id behind a Unix-domain socket.
+    pub(crate) peer_uid: Option<u32>,
+}
+
+/// How a client that does not use PostgreSQL's protocol authenticates.
+#[derive(Clone, Copy)]
+pub enum AuthProof<'a> {
+    /// A password or a token.
+    Password(&'a str),
+    /// The credential from an earlier successful login.
+    EarlierLogin(Credential),
+    /// The client signed its request with an access key of the role, which replaces any password.
+    Signature,
+}
+
+/// A record of how a login was authenticated. It can open further sessions only while the role, and its password or the
+/// token secret, are unchanged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Credential {
+    method: Method,
+    role: Option<Oid>,
+    secret_digest: [u8; scram::KEY_BYTES],
+}
+
+impl ClientInfo {
+    /// Describes a client without TLS.
+    pub fn plain(origin: ConnectionOrigin) -> ClientInfo {
+        ClientInfo { origin, encryption: None, subject: None, peer_uid: None }
+    }
+
+    /// Describes a client that has completed the TLS handshake.
+    pub fn encrypted(mut origin: ConnectionOrigin, connection: &ServerConnection) -> ClientInfo {
+        if let ConnectionOrigin::Host { tls, .. } = &mut origin {
+            *tls = true;
+        }
+        let (version, cipher) = version_and_cipher(connection);
+        let shown = connection.peer_certificates().and_then(|chain| chain.first());
+        let (names, serial) = (shown.and_then(subject_and_issuer), shown.and_then(serial));
+        let certificate =
+            names.as_ref().map(|names| names.each_ref().map(DistinguishedName::to_slash_format));
+        let attributes = names
+            .as_ref()
+            .map(|names| names.each_ref().map(DistinguishedName::attributes))
+            .unwrap_or_default();
+        let extensions = shown.map(|shown| crate::certificate::extensions(shown)).unwrap_or_default();
+        ClientInfo {
+            origin,
+            encryption: Some(EncryptionInfo { version, cipher, certificate, serial, attributes, extensions }),
+            peer_uid: None,
+            subject: names.map(|[subject, _]| subject),
+        }
+    }
+
+    /// Whether the client uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.encryption.is_some()
+    }
+
+    /// The operating system's name of the user behind a Unix-domain socket.
+    fn peer_name(&self) -> Option<String> {
+        let account =
+            self.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)))?;
+        account.name().to_str().map(String::from)
+    }
+
+    /// Returns `SYSTEM_USER` for a successful login.
+    pub(crate) fn system_user(&self, method: Method, user: &str) -> Option<String> {
+        let identity = match method {
+            Method::Trust | Method::Reject => return None,
+            Method::Peer => self.peer_name()?,
+            Method::Cert => self.subject.as_ref()?.to_rfc2253(),
+            Method::ScramSha256 | Method::Md5 | Method::Token | Method::Password | Method::Ldap => {
+                user.into()
+            }
+        };
+        METHODS.iter().find(|(_, known)| *known == method).map(|(name, _)| format!("{name}:{identity}"))
+    }
+
+    pub(crate) fn session_start(
+        &self,
+        parameters: Vec<(String, String)>,
+        system_user: Option<String>,
+    ) -> SessionStart {
+        let server_address = match self.origin {
+            ConnectionOrigin::Local => None,
+            ConnectionOrigin::Host { accepted_on, .. } => {
+                accepted_on.map(|server| (server.ip(), server.port()))
+            }
+        };
+        SessionStart {
+            parameters,
+            client_address: self.origin.peer(),
+            server_address,
+            system_user,
+            encryption: self.encryption.clone(),
+            bypasses_login_checks: false,
+            ignores_role_setting: false,
+            is_background: false,
+            logged_pid: None,
+        }
+    }
+}
+
+impl AuthRules {
+    /// Applies `pg_hba.conf` and checks the certificate. Returns the matching rule, which determines the remaining
+    /// authentication.
+    pub(crate) fn check_access(
+        &self,
+        instance: &Instance,
+        client_info: &ClientInfo,
+        user: &str,
+        database: &str,
+    ) -> PgResult<&Rule> {
+        let host = client_info.origin.peer().map_or("[local]".into(), |(address, _)| address.to_string());
+        let encryption = if client_info.is_encrypted() { "SSL encryption" } else { "no encryption" };
+        let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
+        let is_member_of = &|role: &str| instance.is_member_of(user, role);
+        let claimed = &RequestedRole { name: user, is_member_of };
+        let rule = self.hba.find_rule(&ConnectionRequest {
+            origin: client_info.origin,
+            user,
+            database,
+            is_member_of,
+        })?;
+        let rule = rule.ok_or_else(|| authorization_error(format!("no pg_hba.conf entry for {whom}")))?;
+        let rule = match &rule.rds_iam_rule {
+            Some(by_token) if instance.needs_token(user)? => by_token,
+            _ => rule,
+        };
+        match rule.method {
+            Method::Reject => Err(authorization_error(format!("pg_hba.conf rejects connection for {whom}"))),
+            Method::Token if !client_info.origin.is_private() => {
+                Err(authorization_error(format!("token authentication requires SSL for {whom}")))
+            }
+            Method::Peer => self.check_peer(client_info, &rule.certificate, claimed).map(|()| rule),
+            _ if rule.certificate.is_required => {
+                self.check_certificate(client_info, &rule.certificate, claimed).map(|()| rule)
+            }
+            _ => Ok(rule),
+        }
+    }
+
+    fn maps_to_role(
+        &self,
+        rule: &CertificateRule,
+        name: &str,
+        claimed: &RequestedRole<'_>,
+    ) -> PgResult<bool> {
+        rule.map.as_ref().map_or(Ok(name == claimed.name), |map| self.ident.allows(map, name, claimed))
+    }
+
+    fn check_peer(
+        &self,
+        visitor: &ClientInfo,
+        rule: &CertificateRule,
+        claimed: &RequestedRole<'_>,
+    ) -> PgResult<()> {
+        let user = claimed.name;
+        let name = visitor.peer_name();
+        let name = name.as_deref();
+        if name.map_or(Ok(false), |name| self.maps_to_role(rule, name, claimed))? {
+            return Ok(());
+        }
+        tracing::warn!(
+            user,
+            name,
+            map = rule.map,
+            "the socket's user is unknown or does not stand for the role"
+        );
+        Err(authorization_error(format!("Peer authentication failed for user \"{user}\"")))
+    }
+
+    fn check_certificate(
+        &self,
+        visitor: &ClientInfo,
+        rule: &CertificateRule,
+        claimed: &RequestedRole<'_>,
+    ) -> PgResult<()> {
+        let user = claimed.name;
+        let subject = visitor
+            .subject
+            .as_ref()
+            .ok_or_else(|| authorization_error("connection requires a valid client certificate".into()))?;
+        let name = if rule.uses_full_subject { Some(subject.to_rfc2253()) } else { subject.common_name() };
+        if !rule.must_match_role
+            || name.as_ref().map_or(Ok(false), |name| self.maps_to_role(rule, name, claimed))?
+        {
+            return Ok(());
+        }
+        tracing::warn!(user, name, map = rule.map, "the certificate's name does not stand for the role");
+        Err(authorization_error(format!("certificate authentication failed for user \"{user}\"")))
+    }
+
+    /// Checks a client's proof of identity. VALID UNTIL expires tokens and access keys just like the password that they
+    /// replace, but does not apply to LDAP.
+    ///
+    /// An LDAP check here blocks the thread, so a connection's task performs that check itself instead.
+    pub(crate) fn check_proof(
+        &self,
+        instance: &Instance,
+        Rule { method, directory, .. }: &Rule,
+        user: &str,
+        proof: AuthProof<'_>,
+    ) -> PgResult<Credential> {
+        let method = match proof {
+            AuthProof::EarlierLogin(passed) if passed.method == *method || !method.needs_secret() => {
+                passed.method
+            }
+            AuthProof::EarlierLogin(_) => {
+                return Err(authorization_error(
+                    "pg_hba.conf asks for another authentication method than that of the login".into(),
+                ));
+            }
+            _ => *method,
+        };
+        let found = instance.login_secret(user)?;
+        let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
+        let secret = match method {
+            _ if !method.needs_secret() => &[][..],
+            Method::Ldap => directory.as_ref().map_or(&[][..], |directory| &directory.digest),
+            Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
+            _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
+        };
+        let credential =
+            Credential { method, role: found.role, secret_digest: scram::hmac(b"login", &[secret]) };
+        let refusal = |what: &str, cause: &str| {
+            let message = format!("{what} failed for user \"{user}\": {cause}");
+            PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message)
+        };
+        match proof {
+            AuthProof::EarlierLogin(passed) if passed != credential => {
+                return Err(refusal(
+                    "authentication",
+                    "the role or its credentials have changed since the login",
+                ));
+            }
+            AuthProof::EarlierLogin(_) | AuthProof::Password(_) if !method.needs_secret() => {
+                return Ok(credential);
+            }
+            AuthProof::EarlierLogin(_) | AuthProof::Signature => {}
+            AuthProof::Password(given) if method == Method::Token => {
+                token::check(token_secret.as_deref(), user, given)
+                    .map_err(|cause| refusal("token authentication", cause))?;
+            }
+            AuthProof::Password(given) => match directory {
+                Some(directory) => {
+                    let runtime = tokio::runtime::Handle::try_current()
+                        .map_err(|error| PgError::internal(error.to_string()))?;
+                    runtime.block_on(directory.authenticate(instance, user, given.as_bytes()))?;
+                }
+                None => check_password(&found, method, user, given)?,
+            },
+        }
+        if found.has_expired && (method != Method::Ldap || matches!(proof, AuthProof::Signature)) {
+            Err(refusal("authentication", "the role's VALID UNTIL has passed"))
+        } else {
+            Ok(credential)
+        }
+    }
+
+    fn look_up_token_secret(&self) -> Option<String> {
+        self.token_secret.as_ref().and_then(redoubt_session::blocking)
+    }
+}
+
+fn check_password(found: &LoginSecret, method: Method, user: &str, password: &str) -> PgResult<()> {
+    let is_accepted = found.verifier.accepts(password, token::secrets_match);
+    let fits = match found.md5.as_ref().filter(|_| matches!(method, Method::Md5 | Method::Password)) {
+        Some(hash) => token::secrets_match(
+            format!("md5{hash}").as_bytes(),
+            scram::md5(password, user.as_bytes()).as_bytes(),
+        ),
+        None => is_accepted && found.failure_reason.is_none(),
+    };
+    if fits { Ok(()) } else { Err(crate::authentication::wrong_password(user, found.failure_reason)) }
+}
+
+pub(crate) fn authorization_error(message: String) -> PgError {
+    PgError::report(Severity::Fatal, code::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}

@@ -1,0 +1,154 @@
+//! The receiving side of a handover, and the report on each session's outcome.
+
+use parking_lot::{Condvar, Mutex};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_session::{Instance, MovedSession, Session};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The maximum number of sessions that a report names for each reason. The log names all of them.
+const NAMES_PER_REASON: usize = 10;
+
+/// The outcomes of the sessions of an instance that has stepped down.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct MoveReport {
+    /// The number of sessions that the next instance resumed.
+    pub moved: usize,
+    /// The sessions that ended instead, by reason.
+    pub ended: BTreeMap<String, EndedSessions>,
+}
+
+/// Sessions that have ended for one reason.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct EndedSessions {
+    /// The number of sessions.
+    pub count: usize,
+    /// The process ID, application and address of the first few sessions.
+    pub names: Vec<String>,
+}
+
+/// The information about a handover that the next instance needs before it runs any statement. It contains no secrets.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Manifest {
+    /// A random ID of the handover.
+    pub(super) number: u64,
+    /// The number of sessions in transit. `lock_holders` is how many of them hold advisory locks.
+    pub(super) sessions: usize,
+    pub(super) lock_holders: usize,
+    /// How many of the sessions LISTEN on a channel. Release 0.5.0 does not send this.
+    pub(super) listeners: Option<usize>,
+    pub(super) report: MoveReport,
+}
+
+impl Manifest {
+    fn awaits_listeners(&self) -> bool {
+        self.listeners.unwrap_or(self.sessions) > 0
+    }
+}
+
+/// The state of an incoming handover. Advisory locks stay frozen while the expected manifest has lock holders
+/// outstanding, and notifications are retained while it has listeners outstanding.
+#[derive(Default)]
+pub(crate) struct HandoverReceiver {
+    expected: Mutex<Option<Manifest>>,
+    changed: Condvar,
+}
+
+impl MoveReport {
+    pub(super) fn record_ended(&mut self, session: String, reason: &str) {
+        tracing::info!(%session, reason, "a session could not move");
+        let ended = self.ended.entry(reason.into()).or_default();
+        ended.count += 1;
+        ended.names.extend((ended.count <= NAMES_PER_REASON).then_some(session));
+    }
+}
+
+impl HandoverReceiver {
+    /// Sets the expected manifest. Lock holders and listeners of the previous manifest that arrive later are rejected.
+    pub(crate) fn set_expected(&self, instance: &Instance, manifest: Option<Manifest>) {
+        let mut expected = self.expected.lock();
+        match &manifest {
+            Some(Manifest { lock_holders: 0, .. }) => instance.thaw_advisory_locks(),
+            // Without a manifest, this instance's own sessions are about to leave.
+            _ => instance.freeze_advisory_locks(),
+        }
+        match &manifest {
+            Some(manifest) if manifest.awaits_listeners() => instance.retain_notifications(),
+            _ => instance.release_notifications(),
+        }
+        // Without this, a server that has no router would number its process IDs from 1 again.
+        if let Some(Manifest { number, sessions: 1.., .. }) = &manifest {
+            instance.seed_process_ids(*number);
+        }
+        *expected = manifest;
+        self.changed.notify_all();
+    }
+
+    /// Resumes a session and counts it in the report. A session that holds locks or listens is accepted only while its
+    /// own manifest is still expected.
+    pub(crate) fn resume_session(
+        &self,
+        instance: &Arc<Instance>,
+        number: Option<u64>,
+        moved: MovedSession,
+    ) -> PgResult<Session> {
+        let (name, holds_locks, listens) =
+            (moved.name().to_owned(), moved.holds_locks(), moved.is_listening());
+        // Resume outside the mutex, because a login can wait for a transaction that is waiting for advisory locks to be
+        // unfrozen.
+        let session = Session::resume(instance, moved);
+        let mut expected = self.expected.lock();
+        let manifest = expected.as_mut().filter(|manifest| Some(manifest.number) == number);
+        let is_in_time = |manifest: &Manifest| {
+            (!holds_locks || manifest.lock_holders > 0) && (!listens || manifest.awaits_listeners())
+        };
+        let Some(manifest) = manifest.filter(|manifest| is_in_time(manifest)) else {
+            return if holds_locks {
+                Err(PgError::new(code::LOCK_NOT_AVAILABLE, "advisory locks were not kept until it arrived"))
+            } else if listens {
+                Err(PgError::new(code::ADMIN_SHUTDOWN, "notifications were not kept until it arrived"))
+            } else {
+                session
+            };
+        };
+        match &session {
+            Ok(_) => manifest.report.moved += 1,
+            Err(error) => manifest.report.record_ended(name, error.message()),
+        }
+        manifest.sessions = manifest.sessions.saturating_sub(1);
+        manifest.lock_holders -= usize::from(holds_locks);
+        if holds_locks && manifest.lock_holders == 0 {
+            instance.thaw_advisory_locks();
+        }
+        manifest.listeners = manifest.listeners.map(|count| count.saturating_sub(usize::from(listens)));
+        if !manifest.awaits_listeners() {
+            instance.release_notifications();
+        }
+        self.changed.notify_all();
+        session
+    }
+
+    /// Waits until all sessions have arrived, or none has arrived for `timeout`. Returns `None` if the manifest has
+    /// been replaced.
+    pub(crate) fn finish(
+        &self,
+        instance: &Instance,
+        manifest: &Manifest,
+        timeout: Duration,
+    ) -> Option<MoveReport> {
+        let mut expected = self.expected.lock();
+        while expected.as_ref().is_some_and(|now| now.number == manifest.number && now.sessions > 0)
+            && !self.changed.wait_for(&mut expected, timeout).timed_out()
+        {}
+        let Manifest { sessions, mut report, .. } = expected.take_if(|now| now.number == manifest.number)?;
+        instance.thaw_advisory_locks();
+        instance.release_notifications();
+        if sessions > 0 {
+            report.ended.entry("did not reach the next instance in time".into()).or_default().count +=
+                sessions;
+        }
+        Some(report)
+    }
+}
